@@ -8,7 +8,7 @@ use cresset_protocol::log::private::ReleaseShare;
 use cresset_protocol::membership::chain::RosterChain;
 use serde::Serialize;
 
-use crate::formatting::plain;
+use crate::formatting::sanitise;
 use crate::names::HubNameTable;
 
 /// Maximum number of alert steps kept per log. The oldest are dropped first.
@@ -85,7 +85,7 @@ struct RecentRelease {
 }
 
 impl AlertRecords {
-    pub(crate) fn note_release(&mut self, index: u64, time: u64, share: &ReleaseShare) {
+    pub(crate) fn record_release(&mut self, index: u64, time: u64, share: &ReleaseShare) {
         if self.releases.len() == RELEASES_MAX {
             self.releases.pop_front();
         }
@@ -95,7 +95,7 @@ impl AlertRecords {
     }
 
     /// Records an alert step. Steps do not affect the verdict, so one that fails to decode is only counted.
-    pub(crate) fn note_step(&mut self, index: u64, time: u64, share: &[u8]) {
+    pub(crate) fn record_step(&mut self, index: u64, time: u64, share: &[u8]) {
         let Ok(share) = AlertShare::decode(share) else {
             self.omitted += 1;
             return;
@@ -125,8 +125,8 @@ impl AlertRecords {
 
 impl AlertReport {
     /// Merges the alert records of all logs into timelines.
-    pub(crate) fn of<'r>(logs: impl Iterator<Item = (HubId, &'r AlertRecords)>, chain: &RosterChain) -> Self {
-        let names = HubNameTable::of(chain);
+    pub(crate) fn from_logs<'r>(logs: impl Iterator<Item = (HubId, &'r AlertRecords)>, chain: &RosterChain) -> Self {
+        let names = HubNameTable::from_chain(chain);
         let mut alerts = BTreeMap::<_, Vec<_>>::new();
         let mut steps_omitted = 0;
         for (hub, records) in logs {
@@ -137,7 +137,7 @@ impl AlertReport {
         }
 
         let mut timelines: Vec<AlertTimeline> =
-            alerts.into_iter().map(|(id, steps)| timeline(id, steps, &names)).collect();
+            alerts.into_iter().map(|(id, steps)| build_timeline(id, steps, &names)).collect();
         timelines.sort_by_key(|timeline| timeline.steps.first().map(|step| step.time));
         Self { timelines, steps_omitted }
     }
@@ -148,7 +148,7 @@ impl AlertReport {
 }
 
 /// Formats a duration, such as `45 s`, `12 min 5 s` or `3 h 20 min`.
-pub(crate) fn elapsed(seconds: u64) -> String {
+pub(crate) fn format_elapsed(seconds: u64) -> String {
     match (seconds / 3_600, seconds / 60 % 60, seconds % 60) {
         (0, 0, seconds) => format!("{seconds} s"),
         (0, minutes, seconds) => format!("{minutes} min {seconds} s"),
@@ -157,7 +157,11 @@ pub(crate) fn elapsed(seconds: u64) -> String {
 }
 
 /// Builds the timeline of one alert from the steps that all hubs logged for it.
-fn timeline(alert: ObjectUuid, mut logged: Vec<(HubId, &LoggedAlertStep)>, names: &HubNameTable) -> AlertTimeline {
+fn build_timeline(
+    alert: ObjectUuid,
+    mut logged: Vec<(HubId, &LoggedAlertStep)>,
+    names: &HubNameTable,
+) -> AlertTimeline {
     logged.sort_by_key(|(hub, step)| (step.effective_time(), step.share.warning, step.share.step, *hub, step.index));
     drop_duplicate_acknowledgements(&mut logged);
 
@@ -173,9 +177,9 @@ fn timeline(alert: ObjectUuid, mut logged: Vec<(HubId, &LoggedAlertStep)>, names
         steps.push(AlertTimelineStep {
             time,
             elapsed_s: aware.and_then(|aware| time.checked_sub(aware)),
-            step: name(step.share.step),
+            step: step_name(step.share.step),
             warning: step.share.warning.map(|warning| warning.hyphenated()),
-            what: words(hub, step, names),
+            what: describe_step(hub, step, names),
             by: names.domain(hub).to_owned(),
             index: step.index,
             release: step.release.map(|release| release.index),
@@ -194,7 +198,7 @@ fn drop_duplicate_acknowledgements(logged: &mut Vec<(HubId, &LoggedAlertStep)>) 
     logged.retain(|(hub, step)| step.share.hub == Some(*hub) || !first_hand.contains(&key(&step.share)));
 }
 
-const fn name(step: AlertStep) -> &'static str {
+const fn step_name(step: AlertStep) -> &'static str {
     match step {
         AlertStep::Sent => "sent",
         AlertStep::Updated => "updated",
@@ -205,7 +209,7 @@ const fn name(step: AlertStep) -> &'static str {
 }
 
 /// Describes in one sentence a step that the hub `logged_by` recorded.
-fn words(logged_by: &HubId, step: &LoggedAlertStep, names: &HubNameTable) -> String {
+fn describe_step(logged_by: &HubId, step: &LoggedAlertStep, names: &HubNameTable) -> String {
     let LoggedAlertStep { share, release, .. } = step;
     let hub = names.long_name(logged_by);
     let object = if share.warning.is_some() { "the early warning" } else { "the alert" };
@@ -231,7 +235,7 @@ fn words(logged_by: &HubId, step: &LoggedAlertStep, names: &HubNameTable) -> Str
             format!("{hub} receives the acknowledgement of {object} by {}", names.long_name(&other))
         }
         (AlertStep::Delivered, _) => {
-            format!("{hub} delivers {object} to `{}`", plain(share.channel.as_deref().unwrap_or_default()))
+            format!("{hub} delivers {object} to `{}`", sanitise(share.channel.as_deref().unwrap_or_default()))
         }
     }
 }

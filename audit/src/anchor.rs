@@ -39,21 +39,21 @@ pub struct ConfirmationVote {
 }
 
 /// Computes the confirmations of `log` from other hubs' HEADS leaves, which record the log sizes and roots that they saw.
-pub(crate) fn anchoring(
+pub(crate) fn tally_confirmations(
     log: &LogReplay,
     all: &ReplaysByLog,
     chain: Option<&RosterChain>,
     demand: &ConfirmationRequirement,
 ) -> ConfirmationTally {
     match demand {
-        ConfirmationRequirement::Fraction(fraction) => by_states(log, all, chain, *fraction),
-        ConfirmationRequirement::Policy(policy) => by_policy(log, all, chain, policy),
+        ConfirmationRequirement::Fraction(fraction) => tally_by_states(log, all, chain, *fraction),
+        ConfirmationRequirement::Policy(policy) => tally_by_policy(log, all, chain, policy),
     }
 }
 
 /// Returns the time up to which a log is confirmed: one second before the earliest unconfirmed leaf other than HEADS, or else the
 /// time of the last leaf. `None` if no leaf is confirmed. Reads the leaves again, so that a replay need not store their times.
-pub(crate) fn confirmed_until(replica: &Replica<'_>, confirmed_size: u64) -> Option<u64> {
+pub(crate) fn find_confirmed_time(replica: &Replica<'_>, confirmed_size: u64) -> Option<u64> {
     let paths = LogPaths(replica.listed.log);
     let size = replica.listed.size;
     let last_confirmed = confirmed_size.min(size.0).checked_sub(1)?;
@@ -75,13 +75,13 @@ pub(crate) fn confirmed_until(replica: &Replica<'_>, confirmed_size: u64) -> Opt
 }
 
 /// Counts the confirmations of `log`, with one vote for each other Member State.
-fn by_states(
+fn tally_by_states(
     log: &LogReplay,
     replays: &ReplaysByLog,
     chain: Option<&RosterChain>,
     fraction: QuorumFraction,
 ) -> ConfirmationTally {
-    let states = other_states(log, chain);
+    let states = list_other_states(log, chain);
 
     // A state with several hubs votes for the largest size that any of them confirmed.
     let mut votes: BTreeMap<String, u64> = BTreeMap::new();
@@ -104,11 +104,11 @@ fn by_states(
     };
 
     let demand = fraction.name().to_owned();
-    ConfirmationTally { demand, votes: listed(votes), of: states.len(), needed, confirmed_size }
+    ConfirmationTally { demand, votes: to_vote_list(votes), of: states.len(), needed, confirmed_size }
 }
 
 /// Counts the confirmations of `log` by the witnesses of a policy file.
-fn by_policy(
+fn tally_by_policy(
     log: &LogReplay,
     replays: &ReplaysByLog,
     chain: Option<&RosterChain>,
@@ -133,10 +133,10 @@ fn by_policy(
         sizes.into_iter().find(|size| has_quorum_at(*size, &votes, policy)).unwrap_or(0)
     };
 
-    let state_count = other_states(log, chain).len();
+    let state_count = list_other_states(log, chain).len();
     ConfirmationTally {
         demand: "policy file".to_owned(),
-        votes: listed(votes),
+        votes: to_vote_list(votes),
         of: state_count,
         needed: None,
         confirmed_size,
@@ -150,13 +150,13 @@ fn has_quorum_at(size: u64, votes: &BTreeMap<String, u64>, policy: &WitnessPolic
     policy.is_quorum(&witnesses)
 }
 
-fn other_states(log: &LogReplay, chain: Option<&RosterChain>) -> BTreeSet<String> {
+fn list_other_states(log: &LogReplay, chain: Option<&RosterChain>) -> BTreeSet<String> {
     let own = log.owner.as_ref().map(|owner| owner.country.as_str());
     let roster = chain.map(RosterChain::current);
     let active = roster.iter().flat_map(|roster| roster.active_hubs().map(|hub| hub.country.to_string()));
     active.filter(|country| Some(country.as_str()) != own).collect()
 }
 
-fn listed(votes: BTreeMap<String, u64>) -> Vec<ConfirmationVote> {
+fn to_vote_list(votes: BTreeMap<String, u64>) -> Vec<ConfirmationVote> {
     votes.into_iter().map(|(by, size)| ConfirmationVote { by, size }).collect()
 }

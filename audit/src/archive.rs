@@ -10,7 +10,7 @@ use cresset_protocol::limits::BUNDLE_FILES_MAX;
 use cresset_protocol::log::bundle::MANIFEST_PATH;
 use thiserror::Error;
 
-use crate::formatting::plain;
+use crate::formatting::sanitise;
 use crate::source::{BundleSource, SourceError, may_be_in_bundle};
 
 pub use self::TarBundle as Archive; // former name
@@ -44,7 +44,7 @@ impl TarBundle {
     /// Fails if the file is unreadable or damaged, or does not contain exactly one bundle.
     pub fn open(path: &Path) -> Result<Self, ArchiveError> {
         let file = File::open(path).map_err(|error| ArchiveError::Io(error.kind()))?;
-        let mut members = regular_files(&file)?;
+        let mut members = list_regular_files(&file)?;
         let root = find_bundle_root(&members)?;
 
         // Keep only the bundle's files, with paths relative to its root.
@@ -57,7 +57,7 @@ impl TarBundle {
 
         // Reject duplicate paths, because tar tools disagree on which entry wins.
         if let Some([duplicate, ..]) = members.chunk_by(|a, b| a.path == b.path).find(|same| same.len() > 1) {
-            return Err(ArchiveError::Duplicate(plain(&duplicate.path)));
+            return Err(ArchiveError::Duplicate(sanitise(&duplicate.path)));
         }
 
         Ok(Self { file, members })
@@ -79,7 +79,7 @@ fn find_bundle_root(members: &[BundleArchiveEntry]) -> Result<String, ArchiveErr
 }
 
 /// Lists the path, offset and size of each regular file in a tar archive, without reading its content.
-fn regular_files(file: &File) -> Result<Vec<BundleArchiveEntry>, ArchiveError> {
+fn list_regular_files(file: &File) -> Result<Vec<BundleArchiveEntry>, ArchiveError> {
     let archive_size = file.metadata().map_err(|error| ArchiveError::Io(error.kind()))?.len();
 
     // The tar library buffers headers in memory, so limit how much it may read for each entry.

@@ -26,14 +26,14 @@ struct AttachmentRelease {
     /// The recipients, or `None` if they are unknown. A separate finding then reports why.
     hubs: Option<SharedHubSet>,
     /// The number of the release's per-recipient views that are not withdrawn.
-    standing: u32,
+    live_views: u32,
 }
 
 impl AttachmentRelease {
     fn permission_for(&self, hub: &HubId) -> FetchPermission {
         if self.hubs.as_ref().is_some_and(|hubs| !hubs.contains(hub)) {
             FetchPermission::NotGiven
-        } else if self.standing == 0 {
+        } else if self.live_views == 0 {
             FetchPermission::Withdrawn
         } else {
             FetchPermission::Given
@@ -48,7 +48,7 @@ pub(crate) struct FetchRecord {
     pub(crate) object: ObjectUuid,
     pub(crate) hub: HubId,
     /// The earlier release in this log that comes closest to permitting the fetch; `None` if the attachment has no release.
-    pub(crate) ground: Option<FetchJustification>,
+    pub(crate) justification: Option<FetchJustification>,
     /// Whether the bundle reveals the private records of all earlier leaves.
     pub(crate) is_all_shown: bool,
 }
@@ -56,7 +56,7 @@ pub(crate) struct FetchRecord {
 /// The release that comes closest to permitting a hub's download of an attachment.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct FetchJustification {
-    pub(crate) standing: FetchPermission,
+    pub(crate) permission: FetchPermission,
     pub(crate) release: u64,
 }
 
@@ -69,15 +69,15 @@ pub(crate) enum FetchPermission {
 }
 
 impl AttachmentRecords {
-    pub(crate) fn note_release(&mut self, key: AttachmentReleaseKey, views: u32, hubs: Option<BTreeSet<HubId>>) {
+    pub(crate) fn record_release(&mut self, key: AttachmentReleaseKey, views: u32, hubs: Option<BTreeSet<HubId>>) {
         if views > 0 {
             let hubs = hubs.map(|hubs| intern(&mut self.hub_sets, hubs));
-            self.releases.insert(key, AttachmentRelease { hubs, standing: views });
+            self.releases.insert(key, AttachmentRelease { hubs, live_views: views });
         }
     }
 
     /// Records a per-recipient view. `media_type` is `None` if the bundle does not reveal its PUBLISH record.
-    pub(crate) fn note_view(&mut self, key: AttachmentReleaseKey, leaf: u64, media_type: Option<&str>) {
+    pub(crate) fn record_view(&mut self, key: AttachmentReleaseKey, leaf: u64, media_type: Option<&str>) {
         if media_type.is_some_and(|media_type| media_type != MEDIA_TYPE) {
             self.releases.remove(&key);
         } else {
@@ -85,17 +85,17 @@ impl AttachmentRecords {
         }
     }
 
-    pub(crate) fn note_withdrawal(&mut self, view: u64) {
+    pub(crate) fn record_withdrawal(&mut self, view: u64) {
         if let Some(release) = self.views.remove(&view).and_then(|key| self.releases.get_mut(&key)) {
-            release.standing = release.standing.saturating_sub(1);
+            release.live_views = release.live_views.saturating_sub(1);
         }
     }
 
     /// Returns the release recorded so far that best justifies serving `object` to `hub`.
-    pub(crate) fn ground(&self, object: ObjectUuid, hub: &HubId) -> Option<FetchJustification> {
+    pub(crate) fn find_justification(&self, object: ObjectUuid, hub: &HubId) -> Option<FetchJustification> {
         self.releases
             .range((object, 0)..=(object, u64::MAX))
-            .map(|((_, leaf), release)| FetchJustification { standing: release.permission_for(hub), release: *leaf })
+            .map(|((_, leaf), release)| FetchJustification { permission: release.permission_for(hub), release: *leaf })
             .max()
     }
 }

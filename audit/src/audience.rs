@@ -53,8 +53,14 @@ impl AudienceChecker {
         }
     }
 
-    pub(crate) fn grant(&mut self, index: u64, header: Option<&[u8]>, share: KeyGrantShare, findings: &mut Findings) {
-        let Some(header) = header.and_then(|wire| self.header(index, wire, findings)) else { return };
+    pub(crate) fn record_key_grant(
+        &mut self,
+        index: u64,
+        header: Option<&[u8]>,
+        share: KeyGrantShare,
+        findings: &mut Findings,
+    ) {
+        let Some(header) = header.and_then(|wire| self.decode_header(index, wire, findings)) else { return };
         if !matches!(header.terms().addressing, Addressing::Grant { audience, .. } if audience == share.audience) {
             let message = "KEYGRANT and its header name different audiences";
             return findings.of_leaf(Verdict::Invalid, &self.log, index, message);
@@ -68,12 +74,12 @@ impl AudienceChecker {
     }
 
     /// Records that a leaf publishes a per-recipient view, with its recipients still unknown.
-    pub(crate) fn note_view(&mut self, index: u64) {
+    pub(crate) fn record_view(&mut self, index: u64) {
         self.recipients.insert(index, None);
     }
 
     /// Checks that a view matches one of `permitted`. TLP:RED views have no header in the log, so only receipts can check them.
-    pub(crate) fn view(
+    pub(crate) fn check_view(
         &mut self,
         index: u64,
         header: Option<&[u8]>,
@@ -88,14 +94,18 @@ impl AudienceChecker {
             intern(&mut self.interned, permitted.iter().flat_map(|view| &view.hubs).copied().collect());
         self.recipients.insert(index, Some(possible_recipients));
 
-        let Some(header) = header.and_then(|wire| self.header(index, wire, findings)) else { return };
+        let Some(header) = header.and_then(|wire| self.decode_header(index, wire, findings)) else { return };
         let Addressing::Audience { audience } = header.terms().addressing else {
             let message = "the envelope header of this PUBLISH is not addressed to an audience";
             return findings.of_leaf(Verdict::Invalid, &self.log, index, message);
         };
 
         let view = AudienceView { index, audience, relay: header.terms().relay, permitted };
-        if self.grants.contains_key(&audience) { self.check(&view, findings) } else { self.before_grant.push(view) }
+        if self.grants.contains_key(&audience) {
+            self.check_audience(&view, findings)
+        } else {
+            self.before_grant.push(view)
+        }
     }
 
     /// Checks views logged before their key grant. Returns each view's recipients, and how many audiences matched their decision.
@@ -103,13 +113,13 @@ impl AudienceChecker {
         for view in std::mem::take(&mut self.before_grant) {
             // Outside the audited period, the bundle may omit the KEYGRANT record.
             if period.contains(&view.index) || self.grants.contains_key(&view.audience) {
-                self.check(&view, findings);
+                self.check_audience(&view, findings);
             }
         }
         (std::mem::take(&mut self.recipients), self.confirmed)
     }
 
-    fn check(&mut self, view: &AudienceView, findings: &mut Findings) {
+    fn check_audience(&mut self, view: &AudienceView, findings: &mut Findings) {
         let mut report = |verdict, message: &str| findings.of_leaf(verdict, &self.log, view.index, message);
         let Some(members) = self.grants.get(&view.audience) else {
             return report(Verdict::Incomplete, "the KEYGRANT of this view is not shown, so its audience is unknown");
@@ -132,7 +142,7 @@ impl AudienceChecker {
         self.confirmed += 1;
     }
 
-    fn header(&self, index: u64, wire: &[u8], findings: &mut Findings) -> Option<EnvelopeHeader> {
+    fn decode_header(&self, index: u64, wire: &[u8], findings: &mut Findings) -> Option<EnvelopeHeader> {
         match EnvelopeHeader::from_wire(wire, &self.consortium, &self.log) {
             Ok(header) => Some(header),
             Err(error) => {

@@ -39,7 +39,7 @@ impl<'s> Bundle<'s> {
     /// # Errors
     /// Returns a [`BundleReadError`] for the first mismatch with the manifest.
     pub fn open(source: &'s dyn BundleSource) -> Result<Self, BundleReadError> {
-        Self::open_observed(source, None)
+        Self::open_with_progress(source, None)
     }
 
     /// Reads only the manifest and the signature. Each other file is verified when it is read.
@@ -67,7 +67,7 @@ impl<'s> Bundle<'s> {
     }
 
     /// Opens a bundle, and checks that its files are exactly those of its manifest. Reports progress to `observer`.
-    pub(crate) fn open_observed(
+    pub(crate) fn open_with_progress(
         source: &'s dyn BundleSource,
         observer: Option<ProgressObserver<'_>>,
     ) -> Result<Self, BundleReadError> {
@@ -110,7 +110,7 @@ impl<'s> Bundle<'s> {
     fn is_withheld(&self, path: &str) -> bool {
         let log = path.strip_prefix("logs/").and_then(|rest| rest.strip_suffix("/checkpoint"));
         let is_of_a_log = log.is_some_and(|id| LogId::from_hex(id).is_ok());
-        self.manifest.file(path).is_none() && (is_of_a_log || self.bytes_max(path).is_some())
+        self.manifest.file(path).is_none() && (is_of_a_log || self.size_limit(path).is_some())
     }
 
     /// Returns the exporting hub's log, if the bundle proves it. The manifest's `own` flag is only a claim. The proof is the
@@ -139,7 +139,7 @@ impl<'s> Bundle<'s> {
     }
 
     /// Reads a file that the manifest does not list, and that is therefore unauthenticated. `None` if it does not exist.
-    pub(crate) fn unlisted(&self, path: &str, bytes_max: usize) -> Result<Option<Vec<u8>>, SourceError> {
+    pub(crate) fn read_unlisted(&self, path: &str, bytes_max: usize) -> Result<Option<Vec<u8>>, SourceError> {
         match self.source.read(path, bytes_max) {
             Err(SourceError::Io { kind: std::io::ErrorKind::NotFound, .. }) => Ok(None),
             content => content.map(Some),
@@ -152,9 +152,9 @@ impl<'s> Bundle<'s> {
     /// Returns a [`BundleReadError`] if the file is unreadable or does not match the manifest.
     pub fn read(&self, path: &str) -> Result<Option<Vec<u8>>, BundleReadError> {
         let Some(file) = self.manifest.file(path) else { return Ok(None) };
-        let max = self.bytes_max(path).ok_or_else(|| BundleReadError::Unknown(path.to_owned()))?;
+        let max = self.size_limit(path).ok_or_else(|| BundleReadError::Unknown(path.to_owned()))?;
         let content = self.source.read(path, max)?;
-        if matches(file, &content) { Ok(Some(content)) } else { Err(BundleReadError::Digest(path.to_owned())) }
+        if matches_digest(file, &content) { Ok(Some(content)) } else { Err(BundleReadError::Digest(path.to_owned())) }
     }
 
     /// Reads a file that the manifest must list.
@@ -173,30 +173,32 @@ impl<'s> Bundle<'s> {
     }
 
     /// Returns the size limit for `path`, or `None` if it is outside the bundle layout and so would never be verified.
-    fn bytes_max(&self, path: &str) -> Option<usize> {
+    fn size_limit(&self, path: &str) -> Option<usize> {
         if path == SUSPENSIONS_PATH {
             return Some(SUSPENSIONS_BYTES_MAX);
         }
         let (top, rest) = path.split_once('/')?;
         match top {
-            "roster" => (numbered(rest, 8) || is_conflicting_roster_name(rest)).then_some(ROSTER_FRAME_BYTES_MAX),
+            "roster" => {
+                (is_numbered_file(rest, 8) || is_conflicting_roster_name(rest)).then_some(ROSTER_FRAME_BYTES_MAX)
+            }
             "policy" => PolicyDigest::from_hex(rest.strip_suffix(".cbor")?).ok().map(|_| POLICY_BYTES_MAX),
             "logs" => {
                 let (id, rest) = rest.split_once('/')?;
-                let log = self.log(&LogId::from_hex(id).ok()?)?;
-                bytes_max_in_log(rest, log.size)
+                let log = self.find_log(&LogId::from_hex(id).ok()?)?;
+                log_file_size_limit(rest, log.size)
             }
             _ => None,
         }
     }
 
-    fn log(&self, id: &LogId) -> Option<&BundledLog> {
+    fn find_log(&self, id: &LogId) -> Option<&BundledLog> {
         self.manifest.logs.binary_search_by_key(id, |log| log.log).ok().and_then(|at| self.manifest.logs.get(at))
     }
 }
 
 /// Like [`BundledFile::matches`], but with aws-lc's faster SHA-256. Hashing every file twice is a large part of a replay.
-fn matches(file: &BundledFile, content: &[u8]) -> bool {
+fn matches_digest(file: &BundledFile, content: &[u8]) -> bool {
     let mut hash = digest::Context::new(&digest::SHA256);
     hash.update(domain::BUNDLE.as_bytes());
     hash.update(content);
@@ -205,7 +207,7 @@ fn matches(file: &BundledFile, content: &[u8]) -> bool {
 
 /// Returns the size limit for the file at `path` in a log's directory, or `None` if a log with `size` leaves has no
 /// such file.
-fn bytes_max_in_log(path: &str, size: TreeSize) -> Option<usize> {
+fn log_file_size_limit(path: &str, size: TreeSize) -> Option<usize> {
     if path == "checkpoint" {
         return Some(NOTE_BYTES_MAX);
     }
@@ -225,11 +227,14 @@ fn bytes_max_in_log(path: &str, size: TreeSize) -> Option<usize> {
     match directory {
         "checkpoints" if parse_log_position(name)? <= size.0 => Some(NOTE_BYTES_MAX),
         "beside" if is_leaf_bundle_in_log(name, size) => Some(Sidecar::BYTES_MAX),
-        "audit" if numbered(name, POSITION_DIGITS) && parse_log_position(name.get(..POSITION_DIGITS)?)? < size.0 => {
+        "audit"
+            if is_numbered_file(name, POSITION_DIGITS)
+                && parse_log_position(name.get(..POSITION_DIGITS)?)? < size.0 =>
+        {
             Some(RELEASE_AUDIT_BYTES_MAX + AUDIT_FRAME_BYTES)
         }
         "backup" if parse_log_position(name)? < size.0 => Some(KEPT_BACKUP_BYTES_MAX),
-        "evidence" if numbered(name, 6) => Some(SHARE_BYTES_MAX),
+        "evidence" if is_numbered_file(name, 6) => Some(SHARE_BYTES_MAX),
         _ => None,
     }
 }
@@ -257,10 +262,10 @@ pub(crate) const AUDIT_FRAME_BYTES: usize = 64;
 /// Whether `name` is the file name of a conflicting roster: `<version>.twin-<number>.cbor`.
 fn is_conflicting_roster_name(name: &str) -> bool {
     let Some((version, number)) = name.split_once(".twin-") else { return false };
-    numbered(&format!("{version}.cbor"), 8) && numbered(number, 1)
+    is_numbered_file(&format!("{version}.cbor"), 8) && is_numbered_file(number, 1)
 }
 
-fn numbered(name: &str, digits: usize) -> bool {
+fn is_numbered_file(name: &str, digits: usize) -> bool {
     let number = name.strip_suffix(".cbor");
     number.is_some_and(|number| number.len() == digits && number.bytes().all(|b| b.is_ascii_digit()))
 }

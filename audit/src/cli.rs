@@ -29,10 +29,10 @@ use self::questions::{CommonQueryArgs, JourneyArgs, MatchesArgs, PoliciesArgs, R
 use self::replay::ReplayArgs;
 use self::rosters::{DOES_NOT_VERIFY, RosterSourceArgs};
 use self::static_log::VerifyTilesArgs;
-use self::streams::{print, read};
+use self::streams::{print, read_limited};
 use self::timestamps::TimestampsArgs;
 use self::watch::WatchArgs;
-use crate::locate::locate;
+use crate::locate::open_bundle_source;
 
 pub(crate) const HELP: HelpLayout = HelpLayout {
     groups: &[
@@ -181,7 +181,8 @@ impl Cli {
             Command::Timestamps(args) => args.run(self.json),
             Command::Tiles(args) => args.run(self.json),
             Command::Keys(args) => {
-                let text = policy_lines(&*locate(&args.bundle)?, &args.consortium).map_err(anyhow::Error::msg)?;
+                let text =
+                    policy_lines(&*open_bundle_source(&args.bundle)?, &args.consortium).map_err(anyhow::Error::msg)?;
                 print(&if self.json { format!("{:#}\n", serde_json::json!({ "policy": text })) } else { text })?;
                 Ok(0)
             }
@@ -193,10 +194,10 @@ impl Cli {
 
 impl EvidenceVerifyArgs {
     fn run(self, json: bool) -> Result<u8> {
-        let chain = self.rosters.chain()?;
-        let bytes = read(&self.file, SHARE_BYTES_MAX)?;
+        let chain = self.rosters.load_chain()?;
+        let bytes = read_limited(&self.file, SHARE_BYTES_MAX)?;
         let report = evidence::verify(&bytes, &chain);
-        if let Some(kind) = FileKind::of(&bytes)
+        if let Some(kind) = FileKind::detect(&bytes)
             && !report.proven
         {
             eprintln!("note: `{}` is {}, not an evidence file", self.file.display(), kind.name());
@@ -209,7 +210,7 @@ impl EvidenceVerifyArgs {
 
 impl FlipTestArgs {
     fn run(self) -> Result<u8> {
-        let request = self.terms.request(Vec::new())?;
+        let request = self.terms.build_request(Vec::new())?;
         let mut once = |source: &dyn BundleSource| -> Report {
             replay(&ReplayRequest {
                 sources: vec![source],
@@ -223,7 +224,7 @@ impl FlipTestArgs {
 
         let plan =
             FlipTestPlan { flips: self.flips, per_file: self.per_file, seed: self.seed, resealed: self.resealed };
-        let report = flip_test(&*locate(&self.bundle)?, plan, &mut once)?;
+        let report = flip_test(&*open_bundle_source(&self.bundle)?, plan, &mut once)?;
         print(&(serde_json::to_string_pretty(&report)? + "\n"))?;
         Ok(u8::from(!report.unnoticed.is_empty()))
     }
@@ -240,6 +241,6 @@ mod tests {
         let id = "ab".repeat(32);
         let examples = HELP.examples.iter().map(|example| &*example.replace("$ID", &id).leak());
         let help = HelpLayout { examples: examples.collect::<Vec<_>>().leak(), ..HELP };
-        assert_eq!(help.problems(&Cli::command()), [""; 0]);
+        assert_eq!(help.find_problems(&Cli::command()), [""; 0]);
     }
 }

@@ -9,15 +9,15 @@ use cresset_protocol::log::tile::TILE_WIDTH;
 
 use crate::context::ReplayContext;
 use crate::finding::Findings;
-use crate::formatting::when;
+use crate::formatting::format_rfc3339;
 use crate::log::{LogReplay, ReplaysByLog};
-use crate::membership::log_entry;
+use crate::membership::find_log_entry;
 use crate::replicas::{Replica, Replicas};
 use crate::silence::STALE_SECONDS;
 use crate::verdict::Verdict;
 
 /// Reports missing parts of the logs in scope, and stale logs.
-pub(crate) fn check(
+pub(crate) fn check_coverage(
     cx: &ReplayContext<'_>,
     replicas: &Replicas<'_>,
     replays: &mut ReplaysByLog,
@@ -34,21 +34,21 @@ pub(crate) fn check(
         if lacks_own_bundle && let Some(replay) = replays.get_mut(log) {
             let counts = &mut replay.records.counts;
             counts.openings_missing = replay.records.unopened_count - counts.erased;
-            findings.of_log(Verdict::Incomplete, log, only_a_replica(replay));
+            findings.of_log(Verdict::Incomplete, log, describe_missing_own_bundle(replay));
         }
 
         // Look for signs that the log goes on beyond what the bundles show.
         let Some(replay) = replays.get(log) else { continue };
         let faults = [
-            later_leaves(cx, replay, longest),
-            later_heads(replay, longest, replays),
-            later_receipts(cx, replay, replays),
-            ends_before_period(cx, replay),
+            check_later_leaves(cx, replay, longest),
+            check_later_heads(replay, longest, replays),
+            check_later_receipts(cx, replay, replays),
+            check_period_end(cx, replay),
         ];
         for message in faults.into_iter().flatten() {
             findings.of_log(Verdict::Incomplete, log, message);
         }
-        for message in short_replicas(cx, replay, replicas, replays) {
+        for message in check_replica_sizes(cx, replay, replicas, replays) {
             findings.of_log(Verdict::Incomplete, log, message);
         }
     }
@@ -77,7 +77,7 @@ fn should_grow(replay: &LogReplay) -> bool {
     !replay.records.closed && replay.owner.as_ref().is_none_or(|owner| owner.active)
 }
 
-fn only_a_replica(replay: &LogReplay) -> String {
+fn describe_missing_own_bundle(replay: &LogReplay) -> String {
     let missing = match replay.records.counts.openings_missing {
         0 => String::new(),
         count => format!(" and {count} private openings are missing (leaves {})", replay.records.unopened),
@@ -89,7 +89,7 @@ fn only_a_replica(replay: &LogReplay) -> String {
 }
 
 /// Reports leaves that another bundle has and the hub's own lacks. Ignores HEADS leaves, which a hub adds every few minutes.
-fn later_leaves(cx: &ReplayContext<'_>, replay: &LogReplay, longest: &Replica<'_>) -> Option<String> {
+fn check_later_leaves(cx: &ReplayContext<'_>, replay: &LogReplay, longest: &Replica<'_>) -> Option<String> {
     let end = replay.listed.size.0;
     let paths = LogPaths(replay.listed.log);
 
@@ -124,12 +124,12 @@ fn later_leaves(cx: &ReplayContext<'_>, replay: &LogReplay, longest: &Replica<'_
          the audit with `--until {}`",
         longest.listed.size,
         counts.join(", "),
-        when(earliest.0.saturating_sub(1))
+        format_rfc3339(earliest.0.saturating_sub(1))
     ))
 }
 
 /// Reports if another hub confirmed more of the log than any bundle contains.
-fn later_heads(replay: &LogReplay, longest: &Replica<'_>, replays: &ReplaysByLog) -> Option<String> {
+fn check_later_heads(replay: &LogReplay, longest: &Replica<'_>, replays: &ReplaysByLog) -> Option<String> {
     let named = replays.values().filter_map(|other| Some((*other.named_anywhere.get(&replay.listed.log)?, other)));
     let (size, other) = named.max_by_key(|(size, _)| *size).filter(|(size, _)| *size > longest.listed.size.0)?;
     let by = other.listed.origin.domain();
@@ -138,7 +138,7 @@ fn later_heads(replay: &LogReplay, longest: &Replica<'_>, replays: &ReplaysByLog
 }
 
 /// Reports receipts for leaves beyond the hub's own bundle. Uses the receivers' clocks, so post-dating a leaf cannot hide it.
-fn later_receipts(cx: &ReplayContext<'_>, replay: &LogReplay, replays: &ReplaysByLog) -> Option<String> {
+fn check_later_receipts(cx: &ReplayContext<'_>, replay: &LogReplay, replays: &ReplaysByLog) -> Option<String> {
     let all = replays.values().flat_map(|other| other.records.receipts.iter().map(move |receipt| (other, receipt)));
     let mut later = all.filter(|(_, receipt)| {
         let is_later = receipt.log == replay.listed.log && receipt.index >= replay.listed.size.0;
@@ -150,11 +150,11 @@ fn later_receipts(cx: &ReplayContext<'_>, replay: &LogReplay, replays: &ReplaysB
         later.count() + 1,
         other.listed.origin.domain(),
         first.index,
-        when(first.time.0)
+        format_rfc3339(first.time.0)
     ))
 }
 
-fn ends_before_period(cx: &ReplayContext<'_>, replay: &LogReplay) -> Option<String> {
+fn check_period_end(cx: &ReplayContext<'_>, replay: &LogReplay) -> Option<String> {
     let until = cx.period.until?.0;
     let newest = replay.newest_anywhere.0;
     if !should_grow(replay) || until.saturating_sub(newest) <= STALE_SECONDS {
@@ -163,13 +163,13 @@ fn ends_before_period(cx: &ReplayContext<'_>, replay: &LogReplay) -> Option<Stri
 
     Some(format!(
         "the log is available only up to {}, but the period under audit ends at {}",
-        when(newest),
-        when(until)
+        format_rfc3339(newest),
+        format_rfc3339(until)
     ))
 }
 
 /// Reports replicas that are missing or shorter than the hub's HEADS leaves state. They could hide evidence of a fork.
-fn short_replicas(
+fn check_replica_sizes(
     cx: &ReplayContext<'_>,
     replay: &LogReplay,
     replicas: &Replicas<'_>,
@@ -180,7 +180,7 @@ fn short_replicas(
     }
 
     let mut faults = Vec::new();
-    for (log, &confirmed_size) in &replay.records.named {
+    for (log, &confirmed_size) in &replay.records.reported_sizes {
         // When a new log generation replaces a log, other hubs truncate their copies at the size from which it continues.
         let mut prologues = replays.values().filter_map(|other| other.prologue.as_ref());
         let needed = match prologues.find(|prologue| prologue.log == *log) {
@@ -192,7 +192,7 @@ fn short_replicas(
             continue;
         }
 
-        let name = match cx.chain.as_ref().and_then(|chain| log_entry(chain, log)) {
+        let name = match cx.chain.as_ref().and_then(|chain| find_log_entry(chain, log)) {
             Some((_, entry)) => entry.origin.clone(),
             None => log.to_string(),
         };

@@ -81,7 +81,7 @@ impl WitnessPolicy {
             if words.first().is_none_or(|word| word.starts_with('#')) {
                 continue;
             }
-            parser.line(&words).map_err(line_error)?;
+            parser.parse_line(&words).map_err(line_error)?;
         }
 
         let quorum = parser.quorum.ok_or(WitnessPolicyError::NoQuorum)?;
@@ -91,12 +91,12 @@ impl WitnessPolicy {
 
     /// Whether the policy lists this log; `None` if it lists no logs at all.
     pub fn names_log(&self, origin: &str, keys: &LogKeys) -> Option<bool> {
-        (!self.logs.is_empty()).then(|| self.logs.iter().any(|log| log.is_of(origin, keys)))
+        (!self.logs.is_empty()).then(|| self.logs.iter().any(|log| log.belongs_to_log(origin, keys)))
     }
 
     /// Returns the name of the witness with this origin and these keys.
     pub fn witness_of(&self, origin: &str, keys: &LogKeys) -> Option<&str> {
-        self.witnesses.iter().find(|(_, key)| key.is_of(origin, keys)).map(|(name, _)| name.as_str())
+        self.witnesses.iter().find(|(_, key)| key.belongs_to_log(origin, keys)).map(|(name, _)| name.as_str())
     }
 
     /// Whether these witnesses form a quorum.
@@ -126,7 +126,7 @@ struct WitnessPolicyParser {
 
 impl WitnessPolicyParser {
     /// Adds the definition on one line of a policy file, which is already split into `tokens`.
-    fn line(&mut self, tokens: &[&str]) -> Result<(), &'static str> {
+    fn parse_line(&mut self, tokens: &[&str]) -> Result<(), &'static str> {
         if self.logs.len() + self.witnesses.len() + self.groups.len() >= DEFINITIONS_MAX {
             return Err("too many definitions");
         }
@@ -145,10 +145,10 @@ impl WitnessPolicyParser {
                 if self.witnesses.values().any(|witness| witness.key == key.key) {
                     return Err("duplicate witness key");
                 }
-                self.free(name)?;
+                self.check_name_unused(name)?;
                 self.witnesses.insert((*name).to_owned(), key);
             }
-            ["group", name, needed, members @ ..] if !members.is_empty() => self.group(name, needed, members)?,
+            ["group", name, needed, members @ ..] if !members.is_empty() => self.add_group(name, needed, members)?,
             ["quorum", name] if self.quorum.is_none() => {
                 if *name != NOBODY && !self.is_known(name) {
                     return Err("unknown name");
@@ -162,7 +162,7 @@ impl WitnessPolicyParser {
     }
 
     /// Defines a group that counts as a witness once `threshold` of its members do: `all`, `any` or a number.
-    fn group(&mut self, name: &str, threshold: &str, members: &[&str]) -> Result<(), &'static str> {
+    fn add_group(&mut self, name: &str, threshold: &str, members: &[&str]) -> Result<(), &'static str> {
         let needed = match threshold {
             "all" => members.len(),
             "any" => 1,
@@ -186,7 +186,7 @@ impl WitnessPolicyParser {
             }
         }
 
-        self.free(name)?;
+        self.check_name_unused(name)?;
         self.groups.insert(name.to_owned(), (needed, members.iter().map(|m| (*m).to_owned()).collect()));
         Ok(())
     }
@@ -195,7 +195,7 @@ impl WitnessPolicyParser {
         self.witnesses.contains_key(name) || self.groups.contains_key(name)
     }
 
-    fn free(&self, name: &str) -> Result<(), &'static str> {
+    fn check_name_unused(&self, name: &str) -> Result<(), &'static str> {
         if name == NOBODY || self.is_known(name) { Err("the name is reserved or already defined") } else { Ok(()) }
     }
 }
@@ -235,11 +235,11 @@ mod tests {
     }
 
     fn policy(rest: &str) -> Result<WitnessPolicy, WitnessPolicyError> {
-        let mut text = format!("# members\n\nlog {}\n", verifier_key::to_text(&origin(0), &keys(0)));
+        let mut text = format!("# members\n\nlog {}\n", verifier_key::format_verifier_key(&origin(0), &keys(0)));
         for n in 1..=4 {
             text.push_str(&format!(
                 "\twitness  W{n} {} https://w.example\n",
-                verifier_key::to_text(&origin(n), &keys(n))
+                verifier_key::format_verifier_key(&origin(n), &keys(n))
             ));
         }
         WitnessPolicy::parse(&(text + rest))
@@ -282,7 +282,7 @@ mod tests {
         check("group X any\n", "expected a valid `log`, `witness`, `group` or `quorum` line");
         check("witness W9 junk\n", "invalid verifier key");
         check("quorum\x07 W1\n", "control character");
-        let twice = format!("witness W9 {}\n", verifier_key::to_text(&origin(1), &keys(1)));
+        let twice = format!("witness W9 {}\n", verifier_key::format_verifier_key(&origin(1), &keys(1)));
         check(&twice, "duplicate witness key");
         assert_eq!(policy("").unwrap_err(), WitnessPolicyError::NoQuorum);
     }

@@ -39,16 +39,18 @@ pub struct DisposalCounts {
 /// Collects a log's statements about objects received from other hubs.
 #[derive(Default)]
 pub(crate) struct DisposalTracker {
-    taken: BTreeSet<(LogId, LeafIndex)>,
+    received: BTreeSet<(LogId, LeafIndex)>,
     destroyed: BTreeSet<(LogId, LeafIndex)>,
     kept: BTreeSet<(LogId, LeafIndex)>,
 }
 
 impl DisposalTracker {
-    pub(crate) fn note(&mut self, statement: &SlotStatement) {
+    pub(crate) fn record_statement(&mut self, statement: &SlotStatement) {
         let target = (statement.target().log, statement.target().index);
         let list = match statement {
-            SlotStatement::Receive { outcome: ReceiptOutcome::Admitted | ReceiptOutcome::Held, .. } => &mut self.taken,
+            SlotStatement::Receive { outcome: ReceiptOutcome::Admitted | ReceiptOutcome::Held, .. } => {
+                &mut self.received
+            }
             SlotStatement::Erase { kept_on: None, .. } => &mut self.destroyed,
             SlotStatement::Erase { kept_on: Some(_), .. } => &mut self.kept,
             _ => return,
@@ -59,13 +61,13 @@ impl DisposalTracker {
     }
 
     /// Compares the hub's final declaration with its per-object statements. `has_gaps` is true if the bundle lacks some of them.
-    pub(crate) fn judge(
+    pub(crate) fn check_declaration(
         &self,
         declared: DestructionStatus,
         has_gaps: bool,
     ) -> (DisposalCounts, Vec<(Verdict, String)>) {
         let mut unaccounted = self
-            .taken
+            .received
             .iter()
             .filter(|object| !self.destroyed.contains(object) && !self.kept.contains(object))
             .peekable();
@@ -82,7 +84,7 @@ impl DisposalTracker {
                 "the hub left without accounting for {count} objects that it received; the first is leaf {index} of log {log}"
             );
             // The missing statements may exist if the bundle has gaps, or if the tracker was full.
-            let is_partial = has_gaps || self.taken.len() == OBJECTS_MAX;
+            let is_partial = has_gaps || self.received.len() == OBJECTS_MAX;
             let verdict = if is_partial { Verdict::Incomplete } else { Verdict::Invalid };
             faults.push((verdict, message));
         }
@@ -101,7 +103,7 @@ impl DisposalTracker {
 }
 
 impl DepartureDeclaration {
-    pub(crate) fn words(&self) -> String {
+    pub(crate) fn describe(&self) -> String {
         let declares = if self.some_kept {
             "declares that it destroyed the objects of other hubs, except some that it keeps on a legal ground"
         } else {

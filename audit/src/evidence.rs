@@ -131,12 +131,12 @@ pub fn verify(bytes: &[u8], chain: &RosterChain) -> EvidenceReport {
         domain: hub.domain.clone(),
     });
 
-    match membership::judge(chain, &share) {
+    match membership::verify_fork_evidence(chain, &share) {
         Ok(fork) => EvidenceReport {
             proven: true,
             log,
-            checkpoints: [&fork.older, &fork.newer].map(EvidenceCheckpoint::of).to_vec(),
-            common: fork.common.map(|common| TreeSummary::of(common.size(), common.root())),
+            checkpoints: [&fork.older, &fork.newer].map(EvidenceCheckpoint::from_signed).to_vec(),
+            common: fork.common.map(|common| TreeSummary::new(common.size(), common.root())),
             ..unproven
         },
         Err(reason) => EvidenceReport { reason: Some(reason), log, ..unproven },
@@ -181,13 +181,13 @@ impl EvidenceReport {
 }
 
 impl EvidenceCheckpoint {
-    fn of(signed: &SignedCheckpoint) -> Self {
-        Self { time: signed.timestamp.0, tree: TreeSummary::of(signed.checkpoint.size, signed.checkpoint.root) }
+    fn from_signed(signed: &SignedCheckpoint) -> Self {
+        Self { time: signed.timestamp.0, tree: TreeSummary::new(signed.checkpoint.size, signed.checkpoint.root) }
     }
 }
 
 impl TreeSummary {
-    fn of(size: TreeSize, root: NodeHash) -> Self {
+    fn new(size: TreeSize, root: NodeHash) -> Self {
         Self { size: size.0, root: root.to_string() }
     }
 }

@@ -14,7 +14,7 @@ use cresset_protocol::log::public::EraseCause;
 use cresset_protocol::log::slot::{ReceiptOutcome, SlotStatement};
 use cresset_protocol::object::marking::Tlp;
 
-use crate::formatting::plain;
+use crate::formatting::sanitise;
 use crate::matching::MatchSummary;
 
 /// The data that a replay retains for later queries.
@@ -110,12 +110,12 @@ pub(crate) enum LeafEventKind {
 
 impl LeafEventKind {
     /// Converts a statement into an event kind and its time.
-    pub(crate) fn of(statement: &SlotStatement) -> (Self, u64) {
+    pub(crate) fn from_statement(statement: &SlotStatement) -> (Self, u64) {
         match statement {
             SlotStatement::Receive { outcome, at, reason, .. } => {
-                (Self::Received(*outcome, reason.as_deref().map(|reason| plain(reason).into())), at.0)
+                (Self::Received(*outcome, reason.as_deref().map(|reason| sanitise(reason).into())), at.0)
             }
-            SlotStatement::Erase { kept_on: Some(ground), at, .. } => (Self::Kept(plain(ground).into()), at.0),
+            SlotStatement::Erase { kept_on: Some(ground), at, .. } => (Self::Kept(sanitise(ground).into()), at.0),
             SlotStatement::Erase { cause, at, .. } => (Self::Destroyed(*cause), at.0),
             SlotStatement::Ack { at, .. } => (Self::StoppedServing, at.0),
         }
@@ -139,10 +139,16 @@ impl RetainedLogRecords {
     }
 
     /// Records the RELEASE at index `leaf`, if the query needs it.
-    pub(crate) fn release(&mut self, leaf: u64, time: u64, share: &ReleaseShare, table: &CheckedDecisionTable<'_>) {
+    pub(crate) fn record_release(
+        &mut self,
+        leaf: u64,
+        time: u64,
+        share: &ReleaseShare,
+        table: &CheckedDecisionTable<'_>,
+    ) {
         let reasons = match self.keep {
             RetainedData::Releases => None,
-            RetainedData::Object(uuid) if uuid == share.uuid => Some(Box::new(ReleaseReasons::of(table))),
+            RetainedData::Object(uuid) if uuid == share.uuid => Some(Box::new(ReleaseReasons::from_table(table))),
             RetainedData::Object(_) | RetainedData::Rosters | RetainedData::Nothing => return,
         };
 
@@ -185,7 +191,7 @@ impl RetainedLogRecords {
     }
 
     /// Adds a PUBLISH leaf to the RELEASE at index `release`. `revealed` is its label and format, if the bundle reveals them.
-    pub(crate) fn view(
+    pub(crate) fn record_view(
         &mut self,
         release: u64,
         leaf: u64,
@@ -207,7 +213,7 @@ impl RetainedLogRecords {
     }
 
     /// Records an event whose target is in the log `about`.
-    pub(crate) fn event(&mut self, about: LogId, event: LeafEvent) {
+    pub(crate) fn record_event(&mut self, about: LogId, event: LeafEvent) {
         if matches!(self.keep, RetainedData::Releases | RetainedData::Object(_)) {
             self.events.entry(about).or_default().push(event);
         }
@@ -236,12 +242,12 @@ pub(crate) struct CheckedDecisionTable<'t> {
 }
 
 impl ReleaseReasons {
-    fn of(table: &CheckedDecisionTable<'_>) -> Self {
+    fn from_table(table: &CheckedDecisionTable<'_>) -> Self {
         let audit = table.audit;
         let rules = |recipient: usize| {
             let answers = (0u32..).zip(&audit.classes).filter_map(|(class, _)| audit.answer(class, recipient));
             let refusals = answers.filter(|answer| answer.outcome != Decided::Permit);
-            refusals.filter_map(|answer| answer.rules.first()).map(|rule| plain(rule)).collect()
+            refusals.filter_map(|answer| answer.rules.first()).map(|rule| sanitise(rule)).collect()
         };
         Self {
             is_confirmed: table.is_confirmed,

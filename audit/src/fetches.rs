@@ -11,17 +11,17 @@ use crate::names::HubNameTable;
 use crate::verdict::Verdict;
 
 /// Checks every logged attachment download (Fetch record), and adds it to the object's history in the report.
-pub(crate) fn check(cx: &ReplayContext<'_>, replays: &mut ReplaysByLog, results: &mut ReplayAccumulator) {
-    let Some(names) = cx.chain.as_ref().map(HubNameTable::of) else { return };
+pub(crate) fn check_fetches(cx: &ReplayContext<'_>, replays: &mut ReplaysByLog, results: &mut ReplayAccumulator) {
+    let Some(names) = cx.chain.as_ref().map(HubNameTable::from_chain) else { return };
 
     let mut events = Vec::new();
     for (log, replay) in &*replays {
         let Some(owner) = &replay.owner else { continue };
         for fetch in &replay.records.attachments.fetches {
-            let justification = ground(replay, fetch, replays);
-            let permission = justification.map(|(best, _)| best.standing);
+            let justification = find_best_justification(replay, fetch, replays);
+            let permission = justification.map(|(best, _)| best.permission);
             let hub = names.domain(&fetch.hub);
-            if let Some((verdict, fault)) = fault(replay, fetch, permission) {
+            if let Some((verdict, fault)) = find_fetch_fault(replay, fetch, permission) {
                 let what = format!("{hub} was served the attachment {}, but {fault}", fetch.object.hyphenated());
                 results.findings.of_leaf(verdict, log, fetch.leaf, what);
             }
@@ -30,7 +30,7 @@ pub(crate) fn check(cx: &ReplayContext<'_>, replays: &mut ReplaysByLog, results:
             let Some((FetchJustification { release, .. }, release_log)) = justification else { continue };
             let FetchRecord { leaf, time, .. } = *fetch;
             let what = format!("content served to {hub}");
-            results.journeys.about(
+            results.journeys.add_step_for_leaf(
                 &release_log,
                 release,
                 JourneyStep { by: owner.domain.clone(), index: leaf, time, what },
@@ -48,23 +48,28 @@ pub(crate) fn check(cx: &ReplayContext<'_>, replays: &mut ReplaysByLog, results:
     // The loop above borrows all replays, so the events can be stored only now.
     for (log, release_log, event) in events {
         if let Some(replay) = replays.get_mut(&log) {
-            replay.records.facts.event(release_log, event);
+            replay.records.facts.record_event(release_log, event);
         }
     }
 }
 
 /// Finds the release that best justifies a fetch, in the same log or an earlier generation. Also returns that log's id.
-fn ground(replay: &LogReplay, fetch: &FetchRecord, replays: &ReplaysByLog) -> Option<(FetchJustification, LogId)> {
+fn find_best_justification(
+    replay: &LogReplay,
+    fetch: &FetchRecord,
+    replays: &ReplaysByLog,
+) -> Option<(FetchJustification, LogId)> {
     let hub = |replay: &LogReplay| replay.owner.as_ref().map(|owner| owner.hub);
     let earlier = replays.values().filter(|other| {
         hub(other) == hub(replay) && other.listed.origin.generation() < replay.listed.origin.generation()
     });
-    let earlier = earlier
-        .filter_map(|other| Some((other.records.attachments.ground(fetch.object, &fetch.hub)?, other.listed.log)));
-    earlier.chain(fetch.ground.map(|ground| (ground, replay.listed.log))).max()
+    let earlier = earlier.filter_map(|other| {
+        Some((other.records.attachments.find_justification(fetch.object, &fetch.hub)?, other.listed.log))
+    });
+    earlier.chain(fetch.justification.map(|ground| (ground, replay.listed.log))).max()
 }
 
-fn fault(
+fn find_fetch_fault(
     replay: &LogReplay,
     fetch: &FetchRecord,
     permission: Option<FetchPermission>,

@@ -41,18 +41,18 @@ impl Findings {
 
     /// Adds a finding about a log.
     pub fn of_log(&mut self, verdict: Verdict, log: &LogId, message: impl Into<String>) {
-        self.weigh(verdict, log);
+        self.worsen_log_verdict(verdict, log);
         self.push(verdict, Some(log), None, message.into());
     }
 
     /// Adds a finding about a leaf.
     pub fn of_leaf(&mut self, verdict: Verdict, log: &LogId, index: u64, message: impl Into<String>) {
-        self.weigh(verdict, log);
+        self.worsen_log_verdict(verdict, log);
         self.push(verdict, Some(log), Some(index), message.into());
     }
 
     /// Applies `verdict` to the overall result, even if the affected log is not in scope.
-    pub(crate) fn weigh_in_any_scope(&mut self, verdict: Verdict) {
+    pub(crate) fn worsen_overall_verdict(&mut self, verdict: Verdict) {
         self.bundles = self.bundles.max(Some(verdict));
     }
 
@@ -76,7 +76,7 @@ impl Findings {
         (self.list, self.omitted)
     }
 
-    fn weigh(&mut self, verdict: Verdict, log: &LogId) {
+    fn worsen_log_verdict(&mut self, verdict: Verdict, log: &LogId) {
         let worst = self.logs.entry(*log).or_insert(verdict);
         *worst = verdict.max(*worst);
     }

@@ -87,8 +87,8 @@ pub fn flip_test(
     let mut verdicts = BTreeMap::new();
     let mut unnoticed = Vec::new();
     let mut flips = 0;
-    for flip in positions(&memory, plan) {
-        let Some(altered) = turn(&memory, &flip, plan.resealed) else { continue };
+    for flip in choose_flips(&memory, plan) {
+        let Some(altered) = apply_flip(&memory, &flip, plan.resealed) else { continue };
         let verdict = replay(&altered).verdict();
         *verdicts.entry(verdict.name()).or_default() += 1;
         flips += 1;
@@ -103,7 +103,7 @@ pub fn flip_test(
 }
 
 /// Chooses the bits to flip: some in every file, then more anywhere until the plan's minimum is reached.
-fn positions(memory: &InMemoryBundle, plan: FlipTestPlan) -> BTreeSet<BitFlip> {
+fn choose_flips(memory: &InMemoryBundle, plan: FlipTestPlan) -> BTreeSet<BitFlip> {
     let mut random = SplitMix(plan.seed);
     let mut flips = BTreeSet::new();
 
@@ -147,18 +147,18 @@ fn choose_bit(path: &str, offset: u64, random: &mut SplitMix) -> BitFlip {
     BitFlip { path: path.to_owned(), offset, bit: (random.next() % 8) as u8 }
 }
 
-fn turn<'m>(memory: &'m InMemoryBundle, flip: &BitFlip, resealed: bool) -> Option<AlteredBundle<'m>> {
+fn apply_flip<'m>(memory: &'m InMemoryBundle, flip: &BitFlip, resealed: bool) -> Option<AlteredBundle<'m>> {
     let mut content = memory.0.get(&flip.path)?.clone();
     *content.get_mut(usize::try_from(flip.offset).ok()?)? ^= 1 << flip.bit;
     let mut replaced = BTreeMap::new();
     if resealed {
-        replaced.insert(MANIFEST_PATH.to_owned(), reseal(memory, &flip.path, &content)?);
+        replaced.insert(MANIFEST_PATH.to_owned(), reseal_manifest(memory, &flip.path, &content)?);
     }
     replaced.insert(flip.path.clone(), content);
     Some(AlteredBundle { base: memory, replaced })
 }
 
-fn reseal(memory: &InMemoryBundle, path: &str, content: &[u8]) -> Option<Vec<u8>> {
+fn reseal_manifest(memory: &InMemoryBundle, path: &str, content: &[u8]) -> Option<Vec<u8>> {
     let mut manifest = BundleManifest::decode(memory.0.get(MANIFEST_PATH)?).ok()?;
     let file = manifest.files.iter_mut().find(|file| file.path == path)?;
     *file = BundledFile::of(path, content);

@@ -11,11 +11,11 @@ pub(crate) fn format_error(error: &dyn std::error::Error) -> String {
         text.push_str(&cause.to_string());
         source = cause.source();
     }
-    plain(&text)
+    sanitise(&text)
 }
 
 /// Makes untrusted text safe for a terminal: removes control and bidirectional formatting characters, and truncates it.
-pub(crate) fn plain(text: &str) -> String {
+pub(crate) fn sanitise(text: &str) -> String {
     let harmless = |c: &char| {
         !c.is_control() && !matches!(c, '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
     };
@@ -23,7 +23,7 @@ pub(crate) fn plain(text: &str) -> String {
 }
 
 /// POSIX seconds in RFC 3339.
-pub(crate) fn when(seconds: u64) -> String {
+pub(crate) fn format_rfc3339(seconds: u64) -> String {
     let time = i64::try_from(seconds).ok().and_then(|seconds| jiff::Timestamp::from_second(seconds).ok());
     time.map_or_else(|| seconds.to_string(), |time| time.to_string())
 }
@@ -31,20 +31,20 @@ pub(crate) fn when(seconds: u64) -> String {
 const TEXT_CHARS_MAX: usize = 1_000;
 
 /// Formats a count with its noun, like `1 hub` or `2 hubs`.
-pub(crate) fn count(number: u64, noun: &str) -> String {
-    format!("{} {noun}{}", thousands(number), if number == 1 { "" } else { "s" })
+pub(crate) fn format_count(number: u64, noun: &str) -> String {
+    format!("{} {noun}{}", format_thousands(number), if number == 1 { "" } else { "s" })
 }
 
 /// Formats a number like `12,345`.
-pub(crate) fn thousands(number: u64) -> String {
+pub(crate) fn format_thousands(number: u64) -> String {
     match number / 1_000 {
         0 => number.to_string(),
-        more => format!("{},{:03}", thousands(more), number % 1_000),
+        more => format!("{},{:03}", format_thousands(more), number % 1_000),
     }
 }
 
 /// Joins items like `AT, EE and LU`.
-pub(crate) fn list<T: AsRef<str>>(items: impl IntoIterator<Item = T>) -> String {
+pub(crate) fn format_list<T: AsRef<str>>(items: impl IntoIterator<Item = T>) -> String {
     let items: Vec<String> = items.into_iter().map(|item| item.as_ref().to_owned()).collect();
     match items.split_last() {
         Some((last, others)) if !others.is_empty() => format!("{} and {last}", others.join(", ")),
@@ -53,9 +53,9 @@ pub(crate) fn list<T: AsRef<str>>(items: impl IntoIterator<Item = T>) -> String 
 }
 
 /// The name of a format as `cresset list` shows it: `misp` for `application/vnd.misp.event+json`.
-pub(crate) fn format_name(media_type: &str) -> String {
+pub(crate) fn short_format_name(media_type: &str) -> String {
     let subtype = media_type.split_once('/').map_or(media_type, |(_, subtype)| subtype);
-    plain(subtype.split(['.', '+', ';']).find(|word| !["vnd", "cresset"].contains(word)).unwrap_or(subtype))
+    sanitise(subtype.split(['.', '+', ';']).find(|word| !["vnd", "cresset"].contains(word)).unwrap_or(subtype))
 }
 
 /// The class of a withdrawal, as `cresset withdraw --class` names it.
@@ -69,8 +69,8 @@ pub(crate) const fn class_name(class: WithdrawReason) -> &'static str {
 }
 
 /// Formats a duration in its largest useful unit, like `4 seconds` or `25 days`.
-pub(crate) fn duration(seconds: u64) -> String {
+pub(crate) fn format_duration(seconds: u64) -> String {
     let units = [(86_400_u64, "day"), (3_600, "hour"), (60, "minute")];
     let (length, unit) = units.into_iter().find(|(length, _)| seconds >= 2 * length).unwrap_or((1, "second"));
-    count(seconds / length, unit)
+    format_count(seconds / length, unit)
 }

@@ -76,7 +76,7 @@ cresset_protocol::states! {
 }
 
 /// Returns the hubs whose private records are available for all their logs, and up to which time.
-pub(crate) fn shown_until(
+pub(crate) fn find_hubs_with_complete_records(
     chain: &RosterChain,
     opened: &BTreeSet<LogId>,
     replays: &ReplaysByLog,
@@ -101,7 +101,7 @@ fn find_end_of_records(hub: &HubEntry, opened: &BTreeSet<LogId>, replays: &Repla
 
 impl AuditHistory {
     /// Joins the replayed logs into one history. `opened` lists the logs whose private records are available.
-    pub(crate) fn join(
+    pub(crate) fn from_replays(
         chain: RosterChain,
         policies: BundleSet,
         opened: &BTreeSet<LogId>,
@@ -109,7 +109,7 @@ impl AuditHistory {
         transfers: TransferLedger,
         partners: Vec<Self>,
     ) -> Self {
-        let complete = shown_until(&chain, opened, &replays);
+        let complete = find_hubs_with_complete_records(&chain, opened, &replays);
 
         let mut logs = BTreeMap::new();
         let mut events: BTreeMap<LogId, Vec<LeafEvent>> = BTreeMap::new();
@@ -138,7 +138,7 @@ impl AuditHistory {
             history.events.sort_by_key(|event| (event.target, event.time));
         }
 
-        Self { complete, names: HubNameTable::of(&chain), chain, policies, logs, transfers, partners }
+        Self { complete, names: HubNameTable::from_chain(&chain), chain, policies, logs, transfers, partners }
     }
 
     /// The state of a copy about which the hub logged nothing: `meaning` if its records are complete past `time`, else `Unknown`.
@@ -147,10 +147,10 @@ impl AuditHistory {
     }
 
     /// Returns the names of the hubs, or of individual logs, whose private records are in no bundle.
-    pub(crate) fn without_records(&self) -> Vec<String> {
+    pub(crate) fn list_hubs_without_records(&self) -> Vec<String> {
         let roster = self.chain.current();
         let mut missing = Vec::new();
-        for hub in self.names.all().iter().filter_map(|hub| roster.hub(hub)) {
+        for hub in self.names.hub_ids().iter().filter_map(|hub| roster.hub(hub)) {
             let absent: Vec<_> = hub.logs.iter().filter(|log| !self.logs.contains_key(&log.id)).collect();
             if absent.len() == hub.logs.len() {
                 missing.push(self.names.short_name(&hub.id).to_owned());
@@ -163,7 +163,7 @@ impl AuditHistory {
 
     /// Returns the hubs whose releases were audited, sorted by name. Only for these is the absence of a release meaningful.
     pub(crate) fn audited_hubs(&self) -> Vec<HubId> {
-        let mut hubs = self.names.all();
+        let mut hubs = self.names.hub_ids();
         hubs.retain(|hub| self.logs.values().any(|log| log.is_audited && log.hub == *hub));
         hubs
     }
@@ -185,7 +185,7 @@ impl AuditHistory {
     }
 
     /// Returns the copies of a release: those of its recipients, and those of any other hub that logged a receipt.
-    pub(crate) fn holdings<'h>(&'h self, log: &'h LogHistory, release: &'h ReleaseFacts) -> Vec<RecipientCopy<'h>> {
+    pub(crate) fn list_copies<'h>(&'h self, log: &'h LogHistory, release: &'h ReleaseFacts) -> Vec<RecipientCopy<'h>> {
         let mut copies = BTreeMap::new();
         for portion in &release.portions {
             for &hub in portion.hubs.iter() {
@@ -240,10 +240,10 @@ impl AuditHistory {
         tlp: Tlp,
     ) {
         let is_withdrawn = log
-            .events_about(view)
+            .events_for_leaf(view)
             .any(|event| matches!(event.kind, LeafEventKind::Withdrawn(..)) && !is_supersession(event));
 
-        for event in log.events_about(view) {
+        for event in log.events_for_leaf(view) {
             // A supersession asks for no destruction, so a withdrawal's delay must not count from it.
             if is_withdrawn && is_supersession(event) {
                 continue;
@@ -264,11 +264,11 @@ impl AuditHistory {
                         copy.units = None;
                         copy.is_decided = false;
                     }
-                    copy.note(event);
+                    copy.apply_event(event);
                 }
                 _ => {
                     if let Some(copy) = copies.get_mut(&event.by) {
-                        copy.note(event);
+                        copy.apply_event(event);
                     }
                 }
             }
@@ -288,20 +288,20 @@ impl LogHistory {
     }
 
     /// Returns the events that refer to a release or its views.
-    pub(crate) fn events_of<'h>(&'h self, release: &'h ReleaseFacts) -> impl Iterator<Item = &'h LeafEvent> {
+    pub(crate) fn events_for_release<'h>(&'h self, release: &'h ReleaseFacts) -> impl Iterator<Item = &'h LeafEvent> {
         let leaves = release.views.iter().map(|(leaf, _)| *leaf).chain([release.leaf]);
-        leaves.flat_map(|leaf| self.events_about(leaf))
+        leaves.flat_map(|leaf| self.events_for_leaf(leaf))
     }
 
     /// When and why a view was first withdrawn.
-    pub(crate) fn withdrawal_of(&self, view: u64) -> Option<(u64, WithdrawReason)> {
-        self.events_about(view).find_map(|event| match event.kind {
+    pub(crate) fn find_withdrawal(&self, view: u64) -> Option<(u64, WithdrawReason)> {
+        self.events_for_leaf(view).find_map(|event| match event.kind {
             LeafEventKind::Withdrawn(class, _) => Some((event.time, class)),
             _ => None,
         })
     }
 
-    fn events_about(&self, leaf: u64) -> impl Iterator<Item = &LeafEvent> {
+    fn events_for_leaf(&self, leaf: u64) -> impl Iterator<Item = &LeafEvent> {
         let from = self.events.partition_point(|event| event.target < leaf);
         self.events.get(from..).unwrap_or_default().iter().take_while(move |event| event.target == leaf)
     }
@@ -309,7 +309,7 @@ impl LogHistory {
 
 impl<'h> RecipientCopy<'h> {
     /// Applies an event. Statements may repeat after a restore or have equal times, so keep the first time and ignore their order.
-    fn note(&mut self, event: &'h LeafEvent) {
+    fn apply_event(&mut self, event: &'h LeafEvent) {
         let mut state = self.state;
         match &event.kind {
             LeafEventKind::Received(outcome, _) => {

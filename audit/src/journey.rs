@@ -52,7 +52,7 @@ pub(crate) type ObjectKey = (LogId, ObjectUuid, ObjectVersion);
 
 impl JourneyIndex {
     /// Adds a leaf of the owner's log.
-    pub(crate) fn leaf(&mut self, key: ObjectKey, by: &str, index: u64, time: UnixSeconds, what: String) {
+    pub(crate) fn add_owner_step(&mut self, key: ObjectKey, by: &str, index: u64, time: UnixSeconds, what: String) {
         if !self.by_object.contains_key(&key) && self.by_object.len() >= JOURNEYS_MAX {
             self.omitted += 1;
             return;
@@ -65,11 +65,11 @@ impl JourneyIndex {
             steps: Vec::new(),
             steps_omitted: 0,
         });
-        journey.add(JourneyStep { by: by.to_owned(), index, time: time.0, what });
+        journey.add_step(JourneyStep { by: by.to_owned(), index, time: time.0, what });
     }
 
     /// Removes the object's journey if its only step is the RELEASE. Returns whether the object now has no journey.
-    pub(crate) fn forget(&mut self, key: &ObjectKey) -> bool {
+    pub(crate) fn remove_if_only_released(&mut self, key: &ObjectKey) -> bool {
         match self.by_object.get(key).map(|journey| journey.steps.as_slice()) {
             Some([release]) => {
                 self.by_leaf.remove(&(key.0, release.index));
@@ -80,15 +80,15 @@ impl JourneyIndex {
         }
     }
 
-    pub(crate) fn object_of(&self, log: &LogId, index: u64) -> Option<ObjectKey> {
+    pub(crate) fn find_object(&self, log: &LogId, index: u64) -> Option<ObjectKey> {
         self.by_leaf.get(&(*log, index)).copied()
     }
 
     /// Adds a step to the journey of the object that leaf `target` of `log` publishes.
-    pub(crate) fn about(&mut self, log: &LogId, target: u64, step: JourneyStep) {
-        let key = self.object_of(log, target);
+    pub(crate) fn add_step_for_leaf(&mut self, log: &LogId, target: u64, step: JourneyStep) {
+        let key = self.find_object(log, target);
         if let Some(journey) = key.and_then(|key| self.by_object.get_mut(&key)) {
-            journey.add(step);
+            journey.add_step(step);
         }
     }
 
@@ -99,7 +99,7 @@ impl JourneyIndex {
 }
 
 impl ObjectJourney {
-    fn add(&mut self, step: JourneyStep) {
+    fn add_step(&mut self, step: JourneyStep) {
         if self.steps.len() < STEPS_MAX {
             self.steps.push(step);
         } else {

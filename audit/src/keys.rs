@@ -20,7 +20,7 @@ pub fn policy_lines(source: &dyn BundleSource, consortium: &ConsortiumId) -> Res
     for hub in roster.active_hubs() {
         let newest = hub.current_log().and_then(|log| Some((log, log.keys_at(bundle.manifest().created)?)));
         let Some((log, keys)) = newest else { continue };
-        let key = verifier_key::to_text(&log.origin, keys);
+        let key = verifier_key::format_verifier_key(&log.origin, keys);
         let _ = write!(out, "# {} {}\nlog {key}\nwitness {} {key}\n", hub.country, hub.domain, hub.domain);
     }
     Ok(out)

@@ -49,7 +49,7 @@ impl AuditUsageError {
     }
 
     pub(crate) fn usage(cause: &str, hint: &str) -> Self {
-        Self { cause: printable(cause), hint: printable(hint), exit_code: USAGE }
+        Self { cause: strip_control_characters(cause), hint: strip_control_characters(hint), exit_code: USAGE }
     }
 
     pub(crate) fn not_found(cause: &str, hint: &str) -> Self {
@@ -71,7 +71,7 @@ impl AuditUsageError {
 }
 
 /// Opens the bundle directory or tar archive at `path`. For anything else, the error says what to do instead.
-pub(crate) fn locate(path: &Path) -> Result<Box<dyn BundleSource>, AuditUsageError> {
+pub(crate) fn open_bundle_source(path: &Path) -> Result<Box<dyn BundleSource>, AuditUsageError> {
     let metadata = std::fs::metadata(path).map_err(|error| io_error(path, &error))?;
 
     if metadata.is_dir() {
@@ -79,7 +79,7 @@ pub(crate) fn locate(path: &Path) -> Result<Box<dyn BundleSource>, AuditUsageErr
             Ok(_) => Ok(Box::new(DirectoryBundle::new(path))),
             Err(error) if error.kind() == ErrorKind::NotFound => {
                 let cause = format!("is not a bundle: it has no {MANIFEST_PATH}");
-                Err(AuditUsageError::new(path, cause, hint(path)))
+                Err(AuditUsageError::new(path, cause, suggest_bundle_path(path)))
             }
             Err(error) => Err(io_error(path, &error)),
         };
@@ -98,7 +98,7 @@ pub(crate) fn locate(path: &Path) -> Result<Box<dyn BundleSource>, AuditUsageErr
         }
     }
 
-    Err(AuditUsageError::new(path, "is a file, and not a tar archive", hint(path)))
+    Err(AuditUsageError::new(path, "is a file, and not a tar archive", suggest_bundle_path(path)))
 }
 
 fn read_first_block(path: &Path) -> std::io::Result<Vec<u8>> {
@@ -122,9 +122,9 @@ fn io_error(path: &Path, error: &std::io::Error) -> AuditUsageError {
     }
 }
 
-fn hint(path: &Path) -> String {
+fn suggest_bundle_path(path: &Path) -> String {
     let mut below = Vec::new();
-    bundles_below(path, DEPTH_MAX, &mut below);
+    find_bundles_below(path, DEPTH_MAX, &mut below);
     below.sort();
     below.truncate(NAMED_MAX);
     if !below.is_empty() {
@@ -139,14 +139,14 @@ fn hint(path: &Path) -> String {
     }
 }
 
-fn bundles_below(directory: &Path, depth: usize, found: &mut Vec<String>) {
+fn find_bundles_below(directory: &Path, depth: usize, found: &mut Vec<String>) {
     let Ok(entries) = std::fs::read_dir(directory) else { return };
     for entry in entries.flatten().take(ENTRIES_MAX) {
         let path = entry.path();
         if path.join(MANIFEST_PATH).is_file() {
             found.push(path.display().to_string());
         } else if depth > 1 && path.is_dir() {
-            bundles_below(&path, depth - 1, found);
+            find_bundles_below(&path, depth - 1, found);
         }
     }
 }
@@ -160,6 +160,6 @@ fn open_archive(path: &Path) -> Result<Box<dyn BundleSource>, AuditUsageError> {
 }
 
 /// Strips control characters, because file names from an untrusted archive are printed to the terminal.
-fn printable(text: &str) -> String {
+fn strip_control_characters(text: &str) -> String {
     text.chars().filter(|c| !c.is_control()).collect()
 }

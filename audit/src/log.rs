@@ -20,9 +20,9 @@ use thiserror::Error;
 use crate::bundle::{Bundle, BundleReadError};
 use crate::context::{LogOwner, ReplayAccumulator, ReplayContext};
 use crate::formatting::format_error;
-use crate::membership::log_entry;
+use crate::membership::find_log_entry;
 use crate::records::{RecordChecker, RecordsReplay};
-use crate::tiles::{TreeBuilder, TreeReplayError, raw_leaves};
+use crate::tiles::{TreeBuilder, TreeReplayError, split_encoded_leaves};
 use crate::verdict::Verdict;
 
 pub(crate) type ReplaysByLog = BTreeMap<LogId, LogReplay>;
@@ -46,7 +46,7 @@ pub(crate) struct LogReplay {
 }
 
 /// Replays a log. Adds a finding and returns `None` if it cannot be replayed to its end.
-pub(crate) fn replay<'a>(
+pub(crate) fn replay_log<'a>(
     cx: &ReplayContext<'a>,
     bundle: &'a Bundle<'a>,
     listed: &BundledLog,
@@ -56,7 +56,7 @@ pub(crate) fn replay<'a>(
         Ok(replay) => Some(replay),
         Err(LogReplayError::Bundle(fault) | LogReplayError::Tree(TreeReplayError::Bundle(fault))) => {
             accumulator.findings.of_log(fault.verdict(), &listed.log, format_error(&fault));
-            accumulator.findings.weigh_in_any_scope(fault.verdict());
+            accumulator.findings.worsen_overall_verdict(fault.verdict());
             None
         }
         Err(fault) => {
@@ -78,7 +78,7 @@ struct LogReplayer<'a, 'c> {
     checkpoints: u64,
     newest: Option<(SignedCheckpoint, Vec<u8>)>,
     /// The last checkpoint that was ignored because it was signed with superseded keys.
-    late: Option<Vec<u8>>,
+    ignored_checkpoint: Option<Vec<u8>>,
 }
 
 impl<'a, 'c> LogReplayer<'a, 'c> {
@@ -91,7 +91,7 @@ impl<'a, 'c> LogReplayer<'a, 'c> {
         accumulator: &mut ReplayAccumulator,
     ) -> Result<Self, LogReplayError> {
         let paths = LogPaths(listed.log);
-        let manifest = genesis(bundle, listed)?;
+        let manifest = read_log_manifest(bundle, listed)?;
         if manifest.consortium != cx.consortium {
             return Err(LogReplayError::Genesis("its manifest names another consortium"));
         }
@@ -99,7 +99,7 @@ impl<'a, 'c> LogReplayer<'a, 'c> {
             return Err(LogReplayError::Genesis("its manifest is inconsistent or does not match its origin"));
         }
 
-        let roster_entry = cx.chain.as_ref().and_then(|chain| log_entry(chain, &listed.log));
+        let roster_entry = cx.chain.as_ref().and_then(|chain| find_log_entry(chain, &listed.log));
         let mut owner = None;
         let mut entry = None;
         if let Some((hub, log)) = roster_entry {
@@ -122,7 +122,19 @@ impl<'a, 'c> LogReplayer<'a, 'c> {
 
         let tree = TreeBuilder::new(bundle, paths);
         let listed = listed.clone();
-        Ok(Self { cx, bundle, listed, paths, manifest, entry, owner, tree, checkpoints: 0, newest: None, late: None })
+        Ok(Self {
+            cx,
+            bundle,
+            listed,
+            paths,
+            manifest,
+            entry,
+            owner,
+            tree,
+            checkpoints: 0,
+            newest: None,
+            ignored_checkpoint: None,
+        })
     }
 
     /// Replays every leaf: rebuilds the Merkle tree, verifies each checkpoint against it, and checks the leaf's
@@ -143,17 +155,18 @@ impl<'a, 'c> LogReplayer<'a, 'c> {
             }
             let sidecar = self.read_sidecar(number, width)?;
 
-            for (position, (leaf, raw)) in (0u8..=u8::MAX).zip(leaves.iter().zip(raw_leaves(&bytes))) {
+            for (position, (leaf, raw)) in (0u8..=u8::MAX).zip(leaves.iter().zip(split_encoded_leaves(&bytes))) {
                 self.tree.append(raw)?;
-                while let Some(path) = checkpoints.next_if(|path| size_of(path) == Some(self.tree.size())) {
-                    self.checkpoint(&path)?;
+                while let Some(path) = checkpoints.next_if(|path| parse_checkpoint_size(path) == Some(self.tree.size()))
+                {
+                    self.verify_checkpoint(&path)?;
                 }
 
                 let index = number * TILE_WIDTH + u64::from(position);
                 let item = sidecar.as_ref().and_then(|sidecar| sidecar.get(position));
-                records.take(index, leaf, item, &self.tree)?;
+                records.check_leaf(index, leaf, item, &self.tree)?;
                 if self.newest.as_ref().is_some_and(|(signed, _)| signed.checkpoint.size.0 == index + 1) {
-                    records.signed(index + 1);
+                    records.mark_signed_up_to(index + 1);
                 }
             }
             self.cx.progress.advance(width);
@@ -175,7 +188,7 @@ impl<'a, 'c> LogReplayer<'a, 'c> {
             checkpoints: self.checkpoints,
             newest: checkpoint.timestamp,
             newest_anywhere: checkpoint.timestamp,
-            named_anywhere: records.named.clone(),
+            named_anywhere: records.reported_sizes.clone(),
             prologue: self.manifest.prologue,
             records,
         })
@@ -201,7 +214,7 @@ impl<'a, 'c> LogReplayer<'a, 'c> {
         let (checkpoint, note) = self.newest.take().ok_or(LogReplayError::NoCheckpoint)?;
 
         let covered = checkpoint.checkpoint.size;
-        if self.late.as_ref() == Some(&final_note) {
+        if self.ignored_checkpoint.as_ref() == Some(&final_note) {
             let message =
                 format!("leaves from {covered} on are covered only by checkpoints signed with superseded keys");
             accumulator.findings.of_log(Verdict::Incomplete, &self.listed.log, message);
@@ -212,7 +225,7 @@ impl<'a, 'c> LogReplayer<'a, 'c> {
     }
 
     /// Verifies that a checkpoint is signed with both keys valid at its time, and covers exactly the leaves read so far.
-    fn checkpoint(&mut self, path: &str) -> Result<(), LogReplayError> {
+    fn verify_checkpoint(&mut self, path: &str) -> Result<(), LogReplayError> {
         let note_error = |source| LogReplayError::Checkpoint { path: path.to_owned(), source };
         let bytes = self.bundle.require(path)?;
         let note = std::str::from_utf8(&bytes).map_err(|_| note_error(NoteError::Checkpoint))?;
@@ -224,13 +237,13 @@ impl<'a, 'c> LogReplayer<'a, 'c> {
         // A checkpoint under superseded keys proves nothing, but does not make the log invalid either.
         let signed = match SignedCheckpoint::open(note, &self.listed.origin, keys, &Verifier) {
             Err(_) if self.is_signed_with_expired_keys(note, time) => {
-                self.late = Some(bytes);
+                self.ignored_checkpoint = Some(bytes);
                 return Ok(());
             }
             signed => signed.map_err(note_error)?,
         };
         if self.is_backdated(time) {
-            self.late = Some(bytes);
+            self.ignored_checkpoint = Some(bytes);
             return Ok(());
         }
 
@@ -273,12 +286,12 @@ fn is_active_log(chain: &RosterChain, hub: &HubId, log: &LogId) -> bool {
     hub.status == HubStatus::Active && hub.current_log().is_some_and(|current| current.id == *log)
 }
 
-fn size_of(path: &str) -> Option<u64> {
+fn parse_checkpoint_size(path: &str) -> Option<u64> {
     path.rsplit('/').next()?.parse().ok()
 }
 
 /// Reads the log manifest from the first leaf's commitment opening, which is verified later with all other openings.
-fn genesis(bundle: &Bundle<'_>, listed: &BundledLog) -> Result<LogManifest, LogReplayError> {
+fn read_log_manifest(bundle: &Bundle<'_>, listed: &BundledLog) -> Result<LogManifest, LogReplayError> {
     let paths = LogPaths(listed.log);
     let Some((number, width)) = leaf_bundles(listed.size).next() else {
         return Err(LogReplayError::Genesis("it has no leaves"));

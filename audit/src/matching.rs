@@ -26,7 +26,7 @@ cresset_protocol::states! {
 
 impl MatchSummary {
     /// Requires the exact format and marking of a message, so that no other object can pose as one and escape the release lists.
-    pub(crate) fn of(share: &PublishShare) -> Option<Self> {
+    pub(crate) fn from_publish_share(share: &PublishShare) -> Option<Self> {
         let marking = &share.marking;
         if share.media_type != MEDIA_TYPE || marking.tlp != Tlp::AmberStrict || marking.purposes.len() != 1 {
             return None;

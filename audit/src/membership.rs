@@ -20,7 +20,11 @@ use crate::formatting::format_error;
 use crate::verdict::Verdict;
 
 /// Verifies the rosters of a bundle. `None` if there is none, or version 0 is not the consortium's.
-pub(crate) fn verify(bundle: &Bundle<'_>, consortium: &ConsortiumId, findings: &mut Findings) -> Option<RosterChain> {
+pub(crate) fn verify_rosters(
+    bundle: &Bundle<'_>,
+    consortium: &ConsortiumId,
+    findings: &mut Findings,
+) -> Option<RosterChain> {
     let mut chain: Option<RosterChain> = None;
     for path in bundle.below("roster/") {
         let next = match &chain {
@@ -33,7 +37,7 @@ pub(crate) fn verify(bundle: &Bundle<'_>, consortium: &ConsortiumId, findings: &
             break;
         }
 
-        match take(bundle, path, consortium, chain.take()) {
+        match extend_chain(bundle, path, consortium, chain.take()) {
             Ok(longer) => chain = Some(longer),
             Err(reason) => {
                 findings.of_bundle(Verdict::Invalid, format!("`{path}`: {reason}"));
@@ -56,15 +60,15 @@ pub(crate) fn verify(bundle: &Bundle<'_>, consortium: &ConsortiumId, findings: &
     chain
 }
 
-/// Like [`verify`], with the first finding as the error.
+/// Like [`verify_rosters`], with the first finding as the error.
 pub(crate) fn verify_or_explain(bundle: &Bundle<'_>, consortium: &ConsortiumId) -> Result<RosterChain, String> {
     let mut findings = Findings::default();
-    let chain = verify(bundle, consortium, &mut findings);
+    let chain = verify_rosters(bundle, consortium, &mut findings);
     chain.ok_or_else(|| findings.into_parts().0.into_iter().next().map(|finding| finding.what).unwrap_or_default())
 }
 
 /// Verifies the roster file at `path` and appends it to `chain`. Without a chain, it must be the founding roster.
-fn take(
+fn extend_chain(
     bundle: &Bundle<'_>,
     path: &str,
     consortium: &ConsortiumId,
@@ -98,7 +102,7 @@ fn take(
 ///
 /// # Errors
 /// Returns INCOMPLETE if the bundle lacks the roster, or INVALID if the consortium's roster of that version is different.
-pub(crate) fn named(
+pub(crate) fn find_referenced_roster(
     chain: &RosterChain,
     version: RosterVersion,
     digest: RosterDigest,
@@ -118,7 +122,7 @@ pub(crate) fn named(
 }
 
 /// Returns a log's entry in the newest roster that lists it. Past key periods never change, so that entry has them all.
-pub(crate) fn log_entry<'c>(chain: &'c RosterChain, log: &LogId) -> Option<(&'c HubEntry, &'c LogEntry)> {
+pub(crate) fn find_log_entry<'c>(chain: &'c RosterChain, log: &LogId) -> Option<(&'c HubEntry, &'c LogEntry)> {
     chain.in_force().into_iter().rev().find_map(|roster| roster.log(log))
 }
 
@@ -127,7 +131,7 @@ pub(crate) fn log_entry<'c>(chain: &'c RosterChain, log: &LogId) -> Option<(&'c 
 ///
 /// # Errors
 /// Returns the error message for the newest of those rosters.
-pub(crate) fn judge(chain: &RosterChain, share: &EvidenceShare) -> Result<ProvenFork, String> {
+pub(crate) fn verify_fork_evidence(chain: &RosterChain, share: &EvidenceShare) -> Result<ProvenFork, String> {
     let find_log = |roster: &Arc<VerifiedRoster>| {
         LogDirectory::from_roster(roster.consortium(), roster.body()).log(&share.log).cloned()
     };
@@ -145,7 +149,7 @@ pub(crate) fn judge(chain: &RosterChain, share: &EvidenceShare) -> Result<Proven
 }
 
 /// Whether the keys in a key-change record are valid at `at` in the roster that it names. True if that roster is missing.
-pub(crate) fn lists_epoch(chain: &RosterChain, log: &LogId, share: &KeyEpochShare, at: UnixSeconds) -> bool {
+pub(crate) fn is_key_epoch_listed(chain: &RosterChain, log: &LogId, share: &KeyEpochShare, at: UnixSeconds) -> bool {
     let Some(roster) = chain.by_digest(&share.roster_digest) else { return true };
     let Some((hub, log)) = roster.log(log) else { return false };
     let signs = share.log_keys.as_ref().is_none_or(|keys| log.keys_at(at) == Some(keys));

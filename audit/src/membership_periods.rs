@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use cresset_protocol::membership::chain::RosterChain;
 use cresset_protocol::membership::snapshot::VerifiedRoster;
 
-use crate::formatting::plain;
+use crate::formatting::sanitise;
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct MemberListing {
@@ -26,7 +26,7 @@ pub(crate) enum MemberKind {
 
 /// A period in which consecutive rosters list a member with the same status and roles.
 pub(crate) struct MembershipPeriod {
-    pub(crate) standing: MemberListing,
+    pub(crate) listing: MemberListing,
     /// The first roster version of the period. `since` is its issue time.
     pub(crate) roster: u64,
     pub(crate) since: u64,
@@ -35,7 +35,7 @@ pub(crate) struct MembershipPeriod {
 }
 
 /// Returns all membership periods, sorted by kind, country, name and time.
-pub(crate) fn terms(chain: &RosterChain) -> Vec<MembershipPeriod> {
+pub(crate) fn list_membership_periods(chain: &RosterChain) -> Vec<MembershipPeriod> {
     // The root is no member, so it is listed only if it has changed.
     let lists_root = !chain.root_replacements().is_empty();
 
@@ -45,7 +45,7 @@ pub(crate) fn terms(chain: &RosterChain) -> Vec<MembershipPeriod> {
     for roster in chain.in_force() {
         let version = roster.version().0;
         let issued = roster.body().issued.0;
-        let mut listings = member_listings(roster);
+        let mut listings = list_members(roster);
         if lists_root {
             listings.push(root_listing(roster));
         }
@@ -57,7 +57,7 @@ pub(crate) fn terms(chain: &RosterChain) -> Vec<MembershipPeriod> {
                 ongoing.insert(listing, position);
             } else {
                 ongoing.insert(listing.clone(), periods.len());
-                periods.push(MembershipPeriod { standing: listing, roster: version, since: issued, until: None });
+                periods.push(MembershipPeriod { listing, roster: version, since: issued, until: None });
             }
         }
 
@@ -71,7 +71,7 @@ pub(crate) fn terms(chain: &RosterChain) -> Vec<MembershipPeriod> {
 
     // The sort is stable, so each member's periods stay in order of time.
     periods.sort_by_cached_key(|period| {
-        (period.standing.kind, period.standing.country.clone(), period.standing.name.clone())
+        (period.listing.kind, period.listing.country.clone(), period.listing.name.clone())
     });
     periods
 }
@@ -82,16 +82,16 @@ fn root_listing(roster: &VerifiedRoster) -> MemberListing {
 }
 
 /// Lists a roster's hubs, associates and officers. Only hubs can have another status than active.
-fn member_listings(roster: &VerifiedRoster) -> Vec<MemberListing> {
+fn list_members(roster: &VerifiedRoster) -> Vec<MemberListing> {
     let body = roster.body();
     let mut listings = Vec::new();
 
     for hub in &body.hubs {
-        let roles: Vec<String> = hub.roles.iter().map(|role| plain(role)).collect();
+        let roles: Vec<String> = hub.roles.iter().map(|role| sanitise(role)).collect();
         listings.push(MemberListing {
             kind: MemberKind::Hub,
             country: Some(hub.country.to_string()),
-            name: plain(&hub.domain),
+            name: sanitise(&hub.domain),
             status: hub.status.word(),
             roles: roles.join(" "),
         });
@@ -101,7 +101,7 @@ fn member_listings(roster: &VerifiedRoster) -> Vec<MemberListing> {
         listings.push(MemberListing {
             kind: MemberKind::Associate,
             country: Some(associate.jurisdiction.to_string()),
-            name: plain(&associate.name),
+            name: sanitise(&associate.name),
             status: "active",
             roles: associate.role.word().to_owned(),
         });
@@ -111,7 +111,7 @@ fn member_listings(roster: &VerifiedRoster) -> Vec<MemberListing> {
         listings.push(MemberListing {
             kind: MemberKind::Officer,
             country: None,
-            name: plain(&officer.role),
+            name: sanitise(&officer.role),
             status: "active",
             roles: String::new(),
         });

@@ -6,7 +6,7 @@ use cresset_protocol::ids::HubId;
 use cresset_protocol::membership::chain::RosterChain;
 use cresset_protocol::membership::roster::HubEntry;
 
-use crate::formatting::plain;
+use crate::formatting::sanitise;
 
 /// The placeholder name of a hub that no roster lists. A record with such a hub is INVALID.
 const UNLISTED: &str = "unlisted hub";
@@ -21,12 +21,12 @@ struct HubNameEntry {
 }
 
 impl HubNameTable {
-    pub(crate) fn of(chain: &RosterChain) -> Self {
+    pub(crate) fn from_chain(chain: &RosterChain) -> Self {
         let hubs: BTreeMap<HubId, &HubEntry> =
             chain.in_force().into_iter().flat_map(|roster| roster.hubs()).map(|hub| (hub.id, hub)).collect();
         let name = |hub: &HubEntry| HubNameEntry {
             country: hub.country.to_string(),
-            domain: plain(&hub.domain),
+            domain: sanitise(&hub.domain),
             is_only_one_of_country: hubs.values().filter(|other| other.country == hub.country).count() == 1,
         };
         Self(hubs.values().map(|hub| (hub.id, name(hub))).collect())
@@ -48,14 +48,14 @@ impl HubNameTable {
     }
 
     /// All hubs, sorted by short name.
-    pub(crate) fn all(&self) -> Vec<HubId> {
+    pub(crate) fn hub_ids(&self) -> Vec<HubId> {
         let mut hubs: Vec<HubId> = self.0.keys().copied().collect();
         hubs.sort_by_key(|hub| self.short_name(hub));
         hubs
     }
 
     /// Resolves country codes, domains or ids to hubs.
-    pub(crate) fn find(&self, names: &[String]) -> Result<Vec<HubId>, String> {
+    pub(crate) fn resolve_names(&self, names: &[String]) -> Result<Vec<HubId>, String> {
         let mut found = Vec::new();
         for text in names {
             let is_match = |(id, name): &(&HubId, &HubNameEntry)| {
@@ -66,7 +66,7 @@ impl HubNameTable {
             if found.len() == before {
                 let known: Vec<String> =
                     self.0.values().map(|name| format!("{} ({})", name.country, name.domain)).collect();
-                return Err(format!("unknown hub `{}`; the roster lists: {}", plain(text), known.join(", ")));
+                return Err(format!("unknown hub `{}`; the roster lists: {}", sanitise(text), known.join(", ")));
             }
         }
         Ok(found)

@@ -6,7 +6,7 @@ use cresset_protocol::membership::chain::RosterChain;
 use serde::Serialize;
 
 use crate::context::ReplayContext;
-use crate::formatting::{count, duration, when};
+use crate::formatting::{format_count, format_duration, format_rfc3339};
 use crate::log::{LogReplay, ReplaysByLog};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -17,7 +17,7 @@ pub(crate) enum Notice {
 }
 
 /// The notices that overlap the audited period: silences by log and time, then rosters by version.
-pub(crate) fn collect(cx: &ReplayContext<'_>, replays: &ReplaysByLog) -> Vec<Notice> {
+pub(crate) fn collect_notices(cx: &ReplayContext<'_>, replays: &ReplaysByLog) -> Vec<Notice> {
     let mut logs: Vec<&LogReplay> = replays.values().filter(|log| cx.scope.contains(&log.listed.log)).collect();
     logs.sort_by_key(|log| log.listed.origin.to_string());
 
@@ -30,7 +30,7 @@ pub(crate) fn collect(cx: &ReplayContext<'_>, replays: &ReplaysByLog) -> Vec<Not
             until,
         }));
     }
-    notices.extend(cx.chain.iter().flat_map(|chain| expired_rosters(chain, &logs)));
+    notices.extend(cx.chain.iter().flat_map(|chain| find_expired_rosters(chain, &logs)));
 
     notices.retain(|notice| {
         let (Notice::Silence { from, until, .. } | Notice::ExpiredRoster { from, until, .. }) = notice;
@@ -39,7 +39,7 @@ pub(crate) fn collect(cx: &ReplayContext<'_>, replays: &ReplaysByLog) -> Vec<Not
     notices
 }
 
-fn expired_rosters(chain: &RosterChain, logs: &[&LogReplay]) -> Vec<Notice> {
+fn find_expired_rosters(chain: &RosterChain, logs: &[&LogReplay]) -> Vec<Notice> {
     let rosters = chain.in_force();
     let end_of_logs = logs.iter().map(|log| log.newest.0).max().unwrap_or(0);
     let ends = rosters.iter().skip(1).map(|next| next.body().issued.0).chain([end_of_logs]);
@@ -62,16 +62,21 @@ impl fmt::Display for Notice {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Silence { origin, from, until } => {
-                let length = duration(until - from);
-                write!(f, "{origin} logged nothing from {} until {} ({length})", when(*from), when(*until))
+                let length = format_duration(until - from);
+                write!(
+                    f,
+                    "{origin} logged nothing from {} until {} ({length})",
+                    format_rfc3339(*from),
+                    format_rfc3339(*until)
+                )
             }
             Self::ExpiredRoster { version, from, until, releases } => {
-                let start = when(*from);
-                let end = when(*until);
-                let length = duration(until - from);
+                let start = format_rfc3339(*from);
+                let end = format_rfc3339(*until);
+                let length = format_duration(until - from);
                 write!(f, "roster version {version} expired at {start} and was in use until {end} ({length})")?;
 
-                write!(f, "; the bundles show {} under it in that time", count(*releases, "release"))?;
+                write!(f, "; the bundles show {} under it in that time", format_count(*releases, "release"))?;
                 if *releases > 0 {
                     write!(f, ": see `cresset-audit releases --since {start} --until {end}`")?;
                 }

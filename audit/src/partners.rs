@@ -37,14 +37,15 @@ pub(crate) struct TransferContext {
     pub(crate) hub: HubId,
     pub(crate) time: u64,
     /// The newest roster version that the hub must have adopted by that time.
-    pub(crate) known: RosterVersion,
+    pub(crate) known_roster: RosterVersion,
 }
 
 impl PartnerAgreements {
-    pub(crate) fn of(chain: Option<&RosterChain>) -> Self {
+    pub(crate) fn from_chain(chain: Option<&RosterChain>) -> Self {
         let rosters = chain.map(RosterChain::in_force).unwrap_or_default();
         // A roster with a malformed extension is valid, and has no partners.
-        let version = |roster: &Arc<VerifiedRoster>| (roster.clone(), Partners::of_roster(roster).unwrap_or_default());
+        let version =
+            |roster: &Arc<VerifiedRoster>| (roster.clone(), Partners::from_roster(roster).unwrap_or_default());
         let mut agreements = Self { versions: rosters.into_iter().map(version).collect(), ..Self::default() };
         let has_bridge = agreements.entries().any(|partner| partner.link == PartnerLinkKind::Bridge);
         agreements.has_bridge = has_bridge;
@@ -57,7 +58,7 @@ impl PartnerAgreements {
     }
 
     /// The roster's latest name for a consortium, or else the start of its id.
-    pub(crate) fn name(&self, consortium: &ConsortiumId) -> String {
+    pub(crate) fn partner_name(&self, consortium: &ConsortiumId) -> String {
         let entry = self.entries().filter(|partner| partner.consortium == *consortium).last();
         entry.map_or_else(|| consortium.to_string().chars().take(ID_DIGITS).collect(), |partner| partner.name.clone())
     }
@@ -68,7 +69,7 @@ impl PartnerAgreements {
         for consortium in &partners {
             let path = format!("{PARTNERS_DIRECTORY}/{consortium}.cbor");
             for bundle in bundles {
-                match chain_in(bundle, &path, consortium) {
+                match read_partner_chain(bundle, &path, consortium) {
                     Ok(Some(chain)) => self.add_chain(chain, findings),
                     Ok(None) => {}
                     Err(reason) => findings.of_bundle(Verdict::Invalid, format!("`{path}`: {reason}")),
@@ -88,7 +89,7 @@ impl PartnerAgreements {
         let length = |chain: &RosterChain| (chain.current().version(), chain.iter().count());
         let (short, long) = if length(&chain) > length(&known) { (known, chain) } else { (chain, known) };
         if let Some(twin) = short.iter().find(|roster| long.by_digest(&roster.digest()).is_none()) {
-            let name = self.name(&consortium);
+            let name = self.partner_name(&consortium);
             let version = twin.version();
             findings.of_bundle(Verdict::Diverged, format!("partner `{name}` has two rosters of version {version}"));
         }
@@ -96,15 +97,15 @@ impl PartnerAgreements {
     }
 
     /// Returns the partner entry with the highest TLP ceiling that permits transfers between the hub and `consortium`.
-    pub(crate) fn permit(
+    pub(crate) fn find_permitting_agreement(
         &self,
         transfer: &TransferContext,
         consortium: &ConsortiumId,
     ) -> Result<&Partner, &'static str> {
         // Narrow the entries down one condition at a time, so that the error names the one that failed.
         let mut candidates = Vec::new();
-        for (roster, partners) in self.followed(transfer) {
-            if let Some(partner) = partners.of_consortium(consortium) {
+        for (roster, partners) in self.candidate_rosters(transfer) {
+            if let Some(partner) = partners.find_by_consortium(consortium) {
                 candidates.push((roster, partner));
             }
         }
@@ -129,13 +130,13 @@ impl PartnerAgreements {
 
     /// Whether the hub has the role that this link type (bridge or air gap) requires, in any roster that it may have used.
     pub(crate) fn has_role_for(&self, transfer: &TransferContext, link: PartnerLinkKind) -> bool {
-        self.followed(transfer)
-            .any(|(roster, _)| roster.hub(&transfer.hub).is_some_and(|hub| PartnerLinkKind::of(hub) == link))
+        self.candidate_rosters(transfer)
+            .any(|(roster, _)| roster.hub(&transfer.hub).is_some_and(|hub| PartnerLinkKind::for_hub(hub) == link))
     }
 
     /// The rosters that the hub may have used: the version that it had logged, and any issued since.
-    fn followed(&self, transfer: &TransferContext) -> impl Iterator<Item = &(Arc<VerifiedRoster>, Partners)> {
-        let known = transfer.known;
+    fn candidate_rosters(&self, transfer: &TransferContext) -> impl Iterator<Item = &(Arc<VerifiedRoster>, Partners)> {
+        let known = transfer.known_roster;
         let latest = transfer.time.saturating_add(GRACE_SECONDS);
         self.versions.iter().filter(move |(roster, _)| {
             roster.version() == known || (roster.version() > known && roster.body().issued.0 <= latest)
@@ -143,7 +144,11 @@ impl PartnerAgreements {
     }
 }
 
-fn chain_in(bundle: &Bundle<'_>, path: &str, consortium: &ConsortiumId) -> Result<Option<RosterChain>, String> {
-    let bytes = bundle.unlisted(path, ROSTER_CHAIN_BYTES_MAX).map_err(|error| format_error(&error))?;
+fn read_partner_chain(
+    bundle: &Bundle<'_>,
+    path: &str,
+    consortium: &ConsortiumId,
+) -> Result<Option<RosterChain>, String> {
+    let bytes = bundle.read_unlisted(path, ROSTER_CHAIN_BYTES_MAX).map_err(|error| format_error(&error))?;
     bytes.map(|bytes| chain_of_file(&bytes, consortium)).transpose()
 }

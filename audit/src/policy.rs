@@ -7,7 +7,7 @@ use cresset_protocol::log::public::PolicyShare;
 use cresset_protocol::membership::chain::RosterChain;
 use serde::Serialize;
 
-use crate::formatting::plain;
+use crate::formatting::sanitise;
 
 /// Maximum number of policy changes reported per log. Further ones are only counted.
 pub const POLICIES_MAX: usize = 1_000;
@@ -48,10 +48,10 @@ impl PolicyTracker {
         Self { in_force, ..Self::default() }
     }
 
-    pub(crate) fn take(&mut self, from: u64, time: u64, share: PolicyShare, known: &BundleSet) {
+    pub(crate) fn record_change(&mut self, from: u64, time: u64, share: PolicyShare, known: &BundleSet) {
         if self.changes.len() < POLICIES_MAX {
-            let bundles = share.bundles.iter().map(|digest| BundleInForce::of(digest, known)).collect();
-            self.changes.push(PolicyInForce { from, time, engine: plain(&share.engine), bundles });
+            let bundles = share.bundles.iter().map(|digest| BundleInForce::from_digest(digest, known)).collect();
+            self.changes.push(PolicyInForce { from, time, engine: sanitise(&share.engine), bundles });
         } else {
             self.omitted += 1;
         }
@@ -59,7 +59,7 @@ impl PolicyTracker {
     }
 
     /// Checks the policy bundles that a RELEASE refers to, and returns the problem, if any.
-    pub(crate) fn fault(
+    pub(crate) fn find_release_fault(
         &self,
         share: &ReleaseShare,
         rosters: Option<&RosterChain>,
@@ -86,10 +86,10 @@ impl PolicyTracker {
 }
 
 impl BundleInForce {
-    fn of(digest: &PolicyDigest, known: &BundleSet) -> Self {
+    fn from_digest(digest: &PolicyDigest, known: &BundleSet) -> Self {
         let name = known
             .get(digest)
-            .map(|bundle| format!("{} {} version {}", bundle.layer.name(), plain(&bundle.name), bundle.version));
+            .map(|bundle| format!("{} {} version {}", bundle.layer.name(), sanitise(&bundle.name), bundle.version));
         Self { digest: digest.to_string(), name }
     }
 }

@@ -11,7 +11,7 @@ use crate::records::Receipt;
 use crate::verdict::Verdict;
 
 /// Checks every receipt whose sender's bundle is available. [`crate::coverage`] handles receipts for leaves beyond that bundle.
-pub(crate) fn check(cx: &ReplayContext<'_>, replays: &mut ReplaysByLog, findings: &mut Findings) {
+pub(crate) fn check_receipts(cx: &ReplayContext<'_>, replays: &mut ReplaysByLog, findings: &mut Findings) {
     let mut confirmed: BTreeMap<LogId, u64> = BTreeMap::new();
     for receiver in replays.values() {
         let Some(owner) = &receiver.owner else { continue };

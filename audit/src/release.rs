@@ -40,7 +40,7 @@ pub(crate) struct ReleaseEvaluation {
     pub(crate) decisions: Option<u64>,
     pub(crate) faults: Vec<(Verdict, String)>,
     /// A description of the release for the object's journey.
-    pub(crate) words: String,
+    pub(crate) description: String,
     /// The hubs that were excluded although the roster lists them as active, and the time of the decision.
     pub(crate) left_out: (Vec<HubId>, UnixSeconds),
 }
@@ -52,7 +52,7 @@ impl ReleaseEvaluation {
             open: OpenRelease::new(index, share, None),
             table: None,
             decisions: None,
-            words: format!("release: {fault}"),
+            description: format!("release: {fault}"),
             left_out: (Vec::new(), UnixSeconds(0)),
             faults: vec![(verdict, fault)],
         }
@@ -60,7 +60,7 @@ impl ReleaseEvaluation {
 }
 
 /// Verifies a RELEASE against its auditor-only part, which contains the table of policy decisions.
-pub(crate) fn judge(
+pub(crate) fn evaluate_release(
     index: LeafIndex,
     leaf: &Leaf,
     share: ReleaseShare,
@@ -97,7 +97,7 @@ pub(crate) fn judge(
     let description = describe_table(&table, bytes, decisions);
     let left_out = (list_excluded_hubs(&table, &share, chain), table.situation.now);
     let open = OpenRelease::new(index, share, Some(&table));
-    ReleaseEvaluation { open, table: Some(table), decisions, faults, words: description, left_out }
+    ReleaseEvaluation { open, table: Some(table), decisions, faults, description, left_out }
 }
 
 /// Decodes a decision table, after checking that it is the one that the RELEASE names.
@@ -153,7 +153,7 @@ fn describe_table(table: &ReleaseAudit, bytes: &[u8], decisions: Option<u64>) ->
         table.unit_count(),
         table.classes.len(),
         table.recipients.len(),
-        approved_by(table),
+        format_approval(table),
         Interventions::of_record(bytes).map(|overrides| format!("; {overrides}")).unwrap_or_default()
     )
 }
@@ -168,7 +168,7 @@ fn list_excluded_hubs(table: &ReleaseAudit, share: &ReleaseShare, chain: Option<
 }
 
 /// Formats the approval, if any, like `; published by user 1001, approved by user 1002`.
-fn approved_by(table: &ReleaseAudit) -> String {
+fn format_approval(table: &ReleaseAudit) -> String {
     let Some(approval) = &table.approval else { return String::new() };
     let users: Vec<String> = approval.approvers.iter().map(|approver| approver.user.to_string()).collect();
     format!("; published by user {}, approved by user {}", approval.publisher, users.join(", "))
@@ -182,7 +182,7 @@ fn compare_with_roster(
     chain: Option<&RosterChain>,
 ) -> Vec<(Verdict, String)> {
     let Some(chain) = chain else { return Vec::new() };
-    let roster = match crate::membership::named(chain, share.roster_version, share.roster_digest) {
+    let roster = match crate::membership::find_referenced_roster(chain, share.roster_version, share.roster_digest) {
         Ok(roster) => roster,
         Err(fault) => return vec![fault],
     };

@@ -10,7 +10,7 @@ use cresset_protocol::membership::chain::RosterChain;
 use thiserror::Error;
 
 use crate::alerts::AlertReport;
-use crate::anchor::{anchoring, confirmed_until};
+use crate::anchor::{find_confirmed_time, tally_confirmations};
 use crate::bundle::{Bundle, BundleReadError};
 use crate::context::{ReplayAccumulator, ReplayContext};
 use crate::demand::{ConfirmationRequirement, QuorumFraction};
@@ -62,7 +62,7 @@ pub fn replay(request: &ReplayRequest<'_>) -> Report {
     try_replay(request).unwrap_or_else(|unreadable| {
         let mut accumulator = ReplayAccumulator::default();
         accumulator.findings.of_bundle(Verdict::Incomplete, format_error(&unreadable));
-        not_replayed(request, &ReplayOptions::default(), accumulator)
+        build_report_without_replay(request, &ReplayOptions::default(), accumulator)
     })
 }
 
@@ -95,18 +95,18 @@ pub fn examine_across(
     if request.sources.is_empty() {
         accumulator.findings.of_bundle(Verdict::Incomplete, "no bundle was provided");
     }
-    let bundles = open(&request.sources, 0, options, &mut accumulator.findings)?;
-    let partner_bundles = open(&partners.sources, request.sources.len(), options, &mut accumulator.findings)?;
-    let consortium = consortium(request, &bundles, &mut accumulator.findings);
+    let bundles = open_bundles(&request.sources, 0, options, &mut accumulator.findings)?;
+    let partner_bundles = open_bundles(&partners.sources, request.sources.len(), options, &mut accumulator.findings)?;
+    let consortium = determine_consortium(request, &bundles, &mut accumulator.findings);
 
     // Stop if any bundle is altered or belongs to another consortium.
     let has_faults = accumulator.findings.worst_of_bundles().is_some();
     let (Some(consortium), false) = (consortium, has_faults) else {
-        return Ok(ReplayOutput { report: not_replayed(request, options, accumulator), history: None });
+        return Ok(ReplayOutput { report: build_report_without_replay(request, options, accumulator), history: None });
     };
 
-    let mut home = ConsortiumBundles::of(consortium, bundles, accumulator);
-    let mut partner_sides = home.partners(partner_bundles, &partners.consortia);
+    let mut home = ConsortiumBundles::new(consortium, bundles, accumulator);
+    let mut partner_sides = home.group_partner_bundles(partner_bundles, &partners.consortia);
 
     // A roster chain is verified by its consortium id, so every consortium's replay can use it, whoever supplied it.
     let own_chains = partner_sides.iter().chain([&home]).filter_map(|side| side.chain.clone());
@@ -121,7 +121,7 @@ pub fn examine_across(
     let mut results = PartnerResults::new();
     for side in partner_sides {
         let id = side.consortium;
-        let name = home.agreements.name(&side.consortium);
+        let name = home.agreements.partner_name(&side.consortium);
         let ReplayOutput { report, history } = side.replay_as_partner(request, options);
         if report.verdict() > Verdict::Witnessed {
             let cause = describe_verdict_cause(&report);
@@ -132,13 +132,13 @@ pub fn examine_across(
         histories.extend(history);
     }
 
-    Ok(replay_side(request, options, home, histories, &results))
+    Ok(replay_consortium(request, options, home, histories, &results))
 }
 
 /// Describes the first finding that led to a report's verdict, or else the verdict itself.
 fn describe_verdict_cause(report: &Report) -> String {
     match report.findings.iter().find(|finding| finding.verdict == report.verdict) {
-        Some(finding) => report.finding_in_words(finding),
+        Some(finding) => report.format_finding(finding),
         None => report.verdict().words().to_owned(),
     }
 }
@@ -153,15 +153,15 @@ struct ConsortiumBundles<'s> {
 }
 
 impl<'s> ConsortiumBundles<'s> {
-    fn of(consortium: ConsortiumId, bundles: Vec<Bundle<'s>>, mut accumulator: ReplayAccumulator) -> Self {
-        let chain = rosters(&bundles, &consortium, &mut accumulator.findings);
-        let mut agreements = PartnerAgreements::of(chain.as_ref());
+    fn new(consortium: ConsortiumId, bundles: Vec<Bundle<'s>>, mut accumulator: ReplayAccumulator) -> Self {
+        let chain = select_longest_chain(&bundles, &consortium, &mut accumulator.findings);
+        let mut agreements = PartnerAgreements::from_chain(chain.as_ref());
         agreements.read_chains(&bundles, &mut accumulator.findings);
         Self { consortium, bundles, chain, agreements, accumulator }
     }
 
     /// Groups the partners' bundles by consortium. Each consortium must be listed in our rosters or in `named`.
-    fn partners(&mut self, bundles: Vec<Bundle<'s>>, named: &[ConsortiumId]) -> Vec<Self> {
+    fn group_partner_bundles(&mut self, bundles: Vec<Bundle<'s>>, named: &[ConsortiumId]) -> Vec<Self> {
         let mut by_consortium: BTreeMap<ConsortiumId, Vec<Bundle<'s>>> = BTreeMap::new();
         for bundle in bundles {
             by_consortium.entry(bundle.manifest().consortium).or_default().push(bundle);
@@ -171,7 +171,7 @@ impl<'s> ConsortiumBundles<'s> {
         for (id, bundles) in by_consortium {
             let is_known = named.contains(&id) || self.agreements.entries().any(|partner| partner.consortium == id);
             if is_known && id != self.consortium {
-                sides.push(Self::of(id, bundles, ReplayAccumulator::default()));
+                sides.push(Self::new(id, bundles, ReplayAccumulator::default()));
             } else {
                 let message = format!(
                     "a partner's bundle is of consortium {id}, which no roster lists as a partner: check the bundle, or name that \
@@ -201,13 +201,13 @@ impl<'s> ConsortiumBundles<'s> {
         // Only the `journey` query needs a partner's releases. Transfers are always retained.
         let keep = if matches!(options.keep, RetainedData::Object(_)) { options.keep } else { RetainedData::Rosters };
         let options = ReplayOptions { since: options.since, concerning: Vec::new(), keep, observer: options.observer };
-        replay_side(&request, &options, self, Vec::new(), &PartnerResults::new())
+        replay_consortium(&request, &options, self, Vec::new(), &PartnerResults::new())
     }
 }
 
 /// Replays all logs of one consortium, checks them against each other and against `partners`, and builds the
 /// report.
-fn replay_side(
+fn replay_consortium(
     request: &ReplayRequest<'_>,
     options: &ReplayOptions<'_>,
     side: ConsortiumBundles<'_>,
@@ -215,15 +215,15 @@ fn replay_side(
     partner_results: &PartnerResults,
 ) -> ReplayOutput {
     let ConsortiumBundles { consortium, bundles, chain, agreements, mut accumulator } = side;
-    let replicas = Replicas::of(&bundles);
+    let replicas = Replicas::from_bundles(&bundles);
     let log_sizes = bundles.iter().flat_map(|bundle| &bundle.manifest().logs).map(|listed| listed.size.0);
     let cx = ReplayContext {
         consortium,
-        policies: policies(&bundles, &mut accumulator.findings),
+        policies: load_policies(&bundles, &mut accumulator.findings),
         suspensions: Suspensions::read(&bundles, chain.as_ref(), &mut accumulator.findings),
-        scope: AuditScope::of(request, &bundles, chain.as_ref(), &mut accumulator.findings),
-        signatures: signatures(&bundles, chain.as_ref(), &mut accumulator.findings),
-        concerning: concerning(options, chain.as_ref(), &mut accumulator.findings),
+        scope: AuditScope::select_logs(request, &bundles, chain.as_ref(), &mut accumulator.findings),
+        signatures: verify_bundle_signatures(&bundles, chain.as_ref(), &mut accumulator.findings),
+        concerning: resolve_concerned_hubs(options, chain.as_ref(), &mut accumulator.findings),
         chain,
         agreements,
         opened: bundles.iter().filter_map(Bundle::proven_own_log).map(|listed| listed.log).collect(),
@@ -235,36 +235,39 @@ fn replay_side(
     };
 
     // Replay each log by itself. Statements about other logs' objects wait until all objects are known.
-    let mut replays = replicas.replay(&cx, &mut accumulator);
+    let mut replays = replicas.replay_all(&cx, &mut accumulator);
     for (log, index, step) in std::mem::take(&mut accumulator.statements.list) {
-        accumulator.journeys.about(&log, index, step);
+        accumulator.journeys.add_step_for_leaf(&log, index, step);
     }
 
     // These checks need the results of all logs.
     check_trust_anchors(request, &cx.scope, &replays, &mut accumulator.findings);
-    receipts::check(&cx, &mut replays, &mut accumulator.findings);
-    fetches::check(&cx, &mut replays, &mut accumulator);
-    let transfers = transfer_checks::check(&cx, &mut replays, &mut partners, &mut accumulator.findings);
-    coverage::check(&cx, &replicas, &mut replays, &mut accumulator.findings);
+    receipts::check_receipts(&cx, &mut replays, &mut accumulator.findings);
+    fetches::check_fetches(&cx, &mut replays, &mut accumulator);
+    let transfers = transfer_checks::check_transfers(&cx, &mut replays, &mut partners, &mut accumulator.findings);
+    coverage::check_coverage(&cx, &replicas, &mut replays, &mut accumulator.findings);
 
     let parts = ReportParts {
         consortium: Some(consortium),
         chosen_by: Some(cx.scope.chosen_by),
         logs: build_log_reports(&cx, request, &replicas, &replays, &accumulator.findings),
-        bundles: bundles.iter().map(|bundle| BundleReport::of(bundle, cx.signatures.get(&bundle.digest()))).collect(),
-        rosters: cx.chain.as_ref().map(|chain| RosterReport::of(chain, &cx.suspensions)),
+        bundles: bundles
+            .iter()
+            .map(|bundle| BundleReport::from_bundle(bundle, cx.signatures.get(&bundle.digest())))
+            .collect(),
+        rosters: cx.chain.as_ref().map(|chain| RosterReport::from_chain(chain, &cx.suspensions)),
         alerts: build_alert_report(&cx, &replays),
-        notices: notices::collect(&cx, &replays),
-        transfers: PartnerReport::all_of(&transfers, &cx.period, partner_results),
-        titles: ObjectTitles::of(&bundles),
+        notices: notices::collect_notices(&cx, &replays),
+        transfers: PartnerReport::from_ledger(&transfers, &cx.period, partner_results),
+        titles: ObjectTitles::from_bundles(&bundles),
     };
     let history = match cx.chain {
         Some(chain) if options.keep != RetainedData::Nothing => {
-            Some(AuditHistory::join(chain, cx.policies, &cx.opened, replays, transfers, partners))
+            Some(AuditHistory::from_replays(chain, cx.policies, &cx.opened, replays, transfers, partners))
         }
         _ => None,
     };
-    ReplayOutput { report: Report::conclude(request, options, parts, accumulator), history }
+    ReplayOutput { report: Report::from_parts(request, options, parts, accumulator), history }
 }
 
 /// Reports on each log, with how far other hubs have confirmed it.
@@ -281,13 +284,13 @@ fn build_log_reports(
         let in_scope = cx.scope.contains(log);
         let worst = findings.worst_of(log);
         let Some(replay) = replays.get(log) else {
-            reports.push(LogReport::failed(primary.listed, in_scope, worst));
+            reports.push(LogReport::for_failed_replay(primary.listed, in_scope, worst));
             continue;
         };
 
-        let tally = anchoring(replay, replays, cx.chain.as_ref(), &request.demand);
-        let until = confirmed_until(primary, tally.confirmed_size);
-        reports.push(LogReport::of(replay, in_scope, tally, until, worst));
+        let tally = tally_confirmations(replay, replays, cx.chain.as_ref(), &request.demand);
+        let until = find_confirmed_time(primary, tally.confirmed_size);
+        reports.push(LogReport::from_replay(replay, in_scope, tally, until, worst));
     }
     reports
 }
@@ -295,14 +298,18 @@ fn build_log_reports(
 fn build_alert_report(cx: &ReplayContext<'_>, replays: &ReplaysByLog) -> AlertReport {
     let Some(chain) = &cx.chain else { return AlertReport::default() };
     let records = replays.values().filter_map(|replay| Some((replay.owner.as_ref()?.hub, &replay.records.alerts)));
-    AlertReport::of(records, chain)
+    AlertReport::from_logs(records, chain)
 }
 
-fn not_replayed(request: &ReplayRequest<'_>, options: &ReplayOptions<'_>, accumulator: ReplayAccumulator) -> Report {
-    Report::conclude(request, options, ReportParts::default(), accumulator)
+fn build_report_without_replay(
+    request: &ReplayRequest<'_>,
+    options: &ReplayOptions<'_>,
+    accumulator: ReplayAccumulator,
+) -> Report {
+    Report::from_parts(request, options, ReportParts::default(), accumulator)
 }
 
-fn signatures(
+fn verify_bundle_signatures(
     bundles: &[Bundle<'_>],
     chain: Option<&RosterChain>,
     findings: &mut Findings,
@@ -318,8 +325,13 @@ fn signatures(
     verified
 }
 
-fn concerning(options: &ReplayOptions<'_>, chain: Option<&RosterChain>, findings: &mut Findings) -> Vec<HubId> {
-    let found = chain.map_or(Ok(Vec::new()), |chain| HubNameTable::of(chain).find(&options.concerning));
+fn resolve_concerned_hubs(
+    options: &ReplayOptions<'_>,
+    chain: Option<&RosterChain>,
+    findings: &mut Findings,
+) -> Vec<HubId> {
+    let found =
+        chain.map_or(Ok(Vec::new()), |chain| HubNameTable::from_chain(chain).resolve_names(&options.concerning));
     found.unwrap_or_else(|unknown| {
         findings.of_bundle(Verdict::Incomplete, unknown);
         Vec::new()
@@ -327,7 +339,7 @@ fn concerning(options: &ReplayOptions<'_>, chain: Option<&RosterChain>, findings
 }
 
 /// Opens the bundles and removes duplicates. An error gives the bundle's position, counted from `first`.
-fn open<'s>(
+fn open_bundles<'s>(
     sources: &[&'s dyn BundleSource],
     first: usize,
     options: &ReplayOptions<'_>,
@@ -336,7 +348,7 @@ fn open<'s>(
     let mut bundles = Vec::new();
     let mut faults = BTreeSet::new();
     for (position, source) in (first..).zip(sources) {
-        match Bundle::open_observed(*source, options.observer) {
+        match Bundle::open_with_progress(*source, options.observer) {
             Ok(bundle) => bundles.push(bundle),
             Err(fault) if fault.is_unreadable() => return Err(UnreadableBundle { position, fault }),
             Err(fault) => {
@@ -357,7 +369,11 @@ fn open<'s>(
 }
 
 /// Returns the consortium id to verify against. A mismatch is UNANCHORED, since it suggests a typo or mix-up, not tampering.
-fn consortium(request: &ReplayRequest<'_>, bundles: &[Bundle<'_>], findings: &mut Findings) -> Option<ConsortiumId> {
+fn determine_consortium(
+    request: &ReplayRequest<'_>,
+    bundles: &[Bundle<'_>],
+    findings: &mut Findings,
+) -> Option<ConsortiumId> {
     let expected = request.consortium.or(bundles.first().map(|bundle| bundle.manifest().consortium))?;
     let others: BTreeSet<ConsortiumId> = bundles.iter().map(|bundle| bundle.manifest().consortium).collect();
     for found in others.into_iter().filter(|found| *found != expected) {
@@ -370,10 +386,14 @@ fn consortium(request: &ReplayRequest<'_>, bundles: &[Bundle<'_>], findings: &mu
 }
 
 /// Returns the longest roster chain in the bundles, and reports chains that diverge.
-fn rosters(bundles: &[Bundle<'_>], consortium: &ConsortiumId, findings: &mut Findings) -> Option<RosterChain> {
+fn select_longest_chain(
+    bundles: &[Bundle<'_>],
+    consortium: &ConsortiumId,
+    findings: &mut Findings,
+) -> Option<RosterChain> {
     let mut longest: Option<RosterChain> = None;
     for bundle in bundles {
-        let Some(chain) = membership::verify(bundle, consortium, findings) else { continue };
+        let Some(chain) = membership::verify_rosters(bundle, consortium, findings) else { continue };
         if let Some(other) = &longest {
             // The shorter chain may end before a roster conflict was resolved, so it need only be a subset of the longer one.
             let (short, long) =
@@ -392,7 +412,7 @@ fn rosters(bundles: &[Bundle<'_>], consortium: &ConsortiumId, findings: &mut Fin
     longest
 }
 
-pub(crate) fn policies(bundles: &[Bundle<'_>], findings: &mut Findings) -> BundleSet {
+pub(crate) fn load_policies(bundles: &[Bundle<'_>], findings: &mut Findings) -> BundleSet {
     let mut policies = BundleSet::with_baseline();
     for bundle in bundles {
         for path in bundle.below("policy/") {

@@ -33,7 +33,7 @@ impl<'b> Replica<'b> {
 pub(crate) struct Replicas<'b>(BTreeMap<LogId, Vec<Replica<'b>>>);
 
 impl<'b> Replicas<'b> {
-    pub(crate) fn of(bundles: &'b [Bundle<'b>]) -> Self {
+    pub(crate) fn from_bundles(bundles: &'b [Bundle<'b>]) -> Self {
         let mut logs: BTreeMap<LogId, Vec<Replica<'b>>> = BTreeMap::new();
         for bundle in bundles {
             for listed in &bundle.manifest().logs {
@@ -58,23 +58,23 @@ impl<'b> Replicas<'b> {
     }
 
     /// Replays every replica. Returns the result for each primary, merged with newer confirmations from the other replicas.
-    pub(crate) fn replay(&self, cx: &ReplayContext<'b>, accumulator: &mut ReplayAccumulator) -> ReplaysByLog {
+    pub(crate) fn replay_all(&self, cx: &ReplayContext<'b>, accumulator: &mut ReplayAccumulator) -> ReplaysByLog {
         let mut replays = BTreeMap::new();
         for (log, replicas) in &self.0 {
             let Some((primary, others)) = replicas.split_first() else { continue };
-            let mut merged = replay_one(cx, primary, accumulator);
+            let mut merged = replay_replica(cx, primary, accumulator);
 
             for other in others {
                 // Discard the journeys and statements of secondary replicas, which would be duplicates.
                 let findings = std::mem::take(&mut accumulator.findings);
                 let mut scratch = ReplayAccumulator { findings, ..ReplayAccumulator::default() };
-                let replay = replay_one(cx, other, &mut scratch);
+                let replay = replay_replica(cx, other, &mut scratch);
                 accumulator.findings = scratch.findings;
 
                 if let (Some(merged), Some(replay)) = (&mut merged, replay) {
                     // Another hub's copy may be longer than the owner's export, and so contain newer confirmations.
-                    keep_larger(&mut merged.records.confirmed, replay.records.confirmed);
-                    keep_larger(&mut merged.named_anywhere, replay.named_anywhere);
+                    merge_largest_sizes(&mut merged.records.confirmed, replay.records.confirmed);
+                    merge_largest_sizes(&mut merged.named_anywhere, replay.named_anywhere);
                     merged.newest_anywhere = merged.newest_anywhere.max(replay.newest);
                 }
             }
@@ -87,13 +87,13 @@ impl<'b> Replicas<'b> {
     }
 }
 
-fn replay_one<'b>(
+fn replay_replica<'b>(
     cx: &ReplayContext<'b>,
     replica: &Replica<'b>,
     accumulator: &mut ReplayAccumulator,
 ) -> Option<LogReplay> {
     let BundledLog { log, size, .. } = replica.listed;
-    let replay = crate::log::replay(cx, replica.bundle, replica.listed, accumulator)?;
+    let replay = crate::log::replay_log(cx, replica.bundle, replica.listed, accumulator)?;
     // Tiles that are missing from the longest replica are reported separately.
     if cx.trees.get(log).and_then(|tree| tree.root_at(*size)).is_some_and(|root| root != replay.root) {
         let message = format!("two bundles have different roots of this log at size {size}, both signed");
@@ -102,7 +102,7 @@ fn replay_one<'b>(
     Some(replay)
 }
 
-fn keep_larger(sizes: &mut BTreeMap<LogId, u64>, others: BTreeMap<LogId, u64>) {
+fn merge_largest_sizes(sizes: &mut BTreeMap<LogId, u64>, others: BTreeMap<LogId, u64>) {
     for (log, size) in others {
         let known = sizes.entry(log).or_default();
         *known = size.max(*known);

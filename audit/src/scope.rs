@@ -12,8 +12,8 @@ use serde::Serialize;
 
 use crate::bundle::Bundle;
 use crate::finding::Findings;
-use crate::formatting::plain;
-use crate::membership::log_entry;
+use crate::formatting::sanitise;
+use crate::membership::find_log_entry;
 use crate::request::ReplayRequest;
 use crate::verdict::Verdict;
 
@@ -40,7 +40,7 @@ pub(crate) struct AuditScope {
 impl AuditScope {
     /// Selects the logs under audit: those of the hubs that the auditor named, or else of those that exported the
     /// bundles.
-    pub(crate) fn of(
+    pub(crate) fn select_logs(
         request: &ReplayRequest<'_>,
         bundles: &[Bundle<'_>],
         chain: Option<&RosterChain>,
@@ -54,14 +54,14 @@ impl AuditScope {
         let mut chosen_by = ScopeSource::Bundles;
         for bundle in bundles {
             if let Some(own) = bundle.proven_own_log() {
-                logs.extend(successors(own, chain));
+                logs.extend(list_later_generations(own, chain));
                 logs.insert(own.log, own.origin.to_string());
                 continue;
             }
 
             // Nothing proves who exported this bundle, so audit every log rather than trust its manifest.
             chosen_by = ScopeSource::Default;
-            logs.extend(bundled_logs(bundles).map(entry));
+            logs.extend(bundled_logs(bundles).map(to_id_and_origin));
             if !request.public_only {
                 let message = format!(
                     "bundle {} has no private records of the hub that exported it: ask that hub for a whole export, \
@@ -84,11 +84,14 @@ impl AuditScope {
     ) -> Self {
         let mut logs = BTreeMap::new();
         for name in names {
-            let mut hub_logs = rostered(chain, |hub| is_named(hub, name));
-            hub_logs
-                .extend(bundled_logs(bundles).filter(|log| log.origin.domain().eq_ignore_ascii_case(name)).map(entry));
+            let mut hub_logs = list_roster_logs(chain, |hub| is_named(hub, name));
+            hub_logs.extend(
+                bundled_logs(bundles)
+                    .filter(|log| log.origin.domain().eq_ignore_ascii_case(name))
+                    .map(to_id_and_origin),
+            );
             if hub_logs.is_empty() {
-                findings.of_bundle(Verdict::Incomplete, unknown_hub(name, chain));
+                findings.of_bundle(Verdict::Incomplete, describe_unknown_hub(name, chain));
             }
             logs.extend(hub_logs);
         }
@@ -104,7 +107,7 @@ fn bundled_logs<'b>(bundles: &'b [Bundle<'_>]) -> impl Iterator<Item = &'b Bundl
     bundles.iter().flat_map(|bundle| &bundle.manifest().logs)
 }
 
-fn entry(listed: &BundledLog) -> (LogId, String) {
+fn to_id_and_origin(listed: &BundledLog) -> (LogId, String) {
     (listed.log, listed.origin.to_string())
 }
 
@@ -113,23 +116,23 @@ fn is_named(hub: &HubEntry, name: &str) -> bool {
 }
 
 /// Every log that any roster in force lists for these hubs.
-fn rostered(chain: Option<&RosterChain>, wanted: impl Fn(&HubEntry) -> bool) -> BTreeMap<LogId, String> {
+fn list_roster_logs(chain: Option<&RosterChain>, wanted: impl Fn(&HubEntry) -> bool) -> BTreeMap<LogId, String> {
     let rosters = chain.map(RosterChain::in_force).unwrap_or_default();
     let hubs = rosters.into_iter().flat_map(|roster| roster.hubs()).filter(|hub| wanted(hub));
     hubs.flat_map(|hub| &hub.logs).map(|log| (log.id, log.origin.clone())).collect()
 }
 
 /// Returns the later generations of a log, so that a hub cannot present a closed log as its current one.
-fn successors(own: &BundledLog, chain: Option<&RosterChain>) -> BTreeMap<LogId, String> {
-    let owner = chain.and_then(|chain| log_entry(chain, &own.log)).map(|(hub, _)| hub.id);
-    let mut logs = rostered(chain, |hub| Some(hub.id) == owner);
+fn list_later_generations(own: &BundledLog, chain: Option<&RosterChain>) -> BTreeMap<LogId, String> {
+    let owner = chain.and_then(|chain| find_log_entry(chain, &own.log)).map(|(hub, _)| hub.id);
+    let mut logs = list_roster_logs(chain, |hub| Some(hub.id) == owner);
     logs.retain(|_, origin| Origin::parse(origin).is_ok_and(|origin| origin.generation() > own.origin.generation()));
     logs
 }
 
-fn unknown_hub(name: &str, chain: Option<&RosterChain>) -> String {
+fn describe_unknown_hub(name: &str, chain: Option<&RosterChain>) -> String {
     let roster = chain.map(RosterChain::current);
     let hubs = roster.iter().flat_map(|roster| roster.hubs());
     let known: Vec<String> = hubs.map(|hub| format!("{} ({})", hub.country, hub.domain)).collect();
-    format!("no log of hub `{}`; the roster lists: {}", plain(name), known.join(", "))
+    format!("no log of hub `{}`; the roster lists: {}", sanitise(name), known.join(", "))
 }

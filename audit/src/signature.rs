@@ -7,8 +7,8 @@ use cresset_protocol::membership::chain::RosterChain;
 use serde::Serialize;
 
 use crate::bundle::Bundle;
-use crate::formatting::{format_error, when};
-use crate::membership::log_entry;
+use crate::formatting::{format_error, format_rfc3339};
+use crate::membership::find_log_entry;
 
 pub use self::VerifiedBundleSignature as Signed; // former name
 
@@ -39,7 +39,7 @@ impl VerifiedBundleSignature {
         }
 
         // A hub may vouch only for its own private records.
-        let (hub, log) = log_entry(chain, &statement.log).ok_or("no roster lists the log that signed")?;
+        let (hub, log) = find_log_entry(chain, &statement.log).ok_or("no roster lists the log that signed")?;
         let manifest = bundle.manifest();
         let is_signers_log = |id: LogId| hub.logs.iter().any(|log| log.id == id);
         if manifest.logs.iter().any(|listed| listed.own && !is_signers_log(listed.log)) {
@@ -74,16 +74,16 @@ impl VerifiedBundleSignature {
     }
 
     /// Whether the hub signed that the bundle contains every record in `period` that concerns `hubs`.
-    pub(crate) fn selects_for(&self, hubs: &[HubId], period: &Period) -> bool {
+    pub(crate) fn covers_selection(&self, hubs: &[HubId], period: &Period) -> bool {
         let covers_start = self.since.is_none_or(|since| period.since.is_some_and(|requested| since <= requested.0));
         let covers_end = self.until.is_none_or(|until| period.until.is_some_and(|requested| requested.0 <= until));
         covers_start && covers_end && !hubs.is_empty() && hubs.iter().all(|hub| self.hubs.contains(hub))
     }
 
     /// Returns the command-line options that limit an audit to what this partial bundle covers; `None` for a complete bundle.
-    pub(crate) fn scope_options(&self) -> Option<String> {
+    pub(crate) fn format_scope_options(&self) -> Option<String> {
         let ends = [("since", self.since), ("until", self.until)];
-        let ends = ends.into_iter().filter_map(|(option, time)| Some(format!("--{option} {}", when(time?))));
+        let ends = ends.into_iter().filter_map(|(option, time)| Some(format!("--{option} {}", format_rfc3339(time?))));
         let options: Vec<String> =
             ends.chain(self.concerning.iter().map(|hub| format!("--concerning {hub}"))).collect();
         (!options.is_empty()).then(|| options.join(" "))

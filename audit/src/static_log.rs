@@ -43,12 +43,12 @@ pub fn verify(source: &dyn BundleSource, chain: &RosterChain) -> Result<StaticLo
     for (index, width) in leaf_bundles(checkpoint.size) {
         let path = |width| format!("tile/entries/{}", number_path(index, width));
         let leaves =
-            decode_leaves(&read(source, path, width, 2 + LEAF_BYTES)?).map_err(|error| format_error(&error))?;
+            decode_leaves(&read_tile(source, path, width, 2 + LEAF_BYTES)?).map_err(|error| format_error(&error))?;
         let hashes: Vec<NodeHash> = leaves.iter().map(|leaf| leaf.hash()).collect();
         for hash in &hashes {
             tree.append(*hash);
         }
-        roots.extend(compare(source, TileId { level: 0, index }, &hashes)?);
+        roots.extend(verify_tile(source, TileId { level: 0, index }, &hashes)?);
     }
     if (tree.size(), tree.root()) != (checkpoint.size, checkpoint.root) {
         return Err("the leaves do not match the checkpoint".to_owned());
@@ -60,7 +60,7 @@ pub fn verify(source: &dyn BundleSource, chain: &RosterChain) -> Result<StaticLo
         level += 1;
         let lower_roots = std::mem::take(&mut roots);
         for (index, hashes) in (0..).zip(lower_roots.chunks(TILE_WIDTH as usize)) {
-            roots.extend(compare(source, TileId { level, index }, hashes)?);
+            roots.extend(verify_tile(source, TileId { level, index }, hashes)?);
         }
     }
 
@@ -86,9 +86,9 @@ fn verify_checkpoint(source: &dyn BundleSource, chain: &RosterChain) -> Result<(
 }
 
 /// Compares a tile with the hashes that it must hold; returns its root if it is full.
-fn compare(source: &dyn BundleSource, tile: TileId, hashes: &[NodeHash]) -> Result<Option<NodeHash>, String> {
+fn verify_tile(source: &dyn BundleSource, tile: TileId, hashes: &[NodeHash]) -> Result<Option<NodeHash>, String> {
     let width = hashes.len() as u64;
-    let found = read(source, |width| tile.path(width), width, NodeHash::LEN)?;
+    let found = read_tile(source, |width| tile.path(width), width, NodeHash::LEN)?;
     if !found.into_iter().eq(hashes.iter().flat_map(|hash| hash.0)) {
         return Err(format!("tile `{}` does not match the leaves", tile.path(width)));
     }
@@ -96,7 +96,7 @@ fn compare(source: &dyn BundleSource, tile: TileId, hashes: &[NodeHash]) -> Resu
 }
 
 /// Reads the first `width` items of a tile. Falls back to the full tile, which may have replaced the partial one during copying.
-fn read(
+fn read_tile(
     source: &dyn BundleSource,
     path: impl Fn(u64) -> String,
     width: u64,

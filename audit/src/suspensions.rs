@@ -10,7 +10,7 @@ use serde::Serialize;
 
 use crate::bundle::Bundle;
 use crate::finding::Findings;
-use crate::formatting::{format_error, plain};
+use crate::formatting::{format_error, sanitise};
 use crate::verdict::Verdict;
 
 /// An officer's suspension of a hub. If several statements give it different end times, the earliest applies.
@@ -76,7 +76,7 @@ impl Suspensions {
     }
 
     /// Explains why `hub` was excluded from releases at time `at`.
-    pub(crate) fn reason(&self, hub: &HubId, at: UnixSeconds) -> String {
+    pub(crate) fn explain_exclusion(&self, hub: &HubId, at: UnixSeconds) -> String {
         let mut previous = None;
         let mut in_force = None;
         for body in self.0.iter().filter(|body| body.hub == *hub && body.issued <= at) {
@@ -89,14 +89,14 @@ impl Suspensions {
         }
 
         match in_force {
-            Some(body) => format!("suspended by `{}`: {}", plain(&body.role), plain(&body.reason)),
+            Some(body) => format!("suspended by `{}`: {}", sanitise(&body.role), sanitise(&body.reason)),
             None => {
                 "blocked by the sender's operators, or by an officer's suspension that is not in the bundle".to_owned()
             }
         }
     }
 
-    pub(crate) fn report(&self, chain: &RosterChain) -> Vec<SuspensionReport> {
+    pub(crate) fn to_reports(&self, chain: &RosterChain) -> Vec<SuspensionReport> {
         let domain = |hub: &HubId| chain.current().hub(hub).map_or_else(|| hub.to_string(), |hub| hub.domain.clone());
         // An officer lifts a suspension by signing it again with an earlier end.
         let suspensions = self.0.chunk_by(|a, b| (a.issued, a.hub, &a.role) == (b.issued, b.hub, &b.role));
@@ -106,10 +106,10 @@ impl Suspensions {
             let note = if shortest.until < original.until { " (lifted early)" } else { "" };
             Some(SuspensionReport {
                 hub: domain(&original.hub),
-                officer: plain(&original.role),
+                officer: sanitise(&original.role),
                 from: original.issued.0,
                 until: shortest.until.0,
-                reason: plain(&original.reason) + note,
+                reason: sanitise(&original.reason) + note,
             })
         };
         suspensions.filter_map(to_report).collect()

@@ -52,7 +52,7 @@ impl<'a> TreeBuilder<'a> {
             let root = self.open.root();
             self.open = Frontier::new();
             self.complete.append(root);
-            self.close(0, root)?;
+            self.finish_full_tile(0, root)?;
         }
         Ok(hash)
     }
@@ -66,14 +66,14 @@ impl<'a> TreeBuilder<'a> {
     pub(crate) fn finish(&self) -> Result<(), TreeReplayError> {
         for (level, row) in (0u8..).zip(&self.rows) {
             if !row.hashes.is_empty() {
-                self.compare(level, row)?;
+                self.verify_stored_tile(level, row)?;
             }
         }
         Ok(())
     }
 
     /// Returns the hash of an earlier leaf, from the current tile or an already verified one.
-    pub(crate) fn earlier(&self, index: LeafIndex) -> Option<NodeHash> {
+    pub(crate) fn earlier_leaf_hash(&self, index: LeafIndex) -> Option<NodeHash> {
         let position = usize::try_from(index.0 % TILE_WIDTH).ok()?;
         let row = self.rows.first()?;
         if row.tile == index.0 / TILE_WIDTH {
@@ -83,22 +83,22 @@ impl<'a> TreeBuilder<'a> {
         read_tile(self.bundle, self.paths, tile, TILE_WIDTH)?.get(position).copied()
     }
 
-    fn close(&mut self, level: u8, root: NodeHash) -> Result<(), TreeReplayError> {
+    fn finish_full_tile(&mut self, level: u8, root: NodeHash) -> Result<(), TreeReplayError> {
         let Some(row) = self.rows.get_mut(usize::from(level)) else { return Ok(()) };
         let full = std::mem::take(row);
         row.tile = full.tile + 1;
-        self.compare(level, &full)?;
+        self.verify_stored_tile(level, &full)?;
 
         let Some(above) = self.rows.get_mut(usize::from(level) + 1) else { return Ok(()) };
         above.hashes.push(root);
         if above.hashes.len() as u64 == TILE_WIDTH {
             let root = root_over(&above.hashes);
-            self.close(level + 1, root)?;
+            self.finish_full_tile(level + 1, root)?;
         }
         Ok(())
     }
 
-    fn compare(&self, level: u8, row: &PartialTile) -> Result<(), TreeReplayError> {
+    fn verify_stored_tile(&self, level: u8, row: &PartialTile) -> Result<(), TreeReplayError> {
         let tile = TileId { level, index: row.tile };
         let path = self.paths.tile(tile, row.hashes.len() as u64);
         let bytes = self.bundle.require(&path)?;
@@ -109,7 +109,7 @@ impl<'a> TreeBuilder<'a> {
 }
 
 /// Splits an already validated file of log entries into its encoded leaves.
-pub(crate) fn raw_leaves(bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
+pub(crate) fn split_encoded_leaves(bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
     bytes.chunks_exact(2 + LEAF_BYTES).filter_map(|entry| entry.get(2..))
 }
 
@@ -139,15 +139,15 @@ impl<'a> ReplayedTree<'a> {
     }
 
     /// Returns the hash of a leaf, or `None` if the index is out of range.
-    pub(crate) fn leaf(&self, index: LeafIndex) -> Option<NodeHash> {
+    pub(crate) fn leaf_hash_at(&self, index: LeafIndex) -> Option<NodeHash> {
         self.node(0, index.0)
     }
 
     /// The lowest index of each of these leaf hashes that is in the log.
-    pub(crate) fn find(&self, hashes: &BTreeSet<NodeHash>) -> BTreeMap<NodeHash, u64> {
+    pub(crate) fn find_leaf_indexes(&self, hashes: &BTreeSet<NodeHash>) -> BTreeMap<NodeHash, u64> {
         let mut found = BTreeMap::new();
         for number in 0..self.size.0.div_ceil(TILE_WIDTH) {
-            let Some(tile) = self.tile(TileId { level: 0, index: number }) else { continue };
+            let Some(tile) = self.load_tile(TileId { level: 0, index: number }) else { continue };
             for (position, hash) in (0u64..).zip(tile.hashes.iter().copied()) {
                 if hashes.contains(&hash) {
                     found.entry(hash).or_insert(number * TILE_WIDTH + position);
@@ -157,7 +157,7 @@ impl<'a> ReplayedTree<'a> {
         found
     }
 
-    fn tile(&self, id: TileId) -> Option<Rc<Tile>> {
+    fn load_tile(&self, id: TileId) -> Option<Rc<Tile>> {
         let mut cache = self.cache.borrow_mut();
         let tile = match cache.iter().rposition(|tile| tile.id == id) {
             Some(at) => cache.remove(at),
@@ -179,8 +179,8 @@ impl NodeSource for ReplayedTree<'_> {
     fn node(&self, level: u8, index: u64) -> Option<NodeHash> {
         let height = level % TILE_HEIGHT;
         let per_tile = TILE_WIDTH >> height;
-        let tile = self.tile(TileId { level: level / TILE_HEIGHT, index: index / per_tile })?;
-        tile.row(height)?.get(usize::try_from(index % per_tile).ok()?).copied()
+        let tile = self.load_tile(TileId { level: level / TILE_HEIGHT, index: index / per_tile })?;
+        tile.hashes_at_height(height)?.get(usize::try_from(index % per_tile).ok()?).copied()
     }
 }
 
@@ -192,7 +192,7 @@ struct Tile {
 }
 
 impl Tile {
-    fn row(&self, height: u8) -> Option<&Vec<NodeHash>> {
+    fn hashes_at_height(&self, height: u8) -> Option<&Vec<NodeHash>> {
         let Some(above) = height.checked_sub(1) else { return Some(&self.hashes) };
         let parents = |row: &Vec<NodeHash>| {
             let parents: Vec<NodeHash> = row.as_chunks().0.iter().map(|[left, right]| node_hash(left, right)).collect();

@@ -14,7 +14,7 @@ use serde::Serialize;
 use thiserror::Error;
 
 use crate::bundle::{Bundle, BundleReadError};
-use crate::formatting::when;
+use crate::formatting::format_rfc3339;
 use crate::source::{BundleSource, SourceError};
 use crate::verdict::Verdict;
 
@@ -158,13 +158,13 @@ fn verify_log(
     // The log never reached the sizes that remain.
     for size in stamped_sizes {
         log.rejected.push(RejectedTimestamp {
-            path: cresset_timestamp::path(&listed.log, size),
+            path: cresset_timestamp::response_path(&listed.log, size),
             reason: "it covers leaves that the bundle lacks".to_owned(),
             invalid: false,
         });
     }
 
-    log.gaps = gaps(&leaf_times, &log.stamps, bundle.manifest().created.0, within);
+    log.gaps = find_gaps(&leaf_times, &log.stamps, bundle.manifest().created.0, within);
     Ok(log)
 }
 
@@ -177,7 +177,7 @@ impl StampedLog {
         checkpoint: &Checkpoint,
         trusted: &TimestampAuthorities,
     ) {
-        let path = cresset_timestamp::path(&log.log, checkpoint.size);
+        let path = cresset_timestamp::response_path(&log.log, checkpoint.size);
         let response = match source.read(&path, RESPONSE_BYTES_MAX) {
             Ok(response) => response,
             Err(error) => {
@@ -203,13 +203,13 @@ fn verify_token(
     trusted: &TimestampAuthorities,
 ) -> Result<u64, TimestampError> {
     let token = TimestampToken::from_response(response)?;
-    token.covers(checkpoint)?;
-    token.is_from(trusted)?;
+    token.check_covers(checkpoint)?;
+    token.check_signer(trusted)?;
     Ok(token.time.0)
 }
 
 /// Finds the gaps, given each leaf's time. The export time is only a claim, so the newest leaf's time is used if later.
-fn gaps(times: &[u64], stamps: &[VerifiedTimestamp], exported: u64, within: u64) -> Vec<TimestampGap> {
+fn find_gaps(times: &[u64], stamps: &[VerifiedTimestamp], exported: u64, within: u64) -> Vec<TimestampGap> {
     let end = times.iter().copied().fold(exported, u64::max);
     let mut gaps = Vec::<TimestampGap>::new();
 
@@ -249,13 +249,13 @@ impl TimestampAudit {
         if self.logs.iter().flat_map(|log| &log.rejected).any(|token| token.invalid) {
             return Some(Verdict::Invalid);
         }
-        let lacks_leaves = |log: &StampedLog| log.rejected.iter().any(|token| is_beyond(token, log.size));
+        let lacks_leaves = |log: &StampedLog| log.rejected.iter().any(|token| is_beyond_log_end(token, log.size));
         let has_gaps = self.logs.is_empty() || self.logs.iter().any(|log| !log.gaps.is_empty() || lacks_leaves(log));
         has_gaps.then_some(Verdict::Incomplete)
     }
 }
 
-fn is_beyond(token: &RejectedTimestamp, size: u64) -> bool {
+fn is_beyond_log_end(token: &RejectedTimestamp, size: u64) -> bool {
     cresset_timestamp::parse_path(&token.path).is_some_and(|(_, stamped)| stamped.0 > size)
 }
 
@@ -271,17 +271,23 @@ impl fmt::Display for TimestampAudit {
         for log in &self.logs {
             write!(out, "\nLog {}: {} leaves, {} valid time stamps", log.origin, log.size, log.stamps.len())?;
             match log.stamps.last() {
-                Some(last) => writeln!(out, ", the last over {} leaves at {}", last.size, when(last.time))?,
+                Some(last) => writeln!(out, ", the last over {} leaves at {}", last.size, format_rfc3339(last.time))?,
                 None => writeln!(out)?,
             }
 
             for gap in log.gaps.iter().take(LINES_MAX) {
                 let stamped = match (gap.kind, gap.stamped) {
-                    (GapKind::Late, Some(time)) => format!("first stamped at {}", when(time)),
-                    (_, Some(time)) => format!("but already stamped at {}", when(time)),
+                    (GapKind::Late, Some(time)) => format!("first stamped at {}", format_rfc3339(time)),
+                    (_, Some(time)) => format!("but already stamped at {}", format_rfc3339(time)),
                     (_, None) => "never stamped".to_owned(),
                 };
-                writeln!(out, "  GAP leaves {} to {}: dated from {}, {stamped}", gap.first, gap.last, when(gap.dated))?;
+                writeln!(
+                    out,
+                    "  GAP leaves {} to {}: dated from {}, {stamped}",
+                    gap.first,
+                    gap.last,
+                    format_rfc3339(gap.dated)
+                )?;
             }
 
             for token in log.rejected.iter().take(LINES_MAX) {
@@ -323,9 +329,10 @@ mod tests {
         let stamps =
             [(2, 1_100), (5, 5_050), (6, 9_000), (7, 6_000)].map(|(size, time)| VerifiedTimestamp { size, time });
         let times = [1_000, 1_050, 2_000, 3_000, 5_000, 5_950, 7_000, 8_000, 9_950];
-        let found: Vec<_> = gaps(&times, &stamps, 0, 100).iter().map(|gap| (gap.kind, gap.first, gap.last)).collect();
+        let found: Vec<_> =
+            find_gaps(&times, &stamps, 0, 100).iter().map(|gap| (gap.kind, gap.first, gap.last)).collect();
         assert_eq!(found, [(GapKind::Late, 2, 3), (GapKind::Postdated, 6, 6), (GapKind::Unstamped, 7, 7)]);
-        assert_eq!(gaps(&times[..2], &stamps[..1], 99_999, 100), []);
-        assert_eq!(gaps(&times[..1], &[], 1_000, 100).len(), 1, "a log without any token is a gap at once");
+        assert_eq!(find_gaps(&times[..2], &stamps[..1], 99_999, 100), []);
+        assert_eq!(find_gaps(&times[..1], &[], 1_000, 100).len(), 1, "a log without any token is a gap at once");
     }
 }

@@ -6,7 +6,7 @@ use cresset_protocol::ids::{LogId, ObjectUuid};
 use serde::Deserialize;
 
 use crate::bundle::Bundle;
-use crate::formatting::{format_error, plain};
+use crate::formatting::{format_error, sanitise};
 use crate::source::TITLES_PATH;
 
 const FILE_BYTES_MAX: usize = 256 << 20;
@@ -26,12 +26,12 @@ struct TitleEntry {
 }
 
 impl ObjectTitles {
-    pub(crate) fn of(bundles: &[Bundle<'_>]) -> Self {
+    pub(crate) fn from_bundles(bundles: &[Bundle<'_>]) -> Self {
         let mut titles = Self::default();
         for bundle in bundles {
             let Some(own) = bundle.proven_own_log() else { continue };
-            let file = bundle.unlisted(TITLES_PATH, FILE_BYTES_MAX).map_err(|error| format_error(&error));
-            match file.and_then(|file| parse(&file.unwrap_or_default())) {
+            let file = bundle.read_unlisted(TITLES_PATH, FILE_BYTES_MAX).map_err(|error| format_error(&error));
+            match file.and_then(|file| parse_titles(&file.unwrap_or_default())) {
                 Ok(found) => titles.by_log.entry(own.log).or_default().extend(found),
                 Err(reason) => {
                     let origin = &own.origin;
@@ -64,11 +64,12 @@ impl ObjectTitles {
     }
 }
 
-fn parse(file: &[u8]) -> Result<Vec<(ObjectUuid, String)>, String> {
+fn parse_titles(file: &[u8]) -> Result<Vec<(ObjectUuid, String)>, String> {
     let lines = (1u64..).zip(file.split(|byte| *byte == b'\n')).filter(|(_, line)| !line.is_empty());
     let entry = |(number, line): (u64, &[u8])| {
         let entry = serde_json::from_slice::<TitleEntry>(line).ok();
-        let entry = entry.and_then(|line| Some((ObjectUuid::parse_hyphenated(&line.object).ok()?, plain(&line.title))));
+        let entry =
+            entry.and_then(|line| Some((ObjectUuid::parse_hyphenated(&line.object).ok()?, sanitise(&line.title))));
         entry.ok_or_else(|| format!("line {number} of `{TITLES_PATH}` is not a UUID with a title"))
     };
     lines.map(entry).collect()

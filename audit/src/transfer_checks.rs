@@ -8,8 +8,8 @@ use cresset_protocol::object::marking::Tlp;
 
 use crate::context::ReplayContext;
 use crate::finding::Findings;
-use crate::formatting::count;
-use crate::history::{AuditHistory, shown_until};
+use crate::formatting::format_count;
+use crate::history::{AuditHistory, find_hubs_with_complete_records};
 use crate::log::ReplaysByLog;
 use crate::names::HubNameTable;
 use crate::partners::GRACE_SECONDS;
@@ -19,33 +19,33 @@ use crate::transfers::{
 use crate::verdict::Verdict;
 
 /// Moves the transfer records out of `replays`, and checks them against each other and against the partners' records.
-pub(crate) fn check(
+pub(crate) fn check_transfers(
     cx: &ReplayContext<'_>,
     replays: &mut ReplaysByLog,
     partners: &mut [AuditHistory],
     findings: &mut Findings,
 ) -> TransferLedger {
-    let mut ledger = ledger(cx, replays);
+    let mut ledger = build_ledger(cx, replays);
     check_exports(&ledger, findings);
 
     let Some(chain) = &cx.chain else { return ledger };
-    let complete = shown_until(chain, &cx.opened, replays);
-    let hubs = HubNameTable::of(chain).all();
+    let complete = find_hubs_with_complete_records(chain, &cx.opened, replays);
+    let hubs = HubNameTable::from_chain(chain).hub_ids();
     for partner in partners {
-        let name = cx.agreements.name(&partner.transfers.consortium);
+        let name = cx.agreements.partner_name(&partner.transfers.consortium);
 
         // Each of our imports must match an export of the partner.
         let partner_exports =
-            ExportIndex::of(&partner.transfers, partner.names.all(), &partner.complete, cx.consortium);
-        for fault in partner_exports.compare(&format!("`{name}`"), &mut ledger, cx.public_only) {
-            findings.of_leaf(fault.verdict, &fault.log, fault.leaf, fault.what);
+            ExportIndex::from_ledger(&partner.transfers, partner.names.hub_ids(), &partner.complete, cx.consortium);
+        for fault in partner_exports.match_imports(&format!("`{name}`"), &mut ledger, cx.public_only) {
+            findings.of_leaf(fault.verdict, &fault.log, fault.leaf, fault.message);
         }
 
         // Each of the partner's imports must match one of our exports.
-        let own_exports = ExportIndex::of(&ledger, hubs.clone(), &complete, partner.transfers.consortium);
-        for fault in own_exports.compare("this consortium", &mut partner.transfers, cx.public_only) {
+        let own_exports = ExportIndex::from_ledger(&ledger, hubs.clone(), &complete, partner.transfers.consortium);
+        for fault in own_exports.match_imports("this consortium", &mut partner.transfers, cx.public_only) {
             let place = format!("log {}, leaf {} of partner `{name}`", fault.log, fault.leaf);
-            findings.of_bundle(fault.verdict, format!("{place}: {}", fault.what));
+            findings.of_bundle(fault.verdict, format!("{place}: {}", fault.message));
         }
     }
 
@@ -53,7 +53,7 @@ pub(crate) fn check(
 }
 
 /// Moves the transfer records of all logs into one ledger, together with what is known about each partner.
-fn ledger(cx: &ReplayContext<'_>, replays: &mut ReplaysByLog) -> TransferLedger {
+fn build_ledger(cx: &ReplayContext<'_>, replays: &mut ReplaysByLog) -> TransferLedger {
     let mut logs = BTreeMap::new();
     for (log, replay) in replays.iter_mut() {
         let Some(owner) = &replay.owner else { continue };
@@ -78,9 +78,9 @@ fn describe_partner(cx: &ReplayContext<'_>, consortium: ConsortiumId) -> Partner
     let entries = cx.agreements.entries().filter(|partner| partner.consortium == consortium);
     let chain = cx.agreements.chains.get(&consortium);
     PartnerConsortium {
-        name: cx.agreements.name(&consortium),
+        name: cx.agreements.partner_name(&consortium),
         served_by: entries.map(|partner| partner.hub).collect(),
-        roster: chain.map(|chain| (chain.current().version(), HubNameTable::of(chain))),
+        roster: chain.map(|chain| (chain.current().version(), HubNameTable::from_chain(chain))),
     }
 }
 
@@ -101,7 +101,7 @@ fn check_exports(ledger: &TransferLedger, findings: &mut Findings) {
             };
 
             let object = export.object.hyphenated();
-            let partner = ledger.name(&export.receiver.consortium);
+            let partner = ledger.partner_name(&export.receiver.consortium);
             let message = format!("object {object} was exported to `{partner}`, but {fault}");
             findings.of_leaf(Verdict::Invalid, log, export.leaf, message);
         }
@@ -121,7 +121,7 @@ struct ExportIndex {
 }
 
 struct SentView {
-    by: HubId,
+    sender: HubId,
     file: u64,
     ceiling: Tlp,
 }
@@ -130,17 +130,22 @@ struct ImportFinding {
     verdict: Verdict,
     log: LogId,
     leaf: u64,
-    what: String,
+    message: String,
 }
 
 impl ExportIndex {
-    fn of(ledger: &TransferLedger, hubs: Vec<HubId>, complete: &BTreeMap<HubId, u64>, to: ConsortiumId) -> Self {
+    fn from_ledger(
+        ledger: &TransferLedger,
+        hubs: Vec<HubId>,
+        complete: &BTreeMap<HubId, u64>,
+        to: ConsortiumId,
+    ) -> Self {
         let mut views = BTreeMap::<_, Vec<_>>::new();
         for log in ledger.logs.values() {
             for export in log.records.exports.iter().filter(|export| export.receiver.consortium == to) {
                 let LoggedExport { receiver: ReceivingHub { hub, .. }, object, version, file, .. } = *export;
                 if let ExportedItem::View { root, ceiling, .. } = export.item {
-                    let view = SentView { by: log.hub, file, ceiling };
+                    let view = SentView { sender: log.hub, file, ceiling };
                     views.entry((hub, (object, version, root))).or_default().push(view);
                 }
             }
@@ -151,13 +156,13 @@ impl ExportIndex {
     }
 
     /// Matches each import in `receiving` with an export of this consortium. `name` denotes this consortium in findings.
-    fn compare(&self, name: &str, receiving: &mut TransferLedger, public_only: bool) -> Vec<ImportFinding> {
+    fn match_imports(&self, name: &str, receiving: &mut TransferLedger, public_only: bool) -> Vec<ImportFinding> {
         let mut faults = Vec::new();
         for (log, importer) in &mut receiving.logs {
             let hub = importer.hub;
             let mut unmatched = Vec::new();
             let mut report =
-                |verdict, leaf, message: String| faults.push(ImportFinding { verdict, log: *log, leaf, what: message });
+                |verdict, leaf, message: String| faults.push(ImportFinding { verdict, log: *log, leaf, message });
 
             for (identity, import) in &mut importer.records.imports {
                 if import.partner != self.consortium {
@@ -165,14 +170,14 @@ impl ExportIndex {
                 }
 
                 let views = self.find_exports(hub, *identity, import.sender);
-                import.file = views.first().map(|view| (view.by, view.file));
+                import.file = views.first().map(|view| (view.sender, view.file));
 
                 let is_outside_period = import.latest < importer.period.start || import.leaf >= importer.period.end;
                 let reason = match views.iter().map(|view| view.ceiling).max() {
                     Some(ceiling) if import.tlp <= ceiling => continue,
                     Some(ceiling) => format!("it is {}, above the sender's ceiling, {ceiling}", import.tlp),
                     // A missing export proves a fault only if the sender's records have no gaps.
-                    None if self.shows_all_before(import) => "no Transfer record there lists it".to_owned(),
+                    None if self.has_complete_records_for(import) => "no Transfer record there lists it".to_owned(),
                     None if is_outside_period => continue,
                     None => {
                         unmatched.push(import.leaf);
@@ -186,7 +191,7 @@ impl ExportIndex {
             if !public_only && let Some(first) = unmatched.iter().min() {
                 let message = format!(
                     "no Transfer record is shown for {} from {name}: add a whole, later bundle of the sending hub",
-                    count(unmatched.len() as u64, "import")
+                    format_count(unmatched.len() as u64, "import")
                 );
                 report(Verdict::Incomplete, *first, message);
             }
@@ -197,11 +202,11 @@ impl ExportIndex {
     /// Returns the exports of `object` to `receiver`, earliest first. If `sender` is known, only those of that hub.
     fn find_exports(&self, receiver: HubId, object: TransferredObjectId, sender: Option<HubId>) -> Vec<&SentView> {
         let Some(views) = self.views.get(&(receiver, object)) else { return Vec::new() };
-        views.iter().filter(|view| sender.is_none_or(|sender| sender == view.by)).collect()
+        views.iter().filter(|view| sender.is_none_or(|sender| sender == view.sender)).collect()
     }
 
     /// Whether the records of every possible sender of `import` are complete up to the time of the import.
-    fn shows_all_before(&self, import: &LoggedImport) -> bool {
+    fn has_complete_records_for(&self, import: &LoggedImport) -> bool {
         let senders: Vec<HubId> = match import.sender {
             Some(sender) => vec![sender],
             None if import.link == Some(PartnerLinkKind::Bridge) && !self.bridges.is_empty() => {

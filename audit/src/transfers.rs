@@ -89,7 +89,7 @@ impl OriginProofStatus {
 
 impl TransferRecords {
     /// Records one per-recipient view of an import. Across a version's views, the worst origin proof result is kept.
-    pub(crate) fn note_import(&mut self, identity: TransferredObjectId, view: LoggedImport) {
+    pub(crate) fn record_import(&mut self, identity: TransferredObjectId, view: LoggedImport) {
         match self.imports.get_mut(&identity) {
             Some(first) => {
                 first.latest = view.latest;
@@ -135,23 +135,23 @@ pub(crate) struct PartnerConsortium {
 
 impl TransferLedger {
     /// The audited logs. Queries use only these.
-    pub(crate) fn audited(&self) -> impl Iterator<Item = (&LogId, &LogTransfers)> {
+    pub(crate) fn audited_logs(&self) -> impl Iterator<Item = (&LogId, &LogTransfers)> {
         self.logs.iter().filter(|(_, log)| log.is_audited)
     }
 
-    pub(crate) fn name(&self, consortium: &ConsortiumId) -> &str {
+    pub(crate) fn partner_name(&self, consortium: &ConsortiumId) -> &str {
         self.partners.get(consortium).map_or("unlisted partner", |partner| &partner.name)
     }
 
     /// The short name of a partner's hub, if the partner's roster is available.
-    pub(crate) fn hub_abroad(&self, consortium: &ConsortiumId, hub: &HubId) -> Option<&str> {
+    pub(crate) fn partner_hub_name(&self, consortium: &ConsortiumId, hub: &HubId) -> Option<&str> {
         Some(self.partners.get(consortium)?.roster.as_ref()?.1.short_name(hub))
     }
 
     /// The short name of the hub that an import's proof shows to be its origin.
-    pub(crate) fn origin_of(&self, import: &LoggedImport) -> Option<&str> {
+    pub(crate) fn origin_hub_name(&self, import: &LoggedImport) -> Option<&str> {
         match &import.proof {
-            OriginProofStatus::Verified(hub) => self.hub_abroad(&import.partner, hub),
+            OriginProofStatus::Verified(hub) => self.partner_hub_name(&import.partner, hub),
             OriginProofStatus::NotChecked | OriginProofStatus::Invalid => None,
         }
     }

@@ -45,7 +45,7 @@ impl NamedKey {
     }
 
     /// Whether this key is named `origin` and is one of `keys`.
-    pub(crate) fn is_of(&self, origin: &str, keys: &LogKeys) -> bool {
+    pub(crate) fn belongs_to_log(&self, origin: &str, keys: &LogKeys) -> bool {
         let same = match &self.key {
             VerifierPublicKey::P384(key) => *key == keys.p384,
             VerifierPublicKey::MlDsa65(key) => *key == keys.ml_dsa_65,
@@ -56,7 +56,7 @@ impl NamedKey {
 }
 
 /// Formats a log's P-384 key for a policy file. Listing one of its two keys is enough, because checkpoints need both signatures.
-pub(crate) fn to_text(origin: &str, keys: &LogKeys) -> String {
+pub(crate) fn format_verifier_key(origin: &str, keys: &LogKeys) -> String {
     let key = keys.p384.as_bytes();
     let id = data_encoding::HEXLOWER.encode(&KeyHint::of(origin, LONG_ID_P384, key).0);
     let data = [&[TYPE_UNASSIGNED], LONG_ID_P384.as_bytes(), key].concat();
@@ -81,11 +81,14 @@ mod tests {
 
     #[test]
     fn a_key_comes_back_under_its_own_name_and_id_only() {
-        let text = to_text("hub.at.example/prov/1", &keys());
+        let text = format_verifier_key("hub.at.example/prov/1", &keys());
         let key = NamedKey::parse(&text).unwrap();
-        assert!(key.is_of("hub.at.example/prov/1", &keys()) && !key.is_of("hub.lu.example/prov/1", &keys()));
+        assert!(
+            key.belongs_to_log("hub.at.example/prov/1", &keys())
+                && !key.belongs_to_log("hub.lu.example/prov/1", &keys())
+        );
         let other = LogKeys { p384: P384PublicKey::from([9; 97]), ..keys() };
-        assert!(!key.is_of("hub.at.example/prov/1", &other));
+        assert!(!key.belongs_to_log("hub.at.example/prov/1", &other));
         assert_eq!(NamedKey::parse(&text.replacen("hub.at", "hub.lu", 1)), None);
         for wrong in ["", "a", "a+b", "a+00000000+", "+00000000+AA==", "a+0000+AA==", "a+00000000+A"] {
             assert_eq!(NamedKey::parse(wrong), None, "{wrong}");
@@ -96,6 +99,6 @@ mod tests {
     fn foreign_keys_are_read_and_match_nothing() {
         let key = NamedKey::parse("witness.example+00000000+AQID").unwrap();
         assert_eq!(key.key, VerifierPublicKey::Foreign(vec![1, 2, 3]));
-        assert!(!key.is_of("witness.example", &keys()));
+        assert!(!key.belongs_to_log("witness.example", &keys()));
     }
 }

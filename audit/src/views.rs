@@ -20,7 +20,7 @@ pub(crate) struct PermittedView {
 }
 
 impl PermittedView {
-    fn all_of(table: &ReleaseAudit) -> Vec<Self> {
+    fn from_table(table: &ReleaseAudit) -> Vec<Self> {
         let view = |classes: Vec<u32>, hubs: Vec<HubId>| {
             let markings = classes.iter().filter_map(|class| table.classes.get(*class as usize));
             let (tlp, pap) =
@@ -52,17 +52,17 @@ pub(crate) struct OpenRelease {
 
 impl OpenRelease {
     pub(crate) fn new(index: LeafIndex, share: ReleaseShare, table: Option<&ReleaseAudit>) -> Self {
-        Self { index, share, views: table.map(PermittedView::all_of), published: 0, direct: 0 }
+        Self { index, share, views: table.map(PermittedView::from_table), published: 0, direct: 0 }
     }
 
     /// Counts one PUBLISH and returns the permitted views that it matches. Empty if the decision table is missing.
-    pub(crate) fn publish(
+    pub(crate) fn check_publish(
         &mut self,
         share: &PublishShare,
         audit: &PublishAudit,
         kind: LeafKind,
     ) -> Result<Vec<PermittedView>, &'static str> {
-        self.count(kind);
+        self.count_view(kind);
 
         if (share.uuid, share.version) != (self.share.uuid, self.share.version) {
             return Err("its RELEASE is for another object");
@@ -85,8 +85,8 @@ impl OpenRelease {
     }
 
     /// Counts an undisclosed leaf as a PUBLISH if the release still expects one of this kind. Returns the candidate views.
-    pub(crate) fn unopened(&mut self, kind: LeafKind) -> Option<Vec<PermittedView>> {
-        if self.outstanding() == 0 {
+    pub(crate) fn count_unopened_view(&mut self, kind: LeafKind) -> Option<Vec<PermittedView>> {
+        if self.outstanding_views() == 0 {
             return None;
         }
 
@@ -97,7 +97,7 @@ impl OpenRelease {
             return None;
         }
 
-        self.count(kind);
+        self.count_view(kind);
         Some(permitted)
     }
 
@@ -106,15 +106,15 @@ impl OpenRelease {
     }
 
     /// The hubs that receive any view; `None` if the decision table is missing.
-    pub(crate) fn hubs(&self) -> Option<BTreeSet<HubId>> {
+    pub(crate) fn recipient_hubs(&self) -> Option<BTreeSet<HubId>> {
         Some(self.views.as_ref()?.iter().flat_map(|view| &view.hubs).copied().collect())
     }
 
-    pub(crate) fn outstanding(&self) -> u32 {
+    pub(crate) fn outstanding_views(&self) -> u32 {
         self.share.views.saturating_sub(self.published)
     }
 
-    fn count(&mut self, kind: LeafKind) {
+    fn count_view(&mut self, kind: LeafKind) {
         self.published = self.published.saturating_add(1);
         self.direct = self.direct.saturating_add(u32::from(kind == LeafKind::Private));
     }

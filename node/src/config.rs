@@ -304,12 +304,12 @@ impl Config {
         toml::from_str(text)
     }
 
-    pub(crate) fn connectors(&self) -> Vec<ConnectorConfig> {
+    pub(crate) fn misp_connectors(&self) -> Vec<ConnectorConfig> {
         self.misp.iter().map(Into::into).chain(self.feed.iter().map(Into::into)).collect()
     }
 
-    pub(crate) fn timestamp_authority(&self) -> Result<Option<AuthorityClient>, ConfigError> {
-        self.timestamps.as_ref().map(TimestampConfig::authority).transpose().map_err(ConfigError::Timestamps)
+    pub(crate) fn build_timestamp_client(&self) -> Result<Option<AuthorityClient>, ConfigError> {
+        self.timestamps.as_ref().map(TimestampConfig::build_client).transpose().map_err(ConfigError::Timestamps)
     }
 
     pub(crate) fn check_siem(&self) -> Result<(), ConfigError> {
@@ -327,9 +327,10 @@ impl Config {
         self.attachments.directory_in(&self.hub.data_dir)
     }
 
-    pub(crate) fn detectors(&self) -> Result<Detectors, ConfigError> {
+    pub(crate) fn load_detectors(&self) -> Result<Detectors, ConfigError> {
         let internal = InternalAssets::new(&self.hub.policy.internal_networks, &self.hub.policy.internal_domains)?;
-        let networks = self.hub.policy.networks_file.as_deref().map(networks).transpose()?.unwrap_or_default();
+        let networks =
+            self.hub.policy.networks_file.as_deref().map(load_network_table).transpose()?.unwrap_or_default();
         let sources = NationalSources {
             telemetry: self.hub.policy.telemetry_sources.clone(),
             notifications: self.hub.policy.notification_sources.clone(),
@@ -338,12 +339,12 @@ impl Config {
     }
 
     /// Loads the checks that run before a release.
-    pub(crate) fn checks(&self) -> Result<QualityChecks, ConfigError> {
+    pub(crate) fn load_quality_checks(&self) -> Result<QualityChecks, ConfigError> {
         QualityChecks::load(&self.hub.publish).map_err(ConfigError::Warninglists)
     }
 }
 
-fn networks(path: &Path) -> Result<NetworkTable, ConfigError> {
+fn load_network_table(path: &Path) -> Result<NetworkTable, ConfigError> {
     let text = std::fs::read_to_string(path).map_err(|source| ConfigError::Read { path: path.to_owned(), source })?;
     NetworkTable::parse(&text).map_err(|source| ConfigError::Networks { path: path.to_owned(), source })
 }
@@ -456,14 +457,14 @@ mod tests {
             "internal_networks = [\"193.0.2.0/24\"]\ninternal_domains = [\"ministry.example\"]\nnetworks_file = {table:?}\n\
              telemetry_sources = [\"sensor\"]\nnotification_sources = [\"desk\"]"
         ));
-        assert!(matches!(config.detectors(), Err(ConfigError::Read { .. })));
+        assert!(matches!(config.load_detectors(), Err(ConfigError::Read { .. })));
         std::fs::write(&table, "192.0.2.0/24,AS64500,AT\n").unwrap();
-        let detectors = config.detectors().unwrap();
+        let detectors = config.load_detectors().unwrap();
         assert_eq!((detectors.networks.len(), detectors.sources.telemetry.len()), (1, 1));
         assert!(detectors.sources.notifications.contains("desk"));
         std::fs::write(&table, "192.0.2.0/24\n").unwrap();
-        assert!(matches!(config.detectors(), Err(ConfigError::Networks { .. })));
-        assert!(with("internal_networks = [\"intranet\"]").detectors().is_err());
+        assert!(matches!(config.load_detectors(), Err(ConfigError::Networks { .. })));
+        assert!(with("internal_networks = [\"intranet\"]").load_detectors().is_err());
     }
 
     #[test]

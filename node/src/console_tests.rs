@@ -60,7 +60,7 @@ impl Bench {
     fn contribute(&self, number: u8, tlp: &str) -> String {
         let object = ObjectUuid::parse_hyphenated(&uuid(number)).unwrap();
         let version = ObjectVersion(1_790_000_000);
-        let media_type = self.hub.node.services.publisher.format(None).media_type();
+        let media_type = self.hub.node.services.publisher.find_format(None).media_type();
         let new = NewSubmission { media_type, object, version, title: "Submitted".into() };
         let by = self.account(AccountKind::Constituent, &[]);
         let number = self.hub.node.submissions.submit(&by, new, event(number, tlp, &[""]).into_bytes()).unwrap();
@@ -77,7 +77,7 @@ impl Bench {
     }
 
     fn red_reads(&self) -> usize {
-        let records = self.context.access.records(0, 1_000).unwrap();
+        let records = self.context.access.read_access_log(0, 1_000).unwrap();
         records.into_iter().filter_map(|(_, record)| record).filter(|record| record.action == "read").count()
     }
 }
@@ -255,7 +255,7 @@ async fn a_review_is_answered_held_undone_released_and_withdrawn() {
     let operator = bench.person(&[Publishes]).await;
     let control = &bench.hub.node.control;
     control.publishing.publish(OPERATOR, event(1, "", &[""]).into_bytes(), PublishQuery::default()).await.unwrap();
-    let case = format!("/release/reviews/{}", control.reviews.review().unwrap().cases[0].id);
+    let case = format!("/release/reviews/{}", control.reviews.list_cases().unwrap().cases[0].id);
     assert!(operator.get(&case).await.text().contains("<h1>Campaign &#60;1&#62;</h1>"));
     let unaddressed = operator.submit(&case, &[("action", "plan"), ("label", "amber")]).await;
     assert!(operator.get(&unaddressed).await.text().contains("No hub would get anything"));
@@ -265,11 +265,11 @@ async fn a_review_is_answered_held_undone_released_and_withdrawn() {
     let hold = operator.submit(&plan, &[("action", "release"), ("digest", &operator.digest(&plan).await)]).await;
     assert!(operator.get(&hold).await.text().contains("unless it is undone"));
     assert_eq!(operator.post(&hold, &[("action", "reject")]).await.status, StatusCode::SEE_OTHER);
-    assert!(control.holds.holds().unwrap().holds.is_empty() && bench.record(1).is_none());
+    assert!(control.holds.list_holds().unwrap().holds.is_empty() && bench.record(1).is_none());
 
     let plan = operator.submit(&case, &terms[..3]).await;
     operator.post(&plan, &[("action", "release"), ("digest", &operator.digest(&plan).await)]).await;
-    assert!(bench.record(1).is_some() && control.reviews.review().unwrap().cases.is_empty());
+    assert!(bench.record(1).is_some() && control.reviews.list_cases().unwrap().cases.is_empty());
 
     assert!(operator.post("/withdrawals", &[("object", "42")]).await.text().contains("Invalid UUID"));
     let incomplete = operator.post("/withdrawals", &[("object", &uuid(1)), ("reason", "wrong host")]).await;
@@ -359,7 +359,7 @@ async fn the_sites_page_says_who_declared_and_who_refused() {
         json!({ "order": "declare", "sites": ["bank.example"], "reason": "a bank" }),
         json!({ "order": "refuse", "hub": "EE", "reason": "too many" }),
     ] {
-        bench.hub.node.control.sites.change(OPERATOR, serde_json::from_value(request).unwrap()).unwrap();
+        bench.hub.node.control.sites.apply_change(OPERATOR, serde_json::from_value(request).unwrap()).unwrap();
     }
     let page = person.get("/sites").await.text();
     for expected in

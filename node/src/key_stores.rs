@@ -24,7 +24,7 @@ impl KeyStores {
         Ok(Self { current: open(&config.hub.keys)?, former: config.hub.former_keys.as_ref().map(open).transpose()? })
     }
 
-    pub(crate) fn joined(&self) -> Arc<dyn KeyStore> {
+    pub(crate) fn to_combined_store(&self) -> Arc<dyn KeyStore> {
         match &self.former {
             None => self.current.clone(),
             Some(former) => Arc::new(HandoverKeyStore::new(self.current.clone(), former.clone())),
@@ -34,5 +34,5 @@ impl KeyStores {
 
 /// Opens the hub's keys in this process, for a short-lived command.
 pub(crate) fn open(config: &Config) -> Result<Arc<dyn KeyStore>, KeyStoreError> {
-    Ok(KeyStores::open(config, cresset_token::open)?.joined())
+    Ok(KeyStores::open(config, cresset_token::open)?.to_combined_store())
 }

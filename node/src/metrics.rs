@@ -17,7 +17,7 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
 use prometheus_client::registry::Registry;
 
-use self::values::{Labels, signed};
+use self::values::{Labels, saturate_to_i64};
 
 /// All series are always exported, so that alert rules can rely on them.
 const DISK_TROUBLES: [&str; 3] = ["full", "damaged", "refused"];
@@ -32,7 +32,7 @@ pub(crate) fn render(figures: &HubMetricsSnapshot) -> Result<String, fmt::Error>
     register_deadlines(&mut registry, &figures.deadlines);
     register_targets(&mut registry, &figures.targets);
     register_attachments(&mut registry, &figures.attachments);
-    transfers::register(&mut registry, &figures.transfers);
+    transfers::register_transfers(&mut registry, &figures.transfers);
 
     let mut text = String::new();
     encode(&mut text, &registry)?;
@@ -59,14 +59,14 @@ fn register_peers(registry: &mut Registry, figures: &HubMetricsSnapshot) {
     for (domain, connected, leaves) in &figures.peers {
         let peer = vec![("peer", domain.clone())];
         up.get_or_create(&peer).set(i64::from(*connected));
-        mirrored.get_or_create(&peer).set(signed(*leaves));
+        mirrored.get_or_create(&peer).set(saturate_to_i64(*leaves));
         barred.get_or_create(&peer).set(i64::from(figures.barred.contains(domain)));
     }
     registry.register("peer_connected", "Whether a session with the hub is up", up);
     registry.register("peer_mirrored_leaves", "Leaves of the hub's log held here", mirrored);
     registry.register("peer_barred", "Whether an officer suspended the hub, or operators here blocked it", barred);
 
-    for (domain, status) in &figures.standings {
+    for (domain, status) in &figures.log_statuses {
         let peer = vec![("peer", domain.clone())];
         stale.get_or_create(&peer).set(i64::from(*status == MirroredLogStatus::Stale));
         frozen.get_or_create(&peer).set(i64::from(matches!(status, MirroredLogStatus::Frozen(_))));
@@ -111,7 +111,8 @@ fn register_plain_gauges(registry: &mut Registry, figures: &HubMetricsSnapshot) 
 }
 
 fn register_replication_gauges(registry: &mut Registry, figures: &HubMetricsSnapshot) {
-    let mut gauge = |name: &str, help: &str, value: u64| registry.register(name, help, ConstGauge::new(signed(value)));
+    let mut gauge =
+        |name: &str, help: &str, value: u64| registry.register(name, help, ConstGauge::new(saturate_to_i64(value)));
     let connected = figures.peers.iter().filter(|(_, connected, _)| *connected).count();
     let HubMetricsSnapshot { outbox, deferred, .. } = *figures;
 
@@ -131,7 +132,8 @@ fn register_replication_gauges(registry: &mut Registry, figures: &HubMetricsSnap
 
 /// Registers the gauges that count what waits for a person or a deadline: reviews, held publishes and withdrawals.
 fn register_queue_gauges(registry: &mut Registry, figures: &HubMetricsSnapshot) {
-    let mut gauge = |name: &str, help: &str, value: u64| registry.register(name, help, ConstGauge::new(signed(value)));
+    let mut gauge =
+        |name: &str, help: &str, value: u64| registry.register(name, help, ConstGauge::new(saturate_to_i64(value)));
     let oldest = figures.review.oldest.map_or(0, |oldest| oldest.0);
     let withdrawals = figures.withdrawals;
 
@@ -161,7 +163,8 @@ fn register_queue_gauges(registry: &mut Registry, figures: &HubMetricsSnapshot) 
 
 /// Registers the gauges for damaged data, expiry dates, and background work that is failing.
 fn register_health_gauges(registry: &mut Registry, figures: &HubMetricsSnapshot) {
-    let mut gauge = |name: &str, help: &str, value: u64| registry.register(name, help, ConstGauge::new(signed(value)));
+    let mut gauge =
+        |name: &str, help: &str, value: u64| registry.register(name, help, ConstGauge::new(saturate_to_i64(value)));
     let HubMetricsSnapshot { unreadable, last_backup, .. } = *figures;
 
     gauge("damaged_bundles", "Damaged bundles of leaves that are being fetched again", figures.gaps);
@@ -206,7 +209,7 @@ fn register_deadlines(registry: &mut Registry, deadlines: &[(DeadlineLevel, Dead
     let [dates, levels] = std::array::from_fn(|_| Family::<Labels, Gauge>::default());
     for (level, deadline) in deadlines {
         let labels = vec![("kind", deadline.kind.code()), ("subject", deadline.subject.clone())];
-        dates.get_or_create(&labels).set(signed(deadline.at));
+        dates.get_or_create(&labels).set(saturate_to_i64(deadline.at));
         levels.get_or_create(&labels).set(*level as i64);
     }
     registry.register("deadline_timestamp_seconds", "POSIX time by which somebody must act", dates);
@@ -222,8 +225,8 @@ fn register_targets(registry: &mut Registry, targets: &[TargetStatus]) {
     for status in targets {
         let target = vec![("kind", status.kind.clone()), ("name", status.name.clone())];
         failing.get_or_create(&target).set(i64::from(status.error.is_some()));
-        backlog.get_or_create(&target).set(signed(status.backlog));
-        last_success.get_or_create(&target).set(signed(status.last_success.unwrap_or(0)));
+        backlog.get_or_create(&target).set(saturate_to_i64(status.backlog));
+        last_success.get_or_create(&target).set(saturate_to_i64(status.last_success.unwrap_or(0)));
     }
 
     registry.register(
@@ -249,7 +252,7 @@ fn register_attachments(registry: &mut Registry, figures: &cresset_attachments::
         ("attachments_failed", "Attachments whose fetch has failed permanently", figures.failed),
         ("attachments_missing", "Own attachments whose file is missing", figures.missing),
     ] {
-        registry.register(name, help, ConstGauge::new(signed(value)));
+        registry.register(name, help, ConstGauge::new(saturate_to_i64(value)));
     }
 
     for (name, help, value) in [
@@ -278,7 +281,7 @@ mod tests {
             sign_us: 2_300,
             lag: 3,
             peers: vec![("ee.hub.example".into(), true, 7), ("lu.hub.example".into(), false, 0)],
-            standings: vec![("ee.hub.example".into(), MirroredLogStatus::Frozen(TreeSize(4)))],
+            log_statuses: vec![("ee.hub.example".into(), MirroredLogStatus::Frozen(TreeSize(4)))],
             writer_outstanding: 1,
             outbox: 2,
             envelopes_missing: 4,

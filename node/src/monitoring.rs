@@ -41,16 +41,16 @@ pub(crate) enum ProcessRole {
 pub(crate) fn router(role: watch::Receiver<ProcessRole>) -> Router {
     Router::new()
         .route("/healthz", get(|| async { "ok\n" }))
-        .route("/readyz", get(ready))
-        .route("/metrics", get(scrape))
+        .route("/readyz", get(handle_readiness))
+        .route("/metrics", get(handle_scrape))
         .with_state(role)
 }
 
-async fn ready(State(role): State<watch::Receiver<ProcessRole>>) -> Response {
+async fn handle_readiness(State(role): State<watch::Receiver<ProcessRole>>) -> Response {
     let role = role.borrow().clone();
     let reasons = match role {
         ProcessRole::Changing => vec![NOT_RUNNING],
-        ProcessRole::Writer(status) => status.not_ready(),
+        ProcessRole::Writer(status) => status.list_readiness_problems(),
         ProcessRole::Standby { fault: None } => vec!["standby: another process is the writer"],
         ProcessRole::Standby { fault: Some(_) } => vec!["standby: the database cannot be used; see `cresset status`"],
         ProcessRole::Gateway(view) if view.is_current() => Vec::new(),
@@ -62,21 +62,21 @@ async fn ready(State(role): State<watch::Receiver<ProcessRole>>) -> Response {
     }
 }
 
-async fn scrape(State(role): State<watch::Receiver<ProcessRole>>) -> Response {
+async fn handle_scrape(State(role): State<watch::Receiver<ProcessRole>>) -> Response {
     let role = role.borrow().clone();
     let rest = match &role {
         ProcessRole::Changing => return (StatusCode::SERVICE_UNAVAILABLE, format!("{NOT_RUNNING}\n")).into_response(),
-        ProcessRole::Writer(status) => metrics::render(&status.figures()),
+        ProcessRole::Writer(status) => metrics::render(&status.collect_metrics()),
         ProcessRole::Standby { .. } | ProcessRole::Gateway(_) => Ok("# EOF\n".to_owned()),
     };
-    match (role_metrics(&role), rest) {
+    match (render_role_metrics(&role), rest) {
         (Ok(role), Ok(rest)) => ([(header::CONTENT_TYPE, OPENMETRICS)], role + &rest).into_response(),
         _ => StatusCode::INTERNAL_SERVER_ERROR.into_response(),
     }
 }
 
 /// Renders the metrics that every process has: its role, and the state of its connection to PostgreSQL.
-fn role_metrics(role: &ProcessRole) -> Result<String, fmt::Error> {
+fn render_role_metrics(role: &ProcessRole) -> Result<String, fmt::Error> {
     let (current, is_cut_off, lag_s) = match role {
         ProcessRole::Changing | ProcessRole::Writer(_) => ("writer", false, 0.0),
         ProcessRole::Standby { fault } => ("standby", fault.is_some(), 0.0),

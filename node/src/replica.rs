@@ -71,10 +71,10 @@ impl ReplicaView {
             flags.changed.notify_one();
         });
 
-        let membership = membership_files(&replica)?;
+        let membership = read_membership_files(&replica)?;
         let backend = StorageBackend::Replica(replica.clone());
-        let accounts = Arc::new(Accounts::open(backend.national(&config.hub))?);
-        let node = Node::read_only(config, backend, keys)?;
+        let accounts = Arc::new(Accounts::open(backend.national_directory(&config.hub))?);
+        let node = Node::open_read_only(config, backend, keys)?;
         let view = Self {
             features: open_features(config, &node, accounts)?,
             node,
@@ -92,9 +92,9 @@ impl ReplicaView {
     }
 
     /// The folder with the HTTPS certificate and its key.
-    pub(crate) fn national(&self, config: &Config) -> StateDirectory {
+    pub(crate) fn national_directory(&self, config: &Config) -> StateDirectory {
         let services = &self.node.services;
-        services.backend.national(&config.hub).with_store(services.store.clone())
+        services.backend.national_directory(&config.hub).with_store(services.store.clone())
     }
 
     /// The age of the oldest commit that the view may lack; `None` if that is unknown.
@@ -103,7 +103,7 @@ impl ReplicaView {
     }
 
     /// Keeps the view current. Returns when roster or keys have changed, so that it has to be opened again.
-    pub(crate) async fn follow(self: &Arc<Self>) {
+    pub(crate) async fn refresh_until_outdated(self: &Arc<Self>) {
         let mut tasks = tokio::task::JoinSet::new();
         tasks.spawn_boxed(self.features.context.access.clone().evict_removed());
         while !self.is_outdated.load(Ordering::SeqCst) {
@@ -136,12 +136,12 @@ impl ReplicaView {
     fn reload(&self) -> Result<(), Box<dyn std::error::Error>> {
         if self.pending.drafts.swap(false, Ordering::SeqCst) {
             self.node.contributions.queue.unload();
-            self.node.submissions.unload();
+            self.node.submissions.invalidate_index();
         }
         if self.pending.files.swap(false, Ordering::SeqCst) {
             self.features.context.accounts.reload()?;
             self.features.misp.reload_local_tags()?;
-            self.is_outdated.fetch_or(membership_files(&self.replica)? != self.membership, Ordering::SeqCst);
+            self.is_outdated.fetch_or(read_membership_files(&self.replica)? != self.membership, Ordering::SeqCst);
         }
         if self.pending.anything.swap(false, Ordering::SeqCst) {
             self.node.services.policy.reload()?;
@@ -166,7 +166,7 @@ impl ReadOnlyDatabaseView for ReplicaView {
     }
 }
 
-fn membership_files(replica: &Replica) -> Result<Vec<(String, Vec<u8>)>, PostgresError> {
+fn read_membership_files(replica: &Replica) -> Result<Vec<(String, Vec<u8>)>, PostgresError> {
     Ok([replica.files().list("roster/")?, replica.files().list("keys/")?].concat())
 }
 
@@ -198,7 +198,7 @@ impl ReplicaOpenError {
 
 /// Opens the features without their outbound connectors, which only the writer runs.
 fn open_features(config: &Config, node: &Node, accounts: Arc<Accounts>) -> Result<Features, FeatureError> {
-    let folder = node.services.backend.national(&config.hub);
+    let folder = node.services.backend.national_directory(&config.hub);
     let config = Config {
         csaf: Vec::new(),
         exploited: Vec::new(),

@@ -8,7 +8,7 @@ use axum::routing::post;
 use axum::{Extension, Json, Router};
 use cresset_api::caller::Caller;
 use cresset_api::error::ErrorCode;
-use cresset_api::http::{ApiError, ApiResult, REQUEST_BYTES_MAX, read_json, refuse};
+use cresset_api::http::{ApiError, ApiResult, REQUEST_BYTES_MAX, new_api_error, read_json};
 use cresset_console::Console;
 use cresset_control::console::types::SignInLink;
 use cresset_hub::error::ServiceError;
@@ -24,23 +24,27 @@ pub(crate) fn router(node: &Node, features: &Features, console: Option<Arc<Conso
         .all
         .iter()
         .fold(own, |router, feature| router.merge(feature.clone().control_routes()))
-        .merge(Router::new().route("/v1/console/link", post(link)).with_state(console))
+        .merge(Router::new().route("/v1/console/link", post(handle_sign_in_link)).with_state(console))
         .fallback(|| async { ApiError::from(ServiceError::not_found("that route")) })
         .method_not_allowed_fallback(|| async {
-            refuse(ErrorCode::Refused, 405, "this route does not support this method")
+            new_api_error(ErrorCode::Refused, 405, "this route does not support this method")
         })
-        .layer(Extension(control.orders.clone()))
+        .layer(Extension(control.action_log.clone()))
         .layer(Extension(control.plans.clone()))
 }
 
-async fn link(State(console): State<Option<Arc<Console>>>, caller: Caller, body: Body) -> ApiResult<SignInLink> {
+async fn handle_sign_in_link(
+    State(console): State<Option<Arc<Console>>>,
+    caller: Caller,
+    body: Body,
+) -> ApiResult<SignInLink> {
     let request = read_json(body, REQUEST_BYTES_MAX).await?;
-    let user = caller.person()?;
+    let user = caller.require_uid()?;
     let console = console.ok_or_else(|| {
         ServiceError::usage("the console is off")
             .hint("set `listen = \"127.0.0.1:8444\"` in [console], and reload or restart the hub")
     })?;
-    let link = cresset_tasks::block_in_place(|| console.link(&request))?;
+    let link = cresset_tasks::block_in_place(|| console.issue_sign_in_link(&request))?;
     tracing::info!(user, account = link.account, "made a sign-in link for the console");
     Ok(Json(link))
 }

@@ -40,39 +40,42 @@ impl Node {
         backend: StorageBackend,
         keys: Arc<dyn KeyStore>,
     ) -> Result<Self, StartError> {
-        Self::start_at(config, backend, keys, system_clock()).await
+        Self::start_with_clock(config, backend, keys, system_clock()).await
     }
 
-    pub(crate) async fn start_at(
+    pub(crate) async fn start_with_clock(
         config: &Config,
         backend: StorageBackend,
         keys: Arc<dyn KeyStore>,
         clock: Clock,
     ) -> Result<Self, StartError> {
         let drafts = Arc::new(DraftLookup::default());
-        let services = HubServices::start(&config.hub, setup(config, backend, keys, clock, drafts.clone())?).await?;
-        let node = Self::around(config, services, &drafts);
+        let services =
+            HubServices::start(&config.hub, load_dependencies(config, backend, keys, clock, drafts.clone())?).await?;
+        let node = Self::from_services(config, services, &drafts);
         // Not fatal, because a hub must start even on a full disk. Until this succeeds, changes to those events need an operator.
-        if let Err(error) = node.contributions.register_owners(&GatewayStorage::of(&node.services)) {
+        if let Err(error) = node.contributions.register_owners(&GatewayStorage::from_hub(&node.services)) {
             tracing::error!(%error, "cannot register the owners of earlier MISP events; the next start tries again");
         }
         Ok(node)
     }
 
     /// The node of a gateway process; see [`HubServices::read_only`].
-    pub(crate) fn read_only(
+    pub(crate) fn open_read_only(
         config: &Config,
         backend: StorageBackend,
         keys: Arc<dyn KeyStore>,
     ) -> Result<Self, StartError> {
         let drafts = Arc::new(DraftLookup::default());
-        let services =
-            HubServices::read_only(&config.hub, setup(config, backend, keys, system_clock(), drafts.clone())?)?;
-        Ok(Self::around(config, services, &drafts))
+        let services = HubServices::read_only(
+            &config.hub,
+            load_dependencies(config, backend, keys, system_clock(), drafts.clone())?,
+        )?;
+        Ok(Self::from_services(config, services, &drafts))
     }
 
-    fn around(config: &Config, services: HubServices, drafts: &DraftLookup) -> Self {
-        let queue = GatewayStorage::of(&services).contributions();
+    fn from_services(config: &Config, services: HubServices, drafts: &DraftLookup) -> Self {
+        let queue = GatewayStorage::from_hub(&services).contributions();
         let contributions =
             Arc::new(Contributions::new(HubInfo::new(&services.log), services.publisher.clone(), queue));
         drafts.attach(&contributions);
@@ -89,15 +92,15 @@ impl Node {
     }
 }
 
-fn setup(
+fn load_dependencies(
     config: &Config,
     backend: StorageBackend,
     keys: Arc<dyn KeyStore>,
     clock: Clock,
     drafts: Arc<DraftLookup>,
 ) -> Result<HubDependencies, ConfigError> {
-    let checks = config.checks()?;
-    let detectors = config.detectors()?;
+    let checks = config.load_quality_checks()?;
+    let detectors = config.load_detectors()?;
     Ok(HubDependencies { backend, keys, clock, formats: Formats::default(), detectors, checks, drafts })
 }
 

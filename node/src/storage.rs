@@ -19,7 +19,7 @@ pub(crate) const NATIONAL: &str = "national";
 pub(crate) const CONSOLE: &str = "console";
 
 /// The configured databases, whichever back end is selected. Does not connect.
-pub(crate) fn databases(config: &HubConfig) -> Result<Postgres, StorageError> {
+pub(crate) fn configure_postgres(config: &HubConfig) -> Result<Postgres, StorageError> {
     let settings = |database: &DatabaseConfig| {
         let DatabaseConfig { hosts, name, schema, user, password_file, ca_file } = database.clone();
         DatabaseSettings { hosts, name, schema, user, password_file, ca_file }
@@ -33,38 +33,43 @@ pub(crate) fn databases(config: &HubConfig) -> Result<Postgres, StorageError> {
 }
 
 /// The databases if the hub runs on them, `None` if it runs on this disk. Refuses a data directory that contradicts the setting.
-pub(crate) fn selected(config: &HubConfig) -> Result<Option<Postgres>, StorageError> {
+pub(crate) fn select_postgres(config: &HubConfig) -> Result<Option<Postgres>, StorageError> {
     match config.storage.backend {
-        BackendKind::Embedded if files::marker(config).exists() => Err(StorageError::Migrated(files::marker(config))),
+        BackendKind::Embedded if files::marker_path(config).exists() => {
+            Err(StorageError::Migrated(files::marker_path(config)))
+        }
         BackendKind::Embedded => Ok(None),
         BackendKind::Postgres if files::has_embedded_hub(config) => Err(StorageError::NotMigrated),
-        BackendKind::Postgres => databases(config).map(Some),
+        BackendKind::Postgres => configure_postgres(config).map(Some),
     }
 }
 
 /// Becomes the writer, or returns `None` while another process is. A hub that was enrolled on this disk moves into an empty database.
-pub(crate) fn try_acquire(postgres: &Postgres, config: &HubConfig) -> Result<Option<StorageBackend>, StorageError> {
+pub(crate) fn try_acquire_writer(
+    postgres: &Postgres,
+    config: &HubConfig,
+) -> Result<Option<StorageBackend>, StorageError> {
     let Some(backend) = postgres.try_acquire()?.map(StorageBackend::Writer) else { return Ok(None) };
-    files::adopt(config, &backend)?;
+    files::move_into_empty_database(config, &backend)?;
     Ok(Some(backend))
 }
 
 /// Acquires the PostgreSQL writer lease, without checking what the databases and the data directory contain.
-pub(crate) fn acquire(config: &HubConfig) -> Result<Lease, StorageError> {
-    databases(config)?.try_acquire()?.ok_or(StorageError::WriterRuns)
+pub(crate) fn acquire_lease(config: &HubConfig) -> Result<Lease, StorageError> {
+    configure_postgres(config)?.try_acquire()?.ok_or(StorageError::WriterRuns)
 }
 
 /// The back end for a command that works while the hub is stopped.
-pub(crate) fn for_writing(config: &HubConfig) -> Result<StorageBackend, StorageError> {
-    match selected(config)? {
+pub(crate) fn open_for_writing(config: &HubConfig) -> Result<StorageBackend, StorageError> {
+    match select_postgres(config)? {
         None => Ok(StorageBackend::Embedded),
-        Some(postgres) => try_acquire(&postgres, config)?.ok_or(StorageError::WriterRuns),
+        Some(postgres) => try_acquire_writer(&postgres, config)?.ok_or(StorageError::WriterRuns),
     }
 }
 
 /// Where the hub's files are now, for a command that only reads them.
-pub(crate) fn for_reading(config: &HubConfig) -> Result<StorageBackend, StorageError> {
-    let Some(postgres) = selected(config)? else { return Ok(StorageBackend::Embedded) };
+pub(crate) fn open_for_reading(config: &HubConfig) -> Result<StorageBackend, StorageError> {
+    let Some(postgres) = select_postgres(config)? else { return Ok(StorageBackend::Embedded) };
     let backend = match postgres.follow(ReadFrom::Primary) {
         Err(PostgresError::Empty { .. }) => return Ok(StorageBackend::Embedded),
         replica => StorageBackend::Replica(replica?),
@@ -73,11 +78,11 @@ pub(crate) fn for_reading(config: &HubConfig) -> Result<StorageBackend, StorageE
 }
 
 /// Checks that the databases are configured for durability, and describes each. Empty for the embedded back end.
-pub(crate) fn check(config: &HubConfig) -> Result<Vec<String>, StorageError> {
+pub(crate) fn check_databases(config: &HubConfig) -> Result<Vec<String>, StorageError> {
     let describe = |DatabaseStatus { name, primary, version, standbys, .. }: DatabaseStatus| {
         format!("`{name}` on PostgreSQL {version}, primary {primary}, {standbys} standbys connected")
     };
-    let Some(postgres) = selected(config)? else { return Ok(Vec::new()) };
+    let Some(postgres) = select_postgres(config)? else { return Ok(Vec::new()) };
     Ok(postgres.check()?.into_iter().map(describe).collect())
 }
 
@@ -89,7 +94,7 @@ pub(crate) fn require_embedded(config: &HubConfig, what: &'static str) -> Result
 }
 
 /// On PostgreSQL, tells gateway processes where one of the writer's listeners is.
-pub(crate) fn announce(
+pub(crate) fn announce_listener(
     config: &HubConfig,
     context: &GatewayContext,
     name: &str,

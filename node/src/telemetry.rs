@@ -18,7 +18,7 @@ pub(crate) enum LogFormat {
 }
 
 /// Initialises logging. The default level is `info` for our crates and `warn` for libraries.
-pub(crate) fn start(format: Option<LogFormat>, verbose: u8) {
+pub(crate) fn init_logging(format: Option<LogFormat>, verbose: u8) {
     let by_terminal = || if io::stderr().is_terminal() { LogFormat::Human } else { LogFormat::Json };
 
     // cryptoki logs an error for every token mechanism that it does not know, although we never use those. Targets match by prefix,
@@ -56,7 +56,7 @@ impl<'a> MakeWriter<'a> for EscapedStderr {
 impl Write for EscapedStderr {
     /// The subscriber writes each event with one call.
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        io::stderr().lock().write_all(&escape(line))?;
+        io::stderr().lock().write_all(&escape_log_line(line))?;
         Ok(line.len())
     }
 
@@ -65,12 +65,13 @@ impl Write for EscapedStderr {
     }
 }
 
-fn escape(line: &[u8]) -> Vec<u8> {
+fn escape_log_line(line: &[u8]) -> Vec<u8> {
     let (content, end): (_, &[u8]) = match line.strip_suffix(b"\n") {
         Some(content) => (content, b"\n"),
         None => (line, b""),
     };
-    let mut out = cresset_hub::text::clean(&names::annotate(&String::from_utf8_lossy(content))).into_bytes();
+    let mut out =
+        cresset_hub::text::escape_untrusted(&names::add_hub_names(&String::from_utf8_lossy(content))).into_bytes();
     out.extend_from_slice(end);
     out
 }
@@ -81,7 +82,7 @@ mod tests {
 
     #[test]
     fn a_peer_cannot_forge_a_line_or_drive_the_terminal() {
-        assert_eq!(escape(b"reason=\x1b[2J\nERROR forged\n"), b"reason=\\u{1b}[2J\\u{a}ERROR forged\n");
-        assert_eq!(escape("grüße\n".as_bytes()), "grüße\n".as_bytes());
+        assert_eq!(escape_log_line(b"reason=\x1b[2J\nERROR forged\n"), b"reason=\\u{1b}[2J\\u{a}ERROR forged\n");
+        assert_eq!(escape_log_line("grüße\n".as_bytes()), "grüße\n".as_bytes());
     }
 }

@@ -34,7 +34,7 @@ impl Applicant {
         if AssociateRequest::from_bytes(bytes).is_ok() {
             return Ok(Self::Associate(CheckedAssociate::read(bytes, consortium, clock::now())?));
         }
-        Ok(Self::Hub(Box::new(hub(bytes, consortium, clock::now())?)))
+        Ok(Self::Hub(Box::new(check_hub_request(bytes, consortium, clock::now())?)))
     }
 
     pub(crate) fn created(&self) -> UnixSeconds {
@@ -86,11 +86,11 @@ impl Applicant {
 }
 
 pub(crate) fn read_request(path: &Path) -> Result<Vec<u8>> {
-    files::read_as(path, ENROLMENT_BYTES_MAX, &[FileKind::EnrolmentRequest, FileKind::AssociateRequest])
+    files::read_expected_kind(path, ENROLMENT_BYTES_MAX, &[FileKind::EnrolmentRequest, FileKind::AssociateRequest])
 }
 
 /// Parses a hub's request and checks its format, age, proofs of possession and PKCS#10 request.
-pub(crate) fn hub(bytes: &[u8], consortium: &ConsortiumId, now: UnixSeconds) -> Result<CheckedEnrolment> {
+pub(crate) fn check_hub_request(bytes: &[u8], consortium: &ConsortiumId, now: UnixSeconds) -> Result<CheckedEnrolment> {
     let checked = EnrolmentRequest::from_bytes(bytes)?.check(consortium, now, &Verifier)?;
     check_request(&checked.body().csr, &checked.body().tls_key)?;
     Ok(checked)

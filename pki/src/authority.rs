@@ -35,42 +35,42 @@ pub(crate) struct AuthorityKey<'a> {
     name: KeyName,
     public: P384PublicKey,
     /// The key store's last signing error, which rcgen's error type cannot carry.
-    refusal: RefCell<Option<KeyStoreError>>,
+    last_error: RefCell<Option<KeyStoreError>>,
 }
 
 impl<'a> AuthorityKey<'a> {
     /// Creates the key unless the store has it, for example from an interrupted ceremony.
     pub(crate) fn open_or_create(store: &'a dyn KeyStore, name: &str) -> Result<Self> {
         let name = KeyName::new(name)?;
-        let public = crate::officer::or_generate(store.p384(&name), || store.generate_p384(&name))?;
-        Ok(Self { store, name, public, refusal: RefCell::new(None) })
+        let public = crate::officer::generate_if_missing(store.p384(&name), || store.generate_p384(&name))?;
+        Ok(Self { store, name, public, last_error: RefCell::new(None) })
     }
 
     pub(crate) fn open(store: &'a dyn KeyStore, name: &str) -> Result<Self> {
         let name = KeyName::new(name)?;
         let public = store.p384(&name)?;
-        Ok(Self { store, name, public, refusal: RefCell::new(None) })
+        Ok(Self { store, name, public, last_error: RefCell::new(None) })
     }
 
-    pub(crate) fn public(&self) -> &P384PublicKey {
+    pub(crate) fn public_key(&self) -> &P384PublicKey {
         &self.public
     }
 
-    fn explain(&self, error: rcgen::Error) -> PkiError {
-        self.refusal.borrow_mut().take().map_or(PkiError::Issue(error), PkiError::Token)
+    fn signing_error(&self, error: rcgen::Error) -> PkiError {
+        self.last_error.borrow_mut().take().map_or(PkiError::Issue(error), PkiError::Token)
     }
 }
 
 /// Self-signed root certificate, DER.
-pub(crate) fn root_certificate(key: &AuthorityKey<'_>, consortium: &str, now: UnixSeconds) -> Result<Vec<u8>> {
+pub(crate) fn sign_root_certificate(key: &AuthorityKey<'_>, consortium: &str, now: UnixSeconds) -> Result<Vec<u8>> {
     let mut params = authority_params(consortium, "root", 1);
     set_validity(&mut params, now, ROOT_DAYS)?;
-    let certificate = params.self_signed(key).map_err(|error| key.explain(error))?;
+    let certificate = params.self_signed(key).map_err(|error| key.signing_error(error))?;
     Ok(certificate.der().to_vec())
 }
 
 /// Certificate of the issuing CA, signed by the root, DER.
-pub(crate) fn issuing_certificate(
+pub(crate) fn sign_issuing_certificate(
     root: &AuthorityKey<'_>,
     issuing: &P384PublicKey,
     consortium: &str,
@@ -83,7 +83,7 @@ pub(crate) fn issuing_certificate(
 }
 
 /// TLS certificate of a hub, signed by the issuing CA, DER.
-pub(crate) fn hub_certificate(
+pub(crate) fn sign_hub_certificate(
     issuing: &AuthorityKey<'_>,
     hub: &P384PublicKey,
     domain: &str,
@@ -91,7 +91,7 @@ pub(crate) fn hub_certificate(
     now: UnixSeconds,
 ) -> Result<Vec<u8>> {
     let mut params = CertificateParams::default();
-    params.distinguished_name = name(consortium, domain);
+    params.distinguished_name = build_distinguished_name(consortium, domain);
     let san = domain.try_into().map_err(PkiError::Issue)?;
     params.subject_alt_names = vec![SanType::DnsName(san)];
     params.is_ca = IsCa::ExplicitNoCa;
@@ -111,7 +111,7 @@ pub(crate) struct CrlEntry {
 
 /// Signs a revocation list of the issuing CA that is valid for the next `days` (RFC 5280 section 5). Returns it as
 /// DER.
-pub(crate) fn revocation_list(
+pub(crate) fn sign_revocation_list(
     issuing: &AuthorityKey<'_>,
     consortium: &str,
     number: u64,
@@ -138,7 +138,8 @@ pub(crate) fn revocation_list(
     };
 
     let issuer = authority_params(consortium, "issuing CA", 0);
-    let list = params.signed_by(&Issuer::from_params(&issuer, issuing)).map_err(|error| issuing.explain(error))?;
+    let list =
+        params.signed_by(&Issuer::from_params(&issuer, issuing)).map_err(|error| issuing.signing_error(error))?;
     Ok(list.der().to_vec())
 }
 
@@ -149,19 +150,19 @@ fn sign(
     issuer: &CertificateParams,
 ) -> Result<Vec<u8>> {
     let issuer = Issuer::from_params(issuer, key);
-    let certificate = params.signed_by(&SubjectKey(subject), &issuer).map_err(|error| key.explain(error))?;
+    let certificate = params.signed_by(&SubjectKey(subject), &issuer).map_err(|error| key.signing_error(error))?;
     Ok(certificate.der().to_vec())
 }
 
 fn authority_params(consortium: &str, what: &str, path_length: u8) -> CertificateParams {
     let mut params = CertificateParams::default();
-    params.distinguished_name = name(consortium, &format!("{consortium} {what}"));
+    params.distinguished_name = build_distinguished_name(consortium, &format!("{consortium} {what}"));
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(path_length));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
     params
 }
 
-fn name(organisation: &str, common_name: &str) -> DistinguishedName {
+fn build_distinguished_name(organisation: &str, common_name: &str) -> DistinguishedName {
     let mut name = DistinguishedName::new();
     name.push(DnType::OrganizationName, organisation);
     name.push(DnType::CommonName, common_name);
@@ -208,7 +209,7 @@ impl SigningKey for AuthorityKey<'_> {
         match self.store.sign_p384(&self.name, message) {
             Ok(signature) => Ok(p384_signature_der(&signature)),
             Err(refusal) => {
-                *self.refusal.borrow_mut() = Some(refusal);
+                *self.last_error.borrow_mut() = Some(refusal);
                 Err(rcgen::Error::RemoteKeyError)
             }
         }

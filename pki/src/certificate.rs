@@ -24,7 +24,7 @@ pub(crate) fn check_request(der: &[u8], key: &P384PublicKey) -> Result<(), Certi
         return Err(CertificateError::TooLarge(der.len()));
     }
     let request = CertReq::from_der(der)?;
-    if spki_key(&request.info.public_key)? != *key {
+    if parse_spki_key(&request.info.public_key)? != *key {
         return Err(CertificateError::OtherKey);
     }
     if !request.info.attributes.is_empty() {
@@ -36,7 +36,7 @@ pub(crate) fn check_request(der: &[u8], key: &P384PublicKey) -> Result<(), Certi
 
 /// The key of a PKCS#10 request, which [`check_request`] must still verify.
 pub(crate) fn requested_key(der: &[u8]) -> Result<P384PublicKey, CertificateError> {
-    spki_key(&CertReq::from_der(der)?.info.public_key)
+    parse_spki_key(&CertReq::from_der(der)?.info.public_key)
 }
 
 pub(crate) fn parse(der: &[u8]) -> Result<Certificate, CertificateError> {
@@ -56,7 +56,7 @@ pub(crate) fn to_pem(certificates: &[&[u8]]) -> Result<String, CertificateError>
 }
 
 pub(crate) fn public_key(certificate: &Certificate) -> Result<P384PublicKey, CertificateError> {
-    spki_key(certificate.tbs_certificate().subject_public_key_info())
+    parse_spki_key(certificate.tbs_certificate().subject_public_key_info())
 }
 
 pub(crate) fn not_after(certificate: &Certificate) -> UnixSeconds {
@@ -100,11 +100,11 @@ pub(crate) fn check_issued(
         }
     }
 
-    let key = spki_key(issuer_tbs.subject_public_key_info())?;
+    let key = parse_spki_key(issuer_tbs.subject_public_key_info())?;
     check_signature(certificate.signature_algorithm(), certificate.signature().raw_bytes(), &tbs.to_der()?, &key)
 }
 
-fn spki_key(spki: &SubjectPublicKeyInfo) -> Result<P384PublicKey, CertificateError> {
+fn parse_spki_key(spki: &SubjectPublicKeyInfo) -> Result<P384PublicKey, CertificateError> {
     let point = spki.subject_public_key.raw_bytes();
     let key = P384PublicKey::try_from(point).map_err(|_| CertificateError::KeyType)?;
     // Re-encode to check that the algorithm identifier is P-384 too.

@@ -10,13 +10,13 @@ pub(crate) fn now() -> UnixSeconds {
 }
 
 /// Formats a time as RFC 3339 in UTC.
-pub(crate) fn words(at: UnixSeconds) -> String {
+pub(crate) fn format_time(at: UnixSeconds) -> String {
     let seconds = i64::try_from(at.0).ok().and_then(|seconds| jiff::Timestamp::from_second(seconds).ok());
     seconds.map_or_else(|| format!("{at} s"), |timestamp| timestamp.to_string())
 }
 
-pub(crate) fn date(at: UnixSeconds) -> String {
-    words(at).split('T').next().unwrap_or_default().to_owned()
+pub(crate) fn format_date(at: UnixSeconds) -> String {
+    format_time(at).split('T').next().unwrap_or_default().to_owned()
 }
 
 /// Parses a date as midnight UTC.

@@ -5,12 +5,12 @@ use std::io::{BufRead, IsTerminal, Write};
 use crate::error::{PkiError, Result};
 
 /// Requires confirmation at a terminal unless `yes` is set, because officers are accountable for what they sign.
-pub(crate) fn ask(question: &str, yes: bool) -> Result<()> {
-    if yes || std::io::stdin().is_terminal() && agrees(question) { Ok(()) } else { Err(PkiError::NotConfirmed) }
+pub(crate) fn require_confirmation(question: &str, yes: bool) -> Result<()> {
+    if yes || std::io::stdin().is_terminal() && ask_yes_no(question) { Ok(()) } else { Err(PkiError::NotConfirmed) }
 }
 
 /// Asks a question, and returns true only for `y` or `yes`.
-pub(crate) fn agrees(question: &str) -> bool {
+pub(crate) fn ask_yes_no(question: &str) -> bool {
     let answer = read_answer(&format!("{question} [y/N]"));
     ["y", "yes"].iter().any(|word| answer.eq_ignore_ascii_case(word))
 }

@@ -20,7 +20,7 @@ use x509_cert::der::pem::LineEnding;
 use x509_cert::der::{Decode, Encode, EncodePem};
 use x509_cert::ext::pkix::{CrlNumber, CrlReason};
 
-use crate::authority::{CrlEntry, HUB_DAYS, revocation_list};
+use crate::authority::{CrlEntry, HUB_DAYS, sign_revocation_list};
 use crate::certificate::{CertificateError, check_issued, parse_crl, parse_pem, public_key};
 use crate::clock;
 use crate::error::{PkiError, Result};
@@ -71,12 +71,12 @@ pub(crate) fn run(arguments: &CrlArguments) -> Result<CommandReport> {
     // Concurrent runs would extend the same list, and one's revocations would be lost.
     let _directory_lock = files::lock(&arguments.authority.ceremony)?;
     let now = clock::now();
-    let mut revoked = all_revoked(&authority)?;
+    let mut revoked = load_all_revocations(&authority)?;
     let mut added = Vec::new();
 
     // A certificate that is revoked already keeps its first date and reason.
     for target in &arguments.revoke {
-        for serial in serials(target, &chain.current(), &authority)? {
+        for serial in resolve_serials(target, &chain.current(), &authority)? {
             if !revoked.iter().any(|entry| entry.serial == serial) {
                 added.push(HEXLOWER_PERMISSIVE.encode(&serial));
                 revoked.push(CrlEntry { serial, at: now, reason: reason_code(arguments.reason) });
@@ -84,12 +84,12 @@ pub(crate) fn run(arguments: &CrlArguments) -> Result<CommandReport> {
         }
     }
 
-    let list = issue(&authority, &chain, revoked, now)?;
-    let number = number_of(&list);
-    let count = entries(&list).len();
+    let list = issue_list(&authority, &chain, revoked, now)?;
+    let number = read_crl_number(&list);
+    let count = read_entries(&list).len();
 
     let until = UnixSeconds(now.0.saturating_add(DAYS * SECONDS_PER_DAY));
-    let mut lines = vec![format!("Revocation list {number}, {count} entries, until {}.", clock::words(until))];
+    let mut lines = vec![format!("Revocation list {number}, {count} entries, until {}.", clock::format_time(until))];
     lines.extend(added.iter().map(|serial| format!("  + {serial}")));
     lines.push(format!("  written to {}", path.display()));
     let json = json!({
@@ -99,24 +99,28 @@ pub(crate) fn run(arguments: &CrlArguments) -> Result<CommandReport> {
 }
 
 /// The current list. Issues a new one if it is missing, due, or lacks a recorded revocation.
-pub(crate) fn current(authority: &IssuingAuthority, chain: &RosterChain, now: UnixSeconds) -> Result<CertificateList> {
+pub(crate) fn load_or_reissue(
+    authority: &IssuingAuthority,
+    chain: &RosterChain,
+    now: UnixSeconds,
+) -> Result<CertificateList> {
     let _directory_lock = files::lock(&authority.ceremony)?;
-    let revoked = all_revoked(authority)?;
+    let revoked = load_all_revocations(authority)?;
     let count = |entries: &[CrlEntry]| entries.iter().filter(|entry| is_published(entry, now)).count();
     let is_current = |list: &CertificateList| {
         let issued = list.tbs_cert_list.this_update.to_unix_duration().as_secs();
-        now.0.abs_diff(issued) < REISSUE_SECONDS && count(&entries(list)) == count(&revoked)
+        now.0.abs_diff(issued) < REISSUE_SECONDS && count(&read_entries(list)) == count(&revoked)
     };
-    match newest(authority)?.filter(is_current) {
+    match load_list(authority)?.filter(is_current) {
         Some(list) => Ok(list),
-        None => issue(authority, chain, revoked, now),
+        None => issue_list(authority, chain, revoked, now),
     }
 }
 
 /// Fails if any certificate for this key was ever revoked. Only `cresset-pki issue` certifies such a key again.
 pub(crate) fn check_not_revoked(authority: &IssuingAuthority, hub: &HubId, key: &P384PublicKey) -> Result<()> {
-    let revoked = all_revoked(authority)?;
-    for certificate in authority.issued(hub)? {
+    let revoked = load_all_revocations(authority)?;
+    for certificate in authority.load_issued(hub)? {
         let serial = certificate.tbs_certificate().serial_number().as_bytes();
         if public_key(&certificate)? == *key && revoked.iter().any(|entry| entry.serial == serial) {
             return Err(PkiError::Revoked(hub.to_string()));
@@ -126,7 +130,7 @@ pub(crate) fn check_not_revoked(authority: &IssuingAuthority, hub: &HubId, key: 
 }
 
 /// Records the revocations, and signs and writes the next list. The caller holds the lock on the list's directory.
-fn issue(
+fn issue_list(
     authority: &IssuingAuthority,
     chain: &RosterChain,
     mut revoked: Vec<CrlEntry>,
@@ -136,8 +140,8 @@ fn issue(
     revoked.retain(|entry| is_published(entry, now));
 
     // Use at least the current time, so that numbers keep rising even if the previous list was lost.
-    let number = newest(authority)?.as_ref().map_or(0, number_of).saturating_add(1).max(now.0);
-    let der = revocation_list(&authority.key()?, &chain.founding().body().name, number, &revoked, now, DAYS)?;
+    let number = load_list(authority)?.as_ref().map_or(0, read_crl_number).saturating_add(1).max(now.0);
+    let der = sign_revocation_list(&authority.open_key()?, &chain.founding().body().name, number, &revoked, now, DAYS)?;
     let list = <CertificateList>::from_der(&der).map_err(CertificateError::from)?;
     let pem = list.to_pem(LineEnding::LF).map_err(CertificateError::from)?;
     files::write(&authority.ceremony.join(FILE), pem.as_bytes())?;
@@ -149,38 +153,38 @@ fn is_published(entry: &CrlEntry, now: UnixSeconds) -> bool {
 }
 
 /// The recorded revocations and those of the current list, which is all that releases before 0.4.0 kept.
-fn all_revoked(authority: &IssuingAuthority) -> Result<Vec<CrlEntry>> {
-    let listed = newest(authority)?.as_ref().map_or_else(Vec::new, entries);
+fn load_all_revocations(authority: &IssuingAuthority) -> Result<Vec<CrlEntry>> {
+    let listed = load_list(authority)?.as_ref().map_or_else(Vec::new, read_entries);
     let all = listed.into_iter().chain(revocations::read(&authority.holder.directory)?);
     let by_serial: BTreeMap<_, _> = all.map(|entry| (entry.serial.clone(), entry)).collect();
     Ok(by_serial.into_values().collect())
 }
 
 /// Loads the current revocation list, or `None` if none was issued yet.
-pub(crate) fn newest(authority: &IssuingAuthority) -> Result<Option<CertificateList>> {
+pub(crate) fn load_list(authority: &IssuingAuthority) -> Result<Option<CertificateList>> {
     let path = authority.ceremony.join(FILE);
     let Some(pem) = files::read_if_present(&path, REVOCATION_LIST_BYTES_MAX)? else { return Ok(None) };
     Ok(Some(parse_crl(&pem, authority.certificate())?))
 }
 
-pub(crate) fn entries(list: &CertificateList) -> Vec<CrlEntry> {
+pub(crate) fn read_entries(list: &CertificateList) -> Vec<CrlEntry> {
     let entry = |entry: &RevokedCert| CrlEntry {
         serial: entry.serial_number.as_bytes().to_vec(),
         at: UnixSeconds(entry.revocation_date.to_unix_duration().as_secs()),
-        reason: reason_of(entry),
+        reason: read_reason(entry),
     };
     list.tbs_cert_list.revoked_certificates.iter().flatten().map(entry).collect()
 }
 
 /// The list's CRLNumber, or 0 if it is missing or malformed.
-pub(crate) fn number_of(list: &CertificateList) -> u64 {
-    let number = extension::<CrlNumber>(list.tbs_cert_list.crl_extensions.as_deref());
+pub(crate) fn read_crl_number(list: &CertificateList) -> u64 {
+    let number = decode_extension::<CrlNumber>(list.tbs_cert_list.crl_extensions.as_deref());
     number.map_or(0, |number| number.0.as_bytes().iter().fold(0, |sum: u64, byte| sum << 8 | u64::from(*byte)))
 }
 
-fn reason_of(entry: &RevokedCert) -> RevocationReason {
-    let code = extension::<CrlReason>(entry.crl_entry_extensions.as_deref());
-    code.map_or(RevocationReason::Unspecified, |code| revocations::reason(code as u32))
+fn read_reason(entry: &RevokedCert) -> RevocationReason {
+    let code = decode_extension::<CrlReason>(entry.crl_entry_extensions.as_deref());
+    code.map_or(RevocationReason::Unspecified, |code| revocations::reason_from_code(code as u32))
 }
 
 fn reason_code(cause: RevocationReasonArgument) -> RevocationReason {
@@ -193,7 +197,7 @@ fn reason_code(cause: RevocationReasonArgument) -> RevocationReason {
     }
 }
 
-fn extension<T: for<'a> Decode<'a> + x509_cert::der::oid::AssociatedOid>(
+fn decode_extension<T: for<'a> Decode<'a> + x509_cert::der::oid::AssociatedOid>(
     extensions: Option<&[x509_cert::ext::Extension]>,
 ) -> Option<T> {
     let found = extensions?.iter().find(|extension| extension.extn_id == T::OID)?;
@@ -202,9 +206,9 @@ fn extension<T: for<'a> Decode<'a> + x509_cert::der::oid::AssociatedOid>(
 
 /// Resolves a hub, certificate file or serial number to serial numbers. They must be in the register, so that the issuing service
 /// can refuse to certify their keys again.
-fn serials(text: &str, roster: &VerifiedRoster, authority: &IssuingAuthority) -> Result<Vec<Vec<u8>>> {
-    if let Some(hub) = hub(text, roster) {
-        let issued = authority.issued(&hub)?;
+fn resolve_serials(text: &str, roster: &VerifiedRoster, authority: &IssuingAuthority) -> Result<Vec<Vec<u8>>> {
+    if let Some(hub) = find_hub(text, roster) {
+        let issued = authority.load_issued(&hub)?;
         if issued.is_empty() {
             return Err(PkiError::NothingIssued(hub.to_string()));
         }
@@ -212,7 +216,7 @@ fn serials(text: &str, roster: &VerifiedRoster, authority: &IssuingAuthority) ->
     }
 
     if Path::new(text).is_file() {
-        return Ok(vec![registered(Path::new(text), roster, authority)?]);
+        return Ok(vec![register_certificate_file(Path::new(text), roster, authority)?]);
     }
 
     let digits: String = text.chars().filter(|character| *character != ':').collect();
@@ -226,7 +230,7 @@ fn serials(text: &str, roster: &VerifiedRoster, authority: &IssuingAuthority) ->
 }
 
 /// Returns the serial number of a certificate file, and adds the certificate to the register if its key belongs to a hub.
-fn registered(path: &Path, roster: &VerifiedRoster, authority: &IssuingAuthority) -> Result<Vec<u8>> {
+fn register_certificate_file(path: &Path, roster: &VerifiedRoster, authority: &IssuingAuthority) -> Result<Vec<u8>> {
     let certificate = parse_pem(&files::read(path, PEM_BYTES_MAX)?)?;
     check_issued(&certificate, authority.certificate(), clock::now())?;
     if let Some(hub) = roster.hub_by_spki(&p384_spki_digest(&public_key(&certificate)?)) {
@@ -236,7 +240,7 @@ fn registered(path: &Path, roster: &VerifiedRoster, authority: &IssuingAuthority
 }
 
 /// Also finds removed hubs, whose certificates are the ones usually revoked.
-fn hub(text: &str, roster: &VerifiedRoster) -> Option<HubId> {
+fn find_hub(text: &str, roster: &VerifiedRoster) -> Option<HubId> {
     let by_name = roster.find(text).ok().map(|hub| hub.id);
     by_name
         .or_else(|| roster.hubs().iter().find(|hub| hub.domain == text || hub.id.to_string() == text).map(|hub| hub.id))

@@ -21,7 +21,8 @@ pub(crate) fn open_or_create(holder: &Keyholder) -> Result<EncryptionKeyPair> {
             Err(error) => return Err(error.into()),
         }
         let pair = EncryptionKeyPair::generate()?;
-        let wrapped = holder.store()?.wrap(&wrap, &context(holder.role()?), pair.to_secret_bytes().as_slice())?;
+        let wrapped =
+            holder.store()?.wrap(&wrap, &wrapping_context(holder.role()?), pair.to_secret_bytes().as_slice())?;
         files::write_secret(&holder.directory.join(FILE), &wrapped)?;
     }
     open(holder)
@@ -29,10 +30,10 @@ pub(crate) fn open_or_create(holder: &Keyholder) -> Result<EncryptionKeyPair> {
 
 pub(crate) fn open(holder: &Keyholder) -> Result<EncryptionKeyPair> {
     let wrapped = files::read(&holder.directory.join(FILE), WRAPPED_BYTES_MAX)?;
-    let secret = holder.store()?.unwrap(&KeyName::new(WRAP)?, &context(holder.role()?), &wrapped)?;
+    let secret = holder.store()?.unwrap(&KeyName::new(WRAP)?, &wrapping_context(holder.role()?), &wrapped)?;
     Ok(EncryptionKeyPair::from_secret_bytes(&secret)?)
 }
 
-fn context(role: &str) -> Vec<u8> {
+fn wrapping_context(role: &str) -> Vec<u8> {
     domain::KEY_WRAP.message(&[b"holder ", role.as_bytes()])
 }

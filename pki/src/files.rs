@@ -40,10 +40,10 @@ pub(crate) fn read_if_present(path: &Path, max: usize) -> Result<Option<Vec<u8>>
 }
 
 /// Reads a file of an `expected` kind. If it has another known kind, the error names that kind.
-pub(crate) fn read_as(path: &Path, max: usize, expected: &[FileKind]) -> Result<Vec<u8>> {
+pub(crate) fn read_expected_kind(path: &Path, max: usize, expected: &[FileKind]) -> Result<Vec<u8>> {
     let bytes = read(path, max.max(IDENTIFY_BYTES_MAX))?;
-    if !expected.iter().any(|kind| kind.fits(&bytes))
-        && let (Some(found), Some(expected)) = (FileKind::of(&bytes), expected.first())
+    if !expected.iter().any(|kind| kind.matches_content(&bytes))
+        && let (Some(found), Some(expected)) = (FileKind::detect(&bytes), expected.first())
     {
         return Err(PkiError::WrongKind { path: path.to_owned(), found: found.name(), expected: expected.name() });
     }
@@ -68,7 +68,7 @@ pub(crate) fn list(folder: &Path, max: usize) -> Result<Vec<PathBuf>> {
 }
 
 /// Quotes an untrusted path so that it is safe to print and to paste into a shell.
-pub(crate) fn shown(path: &Path) -> String {
+pub(crate) fn quote_path(path: &Path) -> String {
     let text = path.to_string_lossy();
     if text.chars().all(|c| c.is_alphanumeric() || "/._-+@".contains(c)) {
         return text.into_owned();
@@ -121,6 +121,6 @@ fn write_with_mode(path: &Path, bytes: &[u8], mode: u32) -> Result<()> {
 }
 
 /// Returns the SHA-256 of a supporting document for a request to join.
-pub(crate) fn digest(path: &Path) -> Result<[u8; 32]> {
+pub(crate) fn hash_evidence(path: &Path) -> Result<[u8; 32]> {
     Ok(Sha256::digest(read(path, EVIDENCE_BYTES_MAX)?).into())
 }

@@ -69,6 +69,6 @@ mod tests {
     #[test]
     fn every_command_has_a_group_and_an_example_that_parses() {
         let workdir: Workdir = toml::from_str("role = \"officer-1\"\nexchange = \"exchange\"").unwrap();
-        assert_eq!(HELP.problems(&workdir.with_defaults(Cli::command(), true)), [""; 0]);
+        assert_eq!(HELP.find_problems(&workdir.with_defaults(Cli::command(), true)), [""; 0]);
     }
 }

@@ -31,7 +31,7 @@ use crate::ceremony::inspect as ceremony;
 use crate::certificate::{CertificateError, check_request, parse_pem, public_key};
 use crate::error::{PkiError, Result};
 use crate::report::{CommandReport, InspectResult};
-use crate::roster::inspect::{endorsement, offer, proven_leaf};
+use crate::roster::inspect::{inspect_endorsement, inspect_offer, inspect_proven_leaf};
 use crate::{clock, crl, files, journal, membership, policy, request, roster};
 use verdict::PEM_MARK;
 
@@ -55,36 +55,36 @@ pub(crate) fn run(arguments: &InspectArguments) -> Result<CommandReport> {
 
     // Each reader returns `None` for a file of another kind. The first that recognises the file describes it.
     let readers = [
-        certificate,
-        revocation_list,
-        packet,
-        chain,
-        enrolment,
-        associate::request,
-        associate::contacts,
-        renewal,
-        succession,
-        approval,
-        suspension,
-        signature,
-        welcome,
-        offer,
-        endorsement,
+        inspect_certificate,
+        inspect_revocation_list,
+        inspect_packet,
+        inspect_chain,
+        inspect_enrolment,
+        associate::inspect_request,
+        associate::inspect_contacts,
+        inspect_renewal,
+        inspect_succession,
+        inspect_approval,
+        inspect_suspension,
+        inspect_signature,
+        inspect_welcome,
+        inspect_offer,
+        inspect_endorsement,
         crate::root::review::inspect,
-        proven_leaf,
-        body,
-        twins,
-        ceremony::transcript,
-        ceremony::step,
-        ceremony::id,
-        ceremony::plan,
+        inspect_proven_leaf,
+        inspect_roster_body,
+        inspect_conflict_evidence,
+        ceremony::inspect_transcript,
+        ceremony::inspect_step,
+        ceremony::inspect_id,
+        ceremony::inspect_plan,
         policy::inspect,
-        signing_journal,
+        inspect_signing_journal,
     ];
 
     for read in readers {
         if let Some((kind, mut lines)) = read(&arguments.file, &bytes)? {
-            let verdict = judge(arguments, &bytes)?;
+            let verdict = compute_verdict(arguments, &bytes)?;
             lines.push(format!("Verdict: {verdict}"));
             let json = json!({ "kind": kind, "text": lines, "verdict": verdict });
             return Ok(CommandReport::new(lines, json));
@@ -95,16 +95,16 @@ pub(crate) fn run(arguments: &InspectArguments) -> Result<CommandReport> {
 }
 
 /// Verifies the file against the roster, if one was given. Standalone checks have already run.
-fn judge(arguments: &InspectArguments, bytes: &[u8]) -> Result<String> {
+fn compute_verdict(arguments: &InspectArguments, bytes: &[u8]) -> Result<String> {
     let (Some(roster), Some(consortium)) = (&arguments.roster, &arguments.consortium) else {
         return Ok("well-formed; pass --roster and --consortium to verify it against the roster".to_owned());
     };
     let chain = membership::verify(roster, &membership::parse_id(consortium)?)?;
-    Ok(verdict::by_roster(bytes, &chain)?
+    Ok(verdict::verify_against_roster(bytes, &chain)?
         .unwrap_or_else(|| "well-formed; no roster check applies to this file type".to_owned()))
 }
 
-fn certificate(_: &Path, bytes: &[u8]) -> InspectResult {
+fn inspect_certificate(_: &Path, bytes: &[u8]) -> InspectResult {
     if !bytes.starts_with(PEM_MARK) {
         return Ok(None);
     }
@@ -120,25 +120,25 @@ fn certificate(_: &Path, bytes: &[u8]) -> InspectResult {
     Ok(Some(("certificate", lines)))
 }
 
-fn revocation_list(_: &Path, bytes: &[u8]) -> InspectResult {
+fn inspect_revocation_list(_: &Path, bytes: &[u8]) -> InspectResult {
     if !bytes.starts_with(CRL_MARK) {
         return Ok(None);
     }
     let list = <CertificateList>::from_pem(bytes).map_err(CertificateError::from)?;
     let until = list.tbs_cert_list.next_update.map_or_else(|| "no end".to_owned(), |until| until.to_string());
     let mut lines = vec![
-        format!("Revocation list {} (signature not checked: that needs the issuer)", crl::number_of(&list)),
+        format!("Revocation list {} (signature not checked: that needs the issuer)", crl::read_crl_number(&list)),
         format!("  issuer   {}", list.tbs_cert_list.issuer),
         format!("  valid    {} to {until}", list.tbs_cert_list.this_update),
     ];
-    lines.extend(crl::entries(&list).iter().map(|entry| {
-        format!("  revoked  {} at {}: {:?}", HEXLOWER.encode(&entry.serial), clock::words(entry.at), entry.reason)
+    lines.extend(crl::read_entries(&list).iter().map(|entry| {
+        format!("  revoked  {} at {}: {:?}", HEXLOWER.encode(&entry.serial), clock::format_time(entry.at), entry.reason)
     }));
     Ok(Some(("revocation-list", lines)))
 }
 
 /// Describes each part of a packet. An invalid part is reported in its place, and does not hide the others.
-fn packet(path: &Path, bytes: &[u8]) -> InspectResult {
+fn inspect_packet(path: &Path, bytes: &[u8]) -> InspectResult {
     let Some(packet) = crate::packet::parse(bytes)? else { return Ok(None) };
 
     let mut lines = vec!["Packet (`cresset-pki continue` verifies its parts)".to_owned()];
@@ -159,50 +159,50 @@ fn packet(path: &Path, bytes: &[u8]) -> InspectResult {
 fn inspect_part(path: &Path, container: &Packet, part: &PacketPart) -> InspectResult {
     let bytes = part.bytes.as_slice();
     match part.kind {
-        PartKind::PLAN => ceremony::plan(path, bytes),
-        PartKind::FOUNDING_STEP => ceremony::step(path, bytes),
+        PartKind::PLAN => ceremony::inspect_plan(path, bytes),
+        PartKind::FOUNDING_STEP => ceremony::inspect_step(path, bytes),
         // This reader opens the file again, so it can describe only the chain that counts.
-        PartKind::ROSTERS if container.rosters() == Some(bytes) => chain(path, bytes),
-        PartKind::CERTIFICATE => certificate(path, bytes),
+        PartKind::ROSTERS if container.rosters() == Some(bytes) => inspect_chain(path, bytes),
+        PartKind::CERTIFICATE => inspect_certificate(path, bytes),
         PartKind::POLICY => policy::inspect(path, bytes),
-        PartKind::JOIN_REQUEST if EnrolmentRequest::from_bytes(bytes).is_ok() => enrolment(path, bytes),
-        PartKind::JOIN_REQUEST => associate::request(path, bytes),
-        PartKind::RENEWAL => renewal(path, bytes),
-        PartKind::OFFICER_OFFER => offer(path, bytes),
-        PartKind::DECISION => approval(path, bytes),
-        PartKind::PROPOSAL => body(path, bytes),
-        PartKind::SIGNATURE => signature(path, bytes),
+        PartKind::JOIN_REQUEST if EnrolmentRequest::from_bytes(bytes).is_ok() => inspect_enrolment(path, bytes),
+        PartKind::JOIN_REQUEST => associate::inspect_request(path, bytes),
+        PartKind::RENEWAL => inspect_renewal(path, bytes),
+        PartKind::OFFICER_OFFER => inspect_offer(path, bytes),
+        PartKind::DECISION => inspect_approval(path, bytes),
+        PartKind::PROPOSAL => inspect_roster_body(path, bytes),
+        PartKind::SIGNATURE => inspect_signature(path, bytes),
         PartKind::ROOT_OFFER | PartKind::ROOT_HANDOVER => crate::root::review::inspect(path, bytes),
-        PartKind::WELCOME => welcome(path, bytes),
+        PartKind::WELCOME => inspect_welcome(path, bytes),
         PartKind::ISSUING_REQUEST => Ok(Some(("", vec!["Certificate request of the issuing CA".to_owned()]))),
         _ => Ok(None),
     }
 }
 
-fn chain(path: &Path, bytes: &[u8]) -> InspectResult {
+fn inspect_chain(path: &Path, bytes: &[u8]) -> InspectResult {
     if RosterFile::from_bytes(bytes).is_err() {
         return Ok(None);
     }
-    let chain = membership::verify_in_itself(path)?;
+    let chain = membership::verify_self_consistency(path)?;
     let mut lines = vec![format!("Roster chain of {} versions, internally consistent", chain.iter().count())];
     let suspended = roster::SuspendedHubs::find(&chain, &[], &[files::parent(path)])?;
     lines.extend(roster::describe(&chain, &suspended, clock::now()));
     Ok(Some(("roster-chain", lines)))
 }
 
-fn enrolment(_: &Path, bytes: &[u8]) -> InspectResult {
+fn inspect_enrolment(_: &Path, bytes: &[u8]) -> InspectResult {
     let Ok(parsed) = codec::decode::<EnrolmentRequest>(bytes, ENROLMENT_BYTES_MAX) else { return Ok(None) };
     // A renewal request has the same outer structure, so check the body too.
     let Ok(body) = codec::decode::<EnrolmentBody>(&parsed.body, ENROLMENT_BYTES_MAX) else { return Ok(None) };
     let checked = parsed.check(&body.consortium, clock::now(), &Verifier)?;
     check_request(&body.csr, &body.tls_key)?;
-    let mut lines = request::describe(&checked);
+    let mut lines = request::describe_request(&checked);
     lines.push(format!("  consortium      {}", body.consortium));
     lines.push("  proofs of possession verify".to_owned());
     Ok(Some(("enrolment-request", lines)))
 }
 
-fn renewal(_: &Path, bytes: &[u8]) -> InspectResult {
+fn inspect_renewal(_: &Path, bytes: &[u8]) -> InspectResult {
     let Ok(parsed) = RenewalRequest::from_bytes(bytes) else { return Ok(None) };
     let Ok(body) = codec::decode::<RenewalBody>(&parsed.body, ENROLMENT_BYTES_MAX) else { return Ok(None) };
     let periods = body.encryption_keys.iter().map(|key| key.period.to_string()).collect::<Vec<_>>().join(", ");
@@ -211,7 +211,7 @@ fn renewal(_: &Path, bytes: &[u8]) -> InspectResult {
         format!("  digest           {}", HEXLOWER.encode(&parsed.digest())),
         format!("  hub              {}", body.hub),
         format!("  consortium       {}", body.consortium),
-        format!("  made             {}", clock::words(body.created)),
+        format!("  made             {}", clock::format_time(body.created)),
         format!(
             "  new log keys     {}",
             body.log.map_or_else(|| "none".to_owned(), |next| format!("for log {}", next.log))
@@ -223,7 +223,7 @@ fn renewal(_: &Path, bytes: &[u8]) -> InspectResult {
     Ok(Some(("renewal-request", lines)))
 }
 
-fn succession(_: &Path, bytes: &[u8]) -> InspectResult {
+fn inspect_succession(_: &Path, bytes: &[u8]) -> InspectResult {
     let Ok(parsed) = SuccessionRequest::from_bytes(bytes) else { return Ok(None) };
     let Ok(manifest) = LogManifest::decode(&parsed.manifest) else { return Ok(None) };
     let log = manifest.value();
@@ -232,13 +232,13 @@ fn succession(_: &Path, bytes: &[u8]) -> InspectResult {
         format!("  hub         {}", log.hub),
         format!("  log         {} ({})", log.origin.as_str(), LogManifest::log_id(&manifest)),
         format!("  consortium  {}", log.consortium),
-        format!("  made        {}", clock::words(log.created)),
+        format!("  made        {}", clock::format_time(log.created)),
     ];
     Ok(Some(("succession-request", lines)))
 }
 
 /// Describes evidence of a roster conflict: two rosters of the same version, each signed by a quorum.
-fn twins(_: &Path, bytes: &[u8]) -> InspectResult {
+fn inspect_conflict_evidence(_: &Path, bytes: &[u8]) -> InspectResult {
     let Ok(twins) = codec::decode::<RosterConflictEvidence>(bytes, 2 * ROSTER_BYTES_MAX) else { return Ok(None) };
     let mut lines = vec![
         "Evidence that officers signed two rosters of one version (verifying it needs the roster chain)".to_owned(),
@@ -250,15 +250,15 @@ fn twins(_: &Path, bytes: &[u8]) -> InspectResult {
     Ok(Some(("twin-evidence", lines)))
 }
 
-fn signing_journal(_: &Path, bytes: &[u8]) -> InspectResult {
-    let Some(signed) = journal::read(bytes) else { return Ok(None) };
+fn inspect_signing_journal(_: &Path, bytes: &[u8]) -> InspectResult {
+    let Some(signed) = journal::parse_entries(bytes) else { return Ok(None) };
     let mut lines =
         vec!["Signing journal of an officer: keep it, it guards against signing two rosters of one version".to_owned()];
     lines.extend(signed.iter().map(|(version, digest)| format!("  version {version:>4}  {digest}")));
     Ok(Some(("signing-journal", lines)))
 }
 
-fn approval(_: &Path, bytes: &[u8]) -> InspectResult {
+fn inspect_approval(_: &Path, bytes: &[u8]) -> InspectResult {
     let Ok(parsed) = codec::decode::<Approval>(bytes, STATEMENT_BYTES_MAX) else { return Ok(None) };
     let Ok(body) = codec::decode::<ApprovalBody>(&parsed.body, STATEMENT_BYTES_MAX) else { return Ok(None) };
     let word = if body.verdict == ApprovalVerdict::Approve { "Approval" } else { "Rejection" };
@@ -266,9 +266,9 @@ fn approval(_: &Path, bytes: &[u8]) -> InspectResult {
         format!("{word} by `{}` (signature not checked: that needs the roster)", body.role),
         format!("  request     {}", HEXLOWER.encode(&body.request)),
         format!("  consortium  {}", body.consortium),
-        format!("  made        {}", clock::words(body.issued)),
+        format!("  made        {}", clock::format_time(body.issued)),
         format!("  reason      {}", body.reason.as_deref().unwrap_or("none given")),
-        format!("  vet again   {}", body.vet_again.map_or_else(|| "-".to_owned(), clock::words)),
+        format!("  vet again   {}", body.vet_again.map_or_else(|| "-".to_owned(), clock::format_time)),
     ];
     lines.extend(
         body.evidence.iter().map(|seen| format!("  has seen    {} {}", seen.kind, HEXLOWER.encode(&seen.digest))),
@@ -276,26 +276,26 @@ fn approval(_: &Path, bytes: &[u8]) -> InspectResult {
     Ok(Some(("approval", lines)))
 }
 
-fn suspension(_: &Path, bytes: &[u8]) -> InspectResult {
+fn inspect_suspension(_: &Path, bytes: &[u8]) -> InspectResult {
     let Ok(parsed) = codec::decode::<SignedSuspension>(bytes, STATEMENT_BYTES_MAX) else { return Ok(None) };
     let Ok(body) = codec::decode::<SuspensionBody>(&parsed.body, STATEMENT_BYTES_MAX) else { return Ok(None) };
     let lines = vec![
         format!("Suspension by `{}` (signature not checked: that needs the roster)", body.role),
         format!("  hub         {}", body.hub),
-        format!("  from        {}", clock::words(body.issued)),
-        format!("  until       {}", clock::words(body.until)),
+        format!("  from        {}", clock::format_time(body.issued)),
+        format!("  until       {}", clock::format_time(body.until)),
         format!("  reason      {}", body.reason),
     ];
     Ok(Some(("suspension", lines)))
 }
 
-fn signature(_: &Path, bytes: &[u8]) -> InspectResult {
+fn inspect_signature(_: &Path, bytes: &[u8]) -> InspectResult {
     let Ok(parsed) = codec::decode::<RosterSignature>(bytes, STATEMENT_BYTES_MAX) else { return Ok(None) };
     let line = format!("Roster signature of `{}` (checked by `roster assemble`)", parsed.role);
     Ok(Some(("roster-signature", vec![line])))
 }
 
-fn welcome(_: &Path, bytes: &[u8]) -> InspectResult {
+fn inspect_welcome(_: &Path, bytes: &[u8]) -> InspectResult {
     let Ok(parsed) = WelcomeBundle::from_bytes(bytes) else { return Ok(None) };
     let lines = vec![
         "Welcome bundle, encrypted".to_owned(),
@@ -306,7 +306,7 @@ fn welcome(_: &Path, bytes: &[u8]) -> InspectResult {
     Ok(Some(("welcome", lines)))
 }
 
-fn body(_: &Path, bytes: &[u8]) -> InspectResult {
+fn inspect_roster_body(_: &Path, bytes: &[u8]) -> InspectResult {
     let Ok(parsed) = codec::decode::<RosterBody>(bytes, ROSTER_BYTES_MAX) else { return Ok(None) };
     check_body(&parsed)?;
     let lines = vec![

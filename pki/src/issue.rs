@@ -44,21 +44,21 @@ pub(crate) fn run(arguments: &IssueArguments) -> Result<CommandReport> {
     let chain = membership::load(&arguments.chain)?;
     let roster = chain.settled()?;
     let kinds = [FileKind::EnrolmentRequest, FileKind::RenewalRequest];
-    let request = files::read_as(&arguments.request, ENROLMENT_BYTES_MAX, &kinds)?;
+    let request = files::read_expected_kind(&arguments.request, ENROLMENT_BYTES_MAX, &kinds)?;
     let applicant = CertificateApplicant::read(&request, &roster)?;
 
     // If the roster has replaced the root, the CA certificates on disk must follow first.
     crate::root::certificates::install(&chain, &arguments.authority.ceremony)?;
     let authority = IssuingAuthority::open(&arguments.authority)?;
     let certificates = authority.certify(&chain, &applicant.hub, &applicant.tls_key)?;
-    let hub = roster.hub(&applicant.hub).ok_or_else(|| no_key(&applicant.hub))?;
+    let hub = roster.hub(&applicant.hub).ok_or_else(|| not_listed_error(&applicant.hub))?;
 
     let leaf_and_issuer: Vec<&[u8]> = certificates.iter().take(2).map(Vec::as_slice).collect();
     if let Some(path) = &arguments.certificate {
         files::write(path, to_pem(&leaf_and_issuer)?.as_bytes())?;
     }
     if let Some(path) = &arguments.welcome {
-        files::write(path, &welcome(&chain, &applicant, certificates)?.to_bytes())?;
+        files::write(path, &build_welcome(&chain, &applicant, certificates)?.to_bytes())?;
     }
 
     let mut lines = vec![format!("Issued a certificate for {} ({}), {HUB_DAYS} days.", hub.domain, hub.country)];
@@ -69,7 +69,7 @@ pub(crate) fn run(arguments: &IssueArguments) -> Result<CommandReport> {
         Some(welcome) => format!("Next: send {} to the hub, which runs `cresset enrol finish`.", welcome.display()),
         None => "Next: the hub needs a welcome file; repeat the command with `--welcome FILE`.".to_owned(),
     });
-    if let Some(warning) = authority.warning(clock::now()) {
+    if let Some(warning) = authority.expiry_warning(clock::now()) {
         lines.push(format!("  warning: {warning}"));
     }
 
@@ -93,25 +93,25 @@ impl CertificateApplicant {
         let now = clock::now();
         if let Ok(renewal) = RenewalRequest::from_bytes(bytes) {
             let body = renewal.authenticate(roster, now, &Verifier)?;
-            let hub = roster.hub(&body.hub).ok_or_else(|| no_key(&body.hub))?;
-            let key = hub.encryption_key_at(now).ok_or_else(|| no_key(&body.hub))?;
+            let hub = roster.hub(&body.hub).ok_or_else(|| not_listed_error(&body.hub))?;
+            let key = hub.encryption_key_at(now).ok_or_else(|| not_listed_error(&body.hub))?;
             let tls_key = body.certificate_key(hub).clone();
             return Ok(Self { hub: body.hub, tls_key, encryption_key: key.key.clone() });
         }
 
-        let request = applicant::hub(bytes, &roster.consortium(), now)?;
+        let request = applicant::check_hub_request(bytes, &roster.consortium(), now)?;
         let body = request.body();
-        let first = body.encryption_keys.first().ok_or_else(|| no_key(&body.hub))?;
+        let first = body.encryption_keys.first().ok_or_else(|| not_listed_error(&body.hub))?;
         Ok(Self { hub: body.hub, tls_key: body.tls_key.clone(), encryption_key: first.key.clone() })
     }
 }
 
-fn no_key(hub: &HubId) -> PkiError {
+fn not_listed_error(hub: &HubId) -> PkiError {
     PkiError::NotListed(hub.to_string())
 }
 
 /// Encrypts the certificates and roster chain to the hub. Decrypting them proves that the hub holds the key.
-pub(crate) fn welcome(
+pub(crate) fn build_welcome(
     chain: &RosterChain,
     applicant: &CertificateApplicant,
     certificates: [Vec<u8>; 3],
@@ -120,7 +120,7 @@ pub(crate) fn welcome(
     encrypt_welcome(consortium, applicant.hub, &applicant.encryption_key, certificates, chain.to_file())
 }
 
-/// Like [`welcome`], without a request and with any start of the roster chain.
+/// Like [`build_welcome`], without a request and with any start of the roster chain.
 pub(crate) fn encrypt_welcome(
     consortium: ConsortiumId,
     hub: HubId,

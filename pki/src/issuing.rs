@@ -18,7 +18,7 @@ use sha2::{Digest, Sha256};
 use x509_cert::Certificate;
 use x509_cert::der::Encode;
 
-use crate::authority::{AuthorityKey, ISSUING_KEY, hub_certificate};
+use crate::authority::{AuthorityKey, ISSUING_KEY, sign_hub_certificate};
 use crate::ceremony::{ISSUING_FILE, ROOT_FILE};
 use crate::certificate::{CertificateError, check_issued, not_after, parse, parse_pem, public_key, to_pem};
 use crate::error::{PkiError, Result};
@@ -63,13 +63,13 @@ impl IssuingAuthority {
         let root = read(ROOT_FILE)?;
         let certificate = read(ISSUING_FILE)?;
         let authority = Self { holder, ceremony: ceremony.to_owned(), root, certificate };
-        if *authority.key()?.public() != public_key(&authority.certificate)? {
+        if *authority.open_key()?.public_key() != public_key(&authority.certificate)? {
             return Err(PkiError::WrongAuthority("issuing CA"));
         }
         Ok(authority)
     }
 
-    pub(crate) fn key(&self) -> Result<AuthorityKey<'_>> {
+    pub(crate) fn open_key(&self) -> Result<AuthorityKey<'_>> {
         AuthorityKey::open(self.holder.store()?, ISSUING_KEY)
     }
 
@@ -84,44 +84,44 @@ impl IssuingAuthority {
         if roster.validity(clock::now()) == RosterValidity::Expired {
             return Err(PkiError::RosterExpired(roster.version()));
         }
-        let entry = active(roster.hub_by_spki(&p384_spki_digest(key)), hub)?;
+        let entry = require_active_hub(roster.hub_by_spki(&p384_spki_digest(key)), hub)?;
 
         let now = clock::now();
-        if <[u8; 32]>::from(Sha256::digest(der(&self.root)?)) != roster.body().root_certificate {
+        if <[u8; 32]>::from(Sha256::digest(encode_der(&self.root)?)) != roster.body().root_certificate {
             return Err(PkiError::WrongAuthority("root certificate of the roster"));
         }
         if not_after(&self.root) < now {
             return Err(PkiError::RootExpired);
         }
         check_issued(&self.certificate, &self.root, now)?;
-        rollback::check(&self.holder, chain)?;
+        rollback::check_no_rollback(&self.holder, chain)?;
 
         let consortium_name = &chain.founding().body().name;
-        let leaf = hub_certificate(&self.key()?, key, &entry.domain, consortium_name, now)?;
+        let leaf = sign_hub_certificate(&self.open_key()?, key, &entry.domain, consortium_name, now)?;
         check_issued(&parse(&leaf)?, &self.certificate, now)?;
         self.register(hub, &leaf)?;
-        self.with_issuers(&parse(&leaf)?)
+        self.build_chain(&parse(&leaf)?)
     }
 
     /// A warning if the issuing CA's certificate expires within a year, since every hub's chain depends on it.
-    pub(crate) fn warning(&self, now: UnixSeconds) -> Option<String> {
+    pub(crate) fn expiry_warning(&self, now: UnixSeconds) -> Option<String> {
         let until = not_after(&self.certificate);
         if until.0.saturating_sub(now.0) >= WARN_SECONDS {
             return None;
         }
 
-        let date = clock::words(until);
+        let date = clock::format_time(until);
         Some(format!("the issuing CA's certificate expires {date}: renew it with `cresset-pki issuing request`"))
     }
 
     /// The DER chain of leaf, issuing CA and root.
-    pub(crate) fn with_issuers(&self, leaf: &Certificate) -> Result<[Vec<u8>; 3]> {
-        Ok([der(leaf)?, der(&self.certificate)?, der(&self.root)?])
+    pub(crate) fn build_chain(&self, leaf: &Certificate) -> Result<[Vec<u8>; 3]> {
+        Ok([encode_der(leaf)?, encode_der(&self.certificate)?, encode_der(&self.root)?])
     }
 
     /// The hub's certificates in the register.
-    pub(crate) fn issued(&self, hub: &HubId) -> Result<Vec<Certificate>> {
-        registered(&self.holder.directory, hub)
+    pub(crate) fn load_issued(&self, hub: &HubId) -> Result<Vec<Certificate>> {
+        read_register(&self.holder.directory, hub)
     }
 
     /// Whether a certificate with this serial number is in the register.
@@ -142,15 +142,15 @@ impl IssuingAuthority {
 
     pub(crate) fn register(&self, hub: &HubId, leaf: &[u8]) -> Result<()> {
         let serial = HEXLOWER.encode(parse(leaf)?.tbs_certificate().serial_number().as_bytes());
-        let folder = folder(&self.holder.directory, hub);
+        let folder = register_folder(&self.holder.directory, hub);
         files::create_directory(&folder)?;
         files::write(&folder.join(format!("{serial}.pem")), to_pem(&[leaf])?.as_bytes())
     }
 }
 
 /// Returns the certificates issued to a hub, as recorded in the issuing CA's directory.
-pub(crate) fn registered(directory: &Path, hub: &HubId) -> Result<Vec<Certificate>> {
-    let folder = folder(directory, hub);
+pub(crate) fn read_register(directory: &Path, hub: &HubId) -> Result<Vec<Certificate>> {
+    let folder = register_folder(directory, hub);
     if !folder.exists() {
         return Ok(Vec::new());
     }
@@ -166,15 +166,15 @@ pub(crate) fn registered(directory: &Path, hub: &HubId) -> Result<Vec<Certificat
     Ok(issued)
 }
 
-fn folder(directory: &Path, hub: &HubId) -> PathBuf {
+fn register_folder(directory: &Path, hub: &HubId) -> PathBuf {
     directory.join(REGISTER).join(hub.to_string())
 }
 
-fn active<'a>(listed: Option<&'a HubEntry>, hub: &HubId) -> Result<&'a HubEntry> {
+fn require_active_hub<'a>(listed: Option<&'a HubEntry>, hub: &HubId) -> Result<&'a HubEntry> {
     let active = listed.filter(|entry| entry.id == *hub && entry.status == HubStatus::Active);
     active.ok_or_else(|| PkiError::NotListed(hub.to_string()))
 }
 
-fn der(certificate: &Certificate) -> Result<Vec<u8>, CertificateError> {
+fn encode_der(certificate: &Certificate) -> Result<Vec<u8>, CertificateError> {
     Ok(certificate.to_der()?)
 }

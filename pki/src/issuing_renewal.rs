@@ -15,7 +15,7 @@ use sha2::{Digest, Sha256};
 use x509_cert::Certificate;
 use x509_cert::der::Encode;
 
-use crate::authority::{AuthorityKey, ISSUING_KEY, ROOT_KEY, issuing_certificate};
+use crate::authority::{AuthorityKey, ISSUING_KEY, ROOT_KEY, sign_issuing_certificate};
 use crate::ceremony::ROOT_FILE;
 use crate::certificate::{
     CertificateError, check_issued, check_request, not_after, parse, parse_pem, public_key, requested_key, to_pem,
@@ -67,17 +67,17 @@ pub(crate) struct CertifyArguments {
 
 pub(crate) fn run(command: &IssuingCommand) -> Result<CommandReport> {
     match command {
-        IssuingCommand::Request(arguments) => request(arguments),
-        IssuingCommand::Certify(arguments) => certify(arguments),
+        IssuingCommand::Request(arguments) => create_request(arguments),
+        IssuingCommand::Certify(arguments) => certify_request(arguments),
     }
 }
 
-fn request(arguments: &RequestArguments) -> Result<CommandReport> {
+fn create_request(arguments: &RequestArguments) -> Result<CommandReport> {
     let holder = Keyholder::open(&arguments.issuing)?;
     let key = AuthorityKey::open_or_create(holder.store()?, ISSUING_KEY)?;
     let der = certificate_request(holder.store()?, &KeyName::new(ISSUING_KEY)?, "issuing CA")?;
     files::write(&arguments.out, &der)?;
-    let digest = p384_spki_digest(key.public()).to_string();
+    let digest = p384_spki_digest(key.public_key()).to_string();
     let lines = vec![
         format!("Request for a certificate of the issuing CA's key {digest}."),
         format!("  written to {}", arguments.out.display()),
@@ -87,7 +87,7 @@ fn request(arguments: &RequestArguments) -> Result<CommandReport> {
 }
 
 /// Has the root certify the key in the issuing CA's request, once the root's holder has confirmed its digest.
-fn certify(arguments: &CertifyArguments) -> Result<CommandReport> {
+fn certify_request(arguments: &CertifyArguments) -> Result<CommandReport> {
     let chain = membership::load(&arguments.chain)?;
     let roster = chain.settled()?;
 
@@ -107,7 +107,7 @@ fn certify(arguments: &CertifyArguments) -> Result<CommandReport> {
     let holder = Keyholder::open(&arguments.root)?;
     let digest = p384_spki_digest(&key).to_string();
     eprintln!("Issuing CA of `{}`, key {digest}", roster.body().name);
-    consent::ask("Is this the digest that the issuing CA's holder reads to you?", arguments.yes)?;
+    consent::require_confirmation("Is this the digest that the issuing CA's holder reads to you?", arguments.yes)?;
 
     let certificate = certify_key(&holder, &chain, &root, &key)?;
     files::write(&arguments.out, to_pem(&[&certificate])?.as_bytes())?;
@@ -128,14 +128,14 @@ pub(crate) fn certify_key(
     key: &P384PublicKey,
 ) -> Result<Vec<u8>> {
     let root_key = AuthorityKey::open(holder.store()?, ROOT_KEY)?;
-    if *root_key.public() != public_key(root)? {
+    if *root_key.public_key() != public_key(root)? {
         return Err(PkiError::WrongAuthority("root"));
     }
     let now = clock::now();
     if not_after(root) < now {
         return Err(PkiError::RootExpired);
     }
-    let certificate = issuing_certificate(&root_key, key, &chain.founding().body().name, now)?;
+    let certificate = sign_issuing_certificate(&root_key, key, &chain.founding().body().name, now)?;
     check_issued(&parse(&certificate)?, root, now)?;
     Ok(certificate)
 }

@@ -37,7 +37,7 @@ struct SignedRosterRecord {
 }
 
 /// Parses a journal for display; `None` if the bytes are not a journal.
-pub(crate) fn read(bytes: &[u8]) -> Option<Vec<(RosterVersion, RosterDigest)>> {
+pub(crate) fn parse_entries(bytes: &[u8]) -> Option<Vec<(RosterVersion, RosterDigest)>> {
     let file: JournalFile = codec::decode(bytes, JOURNAL_BYTES_MAX).ok()?;
     Some(file.signed.iter().map(|entry| (entry.version, entry.digest)).collect())
 }

@@ -58,14 +58,14 @@ fn main() -> ExitCode {
         Some(workdir) => workdir.with_defaults(Cli::command(), Workdir::has_consortium()),
         None => Cli::command(),
     };
-    let matches = cresset_cli::matches(help::HELP.apply(program));
+    let matches = cresset_cli::parse_matches(help::HELP.apply(program));
     let cli: Cli = cresset_cli::from_matches(&matches);
 
     // cryptoki logs an error for each mechanism that it has no name for; we ask only for those that it knows.
     let filter = tracing_subscriber::EnvFilter::new("info,cryptoki=off");
     tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr).init();
 
-    let refreshed = workdir.as_ref().map_or(Ok(()), |workdir| workdir.refresh(&matches));
+    let refreshed = workdir.as_ref().map_or(Ok(()), |workdir| workdir.refresh_roster(&matches));
     match refreshed.and_then(|()| run(&cli.command, workdir.as_ref())) {
         Ok(report) => report.print(cli.json),
         Err(error) => {

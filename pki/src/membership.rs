@@ -49,7 +49,7 @@ pub(crate) fn check_consortium(expected: &ConsortiumId, found: &ConsortiumId) ->
 }
 
 /// Checks only internal consistency, using the consortium id derived from the chain's own version 0.
-pub(crate) fn verify_in_itself(path: &Path) -> Result<RosterChain> {
+pub(crate) fn verify_self_consistency(path: &Path) -> Result<RosterChain> {
     let file = read(path)?;
     let own = file.rosters.first().map(|founding| consortium_id(&founding.body)).ok_or(ChainError::Empty)?;
     Ok(RosterChain::verify_file(&own, &file, clock::now(), &Verifier)?)
@@ -62,15 +62,18 @@ pub(crate) fn parse_id(text: &str) -> Result<ConsortiumId> {
     if literal.is_ok() || !Path::new(text).is_file() {
         return Ok(literal?);
     }
-    let bytes =
-        files::read_as(Path::new(text), ID_FILE_BYTES_MAX, &[FileKind::ConsortiumId, FileKind::Text, FileKind::Empty])?;
+    let bytes = files::read_expected_kind(
+        Path::new(text),
+        ID_FILE_BYTES_MAX,
+        &[FileKind::ConsortiumId, FileKind::Text, FileKind::Empty],
+    )?;
     Ok(read_consortium_id(&String::from_utf8_lossy(&bytes))?)
 }
 
 /// Reads a roster file without verifying it.
 pub(crate) fn read(path: &Path) -> Result<RosterFile> {
-    let bytes = files::read_as(path, ROSTER_CHAIN_BYTES_MAX, &[FileKind::Roster, FileKind::Packet])?;
-    if FileKind::Packet.fits(&bytes) {
+    let bytes = files::read_expected_kind(path, ROSTER_CHAIN_BYTES_MAX, &[FileKind::Roster, FileKind::Packet])?;
+    if FileKind::Packet.matches_content(&bytes) {
         let packet = Packet::from_bytes(&bytes).map_err(PacketError::Damaged)?;
         return Ok(RosterFile::from_bytes(packet.rosters().ok_or(PacketError::NoRoster)?)?);
     }

@@ -12,7 +12,7 @@ use serde_json::json;
 use crate::error::Result;
 use crate::keyholder::Keyholder;
 use crate::report::CommandReport;
-use crate::roster::officer_words;
+use crate::roster::describe_officer_keys;
 use crate::{clock, files, membership, officer};
 
 #[derive(Debug, Subcommand)]
@@ -38,11 +38,11 @@ pub(crate) fn run(command: &OfficerCommand) -> Result<CommandReport> {
     let OfficerCommand::Offer(arguments) = command;
     let consortium = membership::parse_id(&arguments.consortium)?;
     let holder = Keyholder::open(&arguments.officer)?;
-    let officer = officer::prepare(&holder)?;
+    let officer = officer::ensure_keys(&holder)?;
     let offer = sign(&holder, consortium, officer.clone())?;
     files::write(&arguments.out, &offer.to_bytes())?;
     let mut lines = vec![format!("`{}` offers these keys for 14 days:", officer.role)];
-    let keys = officer_words(&officer);
+    let keys = describe_officer_keys(&officer);
     lines.extend(keys.iter().map(|key| format!("  {key}")));
     lines.push(format!("  written to {}", arguments.out.display()));
     lines.push("Read the digests to the officers over a second channel; they see them before they sign.".to_owned());

@@ -16,7 +16,7 @@ const P384: &str = "officer-p384";
 const ML_DSA: &str = "officer-ml-dsa";
 
 /// Creates an officer's keys, or reuses those of an interrupted ceremony. Fails if they have already signed a roster.
-pub(crate) fn prepare(holder: &Keyholder) -> Result<Officer> {
+pub(crate) fn ensure_keys(holder: &Keyholder) -> Result<Officer> {
     let role = holder.role()?.to_owned();
     if !SigningJournal::open(&holder.directory)?.is_empty() {
         return Err(PkiError::InOffice { role });
@@ -25,13 +25,13 @@ pub(crate) fn prepare(holder: &Keyholder) -> Result<Officer> {
     let p384 = KeyName::new(P384)?;
     let ml_dsa = KeyName::new(ML_DSA)?;
     let keys = OfficerKeys {
-        p384: or_generate(store.p384(&p384), || store.generate_p384(&p384))?,
-        ml_dsa_87: or_generate(store.ml_dsa_87(&ml_dsa), || store.generate_ml_dsa_87(&ml_dsa))?,
+        p384: generate_if_missing(store.p384(&p384), || store.generate_p384(&p384))?,
+        ml_dsa_87: generate_if_missing(store.ml_dsa_87(&ml_dsa), || store.generate_ml_dsa_87(&ml_dsa))?,
     };
     Ok(Officer { role, keys, encryption: encryption_key::open_or_create(holder)?.public().clone() })
 }
 
-pub(crate) fn or_generate<K>(
+pub(crate) fn generate_if_missing<K>(
     found: Result<K, KeyStoreError>,
     generate: impl FnOnce() -> Result<K, KeyStoreError>,
 ) -> Result<K, KeyStoreError> {
@@ -77,10 +77,10 @@ pub(crate) fn check_is_among_officers(holder: &Keyholder, officers: &[Officer]) 
     let role = holder.role()?;
     let not_an_officer = || PkiError::NotAnOfficer { role: role.to_owned() };
     let officer = officers.iter().find(|officer| officer.role == role).ok_or_else(not_an_officer)?;
-    if officer.keys == keys(holder)? { Ok(()) } else { Err(not_an_officer()) }
+    if officer.keys == load_public_keys(holder)? { Ok(()) } else { Err(not_an_officer()) }
 }
 
-pub(crate) fn keys(holder: &Keyholder) -> Result<OfficerKeys> {
+pub(crate) fn load_public_keys(holder: &Keyholder) -> Result<OfficerKeys> {
     let p384 = holder.store()?.p384(&KeyName::new(P384)?)?;
     let ml_dsa_87 = holder.store()?.ml_dsa_87(&KeyName::new(ML_DSA)?)?;
     Ok(OfficerKeys { p384, ml_dsa_87 })

@@ -66,7 +66,9 @@ pub(crate) fn read(path: &Path) -> Result<Option<Packet>> {
 
 /// The body of a roster version, from its own file or from a packet.
 pub(crate) fn read_body(path: &Path) -> Result<Vec<u8>> {
-    let Some(packet) = read(path)? else { return files::read_as(path, ROSTER_BYTES_MAX, &[FileKind::RosterProposal]) };
+    let Some(packet) = read(path)? else {
+        return files::read_expected_kind(path, ROSTER_BYTES_MAX, &[FileKind::RosterProposal]);
+    };
     let proposals: Vec<_> = packet.of_kind(PartKind::PROPOSAL).collect();
     match proposals.as_slice() {
         [body] => Ok(body.to_vec()),
@@ -87,7 +89,8 @@ pub(crate) fn read_signatures(
         match read(path.as_ref())? {
             Some(packet) => packets.push(packet),
             None => {
-                let bytes = files::read_as(path.as_ref(), STATEMENT_BYTES_MAX, &[FileKind::RosterSignature])?;
+                let bytes =
+                    files::read_expected_kind(path.as_ref(), STATEMENT_BYTES_MAX, &[FileKind::RosterSignature])?;
                 signatures.push(codec::decode(&bytes, STATEMENT_BYTES_MAX)?);
             }
         }

@@ -54,7 +54,7 @@ pub(crate) fn run(command: &PolicyCommand) -> Result<CommandReport> {
 }
 
 /// Resolves `--policy` to a digest. Requires the bundle file, because a bare digest could not be validated.
-pub(crate) fn named(text: &str) -> Result<Option<PolicyDigest>> {
+pub(crate) fn resolve_policy_option(text: &str) -> Result<Option<PolicyDigest>> {
     if text == NONE {
         return Ok(None);
     }
@@ -80,15 +80,20 @@ pub(crate) fn copy_to_exchange(text: &str, exchange: &Path) -> Result<()> {
 pub(crate) fn inspect(_: &Path, bytes: &[u8]) -> InspectResult {
     let Ok(bundle) = PolicyBundle::from_bytes(bytes) else { return Ok(None) };
     let mut lines = vec![
-        format!("Policy bundle {} version {}, {} layer", visible(&bundle.name), bundle.version, bundle.layer.name()),
+        format!(
+            "Policy bundle {} version {}, {} layer",
+            escape_hidden_characters(&bundle.name),
+            bundle.version,
+            bundle.layer.name()
+        ),
         format!("  digest {}", bundle.digest()),
     ];
-    lines.extend(bundle.policies.lines().map(|line| format!("  | {}", visible(line))));
+    lines.extend(bundle.policies.lines().map(|line| format!("  | {}", escape_hidden_characters(line))));
     Ok(Some(("policy bundle", lines)))
 }
 
 /// Escapes control and bidi characters, so that untrusted text cannot control the terminal or hide content from officers.
-fn visible(line: &str) -> String {
+fn escape_hidden_characters(line: &str) -> String {
     let is_hidden = |c: char| {
         c.is_control() || matches!(c, '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
     };
@@ -111,19 +116,19 @@ mod tests {
         };
         let agreed = bundle(Layer::Consortium);
         let digest = agreed.digest();
-        assert_eq!(named("none").unwrap(), None);
-        assert!(named(&digest.to_string()).is_err(), "nobody knows what it puts in force");
-        assert_eq!(named(&file("agreed", &agreed.to_bytes())).unwrap(), Some(digest));
+        assert_eq!(resolve_policy_option("none").unwrap(), None);
+        assert!(resolve_policy_option(&digest.to_string()).is_err(), "nobody knows what it puts in force");
+        assert_eq!(resolve_policy_option(&file("agreed", &agreed.to_bytes())).unwrap(), Some(digest));
         let broken = PolicyBundle { policies: "permit (principal, action, resource);".into(), ..agreed };
-        assert!(named(&file("broken", &broken.to_bytes())).is_err());
+        assert!(resolve_policy_option(&file("broken", &broken.to_bytes())).is_err());
         let national = file("national", &bundle(Layer::National).to_bytes());
-        assert!(matches!(named(&national), Err(PkiError::BadValue { .. })));
-        assert!(named(&file("text", b"forbid (principal, action, resource);")).is_err());
-        assert!(named("nowhere").is_err());
+        assert!(matches!(resolve_policy_option(&national), Err(PkiError::BadValue { .. })));
+        assert!(resolve_policy_option(&file("text", b"forbid (principal, action, resource);")).is_err());
+        assert!(resolve_policy_option("nowhere").is_err());
     }
 
     #[test]
     fn hidden_characters_are_shown() {
-        assert_eq!(visible("\tpermit \u{202e}\u{1b}[2K"), "    permit \\u{202e}\\u{1b}[2K");
+        assert_eq!(escape_hidden_characters("\tpermit \u{202e}\u{1b}[2K"), "    permit \\u{202e}\\u{1b}[2K");
     }
 }

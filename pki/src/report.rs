@@ -29,12 +29,12 @@ impl CommandReport {
     }
 
     /// Sets the exit code for failed verification.
-    pub(crate) fn refused(self) -> Self {
+    pub(crate) fn with_integrity_exit_code(self) -> Self {
         Self { code: INTEGRITY, ..self }
     }
 
     /// Sets the exit code for an unsuitable token.
-    pub(crate) fn of_unfit_token(self) -> Self {
+    pub(crate) fn with_token_exit_code(self) -> Self {
         Self { code: TOKEN, ..self }
     }
 

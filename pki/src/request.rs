@@ -64,17 +64,17 @@ pub(crate) struct RejectArguments {
 }
 
 pub(crate) fn approve(arguments: &ApproveArguments) -> Result<CommandReport> {
-    let evidence = arguments.evidence.iter().map(|text| evidence(text)).collect::<Result<_, _>>()?;
+    let evidence = arguments.evidence.iter().map(|text| read_evidence(text)).collect::<Result<_, _>>()?;
     let usual = OfficerDecision::approval();
     let vet_again = arguments.vet_again.or(usual.vet_again);
     let decision = OfficerDecision { reason: arguments.reason.clone(), vet_again, evidence, ..usual };
-    decide(&arguments.request, &arguments.chain, &arguments.officer, arguments.out.as_deref(), decision)
+    write_decision(&arguments.request, &arguments.chain, &arguments.officer, arguments.out.as_deref(), decision)
 }
 
 pub(crate) fn reject(arguments: &RejectArguments) -> Result<CommandReport> {
     let reason = Some(arguments.reason.clone());
     let decision = OfficerDecision { verdict: ApprovalVerdict::Reject, reason, vet_again: None, evidence: Vec::new() };
-    decide(&arguments.request, &arguments.chain, &arguments.officer, arguments.out.as_deref(), decision)
+    write_decision(&arguments.request, &arguments.chain, &arguments.officer, arguments.out.as_deref(), decision)
 }
 
 pub(crate) struct OfficerDecision {
@@ -93,7 +93,7 @@ impl OfficerDecision {
 }
 
 /// Signs the approval or rejection of a request to join, as an officer of the newest roster.
-pub(crate) fn sign(
+pub(crate) fn sign_decision(
     holder: &Keyholder,
     chain: &RosterChain,
     request: &Applicant,
@@ -105,7 +105,7 @@ pub(crate) fn sign(
     if decision.verdict == ApprovalVerdict::Approve {
         request.check_against(&roster)?;
     }
-    rollback::check(holder, chain)?;
+    rollback::check_no_rollback(holder, chain)?;
     officer::check_is_officer(holder, &roster)?;
 
     let OfficerDecision { verdict, reason, vet_again, evidence } = decision;
@@ -127,7 +127,7 @@ pub(crate) fn sign(
 }
 
 /// Signs an officer's decision on the request at `request_path`, and writes it to `out` or beside the request.
-fn decide(
+fn write_decision(
     request_path: &Path,
     chain: &ChainArguments,
     officer_config: &Path,
@@ -138,7 +138,7 @@ fn decide(
     let roster = chain.settled()?;
     let request = Applicant::load(request_path, &roster.consortium())?;
     let verdict = decision.verdict;
-    let (body, approval) = sign(&Keyholder::open(officer_config)?, &chain, &request, decision)?;
+    let (body, approval) = sign_decision(&Keyholder::open(officer_config)?, &chain, &request, decision)?;
 
     let (outcome, extension) = match verdict {
         ApprovalVerdict::Approve => ("approved", "approval"),
@@ -155,7 +155,7 @@ fn decide(
         format!("  written to {}", out.display()),
     ];
     if let Some(due) = body.vet_again {
-        lines.push(format!("  to be vetted again {}", clock::words(due)));
+        lines.push(format!("  to be vetted again {}", clock::format_time(due)));
     }
     lines.push(match verdict {
         ApprovalVerdict::Approve => format!(
@@ -177,12 +177,12 @@ pub(crate) fn split_pair<'a>(text: &'a str, what: &'static str) -> Result<(&'a s
     text.split_once('=').ok_or_else(|| PkiError::bad_value(what, text))
 }
 
-fn evidence(text: &str) -> Result<VettingEvidence> {
+fn read_evidence(text: &str) -> Result<VettingEvidence> {
     let (kind, path) = split_pair(text, "piece of evidence (NAME=FILE)")?;
-    Ok(VettingEvidence { kind: kind.to_owned(), digest: files::digest(Path::new(path))? })
+    Ok(VettingEvidence { kind: kind.to_owned(), digest: files::hash_evidence(Path::new(path))? })
 }
 
-pub(crate) fn describe(request: &CheckedEnrolment) -> Vec<String> {
+pub(crate) fn describe_request(request: &CheckedEnrolment) -> Vec<String> {
     let body = request.body();
     let mut lines = vec![
         format!("Enrolment request of {} ({})", body.domain, body.country),
@@ -190,10 +190,10 @@ pub(crate) fn describe(request: &CheckedEnrolment) -> Vec<String> {
         format!("  hub id          {}", body.hub),
         format!("  country         {}", country::describe(body.country.as_str())),
         format!("  jurisdiction    {}", country::describe(body.jurisdiction.as_str())),
-        format!("  made            {}", clock::words(body.created)),
+        format!("  made            {}", clock::format_time(body.created)),
         format!("  log             {} ({})", request.manifest().origin.as_str(), request.log_id()),
         format!("  encryption keys {}", body.encryption_keys.len()),
-        format!("  post-quantum    {}", custody(body.pq)),
+        format!("  post-quantum    {}", custody_name(body.pq)),
     ];
     for endpoint in &body.endpoints {
         lines.push(format!("  endpoint        {endpoint}"));
@@ -204,7 +204,7 @@ pub(crate) fn describe(request: &CheckedEnrolment) -> Vec<String> {
     lines
 }
 
-pub(crate) fn custody(pq: PqCustody) -> &'static str {
+pub(crate) fn custody_name(pq: PqCustody) -> &'static str {
     match pq {
         PqCustody::Token => "token",
         PqCustody::Software => "software",

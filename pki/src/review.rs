@@ -54,7 +54,7 @@ pub(crate) fn run(arguments: &ReviewArguments) -> Result<CommandReport> {
     let roster = membership::load(&arguments.chain)?.current();
     let bytes = applicant::read_request(&arguments.request)?;
     let JoinRequestReview { digest, mut lines, checks, is_fit } =
-        examine(&bytes, &roster, &EvidenceDocument::read_all(&arguments.evidence)?)?;
+        review_request(&bytes, &roster, &EvidenceDocument::read_all(&arguments.evidence)?)?;
 
     let refused = !is_fit;
     lines.push(if refused {
@@ -69,7 +69,7 @@ pub(crate) fn run(arguments: &ReviewArguments) -> Result<CommandReport> {
         "checks": checks.iter().map(JoinRequestCheck::to_json).collect::<Vec<_>>(),
     });
     let report = CommandReport::new(lines, json);
-    Ok(if refused { report.refused() } else { report })
+    Ok(if refused { report.with_integrity_exit_code() } else { report })
 }
 
 /// A document that the officer got from its issuer.
@@ -80,7 +80,7 @@ pub(crate) struct EvidenceDocument {
 
 impl EvidenceDocument {
     pub(crate) fn read_all(paths: &[PathBuf]) -> Result<Vec<Self>> {
-        paths.iter().map(|path| Ok(Self { path: path.clone(), digest: files::digest(path)? })).collect()
+        paths.iter().map(|path| Ok(Self { path: path.clone(), digest: files::hash_evidence(path)? })).collect()
     }
 }
 
@@ -95,39 +95,43 @@ pub(crate) struct JoinRequestReview {
 
 impl JoinRequestReview {
     fn new(digest: [u8; 32], mut lines: Vec<String>, checks: Vec<JoinRequestCheck>) -> Self {
-        lines.extend(checks.iter().map(JoinRequestCheck::line));
+        lines.extend(checks.iter().map(JoinRequestCheck::format_line));
         let is_fit = !checks.iter().any(|check| check.outcome == CheckOutcome::Failed);
         Self { digest, lines, checks, is_fit }
     }
 }
 
 /// Makes every check of a hub's or an associate's request.
-pub(crate) fn examine(
+pub(crate) fn review_request(
     bytes: &[u8],
     roster: &VerifiedRoster,
     evidence: &[EvidenceDocument],
 ) -> Result<JoinRequestReview> {
     match AssociateRequest::from_bytes(bytes) {
-        Ok(request) => Ok(associate(bytes, request.created, roster, evidence)),
-        Err(_) => hub(bytes, roster, evidence),
+        Ok(request) => Ok(review_associate_request(bytes, request.created, roster, evidence)),
+        Err(_) => review_hub_request(bytes, roster, evidence),
     }
 }
 
-fn hub(bytes: &[u8], roster: &VerifiedRoster, evidence: &[EvidenceDocument]) -> Result<JoinRequestReview> {
+fn review_hub_request(
+    bytes: &[u8],
+    roster: &VerifiedRoster,
+    evidence: &[EvidenceDocument],
+) -> Result<JoinRequestReview> {
     let parsed = EnrolmentRequest::from_bytes(bytes)?;
     // Age is checked separately, so that an expired request is still shown in full.
     let created = codec::decode::<EnrolmentBody>(&parsed.body, ENROLMENT_BYTES_MAX)?.created;
     let (lines, checks) = match parsed.check(&roster.consortium(), created, &Verifier) {
-        Ok(checked) => (request::describe(&checked), all(&checked, roster, evidence, clock::now())),
+        Ok(checked) => (request::describe_request(&checked), run_hub_checks(&checked, roster, evidence, clock::now())),
         Err(error @ EnrolmentError::Possession(_)) => {
-            (Vec::new(), vec![passed("form", FORM), failed("possession", &error)])
+            (Vec::new(), vec![passed_check("form", FORM), failed_check("possession", &error)])
         }
-        Err(error) => (Vec::new(), vec![failed("form", &error)]),
+        Err(error) => (Vec::new(), vec![failed_check("form", &error)]),
     };
     Ok(JoinRequestReview::new(domain::ENROLMENT.digest(&[&parsed.body]), lines, checks))
 }
 
-fn associate(
+fn review_associate_request(
     bytes: &[u8],
     created: UnixSeconds,
     roster: &VerifiedRoster,
@@ -136,20 +140,20 @@ fn associate(
     let (lines, checks) = match CheckedAssociate::read(bytes, &roster.consortium(), created) {
         Ok(checked) => {
             let checks = vec![
-                passed("form", FORM),
-                judged("age", checked.check_age(clock::now()), &days_left(created, clock::now())),
-                judged("new to the roster", checked.check_against(roster), "name and key"),
-                document("mandate", MANDATE, &checked.request().evidence, evidence),
-                look("will be able to read", checked.request().role.rights()),
+                passed_check("form", FORM),
+                check_from_result("age", checked.check_age(clock::now()), &format_days_left(created, clock::now())),
+                check_from_result("new to the roster", checked.check_against(roster), "name and key"),
+                check_evidence("mandate", MANDATE, &checked.request().evidence, evidence),
+                manual_check("will be able to read", checked.request().role.rights()),
             ];
-            (crate::associate::describe(&checked), checks)
+            (crate::associate::describe_request(&checked), checks)
         }
-        Err(error) => (Vec::new(), vec![failed("form", &error)]),
+        Err(error) => (Vec::new(), vec![failed_check("form", &error)]),
     };
     JoinRequestReview::new(domain::ASSOCIATE.digest(&[bytes]), lines, checks)
 }
 
-fn all(
+fn run_hub_checks(
     request: &CheckedEnrolment,
     roster: &VerifiedRoster,
     evidence: &[EvidenceDocument],
@@ -157,71 +161,86 @@ fn all(
 ) -> Vec<JoinRequestCheck> {
     let body = request.body();
     vec![
-        passed("form", FORM),
-        passed("possession", "tls, authentication and both log keys have signed the request"),
-        judged("age", request.check_age(now), &days_left(body.created, now)),
-        judged("certificate request", check_request(&body.csr, &body.tls_key), "for the tls key and signed by it"),
-        judged("new to the roster", request.check_against(roster), "hub id, domain, log and every key"),
-        one_per_country(request, roster),
-        document("designation act", DESIGNATION, &body.evidence, evidence),
-        custody(body.pq),
+        passed_check("form", FORM),
+        passed_check("possession", "tls, authentication and both log keys have signed the request"),
+        check_from_result("age", request.check_age(now), &format_days_left(body.created, now)),
+        check_from_result(
+            "certificate request",
+            check_request(&body.csr, &body.tls_key),
+            "for the tls key and signed by it",
+        ),
+        check_from_result("new to the roster", request.check_against(roster), "hub id, domain, log and every key"),
+        check_one_per_country(request, roster),
+        check_evidence("designation act", DESIGNATION, &body.evidence, evidence),
+        check_custody(body.pq),
     ]
 }
 
-fn one_per_country(request: &CheckedEnrolment, roster: &VerifiedRoster) -> JoinRequestCheck {
+fn check_one_per_country(request: &CheckedEnrolment, roster: &VerifiedRoster) -> JoinRequestCheck {
     let country = request.body().country;
     let what = "one hub per country";
     match roster.hubs_in(country).next() {
-        None if !country::is_member_state(country.as_str()) => look(what, &country::describe(country.as_str())),
-        None => passed(what, &format!("{country} has no other")),
-        Some(hub) => look(what, &format!("{country} has {}; a second one needs `--exception`", hub.domain)),
+        None if !country::is_member_state(country.as_str()) => manual_check(what, &country::describe(country.as_str())),
+        None => passed_check(what, &format!("{country} has no other")),
+        Some(hub) => manual_check(what, &format!("{country} has {}; a second one needs `--exception`", hub.domain)),
     }
 }
 
 /// Compares the request's evidence digest with documents that the officer obtained independently from their issuer.
-fn document(what: &'static str, kind: &str, named: &[VettingEvidence], held: &[EvidenceDocument]) -> JoinRequestCheck {
+fn check_evidence(
+    what: &'static str,
+    kind: &str,
+    named: &[VettingEvidence],
+    held: &[EvidenceDocument],
+) -> JoinRequestCheck {
     let same = held.iter().find(|held| named.iter().any(|named| named.kind == kind && named.digest == held.digest));
     match same {
         // Show the file name, because the request might match another member's document.
-        Some(same) => passed(what, &format!("the document that you have: {}", files::shown(&same.path))),
-        None if held.is_empty() => look(what, "compare it: `--evidence FILE`, with the document that you were sent"),
-        None => failed(what, &"matches none of the documents that you have"),
+        Some(same) => passed_check(what, &format!("the document that you have: {}", files::quote_path(&same.path))),
+        None if held.is_empty() => {
+            manual_check(what, "compare it: `--evidence FILE`, with the document that you were sent")
+        }
+        None => failed_check(what, &"matches none of the documents that you have"),
     }
 }
 
-fn days_left(created: UnixSeconds, now: UnixSeconds) -> String {
+fn format_days_left(created: UnixSeconds, now: UnixSeconds) -> String {
     let left = (created.0.saturating_add(ENROLMENT_SECONDS_MAX)).saturating_sub(now.0) / SECONDS_PER_DAY;
     format!("valid for another {left} days")
 }
 
-fn custody(pq: PqCustody) -> JoinRequestCheck {
+fn check_custody(pq: PqCustody) -> JoinRequestCheck {
     match pq {
-        PqCustody::Token => passed("post-quantum keys", "on the hub's token"),
-        PqCustody::Software => look("post-quantum keys", "in software, wrapped by a key of the hub's token"),
+        PqCustody::Token => passed_check("post-quantum keys", "on the hub's token"),
+        PqCustody::Software => manual_check("post-quantum keys", "in software, wrapped by a key of the hub's token"),
     }
 }
 
-fn passed(what: &'static str, text: &str) -> JoinRequestCheck {
+fn passed_check(what: &'static str, text: &str) -> JoinRequestCheck {
     JoinRequestCheck { what, outcome: CheckOutcome::Passed, text: text.to_owned() }
 }
 
-fn look(what: &'static str, text: &str) -> JoinRequestCheck {
+fn manual_check(what: &'static str, text: &str) -> JoinRequestCheck {
     JoinRequestCheck { what, outcome: CheckOutcome::Look, text: text.to_owned() }
 }
 
-fn failed(what: &'static str, reason: &dyn std::fmt::Display) -> JoinRequestCheck {
+fn failed_check(what: &'static str, reason: &dyn std::fmt::Display) -> JoinRequestCheck {
     JoinRequestCheck { what, outcome: CheckOutcome::Failed, text: reason.to_string() }
 }
 
-fn judged<E: std::error::Error>(what: &'static str, result: Result<(), E>, meaning: &str) -> JoinRequestCheck {
+fn check_from_result<E: std::error::Error>(
+    what: &'static str,
+    result: Result<(), E>,
+    meaning: &str,
+) -> JoinRequestCheck {
     match result {
-        Ok(()) => passed(what, meaning),
-        Err(error) => failed(what, &error),
+        Ok(()) => passed_check(what, meaning),
+        Err(error) => failed_check(what, &error),
     }
 }
 
 impl JoinRequestCheck {
-    fn word(&self) -> &'static str {
+    fn outcome_label(&self) -> &'static str {
         match self.outcome {
             CheckOutcome::Passed => "ok",
             CheckOutcome::Look => "LOOK",
@@ -229,11 +248,11 @@ impl JoinRequestCheck {
         }
     }
 
-    fn line(&self) -> String {
-        format!("  {:<4} {:<20} {}", self.word(), self.what, self.text)
+    fn format_line(&self) -> String {
+        format!("  {:<4} {:<20} {}", self.outcome_label(), self.what, self.text)
     }
 
     fn to_json(&self) -> serde_json::Value {
-        json!({ "check": self.what, "result": self.word().to_lowercase(), "text": self.text })
+        json!({ "check": self.what, "result": self.outcome_label().to_lowercase(), "text": self.text })
     }
 }

@@ -40,7 +40,10 @@ pub(crate) fn read(directory: &Path) -> Result<Vec<CrlEntry>> {
         return Ok(Vec::new());
     };
     let rows: Vec<StoredRevocation> = codec::decode(&bytes, REVOCATION_LIST_BYTES_MAX)?;
-    Ok(rows.into_iter().map(|row| CrlEntry { serial: row.serial, at: row.at, reason: reason(row.reason) }).collect())
+    Ok(rows
+        .into_iter()
+        .map(|row| CrlEntry { serial: row.serial, at: row.at, reason: reason_from_code(row.reason) })
+        .collect())
 }
 
 pub(crate) fn write(directory: &Path, entries: &[CrlEntry]) -> Result<()> {
@@ -50,6 +53,6 @@ pub(crate) fn write(directory: &Path, entries: &[CrlEntry]) -> Result<()> {
 }
 
 /// The reason with this code of RFC 5280 section 5.3.1.
-pub(crate) fn reason(code: u32) -> RevocationReason {
+pub(crate) fn reason_from_code(code: u32) -> RevocationReason {
     REASONS.into_iter().find(|reason| *reason as u32 == code).unwrap_or(RevocationReason::Unspecified)
 }

@@ -76,14 +76,14 @@ pub(crate) fn run(arguments: &SuspendArguments) -> Result<CommandReport> {
     };
 
     let headline =
-        format!("`{}` suspends {} ({}) until {}.", body.role, hub.domain, hub.country, clock::words(body.until));
+        format!("`{}` suspends {} ({}) until {}.", body.role, hub.domain, hub.country, clock::format_time(body.until));
     sign_to_file(&holder, &chain, body, &arguments.out, headline)
 }
 
 /// Lifts a suspension by signing it again with the current time as its end.
 pub(crate) fn reinstate(arguments: &ReinstateArguments) -> Result<CommandReport> {
     let chain = membership::load(&arguments.chain)?;
-    let bytes = files::read_as(&arguments.suspension, STATEMENT_BYTES_MAX, &[FileKind::Suspension])?;
+    let bytes = files::read_expected_kind(&arguments.suspension, STATEMENT_BYTES_MAX, &[FileKind::Suspension])?;
     let before = SignedSuspension::from_bytes(&bytes)?;
     let holder = Keyholder::open(&arguments.officer)?;
     let body = before.verify(&chain, clock::now(), &Verifier)?.body().clone();

@@ -11,7 +11,7 @@ use serde_json::json;
 
 use crate::error::{PkiError, Result};
 use crate::report::CommandReport;
-use pin::{new_pin, read_pin};
+use pin::{read_new_pin, read_pin};
 
 /// Length of the label field in PKCS#11.
 const LABEL_BYTES_MAX: usize = 32;
@@ -60,7 +60,7 @@ pub(crate) fn run(command: &TokenCommand) -> Result<CommandReport> {
 fn init(arguments: &TokenInitArguments) -> Result<CommandReport> {
     let (token, _) = initialise(&arguments.module, &arguments.label, &arguments.new)?;
     let json = json!({ "label": arguments.label, "slot": token.slot, "serial": token.serial.trim() });
-    Ok(CommandReport::new(vec![ready(&arguments.label, &token)], json))
+    Ok(CommandReport::new(vec![format_ready_message(&arguments.label, &token)], json))
 }
 
 /// Initialises an empty token, and returns it with its user PIN.
@@ -72,12 +72,12 @@ pub(crate) fn initialise(module: &Path, label: &str, new: &NewToken) -> Result<(
         KeyStoreError::AmbiguousToken { .. } => PkiError::LabelTaken(label.to_owned()),
         error => error.into(),
     })?;
-    let so_pin = new_pin(new.so_pin_file.as_deref(), "the token's security officer (new)")?;
-    let user_pin = new_pin(new.pin_file.as_deref(), "the token's user (new)")?;
+    let so_pin = read_new_pin(new.so_pin_file.as_deref(), "the token's security officer (new)")?;
+    let user_pin = read_new_pin(new.pin_file.as_deref(), "the token's user (new)")?;
     let token = init_token(&InitToken { module, slot: new.slot, label, so_pin: &so_pin, user_pin: &user_pin })?;
     Ok((token, user_pin))
 }
 
-pub(crate) fn ready(label: &str, token: &InitialisedToken) -> String {
+pub(crate) fn format_ready_message(label: &str, token: &InitialisedToken) -> String {
     format!("Token `{label}` is ready in slot {} (serial {}).", token.slot, token.serial.trim())
 }

@@ -37,7 +37,7 @@ impl SparseTestFile {
     }
 
     /// Publishes the file as a TLP:AMBER attachment for the hubs in `to`, and returns its UUID.
-    pub(crate) fn add(&self, hub: Hub<'_>, to: &str) -> Result<String> {
+    pub(crate) fn publish(&self, hub: Hub<'_>, to: &str) -> Result<String> {
         let mut command =
             hub.command(&["--json", "attachment", "add", "--kind", "sensor", "--label", "amber", "--to", to]);
         let answer: Value = serde_json::from_slice(&run(command.arg(&self.path), &[0, PENDING])?.stdout)?;
@@ -72,12 +72,12 @@ pub(crate) fn sha256(path: &Path) -> Result<String> {
 }
 
 /// The entry of `cresset attachment list`.
-pub(crate) fn listed(hub: Hub<'_>, id: &str) -> Result<Option<Value>> {
+pub(crate) fn find_list_entry(hub: Hub<'_>, id: &str) -> Result<Option<Value>> {
     let list: Value = serde_json::from_slice(&hub.run(&["--json", "attachment", "list"], &[0])?.stdout)?;
     Ok(list["attachments"].as_array().context("no list")?.iter().find(|one| one["id"] == id).cloned())
 }
 
 /// Waits until a hub has the manifest, and returns its entry.
 pub(crate) fn wait_for_manifest(network: &mut Network<'_>, n: usize, id: &str) -> Result<Value> {
-    network.wait(n, "the manifest of an attachment", ARRIVAL_DEADLINE, |hub| listed(hub, id))
+    network.wait_for(n, "the manifest of an attachment", ARRIVAL_DEADLINE, |hub| find_list_entry(hub, id))
 }

@@ -12,7 +12,7 @@ use serde_json::Value;
 
 use crate::eventually::eventually;
 use crate::network::Network;
-use crate::process::{Programs, output};
+use crate::process::{Programs, capture_output};
 
 /// Lowest exit code of `cresset-audit replay` that is a verdict and not a failure to run.
 const VERDICT_MIN: i32 = 10;
@@ -56,7 +56,7 @@ pub(crate) fn replay_with(
     arguments.extend(options.iter().map(Into::into));
 
     let mut command = programs.command("cresset-audit");
-    let output = output(command.arg("replay").args(&arguments)).context("cannot run cresset-audit")?;
+    let output = capture_output(command.arg("replay").args(&arguments)).context("cannot run cresset-audit")?;
     let code = output.status.code().unwrap_or(-1);
     if code != 0 && code < VERDICT_MIN {
         bail!("cresset-audit ended with {}\n{}", output.status, String::from_utf8_lossy(&output.stderr).trim_end());
@@ -64,7 +64,7 @@ pub(crate) fn replay_with(
 
     let report: Value = serde_json::from_slice(&output.stdout).context("the audit report is not valid JSON")?;
     let verdict = report.get("verdict").and_then(Value::as_str).context("the audit report has no verdict")?.to_owned();
-    compare_with_second_verifier(&arguments, &verdict, code)?;
+    check_second_verifier_agrees(&arguments, &verdict, code)?;
     Ok(AuditRunResult { verdict, code, report })
 }
 
@@ -78,7 +78,7 @@ pub(crate) fn write_report(
 ) -> Result<()> {
     let mut command = programs.command("cresset-audit");
     command.arg("replay").args(bundles).args(["--consortium", consortium, "--confirmed-by", "any"]);
-    let output = output(command.args(["--until", &until.to_string(), "--html"]).arg(file))?;
+    let output = capture_output(command.args(["--until", &until.to_string(), "--html"]).arg(file))?;
     if !file.exists() {
         bail!("cresset-audit wrote no report: {}", String::from_utf8_lossy(&output.stderr).trim_end());
     }
@@ -86,9 +86,14 @@ pub(crate) fn write_report(
 }
 
 /// Asks `cresset-audit` a question about bundles, and returns its table.
-pub(crate) fn ask(programs: &Programs, bundles: &[PathBuf], consortium: &str, question: &[&str]) -> Result<String> {
+pub(crate) fn run_query(
+    programs: &Programs,
+    bundles: &[PathBuf],
+    consortium: &str,
+    question: &[&str],
+) -> Result<String> {
     let mut command = programs.command("cresset-audit");
-    let output = output(command.args(question).args(bundles).args(["--consortium", consortium]))?;
+    let output = capture_output(command.args(question).args(bundles).args(["--consortium", consortium]))?;
     if output.status.code().is_none_or(|code| code != 0 && code < VERDICT_MIN) {
         bail!("cresset-audit ended with {}\n{}", output.status, String::from_utf8_lossy(&output.stderr).trim_end());
     }
@@ -96,12 +101,12 @@ pub(crate) fn ask(programs: &Programs, bundles: &[PathBuf], consortium: &str, qu
 }
 
 /// Strips the trailing "Evidence" section from the output of `cresset-audit`.
-pub(crate) fn without_evidence(answer: &str) -> &str {
+pub(crate) fn strip_evidence(answer: &str) -> &str {
     answer.split_once("\nEvidence:").map_or(answer, |(answer, _)| answer)
 }
 
 /// Extracts `columns` from each row of JSON output, joined by spaces.
-pub(crate) fn rows(answer: &str, columns: &[&str]) -> Result<Vec<String>> {
+pub(crate) fn extract_rows(answer: &str, columns: &[&str]) -> Result<Vec<String>> {
     let answer: Value = serde_json::from_str(answer).context("the output of cresset-audit is not valid JSON")?;
     let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
     let row = |row: &Value| Vec::from_iter(columns.iter().map(|column| text(&row[column]))).join(" ");
@@ -114,11 +119,11 @@ pub(crate) fn rows(answer: &str, columns: &[&str]) -> Result<Vec<String>> {
 }
 
 /// Where the tests provide the Python verifier, it must come to the same verdict.
-fn compare_with_second_verifier(arguments: &[OsString], verdict: &str, code: i32) -> Result<()> {
+fn check_second_verifier_agrees(arguments: &[OsString], verdict: &str, code: i32) -> Result<()> {
     let Some(python) = std::env::var_os("CRESSET_VERIFIER_PYTHON").filter(|path| !path.is_empty()) else {
         return Ok(());
     };
-    let second = output(Command::new(python).args(["-m", "cresset_verify"]).args(arguments))?;
+    let second = capture_output(Command::new(python).args(["-m", "cresset_verify"]).args(arguments))?;
     if second.status.code() != Some(code) {
         let printed = [second.stdout, second.stderr].concat();
         bail!("cresset-audit says {verdict}, but the Python verifier:\n{}", String::from_utf8_lossy(&printed));
@@ -160,7 +165,7 @@ pub(crate) fn wait_until_witnessed(
 
         let replay = replay_with(programs, &bundles, consortium, &options)?;
         if replay.code != 0 {
-            bail!("the verdict is {}:{}", replay.verdict, replay.findings());
+            bail!("the verdict is {}:{}", replay.verdict, replay.format_findings());
         }
         Ok(Some(()))
     })?;
@@ -178,7 +183,7 @@ impl AuditRunResult {
     }
 
     /// The first findings, one per line.
-    pub(crate) fn findings(&self) -> String {
+    pub(crate) fn format_findings(&self) -> String {
         let findings = self.report.get("findings").and_then(Value::as_array).map(Vec::as_slice).unwrap_or_default();
         findings.iter().take(FINDINGS_SHOWN).map(|finding| format!("\n  {finding}")).collect()
     }
@@ -197,16 +202,16 @@ pub(crate) struct FlippedBit {
 }
 
 /// Flips one bit at a seeded place of a bundle.
-pub(crate) fn flip(bundle: &Path, random: &mut SeededRandom) -> Result<FlippedBit> {
-    let files: Vec<PathBuf> = files_below(bundle)?.into_iter().filter(|path| len(path) > 0).collect();
+pub(crate) fn flip_random_bit(bundle: &Path, random: &mut SeededRandom) -> Result<FlippedBit> {
+    let files: Vec<PathBuf> = files_below(bundle)?.into_iter().filter(|path| file_size(path) > 0).collect();
     if files.is_empty() {
         bail!("bundle `{}` is empty", bundle.display());
     }
-    let path = files[random.below(files.len() as u64) as usize].clone();
+    let path = files[random.next_below(files.len() as u64) as usize].clone();
     let before = std::fs::read(&path)?;
-    let position = random.below(before.len() as u64) as usize;
+    let position = random.next_below(before.len() as u64) as usize;
     let mut bytes = before.clone();
-    bytes[position] ^= 1 << random.below(8);
+    bytes[position] ^= 1 << random.next_below(8);
     std::fs::write(&path, &bytes)?;
     let name = path.strip_prefix(bundle).unwrap_or(&path).display().to_string();
     Ok(FlippedBit { name, position, len: before.len(), path, before })
@@ -261,7 +266,7 @@ pub(crate) fn files_below(directory: &Path) -> Result<Vec<PathBuf>> {
     Ok(files)
 }
 
-fn len(path: &Path) -> u64 {
+fn file_size(path: &Path) -> u64 {
     path.metadata().map_or(0, |metadata| metadata.len())
 }
 
@@ -292,7 +297,7 @@ mod tests {
         let bundle = bundle("AAAA");
         let file = bundle.path().join("logs/x/checkpoints/000000000000002");
         let before = std::fs::read(&file).unwrap();
-        let flip = flip(bundle.path(), &mut SeededRandom::new(7)).unwrap();
+        let flip = flip_random_bit(bundle.path(), &mut SeededRandom::new(7)).unwrap();
         let after = std::fs::read(&file).unwrap();
         let bits: u32 = before.iter().zip(&after).map(|(a, b)| (a ^ b).count_ones()).sum();
         assert_eq!((bits, after.len()), (1, before.len()));

@@ -80,7 +80,7 @@ impl Browser {
     }
 
     /// The target of the first link with a text on a page.
-    pub(crate) async fn link(&self, from: Request, text: &str) -> Result<Request> {
+    pub(crate) async fn find_link(&self, from: Request, text: &str) -> Result<Request> {
         let html = self.open(from).await?;
         let before = html.split_once(text).and_then(|(before, _)| before.rsplit_once(r#"href=""#));
         let (target, _) =

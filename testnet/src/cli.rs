@@ -18,7 +18,7 @@ use crate::scenario::{
     large, matching, members, national, policy, policy_examples, renewal, restore, restrictions, ring, standing,
     ten_years, token_faults, transfer_ring, transfers, upgrade, withdrawal,
 };
-use crate::topology::{absolute, default_directory};
+use crate::topology::{absolute_path, default_directory};
 use crate::torture::{self, Plan as TorturePlan, Torture};
 use crate::up;
 
@@ -253,38 +253,40 @@ pub(crate) fn main() -> ExitCode {
 fn run(command: Command) -> Result<()> {
     match command {
         Command::Up(options) => up::run(&options),
-        Command::Down { dir, keep } => detached::down(&dir, keep),
-        Command::Status { dir } => detached::status(&dir),
-        Command::Hub { country, action, dir } => detached::act(&dir, &country, &action),
+        Command::Down { dir, keep } => detached::stop_network(&dir, keep),
+        Command::Status { dir } => detached::print_status(&dir),
+        Command::Hub { country, action, dir } => detached::run_hub_action(&dir, &country, &action),
         Command::Roster { dir, options } => detached::change_roster(&dir, &options),
         Command::Ports { count } => print_ports(count),
 
         // Tests and benchmarks, which set up what they need themselves.
         Command::Scenario(arguments) => run_scenario(arguments),
         Command::Model { options, dir } => {
-            in_directory(dir, "model", false, |directory| model::run(directory, &options))
+            run_in_directory(dir, "model", false, |directory| model::run(directory, &options))
         }
         Command::Torture { torture, rounds, seed, hubs, dir, keep } => {
-            in_directory(dir, "torture", keep, |directory| {
+            run_in_directory(dir, "torture", keep, |directory| {
                 let plan = TorturePlan { directory, rounds, seed };
                 match (torture, hubs) {
-                    (_, 1) => torture::one_hub(torture, &plan),
+                    (_, 1) => torture::run_on_one_hub(torture, &plan),
                     (Torture::Kill, 3) => torture::kill_among_three(&plan),
                     _ => bail!("--hubs must be 1; only `torture kill` also accepts 3"),
                 }
             })
         }
-        Command::Load { options, figures, dir, keep } => in_directory(dir, "load", keep, |directory| {
+        Command::Load { options, figures, dir, keep } => run_in_directory(dir, "load", keep, |directory| {
             let measured = load::run(directory, &options)?;
             let Some(file) = figures else { return Ok(()) };
             let json = serde_json::to_vec_pretty(&measured)?;
             std::fs::write(&file, json).with_context(|| format!("cannot write `{}`", file.display()))
         }),
         Command::FullSize { options, dir, keep } => {
-            in_directory(dir, "full-size", keep, |directory| full_size::run(directory, &options))
+            run_in_directory(dir, "full-size", keep, |directory| full_size::run(directory, &options))
         }
         Command::Simulate(arguments) => simulate::run(&arguments),
-        Command::Release(command) => in_directory(None, "release", false, |scratch| release::run(&command, scratch)),
+        Command::Release(command) => {
+            run_in_directory(None, "release", false, |scratch| release::run(&command, scratch))
+        }
     }
 }
 
@@ -293,49 +295,53 @@ fn run_scenario(arguments: ScenarioArgs) -> Result<()> {
     let ScenarioArgs { scenario, dir, keep, seed, hubs, rounds, mib, attributes, only, from, releases } = arguments;
 
     match scenario {
-        Scenario::FirstLight => in_directory(dir, "first-light", keep, |directory| first_light::run(directory, seed)),
-        Scenario::Fork => in_directory(dir, "fork", keep, |directory| fork::run(directory, hubs)),
-        Scenario::Policy => in_directory(dir, "policy", keep, policy::run),
-        Scenario::PolicyExamples => in_directory(dir, "policy-examples", keep, policy_examples::run),
-        Scenario::TenYears => in_directory(dir, "ten-years", keep, ten_years::run),
-        Scenario::Renewal => in_directory(dir, "renewal", keep, renewal::run),
+        Scenario::FirstLight => {
+            run_in_directory(dir, "first-light", keep, |directory| first_light::run(directory, seed))
+        }
+        Scenario::Fork => run_in_directory(dir, "fork", keep, |directory| fork::run(directory, hubs)),
+        Scenario::Policy => run_in_directory(dir, "policy", keep, policy::run),
+        Scenario::PolicyExamples => run_in_directory(dir, "policy-examples", keep, policy_examples::run),
+        Scenario::TenYears => run_in_directory(dir, "ten-years", keep, ten_years::run),
+        Scenario::Renewal => run_in_directory(dir, "renewal", keep, renewal::run),
         Scenario::Restore => {
-            let only = parts(&only);
-            in_directory(dir, "restore", keep, |directory| restore::run(directory, rounds, seed, &only))
+            let only = parse_parts(&only);
+            run_in_directory(dir, "restore", keep, |directory| restore::run(directory, rounds, seed, &only))
         }
-        Scenario::DiskLoss => in_directory(dir, "disk-loss", keep, disk_loss::run),
+        Scenario::DiskLoss => run_in_directory(dir, "disk-loss", keep, disk_loss::run),
         Scenario::TokenFaults => {
-            in_directory(dir, "token-faults", keep, |directory| token_faults::run(directory, rounds))
+            run_in_directory(dir, "token-faults", keep, |directory| token_faults::run(directory, rounds))
         }
-        Scenario::Withdrawal => in_directory(dir, "withdrawal", keep, withdrawal::run),
-        Scenario::Restrictions => in_directory(dir, "restrictions", keep, restrictions::run),
-        Scenario::Diagnosis => in_directory(dir, "diagnosis", keep, diagnosis::run),
-        Scenario::Firewalls => in_directory(dir, "firewalls", keep, firewalls::run),
-        Scenario::EarlyWarning => in_directory(dir, "early-warning", keep, early_warning::run),
-        Scenario::Desk => in_directory(dir, "desk", keep, desk::run),
-        Scenario::Files => in_directory(dir, "files", keep, files::run),
-        Scenario::Attachments => in_directory(dir, "attachments", keep, |directory| attachments::run(directory, mib)),
-        Scenario::Formats => in_directory(dir, "formats", keep, formats::run),
-        Scenario::Standing => in_directory(dir, "standing", keep, |directory| standing::run(directory, seed)),
-        Scenario::History => in_directory(dir, "history", keep, history::run),
-        Scenario::Members => in_directory(dir, "members", keep, members::run),
-        Scenario::National => in_directory(dir, "national", keep, national::run),
-        Scenario::Ring => in_directory(dir, "ring", keep, ring::run),
-        Scenario::Large => in_directory(dir, "large", keep, |directory| large::run(directory, attributes as usize)),
-        Scenario::Transfers => in_directory(dir, "transfers", keep, |directory| transfers::run(directory, seed)),
+        Scenario::Withdrawal => run_in_directory(dir, "withdrawal", keep, withdrawal::run),
+        Scenario::Restrictions => run_in_directory(dir, "restrictions", keep, restrictions::run),
+        Scenario::Diagnosis => run_in_directory(dir, "diagnosis", keep, diagnosis::run),
+        Scenario::Firewalls => run_in_directory(dir, "firewalls", keep, firewalls::run),
+        Scenario::EarlyWarning => run_in_directory(dir, "early-warning", keep, early_warning::run),
+        Scenario::Desk => run_in_directory(dir, "desk", keep, desk::run),
+        Scenario::Files => run_in_directory(dir, "files", keep, files::run),
+        Scenario::Attachments => {
+            run_in_directory(dir, "attachments", keep, |directory| attachments::run(directory, mib))
+        }
+        Scenario::Formats => run_in_directory(dir, "formats", keep, formats::run),
+        Scenario::Standing => run_in_directory(dir, "standing", keep, |directory| standing::run(directory, seed)),
+        Scenario::History => run_in_directory(dir, "history", keep, history::run),
+        Scenario::Members => run_in_directory(dir, "members", keep, members::run),
+        Scenario::National => run_in_directory(dir, "national", keep, national::run),
+        Scenario::Ring => run_in_directory(dir, "ring", keep, ring::run),
+        Scenario::Large => run_in_directory(dir, "large", keep, |directory| large::run(directory, attributes as usize)),
+        Scenario::Transfers => run_in_directory(dir, "transfers", keep, |directory| transfers::run(directory, seed)),
         Scenario::Bridged => {
-            let only = parts(&only);
-            in_directory(dir, "bridged", keep, |directory| {
+            let only = parse_parts(&only);
+            run_in_directory(dir, "bridged", keep, |directory| {
                 transfers::bridged::run(directory, &only, from.last().map(PathBuf::as_path))
             })
         }
-        Scenario::TransferRing => in_directory(dir, "transfer-ring", keep, transfer_ring::run),
-        Scenario::Matching => in_directory(dir, "matching", keep, matching::run),
-        Scenario::Adoption => {
-            in_directory(dir, "adoption", keep, |directory| ten_years::adoption::run(directory, releases.as_deref()))
-        }
+        Scenario::TransferRing => run_in_directory(dir, "transfer-ring", keep, transfer_ring::run),
+        Scenario::Matching => run_in_directory(dir, "matching", keep, matching::run),
+        Scenario::Adoption => run_in_directory(dir, "adoption", keep, |directory| {
+            ten_years::adoption::run(directory, releases.as_deref())
+        }),
         Scenario::Upgrade => {
-            in_directory(dir, "upgrade", keep, |directory| upgrade::run(directory, &from, releases.as_deref()))
+            run_in_directory(dir, "upgrade", keep, |directory| upgrade::run(directory, &from, releases.as_deref()))
         }
     }
 }
@@ -347,7 +353,7 @@ fn print_ports(count: u16) -> Result<()> {
 }
 
 /// Parses `--only`, whose values depend on the scenario. An unknown one ends the program like any other usage error.
-fn parts<P: ValueEnum>(names: &[String]) -> Vec<P> {
+fn parse_parts<P: ValueEnum>(names: &[String]) -> Vec<P> {
     let refuse = |name: &str| -> P {
         let known = P::value_variants().iter().filter_map(|part| Some(part.to_possible_value()?.get_name().to_owned()));
         let message = format!("invalid part `{name}`; this scenario has {}\n", Vec::from_iter(known).join(", "));
@@ -357,14 +363,14 @@ fn parts<P: ValueEnum>(names: &[String]) -> Vec<P> {
 }
 
 /// Runs `work` in a directory, and removes the directory on success unless `keep` is set.
-fn in_directory(
+fn run_in_directory(
     directory: Option<PathBuf>,
     name: &str,
     keep: bool,
     work: impl FnOnce(&Path) -> Result<()>,
 ) -> Result<()> {
     let directory = match directory {
-        Some(directory) => absolute(&directory)?,
+        Some(directory) => absolute_path(&directory)?,
         None => std::env::temp_dir().join(format!("cresset-{name}-{}", std::process::id())),
     };
 

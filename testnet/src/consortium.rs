@@ -37,13 +37,13 @@ pub(crate) struct Consortium<'a> {
 }
 
 /// Lays out a consortium with a single officer in a directory of its own.
-pub(crate) fn lay_out(directory: &Path, name: &str, countries: &[&str]) -> Result<Topology> {
-    Topology::of_countries(&directory.join(name), countries, 1)
+pub(crate) fn create_topology(directory: &Path, name: &str, countries: &[&str]) -> Result<Topology> {
+    Topology::create_for_countries(&directory.join(name), countries, 1)
 }
 
 impl<'a> Consortium<'a> {
     pub(crate) fn start(name: &'static str, programs: &'a Programs, topology: &'a Topology) -> Result<Self> {
-        let id = founding::found(&StepReporter::silent(), programs, topology, None)?.consortium;
+        let id = founding::found_consortium(&StepReporter::silent(), programs, topology, None)?.consortium;
         Self::start_founded(name, id, programs, topology)
     }
 
@@ -81,7 +81,7 @@ impl<'a> Consortium<'a> {
     }
 
     /// Returns the `roster next` options that add a partner and assign `hub` to it.
-    pub(crate) fn partner(&self, (name, id): (&str, &str), hub: usize, ceiling: &str) -> Result<Vec<String>> {
+    pub(crate) fn partner_options(&self, (name, id): (&str, &str), hub: usize, ceiling: &str) -> Result<Vec<String>> {
         let agreement = self.topology.root.join(format!("agreement-{name}.txt"));
         std::fs::write(&agreement, format!("The agreement of {} with {name}.\n", self.name))?;
         let until = jiff::Zoned::now().date().checked_add(jiff::Span::new().years(1))?;
@@ -99,7 +99,7 @@ impl<'a> Consortium<'a> {
     pub(crate) fn appoint_bridge(&mut self, partners: &[(&str, &str)]) -> Result<()> {
         let mut options = vec![format!("--roles={}=bridge", self.hub(BRIDGE).site.country)];
         for partner in partners {
-            options.extend(self.partner(*partner, BRIDGE, "green")?);
+            options.extend(self.partner_options(*partner, BRIDGE, "green")?);
         }
         self.change_roster(&options)?;
         add_account(self.hub(BRIDGE), BRIDGE_ACCOUNT, "--kind organisation")
@@ -113,19 +113,19 @@ impl<'a> Consortium<'a> {
     }
 
     /// Waits until a hub serves an object.
-    pub(crate) fn arrives(&mut self, n: usize, uuid: &str) -> Result<ShowOutput> {
-        self.network.wait(n, &format!("object {uuid}"), DEADLINE, |hub| hub.show(uuid))
+    pub(crate) fn wait_for_object(&mut self, n: usize, uuid: &str) -> Result<ShowOutput> {
+        self.network.wait_for(n, &format!("object {uuid}"), DEADLINE, |hub| hub.show(uuid))
     }
 
     /// Waits until no hub serves an object.
-    pub(crate) fn drops(&mut self, uuid: &str) -> Result<()> {
-        self.network.running().into_iter().try_for_each(|n| self.drops_at(n, uuid))
+    pub(crate) fn wait_for_withdrawal(&mut self, uuid: &str) -> Result<()> {
+        self.network.running_hubs().into_iter().try_for_each(|n| self.wait_for_withdrawal_at(n, uuid))
     }
 
     /// Waits until hub `n` no longer serves an object.
-    pub(crate) fn drops_at(&mut self, n: usize, uuid: &str) -> Result<()> {
+    pub(crate) fn wait_for_withdrawal_at(&mut self, n: usize, uuid: &str) -> Result<()> {
         let is_gone = |hub: Hub<'_>| Ok(hub.show(uuid)?.is_none().then_some(()));
-        self.network.wait(n, &format!("the withdrawal of {uuid}"), DEADLINE, is_gone)
+        self.network.wait_for(n, &format!("the withdrawal of {uuid}"), DEADLINE, is_gone)
     }
 
     /// Exports the bundles of all hubs into a new directory.
@@ -141,11 +141,15 @@ impl<'a> Consortium<'a> {
     }
 
     /// Replays bundles with these options. Heartbeats confirm logs once a minute, and nothing here waits for them.
-    pub(crate) fn verify(&self, bundles: &[PathBuf], options: &[&str]) -> Result<audit::AuditRunResult> {
+    pub(crate) fn check_bundles(&self, bundles: &[PathBuf], options: &[&str]) -> Result<audit::AuditRunResult> {
         let replay = audit::replay_with(self.programs, bundles, &self.id, options)?;
         let name = self.name;
         let verdict = &replay.verdict;
-        ensure!([0, SIGNED_ONLY].contains(&replay.code), "the bundles of {name} are {verdict}:{}", replay.findings());
+        ensure!(
+            [0, SIGNED_ONLY].contains(&replay.code),
+            "the bundles of {name} are {verdict}:{}",
+            replay.format_findings()
+        );
         Ok(replay)
     }
 }
@@ -157,7 +161,7 @@ pub(crate) fn add_account(hub: Hub<'_>, name: &str, options: &str) -> Result<()>
 }
 
 /// Configures a hub to import transfers from `directory`. Returns the transfer key file.
-pub(crate) fn receive_from(hub: Hub<'_>, partner: &str, directory: &Path) -> Result<PathBuf> {
+pub(crate) fn configure_incoming_transfer(hub: Hub<'_>, partner: &str, directory: &Path) -> Result<PathBuf> {
     std::fs::create_dir_all(directory)?;
     let key = hub.site.directory.join("transfer.key");
     run(hub.command(&["transfer", "key", "--out"]).arg(&key), &[0])?;
@@ -166,7 +170,13 @@ pub(crate) fn receive_from(hub: Hub<'_>, partner: &str, directory: &Path) -> Res
 }
 
 /// Configures a transfer of what an account may read.
-pub(crate) fn send_to(hub: Hub<'_>, name: &str, account: &str, key: &Path, directory: &Path) -> Result<()> {
+pub(crate) fn configure_outgoing_transfer(
+    hub: Hub<'_>,
+    name: &str,
+    account: &str,
+    key: &Path,
+    directory: &Path,
+) -> Result<()> {
     std::fs::create_dir_all(directory)?;
     hub.site.append_config(&format!(
         "[[transfer_out]]\nname = {name:?}\naccount = {account:?}\nkey_file = {key:?}\ndirectory = {directory:?}"
@@ -174,26 +184,26 @@ pub(crate) fn send_to(hub: Hub<'_>, name: &str, account: &str, key: &Path, direc
 }
 
 /// Configures one direction between two bridges. They share its directory, so nothing has to move the files.
-pub(crate) fn link(from: &Consortium<'_>, to: &Consortium<'_>) -> Result<()> {
+pub(crate) fn link_bridges(from: &Consortium<'_>, to: &Consortium<'_>) -> Result<()> {
     let directory = to.topology.root.join(format!("from-{}", from.name));
-    let key = receive_from(to.hub(BRIDGE), from.name, &directory)?;
-    send_to(from.hub(BRIDGE), to.name, BRIDGE_ACCOUNT, &key, &directory)?;
+    let key = configure_incoming_transfer(to.hub(BRIDGE), from.name, &directory)?;
+    configure_outgoing_transfer(from.hub(BRIDGE), to.name, BRIDGE_ACCOUNT, &key, &directory)?;
     // This continues the section that was just written.
     from.hub(BRIDGE).site.append_config("wire_version = 3")
 }
 
 /// The status of the incoming transfer from `partner`.
-pub(crate) fn incoming(hub: Hub<'_>, partner: &str) -> Result<Value> {
-    transfer(hub, "incoming", partner)
+pub(crate) fn incoming_status(hub: Hub<'_>, partner: &str) -> Result<Value> {
+    find_transfer_status(hub, "incoming", partner)
 }
 
 /// The status of an outgoing transfer.
-pub(crate) fn outgoing(hub: Hub<'_>, name: &str) -> Result<Value> {
-    transfer(hub, "outgoing", name)
+pub(crate) fn outgoing_status(hub: Hub<'_>, name: &str) -> Result<Value> {
+    find_transfer_status(hub, "outgoing", name)
 }
 
-fn transfer(hub: Hub<'_>, direction: &str, name: &str) -> Result<Value> {
-    let status: Value = hub.ask(&["transfer", "status"])?;
+fn find_transfer_status(hub: Hub<'_>, direction: &str, name: &str) -> Result<Value> {
+    let status: Value = hub.run_json(&["transfer", "status"])?;
     let found = status[direction].as_array().into_iter().flatten().find(|one| one["target"]["name"] == name);
     found.cloned().with_context(|| format!("{} has no {direction} transfer `{name}`", hub.site.name))
 }

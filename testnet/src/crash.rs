@@ -33,9 +33,9 @@ pub(crate) struct KillPoint {
 
 impl KillPoint {
     /// A seeded moment within a series of publishes.
-    pub(crate) fn within(publishes: usize, random: &mut SeededRandom) -> Self {
+    pub(crate) fn pick_random(publishes: usize, random: &mut SeededRandom) -> Self {
         let latest = publishes.saturating_sub(CLIENTS).max(1) as u64;
-        Self { acknowledged: 1 + random.below(latest) as usize, then_ms: random.below(THEN_MS_MAX) }
+        Self { acknowledged: 1 + random.next_below(latest) as usize, then_ms: random.next_below(THEN_MS_MAX) }
     }
 }
 
@@ -103,7 +103,11 @@ pub(crate) fn kill_while_publishing(
 
     let promises = promises.into_inner().unwrap_or_else(|poisoned| poisoned.into_inner());
     if promises.objects.is_empty() {
-        bail!("{} acknowledged nothing before it was killed (log file {})", hub.site.name, hub.site.log().display());
+        bail!(
+            "{} acknowledged nothing before it was killed (log file {})",
+            hub.site.name,
+            hub.site.log_file().display()
+        );
     }
     Ok(promises)
 }
@@ -124,7 +128,7 @@ pub(crate) fn check_promises(
 
         for object in &promises.objects {
             let what = format!("acknowledged object {} of {country}", object.uuid);
-            network.wait(n, &what, OPENED_DEADLINE, |hub| {
+            network.wait_for(n, &what, OPENED_DEADLINE, |hub| {
                 Ok(hub.show(&object.uuid)?.filter(|shown| shown.summary.version == object.version).map(drop))
             })?;
         }
@@ -140,9 +144,9 @@ mod tests {
     fn a_moment_lies_within_the_publishes() {
         let mut random = SeededRandom::new(3);
         for _ in 0..1_000 {
-            let moment = KillPoint::within(12, &mut random);
+            let moment = KillPoint::pick_random(12, &mut random);
             assert!((1..=9).contains(&moment.acknowledged) && moment.then_ms < THEN_MS_MAX);
         }
-        assert_eq!(KillPoint::within(1, &mut random).acknowledged, 1);
+        assert_eq!(KillPoint::pick_random(1, &mut random).acknowledged, 1);
     }
 }

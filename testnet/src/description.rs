@@ -6,17 +6,17 @@ use crate::token;
 use crate::topology::{HubSite, Topology};
 
 /// The whole network, with the name and UUID of its sharing group.
-pub(crate) fn of_network(topology: &Topology, group: &str, group_uuid: &str) -> Value {
+pub(crate) fn describe_network(topology: &Topology, group: &str, group_uuid: &str) -> Value {
     json!({
         "directory": topology.root,
         "consortium": topology.consortium,
         "group": { "name": group, "uuid": group_uuid },
-        "hubs": topology.hubs.iter().map(of_hub).collect::<Vec<_>>(),
+        "hubs": topology.hubs.iter().map(describe_hub).collect::<Vec<_>>(),
     })
 }
 
 /// Describes one hub for scripts: its files, process, addresses and accounts.
-pub(crate) fn of_hub(site: &HubSite) -> Value {
+pub(crate) fn describe_hub(site: &HubSite) -> Value {
     let url = |scheme: &str, port: u16| format!("{scheme}://127.0.0.1:{port}");
     let environment = token::environment(&token::configuration_file(site.token_directory()));
 
@@ -24,9 +24,9 @@ pub(crate) fn of_hub(site: &HubSite) -> Value {
         "name": site.name,
         "country": site.country,
         "directory": site.directory,
-        "config": site.config(),
+        "config": site.config_file(),
         "socket": site.socket(),
-        "log": site.log(),
+        "log": site.log_file(),
         "pid": site.pid,
         "environment": environment.into_iter().map(|(name, file)| (name, json!(file))).collect::<Value>(),
         "certificate": site.certificate(),

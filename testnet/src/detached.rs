@@ -10,7 +10,7 @@ use crate::eventually::eventually;
 use crate::hub::Hub;
 use crate::network::Network;
 use crate::process::{DaemonLifetime, Programs, STOP_DEADLINE};
-use crate::topology::{HubSite, Topology, absolute};
+use crate::topology::{HubSite, Topology, absolute_path};
 use crate::{description, founding};
 
 /// What to do with one hub.
@@ -37,29 +37,29 @@ pub(crate) enum DetachedHubAction {
 }
 
 /// Acts on the hub of a country, and prints its description.
-pub(crate) fn act(directory: &Path, country: &str, action: &DetachedHubAction) -> Result<()> {
-    let mut topology = Topology::load(&absolute(directory)?)?;
+pub(crate) fn run_hub_action(directory: &Path, country: &str, action: &DetachedHubAction) -> Result<()> {
+    let mut topology = Topology::load(&absolute_path(directory)?)?;
     let index = topology.hubs.iter().position(|site| site.country.eq_ignore_ascii_case(country));
     let index = index.with_context(|| format!("the network in `{}` has no hub `{country}`", directory.display()))?;
     let mut site = topology.hubs[index].clone();
 
     match action {
-        DetachedHubAction::Stop => end(&mut site, Signal::TERM)?,
-        DetachedHubAction::Kill => end(&mut site, Signal::KILL)?,
-        DetachedHubAction::Start => start(&mut topology, &mut site)?,
+        DetachedHubAction::Stop => stop_hub(&mut site, Signal::TERM)?,
+        DetachedHubAction::Kill => stop_hub(&mut site, Signal::KILL)?,
+        DetachedHubAction::Start => start_hub(&mut topology, &mut site)?,
         DetachedHubAction::Restart => {
-            end(&mut site, Signal::TERM)?;
-            start(&mut topology, &mut site)?;
+            stop_hub(&mut site, Signal::TERM)?;
+            start_hub(&mut topology, &mut site)?;
         }
         DetachedHubAction::Configure { toml } => {
             site.append_config(toml)?;
             // SIGHUP makes a running hub reload its configuration.
-            if let Some(process) = process_of(&site) {
+            if let Some(process) = find_hub_process(&site) {
                 kill_process(process, Signal::HUP)?;
             }
         }
         DetachedHubAction::AddMachine { directory } => {
-            println!("{:#}", description::of_hub(&site.add_machine(absolute(directory)?)?));
+            println!("{:#}", description::describe_hub(&site.add_machine(absolute_path(directory)?)?));
             return Ok(());
         }
     }
@@ -67,7 +67,7 @@ pub(crate) fn act(directory: &Path, country: &str, action: &DetachedHubAction) -
     // Later commands need the new process id.
     topology.hubs[index] = site;
     topology.save()?;
-    println!("{:#}", description::of_hub(&topology.hubs[index]));
+    println!("{:#}", description::describe_hub(&topology.hubs[index]));
     Ok(())
 }
 
@@ -75,7 +75,7 @@ pub(crate) fn act(directory: &Path, country: &str, action: &DetachedHubAction) -
 pub(crate) fn change_roster(directory: &Path, options: &[String]) -> Result<()> {
     // The officers' configurations name their tokens.
     let programs = Programs::with_keys_in_files()?;
-    let topology = Topology::load(&absolute(directory)?)?;
+    let topology = Topology::load(&absolute_path(directory)?)?;
     let consortium = topology.consortium.as_deref().context("the consortium was never founded")?;
     let mut version = 1;
     while founding::roster_file(&topology, version).exists() {
@@ -83,7 +83,7 @@ pub(crate) fn change_roster(directory: &Path, options: &[String]) -> Result<()> 
     }
     let options: Vec<&str> = options.iter().map(String::as_str).collect();
     let roster = founding::change_roster(&programs, &topology, consortium, version, &options)?;
-    for site in topology.hubs.iter().filter(|site| process_of(site).is_some()) {
+    for site in topology.hubs.iter().filter(|site| find_hub_process(site).is_some()) {
         Hub::new(&programs, site).import_roster(&roster)?;
     }
     println!("Roster version {version} is in force.");
@@ -91,13 +91,13 @@ pub(crate) fn change_roster(directory: &Path, options: &[String]) -> Result<()> 
 }
 
 /// Stops every hub and the issuing service, and removes the network unless it is to be kept.
-pub(crate) fn down(directory: &Path, keep: bool) -> Result<()> {
-    let mut topology = Topology::load(&absolute(directory)?)?;
+pub(crate) fn stop_network(directory: &Path, keep: bool) -> Result<()> {
+    let mut topology = Topology::load(&absolute_path(directory)?)?;
     for site in topology.hubs.iter_mut().filter(|site| site.pid.is_some()) {
-        end(site, Signal::TERM)?;
+        stop_hub(site, Signal::TERM)?;
         println!("{} stopped.", site.name);
     }
-    if let Some(desk) = desk_process(&topology) {
+    if let Some(desk) = find_desk_process(&topology) {
         kill_process(desk, Signal::TERM)?;
         eventually("the issuing service to end", STOP_DEADLINE, || Ok(has_ended(desk).then_some(())))?;
     }
@@ -110,27 +110,29 @@ pub(crate) fn down(directory: &Path, keep: bool) -> Result<()> {
 }
 
 /// Prints a line for each hub.
-pub(crate) fn status(directory: &Path) -> Result<()> {
+pub(crate) fn print_status(directory: &Path) -> Result<()> {
     let programs = Programs::with_keys_in_files()?;
-    let topology = Topology::load(&absolute(directory)?)?;
+    let topology = Topology::load(&absolute_path(directory)?)?;
     for site in &topology.hubs {
         match Hub::new(&programs, site).status() {
             Ok(status) => println!(
                 "{:<12} {} peers, {} leaves, {} objects, gate {}",
                 site.name, status.peers, status.size, status.objects, status.gate
             ),
-            Err(_) => println!("{:<12} does not answer (log file: {})", site.name, site.log().display()),
+            Err(_) => println!("{:<12} does not answer (log file: {})", site.name, site.log_file().display()),
         }
     }
     Ok(())
 }
 
-fn start(topology: &mut Topology, site: &mut HubSite) -> Result<()> {
-    ensure!(process_of(site).is_none(), "{} is already running", site.name);
+fn start_hub(topology: &mut Topology, site: &mut HubSite) -> Result<()> {
+    ensure!(find_hub_process(site).is_none(), "{} is already running", site.name);
     // The hub's configuration names its token.
     let programs = Programs::with_keys_in_files()?;
-    if let (Some(port), Some(consortium), None) = (topology.desk_port, &topology.consortium, desk_process(topology)) {
-        let desk = founding::open_desk(&programs, topology, consortium, port, DaemonLifetime::Detached)?;
+    if let (Some(port), Some(consortium), None) =
+        (topology.desk_port, &topology.consortium, find_desk_process(topology))
+    {
+        let desk = founding::start_issuing_service(&programs, topology, consortium, port, DaemonLifetime::Detached)?;
         topology.desk_pid = Some(desk.detach());
         topology.save()?;
     }
@@ -139,8 +141,8 @@ fn start(topology: &mut Topology, site: &mut HubSite) -> Result<()> {
     Ok(())
 }
 
-fn end(site: &mut HubSite, signal: Signal) -> Result<()> {
-    if let Some(process) = process_of(site) {
+fn stop_hub(site: &mut HubSite, signal: Signal) -> Result<()> {
+    if let Some(process) = find_hub_process(site) {
         kill_process(process, signal)?;
         eventually("the daemon to end", STOP_DEADLINE, || Ok(has_ended(process).then_some(())))
             .with_context(|| format!("{} does not stop", site.name))?;
@@ -149,16 +151,16 @@ fn end(site: &mut HubSite, signal: Signal) -> Result<()> {
     Ok(())
 }
 
-fn process_of(site: &HubSite) -> Option<Pid> {
-    process_with(site.pid?, &site.config())
+fn find_hub_process(site: &HubSite) -> Option<Pid> {
+    find_process_with_config(site.pid?, &site.config_file())
 }
 
-fn desk_process(topology: &Topology) -> Option<Pid> {
-    process_with(topology.desk_pid?, &founding::keyholder(&topology.issuing_authority))
+fn find_desk_process(topology: &Topology) -> Option<Pid> {
+    find_process_with_config(topology.desk_pid?, &founding::keyholder_file(&topology.issuing_authority))
 }
 
 /// The process, if its command line names this configuration. Process ids are reused.
-fn process_with(pid: u32, config: &Path) -> Option<Pid> {
+fn find_process_with_config(pid: u32, config: &Path) -> Option<Pid> {
     let line = std::fs::read(format!("/proc/{pid}/cmdline")).ok()?;
     let is_ours = String::from_utf8_lossy(&line).split('\0').any(|argument| Path::new(argument) == config);
     if !is_ours {

@@ -12,22 +12,22 @@ const METRICS_DEADLINE: Duration = Duration::from_secs(60);
 
 /// Milliseconds that the token took for the two signatures of the last head.
 pub(crate) fn sign_ms(site: &HubSite) -> Result<Option<f64>> {
-    Ok(value(&scrape(site)?, "cresset_checkpoint_sign_seconds").map(|seconds| seconds * 1_000.0))
+    Ok(parse_sample(&scrape_metrics(site)?, "cresset_checkpoint_sign_seconds").map(|seconds| seconds * 1_000.0))
 }
 
 /// Objects that the hub took in from others since its start.
 pub(crate) fn objects_received(site: &HubSite) -> Result<Option<u64>> {
-    Ok(value(&scrape(site)?, "cresset_objects_received_total").map(|count| count as u64))
+    Ok(parse_sample(&scrape_metrics(site)?, "cresset_objects_received_total").map(|count| count as u64))
 }
 
 /// Changes whose extracts the hub has yet to store. `None` for a release without extracts.
 pub(crate) fn extract_lag(site: &HubSite) -> Result<Option<u64>> {
-    Ok(value(&scrape(site)?, "cresset_extract_lag_changes").map(|count| count as u64))
+    Ok(parse_sample(&scrape_metrics(site)?, "cresset_extract_lag_changes").map(|count| count as u64))
 }
 
 /// The value of a metric that every hub has.
-pub(crate) fn metric(site: &HubSite, name: &str) -> Result<f64> {
-    value(&scrape(site)?, name).with_context(|| format!("the hub has no metric `{name}`"))
+pub(crate) fn read_metric(site: &HubSite, name: &str) -> Result<f64> {
+    parse_sample(&scrape_metrics(site)?, name).with_context(|| format!("the hub has no metric `{name}`"))
 }
 
 /// Resident memory of a process in MiB.
@@ -61,7 +61,7 @@ fn memory_mib(pid: u32, line: &str) -> Option<u64> {
     line.split_whitespace().next()?.parse::<u64>().ok().map(|kib| kib / 1_024)
 }
 
-fn scrape(site: &HubSite) -> Result<String> {
+fn scrape_metrics(site: &HubSite) -> Result<String> {
     let mut stream =
         TcpStream::connect(("127.0.0.1", site.metrics_port)).context("cannot connect to the metrics endpoint")?;
     stream.set_read_timeout(Some(METRICS_DEADLINE))?;
@@ -72,7 +72,7 @@ fn scrape(site: &HubSite) -> Result<String> {
 }
 
 /// Value of the first sample with this name.
-fn value(text: &str, name: &str) -> Option<f64> {
+fn parse_sample(text: &str, name: &str) -> Option<f64> {
     let samples = text.lines().filter(|line| !line.starts_with('#'));
     let mut named =
         samples.filter_map(|line| line.rsplit_once(' ')).filter(|(key, _)| key.split('{').next() == Some(name));
@@ -86,8 +86,8 @@ mod tests {
     #[test]
     fn a_sample_is_found_by_its_name() {
         let text = "# TYPE a gauge\nab 1\na{hub=\"x y\"} 2.5\n";
-        assert_eq!(value(text, "a"), Some(2.5));
-        assert_eq!(value(text, "ab"), Some(1.0));
-        assert_eq!(value(text, "b"), None);
+        assert_eq!(parse_sample(text, "a"), Some(2.5));
+        assert_eq!(parse_sample(text, "ab"), Some(1.0));
+        assert_eq!(parse_sample(text, "b"), None);
     }
 }

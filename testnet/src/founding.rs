@@ -32,28 +32,28 @@ pub(crate) struct FoundedConsortiumIds {
 }
 
 /// Creates the consortium and enrols its hubs, without starting them.
-pub(crate) fn found(
+pub(crate) fn found_consortium(
     story: &StepReporter,
     programs: &Programs,
     topology: &Topology,
     group: Option<GroupPlan<'_>>,
 ) -> Result<FoundedConsortiumIds> {
     let office = TestPkiAdmin { programs, topology };
-    let consortium = story.step("Create a consortium", || office.ceremony(story))?;
+    let consortium = story.run_step("Create a consortium", || office.run_ceremony(story))?;
     let hubs = topology.hubs.iter().map(|site| site.name.as_str()).collect::<Vec<_>>().join(", ");
-    let group = story.step(&format!("Enrol {hubs}"), || office.enrol_all(story, &consortium, group))?;
+    let group = story.run_step(&format!("Enrol {hubs}"), || office.enrol_all(story, &consortium, group))?;
     Ok(FoundedConsortiumIds { consortium, group })
 }
 
 /// Admits a hub to a founded consortium, with further options of `roster next`. Returns the roster file.
-pub(crate) fn admit_later(
+pub(crate) fn admit_hub(
     office: &TestPkiAdmin<'_>,
     site: &HubSite,
     consortium: &str,
     version: u64,
     options: &[&str],
 ) -> Result<PathBuf> {
-    office.request(site, consortium)?;
+    office.create_enrolment_request(site, consortium)?;
     let mut files = vec![format!("--request={}", request_file(site).display())];
     let approvals = office.review_and_approve(std::slice::from_ref(site), consortium, version - 1)?;
     files.extend(approvals.iter().map(|approval| format!("--approval={}", approval.display())));
@@ -68,13 +68,13 @@ fn next_roster(office: &TestPkiAdmin<'_>, consortium: &str, version: u64, option
     let body = office.topology.root.join(format!("roster-{version}.body.cbor"));
     let mut next = office.programs.command("cresset-pki");
     next.args(["roster", "next"]).args(options).arg("--out").arg(&body);
-    run(office.with_chain(&mut next, version - 1, consortium), &[0])?;
+    run(office.add_roster_arguments(&mut next, version - 1, consortium), &[0])?;
     office.sign_and_assemble(&body, version, consortium)?;
-    Ok(office.roster(version))
+    Ok(office.roster_path(version))
 }
 
 /// Adds the next generation of a hub's log to the roster. Returns the roster file.
-pub(crate) fn list_generation(
+pub(crate) fn add_log_generation(
     programs: &Programs,
     topology: &Topology,
     consortium: &str,
@@ -90,7 +90,7 @@ pub(crate) fn list_generation(
 }
 
 /// Adds a hub's new keys to the roster. Returns the roster file.
-pub(crate) fn list_renewal(
+pub(crate) fn add_renewed_keys(
     programs: &Programs,
     topology: &Topology,
     consortium: &str,
@@ -107,7 +107,7 @@ pub(crate) fn list_renewal(
 }
 
 /// Replaces a hub's welcome bundle with one for its renewal request, under a roster version.
-pub(crate) fn issue_again(
+pub(crate) fn reissue_welcome_bundle(
     programs: &Programs,
     topology: &Topology,
     consortium: &str,
@@ -115,7 +115,8 @@ pub(crate) fn issue_again(
     site: &HubSite,
     request: &Path,
 ) -> Result<()> {
-    let welcome = TestPkiAdmin { programs, topology }.issue(site, consortium, version, request, "renewed")?;
+    let welcome =
+        TestPkiAdmin { programs, topology }.issue_welcome_bundle(site, consortium, version, request, "renewed")?;
     std::fs::rename(welcome, site.directory.join("welcome.cbor")).context("cannot replace the welcome bundle")
 }
 
@@ -152,10 +153,10 @@ pub(crate) fn change_roster(
     let body = topology.root.join(format!("roster-{version}.body.cbor"));
     let mut next = programs.command("cresset-pki");
     next.args(["roster", "next"]).args(options).arg("--out").arg(&body);
-    next.arg("--officer").arg(keyholder(&topology.officers[0]));
-    office.run_as(&topology.officers[0], office.with_chain(&mut next, version - 1, consortium))?;
+    next.arg("--officer").arg(keyholder_file(&topology.officers[0]));
+    office.run_as(&topology.officers[0], office.add_roster_arguments(&mut next, version - 1, consortium))?;
     office.sign_and_assemble(&body, version, consortium)?;
-    Ok(office.roster(version))
+    Ok(office.roster_path(version))
 }
 
 /// Revokes a hub's certificates. Returns the CRL file.
@@ -169,14 +170,14 @@ pub(crate) fn revoke(
     let office = TestPkiAdmin { programs, topology };
     let mut command = programs.command("cresset-pki");
     command.args(["crl", "--revoke", hub, "--reason", "key-compromise"]);
-    command.arg("--issuing").arg(keyholder(&topology.issuing_authority));
+    command.arg("--issuing").arg(keyholder_file(&topology.issuing_authority));
     command.arg("--ceremony").arg(office.ceremony_directory());
-    office.run_as(&topology.issuing_authority, office.with_chain(&mut command, version, consortium))?;
+    office.run_as(&topology.issuing_authority, office.add_roster_arguments(&mut command, version, consortium))?;
     Ok(office.ceremony_directory().join("issuing.crl"))
 }
 
 /// Starts the issuing service, which gets roster versions after the first from the hubs.
-pub(crate) fn open_desk(
+pub(crate) fn start_issuing_service(
     programs: &Programs,
     topology: &Topology,
     consortium: &str,
@@ -185,8 +186,8 @@ pub(crate) fn open_desk(
 ) -> Result<Daemon> {
     let office = TestPkiAdmin { programs, topology };
     let mut command = programs.daemon_command("cresset-pki", lifetime);
-    command.arg("desk").arg("--issuing").arg(keyholder(&topology.issuing_authority));
-    command.arg("--ceremony").arg(office.ceremony_directory()).arg("--roster").arg(office.roster(1));
+    command.arg("desk").arg("--issuing").arg(keyholder_file(&topology.issuing_authority));
+    command.arg("--ceremony").arg(office.ceremony_directory()).arg("--roster").arg(office.roster_path(1));
     command.args(["--consortium", consortium, "--listen", &format!("127.0.0.1:{port}")]);
     token::with_token(&mut command, &token::configuration_file(&topology.issuing_authority));
     Daemon::start_listening(&mut command, &topology.issuing_authority.join("desk.log"), port)
@@ -206,7 +207,7 @@ impl TestPkiAdmin<'_> {
 
     /// Creates the tokens of both certificate authorities and of the officers, and founds the consortium. Returns
     /// its id.
-    fn ceremony(&self, story: &StepReporter) -> Result<String> {
+    fn run_ceremony(&self, story: &StepReporter) -> Result<String> {
         let authorities = [&self.topology.root_authority, &self.topology.issuing_authority];
         let holders: Vec<&Path> =
             authorities.into_iter().chain(&self.topology.officers).map(PathBuf::as_path).collect();
@@ -227,10 +228,10 @@ impl TestPkiAdmin<'_> {
         if String::from_utf8_lossy(&help.stdout).contains("--wire-version") {
             command.arg("--wire-version=3");
         }
-        command.arg("--root").arg(keyholder(&self.topology.root_authority));
-        command.arg("--issuing").arg(keyholder(&self.topology.issuing_authority));
+        command.arg("--root").arg(keyholder_file(&self.topology.root_authority));
+        command.arg("--issuing").arg(keyholder_file(&self.topology.issuing_authority));
         for officer in &self.topology.officers {
-            command.arg("--officer").arg(keyholder(officer));
+            command.arg("--officer").arg(keyholder_file(officer));
         }
         command.arg("--out").arg(self.ceremony_directory());
         run(token::with_token(&mut command, &all_tokens), &[0])?;
@@ -240,13 +241,13 @@ impl TestPkiAdmin<'_> {
         let id = text.trim().to_owned();
 
         let place = if self.programs.softtoken.is_some() { "on its own PKCS#11 token" } else { "in files" };
-        story.say(&format!(
+        story.print_text(&format!(
             "The consortium has a root CA, an issuing CA and {} officers, {} of whom must sign each list of members (the \
              roster). Each key was generated {place}, for both ECDSA P-384 and ML-DSA.",
             self.topology.officers.len(),
             self.quorum()
         ));
-        story.say(&format!("consortium id {id}"));
+        story.print_text(&format!("consortium id {id}"));
         Ok(id)
     }
 
@@ -259,19 +260,19 @@ impl TestPkiAdmin<'_> {
         group: Option<GroupPlan<'_>>,
     ) -> Result<Option<String>> {
         for site in &self.topology.hubs {
-            self.request(site, consortium)
+            self.create_enrolment_request(site, consortium)
                 .with_context(|| format!("cannot create the enrolment request of {}", site.name))?;
         }
-        story.say("Each hub generates its keys and signs an enrolment request with them.");
+        story.print_text("Each hub generates its keys and signs an enrolment request with them.");
 
         let approvals = self.review_and_approve(&self.topology.hubs, consortium, 0)?;
-        story.say(&format!("{} officers review and approve each request.", self.quorum()));
+        story.print_text(&format!("{} officers review and approve each request.", self.quorum()));
 
-        let group_id = self.next_roster(consortium, &approvals, group)?;
+        let group_id = self.write_first_roster(consortium, &approvals, group)?;
         for site in &self.topology.hubs {
             self.admit(site, consortium, 1).with_context(|| format!("{} cannot be admitted", site.name))?;
         }
-        story.say(&format!(
+        story.print_text(&format!(
             "Roster version 1 lists {} hubs and is signed by {} officers. Each hub receives its certificate in a bundle \
              that only it can decrypt.",
             self.topology.hubs.len(),
@@ -279,7 +280,7 @@ impl TestPkiAdmin<'_> {
         ));
 
         if let Some(group) = group {
-            story.say(&format!(
+            story.print_text(&format!(
                 "The roster also defines the sharing group `{}` ({}). The group is encrypted, so other hubs see neither its \
                  members nor its size.",
                 group.name,
@@ -289,7 +290,7 @@ impl TestPkiAdmin<'_> {
         Ok(group_id)
     }
 
-    fn request(&self, site: &HubSite, consortium: &str) -> Result<()> {
+    fn create_enrolment_request(&self, site: &HubSite, consortium: &str) -> Result<()> {
         token::create(self.programs, &site.directory, &site.domain)?;
         site.write_config(&self.programs.softtoken)?;
         let hub = Hub::new(self.programs, site);
@@ -306,7 +307,7 @@ impl TestPkiAdmin<'_> {
         }
         command.arg("--evidence").arg(&act);
         command.arg("--recovery-key-out").arg(site.directory.join("recovery.key"));
-        command.arg("--founding").arg(self.roster(0)).arg("-o").arg(request_file(site));
+        command.arg("--founding").arg(self.roster_path(0)).arg("-o").arg(request_file(site));
         run(&mut command, &[0])?;
         Ok(())
     }
@@ -316,14 +317,14 @@ impl TestPkiAdmin<'_> {
         for site in sites {
             let mut review = self.programs.command("cresset-pki");
             review.arg("review").arg(request_file(site));
-            run(self.with_chain(&mut review, version, consortium), &[0])
+            run(self.add_roster_arguments(&mut review, version, consortium), &[0])
                 .with_context(|| format!("the request of {} does not pass review", site.name))?;
             for (n, officer) in self.topology.officers.iter().take(self.quorum()).enumerate() {
                 let approval = site.directory.join(format!("approval-{}.cbor", n + 1));
                 let mut command = self.programs.command("cresset-pki");
-                command.arg("approve").arg(request_file(site)).arg("--officer").arg(keyholder(officer));
+                command.arg("approve").arg(request_file(site)).arg("--officer").arg(keyholder_file(officer));
                 command.arg("--out").arg(&approval);
-                self.run_as(officer, self.with_chain(&mut command, version, consortium))?;
+                self.run_as(officer, self.add_roster_arguments(&mut command, version, consortium))?;
                 approvals.push(approval);
             }
         }
@@ -331,7 +332,7 @@ impl TestPkiAdmin<'_> {
     }
 
     /// Writes roster version 1 with every hub and the group. Returns the group's id.
-    fn next_roster(
+    fn write_first_roster(
         &self,
         consortium: &str,
         approvals: &[PathBuf],
@@ -352,11 +353,11 @@ impl TestPkiAdmin<'_> {
         if let Some(port) = self.topology.desk_port {
             next.arg("--desk").arg(format!("127.0.0.1:{port}@{NETWORK}"));
         }
-        let written = run(self.with_chain(&mut next, 0, consortium), &[0])?;
+        let written = run(self.add_roster_arguments(&mut next, 0, consortium), &[0])?;
 
         self.sign_and_assemble(&body, 1, consortium)?;
         match group {
-            Some(_) => Ok(Some(group_id(&written)?)),
+            Some(_) => Ok(Some(parse_group_id(&written)?)),
             None => Ok(None),
         }
     }
@@ -365,34 +366,41 @@ impl TestPkiAdmin<'_> {
     pub(crate) fn sign_and_assemble(&self, body: &Path, version: u64, consortium: &str) -> Result<()> {
         let before = version - 1;
         let mut assemble = self.programs.command("cresset-pki");
-        assemble.args(["roster", "assemble"]).arg(body).arg("--out").arg(self.roster(version));
+        assemble.args(["roster", "assemble"]).arg(body).arg("--out").arg(self.roster_path(version));
         for (n, officer) in self.topology.officers.iter().take(self.quorum()).enumerate() {
             let signature = self.topology.root.join(format!("roster-{version}.signature-{}.cbor", n + 1));
             let mut sign = self.programs.command("cresset-pki");
-            sign.args(["roster", "sign", "--yes"]).arg(body).arg("--officer").arg(keyholder(officer));
+            sign.args(["roster", "sign", "--yes"]).arg(body).arg("--officer").arg(keyholder_file(officer));
             sign.arg("--out").arg(&signature);
-            self.run_as(officer, self.with_chain(&mut sign, before, consortium))?;
+            self.run_as(officer, self.add_roster_arguments(&mut sign, before, consortium))?;
             assemble.arg("--signature").arg(&signature);
         }
-        run(self.with_chain(&mut assemble, before, consortium), &[0])?;
+        run(self.add_roster_arguments(&mut assemble, before, consortium), &[0])?;
         Ok(())
     }
 
     fn admit(&self, site: &HubSite, consortium: &str, version: u64) -> Result<()> {
-        let welcome = self.issue(site, consortium, version, &request_file(site), "welcome")?;
+        let welcome = self.issue_welcome_bundle(site, consortium, version, &request_file(site), "welcome")?;
         let mut finish = Hub::new(self.programs, site).command(&["enrol", "finish"]);
         run(finish.arg(&welcome), &[0])?;
         Ok(())
     }
 
     /// Certificate and welcome bundle for what a hub sent, under a roster version.
-    fn issue(&self, site: &HubSite, consortium: &str, version: u64, request: &Path, name: &str) -> Result<PathBuf> {
+    fn issue_welcome_bundle(
+        &self,
+        site: &HubSite,
+        consortium: &str,
+        version: u64,
+        request: &Path,
+        name: &str,
+    ) -> Result<PathBuf> {
         let welcome = site.directory.join(format!("{name}.cbor"));
         let mut issue = self.programs.command("cresset-pki");
-        issue.arg("issue").arg("--issuing").arg(keyholder(&self.topology.issuing_authority));
+        issue.arg("issue").arg("--issuing").arg(keyholder_file(&self.topology.issuing_authority));
         issue.arg("--ceremony").arg(self.ceremony_directory()).arg("--request").arg(request);
         issue.arg("--certificate").arg(site.directory.join(format!("{name}.pem"))).arg("--welcome").arg(&welcome);
-        self.run_as(&self.topology.issuing_authority, self.with_chain(&mut issue, version, consortium))?;
+        self.run_as(&self.topology.issuing_authority, self.add_roster_arguments(&mut issue, version, consortium))?;
         Ok(welcome)
     }
 
@@ -400,21 +408,26 @@ impl TestPkiAdmin<'_> {
         run(token::with_token(command, &token::configuration_file(holder)), &[0])
     }
 
-    pub(crate) fn with_chain<'c>(&self, command: &'c mut Command, version: u64, consortium: &str) -> &'c mut Command {
-        command.arg("--roster").arg(self.roster(version)).args(["--consortium", consortium])
+    pub(crate) fn add_roster_arguments<'c>(
+        &self,
+        command: &'c mut Command,
+        version: u64,
+        consortium: &str,
+    ) -> &'c mut Command {
+        command.arg("--roster").arg(self.roster_path(version)).args(["--consortium", consortium])
     }
 
     fn write_keyholder(&self, directory: &Path, label: &str) -> Result<()> {
         let role = if label.starts_with("officer") { format!("role = \"{label}\"\n\n") } else { String::new() };
         let text = format!("{role}[keystore]\n{}", keystore_toml(directory, &self.programs.softtoken, label));
-        std::fs::write(keyholder(directory), text).context("cannot write a key holder's configuration")
+        std::fs::write(keyholder_file(directory), text).context("cannot write a key holder's configuration")
     }
 
     fn ceremony_directory(&self) -> PathBuf {
         self.topology.root.join("ceremony")
     }
 
-    pub(crate) fn roster(&self, version: u64) -> PathBuf {
+    pub(crate) fn roster_path(&self, version: u64) -> PathBuf {
         match version {
             0 => self.ceremony_directory().join("roster.cbor"),
             _ => roster_file(self.topology, version),
@@ -433,7 +446,7 @@ pub(crate) fn newest_roster(topology: &Topology) -> Result<u64> {
 }
 
 /// The id of the new group, from the changes that `roster next` names.
-fn group_id(written: &Output) -> Result<String> {
+fn parse_group_id(written: &Output) -> Result<String> {
     #[derive(Deserialize)]
     struct RosterNextOutput {
         changes: Vec<String>,
@@ -444,7 +457,7 @@ fn group_id(written: &Output) -> Result<String> {
     Ok(id.context("the new roster has no sharing group")?.trim().to_owned())
 }
 
-pub(crate) fn keyholder(directory: &Path) -> PathBuf {
+pub(crate) fn keyholder_file(directory: &Path) -> PathBuf {
     directory.join("keyholder.toml")
 }
 

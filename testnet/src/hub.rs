@@ -10,7 +10,7 @@ use crate::answers::{
     Evidence, EvidenceItem, ExportOutput, Fsck, Leaf, ListOutput, ListOutputEntry, Log, Peer, Peers, PublishOutput,
     RecoverOutput, SearchCommandJson, ShowOutput, Status,
 };
-use crate::process::{Programs, output, run};
+use crate::process::{Programs, capture_output, run};
 use crate::token;
 use crate::topology::HubSite;
 
@@ -47,47 +47,48 @@ impl<'a> Hub<'a> {
 
     /// Builds `cresset --config ... ARGUMENTS`, with the environment for the hub's token.
     pub(crate) fn command(&self, arguments: &[&str]) -> Command {
-        self.prepare(self.programs.command("cresset"), arguments)
+        self.configure_command(self.programs.command("cresset"), arguments)
     }
 
     /// Adds configuration, arguments and token to a bare command.
-    pub(crate) fn prepare(&self, mut command: Command, arguments: &[&str]) -> Command {
-        command.arg("--config").arg(self.site.config()).args(arguments);
+    pub(crate) fn configure_command(&self, mut command: Command, arguments: &[&str]) -> Command {
+        command.arg("--config").arg(self.site.config_file()).args(arguments);
         token::with_token(&mut command, &token::configuration_file(&self.site.directory));
         command
     }
 
     pub(crate) fn run(&self, arguments: &[&str], accepted: &[i32]) -> Result<Output> {
-        run(&mut self.command(arguments), accepted).with_context(|| self.failed())
+        run(&mut self.command(arguments), accepted).with_context(|| self.error_context())
     }
 
     /// Whether the daemon responds, even with an error.
-    pub(crate) fn answers(&self) -> Result<bool> {
-        Ok(output(&mut self.command(&["status"]))?.status.code() != Some(UNREACHABLE))
+    pub(crate) fn is_responding(&self) -> Result<bool> {
+        Ok(capture_output(&mut self.command(&["status"]))?.status.code() != Some(UNREACHABLE))
     }
 
     pub(crate) fn status(&self) -> Result<Status> {
-        self.ask(&["status"])
+        self.run_json(&["status"])
     }
 
     pub(crate) fn peers(&self) -> Result<Vec<Peer>> {
-        Ok(self.ask::<Peers>(&["peers"])?.peers)
+        Ok(self.run_json::<Peers>(&["peers"])?.peers)
     }
 
     /// Logs that this hub knows to have signed two histories.
     pub(crate) fn evidence(&self) -> Result<Vec<EvidenceItem>> {
-        Ok(self.ask::<Evidence>(&["evidence"])?.evidence)
+        Ok(self.run_json::<Evidence>(&["evidence"])?.evidence)
     }
 
     /// Publishes a file, and fails unless it is acknowledged.
     pub(crate) fn publish(&self, file: &Path, options: &[&str]) -> Result<PublishOutput> {
-        let output = run(&mut self.publish_command(file, options), &[0, PENDING]).with_context(|| self.failed())?;
+        let output =
+            run(&mut self.publish_command(file, options), &[0, PENDING]).with_context(|| self.error_context())?;
         parse(&output)
     }
 
     /// Publishes a file, tolerating a rejection or a crash of the hub.
     pub(crate) fn try_publish(&self, file: &Path, options: &[&str]) -> Result<PublishOutcome> {
-        let output = output(&mut self.publish_command(file, options))?;
+        let output = capture_output(&mut self.publish_command(file, options))?;
         match output.status.code() {
             Some(0 | PENDING) => Ok(PublishOutcome::Acknowledged(parse(&output)?)),
             _ => Ok(PublishOutcome::Refused),
@@ -102,11 +103,11 @@ impl<'a> Hub<'a> {
 
     /// The newest thousand objects that the hub serves.
     pub(crate) fn list(&self) -> Result<Vec<ListOutputEntry>> {
-        Ok(self.ask::<ListOutput>(&["list", "--limit", "1000"])?.objects)
+        Ok(self.run_json::<ListOutput>(&["list", "--limit", "1000"])?.objects)
     }
 
     /// How many objects with this value the hub holds.
-    pub(crate) fn search(&self, value: &str) -> Result<usize> {
+    pub(crate) fn count_search_hits(&self, value: &str) -> Result<usize> {
         let output = self.run(&["--json", "search", value], &[0, NOT_FOUND])?;
         if output.status.success() {
             Ok(parse::<SearchCommandJson>(&output)?.values.iter().map(|value| value.objects.len()).sum())
@@ -117,7 +118,7 @@ impl<'a> Hub<'a> {
 
     /// Size and root of this hub's copy of a log.
     pub(crate) fn log_state(&self, origin: &str) -> Result<(u64, String)> {
-        let log: Log = self.ask(&["log", origin, "--limit", "1"])?;
+        let log: Log = self.run_json(&["log", origin, "--limit", "1"])?;
         Ok((log.size, log.root))
     }
 
@@ -126,7 +127,7 @@ impl<'a> Hub<'a> {
         let mut leaves: Vec<Leaf> = Vec::new();
         loop {
             let from = leaves.last().map_or(0, |leaf| leaf.index + 1).to_string();
-            let log: Log = self.ask(&["log", origin, "--from", &from, "--limit", &LEAVES_PER_CALL.to_string()])?;
+            let log: Log = self.run_json(&["log", origin, "--from", &from, "--limit", &LEAVES_PER_CALL.to_string()])?;
             let done = log.leaves.is_empty();
             leaves.extend(log.leaves);
             if done || leaves.len() as u64 >= log.size {
@@ -137,7 +138,7 @@ impl<'a> Hub<'a> {
 
     pub(crate) fn export(&self, directory: &Path) -> Result<ExportOutput> {
         let mut command = self.command(&["--json", "export"]);
-        parse(&run(command.arg(directory), &[0]).with_context(|| self.failed())?)
+        parse(&run(command.arg(directory), &[0]).with_context(|| self.error_context())?)
     }
 
     pub(crate) fn fsck(&self) -> Result<Fsck> {
@@ -165,13 +166,13 @@ impl<'a> Hub<'a> {
         command.arg("--recovery-key").arg(self.site.directory.join("recovery.key"));
         command.arg("--welcome").arg(self.site.directory.join("welcome.cbor"));
         // Exit code 3 means a partial recovery; the output lists what is missing.
-        parse(&run(&mut command, &[0, PENDING]).with_context(|| self.failed())?)
+        parse(&run(&mut command, &[0, PENDING]).with_context(|| self.error_context())?)
     }
 
     /// Asks for the next generation of its log after a fork.
-    pub(crate) fn next_generation(&self, request: &Path) -> Result<()> {
+    pub(crate) fn request_next_generation(&self, request: &Path) -> Result<()> {
         let mut command = self.command(&["next-generation", "--reason", "forked", "-o"]);
-        run(command.arg(request), &[0]).with_context(|| self.failed())?;
+        run(command.arg(request), &[0]).with_context(|| self.error_context())?;
         Ok(())
     }
 
@@ -179,24 +180,24 @@ impl<'a> Hub<'a> {
     pub(crate) fn renew(&self, keys: &str, request: &Path) -> Result<()> {
         let mut command = self.command(&["renew", "--keys", keys, "--at-once", "-o"]);
         command.arg(request).arg("--recovery-out").arg(self.site.directory.join("recovery.supplement"));
-        run(&mut command, &[0]).with_context(|| self.failed())?;
+        run(&mut command, &[0]).with_context(|| self.error_context())?;
         Ok(())
     }
 
     /// Writes a renewal request that keeps the current keys.
     pub(crate) fn renew_certificate(&self, request: &Path) -> Result<()> {
         let mut command = self.command(&["renew", "--certificate-only", "-o"]);
-        run(command.arg(request), &[0]).with_context(|| self.failed())?;
+        run(command.arg(request), &[0]).with_context(|| self.error_context())?;
         Ok(())
     }
 
     pub(crate) fn import_revocations(&self, file: &Path) -> Result<()> {
-        run(self.command(&["crl", "import"]).arg(file), &[0]).with_context(|| self.failed())?;
+        run(self.command(&["crl", "import"]).arg(file), &[0]).with_context(|| self.error_context())?;
         Ok(())
     }
 
     pub(crate) fn import_roster(&self, file: &Path) -> Result<()> {
-        run(self.command(&["roster", "import"]).arg(file), &[0]).with_context(|| self.failed())?;
+        run(self.command(&["roster", "import"]).arg(file), &[0]).with_context(|| self.error_context())?;
         Ok(())
     }
 
@@ -207,18 +208,18 @@ impl<'a> Hub<'a> {
     }
 
     /// Runs a command and returns its text output.
-    pub(crate) fn text(&self, arguments: &[&str]) -> Result<String> {
+    pub(crate) fn run_text(&self, arguments: &[&str]) -> Result<String> {
         Ok(String::from_utf8_lossy(&self.run(arguments, &[0])?.stdout).into_owned())
     }
 
     /// Runs a command with `--json` and parses its output.
-    pub(crate) fn ask<T: DeserializeOwned>(&self, arguments: &[&str]) -> Result<T> {
+    pub(crate) fn run_json<T: DeserializeOwned>(&self, arguments: &[&str]) -> Result<T> {
         let arguments: Vec<&str> = std::iter::once("--json").chain(arguments.iter().copied()).collect();
         parse(&self.run(&arguments, &[0])?)
     }
 
-    fn failed(&self) -> String {
-        format!("{} (log file {})", self.site.name, self.site.log().display())
+    fn error_context(&self) -> String {
+        format!("{} (log file {})", self.site.name, self.site.log_file().display())
     }
 }
 

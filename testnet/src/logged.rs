@@ -6,8 +6,8 @@ use jiff::Timestamp;
 use crate::topology::HubSite;
 
 /// When a hub first logged a line with all these words, at or after a moment.
-pub(crate) fn logged(site: &HubSite, words: &[&str], after: Timestamp) -> Result<Timestamp> {
-    let log = std::fs::read_to_string(site.log())?;
+pub(crate) fn find_log_time(site: &HubSite, words: &[&str], after: Timestamp) -> Result<Timestamp> {
+    let log = std::fs::read_to_string(site.log_file())?;
     let time = |line: &str| {
         let line: serde_json::Value = serde_json::from_str(line).ok()?;
         line["timestamp"].as_str()?.parse::<Timestamp>().ok().filter(|time| *time >= after)

@@ -44,7 +44,7 @@ pub(crate) struct Name {
 
 impl Query {
     /// Checks the verdict, and what each hub has said, as in `EE refused quota, LU no-match`.
-    pub(crate) fn expect(self, verdict: &str, hubs: &str) -> Result<Self> {
+    pub(crate) fn check_outcome(self, verdict: &str, hubs: &str) -> Result<Self> {
         let describe = |holder: &QueriedHubOutput| {
             let parts = [&holder.hub.country, &holder.state].into_iter().chain(&holder.cause);
             Vec::from_iter(parts.map(String::as_str)).join(" ")
@@ -69,18 +69,18 @@ pub(crate) fn give_roles(consortium: &mut Consortium<'_>, count: usize) -> Resul
 }
 
 /// Publishes `values` for private matching only. Returns the object's UUID.
-pub(crate) fn hold(hub: Hub<'_>, file: &Path, values: &[String]) -> Result<String> {
+pub(crate) fn publish_matchable(hub: Hub<'_>, file: &Path, values: &[String]) -> Result<String> {
     std::fs::write(file, values.join("\n"))?;
     let published = hub.publish(file, &["--format", "list", "--label", "amber+strict", "--matchable"])?;
     Ok(published.objects.into_iter().next().context("nothing was published")?.uuid)
 }
 
 /// Refreshes a holder's offer and waits until the querying hub has it. Returns its number of values.
-pub(crate) fn refresh(network: &mut Network<'_>, holder: usize, asker: usize) -> Result<u64> {
-    let offer: Value = network.hub(holder).ask(&["match", "refresh"])?;
+pub(crate) fn refresh_offer(network: &mut Network<'_>, holder: usize, asker: usize) -> Result<u64> {
+    let offer: Value = network.hub(holder).run_json(&["match", "refresh"])?;
     let country = network.hub(holder).site.country.as_str();
-    network.wait(asker, &format!("the offer of {country}"), DEADLINE, |hub| {
-        let list: Value = hub.ask(&["match", "list"])?;
+    network.wait_for(asker, &format!("the offer of {country}"), DEADLINE, |hub| {
+        let list: Value = hub.run_json(&["match", "list"])?;
         let peer = list["hubs"].as_array().into_iter().flatten().find(|peer| peer["hub"]["country"] == country);
         Ok((peer.and_then(|peer| peer["offer"]["at"].as_u64()) >= offer["at"].as_u64()).then_some(()))
     })?;
@@ -88,7 +88,7 @@ pub(crate) fn refresh(network: &mut Network<'_>, holder: usize, asker: usize) ->
 }
 
 /// Runs `cresset match ask` or `show`, and checks that the exit code agrees with the verdict.
-pub(crate) fn query(hub: Hub<'_>, arguments: &[&str]) -> Result<Query> {
+pub(crate) fn run_query(hub: Hub<'_>, arguments: &[&str]) -> Result<Query> {
     let output = hub.run(&[&["--json", "match"], arguments].concat(), &[0, PENDING, NOT_FOUND])?;
     let query: Query = serde_json::from_slice(&output.stdout).with_context(|| {
         format!("no query: {}", String::from_utf8_lossy(&[output.stdout.clone(), output.stderr].concat()))

@@ -6,7 +6,7 @@ use anyhow::{Context, Result, bail};
 
 use crate::eventually::eventually;
 use crate::hub::Hub;
-use crate::process::{Daemon, DaemonLifetime, Programs, in_namespace};
+use crate::process::{Daemon, DaemonLifetime, Programs, command_in_namespace};
 use crate::topology::{HubSite, Topology};
 
 /// How long a hub may take to open its database, check itself and answer.
@@ -30,13 +30,13 @@ pub(crate) struct Network<'a> {
 impl<'a> Network<'a> {
     /// Starts every hub for as long as this process lives.
     pub(crate) fn start(programs: &'a Programs, topology: &'a Topology, lifetime: DaemonLifetime) -> Result<Self> {
-        let mut network = Self::stopped(programs, topology, lifetime);
+        let mut network = Self::new_stopped(programs, topology, lifetime);
         network.start_all()?;
         Ok(network)
     }
 
     /// A network in which no hub runs yet.
-    pub(crate) fn stopped(programs: &'a Programs, topology: &'a Topology, lifetime: DaemonLifetime) -> Self {
+    pub(crate) fn new_stopped(programs: &'a Programs, topology: &'a Topology, lifetime: DaemonLifetime) -> Self {
         let daemons = topology.hubs.iter().map(|_| None).collect();
         Self { programs: vec![programs; topology.hubs.len()], topology, daemons, lifetime }
     }
@@ -76,9 +76,11 @@ impl<'a> Network<'a> {
         self.launch(n)?;
         let hub = self.hub(n);
         let daemon = self.daemons[n].as_mut().context("the hub is not running")?;
-        eventually(&format!("{} to answer or to end", hub.site.name), START_DEADLINE, || match daemon.ended()? {
-            Some(_) => Ok(Some(false)),
-            None => Ok(hub.answers()?.then_some(true)),
+        eventually(&format!("{} to answer or to end", hub.site.name), START_DEADLINE, || {
+            match daemon.exit_status()? {
+                Some(_) => Ok(Some(false)),
+                None => Ok(hub.is_responding()?.then_some(true)),
+            }
         })
     }
 
@@ -91,7 +93,7 @@ impl<'a> Network<'a> {
     /// Stops a hub gracefully with SIGTERM.
     pub(crate) fn stop(&mut self, n: usize) -> Result<()> {
         let daemon = self.daemons[n].take().context("the hub is not running")?;
-        daemon.stop().with_context(|| explain(&self.topology.hubs[n], "did not stop"))
+        daemon.stop().with_context(|| describe_failure(&self.topology.hubs[n], "did not stop"))
     }
 
     pub(crate) fn kill(&mut self, n: usize) -> Result<()> {
@@ -99,15 +101,15 @@ impl<'a> Network<'a> {
     }
 
     pub(crate) fn stop_all(&mut self) -> Result<()> {
-        self.running().into_iter().try_for_each(|n| self.stop(n))
+        self.running_hubs().into_iter().try_for_each(|n| self.stop(n))
     }
 
     /// Waits until every running hub is connected to every other and may sign.
     pub(crate) fn wait_until_connected(&mut self) -> Result<()> {
-        let peers = self.running().len().saturating_sub(1);
-        for n in self.running() {
+        let peers = self.running_hubs().len().saturating_sub(1);
+        for n in self.running_hubs() {
             let what = format!("{} to connect to {peers} hubs and open its log", self.topology.hubs[n].name);
-            self.wait(n, &what, CONNECT_DEADLINE, |hub| {
+            self.wait_for(n, &what, CONNECT_DEADLINE, |hub| {
                 let status = hub.status()?;
                 let ready = status.peers >= peers && status.gate == "open" && status.signed_size > 0;
                 if !ready {
@@ -122,14 +124,14 @@ impl<'a> Network<'a> {
     /// Waits until every running hub holds every running hub's log with the same root, every envelope for it, and nobody
     /// has anything left to deliver to a running hub.
     pub(crate) fn wait_until_equal(&mut self) -> Result<()> {
-        let running = self.running();
+        let running = self.running_hubs();
         for &owner in &running {
             for &n in &running {
                 let site = &self.topology.hubs[owner];
                 let owner_hub = self.hub(owner);
                 let what = format!("{} to hold the log of {}", self.topology.hubs[n].name, site.name);
 
-                self.wait(n, &what, CATCH_UP_DEADLINE, |hub| {
+                self.wait_for(n, &what, CATCH_UP_DEADLINE, |hub| {
                     let mirror = hub.log_state(&site.country)?;
                     let original = owner_hub.log_state(&site.country)?;
                     if mirror != original {
@@ -148,7 +150,7 @@ impl<'a> Network<'a> {
     }
 
     /// Polls hub `n` until the condition returns a value. Errors include the tail of its service log.
-    pub(crate) fn wait<T>(
+    pub(crate) fn wait_for<T>(
         &mut self,
         n: usize,
         what: &str,
@@ -162,16 +164,16 @@ impl<'a> Network<'a> {
         let mut exit_status = None;
         let outcome = eventually(what, deadline, || {
             if let Some(daemon) = daemon.as_mut() {
-                exit_status = daemon.ended()?;
+                exit_status = daemon.exit_status()?;
             }
             if exit_status.is_some() { Ok(Some(None)) } else { Ok(condition(hub)?.map(Some)) }
         });
 
         match (outcome, exit_status) {
             (Ok(Some(value)), _) => Ok(value),
-            (_, Some(status)) => bail!("{}", explain(hub.site, &format!("ended with {status}"))),
-            (Ok(None), None) => bail!("{}", explain(hub.site, "is not running")),
-            (Err(error), None) => Err(error.context(explain(hub.site, "did not reach the expected state"))),
+            (_, Some(status)) => bail!("{}", describe_failure(hub.site, &format!("ended with {status}"))),
+            (Ok(None), None) => bail!("{}", describe_failure(hub.site, "is not running")),
+            (Err(error), None) => Err(error.context(describe_failure(hub.site, "did not reach the expected state"))),
         }
     }
 
@@ -181,32 +183,32 @@ impl<'a> Network<'a> {
     }
 
     /// Numbers of the hubs that run.
-    pub(crate) fn running(&self) -> Vec<usize> {
+    pub(crate) fn running_hubs(&self) -> Vec<usize> {
         self.daemons.iter().enumerate().filter(|(_, daemon)| daemon.is_some()).map(|(n, _)| n).collect()
     }
 
     fn launch(&mut self, n: usize) -> Result<()> {
         let hub = self.hub(n);
-        let mut command = hub.prepare(hub.programs.daemon_command("cresset", self.lifetime), &["run"]);
+        let mut command = hub.configure_command(hub.programs.daemon_command("cresset", self.lifetime), &["run"]);
         if let Some(namespace) = hub.site.namespace {
-            command = in_namespace(namespace.holder, &command);
+            command = command_in_namespace(namespace.holder, &command);
         }
-        let daemon = Daemon::start(&mut command, &hub.site.log());
-        self.daemons[n] = Some(daemon.with_context(|| explain(hub.site, "did not start"))?);
+        let daemon = Daemon::start(&mut command, &hub.site.log_file());
+        self.daemons[n] = Some(daemon.with_context(|| describe_failure(hub.site, "did not start"))?);
         Ok(())
     }
 
     fn wait_until_answering(&mut self, n: usize) -> Result<()> {
         let what = format!("{} to answer", self.topology.hubs[n].name);
-        self.wait(n, &what, START_DEADLINE, |hub| hub.status().map(Some)).map(drop)
+        self.wait_for(n, &what, START_DEADLINE, |hub| hub.status().map(Some)).map(drop)
     }
 }
 
 /// Formats an error with the hub's name and the tail of its service log.
-pub(crate) fn explain(site: &HubSite, what: &str) -> String {
-    let log = std::fs::read(site.log()).unwrap_or_default();
+pub(crate) fn describe_failure(site: &HubSite, what: &str) -> String {
+    let log = std::fs::read(site.log_file()).unwrap_or_default();
     let log = String::from_utf8_lossy(&log);
     let lines: Vec<&str> = log.lines().collect();
     let end = lines.iter().skip(lines.len().saturating_sub(LOG_LINES)).map(|line| format!("\n  | {line}"));
-    format!("{} {what}; its log file {} ends with:{}\n", site.name, site.log().display(), end.collect::<String>())
+    format!("{} {what}; its log file {} ends with:{}\n", site.name, site.log_file().display(), end.collect::<String>())
 }

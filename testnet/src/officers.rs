@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Result;
 
-use crate::founding::{TestPkiAdmin, keyholder};
+use crate::founding::{TestPkiAdmin, keyholder_file};
 use crate::process::{Programs, run as run_program};
 use crate::topology::{HubSite, Topology};
 
@@ -22,14 +22,14 @@ impl Officers<'_> {
     pub(crate) fn suspend(&self, officer: usize, hub: &HubSite, file: &Path) -> Result<()> {
         let mut command = self.programs.command("cresset-pki");
         command.args(["suspend", &hub.country, "--reason", "exercise"]);
-        self.state(officer, command, file)
+        self.sign_statement(officer, command, file)
     }
 
     /// Lifts a suspension, as the officer who issued it.
     pub(crate) fn reinstate(&self, officer: usize, suspension: &Path, file: &Path) -> Result<()> {
         let mut command = self.programs.command("cresset-pki");
         command.arg("reinstate").arg(suspension);
-        self.state(officer, command, file)
+        self.sign_statement(officer, command, file)
     }
 
     /// Removes a hub from the roster. Returns the roster file.
@@ -38,22 +38,22 @@ impl Officers<'_> {
         let body = self.topology.root.join(format!("roster-{next}.body.cbor"));
         let mut command = self.programs.command("cresset-pki");
         command.args(["roster", "next", "--remove", &hub.country, "--out"]).arg(&body);
-        let office = self.office();
-        run_program(office.with_chain(&mut command, self.version, self.consortium), &[0])?;
+        let office = self.pki_admin();
+        run_program(office.add_roster_arguments(&mut command, self.version, self.consortium), &[0])?;
         office.sign_and_assemble(&body, next, self.consortium)?;
-        let chain = office.roster(next);
+        let chain = office.roster_path(next);
         self.version = next;
         Ok(chain)
     }
 
-    fn state(&self, officer: usize, mut command: std::process::Command, file: &Path) -> Result<()> {
+    fn sign_statement(&self, officer: usize, mut command: std::process::Command, file: &Path) -> Result<()> {
         let holder = &self.topology.officers[officer];
-        command.arg("--officer").arg(keyholder(holder)).arg("--out").arg(file);
-        let office = self.office();
-        office.run_as(holder, office.with_chain(&mut command, self.version, self.consortium)).map(drop)
+        command.arg("--officer").arg(keyholder_file(holder)).arg("--out").arg(file);
+        let office = self.pki_admin();
+        office.run_as(holder, office.add_roster_arguments(&mut command, self.version, self.consortium)).map(drop)
     }
 
-    fn office(&self) -> TestPkiAdmin<'_> {
+    fn pki_admin(&self) -> TestPkiAdmin<'_> {
         TestPkiAdmin { programs: self.programs, topology: self.topology }
     }
 }

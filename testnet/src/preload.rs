@@ -19,7 +19,7 @@ const CLOCK_FILE_BYTES: u64 = 16;
 const DAY_SECONDS: i64 = cresset_protocol::ids::SECONDS_PER_DAY as i64;
 
 /// Builds a library from its source, in a directory.
-pub(crate) fn build(directory: &Path, name: &str, source: &str) -> Result<PathBuf> {
+pub(crate) fn build_library(directory: &Path, name: &str, source: &str) -> Result<PathBuf> {
     let file = directory.join(format!("{name}.c"));
     let library = directory.join(format!("{name}.so"));
     std::fs::write(&file, source)?;
@@ -42,12 +42,13 @@ pub(crate) struct ShiftedClock {
 impl ShiftedClock {
     /// Creates a clock with no offset.
     pub(crate) fn create(directory: &Path) -> Result<Self> {
-        Self::with_library(directory, build(directory, "shifted_clock", SHIFTED_CLOCK)?)
+        Self::with_library(directory, build_library(directory, "shifted_clock", SHIFTED_CLOCK)?)
     }
 
     /// A clock for all programs that can also [skip](Self::skip) time.
-    pub(crate) fn skipping(directory: &Path) -> Result<Self> {
-        Ok(Self::with_library(directory, build(directory, "skipping_clock", SKIPPING_CLOCK)?)?.for_all_programs())
+    pub(crate) fn create_skippable(directory: &Path) -> Result<Self> {
+        Ok(Self::with_library(directory, build_library(directory, "skipping_clock", SKIPPING_CLOCK)?)?
+            .for_all_programs())
     }
 
     fn with_library(directory: &Path, library: PathBuf) -> Result<Self> {
@@ -58,7 +59,7 @@ impl ShiftedClock {
 
     /// A clock for all programs, set to the first minute of a ten-minute slot. Scenarios that roll disks back must not cross a slot
     /// boundary by chance, because the leaves written there would be lost.
-    pub(crate) fn early_in_a_slot(directory: &Path) -> Result<Self> {
+    pub(crate) fn create_early_in_slot(directory: &Path) -> Result<Self> {
         const INTO_SLOT_S: i64 = 30;
         let clock = Self::create(directory)?.for_all_programs();
         let now = clock.now()?;
@@ -83,12 +84,12 @@ impl ShiftedClock {
 
     /// Sets it to a POSIX time, from which it runs on.
     pub(crate) fn set_to(&self, time: i64) -> Result<()> {
-        self.write(OFFSET_AT, time - self.without_offset()?)
+        self.write(OFFSET_AT, time - self.now_without_offset()?)
     }
 
     /// The POSIX time that it shows.
     pub(crate) fn now(&self) -> Result<i64> {
-        Ok(self.without_offset()? + self.read(OFFSET_AT)?)
+        Ok(self.now_without_offset()? + self.read(OFFSET_AT)?)
     }
 
     /// Advances the wall clock and the monotonic clock. A program's timers notice it when the program gets SIGURG.
@@ -96,7 +97,7 @@ impl ShiftedClock {
         self.write(SKIPPED_AT, self.read(SKIPPED_AT)? + i64::try_from(time.as_nanos())?)
     }
 
-    fn without_offset(&self) -> Result<i64> {
+    fn now_without_offset(&self) -> Result<i64> {
         Ok((jiff::Timestamp::now() + jiff::SignedDuration::from_nanos(self.read(SKIPPED_AT)?)).as_second())
     }
 

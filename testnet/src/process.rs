@@ -72,11 +72,11 @@ impl Programs {
         let beside = || Some(std::env::current_exe().ok()?.parent()?.to_owned());
         let directory = std::env::var_os("CRESSET_BIN").map(PathBuf::from).or_else(beside);
         let directory = directory.context("cannot locate the programs\nhint: set CRESSET_BIN")?;
-        Self::in_directory(&directory)
+        Self::from_directory(&directory)
     }
 
     /// The programs of a directory, with keys in files.
-    pub(crate) fn in_directory(directory: &Path) -> Result<Self> {
+    pub(crate) fn from_directory(directory: &Path) -> Result<Self> {
         let directory = std::path::absolute(directory)?;
         for program in ["cresset", "cresset-pki", "cresset-audit"] {
             if !directory.join(program).is_file() {
@@ -126,7 +126,7 @@ pub(crate) fn command_killed_with_parent(program: &Path) -> Command {
 }
 
 /// The same command in the network namespace of another process.
-pub(crate) fn in_namespace(holder: u32, command: &Command) -> Command {
+pub(crate) fn command_in_namespace(holder: u32, command: &Command) -> Command {
     let mut entered = Command::new("nsenter");
     entered.arg(format!("--net=/proc/{holder}/ns/net")).arg("--").arg(command.get_program()).args(command.get_args());
     entered.envs(command.get_envs().filter_map(|(name, value)| Some((name, value?)))).stdin(Stdio::null());
@@ -136,7 +136,7 @@ pub(crate) fn in_namespace(holder: u32, command: &Command) -> Command {
 /// Runs a command, and fails unless its exit code is in `accepted`.
 pub(crate) fn run(command: &mut Command, accepted: &[i32]) -> Result<Output> {
     let line = describe(command);
-    let output = output(command).with_context(|| format!("cannot run {line}"))?;
+    let output = capture_output(command).with_context(|| format!("cannot run {line}"))?;
     match output.status.code() {
         Some(code) if accepted.contains(&code) => Ok(output),
         _ => bail!("{line}\nended with {}\n{}", output.status, String::from_utf8_lossy(&output.stderr).trim_end()),
@@ -144,12 +144,12 @@ pub(crate) fn run(command: &mut Command, accepted: &[i32]) -> Result<Output> {
 }
 
 /// Runs a command to its end, and kills it after [`COMMAND_DEADLINE`].
-pub(crate) fn output(command: &mut Command) -> Result<Output> {
-    output_within(command, COMMAND_DEADLINE)
+pub(crate) fn capture_output(command: &mut Command) -> Result<Output> {
+    capture_output_within(command, COMMAND_DEADLINE)
 }
 
 /// Runs a command to its end, and kills it after `deadline`.
-pub(crate) fn output_within(command: &mut Command, deadline: Duration) -> Result<Output> {
+pub(crate) fn capture_output_within(command: &mut Command, deadline: Duration) -> Result<Output> {
     let child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
     let process = Pid::from_child(&child);
     // A thread waits, because polling would add its pause to each of the thousands of commands in a run.
@@ -190,9 +190,9 @@ impl Daemon {
         let mut daemon = Self::start(command, log)?;
         eventually("the daemon to listen", COMMAND_DEADLINE, || {
             let is_listening = std::net::TcpStream::connect(("127.0.0.1", port)).is_ok();
-            Ok((is_listening || daemon.ended()?.is_some()).then_some(()))
+            Ok((is_listening || daemon.exit_status()?.is_some()).then_some(()))
         })?;
-        if let Some(status) = daemon.ended()? {
+        if let Some(status) = daemon.exit_status()? {
             bail!("the daemon ended with {status}; see {}", log.display());
         }
         Ok(daemon)
@@ -202,7 +202,7 @@ impl Daemon {
         self.child.id()
     }
 
-    pub(crate) fn ended(&mut self) -> Result<Option<ExitStatus>> {
+    pub(crate) fn exit_status(&mut self) -> Result<Option<ExitStatus>> {
         Ok(self.child.try_wait()?)
     }
 

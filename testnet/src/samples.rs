@@ -16,13 +16,13 @@ pub(crate) fn publish(story: &StepReporter, network: &mut Network<'_>, topology:
         options.extend(["--to", &last.country]);
         network.hub(0).publish(&event, &options)?;
         network.wait_until_equal()?;
-        story.say(&format!("{} published; its TLP:RED part went to {} only.", event.display(), last.name));
+        story.print_text(&format!("{} published; its TLP:RED part went to {} only.", event.display(), last.name));
     }
     Ok(())
 }
 
 /// Commands to paste into a shell.
-pub(crate) fn suggestions(topology: &Topology, has_samples: bool) -> Vec<String> {
+pub(crate) fn suggest_commands(topology: &Topology, has_samples: bool) -> Vec<String> {
     let (Some(first), Some(last)) = (topology.hubs.first(), topology.hubs.last()) else { return Vec::new() };
     let from = first.country.to_lowercase();
     let to = last.country.to_lowercase();

@@ -31,7 +31,7 @@ impl StepReporter {
     }
 
     /// Prints a step's title, runs `body`, and prints the elapsed time.
-    pub(crate) fn step<T>(&self, title: &str, body: impl FnOnce() -> Result<T>) -> Result<T> {
+    pub(crate) fn run_step<T>(&self, title: &str, body: impl FnOnce() -> Result<T>) -> Result<T> {
         self.steps.set(self.steps.get() + 1);
         let number = self.steps.get();
         (self.print)(&format!("\n{number:>2}. {title}"));
@@ -42,27 +42,27 @@ impl StepReporter {
     }
 
     /// A paragraph, wrapped.
-    pub(crate) fn say(&self, text: &str) {
+    pub(crate) fn print_text(&self, text: &str) {
         wrap(text, WIDTH - INDENT.len()).iter().for_each(|line| (self.print)(&format!("{INDENT}{line}")));
     }
 
     /// What a program printed, line by line.
-    pub(crate) fn quote(&self, output: &str) {
+    pub(crate) fn print_quoted(&self, output: &str) {
         output.lines().for_each(|line| (self.print)(format!("{INDENT}| {line}").trim_end()));
     }
 
     /// Rows in columns as wide as their widest cell; the last column is wrapped under itself.
-    pub(crate) fn table(&self, rows: &[Vec<String>]) {
-        render(rows, WIDTH - INDENT.len()).iter().for_each(|line| (self.print)(&format!("{INDENT}{line}")));
+    pub(crate) fn print_table(&self, rows: &[Vec<String>]) {
+        render_table(rows, WIDTH - INDENT.len()).iter().for_each(|line| (self.print)(&format!("{INDENT}{line}")));
     }
 
     /// Seconds since the scenario began.
-    pub(crate) fn seconds(&self) -> f64 {
+    pub(crate) fn elapsed_seconds(&self) -> f64 {
         self.began.elapsed().as_secs_f64()
     }
 }
 
-fn render(rows: &[Vec<String>], width: usize) -> Vec<String> {
+fn render_table(rows: &[Vec<String>], width: usize) -> Vec<String> {
     let columns = rows.iter().map(Vec::len).max().unwrap_or(0);
     let widest = |column: usize| rows.iter().filter_map(|row| row.get(column)).map(|cell| cell.chars().count()).max();
     let widths: Vec<usize> = (0..columns.saturating_sub(1)).map(|column| widest(column).unwrap_or(0)).collect();
@@ -115,7 +115,7 @@ mod tests {
     #[test]
     fn columns_line_up_and_the_last_one_wraps_under_itself() {
         let row = |cells: [&str; 2]| cells.map(str::to_owned).to_vec();
-        let lines = render(&[row(["a", "first"]), row(["long", "one two three four five six seven"])], 30);
+        let lines = render_table(&[row(["a", "first"]), row(["long", "one two three four five six seven"])], 30);
         assert_eq!(lines, ["  a     first", "  long  one two three four", "        five six seven"]);
     }
 }

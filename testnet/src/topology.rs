@@ -125,11 +125,11 @@ impl Topology {
             bail!("a test network has 1 to {HUBS_MAX} hubs, not {hubs}");
         }
         let countries: Vec<&str> = COUNTRIES.iter().take(hubs).map(|(country, _)| *country).collect();
-        Self::of_countries(root, &countries, officers)
+        Self::create_for_countries(root, &countries, officers)
     }
 
     /// Creates the directories for a network with the given countries.
-    pub(crate) fn of_countries(root: &Path, countries: &[&str], officers: usize) -> Result<Self> {
+    pub(crate) fn create_for_countries(root: &Path, countries: &[&str], officers: usize) -> Result<Self> {
         let mut hubs = Vec::new();
         for wanted in countries {
             match COUNTRIES.iter().find(|(country, _)| country.eq_ignore_ascii_case(wanted)) {
@@ -213,7 +213,7 @@ impl HubSite {
         self.namespace.map_or(Ipv4Addr::LOCALHOST, |namespace| namespace.address)
     }
 
-    pub(crate) fn config(&self) -> PathBuf {
+    pub(crate) fn config_file(&self) -> PathBuf {
         self.directory.join("cresset.toml")
     }
 
@@ -222,12 +222,12 @@ impl HubSite {
         self.directory.join("api.sock")
     }
 
-    pub(crate) fn data(&self) -> PathBuf {
+    pub(crate) fn data_directory(&self) -> PathBuf {
         self.directory.join("data")
     }
 
     /// A duplicate of this hub in another directory and on other ports, like a forgotten standby.
-    pub(crate) fn twin(&self, directory: PathBuf) -> Result<Self> {
+    pub(crate) fn duplicate_in(&self, directory: PathBuf) -> Result<Self> {
         let [port, metrics_port, national_port] = ports::take_many()?;
         Ok(Self { directory, port, metrics_port, national_port, pid: None, ..self.clone() })
     }
@@ -237,9 +237,10 @@ impl HubSite {
         let created = DirBuilder::new().mode(0o700).create(&directory);
         created.with_context(|| format!("cannot create `{}`", directory.display()))?;
         let console_port = self.console_port.map(|_| ports::take()).transpose()?;
-        let machine = Self { console_port, first_machine: Some(self.directory.clone()), ..self.twin(directory)? };
+        let machine =
+            Self { console_port, first_machine: Some(self.directory.clone()), ..self.duplicate_in(directory)? };
 
-        let mut text = std::fs::read_to_string(self.config())?;
+        let mut text = std::fs::read_to_string(self.config_file())?;
         for (old, new) in self.ports().zip(machine.ports()) {
             text = text.replace(&format!("127.0.0.1:{old}"), &format!("127.0.0.1:{new}"));
         }
@@ -247,7 +248,7 @@ impl HubSite {
             let [old, new] = [self, &machine].map(|site| site.directory.join(name).display().to_string());
             text = text.replace(&old, &new);
         }
-        std::fs::write(machine.config(), text)?;
+        std::fs::write(machine.config_file(), text)?;
         Ok(machine)
     }
 
@@ -265,7 +266,7 @@ impl HubSite {
         self.token_directory().join("data/national/certificate.pem")
     }
 
-    pub(crate) fn log(&self) -> PathBuf {
+    pub(crate) fn log_file(&self) -> PathBuf {
         self.directory.join("hub.log")
     }
 
@@ -283,9 +284,9 @@ impl HubSite {
 
     /// Adds lines to the end of its configuration.
     pub(crate) fn append_config(&self, lines: &str) -> Result<()> {
-        let file = OpenOptions::new().append(true).open(self.config());
+        let file = OpenOptions::new().append(true).open(self.config_file());
         file.and_then(|mut file| writeln!(file, "\n{lines}"))
-            .with_context(|| format!("cannot write `{}`", self.config().display()))
+            .with_context(|| format!("cannot write `{}`", self.config_file().display()))
     }
 
     /// Writes the configuration of a hub whose keys are in its directory, on a softtoken or in files.
@@ -304,7 +305,8 @@ impl HubSite {
             metrics = self.metrics_port,
             national = self.national_port,
         );
-        std::fs::write(self.config(), text).with_context(|| format!("cannot write `{}`", self.config().display()))
+        std::fs::write(self.config_file(), text)
+            .with_context(|| format!("cannot write `{}`", self.config_file().display()))
     }
 
     /// Each hub gets a new schema, which stays in the database.
@@ -356,7 +358,7 @@ pub(crate) fn default_directory() -> PathBuf {
 }
 
 /// Configurations name files by their full paths.
-pub(crate) fn absolute(path: &Path) -> Result<PathBuf> {
+pub(crate) fn absolute_path(path: &Path) -> Result<PathBuf> {
     std::path::absolute(path).with_context(|| format!("`{}` is not a path", path.display()))
 }
 

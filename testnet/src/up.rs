@@ -11,7 +11,7 @@ use crate::founding::{self, GroupPlan};
 use crate::network::Network;
 use crate::process::{DaemonLifetime, Programs};
 use crate::story::StepReporter;
-use crate::topology::{Topology, absolute, default_directory};
+use crate::topology::{Topology, absolute_path, default_directory};
 use crate::{description, fixture, month, samples, token};
 
 /// The smallest number of officers for which a quorum is not everyone.
@@ -56,27 +56,37 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     let mut topology = create_topology(options)?;
     let desk_port = ports::take()?;
     topology.desk_port = Some(desk_port);
-    programs.clock = if options.month { Some(month::clock(&topology.root)?) } else { None };
+    programs.clock = if options.month { Some(month::create_clock(&topology.root)?) } else { None };
 
     let story = if options.json { StepReporter::on_stderr() } else { StepReporter::new() };
     let members: Vec<&str> = topology.hubs.iter().map(|site| site.country.as_str()).collect();
-    let founded =
-        founding::found(&story, &programs, &topology, Some(GroupPlan { name: &options.group, members: &members }))?;
+    let founded = founding::found_consortium(
+        &story,
+        &programs,
+        &topology,
+        Some(GroupPlan { name: &options.group, members: &members }),
+    )?;
     let group = founded.group.context("the roster has no group")?;
     let group_uuid = fixture::hyphenated(&group)?;
-    story.say(&format!("The sharing group has the UUID {group_uuid}."));
+    story.print_text(&format!("The sharing group has the UUID {group_uuid}."));
     topology.consortium = Some(founded.consortium.clone());
     for site in &mut topology.hubs {
         site.console_port = Some(site.add_console()?);
     }
 
-    let desk = founding::open_desk(&programs, &topology, &founded.consortium, desk_port, DaemonLifetime::Detached)?;
+    let desk = founding::start_issuing_service(
+        &programs,
+        &topology,
+        &founded.consortium,
+        desk_port,
+        DaemonLifetime::Detached,
+    )?;
     topology.desk_pid = Some(desk.pid());
 
     // The network borrows `topology`, so process ids and API keys go into a copy.
     let mut running = topology.clone();
     let mut network =
-        story.step("Start the hubs", || start_hubs(&story, &programs, &topology, &mut running, options))?;
+        story.run_step("Start the hubs", || start_hubs(&story, &programs, &topology, &mut running, options))?;
 
     if let Some(clock) = &programs.clock {
         // Early warnings go to members with this role.
@@ -84,13 +94,13 @@ pub(crate) fn run(options: &Options) -> Result<()> {
             let roster = founding::give_role(&programs, &topology, &founded.consortium, 2, (site, "csirts-network"))?;
             network.hubs().try_for_each(|hub| hub.import_roster(&roster))?;
         }
-        story.step("Share a month of invented traffic", || month::pass(&mut network, clock, &group))?;
+        story.run_step("Share a month of invented traffic", || month::generate_traffic(&mut network, clock, &group))?;
     }
 
     if options.samples {
-        story.step("Add accounts and an event", || {
+        story.run_step("Add accounts and an event", || {
             add_accounts(&network, &mut running, &Account::samples())?;
-            story.say(
+            story.print_text(
                 "Every hub has the accounts misp, analyst and hospital. Their API keys are NAME.key in its directory.",
             );
             samples::publish(&story, &mut network, &topology, &group)
@@ -103,7 +113,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     desk.detach();
 
     if options.json {
-        println!("{:#}", description::of_network(&running, &options.group, &group_uuid));
+        println!("{:#}", description::describe_network(&running, &options.group, &group_uuid));
     } else {
         print_next_steps(&programs, &running, options);
     }
@@ -129,24 +139,24 @@ fn start_hubs<'a>(
     network.wait_until_connected()?;
     add_accounts(&network, running, &[&Account::staff()[..], &options.accounts].concat())?;
     for site in &topology.hubs {
-        story.say(&format!("{}: cresset --config {}", site.name, site.config().display()));
+        story.print_text(&format!("{}: cresset --config {}", site.name, site.config_file().display()));
     }
     Ok(network)
 }
 
 fn create_topology(options: &Options) -> Result<Topology> {
-    let root = absolute(&options.dir)?;
+    let root = absolute_path(&options.dir)?;
     if options.countries.is_empty() {
         return Topology::create(&root, options.hubs, OFFICERS);
     }
 
     let countries = Vec::from_iter(options.countries.iter().map(String::as_str));
-    Topology::of_countries(&root, &countries, OFFICERS)
+    Topology::create_for_countries(&root, &countries, OFFICERS)
 }
 
 fn print_next_steps(programs: &Programs, topology: &Topology, options: &Options) {
     println!("\nTry:\n    export PATH={}:$PATH", programs.directory().display());
-    for line in samples::suggestions(topology, options.samples) {
+    for line in samples::suggest_commands(topology, options.samples) {
         println!("    {line}");
     }
     println!("`doctor` opens the token, so prefix that command with {}.", token::environment_hint());

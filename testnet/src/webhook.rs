@@ -34,7 +34,8 @@ impl Webhook {
         let url = format!("http://{}/hooks/test", listener.local_addr()?);
         let (sender, calls) = unbounded_channel();
         tokio::spawn(
-            axum::serve(listener, Router::new().route("/hooks/test", post(receive)).with_state(sender)).into_future(),
+            axum::serve(listener, Router::new().route("/hooks/test", post(handle_call)).with_state(sender))
+                .into_future(),
         );
         Ok(Self { url, key_file, calls })
     }
@@ -50,7 +51,7 @@ impl Webhook {
     }
 
     /// Skips to the next call about an alert; returns its time and body.
-    pub(crate) async fn next_about(&mut self, id: &str) -> Result<(Instant, Value)> {
+    pub(crate) async fn wait_for_alert(&mut self, id: &str) -> Result<(Instant, Value)> {
         loop {
             let (at, body) =
                 self.next_call().await.with_context(|| format!("no correctly signed webhook call about {id}"))?;
@@ -61,7 +62,7 @@ impl Webhook {
     }
 }
 
-async fn receive(
+async fn handle_call(
     State(calls): State<UnboundedSender<(Instant, Value)>>,
     headers: HeaderMap,
     body: String,

@@ -18,7 +18,7 @@ pub(crate) fn demonstrate(story: &StepReporter, network: &mut Network<'_>, direc
     let (uuid, file) = fixture::write_small(directory, "mistake")?;
     network.hub(0).publish(&file, &["--lane", "urgent"])?;
     for n in [1, 2] {
-        network.wait(n, "the event", DEADLINE, |hub| hub.show(&uuid))?;
+        network.wait_for(n, "the event", DEADLINE, |hub| hub.show(&uuid))?;
     }
     network.hub(2).run(&["legal-hold", "add", &uuid, "--ground", "evidence in a court case"], &[0])?;
     withdraw(network.hub(0), &uuid, "personal-data", "it names a customer")?;
@@ -27,7 +27,7 @@ pub(crate) fn demonstrate(story: &StepReporter, network: &mut Network<'_>, direc
         ensure!(network.hub(n).show(&uuid)?.is_none(), "{} still serves it", network.hub(n).site.name);
     }
     wait_for_receipts(network, 0, &uuid, &[(1, "destroyed"), (2, "held")])?;
-    story.say(
+    story.print_text(
         "After `cresset withdraw`, no hub serves the event. Each hub would destroy its copy within 72 hours; here the \
          operators confirm at once. Estonia keeps its copy under a legal hold. `cresset withdrawals` shows the receipts:",
     );
@@ -40,8 +40,9 @@ pub(crate) fn withdraw(hub: Hub<'_>, uuid: &str, class: &str, reason: &str) -> R
 
 /// Destroys a hub's copy as soon as it knows of the withdrawal.
 pub(crate) fn confirm(network: &mut Network<'_>, n: usize, uuid: &str) -> Result<()> {
-    network
-        .wait(n, "the withdrawal", DEADLINE, |hub| hub.run(&["withdrawals", "confirm", uuid], &[0]).map(|_| Some(())))
+    network.wait_for(n, "the withdrawal", DEADLINE, |hub| {
+        hub.run(&["withdrawals", "confirm", uuid], &[0]).map(|_| Some(()))
+    })
 }
 
 /// Waits until the owner shows these states for these hubs.
@@ -52,7 +53,7 @@ pub(crate) fn wait_for_receipts(
     expected: &[(usize, &str)],
 ) -> Result<()> {
     let countries: Vec<String> = network.hubs().map(|hub| hub.site.country.clone()).collect();
-    network.wait(owner, "the receipts", DEADLINE, |hub| {
+    network.wait_for(owner, "the receipts", DEADLINE, |hub| {
         let answer: Value = serde_json::from_slice(&hub.run(&["--json", "withdrawals", uuid], &[0])?.stdout)?;
         let receipts = answer["own"][0]["hubs"].as_array().context("no receipts")?;
         for (n, state) in expected {

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::process::Command;
 
 fn folder() -> PathBuf {
-    cresset_test_support::repository().join("testnet/releases")
+    cresset_test_support::repository_root().join("testnet/releases")
 }
 
 /// A release from before a feature has no transcript of it.

@@ -20,8 +20,8 @@ use cresset_protocol::membership::chain::RosterChain;
 use cresset_protocol::membership::spoken::read_consortium_id;
 use indicatif::{ProgressBar, ProgressStyle};
 
-use super::streams::read;
-use crate::locate::{AuditUsageError, locate};
+use super::streams::read_limited;
+use crate::locate::{AuditUsageError, open_bundle_source};
 
 /// Maximum size of a file that contains a consortium id.
 const ID_FILE_BYTES_MAX: usize = 256;
@@ -82,18 +82,19 @@ impl AuditArgs {
     }
 
     /// Replays the bundles, with a progress bar if stderr is a terminal.
-    pub(super) fn examine(&self, keep: RetainedData) -> Result<ReplayOutput> {
+    pub(super) fn replay_bundles(&self, keep: RetainedData) -> Result<ReplayOutput> {
         if let (Some(since), Some(until)) = (self.since, self.terms.until)
             && since > until
         {
             return Err(AuditUsageError::usage("the period ends before it begins", "swap --since and --until").into());
         }
 
-        let sources: Vec<_> = self.bundles.iter().map(|path| locate(path)).collect::<Result<_, _>>()?;
-        let request = self.terms.request(sources.iter().map(|source| &**source).collect())?;
+        let sources: Vec<_> = self.bundles.iter().map(|path| open_bundle_source(path)).collect::<Result<_, _>>()?;
+        let request = self.terms.build_request(sources.iter().map(|source| &**source).collect())?;
 
         // Transfers to and from other consortia are compared with the partners' own records.
-        let partner_sources: Vec<_> = self.partner_bundle.iter().map(|path| locate(path)).collect::<Result<_, _>>()?;
+        let partner_sources: Vec<_> =
+            self.partner_bundle.iter().map(|path| open_bundle_source(path)).collect::<Result<_, _>>()?;
         let mut partners = PartnerEvidence::default();
         for source in &partner_sources {
             partners.sources.push(source.as_ref());
@@ -138,7 +139,7 @@ fn update_progress_bar(bar: &ProgressBar, stage: ReplayStage, done: u64, total: 
 }
 
 impl RequirementArgs {
-    pub(super) fn request<'s>(&self, sources: Vec<&'s dyn BundleSource>) -> Result<ReplayRequest<'s>> {
+    pub(super) fn build_request<'s>(&self, sources: Vec<&'s dyn BundleSource>) -> Result<ReplayRequest<'s>> {
         let demand = match &self.policy {
             Some(path) => ConfirmationRequirement::Policy(WitnessPolicy::parse(&read_policy(path)?)?),
             None => ConfirmationRequirement::Fraction(self.confirmed_by),
@@ -149,12 +150,12 @@ impl RequirementArgs {
 }
 
 fn read_roster(path: &Path) -> Result<RosterChain> {
-    let chain = chain_of_any_file(&read(path, ROSTER_CHAIN_BYTES_MAX)?).map_err(anyhow::Error::msg);
+    let chain = chain_of_any_file(&read_limited(path, ROSTER_CHAIN_BYTES_MAX)?).map_err(anyhow::Error::msg);
     chain.with_context(|| format!("`{}` is not a valid roster file", path.display()))
 }
 
 fn read_policy(path: &Path) -> Result<String> {
-    let bytes = read(path, POLICY_FILE_BYTES_MAX)?;
+    let bytes = read_limited(path, POLICY_FILE_BYTES_MAX)?;
     // Map each byte to one character: witness policy files treat non-ASCII bytes as opaque, so distinct names must stay distinct.
     Ok(bytes.iter().map(|b| char::from(*b)).collect())
 }
@@ -163,7 +164,7 @@ fn read_policy(path: &Path) -> Result<String> {
 pub(super) fn parse_consortium(text: &str) -> Result<ConsortiumId, String> {
     let id = match read_consortium_id(text) {
         Err(_) if Path::new(text).is_file() => {
-            let bytes = read(Path::new(text), ID_FILE_BYTES_MAX).map_err(|error| format!("{error:#}"))?;
+            let bytes = read_limited(Path::new(text), ID_FILE_BYTES_MAX).map_err(|error| format!("{error:#}"))?;
             read_consortium_id(&String::from_utf8_lossy(&bytes))
         }
         id => id,

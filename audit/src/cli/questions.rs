@@ -148,7 +148,7 @@ impl CommonQueryArgs {
         }
         self.audit.terms.public_only = is_public;
 
-        let replay = self.audit.examine(question.needs())?;
+        let replay = self.audit.replay_bundles(question.needs())?;
         let answer = question.answer(&replay, self.unverified).map_err(|error| match &error {
             AuditQueryError::UnknownObject(cause) => AuditUsageError::not_found(
                 cause,

@@ -28,14 +28,14 @@ impl ReplayArgs {
     pub(super) fn run(self, json: bool) -> Result<u8> {
         // Only the HTML page lists single releases.
         let retained = if self.html.is_some() { RetainedData::Releases } else { RetainedData::Nothing };
-        let replay = self.audit.examine(retained)?;
+        let replay = self.audit.replay_bundles(retained)?;
         let report = &replay.report;
 
         if let Some(path) = &self.report {
-            write(path, "report", &report.to_text())?;
+            write_output_file(path, "report", &report.to_text())?;
         }
         if let Some(path) = &self.html {
-            write(path, "page", &page::render(&replay))?;
+            write_output_file(path, "page", &page::render(&replay))?;
         }
 
         let verdict_line = || format!("{} result sha256:{}\n", report.verdict(), report.digest());
@@ -55,7 +55,7 @@ impl ReplayArgs {
     }
 }
 
-fn write(path: &Path, what: &str, text: &str) -> Result<()> {
+fn write_output_file(path: &Path, what: &str, text: &str) -> Result<()> {
     std::fs::write(path, text).with_context(|| format!("cannot write `{}`", path.display()))?;
     eprintln!("Wrote the {what} to {}", std::path::absolute(path).as_deref().unwrap_or(path).display());
     Ok(())

@@ -11,8 +11,8 @@ use cresset_protocol::limits::ROSTER_CHAIN_BYTES_MAX;
 use cresset_protocol::membership::chain::RosterChain;
 
 use super::audit_args::parse_consortium;
-use super::streams::read;
-use crate::locate::locate;
+use super::streams::read_limited;
+use crate::locate::open_bundle_source;
 
 /// The exit code that all Cresset programs use for a failed verification.
 pub(super) const DOES_NOT_VERIFY: u8 = 9;
@@ -31,12 +31,12 @@ pub(super) struct RosterSourceArgs {
 }
 
 impl RosterSourceArgs {
-    pub(super) fn chain(&self) -> Result<RosterChain> {
+    pub(super) fn load_chain(&self) -> Result<RosterChain> {
         let chain = match (&self.bundle, &self.roster) {
-            (Some(bundle), _) => evidence::chain_of_bundle(&*locate(bundle)?, &self.consortium),
+            (Some(bundle), _) => evidence::chain_of_bundle(&*open_bundle_source(bundle)?, &self.consortium),
             (None, Some(file)) => {
-                let bytes = read(file, ROSTER_CHAIN_BYTES_MAX)?;
-                if let Some(kind) = FileKind::of(&bytes).filter(|kind| *kind != FileKind::Roster) {
+                let bytes = read_limited(file, ROSTER_CHAIN_BYTES_MAX)?;
+                if let Some(kind) = FileKind::detect(&bytes).filter(|kind| *kind != FileKind::Roster) {
                     bail!("`{}` is {}; --roster needs {}", file.display(), kind.name(), FileKind::Roster.name());
                 }
                 evidence::chain_of_file(&bytes, &self.consortium)

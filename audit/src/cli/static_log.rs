@@ -29,7 +29,7 @@ impl VerifyTilesArgs {
             return Err(AuditUsageError::usage(&cause, hint).into());
         }
 
-        let result = static_log::verify(&DirectoryBundle::new(&self.directory), &self.rosters.chain()?);
+        let result = static_log::verify(&DirectoryBundle::new(&self.directory), &self.rosters.load_chain()?);
         let output = match &result {
             _ if json => {
                 let log = result.as_ref().ok();

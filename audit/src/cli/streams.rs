@@ -6,7 +6,7 @@ use std::path::Path;
 use anyhow::{Context, Result, bail};
 
 /// Reads a file, and fails if it is larger than `bytes_max`.
-pub(super) fn read(path: &Path, bytes_max: usize) -> Result<Vec<u8>> {
+pub(super) fn read_limited(path: &Path, bytes_max: usize) -> Result<Vec<u8>> {
     let unreadable = || format!("cannot read `{}`", path.display());
     let file = std::fs::File::open(path).with_context(unreadable)?;
     let mut bytes = Vec::new();

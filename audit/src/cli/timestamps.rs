@@ -8,8 +8,8 @@ use cresset_audit::timestamps::{self, TimestampAuthorities, TimestampsError};
 use cresset_audit::verdict::Verdict;
 use jiff::SignedDuration;
 
-use super::streams::{print, read};
-use crate::locate::{AuditUsageError, locate};
+use super::streams::{print, read_limited};
+use crate::locate::{AuditUsageError, open_bundle_source};
 
 /// Maximum size of the certificate file. A system's whole trust store has about 250 kB.
 const AUTHORITIES_BYTES_MAX: usize = 4 << 20;
@@ -34,14 +34,14 @@ fn parse_seconds(text: &str) -> Result<u64, String> {
 impl TimestampsArgs {
     /// Verifies the bundle's time stamps, prints the result, and returns the exit code.
     pub(super) fn run(self, json: bool) -> Result<u8> {
-        let certificates = read(&self.authority, AUTHORITIES_BYTES_MAX)?;
+        let certificates = read_limited(&self.authority, AUTHORITIES_BYTES_MAX)?;
         let Some(authorities) = TimestampAuthorities::parse(&certificates) else {
             let cause = format!("`{}` contains no valid certificate", self.authority.display());
             let hint = "get the time-stamp authority's certificate, or its CA's, in PEM or DER";
             return Err(AuditUsageError::usage(&cause, hint).into());
         };
 
-        let result = match timestamps::verify(&*locate(&self.bundle)?, &authorities, self.within) {
+        let result = match timestamps::verify(&*open_bundle_source(&self.bundle)?, &authorities, self.within) {
             Err(TimestampsError::Bundle(fault)) => return Err(AuditUsageError::unreadable(&self.bundle, &fault).into()),
             other => other?,
         };

@@ -44,7 +44,7 @@ pub(super) struct WithdrawalCompliance<'h> {
 
 impl<'h> SharingActivity<'h> {
     /// Counts the releases and deliveries in `period`, and collects how the recipients responded to withdrawals.
-    pub(super) fn of(history: &'h AuditHistory, period: Period) -> Self {
+    pub(super) fn from_history(history: &'h AuditHistory, period: Period) -> Self {
         let mut releases = Vec::new();
         let mut objects = BTreeSet::new();
         let mut red_to_unnamed = 0;
@@ -53,7 +53,7 @@ impl<'h> SharingActivity<'h> {
 
         for (log, release) in history.releases() {
             let is_in_period = period.contains(UnixSeconds(release.time));
-            let copies = history.holdings(log, release);
+            let copies = history.list_copies(log, release);
             if is_in_period && let Some(tlp) = copies.iter().map(|copy| copy.tlp).max() {
                 releases.push((release.time, tlp));
                 objects.insert(release.object);
@@ -75,7 +75,7 @@ impl<'h> SharingActivity<'h> {
                     withdrawals
                         .entry((owner, release.object, class))
                         .or_insert_with(|| Withdrawal { owner, release, time, class, holders: BTreeMap::new() })
-                        .note(&copy, time);
+                        .record_response(&copy, time);
                 }
             }
         }
@@ -85,23 +85,23 @@ impl<'h> SharingActivity<'h> {
         Self { history, period, releases, objects: objects.len() as u64, deliveries, red_to_unnamed, withdrawals }
     }
 
-    pub(super) fn total(&self, tlp: Tlp) -> u64 {
+    pub(super) fn count_deliveries(&self, tlp: Tlp) -> u64 {
         self.deliveries.get(&tlp).map_or(0, |pairs| pairs.values().sum())
     }
 
     /// The hubs whose response to any withdrawal is in this state.
-    pub(super) fn hubs_in(&self, state: CopyState) -> BTreeSet<&'h str> {
-        let hubs = self.withdrawals.iter().flat_map(|withdrawal| withdrawal.hubs_in(state));
+    pub(super) fn hubs_in_state(&self, state: CopyState) -> BTreeSet<&'h str> {
+        let hubs = self.withdrawals.iter().flat_map(|withdrawal| withdrawal.hubs_in_state(state));
         hubs.map(|hub| self.history.names.long_name(hub)).collect()
     }
 }
 
 impl<'h> Withdrawal<'h> {
-    pub(super) fn hubs_in(&self, state: CopyState) -> impl Iterator<Item = &HubId> {
+    pub(super) fn hubs_in_state(&self, state: CopyState) -> impl Iterator<Item = &HubId> {
         self.holders.iter().filter(move |(_, response)| response.state == state).map(|(hub, _)| hub)
     }
 
-    fn note(&mut self, copy: &RecipientCopy<'h>, withdrawn: u64) {
+    fn record_response(&mut self, copy: &RecipientCopy<'h>, withdrawn: u64) {
         if matches!(copy.state, CopyState::NoReceipt | CopyState::Refused) {
             return;
         }

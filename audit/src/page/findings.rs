@@ -3,8 +3,8 @@
 use askama::Template;
 
 use super::activity::SharingActivity;
-use super::verdict::tone;
-use crate::formatting::{count, list};
+use super::verdict::severity_class;
+use crate::formatting::{format_count, format_list};
 use crate::history::CopyState;
 use crate::notices::Notice;
 use crate::report::Report;
@@ -27,18 +27,19 @@ struct FindingCard<'a> {
 }
 
 pub(super) fn render(report: &Report, activity: Option<&SharingActivity<'_>>) -> String {
-    let mut cards: Vec<_> = Verdict::ALL.into_iter().rev().filter_map(|verdict| of_verdict(report, verdict)).collect();
+    let mut cards: Vec<_> =
+        Verdict::ALL.into_iter().rev().filter_map(|verdict| build_verdict_card(report, verdict)).collect();
     let has_faults = !cards.is_empty();
     if let Some(activity) = activity {
-        cards.extend(of_activity(activity));
+        cards.extend(build_activity_cards(activity));
     }
-    cards.extend(of_notices(report));
+    cards.extend(build_notice_cards(report));
 
     let unsigned = report.bundles.iter().filter(|bundle| bundle.signed.is_none()).count() as u64;
     if unsigned > 0 && report.verdict() < Verdict::Diverged {
-        let title = format!("{} without the exporting hub's signature", count(unsigned, "bundle"));
+        let title = format!("{} without the exporting hub's signature", format_count(unsigned, "bundle"));
         let action = "Ask for a signed archive if you need proof of who handed it over. The logs in it are signed.";
-        cards.push(card("note", &title, action));
+        cards.push(new_card("note", &title, action));
     }
     FindingsSection { has_faults, cards }.to_string()
 }
@@ -76,7 +77,7 @@ const fn advice_for_verdict(verdict: Verdict) -> Option<(&'static str, &'static 
 }
 
 /// Builds the card that quotes the findings with this verdict, or `None` if there is nothing to say about it.
-fn of_verdict(report: &Report, verdict: Verdict) -> Option<FindingCard<'_>> {
+fn build_verdict_card(report: &Report, verdict: Verdict) -> Option<FindingCard<'_>> {
     let (title, general_action) = advice_for_verdict(verdict)?;
 
     // For missing confirmations, the report may have more specific advice.
@@ -87,7 +88,7 @@ fn of_verdict(report: &Report, verdict: Verdict) -> Option<FindingCard<'_>> {
     };
 
     let findings = report.findings.iter().filter(|finding| finding.verdict == verdict.name());
-    let mut details: Vec<String> = findings.map(|finding| report.finding_in_words(finding)).collect();
+    let mut details: Vec<String> = findings.map(|finding| report.format_finding(finding)).collect();
     if details.is_empty() {
         // A log can have a verdict without any finding. Then name the logs instead.
         let logs = report.logs.iter().filter(|log| log.in_scope && log.verdict == verdict.name());
@@ -104,14 +105,14 @@ fn of_verdict(report: &Report, verdict: Verdict) -> Option<FindingCard<'_>> {
         details.push(more);
     }
 
-    Some(FindingCard { tone: tone(verdict), title: title.to_owned(), action, details })
+    Some(FindingCard { tone: severity_class(verdict), title: title.to_owned(), action, details })
 }
 
 /// Builds one card for expired rosters and one for silent logs, if the report has such notices.
-fn of_notices(report: &Report) -> Vec<FindingCard<'static>> {
+fn build_notice_cards(report: &Report) -> Vec<FindingCard<'static>> {
     let mut silences =
-        card("note", "A log was silent", "Ask the hub why. A running hub logs something every ten minutes.");
-    let mut rosters = card(
+        new_card("note", "A log was silent", "Ask the hub why. A running hub logs something every ten minutes.");
+    let mut rosters = new_card(
         "open",
         "The roster had expired",
         "Ask the officers why they renewed it late, and whether all members still qualified.",
@@ -135,29 +136,29 @@ fn of_notices(report: &Report) -> Vec<FindingCard<'static>> {
 
 /// Builds the cards for sharing that deserves a question: TLP:RED for unnamed hubs, and withdrawn copies that
 /// remain.
-fn of_activity(activity: &SharingActivity<'_>) -> Vec<FindingCard<'static>> {
+fn build_activity_cards(activity: &SharingActivity<'_>) -> Vec<FindingCard<'static>> {
     let mut cards = Vec::new();
     if activity.red_to_unnamed > 0 {
         let action = "List the cases with `cresset-audit releases --tlp red --unnamed`, and ask the sender.";
-        cards.push(card("bad", "TLP:RED went to a hub that was not named", action));
+        cards.push(new_card("bad", "TLP:RED went to a hub that was not named", action));
     }
 
-    let unanswered = activity.hubs_in(CopyState::Unanswered);
+    let unanswered = activity.hubs_in_state(CopyState::Unanswered);
     if !unanswered.is_empty() {
-        let title = format!("A withdrawal is not answered by {}", list(unanswered));
+        let title = format!("A withdrawal is not answered by {}", format_list(unanswered));
         let action = "Ask whether the material is still in use. A hub that was offline complies when it returns.";
-        cards.push(card("open", &title, action));
+        cards.push(new_card("open", &title, action));
     }
 
-    let keepers = activity.hubs_in(CopyState::Kept);
+    let keepers = activity.hubs_in_state(CopyState::Kept);
     if !keepers.is_empty() {
-        let title = format!("Withdrawn material is kept on a legal ground by {}", list(keepers));
-        cards.push(card("note", &title, "Ask whether that ground still applies."));
+        let title = format!("Withdrawn material is kept on a legal ground by {}", format_list(keepers));
+        cards.push(new_card("note", &title, "Ask whether that ground still applies."));
     }
 
     cards
 }
 
-fn card(tone: &'static str, title: &str, action: &'static str) -> FindingCard<'static> {
+fn new_card(tone: &'static str, title: &str, action: &'static str) -> FindingCard<'static> {
     FindingCard { tone, title: title.to_owned(), action, details: Vec::new() }
 }

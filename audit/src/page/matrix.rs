@@ -8,7 +8,7 @@ use cresset_protocol::object::marking::Tlp;
 
 use super::activity::SharingActivity;
 use super::text;
-use crate::formatting::thousands;
+use crate::formatting::format_thousands;
 
 /// Above the first limit a table uses the full page width. Above the second, large numbers are rounded.
 const SMALL_HUBS_MAX: usize = 6;
@@ -24,7 +24,7 @@ struct MatrixSection<'a> {
 }
 
 pub(super) fn render(activity: &SharingActivity<'_>) -> String {
-    let hubs = activity.history.names.all();
+    let hubs = activity.history.names.hub_ids();
     let size = match hubs.len() {
         count if count <= SMALL_HUBS_MAX => "small",
         count if count <= EXACT_HUBS_MAX => "medium",
@@ -47,7 +47,7 @@ impl MatrixSection<'_> {
             None => ("zero".to_owned(), "0".to_owned()),
             Some(count) => {
                 let is_rounded = self.hubs.len() > EXACT_HUBS_MAX && *count >= 1_000;
-                let text = if is_rounded { format!("{}k", (count + 500) / 1_000) } else { thousands(*count) };
+                let text = if is_rounded { format!("{}k", (count + 500) / 1_000) } else { format_thousands(*count) };
                 (format!("shade{}", (count * SHADES).div_ceil(highest)), text)
             }
         };

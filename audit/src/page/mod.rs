@@ -15,8 +15,8 @@ use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::log::bundle_signature::Period;
 
 use self::activity::SharingActivity;
-use self::text::day;
-use crate::formatting::{list, plain};
+use self::text::format_date;
+use crate::formatting::{format_list, sanitise};
 use crate::replay::ReplayOutput;
 use crate::report::Report;
 use crate::verdict::Verdict;
@@ -44,37 +44,39 @@ pub fn render(examined: &ReplayOutput) -> String {
     let history = if report.verdict() < Verdict::Diverged { examined.history.as_ref() } else { None };
     let activity = history
         .filter(|history| !history.audited_hubs().is_empty())
-        .map(|history| SharingActivity::of(history, period));
+        .map(|history| SharingActivity::from_history(history, period));
     let activity = activity.as_ref();
 
     let page = AuditPage {
         report,
         activity,
         style: include_str!("style.css"),
-        consortium: history.map_or("Cresset".to_owned(), |history| plain(&history.chain.current().body().name)),
-        scope: scope(report),
+        consortium: history.map_or("Cresset".to_owned(), |history| sanitise(&history.chain.current().body().name)),
+        scope: describe_scope(report),
         verdict_html: verdict::render(report, activity),
         findings_html: findings::render(report, activity),
-        hubs_without_records: list(activity.map(|activity| activity.history.without_records()).unwrap_or_default()),
+        hubs_without_records: format_list(
+            activity.map(|activity| activity.history.list_hubs_without_records()).unwrap_or_default(),
+        ),
         is_scope_limited: report.logs.iter().any(|log| log.records.openings_out_of_scope > 0),
         has_matching: report.logs.iter().any(|log| log.records.matching_views > 0),
     };
     page.to_string()
 }
 
-fn scope(report: &Report) -> String {
+fn describe_scope(report: &Report) -> String {
     let newest = report.logs.iter().filter(|log| log.in_scope).filter_map(|log| log.newest).min();
     let end = [report.until, newest].into_iter().flatten().min();
 
-    let mut scope = format!("Records of {}", verdict::audited(report));
+    let mut scope = format!("Records of {}", verdict::format_audited_hubs(report));
     if let Some(since) = report.since {
-        scope += &format!(" from {}", day(since));
+        scope += &format!(" from {}", format_date(since));
     }
     if let Some(end) = end {
-        scope += &format!(" up to {}", day(end));
+        scope += &format!(" up to {}", format_date(end));
     }
     if !report.concerning.is_empty() {
-        scope += &format!(", as far as they concern {}", list(&report.concerning));
+        scope += &format!(", as far as they concern {}", format_list(&report.concerning));
     }
     scope
 }

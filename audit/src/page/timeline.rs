@@ -8,9 +8,9 @@ use cresset_protocol::object::marking::Tlp;
 
 use super::activity::SharingActivity;
 use super::text;
-use super::withdrawals::ground;
-use crate::formatting::{count, duration, list};
-use crate::membership_periods::{MemberKind, terms};
+use super::withdrawals::reason_label;
+use crate::formatting::{format_count, format_duration, format_list};
+use crate::membership_periods::{MemberKind, list_membership_periods};
 use crate::report::Report;
 
 /// The possible intervals of one bar: length in seconds, name, and time format of the axis.
@@ -46,15 +46,15 @@ struct BarChart {
 }
 
 pub(super) fn render(report: &Report, activity: &SharingActivity<'_>) -> String {
-    let mut events = events(report, activity);
+    let mut events = collect_events(report, activity);
     events.sort_by_key(|(time, _)| *time);
     let earlier = events.len().saturating_sub(EVENTS_MAX);
-    let omitted = (earlier > 0).then(|| count(earlier as u64, "earlier event"));
+    let omitted = (earlier > 0).then(|| format_count(earlier as u64, "earlier event"));
     let events = events.into_iter().skip(earlier).map(|(time, event)| (text::format_date_time(time), event)).collect();
-    TimelineSection { chart: chart(activity), omitted, events }.to_string()
+    TimelineSection { chart: build_chart(activity), omitted, events }.to_string()
 }
 
-fn chart(activity: &SharingActivity<'_>) -> Option<BarChart> {
+fn build_chart(activity: &SharingActivity<'_>) -> Option<BarChart> {
     let first = activity.releases.first()?.0;
     let last = activity.releases.last()?.0;
     let (step, unit, format) = INTERVALS.into_iter().find(|(step, ..)| last / step - first / step < BARS_MAX)?;
@@ -71,20 +71,20 @@ fn chart(activity: &SharingActivity<'_>) -> Option<BarChart> {
     let percent = |count: u64| format!("{:.1}", 100.0 * count as f64 / highest as f64);
     let segments = |bar: u64| of_bar(bar).map(|((_, tlp), count)| (*tlp, percent(*count))).collect::<Vec<_>>();
 
-    let tick = |bar: u64| text::formatted(start.saturating_add(bar).saturating_mul(step), format);
+    let tick = |bar: u64| text::format_time(start.saturating_add(bar).saturating_mul(step), format);
     let ticks = [0, bars / 2, bars - 1].map(tick);
     let labels = counts.keys().map(|(_, tlp)| *tlp).collect();
     Some(BarChart { unit, highest, labels, bars: (0..bars).map(segments).collect(), ticks })
 }
 
 /// Returns the time and description of each notable event in the audited period, in no particular order.
-fn events(report: &Report, activity: &SharingActivity<'_>) -> Vec<(u64, String)> {
+fn collect_events(report: &Report, activity: &SharingActivity<'_>) -> Vec<(u64, String)> {
     let history = activity.history;
     let mut events = vec![(history.chain.founding().body().issued.0, "The consortium is founded.".to_owned())];
     events.extend(collect_roster_and_policy_changes(report, activity));
 
     for suspension in report.rosters.iter().flat_map(|rosters| &rosters.suspensions) {
-        let length = duration(suspension.until.saturating_sub(suspension.from));
+        let length = format_duration(suspension.until.saturating_sub(suspension.from));
         let sentence = format!("An officer suspends {} for {}: {}", suspension.hub, length, suspension.reason);
         events.push((suspension.from, sentence));
     }
@@ -94,7 +94,7 @@ fn events(report: &Report, activity: &SharingActivity<'_>) -> Vec<(u64, String)>
     }
     for withdrawal in &activity.withdrawals {
         let owner = history.names.long_name(&withdrawal.owner);
-        let reason = ground(withdrawal.class).to_lowercase();
+        let reason = reason_label(withdrawal.class).to_lowercase();
         events.push((withdrawal.time, format!("{owner} withdraws an item ({reason}).")));
     }
     events.retain(|(time, _)| activity.period.contains(UnixSeconds(*time)));
@@ -109,22 +109,22 @@ fn events(report: &Report, activity: &SharingActivity<'_>) -> Vec<(u64, String)>
 
 /// Returns the time and description of each change to the root key, to a hub's status and to a hub's policy.
 fn collect_roster_and_policy_changes(report: &Report, activity: &SharingActivity<'_>) -> Vec<(u64, String)> {
-    let periods = terms(&activity.history.chain);
+    let periods = list_membership_periods(&activity.history.chain);
 
     // The first root key is the founding one, so it replaces nothing.
     let mut events = Vec::new();
-    for term in periods.iter().filter(|term| term.standing.kind == MemberKind::Root).skip(1) {
+    for term in periods.iter().filter(|term| term.listing.kind == MemberKind::Root).skip(1) {
         events.push((term.since, "The consortium's root key is replaced.".to_owned()));
     }
 
     // Hubs with the same change at the same time share one event.
     let mut hubs_by_change: BTreeMap<(u64, String), BTreeSet<String>> = BTreeMap::new();
-    for term in periods.iter().filter(|term| term.standing.kind == MemberKind::Hub) {
-        let change = match term.standing.roles.as_str() {
-            "" => format!("Listed as {}", term.standing.status),
-            roles => format!("Listed as {} (roles: {roles})", term.standing.status),
+    for term in periods.iter().filter(|term| term.listing.kind == MemberKind::Hub) {
+        let change = match term.listing.roles.as_str() {
+            "" => format!("Listed as {}", term.listing.status),
+            roles => format!("Listed as {} (roles: {roles})", term.listing.status),
         };
-        let hub = country_name_or(term.standing.country.as_deref(), &term.standing.name);
+        let hub = country_name_or(term.listing.country.as_deref(), &term.listing.name);
         hubs_by_change.entry((term.since, change)).or_default().insert(hub);
     }
     for log in report.logs.iter().filter(|log| log.in_scope) {
@@ -136,7 +136,7 @@ fn collect_roster_and_policy_changes(report: &Report, activity: &SharingActivity
     }
 
     for ((time, change), hubs) in hubs_by_change {
-        events.push((time, format!("{change}: {}.", list(hubs))));
+        events.push((time, format!("{change}: {}.", format_list(hubs))));
     }
     events
 }

@@ -7,7 +7,7 @@ use cresset_protocol::object::marking::Tlp;
 
 use super::activity::SharingActivity;
 use super::text;
-use crate::formatting::list;
+use crate::formatting::format_list;
 use crate::report::Report;
 use crate::verdict::Verdict;
 
@@ -33,7 +33,7 @@ struct KeyFigures {
 }
 
 /// The CSS class for a verdict's severity.
-pub(super) const fn tone(verdict: Verdict) -> &'static str {
+pub(super) const fn severity_class(verdict: Verdict) -> &'static str {
     match verdict {
         Verdict::Witnessed | Verdict::Recovered => "good",
         Verdict::SignedOnly | Verdict::Stale | Verdict::Incomplete | Verdict::Unanchored => "open",
@@ -42,13 +42,13 @@ pub(super) const fn tone(verdict: Verdict) -> &'static str {
 }
 
 /// The hubs in scope, by the names of their countries.
-pub(super) fn audited(report: &Report) -> String {
+pub(super) fn format_audited_hubs(report: &Report) -> String {
     let logs = report.logs.iter().filter(|log| log.in_scope);
     let names: BTreeSet<&str> =
         logs.map(|log| log.country.as_deref().and_then(cresset_cli::country::name).unwrap_or(&log.origin)).collect();
     match names.len() {
         0 => "the audited hubs".to_owned(),
-        1..=NAMED_MAX => list(names),
+        1..=NAMED_MAX => format_list(names),
         many => format!("{many} national hubs"),
     }
 }
@@ -59,9 +59,9 @@ pub(super) fn render(report: &Report, activity: Option<&SharingActivity<'_>>) ->
         objects: activity.objects,
         releases: activity.releases.len() as u64,
         decisions: report.logs.iter().map(|log| log.records.decisions).sum(),
-        red: activity.total(Tlp::Red),
+        red: activity.count_deliveries(Tlp::Red),
         red_to_unnamed: activity.red_to_unnamed,
         withdrawals: activity.withdrawals.len() as u64,
     });
-    VerdictSection { verdict, tone: tone(verdict), hubs: audited(report), figures }.to_string()
+    VerdictSection { verdict, tone: severity_class(verdict), hubs: format_audited_hubs(report), figures }.to_string()
 }

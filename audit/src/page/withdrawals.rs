@@ -6,8 +6,8 @@ use askama::Template;
 use cresset_protocol::log::leaf::WithdrawReason;
 
 use super::activity::{SharingActivity, Withdrawal, WithdrawalCompliance};
-use super::text::{self, within};
-use crate::formatting::{count, list, thousands};
+use super::text::{self, format_duration_bound};
+use crate::formatting::{format_count, format_list, format_thousands};
 use crate::history::CopyState;
 use crate::names::HubNameTable;
 
@@ -39,7 +39,7 @@ struct WithdrawalTiming {
     slowest: Option<String>,
 }
 
-pub(super) const fn ground(class: WithdrawReason) -> &'static str {
+pub(super) const fn reason_label(class: WithdrawReason) -> &'static str {
     match class {
         WithdrawReason::Error => "Error",
         WithdrawReason::PersonalData => "Personal data",
@@ -52,10 +52,11 @@ pub(super) const fn ground(class: WithdrawReason) -> &'static str {
 pub(super) fn render(activity: &SharingActivity<'_>) -> String {
     let mut withdrawals: Vec<&Withdrawal<'_>> = activity.withdrawals.iter().collect();
     withdrawals.sort_by_key(|withdrawal| {
-        (withdrawal.hubs_in(CopyState::Unanswered).next().is_none(), Reverse(withdrawal.time))
+        (withdrawal.hubs_in_state(CopyState::Unanswered).next().is_none(), Reverse(withdrawal.time))
     });
 
-    let rows = withdrawals.iter().take(ROWS_MAX).map(|withdrawal| row(&activity.history.names, withdrawal)).collect();
+    let rows =
+        withdrawals.iter().take(ROWS_MAX).map(|withdrawal| build_row(&activity.history.names, withdrawal)).collect();
     let omitted = withdrawals.len().saturating_sub(ROWS_MAX) as u64;
     WithdrawalsSection { lead: summarise_responses(activity), rows, omitted }.to_string()
 }
@@ -66,14 +67,14 @@ fn summarise_responses(activity: &SharingActivity<'_>) -> String {
     let stopped: Vec<_> = responses.iter().filter(|response| has_stopped(response)).collect();
     let mut summary = format!(
         "A sender can take an item back. Recipients confirmed in {} of {} that they stopped serving it",
-        thousands(stopped.len() as u64),
-        count(responses.len() as u64, "case"),
+        format_thousands(stopped.len() as u64),
+        format_count(responses.len() as u64, "case"),
     );
 
     let mut delays: Vec<u64> = stopped.iter().filter_map(|response| response.stopped_after).collect();
     delays.sort_unstable();
-    let median = delays.get(delays.len().saturating_sub(1) / 2).copied().map(within);
-    let slowest = delays.last().copied().map(within);
+    let median = delays.get(delays.len().saturating_sub(1) / 2).copied().map(format_duration_bound);
+    let slowest = delays.last().copied().map(format_duration_bound);
     summary += &match (median, slowest) {
         // Durations are rounded, so mention the median only if it reads differently.
         (Some(median), Some(slowest)) if median != slowest => {
@@ -85,7 +86,7 @@ fn summarise_responses(activity: &SharingActivity<'_>) -> String {
 
     let unknown = responses.iter().filter(|response| response.state == CopyState::Unknown).count() as u64;
     if unknown > 0 {
-        summary += &format!(" In {} the recipient's records are not available.", count(unknown, "case"));
+        summary += &format!(" In {} the recipient's records are not available.", format_count(unknown, "case"));
     }
     summary
 }
@@ -94,12 +95,12 @@ fn has_stopped(response: &WithdrawalCompliance<'_>) -> bool {
     matches!(response.state, CopyState::StoppedServing | CopyState::Kept | CopyState::Destroyed)
 }
 
-fn compliance(delays: &[Option<u64>]) -> WithdrawalTiming {
-    WithdrawalTiming { hubs: delays.len(), slowest: delays.iter().flatten().max().copied().map(within) }
+fn summarise_delays(delays: &[Option<u64>]) -> WithdrawalTiming {
+    WithdrawalTiming { hubs: delays.len(), slowest: delays.iter().flatten().max().copied().map(format_duration_bound) }
 }
 
 /// Builds the table row of one withdrawal: how fast its recipients complied, and which of them have not.
-fn row<'a>(names: &'a HubNameTable, withdrawal: &'a Withdrawal<'a>) -> WithdrawalRow<'a> {
+fn build_row<'a>(names: &'a HubNameTable, withdrawal: &'a Withdrawal<'a>) -> WithdrawalRow<'a> {
     let mut stop_delays = Vec::new();
     let mut destroy_delays = Vec::new();
     for response in withdrawal.holders.values() {
@@ -110,15 +111,15 @@ fn row<'a>(names: &'a HubNameTable, withdrawal: &'a Withdrawal<'a>) -> Withdrawa
             destroy_delays.push(response.destroyed_after);
         }
     }
-    let stopped = compliance(&stop_delays);
-    let destroyed = compliance(&destroy_delays);
+    let stopped = summarise_delays(&stop_delays);
+    let destroyed = summarise_delays(&destroy_delays);
 
     // Each note is a CSS class and a text.
     let mut notes = Vec::new();
     for (state, class, label) in
         [(CopyState::Unanswered, "alert", "No response"), (CopyState::Unknown, "", "No evidence")]
     {
-        let hubs = list(withdrawal.hubs_in(state).map(|hub| names.short_name(hub)));
+        let hubs = format_list(withdrawal.hubs_in_state(state).map(|hub| names.short_name(hub)));
         if !hubs.is_empty() {
             notes.push((class, format!("{label}: {hubs}")));
         }
@@ -129,11 +130,19 @@ fn row<'a>(names: &'a HubNameTable, withdrawal: &'a Withdrawal<'a>) -> Withdrawa
 
     // An item that was withdrawn as an error need not be destroyed.
     let must_destroy = withdrawal.class != WithdrawReason::Error;
-    let waiting = list(withdrawal.hubs_in(CopyState::StoppedServing).map(|hub| names.short_name(hub)));
+    let waiting = format_list(withdrawal.hubs_in_state(CopyState::StoppedServing).map(|hub| names.short_name(hub)));
     if !waiting.is_empty() && must_destroy {
         notes.push(("", format!("Not yet destroyed: {waiting}")));
     }
 
     let owner = names.long_name(&withdrawal.owner);
-    WithdrawalRow { withdrawal, owner, ground: ground(withdrawal.class), must_destroy, stopped, destroyed, open: notes }
+    WithdrawalRow {
+        withdrawal,
+        owner,
+        ground: reason_label(withdrawal.class),
+        must_destroy,
+        stopped,
+        destroyed,
+        open: notes,
+    }
 }

@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 
-use crate::formatting::{list, when};
+use crate::formatting::{format_list, format_rfc3339};
 use crate::history::AuditHistory;
 use crate::report::{ConfirmationSummary, Report};
 
@@ -40,13 +40,13 @@ struct CoveredLog {
 
 impl QueryEvidence {
     /// Summarises the report. Pass `history` for queries about objects, which depend on private records.
-    pub(super) fn of(report: &Report, history: Option<&AuditHistory>) -> Self {
+    pub(super) fn from_report(report: &Report, history: Option<&AuditHistory>) -> Self {
         let mut logs = Vec::new();
         for log in &report.logs {
             // An answer about objects rests only on logs whose private records are available.
             let is_used = history.is_none_or(|history| history.logs.keys().any(|id| id.to_string() == log.log));
             if is_used && let Some(newest) = log.newest {
-                logs.push(CoveredLog { log: log.origin.clone(), until: when(newest) });
+                logs.push(CoveredLog { log: log.origin.clone(), until: format_rfc3339(newest) });
             }
         }
         logs.sort_by(|a, b| a.log.cmp(&b.log));
@@ -58,14 +58,14 @@ impl QueryEvidence {
         Self {
             verdict: report.verdict,
             meaning: report.verdict().words(),
-            scope: report.narrowed_to(),
+            scope: report.describe_scope_limits(),
             logs,
             confirmation: report.confirmation.clone(),
             titles: if history.is_some() { report.titles.reliability_notes() } else { Vec::new() },
             has_titles: !report.titles.is_empty(),
-            without_private_records: history.map(AuditHistory::without_records).unwrap_or_default(),
+            without_private_records: history.map(AuditHistory::list_hubs_without_records).unwrap_or_default(),
             findings_omitted: report.findings_omitted + findings.len().saturating_sub(FINDINGS_SHOWN) as u64,
-            findings: findings.iter().take(FINDINGS_SHOWN).map(|finding| report.finding_in_words(finding)).collect(),
+            findings: findings.iter().take(FINDINGS_SHOWN).map(|finding| report.format_finding(finding)).collect(),
             limits: report.limits.0.clone(),
             is_about_objects: history.is_some(),
         }
@@ -86,14 +86,14 @@ impl QueryEvidence {
         // The logs end at different times. All of them reach the earliest.
         let kind = if self.is_about_objects { "Private" } else { "Public" };
         if let Some(until) = self.logs.iter().map(|covered| &covered.until).min() {
-            let logs = list(self.logs.iter().map(|covered| covered.log.trim_end_matches("/prov/1")));
+            let logs = format_list(self.logs.iter().map(|covered| covered.log.trim_end_matches("/prov/1")));
             lines.push(format!("{kind} records of {logs}, up to {until} at least."));
         }
         if let Some(scope) = &self.scope {
             lines.push(format!("The audit was limited to {scope}."));
         }
         if !self.without_private_records.is_empty() {
-            let hubs = list(&self.without_private_records);
+            let hubs = format_list(&self.without_private_records);
             lines.push(format!("No bundle from {hubs}: what they released, received or destroyed is unknown."));
         }
         if self.is_about_objects {

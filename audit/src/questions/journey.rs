@@ -6,9 +6,9 @@ use cresset_protocol::ids::{ConsortiumId, HubId, ObjectUuid};
 use cresset_protocol::log::public::EraseCause;
 use cresset_protocol::log::slot::ReceiptOutcome;
 
-use super::table::{AuditQueryError, QueryTable, Row, listed, time};
+use super::table::{AuditQueryError, QueryTable, Row, into_row_generator, to_time_cell};
 use crate::facts::{LeafEvent, LeafEventKind, ReleaseFacts, ReleaseReasons};
-use crate::formatting::{class_name, count, list, when};
+use crate::formatting::{class_name, format_count, format_list, format_rfc3339};
 use crate::history::{AuditHistory, CopyState, LogHistory, RecipientCopy};
 use crate::names::HubNameTable;
 use crate::report::Report;
@@ -46,7 +46,7 @@ struct JourneyRow {
     version: u64,
     detail: String,
     /// The partner consortium, if the step is a transfer.
-    abroad: Option<ConsortiumId>,
+    partner: Option<ConsortiumId>,
 }
 
 /// The part of the object's journey that one consortium recorded.
@@ -60,15 +60,15 @@ struct ConsortiumJourney<'h> {
 }
 
 /// Lists every logged step of `object`, in this consortium and its partners, in order of time.
-pub(super) fn table<'h>(
+pub(super) fn build_table<'h>(
     history: &AuditHistory,
     object: &ObjectUuid,
     report: &Report,
 ) -> Result<QueryTable<'h>, AuditQueryError> {
-    let mut journeys = vec![ConsortiumJourney::of(history, None, object)];
+    let mut journeys = vec![ConsortiumJourney::from_history(history, None, object)];
     for partner in &history.partners {
-        let name = history.transfers.name(&partner.transfers.consortium);
-        journeys.push(ConsortiumJourney::of(partner, Some(name), object));
+        let name = history.transfers.partner_name(&partner.transfers.consortium);
+        journeys.push(ConsortiumJourney::from_history(partner, Some(name), object));
     }
     journeys.retain(|journey| !journey.releases.is_empty() || !journey.steps.is_empty());
     if journeys.is_empty() {
@@ -87,16 +87,17 @@ pub(super) fn table<'h>(
         steps.extend(journey.steps.iter().map(|step| (journey, step)));
     }
     steps.sort_by_key(|(_, step)| (step.time, step.version));
-    let rows = listed(steps.into_iter().map(|(journey, step)| journey.build_row(step, format, title)).collect());
+    let rows =
+        into_row_generator(steps.into_iter().map(|(journey, step)| journey.build_row(step, format, title)).collect());
 
-    let mut paragraphs = vec![description(object, &releases, format, title)];
-    paragraphs.extend(journeys.iter().map(ConsortiumJourney::summary));
+    let mut paragraphs = vec![describe_object(object, &releases, format, title)];
+    paragraphs.extend(journeys.iter().map(ConsortiumJourney::format_summary));
     Ok(QueryTable { summary: paragraphs.join("\n"), columns: COLUMNS, main_columns: MAIN_COLUMNS, rows })
 }
 
 fn unknown_object_error(history: &AuditHistory, object: &ObjectUuid, report: &Report) -> AuditQueryError {
     let hubs: BTreeSet<&str> = history.audited_hubs().iter().map(|hub| history.names.short_name(hub)).collect();
-    let records = if hubs.is_empty() { "any hub".to_owned() } else { list(hubs) };
+    let records = if hubs.is_empty() { "any hub".to_owned() } else { format_list(hubs) };
     let uuid = object.hyphenated();
     let verdict = report.verdict();
     AuditQueryError::UnknownObject(format!("no release of {uuid} is shown in the records of {records} ({verdict})"))
@@ -104,17 +105,17 @@ fn unknown_object_error(history: &AuditHistory, object: &ObjectUuid, report: &Re
 
 impl<'h> ConsortiumJourney<'h> {
     /// Collects the steps that one consortium logged for `object`, and the last known state of each hub's copy.
-    fn of(history: &'h AuditHistory, partner: Option<&'h str>, object: &ObjectUuid) -> Self {
+    fn from_history(history: &'h AuditHistory, partner: Option<&'h str>, object: &ObjectUuid) -> Self {
         let names = &history.names;
         let mut releases = history.all_releases();
         releases.retain(|(_, release)| release.object == *object);
 
-        let mut steps = crossings(&history.transfers, object);
+        let mut steps = collect_transfer_steps(&history.transfers, object);
         let mut states: BTreeMap<&str, CopyState> = BTreeMap::new();
         for (log, release) in &releases {
-            let copies = history.holdings(log, release);
-            steps.extend(decision(names, log, release, &copies));
-            steps.extend(log.events_of(release).map(|event| JourneyRow::of(names, event, release)));
+            let copies = history.list_copies(log, release);
+            steps.extend(collect_decision_steps(names, log, release, &copies));
+            steps.extend(log.events_for_release(release).map(|event| JourneyRow::from_event(names, event, release)));
 
             // A hub may have copies of several versions. The order of `CopyState` decides which one is reported.
             for copy in copies {
@@ -144,7 +145,7 @@ impl<'h> ConsortiumJourney<'h> {
         };
 
         vec![
-            time(step.time),
+            to_time_cell(step.time),
             qualified_hub.into(),
             step.version.into(),
             step.kind.name().into(),
@@ -156,18 +157,18 @@ impl<'h> ConsortiumJourney<'h> {
         ]
     }
 
-    fn summary(&self) -> String {
+    fn format_summary(&self) -> String {
         let names = &self.history.names;
         // Use the latest step for each hub and partner, because an object can be exported several times.
         let latest = |kind: RowKind, verb: &str| {
             let of_kind = self.steps.iter().filter(|step| step.kind == kind);
-            let last = BTreeMap::from_iter(of_kind.map(|step| ((names.short_name(&step.hub), step.abroad), step)));
+            let last = BTreeMap::from_iter(of_kind.map(|step| ((names.short_name(&step.hub), step.partner), step)));
             Vec::from_iter(last.into_iter().map(|((hub, _), step)| format!("{hub} {verb} {}.", step.detail)))
         };
 
         let mut lines = latest(RowKind::Imported, "imported it");
         if !self.releases.is_empty() {
-            lines.push(summary(names, &self.releases, &self.steps, &self.states));
+            lines.push(summarise_releases(names, &self.releases, &self.steps, &self.states));
         }
         lines.extend(latest(RowKind::Transferred, "transferred it"));
         lines.extend(latest(RowKind::WithdrawalTransferred, "transferred its withdrawal"));
@@ -178,11 +179,12 @@ impl<'h> ConsortiumJourney<'h> {
 }
 
 /// Returns the steps that exported or imported the object, or exported its withdrawal.
-fn crossings(ledger: &TransferLedger, object: &ObjectUuid) -> Vec<JourneyRow> {
+fn collect_transfer_steps(ledger: &TransferLedger, object: &ObjectUuid) -> Vec<JourneyRow> {
     let mut steps = Vec::new();
-    for (_, LogTransfers { hub, records, .. }) in ledger.audited() {
+    for (_, LogTransfers { hub, records, .. }) in ledger.audited_logs() {
         for export in records.exports.iter().filter(|export| export.object == *object) {
-            let destination = format!("to `{}` in file {}", ledger.name(&export.receiver.consortium), export.file);
+            let destination =
+                format!("to `{}` in file {}", ledger.partner_name(&export.receiver.consortium), export.file);
             let (kind, detail) = match export.item {
                 ExportedItem::View { .. } => (RowKind::Transferred, destination),
                 ExportedItem::Withdrawal(class) => {
@@ -192,7 +194,15 @@ fn crossings(ledger: &TransferLedger, object: &ObjectUuid) -> Vec<JourneyRow> {
 
             let abroad = Some(export.receiver.consortium);
             let version = export.version.0;
-            steps.push(JourneyRow { time: export.time, kind, hub: *hub, leaf: export.leaf, version, detail, abroad });
+            steps.push(JourneyRow {
+                time: export.time,
+                kind,
+                hub: *hub,
+                leaf: export.leaf,
+                version,
+                detail,
+                partner: abroad,
+            });
         }
 
         for ((uuid, version, _), import) in &records.imports {
@@ -200,12 +210,13 @@ fn crossings(ledger: &TransferLedger, object: &ObjectUuid) -> Vec<JourneyRow> {
                 continue;
             }
 
-            let origin = ledger.origin_of(import).map(|origin| format!("{origin} in ")).unwrap_or_default();
-            let mut detail = format!("from {origin}`{}`; origin {}", ledger.name(&import.partner), import.proof.name());
+            let origin = ledger.origin_hub_name(import).map(|origin| format!("{origin} in ")).unwrap_or_default();
+            let mut detail =
+                format!("from {origin}`{}`; origin {}", ledger.partner_name(&import.partner), import.proof.name());
 
             // The file is known only if the import was matched with the sender's records.
             if let Some((sender, file)) = import.file {
-                let sender = ledger.hub_abroad(&import.partner, &sender).unwrap_or("the sender");
+                let sender = ledger.partner_hub_name(&import.partner, &sender).unwrap_or("the sender");
                 detail += &format!("; in file {file} of {sender}");
             }
 
@@ -216,7 +227,7 @@ fn crossings(ledger: &TransferLedger, object: &ObjectUuid) -> Vec<JourneyRow> {
                 leaf: import.leaf,
                 version: version.0,
                 detail,
-                abroad: Some(import.partner),
+                partner: Some(import.partner),
             });
         }
     }
@@ -224,7 +235,7 @@ fn crossings(ledger: &TransferLedger, object: &ObjectUuid) -> Vec<JourneyRow> {
 }
 
 /// Describes the object with its verified details and its unverified title.
-fn description(
+fn describe_object(
     object: &ObjectUuid,
     releases: &[(&LogHistory, &ReleaseFacts)],
     format: Option<&str>,
@@ -232,33 +243,33 @@ fn description(
 ) -> String {
     let mut facts = Vec::from_iter(format.map(|format| format!("format {format}")));
     facts.extend(releases.iter().filter_map(|(_, release)| release.tlp()).max().map(|tlp| format!("up to {tlp}")));
-    facts.extend(releases.first().map(|(_, release)| format!("first released at {}", when(release.time))));
+    facts.extend(releases.first().map(|(_, release)| format!("first released at {}", format_rfc3339(release.time))));
     let title = title.map(|title| format!("\nUnverified title: {title}")).unwrap_or_default();
     let facts = if facts.is_empty() { "its release is not shown".to_owned() } else { facts.join(", ") };
     format!("Object {}: {facts}.{title}", object.hyphenated())
 }
 
 /// Says who got the object, what its owner did with it later, and what became of the recipients' copies.
-fn summary(
+fn summarise_releases(
     names: &HubNameTable,
     releases: &[(&LogHistory, &ReleaseFacts)],
     steps: &[JourneyRow],
     states: &BTreeMap<&str, CopyState>,
 ) -> String {
-    let owners = list(releases.iter().map(|(log, _)| names.short_name(&log.hub)).collect::<BTreeSet<_>>());
-    let recipients = if states.is_empty() { "nobody".to_owned() } else { list(states.keys()) };
+    let owners = format_list(releases.iter().map(|(log, _)| names.short_name(&log.hub)).collect::<BTreeSet<_>>());
+    let recipients = if states.is_empty() { "nobody".to_owned() } else { format_list(states.keys()) };
     let mut sentences = vec![format!("{owners} gave it to {recipients}.")];
 
     let mut served = BTreeSet::new();
     for (log, release) in releases {
-        for event in log.events_of(release) {
+        for event in log.events_for_release(release) {
             if let LeafEventKind::Served(hub) = &event.kind {
                 served.insert(names.short_name(hub));
             }
         }
     }
     if !served.is_empty() {
-        sentences.push(format!("It served the content to {}.", list(&served)));
+        sentences.push(format!("It served the content to {}.", format_list(&served)));
     }
 
     if let Some((versions, time)) = describe_owner_steps(RowKind::Withdrew, releases, steps) {
@@ -274,10 +285,10 @@ fn summary(
     }
 
     // Destroyed copies come first, and get their line even if there are none.
-    let destroyed = hubs_by_state.remove(&CopyState::Destroyed).map_or("none".to_owned(), list);
+    let destroyed = hubs_by_state.remove(&CopyState::Destroyed).map_or("none".to_owned(), format_list);
     let mut other_states = String::new();
     for (state, hubs) in hubs_by_state.into_iter().rev() {
-        other_states += &format!("\n  {}: {}", state.name(), list(hubs));
+        other_states += &format!("\n  {}: {}", state.name(), format_list(hubs));
     }
     format!("{} The recipients' copies:\n  destroyed: {destroyed}{other_states}", sentences.join(" "))
 }
@@ -297,13 +308,13 @@ fn describe_owner_steps(
     let versions = if affected == released {
         "it".to_owned()
     } else {
-        format!("{} of {}", affected.len(), count(released.len() as u64, "version"))
+        format!("{} of {}", affected.len(), format_count(released.len() as u64, "version"))
     };
-    Some((versions, when(last_step.time)))
+    Some((versions, format_rfc3339(last_step.time)))
 }
 
 /// Returns the rows derived from the RELEASE record: the decision, its approvals, and which hubs got what.
-fn decision(
+fn collect_decision_steps(
     names: &HubNameTable,
     log: &LogHistory,
     release: &ReleaseFacts,
@@ -311,7 +322,7 @@ fn decision(
 ) -> Vec<JourneyRow> {
     let ReleaseFacts { time, leaf, version, .. } = *release;
     let new_step =
-        |kind, detail| JourneyRow { time, kind, hub: log.hub, leaf, version: version.0, detail, abroad: None };
+        |kind, detail| JourneyRow { time, kind, hub: log.hub, leaf, version: version.0, detail, partner: None };
     let Some(reasons) = &release.reasons else { return Vec::new() };
 
     let mut steps = Vec::new();
@@ -327,14 +338,14 @@ fn decision(
     for ((kind, outcome), mut hubs) in group_hubs_by_outcome(names, reasons, copies) {
         hubs.sort_unstable();
         let preposition = if kind == RowKind::Gave { "to" } else { "from" };
-        steps.push(new_step(kind, format!("{preposition} {} {outcome}", list(hubs))));
+        steps.push(new_step(kind, format!("{preposition} {} {outcome}", format_list(hubs))));
     }
     steps
 }
 
 /// Describes the size of a release, who was involved in it, and whether the replay confirms it.
 fn describe_decision(release: &ReleaseFacts, reasons: &ReleaseReasons) -> String {
-    let mut parts = vec![count(release.units, "unit")];
+    let mut parts = vec![format_count(release.units, "unit")];
     if let Some(history) = &release.history {
         parts.push(format!("history of leaf {}", history.parent.index.0));
         parts.extend(history.scope.approver.map(|approver| format!("approved by user {}", approver.user)));
@@ -356,15 +367,15 @@ fn group_hubs_by_outcome<'n>(
     reasons: &ReleaseReasons,
     copies: &[RecipientCopy<'_>],
 ) -> BTreeMap<(RowKind, String), Vec<&'n str>> {
-    let withholding_rules = |hub: &HubId| reasons.withheld.get(hub).filter(|rules| !rules.is_empty()).map(list);
+    let withholding_rules = |hub: &HubId| reasons.withheld.get(hub).filter(|rules| !rules.is_empty()).map(format_list);
     let mut groups: BTreeMap<_, Vec<_>> = BTreeMap::new();
 
     for copy in copies {
         let named = if copy.is_named { "named" } else { "not named" };
         let amount = match (copy.units, withholding_rules(&copy.hub)) {
             (None, _) => "WITHOUT a decision".to_owned(),
-            (Some(units), None) => count(units, "unit"),
-            (Some(units), Some(rules)) => format!("{}, the rest withheld by {rules}", count(units, "unit")),
+            (Some(units), None) => format_count(units, "unit"),
+            (Some(units), Some(rules)) => format!("{}, the rest withheld by {rules}", format_count(units, "unit")),
         };
         let outcome = format!("({named}): {}, {amount}", copy.tlp);
         groups.entry((RowKind::Gave, outcome)).or_default().push(names.short_name(&copy.hub));
@@ -386,7 +397,7 @@ fn group_hubs_by_outcome<'n>(
 }
 
 impl JourneyRow {
-    fn of(names: &HubNameTable, event: &LeafEvent, release: &ReleaseFacts) -> Self {
+    fn from_event(names: &HubNameTable, event: &LeafEvent, release: &ReleaseFacts) -> Self {
         let text = |text: &Option<Box<str>>| text.as_deref().unwrap_or_default().to_owned();
         let (kind, detail) = match &event.kind {
             LeafEventKind::Received(ReceiptOutcome::Admitted, _) => (RowKind::Received, String::new()),
@@ -401,10 +412,10 @@ impl JourneyRow {
             LeafEventKind::Served(hub) => (RowKind::Served, format!("the content to {}", names.short_name(hub))),
             LeafEventKind::StoppedServing => (RowKind::Stopped, String::new()),
             LeafEventKind::Kept(ground) => (RowKind::Kept, ground.to_string()),
-            LeafEventKind::Destroyed(cause) => (RowKind::Destroyed, cause_in_words(*cause).to_owned()),
+            LeafEventKind::Destroyed(cause) => (RowKind::Destroyed, describe_erase_cause(*cause).to_owned()),
         };
         let LeafEvent { time, by: hub, leaf, .. } = *event;
-        Self { time, kind, hub, leaf, version: release.version.0, detail, abroad: None }
+        Self { time, kind, hub, leaf, version: release.version.0, detail, partner: None }
     }
 }
 
@@ -430,7 +441,7 @@ impl RowKind {
     }
 }
 
-const fn cause_in_words(cause: EraseCause) -> &'static str {
+const fn describe_erase_cause(cause: EraseCause) -> &'static str {
     match cause {
         EraseCause::Withdrawn => "after the withdrawal",
         EraseCause::Retention => "at the end of its retention",

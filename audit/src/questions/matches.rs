@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use cresset_protocol::ids::{HubId, SECONDS_PER_DAY, UnixSeconds};
 use cresset_protocol::log::bundle_signature::Period;
 
-use super::table::{AuditQueryError, QueryTable, Row, RowGenerator, admits, listed, time};
+use super::table::{AuditQueryError, QueryTable, Row, RowGenerator, into_row_generator, passes_filter, to_time_cell};
 use crate::facts::ReleaseFacts;
-use crate::formatting::{count, list, thousands, when};
+use crate::formatting::{format_count, format_list, format_rfc3339, format_thousands};
 use crate::history::{AuditHistory, LogHistory};
 use crate::matching::{MatchKind, MatchSummary};
 use crate::names::HubNameTable;
@@ -53,45 +53,45 @@ struct MatchCounts {
 type DailyMatchCounts<'h> = BTreeMap<(u64, &'h str, &'h str), MatchCounts>;
 
 /// Lists the private-matching messages that pass `filter`, one by one or as daily totals.
-pub(super) fn table<'h>(
+pub(super) fn build_table<'h>(
     history: &'h AuditHistory,
     filter: &MatchFilter,
     report: &Report,
 ) -> Result<QueryTable<'h>, AuditQueryError> {
     let names = &history.names;
-    let askers = names.find(&filter.askers).map_err(AuditQueryError::UnknownHub)?;
-    let holders = names.find(&filter.holders).map_err(AuditQueryError::UnknownHub)?;
+    let askers = names.resolve_names(&filter.askers).map_err(AuditQueryError::UnknownHub)?;
+    let holders = names.resolve_names(&filter.holders).map_err(AuditQueryError::UnknownHub)?;
 
     let mut releases = history.all_releases();
     releases.retain(|(_, release)| filter.period.contains(UnixSeconds(release.time)));
 
     let mut messages = Vec::new();
     for (log, release) in releases {
-        for message in lines_of(log, release) {
+        for message in list_messages(log, release) {
             let has_wanted_asker = match &message.asker {
-                Some(asker) => admits(&askers, asker),
+                Some(asker) => passes_filter(&askers, asker),
                 // An offer has no asker, so any filter on askers excludes it.
                 None => askers.is_empty(),
             };
-            if has_wanted_asker && admits(&holders, &message.holder) {
+            if has_wanted_asker && passes_filter(&holders, &message.holder) {
                 messages.push(message);
             }
         }
     }
 
-    let totals = totals(names, &messages);
-    let summary = summary(history, report, &messages, &totals);
+    let totals = sum_by_day(names, &messages);
+    let summary = format_summary(history, report, &messages, &totals);
     if filter.daily {
-        let rows = listed(totals.iter().map(|(key, total)| daily_row(*key, total)).collect());
+        let rows = into_row_generator(totals.iter().map(|(key, total)| build_daily_row(*key, total)).collect());
         return Ok(QueryTable { summary, columns: DAILY_COLUMNS, main_columns: DAILY_COLUMNS, rows });
     }
 
     let rows: RowGenerator<'h> =
-        Box::new(move |sink| messages.iter().try_for_each(|message| sink(&row(names, message))));
+        Box::new(move |sink| messages.iter().try_for_each(|message| sink(&build_row(names, message))));
     Ok(QueryTable { summary, columns: COLUMNS, main_columns: MAIN_COLUMNS, rows })
 }
 
-fn lines_of<'h>(log: &LogHistory, release: &'h ReleaseFacts) -> Vec<MatchRow<'h>> {
+fn list_messages<'h>(log: &LogHistory, release: &'h ReleaseFacts) -> Vec<MatchRow<'h>> {
     let Some(message) = release.message else { return Vec::new() };
     let line = |asker, holder| MatchRow { release, message, asker, holder };
     let recipients = release.portions.iter().flat_map(|portion| portion.hubs.iter().copied());
@@ -102,7 +102,7 @@ fn lines_of<'h>(log: &LogHistory, release: &'h ReleaseFacts) -> Vec<MatchRow<'h>
     }
 }
 
-fn totals<'h>(names: &'h HubNameTable, lines: &[MatchRow<'_>]) -> DailyMatchCounts<'h> {
+fn sum_by_day<'h>(names: &'h HubNameTable, lines: &[MatchRow<'_>]) -> DailyMatchCounts<'h> {
     let mut totals = DailyMatchCounts::new();
     for line in lines {
         let Some(asker) = &line.asker else { continue };
@@ -126,7 +126,12 @@ fn totals<'h>(names: &'h HubNameTable, lines: &[MatchRow<'_>]) -> DailyMatchCoun
 }
 
 /// Says how many messages of each kind were sent, and on which day one hub answered the most for another.
-fn summary(history: &AuditHistory, report: &Report, rows: &[MatchRow<'_>], totals: &DailyMatchCounts<'_>) -> String {
+fn format_summary(
+    history: &AuditHistory,
+    report: &Report,
+    rows: &[MatchRow<'_>],
+    totals: &DailyMatchCounts<'_>,
+) -> String {
     let senders: BTreeSet<&str> = history.audited_hubs().iter().map(|hub| history.names.short_name(hub)).collect();
     if senders.is_empty() {
         return "Unknown: the bundles contain no hub's private records.".to_owned();
@@ -136,21 +141,21 @@ fn summary(history: &AuditHistory, report: &Report, rows: &[MatchRow<'_>], total
     let queries = count_messages(rows, MatchKind::Query);
     let answers = count_messages(rows, MatchKind::Answer);
     let refusals = count_messages(rows, MatchKind::Refusal);
-    let scope = report.narrowed_to().map(|scope| format!(" ({scope})")).unwrap_or_default();
+    let scope = report.describe_scope_limits().map(|scope| format!(" ({scope})")).unwrap_or_default();
     let mut text = format!(
         "{} sent {}, {} {}, {} and {}{scope}.",
-        list(senders),
-        count(offers, "offer"),
-        thousands(queries),
+        format_list(senders),
+        format_count(offers, "offer"),
+        format_thousands(queries),
         if queries == 1 { "query" } else { "queries" },
-        count(answers, "answer"),
-        count(refusals, "refusal"),
+        format_count(answers, "answer"),
+        format_count(refusals, "refusal"),
     );
 
     let busiest = totals.iter().filter(|(_, total)| total.answered > 0).max_by_key(|(_, total)| total.answered);
     if let Some(((day, asker, holder), total)) = busiest {
-        let elements = thousands(total.answered);
-        let day = date(*day);
+        let elements = format_thousands(total.answered);
+        let day = format_date(*day);
         text += &format!(" The most in one day: {holder} answered {elements} elements for {asker} on {day}.");
     }
 
@@ -164,9 +169,9 @@ fn count_messages(rows: &[MatchRow<'_>], kind: MatchKind) -> u64 {
     objects.len() as u64
 }
 
-fn row(names: &HubNameTable, line: &MatchRow<'_>) -> Row {
+fn build_row(names: &HubNameTable, line: &MatchRow<'_>) -> Row {
     vec![
-        time(line.release.time),
+        to_time_cell(line.release.time),
         line.message.kind.name().into(),
         line.asker.map(|asker| names.short_name(&asker)).into(),
         names.short_name(&line.holder).into(),
@@ -178,8 +183,8 @@ fn row(names: &HubNameTable, line: &MatchRow<'_>) -> Row {
     ]
 }
 
-fn daily_row((day, asker, holder): (u64, &str, &str), total: &MatchCounts) -> Row {
-    let mut row: Row = vec![date(day).into(), asker.into(), holder.into()];
+fn build_daily_row((day, asker, holder): (u64, &str, &str), total: &MatchCounts) -> Row {
+    let mut row: Row = vec![format_date(day).into(), asker.into(), holder.into()];
     row.extend(
         [total.queries, total.asked, total.answers, total.answered, total.refusals].map(serde_json::Value::from),
     );
@@ -187,6 +192,6 @@ fn daily_row((day, asker, holder): (u64, &str, &str), total: &MatchCounts) -> Ro
 }
 
 /// A day in UTC, as `2027-03-31`.
-fn date(day: u64) -> String {
-    when(day * SECONDS_PER_DAY).trim_end_matches("T00:00:00Z").to_owned()
+fn format_date(day: u64) -> String {
+    format_rfc3339(day * SECONDS_PER_DAY).trim_end_matches("T00:00:00Z").to_owned()
 }

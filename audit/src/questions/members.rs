@@ -3,19 +3,20 @@
 use cresset_protocol::log::bundle_signature::Period;
 use serde_json::Value;
 
-use super::table::{QueryTable, Row, listed, overlaps, time};
-use crate::formatting::{count, plain, when};
+use super::table::{QueryTable, Row, into_row_generator, overlaps, to_time_cell};
+use crate::formatting::{format_count, format_rfc3339, sanitise};
 use crate::history::AuditHistory;
-use crate::membership_periods::{MemberKind, MembershipPeriod, terms};
+use crate::membership_periods::{MemberKind, MembershipPeriod, list_membership_periods};
 use crate::report::Report;
 
 const COLUMNS: &[&str] = &["kind", "country", "name", "status", "since", "until", "roster", "note"];
 
 /// Lists each status that a member had during `period`, followed by the suspensions of hubs.
-pub(super) fn table<'h>(history: &AuditHistory, report: &Report, period: &Period) -> QueryTable<'h> {
+pub(super) fn build_table<'h>(history: &AuditHistory, report: &Report, period: &Period) -> QueryTable<'h> {
     let roster = history.chain.current();
-    let terms = terms(&history.chain).into_iter().filter(|term| overlaps(period, term.since, term.until));
-    let mut rows: Vec<Row> = terms.map(row).collect();
+    let terms =
+        list_membership_periods(&history.chain).into_iter().filter(|term| overlaps(period, term.since, term.until));
+    let mut rows: Vec<Row> = terms.map(build_row).collect();
 
     // An officer suspends a hub without a new roster, so these rows have no roster version.
     let suspensions = report.rosters.iter().flat_map(|rosters| &rosters.suspensions);
@@ -23,8 +24,8 @@ pub(super) fn table<'h>(history: &AuditHistory, report: &Report, period: &Period
         let country = roster.hub_by_domain(&suspension.hub).map(|hub| hub.country.to_string());
         let name = suspension.hub.as_str();
         let note = format!("by {}: {}", suspension.officer, suspension.reason);
-        let since = time(suspension.from);
-        let until = time(suspension.until);
+        let since = to_time_cell(suspension.from);
+        let until = to_time_cell(suspension.until);
         let status = "suspended".into();
         rows.push(vec!["hub".into(), country.into(), name.into(), status, since, until, Value::Null, note.into()]);
     }
@@ -32,17 +33,17 @@ pub(super) fn table<'h>(history: &AuditHistory, report: &Report, period: &Period
     let body = roster.body();
     let summary = format!(
         "The newest roster of \"{}\" is version {} of {}: {}, {} and {}.",
-        plain(&body.name),
+        sanitise(&body.name),
         body.version,
-        when(body.issued.0),
-        count(roster.active_hubs().count() as u64, "active hub"),
-        count(body.associates.len() as u64, "associate"),
-        count(body.officers.len() as u64, "officer"),
+        format_rfc3339(body.issued.0),
+        format_count(roster.active_hubs().count() as u64, "active hub"),
+        format_count(body.associates.len() as u64, "associate"),
+        format_count(body.officers.len() as u64, "officer"),
     );
-    QueryTable { summary, columns: COLUMNS, main_columns: COLUMNS, rows: listed(rows) }
+    QueryTable { summary, columns: COLUMNS, main_columns: COLUMNS, rows: into_row_generator(rows) }
 }
 
-fn row(MembershipPeriod { standing, roster, since, until }: MembershipPeriod) -> Row {
+fn build_row(MembershipPeriod { standing, roster, since, until }: MembershipPeriod) -> Row {
     let kind = match standing.kind {
         MemberKind::Hub => "hub",
         MemberKind::Associate => "associate",
@@ -52,5 +53,14 @@ fn row(MembershipPeriod { standing, roster, since, until }: MembershipPeriod) ->
     let country = standing.country.into();
     let name = standing.name.into();
     let status = standing.status.into();
-    vec![kind.into(), country, name, status, time(since), time(until), roster.into(), standing.roles.into()]
+    vec![
+        kind.into(),
+        country,
+        name,
+        status,
+        to_time_cell(since),
+        to_time_cell(until),
+        roster.into(),
+        standing.roles.into(),
+    ]
 }

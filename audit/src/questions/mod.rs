@@ -75,7 +75,7 @@ impl AuditQuery {
 
         // Questions about objects rest on private records, so their evidence must say whose are missing.
         let object_history = if self.needs() == RetainedData::Rosters { None } else { history.as_ref() };
-        let evidence = QueryEvidence::of(report, object_history);
+        let evidence = QueryEvidence::from_report(report, object_history);
 
         // Forked or invalid records may be forged, so they are shown only on request.
         let may_answer = verdict < Verdict::Diverged || unverified;
@@ -87,14 +87,14 @@ impl AuditQuery {
         };
 
         let mut table = match self {
-            Self::Releases(filter) => releases::table(history, filter, report)?,
-            Self::History(filter) => releases::history_table(history, filter, report)?,
-            Self::Journey(object) => journey::table(history, object, report)?,
-            Self::Members(period) => members::table(history, report, period),
-            Self::Policies(period, hubs) => policies::table(history, report, period, hubs)?,
-            Self::Rules(period, hubs) => policies::rules(history, report, period, hubs)?,
-            Self::Matches(filter) => matches::table(history, filter, report)?,
-            Self::Transfers(period) => transfers::table(history, period, report),
+            Self::Releases(filter) => releases::build_table(history, filter, report)?,
+            Self::History(filter) => releases::build_history_table(history, filter, report)?,
+            Self::Journey(object) => journey::build_table(history, object, report)?,
+            Self::Members(period) => members::build_table(history, report, period),
+            Self::Policies(period, hubs) => policies::build_table(history, report, period, hubs)?,
+            Self::Rules(period, hubs) => policies::build_rules_table(history, report, period, hubs)?,
+            Self::Matches(filter) => matches::build_table(history, filter, report)?,
+            Self::Transfers(period) => transfers::build_table(history, period, report),
         };
 
         let warning = match verdict {

@@ -88,7 +88,7 @@ impl AuditQueryResult<'_> {
 
         write!(out, "{},verdict\r\n", columns.join(","))?;
         (self.table.rows)(&mut |row| {
-            let fields: Vec<String> = row.iter().take(columns.len()).map(csv_field).collect();
+            let fields: Vec<String> = row.iter().take(columns.len()).map(format_csv_field).collect();
             write!(out, "{},{}\r\n", fields.join(","), self.evidence.verdict)
         })
     }
@@ -113,7 +113,7 @@ impl AuditQueryResult<'_> {
 }
 
 fn select_cells(row: &[Value], positions: &[usize]) -> Vec<String> {
-    positions.iter().filter_map(|position| row.get(*position)).map(for_people).collect()
+    positions.iter().filter_map(|position| row.get(*position)).map(format_cell).collect()
 }
 
 fn align_cells(cells: &[String], widths: &[usize]) -> String {
@@ -121,7 +121,7 @@ fn align_cells(cells: &[String], widths: &[usize]) -> String {
     padded.trim_end().to_owned()
 }
 
-fn for_people(value: &Value) -> String {
+fn format_cell(value: &Value) -> String {
     match value {
         Value::Null => "-".to_owned(),
         Value::Bool(yes) => if *yes { "yes" } else { "no" }.to_owned(),
@@ -131,7 +131,7 @@ fn for_people(value: &Value) -> String {
 }
 
 /// Formats a CSV field. Text is escaped so that a spreadsheet does not run it as a formula.
-fn csv_field(value: &Value) -> String {
+fn format_csv_field(value: &Value) -> String {
     match value {
         Value::Null => String::new(),
         Value::String(text) => cresset_protocol::csv::quote(text),
@@ -145,7 +145,7 @@ mod tests {
 
     #[test]
     fn no_csv_field_is_a_formula() {
-        let field = |text: &str| csv_field(&text.into());
+        let field = |text: &str| format_csv_field(&text.into());
         assert_eq!(field("TLP:AMBER+STRICT"), "TLP:AMBER+STRICT");
         assert_eq!(field("=1+1"), "\"'=1+1\"");
         assert_eq!(field(" @SUM(A1)"), "\"' @SUM(A1)\"");

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use cresset_protocol::ids::{HubId, PolicyDigest};
 use cresset_protocol::log::bundle_signature::Period;
 
-use super::table::{AuditQueryError, QueryTable, Row, listed, overlaps, time};
-use crate::formatting::{count, plain};
+use super::table::{AuditQueryError, QueryTable, Row, into_row_generator, overlaps, to_time_cell};
+use crate::formatting::{format_count, sanitise};
 use crate::history::AuditHistory;
 use crate::policy::{BundleInForce, PolicyInForce};
 use crate::report::Report;
@@ -24,15 +24,15 @@ struct HubPolicyPeriod<'r> {
     until: Option<u64>,
 }
 
-fn in_force<'r>(
+fn list_policy_periods<'r>(
     history: &AuditHistory,
     report: &'r Report,
     period: &Period,
     hubs: &[String],
 ) -> Result<Vec<HubPolicyPeriod<'r>>, AuditQueryError> {
-    let wanted = history.names.find(hubs).map_err(AuditQueryError::UnknownHub)?;
+    let wanted = history.names.resolve_names(hubs).map_err(AuditQueryError::UnknownHub)?;
     let mut all = Vec::new();
-    for hub in history.names.all().into_iter().filter(|hub| wanted.is_empty() || wanted.contains(hub)) {
+    for hub in history.names.hub_ids().into_iter().filter(|hub| wanted.is_empty() || wanted.contains(hub)) {
         let mut logs: Vec<_> = report.logs.iter().filter(|log| log.hub == Some(hub.to_string())).collect();
         logs.sort_by_key(|log| log.newest);
         let policies: Vec<&PolicyInForce> = logs.iter().flat_map(|log| &log.policies).collect();
@@ -44,25 +44,25 @@ fn in_force<'r>(
 }
 
 /// Lists the policies that `hubs` had in force during `period`.
-pub(super) fn table<'h>(
+pub(super) fn build_table<'h>(
     history: &AuditHistory,
     report: &Report,
     period: &Period,
     hubs: &[String],
 ) -> Result<QueryTable<'h>, AuditQueryError> {
-    let policy_periods = in_force(history, report, period, hubs)?;
+    let policy_periods = list_policy_periods(history, report, period, hubs)?;
 
     let hubs: BTreeSet<HubId> = policy_periods.iter().map(|entry| entry.hub).collect();
     let bundles: BTreeSet<&str> =
         policy_periods.iter().flat_map(|entry| &entry.policy.bundles).map(|bundle| bundle.digest.as_str()).collect();
     let summary = format!(
         "{} had {} in force. `--rules` shows what they say.{}",
-        count(hubs.len() as u64, "hub"),
-        count(bundles.len() as u64, "policy bundle"),
-        omitted(report)
+        format_count(hubs.len() as u64, "hub"),
+        format_count(bundles.len() as u64, "policy bundle"),
+        describe_omitted_changes(report)
     );
 
-    let rows = listed(policy_periods.iter().map(|entry| build_policy_row(history, entry)).collect());
+    let rows = into_row_generator(policy_periods.iter().map(|entry| build_policy_row(history, entry)).collect());
     Ok(QueryTable { summary, columns: COLUMNS, main_columns: MAIN_COLUMNS, rows })
 }
 
@@ -74,8 +74,8 @@ fn build_policy_row(history: &AuditHistory, entry: &HubPolicyPeriod<'_>) -> Row 
 
     vec![
         history.names.short_name(hub).into(),
-        time(policy.time),
-        time(*until),
+        to_time_cell(policy.time),
+        to_time_cell(*until),
         names.join(", ").into(),
         history.names.domain(hub).into(),
         digests.join(" ").into(),
@@ -92,13 +92,13 @@ fn format_bundle_name(bundle: &BundleInForce) -> String {
 }
 
 /// Lists the rules of every policy bundle that `hubs` had in force during `period`.
-pub(super) fn rules<'h>(
+pub(super) fn build_rules_table<'h>(
     history: &AuditHistory,
     report: &Report,
     period: &Period,
     hubs: &[String],
 ) -> Result<QueryTable<'h>, AuditQueryError> {
-    let policy_periods = in_force(history, report, period, hubs)?;
+    let policy_periods = list_policy_periods(history, report, period, hubs)?;
 
     let mut rules: BTreeMap<_, Vec<Row>> = BTreeMap::new();
     let mut seen = BTreeSet::new();
@@ -121,14 +121,15 @@ pub(super) fn rules<'h>(
         }
     }
 
-    let bundles = count(rules.len() as u64, "policy bundle");
+    let bundles = format_count(rules.len() as u64, "policy bundle");
     let rows: Vec<Row> = rules.into_values().flatten().collect();
-    let mut summary = format!("{} in {bundles}.{}", count(rows.len() as u64, "rule"), omitted(report));
+    let mut summary =
+        format!("{} in {bundles}.{}", format_count(rows.len() as u64, "rule"), describe_omitted_changes(report));
     if !unreadable.is_empty() {
         summary +=
             &format!(" The text of {} more is only in the audit bundles of the hubs that use it.", unreadable.len());
     }
-    Ok(QueryTable { summary, columns: RULE_COLUMNS, main_columns: MAIN_RULE_COLUMNS, rows: listed(rows) })
+    Ok(QueryTable { summary, columns: RULE_COLUMNS, main_columns: MAIN_RULE_COLUMNS, rows: into_row_generator(rows) })
 }
 
 /// Returns one row for each rule of `bundle`, or `None` if it cannot be loaded.
@@ -142,18 +143,18 @@ fn build_rule_rows(history: &AuditHistory, bundle: &BundleInForce, stack: &[Poli
     for rule in engine.rules().filter(|rule| rule.layer == layer) {
         rows.push(vec![
             bundle.name.clone().into(),
-            plain(&rule.id).into(),
-            rule.clause.as_deref().map(plain).into(),
-            plain(&rule.words).into(),
+            sanitise(&rule.id).into(),
+            rule.clause.as_deref().map(sanitise).into(),
+            sanitise(&rule.words).into(),
             bundle.digest.as_str().into(),
         ]);
     }
     Some(rows)
 }
 
-fn omitted(report: &Report) -> String {
+fn describe_omitted_changes(report: &Report) -> String {
     match report.logs.iter().map(|log| log.policies_omitted).sum() {
         0 => String::new(),
-        omitted => format!(" Left out: {}.", count(omitted, "later change")),
+        omitted => format!(" Left out: {}.", format_count(omitted, "later change")),
     }
 }

@@ -6,9 +6,9 @@ use cresset_protocol::ids::{HubId, UnixSeconds};
 use cresset_protocol::log::bundle_signature::Period;
 use cresset_protocol::object::marking::Tlp;
 
-use super::table::{AuditQueryError, QueryTable, Row, RowGenerator, admits, time};
+use super::table::{AuditQueryError, QueryTable, Row, RowGenerator, passes_filter, to_time_cell};
 use crate::facts::ReleaseFacts;
-use crate::formatting::{count, list, thousands};
+use crate::formatting::{format_count, format_list, format_thousands};
 use crate::history::{AuditHistory, LogHistory, RecipientCopy};
 use crate::report::Report;
 use crate::titles::ObjectTitles;
@@ -81,7 +81,7 @@ struct SelectedReleases<'h> {
 }
 
 /// Lists the releases that pass `filter`, with one row for each recipient.
-pub(super) fn table<'h>(
+pub(super) fn build_table<'h>(
     history: &'h AuditHistory,
     filter: &'h ReleaseFilter,
     report: &'h Report,
@@ -92,19 +92,21 @@ pub(super) fn table<'h>(
     let messages = selected.releases.iter().filter(|(_, release)| release.is_message()).count() as u64;
     selected.releases.retain(|(_, release)| !release.is_message());
 
-    let mut summary = selected.summary(report);
+    let mut summary = selected.format_summary(report);
     if messages > 0 {
-        summary +=
-            &format!("\nNot counted: {} of private matching. See `cresset-audit matches`.", count(messages, "message"));
+        summary += &format!(
+            "\nNot counted: {} of private matching. See `cresset-audit matches`.",
+            format_count(messages, "message")
+        );
     }
 
     let titles = &report.titles;
     let rows: RowGenerator<'h> = Box::new(move |sink| {
-        for (log, release, copy) in selected.holdings() {
+        for (log, release, copy) in selected.matching_copies() {
             if filter.unnamed && copy.is_named {
                 continue;
             }
-            sink(&row(history, titles, log, release, &copy))?;
+            sink(&build_row(history, titles, log, release, &copy))?;
         }
         Ok(())
     });
@@ -113,7 +115,7 @@ pub(super) fn table<'h>(
     Ok(QueryTable { summary, columns: COLUMNS, main_columns, rows })
 }
 
-pub(super) fn history_table<'h>(
+pub(super) fn build_history_table<'h>(
     history: &'h AuditHistory,
     filter: &'h ReleaseFilter,
     report: &'h Report,
@@ -121,12 +123,13 @@ pub(super) fn history_table<'h>(
     let mut selected = SelectedReleases::new(history, filter)?;
     selected.releases.retain(|(_, release)| release.history.is_some());
     Ok(QueryTable {
-        summary: format!("As history: {}", selected.summary(report)),
+        summary: format!("As history: {}", selected.format_summary(report)),
         columns: HISTORY_COLUMNS,
         main_columns: HISTORY_MAIN_COLUMNS,
         rows: Box::new(move |sink| {
-            let mut rows =
-                selected.holdings().filter_map(|(log, release, holding)| history_row(history, log, release, &holding));
+            let mut rows = selected
+                .matching_copies()
+                .filter_map(|(log, release, holding)| build_history_row(history, log, release, &holding));
             rows.try_for_each(|row| sink(&row))
         }),
     })
@@ -134,28 +137,32 @@ pub(super) fn history_table<'h>(
 
 impl<'h> SelectedReleases<'h> {
     fn new(history: &'h AuditHistory, filter: &'h ReleaseFilter) -> Result<Self, AuditQueryError> {
-        let find = |names| history.names.find(names).map_err(AuditQueryError::UnknownHub);
+        let find = |names| history.names.resolve_names(names).map_err(AuditQueryError::UnknownHub);
         let from = find(&filter.from)?;
         let to = find(&filter.to)?;
         let mut releases = history.all_releases();
-        releases.retain(|(log, release)| admits(&from, &log.hub) && filter.period.contains(UnixSeconds(release.time)));
+        releases.retain(|(log, release)| {
+            passes_filter(&from, &log.hub) && filter.period.contains(UnixSeconds(release.time))
+        });
         Ok(Self { history, filter, from, to, releases })
     }
 
     /// The copies that match the recipient and TLP filters. The `unnamed` filter is not applied.
-    fn holdings(&self) -> impl Iterator<Item = (&'h LogHistory, &'h ReleaseFacts, RecipientCopy<'h>)> {
+    fn matching_copies(&self) -> impl Iterator<Item = (&'h LogHistory, &'h ReleaseFacts, RecipientCopy<'h>)> {
         let all = self.releases.iter().flat_map(|&(log, release)| {
-            self.history.holdings(log, release).into_iter().map(move |holding| (log, release, holding))
+            self.history.list_copies(log, release).into_iter().map(move |holding| (log, release, holding))
         });
-        all.filter(|(.., holding)| admits(&self.to, &holding.hub) && admits(&self.filter.tlp, &holding.tlp))
+        all.filter(|(.., holding)| {
+            passes_filter(&self.to, &holding.hub) && passes_filter(&self.filter.tlp, &holding.tlp)
+        })
     }
 
     /// Says who gave how many objects to whom, with the number of deliveries for each TLP label.
-    fn summary(&self, report: &Report) -> String {
+    fn format_summary(&self, report: &Report) -> String {
         let mut named_deliveries = 0;
         let mut by_tlp = BTreeMap::<Tlp, u64>::new();
         let mut objects = BTreeSet::new();
-        for (_, release, copy) in self.holdings() {
+        for (_, release, copy) in self.matching_copies() {
             if self.filter.unnamed && copy.is_named {
                 named_deliveries += 1;
             } else {
@@ -164,36 +171,39 @@ impl<'h> SelectedReleases<'h> {
             }
         }
 
-        let sender_ids = self.history.audited_hubs().into_iter().filter(|hub| admits(&self.from, hub));
+        let sender_ids = self.history.audited_hubs().into_iter().filter(|hub| passes_filter(&self.from, hub));
         let sender_names: BTreeSet<&str> = sender_ids.map(|hub| self.history.names.short_name(&hub)).collect();
         if sender_names.is_empty() {
             return "Unknown: the bundles do not contain the sender's private records.".to_owned();
         }
 
-        let senders = list(sender_names);
+        let senders = format_list(sender_names);
         let whom = self.describe_recipients();
-        let scope = report.narrowed_to().map(|scope| format!(" ({scope})")).unwrap_or_default();
-        let labels = list(self.filter.tlp.iter().map(|tlp| tlp.label()));
+        let scope = report.describe_scope_limits().map(|scope| format!(" ({scope})")).unwrap_or_default();
+        let labels = format_list(self.filter.tlp.iter().map(|tlp| tlp.label()));
         let sentence = if objects.is_empty() {
             let what = if labels.is_empty() { "nothing".to_owned() } else { format!("no {labels}") };
             format!("{senders} gave {what} {whom}{scope}.")
         } else {
-            let copies = list(by_tlp.iter().map(|(tlp, copies)| format!("{} {tlp}", thousands(*copies))));
-            format!("{senders} gave {} {whom}{scope}. Deliveries: {copies}.", count(objects.len() as u64, "object"))
+            let copies = format_list(by_tlp.iter().map(|(tlp, copies)| format!("{} {tlp}", format_thousands(*copies))));
+            format!(
+                "{senders} gave {} {whom}{scope}. Deliveries: {copies}.",
+                format_count(objects.len() as u64, "object")
+            )
         };
 
         // `--unnamed` asks a yes-or-no question: did anything reach a hub that was not named?
         if !self.filter.unnamed {
             sentence
         } else if objects.is_empty() {
-            format!("No. {sentence} Deliveries to named hubs: {}.", thousands(named_deliveries))
+            format!("No. {sentence} Deliveries to named hubs: {}.", format_thousands(named_deliveries))
         } else {
             format!("Yes. {sentence}")
         }
     }
 
     fn describe_recipients(&self) -> String {
-        let recipients = list(self.to.iter().map(|hub| self.history.names.short_name(hub)));
+        let recipients = format_list(self.to.iter().map(|hub| self.history.names.short_name(hub)));
         match (recipients.is_empty(), self.filter.unnamed) {
             (true, false) => "to other hubs".to_owned(),
             (true, true) => "to a hub that was not named".to_owned(),
@@ -204,7 +214,7 @@ impl<'h> SelectedReleases<'h> {
 }
 
 /// Returns the cells for one recipient's copy of a release, in the order of [`COLUMNS`].
-fn row(
+fn build_row(
     history: &AuditHistory,
     titles: &ObjectTitles,
     log: &LogHistory,
@@ -214,7 +224,7 @@ fn row(
     let names = &history.names;
 
     vec![
-        time(release.time),
+        to_time_cell(release.time),
         names.short_name(&log.hub).into(),
         names.short_name(&copy.hub).into(),
         copy.tlp.label().into(),
@@ -227,10 +237,10 @@ fn row(
         names.domain(&copy.hub).into(),
         release.units.into(),
         copy.is_decided.into(),
-        time(copy.received),
-        time(copy.withdrawn.map(|(time, _)| time)),
-        time(copy.stopped),
-        time(copy.destroyed),
+        to_time_cell(copy.received),
+        to_time_cell(copy.withdrawn.map(|(time, _)| time)),
+        to_time_cell(copy.stopped),
+        to_time_cell(copy.destroyed),
         copy.kept_on.into(),
         release.leaf.into(),
         release.format.as_deref().into(),
@@ -239,7 +249,7 @@ fn row(
 }
 
 /// Returns the cells in the order of [`HISTORY_COLUMNS`], or `None` if the release is not history for a new member.
-fn history_row(
+fn build_history_row(
     history: &AuditHistory,
     log: &LogHistory,
     release: &ReleaseFacts,
@@ -248,12 +258,12 @@ fn history_row(
     let record = release.history.as_deref()?;
 
     Some(vec![
-        time(release.time),
+        to_time_cell(release.time),
         history.names.short_name(&log.hub).into(),
         history.names.short_name(&copy.hub).into(),
         copy.tlp.label().into(),
         release.object.hyphenated().into(),
-        time(record.first_released.0),
+        to_time_cell(record.first_released.0),
         record.scope.group.map(|group| group.to_string()).into(),
         record.scope.approver.map(|approver| approver.user).into(),
         copy.state.name().into(),

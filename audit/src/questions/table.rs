@@ -6,7 +6,7 @@ use cresset_protocol::log::bundle_signature::Period;
 use serde_json::Value;
 use thiserror::Error;
 
-use crate::formatting::when;
+use crate::formatting::format_rfc3339;
 
 /// One value for every column.
 pub(super) type Row = Vec<Value>;
@@ -24,21 +24,21 @@ pub(super) struct QueryTable<'h> {
 
 impl QueryTable<'_> {
     pub(super) fn empty(summary: String) -> Self {
-        Self { summary, columns: &[], main_columns: &[], rows: listed(Vec::new()) }
+        Self { summary, columns: &[], main_columns: &[], rows: into_row_generator(Vec::new()) }
     }
 }
 
-pub(super) fn listed<'h>(rows: Vec<Row>) -> RowGenerator<'h> {
+pub(super) fn into_row_generator<'h>(rows: Vec<Row>) -> RowGenerator<'h> {
     Box::new(move |sink| rows.iter().try_for_each(|row| sink(row)))
 }
 
 /// A time in RFC 3339, or null.
-pub(super) fn time(seconds: impl Into<Option<u64>>) -> Value {
-    seconds.into().map(when).into()
+pub(super) fn to_time_cell(seconds: impl Into<Option<u64>>) -> Value {
+    seconds.into().map(format_rfc3339).into()
 }
 
 /// Whether `value` passes the filter. An empty filter matches everything.
-pub(super) fn admits<T: PartialEq>(wanted: &[T], value: &T) -> bool {
+pub(super) fn passes_filter<T: PartialEq>(wanted: &[T], value: &T) -> bool {
     wanted.is_empty() || wanted.contains(value)
 }
 

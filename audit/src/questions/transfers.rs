@@ -7,10 +7,10 @@ use cresset_protocol::ids::{HubId, LogId, UnixSeconds};
 use cresset_protocol::log::bundle_signature::Period;
 use serde_json::Value;
 
-use super::table::{QueryTable, Row, RowGenerator, time};
-use crate::formatting::{class_name, list};
+use super::table::{QueryTable, Row, RowGenerator, to_time_cell};
+use crate::formatting::{class_name, format_list};
 use crate::history::AuditHistory;
-use crate::membership::log_entry;
+use crate::membership::find_log_entry;
 use crate::report::{PartnerReport, Report};
 use crate::transfers::{ExportedItem, LoggedExport, LoggedImport, TransferredObjectId};
 
@@ -44,10 +44,10 @@ enum TransferEvent<'h> {
 }
 
 /// Lists the exports and imports of the audited hubs during `period`, in order of time.
-pub(super) fn table<'h>(history: &'h AuditHistory, period: &Period, report: &Report) -> QueryTable<'h> {
+pub(super) fn build_table<'h>(history: &'h AuditHistory, period: &Period, report: &Report) -> QueryTable<'h> {
     // Each event is preceded by its sort key: time, hub and leaf.
     let mut events: Vec<(u64, HubId, u64, TransferEvent<'h>)> = Vec::new();
-    for (id, log) in history.transfers.audited() {
+    for (id, log) in history.transfers.audited_logs() {
         for export in &log.records.exports {
             events.push((export.time, log.hub, export.leaf, TransferEvent::Left(export)));
         }
@@ -61,32 +61,32 @@ pub(super) fn table<'h>(history: &'h AuditHistory, period: &Period, report: &Rep
     let rows: RowGenerator<'h> = Box::new(move |sink| {
         for (_, hub, _, event) in &events {
             let row = match event {
-                TransferEvent::Left(export) => left(history, hub, export),
-                TransferEvent::Arrived(log, object, import) => arrived(history, hub, log, object, import),
+                TransferEvent::Left(export) => build_export_row(history, hub, export),
+                TransferEvent::Arrived(log, object, import) => build_import_row(history, hub, log, object, import),
             };
             sink(&row)?;
         }
         Ok(())
     });
 
-    QueryTable { summary: summary(history, report), columns: COLUMNS, main_columns: MAIN_COLUMNS, rows }
+    QueryTable { summary: format_summary(history, report), columns: COLUMNS, main_columns: MAIN_COLUMNS, rows }
 }
 
-fn summary(history: &AuditHistory, report: &Report) -> String {
+fn format_summary(history: &AuditHistory, report: &Report) -> String {
     let senders = history.audited_hubs();
     let hubs: BTreeSet<&str> = senders.iter().map(|hub| history.names.short_name(hub)).collect();
     if hubs.is_empty() {
         return "Unknown: the bundles contain no hub's private records.".to_owned();
     }
 
-    let scope = report.narrowed_to().map(|scope| format!(" ({scope})")).unwrap_or_default();
+    let scope = report.describe_scope_limits().map(|scope| format!(" ({scope})")).unwrap_or_default();
     let what = if report.transfers.is_empty() { "no transfer" } else { "these transfers" };
-    let mut lines = vec![format!("The records of {} show {what}{scope}.", list(hubs))];
+    let mut lines = vec![format!("The records of {} show {what}{scope}.", format_list(hubs))];
     lines.extend(report.transfers.iter().map(PartnerReport::to_sentences));
 
     for partner in history.transfers.partners.values() {
         let absent = partner.served_by.iter().filter(|hub| !senders.contains(hub));
-        let absent = list(absent.map(|hub| history.names.short_name(hub)));
+        let absent = format_list(absent.map(|hub| history.names.short_name(hub)));
         if !absent.is_empty() {
             let name = &partner.name;
             lines.push(format!("Unknown: what {absent} exchanged with `{name}`. Add the bundle of each such hub."));
@@ -97,29 +97,29 @@ fn summary(history: &AuditHistory, report: &Report) -> String {
 
 /// Returns the cells for an exported object or withdrawal, in the order of [`COLUMNS`]. Those of imports stay
 /// empty.
-fn left(history: &AuditHistory, hub: &HubId, export: &LoggedExport) -> Row {
+fn build_export_row(history: &AuditHistory, hub: &HubId, export: &LoggedExport) -> Row {
     let names = &history.names;
     let receiver = &export.receiver.consortium;
     let (item, origin, format, class) = match &export.item {
         ExportedItem::View { origin, format, .. } => {
-            let origin = log_entry(&history.chain, origin).map(|(hub, _)| names.short_name(&hub.id));
+            let origin = find_log_entry(&history.chain, origin).map(|(hub, _)| names.short_name(&hub.id));
             ("object", origin, Some(&**format), None)
         }
         ExportedItem::Withdrawal(class) => ("withdrawal", None, None, Some(class_name(*class))),
     };
 
     vec![
-        time(export.time),
+        to_time_cell(export.time),
         "left".into(),
         names.short_name(hub).into(),
-        history.transfers.name(receiver).into(),
+        history.transfers.partner_name(receiver).into(),
         export.file.into(),
         item.into(),
         export.object.hyphenated().into(),
         export.version.0.into(),
         origin.into(),
         Value::Null, // proof
-        export.link.word().into(),
+        export.link.as_str().into(),
         format.into(),
         Value::Null, // tlp
         class.into(),
@@ -131,7 +131,7 @@ fn left(history: &AuditHistory, hub: &HubId, export: &LoggedExport) -> Row {
 }
 
 /// Returns the cells for an object that `hub` imported, in the order of [`COLUMNS`].
-fn arrived(
+fn build_import_row(
     history: &AuditHistory,
     hub: &HubId,
     log: &LogId,
@@ -140,24 +140,24 @@ fn arrived(
 ) -> Row {
     let names = &history.names;
     let ledger = &history.transfers;
-    let (withdrawn, class) = history.logs.get(log).and_then(|log| log.withdrawal_of(import.latest)).unzip();
+    let (withdrawn, class) = history.logs.get(log).and_then(|log| log.find_withdrawal(import.latest)).unzip();
 
     vec![
-        time(import.time),
+        to_time_cell(import.time),
         "arrived".into(),
         names.short_name(hub).into(),
-        ledger.name(&import.partner).into(),
+        ledger.partner_name(&import.partner).into(),
         import.file.map(|(_, number)| number).into(),
         "object".into(),
         object.hyphenated().into(),
         version.0.into(),
-        ledger.origin_of(import).into(),
+        ledger.origin_hub_name(import).into(),
         import.proof.name().into(),
-        import.link.map(PartnerLinkKind::word).into(),
+        import.link.map(PartnerLinkKind::as_str).into(),
         Value::from(&*import.format),
         import.tlp.label().into(),
         class.map(class_name).into(),
-        time(withdrawn),
+        to_time_cell(withdrawn),
         names.domain(hub).into(),
         import.partner.to_string().into(),
         import.leaf.into(),

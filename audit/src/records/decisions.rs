@@ -12,9 +12,9 @@ use cresset_protocol::object::publish_share::PublishShare;
 use super::{IndexedLeaf, RecordChecker};
 use crate::attachments::FetchRecord;
 use crate::facts::CheckedDecisionTable;
-use crate::formatting::{format_name, plain};
+use crate::formatting::{sanitise, short_format_name};
 use crate::matching::MatchSummary;
-use crate::release::{ReleaseEvaluation, judge};
+use crate::release::{ReleaseEvaluation, evaluate_release};
 use crate::tiles::TreeBuilder;
 use crate::views::OpenRelease;
 
@@ -22,30 +22,31 @@ impl RecordChecker<'_, '_> {
     /// Checks a RELEASE record, which is a hub's decision to share an object, by evaluating its policy again.
     ///
     /// `audit` is the record's decision table, if the bundle has it.
-    pub(super) fn release(
+    pub(super) fn check_release(
         &mut self,
         current: &IndexedLeaf<'_>,
         opening: &Opening,
         audit: Option<&[u8]>,
         tree: &TreeBuilder<'_>,
     ) {
-        let Some(share) = self.or_invalid(current, ReleaseShare::decode(&opening.share)) else { return };
-        if let Some(fault) = self.out.policies.fault(&share, self.cx.chain.as_ref(), &self.cx.policies) {
-            self.invalid(current, fault);
+        let Some(share) = self.ok_or_report_invalid(current, ReleaseShare::decode(&opening.share)) else { return };
+        if let Some(fault) = self.out.policies.find_release_fault(&share, self.cx.chain.as_ref(), &self.cx.policies) {
+            self.report_invalid(current, fault);
         }
         self.check_release_roster(current, &share);
-        self.out.alerts.note_release(current.index, current.leaf.time.0, &share);
+        self.out.alerts.record_release(current.index, current.leaf.time.0, &share);
 
         let key = (self.log, share.uuid, share.version);
         let origin = self.owner.as_ref().map(|owner| owner.hub);
         let roster = self.cx.chain.as_ref();
         let policies = &self.cx.policies;
-        let evaluation = judge(LeafIndex(current.index), current.leaf, share, audit, origin.as_ref(), roster, policies);
+        let evaluation =
+            evaluate_release(LeafIndex(current.index), current.leaf, share, audit, origin.as_ref(), roster, policies);
         for (verdict, message) in &evaluation.faults {
             // Without a table, the only fault is its absence, which is allowed outside the audited period.
             match audit {
-                Some(_) => self.accumulator.findings.of_leaf(*verdict, &self.log, current.index, plain(message)),
-                None => self.not_shown(current.index, message),
+                Some(_) => self.accumulator.findings.of_leaf(*verdict, &self.log, current.index, sanitise(message)),
+                None => self.report_missing_record(current.index, message),
             }
         }
 
@@ -58,19 +59,20 @@ impl RecordChecker<'_, '_> {
         }
 
         if let (Some(table), Some(bytes)) = (&evaluation.table, audit) {
-            self.note_container(table);
+            self.record_container_label(table);
             if table.is_history() {
                 self.check_history(current, &evaluation.open.share, table, bytes, tree);
             }
             let checked = CheckedDecisionTable { audit: table, bytes, is_confirmed: evaluation.decisions.is_some() };
-            self.out.facts.release(current.index, current.leaf.time.0, &evaluation.open.share, &checked);
+            self.out.facts.record_release(current.index, current.leaf.time.0, &evaluation.open.share, &checked);
         }
 
         let mut description = self.describe_release(&evaluation);
-        if let Some(import) = audit.and_then(|table| self.kept_import(current, &evaluation.open.share, table)) {
+        if let Some(import) = audit.and_then(|table| self.check_unshared_import(current, &evaluation.open.share, table))
+        {
             description.push_str(&format!("; {import}"));
         }
-        self.accumulator.journeys.leaf(key, &self.by, current.index, current.leaf.time, description);
+        self.accumulator.journeys.add_owner_step(key, &self.hub_name, current.index, current.leaf.time, description);
 
         self.expect_views(current, evaluation.open);
     }
@@ -78,9 +80,9 @@ impl RecordChecker<'_, '_> {
     /// Checks that a RELEASE does not use an outdated roster, and records it if its roster had expired.
     fn check_release_roster(&mut self, current: &IndexedLeaf<'_>, share: &ReleaseShare) {
         if let Some(fault) = self.roster_order.check_release(share.roster_version, current.leaf.time) {
-            self.invalid(current, fault);
+            self.report_invalid(current, fault);
         }
-        self.roster_order.note(share.roster_version, share.roster_digest, current.index, current.leaf.time);
+        self.roster_order.record_reference(share.roster_version, share.roster_digest, current.index, current.leaf.time);
 
         let roster = self.cx.chain.as_ref().and_then(|chain| chain.by_digest(&share.roster_digest));
         if self.cx.period.contains(current.leaf.time)
@@ -93,19 +95,24 @@ impl RecordChecker<'_, '_> {
     /// Describes a release for the object's journey, with the reason why each active hub was left out.
     fn describe_release(&self, evaluation: &ReleaseEvaluation) -> String {
         let (excluded_hubs, decided_at) = &evaluation.left_out;
-        let mut description = plain(&evaluation.words);
+        let mut description = sanitise(&evaluation.description);
         for hub in excluded_hubs {
             let domain =
                 self.cx.chain.as_ref().and_then(|chain| chain.current().hub(hub).map(|hub| hub.domain.clone()));
             let name = domain.unwrap_or_else(|| hub.to_string());
-            description.push_str(&format!("; {name} left out, {}", self.cx.suspensions.reason(hub, *decided_at)));
+            description
+                .push_str(&format!("; {name} left out, {}", self.cx.suspensions.explain_exclusion(hub, *decided_at)));
         }
         description
     }
 
     /// Keeps a release open until the log has shown the PUBLISH leaf of each of its views.
     fn expect_views(&mut self, current: &IndexedLeaf<'_>, release: OpenRelease) {
-        self.out.attachments.note_release((release.share.uuid, current.index), release.share.views, release.hubs());
+        self.out.attachments.record_release(
+            (release.share.uuid, current.index),
+            release.share.views,
+            release.recipient_hubs(),
+        );
         self.releases.insert(current.leaf.commitment, release);
         self.current_release = Some(current.leaf.commitment);
         self.close_if_complete(&current.leaf.commitment);
@@ -113,62 +120,63 @@ impl RecordChecker<'_, '_> {
 
     /// Checks that a PUBLISH record is a view that an earlier RELEASE permits, and that it went to the permitted
     /// hubs.
-    pub(super) fn publish(&mut self, current: &IndexedLeaf<'_>, opening: &Opening, audit: Option<&[u8]>) {
-        let Some(share) = self.or_invalid(current, PublishShare::from_bytes(&opening.share)) else { return };
+    pub(super) fn check_publish(&mut self, current: &IndexedLeaf<'_>, opening: &Opening, audit: Option<&[u8]>) {
+        let Some(share) = self.ok_or_report_invalid(current, PublishShare::from_bytes(&opening.share)) else { return };
         let key = (self.log, share.uuid, share.version);
         let addressing = if current.leaf.kind == LeafKind::Publish { "to an audience" } else { "to named hubs only" };
         let marking = &share.marking;
-        let format = format_name(&share.media_type);
-        let imported = self.import(current, &share).map(|origin| format!("; {origin}")).unwrap_or_default();
-        let message = MatchSummary::of(&share);
+        let format = short_format_name(&share.media_type);
+        let imported = self.check_import(current, &share).map(|origin| format!("; {origin}")).unwrap_or_default();
+        let message = MatchSummary::from_publish_share(&share);
 
         // Omit private-matching messages: they go to every hub daily, and would crowd shared objects out of the report.
-        if message.is_some() && self.accumulator.journeys.forget(&key) {
+        if message.is_some() && self.accumulator.journeys.remove_if_only_released(&key) {
             self.out.counts.matching_views += 1;
         } else {
             let what =
                 format!("view published {addressing}, {} {}, format {format}{imported}", marking.tlp, marking.pap);
-            self.accumulator.journeys.leaf(key, &self.by, current.index, current.leaf.time, what);
+            self.accumulator.journeys.add_owner_step(key, &self.hub_name, current.index, current.leaf.time, what);
         }
-        self.audiences.note_view(current.index);
+        self.audiences.record_view(current.index);
 
         // Only the record's auditor-only part says which RELEASE it belongs to.
         let Some(audit) = audit else {
-            self.unopened_view(current);
+            self.attribute_unopened_leaf(current);
             let what = "the audit part of this PUBLISH, which names its RELEASE, is not shown";
-            return self.not_shown(current.index, what);
+            return self.report_missing_record(current.index, what);
         };
-        let Some(audit) = self.or_invalid(current, PublishAudit::decode(audit)) else { return };
+        let Some(audit) = self.ok_or_report_invalid(current, PublishAudit::decode(audit)) else { return };
         let Some(release) = self.releases.get_mut(&audit.release) else {
             // If private records are missing, the RELEASE may be among them, so its absence does not prove a violation.
-            return if self.is_all_shown() {
-                self.invalid(current, "no RELEASE before it permits this PUBLISH")
+            return if self.has_all_openings() {
+                self.report_invalid(current, "no RELEASE before it permits this PUBLISH")
             } else {
-                self.not_shown(current.index, "the RELEASE of this PUBLISH is not shown")
+                self.report_missing_record(current.index, "the RELEASE of this PUBLISH is not shown")
             };
         };
 
-        self.out.facts.view(release.index.0, current.index, Some((marking.tlp, format.as_str())), message);
-        self.out.attachments.note_view((share.uuid, release.index.0), current.index, Some(share.media_type.as_str()));
-        let permitted = release.publish(&share, &audit, current.leaf.kind);
+        self.out.facts.record_view(release.index.0, current.index, Some((marking.tlp, format.as_str())), message);
+        self.out.attachments.record_view((share.uuid, release.index.0), current.index, Some(share.media_type.as_str()));
+        let permitted = release.check_publish(&share, &audit, current.leaf.kind);
         self.close_if_complete(&audit.release);
         match permitted {
             Ok(permitted) => {
-                self.audiences.view(current.index, current.header, permitted, &mut self.accumulator.findings)
+                self.audiences.check_view(current.index, current.header, permitted, &mut self.accumulator.findings)
             }
-            Err(fault) => self.invalid(current, fault),
+            Err(fault) => self.report_invalid(current, fault),
         }
     }
 
     /// Attributes a leaf with undisclosed content to the preceding RELEASE, if that release still expects a PUBLISH leaf.
-    pub(super) fn unopened_view(&mut self, current: &IndexedLeaf<'_>) {
+    pub(super) fn attribute_unopened_leaf(&mut self, current: &IndexedLeaf<'_>) {
         // Key grants stand between a RELEASE and its views, and are not views themselves.
         if current.leaf.kind == LeafKind::KeyGrant {
             return;
         }
 
         let Some(commitment) = self.current_release else { return };
-        let permitted = self.releases.get_mut(&commitment).and_then(|release| release.unopened(current.leaf.kind));
+        let permitted =
+            self.releases.get_mut(&commitment).and_then(|release| release.count_unopened_view(current.leaf.kind));
         let Some(permitted) = permitted else {
             // A hub appends a release's leaves consecutively, so this leaf ends them.
             self.current_release = None;
@@ -176,63 +184,73 @@ impl RecordChecker<'_, '_> {
         };
 
         if let Some((uuid, version)) = self.releases.get(&commitment).map(OpenRelease::object)
-            && self.accumulator.journeys.object_of(&self.log, current.index).is_none()
+            && self.accumulator.journeys.find_object(&self.log, current.index).is_none()
         {
             let what = "view published, but the bundle does not reveal its record".to_owned();
-            self.accumulator.journeys.leaf((self.log, uuid, version), &self.by, current.index, current.leaf.time, what);
+            self.accumulator.journeys.add_owner_step(
+                (self.log, uuid, version),
+                &self.hub_name,
+                current.index,
+                current.leaf.time,
+                what,
+            );
         }
         if let Some(release) = self.releases.get(&commitment) {
-            self.out.facts.view(release.index.0, current.index, None, None);
-            self.out.attachments.note_view((release.object().0, release.index.0), current.index, None);
+            self.out.facts.record_view(release.index.0, current.index, None, None);
+            self.out.attachments.record_view((release.object().0, release.index.0), current.index, None);
         }
 
         self.close_if_complete(&commitment);
-        self.openings.note_view(current.index);
-        self.audiences.view(current.index, current.header, permitted, &mut self.accumulator.findings);
+        self.openings.record_view(current.index);
+        self.audiences.check_view(current.index, current.header, permitted, &mut self.accumulator.findings);
     }
 
-    pub(super) fn key_grant(&mut self, current: &IndexedLeaf<'_>, opening: &Opening) {
-        let Some(share) = self.or_invalid(current, codec::decode(&opening.share, KeyGrantShare::BYTES_MAX)) else {
+    pub(super) fn check_key_grant(&mut self, current: &IndexedLeaf<'_>, opening: &Opening) {
+        let Some(share) = self.ok_or_report_invalid(current, codec::decode(&opening.share, KeyGrantShare::BYTES_MAX))
+        else {
             return;
         };
-        self.audiences.grant(current.index, current.header, share, &mut self.accumulator.findings);
+        self.audiences.record_key_grant(current.index, current.header, share, &mut self.accumulator.findings);
     }
 
     /// Records an attachment download with the release that best justifies it. [`crate::fetches`] also searches earlier logs.
-    pub(super) fn fetch(&mut self, current: &IndexedLeaf<'_>, opening: &Opening) {
-        let Some(FetchShare { object, hub, .. }) = self.or_invalid(current, FetchShare::decode(&opening.share)) else {
+    pub(super) fn record_fetch(&mut self, current: &IndexedLeaf<'_>, opening: &Opening) {
+        let Some(FetchShare { object, hub, .. }) =
+            self.ok_or_report_invalid(current, FetchShare::decode(&opening.share))
+        else {
             return;
         };
         let leaf = current.index;
         let time = current.leaf.time.0;
-        let is_all_shown = self.is_all_shown();
-        let ground = self.out.attachments.ground(object, &hub);
-        self.out.attachments.fetches.push(FetchRecord { leaf, time, object, hub, ground, is_all_shown });
+        let is_all_shown = self.has_all_openings();
+        let ground = self.out.attachments.find_justification(object, &hub);
+        self.out.attachments.fetches.push(FetchRecord { leaf, time, object, hub, justification: ground, is_all_shown });
     }
 
-    fn is_all_shown(&self) -> bool {
-        self.openings.all_shown() && self.out.counts.openings_out_of_scope == 0
+    fn has_all_openings(&self) -> bool {
+        self.openings.is_empty() && self.out.counts.openings_out_of_scope == 0
     }
 
     /// Reports released views without a PUBLISH leaf, and checks views that precede their key grant.
     pub(super) fn finish_views(&mut self) {
         (self.out.recipients, self.out.counts.audiences_confirmed) =
             self.audiences.finish(&self.out.selection.period, &mut self.accumulator.findings);
-        if !self.shown {
+        if !self.expects_private_records {
             return;
         }
 
-        let mut open: Vec<_> = self.releases.values().map(|release| (release.index.0, release.outstanding())).collect();
+        let mut open: Vec<_> =
+            self.releases.values().map(|release| (release.index.0, release.outstanding_views())).collect();
         open.sort_unstable();
         for (index, outstanding) in open.into_iter().filter(|(_, outstanding)| *outstanding > 0) {
             let what = format!("{outstanding} released views have no PUBLISH leaf in the log");
-            self.not_shown(index, &what);
+            self.report_missing_record(index, &what);
         }
     }
 
     /// Removes a RELEASE once all its views have been seen, so that any extra view is reported.
     fn close_if_complete(&mut self, commitment: &Commitment) {
-        if self.releases.get(commitment).is_some_and(|release| release.outstanding() == 0) {
+        if self.releases.get(commitment).is_some_and(|release| release.outstanding_views() == 0) {
             self.releases.remove(commitment);
         }
     }

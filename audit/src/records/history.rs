@@ -24,18 +24,19 @@ impl RecordChecker<'_, '_> {
     ) {
         self.out.counts.history_releases += 1;
         let Some(record) = HistoryRecord::of_table(encoded) else {
-            return self.invalid(current, NO_GRANT);
+            return self.report_invalid(current, NO_GRANT);
         };
         let earlier_log = (record.parent.log != self.log).then_some(record.parent.log);
-        self.target(current, &record.parent, earlier_log, tree);
-        if let Some(fault) = self.cx.chain.as_ref().and_then(|chain| excess(chain, share, table, &record)) {
-            self.invalid(current, fault);
+        self.check_target(current, &record.parent, earlier_log, tree);
+        if let Some(fault) = self.cx.chain.as_ref().and_then(|chain| find_grant_violation(chain, share, table, &record))
+        {
+            self.report_invalid(current, fault);
         }
     }
 }
 
 /// How a release exceeds its grant, if it does. An unknown roster is reported with the decision table.
-pub(crate) fn excess(
+pub(crate) fn find_grant_violation(
     chain: &RosterChain,
     share: &ReleaseShare,
     table: &ReleaseAudit,

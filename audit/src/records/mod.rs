@@ -34,7 +34,7 @@ use crate::bundle::{Bundle, BundleReadError};
 use crate::context::{LogOwner, ReplayAccumulator, ReplayContext};
 use crate::departure::{DepartureDeclaration, DisposalTracker};
 use crate::facts::{LeafEvent, LeafEventKind, RetainedLogRecords};
-use crate::formatting::{format_error, plain};
+use crate::formatting::{format_error, sanitise};
 use crate::policy::PolicyTracker;
 use crate::silence::SilenceDetector;
 use crate::tiles::TreeBuilder;
@@ -60,7 +60,7 @@ pub(crate) struct RecordsReplay {
     /// For each other log, the largest size that this log confirmed with the correct root hash.
     pub(crate) confirmed: BTreeMap<LogId, u64>,
     /// For each other log, the largest size that this hub reports having seen, even if no bundle has that many leaves.
-    pub(crate) named: BTreeMap<LogId, u64>,
+    pub(crate) reported_sizes: BTreeMap<LogId, u64>,
     /// The permitted recipients of each view, according to the decision tables.
     pub(crate) recipients: RecipientsByView,
     /// The hub's receipts for logs that are in scope or whose owner's bundle is available.
@@ -136,11 +136,11 @@ pub(crate) struct RecordChecker<'a, 'c> {
     log: LogId,
     size: u64,
     /// Whether the bundle must contain the log's private records: it is the owner's, and `--public-only` is not set.
-    shown: bool,
-    own: bool,
+    expects_private_records: bool,
+    is_own_log: bool,
     /// Whether the bundle has the auditor-only part of any record of this log.
     has_audit: bool,
-    by: String,
+    hub_name: String,
     owner: Option<LogOwner>,
     prologue: Option<PreviousGeneration>,
     heads: HeadsTable,
@@ -152,11 +152,11 @@ pub(crate) struct RecordChecker<'a, 'c> {
     roster_order: RosterOrder,
     openings: AbsentOpenings,
     /// This hub's confirmations of other logs, pending until a valid checkpoint covers the leaves that contain them.
-    unsigned: BTreeMap<LogId, u64>,
+    pending_confirmations: BTreeMap<LogId, u64>,
     withdrawn: BTreeMap<NodeHash, u64>,
     closed_at: Option<u64>,
-    left: Option<DestructionStatus>,
-    accounts: DisposalTracker,
+    declared_destruction: Option<DestructionStatus>,
+    disposals: DisposalTracker,
     out: RecordsReplay,
 }
 
@@ -189,11 +189,11 @@ impl<'a, 'c> RecordChecker<'a, 'c> {
             bundle,
             log: listed.log,
             size: listed.size.0,
-            shown: listed.own && !cx.public_only,
-            own: listed.own,
+            expects_private_records: listed.own && !cx.public_only,
+            is_own_log: listed.own,
             has_audit: bundle.has_audit_parts(&listed.log),
             audiences: AudienceChecker::new(cx.consortium, listed.log, hub_id),
-            by: hub_name,
+            hub_name,
             owner,
             prologue,
             heads: HeadsTable::new(),
@@ -202,13 +202,13 @@ impl<'a, 'c> RecordChecker<'a, 'c> {
             current_release: None,
             roster_order: RosterOrder::new(cx.chain.as_ref()),
             openings: AbsentOpenings::default(),
-            unsigned: BTreeMap::new(),
+            pending_confirmations: BTreeMap::new(),
             withdrawn: BTreeMap::new(),
             closed_at: None,
-            left: None,
-            accounts: DisposalTracker::default(),
+            declared_destruction: None,
+            disposals: DisposalTracker::default(),
             out: RecordsReplay {
-                selection: ExpectedRecords::of(cx, bundle, listed),
+                selection: ExpectedRecords::for_log(cx, bundle, listed),
                 facts: RetainedLogRecords::new(cx.keep),
                 ..RecordsReplay::default()
             },
@@ -218,7 +218,7 @@ impl<'a, 'c> RecordChecker<'a, 'c> {
     /// Checks the next leaf of the log, and its record if the sidecar `item` reveals it.
     ///
     /// Faults become findings. An error means only that the bundle could not be read.
-    pub(crate) fn take(
+    pub(crate) fn check_leaf(
         &mut self,
         index: u64,
         leaf: &Leaf,
@@ -229,8 +229,8 @@ impl<'a, 'c> RecordChecker<'a, 'c> {
         self.out.silences.extend(self.silence.observe(leaf));
 
         let current = IndexedLeaf { index, leaf, header: item.and_then(|item| item.header.as_deref()) };
-        if let Some(kind) = misplaced(index, leaf.kind, self.prologue.is_some()) {
-            self.invalid(&current, format!("misplaced or missing {kind} at leaf {index}"));
+        if let Some(kind) = find_misplaced_kind(index, leaf.kind, self.prologue.is_some()) {
+            self.report_invalid(&current, format!("misplaced or missing {kind} at leaf {index}"));
         }
 
         // Check the entry as other hubs see it: with its header, and with its opening only if that is public.
@@ -240,12 +240,12 @@ impl<'a, 'c> RecordChecker<'a, 'c> {
             let opening = if is_public { opening.cloned() } else { None };
             let entry = Entry { leaf: *leaf, header: item.and_then(|item| item.header.clone()), opening };
             if let Err(error) = entry.check(&self.cx.consortium, &self.log) {
-                self.invalid(&current, format_error(&error));
+                self.report_invalid(&current, format_error(&error));
                 return Ok(());
             }
         }
         if !leaf.kind.is_known() {
-            self.unknown(&current, &format!("leaf {}", leaf.kind));
+            self.report_unknown(&current, &format!("leaf {}", leaf.kind));
         }
 
         let is_slot = match opening {
@@ -253,11 +253,11 @@ impl<'a, 'c> RecordChecker<'a, 'c> {
                 self.check_public_opening(&current, opening, tree)?;
                 false
             }
-            Some(opening) => self.private(&current, opening, tree)? == Some(RecordKind::Slot),
+            Some(opening) => self.check_private_opening(&current, opening, tree)? == Some(RecordKind::Slot),
             None => {
                 self.record_absent_opening(&current);
                 // A legitimately undisclosed PRIVATE leaf may be a time-slot leaf.
-                leaf.kind == LeafKind::Private && (self.out.selection.excuses(index) || !self.shown)
+                leaf.kind == LeafKind::Private && (self.out.selection.may_omit(index) || !self.expects_private_records)
             }
         };
         if leaf.kind == LeafKind::Withdraw {
@@ -279,20 +279,20 @@ impl<'a, 'c> RecordChecker<'a, 'c> {
         tree: &TreeBuilder<'_>,
     ) -> Result<(), BundleReadError> {
         if self.has_audit
-            && let Err(fault) = self.audit_part(current, opening)?
+            && let Err(fault) = self.read_audit_part(current, opening)?
         {
-            self.invalid(current, fault);
+            self.report_invalid(current, fault);
         }
 
         self.current_release = None;
-        self.public(current, opening, tree);
+        self.check_public_record(current, opening, tree);
         Ok(())
     }
 
     /// Records that a valid checkpoint covers all leaves so far, which makes the confirmations in them count.
-    pub(crate) fn signed(&mut self, size: u64) {
+    pub(crate) fn mark_signed_up_to(&mut self, size: u64) {
         self.out.signed_size = size;
-        self.out.confirmed.append(&mut self.unsigned);
+        self.out.confirmed.append(&mut self.pending_confirmations);
     }
 
     /// Runs the checks that need the whole log.
@@ -305,10 +305,10 @@ impl<'a, 'c> RecordChecker<'a, 'c> {
             }
         }
 
-        self.account_for_openings();
+        self.report_absent_openings();
         self.finish_views();
         self.finish_transfers();
-        self.out.departure = self.departure();
+        self.out.departure = self.check_departure();
         self.check_withdrawals();
         self.check_evidence_files()?;
 
@@ -318,7 +318,7 @@ impl<'a, 'c> RecordChecker<'a, 'c> {
     }
 
     /// Records an event about leaf `target` of `log`, if the bundle of that log's owner is available.
-    fn note_event(
+    fn record_event(
         &mut self,
         current: &IndexedLeaf<'_>,
         log: LogId,
@@ -328,35 +328,41 @@ impl<'a, 'c> RecordChecker<'a, 'c> {
         if let Some(owner) = &self.owner
             && self.cx.opened.contains(&log)
         {
-            self.out.facts.event(log, LeafEvent { target: target.0, by: owner.hub, leaf: current.index, time, kind });
+            self.out
+                .facts
+                .record_event(log, LeafEvent { target: target.0, by: owner.hub, leaf: current.index, time, kind });
         }
     }
 
     /// Reports data from a newer version as INCOMPLETE: the log's signatures cover it, but its content cannot be checked.
-    fn unknown(&mut self, current: &IndexedLeaf<'_>, message: &str) {
+    fn report_unknown(&mut self, current: &IndexedLeaf<'_>, message: &str) {
         let message = format!("{message} is not known to this auditor and was not replayed; use a newer cresset-audit");
         self.accumulator.findings.of_leaf(Verdict::Incomplete, &self.log, current.index, message);
     }
 
     /// Reports that a private record is missing, unless the leaf that needs it is outside the audited period.
-    fn not_shown(&mut self, index: u64, message: &str) {
+    fn report_missing_record(&mut self, index: u64, message: &str) {
         if self.out.selection.period.contains(&index) {
             self.accumulator.findings.of_leaf(Verdict::Incomplete, &self.log, index, message);
         }
     }
 
-    fn invalid(&mut self, current: &IndexedLeaf<'_>, message: impl AsRef<str>) {
-        self.accumulator.findings.of_leaf(Verdict::Invalid, &self.log, current.index, plain(message.as_ref()));
+    fn report_invalid(&mut self, current: &IndexedLeaf<'_>, message: impl AsRef<str>) {
+        self.accumulator.findings.of_leaf(Verdict::Invalid, &self.log, current.index, sanitise(message.as_ref()));
     }
 
     /// Returns the value, or reports the error as an INVALID leaf.
-    fn or_invalid<T>(&mut self, current: &IndexedLeaf<'_>, result: Result<T, impl std::error::Error>) -> Option<T> {
-        result.inspect_err(|error| self.invalid(current, format_error(error))).ok()
+    fn ok_or_report_invalid<T>(
+        &mut self,
+        current: &IndexedLeaf<'_>,
+        result: Result<T, impl std::error::Error>,
+    ) -> Option<T> {
+        result.inspect_err(|error| self.report_invalid(current, format_error(error))).ok()
     }
 }
 
 /// Returns the leaf kind that is misplaced or missing here. GENESIS belongs at indexes 0 and 1, and CONTINUES at index 2.
-fn misplaced(index: u64, kind: LeafKind, continues: bool) -> Option<LeafKind> {
+fn find_misplaced_kind(index: u64, kind: LeafKind, continues: bool) -> Option<LeafKind> {
     if (kind == LeafKind::Genesis) != (index < 2) {
         return Some(LeafKind::Genesis);
     }

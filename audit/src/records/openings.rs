@@ -32,7 +32,7 @@ pub(super) struct AbsentOpeningsSummary {
 
 impl AbsentOpenings {
     /// Must be called with ascending indexes.
-    pub(super) fn note_missing(&mut self, index: u64) {
+    pub(super) fn record_missing(&mut self, index: u64) {
         if let Some((_, end)) = self.runs.last_mut().filter(|(_, end)| *end == index) {
             *end = index + 1;
         } else if self.runs.len() < RUNS_MAX {
@@ -42,30 +42,35 @@ impl AbsentOpenings {
         }
     }
 
-    pub(super) fn note_view(&mut self, index: u64) {
+    pub(super) fn record_view(&mut self, index: u64) {
         self.views.insert(index);
     }
 
     /// Records an ERASE of leaf `index`. Ignored if the bundle still contains that leaf's commitment opening.
-    pub(super) fn note_erased(&mut self, index: u64) {
+    pub(super) fn record_erased(&mut self, index: u64) {
         let run = self.runs.get(self.runs.partition_point(|(_, end)| *end <= index));
         if run.is_some_and(|(start, _)| *start <= index) {
             self.erased.insert(index);
         }
     }
 
-    pub(super) fn all_shown(&self) -> bool {
+    pub(super) fn is_empty(&self) -> bool {
         self.runs.is_empty()
     }
 
-    pub(super) fn account(&self) -> AbsentOpeningsSummary {
+    pub(super) fn summarise(&self) -> AbsentOpeningsSummary {
         let absent: u64 = self.runs.iter().map(|(start, end)| end - start).sum();
         let erased = self.erased.len() as u64;
         let unexcused = self.erased.difference(&self.views).copied().collect();
-        AbsentOpeningsSummary { missing: absent - erased + self.overflow, ranges: self.ranges(), erased, unexcused }
+        AbsentOpeningsSummary {
+            missing: absent - erased + self.overflow,
+            ranges: self.format_missing_ranges(),
+            erased,
+            unexcused,
+        }
     }
 
-    fn ranges(&self) -> String {
+    fn format_missing_ranges(&self) -> String {
         let mut ranges = Vec::new();
         for &(mut start, end) in &self.runs {
             for stop in self.erased.range(start..end).copied().chain([end]) {
@@ -89,10 +94,10 @@ mod tests {
     #[test]
     fn an_erase_counts_only_for_an_absent_opening_and_excuses_only_a_view() {
         let mut openings = AbsentOpenings::default();
-        [4, 5, 6, 7, 9, 12].into_iter().for_each(|index| openings.note_missing(index));
-        openings.note_view(6);
-        [6, 8, 12, 13].into_iter().for_each(|index| openings.note_erased(index));
-        let account = openings.account();
+        [4, 5, 6, 7, 9, 12].into_iter().for_each(|index| openings.record_missing(index));
+        openings.record_view(6);
+        [6, 8, 12, 13].into_iter().for_each(|index| openings.record_erased(index));
+        let account = openings.summarise();
         assert_eq!((account.missing, account.ranges.as_str()), (4, "4-5, 7, 9"));
         assert_eq!((account.erased, account.unexcused), (2, vec![12]));
     }

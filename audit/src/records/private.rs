@@ -18,44 +18,44 @@ impl RecordChecker<'_, '_> {
     /// Verifies that `opening` is the private record that the leaf commits to, and then checks its content.
     ///
     /// Returns the record's kind, or `None` if the record is unknown or does not belong to the leaf.
-    pub(super) fn private(
+    pub(super) fn check_private_opening(
         &mut self,
         current: &IndexedLeaf<'_>,
         opening: &Opening,
         tree: &TreeBuilder<'_>,
     ) -> Result<Option<RecordKind>, BundleReadError> {
-        if !self.own {
-            self.invalid(current, "unexpected private opening for another hub's log");
+        if !self.is_own_log {
+            self.report_invalid(current, "unexpected private opening for another hub's log");
             return Ok(None);
         }
         if let Err(error) = opening.check(&self.cx.consortium, &self.log, current.leaf) {
-            self.invalid(current, format_error(&error));
+            self.report_invalid(current, format_error(&error));
             return Ok(None);
         }
 
         // A record from a newer version cannot be interpreted, but its audit part must still match.
         let kind = RecordKind::of_share(&opening.share);
         if kind.is_none() || !current.leaf.kind.is_known() {
-            if let Err(fault) = self.audit_part(current, opening)? {
-                self.invalid(current, fault);
+            if let Err(fault) = self.read_audit_part(current, opening)? {
+                self.report_invalid(current, fault);
             } else if current.leaf.kind.is_known() {
-                self.unknown(current, "the kind of its record");
+                self.report_unknown(current, "the kind of its record");
             }
             return Ok(None);
         }
 
         let Some(kind) = kind.filter(|kind| kind.rule(current.leaf.kind).is_some()) else {
-            self.invalid(current, format!("this kind of record is not allowed in a {} leaf", current.leaf.kind));
+            self.report_invalid(current, format!("this kind of record is not allowed in a {} leaf", current.leaf.kind));
             return Ok(None);
         };
         *self.out.counts.private_openings.entry(format!("{kind:?}")).or_default() += 1;
 
-        match self.audit_part(current, opening)? {
+        match self.read_audit_part(current, opening)? {
             Ok(part) => {
                 let audit = part.as_ref().map(|part| part.audit.as_slice());
                 self.check_private_record(current, kind, opening, audit, tree);
             }
-            Err(fault) => self.invalid(current, fault),
+            Err(fault) => self.report_invalid(current, fault),
         }
         Ok(Some(kind))
     }
@@ -75,27 +75,27 @@ impl RecordChecker<'_, '_> {
         }
 
         match kind {
-            RecordKind::Publish => self.publish(current, opening, audit),
-            RecordKind::Release => self.release(current, opening, audit, tree),
-            RecordKind::KeyGrant => self.key_grant(current, opening),
-            RecordKind::Withdraw => self.withdraw(current, opening, audit, tree),
-            RecordKind::Slot => self.slot(current, opening, audit),
-            RecordKind::AlertAck => self.out.alerts.note_step(current.index, current.leaf.time.0, &opening.share),
-            RecordKind::Transfer => self.transfer(current, opening, audit),
-            RecordKind::Fetch => self.fetch(current, opening),
+            RecordKind::Publish => self.check_publish(current, opening, audit),
+            RecordKind::Release => self.check_release(current, opening, audit, tree),
+            RecordKind::KeyGrant => self.check_key_grant(current, opening),
+            RecordKind::Withdraw => self.check_withdraw_record(current, opening, audit, tree),
+            RecordKind::Slot => self.check_slot(current, opening, audit),
+            RecordKind::AlertAck => self.out.alerts.record_step(current.index, current.leaf.time.0, &opening.share),
+            RecordKind::Transfer => self.check_transfer(current, opening, audit),
+            RecordKind::Fetch => self.record_fetch(current, opening),
             _ => {}
         }
 
         // The handlers for Publish, Release and Slot records report a missing auditor-only part themselves.
         if audit.is_none() && !matches!(kind, RecordKind::Publish | RecordKind::Release | RecordKind::Slot) {
             let fault = format!("the audit part of this {kind:?} record is not shown");
-            self.not_shown(current.index, &fault);
+            self.report_missing_record(current.index, &fault);
         }
     }
 
     /// Reads and verifies a record's auditor-only part, if the bundle has it. The inner error says why it is
     /// invalid.
-    pub(super) fn audit_part(
+    pub(super) fn read_audit_part(
         &self,
         current: &IndexedLeaf<'_>,
         opening: &Opening,
@@ -111,12 +111,12 @@ impl RecordChecker<'_, '_> {
 
     /// Accounts for a leaf whose record the bundle does not reveal.
     pub(super) fn record_absent_opening(&mut self, current: &IndexedLeaf<'_>) {
-        if self.out.selection.excuses(current.index) {
+        if self.out.selection.may_omit(current.index) {
             self.out.counts.openings_out_of_scope += 1;
         } else {
-            self.openings.note_missing(current.index);
+            self.openings.record_missing(current.index);
         }
-        self.unopened_view(current);
+        self.attribute_unopened_leaf(current);
 
         // An audit part can be verified only against its opening.
         if self.has_audit && self.bundle.manifest().file(&LogPaths(self.log).audit(LeafIndex(current.index))).is_some()
@@ -127,12 +127,12 @@ impl RecordChecker<'_, '_> {
     }
 
     /// Counts the private records that the bundle lacks, and reports them if it should contain them.
-    pub(super) fn account_for_openings(&mut self) {
-        let absent = self.openings.account();
+    pub(super) fn report_absent_openings(&mut self) {
+        let absent = self.openings.summarise();
         self.out.counts.erased = absent.erased;
         self.out.unopened_count = absent.missing + absent.erased + self.out.counts.openings_out_of_scope;
         self.out.unopened = absent.ranges;
-        if !self.shown {
+        if !self.expects_private_records {
             return;
         }
 
@@ -146,7 +146,7 @@ impl RecordChecker<'_, '_> {
 
             // The bundle's signature says whether the hub limited the export on purpose.
             let signature = self.cx.signatures.get(&self.bundle.digest());
-            if let Some(options) = signature.and_then(VerifiedBundleSignature::scope_options) {
+            if let Some(options) = signature.and_then(VerifiedBundleSignature::format_scope_options) {
                 let message = format!(
                     "its hub exported only a part: ask for a whole bundle, or audit that part with `{options}`"
                 );

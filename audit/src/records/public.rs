@@ -16,52 +16,52 @@ use crate::verdict::Verdict;
 
 impl RecordChecker<'_, '_> {
     /// Decodes a public record, and checks it against the roster chain and the other logs.
-    pub(super) fn public(&mut self, current: &IndexedLeaf<'_>, opening: &Opening, tree: &TreeBuilder<'_>) {
+    pub(super) fn check_public_record(&mut self, current: &IndexedLeaf<'_>, opening: &Opening, tree: &TreeBuilder<'_>) {
         let share = match PublicShare::decode(current.leaf, &self.log, &opening.share) {
             Ok(share) => share,
             // The caller has already reported the unknown leaf kind.
             Err(_) if !current.leaf.kind.is_known() => return,
             Err(ShareError::Codec(kind, CodecError::UnknownContent)) => {
-                return self.unknown(current, &format!("a field of its {kind} record"));
+                return self.report_unknown(current, &format!("a field of its {kind} record"));
             }
-            Err(error) => return self.invalid(current, format_error(&error)),
+            Err(error) => return self.report_invalid(current, format_error(&error)),
         };
 
         match share {
             PublicShare::Genesis(share) if u64::from(share.copy) != current.index => {
-                self.invalid(current, "the GENESIS copy number does not match its leaf index");
+                self.report_invalid(current, "the GENESIS copy number does not match its leaf index");
             }
             PublicShare::KeyEpoch(share) => {
-                self.roster(current, share.roster_version, share.roster_digest);
+                self.check_roster_reference(current, share.roster_version, share.roster_digest);
                 if let Some(rosters) = &self.cx.chain
-                    && !crate::membership::lists_epoch(rosters, &self.log, &share, current.leaf.time)
+                    && !crate::membership::is_key_epoch_listed(rosters, &self.log, &share, current.leaf.time)
                 {
-                    self.invalid(current, "KEY_EPOCH names a key that its roster does not list for this time");
+                    self.report_invalid(current, "KEY_EPOCH names a key that its roster does not list for this time");
                 }
             }
             PublicShare::Policy(share) => {
-                self.out.policies.take(current.index, current.leaf.time.0, share, &self.cx.policies);
+                self.out.policies.record_change(current.index, current.leaf.time.0, share, &self.cx.policies);
             }
-            PublicShare::Roster(share) => self.roster(current, share.version, share.digest),
+            PublicShare::Roster(share) => self.check_roster_reference(current, share.version, share.digest),
             PublicShare::Heads(share) => {
-                self.roster(current, share.roster_version, share.roster_digest);
-                self.roster_order.note_heads();
-                self.heads(current, &share.heads);
+                self.check_roster_reference(current, share.roster_version, share.roster_digest);
+                self.roster_order.record_heads_leaf();
+                self.check_heads(current, &share.heads);
             }
-            PublicShare::Evidence(share) => self.evidence(Some(current.index), &share),
+            PublicShare::Evidence(share) => self.check_fork_evidence(Some(current.index), &share),
             PublicShare::Close(share) => {
                 self.closed_at = Some(current.index);
-                self.left = share.destruction;
+                self.declared_destruction = share.destruction;
             }
             PublicShare::Continues(share) => self.check_continuation(current, &share),
-            PublicShare::Erase(share) => self.erase(current, &share, tree),
+            PublicShare::Erase(share) => self.check_erase_record(current, &share, tree),
             _ => {}
         }
     }
 
     /// Checks that a CONTINUES record names the same end of the previous log as the manifest, and as that log itself.
     fn check_continuation(&mut self, current: &IndexedLeaf<'_>, share: &ContinuesShare) {
-        self.roster(current, share.roster_version, share.roster_digest);
+        self.check_roster_reference(current, share.roster_version, share.roster_digest);
 
         let matches_manifest = self.prologue.as_ref().is_some_and(|previous| {
             previous.log == share.log
@@ -70,60 +70,60 @@ impl RecordChecker<'_, '_> {
                 && previous.origin == share.origin
         });
         if !matches_manifest {
-            self.invalid(current, "CONTINUES record does not match the log's manifest");
+            self.report_invalid(current, "CONTINUES record does not match the log's manifest");
         }
 
-        self.predecessor(current, &share.log, share.size, share.root);
+        self.check_predecessor_root(current, &share.log, share.size, share.root);
     }
 
-    fn heads(&mut self, current: &IndexedLeaf<'_>, heads: &[LogHead]) {
+    fn check_heads(&mut self, current: &IndexedLeaf<'_>, heads: &[LogHead]) {
         for head in heads {
             if self.heads.get(&head.log).is_some_and(|known| known.size > head.size) {
-                self.invalid(current, format!("HEADS reports a smaller size than before for log {}", head.log));
+                self.report_invalid(current, format!("HEADS reports a smaller size than before for log {}", head.log));
             }
             self.heads.advance(*head);
             self.compare_head(current, head);
         }
         if self.heads.root() != current.leaf.binding {
-            self.invalid(current, "the HEADS record does not match its leaf");
+            self.report_invalid(current, "the HEADS record does not match its leaf");
         }
     }
 
     /// Compares the size and root hash that this hub recorded for another log with the bundles' copy of that log.
     fn compare_head(&mut self, current: &IndexedLeaf<'_>, head: &LogHead) {
-        self.out.named.insert(head.log, head.size.0);
+        self.out.reported_sizes.insert(head.log, head.size.0);
         let Some(root) = self.cx.trees.get(&head.log).and_then(|tree| tree.root_at(head.size)) else {
             self.out.counts.heads_not_compared += 1;
             return;
         };
         if root == head.root {
             self.out.counts.heads_compared += 1;
-            self.unsigned.insert(head.log, head.size.0);
+            self.pending_confirmations.insert(head.log, head.size.0);
         } else {
             let message = format!(
                 "leaf {} of {} confirms another root of this log at size {}",
-                current.index, self.by, head.size
+                current.index, self.hub_name, head.size
             );
             self.accumulator.findings.of_log(Verdict::Diverged, &head.log, message);
         }
     }
 
-    fn roster(&mut self, current: &IndexedLeaf<'_>, version: RosterVersion, digest: RosterDigest) {
+    fn check_roster_reference(&mut self, current: &IndexedLeaf<'_>, version: RosterVersion, digest: RosterDigest) {
         let Some(rosters) = self.cx.chain.as_ref() else { return };
-        self.roster_order.note(version, digest, current.index, current.leaf.time);
-        if let Err((verdict, message)) = crate::membership::named(rosters, version, digest) {
+        self.roster_order.record_reference(version, digest, current.index, current.leaf.time);
+        if let Err((verdict, message)) = crate::membership::find_referenced_roster(rosters, version, digest) {
             self.accumulator.findings.of_leaf(verdict, &self.log, current.index, message);
         }
         // The newest roster determines which hubs must witness logs, so report its absence even if this log is out of scope.
         if version > rosters.current().version() {
-            self.accumulator.findings.weigh_in_any_scope(Verdict::Incomplete);
+            self.accumulator.findings.worsen_overall_verdict(Verdict::Incomplete);
         }
     }
 
     /// Verifies fork evidence. Valid evidence marks the accused log as DIVERGED, whichever log contains it.
-    fn evidence(&mut self, index: Option<u64>, share: &EvidenceShare) {
+    fn check_fork_evidence(&mut self, index: Option<u64>, share: &EvidenceShare) {
         let rosters = self.cx.chain.as_ref().ok_or_else(|| "no roster is available to verify it".to_owned());
-        match rosters.and_then(|rosters| crate::membership::judge(rosters, share)) {
+        match rosters.and_then(|rosters| crate::membership::verify_fork_evidence(rosters, share)) {
             Ok(fork) => {
                 let older_size = fork.older.checkpoint.size;
                 let newer_size = fork.newer.checkpoint.size;
@@ -145,7 +145,7 @@ impl RecordChecker<'_, '_> {
         for path in self.bundle.below(&prefix) {
             let bytes = self.bundle.require(path)?;
             match codec::decode::<EvidenceShare>(&bytes, SHARE_BYTES_MAX) {
-                Ok(share) => self.evidence(None, &share),
+                Ok(share) => self.check_fork_evidence(None, &share),
                 Err(error) => {
                     let message = format!("`{path}` is not valid evidence: {}", format_error(&error));
                     self.accumulator.findings.of_log(Verdict::Invalid, &self.log, message);
@@ -155,7 +155,7 @@ impl RecordChecker<'_, '_> {
         Ok(())
     }
 
-    fn predecessor(&mut self, current: &IndexedLeaf<'_>, log: &LogId, size: TreeSize, root: NodeHash) {
+    fn check_predecessor_root(&mut self, current: &IndexedLeaf<'_>, log: &LogId, size: TreeSize, root: NodeHash) {
         let known = self.cx.trees.get(log).and_then(|tree| tree.root_at(size));
         if known.is_some_and(|known| known != root) {
             let message = format!(

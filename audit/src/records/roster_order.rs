@@ -29,7 +29,13 @@ impl RosterOrder {
     }
 
     /// Records that the leaf at `index` refers to a roster.
-    pub(super) fn note(&mut self, version: RosterVersion, digest: RosterDigest, index: u64, time: UnixSeconds) {
+    pub(super) fn record_reference(
+        &mut self,
+        version: RosterVersion,
+        digest: RosterDigest,
+        index: u64,
+        time: UnixSeconds,
+    ) {
         let is_newer = self.first_named.last_key_value().is_none_or(|(newest, _)| version > *newest);
         if is_newer && self.in_force.contains(&digest) {
             self.first_named.insert(version, RosterMention { index, time, heads_before: self.heads });
@@ -37,12 +43,12 @@ impl RosterOrder {
     }
 
     /// Returns the newest roster version that the log referred to before `time`.
-    pub(super) fn named_before(&self, time: UnixSeconds) -> RosterVersion {
+    pub(super) fn newest_version_before(&self, time: UnixSeconds) -> RosterVersion {
         let named = self.first_named.iter().rfind(|(_, named)| named.time < time);
         named.map(|(version, _)| *version).unwrap_or_default()
     }
 
-    pub(super) fn note_heads(&mut self) {
+    pub(super) fn record_heads_leaf(&mut self) {
         self.heads += 1;
     }
 

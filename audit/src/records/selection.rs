@@ -17,7 +17,7 @@ pub(crate) struct ExpectedRecords {
 }
 
 impl ExpectedRecords {
-    pub(super) fn of(cx: &ReplayContext<'_>, bundle: &Bundle<'_>, listed: &BundledLog) -> Self {
+    pub(super) fn for_log(cx: &ReplayContext<'_>, bundle: &Bundle<'_>, listed: &BundledLog) -> Self {
         if !listed.own {
             return Self { period: 0..listed.size.0, is_by_hub: false };
         }
@@ -32,11 +32,11 @@ impl ExpectedRecords {
         };
 
         let signed = cx.signatures.get(&bundle.digest());
-        Self { period, is_by_hub: signed.is_some_and(|signed| signed.selects_for(&cx.concerning, &cx.period)) }
+        Self { period, is_by_hub: signed.is_some_and(|signed| signed.covers_selection(&cx.concerning, &cx.period)) }
     }
 
     /// Whether the bundle may omit this leaf's private record.
-    pub(super) fn excuses(&self, index: u64) -> bool {
+    pub(super) fn may_omit(&self, index: u64) -> bool {
         self.is_by_hub || !self.period.contains(&index)
     }
 }

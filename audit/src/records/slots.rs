@@ -10,37 +10,39 @@ use cresset_protocol::log::slot::{ReceiptOutcome, SlotAudit, SlotShare, SlotStat
 use super::{IndexedLeaf, Receipt, RecordChecker};
 use crate::departure::DepartureDeclaration;
 use crate::facts::LeafEventKind;
-use crate::formatting::plain;
+use crate::formatting::sanitise;
 use crate::journey::JourneyStep;
 use crate::verdict::Verdict;
 
 impl RecordChecker<'_, '_> {
-    pub(super) fn slot(&mut self, current: &IndexedLeaf<'_>, opening: &Opening, audit: Option<&[u8]>) {
-        let Some(share) = self.or_invalid(current, codec::decode::<SlotShare>(&opening.share, SHARE_BYTES_MAX)) else {
+    pub(super) fn check_slot(&mut self, current: &IndexedLeaf<'_>, opening: &Opening, audit: Option<&[u8]>) {
+        let Some(share) =
+            self.ok_or_report_invalid(current, codec::decode::<SlotShare>(&opening.share, SHARE_BYTES_MAX))
+        else {
             return;
         };
         let Some(audit) = audit else {
-            return self.not_shown(current.index, "this time slot's statements are not in the bundle");
+            return self.report_missing_record(current.index, "this time slot's statements are not in the bundle");
         };
 
         let rebuilt = SlotAudit::decode(audit).and_then(|part| Ok((part.slot(share.start)?, part)));
-        let Some((slot, part)) = self.or_invalid(current, rebuilt) else { return };
+        let Some((slot, part)) = self.ok_or_report_invalid(current, rebuilt) else { return };
         if slot.share(share.suite) != share {
-            return self.invalid(current, "the statements do not match the time slot's commitment");
+            return self.report_invalid(current, "the statements do not match the time slot's commitment");
         }
 
         for statement in &part.statements {
-            self.statement(current, statement);
+            self.check_statement(current, statement);
         }
     }
 
     /// Records a statement about a leaf of another log, and checks the leaf's hash if that log is available.
-    fn statement(&mut self, current: &IndexedLeaf<'_>, statement: &SlotStatement) {
+    fn check_statement(&mut self, current: &IndexedLeaf<'_>, statement: &SlotStatement) {
         self.out.counts.statements += 1;
-        self.accounts.note(statement);
+        self.disposals.record_statement(statement);
 
         let target = *statement.target();
-        if let Some(actual_hash) = self.cx.trees.get(&target.log).and_then(|tree| tree.leaf(target.index))
+        if let Some(actual_hash) = self.cx.trees.get(&target.log).and_then(|tree| tree.leaf_hash_at(target.index))
             && actual_hash != target.leaf
         {
             let message =
@@ -57,25 +59,25 @@ impl RecordChecker<'_, '_> {
             let index = target.index.0;
             self.out.receipts.push(Receipt { log, index, slot: current.index, time: *time, accepted });
         }
-        self.note_event(current, target.log, target.index, LeafEventKind::of(statement));
+        self.record_event(current, target.log, target.index, LeafEventKind::from_statement(statement));
 
         // Object histories are built only for logs whose owner's bundle is available.
         if !self.cx.opened.contains(&target.log) {
             return;
         }
         let (message, time) = describe_statement(statement);
-        let step = JourneyStep { by: self.by.clone(), index: current.index, time: time.0, what: message };
+        let step = JourneyStep { by: self.hub_name.clone(), index: current.index, time: time.0, what: message };
         self.accumulator.statements.add(target.log, target.index.0, step);
     }
 
     /// Checks the declaration of a departing hub against its own statements.
-    pub(super) fn departure(&mut self) -> Option<DepartureDeclaration> {
+    pub(super) fn check_departure(&mut self) -> Option<DepartureDeclaration> {
         let index = self.closed_at?;
-        let declared = self.left?;
+        let declared = self.declared_destruction?;
 
-        let account = if self.shown {
+        let account = if self.expects_private_records {
             let has_gaps = self.out.counts.openings_missing + self.out.counts.openings_out_of_scope > 0;
-            let (account, faults) = self.accounts.judge(declared, has_gaps);
+            let (account, faults) = self.disposals.check_declaration(declared, has_gaps);
             for (verdict, message) in faults {
                 self.accumulator.findings.of_leaf(verdict, &self.log, index, message);
             }
@@ -91,11 +93,11 @@ impl RecordChecker<'_, '_> {
 fn describe_statement(statement: &SlotStatement) -> (String, UnixSeconds) {
     match statement {
         SlotStatement::Receive { outcome, at, reason, .. } => {
-            let reason = reason.as_deref().map_or(String::new(), |reason| format!(" ({})", plain(reason)));
+            let reason = reason.as_deref().map_or(String::new(), |reason| format!(" ({})", sanitise(reason)));
             (format!("received: {outcome:?}{reason}"), *at)
         }
         SlotStatement::Erase { extent, cause, at, kept_on, .. } => {
-            let ground = kept_on.as_deref().map_or(String::new(), |ground| format!(", kept on {}", plain(ground)));
+            let ground = kept_on.as_deref().map_or(String::new(), |ground| format!(", kept on {}", sanitise(ground)));
             (format!("erased: {extent:?}, {cause:?}{ground}"), *at)
         }
         SlotStatement::Ack { at, .. } => ("acknowledged".to_owned(), *at),

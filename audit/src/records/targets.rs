@@ -9,65 +9,65 @@ use cresset_protocol::log::slot::LeafRef;
 
 use super::{IndexedLeaf, RecordChecker};
 use crate::facts::LeafEventKind;
-use crate::formatting::plain;
+use crate::formatting::sanitise;
 use crate::journey::JourneyStep;
-use crate::membership::log_entry;
+use crate::membership::find_log_entry;
 use crate::tiles::{ReplayedTree, TreeBuilder};
 use crate::verdict::Verdict;
 
 impl RecordChecker<'_, '_> {
     /// Checks that a WITHDRAW record refers to an earlier leaf of this hub, and adds it to that object's history.
-    pub(super) fn withdraw(
+    pub(super) fn check_withdraw_record(
         &mut self,
         current: &IndexedLeaf<'_>,
         opening: &Opening,
         audit: Option<&[u8]>,
         tree: &TreeBuilder<'_>,
     ) {
-        let Some(share) = self.or_invalid(current, WithdrawShare::decode(&opening.share)) else { return };
+        let Some(share) = self.ok_or_report_invalid(current, WithdrawShare::decode(&opening.share)) else { return };
 
         // A WITHDRAW leaf shows target and reason in public, so they must agree with the private record.
         let matches_leaf =
             current.leaf.binding.0 == share.target_leaf.0 && current.leaf.flags.withdraw == Some(share.reason.0);
         if current.leaf.kind == LeafKind::Withdraw && !matches_leaf {
-            self.invalid(current, "WITHDRAW and its leaf name different targets or reasons");
+            self.report_invalid(current, "WITHDRAW and its leaf name different targets or reasons");
         }
 
         let target = LeafRef { log: self.log, index: share.target, leaf: share.target_leaf };
-        if !self.target(current, &target, share.target_log, tree) {
+        if !self.check_target(current, &target, share.target_log, tree) {
             return;
         }
 
         // The auditor-only part is the reason in free text.
-        let reason = audit.filter(|text| !text.is_empty()).map(|text| plain(&String::from_utf8_lossy(text)).into());
+        let reason = audit.filter(|text| !text.is_empty()).map(|text| sanitise(&String::from_utf8_lossy(text)).into());
         let event = (LeafEventKind::Withdrawn(share.reason.0, reason), current.leaf.time.0);
-        self.note_event(current, share.target_log.unwrap_or(self.log), share.target, event);
+        self.record_event(current, share.target_log.unwrap_or(self.log), share.target, event);
 
         // `target_log` is set only if the target is in an earlier generation of the log.
         if share.target_log.is_none() {
-            self.out.attachments.note_withdrawal(share.target.0);
-            self.about_own(current, share.target.0, format!("withdrawn ({:?})", share.reason.0));
+            self.out.attachments.record_withdrawal(share.target.0);
+            self.add_journey_step(current, share.target.0, format!("withdrawn ({:?})", share.reason.0));
         }
     }
 
-    pub(super) fn erase(&mut self, current: &IndexedLeaf<'_>, share: &EraseShare, tree: &TreeBuilder<'_>) {
+    pub(super) fn check_erase_record(&mut self, current: &IndexedLeaf<'_>, share: &EraseShare, tree: &TreeBuilder<'_>) {
         let target = LeafRef { log: self.log, index: share.target, leaf: NodeHash(current.leaf.binding.0) };
-        if !self.target(current, &target, share.target_log, tree) {
+        if !self.check_target(current, &target, share.target_log, tree) {
             return;
         }
 
         let event = (LeafEventKind::Destroyed(share.cause), share.erased.0);
-        self.note_event(current, share.target_log.unwrap_or(self.log), share.target, event);
+        self.record_event(current, share.target_log.unwrap_or(self.log), share.target, event);
         if share.target_log.is_none() {
             if share.extent == ErasedExtent::PayloadAndOpening {
-                self.openings.note_erased(share.target.0);
+                self.openings.record_erased(share.target.0);
             }
-            self.about_own(current, share.target.0, format!("erased ({:?}, {:?})", share.extent, share.cause));
+            self.add_journey_step(current, share.target.0, format!("erased ({:?}, {:?})", share.extent, share.cause));
         }
     }
 
     /// Checks that the target hash of a record matches an earlier leaf of this log or of an earlier generation.
-    pub(super) fn target(
+    pub(super) fn check_target(
         &mut self,
         current: &IndexedLeaf<'_>,
         target: &LeafRef,
@@ -75,21 +75,21 @@ impl RecordChecker<'_, '_> {
         tree: &TreeBuilder<'_>,
     ) -> bool {
         let is_valid = match earlier_log {
-            None => target.index.0 < current.index && tree.earlier(target.index) == Some(target.leaf),
+            None => target.index.0 < current.index && tree.earlier_leaf_hash(target.index) == Some(target.leaf),
             Some(log) => {
-                let has_leaf = self.cx.trees.get(&log).map(|tree| tree.leaf(target.index) == Some(target.leaf));
-                self.continues(&log) && has_leaf.unwrap_or(true)
+                let has_leaf = self.cx.trees.get(&log).map(|tree| tree.leaf_hash_at(target.index) == Some(target.leaf));
+                self.is_successor_of(&log) && has_leaf.unwrap_or(true)
             }
         };
         if !is_valid {
-            self.invalid(current, format!("its target is not leaf {} of this log", target.index.0));
+            self.report_invalid(current, format!("its target is not leaf {} of this log", target.index.0));
         }
         is_valid
     }
 
     /// Whether this log succeeds `earlier`, as a later log generation of the same hub.
-    fn continues(&self, earlier: &LogId) -> bool {
-        let hub = self.cx.chain.as_ref().and_then(|chain| log_entry(chain, &self.log)).map(|(hub, _)| hub);
+    fn is_successor_of(&self, earlier: &LogId) -> bool {
+        let hub = self.cx.chain.as_ref().and_then(|chain| find_log_entry(chain, &self.log)).map(|(hub, _)| hub);
         let mut before = hub.iter().flat_map(|hub| &hub.logs).take_while(|log| log.id != self.log);
         self.prologue.as_ref().is_some_and(|prologue| prologue.log == *earlier || before.any(|log| log.id == *earlier))
     }
@@ -101,7 +101,7 @@ impl RecordChecker<'_, '_> {
             return;
         }
         let tree = ReplayedTree::new(self.bundle, self.log, TreeSize(self.size));
-        let found = tree.find(&self.withdrawn.keys().copied().collect());
+        let found = tree.find_leaf_indexes(&self.withdrawn.keys().copied().collect());
         for (hash, index) in &self.withdrawn {
             if found.get(hash).is_none_or(|target| target >= index) {
                 let message = "the target of this WITHDRAW is not an earlier leaf";
@@ -110,8 +110,8 @@ impl RecordChecker<'_, '_> {
         }
     }
 
-    fn about_own(&mut self, current: &IndexedLeaf<'_>, target: u64, what: String) {
-        let step = JourneyStep { by: self.by.clone(), index: current.index, time: current.leaf.time.0, what };
-        self.accumulator.journeys.about(&self.log, target, step);
+    fn add_journey_step(&mut self, current: &IndexedLeaf<'_>, target: u64, what: String) {
+        let step = JourneyStep { by: self.hub_name.clone(), index: current.index, time: current.leaf.time.0, what };
+        self.accumulator.journeys.add_step_for_leaf(&self.log, target, step);
     }
 }

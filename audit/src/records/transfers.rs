@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use cresset_federation::{
-    OriginProof, PartnerLinkKind, ReceivingHub, TransferAudit, TransferItem, TransferShare, kept_share,
+    OriginProof, PartnerLinkKind, ReceivingHub, TransferAudit, TransferItem, TransferShare, extract_imported_share,
 };
 use cresset_policy::ReleaseAudit;
 use cresset_protocol::ids::{ConsortiumId, UnixSeconds};
@@ -13,7 +13,7 @@ use cresset_protocol::object::marking::Tlp;
 use cresset_protocol::object::publish_share::PublishShare;
 
 use super::{IndexedLeaf, RecordChecker};
-use crate::formatting::{count, format_error, format_name};
+use crate::formatting::{format_count, format_error, short_format_name};
 use crate::partners::{GRACE_SECONDS, TransferContext};
 use crate::transfers::{ExportedItem, LoggedExport, LoggedImport, OriginProofStatus};
 use crate::verdict::Verdict;
@@ -21,14 +21,14 @@ use crate::verdict::Verdict;
 impl RecordChecker<'_, '_> {
     /// Checks that the roster allowed a transfer file to another consortium, and records each item in it as an
     /// export.
-    pub(super) fn transfer(&mut self, current: &IndexedLeaf<'_>, opening: &Opening, audit: Option<&[u8]>) {
+    pub(super) fn check_transfer(&mut self, current: &IndexedLeaf<'_>, opening: &Opening, audit: Option<&[u8]>) {
         let share = match TransferShare::decode(&opening.share) {
             Ok(share) => share,
-            Err(error) => return self.invalid(current, error.to_string()),
+            Err(error) => return self.report_invalid(current, error.to_string()),
         };
-        let items = match audit.map(|audit| TransferAudit::open(audit, &share)) {
+        let items = match audit.map(|audit| TransferAudit::decode_and_verify(audit, &share)) {
             Some(Ok(audit)) => audit.items,
-            Some(Err(error)) => return self.invalid(current, error.to_string()),
+            Some(Err(error)) => return self.report_invalid(current, error.to_string()),
             // The caller reports that the record's auditor-only part is missing.
             None => return,
         };
@@ -43,12 +43,12 @@ impl RecordChecker<'_, '_> {
         // Withdrawals may be transferred even without an agreement.
         let has_objects = items.iter().any(|item| matches!(item, TransferItem::Object(_)));
         let mut ceiling = link.ceiling_max();
-        if has_objects && let Some(transfer) = self.occasion(current) {
-            match self.ceiling(&transfer, &share) {
+        if has_objects && let Some(transfer) = self.transfer_context(current) {
+            match self.find_tlp_ceiling(&transfer, &share) {
                 Ok(agreed_ceiling) => ceiling = agreed_ceiling,
                 Err(reason) => {
-                    let partner = self.cx.agreements.name(&receiver.consortium);
-                    self.invalid(current, format!("file {file} to `{partner}` has objects, but {reason}"));
+                    let partner = self.cx.agreements.partner_name(&receiver.consortium);
+                    self.report_invalid(current, format!("file {file} to `{partner}` has objects, but {reason}"));
                 }
             }
         }
@@ -58,7 +58,7 @@ impl RecordChecker<'_, '_> {
                 TransferItem::Object(view) => {
                     let root = view.object_root;
                     let origin = view.origin.map_or(self.log, |origin| origin.log);
-                    let format = format_name(&view.media_type).into();
+                    let format = short_format_name(&view.media_type).into();
                     (view.uuid, view.version, ExportedItem::View { root, format, origin, ceiling })
                 }
                 TransferItem::Withdrawal(withdrawal) => {
@@ -72,20 +72,22 @@ impl RecordChecker<'_, '_> {
     }
 
     /// Returns the strictest label that this transfer file was allowed to carry.
-    fn ceiling(&self, transfer: &TransferContext, share: &TransferShare) -> Result<Tlp, &'static str> {
+    fn find_tlp_ceiling(&self, transfer: &TransferContext, share: &TransferShare) -> Result<Tlp, &'static str> {
         if !self.cx.agreements.has_role_for(transfer, share.link) {
             return Err("the hub's roles in the roster do not allow this link type (bridge or air gap)");
         }
         match share.link {
-            PartnerLinkKind::Bridge => {
-                self.cx.agreements.permit(transfer, &share.receiver.consortium).map(|entry| entry.ceiling)
-            }
+            PartnerLinkKind::Bridge => self
+                .cx
+                .agreements
+                .find_permitting_agreement(transfer, &share.receiver.consortium)
+                .map(|entry| entry.ceiling),
             PartnerLinkKind::AirGap => Ok(PartnerLinkKind::AirGap.ceiling_max()),
         }
     }
 
     /// Records a released object's top-level TLP label. If that exceeds a partner's TLP limit, no part may be exported to it.
-    pub(super) fn note_container(&mut self, table: &ReleaseAudit) {
+    pub(super) fn record_container_label(&mut self, table: &ReleaseAudit) {
         let container = table.container_class().and_then(|class| table.classes.get(class as usize));
         if self.cx.agreements.has_bridge
             && let Some(container) = container
@@ -96,7 +98,7 @@ impl RecordChecker<'_, '_> {
     }
 
     /// Checks an import that the hub shared with nobody. It has no PUBLISH leaf, so its `PublishShare` is in the decision table.
-    pub(super) fn kept_import(
+    pub(super) fn check_unshared_import(
         &mut self,
         current: &IndexedLeaf<'_>,
         release: &ReleaseShare,
@@ -106,43 +108,43 @@ impl RecordChecker<'_, '_> {
             return None;
         }
 
-        let bytes = kept_share(table)?;
+        let bytes = extract_imported_share(table)?;
         let is_its_own = |share: &PublishShare| (share.uuid, share.version) == (release.uuid, release.version);
         let Some(share) = PublishShare::from_bytes(&bytes).ok().filter(is_its_own) else {
-            self.invalid(current, "the import in its decision table is malformed or belongs to another object");
+            self.report_invalid(current, "the import in its decision table is malformed or belongs to another object");
             return None;
         };
-        self.import(current, &share)
+        self.check_import(current, &share)
     }
 
     /// Verifies the origin proof of an object imported from another consortium, and describes where it came from.
-    pub(super) fn import(&mut self, current: &IndexedLeaf<'_>, share: &PublishShare) -> Option<String> {
-        let proof = match OriginProof::of_share(share) {
+    pub(super) fn check_import(&mut self, current: &IndexedLeaf<'_>, share: &PublishShare) -> Option<String> {
+        let proof = match OriginProof::from_share(share) {
             Ok(Some(proof)) => proof,
             // Without a proof, the object is the hub's own.
             Ok(None) => return None,
             Err(error) => {
-                self.invalid(current, error.to_string());
+                self.report_invalid(current, error.to_string());
                 return None;
             }
         };
 
         let cx = self.cx;
-        let transfer = self.occasion(current)?;
+        let transfer = self.transfer_context(current)?;
         let partner = proof.consortium();
         let tlp = share.marking.tlp;
-        let name = cx.agreements.name(&partner);
+        let name = cx.agreements.partner_name(&partner);
 
         // The import needs an agreement that covers its label, and a valid proof of its origin.
         let mut faults = Vec::new();
-        let agreement = cx.agreements.permit(&transfer, &partner);
+        let agreement = cx.agreements.find_permitting_agreement(&transfer, &partner);
         match agreement {
             Ok(entry) if tlp > entry.ceiling => faults.push(format!("{tlp} is above the ceiling, {}", entry.ceiling)),
             Ok(_) => {}
             Err(fault) => faults.push(fault.to_owned()),
         }
         let link = agreement.ok().map(|entry| entry.link);
-        let proof_status = match self.origin(&proof, share, &transfer, link) {
+        let proof_status = match self.verify_origin(&proof, share, &transfer, link) {
             Ok(status) => status,
             Err(fault) => {
                 faults.push(fault);
@@ -150,7 +152,7 @@ impl RecordChecker<'_, '_> {
             }
         };
         for fault in faults {
-            self.invalid(current, format!("it was imported from `{name}`, but {fault}"));
+            self.report_invalid(current, format!("it was imported from `{name}`, but {fault}"));
         }
 
         let import = LoggedImport {
@@ -161,16 +163,16 @@ impl RecordChecker<'_, '_> {
             link,
             sender: agreement.ok().and_then(|entry| entry.sender),
             tlp,
-            format: format_name(&share.media_type).into(),
+            format: short_format_name(&share.media_type).into(),
             proof: proof_status,
             file: None,
         };
-        self.out.transfers.note_import((share.uuid, share.version, share.object_root), import);
+        self.out.transfers.record_import((share.uuid, share.version, share.object_root), import);
         Some(format!("imported from `{name}`, origin {}", proof_status.name()))
     }
 
     /// Verifies the proof that an imported object comes from a partner's hub, and was meant for this one.
-    fn origin(
+    fn verify_origin(
         &self,
         proof: &OriginProof,
         share: &PublishShare,
@@ -206,7 +208,7 @@ impl RecordChecker<'_, '_> {
     /// Adds one finding per partner with the number of imports whose origin could not be checked.
     pub(super) fn finish_transfers(&mut self) {
         self.out.transfers.truncate(self.out.signed_size);
-        if !self.shown {
+        if !self.expects_private_records {
             return;
         }
 
@@ -223,18 +225,18 @@ impl RecordChecker<'_, '_> {
             };
             let message = format!(
                 "the origin of {} from `{}` was NOT checked, because {reason}: name its newest roster file with `--partner-roster`",
-                count(imports, "import"),
-                self.cx.agreements.name(&partner),
+                format_count(imports, "import"),
+                self.cx.agreements.partner_name(&partner),
             );
             self.accumulator.findings.of_log(Verdict::Incomplete, &self.log, message);
         }
     }
 
     /// The hub, time and roster version of this leaf; `None` if no roster lists the log.
-    fn occasion(&self, current: &IndexedLeaf<'_>) -> Option<TransferContext> {
+    fn transfer_context(&self, current: &IndexedLeaf<'_>) -> Option<TransferContext> {
         let hub = self.owner.as_ref()?.hub;
         let time = current.leaf.time.0;
-        let known = self.roster_order.named_before(UnixSeconds(time.saturating_sub(GRACE_SECONDS)));
-        Some(TransferContext { hub, time, known })
+        let known = self.roster_order.newest_version_before(UnixSeconds(time.saturating_sub(GRACE_SECONDS)));
+        Some(TransferContext { hub, time, known_roster: known })
     }
 }

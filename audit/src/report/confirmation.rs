@@ -7,7 +7,7 @@ use serde::Serialize;
 use super::LogReport;
 use crate::anchor::ConfirmationTally;
 use crate::demand::ConfirmationRequirement;
-use crate::formatting::when;
+use crate::formatting::format_rfc3339;
 
 /// Sentences that describe the confirmation status. Command-line options in them are enclosed in backticks.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -21,7 +21,7 @@ pub(crate) struct ConfirmationSummary {
 
 impl ConfirmationSummary {
     /// `None` if no log in scope was replayed.
-    pub(super) fn of(demand: &ConfirmationRequirement, logs: &[LogReport]) -> Option<Self> {
+    pub(super) fn from_logs(demand: &ConfirmationRequirement, logs: &[LogReport]) -> Option<Self> {
         let in_scope = logs.iter().filter(|log| log.in_scope);
         let logs: Vec<(&LogReport, &ConfirmationTally)> =
             in_scope.filter_map(|log| Some((log, log.confirmations.as_ref()?))).collect();
@@ -29,13 +29,13 @@ impl ConfirmationSummary {
             return None;
         }
 
-        let rules: BTreeSet<String> = logs.iter().map(|(_, votes)| rule(demand, votes)).collect();
+        let rules: BTreeSet<String> = logs.iter().map(|(_, votes)| describe_rule(demand, votes)).collect();
         let unconfirmed: Vec<_> =
             logs.iter().copied().filter(|(log, votes)| votes.confirmed_size < log.scope_end).collect();
         Some(Self {
             rule: Vec::from_iter(rules).join(" "),
-            logs: logs.iter().map(|(log, votes)| extent(log, votes)).collect(),
-            remedy: (!unconfirmed.is_empty()).then(|| remedy(demand, &unconfirmed)),
+            logs: logs.iter().map(|(log, votes)| describe_confirmed_extent(log, votes)).collect(),
+            remedy: (!unconfirmed.is_empty()).then(|| suggest_remedy(demand, &unconfirmed)),
         })
     }
 
@@ -44,7 +44,7 @@ impl ConfirmationSummary {
     }
 }
 
-fn rule(demand: &ConfirmationRequirement, votes: &ConfirmationTally) -> String {
+fn describe_rule(demand: &ConfirmationRequirement, votes: &ConfirmationTally) -> String {
     let ConfirmationRequirement::Fraction(fraction) = demand else {
         return "A leaf is confirmed once the quorum of the policy file has recorded it.".to_owned();
     };
@@ -63,11 +63,14 @@ fn rule(demand: &ConfirmationRequirement, votes: &ConfirmationTally) -> String {
     }
 }
 
-fn extent(log: &LogReport, votes: &ConfirmationTally) -> String {
+fn describe_confirmed_extent(log: &LogReport, votes: &ConfirmationTally) -> String {
     let origin = &log.origin;
     let reached = match (votes.confirmed_size.min(log.size).checked_sub(1), log.confirmed_until) {
         (Some(last), Some(until)) => {
-            format!("{origin} is confirmed up to leaf {last}, and for everything logged until {}.", when(until))
+            format!(
+                "{origin} is confirmed up to leaf {last}, and for everything logged until {}.",
+                format_rfc3339(until)
+            )
         }
         _ => format!("No leaf of {origin} counts as confirmed."),
     };
@@ -80,7 +83,7 @@ fn extent(log: &LogReport, votes: &ConfirmationTally) -> String {
     format!("{reached} It must be confirmed up to leaf {}.{}", log.scope_end - 1, single.unwrap_or_default())
 }
 
-fn remedy(demand: &ConfirmationRequirement, unconfirmed: &[(&LogReport, &ConfirmationTally)]) -> String {
+fn suggest_remedy(demand: &ConfirmationRequirement, unconfirmed: &[(&LogReport, &ConfirmationTally)]) -> String {
     let without_quorum = match demand {
         ConfirmationRequirement::Fraction(_) => unconfirmed.iter().find(|(_, votes)| votes.needed.is_none()),
         ConfirmationRequirement::Policy(_) => None,
@@ -94,7 +97,7 @@ fn remedy(demand: &ConfirmationRequirement, unconfirmed: &[(&LogReport, &Confirm
         None => {
             // `None` sorts first, so no `--until` is suggested if any log has no confirmation at all.
             let until = unconfirmed.iter().map(|(log, _)| log.confirmed_until).min().flatten();
-            let earlier = until.map(|until| format!(", or end the audit with `--until {}`", when(until)));
+            let earlier = until.map(|until| format!(", or end the audit with `--until {}`", format_rfc3339(until)));
             let earlier = earlier.unwrap_or_default();
             format!("Hubs that are connected confirm within two minutes. Ask for a new export{earlier}.")
         }

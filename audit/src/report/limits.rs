@@ -1,13 +1,13 @@
 //! The report's list of limitations: what a replay cannot prove.
 
 use super::{AuditLimitations, LogReport};
-use crate::formatting::{plain, when};
+use crate::formatting::{format_rfc3339, sanitise};
 use crate::release::{CLAIMED_INPUTS, VERIFIED_INPUTS};
 use crate::request::{ReplayOptions, ReplayRequest};
 
 impl AuditLimitations {
     /// Lists what no replay can prove, followed by what limits this one.
-    pub(crate) fn of(request: &ReplayRequest<'_>, options: &ReplayOptions<'_>, logs: &[LogReport]) -> Self {
+    pub(crate) fn for_replay(request: &ReplayRequest<'_>, options: &ReplayOptions<'_>, logs: &[LogReport]) -> Self {
         let mut list = vec![
             "Times come from each hub's own clock; only the order within a log is proved.".to_owned(),
             "Payloads were not seen: a commitment shows that a record was not changed, not that it is true.".to_owned(),
@@ -31,7 +31,7 @@ impl AuditLimitations {
         if let Some(newest) = in_scope().filter_map(|log| log.newest).min() {
             list.push(format!(
                 "The logs in scope are shown up to {}. Only a newer bundle from another hub can reveal later entries.",
-                when(newest)
+                format_rfc3339(newest)
             ));
         }
 
@@ -65,7 +65,7 @@ impl AuditLimitations {
         logs: &[LogReport],
     ) {
         if !options.concerning.is_empty() {
-            let hubs = plain(&options.concerning.join(", "));
+            let hubs = sanitise(&options.concerning.join(", "));
             list.push(format!(
                 "The exporting hub chose which records concern {hubs}. Only a bundle from {hubs} can show that one is missing."
             ));

@@ -56,7 +56,7 @@ pub struct LogReport {
 impl LogReport {
     /// Builds the report on a log that was replayed to its end. `worst_finding` is the worst verdict among its
     /// findings.
-    pub(crate) fn of(
+    pub(crate) fn from_replay(
         replay: &LogReplay,
         in_scope: bool,
         confirmations: ConfirmationTally,
@@ -98,7 +98,7 @@ impl LogReport {
 
     /// Builds the report on a log that could not be replayed to its end, from what the bundle's manifest says about
     /// it.
-    pub(crate) fn failed(listed: &BundledLog, in_scope: bool, worst_finding: Option<Verdict>) -> Self {
+    pub(crate) fn for_failed_replay(listed: &BundledLog, in_scope: bool, worst_finding: Option<Verdict>) -> Self {
         let verdict = worst_finding.unwrap_or(Verdict::Invalid);
 
         Self {

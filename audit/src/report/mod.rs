@@ -18,7 +18,7 @@ use crate::alerts::AlertReport;
 use crate::bundle::Bundle;
 use crate::context::ReplayAccumulator;
 use crate::finding::{Finding, Findings};
-use crate::formatting::plain;
+use crate::formatting::sanitise;
 use crate::journey::ObjectJourney;
 use crate::notices::Notice;
 use crate::release::{CLAIMED_INPUTS, VERIFIED_INPUTS};
@@ -152,7 +152,7 @@ pub(crate) struct ReportParts {
 }
 
 impl BundleReport {
-    pub(crate) fn of(bundle: &Bundle<'_>, signed: Option<&VerifiedBundleSignature>) -> Self {
+    pub(crate) fn from_bundle(bundle: &Bundle<'_>, signed: Option<&VerifiedBundleSignature>) -> Self {
         let manifest = bundle.manifest();
         Self {
             digest: HEXLOWER.encode(&bundle.digest()),
@@ -165,7 +165,7 @@ impl BundleReport {
 }
 
 impl RosterReport {
-    pub(crate) fn of(chain: &RosterChain, suspensions: &Suspensions) -> Self {
+    pub(crate) fn from_chain(chain: &RosterChain, suspensions: &Suspensions) -> Self {
         let current = chain.current();
         let versions: Vec<u64> = chain.iter().map(|roster| roster.version().0).collect();
         let conflicts = versions.chunk_by(|a, b| a == b).filter(|same_version| same_version.len() > 1);
@@ -175,14 +175,14 @@ impl RosterReport {
             active_hubs: current.active_hubs().count() as u64,
             rescued: chain.iter().filter(|roster| roster.signed().rescue.is_some()).map(|r| r.version().0).collect(),
             twins: conflicts.filter_map(|twins| twins.first().copied()).collect(),
-            suspensions: suspensions.report(chain),
+            suspensions: suspensions.to_reports(chain),
         }
     }
 }
 
 impl Report {
     /// Builds the report. Its verdict is the worst among the bundles, the logs in scope, and any fork or forgery in other logs.
-    pub(crate) fn conclude(
+    pub(crate) fn from_parts(
         request: &ReplayRequest<'_>,
         options: &ReplayOptions<'_>,
         parts: ReportParts,
@@ -194,14 +194,14 @@ impl Report {
         }
         let worst = overall_verdict(&accumulator.findings, &logs);
 
-        let mut limits = AuditLimitations::of(request, options, &logs);
+        let mut limits = AuditLimitations::for_replay(request, options, &logs);
         if !transfers.is_empty() {
             limits.0.push(self::transfers::LIMIT.to_owned());
         }
 
         // Confirmations mean nothing if the logs are unanchored, forked or invalid.
         let confirmation =
-            if worst < Verdict::Unanchored { ConfirmationSummary::of(&request.demand, &logs) } else { None };
+            if worst < Verdict::Unanchored { ConfirmationSummary::from_logs(&request.demand, &logs) } else { None };
 
         let (objects, objects_omitted) = accumulator.journeys.into_parts();
         let (findings, findings_omitted) = accumulator.findings.into_parts();
@@ -212,7 +212,7 @@ impl Report {
             consortium: consortium.map(|id| id.to_string()),
             consortium_named: request.consortium.is_some(),
             since: options.since.map(|since| since.0),
-            concerning: options.concerning.iter().map(|hub| plain(hub)).collect(),
+            concerning: options.concerning.iter().map(|hub| sanitise(hub)).collect(),
             until: request.until.map(|until| until.0),
             scope_chosen_by: chosen_by,
             bundles,

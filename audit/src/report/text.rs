@@ -5,9 +5,9 @@ use std::fmt::Write as _;
 use cresset_protocol::ids::{LogId, ObjectUuid};
 
 use super::{LogReport, Report, RosterReport, ScopeSource};
-use crate::alerts::elapsed;
+use crate::alerts::format_elapsed;
 use crate::finding::Finding;
-use crate::formatting::when;
+use crate::formatting::format_rfc3339;
 use crate::records::RecordCounts;
 use crate::suspensions::SuspensionReport;
 
@@ -77,11 +77,12 @@ impl Report {
         };
 
         writeln!(out, "\nScope ({how})")?;
-        if let Some(scope) = self.narrowed_to() {
+        if let Some(scope) = self.describe_scope_limits() {
             writeln!(out, "  only {scope}")?;
         }
         for log in self.logs.iter().filter(|log| log.in_scope) {
-            let end = log.newest.map_or("not replayed".to_owned(), |newest| format!("up to {}", when(newest)));
+            let end =
+                log.newest.map_or("not replayed".to_owned(), |newest| format!("up to {}", format_rfc3339(newest)));
             writeln!(out, "  {}, {} leaves, {end}", log.origin, log.size)?;
         }
         Ok(())
@@ -94,7 +95,7 @@ impl Report {
 
         writeln!(out, "\nFindings")?;
         for finding in &self.findings {
-            writeln!(out, "  {}", self.finding_in_words(finding))?;
+            writeln!(out, "  {}", self.format_finding(finding))?;
         }
         if self.findings_omitted > 0 {
             writeln!(out, "  and {} more", self.findings_omitted)?;
@@ -106,11 +107,19 @@ impl Report {
         for timeline in &self.alerts.timelines {
             writeln!(out, "\nAlert {}{}", timeline.alert, if timeline.exercise { " (exercise)" } else { "" })?;
             if let Some(aware) = timeline.aware {
-                writeln!(out, "  {}  awareness, as the sender states it", when(aware))?;
+                writeln!(out, "  {}  awareness, as the sender states it", format_rfc3339(aware))?;
             }
             for step in &timeline.steps {
-                let after = step.elapsed_s.map(|seconds| format!("after {}: ", elapsed(seconds))).unwrap_or_default();
-                writeln!(out, "  {}  {after}{} ({} leaf {})", when(step.time), step.what, step.by, step.index)?;
+                let after =
+                    step.elapsed_s.map(|seconds| format!("after {}: ", format_elapsed(seconds))).unwrap_or_default();
+                writeln!(
+                    out,
+                    "  {}  {after}{} ({} leaf {})",
+                    format_rfc3339(step.time),
+                    step.what,
+                    step.by,
+                    step.index
+                )?;
             }
         }
         if self.alerts.steps_omitted > 0 {
@@ -122,7 +131,13 @@ impl Report {
     /// Writes the steps of each object, from its release to its erasure.
     fn write_objects(&self, out: &mut String) -> std::fmt::Result {
         for journey in &self.objects {
-            writeln!(out, "\nObject {} version {} of {}", journey.object, journey.version, self.name_of(&journey.log))?;
+            writeln!(
+                out,
+                "\nObject {} version {} of {}",
+                journey.object,
+                journey.version,
+                self.log_name(&journey.log)
+            )?;
             if let Ok(log) = LogId::from_hex(&journey.log)
                 && let Ok(object) = ObjectUuid::parse_hyphenated(&journey.object)
                 && let Some(title) = self.titles.get(&log, &object)
@@ -131,7 +146,7 @@ impl Report {
             }
 
             for step in &journey.steps {
-                writeln!(out, "  {}  {} leaf {}: {}", when(step.time), step.by, step.index, step.what)?;
+                writeln!(out, "  {}  {} leaf {}: {}", format_rfc3339(step.time), step.by, step.index, step.what)?;
             }
             if journey.steps_omitted > 0 {
                 writeln!(out, "  and {} more steps", journey.steps_omitted)?;
@@ -148,21 +163,21 @@ impl Report {
     }
 
     /// The period and the hubs that the auditor limited the replay to, as text.
-    pub(crate) fn narrowed_to(&self) -> Option<String> {
+    pub(crate) fn describe_scope_limits(&self) -> Option<String> {
         let ends = [("from", self.since), ("until", self.until)];
         let mut parts: Vec<String> =
-            ends.iter().filter_map(|(end, time)| Some(format!("{end} {}", when((*time)?)))).collect();
+            ends.iter().filter_map(|(end, time)| Some(format!("{end} {}", format_rfc3339((*time)?)))).collect();
         parts.extend((!self.concerning.is_empty()).then(|| format!("concerning {}", self.concerning.join(", "))));
         (!parts.is_empty()).then(|| format!("records {}", parts.join(" ")))
     }
 
-    pub(crate) fn finding_in_words(&self, finding: &Finding) -> String {
-        let log = finding.log.as_deref().map_or(String::new(), |log| format!(" {}", self.name_of(log)));
+    pub(crate) fn format_finding(&self, finding: &Finding) -> String {
+        let log = finding.log.as_deref().map_or(String::new(), |log| format!(" {}", self.log_name(log)));
         let index = finding.index.map_or(String::new(), |index| format!(" leaf {index}"));
         format!("{}{log}{index}: {}", finding.verdict, finding.what)
     }
 
-    pub(crate) fn name_of<'r>(&'r self, log: &'r str) -> &'r str {
+    pub(crate) fn log_name<'r>(&'r self, log: &'r str) -> &'r str {
         self.logs.iter().find(|known| known.log == log).map_or(log, |known| known.origin.as_str())
     }
 }
@@ -184,7 +199,12 @@ impl RosterReport {
             )?;
         }
         for SuspensionReport { hub, officer, from, until, reason } in &self.suspensions {
-            writeln!(out, "`{officer}` suspended {hub} from {} until {}: {reason}", when(*from), when(*until))?;
+            writeln!(
+                out,
+                "`{officer}` suspended {hub} from {} until {}: {reason}",
+                format_rfc3339(*from),
+                format_rfc3339(*until)
+            )?;
         }
         Ok(())
     }
@@ -203,7 +223,7 @@ impl LogReport {
         writeln!(out, "\nLog {} ({country}, {role}): {}", self.origin, self.verdict)?;
         writeln!(out, "  {} leaves, {} checkpoints with both signatures", self.size, self.checkpoints)?;
         if let (Some(root), Some(newest)) = (&self.root, self.newest) {
-            writeln!(out, "  root {root}, newest checkpoint {}", when(newest))?;
+            writeln!(out, "  root {root}, newest checkpoint {}", format_rfc3339(newest))?;
         }
 
         let kinds: Vec<String> = self.records.leaves.iter().map(|(kind, count)| format!("{kind} {count}")).collect();
@@ -217,13 +237,13 @@ impl LogReport {
         // The bundle lacks the text of other hubs' policies. Their digests appear in the JSON report.
         if self.own {
             for policy in &self.policies {
-                writeln!(out, "  policy from leaf {} on ({}): {policy}", policy.from, when(policy.time))?;
+                writeln!(out, "  policy from leaf {} on ({}): {policy}", policy.from, format_rfc3339(policy.time))?;
             }
         }
 
         self.write_release_counts(out)?;
         if let Some(departure) = &self.departure {
-            writeln!(out, "  {}", departure.words())?;
+            writeln!(out, "  {}", departure.describe())?;
         }
         self.write_confirmations(out)
     }

@@ -6,7 +6,7 @@ use cresset_protocol::ids::{ConsortiumId, UnixSeconds};
 use cresset_protocol::log::bundle_signature::Period;
 use serde::Serialize;
 
-use crate::formatting::{count, thousands};
+use crate::formatting::{format_count, format_thousands};
 use crate::transfers::{ExportedItem, OriginProofStatus, TransferLedger};
 
 /// The limitations that the report states for transfers.
@@ -38,10 +38,10 @@ pub(crate) type PartnerResults = BTreeMap<ConsortiumId, (&'static str, String)>;
 
 impl PartnerReport {
     /// Returns one report per partner, sorted by name. Partners with neither a transfer nor a bundle are omitted.
-    pub(crate) fn all_of(ledger: &TransferLedger, period: &Period, results: &PartnerResults) -> Vec<Self> {
+    pub(crate) fn from_ledger(ledger: &TransferLedger, period: &Period, results: &PartnerResults) -> Vec<Self> {
         // A partner whose bundles were replayed gets a report even without transfers.
         let mut sums: BTreeMap<ConsortiumId, Self> = results.keys().map(|id| (*id, Self::default())).collect();
-        for (_, log) in ledger.audited() {
+        for (_, log) in ledger.audited_logs() {
             for (receiver, files) in &log.records.files {
                 sums.entry(*receiver).or_default().files_left += files;
             }
@@ -66,7 +66,7 @@ impl PartnerReport {
         for (id, sum) in sums {
             let roster = ledger.partners.get(&id).and_then(|partner| partner.roster.as_ref());
             let (verdict, result) = results.get(&id).cloned().unzip();
-            let partner = ledger.name(&id).to_owned();
+            let partner = ledger.partner_name(&id).to_owned();
             let roster_version = roster.map(|(version, _)| version.0);
             reports.push(Self { partner, consortium: id.to_string(), roster_version, verdict, result, ..sum });
         }
@@ -79,27 +79,27 @@ impl PartnerReport {
         let mut text = format!(
             "To `{}`: {} and {}, in {}. From it: {}.",
             self.partner,
-            count(self.objects_left, "object"),
-            count(self.withdrawals_left, "withdrawal"),
-            count(self.files_left, "file"),
-            count(self.objects_arrived, "object"),
+            format_count(self.objects_left, "object"),
+            format_count(self.withdrawals_left, "withdrawal"),
+            format_count(self.files_left, "file"),
+            format_count(self.objects_arrived, "object"),
         );
         if self.objects_arrived > 0 {
-            text += &format!(" {}", self.checks());
+            text += &format!(" {}", self.describe_import_checks());
         }
         text.extend(self.verdict.map(|verdict| format!(" The partner's own bundles are {verdict}.")));
         text
     }
 
-    fn checks(&self) -> String {
+    fn describe_import_checks(&self) -> String {
         let origins = match self.objects_arrived - self.origins_verified {
             0 => "Every origin is verified.".to_owned(),
-            others => format!("The origin is NOT verified for {} of the imports.", thousands(others)),
+            others => format!("The origin is NOT verified for {} of the imports.", format_thousands(others)),
         };
         let records = match (self.verdict, self.objects_arrived - self.records_found) {
             (None, _) => "Without the partner's bundles, its Transfer records were not compared.".to_owned(),
             (Some(_), 0) => "The partner's Transfer records list every import.".to_owned(),
-            (Some(_), others) => format!("Imports without a Transfer record: {}.", thousands(others)),
+            (Some(_), others) => format!("Imports without a Transfer record: {}.", format_thousands(others)),
         };
         format!("{origins} {records}")
     }

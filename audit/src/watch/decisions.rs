@@ -11,39 +11,39 @@ use cresset_protocol::log::private::ReleaseShare;
 use cresset_protocol::log::public::{ErasedExtent, PublicShare};
 use cresset_protocol::log::record::{AuditPart, Opening};
 
-use super::error::{IntakeError, IntakeResult, invalid, require};
+use super::error::{IntakeError, IntakeResult, ensure_valid, invalid_error};
 use super::leaves::LogReader;
 use super::logs::NewFindings;
 use super::state::{FindingKind, Prerequisite, PrivateProgress, WatchedLog};
 use super::tree::StoredTree;
 use crate::bundle::AUDIT_FRAME_BYTES;
 use crate::finding::Findings;
-use crate::formatting::{count, format_error, plain};
+use crate::formatting::{format_count, format_error, sanitise};
 use crate::policy::PolicyTracker;
-use crate::records::history::{NO_GRANT, excess};
-use crate::release::judge;
+use crate::records::history::{NO_GRANT, find_grant_violation};
+use crate::release::evaluate_release;
 use crate::verdict::Verdict;
 
 /// Checks the private records that the bundle adds to `log`, and advances the log's progress past them.
-pub(super) fn check(
+pub(super) fn check_private_records(
     reader: &LogReader<'_>,
     log: &mut WatchedLog,
     tree: &StoredTree,
     findings: &mut NewFindings,
 ) -> IntakeResult<()> {
     let progress = &mut log.private;
-    let Some(end) = reader.end_after(progress.size, Prerequisite::PrivateRecords)? else { return Ok(()) };
-    let policies = policies(reader)?;
+    let Some(end) = reader.find_end_of_new_leaves(progress.size, Prerequisite::PrivateRecords)? else { return Ok(()) };
+    let policies = load_policies(reader)?;
 
     // Only leaves that are already verified and stored in `tree` can authenticate a record.
-    for entries in reader.entries(progress.size..end.min(log.verified.size)) {
+    for entries in reader.read_entries(progress.size..end.min(log.verified.size)) {
         for (index, entry) in entries? {
-            require(entry.leaf.hash() == tree.node(0, index)?, "the leaves do not match their checkpoint")?;
+            ensure_valid(entry.leaf.hash() == tree.read_node(0, index)?, "the leaves do not match their checkpoint")?;
             if let Some(opening) = &entry.opening {
                 for (verdict, message) in check_record(reader, progress, &policies, index, &entry.leaf, opening)? {
                     let kind =
                         if verdict == Verdict::Invalid { FindingKind::Invalid } else { FindingKind::NotReplayed };
-                    findings.push((kind, reader.entry.origin.clone(), format!("leaf {index}: {}", plain(&message))));
+                    findings.push((kind, reader.entry.origin.clone(), format!("leaf {index}: {}", sanitise(&message))));
                 }
             } else {
                 progress.unopened.insert(index);
@@ -56,16 +56,16 @@ pub(super) fn check(
     if progress.size == reader.listed.size.0
         && let Some(&first) = progress.unopened.first()
     {
-        let missing = count(std::mem::take(&mut progress.unopened).len() as u64, "private record");
+        let missing = format_count(std::mem::take(&mut progress.unopened).len() as u64, "private record");
         let message = format!("{missing} neither shown nor erased, the first at leaf {first}");
         findings.push((FindingKind::NotReplayed, reader.entry.origin.clone(), message));
     }
     Ok(())
 }
 
-fn policies(reader: &LogReader<'_>) -> IntakeResult<BundleSet> {
+fn load_policies(reader: &LogReader<'_>) -> IntakeResult<BundleSet> {
     let mut findings = Findings::default();
-    let policies = crate::replay::policies(std::slice::from_ref(reader.bundle), &mut findings);
+    let policies = crate::replay::load_policies(std::slice::from_ref(reader.bundle), &mut findings);
     match findings.into_parts().0.pop() {
         Some(finding) => Err(IntakeError::Unreadable(finding.what)),
         None => Ok(policies),
@@ -83,7 +83,7 @@ fn check_record(
     leaf: &Leaf,
     opening: &Opening,
 ) -> IntakeResult<Vec<(Verdict, String)>> {
-    opening.check(&reader.bundle.manifest().consortium, &reader.listed.log, leaf).map_err(invalid)?;
+    opening.check(&reader.bundle.manifest().consortium, &reader.listed.log, leaf).map_err(invalid_error)?;
 
     if leaf.kind.opening_is_public() {
         track_public_record(reader, progress, leaf, opening);
@@ -100,9 +100,17 @@ fn check_record(
     let audit_part = read_audit_part(reader, index, opening)?;
     let table_bytes = audit_part.as_ref().map(|part| part.audit.as_slice());
 
-    let policy_fault = PolicyTracker::resume(progress.policy.clone()).fault(&share, Some(reader.chain), policies);
-    let evaluation =
-        judge(LeafIndex(index), leaf, share, table_bytes, Some(&reader.hub.id), Some(reader.chain), policies);
+    let policy_fault =
+        PolicyTracker::resume(progress.policy.clone()).find_release_fault(&share, Some(reader.chain), policies);
+    let evaluation = evaluate_release(
+        LeafIndex(index),
+        leaf,
+        share,
+        table_bytes,
+        Some(&reader.hub.id),
+        Some(reader.chain),
+        policies,
+    );
     let mut faults = evaluation.faults;
 
     // Giving earlier objects to a new member also needs a grant in the roster.
@@ -110,7 +118,7 @@ fn check_record(
         && table.is_history()
     {
         let grant_fault = match table_bytes.and_then(HistoryRecord::of_table) {
-            Some(record) => excess(reader.chain, &evaluation.open.share, &table, &record),
+            Some(record) => find_grant_violation(reader.chain, &evaluation.open.share, &table, &record),
             None => Some(NO_GRANT.to_owned()),
         };
         if let Some(fault) = grant_fault {
@@ -141,7 +149,7 @@ fn track_public_record(reader: &LogReader<'_>, progress: &mut PrivateProgress, l
 /// Reads and verifies a record's auditor-only part, if the bundle has it.
 fn read_audit_part(reader: &LogReader<'_>, index: u64, opening: &Opening) -> IntakeResult<Option<AuditPart>> {
     let Some(bytes) = reader.bundle.read(&reader.paths().audit(LeafIndex(index)))? else { return Ok(None) };
-    let part: AuditPart = codec::decode(&bytes, RELEASE_AUDIT_BYTES_MAX + AUDIT_FRAME_BYTES).map_err(invalid)?;
-    part.check(opening).map_err(invalid)?;
+    let part: AuditPart = codec::decode(&bytes, RELEASE_AUDIT_BYTES_MAX + AUDIT_FRAME_BYTES).map_err(invalid_error)?;
+    part.check(opening).map_err(invalid_error)?;
     Ok(Some(part))
 }

@@ -20,11 +20,11 @@ pub(super) enum IntakeError {
 
 pub(super) type IntakeResult<T> = Result<T, IntakeError>;
 
-pub(super) fn invalid(error: impl std::error::Error) -> IntakeError {
+pub(super) fn invalid_error(error: impl std::error::Error) -> IntakeError {
     IntakeError::Invalid(format_error(&error))
 }
 
-pub(super) fn require(condition: bool, otherwise: &str) -> IntakeResult<()> {
+pub(super) fn ensure_valid(condition: bool, otherwise: &str) -> IntakeResult<()> {
     if condition { Ok(()) } else { Err(IntakeError::Invalid(otherwise.to_owned())) }
 }
 

@@ -11,7 +11,7 @@ use cresset_protocol::membership::chain::RosterChain;
 use cresset_protocol::membership::digest::roster_digest;
 use cresset_protocol::membership::roster::SignedRoster;
 
-use super::error::{IntakeError, IntakeResult, invalid, require};
+use super::error::{IntakeError, IntakeResult, ensure_valid, invalid_error};
 use super::leaves::LogReader;
 use super::logs::{FORK, NewFindings};
 use super::state::{FindingKind, Prerequisite, SeenFile, WatchFinding, WatchState};
@@ -19,8 +19,8 @@ use super::tree::StoredTree;
 use super::{decisions, logs};
 use crate::archive::TarBundle;
 use crate::bundle::Bundle;
-use crate::formatting::when;
-use crate::membership::log_entry;
+use crate::formatting::format_rfc3339;
+use crate::membership::find_log_entry;
 use crate::signature::VerifiedBundleSignature;
 
 /// How far a bundle may be dated ahead. One from the future would make every other log look silent.
@@ -34,23 +34,23 @@ pub(super) struct Intake<'w> {
     pub(super) path: &'w Path,
     pub(super) now: u64,
     pub(super) seen: SeenFile,
-    pub(super) found: NewFindings,
+    pub(super) findings: NewFindings,
 }
 
 impl Intake<'_> {
     /// Fails only if the watcher's own directory does.
     pub(super) fn run(mut self, chain: &mut Option<RosterChain>) -> io::Result<()> {
         if let Err(error) = self.read_bundle(chain) {
-            self.note(error, "the bundle")?;
+            self.record_error(error, "the bundle")?;
         }
-        for (kind, subject, what) in self.found {
-            self.state.record(WatchFinding { kind, subject, what, time: self.now });
+        for (kind, subject, what) in self.findings {
+            self.state.add_finding(WatchFinding { kind, subject, what, time: self.now });
         }
         self.state.files.insert(self.path.display().to_string(), self.seen);
         Ok(())
     }
 
-    fn note(&mut self, error: IntakeError, part: &str) -> io::Result<()> {
+    fn record_error(&mut self, error: IntakeError, part: &str) -> io::Result<()> {
         match error {
             IntakeError::Unreadable(message) => self.seen.problem = Some(message),
             IntakeError::Waiting(prerequisite, message) => {
@@ -58,9 +58,13 @@ impl Intake<'_> {
                 self.seen.problem = Some(message);
             }
             IntakeError::Invalid(message) => {
-                self.found.push((FindingKind::Invalid, self.path.display().to_string(), format!("{part}: {message}")));
+                self.findings.push((
+                    FindingKind::Invalid,
+                    self.path.display().to_string(),
+                    format!("{part}: {message}"),
+                ));
             }
-            IntakeError::Fork => self.found.push((FindingKind::Fork, part.to_owned(), FORK.to_owned())),
+            IntakeError::Fork => self.findings.push((FindingKind::Fork, part.to_owned(), FORK.to_owned())),
             IntakeError::State(error) => return Err(error),
         }
         Ok(())
@@ -78,25 +82,26 @@ impl Intake<'_> {
         // A bundle from the future would make every other log look silent, so it has to wait.
         let due = manifest.created.0.saturating_sub(CLOCK_SKEW_SECONDS_MAX);
         if due > self.now {
-            let message = format!("it is dated {}; check the hub's clock and this one", when(manifest.created.0));
+            let message =
+                format!("it is dated {}; check the hub's clock and this one", format_rfc3339(manifest.created.0));
             return Err(IntakeError::Waiting(Prerequisite::Time(due), message));
         }
 
         extend_chain(&bundle, chain)?;
-        let chain = chain.as_ref().ok_or_else(|| missing_roster(0))?;
+        let chain = chain.as_ref().ok_or_else(|| missing_roster_error(0))?;
         if chain.is_disputed() {
             let message = format!("a quorum has signed several rosters of version {}", chain.current().version());
-            self.found.push((FindingKind::Fork, "roster".to_owned(), message));
+            self.findings.push((FindingKind::Fork, "roster".to_owned(), message));
         }
 
         let signature = VerifiedBundleSignature::verify(&bundle, chain).map_err(IntakeError::Invalid)?;
         for listed in &manifest.logs {
-            let Some((hub, entry)) = log_entry(chain, &listed.log) else { continue };
+            let Some((hub, entry)) = find_log_entry(chain, &listed.log) else { continue };
             let reader = LogReader { bundle: &bundle, listed, chain, hub, entry };
             let owner_signature = if listed.own { signature.as_ref() } else { None };
             // A fault in one log must not keep the others from being read.
             if let Err(error) = self.read_log(&reader, owner_signature) {
-                self.note(error, &entry.origin)?;
+                self.record_error(error, &entry.origin)?;
             }
 
             // A signature alone is not an export: a hub could leave out its own log, and so all its decisions.
@@ -113,14 +118,20 @@ impl Intake<'_> {
 
     /// `signature` is the bundle's, if the log's own hub made it.
     fn read_log(&mut self, reader: &LogReader<'_>, signature: Option<&VerifiedBundleSignature>) -> IntakeResult<()> {
-        require(reader.listed.origin.as_str() == reader.entry.origin, "the manifest names another origin")?;
+        ensure_valid(reader.listed.origin.as_str() == reader.entry.origin, "the manifest names another origin")?;
         let tree = StoredTree::open(self.directory, &reader.listed.log)?;
         let log = self.state.logs.entry(reader.listed.log).or_default();
 
-        logs::check_newest(reader, log, &tree, signature.map(|signature| signature.time), &mut self.found)?;
-        logs::extend(reader, log, &tree, &mut self.found)?;
-        if signature.is_some_and(|signature| signature.scope_options().is_none()) {
-            decisions::check(reader, log, &tree, &mut self.found)?;
+        logs::check_newest_checkpoint(
+            reader,
+            log,
+            &tree,
+            signature.map(|signature| signature.time),
+            &mut self.findings,
+        )?;
+        logs::append_new_leaves(reader, log, &tree, &mut self.findings)?;
+        if signature.is_some_and(|signature| signature.format_scope_options().is_none()) {
+            decisions::check_private_records(reader, log, &tree, &mut self.findings)?;
         }
         Ok(())
     }
@@ -135,9 +146,11 @@ impl Intake<'_> {
                 witness.heads.remove(&id);
                 if tree.root_at(head.size.0)? == head.root {
                     witness.confirms.insert(id, head.size.0);
-                } else if let Some(((_, log), (by, _))) = log_entry(chain, &id).zip(log_entry(chain, witness_id)) {
+                } else if let Some(((_, log), (by, _))) =
+                    find_log_entry(chain, &id).zip(find_log_entry(chain, witness_id))
+                {
                     let message = format!("{} has recorded a different history of it", by.domain);
-                    self.found.push((FindingKind::Fork, log.origin.clone(), message));
+                    self.findings.push((FindingKind::Fork, log.origin.clone(), message));
                 }
             }
         }
@@ -147,26 +160,28 @@ impl Intake<'_> {
 
 fn extend_chain(bundle: &Bundle<'_>, chain: &mut Option<RosterChain>) -> IntakeResult<()> {
     for path in bundle.below("roster/") {
-        let signed: SignedRoster = codec::decode(&bundle.require(path)?, ROSTER_FRAME_BYTES_MAX).map_err(invalid)?;
-        let version: u64 = path.split(['/', '.']).nth(1).unwrap_or_default().parse().map_err(invalid)?;
+        let signed: SignedRoster =
+            codec::decode(&bundle.require(path)?, ROSTER_FRAME_BYTES_MAX).map_err(invalid_error)?;
+        let version: u64 = path.split(['/', '.']).nth(1).unwrap_or_default().parse().map_err(invalid_error)?;
         if version > chain.as_ref().map_or(0, |chain| chain.current().version().0 + 1) {
-            return Err(missing_roster(version - 1));
+            return Err(missing_roster_error(version - 1));
         }
 
         match chain {
             Some(chain) if chain.by_digest(&roster_digest(&signed.body)).is_some() => {}
             Some(chain) => {
-                chain.accept(&signed, bundle.manifest().created, &Verifier).map_err(invalid)?;
+                chain.accept(&signed, bundle.manifest().created, &Verifier).map_err(invalid_error)?;
             }
             None => {
-                *chain = Some(RosterChain::found(&bundle.manifest().consortium, &signed, &Verifier).map_err(invalid)?)
+                *chain =
+                    Some(RosterChain::found(&bundle.manifest().consortium, &signed, &Verifier).map_err(invalid_error)?)
             }
         }
     }
     Ok(())
 }
 
-fn missing_roster(version: u64) -> IntakeError {
+fn missing_roster_error(version: u64) -> IntakeError {
     IntakeError::Waiting(
         Prerequisite::Roster(version),
         format!("an earlier bundle with roster version {version} is missing"),

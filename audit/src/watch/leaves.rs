@@ -12,7 +12,7 @@ use cresset_protocol::membership::chain::RosterChain;
 use cresset_protocol::membership::roster::{HubEntry, LogEntry};
 use cresset_protocol::signing::LogKeys;
 
-use super::error::{IntakeError, IntakeResult, invalid, require};
+use super::error::{IntakeError, IntakeResult, ensure_valid, invalid_error};
 use super::state::Prerequisite;
 use crate::bundle::Bundle;
 
@@ -31,21 +31,24 @@ impl LogReader<'_> {
     }
 
     /// Verifies a checkpoint. `None` if it was signed with expired keys, as by a hub that missed a key change.
-    pub(super) fn checkpoint(&self, path: &str, size: u64) -> IntakeResult<Option<SignedCheckpoint>> {
-        let note = String::from_utf8(self.bundle.require(path)?).map_err(invalid)?;
-        let (_, time) = SignedCheckpoint::claims(&note).map_err(invalid)?;
+    pub(super) fn verify_checkpoint(&self, path: &str, size: u64) -> IntakeResult<Option<SignedCheckpoint>> {
+        let note = String::from_utf8(self.bundle.require(path)?).map_err(invalid_error)?;
+        let (_, time) = SignedCheckpoint::claims(&note).map_err(invalid_error)?;
         let open = |keys: &LogKeys| SignedCheckpoint::open(&note, &self.listed.origin, keys, &Verifier).ok();
         let Some(signed) = self.entry.keys_at(time).and_then(open) else {
             let mut expired = self.entry.keys.iter().filter(|period| period.until.is_some_and(|until| until <= time));
-            require(expired.any(|period| open(&period.keys).is_some()), "a checkpoint's signatures do not verify")?;
+            ensure_valid(
+                expired.any(|period| open(&period.keys).is_some()),
+                "a checkpoint's signatures do not verify",
+            )?;
             return Ok(None);
         };
-        require(signed.checkpoint.size.0 == size, "a checkpoint has the wrong size")?;
+        ensure_valid(signed.checkpoint.size.0 == size, "a checkpoint has the wrong size")?;
         Ok(Some(signed))
     }
 
     /// The size of the bundle's last stored checkpoint, if it is after `position`. Fails if the bundle's leaves start later.
-    pub(super) fn end_after(
+    pub(super) fn find_end_of_new_leaves(
         &self,
         position: u64,
         prerequisite: fn(LogId, u64) -> Prerequisite,
@@ -59,7 +62,7 @@ impl LogReader<'_> {
             .below(&checkpoint_prefix)
             .filter_map(|path| path.strip_prefix(&checkpoint_prefix)?.parse::<u64>().ok());
         let Some(end) = sizes.max().filter(|end| *end > position) else { return Ok(None) };
-        require(end <= self.listed.size.0, "a checkpoint lies beyond the end of the log")?;
+        ensure_valid(end <= self.listed.size.0, "a checkpoint lies beyond the end of the log")?;
 
         // An incremental bundle omits old leaves. If that leaves a gap, wait for the bundle that fills it.
         let leaves_prefix = format!("logs/{log}/tile/entries/");
@@ -79,17 +82,18 @@ impl LogReader<'_> {
     }
 
     /// The entries of `range` with their indexes, one file at a time. Nothing in them is verified yet.
-    pub(super) fn entries(&self, range: Range<u64>) -> impl Iterator<Item = IntakeResult<Vec<(u64, Entry)>>> {
+    pub(super) fn read_entries(&self, range: Range<u64>) -> impl Iterator<Item = IntakeResult<Vec<(u64, Entry)>>> {
         let numbers = range.start / TILE_WIDTH..range.end.div_ceil(TILE_WIDTH);
-        numbers.map(move |number| self.tile(number, &range))
+        numbers.map(move |number| self.read_tile_entries(number, &range))
     }
 
-    fn tile(&self, number: u64, range: &Range<u64>) -> IntakeResult<Vec<(u64, Entry)>> {
+    fn read_tile_entries(&self, number: u64, range: &Range<u64>) -> IntakeResult<Vec<(u64, Entry)>> {
         let width = TileId { level: 0, index: number }.width_in(self.listed.size);
-        let leaves = decode_leaves(&self.bundle.require(&self.paths().leaves(number, width))?).map_err(invalid)?;
-        require(leaves.len() as u64 == width, "a file has the wrong number of leaves")?;
+        let leaves =
+            decode_leaves(&self.bundle.require(&self.paths().leaves(number, width))?).map_err(invalid_error)?;
+        ensure_valid(leaves.len() as u64 == width, "a file has the wrong number of leaves")?;
         let sidecar = match self.bundle.read(&self.paths().sidecar(number, width))? {
-            Some(bytes) => Sidecar::decode(&bytes).map_err(invalid)?,
+            Some(bytes) => Sidecar::decode(&bytes).map_err(invalid_error)?,
             None => Sidecar::default(),
         };
 

@@ -10,12 +10,12 @@ use cresset_protocol::log::merkle::{Frontier, NodeSource};
 use cresset_protocol::log::public::{PublicShare, ShareError};
 use cresset_protocol::log::tile::TILE_WIDTH;
 
-use super::error::{IntakeError, IntakeResult, invalid, require};
+use super::error::{IntakeError, IntakeResult, ensure_valid, invalid_error};
 use super::leaves::LogReader;
 use super::state::{FindingKind, Prerequisite, SizeAt, WatchedLog};
 use super::tree::{StoredTree, frontier_nodes};
-use crate::formatting::{duration, format_error, when};
-use crate::membership::{judge, log_entry};
+use crate::formatting::{format_duration, format_error, format_rfc3339};
+use crate::membership::{find_log_entry, verify_fork_evidence};
 use crate::tiles::ReplayedTree;
 
 /// How long after its time stamp a checkpoint may still be with the token, and so be absent from an honest export.
@@ -26,7 +26,7 @@ pub(super) const FORK: &str = "it has signed two different histories";
 pub(super) type NewFindings = Vec<(FindingKind, String, String)>;
 
 /// Compares the bundle's newest checkpoint with what is known. `exported` is the bundle's time, if the log's hub signed it.
-pub(super) fn check_newest(
+pub(super) fn check_newest_checkpoint(
     reader: &LogReader<'_>,
     log: &mut WatchedLog,
     tree: &StoredTree,
@@ -36,7 +36,7 @@ pub(super) fn check_newest(
     report_evidence_files(reader, findings)?;
 
     let size = reader.listed.size.0;
-    let Some(signed) = reader.checkpoint(&reader.paths().checkpoint(), size)? else { return Ok(()) };
+    let Some(signed) = reader.verify_checkpoint(&reader.paths().checkpoint(), size)? else { return Ok(()) };
 
     // Remember the largest signed size, and a time by which the hub must have stored that checkpoint.
     let reached_by = signed.timestamp.0.saturating_add(SIGNING_SECONDS_MAX).min(exported.unwrap_or(u64::MAX));
@@ -72,24 +72,25 @@ pub(super) fn check_newest(
 fn report_evidence_files(reader: &LogReader<'_>, findings: &mut NewFindings) -> IntakeResult<()> {
     let prefix = format!("logs/{}/evidence/", reader.listed.log);
     for path in reader.bundle.below(&prefix) {
-        let share: EvidenceShare = codec::decode(&reader.bundle.require(path)?, SHARE_BYTES_MAX).map_err(invalid)?;
-        let origin = convicted(reader, &share).map_err(IntakeError::Invalid)?;
+        let share: EvidenceShare =
+            codec::decode(&reader.bundle.require(path)?, SHARE_BYTES_MAX).map_err(invalid_error)?;
+        let origin = identify_forked_log(reader, &share).map_err(IntakeError::Invalid)?;
         findings.push((FindingKind::Fork, origin, FORK.to_owned()));
     }
     Ok(())
 }
 
 /// Verifies and stores the new leaves. After an error, `log` and `findings` are unchanged.
-pub(super) fn extend(
+pub(super) fn append_new_leaves(
     reader: &LogReader<'_>,
     log: &mut WatchedLog,
     tree: &StoredTree,
     findings: &mut NewFindings,
 ) -> IntakeResult<()> {
     let known_size = log.verified.size;
-    let Some(end) = reader.end_after(known_size, Prerequisite::Leaves)? else { return Ok(()) };
+    let Some(end) = reader.find_end_of_new_leaves(known_size, Prerequisite::Leaves)? else { return Ok(()) };
     let path = reader.paths().checkpoint_at(TreeSize(end));
-    let Some(signed) = reader.checkpoint(&path, end)? else { return Ok(()) };
+    let Some(signed) = reader.verify_checkpoint(&path, end)? else { return Ok(()) };
     if !may_extend(reader, log, signed.timestamp.0) {
         return Ok(());
     }
@@ -98,9 +99,9 @@ pub(super) fn extend(
     let mut updated_log = log.clone();
     let mut pending_findings = NewFindings::new();
     let mut size = known_size;
-    for entries in reader.entries(known_size..end) {
+    for entries in reader.read_entries(known_size..end) {
         let entries = entries?;
-        tree.write(size, entries.iter().map(|(_, entry)| entry.leaf.hash()))?;
+        tree.write_leaves(size, entries.iter().map(|(_, entry)| entry.leaf.hash()))?;
         size += entries.len() as u64;
 
         for (index, mut entry) in entries {
@@ -108,18 +109,18 @@ pub(super) fn extend(
             if !entry.leaf.kind.opening_is_public() {
                 entry.opening = None;
             }
-            entry.clone().check(&reader.bundle.manifest().consortium, &reader.listed.log).map_err(invalid)?;
-            read_public(reader, &mut updated_log, index, &entry, &mut pending_findings);
+            entry.clone().check(&reader.bundle.manifest().consortium, &reader.listed.log).map_err(invalid_error)?;
+            apply_public_record(reader, &mut updated_log, index, &entry, &mut pending_findings);
         }
 
         // Heads of invented logs are never compared, so they would stay in the state for ever.
-        updated_log.heads.retain(|id, _| log_entry(reader.chain, id).is_some());
+        updated_log.heads.retain(|id, _| find_log_entry(reader.chain, id).is_some());
     }
 
     if tree.root_at(end)? != signed.checkpoint.root {
         // Without this check, a hub could make another look forked by exporting false leaves under a genuine checkpoint.
-        require(
-            root_in_bundle(reader, known_size, end)? == Some(signed.checkpoint.root),
+        ensure_valid(
+            compute_root_from_bundle(reader, known_size, end)? == Some(signed.checkpoint.root),
             "the leaves do not match their checkpoint",
         )?;
         return Err(IntakeError::Fork);
@@ -139,26 +140,36 @@ fn may_extend(reader: &LogReader<'_>, log: &WatchedLog, time: u64) -> bool {
 }
 
 /// The root at `end` according to the bundle alone: its tiles for the start of the log, and its leaves from `known` on.
-fn root_in_bundle(reader: &LogReader<'_>, known: u64, end: u64) -> IntakeResult<Option<NodeHash>> {
+fn compute_root_from_bundle(reader: &LogReader<'_>, known: u64, end: u64) -> IntakeResult<Option<NodeHash>> {
     let start = known - known % TILE_WIDTH;
     let tiles = ReplayedTree::new(reader.bundle, reader.listed.log, reader.listed.size);
     let hashes: Option<Vec<NodeHash>> = frontier_nodes(start).map(|(level, index)| tiles.node(level, index)).collect();
     let Some(hashes) = hashes else { return Ok(None) };
-    let mut frontier = Frontier::from_parts(TreeSize(start), hashes).map_err(invalid)?;
-    for entries in reader.entries(start..end) {
+    let mut frontier = Frontier::from_parts(TreeSize(start), hashes).map_err(invalid_error)?;
+    for entries in reader.read_entries(start..end) {
         entries?.iter().for_each(|(_, entry)| frontier.append(entry.leaf.hash()));
     }
     Ok(Some(frontier.root()))
 }
 
 /// Updates `log` with what anyone can see of one entry: its time, and its record if that is public.
-fn read_public(reader: &LogReader<'_>, log: &mut WatchedLog, index: u64, entry: &Entry, findings: &mut NewFindings) {
+fn apply_public_record(
+    reader: &LogReader<'_>,
+    log: &mut WatchedLog,
+    index: u64,
+    entry: &Entry,
+    findings: &mut NewFindings,
+) {
     const UNKNOWN: &str = "it has records of a later version; use a newer cresset-audit";
     let mut report = |kind: FindingKind, message: String| findings.push((kind, reader.entry.origin.clone(), message));
 
     if let Some((from, until)) = log.silence.observe(&entry.leaf) {
-        let message =
-            format!("it logged nothing from {} until {} ({})", when(from), when(until), duration(until - from));
+        let message = format!(
+            "it logged nothing from {} until {} ({})",
+            format_rfc3339(from),
+            format_rfc3339(until),
+            format_duration(until - from)
+        );
         report(FindingKind::PastSilence, message);
     }
 
@@ -173,7 +184,7 @@ fn read_public(reader: &LogReader<'_>, log: &mut WatchedLog, index: u64, entry: 
     match PublicShare::decode(&entry.leaf, &reader.listed.log, &opening.share) {
         Ok(PublicShare::Heads(share)) => log.heads.extend(share.heads.iter().map(|head| (head.log, *head))),
         Ok(PublicShare::Close(_)) => log.is_closed = true,
-        Ok(PublicShare::Evidence(share)) => match convicted(reader, &share) {
+        Ok(PublicShare::Evidence(share)) => match identify_forked_log(reader, &share) {
             Ok(origin) => findings.push((FindingKind::Fork, origin, FORK.to_owned())),
             Err(reason) => report(FindingKind::Invalid, format!("leaf {index}: {reason}")),
         },
@@ -184,7 +195,7 @@ fn read_public(reader: &LogReader<'_>, log: &mut WatchedLog, index: u64, entry: 
 }
 
 /// Verifies fork evidence, and returns the origin of the forked log.
-fn convicted(reader: &LogReader<'_>, share: &EvidenceShare) -> Result<String, String> {
-    judge(reader.chain, share).map_err(|reason| format!("invalid fork evidence: {reason}"))?;
-    Ok(log_entry(reader.chain, &share.log).map_or_else(|| share.log.to_string(), |(_, log)| log.origin.clone()))
+fn identify_forked_log(reader: &LogReader<'_>, share: &EvidenceShare) -> Result<String, String> {
+    verify_fork_evidence(reader.chain, share).map_err(|reason| format!("invalid fork evidence: {reason}"))?;
+    Ok(find_log_entry(reader.chain, &share.log).map_or_else(|| share.log.to_string(), |(_, log)| log.origin.clone()))
 }

@@ -139,7 +139,7 @@ pub(super) struct WatchFinding {
 
 impl WatchState {
     /// Stores a finding unless it is known. Each kind has its own limit, so that no flood can displace a fork.
-    pub(super) fn record(&mut self, new: WatchFinding) {
+    pub(super) fn add_finding(&mut self, new: WatchFinding) {
         // A new invalid file can have the name of one that the auditor has dismissed, so it gets the new time.
         if new.kind == FindingKind::Invalid {
             self.findings.retain(|old| old.kind != new.kind || old.subject != new.subject || old.what != new.what);

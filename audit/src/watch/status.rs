@@ -11,7 +11,7 @@ use serde::Serialize;
 use super::logs::NewFindings;
 use super::state::{FindingKind, WatchState, WatchedLog};
 use crate::demand::QuorumFraction;
-use crate::formatting::{count, plain, when};
+use crate::formatting::{format_count, format_rfc3339, sanitise};
 use crate::silence::STALE_SECONDS;
 use crate::verdict::Verdict;
 
@@ -82,12 +82,12 @@ struct LogStatus {
 
 impl WatchStatus {
     /// Builds the status from the stored findings and the present conditions. The worst of them gives the verdict.
-    pub(super) fn of(state: &WatchState, chain: Option<&RosterChain>, limits: &WatchLimits) -> Self {
+    pub(super) fn from_state(state: &WatchState, chain: Option<&RosterChain>, limits: &WatchLimits) -> Self {
         let roster = chain.map(RosterChain::effective);
 
         // Only stored findings have a time. Those before `since` have been dealt with.
         let mut unsorted = Vec::new();
-        for (kind, subject, message) in conditions(state, roster.as_deref(), limits) {
+        for (kind, subject, message) in find_current_problems(state, roster.as_deref(), limits) {
             unsorted.push((kind, subject, message, None));
         }
         for finding in &state.findings {
@@ -103,8 +103,8 @@ impl WatchStatus {
             for (_, subject, message, found) in unsorted.iter().filter(|(other_kind, ..)| *other_kind == kind) {
                 findings.push(FindingStatus {
                     kind: name,
-                    subject: plain(subject),
-                    what: plain(message),
+                    subject: sanitise(subject),
+                    what: sanitise(message),
                     found: *found,
                 });
                 worst = worst.max(verdict);
@@ -116,7 +116,7 @@ impl WatchStatus {
             verdict: worst.map_or("CONSISTENT", Verdict::name),
             exit_code: worst.map_or(0, Verdict::exit_code),
             findings,
-            logs: roster.map(|roster| logs(state, &roster)).unwrap_or_default(),
+            logs: roster.map(|roster| build_log_statuses(state, &roster)).unwrap_or_default(),
             exports: state.exports.clone(),
         }
     }
@@ -131,14 +131,14 @@ impl WatchStatus {
         let mut text = format!(
             "{}: {new_leaves} new leaves verified, {}\n",
             self.verdict,
-            count(self.findings.len() as u64, "finding")
+            format_count(self.findings.len() as u64, "finding")
         );
 
         for finding in &self.findings {
             if earlier.is_some_and(|earlier| earlier.findings.contains(finding)) {
                 continue;
             }
-            let found = finding.found.map(|time| format!(" [found {}]", when(time))).unwrap_or_default();
+            let found = finding.found.map(|time| format!(" [found {}]", format_rfc3339(time))).unwrap_or_default();
             text += &format!("  {} {}: {}{found}\n", finding.kind.to_uppercase(), finding.subject, finding.what);
         }
         if earlier.is_some() {
@@ -146,10 +146,10 @@ impl WatchStatus {
         }
 
         for LogStatus { origin, size, confirmed_size, releases, newest } in &self.logs {
-            let releases = count(*releases, "release");
+            let releases = format_count(*releases, "release");
             text += &format!(
                 "{origin}: {size} leaves, {confirmed_size} confirmed, {releases} checked, signed {}\n",
-                when(*newest)
+                format_rfc3339(*newest)
             );
         }
         text
@@ -193,7 +193,7 @@ impl WatchStatus {
 }
 
 /// Returns the findings that describe the present, and end with their cause.
-fn conditions(state: &WatchState, roster: Option<&VerifiedRoster>, limits: &WatchLimits) -> NewFindings {
+fn find_current_problems(state: &WatchState, roster: Option<&VerifiedRoster>, limits: &WatchLimits) -> NewFindings {
     let mut findings = Vec::new();
     for (name, file) in &state.files {
         if let Some(problem) = &file.problem {
@@ -209,7 +209,7 @@ fn conditions(state: &WatchState, roster: Option<&VerifiedRoster>, limits: &Watc
 
     let Some(roster) = roster else { return findings };
     if roster.body().expires <= limits.now {
-        let message = format!("version {} expired at {}", roster.version(), when(roster.body().expires.0));
+        let message = format!("version {} expired at {}", roster.version(), format_rfc3339(roster.body().expires.0));
         findings.push((FindingKind::ExpiredRoster, "roster".to_owned(), message));
     }
 
@@ -227,7 +227,7 @@ fn conditions(state: &WatchState, roster: Option<&VerifiedRoster>, limits: &Watc
             findings.push((
                 FindingKind::Overdue,
                 hub.domain.clone(),
-                format!("its newest bundle is from {}", when(time)),
+                format!("its newest bundle is from {}", format_rfc3339(time)),
             ));
         }
 
@@ -246,9 +246,9 @@ fn conditions(state: &WatchState, roster: Option<&VerifiedRoster>, limits: &Watc
 /// Says why a log's newest checkpoint does not show that its hub is running, if it does not.
 fn describe_silence(newest: u64, latest_export: u64, now: UnixSeconds) -> Option<String> {
     if latest_export.saturating_sub(newest) > STALE_SECONDS {
-        Some(format!("no bundle has a checkpoint after {}", when(newest)))
+        Some(format!("no bundle has a checkpoint after {}", format_rfc3339(newest)))
     } else if newest.saturating_sub(now.0) > STALE_SECONDS {
-        Some(format!("its newest checkpoint is dated in the future, {}; check the hub's clock", when(newest)))
+        Some(format!("its newest checkpoint is dated in the future, {}; check the hub's clock", format_rfc3339(newest)))
     } else {
         None
     }
@@ -267,13 +267,13 @@ fn describe_backlog(log: &WatchedLog) -> Option<String> {
     Some(format!("its hub's bundles lack the private record of leaf {first}"))
 }
 
-fn logs(state: &WatchState, roster: &VerifiedRoster) -> Vec<LogStatus> {
+fn build_log_statuses(state: &WatchState, roster: &VerifiedRoster) -> Vec<LogStatus> {
     let mut logs = Vec::new();
     for (hub, entry) in roster.logs() {
         logs.extend(state.logs.get(&entry.id).map(|log| LogStatus {
             origin: entry.origin.clone(),
             size: log.verified.size,
-            confirmed_size: confirmed_size(state, roster, hub, &entry.id),
+            confirmed_size: compute_confirmed_size(state, roster, hub, &entry.id),
             releases: log.private.releases,
             newest: log.newest,
         }));
@@ -283,7 +283,7 @@ fn logs(state: &WatchState, roster: &VerifiedRoster) -> Vec<LogStatus> {
 }
 
 /// The largest size that a majority of the other Member States confirm.
-fn confirmed_size(state: &WatchState, roster: &VerifiedRoster, owner: &HubEntry, log: &LogId) -> u64 {
+fn compute_confirmed_size(state: &WatchState, roster: &VerifiedRoster, owner: &HubEntry, log: &LogId) -> u64 {
     let mut votes: BTreeMap<_, u64> = BTreeMap::new();
     for hub in roster.active_hubs().filter(|hub| hub.country != owner.country) {
         let sizes = hub.logs.iter().filter_map(|witness| state.logs.get(&witness.id)?.confirms.get(log).copied());

@@ -17,7 +17,7 @@ impl StoredTree {
         File::options().read(true).write(true).create(true).truncate(false).open(path).map(Self)
     }
 
-    pub(super) fn node(&self, level: u8, index: u64) -> io::Result<NodeHash> {
+    pub(super) fn read_node(&self, level: u8, index: u64) -> io::Result<NodeHash> {
         let last_leaf = ((index + 1) << level) - 1;
         let mut hash = [0; NodeHash::LEN];
         self.0.read_exact_at(&mut hash, offset_of_leaf(last_leaf) + u64::from(level) * NodeHash::LEN as u64)?;
@@ -25,12 +25,12 @@ impl StoredTree {
     }
 
     pub(super) fn root_at(&self, size: u64) -> io::Result<NodeHash> {
-        Ok(Frontier::from_parts(TreeSize(size), self.frontier(size)?).map_err(io::Error::other)?.root())
+        Ok(Frontier::from_parts(TreeSize(size), self.read_frontier(size)?).map_err(io::Error::other)?.root())
     }
 
     /// Writes leaf hashes after the first `size` leaves.
-    pub(super) fn write(&self, size: u64, leaves: impl Iterator<Item = NodeHash>) -> io::Result<()> {
-        let mut frontier = self.frontier(size)?;
+    pub(super) fn write_leaves(&self, size: u64, leaves: impl Iterator<Item = NodeHash>) -> io::Result<()> {
+        let mut frontier = self.read_frontier(size)?;
         let mut bytes: Vec<u8> = Vec::new();
         for (index, mut hash) in (size..).zip(leaves) {
             bytes.extend(hash.0);
@@ -48,8 +48,8 @@ impl StoredTree {
         self.0.sync_data()
     }
 
-    fn frontier(&self, size: u64) -> io::Result<Vec<NodeHash>> {
-        frontier_nodes(size).map(|(level, index)| self.node(level, index)).collect()
+    fn read_frontier(&self, size: u64) -> io::Result<Vec<NodeHash>> {
+        frontier_nodes(size).map(|(level, index)| self.read_node(level, index)).collect()
     }
 }
 
@@ -73,9 +73,9 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let tree = StoredTree::open(directory.path(), &LogId([1; 32])).unwrap();
         let leaves: Vec<NodeHash> = (0..70_u8).map(|number| leaf_hash(&[number])).collect();
-        tree.write(0, leaves[..13].iter().copied()).unwrap();
-        tree.write(13, leaves.iter().copied()).unwrap();
-        tree.write(13, leaves[13..].iter().copied()).unwrap();
+        tree.write_leaves(0, leaves[..13].iter().copied()).unwrap();
+        tree.write_leaves(13, leaves.iter().copied()).unwrap();
+        tree.write_leaves(13, leaves[13..].iter().copied()).unwrap();
         for size in 0..=leaves.len() {
             assert_eq!(tree.root_at(size as u64).unwrap(), root_over(&leaves[..size]), "{size}");
         }

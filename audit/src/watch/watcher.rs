@@ -56,26 +56,26 @@ impl Watcher {
             list_bundles(inbox, &mut files)
                 .with_context(|| format!("cannot read the directory `{}`", inbox.display()))?;
         }
-        let before = self.leaves();
-        self.verify(&files, now.0)
+        let before = self.count_verified_leaves();
+        self.verify_files(&files, now.0)
             .with_context(|| format!("cannot update the state in `{}`", self.directory.display()))?;
-        Ok(self.leaves() - before)
+        Ok(self.count_verified_leaves() - before)
     }
 
     /// The findings, and how far each log is verified.
     pub fn status(&self, limits: &WatchLimits) -> WatchStatus {
-        WatchStatus::of(&self.state, self.chain.as_ref(), limits)
+        WatchStatus::from_state(&self.state, self.chain.as_ref(), limits)
     }
 
     /// Verifies each file that is new, has changed or has stopped waiting, and saves the state after each pass.
-    fn verify(&mut self, files: &BundleFiles, now: u64) -> io::Result<()> {
+    fn verify_files(&mut self, files: &BundleFiles, now: u64) -> io::Result<()> {
         // Forget files that are gone or have changed.
         self.state.files.retain(|name, seen| files.get(name).is_some_and(|(_, stamp)| *stamp == seen.stamp));
 
         // A file can fill the gap before one that was read earlier, so repeat until a pass reads nothing.
         loop {
             let mut has_read = false;
-            let rosters_before = self.rosters();
+            let rosters_before = self.count_rosters();
             for (name, (path, stamp)) in files {
                 if !self.should_read(name, now) {
                     continue;
@@ -88,14 +88,14 @@ impl Watcher {
                     path,
                     now,
                     seen: SeenFile { stamp: *stamp, problem: None, waits_for: Vec::new() },
-                    found: Vec::new(),
+                    findings: Vec::new(),
                 };
                 intake.run(&mut self.chain)?;
                 has_read = true;
             }
 
             if let Some(chain) = &self.chain
-                && self.rosters() != rosters_before
+                && self.count_rosters() != rosters_before
             {
                 replace_file(&self.directory.join(ROSTER_FILE), &chain.to_file().to_bytes())?;
             }
@@ -110,10 +110,10 @@ impl Watcher {
     /// Whether a file is new, or something that it waited for has arrived.
     fn should_read(&self, name: &str, now: u64) -> bool {
         let Some(seen) = self.state.files.get(name) else { return true };
-        seen.waits_for.iter().any(|prerequisite| self.has(*prerequisite, now))
+        seen.waits_for.iter().any(|prerequisite| self.is_prerequisite_met(*prerequisite, now))
     }
 
-    fn has(&self, prerequisite: Prerequisite, now: u64) -> bool {
+    fn is_prerequisite_met(&self, prerequisite: Prerequisite, now: u64) -> bool {
         match prerequisite {
             Prerequisite::Leaves(log, size) => self.state.logs.get(&log).is_some_and(|log| log.verified.size >= size),
             Prerequisite::PrivateRecords(log, size) => {
@@ -126,11 +126,11 @@ impl Watcher {
         }
     }
 
-    fn leaves(&self) -> u64 {
+    fn count_verified_leaves(&self) -> u64 {
         self.state.logs.values().map(|log| log.verified.size).sum()
     }
 
-    fn rosters(&self) -> usize {
+    fn count_rosters(&self) -> usize {
         self.chain.as_ref().map_or(0, |chain| chain.iter().count())
     }
 }

@@ -5,7 +5,7 @@ use cresset_crypto::{EncryptionKeyPair, Verifier};
 use cresset_federation::{
     BRIDGE_ROLE, ClosedTransfer, ImportContext, LogState, LoggedLeaf, OriginProof, Partner, PartnerLinkKind,
     PartnerLogHeads, Partners, ReceiverKeyPair, ReceivingHub, TransferDraft, TransferHeader, Withdrawal,
-    add_kept_share, verify,
+    append_imported_share, verify,
 };
 use cresset_policy::Engine;
 use cresset_protocol::ids::{LeafIndex, ObjectUuid, ObjectVersion, UnixSeconds};
@@ -135,7 +135,7 @@ impl Bridge {
     /// The north's bridge logs the records of a file.
     pub fn log_file(&mut self, draft: TransferDraft) -> (ClosedTransfer, Vec<LoggedLeaf>) {
         self.files += 1;
-        let to = self.key.public();
+        let to = self.key.public_key();
         let roster = self.north.story.roster();
         let time = UnixSeconds(self.north.now);
         let header =
@@ -169,7 +169,7 @@ impl Bridge {
         let plan = plan_event(&engine, &roster, &event);
         assert!(plan.views.is_empty());
         let mut table = plan.audit.to_bytes().unwrap();
-        add_kept_share(&mut table, &proof.attach(story.share_of(share_of, &marking)).unwrap());
+        append_imported_share(&mut table, &proof.attach(story.share_of(share_of, &marking)).unwrap());
         story.decide(&plan, &table, 0, &roster);
     }
 

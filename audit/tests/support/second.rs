@@ -35,7 +35,7 @@ fn python(module: &str) -> Option<Command> {
         return None;
     }
     let mut command = Command::new(python);
-    command.args(["-m", module]).env("PYTHONPATH", cresset_test_support::repository().join("audit/python"));
+    command.args(["-m", module]).env("PYTHONPATH", cresset_test_support::repository_root().join("audit/python"));
     Some(command)
 }
 

@@ -11,17 +11,17 @@ const OTHERS: &str = "AL Albania,AU Australia,BA Bosnia and Herzegovina,CH Switz
 
 /// Whether the ISO 3166 code is that of a Member State of the European Union.
 pub fn is_member_state(code: &str) -> bool {
-    find(MEMBER_STATES, code).is_some()
+    find_name(MEMBER_STATES, code).is_some()
 }
 
 /// The country's name, if it is a Member State or a known neighbour.
 pub fn name(code: &str) -> Option<&'static str> {
-    find(MEMBER_STATES, code).or_else(|| find(OTHERS, code))
+    find_name(MEMBER_STATES, code).or_else(|| find_name(OTHERS, code))
 }
 
 /// The code with its name: `AT, Austria`, or `AU, Australia, not an EU Member State`.
 pub fn describe(code: &str) -> String {
-    match (find(MEMBER_STATES, code), find(OTHERS, code)) {
+    match (find_name(MEMBER_STATES, code), find_name(OTHERS, code)) {
         (Some(name), _) => format!("{code}, {name}"),
         (None, Some(name)) => format!("{code}, {name}, not an EU Member State"),
         (None, None) if code == "EU" => "EU, the European Union".to_owned(),
@@ -30,7 +30,7 @@ pub fn describe(code: &str) -> String {
     }
 }
 
-fn find(table: &'static str, code: &str) -> Option<&'static str> {
+fn find_name(table: &'static str, code: &str) -> Option<&'static str> {
     table.split(',').filter_map(|entry| entry.split_once(' ')).find(|(known, _)| *known == code).map(|(_, name)| name)
 }
 

@@ -138,20 +138,20 @@ impl Deadline {
     }
 
     /// Limits warnings to the last quarter of a certificate's life, so that a short-lived one does not warn all the time.
-    pub fn issued_at(self, issued: UnixSeconds) -> Self {
+    pub fn with_issue_date(self, issued: UnixSeconds) -> Self {
         let last_quarter = self.at - self.at.saturating_sub(issued.0) / 4;
         Self { warn_from: self.warn_from.max(last_quarter), ..self }
     }
 
     /// The expiry of a roster. A short one is due after half its life.
-    pub fn of_roster(roster: &RosterBody) -> Self {
+    pub fn from_roster(roster: &RosterBody) -> Self {
         let usual = Self::new(DeadlineKind::Roster, "", roster.expires);
         let notice = (usual.at.saturating_sub(roster.issued.0) / 2).max(ROSTER_NOTICE_S_MIN);
         Self { warn_from: usual.warn_from.max(usual.at.saturating_sub(notice)), ..usual }
     }
 
     /// The deadlines in a hub's roster entry.
-    pub fn of_hub(hub: &HubEntry) -> Vec<Self> {
+    pub fn list_for_hub(hub: &HubEntry) -> Vec<Self> {
         let mut all = Vec::from_iter(hub.vet_again.map(|at| Self::new(DeadlineKind::Vetting, &hub.domain, at)));
         // A hub with a single key has not started monthly keys.
         if let [_, .., last] = hub.encryption_keys.as_slice() {
@@ -176,7 +176,7 @@ impl Deadline {
     }
 
     /// A number that rises whenever people should be reminded; `None` until the deadline is due.
-    pub fn reminder(&self, now: UnixSeconds) -> Option<u64> {
+    pub fn reminder_number(&self, now: UnixSeconds) -> Option<u64> {
         let left = self.at.saturating_sub(now.0);
         let before = REMINDER_DAYS.into_iter().filter(|days| left <= days * SECONDS_PER_DAY).count() as u64;
         let after = now.0.checked_sub(self.at).map_or(0, |late| 1 + late / OVERDUE_REMINDER_S);
@@ -184,7 +184,7 @@ impl Deadline {
     }
 
     /// What runs out, such as `certificate of at.hub.example`.
-    pub fn what(&self) -> String {
+    pub fn describe_subject(&self) -> String {
         let name = self.kind.name();
         match self.kind {
             DeadlineKind::Roster | DeadlineKind::RevocationList => format!("the {name}"),
@@ -196,7 +196,7 @@ impl Deadline {
     }
 
     /// What runs out and when.
-    pub fn finding(&self, now: UnixSeconds) -> String {
+    pub fn describe_expiry(&self, now: UnixSeconds) -> String {
         let timestamp = i64::try_from(self.at).ok().and_then(|at| jiff::Timestamp::from_second(at).ok());
         let date = timestamp.unwrap_or(jiff::Timestamp::MAX).strftime("%Y-%m-%d").to_string();
         let when = match self.at.saturating_sub(now.0) / SECONDS_PER_DAY {
@@ -206,14 +206,14 @@ impl Deadline {
             days => format!("expires on {date}, in {days} days"),
         };
         match &self.cause {
-            Some(cause) => format!("{} fails ({cause}), and this hub's certificate {when}", self.what()),
-            None => format!("{} {when}", self.what()),
+            Some(cause) => format!("{} fails ({cause}), and this hub's certificate {when}", self.describe_subject()),
+            None => format!("{} {when}", self.describe_subject()),
         }
     }
 
     /// The finding with its remedy, if the deadline is due.
     pub fn warning(&self, now: UnixSeconds) -> Option<String> {
-        self.is_due(now).then(|| format!("{}: {}", self.finding(now), self.kind.remedy()))
+        self.is_due(now).then(|| format!("{}: {}", self.describe_expiry(now), self.kind.remedy()))
     }
 }
 
@@ -229,7 +229,7 @@ mod tests {
     #[test]
     fn a_certificate_that_is_renewed_at_two_thirds_never_warns() {
         for life in [6, 45, 90] {
-            let deadline = Deadline::new(DeadlineKind::HttpsCertificate, "", day(life)).issued_at(day(0));
+            let deadline = Deadline::new(DeadlineKind::HttpsCertificate, "", day(life)).with_issue_date(day(0));
             assert_eq!([life / 3 * 2, life - 1, life].map(|at| deadline.level(day(at))), [Ok, Due, Failed]);
         }
     }
@@ -238,15 +238,15 @@ mod tests {
     fn a_roster_fails_after_its_grace_period() {
         let roster = Deadline::new(DeadlineKind::Roster, "", day(100));
         assert_eq!([39, 40, 113, 114].map(|at| roster.level(day(at))), [Ok, Due, Due, Failed]);
-        assert_eq!(roster.finding(day(95)), "the roster expires on 1970-04-11, in 5 days");
-        assert_eq!(roster.finding(day(100)), "the roster expired on 1970-04-11");
+        assert_eq!(roster.describe_expiry(day(95)), "the roster expires on 1970-04-11, in 5 days");
+        assert_eq!(roster.describe_expiry(day(100)), "the roster expired on 1970-04-11");
     }
 
     #[test]
     fn reminders_go_on_after_the_deadline() {
         let vetting = Deadline::new(DeadlineKind::Vetting, "at.hub.example", day(100));
         let days: Vec<u64> =
-            (1..1_000).filter(|at| vetting.reminder(day(*at)) != vetting.reminder(day(at - 1))).collect();
+            (1..1_000).filter(|at| vetting.reminder_number(day(*at)) != vetting.reminder_number(day(at - 1))).collect();
         assert_eq!(days[..7], [70, 86, 93, 99, 100, 107, 114]);
         assert_eq!(days.last(), Some(&996));
         assert_eq!(vetting.level(day(999)), Due);

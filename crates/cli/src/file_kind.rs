@@ -39,7 +39,7 @@ pub enum FileKind {
 
 impl FileKind {
     /// The kind of these bytes, if it is a known one.
-    pub fn of(bytes: &[u8]) -> Option<Self> {
+    pub fn detect(bytes: &[u8]) -> Option<Self> {
         use FileKind::*;
 
         // The first match wins, so `Text` comes last: certificates and consortium ids are text too.
@@ -62,11 +62,11 @@ impl FileKind {
             ConsortiumId,
             Text,
         ];
-        candidates.into_iter().find(|kind| kind.fits(bytes))
+        candidates.into_iter().find(|kind| kind.matches_content(bytes))
     }
 
     /// Whether the bytes have the form of this kind.
-    pub fn fits(self, bytes: &[u8]) -> bool {
+    pub fn matches_content(self, bytes: &[u8]) -> bool {
         match self {
             Self::Certificate => bytes.starts_with(b"-----BEGIN CERTIFICATE-----"),
             Self::RevocationList => bytes.starts_with(b"-----BEGIN X509 CRL-----"),
@@ -127,11 +127,11 @@ mod tests {
 
     #[test]
     fn files_of_other_programs_are_named() {
-        assert_eq!(FileKind::of(b"-----BEGIN CERTIFICATE-----\nMIIB"), Some(FileKind::Certificate));
-        assert_eq!(FileKind::of(b"%PDF-1.7\n\xff"), Some(FileKind::Pdf));
-        assert_eq!(FileKind::of("ab".repeat(32).as_bytes()), Some(FileKind::ConsortiumId));
-        assert_eq!(FileKind::of(b"name = 1\n"), Some(FileKind::Text));
-        assert_eq!(FileKind::of(b""), Some(FileKind::Empty));
-        assert_eq!(FileKind::of(b"\xa1\x00\x01"), None);
+        assert_eq!(FileKind::detect(b"-----BEGIN CERTIFICATE-----\nMIIB"), Some(FileKind::Certificate));
+        assert_eq!(FileKind::detect(b"%PDF-1.7\n\xff"), Some(FileKind::Pdf));
+        assert_eq!(FileKind::detect("ab".repeat(32).as_bytes()), Some(FileKind::ConsortiumId));
+        assert_eq!(FileKind::detect(b"name = 1\n"), Some(FileKind::Text));
+        assert_eq!(FileKind::detect(b""), Some(FileKind::Empty));
+        assert_eq!(FileKind::detect(b"\xa1\x00\x01"), None);
     }
 }

@@ -32,15 +32,15 @@ impl HelpLayout {
             .subcommand(completions);
         let template = format!(
             "{{about}}\n\n{{usage-heading}} {{usage}}\n\n{}Global options:\n{{options}}{{after-help}}",
-            self.overview(&command)
+            self.render_overview(&command)
         );
         command.help_template(template)
     }
 
     /// Lists defects for a program's tests: commands without a group or an example, and examples that do not parse.
-    pub fn problems(&self, command: &Command) -> Vec<String> {
+    pub fn find_problems(&self, command: &Command) -> Vec<String> {
         let mut problems = Vec::new();
-        for sub in visible(command) {
+        for sub in visible_subcommands(command) {
             if !self.is_grouped(sub) {
                 problems.push(format!("`{}` is in no group", sub.get_name()));
             }
@@ -50,7 +50,7 @@ impl HelpLayout {
         let unknown = grouped.filter(|name| command.find_subcommand(name).is_none());
         problems.extend(unknown.map(|name| format!("a group names the unknown command `{name}`")));
         for example in self.examples {
-            if let Err(error) = command.clone().try_get_matches_from(words(example)) {
+            if let Err(error) = command.clone().try_get_matches_from(split_arguments(example)) {
                 problems.push(format!("`{example}`: {error}"));
             }
         }
@@ -61,8 +61,8 @@ impl HelpLayout {
         self.groups.iter().any(|(_, names)| names.contains(&command.get_name()))
     }
 
-    fn overview(&self, command: &Command) -> String {
-        let width = visible(command).map(|sub| sub.get_name().len()).max().unwrap_or_default();
+    fn render_overview(&self, command: &Command) -> String {
+        let width = visible_subcommands(command).map(|sub| sub.get_name().len()).max().unwrap_or_default();
 
         let mut text = String::new();
         for (heading, names) in self.groups {
@@ -70,12 +70,12 @@ impl HelpLayout {
             text += &render_section(heading, &commands, width);
         }
 
-        let ungrouped: Vec<&Command> = visible(command).filter(|sub| !self.is_grouped(sub)).collect();
+        let ungrouped: Vec<&Command> = visible_subcommands(command).filter(|sub| !self.is_grouped(sub)).collect();
         let heading = if self.groups.is_empty() { "Commands" } else { "Other" };
         text + &render_section(heading, &ungrouped, width)
     }
 
-    fn examples_of(&self, path: &str) -> Vec<&'static str> {
+    fn find_examples(&self, path: &str) -> Vec<&'static str> {
         let is_of =
             |example: &&str| example.strip_prefix(path).is_some_and(|rest| rest.is_empty() || rest.starts_with(' '));
         self.examples.iter().copied().filter(is_of).collect()
@@ -83,7 +83,7 @@ impl HelpLayout {
 
     fn with_examples(&self, parent: &str, command: Command) -> Command {
         let path = format!("{parent} {}", command.get_name());
-        let examples = self.examples_of(&path);
+        let examples = self.find_examples(&path);
         let command = command.mut_subcommands(|sub| self.with_examples(&path, sub));
         let heading = match examples.len() {
             0 => return command,
@@ -96,10 +96,10 @@ impl HelpLayout {
 
     fn find_missing_examples(&self, parent: &str, command: &Command, problems: &mut Vec<String>) {
         let path = format!("{parent} {}", command.get_name());
-        if self.examples_of(&path).is_empty() {
+        if self.find_examples(&path).is_empty() {
             problems.push(format!("`{path}` has no example"));
         }
-        visible(command).for_each(|sub| self.find_missing_examples(&path, sub, problems));
+        visible_subcommands(command).for_each(|sub| self.find_missing_examples(&path, sub, problems));
     }
 }
 
@@ -113,12 +113,12 @@ fn render_section(heading: &str, commands: &[&Command], width: usize) -> String 
     format!("{heading}:\n{lines}\n")
 }
 
-fn visible(command: &Command) -> impl Iterator<Item = &Command> {
+fn visible_subcommands(command: &Command) -> impl Iterator<Item = &Command> {
     command.get_subcommands().filter(|sub| !sub.is_hide_set())
 }
 
 /// Splits an example into arguments, up to a redirection or a pipe. Supports only double quotes.
-fn words(example: &str) -> Vec<&str> {
+fn split_arguments(example: &str) -> Vec<&str> {
     let parts = example.split('"').enumerate();
     let words = parts.flat_map(|(at, part)| if at % 2 == 0 { part.split_whitespace().collect() } else { vec![part] });
     words.take_while(|word| !matches!(*word, ">" | "|")).collect()
@@ -154,14 +154,14 @@ mod tests {
 
     #[test]
     fn gaps_and_wrong_examples_are_found() {
-        assert_eq!(HELP.problems(&tool()), [""; 0]);
-        assert_eq!(HELP.problems(&tool().subcommand(Command::new("keys"))).len(), 2);
-        assert_eq!(HelpLayout { examples: &["tool key new --size 3"], ..HELP }.problems(&tool()).len(), 1);
+        assert_eq!(HELP.find_problems(&tool()), [""; 0]);
+        assert_eq!(HELP.find_problems(&tool().subcommand(Command::new("keys"))).len(), 2);
+        assert_eq!(HelpLayout { examples: &["tool key new --size 3"], ..HELP }.find_problems(&tool()).len(), 1);
     }
 
     #[test]
     fn completions_know_the_commands() {
-        let script = String::from_utf8(crate::completions(Shell::Bash, HELP.apply(tool()))).unwrap();
+        let script = String::from_utf8(crate::generate_completions(Shell::Bash, HELP.apply(tool()))).unwrap();
         assert!(script.contains("--json") && script.contains("new"), "{script}");
     }
 }

@@ -21,15 +21,15 @@ pub use help::HelpLayout;
 
 /// Parses the program's arguments. Ends the process after `--help`, `completions` and a usage error.
 pub fn parse<C: Parser>(help: &HelpLayout) -> C {
-    from_matches(&matches(help.apply(C::command())))
+    from_matches(&parse_matches(help.apply(C::command())))
 }
 
 /// Parses the arguments without converting them, for a program that changes its command after [`HelpLayout::apply`].
-pub fn matches(command: Command) -> ArgMatches {
+pub fn parse_matches(command: Command) -> ArgMatches {
     let matches = command.clone().try_get_matches().unwrap_or_else(|error| error::exit_with_usage(&error));
     if let Some(shell) = matches.subcommand_matches(help::COMPLETIONS).and_then(|sub| sub.get_one::<Shell>("shell")) {
         // A reader that stops early, such as `head`, is not an error.
-        let _ = std::io::stdout().write_all(&completions(*shell, command));
+        let _ = std::io::stdout().write_all(&generate_completions(*shell, command));
         std::process::exit(0);
     }
     matches
@@ -40,7 +40,7 @@ pub fn from_matches<C: Parser>(matches: &ArgMatches) -> C {
     C::from_arg_matches(matches).unwrap_or_else(|error| error::exit_with_usage(&error))
 }
 
-fn completions(shell: Shell, mut command: Command) -> Vec<u8> {
+fn generate_completions(shell: Shell, mut command: Command) -> Vec<u8> {
     let name = command.get_name().to_owned();
     let mut script = Vec::new();
     clap_complete::generate(shell, &mut command, name, &mut script);

@@ -24,23 +24,23 @@ impl Period {
     pub fn parse(text: &str, now: UnixSeconds) -> Option<Self> {
         let text = text.trim();
         if text.len() == "2026".len() && text.bytes().all(|byte| byte.is_ascii_digit()) {
-            return Self::calendar(&format!("{text}-01-01"), Span::new().years(1));
+            return Self::from_first_day(&format!("{text}-01-01"), Span::new().years(1));
         }
-        if let Some(day) = Self::calendar(text, Span::new().days(1)) {
+        if let Some(day) = Self::from_first_day(text, Span::new().days(1)) {
             return Some(day);
         }
-        if let Some(month) = Self::calendar(&format!("{text}-01"), Span::new().months(1)) {
+        if let Some(month) = Self::from_first_day(&format!("{text}-01"), Span::new().months(1)) {
             return Some(month);
         }
 
-        let second = match time(text) {
+        let second = match parse_time(text) {
             Some(second) => second,
-            None => UnixSeconds(now.0.saturating_sub(duration(text)?)),
+            None => UnixSeconds(now.0.saturating_sub(parse_duration(text)?)),
         };
         Some(Self { start: second, end: second })
     }
 
-    fn calendar(first_day: &str, length: Span) -> Option<Self> {
+    fn from_first_day(first_day: &str, length: Span) -> Option<Self> {
         // The parser of dates would ignore a time of day.
         if first_day.len() > "2026-03-31".len() {
             return None;
@@ -61,44 +61,44 @@ impl Period {
 ///
 /// # Errors
 /// A message that lists the accepted forms.
-pub fn start(text: &str) -> Result<UnixSeconds, String> {
-    argument(text).map(|period| period.start)
+pub fn parse_start(text: &str) -> Result<UnixSeconds, String> {
+    parse_argument(text).map(|period| period.start)
 }
 
 /// The last second of a period on the command line.
 ///
 /// # Errors
 /// A message that lists the accepted forms.
-pub fn end(text: &str) -> Result<UnixSeconds, String> {
-    argument(text).map(|period| period.end)
+pub fn parse_end(text: &str) -> Result<UnixSeconds, String> {
+    parse_argument(text).map(|period| period.end)
 }
 
-fn argument(text: &str) -> Result<Period, String> {
-    Period::parse(text, unix(Timestamp::now())).ok_or_else(|| format!("expected {FORMS}"))
+fn parse_argument(text: &str) -> Result<Period, String> {
+    Period::parse(text, to_unix_seconds(Timestamp::now())).ok_or_else(|| format!("expected {FORMS}"))
 }
 
 /// Unix time, or ISO 8601, which is in UTC unless it has an offset.
-fn time(text: &str) -> Option<UnixSeconds> {
+fn parse_time(text: &str) -> Option<UnixSeconds> {
     let utc = || Some(text.parse::<DateTime>().ok()?.to_zoned(TimeZone::UTC).ok()?.timestamp());
-    seconds(text, 1).map(UnixSeconds).or_else(|| text.parse().ok().or_else(utc).map(unix))
+    parse_seconds(text, 1).map(UnixSeconds).or_else(|| text.parse().ok().or_else(utc).map(to_unix_seconds))
 }
 
 /// The seconds of `1.5d`, `1h 30m`, `2 weeks` or `P7D`.
-fn duration(text: &str) -> Option<u64> {
+fn parse_duration(text: &str) -> Option<u64> {
     let lower = text.to_ascii_lowercase();
-    let simple = UNIT_SECONDS.iter().find_map(|(unit, length)| seconds(lower.strip_suffix(*unit)?, *length));
+    let simple = UNIT_SECONDS.iter().find_map(|(unit, length)| parse_seconds(lower.strip_suffix(*unit)?, *length));
     simple.or_else(|| {
         let span = text.parse::<Span>().ok()?.to_duration(SpanRelativeTo::days_are_24_hours()).ok()?;
         Some(span.as_secs().unsigned_abs())
     })
 }
 
-fn seconds(count: &str, unit_seconds: u32) -> Option<u64> {
+fn parse_seconds(count: &str, unit_seconds: u32) -> Option<u64> {
     let count = count.parse::<f64>().ok().filter(|count| count.is_finite() && *count >= 0.0)?;
     Some((count * f64::from(unit_seconds)) as u64)
 }
 
-fn unix(time: Timestamp) -> UnixSeconds {
+fn to_unix_seconds(time: Timestamp) -> UnixSeconds {
     UnixSeconds(u64::try_from(time.as_second()).unwrap_or(0))
 }
 
@@ -108,14 +108,14 @@ mod tests {
 
     #[test]
     fn a_year_month_or_day_is_taken_whole() {
-        let moment = |text| start(text).unwrap();
-        assert_eq!(start("2028-02"), Ok(moment("2028-02-01T00:00:00Z")));
-        assert_eq!(end("2028-02"), Ok(moment("2028-02-29T23:59:59Z")));
-        assert_eq!(end("2026"), Ok(moment("2026-12-31T23:59:59Z")));
-        assert_eq!(end("2026-03-31"), Ok(moment("2026-04-01T01:59:59+02:00")));
-        assert_eq!(end("1790000000"), Ok(UnixSeconds(1_790_000_000)));
+        let moment = |text| parse_start(text).unwrap();
+        assert_eq!(parse_start("2028-02"), Ok(moment("2028-02-01T00:00:00Z")));
+        assert_eq!(parse_end("2028-02"), Ok(moment("2028-02-29T23:59:59Z")));
+        assert_eq!(parse_end("2026"), Ok(moment("2026-12-31T23:59:59Z")));
+        assert_eq!(parse_end("2026-03-31"), Ok(moment("2026-04-01T01:59:59+02:00")));
+        assert_eq!(parse_end("1790000000"), Ok(UnixSeconds(1_790_000_000)));
         for wrong in ["", "March", "yesterday", "2026-13", "2026-02-30", "inf", "-5", "d"] {
-            assert!(start(wrong).is_err(), "{wrong}");
+            assert!(parse_start(wrong).is_err(), "{wrong}");
         }
     }
 
@@ -127,7 +127,7 @@ mod tests {
         for text in times.into_iter().chain(["7d", " 7D ", "1w", "168h", "7.0d", "6d 24h", "7 days ago", "P7D"]) {
             assert_eq!(read(text), Some(midnight), "{text}");
         }
-        assert_eq!(end("9999-12-31"), Ok(UnixSeconds(253_402_300_799)));
+        assert_eq!(parse_end("9999-12-31"), Ok(UnixSeconds(253_402_300_799)));
         assert_eq!(read("1900-01-01"), Some(UnixSeconds(0)));
     }
 }

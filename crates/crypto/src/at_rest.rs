@@ -83,10 +83,10 @@ pub fn unwrap(key: &[u8; 32], context: &[u8], wrapped: &[u8]) -> Result<Zeroizin
 }
 
 /// Encrypts one zero block under a zero nonce, for the known-answer self-test.
-pub(crate) fn known_answer(key: &DataKey) -> Option<Vec<u8>> {
+pub(crate) fn encrypt_zero_block(key: &DataKey) -> Option<Vec<u8>> {
     let mut block = [0; 16];
     let nonce = Nonce::assume_unique_for_key([0; NONCE_BYTES]);
-    let tag = cipher(&key.0).ok()?.seal_in_place_separate_tag(nonce, Aad::empty(), &mut block).ok()?;
+    let tag = create_cipher(&key.0).ok()?.seal_in_place_separate_tag(nonce, Aad::empty(), &mut block).ok()?;
     Some([&block, tag.as_ref()].concat())
 }
 
@@ -97,7 +97,7 @@ fn encrypt(key: &[u8; 32], label: Domain, context: &[u8], plaintext: &[u8]) -> R
     out.extend_from_slice(plaintext);
 
     let body = out.get_mut(NONCE_BYTES..).unwrap_or_default();
-    let tag = cipher(key)?
+    let tag = create_cipher(key)?
         .seal_in_place_separate_tag(Nonce::assume_unique_for_key(nonce), Aad::from(label.message(&[context])), body)
         .map_err(|_| AtRestError::Encrypt)?;
     out.extend_from_slice(tag.as_ref());
@@ -111,13 +111,13 @@ fn decrypt(key: &[u8; 32], label: Domain, context: &[u8], stored: &[u8]) -> Resu
     let mut out = Zeroizing::new(vec![0; ciphertext.len()]);
     let nonce = Nonce::assume_unique_for_key(*nonce);
     let aad = Aad::from(label.message(&[context]));
-    cipher(key)?
+    create_cipher(key)?
         .open_separate_gather(nonce, aad, ciphertext, tag, out.as_mut_slice())
         .map_err(|_| AtRestError::Open)?;
     Ok(out)
 }
 
-fn cipher(key: &[u8; 32]) -> Result<LessSafeKey, AtRestError> {
+fn create_cipher(key: &[u8; 32]) -> Result<LessSafeKey, AtRestError> {
     UnboundKey::new(&AES_256_GCM, key).map(LessSafeKey::new).map_err(|_| AtRestError::Encrypt)
 }
 

@@ -43,7 +43,7 @@ pub fn encrypt_group_document(
     // The key encrypts nothing else, so a zero nonce is safe.
     let mut ciphertext = document.to_padded()?;
     let aad = Aad::from(document_aad(consortium, &document.id, document.version));
-    cipher(key.as_slice())?
+    create_cipher(key.as_slice())?
         .seal_in_place_append_tag(zero_nonce(), aad, &mut ciphertext)
         .map_err(|_| GroupError::Encrypt)?;
 
@@ -73,8 +73,9 @@ pub fn open_group_document(
 
     let mut plaintext = Zeroizing::new(sealed.ciphertext.to_vec());
     let aad = Aad::from(document_aad(consortium, &entry.id, entry.version));
-    let opened =
-        cipher(&key)?.open_in_place(zero_nonce(), aad, plaintext.as_mut_slice()).map_err(|_| GroupError::Open)?;
+    let opened = create_cipher(&key)?
+        .open_in_place(zero_nonce(), aad, plaintext.as_mut_slice())
+        .map_err(|_| GroupError::Open)?;
     Ok(Some(GroupDocument::from_padded(opened, entry)?))
 }
 
@@ -97,7 +98,7 @@ fn stanza_position(body: &RosterBody, recipient: &StanzaRecipient) -> Option<usi
     }
 }
 
-fn cipher(key: &[u8]) -> Result<LessSafeKey, GroupError> {
+fn create_cipher(key: &[u8]) -> Result<LessSafeKey, GroupError> {
     Ok(LessSafeKey::new(UnboundKey::new(&AES_256_GCM, key).map_err(|_| GroupError::Open)?))
 }
 

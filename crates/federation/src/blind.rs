@@ -12,12 +12,12 @@ pub struct PublicationDigest(#[cbor(n(0), with = "minicbor::bytes")] pub [u8; 32
 
 impl PublicationDigest {
     /// Identifies an object that the sender forwards, by the hash of its origin's PUBLISH leaf.
-    pub fn of_leaf(leaf: &NodeHash) -> Self {
+    pub fn from_leaf(leaf: &NodeHash) -> Self {
         Self(domain::TRANSFER.digest(&[&[4], &leaf.0]))
     }
 
     /// Identifies the sender's own object by its Merkle root, because the receiver never sees its PUBLISH leaf.
-    pub fn of_root(root: &ObjectRoot) -> Self {
+    pub fn from_root(root: &ObjectRoot) -> Self {
         Self(domain::TRANSFER.digest(&[&[5], &root.0]))
     }
 }

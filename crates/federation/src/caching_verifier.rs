@@ -19,7 +19,12 @@ pub struct CachingVerifier(Mutex<BTreeSet<[u8; 32]>>);
 
 impl CachingVerifier {
     /// Keys and signatures have a fixed length per algorithm, so their concatenation is unambiguous.
-    fn once(&self, algorithm: u8, [key, signature, message]: [&[u8]; 3], verify: impl FnOnce() -> bool) -> bool {
+    fn verify_cached(
+        &self,
+        algorithm: u8,
+        [key, signature, message]: [&[u8]; 3],
+        verify: impl FnOnce() -> bool,
+    ) -> bool {
         let digest = sha256(&[&[algorithm], key, signature, message]);
         let cache = || self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if cache().contains(&digest) {
@@ -41,12 +46,14 @@ impl CachingVerifier {
 
 impl SignatureVerifier for CachingVerifier {
     fn verify_p384(&self, key: &P384PublicKey, message: &[u8], signature: &P384Signature) -> bool {
-        self.once(0, [key.as_bytes(), signature.as_bytes(), message], || Verifier.verify_p384(key, message, signature))
+        self.verify_cached(0, [key.as_bytes(), signature.as_bytes(), message], || {
+            Verifier.verify_p384(key, message, signature)
+        })
     }
 
     fn verify_ml_dsa_65(&self, key: &MlDsa65PublicKey, message: &[u8], signature: &MlDsa65Signature) -> bool {
         let verify = || Verifier.verify_ml_dsa_65(key, message, signature);
-        self.once(1, [key.as_bytes(), signature.as_bytes(), message], verify)
+        self.verify_cached(1, [key.as_bytes(), signature.as_bytes(), message], verify)
     }
 
     fn verify_ml_dsa_87(&self, key: &MlDsa87PublicKey, message: &[u8], signature: &MlDsa87Signature) -> bool {

@@ -20,28 +20,32 @@ struct FileCipher {
     key: LessSafeKey,
     number: u32,
     /// Bytes of plaintext in the segments to come.
-    left: u64,
+    remaining_bytes: u64,
 }
 
 impl FileCipher {
     fn new(key: &[u8], padded: u64) -> Option<Self> {
-        Some(Self { key: LessSafeKey::new(UnboundKey::new(&AES_256_GCM, key).ok()?), number: 0, left: padded })
+        Some(Self {
+            key: LessSafeKey::new(UnboundKey::new(&AES_256_GCM, key).ok()?),
+            number: 0,
+            remaining_bytes: padded,
+        })
     }
 
     /// Bytes of plaintext in the next segment.
-    fn next_len(&self) -> usize {
-        self.left.min(SEGMENT_BYTES.into()) as usize
+    fn next_segment_len(&self) -> usize {
+        self.remaining_bytes.min(SEGMENT_BYTES.into()) as usize
     }
 
     fn next_nonce(&mut self) -> Nonce {
-        self.left -= self.next_len() as u64;
+        self.remaining_bytes -= self.next_segment_len() as u64;
         self.number += 1;
-        Nonce::assume_unique_for_key(segment_nonce(self.number - 1, self.left == 0))
+        Nonce::assume_unique_for_key(segment_nonce(self.number - 1, self.remaining_bytes == 0))
     }
 }
 
 /// The HPKE context that the file's key is bound to.
-fn context(fingerprint: &Fingerprint, padded: u64) -> Vec<u8> {
+fn hpke_context(fingerprint: &Fingerprint, padded: u64) -> Vec<u8> {
     domain::TRANSFER.message(&[&[1], &fingerprint.0, &padded.to_be_bytes()])
 }
 
@@ -59,16 +63,16 @@ impl<W: Write> EncryptingWriter<W> {
         let key = random_secret::<32>().map_err(io::Error::other)?;
         let fingerprint = to.fingerprint();
         let stanza =
-            hpke_seal(&to.key, &context(&fingerprint, padded), &[], key.as_slice()).map_err(io::Error::other)?;
+            hpke_seal(&to.key, &hpke_context(&fingerprint, padded), &[], key.as_slice()).map_err(io::Error::other)?;
         out.write_all(&[MAGIC.as_slice(), &fingerprint.0, &padded.to_be_bytes(), &stanza].concat())?;
 
-        let segments = FileCipher::new(key.as_slice(), padded).ok_or_else(cipher_failed)?;
+        let segments = FileCipher::new(key.as_slice(), padded).ok_or_else(encryption_error)?;
         Ok(Self { out, segments, segment: Vec::new() })
     }
 
     /// Pads the plaintext, which ends the last segment.
     pub(crate) fn finish(mut self) -> io::Result<()> {
-        let padding = self.segments.left - self.segment.len() as u64;
+        let padding = self.segments.remaining_bytes - self.segment.len() as u64;
         io::copy(&mut io::repeat(0).take(padding), &mut self)?;
         self.out.flush()
     }
@@ -76,14 +80,14 @@ impl<W: Write> EncryptingWriter<W> {
 
 impl<W: Write> Write for EncryptingWriter<W> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let room = self.segments.next_len() - self.segment.len();
+        let room = self.segments.next_segment_len() - self.segment.len();
         let (taken, _) = bytes.split_at(room.min(bytes.len()));
         self.segment.extend_from_slice(taken);
 
         if room > 0 && taken.len() == room {
             let nonce = self.segments.next_nonce();
             let sealed = self.segments.key.seal_in_place_append_tag(nonce, Aad::empty(), &mut self.segment);
-            sealed.map_err(|_| cipher_failed())?;
+            sealed.map_err(|_| encryption_error())?;
             self.out.write_all(&self.segment)?;
             self.segment.clear();
         }
@@ -96,7 +100,7 @@ impl<W: Write> Write for EncryptingWriter<W> {
     }
 }
 
-fn cipher_failed() -> io::Error {
+fn encryption_error() -> io::Error {
     io::Error::other("encryption failed")
 }
 
@@ -115,28 +119,28 @@ impl<R: Read> DecryptingReader<R> {
     /// # Errors
     /// The input is not a transfer file, is too large, or is not encrypted to this key.
     pub fn open(mut file: R, key: &ReceiverKeyPair) -> Result<Self, FileError> {
-        if array::<4>(&mut file)? != MAGIC {
+        if read_array::<4>(&mut file)? != MAGIC {
             return Err(ForeignFileError::Format.into());
         }
 
-        let fingerprint = Fingerprint(array(&mut file)?);
-        if fingerprint != key.public().fingerprint() {
+        let fingerprint = Fingerprint(read_array(&mut file)?);
+        if fingerprint != key.public_key().fingerprint() {
             return Err(ForeignFileError::Key(fingerprint).into());
         }
 
-        let padded = u64::from_be_bytes(array(&mut file)?);
-        FileError::at_most("bytes", padded, FILE_BYTES_MAX)?;
+        let padded = u64::from_be_bytes(read_array(&mut file)?);
+        FileError::check_limit("bytes", padded, FILE_BYTES_MAX)?;
 
-        let stanza = array::<STANZA_BYTES>(&mut file)?;
-        let secret =
-            hpke_open(&key.pair, &context(&fingerprint, padded), &[], &stanza).map_err(|_| DamagedFileError::Header)?;
+        let stanza = read_array::<STANZA_BYTES>(&mut file)?;
+        let secret = hpke_open(&key.pair, &hpke_context(&fingerprint, padded), &[], &stanza)
+            .map_err(|_| DamagedFileError::Header)?;
         let segments = FileCipher::new(&secret, padded).ok_or(DamagedFileError::Header)?;
         Ok(Self { file, segments, segment: Vec::new(), unread: 0..0 })
     }
 
-    fn next_segment(&mut self) -> Result<(), FileError> {
+    fn decrypt_next_segment(&mut self) -> Result<(), FileError> {
         let number = self.segments.number;
-        let len = self.segments.next_len();
+        let len = self.segments.next_segment_len();
         self.segment.resize(len + SEGMENT_TAG_BYTES, 0);
         self.file.read_exact(&mut self.segment)?;
 
@@ -146,7 +150,7 @@ impl<R: Read> DecryptingReader<R> {
             .open_in_place(nonce, Aad::empty(), &mut self.segment)
             .map_err(|_| DamagedFileError::Segment(number))?;
 
-        if self.segments.left == 0 && self.file.read(&mut [0])? > 0 {
+        if self.segments.remaining_bytes == 0 && self.file.read(&mut [0])? > 0 {
             return Err(DamagedFileError::Surplus.into());
         }
 
@@ -157,8 +161,8 @@ impl<R: Read> DecryptingReader<R> {
 
 impl<R: Read> Read for DecryptingReader<R> {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
-        if self.unread.is_empty() && self.segments.left > 0 {
-            self.next_segment().map_err(io::Error::other)?;
+        if self.unread.is_empty() && self.segments.remaining_bytes > 0 {
+            self.decrypt_next_segment().map_err(io::Error::other)?;
         }
         let count = self.segment.get(self.unread.clone()).unwrap_or_default().read(out)?;
         self.unread.start += count;
@@ -166,7 +170,7 @@ impl<R: Read> Read for DecryptingReader<R> {
     }
 }
 
-fn array<const N: usize>(file: &mut impl Read) -> io::Result<[u8; N]> {
+fn read_array<const N: usize>(file: &mut impl Read) -> io::Result<[u8; N]> {
     let mut bytes = [0; N];
     file.read_exact(&mut bytes)?;
     Ok(bytes)

@@ -108,7 +108,7 @@ pub(crate) fn view_digest(share: &[u8], view: &[u8]) -> [u8; 32] {
 }
 
 /// Encodes a CBOR byte string head: the length as an unsigned integer, with the major type changed.
-fn head(len: usize) -> Vec<u8> {
+fn encode_head(len: usize) -> Vec<u8> {
     let mut head = codec::encode(&(len as u64));
     if let Some(first) = head.first_mut() {
         *first |= BYTE_STRING;
@@ -118,11 +118,11 @@ fn head(len: usize) -> Vec<u8> {
 
 /// The encoded length of a part, including its CBOR head.
 pub(crate) fn part_len(part: &[u8]) -> u64 {
-    (head(part.len()).len() + part.len()) as u64
+    (encode_head(part.len()).len() + part.len()) as u64
 }
 
 pub(crate) fn write_part(out: &mut impl Write, part: &[u8]) -> io::Result<()> {
-    out.write_all(&head(part.len()))?;
+    out.write_all(&encode_head(part.len()))?;
     out.write_all(part)
 }
 
@@ -130,36 +130,36 @@ pub(crate) struct PartReader<R>(pub(crate) R);
 
 impl<R: Read> PartReader<R> {
     /// The next part, which has at most `max` bytes.
-    pub(crate) fn bytes(&mut self, what: &'static str, max: usize) -> Result<Vec<u8>, FileError> {
+    pub(crate) fn read_bytes(&mut self, what: &'static str, max: usize) -> Result<Vec<u8>, FileError> {
         // The first byte of a CBOR head says how many bytes of length follow it.
-        let mut start = self.exactly(what, 1)?;
+        let mut start = self.read_exactly(what, 1)?;
         let width = match start.first().map(|first| first ^ BYTE_STRING) {
             Some(0..24) => 0,
             Some(info @ 24..28) => 1 << (info - 24),
             _ => return Err(DamagedFileError::Missing(what).into()),
         };
-        start.extend(self.exactly(what, width)?);
+        start.extend(self.read_exactly(what, width)?);
 
         let (len, _) = codec::bytes_head(&start).ok_or(DamagedFileError::Missing(what))?;
-        FileError::at_most(what, len, max as u64)?;
+        FileError::check_limit(what, len, max as u64)?;
 
         // Only the shortest encoding of the length is canonical.
-        if head(len as usize) != start {
+        if encode_head(len as usize) != start {
             return Err(DamagedFileError::Missing(what).into());
         }
 
-        self.exactly(what, len as usize)
+        self.read_exactly(what, len as usize)
     }
 
-    pub(crate) fn item<T>(&mut self, what: &'static str, max: usize) -> Result<T, FileError>
+    pub(crate) fn read_item<T>(&mut self, what: &'static str, max: usize) -> Result<T, FileError>
     where
         T: Encode<()> + for<'b> Decode<'b, ()>,
     {
-        Ok(codec::decode(&self.bytes(what, max)?, max).map_err(|error| DamagedFileError::Codec(what, error))?)
+        Ok(codec::decode(&self.read_bytes(what, max)?, max).map_err(|error| DamagedFileError::Codec(what, error))?)
     }
 
     /// Reads the padding, and with it the last segment.
-    pub(crate) fn end(mut self) -> Result<(), FileError> {
+    pub(crate) fn read_padding(mut self) -> Result<(), FileError> {
         let mut padding = [0; 4_096];
         loop {
             match self.0.read(&mut padding)? {
@@ -170,7 +170,7 @@ impl<R: Read> PartReader<R> {
         }
     }
 
-    fn exactly(&mut self, what: &'static str, len: usize) -> Result<Vec<u8>, FileError> {
+    fn read_exactly(&mut self, what: &'static str, len: usize) -> Result<Vec<u8>, FileError> {
         let mut bytes = Vec::with_capacity(len);
         self.0.by_ref().take(len as u64).read_to_end(&mut bytes)?;
         if bytes.len() == len { Ok(bytes) } else { Err(DamagedFileError::Missing(what).into()) }

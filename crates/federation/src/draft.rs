@@ -65,7 +65,7 @@ struct DraftObject {
 pub struct TransferHeader<'a> {
     /// The receiver's public key.
     pub to: &'a ReceiverKey,
-    /// [`PartnerLinkKind::of`] the sending hub.
+    /// [`PartnerLinkKind::for_hub`] the sending hub.
     pub link: PartnerLinkKind,
     /// The roster in force at the sender.
     pub roster: &'a VerifiedRoster,
@@ -139,7 +139,7 @@ impl TransferDraft {
         }
 
         let digest = view_digest(&share_bytes, &view);
-        let item = ObjectItem::new(&share, digest, origin.as_ref().map(LoggedLeaf::reference));
+        let item = ObjectItem::new(&share, digest, origin.as_ref().map(LoggedLeaf::to_parent_ref));
 
         // One invalid share would make the receiver reject the whole file.
         check_share(&share_bytes, &item)?;
@@ -190,7 +190,7 @@ impl TransferDraft {
     pub fn close(self, header: &TransferHeader<'_>) -> Result<ClosedTransfer, DraftError> {
         // A record has room for only so many items, so a file may need several.
         let mut audits = Vec::new();
-        for items in batches(self.items) {
+        for items in split_into_batches(self.items) {
             audits.push(TransferAudit { seed: Blinding::new(random_bytes()?), items });
         }
 
@@ -243,7 +243,7 @@ fn none_if_empty<T>(list: Vec<T>) -> Option<Vec<T>> {
 }
 
 /// Splits items into batches that fit a record's limits on count and size.
-fn batches(items: Vec<TransferItem>) -> Vec<Vec<TransferItem>> {
+fn split_into_batches(items: Vec<TransferItem>) -> Vec<Vec<TransferItem>> {
     let mut finished = Vec::new();
     let mut current = Vec::new();
     let mut bytes = 0;
@@ -309,21 +309,21 @@ impl ClosedTransfer {
     /// # Errors
     /// A record or log is missing, a checkpoint does not cover a leaf, or `out` fails.
     pub fn write(&self, records: &[LoggedLeaf], logs: &[LogState<'_>], out: impl Write) -> Result<(), DraftError> {
-        let (proofs, preambles) = self.prove(records, logs)?;
+        let (proofs, preambles) = self.encode_proofs(records, logs)?;
 
         // The header states the length, so measure the parts before writing them.
         let mut len = 0;
-        self.each_part(&proofs, &preambles, |part| {
+        self.for_each_part(&proofs, &preambles, |part| {
             len += part_len(part);
             Ok(())
         })?;
 
         let mut out = EncryptingWriter::start(out, &self.to, len)?;
-        self.each_part(&proofs, &preambles, |part| write_part(&mut out, part))?;
+        self.for_each_part(&proofs, &preambles, |part| write_part(&mut out, part))?;
         Ok(out.finish()?)
     }
 
-    fn each_part(
+    fn for_each_part(
         &self,
         proofs: &[u8],
         preambles: &[Vec<u8>],
@@ -342,7 +342,11 @@ impl ClosedTransfer {
     }
 
     /// Encodes the proofs and each view's `ObjectPreamble`.
-    fn prove(&self, records: &[LoggedLeaf], logs: &[LogState<'_>]) -> Result<(Vec<u8>, Vec<Vec<u8>>), DraftError> {
+    fn encode_proofs(
+        &self,
+        records: &[LoggedLeaf],
+        logs: &[LogState<'_>],
+    ) -> Result<(Vec<u8>, Vec<Vec<u8>>), DraftError> {
         let logged_shares = records.iter().map(|logged| &logged.opening.share);
         let expected_shares = self.records.iter().map(|record| &record.share);
         if !logged_shares.eq(expected_shares) {
@@ -360,7 +364,7 @@ impl ClosedTransfer {
 
         let mut proofs = FileProofs { logs: Vec::new(), records: Vec::new() };
         for (state, size) in trees.values() {
-            proofs.logs.push(log_proof(state, *size)?);
+            proofs.logs.push(build_log_proof(state, *size)?);
         }
         for record in records {
             proofs.records.push(prove_leaf(record, &trees)?);
@@ -390,7 +394,7 @@ fn prove_leaf(
     Ok(LeafWithProof { logged: logged.clone(), path })
 }
 
-fn log_proof(state: &LogState<'_>, current_size: TreeSize) -> Result<LogProof, ProveError> {
+fn build_log_proof(state: &LogState<'_>, current_size: TreeSize) -> Result<LogProof, ProveError> {
     let sizes = state.earlier.iter().rev().filter(|size| size.0 > 0 && **size < current_size).take(LOG_EARLIER_MAX);
     let mut earlier = Vec::new();
     for size in sizes {

@@ -80,7 +80,7 @@ pub enum FileErrorKind {
 
 impl FileErrorKind {
     /// The name used in metrics and JSON.
-    pub const fn word(self) -> &'static str {
+    pub const fn as_str(self) -> &'static str {
         match self {
             Self::Unreadable => "unreadable",
             Self::Incomplete => "incomplete",
@@ -95,7 +95,7 @@ impl FileErrorKind {
 
 impl FileError {
     /// The kind of this error.
-    pub const fn cause(&self) -> FileErrorKind {
+    pub const fn kind(&self) -> FileErrorKind {
         match self {
             Self::Unreadable(_) => FileErrorKind::Unreadable,
             Self::Incomplete => FileErrorKind::Incomplete,
@@ -107,7 +107,7 @@ impl FileError {
         }
     }
 
-    pub(crate) fn at_most(what: &'static str, len: u64, max: u64) -> Result<(), Self> {
+    pub(crate) fn check_limit(what: &'static str, len: u64, max: u64) -> Result<(), Self> {
         if len > max { Err(Self::TooLarge { what, len, max }) } else { Ok(()) }
     }
 }

@@ -16,7 +16,7 @@ struct DecisionExtensions {
 }
 
 /// Appends an imported object's metadata, including its origin proof, to an encoded RELEASE decision table.
-pub fn add_kept_share(table: &mut Vec<u8>, share: &PublishShare) {
+pub fn append_imported_share(table: &mut Vec<u8>, share: &PublishShare) {
     // The map has fewer than 23 entries, so its first byte holds their number; this key sorts last.
     if let Some(head) = table.first_mut() {
         *head += 1;
@@ -24,7 +24,7 @@ pub fn add_kept_share(table: &mut Vec<u8>, share: &PublishShare) {
     }
 }
 
-/// Returns the encoded share that [`add_kept_share`] added to a decision table, if any.
-pub fn kept_share(table: &[u8]) -> Option<Vec<u8>> {
+/// Returns the encoded share that [`append_imported_share`] added to a decision table, if any.
+pub fn extract_imported_share(table: &[u8]) -> Option<Vec<u8>> {
     minicbor::decode::<DecisionExtensions>(table).ok()?.share.map(Vec::from)
 }

@@ -31,7 +31,7 @@ pub struct LoggedLeaf {
 }
 
 impl LoggedLeaf {
-    pub(crate) fn reference(&self) -> ParentRef {
+    pub(crate) fn to_parent_ref(&self) -> ParentRef {
         ParentRef { log: self.log, leaf: self.leaf.hash() }
     }
 }
@@ -56,7 +56,7 @@ pub(crate) struct PartnerCheckpoint<'r> {
 }
 
 impl<'r> PartnerCheckpoint<'r> {
-    pub(crate) fn open(
+    pub(crate) fn verify(
         log: &LogId,
         note: &str,
         roster: &'r VerifiedRoster,
@@ -75,12 +75,12 @@ impl<'r> PartnerCheckpoint<'r> {
     }
 
     /// The checkpoint as a signed note, with only the log's own signatures.
-    pub(crate) fn note(&self) -> String {
+    pub(crate) fn to_signed_note(&self) -> String {
         self.checkpoint.to_note(self.keys)
     }
 
     /// Verifies the leaf's inclusion in this checkpoint and its opening, and returns the record's share.
-    pub(crate) fn share_of<'i>(&self, included: &'i LeafWithProof) -> Result<&'i [u8], ProofError> {
+    pub(crate) fn verify_share<'i>(&self, included: &'i LeafWithProof) -> Result<&'i [u8], ProofError> {
         let LeafWithProof { logged, path } = included;
         let tree = &self.checkpoint.checkpoint;
         if logged.log != self.log.id {

@@ -60,9 +60,9 @@ impl ReceiverKey {
             return Err(KeyFileError::Line(FIRST_LINE));
         }
 
-        let consortium = value(&mut words, "consortium", |words| words.next()?.parse().ok())?;
-        let hub = value(&mut words, "hub", |words| words.next()?.parse().ok())?;
-        let key = value(&mut words, "key", |words| {
+        let consortium = parse_field(&mut words, "consortium", |words| words.next()?.parse().ok())?;
+        let hub = parse_field(&mut words, "hub", |words| words.next()?.parse().ok())?;
+        let key = parse_field(&mut words, "key", |words| {
             let encoded: String = words.collect();
             EncryptionPublicKey::try_from(BASE64.decode(encoded.as_bytes()).ok()?.as_slice()).ok()
         })?;
@@ -70,7 +70,7 @@ impl ReceiverKey {
     }
 }
 
-fn value<'t, T>(
+fn parse_field<'t, T>(
     words: &mut SplitWhitespace<'t>,
     name: &'static str,
     parse: impl FnOnce(&mut SplitWhitespace<'t>) -> Option<T>,
@@ -92,7 +92,7 @@ pub struct ReceiverKeyPair {
 
 impl ReceiverKeyPair {
     /// The public key to give to the sender.
-    pub fn public(&self) -> ReceiverKey {
+    pub fn public_key(&self) -> ReceiverKey {
         ReceiverKey { receiver: self.receiver, key: self.pair.public().clone() }
     }
 }

@@ -32,7 +32,7 @@ pub use contents::FileNumberRange;
 pub use draft::{ClosedTransfer, DraftError, EncodedTransferRecord, LogState, TransferDraft, TransferHeader};
 pub use error::{DamagedFileError, FileError, FileErrorKind, ForeignFileError};
 pub use heads::{PartnerLogHead, PartnerLogHeads};
-pub use imported_share::{add_kept_share, kept_share};
+pub use imported_share::{append_imported_share, extract_imported_share};
 pub use inclusion::{LoggedLeaf, ProofError};
 pub use key::{Fingerprint, KeyFileError, ReceiverKey, ReceiverKeyPair};
 pub use name::{file_name, is_file_name, partial_file_name};

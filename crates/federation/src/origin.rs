@@ -71,7 +71,7 @@ impl OriginProof {
     ///
     /// # Errors
     /// As [`OriginProof::decode`].
-    pub fn of_share(share: &PublishShare) -> Result<Option<Self>, OriginError> {
+    pub fn from_share(share: &PublishShare) -> Result<Option<Self>, OriginError> {
         share.origin_proof.as_ref().map(|bytes| Self::decode(bytes)).transpose()
     }
 
@@ -82,7 +82,7 @@ impl OriginProof {
 
     /// The origin's log and leaf hash, as claimed by this unverified proof.
     pub fn leaf(&self) -> ParentRef {
-        self.included.logged.reference()
+        self.included.logged.to_parent_ref()
     }
 
     /// Adds this proof to the importer's PUBLISH record, and makes the origin's leaf its only parent.
@@ -112,20 +112,20 @@ impl OriginProof {
         if self.consortium != roster.consortium() {
             return Err(OriginError::Consortium(self.consortium));
         }
-        let signed = PartnerCheckpoint::open(&self.included.logged.log, &self.note, &roster, verifier)?;
-        origin_of(share, &signed, &self.included, self.item.as_ref())
+        let signed = PartnerCheckpoint::verify(&self.included.logged.log, &self.note, &roster, verifier)?;
+        verify_origin(share, &signed, &self.included, self.item.as_ref())
     }
 }
 
 /// Verifies that the leaf `included` is in the checkpoint `signed`, and names the object that `share` describes.
 /// The caller has verified the checkpoint's signatures.
-pub(crate) fn origin_of(
+pub(crate) fn verify_origin(
     share: &PublishShare,
     signed: &PartnerCheckpoint<'_>,
     included: &LeafWithProof,
     item: Option<&ProvenItem>,
 ) -> Result<VerifiedOrigin, OriginError> {
-    let logged_share = signed.share_of(included)?;
+    let logged_share = signed.verify_share(included)?;
     let logged = &included.logged;
 
     let mut sent_to = None;
@@ -134,7 +134,7 @@ pub(crate) fn origin_of(
         // The sender forwarded the object, and shows the origin's PUBLISH record.
         (None, LeafKind::Publish | LeafKind::Private) => {
             let published = PublishShare::from_bytes(logged_share)?;
-            imported_from = OriginProof::of_share(&published)?.map(|proof| proof.consortium);
+            imported_from = OriginProof::from_share(&published)?.map(|proof| proof.consortium);
             // `describes` does not compare the digest of the view.
             ObjectItem::new(&published, [0; 32], None).describes(share)
         }
@@ -159,7 +159,7 @@ pub(crate) fn origin_of(
         country: signed.hub.country,
         jurisdiction: signed.hub.jurisdiction,
         domain: signed.hub.domain.clone(),
-        leaf: logged.reference(),
+        leaf: logged.to_parent_ref(),
         index: logged.index,
         time: logged.leaf.time,
         sent_to,

@@ -32,7 +32,7 @@ pub enum PartnerLinkKind {
 
 impl PartnerLinkKind {
     /// The kind of link that this hub's roles allow.
-    pub fn of(hub: &HubEntry) -> Self {
+    pub fn for_hub(hub: &HubEntry) -> Self {
         if hub.roles.contains(BRIDGE_ROLE) { Self::Bridge } else { Self::AirGap }
     }
 
@@ -45,7 +45,7 @@ impl PartnerLinkKind {
     }
 
     /// The lower-case display name.
-    pub const fn word(self) -> &'static str {
+    pub const fn as_str(self) -> &'static str {
         match self {
             Self::Bridge => "bridge",
             Self::AirGap => "air gap",
@@ -55,7 +55,7 @@ impl PartnerLinkKind {
 
 impl fmt::Display for PartnerLinkKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.word())
+        f.write_str(self.as_str())
     }
 }
 
@@ -105,7 +105,7 @@ impl Partner {
         }
         match body.hubs.iter().find(|hub| hub.id == self.hub && hub.status == HubStatus::Active) {
             None => Err(PartnersError::HubNotActive { name: self.name.clone(), hub: self.hub }),
-            Some(hub) if PartnerLinkKind::of(hub) != self.link => {
+            Some(hub) if PartnerLinkKind::for_hub(hub) != self.link => {
                 Err(PartnersError::Role { name: self.name.clone(), link: self.link, domain: hub.domain.clone() })
             }
             Some(_) => Ok(()),
@@ -113,7 +113,7 @@ impl Partner {
     }
 
     /// Returns why the agreement forbids transferring content with this marking, or `None` if it is allowed.
-    pub fn bars(&self, marking: &Marking, now: UnixSeconds) -> Option<TransferDenial> {
+    pub fn denial_reason(&self, marking: &Marking, now: UnixSeconds) -> Option<TransferDenial> {
         let ceiling = self.ceiling.min(self.link.ceiling_max());
         let names_members = marking.groups.is_some() || !marking.not_releasable_to_hubs.is_empty();
         if !self.is_in_force(now) {
@@ -164,16 +164,16 @@ impl Partners {
     /// The first violated rule of section 18.1 of the specification.
     pub fn new(mut partners: Vec<Partner>) -> Result<Self, PartnersError> {
         partners.sort_by(|a, b| a.name.cmp(&b.name));
-        Self::checked(partners)
+        Self::validate(partners)
     }
 
     /// The partners in the bytes of a roster body.
     ///
     /// # Errors
     /// The extension is malformed. The roster is still valid, but has no partners.
-    pub fn of(body: &[u8]) -> Result<Self, PartnersError> {
+    pub fn from_roster_body(body: &[u8]) -> Result<Self, PartnersError> {
         match codec::map_entries(body)?.get(&PARTNERS_KEY) {
-            Some(value) => Self::checked(codec::decode(value, PARTNERS_BYTES_MAX)?),
+            Some(value) => Self::validate(codec::decode(value, PARTNERS_BYTES_MAX)?),
             None => Ok(Self::default()),
         }
     }
@@ -181,20 +181,20 @@ impl Partners {
     /// The partners of one version.
     ///
     /// # Errors
-    /// As [`Partners::of`].
-    pub fn of_roster(roster: &VerifiedRoster) -> Result<Self, PartnersError> {
-        Self::of(&roster.signed().body)
+    /// As [`Partners::from_roster_body`].
+    pub fn from_roster(roster: &VerifiedRoster) -> Result<Self, PartnersError> {
+        Self::from_roster_body(&roster.signed().body)
     }
 
     /// The partners in force. During a roster conflict, only those on which the previous and all conflicting versions agree.
     ///
     /// # Errors
-    /// As [`Partners::of`].
-    pub fn of_chain(chain: &RosterChain) -> Result<Self, PartnersError> {
-        let mut agreed = Self::of_roster(&chain.effective())?;
+    /// As [`Partners::from_roster_body`].
+    pub fn from_chain(chain: &RosterChain) -> Result<Self, PartnersError> {
+        let mut agreed = Self::from_roster(&chain.effective())?;
         if chain.is_disputed() {
             for twin in chain.newest() {
-                let stated = Self::of_roster(&twin).unwrap_or_default();
+                let stated = Self::from_roster(&twin).unwrap_or_default();
                 agreed.0.retain(|partner| stated.0.contains(partner) && partner.check(twin.body()).is_ok());
             }
         }
@@ -205,9 +205,9 @@ impl Partners {
     ///
     /// # Errors
     /// There is no such entry, it is another hub's, or it fails [`Partner::check`].
-    pub fn entry_for(chain: &RosterChain, name: &str, hub: &HubId) -> Result<Partner, PartnersError> {
-        let partners = Self::of_chain(chain)?;
-        let partner = partners.named(name).ok_or_else(|| PartnersError::Unknown(name.to_owned()))?;
+    pub fn find_usable_entry(chain: &RosterChain, name: &str, hub: &HubId) -> Result<Partner, PartnersError> {
+        let partners = Self::from_chain(chain)?;
+        let partner = partners.find_by_name(name).ok_or_else(|| PartnersError::Unknown(name.to_owned()))?;
         if partner.hub != *hub {
             return Err(PartnersError::OtherHub { name: name.to_owned(), hub: partner.hub });
         }
@@ -230,12 +230,12 @@ impl Partners {
     }
 
     /// The partner of this name.
-    pub fn named(&self, name: &str) -> Option<&Partner> {
+    pub fn find_by_name(&self, name: &str) -> Option<&Partner> {
         self.0.iter().find(|partner| partner.name == name)
     }
 
     /// The partner with this consortium id.
-    pub fn of_consortium(&self, consortium: &ConsortiumId) -> Option<&Partner> {
+    pub fn find_by_consortium(&self, consortium: &ConsortiumId) -> Option<&Partner> {
         self.0.iter().find(|partner| partner.consortium == *consortium)
     }
 
@@ -244,7 +244,7 @@ impl Partners {
         &self.0
     }
 
-    fn checked(partners: Vec<Partner>) -> Result<Self, PartnersError> {
+    fn validate(partners: Vec<Partner>) -> Result<Self, PartnersError> {
         if partners.len() > PARTNERS_MAX {
             return Err(PartnersError::TooMany(partners.len()));
         }

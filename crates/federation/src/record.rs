@@ -184,7 +184,7 @@ impl TransferAudit {
     ///
     /// # Errors
     /// The encoding is not canonical, or the items do not match the share's root.
-    pub fn open(bytes: &[u8], share: &TransferShare) -> Result<Self, RecordError> {
+    pub fn decode_and_verify(bytes: &[u8], share: &TransferShare) -> Result<Self, RecordError> {
         let audit: Self = codec::decode(bytes, AUDIT_BYTES_MAX)?;
         if audit.root()? == share.root { Ok(audit) } else { Err(RecordError::Root) }
     }
@@ -194,10 +194,10 @@ impl TransferAudit {
     /// # Errors
     /// [`RecordError::Items`].
     pub fn root(&self) -> Result<NodeHash, RecordError> {
-        self.tree().map(|tree| tree.root())
+        self.build_tree().map(|tree| tree.root())
     }
 
-    pub(crate) fn tree(&self) -> Result<ItemTree, RecordError> {
+    pub(crate) fn build_tree(&self) -> Result<ItemTree, RecordError> {
         if self.items.len() > RECORD_ITEMS_MAX {
             return Err(RecordError::Items(self.items.len()));
         }

@@ -32,14 +32,14 @@ use crate::limits::{
     FILE_SUSPENSIONS_MAX, LOG_EARLIER_MAX, MANIFEST_BYTES_MAX, OBJECT_FRONT_BYTES_MAX, ORIGIN_SHARE_BYTES_MAX,
     PROOFS_BYTES_MAX,
 };
-use crate::origin::{OriginProof, VerifiedOrigin, origin_of};
+use crate::origin::{OriginProof, VerifiedOrigin, verify_origin};
 use crate::partners::{Partner, PartnerLinkKind, TransferDenial};
 use crate::record::{ItemTree, ObjectItem, ProvenItem, ReceivingHub, TransferItem, TransferShare, Withdrawal};
 
 /// What the importer knows before it reads a file.
 #[derive(Clone, Copy)]
 pub struct ImportContext<'a> {
-    /// Our roster's entry, from `Partners::entry_for`.
+    /// Our roster's entry, from `Partners::find_usable_entry`.
     pub partner: &'a Partner,
     /// The partner's roster chain, or `None` before the first import.
     pub chain: Option<&'a RosterChain>,
@@ -112,10 +112,10 @@ pub struct TransferredObject {
 
 impl TransferredObject {
     /// The digest by which a blind withdrawal identifies this object.
-    pub fn publication(&self) -> PublicationDigest {
+    pub fn publication_digest(&self) -> PublicationDigest {
         match self.item {
-            Some(_) => PublicationDigest::of_root(&self.share.object_root),
-            None => PublicationDigest::of_leaf(&self.origin.leaf.leaf),
+            Some(_) => PublicationDigest::from_root(&self.share.object_root),
+            None => PublicationDigest::from_leaf(&self.origin.leaf.leaf),
         }
     }
 
@@ -150,7 +150,7 @@ pub fn verify_plaintext(
 ) -> Result<Transfer, FileError> {
     let mut parts = PartReader(plaintext);
     let (manifest, digest) = read_manifest(&mut parts, context.partner)?;
-    let proofs: FileProofs = parts.item("the list of proofs", PROOFS_BYTES_MAX)?;
+    let proofs: FileProofs = parts.read_item("the list of proofs", PROOFS_BYTES_MAX)?;
     check_counts(&manifest, &proofs)?;
 
     // The file may bring the roster versions whose keys are needed to verify it.
@@ -159,14 +159,14 @@ pub fn verify_plaintext(
     let missing_roster = (manifest.roster > roster.version()).then_some(manifest.roster);
 
     // The sender must have logged exactly this manifest, for this receiver.
-    let checkpoints = FileCheckpoints::open(&proofs, &roster, missing_roster, context.verifier)?;
+    let checkpoints = FileCheckpoints::verify(&proofs, &roster, missing_roster, context.verifier)?;
     let (sender, share, trees) = check_records(&proofs, &manifest, &digest, &checkpoints)?;
-    check_ends(sender, &share, receiver, &chain, context.partner)?;
+    check_sender_and_receiver(sender, &share, receiver, &chain, context.partner)?;
 
     // Detect forks: each checkpoint must agree with the one from earlier files.
     let mut heads = context.heads.clone();
     for proof in &proofs.logs {
-        let (checkpoint, _) = checkpoints.of(&proof.log)?;
+        let (checkpoint, _) = checkpoints.get(&proof.log)?;
         heads.advance(checkpoint, &proof.earlier)?;
     }
 
@@ -180,13 +180,13 @@ pub fn verify_plaintext(
                 TransferItem::Withdrawal(withdrawal) => withdrawals.push(*withdrawal),
                 TransferItem::Object(item) => {
                     let mut object = read_object(&mut parts, item, record, &proven, &checkpoints)?;
-                    object.barred = barred(&object, has_expired, context);
+                    object.barred = import_denial_reason(&object, has_expired, context);
                     objects.push(object);
                 }
             }
         }
     }
-    parts.end()?;
+    parts.read_padding()?;
 
     Ok(Transfer {
         sender: SendingHub { hub: sender.id, country: sender.country, domain: sender.domain.clone() },
@@ -207,7 +207,7 @@ pub fn verify_plaintext(
 
 fn read_manifest(parts: &mut PartReader<impl Read>, partner: &Partner) -> Result<(Manifest, [u8; 32]), FileError> {
     const WHAT: &str = "the manifest";
-    let bytes = parts.bytes(WHAT, MANIFEST_BYTES_MAX)?;
+    let bytes = parts.read_bytes(WHAT, MANIFEST_BYTES_MAX)?;
     let manifest: Manifest =
         codec::decode(&bytes, MANIFEST_BYTES_MAX).map_err(|error| DamagedFileError::Codec(WHAT, error))?;
     if manifest.consortium != partner.consortium {
@@ -229,7 +229,7 @@ fn check_counts(manifest: &Manifest, proofs: &FileProofs) -> Result<(), FileErro
         ("logs", proofs.logs.len(), FILE_LOGS_MAX),
         ("consistency proofs of one log", earlier, LOG_EARLIER_MAX),
     ];
-    counts.into_iter().try_for_each(|(what, len, max)| FileError::at_most(what, len as u64, max as u64))
+    counts.into_iter().try_for_each(|(what, len, max)| FileError::check_limit(what, len as u64, max as u64))
 }
 
 /// Extends the known chain with the file's roster versions. Also returns whether the chain changed.
@@ -241,7 +241,7 @@ fn read_rosters(
     let mut chain = context.chain.cloned();
     let mut changed = false;
     for digest in &manifest.rosters {
-        let signed: SignedRoster = parts.item("a roster version", ROSTER_FRAME_BYTES_MAX)?;
+        let signed: SignedRoster = parts.read_item("a roster version", ROSTER_FRAME_BYTES_MAX)?;
         if roster_digest(&signed.body) != *digest {
             return Err(DamagedFileError::NotLogged("a roster version").into());
         }
@@ -290,7 +290,7 @@ fn accept_roster(
 struct FileCheckpoints<'r>(BTreeMap<LogId, (PartnerCheckpoint<'r>, Arc<str>)>);
 
 impl<'r> FileCheckpoints<'r> {
-    fn open(
+    fn verify(
         proofs: &FileProofs,
         roster: &'r VerifiedRoster,
         missing_roster: Option<RosterVersion>,
@@ -298,13 +298,13 @@ impl<'r> FileCheckpoints<'r> {
     ) -> Result<Self, FileError> {
         let mut logs = BTreeMap::new();
         for proof in &proofs.logs {
-            let signed = PartnerCheckpoint::open(&proof.log, &proof.note, roster, verifier);
+            let signed = PartnerCheckpoint::verify(&proof.log, &proof.note, roster, verifier);
             let signed = signed.map_err(|error| match missing_roster {
                 Some(version) if error.needs_newer_roster() => FileError::MissingRoster(version),
                 _ => DamagedFileError::Proof(error).into(),
             })?;
 
-            let note = Arc::from(signed.note());
+            let note = Arc::from(signed.to_signed_note());
             if logs.insert(proof.log, (signed, note)).is_some() {
                 return Err(DamagedFileError::Consistency(proof.log).into());
             }
@@ -312,7 +312,7 @@ impl<'r> FileCheckpoints<'r> {
         Ok(Self(logs))
     }
 
-    fn of(&self, log: &LogId) -> Result<&(PartnerCheckpoint<'r>, Arc<str>), DamagedFileError> {
+    fn get(&self, log: &LogId) -> Result<&(PartnerCheckpoint<'r>, Arc<str>), DamagedFileError> {
         self.0.get(log).ok_or(DamagedFileError::Proof(ProofError::OtherLog(*log)))
     }
 }
@@ -326,8 +326,8 @@ fn check_records<'r>(
 ) -> Result<(&'r HubEntry, TransferShare, Vec<ItemTree>), DamagedFileError> {
     // The first record says which manifest was logged, and in how many parts.
     let first_record = proofs.records.first().ok_or(DamagedFileError::Missing("the Transfer record"))?;
-    let (checkpoint, _) = checkpoints.of(&first_record.logged.log)?;
-    let first = TransferShare::decode(checkpoint.share_of(first_record)?)?;
+    let (checkpoint, _) = checkpoints.get(&first_record.logged.log)?;
+    let first = TransferShare::decode(checkpoint.verify_share(first_record)?)?;
 
     let parts = first.parts as usize;
     if first.manifest != *digest || parts != manifest.records.len() || parts != proofs.records.len() {
@@ -337,8 +337,8 @@ fn check_records<'r>(
     // Every record must equal the first, except for its part number and the root of its items.
     let mut trees = Vec::with_capacity(parts);
     for ((part, record), audit) in (0..).zip(&proofs.records).zip(&manifest.records) {
-        let share = TransferShare::decode(checkpoint.share_of(record)?)?;
-        let tree = audit.tree()?;
+        let share = TransferShare::decode(checkpoint.verify_share(record)?)?;
+        let tree = audit.build_tree()?;
         let expected = TransferShare { part, root: tree.root(), ..first.clone() };
         if record.logged.leaf.kind != LeafKind::Private || share != expected {
             return Err(DamagedFileError::NotLogged("a Transfer record"));
@@ -350,7 +350,7 @@ fn check_records<'r>(
 }
 
 /// Checks that the file is for us, and that both rosters and the sender agree about the link.
-fn check_ends(
+fn check_sender_and_receiver(
     sender: &HubEntry,
     share: &TransferShare,
     receiver: &ReceivingHub,
@@ -369,7 +369,7 @@ fn check_ends(
         && !chain.taken_out_by_twins().contains(&sender.id);
     let is_named = partner.sender.is_none_or(|named| named == sender.id);
 
-    if is_member && is_named && PartnerLinkKind::of(sender) == share.link {
+    if is_member && is_named && PartnerLinkKind::for_hub(sender) == share.link {
         Ok(())
     } else {
         Err(ForeignFileError::Sender(sender.id))
@@ -384,12 +384,12 @@ fn read_object(
     proven: &ProvenItem,
     checkpoints: &FileCheckpoints<'_>,
 ) -> Result<TransferredObject, FileError> {
-    let preamble: ObjectPreamble = parts.item("an object's metadata", OBJECT_FRONT_BYTES_MAX)?;
-    let view = parts.bytes("an object's content", OBJECT_BYTES_MAX as usize)?;
+    let preamble: ObjectPreamble = parts.read_item("an object's metadata", OBJECT_FRONT_BYTES_MAX)?;
+    let view = parts.read_bytes("an object's content", OBJECT_BYTES_MAX as usize)?;
 
     // Content, metadata and origin must all be those of the logged item.
     let share = PublishShare::from_bytes(&preamble.share).map_err(|_| DamagedFileError::Object(item.uuid))?;
-    let origin_leaf = preamble.origin.as_ref().map(|origin| origin.logged.reference());
+    let origin_leaf = preamble.origin.as_ref().map(|origin| origin.logged.to_parent_ref());
     let is_logged = view_digest(&preamble.share, &view) == item.view && origin_leaf == item.origin;
     let claims_ancestry = share.parents.is_some() || share.origin_proof.is_some();
     if !is_logged || !item.describes(&share) || claims_ancestry {
@@ -402,17 +402,17 @@ fn read_object(
         None => (record.clone(), Some(proven.clone())),
     };
     let origin_len = included.logged.opening.share.len() as u64;
-    FileError::at_most("bytes of an origin's publication record", origin_len, ORIGIN_SHARE_BYTES_MAX as u64)?;
+    FileError::check_limit("bytes of an origin's publication record", origin_len, ORIGIN_SHARE_BYTES_MAX as u64)?;
 
-    let (checkpoint, note) = checkpoints.of(&included.logged.log)?;
-    let origin = origin_of(&share, checkpoint, &included, origin_item.as_ref())
+    let (checkpoint, note) = checkpoints.get(&included.logged.log)?;
+    let origin = verify_origin(&share, checkpoint, &included, origin_item.as_ref())
         .map_err(|error| DamagedFileError::Origin(item.uuid, error))?;
 
     Ok(TransferredObject {
         share,
         view,
         origin,
-        record: record.logged.reference(),
+        record: record.logged.to_parent_ref(),
         barred: None,
         included,
         note: Arc::clone(note),
@@ -420,8 +420,12 @@ fn read_object(
     })
 }
 
-fn barred(object: &TransferredObject, roster_has_expired: bool, context: &ImportContext<'_>) -> Option<TransferDenial> {
-    if let Some(denial) = context.partner.bars(&object.share.marking, context.now) {
+fn import_denial_reason(
+    object: &TransferredObject,
+    roster_has_expired: bool,
+    context: &ImportContext<'_>,
+) -> Option<TransferDenial> {
+    if let Some(denial) = context.partner.denial_reason(&object.share.marking, context.now) {
         return Some(denial);
     }
     if context.partner.link == PartnerLinkKind::Bridge && object.origin.imported_from.is_some() {

@@ -14,12 +14,12 @@ use crate::publish::hold::queue::{self, HoldError};
 use crate::review::{self, ReviewQueueCase};
 
 pub(crate) async fn run(publisher: Arc<Publisher>) {
-    let follower = Follower::new(publisher.catalog().clone(), "cleanup").of_removals();
-    follower.changes(|changes| clear(&publisher, changes)).await;
+    let follower = Follower::new(publisher.catalog().clone(), "cleanup").only_removals();
+    follower.follow_changes(|changes| remove_traces(&publisher, changes)).await;
 }
 
 /// Removes the held publishes, review cases and sightings of the erased versions among `changes`.
-fn clear(publisher: &Publisher, changes: &[Change]) -> Result<(), ServiceError> {
+fn remove_traces(publisher: &Publisher, changes: &[Change]) -> Result<(), ServiceError> {
     let erased = changes.iter().filter(|change| change.kind == ChangeKind::Erased);
     let erased: Vec<&ObjectRecord> = erased.map(|change| &change.record).collect();
     if erased.is_empty() {
@@ -47,7 +47,7 @@ fn cancel_held_publishes(publisher: &Publisher, erased: &[&ObjectRecord]) -> Res
             continue;
         }
 
-        match queue::undo(publisher, number) {
+        match queue::cancel(publisher, number) {
             Ok(_) => {
                 tracing::warn!(number = number.0, "cancelled a held publish because one of its objects was destroyed")
             }
@@ -61,7 +61,7 @@ fn cancel_held_publishes(publisher: &Publisher, erased: &[&ObjectRecord]) -> Res
 /// Removes the review cases of this hub's erased versions. That of a received object went when the object was hidden.
 fn remove_review_cases(publisher: &Publisher, erased: &[&ObjectRecord]) -> Result<(), ServiceError> {
     let mut obsolete = Vec::new();
-    for (number, case) in review::cases(publisher.review())? {
+    for (number, case) in review::load_cases(publisher.review())? {
         if matches!(case, ReviewQueueCase::Own(_)) && is_own_version_erased(publisher, erased, &case.object()) {
             obsolete.push(number);
         }

@@ -16,18 +16,18 @@ pub struct CompressedBuffer {
 
 impl CompressedBuffer {
     /// The uncompressed length.
-    pub fn written(&self) -> usize {
+    pub fn uncompressed_len(&self) -> usize {
         self.blocks.len() * BLOCK_BYTES + self.tail.len()
     }
 
     /// Decompresses the content.
     pub fn to_bytes(&self) -> Vec<u8> {
-        expand(self.blocks.iter(), &self.tail)
+        decompress_blocks(self.blocks.iter(), &self.tail)
     }
 
     /// Like [`Self::to_bytes`], but frees each block once it is decompressed.
     pub fn into_bytes(self) -> Vec<u8> {
-        expand(self.blocks.into_iter(), &self.tail)
+        decompress_blocks(self.blocks.into_iter(), &self.tail)
     }
 }
 
@@ -66,7 +66,7 @@ fn compress(block: &[u8]) -> Box<[u8]> {
     compress_prepend_size(block).as_slice().into()
 }
 
-fn expand(blocks: impl ExactSizeIterator<Item = impl AsRef<[u8]>>, tail: &[u8]) -> Vec<u8> {
+fn decompress_blocks(blocks: impl ExactSizeIterator<Item = impl AsRef<[u8]>>, tail: &[u8]) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(blocks.len() * BLOCK_BYTES + tail.len());
     for block in blocks {
         bytes.extend(decompress_size_prepended(block.as_ref()).expect("bytes produced by `compress` are valid"));
@@ -87,7 +87,7 @@ mod tests {
             let mut written = CompressedBuffer::default();
             bytes.chunks(700_001).for_each(|piece| written.write_all(piece).unwrap());
             for buffer in [written, CompressedBuffer::from(bytes.to_vec())] {
-                assert_eq!((buffer.written(), buffer.blocks.len()), (length, length / BLOCK_BYTES));
+                assert_eq!((buffer.uncompressed_len(), buffer.blocks.len()), (length, length / BLOCK_BYTES));
                 assert!(buffer.blocks.iter().all(|block| block.len() < BLOCK_BYTES / 16));
                 assert!(buffer.to_bytes() == bytes, "{length}");
                 assert!(buffer.into_bytes() == bytes, "{length}");

@@ -289,7 +289,7 @@ impl TryFrom<String> for RetentionPeriod {
 
     fn try_from(text: String) -> Result<Self, String> {
         // MISP's own retention tags write months as `6m`, which must not pass as minutes.
-        let seconds = duration::seconds(&text).ok().filter(|seconds| *seconds > 0 && !text.ends_with(['m', 'M']));
+        let seconds = duration::parse_seconds(&text).ok().filter(|seconds| *seconds > 0 && !text.ends_with(['m', 'M']));
         seconds.map(Self).ok_or_else(|| format!("`{text}` is not a valid retention period; use a form like 90d or 12h"))
     }
 }

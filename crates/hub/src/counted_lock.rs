@@ -25,7 +25,7 @@ impl CountedLock {
     }
 
     /// How often the lock was released. If the count is the same later, under the lock, the protected data has not changed.
-    pub(crate) fn releases(&self) -> u64 {
+    pub(crate) fn release_count(&self) -> u64 {
         self.releases.load(Ordering::SeqCst)
     }
 }

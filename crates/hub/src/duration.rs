@@ -4,7 +4,7 @@ use jiff::SignedDuration;
 use serde::{Deserialize, Deserializer};
 
 /// Parses a duration into seconds.
-pub fn seconds(text: &str) -> Result<u64, String> {
+pub fn parse_seconds(text: &str) -> Result<u64, String> {
     if text == "0" {
         return Ok(0);
     }
@@ -17,9 +17,9 @@ pub fn seconds(text: &str) -> Result<u64, String> {
     seconds.ok_or_else(|| format!("`{text}` is not a valid duration; use a form like 90s, 5m or 24h"))
 }
 
-/// [`seconds`] for a configuration value.
+/// [`parse_seconds`] for a configuration value.
 pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u64, D::Error> {
-    seconds(&String::deserialize(deserializer)?).map_err(serde::de::Error::custom)
+    parse_seconds(&String::deserialize(deserializer)?).map_err(serde::de::Error::custom)
 }
 
 #[cfg(test)]
@@ -28,8 +28,8 @@ mod tests {
 
     #[test]
     fn durations_are_read_as_they_are_written() {
-        let read = ["0", "0s", "90s", "5m", "24h", "1h 30m", "7d"].map(|text| seconds(text).unwrap());
+        let read = ["0", "0s", "90s", "5m", "24h", "1h 30m", "7d"].map(|text| parse_seconds(text).unwrap());
         assert_eq!(read, [0, 0, 90, 300, 86_400, 5_400, 604_800]);
-        assert!(["", "5", "-5m", "soon"].iter().all(|text| seconds(text).is_err()));
+        assert!(["", "5", "-5m", "soon"].iter().all(|text| parse_seconds(text).is_err()));
     }
 }

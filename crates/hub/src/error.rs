@@ -41,11 +41,11 @@ pub struct ServiceError {
 
 impl ServiceError {
     fn new(kind: ErrorKind, message: impl Display) -> Self {
-        Self::of(kind, &Problem::new(message))
+        Self::from_diagnostic(kind, &Problem::new(message))
     }
 
     /// Copies the message and the hint of another error.
-    pub fn of(kind: ErrorKind, error: &impl Diagnostic) -> Self {
+    pub fn from_diagnostic(kind: ErrorKind, error: &impl Diagnostic) -> Self {
         let Problem { message, hint } = error.problem();
         Self { kind, message, hint, parts: None }
     }
@@ -73,11 +73,11 @@ impl ServiceError {
 
     /// The log writer's queue is full.
     pub fn busy() -> Self {
-        Self::not_yet("too many log entries are waiting to be signed").hint("try again in a second")
+        Self::retryable_error("too many log entries are waiting to be signed").hint("try again in a second")
     }
 
     /// The request may succeed later.
-    pub fn not_yet(message: impl Display) -> Self {
+    pub fn retryable_error(message: impl Display) -> Self {
         Self::new(ErrorKind::Busy, message)
     }
 
@@ -125,7 +125,7 @@ impl From<&StoreError> for ServiceError {
             StoreError::Postgres(PostgresError::ReadOnly) => ErrorKind::ReadOnly,
             _ => ErrorKind::Internal,
         };
-        Self::of(kind, error)
+        Self::from_diagnostic(kind, error)
     }
 }
 

@@ -7,7 +7,7 @@ use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncWrite};
 
 /// Sends one request. `None` if the response is cut off or too long.
-pub async fn exchange<S>(
+pub async fn send_single_request<S>(
     stream: S,
     request: Request<Full<Bytes>>,
     response_bytes_max: usize,

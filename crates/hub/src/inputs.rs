@@ -68,7 +68,7 @@ impl DerivationInput {
 
 impl DerivationInputs {
     /// The inputs that were named when a plan was made.
-    pub fn of_plan(plan: &PlanFile) -> Option<Self> {
+    pub fn from_plan(plan: &PlanFile) -> Option<Self> {
         let named = plan.derived_from.as_ref()?;
         Some(named.iter().map(|&(uuid, version)| DerivationInput { uuid, version: Some(version) }).collect())
     }

@@ -44,7 +44,7 @@ pub struct PublishParameters {
 
 impl PublishParameters {
     /// Reconstructs the options from a release decision table.
-    pub fn of(table: &ReleaseAudit, overrides: Option<Overrides>) -> Self {
+    pub fn from_release_audit(table: &ReleaseAudit, overrides: Option<Overrides>) -> Self {
         let situation = &table.situation;
         let addressing =
             Addressing { groups: situation.addressed_groups.clone(), to: table.named.clone(), only: situation.only };
@@ -53,7 +53,7 @@ impl PublishParameters {
     }
 
     /// The same options without any recipient, so that the object stays at this hub.
-    pub(crate) fn to_nobody(&self) -> Self {
+    pub(crate) fn without_recipients(&self) -> Self {
         Self { addressing: Addressing { only: true, ..Addressing::default() }, ..self.clone() }
     }
 
@@ -104,7 +104,7 @@ pub(crate) fn destroy_by_of(table: &ReleaseAudit) -> Option<UnixSeconds> {
 pub type EventAmendments = BTreeMap<(ObjectUuid, ObjectVersion), EventAmendment>;
 
 /// Describes a MISP distribution of 0 or 1.
-pub(crate) fn distribution_words(level: u8) -> String {
+pub(crate) fn describe_misp_distribution(level: u8) -> String {
     let name = if level == 0 { "your organisation only" } else { "this community only" };
     format!("its MISP distribution is {level} ({name})")
 }

@@ -9,9 +9,9 @@ use rayon::prelude::*;
 use rayon::{ThreadPool, ThreadPoolBuilder};
 
 /// Publishing and ingest have separate pools, so that incoming objects do not queue behind a large publish.
-pub(crate) static PUBLISH: LazyThreadPool = LazyThreadPool(LazyLock::new(|| threads("publish")));
-pub(crate) static INGEST: LazyThreadPool = LazyThreadPool(LazyLock::new(|| threads("ingest")));
-pub(crate) static EXTRACT: LazyThreadPool = LazyThreadPool(LazyLock::new(|| threads("extract")));
+pub(crate) static PUBLISH: LazyThreadPool = LazyThreadPool(LazyLock::new(|| build_pool("publish")));
+pub(crate) static INGEST: LazyThreadPool = LazyThreadPool(LazyLock::new(|| build_pool("ingest")));
+pub(crate) static EXTRACT: LazyThreadPool = LazyThreadPool(LazyLock::new(|| build_pool("extract")));
 
 /// Fewer items are done in the caller's thread, so that a single object never waits for the pool.
 const ITEMS_MIN: usize = 16;
@@ -59,7 +59,7 @@ impl LazyThreadPool {
 }
 
 /// Splits objects into batches within the limits, with no UUID twice in a batch. An object above `bytes_max` gets its own batch.
-pub(crate) fn batches<T>(
+pub(crate) fn split_into_batches<T>(
     objects: impl Iterator<Item = T>,
     objects_max: usize,
     bytes_max: u64,
@@ -87,7 +87,7 @@ pub(crate) fn batches<T>(
     })
 }
 
-fn threads(name: &'static str) -> Option<ThreadPool> {
+fn build_pool(name: &'static str) -> Option<ThreadPool> {
     let builder = ThreadPoolBuilder::new().thread_name(move |number| format!("{name}-{number}"));
     builder.start_handler(|_| lower_priority()).build().ok()
 }
@@ -98,7 +98,7 @@ pub fn lower_priority() {
 }
 
 /// Gives the calling thread the lowest priority, for work that nobody waits for.
-pub(crate) fn idle_priority() {
+pub(crate) fn set_idle_priority() {
     raise_nice_value(IDLE_NICE);
 }
 

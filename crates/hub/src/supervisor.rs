@@ -29,8 +29,8 @@ pub struct Supervisor {
 pub struct TaskEnded(&'static str);
 
 impl Supervisor {
-    /// Runs a task that owns state which cannot be rebuilt. If it returns or panics, [`Self::failure`] reports it.
-    pub fn essential(&mut self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) {
+    /// Runs a task that owns state which cannot be rebuilt. If it returns or panics, [`Self::wait_for_failure`] reports it.
+    pub fn spawn_essential(&mut self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) {
         self.tasks.spawn_boxed(async move {
             let panicked = AssertUnwindSafe(task).catch_unwind().await.is_err();
             tracing::error!(task = name, panicked, "a background task ended; the hub stops");
@@ -38,30 +38,30 @@ impl Supervisor {
         });
     }
 
-    /// [`Self::essential`] for a task that is already running.
-    pub fn adopt(&mut self, name: &'static str, task: JoinHandle<()>) {
+    /// [`Self::spawn_essential`] for a task that is already running.
+    pub fn adopt_essential(&mut self, name: &'static str, task: JoinHandle<()>) {
         self.adopted.push(task.abort_handle());
-        self.essential(name, async move { drop(task.await) });
+        self.spawn_essential(name, async move { drop(task.await) });
     }
 
     /// Runs a loop that keeps its state in the store. It is started again whenever it returns or panics.
-    pub fn restarting<F>(&mut self, name: &'static str, start: impl Fn() -> F + Send + 'static)
+    pub fn spawn_restarting<F>(&mut self, name: &'static str, start: impl Fn() -> F + Send + 'static)
     where
         F: Future<Output = ()> + Send + 'static,
     {
-        self.tasks.spawn_boxed(repeat(name, start, false));
+        self.tasks.spawn_boxed(restart_with_backoff(name, start, false));
     }
 
     /// Runs a job that returns when it is done. It is started again if it panics.
-    pub fn job<F>(&mut self, name: &'static str, start: impl Fn() -> F + Send + 'static)
+    pub fn spawn_job<F>(&mut self, name: &'static str, start: impl Fn() -> F + Send + 'static)
     where
         F: Future<Output = ()> + Send + 'static,
     {
-        self.tasks.spawn_boxed(repeat(name, start, true));
+        self.tasks.spawn_boxed(restart_with_backoff(name, start, true));
     }
 
     /// Waits until an essential task ends. Cancel-safe.
-    pub async fn failure(&mut self) -> TaskEnded {
+    pub async fn wait_for_failure(&mut self) -> TaskEnded {
         while let Some(joined) = self.tasks.join_next().await {
             match joined {
                 Ok(None) => {}
@@ -95,7 +95,7 @@ impl Drop for Supervisor {
 }
 
 /// Runs a task again whenever it ends, with a growing pause. With `may_return`, only a panic restarts it.
-async fn repeat<F: Future<Output = ()>>(
+async fn restart_with_backoff<F: Future<Output = ()>>(
     name: &'static str,
     start: impl Fn() -> F,
     may_return: bool,
@@ -132,24 +132,24 @@ mod tests {
     #[tokio::test]
     async fn an_essential_task_that_returns_or_panics_is_reported() {
         let mut supervisor = Supervisor::default();
-        supervisor.job("finishes", || async {});
-        supervisor.essential("returns", async {});
-        assert_eq!(supervisor.failure().await, TaskEnded("returns"));
-        supervisor.essential("panics", async { panic!("a bug") });
-        assert_eq!(supervisor.failure().await, TaskEnded("panics"));
+        supervisor.spawn_job("finishes", || async {});
+        supervisor.spawn_essential("returns", async {});
+        assert_eq!(supervisor.wait_for_failure().await, TaskEnded("returns"));
+        supervisor.spawn_essential("panics", async { panic!("a bug") });
+        assert_eq!(supervisor.wait_for_failure().await, TaskEnded("panics"));
     }
 
     #[tokio::test]
     async fn a_loop_is_restarted_and_a_job_runs_until_it_succeeds() {
         let mut supervisor = Supervisor::default();
         let (ran, mut runs) = mpsc::unbounded_channel();
-        supervisor.restarting("loop", move || {
+        supervisor.spawn_restarting("loop", move || {
             ran.send(()).unwrap();
             async {}
         });
         let attempts = Arc::new(AtomicUsize::new(0));
         let (done, mut finished) = mpsc::unbounded_channel();
-        supervisor.job("job", move || {
+        supervisor.spawn_job("job", move || {
             let attempt = attempts.fetch_add(1, Ordering::SeqCst);
             let done = done.clone();
             async move {

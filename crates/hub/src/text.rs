@@ -1,7 +1,7 @@
 //! Formats times and durations, and makes untrusted text safe to print.
 
 /// Escapes control characters in untrusted text, so that it can neither control a terminal nor forge a line.
-pub fn clean(text: &str) -> String {
+pub fn escape_untrusted(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for character in text.chars() {
         if character.is_control() || is_direction_mark(character) {
@@ -19,7 +19,7 @@ fn is_direction_mark(character: char) -> bool {
 }
 
 /// POSIX seconds for people: RFC 3339 in UTC.
-pub fn time(seconds: u64) -> String {
+pub fn format_utc_time(seconds: u64) -> String {
     let timestamp = i64::try_from(seconds).ok().and_then(|seconds| jiff::Timestamp::from_second(seconds).ok());
     timestamp.map_or_else(|| format!("{seconds} s"), |timestamp| timestamp.to_string())
 }
@@ -28,17 +28,21 @@ pub fn time(seconds: u64) -> String {
 pub const UNDATED: &str = " (on arrival; it shows no earlier date)";
 
 /// The day of a time in UTC, such as `2017-04-18`.
-pub fn day(seconds: u64) -> String {
-    time(seconds).split('T').next().unwrap_or_default().to_owned()
+pub fn format_utc_day(seconds: u64) -> String {
+    format_utc_time(seconds).split('T').next().unwrap_or_default().to_owned()
 }
 
 /// The first and the last day of a period, or its only day.
-pub fn days(first: u64, last: u64) -> String {
-    if day(first) == day(last) { day(first) } else { format!("{} to {}", day(first), day(last)) }
+pub fn format_day_range(first: u64, last: u64) -> String {
+    if format_utc_day(first) == format_utc_day(last) {
+        format_utc_day(first)
+    } else {
+        format!("{} to {}", format_utc_day(first), format_utc_day(last))
+    }
 }
 
 /// A duration in its two largest units.
-pub fn span(seconds: u64) -> String {
+pub fn format_time_span(seconds: u64) -> String {
     let days = seconds / 86_400;
     let hours = seconds / 3_600 % 24;
     let minutes = seconds / 60 % 60;
@@ -51,12 +55,12 @@ pub fn span(seconds: u64) -> String {
 }
 
 /// The hub that published an object, after the object's origin if it came by transfer: `FI in north, through LU`.
-pub fn through(imported_from: Option<&str>, hub: impl std::fmt::Display) -> String {
+pub fn format_origin_via_hub(imported_from: Option<&str>, hub: impl std::fmt::Display) -> String {
     imported_from.map_or_else(|| hub.to_string(), |origin| format!("{origin}, through {hub}"))
 }
 
 /// The hubs that published some objects, and the origins of those that came by transfer: `AT LU; imported from FI in north`.
-pub fn with_imports(hubs: &str, imported_from: &[String]) -> String {
+pub fn format_hubs_with_imports(hubs: &str, imported_from: &[String]) -> String {
     match imported_from {
         [] => hubs.to_owned(),
         origins => format!("{hubs}; imported from {}", origins.join(", ")),
@@ -74,7 +78,7 @@ mod tests {
 
     #[test]
     fn foreign_text_cannot_drive_the_terminal() {
-        assert_eq!(clean("a\x1b[31m\u{202e}b\nc\u{9b}"), "a\\u{1b}[31m\\u{202e}b\\u{a}c\\u{9b}");
-        assert_eq!(clean("Žluťoučký 猫"), "Žluťoučký 猫");
+        assert_eq!(escape_untrusted("a\x1b[31m\u{202e}b\nc\u{9b}"), "a\\u{1b}[31m\\u{202e}b\\u{a}c\\u{9b}");
+        assert_eq!(escape_untrusted("Žluťoučký 猫"), "Žluťoučký 猫");
     }
 }

@@ -23,7 +23,7 @@ use crate::frame::{self, Frame, FrameError};
 use crate::handle::{NetworkHandle, RequestError};
 use crate::messages::{AttachmentRequest, ChunkRange, RequestRejection};
 use crate::rate_limit::{RateLimitedResource, RateLimits};
-use crate::streams::{STREAM_LIFETIME_MAX, refuse};
+use crate::streams::{STREAM_LIFETIME_MAX, send_rejection};
 
 /// Maximum number of chunks per request.
 pub const CHUNKS_PER_REQUEST_MAX: u32 = 4;
@@ -86,7 +86,7 @@ impl AttachmentStream {
 impl NetworkHandle {
     /// Opens an attachment stream to the hub that published the attachments.
     pub async fn fetch_attachments(&self, hub: HubId) -> Result<AttachmentStream, RequestError> {
-        self.open(hub, ATTACHMENTS_PROTOCOL).await.map(AttachmentStream)
+        self.open_stream(hub, ATTACHMENTS_PROTOCOL).await.map(AttachmentStream)
     }
 
     /// Serves attachments until the future is dropped, which ends every stream. Returns at once if a server is already running.
@@ -101,7 +101,7 @@ impl NetworkHandle {
 
             // A stream that is skipped here is dropped, which resets it.
             let Some(hub) = self.peers.find_hub_with_full_session(&peer) else { continue };
-            if !self.rate_limits.allow(hub, RateLimitedResource::Streams, 1) {
+            if !self.rate_limits.try_consume(hub, RateLimitedResource::Streams, 1) {
                 continue;
             }
 
@@ -128,8 +128,8 @@ async fn serve_stream(
     slot: Option<OwnedSemaphorePermit>,
     stream: &mut Stream,
 ) -> Result<(), FrameError> {
-    let Some(slot) = slot else { return refuse(stream, RequestRejection::Busy).await };
-    let final_frame = answer_all(source, limits, hub, stream).await?;
+    let Some(slot) = slot else { return send_rejection(stream, RequestRejection::Busy).await };
+    let final_frame = serve_requests(source, limits, hub, stream).await?;
 
     // Free the slot first: the peer may open its next stream as soon as it sees the final frame.
     drop(slot);
@@ -138,7 +138,7 @@ async fn serve_stream(
 }
 
 /// Serves requests and returns the stream's final frame. Reads ahead across requests to hide disk latency.
-async fn answer_all(
+async fn serve_requests(
     source: Arc<dyn AttachmentSource>,
     limits: &RateLimits,
     hub: HubId,
@@ -147,7 +147,7 @@ async fn answer_all(
     let (reader, mut writer) = stream.split();
     let source = &source;
     let requests = stream::unfold(reader, move |mut reader| async move {
-        Some((stream::iter(next_answers(source, limits, hub, &mut reader).await), reader))
+        Some((stream::iter(read_next_request(source, limits, hub, &mut reader).await), reader))
     });
 
     let mut answers = requests.flatten().buffered(READ_AHEAD).boxed();
@@ -160,7 +160,7 @@ async fn answer_all(
 }
 
 /// Reads a request and returns one unstarted future per requested piece.
-async fn next_answers(
+async fn read_next_request(
     source: &Arc<dyn AttachmentSource>,
     limits: &RateLimits,
     hub: HubId,
@@ -175,10 +175,10 @@ async fn next_answers(
     let Ok(request) = codec::decode::<AttachmentRequest>(&payload, FRAME_BYTES_MAX) else {
         return end_stream(Ok(Frame::Refused(RequestRejection::Invalid)));
     };
-    let Some(requested_pieces) = pieces(&request) else {
+    let Some(requested_pieces) = list_requested_pieces(&request) else {
         return end_stream(Ok(Frame::Refused(RequestRejection::Invalid)));
     };
-    if !limits.allow(hub, RateLimitedResource::AttachmentRequests, 1) {
+    if !limits.try_consume(hub, RateLimitedResource::AttachmentRequests, 1) {
         return end_stream(Ok(Frame::Refused(RequestRejection::Busy)));
     }
 
@@ -204,7 +204,7 @@ fn to_response(piece: Result<Bytes, RequestRejection>) -> PieceOrEnd {
 }
 
 /// The requested pieces, or `None` if the request is invalid.
-pub(crate) fn pieces(request: &AttachmentRequest) -> Option<Vec<AttachmentPiece>> {
+pub(crate) fn list_requested_pieces(request: &AttachmentRequest) -> Option<Vec<AttachmentPiece>> {
     let Some(ChunkRange { first, count }) = request.chunks else { return Some(vec![AttachmentPiece::Digests]) };
     if !(1..=CHUNKS_PER_REQUEST_MAX).contains(&count) {
         return None;

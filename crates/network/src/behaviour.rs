@@ -70,7 +70,7 @@ impl Behaviour {
             .with_max_concurrent_streams(STREAMS_PER_PEER_MAX);
 
         // These carry intelligence, so a limited session (a suspended hub, for example) must not reach them.
-        let gossip = gossip::behaviour(consortium)?;
+        let gossip = gossip::build_behaviour(consortium)?;
         let log = request_response::Behaviour::with_codec(
             CborCodec::new(LOG_REQUEST_BYTES_MAX, FRAME_BYTES_MAX),
             [(LOG_PROTOCOL, ProtocolSupport::Full)],
@@ -86,7 +86,7 @@ impl Behaviour {
         );
 
         Ok(Self {
-            limits: connection_limits::Behaviour::new(limits()),
+            limits: connection_limits::Behaviour::new(build_connection_limits()),
             allowed: allow_block_list::Behaviour::default(),
             ping: ping::Behaviour::new(ping::Config::new().with_interval(PING_INTERVAL)),
             roster,
@@ -95,7 +95,7 @@ impl Behaviour {
     }
 }
 
-fn limits() -> ConnectionLimits {
+fn build_connection_limits() -> ConnectionLimits {
     let established = CONNECTIONS_PER_PEER_MAX * HUBS_MAX as u32;
     let handshake_slots = HANDSHAKES_CONCURRENT_MAX as u32;
     ConnectionLimits::default()

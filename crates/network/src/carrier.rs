@@ -24,7 +24,7 @@ use crate::frame::{self, FRAME_TIMEOUT, FrameError};
 use crate::handle::{NetworkHandle, RequestError};
 use crate::messages::RequestRejection;
 use crate::rate_limit::RateLimitedResource;
-use crate::streams::refuse;
+use crate::streams::send_rejection;
 use crate::transport::{CONNECT_TIMEOUT, MembershipReader, Tunnel};
 
 /// Circuits that begin or end at one hub. Half of a connection's streams remain for its own traffic.
@@ -38,9 +38,9 @@ const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
 /// Asks `carrier` for a circuit to the hub `to`.
 pub(crate) async fn connect(network: &NetworkHandle, carrier: HubId, to: HubId) -> io::Result<Stream> {
     let opening = async {
-        let mut stream = network.open(carrier, CARRY_PROTOCOL).await?;
+        let mut stream = network.open_stream(carrier, CARRY_PROTOCOL).await?;
         frame::write_message(&mut stream, &to).await?;
-        confirmed(stream, to).await
+        await_confirmation(stream, to).await
     };
 
     let outcome = timeout(CONNECT_TIMEOUT, opening).await.unwrap_or(Err(RequestError::TimedOut));
@@ -62,20 +62,20 @@ fn describe_failure(error: &RequestError) -> &'static str {
 }
 
 /// Waits for the confirmation that the stream leads to `to`. Only the handshake proves it.
-async fn confirmed(mut stream: Stream, to: HubId) -> Result<Stream, RequestError> {
+async fn await_confirmation(mut stream: Stream, to: HubId) -> Result<Stream, RequestError> {
     let reached: HubId = frame::read_message(&mut stream).await?;
     if reached == to { Ok(stream) } else { Err(RequestError::UnexpectedAnswer) }
 }
 
 /// The hub that opened a stream, if its session can bear a circuit and it is within its rate limit.
-fn admit(network: &NetworkHandle, peer: &PeerId, limit: RateLimitedResource) -> Option<HubId> {
-    let hub = network.peers.by_peer(peer)?.hub;
-    let is_allowed = network.peers.is_full_and_direct(&hub) && network.rate_limits.allow(hub, limit, 1);
+fn authorize_peer(network: &NetworkHandle, peer: &PeerId, limit: RateLimitedResource) -> Option<HubId> {
+    let hub = network.peers.find_by_peer_id(peer)?.hub;
+    let is_allowed = network.peers.is_full_and_direct(&hub) && network.rate_limits.try_consume(hub, limit, 1);
     if is_allowed { Some(hub) } else { None }
 }
 
 /// Passes the circuits that end at this hub to the transport.
-pub(crate) async fn accept(
+pub(crate) async fn accept_circuits(
     me: HubId,
     network: NetworkHandle,
     membership: MembershipReader,
@@ -83,12 +83,12 @@ pub(crate) async fn accept(
     transport: mpsc::Sender<(Tunnel, Stream)>,
 ) {
     while let Some((peer, mut stream)) = incoming.next().await {
-        let Some(carrier) = admit(&network, &peer, RateLimitedResource::Streams) else { continue };
+        let Some(carrier) = authorize_peer(&network, &peer, RateLimitedResource::Streams) else { continue };
 
         let may_carry = membership.borrow().may_carry(&carrier);
         // After any failure, dropping the stream resets it, and the other hub dials again.
         if !may_carry {
-            let _ = timeout(CONFIRM_TIMEOUT, refuse(&mut stream, RequestRejection::Invalid)).await;
+            let _ = timeout(CONFIRM_TIMEOUT, send_rejection(&mut stream, RequestRejection::Invalid)).await;
             continue;
         }
 
@@ -137,10 +137,10 @@ impl Carrier {
         while let Some((peer, stream)) = incoming.next().await {
             while running.try_join_next().is_some() {}
 
-            let Some(from) = admit(&carrier.network, &peer, RateLimitedResource::Circuits) else { continue };
+            let Some(from) = authorize_peer(&carrier.network, &peer, RateLimitedResource::Circuits) else { continue };
             let carrier = carrier.clone();
             running.spawn_boxed(async move {
-                if let Err(error) = carrier.serve(from, stream).await {
+                if let Err(error) = carrier.serve_circuit(from, stream).await {
                     tracing::debug!(%from, %error, "a circuit ended");
                 }
             });
@@ -148,26 +148,30 @@ impl Carrier {
     }
 
     /// Joins `source` to the hub that it asks for, and copies both directions until one of them ends.
-    async fn serve(&self, from: HubId, mut source: Stream) -> Result<(), FrameError> {
+    async fn serve_circuit(&self, from: HubId, mut source: Stream) -> Result<(), FrameError> {
         let to: HubId = frame::read_message(&mut source).await?;
-        let (target, _slots) = match self.reach(from, to).await {
+        let (target, _slots) = match self.connect_to_target(from, to).await {
             Ok(reached) => reached,
-            Err(rejection) => return refuse(&mut source, rejection).await,
+            Err(rejection) => return send_rejection(&mut source, rejection).await,
         };
         frame::write_message(&mut source, &to).await?;
 
         let (source_reader, source_writer) = source.split();
         let (target_reader, target_writer) = target.split();
         let Err(error) = tokio::select! {
-            ended = self.forward((from, to), source_reader, target_writer) => ended,
-            ended = self.forward((to, from), target_reader, source_writer) => ended,
+            ended = self.forward_bytes((from, to), source_reader, target_writer) => ended,
+            ended = self.forward_bytes((to, from), target_reader, source_writer) => ended,
         };
         Err(FrameError::Io(error))
     }
 
     /// Opens the second leg of a circuit. The permits count it against its limits until they are dropped.
-    async fn reach(&self, from: HubId, to: HubId) -> Result<(Stream, [OwnedSemaphorePermit; 3]), RequestRejection> {
-        if !self.has_role() || from == to {
+    async fn connect_to_target(
+        &self,
+        from: HubId,
+        to: HubId,
+    ) -> Result<(Stream, [OwnedSemaphorePermit; 3]), RequestRejection> {
+        if !self.has_carrier_role() || from == to {
             return Err(RequestRejection::Invalid);
         }
         if !self.network.peers.is_full_and_direct(&to) {
@@ -175,12 +179,12 @@ impl Carrier {
         }
 
         let slots = [
-            self.slot(CircuitLimit::Pair(from, to))?,
-            self.slot(CircuitLimit::Hub(from))?,
-            self.slot(CircuitLimit::Hub(to))?,
+            self.acquire_slot(CircuitLimit::Pair(from, to))?,
+            self.acquire_slot(CircuitLimit::Hub(from))?,
+            self.acquire_slot(CircuitLimit::Hub(to))?,
         ];
 
-        let opening = async { confirmed(self.network.open(to, CARRIED_PROTOCOL).await?, to).await };
+        let opening = async { await_confirmation(self.network.open_stream(to, CARRIED_PROTOCOL).await?, to).await };
         match opening.await {
             Ok(stream) => Ok((stream, slots)),
             Err(RequestError::Unsupported) => Err(RequestRejection::NotAllowed),
@@ -189,11 +193,11 @@ impl Carrier {
         }
     }
 
-    fn has_role(&self) -> bool {
+    fn has_carrier_role(&self) -> bool {
         self.membership.borrow().may_carry(&self.me)
     }
 
-    fn slot(&self, limit: CircuitLimit) -> Result<OwnedSemaphorePermit, RequestRejection> {
+    fn acquire_slot(&self, limit: CircuitLimit) -> Result<OwnedSemaphorePermit, RequestRejection> {
         let size = match limit {
             CircuitLimit::Hub(_) => CIRCUITS_PER_HUB_MAX,
             CircuitLimit::Pair(..) => CIRCUITS_PER_PAIR_MAX,
@@ -203,14 +207,14 @@ impl Carrier {
     }
 
     /// Copies one direction. A pair over its budget is slowed rather than cut off, so that its alerts still arrive.
-    async fn forward(
+    async fn forward_bytes(
         &self,
         pair: (HubId, HubId),
         mut reader: ReadHalf<Stream>,
         mut writer: WriteHalf<Stream>,
     ) -> io::Result<Infallible> {
         let mut buffer = vec![0; self.buffer_bytes];
-        while self.has_role() {
+        while self.has_carrier_role() {
             // Both ends ping, so a silent circuit is dead.
             let length = timeout(FRAME_TIMEOUT, reader.read(&mut buffer)).await??;
             let cost = NonZeroU32::new(length as u32).ok_or(io::ErrorKind::UnexpectedEof)?;

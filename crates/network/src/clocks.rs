@@ -18,7 +18,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Keeps the offsets in the peer table current until the future is dropped.
-pub(crate) async fn compare(network: NetworkHandle, clock: Clock) {
+pub(crate) async fn track_clock_offsets(network: NetworkHandle, clock: Clock) {
     let mut last_requests = BTreeMap::<HubId, Instant>::new();
     loop {
         tokio::time::sleep(TICK).await;
@@ -33,21 +33,21 @@ pub(crate) async fn compare(network: NetworkHandle, clock: Clock) {
         for peer in network.peers() {
             if !peer.limited && !last_requests.contains_key(&peer.hub) {
                 last_requests.insert(peer.hub, Instant::now());
-                measurements.push(measure(&network, &clock, peer.hub));
+                measurements.push(measure_clock_offset(&network, &clock, peer.hub));
             }
         }
         join_all(measurements).await;
     }
 }
 
-async fn measure(network: &NetworkHandle, clock: &Clock, hub: HubId) {
+async fn measure_clock_offset(network: &NetworkHandle, clock: &Clock, hub: HubId) {
     if let Ok(Ok(peer_time)) = tokio::time::timeout(RESPONSE_TIMEOUT, request_time(network, hub)).await {
         let offset = i64::try_from(peer_time.0).unwrap_or(i64::MAX).saturating_sub_unsigned(clock().0);
-        network.peers.update(hub, |details| details.clock_offset = Some(offset));
+        network.peers.update_details(hub, |details| details.clock_offset = Some(offset));
     }
 }
 
 pub(crate) async fn request_time(network: &NetworkHandle, hub: HubId) -> Result<UnixSeconds, RequestError> {
-    let mut stream = network.open(hub, TIME_PROTOCOL).await?;
+    let mut stream = network.open_stream(hub, TIME_PROTOCOL).await?;
     Ok(frame::read_message(&mut stream).await?)
 }

@@ -37,29 +37,29 @@ where
     type Response = Resp;
 
     async fn read_request<T: AsyncRead + Unpin + Send>(&mut self, _: &StreamProtocol, io: &mut T) -> io::Result<Req> {
-        read(io, self.request_bytes_max).await
+        read_message(io, self.request_bytes_max).await
     }
 
     async fn read_response<T: AsyncRead + Unpin + Send>(&mut self, _: &StreamProtocol, io: &mut T) -> io::Result<Resp> {
-        read(io, self.response_bytes_max).await
+        read_message(io, self.response_bytes_max).await
     }
 
     async fn write_request<T>(&mut self, _: &StreamProtocol, io: &mut T, request: Req) -> io::Result<()>
     where
         T: AsyncWrite + Unpin + Send,
     {
-        write(io, codec::encode(&request), self.request_bytes_max).await
+        write_and_close(io, codec::encode(&request), self.request_bytes_max).await
     }
 
     async fn write_response<T>(&mut self, _: &StreamProtocol, io: &mut T, response: Resp) -> io::Result<()>
     where
         T: AsyncWrite + Unpin + Send,
     {
-        write(io, codec::encode(&response), self.response_bytes_max).await
+        write_and_close(io, codec::encode(&response), self.response_bytes_max).await
     }
 }
 
-async fn read<T, M>(io: &mut T, bytes_max: usize) -> io::Result<M>
+async fn read_message<T, M>(io: &mut T, bytes_max: usize) -> io::Result<M>
 where
     T: AsyncRead + Unpin + Send,
     M: Encode<()> + for<'b> Decode<'b, ()>,
@@ -70,7 +70,7 @@ where
     codec::decode(&bytes, bytes_max).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
 }
 
-async fn write<T: AsyncWrite + Unpin + Send>(io: &mut T, bytes: Vec<u8>, bytes_max: usize) -> io::Result<()> {
+async fn write_and_close<T: AsyncWrite + Unpin + Send>(io: &mut T, bytes: Vec<u8>, bytes_max: usize) -> io::Result<()> {
     if bytes.len() > bytes_max {
         return Err(io::Error::new(io::ErrorKind::InvalidData, "the message is larger than its limit"));
     }

@@ -39,7 +39,7 @@ impl Dialer {
     }
 
     /// Returns the hubs to dial now with their failure counts, and marks them as being dialled.
-    pub(crate) fn due(&mut self, now: Instant, connected: impl Fn(&HubId) -> bool) -> Vec<(HubId, u32)> {
+    pub(crate) fn take_due_hubs(&mut self, now: Instant, connected: impl Fn(&HubId) -> bool) -> Vec<(HubId, u32)> {
         let mut due = Vec::new();
         for (hub, target) in &mut self.targets {
             if !target.dialling && target.not_before <= now && !connected(hub) {
@@ -51,9 +51,9 @@ impl Dialer {
     }
 
     /// A dial ended without a session.
-    pub(crate) fn failed(&mut self, hub: &HubId, now: Instant) {
+    pub(crate) fn record_failure(&mut self, hub: &HubId, now: Instant) {
         if let Some(target) = self.targets.get_mut(hub) {
-            let pause = backoff(hub, target.failures);
+            let pause = compute_backoff(hub, target.failures);
             *target =
                 DialTarget { failures: target.failures.saturating_add(1), not_before: now + pause, dialling: false };
         }
@@ -69,7 +69,7 @@ impl Dialer {
     }
 
     /// A session is established, whichever side dialled.
-    pub(crate) fn connected(&mut self, hub: &HubId) {
+    pub(crate) fn record_connection(&mut self, hub: &HubId) {
         if let Some(target) = self.targets.get_mut(hub) {
             target.failures = 0;
             target.dialling = false;
@@ -77,7 +77,7 @@ impl Dialer {
     }
 
     /// The last session with a hub ended.
-    pub(crate) fn lost(&mut self, hub: &HubId, now: Instant) {
+    pub(crate) fn record_disconnection(&mut self, hub: &HubId, now: Instant) {
         if let Some(target) = self.targets.get_mut(hub) {
             let head_start = if self.me < *hub { Duration::ZERO } else { HEAD_START };
             target.not_before = now + BACKOFF_MIN + head_start;
@@ -87,7 +87,7 @@ impl Dialer {
 }
 
 /// Doubles from 0.5 s to 15 s, with up to a quarter of jitter.
-fn backoff(hub: &HubId, failures: u32) -> Duration {
+fn compute_backoff(hub: &HubId, failures: u32) -> Duration {
     let base = BACKOFF_MIN.saturating_mul(1 << failures.min(10)).min(BACKOFF_MAX);
     let spread = hub.0.iter().fold(failures, |sum, byte| sum.wrapping_mul(31).wrapping_add(u32::from(*byte))) % 64;
     base + base * spread / 256
@@ -104,22 +104,22 @@ mod tests {
         let start = Instant::now();
         let mut dialer = Dialer::new(me);
         dialer.set_targets([me, other].into_iter(), start);
-        assert_eq!(dialer.due(start, |_| false), [(other, 0)]);
-        assert_eq!(dialer.due(start, |_| false), [], "a dial is under way");
-        dialer.failed(&other, start);
-        assert_eq!(dialer.due(start, |_| false), []);
-        assert_eq!(dialer.due(start + Duration::from_secs(1), |_| false), [(other, 1)]);
-        dialer.connected(&other);
-        assert_eq!(dialer.due(start + Duration::from_secs(99), |_| true), []);
-        dialer.lost(&other, start);
-        assert_eq!(dialer.due(start + Duration::from_secs(1), |_| false), [(other, 0)]);
-        assert!((0..40).all(|n| backoff(&other, n) <= BACKOFF_MAX * 5 / 4 && backoff(&other, n) >= BACKOFF_MIN));
+        assert_eq!(dialer.take_due_hubs(start, |_| false), [(other, 0)]);
+        assert_eq!(dialer.take_due_hubs(start, |_| false), [], "a dial is under way");
+        dialer.record_failure(&other, start);
+        assert_eq!(dialer.take_due_hubs(start, |_| false), []);
+        assert_eq!(dialer.take_due_hubs(start + Duration::from_secs(1), |_| false), [(other, 1)]);
+        dialer.record_connection(&other);
+        assert_eq!(dialer.take_due_hubs(start + Duration::from_secs(99), |_| true), []);
+        dialer.record_disconnection(&other, start);
+        assert_eq!(dialer.take_due_hubs(start + Duration::from_secs(1), |_| false), [(other, 0)]);
+        assert!((0..40).all(|n| compute_backoff(&other, n) <= BACKOFF_MAX * 5 / 4 && compute_backoff(&other, n) >= BACKOFF_MIN));
     }
 
     #[test]
     fn timeouts_add_up_to_a_new_dial_within_30_s() {
         use crate::transport::{CONNECT_TIMEOUT, IDLE_TIMEOUT};
-        let longest_pause = (0..64).map(|failures| backoff(&HubId([2; 16]), failures)).max().unwrap();
+        let longest_pause = (0..64).map(|failures| compute_backoff(&HubId([2; 16]), failures)).max().unwrap();
         assert!(IDLE_TIMEOUT + BACKOFF_MIN + HEAD_START < Duration::from_secs(30));
         assert!(CONNECT_TIMEOUT + longest_pause < Duration::from_secs(30));
     }
@@ -131,11 +131,11 @@ mod tests {
         let mut dialer = Dialer::new(HubId([2; 16]));
         dialer.set_targets([other].into_iter(), start);
         for _ in 0..7 {
-            dialer.failed(&other, start);
+            dialer.record_failure(&other, start);
         }
         dialer.reset_backoff(start);
         dialer.reset_backoff(start + HEAD_START / 2);
-        assert_eq!(dialer.due(start + HEAD_START, |_| false), [(other, 1)]);
+        assert_eq!(dialer.take_due_hubs(start + HEAD_START, |_| false), [(other, 1)]);
     }
 
     #[test]
@@ -145,7 +145,7 @@ mod tests {
         let start = Instant::now();
         let mut dialer = Dialer::new(large);
         dialer.set_targets([small].into_iter(), start);
-        assert_eq!(dialer.due(start, |_| false), []);
-        assert_eq!(dialer.due(start + HEAD_START, |_| false), [(small, 0)]);
+        assert_eq!(dialer.take_due_hubs(start, |_| false), []);
+        assert_eq!(dialer.take_due_hubs(start + HEAD_START, |_| false), [(small, 0)]);
     }
 }

@@ -17,7 +17,7 @@ use crate::peers::{DialAttempt, Peers};
 use crate::proxy::authority;
 use crate::routing::Routing;
 use crate::transport::{Clock, Membership, MembershipReader, Tunnel, peer_id};
-use crate::{NetworkParts, multiaddr, resolve};
+use crate::{NetworkParts, resolve, to_multiaddr};
 
 /// Causes logged for one hub between two sessions. The peer can influence their text.
 const LOGGED_CAUSES_MAX: usize = 32;
@@ -29,7 +29,7 @@ pub(crate) struct Dialling {
     running: BTreeMap<ConnectionId, PendingDial>,
     /// The carriers that this hub can use now.
     carriers: BTreeSet<HubId>,
-    logged: BTreeMap<HubId, BTreeSet<String>>,
+    logged_causes: BTreeMap<HubId, BTreeSet<String>>,
     membership: MembershipReader,
     peers: Peers,
     clock: Clock,
@@ -52,7 +52,7 @@ impl Dialling {
             resolving: JoinSet::new(),
             running: BTreeMap::new(),
             carriers: BTreeSet::new(),
-            logged: BTreeMap::new(),
+            logged_causes: BTreeMap::new(),
             membership: parts.membership.clone(),
             peers,
             clock: parts.clock.clone(),
@@ -62,7 +62,7 @@ impl Dialling {
     }
 
     /// Begins the attempts that are due. A hub with only a carried session is still dialled, because a direct path is better.
-    pub(crate) fn start_due(&mut self, now: Instant, direct: &BTreeSet<HubId>) {
+    pub(crate) fn start_due_dials(&mut self, now: Instant, direct: &BTreeSet<HubId>) {
         let membership = self.membership.borrow().clone();
 
         // A new carrier is a new path, so the hubs that were unreachable are worth another try.
@@ -74,12 +74,12 @@ impl Dialling {
         }
         self.carriers = carriers;
 
-        for (hub, failures) in self.schedule.due(now, |hub| direct.contains(hub)) {
+        for (hub, failures) in self.schedule.take_due_hubs(now, |hub| direct.contains(hub)) {
             let Some(dial) = self.prepare_dial(&membership, hub, failures) else {
-                self.schedule.failed(&hub, now);
+                self.schedule.record_failure(&hub, now);
                 continue;
             };
-            self.resolving.spawn(with_addresses(dial, self.routing.proxy.is_some()));
+            self.resolving.spawn(resolve_addresses(dial, self.routing.proxy.is_some()));
         }
     }
 
@@ -109,21 +109,28 @@ impl Dialling {
         let connection = options.connection_id();
         self.running.insert(connection, dial);
         if let Err(error) = swarm.dial(options) {
-            self.failed(swarm, connection, &error);
+            self.handle_dial_failure(swarm, connection, &error);
         }
     }
 
     /// Retries a failed direct dial through the carriers (hubs that forward for others). If no path is left,
     /// records the failure and backs off.
-    pub(crate) fn failed(&mut self, swarm: &mut Swarm<Behaviour>, connection: ConnectionId, error: &DialError) {
+    pub(crate) fn handle_dial_failure(
+        &mut self,
+        swarm: &mut Swarm<Behaviour>,
+        connection: ConnectionId,
+        error: &DialError,
+    ) {
         let Some(mut dial) = self.running.remove(&connection) else { return };
         let hub = dial.hub;
-        let Some(cause) = self.describe(&dial, error) else { return self.schedule.failed(&hub, Instant::now()) };
+        let Some(cause) = self.describe_failure(&dial, error) else {
+            return self.schedule.record_failure(&hub, Instant::now());
+        };
 
         let is_connected = self.peers.get(&hub).is_some();
         let carriers = self.carriers.iter().filter(|carrier| **carrier != hub);
         let circuits: Vec<Multiaddr> =
-            carriers.map(|&carrier| Tunnel::Carrier { carrier, to: hub }.address()).collect();
+            carriers.map(|&carrier| Tunnel::Carrier { carrier, to: hub }.to_multiaddr()).collect();
 
         let cause = match &dial.direct_failure {
             // This attempt was already the retry through carriers.
@@ -134,33 +141,33 @@ impl Dialling {
                 return self.dial(swarm, dial, circuits);
             }
         };
-        self.schedule.failed(&hub, Instant::now());
+        self.schedule.record_failure(&hub, Instant::now());
 
         // Dials repeat every few seconds, so each distinct cause is logged only once.
-        let logged = self.logged.entry(hub).or_default();
+        let logged = self.logged_causes.entry(hub).or_default();
         if !is_connected && logged.len() < LOGGED_CAUSES_MAX && logged.insert(cause.clone()) {
-            let country = self.country(&hub);
-            tracing::warn!(%hub, %country, address = %dial.address(), %cause, "cannot connect to a hub");
+            let country = self.format_country(&hub);
+            tracing::warn!(%hub, %country, address = %dial.format_endpoints(), %cause, "cannot connect to a hub");
         }
 
-        self.record(&dial, Some(cause));
+        self.record_attempt(&dial, Some(cause));
     }
 
     /// A session with `hub` began, whichever side dialled.
-    pub(crate) fn established(&mut self, hub: HubId, connection: ConnectionId) {
-        self.logged.remove(&hub);
+    pub(crate) fn handle_session_established(&mut self, hub: HubId, connection: ConnectionId) {
+        self.logged_causes.remove(&hub);
         if let Some(dial) = self.running.remove(&connection) {
-            self.record(&dial, dial.direct_failure.clone());
+            self.record_attempt(&dial, dial.direct_failure.clone());
         }
     }
 
-    fn record(&self, dial: &PendingDial, failure: Option<String>) {
-        let attempt = DialAttempt { address: dial.address(), time: (self.clock)(), failure };
-        self.peers.update(dial.hub, |details| details.last_dial = Some(attempt));
+    fn record_attempt(&self, dial: &PendingDial, failure: Option<String>) {
+        let attempt = DialAttempt { address: dial.format_endpoints(), time: (self.clock)(), failure };
+        self.peers.update_details(dial.hub, |details| details.last_dial = Some(attempt));
     }
 
     /// The cause for an operator, or `None` if this hub gave up the attempt itself.
-    fn describe(&self, dial: &PendingDial, error: &DialError) -> Option<String> {
+    fn describe_failure(&self, dial: &PendingDial, error: &DialError) -> Option<String> {
         let cause = match error {
             DialError::DialPeerConditionFalse(_) | DialError::Aborted | DialError::Denied { .. } => return None,
             DialError::NoAddresses if dial.endpoints.is_empty() => {
@@ -180,8 +187,8 @@ impl Dialling {
         // Sorted, so that the order in which addresses fail does not make a new cause.
         let mut causes = BTreeSet::new();
         for (address, error) in errors {
-            let prefix = match Tunnel::carrier(address) {
-                Some(carrier) => format!("carrier {}: ", self.country(&carrier)),
+            let prefix = match Tunnel::parse_carrier(address) {
+                Some(carrier) => format!("carrier {}: ", self.format_country(&carrier)),
                 None => String::new(),
             };
 
@@ -195,27 +202,27 @@ impl Dialling {
         Vec::from_iter(causes).join("; ")
     }
 
-    fn country(&self, hub: &HubId) -> String {
+    fn format_country(&self, hub: &HubId) -> String {
         self.membership.borrow().hub(hub).map_or_else(|| hub.to_string(), |member| member.country.to_string())
     }
 }
 
 impl PendingDial {
-    fn address(&self) -> String {
+    fn format_endpoints(&self) -> String {
         let all: Vec<String> = self.endpoints.iter().map(|endpoint| authority(&endpoint.host, endpoint.port)).collect();
         if all.is_empty() { "no address".to_owned() } else { all.join(", ") }
     }
 }
 
 /// Leaves names to the proxy, because a machine behind one often cannot resolve them.
-async fn with_addresses(dial: PendingDial, has_proxy: bool) -> (PendingDial, Vec<Multiaddr>) {
+async fn resolve_addresses(dial: PendingDial, has_proxy: bool) -> (PendingDial, Vec<Multiaddr>) {
     let addresses = if has_proxy {
         dial.endpoints
             .iter()
-            .map(|endpoint| Tunnel::Proxy { host: endpoint.host.clone(), port: endpoint.port }.address())
+            .map(|endpoint| Tunnel::Proxy { host: endpoint.host.clone(), port: endpoint.port }.to_multiaddr())
             .collect()
     } else {
-        resolve::resolve(&dial.endpoints).await.into_iter().map(multiaddr).collect()
+        resolve::resolve(&dial.endpoints).await.into_iter().map(to_multiaddr).collect()
     };
     (dial, addresses)
 }

@@ -83,9 +83,9 @@ where
 
 pub(crate) async fn write<W: AsyncWrite + Unpin>(stream: &mut W, frame: &Frame) -> Result<(), FrameError> {
     match frame {
-        Frame::End => put_payload(stream, KIND_END, &[]).await?,
-        Frame::Data(payload) => put_payload(stream, KIND_DATA, payload).await?,
-        Frame::Refused(reason) => put_payload(stream, KIND_REFUSED, &codec::encode(reason)).await?,
+        Frame::End => write_frame_unflushed(stream, KIND_END, &[]).await?,
+        Frame::Data(payload) => write_frame_unflushed(stream, KIND_DATA, payload).await?,
+        Frame::Refused(reason) => write_frame_unflushed(stream, KIND_REFUSED, &codec::encode(reason)).await?,
     }
     flush(stream).await
 }
@@ -95,29 +95,32 @@ where
     W: AsyncWrite + Unpin,
     T: Encode<()>,
 {
-    put_message(stream, message).await?;
+    write_message_unflushed(stream, message).await?;
     flush(stream).await
 }
 
 /// Writes bytes as data frames of [`CHUNK_BYTES`].
 pub(crate) async fn write_bytes<W: AsyncWrite + Unpin>(stream: &mut W, bytes: &[u8]) -> Result<(), FrameError> {
-    put_bytes(stream, bytes).await?;
+    write_bytes_unflushed(stream, bytes).await?;
     flush(stream).await
 }
 
 /// Like [`write_message`] but without a flush, for batching small messages in a buffered writer.
-pub(crate) async fn put_message<W, T>(stream: &mut W, message: &T) -> Result<(), FrameError>
+pub(crate) async fn write_message_unflushed<W, T>(stream: &mut W, message: &T) -> Result<(), FrameError>
 where
     W: AsyncWrite + Unpin,
     T: Encode<()>,
 {
-    put_payload(stream, KIND_DATA, &codec::encode(message)).await
+    write_frame_unflushed(stream, KIND_DATA, &codec::encode(message)).await
 }
 
 /// [`write_bytes`] without a flush.
-pub(crate) async fn put_bytes<W: AsyncWrite + Unpin>(stream: &mut W, bytes: &[u8]) -> Result<(), FrameError> {
+pub(crate) async fn write_bytes_unflushed<W: AsyncWrite + Unpin>(
+    stream: &mut W,
+    bytes: &[u8],
+) -> Result<(), FrameError> {
     for chunk in bytes.chunks(CHUNK_BYTES) {
-        put_payload(stream, KIND_DATA, chunk).await?;
+        write_frame_unflushed(stream, KIND_DATA, chunk).await?;
     }
     Ok(())
 }
@@ -126,7 +129,11 @@ async fn flush<W: AsyncWrite + Unpin>(stream: &mut W) -> Result<(), FrameError> 
     Ok(tokio::time::timeout(FRAME_TIMEOUT, stream.flush()).await.map_err(|_| FrameError::Stalled)??)
 }
 
-async fn put_payload<W: AsyncWrite + Unpin>(stream: &mut W, kind: u8, payload: &[u8]) -> Result<(), FrameError> {
+async fn write_frame_unflushed<W: AsyncWrite + Unpin>(
+    stream: &mut W,
+    kind: u8,
+    payload: &[u8],
+) -> Result<(), FrameError> {
     if payload.len() > FRAME_BYTES_MAX {
         return Err(FrameError::TooLarge { length: payload.len() });
     }

@@ -36,7 +36,7 @@ struct Endpoint {
 }
 
 impl Endpoint {
-    fn start(&self) -> (Hello, Vec<u8>) {
+    fn start_hello(&self) -> (Hello, Vec<u8>) {
         Hello::start(self.membership.clone(), self.role, [3; EXPORTER_BYTES], self.hub, self.key, self.peer.clone())
     }
 }
@@ -52,8 +52,8 @@ static SESSION: LazyLock<(Endpoint, Vec<u8>)> = LazyLock::new(|| {
         peer: ShownCertificate::read(&consortium.hubs[1 - own].chain[0]).unwrap(),
     };
     let listener = endpoint(1, Role::Listener);
-    let (dialer, body) = endpoint(0, Role::Dialer).start();
-    let message = dialer.on_body(&listener.start().1, NOW).unwrap().message_to_sign();
+    let (dialer, body) = endpoint(0, Role::Dialer).start_hello();
+    let message = dialer.on_body(&listener.start_hello().1, NOW).unwrap().message_to_sign();
     let proof = HelloAgreed::proof(consortium.hubs[0].keys.sign_ml_dsa_65(&name("auth"), &message).unwrap());
     (listener, [&[u8::try_from(body.len()).unwrap()], &body[..], &proof[..]].concat())
 });
@@ -71,7 +71,7 @@ pub fn check_hello(input: &[u8]) {
     let (honest_body, honest_proof) = split_hello(honest).unwrap();
     let read = |proof| codec::decode::<HelloProof>(proof, HELLO_FRAME_BYTES_MAX).unwrap();
 
-    match listener.start().0.on_body(body, NOW).and_then(|agreed| agreed.on_proof(proof, &Verifier)) {
+    match listener.start_hello().0.on_body(body, NOW).and_then(|agreed| agreed.on_proof(proof, &Verifier)) {
         // The proof frame is not signed, so it may carry extension keys.
         Ok(_) => assert!(body == honest_body && read(proof) == read(honest_proof), "a forged hello authenticates"),
         Err(error) => {
@@ -124,7 +124,11 @@ pub fn frame_seeds() -> Vec<Vec<u8>> {
 
     // Each stream holds one message. The streams alternate between the two ways to end.
     let ends = [Frame::End, Frame::Refused(RequestRejection::Busy)].into_iter().cycle();
-    messages.into_iter().zip(ends).map(|(message, end)| [wire(&Frame::Data(message)), wire(&end)].concat()).collect()
+    messages
+        .into_iter()
+        .zip(ends)
+        .map(|(message, end)| [encode_frame(&Frame::Data(message)), encode_frame(&end)].concat())
+        .collect()
 }
 
 /// Reads a stream frame by frame. An accepted frame has exactly one encoding, and an accepted message survives a round trip.
@@ -134,7 +138,7 @@ pub fn check_frames(input: &[u8]) {
         let mut stream = Cursor::new(rest);
         let Ok(frame) = RUNTIME.block_on(frame::read(&mut stream)) else { break };
         let (consumed, after) = rest.split_at(usize::try_from(stream.position()).unwrap());
-        assert_eq!(wire(&frame), consumed);
+        assert_eq!(encode_frame(&frame), consumed);
         rest = after;
 
         if let Frame::Data(payload) = frame {
@@ -152,34 +156,34 @@ pub fn check_frames(input: &[u8]) {
 
 /// Tries `payload` as every message type.
 fn check_messages(payload: &[u8]) {
-    round_trip::<LogRequest>(payload);
-    round_trip::<LogResponse>(payload);
-    round_trip::<RosterRequest>(payload);
-    round_trip::<RosterResponse>(payload);
-    round_trip::<EntriesRequest>(payload);
-    round_trip::<EnvelopesRequest>(payload);
-    round_trip::<RangeHead>(payload);
-    round_trip::<DeliveryHead>(payload);
-    round_trip::<DeliveryAck>(payload);
+    check_round_trip::<LogRequest>(payload);
+    check_round_trip::<LogResponse>(payload);
+    check_round_trip::<RosterRequest>(payload);
+    check_round_trip::<RosterResponse>(payload);
+    check_round_trip::<EntriesRequest>(payload);
+    check_round_trip::<EnvelopesRequest>(payload);
+    check_round_trip::<RangeHead>(payload);
+    check_round_trip::<DeliveryHead>(payload);
+    check_round_trip::<DeliveryAck>(payload);
 
-    round_trip::<AttachmentRequest>(payload);
+    check_round_trip::<AttachmentRequest>(payload);
     if let Ok(request) = codec::decode(payload, FRAME_BYTES_MAX)
-        && let Some(pieces) = attachments::pieces(&request)
+        && let Some(pieces) = attachments::list_requested_pieces(&request)
     {
         assert!((1..=CHUNKS_PER_REQUEST_MAX as usize).contains(&pieces.len()));
     }
 
-    round_trip::<ReceiptsRequest>(payload);
-    round_trip::<Vec<Receipt>>(payload);
+    check_round_trip::<ReceiptsRequest>(payload);
+    check_round_trip::<Vec<Receipt>>(payload);
 }
 
-fn wire(frame: &Frame) -> Vec<u8> {
+fn encode_frame(frame: &Frame) -> Vec<u8> {
     let mut bytes = Vec::new();
     RUNTIME.block_on(frame::write(&mut bytes, frame)).unwrap();
     bytes
 }
 
-fn round_trip<T: Encode<()> + for<'b> Decode<'b, ()> + PartialEq + Debug>(payload: &[u8]) {
+fn check_round_trip<T: Encode<()> + for<'b> Decode<'b, ()> + PartialEq + Debug>(payload: &[u8]) {
     if let Ok(message) = codec::decode::<T>(payload, FRAME_BYTES_MAX) {
         assert_eq!(codec::decode::<T>(&codec::encode(&message), FRAME_BYTES_MAX).unwrap(), message);
     }

@@ -43,7 +43,7 @@ impl<B> FullSessionsOnly<B> {
     }
 
     /// Rechecks an authenticated peer, because the roster may have changed during its handshake.
-    fn admit(
+    fn admit_connection(
         &mut self,
         peer: PeerId,
         connection: ConnectionId,
@@ -59,21 +59,21 @@ impl<B> FullSessionsOnly<B> {
         Ok(access)
     }
 
-    fn is_shut(&self, peer: PeerId, connection: ConnectionId) -> bool {
+    fn is_limited(&self, peer: PeerId, connection: ConnectionId) -> bool {
         self.session(peer, connection).is_some_and(|session| session.limited)
     }
 
     /// Counts the peer's limited connections other than `except`.
-    fn other_limited_connections(&self, peer: PeerId, except: ConnectionId) -> usize {
+    fn count_other_limited_connections(&self, peer: PeerId, except: ConnectionId) -> usize {
         self.connections.iter().filter(|((p, c), session)| *p == peer && *c != except && session.limited).count()
     }
 
-    fn open_connection(&self, peer: PeerId) -> Option<ConnectionId> {
+    fn find_full_connection(&self, peer: PeerId) -> Option<ConnectionId> {
         let open = self.connections.iter().find(|((p, _), session)| *p == peer && !session.limited);
         open.map(|((_, connection), _)| *connection)
     }
 
-    fn forget(&mut self, connection: ConnectionId) {
+    fn remove_connection(&mut self, connection: ConnectionId) {
         self.connections.retain(|(_, c), _| *c != connection);
     }
 }
@@ -99,7 +99,7 @@ impl<B: NetworkBehaviour> NetworkBehaviour for FullSessionsOnly<B> {
         remote: &Multiaddr,
     ) -> Result<THandler<Self>, ConnectionDenied> {
         let route = ConnectionRoute::Accepted { local: local.clone(), remote: remote.clone() };
-        match self.admit(peer, id, &route)? {
+        match self.admit_connection(peer, id, &route)? {
             SessionAccess::Limited => Ok(Either::Right(dummy::ConnectionHandler)),
             SessionAccess::Full => {
                 self.inner.handle_established_inbound_connection(id, peer, local, remote).map(Either::Left)
@@ -125,7 +125,7 @@ impl<B: NetworkBehaviour> NetworkBehaviour for FullSessionsOnly<B> {
         role: Endpoint,
         port_use: PortUse,
     ) -> Result<THandler<Self>, ConnectionDenied> {
-        match self.admit(peer, id, &ConnectionRoute::Dialled(address.clone()))? {
+        match self.admit_connection(peer, id, &ConnectionRoute::Dialled(address.clone()))? {
             SessionAccess::Limited => Ok(Either::Right(dummy::ConnectionHandler)),
             SessionAccess::Full => {
                 self.inner.handle_established_outbound_connection(id, peer, address, role, port_use).map(Either::Left)
@@ -138,34 +138,34 @@ impl<B: NetworkBehaviour> NetworkBehaviour for FullSessionsOnly<B> {
     fn on_swarm_event(&mut self, event: FromSwarm) {
         match event {
             FromSwarm::ConnectionEstablished(mut established) => {
-                if self.is_shut(established.peer_id, established.connection_id) {
+                if self.is_limited(established.peer_id, established.connection_id) {
                     return;
                 }
 
-                let hidden = self.other_limited_connections(established.peer_id, established.connection_id);
+                let hidden = self.count_other_limited_connections(established.peer_id, established.connection_id);
                 established.other_established = established.other_established.saturating_sub(hidden);
                 self.inner.on_swarm_event(FromSwarm::ConnectionEstablished(established));
             }
             FromSwarm::ConnectionClosed(mut closed) => {
-                let was_limited = self.is_shut(closed.peer_id, closed.connection_id);
-                self.forget(closed.connection_id);
+                let was_limited = self.is_limited(closed.peer_id, closed.connection_id);
+                self.remove_connection(closed.connection_id);
                 if was_limited {
                     return;
                 }
 
-                let hidden = self.other_limited_connections(closed.peer_id, closed.connection_id);
+                let hidden = self.count_other_limited_connections(closed.peer_id, closed.connection_id);
                 closed.remaining_established = closed.remaining_established.saturating_sub(hidden);
                 self.inner.on_swarm_event(FromSwarm::ConnectionClosed(closed));
             }
-            FromSwarm::AddressChange(change) if self.is_shut(change.peer_id, change.connection_id) => {}
+            FromSwarm::AddressChange(change) if self.is_limited(change.peer_id, change.connection_id) => {}
 
             // Another behaviour may deny a connection after we admitted it, so failures need cleaning up too.
             FromSwarm::DialFailure(failure) => {
-                self.forget(failure.connection_id);
+                self.remove_connection(failure.connection_id);
                 self.inner.on_swarm_event(event);
             }
             FromSwarm::ListenFailure(failure) => {
-                self.forget(failure.connection_id);
+                self.remove_connection(failure.connection_id);
                 let local = failure.local_addr.clone();
                 let remote = failure.send_back_addr.clone();
                 self.sessions.take(&ConnectionRoute::Accepted { local, remote });
@@ -187,7 +187,7 @@ impl<B: NetworkBehaviour> NetworkBehaviour for FullSessionsOnly<B> {
             return match self.inner.poll(cx) {
                 // `Any` could pick a limited connection, whose dummy handler accepts no events.
                 Poll::Ready(ToSwarm::NotifyHandler { peer_id, handler: NotifyHandler::Any, event }) => {
-                    let Some(connection) = self.open_connection(peer_id) else { continue };
+                    let Some(connection) = self.find_full_connection(peer_id) else { continue };
                     let handler = NotifyHandler::One(connection);
                     Poll::Ready(ToSwarm::NotifyHandler { peer_id, handler, event: Either::Left(event) })
                 }

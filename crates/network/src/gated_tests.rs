@@ -49,7 +49,7 @@ fn a_finished_hello_is_judged_by_the_roster_of_its_admission() {
         consortium.roster.version.0 += 1;
         change(&mut consortium);
         let (mut gated, peer) = gated(consortium.membership(), &[&before]);
-        gated.admit(peer, ConnectionId::new_unchecked(1), &route(0)).ok()
+        gated.admit_connection(peer, ConnectionId::new_unchecked(1), &route(0)).ok()
     };
     assert!(admit(&mut |_| {}) == Some(SessionAccess::Full), "a mere advance ends nothing");
     assert!(admit(&mut |c| c.roster.hubs[1].status = HubStatus::Suspended).is_none());
@@ -60,7 +60,7 @@ fn a_finished_hello_is_judged_by_the_roster_of_its_admission() {
     let mut with = |change: &dyn Fn(&mut Consortium)| {
         change(&mut consortium);
         let (mut gated, peer) = gated(consortium.membership(), &[&before]);
-        let gate = gated.admit(peer, ConnectionId::new_unchecked(1), &route(0)).ok();
+        let gate = gated.admit_connection(peer, ConnectionId::new_unchecked(1), &route(0)).ok();
         consortium.roster.hubs[1] = own.clone();
         gate
     };
@@ -107,9 +107,10 @@ fn each_connection_is_judged_by_its_own_hello() {
     ] {
         let second = if first == &thief { &full } else { &thief };
         let (mut gated, peer) = gated(consortium.membership(), &[first, second]);
-        let mut admit = |number| gated.admit(peer, ConnectionId::new_unchecked(number), &route(number)).unwrap();
+        let mut admit =
+            |number| gated.admit_connection(peer, ConnectionId::new_unchecked(number), &route(number)).unwrap();
         assert_eq!([admit(0), admit(1)], gates);
-        let denied = gated.admit(peer, ConnectionId::new_unchecked(2), &route(0)).unwrap_err();
+        let denied = gated.admit_connection(peer, ConnectionId::new_unchecked(2), &route(0)).unwrap_err();
         assert!(denied.downcast_ref::<OutdatedHelloError>().is_some(), "a hello counts once");
     }
 }

@@ -23,18 +23,18 @@ const CONTROL_IDS_MAX: usize = 400;
 const CONTROL_BYTES_MAX: usize = 192 << 10;
 
 /// The consortium's only gossip topic. It carries no plaintext: only log commitments, envelope headers and ciphertext.
-pub(crate) fn topic(consortium: &ConsortiumId) -> IdentTopic {
+pub(crate) fn announcement_topic(consortium: &ConsortiumId) -> IdentTopic {
     IdentTopic::new(format!("/cresset/announce/1/{consortium}"))
 }
 
 /// Configures gossipsub with peer scoring, and subscribes it to the consortium's topic.
-pub(crate) fn behaviour(consortium: &ConsortiumId) -> Result<Behaviour, NetworkError> {
+pub(crate) fn build_behaviour(consortium: &ConsortiumId) -> Result<Behaviour, NetworkError> {
     let config = ConfigBuilder::default()
         // Announcements already carry a signed checkpoint; a second signature would double the CPU cost.
         .validation_mode(ValidationMode::Anonymous)
         // Forward a message only after the node has checked it.
         .validate_messages()
-        .message_id_fn(message_id)
+        .message_id_fn(compute_message_id)
         .max_control_messages_sent(CONTROL_IDS_MAX)
         .max_control_message_size(CONTROL_BYTES_MAX)
         .max_transmit_size(FRAME_BYTES_MAX + OVERHEAD_BYTES)
@@ -51,20 +51,20 @@ pub(crate) fn behaviour(consortium: &ConsortiumId) -> Result<Behaviour, NetworkE
         .map_err(gossip_error)?;
 
     let mut gossip = Behaviour::new(MessageAuthenticity::Anonymous, config).map_err(gossip_error)?;
-    let topic = topic(consortium);
-    gossip.with_peer_score(scores(&topic), PeerScoreThresholds::default()).map_err(gossip_error)?;
+    let topic = announcement_topic(consortium);
+    gossip.with_peer_score(build_score_params(&topic), PeerScoreThresholds::default()).map_err(gossip_error)?;
     gossip.subscribe(&topic).map_err(gossip_error)?;
     Ok(gossip)
 }
 
 /// Hashes all bytes: gossipsub deduplicates before validation, so a weaker id would let garbage displace a valid message.
-fn message_id(message: &Message) -> MessageId {
+fn compute_message_id(message: &Message) -> MessageId {
     MessageId::from(digest::digest(&digest::SHA256, &message.data).as_ref().to_vec())
 }
 
 /// Only provably invalid messages cost score. Penalties for silence and shared addresses are off: an idle hub is
 /// normal, and membership keeps sybils out.
-fn scores(topic: &IdentTopic) -> PeerScoreParams {
+fn build_score_params(topic: &IdentTopic) -> PeerScoreParams {
     let for_topic = TopicScoreParams {
         time_in_mesh_weight: 0.0,
         first_message_deliveries_weight: 0.0,

@@ -33,20 +33,20 @@ fn swarm(consortium: &Consortium, hub: usize, behaviour: Behaviour) -> Swarm<Beh
 /// A node that joins no mesh, and so learns of messages only through IHAVE.
 fn default_limits_without_mesh() -> Behaviour {
     let mut config = ConfigBuilder::default();
-    config.validation_mode(ValidationMode::Anonymous).message_id_fn(message_id);
+    config.validation_mode(ValidationMode::Anonymous).message_id_fn(compute_message_id);
     config.mesh_outbound_min(0).mesh_n_low(0).mesh_n(0).mesh_n_high(0);
     let config = config.build().unwrap();
     assert_eq!(config.max_control_message_size(), 16 << 10);
     let mut gossip = Behaviour::new(MessageAuthenticity::Anonymous, config).unwrap();
-    gossip.subscribe(&topic(&CONSORTIUM)).unwrap();
+    gossip.subscribe(&announcement_topic(&CONSORTIUM)).unwrap();
     gossip
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_burst_is_offered_in_control_messages_that_fit_the_default_limit() {
     let consortium = Consortium::found(3);
-    let mut relay = swarm(&consortium, 0, behaviour(&CONSORTIUM).unwrap());
-    let mut origin = swarm(&consortium, 1, behaviour(&CONSORTIUM).unwrap());
+    let mut relay = swarm(&consortium, 0, build_behaviour(&CONSORTIUM).unwrap());
+    let mut origin = swarm(&consortium, 1, build_behaviour(&CONSORTIUM).unwrap());
     let mut old = swarm(&consortium, 2, default_limits_without_mesh());
     relay.listen_on("/ip4/127.0.0.1/tcp/0".parse().unwrap()).unwrap();
     let origin_id = *origin.local_peer_id();
@@ -78,7 +78,7 @@ async fn a_burst_is_offered_in_control_messages_that_fit_the_default_limit() {
             let is_ready = is_known && relay.behaviour().all_mesh_peers().eq([&origin_id]);
             if !is_sent && is_ready && origin.behaviour().all_mesh_peers().count() == 1 {
                 for number in 0..BURST {
-                    origin.behaviour_mut().publish(topic(&CONSORTIUM), number.to_be_bytes()).unwrap();
+                    origin.behaviour_mut().publish(announcement_topic(&CONSORTIUM), number.to_be_bytes()).unwrap();
                 }
                 is_sent = true;
             }

@@ -22,7 +22,7 @@ use super::messages::{
 };
 use super::peers::{DialAttempt, Peer, Peers};
 use super::serve::EnvelopeBytes;
-use super::streams::{StreamKind, delivery_is_valid, entries_request_is_valid, envelopes_request_is_valid};
+use super::streams::{StreamKind, is_valid_delivery, is_valid_entries_request, is_valid_envelopes_request};
 use crate::rate_limit::RateLimits;
 use crate::transport::{Handshaker, Identity, TlsError};
 
@@ -66,7 +66,7 @@ impl NetworkHandle {
     /// [`TlsError`] if the certificate does not match the key store.
     pub fn present(&self, identity: &Identity) -> Result<(), TlsError> {
         match &self.handshaker {
-            Some(handshaker) => handshaker.present(identity),
+            Some(handshaker) => handshaker.set_identity(identity),
             None => Ok(()),
         }
     }
@@ -101,12 +101,12 @@ impl NetworkHandle {
     /// Whether the peer has subscribed to announcements. A peer sends its subscription only on its first session with a hub, so a
     /// missing one indicates that this hub is connected to it twice.
     pub fn listens(&self, peer: &Peer) -> bool {
-        self.peers.listens(&peer.peer)
+        self.peers.is_subscribed(&peer.peer)
     }
 
     /// Addresses that this node listens on.
     pub async fn listen_addresses(&self) -> Result<Vec<Multiaddr>, RequestError> {
-        self.ask(|reply| Command::ListenAddresses { reply }).await
+        self.send_and_await_reply(|reply| Command::ListenAddresses { reply }).await
     }
 
     /// Gossips an announcement. Having no peers is not an error, because they catch up by comparing log heads.
@@ -117,7 +117,7 @@ impl NetworkHandle {
         if bytes.len() > FRAME_BYTES_MAX {
             return Err(RequestError::TooLarge);
         }
-        self.ask(|reply| Command::Publish { bytes, reply }).await?
+        self.send_and_await_reply(|reply| Command::Publish { bytes, reply }).await?
     }
 
     /// Reports a gossip message's validation result. Unreported messages are dropped within seconds.
@@ -127,12 +127,12 @@ impl NetworkHandle {
         from: HubId,
         verdict: GossipVerdict,
     ) -> Result<(), RequestError> {
-        self.send(Command::Report { id, from, verdict }).await
+        self.send_command(Command::Report { id, from, verdict }).await
     }
 
     /// Ends every session with a hub; it is dialled again unless the roster changed.
     pub async fn disconnect(&self, hub: HubId) -> Result<(), RequestError> {
-        self.send(Command::Disconnect { hub }).await
+        self.send_command(Command::Disconnect { hub }).await
     }
 
     /// Compares the peer's heads for a range of logs with this hub's.
@@ -149,7 +149,7 @@ impl NetworkHandle {
         let logs: Vec<LogId> = wanted.iter().map(|one| one.log).collect();
         match self.log(hub, LogRequest::Notes(wanted)).await? {
             // Expect at most one note per requested log, in request order.
-            LogResponse::Notes(notes) if is_part_of(&notes, &logs) => Ok(notes),
+            LogResponse::Notes(notes) if is_subsequence(&notes, &logs) => Ok(notes),
             LogResponse::Refused(refusal) => Err(RequestError::Refused(refusal)),
             _ => Err(RequestError::UnexpectedAnswer),
         }
@@ -175,17 +175,17 @@ impl NetworkHandle {
 
     /// Sends a log protocol request.
     pub async fn log(&self, hub: HubId, request: LogRequest) -> Result<LogResponse, RequestError> {
-        self.ask(|reply| Command::Log { hub, request, reply }).await?
+        self.send_and_await_reply(|reply| Command::Log { hub, request, reply }).await?
     }
 
     /// Sends a roster protocol request. Also works on limited sessions.
     pub async fn roster(&self, hub: HubId, request: RosterRequest) -> Result<RosterResponse, RequestError> {
-        self.ask(|reply| Command::Roster { hub, request, reply }).await?
+        self.send_and_await_reply(|reply| Command::Roster { hub, request, reply }).await?
     }
 
     /// Pushes newer roster versions and returns the peer's resulting roster state.
     pub async fn push_roster(&self, hub: HubId, rosters: Vec<SignedRoster>) -> Result<PeerRosterState, RequestError> {
-        self.push(hub, RosterRequest::Push(rosters)).await
+        self.push_membership_update(hub, RosterRequest::Push(rosters)).await
     }
 
     /// Pushes officers' suspensions, [`cresset_protocol::limits::SUSPENSIONS_PER_MESSAGE_MAX`] at most.
@@ -194,10 +194,14 @@ impl NetworkHandle {
         hub: HubId,
         suspensions: Vec<SignedSuspension>,
     ) -> Result<PeerRosterState, RequestError> {
-        self.push(hub, RosterRequest::Suspensions(suspensions)).await
+        self.push_membership_update(hub, RosterRequest::Suspensions(suspensions)).await
     }
 
-    async fn push(&self, hub: HubId, request: RosterRequest) -> Result<PeerRosterState, RequestError> {
+    async fn push_membership_update(
+        &self,
+        hub: HubId,
+        request: RosterRequest,
+    ) -> Result<PeerRosterState, RequestError> {
         match self.roster(hub, request).await? {
             RosterResponse::Standing(standing) => Ok(standing),
             RosterResponse::Refused(refusal) => Err(RequestError::Refused(refusal)),
@@ -207,10 +211,10 @@ impl NetworkHandle {
 
     /// Starts fetching packages of log entries. Read them with [`Packages::next`].
     pub async fn fetch_entries(&self, hub: HubId, request: EntriesRequest) -> Result<Packages, RequestError> {
-        if !entries_request_is_valid(&request) {
+        if !is_valid_entries_request(&request) {
             return Err(RequestError::TooLarge);
         }
-        let mut stream = self.open(hub, StreamKind::Entries.protocol()).await?;
+        let mut stream = self.open_stream(hub, StreamKind::Entries.protocol()).await?;
         frame::write_message(&mut stream, &request).await?;
         Ok(Packages { stream, ended: false })
     }
@@ -237,11 +241,11 @@ impl NetworkHandle {
         ranges: Vec<EnvelopeRange>,
     ) -> Result<Vec<Result<EnvelopeBytes, RequestRejection>>, RequestError> {
         let request = EnvelopesRequest { ranges };
-        if !envelopes_request_is_valid(&request) {
+        if !is_valid_envelopes_request(&request) {
             return Err(RequestError::TooLarge);
         }
 
-        let mut stream = self.open(hub, StreamKind::Envelopes.protocol()).await?;
+        let mut stream = self.open_stream(hub, StreamKind::Envelopes.protocol()).await?;
         frame::write_message(&mut stream, &request).await?;
 
         let mut responses = Vec::with_capacity(request.ranges.len());
@@ -305,11 +309,11 @@ impl NetworkHandle {
     /// [`RequestError`] if the request fails. Retry unless the peer rejected it as `Invalid` or `DoesNotVerify`.
     pub async fn deliver(&self, hub: HubId, delivery: &Delivery) -> Result<DeliveryAck, RequestError> {
         let head = &delivery.head;
-        if !delivery_is_valid(head) || head.envelope_bytes != delivery.envelope.len() as u64 {
+        if !is_valid_delivery(head) || head.envelope_bytes != delivery.envelope.len() as u64 {
             return Err(RequestError::TooLarge);
         }
 
-        let mut stream = self.open(hub, StreamKind::Deliver.protocol()).await?;
+        let mut stream = self.open_stream(hub, StreamKind::Deliver.protocol()).await?;
         frame::write_message(&mut stream, head).await?;
         frame::write_bytes(&mut stream, &delivery.envelope).await?;
         Ok(frame::read_message(&mut stream).await?)
@@ -320,13 +324,13 @@ impl NetworkHandle {
     /// # Errors
     /// [`RequestError`], with [`RequestError::Unsupported`] if the peer's release does not support withdrawals.
     pub async fn receipts(&self, hub: HubId, request: &ReceiptsRequest) -> Result<Vec<Receipt>, RequestError> {
-        let mut stream = self.open(hub, StreamKind::Receipts.protocol()).await?;
+        let mut stream = self.open_stream(hub, StreamKind::Receipts.protocol()).await?;
         frame::write_message(&mut stream, request).await?;
         let receipts: Vec<Receipt> = frame::read_message(&mut stream).await?;
         if receipts.len() == request.views.len() { Ok(receipts) } else { Err(RequestError::UnexpectedAnswer) }
     }
 
-    pub(crate) async fn open(&self, hub: HubId, protocol: StreamProtocol) -> Result<Stream, RequestError> {
+    pub(crate) async fn open_stream(&self, hub: HubId, protocol: StreamProtocol) -> Result<Stream, RequestError> {
         let peer = self.peers.get(&hub).ok_or(RequestError::NotConnected)?;
         if peer.limited {
             return Err(RequestError::Limited);
@@ -341,13 +345,16 @@ impl NetworkHandle {
         })
     }
 
-    async fn send(&self, command: Command) -> Result<(), RequestError> {
+    async fn send_command(&self, command: Command) -> Result<(), RequestError> {
         self.commands.send(command).await.map_err(|_| RequestError::Stopped)
     }
 
-    async fn ask<T>(&self, command: impl FnOnce(oneshot::Sender<T>) -> Command) -> Result<T, RequestError> {
+    async fn send_and_await_reply<T>(
+        &self,
+        command: impl FnOnce(oneshot::Sender<T>) -> Command,
+    ) -> Result<T, RequestError> {
         let (reply, answer) = oneshot::channel();
-        self.send(command(reply)).await?;
+        self.send_command(command(reply)).await?;
         answer.await.map_err(|_| RequestError::Stopped)
     }
 }
@@ -429,7 +436,7 @@ pub fn roster_push_bytes(rosters: &[SignedRoster]) -> usize {
 }
 
 /// Whether the notes' logs form a subsequence of `logs`.
-fn is_part_of(notes: &[Head], logs: &[LogId]) -> bool {
+fn is_subsequence(notes: &[Head], logs: &[LogId]) -> bool {
     let mut logs = logs.iter();
     notes.iter().all(|note| logs.any(|log| *log == note.log))
 }

@@ -118,7 +118,7 @@ pub struct Network {
     pub task: JoinHandle<()>,
 }
 
-pub(crate) fn multiaddr(address: SocketAddr) -> Multiaddr {
+pub(crate) fn to_multiaddr(address: SocketAddr) -> Multiaddr {
     Multiaddr::from(address.ip()).with(Protocol::Tcp(address.port()))
 }
 

@@ -407,14 +407,14 @@ async fn other_calls_do_not_wait_for_bulk() {
     let server = serve::RequestServer::new(Arc::new(Echo::default()));
     let gate = Arc::new(tokio::sync::RwLock::new(()));
     let closed = gate.write().await;
-    let bulk = server.for_bulk();
+    let bulk = server.to_bulk_server();
     let blocked = (0..64).map(|_| {
         let gate = gate.clone();
-        bulk.call(move |_| drop(gate.blocking_read()))
+        bulk.run_blocking(move |_| drop(gate.blocking_read()))
     });
     let mut blocked = std::pin::pin!(futures::future::join_all(blocked));
     assert!(futures::FutureExt::now_or_never(blocked.as_mut()).is_none());
-    assert_eq!(tokio::time::timeout(PATIENCE, server.call(|_| 7)).await, Ok(Ok(7)));
+    assert_eq!(tokio::time::timeout(PATIENCE, server.run_blocking(|_| 7)).await, Ok(Ok(7)));
     drop(closed);
     assert!(blocked.await.iter().all(Result::is_ok));
 }

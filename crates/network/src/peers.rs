@@ -48,7 +48,7 @@ pub(crate) struct PeerDetails {
 pub(crate) struct Peers {
     hubs: Arc<RwLock<BTreeMap<HubId, Peer>>>,
     /// The hubs that have subscribed to announcements.
-    listening: Arc<RwLock<BTreeSet<PeerId>>>,
+    subscribers: Arc<RwLock<BTreeSet<PeerId>>>,
     details: Arc<RwLock<BTreeMap<HubId, PeerDetails>>>,
 }
 
@@ -57,13 +57,13 @@ impl Peers {
         self.hubs.read().get(hub).copied()
     }
 
-    pub(crate) fn by_peer(&self, peer: &PeerId) -> Option<Peer> {
+    pub(crate) fn find_by_peer_id(&self, peer: &PeerId) -> Option<Peer> {
         self.all().into_iter().find(|known| known.peer == *peer)
     }
 
     /// The hub behind `peer`, unless it is disconnected or its session is limited to rosters.
     pub(crate) fn find_hub_with_full_session(&self, peer: &PeerId) -> Option<HubId> {
-        let session = self.by_peer(peer)?;
+        let session = self.find_by_peer_id(peer)?;
         if session.limited { None } else { Some(session.hub) }
     }
 
@@ -77,7 +77,7 @@ impl Peers {
     }
 
     pub(crate) fn remove(&self, hub: &HubId) -> Option<Peer> {
-        self.update(*hub, |details| {
+        self.update_details(*hub, |details| {
             details.carrier = None;
             details.clock_offset = None;
         });
@@ -88,7 +88,7 @@ impl Peers {
         self.details.read().get(hub).cloned().unwrap_or_default()
     }
 
-    pub(crate) fn update(&self, hub: HubId, change: impl FnOnce(&mut PeerDetails)) {
+    pub(crate) fn update_details(&self, hub: HubId, change: impl FnOnce(&mut PeerDetails)) {
         change(self.details.write().entry(hub).or_default());
     }
 
@@ -97,12 +97,12 @@ impl Peers {
         self.get(hub).is_some_and(|peer| !peer.limited) && self.details(hub).carrier.is_none()
     }
 
-    pub(crate) fn listens(&self, peer: &PeerId) -> bool {
-        self.listening.read().contains(peer)
+    pub(crate) fn is_subscribed(&self, peer: &PeerId) -> bool {
+        self.subscribers.read().contains(peer)
     }
 
-    pub(crate) fn set_listens(&self, peer: PeerId, is_subscribed: bool) {
-        let mut subscribers = self.listening.write();
+    pub(crate) fn set_subscribed(&self, peer: PeerId, is_subscribed: bool) {
+        let mut subscribers = self.subscribers.write();
         if is_subscribed {
             subscribers.insert(peer)
         } else {

@@ -17,7 +17,7 @@ use crate::frame::{self, FrameError};
 use crate::handle::{NetworkHandle, RequestError};
 use crate::messages::RequestRejection;
 use crate::rate_limit::RateLimitedResource;
-use crate::streams::refuse;
+use crate::streams::send_rejection;
 
 /// Maximum duration of a request and its response.
 const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(120);
@@ -40,10 +40,10 @@ impl NetworkHandle {
         hub: HubId,
         request: &ProposalMessage,
     ) -> Result<ProposalMessage, RequestError> {
-        let mut stream = self.open(hub, PROPOSALS_PROTOCOL).await?;
+        let mut stream = self.open_stream(hub, PROPOSALS_PROTOCOL).await?;
         let exchange = async {
-            write(&mut stream, request).await?;
-            read(&mut stream).await
+            write_message(&mut stream, request).await?;
+            read_message(&mut stream).await
         };
         Ok(tokio::time::timeout(EXCHANGE_TIMEOUT, exchange).await.map_err(|_| RequestError::TimedOut)??)
     }
@@ -61,7 +61,7 @@ impl NetworkHandle {
 
             // A stream that is skipped here is dropped, which resets it.
             let Some(hub) = self.peers.find_hub_with_full_session(&peer) else { continue };
-            if !self.rate_limits.allow(hub, RateLimitedResource::ProposalRequests, 1) {
+            if !self.rate_limits.try_consume(hub, RateLimitedResource::ProposalRequests, 1) {
                 continue;
             }
 
@@ -69,7 +69,7 @@ impl NetworkHandle {
             let hub_slots = slots.entry(hub).or_insert_with(|| Arc::new(Semaphore::new(STREAMS_PER_HUB_MAX)));
             let Ok(slot) = hub_slots.clone().try_acquire_owned() else { continue };
 
-            let serving = tokio::time::timeout(EXCHANGE_TIMEOUT, serve(handler.clone(), stream));
+            let serving = tokio::time::timeout(EXCHANGE_TIMEOUT, serve_exchange(handler.clone(), stream));
             running.spawn_boxed(async move {
                 if let Ok(Err(error)) = serving.await {
                     tracing::debug!(%hub, %error, "an exchange of proposals ended early");
@@ -80,25 +80,25 @@ impl NetworkHandle {
     }
 }
 
-async fn serve(handler: Arc<dyn ProposalHandler>, mut stream: Stream) -> Result<(), FrameError> {
-    let request = read(&mut stream).await?;
+async fn serve_exchange(handler: Arc<dyn ProposalHandler>, mut stream: Stream) -> Result<(), FrameError> {
+    let request = read_message(&mut stream).await?;
     let response = cresset_tasks::spawn_blocking(move || handler.respond(request)).await;
     match response.unwrap_or(Err(RequestRejection::Failed)) {
         Ok(response) => {
-            write(&mut stream, &response).await?;
+            write_message(&mut stream, &response).await?;
             stream.close().await.map_err(FrameError::Io)
         }
-        Err(rejection) => refuse(&mut stream, rejection).await,
+        Err(rejection) => send_rejection(&mut stream, rejection).await,
     }
 }
 
-async fn write(stream: &mut Stream, message: &ProposalMessage) -> Result<(), FrameError> {
+async fn write_message(stream: &mut Stream, message: &ProposalMessage) -> Result<(), FrameError> {
     let bytes = message.to_bytes();
-    frame::put_message(stream, &(bytes.len() as u64)).await?;
+    frame::write_message_unflushed(stream, &(bytes.len() as u64)).await?;
     frame::write_bytes(stream, &bytes).await
 }
 
-async fn read(stream: &mut Stream) -> Result<ProposalMessage, FrameError> {
+async fn read_message(stream: &mut Stream) -> Result<ProposalMessage, FrameError> {
     let length: u64 = frame::read_message(stream).await?;
     if length > MESSAGE_BYTES_MAX as u64 {
         return Err(FrameError::TooLarge { length: usize::try_from(length).unwrap_or(usize::MAX) });

@@ -50,7 +50,7 @@ impl Proxy {
 
     /// Asks the proxy for a tunnel to `target` (`HOST:PORT`). If it refuses, the error tells the operator what to
     /// change.
-    async fn tunnel(&self, target: &str) -> io::Result<TcpStream> {
+    async fn open_tunnel(&self, target: &str) -> io::Result<TcpStream> {
         // The request may hold the password, so it is wiped when dropped.
         let head = format!("CONNECT {target} HTTP/1.1\r\nHost: {target}\r\n");
         let request = Zeroizing::new(match &self.credentials_file {
@@ -100,7 +100,7 @@ pub async fn connect(proxy: Option<&Proxy>, host: &str, port: u16) -> io::Result
     let target = authority(host, port);
     let connecting = async {
         match proxy {
-            Some(proxy) => proxy.tunnel(&target).await,
+            Some(proxy) => proxy.open_tunnel(&target).await,
             None => TcpStream::connect(target.as_str()).await,
         }
     };

@@ -54,7 +54,7 @@ impl Default for RateLimits {
 
 impl RateLimits {
     /// Charges `amount` to a peer, and returns whether that is within its limit.
-    pub(crate) fn allow(&self, peer: HubId, resource: RateLimitedResource, amount: usize) -> bool {
+    pub(crate) fn try_consume(&self, peer: HubId, resource: RateLimitedResource, amount: usize) -> bool {
         let limiter = match resource {
             RateLimitedResource::GossipMessages => &self.gossip_messages,
             RateLimitedResource::GossipKib => &self.gossip_kib,
@@ -80,10 +80,10 @@ mod tests {
         let a = HubId([1; 16]);
         let b = HubId([2; 16]);
         let limits = RateLimits::default();
-        assert!(!limits.allow(a, RateLimitedResource::RosterRequests, 61), "more than the burst");
-        assert!(limits.allow(a, RateLimitedResource::RosterRequests, 60));
-        assert!(!limits.allow(a, RateLimitedResource::RosterRequests, 60));
-        assert!(limits.allow(b, RateLimitedResource::RosterRequests, 60));
-        assert!(limits.allow(a, RateLimitedResource::LogRequests, 1));
+        assert!(!limits.try_consume(a, RateLimitedResource::RosterRequests, 61), "more than the burst");
+        assert!(limits.try_consume(a, RateLimitedResource::RosterRequests, 60));
+        assert!(!limits.try_consume(a, RateLimitedResource::RosterRequests, 60));
+        assert!(limits.try_consume(b, RateLimitedResource::RosterRequests, 60));
+        assert!(limits.try_consume(a, RateLimitedResource::LogRequests, 1));
     }
 }

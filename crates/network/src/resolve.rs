@@ -28,7 +28,7 @@ pub fn select(endpoints: &[Endpoint], networks: &[String]) -> Vec<Endpoint> {
 /// Resolves endpoints concurrently, keeping their order and skipping failures.
 pub async fn resolve(endpoints: &[Endpoint]) -> Vec<SocketAddr> {
     let mut found = Vec::new();
-    for address in join_all(endpoints.iter().map(addresses)).await.into_iter().flatten() {
+    for address in join_all(endpoints.iter().map(resolve_endpoint)).await.into_iter().flatten() {
         if !found.contains(&address) {
             found.push(address);
         }
@@ -37,7 +37,7 @@ pub async fn resolve(endpoints: &[Endpoint]) -> Vec<SocketAddr> {
     found
 }
 
-async fn addresses(endpoint: &Endpoint) -> Vec<SocketAddr> {
+async fn resolve_endpoint(endpoint: &Endpoint) -> Vec<SocketAddr> {
     if let Ok(ip) = endpoint.host.parse::<IpAddr>() {
         return vec![SocketAddr::new(ip, endpoint.port)];
     }

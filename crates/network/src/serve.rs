@@ -66,28 +66,28 @@ pub struct EnvelopeBytes {
 #[derive(Clone)]
 pub(crate) struct RequestServer {
     serve: Arc<dyn Serve>,
-    places: Arc<Semaphore>,
-    bulk_places: Arc<Semaphore>,
+    slots: Arc<Semaphore>,
+    bulk_slots: Arc<Semaphore>,
 }
 
 impl RequestServer {
     pub(crate) fn new(serve: Arc<dyn Serve>) -> Self {
         let new_pool = || Arc::new(Semaphore::new(SERVE_CONCURRENT_MAX));
-        Self { serve, places: new_pool(), bulk_places: new_pool() }
+        Self { serve, slots: new_pool(), bulk_slots: new_pool() }
     }
 
     /// A clone that uses the bulk pool, so that large reads do not delay other calls.
-    pub(crate) fn for_bulk(&self) -> Self {
-        Self { places: self.bulk_places.clone(), ..self.clone() }
+    pub(crate) fn to_bulk_server(&self) -> Self {
+        Self { slots: self.bulk_slots.clone(), ..self.clone() }
     }
 
     /// Runs one call on a blocking thread, waiting for a free slot. A panic becomes [`RequestRejection::Failed`].
-    pub(crate) async fn call<T, F>(&self, call: F) -> Result<T, RequestRejection>
+    pub(crate) async fn run_blocking<T, F>(&self, call: F) -> Result<T, RequestRejection>
     where
         T: Send + 'static,
         F: FnOnce(&dyn Serve) -> T + Send + 'static,
     {
-        let slot = self.places.clone().acquire_owned().await.map_err(|_| RequestRejection::Failed)?;
+        let slot = self.slots.clone().acquire_owned().await.map_err(|_| RequestRejection::Failed)?;
         let serve = self.serve.clone();
         let task = cresset_tasks::spawn_blocking(move || {
             let _slot = slot;

@@ -50,9 +50,15 @@ pub(crate) fn start_services(
     if routing.use_carriers
         && let Ok(incoming) = control.accept(CARRIED_PROTOCOL)
     {
-        services.spawn_boxed(carrier::accept(me, network.clone(), parts.membership.clone(), incoming, carried));
+        services.spawn_boxed(carrier::accept_circuits(
+            me,
+            network.clone(),
+            parts.membership.clone(),
+            incoming,
+            carried,
+        ));
     }
 
-    services.spawn_boxed(clocks::compare(network.clone(), parts.clock.clone()));
+    services.spawn_boxed(clocks::track_clock_offsets(network.clone(), parts.clock.clone()));
     services
 }

@@ -73,12 +73,12 @@ impl StreamServer {
         let mut slots = BTreeMap::new();
         while let Some((peer, stream)) = incoming.next().await {
             while running.try_join_next().is_some() {}
-            self.admit(peer, stream, &mut running, &mut slots);
+            self.spawn_stream_task(peer, stream, &mut running, &mut slots);
         }
     }
 
     /// Serves an incoming stream in a task of its own, if the peer has a full session and is within its limits.
-    fn admit(
+    fn spawn_stream_task(
         &self,
         peer: PeerId,
         mut stream: Stream,
@@ -86,11 +86,11 @@ impl StreamServer {
         slots: &mut BTreeMap<HubId, Arc<Semaphore>>,
     ) {
         // Peers without a full session get a reset, which dropping the stream sends.
-        let Some(peer) = self.peers.by_peer(&peer).filter(|peer| !peer.limited) else { return };
+        let Some(peer) = self.peers.find_by_peer_id(&peer).filter(|peer| !peer.limited) else { return };
 
         // Each hub has its own slots, so that a slow one cannot block the others.
         let hub_slots = slots.entry(peer.hub).or_insert_with(|| Arc::new(Semaphore::new(STREAMS_PER_PEER_MAX)));
-        let is_within_rate = self.rate_limits.allow(peer.hub, RateLimitedResource::Streams, 1);
+        let is_within_rate = self.rate_limits.try_consume(peer.hub, RateLimitedResource::Streams, 1);
         let free_slot = if is_within_rate { hub_slots.clone().try_acquire_owned().ok() } else { None };
         let Some(slot) = free_slot else {
             tracing::debug!(hub = %peer.hub, kind = ?self.kind, "stream refused: over its rate limit");
@@ -125,27 +125,27 @@ impl StreamServer {
 
 async fn serve_entries(server: &RequestServer, peer: Peer, stream: &mut Stream) -> Result<(), FrameError> {
     let request: EntriesRequest = frame::read_message(stream).await?;
-    if !entries_request_is_valid(&request) {
-        return refuse(stream, RequestRejection::Invalid).await;
+    if !is_valid_entries_request(&request) {
+        return send_rejection(stream, RequestRejection::Invalid).await;
     }
 
     let mut at = request.from;
     while at < request.to {
-        match server.call(move |serve| serve.package(&peer, &request, at)).await.flatten() {
+        match server.run_blocking(move |serve| serve.package(&peer, &request, at)).await.flatten() {
             // A package that does not advance would loop for ever.
             Ok((package, next)) if next > at => {
                 frame::write(stream, &Frame::Data(package)).await?;
                 at = next;
             }
-            Ok(_) => return refuse(stream, RequestRejection::Failed).await,
-            Err(refusal) => return refuse(stream, refusal).await,
+            Ok(_) => return send_rejection(stream, RequestRejection::Failed).await,
+            Err(refusal) => return send_rejection(stream, refusal).await,
         }
     }
 
-    finish(stream, &Frame::End).await
+    close_with_frame(stream, &Frame::End).await
 }
 
-pub(crate) fn entries_request_is_valid(request: &EntriesRequest) -> bool {
+pub(crate) fn is_valid_entries_request(request: &EntriesRequest) -> bool {
     let from = request.from.0;
     let to = request.to.0;
     from < to && to - from <= ENTRIES_REQUEST_LEAVES_MAX && to <= request.head.0 && request.head.0 <= TREE_SIZE_MAX
@@ -155,21 +155,22 @@ pub(crate) fn entries_request_is_valid(request: &EntriesRequest) -> bool {
 /// refused.
 async fn serve_envelopes(server: &RequestServer, peer: Peer, stream: &mut Stream) -> Result<(), FrameError> {
     let request: EnvelopesRequest = frame::read_message(stream).await?;
-    if !envelopes_request_is_valid(&request) {
-        return refuse(stream, RequestRejection::Invalid).await;
+    if !is_valid_envelopes_request(&request) {
+        return send_rejection(stream, RequestRejection::Invalid).await;
     }
 
     // Large requests use a separate pool, so that they do not delay alerts.
     let mut ranges = request.ranges;
     let requested_bytes = ranges.iter().map(|range| range.length).fold(0, u64::saturating_add);
-    let server = if requested_bytes > BULK_REQUEST_BYTES { server.for_bulk() } else { server.clone() };
+    let server = if requested_bytes > BULK_REQUEST_BYTES { server.to_bulk_server() } else { server.clone() };
 
     // Read in batches, and give the pool's slot back in between.
     let mut buffered = BufWriter::with_capacity(frame::CHUNK_BYTES, stream);
     while !ranges.is_empty() {
-        let Ok((responses, remaining_ranges)) = server.call(move |serve| answer_some(serve, &peer, ranges)).await
+        let Ok((responses, remaining_ranges)) =
+            server.run_blocking(move |serve| read_range_batch(serve, &peer, ranges)).await
         else {
-            return finish(&mut buffered, &Frame::Refused(RequestRejection::Failed)).await;
+            return close_with_frame(&mut buffered, &Frame::Refused(RequestRejection::Failed)).await;
         };
         ranges = remaining_ranges;
 
@@ -180,17 +181,17 @@ async fn serve_envelopes(server: &RequestServer, peer: Peer, stream: &mut Stream
                 }
                 Err(refusal) => (RangeHead { total: None, length: 0, refusal: Some(refusal) }, Vec::new()),
             };
-            frame::put_message(&mut buffered, &head).await?;
-            frame::put_bytes(&mut buffered, &bytes).await?;
+            frame::write_message_unflushed(&mut buffered, &head).await?;
+            frame::write_bytes_unflushed(&mut buffered, &bytes).await?;
         }
     }
 
-    finish(&mut buffered, &Frame::End).await
+    close_with_frame(&mut buffered, &Frame::End).await
 }
 
 /// Serves ranges until the per-request size limit has been read, and returns the remaining ranges. Many small ranges thus share one
 /// call, while each large envelope queues for its own.
-fn answer_some(
+fn read_range_batch(
     serve: &dyn Serve,
     peer: &Peer,
     mut ranges: Vec<EnvelopeRange>,
@@ -217,7 +218,7 @@ fn answer_some(
     (responses, remaining_ranges)
 }
 
-pub(crate) fn envelopes_request_is_valid(request: &EnvelopesRequest) -> bool {
+pub(crate) fn is_valid_envelopes_request(request: &EnvelopesRequest) -> bool {
     let total = request.ranges.iter().try_fold(0u64, |sum, range| sum.checked_add(range.length));
     let count = request.ranges.len();
     (1..=ENVELOPE_RANGES_PER_REQUEST_MAX).contains(&count)
@@ -227,15 +228,15 @@ pub(crate) fn envelopes_request_is_valid(request: &EnvelopesRequest) -> bool {
 
 async fn serve_delivery(server: &RequestServer, peer: Peer, stream: &mut Stream) -> Result<(), FrameError> {
     let head: DeliveryHead = frame::read_message(stream).await?;
-    if !delivery_is_valid(&head) {
-        return refuse(stream, RequestRejection::Invalid).await;
+    if !is_valid_delivery(&head) {
+        return send_rejection(stream, RequestRejection::Invalid).await;
     }
     let envelope = frame::read_bytes(stream, head.envelope_bytes).await?;
-    let ack = server.call(move |serve| serve.deliver(&peer, Delivery { head, envelope })).await;
+    let ack = server.run_blocking(move |serve| serve.deliver(&peer, Delivery { head, envelope })).await;
     respond(stream, ack.flatten()).await
 }
 
-pub(crate) fn delivery_is_valid(head: &DeliveryHead) -> bool {
+pub(crate) fn is_valid_delivery(head: &DeliveryHead) -> bool {
     head.envelope_bytes <= DELIVERY_BYTES_MAX
         && head.header.len() <= HEADER_BYTES_MAX
         && head.note.len() <= NOTE_BYTES_MAX
@@ -245,9 +246,9 @@ pub(crate) fn delivery_is_valid(head: &DeliveryHead) -> bool {
 async fn serve_receipts(server: &RequestServer, peer: Peer, stream: &mut Stream) -> Result<(), FrameError> {
     let request: ReceiptsRequest = frame::read_message(stream).await?;
     if request.views.len() > RECEIPTS_PER_REQUEST_MAX {
-        return refuse(stream, RequestRejection::Invalid).await;
+        return send_rejection(stream, RequestRejection::Invalid).await;
     }
-    let receipts = server.call(move |serve| serve.receipts(&peer, &request)).await;
+    let receipts = server.run_blocking(move |serve| serve.receipts(&peer, &request)).await;
     respond(stream, receipts.flatten()).await
 }
 
@@ -256,17 +257,17 @@ async fn respond(stream: &mut Stream, response: Result<impl Encode<()>, RequestR
     match response {
         Ok(message) => {
             frame::write_message(stream, &message).await?;
-            finish(stream, &Frame::End).await
+            close_with_frame(stream, &Frame::End).await
         }
-        Err(refusal) => refuse(stream, refusal).await,
+        Err(refusal) => send_rejection(stream, refusal).await,
     }
 }
 
-pub(crate) async fn refuse(stream: &mut Stream, refusal: RequestRejection) -> Result<(), FrameError> {
-    finish(stream, &Frame::Refused(refusal)).await
+pub(crate) async fn send_rejection(stream: &mut Stream, refusal: RequestRejection) -> Result<(), FrameError> {
+    close_with_frame(stream, &Frame::Refused(refusal)).await
 }
 
-async fn finish<W: AsyncWrite + Unpin>(stream: &mut W, last: &Frame) -> Result<(), FrameError> {
+async fn close_with_frame<W: AsyncWrite + Unpin>(stream: &mut W, last: &Frame) -> Result<(), FrameError> {
     frame::write(stream, last).await?;
     Ok(futures::AsyncWriteExt::close(stream).await?)
 }

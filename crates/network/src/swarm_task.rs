@@ -28,7 +28,7 @@ use super::peers::{Peer, Peers};
 use super::routing::{Routing, open_tunnel};
 use super::serve::RequestServer;
 use super::services::start_services;
-use super::{Network, NetworkError, NetworkEvent, NetworkParts, gossip, multiaddr};
+use super::{Network, NetworkError, NetworkEvent, NetworkParts, gossip, to_multiaddr};
 use crate::rate_limit::{RateLimitedResource, RateLimits};
 use crate::transport::{self, AuthenticatedPeer, CompletedHellos, MembershipReader, Tunnel, TunnelTransport, peer_id};
 
@@ -57,10 +57,10 @@ pub(crate) struct SwarmTask {
     connections: BTreeMap<ConnectionId, EstablishedConnection>,
     /// Events not yet delivered to the node. Announcements are limited by [`EVENTS_WAITING_MAX`]. `PeerUp` and `PeerDown` are never
     /// dropped; the roster and the back-off bound their number.
-    waiting: VecDeque<NetworkEvent>,
+    pending_events: VecDeque<NetworkEvent>,
     log_requests: HashMap<OutboundRequestId, oneshot::Sender<Result<LogResponse, RequestError>>>,
     roster_requests: HashMap<OutboundRequestId, oneshot::Sender<Result<RosterResponse, RequestError>>>,
-    answers: JoinSet<OutgoingResponse>,
+    pending_responses: JoinSet<OutgoingResponse>,
 }
 
 /// An established connection and the result of its hello.
@@ -129,7 +129,7 @@ impl SwarmTask {
 
         let mut task = Self {
             swarm: Swarm::new(built.transport, behaviour, built.peer, config),
-            topic: gossip::topic(&consortium),
+            topic: gossip::announcement_topic(&consortium),
             membership: parts.membership,
             server,
             me: parts.identity.hub,
@@ -140,10 +140,10 @@ impl SwarmTask {
             dialling,
             allowed: BTreeSet::new(),
             connections: BTreeMap::new(),
-            waiting: VecDeque::new(),
+            pending_events: VecDeque::new(),
             log_requests: HashMap::new(),
             roster_requests: HashMap::new(),
-            answers: JoinSet::new(),
+            pending_responses: JoinSet::new(),
         };
 
         parts.listen.into_iter().try_for_each(|address| task.listen(address))?;
@@ -153,7 +153,7 @@ impl SwarmTask {
     }
 
     fn listen(&mut self, address: SocketAddr) -> Result<(), NetworkError> {
-        let listening = self.swarm.listen_on(multiaddr(address));
+        let listening = self.swarm.listen_on(to_multiaddr(address));
         listening.map(drop).map_err(|error| {
             // libp2p displays an I/O error as an empty string.
             let reason = match error {
@@ -171,7 +171,7 @@ impl SwarmTask {
         // Cloned because the other `select!` branches borrow `self` mutably.
         let events = self.events.clone();
 
-        self.follow_membership();
+        self.apply_membership();
         loop {
             tokio::select! {
                 event = self.swarm.select_next_some() => self.on_swarm_event(event),
@@ -180,21 +180,21 @@ impl SwarmTask {
                     None => break,
                 },
                 changed = self.membership.changed() => match changed {
-                    Ok(()) => self.follow_membership(),
+                    Ok(()) => self.apply_membership(),
                     Err(_) => break,
                 },
 
                 // Background work that has finished: responses to peers, and name lookups for dials.
-                Some(Ok(response)) = self.answers.join_next(), if !self.answers.is_empty() => self.send_answer(response),
+                Some(Ok(response)) = self.pending_responses.join_next(), if !self.pending_responses.is_empty() => self.send_response(response),
                 Some(Ok((dial, addresses))) = self.dialling.resolving.join_next(), if !self.dialling.resolving.is_empty() => {
                     self.dialling.dial(&mut self.swarm, dial, addresses);
                 }
 
                 // Pass an event on only when the channel has room, so that a slow node never stalls the swarm.
-                permit = events.reserve(), if !self.waiting.is_empty() => {
+                permit = events.reserve(), if !self.pending_events.is_empty() => {
                     // The receiver is gone, so the node is shutting down.
                     let Ok(permit) = permit else { break };
-                    if let Some(event) = self.waiting.pop_front() {
+                    if let Some(event) = self.pending_events.pop_front() {
                         permit.send(event);
                     }
                 }
@@ -206,7 +206,7 @@ impl SwarmTask {
     }
 
     /// Brings allow list, dial targets and live sessions in line with the newest roster.
-    fn follow_membership(&mut self) {
+    fn apply_membership(&mut self) {
         let membership = self.membership.borrow_and_update().clone();
         let allowed: BTreeSet<PeerId> =
             membership.admitted().flat_map(|member| member.tls_keys.iter().map(peer_id)).collect();
@@ -220,13 +220,13 @@ impl SwarmTask {
         self.allowed = allowed;
 
         self.dialling.schedule.set_targets(membership.admitted().map(|member| member.hub), Instant::now());
-        self.close(|live| {
+        self.close_connections(|live| {
             !live.session.stands(&membership) || live.carrier.is_some_and(|hub| !membership.may_carry(&hub))
         });
     }
 
     /// Closes the matching connections individually, because a hub has several peer ids during a key rotation.
-    fn close(&mut self, unwanted: impl Fn(&EstablishedConnection) -> bool) {
+    fn close_connections(&mut self, unwanted: impl Fn(&EstablishedConnection) -> bool) {
         let unwanted = self.connections.iter().filter(|(_, live)| unwanted(live)).map(|(connection, _)| *connection);
         for connection in unwanted.collect::<Vec<_>>() {
             self.swarm.close_connection(connection);
@@ -237,7 +237,7 @@ impl SwarmTask {
     fn on_tick(&mut self, now: Instant) {
         let peers = self.peers.clone();
         let direct = self.connections.values().filter(|connection| connection.carrier.is_none());
-        self.dialling.start_due(now, &direct.map(|connection| connection.session.hub).collect());
+        self.dialling.start_due_dials(now, &direct.map(|connection| connection.session.hub).collect());
 
         // The best rank among each hub's connections that are old enough to replace a carried one.
         let mut best_ranks = BTreeMap::new();
@@ -249,9 +249,9 @@ impl SwarmTask {
         }
 
         let age_max = Duration::from_secs(CONNECTION_AGE_HOURS_MAX * 3_600);
-        self.close(|connection| {
+        self.close_connections(|connection| {
             let age = now.saturating_duration_since(connection.since);
-            let is_silent = !connection.session.limited && !peers.listens(&connection.peer);
+            let is_silent = !connection.session.limited && !peers.is_subscribed(&connection.peer);
             let is_replaced = connection.carrier.is_some()
                 && best_ranks.get(&connection.session.hub).is_some_and(|best| *best > connection.rank());
             is_replaced || age > age_max || is_silent && age > SILENCE_MAX
@@ -262,17 +262,17 @@ impl SwarmTask {
     fn on_swarm_event(&mut self, event: SwarmEvent<BehaviourEvent>) {
         match event {
             SwarmEvent::Behaviour(BehaviourEvent::Full(FullEvent::Gossip(event))) => self.on_gossip(event),
-            SwarmEvent::Behaviour(BehaviourEvent::Full(FullEvent::Log(event))) => self.on_log(event),
-            SwarmEvent::Behaviour(BehaviourEvent::Roster(event)) => self.on_roster(event),
+            SwarmEvent::Behaviour(BehaviourEvent::Full(FullEvent::Log(event))) => self.on_log_event(event),
+            SwarmEvent::Behaviour(BehaviourEvent::Roster(event)) => self.on_roster_event(event),
 
             SwarmEvent::ConnectionEstablished { peer_id, connection_id, endpoint, .. } => {
-                self.on_established(peer_id, connection_id, &endpoint);
+                self.on_connection_established(peer_id, connection_id, &endpoint);
             }
             SwarmEvent::ConnectionClosed { peer_id, connection_id, num_established, cause, .. } => {
                 self.on_connection_closed(peer_id, connection_id, num_established, cause);
             }
             SwarmEvent::OutgoingConnectionError { connection_id, error, .. } => {
-                self.dialling.failed(&mut self.swarm, connection_id, &error);
+                self.dialling.handle_dial_failure(&mut self.swarm, connection_id, &error);
             }
 
             SwarmEvent::IncomingConnectionError { error, .. } => tracing::debug!(%error, "incoming connection refused"),
@@ -292,19 +292,19 @@ impl SwarmTask {
     ) {
         // A gossip subscription ends with the peer's last connection.
         if remaining_connections == 0 {
-            self.peers.set_listens(peer, false);
+            self.peers.set_subscribed(peer, false);
         }
 
         let Some(closed) = self.connections.remove(&connection) else { return };
         if let Some(cause) = cause {
             tracing::info!(hub = %closed.session.hub, %cause, "connection lost");
         }
-        self.show(closed.session.hub);
+        self.update_peer_table(closed.session.hub);
     }
 
     /// Tracks a new connection, or closes it if the roster no longer allows its peer or the hub that carries it.
-    fn on_established(&mut self, peer: PeerId, connection: ConnectionId, endpoint: &ConnectedPoint) {
-        let carrier = Tunnel::carrier(endpoint.get_remote_address());
+    fn on_connection_established(&mut self, peer: PeerId, connection: ConnectionId, endpoint: &ConnectedPoint) {
+        let carrier = Tunnel::parse_carrier(endpoint.get_remote_address());
         let membership = self.membership.borrow().clone();
 
         // Check again: a roster change since admission would have missed this connection, which was not yet tracked.
@@ -313,7 +313,7 @@ impl SwarmTask {
             Some(session) if is_path_allowed && session.stands(&membership) => session.clone(),
             _ => {
                 self.swarm.close_connection(connection);
-                self.dialling.failed(&mut self.swarm, connection, &DialError::Aborted);
+                self.dialling.handle_dial_failure(&mut self.swarm, connection, &DialError::Aborted);
                 return;
             }
         };
@@ -326,113 +326,114 @@ impl SwarmTask {
         let dialled_by_smaller_id = endpoint.is_dialer() == (self.me < hub);
         let live = EstablishedConnection { since: Instant::now(), peer, session, carrier, dialled_by_smaller_id };
         self.connections.insert(connection, live);
-        self.dialling.established(hub, connection);
-        self.show(hub);
+        self.dialling.handle_session_established(hub, connection);
+        self.update_peer_table(hub);
     }
 
     /// Puts the hub's best session in the peer table. Prefers a full one, since a stolen, replaced key can still get a limited one.
-    fn show(&mut self, hub: HubId) {
+    fn update_peer_table(&mut self, hub: HubId) {
         let connections = self.connections.values().filter(|connection| connection.session.hub == hub);
         let carrier = connections.clone().find_map(|connection| connection.carrier);
         let Some(best) = connections.max_by_key(|connection| (!connection.session.limited, connection.since)) else {
             // The hub's last connection has closed.
             if self.peers.remove(&hub).is_some() {
-                self.dialling.schedule.lost(&hub, Instant::now());
-                self.waiting.push_back(NetworkEvent::PeerDown(hub));
+                self.dialling.schedule.record_disconnection(&hub, Instant::now());
+                self.pending_events.push_back(NetworkEvent::PeerDown(hub));
             }
             return;
         };
 
         let AuthenticatedPeer { limited, roster_version, version, .. } = best.session;
         let peer = Peer { hub, peer: best.peer, limited, roster_version };
-        self.peers.update(hub, |details| {
+        self.peers.update_details(hub, |details| {
             details.wire_version = Some(version);
             details.carrier = carrier;
         });
-        self.dialling.schedule.connected(&hub);
+        self.dialling.schedule.record_connection(&hub);
 
         // Tell the node only if the session is new or has changed.
         if self.peers.insert(peer) != Some(peer) {
             tracing::debug!(%hub, limited = peer.limited, "session established");
-            self.waiting.push_back(NetworkEvent::PeerUp(peer));
+            self.pending_events.push_back(NetworkEvent::PeerUp(peer));
         }
     }
 
     fn on_gossip(&mut self, event: gossipsub::Event) {
         if let gossipsub::Event::Subscribed { peer_id, .. } = event {
-            return self.peers.set_listens(peer_id, true);
+            return self.peers.set_subscribed(peer_id, true);
         }
         let gossipsub::Event::Message { propagation_source, message_id, message } = event else { return };
 
         let id = <[u8; 32]>::try_from(message_id.0.as_slice()).map(MessageId);
-        let has_room = self.waiting.len() < EVENTS_WAITING_MAX;
-        match (self.peers.by_peer(&propagation_source), id) {
-            (Some(peer), Ok(id)) if self.gossip_is_allowed(peer.hub, message.data.len()) && has_room => {
-                self.waiting.push_back(NetworkEvent::Announcement { id, from: peer.hub, bytes: message.data });
+        let has_room = self.pending_events.len() < EVENTS_WAITING_MAX;
+        match (self.peers.find_by_peer_id(&propagation_source), id) {
+            (Some(peer), Ok(id)) if self.try_consume_gossip_budget(peer.hub, message.data.len()) && has_room => {
+                self.pending_events.push_back(NetworkEvent::Announcement { id, from: peer.hub, bytes: message.data });
             }
             // Neither forward nor penalise the message. Log replication fetches its entries later.
-            _ => self.report(&message_id, &propagation_source, MessageAcceptance::Ignore),
+            _ => self.report_validation(&message_id, &propagation_source, MessageAcceptance::Ignore),
         }
     }
 
-    fn gossip_is_allowed(&self, hub: HubId, bytes: usize) -> bool {
-        self.rate_limits.allow(hub, RateLimitedResource::GossipMessages, 1)
-            && self.rate_limits.allow(hub, RateLimitedResource::GossipKib, bytes.div_ceil(1_024))
+    fn try_consume_gossip_budget(&self, hub: HubId, bytes: usize) -> bool {
+        self.rate_limits.try_consume(hub, RateLimitedResource::GossipMessages, 1)
+            && self.rate_limits.try_consume(hub, RateLimitedResource::GossipKib, bytes.div_ceil(1_024))
     }
 
-    fn report(&mut self, id: &gossipsub::MessageId, from: &PeerId, acceptance: MessageAcceptance) {
+    fn report_validation(&mut self, id: &gossipsub::MessageId, from: &PeerId, acceptance: MessageAcceptance) {
         self.swarm.behaviour_mut().full.inner.gossip.report_message_validation_result(id, from, acceptance);
     }
 
-    fn on_log(&mut self, event: Event<LogRequest, LogResponse>) {
-        let Some((peer, request, channel)) = dispatch(&mut self.log_requests, event) else { return };
-        let peer = match self.admit(&peer, RateLimitedResource::LogRequests) {
+    fn on_log_event(&mut self, event: Event<LogRequest, LogResponse>) {
+        let Some((peer, request, channel)) = dispatch_event(&mut self.log_requests, event) else { return };
+        let peer = match self.check_request_limits(&peer, RateLimitedResource::LogRequests) {
             Ok(peer) => peer,
-            Err(refusal) => return self.send_answer(OutgoingResponse::Log(channel, LogResponse::Refused(refusal))),
+            Err(refusal) => return self.send_response(OutgoingResponse::Log(channel, LogResponse::Refused(refusal))),
         };
 
         let server = self.server.clone();
-        self.answers.spawn_boxed(async move {
-            let answer = server.call(move |serve| serve.log(&peer, request)).await;
+        self.pending_responses.spawn_boxed(async move {
+            let answer = server.run_blocking(move |serve| serve.log(&peer, request)).await;
             OutgoingResponse::Log(channel, answer.unwrap_or_else(LogResponse::Refused))
         });
     }
 
     /// Answers a peer's roster request in the background, or passes a response to the caller that waits for it.
-    fn on_roster(&mut self, event: Event<RosterRequest, RosterResponse>) {
-        let Some((peer, request, channel)) = dispatch(&mut self.roster_requests, event) else { return };
+    fn on_roster_event(&mut self, event: Event<RosterRequest, RosterResponse>) {
+        let Some((peer, request, channel)) = dispatch_event(&mut self.roster_requests, event) else { return };
 
         let too_many = match &request {
             RosterRequest::After(_) | RosterRequest::Policy(_) => false,
             RosterRequest::Push(rosters) => rosters.len() > ROSTERS_PER_MESSAGE_MAX,
             RosterRequest::Suspensions(all) => all.len() > SUSPENSIONS_PER_MESSAGE_MAX,
         };
-        let admission = match self.admit(&peer, cost(&request)) {
+        let admission = match self.check_request_limits(&peer, select_rate_limit(&request)) {
             Ok(_) if too_many => Err(RequestRejection::Invalid),
             admission => admission,
         };
         let peer = match admission {
             Ok(peer) => peer,
             Err(refusal) => {
-                return self.send_answer(OutgoingResponse::Roster(channel, RosterResponse::Refused(refusal)));
+                return self.send_response(OutgoingResponse::Roster(channel, RosterResponse::Refused(refusal)));
             }
         };
 
         let server = self.server.clone();
-        self.answers.spawn_boxed(async move {
-            let answer = server.call(move |serve| serve.roster(&peer, request)).await;
+        self.pending_responses.spawn_boxed(async move {
+            let answer = server.run_blocking(move |serve| serve.roster(&peer, request)).await;
             OutgoingResponse::Roster(channel, answer.unwrap_or_else(RosterResponse::Refused))
         });
     }
 
     /// The requesting peer, if it is within the concurrency and rate limits.
-    fn admit(&self, peer: &PeerId, resource: RateLimitedResource) -> Result<Peer, RequestRejection> {
-        let peer = self.peers.by_peer(peer).ok_or(RequestRejection::Busy)?;
-        let is_allowed = self.answers.len() < ANSWERS_PENDING_MAX && self.rate_limits.allow(peer.hub, resource, 1);
+    fn check_request_limits(&self, peer: &PeerId, resource: RateLimitedResource) -> Result<Peer, RequestRejection> {
+        let peer = self.peers.find_by_peer_id(peer).ok_or(RequestRejection::Busy)?;
+        let is_allowed =
+            self.pending_responses.len() < ANSWERS_PENDING_MAX && self.rate_limits.try_consume(peer.hub, resource, 1);
         if is_allowed { Ok(peer) } else { Err(RequestRejection::Busy) }
     }
 
-    fn send_answer(&mut self, answer: OutgoingResponse) {
+    fn send_response(&mut self, answer: OutgoingResponse) {
         let behaviour = self.swarm.behaviour_mut();
         // An error only means that the peer has gone or waited too long.
         match answer {
@@ -465,7 +466,7 @@ impl SwarmTask {
                 None => drop(reply.send(Err(RequestError::NotConnected))),
             },
 
-            Command::Disconnect { hub } => self.close(|live| live.session.hub == hub),
+            Command::Disconnect { hub } => self.close_connections(|live| live.session.hub == hub),
             Command::ListenAddresses { reply } => drop(reply.send(self.swarm.listeners().cloned().collect())),
         }
     }
@@ -483,7 +484,7 @@ impl SwarmTask {
             Some(neighbour) => neighbour.peer,
             None => *self.swarm.local_peer_id(),
         };
-        self.report(&gossipsub::MessageId::from(id.0.to_vec()), &source, acceptance);
+        self.report_validation(&gossipsub::MessageId::from(id.0.to_vec()), &source, acceptance);
     }
 
     fn publish(&mut self, bytes: Vec<u8>) -> Result<(), RequestError> {
@@ -497,7 +498,7 @@ impl SwarmTask {
 }
 
 /// The rate limit that a request counts against. Pushing no suspensions only reads this hub's state, so it gets the higher limit.
-fn cost(request: &RosterRequest) -> RateLimitedResource {
+fn select_rate_limit(request: &RosterRequest) -> RateLimitedResource {
     match request {
         RosterRequest::Suspensions(all) if all.is_empty() => RateLimitedResource::LogRequests,
         _ => RateLimitedResource::RosterRequests,
@@ -505,7 +506,7 @@ fn cost(request: &RosterRequest) -> RateLimitedResource {
 }
 
 /// Passes a response or failure to the caller that waits for it. Returns an incoming request, which must be answered.
-fn dispatch<Req, Resp>(
+fn dispatch_event<Req, Resp>(
     pending: &mut HashMap<OutboundRequestId, oneshot::Sender<Result<Resp, RequestError>>>,
     event: Event<Req, Resp>,
 ) -> Option<(PeerId, Req, ResponseChannel<Resp>)> {

@@ -20,7 +20,7 @@ use crate::frame::{self, FrameError};
 use crate::handle::{NetworkHandle, RequestError};
 use crate::messages::RequestRejection;
 use crate::rate_limit::RateLimitedResource;
-use crate::streams::refuse;
+use crate::streams::send_rejection;
 
 /// Time for the other hub to queue the request and build the view.
 const PREPARATION: Duration = Duration::from_secs(180);
@@ -82,8 +82,8 @@ impl NetworkHandle {
     /// # Errors
     /// [`RequestError`], with [`RequestError::UnexpectedAnswer`] if the response is not the request's target.
     pub async fn fetch_view(&self, hub: HubId, request: &ViewRequest) -> Result<Vec<u8>, RequestError> {
-        let mut stream = self.open(hub, VIEWS_PROTOCOL).await?;
-        let response = tokio::time::timeout(request.timeout(), exchange(&mut stream, request)).await;
+        let mut stream = self.open_stream(hub, VIEWS_PROTOCOL).await?;
+        let response = tokio::time::timeout(request.timeout(), request_view(&mut stream, request)).await;
         let payload = response.map_err(|_| RequestError::TimedOut)??;
         let is_target = cresset_tasks::block_in_place(|| request.target.matches(&payload));
         if is_target { Ok(payload) } else { Err(RequestError::UnexpectedAnswer) }
@@ -103,13 +103,13 @@ impl NetworkHandle {
 
             // A stream that is skipped here is dropped, which resets it.
             let Some(hub) = self.peers.find_hub_with_full_session(&peer) else { continue };
-            if !self.rate_limits.allow(hub, RateLimitedResource::Streams, 1) {
+            if !self.rate_limits.try_consume(hub, RateLimitedResource::Streams, 1) {
                 continue;
             }
             let limits = limits_by_hub.entry(hub).or_insert_with(HubLimits::new);
             let Ok(slot) = limits.stream_slots.clone().try_acquire_owned() else { continue };
 
-            let serving = serve(handler.clone(), response_slots.clone(), limits.next_turn.clone(), hub, stream);
+            let serving = serve_view(handler.clone(), response_slots.clone(), limits.next_turn.clone(), hub, stream);
             running.spawn_boxed(async move {
                 if let Err(error) = serving.await {
                     tracing::debug!(%hub, %error, "a request for a whole view ended early");
@@ -120,7 +120,7 @@ impl NetworkHandle {
     }
 }
 
-async fn exchange(stream: &mut Stream, request: &ViewRequest) -> Result<Vec<u8>, RequestError> {
+async fn request_view(stream: &mut Stream, request: &ViewRequest) -> Result<Vec<u8>, RequestError> {
     frame::write_message(stream, request).await?;
     let length = loop {
         match frame::read_message::<_, u64>(stream).await {
@@ -137,7 +137,7 @@ async fn exchange(stream: &mut Stream, request: &ViewRequest) -> Result<Vec<u8>,
 }
 
 /// Answers one request for a whole view (a hub's copy of an object) with its length and its bytes.
-async fn serve(
+async fn serve_view(
     handler: Arc<dyn ViewHandler>,
     response_slots: Arc<Semaphore>,
     next_turn: Arc<Mutex<Instant>>,
@@ -150,7 +150,7 @@ async fn serve(
     let mut next_turn = next_turn.lock().await;
     tokio::time::sleep_until(*next_turn).await;
     let Ok(_permit) = tokio::time::timeout(PREPARATION / 2, response_slots.acquire_owned()).await else {
-        return refuse(&mut stream, RequestRejection::Busy).await;
+        return send_rejection(&mut stream, RequestRejection::Busy).await;
     };
 
     // The longer this view takes to build, the longer the hub waits for its next one.
@@ -159,10 +159,10 @@ async fn serve(
     *next_turn = Instant::now() + start.elapsed() * PAUSE_FACTOR;
     let payload = match response.unwrap_or(Err(RequestRejection::Failed)) {
         Ok(payload) => payload,
-        Err(rejection) => return refuse(&mut stream, rejection).await,
+        Err(rejection) => return send_rejection(&mut stream, rejection).await,
     };
 
-    frame::put_message(&mut stream, &(payload.len() as u64)).await?;
+    frame::write_message_unflushed(&mut stream, &(payload.len() as u64)).await?;
     let written = tokio::time::timeout(request.timeout(), frame::write_bytes(&mut stream, &payload)).await;
     written.map_err(|_| FrameError::Stalled)??;
     stream.close().await.map_err(FrameError::Io)

@@ -50,24 +50,26 @@ pub struct ExpectedDecision {
 impl PolicyTestCase {
     /// Reads a test case from its JSON table. Unknown keys are errors, so that a typo cannot make a test pass.
     pub fn read(case: &Map<String, Value>) -> Result<Self, CaseError> {
-        let mut fields = CaseTableReader::of(case);
-        let what = fields.text("what")?.unwrap_or_default();
+        let mut fields = CaseTableReader::new(case);
+        let what = fields.read_text("what")?.unwrap_or_default();
         let question = read_action(&mut fields)?;
-        let resource = fields.table("resource")?;
-        let principal = fields.table("principal")?;
-        let context = fields.table("context")?;
-        let expected = expected(&mut fields)?;
-        fields.end()?;
+        let resource = fields.read_table("resource")?;
+        let principal = fields.read_table("principal")?;
+        let context = fields.read_table("context")?;
+        let expected = read_expected_decision(&mut fields)?;
+        fields.reject_unknown_keys()?;
 
-        let mut situation = situation(context)?;
-        let marking = marking(resource, &mut situation)?;
+        let mut situation = read_context(context)?;
+        let marking = read_resource(resource, &mut situation)?;
 
         // The action determines which kind of principal the table describes.
         let principal = match question {
-            PolicyAction::Release | PolicyAction::Admit | PolicyAction::Withdraw => Principal::Hub(hub(principal)?),
-            PolicyAction::Relay => Principal::Carrier(carrier(principal)?),
+            PolicyAction::Release | PolicyAction::Admit | PolicyAction::Withdraw => {
+                Principal::Hub(read_hub_principal(principal)?)
+            }
+            PolicyAction::Relay => Principal::Carrier(read_carrier_scope(principal)?),
             PolicyAction::Serve | PolicyAction::Export | PolicyAction::Train | PolicyAction::Read => {
-                Principal::Client(client(principal)?)
+                Principal::Client(read_client(principal)?)
             }
         };
 
@@ -104,7 +106,7 @@ impl fmt::Display for ExpectedDecision {
 
 /// Parses `question`, which defaults to `release`.
 fn read_action(fields: &mut CaseTableReader<'_>) -> Result<PolicyAction, CaseError> {
-    let Some(name) = fields.text("question")? else { return Ok(PolicyAction::Release) };
+    let Some(name) = fields.read_text("question")? else { return Ok(PolicyAction::Release) };
     let Some(question) = PolicyAction::ALL.into_iter().find(|question| question.action() == name) else {
         let expected = PolicyAction::ALL.map(PolicyAction::action).join(", ");
         return Err(CaseError::Value { name: "question".to_owned(), value: name, expected });
@@ -113,8 +115,8 @@ fn read_action(fields: &mut CaseTableReader<'_>) -> Result<PolicyAction, CaseErr
 }
 
 /// Parses `expect = "held by RULE"` and the optional `obligations = [...]`.
-fn expected(fields: &mut CaseTableReader<'_>) -> Result<ExpectedDecision, CaseError> {
-    let text = fields.text("expect")?.ok_or_else(|| fields.missing("expect"))?;
+fn read_expected_decision(fields: &mut CaseTableReader<'_>) -> Result<ExpectedDecision, CaseError> {
+    let text = fields.read_text("expect")?.ok_or_else(|| fields.missing_key_error("expect"))?;
     let words: Vec<&str> = text.split_whitespace().collect();
     let (outcome, rule) = match words[..] {
         ["released"] => (Outcome::Permit, None),
@@ -126,13 +128,13 @@ fn expected(fields: &mut CaseTableReader<'_>) -> Result<ExpectedDecision, CaseEr
             return Err(CaseError::Value { name: "expect".to_owned(), value: text.clone(), expected });
         }
     };
-    Ok(ExpectedDecision { outcome, rule, obligations: fields.obligations("obligations")? })
+    Ok(ExpectedDecision { outcome, rule, obligations: fields.read_obligations("obligations")? })
 }
 
 /// An export needs `context.surface`. Enrichment queries third parties, so its client kind must be `anyone`.
 fn check_export(input: &DecisionInput) -> Result<(), CaseError> {
     match (&input.principal, input.situation.surface) {
-        _ if input.is_sound() => Ok(()),
+        _ if input.is_well_formed() => Ok(()),
         (Principal::Client(client), Some(surface)) => Err(CaseError::Value {
             name: "principal.kind".to_owned(),
             value: format!("{} (with {})", client.kind.word(), surface.word()),
@@ -143,31 +145,31 @@ fn check_export(input: &DecisionInput) -> Result<(), CaseError> {
 }
 
 /// Reads a test case's `context` table, in which only `ownCountry` is required.
-fn situation(mut context: CaseTableReader<'_>) -> Result<DecisionContext, CaseError> {
-    let own_country = context.country("ownCountry")?.ok_or_else(|| context.missing("ownCountry"))?;
-    let now = context.seconds("now")?.unwrap_or(NOW);
+fn read_context(mut context: CaseTableReader<'_>) -> Result<DecisionContext, CaseError> {
+    let own_country = context.read_country("ownCountry")?.ok_or_else(|| context.missing_key_error("ownCountry"))?;
+    let now = context.read_time("now")?.unwrap_or(NOW);
 
     let mut situation = DecisionContext {
-        lane: context.word("lane")?.unwrap_or(Lane::Normal),
-        only: context.flag("only")?,
-        addressed_groups: context.groups("addressedGroups")?.unwrap_or_default(),
-        own_hub: context.hub("ownHub")?,
-        own_groups: context.groups("ownGroups")?.unwrap_or_default(),
-        exercise: context.flag("exercise")?,
+        lane: context.read_enum("lane")?.unwrap_or(Lane::Normal),
+        only: context.read_flag("only")?,
+        addressed_groups: context.read_groups("addressedGroups")?.unwrap_or_default(),
+        own_hub: context.read_hub("ownHub")?,
+        own_groups: context.read_groups("ownGroups")?.unwrap_or_default(),
+        exercise: context.read_flag("exercise")?,
         ..DecisionContext::new(now, own_country)
     };
-    if context.flag("direct")? {
+    if context.read_flag("direct")? {
         situation = situation.with_direct_delivery(true);
     }
-    if context.flag("history")? {
+    if context.read_flag("history")? {
         situation = situation.with_history(true);
     }
-    situation.owner = context.flag("owner")?;
-    if let Some(destination) = context.word("surface")? {
-        situation = situation.towards(destination);
+    situation.owner = context.read_flag("owner")?;
+    if let Some(destination) = context.read_enum("surface")? {
+        situation = situation.with_destination(destination);
     }
 
-    context.end()?;
+    context.reject_unknown_keys()?;
     Ok(situation)
 }
 
@@ -176,99 +178,103 @@ const NOW: UnixSeconds = UnixSeconds(1_767_225_600);
 
 /// Reads a test case's `resource` table, in which only `tlp` is required. Returns the marking, and puts the facts
 /// about the whole object into `situation`.
-fn marking(mut resource: CaseTableReader<'_>, situation: &mut DecisionContext) -> Result<MarkingClass, CaseError> {
+fn read_resource(
+    mut resource: CaseTableReader<'_>,
+    situation: &mut DecisionContext,
+) -> Result<MarkingClass, CaseError> {
     situation.object = read_object_facts(&mut resource, situation.own_country)?;
 
     let class = MarkingClass {
-        tlp: resource.word("tlp")?.ok_or_else(|| resource.missing("tlp"))?,
-        pap: resource.word("pap")?.unwrap_or(Pap::Amber),
+        tlp: resource.read_enum("tlp")?.ok_or_else(|| resource.missing_key_error("tlp"))?,
+        pap: resource.read_enum("pap")?.unwrap_or(Pap::Amber),
         // Who may receive it.
-        releasable_to: resource.countries("releasableTo")?,
-        not_releasable_to: resource.countries("notReleasableTo")?.unwrap_or_default(),
-        releasable_to_hubs: resource.hubs("releasableToHubs")?,
-        not_releasable_to_hubs: resource.hubs("notReleasableToHubs")?.unwrap_or_default(),
-        groups: resource.groups("groups")?,
+        releasable_to: resource.read_countries("releasableTo")?,
+        not_releasable_to: resource.read_countries("notReleasableTo")?.unwrap_or_default(),
+        releasable_to_hubs: resource.read_hubs("releasableToHubs")?,
+        not_releasable_to_hubs: resource.read_hubs("notReleasableToHubs")?.unwrap_or_default(),
+        groups: resource.read_groups("groups")?,
         // How and when it may be used.
-        purposes: resource.texts("purposes")?,
-        lawful_bases: resource.texts("lawfulBases")?,
-        classified: resource.flag("classified")?,
-        exercise: resource.flag("exercise")?,
-        not_before: resource.seconds("notBefore")?,
-        destroy_by: resource.seconds("destroyBy")?,
-        licences: resource.texts("licences")?,
-        strip_attribution: resource.flag("stripAttribution")?,
+        purposes: resource.read_texts("purposes")?,
+        lawful_bases: resource.read_texts("lawfulBases")?,
+        classified: resource.read_flag("classified")?,
+        exercise: resource.read_flag("exercise")?,
+        not_before: resource.read_time("notBefore")?,
+        destroy_by: resource.read_time("destroyBy")?,
+        licences: resource.read_texts("licences")?,
+        strip_attribution: resource.read_flag("stripAttribution")?,
         // What parsers and detectors would have found.
-        identifier_role: resource.word("role")?.unwrap_or_default(),
-        tlp_is_default: resource.flag("tlpIsDefault")?,
-        held: resource.word("held")?,
+        identifier_role: resource.read_enum("role")?.unwrap_or_default(),
+        tlp_is_default: resource.read_flag("tlpIsDefault")?,
+        held: resource.read_enum("held")?,
         findings: DetectorFindings {
-            personal_data: resource.words("personalData")?,
-            victim_countries: resource.countries("victimCountries")?.unwrap_or_default(),
-            victim_sectors: resource.words("victimSectors")?,
-            coarser: resource.words("coarser")?,
+            personal_data: resource.read_enum_set("personalData")?,
+            victim_countries: resource.read_countries("victimCountries")?.unwrap_or_default(),
+            victim_sectors: resource.read_enum_set("victimSectors")?,
+            coarser: resource.read_enum_set("coarser")?,
         },
     };
 
     // Any key that was not read above is an error.
-    resource.end()?;
+    resource.reject_unknown_keys()?;
     Ok(class)
 }
 
 fn read_object_facts(resource: &mut CaseTableReader<'_>, own_country: Country) -> Result<ObjectFacts, CaseError> {
     // Either key alone is enough to give the object an origin.
-    let origin = match (resource.hub("origin")?, resource.country("originCountry")?) {
+    let origin = match (resource.read_hub("origin")?, resource.read_country("originCountry")?) {
         (None, None) => None,
         (hub, country) => Some(OriginHub { hub: hub.unwrap_or(SOMEBODY), country: country.unwrap_or(own_country) }),
     };
 
     Ok(ObjectFacts {
-        kind: resource.word("kind")?.unwrap_or_default(),
+        kind: resource.read_enum("kind")?.unwrap_or_default(),
         origin,
-        logged: resource.seconds("logged")?,
-        anchoring: resource.word("anchoring")?,
+        logged: resource.read_time("logged")?,
+        anchoring: resource.read_enum("anchoring")?,
     })
 }
 
 /// The default hub id of a case.
 const SOMEBODY: HubId = HubId([0; 16]);
 
-fn hub(mut principal: CaseTableReader<'_>) -> Result<HubPrincipal, CaseError> {
-    let country: Country = principal.country("country")?.ok_or_else(|| principal.missing("country"))?;
-    let mut roles = principal.texts("roles")?;
-    roles.extend(principal.tier("contribution")?.map(|tier| format!("contribution-{tier}")));
+fn read_hub_principal(mut principal: CaseTableReader<'_>) -> Result<HubPrincipal, CaseError> {
+    let country: Country = principal.read_country("country")?.ok_or_else(|| principal.missing_key_error("country"))?;
+    let mut roles = principal.read_texts("roles")?;
+    roles.extend(principal.read_tier("contribution")?.map(|tier| format!("contribution-{tier}")));
 
     let hub = HubPrincipal {
-        hub: principal.hub("id")?.unwrap_or(SOMEBODY),
+        hub: principal.read_hub("id")?.unwrap_or(SOMEBODY),
         country,
-        jurisdiction: principal.country("jurisdiction")?.unwrap_or(country),
-        status: principal.word("status")?.unwrap_or(HubStatus::Active),
+        jurisdiction: principal.read_country("jurisdiction")?.unwrap_or(country),
+        status: principal.read_enum("status")?.unwrap_or(HubStatus::Active),
         roles,
-        groups: principal.groups("groups")?.unwrap_or_default(),
-        named: principal.flag("named")?,
-        pq: principal.word("pqCustody")?.unwrap_or(PqCustody::Token),
-        refused_by: principal.groups("refusedBy")?.unwrap_or_default(),
+        groups: principal.read_groups("groups")?.unwrap_or_default(),
+        named: principal.read_flag("named")?,
+        pq: principal.read_enum("pqCustody")?.unwrap_or(PqCustody::Token),
+        refused_by: principal.read_groups("refusedBy")?.unwrap_or_default(),
     };
-    principal.end()?;
+    principal.reject_unknown_keys()?;
     Ok(hub)
 }
 
-fn carrier(mut principal: CaseTableReader<'_>) -> Result<CarrierScope, CaseError> {
-    let scope = principal.word("scope")?.ok_or_else(|| principal.missing("scope"))?;
-    principal.end()?;
+fn read_carrier_scope(mut principal: CaseTableReader<'_>) -> Result<CarrierScope, CaseError> {
+    let scope = principal.read_enum("scope")?.ok_or_else(|| principal.missing_key_error("scope"))?;
+    principal.reject_unknown_keys()?;
     Ok(scope)
 }
 
-fn client(mut principal: CaseTableReader<'_>) -> Result<Client, CaseError> {
-    let defaults = Client::new(principal.word::<ClientKind>("kind")?.ok_or_else(|| principal.missing("kind"))?);
+fn read_client(mut principal: CaseTableReader<'_>) -> Result<Client, CaseError> {
+    let defaults =
+        Client::new(principal.read_enum::<ClientKind>("kind")?.ok_or_else(|| principal.missing_key_error("kind"))?);
     let client = Client {
-        cleared: principal.flag("cleared")?,
-        need_to_know: principal.optional_flag("needToKnow")?.unwrap_or(defaults.need_to_know),
-        sector: principal.word("sector")?,
-        groups: principal.groups("groups")?.unwrap_or_default(),
-        public_body: principal.flag("publicBody")?,
+        cleared: principal.read_flag("cleared")?,
+        need_to_know: principal.read_optional_flag("needToKnow")?.unwrap_or(defaults.need_to_know),
+        sector: principal.read_enum("sector")?,
+        groups: principal.read_groups("groups")?.unwrap_or_default(),
+        public_body: principal.read_flag("publicBody")?,
         ..defaults
     };
-    principal.end()?;
+    principal.reject_unknown_keys()?;
     Ok(client)
 }
 

@@ -32,7 +32,7 @@ pub(crate) struct EntityBuilder {
     resource: EntityUid,
     unlabelled: EntityUid,
     /// Caches the most recent resource entity.
-    last: Mutex<Option<(ResourceInputs, Entity)>>,
+    cached_resource: Mutex<Option<(ResourceInputs, Entity)>>,
 }
 
 /// The inputs that determine a resource entity's attributes.
@@ -46,28 +46,28 @@ struct ResourceInputs {
 }
 
 impl ResourceInputs {
-    fn of(input: &DecisionInput, identifier: IdentifierForm) -> Self {
+    fn from_input(input: &DecisionInput, identifier: IdentifierForm) -> Self {
         let DecisionInput { marking: class, situation, .. } = input;
         Self {
             class: class.clone(),
             object: situation.object.clone(),
             own_country: situation.own_country,
-            embargoed: embargoed(class, situation),
-            expired: expired(class, situation),
+            embargoed: is_embargoed(class, situation),
+            expired: is_expired(class, situation),
             identifier,
         }
     }
 
     /// Whether `input` would produce the same resource entity.
-    fn is(&self, input: &DecisionInput, form: IdentifierForm) -> bool {
+    fn matches_input(&self, input: &DecisionInput, form: IdentifierForm) -> bool {
         // Destructured, so that a new field cannot be forgotten here.
         let Self { class, object, own_country, embargoed: was_embargoed, expired: was_expired, identifier } = self;
         let DecisionInput { marking, situation, .. } = input;
 
         *identifier == form
             && *own_country == situation.own_country
-            && *was_embargoed == embargoed(marking, situation)
-            && *was_expired == expired(marking, situation)
+            && *was_embargoed == is_embargoed(marking, situation)
+            && *was_expired == is_expired(marking, situation)
             && class == marking
             && *object == situation.object
     }
@@ -91,130 +91,134 @@ pub(crate) enum IdentifierForm {
 
 impl CedarInput {
     /// Builds the request for `action`. Tests pass a schema so that Cedar validates the context.
-    pub(crate) fn request(&self, action: &EntityUid, schema: Option<&Schema>) -> Result<Request, EngineError> {
+    pub(crate) fn build_request(&self, action: &EntityUid, schema: Option<&Schema>) -> Result<Request, EngineError> {
         let principal = self.principal.clone();
         let resource = self.resource.clone();
-        Request::new(principal, action.clone(), resource, self.context.clone(), schema).map_err(EngineError::cedar)
+        Request::new(principal, action.clone(), resource, self.context.clone(), schema).map_err(EngineError::from_cedar)
     }
 }
 
 impl EntityBuilder {
     pub(crate) fn new() -> Result<Self, EngineError> {
-        let name = |text: &str| EntityTypeName::from_str(text).map_err(EngineError::cedar);
+        let name = |text: &str| EntityTypeName::from_str(text).map_err(EngineError::from_cedar);
         Ok(Self {
             hub: name("Hub")?,
             carrier: name("Carrier")?,
             client: name("Client")?,
             source: name("Source")?,
             action: name("Action")?,
-            resource: uid(&name("CtiObject")?, CLASS),
-            unlabelled: uid(&name("Unlabelled")?, CONTENT),
-            last: Mutex::new(None),
+            resource: build_uid(&name("CtiObject")?, CLASS),
+            unlabelled: build_uid(&name("Unlabelled")?, CONTENT),
+            cached_resource: Mutex::new(None),
         })
     }
 
-    pub(crate) fn action(&self, name: &str) -> EntityUid {
-        uid(&self.action, name)
+    pub(crate) fn action_uid(&self, name: &str) -> EntityUid {
+        build_uid(&self.action, name)
     }
 
     /// Converts an input. Tests pass a schema so that Cedar validates the attributes.
-    pub(crate) fn case(
+    pub(crate) fn build_input(
         &self,
         input: &DecisionInput,
         identifier: IdentifierForm,
         schema: Option<&Schema>,
     ) -> Result<CedarInput, EngineError> {
-        let (principal, attributes) = self.principal(input);
+        let (principal, attributes) = self.build_principal(input);
         let principal_entity =
-            Entity::new(principal.clone(), attributes, HashSet::new()).map_err(EngineError::cedar)?;
-        let entities = [principal_entity, self.resource(input, identifier)?];
+            Entity::new(principal.clone(), attributes, HashSet::new()).map_err(EngineError::from_cedar)?;
+        let entities = [principal_entity, self.build_resource(input, identifier)?];
         Ok(CedarInput {
             principal,
             resource: self.resource.clone(),
-            context: Context::from_pairs(self.context(input)).map_err(EngineError::cedar)?,
-            entities: Entities::from_entities(entities, schema).map_err(EngineError::cedar)?,
+            context: Context::from_pairs(self.build_context(input)).map_err(EngineError::from_cedar)?,
+            entities: Entities::from_entities(entities, schema).map_err(EngineError::from_cedar)?,
         })
     }
 
-    pub(crate) fn unlabelled(&self, source: &str) -> CedarInput {
+    pub(crate) fn build_unlabelled_input(&self, source: &str) -> CedarInput {
         CedarInput {
-            principal: uid(&self.source, source),
+            principal: build_uid(&self.source, source),
             resource: self.unlabelled.clone(),
             context: Context::empty(),
             entities: Entities::empty(),
         }
     }
 
-    fn principal(&self, input: &DecisionInput) -> (EntityUid, HashMap<String, Expr>) {
+    fn build_principal(&self, input: &DecisionInput) -> (EntityUid, HashMap<String, Expr>) {
         match &input.principal {
-            Principal::Hub(hub) => (self.hub_uid(&hub.hub), hub_attributes(hub, counted_tier(input, hub))),
-            Principal::Carrier(scope) => (uid(&self.carrier, scope.word()), record([("scope", word(*scope))])),
-            Principal::Client(client) => (uid(&self.client, client.kind.word()), client_attributes(client)),
+            Principal::Hub(hub) => {
+                (self.hub_uid(&hub.hub), build_hub_attributes(hub, effective_contribution_tier(input, hub)))
+            }
+            Principal::Carrier(scope) => {
+                (build_uid(&self.carrier, scope.word()), build_record([("scope", encode_enum(*scope))]))
+            }
+            Principal::Client(client) => (build_uid(&self.client, client.kind.word()), build_client_attributes(client)),
         }
     }
 
     /// Returns the resource entity. It is cached because a plan evaluates the same resource for each hub in turn.
-    fn resource(&self, input: &DecisionInput, identifier: IdentifierForm) -> Result<Entity, EngineError> {
-        let mut cache = self.last.lock().unwrap_or_else(PoisonError::into_inner);
+    fn build_resource(&self, input: &DecisionInput, identifier: IdentifierForm) -> Result<Entity, EngineError> {
+        let mut cache = self.cached_resource.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some((inputs, entity)) = cache.as_ref()
-            && inputs.is(input, identifier)
+            && inputs.matches_input(input, identifier)
         {
             return Ok(entity.clone());
         }
 
-        let inputs = ResourceInputs::of(input, identifier);
-        let entity = Entity::new(self.resource.clone(), self.attributes(&inputs), HashSet::new());
-        let entity = entity.map_err(EngineError::cedar)?;
+        let inputs = ResourceInputs::from_input(input, identifier);
+        let entity = Entity::new(self.resource.clone(), self.build_resource_attributes(&inputs), HashSet::new());
+        let entity = entity.map_err(EngineError::from_cedar)?;
         *cache = Some((inputs, entity.clone()));
         Ok(entity)
     }
 
     /// Builds the attributes that Cedar rules read as `resource.*`.
-    fn attributes(&self, inputs: &ResourceInputs) -> HashMap<String, Expr> {
+    fn build_resource_attributes(&self, inputs: &ResourceInputs) -> HashMap<String, Expr> {
         let ResourceInputs { class, object, own_country, embargoed, expired, identifier } = inputs;
         let origin_country = match object.origin {
             Some(origin) => origin.country,
             None => *own_country,
         };
         let hold_reason = match class.held {
-            Some(reason) => word(reason),
-            None => text(""),
+            Some(reason) => encode_enum(reason),
+            None => encode_text(""),
         };
 
-        let mut attributes = record([
-            ("kind", word(object.kind)),
-            ("originCountry", country(&origin_country)),
-            ("tlp", word(class.tlp)),
+        let mut attributes = build_record([
+            ("kind", encode_enum(object.kind)),
+            ("originCountry", encode_country(&origin_country)),
+            ("tlp", encode_enum(class.tlp)),
             ("tlpIsDefault", Expr::new_bool(class.tlp_is_default)),
-            ("pap", word(class.pap)),
-            ("notReleasableTo", countries(&class.not_releasable_to)),
-            ("notReleasableToHubs", self.hubs(&class.not_releasable_to_hubs)),
-            ("role", word(class.identifier_role)),
+            ("pap", encode_enum(class.pap)),
+            ("notReleasableTo", encode_countries(&class.not_releasable_to)),
+            ("notReleasableToHubs", self.encode_hubs(&class.not_releasable_to_hubs)),
+            ("role", encode_enum(class.identifier_role)),
             ("generalised", Expr::new_bool(*identifier == IdentifierForm::Generalised)),
-            ("personalData", Expr::new_set(class.findings.personal_data.iter().map(|data| word(*data)))),
-            ("victimCountries", countries(&class.findings.victim_countries)),
-            ("victimSectors", Expr::new_set(class.findings.victim_sectors.iter().map(|sector| word(*sector)))),
+            ("personalData", Expr::new_set(class.findings.personal_data.iter().map(|data| encode_enum(*data)))),
+            ("victimCountries", encode_countries(&class.findings.victim_countries)),
+            ("victimSectors", Expr::new_set(class.findings.victim_sectors.iter().map(|sector| encode_enum(*sector)))),
             ("held", hold_reason),
             ("classified", Expr::new_bool(class.classified)),
             ("exercise", Expr::new_bool(class.exercise)),
             ("stripAttribution", Expr::new_bool(class.strip_attribution)),
             ("embargoed", Expr::new_bool(*embargoed)),
             ("expired", Expr::new_bool(*expired)),
-            ("purposes", texts(&class.purposes)),
-            ("lawfulBases", texts(&class.lawful_bases)),
-            ("licences", texts(&class.licences)),
+            ("purposes", encode_texts(&class.purposes)),
+            ("lawfulBases", encode_texts(&class.lawful_bases)),
+            ("licences", encode_texts(&class.licences)),
         ]);
 
         // Cedar has no null. An absent attribute is left out, and rules test for it with `has`.
         let optional = [
             ("origin", object.origin.map(|origin| Expr::new_entity_uid(self.hub_uid(&origin.hub)))),
-            ("logged", object.logged.map(|time| seconds(time.0))),
-            ("anchoring", object.anchoring.map(word)),
-            ("releasableTo", class.releasable_to.as_ref().map(countries)),
-            ("releasableToHubs", class.releasable_to_hubs.as_ref().map(|hubs| self.hubs(hubs))),
-            ("groups", class.groups.as_ref().map(groups)),
-            ("notBefore", class.not_before.map(|time| seconds(time.0))),
-            ("destroyBy", class.destroy_by.map(|time| seconds(time.0))),
+            ("logged", object.logged.map(|time| encode_seconds(time.0))),
+            ("anchoring", object.anchoring.map(encode_enum)),
+            ("releasableTo", class.releasable_to.as_ref().map(encode_countries)),
+            ("releasableToHubs", class.releasable_to_hubs.as_ref().map(|hubs| self.encode_hubs(hubs))),
+            ("groups", class.groups.as_ref().map(encode_groups)),
+            ("notBefore", class.not_before.map(|time| encode_seconds(time.0))),
+            ("destroyBy", class.destroy_by.map(|time| encode_seconds(time.0))),
         ];
         for (key, value) in optional {
             if let Some(value) = value {
@@ -226,12 +230,12 @@ impl EntityBuilder {
     }
 
     /// Builds exactly the context attributes that the schema declares for the action.
-    fn context(&self, input: &DecisionInput) -> Vec<(String, Expr)> {
+    fn build_context(&self, input: &DecisionInput) -> Vec<(String, Expr)> {
         let situation = &input.situation;
-        let mut context = record([
-            ("now", seconds(situation.now.0)),
-            ("lane", word(situation.lane)),
-            ("ownCountry", country(&situation.own_country)),
+        let mut context = build_record([
+            ("now", encode_seconds(situation.now.0)),
+            ("lane", encode_enum(situation.lane)),
+            ("ownCountry", encode_country(&situation.own_country)),
         ]);
 
         let mut insert = |key: &str, value| context.insert(key.to_owned(), value);
@@ -239,11 +243,11 @@ impl EntityBuilder {
             PolicyAction::Release | PolicyAction::Relay => {
                 insert("history", Expr::new_bool(situation.is_history()));
                 insert("only", Expr::new_bool(situation.only));
-                insert("addressedGroups", groups(&situation.addressed_groups));
+                insert("addressedGroups", encode_groups(&situation.addressed_groups));
                 insert("exercise", Expr::new_bool(situation.exercise));
             }
             PolicyAction::Admit => {
-                insert("ownGroups", groups(&situation.own_groups));
+                insert("ownGroups", encode_groups(&situation.own_groups));
                 insert("direct", Expr::new_bool(situation.is_direct_delivery()));
                 if let Some(hub) = &situation.own_hub {
                     insert("ownHub", Expr::new_entity_uid(self.hub_uid(hub)));
@@ -254,8 +258,8 @@ impl EntityBuilder {
             }
             PolicyAction::Export => {
                 let surface = match situation.destination() {
-                    Some(destination) => word(destination),
-                    None => text(""),
+                    Some(destination) => encode_enum(destination),
+                    None => encode_text(""),
                 };
                 insert("surface", surface);
             }
@@ -266,25 +270,25 @@ impl EntityBuilder {
     }
 
     fn hub_uid(&self, hub: &HubId) -> EntityUid {
-        uid(&self.hub, &hub.to_string())
+        build_uid(&self.hub, &hub.to_string())
     }
 
-    fn hubs(&self, hubs: &BTreeSet<HubId>) -> Expr {
+    fn encode_hubs(&self, hubs: &BTreeSet<HubId>) -> Expr {
         Expr::new_set(hubs.iter().map(|hub| Expr::new_entity_uid(self.hub_uid(hub))))
     }
 }
 
-pub(crate) fn embargoed(class: &MarkingClass, situation: &DecisionContext) -> bool {
+pub(crate) fn is_embargoed(class: &MarkingClass, situation: &DecisionContext) -> bool {
     class.not_before.is_some_and(|time| situation.now < time)
 }
 
-pub(crate) fn expired(class: &MarkingClass, situation: &DecisionContext) -> bool {
+pub(crate) fn is_expired(class: &MarkingClass, situation: &DecisionContext) -> bool {
     class.destroy_by.is_some_and(|time| time <= situation.now)
 }
 
 /// The contribution tier that rules see. Every member is entitled to alerts, TLP:GREEN, TLP:CLEAR and content about victims in its
 /// own country, so for those every hub gets the top tier and no rule can withhold them by tier.
-fn counted_tier(input: &DecisionInput, hub: &HubPrincipal) -> u8 {
+fn effective_contribution_tier(input: &DecisionInput, hub: &HubPrincipal) -> u8 {
     let is_entitled = input.question == PolicyAction::Release
         && (input.situation.lane == Lane::Urgent
             || input.marking.tlp <= Tlp::Green
@@ -292,66 +296,66 @@ fn counted_tier(input: &DecisionInput, hub: &HubPrincipal) -> u8 {
     if is_entitled { CONTRIBUTION_TIER_MAX } else { hub.contribution() }
 }
 
-fn hub_attributes(hub: &HubPrincipal, tier: u8) -> HashMap<String, Expr> {
-    record([
-        ("country", country(&hub.country)),
-        ("jurisdiction", country(&hub.jurisdiction)),
-        ("status", word(hub.status)),
-        ("roles", Expr::new_set(hub.plain_roles().map(text))),
-        ("groups", groups(&hub.groups)),
-        ("refusedBy", groups(&hub.refused_by)),
+fn build_hub_attributes(hub: &HubPrincipal, tier: u8) -> HashMap<String, Expr> {
+    build_record([
+        ("country", encode_country(&hub.country)),
+        ("jurisdiction", encode_country(&hub.jurisdiction)),
+        ("status", encode_enum(hub.status)),
+        ("roles", Expr::new_set(hub.roles_without_tier().map(encode_text))),
+        ("groups", encode_groups(&hub.groups)),
+        ("refusedBy", encode_groups(&hub.refused_by)),
         ("named", Expr::new_bool(hub.named)),
         ("contribution", Expr::new_long(tier.into())),
-        ("pqCustody", word(hub.pq)),
+        ("pqCustody", encode_enum(hub.pq)),
     ])
 }
 
-fn client_attributes(client: &Client) -> HashMap<String, Expr> {
-    let mut attributes = record([
-        ("kind", word(client.kind)),
+fn build_client_attributes(client: &Client) -> HashMap<String, Expr> {
+    let mut attributes = build_record([
+        ("kind", encode_enum(client.kind)),
         ("own", Expr::new_bool(client.kind.is_own())),
         ("cleared", Expr::new_bool(client.cleared)),
         ("needToKnow", Expr::new_bool(client.need_to_know)),
-        ("groups", groups(&client.groups)),
+        ("groups", encode_groups(&client.groups)),
         ("publicBody", Expr::new_bool(client.public_body)),
     ]);
-    attributes.extend(client.sector.map(|sector| ("sector".to_owned(), word(sector))));
+    attributes.extend(client.sector.map(|sector| ("sector".to_owned(), encode_enum(sector))));
     attributes
 }
 
-fn uid(kind: &EntityTypeName, id: &str) -> EntityUid {
+fn build_uid(kind: &EntityTypeName, id: &str) -> EntityUid {
     EntityUid::from_type_name_and_id(kind.clone(), EntityId::new(id))
 }
 
-fn record<const N: usize>(pairs: [(&str, Expr); N]) -> HashMap<String, Expr> {
+fn build_record<const N: usize>(pairs: [(&str, Expr); N]) -> HashMap<String, Expr> {
     pairs.into_iter().map(|(key, value)| (key.to_owned(), value)).collect()
 }
 
-fn text(value: &str) -> Expr {
+fn encode_text(value: &str) -> Expr {
     Expr::new_string(value.to_owned())
 }
 
-fn word(value: impl PolicyEnum) -> Expr {
-    text(value.word())
+fn encode_enum(value: impl PolicyEnum) -> Expr {
+    encode_text(value.word())
 }
 
 /// Saturates at `i64::MAX`, because Cedar's integers are signed.
-fn seconds(value: u64) -> Expr {
+fn encode_seconds(value: u64) -> Expr {
     Expr::new_long(i64::try_from(value).unwrap_or(i64::MAX))
 }
 
-fn country(country: &Country) -> Expr {
-    text(country.as_str())
+fn encode_country(country: &Country) -> Expr {
+    encode_text(country.as_str())
 }
 
-fn countries(list: &BTreeSet<Country>) -> Expr {
-    Expr::new_set(list.iter().map(country))
+fn encode_countries(list: &BTreeSet<Country>) -> Expr {
+    Expr::new_set(list.iter().map(encode_country))
 }
 
-fn groups(list: &BTreeSet<GroupId>) -> Expr {
-    Expr::new_set(list.iter().map(|group| text(&group.to_string())))
+fn encode_groups(list: &BTreeSet<GroupId>) -> Expr {
+    Expr::new_set(list.iter().map(|group| encode_text(&group.to_string())))
 }
 
-fn texts(list: &BTreeSet<String>) -> Expr {
-    Expr::new_set(list.iter().map(|term| text(term)))
+fn encode_texts(list: &BTreeSet<String>) -> Expr {
+    Expr::new_set(list.iter().map(|term| encode_text(term)))
 }

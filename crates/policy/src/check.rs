@@ -15,7 +15,7 @@ use crate::bundle::{Layer, PolicyBundle};
 use crate::decision::Rule;
 use crate::engine::{EngineBuilder, EngineError, RuleAnnotationError, bounds, never_applies};
 use crate::source::PolicySourceText;
-use crate::statement::{Statement, statements};
+use crate::statement::{Statement, split_statements};
 
 pub use self::finding::{PolicyFinding, Severity, SourceLocation};
 pub use self::{PolicyCheckReport as Checked, PolicyFinding as Finding, SourceLocation as Place}; // former names
@@ -50,11 +50,11 @@ pub fn check(
     below: &[PolicyBundle],
 ) -> Result<PolicyCheckReport, EngineError> {
     // Cedar's parser and validator recurse, so they need a large stack.
-    bounds::with_stack(|| {
-        let mut builder = EngineBuilder::begin(below.first().ok_or(EngineError::Layers)?)?;
+    bounds::run_with_large_stack(|| {
+        let mut builder = EngineBuilder::new(below.first().ok_or(EngineError::Layers)?)?;
         let mut baseline_policies = Vec::new();
         for bundle in below {
-            builder.add(bundle)?;
+            builder.add_bundle(bundle)?;
             // Look for redundancy only against the baseline: a hub may repeat a consortium rule in case it is removed.
             if bundle.layer == Layer::Baseline
                 && let Ok(policy_set) = bundle.policies.parse::<PolicySet>()
@@ -65,37 +65,37 @@ pub fn check(
 
         // Load the statements one by one, so that an error in one does not hide the others.
         let mut checker = PolicyChecker { layer, builder, policies: Vec::new(), findings: Vec::new() };
-        for statement in statements(source.text()) {
-            checker.statement(statement);
+        for statement in split_statements(source.text()) {
+            checker.check_statement(statement);
         }
 
         // Then compare the rules that loaded with each other.
         let PolicyChecker { builder, policies, mut findings, .. } = checker;
-        findings.extend(dead::faults(&policies, &baseline_policies));
-        findings.extend(one_sided::faults(&policies));
+        findings.extend(dead::find_dead_rules(&policies, &baseline_policies));
+        findings.extend(one_sided::find_one_sided_rules(&policies));
         findings.sort_by_key(|finding| finding.range.start);
 
         let ids = policies.iter().filter_map(|parsed| parsed.policy.annotation("id"));
         Ok(PolicyCheckReport {
-            rules: ids.filter_map(|id| builder.rule(layer, id)).collect(),
-            findings: findings.into_iter().map(|finding| finding.finding(source)).collect(),
+            rules: ids.filter_map(|id| builder.find_rule(layer, id)).collect(),
+            findings: findings.into_iter().map(|finding| finding.into_located(source)).collect(),
         })
     })
 }
 
 impl Statement<'_> {
     /// The range of the `permit` or `forbid` keyword.
-    fn head(&self) -> Range<usize> {
+    fn keyword_range(&self) -> Range<usize> {
         self.effect..self.effect + "forbid".len()
     }
 
     /// The range of the string literal `word` in the condition, or else of the keyword.
-    fn find(&self, word: &str) -> Range<usize> {
+    fn find_literal(&self, word: &str) -> Range<usize> {
         let condition = self.text.get(self.effect - self.start..).unwrap_or_default();
         let quoted = format!("\"{word}\"");
         match condition.find(&quoted) {
             Some(offset) => self.effect + offset..self.effect + offset + quoted.len(),
-            None => self.head(),
+            None => self.keyword_range(),
         }
     }
 }
@@ -110,26 +110,26 @@ struct PolicyChecker<'a> {
 impl<'a> PolicyChecker<'a> {
     /// Parses, validates and loads one policy statement. Stops at the first stage that finds errors, and records
     /// them.
-    fn statement(&mut self, statement: Statement<'a>) {
+    fn check_statement(&mut self, statement: Statement<'a>) {
         // Check the size first, because deep nesting could overflow the parser's stack.
-        if let Some(excess) = bounds::excess(statement.text) {
+        if let Some(excess) = bounds::find_exceeded_limit(statement.text) {
             let hint = SPLIT.to_owned();
-            let range = statement.head();
+            let range = statement.keyword_range();
             return self.findings.push(UnlocatedFinding { severity: Severity::Error, message: excess, hint, range });
         }
 
         let parsed: PolicySet = match statement.text.parse() {
             Ok(parsed) => parsed,
-            Err(errors) => return self.add_cedar(Severity::Error, statement, &DetailedError::from(&errors)),
+            Err(errors) => return self.add_cedar_diagnostic(Severity::Error, statement, &DetailedError::from(&errors)),
         };
 
         // Cedar only warns of a rule that can never apply. Here it is an error, since its author relies on it.
         let result = self.builder.validator().validate(&parsed, ValidationMode::Strict);
         for error in result.validation_errors() {
-            self.add_cedar(Severity::Error, statement, &DetailedError::from(error));
+            self.add_cedar_diagnostic(Severity::Error, statement, &DetailedError::from(error));
         }
         for warning in result.validation_warnings().filter(|warning| never_applies(warning)) {
-            self.add_cedar(Severity::Error, statement, &DetailedError::from(warning));
+            self.add_cedar_diagnostic(Severity::Error, statement, &DetailedError::from(warning));
         }
         if result.validation_errors().next().is_some() || result.validation_warnings().any(never_applies) {
             return;
@@ -137,37 +137,37 @@ impl<'a> PolicyChecker<'a> {
 
         // Use the engine's own loader, so that whatever passes here also loads in a hub.
         let bundle = PolicyBundle::overlay("", 1, self.layer, statement.text);
-        if let Err(error) = self.builder.add(&bundle) {
-            let (message, hint) = words(&error);
+        if let Err(error) = self.builder.add_bundle(&bundle) {
+            let (message, hint) = describe_error(&error);
             let range = match &error {
-                EngineError::Word { word, .. } => statement.find(word),
-                _ => statement.head(),
+                EngineError::Word { word, .. } => statement.find_literal(word),
+                _ => statement.keyword_range(),
             };
             return self.findings.push(UnlocatedFinding { severity: Severity::Error, message, hint, range });
         }
 
         for warning in result.validation_warnings() {
-            self.add_cedar(Severity::Warning, statement, &DetailedError::from(warning));
+            self.add_cedar_diagnostic(Severity::Warning, statement, &DetailedError::from(warning));
         }
         self.policies.extend(parsed.policies().map(|policy| ParsedPolicy { statement, policy: policy.clone() }));
     }
 
     /// Records a Cedar diagnostic and those related to it.
-    fn add_cedar(&mut self, severity: Severity, statement: Statement<'_>, error: &DetailedError) {
+    fn add_cedar_diagnostic(&mut self, severity: Severity, statement: Statement<'_>, error: &DetailedError) {
         let label = error.source_locations.first();
         let range = match label {
             Some(label) => statement.start + label.loc.start..statement.start + label.loc.end,
-            None => statement.head(),
+            None => statement.keyword_range(),
         };
         let label_text = label.and_then(|label| label.label.as_ref());
         let hint = match error.help.as_ref().or(label_text) {
-            Some(hint) => tidy(hint),
+            Some(hint) => strip_policy_name(hint),
             None => GUIDE.to_owned(),
         };
-        self.findings.push(UnlocatedFinding { severity, message: tidy(&error.message), hint, range });
+        self.findings.push(UnlocatedFinding { severity, message: strip_policy_name(&error.message), hint, range });
 
         for related in &error.related {
-            self.add_cedar(severity, statement, related);
+            self.add_cedar_diagnostic(severity, statement, related);
         }
     }
 }
@@ -176,12 +176,12 @@ const SPLIT: &str = "write one policy for each case instead";
 const GUIDE: &str = "see the guide write-your-policy.md for the attributes that rules can use";
 
 /// Removes Cedar's generated policy name, which is always `policy0` because statements are parsed one at a time.
-fn tidy(message: &str) -> String {
+fn strip_policy_name(message: &str) -> String {
     message.replace("for policy `policy0`, ", "").replace("policy `policy0`", "this policy")
 }
 
 /// Returns a message and hint for an error. Omits the bundle and rule names, since the finding has a location.
-fn words(error: &EngineError) -> (String, String) {
+fn describe_error(error: &EngineError) -> (String, String) {
     let (message, hint) = match error {
         EngineError::Annotation { fault, .. } => (fault.to_string(), annotation_hint(*fault)),
         EngineError::Widens { .. } => (

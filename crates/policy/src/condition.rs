@@ -18,28 +18,28 @@ pub(crate) struct ConditionTerm {
 }
 
 /// Splits a policy's condition into a conjunction of terms. Returns `None` if Cedar cannot produce a syntax tree.
-pub(crate) fn terms(policy: &Policy) -> Option<Vec<ConditionTerm>> {
+pub(crate) fn split_condition(policy: &Policy) -> Option<Vec<ConditionTerm>> {
     let mut terms = Vec::new();
-    for clause in clauses(policy)? {
+    for clause in extract_clauses(policy)? {
         match clause {
-            Clause::When(expr) => split(&expr, true, &mut terms),
-            Clause::Unless(expr) => split(&expr, false, &mut terms),
+            Clause::When(expr) => collect_terms(&expr, true, &mut terms),
+            Clause::Unless(expr) => collect_terms(&expr, false, &mut terms),
         }
     }
     Some(terms)
 }
 
-fn clauses(policy: &Policy) -> Option<Vec<Clause>> {
+fn extract_clauses(policy: &Policy) -> Option<Vec<Clause>> {
     Some(policy.to_pst().ok()?.body().clauses().clone())
 }
 
-fn split(expr: &Arc<Expr>, holds: bool, terms: &mut Vec<ConditionTerm>) {
+fn collect_terms(expr: &Arc<Expr>, holds: bool, terms: &mut Vec<ConditionTerm>) {
     match (&**expr, holds) {
-        (Expr::UnaryOp { op: UnaryOp::Not, expr }, _) => split(expr, !holds, terms),
+        (Expr::UnaryOp { op: UnaryOp::Not, expr }, _) => collect_terms(expr, !holds, terms),
         (Expr::BinaryOp { op: BinaryOp::And, left, right }, true)
         | (Expr::BinaryOp { op: BinaryOp::Or, left, right }, false) => {
-            split(left, holds, terms);
-            split(right, holds, terms);
+            collect_terms(left, holds, terms);
+            collect_terms(right, holds, terms);
         }
         (Expr::BinaryOp { op: BinaryOp::NotEq, left, right }, _) => {
             let equal = Expr::BinaryOp { op: BinaryOp::Eq, left: left.clone(), right: right.clone() };
@@ -50,14 +50,14 @@ fn split(expr: &Arc<Expr>, holds: bool, terms: &mut Vec<ConditionTerm>) {
 }
 
 /// The attribute's name, such as `resource.tlp`, if the expression is a plain attribute access.
-pub(crate) fn attribute(expr: &Expr) -> Option<String> {
+pub(crate) fn attribute_name(expr: &Expr) -> Option<String> {
     match expr {
-        Expr::GetAttr { expr, attr } => Some(format!("{}.{attr}", variable(expr)?)),
+        Expr::GetAttr { expr, attr } => Some(format!("{}.{attr}", variable_name(expr)?)),
         _ => None,
     }
 }
 
-fn variable(expr: &Expr) -> Option<&'static str> {
+fn variable_name(expr: &Expr) -> Option<&'static str> {
     match expr {
         Expr::Var(Var::Principal) => Some("principal"),
         Expr::Var(Var::Resource) => Some("resource"),
@@ -74,35 +74,38 @@ pub(crate) struct CedarRequest<'a> {
 
 impl CedarRequest<'_> {
     /// The attributes that decided whether the policy applies, with their values; null for an absent one.
-    pub(crate) fn decisive(&self, policy: &Policy) -> BTreeMap<String, Value> {
+    pub(crate) fn find_decisive_attributes(&self, policy: &Policy) -> BTreeMap<String, Value> {
         let mut found = BTreeMap::new();
-        for Clause::When(expr) | Clause::Unless(expr) in clauses(policy).unwrap_or_default() {
-            self.decide(&expr, &mut found);
+        for Clause::When(expr) | Clause::Unless(expr) in extract_clauses(policy).unwrap_or_default() {
+            self.collect_decisive_attributes(&expr, &mut found);
         }
         found
     }
 
     /// `&&` is decided by its first false side, `||` by its first true one; where there is none, both sides count.
-    fn decide(&self, expr: &Expr, found: &mut BTreeMap<String, Value>) {
+    fn collect_decisive_attributes(&self, expr: &Expr, found: &mut BTreeMap<String, Value>) {
         match expr {
-            Expr::UnaryOp { op: UnaryOp::Not, expr } => self.decide(expr, found),
+            Expr::UnaryOp { op: UnaryOp::Not, expr } => self.collect_decisive_attributes(expr, found),
             Expr::BinaryOp { op: op @ (BinaryOp::And | BinaryOp::Or), left, right } => {
                 let deciding_value = EvalResult::Bool(*op == BinaryOp::Or);
-                match [left, right].into_iter().find(|side| self.value(side).as_ref() == Some(&deciding_value)) {
-                    Some(side) => self.decide(side, found),
-                    None => [left, right].into_iter().for_each(|side| self.decide(side, found)),
+                match [left, right]
+                    .into_iter()
+                    .find(|side| self.evaluate_subexpression(side).as_ref() == Some(&deciding_value))
+                {
+                    Some(side) => self.collect_decisive_attributes(side, found),
+                    None => [left, right].into_iter().for_each(|side| self.collect_decisive_attributes(side, found)),
                 }
             }
-            _ => self.read(expr, found),
+            _ => self.collect_attributes(expr, found),
         }
     }
 
     /// Every attribute that an expression reads.
-    fn read(&self, expr: &Expr, found: &mut BTreeMap<String, Value>) {
+    fn collect_attributes(&self, expr: &Expr, found: &mut BTreeMap<String, Value>) {
         let names = expr.reduce(
             &|part| match part {
-                Expr::HasAttr { expr, attrs } => Some(vec![format!("{}.{}", variable(expr)?, attrs.first())]),
-                part => attribute(part).map(|name| vec![name]),
+                Expr::HasAttr { expr, attrs } => Some(vec![format!("{}.{}", variable_name(expr)?, attrs.first())]),
+                part => attribute_name(part).map(|name| vec![name]),
             },
             &|left: Vec<String>, right| [left, right].concat(),
             Vec::new(),
@@ -110,11 +113,11 @@ impl CedarRequest<'_> {
 
         for name in names {
             let value = Expression::from_str(&name).ok().and_then(|expr| self.evaluate(&expr));
-            found.insert(name, value.as_ref().map_or(Value::Null, json));
+            found.insert(name, value.as_ref().map_or(Value::Null, to_json));
         }
     }
 
-    fn value(&self, expr: &Expr) -> Option<EvalResult> {
+    fn evaluate_subexpression(&self, expr: &Expr) -> Option<EvalResult> {
         self.evaluate(&Expression::from_str(&expr.to_string()).ok()?)
     }
 
@@ -124,7 +127,7 @@ impl CedarRequest<'_> {
 }
 
 /// Converts a Cedar value to the JSON form that test cases use.
-fn json(value: &EvalResult) -> Value {
+fn to_json(value: &EvalResult) -> Value {
     match value {
         EvalResult::Bool(flag) => Value::from(*flag),
         EvalResult::Long(number) => Value::from(*number),
@@ -148,7 +151,8 @@ mod tests {
         let written = policy(
             r#"when { resource.tlp == "RED" && !(principal.named || context.only) } unless { resource.classified }"#,
         );
-        let parts: Vec<_> = terms(&written).unwrap().iter().map(|term| (term.expr.to_string(), term.holds)).collect();
+        let parts: Vec<_> =
+            split_condition(&written).unwrap().iter().map(|term| (term.expr.to_string(), term.holds)).collect();
         let expected = [
             (r#"resource.tlp == "RED""#, true),
             ("principal.named", false),
@@ -161,8 +165,8 @@ mod tests {
             expected.map(|(text, holds)| (compact(text), holds))
         );
         assert_eq!(
-            terms(&policy("when { resource.pap != \"RED\" }")),
-            terms(&policy("unless { resource.pap == \"RED\" }"))
+            split_condition(&policy("when { resource.pap != \"RED\" }")),
+            split_condition(&policy("unless { resource.pap == \"RED\" }"))
         );
     }
 }

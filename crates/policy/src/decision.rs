@@ -53,7 +53,7 @@ pub const DEFAULT_DENY: &str = "default-deny";
 pub const EVALUATION_FAILED: &str = "evaluation-failed";
 
 impl Rule {
-    pub(crate) fn built_in() -> [Self; 4] {
+    pub(crate) fn built_in_rules() -> [Self; 4] {
         let rule = |id: &str, words: &str, review, rank| Self {
             id: id.to_owned(),
             words: words.to_owned(),

@@ -10,7 +10,7 @@ use cresset_protocol::ids::PolicyDigest;
 use cresset_protocol::object::marking::{Marking, Tlp};
 
 use crate::bundle::PolicyBundle;
-use crate::cedar::{CedarInput, EntityBuilder, IdentifierForm, embargoed, expired};
+use crate::cedar::{CedarInput, EntityBuilder, IdentifierForm, is_embargoed, is_expired};
 use crate::decision::{DEFAULT_DENY, Decision, EVALUATION_FAILED, Outcome, Rule};
 use crate::input::{CarrierScope, Client, DecisionContext, DecisionInput, MarkingClass};
 use crate::obligation::Obligation;
@@ -21,7 +21,7 @@ mod load;
 mod unlabelled;
 
 pub use crate::error::{EngineError, RuleAnnotationError};
-pub(crate) use load::{EngineBuilder, is_among, never_applies};
+pub(crate) use load::{EngineBuilder, includes_action, never_applies};
 
 pub use self::RuleAnnotationError as AnnotationFault; // former name
 
@@ -41,7 +41,7 @@ const OBLIGE: &str = "oblige";
 
 /// Evaluates decision inputs against a set of loaded bundles.
 pub struct Engine {
-    rulebooks: BTreeMap<&'static str, ActionPolicies>,
+    policies_by_action: BTreeMap<&'static str, ActionPolicies>,
     schema: Schema,
     rules: BTreeMap<String, Arc<Rule>>,
     obligations: BTreeMap<String, Obligation>,
@@ -51,11 +51,11 @@ pub struct Engine {
     defaults: BTreeMap<String, Tlp>,
     bundles: Vec<PolicyDigest>,
     schema_digest: [u8; 32],
-    clock_matters: bool,
+    reads_clock: bool,
     reads_anchoring: bool,
     mentions_sector: bool,
     mentions_public_body: bool,
-    vocabulary: EntityBuilder,
+    entity_builder: EntityBuilder,
     cache: RwLock<HashMap<[u8; 32], Arc<Decision>>>,
 }
 
@@ -117,7 +117,7 @@ impl Engine {
     }
 
     fn obliging_rule_to_json(&self, rule: &str) -> Option<serde_json::Value> {
-        self.rulebooks.get(OBLIGE)?.policies.policy(&PolicyId::new(rule))?.to_json().ok()
+        self.policies_by_action.get(OBLIGE)?.policies.policy(&PolicyId::new(rule))?.to_json().ok()
     }
 
     /// Every rule, by id.
@@ -126,14 +126,18 @@ impl Engine {
     }
 
     /// Returns a rule's action (the input's, or `oblige`), its policy, and the Cedar input that it was evaluated on.
-    pub(crate) fn asked(&self, input: &DecisionInput, rule: &str) -> Option<(&EntityUid, &Policy, CedarInput)> {
+    pub(crate) fn find_policy_and_input(
+        &self,
+        input: &DecisionInput,
+        rule: &str,
+    ) -> Option<(&EntityUid, &Policy, CedarInput)> {
         let id = PolicyId::new(rule);
         let find = |action: &str| {
-            let rulebook = self.rulebooks.get(action)?;
+            let rulebook = self.policies_by_action.get(action)?;
             Some((&rulebook.action, rulebook.policies.policy(&id)?))
         };
 
-        let CedarInputs { exact, generalised } = self.cases(input, None)?;
+        let CedarInputs { exact, generalised } = self.build_cedar_inputs(input, None)?;
         match find(input.question.action()) {
             Some((action, policy)) => Some((action, policy, generalised.unwrap_or(exact))),
             None => find(OBLIGE).map(|(action, policy)| (action, policy, exact)),
@@ -159,7 +163,7 @@ impl Engine {
 
     /// Decides an input without the cache.
     pub fn evaluate(&self, input: &DecisionInput) -> Decision {
-        self.evaluate_checked(input, None)
+        self.evaluate_or_deny(input, None)
     }
 
     /// The widest set of hubs that may relay encrypted content with this marking.
@@ -180,69 +184,72 @@ impl Engine {
         self.relay(&MarkingClass::from(marking), situation)
     }
 
-    fn evaluate_checked(&self, input: &DecisionInput, schema: Option<&Schema>) -> Decision {
-        let answer = if input.is_sound() { self.answer(input, schema) } else { None };
-        answer.unwrap_or_else(|| self.refusal(BTreeSet::from([EVALUATION_FAILED])))
+    fn evaluate_or_deny(&self, input: &DecisionInput, schema: Option<&Schema>) -> Decision {
+        let answer = if input.is_well_formed() { self.try_evaluate(input, schema) } else { None };
+        answer.unwrap_or_else(|| self.build_denial(BTreeSet::from([EVALUATION_FAILED])))
     }
 
     /// Evaluates an input with Cedar. Returns `None` if any policy fails to evaluate.
-    fn answer(&self, input: &DecisionInput, schema: Option<&Schema>) -> Option<Decision> {
+    fn try_evaluate(&self, input: &DecisionInput, schema: Option<&Schema>) -> Option<Decision> {
         let question = input.question;
-        let CedarInputs { exact, generalised } = self.cases(input, schema)?;
-        let response = self.ask(generalised.as_ref().unwrap_or(&exact), question.action(), schema)?;
-        let mut rule_ids = reasons(&response);
+        let CedarInputs { exact, generalised } = self.build_cedar_inputs(input, schema)?;
+        let response = self.run_authorizer(generalised.as_ref().unwrap_or(&exact), question.action(), schema)?;
+        let mut rule_ids = deciding_rule_ids(&response);
         match response.decision() {
-            CedarDecision::Deny if rule_ids.is_empty() => return Some(self.refusal(BTreeSet::from([DEFAULT_DENY]))),
-            CedarDecision::Deny => return Some(self.refusal(rule_ids)),
+            CedarDecision::Deny if rule_ids.is_empty() => {
+                return Some(self.build_denial(BTreeSet::from([DEFAULT_DENY])));
+            }
+            CedarDecision::Deny => return Some(self.build_denial(rule_ids)),
             CedarDecision::Allow => {}
         }
 
         // The context of `oblige` is a subset of every action's context, so the input can be reused.
-        let obliging = if question.hands_out() { Some(self.ask(&exact, OBLIGE, None)?) } else { None };
-        let obliging_rule_ids = obliging.as_ref().map(reasons).unwrap_or_default();
-        let obligations = self.duties(&obliging_rule_ids);
+        let obliging =
+            if question.discloses_content() { Some(self.run_authorizer(&exact, OBLIGE, None)?) } else { None };
+        let obliging_rule_ids = obliging.as_ref().map(deciding_rule_ids).unwrap_or_default();
+        let obligations = self.collect_obligations(&obliging_rule_ids);
         rule_ids.extend(obliging_rule_ids);
-        Some(Decision { outcome: Outcome::Permit, rules: self.ranked(rule_ids), obligations })
+        Some(Decision { outcome: Outcome::Permit, rules: self.rank_rules(rule_ids), obligations })
     }
 
     /// Converts an input for Cedar. Returns `None` if conversion or evaluation fails.
-    fn cases(&self, input: &DecisionInput, schema: Option<&Schema>) -> Option<CedarInputs> {
-        let exact = self.vocabulary.case(input, IdentifierForm::Exact, schema).ok()?;
-        let generalised = match self.leaves_generalised(input, &exact)? {
-            true => Some(self.vocabulary.case(input, IdentifierForm::Generalised, schema).ok()?),
+    fn build_cedar_inputs(&self, input: &DecisionInput, schema: Option<&Schema>) -> Option<CedarInputs> {
+        let exact = self.entity_builder.build_input(input, IdentifierForm::Exact, schema).ok()?;
+        let generalised = match self.is_released_generalised(input, &exact)? {
+            true => Some(self.entity_builder.build_input(input, IdentifierForm::Generalised, schema).ok()?),
             false => None,
         };
         Some(CedarInputs { exact, generalised })
     }
 
     /// Whether policy replaces the identifier with a less precise value that exists, such as its /24. `None` if evaluation fails.
-    fn leaves_generalised(&self, input: &DecisionInput, case: &CedarInput) -> Option<bool> {
+    fn is_released_generalised(&self, input: &DecisionInput, case: &CedarInput) -> Option<bool> {
         let coarser = &input.marking.findings.coarser;
-        if !self.generalises || coarser.is_empty() || !input.question.hands_out() {
+        if !self.generalises || coarser.is_empty() || !input.question.discloses_content() {
             return Some(false);
         }
-        let obliging = self.ask(case, OBLIGE, None)?;
-        Some(Obligation::leave_a_form(&self.duties(&reasons(&obliging)), coarser))
+        let obliging = self.run_authorizer(case, OBLIGE, None)?;
+        Some(Obligation::leave_a_form(&self.collect_obligations(&deciding_rule_ids(&obliging)), coarser))
     }
 
-    fn duties(&self, rules: &BTreeSet<&str>) -> BTreeSet<Obligation> {
+    fn collect_obligations(&self, rules: &BTreeSet<&str>) -> BTreeSet<Obligation> {
         rules.iter().filter_map(|id| self.obligations.get(*id).copied()).collect()
     }
 
     /// Returns `None` if any policy fails to evaluate: Cedar skips it, and a skipped `forbid` could release too much.
-    fn ask(&self, case: &CedarInput, action: &str, schema: Option<&Schema>) -> Option<Response> {
-        let rulebook = self.rulebooks.get(action)?;
-        let request = case.request(&rulebook.action, schema).ok()?;
+    fn run_authorizer(&self, case: &CedarInput, action: &str, schema: Option<&Schema>) -> Option<Response> {
+        let rulebook = self.policies_by_action.get(action)?;
+        let request = case.build_request(&rulebook.action, schema).ok()?;
         let response = Authorizer::new().is_authorized(&request, &rulebook.policies, &case.entities);
         let complete = response.diagnostics().errors().next().is_none();
         complete.then_some(response)
     }
 
-    fn refusal(&self, ids: BTreeSet<&str>) -> Decision {
-        Decision { outcome: Outcome::Forbid, rules: self.ranked(ids), obligations: BTreeSet::new() }
+    fn build_denial(&self, ids: BTreeSet<&str>) -> Decision {
+        Decision { outcome: Outcome::Forbid, rules: self.rank_rules(ids), obligations: BTreeSet::new() }
     }
 
-    fn ranked(&self, ids: BTreeSet<&str>) -> Vec<Arc<Rule>> {
+    fn rank_rules(&self, ids: BTreeSet<&str>) -> Vec<Arc<Rule>> {
         let mut rules: Vec<_> = ids.into_iter().filter_map(|id| self.rules.get(id).cloned()).collect();
         rules.sort_by(|a, b| (a.rank, &a.id).cmp(&(b.rank, &b.id)));
         rules
@@ -252,8 +259,8 @@ impl Engine {
     /// embargo and the retention period have ended.
     fn cache_key(&self, input: &DecisionInput) -> [u8; 32] {
         let s = &input.situation;
-        let phase = (embargoed(&input.marking, s), expired(&input.marking, s));
-        let times = self.clock_matters.then_some((s.now, s.object.logged));
+        let phase = (is_embargoed(&input.marking, s), is_expired(&input.marking, s));
+        let times = self.reads_clock.then_some((s.now, s.object.logged));
         let canonical = codec::encode(&(
             (input.question, &input.marking, &input.principal, phase, times),
             (s.lane, s.only, &s.addressed_groups, s.own_country, &s.own_groups, s.own_hub),
@@ -280,7 +287,7 @@ impl Engine {
 
     /// Whether a rule reads the time. If none does, a decision changes only when an embargo or a retention period ends.
     pub fn reads_clock(&self) -> bool {
-        self.clock_matters
+        self.reads_clock
     }
 
     /// The schema in force.
@@ -298,7 +305,7 @@ impl std::fmt::Debug for Engine {
     }
 }
 
-fn reasons(response: &Response) -> BTreeSet<&str> {
+fn deciding_rule_ids(response: &Response) -> BTreeSet<&str> {
     response.diagnostics().reason().map(AsRef::<str>::as_ref).collect()
 }
 

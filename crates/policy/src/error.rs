@@ -92,7 +92,7 @@ impl Diagnostic for EngineError {
 }
 
 impl EngineError {
-    pub(crate) fn cedar(error: impl std::fmt::Display) -> Self {
+    pub(crate) fn from_cedar(error: impl std::fmt::Display) -> Self {
         Self::Input(error.to_string())
     }
 }

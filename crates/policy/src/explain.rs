@@ -52,7 +52,7 @@ pub fn explain(engine: &Engine, table: &ReleaseAudit, recipient: usize) -> Vec<D
     let strips_attribution = released_answers.any(|answer| answer.obligations.contains(&STRIP));
 
     let mut explanations = Vec::new();
-    for (class, units) in units_by_class(table) {
+    for (class, units) in group_units_by_class(table) {
         let Some(answer) = table.answer(class, recipient) else { continue };
         let Some(input) = table.input(class, recipient) else { continue };
         let is_released = released.contains(&class);
@@ -92,7 +92,7 @@ fn explain_rules(engine: &Engine, input: &DecisionInput, rule_ids: &[String]) ->
 }
 
 /// Positions of the units of each marking class.
-pub(crate) fn units_by_class(table: &ReleaseAudit) -> BTreeMap<u32, Vec<u32>> {
+pub(crate) fn group_units_by_class(table: &ReleaseAudit) -> BTreeMap<u32, Vec<u32>> {
     let mut classes: BTreeMap<u32, Vec<u32>> = BTreeMap::new();
     for (unit, class) in (0u32..).zip(table.unit_classes()) {
         classes.entry(class).or_default().push(unit);
@@ -102,9 +102,9 @@ pub(crate) fn units_by_class(table: &ReleaseAudit) -> BTreeMap<u32, Vec<u32>> {
 
 /// The inputs that decided whether a rule applies, with their values. Empty for a rule without a condition.
 pub fn decisive_inputs(engine: &Engine, input: &DecisionInput, rule: &str) -> BTreeMap<String, Value> {
-    let Some((action, policy, cedar_input)) = engine.asked(input, rule) else { return BTreeMap::new() };
-    let Ok(request) = cedar_input.request(action, None) else { return BTreeMap::new() };
-    CedarRequest { request: &request, entities: &cedar_input.entities }.decisive(policy)
+    let Some((action, policy, cedar_input)) = engine.find_policy_and_input(input, rule) else { return BTreeMap::new() };
+    let Ok(request) = cedar_input.build_request(action, None) else { return BTreeMap::new() };
+    CedarRequest { request: &request, entities: &cedar_input.entities }.find_decisive_attributes(policy)
 }
 
 #[cfg(test)]

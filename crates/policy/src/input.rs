@@ -59,7 +59,7 @@ impl PolicyAction {
         [Self::Release, Self::Relay, Self::Admit, Self::Serve, Self::Withdraw, Self::Export, Self::Train, Self::Read];
 
     /// Whether a permit discloses content, so that obligations apply.
-    pub(crate) const fn hands_out(self) -> bool {
+    pub(crate) const fn discloses_content(self) -> bool {
         matches!(self, Self::Release | Self::Serve | Self::Export | Self::Train)
     }
 
@@ -112,13 +112,13 @@ impl DecisionInput {
     /// reveals values to an external service, so it is always decided as for the public.
     pub fn export(marking: MarkingClass, client: Client, surface: ExportSurface, situation: DecisionContext) -> Self {
         let client = if surface == ExportSurface::Enrichment { Client::new(ClientKind::Anyone) } else { client };
-        let situation = situation.towards(ExportDestination::Surface(surface));
+        let situation = situation.with_destination(ExportDestination::Surface(surface));
         Self { question: PolicyAction::Export, marking, principal: Principal::Client(client), situation }
     }
 
     /// The input for exporting to a client's language-model assistant. Rules see the surface `assistant`.
     pub fn export_to_assistant(marking: MarkingClass, client: Client, situation: DecisionContext) -> Self {
-        let situation = situation.towards(ExportDestination::Assistant);
+        let situation = situation.with_destination(ExportDestination::Assistant);
         Self { question: PolicyAction::Export, marking, principal: Principal::Client(client), situation }
     }
 
@@ -148,7 +148,7 @@ impl DecisionInput {
     }
 
     /// Whether the principal's type suits the action, an export has a destination, and enrichment is decided for the public.
-    pub(crate) fn is_sound(&self) -> bool {
+    pub(crate) fn is_well_formed(&self) -> bool {
         match (self.question, &self.principal) {
             (PolicyAction::Release | PolicyAction::Admit | PolicyAction::Withdraw, Principal::Hub(_))
             | (PolicyAction::Relay, Principal::Carrier(_))

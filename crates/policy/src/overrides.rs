@@ -27,7 +27,7 @@ pub struct Overrides {
 impl Overrides {
     /// Reads the operator's overrides from an encoded release record.
     pub fn of_record(record: &[u8]) -> Option<Self> {
-        Some(Interventions::of_record(record)?.overrides()).filter(|overrides| *overrides != Self::default())
+        Some(Interventions::of_record(record)?.to_overrides()).filter(|overrides| *overrides != Self::default())
     }
 }
 
@@ -76,7 +76,7 @@ impl Interventions {
         minicbor::decode::<Extensions>(record).ok()?.interventions
     }
 
-    fn overrides(self) -> Overrides {
+    fn to_overrides(self) -> Overrides {
         let Self { label, distribution, stated_version, user, .. } = self;
         Overrides { label, distribution, stated_version, user }
     }

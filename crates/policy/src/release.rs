@@ -103,7 +103,7 @@ impl RecordedDecision {
     }
 
     /// The obligations that change content.
-    fn changes(&self) -> BTreeSet<Obligation> {
+    fn content_changing_obligations(&self) -> BTreeSet<Obligation> {
         self.obligations.iter().copied().filter(|duty| duty.changes_content()).collect()
     }
 }
@@ -149,12 +149,13 @@ impl ReleaseAudit {
     /// # Errors
     /// The encoding is not canonical or the table is inconsistent; [`ReleaseError::OtherEngine`] for another engine's format.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, ReleaseError> {
-        let audit: Self = codec::decode(bytes, RELEASE_AUDIT_BYTES_MAX).map_err(|error| match engine_of(bytes) {
-            Some(engine) if ![ENGINE_VERSION, HISTORY_ENGINE_VERSION].contains(&engine) => {
-                ReleaseError::OtherEngine(engine.to_owned())
-            }
-            _ => error.into(),
-        })?;
+        let audit: Self =
+            codec::decode(bytes, RELEASE_AUDIT_BYTES_MAX).map_err(|error| match read_engine_version(bytes) {
+                Some(engine) if ![ENGINE_VERSION, HISTORY_ENGINE_VERSION].contains(&engine) => {
+                    ReleaseError::OtherEngine(engine.to_owned())
+                }
+                _ => error.into(),
+            })?;
         audit.check()?;
         Ok(audit)
     }
@@ -216,7 +217,14 @@ impl ReleaseAudit {
             let released: BTreeMap<u32, BTreeSet<Obligation>> = self
                 .released_classes(index)
                 .into_iter()
-                .map(|class| (class, self.answer(class, index).map(RecordedDecision::changes).unwrap_or_default()))
+                .map(|class| {
+                    (
+                        class,
+                        self.answer(class, index)
+                            .map(RecordedDecision::content_changing_obligations)
+                            .unwrap_or_default(),
+                    )
+                })
                 .collect();
             if !released.is_empty() {
                 groups.entry(released).or_default().push(recipient.hub);
@@ -231,33 +239,36 @@ impl ReleaseAudit {
     /// [`ReleaseError::Inconsistent`] for the first check that fails.
     pub fn check(&self) -> Result<(), ReleaseError> {
         let encoded: Vec<Vec<u8>> = self.classes.iter().map(MarkingClass::to_bytes).collect();
-        require(encoded.is_sorted_by(|a, b| a < b), "marking classes must be unique and sorted")?;
+        require_consistent(encoded.is_sorted_by(|a, b| a < b), "marking classes must be unique and sorted")?;
         let are_within_limits = self.classes.iter().all(MarkingClass::is_within_limits);
-        require(are_within_limits, "a marking class exceeds the size limits")?;
+        require_consistent(are_within_limits, "a marking class exceeds the size limits")?;
 
-        require(self.recipients.is_sorted_by(|a, b| a.hub < b.hub), "recipients must be unique and sorted")?;
-        require(self.recipients.len() <= HUBS_MAX, "too many recipients")?;
+        require_consistent(self.recipients.is_sorted_by(|a, b| a.hub < b.hub), "recipients must be unique and sorted")?;
+        require_consistent(self.recipients.len() <= HUBS_MAX, "too many recipients")?;
         let are_flags_consistent =
             self.recipients.iter().all(|recipient| recipient.named == self.named.contains(&recipient.hub));
-        require(are_flags_consistent, "a recipient's `named` flag does not match the list of named hubs")?;
+        require_consistent(are_flags_consistent, "a recipient's `named` flag does not match the list of named hubs")?;
 
         self.check_units()?;
         self.check_situation()?;
 
         let classes = self.classes.len();
         let is_complete = self.decisions.len() == classes * self.recipients.len() && self.relay.len() == classes;
-        require(is_complete, "expected one decision for each marking class and recipient")?;
+        require_consistent(is_complete, "expected one decision for each marking class and recipient")?;
         self.check_answers()
     }
 
     fn check_units(&self) -> Result<(), ReleaseError> {
         let used: BTreeSet<u32> = self.units.iter().map(|run| run.class).collect();
         let uses_all = used.iter().copied().eq(0..u32::try_from(self.classes.len()).unwrap_or(u32::MAX));
-        require(uses_all, "units and marking classes do not match")?;
+        require_consistent(uses_all, "units and marking classes do not match")?;
 
         let canonical = self.units.windows(2).all(|pair| matches!(pair, [a, b] if a.class != b.class));
-        require(canonical && self.units.iter().all(|run| run.count > 0), "`units` has empty or unmerged runs")?;
-        require((1..=ATTRIBUTES_MAX as u64).contains(&self.unit_count()), "number of units out of bounds")
+        require_consistent(
+            canonical && self.units.iter().all(|run| run.count > 0),
+            "`units` has empty or unmerged runs",
+        )?;
+        require_consistent((1..=ATTRIBUTES_MAX as u64).contains(&self.unit_count()), "number of units out of bounds")
     }
 
     /// Checks that the situation is valid for a release of the hub's own object, and matches the table.
@@ -271,27 +282,30 @@ impl ReleaseAudit {
             object: ObjectFacts { kind: object.kind, ..ObjectFacts::default() },
             ..DecisionContext::new(*now, *own_country)
         };
-        require(self.situation == expected, "the decision context is invalid for a release")?;
+        require_consistent(self.situation == expected, "the decision context is invalid for a release")?;
 
         let container = self.container_class().and_then(|class| self.classes.get(class as usize));
         let is_flag_consistent = container.is_some_and(|container| container.exercise == *exercise);
-        require(is_flag_consistent, "the exercise flag does not match the container's marking")
+        require_consistent(is_flag_consistent, "the exercise flag does not match the container's marking")
     }
 
     fn check_answers(&self) -> Result<(), ReleaseError> {
         let mut next = 0;
         for answer in &self.decisions {
-            require(*answer <= next, "the entries of `answers` are not in order of first use")?;
+            require_consistent(*answer <= next, "the entries of `answers` are not in order of first use")?;
             next += u32::from(*answer == next);
         }
 
-        require(usize::try_from(next).ok() == Some(self.answers.len()), "`answers` has an unused entry")?;
-        require(BTreeSet::from_iter(&self.answers).len() == self.answers.len(), "`answers` contains a duplicate")
+        require_consistent(usize::try_from(next).ok() == Some(self.answers.len()), "`answers` has an unused entry")?;
+        require_consistent(
+            BTreeSet::from_iter(&self.answers).len() == self.answers.len(),
+            "`answers` contains a duplicate",
+        )
     }
 }
 
 /// Reads only the engine version, which is the first field in every version of the format.
-fn engine_of(bytes: &[u8]) -> Option<&str> {
+fn read_engine_version(bytes: &[u8]) -> Option<&str> {
     let mut decoder = Decoder::new(bytes);
     decoder.map().ok()?;
     let first_key = decoder.u8().ok()?;
@@ -301,7 +315,7 @@ fn engine_of(bytes: &[u8]) -> Option<&str> {
     decoder.str().ok()
 }
 
-fn require(holds: bool, fault: &'static str) -> Result<(), ReleaseError> {
+fn require_consistent(holds: bool, fault: &'static str) -> Result<(), ReleaseError> {
     if holds { Ok(()) } else { Err(ReleaseError::Inconsistent(fault)) }
 }
 

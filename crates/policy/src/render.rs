@@ -93,9 +93,9 @@ pub fn to_json(plan: &ReleasePlan) -> PlanJson {
     PlanJson {
         object: plan.object.hyphenated(),
         version: plan.version.0,
-        units: plan.units.iter().enumerate().map(unit_json).collect(),
-        views: plan.views.iter().map(view_json).collect(),
-        hubs: plan.hubs.iter().map(hub_json).collect(),
+        units: plan.units.iter().enumerate().map(unit_to_json).collect(),
+        views: plan.views.iter().map(view_to_json).collect(),
+        hubs: plan.hubs.iter().map(hub_to_json).collect(),
     }
 }
 
@@ -115,7 +115,7 @@ pub fn to_text(plan: &ReleasePlan) -> String {
     );
 
     for hub in &plan.hubs {
-        hub_text(&mut out, plan, hub);
+        write_hub_section(&mut out, plan, hub);
     }
     if plan.releases_nothing() {
         let _ = writeln!(out, "\nnothing is released\nhint: address hubs with --to or --group");
@@ -134,20 +134,21 @@ pub fn kind_name(kind: UnitKind) -> &'static str {
     }
 }
 
-fn hub_text(out: &mut String, plan: &ReleasePlan, hub: &HubPlan) {
+fn write_hub_section(out: &mut String, plan: &ReleasePlan, hub: &HubPlan) {
     let total = plan.units.len();
     let HubPlan { country, domain, released, .. } = hub;
-    let _ = writeln!(out, "\n{country} {domain} gets {} of {total} units{}", released.len(), how(plan, hub));
+    let _ =
+        writeln!(out, "\n{country} {domain} gets {} of {total} units{}", released.len(), describe_delivery(plan, hub));
     if !released.is_empty() {
-        let _ = writeln!(out, "  goes {:>5}  {}", released.len(), types(plan, released));
+        let _ = writeln!(out, "  goes {:>5}  {}", released.len(), format_units_by_type(plan, released));
     }
-    for held in held_by_rule(hub) {
+    for held in group_held_by_rule(hub) {
         let _ = writeln!(out, "  held {:>5}  {}: {}", held.units.len(), held.rule.id, held.rule.words);
-        let _ = writeln!(out, "              {}", types(plan, &held.units));
+        let _ = writeln!(out, "              {}", format_units_by_type(plan, &held.units));
     }
 }
 
-fn how(plan: &ReleasePlan, hub: &HubPlan) -> String {
+fn describe_delivery(plan: &ReleasePlan, hub: &HubPlan) -> String {
     let Some(index) = hub.view else { return String::new() };
     let Some(view) = plan.views.get(index) else { return String::new() };
     let number = index + 1;
@@ -166,7 +167,7 @@ fn how(plan: &ReleasePlan, hub: &HubPlan) -> String {
 }
 
 /// Formats units as `3 ip-dst (#1-3), 1 url (#7)`. The container has position 0.
-fn types(plan: &ReleasePlan, units: &[u32]) -> String {
+fn format_units_by_type(plan: &ReleasePlan, units: &[u32]) -> String {
     let mut by_type: BTreeMap<(UnitKind, &str), Vec<u32>> = BTreeMap::new();
     for index in units {
         if let Some(PlannedUnit { kind, type_name, .. }) = plan.units.get(*index as usize) {
@@ -175,14 +176,14 @@ fn types(plan: &ReleasePlan, units: &[u32]) -> String {
     }
 
     let parts = by_type.iter().map(|((kind, name), units)| match kind {
-        UnitKind::Container => format!("the container (#{})", ranges(units)),
-        UnitKind::Attribute => format!("{} {name} (#{})", units.len(), ranges(units)),
-        kind => format!("{} {} {name} (#{})", units.len(), kind_name(*kind), ranges(units)),
+        UnitKind::Container => format!("the container (#{})", format_ranges(units)),
+        UnitKind::Attribute => format!("{} {name} (#{})", units.len(), format_ranges(units)),
+        kind => format!("{} {} {name} (#{})", units.len(), kind_name(*kind), format_ranges(units)),
     });
     parts.collect::<Vec<_>>().join(", ")
 }
 
-fn ranges(units: &[u32]) -> String {
+fn format_ranges(units: &[u32]) -> String {
     let ranges = units.chunk_by(|a, b| a + 1 == *b).map(|run| match run {
         [first, .., last] => format!("{first}-{last}"),
         single => single.iter().map(u32::to_string).collect(),
@@ -191,7 +192,7 @@ fn ranges(units: &[u32]) -> String {
 }
 
 /// Groups a hub's withheld units by their first deciding rule, ordered by rank.
-fn held_by_rule(hub: &HubPlan) -> Vec<HeldJson> {
+fn group_held_by_rule(hub: &HubPlan) -> Vec<HeldJson> {
     let mut by_rule: BTreeMap<(u32, &str), HeldJson> = BTreeMap::new();
     for held in hub.held.iter() {
         let Some((first, others)) = held.rules.split_first() else { continue };
@@ -209,7 +210,7 @@ fn held_by_rule(hub: &HubPlan) -> Vec<HeldJson> {
     held
 }
 
-fn unit_json((unit, planned): (usize, &PlannedUnit)) -> UnitJson {
+fn unit_to_json((unit, planned): (usize, &PlannedUnit)) -> UnitJson {
     UnitJson {
         unit,
         kind: kind_name(planned.kind),
@@ -220,7 +221,7 @@ fn unit_json((unit, planned): (usize, &PlannedUnit)) -> UnitJson {
     }
 }
 
-fn view_json(view: &crate::plan::PlannedView) -> ViewJson {
+fn view_to_json(view: &crate::plan::PlannedView) -> ViewJson {
     ViewJson {
         hubs: view.hubs.iter().map(ToString::to_string).collect(),
         carriage: match view.carriage {
@@ -234,13 +235,13 @@ fn view_json(view: &crate::plan::PlannedView) -> ViewJson {
     }
 }
 
-fn hub_json(hub: &HubPlan) -> HubJson {
+fn hub_to_json(hub: &HubPlan) -> HubJson {
     HubJson {
         hub: hub.hub.to_string(),
         country: hub.country.to_string(),
         domain: hub.domain.clone(),
         view: hub.view,
         released: hub.released.to_vec(),
-        held: held_by_rule(hub),
+        held: group_held_by_rule(hub),
     }
 }

@@ -24,7 +24,8 @@ struct Evaluator {
 }
 
 /// Every released engine, oldest first. Entries are never removed.
-const EVALUATORS: &[Evaluator] = &[Evaluator { name: "cedar-policy/4.14 cresset-policy/3", replay: replay_current }];
+const EVALUATORS: &[Evaluator] =
+    &[Evaluator { name: "cedar-policy/4.14 cresset-policy/3", replay: replay_with_current_engine }];
 
 /// Names of the engines whose decisions this program replays, oldest first.
 pub fn engine_versions() -> impl Iterator<Item = &'static str> {
@@ -123,18 +124,18 @@ pub fn replay(audit: &ReleaseAudit, bundles: &BundleSet) -> ReplayResult {
 }
 
 /// [`replay`] with the evaluator that hubs use today.
-fn replay_current(audit: &ReleaseAudit, bundles: &BundleSet) -> ReplayResult {
+fn replay_with_current_engine(audit: &ReleaseAudit, bundles: &BundleSet) -> ReplayResult {
     match bundles.engine(&audit.bundles) {
         Ok(engine) if engine.schema_digest() != audit.schema => {
             ReplayResult::Malformed { reason: "the schema digest does not match the bundles".to_owned() }
         }
-        Ok(engine) => replay_with(audit, &engine),
+        Ok(engine) => replay_decisions(audit, &engine),
         Err(reason) => ReplayResult::NotReplayed { reason },
     }
 }
 
 /// Evaluates every logged decision again with `engine`, and reports the first that comes out differently.
-fn replay_with(audit: &ReleaseAudit, engine: &Engine) -> ReplayResult {
+fn replay_decisions(audit: &ReleaseAudit, engine: &Engine) -> ReplayResult {
     let mut decisions = 0;
     for (class, marking) in (0u32..).zip(&audit.classes) {
         for (index, recipient) in audit.recipients.iter().enumerate() {

@@ -37,7 +37,7 @@ impl PolicySourceText {
         if files.is_empty() {
             return Err(SourceError::Empty { path: path.to_owned() });
         }
-        files.iter().try_for_each(|file| source.add(file))?;
+        files.iter().try_for_each(|file| source.append_file(file))?;
         Ok(source)
     }
 
@@ -52,14 +52,14 @@ impl PolicySourceText {
     }
 
     /// Maps a line of the concatenated text to its file and line. Lines count from 1.
-    pub(crate) fn file_at(&self, line: usize) -> (&Path, usize) {
+    pub(crate) fn locate_line(&self, line: usize) -> (&Path, usize) {
         match self.files.iter().rev().find(|(lines_before, _)| *lines_before < line) {
             Some((lines_before, path)) => (path, line - lines_before),
             None => (Path::new(""), line),
         }
     }
 
-    fn add(&mut self, path: &Path) -> Result<(), SourceError> {
+    fn append_file(&mut self, path: &Path) -> Result<(), SourceError> {
         let read_error = |source| SourceError::Read { path: path.to_owned(), source };
         let bytes_left = SOURCE_BYTES_MAX - self.text.len();
         let mut text = String::new();
@@ -143,7 +143,7 @@ mod tests {
         let source = PolicySourceText::read(directory.path()).unwrap();
         assert_eq!(source.text(), "a1\nb1\nb2\n");
         let name = |line| {
-            let (path, line) = source.file_at(line);
+            let (path, line) = source.locate_line(line);
             (path.file_name().unwrap().to_str().unwrap(), line)
         };
         assert_eq!([name(1), name(2), name(3)], [("a.cedar", 1), ("b.cedar", 1), ("b.cedar", 2)]);

@@ -11,8 +11,8 @@ pub(crate) struct Statement<'a> {
 }
 
 /// Returns each statement, and any text after the last `;`.
-pub(crate) fn statements(text: &str) -> Vec<Statement<'_>> {
-    let bare = without_quotes_and_comments(text);
+pub(crate) fn split_statements(text: &str) -> Vec<Statement<'_>> {
+    let bare = mask_strings_and_comments(text);
     let mut statements = Vec::new();
     let mut from = 0;
     for end in bare.match_indices(';').map(|(at, _)| at + 1).chain([bare.len()]) {
@@ -31,7 +31,7 @@ pub(crate) fn statements(text: &str) -> Vec<Statement<'_>> {
 
 /// Replaces each byte of a comment or a string literal with a space, so that offsets into the result also fit
 /// `text`.
-pub(crate) fn without_quotes_and_comments(text: &str) -> String {
+pub(crate) fn mask_strings_and_comments(text: &str) -> String {
     #[derive(PartialEq)]
     enum LexerState {
         Code,
@@ -76,8 +76,8 @@ mod tests {
     fn a_semicolon_in_quotes_or_comments_ends_nothing() {
         let first = "@id(\"a\") @words(\"x; \\\"permit\\\" ü\")\nforbid (x);";
         let text = format!("// one; forbid\n{first} // two;\n permit (y)");
-        let found: Vec<_> = statements(&text).iter().map(|one| (one.text, &text[one.effect..][..10])).collect();
+        let found: Vec<_> = split_statements(&text).iter().map(|one| (one.text, &text[one.effect..][..10])).collect();
         assert_eq!(found, [(first, "forbid (x)"), ("permit (y)", "permit (y)")]);
-        assert!(statements("// nothing;\n").is_empty());
+        assert!(split_statements("// nothing;\n").is_empty());
     }
 }

@@ -8,7 +8,7 @@ use cresset_protocol::membership::roster::HubStatus;
 use cresset_protocol::object::marking::{HeldReason, IdentifierRole, Tlp};
 
 use crate::engine::Engine;
-use crate::explain::units_by_class;
+use crate::explain::group_units_by_class;
 use crate::input::{DecisionContext, DecisionInput, HubPrincipal, MarkingClass, Principal};
 use crate::release::ReleaseAudit;
 
@@ -93,13 +93,13 @@ pub fn why_not(
     let container = table.container_class().and_then(|class| table.input(class, recipient));
 
     let mut suggestions = Vec::new();
-    for (class, units) in units_by_class(table).into_iter().filter(|(class, _)| !released.contains(class)) {
+    for (class, units) in group_units_by_class(table).into_iter().filter(|(class, _)| !released.contains(class)) {
         let Some(input) = table.input(class, recipient) else { continue };
 
         // A unit is released only with its container, so the changes must permit both.
         let mut inputs: Vec<DecisionInput> = container.iter().filter(|other| **other != input).cloned().collect();
         inputs.push(input);
-        suggestions.push(ReleaseSuggestions { units, ways: ways(engine, &inputs, groups, budget) });
+        suggestions.push(ReleaseSuggestions { units, ways: find_minimal_change_sets(engine, &inputs, groups, budget) });
     }
 
     suggestions.sort_by(|a, b| a.units.cmp(&b.units));
@@ -107,19 +107,20 @@ pub fn why_not(
 }
 
 /// Finds the smallest sets of changes under which policy permits all `inputs`. Stops early when `budget` is spent.
-fn ways(
+fn find_minimal_change_sets(
     engine: &Engine,
     inputs: &[DecisionInput],
     groups: &BTreeSet<GroupId>,
     budget: &mut SuggestionBudget,
 ) -> Vec<Vec<SuggestedChange>> {
     // The set removes duplicates, and sorts the changes from least to most effort.
-    let distinct: BTreeSet<SuggestedChange> = inputs.iter().flat_map(|input| candidates(input, groups)).collect();
+    let distinct: BTreeSet<SuggestedChange> =
+        inputs.iter().flat_map(|input| list_candidate_changes(input, groups)).collect();
     let sorted_changes: Vec<SuggestedChange> = distinct.into_iter().collect();
 
     let mut solutions: Vec<Vec<SuggestedChange>> = Vec::new();
     for size in 1..=CHANGES_MAX {
-        for changes in combinations(&sorted_changes, size) {
+        for changes in list_combinations(&sorted_changes, size) {
             if solutions.len() == WAYS_MAX || budget.are_used_up() {
                 return solutions;
             }
@@ -130,7 +131,7 @@ fn ways(
             }
 
             budget.0 -= 1;
-            if inputs.iter().all(|input| engine.evaluate(&changed(input, &changes)).is_permit()) {
+            if inputs.iter().all(|input| engine.evaluate(&apply_changes(input, &changes)).is_permit()) {
                 solutions.push(changes);
             }
         }
@@ -145,7 +146,7 @@ fn has_kind(way: &[SuggestedChange], change: &SuggestedChange) -> bool {
 }
 
 /// Every choice of `size` items, in order, without two of one kind.
-fn combinations(items: &[SuggestedChange], size: usize) -> Vec<Vec<SuggestedChange>> {
+fn list_combinations(items: &[SuggestedChange], size: usize) -> Vec<Vec<SuggestedChange>> {
     if size == 0 {
         return vec![Vec::new()];
     }
@@ -153,7 +154,7 @@ fn combinations(items: &[SuggestedChange], size: usize) -> Vec<Vec<SuggestedChan
     let mut all = Vec::new();
     for (number, first) in items.iter().enumerate() {
         let rest = items.get(number + 1..).unwrap_or_default();
-        let others = combinations(rest, size - 1).into_iter().filter(|others| !has_kind(others, first));
+        let others = list_combinations(rest, size - 1).into_iter().filter(|others| !has_kind(others, first));
         all.extend(others.map(|others| [vec![first.clone()], others].concat()));
     }
     all
@@ -161,7 +162,7 @@ fn combinations(items: &[SuggestedChange], size: usize) -> Vec<Vec<SuggestedChan
 
 /// Lists the changes that could turn a denied release into a permitted one, in no particular order. `groups` are
 /// the recipient's sharing groups.
-fn candidates(input: &DecisionInput, groups: &BTreeSet<GroupId>) -> Vec<SuggestedChange> {
+fn list_candidate_changes(input: &DecisionInput, groups: &BTreeSet<GroupId>) -> Vec<SuggestedChange> {
     let DecisionInput { principal: Principal::Hub(hub), marking, situation, .. } = input else { return Vec::new() };
     let mut changes = list_marking_changes(marking, hub, situation);
 
@@ -238,7 +239,7 @@ fn list_marking_changes(
     changes
 }
 
-fn changed(input: &DecisionInput, changes: &[SuggestedChange]) -> DecisionInput {
+fn apply_changes(input: &DecisionInput, changes: &[SuggestedChange]) -> DecisionInput {
     let mut input = input.clone();
     changes.iter().for_each(|change| change.apply(&mut input));
     input

@@ -91,7 +91,7 @@ pub fn decode<T: Encode<()> + for<'b> Decode<'b, ()>>(bytes: &[u8], bytes_max: u
 
 /// Fast path: decodes a prefix of `bytes` and returns the value with its length, if [`encode`] reproduces that prefix exactly,
 /// which proves it canonical. On `None`, fall back to [`decode`].
-pub(crate) fn decode_front<T: Encode<()> + for<'b> Decode<'b, ()>>(bytes: &[u8]) -> Option<(T, usize)> {
+pub(crate) fn decode_prefix<T: Encode<()> + for<'b> Decode<'b, ()>>(bytes: &[u8]) -> Option<(T, usize)> {
     let value = minicbor::decode(bytes).ok()?;
     let mut expected = ComparingWriter(bytes);
     minicbor::encode(&value, &mut expected).ok()?;
@@ -153,7 +153,7 @@ pub fn bytes_head(bytes: &[u8]) -> Option<(u64, usize)> {
 /// # Errors
 /// The first violation of the profile, with its offset.
 pub fn check_canonical(bytes: &[u8]) -> Result<(), CodecError> {
-    CborValidator::finds_extensions(bytes).map(drop)
+    CborValidator::validate_and_detect_extensions(bytes).map(drop)
 }
 
 /// Splits a map into its encoded values by key, extensions included.
@@ -190,10 +190,10 @@ pub fn encode_map_entries(entries: &BTreeMap<u64, &[u8]>) -> Vec<u8> {
 ///
 /// # Errors
 /// As [`check_canonical`]. Fails at the first invalid byte, so the caller need not read the rest.
-pub(crate) fn item_end(bytes: &[u8]) -> Result<Option<usize>, CodecError> {
+pub(crate) fn find_item_end(bytes: &[u8]) -> Result<Option<usize>, CodecError> {
     let mut walker = CborValidator::new(bytes, None);
-    match walker.item(0, true) {
-        Ok(()) => Ok(Some(walker.at)),
+    match walker.validate_item(0, true) {
+        Ok(()) => Ok(Some(walker.offset)),
         Err(CodecError::NotCanonical { fault: CanonicalViolation::Truncated, .. }) => Ok(None),
         Err(error) => Err(error),
     }
@@ -278,17 +278,17 @@ pub enum CanonicalViolation {
 
 /// Validates one item and returns it without extension entries. Copies only if there are any.
 fn check_and_strip_extensions(bytes: &[u8]) -> Result<Cow<'_, [u8]>, CodecError> {
-    if !CborValidator::finds_extensions(bytes)? {
+    if !CborValidator::validate_and_detect_extensions(bytes)? {
         return Ok(Cow::Borrowed(bytes));
     }
     let mut walker = CborValidator::new(bytes, Some(Vec::with_capacity(bytes.len())));
-    walker.item(0, true)?;
+    walker.validate_item(0, true)?;
     Ok(Cow::Owned(walker.out.unwrap_or_default()))
 }
 
 struct CborValidator<'a> {
     input: &'a [u8],
-    at: usize,
+    offset: usize,
     items: usize,
     has_extensions: bool,
     /// The input without extension entries, if the caller requested a copy.
@@ -307,15 +307,15 @@ const SIMPLE_FALSE_TRUE_NULL: std::ops::RangeInclusive<u8> = 20..=22;
 
 impl<'a> CborValidator<'a> {
     fn new(input: &'a [u8], out: Option<Vec<u8>>) -> Self {
-        Self { input, at: 0, items: 0, has_extensions: false, out }
+        Self { input, offset: 0, items: 0, has_extensions: false, out }
     }
 
     /// Validates that `bytes` is exactly one item, and returns whether it has extension entries.
-    fn finds_extensions(bytes: &'a [u8]) -> Result<bool, CodecError> {
+    fn validate_and_detect_extensions(bytes: &'a [u8]) -> Result<bool, CodecError> {
         let mut walker = Self::new(bytes, None);
-        walker.item(0, true)?;
-        if walker.at != bytes.len() {
-            return Err(walker.fault(CanonicalViolation::TrailingBytes));
+        walker.validate_item(0, true)?;
+        if walker.offset != bytes.len() {
+            return Err(walker.violation_error(CanonicalViolation::TrailingBytes));
         }
         Ok(walker.has_extensions)
     }
@@ -323,34 +323,34 @@ impl<'a> CborValidator<'a> {
     /// Checks that the next CBOR item, with everything nested in it, is canonical and within the limits.
     ///
     /// If `keep` is set and the caller asked for a copy, the item is also appended to the output.
-    fn item(&mut self, depth: usize, keep: bool) -> Result<(), CodecError> {
+    fn validate_item(&mut self, depth: usize, keep: bool) -> Result<(), CodecError> {
         // The depth includes the outermost item and the innermost scalar.
         if depth >= NESTING_DEPTH_MAX {
-            return Err(self.fault(CanonicalViolation::Depth));
+            return Err(self.violation_error(CanonicalViolation::Depth));
         }
         self.items += 1;
         if self.items > CBOR_ITEMS_MAX {
-            return Err(self.fault(CanonicalViolation::Items));
+            return Err(self.violation_error(CanonicalViolation::Items));
         }
 
-        let start = self.at;
-        let (major, argument) = self.head()?;
+        let start = self.offset;
+        let (major, argument) = self.read_head()?;
         match major {
             MAJOR_BYTES | MAJOR_TEXT => {
-                let body = self.take(argument)?;
+                let body = self.read_bytes(argument)?;
                 if major == MAJOR_TEXT && std::str::from_utf8(body).is_err() {
-                    return Err(self.fault(CanonicalViolation::Utf8));
+                    return Err(self.violation_error(CanonicalViolation::Utf8));
                 }
                 self.copy_from(start, keep);
             }
             MAJOR_ARRAY => {
                 self.copy_from(start, keep);
                 for _ in 0..argument {
-                    self.item(depth + 1, keep)?;
+                    self.validate_item(depth + 1, keep)?;
                 }
             }
-            MAJOR_MAP => self.map(argument, depth, keep)?,
-            MAJOR_TAG => return Err(self.fault(CanonicalViolation::Tag)),
+            MAJOR_MAP => self.validate_map(argument, depth, keep)?,
+            MAJOR_TAG => return Err(self.violation_error(CanonicalViolation::Tag)),
             // Integers and simple values consist of their head.
             _ => self.copy_from(start, keep),
         }
@@ -363,20 +363,20 @@ impl<'a> CborValidator<'a> {
     ///
     /// If `keep` is set and the caller asked for a copy, the map is appended to the output without its extension
     /// entries.
-    fn map(&mut self, entries: u64, depth: usize, keep: bool) -> Result<(), CodecError> {
+    fn validate_map(&mut self, entries: u64, depth: usize, keep: bool) -> Result<(), CodecError> {
         // The map's length must exclude stripped entries, so collect the entries before writing it.
         let earlier_output = self.out.as_mut().map(std::mem::take);
         let mut copied_count = 0u64;
 
         let mut last_key = None;
         for _ in 0..entries {
-            let key_start = self.at;
-            let (major, key) = self.head()?;
+            let key_start = self.offset;
+            let (major, key) = self.read_head()?;
             if major != MAJOR_UNSIGNED {
-                return Err(self.fault(CanonicalViolation::KeyType));
+                return Err(self.violation_error(CanonicalViolation::KeyType));
             }
             if last_key.is_some_and(|last| last >= key) {
-                return Err(self.fault(CanonicalViolation::KeyOrder));
+                return Err(self.violation_error(CanonicalViolation::KeyOrder));
             }
             last_key = Some(key);
 
@@ -384,7 +384,7 @@ impl<'a> CborValidator<'a> {
             let keep_entry = keep && key < EXTENSION_KEY_MIN;
             self.has_extensions |= !keep_entry;
             self.copy_from(key_start, keep_entry);
-            self.item(depth + 1, keep_entry)?;
+            self.validate_item(depth + 1, keep_entry)?;
             copied_count += u64::from(keep_entry);
         }
 
@@ -401,30 +401,30 @@ impl<'a> CborValidator<'a> {
 
     /// Reads the head of a CBOR item (RFC 8949 section 3), and returns its major type and argument. The argument of
     /// a simple value is that value.
-    fn head(&mut self) -> Result<(u8, u64), CodecError> {
-        let first = *self.input.get(self.at).ok_or_else(|| self.fault(CanonicalViolation::Truncated))?;
+    fn read_head(&mut self) -> Result<(u8, u64), CodecError> {
+        let first = *self.input.get(self.offset).ok_or_else(|| self.violation_error(CanonicalViolation::Truncated))?;
         let major = first >> 5;
         let info = first & 0x1f;
 
         // Of the simple values and floats, only `false`, `true` and `null` are allowed.
         if major == MAJOR_SIMPLE {
             if SIMPLE_FALSE_TRUE_NULL.contains(&info) {
-                self.at += 1;
+                self.offset += 1;
                 return Ok((major, u64::from(info)));
             }
             let fault =
                 if info == INFO_INDEFINITE { CanonicalViolation::Indefinite } else { CanonicalViolation::Simple };
-            return Err(self.fault(fault));
+            return Err(self.violation_error(fault));
         }
 
         // A small argument is part of the first byte. A larger one follows in 1, 2, 4 or 8 big-endian bytes.
         let width = match info {
             0..=23 => 0,
             24..=27 => 1usize << (info - 24),
-            INFO_INDEFINITE => return Err(self.fault(CanonicalViolation::Indefinite)),
-            _ => return Err(self.fault(CanonicalViolation::Reserved)),
+            INFO_INDEFINITE => return Err(self.violation_error(CanonicalViolation::Indefinite)),
+            _ => return Err(self.violation_error(CanonicalViolation::Reserved)),
         };
-        let start = self.at + 1;
+        let start = self.offset + 1;
         let Some(argument_bytes) = self.input.get(start..start + width) else {
             return Err(CodecError::NotCanonical { offset: start, fault: CanonicalViolation::Truncated });
         };
@@ -435,32 +435,32 @@ impl<'a> CborValidator<'a> {
 
         // Only the shortest form is accepted, so that each value has one encoding.
         if 1 + width != head_bytes(argument) {
-            return Err(self.fault(CanonicalViolation::NotShortest));
+            return Err(self.violation_error(CanonicalViolation::NotShortest));
         }
 
-        self.at += 1 + width;
+        self.offset += 1 + width;
         Ok((major, argument))
     }
 
-    fn take(&mut self, len: u64) -> Result<&[u8], CodecError> {
-        let end = usize::try_from(len).ok().and_then(|len| self.at.checked_add(len));
-        let body = end.and_then(|end| self.input.get(self.at..end));
-        let body = body.ok_or_else(|| self.fault(CanonicalViolation::Truncated))?;
-        self.at += body.len();
+    fn read_bytes(&mut self, len: u64) -> Result<&[u8], CodecError> {
+        let end = usize::try_from(len).ok().and_then(|len| self.offset.checked_add(len));
+        let body = end.and_then(|end| self.input.get(self.offset..end));
+        let body = body.ok_or_else(|| self.violation_error(CanonicalViolation::Truncated))?;
+        self.offset += body.len();
         Ok(body)
     }
 
     fn copy_from(&mut self, start: usize, keep: bool) {
         if keep
             && let Some(out) = &mut self.out
-            && let Some(bytes) = self.input.get(start..self.at)
+            && let Some(bytes) = self.input.get(start..self.offset)
         {
             out.extend_from_slice(bytes);
         }
     }
 
-    fn fault(&self, fault: CanonicalViolation) -> CodecError {
-        CodecError::NotCanonical { offset: self.at, fault }
+    fn violation_error(&self, fault: CanonicalViolation) -> CodecError {
+        CodecError::NotCanonical { offset: self.offset, fault }
     }
 }
 

@@ -45,14 +45,14 @@ impl Store {
     /// Missing data keys, or an I/O or database error. The card may then have to be sent again.
     pub fn put_contacts(&self, hub: &HubId, issued: UnixSeconds, now: UnixSeconds, card: &[u8]) -> Result<bool> {
         let _commit = self.db.lock_commit();
-        let stored: Option<ContactsRow> = self.db.get_row(Cf::Contact, Key::hub(hub))?;
+        let stored: Option<ContactsRow> = self.db.get_row(Cf::Contact, Key::from_hub(hub))?;
         let latest = now.0.saturating_add(CLOCK_SKEW_SECONDS_MAX);
         if stored.as_ref().is_some_and(|stored| stored.issued >= issued && stored.issued.0 <= latest) {
             return Ok(false);
         }
 
         self.destroy_contacts(hub, stored.as_ref())?;
-        let context = context(hub);
+        let context = encryption_context(hub);
         let sealed = self.keys.data_keys()?.encrypt(&[(context.as_slice(), card)])?;
         let (id, ciphertext) = sealed.into_iter().next().ok_or(StoreError::Inconsistent { what: "contact" })?;
         self.put_contacts_row(hub, &ContactsRow { issued, data_key: Some(id), ciphertext })?;
@@ -66,7 +66,7 @@ impl Store {
             let (key, value) = row?;
             let hub = HubId::try_from(&*key).map_err(|_| StoreError::Inconsistent { what: "contact" })?;
             let stored: ContactsRow = decode_row(Cf::Contact, &value)?;
-            cards.extend(self.open_contacts(&hub, &stored)?.map(|card| StoredContacts {
+            cards.extend(self.decrypt_contacts(&hub, &stored)?.map(|card| StoredContacts {
                 hub,
                 issued: stored.issued,
                 card,
@@ -81,7 +81,7 @@ impl Store {
     /// I/O errors; the call can be repeated.
     pub fn erase_contacts(&self, hub: &HubId) -> Result<()> {
         let _commit = self.db.lock_commit();
-        let Some(stored) = self.db.get_row::<ContactsRow>(Cf::Contact, Key::hub(hub))? else { return Ok(()) };
+        let Some(stored) = self.db.get_row::<ContactsRow>(Cf::Contact, Key::from_hub(hub))? else { return Ok(()) };
         if stored.data_key.is_none() {
             return Ok(());
         }
@@ -89,25 +89,27 @@ impl Store {
         self.put_contacts_row(hub, &ContactsRow { issued: stored.issued, data_key: None, ciphertext: Vec::new() })
     }
 
-    fn open_contacts(&self, hub: &HubId, stored: &ContactsRow) -> Result<Option<Zeroizing<Vec<u8>>>> {
+    fn decrypt_contacts(&self, hub: &HubId, stored: &ContactsRow) -> Result<Option<Zeroizing<Vec<u8>>>> {
         let Some(id) = stored.data_key else { return Ok(None) };
-        self.keys.data_keys()?.decrypt_own(id, &context(hub), &stored.ciphertext)
+        self.keys.data_keys()?.decrypt_own(id, &encryption_context(hub), &stored.ciphertext)
     }
 
     fn destroy_contacts(&self, hub: &HubId, stored: Option<&ContactsRow>) -> Result<()> {
         match stored.and_then(|stored| stored.data_key.map(|id| (id, stored))) {
-            Some((id, stored)) if self.open_contacts(hub, stored)?.is_some() => self.keys.data_keys()?.destroy(&[id]),
+            Some((id, stored)) if self.decrypt_contacts(hub, stored)?.is_some() => {
+                self.keys.data_keys()?.destroy(&[id])
+            }
             _ => Ok(()),
         }
     }
 
     fn put_contacts_row(&self, hub: &HubId, row: &ContactsRow) -> Result<()> {
-        self.db.write(|batch| batch.put_row(Cf::Contact, Key::hub(hub), row))?;
+        self.db.write(|batch| batch.put_row(Cf::Contact, Key::from_hub(hub), row))?;
         self.db.compact(Cf::Contact, hub.as_bytes());
         Ok(())
     }
 }
 
-fn context(hub: &HubId) -> Vec<u8> {
+fn encryption_context(hub: &HubId) -> Vec<u8> {
     AT_REST.message(&[b"contacts", hub.as_bytes()])
 }

@@ -26,7 +26,7 @@ impl Cursors {
         self.observer.get_or_init(|| Box::new(observer));
     }
 
-    pub(crate) fn notify(&self, name: &str) {
+    pub(crate) fn notify_observer(&self, name: &str) {
         if let Some(observer) = self.observer.get() {
             observer(name);
         }
@@ -35,12 +35,12 @@ impl Cursors {
     /// Sets a cursor. Not synced, because the work it tracks is repeatable. Values under `private/` are encrypted.
     pub fn set_cursor(&self, name: &str, value: &[u8]) -> Result<()> {
         let value = self.keys.seal_row(Cf::Cursor, name, value)?;
-        self.db.write_unsynced(|batch| batch.put(Cf::Cursor, name, value)).inspect(|()| self.notify(name))
+        self.db.write_unsynced(|batch| batch.put(Cf::Cursor, name, value)).inspect(|()| self.notify_observer(name))
     }
 
     /// Deletes a cursor. Not synced.
     pub fn remove_cursor(&self, name: &str) -> Result<()> {
-        self.db.write_unsynced(|batch| batch.delete(Cf::Cursor, name)).inspect(|()| self.notify(name))
+        self.db.write_unsynced(|batch| batch.delete(Cf::Cursor, name)).inspect(|()| self.notify_observer(name))
     }
 
     /// Reads a cursor.
@@ -83,7 +83,7 @@ impl Cursors {
             names.push(name);
         }
         batch.commit()?;
-        names.iter().for_each(|name| self.notify(name));
+        names.iter().for_each(|name| self.notify_observer(name));
         Ok(())
     }
 }

@@ -21,14 +21,14 @@ use cresset_protocol::codec;
 
 use crate::error::{PostgresError, Result, StoreError};
 use crate::postgres::Databases;
-use crate::schema::{Cf, last_number};
+use crate::schema::{Cf, parse_trailing_number};
 use options::CommitMode;
 
-pub(crate) use batch::{Batch, ChangePosition, next_number, next_numbers};
+pub(crate) use batch::{Batch, ChangePosition, reserve_number, reserve_numbers};
 pub(crate) use chunk_rows::ChunkUsage;
 use counts::Counters;
 pub use counts::StoreCounts;
-use embedded::{RocksBackend, classify};
+use embedded::{RocksBackend, classify_error};
 pub(crate) use file_repair::{FileRepairOutcome, UnreadableRange, repair_db_files};
 pub(crate) use lock::StoreLock;
 pub(crate) use migration_marker::{MOVE_KEY, MigrationMarker};
@@ -38,7 +38,7 @@ pub use prefetch::Prefetch;
 pub use problems::StorageProblem;
 use problems::StorageProblemTracker;
 pub(crate) use ranges::{KeyRange, Rows};
-pub(crate) use stored_bytes::{StoredBytes, owner};
+pub(crate) use stored_bytes::{StoredBytes, split_large_key};
 
 /// Largest row that decoding accepts; everything larger is stored as raw bytes.
 const ROW_BYTES_MAX: usize = 32 << 20;
@@ -48,14 +48,14 @@ const TERM_TABLE_SIZE_MAX: usize = 1 << 22;
 pub(crate) struct Db {
     backend: Backend,
     path: PathBuf,
-    troubles: StorageProblemTracker,
+    problems: StorageProblemTracker,
     pub(crate) counters: Counters,
     /// Maximum pairs and stretches in one term table, because every change loads the whole table under the commit lock.
     pub(crate) term_table_size_max: usize,
     /// Serialises read-modify-write commits; the back end orders the batches themselves.
     commit: Mutex<()>,
-    /// Serialises [`Self::write_apart`].
-    apart: Mutex<()>,
+    /// Serialises [`Self::write_to_separate_files`].
+    separate_writes: Mutex<()>,
     /// Keeps chunks from being deleted while a new payload starts to use them.
     chunk_usage: Mutex<()>,
     /// Called after a batch that adds to the change feed.
@@ -81,7 +81,7 @@ impl Db {
         Ok(Self::new(Backend::Embedded(RocksBackend::open(path, options)?), path))
     }
 
-    pub(crate) fn postgres(databases: Databases, path: &Path) -> Self {
+    pub(crate) fn from_postgres(databases: Databases, path: &Path) -> Self {
         Self::new(Backend::Postgres(databases), path)
     }
 
@@ -89,11 +89,11 @@ impl Db {
         Self {
             backend,
             path: path.to_owned(),
-            troubles: StorageProblemTracker::default(),
+            problems: StorageProblemTracker::default(),
             counters: Counters::default(),
             term_table_size_max: TERM_TABLE_SIZE_MAX,
             commit: Mutex::default(),
-            apart: Mutex::default(),
+            separate_writes: Mutex::default(),
             chunk_usage: Mutex::default(),
             change_listener: OnceLock::new(),
             _lock: None,
@@ -101,7 +101,7 @@ impl Db {
     }
 
     /// Holds `lock` until the database is closed.
-    pub(crate) fn holding(self, lock: StoreLock) -> Self {
+    pub(crate) fn with_lock(self, lock: StoreLock) -> Self {
         Self { _lock: Some(lock), ..self }
     }
 
@@ -113,9 +113,9 @@ impl Db {
     }
 
     /// The current storage problem, if any.
-    pub(crate) fn trouble(&self) -> Option<StorageProblem> {
-        match self.databases().map(|databases| databases.main.ensure_held()) {
-            None => self.troubles.current(),
+    pub(crate) fn current_problem(&self) -> Option<StorageProblem> {
+        match self.databases().map(|databases| databases.main.ensure_lease_held()) {
+            None => self.problems.current(),
             // Only a lost lease is persistent: a rejected statement does not affect the next one.
             Some(held) => held.err().map(|lost| StorageProblem::Refused { detail: lost.to_string() }),
         }
@@ -126,9 +126,9 @@ impl Db {
     }
 
     pub(crate) fn get(&self, cf: Cf, key: impl AsRef<[u8]>) -> Result<Option<Vec<u8>>> {
-        self.counters.read(1);
+        self.counters.count_reads(1);
         match &self.backend {
-            Backend::Embedded(rocks) => rocks.get(cf, key.as_ref()).map_err(|e| self.read_fault(&e)),
+            Backend::Embedded(rocks) => rocks.get(cf, key.as_ref()).map_err(|e| self.record_read_error(&e)),
             Backend::Postgres(databases) => Ok(databases.main.get(cf.name(), key.as_ref())?),
         }
     }
@@ -136,17 +136,17 @@ impl Db {
     /// Passes a value to `read` without copying it. Useful for reading a small part of a long row.
     pub(crate) fn read<T>(&self, cf: Cf, key: impl AsRef<[u8]>, read: impl FnOnce(&[u8]) -> T) -> Result<Option<T>> {
         let Backend::Embedded(rocks) = &self.backend else { return Ok(self.get(cf, key)?.map(|value| read(&value))) };
-        self.counters.read(1);
-        Ok(rocks.get_pinned(cf, key.as_ref()).map_err(|e| self.read_fault(&e))?.map(|value| read(&value)))
+        self.counters.count_reads(1);
+        Ok(rocks.get_pinned(cf, key.as_ref()).map_err(|e| self.record_read_error(&e))?.map(|value| read(&value)))
     }
 
     /// The values of several keys, from one snapshot and in one call or round trip.
     pub(crate) fn get_many(&self, cf: Cf, keys: &[impl AsRef<[u8]>]) -> Result<Vec<Option<Vec<u8>>>> {
-        self.counters.read(keys.len());
+        self.counters.count_reads(keys.len());
         let keys: Vec<&[u8]> = keys.iter().map(AsRef::as_ref).collect();
         match &self.backend {
             _ if keys.is_empty() => Ok(Vec::new()),
-            Backend::Embedded(rocks) => rocks.get_many(cf, &keys).map_err(|e| self.read_fault(&e)),
+            Backend::Embedded(rocks) => rocks.get_many(cf, &keys).map_err(|e| self.record_read_error(&e)),
             Backend::Postgres(databases) => Ok(databases.main.get_many(cf.name(), &keys)?),
         }
     }
@@ -157,14 +157,14 @@ impl Db {
 
     pub(crate) fn contains(&self, cf: Cf, key: impl AsRef<[u8]>) -> Result<bool> {
         let Some(databases) = self.databases() else { return Ok(self.read(cf, key, |_| ())?.is_some()) };
-        self.counters.read(1);
+        self.counters.count_reads(1);
         Ok(databases.main.contains(cf.name(), key.as_ref())?)
     }
 
     /// [`Self::contains`] for several keys, in one round trip.
     pub(crate) fn contains_many(&self, cf: Cf, keys: &[impl AsRef<[u8]>]) -> Result<Vec<bool>> {
         let Some(databases) = self.databases() else { return keys.iter().map(|key| self.contains(cf, key)).collect() };
-        self.counters.read(keys.len());
+        self.counters.count_reads(keys.len());
         Ok(databases.main.contains_many(cf.name(), &Vec::from_iter(keys.iter().map(AsRef::as_ref)))?)
     }
 
@@ -186,7 +186,7 @@ impl Db {
             // These rows reveal no title or value once the data key is gone, and a rewrite would block every query.
             Backend::Postgres(_) if cf.is_queried() => {}
             Backend::Postgres(databases) => {
-                if let Err(error) = databases.main.scrub(cf.name()) {
+                if let Err(error) = databases.main.schedule_scrub(cf.name()) {
                     tracing::warn!(%error, family = cf.name(), "cannot schedule the removal of deleted rows from PostgreSQL's files");
                 }
             }
@@ -197,7 +197,7 @@ impl Db {
     pub(crate) fn rewrite_files(&self, cf: Cf) {
         match &self.backend {
             Backend::Embedded(rocks) => rocks.rewrite_files(cf),
-            Backend::Postgres(databases) => drop(databases.main.scrub(cf.name())),
+            Backend::Postgres(databases) => drop(databases.main.schedule_scrub(cf.name())),
         }
     }
 
@@ -227,13 +227,13 @@ impl Db {
 
     fn flush_family(&self, rocks: &RocksBackend, cf: Cf) -> Result<()> {
         let flushed = rocks.flush(cf);
-        self.troubles.wrote(&flushed);
+        self.problems.record_write_result(&flushed);
         flushed
     }
 
     /// Writes rows so that they reach disk before any later synced commit. In RocksDB each call gets its own files: a file is only
     /// deleted with its last value, so a shared file would keep an erased envelope on disk.
-    pub(crate) fn write_apart<'v>(
+    pub(crate) fn write_to_separate_files<'v>(
         &self,
         cf: Cf,
         rows: impl Iterator<Item = (impl AsRef<[u8]>, &'v [u8])>,
@@ -241,7 +241,7 @@ impl Db {
         let Backend::Embedded(rocks) = &self.backend else {
             return self.write_unsynced(|batch| rows.for_each(|(key, value)| batch.put(cf, key, value)));
         };
-        let _alone = self.apart.lock().unwrap_or_else(PoisonError::into_inner);
+        let _alone = self.separate_writes.lock().unwrap_or_else(PoisonError::into_inner);
         for (key, value) in rows {
             let mut batch = self.batch();
             batch.put(cf, key, value);
@@ -251,21 +251,21 @@ impl Db {
     }
 
     /// Writes the sorted rows of another database, unsynced.
-    pub(crate) fn load(&self, cf: Cf, rows: &[(impl AsRef<[u8]>, impl AsRef<[u8]>)]) -> Result<()> {
+    pub(crate) fn import_rows(&self, cf: Cf, rows: &[(impl AsRef<[u8]>, impl AsRef<[u8]>)]) -> Result<()> {
         if cf == Cf::Piece {
             // Give each large value its own files, so that erasing the value deletes them.
-            return rows
-                .chunk_by(|a, b| a.0.as_ref().get(..16) == b.0.as_ref().get(..16))
-                .try_for_each(|pieces| self.write_apart(cf, pieces.iter().map(|(key, piece)| (key, piece.as_ref()))));
+            return rows.chunk_by(|a, b| a.0.as_ref().get(..16) == b.0.as_ref().get(..16)).try_for_each(|pieces| {
+                self.write_to_separate_files(cf, pieces.iter().map(|(key, piece)| (key, piece.as_ref())))
+            });
         }
         self.write_unsynced(|batch| rows.iter().for_each(|(key, value)| batch.put(cf, key, value)))
     }
 
     /// Bytes of a family on disk.
-    pub(crate) fn bytes(&self, cf: Cf) -> u64 {
+    pub(crate) fn disk_bytes(&self, cf: Cf) -> u64 {
         match &self.backend {
-            Backend::Embedded(rocks) => rocks.bytes(cf),
-            Backend::Postgres(databases) => databases.main.bytes(cf.name()).unwrap_or(0),
+            Backend::Embedded(rocks) => rocks.disk_bytes(cf),
+            Backend::Postgres(databases) => databases.main.disk_bytes(cf.name()).unwrap_or(0),
         }
     }
 
@@ -285,9 +285,9 @@ impl Db {
         }
     }
 
-    fn read_fault(&self, error: &rocksdb::Error) -> StoreError {
-        let fault = classify(error, &self.path);
-        self.troubles.read_failed(&fault);
+    fn record_read_error(&self, error: &rocksdb::Error) -> StoreError {
+        let fault = classify_error(error, &self.path);
+        self.problems.record_read_error(&fault);
         fault
     }
 
@@ -308,5 +308,5 @@ pub(crate) fn decode_row<T: CborRow>(cf: Cf, bytes: &[u8]) -> Result<T> {
 
 /// Decodes a row whose key ends with a number. `id` wraps that number, for example in a `LeafIndex`.
 pub(crate) fn decode_numbered<N, T: CborRow>(cf: Cf, (key, value): Row, id: fn(u64) -> N) -> Result<(N, T)> {
-    Ok((id(last_number(&key).unwrap_or_default()), decode_row(cf, &value)?))
+    Ok((id(parse_trailing_number(&key).unwrap_or_default()), decode_row(cf, &value)?))
 }

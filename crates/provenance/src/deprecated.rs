@@ -27,7 +27,7 @@ use crate::logs::inbox::{InboxEntry, InboxWaitReason};
 use crate::logs::peers::HeadObservation;
 use crate::logs::tree::LogTree;
 use crate::logs::{LogRecord, StoredHead};
-use crate::objects::{NewPayload, PayloadReader, PayloadWriter, clipped};
+use crate::objects::{NewPayload, PayloadReader, PayloadWriter, truncate_observable};
 use crate::queues::deferred::DeferredRetry;
 use crate::queues::{Delivery, HeldObjectDecision, NewQueueEntry};
 use crate::record::{ObjectRecord, ObjectRef, ObjectStatus, Queue, QueueNumber};
@@ -58,7 +58,7 @@ impl Store {
         let key = self.logs.object_key(object)?;
         let Some(record) = self.db.get_row::<ObjectRecord>(Cf::Object, &key)? else { return Ok(()) };
         let Some(mut details) = self.catalog.details(&record)? else { return Ok(()) };
-        details.observables = observables.iter().map(|value| clipped(value).to_owned()).collect();
+        details.observables = observables.iter().map(|value| truncate_observable(value).to_owned()).collect();
         let mut batch = self.db.batch();
         entry::put_details(&mut batch, &key, &self.catalog.seal_details(&record, &details)?);
         batch.commit_unsynced()

@@ -96,7 +96,7 @@ impl Envelopes {
         let _commit = self.db.lock_commit();
         let mut batch = self.db.batch();
         if self.status(header)?.is_some_and(|status| status.holding == EnvelopeRetention::Foreign) {
-            batch.let_go(Cf::Envelope, header)?;
+            batch.delete_stored_bytes(Cf::Envelope, header)?;
         }
         batch.commit_unsynced()
     }
@@ -109,7 +109,7 @@ impl Envelopes {
         }
         let mut batch = self.db.batch();
         let status = EnvelopeStatus { holding: EnvelopeRetention::Kept, len: bytes.len() as u64, expires: None };
-        batch.put(Cf::Envelope, header, Key::bytes(log.as_bytes()).then(bytes));
+        batch.put(Cf::Envelope, header, Key::from_bytes(log.as_bytes()).append(bytes));
         batch.put_row(Cf::EnvelopeMeta, header, &status);
         batch.commit()
     }
@@ -129,7 +129,7 @@ impl Envelopes {
     /// # Errors
     /// [`StoreError::Erased`] if the envelope was withdrawn or erased.
     pub fn take_back_envelope(&self, header: &HeaderDigest, bytes: SpooledBytes) -> Result<()> {
-        let bytes = self.spooled(bytes)?;
+        let bytes = self.spool_if_large(bytes)?;
         let _commit = self.db.lock_commit();
         if self.is_erased(header)? {
             return Err(StoreError::Erased);
@@ -146,17 +146,17 @@ impl Envelopes {
 
     /// Returns a seekable reader for an envelope.
     pub fn envelope_reader(&self, header: &HeaderDigest) -> Result<Option<CiphertextReader<'static>>> {
-        Ok(match self.db.held(Cf::Envelope, header)? {
-            Some(StoredBytes::Whole(bytes)) => Some(CiphertextReader::whole(bytes.into())),
-            Some(StoredBytes::Pieces(pieces)) => Some(CiphertextReader::in_pieces(Arc::clone(&self.db), pieces)),
-            None => self.derive(header)?.map(|bytes| CiphertextReader::whole(bytes.into())),
+        Ok(match self.db.get_stored_bytes(Cf::Envelope, header)? {
+            Some(StoredBytes::Whole(bytes)) => Some(CiphertextReader::from_bytes(bytes.into())),
+            Some(StoredBytes::Pieces(pieces)) => Some(CiphertextReader::from_pieces(Arc::clone(&self.db), pieces)),
+            None => self.reencrypt_envelope(header)?.map(|bytes| CiphertextReader::from_bytes(bytes.into())),
         })
     }
 
     /// Returns an envelope's total length and up to `length` bytes at `offset`. Reads only the pieces needed.
     pub fn envelope_range(&self, header: &HeaderDigest, offset: u64, length: u64) -> Result<Option<(u64, Vec<u8>)>> {
         let Some(mut reader) = self.envelope_reader(header)? else { return Ok(None) };
-        match reader.range(offset, length) {
+        match reader.read_range(offset, length) {
             Ok(bytes) => Ok(Some((reader.len(), bytes))),
             // It expired or was erased meanwhile.
             Err(_) if !self.holds_envelope(header)? => Ok(None),
@@ -166,7 +166,7 @@ impl Envelopes {
 
     /// Whether an envelope's bytes are stored, or can be re-encrypted from its object. An envelope can have a status but no bytes.
     pub fn holds_envelope(&self, header: &HeaderDigest) -> Result<bool> {
-        Ok(self.db.holds(Cf::Envelope, header)? || self.derive(header)?.is_some())
+        Ok(self.db.has_stored_bytes(Cf::Envelope, header)? || self.reencrypt_envelope(header)?.is_some())
     }
 
     /// Whether and why an envelope is held.
@@ -216,17 +216,17 @@ impl Envelopes {
     /// Adds an erasure to `batch`. Returns whether bytes were stored, which remain on disk until a compaction.
     pub(crate) fn destroy_envelope(&self, batch: &mut Batch<'_>, header: &HeaderDigest) -> Result<bool> {
         if let Some(expires) = self.status(header)?.and_then(|status| status.expires) {
-            batch.delete(Cf::EnvelopeExpiry, Key::number(expires.0).then(header.as_bytes()));
+            batch.delete(Cf::EnvelopeExpiry, Key::from_number(expires.0).append(header.as_bytes()));
         }
-        batch.let_go(Cf::Envelope, header)?;
+        batch.delete_stored_bytes(Cf::Envelope, header)?;
         let status = EnvelopeStatus { holding: EnvelopeRetention::Erased, len: 0, expires: None };
         batch.put_row(Cf::EnvelopeMeta, header, &status);
-        self.db.holds(Cf::Envelope, header)
+        self.db.has_stored_bytes(Cf::Envelope, header)
     }
 
     /// Disk usage of envelopes, backups kept for other hubs, and the chunks of large values.
     pub fn bytes(&self) -> u64 {
-        self.db.bytes(Cf::Envelope) + self.db.bytes(Cf::Piece)
+        self.db.disk_bytes(Cf::Envelope) + self.db.disk_bytes(Cf::Piece)
     }
 
     pub(crate) fn put_own_envelope(
@@ -235,7 +235,7 @@ impl Envelopes {
         bytes: &StoredBytes,
     ) -> Result<()> {
         let status = EnvelopeStatus { holding: EnvelopeRetention::Own, len: bytes.len(), expires: None };
-        batch.hold(Cf::Envelope, header, bytes)?;
+        batch.put_stored_bytes(Cf::Envelope, header, bytes)?;
         batch.put_row(Cf::EnvelopeMeta, header, &status);
         Ok(())
     }
@@ -251,13 +251,13 @@ impl Envelopes {
     /// Returns a reader for bytes that are not committed yet.
     pub fn read_bulk<'a>(&self, bulk: &'a SpooledBytes) -> CiphertextReader<'a> {
         match &bulk.0 {
-            StoredBytes::Whole(bytes) => CiphertextReader::whole(bytes.into()),
-            StoredBytes::Pieces(pieces) => CiphertextReader::in_pieces(Arc::clone(&self.db), pieces.clone()),
+            StoredBytes::Whole(bytes) => CiphertextReader::from_bytes(bytes.into()),
+            StoredBytes::Pieces(pieces) => CiphertextReader::from_pieces(Arc::clone(&self.db), pieces.clone()),
         }
     }
 
     /// Writes a large in-memory value to disk in pieces, which keeps batches small and range reads cheap.
-    pub(crate) fn spooled(&self, bulk: SpooledBytes) -> Result<StoredBytes> {
+    pub(crate) fn spool_if_large(&self, bulk: SpooledBytes) -> Result<StoredBytes> {
         let bytes = match bulk.0 {
             StoredBytes::Whole(bytes) if bytes.len() > MEMORY_BYTES_MAX => bytes,
             held => return Ok(held),

@@ -15,11 +15,11 @@ use cresset_protocol::domain::AT_REST;
 use cresset_token::keystore::{KeyName, KeyStore};
 use zeroize::Zeroizing;
 
-use crate::error::{Result, StoreError, if_readable};
-use crate::files::{create_private, read_if_present, sync_folder, write_whole};
+use crate::error::{Result, StoreError, skip_if_unreadable};
+use crate::files::{create_private_folder, read_if_present, sync_folder, write_atomically};
 use crate::postgres::KeySlots;
 use crate::schema::SLOTS_PER_SEGMENT;
-use segments::{ERASED, KEY_BYTES, SLOT_BYTES, TAG_BYTES, damaged, slot_offset};
+use segments::{ERASED, KEY_BYTES, SLOT_BYTES, TAG_BYTES, data_keys_error, slot_offset};
 
 mod attached;
 mod compression;
@@ -51,7 +51,7 @@ impl DerivedKeys {
     }
 }
 
-/// The key for one payload. It exists only in memory until [`DataKeys::keep`].
+/// The key for one payload. It exists only in memory until [`DataKeys::persist_keys`].
 pub(crate) struct DataKey(Zeroizing<[u8; KEY_BYTES]>);
 
 /// The per-object encryption keys, unlocked through the hub's key store.
@@ -61,7 +61,7 @@ pub struct DataKeys {
     rows: Option<KeySlots>,
     kek: LessSafeKey,
     pub(crate) derived: DerivedKeys,
-    next: Mutex<u64>,
+    next_slot: Mutex<u64>,
 }
 
 /// File of the wrapped key-encryption key.
@@ -75,28 +75,29 @@ impl DataKeys {
     /// # Errors
     /// A key store or I/O error, or [`StoreError::DataKeys`] for a damaged file.
     pub fn open(dir: &Path, keys: &dyn KeyStore, name: &KeyName) -> Result<Self> {
-        create_private(dir)?;
+        create_private_folder(dir)?;
         let path = dir.join(KEK);
         let kek = match read_if_present(&path)? {
             Some(wrapped) => keys.unwrap(name, AT_REST.as_bytes(), &wrapped)?,
             None => {
                 // Set aside segments that were encrypted under a lost key-encryption key.
                 for segment in segments::list(dir)?.into_values() {
-                    std::fs::rename(&segment, segment.with_extension("orphaned")).map_err(StoreError::io(&segment))?;
+                    std::fs::rename(&segment, segment.with_extension("orphaned"))
+                        .map_err(StoreError::from_io(&segment))?;
                 }
                 let kek = Zeroizing::new(random::<KEY_BYTES>(dir)?.to_vec());
                 let wrapped = keys.wrap(name, AT_REST.as_bytes(), &kek)?;
-                write_whole(&path, &wrapped)?;
+                write_atomically(&path, &wrapped)?;
                 kek
             }
         };
-        Self::with_kek(&kek, dir, None, next_slot(dir)?)
+        Self::with_kek(&kek, dir, None, find_next_slot(dir)?)
     }
 
     fn with_kek(kek: &[u8], dir: &Path, rows: Option<KeySlots>, next: u64) -> Result<Self> {
         let derived = DerivedKeys::new(kek);
-        let kek = gcm(kek).ok_or_else(|| damaged(dir))?;
-        Ok(Self { dir: dir.to_owned(), rows, kek, derived, next: Mutex::new(next) })
+        let kek = create_gcm_key(kek).ok_or_else(|| data_keys_error(dir))?;
+        Ok(Self { dir: dir.to_owned(), rows, kek, derived, next_slot: Mutex::new(next) })
     }
 
     /// Opens the directory if it has a key-encryption key. Creates nothing.
@@ -118,19 +119,19 @@ impl DataKeys {
             return Ok(());
         }
         handle()?;
-        std::fs::remove_file(&marker).map_err(StoreError::io(&marker))?;
+        std::fs::remove_file(&marker).map_err(StoreError::from_io(&marker))?;
         sync_folder(dir)
     }
 
     /// Runs `work` on the directory while no key is added or destroyed.
-    pub(crate) fn frozen<T>(&self, work: impl FnOnce(&Path) -> T) -> T {
-        let _next = self.next.lock().unwrap_or_else(PoisonError::into_inner);
+    pub(crate) fn run_while_locked<T>(&self, work: impl FnOnce(&Path) -> T) -> T {
+        let _next = self.next_slot.lock().unwrap_or_else(PoisonError::into_inner);
         work(&self.dir)
     }
 
     /// Prevents reuse of a slot that the database refers to, even if its segment was lost.
-    pub(crate) fn reserve(&self, id: DataKeyId) {
-        let mut next = self.next.lock().unwrap_or_else(PoisonError::into_inner);
+    pub(crate) fn reserve_slot(&self, id: DataKeyId) {
+        let mut next = self.next_slot.lock().unwrap_or_else(PoisonError::into_inner);
         *next = (*next).max(id.0.saturating_add(1));
     }
 
@@ -143,9 +144,9 @@ impl DataKeys {
         if !path.exists() {
             return Ok(());
         }
-        let wrapped = std::fs::read(&path).map_err(StoreError::io(&path))?;
+        let wrapped = std::fs::read(&path).map_err(StoreError::from_io(&path))?;
         let kek = keys.unwrap(name, AT_REST.as_bytes(), &wrapped)?;
-        write_whole(&path, &keys.wrap(name, AT_REST.as_bytes(), &kek)?)
+        write_atomically(&path, &keys.wrap(name, AT_REST.as_bytes(), &kek)?)
     }
 
     /// Encrypts each plaintext under a data key of its own. The keys are on disk when this returns; `context(i)` is
@@ -156,19 +157,19 @@ impl DataKeys {
     pub fn encrypt(&self, payloads: &[(&[u8], &[u8])]) -> Result<Vec<(DataKeyId, Vec<u8>)>> {
         let sealed = payloads.iter().map(|(context, plaintext)| self.seal(context, plaintext));
         let (keys, ciphertexts): (Vec<_>, Vec<_>) = sealed.collect::<Result<Vec<_>>>()?.into_iter().unzip();
-        Ok(self.keep(&keys)?.into_iter().zip(ciphertexts).collect())
+        Ok(self.persist_keys(&keys)?.into_iter().zip(ciphertexts).collect())
     }
 
-    pub(crate) fn fresh(&self) -> Result<DataKey> {
+    pub(crate) fn generate_key(&self) -> Result<DataKey> {
         Ok(DataKey(Zeroizing::new(random::<KEY_BYTES>(&self.dir)?)))
     }
 
     /// Encrypts a payload under a new key, which the caller must persist.
     pub(crate) fn seal(&self, context: &[u8], plaintext: &[u8]) -> Result<(DataKey, Vec<u8>)> {
-        let key = self.fresh()?;
-        let cipher = self.cipher_of(&key)?;
+        let key = self.generate_key()?;
+        let cipher = self.create_cipher(&key)?;
         // The key encrypts this one payload, so its nonce may be constant.
-        let sealed = seal(&cipher, [0; NONCE_LEN], context, plaintext).ok_or_else(|| damaged(&self.dir))?;
+        let sealed = seal(&cipher, [0; NONCE_LEN], context, plaintext).ok_or_else(|| data_keys_error(&self.dir))?;
         Ok((key, sealed))
     }
 
@@ -176,8 +177,8 @@ impl DataKeys {
     ///
     /// # Errors
     /// I/O errors. The keys may then not be on disk.
-    pub(crate) fn keep(&self, keys: &[DataKey]) -> Result<Vec<DataKeyId>> {
-        let ids = self.allocate(keys.len() as u64);
+    pub(crate) fn persist_keys(&self, keys: &[DataKey]) -> Result<Vec<DataKeyId>> {
+        let ids = self.allocate_ids(keys.len() as u64);
         let slots = ids.clone().zip(keys).map(|(id, key)| self.seal_with_nonce(&self.kek, &slot_context(id), &*key.0));
         let slots = slots.collect::<Result<Vec<_>>>()?;
         self.write_slots(ids.clone(), &slots)?;
@@ -189,18 +190,18 @@ impl DataKeys {
     /// # Errors
     /// [`StoreError::Erased`] if the key was destroyed, [`StoreError::DataKeys`] if it is missing or decryption fails.
     pub fn decrypt(&self, id: DataKeyId, context: &[u8], ciphertext: &[u8]) -> Result<Zeroizing<Vec<u8>>> {
-        let cipher = self.cipher_of(&self.stored(id)?)?;
-        open(&cipher, [0; NONCE_LEN], context, ciphertext.to_vec()).ok_or_else(|| damaged(&self.dir))
+        let cipher = self.create_cipher(&self.load_key(id)?)?;
+        open(&cipher, [0; NONCE_LEN], context, ciphertext.to_vec()).ok_or_else(|| data_keys_error(&self.dir))
     }
 
-    fn cipher_of(&self, key: &DataKey) -> Result<LessSafeKey> {
-        gcm(&*key.0).ok_or_else(|| damaged(&self.dir))
+    fn create_cipher(&self, key: &DataKey) -> Result<LessSafeKey> {
+        create_gcm_key(&*key.0).ok_or_else(|| data_keys_error(&self.dir))
     }
 
     /// Decrypts a payload, or returns `None` if `id` is not its key. After a loss of `erase/`, an old row may refer to a missing
     /// key or to another payload's key, which must not cause an error or be destroyed.
     pub fn decrypt_own(&self, id: DataKeyId, context: &[u8], ciphertext: &[u8]) -> Result<Option<Zeroizing<Vec<u8>>>> {
-        if_readable(self.decrypt(id, context, ciphertext))
+        skip_if_unreadable(self.decrypt(id, context, ciphertext))
     }
 
     /// Destroys data keys. When this returns, no file below `erase/` holds them.
@@ -209,7 +210,7 @@ impl DataKeys {
     /// I/O errors. Some keys may then remain, and the call can be retried.
     pub fn destroy(&self, ids: &[DataKeyId]) -> Result<()> {
         // No slot may be added to a segment while it is being rewritten, and no key destroyed while a backup begins.
-        let _next = self.next.lock().unwrap_or_else(PoisonError::into_inner);
+        let _next = self.next_slot.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(rows) = &self.rows {
             return Ok(rows.erase(ids.iter().map(|id| id.0), &[ERASED; SLOT_BYTES])?);
         }
@@ -229,7 +230,7 @@ impl DataKeys {
                     slot.fill(ERASED);
                 }
             }
-            write_whole(&path, &bytes)?;
+            write_atomically(&path, &bytes)?;
         }
         Ok(())
     }
@@ -251,19 +252,19 @@ impl DataKeys {
     }
 
     fn open_sealed(&self, key: &LessSafeKey, aad: &[u8], wrapped: &[u8]) -> Result<Zeroizing<Vec<u8>>> {
-        let (nonce, sealed) = wrapped.split_first_chunk::<NONCE_LEN>().ok_or_else(|| damaged(&self.dir))?;
-        open(key, *nonce, aad, sealed.to_vec()).ok_or_else(|| damaged(&self.dir))
+        let (nonce, sealed) = wrapped.split_first_chunk::<NONCE_LEN>().ok_or_else(|| data_keys_error(&self.dir))?;
+        open(key, *nonce, aad, sealed.to_vec()).ok_or_else(|| data_keys_error(&self.dir))
     }
 
     /// Encrypts under a random nonce, which precedes the ciphertext.
     fn seal_with_nonce(&self, key: &LessSafeKey, aad: &[u8], secret: &[u8]) -> Result<Vec<u8>> {
         let nonce = random::<NONCE_LEN>(&self.dir)?;
-        let sealed = seal(key, nonce, aad, secret).ok_or_else(|| damaged(&self.dir))?;
+        let sealed = seal(key, nonce, aad, secret).ok_or_else(|| data_keys_error(&self.dir))?;
         Ok([nonce.as_slice(), &sealed].concat())
     }
 
-    fn allocate(&self, count: u64) -> std::ops::Range<u64> {
-        let mut next = self.next.lock().unwrap_or_else(PoisonError::into_inner);
+    fn allocate_ids(&self, count: u64) -> std::ops::Range<u64> {
+        let mut next = self.next_slot.lock().unwrap_or_else(PoisonError::into_inner);
         let first = *next;
         *next += count;
         first..*next
@@ -275,7 +276,7 @@ impl DataKeys {
             return Ok(rows.put(slots)?);
         }
         // Held so that a concurrent rewrite of the segment cannot lose these slots.
-        let _next = self.next.lock().unwrap_or_else(PoisonError::into_inner);
+        let _next = self.next_slot.lock().unwrap_or_else(PoisonError::into_inner);
         segments::write_slots(&self.dir, &slots.collect::<Vec<_>>())
     }
 
@@ -283,7 +284,7 @@ impl DataKeys {
     fn read_slot(&self, id: DataKeyId) -> Result<[u8; SLOT_BYTES]> {
         let Some(rows) = &self.rows else { return segments::read_slot(&self.dir, id) };
         let slot = rows.get(id.0)?.and_then(|slot| slot.try_into().ok());
-        segments::holding_a_key(&self.dir, slot.ok_or_else(|| damaged(&self.dir))?)
+        segments::require_key_in_slot(&self.dir, slot.ok_or_else(|| data_keys_error(&self.dir))?)
     }
 }
 
@@ -295,9 +296,9 @@ impl std::fmt::Debug for DataKeys {
 
 /// First unused slot: after the last used one of the last segment, so that an id is never given twice even if the
 /// database was restored.
-fn next_slot(dir: &Path) -> Result<u64> {
+fn find_next_slot(dir: &Path) -> Result<u64> {
     let Some((segment, path)) = segments::list(dir)?.pop_last() else { return Ok(0) };
-    let bytes = std::fs::read(&path).map_err(StoreError::io(&path))?;
+    let bytes = std::fs::read(&path).map_err(StoreError::from_io(&path))?;
     let used = bytes
         .rchunks(SLOT_BYTES)
         .position(|slot| slot.iter().any(|byte| *byte != 0))
@@ -310,10 +311,10 @@ fn slot_context(id: u64) -> Vec<u8> {
 }
 
 fn random<const N: usize>(dir: &Path) -> Result<[u8; N]> {
-    random_bytes().map_err(|_| damaged(dir))
+    random_bytes().map_err(|_| data_keys_error(dir))
 }
 
-fn gcm(key: &[u8]) -> Option<LessSafeKey> {
+fn create_gcm_key(key: &[u8]) -> Option<LessSafeKey> {
     UnboundKey::new(&AES_256_GCM, key).ok().map(LessSafeKey::new)
 }
 

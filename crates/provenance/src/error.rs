@@ -226,7 +226,7 @@ impl StoreError {
         error.downcast().unwrap_or_else(|source| Self::Io { path: "a stream".into(), source })
     }
 
-    pub(crate) fn io(path: impl Into<PathBuf>) -> impl FnOnce(std::io::Error) -> Self {
+    pub(crate) fn from_io(path: impl Into<PathBuf>) -> impl FnOnce(std::io::Error) -> Self {
         let path = path.into();
         move |source| match source.kind() {
             std::io::ErrorKind::StorageFull | std::io::ErrorKind::QuotaExceeded => Self::DiskFull { path },
@@ -236,7 +236,7 @@ impl StoreError {
 }
 
 /// Turns an error that affects only one payload, such as its erasure, into `None`.
-pub(crate) fn if_readable<T>(result: Result<T>) -> Result<Option<T>> {
+pub(crate) fn skip_if_unreadable<T>(result: Result<T>) -> Result<Option<T>> {
     match result {
         Ok(value) => Ok(Some(value)),
         Err(error) if error.is_of_one_payload() => Ok(None),

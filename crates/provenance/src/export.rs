@@ -156,7 +156,13 @@ impl Store {
         }
 
         let BundleScope { consortium, created, .. } = *scope;
-        writer.list_in(BundleManifest { layout: LAYOUT_VERSION, consortium, created, logs, files: Vec::new() })
+        writer.complete_manifest(BundleManifest {
+            layout: LAYOUT_VERSION,
+            consortium,
+            created,
+            logs,
+            files: Vec::new(),
+        })
     }
 
     /// Writes the files of one log, up to its newest checkpoint within the `stored` leaves. Returns the log's entry
@@ -237,7 +243,7 @@ impl Store {
     }
 
     /// The leaves of a log that a period covers.
-    fn leaves_in(&self, period: &Period, log: &LogId, size: TreeSize) -> Result<Range<u64>> {
+    fn find_leaves_in_period(&self, period: &Period, log: &LogId, size: TreeSize) -> Result<Range<u64>> {
         if period.is_unbounded() {
             return Ok(0..size.0);
         }
@@ -262,7 +268,7 @@ impl Store {
         let paths = LogPaths(record.id);
         let mut private_filter = None;
         if let Some(selection) = selection {
-            let period = self.leaves_in(&selection.period, &record.id, size)?;
+            let period = self.find_leaves_in_period(&selection.period, &record.id, size)?;
             private_filter = Some(PrivateRecordFilter { selection, period, withheld: BTreeSet::new() });
         }
 

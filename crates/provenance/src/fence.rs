@@ -15,7 +15,7 @@ use cresset_protocol::log::writer::FenceValue;
 use minicbor::{Decode, Encode};
 
 use crate::error::{PostgresError, Result, StoreError};
-use crate::files::{private, read_if_present};
+use crate::files::{private_write_options, read_if_present};
 use crate::postgres::{FENCES, PgTables};
 
 /// A log's anti-rollback fence: a record of the newest head that may have been signed, used to detect a restored database.
@@ -23,7 +23,7 @@ pub struct Fence {
     dir: PathBuf,
     file: PathBuf,
     origin: Origin,
-    medium: FenceBackend,
+    backend: FenceBackend,
 }
 
 enum FenceBackend {
@@ -58,26 +58,30 @@ impl Fence {
     /// [`StoreError::Locked`] if another process holds it, or I/O errors.
     pub fn open(dir: &Path, origin: &Origin) -> Result<Self> {
         let generation = origin.generation();
-        std::fs::create_dir_all(dir).map_err(StoreError::io(dir))?;
+        std::fs::create_dir_all(dir).map_err(StoreError::from_io(dir))?;
         let lock_path = dir.join(format!("prov-{generation}.lock"));
-        let lock = private().create(true).truncate(false).open(&lock_path).map_err(StoreError::io(&lock_path))?;
+        let lock = private_write_options()
+            .create(true)
+            .truncate(false)
+            .open(&lock_path)
+            .map_err(StoreError::from_io(&lock_path))?;
         lock.try_lock().map_err(|error| match error {
             std::fs::TryLockError::WouldBlock => StoreError::Locked { path: dir.to_owned() },
             std::fs::TryLockError::Error(source) => StoreError::Io { path: lock_path.clone(), source },
         })?;
-        Ok(Self::on(FenceBackend::File { _lock: lock }, dir, origin))
+        Ok(Self::new(FenceBackend::File { _lock: lock }, dir, origin))
     }
 
-    pub(crate) fn open_in(tables: &PgTables, dir: &Path, origin: &Origin) -> Result<Self> {
+    pub(crate) fn open_in_postgres(tables: &PgTables, dir: &Path, origin: &Origin) -> Result<Self> {
         if tables.is_read_only() {
             return Err(PostgresError::ReadOnly.into());
         }
-        Ok(Self::on(FenceBackend::Row(tables.clone()), dir, origin))
+        Ok(Self::new(FenceBackend::Row(tables.clone()), dir, origin))
     }
 
-    fn on(medium: FenceBackend, dir: &Path, origin: &Origin) -> Self {
+    fn new(medium: FenceBackend, dir: &Path, origin: &Origin) -> Self {
         let file = dir.join(format!("prov-{}.fence", origin.generation()));
-        Self { dir: dir.to_owned(), file, origin: origin.clone(), medium }
+        Self { dir: dir.to_owned(), file, origin: origin.clone(), backend: medium }
     }
 
     /// The value on disk.
@@ -85,7 +89,7 @@ impl Fence {
     /// # Errors
     /// [`StoreError::Inconsistent`] for a damaged file, [`StoreError::Foreign`] for one of another log.
     pub fn read(&self) -> Result<Option<FenceValue>> {
-        Ok(self.newest()?.map(|slot| slot.value))
+        Ok(self.read_newest_slot()?.map(|slot| slot.value))
     }
 
     /// Replaces `old` with `new` and syncs. A failed update can safely be retried.
@@ -93,7 +97,7 @@ impl Fence {
     /// # Errors
     /// [`StoreError::FenceConflict`] if the file holds another value than `old`.
     pub fn compare_and_swap(&self, old: Option<&FenceValue>, new: &FenceValue) -> Result<()> {
-        let newest = self.newest()?;
+        let newest = self.read_newest_slot()?;
         let current = newest.as_ref().map(|slot| &slot.value);
         // Accept `new` too: an earlier attempt may have written it and failed to sync. The value is unique to this run.
         if current != old && current != Some(new) {
@@ -102,7 +106,7 @@ impl Fence {
 
         let sequence = newest.as_ref().map_or(0, |slot| slot.sequence + 1);
         let slot = FenceSlot { origin: self.origin.clone(), value: *new, sequence };
-        if let FenceBackend::Row(tables) = &self.medium {
+        if let FenceBackend::Row(tables) = &self.backend {
             // A row write is atomic, so the previous value is not needed. Both slots are filled to match the file format.
             return Ok(tables.put(FENCES, self.name(), &encode_slot(&slot).repeat(2))?);
         }
@@ -110,19 +114,19 @@ impl Fence {
         // The file's two slots are written in turn, so a torn write leaves the previous value intact.
         let offset = (sequence % 2) * SLOT_BYTES as u64;
         let result = match newest {
-            Some(_) => private().open(&self.file).and_then(|file| {
+            Some(_) => private_write_options().open(&self.file).and_then(|file| {
                 file.write_all_at(&encode_slot(&slot), offset)?;
                 file.sync_data()
             }),
             None => self.create(&slot),
         };
-        result.map_err(StoreError::io(&self.file))
+        result.map_err(StoreError::from_io(&self.file))
     }
 
     /// Creates the file atomically, because a partial file would prevent the next start.
     fn create(&self, slot: &FenceSlot) -> std::io::Result<()> {
         let temporary = self.file.with_extension("new");
-        let file = private().create(true).truncate(true).open(&temporary)?;
+        let file = private_write_options().create(true).truncate(true).open(&temporary)?;
         file.set_len(2 * SLOT_BYTES as u64)?;
         file.write_all_at(&encode_slot(slot), 0)?;
         file.sync_all()?;
@@ -135,15 +139,15 @@ impl Fence {
         self.file.file_name().unwrap_or_default().as_encoded_bytes()
     }
 
-    fn content(&self) -> Result<Option<Vec<u8>>> {
-        match &self.medium {
+    fn read_content(&self) -> Result<Option<Vec<u8>>> {
+        match &self.backend {
             FenceBackend::Row(tables) => Ok(tables.get(FENCES, self.name())?),
             FenceBackend::File { .. } => read_if_present(&self.file),
         }
     }
 
-    fn newest(&self) -> Result<Option<FenceSlot>> {
-        let Some(bytes) = self.content()? else { return Ok(None) };
+    fn read_newest_slot(&self) -> Result<Option<FenceSlot>> {
+        let Some(bytes) = self.read_content()? else { return Ok(None) };
         let (slots, rest) = bytes.as_chunks::<SLOT_BYTES>();
         if slots.len() != 2 || !rest.is_empty() {
             return Err(StoreError::Inconsistent { what: "fence" });

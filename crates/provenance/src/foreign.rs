@@ -53,7 +53,7 @@ impl Store {
     /// Counts the data of hubs other than `me`. `own` lists this hub's logs.
     pub fn foreign_holdings(&self, me: &HubId, own: &BTreeSet<LogId>) -> Result<ForeignDataCounts> {
         let mut counts = ForeignDataCounts::default();
-        for row in self.foreign_objects(me) {
+        for row in self.scan_foreign_objects(me) {
             *counts.objects.entry(row?.1.origin).or_default() += 1;
         }
         for row in self.db.scan(Cf::EnvelopeMeta, &[], None) {
@@ -81,7 +81,7 @@ impl Store {
         mut decide: impl FnMut(&ObjectRecord, NodeHash) -> ObjectDisposition,
     ) -> Result<u64> {
         let mut destroyed = 0;
-        let mut rows = self.foreign_objects(me).peekable();
+        let mut rows = self.scan_foreign_objects(me).peekable();
         while rows.peek().is_some() {
             let page = rows.by_ref().take(ROWS_PER_BATCH).collect::<Result<Vec<_>>>()?;
             let mut decisions = Vec::with_capacity(page.len());
@@ -90,7 +90,7 @@ impl Store {
                 let disposition = decide(&record, leaf);
                 decisions.push(ObjectDecision { key, disposition, record });
             }
-            destroyed += self.settle_fates(decisions)?;
+            destroyed += self.apply_dispositions(decisions)?;
         }
 
         // Deleted rows stay in the database's files until these are rewritten.
@@ -105,14 +105,14 @@ impl Store {
     }
 
     /// Destroys or keeps each object as decided, and queues the receipts for the log. Returns the number destroyed.
-    fn settle_fates(&self, decisions: Vec<ObjectDecision>) -> Result<u64> {
+    fn apply_dispositions(&self, decisions: Vec<ObjectDecision>) -> Result<u64> {
         let _commit = self.db.lock_commit();
 
         // The keys go first, so that no receipt claims the destruction of an object that can still be read.
         let mut data_keys: Vec<DataKeyId> = Vec::new();
         for ObjectDecision { key, disposition, record } in &decisions {
             if matches!(disposition, ObjectDisposition::Destroyed(_)) {
-                data_keys.extend(self.objects.own_data_key(key, record)?);
+                data_keys.extend(self.objects.find_verified_data_key(key, record)?);
             }
         }
         self.keys.data_keys()?.destroy(&data_keys)?;
@@ -123,7 +123,7 @@ impl Store {
         for ObjectDecision { disposition, record, .. } in decisions {
             let receipt = match disposition {
                 ObjectDisposition::Destroyed(receipt) => {
-                    self.objects.empty_object(&mut batch, &record.object, ObjectStatus::Withdrawn)?;
+                    self.objects.clear_object_content(&mut batch, &record.object, ObjectStatus::Withdrawn)?;
                     destroyed += 1;
                     receipt
                 }
@@ -145,7 +145,7 @@ impl Store {
     /// A database error; the call can be repeated.
     pub fn destroy_foreign_envelopes(&self, me: &HubId, own: &BTreeSet<LogId>) -> Result<()> {
         let mut kept_leaves = BTreeSet::new();
-        for row in self.foreign_objects(me) {
+        for row in self.scan_foreign_objects(me) {
             let (_, record) = row?;
             kept_leaves.insert((record.object.log, record.object.index));
         }
@@ -168,7 +168,7 @@ impl Store {
     }
 
     fn delete_audience_keys_and_inbox(&self, log: &LogId) -> Result<()> {
-        let inbox = Key::log(self.logs.number(log)?);
+        let inbox = Key::from_log(self.logs.log_number(log)?);
         let _commit = self.db.lock_commit();
         let mut batch = self.db.batch();
         batch.delete_from(Cf::AudienceKey, log.as_bytes(), log.as_bytes());
@@ -177,7 +177,7 @@ impl Store {
     }
 
     /// The row key and record of each object of another hub whose content is still here.
-    fn foreign_objects(&self, me: &HubId) -> impl Iterator<Item = Result<(Box<[u8]>, ObjectRecord)>> {
+    fn scan_foreign_objects(&self, me: &HubId) -> impl Iterator<Item = Result<(Box<[u8]>, ObjectRecord)>> {
         let rows = self.db.scan(Cf::Object, &[], None);
         rows.map(|row| row.and_then(|(key, value)| Ok((key, decode_row::<ObjectRecord>(Cf::Object, &value)?))))
             .filter(move |row| !matches!(row, Ok((_, record)) if record.origin == *me || record.data_key.is_none()))
@@ -185,7 +185,7 @@ impl Store {
 
     /// Deletes the private contents of a log's leaves, except those in `kept`. Public contents are part of the log, and stay.
     fn destroy_private_openings(&self, log: &LogId, kept: &BTreeSet<(LogId, LeafIndex)>) -> Result<()> {
-        let number = self.logs.number(log)?;
+        let number = self.logs.log_number(log)?;
         let mut from = LeafIndex(0);
         loop {
             let page: Vec<(LeafIndex, Opening)> = self.logs.openings(log, from, ROWS_PER_BATCH)?;
@@ -195,7 +195,7 @@ impl Store {
             let mut batch = self.db.batch();
             for (index, entry) in indexes.iter().zip(self.logs.entries_at(log, &indexes)?) {
                 if !entry.leaf.kind.opening_is_public() && !kept.contains(&(*log, *index)) {
-                    batch.delete(Cf::Opening, Key::leaf(number, *index));
+                    batch.delete(Cf::Opening, Key::from_leaf(number, *index));
                 }
             }
             batch.commit()?;
@@ -221,10 +221,10 @@ impl Store {
 fn delete_envelope_if_foreign(batch: &mut Batch<'_>, key: &[u8], status_row: &[u8]) -> Result<()> {
     let status: StatusRow = decode_row(Cf::EnvelopeMeta, status_row)?;
     if matches!(status.holding, EnvelopeRetention::Foreign | EnvelopeRetention::Kept) {
-        batch.let_go(Cf::Envelope, key)?;
+        batch.delete_stored_bytes(Cf::Envelope, key)?;
         batch.delete(Cf::EnvelopeMeta, key);
         if let Some(expires) = status.expires {
-            batch.delete(Cf::EnvelopeExpiry, Key::number(expires.0).then(key));
+            batch.delete(Cf::EnvelopeExpiry, Key::from_number(expires.0).append(key));
         }
     }
     Ok(())

@@ -7,7 +7,7 @@ use cresset_protocol::ids::{AudienceId, ConsortiumId, GrantSerial, LeafIndex, Lo
 use cresset_protocol::log::entry::Entry;
 
 use crate::error::{Result, StoreError};
-use crate::keys::{AUDIENCE_GRACE_S, AUDIENCE_LIFE_S, context};
+use crate::keys::{AUDIENCE_GRACE_S, AUDIENCE_LIFE_S, audience_row_key};
 use crate::logs::inbox;
 use crate::logs::tree::BUNDLE_LEAVES;
 use crate::schema::{Cf, Key};
@@ -31,7 +31,7 @@ impl Store {
     ) -> Result<usize> {
         let mut due = self.retire_audience_keys(log, followed, now)?;
         if !due.is_empty() {
-            let awaited = self.awaited_audiences(consortium, log)?;
+            let awaited = self.find_needed_audiences(consortium, log)?;
             due.retain(|audience| !awaited.contains(audience));
         }
         if due.is_empty() {
@@ -40,10 +40,10 @@ impl Store {
 
         // Remember the highest serial number and which keys expired, because both are lost with the keys' rows.
         let mut batch = self.db.batch();
-        batch.put(Cf::Cursor, serial_cursor(log), self.highest_grant_serial(log)?.0.to_be_bytes());
+        batch.put(Cf::Cursor, serial_cursor_name(log), self.highest_grant_serial(log)?.0.to_be_bytes());
         for audience in &due {
-            batch.delete(Cf::AudienceKey, context(log, audience));
-            batch.put(Cf::Cursor, expired_cursor(log, audience), []);
+            batch.delete(Cf::AudienceKey, audience_row_key(log, audience));
+            batch.put(Cf::Cursor, expiry_cursor_name(log, audience), []);
         }
         batch.commit()?;
 
@@ -72,14 +72,14 @@ impl Store {
 
     /// The highest serial number of the key grants from a log, including destroyed keys. 0 if there are none.
     pub fn highest_grant_serial(&self, log: &LogId) -> Result<GrantSerial> {
-        let destroyed = self.cursors.number(&serial_cursor(log))?;
+        let destroyed = self.cursors.number(&serial_cursor_name(log))?;
         let held = self.keys.audiences(log)?.into_iter().map(|(_, info)| info.serial.0);
         Ok(GrantSerial(held.chain(destroyed).max().unwrap_or(0)))
     }
 
     /// Whether this hub had an audience key and destroyed it on expiry.
     pub fn has_audience_expired(&self, log: &LogId, audience: &AudienceId) -> Result<bool> {
-        Ok(self.cursors.cursor(&expired_cursor(log, audience))?.is_some())
+        Ok(self.cursors.cursor(&expiry_cursor_name(log, audience))?.is_some())
     }
 
     /// Puts the key grant for the leaf at `index` back into the inbox, if its audience key has expired or was lost with `erase/`.
@@ -106,11 +106,11 @@ impl Store {
 
         // Delete the key and its expiry marker, so that the next leaf for this audience does not repeat the search.
         let mut batch = self.db.batch();
-        batch.put(Cf::Cursor, serial_cursor(log), self.highest_grant_serial(log)?.0.to_be_bytes());
-        batch.delete(Cf::AudienceKey, context(log, audience));
-        batch.delete(Cf::Cursor, expired_cursor(log, audience));
+        batch.put(Cf::Cursor, serial_cursor_name(log), self.highest_grant_serial(log)?.0.to_be_bytes());
+        batch.delete(Cf::AudienceKey, audience_row_key(log, audience));
+        batch.delete(Cf::Cursor, expiry_cursor_name(log, audience));
         if let Some(grant) = grant {
-            inbox::put_back(&mut batch, Key::leaf(self.logs.number(log)?, grant));
+            inbox::requeue(&mut batch, Key::from_leaf(self.logs.log_number(log)?, grant));
         }
         batch.commit()
     }
@@ -123,7 +123,7 @@ impl Store {
         wanted: &AudienceId,
         before: LeafIndex,
     ) -> Result<Option<LeafIndex>> {
-        let grants = |entry: &Entry| matches!(addressing(consortium, log, entry), Some(Addressing::Grant { audience, .. }) if audience == *wanted);
+        let grants = |entry: &Entry| matches!(parse_addressing(consortium, log, entry), Some(Addressing::Grant { audience, .. }) if audience == *wanted);
         for bundle in (0..before.0.div_ceil(BUNDLE_LEAVES)).rev() {
             let first = bundle * BUNDLE_LEAVES;
             let entries = self.logs.entries(log, first..before.0.min(first + BUNDLE_LEAVES))?;
@@ -135,12 +135,12 @@ impl Store {
     }
 
     /// The ids of the audience keys that unprocessed envelopes in the inbox still need.
-    fn awaited_audiences(&self, consortium: &ConsortiumId, log: &LogId) -> Result<BTreeSet<AudienceId>> {
-        let waiting = inbox::scan(&self.db, self.logs.number(log)?).map(|row| row.map(|(index, _)| index));
+    fn find_needed_audiences(&self, consortium: &ConsortiumId, log: &LogId) -> Result<BTreeSet<AudienceId>> {
+        let waiting = inbox::scan(&self.db, self.logs.log_number(log)?).map(|row| row.map(|(index, _)| index));
         let mut awaited = BTreeSet::new();
         for indexes in waiting.collect::<Result<Vec<_>>>()?.chunks(LEAVES_PER_READ) {
             for entry in self.logs.entries_at(log, indexes)? {
-                if let Some(Addressing::Audience { audience }) = addressing(consortium, log, &entry) {
+                if let Some(Addressing::Audience { audience }) = parse_addressing(consortium, log, &entry) {
                     awaited.insert(audience);
                 }
             }
@@ -149,14 +149,14 @@ impl Store {
     }
 }
 
-fn addressing(consortium: &ConsortiumId, log: &LogId, entry: &Entry) -> Option<Addressing> {
+fn parse_addressing(consortium: &ConsortiumId, log: &LogId, entry: &Entry) -> Option<Addressing> {
     Some(EnvelopeHeader::from_wire(entry.header.as_ref()?, consortium, log).ok()?.terms().addressing.clone())
 }
 
-fn expired_cursor(log: &LogId, audience: &AudienceId) -> String {
+fn expiry_cursor_name(log: &LogId, audience: &AudienceId) -> String {
     format!("audience/expired/{log}/{audience}")
 }
 
-fn serial_cursor(log: &LogId) -> String {
+fn serial_cursor_name(log: &LogId) -> String {
     format!("audience/serial/{log}")
 }

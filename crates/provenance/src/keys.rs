@@ -79,7 +79,7 @@ impl Keys {
         key: &[u8; 32],
         info: AudienceKeyInfo,
     ) -> Result<()> {
-        let context = context(log, audience);
+        let context = audience_row_key(log, audience);
         let wrapped = self.data_keys()?.wrap(&context, key)?;
         batch.put_row(Cf::AudienceKey, &context, &AudienceKeyRow { info, wrapped });
         Ok(())
@@ -94,7 +94,7 @@ impl Keys {
         log: &LogId,
         audience: &AudienceId,
     ) -> Result<Option<(Zeroizing<[u8; 32]>, AudienceKeyInfo)>> {
-        let context = context(log, audience);
+        let context = audience_row_key(log, audience);
         let Some(row) = self.db.get_row::<AudienceKeyRow>(Cf::AudienceKey, &context)? else { return Ok(None) };
         let key = self.data_keys()?.unwrap(&context, &row.wrapped)?;
         let mut out = Zeroizing::new([0; 32]);
@@ -119,7 +119,7 @@ impl Keys {
     /// Marks a rotated key for destruction.
     pub fn retire_audience_key(&self, log: &LogId, audience: &AudienceId, destroy_after: UnixSeconds) -> Result<()> {
         let _commit = self.db.lock_commit();
-        let key = context(log, audience);
+        let key = audience_row_key(log, audience);
         let Some(mut row) = self.db.get_row::<AudienceKeyRow>(Cf::AudienceKey, &key)? else { return Ok(()) };
         row.info.destroy_after = Some(destroy_after);
         self.db.write(|batch| batch.put_row(Cf::AudienceKey, &key, &row))
@@ -127,7 +127,7 @@ impl Keys {
 
     /// Destroys an audience key.
     pub fn destroy_audience_key(&self, log: &LogId, audience: &AudienceId) -> Result<()> {
-        let key = context(log, audience);
+        let key = audience_row_key(log, audience);
         self.db.write(|batch| batch.delete(Cf::AudienceKey, &key))?;
         self.db.compact(Cf::AudienceKey, &key);
         Ok(())
@@ -138,7 +138,7 @@ impl Keys {
     }
 
     /// Updates the set of undecryptable items from the outcome of a read.
-    pub(crate) fn note_read<T>(&self, item: EncryptedItem, outcome: &Result<T>) {
+    pub(crate) fn record_read_outcome<T>(&self, item: EncryptedItem, outcome: &Result<T>) {
         match outcome {
             Ok(_) | Err(StoreError::Erased) => drop(self.unreadable_items().remove(&item)),
             Err(error) if error.is_of_one_payload() => drop(self.unreadable_items().insert(item)),
@@ -160,6 +160,6 @@ impl Keys {
     }
 }
 
-pub(crate) fn context(log: &LogId, audience: &AudienceId) -> Vec<u8> {
-    Key::bytes(log.as_bytes()).then(audience.as_bytes()).as_ref().to_vec()
+pub(crate) fn audience_row_key(log: &LogId, audience: &AudienceId) -> Vec<u8> {
+    Key::from_bytes(log.as_bytes()).append(audience.as_bytes()).as_ref().to_vec()
 }

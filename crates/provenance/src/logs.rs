@@ -24,7 +24,7 @@ use crate::db::{Batch, Db};
 use crate::error::{Result, StoreError};
 use crate::logs::tree::{BUNDLE_LEAVES, EdgeTiles, LogTree};
 use crate::record::ObjectRef;
-use crate::schema::{Cf, Key, LogNumber, last_number};
+use crate::schema::{Cf, Key, LogNumber, parse_trailing_number};
 
 /// A registered log.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
@@ -101,32 +101,32 @@ impl Logs {
 
     /// The number of stored leaves of a log.
     pub fn log_size(&self, id: &LogId) -> Result<TreeSize> {
-        self.size(self.number(id)?)
+        self.size(self.log_number(id)?)
     }
 
     /// Frontier over all stored leaves, recomputed from the right-edge tiles.
     pub fn frontier(&self, id: &LogId) -> Result<Frontier> {
-        self.edges(self.number(id)?)?.frontier()
+        self.load_edges(self.log_number(id)?)?.frontier()
     }
 
     /// The log's nodes, for proofs.
     pub fn tree(&self, id: &LogId) -> Result<LogTree<'_>> {
-        let number = self.number(id)?;
-        Ok(LogTree::new(&self.db, number, self.edges(number)?))
+        let number = self.log_number(id)?;
+        Ok(LogTree::new(&self.db, number, self.load_edges(number)?))
     }
 
     /// Newest verified head. It may be ahead of the stored leaves of a mirror.
     pub fn head(&self, id: &LogId) -> Result<Option<StoredHead>> {
-        let number = self.number(id)?;
-        self.db.get_row(Cf::Head, Key::log(number).then_byte(HEAD_SIGNED))
+        let number = self.log_number(id)?;
+        self.db.get_row(Cf::Head, Key::from_log(number).append_byte(HEAD_SIGNED))
     }
 
     /// Stores a verified head of a mirror before it is used. A head that is not larger than the last one is ignored.
     pub fn commit_head(&self, id: &LogId, head: &StoredHead) -> Result<()> {
         let _commit = self.db.lock_commit();
-        let number = self.number(id)?;
+        let number = self.log_number(id)?;
         let mut batch = self.db.batch();
-        if self.put_head(&mut batch, id, number, head)? { batch.commit() } else { Ok(()) }
+        if self.put_head_if_newer(&mut batch, id, number, head)? { batch.commit() } else { Ok(()) }
     }
 
     /// Commits verified, contiguous leaves of a mirror, optionally with the head that proves them, in one synced batch:
@@ -144,7 +144,7 @@ impl Logs {
         awaited: &[LeafIndex],
     ) -> Result<TreeSize> {
         let _commit = self.db.lock_commit();
-        let number = self.number(id)?;
+        let number = self.log_number(id)?;
         let mut batch = self.db.batch();
         let rows: Vec<&Entry> = entries.iter().collect();
         let edges = self.put_entries(&mut batch, number, first, &rows)?;
@@ -159,7 +159,7 @@ impl Logs {
             if head.head.size == edges.size() && head.head.root != edges.frontier()?.root() {
                 return Err(StoreError::RootMismatch { size: head.head.size });
             }
-            self.put_head(&mut batch, id, number, head)?;
+            self.put_head_if_newer(&mut batch, id, number, head)?;
         }
 
         // Use the same batch, so that a crash cannot leave a leaf without its inbox entry.
@@ -183,13 +183,13 @@ impl Logs {
 
     /// The signed checkpoint stored for exactly this tree size, if any.
     pub fn checkpoint(&self, id: &LogId, size: TreeSize) -> Result<Option<StoredHead>> {
-        self.db.get_row(Cf::Checkpoint, Key::log(self.number(id)?).then_number(size.0))
+        self.db.get_row(Cf::Checkpoint, Key::from_log(self.log_number(id)?).append_number(size.0))
     }
 
     /// Stored heads from a size on, ascending, at most `limit`.
     pub fn checkpoints(&self, id: &LogId, from: TreeSize, limit: usize) -> Result<Vec<StoredHead>> {
-        let prefix = Key::log(self.number(id)?);
-        let start = Key::log(self.number(id)?).then_number(from.0);
+        let prefix = Key::from_log(self.log_number(id)?);
+        let start = Key::from_log(self.log_number(id)?).append_number(from.0);
         let rows = self.db.scan(Cf::Checkpoint, prefix.as_ref(), Some(start.as_ref()));
         rows.take(limit).map(|row| crate::db::decode_row(Cf::Checkpoint, &row?.1)).collect()
     }
@@ -199,13 +199,13 @@ impl Logs {
     /// # Errors
     /// [`StoreError::UnknownLog`], [`StoreError::Gap`] for leaves that are being fetched again.
     pub fn entries(&self, id: &LogId, range: Range<u64>) -> Result<Vec<Entry>> {
-        let number = self.number(id)?;
+        let number = self.log_number(id)?;
         let end = range.end.min(self.size(number)?.0);
         let mut entries = Vec::new();
         let mut at = range.start;
         while at < end {
             let stop = end.min((at / BUNDLE_LEAVES + 1) * BUNDLE_LEAVES);
-            for (index, row) in (at..).zip(self.stored_rows(number, at..stop)?) {
+            for (index, row) in (at..).zip(self.read_leaf_rows(number, at..stop)?) {
                 entries.push(self.complete_entry(number, LeafIndex(index), row)?);
             }
             at = stop;
@@ -218,7 +218,7 @@ impl Logs {
     /// # Errors
     /// [`StoreError::OutOfRange`] and those of [`Logs::entries`].
     pub fn entries_at(&self, id: &LogId, indexes: &[LeafIndex]) -> Result<Vec<Entry>> {
-        let number = self.number(id)?;
+        let number = self.log_number(id)?;
         let mut size = self.size(number)?;
         // A commit's rows are visible just before the cached size grows, and the caller may have its index from one of them.
         if indexes.last().is_some_and(|last| last.0 >= size.0) {
@@ -232,7 +232,7 @@ impl Logs {
                 return Err(StoreError::OutOfRange { index: *last, size });
             }
 
-            let rows = self.stored_rows(number, first.0..last.0 + 1)?;
+            let rows = self.read_leaf_rows(number, first.0..last.0 + 1)?;
             let mut wanted = bundle_indexes.iter().peekable();
             for (index, row) in (first.0..).map(LeafIndex).zip(rows) {
                 if wanted.next_if_eq(&&index).is_some() {
@@ -255,7 +255,7 @@ impl Logs {
 
 /// Shared by mirrors and this hub's log.
 impl Logs {
-    pub(crate) fn number(&self, id: &LogId) -> Result<LogNumber> {
+    pub(crate) fn log_number(&self, id: &LogId) -> Result<LogNumber> {
         self.find_log(|numbers| numbers.get(id).copied())?.ok_or(StoreError::UnknownLog { log: *id })
     }
 
@@ -263,7 +263,7 @@ impl Logs {
         self.find_log(|numbers| Some(numbers.keys().copied().collect())).ok().flatten()
     }
 
-    pub(crate) fn id_of(&self, number: LogNumber) -> Option<LogId> {
+    pub(crate) fn find_log_id(&self, number: LogNumber) -> Option<LogId> {
         let id = self.find_log(|numbers| numbers.iter().find(|(_, known)| **known == number).map(|(id, _)| *id));
         id.ok().flatten()
     }
@@ -280,7 +280,7 @@ impl Logs {
         Ok(found)
     }
 
-    pub(crate) fn edges(&self, number: LogNumber) -> Result<EdgeTiles> {
+    pub(crate) fn load_edges(&self, number: LogNumber) -> Result<EdgeTiles> {
         // A read-only replica cannot cache the partial (right-edge) tiles, because it does not learn when they change.
         if self.db.is_read_only() {
             return EdgeTiles::load(&self.db, number);
@@ -297,7 +297,7 @@ impl Logs {
     /// The tree size, read without cloning the edges.
     fn size(&self, number: LogNumber) -> Result<TreeSize> {
         let cached = self.edges.lock().unwrap_or_else(PoisonError::into_inner).get(&number).map(EdgeTiles::size);
-        cached.map_or_else(|| Ok(self.edges(number)?.size()), Ok)
+        cached.map_or_else(|| Ok(self.load_edges(number)?.size()), Ok)
     }
 
     pub(crate) fn set_edges(&self, number: LogNumber, edges: EdgeTiles) {
@@ -312,7 +312,7 @@ impl Logs {
         first: LeafIndex,
         entries: &[&Entry],
     ) -> Result<EdgeTiles> {
-        let mut edges = self.edges(number)?;
+        let mut edges = self.load_edges(number)?;
         if edges.size().0 != first.0 {
             return Err(StoreError::NotContiguous { offered: first, size: edges.size() });
         }
@@ -330,12 +330,18 @@ impl Logs {
             let header = entry.header.as_ref().map(|_| entry.leaf.binding.as_bytes().as_slice());
             Self::put_indexes(batch, log, LeafIndex(index), hash, header);
             if let Some(opening) = &entry.opening {
-                batch.put_row(Cf::Opening, Key::leaf(log, LeafIndex(index)), opening);
+                batch.put_row(Cf::Opening, Key::from_leaf(log, LeafIndex(index)), opening);
             }
         }
     }
 
-    fn put_head(&self, batch: &mut Batch<'_>, id: &LogId, number: LogNumber, head: &StoredHead) -> Result<bool> {
+    fn put_head_if_newer(
+        &self,
+        batch: &mut Batch<'_>,
+        id: &LogId,
+        number: LogNumber,
+        head: &StoredHead,
+    ) -> Result<bool> {
         let newer = self.head(id)?.is_none_or(|last| last.head.size < head.head.size);
         if newer {
             Self::put_own_head(batch, number, head);
@@ -345,23 +351,23 @@ impl Logs {
 
     /// Stores a checkpoint as the newest head without comparing sizes, because this hub may sign the same size again later.
     pub(crate) fn put_own_head(batch: &mut Batch<'_>, number: LogNumber, head: &StoredHead) {
-        batch.put_row(Cf::Head, Key::log(number).then_byte(HEAD_SIGNED), head);
-        batch.put_row(Cf::Checkpoint, Key::log(number).then_number(head.head.size.0), head);
+        batch.put_row(Cf::Head, Key::from_log(number).append_byte(HEAD_SIGNED), head);
+        batch.put_row(Cf::Checkpoint, Key::from_log(number).append_number(head.head.size.0), head);
     }
 
     /// Deletes checkpoints larger than `size`, and makes the largest remaining one the head.
-    pub(crate) fn cut_heads(&self, batch: &mut Batch<'_>, number: LogNumber, size: TreeSize) -> Result<()> {
+    pub(crate) fn truncate_heads(&self, batch: &mut Batch<'_>, number: LogNumber, size: TreeSize) -> Result<()> {
         let mut newest = None;
-        for row in self.db.scan(Cf::Checkpoint, Key::log(number).as_ref(), None) {
+        for row in self.db.scan(Cf::Checkpoint, Key::from_log(number).as_ref(), None) {
             let (key, value) = row?;
-            if last_number(&key).is_some_and(|covered| covered > size.0) {
+            if parse_trailing_number(&key).is_some_and(|covered| covered > size.0) {
                 batch.delete(Cf::Checkpoint, &key);
             } else {
                 newest = Some(value);
             }
         }
 
-        let head = Key::log(number).then_byte(HEAD_SIGNED);
+        let head = Key::from_log(number).append_byte(HEAD_SIGNED);
         match newest {
             Some(newest) => batch.put(Cf::Head, head, newest),
             None => batch.delete(Cf::Head, head),
@@ -370,7 +376,7 @@ impl Logs {
     }
 
     pub(crate) fn object_key(&self, object: &ObjectRef) -> Result<Key> {
-        Ok(Key::object(&object.uuid, object.version, self.number(&object.log)?, object.index))
+        Ok(Key::from_object(&object.uuid, object.version, self.log_number(&object.log)?, object.index))
     }
 
     /// Reads the numbers of the logs again, after a repair has added one.
@@ -410,7 +416,7 @@ mod tests {
         let hash = leaf.hash();
         store.logs.commit_mirror(&LOG, LeafIndex(0), &[Entry::bare(leaf)], None, &[]).unwrap();
         // What another thread sees between the commit and the update of the cache.
-        store.logs.set_edges(store.logs.number(&LOG).unwrap(), EdgeTiles::default());
+        store.logs.set_edges(store.logs.log_number(&LOG).unwrap(), EdgeTiles::default());
 
         let index = store.logs.index_of(&LOG, &hash).unwrap().unwrap();
         assert_eq!(store.logs.entry(&LOG, index).unwrap().leaf.hash(), hash);

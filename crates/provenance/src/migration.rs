@@ -6,7 +6,7 @@
 use crate::catalog::entry::{StoredEntry, put_details};
 use crate::catalog::{VersionDetails, rebuild};
 use crate::db::{Batch, Db, decode_row};
-use crate::error::{Result, StoreError, if_readable};
+use crate::error::{Result, StoreError, skip_if_unreadable};
 use crate::keys::private_rows::{PRIVATE_ROWS, is_sealed};
 use crate::own_log::DurableAppend;
 use crate::progress::ProgressLogger;
@@ -22,7 +22,7 @@ pub(crate) const PLAINTEXT_INDEX: &str = "observable";
 const BATCH_BYTES: usize = 1 << 20;
 
 /// Reads the stored schema version, which is 0 for an empty database.
-pub(crate) fn schema_version(db: &Db) -> Result<u32> {
+pub(crate) fn read_schema_version(db: &Db) -> Result<u32> {
     let Some(bytes) = db.get(Cf::Meta, SCHEMA_KEY)? else { return Ok(0) };
     let bytes = bytes.try_into().map_err(|_| StoreError::Inconsistent { what: "schema version" })?;
     Ok(u32::from_be_bytes(bytes))
@@ -30,7 +30,7 @@ pub(crate) fn schema_version(db: &Db) -> Result<u32> {
 
 /// Brings the database to the current schema, one version at a time. Refuses a database of a newer release.
 pub(crate) fn upgrade_schema(db: &Db) -> Result<()> {
-    let found = schema_version(db)?;
+    let found = read_schema_version(db)?;
     if found > SCHEMA_VERSION {
         return Err(StoreError::NewerSchema { found, known: SCHEMA_VERSION });
     }
@@ -43,12 +43,12 @@ pub(crate) fn upgrade_schema(db: &Db) -> Result<()> {
     for version in found..SCHEMA_VERSION {
         let mut batch = db.batch();
         match version {
-            1 => crate::logs::leaf_index::shorten(db)?,
+            1 => crate::logs::leaf_index::shorten_index_keys(db)?,
             // Review entries of schema 2 cannot be acted on. Their objects stay held until their next version.
             2 if found > 0 => batch.delete_from(Cf::Review, &[], &[]),
             // Version 6 adds the catalog. The marker has titles and values encrypted once the keys are attached.
             5 if found > 0 || db.last_key(Cf::Object, &[])?.is_some() => {
-                rebuild::indexes(db)?;
+                rebuild::rebuild_indexes(db)?;
                 rebuild::clear_feed(&mut batch);
                 batch.put(Cf::Meta, PLAINTEXT_KEY, []);
             }
@@ -76,10 +76,10 @@ impl Store {
         }
 
         let _commit = self.db.lock_commit();
-        self.rewrite(Cf::Object, &[], |batch, key, value| self.encrypt_record(batch, key, value))?;
-        self.rewrite(Cf::Intake, &[], |batch, key, value| self.encrypt_intake(batch, key, value))?;
+        self.rewrite_rows(Cf::Object, &[], |batch, key, value| self.encrypt_record(batch, key, value))?;
+        self.rewrite_rows(Cf::Intake, &[], |batch, key, value| self.encrypt_intake(batch, key, value))?;
         for (cf, prefix) in PRIVATE_ROWS {
-            self.rewrite(cf, prefix, |batch, key, value| {
+            self.rewrite_rows(cf, prefix, |batch, key, value| {
                 if !is_sealed(value) {
                     batch.put(cf, key, self.keys.seal_row(cf, key, value)?);
                 }
@@ -108,7 +108,7 @@ impl Store {
         for row in self.db.scan(Cf::Object, &[], None) {
             let record: ObjectRecord = decode_row(Cf::Object, &row?.1)?;
             let Some(id) = record.data_key else { continue };
-            if if_readable(self.keys.data_keys().and_then(|keys| keys.stored(id)))?.is_some() {
+            if skip_if_unreadable(self.keys.data_keys().and_then(|keys| keys.load_key(id)))?.is_some() {
                 return Ok(false);
             }
             is_lost = true;
@@ -116,7 +116,7 @@ impl Store {
         Ok(is_lost)
     }
 
-    fn rewrite(
+    fn rewrite_rows(
         &self,
         cf: Cf,
         prefix: &[u8],
@@ -127,7 +127,7 @@ impl Store {
         for row in self.db.scan(cf, prefix, None) {
             let (key, value) = row?;
             change(&mut batch, &key, &value)?;
-            progress.step();
+            progress.count_row();
             if batch.bytes() >= BATCH_BYTES {
                 std::mem::replace(&mut batch, self.db.batch()).commit_unsynced()?;
             }
@@ -140,8 +140,8 @@ impl Store {
         if record.title.is_empty() && record.observables.is_empty() {
             return Ok(());
         }
-        if let Some(sealed) = self.take_plaintext(&mut record)? {
-            put_details(batch, &Key::bytes(key), &sealed);
+        if let Some(sealed) = self.take_and_encrypt_details(&mut record)? {
+            put_details(batch, &Key::from_bytes(key), &sealed);
         }
         batch.put_row(Cf::Object, key, &record);
         Ok(())
@@ -151,8 +151,9 @@ impl Store {
         let mut intake: DurableAppend = decode_row(Cf::Intake, value)?;
         for object in intake.leaves.iter_mut().filter_map(|leaf| leaf.object.as_mut()) {
             if object.entry.is_none() {
-                object.entry =
-                    Some(StoredEntry::unindexed(self.take_plaintext(&mut object.record)?.unwrap_or_default()));
+                object.entry = Some(StoredEntry::unindexed(
+                    self.take_and_encrypt_details(&mut object.record)?.unwrap_or_default(),
+                ));
             }
         }
         batch.put_row(Cf::Intake, key, &intake);
@@ -160,9 +161,9 @@ impl Store {
     }
 
     /// Removes and encrypts a record's title and values. If the data key is lost they are dropped, as the payload also has them.
-    fn take_plaintext(&self, record: &mut ObjectRecord) -> Result<Option<Vec<u8>>> {
+    fn take_and_encrypt_details(&self, record: &mut ObjectRecord) -> Result<Option<Vec<u8>>> {
         let details = VersionDetails::take(record);
-        if_readable(self.catalog.seal_details(record, &details))
+        skip_if_unreadable(self.catalog.seal_details(record, &details))
     }
 }
 

@@ -49,20 +49,20 @@ impl Objects {
     /// [`StoreError::UnknownLog`].
     pub fn object(&self, object: &ObjectRef) -> Result<Option<ObjectRecord>> {
         let record = self.db.get_row(Cf::Object, self.logs.object_key(object)?)?;
-        record.map(|record| self.with_details(record)).transpose()
+        record.map(|record| self.attach_details(record)).transpose()
     }
 
     /// All records of a uuid, by version, then origin log.
     pub fn object_versions(&self, uuid: &ObjectUuid) -> Result<Vec<ObjectRecord>> {
         let rows = self.db.scan(Cf::Object, uuid.as_bytes(), None);
-        rows.map(|row| self.with_details(decode_row(Cf::Object, &row?.1)?)).collect()
+        rows.map(|row| self.attach_details(decode_row(Cf::Object, &row?.1)?)).collect()
     }
 
     /// Records in the order of storing, from a time on, at most `limit`.
     pub fn objects_since(&self, from: UnixSeconds, limit: usize) -> Result<Vec<ObjectRecord>> {
-        let start = Key::number(from.0);
+        let start = Key::from_number(from.0);
         let rows = self.db.scan(Cf::ObjectByTime, &[], Some(start.as_ref())).take(limit);
-        rows.map(|row| self.record_at(row?.0.get(8..).unwrap_or_default())).collect()
+        rows.map(|row| self.read_record(row?.0.get(8..).unwrap_or_default())).collect()
     }
 
     /// Counts stored versions, up to `limit`.
@@ -73,7 +73,7 @@ impl Objects {
     /// Records by uuid, version and log, from a uuid on.
     pub fn objects_from(&self, from: &ObjectUuid) -> impl Iterator<Item = Result<ObjectRecord>> {
         let rows = self.db.scan(Cf::Object, &[], Some(from.as_bytes()));
-        rows.map(move |row| self.with_details(decode_row(Cf::Object, &row?.1)?))
+        rows.map(move |row| self.attach_details(decode_row(Cf::Object, &row?.1)?))
     }
 
     /// Decrypts an object's whole payload. [`Objects::read_payload`] streams it instead.
@@ -82,7 +82,7 @@ impl Objects {
     /// [`StoreError::Erased`] if destroyed, [`StoreError::PayloadLost`] if lost to damage, [`StoreError::DataKeys`] if
     /// undecryptable.
     pub fn payload(&self, object: &ObjectRef) -> Result<Option<Zeroizing<Vec<u8>>>> {
-        self.read_payload(object)?.map(PayloadReader::into_whole).transpose()
+        self.read_payload(object)?.map(PayloadReader::into_bytes).transpose()
     }
 
     /// Changes an object's status.
@@ -108,11 +108,11 @@ impl Objects {
         let key = self.logs.object_key(object)?;
         let Some(record) = self.db.get_row::<ObjectRecord>(Cf::Object, &key)? else { return Ok(()) };
         if record.data_key.is_some() {
-            self.keys.data_keys()?.destroy(self.own_data_key(key.as_ref(), &record)?.as_slice())?;
+            self.keys.data_keys()?.destroy(self.find_verified_data_key(key.as_ref(), &record)?.as_slice())?;
         }
 
         let mut batch = self.db.batch();
-        self.empty_object(&mut batch, object, standing)?;
+        self.clear_object_content(&mut batch, object, standing)?;
         batch.commit()?;
         self.db.compact(Cf::Payload, key.as_ref());
         self.db.compact(Cf::Object, key.as_ref());
@@ -120,7 +120,12 @@ impl Objects {
     }
 
     /// Deletes payload, marking and catalog entry of an object.
-    pub(crate) fn empty_object(&self, batch: &mut Batch<'_>, object: &ObjectRef, standing: ObjectStatus) -> Result<()> {
+    pub(crate) fn clear_object_content(
+        &self,
+        batch: &mut Batch<'_>,
+        object: &ObjectRef,
+        standing: ObjectStatus,
+    ) -> Result<()> {
         let key = self.logs.object_key(object)?;
         let Some(mut record) = self.db.get_row::<ObjectRecord>(Cf::Object, &key)? else { return Ok(()) };
         // `Withdrawn` would hide the whole object. A replaced copy, or a held one that claims another hub's UUID, must not do that.
@@ -130,12 +135,17 @@ impl Objects {
             _ => standing,
         };
 
-        let before = ChangeKind::of(&record);
+        let before = ChangeKind::from_record(&record);
         extracts::delete(batch, &record);
         entry::delete(batch, &key)?;
-        batch.let_go(Cf::Payload, &key)?;
+        batch.delete_stored_bytes(Cf::Payload, &key)?;
         VersionDetails::take(&mut record);
-        put_changed(batch, &key, before, &ObjectRecord { data_key: None, marking: Vec::new(), standing, ..record })
+        put_record_and_change(
+            batch,
+            &key,
+            before,
+            &ObjectRecord { data_key: None, marking: Vec::new(), standing, ..record },
+        )
     }
 
     pub(crate) fn encrypt_objects(&self, objects: Vec<NewObject>) -> Result<Vec<EncryptedObject>> {
@@ -143,23 +153,23 @@ impl Objects {
         let mut encrypted = Vec::with_capacity(objects.len());
         for NewObject { mut record, mut payload, observables } in objects {
             let entry = payload.take_entry();
-            let (key, ciphertext) = self.encrypted(&payload_context(&record.object), payload)?;
-            record.observables = observables.iter().map(|value| clipped(value).to_owned()).collect();
+            let (key, ciphertext) = self.encrypt_payload(&payload_context(&record.object), payload)?;
+            record.observables = observables.iter().map(|value| truncate_observable(value).to_owned()).collect();
             let entry = Some(self.catalog.seal_entry(&key, &mut record, entry)?);
             keys.push(key);
             encrypted.push(EncryptedObject { record, ciphertext, entry });
         }
 
-        for (object, id) in encrypted.iter_mut().zip(self.keys.data_keys()?.keep(&keys)?) {
+        for (object, id) in encrypted.iter_mut().zip(self.keys.data_keys()?.persist_keys(&keys)?) {
             object.record.data_key = Some(id);
         }
         Ok(encrypted)
     }
 
     /// Decrypts an object that is not stored under a leaf, such as a queued one.
-    pub(crate) fn open_object(&self, object: EncryptedObject) -> Result<Zeroizing<Vec<u8>>> {
+    pub(crate) fn decrypt_object(&self, object: EncryptedObject) -> Result<Zeroizing<Vec<u8>>> {
         let id = object.record.data_key.ok_or(StoreError::Erased)?;
-        self.open_held(id, &payload_context(&object.record.object), object.ciphertext)?.into_whole()
+        self.open_ciphertext(id, &payload_context(&object.record.object), object.ciphertext)?.into_bytes()
     }
 
     /// Removes and returns a stored object, so that it can be stored under a new leaf index.
@@ -172,26 +182,26 @@ impl Objects {
         Ok(Some(EncryptedObject { record, ciphertext, entry }))
     }
 
-    fn record_at(&self, key: &[u8]) -> Result<ObjectRecord> {
+    fn read_record(&self, key: &[u8]) -> Result<ObjectRecord> {
         let record = self.db.get_row(Cf::Object, key)?.ok_or(StoreError::Inconsistent { what: "object index" })?;
-        self.with_details(record)
+        self.attach_details(record)
     }
 
     /// A record with its title and values decrypted, where that is possible.
-    fn with_details(&self, mut record: ObjectRecord) -> Result<ObjectRecord> {
+    fn attach_details(&self, mut record: ObjectRecord) -> Result<ObjectRecord> {
         if let Some(details) = self.catalog.details(&record)? {
             record.title = details.title;
             record.observables = details.observables;
         }
-        self.catalog.with_fork_status(record)
+        self.catalog.apply_fork_status(record)
     }
 
-    /// An object's data key, or `None` if that key does not decrypt its payload. See [`Objects::is_own_key`].
-    pub(crate) fn own_data_key(&self, key: &[u8], record: &ObjectRecord) -> Result<Option<DataKeyId>> {
-        let (Some(id), Some(ciphertext)) = (record.data_key, self.db.held(Cf::Payload, key)?) else {
+    /// An object's data key, or `None` if that key does not decrypt its payload. See [`Objects::can_decrypt_with`].
+    pub(crate) fn find_verified_data_key(&self, key: &[u8], record: &ObjectRecord) -> Result<Option<DataKeyId>> {
+        let (Some(id), Some(ciphertext)) = (record.data_key, self.db.get_stored_bytes(Cf::Payload, key)?) else {
             return Ok(record.data_key);
         };
-        Ok(self.is_own_key(id, &payload_context(&record.object), ciphertext)?.then_some(id))
+        Ok(self.can_decrypt_with(id, &payload_context(&record.object), ciphertext)?.then_some(id))
     }
 }
 
@@ -211,7 +221,7 @@ pub(crate) struct EncryptedObject {
 /// Stores objects at their leaves. Call once per batch, because objects share catalog rows, and hold the commit lock.
 pub(crate) fn put_objects(batch: &mut Batch<'_>, objects: &[(LogNumber, LeafIndex, &EncryptedObject)]) -> Result<()> {
     let key = |(log, index, object): &(LogNumber, LeafIndex, &EncryptedObject)| {
-        Key::object(&object.record.object.uuid, object.record.object.version, *log, *index)
+        Key::from_object(&object.record.object.uuid, object.record.object.version, *log, *index)
     };
     let keys = Vec::from_iter(objects.iter().map(key));
     let unindexed = StoredEntry::unindexed(Vec::new());
@@ -222,10 +232,10 @@ pub(crate) fn put_objects(batch: &mut Batch<'_>, objects: &[(LogNumber, LeafInde
     for (key, (_, index, object)) in keys.iter().zip(objects) {
         let record =
             ObjectRecord { object: ObjectRef { index: *index, ..object.record.object }, ..object.record.clone() };
-        batch.hold(Cf::Payload, key, &object.ciphertext)?;
+        batch.put_stored_bytes(Cf::Payload, key, &object.ciphertext)?;
         batch.put(Cf::ObjectByTime, time_key(key, &record), []);
         batch.put_row(Cf::Object, key, &record);
-        changes.extend(ChangeKind::of(&record).map(|kind| (kind, key, record.stored)));
+        changes.extend(ChangeKind::from_record(&record).map(|kind| (kind, key, record.stored)));
         entries.push((key, object.entry.as_ref().unwrap_or(&unindexed)));
     }
 
@@ -235,14 +245,19 @@ pub(crate) fn put_objects(batch: &mut Batch<'_>, objects: &[(LogNumber, LeafInde
 
 /// Changes a record's status. The caller holds the commit lock.
 pub(crate) fn put_status(batch: &mut Batch<'_>, key: &Key, record: ObjectRecord, standing: ObjectStatus) -> Result<()> {
-    put_changed(batch, key, ChangeKind::of(&record), &ObjectRecord { standing, ..record })
+    put_record_and_change(batch, key, ChangeKind::from_record(&record), &ObjectRecord { standing, ..record })
 }
 
 /// Writes a record, and adds to the change feed if its state there is no longer `before`.
-fn put_changed(batch: &mut Batch<'_>, key: &Key, before: Option<ChangeKind>, record: &ObjectRecord) -> Result<()> {
+fn put_record_and_change(
+    batch: &mut Batch<'_>,
+    key: &Key,
+    before: Option<ChangeKind>,
+    record: &ObjectRecord,
+) -> Result<()> {
     batch.put_row(Cf::Object, key, record);
     let gone = if record.data_key.is_some() { ChangeKind::Withdrawn } else { ChangeKind::Erased };
-    match ChangeKind::of(record).or(before.map(|_| gone)) {
+    match ChangeKind::from_record(record).or(before.map(|_| gone)) {
         Some(kind) if Some(kind) != before => feed::append(batch, &[(kind, key, record.stored)]),
         _ => Ok(()),
     }
@@ -255,6 +270,6 @@ pub(crate) fn delete_record(batch: &mut Batch<'_>, key: &Key, record: &ObjectRec
     entry::delete(batch, key)
 }
 
-pub(crate) fn clipped(value: &str) -> &str {
+pub(crate) fn truncate_observable(value: &str) -> &str {
     value.get(..value.floor_char_boundary(OBSERVABLE_BYTES_MAX)).unwrap_or(value)
 }

@@ -16,8 +16,8 @@ impl Store {
     /// # Errors
     /// [`StoreError::Locked`], [`StoreError::NewerSchema`], [`StoreError::Damaged`], [`StoreError::DiskFull`] or others.
     pub fn create(path: &Path, options: &StoreOptions) -> Result<Self> {
-        std::fs::create_dir_all(path).map_err(StoreError::io(path))?;
-        Self::open_any(path, options)
+        std::fs::create_dir_all(path).map_err(StoreError::from_io(path))?;
+        Self::lock_and_open(path, options)
     }
 
     /// Opens an existing database.
@@ -29,20 +29,20 @@ impl Store {
         if !path.join("CURRENT").is_file() {
             return Err(StoreError::Absent { path: path.to_owned() });
         }
-        Self::open_any(path, options)
+        Self::lock_and_open(path, options)
     }
 
-    fn open_any(path: &Path, options: &StoreOptions) -> Result<Self> {
-        Self::open_locked(path, options, StoreLock::take(path)?)
+    fn lock_and_open(path: &Path, options: &StoreOptions) -> Result<Self> {
+        Self::open_locked(path, options, StoreLock::acquire(path)?)
     }
 
     pub(crate) fn open_locked(path: &Path, options: &StoreOptions, lock: StoreLock) -> Result<Self> {
         let db = open_embedded(path, options, lock)?;
         db.refuse_if_moved()?;
-        let store = Self::on(db)?;
+        let store = Self::from_db(db)?;
         store.remove_interrupted_backup();
         // A full or damaged disk must not keep a node from starting.
-        if let Err(error) = store.sweep_pieces() {
+        if let Err(error) = store.delete_orphaned_pieces() {
             tracing::warn!(%error, "cannot delete unused pieces of large values; retrying at the next start");
         }
         Ok(store)
@@ -68,5 +68,5 @@ pub(crate) fn open_embedded(path: &Path, options: &StoreOptions, lock: StoreLock
         drop(db);
         db = Db::open(path, options)?;
     }
-    Ok(db.holding(lock))
+    Ok(db.with_lock(lock))
 }

@@ -8,14 +8,14 @@ use cresset_protocol::log::record::{AuditPart, Opening};
 use cresset_protocol::log::writer::{Head, Lane, UnsignedHead};
 use minicbor::{Decode, Encode};
 
-use crate::db::{Batch, PiecesRef, StoredBytes, decode_row, next_number};
+use crate::db::{Batch, PiecesRef, StoredBytes, decode_row, reserve_number};
 use crate::envelopes::Envelopes;
 use crate::error::{Result, StoreError};
 use crate::logs::{HEAD_PENDING, Logs, StoredHead};
 use crate::objects::{EncryptedObject, put_objects};
 use crate::queues::{Delivery, delivery_number, outbox_key, statements};
 use crate::record::ObjectRef;
-use crate::schema::{Cf, Key, LogNumber, last_number};
+use crate::schema::{Cf, Key, LogNumber, parse_trailing_number};
 use crate::store::Store;
 
 /// The idempotency key of a publish: a digest over object, version and view, chosen by the caller.
@@ -38,7 +38,7 @@ pub struct PublishState {
 impl PublishState {
     pub(crate) const QUEUED: Self = Self { index: None, log: None };
 
-    pub(crate) const fn at(log: LogNumber, index: LeafIndex) -> Self {
+    pub(crate) const fn from_leaf(log: LogNumber, index: LeafIndex) -> Self {
         Self { index: Some(index), log: Some(log.0) }
     }
 }
@@ -75,8 +75,8 @@ impl PreparedLeaf {
     }
 
     /// Deletes the chunked large values of a leaf that will never be appended.
-    pub(crate) fn let_go(&self, batch: &mut Batch<'_>) {
-        self.pieces().for_each(|pieces| batch.release(pieces));
+    pub(crate) fn delete_large_values(&self, batch: &mut Batch<'_>) {
+        self.pieces().for_each(|pieces| batch.delete_large_value(pieces));
     }
 }
 
@@ -126,7 +126,7 @@ pub(crate) struct LeafUndoRecord {
 }
 
 impl LeafUndoRecord {
-    fn by(index: LeafIndex, leaf: &PreparedLeaf) -> Option<Self> {
+    fn from_leaf(index: LeafIndex, leaf: &PreparedLeaf) -> Option<Self> {
         let object = leaf.object.as_ref().map(|object| ObjectRef { index, ..object.record.object });
         if leaf.publish_key.is_none() && object.is_none() {
             return None;
@@ -159,21 +159,21 @@ impl Store {
     /// The log and index of the leaf with this idempotency key. `None` if there is none, or while it is queued.
     pub fn published_leaf(&self, key: &PublishKey) -> Result<Option<(LogId, LeafIndex)>> {
         let state: Option<PublishState> = self.db.get_row(Cf::PublishKey, key.0)?;
-        Ok(state.and_then(|state| self.logs.id_of(LogNumber(state.log?)).zip(state.index)))
+        Ok(state.and_then(|state| self.logs.find_log_id(LogNumber(state.log?)).zip(state.index)))
     }
 
     /// Entries of one kind that are durable and have no index yet, oldest first.
     pub fn queued_entries(&self, kind: LeafKind) -> Result<Vec<Entry>> {
-        let leaves = self.intakes()?.into_iter().flat_map(|(_, intake)| intake.leaves);
+        let leaves = self.load_queued_appends()?.into_iter().flat_map(|(_, intake)| intake.leaves);
         Ok(leaves.map(|leaf| leaf.entry).filter(|entry| entry.leaf.kind == kind).collect())
     }
 
     /// Loads the tree and the heads of this hub's log, and checks that the newest head matches the tree.
-    pub(crate) fn own_state(&self, log: &LogId) -> Result<StoredLogState> {
-        let number = self.logs.number(log)?;
-        let frontier = self.logs.edges(number)?.frontier()?;
+    pub(crate) fn load_own_log_state(&self, log: &LogId) -> Result<StoredLogState> {
+        let number = self.logs.log_number(log)?;
+        let frontier = self.logs.load_edges(number)?.frontier()?;
         let signed = self.logs.head(log)?;
-        let pending = match self.pending_row(number)? {
+        let pending = match self.read_pending_head(number)? {
             Some(row) => {
                 let before = self.logs.tree(log)?.frontier_at(TreeSize(row.first.0))?;
                 Some(UnsignedHead { head: row.head, before })
@@ -202,7 +202,7 @@ impl Store {
         intakes: &[u64],
     ) -> Result<()> {
         let _commit = self.db.lock_commit();
-        let number = self.logs.number(log)?;
+        let number = self.logs.log_number(log)?;
         let mut batch = self.db.batch();
 
         // The stored tree must be exactly the one that is about to be signed.
@@ -216,12 +216,14 @@ impl Store {
         // What is now in the log leaves its queue in the same commit, so that it is never appended twice.
         statements::remove(&mut batch, &leaves.iter().flat_map(|leaf| &leaf.statements).copied().collect())?;
         for intake in intakes {
-            batch.delete(Cf::Intake, Key::number(*intake));
+            batch.delete(Cf::Intake, Key::from_number(*intake));
         }
 
         // Until the head is signed, a recovery may have to undo this flush.
-        let undo_records: Vec<LeafUndoRecord> =
-            (first.0..).zip(leaves).filter_map(|(index, leaf)| LeafUndoRecord::by(LeafIndex(index), leaf)).collect();
+        let undo_records: Vec<LeafUndoRecord> = (first.0..)
+            .zip(leaves)
+            .filter_map(|(index, leaf)| LeafUndoRecord::from_leaf(LeafIndex(index), leaf))
+            .collect();
         let taken = if undo_records.is_empty() { None } else { Some(undo_records) };
         batch.put_row(Cf::Head, pending_key(number), &PendingRow { head, first, taken });
 
@@ -231,19 +233,19 @@ impl Store {
     }
 
     pub(crate) fn persist_note(&self, log: &LogId, note: &StoredHead) -> Result<()> {
-        let number = self.logs.number(log)?;
+        let number = self.logs.log_number(log)?;
         let mut batch = self.db.batch();
         Logs::put_own_head(&mut batch, number, note);
         batch.delete(Cf::Head, pending_key(number));
         batch.commit()
     }
 
-    pub(crate) fn pending_row(&self, number: LogNumber) -> Result<Option<PendingRow>> {
+    pub(crate) fn read_pending_head(&self, number: LogNumber) -> Result<Option<PendingRow>> {
         self.db.get_row(Cf::Head, pending_key(number))
     }
 
     /// Returns the state of the first idempotency key, if all of them were already accepted.
-    pub(crate) fn accepted_before(&self, keys: &[PublishKey]) -> Result<Option<PublishState>> {
+    pub(crate) fn find_earlier_publish(&self, keys: &[PublishKey]) -> Result<Option<PublishState>> {
         let mut first = None;
         for key in keys {
             // If any view is new, the whole append counts as new.
@@ -253,12 +255,12 @@ impl Store {
         Ok(first)
     }
 
-    pub(crate) fn queue_intake(&self, intake: &DurableAppend) -> Result<u64> {
+    pub(crate) fn enqueue_append(&self, intake: &DurableAppend) -> Result<u64> {
         let _commit = self.db.lock_commit();
         let mut batch = self.db.batch();
-        let number = next_number(&mut batch, "intake")?;
-        batch.put_row(Cf::Intake, Key::number(number), intake);
-        intake.leaves.iter().flat_map(PreparedLeaf::pieces).for_each(|pieces| batch.names(pieces));
+        let number = reserve_number(&mut batch, "intake")?;
+        batch.put_row(Cf::Intake, Key::from_number(number), intake);
+        intake.leaves.iter().flat_map(PreparedLeaf::pieces).for_each(|pieces| batch.retain_pieces(pieces));
         for key in intake.leaves.iter().filter_map(|leaf| leaf.publish_key) {
             batch.put_row(Cf::PublishKey, key.0, &PublishState::QUEUED);
         }
@@ -267,26 +269,26 @@ impl Store {
     }
 
     /// Drops queued confirmations of other logs (HEADS leaves) before the writer starts, as they would conflict with newer ones.
-    pub(crate) fn forget_queued_heads(&self) -> Result<()> {
-        let mut queued = self.intakes()?;
+    pub(crate) fn delete_queued_heads(&self) -> Result<()> {
+        let mut queued = self.load_queued_appends()?;
         queued.retain(|(_, intake)| intake.leaves.iter().all(|leaf| leaf.entry.leaf.kind == LeafKind::Heads));
         if queued.is_empty() {
             return Ok(());
         }
-        self.db.write(|batch| queued.iter().for_each(|(row, _)| batch.delete(Cf::Intake, Key::number(*row))))
+        self.db.write(|batch| queued.iter().for_each(|(row, _)| batch.delete(Cf::Intake, Key::from_number(*row))))
     }
 
-    pub(crate) fn close_is_queued(&self) -> Result<bool> {
+    pub(crate) fn is_close_queued(&self) -> Result<bool> {
         let is_close = |leaf: &PreparedLeaf| leaf.entry.leaf.kind == LeafKind::Close;
-        Ok(self.intakes()?.iter().any(|(_, intake)| intake.leaves.iter().any(is_close)))
+        Ok(self.load_queued_appends()?.iter().any(|(_, intake)| intake.leaves.iter().any(is_close)))
     }
 
     /// The durably queued appends, oldest first. Excludes those of a closed log generation.
-    pub(crate) fn intakes(&self) -> Result<Vec<(u64, DurableAppend)>> {
+    pub(crate) fn load_queued_appends(&self) -> Result<Vec<(u64, DurableAppend)>> {
         let mut out = Vec::new();
         for row in self.db.scan(Cf::Intake, &[], None) {
             let (key, value) = row?;
-            let number = last_number(&key).unwrap_or_default();
+            let number = parse_trailing_number(&key).unwrap_or_default();
             if number >= CLOSED {
                 break;
             }
@@ -327,7 +329,7 @@ pub(crate) fn put_leaf_data(
     index: LeafIndex,
     leaf: &PreparedLeaf,
 ) -> Result<()> {
-    let key = Key::leaf(number, index);
+    let key = Key::from_leaf(number, index);
     if let Some(opening) = &leaf.opening {
         batch.put_row(Cf::Opening, &key, opening);
     }
@@ -344,11 +346,11 @@ pub(crate) fn put_leaf_data(
         batch.put_row(Cf::Outbox, outbox_key(&delivery.to, delivery_number(number, index, row)), &delivery);
     }
     if let Some(publish_key) = &leaf.publish_key {
-        batch.put_row(Cf::PublishKey, publish_key.0, &PublishState::at(number, index));
+        batch.put_row(Cf::PublishKey, publish_key.0, &PublishState::from_leaf(number, index));
     }
     Ok(())
 }
 
 pub(crate) fn pending_key(number: LogNumber) -> Key {
-    Key::log(number).then_byte(HEAD_PENDING)
+    Key::from_log(number).append_byte(HEAD_PENDING)
 }

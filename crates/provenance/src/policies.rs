@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use cresset_protocol::ids::{PlanDigest, PolicyDigest};
 
-use crate::db::{Db, next_number};
+use crate::db::{Db, reserve_number};
 use crate::error::{Result, StoreError};
-use crate::schema::{Cf, Key, last_number};
+use crate::schema::{Cf, Key, parse_trailing_number};
 
 /// Policy bundles, approvals of plans and the access log.
 pub struct Policies {
@@ -35,7 +35,7 @@ impl Policies {
                 batch.delete(Cf::Approval, key);
             }
         }
-        batch.put(Cf::Approval, Key::bytes(plan.as_bytes()).then(&user.to_be_bytes()), approval);
+        batch.put(Cf::Approval, Key::from_bytes(plan.as_bytes()).append(&user.to_be_bytes()), approval);
         batch.commit()
     }
 
@@ -67,16 +67,17 @@ impl Policies {
     pub fn put_access(&self, entry: &[u8]) -> Result<()> {
         let _commit = self.db.lock_commit();
         let mut batch = self.db.batch();
-        let number = next_number(&mut batch, "access")?;
-        batch.put(Cf::Access, Key::number(number), entry);
+        let number = reserve_number(&mut batch, "access")?;
+        batch.put(Cf::Access, Key::from_number(number), entry);
         batch.commit_unsynced()
     }
 
     /// Entries of the local access log from a number on, at most `limit`.
     pub fn accesses(&self, from: u64, limit: usize) -> Result<Vec<(u64, Vec<u8>)>> {
-        let start = Key::number(from);
+        let start = Key::from_number(from);
         let rows = self.db.scan(Cf::Access, &[], Some(start.as_ref())).take(limit);
-        rows.map(|row| row.map(|(key, value)| (last_number(&key).unwrap_or_default(), value.into_vec()))).collect()
+        rows.map(|row| row.map(|(key, value)| (parse_trailing_number(&key).unwrap_or_default(), value.into_vec())))
+            .collect()
     }
 }
 

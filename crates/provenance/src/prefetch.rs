@@ -49,8 +49,8 @@ impl Store {
 
     /// Prefetches for [`Logs::opening`](crate::logs::Logs::opening) and [`Logs::audit_part`](crate::logs::Logs::audit_part).
     pub fn prefetch_openings(&self, log: &LogId, indexes: Range<u64>) -> Prefetch {
-        let Ok(number) = self.logs.number(log) else { return Prefetch::default() };
-        let keys = indexes.map(|index| Key::leaf(number, LeafIndex(index)));
+        let Ok(number) = self.logs.log_number(log) else { return Prefetch::default() };
+        let keys = indexes.map(|index| Key::from_leaf(number, LeafIndex(index)));
         self.db.prefetch(Cf::Opening, keys.clone()).and(self.db.prefetch(Cf::Audit, keys))
     }
 }

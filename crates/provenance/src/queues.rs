@@ -9,7 +9,7 @@ use std::sync::Arc;
 use cresset_protocol::ids::{HubId, LeafIndex, LogId, UnixSeconds};
 use minicbor::{Decode, Encode};
 
-use crate::db::{Db, decode_numbered, next_number};
+use crate::db::{Db, decode_numbered, reserve_number};
 use crate::error::Result;
 use crate::keys::Keys;
 use crate::logs::{Logs, inbox};
@@ -57,24 +57,28 @@ impl Queues {
     pub fn put_inbox(&self, rows: &[(LogId, LeafIndex, InboxEntry)]) -> Result<()> {
         let mut batch = self.db.batch();
         for (log, index, entry) in rows {
-            batch.put_row(Cf::Inbox, Key::leaf(self.logs.number(log)?, *index), entry);
+            batch.put_row(Cf::Inbox, Key::from_leaf(self.logs.log_number(log)?, *index), entry);
         }
         batch.commit_unsynced()
     }
 
     /// State of a leaf in the inbox.
     pub fn inbox_entry(&self, log: &LogId, index: LeafIndex) -> Result<Option<InboxEntry>> {
-        inbox::get(&self.db, self.logs.number(log)?, index)
+        inbox::get(&self.db, self.logs.log_number(log)?, index)
     }
 
     /// Among a log's first `limit` inbox entries, makes those waiting for `awaits` due now.
     pub fn wake_inbox(&self, log: &LogId, awaits: InboxWaitReason, limit: usize) -> Result<()> {
-        let number = self.logs.number(log)?;
+        let number = self.logs.log_number(log)?;
         let mut batch = self.db.batch();
         for row in inbox::scan(&self.db, number).take(limit) {
             let (index, entry) = row?;
             if entry.awaits == awaits && entry.next_try != UnixSeconds(0) {
-                batch.put_row(Cf::Inbox, Key::leaf(number, index), &InboxEntry { next_try: UnixSeconds(0), ..entry });
+                batch.put_row(
+                    Cf::Inbox,
+                    Key::from_leaf(number, index),
+                    &InboxEntry { next_try: UnixSeconds(0), ..entry },
+                );
             }
         }
         batch.commit_unsynced()
@@ -84,7 +88,7 @@ impl Queues {
     pub fn remove_inbox(&self, log: &LogId, index: LeafIndex) -> Result<()> {
         let _commit = self.db.lock_commit();
         let mut batch = self.db.batch();
-        inbox::remove(&mut batch, &[(self.logs.number(log)?, index)])?;
+        inbox::remove(&mut batch, &[(self.logs.log_number(log)?, index)])?;
         batch.commit_unsynced()
     }
 
@@ -92,7 +96,7 @@ impl Queues {
     pub fn due_inbox(&self, now: UnixSeconds, limit: usize) -> Result<Vec<(LogId, LeafIndex, InboxEntry)>> {
         let mut out = Vec::new();
         for log in self.logs.logs()? {
-            let rows = inbox::scan(&self.db, self.logs.number(&log.id)?);
+            let rows = inbox::scan(&self.db, self.logs.log_number(&log.id)?);
             for row in rows.filter(|row| !matches!(row, Ok((_, entry)) if entry.next_try > now)).take(limit) {
                 out.push(row.map(|(index, entry)| (log.id, index, entry))?);
             }
@@ -104,7 +108,7 @@ impl Queues {
     pub fn put_delivery(&self, delivery: &Delivery) -> Result<QueueNumber> {
         let _commit = self.db.lock_commit();
         let mut batch = self.db.batch();
-        let number = next_number(&mut batch, "outbox")?;
+        let number = reserve_number(&mut batch, "outbox")?;
         batch.put_row(Cf::Outbox, outbox_key(&delivery.to, number), delivery);
         batch.commit()?;
         Ok(QueueNumber(number))
@@ -112,7 +116,7 @@ impl Queues {
 
     /// Deliveries to one hub, oldest first, at most `limit`.
     pub fn deliveries_to(&self, hub: &HubId, limit: usize) -> Result<Vec<(QueueNumber, Delivery)>> {
-        self.outbox(hub.as_bytes(), limit)
+        self.read_outbox(hub.as_bytes(), limit)
     }
 
     /// Like [`Self::deliveries_to`], from the number `first` on.
@@ -134,7 +138,7 @@ impl Queues {
 
     /// All deliveries, by hub, at most `limit`.
     pub fn deliveries(&self, limit: usize) -> Result<Vec<(QueueNumber, Delivery)>> {
-        self.outbox(&[], limit)
+        self.read_outbox(&[], limit)
     }
 
     /// Updates a delivery after an attempt.
@@ -149,7 +153,7 @@ impl Queues {
 
     /// Up to `limit` statements (receipts) that await the log's next time-slot leaf, oldest first.
     pub fn statements(&self, limit: usize) -> Result<Vec<(QueueNumber, Vec<u8>)>> {
-        statements::oldest(&self.db, limit)
+        statements::read_oldest(&self.db, limit)
     }
 
     /// Dequeues statements that a time-slot leaf has logged. Normally done in that leaf's batch ([`crate::NewLeaf::statements`]).
@@ -160,14 +164,14 @@ impl Queues {
         batch.commit()
     }
 
-    fn outbox(&self, prefix: &[u8], limit: usize) -> Result<Vec<(QueueNumber, Delivery)>> {
+    fn read_outbox(&self, prefix: &[u8], limit: usize) -> Result<Vec<(QueueNumber, Delivery)>> {
         let rows = self.db.scan(Cf::Outbox, prefix, None).take(limit);
         rows.map(|row| decode_numbered(Cf::Outbox, row?, QueueNumber)).collect()
     }
 }
 
 pub(crate) fn outbox_key(hub: &HubId, number: u64) -> Key {
-    Key::hub(hub).then_number(number)
+    Key::from_hub(hub).append_number(number)
 }
 
 /// The outbox number of a leaf's delivery. It is above all counter values, distinct per log generation, and ascends by leaf.

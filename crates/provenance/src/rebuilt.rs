@@ -14,7 +14,7 @@ use crate::store::Store;
 impl Store {
     /// The records of one version as they are stored, by log and leaf. They have no titles.
     pub fn version_records(&self, uuid: &ObjectUuid, version: ObjectVersion) -> Result<Vec<ObjectRecord>> {
-        let prefix = Key::bytes(uuid.as_bytes()).then_number(version.0);
+        let prefix = Key::from_bytes(uuid.as_bytes()).append_number(version.0);
         let rows = self.db.scan(Cf::Object, prefix.as_ref(), None);
         rows.map(|row| decode_row(Cf::Object, &row?.1)).collect()
     }
@@ -55,11 +55,11 @@ impl Store {
         moved.entry = None;
 
         if let Some(replaced) = self.db.get_row::<ObjectRecord>(Cf::Object, &target)? {
-            self.destroy_key_of(&target, &replaced)?;
+            self.destroy_data_key(&target, &replaced)?;
             delete_record(&mut batch, &target, &replaced)?;
         }
 
-        put_objects(&mut batch, &[(self.logs.number(&view.log)?, release, &moved)])?;
+        put_objects(&mut batch, &[(self.logs.log_number(&view.log)?, release, &moved)])?;
         batch.commit()
     }
 
@@ -73,17 +73,17 @@ impl Store {
         // After a crash, a record whose key is destroyed counts as erased. Only a dropped one then leaves the version served.
         let dropped = ObjectRecord { standing: ObjectStatus::Dropped, ..record.clone() };
         self.db.write(|batch| batch.put_row(Cf::Object, &key, &dropped))?;
-        self.destroy_key_of(&key, &record)?;
+        self.destroy_data_key(&key, &record)?;
 
         let mut batch = self.db.batch();
-        batch.let_go(Cf::Payload, &key)?;
+        batch.delete_stored_bytes(Cf::Payload, &key)?;
         delete_record(&mut batch, &key, &record)?;
         batch.commit()
     }
 
     /// Records the idempotency key of a logged leaf, unless the key is in use. Not synced.
     pub fn restore_publish_key(&self, key: &PublishKey, log: &LogId, index: LeafIndex) -> Result<()> {
-        let state = PublishState::at(self.logs.number(log)?, index);
+        let state = PublishState::from_leaf(self.logs.log_number(log)?, index);
 
         let _commit = self.db.lock_commit();
         if self.db.contains(Cf::PublishKey, key.0)? {
@@ -93,8 +93,8 @@ impl Store {
         self.db.write_unsynced(|batch| batch.put_row(Cf::PublishKey, key.0, &state))
     }
 
-    fn destroy_key_of(&self, key: &Key, record: &ObjectRecord) -> Result<()> {
-        if let Some(id) = self.objects.own_data_key(key.as_ref(), record)? {
+    fn destroy_data_key(&self, key: &Key, record: &ObjectRecord) -> Result<()> {
+        if let Some(id) = self.objects.find_verified_data_key(key.as_ref(), record)? {
             self.keys.data_keys()?.destroy(&[id])?;
         }
         Ok(())

@@ -6,7 +6,7 @@ use cresset_protocol::ids::{AudienceId, HeaderDigest, LeafIndex, LogId, UnixSeco
 use cresset_protocol::log::record::Opening;
 use zeroize::Zeroizing;
 
-use crate::db::{Batch, next_number};
+use crate::db::{Batch, reserve_number};
 use crate::envelopes::{EnvelopeSourceLeaf, RelayedEnvelope};
 use crate::error::Result;
 use crate::keys::AudienceKeyInfo;
@@ -101,7 +101,7 @@ impl Store {
         let _commit = self.db.lock_commit();
         let mut batch = self.db.batch();
         for object in &objects {
-            self.objects.drop_replaced(&mut batch, &object.record.object)?;
+            self.objects.delete_replaced_records(&mut batch, &object.record.object)?;
         }
         self.envelopes.put_relayed(&mut batch, envelopes)?;
         // Insert after all deletions, which could otherwise remove postings that a new version shares.
@@ -132,7 +132,7 @@ impl Store {
         let mut at_leaves = Vec::with_capacity(objects.len());
         for object in objects {
             let reference = &object.record.object;
-            at_leaves.push((self.logs.number(&reference.log)?, reference.index, object));
+            at_leaves.push((self.logs.log_number(&reference.log)?, reference.index, object));
         }
         put_objects(batch, &at_leaves)
     }
@@ -142,7 +142,7 @@ impl Store {
         // If a leaf occurs twice, its last state counts.
         let mut inbox_states = BTreeMap::new();
         for reception in receptions {
-            let log = self.logs.number(&reception.log)?;
+            let log = self.logs.log_number(&reception.log)?;
             self.put_reception(batch, log, reception)?;
             inbox_states.insert((log, reception.index), reception.awaits);
         }
@@ -150,7 +150,7 @@ impl Store {
         let mut finished = Vec::with_capacity(inbox_states.len());
         for ((log, index), entry) in inbox_states {
             match entry {
-                Some(entry) => batch.put_row(Cf::Inbox, Key::leaf(log, index), &entry),
+                Some(entry) => batch.put_row(Cf::Inbox, Key::from_leaf(log, index), &entry),
                 None => finished.push((log, index)),
             }
         }
@@ -174,7 +174,7 @@ impl Store {
 
             // An envelope that can be recreated from its object need not be stored. That takes the consortium id, and the
             // leaf's header and commitment opening.
-            let log = self.logs.number(&reception.log)?.0;
+            let log = self.logs.log_number(&reception.log)?.0;
             let index = reception.index;
             let can_recreate =
                 has_identity && reception.opening.is_some() && index.0 < self.logs.log_size(&reception.log)?.0;
@@ -186,14 +186,14 @@ impl Store {
                 _ => None,
             };
 
-            let bytes = if source.is_some() { bytes.0 } else { self.envelopes.spooled(bytes)? };
+            let bytes = if source.is_some() { bytes.0 } else { self.envelopes.spool_if_large(bytes)? };
             envelopes.push(RelayedEnvelope { digest, expires, bytes, source });
         }
         Ok(envelopes)
     }
 
     fn put_reception(&self, batch: &mut Batch<'_>, log: LogNumber, reception: &ProcessedLeaf) -> Result<()> {
-        let leaf = Key::leaf(log, reception.index);
+        let leaf = Key::from_leaf(log, reception.index);
         if let Some(key) = &reception.audience_key {
             self.keys.put_audience_key_row(batch, &reception.log, &key.audience, &key.secret, key.info)?;
         }
@@ -201,7 +201,7 @@ impl Store {
             batch.put_row(Cf::Opening, &leaf, opening);
         }
         if let Some(review) = &reception.review {
-            let key = Key::number(next_number(batch, "review")?);
+            let key = Key::from_number(reserve_number(batch, "review")?);
             batch.put(Cf::Review, &key, self.keys.seal_row(Cf::Review, &key, review)?);
         }
         Ok(())

@@ -152,5 +152,5 @@ pub(crate) enum EncryptedItem {
 
 /// Key of [`Cf::ObjectByTime`](crate::schema::Cf::ObjectByTime).
 pub(crate) fn time_key(key: &Key, record: &ObjectRecord) -> Key {
-    Key::number(record.stored.0).then(key.as_ref())
+    Key::from_number(record.stored.0).append(key.as_ref())
 }

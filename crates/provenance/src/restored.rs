@@ -11,7 +11,7 @@ use cresset_protocol::log::private::ReleaseShare;
 use cresset_protocol::log::record::AuditPart;
 use zeroize::Zeroizing;
 
-use crate::db::{Batch, decode_row, next_number};
+use crate::db::{Batch, decode_row, reserve_number};
 use crate::error::{Result, StoreError};
 use crate::logs::Logs;
 use crate::objects::put_objects;
@@ -20,7 +20,7 @@ use crate::own_log::{
 };
 use crate::queues::{Delivery, delivery_number, statements};
 use crate::record::{ObjectRecord, QueueNumber};
-use crate::schema::{Cf, Key, LogNumber, last_number};
+use crate::schema::{Cf, Key, LogNumber, parse_trailing_number};
 use crate::store::Store;
 
 pub use self::QueueReconciliation as Settled; // former name
@@ -47,45 +47,45 @@ pub struct ClosedPublish {
 pub const OWN_LOG_LOST: &str = "own-log/lost";
 
 /// Writes a row of the durable queue, or deletes it if no leaves remain.
-fn put_queued(batch: &mut Batch<'_>, row: u64, urgent: bool, leaves: Vec<PreparedLeaf>) {
+fn put_queue_row(batch: &mut Batch<'_>, row: u64, urgent: bool, leaves: Vec<PreparedLeaf>) {
     if leaves.is_empty() {
-        batch.delete(Cf::Intake, Key::number(row));
+        batch.delete(Cf::Intake, Key::from_number(row));
     } else {
-        batch.put_row(Cf::Intake, Key::number(row), &DurableAppend { urgent, leaves });
+        batch.put_row(Cf::Intake, Key::from_number(row), &DurableAppend { urgent, leaves });
     }
 }
 
 /// Frees the idempotency keys of leaves that will never be logged. Keeps those with an object as [`ClosedPublish`]es.
 fn discard_leaves(batch: &mut Batch<'_>, leaves: Vec<PreparedLeaf>) -> Result<()> {
-    let mut next_row = next_number(batch, "intake")?;
+    let mut next_row = reserve_number(batch, "intake")?;
     for leaf in leaves {
         if let Some(key) = leaf.publish_key {
             batch.delete(Cf::PublishKey, key.0);
         }
         if leaf.object.is_some() {
-            put_queued(batch, CLOSED | next_row, false, vec![leaf]);
+            put_queue_row(batch, CLOSED | next_row, false, vec![leaf]);
             next_row += 1;
         } else {
-            leaf.let_go(batch);
+            leaf.delete_large_values(batch);
         }
     }
 
-    batch.put(Cf::Meta, Key::bytes(b"intake"), next_row.to_be_bytes());
+    batch.put(Cf::Meta, Key::from_bytes(b"intake"), next_row.to_be_bytes());
     Ok(())
 }
 
 /// Puts `leaves` at the front of the durable queue, by giving them a new row and moving the `queued` rows behind it.
 fn prepend_to_queue(batch: &mut Batch<'_>, leaves: Vec<PreparedLeaf>, queued: Vec<(u64, DurableAppend)>) -> Result<()> {
     let urgent = leaves.iter().any(|leaf| leaf.entry.leaf.flags.urgent);
-    let mut row = next_number(batch, "intake")?;
-    batch.put_row(Cf::Intake, Key::number(row), &DurableAppend { urgent, leaves });
+    let mut row = reserve_number(batch, "intake")?;
+    batch.put_row(Cf::Intake, Key::from_number(row), &DurableAppend { urgent, leaves });
 
     for (old_row, append) in queued {
         row += 1;
-        batch.delete(Cf::Intake, Key::number(old_row));
-        batch.put_row(Cf::Intake, Key::number(row), &append);
+        batch.delete(Cf::Intake, Key::from_number(old_row));
+        batch.put_row(Cf::Intake, Key::from_number(row), &append);
     }
-    batch.put(Cf::Meta, Key::bytes(b"intake"), (row + 1).to_be_bytes());
+    batch.put(Cf::Meta, Key::from_bytes(b"intake"), (row + 1).to_be_bytes());
     Ok(())
 }
 
@@ -127,14 +127,14 @@ impl PublishCanceller {
 
             if is_cancelled && leaf.object.is_some() {
                 // Keep the object in a row that the writer ignores, so that it can be published again.
-                put_queued(batch, CLOSED | self.next_row, false, vec![leaf]);
+                put_queue_row(batch, CLOSED | self.next_row, false, vec![leaf]);
                 self.next_row += 1;
                 self.cancelled += 1;
             } else if is_cancelled && let Some(key) = leaf.publish_key {
                 // A history release is not kept, because the hub repeats it by itself.
                 self.cancelled += usize::from(is_history);
                 batch.delete(Cf::PublishKey, key.0);
-                leaf.let_go(batch);
+                leaf.delete_large_values(batch);
             } else {
                 remaining.push(leaf);
             }
@@ -158,12 +158,12 @@ impl Store {
     /// # Errors
     /// [`crate::StoreError::UnknownLog`], [`crate::StoreError::Inconsistent`] for damaged rows.
     pub fn close_generation(&self, log: &LogId, size: TreeSize) -> Result<u64> {
-        let number = self.logs.number(log)?;
+        let number = self.logs.log_number(log)?;
         let end = self.logs.log_size(log)?;
         let first = size.min(end);
-        let mut undo_records = self.taken_since(number, LeafIndex(first.0))?;
+        let mut undo_records = self.find_undo_records(number, LeafIndex(first.0))?;
         let entries = self.logs.entries(log, first.0..end.0)?;
-        let queued = self.intakes()?;
+        let queued = self.load_queued_appends()?;
 
         let _commit = self.db.lock_commit();
         let mut batch = self.db.batch();
@@ -176,13 +176,13 @@ impl Store {
         }
         for (row, intake) in queued {
             leaves.extend(intake.leaves);
-            batch.delete(Cf::Intake, Key::number(row));
+            batch.delete(Cf::Intake, Key::from_number(row));
         }
         discard_leaves(&mut batch, leaves)?;
 
-        self.logs.cut_heads(&mut batch, number, first)?;
+        self.logs.truncate_heads(&mut batch, number, first)?;
         if first < end {
-            self.commit_cut(batch, number, first, end)?;
+            self.commit_truncation(batch, number, first, end)?;
         } else {
             batch.commit()?;
         }
@@ -191,9 +191,9 @@ impl Store {
 
     /// The queue numbers of publishes that were discarded unsent and must be repeated, oldest first.
     pub fn closed_publishes(&self) -> Result<Vec<QueueNumber>> {
-        let start = Key::number(CLOSED);
+        let start = Key::from_number(CLOSED);
         let rows = self.db.scan(Cf::Intake, &[], Some(start.as_ref()));
-        rows.map(|row| Ok(QueueNumber(last_number(&row?.0).unwrap_or_default()))).collect()
+        rows.map(|row| Ok(QueueNumber(parse_trailing_number(&row?.0).unwrap_or_default()))).collect()
     }
 
     /// Loads a discarded publish, so that it can be repeated.
@@ -201,22 +201,22 @@ impl Store {
     /// # Errors
     /// [`crate::StoreError::DataKeys`] if it cannot be decrypted, [`crate::StoreError::Inconsistent`] if it is damaged or missing.
     pub fn closed_publish(&self, number: QueueNumber) -> Result<ClosedPublish> {
-        let row: Option<DurableAppend> = self.db.get_row(Cf::Intake, Key::number(number.0))?;
+        let row: Option<DurableAppend> = self.db.get_row(Cf::Intake, Key::from_number(number.0))?;
         let leaf = row.and_then(|mut intake| intake.leaves.pop());
         let inconsistent = || StoreError::Inconsistent { what: "closed publish" };
         let leaf = leaf.ok_or_else(inconsistent)?;
 
-        let payload = self.objects.open_object(leaf.object.ok_or_else(inconsistent)?)?;
+        let payload = self.objects.decrypt_object(leaf.object.ok_or_else(inconsistent)?)?;
         Ok(ClosedPublish { object: payload, audit: leaf.audit.ok_or_else(inconsistent)? })
     }
 
     /// Deletes a discarded publish once it has been repeated.
     pub fn finish_closed_publish(&self, number: QueueNumber) -> Result<()> {
         let mut batch = self.db.batch();
-        if let Some(row) = self.db.get_row::<DurableAppend>(Cf::Intake, Key::number(number.0))? {
-            row.leaves.iter().for_each(|leaf| leaf.let_go(&mut batch));
+        if let Some(row) = self.db.get_row::<DurableAppend>(Cf::Intake, Key::from_number(number.0))? {
+            row.leaves.iter().for_each(|leaf| leaf.delete_large_values(&mut batch));
         }
-        batch.delete(Cf::Intake, Key::number(number.0));
+        batch.delete(Cf::Intake, Key::from_number(number.0));
         batch.commit()
     }
 
@@ -227,7 +227,7 @@ impl Store {
     /// [`crate::StoreError::UnknownLog`].
     pub fn is_incomplete(&self, log: &LogId) -> Result<bool> {
         let signed = self.logs.head(log)?.map_or(TreeSize(0), |head| head.head.size);
-        Ok(self.logs.log_size(log)? != signed && self.pending_row(self.logs.number(log)?)?.is_none())
+        Ok(self.logs.log_size(log)? != signed && self.read_pending_head(self.logs.log_number(log)?)?.is_none())
     }
 
     /// Moves unsigned leaves from this hub's log to the front of the durable queue, with their idempotency keys, in one synced
@@ -238,12 +238,12 @@ impl Store {
     /// # Errors
     /// [`crate::StoreError::UnknownLog`], [`crate::StoreError::Inconsistent`] for damaged rows.
     pub fn set_aside_unsigned(&self, log: &LogId) -> Result<u64> {
-        let number = self.logs.number(log)?;
-        let Some(pending) = self.pending_row(number)? else { return Ok(0) };
+        let number = self.logs.log_number(log)?;
+        let Some(pending) = self.read_pending_head(number)? else { return Ok(0) };
         let first = pending.first;
         let end = self.logs.log_size(log)?;
         let entries = self.logs.entries(log, first.0..end.0)?;
-        let queued = self.intakes()?;
+        let queued = self.load_queued_appends()?;
 
         let _commit = self.db.lock_commit();
         let mut batch = self.db.batch();
@@ -264,14 +264,14 @@ impl Store {
         if !leaves.is_empty() {
             prepend_to_queue(&mut batch, leaves, queued)?;
         }
-        self.commit_cut(batch, number, TreeSize(first.0), end)?;
+        self.commit_truncation(batch, number, TreeSize(first.0), end)?;
         Ok(end.0 - first.0)
     }
 
     /// Commits `batch` together with the truncation of a log from `end` to `size` leaves, which also deletes its pending head.
-    fn commit_cut(&self, mut batch: Batch<'_>, log: LogNumber, size: TreeSize, end: TreeSize) -> Result<()> {
-        self.logs.cut_bundles(&mut batch, log, size.0..end.0)?;
-        let edges = self.logs.edges(log)?.cut(&self.db, &mut batch, log, size)?;
+    fn commit_truncation(&self, mut batch: Batch<'_>, log: LogNumber, size: TreeSize, end: TreeSize) -> Result<()> {
+        self.logs.truncate_bundles(&mut batch, log, size.0..end.0)?;
+        let edges = self.logs.load_edges(log)?.truncate(&self.db, &mut batch, log, size)?;
         batch.delete(Cf::Head, pending_key(log));
         batch.commit().map(|()| self.logs.set_edges(log, edges))
     }
@@ -283,9 +283,9 @@ impl Store {
     /// [`crate::StoreError::UnknownLog`].
     pub fn settle_queue(&self, log: &LogId) -> Result<QueueReconciliation> {
         let mut outcome = QueueReconciliation::default();
-        let number = self.logs.number(log)?;
+        let number = self.logs.log_number(log)?;
         let has_genesis = self.logs.log_size(log)? > TreeSize(0);
-        for (row, append) in self.intakes()? {
+        for (row, append) in self.load_queued_appends()? {
             let Some(first) = append.leaves.first() else { continue };
             let repeats_genesis = has_genesis && first.entry.leaf.kind == LeafKind::Genesis;
             let queued_count = append.leaves.len();
@@ -302,7 +302,7 @@ impl Store {
                 } else if repeats_genesis && leaf.entry.leaf.kind.opening_is_public() {
                     // The log already has a genesis, so report a retry of this leaf as a duplicate.
                     if let Some(key) = leaf.publish_key {
-                        batch.put_row(Cf::PublishKey, key.0, &PublishState::at(number, LeafIndex(0)));
+                        batch.put_row(Cf::PublishKey, key.0, &PublishState::from_leaf(number, LeafIndex(0)));
                     }
                 } else {
                     waiting.push(leaf);
@@ -315,7 +315,7 @@ impl Store {
             }
             if waiting.len() < queued_count {
                 outcome.found += 1;
-                put_queued(&mut batch, row, append.urgent, waiting);
+                put_queue_row(&mut batch, row, append.urgent, waiting);
                 batch.commit()?;
             }
         }
@@ -328,21 +328,21 @@ impl Store {
     ///
     /// The writer must be stopped.
     pub fn take_back_publishes(&self, mut is_valid: impl FnMut(&Entry, Option<&AuditPart>) -> bool) -> Result<usize> {
-        let queued = self.intakes()?;
+        let queued = self.load_queued_appends()?;
         let _commit = self.db.lock_commit();
         let mut batch = self.db.batch();
-        let mut canceller = PublishCanceller { next_row: next_number(&mut batch, "intake")?, cancelled: 0 };
+        let mut canceller = PublishCanceller { next_row: reserve_number(&mut batch, "intake")?, cancelled: 0 };
 
         for (row, DurableAppend { urgent, leaves }) in queued {
             let queued_count = leaves.len();
             let remaining = canceller.cancel_invalid(&mut batch, leaves, &mut is_valid);
             if remaining.is_empty() || remaining.len() < queued_count {
-                put_queued(&mut batch, row, urgent, remaining);
+                put_queue_row(&mut batch, row, urgent, remaining);
             }
         }
 
         if canceller.cancelled > 0 {
-            batch.put(Cf::Meta, Key::bytes(b"intake"), canceller.next_row.to_be_bytes());
+            batch.put(Cf::Meta, Key::from_bytes(b"intake"), canceller.next_row.to_be_bytes());
             batch.commit()?;
         }
         Ok(canceller.cancelled)
@@ -357,7 +357,7 @@ impl Store {
         entry: Entry,
         undo_record: Option<LeafUndoRecord>,
     ) -> Result<PreparedLeaf> {
-        let key = Key::leaf(number, index);
+        let key = Key::from_leaf(number, index);
         // A public opening is already part of the entry.
         let opening = if entry.opening.is_some() { None } else { self.db.get_row(Cf::Opening, &key)? };
         let audit = self.db.get_row(Cf::Audit, &key)?;
@@ -389,7 +389,7 @@ impl Store {
     }
 
     /// Finds the idempotency keys and objects of the leaves from `first` on, by a full scan.
-    pub(crate) fn taken_since(
+    pub(crate) fn find_undo_records(
         &self,
         number: LogNumber,
         first: LeafIndex,
@@ -411,7 +411,7 @@ impl Store {
         for row in self.db.scan(Cf::Object, &[], None) {
             let record: ObjectRecord = decode_row(Cf::Object, &row?.1)?;
             let index = record.object.index;
-            if index >= first && self.logs.number(&record.object.log).is_ok_and(|object_log| object_log == number) {
+            if index >= first && self.logs.log_number(&record.object.log).is_ok_and(|object_log| object_log == number) {
                 undo_records.entry(index).or_insert_with(|| empty_record(index)).object = Some(record.object);
             }
         }
@@ -431,7 +431,7 @@ impl Store {
         for row in self.db.scan(Cf::Outbox, &[], None) {
             let (key, value) = row?;
             let delivery: Delivery = decode_row(Cf::Outbox, &value)?;
-            let is_in_range = last_number(&key).is_some_and(|number| number_range.contains(&number));
+            let is_in_range = parse_trailing_number(&key).is_some_and(|number| number_range.contains(&number));
             if is_in_range && let Some(index) = delivery.index {
                 batch.delete(Cf::Outbox, &key);
                 deliveries.entry(index).or_default().push(Delivery { index: None, ..delivery });

@@ -40,9 +40,9 @@ column_families! {
     Edge = "edge";
     /// (log, size) -> signed checkpoint.
     Checkpoint = "checkpoint";
-    /// (log, leaf hash prefix, index) -> nothing. Keys are made by `crate::logs::leaf_index::by_hash`.
+    /// (log, leaf hash prefix, index) -> nothing. Keys are made by `crate::logs::leaf_index::hash_index_key`.
     LeafByHash = "leaf_index";
-    /// (header digest prefix, log, index) -> nothing. Keys are made by `crate::logs::leaf_index::by_header`.
+    /// (header digest prefix, log, index) -> nothing. Keys are made by `crate::logs::leaf_index::header_index_key`.
     LeafByHeader = "header_index";
     /// (log, bundle number) -> nothing. Marks a damaged bundle that must be fetched again.
     Gap = "gap";
@@ -117,12 +117,12 @@ column_families! {
 
 impl Cf {
     /// Families whose values are large: kept in blob files, outside compaction.
-    pub(crate) const fn holds_blobs(self) -> bool {
+    pub(crate) const fn has_blob_files(self) -> bool {
         matches!(self, Self::Envelope | Self::Payload | Self::Piece | Self::Audit | Self::Document)
     }
 
     /// Whether a repair can recompute lost rows of this family, or identify them and report a remedy.
-    pub(crate) const fn is_computed(self) -> bool {
+    pub(crate) const fn is_repairable(self) -> bool {
         matches!(
             self,
             Self::Bundle
@@ -166,7 +166,7 @@ impl Cf {
     }
 
     /// Families whose keys begin with the log's local number.
-    pub(crate) const fn is_by_log(self) -> bool {
+    pub(crate) const fn is_keyed_by_log(self) -> bool {
         matches!(
             self,
             Self::Head
@@ -212,41 +212,41 @@ pub(crate) struct LogNumber(pub(crate) u32);
 pub(crate) struct Key(Vec<u8>);
 
 impl Key {
-    pub(crate) fn log(log: LogNumber) -> Self {
+    pub(crate) fn from_log(log: LogNumber) -> Self {
         Self(log.0.to_be_bytes().to_vec())
     }
 
-    pub(crate) fn number(number: u64) -> Self {
+    pub(crate) fn from_number(number: u64) -> Self {
         Self(number.to_be_bytes().to_vec())
     }
 
-    pub(crate) fn bytes(bytes: &[u8]) -> Self {
+    pub(crate) fn from_bytes(bytes: &[u8]) -> Self {
         Self(bytes.to_vec())
     }
 
-    pub(crate) fn then(mut self, bytes: &[u8]) -> Self {
+    pub(crate) fn append(mut self, bytes: &[u8]) -> Self {
         self.0.extend_from_slice(bytes);
         self
     }
 
-    pub(crate) fn then_byte(self, byte: u8) -> Self {
-        self.then(&[byte])
+    pub(crate) fn append_byte(self, byte: u8) -> Self {
+        self.append(&[byte])
     }
 
-    pub(crate) fn then_number(self, number: u64) -> Self {
-        self.then(&number.to_be_bytes())
+    pub(crate) fn append_number(self, number: u64) -> Self {
+        self.append(&number.to_be_bytes())
     }
 
-    pub(crate) fn leaf(log: LogNumber, index: LeafIndex) -> Self {
-        Self::log(log).then_number(index.0)
+    pub(crate) fn from_leaf(log: LogNumber, index: LeafIndex) -> Self {
+        Self::from_log(log).append_number(index.0)
     }
 
-    pub(crate) fn hub(hub: &HubId) -> Self {
-        Self::bytes(hub.as_bytes())
+    pub(crate) fn from_hub(hub: &HubId) -> Self {
+        Self::from_bytes(hub.as_bytes())
     }
 
-    pub(crate) fn object(uuid: &ObjectUuid, version: ObjectVersion, log: LogNumber, index: LeafIndex) -> Self {
-        Self::bytes(uuid.as_bytes()).then_number(version.0).then(&log.0.to_be_bytes()).then_number(index.0)
+    pub(crate) fn from_object(uuid: &ObjectUuid, version: ObjectVersion, log: LogNumber, index: LeafIndex) -> Self {
+        Self::from_bytes(uuid.as_bytes()).append_number(version.0).append(&log.0.to_be_bytes()).append_number(index.0)
     }
 }
 
@@ -257,7 +257,7 @@ impl AsRef<[u8]> for Key {
 }
 
 /// The big-endian number at the end of a key.
-pub(crate) fn last_number(key: &[u8]) -> Option<u64> {
+pub(crate) fn parse_trailing_number(key: &[u8]) -> Option<u64> {
     key.last_chunk::<8>().map(|bytes| u64::from_be_bytes(*bytes))
 }
 
@@ -286,7 +286,7 @@ pub(crate) const SLOTS_PER_SEGMENT: u64 = 4_096;
 pub(crate) const SIGHTING_ROW: u8 = 0;
 
 /// The event of a row that holds a sighting; `None` for the other rows of the family.
-pub(crate) fn sighted_event(key: &[u8]) -> Option<ObjectUuid> {
+pub(crate) fn parse_sighted_event(key: &[u8]) -> Option<ObjectUuid> {
     key.strip_prefix(&[SIGHTING_ROW])?.first_chunk().copied().map(ObjectUuid)
 }
 

@@ -56,16 +56,16 @@ type SightingRowKey = Vec<u8>;
 
 impl RowKind {
     fn key(self, rest: &[u8]) -> Key {
-        Key::bytes(&[self as u8]).then(rest)
+        Key::from_bytes(&[self as u8]).append(rest)
     }
 
-    fn due(name: &SightingName) -> Key {
-        Self::Due.key(name.event.as_bytes()).then(name.uuid.as_bytes())
+    fn due_key(name: &SightingName) -> Key {
+        Self::Due.key(name.event.as_bytes()).append(name.uuid.as_bytes())
     }
 }
 
 impl NewSighting {
-    fn place(&self) -> SightingRowKey {
+    fn row_key(&self) -> SightingRowKey {
         let Self { name, reporter, seen, .. } = self;
         [name.event.as_bytes().as_slice(), reporter, &seen.0.to_be_bytes(), name.uuid.as_bytes()].concat()
     }
@@ -87,7 +87,7 @@ impl Sightings {
 
         for sighting in new {
             let name = &sighting.name;
-            let row_key = sighting.place();
+            let row_key = sighting.row_key();
             let lookup_key = RowKind::Place.key(name.uuid.as_bytes());
             if added.contains_key(&name.uuid) || self.db.contains(Cf::Sighting, &lookup_key)? {
                 continue;
@@ -96,7 +96,7 @@ impl Sightings {
             // Only a reporter's newest sightings of an event are kept. Their keys sort by time.
             let row_keys = match keys_by_reporter.entry((name.event, sighting.reporter)) {
                 Entry::Occupied(entry) => entry.into_mut(),
-                Entry::Vacant(entry) => entry.insert(self.places(&name.event, &sighting.reporter)?),
+                Entry::Vacant(entry) => entry.insert(self.load_row_keys(&name.event, &sighting.reporter)?),
             };
             row_keys.insert(row_key.clone());
             if row_keys.len() > SIGHTINGS_PER_REPORTER_MAX
@@ -106,18 +106,18 @@ impl Sightings {
                 if oldest == row_key {
                     continue;
                 }
-                forget(&mut batch, &oldest);
+                delete_sighting_rows(&mut batch, &oldest);
             }
 
             added.insert(name.uuid, *name);
             batch.put(Cf::Sighting, RowKind::Sighting.key(&row_key), &sighting.sighting);
             batch.put(Cf::Sighting, lookup_key, &row_key);
-            batch.put(Cf::Sighting, RowKind::due(name), []);
+            batch.put(Cf::Sighting, RowKind::due_key(name), []);
         }
 
         if !added.is_empty() {
             batch.commit()?;
-            let mut recent = self.recent_sightings();
+            let mut recent = self.lock_recent_changes();
             for (event, _) in keys_by_reporter.keys() {
                 recent.record(*event);
             }
@@ -126,8 +126,8 @@ impl Sightings {
     }
 
     /// The keys of a reporter's sightings of one event, oldest first.
-    fn places(&self, event: &ObjectUuid, reporter: &[u8; 16]) -> Result<BTreeSet<SightingRowKey>> {
-        let rows = self.db.scan(Cf::Sighting, RowKind::Sighting.key(event.as_bytes()).then(reporter).as_ref(), None);
+    fn load_row_keys(&self, event: &ObjectUuid, reporter: &[u8; 16]) -> Result<BTreeSet<SightingRowKey>> {
+        let rows = self.db.scan(Cf::Sighting, RowKind::Sighting.key(event.as_bytes()).append(reporter).as_ref(), None);
         rows.map(|row| row.map(|(key, _)| key.get(1..).unwrap_or_default().to_vec())).collect()
     }
 
@@ -149,27 +149,27 @@ impl Sightings {
     pub fn sightings_from(&self, from: &ObjectUuid, limit: usize) -> Result<Vec<SightingName>> {
         let start = RowKind::Place.key(from.as_bytes());
         let rows = self.db.scan(Cf::Sighting, &[RowKind::Place as u8], Some(start.as_ref())).take(limit);
-        rows.map(|row| name_of(&row?.1).ok_or(StoreError::Inconsistent { what: "sighting" })).collect()
+        rows.map(|row| parse_sighting_name(&row?.1).ok_or(StoreError::Inconsistent { what: "sighting" })).collect()
     }
 
     /// Up to `limit` sightings that are not yet shared with other hubs, by event.
     pub fn sightings_due(&self, limit: usize) -> Result<Vec<SightingName>> {
         let rows = self.db.scan(Cf::Sighting, &[RowKind::Due as u8], None).take(limit);
-        let name = |key: &[u8]| name_of(key.get(1..)?);
+        let name = |key: &[u8]| parse_sighting_name(key.get(1..)?);
         rows.map(|row| name(&row?.0).ok_or(StoreError::Inconsistent { what: "sighting" })).collect()
     }
 
     /// Marks sightings as no longer due for sharing.
     pub fn settle_sightings(&self, names: &[SightingName]) -> Result<()> {
-        self.db.write(|batch| names.iter().for_each(|name| batch.delete(Cf::Sighting, RowKind::due(name))))
+        self.db.write(|batch| names.iter().for_each(|name| batch.delete(Cf::Sighting, RowKind::due_key(name))))
     }
 
     /// Deletes a sighting.
     pub fn remove_sighting(&self, name: &SightingName) -> Result<()> {
         let _commit = self.db.lock_commit();
         let place = self.db.get(Cf::Sighting, RowKind::Place.key(name.uuid.as_bytes()))?;
-        self.db.write(|batch| place.iter().for_each(|place| forget(batch, place)))?;
-        self.recent_sightings().record(name.event);
+        self.db.write(|batch| place.iter().for_each(|place| delete_sighting_rows(batch, place)))?;
+        self.lock_recent_changes().record(name.event);
         Ok(())
     }
 
@@ -188,13 +188,13 @@ impl Sightings {
         let mut batch = self.db.batch();
         let mut found = false;
         for row in self.db.scan(Cf::Sighting, prefix.as_ref(), None) {
-            forget(&mut batch, row?.0.get(1..).unwrap_or_default());
+            delete_sighting_rows(&mut batch, row?.0.get(1..).unwrap_or_default());
             found = true;
         }
         if found {
             batch.commit()?;
             drop(commit);
-            self.recent_sightings().record(*event);
+            self.lock_recent_changes().record(*event);
             self.db.compact(Cf::Sighting, prefix.as_ref());
         }
         Ok(found)
@@ -203,7 +203,7 @@ impl Sightings {
     /// Deletes all sightings.
     pub fn remove_sightings(&self) -> Result<()> {
         self.db.write(|batch| batch.delete_from(Cf::Sighting, &[], &[]))?;
-        self.recent_sightings().record_all();
+        self.lock_recent_changes().record_all();
         self.db.compact(Cf::Sighting, &[]);
         Ok(())
     }
@@ -215,7 +215,8 @@ impl Sightings {
         while let Some(start) = from.map(|from| RowKind::Sighting.key(&from.to_be_bytes()))
             && let Some(row) = self.db.scan(Cf::Sighting, &[RowKind::Sighting as u8], Some(start.as_ref())).next()
         {
-            let name = row?.0.get(1..).and_then(name_of).ok_or(StoreError::Inconsistent { what: "sighting" })?;
+            let name =
+                row?.0.get(1..).and_then(parse_sighting_name).ok_or(StoreError::Inconsistent { what: "sighting" })?;
             from = u128::from_be_bytes(name.event.0).checked_add(1);
             events.push(name.event);
         }
@@ -224,29 +225,29 @@ impl Sightings {
 
     /// A position for [`Sightings::sightings_changed_since`], valid until the store is closed.
     pub fn sightings_position(&self) -> u64 {
-        self.recent_sightings().position()
+        self.lock_recent_changes().position()
     }
 
     /// The events whose sightings changed after a position. `None` if there were too many changes to remember.
     pub fn sightings_changed_since(&self, position: u64) -> Option<Vec<ObjectUuid>> {
-        self.recent_sightings().since(position)
+        self.lock_recent_changes().events_changed_since(position)
     }
 
-    fn recent_sightings(&self) -> MutexGuard<'_, RecentChanges> {
+    fn lock_recent_changes(&self) -> MutexGuard<'_, RecentChanges> {
         self.sighting_changes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-fn forget(batch: &mut Batch<'_>, row_key: &[u8]) {
+fn delete_sighting_rows(batch: &mut Batch<'_>, row_key: &[u8]) {
     batch.delete(Cf::Sighting, RowKind::Sighting.key(row_key));
-    if let Some(name) = name_of(row_key) {
+    if let Some(name) = parse_sighting_name(row_key) {
         batch.delete(Cf::Sighting, RowKind::Place.key(name.uuid.as_bytes()));
-        batch.delete(Cf::Sighting, RowKind::due(&name));
+        batch.delete(Cf::Sighting, RowKind::due_key(&name));
     }
 }
 
 /// Extracts the event UUID from the start of a row key, and the sighting UUID from its end.
-fn name_of(key: &[u8]) -> Option<SightingName> {
+fn parse_sighting_name(key: &[u8]) -> Option<SightingName> {
     Some(SightingName { event: ObjectUuid(*key.first_chunk()?), uuid: ObjectUuid(*key.last_chunk()?) })
 }
 

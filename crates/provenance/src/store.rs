@@ -60,7 +60,7 @@ const PROBE_BYTES: usize = 4_096;
 
 impl Store {
     /// Builds the parts of a store around an open database. No data keys are attached yet.
-    pub(crate) fn on(db: Db) -> Result<Self> {
+    pub(crate) fn from_db(db: Db) -> Result<Self> {
         let db = Arc::new(db);
         let logs = Arc::new(Logs { db: db.clone(), numbers: load_numbers(&db)?.into(), edges: Mutex::default() });
         let keys = Arc::new(Keys {
@@ -107,12 +107,12 @@ impl Store {
 
     /// Whom the directory belongs to, if it is bound.
     pub fn identity(&self) -> Result<Option<StoreIdentity>> {
-        self.db.get_row(Cf::Meta, Key::bytes(IDENTITY_KEY))
+        self.db.get_row(Cf::Meta, Key::from_bytes(IDENTITY_KEY))
     }
 
     /// The current storage problem, if any.
     pub fn trouble(&self) -> Option<StorageProblem> {
-        self.db.trouble()
+        self.db.current_problem()
     }
 
     /// Writes one small row, to detect that the disk is writable again.
@@ -132,14 +132,14 @@ impl Store {
             file.sync_all()
         });
         // Remove the file even if the write failed.
-        written.and(std::fs::remove_file(&path)).map_err(StoreError::io(&path))
+        written.and(std::fs::remove_file(&path)).map_err(StoreError::from_io(&path))
     }
 
     /// Disk usage of all logs' leaves, headers, tiles, indexes and checkpoints. Excludes openings, payloads and unflushed data.
     pub fn log_bytes(&self) -> u64 {
         let families =
             [Cf::Bundle, Cf::Tail, Cf::Tile, Cf::Edge, Cf::LeafByHash, Cf::LeafByHeader, Cf::Checkpoint, Cf::Head];
-        families.into_iter().map(|cf| self.db.bytes(cf)).sum()
+        families.into_iter().map(|cf| self.db.disk_bytes(cf)).sum()
     }
 
     /// Read and write counts since the database was opened.
@@ -170,7 +170,7 @@ impl Store {
     /// [`DataKeys::open`] for either back end; with PostgreSQL, `dir` only appears in messages. A replica creates nothing.
     pub fn open_data_keys(&self, dir: &Path, keys: &dyn KeyStore, name: &KeyName) -> Result<DataKeys> {
         match self.db.databases() {
-            Some(databases) => DataKeys::open_in(KeySlots::new(databases), dir, keys, name),
+            Some(databases) => DataKeys::open_in_postgres(KeySlots::new(databases), dir, keys, name),
             None => DataKeys::open(dir, keys, name),
         }
     }
@@ -178,7 +178,7 @@ impl Store {
     /// [`DataKeys::rewrap`] for either back end.
     pub fn rewrap_data_keys(&self, dir: &Path, keys: &dyn KeyStore, name: &KeyName) -> Result<()> {
         match self.db.databases() {
-            Some(databases) => DataKeys::rewrap_in(&KeySlots::new(databases), keys, name),
+            Some(databases) => DataKeys::rewrap_in_postgres(&KeySlots::new(databases), keys, name),
             None => DataKeys::rewrap(dir, keys, name),
         }
     }
@@ -197,7 +197,7 @@ impl Store {
     /// [`Fence::open`] for either back end; with PostgreSQL, `dir` only appears in messages. [`crate::LogWriter`] calls this itself.
     pub fn open_fence(&self, dir: &Path, origin: &Origin) -> Result<Fence> {
         match self.db.databases() {
-            Some(databases) => Fence::open_in(&databases.main, dir, origin),
+            Some(databases) => Fence::open_in_postgres(&databases.main, dir, origin),
             None => Fence::open(dir, origin),
         }
     }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::db::{PiecesId, PiecesRef, decode_row, owner};
+use crate::db::{PiecesId, PiecesRef, decode_row, split_large_key};
 use crate::error::Result;
 use crate::own_log::{DurableAppend, PreparedLeaf};
 use crate::schema::{Cf, prefix_end, range_end};
@@ -10,14 +10,14 @@ use crate::store::Store;
 
 impl Store {
     /// Deletes unreferenced pieces and chunks that a crash left behind. Must run before anything else uses the store.
-    pub(crate) fn sweep_pieces(&self) -> Result<()> {
-        let mut next_id = self.pieces_from(&[])?;
-        let mut chunked = self.db.chunked_payloads()?;
+    pub(crate) fn delete_orphaned_pieces(&self) -> Result<()> {
+        let mut next_id = self.find_next_pieces_id(&[])?;
+        let mut chunked = self.db.list_chunked_payloads()?;
         if next_id.is_none() && chunked.is_empty() {
             return Ok(());
         }
 
-        let referenced = self.all_named_pieces()?;
+        let referenced = self.list_referenced_pieces()?;
         chunked.retain(|payload| !referenced.contains(&payload.id));
         self.db.delete_chunked(&chunked)?;
 
@@ -27,18 +27,18 @@ impl Store {
                 batch.delete_pieces(&id);
             }
             let Some(next_key) = prefix_end(id.as_ref()) else { break };
-            next_id = self.pieces_from(&next_key)?;
+            next_id = self.find_next_pieces_id(&next_key)?;
         }
         batch.commit_unsynced()
     }
 
     /// The first id at or after `from`. Its empty marker row sorts first, so no piece is read.
-    fn pieces_from(&self, from: &[u8]) -> Result<Option<PiecesId>> {
-        let rows = self.db.ranges(Cf::Piece, &[(from.to_vec(), range_end(&[]))], 1)?;
-        Ok(rows.iter().flatten().next().and_then(|(key, _)| PiecesId::of_key(key)))
+    fn find_next_pieces_id(&self, from: &[u8]) -> Result<Option<PiecesId>> {
+        let rows = self.db.read_ranges(Cf::Piece, &[(from.to_vec(), range_end(&[]))], 1)?;
+        Ok(rows.iter().flatten().next().and_then(|(key, _)| PiecesId::from_key(key)))
     }
 
-    fn all_named_pieces(&self) -> Result<BTreeSet<PiecesId>> {
+    fn list_referenced_pieces(&self) -> Result<BTreeSet<PiecesId>> {
         let mut referenced = BTreeSet::new();
         for row in self.db.scan(Cf::Large, &[], None) {
             referenced.insert(decode_row::<PiecesRef>(Cf::Large, &row?.1)?.id);
@@ -52,13 +52,13 @@ impl Store {
 
     /// Deletes values with a missing piece, so that they are recovered like any lost value. Returns whether leaves in the durable
     /// queue have missing pieces, which cannot be recovered.
-    pub(crate) fn drop_torn(&self) -> Result<bool> {
+    pub(crate) fn delete_incomplete_values(&self) -> Result<bool> {
         let mut batch = self.db.batch();
         for row in self.db.scan(Cf::Large, &[], None) {
             let (key, value) = row?;
-            match (owner(&key), decode_row::<PiecesRef>(Cf::Large, &value)) {
-                (Some(_), Ok(pieces)) if self.is_whole(&pieces) => {}
-                (Some((cf, key)), Ok(_)) => batch.let_go(cf, key)?,
+            match (split_large_key(&key), decode_row::<PiecesRef>(Cf::Large, &value)) {
+                (Some(_), Ok(pieces)) if self.has_all_pieces(&pieces) => {}
+                (Some((cf, key)), Ok(_)) => batch.delete_stored_bytes(cf, key)?,
                 // The next start deletes any pieces that this row referred to.
                 _ => batch.delete(Cf::Large, key),
             }
@@ -72,7 +72,9 @@ impl Store {
         let mut has_incomplete = false;
         for row in self.db.scan(Cf::Intake, &[], None) {
             let is_complete = match decode_row::<DurableAppend>(Cf::Intake, &row?.1) {
-                Ok(append) => append.leaves.iter().flat_map(PreparedLeaf::pieces).all(|pieces| self.is_whole(pieces)),
+                Ok(append) => {
+                    append.leaves.iter().flat_map(PreparedLeaf::pieces).all(|pieces| self.has_all_pieces(pieces))
+                }
                 Err(_) => false,
             };
             has_incomplete |= !is_complete;
@@ -80,11 +82,11 @@ impl Store {
         Ok(has_incomplete)
     }
 
-    fn is_whole(&self, pieces: &PiecesRef) -> bool {
-        if let Some(payload) = pieces.chunked() {
+    fn has_all_pieces(&self, pieces: &PiecesRef) -> bool {
+        if let Some(payload) = pieces.chunked_id() {
             return self.db.has_all_chunks(payload).unwrap_or(false);
         }
-        let is_there = |number| pieces.piece(&self.db, number).is_ok_and(|piece| piece.is_some());
-        u32::try_from(pieces.count()).is_ok_and(|count| (0..count).all(is_there))
+        let is_there = |number| pieces.read_piece(&self.db, number).is_ok_and(|piece| piece.is_some());
+        u32::try_from(pieces.piece_count()).is_ok_and(|count| (0..count).all(is_there))
     }
 }

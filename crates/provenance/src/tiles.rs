@@ -44,12 +44,12 @@ impl Store {
         let head = self.newest_complete_head(log)?;
         let size = head.head.size;
         self.check_earlier_export(log, &directory.join(CHECKPOINT), &head)?;
-        self.claim(log, &directory.join(ORIGIN))?;
+        self.claim_export_directory(log, &directory.join(ORIGIN))?;
 
         // The content of a file is only computed if an earlier export has not written it.
         let mut files = TileFileWriter { directory, written: 0, kept: 0, folders: BTreeSet::new() };
         for (number, width) in leaf_bundles(size) {
-            files.add(&format!("tile/entries/{}", number_path(number, width)), width, || {
+            files.write_if_missing(&format!("tile/entries/{}", number_path(number, width)), width, || {
                 let start = number * TILE_WIDTH;
                 let leaves: Vec<Leaf> =
                     self.logs.entries(log, start..start + width)?.iter().map(|entry| entry.leaf).collect();
@@ -57,7 +57,7 @@ impl Store {
             })?;
         }
         for (tile, width) in tiles_of(size) {
-            files.add(&tile.path(width), width, || {
+            files.write_if_missing(&tile.path(width), width, || {
                 // Use a new tree per tile, because a tree caches every tile that it reads.
                 self.logs.tree(log)?.tile_bytes(tile.level, tile.index, width)
             })?;
@@ -67,7 +67,7 @@ impl Store {
         for folder in &files.folders {
             sync_folder(folder)?;
         }
-        write(&directory.join(CHECKPOINT), head.note.as_bytes())?;
+        write_atomically(&directory.join(CHECKPOINT), head.note.as_bytes())?;
         sync_folder(directory)?;
         Ok(TileExport { size, written: files.written, kept: files.kept })
     }
@@ -84,13 +84,13 @@ impl Store {
     }
 
     /// Records or checks which log the directory holds. An interrupted export has no checkpoint to identify it.
-    fn claim(&self, log: &LogId, path: &Path) -> Result<()> {
+    fn claim_export_directory(&self, log: &LogId, path: &Path) -> Result<()> {
         let name = format!("{}\n{log}\n", self.logs.log(log)?.origin);
         match std::fs::read_to_string(path) {
             Ok(existing) if existing == name => Ok(()),
             Ok(_) => Err(StoreError::Foreign { what: "log; export to an empty directory" }),
-            Err(error) if error.kind() == ErrorKind::NotFound => write(path, name.as_bytes()),
-            Err(error) => Err(StoreError::io(path)(error)),
+            Err(error) if error.kind() == ErrorKind::NotFound => write_atomically(path, name.as_bytes()),
+            Err(error) => Err(StoreError::from_io(path)(error)),
         }
     }
 
@@ -117,20 +117,20 @@ struct TileFileWriter<'a> {
 }
 
 impl TileFileWriter<'_> {
-    fn add(&mut self, path: &str, width: u64, content: impl FnOnce() -> Result<Vec<u8>>) -> Result<()> {
+    fn write_if_missing(&mut self, path: &str, width: u64, content: impl FnOnce() -> Result<Vec<u8>>) -> Result<()> {
         let target = self.directory.join(path);
         if target.is_file() {
             self.kept += 1;
             return Ok(());
         }
-        write(&target, &content()?)?;
+        write_atomically(&target, &content()?)?;
         self.written += 1;
         self.folders.extend(target.parent().map(Path::to_owned));
         if width == TILE_WIDTH {
             // The full tile takes the place of its partial ones.
             let partial = PathBuf::from(format!("{}.p", target.display()));
             if partial.is_dir() {
-                std::fs::remove_dir_all(&partial).map_err(StoreError::io(&partial))?;
+                std::fs::remove_dir_all(&partial).map_err(StoreError::from_io(&partial))?;
             }
         }
         Ok(())
@@ -138,11 +138,11 @@ impl TileFileWriter<'_> {
 }
 
 /// Writes a synced temporary file and renames it, so that a power cut cannot leave a partial file.
-fn write(path: &Path, content: &[u8]) -> Result<()> {
+fn write_atomically(path: &Path, content: &[u8]) -> Result<()> {
     let folder = path.parent().unwrap_or(Path::new("."));
-    std::fs::create_dir_all(folder).map_err(StoreError::io(folder))?;
+    std::fs::create_dir_all(folder).map_err(StoreError::from_io(folder))?;
     let new = folder.join(".new");
     let written = File::create(&new).and_then(|mut file| file.write_all(content).and_then(|()| file.sync_all()));
-    written.map_err(StoreError::io(&new))?;
-    std::fs::rename(&new, path).map_err(StoreError::io(path))
+    written.map_err(StoreError::from_io(&new))?;
+    std::fs::rename(&new, path).map_err(StoreError::from_io(path))
 }

@@ -95,7 +95,11 @@ pub fn to_postgres(
     if !source.database.join("CURRENT").is_file() {
         return Err(MigrateError::NoSource);
     }
-    run(&MigrationSide::embedded(source)?, &MigrationSide::postgres(target, source.database), progress)
+    migrate_store(
+        &MigrationSide::open_embedded(source)?,
+        &MigrationSide::open_postgres(target, source.database),
+        progress,
+    )
 }
 
 /// Moves a store from PostgreSQL into directories that are empty or hold a store that was moved away. Returns how much was verified.
@@ -108,11 +112,11 @@ pub fn to_embedded(
     progress: &mut dyn FnMut(MigrationProgress),
 ) -> Result<MigrationTotals, MigrateError> {
     let lease = source;
-    let source = MigrationSide::postgres(source, target.database);
+    let source = MigrationSide::open_postgres(source, target.database);
     if source.is_empty()? {
         return Err(MigrateError::NoSource);
     }
-    let totals = run(&source, &MigrationSide::embedded(target)?, progress)?;
+    let totals = migrate_store(&source, &MigrationSide::open_embedded(target)?, progress)?;
     // Scrub now, because no writer will run on this database again.
     if let Err(error) = lease.scrub() {
         tracing::warn!(%error, "deleted data keys are still in PostgreSQL's files; drop the schema");
@@ -128,15 +132,15 @@ pub fn to_embedded(
 /// # Errors
 /// [`MigrateError::TargetInUse`] if PostgreSQL holds a store; nothing is changed then.
 pub fn prepare_restore(target: &Lease, directories: &EmbeddedStorePaths<'_>) -> Result<(), MigrateError> {
-    let side = MigrationSide::postgres(target, directories.database);
-    if side.db.move_state()?.is_some() {
+    let side = MigrationSide::open_postgres(target, directories.database);
+    if side.db.read_migration_marker()?.is_some() {
         return Ok(());
     }
-    if !side.has_none_of(Cf::ALL.iter().copied().map(MigrationPart::Family).chain([MigrationPart::Fences]))? {
+    if !side.has_no_data_in(Cf::ALL.iter().copied().map(MigrationPart::Family).chain([MigrationPart::Fences]))? {
         return Err(MigrateError::TargetInUse);
     }
 
-    let Some((_, kek)) = side.rows(MigrationPart::Kek)?.next().transpose()? else { return Ok(()) };
+    let Some((_, kek)) = side.read_rows(MigrationPart::Kek)?.next().transpose()? else { return Ok(()) };
     if std::fs::read(directories.data_keys.join(KEK)).is_ok_and(|other| other != kek) {
         return Err(MigrateError::TargetInUse);
     }
@@ -153,12 +157,12 @@ pub fn delete_outdated_fences(directories: &EmbeddedStorePaths<'_>) -> Result<()
 
 /// Moves a store to another back end. A marker in each database ensures that at no time both can be used, and lets
 /// an interrupted migration be run again.
-fn run(
+fn migrate_store(
     source: &MigrationSide<'_>,
     target: &MigrationSide<'_>,
     progress: &mut dyn FnMut(MigrationProgress),
 ) -> Result<MigrationTotals, MigrateError> {
-    let totals = match (source.db.move_state()?, target.db.move_state()?) {
+    let totals = match (source.db.read_migration_marker()?, target.db.read_migration_marker()?) {
         // An earlier run was interrupted after it had verified the copy.
         (Some(MigrationMarker::Left(id)), Some(MigrationMarker::Arriving(arriving))) if id == arriving => {
             MigrationTotals::default()
@@ -174,7 +178,7 @@ fn run(
 
     // No later erasure would reach the source's keys. Only when they are gone does the target become usable.
     source.delete_data_keys()?;
-    target.db.set_move_state(None)?;
+    target.db.set_migration_marker(None)?;
     Ok(totals)
 }
 
@@ -186,28 +190,28 @@ fn copy_and_retire_source(
 ) -> Result<MigrationTotals, MigrateError> {
     source.check_keys()?;
     let id = random_bytes().map_err(|_| StoreError::Inconsistent { what: "random source" })?;
-    target.db.set_move_state(Some(MigrationMarker::Arriving(id)))?;
+    target.db.set_migration_marker(Some(MigrationMarker::Arriving(id)))?;
     target.clear()?;
 
-    copy(source, target, progress)?;
-    let totals = verify(source, target, progress)?;
+    copy_rows(source, target, progress)?;
+    let totals = verify_copy(source, target, progress)?;
     if source.is_restored()? {
         target.mark_restored()?;
     }
 
-    source.db.set_move_state(Some(MigrationMarker::Left(id)))?;
+    source.db.set_migration_marker(Some(MigrationMarker::Left(id)))?;
     Ok(totals)
 }
 
 /// Copies every row to the target, in batches of about [`STEP_BYTES`], and reports progress after each.
-fn copy(
+fn copy_rows(
     source: &MigrationSide<'_>,
     target: &MigrationSide<'_>,
     progress: &mut dyn FnMut(MigrationProgress),
 ) -> Result<(), StoreError> {
     let mut done = MigrationTotals::default();
     for part in MigrationPart::all() {
-        let mut rows = source.rows(part)?.peekable();
+        let mut rows = source.read_rows(part)?.peekable();
         while rows.peek().is_some() {
             let mut batch = Vec::new();
             let batch_end = done.bytes + STEP_BYTES as u64;
@@ -218,7 +222,7 @@ fn copy(
                 batch.push(row);
             }
 
-            target.write(part, &batch)?;
+            target.write_rows(part, &batch)?;
             progress(MigrationProgress { phase: MigrationPhase::Copying, part: part.name(), done });
         }
     }
@@ -227,7 +231,7 @@ fn copy(
 }
 
 /// Compares the target with the source, row by row, and returns how much was compared.
-fn verify(
+fn verify_copy(
     source: &MigrationSide<'_>,
     target: &MigrationSide<'_>,
     progress: &mut dyn FnMut(MigrationProgress),
@@ -235,8 +239,8 @@ fn verify(
     let mut done = MigrationTotals::default();
     let mut reported_bytes = 0;
     for part in MigrationPart::all() {
-        let mut originals = source.rows(part)?;
-        let mut copies = target.rows(part)?;
+        let mut originals = source.read_rows(part)?;
+        let mut copies = target.read_rows(part)?;
         loop {
             // Both sides are sorted, and must also end together.
             let original = originals.next().transpose()?;

@@ -7,9 +7,9 @@ use std::path::PathBuf;
 
 use crate::db::Batch;
 use crate::erasure::{DataKeyId, DataKeys};
-use crate::error::{Result, StoreError, if_readable};
+use crate::error::{Result, StoreError, skip_if_unreadable};
 use crate::record::{EncryptedItem, ObjectKeyRecord, ObjectStatus, Queue, QueueNumber};
-use crate::schema::{Cf, SLOTS_PER_SEGMENT, last_number};
+use crate::schema::{Cf, SLOTS_PER_SEGMENT, parse_trailing_number};
 use crate::store::Store;
 
 pub use self::UnreadableCounts as Unreadable; // former name
@@ -47,7 +47,7 @@ impl IntactSlotCache<'_> {
     fn is_intact(&mut self, id: DataKeyId) -> bool {
         let segment = id.0 / SLOTS_PER_SEGMENT;
         let slot = (id.0 % SLOTS_PER_SEGMENT) as usize;
-        let slots = self.by_segment.entry(segment).or_insert_with(|| self.keys.intact_slots(segment));
+        let slots = self.by_segment.entry(segment).or_insert_with(|| self.keys.find_intact_slots(segment));
         slots.get(slot) == Some(&true)
     }
 }
@@ -89,13 +89,13 @@ impl Store {
 
         // After one successful check, an intact key proves that its item can be decrypted. Until then, try each item.
         let mut slots = IntactSlotCache { keys, by_segment: HashMap::new() };
-        for entry in self.keyed_objects().chain(self.keyed_documents()) {
+        for entry in self.scan_object_key_ids().chain(self.scan_document_key_ids()) {
             if !should_continue() {
                 return Ok(self.unreadable());
             }
             let (item, id) = entry?;
             // Even if the key is lost, its id must not be given to another item.
-            keys.reserve(id);
+            keys.reserve_slot(id);
             if !was_verified || !slots.is_intact(id) {
                 self.check_item(item)?;
             }
@@ -139,7 +139,7 @@ impl Store {
         for item in &items {
             match item {
                 EncryptedItem::Object(object) => {
-                    self.objects.empty_object(&mut batch, object, ObjectStatus::Withdrawn)?
+                    self.objects.clear_object_content(&mut batch, object, ObjectStatus::Withdrawn)?
                 }
                 EncryptedItem::Document(queue, number) => queue.delete(&mut batch, *number)?,
             }
@@ -169,12 +169,12 @@ impl Store {
 
     /// Decrypts all documents or, without the token, checks that their keys exist.
     pub(crate) fn check_documents(&self) -> Result<()> {
-        for keyed in self.keyed_documents() {
+        for keyed in self.scan_document_key_ids() {
             let (item, id) = keyed?;
             if self.keys.data_keys().is_ok() {
                 self.check_item(item)?
             } else {
-                self.keys.note_read(item, &self.keys.check_locked_key(id))
+                self.keys.record_read_outcome(item, &self.keys.check_locked_key(id))
             }
         }
         Ok(())
@@ -186,18 +186,18 @@ impl Store {
             EncryptedItem::Object(object) => self.objects.read_payload(&object),
             EncryptedItem::Document(queue, number) => self.queues.read_document(queue, number),
         };
-        let Some(Some(mut reader)) = if_readable(read)? else { return Ok(()) };
+        let Some(Some(mut reader)) = skip_if_unreadable(read)? else { return Ok(()) };
         // Only reading every chunk shows that an earlier failure is over.
         let has_failed = self.keys.unreadable_items().contains(&item);
         if has_failed && reader.chunked().is_some() {
-            self.keys.note_read(item, &reader.check());
+            self.keys.record_read_outcome(item, &reader.authenticate());
         }
         Ok(())
     }
 
     /// Checks that each object's payload exists. Documents need no such check, because key id and content share a row.
     fn check_payloads(&self, should_continue: impl Fn() -> bool) -> Result<()> {
-        let mut keyed = self.keyed_objects().peekable();
+        let mut keyed = self.scan_object_key_ids().peekable();
         while keyed.peek().is_some() && should_continue() {
             let mut items = Vec::new();
             let mut keys = Vec::new();
@@ -208,7 +208,7 @@ impl Store {
             }
 
             for ((item, key), has_row) in items.into_iter().zip(&keys).zip(self.db.contains_many(Cf::Payload, &keys)?) {
-                if !has_row && !self.db.holds(Cf::Payload, key)? {
+                if !has_row && !self.db.has_stored_bytes(Cf::Payload, key)? {
                     self.check_item(item)?;
                 }
             }
@@ -216,7 +216,7 @@ impl Store {
         Ok(())
     }
 
-    fn keyed_objects(&self) -> impl Iterator<Item = Result<(EncryptedItem, DataKeyId)>> {
+    fn scan_object_key_ids(&self) -> impl Iterator<Item = Result<(EncryptedItem, DataKeyId)>> {
         let records = self.db.scan(Cf::Object, &[], None).map(|row| -> Result<ObjectKeyRecord> {
             minicbor::decode(&row?.1).map_err(|_| StoreError::Inconsistent { what: Cf::Object.name() })
         });
@@ -225,12 +225,12 @@ impl Store {
         })
     }
 
-    fn keyed_documents(&self) -> impl Iterator<Item = Result<(EncryptedItem, DataKeyId)>> {
+    fn scan_document_key_ids(&self) -> impl Iterator<Item = Result<(EncryptedItem, DataKeyId)>> {
         self.db.scan(Cf::Document, &[], None).map(|row| {
             let (key, value) = row?;
             let queue = Queue::ALL.into_iter().find(|queue| key.first() == Some(&(*queue as u8)));
             let id = value.first_chunk().map(|id| DataKeyId(u64::from_be_bytes(*id)));
-            let (Some(queue), Some(number), Some(id)) = (queue, last_number(&key), id) else {
+            let (Some(queue), Some(number), Some(id)) = (queue, parse_trailing_number(&key), id) else {
                 return Err(StoreError::Inconsistent { what: "document" });
             };
             Ok((EncryptedItem::Document(queue, QueueNumber(number)), id))

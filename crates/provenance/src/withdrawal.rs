@@ -42,7 +42,7 @@ impl Store {
         }
 
         // This destroys the keys at once, so no receipt is stored for an object that can still be read.
-        let erased = self.erase_in(&mut batch, &update.erased)?;
+        let erased = self.erase_objects(&mut batch, &update.erased)?;
 
         for (name, value) in &update.cursors {
             match value {
@@ -56,7 +56,7 @@ impl Store {
         // An observer may use the store, so the lock is released first.
         drop(commit);
         for (name, _) in &update.cursors {
-            self.cursors.notify(name);
+            self.cursors.notify_observer(name);
         }
 
         // Many objects are left to the background compaction: without their keys, the rows are unreadable anyway.
@@ -71,15 +71,15 @@ impl Store {
 
     /// Destroys the objects' data keys, and adds the deletion of their content to `batch`. Returns the row keys of
     /// those that had content.
-    fn erase_in(&self, batch: &mut Batch<'_>, objects: &[ObjectRef]) -> Result<Vec<Key>> {
+    fn erase_objects(&self, batch: &mut Batch<'_>, objects: &[ObjectRef]) -> Result<Vec<Key>> {
         let mut rows = Vec::new();
         let mut data_keys = Vec::new();
         for object in objects {
             let key = self.logs.object_key(object)?;
             let record = self.db.get_row::<ObjectRecord>(Cf::Object, &key)?;
             if let Some(record) = record.filter(|record| record.data_key.is_some()) {
-                data_keys.extend(self.objects.own_data_key(key.as_ref(), &record)?);
-                self.objects.empty_object(batch, object, ObjectStatus::Withdrawn)?;
+                data_keys.extend(self.objects.find_verified_data_key(key.as_ref(), &record)?);
+                self.objects.clear_object_content(batch, object, ObjectStatus::Withdrawn)?;
                 rows.push(key);
             }
         }

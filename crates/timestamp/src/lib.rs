@@ -18,7 +18,7 @@ use sha2::{Digest, Sha256};
 pub use error::TimestampError;
 pub use signature::TimestampAuthorities;
 
-use crate::asn1::{algorithm, members, sequence};
+use crate::asn1::{encode_sequence, parse_algorithm, parse_members};
 use crate::signature::{SHA_256, TimestampSigner};
 
 /// Largest response. One with a chain of three RSA certificates has about 7 kB.
@@ -29,7 +29,7 @@ const REASON_CHARS_MAX: usize = 200;
 pub const DIRECTORY: &str = "timestamps";
 
 /// The path of a checkpoint's time-stamp response in an audit bundle.
-pub fn path(log: &LogId, size: TreeSize) -> String {
+pub fn response_path(log: &LogId, size: TreeSize) -> String {
     format!("{DIRECTORY}/{log}/{:015}.tsr", size.0)
 }
 
@@ -38,20 +38,20 @@ pub fn parse_path(text: &str) -> Option<(LogId, TreeSize)> {
     let (log, size) = text.strip_prefix(DIRECTORY)?.strip_prefix('/')?.strip_suffix(".tsr")?.split_once('/')?;
     let log = LogId::from_hex(log).ok()?;
     let size = TreeSize(size.parse().ok()?);
-    (path(&log, size) == text).then_some((log, size))
+    (response_path(&log, size) == text).then_some((log, size))
 }
 
 /// A `TimeStampReq` that also asks for the authority's certificate.
 ///
 /// # Errors
 /// None in practice: all lengths are small.
-pub fn request(checkpoint: &Checkpoint, nonce: u64) -> Result<Vec<u8>, TimestampError> {
-    let hash = sequence(&[SHA_256.to_der()?, AnyRef::NULL.to_der()?])?;
-    let imprint = sequence(&[hash, AnyRef::new(Tag::OctetString, &imprint(checkpoint))?.to_der()?])?;
-    Ok(sequence(&[1u8.to_der()?, imprint, nonce.to_der()?, true.to_der()?])?)
+pub fn encode_request(checkpoint: &Checkpoint, nonce: u64) -> Result<Vec<u8>, TimestampError> {
+    let hash = encode_sequence(&[SHA_256.to_der()?, AnyRef::NULL.to_der()?])?;
+    let imprint = encode_sequence(&[hash, AnyRef::new(Tag::OctetString, &hash_checkpoint(checkpoint))?.to_der()?])?;
+    Ok(encode_sequence(&[1u8.to_der()?, imprint, nonce.to_der()?, true.to_der()?])?)
 }
 
-fn imprint(checkpoint: &Checkpoint) -> [u8; 32] {
+fn hash_checkpoint(checkpoint: &Checkpoint) -> [u8; 32] {
     Sha256::digest(checkpoint.to_text()).into()
 }
 
@@ -76,34 +76,36 @@ impl TimestampToken {
         }
 
         // A response is a status, followed by a token if the request was granted (RFC 3161 section 2.4.2).
-        let response = members(AnyRef::from_der(response)?, Tag::Sequence)?;
+        let response = parse_members(AnyRef::from_der(response)?, Tag::Sequence)?;
         let [status, token @ ..] = &response[..] else { return Err(TimestampError::Malformed) };
         check_status(*status)?;
         let [token] = token else { return Err(TimestampError::Malformed) };
-        let (info, signer) = signature::open(*token)?;
+        let (info, signer) = signature::verify_token(*token)?;
 
         // The signed content is a `TSTInfo`. Its imprint is the hash of the data that was stamped.
-        let info = members(AnyRef::from_der(info)?, Tag::Sequence)?;
+        let info = parse_members(AnyRef::from_der(info)?, Tag::Sequence)?;
         let [version, _policy, imprint, _serial, time, optional @ ..] = &info[..] else {
             return Err(TimestampError::Malformed);
         };
-        let [hash, imprint] = members(*imprint, Tag::Sequence)?[..] else { return Err(TimestampError::Malformed) };
+        let [hash, imprint] = parse_members(*imprint, Tag::Sequence)?[..] else {
+            return Err(TimestampError::Malformed);
+        };
         if version.decode_as::<u8>()? != 1 {
             return Err(TimestampError::Malformed);
         }
 
         // The nonce is the only integer among the optional members.
         let nonce = optional.iter().find(|member| member.tag() == Tag::Integer).and_then(|n| n.decode_as().ok());
-        let time = whole_seconds(*time)?;
-        Ok(Self { time, nonce, hash: algorithm(hash)?, imprint: imprint.value().to_vec(), signer })
+        let time = parse_whole_seconds(*time)?;
+        Ok(Self { time, nonce, hash: parse_algorithm(hash)?, imprint: imprint.value().to_vec(), signer })
     }
 
     /// Checks that the token is over this checkpoint.
     ///
     /// # Errors
     /// [`TimestampError::OtherData`].
-    pub fn covers(&self, checkpoint: &Checkpoint) -> Result<(), TimestampError> {
-        let matches = self.hash == SHA_256 && self.imprint == imprint(checkpoint);
+    pub fn check_covers(&self, checkpoint: &Checkpoint) -> Result<(), TimestampError> {
+        let matches = self.hash == SHA_256 && self.imprint == hash_checkpoint(checkpoint);
         if matches { Ok(()) } else { Err(TimestampError::OtherData) }
     }
 
@@ -111,28 +113,28 @@ impl TimestampToken {
     ///
     /// # Errors
     /// [`TimestampError::Untrusted`].
-    pub fn is_from(&self, authorities: &TimestampAuthorities) -> Result<(), TimestampError> {
-        self.signer.chains_to(authorities, self.time)
+    pub fn check_signer(&self, authorities: &TimestampAuthorities) -> Result<(), TimestampError> {
+        self.signer.verify_chain(authorities, self.time)
     }
 }
 
 /// Status 0 is "granted", 1 "granted with modifications".
 fn check_status(info: AnyRef<'_>) -> Result<(), TimestampError> {
-    let info = members(info, Tag::Sequence)?;
+    let info = parse_members(info, Tag::Sequence)?;
     let [status, details @ ..] = &info[..] else { return Err(TimestampError::Malformed) };
     let status: u8 = status.decode_as()?;
     if status <= 1 {
         return Ok(());
     }
 
-    let texts = details.first().and_then(|texts| members(*texts, Tag::Sequence).ok()).unwrap_or_default();
+    let texts = details.first().and_then(|texts| parse_members(*texts, Tag::Sequence).ok()).unwrap_or_default();
     let text = String::from_utf8_lossy(texts.first().map_or(&b"no reason given"[..], |text| text.value()));
     let reason = text.chars().filter(|c| !c.is_control()).take(REASON_CHARS_MAX).collect();
     Err(TimestampError::Refused { status, reason })
 }
 
 /// Parses a time and drops fractions of a second, which RFC 3161 allows but the `der` crate rejects.
-fn whole_seconds(time: AnyRef<'_>) -> Result<UnixSeconds, TimestampError> {
+fn parse_whole_seconds(time: AnyRef<'_>) -> Result<UnixSeconds, TimestampError> {
     let digits = time.value().strip_suffix(b"Z").and_then(|text| text.split(|byte| *byte == b'.').next());
     let text = [digits.ok_or(TimestampError::Malformed)?, b"Z"].concat();
     let time: GeneralizedTime = AnyRef::new(time.tag(), &text)?.decode_as()?;

@@ -15,7 +15,7 @@ use webpki::{
 };
 
 use crate::TimestampError;
-use crate::asn1::{CONTEXT_0, algorithm, content, members};
+use crate::asn1::{CONTEXT_0, parse_algorithm, parse_content, parse_members};
 
 pub(crate) const SHA_256: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.16.840.1.101.3.4.2.1");
 const SHA_384: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.16.840.1.101.3.4.2.2");
@@ -53,7 +53,11 @@ pub(crate) struct TimestampSigner {
 }
 
 impl TimestampSigner {
-    pub(crate) fn chains_to(&self, authorities: &TimestampAuthorities, at: UnixSeconds) -> Result<(), TimestampError> {
+    pub(crate) fn verify_chain(
+        &self,
+        authorities: &TimestampAuthorities,
+        at: UnixSeconds,
+    ) -> Result<(), TimestampError> {
         if authorities.0.contains(&self.certificate) {
             return Ok(());
         }
@@ -85,19 +89,19 @@ impl ExtendedKeyUsageValidator for SignerUsage {
 }
 
 /// Verifies a `TimeStampToken`. Returns its encoded `TSTInfo`, and who signed it.
-pub(crate) fn open(token: AnyRef<'_>) -> Result<(&[u8], TimestampSigner), TimestampError> {
-    let signed_data = members(content(token, SIGNED_DATA)?, Tag::Sequence)?;
+pub(crate) fn verify_token(token: AnyRef<'_>) -> Result<(&[u8], TimestampSigner), TimestampError> {
+    let signed_data = parse_members(parse_content(token, SIGNED_DATA)?, Tag::Sequence)?;
     let [_version, _digests, encapsulated, certificates, .., signers] = signed_data[..] else {
         return Err(TimestampError::Signature);
     };
-    let info = content(encapsulated, TST_INFO)?.value();
+    let info = parse_content(encapsulated, TST_INFO)?.value();
 
     // A token has exactly one signer.
-    let [signer] = members(signers, Tag::Set)?[..] else { return Err(TimestampError::Malformed) };
-    let [_version, _id, hash, attributes, _algorithm, signature, ..] = members(signer, Tag::Sequence)?[..] else {
+    let [signer] = parse_members(signers, Tag::Set)?[..] else { return Err(TimestampError::Malformed) };
+    let [_version, _id, hash, attributes, _algorithm, signature, ..] = parse_members(signer, Tag::Sequence)?[..] else {
         return Err(TimestampError::Malformed);
     };
-    check_signed_attributes(attributes, algorithm(hash)?, info)?;
+    check_signed_attributes(attributes, parse_algorithm(hash)?, info)?;
 
     // The signature is over the attributes with the tag of a SET.
     let message = AnyRef::new(Tag::Set, attributes.value())?.to_der()?;
@@ -119,7 +123,9 @@ fn check_signed_attributes(attributes: AnyRef<'_>, hash: ObjectIdentifier, info:
         _ => return Err(TimestampError::Signature),
     };
 
-    if attribute(attributes, MESSAGE_DIGEST)? != digest || attribute(attributes, CONTENT_TYPE)? != TST_INFO.as_bytes() {
+    if find_attribute(attributes, MESSAGE_DIGEST)? != digest
+        || find_attribute(attributes, CONTENT_TYPE)? != TST_INFO.as_bytes()
+    {
         return Err(TimestampError::Signature);
     }
     Ok(())
@@ -127,7 +133,7 @@ fn check_signed_attributes(attributes: AnyRef<'_>, hash: ObjectIdentifier, info:
 
 /// Reads the X.509 certificates of a `CertificateSet`, and skips its other kinds of member.
 fn parse_certificates(set: AnyRef<'_>) -> Result<Vec<CertificateDer<'static>>, TimestampError> {
-    let choices = members(set, CONTEXT_0)?;
+    let choices = parse_members(set, CONTEXT_0)?;
 
     let mut certificates = Vec::new();
     for choice in choices.iter().filter(|choice| choice.tag() == Tag::Sequence).take(CERTIFICATES_MAX) {
@@ -143,11 +149,11 @@ fn is_signed_by(certificate: &CertificateDer<'_>, message: &[u8], signature: &[u
 }
 
 /// The one value of a signed attribute.
-fn attribute(attributes: AnyRef<'_>, wanted: ObjectIdentifier) -> Result<&[u8], TimestampError> {
-    for attribute in members(attributes, CONTEXT_0)? {
-        if let [kind, values] = members(attribute, Tag::Sequence)?[..]
+fn find_attribute(attributes: AnyRef<'_>, wanted: ObjectIdentifier) -> Result<&[u8], TimestampError> {
+    for attribute in parse_members(attributes, CONTEXT_0)? {
+        if let [kind, values] = parse_members(attribute, Tag::Sequence)?[..]
             && kind.value() == wanted.as_bytes()
-            && let [value] = members(values, Tag::Set)?[..]
+            && let [value] = parse_members(values, Tag::Set)?[..]
         {
             return Ok(value.value());
         }
@@ -165,7 +171,7 @@ mod tests {
     fn only_the_signer_needs_the_key_usage() {
         let directory = tempfile::tempdir().unwrap();
         let Some(authority) = OpensslAuthority::with_intermediate(directory.path(), "") else { return };
-        let root = TimestampAuthorities::parse(&std::fs::read(authority.root()).unwrap()).unwrap();
+        let root = TimestampAuthorities::parse(&std::fs::read(authority.root_certificate()).unwrap()).unwrap();
         let read = |name: &str| CertificateDer::from_pem_file(directory.path().join(name)).unwrap();
         for (usage, is_accepted) in [
             ("-addext extendedKeyUsage=timeStamping", true),
@@ -175,7 +181,7 @@ mod tests {
             authority.issue("leaf", "intermediate", &format!("-addext basicConstraints=CA:FALSE {usage}"));
             let signer = TimestampSigner { certificate: read("leaf.pem"), others: vec![read("intermediate.pem")] };
             let now = UnixSeconds(UnixTime::now().as_secs() + 60);
-            assert_eq!(signer.chains_to(&root, now).is_ok(), is_accepted, "{usage}");
+            assert_eq!(signer.verify_chain(&root, now).is_ok(), is_accepted, "{usage}");
         }
     }
 }

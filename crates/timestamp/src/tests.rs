@@ -22,17 +22,17 @@ fn tokens_of_openssl_verify_under_their_authority_and_no_other() {
     let Some(other) = OpensslAuthority::create(&directory.path().join("other"), P384) else { return };
     for (name, key) in [("rsa", RSA), ("ecdsa", P384)] {
         let authority = OpensslAuthority::create(&directory.path().join(name), key).unwrap();
-        let response = authority.respond(&request(&checkpoint(9), u64::MAX).unwrap());
-        assert!(authority.verifies(&response, checkpoint(9).to_text().as_bytes()));
+        let response = authority.respond(&encode_request(&checkpoint(9), u64::MAX).unwrap());
+        assert!(authority.is_valid_response(&response, checkpoint(9).to_text().as_bytes()));
         let token = TimestampToken::from_response(&response).unwrap();
         assert!(token.time.0.abs_diff(std::time::UNIX_EPOCH.elapsed().unwrap().as_secs()) < 3_600);
-        assert_eq!((token.nonce, token.covers(&checkpoint(9))), (Some(u64::MAX), Ok(())));
-        assert_eq!(token.covers(&checkpoint(8)), Err(TimestampError::OtherData));
-        assert_eq!(token.is_from(&trusted(&authority.root())), Ok(()));
-        assert_eq!(token.is_from(&trusted(&authority.certificate())), Ok(()));
-        assert!(matches!(token.is_from(&trusted(&other.root())), Err(TimestampError::Untrusted(_))));
+        assert_eq!((token.nonce, token.check_covers(&checkpoint(9))), (Some(u64::MAX), Ok(())));
+        assert_eq!(token.check_covers(&checkpoint(8)), Err(TimestampError::OtherData));
+        assert_eq!(token.check_signer(&trusted(&authority.root_certificate())), Ok(()));
+        assert_eq!(token.check_signer(&trusted(&authority.certificate())), Ok(()));
+        assert!(matches!(token.check_signer(&trusted(&other.root_certificate())), Err(TimestampError::Untrusted(_))));
         let before_its_certificate = TimestampToken { time: UnixSeconds(token.time.0 - 86_400), ..token };
-        assert!(before_its_certificate.is_from(&trusted(&authority.root())).is_err());
+        assert!(before_its_certificate.check_signer(&trusted(&authority.root_certificate())).is_err());
     }
 }
 
@@ -41,10 +41,10 @@ fn the_key_usage_of_an_intermediate_does_not_matter_as_in_openssl() {
     for usage in ["", "-addext extendedKeyUsage=timeStamping", "-addext extendedKeyUsage=codeSigning"] {
         let directory = tempfile::tempdir().unwrap();
         let Some(authority) = OpensslAuthority::with_intermediate(directory.path(), usage) else { return };
-        let response = authority.respond(&request(&checkpoint(9), 7).unwrap());
-        assert!(authority.verifies(&response, checkpoint(9).to_text().as_bytes()), "{usage}");
+        let response = authority.respond(&encode_request(&checkpoint(9), 7).unwrap());
+        assert!(authority.is_valid_response(&response, checkpoint(9).to_text().as_bytes()), "{usage}");
         assert_eq!(
-            TimestampToken::from_response(&response).unwrap().is_from(&trusted(&authority.root())),
+            TimestampToken::from_response(&response).unwrap().check_signer(&trusted(&authority.root_certificate())),
             Ok(()),
             "{usage}"
         );
@@ -55,14 +55,14 @@ fn the_key_usage_of_an_intermediate_does_not_matter_as_in_openssl() {
 fn no_changed_byte_changes_what_a_token_proves() {
     let directory = tempfile::tempdir().unwrap();
     let Some(authority) = OpensslAuthority::create(directory.path(), RSA) else { return };
-    let response = authority.respond(&request(&checkpoint(9), 7).unwrap());
-    let root = trusted(&authority.root());
+    let response = authority.respond(&encode_request(&checkpoint(9), 7).unwrap());
+    let root = trusted(&authority.root_certificate());
     let honest = TimestampToken::from_response(&response).unwrap();
     let mut refused = 0;
     for at in 0..response.len() {
         let mut changed = response.clone();
         changed[at] ^= 1 << (at % 8);
-        match TimestampToken::from_response(&changed).and_then(|token| token.is_from(&root).map(|()| token)) {
+        match TimestampToken::from_response(&changed).and_then(|token| token.check_signer(&root).map(|()| token)) {
             Ok(token) => assert_eq!((token.time, &token.imprint), (honest.time, &honest.imprint), "byte {at}"),
             Err(_) => refused += 1,
         }
@@ -85,6 +85,6 @@ fn a_refusal_is_quoted_and_a_web_page_is_not_a_response() {
 fn a_checkpoint_has_one_path() {
     let log = LogId([2; 32]);
     let size = TreeSize(300);
-    assert_eq!(parse_path(&path(&log, size)), Some((log, size)));
+    assert_eq!(parse_path(&response_path(&log, size)), Some((log, size)));
     assert_eq!(parse_path(&format!("timestamps/{log}/300.tsr")), None);
 }

@@ -23,9 +23,9 @@ pub fn open(config: &KeyStoreConfig) -> Result<Arc<dyn KeyStore>, KeyStoreError>
         KeyStoreConfig::Pkcs11(pkcs11) => {
             if matches!(pkcs11.pin, PinSource::Prompt(_)) {
                 // Nobody should type a PIN only to learn that the module or the token is missing.
-                Pkcs11KeyStore::look(pkcs11)?;
+                Pkcs11KeyStore::check_without_login(pkcs11)?;
             }
-            Ok(Arc::new(Pkcs11KeyStore::open(pkcs11, pin(pkcs11)?)?))
+            Ok(Arc::new(Pkcs11KeyStore::open(pkcs11, read_pin(pkcs11)?)?))
         }
     }
 }
@@ -41,12 +41,12 @@ pub fn open_isolated(config: &KeyStoreConfig, signer: fn() -> Command) -> Result
     }
     match config {
         KeyStoreConfig::Pkcs11(pkcs11) if pkcs11.isolated => {
-            Ok(Arc::new(IsolatedKeyStore::open(pkcs11, pin(pkcs11)?, signer)?))
+            Ok(Arc::new(IsolatedKeyStore::open(pkcs11, read_pin(pkcs11)?, signer)?))
         }
         _ => open(config),
     }
 }
 
-fn pin(config: &Pkcs11Config) -> Result<Pin, KeyStoreError> {
+fn read_pin(config: &Pkcs11Config) -> Result<Pin, KeyStoreError> {
     Ok(config.pin.read(&format!("the token with {}", config.token))?)
 }

@@ -57,11 +57,11 @@ impl HubKeyNames {
 /// As [`KeyStore::sign_p384`].
 pub fn certificate_request(store: &dyn KeyStore, key: &KeyName, domain: &str) -> Result<Vec<u8>, KeyStoreError> {
     let public = store.p384(key)?;
-    let common_name = tlv(SEQUENCE, &[&COMMON_NAME, &tlv(UTF8_STRING, &[domain.as_bytes()])]);
-    let subject = tlv(SEQUENCE, &[&tlv(SET, &[&common_name])]);
-    let info = tlv(SEQUENCE, &[&tlv(INTEGER, &[&[0]]), &subject, &p384_spki(&public), &NO_ATTRIBUTES]);
+    let common_name = encode_tlv(SEQUENCE, &[&COMMON_NAME, &encode_tlv(UTF8_STRING, &[domain.as_bytes()])]);
+    let subject = encode_tlv(SEQUENCE, &[&encode_tlv(SET, &[&common_name])]);
+    let info = encode_tlv(SEQUENCE, &[&encode_tlv(INTEGER, &[&[0]]), &subject, &p384_spki(&public), &NO_ATTRIBUTES]);
     let signature = p384_signature_der(&store.sign_p384(key, &info)?);
-    Ok(tlv(SEQUENCE, &[&info, &ECDSA_WITH_SHA384, &tlv(BIT_STRING, &[&[0], &signature])]))
+    Ok(encode_tlv(SEQUENCE, &[&info, &ECDSA_WITH_SHA384, &encode_tlv(BIT_STRING, &[&[0], &signature])]))
 }
 
 /// Signs the request's digest with every signing key of the hub.
@@ -85,19 +85,19 @@ pub fn prove_possession(
 /// ECDSA-Sig-Value (RFC 3279): SEQUENCE of r and s, the form that X.509 and TLS use.
 pub fn p384_signature_der(signature: &P384Signature) -> Vec<u8> {
     let (r, s) = signature.as_bytes().split_at(P384Signature::LEN / 2);
-    tlv(SEQUENCE, &[&unsigned(r), &unsigned(s)])
+    encode_tlv(SEQUENCE, &[&encode_unsigned(r), &encode_unsigned(s)])
 }
 
 /// INTEGER of a big-endian number: no leading zeros but the one that keeps it positive.
-fn unsigned(bytes: &[u8]) -> Vec<u8> {
+fn encode_unsigned(bytes: &[u8]) -> Vec<u8> {
     let first = bytes.iter().position(|byte| *byte != 0).unwrap_or(bytes.len().saturating_sub(1));
     let digits = bytes.get(first..).unwrap_or_default();
     let sign: &[u8] = if digits.first().is_some_and(|byte| *byte & 0x80 != 0) { &[0] } else { &[] };
-    tlv(INTEGER, &[sign, digits])
+    encode_tlv(INTEGER, &[sign, digits])
 }
 
 /// Encodes one DER value: tag, length, and the concatenation of `parts`.
-fn tlv(tag: u8, parts: &[&[u8]]) -> Vec<u8> {
+fn encode_tlv(tag: u8, parts: &[&[u8]]) -> Vec<u8> {
     let len: usize = parts.iter().map(|part| part.len()).sum();
     let mut out = vec![tag];
     match len {
@@ -115,15 +115,15 @@ mod tests {
 
     #[test]
     fn integers_are_minimal_and_positive() {
-        assert_eq!(unsigned(&[0, 0, 1]), [2, 1, 1]);
-        assert_eq!(unsigned(&[0, 0x80]), [2, 2, 0, 0x80]);
-        assert_eq!(unsigned(&[0, 0]), [2, 1, 0]);
+        assert_eq!(encode_unsigned(&[0, 0, 1]), [2, 1, 1]);
+        assert_eq!(encode_unsigned(&[0, 0x80]), [2, 2, 0, 0x80]);
+        assert_eq!(encode_unsigned(&[0, 0]), [2, 1, 0]);
     }
 
     #[test]
     fn lengths_take_their_shortest_form() {
-        assert_eq!(tlv(4, &[&[0; 127]])[..2], [4, 127]);
-        assert_eq!(tlv(4, &[&[0; 128]])[..3], [4, 0x81, 128]);
-        assert_eq!(tlv(4, &[&[0; 300]])[..4], [4, 0x82, 1, 44]);
+        assert_eq!(encode_tlv(4, &[&[0; 127]])[..2], [4, 127]);
+        assert_eq!(encode_tlv(4, &[&[0; 128]])[..3], [4, 0x81, 128]);
+        assert_eq!(encode_tlv(4, &[&[0; 300]])[..4], [4, 0x82, 1, 44]);
     }
 }

@@ -3,7 +3,7 @@
 use cresset_protocol::signing::P384PublicKey;
 
 /// Reads CKA_EC_POINT: an uncompressed point, with or without the OCTET STRING around it.
-pub(crate) fn ec_point(value: &[u8]) -> Option<P384PublicKey> {
+pub(crate) fn parse_ec_point(value: &[u8]) -> Option<P384PublicKey> {
     const POINT_LEN: u8 = 97;
     let point = match value {
         // A DER OCTET STRING of 97 bytes. A bare point also starts with 0x04, so the length tells them apart.
@@ -28,8 +28,8 @@ pub(crate) enum PointEncoding {
 }
 
 impl PointEncoding {
-    pub(crate) fn of(value: &[u8]) -> Self {
-        match ec_point(value) {
+    pub(crate) fn detect(value: &[u8]) -> Self {
+        match parse_ec_point(value) {
             None => Self::Unknown,
             Some(_) if value.len() == P384PublicKey::LEN => Self::Bare,
             Some(_) => Self::Wrapped,
@@ -46,9 +46,9 @@ mod tests {
         let mut point = vec![4];
         point.extend([9; 96]);
         let wrapped = [&[4, 97], point.as_slice()].concat();
-        assert_eq!(ec_point(&point).unwrap().as_bytes(), point);
-        assert_eq!(ec_point(&wrapped).unwrap().as_bytes(), point);
-        let encodings = [&point, &wrapped, &vec![2; 49]].map(|value| PointEncoding::of(value));
+        assert_eq!(parse_ec_point(&point).unwrap().as_bytes(), point);
+        assert_eq!(parse_ec_point(&wrapped).unwrap().as_bytes(), point);
+        let encodings = [&point, &wrapped, &vec![2; 49]].map(|value| PointEncoding::detect(value));
         assert_eq!(encodings, [PointEncoding::Bare, PointEncoding::Wrapped, PointEncoding::Unknown]);
     }
 
@@ -58,7 +58,7 @@ mod tests {
         let wrong_tag = [&[3][..], &[9; 96]].concat();
         let inner_tag = [&[4, 97, 3][..], &[9; 96]].concat();
         for value in [&[][..], &[4], &compressed, &wrong_tag, &inner_tag, &[4; 98]] {
-            assert!(ec_point(value).is_none(), "{value:02x?}");
+            assert!(parse_ec_point(value).is_none(), "{value:02x?}");
         }
     }
 }

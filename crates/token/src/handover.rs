@@ -23,7 +23,10 @@ impl HandoverKeyStore {
         Self { next, former }
     }
 
-    fn either<T>(&self, operation: impl Fn(&dyn KeyStore) -> Result<T, KeyStoreError>) -> Result<T, KeyStoreError> {
+    fn call_with_fallback<T>(
+        &self,
+        operation: impl Fn(&dyn KeyStore) -> Result<T, KeyStoreError>,
+    ) -> Result<T, KeyStoreError> {
         match operation(&*self.next) {
             Err(KeyStoreError::NotFound { .. }) => operation(&*self.former),
             result => result,
@@ -32,7 +35,7 @@ impl HandoverKeyStore {
 }
 
 /// Fails if the former store has a key of this name, which would become ambiguous.
-fn free<K>(name: &KeyName, former: Result<K, KeyStoreError>) -> Result<(), KeyStoreError> {
+fn check_name_unused<K>(name: &KeyName, former: Result<K, KeyStoreError>) -> Result<(), KeyStoreError> {
     match former {
         Ok(_) => Err(KeyStoreError::AlreadyExists { name: name.as_str().to_owned() }),
         Err(KeyStoreError::NotFound { .. }) => Ok(()),
@@ -50,17 +53,17 @@ impl KeyStore for HandoverKeyStore {
     }
 
     fn generate_p384(&self, name: &KeyName) -> Result<P384PublicKey, KeyStoreError> {
-        free(name, self.former.p384(name))?;
+        check_name_unused(name, self.former.p384(name))?;
         self.next.generate_p384(name)
     }
 
     fn generate_ml_dsa_65(&self, name: &KeyName) -> Result<MlDsa65PublicKey, KeyStoreError> {
-        free(name, self.former.ml_dsa_65(name))?;
+        check_name_unused(name, self.former.ml_dsa_65(name))?;
         self.next.generate_ml_dsa_65(name)
     }
 
     fn generate_ml_dsa_87(&self, name: &KeyName) -> Result<MlDsa87PublicKey, KeyStoreError> {
-        free(name, self.former.ml_dsa_87(name))?;
+        check_name_unused(name, self.former.ml_dsa_87(name))?;
         self.next.generate_ml_dsa_87(name)
     }
 
@@ -70,31 +73,31 @@ impl KeyStore for HandoverKeyStore {
     }
 
     fn p384(&self, name: &KeyName) -> Result<P384PublicKey, KeyStoreError> {
-        self.either(|store| store.p384(name))
+        self.call_with_fallback(|store| store.p384(name))
     }
 
     fn ml_dsa_65(&self, name: &KeyName) -> Result<MlDsa65PublicKey, KeyStoreError> {
-        self.either(|store| store.ml_dsa_65(name))
+        self.call_with_fallback(|store| store.ml_dsa_65(name))
     }
 
     fn ml_dsa_87(&self, name: &KeyName) -> Result<MlDsa87PublicKey, KeyStoreError> {
-        self.either(|store| store.ml_dsa_87(name))
+        self.call_with_fallback(|store| store.ml_dsa_87(name))
     }
 
     fn sign_p384(&self, name: &KeyName, message: &[u8]) -> Result<P384Signature, KeyStoreError> {
-        self.either(|store| store.sign_p384(name, message))
+        self.call_with_fallback(|store| store.sign_p384(name, message))
     }
 
     fn sign_ml_dsa_65(&self, name: &KeyName, message: &[u8]) -> Result<MlDsa65Signature, KeyStoreError> {
-        self.either(|store| store.sign_ml_dsa_65(name, message))
+        self.call_with_fallback(|store| store.sign_ml_dsa_65(name, message))
     }
 
     fn sign_ml_dsa_87(&self, name: &KeyName, message: &[u8]) -> Result<MlDsa87Signature, KeyStoreError> {
-        self.either(|store| store.sign_ml_dsa_87(name, message))
+        self.call_with_fallback(|store| store.sign_ml_dsa_87(name, message))
     }
 
     fn wrap(&self, name: &KeyName, context: &[u8], secret: &[u8]) -> Result<Vec<u8>, KeyStoreError> {
-        self.either(|store| store.wrap(name, context, secret))
+        self.call_with_fallback(|store| store.wrap(name, context, secret))
     }
 
     fn unwrap(&self, name: &KeyName, context: &[u8], wrapped: &[u8]) -> Result<Zeroizing<Vec<u8>>, KeyStoreError> {

@@ -11,7 +11,7 @@ pub(crate) struct KeyStoreHealth {
 
 impl KeyStoreHealth {
     /// Updates the status from the result of a call.
-    pub(crate) fn note<T>(&self, result: &Result<T, KeyStoreError>) {
+    pub(crate) fn record_result<T>(&self, result: &Result<T, KeyStoreError>) {
         let trouble = match result {
             Err(KeyStoreError::PinRefused | KeyStoreError::PinLocked) => {
                 Some("the token rejected the PIN: correct it and restart the hub")

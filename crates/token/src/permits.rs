@@ -24,7 +24,7 @@ impl Permits {
     }
 
     /// Waits until another operation ends, if need be.
-    pub(crate) fn take(&self) -> Result<Permit<'_>, KeyStoreError> {
+    pub(crate) fn acquire(&self) -> Result<Permit<'_>, KeyStoreError> {
         let free = self.free.lock().unwrap_or_else(PoisonError::into_inner);
         let (mut free, _) =
             self.returned.wait_timeout_while(free, WAIT, |free| *free == 0).unwrap_or_else(PoisonError::into_inner);

@@ -100,12 +100,12 @@ impl PinSource {
     /// [`PinError`] if the PIN is unreadable or invalid, or its file is accessible to other users.
     pub fn read(&self, what: &str) -> Result<Pin, PinError> {
         match self {
-            Self::Fd(source) => read_path(Path::new(&format!("/dev/fd/{}", source.fd))),
+            Self::Fd(source) => read_pin_file(Path::new(&format!("/dev/fd/{}", source.fd))),
             Self::File(source) => {
-                private_file(&source.path)?;
-                read_path(&source.path)
+                check_owner_only(&source.path)?;
+                read_pin_file(&source.path)
             }
-            Self::Credential(source) => read_path(&credential_path(&source.name)?),
+            Self::Credential(source) => read_pin_file(&credential_path(&source.name)?),
             Self::Prompt(_) => {
                 let typed = rpassword::prompt_password(format!("PIN for {what}: ")).map(Zeroizing::new);
                 Pin::new(typed.map_err(|source| PinError::Prompt { source })?)
@@ -162,7 +162,7 @@ fn credential_path(name: &str) -> Result<PathBuf, PinError> {
     Ok(Path::new(&directory).join(name))
 }
 
-fn private_file(path: &Path) -> Result<(), PinError> {
+fn check_owner_only(path: &Path) -> Result<(), PinError> {
     let mode = std::fs::metadata(path).map_err(|source| PinError::Read { path: path.into(), source })?.mode() & 0o7777;
     if mode & 0o077 != 0 {
         return Err(PinError::Permissions { path: path.into(), mode });
@@ -170,7 +170,7 @@ fn private_file(path: &Path) -> Result<(), PinError> {
     Ok(())
 }
 
-fn read_path(path: &Path) -> Result<Pin, PinError> {
+fn read_pin_file(path: &Path) -> Result<Pin, PinError> {
     let failed = |source| PinError::Read { path: path.into(), source };
     // One allocation of the final size: a growing buffer would leave copies of the PIN in freed memory.
     let mut bytes = Zeroizing::new(Vec::with_capacity(PIN_BYTES_MAX + 3));

@@ -9,37 +9,37 @@ use cresset_protocol::signing::{
 use crate::error::KeyStoreError;
 use crate::keystore::KeyName;
 
-pub(crate) fn p384(
+pub(crate) fn verify_p384(
     name: &KeyName,
     key: &P384PublicKey,
     message: &[u8],
     raw: &[u8],
 ) -> Result<P384Signature, KeyStoreError> {
-    let signature = normalise_p384(raw.try_into().map_err(|_| faulty(name))?);
-    if Verifier.verify_p384(key, message, &signature) { Ok(signature) } else { Err(faulty(name)) }
+    let signature = normalise_p384(raw.try_into().map_err(|_| bad_signature_error(name))?);
+    if Verifier.verify_p384(key, message, &signature) { Ok(signature) } else { Err(bad_signature_error(name)) }
 }
 
-pub(crate) fn ml_dsa_65(
+pub(crate) fn verify_ml_dsa_65(
     name: &KeyName,
     key: &MlDsa65PublicKey,
     message: &[u8],
     raw: &[u8],
 ) -> Result<MlDsa65Signature, KeyStoreError> {
-    let signature = MlDsa65Signature::try_from(raw).map_err(|_| faulty(name))?;
-    if Verifier.verify_ml_dsa_65(key, message, &signature) { Ok(signature) } else { Err(faulty(name)) }
+    let signature = MlDsa65Signature::try_from(raw).map_err(|_| bad_signature_error(name))?;
+    if Verifier.verify_ml_dsa_65(key, message, &signature) { Ok(signature) } else { Err(bad_signature_error(name)) }
 }
 
-pub(crate) fn ml_dsa_87(
+pub(crate) fn verify_ml_dsa_87(
     name: &KeyName,
     key: &MlDsa87PublicKey,
     message: &[u8],
     raw: &[u8],
 ) -> Result<MlDsa87Signature, KeyStoreError> {
-    let signature = MlDsa87Signature::try_from(raw).map_err(|_| faulty(name))?;
-    if Verifier.verify_ml_dsa_87(key, message, &signature) { Ok(signature) } else { Err(faulty(name)) }
+    let signature = MlDsa87Signature::try_from(raw).map_err(|_| bad_signature_error(name))?;
+    if Verifier.verify_ml_dsa_87(key, message, &signature) { Ok(signature) } else { Err(bad_signature_error(name)) }
 }
 
-fn faulty(name: &KeyName) -> KeyStoreError {
+fn bad_signature_error(name: &KeyName) -> KeyStoreError {
     tracing::error!(key = name.as_str(), "the key store returned a signature that does not verify; it was withheld");
     KeyStoreError::Faulty { name: name.as_str().to_owned(), what: "signature" }
 }

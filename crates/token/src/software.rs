@@ -32,11 +32,11 @@ pub(crate) enum SoftwareKey {
 pub(crate) fn generate_secret(kind: KeyKind) -> Result<Zeroizing<Vec<u8>>, KeyStoreError> {
     if kind == KeyKind::P384 {
         let document = EcdsaKeyPair::generate_pkcs8(&ECDSA_P384_SHA384_FIXED_SIGNING, &SystemRandom::new())
-            .map_err(|_| failed("key generation"))?;
+            .map_err(|_| library_error("key generation"))?;
         return Ok(Zeroizing::new(document.as_ref().to_vec()));
     }
     let mut seed = Zeroizing::new(vec![0; SEED_BYTES]);
-    fill(&mut seed).map_err(|_| failed("random bytes"))?;
+    fill(&mut seed).map_err(|_| library_error("random bytes"))?;
     Ok(seed)
 }
 
@@ -51,17 +51,17 @@ impl SoftwareKey {
         })
     }
 
-    pub(crate) fn p384(&self) -> Option<P384PublicKey> {
+    pub(crate) fn p384_public_key(&self) -> Option<P384PublicKey> {
         let Self::P384(pair) = self else { return None };
         P384PublicKey::try_from(pair.public_key().as_ref()).ok()
     }
 
-    pub(crate) fn ml_dsa_65(&self) -> Option<MlDsa65PublicKey> {
+    pub(crate) fn ml_dsa_65_public_key(&self) -> Option<MlDsa65PublicKey> {
         let Self::MlDsa65(pair) = self else { return None };
         MlDsa65PublicKey::try_from(pair.public_key().as_ref()).ok()
     }
 
-    pub(crate) fn ml_dsa_87(&self) -> Option<MlDsa87PublicKey> {
+    pub(crate) fn ml_dsa_87_public_key(&self) -> Option<MlDsa87PublicKey> {
         let Self::MlDsa87(pair) = self else { return None };
         MlDsa87PublicKey::try_from(pair.public_key().as_ref()).ok()
     }
@@ -71,7 +71,7 @@ impl SoftwareKey {
         match self {
             Self::P384(pair) => {
                 let signature = pair.sign(&SystemRandom::new(), message);
-                Some(signature.map(|s| s.as_ref().to_vec()).map_err(|_| failed("signing")))
+                Some(signature.map(|s| s.as_ref().to_vec()).map_err(|_| library_error("signing")))
             }
             Self::MlDsa65(pair) => Some(sign_pq(pair, message, MlDsa65Signature::LEN)),
             Self::MlDsa87(pair) => Some(sign_pq(pair, message, MlDsa87Signature::LEN)),
@@ -133,7 +133,7 @@ pub(crate) fn check_wrap_lengths(context: &[u8], secret: &[u8]) -> Result<(), Ke
 /// A fresh nonce. A wrapping key seals a handful of secrets a month, far from the bound on random nonces.
 pub(crate) fn random_nonce() -> Result<[u8; NONCE_LEN], KeyStoreError> {
     let mut nonce = [0; NONCE_LEN];
-    fill(&mut nonce).map_err(|_| failed("random bytes"))?;
+    fill(&mut nonce).map_err(|_| library_error("random bytes"))?;
     Ok(nonce)
 }
 
@@ -143,17 +143,17 @@ fn seal(key: &LessSafeKey, context: &[u8], secret: &[u8]) -> Result<Vec<u8>, Key
     let mut buffer = Zeroizing::new(Vec::with_capacity(secret.len() + AES_256_GCM.tag_len()));
     buffer.extend_from_slice(secret);
     key.seal_in_place_append_tag(Nonce::assume_unique_for_key(nonce), Aad::from(context), &mut *buffer)
-        .map_err(|_| failed("wrapping"))?;
+        .map_err(|_| library_error("wrapping"))?;
     Ok(WrappedParts { nonce, ciphertext: &buffer }.to_bytes())
 }
 
 fn sign_pq(pair: &PqdsaKeyPair, message: &[u8], len: usize) -> Result<Vec<u8>, KeyStoreError> {
     let mut signature = vec![0; len];
-    let written = pair.sign(message, &mut signature).map_err(|_| failed("signing"))?;
+    let written = pair.sign(message, &mut signature).map_err(|_| library_error("signing"))?;
     signature.truncate(written);
     Ok(signature)
 }
 
-fn failed(what: &'static str) -> KeyStoreError {
+fn library_error(what: &'static str) -> KeyStoreError {
     KeyStoreError::Library { what }
 }

@@ -6,12 +6,12 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use cresset_api::client::{ClientError, ControlClient, QueryStringBuilder};
-use cresset_api::files::absolute;
+use cresset_api::files::to_absolute_path;
 use cresset_api::{CommandError, Output};
 use cresset_control::disk;
-use cresset_control::disk::backup::{answer, back_up, journal_warning, restore_warnings};
+use cresset_control::disk::backup::{back_up, build_backup_response, journal_warning, restore_warnings};
 use cresset_control::disk::types::{BackupRequest, BackupResponse};
-use cresset_gateway::accounts::learn_revocations;
+use cresset_gateway::accounts::merge_backup_revocations;
 use cresset_hub::config::{BackendKind, HubConfig};
 use cresset_hub::state::backend::StorageBackend;
 use cresset_hub::state::clock::system_clock;
@@ -20,7 +20,7 @@ use cresset_hub::state::folder::StateDirectory;
 use cresset_hub::state::journal;
 use cresset_hub::state::shared_keys::StandbyKeySync;
 use cresset_hub::state::software_keys::SoftwareKeys;
-use cresset_hub::suppression::learn_from_backups;
+use cresset_hub::suppression::merge_from_backups;
 use cresset_provenance::backup::{RestoreError, StagedRestore, latest};
 use cresset_provenance::postgres::Lease;
 use cresset_provenance::postgres::migrate::{
@@ -53,28 +53,28 @@ pub(crate) struct RestoreArguments {
 }
 
 /// Backs up through the daemon if it is running, otherwise directly from the store.
-pub(crate) fn backup(config: &Config, arguments: &BackupArguments, output: Output) -> NodeCommandResult {
-    let directory = absolute(&arguments.directory)?;
+pub(crate) fn run_backup(config: &Config, arguments: &BackupArguments, output: Output) -> NodeCommandResult {
+    let directory = to_absolute_path(&arguments.directory)?;
     let request = BackupRequest { directory: directory.to_string_lossy().into_owned() };
     let client = ControlClient::new(&config.api.socket);
     let request = Cursor::new(serde_json::to_vec(&request).map_err(ClientError::Json)?);
     // Without a deadline: copying attachments may take hours.
-    let response: BackupResponse = match client.send("/v1/backup", QueryStringBuilder::default(), request) {
+    let response: BackupResponse = match client.upload_stream("/v1/backup", QueryStringBuilder::default(), request) {
         Err(ClientError::Unreachable { .. }) => {
             super::refuse_root(config)?;
-            let store = open(&config.hub)?;
+            let store = open_store(&config.hub)?;
             back_up(&store, &DataDir::new(&config.hub), &config.attachments_dir(), &directory, system_clock()())?
         }
         response => response.map_err(ClientError::with_write_hint)?,
     };
-    Ok(output.finish(&response, disk::text::backup)?)
+    Ok(output.print_success(&response, disk::text::render_backup)?)
 }
 
-fn open(hub: &HubConfig) -> Result<Store, NodeError> {
+fn open_store(hub: &HubConfig) -> Result<Store, NodeError> {
     if hub.storage.backend == BackendKind::Embedded {
         return Ok(Store::open(&hub.database_dir(), &StoreOptions::default())?);
     }
-    let lease = storage::acquire(hub)?;
+    let lease = storage::acquire_lease(hub)?;
     // Load the keys from the database, because the hub may last have run on another machine.
     StandbyKeySync::restore(&StorageBackend::Writer(lease.clone()), hub)?;
     Ok(Store::open_postgres(&lease, &hub.database_dir())?)
@@ -82,15 +82,15 @@ fn open(hub: &HubConfig) -> Result<Store, NodeError> {
 
 /// Restores a backup. This machine's fence (the last signed checkpoint) is kept, so that the node detects the restore.
 /// A hub on PostgreSQL is restored into the data directory, and migrated from there.
-pub(crate) fn restore(config: &Config, arguments: &RestoreArguments, output: Output) -> NodeCommandResult {
-    let directory = absolute(&arguments.directory)?;
+pub(crate) fn run_restore(config: &Config, arguments: &RestoreArguments, output: Output) -> NodeCommandResult {
+    let directory = to_absolute_path(&arguments.directory)?;
     let name = match &arguments.name {
         Some(name) => name.clone(),
         None => latest(&directory)?.0,
     };
     let data_dir = DataDir::new(&config.hub);
     let consortium = match (data_dir.consortium(), &arguments.consortium) {
-        (Err(DataDirError::Missing { .. }), Some(argument)) => init::consortium(argument)?,
+        (Err(DataDirError::Missing { .. }), Some(argument)) => init::parse_consortium_id(argument)?,
         (Err(DataDirError::Missing { .. }), None) => return Err(NodeError::ConsortiumUnknown),
         (known, _) => known?,
     };
@@ -113,15 +113,16 @@ pub(crate) fn restore(config: &Config, arguments: &RestoreArguments, output: Out
     let has_fence = has_fence_file(&config.hub);
 
     if let Some(lease) = lease {
-        migrate::migrate(&config.hub, &lease, MigrationTarget::Postgres)?;
+        migrate::migrate_hub(&config.hub, &lease, MigrationTarget::Postgres)?;
         lease.release();
         let copy = config.hub.database_dir();
-        std::fs::remove_dir_all(&copy).map_err(|source| CommandError::file(&copy, source))?;
+        std::fs::remove_dir_all(&copy).map_err(|source| CommandError::file_error(&copy, source))?;
     }
 
     let rolled_back = cresset_hub::datasets::restore_notes();
-    let response = BackupResponse { warnings, rolled_back, ..answer(&directory, &name, &restored.manifest, 0) };
-    Ok(output.finish(&response, |response| disk::text::restored(response, has_fence))?)
+    let response =
+        BackupResponse { warnings, rolled_back, ..build_backup_response(&directory, &name, &restored.manifest, 0) };
+    Ok(output.print_success(&response, |response| disk::text::render_restore(response, has_fence))?)
 }
 
 /// Restores the wrapped keys, and carries over what the restore must not undo: operator actions, revocations and
@@ -138,7 +139,7 @@ fn restore_security_state(
         warnings.push(format!("operator actions after this backup may be undone; repeat them: {error}"));
     }
 
-    let backup_keys = SoftwareKeys::of_backup(|name| staged.folder(name));
+    let backup_keys = SoftwareKeys::from_backup(|name| staged.folder(name));
     if let Some(keys) = backup_keys.snapshot(staged.manifest().created)? {
         if !data_dir.software_keys().has_place_for(&keys) {
             let warning = "the backup has wrapped keys for which the configuration names no `software_keys`; \
@@ -151,11 +152,11 @@ fn restore_security_state(
     // Accounts that were disabled between this backup and the newest stay disabled.
     let (newest_name, _) = latest(backups)?;
     let newest = backups.join(newest_name).join("national");
-    if let Err(error) = learn_revocations(&StateDirectory::from(&newest), &StateDirectory::from(&fence_dir)) {
+    if let Err(error) = merge_backup_revocations(&StateDirectory::from(&newest), &StateDirectory::from(&fence_dir)) {
         warnings.push(format!("accounts and keys that were revoked after this backup may work again: {error}"));
     }
 
-    if let Err(error) = learn_from_backups(backups, &fence_dir) {
+    if let Err(error) = merge_from_backups(backups, &fence_dir) {
         warnings.push(format!(
             "values that were erased after this backup may be published again; erase them again: {error}"
         ));
@@ -178,7 +179,7 @@ fn prepare_target(hub: &HubConfig) -> Result<Option<Lease>, NodeError> {
         return Err(RestoreError::Occupied { path: database }.into());
     }
 
-    let lease = if hub.storage.backend == BackendKind::Postgres { Some(storage::acquire(hub)?) } else { None };
+    let lease = if hub.storage.backend == BackendKind::Postgres { Some(storage::acquire_lease(hub)?) } else { None };
     if let Some(lease) = &lease {
         match prepare_restore(lease, &directories) {
             Err(MigrateError::TargetInUse) => return Err(StorageError::Occupied.into()),
@@ -186,7 +187,7 @@ fn prepare_target(hub: &HubConfig) -> Result<Option<Lease>, NodeError> {
         }
     }
 
-    if files::marker(hub).exists() {
+    if files::marker_path(hub).exists() {
         delete_outdated_fences(&directories)?;
     }
     Ok(lease)

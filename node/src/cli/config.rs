@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use clap::Subcommand;
-use cresset_api::output::bytes;
+use cresset_api::output::format_byte_size;
 use cresset_api::{ExitCode, Output, Table};
 use cresset_gateway::outbound::{EgressSettings, OutboundClient, read_secret};
 use cresset_hub::config::BackendKind;
@@ -32,15 +32,15 @@ struct ConfigCheckReport {
 }
 
 /// Validates the configuration at `path`, and prints its effective settings with any warnings.
-pub(crate) fn check(path: &Path, output: Output) -> NodeCommandResult {
+pub(crate) fn check_config(path: &Path, output: Output) -> NodeCommandResult {
     let config = Config::load(path)?;
-    let detectors = config.detectors()?;
+    let detectors = config.load_detectors()?;
     cresset_notify::check_files(&config.notify).map_err(ConfigError::from)?;
     config.check_siem()?;
     let routing = config.hub.network.routing().map_err(ConfigError::from)?;
 
-    let mut settings = settings(&config, &detectors, &routing);
-    let databases = crate::storage::check(&config.hub)?;
+    let mut settings = list_settings(&config, &detectors, &routing);
+    let databases = crate::storage::check_databases(&config.hub)?;
     settings.push(("storage.backend", if databases.is_empty() { "embedded" } else { "postgres" }.to_owned()));
     settings.extend(["storage.database", "storage.key_database"].into_iter().zip(databases));
 
@@ -53,14 +53,18 @@ pub(crate) fn check(path: &Path, output: Output) -> NodeCommandResult {
     settings.extend(config.timestamps.iter().map(|authority| ("timestamps", authority.url.clone())));
 
     // These problems do not fail the check.
-    let mut warnings = subject_claims(&config);
-    warnings.extend(unlimited_assistants(&config));
-    warnings.extend(sources(&config, &mut settings));
-    warnings.extend(transfers(&config, &mut settings)?);
-    warnings.extend(local_attachments(config.hub.storage.backend, &config.attachments_dir(), &config.hub.data_dir));
+    let mut warnings = warn_of_subject_claims(&config);
+    warnings.extend(warn_of_unlimited_assistants(&config));
+    warnings.extend(check_sources(&config, &mut settings));
+    warnings.extend(check_transfers(&config, &mut settings)?);
+    warnings.extend(warn_of_local_attachments(
+        config.hub.storage.backend,
+        &config.attachments_dir(),
+        &config.hub.data_dir,
+    ));
 
     // Last, so that a file that is not installed yet hides no invalid setting.
-    preflight::check(&config)?;
+    preflight::check_startable(&config)?;
 
     let report = ConfigCheckReport { config: path.display().to_string(), settings, warnings };
     output.print(&report, format_report);
@@ -70,16 +74,16 @@ pub(crate) fn check(path: &Path, output: Output) -> NodeCommandResult {
 fn format_report(report: &ConfigCheckReport) -> String {
     let mut table = Table::new(2);
     for (key, value) in &report.settings {
-        table.row([*key, value.as_str()]);
+        table.add_row([*key, value.as_str()]);
     }
     for warning in &report.warnings {
-        table.row(["warning", warning]);
+        table.add_row(["warning", warning]);
     }
     format!("{} is valid. Effective settings:\n{}", report.config, table.render())
 }
 
 /// Warns if a hub on PostgreSQL keeps attachments in its local data directory, which a standby on another machine cannot read.
-fn local_attachments(backend: BackendKind, attachments: &Path, data_dir: &Path) -> Option<String> {
+fn warn_of_local_attachments(backend: BackendKind, attachments: &Path, data_dir: &Path) -> Option<String> {
     (backend == BackendKind::Postgres && attachments.starts_with(data_dir)).then(|| {
         format!(
             "attachments are in {}, so a standby on another machine would lack their content; set `[attachments] directory` to a \
@@ -90,14 +94,14 @@ fn local_attachments(backend: BackendKind, attachments: &Path, data_dir: &Path) 
 }
 
 /// Lists the effective settings that every hub has, as `(key, value)` in display order.
-fn settings(config: &Config, detectors: &Detectors, routing: &Routing) -> Vec<(&'static str, String)> {
+fn list_settings(config: &Config, detectors: &Detectors, routing: &Routing) -> Vec<(&'static str, String)> {
     let listen: Vec<String> = config.hub.network.listen.iter().map(ToString::to_string).collect();
     let listen = if listen.is_empty() { "nowhere: outgoing connections only".to_owned() } else { listen.join(", ") };
 
     vec![
         ("data_dir", config.hub.data_dir.display().to_string()),
-        ("keys", place(&config.hub.keys)),
-        ("former_keys", config.hub.former_keys.as_ref().map_or("none".to_owned(), place)),
+        ("keys", describe_key_store(&config.hub.keys)),
+        ("former_keys", config.hub.former_keys.as_ref().map_or("none".to_owned(), describe_key_store)),
         ("network.listen", listen),
         ("network.networks", config.hub.network.networks.join(", ")),
         ("network.proxy", routing.proxy.as_ref().map_or("none".to_owned(), ToString::to_string)),
@@ -110,22 +114,22 @@ fn settings(config: &Config, detectors: &Detectors, routing: &Routing) -> Vec<(&
         ("log.fence_dir", config.hub.fence_dir().display().to_string()),
         ("national.listen", config.national.listen.map_or_else(|| "nowhere".to_owned(), |address| address.to_string())),
         ("console.listen", config.console.listen.map_or_else(|| "nowhere".to_owned(), |address| address.to_string())),
-        ("national.default_pap", or_none(&config.national.default_pap.entries())),
-        ("notify", or_none(config.notify.iter().map(|channel| &channel.name))),
+        ("national.default_pap", join_or_none(&config.national.default_pap.format_entries())),
+        ("notify", join_or_none(config.notify.iter().map(|channel| &channel.name))),
         ("storage.relay_retention_days", config.hub.storage.relay_retention_days.to_string()),
-        ("storage.relay_bytes", bytes(config.hub.storage.relay_bytes)),
+        ("storage.relay_bytes", format_byte_size(config.hub.storage.relay_bytes)),
         ("attachments.directory", config.attachments_dir().display().to_string()),
-        ("attachments.bytes_max", bytes(config.attachments.bytes_max)),
-        ("policy.internal_networks", or_none(&config.hub.policy.internal_networks)),
-        ("policy.internal_domains", or_none(&config.hub.policy.internal_domains)),
+        ("attachments.bytes_max", format_byte_size(config.attachments.bytes_max)),
+        ("policy.internal_networks", join_or_none(&config.hub.policy.internal_networks)),
+        ("policy.internal_domains", join_or_none(&config.hub.policy.internal_domains)),
         ("policy.networks_file", format!("{} networks known", detectors.networks.len())),
-        ("policy.telemetry_sources", or_none(&config.hub.policy.telemetry_sources)),
-        ("policy.notification_sources", or_none(&config.hub.policy.notification_sources)),
+        ("policy.telemetry_sources", join_or_none(&config.hub.policy.telemetry_sources)),
+        ("policy.notification_sources", join_or_none(&config.hub.policy.notification_sources)),
     ]
 }
 
 /// Warns of identity providers whose users may be able to choose the claim that selects their account.
-fn subject_claims(config: &Config) -> Vec<String> {
+fn warn_of_subject_claims(config: &Config) -> Vec<String> {
     let api = config.national.oidc.iter().map(|oidc| ("national", &oidc.claim));
     let console = config.console.oidc.iter().map(|oidc| ("console", &oidc.claim));
     let warning = |(section, claim): (&str, &String)| {
@@ -138,7 +142,7 @@ fn subject_claims(config: &Config) -> Vec<String> {
 }
 
 /// Warns if an assistant that signs in at the identity provider would get a token for the whole API.
-fn unlimited_assistants(config: &Config) -> Option<String> {
+fn warn_of_unlimited_assistants(config: &Config) -> Option<String> {
     if !config.national.mcp {
         return None;
     }
@@ -150,7 +154,7 @@ fn unlimited_assistants(config: &Config) -> Option<String> {
 }
 
 /// Adds the servers that the hub pulls from to `settings`, and says which of them it cannot use. Nothing is sent.
-fn sources(config: &Config, settings: &mut Vec<(&'static str, String)>) -> Vec<String> {
+fn check_sources(config: &Config, settings: &mut Vec<(&'static str, String)>) -> Vec<String> {
     let mut report = SourceReport { settings, warnings: Vec::new() };
     for server in &config.misp {
         report.add_server("misp", &server.name, &server.url, server.egress(), Some(server.key_file.as_path()));
@@ -237,7 +241,7 @@ fn strip_query(url: &str) -> &str {
 }
 
 /// Adds the transfers to `settings`, each receiver with the fingerprint of its key, and says which directories are missing.
-fn transfers(config: &Config, settings: &mut Vec<(&'static str, String)>) -> Result<Vec<String>, ConfigError> {
+fn check_transfers(config: &Config, settings: &mut Vec<(&'static str, String)>) -> Result<Vec<String>, ConfigError> {
     cresset_transfer::export::check_config(&config.transfer_out)?;
 
     let mut warnings = Vec::new();
@@ -250,7 +254,7 @@ fn transfers(config: &Config, settings: &mut Vec<(&'static str, String)>) -> Res
     };
 
     for out in &config.transfer_out {
-        let key = out.key().map(|key| format!(", fingerprint {}", key.fingerprint())).unwrap_or_default();
+        let key = out.read_key().map(|key| format!(", fingerprint {}", key.fingerprint())).unwrap_or_default();
         add("transfer_out", &out.name, &out.directory, &key);
     }
     for import in &config.transfer_in {
@@ -259,14 +263,14 @@ fn transfers(config: &Config, settings: &mut Vec<(&'static str, String)>) -> Res
     Ok(warnings)
 }
 
-fn place(keys: &KeyStoreConfig) -> String {
+fn describe_key_store(keys: &KeyStoreConfig) -> String {
     match keys {
         KeyStoreConfig::File(file) => format!("files in {}", file.directory.display()),
         KeyStoreConfig::Pkcs11(token) => format!("token with {} through {}", token.token, token.module.display()),
     }
 }
 
-fn or_none<'a>(list: impl IntoIterator<Item = &'a String>) -> String {
+fn join_or_none<'a>(list: impl IntoIterator<Item = &'a String>) -> String {
     let list: Vec<&str> = list.into_iter().map(String::as_str).collect();
     if list.is_empty() { "none".to_owned() } else { list.join(", ") }
 }
@@ -277,7 +281,7 @@ mod tests {
 
     #[test]
     fn a_hub_on_postgresql_is_told_to_share_its_attachments() {
-        let warning = |backend, directory| local_attachments(backend, Path::new(directory), Path::new("/data"));
+        let warning = |backend, directory| warn_of_local_attachments(backend, Path::new(directory), Path::new("/data"));
         assert!(warning(BackendKind::Postgres, "/data/attachments").unwrap().contains("[attachments] directory"));
         assert_eq!(warning(BackendKind::Postgres, "/shared"), None);
         assert_eq!(warning(BackendKind::Embedded, "/data/attachments"), None);

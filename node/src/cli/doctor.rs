@@ -14,7 +14,7 @@ use std::path::Path;
 
 use cresset_api::client::ControlClient;
 use cresset_api::{ExitCode, Output, Table};
-use cresset_control::status::checks::{connections, deliveries};
+use cresset_control::status::checks::{check_connections, check_deliveries};
 use cresset_control::status::types::{PeersResponse, StatusResponse};
 use cresset_hub::config::BackendKind;
 use cresset_hub::state::data_dir::DataDir;
@@ -33,61 +33,62 @@ struct DoctorOutput {
 /// Runs all checks and prints their findings. A failed check does not stop the others, but sets the exit code.
 pub(crate) fn run(path: &Path, output: Output) -> NodeCommandResult {
     let config = Config::load(path)?;
-    let data_dir = DataDir::on(&crate::storage::for_reading(&config.hub).unwrap_or_default(), &config.hub);
+    let data_dir =
+        DataDir::from_backend(&crate::storage::open_for_reading(&config.hub).unwrap_or_default(), &config.hub);
     let client = ControlClient::new(&config.api.socket);
     let daemon = client.get::<StatusResponse>("/v1/status");
     let status = daemon.as_ref().ok();
     let is_running = status.is_some();
 
     // The daemon and its stored data.
-    let mut checks = vec![environment::daemon(&daemon)];
-    checks.extend(status.and_then(environment::store));
-    checks.extend(storage::check(&config));
-    checks.extend(environment::data_keys(&config, status));
-    checks.extend(status.and_then(environment::contributions));
-    checks.extend(status.and_then(environment::attachments));
+    let mut checks = vec![environment::check_daemon(&daemon)];
+    checks.extend(status.and_then(environment::check_store));
+    checks.extend(storage::check_storage(&config));
+    checks.extend(environment::check_data_keys(&config, status));
+    checks.extend(status.and_then(environment::check_contributions));
+    checks.extend(status.and_then(environment::check_attachments));
 
     // Keys and membership.
-    checks.extend(token::check(&config, &data_dir));
-    checks.extend(membership::check(&data_dir, &config.hub.network.networks));
-    checks.extend(deadlines::check(&config, &data_dir, status));
+    checks.extend(token::check_token(&config, &data_dir));
+    checks.extend(membership::check_membership(&data_dir, &config.hub.network.networks));
+    checks.extend(deadlines::check_deadlines(&config, &data_dir, status));
 
     // Other hubs, about which only a running daemon knows.
     let mut peers = Vec::new();
     if let Some(status) = status {
         if let Ok(response) = client.get::<PeersResponse>("/v1/peers") {
             peers = response.peers;
-            checks.extend(connections(&peers));
+            checks.extend(check_connections(&peers));
         }
-        checks.extend(status.queued.iter().filter_map(deliveries));
-        checks.extend(environment::wire_version(status));
+        checks.extend(status.queued.iter().filter_map(check_deliveries));
+        checks.extend(environment::check_wire_version(status));
     }
 
     // This machine.
-    checks.push(environment::clock(&data_dir, &peers));
-    checks.push(environment::disk(&config));
+    checks.push(environment::check_clock(&data_dir, &peers));
+    checks.push(environment::check_disk_space(&config));
     if config.hub.storage.backend == BackendKind::Embedded {
-        checks.push(environment::fence(&config));
+        checks.push(environment::check_fence(&config));
     }
     if !environment::is_standby(&daemon) {
-        checks.extend(environment::ports(&config, is_running));
+        checks.extend(environment::check_ports(&config, is_running));
     }
 
     // External systems. A running daemon reports on them itself.
     if let Some(status) = status {
-        checks.extend(status.targets.iter().map(targets::check));
-        checks.extend(misp::check(&client));
-        checks.extend(blocklist::check(&client));
+        checks.extend(status.targets.iter().map(targets::check_target));
+        checks.extend(misp::check_misp_servers(&client));
+        checks.extend(blocklist::check_block_lists(&client));
     } else {
-        checks.extend(config.siem.iter().map(siem::check));
+        checks.extend(config.siem.iter().map(siem::probe_siem));
     }
 
     let failed = checks.iter().any(|finding| finding.verdict == TokenCheckStatus::Fail);
-    output.print(&DoctorOutput { config: path.display().to_string(), checks }, text);
+    output.print(&DoctorOutput { config: path.display().to_string(), checks }, format_report);
     Ok(if failed { ExitCode::Failure } else { ExitCode::Ok })
 }
 
-fn text(report: &DoctorOutput) -> String {
+fn format_report(report: &DoctorOutput) -> String {
     let mut table = Table::new(0);
     for finding in &report.checks {
         let verdict = match finding.verdict {
@@ -95,9 +96,9 @@ fn text(report: &DoctorOutput) -> String {
             TokenCheckStatus::Warn => "warn",
             TokenCheckStatus::Fail => "FAIL",
         };
-        table.row([verdict, finding.check, &finding.finding]);
+        table.add_row([verdict, finding.check, &finding.finding]);
         if let Some(remedy) = finding.remedy {
-            table.row(["", "", &format!("-> {remedy}")]);
+            table.add_row(["", "", &format!("-> {remedy}")]);
         }
     }
     table.render()

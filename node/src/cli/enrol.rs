@@ -28,8 +28,8 @@ pub(crate) enum EnrolCommand {
 
 pub(crate) fn run(config: &Config, command: &EnrolCommand, output: Output) -> NodeCommandResult {
     match command {
-        EnrolCommand::Request(arguments) => request::run(config, arguments, output),
-        EnrolCommand::Finish(arguments) => finish::run(config, arguments, output),
-        EnrolCommand::CheckRecoveryKey { file } => recovery_key::check(config, file, output),
+        EnrolCommand::Request(arguments) => request::request_enrolment(config, arguments, output),
+        EnrolCommand::Finish(arguments) => finish::finish_enrolment(config, arguments, output),
+        EnrolCommand::CheckRecoveryKey { file } => recovery_key::check_recovery_key(config, file, output),
     }
 }

@@ -16,7 +16,7 @@ use cresset_hub::lifecycle::renewal::desk_client::DeskError;
 use cresset_hub::startup::StartError as HubStartError;
 use cresset_hub::state::data_dir::DataDirError;
 use cresset_hub::supervisor::TaskEnded;
-use cresset_hub::text::clean;
+use cresset_hub::text::escape_untrusted;
 use cresset_misp::MispOpenError;
 use cresset_protocol::membership::spoken::SpokenIdError;
 use cresset_provenance::StoreError;
@@ -135,7 +135,7 @@ impl From<FeatureError> for NodeError {
 }
 
 impl NodeError {
-    pub(crate) fn with_causes(&self) -> String {
+    pub(crate) fn format_with_causes(&self) -> String {
         self.causes().fold(self.to_string(), |text, cause| format!("{text}: {cause}"))
     }
 
@@ -258,16 +258,16 @@ impl NodeError {
         if json {
             return cresset_cli::print_error(true, self, self.hint().as_deref(), self.exit_code() as u8);
         }
-        let mut text = lines("error: ", &self.to_string());
-        text.extend(self.causes().map(|cause| lines("  because ", &cause)));
-        text.extend(self.hint().map(|hint| lines("hint: ", &hint)));
+        let mut text = format_prefixed("error: ", &self.to_string());
+        text.extend(self.causes().map(|cause| format_prefixed("  because ", &cause)));
+        text.extend(self.hint().map(|hint| format_prefixed("hint: ", &hint)));
         // If stderr is closed, there is nowhere to report that.
         let _ = io::stderr().lock().write_all(text.as_bytes());
     }
 }
 
-fn lines(prefix: &str, message: &str) -> String {
-    let cleaned: Vec<String> = message.trim_end().lines().map(clean).collect();
+fn format_prefixed(prefix: &str, message: &str) -> String {
+    let cleaned: Vec<String> = message.trim_end().lines().map(escape_untrusted).collect();
     format!("{prefix}{}\n", cleaned.join("\n"))
 }
 

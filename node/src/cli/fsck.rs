@@ -5,7 +5,7 @@ use std::time::Duration;
 use cresset_api::client::{ClientError, ControlClient};
 use cresset_api::{ExitCode, Output};
 use cresset_control::disk;
-use cresset_control::disk::inspection::{StoreCheckScope, answer, repair_answer};
+use cresset_control::disk::inspection::{StoreCheckScope, build_fsck_response, build_repair_response};
 use cresset_control::disk::types::{FsckResponse, FsckState};
 use cresset_control::log::commands::FsckArguments;
 use cresset_crypto::Verifier;
@@ -31,17 +31,17 @@ pub(crate) fn run(config: &Config, arguments: &FsckArguments, output: Output) ->
     }
 
     let client = ControlClient::new(&config.api.socket);
-    let bar = progress_bar();
+    let bar = new_progress_bar();
     let daemon = if arguments.repair { client.get::<FsckState>("/v1/fsck") } else { client.post("/v1/fsck", &()) };
     let report = match daemon {
         Ok(_) if arguments.repair => return Err(NodeError::DaemonRuns),
-        Ok(state) => through_daemon(&client, state, &bar)?,
-        Err(ClientError::Unreachable { .. }) => on_files(config, arguments, &bar)?,
+        Ok(state) => poll_daemon_check(&client, state, &bar)?,
+        Err(ClientError::Unreachable { .. }) => check_stopped_hub(config, arguments, &bar)?,
         Err(error) => return Err(error.into()),
     };
     bar.finish_and_clear();
 
-    output.print(&report, disk::text::fsck);
+    output.print(&report, disk::text::render_fsck);
     let needs_a_person = match &report.repair {
         Some(_) => report.findings.iter().any(|finding| finding.backup_only || finding.is_lost_key()),
         None => !report.findings.is_empty(),
@@ -49,9 +49,13 @@ pub(crate) fn run(config: &Config, arguments: &FsckArguments, output: Output) ->
     Ok(if needs_a_person { ExitCode::Integrity } else { ExitCode::Ok })
 }
 
-fn through_daemon(client: &ControlClient, mut state: FsckState, bar: &ProgressBar) -> Result<FsckResponse, NodeError> {
+fn poll_daemon_check(
+    client: &ControlClient,
+    mut state: FsckState,
+    bar: &ProgressBar,
+) -> Result<FsckResponse, NodeError> {
     while state.running {
-        show(bar, &state.part, state.done, state.total);
+        update_progress(bar, &state.part, state.done, state.total);
         std::thread::sleep(POLL);
         state = client.get("/v1/fsck")?;
     }
@@ -59,17 +63,17 @@ fn through_daemon(client: &ControlClient, mut state: FsckState, bar: &ProgressBa
 }
 
 /// Opens the store of a stopped hub and checks it. An embedded store is also repaired if the arguments say so.
-fn on_files(config: &Config, arguments: &FsckArguments, bar: &ProgressBar) -> Result<FsckResponse, NodeError> {
+fn check_stopped_hub(config: &Config, arguments: &FsckArguments, bar: &ProgressBar) -> Result<FsckResponse, NodeError> {
     super::refuse_root(config)?;
-    let backend = storage::for_writing(&config.hub)?;
-    let data_dir = DataDir::on(&backend, &config.hub);
+    let backend = storage::open_for_writing(&config.hub)?;
+    let data_dir = DataDir::from_backend(&backend, &config.hub);
 
     // The stored logs are checked against those that the roster lists.
-    let chain = data_dir.chain(system_clock()(), &Verifier)?;
+    let chain = data_dir.load_roster_chain(system_clock()(), &Verifier)?;
     let roster = chain.effective();
     let directory = LogDirectory::from_roster(roster.consortium(), roster.body());
     let scope = StoreCheckScope { directory: &directory, own: LogManifest::log_id(&data_dir.manifest()?) };
-    let progress = |progress: FsckProgress<'_>| show(bar, progress.part, progress.done, progress.total);
+    let progress = |progress: FsckProgress<'_>| update_progress(bar, progress.part, progress.done, progress.total);
     let path = config.hub.database_dir();
 
     // Only PostgreSQL has a lease.
@@ -77,11 +81,11 @@ fn on_files(config: &Config, arguments: &FsckArguments, bar: &ProgressBar) -> Re
         let store = Store::open_postgres(lease, &path)?;
         let keys = store.open_data_keys(&config.hub.erase_dir(), &*key_stores::open(config)?, &wrapping_key()?)?;
         store.attach_data_keys(keys);
-        return Ok(answer(&store, &scope.look(&store, &progress)?));
+        return Ok(build_fsck_response(&store, &scope.check_store(&store, &progress)?));
     }
 
     // An embedded store is checked even if its data keys cannot be opened. The report then says why.
-    let (keys, not_decrypted) = key_access(config)?;
+    let (keys, not_decrypted) = try_open_data_keys(config)?;
     let report = if arguments.repair {
         let (store, mut repair) = scope.repair(&path, keys, &progress)?;
         let mut discarded = UnreadableCounts::default();
@@ -94,17 +98,17 @@ fn on_files(config: &Config, arguments: &FsckArguments, bar: &ProgressBar) -> Re
                 .findings
                 .retain(|finding| !matches!(finding.part, StorePart::Objects | StorePart::Rows("document")));
         }
-        repair_answer(&store, &repair, discarded.objects + discarded.documents)
+        build_repair_response(&store, &repair, discarded.objects + discarded.documents)
     } else {
         let store = Store::open(&path, &StoreOptions::default())?;
         store.attach_key_access(keys);
-        answer(&store, &scope.look(&store, &progress)?)
+        build_fsck_response(&store, &scope.check_store(&store, &progress)?)
     };
     Ok(FsckResponse { not_decrypted, ..report })
 }
 
 /// Opens the data keys, or returns why they stay locked, so that a store can be checked even if the token is lost.
-fn key_access(config: &Config) -> Result<(KeyAccess, Option<String>), NodeError> {
+fn try_open_data_keys(config: &Config) -> Result<(KeyAccess, Option<String>), NodeError> {
     let dir = config.hub.erase_dir();
     let open = || DataKeys::open_existing(&dir, &*key_stores::open(config)?, &wrapping_key()?);
     match open() {
@@ -117,12 +121,12 @@ fn key_access(config: &Config) -> Result<(KeyAccess, Option<String>), NodeError>
 }
 
 /// The bar is drawn on stderr, and only at a terminal.
-fn progress_bar() -> ProgressBar {
+fn new_progress_bar() -> ProgressBar {
     let style = ProgressStyle::with_template("{msg} {pos}/{len} {wide_bar} {elapsed}");
     ProgressBar::new(0).with_style(style.unwrap_or_else(|_| ProgressStyle::default_bar()))
 }
 
-fn show(bar: &ProgressBar, part: &str, done: u64, total: Option<u64>) {
+fn update_progress(bar: &ProgressBar, part: &str, done: u64, total: Option<u64>) {
     if bar.message() != part {
         bar.set_message(part.to_owned());
     }

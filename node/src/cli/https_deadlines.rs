@@ -1,23 +1,23 @@
 //! When the certificates of the HTTPS listeners expire.
 
 use cresset_cli::deadlines::{Deadline, DeadlineKind};
-use cresset_control::status::deadlines::of_certificate;
-use cresset_gateway::listener::{certificates, self_signed_path};
+use cresset_control::status::deadlines::certificate_deadline;
+use cresset_gateway::listener::{read_pem_certificates, self_signed_path};
 
 use crate::config::Config;
 
 /// Reads the certificate files of the listeners that use TLS.
-pub(super) fn read(config: &Config) -> Vec<Deadline> {
+pub(super) fn read_certificate_deadlines(config: &Config) -> Vec<Deadline> {
     let self_signed = self_signed_path(&config.national_dir());
     let listeners = [
         ("[national]", config.national.listen.is_some(), &config.national.certificate),
-        ("[console]", config.console.listen.is_some() && !config.console.is_plain(), &config.console.certificate),
+        ("[console]", config.console.listen.is_some() && !config.console.is_plain_http(), &config.console.certificate),
     ];
     let with_tls = listeners.into_iter().filter(|(_, uses_tls, _)| *uses_tls);
     with_tls
         .filter_map(|(section, _, path)| {
-            let chain = certificates(path.as_ref().unwrap_or(&self_signed)).ok()?;
-            of_certificate(DeadlineKind::HttpsCertificate, section, chain.first()?)
+            let chain = read_pem_certificates(path.as_ref().unwrap_or(&self_signed)).ok()?;
+            certificate_deadline(DeadlineKind::HttpsCertificate, section, chain.first()?)
         })
         .collect()
 }

@@ -36,12 +36,12 @@ struct InitReport {
 }
 
 pub(crate) fn run(path: &Path, arguments: &InitArguments, output: Output) -> NodeCommandResult {
-    let consortium = consortium(&arguments.consortium)?;
+    let consortium = parse_consortium_id(&arguments.consortium)?;
     let config_written = write_example(path)?;
     let config = Config::load(path)?;
     let data_dir = &config.hub.data_dir;
-    match ServiceUser::instead_of_root(data_dir) {
-        Some(user) => repeat_as(user, path, &consortium)?,
+    match ServiceUser::find_owner_if_root(data_dir) {
+        Some(user) => rerun_as_user(user, path, &consortium)?,
         None => create_data_dir(&config, &consortium)?,
     }
 
@@ -51,20 +51,20 @@ pub(crate) fn run(path: &Path, arguments: &InitArguments, output: Output) -> Nod
         data_dir: data_dir.display().to_string(),
         consortium: consortium.to_string(),
     };
-    Ok(output.finish(&report, text)?)
+    Ok(output.print_success(&report, format_report)?)
 }
 
 /// Creates the data directory for a consortium. Refuses one that belongs to another.
 pub(super) fn create_data_dir(config: &Config, consortium: &ConsortiumId) -> Result<(), NodeError> {
     let created = fs::DirBuilder::new().recursive(true).mode(0o700).create(&config.hub.data_dir);
-    created.map_err(|source| CommandError::file(&config.hub.data_dir, source))?;
+    created.map_err(|source| CommandError::file_error(&config.hub.data_dir, source))?;
     let data_dir = DataDir::new(&config.hub);
     data_dir.create()?;
     Ok(data_dir.set_consortium(consortium)?)
 }
 
 /// Runs `init` again as the service user, so that the new files are that user's.
-fn repeat_as(user: ServiceUser, config: &Path, consortium: &ConsortiumId) -> Result<(), NodeError> {
+fn rerun_as_user(user: ServiceUser, config: &Path, consortium: &ConsortiumId) -> Result<(), NodeError> {
     let mut command = Command::new("/proc/self/exe");
     command.args(["init", "--consortium", &consortium.to_string(), "--config"]).arg(config);
     if cresset_cli::wants_json() {
@@ -78,7 +78,7 @@ fn repeat_as(user: ServiceUser, config: &Path, consortium: &ConsortiumId) -> Res
     Ok(())
 }
 
-fn text(report: &InitReport) -> String {
+fn format_report(report: &InitReport) -> String {
     let state = if report.config_written { "written, with every key explained" } else { "found and kept" };
     format!(
         "configuration  {} ({state})\ndata           {}\nconsortium     {}\n\nNext: read the configuration, then `cresset doctor` \
@@ -88,7 +88,7 @@ fn text(report: &InitReport) -> String {
 }
 
 /// Parses a consortium id given in hexadecimal, as digit groups, or as a file with either.
-pub(super) fn consortium(text: &str) -> Result<ConsortiumId, NodeError> {
+pub(super) fn parse_consortium_id(text: &str) -> Result<ConsortiumId, NodeError> {
     let to_error = |source| NodeError::ConsortiumId { text: text.to_owned(), source };
     // Parse the text first, so that a file named like an id cannot substitute another id.
     let parsed = read_consortium_id(text);
@@ -101,7 +101,7 @@ pub(super) fn consortium(text: &str) -> Result<ConsortiumId, NodeError> {
 
 /// Writes the example configuration unless the file exists, and returns whether it did.
 fn write_example(path: &Path) -> Result<bool, CommandError> {
-    let to_error = |source| CommandError::file(path, source);
+    let to_error = |source| CommandError::file_error(path, source);
     if let Some(directory) = path.parent().filter(|directory| !directory.as_os_str().is_empty()) {
         fs::create_dir_all(directory).map_err(to_error)?;
     }

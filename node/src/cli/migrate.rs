@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use clap::{Args, ValueEnum};
 use cresset_api::Output;
-use cresset_api::output::bytes;
+use cresset_api::output::format_byte_size;
 use cresset_hub::config::HubConfig;
 use cresset_hub::state::backend::StorageBackend;
 use cresset_hub::state::clock::system_clock;
@@ -46,14 +46,14 @@ pub(super) struct MigrationSummary {
 }
 
 pub(crate) fn run(config: &Config, arguments: &MigrateArguments, output: Output) -> NodeCommandResult {
-    let lease = storage::acquire(&config.hub)?;
-    let migrated = migrate(&config.hub, &lease, arguments.to)?;
+    let lease = storage::acquire_lease(&config.hub)?;
+    let migrated = migrate_hub(&config.hub, &lease, arguments.to)?;
     lease.release();
-    Ok(output.finish(&migrated, text)?)
+    Ok(output.print_success(&migrated, format_summary)?)
 }
 
 /// Moves the store, and then the hub's files, to the back end `to`. Running it again finishes an interrupted move.
-pub(super) fn migrate(hub: &HubConfig, lease: &Lease, to: MigrationTarget) -> Result<MigrationSummary, NodeError> {
+pub(super) fn migrate_hub(hub: &HubConfig, lease: &Lease, to: MigrationTarget) -> Result<MigrationSummary, NodeError> {
     let database = StorageBackend::Writer(lease.clone());
     let disk = StorageBackend::Embedded;
     files::require_same_hub(hub, &database)?;
@@ -61,22 +61,22 @@ pub(super) fn migrate(hub: &HubConfig, lease: &Lease, to: MigrationTarget) -> Re
         MigrationTarget::Postgres => (&disk, &database),
         MigrationTarget::Embedded => (&database, &disk),
     };
-    files::check(hub, source, target)?;
+    files::check_movable(hub, source, target)?;
 
     let path = hub.database_dir();
     let data_keys = hub.erase_dir();
     let fences = hub.fence_dir();
     let embedded = EmbeddedStorePaths { database: &path, data_keys: &data_keys, fences: &fences };
     let moved = match to {
-        MigrationTarget::Postgres => migrate::to_postgres(&embedded, lease, &mut reporter()),
-        MigrationTarget::Embedded => migrate::to_embedded(lease, &embedded, &mut reporter()),
+        MigrationTarget::Postgres => migrate::to_postgres(&embedded, lease, &mut new_progress_reporter()),
+        MigrationTarget::Embedded => migrate::to_embedded(lease, &embedded, &mut new_progress_reporter()),
     };
 
     let (totals, file_count) = match moved {
-        Ok(totals) => (totals, files::replace(hub, source, target)?),
+        Ok(totals) => (totals, files::move_files(hub, source, target)?),
         // An earlier run moved the store. Its files may follow only if that was to this target.
         Err(MigrateError::AlreadyMoved) if has_store(hub, lease, to) => {
-            (MigrationTotals::default(), files::resume(hub, source, target)?)
+            (MigrationTotals::default(), files::resume_move(hub, source, target)?)
         }
         Err(error) => return Err(error.into()),
     };
@@ -87,13 +87,13 @@ pub(super) fn migrate(hub: &HubConfig, lease: &Lease, to: MigrationTarget) -> Re
     match to {
         MigrationTarget::Postgres => {
             if let Some(keys) = software_keys {
-                keys.store(system_clock()())?;
+                keys.store_snapshot_if_changed(system_clock()())?;
             }
-            files::mark(hub)?;
+            files::write_marker(hub)?;
         }
         MigrationTarget::Embedded => {
             StandbyKeySync::discard(&database, hub)?;
-            files::unmark(hub)?;
+            files::remove_marker(hub)?;
         }
     }
     Ok(MigrationSummary { backend: to, rows: totals.rows, bytes: totals.bytes, files: file_count })
@@ -112,19 +112,19 @@ fn has_store(hub: &HubConfig, lease: &Lease, backend: MigrationTarget) -> bool {
 }
 
 /// Reports on stderr: each phase at once, then every second at a terminal and less often in a log.
-fn reporter() -> impl FnMut(MigrationProgress) {
+fn new_progress_reporter() -> impl FnMut(MigrationProgress) {
     let period = Duration::from_secs(if std::io::stderr().is_terminal() { 1 } else { 10 });
     let mut last: Option<(MigrationPhase, Instant)> = None;
     move |MigrationProgress { phase, part, done }| {
         if last.is_none_or(|(before, at)| before != phase || at.elapsed() >= period) {
             let verb = if phase == MigrationPhase::Copying { "copying" } else { "verifying" };
-            eprintln!("{verb}: {} rows, {} (at `{part}`)", done.rows, bytes(done.bytes));
+            eprintln!("{verb}: {} rows, {} (at `{part}`)", done.rows, format_byte_size(done.bytes));
             last = Some((phase, Instant::now()));
         }
     }
 }
 
-fn text(summary: &MigrationSummary) -> String {
+fn format_summary(summary: &MigrationSummary) -> String {
     let (place, setting, source) = match summary.backend {
         MigrationTarget::Postgres => ("PostgreSQL", "postgres", "db/ in the data directory"),
         MigrationTarget::Embedded => ("the data directory", "embedded", "the schema in PostgreSQL"),
@@ -132,7 +132,10 @@ fn text(summary: &MigrationSummary) -> String {
     let moved = match (summary.rows, summary.files) {
         (0, 0) => format!("The hub is already in {place}."),
         (rows, files) => {
-            format!("Moved and verified {rows} rows ({}) and {files} files into {place}.", bytes(summary.bytes))
+            format!(
+                "Moved and verified {rows} rows ({}) and {files} files into {place}.",
+                format_byte_size(summary.bytes)
+            )
         }
     };
     format!(

@@ -39,7 +39,7 @@ use self::config::ConfigCommand;
 use self::enrol::EnrolCommand;
 use self::error::{NodeCommandResult, NodeError};
 use self::help::HELP;
-use self::owner::{as_owner, refuse_root};
+use self::owner::{load_config_for_writing, refuse_root};
 use crate::config::{Config, DEFAULT_PATH};
 use crate::features::Features;
 use crate::telemetry::{self, LogFormat};
@@ -47,7 +47,7 @@ use crate::telemetry::{self, LogFormat};
 /// Runs the command that the process was started with.
 pub fn main() -> ProcessExitCode {
     let cli: Cli = cresset_cli::parse(&HELP);
-    telemetry::start(cli.log_format, cli.verbose);
+    telemetry::init_logging(cli.log_format, cli.verbose);
     let output = Output { json: cli.json };
 
     if cli.version {
@@ -268,15 +268,17 @@ fn run(command: &Command, config: &Path, output: Output) -> NodeCommandResult {
     let outcome = match command {
         // These work on the hub's own files and token, and have this crate's error type.
         Command::Init(arguments) => return init::run(config, arguments, output),
-        Command::Config(ConfigCommand::Check) => return config::check(config, output),
+        Command::Config(ConfigCommand::Check) => return config::check_config(config, output),
         Command::Doctor => return doctor::run(config, output),
-        Command::Enrol(command) => return enrol::run(&as_owner(config)?, command, output),
-        Command::Run(arguments) => return run::run(config, as_owner(config)?, arguments),
-        Command::Migrate(arguments) => return migrate::run(&as_owner(config)?, arguments, output),
+        Command::Enrol(command) => return enrol::run(&load_config_for_writing(config)?, command, output),
+        Command::Run(arguments) => return run::run(config, load_config_for_writing(config)?, arguments),
+        Command::Migrate(arguments) => return migrate::run(&load_config_for_writing(config)?, arguments, output),
         Command::Signer => return signer::run(),
-        Command::Recover(arguments) => return recover::run(&as_owner(config)?, arguments, output),
-        Command::Backup(arguments) => return backup::backup(&Config::load(config)?, arguments, output),
-        Command::Restore(arguments) => return backup::restore(&as_owner(config)?, arguments, output),
+        Command::Recover(arguments) => return recover::run(&load_config_for_writing(config)?, arguments, output),
+        Command::Backup(arguments) => return backup::run_backup(&Config::load(config)?, arguments, output),
+        Command::Restore(arguments) => {
+            return backup::run_restore(&load_config_for_writing(config)?, arguments, output);
+        }
 
         // Nearly all others talk to the running hub through its control socket. First: sharing, withdrawal and
         // review.
@@ -285,81 +287,111 @@ fn run(command: &Command, config: &Path, output: Output) -> NodeCommandResult {
             let client = ControlClient::new(&config.api.socket);
             publish::commands::run(&client, arguments, config.hub.publish.unread_text, output)
         }
-        Command::Alert(command) => cresset_alerts::commands::run(&client(config)?, command, output),
-        Command::Case(command) => cresset_alerts::commands::run_case(&client(config)?, command, output),
-        Command::Note(command) => cresset_alerts::commands::run_note(&client(config)?, command, output),
-        Command::Attachment(command) => cresset_attachments::commands::run(&client(config)?, command, output),
-        Command::Withdraw(arguments) => withdrawals::commands::withdraw(&client(config)?, arguments, output),
-        Command::Withdrawals(arguments) => withdrawals::commands::list(&client(config)?, arguments, output),
-        Command::LegalHold(command) => legal_holds::commands::run(&client(config)?, command, output),
-        Command::Plan(command) => plans::commands::run(&client(config)?, command, output),
-        Command::Review(command) => review::commands::run(&client(config)?, command, output),
-        Command::Held => review::commands::held(&client(config)?, output),
+        Command::Alert(command) => cresset_alerts::commands::run(&new_control_client(config)?, command, output),
+        Command::Case(command) => cresset_alerts::commands::run_case(&new_control_client(config)?, command, output),
+        Command::Note(command) => cresset_alerts::commands::run_note(&new_control_client(config)?, command, output),
+        Command::Attachment(command) => {
+            cresset_attachments::commands::run(&new_control_client(config)?, command, output)
+        }
+        Command::Withdraw(arguments) => {
+            withdrawals::commands::withdraw(&new_control_client(config)?, arguments, output)
+        }
+        Command::Withdrawals(arguments) => {
+            withdrawals::commands::run_withdrawals_command(&new_control_client(config)?, arguments, output)
+        }
+        Command::LegalHold(command) => legal_holds::commands::run(&new_control_client(config)?, command, output),
+        Command::Plan(command) => plans::commands::run(&new_control_client(config)?, command, output),
+        Command::Review(command) => review::commands::run(&new_control_client(config)?, command, output),
+        Command::Held => review::commands::show_held_content(&new_control_client(config)?, output),
         Command::Marking(arguments) => marking::run(arguments, output),
 
         // Finding and analysing.
-        Command::List(arguments) => list::commands::run(&client(config)?, arguments, output),
-        Command::Search(arguments) => search::commands::run(&client(config)?, arguments, output),
-        Command::Lookup(arguments) => cresset_analysis::commands::lookup::run(&client(config)?, arguments, output),
-        Command::Related(arguments) => cresset_analysis::commands::related::run(&client(config)?, arguments, output),
-        Command::Match(command) => cresset_matching::commands::run(&client(config)?, command, output),
-        Command::Concerns(arguments) => cresset_constituents::commands::run(&client(config)?, arguments, output),
-        Command::Report(arguments) => cresset_report::commands::run(&client(config)?, arguments, output),
-        Command::History(arguments) => history::commands::run(&client(config)?, arguments, output),
-        Command::Sites(command) => sites::commands::run(&client(config)?, command, output),
-        Command::Benign(command) => benign::commands::run(&client(config)?, command, output),
-        Command::Reference(command) => cresset_analysis::commands::reference::run(&client(config)?, command, output),
-        Command::Exploited(command) => cresset_analysis::commands::exploited::run(&client(config)?, command, output),
-        Command::Show(arguments) => objects::commands::show(&client(config)?, arguments, output),
+        Command::List(arguments) => list::commands::run(&new_control_client(config)?, arguments, output),
+        Command::Search(arguments) => search::commands::run(&new_control_client(config)?, arguments, output),
+        Command::Lookup(arguments) => {
+            cresset_analysis::commands::lookup::run(&new_control_client(config)?, arguments, output)
+        }
+        Command::Related(arguments) => {
+            cresset_analysis::commands::related::run(&new_control_client(config)?, arguments, output)
+        }
+        Command::Match(command) => cresset_matching::commands::run(&new_control_client(config)?, command, output),
+        Command::Concerns(arguments) => {
+            cresset_constituents::commands::run(&new_control_client(config)?, arguments, output)
+        }
+        Command::Report(arguments) => cresset_report::commands::run(&new_control_client(config)?, arguments, output),
+        Command::History(arguments) => history::commands::run(&new_control_client(config)?, arguments, output),
+        Command::Sites(command) => sites::commands::run(&new_control_client(config)?, command, output),
+        Command::Benign(command) => benign::commands::run(&new_control_client(config)?, command, output),
+        Command::Reference(command) => {
+            cresset_analysis::commands::reference::run(&new_control_client(config)?, command, output)
+        }
+        Command::Exploited(command) => {
+            cresset_analysis::commands::exploited::run(&new_control_client(config)?, command, output)
+        }
+        Command::Show(arguments) => objects::commands::show_object(&new_control_client(config)?, arguments, output),
 
         // Operating the hub.
         Command::Log(LogArguments { command: Some(command), .. }) => match command {
             LogCommand::Fsck(arguments) => return fsck::run(&Config::load(config)?, arguments, output),
-            LogCommand::ExportTiles(arguments) => log::static_log::export(&client(config)?, arguments, output),
-            LogCommand::Prove(arguments) => log::static_log::prove(&client(config)?, arguments),
+            LogCommand::ExportTiles(arguments) => {
+                log::static_log::export_tiles(&new_control_client(config)?, arguments, output)
+            }
+            LogCommand::Prove(arguments) => log::static_log::write_proof(&new_control_client(config)?, arguments),
         },
-        Command::Log(arguments) => log::commands::log(&client(config)?, arguments, output),
-        Command::Peers => status::commands::peers(&client(config)?, output),
-        Command::Peer(command) => orders::commands::peer(&client(config)?, command, output),
-        Command::Release(command) => orders::commands::release(&client(config)?, command, output),
-        Command::Subject(command) => subject::commands::run(&client(config)?, command, output),
-        Command::Impact(arguments) => impact::commands::run(&client(config)?, arguments, output),
-        Command::Contacts(arguments) => contacts::commands::run(&client(config)?, arguments, output),
-        Command::Leave(arguments) => leaving::commands::run(&client(config)?, arguments, output),
-        Command::Policy(command) => return policy::commands::run(command, || client(config), output),
-        Command::Orders => orders::commands::orders(&client(config)?, output),
-        Command::Status => status::commands::status(&client(config)?, output),
+        Command::Log(arguments) => log::commands::show_log(&new_control_client(config)?, arguments, output),
+        Command::Peers => status::commands::show_peers(&new_control_client(config)?, output),
+        Command::Peer(command) => orders::commands::run_peer_command(&new_control_client(config)?, command, output),
+        Command::Release(command) => {
+            orders::commands::run_release_command(&new_control_client(config)?, command, output)
+        }
+        Command::Subject(command) => subject::commands::run(&new_control_client(config)?, command, output),
+        Command::Impact(arguments) => impact::commands::run(&new_control_client(config)?, arguments, output),
+        Command::Contacts(arguments) => contacts::commands::run(&new_control_client(config)?, arguments, output),
+        Command::Leave(arguments) => leaving::commands::run(&new_control_client(config)?, arguments, output),
+        Command::Policy(command) => return policy::commands::run(command, || new_control_client(config), output),
+        Command::Orders => orders::commands::list_operator_actions(&new_control_client(config)?, output),
+        Command::Status => status::commands::show_status(&new_control_client(config)?, output),
 
         // Accounts and connected systems.
-        Command::Account(command) => accounts::commands::run(&client(config)?, command, output),
-        Command::Console(command) => console::commands::run(&client(config)?, command, output),
-        Command::Contribution(command) => contributions::commands::run(&client(config)?, command, output),
-        Command::Notify(command) => cresset_notify::commands::run(&client(config)?, command, output),
-        Command::Siem(command) => cresset_siem::commands::run(&client(config)?, command, output),
-        Command::Blocklist(command) => cresset_feeds::commands::run(&client(config)?, command, output),
-        Command::Lake(command) => cresset_lake::commands::run(&client(config)?, command, output),
-        Command::Transfer(command) => cresset_transfer::commands::run(&client(config)?, command, output),
-        Command::Taxii(command) => cresset_taxii::commands::run(&client(config)?, command, output),
-        Command::Misp(command) => cresset_misp::commands::run(&client(config)?, command, output),
-        Command::Openapi => output.finish(&Features::describe(), |api| api.to_pretty_json().unwrap_or_default()),
+        Command::Account(command) => accounts::commands::run(&new_control_client(config)?, command, output),
+        Command::Console(command) => console::commands::run(&new_control_client(config)?, command, output),
+        Command::Contribution(command) => contributions::commands::run(&new_control_client(config)?, command, output),
+        Command::Notify(command) => cresset_notify::commands::run(&new_control_client(config)?, command, output),
+        Command::Siem(command) => cresset_siem::commands::run(&new_control_client(config)?, command, output),
+        Command::Blocklist(command) => cresset_feeds::commands::run(&new_control_client(config)?, command, output),
+        Command::Lake(command) => cresset_lake::commands::run(&new_control_client(config)?, command, output),
+        Command::Transfer(command) => cresset_transfer::commands::run(&new_control_client(config)?, command, output),
+        Command::Taxii(command) => cresset_taxii::commands::run(&new_control_client(config)?, command, output),
+        Command::Misp(command) => cresset_misp::commands::run(&new_control_client(config)?, command, output),
+        Command::Openapi => {
+            output.print_success(&Features::describe_api(), |api| api.to_pretty_json().unwrap_or_default())
+        }
 
         // Membership and audit.
-        Command::Roster(RosterCommand::Import { file }) => roster::commands::import(&client(config)?, file, output),
-        Command::Roster(RosterCommand::Consent(arguments)) => {
-            roster::commands::consent(&client(config)?, arguments, output)
+        Command::Roster(RosterCommand::Import { file }) => {
+            roster::commands::import(&new_control_client(config)?, file, output)
         }
-        Command::Crl(CrlCommand::Import { file }) => renewal::commands::import_list(&client(config)?, file, output),
-        Command::Evidence(arguments) => log::evidence::run(&client(config)?, arguments, output),
-        Command::Gate(GateCommand::Open(arguments)) => recovery::commands::open(&client(config)?, arguments, output),
-        Command::NextGeneration(arguments) => recovery::commands::next(&client(config)?, arguments, output),
-        Command::Proposals => cresset_proposals::commands::run(&client(config)?, output),
-        Command::Renew(arguments) => renewal::commands::run(&client(config)?, arguments, output),
-        Command::Export(arguments) => export::commands::run(&client(config)?, arguments, output),
+        Command::Roster(RosterCommand::Consent(arguments)) => {
+            roster::commands::consent_to_roster(&new_control_client(config)?, arguments, output)
+        }
+        Command::Crl(CrlCommand::Import { file }) => {
+            renewal::commands::import_revocation_list(&new_control_client(config)?, file, output)
+        }
+        Command::Evidence(arguments) => log::evidence::run(&new_control_client(config)?, arguments, output),
+        Command::Gate(GateCommand::Open(arguments)) => {
+            recovery::commands::open_gate(&new_control_client(config)?, arguments, output)
+        }
+        Command::NextGeneration(arguments) => {
+            recovery::commands::request_next_generation(&new_control_client(config)?, arguments, output)
+        }
+        Command::Proposals => cresset_proposals::commands::run(&new_control_client(config)?, output),
+        Command::Renew(arguments) => renewal::commands::run(&new_control_client(config)?, arguments, output),
+        Command::Export(arguments) => export::commands::run(&new_control_client(config)?, arguments, output),
     };
     Ok(outcome?)
 }
 
-fn client(config: &Path) -> Result<ControlClient, NodeError> {
+fn new_control_client(config: &Path) -> Result<ControlClient, NodeError> {
     Ok(ControlClient::new(&Config::load(config)?.api.socket))
 }
 
@@ -391,6 +423,6 @@ mod tests {
 
     #[test]
     fn every_command_has_a_group_and_an_example_that_parses() {
-        assert_eq!(HELP.problems(&Cli::command()), [""; 0]);
+        assert_eq!(HELP.find_problems(&Cli::command()), [""; 0]);
     }
 }

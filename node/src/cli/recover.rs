@@ -12,7 +12,7 @@ use cresset_hub::lifecycle::current_log;
 use cresset_hub::lifecycle::enrol::{EnrolError, finish, recovery};
 use cresset_hub::lifecycle::recover::{self, HubRecoveryReport, RecoveredOpenings};
 use cresset_hub::lifecycle::renewal::connection_keys::authentication_keys;
-use cresset_hub::lifecycle::renewal::request::certificate;
+use cresset_hub::lifecycle::renewal::request::build_certificate_request;
 use cresset_hub::lifecycle::renewal::supplement::RecoverySupplement;
 use cresset_hub::log::status::RecoveredEnvelopeCounts;
 use cresset_hub::startup::find_log;
@@ -64,16 +64,16 @@ pub(crate) fn run(config: &Config, arguments: &RecoverArguments, output: Output)
     }
 
     if let Some(path) = &arguments.request {
-        return ask(&*keys, &file, arguments, path, output);
+        return write_welcome_request(&*keys, &file, arguments, path, output);
     }
 
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().map_err(NodeError::Runtime)?;
     let lost_journal = journal_warning(&config.hub.fence_dir());
-    let mut report = runtime.block_on(recover(config, keys, &file, arguments))?;
+    let mut report = runtime.block_on(recover_from_peers(config, keys, &file, arguments))?;
     report.warnings.extend(lost_journal);
     runtime.shutdown_timeout(THREADS_DEADLINE);
 
-    output.print(&report, text);
+    output.print(&report, format_report);
     let is_complete = report.openings.missing.is_empty() && report.envelopes.missing == 0;
     Ok(if is_complete { ExitCode::Ok } else { ExitCode::Pending })
 }
@@ -100,7 +100,7 @@ fn load_recovery_keys(data_dir: &DataDir, arguments: &RecoverArguments) -> Resul
 }
 
 /// Asks the officers for a welcome bundle with a new certificate.
-fn ask(
+fn write_welcome_request(
     keys: &dyn KeyStore,
     file: &recovery::RecoveryFile,
     arguments: &RecoverArguments,
@@ -109,7 +109,7 @@ fn ask(
 ) -> NodeCommandResult {
     let manifest = file.manifest.as_ref().ok_or_else(|| NodeError::RecoveryFile(arguments.recovery_key.clone()))?;
     let log = manifest.value();
-    let request = certificate(keys, log.consortium, log.hub, system_clock()())?;
+    let request = build_certificate_request(keys, log.consortium, log.hub, system_clock()())?;
     files::write(path, &request.to_bytes())?;
 
     let report =
@@ -170,18 +170,23 @@ fn restore_files(
 }
 
 /// Restores the hub's files, and then runs a node for as long as it takes to fetch its log from the other hubs.
-async fn recover(
+async fn recover_from_peers(
     config: &Config,
     keys: Arc<dyn KeyStore>,
     file: &recovery::RecoveryFile,
     arguments: &RecoverArguments,
 ) -> Result<HubRecoveryReport, NodeError> {
     // Hold the control socket, so that no daemon starts during the recovery.
-    let _socket = socket::claim(&config.api.socket)?;
-    restore_files(&DataDir::on(&storage::for_writing(&config.hub)?, &config.hub), &*keys, file, arguments)?;
+    let _socket = socket::bind_socket(&config.api.socket)?;
+    restore_files(
+        &DataDir::from_backend(&storage::open_for_writing(&config.hub)?, &config.hub),
+        &*keys,
+        file,
+        arguments,
+    )?;
 
     loop {
-        let backend = storage::for_writing(&config.hub)?;
+        let backend = storage::open_for_writing(&config.hub)?;
         // A recovery supplement (written at key renewal) may contain newer keys than the restored database.
         StandbyKeySync::discard(&backend, &config.hub)?;
 
@@ -190,9 +195,9 @@ async fn recover(
 
         let node = Node::start(config, backend, keys.clone()).await?;
         let recovered = tokio::select! {
-            recovered = recover::run(&node.services.lifecycle, &file.pair, |progress| eprintln!("{progress}")) => Some(recovered),
+            recovered = recover::recover_hub(&node.services.lifecycle, &file.pair, |progress| eprintln!("{progress}")) => Some(recovered),
             // The hub that was asked first had an outdated roster, so start again.
-            () = current_log::superseded(&node.services.lifecycle) => None,
+            () = current_log::wait_until_superseded(&node.services.lifecycle) => None,
         };
         node.stop().await;
 
@@ -202,21 +207,22 @@ async fn recover(
     }
 }
 
-fn text(report: &HubRecoveryReport) -> String {
+fn format_report(report: &HubRecoveryReport) -> String {
     let RecoveredOpenings { backups, private, held, missing } = &report.openings;
     let mut table = Table::new(0);
-    table.row(["log", &format!("{}: {} leaves", report.origin, report.leaves)]);
-    table.row(["private openings", &format!("{held} of {private}, from {backups} backups")]);
+    table.add_row(["log", &format!("{}: {} leaves", report.origin, report.leaves)]);
+    table.add_row(["private openings", &format!("{held} of {private}, from {backups} backups")]);
     if !missing.is_empty() {
         let ranges = missing.iter().map(|(first, last)| match first == last {
             true => first.to_string(),
             false => format!("{first} to {last}"),
         });
         let ranges = ranges.collect::<Vec<_>>().join(", ");
-        table.row(["not recovered", &format!("openings of leaves {ranges}: made after the last backup, or erased")]);
+        table
+            .add_row(["not recovered", &format!("openings of leaves {ranges}: made after the last backup, or erased")]);
     }
     let RecoveredEnvelopeCounts { back, missing } = report.envelopes;
-    table.row(["published views", &format!("{back} recovered, {missing} that no connected hub keeps")]);
-    report.warnings.iter().for_each(|warning| table.row(["warning", warning]));
+    table.add_row(["published views", &format!("{back} recovered, {missing} that no connected hub keeps")]);
+    report.warnings.iter().for_each(|warning| table.add_row(["warning", warning]));
     format!("{}\nNext: `cresset run`. Objects of other hubs are fetched again automatically.\n", table.render())
 }

@@ -78,11 +78,12 @@ pub(crate) fn run(config_file: &Path, config: Config, arguments: &RunArguments) 
         // A standby's disk may be new, and the key store makes its own directory but not the parents.
         DataDir::new(&config.hub).create()?;
     }
-    let keys = KeyStores::open(&config, |keys| cresset_token::open_isolated(keys, signer::command))?.joined();
+    let keys =
+        KeyStores::open(&config, |keys| cresset_token::open_isolated(keys, signer::build_command))?.to_combined_store();
 
     // Load hub names for log lines now, because peers connect during start-up. Start-up reports an unreadable roster.
-    if let Ok(chain) = DataDir::new(&config.hub).chain(system_clock()(), &Verifier) {
-        names::learn(&chain.effective());
+    if let Ok(chain) = DataDir::new(&config.hub).load_roster_chain(system_clock()(), &Verifier) {
+        names::register_roster(&chain.effective());
     }
 
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().map_err(NodeError::Runtime)?;
@@ -107,9 +108,9 @@ async fn serve(
     loop {
         let started = Instant::now();
         let result = if arguments.gateway {
-            as_gateway(&config, keys.clone(), &mut signals).await
+            run_as_gateway(&config, keys.clone(), &mut signals).await
         } else {
-            as_writer(&config, keys.clone(), &mut signals, reopen_pause, standby_cause).await
+            run_as_writer(&config, keys.clone(), &mut signals, reopen_pause, standby_cause).await
         };
         standby_cause = match result {
             Ok(StopReason::LeaseLost(_)) => StandbyCause::LostLease,
@@ -121,7 +122,7 @@ async fn serve(
             (Ok(stop_reason), _) => stop_reason,
             (Err(error), None) => return Err(error),
             (Err(error), Some(previous)) => {
-                let error = error.with_causes();
+                let error = error.format_with_causes();
                 tracing::error!(error, "the hub cannot start: going back to the previous configuration");
                 config = previous;
                 continue;
@@ -165,29 +166,29 @@ enum StopReason {
 }
 
 impl StopReason {
-    fn after_signal(next: Option<Config>) -> Self {
+    fn from_signal(next: Option<Config>) -> Self {
         next.map_or(Self::Asked, |next| Self::Reload(Box::new(next)))
     }
 }
 
 /// Waits to become the writer (the one process that may write to the store), then runs the node. `Err` means it did not start.
-async fn as_writer(
+async fn run_as_writer(
     config: &Config,
     keys: Arc<dyn KeyStore>,
     signals: &mut Signals,
     reopen_pause: Duration,
     standby_cause: StandbyCause,
 ) -> Result<StopReason, NodeError> {
-    let (control, _socket_file) = socket::claim(&config.api.socket)?;
+    let (control, _socket_file) = socket::bind_socket(&config.api.socket)?;
 
-    monitored(config, async |role| {
+    run_with_monitoring(config, async |role| {
         let backend = tokio::select! {
             biased;
-            backend = standby::wait(&config.hub, &control, role, standby_cause) => backend?,
-            next = signals.next(config, "localhost") => return Ok(StopReason::after_signal(next)),
+            backend = standby::wait_for_lease(&config.hub, &control, role, standby_cause) => backend?,
+            next = signals.wait_for_stop_or_reload(config, "localhost") => return Ok(StopReason::from_signal(next)),
         };
 
-        let result = live(config, &backend, keys, control, role, signals, reopen_pause).await;
+        let result = run_node(config, &backend, keys, control, role, signals, reopen_pause).await;
 
         // On PostgreSQL, a failure may only be the first sign of a lost lease, after which this process becomes a
         // standby and does not exit.
@@ -205,13 +206,19 @@ async fn as_writer(
     .await
 }
 
-async fn as_gateway(config: &Config, keys: Arc<dyn KeyStore>, signals: &mut Signals) -> Result<StopReason, NodeError> {
-    monitored(config, async |role| gateway::serve(config, keys, role, signals).await.map(StopReason::after_signal))
-        .await
+async fn run_as_gateway(
+    config: &Config,
+    keys: Arc<dyn KeyStore>,
+    signals: &mut Signals,
+) -> Result<StopReason, NodeError> {
+    run_with_monitoring(config, async |role| {
+        gateway::serve(config, keys, role, signals).await.map(StopReason::from_signal)
+    })
+    .await
 }
 
 /// Serves the monitoring endpoints while `work` runs, including start-up and shutdown.
-async fn monitored(
+async fn run_with_monitoring(
     config: &Config,
     work: impl AsyncFnOnce(&watch::Sender<ProcessRole>) -> Result<StopReason, NodeError>,
 ) -> Result<StopReason, NodeError> {
@@ -231,7 +238,7 @@ async fn monitored(
 }
 
 /// Runs the node with its control API and gateways until it stops.
-async fn live(
+async fn run_node(
     config: &Config,
     backend: &StorageBackend,
     keys: Arc<dyn KeyStore>,
@@ -240,7 +247,7 @@ async fn live(
     signals: &mut Signals,
     reopen_pause: Duration,
 ) -> Result<StopReason, NodeError> {
-    let authority = config.timestamp_authority()?;
+    let authority = config.build_timestamp_client()?;
     let mut node = Node::start(config, backend.clone(), keys).await?;
     let WriterFrontends { features, console, https } = match open_features(config, &node) {
         Ok(opened) => opened,
@@ -265,20 +272,20 @@ async fn live(
     tasks.spawn_features(&node, &features, console, authority);
 
     // The features would keep the database open after the node has stopped.
-    let domain = domain(&features);
+    let domain = domain_or_localhost(&features);
     drop(features);
-    tasks.spawn_until_stopped(follow_names(node.services.log.membership.changes()).boxed());
+    tasks.spawn_until_stopped(follow_names(node.services.log.membership.subscribe()).boxed());
     notify("READY=1");
 
     // Run until there is a reason to stop.
     let lifecycle = &node.services.lifecycle;
     let is_embedded = backend.lease().is_none();
     let stop_reason = tokio::select! {
-        next = signals.next(config, &domain) => StopReason::after_signal(next),
-        reason = standby::lease_lost(backend) => StopReason::LeaseLost(reason),
-        () = succession::listed(lifecycle) => StopReason::NextGeneration,
+        next = signals.wait_for_stop_or_reload(config, &domain) => StopReason::from_signal(next),
+        reason = standby::wait_for_lease_loss(backend) => StopReason::LeaseLost(reason),
+        () = succession::wait_until_listed(lifecycle) => StopReason::NextGeneration,
         () = repair::wait_for_disk_recovery(lifecycle, reopen_pause), if is_embedded => StopReason::DiskIsBack,
-        ended = node.services.tasks.failure() => StopReason::Failed(NodeError::Task(ended)),
+        ended = node.services.tasks.wait_for_failure() => StopReason::Failed(NodeError::Task(ended)),
         _ = tasks.running.join_next() => {
             StopReason::Failed(NodeError::Runtime(io::Error::other("a server task stopped unexpectedly")))
         }
@@ -318,7 +325,7 @@ impl ServerTasks {
         self.spawn_until_stopped(extracting);
         let changes = context.access.follower("submissions");
         self.spawn_until_stopped(context.submissions.clone().discard_erased(changes).boxed());
-        self.spawn_until_stopped(service_log::run(node.control.status.clone()).boxed());
+        self.spawn_until_stopped(service_log::log_warnings_periodically(node.control.status.clone()).boxed());
     }
 
     /// Starts the console, the background work of each feature, and time stamping if an authority is configured.
@@ -367,11 +374,11 @@ impl ServerTasks {
 async fn follow_names(mut changes: watch::Receiver<Arc<MembershipSnapshot>>) {
     changes.mark_changed();
     while changes.changed().await.is_ok() {
-        names::learn(&changes.borrow_and_update().roster);
+        names::register_roster(&changes.borrow_and_update().roster);
     }
 }
 
-fn domain(features: &Features) -> String {
+fn domain_or_localhost(features: &Features) -> String {
     features.context.hub.domain().unwrap_or_else(|| "localhost".to_owned())
 }
 
@@ -385,7 +392,7 @@ struct WriterFrontends {
 fn open_features(config: &Config, node: &Node) -> Result<WriterFrontends, NodeError> {
     let folder = node.services.accounts_folder.clone();
     let accounts = Arc::new(Accounts::open_as_writer(folder.clone(), &config.hub.fence_dir())?);
-    let features = Features::open(node, accounts, folder.clone(), config, config.connectors())?;
+    let features = Features::open(node, accounts, folder.clone(), config, config.misp_connectors())?;
 
     let subjects = node.services.subjects.with_gateways(features.data.clone());
     debug_assert_eq!(subjects.unattached_datasets(), [], "add their features to `Features::data`");
@@ -396,9 +403,14 @@ fn open_features(config: &Config, node: &Node) -> Result<WriterFrontends, NodeEr
 
     let folder = folder.with_store(node.services.store.clone());
     let console = features.open_console(node, config, folder.clone())?;
-    let listener = Listener::open(&config.national, folder, &domain(&features), features.context.hub.now())?;
-    node.control.status.https_certificates.national.get_or_init(|| listener.as_ref().and_then(Listener::presented));
-    let announce = |listener| storage::announce(&config.hub, &features.context, storage::NATIONAL, listener);
+    let listener =
+        Listener::open(&config.national, folder, &domain_or_localhost(&features), features.context.hub.now())?;
+    node.control
+        .status
+        .https_certificates
+        .national
+        .get_or_init(|| listener.as_ref().and_then(Listener::server_certificate));
+    let announce = |listener| storage::announce_listener(&config.hub, &features.context, storage::NATIONAL, listener);
     let listener = listener.map(announce).transpose()?;
     let tokens = config.national.oidc.as_ref().map(TokenVerifier::open).transpose()?;
     Ok(WriterFrontends { features, console, https: listener.map(|listener| (listener, tokens)) })

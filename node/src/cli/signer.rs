@@ -11,14 +11,14 @@ use tokio::signal::unix::{SignalKind, signal};
 use crate::cli::error::{NodeCommandResult, NodeError};
 
 /// The command that starts the signer. `/proc/self/exe` is the running binary, even after an upgrade has replaced the file.
-pub(super) fn command() -> Command {
+pub(super) fn build_command() -> Command {
     let mut command = Command::new("/proc/self/exe");
     command.arg0("cresset").arg("signer");
     command
 }
 
 pub(super) fn run() -> NodeCommandResult {
-    outlive_signals().map_err(NodeError::Runtime)?;
+    ignore_stop_signals().map_err(NodeError::Runtime)?;
     match cresset_token::isolated::serve() {
         // The error was sent to the hub, which reports it.
         Err(ServeError::Token(_)) => return Ok(ExitCode::Token),
@@ -30,7 +30,7 @@ pub(super) fn run() -> NodeCommandResult {
 }
 
 /// Ignores SIGTERM and SIGINT, which reach all processes of a service at once: the hub still has to sign during shutdown.
-fn outlive_signals() -> std::io::Result<()> {
+fn ignore_stop_signals() -> std::io::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let _context = runtime.enter();
     // Tokio never uninstalls a handler, so registering once disables the default action for good.

@@ -2,7 +2,7 @@
 
 use cresset_api::caller::Caller;
 use cresset_api::orders::EmergencyStopRequest;
-use cresset_control::withdrawals::text::{list, one, withdrawn};
+use cresset_control::withdrawals::text::{render_details, render_list, render_withdrawal};
 use cresset_control::withdrawals::types::WithdrawRequest;
 use cresset_hub::publish::request::PublishQuery;
 use cresset_hub::withdrawal::UndeliveredReason;
@@ -24,8 +24,11 @@ async fn the_publisher_learns_which_recipients_are_sent_no_withdrawal() {
         json!({ "Event": { "uuid": EVENT, "info": "Beacon", "timestamp": "1", "Tag": [{ "name": "tlp:green" }] }});
     control.publishing.publish(OPERATOR, event.to_string().into_bytes(), PublishQuery::default()).await.unwrap();
     control
-        .orders
-        .brake(OPERATOR, EmergencyStopRequest::Block { hub: "EE".into(), reason: "a stolen key".into() })
+        .action_log
+        .apply_emergency_request(
+            OPERATOR,
+            EmergencyStopRequest::Block { hub: "EE".into(), reason: "a stolen key".into() },
+        )
         .unwrap();
 
     let request = WithdrawRequest {
@@ -35,36 +38,42 @@ async fn the_publisher_learns_which_recipients_are_sent_no_withdrawal() {
         now: false,
         dry_run: false,
     };
-    let answer = cresset_tasks::block_in_place(|| control.recalls.withdraw(OPERATOR, request)).unwrap();
+    let answer = cresset_tasks::block_in_place(|| control.withdrawals.withdraw(OPERATOR, request)).unwrap();
     assert_eq!(
         json!(answer.undelivered),
         json!([{ "country": "EE", "domain": "ee.hub.example", "reason": "blocked" }])
     );
-    assert!(withdrawn(&answer).contains("EE ee.hub.example: blocked here"));
+    assert!(render_withdrawal(&answer).contains("EE ee.hub.example: blocked here"));
 
     let mut roster = log.membership.snapshot().roster.body().clone();
     roster.version.0 += 1;
     roster.predecessors = vec![log.membership.snapshot().roster.digest()];
     roster.hubs.iter_mut().find(|hub| hub.country.as_str() == "LU").unwrap().status = HubStatus::Suspended;
     log.membership.accept(&RosterFile::from_bytes(&hub.signed_roster(&roster)).unwrap().rosters, log.now()).unwrap();
-    let listed = control.recalls.list(None, 10).await.unwrap();
+    let listed = control.withdrawals.list(None, 10).await.unwrap();
     let reasons: Vec<_> = listed.own[0].hubs.iter().map(|hub| hub.undelivered).collect();
     assert_eq!(reasons, [Some(UndeliveredReason::Blocked), Some(UndeliveredReason::Suspended)]);
-    assert!(list(&listed).contains("2 undelivered") && !one(&listed).contains("complies when it reconnects"));
+    assert!(
+        render_list(&listed).contains("2 undelivered")
+            && !render_details(&listed).contains("complies when it reconnects")
+    );
 
-    let recall = hub.node.services.withdrawals.recalls().unwrap().remove(0);
+    let recall = hub.node.services.withdrawals.list_records().unwrap().remove(0);
     let snapshot = log.membership.snapshot();
     let mut departed = snapshot.roster.find("LU").unwrap().clone();
     for (status, reason) in
         [(HubStatus::Removed, UndeliveredReason::Removed), (HubStatus::Left, UndeliveredReason::Left)]
     {
         departed.status = status;
-        assert_eq!(recall.exclusion(&snapshot, &departed), Some(reason));
+        assert_eq!(recall.undelivered_reason(&snapshot, &departed), Some(reason));
     }
 
     control
-        .orders
-        .brake(OPERATOR, EmergencyStopRequest::Unblock { hub: "EE".into(), reason: "resolved".into() })
+        .action_log
+        .apply_emergency_request(
+            OPERATOR,
+            EmergencyStopRequest::Unblock { hub: "EE".into(), reason: "resolved".into() },
+        )
         .unwrap();
-    assert_eq!(control.recalls.list(None, 10).await.unwrap().own[0].hubs[0].undelivered, None);
+    assert_eq!(control.withdrawals.list(None, 10).await.unwrap().own[0].hubs[0].undelivered, None);
 }

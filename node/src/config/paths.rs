@@ -14,7 +14,7 @@ impl Config {
     pub(super) fn resolve_paths(&mut self, directory: &Path, working_directory: &Path) {
         // Look for the roster directory, because a `data_dir` such as "." would exist under either base.
         let roster = self.hub.data_dir.join("roster");
-        let mut paths = all(self);
+        let mut paths = collect_paths_mut(self);
         paths.retain(|path| path.is_relative());
 
         let count_existing = |base: &Path| {
@@ -33,7 +33,7 @@ impl Config {
         for path in paths {
             *path = base.join(&*path);
         }
-        self.hub.configured_paths = all(self).into_iter().map(|path| path.clone()).collect();
+        self.hub.configured_paths = collect_paths_mut(self).into_iter().map(|path| path.clone()).collect();
 
         for keys in std::iter::once(&mut self.hub.keys).chain(&mut self.hub.former_keys) {
             // A token profile is a file path if it contains a slash, and otherwise a name.
@@ -51,7 +51,7 @@ impl Config {
 }
 
 /// Returns the paths of files and directories in all sections of the configuration, so that they can be rewritten.
-fn all(config: &mut Config) -> Vec<&mut PathBuf> {
+fn collect_paths_mut(config: &mut Config) -> Vec<&mut PathBuf> {
     let hub = &mut config.hub;
     let national = &mut config.national;
     let mut paths = vec![&mut hub.data_dir, &mut config.api.socket];
@@ -73,7 +73,7 @@ fn all(config: &mut Config) -> Vec<&mut PathBuf> {
     let mut optional = vec![&mut hub.log.fence_dir, &mut hub.publish.warninglists, &mut hub.policy.networks_file];
     optional.extend([&mut national.certificate, &mut national.key, &mut national.client_ca, &mut national.taxonomies]);
     optional.push(&mut hub.network.proxy_credentials_file);
-    optional.extend(config.console.paths());
+    optional.extend(config.console.paths_mut());
     optional.push(&mut config.attachments.directory);
     let databases = hub.storage.database.iter_mut().chain(&mut hub.storage.key_database);
     optional.extend(databases.flat_map(|database| [&mut database.password_file, &mut database.ca_file]));

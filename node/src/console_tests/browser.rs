@@ -52,7 +52,7 @@ impl Bench {
         let directory = hub.config.data_dir.join("national");
         let accounts = Arc::new(Accounts::open(&directory).unwrap());
         let features = Features::open(node, accounts, &directory, &hub.node_config, Vec::new()).unwrap();
-        let console = Console::new(&features.context, console, features.console_services(node)).unwrap();
+        let console = Console::new(&features.context, console, features.build_console_services(node)).unwrap();
         Self { context: features.context.clone(), console, hub }
     }
 
@@ -79,7 +79,8 @@ impl Bench {
             read_only: false,
             days: 365,
         };
-        let added = AccountAdmin::new(self.context.accounts.clone(), self.context.hub.clone()).apply(1_001, request);
+        let added =
+            AccountAdmin::new(self.context.accounts.clone(), self.context.hub.clone()).apply_request(1_001, request);
         let id = AccountId::parse(&added.unwrap().accounts[0].id).unwrap();
         self.context.accounts.snapshot().get(&id).unwrap().clone()
     }
@@ -91,7 +92,7 @@ impl Bench {
     /// Creates an account and signs in with a link.
     pub(super) async fn sign_in(&self, kind: AccountKind, rights: &[TestPermission]) -> Browser {
         let id = self.account(kind, rights).id;
-        let link = self.console.link(&LinkRequest { account: Some(id.to_string()) }).unwrap().url;
+        let link = self.console.issue_sign_in_link(&LinkRequest { account: Some(id.to_string()) }).unwrap().url;
         let form = [("code", link.split_once("code=").unwrap().1)];
         Browser::sign_in(id, self.console.router(), "/signin/link", &form).await
     }

@@ -48,9 +48,9 @@ async fn links_and_unix_users_can_be_kept_from_counting_as_a_second_person() {
     assert!(linked.post(&plan, &release).await.text().contains(UNCOUNTED));
 
     let admin = AccountAdmin::new(bench.context.accounts.clone(), bench.context.hub.clone());
-    admin.apply(1_001, AccountRequest::Disable { account: second.account.to_string() }).unwrap();
+    admin.apply_request(1_001, AccountRequest::Disable { account: second.account.to_string() }).unwrap();
     assert!(first.post(&plan, &release).await.text().contains("disabled or removed"));
-    admin.apply(1_001, AccountRequest::Enable { account: second.account.to_string() }).unwrap();
+    admin.apply_request(1_001, AccountRequest::Enable { account: second.account.to_string() }).unwrap();
     assert!(bench.record(1).is_none());
     assert!(first.post(&plan, &release).await.text().contains("<h1>Released</h1>"));
 
@@ -115,7 +115,7 @@ async fn an_approver_sees_what_a_submission_would_replace() {
     bench.publish(bundle(1, "2026-03-01T12:00:00.000Z"), 0).await;
     let text = page().await;
     assert!(text.contains("would replace") && text.contains(ID) && text.contains("It cannot be released"));
-    let shown = node.control.submissions.contribution(&bench.context.accounts, number).unwrap();
+    let shown = node.control.submissions.load_contribution(&bench.context.accounts, number).unwrap();
     let replaced = json!([{ "id": ID, "object": uuid(1), "owner": "this hub's operators", "foreign": true }]);
     assert_eq!((shown.summary.taken, json!(shown.replaces)), (true, replaced));
 }

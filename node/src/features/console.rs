@@ -24,13 +24,13 @@ impl Features {
         let Some(listener) = server::bind(&config.console, folder, &domain, hub.now())? else {
             return Ok(None);
         };
-        node.control.status.https_certificates.console.get_or_init(|| listener.presented());
-        let listener = storage::announce(&config.hub, &self.context, storage::CONSOLE, listener)?;
-        let console = Console::new(&self.context, &config.console, self.console_services(node))?;
-        Ok(Some(Arc::new(console.listening(listener))))
+        node.control.status.https_certificates.console.get_or_init(|| listener.server_certificate());
+        let listener = storage::announce_listener(&config.hub, &self.context, storage::CONSOLE, listener)?;
+        let console = Console::new(&self.context, &config.console, self.build_console_services(node))?;
+        Ok(Some(Arc::new(console.with_listener(listener))))
     }
 
-    pub(crate) fn console_services(&self, node: &Node) -> ConsoleServices {
+    pub(crate) fn build_console_services(&self, node: &Node) -> ConsoleServices {
         let block_lists = self.block_lists.clone();
         let operations =
             OperatorServices::new(&node.services, &node.control, &self.context, block_lists, node.pending.clone());

@@ -149,19 +149,19 @@ impl Features {
     }
 
     /// The OpenAPI description of the HTTPS API. Needs no running node.
-    pub(crate) fn describe() -> OpenApi {
-        cresset_gateway::describe([
+    pub(crate) fn describe_api() -> OpenApi {
+        cresset_gateway::build_openapi_description([
             MispGateway::describe(),
-            TaxiiGateway::describe(),
+            TaxiiGateway::openapi_description(),
             CsafGateway::describe(),
             IntelMqGateway::describe(),
             McpGateway::describe(),
-            AlertService::describe(),
-            ExploitedGateway::describe(),
+            AlertService::describe_api(),
+            ExploitedGateway::describe_api(),
             ReportService::describe(),
-            FeedsGateway::describe(),
-            ConcernService::describe(),
-            AnalysisGateway::describe(),
+            FeedsGateway::openapi_description(),
+            ConcernService::describe_api(),
+            AnalysisGateway::describe_api(),
             AttachmentRoutes::describe(),
             ProposalService::describe(),
         ])

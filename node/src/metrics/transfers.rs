@@ -7,11 +7,11 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 
-use super::values::{Labels, signed};
+use super::values::{Labels, saturate_to_i64};
 
 /// Registers the metrics of each outgoing and incoming transfer, and how many incoming ones have each kind of
 /// problem.
-pub(super) fn register(registry: &mut Registry, status: &TransferStatus) {
+pub(super) fn register_transfers(registry: &mut Registry, status: &TransferStatus) {
     let [files, objects, withdrawals, skipped] = std::array::from_fn(|_| Family::<Labels, Counter>::default());
     let [last_file, missing, set_aside, trouble] = std::array::from_fn(|_| Family::<Labels, Gauge>::default());
 
@@ -20,7 +20,7 @@ pub(super) fn register(registry: &mut Registry, status: &TransferStatus) {
         files.get_or_create(&labels).inc_by(export.files);
         objects.get_or_create(&labels).inc_by(export.sent);
         withdrawals.get_or_create(&labels).inc_by(export.withdrawn);
-        last_file.get_or_create(&labels).set(signed(export.last_written.unwrap_or(0)));
+        last_file.get_or_create(&labels).set(saturate_to_i64(export.last_written.unwrap_or(0)));
     }
 
     for import in &status.incoming {
@@ -28,16 +28,16 @@ pub(super) fn register(registry: &mut Registry, status: &TransferStatus) {
         files.get_or_create(&labels).inc_by(import.totals.files);
         objects.get_or_create(&labels).inc_by(import.totals.objects);
         withdrawals.get_or_create(&labels).inc_by(import.totals.withdrawals);
-        last_file.get_or_create(&labels).set(signed(import.last_imported.unwrap_or(0)));
+        last_file.get_or_create(&labels).set(saturate_to_i64(import.last_imported.unwrap_or(0)));
         skipped.get_or_create(&labels).inc_by(import.totals.skipped);
-        missing.get_or_create(&labels).set(signed(import.missing_files()));
-        set_aside.get_or_create(&labels).set(signed(import.set_aside.len() as u64));
+        missing.get_or_create(&labels).set(saturate_to_i64(import.missing_files()));
+        set_aside.get_or_create(&labels).set(saturate_to_i64(import.set_aside.len() as u64));
     }
 
     // All series are always exported, so that alert rules can rely on them.
     for (kind, reason) in ImportProblemKind::ALL {
-        let count = status.incoming.iter().filter(|import| import.has(kind)).count();
-        trouble.get_or_create(&vec![("reason", reason.to_owned())]).set(signed(count as u64));
+        let count = status.incoming.iter().filter(|import| import.has_problem(kind)).count();
+        trouble.get_or_create(&vec![("reason", reason.to_owned())]).set(saturate_to_i64(count as u64));
     }
 
     registry.register("transfer_files", "Transfer files written or imported", files);
@@ -72,7 +72,7 @@ mod tests {
         (import.target.name, import.totals.objects) = ("north".into(), 5);
         let mut registry = Registry::default();
         let mut text = String::new();
-        register(&mut registry, &TransferStatus { incoming: vec![import], ..TransferStatus::default() });
+        register_transfers(&mut registry, &TransferStatus { incoming: vec![import], ..TransferStatus::default() });
         prometheus_client::encoding::text::encode(&mut text, &registry).unwrap();
         for line in [
             r#"transfer_objects_total{name="north",direction="in"} 5"#,

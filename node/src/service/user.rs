@@ -13,15 +13,15 @@ pub(crate) struct ServiceUser {
 
 impl ServiceUser {
     /// The service user, if this process is root and `data_dir` belongs to that user.
-    pub(crate) fn instead_of_root(data_dir: &Path) -> Option<Self> {
+    pub(crate) fn find_owner_if_root(data_dir: &Path) -> Option<Self> {
         if !rustix::process::geteuid().is_root() {
             return None;
         }
-        let user = Self::find(&std::fs::read_to_string("/etc/passwd").ok()?)?;
+        let user = Self::from_passwd(&std::fs::read_to_string("/etc/passwd").ok()?)?;
         (user.uid != 0 && data_dir.metadata().ok()?.uid() == user.uid).then_some(user)
     }
 
-    fn find(passwd: &str) -> Option<Self> {
+    fn from_passwd(passwd: &str) -> Option<Self> {
         let entry = passwd.lines().find_map(|line| line.strip_prefix(NAME)?.strip_prefix(':'))?;
         let mut ids = entry.split(':').skip(1).map(str::parse);
         Some(Self { uid: ids.next()?.ok()?, gid: ids.next()?.ok()? })
@@ -35,8 +35,8 @@ mod tests {
     #[test]
     fn only_the_exact_name_is_the_service_user() {
         let other = "cresset-operator:x:1000:1000::/home/operator:/bin/sh\n";
-        assert_eq!(ServiceUser::find(other), None);
+        assert_eq!(ServiceUser::from_passwd(other), None);
         let both = format!("{other}cresset:x:996:995::/var/lib/cresset:/usr/sbin/nologin\n");
-        assert_eq!(ServiceUser::find(&both), Some(ServiceUser { uid: 996, gid: 995 }));
+        assert_eq!(ServiceUser::from_passwd(&both), Some(ServiceUser { uid: 996, gid: 995 }));
     }
 }

@@ -18,7 +18,7 @@ const MARKER: &str = "moved-to-postgres";
 const MARKER_TEXT: &[u8] = b"This hub is in PostgreSQL. Running it on this disk as well would fork its log.\n";
 /// Clients take the self-signed certificate from the data directory, so it stays there.
 const CERTIFICATE: &str = "certificate.pem";
-/// File name patterns for each of [`folders`]; `*` is a number or an id. The anti-rollback fence moves with the store instead.
+/// File name patterns for each of [`state_directories`]; `*` is a number or an id. The anti-rollback fence moves with the store instead.
 const NAMES: [&[&str]; 4] = [
     &[
         "consortium",
@@ -45,24 +45,24 @@ const NAMES: [&[&str]; 4] = [
 ];
 
 /// The file which says that the hub of this data directory is in PostgreSQL.
-pub(crate) fn marker(config: &HubConfig) -> PathBuf {
+pub(crate) fn marker_path(config: &HubConfig) -> PathBuf {
     config.data_dir.join(MARKER)
 }
 
-pub(crate) fn mark(config: &HubConfig) -> Result<(), DataDirError> {
-    if marker(config).exists() {
+pub(crate) fn write_marker(config: &HubConfig) -> Result<(), DataDirError> {
+    if marker_path(config).exists() {
         return Ok(());
     }
-    data_dir::create_private(&config.data_dir)?;
-    data_dir::write(&marker(config), MARKER_TEXT)
+    data_dir::create_private_directory(&config.data_dir)?;
+    data_dir::write(&marker_path(config), MARKER_TEXT)
 }
 
-pub(crate) fn unmark(config: &HubConfig) -> Result<(), DataDirError> {
+pub(crate) fn remove_marker(config: &HubConfig) -> Result<(), DataDirError> {
     StateDirectory::from(&config.data_dir).remove(MARKER)
 }
 
 pub(crate) fn has_hub(config: &HubConfig, backend: &StorageBackend) -> Result<bool, DataDirError> {
-    backend.keys(config).has(MANIFEST)
+    backend.keys_directory(config).has_file(MANIFEST)
 }
 
 /// Whether a hub has run on this disk and has not been migrated.
@@ -71,7 +71,7 @@ pub(super) fn has_embedded_hub(config: &HubConfig) -> bool {
 }
 
 pub(crate) fn require_same_hub(config: &HubConfig, database: &StorageBackend) -> Result<(), StorageError> {
-    let hub = |backend| match DataDir::on(backend, config).manifest() {
+    let hub = |backend| match DataDir::from_backend(backend, config).manifest() {
         Err(DataDirError::Missing { .. }) => Ok(None),
         manifest => manifest.map(|manifest| Some(manifest.value().hub)),
     };
@@ -82,29 +82,33 @@ pub(crate) fn require_same_hub(config: &HubConfig, database: &StorageBackend) ->
 }
 
 /// Moves the files from `init` and `enrol` into a database that has no hub yet. This happens at most once per data directory.
-pub(super) fn adopt(config: &HubConfig, database: &StorageBackend) -> Result<(), StorageError> {
+pub(super) fn move_into_empty_database(config: &HubConfig, database: &StorageBackend) -> Result<(), StorageError> {
     require_same_hub(config, database)?;
-    if has_hub(config, database)? || marker(config).exists() {
-        return Ok(mark(config)?);
+    if has_hub(config, database)? || marker_path(config).exists() {
+        return Ok(write_marker(config)?);
     }
-    let files = StateFileSet::of(config, &StorageBackend::Embedded)?;
+    let files = StateFileSet::load(config, &StorageBackend::Embedded)?;
     files.write(config, database)?;
-    mark(config)?;
+    write_marker(config)?;
     files.remove(config, &StorageBackend::Embedded)
 }
 
 /// Checks that the files can be moved. Call it before moving the store.
-pub(crate) fn check(config: &HubConfig, source: &StorageBackend, target: &StorageBackend) -> Result<(), StorageError> {
+pub(crate) fn check_movable(
+    config: &HubConfig,
+    source: &StorageBackend,
+    target: &StorageBackend,
+) -> Result<(), StorageError> {
     if !has_hub(config, source)? && !has_hub(config, target)? {
         return Err(StorageError::NoFiles);
     }
-    StateFileSet::of(config, source)?;
-    StateFileSet::of(config, target)?;
+    StateFileSet::load(config, source)?;
+    StateFileSet::load(config, target)?;
     Ok(())
 }
 
 /// Moves the files after the store has been moved. Files that exist only in `target` are deleted.
-pub(crate) fn replace(
+pub(crate) fn move_files(
     config: &HubConfig,
     source: &StorageBackend,
     target: &StorageBackend,
@@ -113,15 +117,15 @@ pub(crate) fn replace(
     if !has_hub(config, source)? {
         return if has_hub(config, target)? { Ok(0) } else { Err(StorageError::NoFiles) };
     }
-    let files = StateFileSet::of(config, source)?;
-    StateFileSet::of(config, target)?.remove(config, target)?;
+    let files = StateFileSet::load(config, source)?;
+    StateFileSet::load(config, target)?.remove(config, target)?;
     files.write(config, target)?;
     files.remove(config, source)?;
     Ok(files.0.len())
 }
 
-/// Finishes an interrupted [`replace`]. The target may have run since, so its files are never overwritten.
-pub(crate) fn resume(
+/// Finishes an interrupted [`move_files`]. The target may have run since, so its files are never overwritten.
+pub(crate) fn resume_move(
     config: &HubConfig,
     source: &StorageBackend,
     target: &StorageBackend,
@@ -130,9 +134,9 @@ pub(crate) fn resume(
         return Ok(0);
     }
     if !has_hub(config, target)? {
-        return replace(config, source, target);
+        return move_files(config, source, target);
     }
-    let files = StateFileSet::of(config, source)?;
+    let files = StateFileSet::load(config, source)?;
     files.verify(config, target)?;
     files.remove(config, source)?;
     Ok(files.0.len())
@@ -142,17 +146,18 @@ pub(crate) fn resume(
 struct StateFileSet(BTreeMap<(bool, usize, String), Vec<u8>>);
 
 impl StateFileSet {
-    fn of(config: &HubConfig, backend: &StorageBackend) -> Result<Self, DataDirError> {
+    fn load(config: &HubConfig, backend: &StorageBackend) -> Result<Self, DataDirError> {
         let mut files = BTreeMap::new();
-        for (number, (folder, patterns)) in folders(config, backend).iter().zip(NAMES).enumerate() {
-            let is_state =
-                |name: &str| matches(patterns, name) && !is_configured(config, &folder.directory().join(name));
+        for (number, (folder, patterns)) in state_directories(config, backend).iter().zip(NAMES).enumerate() {
+            let is_state = |name: &str| {
+                matches_any_pattern(patterns, name) && !is_configured(config, &folder.directory().join(name))
+            };
             let exists = folder.is_shared() || folder.directory().is_dir();
             if !exists {
                 continue;
             }
 
-            for name in folder.names()?.into_iter().filter(|name| is_state(name)) {
+            for name in folder.list_file_names()?.into_iter().filter(|name| is_state(name)) {
                 files.insert((name == MANIFEST, number, name.clone()), folder.read(&name, FILE_BYTES_MAX)?);
             }
         }
@@ -160,15 +165,15 @@ impl StateFileSet {
     }
 
     fn write(&self, config: &HubConfig, backend: &StorageBackend) -> Result<(), StorageError> {
-        self.each(config, backend, |folder, name, content| {
-            data_dir::create_private(folder.directory())?;
+        self.for_each_file(config, backend, |folder, name, content| {
+            data_dir::create_private_directory(folder.directory())?;
             Ok(folder.write(name, content)?)
         })?;
         self.verify(config, backend)
     }
 
     fn verify(&self, config: &HubConfig, backend: &StorageBackend) -> Result<(), StorageError> {
-        self.each(config, backend, |folder, name, content| match folder.read(name, FILE_BYTES_MAX) {
+        self.for_each_file(config, backend, |folder, name, content| match folder.read(name, FILE_BYTES_MAX) {
             Ok(copy) if copy == content => Ok(()),
             Ok(_) | Err(DataDirError::Missing { .. }) => Err(StorageError::Differs(folder.path(name))),
             Err(error) => Err(error.into()),
@@ -176,19 +181,19 @@ impl StateFileSet {
     }
 
     fn remove(&self, config: &HubConfig, backend: &StorageBackend) -> Result<(), StorageError> {
-        self.each(config, backend, |folder, name, _| match name == CERTIFICATE && !folder.is_shared() {
+        self.for_each_file(config, backend, |folder, name, _| match name == CERTIFICATE && !folder.is_shared() {
             true => Ok(()),
             false => Ok(folder.remove(name)?),
         })
     }
 
-    fn each(
+    fn for_each_file(
         &self,
         config: &HubConfig,
         backend: &StorageBackend,
         visit: impl Fn(&StateDirectory, &str, &[u8]) -> Result<(), StorageError>,
     ) -> Result<(), StorageError> {
-        let folders = folders(config, backend);
+        let folders = state_directories(config, backend);
         let files =
             self.0.iter().filter_map(|((_, number, name), content)| Some((folders.get(*number)?, name, content)));
         files.into_iter().try_for_each(|(folder, name, content)| visit(folder, name, content))
@@ -196,11 +201,16 @@ impl StateFileSet {
 }
 
 /// The directories whose files are moved. The roster comes first, so that what an interrupted removal leaves cannot start a node.
-fn folders(config: &HubConfig, backend: &StorageBackend) -> [StateDirectory; 4] {
-    [backend.roster(config), backend.national(config), backend.fence(config), backend.keys(config)]
+fn state_directories(config: &HubConfig, backend: &StorageBackend) -> [StateDirectory; 4] {
+    [
+        backend.roster_directory(config),
+        backend.national_directory(config),
+        backend.fence_directory(config),
+        backend.keys_directory(config),
+    ]
 }
 
-fn matches(patterns: &[&str], name: &str) -> bool {
+fn matches_any_pattern(patterns: &[&str], name: &str) -> bool {
     patterns.iter().any(|pattern| match pattern.split_once('*') {
         Some((start, end)) => name.strip_prefix(start).is_some_and(|rest| rest.ends_with(end)),
         None => *pattern == name,
@@ -233,8 +243,8 @@ mod tests {
             std::fs::write(path, "").unwrap();
         }
         let disk = StorageBackend::Embedded;
-        assert!(matches!(replace(&config, &disk, &disk), Err(StorageError::NoFiles)));
-        let names: Vec<_> = StateFileSet::of(&config, &disk).unwrap().0.into_keys().map(|(.., name)| name).collect();
+        assert!(matches!(move_files(&config, &disk, &disk), Err(StorageError::NoFiles)));
+        let names: Vec<_> = StateFileSet::load(&config, &disk).unwrap().0.into_keys().map(|(.., name)| name).collect();
         assert_eq!(names, ["accounts.cbor", "log-1-begun"]);
     }
 }

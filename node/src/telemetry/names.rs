@@ -12,7 +12,7 @@ type HubNamesById = BTreeMap<String, String>;
 static NAMES: RwLock<HubNamesById> = RwLock::new(HubNamesById::new());
 
 /// Registers the names of a roster's hubs. Names from earlier rosters are kept.
-pub(crate) fn learn(roster: &VerifiedRoster) {
+pub(crate) fn register_roster(roster: &VerifiedRoster) {
     let mut names = NAMES.write();
     for hub in roster.hubs() {
         names.insert(hub.id.to_string(), hub.domain.clone());
@@ -21,11 +21,11 @@ pub(crate) fn learn(roster: &VerifiedRoster) {
 }
 
 /// Adds a field `FIELD_name` for each field whose value is a known id.
-pub(super) fn annotate(line: &str) -> String {
-    annotate_with(&NAMES.read(), line)
+pub(super) fn add_hub_names(line: &str) -> String {
+    add_names_from(&NAMES.read(), line)
 }
 
-fn annotate_with(names: &HubNamesById, line: &str) -> String {
+fn add_names_from(names: &HubNamesById, line: &str) -> String {
     let mut added = String::new();
     if line.starts_with('{')
         && let Some(object) = line.strip_suffix('}')
@@ -56,7 +56,7 @@ mod tests {
     use super::*;
 
     fn annotated(line: &str) -> String {
-        annotate_with(&[("c8cb".to_owned(), "hub-ee.example".to_owned())].into(), line)
+        add_names_from(&[("c8cb".to_owned(), "hub-ee.example".to_owned())].into(), line)
     }
 
     #[test]

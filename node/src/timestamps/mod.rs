@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use axum::http::StatusCode;
 use axum::http::header::CONTENT_TYPE;
-use cresset_control::export::timestamps::paths;
+use cresset_control::export::timestamps::list_timestamp_paths;
 use cresset_control::status::targets::TimestampStatus;
 use cresset_gateway::connector::{
     self, Connector, ConnectorFailure, ConnectorHandle, ConnectorSchedule, StepProgress, StepTrigger,
@@ -48,7 +48,7 @@ const fn default_interval_s() -> u64 {
 
 impl TimestampConfig {
     /// Validates the settings. Nothing is sent yet.
-    pub(crate) fn authority(&self) -> Result<AuthorityClient, OutboundError> {
+    pub(crate) fn build_client(&self) -> Result<AuthorityClient, OutboundError> {
         let remote = OutboundClient::for_signed_responses(&self.url, &self.egress())?;
         Ok(AuthorityClient { remote, every: self.every.max(1) })
     }
@@ -77,7 +77,7 @@ impl Timestamper {
         store: Arc<Store>,
         status: Arc<TimestampStatus>,
     ) -> Self {
-        let schedule = ConnectorSchedule::every(authority.every);
+        let schedule = ConnectorSchedule::from_interval_s(authority.every);
         let handle =
             ConnectorHandle::new(&HubInfo::new(&log), "timestamps", "authority", ConnectorDirection::Push, schedule);
         Self { authority: Arc::new(authority), log, store, status, handle, has_started: false }
@@ -101,7 +101,7 @@ impl Connector for Timestamper {
         let is_first_step = !self.has_started;
         self.has_started = true;
 
-        if is_first_step && let Some(last) = newest_time(&self.store, &self.log.id) {
+        if is_first_step && let Some(last) = find_last_stamp_time(&self.store, &self.log.id) {
             // Resume the schedule from the last stored time stamp, so that a restart neither buys an extra one nor delays the next.
             self.status.last.store(last, Ordering::Relaxed);
             self.handle.set_last_success(Some(last));
@@ -109,7 +109,7 @@ impl Connector for Timestamper {
             return Ok(StepProgress::Postponed(Duration::from_secs(pause)));
         }
 
-        let outcome = self.authority.stamp(&self.log, &self.store).await;
+        let outcome = self.authority.stamp_newest_checkpoint(&self.log, &self.store).await;
         self.status.failing.store(outcome.is_err(), Ordering::Relaxed);
         match outcome {
             Ok(Some(time)) => {
@@ -129,25 +129,25 @@ impl Connector for Timestamper {
 
 impl AuthorityClient {
     /// Gets and stores a token for the newest checkpoint, unless it has one. Returns the authority's time.
-    async fn stamp(&self, log: &LocalLog, store: &Store) -> Result<Option<u64>, StampError> {
+    async fn stamp_newest_checkpoint(&self, log: &LocalLog, store: &Store) -> Result<Option<u64>, StampError> {
         let Some(newest) = store.logs.head(&log.id)? else { return Ok(None) };
         let checkpoint = Checkpoint { origin: log.origin.clone(), size: newest.head.size, root: newest.head.root };
-        let name = cresset_timestamp::path(&log.id, checkpoint.size);
+        let name = cresset_timestamp::response_path(&log.id, checkpoint.size);
         if store.cursors.cursor(&name)?.is_some() {
             return Ok(None);
         }
 
         let (_, nonce) = uuid::Uuid::new_v4().as_u64_pair();
-        let query = cresset_timestamp::request(&checkpoint, nonce)?;
+        let query = cresset_timestamp::encode_request(&checkpoint, nonce)?;
         let request = self.remote.post().header(CONTENT_TYPE, "application/timestamp-query").body(query);
         let response = self.remote.send(request, RESPONSE_BYTES_MAX).await?;
         if !response.status.is_success() {
-            return Err(StampError::Status(response.status, connector::retry_after(&response.headers)));
+            return Err(StampError::Status(response.status, connector::parse_retry_after(&response.headers)));
         }
 
         // The token must be for this checkpoint, and its nonce shows that it is no replay of an earlier response.
         let token = TimestampToken::from_response(&response.body)?;
-        token.covers(&checkpoint)?;
+        token.check_covers(&checkpoint)?;
         if token.nonce != Some(nonce) {
             return Err(StampError::Nonce);
         }
@@ -157,8 +157,8 @@ impl AuthorityClient {
     }
 }
 
-fn newest_time(store: &Store, log: &LogId) -> Option<u64> {
-    let response = store.cursors.cursor(paths(store, log, TreeSize(u64::MAX)).ok()?.last()?).ok()??;
+fn find_last_stamp_time(store: &Store, log: &LogId) -> Option<u64> {
+    let response = store.cursors.cursor(list_timestamp_paths(store, log, TreeSize(u64::MAX)).ok()?.last()?).ok()??;
     Some(TimestampToken::from_response(&response).ok()?.time.0)
 }
 

@@ -49,20 +49,23 @@ async fn an_authority_that_is_away_shows_in_the_metrics_and_its_later_token_is_e
     let Some(openssl) = OpensslAuthority::create(&directory.path().join("tsa"), RSA) else { return };
     let behaviour = Arc::new(Mutex::new(Behaviour::Away));
     let url = serve(openssl.clone(), behaviour.clone()).await;
-    assert!(matches!(config(&url, "").authority(), Err(OutboundError::Blocked(_))));
-    let authority = || config(&url, "\"127.0.0.1/32\"").authority().unwrap();
+    assert!(matches!(config(&url, "").build_client(), Err(OutboundError::Blocked(_))));
+    let authority = || config(&url, "\"127.0.0.1/32\"").build_client().unwrap();
 
     let hub = TestNode::start(|_| {}).await;
     let log = &hub.node.services.log;
     let control = &hub.node.control;
-    let stored = || paths(log.store(), &log.id, TreeSize(u64::MAX)).unwrap();
-    let metrics = || crate::metrics::render(&control.status.figures()).unwrap();
+    let stored = || list_timestamp_paths(log.store(), &log.id, TreeSize(u64::MAX)).unwrap();
+    let metrics = || crate::metrics::render(&control.status.collect_metrics()).unwrap();
     until("a checkpoint", || log.store().logs.head(&log.id).unwrap().is_some()).await;
 
     let other =
         Checkpoint { origin: log.origin.clone(), size: TreeSize(1), root: cresset_protocol::ids::NodeHash([0; 32]) };
-    *behaviour.lock() = Behaviour::Repeats(openssl.respond(&cresset_timestamp::request(&other, 1).unwrap()));
-    assert!(matches!(authority().stamp(log, log.store()).await, Err(StampError::Response(TimestampError::OtherData))));
+    *behaviour.lock() = Behaviour::Repeats(openssl.respond(&cresset_timestamp::encode_request(&other, 1).unwrap()));
+    assert!(matches!(
+        authority().stamp_newest_checkpoint(log, log.store()).await,
+        Err(StampError::Response(TimestampError::OtherData))
+    ));
 
     *behaviour.lock() = Behaviour::Away;
     let timestamper =
@@ -91,5 +94,5 @@ async fn an_authority_that_is_away_shows_in_the_metrics_and_its_later_token_is_e
     let (_, size) = cresset_timestamp::parse_path(&path).unwrap();
     let note = std::fs::read_to_string(bundle.join(format!("logs/{}/checkpoints/{:015}", log.id, size.0))).unwrap();
     let text: String = note.split_inclusive('\n').take(3).collect();
-    assert!(openssl.verifies(&std::fs::read(bundle.join(path)).unwrap(), text.as_bytes()));
+    assert!(openssl.is_valid_response(&std::fs::read(bundle.join(path)).unwrap(), text.as_bytes()));
 }

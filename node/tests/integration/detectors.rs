@@ -11,7 +11,7 @@ use cresset_protocol::object::marking::IdentifierRole;
 /// What detectors add to what the events' own types and categories say.
 #[test]
 fn detectors_hold_back_little_of_real_events() {
-    let Some(corpus) = cresset_test_support::data("corpus/misp") else { return };
+    let Some(corpus) = cresset_test_support::find_test_data("corpus/misp") else { return };
     let files = cresset_test_support::files_under(&corpus);
     let mut before = 0;
     let mut added = BTreeMap::new();

@@ -19,7 +19,7 @@ fn policy(arguments: &[&str], directory: &Path, code: i32) -> String {
 
 #[test]
 fn every_policy_of_the_guide_is_without_fault_and_passes_its_cases() {
-    let policies = cresset_test_support::repository().join("docs/guides/policies");
+    let policies = cresset_test_support::repository_root().join("docs/guides/policies");
     let mut names: Vec<_> = fs::read_dir(&policies).unwrap().map(|one| one.unwrap().file_name()).collect();
     names.sort();
     let guide = fs::read_to_string(policies.join("../write-your-policy.md")).unwrap();

@@ -64,18 +64,18 @@ enum RoleArgument {
 
 pub(crate) fn run(command: &AssociateCommand) -> Result<CommandReport> {
     match command {
-        AssociateCommand::Request(arguments) => request(arguments),
+        AssociateCommand::Request(arguments) => create_request(arguments),
         AssociateCommand::Open(arguments) => open::run(arguments),
         AssociateCommand::Openings(arguments) => openings::run(arguments),
     }
 }
 
 /// Writes an associate's request to join the consortium. Creates its encryption key if it has none.
-fn request(arguments: &RequestArguments) -> Result<CommandReport> {
+fn create_request(arguments: &RequestArguments) -> Result<CommandReport> {
     let consortium = membership::parse_id(&arguments.consortium)?;
     let jurisdiction_error = |_| PkiError::bad_value("jurisdiction (two letters)", &arguments.jurisdiction);
     let jurisdiction = Country::parse(&arguments.jurisdiction.to_ascii_uppercase()).map_err(jurisdiction_error)?;
-    let evidence = VettingEvidence { kind: MANDATE.to_owned(), digest: files::digest(&arguments.evidence)? };
+    let evidence = VettingEvidence { kind: MANDATE.to_owned(), digest: files::hash_evidence(&arguments.evidence)? };
 
     let holder = Keyholder::open(&arguments.member)?;
     let request = AssociateRequest {
@@ -93,21 +93,21 @@ fn request(arguments: &RequestArguments) -> Result<CommandReport> {
     let checked = CheckedAssociate::read(&bytes, &consortium, clock::now())?;
     files::write(&arguments.out, &bytes)?;
 
-    let mut lines = describe(&checked);
+    let mut lines = describe_request(&checked);
     lines.push(format!("  written to {}", arguments.out.display()));
     lines.push("Next: send it to the officers, and read them the digest over a second channel.".to_owned());
     let json = json!({ "name": request.name, "digest": HEXLOWER.encode(checked.digest()), "file": arguments.out });
     Ok(CommandReport::new(lines, json))
 }
 
-pub(crate) fn describe(checked: &CheckedAssociate) -> Vec<String> {
+pub(crate) fn describe_request(checked: &CheckedAssociate) -> Vec<String> {
     let request = checked.request();
     let mut lines = vec![
         format!("Request of `{}` to join without a hub, as {}", request.name, request.role.word()),
         format!("  digest          {}", HEXLOWER.encode(checked.digest())),
         format!("  may read        {}", request.role.rights()),
         format!("  jurisdiction    {}", cresset_cli::country::describe(request.jurisdiction.as_str())),
-        format!("  made            {}", clock::words(request.created)),
+        format!("  made            {}", clock::format_time(request.created)),
     ];
     let evidence = request.evidence.iter();
     lines.extend(evidence.map(|seen| format!("  evidence        {} {}", seen.kind, HEXLOWER.encode(&seen.digest))));

@@ -43,11 +43,11 @@ pub(super) fn run(arguments: &OpenArguments) -> Result<CommandReport> {
     let plaintext = hpke_open(&encryption_key::open(&holder)?, &info, &[], sealed)?;
     let directory = ContactDirectory::from_bytes(&plaintext)?;
 
-    let mut lines = vec![format!("Contacts provided by {}", name(&roster, from))];
+    let mut lines = vec![format!("Contacts provided by {}", format_hub_name(&roster, from))];
     let mut hubs = Vec::new();
     for (hub, card) in directory.cards.iter().filter(|(_, card)| !card.contacts.is_empty()) {
-        lines.push(format!("{}, confirmed {}", name(&roster, hub), clock::words(card.confirmed)));
-        lines.extend(card.contacts.iter().map(line));
+        lines.push(format!("{}, confirmed {}", format_hub_name(&roster, hub), clock::format_time(card.confirmed)));
+        lines.extend(card.contacts.iter().map(format_contact));
         let contacts: Vec<_> = card.contacts.iter().map(contact_to_json).collect();
         hubs.push(json!({ "hub": hub.to_string(), "confirmed": card.confirmed.0, "contacts": contacts }));
     }
@@ -62,14 +62,14 @@ fn contact_to_json(contact: &Contact) -> serde_json::Value {
     })
 }
 
-fn name(roster: &VerifiedRoster, id: &HubId) -> String {
+fn format_hub_name(roster: &VerifiedRoster, id: &HubId) -> String {
     roster.hub(id).map_or_else(
         || format!("hub {id}, which the roster does not list"),
         |hub| format!("{} {}", hub.country, hub.domain),
     )
 }
 
-fn line(contact: &Contact) -> String {
+fn format_contact(contact: &Contact) -> String {
     let Contact { role, name, phones, emails, hours, languages } = contact;
     let addresses = [phones.as_slice(), emails].concat().join(", ");
     format!("  {role}  {name}  {hours}  {}  {addresses}", languages.join(" "))

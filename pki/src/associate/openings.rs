@@ -55,11 +55,11 @@ pub(super) fn run(arguments: &OpeningsArguments) -> Result<CommandReport> {
 
     let bundle = AuditBundleDirectory::open(&arguments.bundle, &roster.consortium())?;
     let auditor_key = encryption_key::open(&Keyholder::open(&arguments.member)?)?;
-    let DecryptedBackups { leaves, backups, closed: unreadable } = bundle.open_backups(&log, &auditor_key)?;
+    let DecryptedBackups { leaves, backups, unreadable } = bundle.open_backups(&log, &auditor_key)?;
     if leaves.is_empty() {
         return Err(PkiError::NoBackups { hub: hub.domain.clone(), closed: unreadable });
     }
-    let file_count = bundle.write_as(&log, &leaves, &arguments.out)?;
+    let file_count = bundle.write_owner_bundle(&log, &leaves, &arguments.out)?;
 
     let lines = vec![
         format!("Opened {} records of {} out of {backups} backups.", leaves.len(), hub.domain),
@@ -81,7 +81,7 @@ struct DecryptedBackups {
     leaves: BTreeMap<u64, BackedUpLeaf>,
     backups: usize,
     /// Number of backups that the key cannot decrypt.
-    closed: usize,
+    unreadable: usize,
 }
 
 /// A bundle on disk; files are compared with the manifest as they are read.
@@ -106,35 +106,35 @@ impl AuditBundleDirectory {
         if file.matches(&bytes) { Ok(bytes) } else { Err(altered()) }
     }
 
-    fn leaves(&self, log: &LogId, n: u64, width: u64) -> Result<Vec<Leaf>> {
+    fn read_leaves(&self, log: &LogId, n: u64, width: u64) -> Result<Vec<Leaf>> {
         Ok(decode_leaves(&self.read(&LogPaths(*log).leaves(n, width))?)?)
     }
 
-    fn leaf(&self, log: &LogId, index: LeafIndex) -> Result<Option<Leaf>> {
+    fn read_leaf(&self, log: &LogId, index: LeafIndex) -> Result<Option<Leaf>> {
         let size = self.manifest.logs.iter().find(|listed| listed.log == *log).map(|listed| listed.size);
         let place = size.and_then(|size| leaf_bundles(size).find(|(n, _)| *n == index.0 / TILE_WIDTH));
         let Some((n, width)) = place else { return Ok(None) };
         let at = usize::try_from(index.0 % TILE_WIDTH).unwrap_or(usize::MAX);
-        Ok(self.leaves(log, n, width)?.get(at).copied())
+        Ok(self.read_leaves(log, n, width)?.get(at).copied())
     }
 
     /// Decrypts a log's backups. Each backup is itself logged; if a later backup has a fuller record of that leaf, it is used.
     fn open_backups(&self, log: &LogId, pair: &EncryptionKeyPair) -> Result<DecryptedBackups> {
-        let mut opened = DecryptedBackups { leaves: BTreeMap::new(), backups: 0, closed: 0 };
+        let mut opened = DecryptedBackups { leaves: BTreeMap::new(), backups: 0, unreadable: 0 };
         let prefix = LogPaths(*log).backup(LeafIndex(0));
         let prefix = prefix.rsplit_once('/').map_or("", |(folder, _)| folder);
 
         for file in self.manifest.files.iter().filter(|file| file.path.starts_with(prefix)) {
             let number = file.path.rsplit('/').next().and_then(|name| name.parse().ok());
             let Some(index) = number.map(LeafIndex) else { continue };
-            let Some(leaf) = self.leaf(log, index)? else { continue };
+            let Some(leaf) = self.read_leaf(log, index)? else { continue };
             match self.open_backup(log, index, &leaf, &self.read(&file.path)?, pair) {
                 Some((slot, backup)) => {
                     opened.backups += 1;
                     opened.leaves.entry(index.0).or_insert(slot);
                     opened.leaves.extend(backup.leaves.into_iter().map(|leaf| (leaf.index.0, leaf)));
                 }
-                None => opened.closed += 1,
+                None => opened.unreadable += 1,
             }
         }
         Ok(opened)
@@ -159,7 +159,7 @@ impl AuditBundleDirectory {
     }
 
     /// Writes the bundle that the owner of `log` would export: with that hub's private records, and without the exporting hub's.
-    fn write_as(&self, log: &LogId, decrypted: &BTreeMap<u64, BackedUpLeaf>, out: &Path) -> Result<usize> {
+    fn write_owner_bundle(&self, log: &LogId, decrypted: &BTreeMap<u64, BackedUpLeaf>, out: &Path) -> Result<usize> {
         let mut writer = AuditBundleWriter { directory: out.to_owned(), files: BTreeMap::new() };
         let exporter = self.manifest.logs.iter().find(|listed| listed.own && listed.log != *log).map(|own| own.log);
 
@@ -209,7 +209,7 @@ impl AuditBundleDirectory {
             };
 
             let mut items = Vec::new();
-            for (position, leaf) in (0u8..=u8::MAX).zip(self.leaves(log, tile, width)?) {
+            for (position, leaf) in (0u8..=u8::MAX).zip(self.read_leaves(log, tile, width)?) {
                 let index = tile * TILE_WIDTH + u64::from(position);
                 let exported_item = exported.get(position);
                 let header = exported_item.and_then(|item| item.header.clone());

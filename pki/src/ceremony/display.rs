@@ -18,7 +18,7 @@ use crate::report::short_hex;
 const GROUPS_PER_LINE: usize = 4;
 
 /// Describes roster version 0 and the CAs, for participants to compare before signing.
-pub(super) fn draft(draft: &CeremonyDraft) -> Vec<String> {
+pub(super) fn describe_draft(draft: &CeremonyDraft) -> Vec<String> {
     let body = &draft.body;
     let consortium = draft.consortium();
     let renewal = RosterExtensions::of(&draft.bytes).renewal;
@@ -27,24 +27,24 @@ pub(super) fn draft(draft: &CeremonyDraft) -> Vec<String> {
         format!("  consortium id  {consortium}"),
         format!("  root SHA-256   {}", HEXLOWER.encode(&body.root_certificate)),
         format!("  issuing CA     {}", HEXLOWER.encode(&Sha256::digest(&draft.issuing))),
-        format!("  issued         {}", clock::words(body.issued)),
-        format!("  expires        {}", clock::words(body.expires)),
+        format!("  issued         {}", clock::format_time(body.issued)),
+        format!("  expires        {}", clock::format_time(body.expires)),
         format!("  desk           {}", renewal.map_or_else(|| "not chosen".to_owned(), |desk| desk.to_string())),
         format!("  wire version   {}", body.versions.min),
         format!("  quorum         {} of {} officers", body.quorum, body.officers.len()),
     ];
-    lines.extend(body.officers.iter().map(|officer| format!("    {}", seat(officer))));
+    lines.extend(body.officers.iter().map(|officer| format!("    {}", format_officer(officer))));
     lines
 }
 
-pub(super) fn seat(officer: &Officer) -> String {
+pub(super) fn format_officer(officer: &Officer) -> String {
     let p384 = short_hex(p384_spki_digest(&officer.keys.p384).as_bytes());
     let ml_dsa = short_hex(&Sha256::digest(officer.keys.ml_dsa_87.as_bytes()));
     format!("{:<16} p-384 {p384}  ml-dsa-87 {ml_dsa}", officer.role)
 }
 
 /// Formats the consortium id as lines of digit groups, for reading aloud.
-pub(super) fn spoken(id: &ConsortiumId) -> Vec<String> {
+pub(super) fn format_spoken_id(id: &ConsortiumId) -> Vec<String> {
     spoken_groups(id).chunks(GROUPS_PER_LINE).map(|groups| groups.join(" ")).collect()
 }
 
@@ -57,7 +57,7 @@ pub(super) enum QrBackground {
 }
 
 /// The id as a QR code of half-height blocks.
-pub(super) fn qr_code(id: &ConsortiumId, surface: QrBackground) -> Vec<String> {
+pub(super) fn render_qr_code(id: &ConsortiumId, surface: QrBackground) -> Vec<String> {
     // Upper case makes it smaller, and 64 alphanumeric characters always fit.
     let code = QrCode::with_error_correction_level(id.to_string().to_uppercase(), EcLevel::L);
     let (dark, light) = match surface {
@@ -68,10 +68,10 @@ pub(super) fn qr_code(id: &ConsortiumId, surface: QrBackground) -> Vec<String> {
     drawn.unwrap_or_default().lines().map(|line| line.trim_end().to_owned()).collect()
 }
 
-pub(super) fn step(step: &StepBody) -> String {
+pub(super) fn describe_step(step: &StepBody) -> String {
     let what = match &step.act {
         CeremonyAction::OfficerKeys(officer) => {
-            format!("made keys: {}", seat(officer).trim_start_matches(&officer.role).trim())
+            format!("made keys: {}", format_officer(officer).trim_start_matches(&officer.role).trim())
         }
         CeremonyAction::IssuingKey(key) => {
             format!("made its key: p-384 {}", short_hex(p384_spki_digest(key).as_bytes()))
@@ -83,28 +83,29 @@ pub(super) fn step(step: &StepBody) -> String {
         ),
         CeremonyAction::RosterSignature(_) => "signed version 0".to_owned(),
     };
-    format!("{}  {:<12} {what}  [{}]", clock::words(step.at), step.role, step.tool)
+    format!("{}  {:<12} {what}  [{}]", clock::format_time(step.at), step.role, step.tool)
 }
 
 /// The page that is printed, signed by hand by everybody present, and kept with the root's token.
-pub(super) fn page(ceremony: &CompletedCeremony) -> String {
+pub(super) fn render_summary_page(ceremony: &CompletedCeremony) -> String {
     let roster = &ceremony.draft.body;
     let id = ceremony.draft.consortium();
-    let mut lines = vec![format!("FOUNDING OF `{}`, {}", roster.name, clock::words(roster.issued)), String::new()];
+    let mut lines =
+        vec![format!("FOUNDING OF `{}`, {}", roster.name, clock::format_time(roster.issued)), String::new()];
 
     lines.push("Consortium id, in hexadecimal, in digits for the telephone, and to scan:".to_owned());
     let hex = id.to_string();
     let (first_half, second_half) = hex.split_at(hex.len() / 2);
     lines.push(format!("  {first_half}"));
     lines.push(format!("  {second_half}"));
-    lines.extend(spoken(&id).iter().map(|groups| format!("  {groups}")));
-    lines.extend(qr_code(&id, QrBackground::Paper));
+    lines.extend(format_spoken_id(&id).iter().map(|groups| format!("  {groups}")));
+    lines.extend(render_qr_code(&id, QrBackground::Paper));
 
     lines.push(format!("Root certificate, SHA-256  {}", short_hex(&roster.root_certificate)));
     lines.push(format!("Transcript, SHA-256        {}", short_hex(&ceremony.head)));
     lines.push(format!("Officers, {} of {} sign every roster:", roster.quorum, roster.officers.len()));
     for officer in &roster.officers {
-        lines.push(format!("  {}", seat(officer)));
+        lines.push(format!("  {}", format_officer(officer)));
     }
 
     lines.push(String::new());
@@ -117,6 +118,6 @@ pub(super) fn page(ceremony: &CompletedCeremony) -> String {
     lines.join("\n") + "\n"
 }
 
-pub(super) fn head(head: &TranscriptDigest) -> String {
+pub(super) fn format_digest(head: &TranscriptDigest) -> String {
     HEXLOWER.encode(head)
 }

@@ -44,7 +44,7 @@ cresset_protocol::states! {
 }
 
 impl CeremonyRound {
-    pub(super) fn words(self) -> &'static str {
+    pub(super) fn describe_output(self) -> &'static str {
         match self {
             Self::Keys => "keys are",
             Self::Draft => "certificates and version 0 are",
@@ -77,7 +77,7 @@ impl CeremonyDirectory {
 
     /// Creates and stores a step. An existing step is kept if the same keys signed it, so that an interrupted ceremony can resume.
     /// A step signed with other keys is an error.
-    pub(super) fn add(
+    pub(super) fn add_step(
         &self,
         role: &str,
         round: CeremonyRound,
@@ -99,29 +99,29 @@ impl CeremonyDirectory {
     }
 
     /// Loads and verifies the first round.
-    pub(super) fn seated(&self) -> Result<CeremonyKeys> {
-        let mut steps = self.steps(&self.seats(), CeremonyRound::Keys)?;
+    pub(super) fn load_keys(&self) -> Result<CeremonyKeys> {
+        let mut steps = self.read_steps(&self.key_round_roles(), CeremonyRound::Keys)?;
         let issuing = steps.pop().ok_or(CeremonyError::OtherOfficers)?;
         Ok(CeremonyKeys::check(self.plan.clone(), &steps, &issuing)?)
     }
 
     /// Loads and verifies the first two rounds.
-    pub(super) fn drafted(&self) -> Result<CeremonyDraft> {
-        Ok(CeremonyDraft::check(&self.seated()?, &self.draft_step()?)?)
+    pub(super) fn load_draft(&self) -> Result<CeremonyDraft> {
+        Ok(CeremonyDraft::check(&self.load_keys()?, &self.read_draft_step()?)?)
     }
 
     /// Loads all steps without verifying them.
-    pub(super) fn transcript(&self) -> Result<Transcript> {
-        let mut officers = self.steps(&self.seats(), CeremonyRound::Keys)?;
+    pub(super) fn load_transcript(&self) -> Result<Transcript> {
+        let mut officers = self.read_steps(&self.key_round_roles(), CeremonyRound::Keys)?;
         let issuing = officers.pop().ok_or(CeremonyError::OtherOfficers)?;
-        let draft = self.draft_step()?;
-        let signatures = self.steps(&self.officers(), CeremonyRound::Signature)?;
+        let draft = self.read_draft_step()?;
+        let signatures = self.read_steps(&self.officers(), CeremonyRound::Signature)?;
         Ok(Transcript { plan: self.plan.text().to_owned(), officers, issuing, draft, signatures })
     }
 
     /// Who has to do what next; `None` when all steps are there.
-    pub(super) fn next(&self) -> Option<String> {
-        let (round, roles) = self.waiting()?;
+    pub(super) fn describe_next_step(&self) -> Option<String> {
+        let (round, roles) = self.find_incomplete_round()?;
         let what = match round {
             CeremonyRound::Keys => "each run `cresset-pki ceremony keys`",
             CeremonyRound::Draft => "`cresset-pki ceremony draft`",
@@ -131,15 +131,15 @@ impl CeremonyDirectory {
     }
 
     /// The first round that is not complete, and who is missing from it.
-    pub(super) fn waiting(&self) -> Option<(CeremonyRound, Vec<String>)> {
+    pub(super) fn find_incomplete_round(&self) -> Option<(CeremonyRound, Vec<String>)> {
         let rounds = [
-            (CeremonyRound::Keys, self.seats()),
+            (CeremonyRound::Keys, self.key_round_roles()),
             (CeremonyRound::Draft, vec![ROOT]),
             (CeremonyRound::Signature, self.officers()),
         ];
         rounds
             .into_iter()
-            .map(|(round, roles)| (round, self.missing(&roles, round)))
+            .map(|(round, roles)| (round, self.find_missing_roles(&roles, round)))
             .find(|(_, roles)| !roles.is_empty())
     }
 
@@ -148,18 +148,18 @@ impl CeremonyDirectory {
     }
 
     /// Who makes keys in the first round: officers by ascending role, then the issuing CA.
-    fn seats(&self) -> Vec<&str> {
+    fn key_round_roles(&self) -> Vec<&str> {
         self.officers().into_iter().chain([ISSUING]).collect()
     }
 
-    fn draft_step(&self) -> Result<SignedCeremonyStep> {
-        self.steps(&[ROOT], CeremonyRound::Draft)?.pop().ok_or_else(|| CeremonyError::OtherOfficers.into())
+    fn read_draft_step(&self) -> Result<SignedCeremonyStep> {
+        self.read_steps(&[ROOT], CeremonyRound::Draft)?.pop().ok_or_else(|| CeremonyError::OtherOfficers.into())
     }
 
-    fn steps(&self, roles: &[&str], round: CeremonyRound) -> Result<Vec<SignedCeremonyStep>> {
-        let missing = self.missing(roles, round);
+    fn read_steps(&self, roles: &[&str], round: CeremonyRound) -> Result<Vec<SignedCeremonyStep>> {
+        let missing = self.find_missing_roles(roles, round);
         if !missing.is_empty() {
-            return Err(CeremonyError::Missing { what: round.words(), who: missing }.into());
+            return Err(CeremonyError::Missing { what: round.describe_output(), who: missing }.into());
         }
         roles.iter().map(|role| self.read_step(&self.step_path(role, round))).collect()
     }
@@ -168,7 +168,7 @@ impl CeremonyDirectory {
         Ok(codec::decode(&files::read(path, STEP_BYTES_MAX)?, STEP_BYTES_MAX)?)
     }
 
-    fn missing(&self, roles: &[&str], round: CeremonyRound) -> Vec<String> {
+    fn find_missing_roles(&self, roles: &[&str], round: CeremonyRound) -> Vec<String> {
         let absent = |role: &&&str| {
             let found = self.step_path(role, round).metadata();
             found.is_err_and(|error| error.kind() == ErrorKind::NotFound)

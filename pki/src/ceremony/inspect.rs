@@ -11,14 +11,14 @@ use super::step::{STEP_BYTES_MAX, SignedCeremonyStep};
 use super::transcript::Transcript;
 use crate::report::InspectResult;
 
-pub(crate) fn id(_: &Path, bytes: &[u8]) -> InspectResult {
+pub(crate) fn inspect_id(_: &Path, bytes: &[u8]) -> InspectResult {
     let Ok(id) = read_consortium_id(&String::from_utf8_lossy(bytes)) else { return Ok(None) };
     let mut lines = vec![format!("Consortium id {id}"), "  by telephone".to_owned()];
-    lines.extend(display::spoken(&id).iter().map(|groups| format!("    {groups}")));
+    lines.extend(display::format_spoken_id(&id).iter().map(|groups| format!("    {groups}")));
     Ok(Some(("consortium-id", lines)))
 }
 
-pub(crate) fn plan(_: &Path, bytes: &[u8]) -> InspectResult {
+pub(crate) fn inspect_plan(_: &Path, bytes: &[u8]) -> InspectResult {
     let Ok(plan) = CeremonyPlan::parse(&String::from_utf8_lossy(bytes)) else { return Ok(None) };
     let lines = vec![
         format!("Plan to found `{}`", plan.name),
@@ -31,18 +31,18 @@ pub(crate) fn plan(_: &Path, bytes: &[u8]) -> InspectResult {
     Ok(Some(("ceremony-plan", lines)))
 }
 
-pub(crate) fn step(_: &Path, bytes: &[u8]) -> InspectResult {
+pub(crate) fn inspect_step(_: &Path, bytes: &[u8]) -> InspectResult {
     let Ok(step) = codec::decode::<SignedCeremonyStep>(bytes, STEP_BYTES_MAX) else { return Ok(None) };
-    let Ok(body) = step.peek() else { return Ok(None) };
+    let Ok(body) = step.decode_unverified() else { return Ok(None) };
     let title = "Step of a ceremony (checked by the steps after it, and by `ceremony verify`)".to_owned();
-    Ok(Some(("ceremony-step", vec![title, format!("  {}", display::step(&body))])))
+    Ok(Some(("ceremony-step", vec![title, format!("  {}", display::describe_step(&body))])))
 }
 
 /// Verifies a transcript and lists its steps.
-pub(crate) fn transcript(_: &Path, bytes: &[u8]) -> InspectResult {
+pub(crate) fn inspect_transcript(_: &Path, bytes: &[u8]) -> InspectResult {
     let Ok(transcript) = Transcript::from_bytes(bytes) else { return Ok(None) };
     let founded = transcript.verify()?;
     let mut lines = vec![format!("Transcript of the founding of {}; every step verifies", founded.draft.consortium())];
-    lines.extend(transcript.steps()?.iter().map(|step| format!("  {}", display::step(step))));
+    lines.extend(transcript.decode_steps()?.iter().map(|step| format!("  {}", display::describe_step(step))));
     Ok(Some(("ceremony-transcript", lines)))
 }

@@ -27,7 +27,7 @@ pub(crate) use self::folder::{ID_FILE, ISSUING_FILE, ROOT_FILE, ROSTER_FILE};
 pub(crate) use self::parts::FoundingParts;
 use self::plan::{CeremonyPlan, CeremonyPlanFile};
 pub(crate) use self::plan::{ISSUING, NO_RENEWAL_WARNING, ROOT};
-pub(crate) use self::progress::{CeremonyProgress, finish_if_complete, progress, take_turn};
+pub(crate) use self::progress::{CeremonyProgress, finish_if_complete, load_progress, run_due_steps};
 use self::rounds::CompletedCeremony;
 use self::transcript::{TRANSCRIPT_BYTES_MAX, Transcript};
 use crate::certificate::to_pem;
@@ -40,44 +40,44 @@ const SIGN_QUESTION: &str = "Do all officers see these keys and this id, and do 
 
 pub(crate) fn run(command: &CeremonyCommand) -> Result<CommandReport> {
     match command {
-        CeremonyCommand::Found(arguments) => found(arguments),
-        CeremonyCommand::Keys(arguments) => keys(arguments),
-        CeremonyCommand::Draft(arguments) => draft(arguments),
+        CeremonyCommand::Found(arguments) => run_whole_ceremony(arguments),
+        CeremonyCommand::Keys(arguments) => create_keys(arguments),
+        CeremonyCommand::Draft(arguments) => create_draft(arguments),
         CeremonyCommand::Sign(arguments) => sign(arguments),
         CeremonyCommand::Status(arguments) => {
-            Ok(status(&CeremonyDirectory::open(&arguments.folder)?, "Plan and steps so far."))
+            Ok(report_status(&CeremonyDirectory::open(&arguments.folder)?, "Plan and steps so far."))
         }
-        CeremonyCommand::Finish(arguments) => finish(&CeremonyDirectory::open(&arguments.folder)?),
+        CeremonyCommand::Finish(arguments) => finish_ceremony(&CeremonyDirectory::open(&arguments.folder)?),
         CeremonyCommand::Verify(arguments) => verify(arguments),
-        CeremonyCommand::Id(arguments) => id(arguments),
+        CeremonyCommand::Id(arguments) => show_consortium_id(arguments),
     }
 }
 
-fn found(arguments: &FoundArguments) -> Result<CommandReport> {
+fn run_whole_ceremony(arguments: &FoundArguments) -> Result<CommandReport> {
     let root = Keyholder::open(&arguments.root)?;
     let issuing = Keyholder::open(&arguments.issuing)?;
     let officers: Vec<_> = arguments.officer.iter().map(|path| Keyholder::open(path)).collect::<Result<_, _>>()?;
-    let plan = agreed(arguments, &officers)?;
+    let plan = resolve_plan(arguments, &officers)?;
 
     // Every PIN is checked before the first key is made.
     [&root, &issuing].into_iter().chain(&officers).try_for_each(|holder| holder.store().map(drop))?;
 
     let folder = CeremonyDirectory::create(&arguments.out, plan)?;
     for officer in &officers {
-        turns::officer_keys(&folder, officer)?;
+        turns::create_officer_keys(&folder, officer)?;
     }
-    turns::issuing_key(&folder, &issuing)?;
+    turns::create_issuing_key(&folder, &issuing)?;
 
-    turns::draft(&folder, &root)?;
-    let draft = folder.drafted()?;
+    turns::write_draft(&folder, &root)?;
+    let draft = folder.load_draft()?;
     for officer in &officers {
-        turns::signature(&folder, &draft, officer)?;
+        turns::sign_draft(&folder, &draft, officer)?;
     }
-    finish(&folder)
+    finish_ceremony(&folder)
 }
 
 /// Loads the plan file or builds a plan from the arguments, and checks that it lists exactly these officers.
-fn agreed(arguments: &FoundArguments, officers: &[Keyholder]) -> Result<CeremonyPlan> {
+fn resolve_plan(arguments: &FoundArguments, officers: &[Keyholder]) -> Result<CeremonyPlan> {
     let mut roles = officers.iter().map(|officer| officer.role().map(str::to_owned)).collect::<Result<Vec<_>, _>>()?;
     let plan = match (&arguments.plan, &arguments.name) {
         (Some(path), _) => CeremonyPlan::parse(&String::from_utf8_lossy(&files::read(path, PLAN_BYTES_MAX)?))?,
@@ -100,41 +100,41 @@ fn agreed(arguments: &FoundArguments, officers: &[Keyholder]) -> Result<Ceremony
     if plan.officers == roles { Ok(plan) } else { Err(CeremonyError::OtherOfficers.into()) }
 }
 
-fn keys(arguments: &KeysArguments) -> Result<CommandReport> {
+fn create_keys(arguments: &KeysArguments) -> Result<CommandReport> {
     let folder = CeremonyDirectory::open(&arguments.folder)?;
     let path = match (&arguments.officer, &arguments.issuing) {
-        (Some(officer), _) => turns::officer_keys(&folder, &Keyholder::open(officer)?)?,
-        (None, Some(issuing)) => turns::issuing_key(&folder, &Keyholder::open(issuing)?)?,
+        (Some(officer), _) => turns::create_officer_keys(&folder, &Keyholder::open(officer)?)?,
+        (None, Some(issuing)) => turns::create_issuing_key(&folder, &Keyholder::open(issuing)?)?,
         (None, None) => return Err(PkiError::Needs("--officer or --issuing")),
     };
-    Ok(status(&folder, &format!("Keys created. Give {} to the others.", path.display())))
+    Ok(report_status(&folder, &format!("Keys created. Give {} to the others.", path.display())))
 }
 
-fn draft(arguments: &DraftArguments) -> Result<CommandReport> {
+fn create_draft(arguments: &DraftArguments) -> Result<CommandReport> {
     let folder = CeremonyDirectory::open(&arguments.folder)?;
-    let path = turns::draft(&folder, &Keyholder::open(&arguments.root)?)?;
-    display::draft(&folder.drafted()?).iter().for_each(|line| eprintln!("{line}"));
+    let path = turns::write_draft(&folder, &Keyholder::open(&arguments.root)?)?;
+    display::describe_draft(&folder.load_draft()?).iter().for_each(|line| eprintln!("{line}"));
     let line = format!(
         "Version 0 is written. Give {} to the officers, and compare root and id with what they see; then lock the token away.",
         path.display()
     );
-    Ok(status(&folder, &line))
+    Ok(report_status(&folder, &line))
 }
 
 /// Shows the draft, so that the officer can compare it with the others, and signs after confirmation.
 fn sign(arguments: &SignArguments) -> Result<CommandReport> {
     let folder = CeremonyDirectory::open(&arguments.folder)?;
-    let draft = folder.drafted()?;
+    let draft = folder.load_draft()?;
     let holder = Keyholder::open(&arguments.officer)?;
     crate::officer::check_is_among_officers(&holder, &draft.body.officers)?;
-    display::draft(&draft).iter().for_each(|line| eprintln!("{line}"));
-    consent::ask(SIGN_QUESTION, arguments.yes)?;
-    let path = turns::signature(&folder, &draft, &holder)?;
-    Ok(status(&folder, &format!("Signed. Give {} to the others.", path.display())))
+    display::describe_draft(&draft).iter().for_each(|line| eprintln!("{line}"));
+    consent::require_confirmation(SIGN_QUESTION, arguments.yes)?;
+    let path = turns::sign_draft(&folder, &draft, &holder)?;
+    Ok(report_status(&folder, &format!("Signed. Give {} to the others.", path.display())))
 }
 
-fn status(folder: &CeremonyDirectory, line: &str) -> CommandReport {
-    let next = folder.next();
+fn report_status(folder: &CeremonyDirectory, line: &str) -> CommandReport {
+    let next = folder.describe_next_step();
     let turn = match &next {
         Some(turn) => turn,
         None if folder.is_finished() => "nothing, the consortium is founded",
@@ -146,13 +146,13 @@ fn status(folder: &CeremonyDirectory, line: &str) -> CommandReport {
 }
 
 /// Verifies the whole transcript, and writes the new consortium's public files into the ceremony directory.
-fn finish(folder: &CeremonyDirectory) -> Result<CommandReport> {
+fn finish_ceremony(folder: &CeremonyDirectory) -> Result<CommandReport> {
     // Do not overwrite the roster chain, which may have grown since.
     if folder.is_finished() {
         return Err(PkiError::Exists { path: folder.path.join(ID_FILE) });
     }
 
-    let transcript = folder.transcript()?;
+    let transcript = folder.load_transcript()?;
     let ceremony = transcript.verify()?;
     let consortium = ceremony.draft.consortium();
 
@@ -161,11 +161,11 @@ fn finish(folder: &CeremonyDirectory) -> Result<CommandReport> {
     files::write(&path_of(ISSUING_FILE), to_pem(&[&ceremony.draft.issuing])?.as_bytes())?;
     files::write(&path_of(ROSTER_FILE), &ceremony.chain.to_file().to_bytes())?;
     files::write(&path_of(TRANSCRIPT_FILE), &cresset_protocol::codec::encode(&transcript))?;
-    files::write(&path_of(PAGE_FILE), display::page(&ceremony).as_bytes())?;
+    files::write(&path_of(PAGE_FILE), display::render_summary_page(&ceremony).as_bytes())?;
     // Written last, because this file marks the ceremony as finished.
     files::write(&path_of(ID_FILE), format!("{consortium}\n").as_bytes())?;
 
-    let mut lines = vec![format!("Founded {}", display::draft(&ceremony.draft).join("\n"))];
+    let mut lines = vec![format!("Founded {}", display::describe_draft(&ceremony.draft).join("\n"))];
     lines.push(format!("  public files   {}", folder.path.display()));
     if folder.plan.renewal.is_none() {
         lines.push(format!("warning: {NO_RENEWAL_WARNING}"));
@@ -182,8 +182,8 @@ fn verify(arguments: &VerifyArguments) -> Result<CommandReport> {
     let transcript = Transcript::from_bytes(&files::read(&arguments.transcript, TRANSCRIPT_BYTES_MAX)?)?;
     let founded = transcript.verify()?;
     let found = founded.draft.consortium();
-    let mut lines: Vec<_> = transcript.steps()?.iter().map(display::step).collect();
-    lines.push(format!("Every step verifies. Transcript {}", display::head(&founded.head)));
+    let mut lines: Vec<_> = transcript.decode_steps()?.iter().map(display::describe_step).collect();
+    lines.push(format!("Every step verifies. Transcript {}", display::format_digest(&founded.head)));
     match &arguments.consortium {
         Some(text) => {
             membership::check_consortium(&membership::parse_id(text)?, &found)?;
@@ -194,11 +194,11 @@ fn verify(arguments: &VerifyArguments) -> Result<CommandReport> {
     Ok(CommandReport::new(lines, to_json(&founded, &arguments.transcript)))
 }
 
-fn id(arguments: &IdArguments) -> Result<CommandReport> {
+fn show_consortium_id(arguments: &IdArguments) -> Result<CommandReport> {
     let id = membership::parse_id(&arguments.consortium)?;
     let mut lines = vec![id.to_string(), String::new()];
-    lines.extend(display::spoken(&id));
-    lines.extend(display::qr_code(&id, display::QrBackground::Terminal));
+    lines.extend(display::format_spoken_id(&id));
+    lines.extend(display::render_qr_code(&id, display::QrBackground::Terminal));
     Ok(CommandReport::new(lines, json!({ "consortium": id.to_string(), "spoken": spoken_groups(&id) })))
 }
 
@@ -208,7 +208,7 @@ fn to_json(founded: &CompletedCeremony, place: &Path) -> serde_json::Value {
         "consortium": founded.draft.consortium().to_string(), "name": body.name,
         "root_certificate_sha256": data_encoding::HEXLOWER.encode(&body.root_certificate),
         "officers": body.officers.iter().map(|officer| &officer.role).collect::<Vec<_>>(), "quorum": body.quorum,
-        "issued": clock::words(body.issued), "expires": body.expires.0, "transcript": display::head(&founded.head),
+        "issued": clock::format_time(body.issued), "expires": body.expires.0, "transcript": display::format_digest(&founded.head),
         "directory": place,
     })
 }

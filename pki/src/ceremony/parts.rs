@@ -25,7 +25,7 @@ pub(crate) struct FoundingParts {
 impl FoundingParts {
     /// Whether the bytes have the form of a founding step.
     pub(crate) fn is_step(bytes: &[u8]) -> bool {
-        codec::decode::<SignedCeremonyStep>(bytes, STEP_BYTES_MAX).is_ok_and(|step| step.peek().is_ok())
+        codec::decode::<SignedCeremonyStep>(bytes, STEP_BYTES_MAX).is_ok_and(|step| step.decode_unverified().is_ok())
     }
 
     /// Reads the plan and steps in a ceremony directory.
@@ -81,7 +81,7 @@ impl FoundingParts {
     /// Adds a step without verifying it. Refuses a second, different step of the same role and round.
     fn merge_step(&mut self, bytes: &[u8]) -> Result<()> {
         let step: SignedCeremonyStep = codec::decode(bytes, STEP_BYTES_MAX)?;
-        let body = step.peek()?;
+        let body = step.decode_unverified()?;
         let round = match body.act {
             CeremonyAction::OfficerKeys(_) | CeremonyAction::IssuingKey(_) => CeremonyRound::Keys,
             CeremonyAction::Draft { .. } => CeremonyRound::Draft,
@@ -112,7 +112,7 @@ impl FoundingParts {
     }
 
     /// Whether there is a plan in which this role has no step.
-    pub(crate) fn excludes(&self, role: &str) -> bool {
+    pub(crate) fn excludes_role(&self, role: &str) -> bool {
         self.plan.as_ref().is_some_and(|plan| planned_steps(plan).iter().all(|(_, planned)| planned != role))
     }
 
@@ -161,7 +161,7 @@ impl FoundingParts {
         // Officers sign one after another, so some signatures may still be missing.
         for officer in &keys.officers {
             if let Some(signature) = self.steps.get(&(CeremonyRound::Signature, officer.role.clone())) {
-                signature.read(&officer.role, &draft.head)?;
+                signature.decode_expected(&officer.role, &draft.head)?;
                 signature.check_signature(&officer.role, &StepSigner::Officer(officer.keys.clone()))?;
             }
         }
@@ -175,7 +175,7 @@ impl FoundingParts {
     /// Checks that each step of the first round is signed with the keys that it announces.
     fn verify_key_steps(&self, plan: &CeremonyPlan) -> Result<()> {
         for ((_, role), step) in self.steps.iter().filter(|((round, _), _)| *round == CeremonyRound::Keys) {
-            let signer = match step.read(role, &plan.head())?.act {
+            let signer = match step.decode_expected(role, &plan.initial_digest())?.act {
                 CeremonyAction::OfficerKeys(officer) if role != ISSUING => StepSigner::Officer(officer.keys),
                 CeremonyAction::IssuingKey(key) if role == ISSUING => StepSigner::Authority(key),
                 _ => return Err(CeremonyError::Act(role.clone()).into()),
@@ -192,7 +192,8 @@ impl FoundingParts {
         }
 
         let missing = planned_steps(plan).into_iter().filter(|key| key.0 == round && !self.steps.contains_key(key));
-        Err(CeremonyError::Missing { what: round.words(), who: missing.map(|(_, role)| role).collect() }.into())
+        Err(CeremonyError::Missing { what: round.describe_output(), who: missing.map(|(_, role)| role).collect() }
+            .into())
     }
 }
 

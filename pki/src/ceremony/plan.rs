@@ -114,7 +114,7 @@ impl CeremonyPlan {
     }
 
     /// The initial transcript digest.
-    pub(super) fn head(&self) -> TranscriptDigest {
+    pub(super) fn initial_digest(&self) -> TranscriptDigest {
         domain::TRANSCRIPT.digest(&[&TranscriptDigest::default(), self.text.as_bytes()])
     }
 }

@@ -22,10 +22,10 @@ pub(crate) struct CeremonyProgress {
 }
 
 /// `None` if the folder holds no plan.
-pub(crate) fn progress(path: &Path) -> Result<Option<CeremonyProgress>> {
-    Ok(open(path)?.map(|folder| CeremonyProgress {
-        waiting: folder.waiting().map(|(round, roles)| (round.words(), roles)),
-        is_first_step: folder.waiting().is_some_and(|(round, _)| round < CeremonyRound::Signature),
+pub(crate) fn load_progress(path: &Path) -> Result<Option<CeremonyProgress>> {
+    Ok(open_if_planned(path)?.map(|folder| CeremonyProgress {
+        waiting: folder.find_incomplete_round().map(|(round, roles)| (round.describe_output(), roles)),
+        is_first_step: folder.find_incomplete_round().is_some_and(|(round, _)| round < CeremonyRound::Signature),
         has_renewal: folder.plan.renewal.is_some(),
         name: folder.plan.name,
     }))
@@ -33,9 +33,9 @@ pub(crate) fn progress(path: &Path) -> Result<Option<CeremonyProgress>> {
 
 /// Runs all due steps of this role and describes them. Existing steps are checked against the holder's keys. The root and
 /// each signing officer save the consortium id that they were shown.
-pub(crate) fn take_turn(path: &Path, role: &str, holder: &Keyholder) -> Result<Vec<String>> {
+pub(crate) fn run_due_steps(path: &Path, role: &str, holder: &Keyholder) -> Result<Vec<String>> {
     // A key holder who arrives after the founding, for example with a new token, has no steps to run.
-    let Some(folder) = open(path)?.filter(|folder| !folder.is_finished()) else { return Ok(Vec::new()) };
+    let Some(folder) = open_if_planned(path)?.filter(|folder| !folder.is_finished()) else { return Ok(Vec::new()) };
 
     // The steps to report are those whose file is absent now and present afterwards.
     let mut new_steps = vec![
@@ -57,41 +57,41 @@ pub(crate) fn take_turn(path: &Path, role: &str, holder: &Keyholder) -> Result<V
 }
 
 fn run_issuing_steps(folder: &CeremonyDirectory, holder: &Keyholder) -> Result<()> {
-    turns::issuing_key(folder, holder)?;
+    turns::create_issuing_key(folder, holder)?;
     if has_reached(folder, CeremonyRound::Signature) {
-        display::draft(&folder.drafted()?).iter().for_each(|line| eprintln!("{line}"));
+        display::describe_draft(&folder.load_draft()?).iter().for_each(|line| eprintln!("{line}"));
         eprintln!("This certifies your key. The officers must see the same.");
     }
     Ok(())
 }
 
 fn run_root_steps(folder: &CeremonyDirectory, holder: &Keyholder) -> Result<()> {
-    turns::draft(folder, holder)?;
+    turns::write_draft(folder, holder)?;
 
-    let draft = folder.drafted()?;
-    display::draft(&draft).iter().for_each(|line| eprintln!("{line}"));
+    let draft = folder.load_draft()?;
+    display::describe_draft(&draft).iter().for_each(|line| eprintln!("{line}"));
     eprintln!("Compare this with what the officers see before they sign. Then lock the root's token away.");
     files::write(&holder.directory.join(ID_FILE), format!("{}\n", draft.consortium()).as_bytes())
 }
 
 fn run_officer_steps(folder: &CeremonyDirectory, holder: &Keyholder) -> Result<()> {
-    turns::officer_keys(folder, holder)?;
+    turns::create_officer_keys(folder, holder)?;
     if !has_reached(folder, CeremonyRound::Signature) {
         return Ok(());
     }
 
-    let draft = folder.drafted()?;
+    let draft = folder.load_draft()?;
     crate::officer::check_is_among_officers(holder, &draft.body.officers)?;
-    display::draft(&draft).iter().for_each(|line| eprintln!("{line}"));
-    if consent::agrees(SIGN_QUESTION) {
-        turns::signature(folder, &draft, holder)?;
+    display::describe_draft(&draft).iter().for_each(|line| eprintln!("{line}"));
+    if consent::ask_yes_no(SIGN_QUESTION) {
+        turns::sign_draft(folder, &draft, holder)?;
     }
     Ok(())
 }
 
 /// Whether all rounds before `round` are complete.
 fn has_reached(folder: &CeremonyDirectory, round: CeremonyRound) -> bool {
-    folder.waiting().is_none_or(|(incomplete_round, _)| incomplete_round >= round)
+    folder.find_incomplete_round().is_none_or(|(incomplete_round, _)| incomplete_round >= round)
 }
 
 /// Writes the consortium's public files once all steps are there, and returns whether it did. Fails for another consortium id.
@@ -99,12 +99,14 @@ pub(crate) fn finish_if_complete(path: &Path, consortium: &ConsortiumId) -> Resu
     if path.join(ID_FILE).exists() {
         return Ok(false);
     }
-    let Some(folder) = open(path)?.filter(|folder| folder.waiting().is_none()) else { return Ok(false) };
-    crate::membership::check_consortium(consortium, &folder.drafted()?.consortium())?;
-    super::finish(&folder).map(|_| true)
+    let Some(folder) = open_if_planned(path)?.filter(|folder| folder.find_incomplete_round().is_none()) else {
+        return Ok(false);
+    };
+    crate::membership::check_consortium(consortium, &folder.load_draft()?.consortium())?;
+    super::finish_ceremony(&folder).map(|_| true)
 }
 
-fn open(path: &Path) -> Result<Option<CeremonyDirectory>> {
+fn open_if_planned(path: &Path) -> Result<Option<CeremonyDirectory>> {
     if !path.join(PLAN_FILE).exists() {
         return Ok(None);
     }

@@ -15,7 +15,7 @@ use cresset_protocol::suite::Suite;
 use sha2::{Digest, Sha256};
 
 use super::plan::{CeremonyPlan, ISSUING, ROOT};
-use super::step::{CeremonyAction, SignedCeremonyStep, StepSigner, TranscriptDigest, head_after};
+use super::step::{CeremonyAction, SignedCeremonyStep, StepSigner, TranscriptDigest, digest_after_round};
 use crate::certificate::{check_issued, parse, public_key};
 use crate::error::CeremonyError;
 
@@ -34,7 +34,7 @@ impl CeremonyKeys {
         officer_steps: &[SignedCeremonyStep],
         issuing_step: &SignedCeremonyStep,
     ) -> Result<Self, CeremonyError> {
-        let plan_digest = plan.head();
+        let plan_digest = plan.initial_digest();
         if officer_steps.len() != plan.officers.len() {
             return Err(CeremonyError::OtherOfficers);
         }
@@ -42,7 +42,7 @@ impl CeremonyKeys {
         // Each step is signed with the keys that it announces, which proves that its author holds them.
         let mut officers = Vec::new();
         for (role, step) in plan.officers.iter().zip(officer_steps) {
-            let CeremonyAction::OfficerKeys(officer) = step.read(role, &plan_digest)?.act else {
+            let CeremonyAction::OfficerKeys(officer) = step.decode_expected(role, &plan_digest)?.act else {
                 return Err(CeremonyError::Act(role.clone()));
             };
             if officer.role != *role {
@@ -52,14 +52,14 @@ impl CeremonyKeys {
             officers.push(officer);
         }
 
-        let CeremonyAction::IssuingKey(issuing_key) = issuing_step.read(ISSUING, &plan_digest)?.act else {
+        let CeremonyAction::IssuingKey(issuing_key) = issuing_step.decode_expected(ISSUING, &plan_digest)?.act else {
             return Err(CeremonyError::Act(ISSUING.to_owned()));
         };
         issuing_step.check_signature(ISSUING, &StepSigner::Authority(issuing_key.clone()))?;
 
         // The next round commits to this digest, so no step can be replaced later.
         let round: Vec<&SignedCeremonyStep> = officer_steps.iter().chain([issuing_step]).collect();
-        Ok(Self { plan, head: head_after(&plan_digest, &round), officers, issuing: issuing_key })
+        Ok(Self { plan, head: digest_after_round(&plan_digest, &round), officers, issuing: issuing_key })
     }
 
     /// Encodes version 0 together with the plan's choice of renewal.
@@ -70,7 +70,7 @@ impl CeremonyKeys {
     }
 
     /// Builds roster version 0 from the plan and keys.
-    pub(super) fn body(&self, root: &[u8], nonce: [u8; 32], issued: UnixSeconds) -> RosterBody {
+    pub(super) fn build_roster_body(&self, root: &[u8], nonce: [u8; 32], issued: UnixSeconds) -> RosterBody {
         RosterBody {
             version: RosterVersion(0),
             name: self.plan.name.clone(),
@@ -105,7 +105,7 @@ pub(super) struct CeremonyDraft {
 impl CeremonyDraft {
     /// Checks the second round: the root's signature, both certificates, and that version 0 is exactly as planned.
     pub(super) fn check(keys: &CeremonyKeys, step: &SignedCeremonyStep) -> Result<Self, CeremonyError> {
-        let step_body = step.read(ROOT, &keys.head)?;
+        let step_body = step.decode_expected(ROOT, &keys.head)?;
         let CeremonyAction::Draft { root, issuing, body: bytes } = step_body.act else {
             return Err(CeremonyError::Act(ROOT.to_owned()));
         };
@@ -121,10 +121,10 @@ impl CeremonyDraft {
 
         let body: RosterBody = codec::decode(&bytes, ROSTER_BYTES_MAX)?;
         check_body(&body)?;
-        if keys.encode(&keys.body(&root.0, body.nonce, body.issued))? != bytes {
+        if keys.encode(&keys.build_roster_body(&root.0, body.nonce, body.issued))? != bytes {
             return Err(CeremonyError::NotAsPlanned);
         }
-        Ok(Self { head: head_after(&keys.head, &[step]), root: root.0, issuing: issuing.0, bytes, body })
+        Ok(Self { head: digest_after_round(&keys.head, &[step]), root: root.0, issuing: issuing.0, bytes, body })
     }
 
     pub(super) fn consortium(&self) -> ConsortiumId {
@@ -150,7 +150,7 @@ impl CompletedCeremony {
         let mut signatures = Vec::new();
         for (officer, step) in draft.body.officers.iter().zip(steps) {
             let role = &officer.role;
-            let CeremonyAction::RosterSignature(given) = step.read(role, &draft.head)?.act else {
+            let CeremonyAction::RosterSignature(given) = step.decode_expected(role, &draft.head)?.act else {
                 return Err(CeremonyError::Act(role.clone()));
             };
             step.check_signature(role, &StepSigner::Officer(officer.keys.clone()))?;
@@ -161,6 +161,6 @@ impl CompletedCeremony {
         let signed = SignedRoster::new(draft.bytes.clone(), signatures);
         let chain = RosterChain::found(&draft.consortium(), &signed, &Verifier)?;
         let round: Vec<&SignedCeremonyStep> = steps.iter().collect();
-        Ok(Self { head: head_after(&draft.head, &round), draft, chain })
+        Ok(Self { head: digest_after_round(&draft.head, &round), draft, chain })
     }
 }

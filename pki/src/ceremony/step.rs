@@ -106,8 +106,8 @@ impl StepBody {
 
 impl SignedCeremonyStep {
     /// Decodes the body and checks its role and preceding digest. The caller must check the signature.
-    pub(super) fn read(&self, role: &str, before: &TranscriptDigest) -> Result<StepBody, CeremonyError> {
-        let body = self.peek()?;
+    pub(super) fn decode_expected(&self, role: &str, before: &TranscriptDigest) -> Result<StepBody, CeremonyError> {
+        let body = self.decode_unverified()?;
         if body.role != role {
             return Err(CeremonyError::Role { expected: role.to_owned(), found: body.role });
         }
@@ -118,7 +118,7 @@ impl SignedCeremonyStep {
     }
 
     /// Decodes the body without verifying it. Rejects text that is unsafe to print to a terminal.
-    pub(super) fn peek(&self) -> Result<StepBody, CeremonyError> {
+    pub(super) fn decode_unverified(&self) -> Result<StepBody, CeremonyError> {
         let body: StepBody = codec::decode(&self.body, STEP_BYTES_MAX)?;
         let seat = if let CeremonyAction::OfficerKeys(officer) = &body.act { &officer.role } else { &body.role };
         if is_role(&body.role) && is_role(seat) && is_name(&body.tool) { Ok(body) } else { Err(CeremonyError::Text) }
@@ -139,7 +139,7 @@ impl SignedCeremonyStep {
 }
 
 /// The transcript's digest after one more round.
-pub(super) fn head_after(before: &TranscriptDigest, steps: &[&SignedCeremonyStep]) -> TranscriptDigest {
+pub(super) fn digest_after_round(before: &TranscriptDigest, steps: &[&SignedCeremonyStep]) -> TranscriptDigest {
     let files: Vec<u8> = steps.iter().flat_map(|step| codec::encode(*step)).collect();
     domain::TRANSCRIPT.digest(&[before, &files])
 }

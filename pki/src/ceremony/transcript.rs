@@ -47,8 +47,8 @@ impl Transcript {
     }
 
     /// What each step says, in the order of the rounds.
-    pub(super) fn steps(&self) -> Result<Vec<StepBody>, CeremonyError> {
+    pub(super) fn decode_steps(&self) -> Result<Vec<StepBody>, CeremonyError> {
         let ordered = self.officers.iter().chain([&self.issuing, &self.draft]).chain(&self.signatures);
-        ordered.map(SignedCeremonyStep::peek).collect()
+        ordered.map(SignedCeremonyStep::decode_unverified).collect()
     }
 }

@@ -12,42 +12,42 @@ use super::folder::{CeremonyDirectory, CeremonyRound};
 use super::plan::{ISSUING, ROOT};
 use super::rounds::CeremonyDraft;
 use super::step::{CeremonyAction, SignedCeremonyStep, StepBody, StepSigner};
-use crate::authority::{AuthorityKey, ISSUING_KEY, ROOT_KEY, issuing_certificate, root_certificate};
+use crate::authority::{AuthorityKey, ISSUING_KEY, ROOT_KEY, sign_issuing_certificate, sign_root_certificate};
 use crate::error::{CeremonyError, Result};
 use crate::keyholder::Keyholder;
 use crate::{clock, files, officer};
 
-pub(super) fn officer_keys(folder: &CeremonyDirectory, holder: &Keyholder) -> Result<PathBuf> {
+pub(super) fn create_officer_keys(folder: &CeremonyDirectory, holder: &Keyholder) -> Result<PathBuf> {
     let role = holder.role()?;
     if !folder.plan.officers.iter().any(|officer| officer == role) {
         return Err(CeremonyError::OtherOfficers.into());
     }
     let make = || {
-        let act = CeremonyAction::OfficerKeys(officer::prepare(holder)?);
-        sign_as_officer(holder, &StepBody::new(folder.plan.head(), role, act))
+        let act = CeremonyAction::OfficerKeys(officer::ensure_keys(holder)?);
+        sign_as_officer(holder, &StepBody::new(folder.plan.initial_digest(), role, act))
     };
-    folder.add(role, CeremonyRound::Keys, || officer_signer(holder), make)
+    folder.add_step(role, CeremonyRound::Keys, || officer_signer(holder), make)
 }
 
-pub(super) fn issuing_key(folder: &CeremonyDirectory, holder: &Keyholder) -> Result<PathBuf> {
+pub(super) fn create_issuing_key(folder: &CeremonyDirectory, holder: &Keyholder) -> Result<PathBuf> {
     let make = || {
         let key = AuthorityKey::open_or_create(holder.store()?, ISSUING_KEY)?;
-        let act = CeremonyAction::IssuingKey(key.public().clone());
-        sign_as_authority(holder, ISSUING_KEY, &StepBody::new(folder.plan.head(), ISSUING, act))
+        let act = CeremonyAction::IssuingKey(key.public_key().clone());
+        sign_as_authority(holder, ISSUING_KEY, &StepBody::new(folder.plan.initial_digest(), ISSUING, act))
     };
-    folder.add(ISSUING, CeremonyRound::Keys, || authority_signer(holder, ISSUING_KEY), make)
+    folder.add_step(ISSUING, CeremonyRound::Keys, || authority_signer(holder, ISSUING_KEY), make)
 }
 
 /// Creates the root key, certifies the issuing CA and writes roster version 0. The root token is then locked away.
-pub(super) fn draft(folder: &CeremonyDirectory, holder: &Keyholder) -> Result<PathBuf> {
-    let founding_keys = folder.seated()?;
+pub(super) fn write_draft(folder: &CeremonyDirectory, holder: &Keyholder) -> Result<PathBuf> {
+    let founding_keys = folder.load_keys()?;
     let make_step = || {
         let now = clock::now();
         let key = AuthorityKey::open_or_create(holder.store()?, ROOT_KEY)?;
-        let root = root_certificate(&key, &founding_keys.plan.name, now)?;
-        let issuing = issuing_certificate(&key, &founding_keys.issuing, &founding_keys.plan.name, now)?;
+        let root = sign_root_certificate(&key, &founding_keys.plan.name, now)?;
+        let issuing = sign_issuing_certificate(&key, &founding_keys.issuing, &founding_keys.plan.name, now)?;
 
-        let body = founding_keys.body(&root, random_bytes()?, now);
+        let body = founding_keys.build_roster_body(&root, random_bytes()?, now);
         check_body(&body)?;
         let act = CeremonyAction::Draft {
             root: CertificateDer(root),
@@ -60,28 +60,28 @@ pub(super) fn draft(folder: &CeremonyDirectory, holder: &Keyholder) -> Result<Pa
         Ok(step)
     };
 
-    folder.add(ROOT, CeremonyRound::Draft, || authority_signer(holder, ROOT_KEY), make_step)
+    folder.add_step(ROOT, CeremonyRound::Draft, || authority_signer(holder, ROOT_KEY), make_step)
 }
 
 /// Signs roster version 0, which the officer has confirmed. Saves the consortium id locally, since the shared directory is
 /// untrusted.
-pub(super) fn signature(folder: &CeremonyDirectory, draft: &CeremonyDraft, holder: &Keyholder) -> Result<PathBuf> {
+pub(super) fn sign_draft(folder: &CeremonyDirectory, draft: &CeremonyDraft, holder: &Keyholder) -> Result<PathBuf> {
     let role = holder.role()?;
     let make = || {
         let signature = officer::sign_roster(holder, &draft.consortium(), draft.body.version, draft.digest())?;
         sign_as_officer(holder, &StepBody::new(draft.head, role, CeremonyAction::RosterSignature(signature.signatures)))
     };
-    let path = folder.add(role, CeremonyRound::Signature, || officer_signer(holder), make)?;
+    let path = folder.add_step(role, CeremonyRound::Signature, || officer_signer(holder), make)?;
     files::write(&holder.directory.join(ID_FILE), format!("{}\n", draft.consortium()).as_bytes())?;
     Ok(path)
 }
 
 fn officer_signer(holder: &Keyholder) -> Result<StepSigner> {
-    Ok(StepSigner::Officer(officer::keys(holder)?))
+    Ok(StepSigner::Officer(officer::load_public_keys(holder)?))
 }
 
 fn authority_signer(holder: &Keyholder, name: &str) -> Result<StepSigner> {
-    Ok(StepSigner::Authority(AuthorityKey::open(holder.store()?, name)?.public().clone()))
+    Ok(StepSigner::Authority(AuthorityKey::open(holder.store()?, name)?.public_key().clone()))
 }
 
 fn sign_as_officer(holder: &Keyholder, step: &StepBody) -> Result<SignedCeremonyStep> {
@@ -113,17 +113,17 @@ mod tests {
         };
         let plan = CeremonyPlan::parse("name = \"Test\"\nofficers = [\"officer-1\"]").unwrap();
         let folder = CeremonyDirectory::create(&directory.path().join("folder"), plan).unwrap();
-        officer_keys(&folder, &holder("officer-1", "role = \"officer-1\"\n")).unwrap();
-        issuing_key(&folder, &holder("issuing", "")).unwrap();
-        let seated = folder.seated().unwrap();
+        create_officer_keys(&folder, &holder("officer-1", "role = \"officer-1\"\n")).unwrap();
+        create_issuing_key(&folder, &holder("issuing", "")).unwrap();
+        let seated = folder.load_keys().unwrap();
         let root = holder("root", "");
         let now = clock::now();
         let key = AuthorityKey::open_or_create(root.store().unwrap(), ROOT_KEY).unwrap();
-        let certificate = root_certificate(&key, "Test", now).unwrap();
+        let certificate = sign_root_certificate(&key, "Test", now).unwrap();
 
         let draft = |certified: &P384PublicKey, change: &dyn Fn(&mut RosterBody)| {
-            let issuing = CertificateDer(issuing_certificate(&key, certified, "Test", now).unwrap());
-            let mut body = seated.body(&certificate, [1; 32], now);
+            let issuing = CertificateDer(sign_issuing_certificate(&key, certified, "Test", now).unwrap());
+            let mut body = seated.build_roster_body(&certificate, [1; 32], now);
             change(&mut body);
             let act = CeremonyAction::Draft {
                 root: CertificateDer(certificate.clone()),
@@ -134,7 +134,7 @@ mod tests {
             CeremonyDraft::check(&seated, &step).err()
         };
         assert!(draft(&seated.issuing, &|_| {}).is_none());
-        assert!(matches!(draft(key.public(), &|_| {}), Some(CeremonyError::OtherIssuingKey)));
+        assert!(matches!(draft(key.public_key(), &|_| {}), Some(CeremonyError::OtherIssuingKey)));
         let other = EncryptionKeyPair::generate().unwrap().public().clone();
         let changes: [&dyn Fn(&mut RosterBody); 4] = [
             &|body| body.name = "Other".to_owned(),

@@ -23,7 +23,7 @@ const LIFE: Duration = Duration::from_secs(120);
 
 pub(super) struct ConnectionLimitListener {
     listener: TcpListener,
-    places: Arc<Semaphore>,
+    connection_permits: Arc<Semaphore>,
     sources: ConnectionsPerAddress,
 }
 
@@ -33,7 +33,7 @@ struct ConnectionsPerAddress(Arc<Mutex<BTreeMap<IpAddr, usize>>>);
 /// A connection whose I/O fails once its lifetime is over.
 pub(super) struct DeadlineConnection {
     stream: TcpStream,
-    end: Pin<Box<Sleep>>,
+    deadline: Pin<Box<Sleep>>,
     _counted: ConnectionCountGuard,
     _place: OwnedSemaphorePermit,
 }
@@ -45,7 +45,7 @@ impl ConnectionLimitListener {
     pub(super) async fn listen(address: SocketAddr) -> io::Result<Self> {
         let listener = TcpListener::bind(address).await?;
         let places = Arc::new(Semaphore::new(CONNECTIONS_MAX));
-        Ok(Self { listener, places, sources: ConnectionsPerAddress::default() })
+        Ok(Self { listener, connection_permits: places, sources: ConnectionsPerAddress::default() })
     }
 }
 
@@ -56,11 +56,13 @@ impl Listener for ConnectionLimitListener {
     async fn accept(&mut self) -> (DeadlineConnection, SocketAddr) {
         loop {
             // The semaphore is never closed, so this cannot fail.
-            let Ok(place) = self.places.clone().acquire_owned().await else { return std::future::pending().await };
+            let Ok(place) = self.connection_permits.clone().acquire_owned().await else {
+                return std::future::pending().await;
+            };
             let (stream, from) = Listener::accept(&mut self.listener).await;
-            if let Some(counted) = self.sources.count(from.ip()) {
+            if let Some(counted) = self.sources.try_add_connection(from.ip()) {
                 let end = Box::pin(tokio::time::sleep(LIFE));
-                return (DeadlineConnection { stream, end, _counted: counted, _place: place }, from);
+                return (DeadlineConnection { stream, deadline: end, _counted: counted, _place: place }, from);
             }
         }
     }
@@ -71,7 +73,7 @@ impl Listener for ConnectionLimitListener {
 }
 
 impl ConnectionsPerAddress {
-    fn count(&self, source: IpAddr) -> Option<ConnectionCountGuard> {
+    fn try_add_connection(&self, source: IpAddr) -> Option<ConnectionCountGuard> {
         let mut sources = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let count = sources.entry(source).or_default();
         if *count >= PER_SOURCE_MAX {
@@ -97,7 +99,7 @@ impl Drop for ConnectionCountGuard {
 impl DeadlineConnection {
     /// Returns the stream, or an error once the connection's deadline has passed.
     fn stream(&mut self, context: &mut Context<'_>) -> io::Result<Pin<&mut TcpStream>> {
-        match self.end.as_mut().poll(context) {
+        match self.deadline.as_mut().poll(context) {
             Poll::Ready(()) => Err(io::ErrorKind::TimedOut.into()),
             Poll::Pending => Ok(Pin::new(&mut self.stream)),
         }

@@ -50,12 +50,12 @@ pub(super) async fn serve(service: IssuingService, address: SocketAddr) -> std::
         uploads: Arc::new(Semaphore::new(UPLOADS_MAX)),
     };
     let router = Router::new()
-        .route("/v1/status", get(status))
-        .route("/v1/rosters", post(upload_rosters))
-        .route("/v1/rosters/{version}", post(rosters))
-        .route("/v1/certificate", post(certificate))
-        .route("/v1/welcome", post(welcome))
-        .route("/v1/crl", get(revocation_list))
+        .route("/v1/status", get(handle_status))
+        .route("/v1/rosters", post(handle_roster_upload))
+        .route("/v1/rosters/{version}", post(handle_roster_download))
+        .route("/v1/certificate", post(handle_certificate))
+        .route("/v1/welcome", post(handle_welcome))
+        .route("/v1/crl", get(handle_revocation_list))
         .with_state(server)
         .into_make_service_with_connect_info::<SocketAddr>();
 
@@ -69,33 +69,38 @@ pub(super) async fn serve(service: IssuingService, address: SocketAddr) -> std::
     axum::serve(listener.tap_io(|_| {}), router).with_graceful_shutdown(shutdown).await
 }
 
-async fn status(State(server): State<Server>, client: Client) -> Response {
-    server.respond(client, "application/json", |service| Ok(service.status())).await
+async fn handle_status(State(server): State<Server>, client: Client) -> Response {
+    server.respond(client, "application/json", |service| Ok(service.encode_status())).await
 }
 
-async fn revocation_list(State(server): State<Server>, client: Client) -> Response {
+async fn handle_revocation_list(State(server): State<Server>, client: Client) -> Response {
     server.respond(client, "application/pkix-crl", IssuingService::revocation_list).await
 }
 
-async fn upload_rosters(State(server): State<Server>, client: Client, body: Body) -> Response {
+async fn handle_roster_upload(State(server): State<Server>, client: Client, body: Body) -> Response {
     let Ok(Ok(_upload)) = tokio::time::timeout(QUEUE_TIMEOUT, server.uploads.clone().acquire_owned()).await else {
-        return refuse(&PkiError::Busy, client);
+        return error_response(&PkiError::Busy, client);
     };
     let accept = |service: &IssuingService, file: &[u8]| service.accept_rosters(file).map(|()| Vec::new());
     server.respond_to_body(client, body, ROSTER_FRAME_BYTES_MAX, accept).await
 }
 
-async fn rosters(State(server): State<Server>, client: Client, Path(version): Path<u64>, body: Body) -> Response {
-    let read = move |service: &IssuingService, request: &[u8]| service.rosters(RosterVersion(version), request);
+async fn handle_roster_download(
+    State(server): State<Server>,
+    client: Client,
+    Path(version): Path<u64>,
+    body: Body,
+) -> Response {
+    let read = move |service: &IssuingService, request: &[u8]| service.encode_rosters(RosterVersion(version), request);
     server.respond_to_body(client, body, ENROLMENT_BYTES_MAX, read).await
 }
 
-async fn certificate(State(server): State<Server>, client: Client, body: Body) -> Response {
-    server.respond_to_body(client, body, ENROLMENT_BYTES_MAX, IssuingService::certificates).await
+async fn handle_certificate(State(server): State<Server>, client: Client, body: Body) -> Response {
+    server.respond_to_body(client, body, ENROLMENT_BYTES_MAX, IssuingService::issue_certificates).await
 }
 
-async fn welcome(State(server): State<Server>, client: Client, body: Body) -> Response {
-    server.respond_to_body(client, body, ENROLMENT_BYTES_MAX, IssuingService::welcome).await
+async fn handle_welcome(State(server): State<Server>, client: Client, body: Body) -> Response {
+    server.respond_to_body(client, body, ENROLMENT_BYTES_MAX, IssuingService::issue_welcome).await
 }
 
 impl Server {
@@ -121,7 +126,7 @@ impl Server {
         task: impl FnOnce(&IssuingService) -> Result<Vec<u8>> + Send + 'static,
     ) -> Response {
         let Ok(Ok(worker)) = tokio::time::timeout(QUEUE_TIMEOUT, self.workers.clone().acquire_owned()).await else {
-            return refuse(&PkiError::Busy, client);
+            return error_response(&PkiError::Busy, client);
         };
         let service = self.service.clone();
         let run = move || {
@@ -130,13 +135,13 @@ impl Server {
         };
         match cresset_tasks::spawn_blocking(run).await.unwrap_or(Err(PkiError::Busy)) {
             Ok(body) => ([(header::CONTENT_TYPE, content_type)], body).into_response(),
-            Err(error) => refuse(&error, client),
+            Err(error) => error_response(&error, client),
         }
     }
 }
 
 /// Maps an error to a response without revealing internal errors.
-fn refuse(error: &PkiError, ConnectInfo(from): Client) -> Response {
+fn error_response(error: &PkiError, ConnectInfo(from): Client) -> Response {
     tracing::warn!(%from, %error, "request rejected");
     match error {
         PkiError::Busy => {

@@ -18,9 +18,9 @@ type FileState = Option<(SystemTime, u64)>;
 
 pub(super) struct RosterStore {
     /// The issuing CA's own copy, which its other commands use too.
-    saved: PathBuf,
+    saved_path: PathBuf,
     /// The file of `--roster`.
-    offered: PathBuf,
+    offered_path: PathBuf,
     cache: Mutex<CachedChain>,
 }
 
@@ -37,28 +37,32 @@ impl RosterStore {
     pub(super) fn open(consortium: &ConsortiumId, saved: PathBuf, offered: PathBuf) -> Result<Self> {
         let chain = Arc::new(membership::verify(if saved.exists() { &saved } else { &offered }, consortium)?);
         let files = [file_state(&saved), None];
-        Ok(Self { saved, offered, cache: Mutex::new(CachedChain { chain, files, is_unsaved: false }) })
+        Ok(Self {
+            saved_path: saved,
+            offered_path: offered,
+            cache: Mutex::new(CachedChain { chain, files, is_unsaved: false }),
+        })
     }
 
     /// The newest chain.
     pub(super) fn chain(&self) -> Arc<RosterChain> {
-        self.refreshed().chain.clone()
+        self.lock_and_refresh().chain.clone()
     }
 
     /// Verifies and adds rosters, up to the first that is invalid.
     pub(super) fn accept(&self, rosters: &[SignedRoster]) -> Result<()> {
-        let mut cache = self.refreshed();
+        let mut cache = self.lock_and_refresh();
         let outcome = cache.extend(rosters);
-        cache.save(&self.saved).and(outcome)
+        cache.save(&self.saved_path).and(outcome)
     }
 
     /// Locks the cached chain, extends it from any roster file that has changed, and saves it if it grew.
-    fn refreshed(&self) -> MutexGuard<'_, CachedChain> {
+    fn lock_and_refresh(&self) -> MutexGuard<'_, CachedChain> {
         let mut cache = self.cache.lock().unwrap_or_else(PoisonError::into_inner);
         let has_failed_before = cache.is_unsaved;
 
         let mut states = cache.files;
-        for (path, known) in [&self.saved, &self.offered].into_iter().zip(&mut states) {
+        for (path, known) in [&self.saved_path, &self.offered_path].into_iter().zip(&mut states) {
             let state = file_state(path);
             let previous_state = std::mem::replace(known, state);
             if state == previous_state || state.is_none() {
@@ -71,7 +75,7 @@ impl RosterStore {
         cache.files = states;
 
         // Every request retries a failed write, but only the first failure is logged here.
-        if let Err(error) = cache.save(&self.saved)
+        if let Err(error) = cache.save(&self.saved_path)
             && !has_failed_before
         {
             tracing::warn!(%error, "cannot save the roster");

@@ -41,16 +41,17 @@ impl IssuingService {
     pub(super) fn open(holder: Keyholder, ceremony: PathBuf, rosters: RosterStore) -> Result<Self> {
         holder.store()?;
         let service = Self { holder, ceremony, rosters, issuing: Mutex::default() };
-        if let Some(warning) = service.authority()?.warning(clock::now()) {
+        if let Some(warning) = service.load_authority()?.expiry_warning(clock::now()) {
             tracing::warn!("{warning}");
         }
         Ok(service)
     }
 
     /// The newest roster, the issuing CA's certificate, and what prevents issuing, as JSON.
-    pub(super) fn status(&self) -> Vec<u8> {
+    pub(super) fn encode_status(&self) -> Vec<u8> {
         let chain = self.rosters.chain();
-        let authority = self.authority().inspect_err(|error| tracing::error!(%error, "cannot use the issuing CA")).ok();
+        let authority =
+            self.load_authority().inspect_err(|error| tracing::error!(%error, "cannot use the issuing CA")).ok();
         let certificate = authority.as_ref().and_then(|authority| authority.certificate().to_der().ok());
         let digests: Vec<_> = chain.newest().iter().map(|roster| roster.digest().to_string()).collect();
         let status = json!({
@@ -58,7 +59,7 @@ impl IssuingService {
             "roster_version": chain.current().version().0,
             "roster_digests": digests,
             "issuing_certificate": certificate.map(|der| HEXLOWER.encode(&Sha256::digest(der))),
-            "problem": problem(&chain, authority.as_ref(), clock::now()),
+            "problem": find_issuing_problem(&chain, authority.as_ref(), clock::now()),
         });
         status.to_string().into_bytes()
     }
@@ -69,7 +70,7 @@ impl IssuingService {
     }
 
     /// The rosters of one version (several after a conflict), for a member.
-    pub(super) fn rosters(&self, version: RosterVersion, request: &[u8]) -> Result<Vec<u8>> {
+    pub(super) fn encode_rosters(&self, version: RosterVersion, request: &[u8]) -> Result<Vec<u8>> {
         let chain = self.rosters.chain();
         RenewalRequest::from_bytes(request)?.authenticate(&chain.effective(), clock::now(), &Verifier)?;
         chain.version(version).ok_or(PkiError::NoVersion(version))?;
@@ -78,21 +79,21 @@ impl IssuingService {
     }
 
     /// The encoded certificate chain for a renewal request, leaf first.
-    pub(super) fn certificates(&self, request: &[u8]) -> Result<Vec<u8>> {
+    pub(super) fn issue_certificates(&self, request: &[u8]) -> Result<Vec<u8>> {
         let (_, certificates) = self.certify(&self.rosters.chain(), request)?;
         Ok(codec::encode(&certificates.map(CertificateDer).to_vec()))
     }
 
     /// The certificates and the roster chain, encrypted to the requesting hub.
-    pub(super) fn welcome(&self, request: &[u8]) -> Result<Vec<u8>> {
+    pub(super) fn issue_welcome(&self, request: &[u8]) -> Result<Vec<u8>> {
         let chain = self.rosters.chain();
         let (applicant, certificates) = self.certify(&chain, request)?;
-        Ok(issue::welcome(&chain, &applicant, certificates)?.to_bytes())
+        Ok(issue::build_welcome(&chain, &applicant, certificates)?.to_bytes())
     }
 
     /// The revocation list in DER, re-issued first if it is due.
     pub(super) fn revocation_list(&self) -> Result<Vec<u8>> {
-        let list = crl::current(&self.authority()?, &self.rosters.chain(), clock::now())?;
+        let list = crl::load_or_reissue(&self.load_authority()?, &self.rosters.chain(), clock::now())?;
         Ok(list.to_der().map_err(CertificateError::from)?)
     }
 
@@ -109,7 +110,7 @@ impl IssuingService {
         }
 
         let _issuing = self.issuing.lock().unwrap_or_else(PoisonError::into_inner);
-        let authority = self.authority()?;
+        let authority = self.load_authority()?;
         crl::check_not_revoked(&authority, hub, key)?;
 
         // Repeated requests get the same certificate, so that a hub cannot fill the register.
@@ -118,9 +119,9 @@ impl IssuingService {
                 && public_key(certificate).is_ok_and(|certified| certified == *key)
                 && check_issued(certificate, authority.certificate(), clock::now()).is_ok()
         };
-        let issued = authority.issued(hub)?;
+        let issued = authority.load_issued(hub)?;
         let certificates = match issued.iter().filter(is_reusable).max_by_key(|certificate| not_after(certificate)) {
-            Some(recent) => authority.with_issuers(recent)?,
+            Some(recent) => authority.build_chain(recent)?,
             None => authority.certify(chain, hub, key)?,
         };
 
@@ -129,14 +130,18 @@ impl IssuingService {
     }
 
     /// Reads the CA's certificates for each request, so that new ones need no restart.
-    fn authority(&self) -> Result<IssuingAuthority> {
+    fn load_authority(&self) -> Result<IssuingAuthority> {
         crate::root::certificates::install(&self.rosters.chain(), &self.ceremony)?;
         IssuingAuthority::with_holder(self.holder.clone(), &self.ceremony)
     }
 }
 
 /// Why no hub would get a certificate. Anybody can read this, so details stay in the log.
-fn problem(chain: &RosterChain, authority: Option<&IssuingAuthority>, now: UnixSeconds) -> Option<&'static str> {
+fn find_issuing_problem(
+    chain: &RosterChain,
+    authority: Option<&IssuingAuthority>,
+    now: UnixSeconds,
+) -> Option<&'static str> {
     let Some(authority) = authority else { return Some("its token or CA certificate is unusable") };
     if chain.is_disputed() {
         Some("two rosters conflict, and the officers must resolve that")
@@ -146,7 +151,7 @@ fn problem(chain: &RosterChain, authority: Option<&IssuingAuthority>, now: UnixS
         Some("the root certificate has expired, and the root must be replaced")
     } else if not_after(authority.certificate()) < now {
         Some("the issuing CA's certificate has expired, and the root must renew it")
-    } else if crl::newest(authority).is_err() {
+    } else if crl::load_list(authority).is_err() {
         Some("its file issuing.crl is damaged or signed by another key")
     } else {
         None

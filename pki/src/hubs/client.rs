@@ -23,7 +23,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(180);
 type Failure = Box<dyn std::error::Error>;
 
 /// Sends a message, and returns the hub's unverified response.
-pub(super) fn call(address: &str, account: &HubAccount, message: &ProposalMessage) -> Result<ProposalMessage> {
+pub(super) fn send_message(address: &str, account: &HubAccount, message: &ProposalMessage) -> Result<ProposalMessage> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let response = runtime.map_err(Failure::from).and_then(|runtime| runtime.block_on(post(address, account, message)));
     response.map_err(|failure| {
@@ -37,7 +37,7 @@ pub(super) fn call(address: &str, account: &HubAccount, message: &ProposalMessag
 }
 
 async fn post(address: &str, account: &HubAccount, message: &ProposalMessage) -> Result<ProposalMessage, Failure> {
-    let request = client(account)?.post(format!("{address}{EXCHANGE_ROUTE}")).bearer_auth(&account.key);
+    let request = build_client(account)?.post(format!("{address}{EXCHANGE_ROUTE}")).bearer_auth(&account.key);
     let mut response = request.header(CONTENT_TYPE, "application/cbor").body(message.to_bytes()).send().await?;
 
     let status = response.status();
@@ -59,11 +59,11 @@ async fn post(address: &str, account: &HubAccount, message: &ProposalMessage) ->
     ProposalMessage::from_bytes(&bytes).map_err(|_| "its response is not a message about proposals".into())
 }
 
-fn client(account: &HubAccount) -> Result<Client, Failure> {
+fn build_client(account: &HubAccount) -> Result<Client, Failure> {
     let tls = ClientConfig::builder_with_provider(Arc::new(default_provider()))
         .with_safe_default_protocol_versions()?
         .dangerous()
-        .with_custom_certificate_verifier(Arc::new(verifier(account.ca.as_deref())?))
+        .with_custom_certificate_verifier(Arc::new(build_verifier(account.ca.as_deref())?))
         .with_no_client_auth();
 
     let mut builder = Client::builder()
@@ -81,7 +81,7 @@ fn client(account: &HubAccount) -> Result<Client, Failure> {
     Ok(builder.build()?)
 }
 
-fn verifier(ca: Option<&str>) -> Result<PinningVerifier, &'static str> {
+fn build_verifier(ca: Option<&str>) -> Result<PinningVerifier, &'static str> {
     let parse = |pem: &[u8]| -> Vec<CertificateDer<'static>> {
         CertificateDer::pem_slice_iter(pem).map_while(|certificate| certificate.ok()).collect()
     };

@@ -8,7 +8,7 @@ use cresset_protocol::membership::packet::Packet;
 use reqwest::Url;
 use serde_json::json;
 
-use super::exchange::with_hub;
+use super::exchange::exchange_with_hub;
 use super::settings::{self, HubAccount};
 use crate::error::{PkiError, Result};
 use crate::files;
@@ -45,9 +45,9 @@ pub(crate) fn run(arguments: &ConnectArguments, consortium: &ConsortiumId) -> Re
         accounts.remove(address).ok_or_else(|| PkiError::bad_value("address of a connected hub", address))?;
         format!("{address} is no longer used.")
     } else {
-        let account = account(arguments)?;
+        let account = read_account(arguments)?;
         // Without a chain, the hub sends all its rosters, which shows whether it belongs to this consortium.
-        with_hub(address, &account, consortium, None, &Packet::default())?;
+        exchange_with_hub(address, &account, consortium, None, &Packet::default())?;
         accounts.insert(address.to_owned(), account);
         format!("Connected to {address}. `cresset-pki status` and `cresset-pki continue` use it from now on.")
     };
@@ -56,7 +56,7 @@ pub(crate) fn run(arguments: &ConnectArguments, consortium: &ConsortiumId) -> Re
     Ok(CommandReport::new(vec![line], json!({ "hubs": Vec::from_iter(accounts.keys()) })))
 }
 
-fn account(arguments: &ConnectArguments) -> Result<HubAccount> {
+fn read_account(arguments: &ConnectArguments) -> Result<HubAccount> {
     let key = read_text(arguments.key_file.as_deref().ok_or(PkiError::Needs("--key-file"))?, KEY_BYTES_MAX)?;
     if key.is_empty() || !key.bytes().all(|byte| byte.is_ascii_alphanumeric()) {
         return Err(PkiError::Needs("a --key-file that holds nothing but the account's key"));

@@ -39,16 +39,16 @@ pub(crate) fn exchange(
 ) -> Result<HubExchange> {
     let mut result = HubExchange::default();
     for (address, account) in settings::read()? {
-        let (packet, report) = match with_hub(&address, &account, consortium, chain.cloned(), own_parts) {
+        let (packet, report) = match exchange_with_hub(&address, &account, consortium, chain.cloned(), own_parts) {
             Ok(response) => response,
             Err(error) => {
-                result.warnings.push(printable(&error.to_string()));
+                result.warnings.push(sanitise_text(&error.to_string()));
                 continue;
             }
         };
 
         let refusals = report.refusals.iter().take(REFUSALS_SHOWN_MAX);
-        result.warnings.extend(refusals.map(|reason| format!("{address} reports: {}", printable(reason))));
+        result.warnings.extend(refusals.map(|reason| format!("{address} reports: {}", sanitise_text(reason))));
         if report.is_isolated {
             result.warnings.push(format!(
                 "{address} is connected to no other hub: officers who use another hub need your packet as a file, and you need theirs"
@@ -64,7 +64,7 @@ pub(crate) fn exchange(
 }
 
 /// Exchanges messages with one hub until neither side has more to send.
-pub(super) fn with_hub(
+pub(super) fn exchange_with_hub(
     address: &str,
     account: &HubAccount,
     consortium: &ConsortiumId,
@@ -75,7 +75,7 @@ pub(super) fn with_hub(
     let mut outgoing = Packet::default();
     let mut request = ProposalMessage::default();
     if let Some(chain) = &chain {
-        outgoing = selection::carried(own_parts, chain);
+        outgoing = selection::select_carried_parts(own_parts, chain);
         request.known_rosters.extend(chain.iter().map(|roster| roster.digest()));
     }
 
@@ -83,8 +83,8 @@ pub(super) fn with_hub(
     let mut is_isolated = true;
     let mut at_hub = ProposalMessage::default();
     for _ in 0..MESSAGES_MAX {
-        let response = client::call(address, account, &request)?;
-        let is_roster_new = extend(&mut chain, consortium, &response.rosters)
+        let response = client::send_message(address, account, &request)?;
+        let is_roster_new = extend_chain(&mut chain, consortium, &response.rosters)
             .map_err(|error| hub_error(format!("its roster is refused: {error}")))?;
 
         let report = response.report.unwrap_or_default();
@@ -104,7 +104,7 @@ pub(super) fn with_hub(
             // Each response repeats the open parts, so the last one has them all.
             let parts: Packet = response.parts.into_iter().collect();
             let chain = chain.ok_or_else(|| hub_error("it sent no roster".to_owned()))?;
-            let packet = selection::received(&parts, &chain);
+            let packet = selection::build_received_packet(&parts, &chain);
             return Ok((packet, HubReport { refusals: refusals.into_iter().collect(), is_isolated }));
         }
     }
@@ -113,7 +113,7 @@ pub(super) fn with_hub(
 }
 
 /// Verifies rosters from the confirmed consortium id on. Returns whether the chain grew.
-fn extend(chain: &mut Option<RosterChain>, consortium: &ConsortiumId, rosters: &[SignedRoster]) -> Result<bool> {
+fn extend_chain(chain: &mut Option<RosterChain>, consortium: &ConsortiumId, rosters: &[SignedRoster]) -> Result<bool> {
     let newest = |chain: &RosterChain| chain.current().version();
     let before = chain.as_ref().map(newest);
     for roster in rosters {
@@ -125,6 +125,6 @@ fn extend(chain: &mut Option<RosterChain>, consortium: &ConsortiumId, rosters: &
     Ok(chain.as_ref().map(newest) > before)
 }
 
-fn printable(text: &str) -> String {
+fn sanitise_text(text: &str) -> String {
     text.chars().take(REFUSAL_CHARS_MAX).map(|c| if c.is_ascii_graphic() || c == ' ' { c } else { '?' }).collect()
 }

@@ -25,7 +25,7 @@ pub(super) const PEM_MARK: &[u8] = b"-----BEGIN CERTIFICATE-----";
 /// Recognises the kind of a file and checks it against the newest roster.
 ///
 /// Returns the verdict as text, or `None` if no roster check applies. Fails if verification fails.
-pub(super) fn by_roster(bytes: &[u8], chain: &RosterChain) -> Result<Option<String>> {
+pub(super) fn verify_against_roster(bytes: &[u8], chain: &RosterChain) -> Result<Option<String>> {
     let roster = chain.current();
     let now = clock::now();
     let version = roster.version();

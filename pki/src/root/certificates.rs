@@ -14,8 +14,8 @@ use crate::files;
 use crate::issuing::PEM_BYTES_MAX;
 
 /// The certificates under the roster's root: those in `folder`, or else those that the chain carries. They may have expired.
-pub(crate) fn current(chain: &RosterChain, folder: &Path) -> Result<CaCertificates> {
-    read(chain, folder).or_else(|error| chain.ca_certificates().cloned().ok_or(error))
+pub(crate) fn load_current(chain: &RosterChain, folder: &Path) -> Result<CaCertificates> {
+    read_and_verify(chain, folder).or_else(|error| chain.ca_certificates().cloned().ok_or(error))
 }
 
 /// Brings the files in `folder` up to date after a replacement of the root.
@@ -25,19 +25,19 @@ pub(crate) fn install(chain: &RosterChain, folder: &Path) -> Result<()> {
     let _writing = WRITING.lock().unwrap_or_else(PoisonError::into_inner);
 
     let Some(carried) = chain.ca_certificates() else { return Ok(()) };
-    if read(chain, folder).is_ok() {
+    if read_and_verify(chain, folder).is_ok() {
         return Ok(());
     }
 
     files::write(&folder.join(ROOT_FILE), to_pem(&[&carried.root])?.as_bytes())?;
     // The new root may already have renewed the issuing CA's certificate.
-    if read(chain, folder).is_err() {
+    if read_and_verify(chain, folder).is_err() {
         files::write(&folder.join(ISSUING_FILE), to_pem(&[&carried.issuing])?.as_bytes())?;
     }
     Ok(())
 }
 
-fn read(chain: &RosterChain, folder: &Path) -> Result<CaCertificates> {
+fn read_and_verify(chain: &RosterChain, folder: &Path) -> Result<CaCertificates> {
     let der = |name: &str| -> Result<Vec<u8>> {
         let certificate = parse_pem(&files::read(&folder.join(name), PEM_BYTES_MAX)?)?;
         Ok(certificate.to_der().map_err(CertificateError::from)?)

@@ -49,12 +49,12 @@ pub(crate) struct RootArguments {
 pub(crate) fn run(command: &RootCommand) -> Result<CommandReport> {
     let (RootCommand::Offer(arguments) | RootCommand::HandOver { arguments, .. }) = command;
     let chain = membership::load(&arguments.chain)?;
-    let old = certificates::current(&chain, &arguments.ceremony)?;
+    let old = certificates::load_current(&chain, &arguments.ceremony)?;
     let holder = Keyholder::open(&arguments.root)?;
 
     match command {
         RootCommand::Offer(_) => {
-            let new = handover::offer(&holder, &chain, &old)?;
+            let new = handover::create_offer(&holder, &chain, &old)?;
             files::write(&arguments.out, &codec::encode(&new))?;
 
             let next = "read this digest to the holder of the old root, who runs `cresset-pki root hand-over FILE`";
@@ -68,7 +68,7 @@ pub(crate) fn run(command: &RootCommand) -> Result<CommandReport> {
 
             // Anybody can make a valid offer, so the holder must compare its keys over a second channel.
             eprintln!("Offer of a new root\n{}", review::describe(&new).join("\n"));
-            consent::ask(handover::QUESTION, *yes)?;
+            consent::require_confirmation(handover::QUESTION, *yes)?;
             let signed = handover::sign(&holder, &chain, old, new.clone())?;
             files::write(&arguments.out, &codec::encode(&signed))?;
 

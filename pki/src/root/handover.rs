@@ -6,8 +6,8 @@ use cresset_protocol::membership::root_handover::{CaCertificates, HandoverTerms,
 use cresset_protocol::signing::P384PublicKey;
 use cresset_token::{KeyName, KeyStoreError};
 
-use super::review::{check_offer, key_of};
-use crate::authority::{AuthorityKey, ROOT_KEY, issuing_certificate, root_certificate};
+use super::review::{check_offer, parse_certificate_key};
+use crate::authority::{AuthorityKey, ROOT_KEY, sign_issuing_certificate, sign_root_certificate};
 use crate::clock;
 use crate::error::{PkiError, Result};
 use crate::keyholder::Keyholder;
@@ -20,7 +20,7 @@ pub(crate) const QUESTION: &str =
     "Have the holders of the new root and the issuing CA each read you their key, and do you hand over?";
 
 /// The root key on the holder's token, if it has one.
-pub(crate) fn held_key(holder: &Keyholder) -> Result<Option<P384PublicKey>> {
+pub(crate) fn find_root_key(holder: &Keyholder) -> Result<Option<P384PublicKey>> {
     match holder.store()?.p384(&KeyName::new(ROOT_KEY)?) {
         Ok(key) => Ok(Some(key)),
         Err(KeyStoreError::NotFound { .. }) => Ok(None),
@@ -29,12 +29,12 @@ pub(crate) fn held_key(holder: &Keyholder) -> Result<Option<P384PublicKey>> {
 }
 
 /// Creates a root key unless the token has one, and certifies it and the current key of the issuing CA.
-pub(crate) fn offer(holder: &Keyholder, chain: &RosterChain, old: &CaCertificates) -> Result<CaCertificates> {
+pub(crate) fn create_offer(holder: &Keyholder, chain: &RosterChain, old: &CaCertificates) -> Result<CaCertificates> {
     let key = AuthorityKey::open_or_create(holder.store()?, ROOT_KEY)?;
     let name = &chain.founding().body().name;
     let now = clock::now();
-    let root = root_certificate(&key, name, now)?;
-    let issuing = issuing_certificate(&key, &key_of(&old.issuing)?, name, now)?;
+    let root = sign_root_certificate(&key, name, now)?;
+    let issuing = sign_issuing_certificate(&key, &parse_certificate_key(&old.issuing)?, name, now)?;
     let new = CaCertificates { root, issuing };
     check_offer(chain, old, &new)?;
     Ok(new)
@@ -47,8 +47,8 @@ pub(crate) fn sign(
     old: CaCertificates,
     new: CaCertificates,
 ) -> Result<RootHandover> {
-    rollback::check(holder, chain)?;
-    if held_key(holder)? != Some(key_of(&old.root)?) {
+    rollback::check_no_rollback(holder, chain)?;
+    if find_root_key(holder)? != Some(parse_certificate_key(&old.root)?) {
         return Err(PkiError::WrongAuthority("root"));
     }
     let expires = UnixSeconds(clock::now().0.saturating_add(HANDOVER_DAYS * SECONDS_PER_DAY));

@@ -33,13 +33,16 @@ pub(crate) fn parse_handover(bytes: &[u8]) -> Option<RootHandover> {
 }
 
 /// The key of a DER certificate.
-pub(crate) fn key_of(certificate: &[u8]) -> Result<P384PublicKey> {
+pub(crate) fn parse_certificate_key(certificate: &[u8]) -> Result<P384PublicKey> {
     Ok(public_key(&parse(certificate)?)?)
 }
 
 /// Whether `key` belongs to a root that has been replaced.
 pub(crate) fn is_retired(chain: &RosterChain, key: &P384PublicKey) -> bool {
-    chain.root_replacements().iter().any(|(_, terms)| key_of(&terms.old.root).is_ok_and(|old| old == *key))
+    chain
+        .root_replacements()
+        .iter()
+        .any(|(_, terms)| parse_certificate_key(&terms.old.root).is_ok_and(|old| old == *key))
 }
 
 /// Checks that `new` has a fresh root key, under which the hubs' certificates stay valid.
@@ -50,7 +53,7 @@ pub(crate) fn check_offer(chain: &RosterChain, old: &CaCertificates, new: &CaCer
     check_issued(&issuing, &root, clock::now())?;
 
     let key = public_key(&root)?;
-    if key == key_of(&old.root)? || is_retired(chain, &key) {
+    if key == parse_certificate_key(&old.root)? || is_retired(chain, &key) {
         return Err(PkiError::RootKeyReused);
     }
 
@@ -73,20 +76,20 @@ pub(crate) fn check_proposal(chain: &RosterChain, body: &RosterBody, bytes: &[u8
 
 /// The digest of a certificate's key, which people compare by telephone.
 pub(crate) fn fingerprint(certificate: &[u8]) -> String {
-    key_of(certificate).map_or_else(|_| "invalid".to_owned(), |key| p384_spki_digest(&key).to_string())
+    parse_certificate_key(certificate).map_or_else(|_| "invalid".to_owned(), |key| p384_spki_digest(&key).to_string())
 }
 
 pub(crate) fn describe(new: &CaCertificates) -> Vec<String> {
     let line = |what: &str, der: &[u8]| {
-        let until = parse(der).map(|certificate| clock::date(not_after(&certificate))).unwrap_or_default();
+        let until = parse(der).map(|certificate| clock::format_date(not_after(&certificate))).unwrap_or_default();
         format!("    {what} {}, certified until {until}", fingerprint(der))
     };
     vec![line("new root key:  ", &new.root), line("issuing CA key:", &new.issuing)]
 }
 
 /// The entry in the change list of the version that is issued at `issued`.
-pub(crate) fn change_lines(handover: &RootHandover, issued: UnixSeconds) -> Vec<String> {
-    let overlap_end = clock::date(UnixSeconds(issued.0.saturating_add(ROOT_OVERLAP_SECONDS)));
+pub(crate) fn describe_root_change(handover: &RootHandover, issued: UnixSeconds) -> Vec<String> {
+    let overlap_end = clock::format_date(UnixSeconds(issued.0.saturating_add(ROOT_OVERLAP_SECONDS)));
     let mut lines = vec!["~ root key: replaced, with the old root's signature".to_owned()];
     lines.extend(describe(&handover.terms.new));
     lines.push(format!("    hubs accept the old root for connections until {overlap_end}"));
@@ -103,7 +106,7 @@ pub(crate) fn inspect(_: &Path, bytes: &[u8]) -> InspectResult {
         (None, Some(RootHandover { terms, .. })) => {
             let title = format!(
                 "Handover to a new root, usable until {} (checked by `roster next`)",
-                clock::date(terms.expires)
+                clock::format_date(terms.expires)
             );
             ("root-handover", title, terms.new)
         }

@@ -15,11 +15,11 @@ use cresset_protocol::signing::P384PublicKey;
 use data_encoding::HEXLOWER;
 use sha2::{Digest, Sha256};
 
-use super::partners::last_moment;
+use super::partners::format_end_time;
 use super::{extensions, withdrawal_warnings};
 use crate::clock;
 use crate::report::short_hex;
-use crate::request::custody;
+use crate::request::custody_name;
 
 const NOTHING: &str = "none";
 
@@ -27,27 +27,29 @@ type DisplayField = (&'static str, String);
 
 /// Lists the changes, except version, predecessors and times, which always change. `bytes` is the encoding of `new`, which also
 /// contains its partners and extension fields.
-pub(crate) fn changes(before: &VerifiedRoster, new: &RosterBody, bytes: &[u8]) -> Vec<String> {
+pub(crate) fn list_changes(before: &VerifiedRoster, new: &RosterBody, bytes: &[u8]) -> Vec<String> {
     let old = before.body();
-    let mut lines = hub_lines(&old.hubs, &new.hubs);
-    lines.extend(associate_lines(&old.associates, &new.associates));
-    lines.extend(group_lines(&old.groups, &new.groups));
-    lines.extend(officer_lines(&old.officers, &new.officers));
-    lines.extend(partner_lines(before, new, bytes));
-    lines.extend(extensions::change_lines(before.extensions(), &RosterExtensions::of(bytes), new));
-    lines.extend(differences(&whole(old), &whole(new)).map(|difference| format!("~ {difference}")));
+    let mut lines = diff_hubs(&old.hubs, &new.hubs);
+    lines.extend(diff_associates(&old.associates, &new.associates));
+    lines.extend(diff_groups(&old.groups, &new.groups));
+    lines.extend(diff_officers(&old.officers, &new.officers));
+    lines.extend(diff_partners(before, new, bytes));
+    lines.extend(extensions::diff_extensions(before.extensions(), &RosterExtensions::of(bytes), new));
+    lines.extend(
+        diff_fields(&consortium_fields(old), &consortium_fields(new)).map(|difference| format!("~ {difference}")),
+    );
     lines
 }
 
-/// The [`changes`] of a proposed version, plus warnings that depend on the whole chain.
-pub(crate) fn proposed(chain: &RosterChain, new: &RosterBody, bytes: &[u8]) -> Vec<String> {
+/// The [`list_changes`] of a proposed version, plus warnings that depend on the whole chain.
+pub(crate) fn list_proposed_changes(chain: &RosterChain, new: &RosterBody, bytes: &[u8]) -> Vec<String> {
     let before = chain.effective();
-    let partners = Partners::of(bytes).unwrap_or_default();
-    let mut lines = changes(&before, new, bytes);
+    let partners = Partners::from_roster_body(bytes).unwrap_or_default();
+    let mut lines = list_changes(&before, new, bytes);
     lines.extend(withdrawal_warnings::warnings_about_replaced_hubs(chain, &partners, new));
 
-    let listed = Partners::of_roster(&before).unwrap_or_default();
-    let agreed = Partners::of_chain(chain).unwrap_or_default();
+    let listed = Partners::from_roster(&before).unwrap_or_default();
+    let agreed = Partners::from_chain(chain).unwrap_or_default();
     let restored =
         partners.all().iter().filter(|partner| listed.all().contains(partner) && !agreed.all().contains(partner));
     for Partner { name, .. } in restored {
@@ -57,7 +59,7 @@ pub(crate) fn proposed(chain: &RosterChain, new: &RosterBody, bytes: &[u8]) -> V
 }
 
 /// The fingerprints of an officer's keys, as shown before signing.
-pub(crate) fn officer_words(officer: &Officer) -> Vec<String> {
+pub(crate) fn describe_officer_keys(officer: &Officer) -> Vec<String> {
     officer_fields(officer).into_iter().map(|(what, value)| format!("{what}: {value}")).collect()
 }
 
@@ -67,25 +69,25 @@ pub(super) fn is_changed(old: &RosterBody, group: &GroupEntry) -> bool {
 }
 
 /// Describes a new entry with all its fields, or a changed entry with the fields that differ from `old_fields`.
-fn entry_lines(name: &str, old_fields: Option<Vec<DisplayField>>, new_fields: &[DisplayField]) -> Vec<String> {
+fn describe_entry(name: &str, old_fields: Option<Vec<DisplayField>>, new_fields: &[DisplayField]) -> Vec<String> {
     let mut lines = vec![format!("{} {name}", if old_fields.is_some() { '~' } else { '+' })];
     match old_fields {
         Some(old_fields) => {
-            lines.extend(differences(&old_fields, new_fields).map(|difference| format!("    {difference}")))
+            lines.extend(diff_fields(&old_fields, new_fields).map(|difference| format!("    {difference}")))
         }
         None => lines.extend(new_fields.iter().map(|(field, value)| format!("    {field}: {value}"))),
     }
     lines
 }
 
-fn hub_lines(old: &[HubEntry], new: &[HubEntry]) -> Vec<String> {
+fn diff_hubs(old: &[HubEntry], new: &[HubEntry]) -> Vec<String> {
     let mut lines = Vec::new();
     for hub in new {
         let name = format!("hub {} {} ({})", hub.country, hub.domain, hub.id);
         let old_fields = old.iter().find(|before| before.id == hub.id).map(hub_fields);
         let new_fields = hub_fields(hub);
         if old_fields.as_ref() != Some(&new_fields) {
-            lines.extend(entry_lines(&name, old_fields, &new_fields));
+            lines.extend(describe_entry(&name, old_fields, &new_fields));
         }
     }
     let removed = old.iter().filter(|before| !new.iter().any(|hub| hub.id == before.id));
@@ -93,7 +95,7 @@ fn hub_lines(old: &[HubEntry], new: &[HubEntry]) -> Vec<String> {
     lines
 }
 
-fn group_lines(old: &[GroupEntry], new: &[GroupEntry]) -> Vec<String> {
+fn diff_groups(old: &[GroupEntry], new: &[GroupEntry]) -> Vec<String> {
     let mut lines = Vec::new();
     for group in new {
         match old.iter().find(|before| before.id == group.id) {
@@ -116,22 +118,26 @@ fn group_lines(old: &[GroupEntry], new: &[GroupEntry]) -> Vec<String> {
     lines
 }
 
-fn associate_lines(old: &[Associate], new: &[Associate]) -> Vec<String> {
+fn diff_associates(old: &[Associate], new: &[Associate]) -> Vec<String> {
     let mut lines = Vec::new();
     for associate in new.iter().filter(|associate| !old.contains(associate)) {
         let old_fields = old.iter().find(|before| before.name == associate.name).map(associate_fields);
-        lines.extend(entry_lines(&format!("associate {}", associate.name), old_fields, &associate_fields(associate)));
+        lines.extend(describe_entry(
+            &format!("associate {}", associate.name),
+            old_fields,
+            &associate_fields(associate),
+        ));
     }
     let removed = old.iter().filter(|before| !new.iter().any(|associate| associate.name == before.name));
     lines.extend(removed.map(|associate| format!("- associate {}", associate.name)));
     lines
 }
 
-fn officer_lines(old: &[Officer], new: &[Officer]) -> Vec<String> {
+fn diff_officers(old: &[Officer], new: &[Officer]) -> Vec<String> {
     let mut lines = Vec::new();
     for officer in new.iter().filter(|officer| !old.contains(officer)) {
         let old_fields = old.iter().find(|before| before.role == officer.role).map(officer_fields);
-        lines.extend(entry_lines(&format!("officer {}", officer.role), old_fields, &officer_fields(officer)));
+        lines.extend(describe_entry(&format!("officer {}", officer.role), old_fields, &officer_fields(officer)));
     }
     let removed = old.iter().filter(|before| !new.iter().any(|officer| officer.role == before.role));
     lines.extend(removed.map(|officer| format!("- officer {}", officer.role)));
@@ -139,10 +145,10 @@ fn officer_lines(old: &[Officer], new: &[Officer]) -> Vec<String> {
 }
 
 /// Lists added (`+`), changed (`~`) and removed (`-`) partners, and warns (`!`) of links that stop working.
-fn partner_lines(before: &VerifiedRoster, body: &RosterBody, bytes: &[u8]) -> Vec<String> {
+fn diff_partners(before: &VerifiedRoster, body: &RosterBody, bytes: &[u8]) -> Vec<String> {
     let mut lines = Vec::new();
-    let old = Partners::of_roster(before).unwrap_or_default();
-    let new = match Partners::of(bytes) {
+    let old = Partners::from_roster(before).unwrap_or_default();
+    let new = match Partners::from_roster_body(bytes) {
         Ok(partners) => partners,
         Err(error) => {
             lines.push(format!("! no partners: {error}"));
@@ -151,10 +157,14 @@ fn partner_lines(before: &VerifiedRoster, body: &RosterBody, bytes: &[u8]) -> Ve
     };
 
     for partner in new.all() {
-        let old_partner = old.named(&partner.name);
+        let old_partner = old.find_by_name(&partner.name);
         if old_partner != Some(partner) {
             let old_fields = old_partner.map(|old_partner| partner_fields(old_partner, body));
-            lines.extend(entry_lines(&format!("partner {}", partner.name), old_fields, &partner_fields(partner, body)));
+            lines.extend(describe_entry(
+                &format!("partner {}", partner.name),
+                old_fields,
+                &partner_fields(partner, body),
+            ));
         }
 
         // An unchanged partner can become invalid too, for example when its hub loses a role.
@@ -166,14 +176,16 @@ fn partner_lines(before: &VerifiedRoster, body: &RosterBody, bytes: &[u8]) -> Ve
         }
     }
 
-    let removed = old.all().iter().filter(|partner| new.named(&partner.name).is_none());
+    let removed = old.all().iter().filter(|partner| new.find_by_name(&partner.name).is_none());
     lines.extend(removed.map(|partner| format!("- partner {}", partner.name)));
-    lines.extend(old.all().iter().filter_map(|old_partner| withdrawal_warnings::warning(old_partner, &new, body)));
+    lines.extend(
+        old.all().iter().filter_map(|old_partner| withdrawal_warnings::withdrawal_warning(old_partner, &new, body)),
+    );
     lines
 }
 
 /// Formats each changed field as `name: old -> new`. Both lists must have the same fields in the same order.
-fn differences<'a>(old: &'a [DisplayField], new: &'a [DisplayField]) -> impl Iterator<Item = String> + 'a {
+fn diff_fields<'a>(old: &'a [DisplayField], new: &'a [DisplayField]) -> impl Iterator<Item = String> + 'a {
     let pairs = old.iter().zip(new).filter(|(was, is)| was != is);
     pairs.map(|((what, was), (_, is))| format!("{what}: {was} -> {is}"))
 }
@@ -181,7 +193,7 @@ fn differences<'a>(old: &'a [DisplayField], new: &'a [DisplayField]) -> impl Ite
 // The patterns below name every field, so that a new one cannot be forgotten here.
 
 /// The consortium-wide settings of a roster, as labels and values for comparing two versions.
-fn whole(body: &RosterBody) -> Vec<DisplayField> {
+fn consortium_fields(body: &RosterBody) -> Vec<DisplayField> {
     // No `..`, so that a new field cannot be forgotten. Those skipped are compared one by one elsewhere, or only
     // place the version in its chain.
     let RosterBody {
@@ -208,20 +220,20 @@ fn whole(body: &RosterBody) -> Vec<DisplayField> {
         ("name", name.clone()),
         ("nonce", short_hex(nonce)),
         ("quorum", quorum.to_string()),
-        ("suites", list(suites.iter().map(|suite| suite.name().to_owned()))),
+        ("suites", format_list(suites.iter().map(|suite| suite.name().to_owned()))),
         ("root certificate", short_hex(root_certificate)),
         ("policy bundle", policy.as_ref().map_or_else(|| NOTHING.to_owned(), ToString::to_string)),
         ("protocol versions", format!("{} to {}", versions.min, versions.max)),
-        ("exceptions", list(exceptions.iter().cloned())),
+        ("exceptions", format_list(exceptions.iter().cloned())),
     ]
 }
 
 fn officer_fields(officer: &Officer) -> Vec<DisplayField> {
     let Officer { role: _, keys, encryption } = officer;
     vec![
-        ("p-384 key", p384(&keys.p384)),
-        ("ml-dsa-87 key", key(keys.ml_dsa_87.as_bytes())),
-        ("encryption key", key(encryption.as_bytes())),
+        ("p-384 key", p384_fingerprint(&keys.p384)),
+        ("ml-dsa-87 key", key_fingerprint(keys.ml_dsa_87.as_bytes())),
+        ("encryption key", key_fingerprint(encryption.as_bytes())),
     ]
 }
 
@@ -231,8 +243,8 @@ fn associate_fields(associate: &Associate) -> Vec<DisplayField> {
         ("role", role.word().to_owned()),
         ("may read", role.rights().to_owned()),
         ("jurisdiction", jurisdiction.to_string()),
-        ("encryption key", key(encryption.as_bytes())),
-        ("to be vetted again", clock::words(*vet_again)),
+        ("encryption key", key_fingerprint(encryption.as_bytes())),
+        ("to be vetted again", clock::format_time(*vet_again)),
     ]
 }
 
@@ -245,7 +257,7 @@ fn partner_fields(partner: &Partner, body: &RosterBody) -> Vec<DisplayField> {
         ("link", link.to_string()),
         ("agreement", HEXLOWER.encode(agreement)),
         ("ceiling", ceiling.to_string()),
-        ("until", last_moment(partner)),
+        ("until", format_end_time(partner)),
         ("sender", sender.map_or_else(|| "any".to_owned(), |sender| sender.to_string())),
     ]
 }
@@ -271,46 +283,51 @@ fn hub_fields(hub: &HubEntry) -> Vec<DisplayField> {
     } = hub;
 
     let encryption = encryption_keys.iter().map(|entry| {
-        format!("period {} from {} {}", entry.period, clock::words(entry.active_from), key(entry.key.as_bytes()))
+        format!(
+            "period {} from {} {}",
+            entry.period,
+            clock::format_time(entry.active_from),
+            key_fingerprint(entry.key.as_bytes())
+        )
     });
     vec![
         ("country", country.to_string()),
         ("jurisdiction", jurisdiction.to_string()),
         ("domain", domain.clone()),
         ("status", status.word().to_owned()),
-        ("roles", list(roles.iter().cloned())),
-        ("tls keys", list(tls_keys.iter().map(|digest| short_hex(digest.as_bytes())))),
-        ("authentication key", key(authentication_key.as_bytes())),
-        ("logs", list(logs.iter().map(log_words))),
-        ("encryption keys", list(encryption)),
-        ("recovery key", key(recovery_key.as_bytes())),
-        ("endpoints", list(endpoints.iter().map(ToString::to_string))),
-        ("custody of post-quantum keys", custody(*pq).to_owned()),
-        ("to be vetted again", vet_again.map_or_else(|| NOTHING.to_owned(), clock::words)),
+        ("roles", format_list(roles.iter().cloned())),
+        ("tls keys", format_list(tls_keys.iter().map(|digest| short_hex(digest.as_bytes())))),
+        ("authentication key", key_fingerprint(authentication_key.as_bytes())),
+        ("logs", format_list(logs.iter().map(format_log))),
+        ("encryption keys", format_list(encryption)),
+        ("recovery key", key_fingerprint(recovery_key.as_bytes())),
+        ("endpoints", format_list(endpoints.iter().map(ToString::to_string))),
+        ("custody of post-quantum keys", custody_name(*pq).to_owned()),
+        ("to be vetted again", vet_again.map_or_else(|| NOTHING.to_owned(), clock::format_time)),
     ]
 }
 
-fn log_words(log: &LogEntry) -> String {
+fn format_log(log: &LogEntry) -> String {
     let LogEntry { id, origin, keys } = log;
     let mut text = format!("{origin} ({})", short_hex(id.as_bytes()));
     for LogKeyPeriod { from, until, keys } in keys {
-        let until = until.map_or_else(|| "open".to_owned(), clock::words);
-        let classical = p384(&keys.p384);
-        let post_quantum = key(keys.ml_dsa_65.as_bytes());
-        let _ = write!(text, " [{} to {until}: {classical}, {post_quantum}]", clock::words(*from));
+        let until = until.map_or_else(|| "open".to_owned(), clock::format_time);
+        let classical = p384_fingerprint(&keys.p384);
+        let post_quantum = key_fingerprint(keys.ml_dsa_65.as_bytes());
+        let _ = write!(text, " [{} to {until}: {classical}, {post_quantum}]", clock::format_time(*from));
     }
     text
 }
 
-fn list(items: impl Iterator<Item = String>) -> String {
+fn format_list(items: impl Iterator<Item = String>) -> String {
     let items: Vec<String> = items.collect();
     if items.is_empty() { NOTHING.to_owned() } else { items.join(", ") }
 }
 
-fn p384(key: &P384PublicKey) -> String {
+fn p384_fingerprint(key: &P384PublicKey) -> String {
     short_hex(p384_spki_digest(key).as_bytes())
 }
 
-fn key(bytes: &[u8]) -> String {
+fn key_fingerprint(bytes: &[u8]) -> String {
     short_hex(&Sha256::digest(bytes))
 }

@@ -9,7 +9,7 @@ use cresset_protocol::membership::snapshot::RosterValidity;
 use super::suspended::SuspendedHubs;
 use super::{extensions, partners};
 use crate::clock;
-use crate::request::custody;
+use crate::request::custody_name;
 
 /// Describes the newest roster for a terminal: a summary, then members and partners, then warnings.
 pub(crate) fn describe(chain: &RosterChain, suspended: &SuspendedHubs, now: UnixSeconds) -> Vec<String> {
@@ -20,8 +20,8 @@ pub(crate) fn describe(chain: &RosterChain, suspended: &SuspendedHubs, now: Unix
         format!("Roster version {} of `{}`", body.version, body.name),
         format!("  consortium id  {}", roster.consortium()),
         format!("  digest         {}", roster.digest()),
-        format!("  issued         {}", clock::words(body.issued)),
-        format!("  expires        {} ({})", clock::words(body.expires), validity_word(roster.validity(now))),
+        format!("  issued         {}", clock::format_time(body.issued)),
+        format!("  expires        {} ({})", clock::format_time(body.expires), validity_label(roster.validity(now))),
         format!("  officers       {} (quorum {} of {})", roles.join(", "), body.quorum, roles.len()),
         format!("  wire version   {}", body.versions.min),
         format!("  hubs           {}, sharing groups {}", body.hubs.len(), body.groups.len()),
@@ -52,22 +52,22 @@ fn describe_hub(hub: &HubEntry, suspended: &SuspendedHubs) -> Vec<String> {
         suspended.status(hub).word(),
         hub.domain,
         hub.id,
-        custody(hub.pq)
+        custody_name(hub.pq)
     )];
 
-    if let Some(suspension) = suspended.of(hub) {
-        let until = clock::words(suspension.until);
+    if let Some(suspension) = suspended.find_suspension(hub) {
+        let until = clock::format_time(suspension.until);
         lines.push(format!("       suspended by {} until {until}: {}", suspension.role, suspension.reason));
     }
     if hub.status.in_standing()
         && let Some(due) = hub.vet_again
     {
-        lines.push(format!("       vetting expires {}", clock::date(due)));
+        lines.push(format!("       vetting expires {}", clock::format_date(due)));
     }
     lines
 }
 
-pub(crate) fn validity_word(validity: RosterValidity) -> &'static str {
+pub(crate) fn validity_label(validity: RosterValidity) -> &'static str {
     match validity {
         RosterValidity::Current => "in force",
         RosterValidity::Grace => "expired, in grace period",

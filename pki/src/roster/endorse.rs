@@ -33,9 +33,9 @@ pub(super) fn run(arguments: &EndorseArguments) -> Result<CommandReport> {
     let digest = roster_digest(&bytes);
 
     let holder = Keyholder::open(&arguments.root)?;
-    rollback::check(&holder, &chain)?;
-    sign::show(&body, digest, &changes::proposed(&chain, &body, &bytes));
-    consent::ask("Sign this version with the root key?", arguments.yes)?;
+    rollback::check_no_rollback(&holder, &chain)?;
+    sign::print_proposal(&body, digest, &changes::list_proposed_changes(&chain, &body, &bytes));
+    consent::require_confirmation("Sign this version with the root key?", arguments.yes)?;
 
     // The chain carries the root's certificate only once the founding root has been replaced.
     let root_certificate = match chain.ca_certificates() {
@@ -45,7 +45,7 @@ pub(super) fn run(arguments: &EndorseArguments) -> Result<CommandReport> {
             certificate.to_der().map_err(CertificateError::from)?
         }
     };
-    if root::handover::held_key(&holder)?.is_some_and(|key| root::review::is_retired(&chain, &key)) {
+    if root::handover::find_root_key(&holder)?.is_some_and(|key| root::review::is_retired(&chain, &key)) {
         return Err(PkiError::WrongAuthority("current root: this root key has been replaced"));
     }
 

@@ -29,11 +29,15 @@ pub(crate) struct ExtensionChanges {
 
 /// Encodes the next version with the current partners and extension fields. Encoding the body alone would drop them.
 pub(crate) fn encode_next(chain: &RosterChain, body: &RosterBody) -> Result<Vec<u8>> {
-    encode_with(chain, body, &ExtensionChanges::default())
+    encode_with_changes(chain, body, &ExtensionChanges::default())
 }
 
 /// Like [`encode_next`], with `changes` applied.
-pub(crate) fn encode_with(chain: &RosterChain, body: &RosterBody, changes: &ExtensionChanges) -> Result<Vec<u8>> {
+pub(crate) fn encode_with_changes(
+    chain: &RosterChain,
+    body: &RosterBody,
+    changes: &ExtensionChanges,
+) -> Result<Vec<u8>> {
     encode(chain, body, changes, &PartnerChanges::default())
 }
 
@@ -44,8 +48,8 @@ pub(super) fn encode_requested(
     arguments: &NextArguments,
     history_groups: BTreeSet<GroupId>,
 ) -> Result<Vec<u8>> {
-    let history_from = history_date(&arguments.groups.history_from, body.issued)?;
-    if history_from.is_some() && admitted(&chain.effective(), body).is_empty() {
+    let history_from = parse_history_date(&arguments.groups.history_from, body.issued)?;
+    if history_from.is_some() && find_new_hubs(&chain.effective(), body).is_empty() {
         return Err(PkiError::Needs("--request for a new hub, to which `--history-from DATE` applies,"));
     }
     let root = arguments.new_root.as_deref().map(root::commands::read_handover).transpose()?;
@@ -73,7 +77,7 @@ fn encode(
     // A grant of history lasts as long as its hub is a member.
     fields.history.retain(|grant| body.hubs.iter().any(|hub| hub.id == grant.hub && hub.status.in_standing()));
     if let Some(from) = changes.history_from {
-        fields.history.extend(admitted(&before, body).into_iter().map(|hub| HistoryGrant { hub, from }));
+        fields.history.extend(find_new_hubs(&before, body).into_iter().map(|hub| HistoryGrant { hub, from }));
         fields.history.sort_by_key(|grant| grant.hub);
     }
 
@@ -88,12 +92,12 @@ fn encode(
 }
 
 /// The hubs that `body` lists for the first time.
-fn admitted(before: &VerifiedRoster, body: &RosterBody) -> Vec<HubId> {
+fn find_new_hubs(before: &VerifiedRoster, body: &RosterBody) -> Vec<HubId> {
     body.hubs.iter().map(|hub| hub.id).filter(|id| before.hub(id).is_none()).collect()
 }
 
 /// Parses the value of `--history-from` that names no sharing group.
-fn history_date(values: &[String], now: UnixSeconds) -> Result<Option<UnixSeconds>> {
+fn parse_history_date(values: &[String], now: UnixSeconds) -> Result<Option<UnixSeconds>> {
     let mut dates = values.iter().filter(|text| !text.contains('='));
     let Some(text) = dates.next() else { return Ok(None) };
     if let Some(second) = dates.next() {
@@ -104,15 +108,15 @@ fn history_date(values: &[String], now: UnixSeconds) -> Result<Option<UnixSecond
 }
 
 /// Lists every difference between the fields of two versions. `body` is the newer one.
-pub(super) fn change_lines(old: &RosterExtensions, new: &RosterExtensions, body: &RosterBody) -> Vec<String> {
+pub(super) fn diff_extensions(old: &RosterExtensions, new: &RosterExtensions, body: &RosterBody) -> Vec<String> {
     let mut lines = Vec::new();
     if old.renewal != new.renewal {
-        lines.push(format!("~ certificate renewal: {} -> {}", renewal_text(old), renewal_text(new)));
+        lines.push(format!("~ certificate renewal: {} -> {}", format_renewal(old), format_renewal(new)));
     }
 
     // A handover and a group's history belong to one version, so they are always new.
     if let Some(handover) = &new.root {
-        lines.extend(root::review::change_lines(handover, body.issued));
+        lines.extend(root::review::describe_root_change(handover, body.issued));
     }
     for id in &new.history_groups {
         lines.push(format!(
@@ -123,7 +127,7 @@ pub(super) fn change_lines(old: &RosterExtensions, new: &RosterExtensions, body:
     // First what only the old version has, then what only the new one has.
     for (sign, fields, other) in [('-', old, new), ('+', new, old)] {
         for grant in fields.history.iter().filter(|grant| !other.history.contains(grant)) {
-            lines.push(format!("{sign} history for {}", grant_text(grant, body)));
+            lines.push(format!("{sign} history for {}", format_grant(grant, body)));
         }
         for (key, value) in fields.unknown.iter().filter(|(key, value)| other.unknown.get(*key) != Some(*value)) {
             let digest = short_hex(&Sha256::digest(value));
@@ -136,12 +140,12 @@ pub(super) fn change_lines(old: &RosterExtensions, new: &RosterExtensions, body:
 /// The lines of `roster show`.
 pub(super) fn describe(roster: &VerifiedRoster) -> Vec<String> {
     let fields = roster.extensions();
-    let mut lines = vec![format!("  renewal        {}", renewal_text(fields))];
-    lines.extend(fields.history.iter().map(|grant| format!("  history        {}", grant_text(grant, roster.body()))));
+    let mut lines = vec![format!("  renewal        {}", format_renewal(fields))];
+    lines.extend(fields.history.iter().map(|grant| format!("  history        {}", format_grant(grant, roster.body()))));
     lines
 }
 
-fn renewal_text(fields: &RosterExtensions) -> String {
+fn format_renewal(fields: &RosterExtensions) -> String {
     match &fields.renewal {
         None => "not set".to_owned(),
         Some(CertificateRenewal::Manual) => "manual".to_owned(),
@@ -149,8 +153,8 @@ fn renewal_text(fields: &RosterExtensions) -> String {
     }
 }
 
-fn grant_text(grant: &HistoryGrant, body: &RosterBody) -> String {
+fn format_grant(grant: &HistoryGrant, body: &RosterBody) -> String {
     let hub = body.hubs.iter().find(|hub| hub.id == grant.hub);
     let name = hub.map_or_else(|| grant.hub.to_string(), |hub| format!("{} {}", hub.country, hub.domain));
-    format!("{name}: CLEAR and GREEN objects released since {}", clock::words(grant.from))
+    format!("{name}: CLEAR and GREEN objects released since {}", clock::format_time(grant.from))
 }

@@ -42,7 +42,7 @@ pub(super) struct GroupDescription {
 
 /// Decrypts every changed group of the proposal. Fails if this officer stays in office but cannot decrypt one: the
 /// proposal's author has locked them out.
-pub(super) fn open_changed(
+pub(super) fn decrypt_changed_groups(
     prev: &VerifiedRoster,
     body: &RosterBody,
     role: &str,
@@ -60,7 +60,7 @@ pub(super) fn open_changed(
                 .ok_or_else(|| PkiError::NotAnOfficer { role: role.to_owned() })?;
             document.check_members(body).map_err(GroupError::from)?;
             let before = describe_previous(prev, entry, &recipient, pair);
-            GroupChangeContent::Open { now: GroupDescription::of(body, &document), before }
+            GroupChangeContent::Open { now: GroupDescription::from_document(body, &document), before }
         } else {
             GroupChangeContent::Closed
         };
@@ -84,12 +84,12 @@ fn describe_previous(
 ) -> Option<GroupDescription> {
     let old_entry = prev.group(&entry.id)?;
     let document = open_group_document(prev.body(), &prev.consortium(), old_entry, recipient, pair).ok()??;
-    Some(GroupDescription::of(prev.body(), &document))
+    Some(GroupDescription::from_document(prev.body(), &document))
 }
 
 impl GroupChangeReview {
     /// Describes the change to this sharing group for the officer who is about to sign it.
-    pub(super) fn lines(&self) -> Vec<String> {
+    pub(super) fn format_lines(&self) -> Vec<String> {
         let id = &self.entry.id;
         let version = self.entry.version;
 
@@ -134,7 +134,7 @@ impl GroupChangeReview {
 }
 
 impl GroupDescription {
-    pub(super) fn of(body: &RosterBody, document: &GroupDocument) -> Self {
+    pub(super) fn from_document(body: &RosterBody, document: &GroupDocument) -> Self {
         let name = |id: &HubId| match body.hubs.iter().find(|hub| hub.id == *id) {
             Some(hub) => format!("{} {}", hub.country, hub.domain),
             None => format!("unknown hub {id}"),
@@ -142,7 +142,7 @@ impl GroupDescription {
         Self {
             name: document.name.clone(),
             members: document.members.iter().map(name).collect(),
-            history_from: clock::words(document.history_from),
+            history_from: clock::format_time(document.history_from),
             custody: match document.demand {
                 None => "on tokens or in software",
                 Some(CustodyRequirement::OnToken) => "on tokens only",

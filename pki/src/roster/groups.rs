@@ -22,17 +22,17 @@ use crate::{clock, encryption_key, membership, officer, rollback};
 type GroupDocuments = BTreeMap<GroupId, GroupDocument>;
 
 /// Decrypts the sharing groups of the roster in force with an officer's key, and lists them as text and as JSON.
-pub(super) fn show(arguments: &GroupsArguments) -> Result<CommandReport> {
+pub(super) fn show_groups(arguments: &GroupsArguments) -> Result<CommandReport> {
     let chain = membership::load(&arguments.chain)?;
     let roster = chain.effective();
     let holder = Keyholder::open(&arguments.officer)?;
-    rollback::check(&holder, &chain)?;
-    let documents = open_all(&roster, &holder)?;
+    rollback::check_no_rollback(&holder, &chain)?;
+    let documents = decrypt_groups(&roster, &holder)?;
 
     let mut lines = vec![format!("{} sharing groups in version {}", documents.len(), roster.version())];
     let mut groups = Vec::new();
     for document in documents.values() {
-        let group = GroupDescription::of(roster.body(), document);
+        let group = GroupDescription::from_document(roster.body(), document);
         let uuid = ObjectUuid(document.id.0).hyphenated();
         lines.push(format!("  `{}` ({}) version {}", group.name, document.id, document.version));
         lines.push(format!("      UUID: {uuid}"));
@@ -51,7 +51,7 @@ pub(super) fn show(arguments: &GroupsArguments) -> Result<CommandReport> {
 
 /// Applies `changes` to the sharing groups, and encrypts every group again for the hubs and officers of `body`.
 /// Returns the groups whose history is granted: those that gain a member or are given a date.
-pub(super) fn rebuild(
+pub(super) fn rebuild_groups(
     chain: &RosterChain,
     body: &mut RosterBody,
     changes: &GroupChanges,
@@ -61,7 +61,7 @@ pub(super) fn rebuild(
     let old_documents = if changes.dissolve_unread || previous.body().groups.is_empty() {
         GroupDocuments::new()
     } else {
-        open_all(&previous, officer.ok_or(PkiError::Needs("--officer, to open the sharing groups,"))?)?
+        decrypt_groups(&previous, officer.ok_or(PkiError::Needs("--officer, to open the sharing groups,"))?)?
     };
 
     let mut documents = old_documents.clone();
@@ -81,14 +81,14 @@ pub(super) fn rebuild(
     }
 
     for name in &changes.refuse_software_keys {
-        find(&mut documents, name)?.demand = Some(CustodyRequirement::OnToken);
+        find_group(&mut documents, name)?.demand = Some(CustodyRequirement::OnToken);
     }
     for name in &changes.accept_software_keys {
-        find(&mut documents, name)?.demand = None;
+        find_group(&mut documents, name)?.demand = None;
     }
 
     for document in documents.values_mut() {
-        number(chain, old_documents.get(&document.id), document)?;
+        bump_version_if_changed(chain, old_documents.get(&document.id), document)?;
     }
     let consortium = previous.consortium();
     let encrypted = documents.values().map(|document| encrypt_group_document(body, &consortium, document, body.issued));
@@ -104,7 +104,7 @@ fn change_names_and_members(
     documents: &mut GroupDocuments,
 ) -> Result<()> {
     for name in &changes.dissolve {
-        let id = find(documents, name)?.id;
+        let id = find_group(documents, name)?.id;
         documents.remove(&id);
     }
     for text in &changes.rename_group {
@@ -119,7 +119,7 @@ fn change_names_and_members(
     }
 
     // Each new group takes the id requested for it. One that is left over names no new group.
-    let mut requested_ids = adopted_ids(chain, &changes.group_uuid)?;
+    let mut requested_ids = parse_requested_ids(chain, &changes.group_uuid)?;
     for text in &changes.group {
         set_members(body, documents, text, &mut requested_ids)?;
     }
@@ -129,7 +129,7 @@ fn change_names_and_members(
     Ok(())
 }
 
-fn open_all(roster: &VerifiedRoster, holder: &Keyholder) -> Result<GroupDocuments> {
+fn decrypt_groups(roster: &VerifiedRoster, holder: &Keyholder) -> Result<GroupDocuments> {
     officer::check_is_officer(holder, roster)?;
     let pair = encryption_key::open(holder)?;
     let role = holder.role()?.to_owned();
@@ -142,7 +142,7 @@ fn open_all(roster: &VerifiedRoster, holder: &Keyholder) -> Result<GroupDocument
     Ok(documents)
 }
 
-fn find<'a>(documents: &'a mut GroupDocuments, name: &str) -> Result<&'a mut GroupDocument> {
+fn find_group<'a>(documents: &'a mut GroupDocuments, name: &str) -> Result<&'a mut GroupDocument> {
     let found = documents.values_mut().find(|document| document.name == name);
     found.ok_or_else(|| PkiError::UnknownGroup(name.to_owned()))
 }
@@ -152,12 +152,12 @@ fn rename(documents: &mut GroupDocuments, text: &str) -> Result<()> {
     if documents.values().any(|document| document.name == new) {
         return Err(PkiError::GroupExists(new.to_owned()));
     }
-    new.clone_into(&mut find(documents, old)?.name);
+    new.clone_into(&mut find_group(documents, old)?.name);
     Ok(())
 }
 
 /// Reads each `NAME=UUID`. An id is never used twice: content marked for an earlier group would reach the members of the new one.
-fn adopted_ids<'a>(chain: &RosterChain, texts: &'a [String]) -> Result<BTreeMap<&'a str, GroupId>> {
+fn parse_requested_ids<'a>(chain: &RosterChain, texts: &'a [String]) -> Result<BTreeMap<&'a str, GroupId>> {
     let mut adopted = BTreeMap::new();
     for text in texts {
         let (name, uuid) = split_pair(text, "UUID of a group (NAME=UUID)")?;
@@ -189,7 +189,7 @@ fn set_members(
 ) -> Result<()> {
     let (name, hubs) = split_pair(text, "group (NAME=HUB,HUB)")?;
     let members = hubs.split(',').map(|hub| super::hubs::find(body, hub)).collect::<Result<BTreeSet<_>, _>>()?;
-    if let Ok(document) = find(documents, name) {
+    if let Ok(document) = find_group(documents, name) {
         document.members = members;
         return Ok(());
     }
@@ -203,13 +203,17 @@ fn set_members(
 fn set_history(documents: &mut GroupDocuments, text: &str) -> Result<GroupId> {
     let (name, date) = split_pair(text, "beginning of a group's history (NAME=DATE)")?;
     let from = clock::parse_date(date).map_err(|_| PkiError::bad_value("date", date))?;
-    let document = find(documents, name)?;
+    let document = find_group(documents, name)?;
     document.history_from = from;
     Ok(document.id)
 }
 
 /// Gives a group document a new version and salt, unless it is identical in every predecessor roster.
-fn number(chain: &RosterChain, known: Option<&GroupDocument>, document: &mut GroupDocument) -> Result<()> {
+fn bump_version_if_changed(
+    chain: &RosterChain,
+    known: Option<&GroupDocument>,
+    document: &mut GroupDocument,
+) -> Result<()> {
     let newest = chain.newest();
     let entries = newest.iter().filter_map(|roster| roster.group(&document.id));
     if known == Some(document) && entries.clone().all(|entry| entry.commitment == document.commitment()) {

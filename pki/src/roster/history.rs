@@ -7,14 +7,14 @@ use cresset_protocol::membership::{RosterChain, VerifiedRoster};
 use serde_json::{Value, json};
 
 use super::arguments::{DiffArguments, ShowArguments};
-use super::changes::{changes, proposed};
+use super::changes::{list_changes, list_proposed_changes};
 use super::show;
 use crate::error::{PkiError, Result};
 use crate::report::CommandReport;
 use crate::{clock, packet};
 
 pub(super) fn diff(arguments: &DiffArguments) -> Result<CommandReport> {
-    let chain = show::open(&arguments.chain)?;
+    let chain = show::load_chain(&arguments.chain)?;
     if let Some(path) = &arguments.body {
         return diff_unsigned(&chain, &packet::read_body(path)?);
     }
@@ -22,9 +22,9 @@ pub(super) fn diff(arguments: &DiffArguments) -> Result<CommandReport> {
     let from = arguments.from.map_or(RosterVersion(to.0.saturating_sub(1)), RosterVersion);
     let find = |version| chain.version(version).ok_or(PkiError::NoVersion(version));
     let newer = find(to)?;
-    let changes = changes(find(from)?, newer.body(), &newer.signed().body);
+    let changes = list_changes(find(from)?, newer.body(), &newer.signed().body);
     let mut lines = vec![format!("Version {from} to {to}")];
-    lines.extend(words(&changes));
+    lines.extend(format_changes(&changes));
     Ok(CommandReport::new(lines, json!({ "from": from.0, "to": to.0, "changes": changes })))
 }
 
@@ -33,10 +33,10 @@ fn diff_unsigned(chain: &RosterChain, bytes: &[u8]) -> Result<CommandReport> {
     let body = chain.check_unsigned(bytes, clock::now())?;
     let before = chain.effective();
     let digest = roster_digest(bytes);
-    let changes = proposed(chain, &body, bytes);
+    let changes = list_proposed_changes(chain, &body, bytes);
     let mut lines = vec![format!("Version {} to {}, which nobody has signed yet", before.version(), body.version)];
     lines.push(format!("  digest {digest}"));
-    lines.extend(words(&changes));
+    lines.extend(format_changes(&changes));
     let json = json!({
         "from": before.version().0, "to": body.version.0, "digest": digest.to_string(), "changes": changes,
     });
@@ -44,22 +44,22 @@ fn diff_unsigned(chain: &RosterChain, bytes: &[u8]) -> Result<CommandReport> {
 }
 
 /// Lists every roster version with its signers and its changes. Both rosters of a conflict are included.
-pub(super) fn all(arguments: &ShowArguments) -> Result<CommandReport> {
-    let chain = show::open(arguments)?;
+pub(super) fn show_history(arguments: &ShowArguments) -> Result<CommandReport> {
+    let chain = show::load_chain(arguments)?;
     let mut lines = Vec::new();
     let mut versions = Vec::new();
 
     for roster in chain.iter() {
         let previous = chain.before(roster);
         let changes = match previous {
-            Some(previous) => changes(previous, roster.body(), &roster.signed().body),
+            Some(previous) => list_changes(previous, roster.body(), &roster.signed().body),
             None => Vec::new(),
         };
         let has_conflict = chain.iter().filter(|other| other.version() == roster.version()).count() > 1;
-        let agreed_by = agreed_by(&chain, roster);
+        let agreed_by = list_consenting_hubs(&chain, roster);
 
-        let issued = clock::words(roster.body().issued);
-        lines.push(format!("Version {}, issued {issued}, {}", roster.version(), show::signed_by(roster)));
+        let issued = clock::format_time(roster.body().issued);
+        lines.push(format!("Version {}, issued {issued}, {}", roster.version(), show::format_signers(roster)));
         if has_conflict {
             lines.push("  ! one of two conflicting rosters: officers' keys were misused".to_owned());
         }
@@ -67,7 +67,7 @@ pub(super) fn all(arguments: &ShowArguments) -> Result<CommandReport> {
             lines.push(format!("  ! without the old quorum: agreed to by root key, {}", hubs.join(", ")));
         }
         match previous {
-            Some(_) => lines.extend(words(&changes)),
+            Some(_) => lines.extend(format_changes(&changes)),
             None => lines.push("  founded".to_owned()),
         }
 
@@ -81,7 +81,7 @@ pub(super) fn all(arguments: &ShowArguments) -> Result<CommandReport> {
     Ok(CommandReport::new(lines, Value::Array(versions)))
 }
 
-fn words(changes: &[String]) -> Vec<String> {
+fn format_changes(changes: &[String]) -> Vec<String> {
     match changes {
         [] => vec!["  only the dates changed".to_owned()],
         changes => changes.iter().map(|change| format!("  {change}")).collect(),
@@ -89,7 +89,7 @@ fn words(changes: &[String]) -> Vec<String> {
 }
 
 /// The domains of the hubs that consented in place of a lost quorum.
-fn agreed_by(chain: &RosterChain, roster: &VerifiedRoster) -> Option<Vec<String>> {
+fn list_consenting_hubs(chain: &RosterChain, roster: &VerifiedRoster) -> Option<Vec<String>> {
     let rescue = roster.signed().rescue.as_ref()?;
     let newest = chain.current();
     let domain = |consent: &Consent| newest.hub_by_log(&consent.log).map(|hub| hub.domain.clone());

@@ -9,28 +9,28 @@ use crate::error::{PkiError, Result};
 use crate::request::split_pair;
 
 /// Applies `--roles`, `--vetted`, `--endpoints` and `--jurisdiction`. Signing the roster is their only approval.
-pub(super) fn change(body: &mut RosterBody, arguments: &NextArguments) -> Result<()> {
+pub(super) fn apply_changes(body: &mut RosterBody, arguments: &NextArguments) -> Result<()> {
     for text in &arguments.roles {
-        let (hub, names) = split(body, text, "role list (HUB=ROLE,ROLE)")?;
+        let (hub, names) = parse_hub_option(body, text, "role list (HUB=ROLE,ROLE)")?;
         hub.roles = names.split(',').filter(|name| !name.is_empty()).map(str::to_owned).collect();
     }
 
     for text in &arguments.vetted {
         let expected = "vetting (HUB=YYYY-MM-DD)";
-        let (hub, date) = split(body, text, expected)?;
+        let (hub, date) = parse_hub_option(body, text, expected)?;
         hub.vet_again = Some(crate::clock::parse_date(date).map_err(|_| PkiError::bad_value(expected, text))?);
     }
 
     for text in &arguments.endpoints {
         let expected = "list of endpoints (HUB=HOST:PORT[@NETWORK],...)";
-        let (hub, list) = split(body, text, expected)?;
+        let (hub, list) = parse_hub_option(body, text, expected)?;
         let endpoints = list.split(',').filter(|endpoint| !endpoint.is_empty()).map(str::parse::<Endpoint>);
         hub.endpoints = endpoints.collect::<Result<_, _>>().map_err(|_| PkiError::bad_value(expected, text))?;
     }
 
     for text in &arguments.jurisdiction {
         let expected = "jurisdiction (HUB=COUNTRY)";
-        let (hub, country) = split(body, text, expected)?;
+        let (hub, country) = parse_hub_option(body, text, expected)?;
         hub.jurisdiction =
             Country::parse(&country.to_ascii_uppercase()).map_err(|_| PkiError::bad_value(expected, text))?;
     }
@@ -38,7 +38,11 @@ pub(super) fn change(body: &mut RosterBody, arguments: &NextArguments) -> Result
     Ok(())
 }
 
-fn split<'b, 't>(body: &'b mut RosterBody, text: &'t str, what: &'static str) -> Result<(&'b mut HubEntry, &'t str)> {
+fn parse_hub_option<'b, 't>(
+    body: &'b mut RosterBody,
+    text: &'t str,
+    what: &'static str,
+) -> Result<(&'b mut HubEntry, &'t str)> {
     let (hub, value) = split_pair(text, what)?;
     let id = find(body, hub)?;
     let entry = body.hubs.iter_mut().find(|entry| entry.id == id).ok_or_else(|| PkiError::bad_value(what, text))?;

@@ -11,25 +11,25 @@ use cresset_protocol::membership::officer_offer::{OfferBody, OfficerOffer};
 use cresset_protocol::membership::proven_leaf::{PROVEN_LEAF_BYTES_MAX, ProvenLeaf};
 use cresset_protocol::membership::rescue::RootEndorsement;
 
-use super::changes::officer_words;
+use super::changes::describe_officer_keys;
 use crate::certificate::parse;
 use crate::clock;
 use crate::report::InspectResult;
 
-pub(crate) fn offer(_: &Path, bytes: &[u8]) -> InspectResult {
+pub(crate) fn inspect_offer(_: &Path, bytes: &[u8]) -> InspectResult {
     let Ok(parsed) = OfficerOffer::from_bytes(bytes) else { return Ok(None) };
     let Ok(body) = codec::decode::<OfferBody>(&parsed.body, STATEMENT_BYTES_MAX) else { return Ok(None) };
     let OfferBody { consortium, officer, created } = parsed.check(&body.consortium, clock::now(), &Verifier)?;
     let mut lines = vec![
         format!("Offer of `{}` to become an officer, signed with both keys", officer.role),
         format!("  consortium  {consortium}"),
-        format!("  made        {}", clock::words(created)),
+        format!("  made        {}", clock::format_time(created)),
     ];
-    lines.extend(officer_words(&officer).iter().map(|key| format!("  {key}")));
+    lines.extend(describe_officer_keys(&officer).iter().map(|key| format!("  {key}")));
     Ok(Some(("officer-offer", lines)))
 }
 
-pub(crate) fn endorsement(_: &Path, bytes: &[u8]) -> InspectResult {
+pub(crate) fn inspect_endorsement(_: &Path, bytes: &[u8]) -> InspectResult {
     let Ok(parsed) = codec::decode::<RootEndorsement>(bytes, STATEMENT_BYTES_MAX) else { return Ok(None) };
     // A CA's ceremony step has the same outer structure, but no certificate in this field.
     if parse(&parsed.root_certificate).is_err() {
@@ -41,7 +41,7 @@ pub(crate) fn endorsement(_: &Path, bytes: &[u8]) -> InspectResult {
 
 /// Describes a statement from a hub's log: its consent to a roster version, or its departure. `None` for any other
 /// file.
-pub(crate) fn proven_leaf(_: &Path, bytes: &[u8]) -> InspectResult {
+pub(crate) fn inspect_proven_leaf(_: &Path, bytes: &[u8]) -> InspectResult {
     let Ok(parsed) = codec::decode::<ProvenLeaf>(bytes, PROVEN_LEAF_BYTES_MAX) else { return Ok(None) };
     let Ok(proof) = ProofFile::parse(&parsed.proof) else { return Ok(None) };
     let Ok(share) = PublicShare::decode(&proof.leaf, &parsed.log, &parsed.opening.share) else { return Ok(None) };
@@ -62,7 +62,7 @@ pub(crate) fn proven_leaf(_: &Path, bytes: &[u8]) -> InspectResult {
             let lines = vec![
                 "A hub's notice of departure (signatures not checked: that needs the roster)".into(),
                 log_line,
-                format!("  it says     {}", destruction_words(destruction)),
+                format!("  it says     {}", describe_destruction(destruction)),
             ];
             Ok(Some(("departure", lines)))
         }
@@ -71,7 +71,7 @@ pub(crate) fn proven_leaf(_: &Path, bytes: &[u8]) -> InspectResult {
 }
 
 /// Describes what a departed hub declares it did with other hubs' data.
-pub(super) fn destruction_words(destruction: DestructionStatus) -> &'static str {
+pub(super) fn describe_destruction(destruction: DestructionStatus) -> &'static str {
     match destruction {
         DestructionStatus::Complete => "all data from other hubs is destroyed",
         DestructionStatus::SomeKept => "data from other hubs is destroyed, except for some kept on legal grounds",

@@ -23,12 +23,12 @@ mod withdrawal_warnings;
 use std::path::Path;
 
 pub(crate) use arguments::{LIFE_DAYS, RosterCommand};
-pub(crate) use changes::officer_words;
+pub(crate) use changes::describe_officer_keys;
 pub(crate) use display::describe;
 pub(crate) use extensions::encode_next;
-pub(crate) use next::{draft, encrypt_groups};
+pub(crate) use next::{draft_next_version, encrypt_groups};
 pub(crate) use show::to_json;
-pub(crate) use sign::present;
+pub(crate) use sign::review_proposal;
 pub(crate) use suspended::SuspendedHubs;
 
 use crate::error::Result;
@@ -49,8 +49,8 @@ pub(crate) fn run(command: &RosterCommand, exchange: Option<&Path>) -> Result<Co
         RosterCommand::Show(arguments) => show::show(arguments, exchange),
         RosterCommand::Verify(arguments) => show::verify(arguments),
         RosterCommand::Diff(arguments) => history::diff(arguments),
-        RosterCommand::History(arguments) => history::all(arguments),
-        RosterCommand::Groups(arguments) => groups::show(arguments),
+        RosterCommand::History(arguments) => history::show_history(arguments),
+        RosterCommand::Groups(arguments) => groups::show_groups(arguments),
         RosterCommand::Endorse(arguments) => endorse::run(arguments),
     }
 }

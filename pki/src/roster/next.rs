@@ -24,7 +24,7 @@ use serde_json::json;
 
 use super::arguments::{GroupChanges, NextArguments};
 use super::hubs::find;
-use super::inspect::destruction_words;
+use super::inspect::describe_destruction;
 use super::{changes, extensions, groups, hub_settings, officers};
 use crate::applicant::Applicant;
 use crate::clock;
@@ -34,7 +34,7 @@ use crate::report::CommandReport;
 use crate::{files, membership, packet, policy};
 
 /// Drafts the next roster version with unchanged content, valid from now for `days`.
-pub(crate) fn draft(chain: &RosterChain, days: u64) -> RosterBody {
+pub(crate) fn draft_next_version(chain: &RosterChain, days: u64) -> RosterBody {
     let issued = clock::now();
     RosterBody {
         issued,
@@ -45,14 +45,14 @@ pub(crate) fn draft(chain: &RosterChain, days: u64) -> RosterBody {
 
 /// Encrypts the sharing groups, unchanged, for the members of a new body.
 pub(crate) fn encrypt_groups(chain: &RosterChain, body: &mut RosterBody, officer: &Keyholder) -> Result<()> {
-    groups::rebuild(chain, body, &GroupChanges::default(), Some(officer)).map(drop)
+    groups::rebuild_groups(chain, body, &GroupChanges::default(), Some(officer)).map(drop)
 }
 
 /// Drafts the next roster version as the options ask, checks it, and writes it for the officers to sign.
 pub(super) fn run(arguments: &NextArguments) -> Result<CommandReport> {
     let chain = membership::load(&arguments.chain)?;
     let previous = chain.effective();
-    let mut body = draft(&chain, arguments.days);
+    let mut body = draft_next_version(&chain, arguments.days);
     let now = body.issued;
     let notes = apply_options(&chain, &mut body, arguments)?;
 
@@ -62,10 +62,10 @@ pub(super) fn run(arguments: &NextArguments) -> Result<CommandReport> {
         Some(config) if needs_officer => Some(Keyholder::open(config)?),
         _ => None,
     };
-    let history_groups = groups::rebuild(&chain, &mut body, &arguments.groups, officer.as_ref())?;
+    let history_groups = groups::rebuild_groups(&chain, &mut body, &arguments.groups, officer.as_ref())?;
 
     let bytes = extensions::encode_requested(&chain, &body, arguments, history_groups)?;
-    let mut changes = changes::proposed(&chain, &body, &bytes);
+    let mut changes = changes::list_proposed_changes(&chain, &body, &bytes);
     changes.extend(notes);
 
     // A version without changes is useful only to extend the validity, or to resolve a conflict.
@@ -83,7 +83,7 @@ fn apply_options(chain: &RosterChain, body: &mut RosterBody, arguments: &NextArg
     let previous = chain.effective();
 
     // What applicants and hubs have requested.
-    admit(&previous, body, arguments)?;
+    admit_applicants(&previous, body, arguments)?;
     let mut notes = continue_logs(&previous, body, arguments)?;
     notes.extend(record_departures(&previous, body, arguments)?);
     renew_keys(chain, body, arguments)?;
@@ -93,17 +93,17 @@ fn apply_options(chain: &RosterChain, body: &mut RosterBody, arguments: &NextArg
     set_status(body, &arguments.reinstate, HubStatus::Active)?;
     set_status(body, &arguments.remove, HubStatus::Removed)?;
     remove_associates(body, &arguments.remove_associate)?;
-    hub_settings::change(body, arguments)?;
+    hub_settings::apply_changes(body, arguments)?;
 
     // Settings of the whole consortium.
     body.exceptions.extend(arguments.exception.iter().cloned());
     if let Some(text) = &arguments.policy {
-        body.policy = policy::named(text)?;
+        body.policy = policy::resolve_policy_option(text)?;
     }
     if let Some(version) = arguments.wire_version {
         body.versions = VersionRange { min: version, max: version };
     }
-    officers::change(body, &previous.consortium(), &arguments.officers)?;
+    officers::apply_changes(body, &previous.consortium(), &arguments.officers)?;
 
     Ok(notes)
 }
@@ -140,7 +140,7 @@ fn report_proposal(
 }
 
 /// Adds each applicant of `--request` to the roster, if `--approval` holds a quorum of approvals for it.
-fn admit(prev: &VerifiedRoster, body: &mut RosterBody, arguments: &NextArguments) -> Result<()> {
+fn admit_applicants(prev: &VerifiedRoster, body: &mut RosterBody, arguments: &NextArguments) -> Result<()> {
     let decisions = read_decisions(&arguments.approval)?;
     let now = clock::now();
 
@@ -174,7 +174,7 @@ fn read_decisions(paths: &[PathBuf]) -> Result<SuppliedDecisions> {
         match packet::read(path)? {
             Some(packet) => packet_parts.extend(packet.of_kind(PartKind::DECISION).map(<[u8]>::to_vec)),
             None => {
-                let bytes = files::read_as(path, STATEMENT_BYTES_MAX, &[FileKind::Approval])?;
+                let bytes = files::read_expected_kind(path, STATEMENT_BYTES_MAX, &[FileKind::Approval])?;
                 from_files.push(Approval::from_bytes(&bytes)?);
             }
         }
@@ -208,8 +208,11 @@ fn select_decisions(
 fn continue_logs(prev: &VerifiedRoster, body: &mut RosterBody, arguments: &NextArguments) -> Result<Vec<String>> {
     let mut notes = Vec::new();
     for path in &arguments.generation {
-        let request =
-            SuccessionRequest::from_bytes(&files::read_as(path, STATEMENT_BYTES_MAX, &[FileKind::GenerationRequest])?)?;
+        let request = SuccessionRequest::from_bytes(&files::read_expected_kind(
+            path,
+            STATEMENT_BYTES_MAX,
+            &[FileKind::GenerationRequest],
+        )?)?;
         let checked = request.check(prev, body.issued, &Verifier)?;
         let hub = checked.manifest().hub;
 
@@ -238,7 +241,7 @@ fn record_departures(prev: &VerifiedRoster, body: &mut RosterBody, arguments: &N
         let end = key_period_end(body.issued, checkpoint_time(&departure)?)?;
         for hub in body.hubs.iter_mut().filter(|hub| hub.id == checked.hub) {
             checked.apply(hub, end);
-            notes.push(format!("! {} has left and says: {}", hub.domain, destruction_words(checked.destruction)));
+            notes.push(format!("! {} has left and says: {}", hub.domain, describe_destruction(checked.destruction)));
         }
     }
     Ok(notes)
@@ -253,7 +256,10 @@ fn checkpoint_time(departure: &Departure) -> Result<UnixSeconds, ProvenLeafError
 /// make the log invalid for good.
 fn key_period_end(issued: UnixSeconds, last_signed: UnixSeconds) -> Result<UnixSeconds> {
     if last_signed.0.saturating_sub(issued.0) > CLOCK_SKEW_SECONDS_MAX {
-        return Err(PkiError::LogEndsInFuture { ended: clock::words(last_signed), now: clock::words(issued) });
+        return Err(PkiError::LogEndsInFuture {
+            ended: clock::format_time(last_signed),
+            now: clock::format_time(issued),
+        });
     }
     Ok(issued.max(UnixSeconds(last_signed.0.saturating_add(1))))
 }
@@ -266,8 +272,11 @@ fn renew_keys(chain: &RosterChain, body: &mut RosterBody, arguments: &NextArgume
     let changeover = UnixSeconds(body.issued.0.saturating_add(ahead.ok_or_else(bad)?));
 
     for path in &arguments.renewal {
-        let request =
-            RenewalRequest::from_bytes(&files::read_as(path, ENROLMENT_BYTES_MAX, &[FileKind::RenewalRequest])?)?;
+        let request = RenewalRequest::from_bytes(&files::read_expected_kind(
+            path,
+            ENROLMENT_BYTES_MAX,
+            &[FileKind::RenewalRequest],
+        )?)?;
         let checked = request.check(&prev, body.issued, &Verifier)?;
         if checked.ends_newer_key(chain) {
             return Err(RenewalError::Overtaken.into());

@@ -13,14 +13,14 @@ use crate::error::{PkiError, Result};
 use crate::{clock, files};
 
 /// Removes, replaces and adds officers. Like any change, this needs the previous version's quorum.
-pub(super) fn change(body: &mut RosterBody, consortium: &ConsortiumId, changes: &OfficerChanges) -> Result<()> {
+pub(super) fn apply_changes(body: &mut RosterBody, consortium: &ConsortiumId, changes: &OfficerChanges) -> Result<()> {
     for role in &changes.remove_officer {
         let index = body.officers.iter().position(|officer| officer.role == *role);
         body.officers.remove(index.ok_or_else(|| PkiError::NoSeat(role.clone()))?);
     }
 
     for path in &changes.replace_officer {
-        let offered = read(path, consortium)?;
+        let offered = read_offer(path, consortium)?;
         let Some(officer) = body.officers.iter_mut().find(|officer| officer.role == offered.role) else {
             return Err(PkiError::NoSeat(offered.role));
         };
@@ -28,7 +28,7 @@ pub(super) fn change(body: &mut RosterBody, consortium: &ConsortiumId, changes: 
     }
 
     for path in &changes.add_officer {
-        let offered = read(path, consortium)?;
+        let offered = read_offer(path, consortium)?;
         if body.officers.iter().any(|officer| officer.role == offered.role) {
             return Err(PkiError::Seated(offered.role));
         }
@@ -40,7 +40,7 @@ pub(super) fn change(body: &mut RosterBody, consortium: &ConsortiumId, changes: 
     Ok(())
 }
 
-fn read(path: &Path, consortium: &ConsortiumId) -> Result<Officer> {
+fn read_offer(path: &Path, consortium: &ConsortiumId) -> Result<Officer> {
     let offer = OfficerOffer::from_bytes(&files::read(path, STATEMENT_BYTES_MAX)?)?;
     Ok(offer.check(consortium, clock::now(), &Verifier)?.officer)
 }

@@ -21,21 +21,21 @@ use crate::{files, membership};
 /// Encodes the next version after applying `changes` to the partners.
 pub(super) fn encode_changed(chain: &RosterChain, body: &RosterBody, changes: &PartnerChanges) -> Result<Vec<u8>> {
     // Undo changes by conflicting rosters. `of_chain` would drop each disputed partner, and so stop its withdrawals.
-    let mut partners = Partners::of_roster(&chain.effective()).unwrap_or_default().all().to_vec();
+    let mut partners = Partners::from_roster(&chain.effective()).unwrap_or_default().all().to_vec();
     for name in &changes.remove_partner {
         let at = partners.iter().position(|partner| partner.name == *name);
         partners.remove(at.ok_or_else(|| PartnersError::Unknown(name.clone()))?);
     }
-    for name in changes.names()? {
+    for name in changes.partner_names()? {
         let before = partners.iter().position(|partner| partner.name == name).map(|at| partners.remove(at));
-        partners.push(changed(name, before.as_ref(), body, changes)?);
+        partners.push(build_partner(name, before.as_ref(), body, changes)?);
     }
     Ok(Partners::new(partners)?.append_to(&codec::encode(body))?)
 }
 
 impl PartnerChanges {
     /// The partners that are added or changed.
-    fn names(&self) -> Result<Vec<&str>> {
+    fn partner_names(&self) -> Result<Vec<&str>> {
         let options =
             [&self.partner, &self.partner_hub, &self.partner_sender, &self.agreement, &self.ceiling, &self.until];
         let mut names = Vec::new();
@@ -49,13 +49,18 @@ impl PartnerChanges {
 }
 
 /// Applies the options to one partner. A new partner needs all required options; an existing one keeps omitted values.
-fn changed(name: &str, existing: Option<&Partner>, body: &RosterBody, changes: &PartnerChanges) -> Result<Partner> {
-    let mut consortium = term(name, &changes.partner, membership::parse_id)?;
-    let mut our_end = term(name, &changes.partner_hub, |text| hub_and_link(body, text))?;
-    let mut agreement = term(name, &changes.agreement, |path| files::digest(Path::new(path)))?;
-    let mut ceiling = term(name, &changes.ceiling, parse_ceiling)?;
-    let mut until = term(name, &changes.until, parse_last_day)?;
-    let mut sender = term(name, &changes.partner_sender, parse_sender)?;
+fn build_partner(
+    name: &str,
+    existing: Option<&Partner>,
+    body: &RosterBody,
+    changes: &PartnerChanges,
+) -> Result<Partner> {
+    let mut consortium = parse_partner_option(name, &changes.partner, membership::parse_id)?;
+    let mut our_end = parse_partner_option(name, &changes.partner_hub, |text| resolve_hub_and_link(body, text))?;
+    let mut agreement = parse_partner_option(name, &changes.agreement, |path| files::hash_evidence(Path::new(path)))?;
+    let mut ceiling = parse_partner_option(name, &changes.ceiling, parse_ceiling)?;
+    let mut until = parse_partner_option(name, &changes.until, parse_last_day)?;
+    let mut sender = parse_partner_option(name, &changes.partner_sender, parse_sender)?;
     let is_moved = consortium.is_some() || our_end.is_some();
 
     if let Some(existing) = existing {
@@ -90,7 +95,7 @@ fn changed(name: &str, existing: Option<&Partner>, body: &RosterBody, changes: &
 }
 
 /// Parses this partner's value from a repeated `NAME=VALUE` option.
-fn term<T>(name: &str, option: &[String], parse: impl FnOnce(&str) -> Result<T>) -> Result<Option<T>> {
+fn parse_partner_option<T>(name: &str, option: &[String], parse: impl FnOnce(&str) -> Result<T>) -> Result<Option<T>> {
     let mut values = option.iter().filter_map(|text| text.strip_prefix(name)?.strip_prefix('='));
     match (values.next(), values.next()) {
         (_, Some(second)) => Err(PkiError::bad_value("second value for one partner", second)),
@@ -99,9 +104,9 @@ fn term<T>(name: &str, option: &[String], parse: impl FnOnce(&str) -> Result<T>)
 }
 
 /// Finds our hub, and derives the link type from its roles.
-fn hub_and_link(body: &RosterBody, text: &str) -> Result<(HubId, PartnerLinkKind)> {
+fn resolve_hub_and_link(body: &RosterBody, text: &str) -> Result<(HubId, PartnerLinkKind)> {
     let id = find(body, text)?;
-    Ok((id, body.hubs.iter().find(|hub| hub.id == id).map_or(PartnerLinkKind::AirGap, PartnerLinkKind::of)))
+    Ok((id, body.hubs.iter().find(|hub| hub.id == id).map_or(PartnerLinkKind::AirGap, PartnerLinkKind::for_hub)))
 }
 
 fn parse_ceiling(text: &str) -> Result<Tlp> {
@@ -121,13 +126,13 @@ fn parse_sender(text: &str) -> Result<Option<HubId>> {
 }
 
 /// Formats the last second at which objects are transferred.
-pub(super) fn last_moment(partner: &Partner) -> String {
-    clock::words(UnixSeconds(partner.until.0.saturating_sub(1)))
+pub(super) fn format_end_time(partner: &Partner) -> String {
+    clock::format_time(UnixSeconds(partner.until.0.saturating_sub(1)))
 }
 
 /// Describes a roster's partners, with warnings about unusable ones.
 pub(super) fn describe(roster: &VerifiedRoster, now: UnixSeconds) -> Vec<String> {
-    let partners = match Partners::of_roster(roster) {
+    let partners = match Partners::from_roster(roster) {
         Ok(partners) => partners,
         Err(error) => return vec![format!("  warning: there are no partners: {error}")],
     };
@@ -136,8 +141,10 @@ pub(super) fn describe(roster: &VerifiedRoster, now: UnixSeconds) -> Vec<String>
     for partner in partners.all() {
         let Partner { name, consortium, hub, link, ceiling, .. } = partner;
         let hub = roster.hub(hub).map_or_else(|| hub.to_string(), |hub| hub.domain.clone());
-        lines
-            .push(format!("  partner        {name}: {link} at {hub}, up to {ceiling}, until {}", last_moment(partner)));
+        lines.push(format!(
+            "  partner        {name}: {link} at {hub}, up to {ceiling}, until {}",
+            format_end_time(partner)
+        ));
         lines.push(format!("       consortium {consortium}"));
         lines.push(format!("       agreement  {}", HEXLOWER.encode(&partner.agreement)));
         lines.extend(partner.sender.map(|sender| format!("       sender     {sender}")));
@@ -153,10 +160,10 @@ pub(super) fn to_json(roster: &VerifiedRoster) -> Vec<Value> {
     let partner = |partner: &Partner| {
         json!({
             "name": partner.name, "consortium": partner.consortium.to_string(), "hub": partner.hub.to_string(),
-            "link": partner.link.word(), "agreement_sha256": HEXLOWER.encode(&partner.agreement),
+            "link": partner.link.as_str(), "agreement_sha256": HEXLOWER.encode(&partner.agreement),
             "ceiling": partner.ceiling.label(), "until": partner.until.0,
             "sender": partner.sender.map(|sender| sender.to_string()),
         })
     };
-    Partners::of_roster(roster).unwrap_or_default().all().iter().map(partner).collect()
+    Partners::from_roster(roster).unwrap_or_default().all().iter().map(partner).collect()
 }

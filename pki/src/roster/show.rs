@@ -16,7 +16,7 @@ use crate::report::CommandReport;
 use crate::{clock, files, membership};
 
 pub(super) fn show(arguments: &MembersArguments, exchange: Option<&Path>) -> Result<CommandReport> {
-    let chain = open(&arguments.chain)?;
+    let chain = load_chain(&arguments.chain)?;
     let folders: Vec<_> = [files::parent(&arguments.chain.roster)].into_iter().chain(exchange).collect();
     let suspended = SuspendedHubs::find(&chain, &arguments.suspension, &folders)?;
     let mut lines = display::describe(&chain, &suspended, clock::now());
@@ -27,10 +27,10 @@ pub(super) fn show(arguments: &MembersArguments, exchange: Option<&Path>) -> Res
 }
 
 /// Verifies a chain, against the consortium id if one was given.
-pub(super) fn open(arguments: &ShowArguments) -> Result<RosterChain> {
+pub(super) fn load_chain(arguments: &ShowArguments) -> Result<RosterChain> {
     match &arguments.consortium {
         Some(id) => membership::verify(&arguments.roster, &membership::parse_id(id)?),
-        None => membership::verify_in_itself(&arguments.roster),
+        None => membership::verify_self_consistency(&arguments.roster),
     }
 }
 
@@ -38,7 +38,7 @@ pub(super) fn signers(roster: &VerifiedRoster) -> Vec<&str> {
     roster.signed().signatures.iter().map(|signature| signature.role.as_str()).collect()
 }
 
-pub(super) fn signed_by(roster: &VerifiedRoster) -> String {
+pub(super) fn format_signers(roster: &VerifiedRoster) -> String {
     format!("signed by {}", signers(roster).join(", "))
 }
 
@@ -46,10 +46,10 @@ pub(super) fn verify(arguments: &VerifyArguments) -> Result<CommandReport> {
     let chain = membership::verify(&arguments.roster, &membership::parse_id(&arguments.consortium)?)?;
     let mut lines = Vec::new();
     for roster in chain.iter() {
-        lines.push(format!("ok  version {:>4}  {}  {}", roster.version(), roster.digest(), signed_by(roster)));
+        lines.push(format!("ok  version {:>4}  {}  {}", roster.version(), roster.digest(), format_signers(roster)));
     }
     let current = chain.current();
-    let word = display::validity_word(current.validity(clock::now()));
+    let word = display::validity_label(current.validity(clock::now()));
     lines.push(format!("The chain verifies; version {} is {word}.", current.version()));
     Ok(CommandReport::new(lines, to_json(&chain, &SuspendedHubs::default(), clock::now())))
 }
@@ -71,7 +71,7 @@ pub(crate) fn to_json(chain: &RosterChain, suspended: &SuspendedHubs, now: UnixS
         "digest": roster.digest().to_string(),
         "issued": body.issued.0,
         "expires": body.expires.0,
-        "validity": display::validity_word(roster.validity(now)),
+        "validity": display::validity_label(roster.validity(now)),
         "quorum": body.quorum,
         "wire_version": body.versions.min,
         "officers": officers,
@@ -88,9 +88,9 @@ fn hub_to_json(hub: &HubEntry, roster: &VerifiedRoster, suspended: &SuspendedHub
     json!({
         "id": hub.id.to_string(), "country": hub.country.to_string(), "domain": hub.domain,
         "status": suspended.status(hub).word(), "log": hub.current_log().map(|log| log.id.to_string()),
-        "pq": crate::request::custody(hub.pq), "roles": hub.roles,
+        "pq": crate::request::custody_name(hub.pq), "roles": hub.roles,
         "history_from": roster.extensions().history_from(&hub.id).map(|from| from.0),
-        "suspended_until": suspended.of(hub).map(|body| body.until.0), "vet_again": hub.vet_again.map(|due| due.0),
+        "suspended_until": suspended.find_suspension(hub).map(|body| body.until.0), "vet_again": hub.vet_again.map(|due| due.0),
     })
 }
 

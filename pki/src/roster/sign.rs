@@ -25,7 +25,7 @@ pub(crate) struct ReviewedProposal {
 }
 
 /// Checks a body and the officer's right to sign it, and shows on stderr everything that it changes.
-pub(crate) fn present(
+pub(crate) fn review_proposal(
     chain: &RosterChain,
     holder: &Keyholder,
     bytes: &[u8],
@@ -33,7 +33,7 @@ pub(crate) fn present(
 ) -> Result<ReviewedProposal> {
     // While a roster conflict is unresolved, the officers of the preceding version decide.
     let prev = chain.effective();
-    rollback::check(holder, chain)?;
+    rollback::check_no_rollback(holder, chain)?;
     let body = chain.check_unsigned(bytes, clock::now())?;
     crate::root::review::check_proposal(chain, &body, bytes)?;
     let digest = roster_digest(bytes);
@@ -42,16 +42,16 @@ pub(crate) fn present(
     let signers = if is_rescue { &body.officers } else { &prev.body().officers };
     officer::check_is_among_officers(holder, signers)?;
 
-    let changes = changes::proposed(chain, &body, bytes);
-    let groups = opened_groups(holder, &prev, &body)?;
-    show(&body, digest, &changes);
-    for line in groups.iter().flat_map(GroupChangeReview::lines) {
+    let changes = changes::list_proposed_changes(chain, &body, bytes);
+    let groups = review_groups(holder, &prev, &body)?;
+    print_proposal(&body, digest, &changes);
+    for line in groups.iter().flat_map(GroupChangeReview::format_lines) {
         eprintln!("  {line}");
     }
     if let Some((hub, from)) = passed_changeover(prev.body(), &body, clock::now()) {
         eprintln!(
             "  warning: the log keys of hub {hub} change at {}, which has passed; its checkpoints are invalid until it receives this version",
-            clock::words(from)
+            clock::format_time(from)
         );
     }
 
@@ -63,8 +63,9 @@ pub(super) fn run(arguments: &SignArguments) -> Result<CommandReport> {
     let chain = membership::load(&arguments.chain)?;
     let holder = Keyholder::open(&arguments.officer)?;
     let bytes = packet::read_body(&arguments.body)?;
-    let ReviewedProposal { body, digest, changes, groups } = present(&chain, &holder, &bytes, arguments.rescue)?;
-    consent::ask("Sign this version?", arguments.yes)?;
+    let ReviewedProposal { body, digest, changes, groups } =
+        review_proposal(&chain, &holder, &bytes, arguments.rescue)?;
+    consent::require_confirmation("Sign this version?", arguments.yes)?;
 
     let signature = match officer::sign_roster(&holder, &chain.effective().consortium(), body.version, digest) {
         Ok(signature) => signature,
@@ -91,16 +92,16 @@ pub(super) fn run(arguments: &SignArguments) -> Result<CommandReport> {
 }
 
 /// Shows on stderr what is about to be signed.
-pub(super) fn show(body: &RosterBody, digest: RosterDigest, changes: &[String]) {
+pub(super) fn print_proposal(body: &RosterBody, digest: RosterDigest, changes: &[String]) {
     eprintln!("Version {} of `{}`, digest {digest}", body.version, body.name);
-    eprintln!("  issued {}, expires {}", clock::words(body.issued), clock::words(body.expires));
+    eprintln!("  issued {}, expires {}", clock::format_time(body.issued), clock::format_time(body.expires));
     changes.iter().for_each(|change| eprintln!("  {change}"));
 }
 
 /// Decrypts the changed groups. Unwraps the encryption key only if a group has changed.
-fn opened_groups(holder: &Keyholder, prev: &VerifiedRoster, body: &RosterBody) -> Result<Vec<GroupChangeReview>> {
+fn review_groups(holder: &Keyholder, prev: &VerifiedRoster, body: &RosterBody) -> Result<Vec<GroupChangeReview>> {
     if body.groups == prev.body().groups {
         return Ok(Vec::new());
     }
-    group_review::open_changed(prev, body, holder.role()?, &encryption_key::open(holder)?)
+    group_review::decrypt_changed_groups(prev, body, holder.role()?, &encryption_key::open(holder)?)
 }

@@ -26,7 +26,7 @@ impl SuspendedHubs {
     pub(crate) fn find(chain: &RosterChain, named: &[PathBuf], folders: &[&Path]) -> Result<Self> {
         let now = clock::now();
         let read = |path: &PathBuf| -> Result<_> {
-            let bytes = files::read_as(path, STATEMENT_BYTES_MAX, &[FileKind::Suspension])?;
+            let bytes = files::read_expected_kind(path, STATEMENT_BYTES_MAX, &[FileKind::Suspension])?;
             Ok(SignedSuspension::from_bytes(&bytes)?.verify(chain, now, &Verifier)?)
         };
 
@@ -34,7 +34,9 @@ impl SuspendedHubs {
         for folder in folders {
             match files::list(folder, STATEMENT_BYTES_MAX) {
                 Ok(paths) => verified.extend(paths.iter().filter_map(|path| read(path).ok())),
-                Err(error) => eprintln!("warning: cannot look for suspensions in {}: {error}", files::shown(folder)),
+                Err(error) => {
+                    eprintln!("warning: cannot look for suspensions in {}: {error}", files::quote_path(folder))
+                }
             }
         }
 
@@ -47,7 +49,7 @@ impl SuspendedHubs {
     }
 
     /// An officer's suspension of a hub that would otherwise be active.
-    pub(super) fn of(&self, hub: &HubEntry) -> Option<&SuspensionBody> {
+    pub(super) fn find_suspension(&self, hub: &HubEntry) -> Option<&SuspensionBody> {
         if hub.status != HubStatus::Active {
             return None;
         }

@@ -8,9 +8,9 @@ use cresset_protocol::membership::RosterChain;
 use cresset_protocol::membership::roster::RosterBody;
 
 /// A warning if the change affects the withdrawal of objects already imported from `known`.
-pub(super) fn warning(known: &Partner, new: &Partners, body: &RosterBody) -> Option<String> {
+pub(super) fn withdrawal_warning(known: &Partner, new: &Partners, body: &RosterBody) -> Option<String> {
     let name = &known.name;
-    let Some(partner) = new.of_consortium(&known.consortium) else {
+    let Some(partner) = new.find_by_consortium(&known.consortium) else {
         return Some(format!(
             "! withdrawals stop: `{name}` cannot withdraw what was imported from it; `--until` stops only objects"
         ));
@@ -20,10 +20,10 @@ pub(super) fn warning(known: &Partner, new: &Partners, body: &RosterBody) -> Opt
     }
     Some(match can_process_withdrawals(known.hub, partner, body) {
         true => {
-            let old = domain(known.hub, body);
+            let old = find_hub_domain(known.hub, body);
             format!("! only {old} can withdraw what it imported from `{name}`: keep it, its role and its transfers")
         }
-        false => ends_at(known.hub, name, body),
+        false => format_stop_warning(known.hub, name, body),
     })
 }
 
@@ -31,16 +31,16 @@ pub(super) fn warning(known: &Partner, new: &Partners, body: &RosterBody) -> Opt
 pub(super) fn warnings_about_replaced_hubs(chain: &RosterChain, new: &Partners, body: &RosterBody) -> BTreeSet<String> {
     let before = chain.effective();
     let mut lines = BTreeSet::new();
-    let current = Partners::of_roster(&before).unwrap_or_default();
-    for earlier in chain.iter().filter_map(|roster| Partners::of_roster(roster).ok()) {
+    let current = Partners::from_roster(&before).unwrap_or_default();
+    for earlier in chain.iter().filter_map(|roster| Partners::from_roster(roster).ok()) {
         for Partner { consortium, hub, .. } in earlier.all() {
-            let Some(old_partner) = current.of_consortium(consortium) else { continue };
-            let Some(new_partner) = new.of_consortium(consortium) else { continue };
+            let Some(old_partner) = current.find_by_consortium(consortium) else { continue };
+            let Some(new_partner) = new.find_by_consortium(consortium) else { continue };
             if old_partner.hub != *hub
                 && can_process_withdrawals(*hub, old_partner, before.body())
                 && !can_process_withdrawals(*hub, new_partner, body)
             {
-                lines.insert(ends_at(*hub, &new_partner.name, body));
+                lines.insert(format_stop_warning(*hub, &new_partner.name, body));
             }
         }
     }
@@ -51,11 +51,11 @@ fn can_process_withdrawals(hub: HubId, partner: &Partner, body: &RosterBody) -> 
     Partner { hub, ..partner.clone() }.check(body).is_ok()
 }
 
-fn ends_at(hub: HubId, partner: &str, body: &RosterBody) -> String {
-    let old = domain(hub, body);
+fn format_stop_warning(hub: HubId, partner: &str, body: &RosterBody) -> String {
+    let old = find_hub_domain(hub, body);
     format!("! withdrawals stop for what {old} imported from `{partner}`: that hub must stay active, with its role")
 }
 
-fn domain(hub: HubId, body: &RosterBody) -> &str {
+fn find_hub_domain(hub: HubId, body: &RosterBody) -> &str {
     body.hubs.iter().find(|entry| entry.id == hub).map_or("its old hub", |entry| entry.domain.as_str())
 }

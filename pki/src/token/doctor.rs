@@ -47,11 +47,11 @@ pub(super) fn run(arguments: &TokenDoctorArguments) -> Result<CommandReport> {
     }
 
     let has_logged_in = checks.iter().any(|check| check.check == "login" && check.verdict == TokenCheckStatus::Ok);
-    let verdict = TokenSuitability::of(&checks, has_logged_in);
-    let settings = settings(&arguments.module, diagnostics.token(), arguments.profile.as_deref(), &checks);
+    let verdict = TokenSuitability::from_checks(&checks, has_logged_in);
+    let settings = format_settings(&arguments.module, diagnostics.token(), arguments.profile.as_deref(), &checks);
 
-    let mut lines: Vec<String> = checks.iter().flat_map(words).collect();
-    lines.extend([String::new(), verdict.words().to_owned()]);
+    let mut lines: Vec<String> = checks.iter().flat_map(format_check).collect();
+    lines.extend([String::new(), verdict.description().to_owned()]);
     if verdict != TokenSuitability::Unfit {
         lines.extend(["For `[keys]` of a hub or `[keystore]` of an officer:".to_owned(), String::new()]);
         lines.extend(settings.lines().map(|line| format!("    {line}")));
@@ -59,7 +59,7 @@ pub(super) fn run(arguments: &TokenDoctorArguments) -> Result<CommandReport> {
 
     let json = json!({ "checks": checks, "suitability": verdict.name(), "settings": settings });
     let report = CommandReport::new(lines, json);
-    Ok(if verdict == TokenSuitability::Unfit { report.of_unfit_token() } else { report })
+    Ok(if verdict == TokenSuitability::Unfit { report.with_token_exit_code() } else { report })
 }
 
 cresset_protocol::states! {
@@ -75,7 +75,7 @@ cresset_protocol::states! {
 }
 
 impl TokenSuitability {
-    fn of(checks: &[TokenCheck], has_logged_in: bool) -> Self {
+    fn from_checks(checks: &[TokenCheck], has_logged_in: bool) -> Self {
         if checks.iter().any(|check| check.verdict == TokenCheckStatus::Fail) {
             Self::Unfit
         } else if !has_logged_in {
@@ -87,7 +87,7 @@ impl TokenSuitability {
         }
     }
 
-    fn words(self) -> &'static str {
+    fn description(self) -> &'static str {
         match self {
             Self::Full => "This token works with Cresset and holds every signing key, ML-DSA among them.",
             Self::WithSoftwareKeys => {
@@ -104,7 +104,7 @@ fn needs_software_keys(checks: &[TokenCheck]) -> bool {
     checks.iter().any(|check| check.check == "ml-dsa" && check.verdict != TokenCheckStatus::Ok)
 }
 
-fn words(check: &TokenCheck) -> Vec<String> {
+fn format_check(check: &TokenCheck) -> Vec<String> {
     let verdict = match check.verdict {
         TokenCheckStatus::Ok => "ok",
         TokenCheckStatus::Warn => "warn",
@@ -114,7 +114,7 @@ fn words(check: &TokenCheck) -> Vec<String> {
     std::iter::once(found).chain(check.remedy.map(|remedy| format!("{:<20}-> {remedy}", ""))).collect()
 }
 
-fn settings(module: &Path, token: &TokenSelector, profile: Option<&str>, checks: &[TokenCheck]) -> String {
+fn format_settings(module: &Path, token: &TokenSelector, profile: Option<&str>, checks: &[TokenCheck]) -> String {
     let token = match token {
         TokenSelector::Label(label) => format!("label = {label:?}"),
         TokenSelector::Slot(slot) => format!("slot = {slot}"),

@@ -8,7 +8,7 @@ use cresset_token::{Pin, PinSource};
 use crate::error::{PkiError, Result};
 
 /// A typed PIN is asked for twice: a typing error would lock its owner out.
-pub(super) fn new_pin(file: Option<&Path>, whose: &str) -> Result<Pin> {
+pub(super) fn read_new_pin(file: Option<&Path>, whose: &str) -> Result<Pin> {
     let pin = read_pin(file, whose)?;
     if file.is_none() && !pin.is_same_as(&read_pin(None, &format!("{whose}, again"))?) {
         return Err(PkiError::PinsDiffer);

@@ -25,14 +25,14 @@ pub(super) fn confirm_founding(holder: &Keyholder, state: &ConsortiumState) -> R
     }
     let Some(certificate) = &state.certificates.issuing else { return Ok(None) };
 
-    if *AuthorityKey::open(holder.store()?, ISSUING_KEY)?.public() != public_key(certificate)? {
+    if *AuthorityKey::open(holder.store()?, ISSUING_KEY)?.public_key() != public_key(certificate)? {
         return Err(PkiError::WrongAuthority("issuing CA"));
     }
     Ok(Some(format!("`{}` is founded, and its root has certified your key.", roster.body().name)))
 }
 
 /// Issues every certificate that is due, and asks the root for the issuing CA's own when that is due.
-pub(super) fn issue_due(
+pub(super) fn issue_due_certificates(
     workdir: &Workdir,
     holder: Keyholder,
     state: &mut ConsortiumState,
@@ -46,7 +46,7 @@ pub(super) fn issue_due(
     }
 
     let roster = state.roster();
-    let due: Vec<_> = roster.active_hubs().filter_map(|hub| Some((hub, state.due_key(hub)?))).collect();
+    let due: Vec<_> = roster.active_hubs().filter_map(|hub| Some((hub, state.find_key_to_certify(hub)?))).collect();
     if due.is_empty() {
         return Ok(());
     }
@@ -93,11 +93,11 @@ fn write_welcome_file(state: &ConsortiumState, hub: &HubEntry, certificates: [Ve
 pub(super) fn renew_issuing(holder: &Keyholder, state: &mut ConsortiumState, outcome: &mut StepOutcome) -> Result<()> {
     let certificates = &mut state.certificates;
     let (Some(request), Some(root)) = (&certificates.issuing_request, &certificates.root) else { return Ok(()) };
-    if !consent::agrees("Has the holder of the issuing CA asked you to certify its present key again?") {
+    if !consent::ask_yes_no("Has the holder of the issuing CA asked you to certify its present key again?") {
         return Ok(());
     }
     let renewed = parse(&issuing_renewal::certify_key(holder, &state.chain, root, &requested_key(request)?)?)?;
-    outcome.done.push(format!("Certified the issuing CA until {}.", clock::date(not_after(&renewed))));
+    outcome.done.push(format!("Certified the issuing CA until {}.", clock::format_date(not_after(&renewed))));
     outcome.add_holder(ISSUING);
     certificates.issuing = Some(renewed);
     certificates.issuing_request = None;

@@ -59,7 +59,7 @@ impl KnownCertificates {
         }
         // Only the issuing CA's directory has a register.
         for hub in roster.active_hubs() {
-            for certificate in issuing::registered(Path::new("."), &hub.id)? {
+            for certificate in issuing::read_register(Path::new("."), &hub.id)? {
                 known.add_hub(certificate, roster);
             }
         }
@@ -85,12 +85,12 @@ impl KnownCertificates {
     }
 
     /// The hub's certificate that expires last.
-    pub(super) fn of_hub(&self, hub: &HubEntry) -> Option<&Certificate> {
+    pub(super) fn newest_for_hub(&self, hub: &HubEntry) -> Option<&Certificate> {
         hub.tls_keys.iter().filter_map(|key| self.hubs.get(key)).max_by_key(|one| not_after(one))
     }
 
     /// The certificates of both CAs.
-    pub(super) fn authorities(&self) -> Result<CaCertificates> {
+    pub(super) fn to_ca_certificates(&self) -> Result<CaCertificates> {
         let (Some(root), Some(issuing)) = (&self.root, &self.issuing) else {
             return Err(PkiError::Needs("the issuing CA's packet, with root.pem and issuing.pem,"));
         };
@@ -99,7 +99,7 @@ impl KnownCertificates {
     }
 
     pub(super) fn is_issuing_due(&self) -> bool {
-        self.issuing.as_ref().is_some_and(|issuing| is_within(not_after(issuing), ISSUING_RENEWAL_DAYS))
+        self.issuing.as_ref().is_some_and(|issuing| expires_within_days(not_after(issuing), ISSUING_RENEWAL_DAYS))
     }
 
     pub(super) fn all(&self) -> impl Iterator<Item = &Certificate> {
@@ -119,7 +119,7 @@ fn collect_offered(workdir: &Workdir, inbox: &Inbox, chain: &RosterChain) -> Vec
     // The file in use comes last, so that only a later certificate replaces it.
     let in_use = files::read(&workdir.exchange.join(ISSUING_FILE), PEM_BYTES_MAX).unwrap_or_default();
     for bytes in parts.into_iter().chain([in_use.as_slice()]) {
-        if bytes.len() <= PEM_BYTES_MAX && FileKind::Certificate.fits(bytes) {
+        if bytes.len() <= PEM_BYTES_MAX && FileKind::Certificate.matches_content(bytes) {
             offered.extend(parse_pem(bytes).ok());
         }
     }
@@ -140,11 +140,11 @@ fn find_newest_issuing<'a>(offered: &'a [Certificate], root: &Certificate) -> Op
 }
 
 /// Whether `end` has passed, or is less than `days` away.
-pub(super) fn is_within(end: UnixSeconds, days: u64) -> bool {
+pub(super) fn expires_within_days(end: UnixSeconds, days: u64) -> bool {
     end.0 < clock::now().0.saturating_add(days * SECONDS_PER_DAY)
 }
 
-pub(super) fn pem(certificate: &Certificate) -> Result<Vec<u8>> {
+pub(super) fn encode_pem(certificate: &Certificate) -> Result<Vec<u8>> {
     Ok(certificate.to_pem(LineEnding::LF).map_err(CertificateError::from)?.into_bytes())
 }
 

@@ -20,47 +20,48 @@ impl Workdir {
 
     /// Gives the program's options their defaults; `--help` shows them.
     pub(crate) fn with_defaults(&self, program: Command, has_consortium: bool) -> Command {
-        program.mut_subcommands(|command| self.apply(command.get_name().to_owned(), command, has_consortium))
+        program.mut_subcommands(|command| self.apply_defaults(command.get_name().to_owned(), command, has_consortium))
     }
 
     /// Updates the saved roster if the command is about to use it.
-    pub(crate) fn refresh(&self, matches: &ArgMatches) -> Result<()> {
+    pub(crate) fn refresh_roster(&self, matches: &ArgMatches) -> Result<()> {
         if let Some((name, inner)) = matches.subcommand() {
             if name == "next" && inner.value_source("roster") == Some(ValueSource::DefaultValue) {
                 online::fetch_roster(self)?;
             }
-            return self.refresh(inner);
+            return self.refresh_roster(inner);
         }
         let has_roster = matches.try_contains_id("roster").unwrap_or(false);
         if has_roster
             && matches.value_source("roster") == Some(ValueSource::DefaultValue)
-            && let Some(id) = super::consortium()?
-            && let Some(chain) = self.stored_chain(&id)?
+            && let Some(id) = super::load_consortium_id()?
+            && let Some(chain) = self.load_stored_chain(&id)?
         {
-            super::remember(&chain)?;
+            super::save_chain(&chain)?;
         }
         Ok(())
     }
 
-    fn apply(&self, path: String, command: Command, has_consortium: bool) -> Command {
+    fn apply_defaults(&self, path: String, command: Command, has_consortium: bool) -> Command {
         if WITHOUT_DEFAULTS.contains(&path.as_str()) {
             return command;
         }
-        let command =
-            command.mut_subcommands(|inner| self.apply(format!("{path} {}", inner.get_name()), inner, has_consortium));
-        command.mut_args(|option| match self.default(&path, option.get_id().as_str(), has_consortium) {
+        let command = command.mut_subcommands(|inner| {
+            self.apply_defaults(format!("{path} {}", inner.get_name()), inner, has_consortium)
+        });
+        command.mut_args(|option| match self.option_default(&path, option.get_id().as_str(), has_consortium) {
             // clap keeps defaults for the life of the program.
             Some(value) => option.required(false).default_value(&*value.leak()),
             None => option,
         })
     }
 
-    fn default(&self, command: &str, option: &str, has_consortium: bool) -> Option<String> {
+    fn option_default(&self, command: &str, option: &str, has_consortium: bool) -> Option<String> {
         let text = |path: &Path| path.to_str().map(str::to_owned);
         match (command, option) {
             (_, "roster" | "consortium") if !has_consortium => None,
             // The issuing service runs for months, so it reads the exchange directory's roster, which others keep up to date.
-            ("desk", "roster") | ("roster assemble", "out") => text(&self.shared_roster()),
+            ("desk", "roster") | ("roster assemble", "out") => text(&self.shared_roster_path()),
             ("roster next", "out") => text(&self.exchange.join(format!("{}.body", self.role))),
             (_, "roster") => Some(ROSTER_FILE.to_owned()),
             (_, "consortium") => Some(ID_FILE.to_owned()),

@@ -13,25 +13,25 @@ use crate::issuing::PEM_BYTES_MAX;
 use crate::{clock, crl, files};
 
 /// One row of the list of dates.
-pub(super) fn line(deadline: &Deadline, now: UnixSeconds) -> String {
+pub(super) fn format_deadline(deadline: &Deadline, now: UnixSeconds) -> String {
     let when = match deadline.at.checked_sub(now.0) {
         Some(left) => format!("in {} days", left / SECONDS_PER_DAY),
         None => "OVERDUE".to_owned(),
     };
-    format!("  {}  {when:<12}  {}", clock::date(UnixSeconds(deadline.at)), deadline.what())
+    format!("  {}  {when:<12}  {}", clock::format_date(UnixSeconds(deadline.at)), deadline.describe_subject())
 }
 
 /// Returns when the roster, the members' keys and vetting, the certificates and the revocation list expire,
 /// earliest first.
-pub(super) fn all(workdir: &Workdir, state: &ConsortiumState) -> Vec<Deadline> {
+pub(super) fn collect_deadlines(workdir: &Workdir, state: &ConsortiumState) -> Vec<Deadline> {
     let roster = state.roster();
-    let mut deadlines = vec![Deadline::of_roster(roster.body())];
+    let mut deadlines = vec![Deadline::from_roster(roster.body())];
 
     // Only the issuing CA's register is sure to have the newest certificate.
     let caveat = if workdir.role == ISSUING { "" } else { " (the last that you know of)" };
     for hub in roster.active_hubs() {
-        deadlines.extend(Deadline::of_hub(hub));
-        if let Some(expires) = state.certificates.of_hub(hub).map(not_after) {
+        deadlines.extend(Deadline::list_for_hub(hub));
+        if let Some(expires) = state.certificates.newest_for_hub(hub).map(not_after) {
             deadlines.push(Deadline::new(DeadlineKind::Certificate, &format!("{}{caveat}", hub.domain), expires));
         }
     }
@@ -61,25 +61,26 @@ pub(super) fn all(workdir: &Workdir, state: &ConsortiumState) -> Vec<Deadline> {
 }
 
 /// Names the certificates whose dates this key holder does not know.
-pub(super) fn unknown(state: &ConsortiumState) -> Vec<String> {
+pub(super) fn list_unknown_certificates(state: &ConsortiumState) -> Vec<String> {
     let roster = state.roster();
     let known = &state.certificates;
-    let hubs = roster.active_hubs().map(|hub| (hub.domain.as_str(), known.of_hub(hub)));
+    let hubs = roster.active_hubs().map(|hub| (hub.domain.as_str(), known.newest_for_hub(hub)));
     let all = hubs.chain([("the issuing CA", known.issuing.as_ref()), ("the root", known.root.as_ref())]);
     all.filter(|(_, certificate)| certificate.is_none()).map(|(name, _)| format!("certificate of {name}")).collect()
 }
 
 /// A warning for each date that is due, and one for the hubs whose certificates may be due without this holder knowing.
-pub(super) fn warnings(workdir: &Workdir, state: &ConsortiumState) -> Vec<String> {
+pub(super) fn collect_warnings(workdir: &Workdir, state: &ConsortiumState) -> Vec<String> {
     let now = clock::now();
-    let mut warnings: Vec<_> = all(workdir, state).iter().filter_map(|deadline| deadline.warning(now)).collect();
+    let mut warnings: Vec<_> =
+        collect_deadlines(workdir, state).iter().filter_map(|deadline| deadline.warning(now)).collect();
 
     // A hub's first certificate is no older than its admission.
     let cutoff = now.0.saturating_sub((HUB_DAYS - HUB_RENEWAL_DAYS) * SECONDS_PER_DAY);
     let earlier = state.chain.iter().take_while(|old| old.body().issued.0 < cutoff).last();
     let roster = state.roster();
     let established = roster.active_hubs().filter(|hub| earlier.is_some_and(|old| old.hub(&hub.id).is_some()));
-    let unknown = established.filter(|hub| state.certificates.of_hub(hub).is_none());
+    let unknown = established.filter(|hub| state.certificates.newest_for_hub(hub).is_none());
     let domains: Vec<_> = unknown.map(|hub| hub.domain.as_str()).collect();
 
     if !domains.is_empty() && !workdir.is_authority() {

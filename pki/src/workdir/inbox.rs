@@ -52,7 +52,7 @@ impl Inbox {
                 Ok(source) if source.is_single_file && source.has_any(&READ_BY_NAME) => {}
                 Ok(source) => inbox.sources.push(source),
                 Err(PkiError::TooLarge { .. } | PkiError::Packet(PacketError::WrongKind(_))) if !is_packet => {}
-                Err(error) => inbox.warnings.push(ignored(&path, &error)),
+                Err(error) => inbox.warnings.push(ignored_file_warning(&path, &error)),
             }
         }
 
@@ -61,7 +61,7 @@ impl Inbox {
 
         for path in arguments {
             let source = Source::parse(path, files::read(path, PACKET_BYTES_MAX)?, Origin::Argument);
-            inbox.sources.push(source.map_err(|error| unusable(path, error))?);
+            inbox.sources.push(source.map_err(|error| unusable_file_error(path, error))?);
         }
         Ok(inbox)
     }
@@ -78,7 +78,7 @@ impl Source {
         let is_single_file = packet.is_none();
         let packet = match packet {
             Some(packet) => packet,
-            None => Packet::from_iter([PacketPart { kind: part_kind(path, &bytes)?, bytes }]),
+            None => Packet::from_iter([PacketPart { kind: detect_part_kind(path, &bytes)?, bytes }]),
         };
         Ok(Self { path: path.to_owned(), origin, packet, is_single_file, is_outdated: false })
     }
@@ -93,16 +93,20 @@ impl Source {
     }
 
     /// Fails for a file that the user named. For any other, returns a warning: a stray file must not block all work.
-    pub(super) fn refuse(&self, error: PkiError) -> Result<String> {
-        if self.origin == Origin::Argument { Err(unusable(&self.path, error)) } else { Ok(ignored(&self.path, &error)) }
+    pub(super) fn fail_or_warn(&self, error: PkiError) -> Result<String> {
+        if self.origin == Origin::Argument {
+            Err(unusable_file_error(&self.path, error))
+        } else {
+            Ok(ignored_file_warning(&self.path, &error))
+        }
     }
 }
 
 /// Decides from its content which part of a packet a single file stands for.
-fn part_kind(path: &Path, bytes: &[u8]) -> Result<PartKind> {
+fn detect_part_kind(path: &Path, bytes: &[u8]) -> Result<PartKind> {
     let is_toml = path.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("toml"));
 
-    Ok(match FileKind::of(bytes) {
+    Ok(match FileKind::detect(bytes) {
         Some(FileKind::Roster) => PartKind::ROSTERS,
         Some(FileKind::Certificate) => PartKind::CERTIFICATE,
         Some(FileKind::EnrolmentRequest | FileKind::AssociateRequest) => PartKind::JOIN_REQUEST,
@@ -125,15 +129,15 @@ fn part_kind(path: &Path, bytes: &[u8]) -> Result<PartKind> {
     })
 }
 
-fn unusable(path: &Path, error: PkiError) -> PkiError {
-    PkiError::UnusableFile { path: files::shown(path), source: Box::new(error) }
+fn unusable_file_error(path: &Path, error: PkiError) -> PkiError {
+    PkiError::UnusableFile { path: files::quote_path(path), source: Box::new(error) }
 }
 
-fn ignored(path: &Path, error: &PkiError) -> String {
-    format!("ignored {}: {}", files::shown(path), printable(error))
+fn ignored_file_warning(path: &Path, error: &PkiError) -> String {
+    format!("ignored {}: {}", files::quote_path(path), sanitise_error(error))
 }
 
 /// An error may quote the file, so this replaces terminal control characters.
-pub(super) fn printable(error: &PkiError) -> String {
+pub(super) fn sanitise_error(error: &PkiError) -> String {
     error.to_string().replace(char::is_control, "?")
 }

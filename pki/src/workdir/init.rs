@@ -68,21 +68,21 @@ pub(crate) fn run(arguments: &InitArguments) -> Result<CommandReport> {
     if let Some(other) = Workdir::find()?.filter(|other| other.role != workdir.role) {
         return Err(PkiError::OtherWorkdir(format!("`{}`", other.role)));
     }
-    let config = holder_config(arguments, &workdir)?;
+    let config = build_holder_config(arguments, &workdir)?;
     create_exchange(&workdir.exchange)?;
 
     // A wrong plan or packet is reported before the token is touched.
     let inbox = Inbox::read(&workdir, &arguments.files)?;
     let mut input = MergedInput::verify(&workdir, inbox, arguments.consortium.as_deref())?;
     let has_files = !arguments.files.is_empty();
-    if has_files && input.state.is_none() && input.founding.excludes(&workdir.role) {
+    if has_files && input.state.is_none() && input.founding.excludes_role(&workdir.role) {
         return Err(PkiError::bad_value("role in this founding plan", &workdir.role));
     }
     choose_renewal(arguments, &mut input.founding)?;
 
     let mut outcome = StepOutcome::default();
     let holder = set_up_holder(arguments, &workdir, config.as_deref(), &mut outcome.done)?;
-    let state = steps::accept(&workdir, &holder, input, &mut outcome)?;
+    let state = steps::store_input_and_run_founding(&workdir, &holder, input, &mut outcome)?;
 
     // A packet with a roster means that the consortium exists, so a newcomer can only offer keys to it.
     if let Some(mut state) = state
@@ -90,14 +90,14 @@ pub(crate) fn run(arguments: &InitArguments) -> Result<CommandReport> {
     {
         match workdir.role.as_str() {
             ISSUING => {}
-            ROOT => root_steps::offer(&holder, &mut state, &mut outcome)?,
+            ROOT => root_steps::offer_new_root(&holder, &mut state, &mut outcome)?,
             _ => offer_keys(&holder, &mut state, &mut outcome.done)?,
         }
         state.save(&workdir)?;
     }
 
     steps::add_remaining_tasks(&workdir, &mut outcome)?;
-    Ok(outcome.report(&workdir.packet_path()))
+    Ok(outcome.into_report(&workdir.packet_path()))
 }
 
 /// Writes into the founding plan where hubs renew their certificates: from `--desk`, or else by asking.
@@ -105,7 +105,7 @@ fn choose_renewal(arguments: &InitArguments, founding: &mut FoundingParts) -> Re
     if let Some(renewal) = &arguments.desk {
         return founding.choose_renewal(renewal);
     }
-    if !founding.can_choose_renewal() || !may_ask(arguments) {
+    if !founding.can_choose_renewal() || !can_prompt(arguments) {
         return Ok(());
     }
 
@@ -140,7 +140,7 @@ fn set_up_holder(
 }
 
 /// A command line that needed no input in earlier releases must not wait for any, even if its script runs at a terminal.
-fn may_ask(arguments: &InitArguments) -> bool {
+fn can_prompt(arguments: &InitArguments) -> bool {
     let asks_for_pin = arguments.module.is_some() && arguments.new.pin_file.is_none();
     std::io::stdin().is_terminal() && (asks_for_pin || !arguments.files.is_empty())
 }
@@ -150,14 +150,14 @@ fn offer_keys(holder: &Keyholder, state: &mut ConsortiumState, done: &mut Vec<St
     if !SigningJournal::open(&holder.directory)?.is_empty() {
         return Ok(());
     }
-    let officer = officer::prepare(holder)?;
+    let officer = officer::ensure_keys(holder)?;
     let current = state.roster();
     if current.body().officers.iter().any(|listed| listed.keys == officer.keys) {
         return Ok(());
     }
 
     done.push("Your packet offers these keys for 14 days. Read the digests to the officers by telephone:".to_owned());
-    done.extend(roster::officer_words(&officer).iter().map(|key| format!("  {key}")));
+    done.extend(roster::describe_officer_keys(&officer).iter().map(|key| format!("  {key}")));
     if state.pending.offers.iter().all(|known| known.officer != officer) {
         let bytes = offer::sign(holder, current.consortium(), officer.clone())?.to_bytes();
         state.pending.offers.push(PendingOffer { bytes, officer });
@@ -166,16 +166,16 @@ fn offer_keys(holder: &Keyholder, state: &mut ConsortiumState, done: &mut Vec<St
 }
 
 /// The text of a new `holder.toml`, or `None` to keep the existing file.
-fn holder_config(arguments: &InitArguments, workdir: &Workdir) -> Result<Option<String>> {
+fn build_holder_config(arguments: &InitArguments, workdir: &Workdir) -> Result<Option<String>> {
     let exists = Path::new(HOLDER_FILE).exists();
     let keystore = match &arguments.module {
-        Some(module) => token_settings(arguments, module, workdir)?,
-        None if arguments.key_files => table([("kind", "file".into()), ("directory", "keys".into())]),
+        Some(module) => build_token_settings(arguments, module, workdir)?,
+        None if arguments.key_files => build_table([("kind", "file".into()), ("directory", "keys".into())]),
         None if exists => return Ok(None),
         None => return Err(PkiError::Needs("--module (or --key-files, for a trial)")),
     };
 
-    let mut config = table([("keystore", keystore.into())]);
+    let mut config = build_table([("keystore", keystore.into())]);
     if !workdir.is_authority() {
         config.insert("role".to_owned(), workdir.role.as_str().into());
     }
@@ -188,18 +188,22 @@ fn holder_config(arguments: &InitArguments, workdir: &Workdir) -> Result<Option<
     }
 }
 
-fn token_settings(arguments: &InitArguments, module: &Path, workdir: &Workdir) -> Result<Table> {
+fn build_token_settings(arguments: &InitArguments, module: &Path, workdir: &Workdir) -> Result<Table> {
     let text = |path: &Path| {
         let bad = || PkiError::bad_value("path (not UTF-8)", path.display());
         path.to_str().map(Value::from).ok_or_else(bad)
     };
     let pin = match &arguments.new.pin_file {
-        Some(path) => table([("source", "file".into()), ("path", text(path)?)]),
-        None => table([("source", "prompt".into())]),
+        Some(path) => build_table([("source", "file".into()), ("path", text(path)?)]),
+        None => build_table([("source", "prompt".into())]),
     };
-    let token = table([("label", label(arguments).into())]);
-    let mut settings =
-        table([("kind", "pkcs11".into()), ("module", text(module)?), ("token", token.into()), ("pin", pin.into())]);
+    let token = build_table([("label", token_label(arguments).into())]);
+    let mut settings = build_table([
+        ("kind", "pkcs11".into()),
+        ("module", text(module)?),
+        ("token", token.into()),
+        ("pin", pin.into()),
+    ]);
     settings.extend(arguments.profile.as_deref().map(|profile| ("profile".to_owned(), profile.into())));
     if !workdir.is_authority() {
         settings.insert("software_keys".to_owned(), SOFTWARE_KEYS.into());
@@ -210,14 +214,14 @@ fn token_settings(arguments: &InitArguments, module: &Path, workdir: &Workdir) -
 /// Initialises an empty token unless one has the label, and returns the new PIN.
 fn prepare_token(arguments: &InitArguments, done: &mut Vec<String>) -> Result<Option<Pin>> {
     let Some(module) = &arguments.module else { return Ok(None) };
-    let label = label(arguments);
+    let label = token_label(arguments);
     cresset_token::load_module(module, arguments.profile.as_deref())?;
     if let Err(KeyStoreError::AmbiguousToken { .. }) = check_init_token(module, arguments.new.slot, label) {
         done.push(format!("Using the existing token `{label}`."));
         return Ok(None);
     }
     let (token, pin) = token::initialise(module, label, &arguments.new)?;
-    done.push(token::ready(label, &token));
+    done.push(token::format_ready_message(label, &token));
     Ok(Some(pin))
 }
 
@@ -232,11 +236,11 @@ fn create_exchange(exchange: &Path) -> Result<()> {
     Ok(())
 }
 
-fn label(arguments: &InitArguments) -> &str {
+fn token_label(arguments: &InitArguments) -> &str {
     arguments.label.as_deref().unwrap_or(&arguments.role)
 }
 
-fn table<const N: usize>(entries: [(&str, Value); N]) -> Table {
+fn build_table<const N: usize>(entries: [(&str, Value); N]) -> Table {
     entries.into_iter().map(|(key, value)| (key.to_owned(), value)).collect()
 }
 

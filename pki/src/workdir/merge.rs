@@ -9,7 +9,7 @@ use cresset_protocol::membership::{RosterChain, RosterFile};
 
 use super::Workdir;
 use super::inbox::{Inbox, Origin, Source};
-use super::state::{ConsortiumState, saved_packet};
+use super::state::{ConsortiumState, load_saved_packet};
 use crate::ceremony::FoundingParts;
 use crate::error::{PacketError, PkiError, Result};
 use crate::{clock, files, membership};
@@ -35,10 +35,10 @@ impl MergedInput {
     ///
     /// A bad file is an error if the user named it, and otherwise only a warning.
     pub(super) fn verify(workdir: &Workdir, mut inbox: Inbox, id_argument: Option<&str>) -> Result<Self> {
-        let consortium = trusted_id(workdir, id_argument)?;
+        let consortium = resolve_trusted_id(workdir, id_argument)?;
         let mut warnings = std::mem::take(&mut inbox.warnings);
         let chain = match &consortium {
-            Some(id) => newest_chain(workdir, id, &mut inbox, &mut warnings)?,
+            Some(id) => merge_roster_chains(workdir, id, &mut inbox, &mut warnings)?,
             None => None,
         };
 
@@ -51,13 +51,13 @@ impl MergedInput {
         };
 
         // Tell the user if a named file cannot be verified yet, or brings nothing new.
-        let saved = saved_packet(workdir);
+        let saved = load_saved_packet(workdir);
         for source in inbox.sources.iter().filter(|source| source.origin == Origin::Argument) {
             if chain.is_none() && source.packet.parts().any(|part| !FOUNDING_KINDS.contains(&part.kind)) {
                 let missing = if consortium.is_some() { PacketError::NoRoster } else { PacketError::NoConsortium };
-                source.refuse(missing.into())?;
+                source.fail_or_warn(missing.into())?;
             }
-            warnings.extend(staleness(source, chain.as_ref(), &saved));
+            warnings.extend(staleness_warning(source, chain.as_ref(), &saved));
         }
 
         let Some(chain) = chain else { return Ok(Self { consortium, founding, state: None, warnings }) };
@@ -73,7 +73,7 @@ impl MergedInput {
         }
         self.founding.store(&workdir.exchange)?;
         if let Some(state) = &self.state {
-            super::remember(&state.chain)?;
+            super::save_chain(&state.chain)?;
         }
         Ok(())
     }
@@ -90,29 +90,29 @@ fn merge_founding_parts(
     // The holder's own packet would only bring back steps that were deleted on purpose.
     for source in inbox.sources.iter().filter(|source| source.path != workdir.packet_path()) {
         if let Err(error) = founding.merge(&source.packet, consortium) {
-            warnings.push(source.refuse(error)?);
+            warnings.push(source.fail_or_warn(error)?);
         }
     }
     Ok(founding)
 }
 
 /// The id that the holder has confirmed, now or earlier. A confirmed id is never replaced.
-fn trusted_id(workdir: &Workdir, argument: Option<&str>) -> Result<Option<ConsortiumId>> {
-    match (super::consortium()?, argument.map(|text| workdir.parse_trusted_id(text)).transpose()?) {
+fn resolve_trusted_id(workdir: &Workdir, argument: Option<&str>) -> Result<Option<ConsortiumId>> {
+    match (super::load_consortium_id()?, argument.map(|text| workdir.parse_trusted_id(text)).transpose()?) {
         (Some(known), Some(given)) if known != given => Err(PkiError::OtherWorkdir(format!("consortium {known}"))),
         (known, given) => Ok(known.or(given)),
     }
 }
 
 /// Returns the longest chain, drops the sources that contradict it, and marks those that are behind it.
-fn newest_chain(
+fn merge_roster_chains(
     workdir: &Workdir,
     id: &ConsortiumId,
     inbox: &mut Inbox,
     warnings: &mut Vec<String>,
 ) -> Result<Option<RosterChain>> {
-    let is_confirmed = super::consortium()?.is_some();
-    let mut chain = workdir.stored_chain(id)?;
+    let is_confirmed = super::load_consortium_id()?.is_some();
+    let mut chain = workdir.load_stored_chain(id)?;
 
     // Each accepted source is kept with the number of rosters that its writer knew, if it shows that.
     let mut accepted = Vec::new();
@@ -124,12 +124,12 @@ fn newest_chain(
             accepted.push((source, length));
             continue;
         };
-        match extend(&mut chain, rosters, id) {
+        match extend_chain(&mut chain, rosters, id) {
             Ok(length) => accepted.push((source, Some(length))),
             Err(error @ PkiError::OtherConsortium { .. }) if !is_confirmed && source.origin == Origin::Folder => {
                 other_consortium = Some(error);
             }
-            Err(error) => warnings.push(source.refuse(error)?),
+            Err(error) => warnings.push(source.fail_or_warn(error)?),
         }
     }
 
@@ -148,7 +148,7 @@ fn newest_chain(
 }
 
 /// Replaces `chain` if the encoded chain continues it, and returns the number of encoded rosters.
-fn extend(chain: &mut Option<RosterChain>, bytes: &[u8], id: &ConsortiumId) -> Result<usize> {
+fn extend_chain(chain: &mut Option<RosterChain>, bytes: &[u8], id: &ConsortiumId) -> Result<usize> {
     let file = RosterFile::from_bytes(bytes)?;
     membership::check_consortium(id, &consortium_id(&file.rosters.first().ok_or(ChainError::Empty)?.body))?;
     let has_all =
@@ -161,8 +161,8 @@ fn extend(chain: &mut Option<RosterChain>, bytes: &[u8], id: &ConsortiumId) -> R
 }
 
 /// A warning if the source is outdated, or was read before.
-fn staleness(source: &Source, chain: Option<&RosterChain>, saved: &Packet) -> Option<String> {
-    let path = files::shown(&source.path);
+fn staleness_warning(source: &Source, chain: Option<&RosterChain>, saved: &Packet) -> Option<String> {
+    let path = files::quote_path(&source.path);
     if let Some(chain) = chain
         && source.is_outdated
     {

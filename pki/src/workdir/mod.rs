@@ -85,14 +85,14 @@ impl Workdir {
             _ => membership::parse_id(text)?,
         };
         // Reject a mistyped id before it is saved.
-        if self.shared_roster().exists() {
-            membership::verify(&self.shared_roster(), &id)?;
+        if self.shared_roster_path().exists() {
+            membership::verify(&self.shared_roster_path(), &id)?;
         }
         Ok(id)
     }
 
     /// The roster file in the exchange directory.
-    fn shared_roster(&self) -> PathBuf {
+    fn shared_roster_path(&self) -> PathBuf {
         self.exchange.join(ROSTER_FILE)
     }
 
@@ -102,13 +102,13 @@ impl Workdir {
     }
 
     /// The saved chain, or the one in the exchange directory if that extends it.
-    fn stored_chain(&self, id: &ConsortiumId) -> Result<Option<RosterChain>> {
+    fn load_stored_chain(&self, id: &ConsortiumId) -> Result<Option<RosterChain>> {
         let load = |path: &Path| {
             let chain = path.exists().then(|| membership::verify(path, id)).transpose();
             chain.map_err(|source| PkiError::UnusableRoster { path: path.to_owned(), source: Box::new(source) })
         };
         let known = load(Path::new(ROSTER_FILE))?;
-        match load(&self.shared_roster())? {
+        match load(&self.shared_roster_path())? {
             Some(offered) => longer_chain(known, offered).map(Some),
             None => Ok(known),
         }
@@ -118,8 +118,8 @@ impl Workdir {
 /// Returns the chain that contains the other. Fails if their histories differ.
 fn longer_chain(known: Option<RosterChain>, offered: RosterChain) -> Result<RosterChain> {
     match known {
-        Some(known) if contains(&known, &offered) => Ok(known),
-        Some(known) if !contains(&offered, &known) => Err(PkiError::OtherHistory {
+        Some(known) if contains_chain(&known, &offered) => Ok(known),
+        Some(known) if !contains_chain(&offered, &known) => Err(PkiError::OtherHistory {
             version: known.current().version(),
             known: known.current().digest(),
             offered: offered.current().digest(),
@@ -130,16 +130,16 @@ fn longer_chain(known: Option<RosterChain>, offered: RosterChain) -> Result<Rost
 }
 
 /// Whether `chain` contains the newest rosters of `other` (several if they conflict).
-fn contains(chain: &RosterChain, other: &RosterChain) -> bool {
+fn contains_chain(chain: &RosterChain, other: &RosterChain) -> bool {
     other.newest().iter().all(|roster| chain.by_digest(&roster.digest()).is_some())
 }
 
-fn remember(chain: &RosterChain) -> Result<()> {
+fn save_chain(chain: &RosterChain) -> Result<()> {
     files::write_if_changed(Path::new(ROSTER_FILE), &chain.to_file().to_bytes())
 }
 
 /// The consortium id that the holder has confirmed.
-fn consortium() -> Result<Option<ConsortiumId>> {
+fn load_consortium_id() -> Result<Option<ConsortiumId>> {
     if !Path::new(ID_FILE).exists() {
         return Ok(None);
     }

@@ -10,7 +10,7 @@ use data_encoding::HEXLOWER;
 
 use super::open_items::{PendingJoinRequest, PendingRosterProposal};
 use super::state::ConsortiumState;
-use super::tasks::tally;
+use super::tasks::format_quorum_progress;
 use super::{Workdir, proposal};
 use crate::error::{PkiError, Result};
 use crate::keyholder::Keyholder;
@@ -35,8 +35,8 @@ impl OfficerSteps<'_> {
             return Ok(());
         }
         self.extract_requests()?;
-        self.approve(evidence)?;
-        self.sign(history_days)
+        self.approve_requests(evidence)?;
+        self.sign_proposal(history_days)
     }
 
     fn is_in_office(&self) -> Result<bool> {
@@ -47,7 +47,7 @@ impl OfficerSteps<'_> {
         };
         // A successor has the same role, but must wait until the roster lists the new keys.
         let has_successor = self.state.pending.offers.iter().any(|offer| offer.officer.role == *role);
-        Ok(!has_successor || officer::keys(self.holder)? == listed.keys)
+        Ok(!has_successor || officer::load_public_keys(self.holder)? == listed.keys)
     }
 
     /// Puts each open request into the exchange folder as a single file, for `reject` and `roster next`.
@@ -66,26 +66,31 @@ impl OfficerSteps<'_> {
     }
 
     /// Reviews each request that waits for this officer, and approves those that the officer confirms.
-    fn approve(&mut self, evidence: &[EvidenceDocument]) -> Result<()> {
+    fn approve_requests(&mut self, evidence: &[EvidenceDocument]) -> Result<()> {
         let Ok(roster) = self.state.chain.settled() else { return Ok(()) };
         let role = self.holder.role()?;
 
         // By index, because saving after each approval borrows the whole state.
         for index in 0..self.state.pending.requests.len() {
             let Some(pending) = self.state.pending.requests.get_mut(index) else { break };
-            if pending.rejection().is_some() || pending.is_approved(&roster) || pending.approved_by().contains(role) {
+            if pending.rejection().is_some() || pending.is_approved(&roster) || pending.approver_roles().contains(role)
+            {
                 continue;
             }
 
-            let review = review::examine(&pending.bytes, &roster, evidence)?;
+            let review = review::review_request(&pending.bytes, &roster, evidence)?;
             review.lines.iter().for_each(|line| eprintln!("{line}"));
 
             let name = pending.applicant.name();
             if !review.is_fit {
                 self.done.push(format!("Not approved: {name} fails a check. Resolve it and repeat the same command, or use `cresset-pki reject`."));
-            } else if consent::agrees(&format!("Did {name} read you this digest, and do you approve?")) {
-                let approval =
-                    request::sign(self.holder, &self.state.chain, &pending.applicant, OfficerDecision::approval())?;
+            } else if consent::ask_yes_no(&format!("Did {name} read you this digest, and do you approve?")) {
+                let approval = request::sign_decision(
+                    self.holder,
+                    &self.state.chain,
+                    &pending.applicant,
+                    OfficerDecision::approval(),
+                )?;
                 pending.decisions.push(approval);
                 self.done.push(format!("Approved {name}."));
                 self.state.save(self.workdir)?;
@@ -95,7 +100,7 @@ impl OfficerSteps<'_> {
     }
 
     /// Shows all open proposals, and then asks which to sign. If there is none, drafts one from what waits.
-    fn sign(&mut self, history_days: u16) -> Result<()> {
+    fn sign_proposal(&mut self, history_days: u16) -> Result<()> {
         let role = self.holder.role()?;
         let roster = self.state.roster();
         let proposals = &self.state.pending.proposals;
@@ -107,13 +112,15 @@ impl OfficerSteps<'_> {
 
         let is_author = proposals.is_empty();
         if is_author {
-            let Some(draft) = proposal::draft(self.state, self.holder, history_days, self.done)? else { return Ok(()) };
+            let Some(draft) = proposal::draft_proposal(self.state, self.holder, history_days, self.done)? else {
+                return Ok(());
+            };
             self.state.pending.proposals.push(draft);
         }
 
         // An ignored file may be a rejection, so show the warnings before signing.
         self.warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
-        let reviewed = self.present_all()?;
+        let reviewed = self.show_proposals()?;
         if is_author {
             eprintln!(
                 "  note: you are the author of this proposal. Sign only if no other officer is making one: each of you can sign only one"
@@ -129,7 +136,7 @@ impl OfficerSteps<'_> {
         for proposal in self.state.pending.proposals.iter_mut().filter(|open| reviewed.contains(&open.digest)) {
             let version = proposal.body.version;
             let digest = proposal.digest;
-            if consent::agrees(&format!("Sign version {version} ({:.16})?", digest.to_string())) {
+            if consent::ask_yes_no(&format!("Sign version {version} ({:.16})?", digest.to_string())) {
                 let signature = officer::sign_roster(self.holder, &roster.consortium(), version, digest)?;
                 proposal.add_signature(&signature, &roster);
                 self.done.push(format!("Signed version {version} ({digest})."));
@@ -141,18 +148,18 @@ impl OfficerSteps<'_> {
 
     /// Shows the proposals, and returns those that the officer could read in full. Hubs cannot check encrypted groups, and keep a
     /// signed proposal until its version is taken, so an unreadable one must not block the others.
-    fn present_all(&mut self) -> Result<BTreeSet<RosterDigest>> {
+    fn show_proposals(&mut self) -> Result<BTreeSet<RosterDigest>> {
         // After this check, `NotAnOfficer` can only mean that a group is not encrypted to this officer.
         officer::check_is_among_officers(self.holder, &self.state.roster().body().officers)?;
 
         let mut reviewed = BTreeSet::new();
         for proposal in &self.state.pending.proposals {
-            match self.present(proposal) {
+            match self.show_proposal(proposal) {
                 Ok(()) => {
                     reviewed.insert(proposal.digest);
                 }
                 Err(PkiError::Group(_) | PkiError::NotAnOfficer { .. }) => {
-                    let signers = tally("signed", &proposal.signed_by(), &self.state.roster());
+                    let signers = format_quorum_progress("signed", &proposal.signer_roles(), &self.state.roster());
                     let line = format!(
                         "Not signed: proposal {} ({signers}) has a sharing group that is invalid or not encrypted to you. \
                          Tell the other officers; `cresset-pki roster next` proposes another.",
@@ -168,19 +175,20 @@ impl OfficerSteps<'_> {
     }
 
     /// Shows what a proposal changes, and how that compares with the requests that the officer has.
-    fn present(&self, proposal: &PendingRosterProposal) -> Result<()> {
+    fn show_proposal(&self, proposal: &PendingRosterProposal) -> Result<()> {
         let roster = self.state.roster();
         let pending = &self.state.pending;
-        roster::present(&self.state.chain, self.holder, &proposal.bytes, false)?;
+        roster::review_proposal(&self.state.chain, self.holder, &proposal.bytes, false)?;
 
         // The author could have added any member or key, so each must match a request.
-        for name in unapproved(&proposal.body, &roster, &pending.requests) {
+        for name in find_unapproved_members(&proposal.body, &roster, &pending.requests) {
             eprintln!("  warning: {name} is added, but you have no request with a quorum of approvals for it");
         }
         for proposed in &proposal.body.hubs {
             let Some(current) = roster.hub(&proposed.id) else { continue };
             let domain = &current.domain;
-            if let Some(renewal) = pending.renewals.iter().find(|renewal| renewal.explains(current, proposed)) {
+            if let Some(renewal) = pending.renewals.iter().find(|renewal| renewal.matches_key_change(current, proposed))
+            {
                 eprintln!("  note: {domain} must have read you this digest: {}", HEXLOWER.encode(&renewal.digest));
             } else if has_new_keys(current, proposed) {
                 eprintln!("  warning: {domain} gets new keys, but you have no request for exactly these");
@@ -207,7 +215,7 @@ impl OfficerSteps<'_> {
             }
         }
 
-        eprintln!("  {}", tally("signed", &proposal.signed_by(), &roster));
+        eprintln!("  {}", format_quorum_progress("signed", &proposal.signer_roles(), &roster));
         Ok(())
     }
 }
@@ -220,7 +228,7 @@ fn has_new_keys(current: &HubEntry, proposed: &HubEntry) -> bool {
 }
 
 /// Names the new members in `body` that do not exactly match an approved request.
-fn unapproved(body: &RosterBody, roster: &VerifiedRoster, requests: &[PendingJoinRequest]) -> Vec<String> {
+fn find_unapproved_members(body: &RosterBody, roster: &VerifiedRoster, requests: &[PendingJoinRequest]) -> Vec<String> {
     let mut approved = roster.body().clone();
     // Ignore errors: an unapproved request adds no member, so it is reported below.
     requests.iter().for_each(|request| drop(request.admit(roster, &mut approved)));

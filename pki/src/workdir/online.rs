@@ -6,7 +6,7 @@ use super::Workdir;
 use super::inbox::{Inbox, Origin, Source};
 use super::merge::MergedInput;
 use super::outcome::{ANY_HUB, StepOutcome};
-use super::state::saved_packet;
+use super::state::load_saved_packet;
 use crate::error::{PacketError, Result};
 use crate::hubs::connect::ConnectArguments;
 use crate::report::CommandReport;
@@ -15,17 +15,17 @@ use crate::{files, hubs};
 /// `cresset-pki connect`.
 pub(crate) fn connect(arguments: &ConnectArguments) -> Result<CommandReport> {
     Workdir::require()?;
-    hubs::connect::run(arguments, &super::consortium()?.ok_or(PacketError::NoConsortium)?)
+    hubs::connect::run(arguments, &super::load_consortium_id()?.ok_or(PacketError::NoConsortium)?)
 }
 
 /// Like [`MergedInput::verify`], with what the hubs carry added to the inbox.
 pub(super) fn fetch_and_verify(workdir: &Workdir, mut inbox: Inbox, id_argument: Option<&str>) -> Result<MergedInput> {
-    let id = match super::consortium()? {
+    let id = match super::load_consortium_id()? {
         Some(id) if hubs::are_configured() => id,
         _ => return MergedInput::verify(workdir, inbox, id_argument),
     };
 
-    let fetched = hubs::exchange(&id, workdir.stored_chain(&id)?.as_ref(), &Packet::default())?;
+    let fetched = hubs::exchange(&id, workdir.load_stored_chain(&id)?.as_ref(), &Packet::default())?;
     for (address, packet) in fetched.packets {
         let path = address.into();
         inbox.sources.push(Source { path, origin: Origin::Hub, packet, is_single_file: false, is_outdated: false });
@@ -47,11 +47,11 @@ pub(super) fn fetch_roster(workdir: &Workdir) -> Result<()> {
     }
     let input = fetch_and_verify(workdir, Inbox::default(), None)?;
     input.warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
-    input.state.map_or(Ok(()), |state| super::remember(&state.chain))
+    input.state.map_or(Ok(()), |state| super::save_chain(&state.chain))
 }
 
 /// Posts the holder's packet. If a hub takes it, other officers and hubs no longer need the file.
-pub(super) fn post(workdir: &Workdir, outcome: &mut StepOutcome) -> Result<()> {
+pub(super) fn post_packet(workdir: &Workdir, outcome: &mut StepOutcome) -> Result<()> {
     if !hubs::are_configured() {
         return Ok(());
     }
@@ -63,7 +63,7 @@ pub(super) fn post(workdir: &Workdir, outcome: &mut StepOutcome) -> Result<()> {
         part.kind != PartKind::RENEWAL
             || state.pending.renewals.iter().any(|renewal| renewal.new_keys.is_some() && renewal.bytes == part.bytes)
     };
-    let packet: Packet = saved_packet(workdir).parts().filter(is_for_hubs).cloned().collect();
+    let packet: Packet = load_saved_packet(workdir).parts().filter(is_for_hubs).cloned().collect();
 
     let mut posted = hubs::exchange(&roster.consortium(), Some(&state.chain), &packet)?;
     posted.warnings.retain(|warning| !outcome.warnings.contains(warning));
@@ -81,7 +81,7 @@ pub(super) fn post(workdir: &Workdir, outcome: &mut StepOutcome) -> Result<()> {
     // Hubs do not carry a new officer's offer, only the proposal that an officer makes from it.
     let is_carried = state.pending.offers.is_empty() || !state.pending.proposals.is_empty();
     if is_carried && roster.body().officers.iter().any(|officer| outcome.remove_reader(&officer.role)) {
-        let file = files::shown(&workdir.packet_path());
+        let file = files::quote_path(&workdir.packet_path());
         outcome.done.push(format!("Posted to {addresses}. Only officers who use no hub need {file}."));
     }
     Ok(())

@@ -56,7 +56,7 @@ pub(super) struct PendingOffer {
 }
 
 impl PendingJoinRequest {
-    pub(super) fn approved_by(&self) -> BTreeSet<&str> {
+    pub(super) fn approver_roles(&self) -> BTreeSet<&str> {
         let approvals = self.decisions.iter().filter(|(body, _)| body.verdict == ApprovalVerdict::Approve);
         approvals.map(|(body, _)| body.role.as_str()).collect()
     }
@@ -68,7 +68,7 @@ impl PendingJoinRequest {
 
     /// Whether a quorum has approved and nobody has rejected.
     pub(super) fn is_approved(&self, roster: &VerifiedRoster) -> bool {
-        self.rejection().is_none() && self.approved_by().len() >= roster.body().quorum as usize
+        self.rejection().is_none() && self.approver_roles().len() >= roster.body().quorum as usize
     }
 
     /// Adds the applicant to a body, after the same checks as `roster next` makes.
@@ -91,7 +91,7 @@ impl PendingRosterProposal {
         is_valid
     }
 
-    pub(super) fn signed_by(&self) -> BTreeSet<&str> {
+    pub(super) fn signer_roles(&self) -> BTreeSet<&str> {
         self.signatures.keys().map(String::as_str).collect()
     }
 
@@ -110,7 +110,7 @@ impl PendingRenewal {
     }
 
     /// Whether applying this request to `current` gives exactly the keys of `proposed`.
-    pub(super) fn explains(&self, current: &HubEntry, proposed: &HubEntry) -> bool {
+    pub(super) fn matches_key_change(&self, current: &HubEntry, proposed: &HubEntry) -> bool {
         if self.body.hub != current.id {
             return false;
         }

@@ -45,7 +45,7 @@ impl StepOutcome {
         self.add_reader(role, "cresset-pki continue PACKET");
     }
 
-    pub(super) fn report(self, packet: &Path) -> CommandReport {
+    pub(super) fn into_report(self, packet: &Path) -> CommandReport {
         let Self { done, mut warnings, readers, mut overview } = self;
         overview.warnings.retain(|warning| !warnings.contains(warning));
         warnings.append(&mut overview.warnings);
@@ -57,14 +57,14 @@ impl StepOutcome {
             "packet": packet.exists().then_some(packet), "readers": names,
         });
 
-        let mut lines = [done, overview.lines()].concat();
+        let mut lines = [done, overview.format_lines()].concat();
         for group in readers.chunk_by(|a, b| a.command == b.command) {
             let names: Vec<_> = group.iter().map(|reader| reader.name.as_str()).collect();
             let command = group.first().map_or("", |reader| reader.command.as_str());
-            lines.push(format!("Next: give {} to {}: `{command}`", files::shown(packet), names.join(", ")));
+            lines.push(format!("Next: give {} to {}: `{command}`", files::quote_path(packet), names.join(", ")));
         }
         if readers.is_empty() || overview.next.is_some() {
-            lines.push(overview.next_line());
+            lines.push(overview.format_next_step());
         }
         CommandReport::new(lines, json)
     }

@@ -22,7 +22,7 @@ use cresset_protocol::membership::welcome::WelcomeBundle;
 use cresset_protocol::membership::{RosterChain, VerifiedRoster};
 use cresset_protocol::signing::P384PublicKey;
 
-use super::inbox::{Inbox, Origin, Source, printable};
+use super::inbox::{Inbox, Origin, Source, sanitise_error};
 use super::open_items::{AdmittedHubRequest, PendingJoinRequest, PendingOffer, PendingRenewal, PendingRosterProposal};
 use crate::applicant::{self, Applicant};
 use crate::error::{PacketError, PkiError, Result};
@@ -75,7 +75,7 @@ impl PendingParts {
             for (source, bytes) in inbox.parts(kind) {
                 if let Err(error) = add(&mut pending, source, bytes, chain) {
                     // Depending on where it came from, a bad part is an error, a warning, or a harmless leftover.
-                    pending.warnings.extend(refuse(source, kind, bytes, error)?);
+                    pending.warnings.extend(handle_invalid_part(source, kind, bytes, error)?);
                 }
             }
         }
@@ -89,7 +89,7 @@ impl PendingParts {
     }
 
     /// Adds everything that is open, except proposals that nobody has signed.
-    pub(super) fn add_to(&self, packet: &mut Packet) {
+    pub(super) fn add_to_packet(&self, packet: &mut Packet) {
         for request in &self.requests {
             packet.insert(PartKind::JOIN_REQUEST, request.bytes.clone());
             request.decisions.iter().for_each(|(_, decision)| packet.insert(PartKind::DECISION, decision.to_bytes()));
@@ -105,7 +105,7 @@ impl PendingParts {
     }
 
     /// The listed key that the hub's newest request wants certified, and the earliest time of issue that satisfies it.
-    pub(super) fn certificate_request(&self, hub: &HubEntry) -> Option<(&P384PublicKey, UnixSeconds)> {
+    pub(super) fn find_certificate_request(&self, hub: &HubEntry) -> Option<(&P384PublicKey, UnixSeconds)> {
         let mut renewals = self.renewals.iter().filter(|one| one.body.hub == hub.id && one.new_keys.is_none());
         if let Some(renewal) = renewals.find(|one| one.is_certificate_only() || one.body.next_tls_key.is_some()) {
             return Some((renewal.body.certificate_key(hub), renewal.body.created));
@@ -139,7 +139,7 @@ impl PendingParts {
         let applicant = Applicant::read(bytes, &roster.consortium())?;
         applicant.check_against(&roster)?;
         if !self.requests.iter().any(|other| other.applicant.digest() == applicant.digest()) {
-            check_room(&self.requests, REQUESTS_MAX, "requests to join")?;
+            check_capacity(&self.requests, REQUESTS_MAX, "requests to join")?;
             self.requests.push(PendingJoinRequest {
                 path: source.exchange_file(),
                 bytes: bytes.to_vec(),
@@ -161,7 +161,7 @@ impl PendingParts {
     ) {
         let is_listed = roster.is_active(&hub.id) && hub.tls_keys.contains(&p384_spki_digest(&body.tls_key));
         let is_new = !self.admitted.iter().any(|other| other.body.hub == hub.id);
-        if is_listed && is_new && applicant::hub(bytes, &roster.consortium(), clock::now()).is_ok() {
+        if is_listed && is_new && applicant::check_hub_request(bytes, &roster.consortium(), clock::now()).is_ok() {
             self.admitted.push(AdmittedHubRequest { path: source.exchange_file(), bytes: bytes.to_vec(), body });
         }
     }
@@ -180,7 +180,7 @@ impl PendingParts {
         let checked = request.check(&roster, clock::now(), &Verifier).ok();
         let new_keys = checked.filter(|checked| asks_for_new_keys(&body, hub) && !checked.ends_newer_key(chain));
 
-        check_room(&self.renewals, REQUESTS_MAX, "renewal requests")?;
+        check_capacity(&self.renewals, REQUESTS_MAX, "renewal requests")?;
         let path = source.exchange_file();
         let domain = hub.domain.clone();
         self.renewals.push(PendingRenewal { path, bytes: bytes.to_vec(), digest, domain, body, new_keys });
@@ -206,7 +206,7 @@ impl PendingParts {
         // An old offer must not bring back keys that were replaced since.
         let was_listed = chain.iter().flat_map(|old| &old.body().officers).any(|old| old.keys == officer.keys);
         if !was_listed && self.offers.iter().all(|known| known.officer != officer) {
-            check_room(&self.offers, OFFICERS_MAX, "offers of new officers")?;
+            check_capacity(&self.offers, OFFICERS_MAX, "offers of new officers")?;
             self.offers.push(PendingOffer { bytes: bytes.to_vec(), officer });
         }
         Ok(())
@@ -241,7 +241,7 @@ impl PendingParts {
         if is_old || self.proposals.iter().any(|other| other.digest == digest) {
             return Ok(());
         }
-        check_room(&self.proposals, PROPOSALS_MAX, "proposals for the next version")?;
+        check_capacity(&self.proposals, PROPOSALS_MAX, "proposals for the next version")?;
         let body = chain.check_unsigned(bytes, clock::now())?;
         crate::root::review::check_proposal(chain, &body, bytes)?;
         self.proposals.push(PendingRosterProposal { bytes: bytes.to_vec(), body, digest, signatures: BTreeMap::new() });
@@ -268,18 +268,19 @@ impl PendingParts {
 }
 
 /// Decides what a part that failed its check means: an error, a warning, or nothing if such parts are normally left over.
-fn refuse(source: &Source, kind: PartKind, bytes: &[u8], error: PkiError) -> Result<Option<String>> {
+fn handle_invalid_part(source: &Source, kind: PartKind, bytes: &[u8], error: PkiError) -> Result<Option<String>> {
     let is_argument = source.origin == Origin::Argument;
-    if !source.is_single_file && (source.is_outdated || created(bytes).is_some_and(is_expired)) {
-        let warning = || format!("ignored an outdated part of {}: {}", files::shown(&source.path), printable(&error));
+    if !source.is_single_file && (source.is_outdated || read_creation_time(bytes).is_some_and(is_expired)) {
+        let warning =
+            || format!("ignored an outdated part of {}: {}", files::quote_path(&source.path), sanitise_error(&error));
         return Ok(is_argument.then(warning));
     }
     let is_left_over = [PartKind::RENEWAL, PartKind::OFFICER_OFFER, PartKind::SIGNATURE].contains(&kind);
-    if is_left_over && !is_argument { Ok(None) } else { source.refuse(error).map(Some) }
+    if is_left_over && !is_argument { Ok(None) } else { source.fail_or_warn(error).map(Some) }
 }
 
 /// The unverified creation time of a request or an offer.
-fn created(bytes: &[u8]) -> Option<UnixSeconds> {
+fn read_creation_time(bytes: &[u8]) -> Option<UnixSeconds> {
     if let Ok(request) = RenewalRequest::from_bytes(bytes) {
         codec::decode(&request.body, ENROLMENT_BYTES_MAX).ok().map(|body: RenewalBody| body.created)
     } else if let Ok(request) = EnrolmentRequest::from_bytes(bytes) {
@@ -295,7 +296,7 @@ fn is_expired(created: UnixSeconds) -> bool {
     created.0.saturating_add(ENROLMENT_SECONDS_MAX) <= clock::now().0
 }
 
-fn check_room<T>(items: &[T], max: usize, what: &'static str) -> Result<()> {
+fn check_capacity<T>(items: &[T], max: usize, what: &'static str) -> Result<()> {
     if items.len() < max { Ok(()) } else { Err(PkiError::TooMany { what, max }) }
 }
 

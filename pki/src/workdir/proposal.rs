@@ -14,14 +14,14 @@ use super::state::ConsortiumState;
 use crate::clock;
 use crate::error::Result;
 use crate::keyholder::Keyholder;
-use crate::roster::extensions::{ExtensionChanges, encode_with};
+use crate::roster::extensions::{ExtensionChanges, encode_with_changes};
 use crate::{consent, root, roster};
 
 /// Time until new log keys take over; the default of `roster next --changeover`.
 const CHANGEOVER_SECONDS: u64 = 7 * SECONDS_PER_DAY;
 
 /// Returns an unsigned proposal, or `None` if nothing calls for one. Asks the officer to confirm each request for new keys.
-pub(super) fn draft(
+pub(super) fn draft_proposal(
     state: &ConsortiumState,
     holder: &Keyholder,
     history_days: u16,
@@ -29,7 +29,7 @@ pub(super) fn draft(
 ) -> Result<Option<PendingRosterProposal>> {
     let chain = &state.chain;
     let Ok(current) = chain.settled() else { return Ok(None) };
-    let body = roster::draft(chain, roster::LIFE_DAYS);
+    let body = roster::draft_next_version(chain, roster::LIFE_DAYS);
     let mut builder = ProposalBuilder { state, holder, done, body, is_changed: false };
 
     builder.admit_approved(&current)?;
@@ -42,7 +42,10 @@ pub(super) fn draft(
         builder.accept_if_valid("new root", builder.body.clone())?;
     }
     if state.is_roster_due() {
-        eprintln!("The roster is valid until {}; the next version renews it.", clock::date(current.body().expires));
+        eprintln!(
+            "The roster is valid until {}; the next version renews it.",
+            clock::format_date(current.body().expires)
+        );
         builder.accept_if_valid("renewal", builder.body.clone())?;
     }
     if !builder.is_changed {
@@ -56,7 +59,7 @@ pub(super) fn draft(
         extensions.history_from = Some(UnixSeconds(first_day * SECONDS_PER_DAY));
     }
 
-    let bytes = encode_with(chain, &builder.body, &extensions)?;
+    let bytes = encode_with_changes(chain, &builder.body, &extensions)?;
     let body = chain.check_unsigned(&bytes, clock::now())?;
     Ok(Some(PendingRosterProposal { digest: roster_digest(&bytes), bytes, body, signatures: Default::default() }))
 }
@@ -95,7 +98,7 @@ impl ProposalBuilder<'_> {
             // A thief of the hub's keys could sign a request too, so it is compared over a second channel.
             let domain = &renewal.domain;
             eprintln!("{domain} requests new keys\n  digest {}", HEXLOWER.encode(&renewal.digest));
-            if !consent::agrees(&format!("Did {domain} read you this digest?")) {
+            if !consent::ask_yes_no(&format!("Did {domain} read you this digest?")) {
                 continue;
             }
             confirmed_hubs.insert(hub);
@@ -115,11 +118,11 @@ impl ProposalBuilder<'_> {
             let role = &offer.officer.role;
             let is_taken = current.body().officers.iter().any(|officer| officer.role == *role);
             eprintln!("Offer to {} the officer `{role}`", if is_taken { "REPLACE" } else { "ADD" });
-            roster::officer_words(&offer.officer).iter().for_each(|key| eprintln!("  {key}"));
+            roster::describe_officer_keys(&offer.officer).iter().for_each(|key| eprintln!("  {key}"));
 
-            if consent::agrees("Anybody can write an offer. Did the appointed officer read you these digests?") {
+            if consent::ask_yes_no("Anybody can write an offer. Did the appointed officer read you these digests?") {
                 let mut changed = self.body.clone();
-                appoint(&mut changed, &offer.officer);
+                set_officer(&mut changed, &offer.officer);
                 self.accept_if_valid(role, changed)?;
             }
         }
@@ -147,7 +150,7 @@ impl ProposalBuilder<'_> {
 fn confirm_handover(state: &ConsortiumState) -> Option<RootHandover> {
     for handover in &state.new_root.handovers {
         eprintln!("The root hands over to a new root\n{}", root::review::describe(&handover.terms.new).join("\n"));
-        if consent::agrees("Did the holder of the new root read you this key?") {
+        if consent::ask_yes_no("Did the holder of the new root read you this key?") {
             return Some(handover.clone());
         }
     }
@@ -155,7 +158,7 @@ fn confirm_handover(state: &ConsortiumState) -> Option<RootHandover> {
 }
 
 /// Adds or replaces an officer, and raises the quorum if it would no longer be a majority.
-fn appoint(body: &mut RosterBody, officer: &Officer) {
+fn set_officer(body: &mut RosterBody, officer: &Officer) {
     body.officers.retain(|other| other.role != officer.role);
     body.officers.push(officer.clone());
     body.officers.sort_by(|a, b| a.role.cmp(&b.role));

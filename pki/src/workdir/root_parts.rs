@@ -9,12 +9,12 @@ use cresset_protocol::membership::root_handover::{CaCertificates, RootHandover};
 use cresset_protocol::membership::verify::RosterError;
 
 use super::certificates::KnownCertificates;
-use super::inbox::{Inbox, Origin, printable};
+use super::inbox::{Inbox, Origin, sanitise_error};
 use crate::certificate::parse;
 use crate::clock;
 use crate::error::{PkiError, Result};
 use crate::files;
-use crate::root::review::{check_offer, is_retired, key_of, parse_handover, parse_offer};
+use crate::root::review::{check_offer, is_retired, parse_certificate_key, parse_handover, parse_offer};
 
 /// How long packets carry an offer that the old root has not answered.
 const OFFER_DAYS: u64 = 30;
@@ -48,13 +48,13 @@ impl RootReplacement {
             parts.sort_by_key(|(source, _)| source.origin != Origin::Argument);
 
             for (source, bytes) in parts {
-                if let Err(error) = replacement.add(bytes, chain, known)
+                if let Err(error) = replacement.add_part(bytes, chain, known)
                     && source.origin == Origin::Argument
                 {
                     warnings.push(format!(
                         "ignored the new root in {}: {}",
-                        files::shown(&source.path),
-                        printable(&error)
+                        files::quote_path(&source.path),
+                        sanitise_error(&error)
                     ));
                 }
             }
@@ -62,7 +62,7 @@ impl RootReplacement {
         replacement
     }
 
-    pub(super) fn add_to(&self, packet: &mut Packet) {
+    pub(super) fn add_to_packet(&self, packet: &mut Packet) {
         self.offers.iter().for_each(|offer| packet.insert(PartKind::ROOT_OFFER, codec::encode(offer)));
         for handover in &self.handovers {
             packet.insert(PartKind::ROOT_HANDOVER, codec::encode(handover));
@@ -75,7 +75,7 @@ impl RootReplacement {
     }
 
     /// Verifies an encoded offer or handover, and keeps it unless it is known or its replacement is complete.
-    fn add(&mut self, bytes: &[u8], chain: &RosterChain, known: &KnownCertificates) -> Result<()> {
+    fn add_part(&mut self, bytes: &[u8], chain: &RosterChain, known: &KnownCertificates) -> Result<()> {
         let roster = chain.effective();
         let handover = parse_handover(bytes);
         let new = match &handover {
@@ -84,10 +84,11 @@ impl RootReplacement {
         };
 
         // Left over from a replacement that is complete.
-        if new.root_digest() == roster.body().root_certificate || is_retired(chain, &key_of(&new.root)?) {
+        if new.root_digest() == roster.body().root_certificate || is_retired(chain, &parse_certificate_key(&new.root)?)
+        {
             return Ok(());
         }
-        check_offer(chain, &known.authorities()?, &new)?;
+        check_offer(chain, &known.to_ca_certificates()?, &new)?;
 
         match handover {
             Some(handover) => self.add_handover(handover, chain),

@@ -16,7 +16,7 @@ use x509_cert::Certificate;
 use x509_cert::der::Encode;
 
 use super::Workdir;
-use super::certificates::{HUB_RENEWAL_DAYS, KnownCertificates, is_within, pem};
+use super::certificates::{HUB_RENEWAL_DAYS, KnownCertificates, encode_pem, expires_within_days};
 use super::inbox::Inbox;
 use super::pending::PendingParts;
 use super::root_parts::RootReplacement;
@@ -53,12 +53,12 @@ impl ConsortiumState {
     pub(super) fn is_roster_due(&self) -> bool {
         let roster = self.roster();
         let lifetime_days = roster.body().expires.0.saturating_sub(roster.body().issued.0) / SECONDS_PER_DAY;
-        is_within(roster.body().expires, ROSTER_RENEWAL_DAYS.min(lifetime_days / 2))
+        expires_within_days(roster.body().expires, ROSTER_RENEWAL_DAYS.min(lifetime_days / 2))
     }
 
     /// The key for which the hub has requested a certificate, unless a known certificate answers that request.
     pub(super) fn requested_key(&self, hub: &HubEntry) -> Option<P384PublicKey> {
-        let (key, not_before) = self.pending.certificate_request(hub)?;
+        let (key, not_before) = self.pending.find_certificate_request(hub)?;
         if let Some(certificate) = self.certificates.hubs.get(&p384_spki_digest(key)) {
             let issued = not_after(certificate).0.saturating_sub(HUB_DAYS * SECONDS_PER_DAY);
             if issued.saturating_add(CLOCK_SKEW_SECONDS_MAX) >= not_before.0 {
@@ -69,21 +69,22 @@ impl ConsortiumState {
     }
 
     /// The key that the issuing CA should certify now: on request, or because the certificate is expiring.
-    pub(super) fn due_key(&self, hub: &HubEntry) -> Option<P384PublicKey> {
-        let expiring = self.certificate_of(hub).filter(|one| is_within(not_after(one), HUB_RENEWAL_DAYS));
+    pub(super) fn find_key_to_certify(&self, hub: &HubEntry) -> Option<P384PublicKey> {
+        let expiring =
+            self.find_hub_certificate(hub).filter(|one| expires_within_days(not_after(one), HUB_RENEWAL_DAYS));
         self.requested_key(hub).or_else(|| public_key(expiring?).ok())
     }
 
     /// Writes the holder's packet, and the files in the exchange folder that other commands read.
     pub(super) fn save(&self, workdir: &Workdir) -> Result<()> {
         // The issuing service may have stored a newer roster since this command started.
-        let stored = workdir.stored_chain(&self.roster().consortium())?;
+        let stored = workdir.load_stored_chain(&self.roster().consortium())?;
         let newest = super::longer_chain(stored, self.chain.clone())?;
-        super::remember(&newest)?;
-        files::write_if_changed(&workdir.shared_roster(), &newest.to_file().to_bytes())?;
+        super::save_chain(&newest)?;
+        files::write_if_changed(&workdir.shared_roster_path(), &newest.to_file().to_bytes())?;
         for (name, certificate) in [(ROOT_FILE, &self.certificates.root), (ISSUING_FILE, &self.certificates.issuing)] {
             if let Some(certificate) = certificate {
-                files::write_if_changed(&workdir.exchange.join(name), &pem(certificate)?)?;
+                files::write_if_changed(&workdir.exchange.join(name), &encode_pem(certificate)?)?;
             }
         }
         files::write_if_changed(&workdir.packet_path(), &self.to_packet(workdir)?.to_bytes())
@@ -96,15 +97,15 @@ impl ConsortiumState {
         };
         packet.insert(PartKind::ROSTERS, self.chain.to_file().to_bytes());
         for certificate in self.certificates.all() {
-            packet.insert(PartKind::CERTIFICATE, pem(certificate)?);
+            packet.insert(PartKind::CERTIFICATE, encode_pem(certificate)?);
         }
         if let Some(request) = &self.certificates.issuing_request {
             packet.insert(PartKind::ISSUING_REQUEST, request.clone());
         }
-        self.pending.add_to(&mut packet);
-        self.new_root.add_to(&mut packet);
+        self.pending.add_to_packet(&mut packet);
+        self.new_root.add_to_packet(&mut packet);
         if workdir.role == ISSUING {
-            self.add_welcomes(&mut packet, &saved_packet(workdir))?;
+            self.add_welcomes(&mut packet, &load_saved_packet(workdir))?;
         }
         Ok(packet)
     }
@@ -124,7 +125,7 @@ impl ConsortiumState {
 
         let der = |certificate: &Certificate| certificate.to_der().map_err(CertificateError::from);
         for hub in roster.active_hubs() {
-            let Some(leaf) = self.certificate_of(hub) else { continue };
+            let Some(leaf) = self.find_hub_certificate(hub) else { continue };
             if check_issued(leaf, issuing, now).is_err() {
                 continue;
             }
@@ -146,14 +147,14 @@ impl ConsortiumState {
     }
 
     /// The certificate that the hub should use. During a change of keys, its request says which of the two that is.
-    fn certificate_of(&self, hub: &HubEntry) -> Option<&Certificate> {
-        let requested = self.pending.certificate_request(hub);
+    fn find_hub_certificate(&self, hub: &HubEntry) -> Option<&Certificate> {
+        let requested = self.pending.find_certificate_request(hub);
         let answer = requested.and_then(|(key, _)| self.certificates.hubs.get(&p384_spki_digest(key)));
-        answer.or_else(|| self.certificates.of_hub(hub))
+        answer.or_else(|| self.certificates.newest_for_hub(hub))
     }
 }
 
 /// The packet that the holder wrote last; empty if it is missing or damaged.
-pub(super) fn saved_packet(workdir: &Workdir) -> Packet {
+pub(super) fn load_saved_packet(workdir: &Workdir) -> Packet {
     packet::read(&workdir.packet_path()).ok().flatten().unwrap_or_default()
 }

@@ -23,7 +23,7 @@ pub(crate) fn run() -> Result<CommandReport> {
     let inbox = Inbox::read(&workdir, &[])?;
     let input = online::fetch_and_verify(&workdir, inbox, None)?;
     let now = clock::now();
-    let overview = TaskOverview::of(&workdir, &input)?;
+    let overview = TaskOverview::from_input(&workdir, &input)?;
 
     let mut lines = vec![format!("You are `{}`.", workdir.role)];
     let mut members = None;
@@ -33,21 +33,21 @@ pub(crate) fn run() -> Result<CommandReport> {
     // Before the founding there is no roster, and only the tasks are shown.
     if let Some(state) = &input.state {
         let chain = &state.chain;
-        super::remember(chain)?;
+        super::save_chain(chain)?;
         let suspended = SuspendedHubs::find(chain, &[], &[&workdir.exchange, Path::new(".")])?;
         lines.extend(roster::describe(chain, &suspended, now));
         members = Some(roster::to_json(chain, &suspended, now));
 
-        let deadlines = expiry::all(&workdir, state);
-        unknown = expiry::unknown(state);
+        let deadlines = expiry::collect_deadlines(&workdir, state);
+        unknown = expiry::list_unknown_certificates(state);
         lines.extend(format_expiry_dates(&deadlines, &unknown, now));
         for deadline in &deadlines {
-            dates.push(json!({ "what": deadline.what(), "at": deadline.at, "due": deadline.is_due(now) }));
+            dates.push(json!({ "what": deadline.describe_subject(), "at": deadline.at, "due": deadline.is_due(now) }));
         }
     }
 
-    lines.extend(overview.lines());
-    lines.push(overview.next_line());
+    lines.extend(overview.format_lines());
+    lines.push(overview.format_next_step());
     let json = json!({
         "role": workdir.role, "roster": members, "expiry": dates, "waiting": overview.waiting,
         "warnings": overview.warnings, "next": overview.next, "expiry_unknown": unknown,
@@ -61,7 +61,7 @@ fn format_expiry_dates(deadlines: &[Deadline], unknown: &[String], now: UnixSeco
     let mut omitted = 0;
     for (index, deadline) in deadlines.iter().enumerate() {
         if index < DATES_SHOWN || deadline.is_due(now) {
-            lines.push(expiry::line(deadline, now));
+            lines.push(expiry::format_deadline(deadline, now));
         } else {
             omitted += 1;
         }

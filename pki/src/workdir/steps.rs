@@ -53,7 +53,7 @@ pub(crate) fn run(arguments: &ContinueArguments) -> Result<CommandReport> {
         outcome.done.extend(authority_steps::confirm_founding(&holder, state)?);
     }
 
-    if let Some(mut state) = accept(&workdir, &holder, input, &mut outcome)? {
+    if let Some(mut state) = store_input_and_run_founding(&workdir, &holder, input, &mut outcome)? {
         let officer = OfficerSteps {
             workdir: &workdir,
             holder: &holder,
@@ -64,11 +64,11 @@ pub(crate) fn run(arguments: &ContinueArguments) -> Result<CommandReport> {
         officer.run(&evidence, arguments.history_days)?;
 
         // Anybody can assemble a roster that has its quorum. The CAs then work under that roster.
-        let mut state = assemble(&workdir, state, &mut outcome)?;
+        let mut state = assemble_roster(&workdir, state, &mut outcome)?;
         match workdir.role.as_str() {
-            ISSUING => authority_steps::issue_due(&workdir, holder, &mut state, &mut outcome)?,
+            ISSUING => authority_steps::issue_due_certificates(&workdir, holder, &mut state, &mut outcome)?,
             ROOT => {
-                root_steps::hand_over(&holder, &mut state, &mut outcome)?;
+                root_steps::sign_handover(&holder, &mut state, &mut outcome)?;
                 // A handover renews the issuing CA's certificate too.
                 if state.new_root.handovers.is_empty() {
                     authority_steps::renew_issuing(&holder, &mut state, &mut outcome)?;
@@ -80,12 +80,12 @@ pub(crate) fn run(arguments: &ContinueArguments) -> Result<CommandReport> {
     }
 
     add_remaining_tasks(&workdir, &mut outcome)?;
-    online::post(&workdir, &mut outcome)?;
-    Ok(outcome.report(&workdir.packet_path()))
+    online::post_packet(&workdir, &mut outcome)?;
+    Ok(outcome.into_report(&workdir.packet_path()))
 }
 
 /// Stores verified input, runs the holder's founding steps and writes the packet. Returns `None` while there is no roster.
-pub(super) fn accept(
+pub(super) fn store_input_and_run_founding(
     workdir: &Workdir,
     holder: &Keyholder,
     mut input: MergedInput,
@@ -95,23 +95,23 @@ pub(super) fn accept(
         && workdir.role == ISSUING
     {
         // Record the newest version: the issuing service reads the shared file, which a stale copy could replace.
-        rollback::check(holder, &state.chain)?;
+        rollback::check_no_rollback(holder, &state.chain)?;
     }
 
     input.store(workdir)?;
     outcome.warnings.append(&mut input.warnings);
 
     // Whoever has confirmed a consortium id takes part in no other founding.
-    if super::consortium()?.is_none() {
-        outcome.done.extend(ceremony::take_turn(&workdir.exchange, &workdir.role, holder)?);
+    if super::load_consortium_id()?.is_none() {
+        outcome.done.extend(ceremony::run_due_steps(&workdir.exchange, &workdir.role, holder)?);
     }
 
     // The steps above may have confirmed an id, and added the last signature.
-    if let Some(id) = super::consortium()?
+    if let Some(id) = super::load_consortium_id()?
         && ceremony::finish_if_complete(&workdir.exchange, &id)?
         && input.state.is_none()
     {
-        let summary = files::shown(&workdir.exchange.join("summary.txt"));
+        let summary = files::quote_path(&workdir.exchange.join("summary.txt"));
         outcome.done.push(format!("Founded consortium {id}. Print {summary}, and have everybody sign it by hand."));
         if workdir.role != ISSUING {
             outcome.add_reader(ISSUING, "cresset-pki continue PACKET --consortium ID");
@@ -132,7 +132,7 @@ pub(super) fn accept(
 
 /// Completes the outcome with what still waits, and with the key holders who need the packet for it.
 pub(super) fn add_remaining_tasks(workdir: &Workdir, outcome: &mut StepOutcome) -> Result<()> {
-    let overview = TaskOverview::of(workdir, &MergedInput::load(workdir)?)?;
+    let overview = TaskOverview::from_input(workdir, &MergedInput::load(workdir)?)?;
     match &overview.reader {
         Some(role) if overview.needs_init => {
             outcome.add_reader(role, &format!("cresset-pki init PACKET --role {role} --module FILE"));
@@ -145,7 +145,11 @@ pub(super) fn add_remaining_tasks(workdir: &Workdir, outcome: &mut StepOutcome) 
 }
 
 /// Adds the proposal that a quorum has signed to the chain, and returns the state under the newest roster.
-fn assemble(workdir: &Workdir, mut state: ConsortiumState, outcome: &mut StepOutcome) -> Result<ConsortiumState> {
+fn assemble_roster(
+    workdir: &Workdir,
+    mut state: ConsortiumState,
+    outcome: &mut StepOutcome,
+) -> Result<ConsortiumState> {
     let previous = state.roster();
     let mut signed = state.pending.proposals.iter().filter(|proposal| proposal.has_quorum(&previous));
     let Some(proposal) = signed.next() else { return Ok(state) };
@@ -155,7 +159,7 @@ fn assemble(workdir: &Workdir, mut state: ConsortiumState, outcome: &mut StepOut
 
     let signatures = proposal.signatures.values().cloned().collect();
     state.chain.accept(&SignedRoster::new(proposal.bytes.clone(), signatures), clock::now(), &Verifier)?;
-    super::remember(&state.chain)?;
+    super::save_chain(&state.chain)?;
     outcome.done.push(format!("Version {} is valid.", proposal.body.version));
 
     // What is still open depends on the roster, so verify the input again.

@@ -41,7 +41,7 @@ pub(super) struct KeyholderTask {
 }
 
 impl TaskOverview {
-    pub(super) fn of(workdir: &Workdir, input: &MergedInput) -> Result<Self> {
+    pub(super) fn from_input(workdir: &Workdir, input: &MergedInput) -> Result<Self> {
         let mut overview = Self { warnings: input.warnings.clone(), ..Self::default() };
         match &input.state {
             Some(state) => {
@@ -49,7 +49,7 @@ impl TaskOverview {
                 overview.add_certificate_tasks(workdir, state);
                 overview.add_deadlines(workdir, state);
             }
-            None => overview.add_founding(workdir)?,
+            None => overview.add_founding_task(workdir)?,
         }
         let mut own = overview.waiting.iter().filter(|waiting| waiting.who.contains(&workdir.role));
         overview.next = own.find_map(|waiting| waiting.command.clone());
@@ -57,7 +57,7 @@ impl TaskOverview {
     }
 
     /// The warnings and the waiting tasks.
-    pub(super) fn lines(&self) -> Vec<String> {
+    pub(super) fn format_lines(&self) -> Vec<String> {
         let mut lines: Vec<_> = self.warnings.iter().map(|warning| format!("warning: {warning}")).collect();
         if !self.waiting.is_empty() {
             lines.push("Waiting".to_owned());
@@ -66,7 +66,7 @@ impl TaskOverview {
         lines
     }
 
-    pub(super) fn next_line(&self) -> String {
+    pub(super) fn format_next_step(&self) -> String {
         let others = self.waiting.iter().find_map(|waiting| Some((&waiting.who, waiting.command.as_ref()?)));
         match (&self.next, others) {
             (Some(command), _) => format!("Next: you run `{command}`"),
@@ -76,20 +76,20 @@ impl TaskOverview {
         }
     }
 
-    fn wait(&mut self, what: String, who: Vec<String>, command: Option<&str>) {
+    fn add_task(&mut self, what: String, who: Vec<String>, command: Option<&str>) {
         self.waiting.push(KeyholderTask { what, who, command: command.map(str::to_owned) });
     }
 
     /// Adds the one task of a key holder who has no verified roster yet: a founding step, or getting what is
     /// missing.
-    fn add_founding(&mut self, workdir: &Workdir) -> Result<()> {
+    fn add_founding_task(&mut self, workdir: &Workdir) -> Result<()> {
         let own_role = vec![workdir.role.clone()];
-        let has_consortium_id = super::consortium()?.is_some();
+        let has_consortium_id = super::load_consortium_id()?.is_some();
 
-        match ceremony::progress(&workdir.exchange)? {
+        match ceremony::load_progress(&workdir.exchange)? {
             // A ceremony is under way, and waits for the roles in `who`.
             Some(CeremonyProgress { name, waiting: Some((what, who)), is_first_step, has_renewal })
-                if has_consortium_id || !workdir.shared_roster().exists() =>
+                if has_consortium_id || !workdir.shared_roster_path().exists() =>
             {
                 if !has_renewal {
                     self.warnings.push(NO_RENEWAL_WARNING.to_owned());
@@ -97,16 +97,24 @@ impl TaskOverview {
                 self.reader = if who.contains(&workdir.role) { None } else { who.first().cloned() };
                 self.needs_init = is_first_step && self.reader.is_some();
                 let command = if self.needs_init { "cresset-pki init --role ROLE --module FILE" } else { CONTINUE };
-                self.wait(format!("founding of `{name}`: {what} missing from {}", who.join(", ")), who, Some(command));
+                self.add_task(
+                    format!("founding of `{name}`: {what} missing from {}", who.join(", ")),
+                    who,
+                    Some(command),
+                );
             }
             Some(_) if has_consortium_id => {
-                self.wait("founding: all steps are complete".to_owned(), own_role, Some(CONTINUE))
+                self.add_task("founding: all steps are complete".to_owned(), own_role, Some(CONTINUE))
             }
             None if has_consortium_id => {
-                self.wait("the roster is missing: ask an officer for a packet".to_owned(), own_role, Some(CONTINUE));
+                self.add_task(
+                    "the roster is missing: ask an officer for a packet".to_owned(),
+                    own_role,
+                    Some(CONTINUE),
+                );
             }
-            None if !workdir.shared_roster().exists() => {
-                self.wait(
+            None if !workdir.shared_roster_path().exists() => {
+                self.add_task(
                     "the founding plan is missing: pass plan.toml or a packet".to_owned(),
                     own_role,
                     Some(CONTINUE),
@@ -116,7 +124,7 @@ impl TaskOverview {
             // The consortium exists, but its files cannot be verified without its id.
             _ => {
                 let what = "ask an officer to tell you the consortium id; do not take it from the folder".to_owned();
-                self.wait(what, own_role, Some("cresset-pki continue --consortium ID"));
+                self.add_task(what, own_role, Some("cresset-pki continue --consortium ID"));
             }
         }
         Ok(())
@@ -126,14 +134,14 @@ impl TaskOverview {
     fn add_officer_tasks(&mut self, workdir: &Workdir, state: &ConsortiumState) {
         let roster = state.roster();
         let pending = &state.pending;
-        let officers = others(&roster, &BTreeSet::new());
+        let officers = list_officers_except(&roster, &BTreeSet::new());
 
         // While a proposal is open, tasks that need a new one are listed without a command.
         let can_propose = pending.proposals.is_empty();
         let propose_command = can_propose.then_some(CONTINUE);
         if state.chain.is_disputed() {
             let what = "two conflicting rosters were signed; the next version must resolve them".to_owned();
-            self.wait(what, officers.clone(), can_propose.then_some("cresset-pki roster next"));
+            self.add_task(what, officers.clone(), can_propose.then_some("cresset-pki roster next"));
         }
         self.add_signing_tasks(state, &roster);
 
@@ -141,22 +149,26 @@ impl TaskOverview {
             self.add_request(request, &roster, can_propose);
         }
         for renewal in pending.renewals.iter().filter(|renewal| renewal.new_keys.is_some()) {
-            let file = file_note(renewal.path.as_deref());
-            self.wait(format!("{}: asks for new keys{file}", renewal.domain), officers.clone(), propose_command);
+            let file = format_file_suffix(renewal.path.as_deref());
+            self.add_task(format!("{}: asks for new keys{file}", renewal.domain), officers.clone(), propose_command);
         }
         let successors: BTreeSet<_> = pending.offers.iter().map(|offer| offer.officer.role.as_str()).collect();
         for role in &successors {
-            self.wait(format!("{role}: offers new keys"), others(&roster, &BTreeSet::from([*role])), propose_command);
+            self.add_task(
+                format!("{role}: offers new keys"),
+                list_officers_except(&roster, &BTreeSet::from([*role])),
+                propose_command,
+            );
         }
         if !state.new_root.handovers.is_empty() {
-            self.wait("the root hands over to a new root".to_owned(), officers.clone(), propose_command);
+            self.add_task("the root hands over to a new root".to_owned(), officers.clone(), propose_command);
         }
 
         self.reader = self.choose_next_officer(&workdir.role, &successors);
 
         // This comes after the choice, because an officer needs nobody's packet to renew the roster.
         if state.is_roster_due() && can_propose {
-            self.wait(
+            self.add_task(
                 format!("version {} of the roster is due for renewal", roster.version()),
                 officers,
                 propose_command,
@@ -168,15 +180,22 @@ impl TaskOverview {
     fn add_signing_tasks(&mut self, state: &ConsortiumState, roster: &VerifiedRoster) {
         let proposals = &state.pending.proposals;
         // An officer who has signed one proposal cannot sign its rival.
-        let committed: BTreeSet<_> = proposals.iter().flat_map(|proposal| proposal.signed_by()).collect();
-        let uncommitted = others(roster, &committed);
+        let committed: BTreeSet<_> = proposals.iter().flat_map(|proposal| proposal.signer_roles()).collect();
+        let uncommitted = list_officers_except(roster, &committed);
 
         for proposal in proposals {
             let title = format!("version {} ({:.16})", proposal.body.version, proposal.digest.to_string());
-            let roles =
-                if proposal.has_quorum(roster) { others(roster, &BTreeSet::new()) } else { uncommitted.clone() };
+            let roles = if proposal.has_quorum(roster) {
+                list_officers_except(roster, &BTreeSet::new())
+            } else {
+                uncommitted.clone()
+            };
             let command = if roles.is_empty() { None } else { Some(CONTINUE) };
-            self.wait(format!("{title}: {}", tally("signed", &proposal.signed_by(), roster)), roles, command);
+            self.add_task(
+                format!("{title}: {}", format_quorum_progress("signed", &proposal.signer_roles(), roster)),
+                roles,
+                command,
+            );
         }
 
         if let Some(leading) = proposals.first()
@@ -201,16 +220,24 @@ impl TaskOverview {
         let desk = roster.extensions().desk();
 
         if !state.new_root.offers.is_empty() {
-            self.wait("a new root is offered".to_owned(), vec![OLD_ROOT.to_owned()], Some(CONTINUE));
+            self.add_task("a new root is offered".to_owned(), vec![OLD_ROOT.to_owned()], Some(CONTINUE));
         }
 
         if state.certificates.issuing_request.is_some() {
-            self.wait("the issuing CA asks for its next certificate".to_owned(), vec![ROOT.to_owned()], Some(CONTINUE));
+            self.add_task(
+                "the issuing CA asks for its next certificate".to_owned(),
+                vec![ROOT.to_owned()],
+                Some(CONTINUE),
+            );
             if is_issuing {
                 self.reader = Some(ROOT.to_owned());
             }
         } else if state.certificates.is_issuing_due() {
-            self.wait("the issuing CA's certificate is due for renewal".to_owned(), issuing.clone(), Some(CONTINUE));
+            self.add_task(
+                "the issuing CA's certificate is due for renewal".to_owned(),
+                issuing.clone(),
+                Some(CONTINUE),
+            );
         }
 
         // Remind the issuing CA of its service until the first hub has joined.
@@ -220,7 +247,7 @@ impl TaskOverview {
         {
             let what =
                 format!("hubs will renew their certificates at {desk}: start the issuing service, unless it runs");
-            self.wait(what, issuing, Some("systemctl enable --now cresset-desk"));
+            self.add_task(what, issuing, Some("systemctl enable --now cresset-desk"));
         }
 
         self.add_hub_certificate_tasks(workdir, state);
@@ -234,14 +261,18 @@ impl TaskOverview {
 
         for hub in roster.active_hubs() {
             let domain = &hub.domain;
-            let has_certificate = state.certificates.of_hub(hub).is_some();
+            let has_certificate = state.certificates.newest_for_hub(hub).is_some();
             // Others do not see what the issuing service has issued, nor what a welcome file contains.
             let has_only_welcome = !has_certificate && state.pending.welcomed.contains(&hub.id);
             let may_be_done = !is_issuing && (has_desk || has_only_welcome);
 
-            if state.due_key(hub).is_some() && !may_be_done {
+            if state.find_key_to_certify(hub).is_some() && !may_be_done {
                 let caveat = if is_issuing { "" } else { ", unless the issuing CA has issued it since" };
-                self.wait(format!("{domain}: needs a certificate{caveat}"), vec![ISSUING.to_owned()], Some(CONTINUE));
+                self.add_task(
+                    format!("{domain}: needs a certificate{caveat}"),
+                    vec![ISSUING.to_owned()],
+                    Some(CONTINUE),
+                );
             } else if is_issuing && !has_certificate {
                 let remedy = if has_desk { ", or let it run `cresset enrol finish --desk`" } else { "" };
                 self.warnings.push(format!(
@@ -255,42 +286,45 @@ impl TaskOverview {
         if state.roster().extensions().renewal.is_none() {
             self.warnings.push(NO_RENEWAL_WARNING.to_owned());
         }
-        self.warnings.extend(expiry::warnings(workdir, state));
+        self.warnings.extend(expiry::collect_warnings(workdir, state));
     }
 
     fn add_request(&mut self, request: &PendingJoinRequest, roster: &VerifiedRoster, can_propose: bool) {
         let name = request.applicant.name();
-        let file = file_note(request.path.as_deref());
-        let approved = request.approved_by();
+        let file = format_file_suffix(request.path.as_deref());
+        let approved = request.approver_roles();
         if let Some(rejection) = request.rejection() {
             let reason = rejection.reason.as_deref().unwrap_or_default();
-            self.wait(format!("{name}: rejected by {}: {reason}{file}", rejection.role), Vec::new(), None);
+            self.add_task(format!("{name}: rejected by {}: {reason}{file}", rejection.role), Vec::new(), None);
             return;
         }
-        let ends = clock::date(UnixSeconds(request.applicant.created().0.saturating_add(ENROLMENT_SECONDS_MAX)));
-        let what = format!("{name}: {}; the request expires on {ends}{file}", tally("approved", &approved, roster));
+        let ends = clock::format_date(UnixSeconds(request.applicant.created().0.saturating_add(ENROLMENT_SECONDS_MAX)));
+        let what = format!(
+            "{name}: {}; the request expires on {ends}{file}",
+            format_quorum_progress("approved", &approved, roster)
+        );
         if request.is_approved(roster) {
-            self.wait(what, others(roster, &BTreeSet::new()), can_propose.then_some(CONTINUE));
+            self.add_task(what, list_officers_except(roster, &BTreeSet::new()), can_propose.then_some(CONTINUE));
         } else {
-            self.wait(what, others(roster, &approved), Some(CONTINUE));
+            self.add_task(what, list_officers_except(roster, &approved), Some(CONTINUE));
         }
     }
 }
 
-fn file_note(path: Option<&Path>) -> String {
-    path.map(|path| format!(" ({})", files::shown(path))).unwrap_or_default()
+fn format_file_suffix(path: Option<&Path>) -> String {
+    path.map(|path| format!(" ({})", files::quote_path(path))).unwrap_or_default()
 }
 
 /// Formats progress towards a quorum, like `approved by officer-1; needs 1 of officer-2, officer-3`.
-pub(super) fn tally(verb: &str, roles: &BTreeSet<&str>, roster: &VerifiedRoster) -> String {
+pub(super) fn format_quorum_progress(verb: &str, roles: &BTreeSet<&str>, roster: &VerifiedRoster) -> String {
     let names = if roles.is_empty() { "nobody".to_owned() } else { Vec::from_iter(roles.iter().copied()).join(", ") };
     match (roster.body().quorum as usize).saturating_sub(roles.len()) {
         0 => format!("{verb} by {names}"),
-        missing => format!("{verb} by {names}; needs {missing} of {}", others(roster, roles).join(", ")),
+        missing => format!("{verb} by {names}; needs {missing} of {}", list_officers_except(roster, roles).join(", ")),
     }
 }
 
-fn others(roster: &VerifiedRoster, roles: &BTreeSet<&str>) -> Vec<String> {
+fn list_officers_except(roster: &VerifiedRoster, roles: &BTreeSet<&str>) -> Vec<String> {
     let officers = roster.body().officers.iter().map(|officer| officer.role.clone());
     officers.filter(|role| !roles.contains(role.as_str())).collect()
 }

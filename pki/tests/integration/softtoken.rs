@@ -13,7 +13,7 @@ fn module() -> Option<PathBuf> {
     if let Some(path) = std::env::var_os("CRESSET_SOFTTOKEN") {
         return Some(path.into());
     }
-    let script = cresset_test_support::repository().join("testnet/softtoken/build.sh");
+    let script = cresset_test_support::repository_root().join("testnet/softtoken/build.sh");
     let output = std::process::Command::new(script).arg("--path").output().ok()?;
     let path = PathBuf::from(String::from_utf8_lossy(&output.stdout).trim());
     if path.is_file() {

@@ -7,7 +7,7 @@ use std::path::Path;
 use cresset_crypto::Verifier;
 use cresset_protocol::log::checkpoint::{Checkpoint, SignedCheckpoint};
 use cresset_protocol::signing::LogKeys;
-pub use cresset_test_support::repository as workspace;
+pub use cresset_test_support::repository_root as workspace;
 use serde_json::Value;
 
 /// Text of a file below the workspace's root.

@@ -8,22 +8,22 @@ use cresset_protocol::sync::comparison::{ComparisonFollowUp, HeadRangeDigest, He
 pub(super) struct AdvertisedHeads {
     table: HeadsTable,
     /// Pending updates, applied in one batch before the next read for cache locality.
-    grown: Vec<LogHead>,
-    whole: Option<HeadRangeDigest>,
+    pending: Vec<LogHead>,
+    cached_digest: Option<HeadRangeDigest>,
 }
 
 impl AdvertisedHeads {
     pub(super) fn advance(&mut self, head: LogHead) {
-        self.grown.push(head);
+        self.pending.push(head);
     }
 
-    pub(super) fn question(&mut self) -> HeadRangeDigest {
-        self.update();
-        *self.whole.get_or_insert_with(|| HeadRangeDigest::whole(&self.table))
+    pub(super) fn digest(&mut self) -> HeadRangeDigest {
+        self.apply_pending();
+        *self.cached_digest.get_or_insert_with(|| HeadRangeDigest::whole(&self.table))
     }
 
-    pub(super) fn answer(&mut self, request: &HeadRangeDigest) -> HeadsComparison {
-        let whole = self.question();
+    pub(super) fn compare(&mut self, request: &HeadRangeDigest) -> HeadsComparison {
+        let whole = self.digest();
         if (whole.after, whole.through) != (request.after, request.through) {
             HeadsComparison::answer(&self.table, request)
         } else if whole == *request {
@@ -34,14 +34,14 @@ impl AdvertisedHeads {
     }
 
     pub(super) fn follow_up(&mut self, answer: HeadsComparison) -> ComparisonFollowUp {
-        self.update();
+        self.apply_pending();
         answer.follow_up(&self.table)
     }
 
-    fn update(&mut self) {
-        for head in self.grown.drain(..) {
+    fn apply_pending(&mut self) {
+        for head in self.pending.drain(..) {
             if self.table.advance(head) {
-                self.whole = None;
+                self.cached_digest = None;
             }
         }
     }

@@ -65,7 +65,7 @@ impl Archive {
                 None => history.append(entry.clone()),
                 Some(_) => {
                     // Another leaf was released at this index, so the log forks here.
-                    let mut fork = history.until(index);
+                    let mut fork = history.clone_prefix(index);
                     fork.append(entry.clone());
                     self.branches.push(fork);
                     branch = BranchNo(self.branches.len() as u8 - 1);
@@ -80,7 +80,7 @@ impl Archive {
     }
 
     /// The branch on which these entries follow `first` leaves of `on`, if any was ever released.
-    pub(super) fn find<'e>(
+    pub(super) fn find_branch<'e>(
         &self,
         on: BranchNo,
         first: LeafIndex,
@@ -132,7 +132,12 @@ impl Archive {
     }
 
     /// Packages of a range under a head of the given size.
-    pub(super) fn packages(&self, branch: BranchNo, range: std::ops::Range<u64>, head: TreeSize) -> Vec<Vec<u8>> {
+    pub(super) fn encode_packages(
+        &self,
+        branch: BranchNo,
+        range: std::ops::Range<u64>,
+        head: TreeSize,
+    ) -> Vec<Vec<u8>> {
         let Some(branch) = self.branches.get(usize::from(branch.0)) else { return Vec::new() };
         let mut out = Vec::new();
         let mut at = range.start;
@@ -154,7 +159,7 @@ impl Branch {
         self.entries.push(entry);
     }
 
-    fn until(&self, size: usize) -> Self {
+    fn clone_prefix(&self, size: usize) -> Self {
         let mut out = Self::default();
         self.entries[..size].iter().for_each(|entry| out.append(entry.clone()));
         out.heads = self.heads.range(..=size as u64).map(|(size, head)| (*size, head.clone())).collect();
@@ -209,7 +214,7 @@ mod tests {
         assert_eq!(archive.frontier(fork.branch, 5).root(), head(&other).signed.checkpoint.root);
         assert_eq!(archive.frontier(fork.branch, 3), archive.frontier(main, 3));
         let entries = || other[3..].iter().map(Arc::as_ref);
-        assert_eq!(archive.find(main, LeafIndex(3), entries()), Some(fork.branch));
-        assert_eq!(archive.find(main, LeafIndex(4), entries()), None);
+        assert_eq!(archive.find_branch(main, LeafIndex(3), entries()), Some(fork.branch));
+        assert_eq!(archive.find_branch(main, LeafIndex(4), entries()), None);
     }
 }

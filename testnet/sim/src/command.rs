@@ -73,10 +73,10 @@ pub fn run(arguments: &SimulateArgs) -> Result<()> {
         StopCondition { seeds: arguments.seeds.unwrap_or_default(), time }
     };
     match (arguments.seeds, arguments.minutes) {
-        _ if arguments.kept => kept(),
-        (None, None) => one(arguments),
-        (Some(_), None) => many(arguments, arguments.seed.unwrap_or(1), until(0)),
-        (_, Some(minutes)) => many(arguments, arguments.seed.unwrap_or_else(fresh_seed), until(minutes)),
+        _ if arguments.kept => run_regression_seeds(),
+        (None, None) => run_one_seed(arguments),
+        (Some(_), None) => run_campaign(arguments, arguments.seed.unwrap_or(1), until(0)),
+        (_, Some(minutes)) => run_campaign(arguments, arguments.seed.unwrap_or_else(fresh_seed), until(minutes)),
     }
 }
 
@@ -84,17 +84,17 @@ fn fresh_seed() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |time| time.as_millis() as u64)
 }
 
-fn plan(arguments: &SimulateArgs, seed: u64) -> SimulationPlan {
+fn build_plan(arguments: &SimulateArgs, seed: u64) -> SimulationPlan {
     let plan = match arguments.leaves_a_day {
-        Some(leaves) => SimulationPlan::steady(seed, arguments.hubs, leaves),
-        None => SimulationPlan::chaos(seed, arguments.hubs),
+        Some(leaves) => SimulationPlan::with_steady_load(seed, arguments.hubs, leaves),
+        None => SimulationPlan::with_random_faults(seed, arguments.hubs),
     };
-    plan.with(arguments.sabotage)
+    plan.with_injected_bug(arguments.sabotage)
 }
 
 /// Simulates one seed on all cores, and prints its statistics or its failure trace.
-fn one(arguments: &SimulateArgs) -> Result<()> {
-    let plan = plan(arguments, arguments.seed.unwrap_or(1));
+fn run_one_seed(arguments: &SimulateArgs) -> Result<()> {
+    let plan = build_plan(arguments, arguments.seed.unwrap_or(1));
     let began = Instant::now();
 
     // On a terminal, update the progress line every ten simulated seconds.
@@ -115,20 +115,20 @@ fn one(arguments: &SimulateArgs) -> Result<()> {
 
     let outcome = match outcome {
         Ok(outcome) => outcome,
-        Err(failure) => return Err(explain(&FailedSeed { plan, failure })),
+        Err(failure) => return Err(report_failure(&FailedSeed { plan, failure })),
     };
 
     if arguments.json {
         println!("{}", serde_json::to_string_pretty(&outcome)?);
     } else {
-        print(&plan, &outcome);
+        print_summary(&plan, &outcome);
     }
     eprintln!("{:.1} s", began.elapsed().as_secs_f64());
     Ok(())
 }
 
 /// Prints the statistics of a seed in which every invariant held.
-fn print(plan: &SimulationPlan, outcome: &SimulationStats) {
+fn print_summary(plan: &SimulationPlan, outcome: &SimulationStats) {
     println!("{plan}: every hub ended with every log, nothing acknowledged was lost.");
     println!(
         "{} leaves, {} of them promised to publishers; {} events, {} gossip messages lost; equal {:.1} s after the last \
@@ -155,7 +155,7 @@ fn print(plan: &SimulationPlan, outcome: &SimulationStats) {
 }
 
 /// Simulates consecutive seeds until `until` is met, and prints their summed statistics.
-fn many(arguments: &SimulateArgs, first_seed: u64, until: StopCondition) -> Result<()> {
+fn run_campaign(arguments: &SimulateArgs, first_seed: u64, until: StopCondition) -> Result<()> {
     let began = Instant::now();
     let show_progress = std::io::stderr().is_terminal();
     let total = Mutex::new(CampaignStats { hubs: arguments.hubs, first_seed, ..CampaignStats::default() });
@@ -168,11 +168,11 @@ fn many(arguments: &SimulateArgs, first_seed: u64, until: StopCondition) -> Resu
         }
     };
 
-    let result = run_seeds(first_seed, until, |seed| plan(arguments, seed), add_to_total);
+    let result = run_seeds(first_seed, until, |seed| build_plan(arguments, seed), add_to_total);
     if show_progress {
         eprintln!();
     }
-    result.map_err(|failed| explain(&failed))?;
+    result.map_err(|failed| report_failure(&failed))?;
 
     let mut total = total.into_inner().unwrap_or_else(std::sync::PoisonError::into_inner);
     total.seconds = began.elapsed().as_secs_f64();
@@ -201,11 +201,11 @@ fn many(arguments: &SimulateArgs, first_seed: u64, until: StopCondition) -> Resu
     Ok(())
 }
 
-fn kept() -> Result<()> {
+fn run_regression_seeds() -> Result<()> {
     for (plan, why) in kept_plans() {
         match World::new(plan).run(|_| ()) {
             Ok(_) => println!("{plan}: holds ({why})"),
-            Err(failure) => return Err(explain(&FailedSeed { plan, failure })),
+            Err(failure) => return Err(report_failure(&FailedSeed { plan, failure })),
         }
     }
     Ok(())
@@ -226,7 +226,7 @@ impl CampaignStats {
     }
 }
 
-fn explain(failed: &FailedSeed) -> anyhow::Error {
+fn report_failure(failed: &FailedSeed) -> anyhow::Error {
     let plan = &failed.plan;
     let failure = &failed.failure;
     eprint!("{}", failure.trace);

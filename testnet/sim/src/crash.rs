@@ -59,7 +59,7 @@ impl fmt::Display for CrashPoint {
 }
 
 /// Returns the command for a writer output that has an external effect.
-pub(super) const fn command_of(output: &LogWriterOutput) -> Option<CrashableCommand> {
+pub(super) const fn to_crashable_command(output: &LogWriterOutput) -> Option<CrashableCommand> {
     match output {
         LogWriterOutput::Queue(_) => Some(CrashableCommand::Queue),
         LogWriterOutput::Persist(_) => Some(CrashableCommand::Persist),

@@ -49,7 +49,7 @@ impl<T: Clone> JournaledValue<T> {
 
     /// Simulates a power failure, which keeps a random prefix of the unsynced writes.
     pub(super) fn crash(&mut self, random: &mut SeededRandom) {
-        let kept = random.below(self.unsynced.len() as u64 + 1) as usize;
+        let kept = random.next_below(self.unsynced.len() as u64 + 1) as usize;
         self.unsynced.truncate(kept);
         self.sync();
     }
@@ -119,7 +119,7 @@ pub(super) struct Mirror {
 }
 
 impl Mirror {
-    pub(super) fn newest(&self, log: HubNo) -> Option<LogHead> {
+    pub(super) fn newest_head(&self, log: HubNo) -> Option<LogHead> {
         self.root.map(|root| LogHead { log: log.log(), size: TreeSize(self.head), root })
     }
 

@@ -18,8 +18,8 @@ pub(super) struct SimEnvironment {
     pub(super) hubs: usize,
     pub(super) directory: Arc<LogDirectory>,
     pub(super) links: Links,
-    pub(super) weather: FailureRates,
-    pub(super) sabotage: Option<InjectedBug>,
+    pub(super) failure_rates: FailureRates,
+    pub(super) injected_bug: Option<InjectedBug>,
     keys: Vec<LogKeys>,
     archives: Vec<RwLock<Archive>>,
     forked: RwLock<BTreeSet<HubNo>>,
@@ -29,10 +29,10 @@ impl SimEnvironment {
     pub(super) fn new(plan: &SimulationPlan) -> Self {
         Self {
             hubs: plan.hubs,
-            directory: Arc::new(founding::directory(plan.hubs)),
-            links: Links::lay(plan.hubs, plan.seed),
-            weather: plan.weather,
-            sabotage: plan.sabotage,
+            directory: Arc::new(founding::build_directory(plan.hubs)),
+            links: Links::generate(plan.hubs, plan.seed),
+            failure_rates: plan.failure_rates,
+            injected_bug: plan.injected_bug,
             keys: founding::hubs(plan.hubs).map(HubNo::keys).collect(),
             archives: founding::hubs(plan.hubs).map(|_| RwLock::default()).collect(),
             forked: RwLock::default(),
@@ -43,7 +43,7 @@ impl SimEnvironment {
         &self.keys[hub.index()]
     }
 
-    pub(super) fn released(&self, log: HubNo) -> RwLockReadGuard<'_, Archive> {
+    pub(super) fn read_archive(&self, log: HubNo) -> RwLockReadGuard<'_, Archive> {
         self.archives[log.index()].read().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -61,7 +61,7 @@ impl SimEnvironment {
     }
 
     /// The forked logs. Only their heads can contradict a mirror.
-    pub(super) fn forked(&self) -> RwLockReadGuard<'_, BTreeSet<HubNo>> {
+    pub(super) fn forked_logs(&self) -> RwLockReadGuard<'_, BTreeSet<HubNo>> {
         self.forked.read().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -120,7 +120,7 @@ impl Gossip {
     }
 
     /// Converts the message into an input for the sync engine.
-    pub(super) fn input(&self, from: HubNo, directory: &LogDirectory) -> SyncEngineInput {
+    pub(super) fn to_sync_input(&self, from: HubNo, directory: &LogDirectory) -> SyncEngineInput {
         let examine = || {
             let log = Announcement::peek_log(&self.bytes)?;
             Some(AnnouncementCheck { log, result: Announcement::verify(&self.bytes, directory, &KeyedHash) })
@@ -145,14 +145,14 @@ pub(super) struct ScheduledEvent {
 }
 
 impl ScheduledEvent {
-    fn key(&self) -> (Millis, HubNo, u32) {
+    fn sort_key(&self) -> (Millis, HubNo, u32) {
         (self.at, self.from, self.count)
     }
 }
 
 impl PartialEq for ScheduledEvent {
     fn eq(&self, other: &Self) -> bool {
-        self.key() == other.key()
+        self.sort_key() == other.sort_key()
     }
 }
 
@@ -167,7 +167,7 @@ impl PartialOrd for ScheduledEvent {
 impl Ord for ScheduledEvent {
     /// Reversed, because `BinaryHeap` is a max-heap.
     fn cmp(&self, other: &Self) -> Ordering {
-        other.key().cmp(&self.key())
+        other.sort_key().cmp(&self.sort_key())
     }
 }
 

@@ -33,39 +33,39 @@ impl World {
     pub(super) fn schedule_plan(&mut self) {
         let active = self.plan.active_ms;
         for hub in founding::hubs(self.plan.hubs) {
-            self.control(0, SimIntervention::Start(hub));
+            self.schedule_intervention(0, SimIntervention::Start(hub));
         }
         for _ in 0..self.plan.publishes {
-            let at = self.random.below(active);
-            let hub = self.any_hub();
+            let at = self.random.next_below(active);
+            let hub = self.pick_hub();
             // Now and then more than one package's worth, so that catching up crosses package boundaries.
             let most = if self.random.chance(20) { self.plan.leaves_max } else { self.plan.leaves_max.min(8) };
-            let leaves = 1 + self.random.below(most);
+            let leaves = 1 + self.random.next_below(most);
             let urgent = self.random.chance(300);
             self.hubs[hub.index()].schedule(at, Event::Publish { leaves: leaves as u32, urgent });
         }
         self.schedule_liars();
         self.schedule_faults();
-        self.control(active, SimIntervention::Calm);
+        self.schedule_intervention(active, SimIntervention::Calm);
     }
 
     /// Carries out an intervention that has become due. A fault that would be unrecoverable now is postponed.
-    pub(super) fn do_control(&mut self, intervention: SimIntervention) {
+    pub(super) fn apply_intervention(&mut self, intervention: SimIntervention) {
         match intervention {
             // Drop postponed faults once the fault phase has ended.
             fault if self.is_calm && fault.is_fault() => {}
 
             SimIntervention::Start(hub) => self.start(hub),
-            SimIntervention::Leave(hub) => self.leave(hub),
+            SimIntervention::Leave(hub) => self.take_offline(hub),
 
             // A restored hub needs its peers, so a partition waits until it has recovered.
-            SimIntervention::Split(side) if self.somebody_is_fragile() => self.later(SimIntervention::Split(side)),
+            SimIntervention::Split(side) if self.is_any_hub_recovering() => self.postpone(SimIntervention::Split(side)),
             SimIntervention::Split(side) => {
-                self.note(None, format!("split: {} of {} hubs on one side", side.len(), self.plan.hubs));
+                self.record_trace_line(None, format!("split: {} of {} hubs on one side", side.len(), self.plan.hubs));
                 self.side = side;
-                self.dial();
+                self.update_sessions();
             }
-            SimIntervention::Heal => self.heal(),
+            SimIntervention::Heal => self.heal_partition(),
 
             SimIntervention::Copy(hub) => self.back_up_disk(hub),
             SimIntervention::Restore { hub, with_fence } => self.restore(hub, with_fence),
@@ -75,15 +75,15 @@ impl World {
             SimIntervention::Lie(hub, behaviour) => {
                 let size = self.hubs[hub.index()].disk.own.read().signed.map_or(0, |head| head.size.0);
                 self.hubs[hub.index()].liar = Some(MaliciousHub::new(behaviour, size));
-                self.tell(hub, HubObservation::Lies(behaviour.name()));
+                self.record_observation(hub, HubObservation::Lies(behaviour.name()));
             }
             SimIntervention::Redial(a, b) => {
                 self.hung_up.remove(&(a, b));
-                self.dial();
+                self.update_sessions();
             }
 
             SimIntervention::Calm => self.end_fault_phase(),
-            SimIntervention::Look => self.look(),
+            SimIntervention::Look => self.advance_phase(),
         }
     }
 
@@ -102,29 +102,29 @@ impl World {
     /// Heals the network, starts all hubs, and begins to watch for convergence.
     fn end_fault_phase(&mut self) {
         self.is_calm = true;
-        self.heal();
+        self.heal_partition();
         for hub in founding::hubs(self.plan.hubs) {
             self.hubs[hub.index()].schedule(self.now, Event::Arm(None));
             self.start(hub);
         }
 
-        self.control(self.now + RETRY_MS, SimIntervention::Look);
+        self.schedule_intervention(self.now + RETRY_MS, SimIntervention::Look);
     }
 
     fn schedule_liars(&mut self) {
         let active = self.plan.active_ms;
         for _ in 0..self.plan.faults.liars {
-            let mut liars = self.judge.liars.clone();
-            liars.insert(self.any_hub());
+            let mut liars = self.checker.liars.clone();
+            liars.insert(self.pick_hub());
             // Honest hubs cannot converge if they are connected only through a malicious one.
-            if self.environment.links.connected_without(&liars) {
-                self.judge.liars = liars;
+            if self.environment.links.is_connected_without(&liars) {
+                self.checker.liars = liars;
             }
         }
-        for hub in self.judge.liars.clone() {
-            let at = self.random.below(active);
+        for hub in self.checker.liars.clone() {
+            let at = self.random.next_below(active);
             let vice = *self.random.pick(&MaliciousBehaviour::ALL);
-            self.control(at, SimIntervention::Lie(hub, vice));
+            self.schedule_intervention(at, SimIntervention::Lie(hub, vice));
         }
     }
 
@@ -136,81 +136,82 @@ impl World {
         let faults = self.plan.faults;
 
         for _ in 0..faults.crashes {
-            let at = self.random.below(active_ms);
-            let hub = self.any_hub();
+            let at = self.random.next_below(active_ms);
+            let hub = self.pick_hub();
             let point = *self.random.pick(&CrashPoint::ALL);
             self.hubs[hub.index()].schedule(at, Event::Arm(Some(point)));
         }
 
         for _ in 0..faults.absences {
-            let at = self.random.below(active_ms);
-            let hub = self.any_hub();
-            self.control(at, SimIntervention::Leave(hub));
+            let at = self.random.next_below(active_ms);
+            let hub = self.pick_hub();
+            self.schedule_intervention(at, SimIntervention::Leave(hub));
         }
 
         for _ in 0..faults.partitions {
-            let at = self.random.below(active_ms);
+            let at = self.random.next_below(active_ms);
             let mut side = BTreeSet::new();
             for hub in founding::hubs(self.plan.hubs) {
                 if self.random.chance(500) {
                     side.insert(hub);
                 }
             }
-            self.control(at, SimIntervention::Split(side));
-            self.control_within(at, 5_000..60_000, SimIntervention::Heal);
+            self.schedule_intervention(at, SimIntervention::Split(side));
+            self.schedule_after_delay(at, 5_000..60_000, SimIntervention::Heal);
         }
 
         // A clock jumps by up to an hour in either direction.
         for _ in 0..faults.clock_jumps {
-            let at = self.random.below(active_ms);
-            let hub = self.any_hub();
-            let by_seconds = self.random.below(7_200) as i64 - 3_600;
+            let at = self.random.next_below(active_ms);
+            let hub = self.pick_hub();
+            let by_seconds = self.random.next_below(7_200) as i64 - 3_600;
             self.hubs[hub.index()].schedule(at, Event::SetClock { by_seconds });
         }
 
         // The backup is made in the first half, so that the restore is due within the active phase too.
         for _ in 0..faults.restores {
-            let hub = self.any_honest_hub();
+            let hub = self.pick_honest_hub();
             let with_fence = self.random.chance(500);
-            let copied_at = self.random.below(active_ms / 2);
-            self.control(copied_at, SimIntervention::Copy(hub));
-            self.control_within(copied_at, 5_000..active_ms / 2, SimIntervention::Restore { hub, with_fence });
+            let copied_at = self.random.next_below(active_ms / 2);
+            self.schedule_intervention(copied_at, SimIntervention::Copy(hub));
+            self.schedule_after_delay(copied_at, 5_000..active_ms / 2, SimIntervention::Restore { hub, with_fence });
         }
 
         // A twin is a second process that writes the same log.
         for _ in 0..faults.twins {
-            let at = self.random.below(active_ms);
-            let hub = self.any_honest_hub();
-            self.control(at, SimIntervention::AddTwin(hub));
-            self.control_within(at, 10_000..60_000, SimIntervention::EndTwin(hub));
+            let at = self.random.next_below(active_ms);
+            let hub = self.pick_honest_hub();
+            self.schedule_intervention(at, SimIntervention::AddTwin(hub));
+            self.schedule_after_delay(at, 10_000..60_000, SimIntervention::EndTwin(hub));
         }
     }
 
-    fn leave(&mut self, hub: HubNo) {
-        if self.somebody_is_fragile() {
-            return self.later(SimIntervention::Leave(hub));
+    fn take_offline(&mut self, hub: HubNo) {
+        if self.is_any_hub_recovering() {
+            return self.postpone(SimIntervention::Leave(hub));
         }
         if self.hubs[hub.index()].node.is_some() {
             self.hubs[hub.index()].stop(self.now);
-            self.dial();
-            self.control_within(self.now, 1_000..60_000, SimIntervention::Start(hub));
+            self.update_sessions();
+            self.schedule_after_delay(self.now, 1_000..60_000, SimIntervention::Start(hub));
         }
     }
 
-    fn heal(&mut self) {
+    fn heal_partition(&mut self) {
         if !self.side.is_empty() {
-            self.note(None, "partition healed".into());
+            self.record_trace_line(None, "partition healed".into());
             self.side.clear();
         }
-        self.dial();
+        self.update_sessions();
     }
 
     fn restore(&mut self, hub: HubNo, with_fence: bool) {
         let needed = if with_fence { 1 } else { answers_needed(self.plan.hubs) };
         let alone = self.hubs[hub.index()].twin.is_none() && self.side.is_empty();
-        let ready = alone && self.hubs[hub.index()].is_at_rest() && self.all_run() && !self.somebody_is_fragile();
-        if !ready || !self.others_would_tell(hub, needed) {
-            return self.later(SimIntervention::Restore { hub, with_fence });
+        let ready =
+            alone && self.hubs[hub.index()].is_at_rest() && self.are_all_running() && !self.is_any_hub_recovering();
+        if !ready || !self.can_recover_from_peers(hub, needed) {
+            return self.postpone(SimIntervention::Restore { hub, with_fence });
         }
 
         let Some(copy) = self.copies.remove(&hub) else { return };
@@ -219,11 +220,11 @@ impl World {
         let fence = if with_fence { copy.fence } else { disk.fence.clone() };
         *disk = Disk { fence, ..copy };
         let size = disk.own.read().signed.map_or(0, |head| head.size.0);
-        self.tell(hub, HubObservation::Restored { size, with_fence });
+        self.record_observation(hub, HubObservation::Restored { size, with_fence });
 
-        self.fragile = Some(hub);
-        self.dial();
-        self.control_within(self.now, 500..5_000, SimIntervention::Start(hub));
+        self.recovering_hub = Some(hub);
+        self.update_sessions();
+        self.schedule_after_delay(self.now, 500..5_000, SimIntervention::Start(hub));
     }
 
     fn add_twin(&mut self, hub: HubNo) {
@@ -238,15 +239,15 @@ impl World {
         if self.hubs[hub.index()].twin.is_none() {
             return;
         }
-        if !self.hubs[hub.index()].twin_is_idle() || !self.others_would_tell(hub, answers_needed(self.plan.hubs)) {
+        if !self.hubs[hub.index()].twin_is_idle() || !self.can_recover_from_peers(hub, answers_needed(self.plan.hubs)) {
             // People wait for a second process to finish, however long it takes.
-            return self.control(self.now + RETRY_MS, SimIntervention::EndTwin(hub));
+            return self.schedule_intervention(self.now + RETRY_MS, SimIntervention::EndTwin(hub));
         }
         let this = &mut self.hubs[hub.index()];
         this.stop(self.now);
         this.stop_twin();
-        self.dial();
-        self.control(self.now + RETRY_MS, SimIntervention::Start(hub));
+        self.update_sessions();
+        self.schedule_intervention(self.now + RETRY_MS, SimIntervention::Start(hub));
     }
 
     /// Overrides the start-up check, but only if the missing head was never released.
@@ -256,45 +257,48 @@ impl World {
             return;
         }
         let signed = this.disk.own.read().signed.map_or(0, |head| head.size.0);
-        if this.twin.is_none() && signed == self.environment.released(hub).size(BranchNo::default()) {
+        if this.twin.is_none() && signed == self.environment.read_archive(hub).size(BranchNo::default()) {
             self.hubs[hub.index()].schedule(self.now, Event::OpenGate);
         } else {
-            self.control(self.now + RETRY_MS, SimIntervention::OpenGate(hub));
+            self.schedule_intervention(self.now + RETRY_MS, SimIntervention::OpenGate(hub));
         }
     }
 
     /// Whether any `answers` of the other hubs include one that is honest and holds everything that this hub released.
-    fn others_would_tell(&self, hub: HubNo, answers: usize) -> bool {
-        let released = self.environment.released(hub).size(BranchNo::default());
+    fn can_recover_from_peers(&self, hub: HubNo, answers: usize) -> bool {
+        let released = self.environment.read_archive(hub).size(BranchNo::default());
         let knows = |other: &&super::hub::Hub| {
-            other.no != hub && !self.judge.liars.contains(&other.no) && other.disk.mirrors[hub.index()].head == released
+            other.no != hub
+                && !self.checker.liars.contains(&other.no)
+                && other.disk.mirrors[hub.index()].head == released
         };
         let others = self.plan.hubs - 1;
         self.hubs.iter().filter(knows).count() + answers > others
     }
 
-    fn all_run(&self) -> bool {
+    fn are_all_running(&self) -> bool {
         self.hubs.iter().all(|hub| hub.node.is_some())
     }
 
     /// Whether a restored hub is still recovering.
-    fn somebody_is_fragile(&mut self) -> bool {
-        self.fragile = self.fragile.filter(|hub| !self.hubs[hub.index()].is_at_rest());
-        self.fragile.is_some()
+    fn is_any_hub_recovering(&mut self) -> bool {
+        self.recovering_hub = self.recovering_hub.filter(|hub| !self.hubs[hub.index()].is_at_rest());
+        self.recovering_hub.is_some()
     }
 
-    fn later(&mut self, control: SimIntervention) {
+    fn postpone(&mut self, control: SimIntervention) {
         if !self.is_calm {
-            self.control(self.now + RETRY_MS, control);
+            self.schedule_intervention(self.now + RETRY_MS, control);
         }
     }
 
-    fn any_hub(&mut self) -> HubNo {
-        HubNo(self.random.below(self.plan.hubs as u64) as u32)
+    fn pick_hub(&mut self) -> HubNo {
+        HubNo(self.random.next_below(self.plan.hubs as u64) as u32)
     }
 
-    fn any_honest_hub(&mut self) -> HubNo {
-        let honest: Vec<HubNo> = founding::hubs(self.plan.hubs).filter(|hub| !self.judge.liars.contains(hub)).collect();
+    fn pick_honest_hub(&mut self) -> HubNo {
+        let honest: Vec<HubNo> =
+            founding::hubs(self.plan.hubs).filter(|hub| !self.checker.liars.contains(hub)).collect();
         *self.random.pick(&honest)
     }
 }

@@ -39,11 +39,11 @@ impl HubNo {
         LogId(id)
     }
 
-    pub(super) fn of_hub(id: &HubId) -> Self {
+    pub(super) fn from_hub_id(id: &HubId) -> Self {
         Self::from_tail(&id.0)
     }
 
-    pub(super) fn of_log(id: &LogId) -> Self {
+    pub(super) fn from_log_id(id: &LogId) -> Self {
         Self::from_tail(&id.0)
     }
 
@@ -72,7 +72,7 @@ pub(super) fn hubs(count: usize) -> impl Iterator<Item = HubNo> {
 }
 
 /// The logs of a consortium of `count` hubs.
-pub(super) fn directory(count: usize) -> LogDirectory {
+pub(super) fn build_directory(count: usize) -> LogDirectory {
     let body = RosterBody {
         version: RosterVersion(1),
         name: "simulation".into(),
@@ -98,7 +98,7 @@ pub(super) fn directory(count: usize) -> LogDirectory {
 
 /// Builds the roster entry of a simulated hub. All keys but those of its log are placeholders.
 fn hub_entry(hub: HubNo) -> HubEntry {
-    let country = Country::parse(&format!("{}{}", letter(hub.0 / 26), letter(hub.0))).expect("two letters");
+    let country = Country::parse(&format!("{}{}", to_letter(hub.0 / 26), to_letter(hub.0))).expect("two letters");
 
     HubEntry {
         id: hub.id(),
@@ -122,6 +122,6 @@ fn hub_entry(hub: HubNo) -> HubEntry {
     }
 }
 
-fn letter(n: u32) -> char {
+fn to_letter(n: u32) -> char {
     char::from(b'A' + (n % 26) as u8)
 }

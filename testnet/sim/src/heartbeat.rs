@@ -49,12 +49,12 @@ impl SimHeartbeat {
         last_slot: Option<UnixSeconds>,
     ) -> Self {
         let mut table = HeadsTable::new();
-        entries.for_each(|entry| name_all(&mut table, hub, entry));
+        entries.for_each(|entry| apply_heads_leaf(&mut table, hub, entry));
         Self { heartbeat: Heartbeat::resume(None, last_slot), table, overdue: VecDeque::new(), writing: false }
     }
 
     /// Records that another log grew by a leaf that needs confirming.
-    pub(super) fn noteworthy_change(&mut self, now: UnixSeconds) {
+    pub(super) fn record_change(&mut self, now: UnixSeconds) {
         self.heartbeat.noteworthy_change(now);
     }
 
@@ -67,7 +67,7 @@ impl SimHeartbeat {
     }
 
     /// The next leaf to write, if none is on its way.
-    pub(super) fn next(
+    pub(super) fn build_next_leaf(
         &mut self,
         hub: HubNo,
         now: UnixSeconds,
@@ -99,7 +99,7 @@ impl SimHeartbeat {
     }
 
     /// Completes the pending append. If it failed, the leaf remains due.
-    pub(super) fn answered(&mut self, beat: HeartbeatLeaf, written: bool) {
+    pub(super) fn complete_append(&mut self, beat: HeartbeatLeaf, written: bool) {
         self.writing = false;
         if written {
             self.overdue.pop_front();
@@ -111,7 +111,7 @@ impl SimHeartbeat {
 }
 
 /// Adds the heads in a HEADS leaf to `table`. Ignores other leaves.
-pub(super) fn name_all(table: &mut HeadsTable, hub: HubNo, entry: &Entry) {
+pub(super) fn apply_heads_leaf(table: &mut HeadsTable, hub: HubNo, entry: &Entry) {
     if entry.leaf.kind != LeafKind::Heads {
         return;
     }

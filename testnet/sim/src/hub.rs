@@ -62,7 +62,7 @@ pub(super) struct Hub {
     boots: u32,
     holdings: AdvertisedHeads,
     /// The head of this hub's log that each peer last reported.
-    told: BTreeMap<HubNo, SignedCheckpoint>,
+    reported_heads: BTreeMap<HubNo, SignedCheckpoint>,
     /// Time of the last checkpoint request.
     asked_at: Millis,
 }
@@ -71,7 +71,7 @@ pub(super) struct Hub {
 pub(super) struct Node {
     boot: BootNumber,
     engine: SyncEngine,
-    pulse: SimHeartbeat,
+    heartbeat: SimHeartbeat,
     /// Temporarily `None` inside `with_writer`.
     writer: Option<LogWriter>,
     recovery: Option<Recovery>,
@@ -104,18 +104,18 @@ impl Hub {
             node: None,
             twin: None,
             agenda: SimEventQueue::default(),
-            card: NetworkCard::new(no, environment.hubs, SeededRandom::of(seed, u64::from(no.0) << 1 | 1)),
+            card: NetworkCard::new(no, environment.hubs, SeededRandom::derive(seed, u64::from(no.0) << 1 | 1)),
             facts: Vec::new(),
             events: 0,
             trace: 0,
             liar: None,
             now: 0,
             clock_offset_s: 0,
-            random: SeededRandom::of(seed, u64::from(no.0) << 1),
+            random: SeededRandom::derive(seed, u64::from(no.0) << 1),
             armed: None,
             boots: 0,
             holdings: AdvertisedHeads::default(),
-            told: BTreeMap::new(),
+            reported_heads: BTreeMap::new(),
             asked_at: 0,
         }
     }
@@ -125,8 +125,11 @@ impl Hub {
         while let Some(scheduled) = self.agenda.pop_before(end) {
             self.now = scheduled.at;
             self.events += 1;
-            self.trace = mix(self.trace ^ scheduled.at, u64::from(scheduled.from.0) << 32 | u64::from(scheduled.count));
-            self.happen(environment, scheduled.from, scheduled.event);
+            self.trace = mix_into_digest(
+                self.trace ^ scheduled.at,
+                u64::from(scheduled.from.0) << 32 | u64::from(scheduled.count),
+            );
+            self.handle_event(environment, scheduled.from, scheduled.event);
         }
     }
 
@@ -139,14 +142,15 @@ impl Hub {
         let mut engine = SyncEngine::new(self.no.id(), environment.directory.clone(), Arc::new(KeyedHash), mirrors);
         self.disk.evidence.iter().for_each(|share| engine.resume_frozen(share));
 
-        self.holdings = (0..).map(HubNo).zip(&self.disk.mirrors).filter_map(|(log, held)| held.newest(log)).collect();
-        self.show_signed();
+        self.holdings =
+            (0..).map(HubNo).zip(&self.disk.mirrors).filter_map(|(log, held)| held.newest_head(log)).collect();
+        self.advertise_signed_head();
 
-        let pulse = self.resume_pulse(environment);
-        self.node = Some(Node { boot, engine, pulse, writer: None, recovery: None, asks_everybody: false });
+        let pulse = self.resume_heartbeat(environment);
+        self.node = Some(Node { boot, engine, heartbeat: pulse, writer: None, recovery: None, asks_everybody: false });
         self.report(HubObservation::Started);
 
-        let first_tick = at + 1 + self.random.below(TICK_MS);
+        let first_tick = at + 1 + self.random.next_below(TICK_MS);
         self.schedule(first_tick, Event::Tick(boot));
         self.start_writer(environment);
     }
@@ -155,8 +159,8 @@ impl Hub {
     fn load_mirrors(&self, environment: &SimEnvironment) -> BTreeMap<LogId, MirrorState> {
         let mut states = BTreeMap::new();
         for (log, _) in environment.directory.logs() {
-            let mirror = &self.disk.mirrors[HubNo::of_log(log).index()];
-            let archive = environment.released(HubNo::of_log(log));
+            let mirror = &self.disk.mirrors[HubNo::from_log_id(log).index()];
+            let archive = environment.read_archive(HubNo::from_log_id(log));
             let head = archive.head(mirror.branch, mirror.head).map(|head| head.signed.clone());
             if mirror.size > 0 {
                 states.insert(*log, MirrorState { frontier: archive.frontier(mirror.branch, mirror.size), head });
@@ -177,7 +181,7 @@ impl Hub {
 
     pub(super) fn schedule(&mut self, at: Millis, event: Event) {
         let from = self.no;
-        let count = self.card.next_count();
+        let count = self.card.next_sequence_number();
         self.agenda.push(ScheduledEvent { at, from, count, event });
     }
 
@@ -186,7 +190,7 @@ impl Hub {
     }
 
     /// Describes the hub's state for failure reports.
-    pub(super) fn state(&self) -> &'static str {
+    pub(super) fn describe_state(&self) -> &'static str {
         match &self.node {
             None => "switched off",
             Some(Node { recovery: Some(_), .. }) => "pulling its log back",
@@ -198,12 +202,12 @@ impl Hub {
     }
 
     /// Handles one event that the hub `from` has scheduled for this hub.
-    fn happen(&mut self, environment: &SimEnvironment, from: HubNo, event: Event) {
+    fn handle_event(&mut self, environment: &SimEnvironment, from: HubNo, event: Event) {
         match event {
             Event::Tick(boot) if self.node.as_ref().is_some_and(|node| node.boot == boot) => self.tick(environment),
             Event::Wake(boot) => self.wake(environment, boot),
-            Event::DiskDone(boot) => self.disk_done(environment, boot),
-            Event::TokenDone(boot) => self.token_done(environment, boot),
+            Event::DiskDone(boot) => self.handle_disk_done(environment, boot),
+            Event::TokenDone(boot) => self.handle_token_done(environment, boot),
             Event::Publish { leaves, urgent } => self.publish(environment, leaves, urgent),
             Event::OpenGate => self.open_gate(environment),
             Event::Arm(point) => self.armed = point,
@@ -214,11 +218,11 @@ impl Hub {
 
             Event::PeerUp { peer, session } if self.node.is_some() => {
                 self.card.open(peer, session);
-                self.sync(environment, SyncEngineInput::PeerUp(peer.id()), None);
+                self.step_sync_engine(environment, SyncEngineInput::PeerUp(peer.id()), None);
             }
             Event::PeerDown(peer) => {
                 self.card.close(peer);
-                self.sync(environment, SyncEngineInput::PeerDown(peer.id()), None);
+                self.step_sync_engine(environment, SyncEngineInput::PeerDown(peer.id()), None);
             }
             Event::Message { session, body } if self.card.is_open(from, session) => {
                 self.receive(environment, from, body)
@@ -230,25 +234,25 @@ impl Hub {
     }
 
     fn tick(&mut self, environment: &SimEnvironment) {
-        let wall = self.wall();
+        let wall = self.wall_clock();
         if let Some(node) = &mut self.node {
-            node.pulse.tick(wall);
+            node.heartbeat.tick(wall);
             let boot = node.boot;
             self.schedule(self.now + TICK_MS, Event::Tick(boot));
         }
-        self.sync(environment, SyncEngineInput::Tick, None);
-        self.ask_again(environment);
-        self.mind_gate();
-        self.go_on_recovering(environment);
-        self.beat(environment);
-        if let Some(old) = self.liar.as_ref().and_then(|liar| liar.repeats(&mut self.random)) {
-            let message = self.card.make(old);
+        self.step_sync_engine(environment, SyncEngineInput::Tick, None);
+        self.repeat_checkpoint_requests(environment);
+        self.widen_startup_check();
+        self.retry_stalled_recovery(environment);
+        self.append_due_heartbeat(environment);
+        if let Some(old) = self.liar.as_ref().and_then(|liar| liar.pick_replay(&mut self.random)) {
+            let message = self.card.create_gossip(old);
             self.gossip(environment, None, &message);
         }
     }
 
     fn publish(&mut self, environment: &SimEnvironment, leaves: u32, urgent: bool) {
-        let wall = self.wall();
+        let wall = self.wall_clock();
         let entries = (0..leaves).map(|_| private_entry(wall, &mut self.random)).collect();
         let instance =
             if self.twin.is_some() && self.random.chance(500) { WriterInstance::Twin } else { WriterInstance::Node };
@@ -258,13 +262,13 @@ impl Hub {
     }
 
     fn gossip(&mut self, environment: &SimEnvironment, except: Option<HubNo>, message: &Arc<Gossip>) {
-        if self.liar.as_ref().is_some_and(MaliciousHub::withholds) {
+        if self.liar.as_ref().is_some_and(MaliciousHub::is_withholding) {
             return;
         }
         let mut peers = self.card.peers();
         peers.retain(|peer| Some(*peer) != except && !self.card.has_seen_from(*peer, message));
         while peers.len() > GOSSIP_MESH {
-            peers.swap_remove(self.random.below(peers.len() as u64) as usize);
+            peers.swap_remove(self.random.next_below(peers.len() as u64) as usize);
         }
         for peer in peers {
             self.send(environment, peer, SimMessage::Gossip(message.clone()));
@@ -273,15 +277,15 @@ impl Hub {
 
     fn send(&mut self, environment: &SimEnvironment, to: HubNo, body: SimMessage) {
         let body = match &mut self.liar {
-            Some(liar) => liar.twists(&mut self.card, body, &mut self.random),
+            Some(liar) => liar.tamper_with_message(&mut self.card, body, &mut self.random),
             None => body,
         };
         self.card.send(environment, self.now, to, body);
     }
 
-    fn resume_pulse(&self, environment: &SimEnvironment) -> SimHeartbeat {
+    fn resume_heartbeat(&self, environment: &SimEnvironment) -> SimHeartbeat {
         let own = self.disk.own.read();
-        let archive = environment.released(self.no);
+        let archive = environment.read_archive(self.no);
         let released =
             archive.entries(BranchNo::default()).iter().take(own.signed.map_or(0, |head| head.size.0 as usize));
         let pending = own.pending.iter().flat_map(|pending| pending.entries.iter());
@@ -295,17 +299,17 @@ impl Hub {
         BootNumber(self.boots)
     }
 
-    fn moment(&self) -> WriterTime {
-        WriterTime { wall: self.wall(), millis: self.now }
+    fn writer_time(&self) -> WriterTime {
+        WriterTime { wall: self.wall_clock(), millis: self.now }
     }
 
     /// What the hub's own clock shows.
-    fn wall(&self) -> UnixSeconds {
+    fn wall_clock(&self) -> UnixSeconds {
         UnixSeconds((EPOCH_S + self.now / 1_000).saturating_add_signed(self.clock_offset_s))
     }
 }
 
 /// Folds a number into a digest.
-fn mix(digest: u64, number: u64) -> u64 {
+fn mix_into_digest(digest: u64, number: u64) -> u64 {
     SeededRandom::new(digest ^ number.rotate_left(17)).next()
 }

@@ -13,7 +13,7 @@ use super::archive::BranchNo;
 use super::environment::SimEnvironment;
 use super::event::Millis;
 use super::founding::{self, HubNo};
-use super::heartbeat::name_all;
+use super::heartbeat::apply_heads_leaf;
 use super::observation::HubObservation;
 use super::outcome::{InvariantViolation, SimulationStats};
 
@@ -24,19 +24,19 @@ pub(super) struct InvariantChecker {
     /// Number of HEADS leaves that each hub wrote during the idle phase.
     heads: Option<Vec<u32>>,
     /// Logs proven forked during the idle phase. The resulting EVIDENCE leaves trigger extra HEADS leaves.
-    stirred: BTreeSet<HubNo>,
+    forked_while_idle: BTreeSet<HubNo>,
 }
 
 impl InvariantChecker {
     pub(super) const fn new() -> Self {
-        Self { liars: BTreeSet::new(), promised: Vec::new(), heads: None, stirred: BTreeSet::new() }
+        Self { liars: BTreeSet::new(), promised: Vec::new(), heads: None, forked_while_idle: BTreeSet::new() }
     }
 
     /// Checks one observation.
     ///
     /// # Errors
     /// The violated invariant.
-    pub(super) fn hear(
+    pub(super) fn check_observation(
         &mut self,
         hub: HubNo,
         observation: &HubObservation,
@@ -70,7 +70,7 @@ impl InvariantChecker {
                 self.promised.extend(leaves.iter().map(|leaf| (hub, *leaf)));
             }
             HubObservation::Convicted { log, .. } if self.heads.is_some() => {
-                self.stirred.insert(*log);
+                self.forked_while_idle.insert(*log);
             }
             HubObservation::Beat(DueLeaf::Heads) => {
                 if let Some(heads) = &mut self.heads {
@@ -83,7 +83,7 @@ impl InvariantChecker {
     }
 
     /// Starts the idle phase, in which nobody publishes.
-    pub(super) fn silence(&mut self, hubs: usize) {
+    pub(super) fn start_idle_phase(&mut self, hubs: usize) {
         self.heads = Some(vec![0; hubs]);
     }
 
@@ -91,7 +91,7 @@ impl InvariantChecker {
     ///
     /// # Errors
     /// The first invariant that does not hold.
-    pub(super) fn at_rest(
+    pub(super) fn check_final_state(
         &self,
         environment: &SimEnvironment,
         quiet_ms: Millis,
@@ -99,7 +99,7 @@ impl InvariantChecker {
     ) -> Result<(), InvariantViolation> {
         // Every slot of others makes a HEADS due, and so does the interval. EVIDENCE of one log may come in two minutes.
         let intervals = (quiet_ms / 1_000 / HEADS_INTERVAL_S) as u32 + 1;
-        let allowed = intervals * (1 + slot_times) + 2 * self.stirred.len() as u32;
+        let allowed = intervals * (1 + slot_times) + 2 * self.forked_while_idle.len() as u32;
         let heads = self.heads.iter().flatten();
         if let Some((hub, heads)) = (0..).zip(heads).find(|(_, heads)| **heads > allowed) {
             return Err(InvariantViolation::Restless { hub, heads: *heads, allowed });
@@ -107,16 +107,16 @@ impl InvariantChecker {
 
         let honest: Vec<HubNo> = founding::hubs(environment.hubs).filter(|hub| !self.liars.contains(hub)).collect();
         // `find_map_first` makes the reported violation deterministic.
-        honest.into_par_iter().find_map_first(|hub| self.log(environment, hub).err()).map_or(Ok(()), Err)
+        honest.into_par_iter().find_map_first(|hub| self.check_log(environment, hub).err()).map_or(Ok(()), Err)
     }
 
-    fn log(&self, environment: &SimEnvironment, hub: HubNo) -> Result<(), InvariantViolation> {
-        let archive = environment.released(hub);
+    fn check_log(&self, environment: &SimEnvironment, hub: HubNo) -> Result<(), InvariantViolation> {
+        let archive = environment.read_archive(hub);
         let mut leaves = BTreeSet::new();
         let mut table = HeadsTable::new();
         for (index, entry) in (0..).zip(archive.entries(BranchNo::default())) {
             leaves.insert(entry.leaf.hash());
-            name_all(&mut table, hub, entry);
+            apply_heads_leaf(&mut table, hub, entry);
             if entry.leaf.kind == LeafKind::Heads && table.root() != entry.leaf.binding {
                 return Err(InvariantViolation::Unbound { hub: hub.0, index });
             }

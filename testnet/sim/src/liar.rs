@@ -35,10 +35,10 @@ const LIES_PER_MILLE: u64 = 300;
 const KEPT_MAX: usize = 32;
 
 pub(super) struct MaliciousHub {
-    vice: MaliciousBehaviour,
+    behaviour: MaliciousBehaviour,
     /// Size of the hub's log when it became malicious.
     size: u64,
-    kept: Vec<Arc<Gossip>>,
+    replayable: Vec<Arc<Gossip>>,
 }
 
 impl MaliciousBehaviour {
@@ -57,49 +57,54 @@ impl MaliciousBehaviour {
 
 impl MaliciousHub {
     pub(super) const fn new(vice: MaliciousBehaviour, size: u64) -> Self {
-        Self { vice, size, kept: Vec::new() }
+        Self { behaviour: vice, size, replayable: Vec::new() }
     }
 
     /// Whether it answers and forwards nothing.
-    pub(super) fn withholds(&self) -> bool {
-        self.vice == MaliciousBehaviour::Withhold
+    pub(super) fn is_withholding(&self) -> bool {
+        self.behaviour == MaliciousBehaviour::Withhold
     }
 
     /// Whether it announces nothing of its own.
     pub(super) fn is_frozen(&self) -> bool {
-        self.vice == MaliciousBehaviour::Freeze
+        self.behaviour == MaliciousBehaviour::Freeze
     }
 
     /// The size that the hub claims for its own log.
-    pub(super) fn told_size(&self, size: u64) -> u64 {
-        if matches!(self.vice, MaliciousBehaviour::Freeze | MaliciousBehaviour::Replay) { self.size } else { size }
+    pub(super) fn claimed_size(&self, size: u64) -> u64 {
+        if matches!(self.behaviour, MaliciousBehaviour::Freeze | MaliciousBehaviour::Replay) { self.size } else { size }
     }
 
     /// The mirror size that the hub reports to a log's owner; 0 for none.
-    pub(super) fn told_of_others(&self, size: u64) -> u64 {
-        if matches!(self.vice, MaliciousBehaviour::Freeze | MaliciousBehaviour::Replay) { 0 } else { size }
+    pub(super) fn claimed_mirror_size(&self, size: u64) -> u64 {
+        if matches!(self.behaviour, MaliciousBehaviour::Freeze | MaliciousBehaviour::Replay) { 0 } else { size }
     }
 
     /// Returns the message to send, possibly corrupted.
-    pub(super) fn twists(&mut self, card: &mut NetworkCard, body: SimMessage, random: &mut SeededRandom) -> SimMessage {
-        if let (MaliciousBehaviour::Replay, SimMessage::Gossip(message)) = (self.vice, &body)
-            && self.kept.len() < KEPT_MAX
+    pub(super) fn tamper_with_message(
+        &mut self,
+        card: &mut NetworkCard,
+        body: SimMessage,
+        random: &mut SeededRandom,
+    ) -> SimMessage {
+        if let (MaliciousBehaviour::Replay, SimMessage::Gossip(message)) = (self.behaviour, &body)
+            && self.replayable.len() < KEPT_MAX
         {
-            self.kept.push(message.clone());
+            self.replayable.push(message.clone());
         }
 
-        if self.vice != MaliciousBehaviour::Mutate || !random.chance(LIES_PER_MILLE) {
+        if self.behaviour != MaliciousBehaviour::Mutate || !random.chance(LIES_PER_MILLE) {
             return body;
         }
 
         match body {
             SimMessage::Gossip(message) => {
                 let mut bytes = message.bytes.clone();
-                flip(&mut bytes, random);
-                SimMessage::Gossip(card.make(bytes))
+                flip_random_bit(&mut bytes, random);
+                SimMessage::Gossip(card.create_gossip(bytes))
             }
             SimMessage::Package(mut package) => {
-                flip(&mut package.1, random);
+                flip_random_bit(&mut package.1, random);
                 SimMessage::Package(package)
             }
             other => other,
@@ -107,19 +112,19 @@ impl MaliciousHub {
     }
 
     /// An old message, to be sent as if it were new.
-    pub(super) fn repeats(&self, random: &mut SeededRandom) -> Option<Vec<u8>> {
-        let lies = !self.kept.is_empty() && random.chance(LIES_PER_MILLE);
-        lies.then(|| random.pick(&self.kept).bytes.clone())
+    pub(super) fn pick_replay(&self, random: &mut SeededRandom) -> Option<Vec<u8>> {
+        let lies = !self.replayable.is_empty() && random.chance(LIES_PER_MILLE);
+        lies.then(|| random.pick(&self.replayable).bytes.clone())
     }
 
     /// Another signed history up to the size of this flush.
-    pub(super) fn other_history(
+    pub(super) fn forge_history(
         &self,
         hub: HubNo,
         flush: &SignedFlush,
         random: &mut SeededRandom,
     ) -> Option<SignedFlush> {
-        if self.vice != MaliciousBehaviour::Fork || !random.chance(LIES_PER_MILLE) {
+        if self.behaviour != MaliciousBehaviour::Fork || !random.chance(LIES_PER_MILLE) {
             return None;
         }
 
@@ -136,9 +141,9 @@ impl MaliciousHub {
     }
 }
 
-fn flip(bytes: &mut [u8], random: &mut SeededRandom) {
+fn flip_random_bit(bytes: &mut [u8], random: &mut SeededRandom) {
     if !bytes.is_empty() {
-        let at = random.below(bytes.len() as u64) as usize;
-        bytes[at] ^= 1 << random.below(8);
+        let at = random.next_below(bytes.len() as u64) as usize;
+        bytes[at] ^= 1 << random.next_below(8);
     }
 }

@@ -23,11 +23,12 @@ pub(super) struct Links {
 
 impl Links {
     /// Generates a topology that stays connected if a few hubs are missing.
-    pub(super) fn lay(hubs: usize, seed: u64) -> Self {
-        let mut random = SeededRandom::of(seed, PART);
+    pub(super) fn generate(hubs: usize, seed: u64) -> Self {
+        let mut random = SeededRandom::derive(seed, PART);
 
         // Each hub gets a point in a plane, whose distances are the latencies.
-        let places = (0..hubs).map(|_| [random.below(DISTANCE_MAX_MS / 2), random.below(DISTANCE_MAX_MS / 2)]);
+        let places =
+            (0..hubs).map(|_| [random.next_below(DISTANCE_MAX_MS / 2), random.next_below(DISTANCE_MAX_MS / 2)]);
         let places = places.collect();
 
         let mut neighbours = vec![BTreeSet::new(); hubs];
@@ -49,7 +50,7 @@ impl Links {
                 // Shuffle the hubs, and link each to the next.
                 let mut ring: Vec<HubNo> = founding::hubs(hubs).collect();
                 for last in (1..ring.len()).rev() {
-                    ring.swap(last, random.below(last as u64 + 1) as usize);
+                    ring.swap(last, random.next_below(last as u64 + 1) as usize);
                 }
                 for (hub, next) in ring.iter().zip(ring.iter().cycle().skip(1)) {
                     join(*hub, *next);
@@ -73,7 +74,7 @@ impl Links {
     }
 
     /// Whether the remaining hubs form a connected graph.
-    pub(super) fn connected_without(&self, missing: &BTreeSet<HubNo>) -> bool {
+    pub(super) fn is_connected_without(&self, missing: &BTreeSet<HubNo>) -> bool {
         let left = || founding::hubs(self.places.len()).filter(|hub| !missing.contains(hub));
         let mut reached: BTreeSet<HubNo> = left().take(1).collect();
         let mut edge: Vec<HubNo> = reached.iter().copied().collect();

@@ -17,7 +17,7 @@ use cresset_protocol::log::writer::{
 };
 
 use super::archive::{BranchNo, ReleasedHead};
-use super::crash::{CrashPoint, CrashTiming, CrashableCommand, command_of};
+use super::crash::{CrashPoint, CrashTiming, CrashableCommand, to_crashable_command};
 use super::disk::{FlushedBatch, JournaledValue, OwnLog, QueuedLeaves};
 use super::environment::SimEnvironment;
 use super::event::{BootNumber, Event, Millis};
@@ -106,7 +106,7 @@ impl LogWriter {
         let own = context.own.read().clone();
         if let Some((flushed, head)) = &own.last {
             // The note may have been persisted just before a crash, without being released.
-            release(context, flushed, head, actions);
+            release_flush(context, flushed, head, actions);
         }
 
         let pending = own.pending.map(|pending| UnsignedHead { head: pending.head, before: pending.before });
@@ -144,7 +144,7 @@ impl LogWriter {
             wakes_at: None,
             dead: false,
         };
-        if context.environment.sabotage == Some(InjectedBug::Gate) {
+        if context.environment.injected_bug == Some(InjectedBug::Gate) {
             this.messages.push_back(LogWriterInput::Override);
         }
 
@@ -154,7 +154,7 @@ impl LogWriter {
             this.push_append(append, Durability::Queued);
         }
 
-        this.work(context, actions);
+        this.run_until_blocked(context, actions);
         this
     }
 
@@ -168,7 +168,7 @@ impl LogWriter {
     }
 
     /// Whether the start-up check is still waiting after the time in which a valid fence would have passed it.
-    pub(super) fn waits_long(&self, now: Millis) -> bool {
+    pub(super) fn is_gate_overdue(&self, now: Millis) -> bool {
         !self.gate_is_open() && now > self.started + WriterTiming::default().gate_wait_ms
     }
 
@@ -186,66 +186,74 @@ impl LogWriter {
     ) {
         let entries = entries.into_iter().map(Arc::new).collect();
         self.push_append(Append { entries, urgent, row: None, beat, answered: false }, Durability::Volatile);
-        self.work(context, actions);
+        self.run_until_blocked(context, actions);
     }
 
-    pub(super) fn tell(
+    pub(super) fn handle_input(
         &mut self,
         context: &mut SimWriterContext<'_>,
         input: LogWriterInput,
         actions: &mut Vec<SimWriterAction>,
     ) {
         self.messages.push_back(input);
-        self.work(context, actions);
+        self.run_until_blocked(context, actions);
     }
 
     /// Completes the disk command under way, unless the disk or the power fails, and lets the writer continue.
-    pub(super) fn disk_done(&mut self, context: &mut SimWriterContext<'_>, actions: &mut Vec<SimWriterAction>) {
+    pub(super) fn complete_disk_write(
+        &mut self,
+        context: &mut SimWriterContext<'_>,
+        actions: &mut Vec<SimWriterAction>,
+    ) {
         let Some(output) = self.writing.take() else { return };
-        let Some(command) = command_of(&output) else { return };
+        let Some(command) = to_crashable_command(&output) else { return };
 
-        let input = if context.random.chance(context.environment.weather.disk_errors_per_mille) {
-            LogWriterInput::Failed(step_of(&output))
+        let input = if context.random.chance(context.environment.failure_rates.disk_errors_per_mille) {
+            LogWriterInput::Failed(to_writer_step(&output))
         } else {
             let input = self.write(context, output);
-            if self.dies(context, command, CrashTiming::Torn, actions) {
+            if self.crash_if_armed(context, command, CrashTiming::Torn, actions) {
                 return;
             }
 
             // The `WriteOrder` bug skips the sync, so that a crash loses announced leaves.
-            if context.environment.sabotage != Some(InjectedBug::WriteOrder) || command == CrashableCommand::Fence {
+            if context.environment.injected_bug != Some(InjectedBug::WriteOrder) || command == CrashableCommand::Fence {
                 context.own.sync();
                 context.fence.sync();
             }
-            if self.dies(context, command, CrashTiming::After, actions) {
+            if self.crash_if_armed(context, command, CrashTiming::After, actions) {
                 return;
             }
 
             // Others may see a head as soon as its note is on disk.
             if let (CrashableCommand::PersistNote, Some((flushed, head))) = (command, context.own.read().last.clone()) {
-                release(context, &flushed, &head, actions);
+                release_flush(context, &flushed, &head, actions);
             }
             input
         };
 
         self.commands.extend(self.writer.step(context.now, input));
-        self.work(context, actions);
+        self.run_until_blocked(context, actions);
     }
 
-    pub(super) fn token_done(&mut self, context: &mut SimWriterContext<'_>, actions: &mut Vec<SimWriterAction>) {
+    pub(super) fn complete_signature(
+        &mut self,
+        context: &mut SimWriterContext<'_>,
+        actions: &mut Vec<SimWriterAction>,
+    ) {
         let Some((checkpoint, timestamp)) = self.signing.take() else { return };
         if [CrashTiming::Torn, CrashTiming::After]
             .into_iter()
-            .any(|at| self.dies(context, CrashableCommand::Sign, at, actions))
+            .any(|at| self.crash_if_armed(context, CrashableCommand::Sign, at, actions))
         {
             return;
         }
-        let input = if context.random.chance(context.environment.weather.disk_errors_per_mille) {
+        let input = if context.random.chance(context.environment.failure_rates.disk_errors_per_mille) {
             LogWriterInput::Failed(WriterStep::Sign)
         } else {
             LogWriterInput::Signed(sign(context.environment.keys(context.hub), checkpoint, timestamp))
         };
-        self.tell(context, input, actions);
+        self.handle_input(context, input, actions);
     }
 
     fn push_append(&mut self, append: Append, durability: Durability) {
@@ -262,19 +270,19 @@ impl LogWriter {
     }
 
     /// Processes commands first, then messages, until the disk is busy.
-    fn work(&mut self, context: &mut SimWriterContext<'_>, actions: &mut Vec<SimWriterAction>) {
+    fn run_until_blocked(&mut self, context: &mut SimWriterContext<'_>, actions: &mut Vec<SimWriterAction>) {
         while self.writing.is_none() && !self.dead {
             if let Some(output) = self.commands.pop_front() {
-                self.carry_out(context, output, actions);
+                self.execute_command(context, output, actions);
             } else if let Some(input) = self.messages.pop_front() {
                 self.commands.extend(self.writer.step(context.now, input));
             } else {
-                return self.sleep(context, actions);
+                return self.schedule_wakeup(context, actions);
             }
         }
     }
 
-    fn sleep(&mut self, context: &SimWriterContext<'_>, actions: &mut Vec<SimWriterAction>) {
+    fn schedule_wakeup(&mut self, context: &SimWriterContext<'_>, actions: &mut Vec<SimWriterAction>) {
         let Some(at) = self.writer.next_wakeup().map(|at| at.max(context.now.millis + 1)) else { return };
         if self.wakes_at.is_none_or(|wakes| wakes <= context.now.millis || at < wakes) {
             self.wakes_at = Some(at);
@@ -283,13 +291,15 @@ impl LogWriter {
     }
 
     /// Executes one command of the writer, unless power is set to fail just before it.
-    fn carry_out(
+    fn execute_command(
         &mut self,
         context: &mut SimWriterContext<'_>,
         output: LogWriterOutput,
         actions: &mut Vec<SimWriterAction>,
     ) {
-        if command_of(&output).is_some_and(|command| self.dies(context, command, CrashTiming::Before, actions)) {
+        if to_crashable_command(&output)
+            .is_some_and(|command| self.crash_if_armed(context, command, CrashTiming::Before, actions))
+        {
             return;
         }
 
@@ -301,17 +311,17 @@ impl LogWriter {
             | LogWriterOutput::Fence { .. }
             | LogWriterOutput::PersistNote(_) => {
                 self.writing = Some(output);
-                let done_at = now + context.environment.weather.disk_ms(context.random);
+                let done_at = now + context.environment.failure_rates.disk_ms(context.random);
                 actions.push(SimWriterAction::At(done_at, Event::DiskDone(self.boot)));
             }
             LogWriterOutput::Sign { checkpoint, timestamp } => {
                 self.signing = Some((checkpoint, timestamp));
-                let done_at = now + context.environment.weather.token_ms(context.random);
+                let done_at = now + context.environment.failure_rates.token_ms(context.random);
                 actions.push(SimWriterAction::At(done_at, Event::TokenDone(self.boot)));
             }
 
             // The others become actions of the hub at once.
-            LogWriterOutput::Answer { ticket, answer } => self.answer(context, ticket, answer, actions),
+            LogWriterOutput::Answer { ticket, answer } => self.report_append_outcome(context, ticket, answer, actions),
             LogWriterOutput::Announce { before, .. } => {
                 if let Some((flushed, head)) = &context.own.read().last {
                     let entries = flushed.entries.clone();
@@ -323,10 +333,13 @@ impl LogWriter {
                 actions.push(SimWriterAction::Report(HubObservation::GateOpened(opening)))
             }
             LogWriterOutput::Restored { hub, head } => {
-                actions.push(SimWriterAction::PullBack { from: HubNo::of_hub(&hub), head })
+                actions.push(SimWriterAction::PullBack { from: HubNo::from_hub_id(&hub), head })
             }
             LogWriterOutput::Diverged { hub, head } => {
-                actions.push(SimWriterAction::Report(HubObservation::Contradicted { peer: HubNo::of_hub(&hub), head }));
+                actions.push(SimWriterAction::Report(HubObservation::Contradicted {
+                    peer: HubNo::from_hub_id(&hub),
+                    head,
+                }));
             }
             LogWriterOutput::Unaccounted { head } => {
                 actions.push(SimWriterAction::Report(HubObservation::Unaccounted(head)))
@@ -351,7 +364,7 @@ impl LogWriter {
                 // Compare and swap: any other value was written by a second process.
                 let stored = *context.fence.read();
                 let is_expected = stored == old || stored == Some(new);
-                if !is_expected && context.environment.sabotage != Some(InjectedBug::Fence) {
+                if !is_expected && context.environment.injected_bug != Some(InjectedBug::Fence) {
                     return LogWriterInput::Failed(WriterStep::FenceConflict);
                 }
 
@@ -400,7 +413,7 @@ impl LogWriter {
     }
 
     /// Reports the outcome of an append: to the heartbeat for its own leaves, otherwise to the invariant checks.
-    fn answer(
+    fn report_append_outcome(
         &mut self,
         context: &SimWriterContext<'_>,
         ticket: AppendTicket,
@@ -419,7 +432,7 @@ impl LogWriter {
         }
 
         if let AppendOutcome::Signed { first, .. } = answer
-            && !is_at(context, first, &append.entries)
+            && !is_released_at(context, first, &append.entries)
         {
             actions.push(SimWriterAction::Report(HubObservation::Misplaced { first: first.0 }));
         }
@@ -434,7 +447,7 @@ impl LogWriter {
         }
     }
 
-    fn dies(
+    fn crash_if_armed(
         &mut self,
         context: &mut SimWriterContext<'_>,
         command: CrashableCommand,
@@ -450,7 +463,7 @@ impl LogWriter {
     }
 }
 
-fn release(
+fn release_flush(
     context: &SimWriterContext<'_>,
     flushed: &FlushedBatch,
     head: &Arc<ReleasedHead>,
@@ -462,13 +475,13 @@ fn release(
     actions.push(SimWriterAction::Report(HubObservation::Released { size, leaves, forks }));
 }
 
-fn is_at(context: &SimWriterContext<'_>, first: LeafIndex, entries: &[Arc<Entry>]) -> bool {
-    let archive = context.environment.released(context.hub);
+fn is_released_at(context: &SimWriterContext<'_>, first: LeafIndex, entries: &[Arc<Entry>]) -> bool {
+    let archive = context.environment.read_archive(context.hub);
     let there = archive.entries(BranchNo::default()).get(first.0 as usize..).unwrap_or_default();
     entries.len() <= there.len() && there.iter().zip(entries).all(|(there, entry)| there.leaf == entry.leaf)
 }
 
-const fn step_of(output: &LogWriterOutput) -> WriterStep {
+const fn to_writer_step(output: &LogWriterOutput) -> WriterStep {
     match output {
         LogWriterOutput::Queue(ticket) => WriterStep::Queue(*ticket),
         LogWriterOutput::Fence { .. } => WriterStep::Fence,

@@ -22,7 +22,7 @@ pub(super) struct NetworkCard {
     /// Gossip that was lost on the way.
     pub(super) lost: u64,
     count: u32,
-    made: u32,
+    gossip_count: u32,
     seen: Vec<DedupWindow>,
     random: SeededRandom,
 }
@@ -45,7 +45,7 @@ struct DedupWindow {
 impl NetworkCard {
     pub(super) fn new(no: HubNo, hubs: usize, random: SeededRandom) -> Self {
         let seen = vec![DedupWindow::default(); hubs];
-        Self { no, sessions: BTreeMap::new(), outbox: Vec::new(), lost: 0, count: 0, made: 0, seen, random }
+        Self { no, sessions: BTreeMap::new(), outbox: Vec::new(), lost: 0, count: 0, gossip_count: 0, seen, random }
     }
 
     pub(super) fn open(&mut self, peer: HubNo, number: u32) {
@@ -71,19 +71,19 @@ impl NetworkCard {
         self.sessions.keys().copied().collect()
     }
 
-    pub(super) fn make(&mut self, bytes: Vec<u8>) -> Arc<Gossip> {
-        self.made += 1;
+    pub(super) fn create_gossip(&mut self, bytes: Vec<u8>) -> Arc<Gossip> {
+        self.gossip_count += 1;
         let id = MessageId(Sha256::digest(&bytes).into());
-        Arc::new(Gossip::new(self.no, self.made, id, bytes))
+        Arc::new(Gossip::new(self.no, self.gossip_count, id, bytes))
     }
 
     /// Marks a gossip message as seen, and returns whether it was new.
-    pub(super) fn is_new(&mut self, from: HubNo, message: &Gossip) -> bool {
+    pub(super) fn mark_seen(&mut self, from: HubNo, message: &Gossip) -> bool {
         let which = (message.maker, message.number);
         if let Some(session) = self.sessions.get_mut(&from) {
             session.last_gossip = Some(which);
         }
-        message.maker != self.no && self.seen[message.maker.index()].is_new(message.number)
+        message.maker != self.no && self.seen[message.maker.index()].mark_seen(message.number)
     }
 
     /// Whether a neighbour just sent this very message.
@@ -94,7 +94,7 @@ impl NetworkCard {
 
     /// Sends something over an open session.
     pub(super) fn send(&mut self, environment: &SimEnvironment, now: Millis, to: HubNo, body: SimMessage) {
-        let weather = &environment.weather;
+        let weather = &environment.failure_rates;
         let lost = self.random.chance(weather.loss_per_mille);
         let mut at = now + environment.links.latency_ms(self.no, to) + weather.jitter_ms(&mut self.random);
 
@@ -106,31 +106,31 @@ impl NetworkCard {
                 return;
             }
             if self.random.chance(weather.duplicates_per_mille) {
-                let again = at + self.random.below(RESENT_MS);
-                self.post(to, again, number, body.clone());
+                let again = at + self.random.next_below(RESENT_MS);
+                self.enqueue_message(to, again, number, body.clone());
             }
         } else {
             at = (at + if lost { RESENT_MS } else { 0 }).max(session.last_arrival);
             session.last_arrival = at;
         }
 
-        self.post(to, at, number, body);
+        self.enqueue_message(to, at, number, body);
     }
 
     /// Returns the next sequence number, which breaks ties between this hub's events.
-    pub(super) fn next_count(&mut self) -> u32 {
+    pub(super) fn next_sequence_number(&mut self) -> u32 {
         self.count += 1;
         self.count
     }
 
-    fn post(&mut self, to: HubNo, at: Millis, session: u32, body: SimMessage) {
-        let count = self.next_count();
+    fn enqueue_message(&mut self, to: HubNo, at: Millis, session: u32, body: SimMessage) {
+        let count = self.next_sequence_number();
         self.outbox.push((to, ScheduledEvent { at, from: self.no, count, event: Event::Message { session, body } }));
     }
 }
 
 impl DedupWindow {
-    fn is_new(&mut self, number: u32) -> bool {
+    fn mark_seen(&mut self, number: u32) -> bool {
         if number > self.newest {
             let ahead = number - self.newest;
             self.before = self.before.checked_shl(ahead).unwrap_or(0) | 1u64.checked_shl(ahead - 1).unwrap_or(0);
@@ -154,7 +154,7 @@ mod tests {
     fn each_message_is_new_once() {
         let mut seen = DedupWindow::default();
         let order = [1, 3, 3, 2, 2, 1, 80, 17, 17, 15, 80, 79, 300, 299, 80];
-        let new: Vec<bool> = order.into_iter().map(|number| seen.is_new(number)).collect();
+        let new: Vec<bool> = order.into_iter().map(|number| seen.mark_seen(number)).collect();
         let expected =
             [true, true, false, true, false, false, true, true, false, false, false, true, true, true, false];
         assert_eq!(new, expected);

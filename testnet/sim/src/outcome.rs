@@ -116,7 +116,7 @@ impl Trace {
         Self { shown_max, last: VecDeque::new(), digest: Sha256::new() }
     }
 
-    pub(super) fn note(&mut self, at: Millis, hub: Option<HubNo>, what: String) {
+    pub(super) fn record(&mut self, at: Millis, hub: Option<HubNo>, what: String) {
         self.digest.update(at.to_be_bytes());
         self.digest.update(hub.map_or(u32::MAX, |hub| hub.0).to_be_bytes());
         self.digest.update(&what);

@@ -17,7 +17,7 @@ pub(crate) struct SimulationPlan {
     /// What goes wrong in the active phase.
     pub(super) faults: FaultCounts,
     /// Failure rates of networks, disks and tokens during the whole run.
-    pub(super) weather: FailureRates,
+    pub(super) failure_rates: FailureRates,
     /// Length of the active phase.
     pub(super) active_ms: Millis,
     /// Time allowed for convergence after the active phase.
@@ -25,7 +25,7 @@ pub(crate) struct SimulationPlan {
     /// Length of the idle phase after convergence.
     pub(super) quiet_ms: Millis,
     /// An injected bug that the invariants must detect.
-    pub(super) sabotage: Option<InjectedBug>,
+    pub(super) injected_bug: Option<InjectedBug>,
 }
 
 /// The number of faults of each kind.
@@ -66,11 +66,11 @@ const PART: u64 = 0x706c_616e;
 
 impl SimulationPlan {
     /// A plan with all kinds of faults, in amounts chosen by the seed.
-    pub(crate) fn chaos(seed: u64, hubs: usize) -> Self {
-        let mut random = SeededRandom::of(seed, PART);
+    pub(crate) fn with_random_faults(seed: u64, hubs: usize) -> Self {
+        let mut random = SeededRandom::derive(seed, PART);
 
         // A few of everything in a small consortium, more of the ordinary faults in a large one.
-        let mut up_to = |max: usize| random.below(max as u64 + 1) as usize;
+        let mut up_to = |max: usize| random.next_below(max as u64 + 1) as usize;
         let faults = FaultCounts {
             crashes: 1 + up_to(4) + hubs / 8,
             absences: up_to(2) + hubs / 16,
@@ -82,11 +82,11 @@ impl SimulationPlan {
         };
 
         let weather = FailureRates {
-            loss_per_mille: random.below(100),
-            duplicates_per_mille: random.below(50),
-            late_per_mille: random.below(50),
-            disk_errors_per_mille: random.below(20),
-            hangs_per_mille: random.below(5),
+            loss_per_mille: random.next_below(100),
+            duplicates_per_mille: random.next_below(50),
+            late_per_mille: random.next_below(50),
+            disk_errors_per_mille: random.next_below(20),
+            hangs_per_mille: random.next_below(5),
         };
 
         Self {
@@ -95,17 +95,17 @@ impl SimulationPlan {
             publishes: 8 + 2 * hubs,
             leaves_max: 800,
             faults,
-            weather,
+            failure_rates: weather,
             active_ms: 120_000,
             settle_ms: 900_000,
             // Long enough to reveal a feedback loop of HEADS leaves, which would repeat every minute.
             quiet_ms: QUIET_MS,
-            sabotage: None,
+            injected_bug: None,
         }
     }
 
     /// Every hub publishes `leaves_a_day` for ten minutes, and nothing goes wrong but a little loss.
-    pub(crate) fn steady(seed: u64, hubs: usize, leaves_a_day: u64) -> Self {
+    pub(crate) fn with_steady_load(seed: u64, hubs: usize, leaves_a_day: u64) -> Self {
         let publishes = hubs as u64 * leaves_a_day * STEADY_MS / DAY_MS;
         Self {
             seed,
@@ -113,16 +113,16 @@ impl SimulationPlan {
             publishes: publishes as usize,
             leaves_max: 1,
             faults: FaultCounts::default(),
-            weather: FailureRates { loss_per_mille: 5, ..FailureRates::FAIR },
+            failure_rates: FailureRates { loss_per_mille: 5, ..FailureRates::FAIR },
             active_ms: STEADY_MS,
             settle_ms: 300_000,
             quiet_ms: 0,
-            sabotage: None,
+            injected_bug: None,
         }
     }
 
-    pub(crate) const fn with(self, sabotage: Option<InjectedBug>) -> Self {
-        Self { sabotage, ..self }
+    pub(crate) const fn with_injected_bug(self, sabotage: Option<InjectedBug>) -> Self {
+        Self { injected_bug: sabotage, ..self }
     }
 }
 

@@ -13,7 +13,7 @@ impl SeededRandom {
     }
 
     /// Derives an independent generator for one `part` of a seeded run.
-    pub fn of(seed: u64, part: u64) -> Self {
+    pub fn derive(seed: u64, part: u64) -> Self {
         let mut first = Self::new(seed);
         let mut second = Self::new(first.next() ^ part.wrapping_mul(0xd6e8_feb8_6659_fd93));
         Self { state: second.next() }
@@ -33,23 +33,23 @@ impl SeededRandom {
     }
 
     /// Uniform enough in `0..bound`; `bound` must not be 0.
-    pub fn below(&mut self, bound: u64) -> u64 {
+    pub fn next_below(&mut self, bound: u64) -> u64 {
         self.next() % bound
     }
 
     /// Uniform enough in the range, which must not be empty.
-    pub fn within(&mut self, range: std::ops::Range<u64>) -> u64 {
-        range.start + self.below(range.end - range.start)
+    pub fn next_in_range(&mut self, range: std::ops::Range<u64>) -> u64 {
+        range.start + self.next_below(range.end - range.start)
     }
 
     /// True with a probability of `per_mille` in 1,000.
     pub fn chance(&mut self, per_mille: u64) -> bool {
-        self.below(1_000) < per_mille
+        self.next_below(1_000) < per_mille
     }
 
     /// Returns a random element. The slice must not be empty.
     pub fn pick<'a, T>(&mut self, items: &'a [T]) -> &'a T {
-        &items[self.below(items.len() as u64) as usize]
+        &items[self.next_below(items.len() as u64) as usize]
     }
 
     /// 32 bytes.

@@ -21,7 +21,7 @@ pub(super) struct Recovery {
     pub(super) frontier: Frontier,
     /// Leaves pulled so far.
     pub(super) entries: Vec<Arc<Entry>>,
-    heard: Millis,
+    last_activity: Millis,
     /// Recovered size at the time of the last request.
     before: TreeSize,
 }
@@ -29,14 +29,14 @@ pub(super) struct Recovery {
 impl Recovery {
     pub(super) const fn new(from: Frontier, head: SignedCheckpoint, now: Millis) -> Self {
         let before = from.size();
-        Self { head, frontier: from, entries: Vec::new(), heard: now, before }
+        Self { head, frontier: from, entries: Vec::new(), last_activity: now, before }
     }
 
     /// What to ask for next; `None` if everything is there.
-    pub(super) fn request(&mut self, log: HubNo, now: Millis) -> Option<EntriesRequest> {
+    pub(super) fn next_request(&mut self, log: HubNo, now: Millis) -> Option<EntriesRequest> {
         let from = self.frontier.size().0;
         let head = self.head.checkpoint.size;
-        (self.heard, self.before) = (now, self.frontier.size());
+        (self.last_activity, self.before) = (now, self.frontier.size());
         let to = LeafIndex(head.0.min(from + ENTRIES_REQUEST_LEAVES_MAX));
         (from < head.0).then_some(EntriesRequest { log, from: LeafIndex(from), to, head })
     }
@@ -47,16 +47,16 @@ impl Recovery {
     }
 
     pub(super) const fn is_stalled(&self, now: Millis) -> bool {
-        now >= self.heard + PATIENCE_MS
+        now >= self.last_activity + PATIENCE_MS
     }
 
     /// Applies a package, or ignores it if it does not verify.
-    pub(super) fn package(&mut self, log: HubNo, bytes: &[u8], now: Millis) {
+    pub(super) fn apply_package(&mut self, log: HubNo, bytes: &[u8], now: Millis) {
         let package = Package::decode(bytes);
         let verified =
             package.and_then(|package| package.verify(&CONSORTIUM, &log.log(), &self.frontier, &self.head.checkpoint));
         if let Ok(verified) = verified {
-            self.heard = now;
+            self.last_activity = now;
             self.frontier = verified.frontier;
             self.entries.extend(verified.entries.into_iter().map(CheckedEntry::into_entry).map(Arc::new));
         }

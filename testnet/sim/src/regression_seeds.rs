@@ -12,6 +12,6 @@ pub(crate) fn plans() -> impl Iterator<Item = (SimulationPlan, &'static str)> {
         let mut number = || words.next().and_then(|word| word.parse().ok()).expect("a line is `hubs seed reason`");
         let hubs: u64 = number();
         let seed: u64 = number();
-        (SimulationPlan::chaos(seed, hubs as usize), words.next().unwrap_or_default())
+        (SimulationPlan::with_random_faults(seed, hubs as usize), words.next().unwrap_or_default())
     })
 }

@@ -14,36 +14,36 @@ pub(super) struct KeyedHash;
 
 /// Key pair of a simulated log.
 pub(super) fn log_keys(hub: u64) -> LogKeys {
-    let p384: [u8; 97] = stretch(&[&hub.to_be_bytes(), b"p384"]);
-    let ml_dsa_65: [u8; 1952] = stretch(&[&hub.to_be_bytes(), b"ml-dsa-65"]);
+    let p384: [u8; 97] = hash_to_length(&[&hub.to_be_bytes(), b"p384"]);
+    let ml_dsa_65: [u8; 1952] = hash_to_length(&[&hub.to_be_bytes(), b"ml-dsa-65"]);
     LogKeys { p384: p384.into(), ml_dsa_65: ml_dsa_65.into() }
 }
 
 /// Signs as the holder of the keys.
 pub(super) fn sign(keys: &LogKeys, checkpoint: Checkpoint, timestamp: UnixSeconds) -> SignedCheckpoint {
     let message = checkpoint.bytes_to_sign(timestamp);
-    let p384: [u8; 96] = stretch(&[keys.p384.as_bytes(), message.as_bytes()]);
-    let ml_dsa_65: [u8; 3309] = stretch(&[keys.ml_dsa_65.as_bytes(), message.as_bytes()]);
+    let p384: [u8; 96] = hash_to_length(&[keys.p384.as_bytes(), message.as_bytes()]);
+    let ml_dsa_65: [u8; 3309] = hash_to_length(&[keys.ml_dsa_65.as_bytes(), message.as_bytes()]);
     let signatures = LogSignatures { p384: p384.into(), ml_dsa_65: ml_dsa_65.into() };
     SignedCheckpoint { checkpoint, timestamp, signatures }
 }
 
 impl SignatureVerifier for KeyedHash {
     fn verify_p384(&self, key: &P384PublicKey, message: &[u8], signature: &P384Signature) -> bool {
-        stretch::<96>(&[key.as_bytes(), message]) == signature.as_bytes()
+        hash_to_length::<96>(&[key.as_bytes(), message]) == signature.as_bytes()
     }
 
     fn verify_ml_dsa_65(&self, key: &MlDsa65PublicKey, message: &[u8], signature: &MlDsa65Signature) -> bool {
-        stretch::<3309>(&[key.as_bytes(), message]) == signature.as_bytes()
+        hash_to_length::<3309>(&[key.as_bytes(), message]) == signature.as_bytes()
     }
 
     fn verify_ml_dsa_87(&self, key: &MlDsa87PublicKey, message: &[u8], signature: &MlDsa87Signature) -> bool {
-        stretch::<4627>(&[key.as_bytes(), message]) == signature.as_bytes()
+        hash_to_length::<4627>(&[key.as_bytes(), message]) == signature.as_bytes()
     }
 }
 
 /// One digest, repeated to the length of the real thing: sizes on the simulated wire stay true.
-fn stretch<const N: usize>(parts: &[&[u8]]) -> [u8; N] {
+fn hash_to_length<const N: usize>(parts: &[&[u8]]) -> [u8; N] {
     let mut hash = Sha256::new();
     for part in parts {
         hash.update(part);

@@ -70,19 +70,19 @@ pub(crate) struct World {
     pub(super) hubs: Vec<Hub>,
     pub(super) now: Millis,
     pub(super) random: SeededRandom,
-    pub(super) judge: InvariantChecker,
+    pub(super) checker: InvariantChecker,
     /// One side of a split network; empty if it is whole.
     pub(super) side: BTreeSet<HubNo>,
     /// Neighbours that do not talk at the moment.
     pub(super) hung_up: BTreeSet<(HubNo, HubNo)>,
     pub(super) copies: BTreeMap<HubNo, Disk>,
     /// A restored hub whose gate has not opened yet.
-    pub(super) fragile: Option<HubNo>,
+    pub(super) recovering_hub: Option<HubNo>,
     pub(super) is_calm: bool,
-    controls: BTreeMap<(Millis, u32), SimIntervention>,
-    controls_made: u32,
+    interventions: BTreeMap<(Millis, u32), SimIntervention>,
+    intervention_count: u32,
     sessions: BTreeMap<(HubNo, HubNo), u32>,
-    sessions_made: u32,
+    session_count: u32,
     stage: SimulationPhase,
     outcome: SimulationStats,
     trace: Trace,
@@ -113,17 +113,17 @@ impl World {
             environment,
             hubs,
             now: 0,
-            random: SeededRandom::of(plan.seed, PART),
-            judge: InvariantChecker::new(),
+            random: SeededRandom::derive(plan.seed, PART),
+            checker: InvariantChecker::new(),
             side: BTreeSet::new(),
             hung_up: BTreeSet::new(),
             copies: BTreeMap::new(),
-            fragile: None,
+            recovering_hub: None,
             is_calm: false,
-            controls: BTreeMap::new(),
-            controls_made: 0,
+            interventions: BTreeMap::new(),
+            intervention_count: 0,
             sessions: BTreeMap::new(),
-            sessions_made: 0,
+            session_count: 0,
             stage: SimulationPhase::Settling,
             outcome: SimulationStats::default(),
             trace: Trace::new(SHOWN_DEFAULT),
@@ -151,10 +151,10 @@ impl World {
     /// # Errors
     /// The first invariant that broke, with what happened before.
     pub(crate) fn run(mut self, mut progress: impl FnMut(Millis)) -> Result<SimulationStats, SimulationFailure> {
-        match self.live(&mut progress) {
+        match self.run_event_loop(&mut progress) {
             Ok(()) => {
                 self.outcome.leaves =
-                    self.honest().map(|hub| self.environment.released(hub).size(BranchNo::default())).sum();
+                    self.honest_hubs().map(|hub| self.environment.read_archive(hub).size(BranchNo::default())).sum();
                 self.outcome.lost = self.hubs.iter().map(|hub| hub.card.lost).sum();
                 self.outcome.events = self.hubs.iter().map(|hub| hub.events).sum();
                 self.outcome.trace = self.trace.finish(self.hubs.iter().map(|hub| hub.trace));
@@ -164,21 +164,26 @@ impl World {
         }
     }
 
-    pub(super) fn control(&mut self, at: Millis, control: SimIntervention) {
-        self.controls_made += 1;
-        self.controls.insert((at, self.controls_made), control);
+    pub(super) fn schedule_intervention(&mut self, at: Millis, control: SimIntervention) {
+        self.intervention_count += 1;
+        self.interventions.insert((at, self.intervention_count), control);
     }
 
     /// Schedules `control` a random time in `wait` after `from`.
-    pub(super) fn control_within(&mut self, from: Millis, wait: std::ops::Range<Millis>, control: SimIntervention) {
-        let at = from + self.random.within(wait);
-        self.control(at, control);
+    pub(super) fn schedule_after_delay(
+        &mut self,
+        from: Millis,
+        wait: std::ops::Range<Millis>,
+        control: SimIntervention,
+    ) {
+        let at = from + self.random.next_in_range(wait);
+        self.schedule_intervention(at, control);
     }
 
     pub(super) fn start(&mut self, hub: HubNo) {
         if self.hubs[hub.index()].node.is_none() {
             self.hubs[hub.index()].start(self.now, &self.environment);
-            self.dial();
+            self.update_sessions();
             if !self.is_calm && self.random.chance(IMPATIENT_PER_MILLE) {
                 self.hubs[hub.index()].schedule(self.now + 1, Event::Publish { leaves: 1, urgent: true });
             }
@@ -189,11 +194,11 @@ impl World {
     ///
     /// Real hubs form a full mesh. In a large simulation, hubs connect only to a few neighbours, unless their start-up check needs
     /// responses from a majority.
-    pub(super) fn dial(&mut self) {
+    pub(super) fn update_sessions(&mut self) {
         let mut pairs = BTreeSet::new();
         for a in founding::hubs(self.plan.hubs) {
             let pair = |b: HubNo| (a.min(b), a.max(b));
-            match self.hubs[a.index()].asks_everybody() {
+            match self.hubs[a.index()].needs_all_peers() {
                 true => pairs.extend(founding::hubs(self.plan.hubs).filter(|b| *b != a).map(pair)),
                 false => pairs.extend(self.environment.links.neighbours(a).iter().copied().map(pair)),
             }
@@ -201,43 +206,43 @@ impl World {
 
         pairs.retain(|pair| self.can_talk(*pair));
         let over: Vec<_> = self.sessions.keys().filter(|pair| !pairs.contains(pair)).copied().collect();
-        over.into_iter().for_each(|(a, b)| self.close(a, b));
+        over.into_iter().for_each(|(a, b)| self.close_session(a, b));
         pairs.retain(|pair| !self.sessions.contains_key(pair));
-        pairs.into_iter().for_each(|(a, b)| self.open(a, b));
+        pairs.into_iter().for_each(|(a, b)| self.open_session(a, b));
     }
 
     /// Records something that the simulator did to a hub.
-    pub(super) fn tell(&mut self, hub: HubNo, fact: HubObservation) {
+    pub(super) fn record_observation(&mut self, hub: HubNo, fact: HubObservation) {
         self.outcome.count(&fact);
-        self.note(Some(hub), fact.to_string());
+        self.record_trace_line(Some(hub), fact.to_string());
     }
 
-    pub(super) fn note(&mut self, hub: Option<HubNo>, what: String) {
-        self.trace.note(self.now, hub, what);
+    pub(super) fn record_trace_line(&mut self, hub: Option<HubNo>, what: String) {
+        self.trace.record(self.now, hub, what);
     }
 
-    pub(super) fn look(&mut self) {
+    pub(super) fn advance_phase(&mut self) {
         self.stage = match self.stage {
             SimulationPhase::Settling if self.first_difference().is_none() => {
                 self.outcome.settled_ms = self.now - self.plan.active_ms;
-                self.judge.silence(self.plan.hubs);
-                self.note(None, "hubs converged; idle phase begins".into());
+                self.checker.start_idle_phase(self.plan.hubs);
+                self.record_trace_line(None, "hubs converged; idle phase begins".into());
                 SimulationPhase::Quiet { until: self.now + self.plan.quiet_ms }
             }
             SimulationPhase::Quiet { until } if self.now >= until => SimulationPhase::Closing,
             SimulationPhase::Closing if self.first_difference().is_none() => SimulationPhase::Over,
             stage => stage,
         };
-        self.control(self.now + LOOK_MS, SimIntervention::Look);
+        self.schedule_intervention(self.now + LOOK_MS, SimIntervention::Look);
     }
 
     /// Advances simulated time until the last phase is over, then checks the final state. Fails if an invariant
     /// breaks, or if the hubs do not converge in time.
-    fn live(&mut self, progress: &mut impl FnMut(Millis)) -> Result<(), InvariantViolation> {
+    fn run_event_loop(&mut self, progress: &mut impl FnMut(Millis)) -> Result<(), InvariantViolation> {
         let end = self.plan.active_ms + 2 * self.plan.settle_ms + self.plan.quiet_ms;
 
         while self.stage != SimulationPhase::Over {
-            let intervention_at = self.controls.first_key_value().map(|((at, _), _)| *at);
+            let intervention_at = self.interventions.first_key_value().map(|((at, _), _)| *at);
             let event_at = self.hubs.iter().filter_map(|hub| hub.agenda.next_at()).min();
             let Some(next) = intervention_at.into_iter().chain(event_at).min() else { break };
 
@@ -250,24 +255,24 @@ impl World {
             self.now = next;
             progress(next);
             if intervention_at == Some(next) {
-                if let Some((_, intervention)) = self.controls.pop_first() {
-                    self.do_control(intervention);
+                if let Some((_, intervention)) = self.interventions.pop_first() {
+                    self.apply_intervention(intervention);
                 }
             } else {
                 // No message arrives within the minimum latency, so the hubs are independent for that long.
                 let until = (next + LATENCY_MIN_MS).min(intervention_at.unwrap_or(Millis::MAX));
-                self.let_live(until);
+                self.run_hubs_until(until);
             }
-            self.collect()?;
+            self.deliver_and_check()?;
         }
 
         // Each clock jump may give one hub its slots at a time of its own.
         let slot_times = 1 + self.plan.faults.clock_jumps as u32;
-        self.judge.at_rest(&self.environment, self.plan.quiet_ms, slot_times)
+        self.checker.check_final_state(&self.environment, self.plan.quiet_ms, slot_times)
     }
 
     /// Runs every hub up to `until`. No new message can arrive before then, so the order does not matter.
-    fn let_live(&mut self, until: Millis) {
+    fn run_hubs_until(&mut self, until: Millis) {
         let environment = &self.environment;
         let busy = self.hubs.iter_mut().filter(|hub| hub.agenda.next_at().is_some_and(|at| at < until));
         if self.is_parallel {
@@ -279,7 +284,7 @@ impl World {
     }
 
     /// Delivers outgoing messages and checks the hubs' observations.
-    fn collect(&mut self) -> Result<(), InvariantViolation> {
+    fn deliver_and_check(&mut self) -> Result<(), InvariantViolation> {
         let mut facts = Vec::new();
         for at in 0..self.hubs.len() {
             let hub = &mut self.hubs[at];
@@ -294,28 +299,32 @@ impl World {
 
         facts.sort_by_key(|(at, hub, _)| (*at, *hub));
         for (at, hub, fact) in facts {
-            self.trace.note(at, Some(hub), fact.to_string());
-            self.judge.hear(hub, &fact, &mut self.outcome)?;
-            self.react(hub, &fact);
+            self.trace.record(at, Some(hub), fact.to_string());
+            self.checker.check_observation(hub, &fact, &mut self.outcome)?;
+            self.handle_observation(hub, &fact);
         }
         Ok(())
     }
 
-    fn react(&mut self, hub: HubNo, fact: &HubObservation) {
+    fn handle_observation(&mut self, hub: HubNo, fact: &HubObservation) {
         match fact {
             HubObservation::Crashed(_) => {
-                self.dial();
-                self.control_within(self.now + LATENCY_MIN_MS, 500..30_000, SimIntervention::Start(hub));
+                self.update_sessions();
+                self.schedule_after_delay(self.now + LATENCY_MIN_MS, 500..30_000, SimIntervention::Start(hub));
             }
             HubObservation::Waits
-            | HubObservation::GateOpened(GateOpenReason::MajorityConfirmed | GateOpenReason::Override) => self.dial(),
-            HubObservation::Unaccounted(_) => self.control(self.now + PEOPLE_MS, SimIntervention::OpenGate(hub)),
+            | HubObservation::GateOpened(GateOpenReason::MajorityConfirmed | GateOpenReason::Override) => {
+                self.update_sessions()
+            }
+            HubObservation::Unaccounted(_) => {
+                self.schedule_intervention(self.now + PEOPLE_MS, SimIntervention::OpenGate(hub))
+            }
             // The node closes the connection over a head that does not verify.
             HubObservation::Accused { peer, what: ProtocolViolation::Head } => {
                 let pair = (hub.min(*peer), hub.max(*peer));
                 self.hung_up.insert(pair);
-                self.dial();
-                self.control(self.now + REDIAL_MS, SimIntervention::Redial(pair.0, pair.1));
+                self.update_sessions();
+                self.schedule_intervention(self.now + REDIAL_MS, SimIntervention::Redial(pair.0, pair.1));
             }
             _ => {}
         }
@@ -326,35 +335,35 @@ impl World {
         up && self.side.contains(&a) == self.side.contains(&b) && !self.hung_up.contains(&(a, b))
     }
 
-    fn open(&mut self, a: HubNo, b: HubNo) {
-        self.sessions_made += 1;
-        let session = self.sessions_made;
+    fn open_session(&mut self, a: HubNo, b: HubNo) {
+        self.session_count += 1;
+        let session = self.session_count;
         self.sessions.insert((a, b), session);
         let at = self.now + LATENCY_MIN_MS;
         self.hubs[a.index()].schedule(at, Event::PeerUp { peer: b, session });
         self.hubs[b.index()].schedule(at, Event::PeerUp { peer: a, session });
     }
 
-    fn close(&mut self, a: HubNo, b: HubNo) {
+    fn close_session(&mut self, a: HubNo, b: HubNo) {
         self.sessions.remove(&(a, b));
         let at = self.now + LATENCY_MIN_MS;
         self.hubs[a.index()].schedule(at, Event::PeerDown(b));
         self.hubs[b.index()].schedule(at, Event::PeerDown(a));
     }
 
-    fn honest(&self) -> impl Iterator<Item = HubNo> + '_ {
-        founding::hubs(self.plan.hubs).filter(|hub| !self.judge.liars.contains(hub))
+    fn honest_hubs(&self) -> impl Iterator<Item = HubNo> + '_ {
+        founding::hubs(self.plan.hubs).filter(|hub| !self.checker.liars.contains(hub))
     }
 
     /// What still differs between honest hubs, or keeps one of them busy.
     fn first_difference(&self) -> Option<String> {
         let truth: Vec<(HubNo, u64)> =
-            self.honest().map(|log| (log, self.environment.released(log).size(BranchNo::default()))).collect();
+            self.honest_hubs().map(|log| (log, self.environment.read_archive(log).size(BranchNo::default()))).collect();
         for (no, released) in &truth {
             let hub = &self.hubs[no.index()];
             let signed = hub.disk.own.read().signed.map_or(0, |head| head.size.0);
             if hub.twin.is_some() || !hub.is_at_rest() || signed != *released {
-                return Some(format!("{no} has signed {signed} of {released} leaves and is {}", hub.state()));
+                return Some(format!("{no} has signed {signed} of {released} leaves and is {}", hub.describe_state()));
             }
             for (log, size) in truth.iter().filter(|(log, _)| log != no) {
                 let held = hub.disk.mirrors[log.index()].head;
@@ -363,13 +372,13 @@ impl World {
                 }
             }
         }
-        self.unknown_fork()
+        self.find_disputed_fork()
     }
 
     /// Describes a fork on whose existence or position honest hubs disagree.
-    fn unknown_fork(&self) -> Option<String> {
-        for log in &self.judge.liars {
-            let frozen = || self.honest().map(|hub| (hub, self.hubs[hub.index()].frozen_at(&log.log())));
+    fn find_disputed_fork(&self) -> Option<String> {
+        for log in &self.checker.liars {
+            let frozen = || self.honest_hubs().map(|hub| (hub, self.hubs[hub.index()].frozen_at(&log.log())));
             let Some(at) = frozen().filter_map(|(_, at)| at).min() else { continue };
             if let Some((hub, other)) = frozen().find(|(_, other)| *other != Some(at)) {
                 return Some(format!("{hub} counts the forked log of {log} up to {other:?}, others up to {at}"));

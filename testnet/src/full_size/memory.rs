@@ -6,7 +6,7 @@ pub(super) const GROWTH_MAX: f64 = 1.25;
 pub(super) const JUDGED_FROM_MINUTES: u64 = 30;
 
 /// The highest ratio of late to early peak memory among the hubs. Each sample has one value per hub.
-pub(super) fn growth(samples: &[Vec<u64>]) -> Option<f64> {
+pub(super) fn max_growth_ratio(samples: &[Vec<u64>]) -> Option<f64> {
     let early = &samples[..samples.len() / 2];
     let late = &samples[samples.len() * 3 / 4..];
     let peak = |part: &[Vec<u64>], hub: usize| part.iter().map(|sample| sample[hub]).max().map(|mib| mib as f64);
@@ -20,9 +20,9 @@ mod tests {
     #[test]
     fn one_leaking_hub_shows_and_warming_up_does_not() {
         let warming = Vec::from_iter([50, 100, 80, 100].map(|mib| vec![mib, mib]));
-        assert_eq!(growth(&warming), Some(1.0));
+        assert_eq!(max_growth_ratio(&warming), Some(1.0));
         let leaking = Vec::from_iter([100, 120, 150, 180].map(|mib| vec![500, mib]));
-        assert_eq!(growth(&leaking), Some(1.5));
-        assert_eq!(growth(&warming[..1]), None);
+        assert_eq!(max_growth_ratio(&leaking), Some(1.5));
+        assert_eq!(max_growth_ratio(&warming[..1]), None);
     }
 }

@@ -17,7 +17,7 @@ use crate::answers::Log;
 use crate::control::ControlConnection;
 use crate::eventually::eventually;
 use crate::load::percentile;
-use crate::network::{Network, explain};
+use crate::network::{Network, describe_failure};
 use crate::process::{DaemonLifetime, Programs};
 use crate::story::StepReporter;
 use crate::topology::{HubSite, Topology};
@@ -62,14 +62,15 @@ pub(crate) fn run(directory: &Path, options: &FullSizeOptions) -> Result<()> {
     let hubs = usize::from(options.hubs);
 
     let mut topology = Topology::create(directory, hubs, OFFICERS)?;
-    let wan = story
-        .step("Make a network namespace for each hub", || Wan::create(directory, hubs, options.delay, options.loss))?;
+    let wan = story.run_step("Make a network namespace for each hub", || {
+        Wan::create(directory, hubs, options.delay, options.loss)
+    })?;
     for (n, site) in topology.hubs.iter_mut().enumerate() {
         site.namespace = Some(wan.host(n));
     }
 
-    founding::found(&story, &programs, &topology, None)?;
-    let mut network = story.step("Start the hubs", || {
+    founding::found_consortium(&story, &programs, &topology, None)?;
+    let mut network = story.run_step("Start the hubs", || {
         let mut network = Network::start(&programs, &topology, DaemonLifetime::Story)?;
         network.wait_until_connected().map(|()| network)
     })?;
@@ -85,17 +86,18 @@ pub(crate) fn run(directory: &Path, options: &FullSizeOptions) -> Result<()> {
     };
 
     let title = format!("Publish for {} min while {} floods", options.minutes, topology.hubs[hubs - 1].name);
-    let samples = story.step(&title, || run.load(&story))?;
-    let converged =
-        story.step("Wait until every hub has every object, and every log with the same root", || run.converge());
+    let samples = story.run_step(&title, || run.run_load(&story))?;
+    let converged = story.run_step("Wait until every hub has every object, and every log with the same root", || {
+        run.wait_for_convergence()
+    });
     let capacity = match &converged {
-        Ok(_) => Some(story.step(&format!("Send {} events to all hubs", options.burst), || run.burst())),
+        Ok(_) => Some(story.run_step(&format!("Send {} events to all hubs", options.burst), || run.measure_burst())),
         Err(_) => None,
     };
 
     // Print the results even if the run failed.
     let capacity_per_s = capacity.as_ref().and_then(|measured| measured.as_ref().ok().copied());
-    let verdict = run.report(&story, &samples, converged.as_ref().ok().copied(), capacity_per_s);
+    let verdict = run.print_and_check_results(&story, &samples, converged.as_ref().ok().copied(), capacity_per_s);
 
     converged?;
     capacity.transpose()?;
@@ -115,17 +117,17 @@ struct FullSizeRun<'a> {
 impl FullSizeRun<'_> {
     /// Has all hubs publish for the configured time, while the network is partitioned and healed in cycles. Returns
     /// the hubs' resident memory at the end of each quarter of a cycle.
-    fn load(&self, story: &StepReporter) -> Result<Vec<Vec<u64>>> {
+    fn run_load(&self, story: &StepReporter) -> Result<Vec<Vec<u64>>> {
         let FullSizeOptions { minutes, every, flood, delay, loss, .. } = *self.options;
         let began = Instant::now();
         let length = Duration::from_secs(minutes * 60);
         let period = Duration::from_secs(every);
         let end = began + length;
         let quarter = length.min(CYCLE_MAX) / 4;
-        story.say(&format!(
+        story.print_text(&format!(
             "Each honest hub publishes an event every {every} s, the flooder {flood} a second. Packets take {delay} ms ({}), {loss} % \
              are lost, and a third of the hubs is cut off for {} s in every {}.",
-            self.wan.delays_with(),
+            self.wan.delay_mechanism(),
             quarter.as_secs(),
             quarter.as_secs() * 4
         ));
@@ -182,20 +184,20 @@ impl FullSizeRun<'_> {
         let state = if apart.is_empty() { "whole" } else { "split" };
         let round_trip_ms = if apart.is_empty() { self.wan.round_trip_ms() } else { None };
         let ping = round_trip_ms.map_or("-".to_owned(), |ms| format!("{ms:.0}"));
-        let tally = self.traffic.tally();
+        let tally = self.traffic.lock_stats();
         let honest = tally.honest;
         let flooded = tally.flooded;
-        let arrived = format!("{}/{}", tally.arrivals.len(), tally.owed(self.sites.len() - 1));
+        let arrived = format!("{}/{}", tally.arrivals.len(), tally.expected_deliveries(self.sites.len() - 1));
         println!(
             "    {minute:>6.1}  {state:<7}  {honest:>6}  {flooded:>5}  {arrived:<14}  {ping:>7}  {:<14}  {cores:>5.2}",
-            spread(sample)
+            format_median_and_max(sample)
         );
     }
 
     /// Waits for all hubs to converge, and returns the elapsed time.
-    fn converge(&self) -> Result<Duration> {
+    fn wait_for_convergence(&self) -> Result<Duration> {
         let began = Instant::now();
-        let tally = self.traffic.tally();
+        let tally = self.traffic.lock_stats();
         let objects = tally.honest + tally.flooded;
         drop(tally);
         self.wait_for_objects(objects)?;
@@ -221,10 +223,10 @@ impl FullSizeRun<'_> {
     }
 
     /// Events per second, from the publish until the last hub has stored the last one.
-    fn burst(&self) -> Result<f64> {
+    fn measure_burst(&self) -> Result<f64> {
         let site = &self.sites[0];
-        let document = traffic::feed("burst", self.options.burst.into());
-        let before = self.held(site);
+        let document = traffic::build_feed("burst", self.options.burst.into());
+        let before = self.object_count(site);
         let began = Instant::now();
         let published = self.runtime.block_on(traffic::publish(site, &document))?;
         self.wait_for_objects(before + published)?;
@@ -234,7 +236,7 @@ impl FullSizeRun<'_> {
     fn wait_for_objects(&self, objects: u64) -> Result<()> {
         self.sites.iter().try_for_each(|site| {
             eventually(&format!("{} to hold {objects} objects", site.name), CONVERGENCE_DEADLINE, || {
-                let held = self.held(site);
+                let held = self.object_count(site);
                 ensure!(held >= objects, "it holds {held}");
                 Ok(Some(()))
             })
@@ -243,24 +245,25 @@ impl FullSizeRun<'_> {
 
     /// Prints the table of results, then checks that the faults had an effect and that delivery and memory are
     /// within their bounds.
-    fn report(
+    fn print_and_check_results(
         &self,
         story: &StepReporter,
         samples: &[Vec<u64>],
         converged: Option<Duration>,
         capacity_per_s: Option<f64>,
     ) -> Result<()> {
-        let [stopped, lost, passed] = self.wan.packets()?;
-        let growth = memory::growth(samples).unwrap_or(1.0);
+        let [stopped, lost, passed] = self.wan.read_packet_counters()?;
+        let growth = memory::max_growth_ratio(samples).unwrap_or(1.0);
         let is_memory_judged = self.options.minutes >= memory::JUDGED_FROM_MINUTES;
 
-        let mut tally = self.traffic.tally();
+        let mut tally = self.traffic.lock_stats();
         let others = self.sites.len() - 1;
-        let in_time = tally.in_time();
-        let owed = tally.owed(others);
+        let in_time = tally.count_timely_deliveries();
+        let owed = tally.expected_deliveries(others);
         let percent = 100.0 * in_time as f64 / owed as f64;
         let [median, p99] = [50, 99].map(|rank| percentile(&mut tally.arrivals, rank).unwrap_or(f64::NAN) / 1_000.0);
-        let [first, middle, last] = [0, samples.len() / 2, samples.len() - 1].map(|at| spread(&samples[at]));
+        let [first, middle, last] =
+            [0, samples.len() / 2, samples.len() - 1].map(|at| format_median_and_max(&samples[at]));
 
         let published = format!(
             "{} honest events, {} of the flooder; {} publishes failed",
@@ -291,9 +294,9 @@ impl FullSizeRun<'_> {
         ];
 
         println!("\nResults for {} hubs in {} min", self.sites.len(), self.options.minutes);
-        story.table(&rows.map(|(what, figure)| vec![what.to_owned(), figure]));
+        story.print_table(&rows.map(|(what, figure)| vec![what.to_owned(), figure]));
         if let Some(failure) = &tally.last_failure {
-            story.say(&format!("The last failed publish: {failure}"));
+            story.print_text(&format!("The last failed publish: {failure}"));
         }
 
         ensure!(stopped > 0 && (lost > 0 || self.options.loss == 0), "the faults did not reach the hubs' traffic");
@@ -306,8 +309,8 @@ impl FullSizeRun<'_> {
         Ok(())
     }
 
-    fn held(&self, site: &HubSite) -> u64 {
-        self.traffic.tally().held.get(&site.country).copied().unwrap_or(0)
+    fn object_count(&self, site: &HubSite) -> u64 {
+        self.traffic.lock_stats().held.get(&site.country).copied().unwrap_or(0)
     }
 
     fn get<T: serde::de::DeserializeOwned>(&self, site: &HubSite, target: &str) -> Result<T> {
@@ -316,8 +319,9 @@ impl FullSizeRun<'_> {
     }
 
     fn resident_mib(&self) -> Result<Vec<u64>> {
-        let of =
-            |(n, site)| self.network.pid(n).and_then(figures::resident_mib).with_context(|| explain(site, "has ended"));
+        let of = |(n, site)| {
+            self.network.pid(n).and_then(figures::resident_mib).with_context(|| describe_failure(site, "has ended"))
+        };
         self.sites.iter().enumerate().map(of).collect()
     }
 
@@ -327,7 +331,7 @@ impl FullSizeRun<'_> {
 }
 
 /// The median and the maximum.
-fn spread(sample: &[u64]) -> String {
+fn format_median_and_max(sample: &[u64]) -> String {
     let mut sorted = sample.to_vec();
     sorted.sort_unstable();
     format!("{}/{}", sorted[sorted.len() / 2], sorted[sorted.len() - 1])

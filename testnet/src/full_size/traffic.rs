@@ -58,17 +58,17 @@ struct FeedListEntry {
 
 impl DeliveryStats {
     /// The number of deliveries expected among `hubs` honest hubs.
-    pub(super) fn owed(&self, hubs: usize) -> usize {
+    pub(super) fn expected_deliveries(&self, hubs: usize) -> usize {
         self.submitted.len() * (hubs - 1)
     }
 
-    pub(super) fn in_time(&self) -> usize {
+    pub(super) fn count_timely_deliveries(&self) -> usize {
         self.arrivals.iter().filter(|took| **took <= DELIVERY_DEADLINE).count()
     }
 }
 
 impl Traffic {
-    pub(super) fn tally(&self) -> MutexGuard<'_, DeliveryStats> {
+    pub(super) fn lock_stats(&self) -> MutexGuard<'_, DeliveryStats> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -82,9 +82,9 @@ impl Traffic {
                 return;
             }
             let (uuid, event) = fixture::small(&format!("{} {number}", site.country));
-            self.tally().submitted.insert(uuid, due);
-            let published = self.count(publish(&site, &event).await);
-            self.tally().honest += published;
+            self.lock_stats().submitted.insert(uuid, due);
+            let published = self.record_publish_outcome(publish(&site, &event).await);
+            self.lock_stats().honest += published;
         }
     }
 
@@ -97,26 +97,27 @@ impl Traffic {
             if Instant::now() >= end {
                 return;
             }
-            let published = self.count(publish(&site, &feed(&format!("flood {second}"), rate)).await);
-            self.tally().flooded += published;
+            let published =
+                self.record_publish_outcome(publish(&site, &build_feed(&format!("flood {second}"), rate)).await);
+            self.lock_stats().flooded += published;
         }
     }
 
     /// Records what a hub stores, until it is dropped.
     pub(super) async fn observe(self, site: HubSite, role: Role) {
         let mut cursor = "start".to_owned();
-        while self.follow(&site, role, &mut cursor).await.is_err() {
+        while self.record_arrivals(&site, role, &mut cursor).await.is_err() {
             // What is missed meanwhile counts as late.
             tokio::time::sleep(Duration::from_secs(1)).await;
         }
     }
 
-    async fn follow(&self, site: &HubSite, role: Role, cursor: &mut String) -> Result<()> {
+    async fn record_arrivals(&self, site: &HubSite, role: Role, cursor: &mut String) -> Result<()> {
         let mut client = ControlConnection::connect(site).await?;
         loop {
             let page: Page = client.get(&format!("/v1/objects?after={cursor}&limit=1000&wait_s=10")).await?;
             *cursor = page.latest;
-            let mut tally = self.tally();
+            let mut tally = self.lock_stats();
             *tally.held.entry(site.country.clone()).or_default() += page.objects.len() as u64;
             for object in page.objects.iter().filter(|object| !object.own && role == Role::Honest) {
                 let took = tally.submitted.get(&object.uuid).map(Instant::elapsed);
@@ -125,16 +126,16 @@ impl Traffic {
         }
     }
 
-    fn count(&self, outcome: Result<u64>) -> u64 {
+    fn record_publish_outcome(&self, outcome: Result<u64>) -> u64 {
         outcome.unwrap_or_else(|error| {
-            let mut tally = self.tally();
+            let mut tally = self.lock_stats();
             (tally.failures, tally.last_failure) = (tally.failures + 1, Some(format!("{error:#}")));
             0
         })
     }
 }
 
-pub(super) fn feed(name: &str, events: usize) -> Value {
+pub(super) fn build_feed(name: &str, events: usize) -> Value {
     json!({ "response": Vec::from_iter((0..events).map(|number| fixture::small(&format!("{name} {number}")).1)) })
 }
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 
 use crate::eventually::eventually;
-use crate::process::{Daemon, command_killed_with_parent, in_namespace, run};
+use crate::process::{Daemon, command_in_namespace, command_killed_with_parent, run};
 use crate::topology::Namespace;
 
 const DELAY_LINE: &str = include_str!("delay_line.py");
@@ -30,13 +30,14 @@ impl Wan {
         ensure!(rustix::process::geteuid().is_root(), "network namespaces need root");
 
         let log = directory.join("network.log");
-        let hosts = (0..hosts).map(|_| namespace(&log)).collect::<Result<_>>()?;
-        let mut wan = Self { router: namespace(&log)?, hosts, delay_line: None, directory: directory.to_owned() };
+        let hosts = (0..hosts).map(|_| create_namespace(&log)).collect::<Result<_>>()?;
+        let mut wan =
+            Self { router: create_namespace(&log)?, hosts, delay_line: None, directory: directory.to_owned() };
 
         // Delayed packets come back through another device than the one that leads to their sender.
         let settings = "cd /proc/sys/net/ipv4 && echo 1 >ip_forward && echo 0 >conf/all/rp_filter && echo 0 >conf/default/rp_filter";
-        wan.at_router("sh", &["-c", settings])?;
-        wan.link()?;
+        wan.run_at_router("sh", &["-c", settings])?;
+        wan.connect_hosts()?;
 
         // Delay packets with netem, or in user space if the kernel lacks it.
         let delay = |n: usize| f64::from(delay_ms) * (0.5 + (n as f64 + 0.5) / wan.hosts.len() as f64);
@@ -45,7 +46,7 @@ impl Wan {
             .iter()
             .enumerate()
             .map(|(n, ms)| format!("qdisc add dev hub{n} root netem delay {ms}ms limit 100000\n"));
-        if wan.batch(&wan.router, "tc", &netem.collect::<String>()).is_err() {
+        if wan.run_batch(&wan.router, "tc", &netem.collect::<String>()).is_err() {
             wan.delay_line = Some(wan.start_delay_line(&delays, &log)?);
         }
 
@@ -56,7 +57,7 @@ impl Wan {
              ip saddr @apart ip daddr != @apart counter drop\nip saddr != @apart ip daddr @apart counter drop\n\
              numgen random mod 100 < {loss_percent} counter drop\ncounter\n}}\n}}\n"
         );
-        wan.at_router("nft", &[&rules])?;
+        wan.run_at_router("nft", &[&rules])?;
         Ok(wan)
     }
 
@@ -64,19 +65,19 @@ impl Wan {
         Namespace { holder: self.hosts[n].pid(), address: address(n, 2) }
     }
 
-    pub(super) fn delays_with(&self) -> &'static str {
+    pub(super) fn delay_mechanism(&self) -> &'static str {
         if self.delay_line.is_some() { "a delay line in user space" } else { "netem" }
     }
 
     /// Cuts the given hosts off from the others. An empty list ends the partition.
     pub(super) fn partition(&self, apart: &[usize]) -> Result<()> {
         let add = apart.iter().map(|n| format!("; add element ip faults apart {{ {} }}", address(*n, 2)));
-        self.at_router("nft", &[&format!("flush set ip faults apart{}", add.collect::<String>())]).map(drop)
+        self.run_at_router("nft", &[&format!("flush set ip faults apart{}", add.collect::<String>())]).map(drop)
     }
 
     /// Packets that partitions stopped, that were lost, and that passed.
-    pub(super) fn packets(&self) -> Result<[u64; 3]> {
-        let rules = self.at_router("nft", &["list chain ip faults forward"])?;
+    pub(super) fn read_packet_counters(&self) -> Result<[u64; 3]> {
+        let rules = self.run_at_router("nft", &["list chain ip faults forward"])?;
         let counts = rules.split("counter packets ").skip(1).filter_map(|rest| rest.split(' ').next()?.parse().ok());
         let [out, back, lost, passed]: [u64; 4] =
             counts.collect::<Vec<_>>().try_into().ok().context("unexpected counters in the output of nft")?;
@@ -85,13 +86,13 @@ impl Wan {
 
     /// Round-trip time between the first and last host, or `None` during a partition.
     pub(super) fn round_trip_ms(&self) -> Option<f64> {
-        let mut ping = in_namespace(self.hosts.first()?.pid(), &command_killed_with_parent(Path::new("ping")));
+        let mut ping = command_in_namespace(self.hosts.first()?.pid(), &command_killed_with_parent(Path::new("ping")));
         ping.args(["-nq", "-c", "3", "-i", "0.1", "-W", "1"]).arg(address(self.hosts.len() - 1, 2).to_string());
         let summary = String::from_utf8(run(&mut ping, &[0]).ok()?.stdout).ok()?;
         summary.rsplit_once(" = ")?.1.split('/').nth(1)?.parse().ok()
     }
 
-    fn link(&self) -> Result<()> {
+    fn connect_hosts(&self) -> Result<()> {
         let pair = |(n, host): (usize, &Daemon)| {
             let pid = host.pid();
             let router = address(n, 1);
@@ -99,38 +100,43 @@ impl Wan {
                 "link add hub{n} type veth peer name eth0 netns {pid}\naddress add {router}/24 dev hub{n}\nlink set hub{n} up\n"
             )
         };
-        self.batch(&self.router, "ip", &self.hosts.iter().enumerate().map(pair).collect::<String>())?;
+        self.run_batch(&self.router, "ip", &self.hosts.iter().enumerate().map(pair).collect::<String>())?;
         self.hosts.iter().enumerate().try_for_each(|(n, host)| {
             // Without segmentation offload, loss hits single packets.
             let router = address(n, 1);
             let own = address(n, 2);
             let commands =
                 format!("link set lo up\naddress add {own}/24 dev eth0\nlink set eth0 gso_max_segs 1 up\nroute add default via {router}\n");
-            self.batch(host, "ip", &commands)
+            self.run_batch(host, "ip", &commands)
         })
     }
 
     /// One process for the whole network, which each packet passes once.
     fn start_delay_line(&self, delays: &[String], log: &Path) -> Result<Daemon> {
-        let mut python = in_namespace(self.router.pid(), &command_killed_with_parent(Path::new("python3")));
+        let mut python = command_in_namespace(self.router.pid(), &command_killed_with_parent(Path::new("python3")));
         let line = Daemon::start(python.args(["-c", DELAY_LINE]).args(delays), log)?;
-        eventually("the delay line", START_DEADLINE, || self.at_router("ip", &["link", "show", "delay"]).map(Some))?;
+        eventually("the delay line", START_DEADLINE, || {
+            self.run_at_router("ip", &["link", "show", "delay"]).map(Some)
+        })?;
         let routes = "link set delay txqueuelen 10000 up\nroute add default dev delay table 100\n\
                       rule add pref 10 iif delay lookup main\nrule add pref 20 lookup 100\n";
-        self.batch(&self.router, "ip", routes)?;
+        self.run_batch(&self.router, "ip", routes)?;
         Ok(line)
     }
 
-    fn batch(&self, holder: &Daemon, program: &str, commands: &str) -> Result<()> {
+    fn run_batch(&self, holder: &Daemon, program: &str, commands: &str) -> Result<()> {
         let file = self.directory.join("network.batch");
         std::fs::write(&file, commands)?;
-        run(in_namespace(holder.pid(), &command_killed_with_parent(Path::new(program))).arg("-batch").arg(file), &[0])
-            .map(drop)
+        run(
+            command_in_namespace(holder.pid(), &command_killed_with_parent(Path::new(program))).arg("-batch").arg(file),
+            &[0],
+        )
+        .map(drop)
     }
 
-    fn at_router(&self, program: &str, arguments: &[&str]) -> Result<String> {
+    fn run_at_router(&self, program: &str, arguments: &[&str]) -> Result<String> {
         let output = run(
-            in_namespace(self.router.pid(), &command_killed_with_parent(Path::new(program))).args(arguments),
+            command_in_namespace(self.router.pid(), &command_killed_with_parent(Path::new(program))).args(arguments),
             &[0],
         )?;
         Ok(String::from_utf8_lossy(&output.stdout).into_owned())
@@ -138,7 +144,7 @@ impl Wan {
 }
 
 /// A process that holds a new namespace.
-fn namespace(log: &Path) -> Result<Daemon> {
+fn create_namespace(log: &Path) -> Result<Daemon> {
     let holder =
         Daemon::start(command_killed_with_parent(Path::new("unshare")).args(["--net", "sleep", "infinity"]), log)?;
     // Wait for `unshare` to take effect, or later commands would change the host's own network.

@@ -73,14 +73,14 @@ pub(super) fn measure(
     let consoles = others.iter().map(|hub| Console::sign_in(runtime, *hub)).collect::<Result<_>>()?;
     let mut bench = AlertBench { runtime, sender, others: others.clone(), webhooks, consoles, sent: 0 };
 
-    bench.phase(|n| n < WARM_UP)?;
-    let idle = bench.phase(|n| n < count)?;
+    bench.measure_while(|n| n < WARM_UP)?;
+    let idle = bench.measure_while(|n| n < count)?;
 
     let bulk = std::thread::scope(|scope| {
         let import = scope.spawn(|| import_events(runtime, sender, &others, imported));
 
         // Take at least one sample, even if the import is over at once.
-        let bulk = bench.phase(|n| n == 0 || (n < count && !import.is_finished()));
+        let bulk = bench.measure_while(|n| n == 0 || (n < count && !import.is_finished()));
         import.join().ok().context("the import panicked")?.and(bulk)
     })?;
     Ok(AlertBenchResults { idle, bulk, imported })
@@ -91,8 +91,9 @@ fn import_events(runtime: &Runtime, sender: Hub<'_>, receivers: &[Hub<'_>], coun
     let received = |hub: &Hub<'_>| Ok(figures::objects_received(hub.site)?.unwrap_or(0));
     let counts_before = receivers.iter().map(received).collect::<Result<Vec<u64>>>()?;
 
-    runtime
-        .block_on(events::publish(sender.site, 0..count, |n| events::event(n, events::KILOBYTE_ATTRIBUTES, None)))?;
+    runtime.block_on(events::publish(sender.site, 0..count, |n| {
+        events::build_event(n, events::KILOBYTE_ATTRIBUTES, None)
+    }))?;
 
     for (hub, before) in receivers.iter().zip(counts_before) {
         eventually("the import to arrive", IMPORT_DEADLINE, || {
@@ -112,14 +113,14 @@ struct AlertBench<'a> {
 }
 
 impl AlertBench<'_> {
-    fn phase(&mut self, goes_on: impl Fn(usize) -> bool) -> Result<AlertLatencies> {
+    fn measure_while(&mut self, goes_on: impl Fn(usize) -> bool) -> Result<AlertLatencies> {
         let mut webhook = Vec::new();
         let mut console = Vec::new();
         let mut stored = Vec::new();
         while goes_on(stored.len()) {
             self.sent += 1;
-            stored.push(self.runtime.block_on(self.urgent_event())?);
-            let (called, shown) = self.alert()?;
+            stored.push(self.runtime.block_on(self.time_urgent_event())?);
+            let (called, shown) = self.time_alert()?;
             webhook.push(called);
             console.push(shown);
             std::thread::sleep(PAUSE);
@@ -135,9 +136,9 @@ impl AlertBench<'_> {
     }
 
     /// Sends an alert, and returns the times until the last webhook and the last console received it.
-    fn alert(&mut self) -> Result<(Duration, Duration)> {
+    fn time_alert(&mut self) -> Result<(Duration, Duration)> {
         let pages = self.runtime.block_on(try_join_all(self.consoles.iter().map(Console::open)))?;
-        let pages: Vec<_> = pages.into_iter().map(|page| self.runtime.spawn(page.until_news())).collect();
+        let pages: Vec<_> = pages.into_iter().map(|page| self.runtime.spawn(page.wait_for_new_alert())).collect();
 
         let title = format!("Benchmark {}", self.sent);
         let began = Instant::now();
@@ -148,13 +149,13 @@ impl AlertBench<'_> {
         let mut called = began;
         let mut shown = began;
         for (webhook, page) in self.webhooks.iter_mut().zip(pages) {
-            called = called.max(self.runtime.block_on(webhook.next_about(id))?.0);
+            called = called.max(self.runtime.block_on(webhook.wait_for_alert(id))?.0);
             shown = shown.max(self.runtime.block_on(page)??);
         }
         Ok((called - began, shown - began))
     }
 
-    async fn urgent_event(&self) -> Result<Duration> {
+    async fn time_urgent_event(&self) -> Result<Duration> {
         let mut others = try_join_all(self.others.iter().map(|hub| ControlConnection::connect(hub.site))).await?;
         let mut sender = ControlConnection::connect(self.sender.site).await?;
         let (uuid, event) = fixture::small(&format!("beside alert {}", self.sent));
@@ -219,7 +220,7 @@ impl Console {
 }
 
 impl ConsoleEventStream {
-    async fn until_news(mut self) -> Result<Instant> {
+    async fn wait_for_new_alert(mut self) -> Result<Instant> {
         while self.next_count().await? <= self.new {}
         Ok(Instant::now())
     }

@@ -61,22 +61,22 @@ pub(super) fn measure(
     let digest = || run(Command::new("openssl").args(["dgst", "-sha256"]).arg(&recording.path), &[0]);
     // Warm the page cache.
     digest()?;
-    let (openssl_per_s, _) = rate(&recording, digest)?;
+    let (openssl_per_s, _) = measure_rate(&recording, digest)?;
 
     let pids = [
         network.pid(ORIGIN).context("the origin has ended")?,
         network.pid(RECEIVER).context("the receiver has ended")?,
     ];
     let before = pids.map(figures::resident_mib);
-    let (add_per_s, id) = rate(&recording, || recording.add(origin, &receiver.site.country))?;
+    let (add_per_s, id) = measure_rate(&recording, || recording.publish(origin, &receiver.site.country))?;
     wait_for_manifest(network, RECEIVER, &id)?;
-    let (fetch_per_s, _) = rate(&recording, || receiver.run(&["attachment", "get", &id], &[0]))?;
+    let (fetch_per_s, _) = measure_rate(&recording, || receiver.run(&["attachment", "get", &id], &[0]))?;
     let fetching_ms = measure_during_fetches(receiver, &id, || send(alerts))?;
 
     // Last, because checking the copy fills the page cache, and a virtual machine stalls while it returns that memory to its host.
     let out = directory.join("saved.h5");
     let (save_per_s, _) =
-        rate(&recording, || run(receiver.command(&["attachment", "get", &id, "--out"]).arg(&out), &[0]))?;
+        measure_rate(&recording, || run(receiver.command(&["attachment", "get", &id, "--out"]).arg(&out), &[0]))?;
     recording.check_copy(&out)?;
 
     let extra = |n: usize| {
@@ -87,7 +87,7 @@ pub(super) fn measure(
 
     // Free the disk space for later benchmarks.
     for hub in [origin, receiver] {
-        crate::disk::remove(&hub.site.data().join("attachments"))?;
+        crate::disk::remove(&hub.site.data_directory().join("attachments"))?;
     }
 
     Ok(AttachmentBenchResults {
@@ -120,7 +120,7 @@ fn measure_during_fetches(receiver: Hub<'_>, id: &str, measure: impl FnOnce() ->
     })
 }
 
-fn rate<T>(recording: &SparseTestFile, work: impl FnOnce() -> Result<T>) -> Result<(f64, T)> {
+fn measure_rate<T>(recording: &SparseTestFile, work: impl FnOnce() -> Result<T>) -> Result<(f64, T)> {
     let began = Instant::now();
     let done = work()?;
     Ok((recording.bytes as f64 / MIB as f64 / began.elapsed().as_secs_f64(), done))
@@ -135,7 +135,7 @@ fn send_alerts(runtime: &Runtime, sender: Hub<'_>, webhook: &mut Webhook, count:
         let send = ["--json", "alert", "send", "--severity", "medium", "--label", "green", "--title", &title];
         let sent: Value = serde_json::from_slice(&sender.run(&send, &[0])?.stdout)?;
         let id = sent["id"].as_str().context("the alert has no id")?;
-        samples.push(runtime.block_on(webhook.next_about(id))?.0 - began);
+        samples.push(runtime.block_on(webhook.wait_for_alert(id))?.0 - began);
     }
     Ok([percentile(&mut samples, 50)?, percentile(&mut samples, 99)?])
 }

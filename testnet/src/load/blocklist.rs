@@ -78,11 +78,11 @@ pub(super) fn measure(
     (hub, peer): (usize, usize),
     values: usize,
 ) -> Result<BlockListBenchResults> {
-    let client = Client::with(&network.hub(hub), "resolver.example", "--kind organisation --publishes")?;
+    let client = Client::create_account(&network.hub(hub), "resolver.example", "--kind organisation --publishes")?;
     let event_count = values.div_ceil(ATTRIBUTES).max(1);
 
     network.stop(peer)?;
-    story.step(&format!("Publish {} values to block", event_count * ATTRIBUTES), || {
+    story.run_step(&format!("Publish {} values to block", event_count * ATTRIBUTES), || {
         for first in (0..event_count).step_by(EVENTS_AT_A_TIME) {
             let end = event_count.min(first + EVENTS_AT_A_TIME);
             publish(runtime, &network.hub(hub), first..end, ATTRIBUTES)?;
@@ -90,7 +90,7 @@ pub(super) fn measure(
         Ok(())
     })?;
 
-    story.step("Restart the hub and download its lists", || {
+    story.run_step("Restart the hub and download its lists", || {
         network.stop(hub)?;
         network.restart(hub)?;
 
@@ -102,16 +102,17 @@ pub(super) fn measure(
 
         let pid = network.pid(hub).context("the hub is not running")?;
         let before = resident_mib(pid).context("the hub's memory is unknown")?;
-        let mut figures = downloads(runtime, &network.hub(hub), &client, event_count)?;
+        let mut figures = measure_downloads(runtime, &network.hub(hub), &client, event_count)?;
         figures.more_mib = peak_mib(pid).context("the hub's memory is unknown")?.saturating_sub(before);
-        (figures.sort_ms, figures.guard_ms) = limits(&String::from_utf8(runtime.block_on(client.get(TEXT))?)?);
+        (figures.sort_ms, figures.guard_ms) =
+            measure_baselines(&String::from_utf8(runtime.block_on(client.get(TEXT))?)?);
         Ok(figures)
     })
 }
 
 /// Times downloads of the block list: the first, after additions, unchanged, and after removals. The hub must hold
 /// `large` large events, followed by one with a single value.
-fn downloads(runtime: &Runtime, hub: &Hub<'_>, client: &Client, large: usize) -> Result<BlockListBenchResults> {
+fn measure_downloads(runtime: &Runtime, hub: &Hub<'_>, client: &Client, large: usize) -> Result<BlockListBenchResults> {
     let get = |target: &str, etag: Option<&str>| runtime.block_on(download(client, target, etag));
     let get_checked = |target: &str, entries: usize| -> Result<Download> {
         let list = get(target, None)?;
@@ -132,22 +133,22 @@ fn downloads(runtime: &Runtime, hub: &Hub<'_>, client: &Client, large: usize) ->
         small += 1;
         get_checked(target, values + small)
     };
-    figures.changed_ms = median(|| Ok(get_after_change(TEXT)?.ms))?;
-    figures.scored_ms = median(|| Ok(get_after_change(SCORED)?.ms))?;
+    figures.changed_ms = measure_median(|| Ok(get_after_change(TEXT)?.ms))?;
+    figures.scored_ms = measure_median(|| Ok(get_after_change(SCORED)?.ms))?;
     figures.zone_ms = get_after_change(ZONE)?.ms;
     let rules = get_after_change(RULES)?;
     figures.rules_ms = rules.ms;
     figures.rules_mib = rules.bytes >> 20;
 
     let etag = get_checked(TEXT, values + small)?.etag;
-    figures.not_modified_ms = median(|| {
+    figures.not_modified_ms = measure_median(|| {
         let answer = get(TEXT, Some(&etag))?;
         ensure!(answer.status == StatusCode::NOT_MODIFIED, "an unchanged list got status {}", answer.status);
         Ok(answer.ms)
     })?;
-    figures.first_byte_ms = median(|| Ok(get(TEXT, None)?.first_byte_ms))?;
-    figures.unchanged_ms = median(|| Ok(get(TEXT, None)?.ms))?;
-    figures.round_trip_ms = median(|| Ok(get("servers/getVersion", None)?.ms))?;
+    figures.first_byte_ms = measure_median(|| Ok(get(TEXT, None)?.first_byte_ms))?;
+    figures.unchanged_ms = measure_median(|| Ok(get(TEXT, None)?.ms))?;
+    figures.round_trip_ms = measure_median(|| Ok(get("servers/getVersion", None)?.ms))?;
 
     // A withdrawal and a false-positive sighting each remove one value.
     let began = Instant::now();
@@ -156,7 +157,9 @@ fn downloads(runtime: &Runtime, hub: &Hub<'_>, client: &Client, large: usize) ->
     figures.withdrawal_ms = ms_since(began);
 
     let began = Instant::now();
-    runtime.block_on(client.post("sightings/add", json!({ "value": events::value(0), "type": "1" }).to_string()))?;
+    runtime.block_on(
+        client.post("sightings/add", json!({ "value": events::first_attribute_value(0), "type": "1" }).to_string()),
+    )?;
     get_checked(TEXT, values + small - 2)?;
     figures.false_positive_ms = ms_since(began);
     Ok(figures)
@@ -167,7 +170,7 @@ fn publish(runtime: &Runtime, hub: &Hub<'_>, numbers: Range<usize>, attributes: 
     let now = format!("\"{}\"", SystemTime::UNIX_EPOCH.elapsed()?.as_secs());
     let event = |number: usize| {
         let written = format!("\"{}\"", events::FIRST_TIMESTAMP + number as u64);
-        events::event(number, attributes, Some("PAP:GREEN")).replace(&written, &now)
+        events::build_event(number, attributes, Some("PAP:GREEN")).replace(&written, &now)
     };
     runtime.block_on(events::publish(hub.site, numbers, event))
 }
@@ -196,7 +199,7 @@ async fn download(client: &Client, target: &str, etag: Option<&str>) -> Result<D
 }
 
 /// Milliseconds to sort and join the lines of a list, and for the guard to check them.
-fn limits(list: &str) -> (f64, f64) {
+fn measure_baselines(list: &str) -> (f64, f64) {
     let mut lines: Vec<&str> = list.lines().collect();
     // Shuffle by sorting on a random part of each name.
     lines.sort_by_key(|line| line.get(4..));
@@ -212,7 +215,7 @@ fn limits(list: &str) -> (f64, f64) {
     (sort_ms, ms_since(began))
 }
 
-fn median(mut sample: impl FnMut() -> Result<f64>) -> Result<f64> {
+fn measure_median(mut sample: impl FnMut() -> Result<f64>) -> Result<f64> {
     let mut samples = Vec::new();
     for _ in 0..SAMPLES {
         std::thread::sleep(PAUSE);

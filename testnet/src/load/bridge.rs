@@ -8,7 +8,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 use tokio::runtime::Runtime;
 
-use super::withdrawal::until_served;
+use super::withdrawal::wait_for_served_state;
 use super::{percentile, throughput};
 use crate::consortium::{self, BRIDGE, Consortium, MEMBER};
 use crate::control::ControlConnection;
@@ -46,9 +46,9 @@ pub(super) fn measure(
     directory: &Path,
     (objects, samples): (usize, usize),
 ) -> Result<BridgeBenchResults> {
-    let west = consortium::lay_out(directory, "west", &["AT", "LU"])?;
-    let north = consortium::lay_out(directory, "north", &["FI", "SE"])?;
-    let (mut west, mut north) = story.step("Create two consortia with a bridge each", || {
+    let west = consortium::create_topology(directory, "west", &["AT", "LU"])?;
+    let north = consortium::create_topology(directory, "north", &["FI", "SE"])?;
+    let (mut west, mut north) = story.run_step("Create two consortia with a bridge each", || {
         let mut west = Consortium::start("west", programs, &west)?;
         let mut north = Consortium::start("north", programs, &north)?;
         west.appoint_bridge(&[(north.name, &north.id)])?;
@@ -61,20 +61,20 @@ pub(super) fn measure(
     };
 
     // Publish first and transfer afterwards, because all hubs share the CPUs.
-    let published = story.step(&format!("Publish {objects} objects in bulk"), || {
+    let published = story.run_step(&format!("Publish {objects} objects in bulk"), || {
         let published = throughput::publish(runtime, &west.network, MEMBER, objects)?;
-        west.network.wait(BRIDGE, "every object", DEADLINE, has_received(objects))?;
+        west.network.wait_for(BRIDGE, "every object", DEADLINE, has_received(objects))?;
         Ok(published)
     })?;
 
-    let crossed = story.step("Send them over the bridge", || {
-        consortium::link(&west, &north)?;
+    let crossed = story.run_step("Send them over the bridge", || {
+        consortium::link_bridges(&west, &north)?;
         north.reconfigure(BRIDGE)?;
         west.network.stop(BRIDGE)?;
         let began = Instant::now();
         west.network.restart(BRIDGE)?;
         // The sender's roster chain arrives as one extra object.
-        north.network.wait(MEMBER, "every object", DEADLINE, has_received(objects + 1))?;
+        north.network.wait_for(MEMBER, "every object", DEADLINE, has_received(objects + 1))?;
         Ok(began.elapsed())
     })?;
 
@@ -84,8 +84,8 @@ pub(super) fn measure(
     let peak_mib = [peak(&west)?, peak(&north)?];
 
     let samples = samples.min(SAMPLES_MAX);
-    let [publication_ms, withdrawal_ms] = story.step("Publish and withdraw objects one by one", || {
-        runtime.block_on(one_by_one(west.hub(MEMBER), north.hub(MEMBER), samples))
+    let [publication_ms, withdrawal_ms] = story.run_step("Publish and withdraw objects one by one", || {
+        runtime.block_on(time_publishes_and_withdrawals(west.hub(MEMBER), north.hub(MEMBER), samples))
     })?;
 
     west.network.stop_all()?;
@@ -94,7 +94,7 @@ pub(super) fn measure(
     Ok(BridgeBenchResults { objects, published_per_s, crossed_per_s, peak_mib, samples, publication_ms, withdrawal_ms })
 }
 
-async fn one_by_one(owner: Hub<'_>, far: Hub<'_>, samples: usize) -> Result<[[f64; 2]; 2]> {
+async fn time_publishes_and_withdrawals(owner: Hub<'_>, far: Hub<'_>, samples: usize) -> Result<[[f64; 2]; 2]> {
     let mut owner = ControlConnection::connect(owner.site).await?;
     let mut far = ControlConnection::connect(far.site).await?;
     let mut served = Vec::new();
@@ -107,7 +107,7 @@ async fn one_by_one(owner: Hub<'_>, far: Hub<'_>, samples: usize) -> Result<[[f6
         {
             let began = Instant::now();
             owner.post::<Value>(route, serde_json::to_vec(&body)?).await?;
-            until_served(&mut far, &format!("/v1/objects/{uuid}"), is_served).await?;
+            wait_for_served_state(&mut far, &format!("/v1/objects/{uuid}"), is_served).await?;
             times.push(began.elapsed());
         }
     }

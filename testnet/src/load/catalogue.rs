@@ -27,7 +27,7 @@ const NOT_FOUND: i32 = 5;
 pub(super) fn import(hub: Hub<'_>, pid: Option<u32>, files: &[PathBuf]) -> Result<Option<u64>> {
     let invented = [hub.site.directory.join("attack.json")];
     if files.is_empty() {
-        std::fs::write(&invented[0], bundle().to_string())?;
+        std::fs::write(&invented[0], build_bundle().to_string())?;
     }
     let resident = || pid.and_then(figures::resident_mib);
     let before = resident();
@@ -42,26 +42,32 @@ pub(super) fn import(hub: Hub<'_>, pid: Option<u32>, files: &[PathBuf]) -> Resul
 
 /// Builds an invented STIX bundle in the shape of ATT&CK. Each actor of the benchmark's events is an alias of a
 /// group.
-fn bundle() -> Value {
+fn build_bundle() -> Value {
     let mut tactics = Vec::new();
     for n in 0..TACTICS {
         let fields = json!({ "x_mitre_shortname": format!("tactic-{n}") });
-        tactics.push(entry("x-mitre-tactic", &format!("TA{n:04}"), fields));
+        tactics.push(build_entry("x-mitre-tactic", &format!("TA{n:04}"), fields));
     }
     let columns = Value::from_iter(tactics.iter().map(|tactic| tactic["id"].clone()));
-    let matrix = entry("x-mitre-matrix", "enterprise-attack", json!({ "tactic_refs": columns }));
+    let matrix = build_entry("x-mitre-matrix", "enterprise-attack", json!({ "tactic_refs": columns }));
 
     let techniques =
-        Vec::from_iter((0..TECHNIQUES).flat_map(|n| (0..=SUB_TECHNIQUES).map(move |sub| technique(n, sub))));
+        Vec::from_iter((0..TECHNIQUES).flat_map(|n| (0..=SUB_TECHNIQUES).map(move |sub| build_technique(n, sub))));
 
     // Groups and software, each with the number of techniques that it uses.
     let groups = (0..GROUPS).map(|n| {
         let aliases = (0..ALIASES).map(|alias| format!("Group {n} alias {alias}"));
-        let aliases = aliases.chain((n < events::ACTORS).then(|| events::actor(n * events::CLUSTER)));
-        (entry("intrusion-set", &format!("G{n:04}"), json!({ "aliases": Vec::from_iter(aliases) })), USES_PER_GROUP)
+        let aliases = aliases.chain((n < events::ACTORS).then(|| events::actor_name(n * events::CLUSTER)));
+        (
+            build_entry("intrusion-set", &format!("G{n:04}"), json!({ "aliases": Vec::from_iter(aliases) })),
+            USES_PER_GROUP,
+        )
     });
     let software = (0..SOFTWARE).map(|n| {
-        (entry("malware", &format!("S{n:04}"), json!({ "x_mitre_aliases": [format!("Tool {n}")] })), USES_PER_SOFTWARE)
+        (
+            build_entry("malware", &format!("S{n:04}"), json!({ "x_mitre_aliases": [format!("Tool {n}")] })),
+            USES_PER_SOFTWARE,
+        )
     });
 
     let mut objects = vec![matrix];
@@ -69,7 +75,7 @@ fn bundle() -> Value {
         for used in techniques.iter().cycle().skip(number).step_by(17).take(count) {
             objects.push(json!({
                 "type": "relationship", "id": format!("relationship--{}", events::uuid(objects.len())),
-                "relationship_type": "uses", "source_ref": user["id"], "target_ref": used["id"], "description": prose(),
+                "relationship_type": "uses", "source_ref": user["id"], "target_ref": used["id"], "description": filler_description(),
             }));
         }
         objects.push(user);
@@ -79,19 +85,19 @@ fn bundle() -> Value {
     json!({ "type": "bundle", "id": format!("bundle--{}", events::uuid(0)), "objects": objects })
 }
 
-fn technique(number: usize, sub: usize) -> Value {
+fn build_technique(number: usize, sub: usize) -> Value {
     let parent = format!("T{}", FIRST_TECHNIQUE + number);
     let id = if sub == 0 { parent } else { format!("{parent}.{sub:03}") };
     let phase = json!({ "kill_chain_name": "mitre-attack", "phase_name": format!("tactic-{}", number % TACTICS) });
-    entry("attack-pattern", &id, json!({ "kill_chain_phases": [phase] }))
+    build_entry("attack-pattern", &id, json!({ "kill_chain_phases": [phase] }))
 }
 
-fn entry(type_name: &str, id: &str, mut fields: Value) -> Value {
+fn build_entry(type_name: &str, id: &str, mut fields: Value) -> Value {
     let number = id.bytes().fold(0_usize, |number, byte| number.wrapping_mul(131).wrapping_add(byte.into()));
     fields["type"] = type_name.into();
     fields["id"] = format!("{type_name}--{}", events::uuid(number)).into();
     fields["name"] = format!("Invented entry {}", number % 1_000_000).into();
-    fields["description"] = prose().into();
+    fields["description"] = filler_description().into();
     fields["modified"] = "2025-01-01T00:00:00.000Z".into();
     fields["x_mitre_domains"] = json!(["enterprise-attack"]);
     fields["external_references"] = json!([{ "source_name": "mitre-attack", "external_id": id }]);
@@ -99,6 +105,6 @@ fn entry(type_name: &str, id: &str, mut fields: Value) -> Value {
 }
 
 /// About as long as ATT&CK's objects are on average.
-fn prose() -> String {
+fn filler_description() -> String {
     "Adversaries may do what this invented entry describes. ".repeat(22)
 }

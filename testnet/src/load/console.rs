@@ -73,16 +73,20 @@ const PAGES: &[PageBenchCase] = &[
     ("situation", |_, _| get("/"), COUNTED),
     ("last 24 hours", |_, _| get("/situation/new?hours=24"), "Phishing campaign"),
     ("report", |_, _| get("/report"), "Prepare"),
-    ("search, a word", |round, held| find(events::actor(any(round, held))), "Everything about this actor"),
-    ("search, a word in every description", |_, _| find("landing".to_owned()), "Phishing campaign"),
+    (
+        "search, a word",
+        |round, held| text_search_request(events::actor_name(pick_event(round, held))),
+        "Everything about this actor",
+    ),
+    ("search, a word in every description", |_, _| text_search_request("landing".to_owned()), "Phishing campaign"),
     ("inbox", |_, _| get("/inbox"), "<h1>"),
     ("alerts", |_, _| get("/alerts"), "<h1>"),
     ("recent objects", |_, _| get("/search"), "Phishing campaign"),
-    ("search, one value", |round, held| search(round, held, 1), "1 of 1 value"),
-    ("search, 100 values", |round, held| search(round, held, VALUES), "100 of 100 values"),
-    ("object", |round, held| get(&format!("/objects/{}", events::uuid(any(round, held)))), "Related objects"),
+    ("search, one value", |round, held| value_search_request(round, held, 1), "1 of 1 value"),
+    ("search, 100 values", |round, held| value_search_request(round, held, VALUES), "100 of 100 values"),
+    ("object", |round, held| get(&format!("/objects/{}", events::uuid(pick_event(round, held)))), "Related objects"),
     ("release", |_, _| get("/release"), "Release a file"),
-    ("dry run and its plan", dry_run, "Rules applied"),
+    ("dry run and its plan", dry_run_request, "Rules applied"),
     ("withdrawals", |_, _| get("/withdrawals"), "benchmark"),
     ("receipts", |round, _| get(&format!("/withdrawals/{}", events::uuid(round % WITHDRAWN))), "Receipts"),
     ("consortium", |_, _| get("/consortium"), "Duty contacts"),
@@ -91,16 +95,28 @@ const PAGES: &[PageBenchCase] = &[
     ("connections", |_, _| get("/connections"), "Systems"),
     ("accounts", |_, _| get("/accounts"), "Kind and rights"),
     ("policy", |_, _| get("/policy"), "Rules in force"),
-    ("log, one leaf", |round, held| get(&format!("/log?leaf={}", any(round, held))), "Proof file"),
+    ("log, one leaf", |round, held| get(&format!("/log?leaf={}", pick_event(round, held))), "Proof file"),
 ];
 
 /// Pages that are reached by the link with a text on another page.
 const LINKED: [(PageBenchCase, &str); 5] = [
     (("objects behind a figure", |_, _| get("/"), "Phishing campaign"), COUNTED),
-    (("value", |round, held| find(events::sample(any(round, held))), "Who reported it"), "Who saw it"),
-    (("actor", |round, held| find(events::actor(any(round, held))), "Seen with"), "Everything about this actor"),
-    (("actor with an ATT&CK matrix", |_, _| find("G0007".to_owned()), "Navigator"), "Everything about this actor"),
-    (("technique", |round, _| find(format!("T15{}6", round % 10)), "Seen with"), "Everything about this technique"),
+    (
+        ("value", |round, held| text_search_request(events::sample_hash(pick_event(round, held))), "Who reported it"),
+        "Who saw it",
+    ),
+    (
+        ("actor", |round, held| text_search_request(events::actor_name(pick_event(round, held))), "Seen with"),
+        "Everything about this actor",
+    ),
+    (
+        ("actor with an ATT&CK matrix", |_, _| text_search_request("G0007".to_owned()), "Navigator"),
+        "Everything about this actor",
+    ),
+    (
+        ("technique", |round, _| text_search_request(format!("T15{}6", round % 10)), "Seen with"),
+        "Everything about this technique",
+    ),
 ];
 
 /// Text that appears on the situation page once its statistics are ready.
@@ -110,13 +126,15 @@ pub(super) const COUNTED: &str = "Objects shared";
 type WordSearchCase = (&'static str, fn(usize) -> String);
 
 const SEARCHES: [WordSearchCase; 7] = [
-    ("a word in 10 events", events::campaign),
-    ("a word in 1 % of the events", events::actor),
+    ("a word in 10 events", events::campaign_name),
+    ("a word in 1 % of the events", events::actor_name),
     ("a word in every event", |_| "phishing".to_owned()),
     ("a word in every description", |_| "landing".to_owned()),
-    ("either of two words", |number| format!("{} OR {}", events::actor(number), events::campaign(number + 1))),
-    ("a prefix in 1 % of the events", |number| format!("{}*", &events::actor(number)[..6])),
-    ("a rare and a common word", |number| format!("phishing {}", events::campaign(number))),
+    ("either of two words", |number| {
+        format!("{} OR {}", events::actor_name(number), events::campaign_name(number + 1))
+    }),
+    ("a prefix in 1 % of the events", |number| format!("{}*", &events::actor_name(number)[..6])),
+    ("a rare and a common word", |number| format!("phishing {}", events::campaign_name(number))),
 ];
 
 /// Fills a hub while its only peer is stopped, and asks for each page.
@@ -131,7 +149,7 @@ pub(super) fn measure(
     let attributes = usize::from(options.attributes);
     ensure!(event_count >= WITHDRAWN + VALUES, "the console needs {} events or more", WITHDRAWN + VALUES);
 
-    founding::found(story, programs, topology, None)?;
+    founding::found_consortium(story, programs, topology, None)?;
     topology.hubs.iter().try_for_each(|site| site.add_console().map(drop))?;
     let mut network = Network::start(programs, topology, DaemonLifetime::Story)?;
     network.wait_until_connected()?;
@@ -139,9 +157,9 @@ pub(super) fn measure(
 
     let hub = network.hub(HUB);
     let catalogue_mib =
-        story.step("Import the catalogues", || catalogue::import(hub, network.pid(HUB), &options.catalogue))?;
-    story.step(&format!("Publish {event_count} events"), || {
-        runtime.block_on(events::publish(hub.site, 0..event_count, |n| events::reported(n, attributes)))
+        story.run_step("Import the catalogues", || catalogue::import(hub, network.pid(HUB), &options.catalogue))?;
+    story.run_step(&format!("Publish {event_count} events"), || {
+        runtime.block_on(events::publish(hub.site, 0..event_count, |n| events::build_related_event(n, attributes)))
     })?;
 
     let results = measure_filled(story, runtime, &network, event_count, attributes)?;
@@ -160,12 +178,15 @@ pub(super) fn measure_filled(
     let hub = network.hub(HUB);
     let began = Instant::now();
     accounts::add_staff(hub)?;
-    let browser = story.step("Sign in and wait for the statistics", || runtime.block_on(sign_in(hub)))?;
+    let browser = story.run_step("Sign in and wait for the statistics", || runtime.block_on(sign_in(hub)))?;
     let first_count_s = began.elapsed().as_secs_f64();
-    let client = Client::with(&hub, "analyst", "--kind person")?;
-    let analysis = story.step("Search, relate and report", || runtime.block_on(analyse(&client, held)))?;
-    let mut pages = story.step("Ask for every page", || runtime.block_on(visit(&browser, held)))?;
-    pages.push(story.step("Watch actors", || runtime.block_on(watch(hub, &browser, held, attributes)))?);
+    let client = Client::create_account(&hub, "analyst", "--kind person")?;
+    let analysis =
+        story.run_step("Search, relate and report", || runtime.block_on(time_analysis_requests(&client, held)))?;
+    let mut pages = story.run_step("Ask for every page", || runtime.block_on(time_pages(&browser, held)))?;
+    pages.push(
+        story.run_step("Watch actors", || runtime.block_on(time_watched_inbox(hub, &browser, held, attributes)))?,
+    );
     let resident_mib = network.pid(HUB).and_then(figures::resident_mib);
     Ok(ConsoleBenchResults { events: held, pages, analysis, first_count_s, resident_mib, catalogue_mib: None })
 }
@@ -185,7 +206,7 @@ async fn sign_in(hub: Hub<'_>) -> Result<Browser> {
 }
 
 /// Times word searches, related objects and the report at a hub with `event_count` events.
-async fn analyse(client: &Client, event_count: usize) -> Result<Vec<Timing>> {
+async fn time_analysis_requests(client: &Client, event_count: usize) -> Result<Vec<Timing>> {
     let mut timings = Vec::new();
     let check_not_empty = |answer: Vec<u8>, list: &str| -> Result<()> {
         let count = serde_json::from_slice::<Value>(&answer)?[list].as_array().map_or(0, Vec::len);
@@ -195,62 +216,64 @@ async fn analyse(client: &Client, event_count: usize) -> Result<Vec<Timing>> {
 
     for (name, text) in SEARCHES {
         let search = async |round: usize, sort: &str| {
-            let request = json!({ "text": text(any(round, event_count)), "sort": sort });
+            let request = json!({ "text": text(pick_event(round, event_count)), "sort": sort });
             check_not_empty(client.post("search/objects", request.to_string()).await?, "hits")
         };
-        let unranked = time(name, WORD_MS_MAX, async |round| search(round, "newest").await).await?;
+        let unranked = time_request(name, WORD_MS_MAX, async |round| search(round, "newest").await).await?;
         // Other rounds, so that the first searches have not warmed the caches for these.
-        let ranked = time(name, PAGE_MS_MAX, async |round| search(ROUNDS + round, "relevance").await).await?;
+        let ranked = time_request(name, PAGE_MS_MAX, async |round| search(ROUNDS + round, "relevance").await).await?;
         timings.push(Timing { ranked_ms: Some(ranked.median_ms), ..unranked });
     }
 
     let related = async |round| {
         check_not_empty(
-            client.get(&format!("search/related/{}", events::uuid(any(round, event_count)))).await?,
+            client.get(&format!("search/related/{}", events::uuid(pick_event(round, event_count)))).await?,
             "related",
         )
     };
-    timings.push(time("related objects", RELATED_MS_MAX, related).await?);
-    timings
-        .push(time("report", REPORT_MS_MAX, async |_| check_not_empty(client.get("report").await?, "sources")).await?);
+    timings.push(time_request("related objects", RELATED_MS_MAX, related).await?);
+    timings.push(
+        time_request("report", REPORT_MS_MAX, async |_| check_not_empty(client.get("report").await?, "sources"))
+            .await?,
+    );
     Ok(timings)
 }
 
-async fn visit(browser: &Browser, held: usize) -> Result<Vec<Timing>> {
+async fn time_pages(browser: &Browser, held: usize) -> Result<Vec<Timing>> {
     let mut timings = Vec::new();
     let direct = PAGES.iter().map(|page| (*page, None));
     for ((name, request, expected), link) in direct.chain(LINKED.map(|(page, link)| (page, Some(link)))) {
         let mut requests = Vec::new();
         for request in (0..ROUNDS).map(|round| request(round, held)) {
-            requests.push(if let Some(link) = link { browser.link(request, link).await? } else { request });
+            requests.push(if let Some(link) = link { browser.find_link(request, link).await? } else { request });
         }
         let open = async |round: usize| {
             let html = browser.open(requests[round].clone()).await?;
             ensure!(html.contains(expected), "{name}: the page lacks `{expected}`");
             Ok(())
         };
-        timings.push(time(name, PAGE_MS_MAX, open).await?);
+        timings.push(time_request(name, PAGE_MS_MAX, open).await?);
     }
     Ok(timings)
 }
 
 /// Times the inbox of a person whose watched actors all have new reports.
-async fn watch(hub: Hub<'_>, browser: &Browser, held: usize, attributes: usize) -> Result<Timing> {
-    for actor in (0..WATCHED).map(|number| events::actor(number * events::CLUSTER)) {
+async fn time_watched_inbox(hub: Hub<'_>, browser: &Browser, held: usize, attributes: usize) -> Result<Timing> {
+    for actor in (0..WATCHED).map(|number| events::actor_name(number * events::CLUSTER)) {
         browser.open(("/search/saved".to_owned(), vec![("topics", format!("actor:{actor}"))])).await?;
     }
     // The dry runs have used the numbers in between.
     let first = held + ROUNDS;
-    events::publish(hub.site, first..first + LATER, |n| events::reported(n, attributes)).await?;
+    events::publish(hub.site, first..first + LATER, |n| events::build_related_event(n, attributes)).await?;
     let open = async |_| {
         ensure!(browser.open(get("/inbox")).await?.contains("Phishing campaign"), "the inbox has no new hits");
         Ok(())
     };
-    time("inbox, 20 watched actors", PAGE_MS_MAX, open).await
+    time_request("inbox, 20 watched actors", PAGE_MS_MAX, open).await
 }
 
 /// Repeats a request, which gets the number of the round.
-async fn time(name: &'static str, limit_ms: f64, request: impl AsyncFn(usize) -> Result<()>) -> Result<Timing> {
+async fn time_request(name: &'static str, limit_ms: f64, request: impl AsyncFn(usize) -> Result<()>) -> Result<Timing> {
     let mut samples: Vec<Duration> = Vec::new();
     while samples.len() < ROUNDS && samples.iter().sum::<Duration>() < REPEAT_TIME_MAX {
         let began = Instant::now();
@@ -261,26 +284,27 @@ async fn time(name: &'static str, limit_ms: f64, request: impl AsyncFn(usize) ->
     Ok(Timing { name, median_ms: percentile(&mut samples, 50)?, slowest_ms, limit_ms, ranked_ms: None })
 }
 
-fn find(text: String) -> Request {
+fn text_search_request(text: String) -> Request {
     ("/search".to_owned(), vec![("text", text)])
 }
 
-fn search(round: usize, held: usize, count: usize) -> Request {
-    let values: Vec<String> = (0..count).map(|n| events::value(spread(round, held, n, count))).collect();
+fn value_search_request(round: usize, held: usize, count: usize) -> Request {
+    let values: Vec<String> =
+        (0..count).map(|n| events::first_attribute_value(pick_spaced_event(round, held, n, count))).collect();
     ("/search".to_owned(), vec![("values", values.join("\n"))])
 }
 
-fn dry_run(round: usize, held: usize) -> Request {
-    ("/release".to_owned(), vec![("text", events::event(held + round, VALUES, None))])
+fn dry_run_request(round: usize, held: usize) -> Request {
+    ("/release".to_owned(), vec![("text", events::build_event(held + round, VALUES, None))])
 }
 
 /// Picks a different event in each round.
-fn any(round: usize, held: usize) -> usize {
-    spread(round, held, 0, 1)
+fn pick_event(round: usize, held: usize) -> usize {
+    pick_spaced_event(round, held, 0, 1)
 }
 
 /// Picks the `n`th of `count` evenly spaced events, varying by round.
-fn spread(round: usize, held: usize, n: usize, count: usize) -> usize {
+fn pick_spaced_event(round: usize, held: usize, n: usize, count: usize) -> usize {
     // The first events are withdrawn, or in the year's pool are reports that have nothing in common with others.
     let first = WITHDRAWN + held / 200;
     let live = held - first;

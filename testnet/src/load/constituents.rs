@@ -50,7 +50,7 @@ pub(super) fn measure(
         let numbers = first..events.min(first + EVENTS_PER_BATCH);
         let uuid = format!("c0c0c0c0-0000-4000-8000-{first:012}");
         let concerned = numbers.len().min(accounts);
-        let events: Vec<Value> = numbers.map(|number| event(number, accounts)).collect();
+        let events: Vec<Value> = numbers.map(|number| build_event(number, accounts)).collect();
         let batch = json!({ "__type": "Batch", "uuid": uuid, "timestamp": 1_790_000_000, "events": events });
         std::fs::write(file("batch.json"), batch.to_string())?;
         // TLP:AMBER needs an addressee, which gets none of the victims.
@@ -94,7 +94,7 @@ pub(super) fn import(hub: Hub<'_>, accounts: usize) -> Result<Vec<String>> {
     let table = hub.site.directory.join("constituents.csv");
     let keys = hub.site.directory.join("keys.csv");
     let header = "organisation,sector,need_to_know,email,networks,domains,products\n".to_owned();
-    std::fs::write(&table, (0..accounts).fold(header, |text, number| text + &row(number)))?;
+    std::fs::write(&table, (0..accounts).fold(header, |text, number| text + &format_csv_row(number)))?;
     hub.run(&["account", "import", &table.to_string_lossy(), "--keys-out", &keys.to_string_lossy()], &[0])?;
     let rows = std::fs::read_to_string(keys)?;
     Ok(rows.lines().skip(1).filter_map(|row| row.rsplit(',').next()).map(str::to_owned).collect())
@@ -104,7 +104,7 @@ fn address(constituent: usize, host: usize) -> Ipv4Addr {
     Ipv4Addr::from(FIRST_ADDRESS + (constituent * ADDRESSES + host) as u32)
 }
 
-fn row(number: usize) -> String {
+fn format_csv_row(number: usize) -> String {
     let sector = ["energy", "health", "transport"][number % 3];
     let network = address(number, 0);
     let domain = format!("org{number}.example");
@@ -115,7 +115,7 @@ fn row(number: usize) -> String {
 }
 
 /// An infected system, as a sinkhole reports it.
-fn event(number: usize, accounts: usize) -> Value {
+fn build_event(number: usize, accounts: usize) -> Value {
     json!({
         "tlp": "AMBER", "classification.taxonomy": "malicious-code", "classification.type": "infected-system",
         "malware.name": "qakbot", "source.ip": address(number % accounts, 1 + number / accounts).to_string(),

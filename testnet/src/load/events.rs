@@ -16,61 +16,69 @@ use crate::topology::HubSite;
 pub(super) const FIRST_TIMESTAMP: u64 = 1_700_000_000;
 /// Attributes that make an event of about 1 kB.
 pub(super) const KILOBYTE_ATTRIBUTES: usize = 3;
-/// Consecutive [`reported`] events that belong to one campaign.
+/// Consecutive [`build_related_event`] events that belong to one campaign.
 pub(super) const CLUSTER: usize = 10;
-/// The actors among which [`reported`] events are divided.
+/// The actors among which [`build_related_event`] events are divided.
 pub(super) const ACTORS: usize = 100;
 /// Events of one request. Each is two leaves, and all requests in flight must fit into the log writer's queue.
 const EVENTS_PER_DOCUMENT: usize = 1_000;
 const DOCUMENTS_IN_FLIGHT: usize = 3;
 
 /// An event with the fields that PyMISP writes. UUIDs and values are as random as real ones, so they compress no better.
-pub(super) fn event(number: usize, attributes: usize, tag: Option<&str>) -> String {
-    let title = format!("Phishing campaign {} (fictional)", identity(number, usize::MAX).1);
-    described(number, attributes, &title, "landing page", tag.as_slice())
+pub(super) fn build_event(number: usize, attributes: usize, tag: Option<&str>) -> String {
+    let title = format!("Phishing campaign {} (fictional)", derive_uuid_and_name(number, usize::MAX).1);
+    build_event_with_texts(number, attributes, &title, "landing page", tag.as_slice())
 }
 
 /// An event that has something in common with others: a sample with [`CLUSTER`] events, an actor and a word with one in a hundred,
 /// a technique with one in ten, and further words with all.
-pub(super) fn reported(number: usize, attributes: usize) -> String {
-    let actor = format!(r#"misp-galaxy:threat-actor=\"{}\""#, actor(number));
+pub(super) fn build_related_event(number: usize, attributes: usize) -> String {
+    let actor = format!(r#"misp-galaxy:threat-actor=\"{}\""#, actor_name(number));
     let technique = format!(r#"misp-galaxy:mitre-attack-pattern=\"Technique - T15{}6\""#, number % 10);
-    let event = described(number, attributes, &title(number), "landing page", &[&actor, &technique]);
+    let event = build_event_with_texts(number, attributes, &title(number), "landing page", &[&actor, &technique]);
     // The situation page and the report count only what is dated in their period.
     let event = event.replacen("2023-11-14", &jiff::Timestamp::now().strftime("%Y-%m-%d").to_string(), 1);
-    let sample =
-        format!(r#"{{"type":"sha256","category":"Payload delivery","to_ids":true,"value":"{}"}},"#, sample(number));
+    let sample = format!(
+        r#"{{"type":"sha256","category":"Payload delivery","to_ids":true,"value":"{}"}},"#,
+        sample_hash(number)
+    );
     event.replacen(r#""Attribute":["#, &format!(r#""Attribute":[{sample}"#), 1)
 }
 
-/// The title of a [`reported`] event.
+/// The title of a [`build_related_event`] event.
 pub(super) fn title(number: usize) -> String {
-    format!("Phishing campaign {} of {} against grid operators (fictional)", campaign(number), actor(number))
+    format!("Phishing campaign {} of {} against grid operators (fictional)", campaign_name(number), actor_name(number))
 }
 
 /// A word that [`CLUSTER`] events have.
-pub(super) fn campaign(number: usize) -> String {
-    name(number / CLUSTER, 1)
+pub(super) fn campaign_name(number: usize) -> String {
+    derive_name(number / CLUSTER, 1)
 }
 
 /// A word that one event in a hundred has.
-pub(super) fn actor(number: usize) -> String {
-    name(number / CLUSTER % ACTORS, 2)
+pub(super) fn actor_name(number: usize) -> String {
+    derive_name(number / CLUSTER % ACTORS, 2)
 }
 
 /// The hash of a sample that [`CLUSTER`] events have.
-pub(super) fn sample(number: usize) -> String {
-    HEXLOWER.encode(&Sha256::digest(campaign(number)))
+pub(super) fn sample_hash(number: usize) -> String {
+    HEXLOWER.encode(&Sha256::digest(campaign_name(number)))
 }
 
 /// Nine letters.
-fn name(number: usize, kind: u8) -> String {
+fn derive_name(number: usize, kind: u8) -> String {
     let digest = Sha256::new_with_prefix(number.to_be_bytes()).chain_update([kind]).finalize();
     digest[..9].iter().map(|byte| char::from(b'a' + byte % 26)).collect()
 }
 
-/// [`event`] with given texts, which are escaped for JSON.
-pub(super) fn described(number: usize, attributes: usize, title: &str, comment: &str, tags: &[&str]) -> String {
+/// [`build_event`] with given texts, which are escaped for JSON.
+pub(super) fn build_event_with_texts(
+    number: usize,
+    attributes: usize,
+    title: &str,
+    comment: &str,
+    tags: &[&str],
+) -> String {
     let time = FIRST_TIMESTAMP + number as u64;
     let uuid = uuid(number);
     let tag = tags.iter().map(|tag| format!(r#",{{"name":"{tag}"}}"#)).collect::<Vec<_>>().concat();
@@ -78,7 +86,7 @@ pub(super) fn described(number: usize, attributes: usize, title: &str, comment: 
         r#"{{"Event":{{"uuid":"{uuid}","info":"{title}","date":"2023-11-14","timestamp":"{time}","publish_timestamp":"{time}","analysis":"2","threat_level_id":"3","distribution":"3","published":true,"Tag":[{{"name":"tlp:green"}}{tag}],"Attribute":["#
     );
     for attribute in 0..attributes {
-        let (uuid, name) = identity(number, attribute);
+        let (uuid, name) = derive_uuid_and_name(number, attribute);
         let comma = if attribute == 0 { "" } else { "," };
         // Writing to a String cannot fail.
         let _ = write!(
@@ -90,20 +98,20 @@ pub(super) fn described(number: usize, attributes: usize, title: &str, comment: 
 }
 
 /// The value of the first attribute of an event.
-pub(super) fn value(number: usize) -> String {
+pub(super) fn first_attribute_value(number: usize) -> String {
     attribute_value(number, 0)
 }
 
 pub(super) fn attribute_value(event: usize, attribute: usize) -> String {
-    format!("{}.example.org", identity(event, attribute).1)
+    format!("{}.example.org", derive_uuid_and_name(event, attribute).1)
 }
 
 pub(super) fn uuid(number: usize) -> String {
-    identity(number, usize::MAX).0
+    derive_uuid_and_name(number, usize::MAX).0
 }
 
 /// A UUID and a name for one element of an event.
-fn identity(event: usize, element: usize) -> (String, String) {
+fn derive_uuid_and_name(event: usize, element: usize) -> (String, String) {
     let digest = Sha256::new_with_prefix(event.to_be_bytes()).chain_update(element.to_be_bytes()).finalize();
     let hex = HEXLOWER.encode(&digest);
     let uuid = format!("{}-{}-4{}-9{}-{}", &hex[..8], &hex[8..12], &hex[12..15], &hex[15..18], &hex[18..30]);
@@ -145,11 +153,11 @@ mod tests {
 
     #[test]
     fn an_event_is_json_of_about_a_kilobyte_with_its_value() {
-        let text = event(7, KILOBYTE_ATTRIBUTES, Some("rare"));
+        let text = build_event(7, KILOBYTE_ATTRIBUTES, Some("rare"));
         assert!((1_000..1_200).contains(&text.len()), "{}", text.len());
         let parsed: serde_json::Value = serde_json::from_str(&text).unwrap();
-        assert_eq!(parsed["Event"]["Attribute"][0]["value"], value(7));
+        assert_eq!(parsed["Event"]["Attribute"][0]["value"], first_attribute_value(7));
         assert_eq!(parsed["Event"]["Tag"][1]["name"], "rare");
-        assert_ne!(value(7), value(8));
+        assert_ne!(first_attribute_value(7), first_attribute_value(8));
     }
 }

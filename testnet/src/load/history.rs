@@ -41,18 +41,18 @@ pub(super) fn measure(
 ) -> Result<HistoryBenchResults> {
     let topology = Topology::create(&directory.join("history"), 3, 1)?;
     let founders = Topology { hubs: topology.hubs[..NEWCOMER].to_vec(), ..topology.clone() };
-    let consortium = founding::found(&StepReporter::silent(), programs, &founders, None)?.consortium;
+    let consortium = founding::found_consortium(&StepReporter::silent(), programs, &founders, None)?.consortium;
     let mut network = Network::start(programs, &founders, DaemonLifetime::Story)?;
     network.wait_until_connected()?;
 
     let began = Instant::now();
-    let event = |number| events::event(number, events::KILOBYTE_ATTRIBUTES, None);
+    let event = |number| events::build_event(number, events::KILOBYTE_ATTRIBUTES, None);
     runtime.block_on(events::publish(&topology.hubs[ORIGIN], 0..count, event))?;
     let published_per_s = rate_of_arrival(&topology.hubs[MEMBER], count, began)?;
 
     let office = TestPkiAdmin { programs, topology: &topology };
     let roster =
-        founding::admit_later(&office, &topology.hubs[NEWCOMER], &consortium, 2, &["--history-from=2020-01-01"])?;
+        founding::admit_hub(&office, &topology.hubs[NEWCOMER], &consortium, 2, &["--history-from=2020-01-01"])?;
 
     // The hubs are restarted so that their peak memory is that of history. The origin learns of the roster only then.
     network.stop(ORIGIN)?;

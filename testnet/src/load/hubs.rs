@@ -14,7 +14,7 @@ pub(super) const AWAY: usize = 1;
 pub(super) const READER: usize = 2;
 
 pub(super) fn start<'a>(story: &StepReporter, programs: &'a Programs, topology: &'a Topology) -> Result<Network<'a>> {
-    founding::found(story, programs, topology, None)?;
+    founding::found_consortium(story, programs, topology, None)?;
     let mut network = Network::start(programs, topology, DaemonLifetime::Story)?;
     network.wait_until_connected()?;
     Ok(network)

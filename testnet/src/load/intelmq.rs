@@ -52,10 +52,10 @@ pub(crate) struct IntelMqBenchResults {
 /// Times submitting IntelMQ events in batches, collecting them again, and submitting them one by one. Rounds
 /// `events` up to a multiple of 10,000, so that no partial batch is left waiting.
 pub(super) async fn measure(hub: &Hub<'_>, events: usize) -> Result<IntelMqBenchResults> {
-    let client = Client::with(hub, "intelmq.example", "--kind organisation --publishes")?;
+    let client = Client::create_account(hub, "intelmq.example", "--kind organisation --publishes")?;
     let events = events.next_multiple_of(10_000);
     let objects_before = hub.status()?.objects;
-    let lines = |first: usize| (first..first + EVENTS_PER_REQUEST).map(|n| event(n).to_string() + "\n").collect();
+    let lines = |first: usize| (first..first + EVENTS_PER_REQUEST).map(|n| build_event(n).to_string() + "\n").collect();
     let bodies: Vec<String> = (0..events).step_by(EVENTS_PER_REQUEST).map(lines).collect();
 
     let began = Instant::now();
@@ -68,7 +68,7 @@ pub(super) async fn measure(hub: &Hub<'_>, events: usize) -> Result<IntelMqBench
 
     // Any of the requests that were under way together may be in the last batch.
     for request in 0..REQUESTS_AT_A_TIME {
-        let last = event(events - 1 - request * EVENTS_PER_REQUEST);
+        let last = build_event(events - 1 - request * EVENTS_PER_REQUEST);
         let search = ["search", last["source.ip"].as_str().context("no address")?];
         while !String::from_utf8(hub.run(&search, &[0, 5])?.stdout)?.contains(FEED) {
             ensure!(began.elapsed() < DEADLINE, "the events are not published");
@@ -90,7 +90,7 @@ pub(super) async fn measure(hub: &Hub<'_>, events: usize) -> Result<IntelMqBench
 
     let began = Instant::now();
     for n in 0..SINGLE_EVENTS {
-        client.post(EVENTS, event(n).to_string()).await?;
+        client.post(EVENTS, build_event(n).to_string()).await?;
     }
     let single_per_s = per_second(SINGLE_EVENTS, began);
 
@@ -109,7 +109,7 @@ pub(super) async fn measure(hub: &Hub<'_>, events: usize) -> Result<IntelMqBench
 /// Events per second of a minimal IntelMQ bot, or `None` if IntelMQ is not installed.
 fn measure_intelmq_baseline() -> Result<Option<f64>> {
     let Some(python) = std::env::var_os(PYTHON).filter(|python| !python.is_empty()) else { return Ok(None) };
-    let output = run(Command::new(python).args(["-c", ONE_BOT, &event(0).to_string()]), &[0])?;
+    let output = run(Command::new(python).args(["-c", ONE_BOT, &build_event(0).to_string()]), &[0])?;
     Ok(Some(String::from_utf8(output.stdout)?.trim().parse()?))
 }
 
@@ -122,7 +122,7 @@ const FEED: &str = "Benchmark sensors";
 const FIRST_ADDRESS: u32 = 0x0b00_0000;
 
 /// An attack as a honeypot feed reports it.
-pub(super) fn event(n: usize) -> Value {
+pub(super) fn build_event(n: usize) -> Value {
     json!({
         "feed.name": FEED, "feed.accuracy": 100.0, "tlp": "GREEN",
         "classification.taxonomy": "intrusion-attempts", "classification.type": "brute-force",

@@ -45,7 +45,7 @@ pub(super) fn measure(
     directory: &Path,
     observables: usize,
 ) -> Result<Vec<LakeBenchResults>> {
-    let client = Client::with(&network.hub(hub), ACCOUNT, "--kind organisation")?;
+    let client = Client::create_account(&network.hub(hub), ACCOUNT, "--kind organisation")?;
     let mut published = 0;
     let mut measured = Vec::new();
     let small = observables.div_ceil(ATTRIBUTES).max(1);
@@ -54,9 +54,9 @@ pub(super) fn measure(
         // One more, for the one that is withdrawn.
         let end = size + measured.len();
         network.stop(peer)?;
-        story.step(&format!("Publish events until the hub holds {} observables", size * ATTRIBUTES), || {
+        story.run_step(&format!("Publish events until the hub holds {} observables", size * ATTRIBUTES), || {
             let site = network.hub(hub).site;
-            let event = |n| events::event(n, ATTRIBUTES, None);
+            let event = |n| events::build_event(n, ATTRIBUTES, None);
             for first in (published..end).step_by(EVENTS_AT_A_TIME) {
                 runtime.block_on(events::publish(site, first..end.min(first + EVENTS_AT_A_TIME), event))?;
             }
@@ -65,17 +65,17 @@ pub(super) fn measure(
         published = end;
 
         let tables = directory.join(format!("tables-{size}"));
-        let mut figures = story.step("Restart it and export", || {
+        let mut figures = story.run_step("Restart it and export", || {
             network.stop(hub)?;
             network.restart(hub)?;
-            export(runtime, network, hub, &client, &tables, size * ATTRIBUTES)
+            measure_export(runtime, network, hub, &client, &tables, size * ATTRIBUTES)
         })?;
 
         // A restarted hub cannot sign until a peer has confirmed its log.
         network.restart(peer)?;
         network.wait_until_connected()?;
 
-        let event: Value = serde_json::from_str(&events::event(end - 1, 0, None))?;
+        let event: Value = serde_json::from_str(&events::build_event(end - 1, 0, None))?;
         let uuid = event["Event"]["uuid"].as_str().context("no UUID")?;
         network.hub(hub).run(&["withdraw", uuid, "--class", "error", "--reason", "benchmark"], &[0])?;
         figures.withdrawal_s = timed_export(network, hub, &tables, (size - 1) * ATTRIBUTES)?;
@@ -85,7 +85,7 @@ pub(super) fn measure(
 }
 
 /// Exports into `tables`, and measures rate, memory and file sizes. The caller fills in `withdrawal_s`.
-fn export(
+fn measure_export(
     runtime: &Runtime,
     network: &Network<'_>,
     hub: usize,

@@ -26,7 +26,7 @@ pub(super) async fn measure(client: &Client, attributes: usize) -> Result<LargeE
     let mut published = Vec::<Duration>::new();
     let mut json = Vec::new();
     for round in 0..ROUNDS {
-        let event = events::event(FIRST_EVENT + round, attributes, None);
+        let event = events::build_event(FIRST_EVENT + round, attributes, None);
         let began = Instant::now();
         std::hint::black_box(serde_json::to_vec(&serde_json::from_str::<Value>(&event)?)?);
         json.push(began.elapsed());

@@ -30,13 +30,13 @@ pub(crate) fn measure(directory: &Path) -> Result<SignatureRates> {
     let first = keys.sign_p384(&p384, &MESSAGE)?;
     let second = keys.sign_ml_dsa_65(&ml_dsa, &MESSAGE)?;
 
-    let signatures_per_s = rate(|| {
+    let signatures_per_s = measure_rate(|| {
         keys.sign_p384(&p384, &MESSAGE)?;
         keys.sign_ml_dsa_65(&ml_dsa, &MESSAGE)?;
         Ok(())
     })?;
 
-    let verifications_per_s = rate(|| {
+    let verifications_per_s = measure_rate(|| {
         let both = Verifier.verify_p384(&p384_key, &MESSAGE, &first)
             && Verifier.verify_ml_dsa_65(&ml_dsa_key, &MESSAGE, &second);
         both.then_some(()).context("a signature does not verify")
@@ -44,7 +44,7 @@ pub(crate) fn measure(directory: &Path) -> Result<SignatureRates> {
     Ok(SignatureRates { signatures_per_s, verifications_per_s })
 }
 
-fn rate(mut operation: impl FnMut() -> Result<()>) -> Result<f64> {
+fn measure_rate(mut operation: impl FnMut() -> Result<()>) -> Result<f64> {
     let began = Instant::now();
     let mut count = 0u32;
     while began.elapsed() < WINDOW {

@@ -47,39 +47,43 @@ pub(super) fn measure(
     offered: usize,
 ) -> Result<MatchingBenchResults> {
     let countries = Vec::from_iter(COUNTRIES.iter().take(HOLDERS + 1).map(|(country, _)| *country));
-    let topology = consortium::lay_out(directory, "matching", &countries)?;
+    let topology = consortium::create_topology(directory, "matching", &countries)?;
     let file = topology.root.join("values.txt");
     let offered = offered.max(1).next_multiple_of(PER_OBJECT);
 
     let mut hubs =
-        story.step(&format!("Start {HOLDERS} holders and an asker, and publish {offered} values"), || {
+        story.run_step(&format!("Start {HOLDERS} holders and an asker, and publish {offered} values"), || {
             let mut hubs = Consortium::start("matching", programs, &topology)?;
             matching::give_roles(&mut hubs, countries.len())?;
             for holder in 1..=HOLDERS {
                 let count = if holder == LARGE { offered } else { PER_OBJECT };
                 for first in (0..count).step_by(PER_OBJECT) {
-                    matching::hold(hubs.hub(holder), &file, &values(holder, first..first + PER_OBJECT))?;
+                    matching::publish_matchable(
+                        hubs.hub(holder),
+                        &file,
+                        &generate_values(holder, first..first + PER_OBJECT),
+                    )?;
                 }
             }
             Ok(hubs)
         })?;
 
     let consent = format!("[matching]\nper_day = {}", ASKED * ROUNDS);
-    let (offer_cpu_s, offer_more_mib) = story.step("Restart a holder without and with an offer", || {
+    let (offer_cpu_s, offer_more_mib) = story.run_step("Restart a holder without and with an offer", || {
         hubs.reconfigure(LARGE)?;
-        let (cpu_before, mib_before) = cost(&hubs)?;
+        let (cpu_before, mib_before) = read_resource_usage(&hubs)?;
 
         hubs.hub(LARGE).site.append_config(&consent)?;
         hubs.reconfigure(LARGE)?;
         wait_for_offers(&mut hubs, 1)?;
-        let (cpu, mib) = cost(&hubs)?;
+        let (cpu, mib) = read_resource_usage(&hubs)?;
 
-        let list: Value = hubs.hub(LARGE).ask(&["match", "list"])?;
+        let list: Value = hubs.hub(LARGE).run_json(&["match", "list"])?;
         ensure!(list["offer"]["values"] == offered, "the offer of {offered} values is {}", list["offer"]);
         Ok((cpu - cpu_before, mib.saturating_sub(mib_before)))
     })?;
 
-    let answered_ms = story.step(&format!("Ask all for {ASKED} values"), || {
+    let answered_ms = story.run_step(&format!("Ask all for {ASKED} values"), || {
         for holder in LARGE + 1..=HOLDERS {
             hubs.hub(holder).site.append_config(&consent)?;
             hubs.reconfigure(holder)?;
@@ -94,13 +98,16 @@ pub(super) fn measure(
 
 /// Asks all holders for values of which each has [`MATCHES`]. Returns the median and maximum milliseconds.
 fn time_queries(hubs: &Consortium<'_>, file: &Path) -> Result<[f64; 2]> {
-    let matching_values = (1..=HOLDERS).flat_map(|holder| values(holder, 0..MATCHES));
-    std::fs::write(file, Vec::from_iter(matching_values.chain(values(ASKER, 0..ASKED)).take(ASKED)).join("\n"))?;
+    let matching_values = (1..=HOLDERS).flat_map(|holder| generate_values(holder, 0..MATCHES));
+    std::fs::write(
+        file,
+        Vec::from_iter(matching_values.chain(generate_values(ASKER, 0..ASKED)).take(ASKED)).join("\n"),
+    )?;
 
     let mut times = Vec::new();
     for _ in 0..ROUNDS {
         let began = Instant::now();
-        let query = matching::query(hubs.hub(ASKER), &["ask", "--wait=2m", "--file", &file.to_string_lossy()])?;
+        let query = matching::run_query(hubs.hub(ASKER), &["ask", "--wait=2m", "--file", &file.to_string_lossy()])?;
         times.push(began.elapsed());
 
         let is_right = query.hubs.len() == HOLDERS && query.hubs.iter().all(|holder| holder.matches == MATCHES);
@@ -109,20 +116,20 @@ fn time_queries(hubs: &Consortium<'_>, file: &Path) -> Result<[f64; 2]> {
     Ok([percentile(&mut times, 50)?, percentile(&mut times, 100)?])
 }
 
-fn values(holder: usize, numbers: Range<usize>) -> Vec<String> {
+fn generate_values(holder: usize, numbers: Range<usize>) -> Vec<String> {
     numbers.map(|n| format!("host-{n}.holder-{holder}.example.org")).collect()
 }
 
 /// Processor seconds and peak MiB of the large holder since its start.
-fn cost(hubs: &Consortium<'_>) -> Result<(f64, u64)> {
+fn read_resource_usage(hubs: &Consortium<'_>) -> Result<(f64, u64)> {
     let of = |pid| figures::cpu_seconds(pid).zip(figures::peak_mib(pid));
     hubs.network.pid(LARGE).and_then(of).context("cannot read the hub's processor time and memory")
 }
 
 /// Polls the querying hub, so as not to add load to the holders.
 fn wait_for_offers(hubs: &mut Consortium<'_>, count: usize) -> Result<()> {
-    hubs.network.wait(ASKER, "the offers", DEADLINE, |hub| {
-        let list: Value = hub.ask(&["match", "list"])?;
+    hubs.network.wait_for(ASKER, "the offers", DEADLINE, |hub| {
+        let list: Value = hub.run_json(&["match", "list"])?;
         let offers = list["hubs"].as_array().into_iter().flatten().filter(|peer| peer["offer"].is_object());
         Ok((offers.count() == count).then_some(()))
     })

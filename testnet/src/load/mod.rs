@@ -91,20 +91,20 @@ pub(crate) fn run(directory: &Path, options: &Options) -> Result<BenchmarkResult
     let topology = Topology::create(directory, 3, OFFICERS)?;
     let story = StepReporter::new();
     let runtime = Runtime::new().context("cannot start the async runtime")?;
-    let limits = story.step("Measure this machine's limits", || limits::measure(directory))?;
+    let limits = story.run_step("Measure this machine's limits", || limits::measure(directory))?;
     let mut figures = empty_results(limits);
 
     // A whole run takes hours, so a failed part does not stop the others.
     let mut failures = Vec::new();
     let mut run_part = |is_wanted: bool, measure: &mut dyn FnMut() -> Result<()>| {
         if is_wanted && let Err(error) = measure() {
-            story.say(&format!("This part failed: {error:#}"));
+            story.print_text(&format!("This part failed: {error:#}"));
             failures.push(format!("{error:#}"));
         }
     };
 
     for (number, parts) in WRITES.into_iter().enumerate() {
-        let only = Vec::from_iter(parts.iter().copied().filter(|part| options.wants(*part)));
+        let only = Vec::from_iter(parts.iter().copied().filter(|part| options.is_selected(*part)));
         let options = Options { only, ..options.clone() };
         run_part(!options.only.is_empty(), &mut || {
             // The first group uses the network in `directory` itself. Each later one gets empty hubs.
@@ -115,18 +115,18 @@ pub(crate) fn run(directory: &Path, options: &Options) -> Result<BenchmarkResult
             let mut programs = programs.clone();
             programs.reports_allocations = true;
             let mut network = start(&story, &programs, own.as_ref().unwrap_or(&topology))?;
-            writes(&story, &runtime, &mut network, directory, &options, &mut figures)?;
+            measure_writes(&story, &runtime, &mut network, directory, &options, &mut figures)?;
             network.stop_all()
         });
     }
 
     let context = BenchContext { story: &story, runtime: &runtime, programs: &programs, directory, options };
     for (kind, measure) in STANDALONE {
-        run_part(options.wants(*kind), &mut || measure(&context, &mut figures));
+        run_part(options.is_selected(*kind), &mut || measure(&context, &mut figures));
     }
 
     println!("\nResults");
-    story.table(&table::rows(&figures));
+    story.print_table(&table::build_rows(&figures));
     ensure!(failures.is_empty(), "{}", failures.join("\n"));
     Ok(figures)
 }
@@ -174,7 +174,7 @@ fn measure_words(context: &BenchContext<'_>, figures: &mut BenchmarkResults) -> 
     let mut network = start(story, programs, &topology)?;
     network.stop(AWAY)?;
     let measure = || runtime.block_on(words::measure(network.hub(PUBLISHER).site, options.bulk));
-    figures.words = Some(story.step("Publish events with and without words", measure)?);
+    figures.words = Some(story.run_step("Publish events with and without words", measure)?);
     network.stop_all()
 }
 
@@ -202,7 +202,7 @@ fn measure_constituents(context: &BenchContext<'_>, figures: &mut BenchmarkResul
     let topology = Topology::create(&directory.join("constituents"), 2, OFFICERS)?;
     let mut network = start(story, programs, &topology)?;
     let measure = || constituents::measure(&mut network, (PUBLISHER, AWAY), options.constituents.into());
-    figures.constituents = Some(story.step("Import constituents, and match events against them", measure)?);
+    figures.constituents = Some(story.run_step("Import constituents, and match events against them", measure)?);
     network.stop_all()
 }
 
@@ -211,32 +211,32 @@ fn measure_withdrawal(context: &BenchContext<'_>, figures: &mut BenchmarkResults
     let topology = Topology::create(&directory.join("withdrawal"), withdrawal::HUBS, OFFICERS)?;
     let mut network = start(story, programs, &topology)?;
     let measure = || runtime.block_on(withdrawal::measure(&network, options.urgent));
-    figures.withdrawal = Some(story.step("Publish and withdraw objects one by one", measure)?);
+    figures.withdrawal = Some(story.run_step("Publish and withdraw objects one by one", measure)?);
     network.stop_all()
 }
 
 fn measure_alerts(context: &BenchContext<'_>, figures: &mut BenchmarkResults) -> Result<()> {
     let BenchContext { story, runtime, programs, directory, options } = *context;
     let topology = Topology::create(&directory.join("alerts"), alerts::HUBS, OFFICERS)?;
-    founding::found(story, programs, &topology, None)?;
+    founding::found_consortium(story, programs, &topology, None)?;
     let webhooks = alerts::configure(runtime, &topology, directory)?;
     let mut network = Network::start(programs, &topology, DaemonLifetime::Story)?;
     network.wait_until_connected()?;
     let measure = || alerts::measure(runtime, &network, webhooks, options.urgent, options.bulk);
-    figures.alerts = Some(story.step("Send alerts one by one, then during an import", measure)?);
+    figures.alerts = Some(story.run_step("Send alerts one by one, then during an import", measure)?);
     network.stop_all()
 }
 
 fn measure_attachments(context: &BenchContext<'_>, figures: &mut BenchmarkResults) -> Result<()> {
     let BenchContext { story, runtime, programs, directory, options } = *context;
     let topology = Topology::create(&directory.join("attachments"), attachments::HUBS, OFFICERS)?;
-    founding::found(story, programs, &topology, None)?;
+    founding::found_consortium(story, programs, &topology, None)?;
     let webhook = alerts::configure(runtime, &topology, directory)?.pop().context("there is no receiver")?;
     let mut network = Network::start(programs, &topology, DaemonLifetime::Story)?;
     network.wait_until_connected()?;
     let load = (options.mib, options.urgent);
     let measure = || attachments::measure(runtime, &mut network, webhook, directory, load);
-    figures.attachments = Some(story.step("Add, fetch and save an attachment, and send alerts", measure)?);
+    figures.attachments = Some(story.run_step("Add, fetch and save an attachment, and send alerts", measure)?);
     network.stop_all()
 }
 
@@ -250,7 +250,7 @@ fn measure_bridge(context: &BenchContext<'_>, figures: &mut BenchmarkResults) ->
 fn measure_history(context: &BenchContext<'_>, figures: &mut BenchmarkResults) -> Result<()> {
     let BenchContext { story, runtime, programs, directory, options } = *context;
     let measure = || history::measure(runtime, programs, directory, options.history);
-    figures.history = Some(story.step("Publish events, then admit a hub with history", measure)?);
+    figures.history = Some(story.run_step("Publish events, then admit a hub with history", measure)?);
     Ok(())
 }
 
@@ -284,7 +284,7 @@ fn measure_year(context: &BenchContext<'_>, figures: &mut BenchmarkResults) -> R
 
 /// Runs those of the selected benchmarks that publish into a shared network of three hubs, and adds their results
 /// to `figures`.
-fn writes(
+fn measure_writes(
     story: &StepReporter,
     runtime: &Runtime,
     network: &mut Network<'_>,
@@ -292,41 +292,44 @@ fn writes(
     options: &Options,
     figures: &mut BenchmarkResults,
 ) -> Result<()> {
-    if options.wants(BenchmarkKind::Transfer) {
+    if options.is_selected(BenchmarkKind::Transfer) {
         let title = format!("Pass {} events of 1 kB through mosquitto, then to two hubs", options.bulk);
         let measure = || transfer::measure(runtime, network, directory, (PUBLISHER, READER), options.bulk);
-        figures.transfer = Some(story.step(&title, measure)?);
+        figures.transfer = Some(story.run_step(&title, measure)?);
     }
 
-    if options.wants(BenchmarkKind::Urgent) {
+    if options.is_selected(BenchmarkKind::Urgent) {
         let title = format!("Publish {} urgent objects one by one", options.urgent);
-        figures.latency = Some(story.step(&title, || latency::measure(runtime, network, PUBLISHER, options.urgent))?);
+        figures.latency =
+            Some(story.run_step(&title, || latency::measure(runtime, network, PUBLISHER, options.urgent))?);
     }
 
-    if options.wants(BenchmarkKind::Misp) {
+    if options.is_selected(BenchmarkKind::Misp) {
         let measure = || national::measure(runtime, network, (PUBLISHER, READER), options);
-        figures.national = Some(story.step("MISP clients add, pull and search events", measure)?);
+        figures.national = Some(story.run_step("MISP clients add, pull and search events", measure)?);
     }
 
-    if options.wants(BenchmarkKind::Bulk) {
+    if options.is_selected(BenchmarkKind::Bulk) {
         let title = format!("Publish {} objects in bulk while one hub is away, then bring it back", options.bulk);
         let measure = || throughput::measure(runtime, network, PUBLISHER, AWAY, options.bulk);
-        figures.throughput = Some(story.step(&title, measure)?);
+        figures.throughput = Some(story.run_step(&title, measure)?);
     }
 
-    if options.wants(BenchmarkKind::Large) {
+    if options.is_selected(BenchmarkKind::Large) {
         // Stop the recipients, which in production would not share the publisher's CPUs.
         [AWAY, READER].into_iter().try_for_each(|hub| network.stop(hub))?;
-        let client = Client::with(&network.hub(PUBLISHER), "large.example", "--kind organisation --publishes")?;
+        let client =
+            Client::create_account(&network.hub(PUBLISHER), "large.example", "--kind organisation --publishes")?;
         let title = format!("Submit events of {} attributes", options.large);
-        figures.large = Some(story.step(&title, || runtime.block_on(large::measure(&client, options.large)))?);
+        figures.large = Some(story.run_step(&title, || runtime.block_on(large::measure(&client, options.large)))?);
     }
 
-    if options.wants(BenchmarkKind::Intelmq) {
-        let recipients: Vec<usize> = network.running().into_iter().filter(|hub| *hub != PUBLISHER).collect();
+    if options.is_selected(BenchmarkKind::Intelmq) {
+        let recipients: Vec<usize> = network.running_hubs().into_iter().filter(|hub| *hub != PUBLISHER).collect();
         recipients.into_iter().try_for_each(|hub| network.stop(hub))?;
         let measure = || runtime.block_on(intelmq::measure(&network.hub(PUBLISHER), options.intelmq));
-        figures.intelmq = Some(story.step(&format!("Send and collect {} IntelMQ events", options.intelmq), measure)?);
+        figures.intelmq =
+            Some(story.run_step(&format!("Send and collect {} IntelMQ events", options.intelmq), measure)?);
     }
     Ok(())
 }

@@ -21,7 +21,8 @@ const TOPIC: &str = "events";
 
 /// Messages per second from one publisher until both subscribers have them all. `None` if mosquitto is not installed.
 pub(super) fn measure(directory: &Path, messages: &[String]) -> Result<Option<f64>> {
-    let [Some(broker), Some(publisher), Some(subscriber)] = ["mosquitto", "mosquitto_pub", "mosquitto_sub"].map(find)
+    let [Some(broker), Some(publisher), Some(subscriber)] =
+        ["mosquitto", "mosquitto_pub", "mosquitto_sub"].map(find_program)
     else {
         return Ok(None);
     };
@@ -84,7 +85,7 @@ fn subscribe(mut command: Command, count: usize, progress: Sender<()>) -> Result
 }
 
 /// Debian installs the broker in `/usr/sbin`, which is not on every user's path.
-fn find(program: &str) -> Option<PathBuf> {
+fn find_program(program: &str) -> Option<PathBuf> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let directories = std::env::split_paths(&path).chain([PathBuf::from("/usr/sbin")]);
     directories.map(|directory| directory.join(program)).find(|file| file.is_file())

@@ -62,21 +62,21 @@ pub(super) fn measure(
     (writer, reader): (usize, usize),
     options: &Options,
 ) -> Result<MispBenchResults> {
-    let writer_client = Client::of(&network.hub(writer))?;
-    let reader_client = Client::of(&network.hub(reader))?;
+    let writer_client = Client::create_default_account(&network.hub(writer))?;
+    let reader_client = Client::create_default_account(&network.hub(reader))?;
     let objects_before = network.hub(reader).status()?.objects as usize;
 
     runtime.block_on(async {
-        writer_client.push(event("national warm-up", 1).to_string()).await?;
+        writer_client.push(build_event("national warm-up", 1).to_string()).await?;
 
         // Stop the recipients, which in production would not share the publisher's CPUs.
-        let others: Vec<usize> = network.running().into_iter().filter(|hub| *hub != writer).collect();
+        let others: Vec<usize> = network.running_hubs().into_iter().filter(|hub| *hub != writer).collect();
         others.iter().try_for_each(|hub| network.stop(*hub))?;
 
         let large_ms_per_mib = measure_large_event(&writer_client, options.large).await?;
         let mut added_per_s = Vec::new();
         for pattern in WAYS_IN {
-            added_per_s.push((pattern, add_all(&writer_client, pattern).await?));
+            added_per_s.push((pattern, measure_submissions(&writer_client, pattern).await?));
         }
         others.iter().try_for_each(|hub| network.restart(*hub))?;
         network.wait_until_connected()?;
@@ -124,7 +124,7 @@ pub(super) fn measure(
 
 /// Submits one event with `attributes` attributes. Returns milliseconds per MiB.
 async fn measure_large_event(client: &Client, attributes: usize) -> Result<f64> {
-    let document = event("large", attributes).to_string();
+    let document = build_event("large", attributes).to_string();
     let length = document.len();
     let began = Instant::now();
     client.push(document).await?;
@@ -133,7 +133,7 @@ async fn measure_large_event(client: &Client, attributes: usize) -> Result<f64> 
 
 /// Publishes `count` ordinary events in one document.
 async fn publish_feed(network: &Network<'_>, hub: usize, count: usize) -> Result<()> {
-    let events = (0..count).map(|n| event(&format!("pulled {n}"), ATTRIBUTES));
+    let events = (0..count).map(|n| build_event(&format!("pulled {n}"), ATTRIBUTES));
     let feed = serde_json::to_vec(&json!({ "response": events.collect::<Vec<Value>>() }))?;
     let _: PublishOutput = ControlConnection::connect(network.hub(hub).site).await?.post("/v1/publish", feed).await?;
     Ok(())
@@ -144,9 +144,9 @@ fn ms_per_mib(seconds: f64, bytes: usize) -> f64 {
 }
 
 /// Submits events as PyMISP does. Returns attributes per second.
-async fn add_all(client: &Client, way: SubmissionPattern) -> Result<f64> {
+async fn measure_submissions(client: &Client, way: SubmissionPattern) -> Result<f64> {
     let name = |n| format!("{n} of {}", way.events);
-    let documents: Vec<String> = (0..way.events).map(|n| event(&name(n), way.attributes).to_string()).collect();
+    let documents: Vec<String> = (0..way.events).map(|n| build_event(&name(n), way.attributes).to_string()).collect();
     let began = Instant::now();
     let calls = stream::iter(documents).map(|document| client.post("events/add", document));
     calls.buffer_unordered(way.at_a_time).map_ok(drop).try_collect::<()>().await?;
@@ -178,7 +178,7 @@ async fn slowest_refusal(client: &Client) -> Result<f64> {
 }
 
 /// An event with the fields that MISP itself writes.
-fn event(name: &str, attributes: usize) -> Value {
+fn build_event(name: &str, attributes: usize) -> Value {
     let (uuid, event) = fixture::small(name);
     let attribute = |n: usize| {
         json!({

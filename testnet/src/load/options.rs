@@ -146,7 +146,7 @@ pub(super) enum BenchmarkKind {
 }
 
 impl Options {
-    pub(super) fn wants(&self, part: BenchmarkKind) -> bool {
+    pub(super) fn is_selected(&self, part: BenchmarkKind) -> bool {
         self.only.is_empty() || self.only.contains(&part)
     }
 }

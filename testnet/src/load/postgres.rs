@@ -48,7 +48,7 @@ pub(super) fn measure(
         network.stop(AWAY)?;
 
         let title = format!("Publish {} objects in bulk ({name})", options.bulk);
-        let spent = story.step(&title, || throughput::publish(runtime, &network, PUBLISHER, options.bulk))?;
+        let spent = story.run_step(&title, || throughput::publish(runtime, &network, PUBLISHER, options.bulk))?;
         network.stop_all()?;
         Ok(BackendBenchResults { reads, published_per_s: options.bulk as f64 / spent.as_secs_f64() })
     };

@@ -39,7 +39,7 @@ pub(crate) struct SearchBenchResults {
 
 impl SearchBenchResults {
     /// Pairs each multi-result search with the single-value search.
-    pub(super) fn beside_one_value(&self) -> impl Iterator<Item = (&Timing, &Timing)> {
+    pub(super) fn pair_with_single_value_search(&self) -> impl Iterator<Item = (&Timing, &Timing)> {
         let long = self.searches.iter().zip(&SEARCHES).filter(|(_, search)| search.results > 1);
         long.filter_map(|(timing, _)| Some((timing, self.searches.first()?)))
     }
@@ -68,17 +68,17 @@ const SEARCHES: [SearchBenchCase; 8] = [
     SearchBenchCase {
         name: "one value",
         target: ATTRIBUTES,
-        body: |round, held| values(round, held, 1, 1),
+        body: |round, held| build_value_query(round, held, 1, 1),
         results: 1,
     },
     SearchBenchCase {
         name: "one unknown value",
         target: EVENTS,
-        body: |round, held| values(round, held, 1, 0),
+        body: |round, held| build_value_query(round, held, 1, 0),
         results: 0,
     },
-    SearchBenchCase { name: "empty poll", target: EVENTS, body: newer, results: 0 },
-    SearchBenchCase { name: "empty poll, index", target: "events/index", body: newer, results: 0 },
+    SearchBenchCase { name: "empty poll", target: EVENTS, body: build_empty_poll, results: 0 },
+    SearchBenchCase { name: "empty poll, index", target: "events/index", body: build_empty_poll, results: 0 },
     SearchBenchCase {
         name: "rare tag, limit 100",
         target: EVENTS,
@@ -94,13 +94,13 @@ const SEARCHES: [SearchBenchCase; 8] = [
     SearchBenchCase {
         name: "1,000 values, 100 found",
         target: ATTRIBUTES,
-        body: |round, held| values(round, held, VALUES, LIMIT),
+        body: |round, held| build_value_query(round, held, VALUES, LIMIT),
         results: LIMIT,
     },
     SearchBenchCase {
         name: "1,000 values, all found",
         target: ATTRIBUTES,
-        body: |round, held| values(round, held, VALUES, VALUES),
+        body: |round, held| build_value_query(round, held, VALUES, VALUES),
         results: VALUES,
     },
 ];
@@ -114,7 +114,7 @@ pub(super) fn measure(
     (sizes, attributes): ([usize; 2], usize),
 ) -> Result<Vec<SearchBenchResults>> {
     ensure!(VALUES <= sizes[0] && sizes[0] < sizes[1], "the sizes must ascend, from {VALUES} events or more");
-    let client = Client::of(&network.hub(hub))?;
+    let client = Client::create_default_account(&network.hub(hub))?;
 
     let mut event_count = 0;
     let mut measured = Vec::new();
@@ -126,21 +126,21 @@ pub(super) fn measure(
         }
         network.stop(peer)?;
 
-        story.step(&format!("Publish events until the hub holds {size}"), || {
-            runtime.block_on(fill(network, hub, event_count..size, attributes))
+        story.run_step(&format!("Publish events until the hub holds {size}"), || {
+            runtime.block_on(publish_events(network, hub, event_count..size, attributes))
         })?;
         event_count = size;
 
-        let results =
-            story.step("Restart it and search", || restart_and_search(runtime, network, hub, &client, event_count))?;
+        let results = story
+            .run_step("Restart it and search", || restart_and_search(runtime, network, hub, &client, event_count))?;
         measured.push(results);
     }
     Ok(measured)
 }
 
-async fn fill(network: &Network<'_>, hub: usize, numbers: Range<usize>, attributes: usize) -> Result<()> {
+async fn publish_events(network: &Network<'_>, hub: usize, numbers: Range<usize>, attributes: usize) -> Result<()> {
     let stride = (numbers.len() / TAGGED).max(1);
-    let event = |n: usize| events::event(n, attributes, n.is_multiple_of(stride).then_some(RARE_TAG));
+    let event = |n: usize| events::build_event(n, attributes, n.is_multiple_of(stride).then_some(RARE_TAG));
     events::publish(network.hub(hub).site, numbers, event).await
 }
 
@@ -157,17 +157,17 @@ fn restart_and_search(
 
     let began = Instant::now();
     network.restart(hub)?;
-    runtime.block_on(client.post(EVENTS, newer(0, held).to_string()))?;
+    runtime.block_on(client.post(EVENTS, build_empty_poll(0, held).to_string()))?;
     let start_s = began.elapsed().as_secs_f64();
 
-    let searches = SEARCHES.iter().map(|search| runtime.block_on(time(client, search, held)));
+    let searches = SEARCHES.iter().map(|search| runtime.block_on(time_search(client, search, held)));
     let searches = searches.collect::<Result<_>>()?;
     let peak_mib = network.pid(hub).and_then(figures::peak_mib).context("cannot read the hub's memory")?;
     let code_mib = network.pid(hub).and_then(figures::code_mib).context("cannot read the hub's memory")?;
     Ok(SearchBenchResults { events: held, searches, start_s, stop_s, peak_mib, code_mib })
 }
 
-async fn time(client: &Client, search: &SearchBenchCase, held: usize) -> Result<Timing> {
+async fn time_search(client: &Client, search: &SearchBenchCase, held: usize) -> Result<Timing> {
     let mut samples: Vec<Duration> = Vec::new();
     while samples.len() < ROUNDS && samples.iter().sum::<Duration>() < SEARCH_TIME_MAX {
         let body = (search.body)(samples.len(), held).to_string();
@@ -185,12 +185,12 @@ async fn time(client: &Client, search: &SearchBenchCase, held: usize) -> Result<
 }
 
 /// Asks for `count` values of which `known` are held, spread over all events and different in each round.
-fn values(round: usize, held: usize, count: usize, known: usize) -> Value {
+fn build_value_query(round: usize, held: usize, count: usize, known: usize) -> Value {
     let offset = (round + 1) * 7_919 + known;
     let number = |n: usize| if n < known { (offset + n * (held / known)) % held } else { held + round * count + n };
-    json!({ "value": (0..count).map(|n| events::value(number(n))).collect::<Vec<_>>() })
+    json!({ "value": (0..count).map(|n| events::first_attribute_value(number(n))).collect::<Vec<_>>() })
 }
 
-fn newer(round: usize, held: usize) -> Value {
+fn build_empty_poll(round: usize, held: usize) -> Value {
     json!({ "timestamp": events::FIRST_TIMESTAMP + (held + round) as u64, "published": 1 })
 }

@@ -41,85 +41,92 @@ const OFFER_MIB_MAX: f64 = 128.0;
 const QUERY_MS_MAX: f64 = 5_000.0;
 
 /// Builds the table: a header, then the rows of each benchmark that ran.
-pub(super) fn rows(figures: &BenchmarkResults) -> Vec<Row> {
+pub(super) fn build_rows(figures: &BenchmarkResults) -> Vec<Row> {
     let mut rows = vec![["what", "figure", "ratio", "beside"].map(str::to_owned).to_vec()];
 
     // Searching.
     if let [small, large] = figures.reads.as_slice() {
-        rows.extend(reads(small, large));
+        rows.extend(search_rows(small, large));
     }
-    rows.extend(figures.console.iter().flat_map(console));
+    rows.extend(figures.console.iter().flat_map(console_rows));
     rows.extend(figures.words.iter().map(|rates| {
-        beside("publishing events with words", rates.with_words_per_s, "/s", rates.without_words_per_s, "without words")
+        comparison_row(
+            "publishing events with words",
+            rates.with_words_per_s,
+            "/s",
+            rates.without_words_per_s,
+            "without words",
+        )
     }));
 
     // Publishing and exporting.
-    rows.extend(figures.transfer.iter().flat_map(transfer));
-    rows.extend(figures.throughput.iter().flat_map(|measured| throughput(measured, &figures.limits)));
-    rows.extend(figures.intelmq.iter().flat_map(intelmq));
-    rows.extend(figures.constituents.iter().flat_map(constituents));
-    rows.extend(figures.lake.iter().flat_map(lake));
-    rows.extend(figures.blocklist.iter().flat_map(block_list));
-    rows.extend(figures.large.iter().map(large));
-    rows.extend(figures.latency.iter().flat_map(latency));
-    rows.extend(figures.national.iter().flat_map(national));
+    rows.extend(figures.transfer.iter().flat_map(delivery_rows));
+    rows.extend(figures.throughput.iter().flat_map(|measured| throughput_rows(measured, &figures.limits)));
+    rows.extend(figures.intelmq.iter().flat_map(intelmq_rows));
+    rows.extend(figures.constituents.iter().flat_map(constituent_rows));
+    rows.extend(figures.lake.iter().flat_map(lake_rows));
+    rows.extend(figures.blocklist.iter().flat_map(block_list_rows));
+    rows.extend(figures.large.iter().map(large_event_row));
+    rows.extend(figures.latency.iter().flat_map(latency_rows));
+    rows.extend(figures.national.iter().flat_map(misp_rows));
 
     // Features that involve several hubs.
-    rows.extend(figures.withdrawal.iter().flat_map(withdrawals));
-    rows.extend(figures.alerts.iter().flat_map(alert_phases));
-    rows.extend(figures.attachments.iter().flat_map(attachment));
-    rows.extend(figures.bridge.iter().flat_map(bridge));
-    rows.extend(figures.history.iter().flat_map(history));
-    rows.extend(figures.matching.iter().flat_map(private_matching));
+    rows.extend(figures.withdrawal.iter().flat_map(withdrawal_rows));
+    rows.extend(figures.alerts.iter().flat_map(alert_rows));
+    rows.extend(figures.attachments.iter().flat_map(attachment_rows));
+    rows.extend(figures.bridge.iter().flat_map(bridge_rows));
+    rows.extend(figures.history.iter().flat_map(history_rows));
+    rows.extend(figures.matching.iter().flat_map(matching_rows));
 
-    rows.extend(figures.postgres.iter().flat_map(postgres));
-    rows.extend(figures.year.iter().flat_map(year));
+    rows.extend(figures.postgres.iter().flat_map(postgres_rows));
+    rows.extend(figures.year.iter().flat_map(year_rows));
     rows
 }
 
 /// A row that compares a measurement with a baseline in the same unit.
-fn beside(what: &str, figure: f64, unit: &str, other: f64, other_is: &str) -> Row {
+fn comparison_row(what: &str, figure: f64, unit: &str, other: f64, other_is: &str) -> Row {
     let ratio = format!("{:.2}", figure / other);
-    vec![what.to_owned(), amount(figure, unit), ratio, format!("{} {other_is}", amount(other, unit))]
+    vec![what.to_owned(), format_amount(figure, unit), ratio, format!("{} {other_is}", format_amount(other, unit))]
 }
 
-fn alone(what: &str, figure: f64, unit: &str, note: &str) -> Row {
-    vec![what.to_owned(), amount(figure, unit), String::new(), note.to_owned()]
+fn plain_row(what: &str, figure: f64, unit: &str, note: &str) -> Row {
+    vec![what.to_owned(), format_amount(figure, unit), String::new(), note.to_owned()]
 }
 
 fn heading_row(heading: String) -> Row {
     vec![heading, String::new(), String::new(), String::new()]
 }
 
-fn amount(figure: f64, unit: &str) -> String {
+fn format_amount(figure: f64, unit: &str) -> String {
     let decimals = usize::from(figure < 100.0);
     format!("{figure:.decimals$}{unit}")
 }
 
-fn year(measured: &YearBenchResults) -> Vec<Row> {
+fn year_rows(measured: &YearBenchResults) -> Vec<Row> {
     let mut rows = vec![heading_row(measured.stage.clone())];
     for figure in &measured.figures {
         let name = format!("  {}", figure.name);
         rows.push(match figure.reference {
-            Some((reference, description)) => beside(&name, figure.value, figure.unit, reference, description),
-            None => alone(&name, figure.value, figure.unit, ""),
+            Some((reference, description)) => comparison_row(&name, figure.value, figure.unit, reference, description),
+            None => plain_row(&name, figure.value, figure.unit, ""),
         });
     }
     rows
 }
 
-fn withdrawals(measured: &WithdrawalBenchResults) -> [Row; 2] {
+fn withdrawal_rows(measured: &WithdrawalBenchResults) -> [Row; 2] {
     let what = format!("withdrawn at all of {} hubs, median of {}", withdrawal::HUBS, measured.samples);
     [
-        beside(&what, measured.hidden_p50_ms, " ms", measured.stored_p50_ms, "to publish to all"),
-        beside("  99th percentile", measured.hidden_p99_ms, " ms", measured.stored_p99_ms, "to publish to all"),
+        comparison_row(&what, measured.hidden_p50_ms, " ms", measured.stored_p50_ms, "to publish to all"),
+        comparison_row("  99th percentile", measured.hidden_p99_ms, " ms", measured.stored_p99_ms, "to publish to all"),
     ]
 }
 
-fn attachment(measured: &AttachmentBenchResults) -> [Row; 7] {
-    let rate = |what: &str, figure| beside(what, figure, " MiB/s", measured.openssl_per_s, "by openssl dgst");
-    let memory = |what: &str, mib: u64| beside(what, mib as f64, " MiB", ATTACHMENT_MIB_MAX, "at most");
-    let alert = |what: &str, n: usize| beside(what, measured.fetching_ms[n], " ms", measured.idle_ms[n], "idle");
+fn attachment_rows(measured: &AttachmentBenchResults) -> [Row; 7] {
+    let rate = |what: &str, figure| comparison_row(what, figure, " MiB/s", measured.openssl_per_s, "by openssl dgst");
+    let memory = |what: &str, mib: u64| comparison_row(what, mib as f64, " MiB", ATTACHMENT_MIB_MAX, "at most");
+    let alert =
+        |what: &str, n: usize| comparison_row(what, measured.fetching_ms[n], " ms", measured.idle_ms[n], "idle");
     [
         rate(&format!("adding an attachment of {} MiB", measured.mib), measured.add_per_s),
         rate("  fetching it", measured.fetch_per_s),
@@ -132,89 +139,107 @@ fn attachment(measured: &AttachmentBenchResults) -> [Row; 7] {
 }
 
 /// A row that compares the slowest sample with its limit.
-fn slowest(what: &str, [median, most]: [f64; 2], limit: f64) -> Row {
-    beside(what, most, " ms", limit, &format!("at most; median {}", amount(median, " ms")))
+fn slowest_sample_row(what: &str, [median, most]: [f64; 2], limit: f64) -> Row {
+    comparison_row(what, most, " ms", limit, &format!("at most; median {}", format_amount(median, " ms")))
 }
 
-fn bridge(measured: &BridgeBenchResults) -> [Row; 5] {
+fn bridge_rows(measured: &BridgeBenchResults) -> [Row; 5] {
     let what = format!("{} objects across a bridge", measured.objects);
     let samples = measured.samples;
-    let memory = |what, mib: u64| beside(what, mib as f64, " MiB", BRIDGE_MIB_MAX, "at most");
+    let memory = |what, mib: u64| comparison_row(what, mib as f64, " MiB", BRIDGE_MIB_MAX, "at most");
     [
-        beside(&what, measured.crossed_per_s, "/s", measured.published_per_s, "bulk publish; half is wanted"),
+        comparison_row(&what, measured.crossed_per_s, "/s", measured.published_per_s, "bulk publish; half is wanted"),
         memory("  peak memory, sender", measured.peak_mib[0]),
         memory("  peak memory, receiver", measured.peak_mib[1]),
-        slowest(&format!("  a publication, slowest of {samples}"), measured.publication_ms, CROSSING_MS_MAX),
-        slowest(&format!("  a withdrawal, slowest of {samples}"), measured.withdrawal_ms, CROSSING_MS_MAX),
+        slowest_sample_row(&format!("  a publication, slowest of {samples}"), measured.publication_ms, CROSSING_MS_MAX),
+        slowest_sample_row(&format!("  a withdrawal, slowest of {samples}"), measured.withdrawal_ms, CROSSING_MS_MAX),
     ]
 }
 
-fn history(measured: &HistoryBenchResults) -> [Row; 4] {
-    let memory =
-        |hub: &str, mib: u64| beside(&format!("peak memory of {hub}"), mib as f64, " MiB", HISTORY_MIB_MAX, "at most");
+fn history_rows(measured: &HistoryBenchResults) -> [Row; 4] {
+    let memory = |hub: &str, mib: u64| {
+        comparison_row(&format!("peak memory of {hub}"), mib as f64, " MiB", HISTORY_MIB_MAX, "at most")
+    };
     let [origin, member, newcomer] = measured.peak_mib;
     let what = format!("history of {} events", measured.events);
     [
-        beside(&what, measured.history_per_s, "/s", measured.published_per_s, "published and received"),
+        comparison_row(&what, measured.history_per_s, "/s", measured.published_per_s, "published and received"),
         memory("the origin", origin),
         memory("another member", member),
         memory("the new member", newcomer),
     ]
 }
 
-fn private_matching(measured: &MatchingBenchResults) -> [Row; 3] {
+fn matching_rows(measured: &MatchingBenchResults) -> [Row; 3] {
     let offer = format!("an offer of {} values, processor time", measured.offered);
     let query = format!("{} values against {} hubs, slowest", matching::ASKED, matching::HOLDERS);
     [
-        beside(&offer, measured.offer_cpu_s, " s", OFFER_CPU_S_MAX, "at most, for a million"),
-        beside("  more memory, at the peak", measured.offer_more_mib as f64, " MiB", OFFER_MIB_MAX, "at most"),
-        slowest(&query, measured.answered_ms, QUERY_MS_MAX),
+        comparison_row(&offer, measured.offer_cpu_s, " s", OFFER_CPU_S_MAX, "at most, for a million"),
+        comparison_row("  more memory, at the peak", measured.offer_more_mib as f64, " MiB", OFFER_MIB_MAX, "at most"),
+        slowest_sample_row(&query, measured.answered_ms, QUERY_MS_MAX),
     ]
 }
 
-fn alert_phases(measured: &AlertBenchResults) -> Vec<Row> {
+fn alert_rows(measured: &AlertBenchResults) -> Vec<Row> {
     let phase = |when: String, phase: &AlertLatencies| {
         let heading = format!("{} alerts to {} hubs, {when}:", phase.samples, alerts::HUBS - 1);
         let mut rows = vec![heading_row(heading)];
         for (what, figures) in [("webhook", phase.webhook_ms), ("console", phase.console_ms)] {
             for ((name, figure), limit) in ["median", "p99"].iter().zip(figures).zip(phase.stored_ms) {
-                rows.push(beside(&format!("  last {what}, {name}"), figure, " ms", limit, "to store an urgent event"));
+                rows.push(comparison_row(
+                    &format!("  last {what}, {name}"),
+                    figure,
+                    " ms",
+                    limit,
+                    "to store an urgent event",
+                ));
             }
         }
         rows
     };
     let [_, p99] = measured.bulk.webhook_ms;
-    let target = beside("an alert to nine hubs during an import, p99", p99, " ms", ALERT_MS_MAX, "at most");
+    let target = comparison_row("an alert to nine hubs during an import, p99", p99, " ms", ALERT_MS_MAX, "at most");
     let bulk = phase(format!("{} events in bulk", measured.imported), &measured.bulk);
     [vec![target], phase("idle".to_owned(), &measured.idle), bulk].concat()
 }
 
-fn reads(small: &SearchBenchResults, large: &SearchBenchResults) -> Vec<Row> {
+fn search_rows(small: &SearchBenchResults, large: &SearchBenchResults) -> Vec<Row> {
     let at_small = format!("at {}", small.events);
     let heading = heading_row(format!("holding {} events:", large.events));
     let searches = large.searches.iter().zip(&small.searches).map(|(large, small)| {
-        let note = format!("{at_small}; cold {}", amount(large.first_ms, " ms"));
-        beside(&format!("  {}", large.name), large.median_ms, " ms", small.median_ms, &note)
+        let note = format!("{at_small}; cold {}", format_amount(large.first_ms, " ms"));
+        comparison_row(&format!("  {}", large.name), large.median_ms, " ms", small.median_ms, &note)
     });
     let process = [
-        beside("  peak memory while serving", large.peak_mib as f64, " MiB", small.peak_mib as f64, &at_small),
-        beside("    of that, mapped code", large.code_mib as f64, " MiB", small.code_mib as f64, &at_small),
-        beside("  start to first search", large.start_s, " s", small.start_s, &at_small),
-        beside("  stop after the import", large.stop_s, " s", small.stop_s, &at_small),
+        comparison_row("  peak memory while serving", large.peak_mib as f64, " MiB", small.peak_mib as f64, &at_small),
+        comparison_row("    of that, mapped code", large.code_mib as f64, " MiB", small.code_mib as f64, &at_small),
+        comparison_row("  start to first search", large.start_s, " s", small.start_s, &at_small),
+        comparison_row("  stop after the import", large.stop_s, " s", small.stop_s, &at_small),
     ];
-    let ratios = large.beside_one_value().map(|(search, one)| {
-        beside(&format!("  {}, beside one value", search.name), search.median_ms, " ms", one.median_ms, "one value")
+    let ratios = large.pair_with_single_value_search().map(|(search, one)| {
+        comparison_row(
+            &format!("  {}, beside one value", search.name),
+            search.median_ms,
+            " ms",
+            one.median_ms,
+            "one value",
+        )
     });
     std::iter::once(heading).chain(searches).chain(ratios).chain(process).collect()
 }
 
-fn postgres(BackendComparison { embedded, postgres }: &BackendComparison) -> Vec<Row> {
-    let mut rows =
-        vec![beside("PostgreSQL: bulk publish", postgres.published_per_s, "/s", embedded.published_per_s, "embedded")];
+fn postgres_rows(BackendComparison { embedded, postgres }: &BackendComparison) -> Vec<Row> {
+    let mut rows = vec![comparison_row(
+        "PostgreSQL: bulk publish",
+        postgres.published_per_s,
+        "/s",
+        embedded.published_per_s,
+        "embedded",
+    )];
     if let (Some(postgres), Some(embedded)) = (&postgres.reads, &embedded.reads) {
-        rows.push(beside("  stop after the import", postgres.stop_s, " s", embedded.stop_s, "embedded"));
+        rows.push(comparison_row("  stop after the import", postgres.stop_s, " s", embedded.stop_s, "embedded"));
         rows.extend(postgres.searches.iter().zip(&embedded.searches).map(|(one, other)| {
-            beside(
+            comparison_row(
                 &format!("  {}, of {} events", one.name, postgres.events),
                 one.median_ms,
                 " ms",
@@ -228,48 +253,48 @@ fn postgres(BackendComparison { embedded, postgres }: &BackendComparison) -> Vec
 
 /// A row for each analysis request and each page, compared with its limit, then rows for the first count and
 /// memory.
-fn console(measured: &ConsoleBenchResults) -> Vec<Row> {
+fn console_rows(measured: &ConsoleBenchResults) -> Vec<Row> {
     let mut rows = Vec::new();
     for (what, timings) in [("analysis", &measured.analysis), ("console", &measured.pages)] {
         rows.push(heading_row(format!("{what}, holding {} events:", measured.events)));
         for timing in timings {
-            let note = format!("limit; slowest {}", amount(timing.slowest_ms, " ms"));
-            rows.push(beside(&format!("  {}", timing.name), timing.median_ms, " ms", timing.limit_ms, &note));
+            let note = format!("limit; slowest {}", format_amount(timing.slowest_ms, " ms"));
+            rows.push(comparison_row(&format!("  {}", timing.name), timing.median_ms, " ms", timing.limit_ms, &note));
 
             if let Some(ranked_ms) = timing.ranked_ms {
                 let unranked = format!("unranked; limit {RANKED_FACTOR_MAX} times");
-                rows.push(beside("    ranked", ranked_ms, " ms", timing.median_ms, &unranked));
+                rows.push(comparison_row("    ranked", ranked_ms, " ms", timing.median_ms, &unranked));
             }
         }
     }
 
-    rows.push(alone("  first count", measured.first_count_s, " s", "after a start or a change of policy"));
+    rows.push(plain_row("  first count", measured.first_count_s, " s", "after a start or a change of policy"));
     if let Some(mib) = measured.resident_mib {
-        rows.push(alone("  memory", mib as f64, " MiB", "resident at the end"));
+        rows.push(plain_row("  memory", mib as f64, " MiB", "resident at the end"));
     }
     if let Some(mib) = measured.catalogue_mib {
-        rows.push(beside("  memory that the catalogues add", mib as f64, " MiB", CATALOGUE_MIB_MAX, "limit"));
+        rows.push(comparison_row("  memory that the catalogues add", mib as f64, " MiB", CATALOGUE_MIB_MAX, "limit"));
     }
     rows
 }
 
 /// The delivery rate compared with mosquitto's, then what one event costs the publisher and a recipient.
-fn transfer(measured: &DeliveryBenchResults) -> Vec<Row> {
+fn delivery_rows(measured: &DeliveryBenchResults) -> Vec<Row> {
     let what = format!("{} events, stored at two hubs", measured.events);
     let event = measured.bytes_per_event as f64;
     let mut rows = vec![match measured.mosquitto_per_s {
-        Some(peer) => beside(&what, measured.stored_per_s, "/s", peer, "mosquitto, TLS, QoS 1"),
-        None => alone(&what, measured.stored_per_s, "/s", "mosquitto is not installed"),
+        Some(peer) => comparison_row(&what, measured.stored_per_s, "/s", peer, "mosquitto, TLS, QoS 1"),
+        None => plain_row(&what, measured.stored_per_s, "/s", "mosquitto is not installed"),
     }];
 
     for (side, hub) in ["publisher", "recipient"].into_iter().enumerate() {
-        let bytes = |what: &str, bytes: [f64; 2]| beside(what, bytes[side], " B", event, "the event");
+        let bytes = |what: &str, bytes: [f64; 2]| comparison_row(what, bytes[side], " B", event, "the event");
         rows.extend([
-            alone(&format!("  processor time, {hub}"), measured.cpu_us[side], " us", "per event"),
-            alone("    rows written", measured.rows_written[side], "", "per event"),
-            alone("    lookups and scans", measured.reads[side], "", "per event"),
+            plain_row(&format!("  processor time, {hub}"), measured.cpu_us[side], " us", "per event"),
+            plain_row("    rows written", measured.rows_written[side], "", "per event"),
+            plain_row("    lookups and scans", measured.reads[side], "", "per event"),
         ]);
-        rows.extend(measured.allocations[side].map(|count| alone("    allocations", count, "", "per event")));
+        rows.extend(measured.allocations[side].map(|count| plain_row("    allocations", count, "", "per event")));
 
         rows.extend([
             bytes("    bytes written", measured.bytes_written),
@@ -281,10 +306,10 @@ fn transfer(measured: &DeliveryBenchResults) -> Vec<Row> {
     rows
 }
 
-fn throughput(measured: &Throughput, limits: &SignatureRates) -> [Row; 2] {
+fn throughput_rows(measured: &Throughput, limits: &SignatureRates) -> [Row; 2] {
     [
-        beside("bulk publish", measured.published_per_s, "/s", limits.signatures_per_s, "hybrid signatures"),
-        beside(
+        comparison_row("bulk publish", measured.published_per_s, "/s", limits.signatures_per_s, "hybrid signatures"),
+        comparison_row(
             "receive after an outage",
             measured.received_per_s,
             "/s",
@@ -294,10 +319,10 @@ fn throughput(measured: &Throughput, limits: &SignatureRates) -> [Row; 2] {
     ]
 }
 
-fn intelmq(measured: &IntelMqBenchResults) -> [Row; 4] {
+fn intelmq_rows(measured: &IntelMqBenchResults) -> [Row; 4] {
     let row = |what: &str, rate| match measured.peer_per_s {
-        Some(peer) => beside(what, rate, "/s", peer, "one IntelMQ bot, no queue"),
-        None => alone(what, rate, "/s", "IntelMQ is not installed"),
+        Some(peer) => comparison_row(what, rate, "/s", peer, "one IntelMQ bot, no queue"),
+        None => plain_row(what, rate, "/s", "IntelMQ is not installed"),
     };
     [
         row(&format!("IntelMQ: {} events acknowledged", measured.events), measured.acknowledged_per_s),
@@ -307,52 +332,81 @@ fn intelmq(measured: &IntelMqBenchResults) -> [Row; 4] {
     ]
 }
 
-fn constituents(measured: &ConstituentBenchResults) -> [Row; 4] {
+fn constituent_rows(measured: &ConstituentBenchResults) -> [Row; 4] {
     let matched = format!("  {} IntelMQ events matched, after a start", measured.events);
     [
-        alone(&format!("{} constituents imported from CSV", measured.accounts), measured.import_s, " s", ""),
-        beside(&matched, measured.match_s, " s", MATCH_S_MAX, "at most"),
-        beside("  again", measured.again_s, " s", measured.match_s, "after a start"),
-        beside("  what concerns one of them", measured.one_ms, " ms", PAGE_MS_MAX, "for a page"),
+        plain_row(&format!("{} constituents imported from CSV", measured.accounts), measured.import_s, " s", ""),
+        comparison_row(&matched, measured.match_s, " s", MATCH_S_MAX, "at most"),
+        comparison_row("  again", measured.again_s, " s", measured.match_s, "after a start"),
+        comparison_row("  what concerns one of them", measured.one_ms, " ms", PAGE_MS_MAX, "for a page"),
     ]
 }
 
-fn lake(measured: &LakeBenchResults) -> [Row; 4] {
+fn lake_rows(measured: &LakeBenchResults) -> [Row; 4] {
     let what = format!("lake: {} observables exported", measured.observables);
     [
-        beside(&what, measured.exported_per_s, "/s", measured.searched_per_s, "restSearch"),
-        alone("  peak memory", measured.peak_mib as f64, " MiB", "of the whole hub, from its start"),
-        alone("  size", measured.bytes_per_row, " B", &format!("per observable, in {} files", measured.files)),
-        alone("  export again after a withdrawal", measured.withdrawal_s, " s", "scans everything, writes one part"),
+        comparison_row(&what, measured.exported_per_s, "/s", measured.searched_per_s, "restSearch"),
+        plain_row("  peak memory", measured.peak_mib as f64, " MiB", "of the whole hub, from its start"),
+        plain_row("  size", measured.bytes_per_row, " B", &format!("per observable, in {} files", measured.files)),
+        plain_row(
+            "  export again after a withdrawal",
+            measured.withdrawal_s,
+            " s",
+            "scans everything, writes one part",
+        ),
     ]
 }
 
-fn block_list(measured: &BlockListBenchResults) -> Vec<Row> {
-    let timed = |what: &str, ms: f64| beside(what, ms, " ms", measured.sort_ms, "to sort and join the values");
-    let changed = |what: &str, ms: f64| beside(what, ms, " ms", measured.changed_ms, "changed");
+fn block_list_rows(measured: &BlockListBenchResults) -> Vec<Row> {
+    let timed = |what: &str, ms: f64| comparison_row(what, ms, " ms", measured.sort_ms, "to sort and join the values");
+    let changed = |what: &str, ms: f64| comparison_row(what, ms, " ms", measured.changed_ms, "changed");
     vec![
         timed(&format!("block list of {} values, first after a start", measured.values), measured.first_ms),
-        beside("  of that, the guard", measured.guard_ms, " ms", measured.first_ms - measured.guard_ms, "the rest"),
+        comparison_row(
+            "  of that, the guard",
+            measured.guard_ms,
+            " ms",
+            measured.first_ms - measured.guard_ms,
+            "the rest",
+        ),
         timed("  changed", measured.changed_ms),
         changed("  changed, with min_score", measured.scored_ms),
         changed("  changed, as a zone", measured.zone_ms),
         changed(&format!("  changed, as {} MiB of rules", measured.rules_mib), measured.rules_ms),
-        beside("  unchanged, status 304", measured.not_modified_ms, " ms", measured.round_trip_ms, "an empty request"),
-        beside("  unchanged, first byte", measured.first_byte_ms, " ms", measured.round_trip_ms, "an empty request"),
+        comparison_row(
+            "  unchanged, status 304",
+            measured.not_modified_ms,
+            " ms",
+            measured.round_trip_ms,
+            "an empty request",
+        ),
+        comparison_row(
+            "  unchanged, first byte",
+            measured.first_byte_ms,
+            " ms",
+            measured.round_trip_ms,
+            "an empty request",
+        ),
         changed("  unchanged, last byte", measured.unchanged_ms),
         changed("  withdrawal, until it shows", measured.withdrawal_ms),
         changed("  false positive, until it shows", measured.false_positive_ms),
-        beside("  more memory, at the peak", measured.more_mib as f64, " MiB", measured.text_mib, "the list as text"),
+        comparison_row(
+            "  more memory, at the peak",
+            measured.more_mib as f64,
+            " MiB",
+            measured.text_mib,
+            "the list as text",
+        ),
     ]
 }
 
-fn large(measured: &LargeEventBenchResults) -> Row {
+fn large_event_row(measured: &LargeEventBenchResults) -> Row {
     let what = format!("one event of {} attributes", measured.attributes);
-    beside(&what, measured.published_ms, " ms", measured.json_ms, "JSON parse and write")
+    comparison_row(&what, measured.published_ms, " ms", measured.json_ms, "JSON parse and write")
 }
 
-fn latency(measured: &Latency) -> [Row; 3] {
-    let row = |what, ms| beside(what, ms, " ms", measured.sign_p50_ms, "signing on the token");
+fn latency_rows(measured: &Latency) -> [Row; 3] {
+    let row = |what, ms| comparison_row(what, ms, " ms", measured.sign_p50_ms, "signing on the token");
     [
         row("urgent: stored elsewhere, p50", measured.stored_p50_ms),
         row("urgent: stored elsewhere, p99", measured.stored_p99_ms),
@@ -360,15 +414,15 @@ fn latency(measured: &Latency) -> [Row; 3] {
     ]
 }
 
-fn national(measured: &MispBenchResults) -> Vec<Row> {
-    let attributes = |what: &str, rate| beside(what, rate, "/s", measured.json_per_s, "JSON parse and write");
+fn misp_rows(measured: &MispBenchResults) -> Vec<Row> {
+    let attributes = |what: &str, rate| comparison_row(what, rate, "/s", measured.json_per_s, "JSON parse and write");
     let added = measured.added_per_s.iter().map(|(way, rate)| {
         attributes(&format!("MISP: attributes added, {} x {}", way.at_a_time, way.attributes), *rate)
     });
-    let per_mib = |what, ms| beside(what, ms, " ms/MiB", measured.json_ms_per_mib, "JSON parse and write");
+    let per_mib = |what, ms| comparison_row(what, ms, " ms/MiB", measured.json_ms_per_mib, "JSON parse and write");
     let others = [
         attributes("MISP: attributes searched", measured.searched_per_s),
-        alone(&format!("MISP: pull {} events", measured.pulled), measured.pull_s, " s", ""),
+        plain_row(&format!("MISP: pull {} events", measured.pulled), measured.pull_s, " s", ""),
         per_mib("MISP: first large event", measured.large_ms_per_mib),
         per_mib("MISP: slowest invalid document", measured.refused_ms_per_mib),
     ];

@@ -59,18 +59,18 @@ pub(super) fn measure(
     (publisher, recipient): (usize, usize),
     count: usize,
 ) -> Result<DeliveryBenchResults> {
-    let messages: Vec<String> = (0..count).map(|n| events::event(n, KILOBYTE_ATTRIBUTES, None)).collect();
+    let messages: Vec<String> = (0..count).map(|n| events::build_event(n, KILOBYTE_ATTRIBUTES, None)).collect();
     let mosquitto_per_s = mosquitto::measure(directory, &messages)?;
 
     let pair = [publisher, recipient];
-    let (disk_before, envelopes_before) = sizes(network, pair)?;
-    let counters_before = counters(network, pair)?;
+    let (disk_before, envelopes_before) = measure_disk_usage(network, pair)?;
+    let counters_before = read_counters(network, pair)?;
     let cpu_before = cpu_seconds(network, pair)?;
 
     let began = Instant::now();
     runtime.block_on(events::publish(network.hub(publisher).site, 0..count, |n| messages[n].clone()))?;
-    for n in network.running().into_iter().filter(|n| *n != publisher) {
-        network.wait(n, "every event", DEADLINE, |hub| {
+    for n in network.running_hubs().into_iter().filter(|n| *n != publisher) {
+        network.wait_for(n, "every event", DEADLINE, |hub| {
             Ok((figures::objects_received(hub.site)? >= Some(count as u64)).then_some(()))
         })?;
     }
@@ -78,12 +78,12 @@ pub(super) fn measure(
 
     let per_event = |before: [f64; 2], after: [f64; 2]| [0, 1].map(|n| (after[n] - before[n]) / count as f64);
     let cpu_us = per_event(cpu_before, cpu_seconds(network, pair)?).map(|seconds| seconds * 1e6);
-    let counters_after = counters(network, pair)?;
+    let counters_after = read_counters(network, pair)?;
     let [rows_written, bytes_written, reads, parsed_bytes] =
         std::array::from_fn(|n| per_event(counters_before[n], counters_after[n]));
 
     // Last, because it restarts the hubs, which resets their counters.
-    let (disk, envelopes) = sizes(network, pair)?;
+    let (disk, envelopes) = measure_disk_usage(network, pair)?;
 
     Ok(DeliveryBenchResults {
         events: count,
@@ -97,7 +97,7 @@ pub(super) fn measure(
         bytes_written,
         reads,
         parsed_bytes,
-        allocations: pair.map(|n| Some(most_allocations(&network.hub(n).site.log())? as f64 / count as f64)),
+        allocations: pair.map(|n| Some(most_allocations(&network.hub(n).site.log_file())? as f64 / count as f64)),
     })
 }
 
@@ -108,10 +108,10 @@ fn most_allocations(log: &Path) -> Option<u64> {
     totals.filter_map(|columns| columns.split_whitespace().nth(5)?.parse().ok()).max()
 }
 
-fn counters(network: &Network<'_>, hubs: [usize; 2]) -> Result<[[f64; 2]; 4]> {
+fn read_counters(network: &Network<'_>, hubs: [usize; 2]) -> Result<[[f64; 2]; 4]> {
     let mut values = [[0.0; 2]; 4];
     for (name, value) in COUNTERS.into_iter().zip(&mut values) {
-        let of = |n| figures::metric(network.hub(n).site, name);
+        let of = |n| figures::read_metric(network.hub(n).site, name);
         *value = [of(hubs[0])?, of(hubs[1])?];
     }
     Ok(values)
@@ -124,16 +124,16 @@ fn cpu_seconds(network: &Network<'_>, hubs: [usize; 2]) -> Result<[f64; 2]> {
 
 /// Sizes of data directories, and of the envelopes in them, after a restart, which moves the write-ahead log into tables. That log
 /// has a fixed maximum, so it is no part of the cost of an event.
-fn sizes(network: &mut Network<'_>, hubs: [usize; 2]) -> Result<([f64; 2], [f64; 2])> {
+fn measure_disk_usage(network: &mut Network<'_>, hubs: [usize; 2]) -> Result<([f64; 2], [f64; 2])> {
     let mut sizes = [0.0; 2];
     let mut envelopes = [0.0; 2];
     for (side, n) in hubs.into_iter().enumerate() {
         network.stop(n)?;
         network.restart(n)?;
         let site = network.hub(n).site;
-        envelopes[side] = eventually("the metrics", DEADLINE, || figures::metric(site, ENVELOPE_BYTES).map(Some))?;
+        envelopes[side] = eventually("the metrics", DEADLINE, || figures::read_metric(site, ENVELOPE_BYTES).map(Some))?;
         network.stop(n)?;
-        sizes[side] = disk::size(&site.data())? as f64;
+        sizes[side] = disk::size(&site.data_directory())? as f64;
         network.restart(n)?;
     }
     network.wait_until_connected()?;

@@ -40,13 +40,13 @@ pub(super) async fn measure(network: &Network<'_>, count: usize) -> Result<Withd
 
         let began = Instant::now();
         owner.post::<Value>("/v1/publish?lane=urgent", serde_json::to_vec(&event)?).await?;
-        try_join_all(others.iter_mut().map(|hub| until_served(hub, &target, true))).await?;
+        try_join_all(others.iter_mut().map(|hub| wait_for_served_state(hub, &target, true))).await?;
         stored.push(began.elapsed());
 
         let withdrawal = json!({ "object": uuid, "class": "personal-data", "reason": "a benchmark" });
         let began = Instant::now();
         owner.post::<Value>("/v1/withdraw", serde_json::to_vec(&withdrawal)?).await?;
-        try_join_all(others.iter_mut().map(|hub| until_served(hub, &target, false))).await?;
+        try_join_all(others.iter_mut().map(|hub| wait_for_served_state(hub, &target, false))).await?;
         hidden.push(began.elapsed());
     }
 
@@ -59,7 +59,7 @@ pub(super) async fn measure(network: &Network<'_>, count: usize) -> Result<Withd
     })
 }
 
-pub(super) async fn until_served(hub: &mut ControlConnection, target: &str, expected: bool) -> Result<()> {
+pub(super) async fn wait_for_served_state(hub: &mut ControlConnection, target: &str, expected: bool) -> Result<()> {
     let began = Instant::now();
     loop {
         let is_served = match hub.get::<Value>(target).await {

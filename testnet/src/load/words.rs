@@ -27,16 +27,16 @@ pub(super) async fn measure(site: &HubSite, count: usize) -> Result<WordIndexBen
         let has_words = matches!(turn % 4, 0 | 3);
         let first = turn * each;
         let began = Instant::now();
-        events::publish(site, first..first + each, |n| event(n, has_words)).await?;
+        events::publish(site, first..first + each, |n| build_event(n, has_words)).await?;
         times[usize::from(has_words)] += began.elapsed();
     }
     let [without_words_per_s, with_words_per_s] = times.map(|time| (each * TURNS) as f64 / time.as_secs_f64());
     Ok(WordIndexBenchResults { with_words_per_s, without_words_per_s })
 }
 
-fn event(number: usize, has_words: bool) -> String {
+fn build_event(number: usize, has_words: bool) -> String {
     let written = |text: &str| if has_words { text.to_owned() } else { "-".repeat(text.len()) };
     let title = written(&events::title(number));
     let comment = written("landing page");
-    events::described(number, KILOBYTE_ATTRIBUTES, &title, &comment, &[])
+    events::build_event_with_texts(number, KILOBYTE_ATTRIBUTES, &title, &comment, &[])
 }

@@ -30,17 +30,17 @@ struct NewAccountOutput {
 }
 
 impl Client {
-    pub(crate) fn of(hub: &Hub<'_>) -> Result<Self> {
-        Self::with(hub, "misp.example", "--kind organisation --publishes")
+    pub(crate) fn create_default_account(hub: &Hub<'_>) -> Result<Self> {
+        Self::create_account(hub, "misp.example", "--kind organisation --publishes")
     }
 
     /// Adds an account with these options of `cresset account add`.
-    pub(crate) fn with(hub: &Hub<'_>, name: &str, options: &str) -> Result<Self> {
-        Self::of_organisation(hub, "CERT Example", name, options)
+    pub(crate) fn create_account(hub: &Hub<'_>, name: &str, options: &str) -> Result<Self> {
+        Self::create_account_in(hub, "CERT Example", name, options)
     }
 
-    /// Like [`Self::with`], for an account of this organisation.
-    pub(crate) fn of_organisation(hub: &Hub<'_>, organisation: &str, name: &str, options: &str) -> Result<Self> {
+    /// Like [`Self::create_account`], for an account of this organisation.
+    pub(crate) fn create_account_in(hub: &Hub<'_>, organisation: &str, name: &str, options: &str) -> Result<Self> {
         let mut arguments = vec!["--json", "account", "add", name, "--organisation", organisation];
         arguments.extend(options.split_whitespace());
         let added: NewAccountOutput = serde_json::from_slice(&hub.run(&arguments, &[0])?.stdout)?;
@@ -54,7 +54,7 @@ impl Client {
     }
 
     /// The same account on new connections.
-    pub(crate) fn reconnected(&self) -> Result<Self> {
+    pub(crate) fn reconnect(&self) -> Result<Self> {
         let http = Http::builder().use_preconfigured_tls(self.tls.clone()).no_proxy().build()?;
         Ok(Self { http, ..self.with_key(self.key.clone()) })
     }
@@ -70,11 +70,11 @@ impl Client {
     }
 
     pub(crate) async fn get(&self, target: &str) -> Result<Vec<u8>> {
-        granted(target, self.request(Method::GET, target)).await
+        send_expecting_success(target, self.request(Method::GET, target)).await
     }
 
     pub(crate) async fn post(&self, target: &str, body: String) -> Result<Vec<u8>> {
-        granted(target, self.request(Method::POST, target).body(body)).await
+        send_expecting_success(target, self.request(Method::POST, target).body(body)).await
     }
 
     pub(crate) async fn push(&self, event: String) -> Result<Vec<u8>> {
@@ -96,7 +96,7 @@ impl Client {
     }
 }
 
-async fn granted(target: &str, request: RequestBuilder) -> Result<Vec<u8>> {
+async fn send_expecting_success(target: &str, request: RequestBuilder) -> Result<Vec<u8>> {
     let answer = request.send().await?;
     let status = answer.status();
     let body = answer.bytes().await?;

@@ -49,19 +49,23 @@ impl MockMispServers {
     /// Lets every server synchronise both ways with the next one, and the last with the first.
     pub(crate) fn link_in_a_ring(&self) -> Result<()> {
         for (from, to) in self.all.iter().zip(self.all.iter().cycle().skip(1)) {
-            self.runtime.spawn(neighbour::keep_up(from.clone(), neighbour::MispSyncPeer::new(to)?));
+            self.runtime.spawn(neighbour::run_sync_loop(from.clone(), neighbour::MispSyncPeer::new(to)?));
         }
         Ok(())
     }
 
     /// Lets a server push its events to a hub, once.
     pub(crate) fn push(&self, from: &MockMispServer, to: &client::Client) -> Result<()> {
-        self.runtime.block_on(neighbour::push(from, &neighbour::MispSyncPeer::hub(to)))
+        self.runtime.block_on(neighbour::push(from, &neighbour::MispSyncPeer::from_hub_client(to)))
     }
 
     /// Lets a server pull from a hub, once.
     pub(crate) fn pull(&self, into: &MockMispServer, from: &client::Client) -> Result<()> {
-        self.runtime.block_on(neighbour::pull(into, &neighbour::MispSyncPeer::hub(from), &mut String::new()))
+        self.runtime.block_on(neighbour::pull(
+            into,
+            &neighbour::MispSyncPeer::from_hub_client(from),
+            &mut String::new(),
+        ))
     }
 }
 
@@ -90,7 +94,7 @@ impl MockMispServer {
             key_file,
             certificate: cert.der().clone(),
             keys: [HUB, NEIGHBOUR].map(|caller| (key_of(caller), caller)).into(),
-            shelf: Mutex::new(MockMispStore::new(name)),
+            store: Mutex::new(MockMispStore::new(name)),
             calls: Mutex::default(),
         });
 
@@ -103,36 +107,36 @@ impl MockMispServer {
     }
 
     /// Puts this server into a hub's configuration as `national`, to be called `every` so often.
-    pub(crate) fn connect(&self, site: &HubSite, every: &str) -> Result<()> {
+    pub(crate) fn add_to_hub_config(&self, site: &HubSite, every: &str) -> Result<()> {
         let text = format!(
             "\n[[misp]]\nname = \"national\"\nurl = \"{}\"\nkey_file = {:?}\nca = {:?}\nnetworks = [\"127.0.0.0/8\"]\nevery = \"{every}\"\n",
             self.url, self.key_file, self.certificate_file
         );
-        let mut file = std::fs::File::options().append(true).open(site.config())?;
+        let mut file = std::fs::File::options().append(true).open(site.config_file())?;
         file.write_all(text.as_bytes()).context("cannot write the hub's configuration")
     }
 
     /// An analyst saves and publishes an event.
     pub(crate) fn publish(&self, event: Value) -> Result<()> {
-        self.shelf().save_own(event).context("invalid event")
+        self.lock_store().save_own(event).context("invalid event")
     }
 
     /// A sensor of the organisation sees an attribute of an event.
-    pub(crate) fn see(&self, event: &str, sighting: Value) -> Result<()> {
-        ensure!(self.shelf().see_own(event, sighting), "no sighting was added to {event}");
+    pub(crate) fn add_sighting(&self, event: &str, sighting: Value) -> Result<()> {
+        ensure!(self.lock_store().add_own_sighting(event, sighting), "no sighting was added to {event}");
         Ok(())
     }
 
     pub(crate) fn sightings(&self, event: &str) -> Vec<Value> {
-        self.shelf().sightings(event).cloned().collect()
+        self.lock_store().sightings(event).cloned().collect()
     }
 
     pub(crate) fn event(&self, uuid: &str) -> Option<Value> {
-        self.shelf().get(uuid).cloned()
+        self.lock_store().get(uuid).cloned()
     }
 
     pub(crate) fn len(&self) -> usize {
-        self.shelf().events().count()
+        self.lock_store().events().count()
     }
 
     /// How often somebody called, by caller and call.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use cresset_test_support::misp::{self, saved};
+use cresset_test_support::misp::{self, saved_at};
 use reqwest::{Client, Method, Response, StatusCode};
 use rustls::crypto::aws_lc_rs::default_provider;
 use rustls::{ClientConfig, RootCertStore};
@@ -36,7 +36,7 @@ impl MispSyncPeer {
         Ok(Self { url: to.url.clone(), key: key.context("no key for neighbours")?, http, is_hub: false })
     }
 
-    pub(super) fn hub(client: &HubClient) -> Self {
+    pub(super) fn from_hub_client(client: &HubClient) -> Self {
         Self { url: client.url.clone(), key: client.key.clone(), http: client.http.clone(), is_hub: true }
     }
 
@@ -50,7 +50,7 @@ impl MispSyncPeer {
 }
 
 /// Synchronises until the runtime ends.
-pub(super) async fn keep_up(own: Arc<MockMispServer>, remote: MispSyncPeer) {
+pub(super) async fn run_sync_loop(own: Arc<MockMispServer>, remote: MispSyncPeer) {
     let mut rounds = tokio::time::interval(ROUND);
     let mut etag = String::new();
     loop {
@@ -72,7 +72,7 @@ pub(super) async fn pull(own: &MockMispServer, remote: &MispSyncPeer, etag: &mut
     let new_etag = answer.headers().get("ETag").and_then(|etag| etag.to_str().ok()).unwrap_or_default().to_owned();
     for line in answer.json::<Vec<Value>>().await? {
         let uuid = line["uuid"].as_str().unwrap_or_default();
-        if own.shelf().wants(uuid, saved(&line)) {
+        if own.lock_store().accepts_version(uuid, saved_at(&line)) {
             pull_event(own, remote, uuid).await?;
         }
         if line["sighting_timestamp"] != "0" && own.event(uuid).is_some() {
@@ -89,10 +89,10 @@ async fn pull_event(own: &MockMispServer, remote: &MispSyncPeer, uuid: &str) -> 
     let mut document: Value = remote.call(Method::GET, &path, "", None).await?.error_for_status()?.json().await?;
 
     let event = document["Event"].take();
-    let visible = if remote.is_hub { Some(event) } else { for_other_organisations(event) };
-    if let Some(event) = visible.and_then(misp::pulled) {
+    let visible = if remote.is_hub { Some(event) } else { remove_private_elements(event) };
+    if let Some(event) = visible.and_then(misp::prepare_pulled_event) {
         // MISP logs the reason, and goes on.
-        let _ = own.shelf().save_foreign(event);
+        let _ = own.lock_store().save_foreign(event);
     }
     Ok(())
 }
@@ -104,21 +104,21 @@ async fn pull_sightings(own: &MockMispServer, remote: &MispSyncPeer, uuid: &str)
 
     if let Some(lines) = document["response"].as_array_mut() {
         for line in lines {
-            own.shelf().see(uuid, line["Sighting"].take());
+            own.lock_store().add_sighting(uuid, line["Sighting"].take());
         }
     }
     Ok(())
 }
 
 pub(super) async fn push(own: &MockMispServer, remote: &MispSyncPeer) -> Result<()> {
-    let events: Vec<Value> = own.shelf().events().cloned().filter_map(misp::pushed).collect();
+    let events: Vec<Value> = own.lock_store().events().cloned().filter_map(misp::prepare_event_for_push).collect();
     let offer = |event: &Value| json!({ "Event": { "uuid": event["uuid"], "timestamp": event["timestamp"] } });
     let offers = json!(events.iter().map(offer).collect::<Vec<_>>());
     let wanted = remote.call(Method::POST, "events/filterEventIdsForPush", "", Some(offers)).await?;
     let wanted: Vec<Value> = wanted.json().await?;
 
     for mut event in events.into_iter().filter(|event| wanted.contains(&event["uuid"])) {
-        if event.get("EventReport").is_some() && !takes_reports(remote).await? {
+        if event.get("EventReport").is_some() && !supports_reports(remote).await? {
             event["EventReport"] = json!([]);
         }
         let uuid = event["uuid"].as_str().unwrap_or_default().to_owned();
@@ -130,13 +130,13 @@ pub(super) async fn push(own: &MockMispServer, remote: &MispSyncPeer) -> Result<
     Ok(())
 }
 
-async fn takes_reports(remote: &MispSyncPeer) -> Result<bool> {
+async fn supports_reports(remote: &MispSyncPeer) -> Result<bool> {
     let answer = remote.call(Method::GET, "eventReports/add", "", None).await?;
     Ok(answer.status().is_success() && answer.json::<Value>().await?["description"].is_string())
 }
 
 /// Removes elements restricted to the server's own organisation.
-fn for_other_organisations(mut element: Value) -> Option<Value> {
+fn remove_private_elements(mut element: Value) -> Option<Value> {
     for members in element.as_object_mut()?.values_mut().filter_map(Value::as_array_mut) {
         *members = std::mem::take(members).into_iter().filter_map(for_other_organisations).collect();
     }

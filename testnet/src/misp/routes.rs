@@ -10,7 +10,7 @@ use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Json, Router};
-use cresset_test_support::misp::saved;
+use cresset_test_support::misp::saved_at;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
@@ -20,36 +20,44 @@ use crate::fixture::uuid_of;
 /// The routes of MISP that a hub or a neighbouring server calls, all behind the check of the API key.
 pub(super) fn routes(misp: Arc<MockMispServer>) -> Router {
     Router::new()
-        .route("/servers/getVersion", get(version))
-        .route("/users/view/me", get(user))
+        .route("/servers/getVersion", get(handle_version))
+        .route("/users/view/me", get(handle_current_user))
         .route("/eventReports/add", get(async || Json(json!({ "description": "POST a report" }))))
-        .route("/servers/index", get(links))
-        .route("/organisations/index/{*named}", get(organisations))
-        .route("/events/index", post(index))
-        .route("/events/view/{event}", get(view))
-        .route("/events/view/{event}/{*named}", get(view))
-        .route("/events/filterEventIdsForPush", post(wanted))
-        .route("/events/add/{*named}", post(add))
-        .route("/events/edit/{event}/{*named}", post(edit))
-        .route("/events/delete/{event}", post(delete))
+        .route("/servers/index", get(handle_server_index))
+        .route("/organisations/index/{*named}", get(handle_organisation_index))
+        .route("/events/index", post(handle_event_index))
+        .route("/events/view/{event}", get(handle_view_event))
+        .route("/events/view/{event}/{*named}", get(handle_view_event))
+        .route("/events/filterEventIdsForPush", post(handle_filter_events))
+        .route("/events/add/{*named}", post(handle_add_event))
+        .route("/events/edit/{event}/{*named}", post(handle_edit_event))
+        .route("/events/delete/{event}", post(handle_delete_event))
         // It has no proposals or custom clusters, and analyst data only inside events.
         .route("/shadow_attributes/index/{*filter}", get(async || Json(json!([]))))
         .route("/events/pushProposals/{event}", post(async || Json(json!({ "success": true }))))
-        .route("/galaxy_clusters/view/{cluster}", get(async || refuse(StatusCode::NOT_FOUND, "Invalid galaxy cluster")))
+        .route(
+            "/galaxy_clusters/view/{cluster}",
+            get(async || error_response(StatusCode::NOT_FOUND, "Invalid galaxy cluster")),
+        )
         .route("/galaxies/pushCluster", post(async || Json(json!({ "success": true }))))
         .route("/analyst_data/filterAnalystDataForPush", post(async || Json(json!([]))))
-        .route("/sightings/restSearch/event", post(sightings))
-        .route("/sightings/filterSightingUuidsForPush/{event}", post(known_sightings))
-        .route("/sightings/bulkSaveSightings/{event}", post(add_sightings))
-        .layer(from_fn_with_state(misp.clone(), count))
+        .route("/sightings/restSearch/event", post(handle_search_sightings))
+        .route("/sightings/filterSightingUuidsForPush/{event}", post(handle_filter_sightings))
+        .route("/sightings/bulkSaveSightings/{event}", post(handle_add_sightings))
+        .layer(from_fn_with_state(misp.clone(), authenticate_and_count))
         .with_state(misp)
 }
 
 /// Refuses unknown keys, and counts the calls of known ones.
-async fn count(State(misp): State<Arc<MockMispServer>>, path: MatchedPath, request: Request, next: Next) -> Response {
+async fn authenticate_and_count(
+    State(misp): State<Arc<MockMispServer>>,
+    path: MatchedPath,
+    request: Request,
+    next: Next,
+) -> Response {
     let key = request.headers().get(AUTHORIZATION).and_then(|key| key.to_str().ok()).unwrap_or_default();
     let Some(caller) = misp.keys.get(key).copied() else {
-        return refuse(StatusCode::FORBIDDEN, "Authentication failed");
+        return error_response(StatusCode::FORBIDDEN, "Authentication failed");
     };
     let call = path.as_str().split("/{").next().unwrap_or_default();
     let response = next.run(request).await;
@@ -58,40 +66,40 @@ async fn count(State(misp): State<Arc<MockMispServer>>, path: MatchedPath, reque
     response
 }
 
-fn refuse(status: StatusCode, message: &str) -> Response {
+fn error_response(status: StatusCode, message: &str) -> Response {
     (status, Json(json!({ "name": message, "message": message, "url": "" }))).into_response()
 }
 
-async fn version() -> Json<Value> {
+async fn handle_version() -> Json<Value> {
     Json(json!({
         "version": "2.5.1", "pymisp_recommended_version": "2.5.1", "perm_sync": true, "perm_sighting": true, "perm_galaxy_editor": true,
         "perm_analyst_data": true, "request_encoding": [], "filter_sightings": true,
     }))
 }
 
-async fn user() -> Json<Value> {
+async fn handle_current_user() -> Json<Value> {
     Json(json!({ "Organisation": { "id": "2", "uuid": uuid_of("the hub's organisation") }, "Role": {
         "name": "Sync user", "perm_add": true, "perm_modify": true, "perm_publish": true, "perm_tagger": true, "perm_tag_editor": true,
     }}))
 }
 
-async fn links() -> Json<Value> {
+async fn handle_server_index() -> Json<Value> {
     Json(
         json!([{ "Server": { "id": "1", "name": "neighbour", "url": "https://misp.example", "push": true, "pull": true, "internal": false } }]),
     )
 }
 
-async fn organisations(State(misp): State<Arc<MockMispServer>>) -> Json<Value> {
-    Json(json!([{ "Organisation": misp.shelf().organisation() }]))
+async fn handle_organisation_index(State(misp): State<Arc<MockMispServer>>) -> Json<Value> {
+    Json(json!([{ "Organisation": misp.lock_store().organisation() }]))
 }
 
-async fn index(State(misp): State<Arc<MockMispServer>>, headers: HeaderMap) -> Response {
-    let shelf = misp.shelf();
+async fn handle_event_index(State(misp): State<Arc<MockMispServer>>, headers: HeaderMap) -> Response {
+    let shelf = misp.lock_store();
     let line = |event: &Value| {
         // Real servers send a timestamp. A count works too, since it only has to change with each sighting.
         let sighted = shelf.sightings(event["uuid"].as_str().unwrap_or_default()).count();
         json!({
-            "id": "1", "timestamp": saved(event).to_string(), "sighting_timestamp": sighted.to_string(), "published": true,
+            "id": "1", "timestamp": saved_at(event).to_string(), "sighting_timestamp": sighted.to_string(), "published": true,
             "uuid": event["uuid"], "orgc_uuid": event["Orgc"]["uuid"],
         })
     };
@@ -105,16 +113,22 @@ async fn index(State(misp): State<Arc<MockMispServer>>, headers: HeaderMap) -> R
         .into_response()
 }
 
-async fn view(State(misp): State<Arc<MockMispServer>>, Path(path): Path<Vec<(String, String)>>) -> Response {
-    match misp.shelf().get(subject(&path)) {
+async fn handle_view_event(
+    State(misp): State<Arc<MockMispServer>>,
+    Path(path): Path<Vec<(String, String)>>,
+) -> Response {
+    match misp.lock_store().get(event_parameter(&path)) {
         Some(event) => Json(json!({ "Event": event })).into_response(),
-        None => refuse(StatusCode::NOT_FOUND, "Invalid event"),
+        None => error_response(StatusCode::NOT_FOUND, "Invalid event"),
     }
 }
 
-async fn wanted(State(misp): State<Arc<MockMispServer>>, Json(offers): Json<Vec<Value>>) -> Json<Vec<Value>> {
-    let shelf = misp.shelf();
-    let is_wanted = |event: &Value| shelf.wants(event["uuid"].as_str().unwrap_or_default(), saved(event));
+async fn handle_filter_events(
+    State(misp): State<Arc<MockMispServer>>,
+    Json(offers): Json<Vec<Value>>,
+) -> Json<Vec<Value>> {
+    let shelf = misp.lock_store();
+    let is_wanted = |event: &Value| shelf.accepts_version(event["uuid"].as_str().unwrap_or_default(), saved_at(event));
     Json(
         offers
             .into_iter()
@@ -125,82 +139,84 @@ async fn wanted(State(misp): State<Arc<MockMispServer>>, Json(offers): Json<Vec<
     )
 }
 
-async fn add(State(misp): State<Arc<MockMispServer>>, body: Bytes) -> Response {
-    let Some(event) = read(&body) else { return refuse(StatusCode::BAD_REQUEST, "Event could not be saved.") };
-    if misp.shelf().get(event["uuid"].as_str().unwrap_or_default()).is_some() {
-        return refuse(StatusCode::NOT_FOUND, "Event already exists.");
+async fn handle_add_event(State(misp): State<Arc<MockMispServer>>, body: Bytes) -> Response {
+    let Some(event) = parse_event(&body) else {
+        return error_response(StatusCode::BAD_REQUEST, "Event could not be saved.");
+    };
+    if misp.lock_store().get(event["uuid"].as_str().unwrap_or_default()).is_some() {
+        return error_response(StatusCode::NOT_FOUND, "Event already exists.");
     }
-    save(&misp, event)
+    save_event(&misp, event)
 }
 
-async fn edit(
+async fn handle_edit_event(
     State(misp): State<Arc<MockMispServer>>,
     Path(path): Path<Vec<(String, String)>>,
     body: Bytes,
 ) -> Response {
-    match read(&body).filter(|event| event["uuid"] == subject(&path)) {
-        Some(event) => save(&misp, event),
-        None => refuse(StatusCode::BAD_REQUEST, "Event could not be saved."),
+    match parse_event(&body).filter(|event| event["uuid"] == event_parameter(&path)) {
+        Some(event) => save_event(&misp, event),
+        None => error_response(StatusCode::BAD_REQUEST, "Event could not be saved."),
     }
 }
 
-async fn delete(State(misp): State<Arc<MockMispServer>>, Path(event): Path<String>) -> Response {
-    match misp.shelf().delete_foreign(&event) {
+async fn handle_delete_event(State(misp): State<Arc<MockMispServer>>, Path(event): Path<String>) -> Response {
+    match misp.lock_store().delete_foreign(&event) {
         true => Json(json!({ "saved": true, "success": true, "message": "Event deleted." })).into_response(),
-        false => refuse(StatusCode::FORBIDDEN, "You do not have permission to do that."),
+        false => error_response(StatusCode::FORBIDDEN, "You do not have permission to do that."),
     }
 }
 
-async fn sightings(State(misp): State<Arc<MockMispServer>>, Json(query): Json<Value>) -> Json<Value> {
-    let shelf = misp.shelf();
+async fn handle_search_sightings(State(misp): State<Arc<MockMispServer>>, Json(query): Json<Value>) -> Json<Value> {
+    let shelf = misp.lock_store();
     let events = query["uuid"].as_array().into_iter().flatten().filter_map(Value::as_str);
     let found = events.flat_map(|event| shelf.sightings(event)).map(|sighting| json!({ "Sighting": sighting }));
     Json(json!({ "response": found.collect::<Vec<_>>() }))
 }
 
 /// Returns the offered sightings that this server already has.
-async fn known_sightings(
+async fn handle_filter_sightings(
     State(misp): State<Arc<MockMispServer>>,
     Path(event): Path<String>,
     Json(offered): Json<Vec<Value>>,
 ) -> Json<Vec<Value>> {
-    let shelf = misp.shelf();
+    let shelf = misp.lock_store();
     let is_here = |uuid: &Value| shelf.sightings(&event).any(|known| known["uuid"] == *uuid);
     Json(offered.into_iter().filter(is_here).collect())
 }
 
-async fn add_sightings(
+async fn handle_add_sightings(
     State(misp): State<Arc<MockMispServer>>,
     Path(event): Path<String>,
     Json(sightings): Json<Vec<Value>>,
 ) -> Json<Value> {
-    let mut shelf = misp.shelf();
-    let added = sightings.into_iter().filter(|sighting| shelf.see(&event, sighting.clone())).count();
+    let mut shelf = misp.lock_store();
+    let added = sightings.into_iter().filter(|sighting| shelf.add_sighting(&event, sighting.clone())).count();
     Json(match added {
         0 => json!({ "saved": false, "success": "No sightings added." }),
         added => json!({ "saved": true, "success": format!("{added} sightings added.") }),
     })
 }
 
-fn save(misp: &MockMispServer, event: Value) -> Response {
+fn save_event(misp: &MockMispServer, event: Value) -> Response {
     if ![json!(true), json!(1), json!("1")].contains(&event["locked"]) {
         // A real server would accept an unlocked event, but then reject every update to it.
-        return refuse(StatusCode::BAD_REQUEST, "Event is not locked.");
+        return error_response(StatusCode::BAD_REQUEST, "Event is not locked.");
     }
     let metadata =
         json!({ "Event": { "uuid": event["uuid"], "info": event["info"], "timestamp": event["timestamp"] } });
-    match misp.shelf().save_foreign(event) {
+    match misp.lock_store().save_foreign(event) {
         Ok(()) => Json(metadata).into_response(),
         Err(errors) => (StatusCode::FORBIDDEN, Json(json!({ "message": "Could not save Event", "errors": errors })))
             .into_response(),
     }
 }
 
-fn read(body: &[u8]) -> Option<Value> {
+fn parse_event(body: &[u8]) -> Option<Value> {
     let mut document: Value = serde_json::from_slice(body).ok()?;
     document.get_mut("Event").map(Value::take)
 }
 
-fn subject(path: &[(String, String)]) -> &str {
+fn event_parameter(path: &[(String, String)]) -> &str {
     path.iter().find(|(name, _)| name == "event").map(|(_, value)| value.as_str()).unwrap_or_default()
 }

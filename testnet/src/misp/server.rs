@@ -20,13 +20,13 @@ pub(crate) struct MockMispServer {
     pub(crate) key_file: PathBuf,
     pub(super) certificate: CertificateDer<'static>,
     pub(super) keys: BTreeMap<String, &'static str>,
-    pub(super) shelf: Mutex<MockMispStore>,
+    pub(super) store: Mutex<MockMispStore>,
     /// How often it was called, by caller and call.
     pub(super) calls: Mutex<BTreeMap<(&'static str, String), usize>>,
 }
 
 impl MockMispServer {
-    pub(super) fn shelf(&self) -> MutexGuard<'_, MockMispStore> {
-        self.shelf.lock().unwrap_or_else(PoisonError::into_inner)
+    pub(super) fn lock_store(&self) -> MutexGuard<'_, MockMispStore> {
+        self.store.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

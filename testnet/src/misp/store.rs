@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use cresset_test_support::misp::{self, Role, saved};
+use cresset_test_support::misp::{self, Role, saved_at};
 use serde_json::{Value, json};
 
 use crate::fixture::uuid_of;
@@ -48,12 +48,14 @@ impl MockMispStore {
         event["locked"] = json!(true);
         event["Orgc"]["local"] = json!(event["Orgc"]["uuid"] == self.organisation["uuid"]);
         let event = match self.events.get(&uuid).cloned() {
-            Some(known) if !may_replace(&known, saved(&event)) => return Err("It is not newer, or was created here."),
+            Some(known) if !may_replace(&known, saved_at(&event)) => {
+                return Err("It is not newer, or was created here.");
+            }
             Some(mut known) => {
-                misp::edit(&mut known, &event, Role::Sync);
+                misp::apply_edit(&mut known, &event, Role::Sync);
                 known
             }
-            None => misp::add(event, Role::Sync)?,
+            None => misp::add_event(event, Role::Sync)?,
         };
         self.put(event).ok_or("It has no UUID.")
     }
@@ -69,7 +71,7 @@ impl MockMispStore {
     }
 
     /// Adds a sighting, unless it is known; sightings never change.
-    pub(super) fn see(&mut self, event: &str, mut sighting: Value) -> bool {
+    pub(super) fn add_sighting(&mut self, event: &str, mut sighting: Value) -> bool {
         let Some(uuid) = sighting["uuid"].as_str().map(str::to_owned) else { return false };
         let is_new = self.events.contains_key(event) && !self.sightings.contains_key(&uuid);
         if is_new {
@@ -84,13 +86,13 @@ impl MockMispStore {
     }
 
     /// Adds a sighting by the local organisation.
-    pub(super) fn see_own(&mut self, event: &str, mut sighting: Value) -> bool {
+    pub(super) fn add_own_sighting(&mut self, event: &str, mut sighting: Value) -> bool {
         sighting["Organisation"] = self.organisation.clone();
-        self.see(event, sighting)
+        self.add_sighting(event, sighting)
     }
 
     /// Whether another server's version is wanted.
-    pub(super) fn wants(&self, uuid: &str, version: u64) -> bool {
+    pub(super) fn accepts_version(&self, uuid: &str, version: u64) -> bool {
         self.events.get(uuid).is_none_or(|known| may_replace(known, version))
     }
 
@@ -104,7 +106,7 @@ impl MockMispStore {
 
 /// Synchronisation may replace only a locked (received) event, and only with a newer version.
 fn may_replace(known: &Value, version: u64) -> bool {
-    known["locked"] == json!(true) && saved(known) < version
+    known["locked"] == json!(true) && saved_at(known) < version
 }
 
 #[cfg(test)]
@@ -138,8 +140,10 @@ mod tests {
         let mut shelf = MockMispStore::new("AT");
         let uuid = uuid_of("u");
         assert_eq!(["5", "5", "6"].map(|time| shelf.save_foreign(event(time)).is_ok()), [true, false, true]);
-        assert!(shelf.wants(&uuid, 7) && !shelf.wants(&uuid, 6) && shelf.wants("other", 1));
+        assert!(
+            shelf.accepts_version(&uuid, 7) && !shelf.accepts_version(&uuid, 6) && shelf.accepts_version("other", 1)
+        );
         shelf.save_own(json!({ "Event": event("7") })).unwrap();
-        assert!(shelf.save_foreign(event("8")).is_err() && !shelf.wants(&uuid, 9));
+        assert!(shelf.save_foreign(event("8")).is_err() && !shelf.accepts_version(&uuid, 9));
     }
 }

@@ -29,7 +29,7 @@ pub(super) struct TestClock {
 
 impl TestClock {
     pub(super) fn start(directory: &Path) -> Result<Self> {
-        let shifted = ShiftedClock::skipping(directory)?;
+        let shifted = ShiftedClock::create_skippable(directory)?;
         shifted.set_ahead(START_DAY)?;
 
         let (listeners, new_listeners) = mpsc::channel();
@@ -47,7 +47,7 @@ impl TestClock {
     }
 
     /// Returns when the hubs have been idle for this long on their clock, with all timers fired and their work done.
-    pub(super) fn settle(&self, idle_time: Duration) -> Result<()> {
+    pub(super) fn wait_until_idle(&self, idle_time: Duration) -> Result<()> {
         let (listener, ticks) = mpsc::channel();
         self.listeners.send(listener).context("the test clock has stopped")?;
         for _ in 0..=idle_time.as_millis() / TICK.as_millis() {
@@ -57,7 +57,7 @@ impl TestClock {
     }
 
     /// Moves the wall clock alone.
-    pub(super) fn jump(&self, seconds: i64) -> Result<()> {
+    pub(super) fn advance_wall_clock(&self, seconds: i64) -> Result<()> {
         self.shifted.set_to(self.shifted.now()? + seconds)
     }
 }
@@ -79,7 +79,7 @@ fn tick_while_idle(
     let mut listeners = Vec::new();
     while !stop.load(Ordering::Relaxed) {
         std::thread::sleep(BUSY_PAUSE);
-        let Some(processes) = detector.idle_descendants() else { continue };
+        let Some(processes) = detector.list_descendants_if_idle() else { continue };
 
         // The signal interrupts each process's sleep, so that it sees the new time.
         clock.skip(TICK)?;

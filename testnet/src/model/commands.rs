@@ -55,7 +55,7 @@ fn commands_of_disturbance(disturbance: &Disturbance) -> &'static [&'static str]
 }
 
 /// The commands that are neither modelled nor exempt, or that are one of these but do not exist.
-fn unaccounted(tables: &[&str]) -> Vec<String> {
+fn find_unaccounted_commands(tables: &[&str]) -> Vec<String> {
     let modelled = Action::value_variants().iter().flat_map(commands_of_action);
     let modelled = modelled.chain(Disturbance::value_variants().iter().flat_map(commands_of_disturbance));
     let mut accounted = BTreeSet::from_iter(modelled.map(ToString::to_string));
@@ -72,12 +72,16 @@ fn unaccounted(tables: &[&str]) -> Vec<String> {
 
 #[test]
 fn every_command_that_changes_something_is_modelled_or_exempt() {
-    assert_eq!(unaccounted(TABLES), [""; 0], "add a step to the model, or a reason to [not_in_model] in commands.toml");
+    assert_eq!(
+        find_unaccounted_commands(TABLES),
+        [""; 0],
+        "add a step to the model, or a reason to [not_in_model] in commands.toml"
+    );
 }
 
 #[test]
 fn a_new_command_needs_a_reason() {
     let new =
         "canary.actions = ['hide', 'mute', 'ping']\nnot_in_model = { '' = ['mute'], 'Sends no content.' = ['ping'] }";
-    assert_eq!(unaccounted(&[TABLES, &[new]].concat()), ["hide", "mute"]);
+    assert_eq!(find_unaccounted_commands(&[TABLES, &[new]].concat()), ["hide", "mute"]);
 }

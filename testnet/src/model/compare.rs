@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use anyhow::{Result, ensure};
 use clap::ValueEnum;
 
-use super::hubs::{Hubs, Uuids, concurrently, items};
+use super::hubs::{Hubs, Uuids, array_items, map_concurrently};
 use super::outputs::{Output, View};
 use super::reference::{Model, Visibility};
-use super::step::{Member, word};
+use super::step::{Member, to_word};
 use crate::audit;
 
 const READERS: usize = 4;
@@ -35,7 +35,7 @@ pub(super) struct Fault {
 }
 
 /// Reads `outputs` as each account at the active hubs, and returns every difference from the model.
-pub(super) fn outputs(
+pub(super) fn check_outputs(
     hubs: &Hubs<'_>,
     model: &Model,
     uuids: &BTreeMap<u32, Uuids>,
@@ -54,18 +54,18 @@ pub(super) fn outputs(
         }
     }
 
-    let faults = concurrently(READERS, &views, |view| compare_view(hubs, model, uuids, *view));
+    let faults = map_concurrently(READERS, &views, |view| compare_view(hubs, model, uuids, *view));
     Ok(faults.into_iter().collect::<Result<Vec<_>>>()?.concat())
 }
 
 fn compare_view(hubs: &Hubs<'_>, model: &Model, uuids: &BTreeMap<u32, Uuids>, view: View) -> Result<Vec<Fault>> {
-    let shown = view.read(hubs, model, uuids)?;
-    let place = format!("{} for {} at {}", word(&view.output), word(&view.account), word(&view.member));
+    let shown = view.read_markers(hubs, model, uuids)?;
+    let place = format!("{} for {} at {}", to_word(&view.output), to_word(&view.account), to_word(&view.member));
 
     let mut faults = Vec::new();
     for state in model.objects.values() {
         for (marker, content) in state.markers() {
-            let expected = view.reader().map(|reader| state.visibility(marker, reader, &model.situation));
+            let expected = view.reader().map(|reader| state.expected_visibility(marker, reader, &model.situation));
             let (kind, verb) = match (expected, shown.contains(&marker)) {
                 (None | Some(Visibility::MustNot), true) => (FaultKind::Leak, "shows"),
                 (Some(Visibility::Must), false) if view.output.is_complete_for(content) => (FaultKind::Loss, "lacks"),
@@ -78,20 +78,20 @@ fn compare_view(hubs: &Hubs<'_>, model: &Model, uuids: &BTreeMap<u32, Uuids>, vi
 }
 
 /// Each holder of a withdrawn object must have confirmed that it does not serve it. The outputs show whether that is true.
-pub(super) fn receipts(hubs: &Hubs<'_>, model: &Model, uuids: &BTreeMap<u32, Uuids>) -> Result<Vec<Fault>> {
+pub(super) fn check_receipts(hubs: &Hubs<'_>, model: &Model, uuids: &BTreeMap<u32, Uuids>) -> Result<Vec<Fault>> {
     let register = hubs.control_get(Member::At, "/v1/withdrawals?limit=10000")?;
 
     let mut faults = Vec::new();
     for (&object, state) in model.objects.iter().filter(|(_, state)| state.is_withdrawn) {
         let uuid = uuids[&object].object.as_deref();
-        let withdrawal = items(&register["own"]).find(|withdrawal| withdrawal["object"].as_str() == uuid);
+        let withdrawal = array_items(&register["own"]).find(|withdrawal| withdrawal["object"].as_str() == uuid);
 
         for member in [Member::Lu, Member::Ee].iter().filter(|member| state.holders.contains(member)) {
-            let mut receipts = withdrawal.into_iter().flat_map(|withdrawal| items(&withdrawal["hubs"]));
-            let receipt = receipts.find(|receipt| receipt["country"] == word(member));
+            let mut receipts = withdrawal.into_iter().flat_map(|withdrawal| array_items(&withdrawal["hubs"]));
+            let receipt = receipts.find(|receipt| receipt["country"] == to_word(member));
             let receipt_state = receipt.and_then(|receipt| receipt["state"].as_str()).unwrap_or("missing");
             if !COMPLIANT.contains(&receipt_state) {
-                let detail = format!("the receipt of {} is {receipt_state}", word(member));
+                let detail = format!("the receipt of {} is {receipt_state}", to_word(member));
                 faults.push(Fault { object, kind: FaultKind::Receipt, detail });
             }
         }
@@ -100,15 +100,15 @@ pub(super) fn receipts(hubs: &Hubs<'_>, model: &Model, uuids: &BTreeMap<u32, Uui
 }
 
 /// Replays the bundles of all hubs. `worst` is the highest acceptable exit code of the auditor's program.
-pub(super) fn audit(hubs: &Hubs<'_>, worst: i32) -> Result<()> {
+pub(super) fn check_audit(hubs: &Hubs<'_>, worst: i32) -> Result<()> {
     let mut bundles = Vec::new();
-    for hub in hubs.network.running().into_iter().map(|n| hubs.network.hub(n)) {
+    for hub in hubs.network.running_hubs().into_iter().map(|n| hubs.network.hub(n)) {
         let bundle = hub.site.directory.join("bundle");
         hub.export(&bundle)?;
         bundles.push(bundle);
     }
 
     let replay = audit::replay(hubs.officers.programs, &bundles, hubs.officers.consortium, None)?;
-    ensure!(replay.code <= worst, "the audit is {}:{}", replay.verdict, replay.findings());
+    ensure!(replay.code <= worst, "the audit is {}:{}", replay.verdict, replay.format_findings());
     Ok(())
 }

@@ -7,7 +7,7 @@ use anyhow::Result;
 use cresset_protocol::sync::heartbeat::SLOT_S;
 use serde_json::json;
 
-use super::hubs::{Hubs, items};
+use super::hubs::{Hubs, array_items};
 use super::reference::DAYS_S;
 use super::step::{Disturbance, Member};
 use crate::founding::{self, TestPkiAdmin};
@@ -33,11 +33,11 @@ pub(super) fn begin(hubs: &mut Hubs<'_>, disturbance: Disturbance) -> Result<()>
             end_slot(hubs)?;
             hub.backup(&hub.site.directory.join("backup"))
         }
-        EmergencyStop => hubs.command(member, "release stop --reason exercise").map(drop),
+        EmergencyStop => hubs.run_command(member, "release stop --reason exercise").map(drop),
         Review | Rejection => adopt_policy(hubs, &format!("@review(\"true\") {ONLY_GREEN}")),
         Refusal => adopt_policy(hubs, ONLY_GREEN),
-        BlockOrigin => hubs.command(Member::Lu, "peer block AT --reason exercise").map(drop),
-        BlockRecipient => hubs.command(Member::At, "peer block LU --reason exercise").map(drop),
+        BlockOrigin => hubs.run_command(Member::Lu, "peer block AT --reason exercise").map(drop),
+        BlockRecipient => hubs.run_command(Member::At, "peer block LU --reason exercise").map(drop),
         SuspendOrigin | SuspendRecipient => {
             let suspension = hub.site.directory.join("suspension");
             hubs.officers.suspend(0, hub.site, &suspension)?;
@@ -45,7 +45,7 @@ pub(super) fn begin(hubs: &mut Hubs<'_>, disturbance: Disturbance) -> Result<()>
         }
         RotateOrigin | RotateRecipient => rotate_keys(hubs, member),
         LateMember => admit_with_history(hubs, member),
-        DaysPass => hubs.clock.jump(DAYS_S),
+        DaysPass => hubs.clock.advance_wall_clock(DAYS_S),
     }
 }
 
@@ -62,11 +62,11 @@ pub(super) fn end(hubs: &mut Hubs<'_>, disturbance: Disturbance) -> Result<()> {
             restore(hubs, member)?;
         }
         RestoreOriginEarly => restore(hubs, member)?,
-        EmergencyStop => drop(hubs.command(member, "release start --reason exercise")?),
+        EmergencyStop => drop(hubs.run_command(member, "release start --reason exercise")?),
         Review | Refusal => lift_policy(hubs, member, "release")?,
         Rejection => lift_policy(hubs, member, "drop")?,
-        BlockOrigin => drop(hubs.command(Member::Lu, "peer unblock AT --reason exercise")?),
-        BlockRecipient => drop(hubs.command(Member::At, "peer unblock LU --reason exercise")?),
+        BlockOrigin => drop(hubs.run_command(Member::Lu, "peer unblock AT --reason exercise")?),
+        BlockRecipient => drop(hubs.run_command(Member::At, "peer unblock LU --reason exercise")?),
         SuspendOrigin | SuspendRecipient => reinstate(hubs, member)?,
 
         // These were complete when they began.
@@ -78,8 +78,8 @@ pub(super) fn end(hubs: &mut Hubs<'_>, disturbance: Disturbance) -> Result<()> {
 
 fn end_slot(hubs: &Hubs<'_>) -> Result<()> {
     let slot = SLOT_S.cast_signed();
-    hubs.clock.jump(slot - hubs.clock.shifted.now()? % slot)?;
-    hubs.clock.settle(SLOT_END)
+    hubs.clock.advance_wall_clock(slot - hubs.clock.shifted.now()? % slot)?;
+    hubs.clock.wait_until_idle(SLOT_END)
 }
 
 fn adopt_policy(hubs: &Hubs<'_>, rules: &str) -> Result<()> {
@@ -89,8 +89,8 @@ fn adopt_policy(hubs: &Hubs<'_>, rules: &str) -> Result<()> {
 
 /// Rolls back the national policy, and applies `decision` to every case in the review queue.
 fn lift_policy(hubs: &Hubs<'_>, member: Member, decision: &str) -> Result<()> {
-    hubs.command(member, "policy rollback --reason exercise")?;
-    for case in items(&hubs.control_get(member, "/v1/review")?["cases"]) {
+    hubs.run_command(member, "policy rollback --reason exercise")?;
+    for case in array_items(&hubs.control_get(member, "/v1/review")?["cases"]) {
         let request = json!({ "order": decision, "id": case["id"], "reason": "exercise" });
         hubs.control_post(member, "/v1/review", request)?;
     }
@@ -110,7 +110,7 @@ fn reinstate(hubs: &Hubs<'_>, member: Member) -> Result<()> {
 }
 
 fn import_everywhere(hubs: &Hubs<'_>, file: &Path) -> Result<()> {
-    hubs.network.running().into_iter().try_for_each(|n| hubs.network.hub(n).import_roster(file))
+    hubs.network.running_hubs().into_iter().try_for_each(|n| hubs.network.hub(n).import_roster(file))
 }
 
 fn supplement_file(hubs: &Hubs<'_>, member: Member, roster_version: u64) -> PathBuf {
@@ -126,7 +126,7 @@ fn rotate_keys(hubs: &mut Hubs<'_>, member: Member) -> Result<()> {
     hub.renew("log,encryption", &request)?;
     std::fs::rename(hub.site.directory.join("recovery.supplement"), supplement_file(hubs, member, officers.version))?;
 
-    let roster = founding::list_renewal(
+    let roster = founding::add_renewed_keys(
         officers.programs,
         officers.topology,
         officers.consortium,
@@ -143,8 +143,7 @@ fn admit_with_history(hubs: &mut Hubs<'_>, member: Member) -> Result<()> {
     let office = TestPkiAdmin { programs: officers.programs, topology: officers.topology };
 
     let options = ["--history-from=2020-01-01"];
-    let roster =
-        founding::admit_later(&office, hubs.hub(member).site, officers.consortium, officers.version, &options)?;
+    let roster = founding::admit_hub(&office, hubs.hub(member).site, officers.consortium, officers.version, &options)?;
     import_everywhere(hubs, &roster)?;
     hubs.start(member)
 }
@@ -153,10 +152,10 @@ fn admit_with_history(hubs: &mut Hubs<'_>, member: Member) -> Result<()> {
 fn restore(hubs: &mut Hubs<'_>, member: Member) -> Result<()> {
     let hub = hubs.hub(member);
     hubs.network.kill(member as usize)?;
-    std::fs::remove_dir_all(hub.site.data())?;
+    std::fs::remove_dir_all(hub.site.data_directory())?;
     // On PostgreSQL, another schema is an empty database.
-    let config = std::fs::read_to_string(hub.site.config())?;
-    std::fs::write(hub.site.config(), config.replace("schema = \"", "schema = \"r"))?;
+    let config = std::fs::read_to_string(hub.site.config_file())?;
+    std::fs::write(hub.site.config_file(), config.replace("schema = \"", "schema = \"r"))?;
 
     let mut restore = hub.command(&["restore", "--consortium", hubs.officers.consortium]);
     run(restore.arg(hub.site.directory.join("backup")), &[0])?;

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::marker::Marker;
 use super::reference::{Indicator, Label, Version};
-use super::step::{Channel, Format, Object, Size, word};
+use super::step::{Channel, Format, Object, Size, to_word};
 use crate::fixture::uuid_of;
 
 /// Values with long comments, which are together above the 16 KiB from which views travel as patches.
@@ -18,16 +18,16 @@ const STIX_PAP_GREEN: &str = "marking-definition--c43594d1-4b11-4c59-93ab-1c9b14
 
 pub(super) fn render(object: Object, version: &Version) -> Result<String> {
     match object.format {
-        Format::Misp | Format::MispObjects => Ok(misp_event(object, version)?.to_string()),
-        Format::Stix => Ok(stix_bundle(object, version)?.to_string()),
-        Format::List => Ok(list(object, version)),
+        Format::Misp | Format::MispObjects => Ok(build_misp_event(object, version)?.to_string()),
+        Format::Stix => Ok(build_stix_bundle(object, version)?.to_string()),
+        Format::List => Ok(render_list(object, version)),
     }
 }
 
-fn list(object: Object, version: &Version) -> String {
+fn render_list(object: Object, version: &Version) -> String {
     let mut table = "domain,comment\n".to_owned();
-    table.extend(version.values.keys().map(|marker| format!("{},\n", marker.domain())));
-    table.extend(padding(object).map(|(domain, comment)| format!("{domain},{comment}\n")));
+    table.extend(version.values.keys().map(|marker| format!("{},\n", marker.to_domain())));
+    table.extend(generate_padding(object).map(|(domain, comment)| format!("{domain},{comment}\n")));
     table
 }
 
@@ -36,10 +36,10 @@ pub(super) fn title(object: Object) -> String {
 }
 
 pub(super) fn attribute_uuid(marker: Marker) -> String {
-    uuid_of(&marker.domain())
+    uuid_of(&marker.to_domain())
 }
 
-pub(super) fn rfc_3339(time: i64) -> Result<String> {
+pub(super) fn format_rfc_3339(time: i64) -> Result<String> {
     Ok(format!("{:.3}", Timestamp::from_second(time)?))
 }
 
@@ -53,21 +53,21 @@ pub(super) fn handling_tags(version: &Version) -> Result<Vec<String>> {
 }
 
 /// Domains with their comments. One long word costs the least to scan.
-fn padding(object: Object) -> impl Iterator<Item = (String, String)> {
+fn generate_padding(object: Object) -> impl Iterator<Item = (String, String)> {
     let count = if object.size == Size::Patched { PADDING_VALUES } else { 0 };
     (0..count).map(move |n| (format!("padding-{}-{n}.example", object.number), "p".repeat(PADDING_CHARACTERS) + "!"))
 }
 
 /// Writes a version as a MISP event, with its values as attributes or inside MISP objects, as the object's format
 /// says.
-fn misp_event(object: Object, version: &Version) -> Result<Value> {
+fn build_misp_event(object: Object, version: &Version) -> Result<Value> {
     let mut attributes = Vec::new();
     let mut objects = Vec::new();
     for (marker, indicator) in &version.values {
         let (mut element, siblings) = if object.format == Format::MispObjects {
             (build_misp_object(*marker, indicator.modified), &mut objects)
         } else {
-            (misp_attribute(&marker.domain(), indicator.modified), &mut attributes)
+            (build_misp_attribute(&marker.to_domain(), indicator.modified), &mut attributes)
         };
 
         // Without a tag of its own, an element has the event's label.
@@ -77,8 +77,8 @@ fn misp_event(object: Object, version: &Version) -> Result<Value> {
         siblings.push(element);
     }
 
-    for (domain, comment) in padding(object) {
-        let mut attribute = misp_attribute(&domain, CREATED);
+    for (domain, comment) in generate_padding(object) {
+        let mut attribute = build_misp_attribute(&domain, CREATED);
         attribute["comment"] = json!(comment);
         attributes.push(attribute);
     }
@@ -86,7 +86,7 @@ fn misp_event(object: Object, version: &Version) -> Result<Value> {
     // MISP's API keeps what an edit omits.
     if object.channel == Channel::Api {
         for marker in version.dropped.keys() {
-            let mut attribute = misp_attribute(&marker.domain(), version.time);
+            let mut attribute = build_misp_attribute(&marker.to_domain(), version.time);
             attribute["deleted"] = json!(true);
             attributes.push(attribute);
         }
@@ -101,11 +101,11 @@ fn misp_event(object: Object, version: &Version) -> Result<Value> {
 }
 
 fn build_tlp_tag(label: Label) -> Value {
-    json!({ "name": format!("tlp:{}", word(&label)) })
+    json!({ "name": format!("tlp:{}", to_word(&label)) })
 }
 
 fn build_misp_object(marker: Marker, modified: i64) -> Value {
-    let mut attribute = misp_attribute(&marker.domain(), modified);
+    let mut attribute = build_misp_attribute(&marker.to_domain(), modified);
     attribute["object_relation"] = json!("domain");
     json!({
         "uuid": uuid_of(&format!("object {marker}")), "name": "domain-ip", "meta-category": "network",
@@ -113,29 +113,29 @@ fn build_misp_object(marker: Marker, modified: i64) -> Value {
     })
 }
 
-fn misp_attribute(value: &str, modified: i64) -> Value {
+fn build_misp_attribute(value: &str, modified: i64) -> Value {
     json!({
         "uuid": uuid_of(value), "type": "domain", "category": "Network activity", "value": value, "to_ids": true,
         "timestamp": modified.to_string(),
     })
 }
 
-fn stix_bundle(object: Object, version: &Version) -> Result<Value> {
+fn build_stix_bundle(object: Object, version: &Version) -> Result<Value> {
     let mut objects = Vec::new();
     for (marker, value) in &version.values {
-        objects.push(stix_indicator(&marker.domain(), *value)?);
+        objects.push(build_stix_indicator(&marker.to_domain(), *value)?);
     }
-    for (domain, comment) in padding(object) {
+    for (domain, comment) in generate_padding(object) {
         // A new marking needs a new version of the indicator.
         let value = Indicator { label: version.label, modified: CREATED + version.label as i64 };
-        let mut indicator = stix_indicator(&domain, value)?;
+        let mut indicator = build_stix_indicator(&domain, value)?;
         indicator["description"] = json!(comment);
         objects.push(indicator);
     }
     Ok(json!({ "type": "bundle", "id": format!("bundle--{}", uuid_of(&title(object))), "objects": objects }))
 }
 
-fn stix_indicator(value: &str, Indicator { label, modified }: Indicator) -> Result<Value> {
+fn build_stix_indicator(value: &str, Indicator { label, modified }: Indicator) -> Result<Value> {
     let tlp = match label {
         Label::Green => "marking-definition--bab4a63c-aed9-4cf5-a766-dfca5abac2bb",
         Label::Amber => "marking-definition--55d920b0-5e8b-4f79-9ee9-91f868d9b421",
@@ -143,7 +143,7 @@ fn stix_indicator(value: &str, Indicator { label, modified }: Indicator) -> Resu
     };
     Ok(json!({
         "type": "indicator", "spec_version": "2.1", "id": format!("indicator--{}", uuid_of(value)),
-        "created": rfc_3339(CREATED)?, "valid_from": rfc_3339(CREATED)?, "modified": rfc_3339(modified)?,
+        "created": format_rfc_3339(CREATED)?, "valid_from": format_rfc_3339(CREATED)?, "modified": format_rfc_3339(modified)?,
         "pattern_type": "stix", "pattern": format!("[domain-name:value = '{value}']"),
         "object_marking_refs": [tlp, STIX_PAP_GREEN],
     }))

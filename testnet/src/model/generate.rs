@@ -51,10 +51,10 @@ impl Generator {
     /// triple.
     ///
     /// Returns a random `percent` of the triples, merged into at most two sequences.
-    pub(super) fn triples(&mut self, disturbance: Disturbance, percent: usize) -> Result<Vec<Vec<Step>>> {
+    pub(super) fn generate_triples(&mut self, disturbance: Disturbance, percent: usize) -> Result<Vec<Vec<Step>>> {
         use Phase::{After, Before, During};
         // The disturbance comes last, second or first. If it lasts, it covers the actions next to it.
-        let placements = if disturbance.lasts() {
+        let placements = if disturbance.is_lasting() {
             [[Before, During], [During, After], [During, During]]
         } else {
             [[Before, Before], [Before, After], [After, After]]
@@ -65,7 +65,7 @@ impl Generator {
             for restriction in Action::RESTRICTIONS {
                 for actions in [[change, restriction], [restriction, change]] {
                     for phases in placements {
-                        triples.extend(self.triple(triples.len() as u32, disturbance, phases, actions)?);
+                        triples.extend(self.draw_triple(triples.len() as u32, disturbance, phases, actions)?);
                     }
                 }
             }
@@ -80,11 +80,11 @@ impl Generator {
         };
         let (erasures, others): (Vec<_>, Vec<_>) = triples.into_iter().partition(needs_own_consortium);
         let parts = [others, erasures].into_iter().filter(|part| !part.is_empty());
-        Ok(parts.map(|part| around(disturbance, &part.concat())).collect())
+        Ok(parts.map(|part| arrange_around(disturbance, &part.concat())).collect())
     }
 
     /// Draws objects until both actions are possible with one.
-    fn triple(
+    fn draw_triple(
         &mut self,
         number: u32,
         disturbance: Disturbance,
@@ -98,8 +98,8 @@ impl Generator {
                 placed.insert(0, (Phase::Before, object, Action::Publish));
             }
 
-            let steps = around(disturbance, &placed);
-            if possible_steps(&steps) == steps {
+            let steps = arrange_around(disturbance, &placed);
+            if filter_possible_steps(&steps) == steps {
                 return Ok(Some(placed));
             }
         }
@@ -108,7 +108,11 @@ impl Generator {
 
     /// Generates random actions on many objects, through several random disturbances. `wanted_steps` sets the
     /// number of objects.
-    pub(super) fn random(&mut self, disturbances: &[Disturbance], wanted_steps: usize) -> Result<Vec<Step>> {
+    pub(super) fn generate_random_steps(
+        &mut self,
+        disturbances: &[Disturbance],
+        wanted_steps: usize,
+    ) -> Result<Vec<Step>> {
         let steps_per_object = ROUNDS_PER_PHASE * (RANDOM_DISTURBANCES + 1);
         let count = wanted_steps.div_ceil(steps_per_object).clamp(*RANDOM_OBJECTS.start(), *RANDOM_OBJECTS.end());
         let mut objects = Vec::new();
@@ -121,25 +125,25 @@ impl Generator {
         let mut model = Model::default();
         let mut steps = Vec::new();
         for _ in 0..RANDOM_DISTURBANCES {
-            steps.extend(self.phase(&objects, &mut model)?);
+            steps.extend(self.draw_phase(&objects, &mut model)?);
 
             let disturbance = self.draw(select(disturbances.to_vec()))?;
             model.advance_to(0);
-            model.begin(disturbance);
+            model.begin_disturbance(disturbance);
             steps.push(Step::Begin(disturbance));
-            if disturbance.lasts() {
-                steps.extend(self.phase(&objects, &mut model)?);
+            if disturbance.is_lasting() {
+                steps.extend(self.draw_phase(&objects, &mut model)?);
             }
-            model.end();
+            model.end_disturbance();
             steps.push(Step::End);
         }
 
-        steps.extend(self.phase(&objects, &mut model)?);
-        Ok(possible_steps(&steps))
+        steps.extend(self.draw_phase(&objects, &mut model)?);
+        Ok(filter_possible_steps(&steps))
     }
 
     /// Random actions that are possible in the model's state. Some objects wait, so that they are new during a disturbance.
-    fn phase(&mut self, objects: &[Object], model: &mut Model) -> Result<Vec<Step>> {
+    fn draw_phase(&mut self, objects: &[Object], model: &mut Model) -> Result<Vec<Step>> {
         let weighted = Action::value_variants().iter().map(|action| (weight(*action), Just(*action)));
         let any_action = Union::new_weighted(weighted.collect());
 
@@ -190,7 +194,7 @@ fn any_object(number: u32) -> impl Strategy<Value = Object> {
     )
 }
 
-fn around(disturbance: Disturbance, actions: &[PlacedAction]) -> Vec<Step> {
+fn arrange_around(disturbance: Disturbance, actions: &[PlacedAction]) -> Vec<Step> {
     let of_phase = |wanted: Phase| {
         let in_phase = actions.iter().filter(move |(phase, ..)| *phase == wanted);
         in_phase.map(|(_, object, action)| Step::Act(*object, *action))
@@ -205,18 +209,18 @@ fn around(disturbance: Disturbance, actions: &[PlacedAction]) -> Vec<Step> {
 }
 
 /// The steps that are possible in their place, with an end for each disturbance.
-pub(super) fn possible_steps(steps: &[Step]) -> Vec<Step> {
+pub(super) fn filter_possible_steps(steps: &[Step]) -> Vec<Step> {
     let mut model = Model::default();
     let mut possible = Vec::new();
     for step in steps.iter().chain([&Step::End]) {
         model.advance_to(0);
-        if !matches!(step, Step::Act(..)) && model.end().is_some() {
+        if !matches!(step, Step::Act(..)) && model.end_disturbance().is_some() {
             possible.push(Step::End);
         }
 
         let is_possible = match *step {
             Step::Act(object, action) => model.apply(object, action).is_some(),
-            Step::Begin(disturbance) => model.begin(disturbance),
+            Step::Begin(disturbance) => model.begin_disturbance(disturbance),
             Step::End => false,
         };
         if is_possible {
@@ -232,7 +236,8 @@ mod tests {
 
     #[test]
     fn a_seed_gives_the_same_steps_and_their_text_reads_back() {
-        let generate = || Generator::new(1, "test").random(Disturbance::value_variants(), 1_000).unwrap();
+        let generate =
+            || Generator::new(1, "test").generate_random_steps(Disturbance::value_variants(), 1_000).unwrap();
         let read_back: Vec<Step> = generate().iter().map(|step| step.to_string().parse().unwrap()).collect();
 
         assert!(read_back.len() > 300);
@@ -242,7 +247,8 @@ mod tests {
     #[test]
     fn random_sequences_reach_every_action() {
         let mut generator = Generator::new(1, "test");
-        let steps = [(); 3].map(|()| generator.random(Disturbance::value_variants(), 1_000).unwrap()).concat();
+        let steps =
+            [(); 3].map(|()| generator.generate_random_steps(Disturbance::value_variants(), 1_000).unwrap()).concat();
 
         for action in Action::value_variants() {
             assert!(steps.iter().any(|step| matches!(step, Step::Act(_, done) if done == action)), "{action:?}");

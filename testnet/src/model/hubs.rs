@@ -12,7 +12,7 @@ use tokio::runtime::Runtime;
 use tokio::sync::Semaphore;
 
 use super::clock::TestClock;
-use super::step::{Member, word};
+use super::step::{Member, to_word};
 use crate::accounts::DUTY_OFFICER;
 use crate::control::ControlConnection;
 use crate::eventually::eventually;
@@ -62,10 +62,10 @@ impl<'a> Hubs<'a> {
     /// Configures and starts an enrolled hub, and adds its accounts.
     pub(super) fn start(&mut self, member: Member) -> Result<()> {
         let hub = self.hub(member);
-        let config = std::fs::read_to_string(hub.site.config())?;
+        let config = std::fs::read_to_string(hub.site.config_file())?;
         // As the recovery guide advises, the fence is on another disk.
         let log_section = format!("[log]\nfence_dir = {:?}\n", hub.site.directory.join("fence"));
-        std::fs::write(hub.site.config(), config.replace("[log]\n", &log_section))?;
+        std::fs::write(hub.site.config_file(), config.replace("[log]\n", &log_section))?;
         hub.site.add_console()?;
         self.network.restart(member as usize)?;
 
@@ -79,9 +79,9 @@ impl<'a> Hubs<'a> {
             };
 
             // The person and the system belong to the hub's organisation; every other account has its own.
-            let name = if *account == Account::Person { DUTY_OFFICER.to_owned() } else { word(account) };
+            let name = if *account == Account::Person { DUTY_OFFICER.to_owned() } else { to_word(account) };
             let organisation = if *account <= Account::System { "National CERT" } else { &name };
-            self.clients.insert((member, *account), Client::of_organisation(&hub, organisation, &name, options)?);
+            self.clients.insert((member, *account), Client::create_account_in(&hub, organisation, &name, options)?);
         }
         Ok(())
     }
@@ -92,12 +92,12 @@ impl<'a> Hubs<'a> {
 
     /// Has no connection yet: the hub closes idle ones just when the clock skips, which is when the next request starts.
     pub(super) fn client(&self, member: Member, account: Account) -> Result<Client> {
-        self.clients[&(member, account)].reconnected()
+        self.clients[&(member, account)].reconnect()
     }
 
     /// Runs a command whose arguments have no spaces.
-    pub(super) fn command(&self, member: Member, line: &str) -> Result<Value> {
-        self.hub(member).ask(&Vec::from_iter(line.split_whitespace()))
+    pub(super) fn run_command(&self, member: Member, line: &str) -> Result<Value> {
+        self.hub(member).run_json(&Vec::from_iter(line.split_whitespace()))
     }
 
     /// Sends what a command would, which costs less than starting it.
@@ -133,12 +133,12 @@ pub(super) fn text_at(answer: &Value, pointer: &str) -> Result<String> {
 }
 
 /// The items of a JSON array; none for any other value.
-pub(super) fn items(list: &Value) -> impl Iterator<Item = &Value> {
+pub(super) fn array_items(list: &Value) -> impl Iterator<Item = &Value> {
     list.as_array().into_iter().flatten()
 }
 
 /// Maps jobs on several threads, and keeps their order.
-pub(super) fn concurrently<J: Sync, R: Send>(threads: usize, jobs: &[J], work: impl Fn(&J) -> R + Sync) -> Vec<R> {
+pub(super) fn map_concurrently<J: Sync, R: Send>(threads: usize, jobs: &[J], work: impl Fn(&J) -> R + Sync) -> Vec<R> {
     let next = AtomicUsize::new(0);
     let results = Mutex::new(BTreeMap::new());
     std::thread::scope(|scope| {

@@ -24,7 +24,7 @@ impl IdleDetector {
     }
 
     /// The ids of all descendants if everything is idle, else `None`.
-    pub(super) fn idle_descendants(&mut self) -> Option<Vec<u32>> {
+    pub(super) fn list_descendants_if_idle(&mut self) -> Option<Vec<u32>> {
         if self.last_busy.as_deref().is_some_and(is_busy) {
             return None;
         }
@@ -43,7 +43,7 @@ impl IdleDetector {
 
                 // Among the descendants, only PostgreSQL starts processes, and it has one thread.
                 if process == own_process || position == 0 {
-                    let children = children_of(&thread)?;
+                    let children = read_child_ids(&thread)?;
                     descendants.extend(&children);
                     pending.extend(children);
                 }
@@ -53,7 +53,7 @@ impl IdleDetector {
     }
 }
 
-fn children_of(thread: &Path) -> Option<Vec<u32>> {
+fn read_child_ids(thread: &Path) -> Option<Vec<u32>> {
     let list = std::fs::read_to_string(thread.join("children")).ok()?;
     list.split_whitespace().map(|id| id.parse().ok()).collect()
 }

@@ -15,12 +15,12 @@ pub(super) struct Marker {
 }
 
 impl Marker {
-    pub(super) fn domain(self) -> String {
+    pub(super) fn to_domain(self) -> String {
         format!("{self}.example")
     }
 
-    pub(super) fn text(self, quoted: Option<Self>) -> String {
-        format!("Remark {self}{QUOTES}{} here", quoted.map_or(NO_QUOTE.to_owned(), Self::domain))
+    pub(super) fn to_remark(self, quoted: Option<Self>) -> String {
+        format!("Remark {self}{QUOTES}{} here", quoted.map_or(NO_QUOTE.to_owned(), Self::to_domain))
     }
 
     /// All markers in an output. A quoted value counts as its text, and a text whose quote was erased does not count.
@@ -65,8 +65,9 @@ mod tests {
     #[test]
     fn a_quoted_value_counts_as_its_text() {
         let [value, quoted, note, plain, erased] = [0, 1, 2, 3, 4].map(|serial| Marker { object: 7, serial });
-        let without_quote = erased.text(Some(quoted)).replace(&quoted.domain(), "[erased]");
-        let output = ["zqm".to_owned(), value.domain(), note.text(Some(quoted)), without_quote, plain.text(None)];
+        let without_quote = erased.to_remark(Some(quoted)).replace(&quoted.to_domain(), "[erased]");
+        let output =
+            ["zqm".to_owned(), value.to_domain(), note.to_remark(Some(quoted)), without_quote, plain.to_remark(None)];
 
         assert_eq!(Marker::find_all(&output.join(",")), [value, note, plain].into());
     }

@@ -26,9 +26,9 @@ use std::time::Instant;
 use anyhow::{Context, Result, ensure};
 use clap::{ArgGroup, Args, ValueEnum};
 
-use self::generate::{Generator, possible_steps};
+use self::generate::{Generator, filter_possible_steps};
 use self::sequence::{Finding, Platform};
-use self::step::{Disturbance, Step, word};
+use self::step::{Disturbance, Step, to_word};
 use crate::postgres::Server;
 use crate::process::Programs;
 
@@ -76,7 +76,7 @@ pub(crate) fn run(directory: &Path, options: &ModelOptions) -> Result<()> {
 
     let server = if options.postgres { Some(Server::start(&directory.join("postgres"))?) } else { None };
     let programs = Programs::with_keys_in_files()?;
-    let recipient = Programs::in_directory(options.recipient.as_deref().unwrap_or(programs.directory()))?;
+    let recipient = Programs::from_directory(options.recipient.as_deref().unwrap_or(programs.directory()))?;
     let platform = Platform { programs, recipient, postgres: server.as_ref().map(Server::address) };
 
     let mut failed = 0;
@@ -90,13 +90,13 @@ pub(crate) fn run(directory: &Path, options: &ModelOptions) -> Result<()> {
     ensure!(failed == 0, "the hubs differ from the model in {failed} of {} sequences", sequences.len());
 
     let steps: usize = sequences.iter().map(|sequence| sequence.steps.len()).sum();
-    let objects: usize = sequences.iter().map(Sequence::objects).sum();
+    let objects: usize = sequences.iter().map(Sequence::count_objects).sum();
     println!("The hubs agree with the model: {steps} steps on {objects} objects, seed {}.", options.seed);
     Ok(())
 }
 
 impl Sequence {
-    fn objects(&self) -> usize {
+    fn count_objects(&self) -> usize {
         let objects =
             self.steps.iter().filter_map(|step| if let Step::Act(object, _) = step { Some(object) } else { None });
         BTreeSet::from_iter(objects).len()
@@ -108,7 +108,7 @@ impl Sequence {
         let written = lines.map(str::parse).collect::<Result<Vec<Step>>>()?;
 
         // A step that is skipped would test nothing.
-        let steps = possible_steps(&written);
+        let steps = filter_possible_steps(&written);
         for (position, step) in written.iter().enumerate() {
             ensure!(steps.get(position) == Some(step), "step {}, `{step}`, is not possible there", position + 1);
         }
@@ -126,8 +126,8 @@ fn generate_sequences(options: &ModelOptions) -> Result<Vec<Sequence>> {
     let disturbances = if options.only.is_empty() { Disturbance::value_variants() } else { &options.only };
     if let Some(percent) = options.triples {
         for disturbance in disturbances {
-            let name = word(disturbance);
-            let parts = Generator::new(options.seed, &name).triples(*disturbance, percent.into())?;
+            let name = to_word(disturbance);
+            let parts = Generator::new(options.seed, &name).generate_triples(*disturbance, percent.into())?;
             for (part, steps) in (1..).zip(parts) {
                 sequences.push(Sequence { name: format!("{name}-{part}"), steps });
             }
@@ -140,7 +140,7 @@ fn generate_sequences(options: &ModelOptions) -> Result<Vec<Sequence>> {
             break;
         }
         let name = format!("random-{part}");
-        let steps = Generator::new(options.seed, &name).random(disturbances, missing_steps)?;
+        let steps = Generator::new(options.seed, &name).generate_random_steps(disturbances, missing_steps)?;
         missing_steps = missing_steps.saturating_sub(steps.len());
         sequences.push(Sequence { name, steps });
     }
@@ -158,10 +158,15 @@ fn run_and_report(directory: &Path, platform: &Platform, sequence: &Sequence, op
     let Sequence { name, steps } = sequence;
     let began = Instant::now();
     let findings = sequence::run(&directory.join(name), platform, steps)?;
-    println!("{name}: {} steps on {} objects in {:.0?}", steps.len(), sequence.objects(), began.elapsed());
+    println!("{name}: {} steps on {} objects in {:.0?}", steps.len(), sequence.count_objects(), began.elapsed());
 
     for finding in &findings {
-        println!("  {:?}: {}\n    {}", finding.0.kind, finding.0.detail, summary(&steps_until(finding, steps)));
+        println!(
+            "  {:?}: {}\n    {}",
+            finding.0.kind,
+            finding.0.detail,
+            format_summary(&steps_leading_to(finding, steps))
+        );
     }
     if let Some(first) = findings.first()
         && !options.keep_going
@@ -172,19 +177,19 @@ fn run_and_report(directory: &Path, platform: &Platform, sequence: &Sequence, op
     Ok(std::fs::remove_dir_all(directory.join(name))?)
 }
 
-fn steps_until((fault, begun): &Finding, steps: &[Step]) -> Vec<Step> {
-    shrink::steps_of(fault.object, &steps[..steps.len().min(*begun)])
+fn steps_leading_to((fault, begun): &Finding, steps: &[Step]) -> Vec<Step> {
+    shrink::filter_steps_for_object(fault.object, &steps[..steps.len().min(*begun)])
 }
 
 /// The steps of one object on one line.
-fn summary(steps: &[Step]) -> String {
+fn format_summary(steps: &[Step]) -> String {
     let mut subject = String::new();
     let mut words = Vec::new();
     for step in steps {
         match step {
             Step::Act(object, action) => {
                 subject = object.to_string();
-                words.push(word(action));
+                words.push(to_word(action));
             }
             Step::Begin(_) | Step::End => words.push(step.to_string()),
         }
@@ -199,7 +204,7 @@ fn print_shortest(directory: &Path, platform: &Platform, finding: &Finding, step
         Ok(findings.iter().any(|(fault, _)| fault.kind == finding.0.kind))
     };
 
-    let alone = possible_steps(&steps_until(finding, steps));
+    let alone = filter_possible_steps(&steps_leading_to(finding, steps));
     if !fails(&alone)? {
         println!("The first fault depends on timing or on other objects. Replay the file `steps` of the sequence.");
         return Ok(());

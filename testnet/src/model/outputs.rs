@@ -7,11 +7,11 @@ use clap::ValueEnum;
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 
-use super::hubs::{Account, Hubs, Uuids, items};
+use super::hubs::{Account, Hubs, Uuids, array_items};
 use super::marker::Marker;
 use super::perform::REPORT_DAYS;
 use super::reference::{Content, Label, Model, Reader};
-use super::step::{Member, word};
+use super::step::{Member, to_word};
 use crate::accounts::DUTY_OFFICER;
 use crate::misp::client::Client;
 
@@ -98,20 +98,25 @@ impl View {
     }
 
     /// Reads the whole output from the hub as this account, and returns the markers that appear in it.
-    pub(super) fn read(self, hubs: &Hubs<'_>, model: &Model, uuids: &BTreeMap<u32, Uuids>) -> Result<BTreeSet<Marker>> {
+    pub(super) fn read_markers(
+        self,
+        hubs: &Hubs<'_>,
+        model: &Model,
+        uuids: &BTreeMap<u32, Uuids>,
+    ) -> Result<BTreeSet<Marker>> {
         let client = &hubs.client(self.member, self.account)?;
         let get = |target: &str| self.request(hubs, client, target, None);
         let post = |target: &str, body: Value| self.request(hubs, client, target, Some(body));
 
         let text = match self.output {
-            Output::Search | Output::Lookup => self.look_up(hubs, client, list_markers(model, Content::Value))?,
+            Output::Search | Output::Lookup => self.search_values(hubs, client, list_markers(model, Content::Value))?,
             Output::BlockList => get("feeds/blocklist/text?type=domain")?,
             Output::Rpz => get("feeds/blocklist/rpz")?,
             Output::Notes => self.read_notes(hubs, client, model, uuids)?,
             Output::Cases => self.read_cases(hubs, client, uuids)?,
             Output::ReportDraft => {
                 let account =
-                    if self.account == Account::Person { DUTY_OFFICER.to_owned() } else { word(&self.account) };
+                    if self.account == Account::Person { DUTY_OFFICER.to_owned() } else { to_word(&self.account) };
                 let request = json!({ "report": { "days": REPORT_DAYS, "draft": true }, "account": account });
                 hubs.read_report(self.member, &request)?.to_string()
             }
@@ -160,16 +165,16 @@ impl View {
     }
 
     /// The values that the hub calls known.
-    fn look_up(self, hubs: &Hubs<'_>, client: &Client, markers: impl Iterator<Item = Marker>) -> Result<String> {
+    fn search_values(self, hubs: &Hubs<'_>, client: &Client, markers: impl Iterator<Item = Marker>) -> Result<String> {
         let mut known = String::new();
-        for values in Vec::from_iter(markers.map(Marker::domain)).chunks(VALUES_PER_SEARCH) {
+        for values in Vec::from_iter(markers.map(Marker::to_domain)).chunks(VALUES_PER_SEARCH) {
             let request = json!({ "values": values });
             let answer = match self.output {
                 Output::Search => hubs.control_post(self.member, "/v1/search", request)?,
                 _ => serde_json::from_str(&self.request(hubs, client, "search/values", Some(request))?)?,
             };
 
-            for result in items(&answer["values"]) {
+            for result in array_items(&answer["values"]) {
                 if result["objects"] != json!([]) && result["objects"] != json!(0) {
                     known += &result["value"].to_string();
                 }

@@ -7,7 +7,7 @@ use super::documents;
 use super::hubs::{Account, Hubs, Uuids, text_at};
 use super::marker::Marker;
 use super::reference::{Operation, Version};
-use super::step::{Channel, Format, Member, Object, word};
+use super::step::{Channel, Format, Member, Object, to_word};
 use crate::browser::Browser;
 
 const REASON: &str = "exercise";
@@ -33,11 +33,11 @@ impl Performer<'_> {
 
             // The hub may refuse a stale file. The later comparison shows whether it changed anything.
             Operation::PublishStale(version) => drop(self.publish(version)),
-            Operation::Correct(version) => self.correct(version)?,
+            Operation::Correct(version) => self.correct_in_console(version)?,
 
             Operation::Share(values) => {
                 let options = format!("feed=shared-{}&label=green&pap=green", self.object.number);
-                let list = String::from_iter(values.iter().map(|marker| marker.domain() + "\n"));
+                let list = String::from_iter(values.iter().map(|marker| marker.to_domain() + "\n"));
                 self.hubs.publish(self.object.bystander(), &options, list)?;
             }
 
@@ -60,7 +60,7 @@ impl Performer<'_> {
             Operation::FalsePositive(marker) => self.report_false_positive(*marker)?,
             Operation::Withdraw { class } => self.withdraw(class)?,
             Operation::Erase(member, marker) => {
-                self.hubs.command(*member, &format!("subject erase {} --republish --yes", marker.domain()))?;
+                self.hubs.run_command(*member, &format!("subject erase {} --republish --yes", marker.to_domain()))?;
             }
         }
         Ok(())
@@ -81,7 +81,7 @@ impl Performer<'_> {
     fn publish(&self, version: &Version) -> Result<String> {
         let Object { number, format, channel, .. } = self.object;
         let document = documents::render(self.object, version)?;
-        let list_labels = format!("label={}&pap=green", word(&version.label));
+        let list_labels = format!("label={}&pap=green", to_word(&version.label));
 
         if channel == Channel::Api && format == Format::List {
             let target = format!("feeds/lists/feed-{number}?{list_labels}");
@@ -95,36 +95,36 @@ impl Performer<'_> {
             return text_at(&self.api_post(Member::At, &target, document)?, "/Event/uuid");
         }
 
-        let recipients = Vec::from_iter(version.to.iter().map(word)).join(",");
+        let recipients = Vec::from_iter(version.to.iter().map(to_word)).join(",");
         let mut options = format!("to={recipients}&only={}", version.only);
         if format == Format::List {
             options += &format!("&feed=feed-{number}&{list_labels}");
         }
         if let Some(limit) = version.destroy_by {
-            options += &format!("&destroy_by={}", documents::rfc_3339(limit)?);
+            options += &format!("&destroy_by={}", documents::format_rfc_3339(limit)?);
         }
         text_at(&self.hubs.publish(Member::At, &options, document)?, "/objects/0/uuid")
     }
 
     /// Submits a form of the console. Returns the path and the text of the page that follows.
-    fn submit(&self, path: &str, fields: &[(&str, &str)]) -> Result<(String, String)> {
+    fn submit_form(&self, path: &str, fields: &[(&str, &str)]) -> Result<(String, String)> {
         self.hubs.runtime.block_on(self.browser.context("nobody is signed in")?.submit(path, fields))
     }
 
     /// Makes a version in the web console: opens the editor, changes the label or removes values, and releases the
     /// plan.
-    fn correct(&self, version: &Version) -> Result<()> {
+    fn correct_in_console(&self, version: &Version) -> Result<()> {
         let uuid = self.uuid()?;
-        let (_, editor) = self.submit("/write", &[("correct", &uuid)])?;
+        let (_, editor) = self.submit_form("/write", &[("correct", &uuid)])?;
 
         let title = documents::title(self.object);
-        let label = word(&version.label);
+        let label = to_word(&version.label);
         let tags = documents::handling_tags(version)?.join("\n");
         let removed = Vec::from_iter(version.dropped.keys().copied().map(documents::attribute_uuid));
         let mut fields = vec![
             ("action", "plan"),
             ("correct", uuid.as_str()),
-            ("version", input_value(&editor, "version")?),
+            ("version", find_input_value(&editor, "version")?),
             ("title", &title),
             ("label", &label),
             ("tags", &tags),
@@ -132,20 +132,23 @@ impl Performer<'_> {
         for row in &removed {
             fields.extend([("row", row.as_str()), ("remove", row)]);
         }
-        let (plan_path, _) = self.submit("/write", &fields)?;
+        let (plan_path, _) = self.submit_form("/write", &fields)?;
 
         // The release names the digest of the plan that was shown.
-        let (_, plan) = self.submit(&plan_path, &[("open", "yes")])?;
+        let (_, plan) = self.submit_form(&plan_path, &[("open", "yes")])?;
         ensure!(plan.contains(r#"name="action" value="release""#), "the plan has no Release button");
-        self.submit(&plan_path, &[("open", "yes"), ("action", "release"), ("digest", input_value(&plan, "digest")?)])?;
+        self.submit_form(
+            &plan_path,
+            &[("open", "yes"), ("action", "release"), ("digest", find_input_value(&plan, "digest")?)],
+        )?;
         Ok(())
     }
 
     fn open_case(&mut self, name: Marker, first_entry: &str) -> Result<()> {
         let partner = self.object.partner;
-        let description = format!("Who runs {} now?", name.domain());
+        let description = format!("Who runs {} now?", name.to_domain());
         let case =
-            json!({ "title": "Joint work", "description": description, "label": "green", "to": [word(&partner)] });
+            json!({ "title": "Joint work", "description": description, "label": "green", "to": [to_word(&partner)] });
         let uuid = text_at(&self.hubs.control_post(Member::At, "/v1/cases", case)?, "/objects/0/uuid")?;
 
         self.hubs.control_get(partner, &format!("/v1/objects/{uuid}?wait_s=120"))?;
@@ -158,7 +161,7 @@ impl Performer<'_> {
     fn report_false_positive(&self, marker: Marker) -> Result<()> {
         let sighting = match self.object.format {
             Format::Misp | Format::MispObjects => json!({ "uuid": documents::attribute_uuid(marker), "type": "1" }),
-            Format::Stix | Format::List => json!({ "value": marker.domain(), "type": "1" }),
+            Format::Stix | Format::List => json!({ "value": marker.to_domain(), "type": "1" }),
         };
         self.api_post(self.object.partner, "sightings/add", sighting).map(drop)
     }
@@ -174,13 +177,13 @@ impl Performer<'_> {
                 self.hubs.control_post(Member::At, "/v1/withdraw", request("object")).map(drop)
             }
             Channel::Console => {
-                self.submit("/withdrawals", &[("object", &uuid), ("class", class), ("reason", REASON)]).map(drop)
+                self.submit_form("/withdrawals", &[("object", &uuid), ("class", class), ("reason", REASON)]).map(drop)
             }
         }
     }
 }
 
-fn input_value<'p>(page: &'p str, name: &str) -> Result<&'p str> {
+fn find_input_value<'p>(page: &'p str, name: &str) -> Result<&'p str> {
     let (_, rest) =
         page.split_once(&format!(r#"name="{name}" value=""#)).with_context(|| format!("no field `{name}`"))?;
     Ok(rest.split('"').next().unwrap_or_default())

@@ -10,11 +10,11 @@ use clap::ValueEnum;
 use super::clock::TestClock;
 use super::compare::{self, Fault, FaultKind};
 use super::disturb;
-use super::hubs::{Hubs, Uuids, concurrently};
+use super::hubs::{Hubs, Uuids, map_concurrently};
 use super::outputs::Output;
 use super::perform::Performer;
 use super::reference::{Model, Operation};
-use super::step::{Action, Channel, Disturbance, Member, Object, Step, word};
+use super::step::{Action, Channel, Disturbance, Member, Object, Step, to_word};
 use crate::browser::Browser;
 use crate::founding;
 use crate::network::Network;
@@ -47,7 +47,7 @@ pub(super) type Finding = (Fault, usize);
 
 /// Runs possible steps in a new directory. An error is a fault of no single object.
 pub(super) fn run(directory: &Path, platform: &Platform, steps: &[Step]) -> Result<Vec<Finding>> {
-    let mut topology = Topology::of_countries(directory, &["AT", "LU", "EE", "PT"], 1)?;
+    let mut topology = Topology::create_for_countries(directory, &["AT", "LU", "EE", "PT"], 1)?;
     for site in &mut topology.hubs {
         site.postgres = Vec::from_iter(platform.postgres.clone());
     }
@@ -60,9 +60,9 @@ pub(super) fn run(directory: &Path, platform: &Platform, steps: &[Step]) -> Resu
         programs
     });
     let founders = Topology { hubs: topology.hubs[..Member::Pt as usize].to_vec(), ..topology.clone() };
-    let consortium = founding::found(&StepReporter::silent(), &programs, &founders, None)?.consortium;
+    let consortium = founding::found_consortium(&StepReporter::silent(), &programs, &founders, None)?.consortium;
 
-    let mut network = Network::stopped(&programs, &topology, DaemonLifetime::Story);
+    let mut network = Network::new_stopped(&programs, &topology, DaemonLifetime::Story);
     network.set_programs(Member::Lu as usize, &recipient);
     let officers = Officers { programs: &programs, topology: &topology, consortium: &consortium, version: 1 };
     let mut hubs = Hubs::new(network, officers, &clock)?;
@@ -130,7 +130,7 @@ impl Run<'_> {
     }
 
     fn perform(&mut self, jobs: &[(Object, Action, Operation)], browser: Option<&Browser>) {
-        let outcomes = concurrently(PERFORMERS, jobs, |(object, _, operation)| {
+        let outcomes = map_concurrently(PERFORMERS, jobs, |(object, _, operation)| {
             let uuids = self.uuids.get(&object.number).cloned().unwrap_or_default();
             let mut performer = Performer { hubs: &self.hubs, browser, object: *object, uuids };
             performer.perform(operation).map(|()| performer.uuids)
@@ -140,7 +140,7 @@ impl Run<'_> {
             match outcome {
                 Ok(uuids) => drop(self.uuids.insert(object.number, uuids)),
                 Err(error) => {
-                    let detail = format!("{} fails: {error:#}", word(action));
+                    let detail = format!("{} fails: {error:#}", to_word(action));
                     self.record(vec![Fault { object: object.number, kind: FaultKind::Refusal, detail }]);
                 }
             }
@@ -155,19 +155,19 @@ impl Run<'_> {
 
         self.begun += 1;
         self.model.advance_to(self.hubs.clock.shifted.now()?);
-        self.model.begin(disturbance);
-        disturb::begin(&mut self.hubs, disturbance).with_context(|| format!("cannot begin {}", word(&disturbance)))
+        self.model.begin_disturbance(disturbance);
+        disturb::begin(&mut self.hubs, disturbance).with_context(|| format!("cannot begin {}", to_word(&disturbance)))
     }
 
     fn end(&mut self) -> Result<()> {
         self.settle(ACTION_TIME)?;
-        if self.model.situation.disturbance.is_some_and(Disturbance::lasts) {
+        if self.model.situation.disturbance.is_some_and(Disturbance::is_lasting) {
             self.compare(Output::QUICK)?;
         }
 
         self.begun += 1;
-        let disturbance = self.model.end().context("no disturbance has begun")?;
-        disturb::end(&mut self.hubs, disturbance).with_context(|| format!("cannot end {}", word(&disturbance)))?;
+        let disturbance = self.model.end_disturbance().context("no disturbance has begun")?;
+        disturb::end(&mut self.hubs, disturbance).with_context(|| format!("cannot end {}", to_word(&disturbance)))?;
         self.settle(if disturbance == Disturbance::DaysPass { ACTION_TIME } else { RECOVERY_TIME })?;
         self.compare(Output::QUICK)
     }
@@ -176,30 +176,30 @@ impl Run<'_> {
         // So many withdrawals count as a mass withdrawal, and their receipts are overdue until a person confirms it.
         if steps.contains(&Step::Begin(Disturbance::DaysPass)) {
             for member in [Member::Lu, Member::Ee] {
-                self.hubs.command(member, "withdrawals confirm --from AT")?;
+                self.hubs.run_command(member, "withdrawals confirm --from AT")?;
             }
         }
 
         self.settle(ACTION_TIME)?;
         self.compare(Output::value_variants())?;
-        self.record(compare::receipts(&self.hubs, &self.model, &self.uuids)?);
+        self.record(compare::check_receipts(&self.hubs, &self.model, &self.uuids)?);
 
         // A lost disk takes the records of its last minutes with it (`docs/guides/auditor.md`).
-        let has_restore = steps.iter().any(|step| matches!(step, Step::Begin(disturbance) if disturbance.is_restore()));
-        compare::audit(&self.hubs, if has_restore { AUDIT_INCOMPLETE } else { AUDIT_UNCONFIRMED })?;
+        let loses_records = steps.contains(&Step::Begin(Disturbance::RestoreOriginEarly));
+        compare::check_audit(&self.hubs, if loses_records { AUDIT_INCOMPLETE } else { AUDIT_UNCONFIRMED })?;
 
         // An expiry shows only then, and nothing else may change.
         self.take_steps(&[Step::Begin(Disturbance::DaysPass), Step::End])
     }
 
     fn settle(&mut self, idle_time: Duration) -> Result<()> {
-        self.hubs.clock.settle(idle_time)?;
+        self.hubs.clock.wait_until_idle(idle_time)?;
         self.model.advance_to(self.hubs.clock.shifted.now()?);
         Ok(())
     }
 
     fn compare(&mut self, outputs: &[Output]) -> Result<()> {
-        self.record(compare::outputs(&self.hubs, &self.model, &self.uuids, outputs)?);
+        self.record(compare::check_outputs(&self.hubs, &self.model, &self.uuids, outputs)?);
         Ok(())
     }
 

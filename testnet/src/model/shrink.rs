@@ -4,11 +4,11 @@ use anyhow::{Result, anyhow};
 use proptest::strategy::{Strategy, ValueTree};
 use proptest::test_runner::TestRunner;
 
-use super::generate::possible_steps;
+use super::generate::filter_possible_steps;
 use super::step::Step;
 
 /// The disturbances, and the actions on one object.
-pub(super) fn steps_of(object: u32, steps: &[Step]) -> Vec<Step> {
+pub(super) fn filter_steps_for_object(object: u32, steps: &[Step]) -> Vec<Step> {
     let concerns_other = |step: &Step| matches!(step, Step::Act(other, _) if other.number != object);
     steps.iter().copied().filter(|step| !concerns_other(step)).collect()
 }
@@ -18,10 +18,10 @@ pub(super) fn shrink(steps: &[Step], mut fails: impl FnMut(&[Step]) -> Result<bo
     let all_kept = vec![proptest::bool::weighted(1.0); steps.len()];
     let mut kept = all_kept.new_tree(&mut TestRunner::deterministic()).map_err(|reason| anyhow!("{reason}"))?;
 
-    let mut shortest = possible_steps(steps);
+    let mut shortest = filter_possible_steps(steps);
     while kept.simplify() {
         let chosen = steps.iter().zip(kept.current()).filter_map(|(step, is_kept)| is_kept.then_some(*step));
-        let candidate = possible_steps(&Vec::from_iter(chosen));
+        let candidate = filter_possible_steps(&Vec::from_iter(chosen));
         let has_action = candidate.iter().any(|step| matches!(step, Step::Act(..)));
 
         if has_action && candidate.len() < shortest.len() && fails(&candidate)? {

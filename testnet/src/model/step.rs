@@ -164,7 +164,7 @@ pub(super) enum Disturbance {
 
 impl Disturbance {
     /// Whether the origin acts between its beginning and its end.
-    pub(super) fn lasts(self) -> bool {
+    pub(super) fn is_lasting(self) -> bool {
         use Disturbance::*;
         !matches!(
             self,
@@ -199,7 +199,7 @@ pub(super) enum Step {
 }
 
 /// The word for a value in the text form.
-pub(super) fn word(value: &impl ValueEnum) -> String {
+pub(super) fn to_word(value: &impl ValueEnum) -> String {
     value.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default()
 }
 
@@ -210,15 +210,23 @@ fn from_word<T: ValueEnum>(word: &str) -> Result<T> {
 impl fmt::Display for Object {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { number, format, size, channel, first_label, partner } = self;
-        write!(f, "{number} {} {} {} {} {}", word(format), word(size), word(channel), word(first_label), word(partner))
+        write!(
+            f,
+            "{number} {} {} {} {} {}",
+            to_word(format),
+            to_word(size),
+            to_word(channel),
+            to_word(first_label),
+            to_word(partner)
+        )
     }
 }
 
 impl fmt::Display for Step {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Act(object, action) => write!(f, "{} {object}", word(action)),
-            Self::Begin(disturbance) => write!(f, "begin {}", word(disturbance)),
+            Self::Act(object, action) => write!(f, "{} {object}", to_word(action)),
+            Self::Begin(disturbance) => write!(f, "begin {}", to_word(disturbance)),
             Self::End => write!(f, "end"),
         }
     }

@@ -64,7 +64,7 @@ pub(super) struct SentDemoAlerts(Vec<(&'static DemoAlert, String)>);
 
 impl SentDemoAlerts {
     /// Sends, acknowledges and clears what belongs to a day. The last alert of the month refers to `related`.
-    pub(super) fn on_day(&mut self, day: u64, network: &mut Network<'_>, related: &[String]) -> Result<()> {
+    pub(super) fn play_day(&mut self, day: u64, network: &mut Network<'_>, related: &[String]) -> Result<()> {
         let hubs = network.hubs().count();
 
         for (planned, id) in &self.0 {
@@ -81,7 +81,7 @@ impl SentDemoAlerts {
             // Leave the last day's alerts unacknowledged at the first hub, whose console the demo shows.
             let first_hub = if day == LAST_DAY { 1 } else { 0 };
             for n in (first_hub..hubs).filter(|n| *n != planned.hub % hubs) {
-                network.wait(n, "an alert to arrive", ARRIVAL_DEADLINE, |hub| {
+                network.wait_for(n, "an alert to arrive", ARRIVAL_DEADLINE, |hub| {
                     hub.run(&["alert", "ack", &id], &[0]).map(Some)
                 })?;
             }

@@ -5,7 +5,7 @@ use anyhow::{Context, Result};
 use serde_json::{Value, json};
 
 use super::invented::{self, DemoDataGenerator, LATEST_CAMPAIGN};
-use super::write;
+use super::write_hub_file;
 use crate::hub::Hub;
 
 const CVE: &str = "CVE-2026-990077";
@@ -33,28 +33,29 @@ pub(super) fn publish(hubs: &[Hub<'_>], author: &mut DemoDataGenerator<'_>) -> R
         ("vulnerability", "External analysis", CVE, "Used for the first access"),
     ];
 
-    let advisory = invented::advisory("VPN Gateway", "Authentication bypass", 77, author.now);
-    let breach = event(author, hub(2), "three grid operators breached through their VPN gateways", &web_shell);
-    let callback = event(author, hub(1), "a transmission operator's gateway calls a known server", &web_shell[..2]);
+    let advisory = invented::build_advisory("VPN Gateway", "Authentication bypass", 77, author.now);
+    let breach = build_event(author, hub(2), "three grid operators breached through their VPN gateways", &web_shell);
+    let callback =
+        build_event(author, hub(1), "a transmission operator's gateway calls a known server", &web_shell[..2]);
     let documents = [(1, advisory), (2, breach.to_string()), (1, callback.to_string())];
 
     let mut related = Vec::new();
     for (n, document) in documents {
-        let published = hub(n).publish(&write(hub(n), "incident.json", &document)?, &[])?;
+        let published = hub(n).publish(&write_hub_file(hub(n), "incident.json", &document)?, &[])?;
         related.push(published.objects.first().context("nothing was published")?.uuid.clone());
     }
 
     // A sinkhole shows that one of the constituents is infected too.
     let infection = json!({ "feed.name": "Sinkhole", "tlp": "GREEN", "classification.type": "infected-system", "malware.name": "coldspark",
-        "source.ip": VICTIM, "destination.ip": COMMAND_SERVER, "time.source": invented::time(author.now - 3_600) });
-    hub(0).publish(&write(hub(0), "Sinkhole.ndjson", &format!("{infection}\n"))?, &[])?;
+        "source.ip": VICTIM, "destination.ip": COMMAND_SERVER, "time.source": invented::format_time(author.now - 3_600) });
+    hub(0).publish(&write_hub_file(hub(0), "Sinkhole.ndjson", &format!("{infection}\n"))?, &[])?;
 
-    hubs.iter().try_for_each(|hub| prepare(hub, author.now))?;
+    hubs.iter().try_for_each(|hub| add_constituents_and_catalogue(hub, author.now))?;
     Ok(related)
 }
 
 /// Gives a hub its constituents and a catalogue of exploited vulnerabilities.
-fn prepare(hub: &Hub<'_>, now: i64) -> Result<()> {
+fn add_constituents_and_catalogue(hub: &Hub<'_>, now: i64) -> Result<()> {
     for (name, organisation, network, version) in CONSTITUENTS {
         let add = ["account", "add", name, "--organisation", organisation, "--kind", "constituent", "--need-to-know"];
         hub.run(&add, &[0])?;
@@ -63,18 +64,23 @@ fn prepare(hub: &Hub<'_>, now: i64) -> Result<()> {
             &[0],
         )?;
     }
-    let day = |seconds: i64| invented::time(seconds)[..10].to_owned();
-    let catalogue = json!({ "title": "Invented catalogue", "catalogVersion": day(now), "dateReleased": invented::time(now), "count": 1,
+    let day = |seconds: i64| invented::format_time(seconds)[..10].to_owned();
+    let catalogue = json!({ "title": "Invented catalogue", "catalogVersion": day(now), "dateReleased": invented::format_time(now), "count": 1,
         "vulnerabilities": [{ "cveID": CVE, "vendorProject": "Example Controls", "product": "VPN Gateway",
             "vulnerabilityName": "Example Controls VPN Gateway Authentication Bypass", "dateAdded": day(now),
             "shortDescription": "The diagnostics page needs no login.", "requiredAction": "Update to 4.2.",
             "dueDate": day(now + 7 * super::DAY_S), "knownRansomwareCampaignUse": "Unknown" }] });
-    let file = write(hub, "exploited.json", &catalogue.to_string())?;
+    let file = write_hub_file(hub, "exploited.json", &catalogue.to_string())?;
     hub.run(&["exploited", "import", &file.to_string_lossy()], &[0]).map(drop)
 }
 
-fn event(author: &mut DemoDataGenerator<'_>, hub: &Hub<'_>, title: &str, values: &[(&str, &str, &str, &str)]) -> Value {
-    let mut event = author.event_about(LATEST_CAMPAIGN, &hub.site.name, "green");
+fn build_event(
+    author: &mut DemoDataGenerator<'_>,
+    hub: &Hub<'_>,
+    title: &str,
+    values: &[(&str, &str, &str, &str)],
+) -> Value {
+    let mut event = author.generate_campaign_event(LATEST_CAMPAIGN, &hub.site.name, "green");
     let attributes = values.iter().map(|(kind, category, value, comment)| {
         json!({ "type": kind, "category": category, "value": value, "comment": comment, "to_ids": *kind != "vulnerability" })
     });

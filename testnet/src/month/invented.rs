@@ -82,13 +82,13 @@ pub(super) struct DemoDataGenerator<'a> {
 
 impl DemoDataGenerator<'_> {
     /// A MISP event with a TLP such as `green`.
-    pub(super) fn event(&mut self, tlp: &str) -> Value {
-        let campaign = self.campaign();
-        self.event_about(campaign, self.country, tlp)
+    pub(super) fn generate_event(&mut self, tlp: &str) -> Value {
+        let campaign = self.pick_campaign();
+        self.generate_campaign_event(campaign, self.country, tlp)
     }
 
     /// A MISP event about `campaign`, from an organisation in `country`.
-    pub(super) fn event_about(&mut self, campaign: &Campaign, country: &str, tlp: &str) -> Value {
+    pub(super) fn generate_campaign_event(&mut self, campaign: &Campaign, country: &str, tlp: &str) -> Value {
         let mut tags = vec![format!("tlp:{tlp}"), "PAP:GREEN".to_owned()];
         tags.push(format!("misp-galaxy:threat-actor=\"{}\"", campaign.actor));
         tags.push(format!("misp-galaxy:malpedia=\"{}\"", campaign.name));
@@ -98,16 +98,16 @@ impl DemoDataGenerator<'_> {
         }
 
         let creator = format!("{} {country}", campaign.reporter);
-        let first_seen = self.hours_ago();
+        let first_seen = self.random_recent_time();
 
         // Keyed by value, so that a value that is drawn twice appears once.
         let mut attributes: BTreeMap<String, Value> = BTreeMap::new();
-        for _ in 0..self.random.within(3..12) {
-            let (kind, category, value) = match self.random.below(4) {
-                0 => ("domain", "Network activity", self.domain(campaign)),
-                1 => ("ip-dst", "Network activity", self.address(campaign)),
+        for _ in 0..self.random.next_in_range(3..12) {
+            let (kind, category, value) = match self.random.next_below(4) {
+                0 => ("domain", "Network activity", self.random_domain(campaign)),
+                1 => ("ip-dst", "Network activity", self.random_address(campaign)),
                 2 => {
-                    let url = format!("https://{}/{}", self.domain(campaign), self.random.pick(&HOSTS));
+                    let url = format!("https://{}/{}", self.random_domain(campaign), self.random.pick(&HOSTS));
                     ("url", "Network activity", url)
                 }
                 _ => ("sha256", "Payload delivery", HEXLOWER.encode(&self.random.bytes32())),
@@ -118,8 +118,8 @@ impl DemoDataGenerator<'_> {
         }
 
         json!({ "Event": {
-            "uuid": self.uuid(), "info": format!("{}: {}", campaign.name, self.random.pick(&campaign.titles)),
-            "timestamp": self.now.to_string(), "date": &time(self.now)[..10], "published": true, "threat_level_id": "2", "analysis": "1",
+            "uuid": self.random_uuid(), "info": format!("{}: {}", campaign.name, self.random.pick(&campaign.titles)),
+            "timestamp": self.now.to_string(), "date": &format_time(self.now)[..10], "published": true, "threat_level_id": "2", "analysis": "1",
             "distribution": "3",
             "Orgc": { "name": creator, "uuid": uuid_of(&creator) },
             "Tag": tags.iter().map(|name| json!({ "name": name })).collect::<Vec<_>>(),
@@ -128,29 +128,36 @@ impl DemoDataGenerator<'_> {
     }
 
     /// A document in another format, with the ending of its file name.
-    pub(super) fn other_document(&mut self, turn: u64) -> (&'static str, String) {
-        let campaign = self.campaign();
+    pub(super) fn generate_other_document(&mut self, turn: u64) -> (&'static str, String) {
+        let campaign = self.pick_campaign();
         match turn % 6 {
-            0 => ("json", self.stix(campaign).to_string()),
-            1 => ("ndjson", self.intelmq(campaign)),
-            2 => ("json", self.advisory()),
-            3 => ("yar", self.yara(campaign)),
-            4 => ("yml", self.sigma(campaign)),
-            _ => ("txt", format!("# TLP:GREEN\n# PAP:GREEN\n{}\n{}\n", self.domain(campaign), self.address(campaign))),
+            0 => ("json", self.generate_stix_bundle(campaign).to_string()),
+            1 => ("ndjson", self.generate_intelmq_events(campaign)),
+            2 => ("json", self.generate_advisory()),
+            3 => ("yar", self.generate_yara_rule(campaign)),
+            4 => ("yml", self.generate_sigma_rule(campaign)),
+            _ => (
+                "txt",
+                format!(
+                    "# TLP:GREEN\n# PAP:GREEN\n{}\n{}\n",
+                    self.random_domain(campaign),
+                    self.random_address(campaign)
+                ),
+            ),
         }
     }
 
     /// A domain that some hub has probably reported.
-    pub(super) fn known_domain(&mut self) -> String {
-        let campaign = self.campaign();
-        self.domain(campaign)
+    pub(super) fn pick_known_domain(&mut self) -> String {
+        let campaign = self.pick_campaign();
+        self.random_domain(campaign)
     }
 
-    fn stix(&mut self, campaign: &Campaign) -> Value {
-        let now = time(self.now);
-        let pattern = format!("[domain-name:value = '{}']", self.domain(campaign));
+    fn generate_stix_bundle(&mut self, campaign: &Campaign) -> Value {
+        let now = format_time(self.now);
+        let pattern = format!("[domain-name:value = '{}']", self.random_domain(campaign));
         let mut object = |kind: &str, mut fields: Value| {
-            let common = json!({ "type": kind, "spec_version": "2.1", "id": format!("{kind}--{}", self.uuid()),
+            let common = json!({ "type": kind, "spec_version": "2.1", "id": format!("{kind}--{}", self.random_uuid()),
                 "created": now, "modified": now, "object_marking_refs": [STIX_GREEN] });
             common.as_object().into_iter().flatten().for_each(|(key, value)| fields[key] = value.clone());
             fields
@@ -167,39 +174,39 @@ impl DemoDataGenerator<'_> {
             json!({ "name": name, "published": now, "object_refs": [malware["id"], indicator["id"]] }),
         );
 
-        json!({ "type": "bundle", "id": format!("bundle--{}", self.uuid()), "objects": [report, malware, indicator] })
+        json!({ "type": "bundle", "id": format!("bundle--{}", self.random_uuid()), "objects": [report, malware, indicator] })
     }
 
-    fn intelmq(&mut self, campaign: &Campaign) -> String {
+    fn generate_intelmq_events(&mut self, campaign: &Campaign) -> String {
         let event = |_| {
             let event = json!({ "feed.name": format!("Honeypots {}", self.country), "tlp": "GREEN",
-                "classification.type": self.random.pick(&["scanner", "brute-force"]), "source.ip": self.address(campaign),
-                "time.source": self.hours_ago() });
+                "classification.type": self.random.pick(&["scanner", "brute-force"]), "source.ip": self.random_address(campaign),
+                "time.source": self.random_recent_time() });
             format!("{event}\n")
         };
         (0..20).map(event).collect()
     }
 
-    fn advisory(&mut self) -> String {
+    fn generate_advisory(&mut self) -> String {
         let product = *self.random.pick(&PRODUCTS);
-        let number = self.random.within(1_000..10_000);
-        advisory(product, self.random.pick::<&str>(&FLAWS), number, self.now)
+        let number = self.random.next_in_range(1_000..10_000);
+        build_advisory(product, self.random.pick::<&str>(&FLAWS), number, self.now)
     }
 
-    fn yara(&mut self, campaign: &Campaign) -> String {
+    fn generate_yara_rule(&mut self, campaign: &Campaign) -> String {
         let name = campaign.name;
         let day = self.day;
-        let domain = self.domain(campaign);
+        let domain = self.random_domain(campaign);
         format!(
             "// TLP:GREEN\nrule {name}_Loader_{day}\n{{\n    meta:\n        description = \"Loader of {name}\"\n    \
              strings:\n        $server = \"{domain}\" ascii wide\n    condition:\n        $server\n}}\n"
         )
     }
 
-    fn sigma(&mut self, campaign: &Campaign) -> String {
+    fn generate_sigma_rule(&mut self, campaign: &Campaign) -> String {
         let name = campaign.name;
-        let id = self.uuid();
-        let domain = self.domain(campaign);
+        let id = self.random_uuid();
+        let domain = self.random_domain(campaign);
         format!(
             "title: DNS queries of {name}\nid: {id}\nstatus: experimental\ntags:\n    - tlp.green\nlogsource:\n    category: dns\n\
              detection:\n    selection:\n        query|endswith: {domain}\n    condition: selection\nlevel: high\n"
@@ -207,46 +214,46 @@ impl DemoDataGenerator<'_> {
     }
 
     /// Draws three campaigns, and picks the one closest to its peak.
-    fn campaign(&mut self) -> &'static Campaign {
+    fn pick_campaign(&mut self) -> &'static Campaign {
         let [first, others @ ..] = [(); 3].map(|()| self.random.pick(&CAMPAIGNS));
         let distance = |campaign: &Campaign| campaign.peak.abs_diff(self.day);
         others.into_iter().fold(first, |best, next| if distance(next) < distance(best) { next } else { best })
     }
 
-    fn domain(&mut self, campaign: &Campaign) -> String {
+    fn random_domain(&mut self, campaign: &Campaign) -> String {
         format!("{}.{}{}.example", self.random.pick(&HOSTS), campaign.domain, self.random.pick(&["", "-eu", "24"]))
     }
 
-    fn address(&mut self, campaign: &Campaign) -> String {
-        format!("{}.{}", self.random.pick(&NETWORKS), campaign.peak * 7 + self.random.below(20))
+    fn random_address(&mut self, campaign: &Campaign) -> String {
+        format!("{}.{}", self.random.pick(&NETWORKS), campaign.peak * 7 + self.random.next_below(20))
     }
 
-    fn hours_ago(&mut self) -> String {
-        time(self.now - self.random.within(1_800..130_000).cast_signed())
+    fn random_recent_time(&mut self) -> String {
+        format_time(self.now - self.random.next_in_range(1_800..130_000).cast_signed())
     }
 
-    fn uuid(&mut self) -> String {
+    fn random_uuid(&mut self) -> String {
         uuid_of(&self.random.next().to_string())
     }
 }
 
 /// A CSAF advisory about version 4.1 of a product. The number is that of the advisory and the end of its CVE id.
-pub(super) fn advisory(product: &str, flaw: &str, number: u64, now: i64) -> String {
+pub(super) fn build_advisory(product: &str, flaw: &str, number: u64, now: i64) -> String {
     ADVISORY
         .replace("Pump Controller", product)
         .replace("pump_controller", &product.to_lowercase().replace(' ', "_"))
         .replace("Command injection", flaw)
         .replace("0042", &format!("{number:04}"))
-        .replace("2026-09-14T08:00:00Z", &time(now))
+        .replace("2026-09-14T08:00:00Z", &format_time(now))
         .replace("; the case is called red-canary", "")
 }
 
 /// RFC 3339.
-pub(super) fn time(seconds: i64) -> String {
+pub(super) fn format_time(seconds: i64) -> String {
     jiff::Timestamp::from_second(seconds).unwrap_or_default().to_string()
 }
 
-pub(super) fn write(hub: &Hub<'_>, name: &str, content: &str) -> Result<PathBuf> {
+pub(super) fn write_hub_file(hub: &Hub<'_>, name: &str, content: &str) -> Result<PathBuf> {
     let path = hub.site.directory.join(name);
     std::fs::write(&path, content).with_context(|| format!("cannot write `{}`", path.display()))?;
     Ok(path)

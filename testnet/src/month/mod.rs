@@ -12,7 +12,7 @@ use anyhow::{Context, Result};
 use cresset_sim::random::SeededRandom;
 use serde_json::{Value, json};
 
-use self::invented::{DAY_S, DAYS, DemoDataGenerator, write};
+use self::invented::{DAY_S, DAYS, DemoDataGenerator, write_hub_file};
 use crate::hub::Hub;
 use crate::misp::client::Client;
 use crate::network::Network;
@@ -23,17 +23,17 @@ const SEED: u64 = 2_025_038;
 const EVENTS_A_DAY: [u64; 3] = [6, 3, 5];
 
 /// A clock for all programs, at the start of the month.
-pub(crate) fn clock(root: &Path) -> Result<ShiftedClock> {
+pub(crate) fn create_clock(root: &Path) -> Result<ShiftedClock> {
     let clock = ShiftedClock::create(root)?.for_all_programs();
     clock.set_ahead(-DAYS.cast_signed())?;
     Ok(clock)
 }
 
 /// Generates the month's traffic, ending at the present time.
-pub(crate) fn pass(network: &mut Network<'_>, clock: &ShiftedClock, group: &str) -> Result<()> {
+pub(crate) fn generate_traffic(network: &mut Network<'_>, clock: &ShiftedClock, group: &str) -> Result<()> {
     let runtime = tokio::runtime::Runtime::new()?;
     let hubs: Vec<Hub<'_>> = network.hubs().collect();
-    let sensors = hubs.iter().map(|hub| Client::with(hub, "sensors", "--kind organisation --publishes"));
+    let sensors = hubs.iter().map(|hub| Client::create_account(hub, "sensors", "--kind organisation --publishes"));
     let sensors: Vec<Client> = sensors.collect::<Result<_>>()?;
     let mut random = SeededRandom::new(SEED);
     let mut sent_alerts = alerts::SentDemoAlerts::default();
@@ -44,8 +44,8 @@ pub(crate) fn pass(network: &mut Network<'_>, clock: &ShiftedClock, group: &str)
 
         for (n, (hub, sensor)) in hubs.iter().zip(&sensors).enumerate() {
             let mut author = DemoDataGenerator { random: &mut random, country: &hub.site.name, day, now };
-            work(hub, n, &mut author, group)?;
-            let sighted: Vec<String> = (0..2).map(|_| author.known_domain()).collect();
+            publish_day(hub, n, &mut author, group)?;
+            let sighted: Vec<String> = (0..2).map(|_| author.pick_known_domain()).collect();
             // The hub refuses a sighting of a value that nobody has reported yet.
             let _ = runtime.block_on(sensor.post("sightings/add", json!({ "values": sighted }).to_string()));
         }
@@ -54,40 +54,43 @@ pub(crate) fn pass(network: &mut Network<'_>, clock: &ShiftedClock, group: &str)
         let mut author = DemoDataGenerator { random: &mut random, country: "", day, now };
         let related = if day == DAYS { incident::publish(&hubs, &mut author)? } else { Vec::new() };
         network.wait_until_equal()?;
-        sent_alerts.on_day(day, network, &related)?;
+        sent_alerts.play_day(day, network, &related)?;
     }
 
     // Leave every hub with something in its queues.
     for hub in &hubs {
         let mut author =
             DemoDataGenerator { random: &mut random, country: &hub.site.name, day: DAYS, now: clock.now()? };
-        let constituent = Client::with(hub, "soc.grid.example", "--kind constituent --contributes")?;
-        runtime.block_on(constituent.post("events/add", author.event("green").to_string()))?;
-        leave_work(hub, &mut author)?;
+        let constituent = Client::create_account(hub, "soc.grid.example", "--kind constituent --contributes")?;
+        runtime.block_on(constituent.post("events/add", author.generate_event("green").to_string()))?;
+        add_operator_tasks(hub, &mut author)?;
     }
     network.wait_until_equal()
 }
 
 /// Publishes one day's documents at hub number `n`. Weekends are quiet.
-fn work(hub: &Hub<'_>, n: usize, author: &mut DemoDataGenerator<'_>, group: &str) -> Result<()> {
+fn publish_day(hub: &Hub<'_>, n: usize, author: &mut DemoDataGenerator<'_>, group: &str) -> Result<()> {
     // 1 January 1970 was a Thursday.
     let is_weekend = (author.now / DAY_S + 3) % 7 >= 5;
     let most = if is_weekend { 1 } else { EVENTS_A_DAY[n % EVENTS_A_DAY.len()] + author.day / 10 };
 
-    let events =
-        (0..author.random.within(most / 2..most + 1)).map(|n| author.event(if n == 2 { "clear" } else { "green" }));
+    let events = (0..author.random.next_in_range(most / 2..most + 1))
+        .map(|n| author.generate_event(if n == 2 { "clear" } else { "green" }));
     let events: Vec<Value> = events.collect();
     if !events.is_empty() {
-        hub.publish(&write(hub, "events.json", &json!(events).to_string())?, &[])?;
+        hub.publish(&write_hub_file(hub, "events.json", &json!(events).to_string())?, &[])?;
     }
 
     let turn = author.day + n as u64 * 2;
     if !is_weekend && turn.is_multiple_of(2) {
-        hub.publish(&write(hub, "events.json", &author.event("amber").to_string())?, &["--group", group])?;
+        hub.publish(
+            &write_hub_file(hub, "events.json", &author.generate_event("amber").to_string())?,
+            &["--group", group],
+        )?;
     }
     if !is_weekend {
-        let (ending, document) = author.other_document(turn);
-        hub.publish(&write(hub, &format!("Indicators from {}.{ending}", hub.site.name), &document)?, &[])?;
+        let (ending, document) = author.generate_other_document(turn);
+        hub.publish(&write_hub_file(hub, &format!("Indicators from {}.{ending}", hub.site.name), &document)?, &[])?;
     }
 
     // Every thirteenth day, the hub withdraws an event.
@@ -101,15 +104,15 @@ fn work(hub: &Hub<'_>, n: usize, author: &mut DemoDataGenerator<'_>, group: &str
 }
 
 /// Adds duty contacts, a backup, and a unit held for review.
-fn leave_work(hub: &Hub<'_>, author: &mut DemoDataGenerator<'_>) -> Result<()> {
-    let mut event = author.event("green");
+fn add_operator_tasks(hub: &Hub<'_>, author: &mut DemoDataGenerator<'_>) -> Result<()> {
+    let mut event = author.generate_event("green");
     event["Event"]["Attribute"][0]["Tag"] = json!([{ "name": "tlp:unclear" }]);
-    hub.publish(&write(hub, "events.json", &event.to_string())?, &[])?;
+    hub.publish(&write_hub_file(hub, "events.json", &event.to_string())?, &[])?;
     let contacts = format!(
         "[[contact]]\nrole = \"duty-officer\"\nname = \"Duty desk {}\"\nphones = [\"+1 202 555 0100\"]\n\
          emails = [\"duty@{}\"]\nhours = \"24/7\"\nlanguages = [\"en\"]\n",
         hub.site.name, hub.site.domain
     );
-    hub.run(&["contacts", "state", &write(hub, "contacts.toml", &contacts)?.to_string_lossy()], &[0])?;
+    hub.run(&["contacts", "state", &write_hub_file(hub, "contacts.toml", &contacts)?.to_string_lossy()], &[0])?;
     hub.backup(&hub.site.directory.join("backups"))
 }

@@ -18,20 +18,23 @@ const UNDELIVERED: &str = "undelivered";
 
 /// Makes the first hub of each consortium a bridge to the other. The hub in `west` must then reload its connectors.
 pub(super) fn connect(west: &mut Consortium<'_>, north: &mut Consortium<'_>, root: &Path) -> Result<()> {
-    let mut options = west.partner((north.name, &north.id), MEMBER, "green")?;
+    let mut options = west.partner_options((north.name, &north.id), MEMBER, "green")?;
     options.extend(["--roles=AT=bridge,matching", "--roles=LU=matching"].map(str::to_owned));
     west.change_roster(&options)?;
-    let mut options = north.partner((west.name, &west.id), MEMBER, "green")?;
+    let mut options = north.partner_options((west.name, &west.id), MEMBER, "green")?;
     options.push("--roles=FI=bridge".to_owned());
     north.change_roster(&options)?;
     std::fs::copy(north.roster(), root.join(PARTNER_ROSTER))?;
 
     let partner = north.hub(MEMBER);
-    std::fs::copy(consortium::receive_from(partner, west.name, &root.join(OUTGOING))?, root.join(PARTNER_KEY))?;
+    std::fs::copy(
+        consortium::configure_incoming_transfer(partner, west.name, &root.join(OUTGOING))?,
+        root.join(PARTNER_KEY),
+    )?;
     let key = partner.site.directory.join("west.key");
     west.hub(MEMBER).run(&["transfer", "key", "--out", &key.to_string_lossy()], &[0])?;
     consortium::add_account(partner, BRIDGE_ACCOUNT, "--kind organisation")?;
-    consortium::send_to(partner, west.name, BRIDGE_ACCOUNT, &key, &root.join(INCOMING))?;
+    consortium::configure_outgoing_transfer(partner, west.name, BRIDGE_ACCOUNT, &key, &root.join(INCOMING))?;
     // This continues the section that was just written.
     partner.site.append_config("wire_version = 3")?;
     north.reconfigure(MEMBER)
@@ -39,11 +42,11 @@ pub(super) fn connect(west: &mut Consortium<'_>, north: &mut Consortium<'_>, roo
 
 /// Lets the partner send one more event after the frozen hub has stopped, and sets its files aside. Returns the event's UUID.
 pub(super) fn leave_undelivered(north: &mut Consortium<'_>, root: &Path) -> Result<String> {
-    let sent = consortium::outgoing(north.hub(MEMBER), "west")?["sent"].take();
+    let sent = consortium::outgoing_status(north.hub(MEMBER), "west")?["sent"].take();
     let (uuid, event) = fixture::write_small(&root.join("inputs"), UNDELIVERED)?;
     north.hub(MEMBER).publish(&event, &[])?;
-    north.network.wait(MEMBER, "a transfer file", DEADLINE, |hub| {
-        Ok((consortium::outgoing(hub, "west")?["sent"] != sent).then_some(()))
+    north.network.wait_for(MEMBER, "a transfer file", DEADLINE, |hub| {
+        Ok((consortium::outgoing_status(hub, "west")?["sent"] != sent).then_some(()))
     })?;
     north.network.stop_all()?;
     std::fs::rename(root.join(INCOMING), root.join(UNDELIVERED))?;

@@ -8,11 +8,11 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use serde_json::Value;
 
-use super::http::{Session, connect, exchange, https};
+use super::http::{Session, connect, send_https_request, send_request};
 use super::transcript::Facts;
 use super::workspace::Workspace;
 use super::{facts, files, lake};
-use crate::process::{output, run as run_program};
+use crate::process::{capture_output, run as run_program};
 
 /// Prefix for calls whose response depends on background work.
 pub(super) const EVENTUALLY: &str = "eventually ";
@@ -41,30 +41,30 @@ pub(super) fn run(workspace: &mut Workspace, line: &str) -> Result<Facts> {
             workspace.site.append_config(&std::fs::read_to_string(workspace.root.join(file))?).map(no_facts)
         }
         ["postgres", dump] => workspace.move_to_postgres(Some(dump)).map(no_facts),
-        ["lake", directory] => lake::facts(&workspace.root.join(directory), &pinned),
-        ["seen", target] => Ok(facts::of_json(&workspace.partners()?.seen(target), &pinned)),
+        ["lake", directory] => lake::collect_facts(&workspace.root.join(directory), &pinned),
+        ["seen", target] => Ok(facts::from_json(&workspace.partners()?.find_requests(target), &pinned)),
         ["misp-publish", file] => workspace.partners()?.publish_at_misp(&workspace.root.join(file)).map(no_facts),
 
         // Querying the hub's interfaces.
         ["signin", account] => sign_in(workspace, account).map(no_facts),
         ["console", method, path, form @ ..] => {
             let session = workspace.session.as_ref().context("`signin` must come first")?;
-            Ok(session.call(&format!("{method} {path}"), &form.join(" "))?.facts(&pinned))
+            Ok(session.call(&format!("{method} {path}"), &form.join(" "))?.to_facts(&pinned))
         }
-        ["help", program] => help(workspace, &[program]),
+        ["help", program] => collect_help_facts(workspace, &[program]),
         ["openapi"] => {
             let printed = run_program(workspace.command("cresset").arg("openapi"), &[0])?;
-            Ok(facts::of_openapi(&serde_json::from_slice(&printed.stdout)?))
+            Ok(facts::from_openapi(&serde_json::from_slice(&printed.stdout)?))
         }
         ["metrics"] => {
-            let response = exchange(connect(workspace.site.metrics_port)?, "GET /metrics", "", "")?;
-            Ok(facts::of_metrics(&response.body))
+            let response = send_request(connect(workspace.site.metrics_port)?, "GET /metrics", "", "")?;
+            Ok(facts::from_metrics(&response.body))
         }
-        ["metrics", file] => Ok(facts::of_metrics(&std::fs::read_to_string(workspace.root.join(file))?)),
+        ["metrics", file] => Ok(facts::from_metrics(&std::fs::read_to_string(workspace.root.join(file))?)),
         ["route", path] => list_allowed_methods(workspace, path),
         ["control", method, path] => {
             let stream = UnixStream::connect(workspace.site.socket())?;
-            Ok(exchange(stream, &format!("{method} {path}"), "", "")?.facts(&pinned))
+            Ok(send_request(stream, &format!("{method} {path}"), "", "")?.to_facts(&pinned))
         }
         ["https", key, method, path, body @ ..] => {
             call_https(workspace, key, &format!("{method} {path}"), body, &pinned)
@@ -77,7 +77,7 @@ pub(super) fn run(workspace: &mut Workspace, line: &str) -> Result<Facts> {
         ["in", directory, "cresset-pki", arguments @ ..] => {
             facts_of_command(&mut build_confirmed_command(workspace, directory, arguments)?, call, &pinned)
         }
-        other => files::change(&workspace.root, other).map(no_facts),
+        other => files::run_file_call(&workspace.root, other).map(no_facts),
     }
 }
 
@@ -93,7 +93,7 @@ fn expand_variables(workspace: &Workspace, line: &str) -> String {
 /// Opens the session that later `console` calls use.
 fn sign_in(workspace: &mut Workspace, account: &str) -> Result<()> {
     let mut command = workspace.command("cresset");
-    command.args(["--json", "console", "link", account, "--config"]).arg(workspace.site.config());
+    command.args(["--json", "console", "link", account, "--config"]).arg(workspace.site.config_file());
     let link: Value = serde_json::from_slice(&run_program(&mut command, &[0])?.stdout)?;
 
     workspace.session = Some(Session::open(link["url"].as_str().context("no link")?)?);
@@ -102,7 +102,7 @@ fn sign_in(workspace: &mut Workspace, account: &str) -> Result<()> {
 
 fn list_allowed_methods(workspace: &Workspace, path: &str) -> Result<Facts> {
     // No route accepts TRACE, so it has no effect and the response lists the allowed methods.
-    let response = exchange(UnixStream::connect(workspace.site.socket())?, &format!("TRACE {path}"), "", "")?;
+    let response = send_request(UnixStream::connect(workspace.site.socket())?, &format!("TRACE {path}"), "", "")?;
     let allowed = response.header("allow").unwrap_or_default();
     Ok(allowed.split_terminator(',').map(|method| format!("allows {method}")).collect())
 }
@@ -114,18 +114,18 @@ fn call_https(workspace: &Workspace, key: &str, request: &str, body: &[&str], pi
         None => body.join(" "),
     };
 
-    let response = https(&workspace.site, workspace.frozen.time, key, request, &body)?;
+    let response = send_https_request(&workspace.site, workspace.frozen.time, key, request, &body)?;
     if response.status >= 400 {
         eprintln!("{request}: {} {}", response.status, response.body);
     }
-    Ok(response.facts(pinned))
+    Ok(response.to_facts(pinned))
 }
 
 fn build_json_command(workspace: &Workspace, program: &str, arguments: &[&str]) -> Command {
     let mut command = workspace.command(program);
     command.args(arguments).arg("--json");
     if program == "cresset" && !arguments.contains(&"--config") {
-        command.arg("--config").arg(workspace.site.config());
+        command.arg("--config").arg(workspace.site.config_file());
     }
     command
 }
@@ -143,24 +143,24 @@ fn build_confirmed_command(workspace: &Workspace, directory: &str, arguments: &[
 
 /// Runs a command, and returns its exit code and the fields of its JSON answer.
 fn facts_of_command(command: &mut Command, call: &str, pinned: &[&str]) -> Result<Facts> {
-    let ended = output(command)?;
+    let ended = capture_output(command)?;
     if !ended.status.success() {
         // Some calls are expected to fail. Print the error in case this one is not.
         eprint!("{call}: {}\n{}", ended.status, String::from_utf8_lossy(&ended.stderr));
     }
 
-    let mut facts = facts::of_json_text(&ended.stdout, pinned);
+    let mut facts = facts::from_json_text(&ended.stdout, pinned);
     facts.insert(format!("exit {}", ended.status.code().unwrap_or(-1)));
     Ok(facts)
 }
 
 /// The facts of a command's help and of all its subcommands.
-fn help(workspace: &Workspace, command: &[&str]) -> Result<Facts> {
+fn collect_help_facts(workspace: &Workspace, command: &[&str]) -> Result<Facts> {
     let printed = run_program(workspace.command(command[0]).args(&command[1..]).arg("--help"), &[0])?;
     let text = String::from_utf8(printed.stdout)?;
-    let mut facts = facts::of_help(&command.join(" "), &text);
-    for subcommand in facts::subcommands(&text) {
-        facts.extend(help(workspace, &[command, &[subcommand]].concat())?);
+    let mut facts = facts::from_help(&command.join(" "), &text);
+    for subcommand in facts::parse_subcommands(&text) {
+        facts.extend(collect_help_facts(workspace, &[command, &[subcommand]].concat())?);
     }
     Ok(facts)
 }

@@ -6,21 +6,21 @@ use super::transcript::Facts;
 
 /// The path and type of every field. Fields at or below a `pinned` path give their value instead, with array positions. A pinned
 /// `PATH#` gives the length of that array, which shows that something is absent.
-pub(super) fn of_json(value: &Value, pinned: &[&str]) -> Facts {
+pub(super) fn from_json(value: &Value, pinned: &[&str]) -> Facts {
     let mut facts = Facts::new();
-    walk(value, "", false, pinned, &mut facts);
+    collect_json_facts(value, "", false, pinned, &mut facts);
     facts
 }
 
-/// Like [`of_json`] for unparsed text. Empty if the text is not JSON.
-pub(super) fn of_json_text(text: &[u8], pinned: &[&str]) -> Facts {
-    serde_json::from_slice(text).map(|value| of_json(&value, pinned)).unwrap_or_default()
+/// Like [`from_json`] for unparsed text. Empty if the text is not JSON.
+pub(super) fn from_json_text(text: &[u8], pinned: &[&str]) -> Facts {
+    serde_json::from_slice(text).map(|value| from_json(&value, pinned)).unwrap_or_default()
 }
 
 /// The lines of a text as the array `.lines`, each as JSON if it is an object, and whether the text has each pinned `~WORD`.
-pub(super) fn of_text(text: &str, pinned: &[&str]) -> Facts {
+pub(super) fn from_text(text: &str, pinned: &[&str]) -> Facts {
     let parse = |line| serde_json::from_str(line).ok().filter(Value::is_object).unwrap_or_else(|| json!(line));
-    let mut facts = of_json(&json!({ "lines": Vec::from_iter(text.lines().map(parse)) }), pinned);
+    let mut facts = from_json(&json!({ "lines": Vec::from_iter(text.lines().map(parse)) }), pinned);
     let words = pinned.iter().filter_map(|pin| pin.strip_prefix('~'));
     facts.extend(words.map(|word| format!("{} {word}", if text.contains(word) { "has" } else { "lacks" })));
     facts
@@ -28,20 +28,20 @@ pub(super) fn of_text(text: &str, pinned: &[&str]) -> Facts {
 
 /// Adds the facts about `value`, which is at `path`, and about everything in it. At and below a pinned path they
 /// are `exact`: they give values and array positions, and not only types.
-fn walk(value: &Value, path: &str, exact: bool, pinned: &[&str], facts: &mut Facts) {
+fn collect_json_facts(value: &Value, path: &str, exact: bool, pinned: &[&str], facts: &mut Facts) {
     let exact = exact || pinned.contains(&path);
 
     let fact = match value {
         Value::Object(fields) => {
             for (name, field) in fields {
-                walk(field, &format!("{path}.{name}"), exact, pinned, facts);
+                collect_json_facts(field, &format!("{path}.{name}"), exact, pinned, facts);
             }
             return;
         }
         Value::Array(items) => {
             for (position, item) in items.iter().enumerate() {
                 let path = if exact { format!("{path}[{position}]") } else { format!("{path}[]") };
-                walk(item, &path, exact, pinned, facts);
+                collect_json_facts(item, &path, exact, pinned, facts);
             }
 
             // The pin `PATH#` asks for the length of the array.
@@ -61,18 +61,21 @@ fn walk(value: &Value, path: &str, exact: bool, pinned: &[&str], facts: &mut Fac
 }
 
 /// The subcommands that a `--help` text lists.
-pub(super) fn subcommands(help: &str) -> Vec<&str> {
+pub(super) fn parse_subcommands(help: &str) -> Vec<&str> {
     // Commands are grouped under any heading but these.
     let is_other = |heading: &str| ["Arguments:", "Example:", "Examples:"].contains(&heading);
     let headings = help.lines().filter(|line| line.ends_with(':') && !line.starts_with(' ') && !is_other(line));
-    let names = headings.flat_map(|heading| entries(help, heading)).filter_map(|entry| entry.split_whitespace().next());
+    let names =
+        headings.flat_map(|heading| section_entries(help, heading)).filter_map(|entry| entry.split_whitespace().next());
     names.filter(|name| *name != "help" && !name.starts_with('-')).collect()
 }
 
 /// The options, their short forms and allowed values, and the positional arguments in the `--help` text of `command`.
-pub(super) fn of_help(command: &str, help: &str) -> Facts {
+pub(super) fn from_help(command: &str, help: &str) -> Facts {
     let mut facts = Facts::from([command.to_owned()]);
-    facts.extend((1..=entries(help, "Arguments:").count()).map(|position| format!("{command} argument {position}")));
+    facts.extend(
+        (1..=section_entries(help, "Arguments:").count()).map(|position| format!("{command} argument {position}")),
+    );
 
     // Allowed values belong to the option that was named last.
     let mut option = "";
@@ -103,13 +106,13 @@ fn is_entry(line: &str) -> bool {
     !line.trim().is_empty() && line.len() - line.trim_start().len() <= ENTRY_INDENT_MAX
 }
 
-fn entries<'h>(help: &'h str, heading: &'h str) -> impl Iterator<Item = &'h str> {
+fn section_entries<'h>(help: &'h str, heading: &'h str) -> impl Iterator<Item = &'h str> {
     let section = help.lines().skip_while(move |line| *line != heading).skip(1);
     section.take_while(|line| line.is_empty() || line.starts_with(' ')).filter(|line| is_entry(line))
 }
 
 /// Names, types and label names on an OpenMetrics page.
-pub(super) fn of_metrics(page: &str) -> Facts {
+pub(super) fn from_metrics(page: &str) -> Facts {
     let mut facts = Facts::new();
     for line in page.lines() {
         if let Some(declared) = line.strip_prefix("# TYPE ") {
@@ -125,7 +128,7 @@ pub(super) fn of_metrics(page: &str) -> Facts {
 }
 
 /// Method and path of every route of an OpenAPI document. Clients do not see the names of path parameters.
-pub(super) fn of_openapi(document: &Value) -> Facts {
+pub(super) fn from_openapi(document: &Value) -> Facts {
     let mut facts = Facts::new();
     for (path, methods) in document["paths"].as_object().into_iter().flatten() {
         let path: Vec<&str> = path.split('/').map(|part| if part.starts_with('{') { "*" } else { part }).collect();
@@ -141,7 +144,7 @@ mod tests {
 
     #[test]
     fn fields_give_types_and_pinned_fields_values() {
-        let facts = of_json_text(br#"{"size": 3, "peers": [{"up": true}], "event": {"tags": ["a"]}}"#, &[".event"]);
+        let facts = from_json_text(br#"{"size": 3, "peers": [{"up": true}], "event": {"tags": ["a"]}}"#, &[".event"]);
         let expected =
             [".event.tags array", ".event.tags[0] = \"a\"", ".peers array", ".peers[].up bool", ".size number"];
         assert_eq!(Vec::from_iter(facts), expected);
@@ -149,7 +152,7 @@ mod tests {
 
     #[test]
     fn a_text_gives_its_lines_their_number_and_the_words_asked_for() {
-        let facts = of_text("{\"ip\": \"192.0.2.1\"}\n# end\n", &[".lines#", ".lines[].ip", "~end", "~red"]);
+        let facts = from_text("{\"ip\": \"192.0.2.1\"}\n# end\n", &[".lines#", ".lines[].ip", "~end", "~red"]);
         let expected =
             [".lines array", ".lines# = 2", ".lines[] string", ".lines[].ip = \"192.0.2.1\"", "has end", "lacks red"];
         assert_eq!(Vec::from_iter(facts), expected);
@@ -159,12 +162,12 @@ mod tests {
     fn help_gives_commands_flags_and_values() {
         let help = "Usage: x\n\nCommands:\n  undo  Undo\n  help  Help\n\nArguments:\n  <FILE>  A file\n\nOptions:\n  \
                     -o, --out <FILE>  Not --this\n      --lane <LANE>\n          Possible values:\n          - urgent: Now\n";
-        assert_eq!(subcommands(help), ["undo"]);
+        assert_eq!(parse_subcommands(help), ["undo"]);
         assert_eq!(
-            subcommands("Edit:\n  undo  Undo\n\nOther:\n  quit  Quit\n\nExample:\n  x undo\n"),
+            parse_subcommands("Edit:\n  undo  Undo\n\nOther:\n  quit  Quit\n\nExample:\n  x undo\n"),
             ["undo", "quit"]
         );
         let expected = ["x", "x --lane VALUE", "x --lane=urgent", "x --out VALUE", "x -o VALUE", "x argument 1"];
-        assert_eq!(Vec::from_iter(of_help("x", help)), expected);
+        assert_eq!(Vec::from_iter(from_help("x", help)), expected);
     }
 }

@@ -10,7 +10,7 @@ use cresset_test_support::timestamps::{OpensslAuthority, P384};
 use data_encoding::HEXLOWER;
 use serde_json::{Value, json};
 
-use super::http::https;
+use super::http::send_https_request;
 use super::partners::{MockConnectorServers, ROOT_PLACEHOLDER};
 use super::workspace::{ARCHIVE, FrozenReleaseManifest, MANIFEST, OFFICERS, Workspace, replace_in_settings};
 use super::{bridge, history, increments, large};
@@ -55,7 +55,7 @@ const LEFT_OUT: [&str; 7] =
 
 /// Runs a consortium through the `recipe` in the directory `root`, and packs its files into the archive of
 /// `release`.
-pub(super) fn archive(programs: &Programs, recipe: &Path, release: &Path, root: &Path) -> Result<()> {
+pub(super) fn create_archive(programs: &Programs, recipe: &Path, release: &Path, root: &Path) -> Result<()> {
     let topology = Topology::create(root, 3, OFFICERS)?;
     let scratch = root.parent().context("the network's directory has no parent")?;
 
@@ -66,7 +66,7 @@ pub(super) fn archive(programs: &Programs, recipe: &Path, release: &Path, root: 
     programs.clock = Some(clock.clone());
 
     let story = StepReporter::new();
-    let founded = founding::found(&story, &programs, &topology, Some(GROUP))?;
+    let founded = founding::found_consortium(&story, &programs, &topology, Some(GROUP))?;
     let group = founded.group.context("the roster has no group")?;
 
     run(Command::new("cp").arg("-R").arg(recipe.join("inputs")).arg(root), &[0])?;
@@ -74,18 +74,18 @@ pub(super) fn archive(programs: &Programs, recipe: &Path, release: &Path, root: 
     copy_samples(&recipe.join("../../samples"), &inputs)?;
     large::write_events(&inputs)?;
     let authority = OpensslAuthority::create(&scratch.join("authority"), P384).context("openssl is missing")?;
-    std::fs::copy(authority.root(), root.join("time-stamp-authority.pem"))?;
+    std::fs::copy(authority.root_certificate(), root.join("time-stamp-authority.pem"))?;
 
     // A partner consortium gives the archive imports and transfer files.
     let mut west = Consortium::start_founded("west", founded.consortium.clone(), &programs, &topology)?;
-    let partner_topology = consortium::lay_out(scratch, "north", &["FI", "SE"])?;
+    let partner_topology = consortium::create_topology(scratch, "north", &["FI", "SE"])?;
     let mut north = Consortium::start("north", &programs, &partner_topology)?;
-    story.step("Connect a partner", || bridge::connect(&mut west, &mut north, root))?;
+    story.run_step("Connect a partner", || bridge::connect(&mut west, &mut north, root))?;
     topology.hubs[LUXEMBOURG].append_config("[matching]")?;
     west.reconfigure(LUXEMBOURG)?;
 
     let mut network = west.network;
-    let variables = story.step("Publish and add accounts", || {
+    let variables = story.run_step("Publish and add accounts", || {
         publish(&mut network, &inputs, &group)?;
         add_accounts(&network.hub(AUSTRIA))
     })?;
@@ -100,11 +100,12 @@ pub(super) fn archive(programs: &Programs, recipe: &Path, release: &Path, root: 
     let frozen = FrozenReleaseManifest { time: jiff::Timestamp::now().as_second(), variables };
     let mut workspace = Workspace::new(programs.clone(), root, site.clone(), frozen, Some(partners));
     let sites = [topology.hubs.as_slice(), &partner_topology.hubs].concat();
-    story.step("Run the history", || history::run(&mut workspace, &sites, &recipe.join("history.calls")))?;
+    story.run_step("Run the history", || history::run(&mut workspace, &sites, &recipe.join("history.calls")))?;
 
     increments::export_next(&mut network, AUSTRIA, root, "watched")?;
-    let until = story
-        .step("Export the bundles", || export_bundles(&programs, &mut network, &clock, root, &founded.consortium))?;
+    let until = story.run_step("Export the bundles", || {
+        export_bundles(&programs, &mut network, &clock, root, &founded.consortium)
+    })?;
     increments::export_next(&mut network, AUSTRIA, root, "unwatched")?;
 
     ensure!(!Path::new(BACKUP).exists(), "`{BACKUP}` exists: remove it");
@@ -115,8 +116,9 @@ pub(super) fn archive(programs: &Programs, recipe: &Path, release: &Path, root: 
 
     // What Estonia misses now, it must read with a later release.
     network.stop(ESTONIA)?;
-    story
-        .step("Go on after the backup", || history::run(&mut workspace, &sites, &recipe.join("after-backup.calls")))?;
+    story.run_step("Go on after the backup", || {
+        history::run(&mut workspace, &sites, &recipe.join("after-backup.calls"))
+    })?;
     network.stop_all()?;
 
     workspace.frozen.variables.insert("undelivered".to_owned(), bridge::leave_undelivered(&mut north, root)?);
@@ -129,11 +131,11 @@ pub(super) fn archive(programs: &Programs, recipe: &Path, release: &Path, root: 
 
     // The dump is made from an unpacked copy, so the archive is packed twice: without and with the dump.
     let archive = release.join(ARCHIVE);
-    pack(root, &archive)?;
-    story.step("Move a copy of the hub to PostgreSQL, and dump it", || {
-        dump(&programs, release, &scratch.join("copy"), &root.join(DUMP))
+    pack_archive(root, &archive)?;
+    story.run_step("Move a copy of the hub to PostgreSQL, and dump it", || {
+        write_postgres_dump(&programs, release, &scratch.join("copy"), &root.join(DUMP))
     })?;
-    pack(root, &archive)
+    pack_archive(root, &archive)
 }
 
 /// Ends the current slot, and exports all hubs' bundles once they confirm each other. Returns the time up to which they do.
@@ -146,7 +148,7 @@ fn export_bundles(
 ) -> Result<u64> {
     let published = network.hub(AUSTRIA).status()?.size;
     clock.set_to(clock.now()? + SLOT_SECONDS)?;
-    network.wait(AUSTRIA, "a slot", DEADLINE, |hub| Ok((hub.status()?.backed_up >= published).then_some(())))?;
+    network.wait_for(AUSTRIA, "a slot", DEADLINE, |hub| Ok((hub.status()?.backed_up >= published).then_some(())))?;
 
     let until = clock.now()?.unsigned_abs();
     let partner = root.join(bridge::PARTNER_ROSTER);
@@ -172,13 +174,13 @@ fn copy_samples(samples: &Path, inputs: &Path) -> Result<()> {
 }
 
 /// The dump holds what the migration copied, and an event that the hub wrote to PostgreSQL itself.
-fn dump(programs: &Programs, release: &Path, directory: &Path, file: &Path) -> Result<()> {
+fn write_postgres_dump(programs: &Programs, release: &Path, directory: &Path, file: &Path) -> Result<()> {
     let mut copy = Workspace::unpack(programs, release, directory)?;
     let event = fixture::write_small(directory, "on-postgres")?.1;
     copy.move_to_postgres(None)?;
-    run(copy.command("cresset").args(["migrate", "--to", "postgres", "--config"]).arg(copy.site.config()), &[0])?;
+    run(copy.command("cresset").args(["migrate", "--to", "postgres", "--config"]).arg(copy.site.config_file()), &[0])?;
     copy.start(true)?;
-    run(copy.command("cresset").arg("publish").arg(event).arg("--config").arg(copy.site.config()), &[0])?;
+    run(copy.command("cresset").arg("publish").arg(event).arg("--config").arg(copy.site.config_file()), &[0])?;
     copy.stop()?;
     copy.postgres()?.dump(file)
 }
@@ -215,7 +217,7 @@ fn publish(network: &mut Network<'_>, inputs: &Path, group: &str) -> Result<()> 
 
     network.wait_until_equal()?;
     let red = fixture::layer_value("red");
-    network.wait(AUSTRIA, "the TLP:RED value", DEADLINE, |hub| Ok((hub.search(&red)? > 0).then_some(())))
+    network.wait_for(AUSTRIA, "the TLP:RED value", DEADLINE, |hub| Ok((hub.count_search_hits(&red)? > 0).then_some(())))
 }
 
 /// Creates the accounts and submits data through them. Returns their keys and ids by name.
@@ -240,13 +242,13 @@ fn add_accounts(hub: &Hub<'_>) -> Result<BTreeMap<String, String>> {
         ("soc-key", "POST /events/add", fixture::small("contributed").1),
         ("misp-key", "POST /sightings/add", json!({ "value": fixture::layer_value("green") })),
     ] {
-        let response = https(hub.site, now, &variables[account], request, &body.to_string())?;
+        let response = send_https_request(hub.site, now, &variables[account], request, &body.to_string())?;
         ensure!(response.status == 200, "{request}: {} {}", response.status, response.body);
     }
     Ok(variables)
 }
 
-fn pack(root: &Path, archive: &Path) -> Result<()> {
+fn pack_archive(root: &Path, archive: &Path) -> Result<()> {
     let path = root.to_string_lossy();
     replace_in_settings(root, &path, ROOT_PLACEHOLDER)?;
 

@@ -21,16 +21,18 @@ pub(super) fn run(workspace: &mut Workspace, sites: &[HubSite], file: &Path) -> 
         let site = sites.iter().find(|site| site.country == country);
         workspace.site = site.with_context(|| format!("`{line}` names no hub"))?.clone();
         let done = if call.starts_with(call::EVENTUALLY) {
-            eventually("the expected facts", call::DEADLINE, || step(workspace, call, &expected).map(Some))
+            eventually("the expected facts", call::DEADLINE, || {
+                run_and_check_call(workspace, call, &expected).map(Some)
+            })
         } else {
-            step(workspace, call, &expected)
+            run_and_check_call(workspace, call, &expected)
         };
         done.with_context(|| format!("`{line}`"))?;
     }
     Ok(())
 }
 
-fn step(workspace: &mut Workspace, call: &str, expected: &Facts) -> Result<()> {
+fn run_and_check_call(workspace: &mut Workspace, call: &str, expected: &Facts) -> Result<()> {
     let facts = call::run(workspace, call)?;
     let is_outcome = |fact: &&String| fact.starts_with("exit ") || fact.starts_with("status ");
     let is_failure = |outcome: &&String| !SUCCESSES.contains(&outcome.as_str()) && !expected.contains(*outcome);

@@ -37,12 +37,12 @@ impl Response {
     }
 
     /// The status, the fields of the body, and the headers that belong to the API.
-    pub(super) fn facts(&self, pinned: &[&str]) -> Facts {
+    pub(super) fn to_facts(&self, pinned: &[&str]) -> Facts {
         let is_json = self.header("content-type").is_some_and(|kind| kind.contains("/json") || kind.contains("+json"));
         let mut facts = if is_json {
-            facts::of_json_text(self.body.as_bytes(), pinned)
+            facts::from_json_text(self.body.as_bytes(), pinned)
         } else {
-            facts::of_text(&self.body, pinned)
+            facts::from_text(&self.body, pinned)
         };
         facts.insert(format!("status {}", self.status));
         for (name, value) in self.headers() {
@@ -59,7 +59,7 @@ impl Response {
 }
 
 /// Calls a hub's HTTPS API with an account key, judging its certificate at the given POSIX time. Waits out the rate limit.
-pub(super) fn https(site: &HubSite, time: i64, key: &str, request: &str, body: &str) -> Result<Response> {
+pub(super) fn send_https_request(site: &HubSite, time: i64, key: &str, request: &str, body: &str) -> Result<Response> {
     #[derive(Debug)]
     struct FixedTime(u64);
     impl TimeProvider for FixedTime {
@@ -81,7 +81,7 @@ pub(super) fn https(site: &HubSite, time: i64, key: &str, request: &str, body: &
     eventually("the rate limit", READ_TIMEOUT, || {
         let connection = ClientConnection::new(tls.clone(), "127.0.0.1".try_into()?)?;
         let outcome = connect(site.national_port)
-            .and_then(|stream| exchange(StreamOwned::new(connection, stream), request, &headers, body));
+            .and_then(|stream| send_request(StreamOwned::new(connection, stream), request, &headers, body));
 
         // Retry only on 429: after other failures, the request may have taken effect.
         match outcome {
@@ -110,7 +110,7 @@ impl Session {
 
     pub(super) fn call(&self, request: &str, form: &str) -> Result<Response> {
         let headers = format!("Origin: http://127.0.0.1\r\nCookie: {}\r\n", self.cookie);
-        exchange(connect(self.port)?, request, &headers, form)
+        send_request(connect(self.port)?, request, &headers, form)
     }
 }
 
@@ -121,7 +121,12 @@ pub(super) fn connect(port: u16) -> Result<TcpStream> {
 }
 
 /// One request in HTTP/1.0, whose response is never chunked and ends with the connection.
-pub(super) fn exchange(mut stream: impl Read + Write, request: &str, headers: &str, body: &str) -> Result<Response> {
+pub(super) fn send_request(
+    mut stream: impl Read + Write,
+    request: &str,
+    headers: &str,
+    body: &str,
+) -> Result<Response> {
     let length = body.len();
     stream.write_all(
         format!("{request} HTTP/1.0\r\nHost: 127.0.0.1\r\n{headers}Content-Length: {length}\r\n\r\n{body}").as_bytes(),

@@ -21,7 +21,7 @@ pub(super) const POSITION: &str = "data/audit-export.json";
 /// A schedule that ran all the time would fill the archive with bundles.
 pub(super) fn export_next(network: &mut Network<'_>, n: usize, root: &Path, to: &str) -> Result<()> {
     let site = network.hub(n).site;
-    let config = std::fs::read(site.config())?;
+    let config = std::fs::read(site.config_file())?;
     let section = std::fs::read_to_string(root.join(SECTION))?;
     let position = || std::fs::read(site.directory.join(POSITION)).ok();
     let before = position();
@@ -29,11 +29,11 @@ pub(super) fn export_next(network: &mut Network<'_>, n: usize, root: &Path, to: 
     network.stop(n)?;
     site.append_config(&section.replace(ROOT_PLACEHOLDER, &root.to_string_lossy()))?;
     network.restart(n)?;
-    network.wait(n, "a scheduled bundle", EXPORT_DEADLINE, |_| Ok((position() != before).then_some(())))?;
+    network.wait_for(n, "a scheduled bundle", EXPORT_DEADLINE, |_| Ok((position() != before).then_some(())))?;
     network.stop(n)?;
     std::fs::rename(root.join(DIRECTORY), root.join(to))?;
 
-    std::fs::write(site.config(), config)?;
+    std::fs::write(site.config_file(), config)?;
     network.restart(n)?;
     network.wait_until_connected()
 }

@@ -17,13 +17,14 @@ const NAME: i64 = 4;
 const CONVERTED_TYPE: i64 = 6;
 
 /// The columns that all files of a table have, with Parquet's numbers for their types, and the rows of the `pinned` tables.
-pub(super) fn facts(lake: &Path, pinned: &[&str]) -> Result<Facts> {
+pub(super) fn collect_facts(lake: &Path, pinned: &[&str]) -> Result<Facts> {
     let mut tables: BTreeMap<String, (Facts, i64)> = BTreeMap::new();
     for file in files_below(lake)?.iter().filter(|file| file.extension().is_some_and(|end| end == "parquet")) {
         let table = file.parent().and_then(Path::file_name).unwrap_or_default().to_string_lossy();
-        let footer = footer(&std::fs::read(file)?).with_context(|| format!("`{}` is not Parquet", file.display()))?;
+        let footer =
+            parse_footer(&std::fs::read(file)?).with_context(|| format!("`{}` is not Parquet", file.display()))?;
         let Some(Thrift::List(schema)) = footer.field(SCHEMA) else { bail!("`{}` has no schema", file.display()) };
-        let columns: Facts = schema.iter().filter_map(|element| column(&table, element)).collect();
+        let columns: Facts = schema.iter().filter_map(|element| describe_column(&table, element)).collect();
 
         let (common, rows) = tables.entry(table.into_owned()).or_insert_with(|| (columns.clone(), 0));
         common.retain(|column| columns.contains(column));
@@ -37,13 +38,13 @@ pub(super) fn facts(lake: &Path, pinned: &[&str]) -> Result<Facts> {
 }
 
 /// Nothing for the root of the schema, which has no type.
-fn column(table: &str, element: &Thrift) -> Option<String> {
+fn describe_column(table: &str, element: &Thrift) -> Option<String> {
     let Thrift::Text(name) = element.field(NAME)? else { return None };
     let meaning = element.number(CONVERTED_TYPE).map(|converted| format!(" as {converted}")).unwrap_or_default();
     Some(format!("{table}.{name} type {}{meaning}", element.number(PHYSICAL_TYPE)?))
 }
 
-fn footer(file: &[u8]) -> Option<Thrift> {
+fn parse_footer(file: &[u8]) -> Option<Thrift> {
     let (rest, length) = file.strip_suffix(b"PAR1")?.split_last_chunk()?;
     let start = rest.len().checked_sub(u32::from_le_bytes(*length) as usize)?;
     Thrift::read_struct(&mut &rest[start..])
@@ -72,14 +73,14 @@ impl Thrift {
             // A Boolean field has its value in its type.
             1 | 2 => Self::Number(i64::from(kind == 1)),
             3 => Self::Number(i64::from(*input.split_off_first()?)),
-            4..=6 => Self::Number(signed(input)?),
+            4..=6 => Self::Number(read_zigzag(input)?),
             8 => {
-                let length = usize::try_from(unsigned(input)?).ok()?;
+                let length = usize::try_from(read_varint(input)?).ok()?;
                 Self::Text(String::from_utf8_lossy(input.split_off(..length)?).into_owned())
             }
             9 => {
                 let header = *input.split_off_first()?;
-                let length = if header >> 4 == 15 { unsigned(input)? } else { u64::from(header >> 4) };
+                let length = if header >> 4 == 15 { read_varint(input)? } else { u64::from(header >> 4) };
                 Self::List((0..length).map(|_| Self::read(header & 15, input)).collect::<Option<_>>()?)
             }
             12 => Self::read_struct(input)?,
@@ -95,20 +96,20 @@ impl Thrift {
             if header == 0 {
                 return Some(Self::Struct(fields));
             }
-            id = if header >> 4 == 0 { signed(input)? } else { id + i64::from(header >> 4) };
+            id = if header >> 4 == 0 { read_zigzag(input)? } else { id + i64::from(header >> 4) };
             fields.insert(id, Self::read(header & 15, input)?);
         }
     }
 }
 
 /// Seven bits a byte, the lowest first.
-fn unsigned(input: &mut &[u8]) -> Option<u64> {
+fn read_varint(input: &mut &[u8]) -> Option<u64> {
     let length = input.iter().position(|byte| byte & 0x80 == 0)? + 1;
     Some(input.split_off(..length)?.iter().rev().fold(0, |number, byte| (number << 7) | u64::from(byte & 0x7f)))
 }
 
 /// Zigzag encoding: the lowest bit is the sign.
-fn signed(input: &mut &[u8]) -> Option<i64> {
-    let number = unsigned(input)?;
+fn read_zigzag(input: &mut &[u8]) -> Option<i64> {
+    let number = read_varint(input)?;
     Some((number >> 1).cast_signed() ^ -(number & 1).cast_signed())
 }

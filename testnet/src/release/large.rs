@@ -17,14 +17,17 @@ const EVENTS: [(&str, usize); 3] = [("own", 4), ("received", 2), ("draft", 1)];
 pub(super) fn write_events(inputs: &Path) -> Result<()> {
     for (name, versions) in EVENTS {
         for version in 1..=versions {
-            std::fs::write(inputs.join(format!("large-{name}-{version}.json")), event(name, version).to_string())?;
+            std::fs::write(
+                inputs.join(format!("large-{name}-{version}.json")),
+                build_event(name, version).to_string(),
+            )?;
         }
     }
     Ok(())
 }
 
 /// Each version drops the first attribute and appends one, so it needs the chunks of all earlier versions.
-fn event(name: &str, version: usize) -> Value {
+fn build_event(name: &str, version: usize) -> Value {
     let attributes = (version..version + ATTRIBUTES).map(|number| {
         let value = format!("n{number}.{name}.large.example.org");
         let mut attribute = fixture::attribute(&value, &value, &TIME.to_string());

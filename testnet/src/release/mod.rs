@@ -25,7 +25,7 @@ use anyhow::{Context, Result, ensure};
 use clap::Subcommand;
 
 pub(crate) use self::bridge::PARTNER_ROSTER;
-use self::transcript::{Facts, Transcript, holds};
+use self::transcript::{Facts, Transcript, is_fact_satisfied};
 pub(crate) use self::workspace::UnpackedRelease;
 use self::workspace::Workspace;
 use crate::eventually::eventually;
@@ -69,19 +69,19 @@ pub(crate) enum ReleaseCommand {
 pub(crate) fn run(command: &ReleaseCommand, scratch: &Path) -> Result<()> {
     match command {
         ReleaseCommand::Freeze { release, programs } => {
-            freeze(&Programs::in_directory(programs)?, &std::path::absolute(release)?, scratch)
+            freeze(&Programs::from_directory(programs)?, &std::path::absolute(release)?, scratch)
         }
         ReleaseCommand::Check { release, only, killed } => {
-            check(&std::path::absolute(release)?, only.as_deref(), *killed, scratch)
+            check_release(&std::path::absolute(release)?, only.as_deref(), *killed, scratch)
         }
     }
 }
 
 /// The directories of the frozen releases in a directory, by name.
-pub(crate) fn frozen_in(directory: &Path) -> Result<Vec<PathBuf>> {
+pub(crate) fn list_frozen_releases(directory: &Path) -> Result<Vec<PathBuf>> {
     let entries = std::fs::read_dir(directory).with_context(|| format!("cannot read `{}`", directory.display()))?;
     let mut folders = entries.map(|entry| std::path::absolute(entry?.path())).collect::<Result<Vec<_>, _>>()?;
-    folders.retain(|folder| workspace::archive_in(folder).is_some());
+    folders.retain(|folder| workspace::find_archive(folder).is_some());
     ensure!(!folders.is_empty(), "`{}` holds no frozen release", directory.display());
     folders.sort();
     Ok(folders)
@@ -91,10 +91,10 @@ fn freeze(programs: &Programs, release: &Path, scratch: &Path) -> Result<()> {
     let recipe = release.with_file_name("recipe");
     std::fs::create_dir_all(release)?;
     std::fs::create_dir_all(scratch)?;
-    if workspace::archive_in(release).is_none() {
-        freeze::archive(programs, &recipe, release, &scratch.join("network"))?;
+    if workspace::find_archive(release).is_none() {
+        freeze::create_archive(programs, &recipe, release, &scratch.join("network"))?;
     }
-    for (name, calls) in transcripts(&recipe)? {
+    for (name, calls) in load_transcripts(&recipe)? {
         let file = release.join(&name).with_extension(TRANSCRIPT);
         if !file.exists() {
             let recorded = replay(&calls, programs, release, &scratch.join(&name), false)?;
@@ -108,15 +108,15 @@ fn freeze(programs: &Programs, release: &Path, scratch: &Path) -> Result<()> {
 
 /// Replays a release's transcripts with the current programs, and fails if a recorded fact no longer holds. With
 /// `killed`, the hub is first killed repeatedly while it migrates.
-fn check(release: &Path, only: Option<&str>, killed: bool, scratch: &Path) -> Result<()> {
+fn check_release(release: &Path, only: Option<&str>, killed: bool, scratch: &Path) -> Result<()> {
     let programs = Programs::with_keys_in_files()?;
 
     // Corrections name facts that were dropped on purpose, and facts that must hold instead.
     let corrections = std::fs::read_to_string(release.join(CORRECTIONS)).unwrap_or_default();
     let corrections: BTreeSet<&str> = corrections.lines().collect();
-    let mut selected = transcripts(release)?;
+    let mut selected = load_transcripts(release)?;
     for replacement in corrections.iter().filter_map(|line| line.strip_prefix(INSTEAD)) {
-        let is_used = selected.iter_mut().any(|(_, recorded)| recorded.require(replacement));
+        let is_used = selected.iter_mut().any(|(_, recorded)| recorded.add_required_fact(replacement));
         ensure!(is_used, "{CORRECTIONS}: no transcript has the call of `{replacement}`");
     }
 
@@ -125,13 +125,13 @@ fn check(release: &Path, only: Option<&str>, killed: bool, scratch: &Path) -> Re
 
     for (name, recorded) in selected {
         let needs_postgres = recorded.steps.iter().any(|(call, _)| call.starts_with("postgres "));
-        if needs_postgres && crate::postgres::programs().is_none() {
-            crate::skip::skip(&format!("the transcript `{name}`"), "PostgreSQL", "postgres")?;
+        if needs_postgres && crate::postgres::find_programs().is_none() {
+            crate::skip::report_skipped(&format!("the transcript `{name}`"), "PostgreSQL", "postgres")?;
             continue;
         }
 
         let replayed = replay(&recorded, &programs, release, &scratch.join(&name), killed)?;
-        let mut missing = recorded.missing_from(&replayed);
+        let mut missing = recorded.list_missing_facts(&replayed);
         missing.retain(|fact| !corrections.contains(fact.as_str()));
         ensure!(
             missing.is_empty(),
@@ -160,17 +160,17 @@ fn replay(
         if !line.starts_with("postgres ") && !line.starts_with("remove ") && std::mem::take(&mut kill) {
             println!("killed the hub {} times", workspace.interrupt_migration()?);
         }
-        observe(&mut workspace, line, recorded).with_context(|| format!("`{line}`"))
+        run_call_until_settled(&mut workspace, line, recorded).with_context(|| format!("`{line}`"))
     })
 }
 
-fn observe(workspace: &mut Workspace, line: &str, recorded: &Facts) -> Result<Facts> {
+fn run_call_until_settled(workspace: &mut Workspace, line: &str, recorded: &Facts) -> Result<Facts> {
     if line.starts_with(call::EVENTUALLY) {
         if recorded.is_empty() {
             std::thread::sleep(SETTLE);
         }
         let settled = eventually("the recorded answer", call::DEADLINE, || {
-            Ok(Some(call::run(workspace, line)?).filter(|now| recorded.iter().all(|fact| holds(fact, now))))
+            Ok(Some(call::run(workspace, line)?).filter(|now| recorded.iter().all(|fact| is_fact_satisfied(fact, now))))
         });
         // On timeout, fall through and call once more to report the missing facts.
         if settled.is_ok() {
@@ -181,13 +181,13 @@ fn observe(workspace: &mut Workspace, line: &str, recorded: &Facts) -> Result<Fa
 }
 
 /// The transcripts of a directory, by name.
-fn transcripts(folder: &Path) -> Result<Vec<(String, Transcript)>> {
+fn load_transcripts(folder: &Path) -> Result<Vec<(String, Transcript)>> {
     let mut found = Vec::new();
     for entry in std::fs::read_dir(folder).with_context(|| format!("cannot read `{}`", folder.display()))? {
         let path = entry?.path();
         if path.extension().is_some_and(|extension| extension == TRANSCRIPT) {
             let name = path.file_stem().unwrap_or_default().to_string_lossy().into_owned();
-            found.push((name, Transcript::parse(&with_includes(&path)?)?));
+            found.push((name, Transcript::parse(&read_with_includes(&path)?)?));
         }
     }
     found.sort_by(|(a, _), (b, _)| a.cmp(b));
@@ -195,7 +195,7 @@ fn transcripts(folder: &Path) -> Result<Vec<(String, Transcript)>> {
 }
 
 /// The text of a file, with each line `include FILE` replaced by the text of that file beside it.
-fn with_includes(path: &Path) -> Result<String> {
+fn read_with_includes(path: &Path) -> Result<String> {
     let read = |path: &Path| std::fs::read_to_string(path).with_context(|| format!("cannot read `{}`", path.display()));
     let expand = |line: &str| match line.strip_prefix("include ") {
         Some(name) => read(&path.with_file_name(name)),

@@ -41,7 +41,7 @@ struct Server {
     tls: Arc<ServerConfig>,
     /// Present only while the release is frozen.
     authority: Option<OpensslAuthority>,
-    seen: Mutex<Vec<(String, Value)>>,
+    requests: Mutex<Vec<(String, Value)>>,
 }
 
 impl MockConnectorServers {
@@ -71,11 +71,11 @@ impl MockConnectorServers {
         site.add_console()?;
 
         let misp = MockMispServers::start(&directory, &["national".to_owned()])?;
-        misp.all[0].connect(site, "0")?;
+        misp.all[0].add_to_hub_config(site, "0")?;
         // The mock starts empty in every run, which must not withdraw the events fetched from it earlier.
         site.append_config("withdraw = false")?;
 
-        let server = Arc::new(Server { files: root.join(FILES), tls, authority, seen: Mutex::default() });
+        let server = Arc::new(Server { files: root.join(FILES), tls, authority, requests: Mutex::default() });
         let accepting = server.clone();
         std::thread::spawn(move || {
             for stream in listener.incoming().flatten() {
@@ -89,8 +89,8 @@ impl MockConnectorServers {
 
     /// The `requests` whose target begins with a text, each with its `target` and JSON `body`.
     /// Each document of a bulk request counts as one.
-    pub(super) fn seen(&self, prefix: &str) -> Value {
-        let seen = self.server.seen.lock().unwrap_or_else(PoisonError::into_inner);
+    pub(super) fn find_requests(&self, prefix: &str) -> Value {
+        let seen = self.server.requests.lock().unwrap_or_else(PoisonError::into_inner);
         let matching = seen.iter().filter(|(target, _)| target.starts_with(prefix));
         json!({ "requests": Vec::from_iter(matching.map(|(target, body)| json!({ "target": target, "body": body }))) })
     }
@@ -107,7 +107,7 @@ impl Server {
         stream.write_all(b"HTTP/1.1 200 OK\r\n\r\n")?;
         let mut tls = BufReader::new(StreamOwned::new(ServerConnection::new(self.tls.clone())?, stream));
         let (target, body) = read_request(&mut tls)?;
-        let (status, answer) = self.answer(&target, &body);
+        let (status, answer) = self.build_response(&target, &body);
         let head = format!(
             "HTTP/1.1 {status} \r\nConnection: close\r\nContent-Length: {}\r\nX-TAXII-Date-Added-Last: {ADDED}\r\n\r\n",
             answer.len()
@@ -117,10 +117,10 @@ impl Server {
         Ok(tls.get_mut().flush()?)
     }
 
-    fn answer(&self, target: &str, body: &[u8]) -> (u16, Vec<u8>) {
+    fn build_response(&self, target: &str, body: &[u8]) -> (u16, Vec<u8>) {
         let path = target.split('?').next().unwrap_or_default();
         if path.ends_with("/_bulk") {
-            return (200, self.index(path, body));
+            return (200, self.handle_bulk_request(path, body));
         }
         self.record(target, body);
         match (path, &self.authority) {
@@ -134,7 +134,7 @@ impl Server {
     }
 
     /// Accepts every document of a bulk request, in which each follows a line with its action.
-    fn index(&self, path: &str, body: &[u8]) -> Vec<u8> {
+    fn handle_bulk_request(&self, path: &str, body: &[u8]) -> Vec<u8> {
         let mut items = Vec::new();
         for document in body.split(|byte| *byte == b'\n').skip(1).step_by(2) {
             self.record(path, document);
@@ -145,7 +145,7 @@ impl Server {
 
     fn record(&self, target: &str, body: &[u8]) {
         let request = (target.to_owned(), serde_json::from_slice(body).unwrap_or_default());
-        self.seen.lock().unwrap_or_else(PoisonError::into_inner).push(request);
+        self.requests.lock().unwrap_or_else(PoisonError::into_inner).push(request);
     }
 }
 

@@ -35,16 +35,16 @@ impl Transcript {
     }
 
     /// Lists the facts missing from `later`, as `call: fact`. Additional facts are allowed.
-    pub(super) fn missing_from(&self, later: &Self) -> Vec<String> {
+    pub(super) fn list_missing_facts(&self, later: &Self) -> Vec<String> {
         let pairs = self.steps.iter().zip(&later.steps);
         let lost = pairs.flat_map(|((call, then), (_, now))| {
-            then.iter().filter(|fact| !holds(fact, now)).map(move |fact| format!("{call}: {fact}"))
+            then.iter().filter(|fact| !is_fact_satisfied(fact, now)).map(move |fact| format!("{call}: {fact}"))
         });
         lost.collect()
     }
 
     /// Adds a fact, given as `call: fact`, to the first such call. Returns whether there is one.
-    pub(super) fn require(&mut self, line: &str) -> bool {
+    pub(super) fn add_required_fact(&mut self, line: &str) -> bool {
         self.steps.iter_mut().any(|(call, facts)| {
             let fact = line.strip_prefix(call.as_str()).and_then(|rest| rest.strip_prefix(": "));
             facts.extend(fact.map(str::to_owned));
@@ -69,7 +69,7 @@ impl Transcript {
 }
 
 /// A field that was null only has to exist, unless it is pinned.
-pub(super) fn holds(fact: &str, now: &Facts) -> bool {
+pub(super) fn is_fact_satisfied(fact: &str, now: &Facts) -> bool {
     if now.contains(fact) {
         return true;
     }
@@ -99,23 +99,23 @@ mod tests {
     fn a_lost_fact_is_reported_and_a_new_one_is_not() {
         let released = Transcript::parse("$ status\nexit 0\n.peers number\n$ peers\nexit 0\n").unwrap();
         let later = Transcript::parse("$ status\nexit 0\n.peers string\n$ peers\nexit 0\n.new bool\n").unwrap();
-        assert_eq!(released.missing_from(&later), ["status: .peers number"]);
+        assert_eq!(released.list_missing_facts(&later), ["status: .peers number"]);
         assert_eq!(Transcript::parse(&released.to_string()).unwrap(), released);
     }
 
     #[test]
     fn a_required_fact_must_hold_like_a_recorded_one() {
         let mut released = Transcript::parse("$ check\n$ check file\n").unwrap();
-        assert!(released.require("check file: exit 1") && !released.require("status: exit 1"));
+        assert!(released.add_required_fact("check file: exit 1") && !released.add_required_fact("status: exit 1"));
         let later = Transcript::parse("$ check\n$ check file\nexit 2\n").unwrap();
-        assert_eq!(released.missing_from(&later), ["check file: exit 1"]);
+        assert_eq!(released.list_missing_facts(&later), ["check file: exit 1"]);
     }
 
     #[test]
     fn a_pinned_null_must_stay_null() {
         let released = Transcript::parse("$ poll => .error\n.error = null\n.next null\n").unwrap();
         let later = Transcript::parse("$ poll => .error\n.error = \"refused\"\n.next string\n").unwrap();
-        assert_eq!(released.missing_from(&later), ["poll => .error: .error = null"]);
+        assert_eq!(released.list_missing_facts(&later), ["poll => .error: .error = null"]);
     }
 
     #[test]

@@ -14,7 +14,7 @@ use super::increments;
 use super::partners::{self, MockConnectorServers, ROOT_PLACEHOLDER};
 use crate::eventually::eventually;
 use crate::hub::Hub;
-use crate::network::explain;
+use crate::network::describe_failure;
 use crate::postgres::Server;
 use crate::preload::ShiftedClock;
 use crate::process::{Daemon, DaemonLifetime, Programs, run};
@@ -56,7 +56,7 @@ impl UnpackedRelease {
     /// Unpacks the archive of a release's directory into `root`.
     pub(crate) fn create(programs: &Programs, release: &Path, root: &Path) -> Result<Self> {
         std::fs::create_dir_all(root)?;
-        let archive = archive_in(release).with_context(|| format!("`{}` has no {ARCHIVE}", release.display()))?;
+        let archive = find_archive(release).with_context(|| format!("`{}` has no {ARCHIVE}", release.display()))?;
         run(Command::new("tar").arg("-xf").arg(archive).arg("--no-same-owner").current_dir(root), &[0])?;
         replace_in_settings(root, ROOT_PLACEHOLDER, &root.to_string_lossy())?;
 
@@ -85,8 +85,8 @@ impl UnpackedRelease {
             site.write_config(&None)?;
 
             // No peer is reachable, so do not wait for one at start-up.
-            let config = std::fs::read_to_string(site.config())?.replace("gate_wait_s = 20", "gate_wait_s = 0");
-            std::fs::write(site.config(), config + "\n[withdrawal]\nstart_wait = \"0s\"\n")?;
+            let config = std::fs::read_to_string(site.config_file())?.replace("gate_wait_s = 20", "gate_wait_s = 0");
+            std::fs::write(site.config_file(), config + "\n[withdrawal]\nstart_wait = \"0s\"\n")?;
         }
         Ok(Self { topology, programs, frozen })
     }
@@ -161,14 +161,15 @@ impl Workspace {
     /// Starts the hub, and waits until it answers; with `signing`, until it may also sign.
     pub(super) fn start(&mut self, signing: bool) -> Result<()> {
         let hub = Hub::new(&self.programs, &self.site);
-        let mut command = hub.prepare(self.programs.daemon_command("cresset", DaemonLifetime::Story), &["run"]);
-        let mut daemon = Daemon::start(&mut command, &self.site.log())?;
-        let started = eventually("the hub to start", START_DEADLINE, || match daemon.ended()? {
+        let mut command =
+            hub.configure_command(self.programs.daemon_command("cresset", DaemonLifetime::Story), &["run"]);
+        let mut daemon = Daemon::start(&mut command, &self.site.log_file())?;
+        let started = eventually("the hub to start", START_DEADLINE, || match daemon.exit_status()? {
             Some(_) => Ok(Some(false)),
             None => Ok((hub.status()?.gate == "open" || !signing).then_some(true)),
         });
-        if !started.with_context(|| explain(&self.site, "does not start"))? {
-            bail!("{}", explain(&self.site, "has ended"));
+        if !started.with_context(|| describe_failure(&self.site, "does not start"))? {
+            bail!("{}", describe_failure(&self.site, "has ended"));
         }
         self.daemon = Some(daemon);
         Ok(())
@@ -182,11 +183,12 @@ impl Workspace {
         let mut kills = 0;
         let mut while_serving = 0;
         while while_serving < KILLS_WHILE_SERVING {
-            let mut command = hub.prepare(self.programs.daemon_command("cresset", DaemonLifetime::Story), &["run"]);
-            let mut daemon = Daemon::start(&mut command, &self.site.log())?;
+            let mut command =
+                hub.configure_command(self.programs.daemon_command("cresset", DaemonLifetime::Story), &["run"]);
+            let mut daemon = Daemon::start(&mut command, &self.site.log_file())?;
             std::thread::sleep(lifetime);
-            if daemon.ended()?.is_some() || lifetime > START_DEADLINE {
-                bail!("{}", explain(&self.site, "does not start after a kill"));
+            if daemon.exit_status()?.is_some() || lifetime > START_DEADLINE {
+                bail!("{}", describe_failure(&self.site, "does not start after a kill"));
             }
 
             while_serving += usize::from(UnixStream::connect(self.site.socket()).is_ok());
@@ -203,7 +205,7 @@ impl Workspace {
 }
 
 /// The archive in a release's directory, if there is one.
-pub(super) fn archive_in(release: &Path) -> Option<PathBuf> {
+pub(super) fn find_archive(release: &Path) -> Option<PathBuf> {
     [ARCHIVE, GZIP_ARCHIVE].into_iter().map(|name| release.join(name)).find(|archive| archive.exists())
 }
 

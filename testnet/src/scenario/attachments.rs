@@ -9,13 +9,13 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 
-use crate::attachment::{BUSY, CANARY, MIB, SparseTestFile, listed, wait_for_manifest};
+use crate::attachment::{BUSY, CANARY, MIB, SparseTestFile, find_list_entry, wait_for_manifest};
 use crate::eventually::eventually;
 use crate::hub::NOT_FOUND;
 use crate::misp::client::Client;
 use crate::network::Network;
 use crate::process::{DaemonLifetime, Programs, run as run_program};
-use crate::skip::skip;
+use crate::skip::report_skipped;
 use crate::story::StepReporter;
 use crate::topology::Topology;
 use crate::withdrawal::{confirm, withdraw};
@@ -42,7 +42,7 @@ pub(crate) fn run(directory: &Path, mib: u64) -> Result<()> {
     let programs = Programs::with_keys_in_files()?;
     let topology = Topology::create(directory, HUBS, OFFICERS)?;
     let story = StepReporter::new();
-    let consortium = founding::found(&story, &programs, &topology, None)?.consortium;
+    let consortium = founding::found_consortium(&story, &programs, &topology, None)?.consortium;
 
     // Throttle the hubs, so that a transfer lasts long enough to be interrupted.
     let settings = format!("[attachments]\nfree_bytes_min = \"256MiB\"\nbytes_per_s = {}", mib * MIB / TRANSFER_S);
@@ -53,23 +53,28 @@ pub(crate) fn run(directory: &Path, mib: u64) -> Result<()> {
     network.wait_until_connected()?;
 
     let recording = SparseTestFile::write(directory.join("recording.h5"), mib)?;
-    let id = story.step(&format!("Austria adds a recording of {mib} MiB for Estonia"), || {
-        let id = recording.add(network.hub(ORIGIN), &topology.hubs[RECEIVER].country)?;
+    let id = story.run_step(&format!("Austria adds a recording of {mib} MiB for Estonia"), || {
+        let id = recording.publish(network.hub(ORIGIN), &topology.hubs[RECEIVER].country)?;
         let manifest = wait_for_manifest(&mut network, RECEIVER, &id)?;
         ensure!(manifest["state"] == "absent" && manifest["size"] == recording.bytes, "unexpected: {manifest}");
         Ok(id)
     })?;
 
     let mut scenario = AttachmentScenario { story: &story, network, directory, consortium, recording, id };
-    story.step("Austria is killed while Estonia fetches it", || scenario.survive_kill(ORIGIN))?;
-    story.step("Estonia saves it, beginning with a part from an earlier attempt", || scenario.save_and_drop())?;
-    story.step("Estonia is killed while it fetches it again", || scenario.survive_kill(RECEIVER))?;
-    story.step("curl resumes a download", || scenario.download_with_curl())?;
-    story.step("Luxembourg gets nothing, and no hub keeps plaintext", || scenario.check_secrecy())?;
-    story.step("The auditor sees the fetch", || scenario.audit(&programs))?;
-    story.step("Both make a backup, and Austria withdraws it", || scenario.withdraw())?;
-    story.step("A tus client resumes an upload after Austria is killed", || scenario.upload_with_tus())?;
-    story.step("Austria's earlier backup does not bring the recording back", || scenario.restore_alone())?;
+    story.run_step("Austria is killed while Estonia fetches it", || scenario.check_transfer_survives_kill(ORIGIN))?;
+    story.run_step("Estonia saves it, beginning with a part from an earlier attempt", || {
+        scenario.check_save_and_drop()
+    })?;
+    story
+        .run_step("Estonia is killed while it fetches it again", || scenario.check_transfer_survives_kill(RECEIVER))?;
+    story.run_step("curl resumes a download", || scenario.check_curl_resumes_download())?;
+    story.run_step("Luxembourg gets nothing, and no hub keeps plaintext", || scenario.check_secrecy())?;
+    story.run_step("The auditor sees the fetch", || scenario.check_audit_shows_fetch(&programs))?;
+    story.run_step("Both make a backup, and Austria withdraws it", || scenario.check_withdrawal_deletes_content())?;
+    story.run_step("A tus client resumes an upload after Austria is killed", || scenario.check_tus_resumes_upload())?;
+    story.run_step("Austria's earlier backup does not bring the recording back", || {
+        scenario.check_restore_keeps_withdrawal()
+    })?;
 
     scenario.network.stop_all()
 }
@@ -85,12 +90,12 @@ struct AttachmentScenario<'a> {
 
 impl AttachmentScenario<'_> {
     /// Kills `victim` in mid-transfer, and uses the other hub's metrics to check that the transfer resumes.
-    fn survive_kill(&mut self, victim: usize) -> Result<()> {
+    fn check_transfer_survives_kill(&mut self, victim: usize) -> Result<()> {
         let (witness, metric) = if victim == ORIGIN { (RECEIVER, FETCHED) } else { (ORIGIN, SERVED) };
         let site = self.network.hub(witness).site;
         let size = self.recording.bytes;
-        let bytes_before = figures::metric(site, metric)?;
-        let bytes_transferred = || anyhow::Ok((figures::metric(site, metric)? - bytes_before) as u64);
+        let bytes_before = figures::read_metric(site, metric)?;
+        let bytes_transferred = || anyhow::Ok((figures::read_metric(site, metric)? - bytes_before) as u64);
 
         self.network.hub(RECEIVER).run(&["attachment", "get", &self.id, "--wait", "0"], &[BUSY])?;
         eventually("half of the content to pass", DEADLINE, || Ok((bytes_transferred()? >= size / 2).then_some(())))?;
@@ -99,15 +104,15 @@ impl AttachmentScenario<'_> {
         ensure!(bytes_at_kill < size, "the transfer had ended before the kill");
 
         self.network.restart(victim)?;
-        self.network.wait(RECEIVER, "the fetch to go on by itself", DEADLINE, |hub| {
-            let entry = listed(hub, &self.id)?.context("the manifest is gone")?;
+        self.network.wait_for(RECEIVER, "the fetch to go on by itself", DEADLINE, |hub| {
+            let entry = find_list_entry(hub, &self.id)?.context("the manifest is gone")?;
             ensure!(entry["state"] == "here", "it is {entry}");
             Ok(Some(()))
         })?;
 
         // A transfer that began again from zero would have sent much of the content twice.
         let repeated = bytes_transferred()?.checked_sub(size).context("less than the content has passed")?;
-        self.story.say(&format!(
+        self.story.print_text(&format!(
             "Killed after {} MiB; {} KiB passed in addition to the content.",
             bytes_at_kill / MIB,
             repeated >> 10
@@ -116,9 +121,9 @@ impl AttachmentScenario<'_> {
         self.network.wait_until_connected()
     }
 
-    fn save_and_drop(&self) -> Result<()> {
+    fn check_save_and_drop(&self) -> Result<()> {
         let hub = self.network.hub(RECEIVER);
-        let out = self.out();
+        let out = self.download_path();
         let mut part = File::create(self.directory.join(format!("{}.part", self.id)))?;
         std::io::copy(&mut File::open(&self.recording.path)?.take(MIB + 7), &mut part)?;
         let mut get = hub.command(&["attachment", "get", &self.id, "--out"]);
@@ -133,17 +138,17 @@ impl AttachmentScenario<'_> {
 
         self.recording.check_copy(&out)?;
         hub.run(&["attachment", "drop", &self.id], &[0])?;
-        check_no_file(&hub.site.data(), &self.id)
+        check_no_file(&hub.site.data_directory(), &self.id)
     }
 
-    fn download_with_curl(&self) -> Result<()> {
+    fn check_curl_resumes_download(&self) -> Result<()> {
         if Command::new("curl").arg("--version").output().is_err() {
-            return skip("resuming a download", "curl", "curl");
+            return report_skipped("resuming a download", "curl", "curl");
         }
 
         let hub = self.network.hub(RECEIVER);
-        let out = self.out();
-        let client = Client::with(&hub, "analyst", "--kind person")?;
+        let out = self.download_path();
+        let client = Client::create_account(&hub, "analyst", "--kind person")?;
         let curl = |options: &[&str]| {
             let mut command = Command::new("curl");
             command.args(["-fsS", "--noproxy", "*", "-w", "%{http_code} %{size_download}", "--cacert"]);
@@ -162,40 +167,43 @@ impl AttachmentScenario<'_> {
     fn check_secrecy(&mut self) -> Result<()> {
         self.network.wait_until_equal()?;
         let outsider = self.network.hub(OUTSIDER);
-        ensure!(listed(outsider, &self.id)?.is_none(), "it lists the attachment");
+        ensure!(find_list_entry(outsider, &self.id)?.is_none(), "it lists the attachment");
         outsider.run(&["attachment", "get", &self.id], &[NOT_FOUND])?;
-        check_no_file(&outsider.site.data(), &self.id)?;
+        check_no_file(&outsider.site.data_directory(), &self.id)?;
 
-        ensure!(!files_with_canary(&self.recording.path)?.is_empty(), "the canary is missing from the original file");
+        ensure!(
+            !find_files_with_canary(&self.recording.path)?.is_empty(),
+            "the canary is missing from the original file"
+        );
         for hub in self.network.hubs() {
-            let files = files_with_canary(&hub.site.directory)?;
+            let files = find_files_with_canary(&hub.site.directory)?;
             ensure!(files.is_empty(), "plaintext is in {files}");
         }
         Ok(())
     }
 
-    fn audit(&mut self, programs: &Programs) -> Result<()> {
+    fn check_audit_shows_fetch(&mut self, programs: &Programs) -> Result<()> {
         let bundles: Vec<PathBuf> = (0..HUBS).map(|n| self.directory.join(format!("bundle-{n}"))).collect();
         self.network.wait_until_equal()?;
         self.network.hubs().zip(&bundles).try_for_each(|(hub, bundle)| hub.export(bundle).map(drop))?;
 
-        let journey = audit::ask(programs, &bundles, &self.consortium, &["journey", &self.id])?;
+        let journey = audit::run_query(programs, &bundles, &self.consortium, &["journey", &self.id])?;
         journey.lines().for_each(|line| println!("{}", format!("    {line}").trim_end()));
         let unwrapped = journey.split_whitespace().collect::<Vec<_>>().join(" ");
         ensure!(unwrapped.contains("served the content to EE."), "the journey lacks the fetch");
         Ok(())
     }
 
-    fn withdraw(&mut self) -> Result<()> {
-        [ORIGIN, RECEIVER].into_iter().try_for_each(|n| self.network.hub(n).backup(&self.backup(n)))?;
-        ensure!(check_no_file(&self.backup(ORIGIN), &self.id).is_err(), "the origin's backup lacks the content");
+    fn check_withdrawal_deletes_content(&mut self) -> Result<()> {
+        [ORIGIN, RECEIVER].into_iter().try_for_each(|n| self.network.hub(n).backup(&self.backup_path(n)))?;
+        ensure!(check_no_file(&self.backup_path(ORIGIN), &self.id).is_err(), "the origin's backup lacks the content");
         withdraw(self.network.hub(ORIGIN), &self.id, "personal-data", "the crew can be heard")?;
 
         for n in [ORIGIN, RECEIVER] {
             confirm(&mut self.network, n, &self.id)?;
             let hub = self.network.hub(n);
             hub.run(&["attachment", "get", &self.id], &[NOT_FOUND])?;
-            for directory in [hub.site.data(), self.backup(n)] {
+            for directory in [hub.site.data_directory(), self.backup_path(n)] {
                 eventually("the file to be deleted", DEADLINE, || check_no_file(&directory, &self.id).map(Some))?;
             }
         }
@@ -204,16 +212,16 @@ impl AttachmentScenario<'_> {
 
     /// Uploads half of a file with a tus client, kills the hub, and checks that the upload resumes and arrives
     /// intact.
-    fn upload_with_tus(&mut self) -> Result<()> {
+    fn check_tus_resumes_upload(&mut self) -> Result<()> {
         let Some(python) = std::env::var_os(TUSPY).map(PathBuf::from).filter(|python| python.is_file()) else {
-            return skip("resuming an upload", &format!("tuspy; set {TUSPY}=$(.ci/tuspy)"), "tuspy");
+            return report_skipped("resuming an upload", &format!("tuspy; set {TUSPY}=$(.ci/tuspy)"), "tuspy");
         };
 
         let origin = self.network.hub(ORIGIN);
         let receiver = self.network.hub(RECEIVER);
         // Of another length, because the hub refuses the content that it has withdrawn.
         let recording = SparseTestFile::write(self.directory.join("uplink.pcap"), self.recording.bytes / MIB + 1)?;
-        let client = Client::of(&origin)?;
+        let client = Client::create_default_account(&origin)?;
         let path = &recording.path;
 
         let upload = |resume_arguments: &[&str]| {
@@ -226,40 +234,42 @@ impl AttachmentScenario<'_> {
 
         let progress = upload(&[])?;
         let (url, offset) = progress.trim().split_once(' ').context("the client printed no offset")?;
-        let files = files_with_canary(&origin.site.directory)?;
+        let files = find_files_with_canary(&origin.site.directory)?;
         ensure!(files.is_empty(), "plaintext of an unfinished upload is in {files}");
 
         self.network.kill(ORIGIN)?;
         self.network.restart(ORIGIN)?;
         self.network.wait_until_connected()?;
         upload(&[url, offset])?;
-        self.story.say(&format!("It went on at byte {offset}."));
+        self.story.print_text(&format!("It went on at byte {offset}."));
 
         let id = url.rsplit('/').next().unwrap_or_default();
         wait_for_manifest(&mut self.network, RECEIVER, id)?;
-        run_program(receiver.command(&["attachment", "get", id, "--out"]).arg(self.out()), &[0])?;
-        recording.check_copy(&self.out())
+        run_program(receiver.command(&["attachment", "get", id, "--out"]).arg(self.download_path()), &[0])?;
+        recording.check_copy(&self.download_path())
     }
 
     /// Restores the origin with all peers stopped, so that it cannot learn of the withdrawal from them.
-    fn restore_alone(&mut self) -> Result<()> {
+    fn check_restore_keeps_withdrawal(&mut self) -> Result<()> {
         let hub = self.network.hub(ORIGIN);
         self.network.stop_all()?;
-        disk::remove(&hub.site.data())?;
-        run_program(hub.command(&["restore", "--consortium", &self.consortium]).arg(self.backup(ORIGIN)), &[0])?;
+        disk::remove(&hub.site.data_directory())?;
+        run_program(hub.command(&["restore", "--consortium", &self.consortium]).arg(self.backup_path(ORIGIN)), &[0])?;
         self.network.restart(ORIGIN)?;
 
-        let get = crate::process::output(hub.command(&["attachment", "get", &self.id, "--out"]).arg(self.out()))?;
-        ensure!(!get.status.success() && !self.out().exists(), "the restored hub serves the content");
-        self.story.say(&String::from_utf8_lossy(&get.stderr));
-        check_no_file(&hub.site.data(), &self.id)
+        let get = crate::process::capture_output(
+            hub.command(&["attachment", "get", &self.id, "--out"]).arg(self.download_path()),
+        )?;
+        ensure!(!get.status.success() && !self.download_path().exists(), "the restored hub serves the content");
+        self.story.print_text(&String::from_utf8_lossy(&get.stderr));
+        check_no_file(&hub.site.data_directory(), &self.id)
     }
 
-    fn out(&self) -> PathBuf {
+    fn download_path(&self) -> PathBuf {
         self.directory.join("saved.h5")
     }
 
-    fn backup(&self, n: usize) -> PathBuf {
+    fn backup_path(&self, n: usize) -> PathBuf {
         self.directory.join(format!("backup-{n}"))
     }
 }
@@ -274,7 +284,7 @@ fn check_no_file(directory: &Path, id: &str) -> Result<()> {
 }
 
 /// Lists the files that contain the canary, one per line. `grep` exits with 2 if a running database replaces a file.
-fn files_with_canary(path: &Path) -> Result<String> {
+fn find_files_with_canary(path: &Path) -> Result<String> {
     let found = run_program(Command::new("grep").env("LC_ALL", "C").args(["-rlsF", CANARY]).arg(path), &[0, 1, 2])?;
     Ok(String::from_utf8_lossy(&found.stdout).into_owned())
 }

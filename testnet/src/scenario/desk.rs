@@ -9,12 +9,12 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 
-use super::members::search;
+use super::members::check_no_file_contains;
 use crate::fixture;
 use crate::founding;
 use crate::hub::{Hub, PENDING};
 use crate::network::Network;
-use crate::process::{DaemonLifetime, Programs, output, run as run_program};
+use crate::process::{DaemonLifetime, Programs, capture_output, run as run_program};
 use crate::story::StepReporter;
 use crate::topology::Topology;
 
@@ -32,107 +32,117 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     let topology = Topology::create(directory, HUBS, OFFICERS)?;
     let story = StepReporter::new();
     println!("Operator workflows at two hubs: delayed publishes, plans, missing labels and the review queue.");
-    founding::found(&story, &programs, &topology, None)?;
+    founding::found_consortium(&story, &programs, &topology, None)?;
 
-    let config = std::fs::OpenOptions::new().append(true).open(topology.hubs[LUXEMBOURG].config());
+    let config = std::fs::OpenOptions::new().append(true).open(topology.hubs[LUXEMBOURG].config_file());
     config.and_then(|mut config| config.write_all(b"\n[review]\nunits_max = 1\n")).context("no configuration")?;
     let mut network = Network::start(&programs, &topology, DaemonLifetime::Story)?;
     network.wait_until_connected()?;
 
-    story.step("A delayed publish survives a restart and is cancelled", || taken_back(&mut network, directory))?;
-    story.step("Luxembourg releases one event and drops another", || reviewed(&mut network, directory))?;
-    story.step("An approved plan is published unchanged or not at all", || planned(network.hub(AUSTRIA), directory))?;
-    story.step("An unlabelled event gets its label", || labelled(&mut network, directory))?;
-    story.step("Luxembourg leaves, and its disk holds no title or value", || left(&network, directory))?;
+    story.run_step("A delayed publish survives a restart and is cancelled", || {
+        check_cancelled_publish(&mut network, directory)
+    })?;
+    story
+        .run_step("Luxembourg releases one event and drops another", || check_review_queue(&mut network, directory))?;
+    story.run_step("An approved plan is published unchanged or not at all", || {
+        check_approved_plan(network.hub(AUSTRIA), directory)
+    })?;
+    story.run_step("An unlabelled event gets its label", || check_labelling(&mut network, directory))?;
+    story
+        .run_step("Luxembourg leaves, and its disk holds no title or value", || check_departure(&network, directory))?;
     network.stop_all()
 }
 
 /// Checks that no file of a hub's data directory holds the title or the value of a small event.
-fn holds_nothing_of(hub: Hub<'_>, name: &str) -> Result<()> {
+fn check_no_plaintext(hub: Hub<'_>, name: &str) -> Result<()> {
     let (_, event) = fixture::small(name);
     let mut searched = 0;
     for text in [&event["Event"]["info"], &event["Event"]["Attribute"][0]["value"]] {
-        search(&hub.site.data(), text.as_str().context("no text")?.as_bytes(), &mut searched)?;
+        check_no_file_contains(
+            &hub.site.data_directory(),
+            text.as_str().context("no text")?.as_bytes(),
+            &mut searched,
+        )?;
     }
     ensure!(searched > 0, "the data directory is empty");
     Ok(())
 }
 
-fn left(network: &Network<'_>, directory: &Path) -> Result<()> {
+fn check_departure(network: &Network<'_>, directory: &Path) -> Result<()> {
     let hub = network.hub(LUXEMBOURG);
     let departure = directory.join("departure");
-    hub.run(&["leave", "--confirm", &hub.site.domain, "--reason", "a test", "-o", path(&departure)?], &[0])?;
+    hub.run(&["leave", "--confirm", &hub.site.domain, "--reason", "a test", "-o", path_to_str(&departure)?], &[0])?;
     ensure!(hub.show(&fixture::small("released").0)?.is_none(), "it still serves another hub's event");
-    ["released", "unlabelled"].into_iter().try_for_each(|name| holds_nothing_of(hub, name))
+    ["released", "unlabelled"].into_iter().try_for_each(|name| check_no_plaintext(hub, name))
 }
 
-fn taken_back(network: &mut Network<'_>, directory: &Path) -> Result<()> {
+fn check_cancelled_publish(network: &mut Network<'_>, directory: &Path) -> Result<()> {
     let (uuid, file) = fixture::write_small(directory, "taken-back")?;
-    let published = ask(network.hub(AUSTRIA), &["publish", path(&file)?, "--hold", "24h"], PENDING)?;
+    let published = run_json(network.hub(AUSTRIA), &["publish", path_to_str(&file)?, "--hold", "24h"], PENDING)?;
     let id = published["hold"]["id"].to_string();
 
     network.stop(AUSTRIA)?;
     network.restart(AUSTRIA)?;
-    let waiting = ask(network.hub(AUSTRIA), &["publish", "waiting"], 0)?;
+    let waiting = run_json(network.hub(AUSTRIA), &["publish", "waiting"], 0)?;
     ensure!(waiting["holds"][0]["objects"][0]["uuid"] == uuid.as_str(), "the restart lost it: {waiting}");
 
-    ask(network.hub(AUSTRIA), &["publish", "undo", &id, "--reason", "wrong file"], 0)?;
+    run_json(network.hub(AUSTRIA), &["publish", "undo", &id, "--reason", "wrong file"], 0)?;
     ensure!(network.hub(AUSTRIA).show(&uuid)?.is_none(), "the cancelled event was published");
     network.wait_until_connected()
 }
 
 /// Checks that Luxembourg serves a received event only if an operator releases it from the review queue.
-fn reviewed(network: &mut Network<'_>, directory: &Path) -> Result<()> {
+fn check_review_queue(network: &mut Network<'_>, directory: &Path) -> Result<()> {
     for (name, decision) in [("released", "release"), ("dropped", "drop")] {
         let (uuid, file) = fixture::write_small(directory, name)?;
-        ask(network.hub(AUSTRIA), &["publish", path(&file)?, "--hold", "1s"], PENDING)?;
+        run_json(network.hub(AUSTRIA), &["publish", path_to_str(&file)?, "--hold", "1s"], PENDING)?;
 
-        let id = network.wait(LUXEMBOURG, "an event in the review queue", DEADLINE, |hub| {
-            let cases = ask(hub, &["review", "list"], 0)?;
+        let id = network.wait_for(LUXEMBOURG, "an event in the review queue", DEADLINE, |hub| {
+            let cases = run_json(hub, &["review", "list"], 0)?;
             let cases = cases["cases"].as_array().context("no list")?.clone();
             Ok(cases.iter().find(|case| case["uuid"] == uuid.as_str()).map(|case| case["id"].to_string()))
         })?;
 
-        let case = ask(network.hub(LUXEMBOURG), &["review", "show", &id], 0)?;
+        let case = run_json(network.hub(LUXEMBOURG), &["review", "show", &id], 0)?;
         ensure!(
             case["summary"]["reason"] == "size" && case["native"]["Event"].is_object(),
             "unexpected output: {case}"
         );
         ensure!(network.hub(LUXEMBOURG).show(&uuid)?.is_none(), "it is served before anybody has looked");
 
-        ask(network.hub(LUXEMBOURG), &["review", decision, &id, "--reason", "read it"], 0)?;
+        run_json(network.hub(LUXEMBOURG), &["review", decision, &id, "--reason", "read it"], 0)?;
         let is_served = network.hub(LUXEMBOURG).show(&uuid)?.is_some();
         ensure!(is_served == (decision == "release"), "after `{decision}` it is served: {is_served}");
-        holds_nothing_of(network.hub(LUXEMBOURG), name)?;
+        check_no_plaintext(network.hub(LUXEMBOURG), name)?;
     }
     Ok(())
 }
 
 /// Checks that a second user can approve a plan, and that the plan publishes only the file that it was made for.
-fn planned(hub: Hub<'_>, directory: &Path) -> Result<()> {
+fn check_approved_plan(hub: Hub<'_>, directory: &Path) -> Result<()> {
     let (uuid, file) = fixture::write_small(directory, "planned")?;
     let (_, other_file) = fixture::write_small(directory, "not-planned")?;
     let plan = directory.join("event.plan");
-    let plan = path(&plan)?;
-    ask(hub, &["publish", path(&file)?, "--to", "LU", "--dry-run", "--plan-out", plan], 0)?;
+    let plan = path_to_str(&plan)?;
+    run_json(hub, &["publish", path_to_str(&file)?, "--to", "LU", "--dry-run", "--plan-out", plan], 0)?;
 
     // Only root can switch to another user.
     if rustix::process::geteuid().is_root() {
-        approve_as_second_user(hub, directory, &[plan, path(&file)?])?;
-        let details = ask(hub, &["plan", "show", plan], 0)?;
+        approve_as_second_user(hub, directory, &[plan, path_to_str(&file)?])?;
+        let details = run_json(hub, &["plan", "show", plan], 0)?;
         ensure!(details["approved_by"][0]["uid"] == SECOND_USER, "nobody approved it: {details}");
     } else {
-        crate::skip::skip("scenario desk", "root, to approve as a second user", "root")?;
+        crate::skip::report_skipped("scenario desk", "root, to approve as a second user", "root")?;
     }
 
-    let refused = output(&mut hub.command(&["publish", "--plan", plan, path(&other_file)?]))?;
+    let refused = capture_output(&mut hub.command(&["publish", "--plan", plan, path_to_str(&other_file)?]))?;
     let stderr = String::from_utf8_lossy(&refused.stderr).into_owned();
     ensure!(
         !refused.status.success() && stderr.contains("not the one that the plan was made for"),
         "unexpected output: {stderr}"
     );
 
-    ask(hub, &["publish", "--plan", plan, path(&file)?], 0)?;
+    run_json(hub, &["publish", "--plan", plan, path_to_str(&file)?], 0)?;
     ensure!(hub.show(&uuid)?.is_some(), "the planned event did not go out");
     Ok(())
 }
@@ -144,14 +154,14 @@ fn approve_as_second_user(hub: Hub<'_>, directory: &Path, files: &[&str]) -> Res
     as_user.args(["--reuid", &SECOND_USER.to_string(), "--regid", "0", "--clear-groups"]);
     as_user.args(["--inh-caps=+dac_read_search", "--ambient-caps=+dac_read_search", "--"]);
     as_user.arg(hub.programs.command("cresset").get_program());
-    for (path, mode) in [(directory, 0o710), (&hub.site.directory, 0o750), (&hub.site.config(), 0o640)] {
+    for (path, mode) in [(directory, 0o710), (&hub.site.directory, 0o750), (&hub.site.config_file(), 0o640)] {
         std::fs::set_permissions(path, std::fs::Permissions::from_mode(mode)).context("cannot open it to the group")?;
     }
-    let mut approve = hub.prepare(as_user, &["plan", "approve", "--reason", "read it"]);
+    let mut approve = hub.configure_command(as_user, &["plan", "approve", "--reason", "read it"]);
     run_program(approve.args(files), &[0]).map(drop)
 }
 
-fn labelled(network: &mut Network<'_>, directory: &Path) -> Result<()> {
+fn check_labelling(network: &mut Network<'_>, directory: &Path) -> Result<()> {
     let hub = network.hub(AUSTRIA);
     let (uuid, mut event) = fixture::small("unlabelled");
     event["Event"]["Tag"] = json!([]);
@@ -161,26 +171,26 @@ fn labelled(network: &mut Network<'_>, directory: &Path) -> Result<()> {
     std::fs::write(&file, event.to_string()).context("cannot write the event")?;
 
     // 4: policy released nothing.
-    ask(hub, &["publish", path(&file)?], 4)?;
-    let held = ask(hub, &["held"], 0)?;
+    run_json(hub, &["publish", path_to_str(&file)?], 4)?;
+    let held = run_json(hub, &["held"], 0)?;
     let request = held["sources"][0]["request"].as_str().unwrap_or_default();
     ensure!(request.contains("CSIRT Utopia") && request.contains(&uuid), "the request is {held}");
 
-    let id = ask(hub, &["review", "list"], 0)?["cases"][0]["id"].to_string();
-    ask(hub, &["review", "answer", &id, "--label", "green", "--reason", "asked them"], 0)?;
-    network.wait(LUXEMBOURG, "the event with its label", DEADLINE, |hub| {
-        let cases = ask(hub, &["review", "list"], 0)?.to_string();
+    let id = run_json(hub, &["review", "list"], 0)?["cases"][0]["id"].to_string();
+    run_json(hub, &["review", "answer", &id, "--label", "green", "--reason", "asked them"], 0)?;
+    network.wait_for(LUXEMBOURG, "the event with its label", DEADLINE, |hub| {
+        let cases = run_json(hub, &["review", "list"], 0)?.to_string();
         Ok(cases.contains(&uuid).then_some(()))
     })
 }
 
 /// Runs a command, checks its exit code, and parses its JSON output.
-fn ask(hub: Hub<'_>, arguments: &[&str], code: i32) -> Result<Value> {
+fn run_json(hub: Hub<'_>, arguments: &[&str], code: i32) -> Result<Value> {
     let arguments: Vec<&str> = std::iter::once("--json").chain(arguments.iter().copied()).collect();
     let output = hub.run(&arguments, &[code])?;
     serde_json::from_slice(&output.stdout).context("invalid JSON output")
 }
 
-fn path(path: &Path) -> Result<&str> {
+fn path_to_str(path: &Path) -> Result<&str> {
     path.to_str().context("the path is not UTF-8")
 }

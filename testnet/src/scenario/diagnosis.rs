@@ -31,13 +31,15 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     shifted_programs.clock = Some(clock.clone());
 
     let story = StepReporter::new();
-    let consortium = founding::found(&story, &programs, &topology, None)?.consortium;
+    let consortium = founding::found_consortium(&story, &programs, &topology, None)?.consortium;
     let mut network = Network::start(&programs, &topology, DaemonLifetime::Story)?;
     network.wait_until_connected()?;
 
-    story.step("Releases to Luxembourg are queued until it returns", || queued(&mut network, directory))?;
+    story.run_step("Releases to Luxembourg are queued until it returns", || {
+        check_queued_releases(&mut network, directory)
+    })?;
 
-    story.step("Estonia's clock is 20 minutes ahead, and only Estonia fails", || {
+    story.run_step("Estonia's clock is 20 minutes ahead, and only Estonia fails", || {
         network.stop(ESTONIA)?;
         clock.set_to(clock.now()? + 20 * 60)?;
         network.set_programs(ESTONIA, &shifted_programs);
@@ -52,7 +54,7 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
         wait_for_text(&mut network, ESTONIA, "doctor", 0, "either clock may be wrong")
     })?;
 
-    story.step("Estonia reaches nobody, and says why", || {
+    story.run_step("Estonia reaches nobody, and says why", || {
         network.stop(AUSTRIA)?;
         wait_for_text(&mut network, ESTONIA, "doctor", 1, "no other hub is connected")?;
         let attempt = format!(":{}, last tried", topology.hubs[AUSTRIA].port);
@@ -60,7 +62,7 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
         wait_for_text(&mut network, ESTONIA, "peers", 0, &attempt)
     })?;
 
-    story.step("A roster of five days expires", || {
+    story.run_step("A roster of five days expires", || {
         let roster = founding::change_roster(&programs, &topology, &consortium, 2, &["--renew", "--days", "5"])?;
         network.hub(ESTONIA).import_roster(&roster)?;
         wait_for_text(&mut network, ESTONIA, "status", 0, "the roster expires on")?;
@@ -77,7 +79,7 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     network.stop_all()
 }
 
-fn queued(network: &mut Network<'_>, directory: &Path) -> Result<()> {
+fn check_queued_releases(network: &mut Network<'_>, directory: &Path) -> Result<()> {
     network.stop(LUXEMBOURG)?;
     wait_for_text(network, AUSTRIA, "status", 0, "is not connected")?;
 
@@ -93,7 +95,7 @@ fn queued(network: &mut Network<'_>, directory: &Path) -> Result<()> {
         (alert("red").to_vec(), format!("sent to EE, and {QUEUED}.")),
         (alert("green").to_vec(), format!("{QUEUED}; another hub may pass it on.")),
     ] {
-        let text = network.hub(AUSTRIA).text(&arguments)?;
+        let text = network.hub(AUSTRIA).run_text(&arguments)?;
         ensure!(text.contains(&expected), "no `{expected}` in\n{text}");
     }
 
@@ -103,8 +105,8 @@ fn queued(network: &mut Network<'_>, directory: &Path) -> Result<()> {
 }
 
 fn wait_for_log(network: &mut Network<'_>, expected: &str) -> Result<()> {
-    network.wait(ESTONIA, &format!("`{expected}` in the service log"), DEADLINE, |hub| {
-        Ok(std::fs::read_to_string(hub.site.log())?.contains(expected).then_some(()))
+    network.wait_for(ESTONIA, &format!("`{expected}` in the service log"), DEADLINE, |hub| {
+        Ok(std::fs::read_to_string(hub.site.log_file())?.contains(expected).then_some(()))
     })
 }
 
@@ -116,7 +118,7 @@ pub(super) fn wait_for_text(
     code: i32,
     expected: &str,
 ) -> Result<()> {
-    network.wait(hub, &format!("`{command}` to say `{expected}`"), DEADLINE, |hub| {
+    network.wait_for(hub, &format!("`{command}` to say `{expected}`"), DEADLINE, |hub| {
         let text = String::from_utf8(hub.run(&Vec::from_iter(command.split(' ')), &[code])?.stdout)?;
         ensure!(Vec::from_iter(text.split_whitespace()).join(" ").contains(expected), "it says:\n{text}");
         Ok(Some(()))

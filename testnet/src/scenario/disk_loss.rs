@@ -16,7 +16,7 @@ use crate::preload::ShiftedClock;
 use crate::process::{DaemonLifetime, Programs};
 use crate::story::StepReporter;
 use crate::topology::{HubSite, Topology};
-use holdings::{AUSTRIA, DEADLINE, HubStateSnapshot, LUXEMBOURG, ask, text};
+use holdings::{AUSTRIA, DEADLINE, HubStateSnapshot, LUXEMBOURG, path_to_str, run_json};
 
 const HUBS: usize = 2;
 const OFFICERS: usize = 3;
@@ -28,41 +28,47 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     let story = StepReporter::new();
     let programs = Programs::locate()?;
     println!("Disk loss, with ML-DSA keys on the token.");
-    on_token(&story, programs.clone(), &directory.join("native"))?;
+    run_on_token(&story, programs.clone(), &directory.join("native"))?;
 
     let softhsm = std::env::var_os("CRESSET_SOFTHSM").map_or_else(|| PathBuf::from(SOFTHSM), PathBuf::from);
     if !softhsm.is_file() {
-        return crate::skip::skip("scenario disk-loss", "SoftHSM 2", "softhsm");
+        return crate::skip::report_skipped("scenario disk-loss", "SoftHSM 2", "softhsm");
     }
     println!("Disk loss, with ML-DSA keys in files that SoftHSM wraps.");
     let mut programs = programs;
     programs.softtoken = Some(softhsm);
-    on_token(&story, programs, &directory.join("wrapped"))
+    run_on_token(&story, programs, &directory.join("wrapped"))
 }
 
 /// Runs every recovery drill on the token that `programs` is configured with.
-fn on_token(story: &StepReporter, mut programs: Programs, directory: &Path) -> Result<()> {
+fn run_on_token(story: &StepReporter, mut programs: Programs, directory: &Path) -> Result<()> {
     let topology = Topology::create(directory, HUBS, OFFICERS)?;
     let clock = ShiftedClock::create(directory)?;
     programs.clock = Some(clock.clone());
 
-    let consortium = founding::found(story, &programs, &topology, None)?.consortium;
+    let consortium = founding::found_consortium(story, &programs, &topology, None)?.consortium;
     move_software_keys_into_data_dir(&topology.hubs[AUSTRIA])?;
     let mut network = Network::start(&programs, &topology, DaemonLifetime::Story)?;
     network.wait_until_connected()?;
 
-    let holdings = story.step("Austria gets objects, an account, a draft, a policy and contacts", || {
+    let holdings = story.run_step("Austria gets objects, an account, a draft, a policy and contacts", || {
         HubStateSnapshot::create(&mut network, directory)
     })?;
     let mut scenario = DiskLossScenario { programs: &programs, topology: &topology, network, consortium, holdings };
-    scenario.austria().backup(&scenario.backups())?;
+    scenario.austria().backup(&scenario.backup_path())?;
 
-    story.step("The disk is lost; the backup brings everything back", || scenario.restore_alone())?;
-    story.step("Keys are renewed after the backup, then the disk is lost", || scenario.restore_after_renewal())?;
-    story.step("There is no backup: recovery file and supplement bring the hub back", || scenario.recover_alone())?;
-    story.step("Audience keys expire; a hub that was away misses nothing", || scenario.expire_keys(&clock))?;
-    story.step("The data keys are lost: the hub reports it, and recovers objects from its peers", || {
-        scenario.lose_data_keys()
+    story.run_step("The disk is lost; the backup brings everything back", || scenario.check_restore_from_backup())?;
+    story.run_step("Keys are renewed after the backup, then the disk is lost", || {
+        scenario.check_restore_after_renewal()
+    })?;
+    story.run_step("There is no backup: recovery file and supplement bring the hub back", || {
+        scenario.check_recovery_without_backup()
+    })?;
+    story.run_step("Audience keys expire; a hub that was away misses nothing", || {
+        scenario.check_audience_keys_expire(&clock)
+    })?;
+    story.run_step("The data keys are lost: the hub reports it, and recovers objects from its peers", || {
+        scenario.check_loss_of_data_keys()
     })?;
 
     scenario.network.stop_all()
@@ -71,12 +77,12 @@ fn on_token(story: &StepReporter, mut programs: Programs, directory: &Path) -> R
 /// Moves the software keys to where the packaged configuration keeps them.
 fn move_software_keys_into_data_dir(site: &HubSite) -> Result<()> {
     let from = site.directory.join("software-keys");
-    let to = site.data().join("keys/software");
+    let to = site.data_directory().join("keys/software");
     if from.exists() {
         std::fs::rename(&from, &to)?;
     }
-    let config = std::fs::read_to_string(site.config())?.replace(text(&from)?, text(&to)?);
-    Ok(std::fs::write(site.config(), config)?)
+    let config = std::fs::read_to_string(site.config_file())?.replace(path_to_str(&from)?, path_to_str(&to)?);
+    Ok(std::fs::write(site.config_file(), config)?)
 }
 
 struct DiskLossScenario<'a> {
@@ -88,34 +94,34 @@ struct DiskLossScenario<'a> {
 }
 
 impl<'a> DiskLossScenario<'a> {
-    fn restore_alone(&mut self) -> Result<()> {
+    fn check_restore_from_backup(&mut self) -> Result<()> {
         let later = self.publish(AUSTRIA, "after the backup")?;
-        self.wait_for(LUXEMBOURG, &later)?;
+        self.wait_for_event(LUXEMBOURG, &later)?;
         self.lose_disk()?;
         self.restore()?;
         self.start()?;
-        self.holdings.check(self.austria())?;
-        self.wait_for(AUSTRIA, &later)?;
-        self.exchange("restored")
+        self.holdings.check_unchanged(self.austria())?;
+        self.wait_for_event(AUSTRIA, &later)?;
+        self.exchange_events("restored")
     }
 
     /// Renews Austria's keys after its backup, destroys its disk, and checks that the hub comes back with all its
     /// state.
-    fn restore_after_renewal(&mut self) -> Result<()> {
+    fn check_restore_after_renewal(&mut self) -> Result<()> {
         let site = self.austria().site;
         let programs = self.programs;
         let topology = self.topology;
         let request = site.directory.join("renewal.cbor");
         self.austria().renew("log,encryption,authentication", &request)?;
-        let chain = founding::list_renewal(programs, topology, &self.consortium, 2, &request, "5s")?;
+        let chain = founding::add_renewed_keys(programs, topology, &self.consortium, 2, &request, "5s")?;
         self.austria().import_roster(&chain)?;
 
         let mut round = 0;
-        self.network.wait(AUSTRIA, "the former keys to be destroyed", DEADLINE, |hub| {
+        self.network.wait_for(AUSTRIA, "the former keys to be destroyed", DEADLINE, |hub| {
             // The log key rotates at the first signature after the changeover time.
             round += 1;
             hub.publish(&fixture::write_small(&topology.root, &format!("renewing {round}"))?.1, &[])?;
-            let log = std::fs::read_to_string(site.log())?;
+            let log = std::fs::read_to_string(site.log_file())?;
             let messages = ["old log keys are destroyed", "the former authentication key is destroyed"];
             Ok(messages.iter().all(|message| log.contains(message)).then_some(()))
         })?;
@@ -126,29 +132,29 @@ impl<'a> DiskLossScenario<'a> {
         // The backup is older than the new keys, so `recover` must follow the restore.
         self.lose_disk()?;
         self.restore()?;
-        founding::issue_again(programs, topology, &self.consortium, 2, site, &request)?;
+        founding::reissue_welcome_bundle(programs, topology, &self.consortium, 2, site, &request)?;
         self.recover()?;
         self.start()?;
 
-        self.holdings.check(self.austria())?;
-        self.wait_for(AUSTRIA, &received)?;
-        self.exchange("renewed")
+        self.holdings.check_unchanged(self.austria())?;
+        self.wait_for_event(AUSTRIA, &received)?;
+        self.exchange_events("renewed")
     }
 
-    fn recover_alone(&mut self) -> Result<()> {
+    fn check_recovery_without_backup(&mut self) -> Result<()> {
         self.network.wait_until_equal()?;
         self.lose_disk()?;
         self.recover()?;
         self.start()?;
         // The log has only the digest of the national policy.
         holdings::adopt_policy(self.austria(), &self.topology.root)?;
-        self.wait_for(AUSTRIA, &fixture::uuid_of("renewed at LU"))?;
-        self.exchange("recovered")
+        self.wait_for_event(AUSTRIA, &fixture::uuid_of("renewed at LU"))?;
+        self.exchange_events("recovered")
     }
 
-    fn expire_keys(&mut self, clock: &ShiftedClock) -> Result<()> {
+    fn check_audience_keys_expire(&mut self, clock: &ShiftedClock) -> Result<()> {
         let keys_of_others =
-            |hub: Hub<'_>| ask(hub, &["leave", "--dry-run"], 0).map(|plan| plan["audience_keys"].as_u64());
+            |hub: Hub<'_>| run_json(hub, &["leave", "--dry-run"], 0).map(|plan| plan["audience_keys"].as_u64());
         self.network.wait_until_equal()?;
         ensure!(keys_of_others(self.austria())? > Some(0), "Austria has no audience key of Luxembourg");
 
@@ -159,37 +165,37 @@ impl<'a> DiskLossScenario<'a> {
         // A new head tells Austria that Luxembourg has stopped using the old keys; it comes with one new key.
         self.publish(LUXEMBOURG, "nine days later")?;
         self.start()?;
-        self.wait_for(AUSTRIA, &missed)?;
+        self.wait_for_event(AUSTRIA, &missed)?;
         self.network.wait_until_equal()?;
 
         // Key expiry is checked at start-up and then once a minute, so restart to avoid waiting.
         self.network.stop(AUSTRIA)?;
         self.start()?;
-        self.network.wait(AUSTRIA, "old keys to be destroyed", DEADLINE, |hub| {
+        self.network.wait_for(AUSTRIA, "old keys to be destroyed", DEADLINE, |hub| {
             Ok((keys_of_others(hub)? == Some(1)).then_some(()))
         })
     }
 
     /// Deletes Austria's data keys, and checks that the hub reports the loss and can read every object again after
     /// a repair.
-    fn lose_data_keys(&mut self) -> Result<()> {
+    fn check_loss_of_data_keys(&mut self) -> Result<()> {
         let hub = self.austria();
         let (_, event) = fixture::small("recovered at LU");
         let value = event["Event"]["Attribute"][0]["value"].as_str().context("no value")?;
 
         self.network.stop(AUSTRIA)?;
-        disk::remove(&hub.site.data().join("erase"))?;
+        disk::remove(&hub.site.data_directory().join("erase"))?;
         self.start()?;
 
         // `status`, `search` and `doctor` must each report the loss.
-        let lost = ask(hub, &["status"], 0)?["unreadable_objects"].as_u64();
+        let lost = run_json(hub, &["status"], 0)?["unreadable_objects"].as_u64();
         ensure!(lost == Some(hub.status()?.objects), "status counts {lost:?} unreadable objects");
         ensure!(
-            ask(hub, &["search", value], INTEGRITY)?["unreadable_objects"].as_u64() == lost,
+            run_json(hub, &["search", value], INTEGRITY)?["unreadable_objects"].as_u64() == lost,
             "search hides the loss"
         );
 
-        let doctor = ask(hub, &["doctor"], 1)?;
+        let doctor = run_json(hub, &["doctor"], 1)?;
         let is_key_failure = |check: &Value| check["check"] == "data keys" && check["verdict"] == "fail";
         ensure!(
             doctor["checks"].as_array().is_some_and(|checks| checks.iter().any(is_key_failure)),
@@ -197,16 +203,16 @@ impl<'a> DiskLossScenario<'a> {
         );
 
         self.network.stop(AUSTRIA)?;
-        let repair = ask(hub, &["log", "fsck", "--repair"], INTEGRITY)?;
+        let repair = run_json(hub, &["log", "fsck", "--repair"], INTEGRITY)?;
         ensure!(repair["unreadable_objects"].as_u64() == lost, "the repair says {repair}");
         self.start()?;
         // Its audience key has expired, so the grant is opened again.
-        self.network.wait(AUSTRIA, "every object to be readable again", DEADLINE, |hub| {
-            let unreadable = ask(hub, &["status"], 0)?["unreadable_objects"].as_u64();
+        self.network.wait_for(AUSTRIA, "every object to be readable again", DEADLINE, |hub| {
+            let unreadable = run_json(hub, &["status"], 0)?["unreadable_objects"].as_u64();
             ensure!(unreadable == Some(0), "{unreadable:?} objects are still unreadable");
             Ok(Some(()))
         })?;
-        ensure!(hub.search(value)? == 1, "the object is not found");
+        ensure!(hub.count_search_hits(value)? == 1, "the object is not found");
         Ok(())
     }
 
@@ -214,17 +220,19 @@ impl<'a> DiskLossScenario<'a> {
         self.network.hub(AUSTRIA)
     }
 
-    fn backups(&self) -> PathBuf {
+    fn backup_path(&self) -> PathBuf {
         self.topology.root.join("backups")
     }
 
     fn lose_disk(&mut self) -> Result<()> {
         self.network.kill(AUSTRIA)?;
-        disk::remove(&self.austria().site.data())
+        disk::remove(&self.austria().site.data_directory())
     }
 
     fn restore(&self) -> Result<()> {
-        self.austria().run(&["restore", text(&self.backups())?, "--consortium", &self.consortium], &[0]).map(drop)
+        self.austria()
+            .run(&["restore", path_to_str(&self.backup_path())?, "--consortium", &self.consortium], &[0])
+            .map(drop)
     }
 
     fn recover(&self) -> Result<()> {
@@ -232,7 +240,14 @@ impl<'a> DiskLossScenario<'a> {
         let key = file("recovery.key");
         let supplement = file("recovery.supplement");
         let welcome = file("welcome.cbor");
-        let files = ["--recovery-key", text(&key)?, "--supplement", text(&supplement)?, "--welcome", text(&welcome)?];
+        let files = [
+            "--recovery-key",
+            path_to_str(&key)?,
+            "--supplement",
+            path_to_str(&supplement)?,
+            "--welcome",
+            path_to_str(&welcome)?,
+        ];
         // Pending: the private openings of the last minutes are in no backup.
         self.austria().run(&[&["recover"], files.as_slice()].concat(), &[0, PENDING]).map(drop)
     }
@@ -248,15 +263,15 @@ impl<'a> DiskLossScenario<'a> {
         self.network.hub(hub).publish(&file, &["--lane", "urgent"]).map(|_| uuid)
     }
 
-    fn wait_for(&mut self, hub: usize, uuid: &str) -> Result<()> {
-        self.network.wait(hub, &format!("the event {uuid}"), DEADLINE, |hub| Ok(hub.show(uuid)?.map(drop)))
+    fn wait_for_event(&mut self, hub: usize, uuid: &str) -> Result<()> {
+        self.network.wait_for(hub, &format!("the event {uuid}"), DEADLINE, |hub| Ok(hub.show(uuid)?.map(drop)))
     }
 
     /// Austria signs and decrypts: an event goes each way.
-    fn exchange(&mut self, name: &str) -> Result<()> {
+    fn exchange_events(&mut self, name: &str) -> Result<()> {
         let sent = self.publish(AUSTRIA, &format!("{name} at AT"))?;
         let received = self.publish(LUXEMBOURG, &format!("{name} at LU"))?;
-        self.wait_for(LUXEMBOURG, &sent)?;
-        self.wait_for(AUSTRIA, &received)
+        self.wait_for_event(LUXEMBOURG, &sent)?;
+        self.wait_for_event(AUSTRIA, &received)
     }
 }

@@ -37,13 +37,13 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     let programs = Programs::with_keys_in_files()?;
     let topology = Topology::create(directory, HUBS, OFFICERS)?;
     let Some(mail) = SmtpServer::start(&directory.join("mail"), "starttls") else {
-        return skip::skip("the scenario early-warning", smtp::NEEDS, "smtp");
+        return skip::report_skipped("the scenario early-warning", smtp::NEEDS, "smtp");
     };
 
     let story = StepReporter::new();
     let runtime = Runtime::new()?;
     println!("An alert from Estonia is delivered in Austria, acknowledged, and forwarded to the CSIRTs network.");
-    let consortium = founding::found(&story, &programs, &topology, None)?.consortium;
+    let consortium = founding::found_consortium(&story, &programs, &topology, None)?.consortium;
 
     let chat = runtime.block_on(Webhook::start(directory))?;
     let sender_chat = runtime.block_on(Webhook::start(directory))?;
@@ -70,13 +70,19 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
         directory,
         alert: String::new(),
     };
-    story.step("Austria tests its channels, and Luxembourg states its duty contact", || scenario.prepare())?;
-    story.step("Estonia sends an alert; Austria is notified by mail and chat", || scenario.ring())?;
-    story.step("Austria acknowledges, and Estonia sees it", || scenario.acknowledge())?;
-    story.step("Luxembourg does not: Estonia is told whom to call", || scenario.escalate())?;
-    story.step("Austria warns the CSIRTs network while its mail server is down", || scenario.warn())?;
-    story.step("The warning survives a crash of the hub, and arrives", || scenario.recover())?;
-    story.step("The audit report shows the times", || scenario.audit(&programs, &consortium))?;
+    story.run_step("Austria tests its channels, and Luxembourg states its duty contact", || {
+        scenario.prepare_channels_and_contact()
+    })?;
+    story
+        .run_step("Estonia sends an alert; Austria is notified by mail and chat", || scenario.check_alert_notifies())?;
+    story.run_step("Austria acknowledges, and Estonia sees it", || scenario.check_acknowledgement())?;
+    story.run_step("Luxembourg does not: Estonia is told whom to call", || scenario.check_escalation())?;
+    story.run_step("Austria warns the CSIRTs network while its mail server is down", || {
+        scenario.check_mail_outage_is_reported()
+    })?;
+    story
+        .run_step("The warning survives a crash of the hub, and arrives", || scenario.check_warning_survives_crash())?;
+    story.run_step("The audit report shows the times", || scenario.check_audit_timeline(&programs, &consortium))?;
 
     scenario.network.stop_all()
 }
@@ -95,7 +101,7 @@ struct EarlyWarningScenario<'a> {
 }
 
 impl EarlyWarningScenario<'_> {
-    fn prepare(&self) -> Result<()> {
+    fn prepare_channels_and_contact(&self) -> Result<()> {
         for command in [&["config", "check"][..], &["notify", "test", "duty"], &["notify", "test", "chat"]] {
             self.network.hub(AUSTRIA).run(command, &[0])?;
         }
@@ -104,29 +110,29 @@ impl EarlyWarningScenario<'_> {
         std::fs::write(&file, format!("[[contact]]\n{contact}\nphones = [{PHONE:?}]\n"))?;
         self.network.hub(LUXEMBOURG).run(&["contacts", "state", &file.to_string_lossy()], &[0])?;
         eventually("Estonia to have the contact", DEADLINE, || {
-            Ok(ask(self.network.hub(ESTONIA), &["contacts"])?.to_string().contains(PHONE).then_some(()))
+            Ok(run_json(self.network.hub(ESTONIA), &["contacts"])?.to_string().contains(PHONE).then_some(()))
         })
     }
 
-    fn ring(&mut self) -> Result<()> {
+    fn check_alert_notifies(&mut self) -> Result<()> {
         let options =
             "--severity critical --label green --kind large-scale --sector energy --aware-at 20m --acknowledge-by 2s";
         let arguments: Vec<&str> = ["alert", "send", "--title", TITLE].into_iter().chain(options.split(' ')).collect();
-        let sent = ask(self.network.hub(ESTONIA), &arguments)?;
+        let sent = run_json(self.network.hub(ESTONIA), &arguments)?;
         self.alert = sent["id"].as_str().context("the alert has no id")?.to_owned();
-        let (_, call) = self.runtime.block_on(self.chat.next_about(&self.alert))?;
+        let (_, call) = self.runtime.block_on(self.chat.wait_for_alert(&self.alert))?;
         ensure!(call["cresset"]["content"]["alert"]["title"] == TITLE, "the webhook got {call}");
-        let body = self.mail_to(DUTY, "Alert from EE")?;
+        let body = self.wait_for_mail(DUTY, "Alert from EE")?;
         ensure!(
             body.contains("update[.]vendor[.]example") && body.contains(&format!("cresset alert ack {}", self.alert))
         );
         Ok(())
     }
 
-    fn acknowledge(&self) -> Result<()> {
+    fn check_acknowledgement(&self) -> Result<()> {
         self.network.hub(AUSTRIA).run(&["alert", "ack", &self.alert], &[0])?;
         eventually("Estonia to see the acknowledgement", DEADLINE, || {
-            let shown = ask(self.network.hub(ESTONIA), &["alert", "show", &self.alert])?;
+            let shown = run_json(self.network.hub(ESTONIA), &["alert", "show", &self.alert])?;
             let mut receipts = shown["receipts"].as_array().into_iter().flatten();
             Ok(receipts
                 .any(|receipt| receipt["hub"]["country"] == "AT" && receipt["acknowledged"].is_u64())
@@ -134,25 +140,25 @@ impl EarlyWarningScenario<'_> {
         })
     }
 
-    fn escalate(&mut self) -> Result<()> {
-        let (_, call) = self.runtime.block_on(self.sender_chat.next_about(&self.alert))?;
+    fn check_escalation(&mut self) -> Result<()> {
+        let (_, call) = self.runtime.block_on(self.sender_chat.wait_for_alert(&self.alert))?;
         let text = call["text"].as_str().unwrap_or_default();
-        self.show(text);
+        self.print_quoted(text);
         ensure!(text.contains("- LU ") && text.contains(PHONE), "the escalation lacks Luxembourg's duty contact");
         Ok(())
     }
 
-    fn warn(&mut self) -> Result<()> {
+    fn check_mail_outage_is_reported(&mut self) -> Result<()> {
         self.mail.stop();
         let austria = self.network.hub(AUSTRIA);
         austria.run(&["alert", "early-warning", &self.alert, "--send"], &[0])?;
 
         let warning = eventually("the outage to show in the status", DEADLINE, || {
-            let status = ask(austria, &["status"])?;
+            let status = run_json(austria, &["status"])?;
             let mut warnings = status["warnings"].as_array().into_iter().flatten().filter_map(Value::as_str);
             Ok(warnings.find(|warning| warning.contains("`csirts-network` fails, 1 waiting")).map(str::to_owned))
         })?;
-        self.story.say(&warning);
+        self.story.print_text(&warning);
 
         let doctor = austria.run(&["doctor"], &[1])?;
         ensure!(
@@ -162,15 +168,15 @@ impl EarlyWarningScenario<'_> {
         Ok(())
     }
 
-    fn recover(&mut self) -> Result<()> {
+    fn check_warning_survives_crash(&mut self) -> Result<()> {
         self.network.kill(AUSTRIA)?;
         self.mail.resume();
         self.network.restart(AUSTRIA)?;
-        let body = self.mail_to(CSIRTS, "Early warning from AT")?;
+        let body = self.wait_for_mail(CSIRTS, "Early warning from AT")?;
         ensure!(body.contains("Wiper in substations"), "the early warning has no content");
 
         eventually("the backlog to clear", DEADLINE, || {
-            let status = ask(self.network.hub(AUSTRIA), &["status"])?;
+            let status = run_json(self.network.hub(AUSTRIA), &["status"])?;
             let mut targets = status["targets"].as_array().context("the status has no targets")?.iter();
             Ok(targets.all(|target| target["backlog"] == 0 && target["error"].is_null()).then_some(()))
         })?;
@@ -181,7 +187,7 @@ impl EarlyWarningScenario<'_> {
     }
 
     /// Checks that the audit report has each step of the alert with its time since awareness, and prints the steps.
-    fn audit(&self, programs: &Programs, consortium: &str) -> Result<()> {
+    fn check_audit_timeline(&self, programs: &Programs, consortium: &str) -> Result<()> {
         let expected = [("sent", ESTONIA), ("acknowledged", AUSTRIA), ("sent", AUSTRIA), ("delivered", AUSTRIA)];
         let mut round = 0;
 
@@ -195,7 +201,7 @@ impl EarlyWarningScenario<'_> {
                 bundles.push(bundle);
             }
             let replay = audit::replay(programs, &bundles, consortium, None)?;
-            ensure!(replay.code < INCOMPLETE, "the verdict is {}:{}", replay.verdict, replay.findings());
+            ensure!(replay.code < INCOMPLETE, "the verdict is {}:{}", replay.verdict, replay.format_findings());
 
             // The alert says that Estonia became aware 20 minutes before it was sent.
             let steps = replay.section("alerts")["timelines"][0]["steps"].as_array().cloned().unwrap_or_default();
@@ -213,27 +219,31 @@ impl EarlyWarningScenario<'_> {
             let description = step["what"].as_str().unwrap_or_default().to_owned();
             rows.push(vec![format!("{} s after awareness", step["elapsed_s"]), description]);
         }
-        self.story.table(&rows);
+        self.story.print_table(&rows);
         Ok(())
     }
 
     /// Waits for a mail, shows it, and returns its body.
-    fn mail_to(&self, address: &str, subject: &str) -> Result<String> {
+    fn wait_for_mail(&self, address: &str, subject: &str) -> Result<String> {
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
         let mail = eventually(&format!("mail to {address}"), DEADLINE, || {
             let is_expected =
                 |mail: &Value| mail["to"][0] == address && text(&mail["headers"]["subject"]).contains(subject);
             Ok(self.mail.messages().into_iter().find(is_expected))
         })?;
-        self.show(&format!("To: {address}\nSubject: {}\n\n{}", text(&mail["headers"]["subject"]), text(&mail["body"])));
+        self.print_quoted(&format!(
+            "To: {address}\nSubject: {}\n\n{}",
+            text(&mail["headers"]["subject"]),
+            text(&mail["body"])
+        ));
         Ok(text(&mail["body"]))
     }
 
-    fn show(&self, text: &str) {
-        text.lines().for_each(|line| self.story.say(&format!("| {line}")));
+    fn print_quoted(&self, text: &str) {
+        text.lines().for_each(|line| self.story.print_text(&format!("| {line}")));
     }
 }
 
-fn ask(hub: Hub<'_>, arguments: &[&str]) -> Result<Value> {
+fn run_json(hub: Hub<'_>, arguments: &[&str]) -> Result<Value> {
     Ok(serde_json::from_slice(&hub.run(&[&["--json"], arguments].concat(), &[0])?.stdout)?)
 }

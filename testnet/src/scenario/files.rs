@@ -29,19 +29,23 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     let story = StepReporter::new();
     println!("Ordinary files at two hubs.");
 
-    let founded = founding::found(&story, &programs, &topology, None)?;
+    let founded = founding::found_consortium(&story, &programs, &topology, None)?;
     let mut network = Network::start(&programs, &topology, DaemonLifetime::Story)?;
     network.wait_until_connected()?;
 
-    story.step("A feed folder goes out whole or not at all", || feed(&mut network, directory))?;
-    story.step("The suggested command releases an unlabelled event", || labelled(&mut network, directory))?;
-    story.step("An event turns TLP:RED, and the other hub stops serving it", || turns_red(&mut network, directory))?;
+    story.run_step("A feed folder goes out whole or not at all", || check_feed_folder(&mut network, directory))?;
+    story.run_step("The suggested command releases an unlabelled event", || {
+        check_suggested_label(&mut network, directory)
+    })?;
+    story.run_step("An event turns TLP:RED, and the other hub stops serving it", || {
+        check_event_turns_red(&mut network, directory)
+    })?;
 
-    story.step("The auditor sees what the operator overrode", || {
+    story.run_step("The auditor sees what the operator overrode", || {
         let bundle = directory.join("bundle");
         network.hub(PUBLISHER).export(&bundle)?;
         let replay = audit::replay(&programs, &[bundle], &founded.consortium, None)?;
-        ensure!(!["INVALID", "INCOMPLETE"].contains(&replay.verdict.as_str()), "{}", replay.findings());
+        ensure!(!["INVALID", "INCOMPLETE"].contains(&replay.verdict.as_str()), "{}", replay.format_findings());
         let recorded = "labelled it TLP:GREEN and raised its MISP distribution from 0 to 2";
         ensure!(replay.mentions(recorded), "the report does not show the overrides");
         Ok(())
@@ -50,7 +54,7 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     network.stop_all()
 }
 
-fn feed(network: &mut Network<'_>, directory: &Path) -> Result<()> {
+fn check_feed_folder(network: &mut Network<'_>, directory: &Path) -> Result<()> {
     let folder = directory.join("feed");
     fs::create_dir(&folder)?;
     let [(first, plain), (second, windows)] = ["plain", "windows"].map(fixture::small);
@@ -71,10 +75,10 @@ fn feed(network: &mut Network<'_>, directory: &Path) -> Result<()> {
 
     fs::remove_file(folder.join("c.json"))?;
     publish(network.hub(PUBLISHER), &folder, "", 0)?;
-    [first, second].iter().try_for_each(|uuid| arrives(network, uuid))
+    [first, second].iter().try_for_each(|uuid| wait_for_event(network, uuid))
 }
 
-fn labelled(network: &mut Network<'_>, directory: &Path) -> Result<()> {
+fn check_suggested_label(network: &mut Network<'_>, directory: &Path) -> Result<()> {
     let (uuid, mut event) = fixture::small("unlabelled");
     event["Event"]["Tag"] = json!(null);
     event["Event"]["distribution"] = json!(0);
@@ -85,13 +89,13 @@ fn labelled(network: &mut Network<'_>, directory: &Path) -> Result<()> {
     let options = "--label green --distribution connected";
     ensure!(output.contains(&format!("cresset publish {options} {}", file.display())), "unexpected output: {output}");
     publish(network.hub(PUBLISHER), &file, options, 0)?;
-    arrives(network, &uuid)
+    wait_for_event(network, &uuid)
 }
 
-fn turns_red(network: &mut Network<'_>, directory: &Path) -> Result<()> {
+fn check_event_turns_red(network: &mut Network<'_>, directory: &Path) -> Result<()> {
     let (uuid, mut event) = fixture::small("plain");
     let value = event["Event"]["Attribute"][0]["value"].as_str().context("no value")?.to_owned();
-    ensure!(network.hub(RECIPIENT).search(&value)? == 1, "the first version is not found");
+    ensure!(network.hub(RECIPIENT).count_search_hits(&value)? == 1, "the first version is not found");
 
     event["Event"]["Tag"] = json!([{ "name": "tlp:red" }]);
     event["Event"]["timestamp"] = json!("1790000200");
@@ -103,16 +107,19 @@ fn turns_red(network: &mut Network<'_>, directory: &Path) -> Result<()> {
         output.contains("stored at this hub only") && output.contains("(TLP:GREEN) is at LU: told"),
         "unexpected output: {output}"
     );
-    network.wait(RECIPIENT, "the notice", DEADLINE, |hub| Ok((hub.search(&value)? == 0).then_some(())))?;
+    network
+        .wait_for(RECIPIENT, "the notice", DEADLINE, |hub| Ok((hub.count_search_hits(&value)? == 0).then_some(())))?;
 
     // The restriction notice must not block a later delivery of the TLP:RED version.
     publish(network.hub(PUBLISHER), &file, "--to LU", 0)?;
-    network.wait(RECIPIENT, "the TLP:RED version", DEADLINE, |hub| Ok((hub.search(&value)? == 1).then_some(())))?;
-    arrives(network, &uuid)
+    network.wait_for(RECIPIENT, "the TLP:RED version", DEADLINE, |hub| {
+        Ok((hub.count_search_hits(&value)? == 1).then_some(()))
+    })?;
+    wait_for_event(network, &uuid)
 }
 
-fn arrives(network: &mut Network<'_>, uuid: &str) -> Result<()> {
-    network.wait(RECIPIENT, "the event", DEADLINE, |hub| Ok(hub.show(uuid)?.map(drop)))
+fn wait_for_event(network: &mut Network<'_>, uuid: &str) -> Result<()> {
+    network.wait_for(RECIPIENT, "the event", DEADLINE, |hub| Ok(hub.show(uuid)?.map(drop)))
 }
 
 /// All that `cresset publish` prints; it must exit with this code.

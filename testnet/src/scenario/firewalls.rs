@@ -14,7 +14,7 @@ use crate::eventually::eventually;
 use crate::hub::NOT_FOUND;
 use crate::network::Network;
 use crate::process::{Daemon, DaemonLifetime, Programs, command_killed_with_parent, run as run_program};
-use crate::skip::skip;
+use crate::skip::report_skipped;
 use crate::story::StepReporter;
 use crate::topology::{HubSite, Topology};
 use crate::{fixture, founding};
@@ -31,13 +31,13 @@ const SQUID: &str = "/usr/sbin/squid";
 /// carrier.
 pub(crate) fn run(directory: &Path) -> Result<()> {
     if !Path::new(SQUID).is_file() {
-        return skip("scenario firewalls", "Squid", "squid");
+        return report_skipped("scenario firewalls", "Squid", "squid");
     }
 
     let programs = Programs::with_keys_in_files()?;
     let topology = Topology::create(directory, HUBS, OFFICERS)?;
     let story = StepReporter::new();
-    let consortium = founding::found(&story, &programs, &topology, None)?.consortium;
+    let consortium = founding::found_consortium(&story, &programs, &topology, None)?.consortium;
 
     let austria = &topology.hubs[AUSTRIA];
     let luxembourg = &topology.hubs[LUXEMBOURG];
@@ -45,39 +45,40 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     let proxy_port = ports::take()?;
     let desk_port = ports::take()?;
     let squid = start_squid(directory, proxy_port, carrier.port, desk_port)?;
-    let desk = founding::open_desk(&programs, &topology, &consortium, desk_port, DaemonLifetime::Story)?;
+    let desk = founding::start_issuing_service(&programs, &topology, &consortium, desk_port, DaemonLifetime::Story)?;
     austria.append_config(&format!("[certificate]\ndesk = \"127.0.0.1:{desk_port}\""))?;
 
     // Austria begins with a wrong proxy password.
     let credentials = austria.directory.join("proxy.credentials");
     std::fs::write(&credentials, "hub:wrong\n")?;
-    only_dial(
+    remove_listener(
         austria,
         &format!("proxy = \"http://127.0.0.1:{proxy_port}\"\nproxy_credentials_file = \"proxy.credentials\""),
     )?;
-    only_dial(luxembourg, "")?;
+    remove_listener(luxembourg, "")?;
     let mut network = Network::start(&programs, &topology, DaemonLifetime::Story)?;
 
-    story.step("Squid rejects Austria's password, then allows only Estonia and the issuing service", || {
+    story.run_step("Squid rejects Austria's password, then allows only Estonia and the issuing service", || {
         check_proxy_rules(&mut network, &credentials)
     })?;
-    let alert = story.step("A TLP:RED alert for Luxembourg has no path", || check_alert_is_queued(&mut network))?;
+    let alert = story.run_step("A TLP:RED alert for Luxembourg has no path", || check_alert_is_queued(&mut network))?;
 
-    story.step("The officers make Estonia a carrier, and the alert arrives", || {
+    story.run_step("The officers make Estonia a carrier, and the alert arrives", || {
         let roster = founding::give_role(&programs, &topology, &consortium, 2, (carrier, "carrier"))?;
         network.hub(CARRIER).import_roster(&roster)?;
         network.wait_until_connected()?;
         wait_for_text(&mut network, AUSTRIA, "peers", 0, "connected through EE")?;
-        alert_arrives(&mut network, &alert)
+        check_alert_arrives(&mut network, &alert)
     })?;
-    story.step("A TLP:RED event reaches Luxembourg alone", || check_carried_event(&mut network, directory))?;
-    story
-        .step("Luxembourg fetches an attachment from Austria", || check_carried_attachment(&mut network, directory))?;
-    story.step("An alert that is sent while the carrier is down arrives after its restart", || {
+    story.run_step("A TLP:RED event reaches Luxembourg alone", || check_carried_event(&mut network, directory))?;
+    story.run_step("Luxembourg fetches an attachment from Austria", || {
+        check_carried_attachment(&mut network, directory)
+    })?;
+    story.run_step("An alert that is sent while the carrier is down arrives after its restart", || {
         network.kill(CARRIER)?;
         let alert = send_alert(&network)?;
         network.restart(CARRIER)?;
-        alert_arrives(&mut network, &alert)
+        check_alert_arrives(&mut network, &alert)
     })?;
 
     network.stop_all()?;
@@ -95,7 +96,8 @@ fn check_proxy_rules(network: &mut Network<'_>, credentials: &Path) -> Result<()
     std::fs::write(credentials, "hub:secret\n")?;
     wait_for_log(austria, "access denied (403)")?;
     wait_for_log(austria, "the issuing service works again")?;
-    network.wait(AUSTRIA, "Austria to open its log", DEADLINE, |hub| Ok((hub.status()?.gate == "open").then_some(())))
+    network
+        .wait_for(AUSTRIA, "Austria to open its log", DEADLINE, |hub| Ok((hub.status()?.gate == "open").then_some(())))
 }
 
 /// Sends an alert that cannot reach Luxembourg, checks that Austria says why, and returns the alert's id.
@@ -116,14 +118,14 @@ fn check_carried_event(network: &mut Network<'_>, directory: &Path) -> Result<()
     std::fs::write(&file, event.to_string())?;
 
     network.hub(AUSTRIA).publish(&file, &["--to", "LU"])?;
-    network.wait(LUXEMBOURG, "the event", DEADLINE, |hub| hub.show(&uuid))?;
+    network.wait_for(LUXEMBOURG, "the event", DEADLINE, |hub| hub.show(&uuid))?;
     ensure!(network.hub(CARRIER).show(&uuid)?.is_none(), "the carrier has the event");
     Ok(())
 }
 
 fn check_carried_attachment(network: &mut Network<'_>, directory: &Path) -> Result<()> {
     let capture = SparseTestFile::write(directory.join("capture.bin"), 4)?;
-    let id = capture.add(network.hub(AUSTRIA), "LU")?;
+    let id = capture.publish(network.hub(AUSTRIA), "LU")?;
     wait_for_manifest(network, LUXEMBOURG, &id)?;
 
     let copy = directory.join("copy.bin");
@@ -132,11 +134,11 @@ fn check_carried_attachment(network: &mut Network<'_>, directory: &Path) -> Resu
 }
 
 /// Removes a hub's listener, and adds `settings` to its `[network]`.
-fn only_dial(site: &HubSite, settings: &str) -> Result<()> {
-    let config = std::fs::read_to_string(site.config())?;
+fn remove_listener(site: &HubSite, settings: &str) -> Result<()> {
+    let config = std::fs::read_to_string(site.config_file())?;
     let listen = format!("listen = [\"{}:{}\"]", site.address(), site.port);
     ensure!(config.contains(&listen), "{} has no listener", site.name);
-    Ok(std::fs::write(site.config(), config.replace(&listen, &format!("listen = []\n{settings}")))?)
+    Ok(std::fs::write(site.config_file(), config.replace(&listen, &format!("listen = []\n{settings}")))?)
 }
 
 /// Starts Squid on `port`. It asks for a password, and tunnels only to `hub_port` and `desk_port`.
@@ -177,19 +179,19 @@ http_access deny all
 /// Waits until a hub's service log has `text`, and returns how often.
 fn wait_for_log(site: &HubSite, text: &str) -> Result<usize> {
     eventually(&format!("`{text}` in the log of {}", site.name), DEADLINE, || {
-        let count = std::fs::read_to_string(site.log())?.matches(text).count();
+        let count = std::fs::read_to_string(site.log_file())?.matches(text).count();
         Ok((count > 0).then_some(count))
     })
 }
 
 fn send_alert(network: &Network<'_>) -> Result<String> {
     let arguments = "alert send --title Intrusion --severity high --label red --to LU --aware-at 20m";
-    let sent: Value = network.hub(AUSTRIA).ask(&Vec::from_iter(arguments.split(' ')))?;
+    let sent: Value = network.hub(AUSTRIA).run_json(&Vec::from_iter(arguments.split(' ')))?;
     sent["id"].as_str().map(str::to_owned).context("the alert has no id")
 }
 
-fn alert_arrives(network: &mut Network<'_>, alert: &str) -> Result<()> {
+fn check_alert_arrives(network: &mut Network<'_>, alert: &str) -> Result<()> {
     let show = ["alert", "show", alert];
-    network.wait(LUXEMBOURG, "the alert", DEADLINE, |hub| hub.run(&show, &[0]).map(Some))?;
+    network.wait_for(LUXEMBOURG, "the alert", DEADLINE, |hub| hub.run(&show, &[0]).map(Some))?;
     network.hub(CARRIER).run(&show, &[NOT_FOUND]).map(drop)
 }

@@ -44,9 +44,11 @@ pub(crate) fn run(directory: &Path, seed: u64) -> Result<()> {
     println!("First light: three national hubs share one event under TLP, and an auditor checks what happened.");
     println!("Everything runs on this machine, with the real programs, in {}.", directory.display());
 
-    let founded = founding::found(&story, &programs, &topology, Some(GROUP))?;
-    let mut network = story.step("Start the three hubs", || start(&story, &programs, &topology))?;
-    story.step("A TLS client without post-quantum key exchange tries to connect", || knock(&story, &network))?;
+    let founded = founding::found_consortium(&story, &programs, &topology, Some(GROUP))?;
+    let mut network = story.run_step("Start the three hubs", || start_hubs(&story, &programs, &topology))?;
+    story.run_step("A TLS client without post-quantum key exchange tries to connect", || {
+        check_classical_tls_is_refused(&story, &network)
+    })?;
 
     let mut demo = FirstLightDemo {
         story: &story,
@@ -54,9 +56,9 @@ pub(crate) fn run(directory: &Path, seed: u64) -> Result<()> {
         directory,
         founded,
         random: SeededRandom::new(seed),
-        agreed: 0,
+        agreed_at: 0,
     };
-    let summary = demo.tell(&programs)?;
+    let summary = demo.run_steps(&programs)?;
     drop(network);
 
     println!("\nSummary");
@@ -72,7 +74,7 @@ fn report_file(directory: &Path) -> PathBuf {
     directory.with_added_extension("html")
 }
 
-fn start<'a>(story: &StepReporter, programs: &'a Programs, topology: &'a Topology) -> Result<Network<'a>> {
+fn start_hubs<'a>(story: &StepReporter, programs: &'a Programs, topology: &'a Topology) -> Result<Network<'a>> {
     let mut network = Network::start(programs, topology, DaemonLifetime::Story)?;
     network.wait_until_connected()?;
 
@@ -84,14 +86,16 @@ fn start<'a>(story: &StepReporter, programs: &'a Programs, topology: &'a Topolog
         let what = format!("{} peers connected, {} log entries", status.peers, status.signed_size);
         rows.push(vec![hub.site.name.clone(), format!("127.0.0.1:{}", hub.site.port), memory, what]);
     }
-    story.table(&rows);
+    story.print_table(&rows);
     Ok(network)
 }
 
-fn knock(story: &StepReporter, network: &Network<'_>) -> Result<()> {
-    match handshake::classical_client_is_refused(network.hub(AUSTRIA).site)? {
-        Some(answer) => story.say(&format!("Hubs require a hybrid key exchange with ML-KEM-1024 and P-384. {answer}.")),
-        None => crate::skip::skip("scenario first-light", "the program `openssl`", "openssl")?,
+fn check_classical_tls_is_refused(story: &StepReporter, network: &Network<'_>) -> Result<()> {
+    match handshake::check_classical_client_is_refused(network.hub(AUSTRIA).site)? {
+        Some(answer) => {
+            story.print_text(&format!("Hubs require a hybrid key exchange with ML-KEM-1024 and P-384. {answer}."))
+        }
+        None => crate::skip::report_skipped("scenario first-light", "the program `openssl`", "openssl")?,
     }
     Ok(())
 }
@@ -103,35 +107,42 @@ struct FirstLightDemo<'t, 'a> {
     founded: FoundedConsortiumIds,
     random: SeededRandom,
     /// POSIX seconds at which all hubs held everything, before the crash.
-    agreed: u64,
+    agreed_at: u64,
 }
 
 impl FirstLightDemo<'_, '_> {
-    fn tell(&mut self, programs: &Programs) -> Result<DemoSummary> {
+    fn run_steps(&mut self, programs: &Programs) -> Result<DemoSummary> {
         let mut summary = DemoSummary::default();
         let event = fixture::write_beacon(self.directory, self.group()?)?;
-        self.step("Austria previews what each hub would receive (dry run)", |demo| demo.dry_run(&event))?;
-        self.step("Austria publishes the event", |demo| demo.publish(&event, &mut summary))?;
+        self.run_step("Austria previews what each hub would receive (dry run)", |demo| demo.dry_run(&event))?;
+        self.run_step("Austria publishes the event", |demo| demo.publish(&event, &mut summary))?;
 
-        self.step("Austria shares a STIX bundle and a CSAF advisory", |demo| {
+        self.run_step("Austria shares a STIX bundle and a CSAF advisory", |demo| {
             formats::demonstrate(demo.story, demo.network, demo.directory)
         })?;
-        self.step("Austria withdraws an event that it published by mistake", |demo| {
+        self.run_step("Austria withdraws an event that it published by mistake", |demo| {
             withdrawal::demonstrate(demo.story, demo.network, demo.directory)
         })?;
-        self.step("Luxembourg is offline while Austria publishes an update", |demo| demo.away(&mut summary))?;
-        self.step("Austria is killed (kill -9) while it publishes", |demo| demo.crash(&mut summary))?;
+        self.run_step("Luxembourg is offline while Austria publishes an update", |demo| {
+            demo.check_catch_up(&mut summary)
+        })?;
+        self.run_step("Austria is killed (kill -9) while it publishes", |demo| {
+            demo.check_crash_recovery(&mut summary)
+        })?;
 
-        let bundles = self.step("Each hub exports its log for its auditor", |demo| demo.export(&mut summary))?;
+        let bundles =
+            self.run_step("Each hub exports its log for its auditor", |demo| demo.export_bundles(&mut summary))?;
         summary.sign_ms = figures::sign_ms(self.network.hub(ESTONIA).site)?;
         self.network.stop_all()?;
-        self.step("An auditor verifies all three logs offline", |demo| demo.audit(programs, &bundles, &mut summary))?;
+        self.run_step("An auditor verifies all three logs offline", |demo| {
+            demo.audit_bundles(programs, &bundles, &mut summary)
+        })?;
         Ok(summary)
     }
 
-    fn step<T>(&mut self, title: &str, body: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
+    fn run_step<T>(&mut self, title: &str, body: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
         let story = self.story;
-        story.step(title, || body(self))
+        story.run_step(title, || body(self))
     }
 
     fn dry_run(&mut self, event: &Path) -> Result<()> {
@@ -139,18 +150,18 @@ impl FirstLightDemo<'_, '_> {
         let options: Vec<&str> = ADDRESSING.into_iter().chain(["--dry-run"]).collect();
         let object = self.publish_one(event, &options)?;
 
-        self.story.say(&format!(
+        self.story.print_text(&format!(
             "The MISP event has {} parts (units) with mixed TLP labels, and one identifies a victim. It is addressed to \
              Estonia by name, and to the working group of Austria and Luxembourg.",
             object.units
         ));
-        release_report::tell(self.story, &object, &|country| self.name(country));
+        release_report::print_releases(self.story, &object, &|country| self.hub_name(country));
 
         if !object.views.is_empty() || object.release.is_some() {
             bail!("a dry run released something");
         }
         let after = self.network.hub(AUSTRIA).status()?.size;
-        self.story.say(&format!("Nothing was sent: the log has {after} entries, and had {before} before."));
+        self.story.print_text(&format!("Nothing was sent: the log has {after} entries, and had {before} before."));
         Ok(())
     }
 
@@ -162,14 +173,14 @@ impl FirstLightDemo<'_, '_> {
         summary.publish_time = began.elapsed();
         summary.units = object.units;
         for hub in &object.hubs {
-            summary.released.push((self.name(&hub.country), hub.released.len(), hub.held.len()));
+            summary.released.push((self.hub_name(&hub.country), hub.released.len(), hub.held.len()));
         }
 
-        self.wait_for(&[LUXEMBOURG, ESTONIA], &object)?;
+        self.wait_for_version(&[LUXEMBOURG, ESTONIA], &object)?;
         summary.delivery_time = began.elapsed();
         self.network.wait_until_equal()?;
 
-        self.story.say(&format!(
+        self.story.print_text(&format!(
             "Austria sent {} views of the event, each encrypted for its recipients only. The views and the policy decision \
              are {} entries in its log, signed in {:.0} ms. Both other hubs had the event after {:.1} s.",
             object.views.len(),
@@ -179,13 +190,13 @@ impl FirstLightDemo<'_, '_> {
         ));
 
         self.check_units(&object)?;
-        self.look_for_values()
+        self.check_search_results()
     }
 
     /// Checks that each hub has as many units as the publish response reported, and a valid inclusion proof.
     fn check_units(&self, object: &PublishedObject) -> Result<()> {
         for release in &object.hubs {
-            let hub = self.by_country(&release.country)?;
+            let hub = self.find_hub(&release.country)?;
             let shown = self.network.hub(hub).show(&object.uuid)?.context("the object is gone")?;
             if shown.units.len() != release.released.len() || !shown.included {
                 let has = shown.units.len();
@@ -202,7 +213,7 @@ impl FirstLightDemo<'_, '_> {
 
     /// Searches every hub for one value of each kind, checks that only the intended hubs have it, and prints the
     /// table.
-    fn look_for_values(&self) -> Result<()> {
+    fn check_search_results(&self) -> Result<()> {
         // The flags say whether Austria, Luxembourg and Estonia must have the value.
         let expected = [
             ("TLP:GREEN", GREEN_VALUE, [true, true, true]),
@@ -219,7 +230,7 @@ impl FirstLightDemo<'_, '_> {
         for (kind, value, expected_by_hub) in expected {
             let mut row = vec![value.to_owned(), kind.to_owned()];
             for (hub, is_expected) in self.network.hubs().zip(expected_by_hub) {
-                let is_found = hub.search(value)? > 0;
+                let is_found = hub.count_search_hits(value)? > 0;
                 if is_found != is_expected {
                     let verb = if is_expected { "misses" } else { "holds" };
                     bail!("{} {verb} `{value}` ({kind})", hub.site.name);
@@ -230,35 +241,35 @@ impl FirstLightDemo<'_, '_> {
             rows.push(row);
         }
 
-        self.story.table(&rows);
+        self.story.print_table(&rows);
         Ok(())
     }
 
     /// Publishes an update while Luxembourg is stopped, and checks that it catches up after its restart.
-    fn away(&mut self, summary: &mut DemoSummary) -> Result<()> {
+    fn check_catch_up(&mut self, summary: &mut DemoSummary) -> Result<()> {
         let update = fixture::write_beacon_update(self.directory, self.group()?)?;
         self.network.stop(LUXEMBOURG)?;
-        self.story.say("Luxembourg stops (SIGTERM).");
+        self.story.print_text("Luxembourg stops (SIGTERM).");
 
         let object = self.publish_one(&update, &ADDRESSING)?;
-        self.wait_for(&[ESTONIA], &object)?;
-        self.story.say(&format!(
+        self.wait_for_version(&[ESTONIA], &object)?;
+        self.story.print_text(&format!(
             "Austria publishes version {} with one more domain under TLP:GREEN. Estonia has it.",
             object.version
         ));
 
         let began = Instant::now();
         self.network.restart(LUXEMBOURG)?;
-        self.wait_for(&[LUXEMBOURG], &object)?;
+        self.wait_for_version(&[LUXEMBOURG], &object)?;
         self.network.wait_until_equal()?;
         // More leaves may follow within this second, so use the previous one.
-        self.agreed = jiff::Timestamp::now().as_second().unsigned_abs().saturating_sub(1);
+        self.agreed_at = jiff::Timestamp::now().as_second().unsigned_abs().saturating_sub(1);
         summary.catch_up_time = began.elapsed();
 
-        if self.network.hub(LUXEMBOURG).search(UPDATE_VALUE)? == 0 {
+        if self.network.hub(LUXEMBOURG).count_search_hits(UPDATE_VALUE)? == 0 {
             bail!("Luxembourg has the update but does not find `{UPDATE_VALUE}`");
         }
-        self.story.say(&format!(
+        self.story.print_text(&format!(
             "Luxembourg restarts and catches up in {:.1} s. There, `cresset search {UPDATE_VALUE}` now finds the event.",
             summary.catch_up_time.as_secs_f64()
         ));
@@ -266,13 +277,13 @@ impl FirstLightDemo<'_, '_> {
     }
 
     /// Kills Austria while it publishes, and checks that no acknowledged event is lost.
-    fn crash(&mut self, summary: &mut DemoSummary) -> Result<()> {
+    fn check_crash_recovery(&mut self, summary: &mut DemoSummary) -> Result<()> {
         let files = crash::write_events(self.directory, "crash", CRASH_EVENTS)?;
-        let moment = KillPoint::within(CRASH_EVENTS, &mut self.random);
+        let moment = KillPoint::pick_random(CRASH_EVENTS, &mut self.random);
         let promises = crash::kill_while_publishing(self.network, AUSTRIA, &files, moment)?;
         summary.acknowledged = promises.objects.len();
         summary.unanswered = promises.unanswered;
-        self.story.say(&format!(
+        self.story.print_text(&format!(
             "Three clients publish {CRASH_EVENTS} small events. Austria is killed {} ms after acknowledgement number {}. In \
              total, {} events were acknowledged and {} were not.",
             moment.then_ms, moment.acknowledged, summary.acknowledged, summary.unanswered
@@ -285,7 +296,7 @@ impl FirstLightDemo<'_, '_> {
 
         self.network.wait_until_equal()?;
         crash::check_promises(self.network, AUSTRIA, &promises)?;
-        self.story.say(&format!(
+        self.story.print_text(&format!(
             "After restarting, Austria checks its log against its peers' copies, and can sign again after {:.1} s. Every \
              acknowledged event is in its log and at all three hubs, and all copies of the log agree.",
             summary.restart_time.as_secs_f64()
@@ -293,7 +304,7 @@ impl FirstLightDemo<'_, '_> {
         Ok(())
     }
 
-    fn export(&mut self, summary: &mut DemoSummary) -> Result<Vec<PathBuf>> {
+    fn export_bundles(&mut self, summary: &mut DemoSummary) -> Result<Vec<PathBuf>> {
         self.wait_until_confirmed()?;
         let mut bundles = Vec::new();
         let mut rows = Vec::new();
@@ -311,24 +322,25 @@ impl FirstLightDemo<'_, '_> {
             rows.push(vec![hub.site.name.clone(), description]);
             bundles.push(bundle);
         }
-        self.story.table(&rows);
+        self.story.print_table(&rows);
         Ok(bundles)
     }
 
     /// Waits until the other hubs confirm a checkpoint that covers the event, after which any rewrite is detectable.
     fn wait_until_confirmed(&mut self) -> Result<()> {
-        self.story
-            .say("Waiting about a minute for each hub to record the other hubs' signed checkpoints in its own log.");
+        self.story.print_text(
+            "Waiting about a minute for each hub to record the other hubs' signed checkpoints in its own log.",
+        );
         let others = HUBS - 1;
-        let confirmed = self.network.wait(AUSTRIA, "the others to confirm the event", CONFIRM_DEADLINE, |hub| {
+        let confirmed = self.network.wait_for(AUSTRIA, "the others to confirm the event", CONFIRM_DEADLINE, |hub| {
             let countries = hub.show(BEACON_UUID)?.context("the event is gone")?.anchoring.confirmed_by;
             if countries.len() < others {
                 bail!("it is confirmed by {} of {others}", countries.len());
             }
             Ok(Some(countries))
         })?;
-        let names: Vec<String> = confirmed.iter().map(|country| self.name(country)).collect();
-        self.story.say(&format!(
+        let names: Vec<String> = confirmed.iter().map(|country| self.hub_name(country)).collect();
+        self.story.print_text(&format!(
             "The logs of {} now confirm the event, so Austria can no longer deny publishing it.",
             names.join(" and ")
         ));
@@ -336,34 +348,37 @@ impl FirstLightDemo<'_, '_> {
     }
 
     /// Audits the exported bundles, writes the report, and checks that one flipped bit changes the verdict.
-    fn audit(&mut self, programs: &Programs, bundles: &[PathBuf], summary: &mut DemoSummary) -> Result<()> {
+    fn audit_bundles(&mut self, programs: &Programs, bundles: &[PathBuf], summary: &mut DemoSummary) -> Result<()> {
         let began = Instant::now();
-        let untouched = audit::replay(programs, bundles, &self.founded.consortium, Some(self.agreed))?;
+        let untouched = audit::replay(programs, bundles, &self.founded.consortium, Some(self.agreed_at))?;
         let seconds = began.elapsed().as_secs_f64();
         summary.verdict = untouched.verdict.clone();
-        self.story.say(&format!(
+        self.story.print_text(&format!(
             "The auditor verifies every log entry, signature and release decision from the three exported bundles alone, in \
              {seconds:.1} s. Everything up to the update must also be confirmed in another hub's log."
         ));
 
         if untouched.code >= FAULT_MIN {
-            bail!("the audit of what the hubs exported is {}:{}", untouched.verdict, untouched.findings());
+            bail!("the audit of what the hubs exported is {}:{}", untouched.verdict, untouched.format_findings());
         }
-        audit::write_report(programs, bundles, &self.founded.consortium, self.agreed, &report_file(self.directory))?;
+        audit::write_report(programs, bundles, &self.founded.consortium, self.agreed_at, &report_file(self.directory))?;
 
         // The flip is undone at once, so that the bundle stays as it was exported.
-        let flip = audit::flip(&bundles[AUSTRIA], &mut self.random)?;
-        let flipped = audit::replay(programs, bundles, &self.founded.consortium, Some(self.agreed))?;
+        let flip = audit::flip_random_bit(&bundles[AUSTRIA], &mut self.random)?;
+        let flipped = audit::replay(programs, bundles, &self.founded.consortium, Some(self.agreed_at))?;
         flip.undo()?;
         summary.flipped_verdict = flipped.verdict.clone();
 
         let row = |label: &str, replay: &audit::AuditRunResult| {
             vec![label.to_owned(), replay.verdict.clone(), format!("exit {}", replay.code)]
         };
-        self.story.table(&[row("as exported", &untouched), row("one bit flipped", &flipped)]);
+        self.story.print_table(&[row("as exported", &untouched), row("one bit flipped", &flipped)]);
         let position = flip.position;
-        let name = short(&flip.name);
-        self.story.say(&format!("The flipped bit is in Austria's bundle, in {name}, byte {position} of {}.", flip.len));
+        let name = shorten_log_id(&flip.name);
+        self.story.print_text(&format!(
+            "The flipped bit is in Austria's bundle, in {name}, byte {position} of {}.",
+            flip.len
+        ));
 
         if flipped.verdict == untouched.verdict {
             bail!("a flipped bit did not change the verdict: {} at {}", flip.name, flip.position);
@@ -380,10 +395,10 @@ impl FirstLightDemo<'_, '_> {
         }
     }
 
-    fn wait_for(&mut self, hubs: &[usize], object: &PublishedObject) -> Result<()> {
+    fn wait_for_version(&mut self, hubs: &[usize], object: &PublishedObject) -> Result<()> {
         for &n in hubs {
             let what = format!("version {} of the event", object.version);
-            self.network.wait(n, &what, ARRIVAL_DEADLINE, |hub| {
+            self.network.wait_for(n, &what, ARRIVAL_DEADLINE, |hub| {
                 Ok(hub.show(&object.uuid)?.filter(|shown| shown.summary.version == object.version).map(drop))
             })?;
         }
@@ -394,19 +409,19 @@ impl FirstLightDemo<'_, '_> {
         self.founded.group.as_deref().context("the roster has no group")
     }
 
-    fn name(&self, country: &str) -> String {
+    fn hub_name(&self, country: &str) -> String {
         let site = self.network.hubs().map(|hub| hub.site).find(|site| site.country == country);
         site.map_or_else(|| country.to_owned(), |site| site.name.clone())
     }
 
-    fn by_country(&self, country: &str) -> Result<usize> {
+    fn find_hub(&self, country: &str) -> Result<usize> {
         let position = self.network.hubs().position(|hub| hub.site.country == country);
         position.with_context(|| format!("unknown hub {country}"))
     }
 }
 
 /// A path in a bundle with its log id cut short.
-fn short(path: &str) -> String {
+fn shorten_log_id(path: &str) -> String {
     let cut = |part: &str| part.chars().take(LOG_ID_SHOWN).collect::<String>() + "..";
     let shown = path.split('/').map(|part| if part.len() == LOG_ID_LEN { cut(part) } else { part.to_owned() });
     shown.collect::<Vec<_>>().join("/")

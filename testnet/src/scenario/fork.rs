@@ -12,7 +12,7 @@ use crate::disk;
 use crate::fixture;
 use crate::founding::{self, FoundedConsortiumIds, roster_file};
 use crate::hub::Hub;
-use crate::logged::logged;
+use crate::logged::find_log_time;
 use crate::network::Network;
 use crate::process::{DaemonLifetime, Programs, run as run_program};
 use crate::scenario::fork_recovery;
@@ -39,26 +39,33 @@ pub(crate) fn run(directory: &Path, hubs: usize) -> Result<()> {
 
     let programs = Programs::locate()?;
     let mut topology = Topology::create(directory, hubs, OFFICERS)?;
-    divide(&mut topology)?;
+    divide_network(&mut topology)?;
     let story = StepReporter::new();
     println!("A fork: Austria's hub runs twice with one key, in the two halves of a divided network of {hubs} hubs.");
 
-    let founded = founding::found(&story, &programs, &topology, None)?;
-    story
-        .step("Austria opens its log; then somebody copies its machine", || open_and_copy(&programs, &mut topology))?;
-    let mut network = story.step("Each half runs, with an Austria of its own", || halves(&programs, &topology))?;
-    story.step("Both Austrias publish", || publish_twice(&story, &mut network, directory))?;
-    let evidence = story.step("Luxembourg connects the halves", || meet(&story, &programs, &topology, &mut network))?;
-    story.step("Anybody can verify the proof", || verify(&story, &programs, &topology, &network, &founded))?;
-    story.step("The log stays frozen, everything else goes on", || go_on(&mut network, directory, &evidence))?;
-    story.step("Austria rejoins with the next generation of its log", || {
-        come_back(&story, &programs, &topology, &mut network, &founded)
+    let founded = founding::found_consortium(&story, &programs, &topology, None)?;
+    story.run_step("Austria opens its log; then somebody copies its machine", || {
+        open_log_and_clone_hub(&programs, &mut topology)
+    })?;
+    let mut network =
+        story.run_step("Each half runs, with an Austria of its own", || start_halves(&programs, &topology))?;
+    story.run_step("Both Austrias publish", || publish_twice(&story, &mut network, directory))?;
+    let evidence = story
+        .run_step("Luxembourg connects the halves", || connect_halves(&story, &programs, &topology, &mut network))?;
+    story.run_step("Anybody can verify the proof", || {
+        verify_evidence(&story, &programs, &topology, &network, &founded)
+    })?;
+    story.run_step("The log stays frozen, everything else goes on", || {
+        check_only_forked_log_is_frozen(&mut network, directory, &evidence)
+    })?;
+    story.run_step("Austria rejoins with the next generation of its log", || {
+        rejoin_with_next_generation(&story, &programs, &topology, &mut network, &founded)
     })?;
     network.stop_all()
 }
 
 /// Assigns each hub to the north or south half. Austria has an address in both.
-fn divide(topology: &mut Topology) -> Result<()> {
+fn divide_network(topology: &mut Topology) -> Result<()> {
     for (n, site) in topology.hubs.iter_mut().enumerate() {
         site.network = HALVES[usize::from(n > LUXEMBOURG && n % 2 == 1)].to_owned();
     }
@@ -68,7 +75,7 @@ fn divide(topology: &mut Topology) -> Result<()> {
 }
 
 /// Lets Austria open its log, then adds a copy of its machine, keys included, to the other half of the network.
-fn open_and_copy(programs: &Programs, topology: &mut Topology) -> Result<()> {
+fn open_log_and_clone_hub(programs: &Programs, topology: &mut Topology) -> Result<()> {
     let alone = Topology { hubs: vec![topology.hubs[AUSTRIA].clone()], ..topology.clone() };
     let mut network = Network::start(programs, &alone, DaemonLifetime::Story)?;
     network.wait_until_connected()?;
@@ -82,7 +89,7 @@ fn open_and_copy(programs: &Programs, topology: &mut Topology) -> Result<()> {
         port,
         network: half,
         elsewhere: None,
-        ..austria.twin(topology.root.join("at-twin"))?
+        ..austria.duplicate_in(topology.root.join("at-twin"))?
     };
 
     disk::copy(&austria.directory, &twin.directory)?;
@@ -92,11 +99,11 @@ fn open_and_copy(programs: &Programs, topology: &mut Topology) -> Result<()> {
     Ok(())
 }
 
-fn halves<'a>(programs: &'a Programs, topology: &'a Topology) -> Result<Network<'a>> {
+fn start_halves<'a>(programs: &'a Programs, topology: &'a Topology) -> Result<Network<'a>> {
     let mut network = Network::start(programs, topology, DaemonLifetime::Story)?;
     for (n, site) in topology.hubs.iter().enumerate() {
         let others = topology.hubs.iter().filter(|other| other.network == site.network).count() - 1;
-        network.wait(n, &format!("{} to see its half", site.name), SPREAD_DEADLINE, |hub| {
+        network.wait_for(n, &format!("{} to see its half", site.name), SPREAD_DEADLINE, |hub| {
             let status = hub.status()?;
             ensure!(status.gate == "open", "its gate is {}", status.gate);
             Ok((status.peers >= others).then_some(()))
@@ -112,9 +119,9 @@ fn publish_twice(story: &StepReporter, network: &mut Network<'_>, directory: &Pa
         let austria = network.hub(n);
         austria.publish(&file, &["--lane", "urgent"])?;
         let half: Vec<usize> =
-            honest(network).filter(|m| network.hub(*m).site.network == austria.site.network).collect();
+            honest_hubs(network).filter(|m| network.hub(*m).site.network == austria.site.network).collect();
         for m in half {
-            network.wait(m, "the event of its half", SPREAD_DEADLINE, |hub| hub.show(&uuid))?;
+            network.wait_for(m, "the event of its half", SPREAD_DEADLINE, |hub| hub.show(&uuid))?;
         }
     }
 
@@ -122,12 +129,15 @@ fn publish_twice(story: &StepReporter, network: &mut Network<'_>, directory: &Pa
     let north = north?;
     let south = south?;
     ensure!(north.1 != south.1, "both halves hold the same log");
-    story.say(&format!("The north holds {} leaves of Austria's log, the south {}: two histories.", north.0, south.0));
+    story.print_text(&format!(
+        "The north holds {} leaves of Austria's log, the south {}: two histories.",
+        north.0, south.0
+    ));
     Ok(())
 }
 
 /// Restarts Luxembourg so that it dials the south, while the north dials it. Returns the evidence of all honest hubs.
-fn meet(
+fn connect_halves(
     story: &StepReporter,
     programs: &Programs,
     topology: &Topology,
@@ -142,20 +152,20 @@ fn meet(
     let common = wait_for_same_evidence(network)?;
 
     // Measure from Luxembourg's first connection, the earliest time at which it could have both checkpoints.
-    let connected_at = logged(&topology.hubs[LUXEMBOURG], &["peer connected"], restarted)?;
+    let connected_at = find_log_time(&topology.hubs[LUXEMBOURG], &["peer connected"], restarted)?;
     let mut slowest = Duration::ZERO;
-    for n in honest(network) {
-        let proven_at = logged(&topology.hubs[n], &["signed two histories"], restarted)?;
+    for n in honest_hubs(network) {
+        let proven_at = find_log_time(&topology.hubs[n], &["signed two histories"], restarted)?;
         slowest = slowest.max(Duration::try_from(proven_at.duration_since(connected_at)).unwrap_or_default());
     }
 
     let evidence = common.context("there is no honest hub")?;
     let leaves = evidence.first().and_then(|item| item.common).unwrap_or_default();
-    story.say(&format!(
+    story.print_text(&format!(
         "{:.1} s after the first session (target: {EVIDENCE_TARGET_S} s), each of {} honest hubs has the proof, and has frozen \
          the log at {leaves} leaves.",
         slowest.as_secs_f64(),
-        honest(network).count(),
+        honest_hubs(network).count(),
     ));
     Ok(evidence)
 }
@@ -163,8 +173,8 @@ fn meet(
 /// Waits until every honest hub has proof of the fork, and fails unless all have the same.
 fn wait_for_same_evidence(network: &mut Network<'_>) -> Result<Option<Vec<EvidenceItem>>> {
     let mut common: Option<Vec<EvidenceItem>> = None;
-    for n in honest(network) {
-        let evidence = network.wait(n, "the proof", MEET_DEADLINE, |hub| {
+    for n in honest_hubs(network) {
+        let evidence = network.wait_for(n, "the proof", MEET_DEADLINE, |hub| {
             let mut evidence = hub.evidence()?;
             evidence.retain(|item| item.common.is_some());
             Ok((!evidence.is_empty()).then_some(evidence))
@@ -178,14 +188,14 @@ fn wait_for_same_evidence(network: &mut Network<'_>) -> Result<Option<Vec<Eviden
     Ok(common)
 }
 
-fn verify(
+fn verify_evidence(
     story: &StepReporter,
     programs: &Programs,
     topology: &Topology,
     network: &Network<'_>,
     founded: &FoundedConsortiumIds,
 ) -> Result<()> {
-    for n in honest(network) {
+    for n in honest_hubs(network) {
         let hub = network.hub(n);
         let files = hub.site.directory.join("evidence");
         run_program(hub.command(&["evidence", "--write"]).arg(&files), &[0])?;
@@ -195,17 +205,21 @@ fn verify(
         audit.args(["evidence", "verify"]).arg(file.path()).args(["--consortium", &founded.consortium]);
         let output = run_program(audit.arg("--roster").arg(roster_file(topology, 1)), &[0])?;
         if n == LUXEMBOURG {
-            String::from_utf8_lossy(&output.stdout).lines().for_each(|line| story.say(line));
+            String::from_utf8_lossy(&output.stdout).lines().for_each(|line| story.print_text(line));
         }
     }
     Ok(())
 }
 
-fn go_on(network: &mut Network<'_>, directory: &Path, evidence: &[EvidenceItem]) -> Result<()> {
+fn check_only_forked_log_is_frozen(
+    network: &mut Network<'_>,
+    directory: &Path,
+    evidence: &[EvidenceItem],
+) -> Result<()> {
     let (uuid, file) = fixture::write_small(directory, "event-after-the-fork")?;
     network.hub(LUXEMBOURG).publish(&file, &["--lane", "urgent"])?;
-    for n in honest(network).collect::<Vec<_>>() {
-        network.wait(n, "Luxembourg's event", SPREAD_DEADLINE, |hub| hub.show(&uuid))?;
+    for n in honest_hubs(network).collect::<Vec<_>>() {
+        network.wait_for(n, "Luxembourg's event", SPREAD_DEADLINE, |hub| hub.show(&uuid))?;
     }
 
     network.kill(LUXEMBOURG)?;
@@ -218,25 +232,25 @@ fn go_on(network: &mut Network<'_>, directory: &Path, evidence: &[EvidenceItem])
 }
 
 /// Follows the recovery guide: stops one node, and requests a new log generation for the other.
-fn come_back(
+fn rejoin_with_next_generation(
     story: &StepReporter,
     programs: &Programs,
     topology: &Topology,
     network: &mut Network<'_>,
     founded: &FoundedConsortiumIds,
 ) -> Result<()> {
-    let honest: Vec<usize> = honest(network).collect();
+    let honest: Vec<usize> = honest_hubs(network).collect();
     network.stop(network.hubs().count() - 1)?;
-    let recovery = fork_recovery::by_next_generation(programs, topology, network, &founded.consortium, AUSTRIA, 2)?;
+    let recovery = fork_recovery::start_next_generation(programs, topology, network, &founded.consortium, AUSTRIA, 2)?;
 
     let (uuid, file) = fixture::write_small(&topology.root, "event-of-the-next-generation")?;
     network.hub(AUSTRIA).publish(&file, &["--lane", "urgent"])?;
     for n in honest {
-        network.wait(n, "Austria's event", SPREAD_DEADLINE, |hub| hub.show(&uuid))?;
+        network.wait_for(n, "Austria's event", SPREAD_DEADLINE, |hub| hub.show(&uuid))?;
     }
 
-    let seconds = recovery.took.as_secs_f64();
-    story.say(&format!(
+    let seconds = recovery.duration.as_secs_f64();
+    story.print_text(&format!(
         "{seconds:.0} s after Austria's request, {} is signed and all hubs accept its objects.",
         recovery.origin
     ));
@@ -244,6 +258,6 @@ fn come_back(
 }
 
 /// Everybody but the two Austrias.
-fn honest(network: &Network<'_>) -> impl Iterator<Item = usize> + use<> {
+fn honest_hubs(network: &Network<'_>) -> impl Iterator<Item = usize> + use<> {
     1..network.hubs().count() - 1
 }

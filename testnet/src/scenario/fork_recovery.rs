@@ -16,14 +16,14 @@ const DEADLINE: Duration = Duration::from_secs(120);
 pub(super) struct ForkRecoveryResult {
     pub(super) origin: String,
     /// Time since the request.
-    pub(super) took: Duration,
+    pub(super) duration: Duration,
 }
 
 /// Moves the hub `victim` to the next generation of its log, and waits until it signs again.
 ///
 /// `generation` is also the version of the roster that lists it: no other has been made since the consortium was
 /// founded.
-pub(super) fn by_next_generation(
+pub(super) fn start_next_generation(
     programs: &Programs,
     topology: &Topology,
     network: &mut Network<'_>,
@@ -33,18 +33,18 @@ pub(super) fn by_next_generation(
 ) -> Result<ForkRecoveryResult> {
     let began = Instant::now();
     let request = topology.root.join(format!("generation-{generation}.request"));
-    network.hub(victim).next_generation(&request)?;
-    let roster = founding::list_generation(programs, topology, consortium, generation, &request)?;
+    network.hub(victim).request_next_generation(&request)?;
+    let roster = founding::add_log_generation(programs, topology, consortium, generation, &request)?;
 
     // Another hub gets the roster, and must pass it on.
-    let messenger = network.running().into_iter().find(|n| *n != victim).context("no other hub runs")?;
+    let messenger = network.running_hubs().into_iter().find(|n| *n != victim).context("no other hub runs")?;
     network.hub(messenger).import_roster(&roster)?;
 
     let origin = format!("{}/prov/{generation}", topology.hubs[victim].domain);
-    network.wait(victim, "its next generation", DEADLINE, |hub| {
+    network.wait_for(victim, "its next generation", DEADLINE, |hub| {
         let status = hub.status()?;
         ensure!(status.origin == origin && status.gate == "open", "it writes {}, gate {}", status.origin, status.gate);
         Ok(Some(()))
     })?;
-    Ok(ForkRecoveryResult { origin, took: began.elapsed() })
+    Ok(ForkRecoveryResult { origin, duration: began.elapsed() })
 }

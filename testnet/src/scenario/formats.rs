@@ -15,7 +15,8 @@ use crate::process::{DaemonLifetime, Programs};
 use crate::story::StepReporter;
 use crate::topology::Topology;
 use publishing::{
-    ARRIVAL_DEADLINE, CSAF, Object, PUBLISHER, RECIPIENT, SAMPLES, SIGMA, STIX, Sample, YARA, arrives, publish,
+    ARRIVAL_DEADLINE, CSAF, Object, PUBLISHER, RECIPIENT, SAMPLES, SIGMA, STIX, Sample, YARA, publish,
+    wait_for_delivery,
 };
 
 pub(crate) fn run(directory: &Path) -> Result<()> {
@@ -23,34 +24,45 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     let topology = Topology::create(directory, 2, 3)?;
     let story = StepReporter::new();
     println!("Every format at two hubs.");
-    founding::found(&story, &programs, &topology, None)?;
+    founding::found_consortium(&story, &programs, &topology, None)?;
     let mut network = Network::start(&programs, &topology, DaemonLifetime::Story)?;
     network.wait_until_connected()?;
 
-    let uuids = story
-        .step("One command publishes a sample of each format", || share(&story, &mut network, directory, &SAMPLES))?;
-    story.step("Their TLP:RED parts never reach the other hub", || canary::check(&story, &network, &uuids))?;
-    story.step("Any other file comes out byte for byte", || signed_file(&mut network, directory))?;
-    story.step("The test corpus is delivered intact", || corpus::cross(&story, &mut network))?;
+    let uuids = story.run_step("One command publishes a sample of each format", || {
+        share_samples(&story, &mut network, directory, &SAMPLES)
+    })?;
+    story.run_step("Their TLP:RED parts never reach the other hub", || {
+        canary::check_no_leak(&story, &network, &uuids)
+    })?;
+    story.run_step("Any other file comes out byte for byte", || check_opaque_file(&mut network, directory))?;
+    story.run_step("The test corpus is delivered intact", || corpus::check_delivery(&story, &mut network))?;
     if let Some(python) = std::env::var_os(rule_tools::PYTHON) {
-        story
-            .step("YARA-X and pySigma load the rule sets", || rule_tools::load(&story, &network, &python, directory))?;
+        story.run_step("YARA-X and pySigma load the rule sets", || {
+            rule_tools::check_rule_sets_load(&story, &network, &python, directory)
+        })?;
     }
     network.stop_all()
 }
 
 /// For the demo: the first hub shares a STIX bundle and an advisory.
 pub(super) fn demonstrate(story: &StepReporter, network: &mut Network<'_>, directory: &Path) -> Result<()> {
-    story.say("One command publishes both files and detects their formats. Each is TLP:GREEN with one TLP:RED part.");
-    share(story, network, directory, &[STIX, CSAF]).map(drop)
+    story.print_text(
+        "One command publishes both files and detects their formats. Each is TLP:GREEN with one TLP:RED part.",
+    );
+    share_samples(story, network, directory, &[STIX, CSAF]).map(drop)
 }
 
 /// Publishes samples with one command, checks that each arrives without its TLP:RED part, and returns their
 /// objects' UUIDs.
-fn share(story: &StepReporter, network: &mut Network<'_>, directory: &Path, samples: &[Sample]) -> Result<Vec<String>> {
+fn share_samples(
+    story: &StepReporter,
+    network: &mut Network<'_>,
+    directory: &Path,
+    samples: &[Sample],
+) -> Result<Vec<String>> {
     let files = samples.iter().map(|sample| sample.write(directory)).collect::<Result<Vec<_>>>()?;
     let report = publish(network.hub(PUBLISHER), &files, "")?;
-    arrives(network, &report)?;
+    wait_for_delivery(network, &report)?;
 
     let mut rows = Vec::new();
     for (sample, path) in samples.iter().zip(&files) {
@@ -64,9 +76,9 @@ fn share(story: &StepReporter, network: &mut Network<'_>, directory: &Path, samp
         );
 
         let object = report.objects.iter().find(|object| file.objects.contains(&object.uuid)).context("no object")?;
-        let received = network.wait(RECIPIENT, sample.name, ARRIVAL_DEADLINE, |hub| hub.show(&object.uuid))?;
+        let received = network.wait_for(RECIPIENT, sample.name, ARRIVAL_DEADLINE, |hub| hub.show(&object.uuid))?;
         ensure!(
-            received.units.len() == object.released() && received.units.len() > 1,
+            received.units.len() == object.released_unit_count() && received.units.len() > 1,
             "{} is not as released",
             sample.name
         );
@@ -84,11 +96,11 @@ fn share(story: &StepReporter, network: &mut Network<'_>, directory: &Path, samp
         ]);
     }
 
-    story.table(&rows);
+    story.print_table(&rows);
     Ok(report.objects.into_iter().map(|object| object.uuid).collect())
 }
 
-fn signed_file(network: &mut Network<'_>, directory: &Path) -> Result<()> {
+fn check_opaque_file(network: &mut Network<'_>, directory: &Path) -> Result<()> {
     let file = directory.join("tool.zip");
     let copy = directory.join("copy.zip");
     let noise = (0..200_000u32).map(|n| (n.wrapping_mul(2_654_435_761) >> 13) as u8);
@@ -100,7 +112,7 @@ fn signed_file(network: &mut Network<'_>, directory: &Path) -> Result<()> {
     ensure!(refusal.contains("ZIP archive") && refusal.contains("--format file"), "unexpected output: {refusal}");
 
     let report = publish(network.hub(PUBLISHER), &[file], "--format file --label green --not-inspected")?;
-    arrives(network, &report)?;
+    wait_for_delivery(network, &report)?;
     let uuid = &report.objects.first().context("no object")?.uuid;
     network.hub(RECIPIENT).run(&["show", uuid, "--out", &copy.to_string_lossy()], &[0])?;
     ensure!(std::fs::read(copy)? == bytes, "the copy differs");

@@ -4,19 +4,19 @@ use std::process::Command;
 
 use anyhow::{Result, bail};
 
-use crate::process::output;
+use crate::process::capture_output;
 use crate::topology::HubSite;
 
 /// Returns the error from `openssl s_client`, or `None` if OpenSSL is not installed.
-pub(crate) fn classical_client_is_refused(site: &HubSite) -> Result<Option<String>> {
+pub(crate) fn check_classical_client_is_refused(site: &HubSite) -> Result<Option<String>> {
     let mut version = Command::new("openssl");
-    let Ok(version) = output(version.arg("version")) else { return Ok(None) };
+    let Ok(version) = capture_output(version.arg("version")) else { return Ok(None) };
     let version = String::from_utf8_lossy(&version.stdout).split_whitespace().take(2).collect::<Vec<_>>().join(" ");
 
     let mut client = Command::new("openssl");
     client.args(["s_client", "-brief", "-tls1_3", "-groups", "X25519:P-256:P-384:P-521"]);
     client.args(["-connect", &format!("127.0.0.1:{}", site.port)]).stdin(std::process::Stdio::null());
-    let answer = output(&mut client)?;
+    let answer = capture_output(&mut client)?;
     let text = format!("{}{}", String::from_utf8_lossy(&answer.stdout), String::from_utf8_lossy(&answer.stderr));
     if answer.status.success() || text.contains("CONNECTION ESTABLISHED") {
         bail!("a classical TLS client completed a handshake with {}:\n{text}", site.name);

@@ -29,26 +29,26 @@ const DEADLINE: Duration = Duration::from_secs(90);
 /// Admits Portugal and Finland after Austria has published, and checks which of the earlier events each receives.
 pub(crate) fn run(directory: &Path) -> Result<()> {
     let programs = Programs::locate()?;
-    let topology = Topology::of_countries(directory, &["AT", "LU", "PT", "FI"], 1)?;
+    let topology = Topology::create_for_countries(directory, &["AT", "LU", "PT", "FI"], 1)?;
     let founders = Topology { hubs: topology.hubs[..PT].to_vec(), ..topology.clone() };
     let story = StepReporter::new();
     println!("History: Portugal and Finland join after Austria has published.");
 
     let group = GroupPlan { name: "demo", members: &["AT", "LU"] };
-    let id = founding::found(&story, &programs, &founders, Some(group))?.consortium;
+    let id = founding::found_consortium(&story, &programs, &founders, Some(group))?.consortium;
     let mut network = Network::start(&programs, &founders, DaemonLifetime::Story)?;
     network.wait_until_connected()?;
-    story.step("Austria publishes", || publish_all(network.hub(AT), directory))?;
+    story.run_step("Austria publishes", || publish_all(network.hub(AT), directory))?;
 
     // The last step restores this backup, which knows nothing of the new hubs.
     let backup = directory.join("backup");
     network.hub(AT).backup(&backup)?;
 
-    story.step("The officers admit both hubs, with history", || {
+    story.run_step("The officers admit both hubs, with history", || {
         let office = TestPkiAdmin { programs: &programs, topology: &topology };
         let into_group = ["--group=demo=AT,LU,PT", "--history-from=demo=2020-01-01"];
-        founding::admit_later(&office, &topology.hubs[PT], &id, 2, &into_group)?;
-        let roster = founding::admit_later(&office, &topology.hubs[FI], &id, 3, &["--history-from=2020-01-01"])?;
+        founding::admit_hub(&office, &topology.hubs[PT], &id, 2, &into_group)?;
+        let roster = founding::admit_hub(&office, &topology.hubs[FI], &id, 3, &["--history-from=2020-01-01"])?;
         network.hubs().try_for_each(|hub| hub.import_roster(&roster))?;
         network.stop_all()
     })?;
@@ -60,25 +60,26 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     topology.hubs[PT].append_config(&format!("{channel}\n{}", webhook.settings()))?;
     let mut consortium = Consortium::start_founded("history", id, &programs, &topology)?;
 
-    story.step("TLP:GREEN arrives without a command", || {
-        receives(&mut consortium, PT, GROUP_EVENTS + 1, &["group-only"])?;
-        receives(&mut consortium, FI, GROUP_EVENTS + 1, &["everybody"])
+    story.run_step("TLP:GREEN arrives without a command", || {
+        check_received_history(&mut consortium, PT, GROUP_EVENTS + 1, &["group-only"])?;
+        check_received_history(&mut consortium, FI, GROUP_EVENTS + 1, &["everybody"])
     })?;
-    story.step("The group's TLP:AMBER arrives after one approval", || {
+    story.run_step("The group's TLP:AMBER arrives after one approval", || {
         check_amber_needs_approval(&story, &mut consortium)
     })?;
-    story.step("Portugal is notified of a new event, but was not of history", || {
+    story.run_step("Portugal is notified of a new event, but was not of history", || {
         check_first_notification(consortium.hub(AT), &runtime, &mut webhook, directory)
     })?;
-    story.step("A withdrawal reaches the new holders", || {
+    story.run_step("A withdrawal reaches the new holders", || {
         let uuid = fixture::uuid_of("group-0");
         withdrawal::withdraw(consortium.hub(AT), &uuid, "personal-data", "names a person")?;
-        consortium.drops(&uuid)
+        consortium.wait_for_withdrawal(&uuid)
     })?;
-    story
-        .step("The auditor replays and lists the history", || check_audit_lists_history(&programs, &mut consortium))?;
-    story.step("After a restore, a stricter version still withdraws the history", || {
-        restore_and_restrict(&mut consortium, &backup, directory)
+    story.run_step("The auditor replays and lists the history", || {
+        check_audit_lists_history(&programs, &mut consortium)
+    })?;
+    story.run_step("After a restore, a stricter version still withdraws the history", || {
+        check_restriction_after_restore(&mut consortium, &backup, directory)
     })?;
 
     consortium.network.stop_all()
@@ -88,10 +89,10 @@ fn check_amber_needs_approval(story: &StepReporter, consortium: &mut Consortium<
     let waiting = "1 with TLP:AMBER waiting for `cresset history approve demo`";
     wait_for_text(&mut consortium.network, AT, "history", 0, waiting)?;
     wait_for_text(&mut consortium.network, AT, "history", 0, &format!("{} released", GROUP_EVENTS + 1))?;
-    consortium.hub(AT).text(&["history"])?.lines().for_each(|line| story.say(line));
+    consortium.hub(AT).run_text(&["history"])?.lines().for_each(|line| story.print_text(line));
 
     consortium.hub(AT).run(&["history", "approve", "demo", "--reason", "agreed in the group"], &[0])?;
-    receives(consortium, PT, GROUP_EVENTS + 2, &["group-only", "amber"])
+    check_received_history(consortium, PT, GROUP_EVENTS + 2, &["group-only", "amber"])
 }
 
 /// Publishes a new event, and checks that it is the first that the webhook hears of.
@@ -107,10 +108,10 @@ fn check_first_notification(origin: Hub<'_>, runtime: &Runtime, webhook: &mut We
 
 fn check_audit_lists_history(programs: &Programs, consortium: &mut Consortium<'_>) -> Result<()> {
     let bundles = consortium.export("bundles")?;
-    consortium.verify(&bundles, &[])?;
+    consortium.check_bundles(&bundles, &[])?;
 
-    let releases = audit::ask(programs, &bundles, &consortium.id, &["--json", "releases", "--history"])?;
-    let rows = audit::rows(&releases, &["to", "tlp"])?;
+    let releases = audit::run_query(programs, &bundles, &consortium.id, &["--json", "releases", "--history"])?;
+    let rows = audit::extract_rows(&releases, &["to", "tlp"])?;
     let counts = ["PT TLP:GREEN", "PT TLP:AMBER", "FI TLP:GREEN"]
         .map(|wanted| rows.iter().filter(|row| row.as_str() == wanted).count() as u64);
     ensure!(counts == [GROUP_EVENTS + 1, 1, GROUP_EVENTS + 1], "the auditor lists {rows:?}");
@@ -120,14 +121,14 @@ fn check_audit_lists_history(programs: &Programs, consortium: &mut Consortium<'_
 /// Restores Austria, raises the TLP:AMBER event to TLP:RED, and checks that Portugal loses it.
 ///
 /// The backup has neither the approval nor the record that Portugal got the event.
-fn restore_and_restrict(consortium: &mut Consortium<'_>, backup: &Path, directory: &Path) -> Result<()> {
+fn check_restriction_after_restore(consortium: &mut Consortium<'_>, backup: &Path, directory: &Path) -> Result<()> {
     let origin = consortium.hub(AT);
     consortium.network.stop(AT)?;
     std::fs::remove_dir_all(origin.site.directory.join("data/db"))?;
     origin.restore(backup)?;
     consortium.network.restart(AT)?;
-    consortium.network.wait(AT, "the end of its history", DEADLINE, |hub| {
-        let progress: Value = hub.ask(&["history"])?;
+    consortium.network.wait_for(AT, "the end of its history", DEADLINE, |hub| {
+        let progress: Value = hub.run_json(&["history"])?;
         Ok((progress["running"].as_bool() == Some(false)).then_some(()))
     })?;
 
@@ -140,10 +141,10 @@ fn restore_and_restrict(consortium: &mut Consortium<'_>, backup: &Path, director
 
     // Like any holder, Portugal gets the withdrawal and an empty version.
     let value = event["Event"]["Attribute"][0]["value"].as_str().context("the event has no value")?;
-    consortium.network.wait(PT, "the withdrawal", DEADLINE, |hub| {
-        let withdrawals: Value = hub.ask(&["withdrawals", &uuid])?;
+    consortium.network.wait_for(PT, "the withdrawal", DEADLINE, |hub| {
+        let withdrawals: Value = hub.run_json(&["withdrawals", &uuid])?;
         let is_withdrawn = withdrawals["received"][0]["class"] == "source-protection";
-        Ok((is_withdrawn && hub.search(value)? == 0).then_some(()))
+        Ok((is_withdrawn && hub.count_search_hits(value)? == 0).then_some(()))
     })
 }
 
@@ -172,9 +173,9 @@ fn publish_all(hub: Hub<'_>, directory: &Path) -> Result<()> {
 }
 
 /// Waits until a hub has exactly `count` objects from Austria, and checks which of the special events are among them.
-fn receives(consortium: &mut Consortium<'_>, hub: usize, count: u64, special: &[&str]) -> Result<()> {
-    consortium.network.wait(hub, "its history", DEADLINE, |hub| {
-        let progress: Value = hub.ask(&["history"])?;
+fn check_received_history(consortium: &mut Consortium<'_>, hub: usize, count: u64, special: &[&str]) -> Result<()> {
+    consortium.network.wait_for(hub, "its history", DEADLINE, |hub| {
+        let progress: Value = hub.run_json(&["history"])?;
         ensure!(progress["incoming"][0]["received"] == count, "its progress is {progress}");
         Ok(Some(()))
     })?;

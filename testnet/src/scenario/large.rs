@@ -32,34 +32,40 @@ const ON_DEMAND: &str = "0s";
 /// memory.
 pub(crate) fn run(directory: &Path, attributes: usize) -> Result<()> {
     let programs = Programs::locate()?;
-    let topology = row(directory)?;
+    let topology = create_line_topology(directory)?;
     let story = StepReporter::new();
-    founding::found(&story, &programs, &topology, None)?;
+    founding::found_consortium(&story, &programs, &topology, None)?;
 
     // The hub at each end of the line has a MISP server and an API client.
     let servers = MockMispServers::start(directory, &["first", "last"].map(str::to_owned))?;
-    servers.all[0].connect(&topology.hubs[0], ON_DEMAND)?;
-    servers.all[1].connect(&topology.hubs[HUBS - 1], ON_DEMAND)?;
-    let mut network = story.step("Start four hubs in a row", || start(&programs, &topology))?;
-    let end_clients = (Client::of(&network.hub(0))?, Client::of(&network.hub(HUBS - 1))?);
+    servers.all[0].add_to_hub_config(&topology.hubs[0], ON_DEMAND)?;
+    servers.all[1].add_to_hub_config(&topology.hubs[HUBS - 1], ON_DEMAND)?;
+    let mut network = story.run_step("Start four hubs in a row", || start_hubs(&programs, &topology))?;
+    let end_clients =
+        (Client::create_default_account(&network.hub(0))?, Client::create_default_account(&network.hub(HUBS - 1))?);
     let runtime = Runtime::new().context("cannot start the async runtime")?;
 
     let mut code_mib = [0; HUBS];
-    note_code(&network, &mut code_mib);
+    record_code_size(&network, &mut code_mib);
     for (count, event) in (1..).zip([LargeEventCase::Fetched, LargeEventCase::Whole, LargeEventCase::Redacted]) {
-        story.step(&format!("{attributes} attributes, {}", event.name()), || {
+        story.run_step(&format!("{attributes} attributes, {}", event.name()), || {
             let received = match event {
-                LargeEventCase::Fetched => fetch_and_give(&story, &mut network, &servers, event, attributes)?,
+                LargeEventCase::Fetched => {
+                    sync_between_misp_servers(&story, &mut network, &servers, event, attributes)?
+                }
                 LargeEventCase::Whole | LargeEventCase::Redacted => {
                     runtime.block_on(push_and_pull(&story, &end_clients, event, attributes))?
                 }
             };
-            story.say(&format!("{} attributes came out as they went in.", event.compare(attributes, &received)?));
+            story.print_text(&format!(
+                "{} attributes came out as they went in.",
+                event.check_response(attributes, &received)?
+            ));
 
             for n in 1..HUBS {
                 wait_for_events(&mut network, n, count)?;
             }
-            note_code(&network, &mut code_mib);
+            record_code_size(&network, &mut code_mib);
             let is_unoptimised = programs.directory().ends_with(UNOPTIMISED_DIRECTORY);
             check_memory(&story, &network, code_mib, is_unoptimised)
         })?;
@@ -69,7 +75,7 @@ pub(crate) fn run(directory: &Path, attributes: usize) -> Result<()> {
 }
 
 /// Each hub is on a network of its own, and has an endpoint on that of the next.
-fn row(directory: &Path) -> Result<Topology> {
+fn create_line_topology(directory: &Path) -> Result<Topology> {
     let mut topology = Topology::create(directory, HUBS, OFFICERS)?;
     for (n, site) in topology.hubs.iter_mut().enumerate() {
         site.network = format!("hop-{n}");
@@ -79,13 +85,13 @@ fn row(directory: &Path) -> Result<Topology> {
     Ok(topology)
 }
 
-fn start<'a>(programs: &'a Programs, topology: &'a Topology) -> Result<Network<'a>> {
+fn start_hubs<'a>(programs: &'a Programs, topology: &'a Topology) -> Result<Network<'a>> {
     // The hubs at the ends have too few peers for a majority to confirm the roster.
-    topology.hubs.iter().try_for_each(|site| disk::confirm_roster(&site.data()))?;
+    topology.hubs.iter().try_for_each(|site| disk::confirm_roster(&site.data_directory()))?;
     let mut network = Network::start(programs, topology, DaemonLifetime::Story)?;
     for n in 0..HUBS {
         let neighbours = if n == 0 || n == HUBS - 1 { 1 } else { 2 };
-        network.wait(n, "a hub to reach its neighbours alone, and to sign", DEADLINE, |hub| {
+        network.wait_for(n, "a hub to reach its neighbours alone, and to sign", DEADLINE, |hub| {
             let status = hub.status()?;
             Ok((status.peers == neighbours && status.gate == "open" && status.signed_size > 0).then_some(()))
         })?;
@@ -93,21 +99,21 @@ fn start<'a>(programs: &'a Programs, topology: &'a Topology) -> Result<Network<'
     Ok(network)
 }
 
-fn fetch_and_give(
+fn sync_between_misp_servers(
     story: &StepReporter,
     network: &mut Network<'_>,
     servers: &MockMispServers,
     event: LargeEventCase,
     attributes: usize,
 ) -> Result<Vec<u8>> {
-    servers.all[0].publish(serde_json::from_str(&event.document(attributes))?)?;
+    servers.all[0].publish(serde_json::from_str(&event.build_document(attributes))?)?;
     let began = Instant::now();
     network.hub(0).run(&["misp", "pull", "national"], &[0])?;
     let published = began.elapsed().as_secs_f64();
     wait_for_events(network, HUBS - 1, 1)?;
     network.hub(HUBS - 1).run(&["misp", "push", "national"], &[0])?;
 
-    story.say(&format!(
+    story.print_text(&format!(
         "Published after {published:.1} s, on the far server after {:.1} s.",
         began.elapsed().as_secs_f64()
     ));
@@ -121,7 +127,7 @@ async fn push_and_pull(
     event: LargeEventCase,
     attributes: usize,
 ) -> Result<Vec<u8>> {
-    let document = event.document(attributes);
+    let document = event.build_document(attributes);
     let uuid = event.uuid();
     let megabytes = document.len() / 1_000_000;
 
@@ -130,7 +136,7 @@ async fn push_and_pull(
     let (answered, pulled) = tokio::try_join!(pushed, last.pull(&uuid))?;
     let answered = answered.as_secs_f64();
     let out = began.elapsed().as_secs_f64();
-    story.say(&format!(
+    story.print_text(&format!(
         "{megabytes} MB pushed and answered after {answered:.1} s, pulled at the far end after {out:.1} s."
     ));
     Ok(pulled)
@@ -138,16 +144,13 @@ async fn push_and_pull(
 
 /// Waits until hub `n` has received `count` events.
 fn wait_for_events(network: &mut Network<'_>, n: usize, count: u64) -> Result<()> {
-    network.wait(
-        n,
-        "the event",
-        DEADLINE,
-        |hub| Ok((figures::objects_received(hub.site)? >= Some(count)).then_some(())),
-    )
+    network.wait_for(n, "the event", DEADLINE, |hub| {
+        Ok((figures::objects_received(hub.site)? >= Some(count)).then_some(()))
+    })
 }
 
 /// Tracks each hub's maximum resident code, because the kernel may evict code after the memory peak.
-fn note_code(network: &Network<'_>, most: &mut [u64; HUBS]) {
+fn record_code_size(network: &Network<'_>, most: &mut [u64; HUBS]) {
     for (n, most) in most.iter_mut().enumerate() {
         *most = network.pid(n).and_then(figures::code_mib).unwrap_or(0).max(*most);
     }
@@ -156,10 +159,10 @@ fn note_code(network: &Network<'_>, most: &mut [u64; HUBS]) {
 fn check_memory(story: &StepReporter, network: &Network<'_>, code: [u64; HUBS], is_unoptimised: bool) -> Result<()> {
     let largest = code.into_iter().max().unwrap_or(0);
     let uncounted = if is_unoptimised {
-        story.say(&format!("The programs are not optimised, so their code ({largest} MiB) is not counted."));
+        story.print_text(&format!("The programs are not optimised, so their code ({largest} MiB) is not counted."));
         code
     } else {
-        story.say(&format!("The figures include up to {largest} MiB of program code."));
+        story.print_text(&format!("The figures include up to {largest} MiB of program code."));
         [0; HUBS]
     };
 
@@ -169,7 +172,7 @@ fn check_memory(story: &StepReporter, network: &Network<'_>, code: [u64; HUBS], 
 
     let summaries: Vec<String> =
         network.hubs().zip(&peaks).map(|(hub, peak)| format!("{} {peak} MiB", hub.site.name)).collect();
-    story.say(&format!("Most resident memory since the start: {}.", summaries.join(", ")));
+    story.print_text(&format!("Most resident memory since the start: {}.", summaries.join(", ")));
     ensure!(peaks.iter().all(|peak| *peak < RESIDENT_MIB_MAX), "a hub needed {RESIDENT_MIB_MAX} MiB or more");
     Ok(())
 }

@@ -8,7 +8,7 @@ use serde::Deserialize;
 
 use crate::audit;
 use crate::fixture;
-use crate::founding::{self, TestPkiAdmin, keyholder};
+use crate::founding::{self, TestPkiAdmin, keyholder_file};
 use crate::hub::Hub;
 use crate::network::Network;
 use crate::preload::ShiftedClock;
@@ -39,8 +39,8 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
         "Members: {HUBS} hubs tell each other whom to call; a coordinator and an auditor take part without a log."
     );
 
-    let founded = founding::found(&story, &programs, &topology, None)?;
-    let mut network = story.step("Start the hubs", || {
+    let founded = founding::found_consortium(&story, &programs, &topology, None)?;
+    let mut network = story.run_step("Start the hubs", || {
         let mut network = Network::start(&programs, &topology, DaemonLifetime::Story)?;
         network.wait_until_connected()?;
         Ok(network)
@@ -55,13 +55,18 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
         version: 1,
     };
 
-    story.step("Each hub publishes its duty contacts", || scenario.state_all(&story))?;
-    story.step("New contacts destroy the old ones, also for a hub that was away", || scenario.replace(&story))?;
-    story.step("A coordinator and an auditor join without a log", || scenario.admit(&story))?;
-    story.step("A hub that is removed loses everybody's contacts", || scenario.remove(&story))?;
-    story.step("No file contains contacts in plaintext", || scenario.search_files(&story))?;
-    story
-        .step("The auditor verifies a hub's decisions from another hub's bundle", || scenario.audit(&story, &clock))?;
+    story.run_step("Each hub publishes its duty contacts", || scenario.publish_all_contacts(&story))?;
+    story.run_step("New contacts destroy the old ones, also for a hub that was away", || {
+        scenario.check_contacts_are_replaced(&story)
+    })?;
+    story.run_step("A coordinator and an auditor join without a log", || scenario.admit_associates(&story))?;
+    story.run_step("A hub that is removed loses everybody's contacts", || {
+        scenario.check_removal_deletes_contacts(&story)
+    })?;
+    story.run_step("No file contains contacts in plaintext", || scenario.check_no_plaintext_contacts(&story))?;
+    story.run_step("The auditor verifies a hub's decisions from another hub's bundle", || {
+        scenario.check_audit_through_peer(&story, &clock)
+    })?;
 
     network.stop_all()
 }
@@ -91,7 +96,7 @@ struct Contact {
 }
 
 /// The contact names that a hub knows, by country.
-fn names(hub: Hub<'_>) -> Result<Vec<(String, String)>> {
+fn list_contact_names(hub: Hub<'_>) -> Result<Vec<(String, String)>> {
     let answer = hub.run(&["--json", "contacts"], &[0])?;
     let contacts: Contacts =
         serde_json::from_slice(&answer.stdout).context("unexpected output of `cresset contacts`")?;
@@ -101,19 +106,19 @@ fn names(hub: Hub<'_>) -> Result<Vec<(String, String)>> {
 }
 
 /// A name that occurs nowhere else.
-fn canary(site: &HubSite, round: usize) -> String {
+fn canary_name(site: &HubSite, round: usize) -> String {
     format!("Canary {} {round}", site.country)
 }
 
 impl MembersScenario<'_, '_> {
-    fn state(&self, n: usize, round: usize) -> Result<()> {
+    fn publish_contacts(&self, n: usize, round: usize) -> Result<()> {
         let site = &self.topology.hubs[n];
         // Beside the hub's directory, which is searched later.
         let file = self.topology.root.join(format!("contacts-{}-{round}.toml", site.country));
         let text = format!(
             "[[contact]]\nrole = \"duty-officer\"\nname = \"{}\"\nphones = [\"+43 1 555 0100\"]\n\
              emails = [\"duty@{}\"]\nhours = \"24/7\"\nlanguages = [\"en\"]\n",
-            canary(site, round),
+            canary_name(site, round),
             site.domain
         );
         std::fs::write(&file, text)?;
@@ -122,15 +127,15 @@ impl MembersScenario<'_, '_> {
     }
 
     /// Waits until these hubs know exactly these people.
-    fn wait_for(&mut self, hubs: &[usize], rounds: &[(usize, usize)]) -> Result<()> {
+    fn wait_for_contacts(&mut self, hubs: &[usize], rounds: &[(usize, usize)]) -> Result<()> {
         let mut expected: Vec<(String, String)> = rounds
             .iter()
-            .map(|(n, round)| (self.topology.hubs[*n].country.clone(), canary(&self.topology.hubs[*n], *round)))
+            .map(|(n, round)| (self.topology.hubs[*n].country.clone(), canary_name(&self.topology.hubs[*n], *round)))
             .collect();
         expected.sort();
         for n in hubs {
-            self.network.wait(*n, "everybody's newest contacts", CARD_DEADLINE, |hub| {
-                let known = names(hub)?;
+            self.network.wait_for(*n, "everybody's newest contacts", CARD_DEADLINE, |hub| {
+                let known = list_contact_names(hub)?;
                 ensure!(known == expected, "it knows {known:?}");
                 Ok(Some(()))
             })?;
@@ -138,58 +143,58 @@ impl MembersScenario<'_, '_> {
         Ok(())
     }
 
-    fn state_all(&mut self, story: &StepReporter) -> Result<()> {
-        (0..HUBS).try_for_each(|n| self.state(n, 1))?;
-        self.wait_for(&[0, 1, 2, 3], &[(0, 1), (1, 1), (2, 1), (3, 1)])?;
-        story.say("Each hub has the contacts of all others.");
+    fn publish_all_contacts(&mut self, story: &StepReporter) -> Result<()> {
+        (0..HUBS).try_for_each(|n| self.publish_contacts(n, 1))?;
+        self.wait_for_contacts(&[0, 1, 2, 3], &[(0, 1), (1, 1), (2, 1), (3, 1)])?;
+        story.print_text("Each hub has the contacts of all others.");
         Ok(())
     }
 
-    fn replace(&mut self, story: &StepReporter) -> Result<()> {
+    fn check_contacts_are_replaced(&mut self, story: &StepReporter) -> Result<()> {
         self.network.stop(3)?;
-        self.state(0, 2)?;
-        self.state(0, 3)?;
-        self.wait_for(&[0, 1, 2], &[(0, 3), (1, 1), (2, 1), (3, 1)])?;
+        self.publish_contacts(0, 2)?;
+        self.publish_contacts(0, 3)?;
+        self.wait_for_contacts(&[0, 1, 2], &[(0, 3), (1, 1), (2, 1), (3, 1)])?;
         self.network.restart(3)?;
-        self.wait_for(&[3], &[(0, 3), (1, 1), (2, 1), (3, 1)])?;
+        self.wait_for_contacts(&[3], &[(0, 3), (1, 1), (2, 1), (3, 1)])?;
         self.network.hub(1).run(&["contacts", "erase"], &[0])?;
-        self.wait_for(&[0, 1, 2, 3], &[(0, 3), (2, 1), (3, 1)])?;
-        story.say(
+        self.wait_for_contacts(&[0, 1, 2, 3], &[(0, 3), (2, 1), (3, 1)])?;
+        story.print_text(
             "The offline hub received only the newest contacts. One hub erased its contacts, and no hub has them any more.",
         );
         Ok(())
     }
 
     /// Creates the next roster version with these arguments, and imports it at one hub.
-    fn next(&mut self, arguments: &[&str]) -> Result<()> {
+    fn issue_next_roster(&mut self, arguments: &[&str]) -> Result<()> {
         let next = self.version + 1;
         let body = self.topology.root.join(format!("roster-{next}.body.cbor"));
         let mut command = self.office.programs.command("cresset-pki");
         command.args(["roster", "next"]).args(arguments).arg("--out").arg(&body);
-        run_program(self.office.with_chain(&mut command, self.version, self.consortium), &[0])?;
+        run_program(self.office.add_roster_arguments(&mut command, self.version, self.consortium), &[0])?;
         self.office.sign_and_assemble(&body, next, self.consortium)?;
         self.version = next;
-        self.network.hub(0).import_roster(&self.office.roster(next))
+        self.network.hub(0).import_roster(&self.office.roster_path(next))
     }
 
     /// Directory of a member without a log.
-    fn member(&self, name: &str) -> PathBuf {
+    fn member_directory(&self, name: &str) -> PathBuf {
         self.topology.root.join(name)
     }
 
     /// Adds a coordinator and an auditor to the roster, and checks that only the coordinator can get a copy of the
     /// contacts.
-    fn admit(&mut self, story: &StepReporter) -> Result<()> {
+    fn admit_associates(&mut self, story: &StepReporter) -> Result<()> {
         let mut roster_arguments = Vec::new();
         for (name, role) in [("office", "coordinator"), ("court", "auditor")] {
-            roster_arguments.extend(self.request(name, role)?);
+            roster_arguments.extend(self.prepare_admission(name, role)?);
         }
         let arguments: Vec<&str> = roster_arguments.iter().map(String::as_str).collect();
-        self.next(&arguments)?;
+        self.issue_next_roster(&arguments)?;
 
         let version = self.version;
         for n in 0..HUBS {
-            self.network.wait(n, "the roster with both", CARD_DEADLINE, |hub| {
+            self.network.wait_for(n, "the roster with both", CARD_DEADLINE, |hub| {
                 let status = hub.run(&["--json", "status"], &[0])?;
                 let current = format!("\"roster_version\": {version}");
                 Ok(String::from_utf8_lossy(&status.stdout).contains(&current).then_some(()))
@@ -206,12 +211,15 @@ impl MembersScenario<'_, '_> {
 
         // The coordinator's own key opens the copy.
         let mut open = self.office.programs.command("cresset-pki");
-        open.args(["associate", "open"]).arg(&copy).arg("--member").arg(keyholder(&self.member("office")));
-        let opened = run_program(self.office.with_chain(&mut open, version, self.consortium), &[0])?;
+        open.args(["associate", "open"])
+            .arg(&copy)
+            .arg("--member")
+            .arg(keyholder_file(&self.member_directory("office")));
+        let opened = run_program(self.office.add_roster_arguments(&mut open, version, self.consortium), &[0])?;
         let opened = String::from_utf8_lossy(&opened.stdout).into_owned();
-        ensure!(opened.contains(&canary(&self.topology.hubs[0], 3)), "the coordinator reads {opened}");
+        ensure!(opened.contains(&canary_name(&self.topology.hubs[0], 3)), "the coordinator reads {opened}");
 
-        story.say(
+        story.print_text(
             "Officers approved both like a hub. A hub copies the contacts for the coordinator, and refuses to do so for the auditor: \
              its role does not say so.",
         );
@@ -219,61 +227,74 @@ impl MembersScenario<'_, '_> {
     }
 
     /// Generates a member's keys, request and approvals. Returns the arguments that add it to the roster.
-    fn request(&self, name: &str, role: &str) -> Result<Vec<String>> {
-        let directory = self.member(name);
+    fn prepare_admission(&self, name: &str, role: &str) -> Result<Vec<String>> {
+        let directory = self.member_directory(name);
         std::fs::create_dir(&directory)?;
         let config = format!("role = \"{name}\"\n\n[keystore]\nkind = \"file\"\ndirectory = \"keys\"\n");
-        std::fs::write(keyholder(&directory), config)?;
+        std::fs::write(keyholder_file(&directory), config)?;
 
         let mandate = directory.join("mandate.txt");
         let request = directory.join("request.cbor");
         std::fs::write(&mandate, format!("{name} takes part as {role}.\n"))?;
         let mut command = self.office.programs.command("cresset-pki");
         command.args(["associate", "request", "--role", role, "--jurisdiction", "EU", "--consortium", self.consortium]);
-        command.arg("--member").arg(keyholder(&directory)).arg("--evidence").arg(&mandate).arg("--out").arg(&request);
+        command
+            .arg("--member")
+            .arg(keyholder_file(&directory))
+            .arg("--evidence")
+            .arg(&mandate)
+            .arg("--out")
+            .arg(&request);
         run_program(&mut command, &[0])?;
 
         let mut arguments = vec!["--request".to_owned(), request.display().to_string()];
         for (n, officer) in self.topology.officers.iter().take(QUORUM).enumerate() {
             let approval = directory.join(format!("approval-{n}.cbor"));
             let mut approve = self.office.programs.command("cresset-pki");
-            approve.arg("approve").arg(&request).arg("--officer").arg(keyholder(officer)).arg("--out").arg(&approval);
-            self.office.run_as(officer, self.office.with_chain(&mut approve, self.version, self.consortium))?;
+            approve
+                .arg("approve")
+                .arg(&request)
+                .arg("--officer")
+                .arg(keyholder_file(officer))
+                .arg("--out")
+                .arg(&approval);
+            self.office
+                .run_as(officer, self.office.add_roster_arguments(&mut approve, self.version, self.consortium))?;
             arguments.extend(["--approval".to_owned(), approval.display().to_string()]);
         }
         Ok(arguments)
     }
 
-    fn remove(&mut self, story: &StepReporter) -> Result<()> {
+    fn check_removal_deletes_contacts(&mut self, story: &StepReporter) -> Result<()> {
         let country = self.topology.hubs[3].country.clone();
-        self.next(&["--remove", &country])?;
-        self.wait_for(&[0, 1, 2], &[(0, 3), (2, 1)])?;
+        self.issue_next_roster(&["--remove", &country])?;
+        self.wait_for_contacts(&[0, 1, 2], &[(0, 3), (2, 1)])?;
         // The removed hub has no peers left, so import the roster by hand.
-        self.network.hub(3).import_roster(&self.office.roster(self.version))?;
-        self.wait_for(&[3], &[(3, 1)])?;
-        story.say("The removed hub keeps only its own contacts, and the others delete them.");
+        self.network.hub(3).import_roster(&self.office.roster_path(self.version))?;
+        self.wait_for_contacts(&[3], &[(3, 1)])?;
+        story.print_text("The removed hub keeps only its own contacts, and the others delete them.");
         Ok(())
     }
 
     /// Databases, logs, keys and rosters of all hubs, while they run.
-    fn search_files(&mut self, story: &StepReporter) -> Result<()> {
+    fn check_no_plaintext_contacts(&mut self, story: &StepReporter) -> Result<()> {
         let mut searched = 0;
         for site in &self.topology.hubs {
-            search(&site.directory, b"Canary ", &mut searched)?;
+            check_no_file_contains(&site.directory, b"Canary ", &mut searched)?;
         }
-        story.say(&format!("{searched} files of {HUBS} hubs hold no name."));
+        story.print_text(&format!("{searched} files of {HUBS} hubs hold no name."));
         Ok(())
     }
 
     /// Checks that the auditor can verify the first hub's decisions from a bundle that the second hub exports.
-    fn audit(&mut self, story: &StepReporter, clock: &ShiftedClock) -> Result<()> {
+    fn check_audit_through_peer(&mut self, story: &StepReporter, clock: &ShiftedClock) -> Result<()> {
         let (uuid, file) = fixture::write_small(&self.topology.root, "event-for-the-auditor")?;
         self.network.hub(0).publish(&file, &[])?;
 
         // A hub backs up the private openings of its log entries when a time slot ends.
         let size = self.network.hub(0).status()?.size;
         clock.skip_a_slot()?;
-        self.network.wait(0, "a backup of its openings", BACKUP_DEADLINE, |hub| {
+        self.network.wait_for(0, "a backup of its openings", BACKUP_DEADLINE, |hub| {
             Ok((hub.status()?.backed_up >= size).then_some(()))
         })?;
         // The removed hub receives no more leaves, so it would never converge.
@@ -286,28 +307,28 @@ impl MembersScenario<'_, '_> {
         self.network.hub(1).export(&peer_bundle)?;
         let mut open = self.office.programs.command("cresset-pki");
         open.args(["associate", "openings", "--hub", &self.topology.hubs[0].country]).arg(&peer_bundle);
-        open.arg("--member").arg(keyholder(&self.member("court"))).arg("--out").arg(&opened_bundle);
-        run_program(self.office.with_chain(&mut open, self.version, self.consortium), &[0])?;
+        open.arg("--member").arg(keyholder_file(&self.member_directory("court"))).arg("--out").arg(&opened_bundle);
+        run_program(self.office.add_roster_arguments(&mut open, self.version, self.consortium), &[0])?;
 
         let replay = audit::replay(self.office.programs, &[opened_bundle], self.consortium, None)?;
-        ensure!(replay.code < FAULT_MIN, "the audit verdict is {}:{}", replay.verdict, replay.findings());
+        ensure!(replay.code < FAULT_MIN, "the audit verdict is {}:{}", replay.verdict, replay.format_findings());
         ensure!(replay.mentions(&uuid), "the audit knows nothing of the event");
-        story.say(&format!(
+        story.print_text(&format!(
             "{}: out of another hub's bundle, with every decision about the event evaluated again.{}",
             replay.verdict,
-            replay.findings()
+            replay.format_findings()
         ));
         Ok(())
     }
 }
 
 /// Fails if any file below a directory holds these bytes.
-pub(super) fn search(directory: &Path, canary: &[u8], searched: &mut usize) -> Result<()> {
+pub(super) fn check_no_file_contains(directory: &Path, canary: &[u8], searched: &mut usize) -> Result<()> {
     for entry in std::fs::read_dir(directory)? {
         let entry = entry?;
         let kind = entry.file_type()?;
         if kind.is_dir() {
-            search(&entry.path(), canary, searched)?;
+            check_no_file_contains(&entry.path(), canary, searched)?;
         } else if kind.is_file() {
             // A running database replaces its files.
             let Ok(bytes) = std::fs::read(entry.path()) else { continue };

@@ -26,7 +26,8 @@ use crate::story::StepReporter;
 use crate::topology::Topology;
 use clients::{
     ARRIVAL_DEADLINE, Events, GROUP, ORGANISATION, PythonClientRunner, ReplayScriptOutput, SMALL_EVENTS,
-    TestAccountCredentials, account, add_account, add_account_of, national_side, skipped,
+    TestAccountCredentials, add_account, add_account_in_organisation, add_reader_account, api_url_and_certificate,
+    skip_check,
 };
 
 const AUSTRIA: usize = 0;
@@ -63,41 +64,41 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     let story = StepReporter::new();
     println!("The national side: MISP's own client reads a hub.");
 
-    let founded = founding::found(&story, &programs, &topology, Some(GROUP))?;
-    let mut network = story.step("Start the hubs", || {
+    let founded = founding::found_consortium(&story, &programs, &topology, Some(GROUP))?;
+    let mut network = story.run_step("Start the hubs", || {
         let mut network = Network::start(&programs, &topology, DaemonLifetime::Story)?;
         network.wait_until_connected()?;
         Ok(network)
     })?;
 
     let group = founded.group.context("the group was not founded")?;
-    let events =
-        story.step("Austria publishes events with mixed TLP levels", || publish(&network, directory, &group))?;
+    let events = story
+        .run_step("Austria publishes events with mixed TLP levels", || publish_events(&network, directory, &group))?;
 
     let luxembourg = network.hub(LUXEMBOURG);
-    match python(PYTHON) {
+    match find_python(PYTHON) {
         Some(python) => {
             let client = PythonClientRunner { python, hub: luxembourg, directory };
             run_pymisp_steps(&story, &client, &network.hub(AUSTRIA), &events)?;
         }
-        None => skipped("PyMISP from PyPI", "pymisp")?,
+        None => skip_check("PyMISP from PyPI", "pymisp")?,
     }
 
     // The remaining clients are optional, so their absence does not count as a skipped check.
-    if let Some(python) = python(INTELMQ) {
+    if let Some(python) = find_python(INTELMQ) {
         let client = PythonClientRunner { python, hub: luxembourg, directory };
-        story.step("IntelMQ collects events", || intelmq::collect(&story, &client, &events))?;
-        story.step("IntelMQ sends events, and collects them at Austria's hub", || {
-            intelmq::exchange(&story, &client, &network.hub(AUSTRIA))
+        story.run_step("IntelMQ collects events", || intelmq::check_collector(&story, &client, &events))?;
+        story.run_step("IntelMQ sends events, and collects them at Austria's hub", || {
+            intelmq::check_exchange(&story, &client, &network.hub(AUSTRIA))
         })?;
     }
-    if let Some(python) = python(STIX) {
+    if let Some(python) = find_python(STIX) {
         let client = PythonClientRunner { python, hub: luxembourg, directory };
-        story.step("Programs of OASIS read STIX bundles", || stix::read(&story, &client, &events))?;
+        story.run_step("Programs of OASIS read STIX bundles", || stix::check_stix_bundles(&story, &client, &events))?;
     }
-    if let Some(python) = python(SCHEMATHESIS) {
-        story.step("Schemathesis tests the API against its OpenAPI description", || {
-            schemathesis::call(&story, &python, &luxembourg, directory)
+    if let Some(python) = find_python(SCHEMATHESIS) {
+        story.run_step("Schemathesis tests the API against its OpenAPI description", || {
+            schemathesis::run_schemathesis(&story, &python, &luxembourg, directory)
         })?;
     }
 
@@ -110,17 +111,25 @@ fn run_pymisp_steps(
     austria: &Hub<'_>,
     events: &Events,
 ) -> Result<()> {
-    story.step("PyMISP reads at Luxembourg's hub", || read(story, client, events))?;
-    story.step("PyMISP publishes there, and reads at Austria's", || publish_with_misp(story, client, austria))?;
-    story.step("A MISP server pulls", || pull(story, client))?;
-    story.step("PyMISP works on events, and a server pushes some", || writes::tell(story, client, austria))?;
-    story.step("PyMISP reports sightings", || sightings::tell(story, client, austria, &events.layered))?;
-    story.step("Events from many tools survive a round trip", || round_trip::compare(story, client, austria))?;
-    story.step("PyMISP loads events with invalid fields", || invalid_events::load(story, client, austria))
+    story.run_step("PyMISP reads at Luxembourg's hub", || check_pymisp_reads(story, client, events))?;
+    story.run_step("PyMISP publishes there, and reads at Austria's", || publish_with_misp(story, client, austria))?;
+    story.run_step("A MISP server pulls", || replay_server_pull(story, client))?;
+    story.run_step("PyMISP works on events, and a server pushes some", || {
+        writes::check_writes(story, client, austria)
+    })?;
+    story.run_step("PyMISP reports sightings", || {
+        sightings::check_sightings_and_rules(story, client, austria, &events.layered)
+    })?;
+    story.run_step("Events from many tools survive a round trip", || {
+        round_trip::check_round_trip(story, client, austria)
+    })?;
+    story.run_step("PyMISP loads events with invalid fields", || {
+        invalid_events::check_invalid_events_load(story, client, austria)
+    })
 }
 
 /// Publishes the events that the clients will read, and waits until Luxembourg has them all.
-fn publish(network: &Network<'_>, directory: &Path, group: &str) -> Result<Events> {
+fn publish_events(network: &Network<'_>, directory: &Path, group: &str) -> Result<Events> {
     let austria = network.hub(AUSTRIA);
     let events = Events { layered: fixture::uuid_of("layers"), secret: fixture::uuid_of("secret") };
     let small: Vec<Value> = (0..SMALL_EVENTS).map(|n| fixture::small(&format!("national {n}")).1).collect();
@@ -144,12 +153,12 @@ fn publish(network: &Network<'_>, directory: &Path, group: &str) -> Result<Event
     Ok(events)
 }
 
-fn python(variable: &str) -> Option<PathBuf> {
+fn find_python(variable: &str) -> Option<PathBuf> {
     std::env::var_os(variable).map(PathBuf::from).filter(|python| python.is_file())
 }
 
-fn read(story: &StepReporter, client: &PythonClientRunner<'_>, events: &Events) -> Result<()> {
-    let accounts = READERS.iter().map(|(name, options, sees)| account(&client.hub, name, options, sees));
+fn check_pymisp_reads(story: &StepReporter, client: &PythonClientRunner<'_>, events: &Events) -> Result<()> {
+    let accounts = READERS.iter().map(|(name, options, sees)| add_reader_account(&client.hub, name, options, sees));
     let plan = json!({
         "accounts": accounts.collect::<Result<Vec<Value>>>()?,
         "event": events.layered,
@@ -161,7 +170,7 @@ fn read(story: &StepReporter, client: &PythonClientRunner<'_>, events: &Events) 
     let output: ReadScriptOutput = client.run(READS, plan)?;
     ensure!(output.accounts == READERS.len(), "only {} accounts read", output.accounts);
     let ReadScriptOutput { accounts, checks } = output;
-    story.say(&format!("{accounts} accounts, {checks} checks: each saw its layers and no trace of others."));
+    story.print_text(&format!("{accounts} accounts, {checks} checks: each saw its layers and no trace of others."));
     Ok(())
 }
 
@@ -169,7 +178,7 @@ fn publish_with_misp(story: &StepReporter, client: &PythonClientRunner<'_>, othe
     let writer = add_account(&client.hub, "duty@hub.example", "--kind person --publishes")?;
     let reader = add_account(&client.hub, "intern@hub.example", "--kind person")?;
     let remote_reader = add_account(other_hub, "duty@other.example", "--kind person")?;
-    let (url, ca) = national_side(other_hub);
+    let (url, ca) = api_url_and_certificate(other_hub);
     let output: PublishScriptOutput = client.run(
         PUBLISHES,
         json!({
@@ -179,7 +188,7 @@ fn publish_with_misp(story: &StepReporter, client: &PythonClientRunner<'_>, othe
             "reader": { "url": url, "ca": ca, "key": remote_reader.key, "country": other_hub.site.country },
         }),
     )?;
-    story.say(&format!("{:.1} s from one analyst's script to the other's.", output.seconds));
+    story.print_text(&format!("{:.1} s from one analyst's script to the other's.", output.seconds));
     Ok(())
 }
 
@@ -189,11 +198,11 @@ struct PublishScriptOutput {
 }
 
 /// Replays a real MISP server's pull, after publishing the event that it refers to.
-fn pull(story: &StepReporter, client: &PythonClientRunner<'_>) -> Result<()> {
+fn replay_server_pull(story: &StepReporter, client: &PythonClientRunner<'_>) -> Result<()> {
     let folder = std::env::var_os("CRESSET_TEST_DATA").map(PathBuf::from).unwrap_or_default();
     let transcript = folder.join(TRANSCRIPT);
     let Ok(text) = std::fs::read_to_string(&transcript) else {
-        return skipped("the recorded transcripts", "data");
+        return skip_check("the recorded transcripts", "data");
     };
 
     let event =
@@ -204,7 +213,7 @@ fn pull(story: &StepReporter, client: &PythonClientRunner<'_>) -> Result<()> {
 
     let added = add_account(&client.hub, "pull@hub.example", "--kind organisation")?;
     let output: ReplayScriptOutput = client.run(PULLS, json!({ "key": added.key, "transcript": transcript }))?;
-    story.say(&format!(
+    story.print_text(&format!(
         "Replayed {} calls of a real MISP 2.5: all responses have the expected structure.",
         output.repeated
     ));

@@ -54,31 +54,40 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     let story = StepReporter::new();
     println!("Policy: officers and a hub change what may leave, while the hubs run.");
 
-    let founded = founding::found(&story, &programs, &topology, None)?;
-    let mut network = story.step("Start the hubs", || {
+    let founded = founding::found_consortium(&story, &programs, &topology, None)?;
+    let mut network = story.run_step("Start the hubs", || {
         let mut network = Network::start(&programs, &topology, DaemonLifetime::Story)?;
         network.wait_until_connected()?;
         Ok(network)
     })?;
 
     let mut scenario = PolicyScenario { programs: &programs, topology: &topology, network: &mut network, events: 0 };
-    story.step("The consortium agrees on a policy", || scenario.agree(&story, &founded.consortium))?;
-    story.step("Austria adopts a national policy, and takes it back", || scenario.adopt(&story))?;
+    story
+        .run_step("The consortium agrees on a policy", || scenario.check_agreed_policy(&story, &founded.consortium))?;
+    story.run_step("Austria adopts a national policy, and takes it back", || scenario.check_national_policy(&story))?;
 
-    story.step("The audit", || {
+    story.run_step("The audit", || {
         let bundle = directory.join("bundle-at");
         scenario.network.wait_until_equal()?;
         scenario.network.hub(AUSTRIA).export(&bundle)?;
         let replay = audit::replay(&programs, &[bundle], &founded.consortium, None)?;
-        ensure!(replay.code < FAULT_MIN && replay.findings().is_empty(), "{}:{}", replay.verdict, replay.findings());
-        story.say(&format!("{}: every decision comes out as logged, under the policy of its time.", replay.verdict));
+        ensure!(
+            replay.code < FAULT_MIN && replay.format_findings().is_empty(),
+            "{}:{}",
+            replay.verdict,
+            replay.format_findings()
+        );
+        story.print_text(&format!(
+            "{}: every decision comes out as logged, under the policy of its time.",
+            replay.verdict
+        ));
         Ok(())
     })?;
 
     let mut scenario =
         PolicyScenario { programs: &programs, topology: &topology, network: &mut network, events: AFTER_THE_AUDIT };
-    story.step("Austria's database and journal are restored from before its national policy", || {
-        scenario.restore(&story)
+    story.run_step("Austria's database and journal are restored from before its national policy", || {
+        scenario.check_policy_after_restore(&story)
     })?;
     network.stop_all()
 }
@@ -93,11 +102,14 @@ struct PolicyScenario<'t, 'a> {
 impl PolicyScenario<'_, '_> {
     /// Puts a policy that excludes Estonia into the roster, and checks that Austria releases nothing until it has
     /// that policy.
-    fn agree(&mut self, story: &StepReporter, consortium: &str) -> Result<()> {
-        ensure!(self.recipients()? == ["EE", "FR", "LU"], "before any agreement a GREEN event goes to everybody");
+    fn check_agreed_policy(&mut self, story: &StepReporter, consortium: &str) -> Result<()> {
+        ensure!(
+            self.publish_and_list_recipients()? == ["EE", "FR", "LU"],
+            "before any agreement a GREEN event goes to everybody"
+        );
 
         // The officers bundle the policy, and sign a roster that names the bundle.
-        let policies = self.write("agreement.cedar", AGREED)?;
+        let policies = self.write_file("agreement.cedar", AGREED)?;
         let bundle = self.topology.root.join("agreement.cbor");
         let mut make = self.programs.command("cresset-pki");
         make.args(["policy", "bundle", "--version", "1"]).arg(&policies).arg("--out").arg(&bundle);
@@ -107,69 +119,71 @@ impl PolicyScenario<'_, '_> {
         let body = self.topology.root.join("roster-2.body.cbor");
         let mut next = self.programs.command("cresset-pki");
         next.args(["roster", "next", "--policy"]).arg(&bundle).arg("--out").arg(&body);
-        run_program(office.with_chain(&mut next, 1, consortium), &[0])?;
+        run_program(office.add_roster_arguments(&mut next, 1, consortium), &[0])?;
         office.sign_and_assemble(&body, 2, consortium)?;
 
         // Austria gets the roster, but not the bundle.
         self.network.hub(AUSTRIA).import_roster(&roster_file(self.topology, 2))?;
-        let (_, file) = self.event()?;
+        let (_, file) = self.write_next_event()?;
         let outcome = self.network.hub(AUSTRIA).try_publish(&file, &[])?;
         ensure!(matches!(outcome, PublishOutcome::Refused), "something was released without the agreed policy");
 
         // The others fetch it from whoever has it.
         self.network.hub(LUXEMBOURG).import_roster(&bundle)?;
-        self.wait_for(&["FR", "LU"])?;
-        story.say(
+        self.wait_for_release_to(&["FR", "LU"])?;
+        story.print_text(
             "Nothing is released without the policy bundle that the new roster names. One hub imported it, and the others fetched it.",
         );
         Ok(())
     }
 
-    fn adopt(&mut self, story: &StepReporter) -> Result<()> {
-        let national = self.write("national.cedar", NATIONAL)?;
-        let widening = self.write("widening.cedar", WIDENING)?;
-        self.order("adopt", Some(&national), &[0])?;
-        ensure!(self.recipients()? == ["FR"], "the national policy is not in force at once");
+    fn check_national_policy(&mut self, story: &StepReporter) -> Result<()> {
+        let national = self.write_file("national.cedar", NATIONAL)?;
+        let widening = self.write_file("widening.cedar", WIDENING)?;
+        self.run_policy_command("adopt", Some(&national), &[0])?;
+        ensure!(self.publish_and_list_recipients()? == ["FR"], "the national policy is not in force at once");
 
-        self.order("adopt", Some(&widening), &[1])?;
-        ensure!(self.recipients()? == ["FR"], "a policy that was refused changed something");
+        self.run_policy_command("adopt", Some(&widening), &[1])?;
+        ensure!(self.publish_and_list_recipients()? == ["FR"], "a policy that was refused changed something");
 
         self.network.stop(AUSTRIA)?;
         self.network.restart(AUSTRIA)?;
-        self.wait_for(&["FR"])?;
+        self.wait_for_release_to(&["FR"])?;
 
         // A policy change is logged, so it must wait for the start-up check.
         self.network.wait_until_connected()?;
-        self.order("rollback", None, &[0])?;
-        ensure!(self.recipients()? == ["FR", "LU"], "the national policy is still in force");
-        story.say("The policy applies at once and survives a restart. A policy that would release more is rejected.");
+        self.run_policy_command("rollback", None, &[0])?;
+        ensure!(self.publish_and_list_recipients()? == ["FR", "LU"], "the national policy is still in force");
+        story.print_text(
+            "The policy applies at once and survives a restart. A policy that would release more is rejected.",
+        );
         Ok(())
     }
 
     /// Restores Austria to a state from before its national policy, and checks that nothing leaves against that
     /// policy.
-    fn restore(&mut self, story: &StepReporter) -> Result<()> {
+    fn check_policy_after_restore(&mut self, story: &StepReporter) -> Result<()> {
         let national = self.adopt_policy_and_lose_it()?;
 
         // A publish accepted before the log is recovered is first evaluated under the old policy.
-        let (early, file) = self.event()?;
+        let (early, file) = self.write_next_event()?;
         let was_accepted = matches!(
             self.network.hub(AUSTRIA).try_publish(&file, &["--lane", "urgent"])?,
             PublishOutcome::Acknowledged(_)
         );
 
         // The recovered log names the lost policy, so from then on the hub must refuse.
-        let (late, file) = self.event()?;
-        self.network.wait(AUSTRIA, "a refusal for lack of the national policy", DEADLINE, |hub| {
+        let (late, file) = self.write_next_event()?;
+        self.network.wait_for(AUSTRIA, "a refusal for lack of the national policy", DEADLINE, |hub| {
             let outcome = hub.try_publish(&file, &["--lane", "urgent"])?;
             Ok(matches!(outcome, PublishOutcome::Refused).then_some(()))
         })?;
 
         self.network.wait_until_connected()?;
-        self.order("adopt", Some(&national), &[0])?;
-        self.wait_for(&["FR"])?;
+        self.run_policy_command("adopt", Some(&national), &[0])?;
+        self.wait_for_release_to(&["FR"])?;
         if was_accepted {
-            self.network.wait(FRANCE, "what was taken early", DEADLINE, |hub| Ok(hub.show(&early)?.map(drop)))?;
+            self.network.wait_for(FRANCE, "what was taken early", DEADLINE, |hub| Ok(hub.show(&early)?.map(drop)))?;
         }
 
         self.network.wait_until_equal()?;
@@ -178,10 +192,10 @@ impl PolicyScenario<'_, '_> {
             ensure!(copy.is_none(), "Luxembourg has what the national policy holds");
         }
 
-        story.say(
+        story.print_text(
             "The recovered log names a policy whose text is lost, so nothing is released until it is adopted again.",
         );
-        story.say(if was_accepted {
+        story.print_text(if was_accepted {
             "The event accepted during recovery was evaluated again, and Luxembourg did not receive it."
         } else {
             "No event was accepted during recovery."
@@ -191,10 +205,10 @@ impl PolicyScenario<'_, '_> {
 
     /// Adopts a national policy at Austria, then restores its database and journal from before that. Returns the policy's file.
     fn adopt_policy_and_lose_it(&mut self) -> Result<PathBuf> {
-        let database = self.topology.hubs[AUSTRIA].data().join("db");
+        let database = self.topology.hubs[AUSTRIA].data_directory().join("db");
         let old_database = self.topology.root.join("yesterday");
         // A current journal would bring the policy back, as the scenario `restrictions` shows.
-        let journal = self.topology.hubs[AUSTRIA].data().join("fence/journal");
+        let journal = self.topology.hubs[AUSTRIA].data_directory().join("fence/journal");
         let old_journal = self.topology.root.join("old-journal");
 
         self.network.stop(AUSTRIA)?;
@@ -204,9 +218,9 @@ impl PolicyScenario<'_, '_> {
         self.network.wait_until_connected()?;
 
         // The peers must have the log entry of the adoption, because Austria will recover it from them.
-        let national = self.write("national-2.cedar", NATIONAL)?;
-        self.order("adopt", Some(&national), &[0])?;
-        ensure!(self.recipients()? == ["FR"], "the national policy is not in force");
+        let national = self.write_file("national-2.cedar", NATIONAL)?;
+        self.run_policy_command("adopt", Some(&national), &[0])?;
+        ensure!(self.publish_and_list_recipients()? == ["FR"], "the national policy is not in force");
         self.network.wait_until_equal()?;
 
         self.network.kill(AUSTRIA)?;
@@ -216,39 +230,39 @@ impl PolicyScenario<'_, '_> {
         Ok(national)
     }
 
-    fn order(&self, subcommand: &str, policies: Option<&Path>, exit_codes: &[i32]) -> Result<()> {
+    fn run_policy_command(&self, subcommand: &str, policies: Option<&Path>, exit_codes: &[i32]) -> Result<()> {
         let mut command = self.network.hub(AUSTRIA).command(&["policy", subcommand, "--reason", "exercise"]);
         command.args(policies);
         run_program(&mut command, exit_codes).map(drop)
     }
 
     /// Countries that get the next event.
-    fn recipients(&mut self) -> Result<Vec<String>> {
-        let (_, file) = self.event()?;
+    fn publish_and_list_recipients(&mut self) -> Result<Vec<String>> {
+        let (_, file) = self.write_next_event()?;
         let published = self.network.hub(AUSTRIA).publish(&file, &["--lane", "urgent"])?;
-        Ok(countries(published))
+        Ok(recipient_countries(published))
     }
 
     /// Waits until an event is released, and checks its recipients.
-    fn wait_for(&mut self, expected: &[&str]) -> Result<()> {
-        let (_, file) = self.event()?;
-        let published = self.network.wait(AUSTRIA, "to release again", DEADLINE, |hub| {
+    fn wait_for_release_to(&mut self, expected: &[&str]) -> Result<()> {
+        let (_, file) = self.write_next_event()?;
+        let published = self.network.wait_for(AUSTRIA, "to release again", DEADLINE, |hub| {
             Ok(match hub.try_publish(&file, &["--lane", "urgent"])? {
                 PublishOutcome::Acknowledged(published) => Some(published),
                 PublishOutcome::Refused => None,
             })
         })?;
-        let got = countries(published);
+        let got = recipient_countries(published);
         ensure!(got == expected, "{got:?} got it, not {expected:?}");
         Ok(())
     }
 
-    fn event(&mut self) -> Result<(String, PathBuf)> {
+    fn write_next_event(&mut self) -> Result<(String, PathBuf)> {
         self.events += 1;
         fixture::write_small(&self.topology.root, &format!("event-{}", self.events))
     }
 
-    fn write(&self, name: &str, text: &str) -> Result<PathBuf> {
+    fn write_file(&self, name: &str, text: &str) -> Result<PathBuf> {
         let path = self.topology.root.join(name);
         std::fs::write(&path, text).with_context(|| format!("cannot write `{}`", path.display()))?;
         Ok(path)
@@ -256,7 +270,7 @@ impl PolicyScenario<'_, '_> {
 }
 
 /// The recipient countries, sorted.
-fn countries(published: PublishOutput) -> Vec<String> {
+fn recipient_countries(published: PublishOutput) -> Vec<String> {
     let hubs = published.objects.into_iter().flat_map(|object| object.hubs);
     let mut countries: Vec<String> = hubs.filter(|hub| !hub.released.is_empty()).map(|hub| hub.country).collect();
     countries.sort();

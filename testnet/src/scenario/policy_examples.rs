@@ -18,7 +18,7 @@ use crate::founding::{self, GroupPlan, TestPkiAdmin};
 use crate::hub::Hub;
 use crate::misp::client::Client;
 use crate::network::Network;
-use crate::process::{DaemonLifetime, Programs, output, run as run_program};
+use crate::process::{DaemonLifetime, Programs, capture_output, run as run_program};
 use crate::story::StepReporter;
 use crate::topology::Topology;
 
@@ -69,26 +69,26 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     let topology = Topology::create(directory, HUBS, OFFICERS)?;
     let story = StepReporter::new();
     println!("The example policies of the manual, each at a running hub.");
-    let founded = founding::found(&story, &programs, &topology, Some(GROUP))?;
+    let founded = founding::found_consortium(&story, &programs, &topology, Some(GROUP))?;
     let mut network = Network::start(&programs, &topology, DaemonLifetime::Story)?;
     network.wait_until_connected()?;
     let hub = network.hub(AUSTRIA);
     let peer = network.hub(LUXEMBOURG);
-    story.step("Luxembourg contributes nothing, and Estonia's hub is a bridge under Swiss law", || {
+    story.run_step("Luxembourg contributes nothing, and Estonia's hub is a bridge under Swiss law", || {
         let office = TestPkiAdmin { programs: &programs, topology: &topology };
         let body = directory.join("roster-2.body.cbor");
         let mut next = programs.command("cresset-pki");
         next.args(["roster", "next", "--roles", "LU=contribution-0", "--jurisdiction", "EE=CH", "--out"]).arg(&body);
         next.args(["--roles", "EE=bridge"]);
-        next.arg("--officer").arg(founding::keyholder(&topology.officers[0]));
-        run_program(office.with_chain(&mut next, 1, &founded.consortium), &[0])?;
+        next.arg("--officer").arg(founding::keyholder_file(&topology.officers[0]));
+        run_program(office.add_roster_arguments(&mut next, 1, &founded.consortium), &[0])?;
         office.sign_and_assemble(&body, 2, &founded.consortium)?;
-        network.hubs().try_for_each(|hub| hub.import_roster(&office.roster(2)))
+        network.hubs().try_for_each(|hub| hub.import_roster(&office.roster_path(2)))
     })?;
     let examples = PolicyExamplesScenario {
-        own: Client::of(&hub)?,
-        energy: Client::with(&hub, "grid.example", "--kind constituent --need-to-know --sector energy")?,
-        bank: Client::with(&hub, "bank.example", "--kind constituent --need-to-know --sector banking")?,
+        own: Client::create_default_account(&hub)?,
+        energy: Client::create_account(&hub, "grid.example", "--kind constituent --need-to-know --sector energy")?,
+        bank: Client::create_account(&hub, "bank.example", "--kind constituent --need-to-know --sector banking")?,
         runtime: Runtime::new()?,
         events: Cell::new(0),
         hub,
@@ -99,7 +99,7 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     let on_kind: (&str, &str, Check) = ("notifications", NOTIFICATIONS, notifications);
     let at_austria = EXAMPLES.into_iter().chain([on_kind]).map(|example| (hub, example));
     for (hub, (name, rules, check)) in at_austria.chain([hub, peer].into_iter().zip(LAST_EXAMPLES)) {
-        story.step(name, || {
+        story.run_step(name, || {
             let file = directory.join(format!("{name}.cedar"));
             std::fs::write(&file, rules.replace(EXAMPLE_GROUP, &group))?;
             run_program(hub.command(&["policy", "adopt", "--reason", "example"]).arg(&file), &[0])?;
@@ -142,7 +142,7 @@ impl PolicyExamplesScenario<'_> {
     /// Checks which countries would get the domain of an event, and that `rule` holds it back from another.
     fn releases(&self, tags: &[&str], options: &[&str], to: &[&str], rule: Option<&str>) -> Result<()> {
         let mut command = self.hub.command(&["--json", "publish", "--dry-run"]);
-        let answer = output(command.arg(self.event(tags)?.file).args(options))?;
+        let answer = capture_output(command.arg(self.event(tags)?.file).args(options))?;
         let plan: PublishOutput = serde_json::from_slice(&answer.stdout)
             .with_context(|| format!("no plan: {}", String::from_utf8_lossy(&answer.stderr)))?;
         let hubs = &plan.objects.first().context("the plan is empty")?.hubs;
@@ -155,7 +155,7 @@ impl PolicyExamplesScenario<'_> {
     }
 
     fn needs_second_person(&self, hub: Hub<'_>, tags: &[&str], options: &[&str]) -> Result<bool> {
-        let answer = output(hub.command(&["publish"]).arg(self.event(tags)?.file).args(options))?;
+        let answer = capture_output(hub.command(&["publish"]).arg(self.event(tags)?.file).args(options))?;
         let refused = String::from_utf8_lossy(&answer.stderr).contains("second person");
         ensure!(refused != answer.status.success(), "publish failed: {}", String::from_utf8_lossy(&answer.stderr));
         Ok(refused)
@@ -269,7 +269,7 @@ mod tests {
 
     #[test]
     fn every_shipped_example_is_checked() {
-        let shipped = std::fs::read_dir(cresset_test_support::repository().join("docs/guides/policies")).unwrap();
+        let shipped = std::fs::read_dir(cresset_test_support::repository_root().join("docs/guides/policies")).unwrap();
         let shipped: BTreeSet<String> =
             shipped.map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect();
         assert_eq!(shipped, EXAMPLES.iter().chain(&LAST_EXAMPLES).map(|(name, ..)| (*name).to_owned()).collect());

@@ -9,7 +9,7 @@ use crate::story::StepReporter;
 const LABELS_SHOWN: usize = 5;
 
 /// Prints the released and withheld units for each hub. `name` maps a country code to its name.
-pub(crate) fn tell(story: &StepReporter, object: &PublishedObject, name: &dyn Fn(&str) -> String) {
+pub(crate) fn print_releases(story: &StepReporter, object: &PublishedObject, name: &dyn Fn(&str) -> String) {
     for hub in &object.hubs {
         let way = match hub.carrier.as_str() {
             "direct" => "delivered directly, never relayed",
@@ -18,27 +18,27 @@ pub(crate) fn tell(story: &StepReporter, object: &PublishedObject, name: &dyn Fn
         };
         let released = hub.released.len();
         let name = name(&hub.country);
-        story.say(&format!("{name} gets {released} of {} units ({way}):", object.units));
-        story.table(&[vec!["released".to_owned(), tally(&hub.released)]]);
-        story.table(&held_rows(hub));
+        story.print_text(&format!("{name} gets {released} of {} units ({way}):", object.units));
+        story.print_table(&[vec!["released".to_owned(), format_tlp_counts(&hub.released)]]);
+        story.print_table(&format_held_rows(hub));
     }
 }
 
 /// One row per rule, with its name, its explanation and the units that it withheld.
-fn held_rows(hub: &HubRelease) -> Vec<Vec<String>> {
+fn format_held_rows(hub: &HubRelease) -> Vec<Vec<String>> {
     let mut rules: BTreeMap<(&str, &str), Vec<&Unit>> = BTreeMap::new();
     for held in &hub.held {
         rules.entry((&held.rule, &held.words)).or_default().push(&held.unit);
     }
     let row = |((rule, words), units): ((&str, &str), Vec<&Unit>)| {
-        let text = format!("{rule}: {words} ({})", labels(&units));
+        let text = format!("{rule}: {words} ({})", format_labels(&units));
         vec!["HELD BACK".to_owned(), format!("{:>2}", units.len()), text]
     };
     rules.into_iter().map(row).collect()
 }
 
 /// Units counted by TLP.
-fn tally(units: &[Unit]) -> String {
+fn format_tlp_counts(units: &[Unit]) -> String {
     let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
     for unit in units {
         *counts.entry(unit.tlp.trim_start_matches("TLP:")).or_default() += 1;
@@ -48,10 +48,10 @@ fn tally(units: &[Unit]) -> String {
 }
 
 /// Summarises units by label, without their values.
-fn labels(units: &[&Unit]) -> String {
+fn format_labels(units: &[&Unit]) -> String {
     let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
     for unit in units {
-        *counts.entry(short(&unit.label)).or_default() += 1;
+        *counts.entry(shorten_label(&unit.label)).or_default() += 1;
     }
     let times = |(label, count): (&&str, &usize)| match count {
         1 => (*label).to_owned(),
@@ -65,7 +65,7 @@ fn labels(units: &[&Unit]) -> String {
 }
 
 /// Drops the redundant first word of labels such as `tag tag` and `other sharing-group`.
-fn short(label: &str) -> &str {
+fn shorten_label(label: &str) -> &str {
     match label.split_once(' ') {
         Some((kind, name)) if kind == name || kind == "other" => name,
         _ => label,
@@ -84,11 +84,11 @@ mod tests {
     fn units_are_counted_by_level_and_kind() {
         let units =
             [unit("attribute domain", "TLP:GREEN"), unit("attribute domain", "GREEN"), unit("report", "TLP:RED")];
-        assert_eq!(tally(&units), "2 GREEN, 1 RED");
-        assert_eq!(labels(&units.iter().collect::<Vec<_>>()), "2 x attribute domain, report");
-        assert_eq!(tally(&[]), "nothing");
+        assert_eq!(format_tlp_counts(&units), "2 GREEN, 1 RED");
+        assert_eq!(format_labels(&units.iter().collect::<Vec<_>>()), "2 x attribute domain, report");
+        assert_eq!(format_tlp_counts(&[]), "nothing");
         assert_eq!(
-            ["tag tag", "other sharing-group", "attribute url"].map(short),
+            ["tag tag", "other sharing-group", "attribute url"].map(shorten_label),
             ["tag", "sharing-group", "attribute url"]
         );
     }

@@ -61,31 +61,35 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     let story = StepReporter::new();
     println!("New keys: Austria's hub changes every key that it has, while it publishes.");
 
-    let founded = founding::found(&story, &programs, &topology, None)?;
+    let founded = founding::found_consortium(&story, &programs, &topology, None)?;
     let mut scenario = RenewalScenario::open(&programs, &topology, &founded)?;
-    let mut network = story.step("Start the hubs", || {
+    let mut network = story.run_step("Start the hubs", || {
         let mut network = Network::start(&programs, &topology, DaemonLifetime::Story)?;
         network.wait_until_connected()?;
         Ok(network)
     })?;
     let runtime = tokio::runtime::Runtime::new().context("cannot start the async runtime")?;
 
-    let mut observations = story
-        .step("Austria publishes, and its keys change", || scenario.rotate_all_keys(&story, &mut network, &runtime))?;
-    let during_move = story
-        .step("Austria moves to another token", || scenario.move_to_another_token(&story, &mut network, &runtime))?;
-    observations.add(during_move);
-
-    let during_outage = story.step("The issuing CA is away for 8 days, and certificates are due", || {
-        let clients = Clients::start(runtime.handle(), &topology.hubs[AUSTRIA], "away", Box::new(|| 0));
-        scenario.be_away(&mut network, &clock, &clients)?;
-        undisturbed(&story, clients.end(runtime.handle())?)
+    let mut observations = story.run_step("Austria publishes, and its keys change", || {
+        scenario.rotate_all_keys(&story, &mut network, &runtime)
     })?;
-    observations.add(during_outage);
+    let during_move = story.run_step("Austria moves to another token", || {
+        scenario.move_to_another_token(&story, &mut network, &runtime)
+    })?;
+    observations.merge(during_move);
 
-    story.step("Nothing is lost", || check(&story, &mut network, &observations))?;
-    story.step("A certificate is revoked, and a roster overrules that", || scenario.revoke(&mut network))?;
-    story.step("The audit", || replay(&story, &programs, directory, &founded, &mut network))?;
+    let during_outage = story.run_step("The issuing CA is away for 8 days, and certificates are due", || {
+        let clients = Clients::start(runtime.handle(), &topology.hubs[AUSTRIA], "away", Box::new(|| 0));
+        scenario.check_ca_outage(&mut network, &clock, &clients)?;
+        check_uninterrupted(&story, clients.stop(runtime.handle())?)
+    })?;
+    observations.merge(during_outage);
+
+    story.run_step("Nothing is lost", || check_nothing_lost(&story, &mut network, &observations))?;
+    story.run_step("A certificate is revoked, and a roster overrules that", || {
+        scenario.check_revocation(&mut network)
+    })?;
+    story.run_step("The audit", || check_audit(&story, &programs, directory, &founded, &mut network))?;
     network.stop_all()
 }
 
@@ -104,13 +108,18 @@ impl<'a> RenewalScenario<'a> {
         let port = ports::take()?;
         let mut office = Self { programs, topology, consortium: &founded.consortium, version: 1, port, desk: None };
         office.open_desk()?;
-        topology.hubs.iter().try_for_each(|site| name_desk(site, port))?;
+        topology.hubs.iter().try_for_each(|site| configure_desk(site, port))?;
         Ok(office)
     }
 
     fn open_desk(&mut self) -> Result<()> {
-        self.desk =
-            Some(founding::open_desk(self.programs, self.topology, self.consortium, self.port, DaemonLifetime::Story)?);
+        self.desk = Some(founding::start_issuing_service(
+            self.programs,
+            self.topology,
+            self.consortium,
+            self.port,
+            DaemonLifetime::Story,
+        )?);
         Ok(())
     }
 
@@ -122,41 +131,41 @@ impl<'a> RenewalScenario<'a> {
         runtime: &tokio::runtime::Runtime,
     ) -> Result<ClientObservations> {
         let clients = Clients::start(runtime.handle(), &self.topology.hubs[AUSTRIA], "renewal", Box::new(|| 0));
-        more_objects(&clients)?;
+        wait_for_more_objects(&clients)?;
 
         for (keys, end_message) in CHANGES {
             let began = Instant::now();
-            self.change(network, keys, end_message)?;
-            more_objects(&clients)?;
+            self.rotate_keys(network, keys, end_message)?;
+            wait_for_more_objects(&clients)?;
             let seconds = began.elapsed().as_secs_f64();
-            story.say(&format!("{keys}: {seconds:.0} s from the request to the end of the change."));
+            story.print_text(&format!("{keys}: {seconds:.0} s from the request to the end of the change."));
         }
 
         self.drop_old_tls_key(network, 2)?;
-        more_objects(&clients)?;
-        undisturbed(story, clients.end(runtime.handle())?)
+        wait_for_more_objects(&clients)?;
+        check_uninterrupted(story, clients.stop(runtime.handle())?)
     }
 
-    fn change(&mut self, network: &mut Network<'_>, keys: &str, end_message: &str) -> Result<()> {
+    fn rotate_keys(&mut self, network: &mut Network<'_>, keys: &str, end_message: &str) -> Result<()> {
         let request = self.topology.hubs[AUSTRIA].directory.join(format!("{keys}.renewal.cbor"));
-        let before = said(&network.hub(AUSTRIA), end_message)?;
+        let before = count_in_log(&network.hub(AUSTRIA), end_message)?;
         network.hub(AUSTRIA).renew(keys, &request)?;
-        self.list(network, &request)?;
-        wait_for_words(network, AUSTRIA, end_message, before + 1)
+        self.add_renewal_to_roster(network, &request)?;
+        wait_for_log_count(network, AUSTRIA, end_message, before + 1)
     }
 
     /// Retires the old TLS key with a request that lists only the new one, once the new certificate is in use.
     fn drop_old_tls_key(&mut self, network: &mut Network<'_>, in_use: usize) -> Result<()> {
-        let before = said(&network.hub(AUSTRIA), TLS_KEY_DESTROYED)?;
+        let before = count_in_log(&network.hub(AUSTRIA), TLS_KEY_DESTROYED)?;
         let request = self.topology.hubs[AUSTRIA].directory.join("tls-only.renewal.cbor");
-        wait_for_words(network, AUSTRIA, IN_USE, in_use)?;
+        wait_for_log_count(network, AUSTRIA, IN_USE, in_use)?;
         network.hub(AUSTRIA).renew_certificate(&request)?;
-        self.list(network, &request)?;
-        wait_for_words(network, AUSTRIA, TLS_KEY_DESTROYED, before + 1)
+        self.add_renewal_to_roster(network, &request)?;
+        wait_for_log_count(network, AUSTRIA, TLS_KEY_DESTROYED, before + 1)
     }
 
     /// Austria is given a list with Luxembourg's certificates, and refuses them until the officers sign any next version.
-    fn revoke(&mut self, network: &mut Network<'_>) -> Result<()> {
+    fn check_revocation(&mut self, network: &mut Network<'_>) -> Result<()> {
         let programs = self.programs;
         let topology = self.topology;
         let luxembourg = &topology.hubs[LUXEMBOURG].domain;
@@ -164,7 +173,7 @@ impl<'a> RenewalScenario<'a> {
         network.hub(AUSTRIA).import_revocations(&list)?;
 
         let wait = |network: &mut Network<'_>, what: &str, peers: usize| {
-            network.wait(AUSTRIA, what, CHANGE_DEADLINE, |hub| Ok((hub.status()?.peers == peers).then_some(())))
+            network.wait_for(AUSTRIA, what, CHANGE_DEADLINE, |hub| Ok((hub.status()?.peers == peers).then_some(())))
         };
         wait(network, "Luxembourg to be refused", HUBS - 2)?;
 
@@ -174,57 +183,59 @@ impl<'a> RenewalScenario<'a> {
         wait(network, "Luxembourg to be back", HUBS - 1)
     }
 
-    fn list(&mut self, network: &mut Network<'_>, request: &Path) -> Result<()> {
+    fn add_renewal_to_roster(&mut self, network: &mut Network<'_>, request: &Path) -> Result<()> {
         self.version += 1;
         let programs = self.programs;
         let topology = self.topology;
-        let chain = founding::list_renewal(programs, topology, self.consortium, self.version, request, CHANGEOVER)?;
+        let chain = founding::add_renewed_keys(programs, topology, self.consortium, self.version, request, CHANGEOVER)?;
         network.hub(LUXEMBOURG).import_roster(&chain)
     }
 
     /// Advances the clock day by day with the issuing service stopped. Hubs must stay connected and keep publishing.
-    fn be_away(&mut self, network: &mut Network<'_>, clock: &ShiftedClock, clients: &Clients) -> Result<()> {
-        let known: Vec<usize> = network.hubs().map(|hub| said(&hub, NEW_CERTIFICATE)).collect::<Result<_>>()?;
+    fn check_ca_outage(&mut self, network: &mut Network<'_>, clock: &ShiftedClock, clients: &Clients) -> Result<()> {
+        let known: Vec<usize> = network.hubs().map(|hub| count_in_log(&hub, NEW_CERTIFICATE)).collect::<Result<_>>()?;
         clock.set_ahead(AWAY_FROM)?;
-        more_objects(clients)?;
+        wait_for_more_objects(clients)?;
 
         self.desk.take().context("the issuing service is not running")?.stop()?;
         for day in 1..=AWAY_DAYS {
             clock.set_ahead(AWAY_FROM + day)?;
-            more_objects(clients)?;
+            wait_for_more_objects(clients)?;
             network.wait_until_connected()?;
         }
 
         for (n, known) in known.iter().enumerate() {
             ensure!(
-                said(&network.hub(n), NEW_CERTIFICATE)? == *known,
+                count_in_log(&network.hub(n), NEW_CERTIFICATE)? == *known,
                 "a certificate was issued while the issuing service was stopped"
             );
         }
 
         self.open_desk()?;
-        (0..HUBS).try_for_each(|n| wait_for_words(network, n, NEW_CERTIFICATE, known[n] + 1))?;
-        more_objects(clients)
+        (0..HUBS).try_for_each(|n| wait_for_log_count(network, n, NEW_CERTIFICATE, known[n] + 1))?;
+        wait_for_more_objects(clients)
     }
 }
 
-fn name_desk(site: &HubSite, port: u16) -> Result<()> {
-    let mut config = std::fs::File::options().append(true).open(site.config())?;
+fn configure_desk(site: &HubSite, port: u16) -> Result<()> {
+    let mut config = std::fs::File::options().append(true).open(site.config_file())?;
     Ok(write!(config, "\n[certificate]\ndesk = \"127.0.0.1:{port}\"\n")?)
 }
 
-fn wait_for_words(network: &mut Network<'_>, n: usize, message: &str, times: usize) -> Result<()> {
-    network.wait(n, &format!("`{message}`"), CHANGE_DEADLINE, |hub| Ok((said(&hub, message)? >= times).then_some(())))
+fn wait_for_log_count(network: &mut Network<'_>, n: usize, message: &str, times: usize) -> Result<()> {
+    network.wait_for(n, &format!("`{message}`"), CHANGE_DEADLINE, |hub| {
+        Ok((count_in_log(&hub, message)? >= times).then_some(()))
+    })
 }
 
 /// Counts the occurrences of `message` in a hub's service log.
-fn said(hub: &Hub<'_>, message: &str) -> Result<usize> {
-    Ok(std::fs::read_to_string(hub.site.log())?.matches(message).count())
+fn count_in_log(hub: &Hub<'_>, message: &str) -> Result<usize> {
+    Ok(std::fs::read_to_string(hub.site.log_file())?.matches(message).count())
 }
 
-fn more_objects(clients: &Clients) -> Result<()> {
+fn wait_for_more_objects(clients: &Clients) -> Result<()> {
     let before = Cell::new(None);
-    clients.wait("further objects", CHANGE_DEADLINE, |heard| {
+    clients.wait_until("further objects", CHANGE_DEADLINE, |heard| {
         let before = before.get().unwrap_or_else(|| {
             before.set(Some(heard.promises.len()));
             heard.promises.len()
@@ -233,8 +244,8 @@ fn more_objects(clients: &Clients) -> Result<()> {
     })
 }
 
-fn undisturbed(story: &StepReporter, observations: ClientObservations) -> Result<ClientObservations> {
-    story.say(&format!(
+fn check_uninterrupted(story: &StepReporter, observations: ClientObservations) -> Result<ClientObservations> {
+    story.print_text(&format!(
         "Meanwhile {} objects were acknowledged and {} refused.",
         observations.promises.len(),
         observations.refused
@@ -248,7 +259,11 @@ fn undisturbed(story: &StepReporter, observations: ClientObservations) -> Result
 }
 
 /// Checks that every hub has every acknowledged leaf.
-pub(super) fn check(story: &StepReporter, network: &mut Network<'_>, observations: &ClientObservations) -> Result<()> {
+pub(super) fn check_nothing_lost(
+    story: &StepReporter,
+    network: &mut Network<'_>,
+    observations: &ClientObservations,
+) -> Result<()> {
     network.wait_until_equal()?;
     for hub in network.hubs() {
         let held: BTreeSet<String> = hub.leaves("AT")?.into_iter().map(|leaf| leaf.leaf_hash).collect();
@@ -259,16 +274,22 @@ pub(super) fn check(story: &StepReporter, network: &mut Network<'_>, observation
         }
         // From before, during and after the changes.
         for promise in observations.promises.iter().step_by(observations.promises.len() / SEARCHES + 1) {
-            ensure!(hub.search(&promise.value)? > 0, "{} does not find an acknowledged object", hub.site.name);
+            ensure!(
+                hub.count_search_hits(&promise.value)? > 0,
+                "{} does not find an acknowledged object",
+                hub.site.name
+            );
         }
     }
-    story
-        .say(&format!("Every leaf of all {} objects is in all {HUBS} copies of the log.", observations.promises.len()));
+    story.print_text(&format!(
+        "Every leaf of all {} objects is in all {HUBS} copies of the log.",
+        observations.promises.len()
+    ));
     Ok(())
 }
 
 /// Lets an auditor judge the bundles of all hubs.
-pub(super) fn replay(
+pub(super) fn check_audit(
     story: &StepReporter,
     programs: &Programs,
     directory: &Path,
@@ -284,7 +305,7 @@ pub(super) fn replay(
     }
 
     let replay = audit::replay(programs, &bundles, &founded.consortium, None)?;
-    ensure!(replay.code < FAULT_MIN, "the audit verdict is {}:{}", replay.verdict, replay.findings());
-    story.say(&format!("{}: every signature verifies under the keys of its time.", replay.verdict));
+    ensure!(replay.code < FAULT_MIN, "the audit verdict is {}:{}", replay.verdict, replay.format_findings());
+    story.print_text(&format!("{}: every signature verifies under the keys of its time.", replay.verdict));
     Ok(())
 }

@@ -18,7 +18,7 @@ use crate::network::Network;
 use crate::process::{DaemonLifetime, Programs};
 use crate::story::StepReporter;
 use crate::topology::Topology;
-use clients::{ARRIVAL_DEADLINE, merge};
+use clients::{ARRIVAL_DEADLINE, merge_fields};
 
 const HUBS: usize = 5;
 const OFFICERS: usize = 3;
@@ -37,51 +37,52 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     let story = StepReporter::new();
     println!("A ring: five hubs with a MISP each, and the MISPs linked among themselves.");
 
-    founding::found(&story, &programs, &topology, None)?;
+    founding::found_consortium(&story, &programs, &topology, None)?;
     let countries: Vec<String> = topology.hubs.iter().map(|site| site.country.clone()).collect();
-    let servers = story.step("Start the MISP servers", || {
+    let servers = story.run_step("Start the MISP servers", || {
         let servers = MockMispServers::start(directory, &countries)?;
-        topology.hubs.iter().zip(&servers.all).try_for_each(|(site, misp)| misp.connect(site, "1s"))?;
+        topology.hubs.iter().zip(&servers.all).try_for_each(|(site, misp)| misp.add_to_hub_config(site, "1s"))?;
         Ok(servers)
     })?;
-    let mut network = story.step("Start the hubs", || {
+    let mut network = story.run_step("Start the hubs", || {
         let mut network = Network::start(&programs, &topology, DaemonLifetime::Story)?;
         network.wait_until_connected()?;
         Ok(network)
     })?;
 
-    story.step("One event crosses from MISP to MISP through the hubs alone", || {
-        let (uuid, event) = event("AT", "first");
+    story.run_step("One event crosses from MISP to MISP through the hubs alone", || {
+        let (uuid, event) = build_event("AT", "first");
         servers.all[0].publish(event)?;
         network.hub(0).run(&["misp", "test", "national"], &[0])?;
-        servers.all.iter().try_for_each(|misp| arrives(misp, &uuid))
+        servers.all.iter().try_for_each(|misp| wait_for_event(misp, &uuid))
     })?;
-    story
-        .step("What becomes TLP:RED, or is deleted, leaves the other MISPs", || check_attributes_disappear(&servers))?;
+    story.run_step("What becomes TLP:RED, or is deleted, leaves the other MISPs", || {
+        check_attributes_disappear(&servers)
+    })?;
 
     // From here on an event can take two ways, through the hubs and round the ring, so it could loop.
-    story.step("Link the MISPs in a ring, and publish everywhere", || {
+    story.run_step("Link the MISPs in a ring, and publish everywhere", || {
         check_ring_delivery(&countries, &network, &servers)
     })?;
-    story.step("A next version replaces the one before everywhere", || check_next_version(&servers))?;
-    let addressed = story.step("Austria sends an event under TLP:AMBER+STRICT to Luxembourg alone", || {
+    story.run_step("A next version replaces the one before everywhere", || check_next_version(&servers))?;
+    let addressed = story.run_step("Austria sends an event under TLP:AMBER+STRICT to Luxembourg alone", || {
         send_addressed_event(&network, &servers, directory)
     })?;
 
-    story.step("Silence", || silence(&story, &network, &servers))?;
-    story.step("Austria's hub restarts without sending anything twice", || {
+    story.run_step("Silence", || check_no_duplicates(&story, &network, &servers))?;
+    story.run_step("Austria's hub restarts without sending anything twice", || {
         network.stop(0)?;
         network.restart(0)?;
         network.wait_until_connected()?;
-        silence(&story, &network, &servers)
+        check_no_duplicates(&story, &network, &servers)
     })?;
 
-    story.step("Events restricted to one organisation stayed there", || {
+    story.run_step("Events restricted to one organisation stayed there", || {
         check_restricted_events(&countries, &servers, &addressed)
     })?;
-    story.step("A sighting from Luxembourg arrives everywhere once", || check_sighting(&network, &servers))?;
-    story.step("A MISP pushes to one hub, another pulls from the next, and follows each later version", || {
-        clients::push_and_pull(directory, &network.hub(0), &network.hub(1))
+    story.run_step("A sighting from Luxembourg arrives everywhere once", || check_sighting(&network, &servers))?;
+    story.run_step("A MISP pushes to one hub, another pulls from the next, and follows each later version", || {
+        clients::check_push_and_pull(directory, &network.hub(0), &network.hub(1))
     })?;
 
     network.stop_all()
@@ -89,10 +90,10 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
 
 /// Makes one attribute TLP:RED and deletes the other, then checks that both disappear from the other servers.
 fn check_attributes_disappear(servers: &MockMispServers) -> Result<()> {
-    let (uuid, mut event) = event("AT", "first");
+    let (uuid, mut event) = build_event("AT", "first");
     let first = event["Event"]["Attribute"][0].take();
     let fields = json!({ "uuid": fixture::uuid_of("second of first"), "value": "second.example.org" });
-    let second = merge(first.clone(), fields);
+    let second = merge_fields(first.clone(), fields);
     let mut publish_version = |time: &str, attributes: [&Value; 2]| {
         event["Event"]["timestamp"] = json!(time);
         event["Event"]["Attribute"] = json!(attributes);
@@ -107,11 +108,11 @@ fn check_attributes_disappear(servers: &MockMispServers) -> Result<()> {
         })?;
     }
 
-    let red = merge(second.clone(), json!({ "Tag": [{ "name": "tlp:red" }] }));
+    let red = merge_fields(second.clone(), json!({ "Tag": [{ "name": "tlp:red" }] }));
     publish_version("1790000200", [&first, &red])?;
     wait_for_deletion(servers, &uuid, &second)?;
 
-    let deleted = merge(first.clone(), json!({ "deleted": true, "timestamp": "1790000300" }));
+    let deleted = merge_fields(first.clone(), json!({ "deleted": true, "timestamp": "1790000300" }));
     publish_version("1790000300", [&deleted, &red])?;
     wait_for_deletion(servers, &uuid, &first)
 }
@@ -136,7 +137,7 @@ fn wait_for_deletion(servers: &MockMispServers, uuid: &str, attribute: &Value) -
 fn check_ring_delivery(countries: &[String], network: &Network<'_>, servers: &MockMispServers) -> Result<()> {
     servers.link_in_a_ring()?;
     publish_everywhere(countries, servers)?;
-    everything_arrives(countries, servers)?;
+    wait_for_all_events(countries, servers)?;
 
     // The neighbours' links are faster than the hubs.
     let total = (HUBS * EVENTS + 1) as u64;
@@ -149,7 +150,7 @@ fn check_ring_delivery(countries: &[String], network: &Network<'_>, servers: &Mo
 }
 
 fn check_next_version(servers: &MockMispServers) -> Result<()> {
-    let (uuid, mut event) = event("LU", "0");
+    let (uuid, mut event) = build_event("LU", "0");
     event["Event"]["timestamp"] = json!("1790009999");
     servers.all[1].publish(event)?;
 
@@ -163,14 +164,14 @@ fn check_next_version(servers: &MockMispServers) -> Result<()> {
 
 /// Sends an event from Austria to Luxembourg alone, waits for it at both servers, and returns its UUID.
 fn send_addressed_event(network: &Network<'_>, servers: &MockMispServers, directory: &Path) -> Result<String> {
-    let (uuid, mut event) = secret("AT to LU");
+    let (uuid, mut event) = build_secret_event("AT to LU");
     event["Event"]["distribution"] = json!("3");
     let file = directory.join("addressed.json");
     std::fs::write(&file, event.to_string())?;
 
     network.hub(0).publish(&file, &["--to", "LU"])?;
-    arrives(&servers.all[0], &uuid)?;
-    arrives(&servers.all[1], &uuid)?;
+    wait_for_event(&servers.all[0], &uuid)?;
+    wait_for_event(&servers.all[1], &uuid)?;
     Ok(uuid)
 }
 
@@ -179,19 +180,19 @@ fn check_restricted_events(countries: &[String], servers: &MockMispServers, addr
     ensure!(holders.eq([true, true, false, false, false]), "an addressed event is somewhere else");
 
     for (country, misp) in countries.iter().zip(&servers.all) {
-        let secrets = countries.iter().filter(|other| misp.event(&secret(other).0).is_some());
+        let secrets = countries.iter().filter(|other| misp.event(&build_secret_event(other).0).is_some());
         ensure!(secrets.eq([country]), "TLP:AMBER+STRICT left its country, or is lost in {country}");
     }
     Ok(())
 }
 
 fn check_sighting(network: &Network<'_>, servers: &MockMispServers) -> Result<()> {
-    let (uuid, event) = event("AT", "0");
+    let (uuid, event) = build_event("AT", "0");
     let sighting = json!({
         "uuid": fixture::uuid_of("sighting"), "attribute_uuid": event["Event"]["Attribute"][0]["uuid"],
         "date_sighting": "1790000500", "type": "0", "source": "sensor",
     });
-    servers.all[1].see(&uuid, sighting)?;
+    servers.all[1].add_sighting(&uuid, sighting)?;
 
     for misp in &servers.all {
         eventually(&format!("the sighting at {}", misp.url), ARRIVAL_DEADLINE, || {
@@ -200,7 +201,7 @@ fn check_sighting(network: &Network<'_>, servers: &MockMispServers) -> Result<()
     }
 
     // A duplicate could still be under way.
-    quiet(network, servers)?;
+    wait_until_idle(network, servers)?;
     ensure!(servers.all.iter().all(|misp| misp.sightings(&uuid).len() == 1), "a MISP has the sighting twice");
     let organisation = servers.all[0].sightings(&uuid)[0]["Organisation"]["name"].clone();
     ensure!(organisation != "CERT-AT", "Austria's MISP booked a foreign sighting as its own");
@@ -208,13 +209,13 @@ fn check_sighting(network: &Network<'_>, servers: &MockMispServers) -> Result<()
 }
 
 /// An event under TLP:GREEN, with its UUID.
-fn event(country: &str, name: &str) -> (String, Value) {
+fn build_event(country: &str, name: &str) -> (String, Value) {
     fixture::small(&format!("{country} {name}"))
 }
 
 /// An event under TLP:AMBER+STRICT, for the organisation whose server it is on.
-fn secret(country: &str) -> (String, Value) {
-    let (uuid, mut event) = event(country, "secret");
+fn build_secret_event(country: &str) -> (String, Value) {
+    let (uuid, mut event) = build_event(country, "secret");
     event["Event"]["Tag"] = json!([{ "name": "tlp:amber+strict" }]);
     event["Event"]["distribution"] = json!("0");
     (uuid, event)
@@ -222,22 +223,22 @@ fn secret(country: &str) -> (String, Value) {
 
 fn publish_everywhere(countries: &[String], servers: &MockMispServers) -> Result<()> {
     for (country, misp) in countries.iter().zip(&servers.all) {
-        misp.publish(secret(country).1)?;
-        (0..EVENTS).try_for_each(|n| misp.publish(event(country, &n.to_string()).1))?;
+        misp.publish(build_secret_event(country).1)?;
+        (0..EVENTS).try_for_each(|n| misp.publish(build_event(country, &n.to_string()).1))?;
     }
     Ok(())
 }
 
-fn everything_arrives(countries: &[String], servers: &MockMispServers) -> Result<()> {
+fn wait_for_all_events(countries: &[String], servers: &MockMispServers) -> Result<()> {
     for misp in &servers.all {
         for country in countries {
-            (0..EVENTS).try_for_each(|n| arrives(misp, &event(country, &n.to_string()).0))?;
+            (0..EVENTS).try_for_each(|n| wait_for_event(misp, &build_event(country, &n.to_string()).0))?;
         }
     }
     Ok(())
 }
 
-fn arrives(misp: &MockMispServer, uuid: &str) -> Result<()> {
+fn wait_for_event(misp: &MockMispServer, uuid: &str) -> Result<()> {
     eventually(&format!("{uuid} at {}", misp.url), ARRIVAL_DEADLINE, || Ok(misp.event(uuid).map(drop)))
 }
 
@@ -249,7 +250,7 @@ struct RingTrafficCounts {
     published: Vec<usize>,
 }
 
-fn picture(network: &Network<'_>, servers: &MockMispServers) -> Result<RingTrafficCounts> {
+fn count_traffic(network: &Network<'_>, servers: &MockMispServers) -> Result<RingTrafficCounts> {
     let is_poll = |call: &str| [UNCHANGED, "/shadow_attributes/index 200"].contains(&call);
     // A neighbour offers all its events in each round, as real servers do.
     let is_routine = |call: &str| [UNCHANGED, "/events/filterEventIdsForPush 200"].contains(&call);
@@ -268,7 +269,7 @@ fn picture(network: &Network<'_>, servers: &MockMispServers) -> Result<RingTraff
 }
 
 /// Waits until several rounds of every hub change nothing.
-fn quiet(network: &Network<'_>, servers: &MockMispServers) -> Result<()> {
+fn wait_until_idle(network: &Network<'_>, servers: &MockMispServers) -> Result<()> {
     let rounds = || {
         let count_polls = |misp: &std::sync::Arc<MockMispServer>| {
             misp.calls().get(&("hub", UNCHANGED.to_owned())).copied().unwrap_or_default()
@@ -277,12 +278,12 @@ fn quiet(network: &Network<'_>, servers: &MockMispServers) -> Result<()> {
     };
 
     eventually("a time without changes", ARRIVAL_DEADLINE, || {
-        let before = picture(network, servers)?;
+        let before = count_traffic(network, servers)?;
         let began = rounds();
         eventually("more rounds", ARRIVAL_DEADLINE, || {
             Ok(rounds().iter().zip(&began).all(|(now, then)| *now >= then + QUIET_ROUNDS).then_some(()))
         })?;
-        let after = picture(network, servers)?;
+        let after = count_traffic(network, servers)?;
         if after != before {
             bail!("the network is not idle: {before:?} became {after:?}");
         }
@@ -291,11 +292,11 @@ fn quiet(network: &Network<'_>, servers: &MockMispServers) -> Result<()> {
 }
 
 /// Waits until the network is idle, then checks the event counts.
-fn silence(story: &StepReporter, network: &Network<'_>, servers: &MockMispServers) -> Result<()> {
-    quiet(network, servers)?;
+fn check_no_duplicates(story: &StepReporter, network: &Network<'_>, servers: &MockMispServers) -> Result<()> {
+    wait_until_idle(network, servers)?;
 
     let total = HUBS * EVENTS + 1;
-    let counts = picture(network, servers)?;
+    let counts = count_traffic(network, servers)?;
     // The first hub published two extra events and three extra versions, the second one extra version.
     let expected = [EVENTS + 5, EVENTS + 1, EVENTS, EVENTS, EVENTS];
     ensure!(counts.published == expected, "hubs published {:?} versions, not {expected:?}", counts.published);
@@ -306,13 +307,13 @@ fn silence(story: &StepReporter, network: &Network<'_>, servers: &MockMispServer
         ensure!(misp.len() == expected, "{} events at {}, not {expected}", misp.len(), misp.url);
     }
 
-    let (_, sample) = event("AT", "0");
+    let (_, sample) = build_event("AT", "0");
     let value = sample["Event"]["Attribute"][0]["value"].as_str().unwrap_or_default();
     for hub in network.hubs() {
-        ensure!(hub.search(value)? == 1, "{} has an event twice, or not at all", hub.site.name);
+        ensure!(hub.count_search_hits(value)? == 1, "{} has an event twice, or not at all", hub.site.name);
     }
 
-    story.say(&format!(
+    story.print_text(&format!(
         "{total} events at each of {HUBS} MISPs and hubs, each published by one hub, and {QUIET_ROUNDS} rounds of every hub without a change."
     ));
     Ok(())

@@ -34,19 +34,19 @@ const ACCUSATION: &str = "a peer broke the protocol";
 
 /// A token failure: its keyword for the shim, its description, and its duration (zero if instantaneous).
 struct InjectedTokenFault {
-    word: &'static str,
+    keyword: &'static str,
     title: &'static str,
-    lasts: Duration,
+    duration: Duration,
 }
 
 const FAULTS: [InjectedTokenFault; 7] = [
-    InjectedTokenFault { word: "sessions", title: "every session is closed", lasts: Duration::ZERO },
-    InjectedTokenFault { word: "logout", title: "the token is logged out", lasts: Duration::ZERO },
-    InjectedTokenFault { word: "crash", title: "the module crashes its process", lasts: Duration::ZERO },
-    InjectedTokenFault { word: "flip", title: "each signature has a wrong bit", lasts: Duration::from_secs(5) },
-    InjectedTokenFault { word: "fail", title: "every call fails", lasts: Duration::from_secs(10) },
-    InjectedTokenFault { word: "away", title: "the token is pulled out", lasts: Duration::from_secs(20) },
-    InjectedTokenFault { word: "hang", title: "no call returns", lasts: Duration::from_secs(30) },
+    InjectedTokenFault { keyword: "sessions", title: "every session is closed", duration: Duration::ZERO },
+    InjectedTokenFault { keyword: "logout", title: "the token is logged out", duration: Duration::ZERO },
+    InjectedTokenFault { keyword: "crash", title: "the module crashes its process", duration: Duration::ZERO },
+    InjectedTokenFault { keyword: "flip", title: "each signature has a wrong bit", duration: Duration::from_secs(5) },
+    InjectedTokenFault { keyword: "fail", title: "every call fails", duration: Duration::from_secs(10) },
+    InjectedTokenFault { keyword: "away", title: "the token is pulled out", duration: Duration::from_secs(20) },
+    InjectedTokenFault { keyword: "hang", title: "no call returns", duration: Duration::from_secs(30) },
 ];
 
 /// Makes Austria's token fail in each way `rounds` times while clients publish, and checks that nothing is lost or
@@ -57,24 +57,24 @@ pub(crate) fn run(directory: &Path, rounds: usize) -> Result<()> {
     let story = StepReporter::new();
     println!("A token that fails in seven ways, in a hub that publishes.");
 
-    let founded = founding::found(&story, &programs, &topology, None)?;
-    let token = FailingToken::put_before(&topology.hubs[AUSTRIA], &programs)?;
-    let mut network = story.step("Start the hubs", || {
+    let founded = founding::found_consortium(&story, &programs, &topology, None)?;
+    let token = FailingToken::install(&topology.hubs[AUSTRIA], &programs)?;
+    let mut network = story.run_step("Start the hubs", || {
         let mut network = Network::start(&programs, &topology, DaemonLifetime::Story)?;
         network.wait_until_connected()?;
         Ok(network)
     })?;
 
     let title = format!("Austria publishes, and its token fails {} times", rounds * FAULTS.len());
-    let observations = story.step(&title, || publish_through_faults(&story, &mut network, &token, rounds))?;
+    let observations = story.run_step(&title, || publish_through_faults(&story, &mut network, &token, rounds))?;
 
-    story.step("Nothing is lost", || renewal::check(&story, &mut network, &observations))?;
-    story.step("Nothing wrong has left the hub", || {
+    story.run_step("Nothing is lost", || renewal::check_nothing_lost(&story, &mut network, &observations))?;
+    story.run_step("Nothing wrong has left the hub", || {
         for hub in network.hubs() {
-            let log = std::fs::read_to_string(hub.site.log())?;
+            let log = std::fs::read_to_string(hub.site.log_file())?;
             ensure!(!log.contains(ACCUSATION), "{} was sent something that does not verify", hub.site.name);
         }
-        renewal::replay(&story, &programs, directory, &founded, &mut network)
+        renewal::check_audit(&story, &programs, directory, &founded, &mut network)
     })?;
 
     network.stop_all()
@@ -89,25 +89,25 @@ fn publish_through_faults(
 ) -> Result<ClientObservations> {
     let runtime = tokio::runtime::Runtime::new().context("cannot start the async runtime")?;
     let clients = Clients::start(runtime.handle(), network.hub(AUSTRIA).site, "faults", Box::new(|| 0));
-    clients.wait("the first objects", PATIENCE, |observations| observations.promises.len() >= OBJECTS_BESIDE)?;
+    clients.wait_until("the first objects", PATIENCE, |observations| observations.promises.len() >= OBJECTS_BESIDE)?;
 
     let mut rows = vec![["fault", "lasted", "signs again after"].map(str::to_owned).to_vec()];
     for _ in 0..rounds {
         for fault in &FAULTS {
-            let recovery = token.suffer(fault, network).with_context(|| format!("when {}", fault.title))?;
+            let recovery = token.inject_fault(fault, network).with_context(|| format!("when {}", fault.title))?;
             rows.push(vec![
                 fault.title.to_owned(),
-                format!("{} s", fault.lasts.as_secs()),
+                format!("{} s", fault.duration.as_secs()),
                 format!("{:.1} s (target: {RECOVERY_TARGET_S} s)", recovery.as_secs_f64()),
             ]);
         }
     }
 
     wait_for_later_objects(&clients)?;
-    let observations = clients.end(runtime.handle())?;
+    let observations = clients.stop(runtime.handle())?;
 
-    story.table(&rows);
-    story.say(&format!(
+    story.print_table(&rows);
+    story.print_text(&format!(
         "Meanwhile {} objects were acknowledged, {} refused, and {} calls stayed without an answer.",
         observations.promises.len(),
         observations.refused,
@@ -121,24 +121,24 @@ fn publish_through_faults(
 /// Waits until the hub has acknowledged [`OBJECTS_BESIDE`] more objects than now.
 fn wait_for_later_objects(clients: &Clients) -> Result<()> {
     let count = std::cell::Cell::new(0);
-    clients.wait("their count", PATIENCE, |observations| {
+    clients.wait_until("their count", PATIENCE, |observations| {
         count.set(observations.promises.len());
         true
     })?;
 
-    clients.wait("objects after the last fault", PATIENCE, |observations| {
+    clients.wait_until("objects after the last fault", PATIENCE, |observations| {
         observations.promises.len() >= count.get() + OBJECTS_BESIDE
     })
 }
 
 /// The file through which the shim is told what to do.
 struct FailingToken {
-    fault: PathBuf,
+    fault_file: PathBuf,
 }
 
 impl FailingToken {
     /// Builds the shim and puts it between a hub and its token.
-    fn put_before(site: &HubSite, programs: &Programs) -> Result<Self> {
+    fn install(site: &HubSite, programs: &Programs) -> Result<Self> {
         let module = programs.softtoken.as_ref().context("the hub's keys are in files")?;
         let directory = site.directory.join("failing-token");
         std::fs::create_dir(&directory)?;
@@ -151,31 +151,31 @@ impl FailingToken {
         run_program(&mut compiler, &[0]).context("cannot build the failing token\nhint: a C compiler is needed")?;
         symlink(module, directory.join("module.so"))?;
 
-        let config = std::fs::read_to_string(site.config())?;
+        let config = std::fs::read_to_string(site.config_file())?;
         let real = module.display().to_string();
         let failing = library.display().to_string();
         ensure!(config.contains(&real), "the configuration of test hubs has changed");
-        std::fs::write(site.config(), config.replace(&real, &failing))?;
-        Ok(Self { fault: directory.join("fault") })
+        std::fs::write(site.config_file(), config.replace(&real, &failing))?;
+        Ok(Self { fault_file: directory.join("fault") })
     }
 
     /// Injects a failure, and returns the time from its end until the hub signs again.
-    fn suffer(&self, fault: &InjectedTokenFault, network: &mut Network<'_>) -> Result<Duration> {
+    fn inject_fault(&self, fault: &InjectedTokenFault, network: &mut Network<'_>) -> Result<Duration> {
         let peers = network.hub(AUSTRIA).status()?.peers;
         let began = Instant::now();
 
         // Rename atomically, so that the shim never reads a partial keyword.
-        let draft = self.fault.with_extension("draft");
-        std::fs::write(&draft, fault.word)?;
-        std::fs::rename(&draft, &self.fault)?;
+        let draft = self.fault_file.with_extension("draft");
+        std::fs::write(&draft, fault.keyword)?;
+        std::fs::rename(&draft, &self.fault_file)?;
 
         // The shim deletes the file of an instantaneous fault; any other fault lasts until the file is deleted
         // below.
-        if fault.lasts.is_zero() {
-            eventually("the fault to happen", PATIENCE, || Ok((!self.fault.exists()).then_some(())))?;
+        if fault.duration.is_zero() {
+            eventually("the fault to happen", PATIENCE, || Ok((!self.fault_file.exists()).then_some(())))?;
         } else {
-            eventually("the fault to pass", fault.lasts + PATIENCE, || {
-                Ok((began.elapsed() >= fault.lasts).then_some(()))
+            eventually("the fault to pass", fault.duration + PATIENCE, || {
+                Ok((began.elapsed() >= fault.duration).then_some(()))
             })?;
         }
 
@@ -184,12 +184,12 @@ impl FailingToken {
         ensure!(status.peers == peers, "of {peers} connections {} are left", status.peers);
 
         let ended = Instant::now();
-        if !fault.lasts.is_zero() {
+        if !fault.duration.is_zero() {
             ensure!(status.signed_size < status.size, "the fault did not reach the hub");
-            std::fs::remove_file(&self.fault)?;
+            std::fs::remove_file(&self.fault_file)?;
         }
 
-        network.wait(AUSTRIA, "Austria to sign again", PATIENCE, |hub| {
+        network.wait_for(AUSTRIA, "Austria to sign again", PATIENCE, |hub| {
             Ok((hub.status()?.signed_size > status.signed_size).then_some(()))
         })?;
         Ok(ended.elapsed())

@@ -22,28 +22,28 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     let programs = Programs::with_keys_in_files()?;
     let mut topologies = Vec::new();
     for (name, countries) in &SIDES {
-        topologies.push(consortium::lay_out(directory, name, countries)?);
+        topologies.push(consortium::create_topology(directory, name, countries)?);
     }
     let story = StepReporter::new();
     println!("Three consortia in a ring of bridges, with a transfer in each direction.");
 
-    let mut sides = story.step("Create three consortia", || {
+    let mut sides = story.run_step("Create three consortia", || {
         let start = |((name, _), topology)| Consortium::start(name, &programs, topology);
         SIDES.into_iter().zip(&topologies).map(start).collect::<Result<Vec<_>>>()
     })?;
-    story.step("Each lists the others, and sends to both", || connect(&mut sides))?;
+    story.run_step("Each lists the others, and sends to both", || connect(&mut sides))?;
 
-    let uuids = story.step("Each publishes an event", || {
+    let uuids = story.run_step("Each publishes an event", || {
         let uuids = publish_on_each_side(&mut sides, directory)?;
-        falls_silent(&story, &sides, &uuids, None)?;
+        check_no_loop(&story, &sides, &uuids, None)?;
         Ok(uuids)
     })?;
-    story.step("The west withdraws its event", || {
+    story.run_step("The west withdraws its event", || {
         withdrawal::withdraw(sides[0].hub(MEMBER), &uuids[0], "error", "a false positive")?;
         for side in &mut sides {
-            side.drops(&uuids[0])?;
+            side.wait_for_withdrawal(&uuids[0])?;
         }
-        falls_silent(&story, &sides, &uuids[1..], Some(sides[0].name))
+        check_no_loop(&story, &sides, &uuids[1..], Some(sides[0].name))
     })?;
 
     sides.iter_mut().try_for_each(|side| side.network.stop_all())
@@ -60,7 +60,7 @@ fn publish_on_each_side(sides: &mut [Consortium<'_>], directory: &Path) -> Resul
 
     for side in sides {
         for uuid in &uuids {
-            side.arrives(MEMBER, uuid)?;
+            side.wait_for_object(MEMBER, uuid)?;
         }
     }
     Ok(uuids)
@@ -72,16 +72,16 @@ fn connect(sides: &mut [Consortium<'_>]) -> Result<()> {
         let others = ids.iter().filter(|(name, _)| *name != side.name);
         side.appoint_bridge(&Vec::from_iter(others.map(|(name, id)| (*name, id.as_str()))))?;
     }
-    links(sides).try_for_each(|(from, to)| consortium::link(from, to))?;
+    list_links(sides).try_for_each(|(from, to)| consortium::link_bridges(from, to))?;
     sides.iter_mut().try_for_each(|side| side.reconfigure(BRIDGE))
 }
 
-fn links<'s, 'a>(sides: &'s [Consortium<'a>]) -> impl Iterator<Item = (&'s Consortium<'a>, &'s Consortium<'a>)> {
+fn list_links<'s, 'a>(sides: &'s [Consortium<'a>]) -> impl Iterator<Item = (&'s Consortium<'a>, &'s Consortium<'a>)> {
     sides.iter().flat_map(move |from| sides.iter().filter(move |to| to.name != from.name).map(move |to| (from, to)))
 }
 
 /// Checks that each link carried only its sender's own objects, that traffic then stops, and that each hub has one copy.
-fn falls_silent(
+fn check_no_loop(
     story: &StepReporter,
     sides: &[Consortium<'_>],
     uuids: &[String],
@@ -101,12 +101,12 @@ fn falls_silent(
 
         for uuid in uuids {
             let value = hub.show(uuid)?.map(|shown| shown.native["Event"]["Attribute"][0]["value"].clone());
-            let copies = hub.search(value.as_ref().and_then(Value::as_str).unwrap_or(uuid))?;
+            let copies = hub.count_search_hits(value.as_ref().and_then(Value::as_str).unwrap_or(uuid))?;
             ensure!(copies == 1, "{} finds {copies} copies of {uuid}", hub.site.name);
         }
     }
 
-    story.say(&format!(
+    story.print_text(&format!(
         "Each of the six links has carried only what its sender's consortium owns, and no file follows in {} s. Every hub has \
          each of {} events once.",
         SILENCE.as_secs(),
@@ -118,9 +118,9 @@ fn falls_silent(
 /// Checks that each link has carried one object, and a withdrawal only from `withdrawing_side`. Returns each link's last file.
 fn check_links(sides: &[Consortium<'_>], withdrawing_side: Option<&str>) -> Result<Vec<Value>> {
     let mut last_files = Vec::new();
-    for (from, to) in links(sides) {
-        let sent = consortium::outgoing(from.hub(BRIDGE), to.name)?;
-        let arrived = consortium::incoming(to.hub(BRIDGE), from.name)?;
+    for (from, to) in list_links(sides) {
+        let sent = consortium::outgoing_status(from.hub(BRIDGE), to.name)?;
+        let arrived = consortium::incoming_status(to.hub(BRIDGE), from.name)?;
 
         let withdrawals = u64::from(withdrawing_side == Some(from.name));
         let totals = &arrived["totals"];

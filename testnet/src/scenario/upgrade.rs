@@ -47,8 +47,8 @@ struct UpgradePublishes {
 pub(crate) fn run(directory: &Path, from: &[PathBuf], releases: Option<&Path>) -> Result<()> {
     ensure!(from.len() <= HUBS, "there are {HUBS} hubs, so --from can be given {HUBS} times at most");
     let current = Programs::with_keys_in_files()?;
-    let old = from.iter().map(|from| Programs::in_directory(from)).collect::<Result<Vec<_>>>()?;
-    let releases = frozen_releases(releases)?;
+    let old = from.iter().map(|from| Programs::from_directory(from)).collect::<Result<Vec<_>>>()?;
+    let releases = find_frozen_releases(releases)?;
     if old.is_empty() {
         println!("No --from DIRECTORY: the first three hubs are only restarted one by one, with the current programs.");
     }
@@ -58,13 +58,17 @@ pub(crate) fn run(directory: &Path, from: &[PathBuf], releases: Option<&Path>) -
 
     // The oldest programs make the files, because the newer ones can read them.
     let oldest = old.first().unwrap_or(&current);
-    let consortium = founding::found(&story, oldest, &topology, None)?.consortium;
+    let consortium = founding::found_consortium(&story, oldest, &topology, None)?.consortium;
     let mut network = Network::start(oldest, &topology, DaemonLifetime::Story)?;
     for (n, programs) in old.iter().cycle().take(HUBS).enumerate() {
         if programs.directory() != oldest.directory() {
             replace_programs(&mut network, n, programs)?;
         }
-        story.say(&format!("{} runs the programs in {}.", topology.hubs[n].name, programs.directory().display()));
+        story.print_text(&format!(
+            "{} runs the programs in {}.",
+            topology.hubs[n].name,
+            programs.directory().display()
+        ));
     }
     network.wait_until_connected()?;
 
@@ -75,32 +79,32 @@ pub(crate) fn run(directory: &Path, from: &[PathBuf], releases: Option<&Path>) -
     }
 
     let recording = SparseTestFile::write(directory.join("recording.h5"), 2)?;
-    let (loads, attachment) = story.step("Replace each hub's program while all publish", || {
+    let (loads, attachment) = story.run_step("Replace each hub's program while all publish", || {
         upgrade_under_load(&story, &mut network, &current, directory, &recording)
     })?;
-    story.step("The others fetch the attachment whose manifest they got before their upgrade", || {
+    story.run_step("The others fetch the attachment whose manifest they got before their upgrade", || {
         check_attachment_is_fetched(&mut network, &attachment, &recording, directory)
     })?;
-    story.step("The officers raise the wire version", || {
+    story.run_step("The officers raise the wire version", || {
         raise_wire_version(&story, &mut network, &office, &consortium)
     })?;
-    story.step("Nothing acknowledged is lost", || check(&story, &mut network, &loads))?;
+    story.run_step("Nothing acknowledged is lost", || check_nothing_lost(&story, &mut network, &loads))?;
 
     let until = jiff::Timestamp::now().as_second().unsigned_abs();
     // Run these steps during the minute that the upgraded hubs need to confirm each other's logs.
     for release in &releases {
         let name = release.file_name().unwrap_or_default();
-        story.step(&format!("The current programs run on the data of release {}", name.display()), || {
-            stored::go_on(&story, &current, release, &directory.join(name))
+        story.run_step(&format!("The current programs run on the data of release {}", name.display()), || {
+            stored::check_release_data(&story, &current, release, &directory.join(name))
         })?;
     }
-    story.step("Hubs that are not upgraded, beside a bridge and private matching", || {
-        partners::keep_working(&story, &current, &old, &directory.join("partners"))
+    story.run_step("Hubs that are not upgraded, beside a bridge and private matching", || {
+        partners::check_old_hubs_keep_working(&story, &current, &old, &directory.join("partners"))
     })?;
 
-    story.step("An auditor replays the logs of the rolling upgrade from their first leaf", || {
+    story.run_step("An auditor replays the logs of the rolling upgrade from their first leaf", || {
         audit::wait_until_witnessed(&current, &network, &directory.join("bundles"), &consortium, until, None)?;
-        story.say("WITNESSED.");
+        story.print_text("WITNESSED.");
         Ok(())
     })?;
     network.stop_all()
@@ -124,17 +128,21 @@ fn check_attachment_is_fetched(
 }
 
 /// An operator who rehearses an upgrade with installed programs has no frozen releases.
-fn frozen_releases(named: Option<&Path>) -> Result<Vec<PathBuf>> {
+fn find_frozen_releases(named: Option<&Path>) -> Result<Vec<PathBuf>> {
     if named.is_none() && !Path::new(RELEASES).exists() {
-        skip::skip("going on with the data of earlier releases", &format!("--releases or `{RELEASES}`"), "releases")?;
+        skip::report_skipped(
+            "going on with the data of earlier releases",
+            &format!("--releases or `{RELEASES}`"),
+            "releases",
+        )?;
         return Ok(Vec::new());
     }
-    release::frozen_in(named.unwrap_or(Path::new(RELEASES)))
+    release::list_frozen_releases(named.unwrap_or(Path::new(RELEASES)))
 }
 
 /// Releases an object that an older version held for its unknown format, as the upgrade guide instructs.
 fn release_if_held(hub: Hub<'_>, uuid: &str) -> Result<()> {
-    let queue: Value = hub.ask(&["review", "list"])?;
+    let queue: Value = hub.run_json(&["review", "list"])?;
     let cases = queue["cases"].as_array().into_iter().flatten();
     for case in cases.filter(|case| case["uuid"] == uuid && case["reason"] == "format") {
         hub.run(&["review", "release", &case["id"].to_string(), "--reason", "upgraded"], &[0])?;
@@ -166,7 +174,7 @@ fn upgrade_under_load<'a>(
             let hub = network.hub(n);
             let next = network.hub((n + 1) % HUBS);
             let done = &done;
-            clients.push(scope.spawn(move || publish(hub, &next.site.country, directory, done, count)));
+            clients.push(scope.spawn(move || publish_until_done(hub, &next.site.country, directory, done, count)));
         }
 
         // Stop the clients even after a failure, because the scope waits for them.
@@ -200,13 +208,13 @@ fn upgrade_each_hub<'a>(
         // The other hubs get this manifest while they still run the old programs.
         if n == 0 {
             let others: Vec<&str> = network.hubs().skip(1).map(|hub| hub.site.country.as_str()).collect();
-            attachment = recording.add(network.hub(0), &others.join(","))?;
+            attachment = recording.publish(network.hub(0), &others.join(","))?;
         }
         wait_for_more_publishes(acknowledged)?;
 
         let hub = network.hub(n);
-        let not_ready = &wire_versions(hub)?["not_ready"];
-        story.say(&format!("{} is back. Not ready for the next wire version: {not_ready}", hub.site.name));
+        let not_ready = &fetch_wire_versions(hub)?["not_ready"];
+        story.print_text(&format!("{} is back. Not ready for the next wire version: {not_ready}", hub.site.name));
     }
     Ok(attachment)
 }
@@ -220,7 +228,7 @@ fn wait_for_more_publishes(acknowledged: &[AtomicUsize; HUBS]) -> Result<()> {
 }
 
 /// Publishes TLP:GREEN events until `done`; each has a TLP:RED attribute that is delivered to one hub directly.
-fn publish(
+fn publish_until_done(
     hub: Hub<'_>,
     recipient: &str,
     directory: &Path,
@@ -266,17 +274,17 @@ fn set_wire_version(
     consortium: &str,
     version: &Value,
 ) -> Result<()> {
-    let roster = if office.roster(2).exists() { 3 } else { 2 };
+    let roster = if office.roster_path(2).exists() { 3 } else { 2 };
     let body = office.topology.root.join(format!("roster-{roster}.body.cbor"));
     let mut next = office.programs.command("cresset-pki");
     next.args(["roster", "next", "--wire-version", &version.to_string(), "--out"]).arg(&body);
-    run_program(office.with_chain(&mut next, roster - 1, consortium), &[0])?;
+    run_program(office.add_roster_arguments(&mut next, roster - 1, consortium), &[0])?;
     office.sign_and_assemble(&body, roster, consortium)?;
 
-    network.hub(0).import_roster(&office.roster(roster))?;
+    network.hub(0).import_roster(&office.roster_path(roster))?;
     for n in 0..HUBS {
-        network.wait(n, "the new wire version", DEADLINE, |hub| {
-            Ok((wire_versions(hub)?["in_force"] == *version).then_some(()))
+        network.wait_for(n, "the new wire version", DEADLINE, |hub| {
+            Ok((fetch_wire_versions(hub)?["in_force"] == *version).then_some(()))
         })?;
     }
     network.wait_until_connected()?;
@@ -289,27 +297,39 @@ fn raise_wire_version(
     office: &TestPkiAdmin<'_>,
     consortium: &str,
 ) -> Result<()> {
-    let before = wire_versions(network.hub(0))?;
+    let before = fetch_wire_versions(network.hub(0))?;
     ensure!(before["not_ready"] == json!([]), "some hubs are not ready: {before}");
     set_wire_version(network, office, consortium, &before["supported"])?;
 
     let objects = network.hub(0).publish(&fixture::write_small(&office.topology.root, "raised")?.1, &[])?.objects;
     network.wait_until_equal()?;
     crash::check_promises(network, 0, &AcknowledgedPublishes { objects, unanswered: 0 })?;
-    story.say(&format!("From {} to {} at every hub; objects go on arriving.", before["in_force"], before["supported"]));
+    story.print_text(&format!(
+        "From {} to {} at every hub; objects go on arriving.",
+        before["in_force"], before["supported"]
+    ));
     Ok(())
 }
 
-fn check(story: &StepReporter, network: &mut Network<'_>, loads: &[UpgradePublishes]) -> Result<()> {
+fn check_nothing_lost(story: &StepReporter, network: &mut Network<'_>, loads: &[UpgradePublishes]) -> Result<()> {
     for (n, load) in loads.iter().enumerate() {
         crash::check_promises(network, n, &load.promises)?;
         let recipient = (n + 1) % HUBS;
         let other = network.hub((n + 2) % HUBS);
         for value in &load.red {
-            network.wait(recipient, value, DEADLINE, |hub| Ok((hub.search(value)? > 0).then_some(())))?;
-            ensure!(other.search(value)? == 0, "{} holds `{value}`, which is TLP:RED for another hub", other.site.name);
+            network.wait_for(
+                recipient,
+                value,
+                DEADLINE,
+                |hub| Ok((hub.count_search_hits(value)? > 0).then_some(())),
+            )?;
+            ensure!(
+                other.count_search_hits(value)? == 0,
+                "{} holds `{value}`, which is TLP:RED for another hub",
+                other.site.name
+            );
         }
-        story.say(&format!(
+        story.print_text(&format!(
             "{}: {} events acknowledged and at every hub, their TLP:RED values at the named hub only; {} refused while it was down.",
             network.hub(n).site.name,
             load.promises.objects.len(),
@@ -319,7 +339,7 @@ fn check(story: &StepReporter, network: &mut Network<'_>, loads: &[UpgradePublis
     Ok(())
 }
 
-fn wire_versions(hub: Hub<'_>) -> Result<Value> {
+fn fetch_wire_versions(hub: Hub<'_>) -> Result<Value> {
     let mut status: Value = serde_json::from_slice(&hub.run(&["--json", "status"], &[0])?.stdout)?;
     Ok(status["wire_version"].take())
 }

@@ -9,7 +9,7 @@ use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 use tokio::runtime::Runtime;
 
-use super::members::search;
+use super::members::check_no_file_contains;
 use crate::hub::{Hub, NOT_FOUND};
 use crate::misp::client::Client;
 use crate::network::Network;
@@ -42,31 +42,35 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     let mut programs = Programs::with_keys_in_files()?;
     let topology = Topology::create(directory, HUBS, OFFICERS)?;
     // Without a C compiler, fall back to the real clock.
-    programs.clock = ShiftedClock::early_in_a_slot(directory).ok();
+    programs.clock = ShiftedClock::create_early_in_slot(directory).ok();
     let story = StepReporter::new();
     println!("Personal data is withdrawn from three hubs; one is away, and two are restored from older backups.");
 
-    let consortium = founding::found(&story, &programs, &topology, None)?.consortium;
+    let consortium = founding::found_consortium(&story, &programs, &topology, None)?.consortium;
     let mut network = Network::start(&programs, &topology, DaemonLifetime::Story)?;
     network.wait_until_connected()?;
 
-    let client = |hub| Client::with(&hub, "analyst", "--kind person --cleared");
+    let client = |hub| Client::create_account(&hub, "analyst", "--kind person --cleared");
     let clients = network.hubs().map(client).collect::<Result<_>>()?;
     let uuid = fixture::small(CANARY).0;
     let held = fixture::small("evidence").0;
     let mut scenario =
-        WithdrawalScenario { network, clients, runtime: Runtime::new()?, directory, consortium, uuid, held };
+        WithdrawalScenario { network, clients, runtime: Runtime::new()?, directory, consortium, uuid, held_uuid: held };
 
-    story.step("Every hub serves the event, and makes a backup", || scenario.publish())?;
-    story.step("Austria withdraws it while Luxembourg is away", || scenario.withdraw())?;
-    story.step("Luxembourg complies before it serves, and keeps another event on a legal ground", || {
-        scenario.come_back()
+    story.run_step("Every hub serves the event, and makes a backup", || scenario.publish_and_back_up())?;
+    story.run_step("Austria withdraws it while Luxembourg is away", || scenario.check_withdrawal())?;
+    story.run_step("Luxembourg complies before it serves, and keeps another event on a legal ground", || {
+        scenario.check_returning_hub_complies()
     })?;
-    story.step("Estonia is restored from its older backup", || scenario.restore(RESTORED))?;
-    story.step("The audit is clean, and shows the destruction", || scenario.audit(&programs))?;
-    story.step("Austria, the owner, is restored from its older backup", || scenario.restore(OWNER))?;
     story
-        .step("No answer and no file of any hub has the canary", || (0..HUBS).try_for_each(|n| scenario.is_gone(n)))?;
+        .run_step("Estonia is restored from its older backup", || scenario.check_restore_keeps_withdrawal(RESTORED))?;
+    story.run_step("The audit is clean, and shows the destruction", || scenario.check_audit(&programs))?;
+    story.run_step("Austria, the owner, is restored from its older backup", || {
+        scenario.check_restore_keeps_withdrawal(OWNER)
+    })?;
+    story.run_step("No answer and no file of any hub has the canary", || {
+        (0..HUBS).try_for_each(|n| scenario.check_canary_is_gone(n))
+    })?;
 
     scenario.network.stop_all()
 }
@@ -80,13 +84,13 @@ struct WithdrawalScenario<'a> {
     /// The event with the canary.
     uuid: String,
     /// An event that gets a legal hold.
-    held: String,
+    held_uuid: String,
 }
 
 impl WithdrawalScenario<'_> {
     /// Publishes both events, checks that every hub serves the canary, makes backups, and puts the other event
     /// under a legal hold.
-    fn publish(&mut self) -> Result<()> {
+    fn publish_and_back_up(&mut self) -> Result<()> {
         let (_, mut event) = fixture::small(CANARY);
         let attribute =
             |value, label| json!({ "type": "domain", "to_ids": true, "value": value, "Tag": [{ "name": label }] });
@@ -99,20 +103,24 @@ impl WithdrawalScenario<'_> {
         owner.publish(&fixture::write_small(self.directory, "evidence")?.1, &[])?;
         owner.publish(&file, &["--to", red_recipient])?;
         for (n, value) in [(AWAY, GREEN_VALUE), (RESTORED, RED_VALUE)] {
-            self.network.wait(n, "the event", DEADLINE, |hub| Ok((hub.search(value)? > 0).then_some(())))?;
+            self.network
+                .wait_for(n, "the event", DEADLINE, |hub| Ok((hub.count_search_hits(value)? > 0).then_some(())))?;
         }
 
         self.network.wait_until_equal()?;
         for n in 0..HUBS {
             // Otherwise the later searches would prove nothing.
-            ensure!(self.answers_with_canary(n)?.len() >= 5, "hub {n} serves it on too few routes");
-            self.network.hub(n).backup(&self.backup(n))?;
+            ensure!(self.find_canary(n)?.len() >= 5, "hub {n} serves it on too few routes");
+            self.network.hub(n).backup(&self.backup_path(n))?;
         }
 
-        self.network.hub(AWAY).run(&["legal-hold", "add", &self.held, "--ground", "court order 12/345"], &[0]).map(drop)
+        self.network
+            .hub(AWAY)
+            .run(&["legal-hold", "add", &self.held_uuid, "--ground", "court order 12/345"], &[0])
+            .map(drop)
     }
 
-    fn withdraw(&mut self) -> Result<()> {
+    fn check_withdrawal(&mut self) -> Result<()> {
         let owner = self.network.hub(OWNER);
         let refusal =
             |hub: Hub<'_>, uuid: &str, code| hub.run(&["withdraw", uuid, "--class", "error", "--reason", "r"], &[code]);
@@ -121,48 +129,48 @@ impl WithdrawalScenario<'_> {
 
         self.network.stop(AWAY)?;
         withdraw(owner, &self.uuid, "personal-data", "names a customer")?;
-        withdraw(owner, &self.held, "source-protection", "names a source")?;
+        withdraw(owner, &self.held_uuid, "source-protection", "names a source")?;
         wait_for_receipts(&mut self.network, OWNER, &self.uuid, &[(AWAY, "unreachable"), (RESTORED, "scheduled")])?;
 
         for n in [OWNER, RESTORED] {
-            self.is_gone(n)?;
+            self.check_canary_is_gone(n)?;
             confirm(&mut self.network, n, &self.uuid)?;
         }
         wait_for_receipts(&mut self.network, OWNER, &self.uuid, &[(RESTORED, "destroyed")])
     }
 
-    fn come_back(&mut self) -> Result<()> {
+    fn check_returning_hub_complies(&mut self) -> Result<()> {
         self.network.restart(AWAY)?;
         ensure!(
             self.network.hub(AWAY).show(&self.uuid)?.is_none(),
             "the hub served the withdrawn event after starting"
         );
-        self.is_gone(AWAY)?;
+        self.check_canary_is_gone(AWAY)?;
         self.network
             .hub(AWAY)
             .run(&["withdrawals", "confirm", "--from", &self.network.hub(OWNER).site.country], &[0])?;
         wait_for_receipts(&mut self.network, OWNER, &self.uuid, &[(AWAY, "destroyed"), (RESTORED, "destroyed")])?;
-        wait_for_receipts(&mut self.network, OWNER, &self.held, &[(AWAY, "held"), (RESTORED, "scheduled")])?;
-        print_receipts(self.network.hub(OWNER), &self.held)
+        wait_for_receipts(&mut self.network, OWNER, &self.held_uuid, &[(AWAY, "held"), (RESTORED, "scheduled")])?;
+        print_receipts(self.network.hub(OWNER), &self.held_uuid)
     }
 
     /// Restores hub `n` from before the withdrawal, and checks that it does not serve the event and destroys it
     /// again.
     ///
     /// The whole data directory is lost, so the backup brings the data keys back too.
-    fn restore(&mut self, n: usize) -> Result<()> {
+    fn check_restore_keeps_withdrawal(&mut self, n: usize) -> Result<()> {
         let hub = self.network.hub(n);
-        let backup = self.backup(n);
+        let backup = self.backup_path(n);
 
         self.network.wait_until_equal()?;
         self.network.stop(n)?;
-        disk::remove(&hub.site.data())?;
+        disk::remove(&hub.site.data_directory())?;
         hub.run(&["restore", backup.to_str().context("invalid path")?, "--consortium", &self.consortium], &[0])?;
 
         // The event must stay hidden even before `recover` has run.
         self.network.restart(n)?;
         ensure!(hub.show(&self.uuid)?.is_none(), "the restored hub served the withdrawn event");
-        self.is_gone(n)?;
+        self.check_canary_is_gone(n)?;
 
         self.network.stop(n)?;
         hub.recover()?;
@@ -179,17 +187,17 @@ impl WithdrawalScenario<'_> {
     }
 
     /// Checks that the audit is clean, shows the destruction at each hub, and still lists who was given the event.
-    fn audit(&mut self, programs: &Programs) -> Result<()> {
+    fn check_audit(&mut self, programs: &Programs) -> Result<()> {
         let bundles: Vec<PathBuf> = (0..HUBS).map(|n| self.directory.join(format!("bundle-{n}"))).collect();
         self.network.wait_until_equal()?;
         for (hub, bundle) in self.network.hubs().zip(&bundles) {
             hub.export(bundle)?;
         }
         let replay = audit::replay(programs, &bundles, &self.consortium, None)?;
-        ensure!(replay.code < INCOMPLETE, "the audit verdict is {}:{}", replay.verdict, replay.findings());
+        ensure!(replay.code < INCOMPLETE, "the audit verdict is {}:{}", replay.verdict, replay.format_findings());
 
         let ask_and_print = |question: &[&str]| {
-            let answer = audit::ask(programs, &bundles, &self.consortium, question)?;
+            let answer = audit::run_query(programs, &bundles, &self.consortium, question)?;
             println!("    $ cresset-audit {} BUNDLES", question.join(" "));
             answer.lines().for_each(|line| println!("{}", format!("    {line}").trim_end()));
             anyhow::Ok(answer)
@@ -202,7 +210,7 @@ impl WithdrawalScenario<'_> {
         );
 
         let releases = ask_and_print(&["releases", "--from", "AT", "--to", "EE"])?;
-        ensure!(releases.contains(&self.uuid) && releases.contains(&self.held), "a release is missing");
+        ensure!(releases.contains(&self.uuid) && releases.contains(&self.held_uuid), "a release is missing");
         ensure!(
             !ask_and_print(&["releases", "--tlp", "red", "--unnamed"])?.contains(&self.uuid),
             "TLP:RED reached a hub that was not named"
@@ -210,17 +218,17 @@ impl WithdrawalScenario<'_> {
         Ok(())
     }
 
-    fn is_gone(&self, n: usize) -> Result<()> {
-        let answers = self.answers_with_canary(n)?;
+    fn check_canary_is_gone(&self, n: usize) -> Result<()> {
+        let answers = self.find_canary(n)?;
         let mut files = 0;
         ensure!(answers.is_empty(), "hub {n} still has it in {answers:?}");
-        search(&self.network.hub(n).site.data(), CANARY.as_bytes(), &mut files)?;
+        check_no_file_contains(&self.network.hub(n).site.data_directory(), CANARY.as_bytes(), &mut files)?;
         ensure!(files > 0, "the data directory is empty");
         Ok(())
     }
 
     /// The commands, and the reading routes of the HTTPS API, that answer with the canary.
-    fn answers_with_canary(&self, n: usize) -> Result<Vec<String>> {
+    fn find_canary(&self, n: usize) -> Result<Vec<String>> {
         let hub = self.network.hub(n);
         let mut found = Vec::new();
         for command in [&["list"][..], &["show", &self.uuid], &["review", "list"], &["withdrawals"], &["orders"]] {
@@ -229,7 +237,7 @@ impl WithdrawalScenario<'_> {
             }
         }
         for value in [GREEN_VALUE, RED_VALUE] {
-            if hub.search(value)? > 0 {
+            if hub.count_search_hits(value)? > 0 {
                 found.push(format!("search {value}"));
             }
         }
@@ -257,7 +265,7 @@ impl WithdrawalScenario<'_> {
 
             let target = fill_path_parameters(path, &self.uuid);
             requests.push(async move {
-                let answer = ask(&self.clients[n], method, &target).await?;
+                let answer = fetch_body(&self.clients[n], method, &target).await?;
                 anyhow::Ok(has_canary(&answer).then_some(target))
             });
         }
@@ -266,7 +274,7 @@ impl WithdrawalScenario<'_> {
         Ok(self.runtime.block_on(answers)?.into_iter().flatten().collect())
     }
 
-    fn backup(&self, n: usize) -> PathBuf {
+    fn backup_path(&self, n: usize) -> PathBuf {
         self.directory.join(format!("backup-{n}"))
     }
 }
@@ -285,7 +293,7 @@ fn fill_path_parameters(path: &str, value: &str) -> String {
 }
 
 /// Returns the response body for any status, retrying while rate-limited.
-async fn ask(client: &Client, method: Method, target: &str) -> Result<Vec<u8>> {
+async fn fetch_body(client: &Client, method: Method, target: &str) -> Result<Vec<u8>> {
     loop {
         let body = if method == Method::POST { "{}" } else { "" };
         let response = client.request(method.clone(), target).body(body).send().await?;

@@ -13,7 +13,7 @@ use super::clients::{AcknowledgedObject, ClientObservations, Clients};
 use super::journal::Journal;
 use super::replica::{self, ObjectCheckResult, Replica};
 use super::subject::HubUnderTest;
-use super::{Plan, dice, network_kill, rot};
+use super::{Plan, network_kill, random_for_round, rot};
 use crate::eventually::eventually;
 use crate::network::Network;
 use crate::process::DaemonLifetime;
@@ -98,22 +98,22 @@ pub(super) fn run(plan: &Plan<'_>) -> Result<()> {
     let mut test = BitflipTest { subject: &subject, network, replica: Replica::new(), backups: home.join("backups") };
     test.network.wait_until_connected()?;
 
-    story.step(&format!("Change {FLIPS} bytes {} times (seed {})", plan.rounds, plan.seed), || {
+    story.run_step(&format!("Change {FLIPS} bytes {} times (seed {})", plan.rounds, plan.seed), || {
         for number in journal.rounds().len() + 1..=plan.rounds {
-            let round = test.one_round(journal.rounds(), number, &mut dice(plan.seed, number));
+            let round = test.run_round(journal.rounds(), number, &mut random_for_round(plan.seed, number));
             let round = round.with_context(|| format!("round {number}"))?;
-            story.table(&[vec![format!("{number:>3}"), round.to_string()]]);
+            story.print_table(&[vec![format!("{number:>3}"), round.to_string()]]);
             journal.add(round)?;
         }
         Ok(())
     })?;
 
-    let heads = story.step("Compare every signed head", || {
-        let bundles = network_kill::export(&test.network, &home)?;
+    let heads = story.run_step("Compare every signed head", || {
+        let bundles = network_kill::export_bundles(&test.network, &home)?;
         test.network.stop_all()?;
-        network_kill::one_root_per_size(&bundles)
+        network_kill::check_one_root_per_size(&bundles)
     })?;
-    story.say(&summary(journal.rounds(), heads, &story));
+    story.print_text(&format_summary(journal.rounds(), heads, &story));
     Ok(())
 }
 
@@ -125,7 +125,7 @@ struct BitflipTest<'a> {
 }
 
 impl BitflipTest<'_> {
-    fn one_round(&mut self, before: &[Round], number: usize, random: &mut SeededRandom) -> Result<Round> {
+    fn run_round(&mut self, before: &[Round], number: usize, random: &mut SeededRandom) -> Result<Round> {
         let own = self.publish(VICTIM, &format!("bitflip {number}"), OBJECTS)?;
         let received = self.publish(NEIGHBOUR, &format!("bitflip {number} elsewhere"), OBJECTS)?;
         let earlier = before.iter().flat_map(|round| [&round.own, &round.received]);
@@ -133,12 +133,12 @@ impl BitflipTest<'_> {
             earlier.chain([&own, &received]).flat_map(|heard| heard.promises.iter().cloned()).collect();
 
         self.network.wait_until_equal()?;
-        self.shows_all(&promises)?;
+        self.check_all_served(&promises)?;
         self.subject.hub().backup(&self.backups)?;
         self.stop_when_replicated()?;
 
-        let flips = rot::flip(&self.subject.site().data().join("db"), FLIPS, random)?;
-        let round = self.survive(own, &promises, number);
+        let flips = rot::corrupt_bytes(&self.subject.site().data_directory().join("db"), FLIPS, random)?;
+        let round = self.check_recovery(own, &promises, number);
         let round = round.with_context(|| format!("changed bytes: {}", flips.join(" ")))?;
         Ok(Round { flips, received, ..round })
     }
@@ -147,7 +147,7 @@ impl BitflipTest<'_> {
     /// stop reaches nobody. A hub that then loses it must refuse to sign, because it could fork its log.
     fn stop_when_replicated(&mut self) -> Result<()> {
         // The hub writes this file before it signs new leaves.
-        let fence = self.subject.site().data().join("fence/prov-1.fence");
+        let fence = self.subject.site().data_directory().join("fence/prov-1.fence");
         let read_fence = || std::fs::read(&fence).with_context(|| format!("cannot read `{}`", fence.display()));
         for _ in 0..STOPS_MAX {
             let before = read_fence()?;
@@ -163,31 +163,34 @@ impl BitflipTest<'_> {
     }
 
     /// Starts the hub on the damaged database, repairs it, and checks that it recovers and signs again.
-    fn survive(
+    fn check_recovery(
         &mut self,
         mut own: ClientObservations,
         promises: &[AcknowledgedObject],
         number: usize,
     ) -> Result<Round> {
-        let unrepaired = self.start_unrepaired(promises)?;
+        let unrepaired = self.check_unrepaired_start(promises)?;
         let fsck = self.subject.hub().repair()?;
         let repaired = fsck.repair.context("the output has no repair report")?;
 
         let began = Instant::now();
-        let restored = self.come_back(promises)? == BackupOnlyLoss::Something;
+        let restored = self.restart_and_catch_up(promises)? == BackupOnlyLoss::Something;
         let back_ms = u64::try_from(began.elapsed().as_millis())?;
 
         // What no peer has can come back only from the backup.
         if restored {
             self.stop_when_replicated()?;
-            std::fs::remove_dir_all(self.subject.site().data().join("db"))?;
+            std::fs::remove_dir_all(self.subject.site().data_directory().join("db"))?;
             self.subject.hub().restore(&self.backups)?;
-            ensure!(self.come_back(promises)? == BackupOnlyLoss::Nothing, "something is missing after the restore");
+            ensure!(
+                self.restart_and_catch_up(promises)? == BackupOnlyLoss::Nothing,
+                "something is missing after the restore"
+            );
         }
 
         // One more publish shows that the hub signs again.
-        own.add(self.publish(VICTIM, &format!("bitflip {number} again"), 1)?);
-        self.subject.keeps(&mut self.replica, &own, u64::MAX)?;
+        own.merge(self.publish(VICTIM, &format!("bitflip {number} again"), 1)?);
+        self.subject.check_nothing_lost(&mut self.replica, &own, u64::MAX)?;
         if let Some(damaged) = repaired.set_aside {
             std::fs::remove_dir_all(damaged)?;
         }
@@ -208,11 +211,11 @@ impl BitflipTest<'_> {
     }
 
     /// Starts the hub and waits until its peers have given back what they have.
-    fn come_back(&mut self, promises: &[AcknowledgedObject]) -> Result<BackupOnlyLoss> {
+    fn restart_and_catch_up(&mut self, promises: &[AcknowledgedObject]) -> Result<BackupOnlyLoss> {
         self.network.restart(VICTIM)?;
         self.network.wait_until_connected()?;
         self.network.wait_until_equal()?;
-        self.shows_all(promises)?;
+        self.check_all_served(promises)?;
         let hub = self.subject.hub();
         eventually("nothing to be left for peers", BACK_DEADLINE, || {
             let findings = hub.fsck()?.findings;
@@ -226,14 +229,14 @@ impl BitflipTest<'_> {
     fn publish(&self, hub: usize, name: &str, objects: usize) -> Result<ClientObservations> {
         let runtime = self.subject.runtime.handle();
         let clients = Clients::start(runtime, &self.subject.topology.hubs[hub], name, Box::new(|| 0));
-        let reached = clients.wait("acknowledgements", PUBLISH_DEADLINE, |heard| heard.promises.len() >= objects);
-        let heard = clients.end(runtime)?;
+        let reached = clients.wait_until("acknowledgements", PUBLISH_DEADLINE, |heard| heard.promises.len() >= objects);
+        let heard = clients.stop(runtime)?;
         reached.map(|()| heard)
     }
 
     /// Starts the hub without a repair. It must serve no wrong data, or exit with a hint.
-    fn start_unrepaired(&mut self, promises: &[AcknowledgedObject]) -> Result<PreRepairBehaviour> {
-        let log = self.subject.site().log();
+    fn check_unrepaired_start(&mut self, promises: &[AcknowledgedObject]) -> Result<PreRepairBehaviour> {
+        let log = self.subject.site().log_file();
         let log_before = usize::try_from(log.metadata()?.len())?;
         if !self.network.try_restart(VICTIM)? {
             let log = std::fs::read(log)?;
@@ -245,9 +248,9 @@ impl BitflipTest<'_> {
         let mut behaviour = PreRepairBehaviour { started: true, ..PreRepairBehaviour::default() };
 
         // Errors are acceptable before the repair. Wrong content is not.
-        self.subject.ask(async |client| {
+        self.subject.with_connection(async |client| {
             for promise in promises {
-                match replica::look_for(client, promise).await? {
+                match replica::check_object(client, promise).await? {
                     ObjectCheckResult::Right => behaviour.right += 1,
                     ObjectCheckResult::Refused(_) | ObjectCheckResult::Unproven | ObjectCheckResult::Outdated => {
                         behaviour.refused += 1
@@ -263,12 +266,12 @@ impl BitflipTest<'_> {
     }
 
     /// Waits until every acknowledged object is served. Fails at once on wrong content.
-    fn shows_all(&self, promises: &[AcknowledgedObject]) -> Result<()> {
+    fn check_all_served(&self, promises: &[AcknowledgedObject]) -> Result<()> {
         let mut left: Vec<&AcknowledgedObject> = promises.iter().collect();
         eventually("every acknowledged object", BACK_DEADLINE, || {
-            self.subject.ask(async |client| {
+            self.subject.with_connection(async |client| {
                 while let Some(promise) = left.last() {
-                    match replica::look_for(client, promise).await? {
+                    match replica::check_object(client, promise).await? {
                         ObjectCheckResult::Right => drop(left.pop()),
                         ObjectCheckResult::Wrong(shown) => {
                             return Ok(Some(Err(anyhow!("a wrong answer for object {}: {shown}", promise.uuid))));
@@ -304,7 +307,7 @@ impl fmt::Display for Round {
     }
 }
 
-fn summary(rounds: &[Round], heads: usize, story: &StepReporter) -> String {
+fn format_summary(rounds: &[Round], heads: usize, story: &StepReporter) -> String {
     let sum = |count: fn(&Round) -> usize| rounds.iter().map(count).sum::<usize>();
     format!(
         "{} rounds of {FLIPS} changed bytes: the hub started unrepaired {} times, served {} objects correctly, failed on {} \
@@ -319,6 +322,6 @@ fn summary(rounds: &[Round], heads: usize, story: &StepReporter) -> String {
         sum(|round| round.dropped.len()),
         sum(|round| round.own.promises.len() + round.received.promises.len()),
         sum(|round| usize::from(round.restored)),
-        story.seconds()
+        story.elapsed_seconds()
     )
 }

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
 
-use super::editions::edition;
+use super::editions::build_edition;
 use crate::answers::{Log, PublishOutput};
 use crate::control::{ControlConnection, HubErrorResponse};
 use crate::fixture;
@@ -39,7 +39,7 @@ pub(crate) struct ClientObservations {
 }
 
 impl ClientObservations {
-    pub(crate) fn add(&mut self, later: Self) {
+    pub(crate) fn merge(&mut self, later: Self) {
         self.promises.extend(later.promises);
         self.heads.extend(later.heads);
         self.refused += later.refused;
@@ -88,9 +88,9 @@ pub(crate) struct Clients {
 }
 
 struct SharedClientState {
-    heard: Mutex<ClientObservations>,
-    news: Condvar,
-    over: AtomicBool,
+    observations: Mutex<ClientObservations>,
+    changed: Condvar,
+    is_stopping: AtomicBool,
     clock: Clock,
 }
 
@@ -98,9 +98,9 @@ impl Clients {
     /// Lets clients publish at a running hub. Objects are named after `name`, which must be new.
     pub(crate) fn start(runtime: &Handle, site: &HubSite, name: &str, clock: Clock) -> Self {
         let shared = Arc::new(SharedClientState {
-            heard: Mutex::default(),
-            news: Condvar::new(),
-            over: AtomicBool::new(false),
+            observations: Mutex::default(),
+            changed: Condvar::new(),
+            is_stopping: AtomicBool::new(false),
             clock,
         });
         let tasks = (0..CLIENTS)
@@ -110,21 +110,21 @@ impl Clients {
                 let name = format!("{name} client {client}");
                 // One client uses the normal lane, so its leaves are flushed by the urgent ones.
                 let lane = if client == 0 { "normal" } else { "urgent" };
-                runtime.spawn(async move { shared.publish(&site, &name, lane, client == 1).await })
+                runtime.spawn(async move { shared.run_client(&site, &name, lane, client == 1).await })
             })
             .collect();
         Self { shared, tasks }
     }
 
     /// Waits until the predicate holds. Wakes without polling, so that the caller can time a fault precisely.
-    pub(crate) fn wait(
+    pub(crate) fn wait_until(
         &self,
         what: &str,
         deadline: Duration,
         condition: impl Fn(&ClientObservations) -> bool,
     ) -> Result<()> {
         let end = Instant::now() + deadline;
-        let mut state = self.shared.heard();
+        let mut state = self.shared.lock_observations();
         while !condition(&state) {
             let left = end.saturating_duration_since(Instant::now());
             if left.is_zero() {
@@ -134,63 +134,66 @@ impl Clients {
                 bail!("every client lost its connection before {what}");
             }
             let pause = left.min(Duration::from_millis(100));
-            state = self.shared.news.wait_timeout(state, pause).unwrap_or_else(PoisonError::into_inner).0;
+            state = self.shared.changed.wait_timeout(state, pause).unwrap_or_else(PoisonError::into_inner).0;
         }
         Ok(())
     }
 
     /// Waits for the calls in flight, and returns the recorded responses.
-    pub(crate) fn end(self, runtime: &Handle) -> Result<ClientObservations> {
-        self.shared.over.store(true, Ordering::SeqCst);
+    pub(crate) fn stop(self, runtime: &Handle) -> Result<ClientObservations> {
+        self.shared.is_stopping.store(true, Ordering::SeqCst);
         for task in self.tasks {
             runtime.block_on(task).context("a client failed")?;
         }
-        Ok(std::mem::take(&mut *self.shared.heard()))
+        Ok(std::mem::take(&mut *self.shared.lock_observations()))
     }
 }
 
 impl SharedClientState {
-    fn heard(&self) -> MutexGuard<'_, ClientObservations> {
-        self.heard.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock_observations(&self) -> MutexGuard<'_, ClientObservations> {
+        self.observations.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Publishes until the clients are stopped or the hub stops responding, and records each response. With
     /// `is_edition`, it sends versions of one large object instead of small objects.
-    async fn publish(&self, site: &HubSite, name: &str, lane: &str, is_edition: bool) {
+    async fn run_client(&self, site: &HubSite, name: &str, lane: &str, is_edition: bool) {
         let Ok(mut client) = ControlConnection::connect(site).await else { return };
         let target = format!("/v1/publish?lane={lane}");
 
         for number in 0u32.. {
-            if self.over.load(Ordering::SeqCst) {
+            if self.is_stopping.load(Ordering::SeqCst) {
                 return;
             }
 
-            let (uuid, event) =
-                if is_edition { edition(name, number) } else { fixture::small(&format!("{name} object {number}")) };
+            let (uuid, event) = if is_edition {
+                build_edition(name, number)
+            } else {
+                fixture::small(&format!("{name} object {number}"))
+            };
             let value = event.pointer("/Event/Attribute/0/value").and_then(|value| value.as_str()).unwrap_or_default();
 
             let request = client.post::<PublishOutput>(&target, event.to_string().into_bytes());
             match tokio::time::timeout(ANSWER_DEADLINE, request).await {
-                Ok(Ok(published)) => self.promised(&uuid, value, is_edition, &published),
+                Ok(Ok(published)) => self.record_acknowledgement(&uuid, value, is_edition, &published),
                 Ok(Err(error)) => match error.downcast::<HubErrorResponse>() {
                     Ok(refusal) => {
-                        self.refused(refusal);
+                        self.record_refusal(refusal);
                         tokio::time::sleep(REFUSED_PAUSE).await;
                     }
-                    Err(_) => return self.unanswered(),
+                    Err(_) => return self.record_no_response(),
                 },
-                Err(_) => return self.unanswered(),
+                Err(_) => return self.record_no_response(),
             }
 
             // A head that a client has seen must never be contradicted, so record it too.
             let Ok(Ok(log)) = tokio::time::timeout(ANSWER_DEADLINE, client.get::<Log>("/v1/log?limit=0")).await else {
                 continue;
             };
-            self.saw(log.note.as_deref());
+            self.record_head(log.note.as_deref());
         }
     }
 
-    fn promised(&self, uuid: &str, value: &str, is_edition: bool, published: &PublishOutput) {
+    fn record_acknowledgement(&self, uuid: &str, value: &str, is_edition: bool, published: &PublishOutput) {
         let moment = (self.clock)();
         let objects = published.objects.iter().filter(|object| object.release.is_some());
         let promises = objects.map(|object| AcknowledgedObject {
@@ -204,26 +207,26 @@ impl SharedClientState {
                 .map(|leaf| AcknowledgedLeaf { index: leaf.index, hash: leaf.leaf_hash.clone() })
                 .collect(),
         });
-        self.heard().promises.extend(promises);
-        self.news.notify_all();
+        self.lock_observations().promises.extend(promises);
+        self.changed.notify_all();
     }
 
-    fn refused(&self, refusal: HubErrorResponse) {
-        let mut heard = self.heard();
+    fn record_refusal(&self, refusal: HubErrorResponse) {
+        let mut heard = self.lock_observations();
         heard.refused += 1;
         heard.refusal = Some(refusal);
-        self.news.notify_all();
+        self.changed.notify_all();
     }
 
-    fn unanswered(&self) {
-        self.heard().unanswered += 1;
-        self.news.notify_all();
+    fn record_no_response(&self) {
+        self.lock_observations().unanswered += 1;
+        self.changed.notify_all();
     }
 
-    fn saw(&self, note: Option<&str>) {
+    fn record_head(&self, note: Option<&str>) {
         let Some(head) = note.map(|note| note.lines().take(3).collect::<Vec<_>>().join("\n")) else { return };
         let moment = (self.clock)();
-        let mut heard = self.heard();
+        let mut heard = self.lock_observations();
         if heard.heads.last().is_none_or(|last| last.head != head) {
             heard.heads.push(SeenHead { moment, head });
         }

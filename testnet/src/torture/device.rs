@@ -107,7 +107,8 @@ impl Recorder {
         Ok(Box::new(move || {
             let mut title = [0; write_log::TITLE_BYTES];
             // If the log is unreadable, date the acknowledgement after every cut. The replay reports the error later.
-            log.read_exact_at(&mut title, 0).map_or(u64::MAX, |()| write_log::entries(&title).unwrap_or(u64::MAX))
+            log.read_exact_at(&mut title, 0)
+                .map_or(u64::MAX, |()| write_log::parse_entry_count(&title).unwrap_or(u64::MAX))
         }))
     }
 

@@ -12,7 +12,7 @@ use super::clients::ClientObservations;
 use super::journal::Journal;
 use super::replica::Replica;
 use super::subject::HubUnderTest;
-use super::{Plan, dice};
+use super::{Plan, random_for_round};
 use crate::preload;
 use crate::story::StepReporter;
 
@@ -58,7 +58,7 @@ struct Round {
 pub(super) fn run(plan: &Plan<'_>) -> Result<()> {
     let story = StepReporter::new();
     let mut subject = HubUnderTest::prepare(&story, plan.directory)?;
-    let shim = preload::build(plan.directory, "failing_disk", SHIM)?;
+    let shim = preload::build_library(plan.directory, "failing_disk", SHIM)?;
     let mut journal = Journal::<Round>::open(&plan.directory.join("fsync.jsonl"), plan.seed)?;
 
     // A resumed run keeps the hub's data. A new one starts from a fresh copy.
@@ -72,10 +72,10 @@ pub(super) fn run(plan: &Plan<'_>) -> Result<()> {
     subject.link_data_directory(subject.site(), &home)?;
 
     let mut replica = Replica::new();
-    story.step(&format!("Let the disk fail {} times (seed {})", plan.rounds, plan.seed), || {
+    story.run_step(&format!("Let the disk fail {} times (seed {})", plan.rounds, plan.seed), || {
         for number in journal.rounds().len() + 1..=plan.rounds {
-            let faults = DiskFaultPlan::draw(&mut dice(plan.seed, number));
-            let round = one_round(&mut subject, &mut replica, &shim, &home, number, &faults);
+            let faults = DiskFaultPlan::pick_random(&mut random_for_round(plan.seed, number));
+            let round = run_round(&mut subject, &mut replica, &shim, &home, number, &faults);
             journal.add(round.with_context(|| format!("round {number}, {faults:?}"))?)?;
         }
         Ok(())
@@ -83,7 +83,7 @@ pub(super) fn run(plan: &Plan<'_>) -> Result<()> {
 
     let rounds = journal.rounds();
     let count = |outcome| rounds.iter().filter(|round| round.outcome == outcome).count();
-    story.say(&format!(
+    story.print_text(&format!(
         "{} disks failed: the hub went on by itself {} times, refused publishes on a disk that stayed broken {} times, ended \
          with the reason {} times, and {} times nobody noticed; {} objects acknowledged, none lost; {:.0} s.",
         rounds.len(),
@@ -92,7 +92,7 @@ pub(super) fn run(plan: &Plan<'_>) -> Result<()> {
         count(DiskFailureOutcome::Ended),
         count(DiskFailureOutcome::Unnoticed),
         rounds.iter().map(|round| round.promises).sum::<usize>(),
-        story.seconds()
+        story.elapsed_seconds()
     ));
     Ok(())
 }
@@ -105,18 +105,18 @@ struct DiskFaultPlan {
 }
 
 impl DiskFaultPlan {
-    fn draw(random: &mut SeededRandom) -> Self {
+    fn pick_random(random: &mut SeededRandom) -> Self {
         Self {
             call: if random.chance(700) { "sync" } else { "write" }.to_owned(),
-            after: random.below(AFTER_MAX),
-            times: TIMES[random.below(TIMES.len() as u64) as usize],
+            after: random.next_below(AFTER_MAX),
+            times: TIMES[random.next_below(TIMES.len() as u64) as usize],
         }
     }
 }
 
 /// Runs the hub with the library `shim` injecting I/O errors below `home`. Then checks on a working disk that
 /// nothing acknowledged was lost.
-fn one_round(
+fn run_round(
     subject: &mut HubUnderTest,
     replica: &mut Replica,
     shim: &Path,
@@ -124,7 +124,7 @@ fn one_round(
     number: usize,
     faults: &DiskFaultPlan,
 ) -> Result<Round> {
-    let log_before = subject.site().log().metadata().map_or(0, |log| log.len());
+    let log_before = subject.site().log_file().metadata().map_or(0, |log| log.len());
     let after = faults.after.to_string();
     let times = faults.times.to_string();
     subject.launch(&[
@@ -135,8 +135,8 @@ fn one_round(
         ("FAILING_DISK_TIMES", OsStr::new(&times)),
     ])?;
 
-    let (outcome, observations) = match subject.answers_or_ends(|_| true)? {
-        true => publish(subject, number, faults)?,
+    let (outcome, observations) = match subject.wait_until_ready_or_exited(|_| true)? {
+        true => publish_through_failure(subject, number, faults)?,
         false => (DiskFailureOutcome::Ended, ClientObservations::default()),
     };
     subject.kill()?;
@@ -144,38 +144,38 @@ fn one_round(
     // A failure that anybody noticed must be explained in the hub's log.
     let refusal = observations.refusal.as_ref().map(ToString::to_string);
     if outcome != DiskFailureOutcome::Unnoticed {
-        let log = std::fs::read(subject.site().log())?;
+        let log = std::fs::read(subject.site().log_file())?;
         let new_lines = String::from_utf8_lossy(log.get(usize::try_from(log_before)?..).unwrap_or_default());
         ensure!(new_lines.contains(CAUSE), "the log file does not say what is wrong; the hub said {refusal:?}");
     }
 
     subject.start().context("with a disk that works again")?;
-    subject.keeps(replica, &observations, u64::MAX)?;
+    subject.check_nothing_lost(replica, &observations, u64::MAX)?;
     subject.kill()?;
     Ok(Round { faults: faults.clone(), outcome, said: refusal, promises: observations.promises.len() })
 }
 
 /// Publishes until the hub refuses, and then until it works again, which it has to unless the disk stays broken.
-fn publish(
+fn publish_through_failure(
     subject: &mut HubUnderTest,
     number: usize,
     faults: &DiskFaultPlan,
 ) -> Result<(DiskFailureOutcome, ClientObservations)> {
     let name = format!("fsync {number}");
-    let clients = subject.clients(&name, Box::new(|| 0));
-    let noticed = clients.wait("the disk to fail", DEADLINE, |observations| {
+    let clients = subject.start_clients(&name, Box::new(|| 0));
+    let noticed = clients.wait_until("the disk to fail", DEADLINE, |observations| {
         observations.refused > 0 || observations.promises.len() >= ENOUGH
     });
-    let mut observations = clients.end(subject.runtime.handle())?;
+    let mut observations = clients.stop(subject.runtime.handle())?;
 
-    if observations.refused == 0 && subject.ended()?.is_none() {
+    if observations.refused == 0 && subject.exit_status()?.is_none() {
         noticed.context("the hub neither answers nor refuses")?;
         return Ok((DiskFailureOutcome::Unnoticed, observations));
     }
 
     let is_broken = faults.times == FOR_EVER;
     let deadline = if is_broken { BROKEN_PERIOD } else { RECOVERY_DEADLINE };
-    let outcome = match subject.recovers(&name, &mut observations, deadline) {
+    let outcome = match subject.wait_for_recovery(&name, &mut observations, deadline) {
         Ok(true) => DiskFailureOutcome::Recovered,
         Ok(false) => DiskFailureOutcome::Ended,
         Err(_) if is_broken => DiskFailureOutcome::Refused,

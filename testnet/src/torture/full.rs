@@ -15,7 +15,7 @@ use super::device::{self, MountedImage};
 use super::journal::Journal;
 use super::replica::{self, Replica};
 use super::subject::HubUnderTest;
-use super::{Plan, dice, prerequisites};
+use super::{Plan, prerequisites, random_for_round};
 use crate::answers::Log;
 use crate::story::StepReporter;
 
@@ -47,7 +47,7 @@ struct Round {
 
 /// Fills the hub's disk, over and over.
 pub(super) fn run(plan: &Plan<'_>) -> Result<()> {
-    if !prerequisites::met("full", &device::TOOLS)? {
+    if !prerequisites::check_prerequisites("full", &device::TOOLS)? {
         return Ok(());
     }
 
@@ -70,23 +70,24 @@ pub(super) fn run(plan: &Plan<'_>) -> Result<()> {
     subject.link_data_directory(subject.site(), &data)?;
 
     let mut replica = Replica::new();
-    story.step(&format!("Fill the disk {} times (seed {})", plan.rounds, plan.seed), || {
+    story.run_step(&format!("Fill the disk {} times (seed {})", plan.rounds, plan.seed), || {
         for number in journal.rounds().len() + 1..=plan.rounds {
             let ballast = Ballast::new(&home)?;
-            let round = one_round(&mut subject, &mut replica, &ballast, number, &mut dice(plan.seed, number));
+            let round =
+                run_round(&mut subject, &mut replica, &ballast, number, &mut random_for_round(plan.seed, number));
             journal.add(round.with_context(|| format!("round {number}"))?)?;
         }
         Ok(())
     })?;
 
     mounted.unmount()?;
-    story.say(&summary(journal.rounds(), &story));
+    story.print_text(&format_summary(journal.rounds(), &story));
     Ok(())
 }
 
 /// Lets the disk fill up while clients publish, then frees it. Checks that the hub explains its refusals, keeps
 /// serving, and resumes by itself.
-fn one_round(
+fn run_round(
     subject: &mut HubUnderTest,
     replica: &mut Replica,
     ballast: &Ballast,
@@ -95,60 +96,60 @@ fn one_round(
 ) -> Result<Round> {
     let name = format!("full {number}");
     subject.start()?;
-    ballast.leave(KEPT_FREE_BYTES + random.below(ROOM_BYTES_MAX))?;
-    let clients = subject.clients(&name, Box::new(|| 0));
+    ballast.grow_until_free(KEPT_FREE_BYTES + random.next_below(ROOM_BYTES_MAX))?;
+    let clients = subject.start_clients(&name, Box::new(|| 0));
 
     // In some rounds, another process takes even the hub's reserve.
     let sudden = random.chance(SUDDEN_PER_MILLE);
     if sudden {
-        let acknowledged = random.below(ACKNOWLEDGED_MAX) as usize;
-        clients.wait("the first acknowledgements", DEADLINE, |observations| {
+        let acknowledged = random.next_below(ACKNOWLEDGED_MAX) as usize;
+        clients.wait_until("the first acknowledgements", DEADLINE, |observations| {
             observations.promises.len() >= acknowledged || observations.refused > 0
         })?;
         // This sleep varies where the fault lands: between writes or within one.
-        std::thread::sleep(Duration::from_micros(random.below(THEN_US_MAX)));
-        ballast.leave(0)?;
+        std::thread::sleep(Duration::from_micros(random.next_below(THEN_US_MAX)));
+        ballast.grow_until_free(0)?;
     }
 
-    let refused = clients.wait("the hub to refuse", DEADLINE, |observations| observations.refused >= REFUSED);
-    let mut observations = clients.end(subject.runtime.handle())?;
+    let refused = clients.wait_until("the hub to refuse", DEADLINE, |observations| observations.refused >= REFUSED);
+    let mut observations = clients.stop(subject.runtime.handle())?;
     refused?;
     let refusal = observations.refusal.clone().context("no error response was recorded")?;
     ensure!(
         refusal.code == CODE && refusal.hint.is_some(),
         "the hub does not say what is wrong and what to do: {refusal}"
     );
-    shows_all(subject, &observations).context("while the disk is full")?;
+    check_signed_objects_served(subject, &observations).context("while the disk is full")?;
 
     ballast.remove()?;
     let began = Instant::now();
-    ensure!(subject.recovers(&name, &mut observations, RECOVERY_DEADLINE)?, "the hub ended");
+    ensure!(subject.wait_for_recovery(&name, &mut observations, RECOVERY_DEADLINE)?, "the hub ended");
     let recovered_ms = u64::try_from(began.elapsed().as_millis())?;
-    subject.keeps(replica, &observations, u64::MAX)?;
+    subject.check_nothing_lost(replica, &observations, u64::MAX)?;
 
     // What was acknowledged must survive a crash too.
     subject.kill()?;
     subject.start()?;
-    subject.keeps(replica, &observations, u64::MAX)?;
+    subject.check_nothing_lost(replica, &observations, u64::MAX)?;
     subject.stop()?;
     Ok(Round { sudden, promises: observations.promises.len(), refused: observations.refused, recovered_ms })
 }
 
 /// Checks that every signed object is served. Queued objects are served only once they are signed.
-fn shows_all(subject: &HubUnderTest, heard: &ClientObservations) -> Result<()> {
-    subject.ask(async |client| {
+fn check_signed_objects_served(subject: &HubUnderTest, heard: &ClientObservations) -> Result<()> {
+    subject.with_connection(async |client| {
         let signed = client.get::<Log>("/v1/log?limit=0").await?.signed_size();
         let is_signed = |promise: &&AcknowledgedObject| {
             promise.leaves.iter().all(|leaf| leaf.index.is_some() && leaf.index < signed)
         };
         for promise in heard.promises.iter().filter(is_signed) {
-            replica::object_is_there(client, promise).await?;
+            replica::check_object_is_served(client, promise).await?;
         }
         Ok(())
     })
 }
 
-fn summary(rounds: &[Round], story: &StepReporter) -> String {
+fn format_summary(rounds: &[Round], story: &StepReporter) -> String {
     format!(
         "{} full disks, {} of them to the last byte: {} objects acknowledged, none lost, all shown meanwhile; {} publishes \
          refused by name; the hub published again by itself {:.1} s after there was room, at worst; {:.0} s.",
@@ -157,7 +158,7 @@ fn summary(rounds: &[Round], story: &StepReporter) -> String {
         rounds.iter().map(|round| round.promises).sum::<usize>(),
         rounds.iter().map(|round| round.refused).sum::<usize>(),
         rounds.iter().map(|round| round.recovered_ms).max().unwrap_or(0) as f64 / 1_000.0,
-        story.seconds()
+        story.elapsed_seconds()
     )
 }
 
@@ -173,7 +174,7 @@ impl Ballast {
     }
 
     /// Grows the file until only `free` bytes are left.
-    fn leave(&self, free: u64) -> Result<()> {
+    fn grow_until_free(&self, free: u64) -> Result<()> {
         let mut file = File::options().create(true).append(true).open(&self.0)?;
         let disk = statvfs(&self.0)?;
         let more = (disk.f_bavail * disk.f_frsize).saturating_sub(free);

@@ -11,7 +11,7 @@ use super::clients::ClientObservations;
 use super::journal::Journal;
 use super::replica::Replica;
 use super::subject::HubUnderTest;
-use super::{Plan, dice};
+use super::{Plan, random_for_round};
 use crate::audit;
 use crate::story::StepReporter;
 
@@ -63,44 +63,44 @@ pub(super) fn run(plan: &Plan<'_>) -> Result<()> {
     subject.start()?;
 
     let mut replica = Replica::new();
-    story.step(&format!("Kill a hub {} times while it publishes (seed {})", plan.rounds, plan.seed), || {
+    story.run_step(&format!("Kill a hub {} times while it publishes (seed {})", plan.rounds, plan.seed), || {
         for number in journal.rounds().len() + 1..=plan.rounds {
-            let round = one_round(&mut subject, &mut replica, number, dice(plan.seed, number));
+            let round = run_round(&mut subject, &mut replica, number, random_for_round(plan.seed, number));
             journal.add(round.with_context(|| format!("round {number}"))?)?;
             if number % REPORTED == 0 {
-                story.say(&format!("{number} kills, {} leaves, nothing lost", replica.size()));
+                story.print_text(&format!("{number} kills, {} leaves, nothing lost", replica.size()));
             }
         }
         Ok(())
     })?;
 
-    let heads = story.step("Verify all objects and stored checkpoints", || {
+    let heads = story.run_step("Verify all objects and stored checkpoints", || {
         for round in journal.rounds() {
-            subject.keeps(&mut replica, &round.heard, u64::MAX)?;
+            subject.check_nothing_lost(&mut replica, &round.heard, u64::MAX)?;
         }
-        heads_agree(&mut subject, &replica, plan.directory)
+        check_stored_heads(&mut subject, &replica, plan.directory)
     })?;
-    story.say(&summary(journal.rounds(), &replica, heads, &story));
+    story.print_text(&format_summary(journal.rounds(), &replica, heads, &story));
     Ok(())
 }
 
 /// Kills the hub while clients publish, restarts it, and checks that nothing acknowledged was lost.
-fn one_round(
+fn run_round(
     subject: &mut HubUnderTest,
     replica: &mut Replica,
     number: usize,
     mut random: SeededRandom,
 ) -> Result<Round> {
-    let moment = KillTiming::draw(&mut random);
-    let clients = subject.clients(&format!("kill {number}"), Box::new(|| 0));
-    let reached = clients.wait("the first acknowledgements", ACKNOWLEDGED_DEADLINE, |observations| {
+    let moment = KillTiming::pick_random(&mut random);
+    let clients = subject.start_clients(&format!("kill {number}"), Box::new(|| 0));
+    let reached = clients.wait_until("the first acknowledgements", ACKNOWLEDGED_DEADLINE, |observations| {
         observations.promises.len() >= moment.acknowledged
     });
 
     // This sleep varies where the kill lands: between writes or within one.
     std::thread::sleep(Duration::from_micros(moment.then_us));
     subject.kill()?;
-    let observations = clients.end(subject.runtime.handle())?;
+    let observations = clients.stop(subject.runtime.handle())?;
     reached?;
 
     // Some rounds also interrupt the recovery.
@@ -111,13 +111,13 @@ fn one_round(
     }
 
     let restart_time = subject.start()?;
-    subject.keeps(replica, &observations, u64::MAX)?;
+    subject.check_nothing_lost(replica, &observations, u64::MAX)?;
     let restart_ms = u64::try_from(restart_time.as_millis())?;
     Ok(Round { heard: observations, restart_ms, killed_twice: moment.again_ms.is_some() })
 }
 
 /// Number of signed heads that the hub keeps; an error if one of them has another root than the leaves give.
-fn heads_agree(subject: &mut HubUnderTest, replica: &Replica, directory: &Path) -> Result<usize> {
+fn check_stored_heads(subject: &mut HubUnderTest, replica: &Replica, directory: &Path) -> Result<usize> {
     let bundle = directory.join("kill-bundle");
     if bundle.exists() {
         std::fs::remove_dir_all(&bundle)?;
@@ -126,12 +126,12 @@ fn heads_agree(subject: &mut HubUnderTest, replica: &Replica, directory: &Path) 
     subject.stop()?;
     let roots = audit::roots_by_size(&[bundle])?;
     for ((_, size), roots) in &roots {
-        roots.iter().try_for_each(|root| replica.keeps_root(*size, root))?;
+        roots.iter().try_for_each(|root| replica.check_root(*size, root))?;
     }
     Ok(roots.len())
 }
 
-fn summary(rounds: &[Round], replica: &Replica, heads: usize, story: &StepReporter) -> String {
+fn format_summary(rounds: &[Round], replica: &Replica, heads: usize, story: &StepReporter) -> String {
     let sum = |count: fn(&Round) -> usize| rounds.iter().map(count).sum::<usize>();
     let restarts = || rounds.iter().map(|round| round.restart_ms);
     format!(
@@ -147,16 +147,16 @@ fn summary(rounds: &[Round], replica: &Replica, heads: usize, story: &StepReport
         sum(|round| round.heard.heads.len()),
         restarts().sum::<u64>() / rounds.len().max(1) as u64,
         restarts().max().unwrap_or(0),
-        story.seconds()
+        story.elapsed_seconds()
     )
 }
 
 impl KillTiming {
-    fn draw(random: &mut SeededRandom) -> Self {
+    fn pick_random(random: &mut SeededRandom) -> Self {
         Self {
-            acknowledged: 1 + random.below(ACKNOWLEDGED_MAX) as usize,
-            then_us: random.below(THEN_US_MAX),
-            again_ms: random.chance(AGAIN_PER_MILLE).then(|| random.below(AGAIN_MS_MAX)),
+            acknowledged: 1 + random.next_below(ACKNOWLEDGED_MAX) as usize,
+            then_us: random.next_below(THEN_US_MAX),
+            again_ms: random.chance(AGAIN_PER_MILLE).then(|| random.next_below(AGAIN_MS_MAX)),
         }
     }
 }

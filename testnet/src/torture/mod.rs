@@ -24,7 +24,7 @@ use anyhow::{Context, Result};
 use clap::ValueEnum;
 
 pub(crate) use plan::Plan;
-use plan::dice;
+use plan::random_for_round;
 
 /// What happens to the hub.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -41,7 +41,7 @@ pub(crate) enum Torture {
     Full,
 }
 
-pub(crate) fn one_hub(torture: Torture, plan: &Plan<'_>) -> Result<()> {
+pub(crate) fn run_on_one_hub(torture: Torture, plan: &Plan<'_>) -> Result<()> {
     let run = match torture {
         Torture::Kill => kill::run,
         Torture::Powercut => powercut::run,

@@ -25,33 +25,33 @@ pub(super) fn run(directory: &Path, rounds: usize, seed: u64) -> Result<()> {
     let topology = Topology::create(directory, HUBS, OFFICERS)?;
     let story = StepReporter::new();
     let mut random = SeededRandom::new(seed);
-    let founded = founding::found(&story, &programs, &topology, None)?;
+    let founded = founding::found_consortium(&story, &programs, &topology, None)?;
     let mut network = Network::start(&programs, &topology, DaemonLifetime::Story)?;
     network.wait_until_connected()?;
 
     let mut total = KillTestStats::default();
-    story.step(&format!("Kill a hub {rounds} times while it publishes (seed {seed})"), || {
+    story.run_step(&format!("Kill a hub {rounds} times while it publishes (seed {seed})"), || {
         for round in 1..=rounds {
-            let line = one_round(&mut network, directory, round, &mut random, &mut total)
+            let line = run_round(&mut network, directory, round, &mut random, &mut total)
                 .with_context(|| format!("round {round}"))?;
-            story.table(&[line]);
+            story.print_table(&[line]);
         }
         Ok(())
     })?;
 
-    let (notes, replay) = story.step("Compare every signed head, replay every log", || {
-        let bundles = export(&network, directory)?;
+    let (notes, replay) = story.run_step("Compare every signed head, replay every log", || {
+        let bundles = export_bundles(&network, directory)?;
         network.stop_all()?;
-        let notes = one_root_per_size(&bundles)?;
+        let notes = check_one_root_per_size(&bundles)?;
         Ok((notes, audit::replay(&programs, &bundles, &founded.consortium, None)?))
     })?;
-    story.say(&format!("{notes} signed heads of {HUBS} logs: one root for every size."));
-    story.say(&format!("cresset-audit replay of all bundles: {} (exit {}).", replay.verdict, replay.code));
+    story.print_text(&format!("{notes} signed heads of {HUBS} logs: one root for every size."));
+    story.print_text(&format!("cresset-audit replay of all bundles: {} (exit {}).", replay.verdict, replay.code));
     if replay.code >= DIVERGED_MIN {
-        bail!("the audit of what was left is {}:{}", replay.verdict, replay.findings());
+        bail!("the audit of what was left is {}:{}", replay.verdict, replay.format_findings());
     }
 
-    story.say(&format!(
+    story.print_text(&format!(
         "{rounds} kills: {} objects acknowledged, {} leaves promised, none lost; {} publishes unanswered; restart to \
          answering and connected {:.1} s on average, {:.1} s at worst; {:.0} s in all.",
         total.objects,
@@ -59,7 +59,7 @@ pub(super) fn run(directory: &Path, rounds: usize, seed: u64) -> Result<()> {
         total.unanswered,
         total.restarts.as_secs_f64() / rounds.max(1) as f64,
         total.slowest.as_secs_f64(),
-        story.seconds()
+        story.elapsed_seconds()
     ));
     Ok(())
 }
@@ -78,15 +78,15 @@ struct KillTestStats {
 
 /// Kills a random hub while it publishes, and checks that all hubs end up with what it acknowledged. Adds to
 /// `total`, and returns the round's row of the table.
-fn one_round(
+fn run_round(
     network: &mut Network<'_>,
     directory: &Path,
     round: usize,
     random: &mut SeededRandom,
     total: &mut KillTestStats,
 ) -> Result<Vec<String>> {
-    let victim = random.below(HUBS as u64) as usize;
-    let moment = KillPoint::within(PUBLISHES, random);
+    let victim = random.next_below(HUBS as u64) as usize;
+    let moment = KillPoint::pick_random(PUBLISHES, random);
     let files = crash::write_events(directory, &format!("round-{round}"), PUBLISHES)?;
     let promises = crash::kill_while_publishing(network, victim, &files, moment)?;
 
@@ -116,7 +116,7 @@ fn one_round(
 }
 
 /// Writes an audit bundle of each hub.
-pub(super) fn export(network: &Network<'_>, directory: &Path) -> Result<Vec<PathBuf>> {
+pub(super) fn export_bundles(network: &Network<'_>, directory: &Path) -> Result<Vec<PathBuf>> {
     let mut bundles = Vec::new();
     for hub in network.hubs() {
         let bundle = directory.join(format!("bundle-{}", hub.site.country.to_lowercase()));
@@ -127,7 +127,7 @@ pub(super) fn export(network: &Network<'_>, directory: &Path) -> Result<Vec<Path
 }
 
 /// Number of distinct signed heads; an error if two of one log and size disagree.
-pub(super) fn one_root_per_size(bundles: &[PathBuf]) -> Result<usize> {
+pub(super) fn check_one_root_per_size(bundles: &[PathBuf]) -> Result<usize> {
     let roots = audit::roots_by_size(bundles)?;
     match roots.iter().find(|(_, roots)| roots.len() > 1) {
         Some(((origin, size), roots)) => bail!("{origin} has {} roots for size {size}", roots.len()),

@@ -12,7 +12,7 @@ pub(crate) struct Plan<'a> {
 }
 
 /// An independent random generator for each round, so that a run can resume at any round.
-pub(super) fn dice(seed: u64, round: usize) -> SeededRandom {
+pub(super) fn random_for_round(seed: u64, round: usize) -> SeededRandom {
     let mut of_seed = SeededRandom::new(seed);
     SeededRandom::new(of_seed.next() ^ (round as u64).wrapping_mul(0xd6e8_feb8_6659_fd93))
 }

@@ -14,7 +14,7 @@ use super::journal::Journal;
 use super::replica::Replica;
 use super::subject::HubUnderTest;
 use super::write_log::{BLOCK, Blocks, UnflushedWriteOutcome, WriteLog};
-use super::{Plan, dice, prerequisites};
+use super::{Plan, prerequisites, random_for_round};
 use crate::story::StepReporter;
 
 /// The hub's disk: what it writes, and the 64 MiB that it keeps free.
@@ -36,7 +36,7 @@ struct Round {
 
 /// Cuts the power at seeded moments of one recorded run.
 pub(super) fn run(plan: &Plan<'_>) -> Result<()> {
-    if !prerequisites::met("powercut", &[&device::TOOLS[..], &[RECORDER]].concat())? {
+    if !prerequisites::check_prerequisites("powercut", &[&device::TOOLS[..], &[RECORDER]].concat())? {
         return Ok(());
     }
 
@@ -46,36 +46,38 @@ pub(super) fn run(plan: &Plan<'_>) -> Result<()> {
     subject.link_data_directory(subject.site(), &files.home)?;
 
     // A resumed run uses the recording that it has already.
-    if !files.heard.exists() {
-        story.step("Record a hub that publishes, is killed and starts again", || record(&mut subject, &files))?;
+    if !files.observations.exists() {
+        story.run_step("Record a hub that publishes, is killed and starts again", || {
+            record_disk_writes(&mut subject, &files)
+        })?;
     }
     let recording = Recording::read(&files)?;
-    story.say(&format!(
+    story.print_text(&format!(
         "{} writes and flushes, {} objects acknowledged on the way.",
         recording.writes.len(),
-        recording.heard.promises.len()
+        recording.observations.promises.len()
     ));
 
     let mut journal = Journal::<Round>::open(&files.directory.join("cuts.jsonl"), plan.seed)?;
-    story.step(&format!("Cut the power at {} moments (seed {})", plan.rounds, plan.seed), || {
+    story.run_step(&format!("Cut the power at {} moments (seed {})", plan.rounds, plan.seed), || {
         for number in journal.rounds().len() + 1..=plan.rounds {
-            let round = one_round(&mut subject, &files, &recording, plan.seed, number);
+            let round = run_round(&mut subject, &files, &recording, plan.seed, number);
             journal.add(round.with_context(|| format!("round {number}"))?)?;
             if number % REPORTED == 0 {
-                story.say(&format!("{number} cuts, nothing lost"));
+                story.print_text(&format!("{number} cuts, nothing lost"));
             }
         }
         Ok(())
     })?;
 
     let rounds = journal.rounds();
-    story.say(&format!(
+    story.print_text(&format!(
         "{} power cuts: all {} checks for acknowledged objects passed; every log root matched its leaves, and no signed \
          head was contradicted; the hub started every time, after {} ms at worst; {:.0} s.",
         rounds.len(),
         rounds.iter().map(|round| round.promises).sum::<usize>(),
         rounds.iter().map(|round| round.start_ms).max().unwrap_or(0),
-        story.seconds()
+        story.elapsed_seconds()
     ));
     Ok(())
 }
@@ -88,7 +90,7 @@ struct Files {
     before: PathBuf,
     disk: PathBuf,
     writes: PathBuf,
-    heard: PathBuf,
+    observations: PathBuf,
 }
 
 impl Files {
@@ -101,7 +103,7 @@ impl Files {
             before: file("before.img"),
             disk: file("disk.img"),
             writes: file("writes.log"),
-            heard: file("heard.json"),
+            observations: file("heard.json"),
         })
     }
 }
@@ -109,18 +111,18 @@ impl Files {
 struct Recording {
     before: Vec<u8>,
     writes: WriteLog,
-    heard: ClientObservations,
+    observations: ClientObservations,
 }
 
 impl Recording {
     fn read(files: &Files) -> Result<Self> {
-        let heard = serde_json::from_slice(&std::fs::read(&files.heard)?)?;
-        Ok(Self { before: std::fs::read(&files.before)?, writes: WriteLog::read(&files.writes)?, heard })
+        let heard = serde_json::from_slice(&std::fs::read(&files.observations)?)?;
+        Ok(Self { before: std::fs::read(&files.before)?, writes: WriteLog::read(&files.writes)?, observations: heard })
     }
 }
 
 /// Records every disk write of a hub that publishes, is killed and restarts, together with what its clients saw.
-fn record(subject: &mut HubUnderTest, files: &Files) -> Result<()> {
+fn record_disk_writes(subject: &mut HubUnderTest, files: &Files) -> Result<()> {
     device::make_file_system(&files.before, DISK_BYTES)?;
     let mounted = MountedImage::new(&files.before, &files.home)?;
     subject.copy_initial_data(subject.site(), &files.home)?;
@@ -132,48 +134,49 @@ fn record(subject: &mut HubUnderTest, files: &Files) -> Result<()> {
     let mut observations = ClientObservations::default();
     for life in 1..=LIVES {
         subject.start()?;
-        let clients = subject.clients(&format!("life {life}"), recorder.clock()?);
+        let clients = subject.start_clients(&format!("life {life}"), recorder.clock()?);
         let enough = |observations: &ClientObservations| observations.promises.len() >= OBJECTS_PER_LIFE;
-        let reached = clients.wait("acknowledgements", ACKNOWLEDGED_DEADLINE, enough);
+        let reached = clients.wait_until("acknowledgements", ACKNOWLEDGED_DEADLINE, enough);
         subject.kill()?;
-        observations.add(clients.end(subject.runtime.handle())?);
+        observations.merge(clients.stop(subject.runtime.handle())?);
         reached?;
     }
     recorder.stop()?;
 
     // Replaying all writes must give exactly the real disk, or the cuts would prove nothing.
     let writes = WriteLog::read(&files.writes)?;
-    let replayed = writes.disk_after(writes.len(), &before, UnflushedWriteOutcome::Kept, &mut dice(0, 0))?;
+    let replayed =
+        writes.replay_until(writes.len(), &before, UnflushedWriteOutcome::Kept, &mut random_for_round(0, 0))?;
     let disk = std::fs::read(&files.disk)?;
     ensure!(disk.chunks(BLOCK).eq(replayed), "the recording does not lead to the disk that was written");
 
     // Written last: its presence says that the recording is whole.
-    std::fs::write(&files.heard, serde_json::to_vec(&observations)?)?;
+    std::fs::write(&files.observations, serde_json::to_vec(&observations)?)?;
     Ok(())
 }
 
-fn one_round(
+fn run_round(
     subject: &mut HubUnderTest,
     files: &Files,
     recording: &Recording,
     seed: u64,
     number: usize,
 ) -> Result<Round> {
-    let mut random = dice(seed, number);
-    let cut = random.below(recording.writes.len() + 1);
-    let fate = match random.below(4) {
+    let mut random = random_for_round(seed, number);
+    let cut = random.next_below(recording.writes.len() + 1);
+    let fate = match random.next_below(4) {
         0 => UnflushedWriteOutcome::Kept,
         1 => UnflushedWriteOutcome::Lost,
         _ => UnflushedWriteOutcome::Scattered,
     };
-    let disk = recording.writes.disk_after(cut, &recording.before, fate, &mut random)?;
+    let disk = recording.writes.replay_until(cut, &recording.before, fate, &mut random)?;
     let image = files.directory.join("cut.img");
     write_sparse(&image, &disk)?;
-    let round = start_after_cut(subject, files, &image, &recording.heard, cut);
+    let round = check_start_after_cut(subject, files, &image, &recording.observations, cut);
     round.with_context(|| format!("power cut after write {cut}, unflushed writes {fate:?}"))
 }
 
-fn start_after_cut(
+fn check_start_after_cut(
     subject: &mut HubUnderTest,
     files: &Files,
     image: &Path,
@@ -183,7 +186,7 @@ fn start_after_cut(
     let mounted = MountedImage::new(image, &files.home)?;
     let started = subject.start();
     let checked = started.and_then(|started| {
-        subject.keeps(&mut Replica::new(), observations, cut)?;
+        subject.check_nothing_lost(&mut Replica::new(), observations, cut)?;
         Ok(started)
     });
     subject.kill()?;

@@ -33,7 +33,7 @@ impl Replica {
     }
 
     /// Reads new leaves, and checks the hub's root against them.
-    pub(crate) async fn catch_up(&mut self, client: &mut ControlConnection) -> Result<()> {
+    pub(crate) async fn fetch_and_check_leaves(&mut self, client: &mut ControlConnection) -> Result<()> {
         loop {
             let target = format!("/v1/log?from={}&limit={LEAVES_PER_CALL}", self.size());
             let log: Log = client.get(&target).await?;
@@ -54,17 +54,17 @@ impl Replica {
     }
 
     /// Checks that the log contains every leaf and head that clients saw up to `until`.
-    pub(crate) fn keeps(&self, observations: &ClientObservations, until: u64) -> Result<()> {
+    pub(crate) fn check_observations(&self, observations: &ClientObservations, until: u64) -> Result<()> {
         for promise in observations.promises.iter().filter(|promise| promise.moment <= until) {
-            self.keeps_promise(promise)?;
+            self.check_acknowledged_leaves(promise)?;
         }
         for head in observations.heads.iter().filter(|head| head.moment <= until) {
-            self.keeps_head(head)?;
+            self.check_head(head)?;
         }
         Ok(())
     }
 
-    fn keeps_promise(&self, promise: &AcknowledgedObject) -> Result<()> {
+    fn check_acknowledged_leaves(&self, promise: &AcknowledgedObject) -> Result<()> {
         for leaf in &promise.leaves {
             let Some(hash) = &leaf.hash else { continue };
             let found = match leaf.index {
@@ -78,14 +78,14 @@ impl Replica {
         Ok(())
     }
 
-    fn keeps_head(&self, seen: &SeenHead) -> Result<()> {
+    fn check_head(&self, seen: &SeenHead) -> Result<()> {
         let mut lines = seen.head.lines().skip(1);
         let size = lines.next().and_then(|size| size.parse().ok()).context("a note without a size")?;
-        self.keeps_root(size, lines.next().unwrap_or_default())
+        self.check_root(size, lines.next().unwrap_or_default())
     }
 
     /// Checks a signed head's base64 root against this log.
-    pub(crate) fn keeps_root(&self, size: u64, root: &str) -> Result<()> {
+    pub(crate) fn check_root(&self, size: u64, root: &str) -> Result<()> {
         match self.roots.get(usize::try_from(size)?) {
             Some(own) if BASE64.encode(own.as_bytes()) == root => Ok(()),
             Some(own) => bail!("two roots for size {size}: one was signed, the log now has {own}"),
@@ -120,7 +120,7 @@ pub(crate) enum ObjectCheckResult {
 }
 
 /// Fetches an acknowledged object, and compares it with what was published. Fails if there is no response at all.
-pub(crate) async fn look_for(
+pub(crate) async fn check_object(
     client: &mut ControlConnection,
     promise: &AcknowledgedObject,
 ) -> Result<ObjectCheckResult> {
@@ -132,7 +132,7 @@ pub(crate) async fn look_for(
     let value = object.native.pointer("/Event/Attribute/0/value").and_then(|value| value.as_str());
     let version = object.summary.version;
     let is_whole = match promise.is_edition {
-        true => editions::is_whole(&promise.uuid, version, &object.native),
+        true => editions::has_expected_values(&promise.uuid, version, &object.native),
         false => version == promise.version,
     };
     if value != Some(&promise.value) || !is_whole {
@@ -151,9 +151,9 @@ pub(crate) async fn look_for(
 }
 
 /// Checks that the hub shows an acknowledged object as it was published, with a proof that it is in the log.
-pub(crate) async fn object_is_there(client: &mut ControlConnection, promise: &AcknowledgedObject) -> Result<()> {
+pub(crate) async fn check_object_is_served(client: &mut ControlConnection, promise: &AcknowledgedObject) -> Result<()> {
     let what = format!("acknowledged object {}", promise.uuid);
-    match look_for(client, promise).await.context(what.clone())? {
+    match check_object(client, promise).await.context(what.clone())? {
         ObjectCheckResult::Right => Ok(()),
         ObjectCheckResult::Unproven => bail!("{what} has no proof of its leaf"),
         ObjectCheckResult::Outdated => bail!("{what} lacks version {}", promise.version),
@@ -189,7 +189,7 @@ mod tests {
             leaves: vec![AcknowledgedLeaf { index, hash: Some(NodeHash(hash).to_string()) }],
         };
         let check = |promises: Vec<AcknowledgedObject>, heads: Vec<SeenHead>| {
-            replica.keeps(&ClientObservations { promises, heads, ..ClientObservations::default() }, 5)
+            replica.check_observations(&ClientObservations { promises, heads, ..ClientObservations::default() }, 5)
         };
         check(vec![promise(Some(1), [1; 32]), promise(None, [2; 32])], vec![head(2, &replica.roots[2])]).unwrap();
         assert!(check(vec![promise(Some(2), [1; 32])], vec![]).is_err());
@@ -198,6 +198,6 @@ mod tests {
         assert!(check(vec![], vec![head(4, &replica.roots[1])]).is_err());
         // Acknowledgements after the cut-off are ignored.
         let later = ClientObservations { promises: vec![promise(None, [9; 32])], ..ClientObservations::default() };
-        replica.keeps(&later, 4).unwrap();
+        replica.check_observations(&later, 4).unwrap();
     }
 }

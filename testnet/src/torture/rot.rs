@@ -12,25 +12,29 @@ const NEIGHBOURS_PER_MILLE: u64 = 400;
 const NEIGHBOUR_BYTES: u64 = 512;
 
 /// Corrupts `bytes` random bytes in tables, blobs, write-ahead logs and the manifest. Returns each file and offset.
-pub(super) fn flip(database: &Path, bytes: usize, random: &mut SeededRandom) -> Result<Vec<String>> {
-    let files = files(database)?;
+pub(super) fn corrupt_bytes(database: &Path, bytes: usize, random: &mut SeededRandom) -> Result<Vec<String>> {
+    let files = list_database_files(database)?;
     let total = files.iter().map(|(_, len)| len).sum();
     ensure!(total > bytes as u64, "`{}` holds no database", database.display());
-    places(total, bytes, random).into_iter().map(|place| flip_one(&files, place, random)).collect()
+    pick_offsets(total, bytes, random).into_iter().map(|place| corrupt_byte(&files, place, random)).collect()
 }
 
-fn places(total: u64, count: usize, random: &mut SeededRandom) -> BTreeSet<u64> {
+fn pick_offsets(total: u64, count: usize, random: &mut SeededRandom) -> BTreeSet<u64> {
     let mut places = BTreeSet::new();
     let mut last = 0;
     while places.len() < count {
         let is_neighbour = !places.is_empty() && random.chance(NEIGHBOURS_PER_MILLE);
-        last = if is_neighbour { (last + 1 + random.below(NEIGHBOUR_BYTES)) % total } else { random.below(total) };
+        last = if is_neighbour {
+            (last + 1 + random.next_below(NEIGHBOUR_BYTES)) % total
+        } else {
+            random.next_below(total)
+        };
         places.insert(last);
     }
     places
 }
 
-fn flip_one(files: &[(PathBuf, u64)], place: u64, random: &mut SeededRandom) -> Result<String> {
+fn corrupt_byte(files: &[(PathBuf, u64)], place: u64, random: &mut SeededRandom) -> Result<String> {
     let mut offset = place;
     for (path, len) in files {
         if offset >= *len {
@@ -38,7 +42,7 @@ fn flip_one(files: &[(PathBuf, u64)], place: u64, random: &mut SeededRandom) -> 
             continue;
         }
         let mut bytes = std::fs::read(path)?;
-        bytes[usize::try_from(offset)?] ^= 1 + random.below(255) as u8;
+        bytes[usize::try_from(offset)?] ^= 1 + random.next_below(255) as u8;
         // Replace the file instead of editing it, because backups share it through a hard link.
         std::fs::remove_file(path)?;
         std::fs::write(path, bytes)?;
@@ -48,7 +52,7 @@ fn flip_one(files: &[(PathBuf, u64)], place: u64, random: &mut SeededRandom) -> 
 }
 
 /// The database's data and manifest files with their sizes, sorted by name.
-fn files(database: &Path) -> Result<Vec<(PathBuf, u64)>> {
+fn list_database_files(database: &Path) -> Result<Vec<(PathBuf, u64)>> {
     let mut files = Vec::new();
     for entry in std::fs::read_dir(database).with_context(|| format!("cannot read `{}`", database.display()))? {
         let entry = entry?;
@@ -74,7 +78,7 @@ mod tests {
             let count = |name: &&str| {
                 std::fs::read(directory.path().join(name)).unwrap().iter().filter(|byte| **byte != 7).count()
             };
-            let flipped = flip(directory.path(), 10, &mut SeededRandom::new(seed)).unwrap();
+            let flipped = corrupt_bytes(directory.path(), 10, &mut SeededRandom::new(seed)).unwrap();
             assert_eq!((flipped.len(), names[..4].iter().map(&count).sum()), (10, 10), "{flipped:?}");
             assert_eq!(names[4..].iter().map(count).sum::<usize>(), 0);
             names.iter().for_each(|name| std::fs::write(directory.path().join(name), [7; 900]).unwrap());

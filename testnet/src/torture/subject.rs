@@ -41,7 +41,7 @@ pub(crate) struct HubUnderTest {
     pub(crate) programs: Programs,
     pub(crate) topology: Topology,
     pub(crate) runtime: Runtime,
-    newborn: PathBuf,
+    initial_data: PathBuf,
     daemon: Option<Daemon>,
 }
 
@@ -55,9 +55,9 @@ impl HubUnderTest {
         let newborn = directory.join("newborn");
         let topology = match Topology::load(&root) {
             Ok(topology) if topology.consortium.is_some() => topology,
-            _ => found(story, &programs, directory, &root, &newborn)?,
+            _ => create_consortium(story, &programs, directory, &root, &newborn)?,
         };
-        Ok(Self { programs, topology, runtime, newborn, daemon: None })
+        Ok(Self { programs, topology, runtime, initial_data: newborn, daemon: None })
     }
 
     pub(crate) fn site(&self) -> &HubSite {
@@ -70,7 +70,7 @@ impl HubUnderTest {
 
     /// Points a hub's data directory at `folder`. Each kind of test has its own.
     pub(crate) fn link_data_directory(&self, site: &HubSite, folder: &Path) -> Result<()> {
-        let data = data(site);
+        let data = data_directory(site);
         if data.is_symlink() {
             std::fs::remove_file(&data)?;
         }
@@ -79,16 +79,17 @@ impl HubUnderTest {
 
     /// Copies a hub's initial data directory into `folder`.
     pub(crate) fn copy_initial_data(&self, site: &HubSite, folder: &Path) -> Result<()> {
-        copy_directory(&self.newborn.join(&site.country), folder)
+        copy_directory(&self.initial_data.join(&site.country), folder)
     }
 
     /// Starts the process and does not wait for it.
     pub(crate) fn launch(&mut self, environment: &[(&str, &OsStr)]) -> Result<()> {
         ensure!(self.daemon.is_none(), "the hub runs already");
         let hub = self.hub();
-        let mut command = hub.prepare(self.programs.daemon_command("cresset", DaemonLifetime::Story), &["run"]);
+        let mut command =
+            hub.configure_command(self.programs.daemon_command("cresset", DaemonLifetime::Story), &["run"]);
         command.envs(environment.iter().copied());
-        self.daemon = Some(Daemon::start(&mut command, &hub.site.log())?);
+        self.daemon = Some(Daemon::start(&mut command, &hub.site.log_file())?);
         Ok(())
     }
 
@@ -102,27 +103,27 @@ impl HubUnderTest {
 
     /// Waits until the hub shows a signed head.
     fn wait_until_serving(&mut self) -> Result<()> {
-        if self.answers_or_ends(|log| log.note.is_some())? {
+        if self.wait_until_ready_or_exited(|log| log.note.is_some())? {
             return Ok(());
         }
-        let status = self.ended()?.map_or_else(String::new, |status| status.to_string());
-        bail!("{}", network::explain(self.site(), &format!("ended with {status}")))
+        let status = self.exit_status()?.map_or_else(String::new, |status| status.to_string());
+        bail!("{}", network::describe_failure(self.site(), &format!("ended with {status}")))
     }
 
     /// Waits until the log satisfies `is_ready`. Returns false if the hub exits first.
-    pub(crate) fn answers_or_ends(&mut self, is_ready: impl Fn(&Log) -> bool) -> Result<bool> {
+    pub(crate) fn wait_until_ready_or_exited(&mut self, is_ready: impl Fn(&Log) -> bool) -> Result<bool> {
         let answered = eventually("the hub to serve its log", START_DEADLINE, || {
-            if self.ended()?.is_some() {
+            if self.exit_status()?.is_some() {
                 return Ok(Some(false));
             }
-            let log = self.ask(async |client| client.get::<Log>("/v1/log?limit=0").await)?;
+            let log = self.with_connection(async |client| client.get::<Log>("/v1/log?limit=0").await)?;
             Ok(is_ready(&log).then_some(true))
         });
-        answered.with_context(|| network::explain(self.site(), "does not start"))
+        answered.with_context(|| network::describe_failure(self.site(), "does not start"))
     }
 
-    pub(crate) fn ended(&mut self) -> Result<Option<ExitStatus>> {
-        self.daemon.as_mut().context("the hub was not started")?.ended()
+    pub(crate) fn exit_status(&mut self) -> Result<Option<ExitStatus>> {
+        self.daemon.as_mut().context("the hub was not started")?.exit_status()
     }
 
     /// Kills the hub, or reaps it if it has exited.
@@ -135,16 +136,19 @@ impl HubUnderTest {
     }
 
     /// Asks the running hub over a new connection.
-    pub(crate) fn ask<T>(&self, question: impl AsyncFnOnce(&mut ControlConnection) -> Result<T>) -> Result<T> {
+    pub(crate) fn with_connection<T>(
+        &self,
+        question: impl AsyncFnOnce(&mut ControlConnection) -> Result<T>,
+    ) -> Result<T> {
         self.runtime.block_on(async { question(&mut ControlConnection::connect(self.site()).await?).await })
     }
 
-    pub(crate) fn clients(&self, name: &str, clock: Clock) -> Clients {
+    pub(crate) fn start_clients(&self, name: &str, clock: Clock) -> Clients {
         Clients::start(self.runtime.handle(), self.site(), name, clock)
     }
 
     /// Waits until the hub accepts publishes again, adding the responses to `observations`. Returns false if it exits.
-    pub(crate) fn recovers(
+    pub(crate) fn wait_for_recovery(
         &mut self,
         name: &str,
         observations: &mut ClientObservations,
@@ -152,55 +156,66 @@ impl HubUnderTest {
     ) -> Result<bool> {
         let mut attempt = 0;
         eventually("the hub to take publishes again", deadline, || {
-            if self.ended()?.is_some() {
+            if self.exit_status()?.is_some() {
                 return Ok(Some(false));
             }
             attempt += 1;
             // Reconnect each time, because the hub may have restarted internally.
-            let clients = self.clients(&format!("{name} look {attempt}"), Box::new(|| 0));
-            let works = clients.wait("publishes", LOOK, |observations| observations.promises.len() >= RECOVERED);
-            observations.add(clients.end(self.runtime.handle())?);
+            let clients = self.start_clients(&format!("{name} look {attempt}"), Box::new(|| 0));
+            let works = clients.wait_until("publishes", LOOK, |observations| observations.promises.len() >= RECOVERED);
+            observations.merge(clients.stop(self.runtime.handle())?);
             works.map(|()| Some(true))
         })
     }
 
     /// Checks that the hub still has every leaf, head and object acknowledged up to `until`.
-    pub(crate) fn keeps(&self, replica: &mut Replica, observations: &ClientObservations, until: u64) -> Result<()> {
+    pub(crate) fn check_nothing_lost(
+        &self,
+        replica: &mut Replica,
+        observations: &ClientObservations,
+        until: u64,
+    ) -> Result<()> {
         // Leaves that were queued or pending at the crash are signed shortly after the restart.
         eventually("every acknowledged leaf in the signed log", SIGN_DEADLINE, || {
-            self.ask(async |client| {
-                replica.catch_up(client).await?;
-                replica.keeps(observations, until)?;
+            self.with_connection(async |client| {
+                replica.fetch_and_check_leaves(client).await?;
+                replica.check_observations(observations, until)?;
                 let log = client.get::<Log>("/v1/log?limit=0").await?;
                 Ok((log.signed_size() == Some(log.size)).then_some(()))
             })
         })?;
 
-        self.ask(async |client| {
+        self.with_connection(async |client| {
             for promise in observations.promises.iter().filter(|promise| promise.moment <= until) {
-                replica::object_is_there(client, promise).await?;
+                replica::check_object_is_served(client, promise).await?;
             }
             Ok(())
         })
     }
 }
 
-fn found(story: &StepReporter, programs: &Programs, directory: &Path, root: &Path, newborn: &Path) -> Result<Topology> {
+fn create_consortium(
+    story: &StepReporter,
+    programs: &Programs,
+    directory: &Path,
+    root: &Path,
+    newborn: &Path,
+) -> Result<Topology> {
     for leftover in [root, newborn].into_iter().filter(|path| path.exists()) {
         std::fs::remove_dir_all(leftover)?;
     }
     std::fs::create_dir_all(directory).with_context(|| format!("cannot create `{}`", directory.display()))?;
 
     let mut topology = Topology::create(root, HUBS, OFFICERS)?;
-    let founded = founding::found(story, programs, &topology, None)?;
+    let founded = founding::found_consortium(story, programs, &topology, None)?;
 
     std::fs::create_dir(newborn)?;
     for site in &topology.hubs {
-        let config = std::fs::read_to_string(site.config())?;
+        let config = std::fs::read_to_string(site.config_file())?;
         ensure!(config.contains(GATE_WAIT.0), "the configuration of test hubs has changed");
-        std::fs::write(site.config(), config.replace(GATE_WAIT.0, GATE_WAIT.1) + NO_WITHDRAWAL_WAIT)?;
+        std::fs::write(site.config_file(), config.replace(GATE_WAIT.0, GATE_WAIT.1) + NO_WITHDRAWAL_WAIT)?;
         let home = newborn.join(&site.country);
-        std::fs::rename(data(site), &home)?;
+        std::fs::rename(data_directory(site), &home)?;
         disk::confirm_roster(&home)?;
     }
 
@@ -209,7 +224,7 @@ fn found(story: &StepReporter, programs: &Programs, directory: &Path, root: &Pat
     Ok(topology)
 }
 
-fn data(site: &HubSite) -> PathBuf {
+fn data_directory(site: &HubSite) -> PathBuf {
     site.directory.join("data")
 }
 

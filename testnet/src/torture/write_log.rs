@@ -23,8 +23,8 @@ const BLOCK_SECTORS: u64 = (BLOCK / SECTOR) as u64;
 pub(super) type Blocks<'a> = Vec<&'a [u8]>;
 
 /// The entry count from the header, or `None` if the header is not written yet.
-pub(super) fn entries(title: &[u8; TITLE_BYTES]) -> Option<u64> {
-    (number(title, 0)? == MAGIC).then(|| number(title, 16))?
+pub(super) fn parse_entry_count(title: &[u8; TITLE_BYTES]) -> Option<u64> {
+    (read_u64(title, 0)? == MAGIC).then(|| read_u64(title, 16))?
 }
 
 /// What a power cut does to the writes since the last flush. All others are on the disk.
@@ -59,11 +59,11 @@ impl WriteLog {
 
     fn parse(bytes: Vec<u8>) -> Result<Self> {
         let title = bytes.first_chunk().context("it is empty")?;
-        let count = entries(title).context("missing header")?;
+        let count = parse_entry_count(title).context("missing header")?;
         let mut log = Vec::new();
         let mut at = SECTOR;
         for _ in 0..count {
-            let field = |n: usize| number(&bytes, at + 8 * n).context("it ends early");
+            let field = |n: usize| read_u64(&bytes, at + 8 * n).context("it ends early");
             let sector = field(0)?;
             let sectors = field(1)?;
             let flags = field(2)?;
@@ -84,7 +84,7 @@ impl WriteLog {
 
     /// Rebuilds the disk as a power cut after `cut` entries leaves it, starting from the content `before`. `fate`
     /// decides about the writes since the last flush.
-    pub(super) fn disk_after<'a>(
+    pub(super) fn replay_until<'a>(
         &'a self,
         cut: u64,
         before: &'a [u8],
@@ -118,7 +118,7 @@ impl WriteLog {
     }
 }
 
-fn number(bytes: &[u8], at: usize) -> Option<u64> {
+fn read_u64(bytes: &[u8], at: usize) -> Option<u64> {
     bytes.get(at..)?.first_chunk().map(|bytes| u64::from_le_bytes(*bytes))
 }
 
@@ -155,14 +155,14 @@ mod tests {
         let log = recording(&[1, 0, 2, 3]);
         let before = vec![0; 3 * BLOCK];
         let mut random = SeededRandom::new(1);
-        let mut after = |cut, fate| first_bytes(&log.disk_after(cut, &before, fate, &mut random).unwrap());
+        let mut after = |cut, fate| first_bytes(&log.replay_until(cut, &before, fate, &mut random).unwrap());
         assert_eq!(after(4, UnflushedWriteOutcome::Kept), [1, 2, 3]);
         assert_eq!(after(4, UnflushedWriteOutcome::Lost), [1, 0, 0]);
         assert_eq!(after(1, UnflushedWriteOutcome::Lost), [0, 0, 0]);
         let scattered: std::collections::BTreeSet<_> =
             (0..64).map(|_| after(4, UnflushedWriteOutcome::Scattered)).collect();
         assert_eq!(scattered.into_iter().collect::<Vec<_>>(), [[1, 0, 0], [1, 0, 3], [1, 2, 0], [1, 2, 3]]);
-        assert!(log.disk_after(5, &before, UnflushedWriteOutcome::Kept, &mut random).is_err());
+        assert!(log.replay_until(5, &before, UnflushedWriteOutcome::Kept, &mut random).is_err());
     }
 
     #[test]

@@ -40,7 +40,7 @@ pub fn skip(requirement: &str, what: &str) {
 ///
 /// # Panics
 /// If the working directory is outside a checkout.
-pub fn repository() -> PathBuf {
+pub fn repository_root() -> PathBuf {
     let here = std::env::current_dir().expect("the working directory exists");
     let root = here.ancestors().find(|folder| folder.join("protocol-spec").is_dir());
     root.expect("tests run inside the repository").to_owned()
@@ -51,8 +51,8 @@ pub fn repository() -> PathBuf {
 ///
 /// # Panics
 /// As [`skip`], for the requirement `data`.
-pub fn data(path: &str) -> Option<PathBuf> {
-    let default = || repository().join("../shared");
+pub fn find_test_data(path: &str) -> Option<PathBuf> {
+    let default = || repository_root().join("../shared");
     let found = std::env::var_os("CRESSET_TEST_DATA").map_or_else(default, PathBuf::from).join(path);
     if !found.exists() {
         skip("data", &format!("the test data `{path}`"));

@@ -30,7 +30,7 @@ pub fn is_valid_uuid(uuid: &Value) -> bool {
 }
 
 /// When an event or element was saved last.
-pub fn saved(element: &Value) -> u64 {
+pub fn saved_at(element: &Value) -> u64 {
     let timestamp = &element["timestamp"];
     timestamp.as_u64().or_else(|| timestamp.as_str()?.parse().ok()).unwrap_or_default()
 }
@@ -39,7 +39,7 @@ pub fn saved(element: &Value) -> u64 {
 ///
 /// # Errors
 /// MISP's reason for storing nothing.
-pub fn add(mut event: Value, role: Role) -> Result<Value, &'static str> {
+pub fn add_event(mut event: Value, role: Role) -> Result<Value, &'static str> {
     if !is_valid_uuid(&event["uuid"]) || !is_valid_uuid(&event["Orgc"]["uuid"]) {
         return Err("Please provide a valid RFC 4122 UUID");
     }
@@ -49,14 +49,14 @@ pub fn add(mut event: Value, role: Role) -> Result<Value, &'static str> {
     if has_unreadable_reply(&event, None) {
         return Err("Invalid or could not deduce analyst data type");
     }
-    capture(&mut event, role);
+    sanitise_new_element(&mut event, role);
     Ok(event)
 }
 
 /// Stores the next version of an event or element. What it omits stays, and so does each element whose timestamp has not advanced.
 /// Returns whether it was newer.
-pub fn edit(stored: &mut Value, incoming: &Value, role: Role) -> bool {
-    if incoming.get("timestamp").is_some() && saved(incoming) <= saved(stored) {
+pub fn apply_edit(stored: &mut Value, incoming: &Value, role: Role) -> bool {
+    if incoming.get("timestamp").is_some() && saved_at(incoming) <= saved_at(stored) {
         return false;
     }
     stored["timestamp"] = json!(NOW);
@@ -94,7 +94,7 @@ pub fn edit(stored: &mut Value, incoming: &Value, role: Role) -> bool {
 /// Replaces the stored tags of the same names, and removes those that are marked as deleted.
 fn merge_tags(stored: &mut Vec<Value>, incoming: &[Value]) {
     for tag in incoming {
-        stored.retain(|known| name_of(known) != name_of(tag));
+        stored.retain(|known| lowercase_tag_name(known) != lowercase_tag_name(tag));
         if !is_set(&tag["deleted"]) {
             stored.push(tag.clone());
         }
@@ -103,10 +103,10 @@ fn merge_tags(stored: &mut Vec<Value>, incoming: &[Value]) {
 
 fn edit_member(stored: &mut Vec<Value>, member: &Value, role: Role) {
     match stored.iter_mut().find(|known| known["uuid"] == member["uuid"]) {
-        Some(known) => _ = edit(known, member, role),
+        Some(known) => _ = apply_edit(known, member, role),
         None if is_valid_uuid(&member["uuid"]) => {
             let mut member = member.clone();
-            capture(&mut member, role);
+            sanitise_new_element(&mut member, role);
             stored.push(member);
         }
         None => {}
@@ -124,7 +124,7 @@ fn has_unreadable_reply(element: &Value, own_type: Option<&str>) -> bool {
         || ELEMENTS.into_iter().flat_map(members).any(|member| has_unreadable_reply(member, None))
 }
 
-fn capture(element: &mut Value, role: Role) {
+fn sanitise_new_element(element: &mut Value, role: Role) {
     if let Some(tags) = element.get_mut("Tag").and_then(Value::as_array_mut) {
         if role != Role::Sync {
             tags.clear();
@@ -134,33 +134,33 @@ fn capture(element: &mut Value, role: Role) {
     for list in ELEMENTS {
         if let Some(members) = element.get_mut(list).and_then(Value::as_array_mut) {
             members.retain(|member| is_valid_uuid(&member["uuid"]));
-            members.iter_mut().for_each(|member| capture(member, role));
+            members.iter_mut().for_each(|member| sanitise_new_element(member, role));
         }
     }
 }
 
 /// Prepares a pulled event for storing, by lowering its distribution one level. `None` if it has no live content, as MISP then
 /// skips it.
-pub fn pulled(mut event: Value) -> Option<Value> {
-    lower(&mut event, &|_| true);
+pub fn prepare_pulled_event(mut event: Value) -> Option<Value> {
+    lower_distribution(&mut event, &|_| true);
     has_live_content(&event).then_some(event)
 }
 
 /// Prepares an event for a push: drops local-only elements and lowers the distribution one level. `None` if the whole event is
 /// local.
-pub fn pushed(mut event: Value) -> Option<Value> {
-    let may_leave = |element: &Value| !["0", "1"].contains(&level(element).as_str());
+pub fn prepare_event_for_push(mut event: Value) -> Option<Value> {
+    let may_leave = |element: &Value| !["0", "1"].contains(&distribution_level(element).as_str());
     if !may_leave(&event) {
         return None;
     }
 
-    lower(&mut event, &may_leave);
+    lower_distribution(&mut event, &may_leave);
     event["locked"] = json!(1);
     Some(event)
 }
 
-fn lower(element: &mut Value, keeps: &dyn Fn(&Value) -> bool) {
-    match level(element).as_str() {
+fn lower_distribution(element: &mut Value, keeps: &dyn Fn(&Value) -> bool) {
+    match distribution_level(element).as_str() {
         "2" => element["distribution"] = json!("1"),
         "1" => element["distribution"] = json!("0"),
         _ => {}
@@ -168,7 +168,7 @@ fn lower(element: &mut Value, keeps: &dyn Fn(&Value) -> bool) {
     for list in ELEMENTS {
         if let Some(members) = element.get_mut(list).and_then(Value::as_array_mut) {
             members.retain(keeps);
-            members.iter_mut().for_each(|member| lower(member, keeps));
+            members.iter_mut().for_each(|member| lower_distribution(member, keeps));
         }
     }
 }
@@ -182,11 +182,11 @@ fn members_mut<'e>(element: &'e mut Value, list: &str) -> impl Iterator<Item = &
     element.get_mut(list).and_then(Value::as_array_mut).into_iter().flatten()
 }
 
-fn level(element: &Value) -> String {
+fn distribution_level(element: &Value) -> String {
     element["distribution"].to_string().replace('"', "")
 }
 
-fn name_of(tag: &Value) -> String {
+fn lowercase_tag_name(tag: &Value) -> String {
     tag["name"].as_str().unwrap_or_default().to_lowercase()
 }
 

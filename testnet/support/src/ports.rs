@@ -21,7 +21,8 @@ const COUNTER: &str = "/tmp/cresset-test-ports";
 /// # Errors
 /// If the counter cannot be used, or every port of [`RANGE`] is bound.
 pub fn take() -> io::Result<u16> {
-    advance().map_err(|error| io::Error::new(error.kind(), format!("cannot take a port from `{COUNTER}`: {error}")))
+    take_next_free_port()
+        .map_err(|error| io::Error::new(error.kind(), format!("cannot take a port from `{COUNTER}`: {error}")))
 }
 
 /// Several ports, each as from [`take`].
@@ -36,7 +37,7 @@ pub fn take_many<const N: usize>() -> io::Result<[u16; N]> {
     Ok(ports)
 }
 
-fn advance() -> io::Result<u16> {
+fn take_next_free_port() -> io::Result<u16> {
     let counter = open_counter()?;
     counter.lock()?;
     // A new counter is empty, and reads as 0.

@@ -43,7 +43,7 @@ impl OpensslAuthority {
         let this = Self(directory.to_owned());
         this.write("tsa.cnf", CONFIGURATION.as_bytes());
         this.write("serial", b"01\n");
-        this.must(&format!("req -x509 -newkey {P384} -nodes -subj /CN=root -keyout root.key -out root.pem"));
+        this.run_or_panic(&format!("req -x509 -newkey {P384} -nodes -subj /CN=root -keyout root.key -out root.pem"));
         this.issue_with_key("tsa", key, "root", SIGNER_EXTENSIONS);
         Some(this)
     }
@@ -70,14 +70,14 @@ impl OpensslAuthority {
     }
 
     fn issue_with_key(&self, name: &str, key: &str, issuer: &str, extensions: &str) {
-        self.must(&format!(
+        self.run_or_panic(&format!(
             "req -x509 -newkey {key} -nodes -subj /CN={name} -keyout {name}.key -out {name}.pem \
              -CA {issuer}.pem -CAkey {issuer}.key {extensions}"
         ));
     }
 
     /// The root certificate, PEM.
-    pub fn root(&self) -> PathBuf {
+    pub fn root_certificate(&self) -> PathBuf {
         self.0.join("root.pem")
     }
 
@@ -92,12 +92,12 @@ impl OpensslAuthority {
     /// If `openssl` fails.
     pub fn respond(&self, request: &[u8]) -> Vec<u8> {
         self.write("request.tsq", request);
-        self.must("ts -reply -config tsa.cnf -queryfile request.tsq -out response.tsr");
+        self.run_or_panic("ts -reply -config tsa.cnf -queryfile request.tsq -out response.tsr");
         fs::read(self.0.join("response.tsr")).expect("openssl wrote a response")
     }
 
     /// Whether `openssl ts -verify` accepts a response for these data.
-    pub fn verifies(&self, response: &[u8], data: &[u8]) -> bool {
+    pub fn is_valid_response(&self, response: &[u8], data: &[u8]) -> bool {
         self.write("checked.tsr", response);
         self.write("data", data);
         self.run("ts -verify -in checked.tsr -data data -CAfile root.pem").is_ok()
@@ -107,7 +107,7 @@ impl OpensslAuthority {
         fs::write(self.0.join(name), content).expect("the directory is writable");
     }
 
-    fn must(&self, arguments: &str) {
+    fn run_or_panic(&self, arguments: &str) {
         self.run(arguments).unwrap_or_else(|error| panic!("openssl {arguments}: {error}"));
     }
 

@@ -36,7 +36,7 @@ pub(crate) struct Run {
 }
 
 pub(crate) fn time(text: &str) -> u64 {
-    cresset_cli::period::start(text).unwrap().0
+    cresset_cli::period::parse_start(text).unwrap().0
 }
 
 impl ArchivesFixture {

@@ -39,9 +39,9 @@ fn tokens_date_leaves_and_everything_else_is_a_gap_or_is_named() {
     let token = |size: u64| {
         let tree: MemoryTree = log.leaves[..size as usize].iter().map(|leaf| leaf.hash()).collect();
         let checkpoint = Checkpoint { origin: log.origin.clone(), size: TreeSize(size), root: tree.root() };
-        authority.respond(&cresset_timestamp::request(&checkpoint, 1).unwrap())
+        authority.respond(&cresset_timestamp::encode_request(&checkpoint, 1).unwrap())
     };
-    let path = |size| cresset_timestamp::path(&log.id, TreeSize(size));
+    let path = |size| cresset_timestamp::response_path(&log.id, TreeSize(size));
     let with = |tokens: &[(u64, &[u8])], exported: u64, options: &str| {
         let mut bundle = story.export(0);
         with_manifest(&mut bundle, |manifest| manifest.created = UnixSeconds(exported));

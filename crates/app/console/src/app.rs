@@ -56,7 +56,7 @@ impl Console {
         let url = config.public_url(&context.hub.domain().unwrap_or_else(|| "localhost".to_owned()));
         let site = Arc::new(ConsoleSite::new(context, url.clone(), Layout::new(navigation::ALL, &services.features)));
         if let Some(url) = &url {
-            services.reports.link_to(url);
+            services.reports.set_console_url(url);
         }
         let provider = config.oidc.as_ref().map(OidcProvider::open).transpose()?;
         Ok(Self {
@@ -69,18 +69,18 @@ impl Console {
     }
 
     /// Sets the listener that `run` serves.
-    pub fn listening(self, listener: Listener) -> Self {
+    pub fn with_listener(self, listener: Listener) -> Self {
         Self { listener: Mutex::new(Some(listener)), ..self }
     }
 
     /// Issues a one-time sign-in link. This call blocks.
-    pub fn link(&self, request: &LinkRequest) -> Result<SignInLink, ServiceError> {
+    pub fn issue_sign_in_link(&self, request: &LinkRequest) -> Result<SignInLink, ServiceError> {
         signin::issue_link(&self.site, &self.sign_in.url, request)
     }
 
     /// Returns the router with all console routes.
     pub fn router(&self) -> Router {
-        cresset_ui::router(&self.site, self.pages(), signin::routes(self.sign_in.clone()))
+        cresset_ui::router(&self.site, self.build_page_routes(), signin::routes(self.sign_in.clone()))
     }
 
     /// Serves its listener until `stop` is cancelled, or the listener fails.
@@ -96,12 +96,12 @@ impl Console {
         tokio::select! {
             () = server::serve(listener, self.router(), self.closing.clone()) => {}
             () = background => {}
-            () = self.services.reports.activity.prepare_for_people() => {}
+            () = self.services.reports.activity.precount_personal_accounts() => {}
         }
     }
 
     /// Builds the routes of all pages for people who are signed in: the console's own, and those of each feature.
-    fn pages(&self) -> Router {
+    fn build_page_routes(&self) -> Router {
         let services = &self.services;
         let queue = services.operations.as_ref().map(|operations| operations.queue.clone());
         let sources =
@@ -138,7 +138,7 @@ impl Console {
     async fn sweep_sessions(&self) {
         loop {
             tokio::time::sleep(SWEEP_INTERVAL).await;
-            if let Err(error) = cresset_tasks::block_in_place(|| self.site.sessions.sweep()) {
+            if let Err(error) = cresset_tasks::block_in_place(|| self.site.sessions.delete_invalid()) {
                 tracing::debug!(%error, "cannot delete expired sessions; they remain invalid");
             }
         }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use axum::Extension;
-use cresset_attachments::pages::{AttachmentRow, rows};
+use cresset_attachments::pages::{AttachmentRow, load_rows};
 use cresset_attachments::{AttachmentSelection, AttachmentService};
 use cresset_hub::access::Reader;
 use cresset_protocol::ids::ObjectUuid;
@@ -13,7 +13,7 @@ use cresset_ui::PageError;
 pub(crate) type AttachmentsExtension = Option<Extension<Arc<AttachmentService>>>;
 
 /// The newest attachments about the object with this UUID, such as an alert.
-pub(crate) fn about(
+pub(crate) fn list_attachments_about(
     service: &AttachmentsExtension,
     reader: &Reader<'_>,
     id: &str,
@@ -22,5 +22,5 @@ pub(crate) fn about(
     let (Some(Extension(attachments)), Ok(id)) = (service, ObjectUuid::parse_hyphenated(id)) else {
         return Ok(Vec::new());
     };
-    Ok(rows(attachments, reader, AttachmentSelection { about: Some(id), skip: 0, limit })?)
+    Ok(load_rows(attachments, reader, AttachmentSelection { about: Some(id), skip: 0, limit })?)
 }

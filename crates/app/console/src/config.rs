@@ -51,7 +51,7 @@ impl ConsoleConfig {
     /// The console's public URL, without a trailing slash; `None` if the console is off.
     pub fn public_url(&self, domain: &str) -> Option<String> {
         let address = self.listen?;
-        Some(self.url.clone().unwrap_or_else(|| match (self.is_plain(), address.ip().is_loopback()) {
+        Some(self.url.clone().unwrap_or_else(|| match (self.is_plain_http(), address.ip().is_loopback()) {
             (true, _) => format!("http://{address}"),
             (false, true) => format!("https://{address}"),
             (false, false) => format!("https://{domain}:{}", address.port()),
@@ -59,13 +59,13 @@ impl ConsoleConfig {
     }
 
     /// All file paths in this section.
-    pub fn paths(&mut self) -> impl Iterator<Item = &mut Option<PathBuf>> {
+    pub fn paths_mut(&mut self) -> impl Iterator<Item = &mut Option<PathBuf>> {
         let oidc = self.oidc.iter_mut().flat_map(|oidc| [&mut oidc.client_secret_file, &mut oidc.ca]);
         [&mut self.certificate, &mut self.key, &mut self.client_ca].into_iter().chain(oidc)
     }
 
     /// Whether the console serves plain HTTP. True for a loopback address without TLS settings.
-    pub fn is_plain(&self) -> bool {
+    pub fn is_plain_http(&self) -> bool {
         let has_tls_settings = self.certificate.is_some() || self.key.is_some() || self.client_ca.is_some();
         self.listen.is_some_and(|address| address.ip().is_loopback()) && !has_tls_settings
     }

@@ -5,7 +5,10 @@ use cresset_protocol::membership::roster::HubEntry;
 use cresset_ui::text::country;
 
 /// Lists `hubs` except this one as `(domain, country name)`, sorted by name. Hubs of the same country also show their domain.
-pub(crate) fn options<'a>(local: &HubInfo, hubs: impl Iterator<Item = &'a HubEntry>) -> Vec<(String, String)> {
+pub(crate) fn list_recipient_options<'a>(
+    local: &HubInfo,
+    hubs: impl Iterator<Item = &'a HubEntry>,
+) -> Vec<(String, String)> {
     let others: Vec<_> = hubs.filter(|other| other.id != local.id()).collect();
     let mut options = Vec::from_iter(others.iter().map(|hub| {
         let is_ambiguous = others.iter().filter(|other| other.country == hub.country).count() > 1;

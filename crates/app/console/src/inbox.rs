@@ -46,7 +46,7 @@ struct InboxTask {
 }
 
 pub(crate) fn routes(sources: InboxSources) -> Router {
-    Router::new().route("/inbox", get(show)).with_state(sources)
+    Router::new().route("/inbox", get(show_inbox)).with_state(sources)
 }
 
 #[derive(Clone)]
@@ -57,8 +57,8 @@ pub(crate) struct InboxSources {
     pub(crate) queue: Option<Arc<DecisionQueues>>,
 }
 
-async fn show(State(sources): State<InboxSources>, viewer: Viewer) -> PageResult {
-    let page = viewer.page(navigation::INBOX, "Inbox");
+async fn show_inbox(State(sources): State<InboxSources>, viewer: Viewer) -> PageResult {
+    let page = viewer.new_page(navigation::INBOX, "Inbox");
     let context = viewer.context().clone();
     let inbox = viewer.read(move |reader| sources.load_inbox(&context, reader, page)).await?;
     render(&inbox)
@@ -71,7 +71,7 @@ fn open_items_filter(limit: usize) -> AlertFilter {
 impl InboxSources {
     /// Collects everything that waits for the reader, with at most [`ROWS_MAX`] rows in each list.
     fn load_inbox(&self, context: &GatewayContext, reader: &Reader<'_>, page: Page) -> Result<InboxPage, PageError> {
-        let mut escalations = self.alerts.escalations(&reader.with_red())?;
+        let mut escalations = self.alerts.list_escalations(&reader.with_red())?;
         escalations.retain(|escalation| escalation.entry.own);
 
         let mut warnings = self.alerts.list(&reader.with_red(), &open_items_filter(OPEN_ALERTS_MAX))?;
@@ -95,12 +95,12 @@ impl InboxSources {
         let limit = ROWS_MAX + 1;
         let mut tasks = Vec::new();
         if let Some(queue) = &self.queue {
-            tasks.extend(queue.waiting(reader, limit)?.into_iter().map(InboxTask::from));
+            tasks.extend(queue.list_pending(reader, limit)?.into_iter().map(InboxTask::from));
         }
 
-        for request in self.alerts.messages(&reader.with_red(), &open_items_filter(limit))? {
+        for request in self.alerts.list_messages(&reader.with_red(), &open_items_filter(limit))? {
             // A request that follows private matching can disclose the matched value.
-            let local_matches = present::holding(context, reader, &request)?;
+            let local_matches = present::find_local_matches(context, reader, &request)?;
             let mut task = InboxTask::from(request);
             if let Some(local_matches) = local_matches {
                 let objects = cresset_ui::text::counted(local_matches.objects.len(), "object");
@@ -109,8 +109,8 @@ impl InboxSources {
             tasks.push(task);
         }
 
-        for (query, due) in self.matching.waiting()? {
-            tasks.push(InboxTask::of_query(&query, due));
+        for (query, due) in self.matching.list_pending_approvals()? {
+            tasks.push(InboxTask::from_query(&query, due));
         }
 
         tasks.sort_by_key(|task| (task.due.unwrap_or(u64::MAX), task.since));
@@ -119,7 +119,7 @@ impl InboxSources {
 }
 
 impl InboxTask {
-    fn of_query(query: &ReceivedQuery, due: u64) -> Self {
+    fn from_query(query: &ReceivedQuery, due: u64) -> Self {
         Self {
             kind: "Query",
             path: "/matching".to_owned(),

@@ -25,27 +25,27 @@ pub fn bind(
     domain: &str,
     now: UnixSeconds,
 ) -> Result<Option<Listener>, OpenError> {
-    let https = listener_config(config)?;
+    let https = build_listener_config(config)?;
     if let Some(address) = config.listen
-        && config.is_plain()
+        && config.is_plain_http()
     {
-        return Ok(Listener::on_loopback(address, CONNECTIONS_PER_ADDRESS)?);
+        return Ok(Listener::bind_loopback(address, CONNECTIONS_PER_ADDRESS)?);
     }
     Ok(Listener::open(&https, directory, domain, now)?)
 }
 
 /// Validates every file in the `[console]` section. Binds no address and writes no file.
-pub fn check(config: &ConsoleConfig) -> Result<(), OpenError> {
+pub fn check_config(config: &ConsoleConfig) -> Result<(), OpenError> {
     // A console that is off does not open its provider.
     if let Some(oidc) = &config.oidc
         && config.listen.is_some()
     {
         OidcProvider::open(oidc)?;
     }
-    Ok(Listener::check(&listener_config(config)?)?)
+    Ok(Listener::check_config(&build_listener_config(config)?)?)
 }
 
-fn listener_config(config: &ConsoleConfig) -> Result<GatewayConfig, OpenError> {
+fn build_listener_config(config: &ConsoleConfig) -> Result<GatewayConfig, OpenError> {
     let ConsoleConfig { listen, certificate, key, client_ca, .. } = config.clone();
     if certificate.is_some() != key.is_some() {
         return Err(OpenError::IncompleteIdentity);

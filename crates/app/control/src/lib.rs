@@ -76,7 +76,7 @@ use crate::publish::holds::HeldPublishService;
 
 /// The services behind all control routes, for the router and for tests.
 pub struct ControlServices {
-    pub orders: OperatorActionLog,
+    pub action_log: OperatorActionLog,
     pub logs: LogQueryService,
     pub objects: ObjectQueryService,
     pub list: ObjectListService,
@@ -87,7 +87,7 @@ pub struct ControlServices {
     pub contacts: ContactService,
     pub disk: StoreMaintenance,
     pub holds: HeldPublishService,
-    pub recalls: WithdrawalService,
+    pub withdrawals: WithdrawalService,
     pub reviews: ReviewService,
     pub status: StatusService,
     pub explainer: PolicyExplainer,
@@ -136,7 +136,7 @@ impl ControlServices {
             store: store(),
             log: log(),
             policy: policy(),
-            orders: orders(),
+            action_log: orders(),
             history: Arc::default(),
         };
         let contacts = ContactService { store: store(), log: log(), sync: sync() };
@@ -146,9 +146,9 @@ impl ControlServices {
             attachments: attachments.clone(),
             inspection: Arc::default(),
         };
-        let holds = HeldPublishService { publisher: publisher(), orders: orders() };
+        let holds = HeldPublishService { publisher: publisher(), action_log: orders() };
         let withdrawal_service =
-            WithdrawalService { log: log(), withdrawals: withdrawals(), sync: sync(), orders: orders() };
+            WithdrawalService { log: log(), withdrawals: withdrawals(), sync: sync(), action_log: orders() };
         let reviews = ReviewService {
             store: store(),
             log: log(),
@@ -156,7 +156,7 @@ impl ControlServices {
             review: services.review.clone(),
             publisher: publisher(),
             ingest: services.ingest.clone(),
-            orders: orders(),
+            action_log: orders(),
         };
 
         Self {
@@ -187,7 +187,7 @@ impl ControlServices {
                 reviews: reviews.clone(),
                 contacts: contacts.clone(),
                 holds: holds.clone(),
-                recalls: withdrawal_service.clone(),
+                withdrawals: withdrawal_service.clone(),
             },
             list: ObjectListService { catalog: catalog(), membership: services.log.membership.clone() },
             export: AuditExportService { store: store(), lifecycle: lifecycle(), policy: policy(), catalog: catalog() },
@@ -196,7 +196,7 @@ impl ControlServices {
                 publisher: publisher(),
                 uploads: uploads(),
                 withdrawals: withdrawals(),
-                orders: orders(),
+                action_log: orders(),
             },
             explainer: PolicyExplainer {
                 store: store(),
@@ -210,13 +210,13 @@ impl ControlServices {
                 publisher: publisher(),
                 contributions: contributions.clone(),
                 submissions: queue.clone(),
-                orders: orders(),
+                action_log: orders(),
             },
             leave: DepartureService {
                 store: store(),
                 log: log(),
                 lifecycle: lifecycle(),
-                orders: orders(),
+                action_log: orders(),
                 logs: logs.clone(),
             },
             plans: PlanApprovalService::new(services),
@@ -226,16 +226,16 @@ impl ControlServices {
                 objects: objects.clone(),
                 disk: disk.clone(),
             },
-            sites: DeclaredSites { log: log(), sites: services.sites.clone(), benign: benign(), orders: orders() },
-            benign: BenignValues { benign: benign(), uploads: uploads(), orders: orders() },
-            orders: orders(),
+            sites: DeclaredSites { log: log(), sites: services.sites.clone(), benign: benign(), action_log: orders() },
+            benign: BenignValues { benign: benign(), uploads: uploads(), action_log: orders() },
+            action_log: orders(),
             logs,
             objects,
             policies,
             contacts,
             disk,
             holds,
-            recalls: withdrawal_service,
+            withdrawals: withdrawal_service,
             reviews,
         }
     }

@@ -32,7 +32,7 @@ impl ControlServices {
         data: Vec<Arc<dyn GatewayData>>,
     ) -> Router {
         let listing = BlockListExplainer { search: self.search.clone(), context: context.clone(), block_lists };
-        let subjects = SubjectRequests::new(context, data, self.orders.clone());
+        let subjects = SubjectRequests::new(context, data, self.action_log.clone());
         let admin = Arc::new(AccountAdmin::new(context.accounts.clone(), context.hub.clone()));
 
         Router::new()
@@ -45,16 +45,16 @@ impl ControlServices {
             .merge(disk::routes(self.disk.clone()))
             .merge(explain::routes(self.explainer.clone()))
             .merge(export::routes(self.export.clone()))
-            .merge(history::routes(services.history.clone(), self.orders.clone()))
+            .merge(history::routes(services.history.clone(), self.action_log.clone()))
             .merge(holds::routes(self.holds.clone()))
             .merge(impact::routes(self.logs.clone()))
             .merge(leaving::routes(self.leave.clone()))
-            .merge(legal_holds::routes(self.recalls.clone()))
+            .merge(legal_holds::routes(self.withdrawals.clone()))
             .merge(list::routes(self.list.clone()))
             .merge(listing::routes(listing))
             .merge(log::routes(self.logs.clone()))
             .merge(objects::routes(self.objects.clone()))
-            .merge(orders::routes(self.orders.clone()))
+            .merge(orders::routes(self.action_log.clone()))
             .merge(plans::routes(self.plans.clone(), self.publishing.uploads.clone()))
             .merge(policy::routes(self.policies.clone()))
             .merge(publish::routes(self.publishing.clone()))
@@ -66,6 +66,6 @@ impl ControlServices {
             .merge(sites::routes(self.sites.clone()))
             .merge(status::routes(self.status.clone()))
             .merge(subject::routes(subjects))
-            .merge(withdrawals::routes(self.recalls.clone(), misp.clone()))
+            .merge(withdrawals::routes(self.withdrawals.clone(), misp.clone()))
     }
 }

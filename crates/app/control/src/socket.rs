@@ -24,7 +24,7 @@ impl Drop for SocketFile {
 }
 
 /// Binds the socket, replacing a stale socket file.
-pub fn claim(path: &Path) -> Result<(UnixListener, SocketFile), SocketError> {
+pub fn bind_socket(path: &Path) -> Result<(UnixListener, SocketFile), SocketError> {
     let io_error = |source| SocketError::Io { path: path.to_owned(), source };
     check_directory(path)?;
     match fs::symlink_metadata(path) {
@@ -108,9 +108,9 @@ mod tests {
         let directory = private_directory();
         let path = directory.path().join("c.sock");
         drop(std::os::unix::net::UnixListener::bind(&path).unwrap());
-        let (listener, file) = claim(&path).unwrap();
+        let (listener, file) = bind_socket(&path).unwrap();
         assert_eq!(fs::metadata(&path).unwrap().mode() & 0o777, SOCKET_MODE);
-        assert!(matches!(claim(&path), Err(SocketError::Taken(_))));
+        assert!(matches!(bind_socket(&path), Err(SocketError::Taken(_))));
         drop((listener, file));
         assert!(!path.exists());
     }
@@ -120,7 +120,7 @@ mod tests {
         let directory = private_directory();
         let path = directory.path().join("c.sock");
         fs::write(&path, "precious").unwrap();
-        assert!(matches!(claim(&path), Err(SocketError::NoSocket(_))));
+        assert!(matches!(bind_socket(&path), Err(SocketError::NoSocket(_))));
         assert_eq!(fs::read_to_string(&path).unwrap(), "precious");
     }
 
@@ -128,6 +128,9 @@ mod tests {
     async fn a_directory_that_everybody_writes_is_refused() {
         let directory = private_directory();
         fs::set_permissions(directory.path(), fs::Permissions::from_mode(0o777)).unwrap();
-        assert!(matches!(claim(&directory.path().join("c.sock")), Err(SocketError::Directory { mode: 0o777, .. })));
+        assert!(matches!(
+            bind_socket(&directory.path().join("c.sock")),
+            Err(SocketError::Directory { mode: 0o777, .. })
+        ));
     }
 }

@@ -39,7 +39,7 @@ pub fn examine<R: Read + Seek>(
     let received = CheckedEnvelope::check(header, leaf, &mut body)?;
 
     // Read the whole payload, because the defect may be in the last segment.
-    match received.open(revealed).and_then(|opened| opened.payload.check()) {
+    match received.open(revealed).and_then(|opened| opened.payload.verify_remaining()) {
         Ok(()) => {
             // The check consumed the payload, so open the envelope again for the caller.
             body.seek(SeekFrom::Start(start))?;

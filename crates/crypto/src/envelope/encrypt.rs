@@ -93,7 +93,7 @@ pub fn encrypt_grant(
     audience: &AudienceKey,
     body: &mut dyn Write,
 ) -> Result<EnvelopeHeader, EncryptError> {
-    let stanzas = stanza_terms(roster, recipients.len())?;
+    let stanzas = build_stanza_params(roster, recipients.len())?;
     check_order(recipients)?;
 
     let serial = audience.serial();
@@ -105,13 +105,15 @@ pub fn encrypt_grant(
     if draft.payload.payload_bytes() != 0 {
         return Err(EncryptError::GrantPayload);
     }
-    if !grant_share_fits(&share, &addressing, Suite::Hybrid2026.code()) || !share.members.iter().copied().eq(members) {
+    if !grant_share_matches_header(&share, &addressing, Suite::Hybrid2026.code())
+        || !share.members.iter().copied().eq(members)
+    {
         return Err(EncryptError::GrantShare);
     }
 
     encrypt(draft, addressing, audience.secret_bytes(), &*random_secret::<32>()?, body, |params| {
         let context = |recipient: &Recipient<'_>| grant_context(params, &stanzas, serial, &recipient.hub);
-        padded_stanzas(recipients, audience.secret_bytes(), context)
+        encrypt_padded_stanzas(recipients, audience.secret_bytes(), context)
     })
 }
 
@@ -129,7 +131,7 @@ pub fn encrypt_direct(
         DirectRecipients::Padded(hubs) => hubs.len(),
         DirectRecipients::Named(keys) => keys.len(),
     };
-    let stanzas = stanza_terms(roster, count)?;
+    let stanzas = build_stanza_params(roster, count)?;
 
     let key = random_secret::<STANZA_KEY_BYTES>()?;
     encrypt(draft, Addressing::Direct { stanzas }, &key, &*random_secret::<32>()?, body, |params| {
@@ -147,7 +149,7 @@ fn encrypt_direct_stanzas(
     match recipients {
         DirectRecipients::Padded(hubs) => {
             check_order(hubs)?;
-            padded_stanzas(hubs, key, |recipient| direct_context(params, stanza_params, recipient.key))
+            encrypt_padded_stanzas(hubs, key, |recipient| direct_context(params, stanza_params, recipient.key))
         }
         DirectRecipients::Named(public_keys) => {
             let mut stanzas = Vec::new();
@@ -173,7 +175,7 @@ pub(super) fn encrypt(
 ) -> Result<EnvelopeHeader, EncryptError> {
     // The first pass only hashes the content, because the salt depends on it.
     let mut plaintext = Plaintext::new(draft.opening, draft.payload)?;
-    let content_digest = plaintext.write(&mut |_| Ok(()))?;
+    let content_digest = plaintext.write_segments(&mut |_| Ok(()))?;
     let params = HeaderParams {
         consortium: *draft.consortium,
         log: *draft.log,
@@ -187,7 +189,7 @@ pub(super) fn encrypt(
     };
 
     let prefix = params.prefix();
-    let keys = ObjectKey::derive(key, &params.salt, &prefix)?.envelope_keys()?;
+    let keys = ObjectKey::derive(key, &params.salt, &prefix)?.derive_envelope_keys()?;
     let layout = params.layout();
     let mut cipher = SegmentCipher::new(&keys.key, prefix, layout.segments()).ok_or(EncryptError::Cipher)?;
 
@@ -204,7 +206,7 @@ pub(super) fn encrypt(
         write(segment)
     };
     // A single-segment plaintext is still buffered and needs no second pass.
-    if layout.segments() > 1 && plaintext.write(&mut write_segment)?.as_ref() != content_digest.as_ref() {
+    if layout.segments() > 1 && plaintext.write_segments(&mut write_segment)?.as_ref() != content_digest.as_ref() {
         return Err(EncryptError::Payload);
     }
 
@@ -218,7 +220,7 @@ pub(super) fn encrypt(
 }
 
 /// Encrypts `key` to the audience's members and zeros to all other hubs, so that the stanzas hide the audience.
-fn padded_stanzas(
+fn encrypt_padded_stanzas(
     recipients: &[Recipient<'_>],
     key: &[u8; STANZA_KEY_BYTES],
     context: impl Fn(&Recipient<'_>) -> Vec<u8>,
@@ -236,7 +238,7 @@ fn check_order(recipients: &[Recipient<'_>]) -> Result<(), EncryptError> {
     if recipients.is_sorted_by(|a, b| a.hub < b.hub) { Ok(()) } else { Err(EncryptError::Order) }
 }
 
-fn stanza_terms(roster: &RosterKeyContext, count: usize) -> Result<StanzaParams, EncryptError> {
+fn build_stanza_params(roster: &RosterKeyContext, count: usize) -> Result<StanzaParams, EncryptError> {
     match u16::try_from(count) {
         Ok(count) if count > 0 && usize::from(count) <= STANZAS_MAX => Ok(StanzaParams {
             roster_version: roster.version,
@@ -249,7 +251,7 @@ fn stanza_terms(roster: &RosterKeyContext, count: usize) -> Result<StanzaParams,
 }
 
 /// Whether a key grant's encrypted record repeats the suite, audience, serial and roster version of its public header.
-pub(super) fn grant_share_fits(share: &KeyGrantShare, addressing: &Addressing, suite: u16) -> bool {
+pub(super) fn grant_share_matches_header(share: &KeyGrantShare, addressing: &Addressing, suite: u16) -> bool {
     match addressing {
         Addressing::Grant { audience, serial, stanzas } => {
             share.suite == suite

@@ -100,7 +100,7 @@ impl ObjectKey {
     }
 
     /// Derives the AES key (K_env) and its key commitment.
-    pub(super) fn envelope_keys(&self) -> Result<EnvelopeKeys, KeyDerivationError> {
+    pub(super) fn derive_envelope_keys(&self) -> Result<EnvelopeKeys, KeyDerivationError> {
         let okm =
             hkdf_expand::<64>(&self.0, &[domain::ENVELOPE_KEY.as_bytes()]).ok_or(KeyDerivationError::Derivation)?;
         let (key, commitment) = okm.split_first_chunk::<32>().ok_or(KeyDerivationError::Derivation)?;
@@ -122,7 +122,7 @@ pub(super) struct EnvelopeKeys {
 
 impl EnvelopeKeys {
     /// Checks the key commitment. AES-GCM is not key-committing: a crafted ciphertext can decrypt under two keys.
-    pub(super) fn fit(&self, header: &EnvelopeHeader) -> bool {
+    pub(super) fn matches_commitment(&self, header: &EnvelopeHeader) -> bool {
         verify_slices_are_equal(self.commitment.as_bytes(), header.commitment().as_bytes()).is_ok()
     }
 }

@@ -13,7 +13,7 @@ use cresset_protocol::log::record::Opening;
 use zeroize::Zeroizing;
 
 use super::cipher::SegmentCipher;
-use super::encrypt::grant_share_fits;
+use super::encrypt::grant_share_matches_header;
 use super::error::OpenError;
 use super::keys::{AudienceKey, ObjectKey};
 use super::reader::{LaterSegments, PayloadReader};
@@ -92,7 +92,7 @@ pub fn open_grant<R: Read + Seek>(
 
     // Decrypt this hub's copy of the key. The audience id is derived from the key, so comparing it with the header
     // detects an origin that gives different keys to different members.
-    let stanza = envelope.stanza_of(hubs, me, &stanzas)?;
+    let stanza = envelope.find_own_stanza(hubs, me, &stanzas)?;
     let key = decrypt_own_stanza(pair, &grant_context(params, &stanzas, serial, me), &stanza)?;
     let audience = AudienceKey::from_key(key, &params.consortium, &params.log, serial)?;
     if *audience.id() != audience_id {
@@ -107,7 +107,7 @@ pub fn open_grant<R: Read + Seek>(
     // The encrypted record must agree with the public header, and list this hub as a member.
     let share: KeyGrantShare =
         codec::decode(&opened.opening.share, KeyGrantShare::BYTES_MAX).map_err(|_| OpenError::GrantShare)?;
-    if !grant_share_fits(&share, &params.addressing, params.suite) || !share.members.contains(me) {
+    if !grant_share_matches_header(&share, &params.addressing, params.suite) || !share.members.contains(me) {
         return Err(OpenError::GrantShare);
     }
 
@@ -126,7 +126,7 @@ pub fn open_direct<R: Read + Seek>(
     pair: &EncryptionKeyPair,
 ) -> Result<OpenedEnvelope<R>, OpenError> {
     let received = CheckedEnvelope::check(header, leaf, body)?;
-    let key = received.direct_object_key(choice, pair)?;
+    let key = received.derive_direct_object_key(choice, pair)?;
     received.open(&key)
 }
 
@@ -141,7 +141,7 @@ pub fn direct_object_key<R: Read + Seek>(
     choice: StanzaChoice<'_>,
     pair: &EncryptionKeyPair,
 ) -> Result<ObjectKey, OpenError> {
-    CheckedEnvelope::check(header, leaf, body)?.direct_object_key(choice, pair)
+    CheckedEnvelope::check(header, leaf, body)?.derive_direct_object_key(choice, pair)
 }
 
 /// An envelope whose suite, binding, length and digests have been checked.
@@ -186,8 +186,8 @@ impl<'a, R: Read + Seek> CheckedEnvelope<'a, R> {
 
     /// Decrypts the first segment and checks the record against the leaf's commitment.
     pub(super) fn open(self, key: &ObjectKey) -> Result<OpenedEnvelope<R>, OpenError> {
-        let keys = key.envelope_keys()?;
-        if !keys.fit(self.header) {
+        let keys = key.derive_envelope_keys()?;
+        if !keys.matches_commitment(self.header) {
             return Err(OpenError::KeyCommitment);
         }
 
@@ -207,7 +207,11 @@ impl<'a, R: Read + Seek> CheckedEnvelope<'a, R> {
         Ok(OpenedEnvelope { opening, payload })
     }
 
-    fn direct_object_key(&self, choice: StanzaChoice<'_>, pair: &EncryptionKeyPair) -> Result<ObjectKey, OpenError> {
+    fn derive_direct_object_key(
+        &self,
+        choice: StanzaChoice<'_>,
+        pair: &EncryptionKeyPair,
+    ) -> Result<ObjectKey, OpenError> {
         let params = self.header.terms();
         let Addressing::Direct { stanzas } = params.addressing else {
             return Err(OpenError::Kind(self.header.kind()));
@@ -216,14 +220,14 @@ impl<'a, R: Read + Seek> CheckedEnvelope<'a, R> {
         let context = direct_context(params, &stanzas, pair.public());
         let key = match choice {
             StanzaChoice::Roster { hubs, me } => {
-                decrypt_own_stanza(pair, &context, &self.stanza_of(hubs, me, &stanzas)?)?
+                decrypt_own_stanza(pair, &context, &self.find_own_stanza(hubs, me, &stanzas)?)?
             }
-            StanzaChoice::Search => self.search(pair, &context)?,
+            StanzaChoice::Search => self.decrypt_any_stanza(pair, &context)?,
         };
         Ok(ObjectKey::derive(&key, &params.salt, &self.header.prefix())?)
     }
 
-    fn stanza_of(&self, hubs: &[HubId], me: &HubId, params: &StanzaParams) -> Result<Stanza, OpenError> {
+    fn find_own_stanza(&self, hubs: &[HubId], me: &HubId, params: &StanzaParams) -> Result<Stanza, OpenError> {
         if hubs.len() != usize::from(params.count) {
             return Err(OpenError::StanzaCount { found: params.count, hubs: hubs.len() });
         }
@@ -233,7 +237,7 @@ impl<'a, R: Read + Seek> CheckedEnvelope<'a, R> {
     }
 
     /// Tries to decrypt each stanza (encrypted key) in turn, which costs at most `STANZAS_MAX` decapsulations.
-    fn search(&self, pair: &EncryptionKeyPair, context: &[u8]) -> Result<Zeroizing<[u8; 32]>, OpenError> {
+    fn decrypt_any_stanza(&self, pair: &EncryptionKeyPair, context: &[u8]) -> Result<Zeroizing<[u8; 32]>, OpenError> {
         let stanzas = self.stanza_block.chunks_exact(STANZA_BYTES).filter_map(|bytes| Stanza::try_from(bytes).ok());
         let mut opened = stanzas.filter_map(|stanza| decrypt_own_stanza(pair, context, &stanza).ok());
         opened.next().ok_or(OpenError::NotAddressed)

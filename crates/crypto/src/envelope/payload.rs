@@ -38,7 +38,7 @@ impl<T: AsRef<[u8]>> Payload for T {
 pub(super) type SegmentCallback<'a> = dyn FnMut(&mut [u8]) -> io::Result<()> + 'a;
 
 pub(super) struct Plaintext<'a> {
-    front: PlaintextPrefix,
+    prefix: PlaintextPrefix,
     payload: &'a dyn Payload,
     payload_bytes: u64,
     /// Allocated once: growing would leave copies of a secret behind.
@@ -52,39 +52,39 @@ impl<'a> Plaintext<'a> {
         let front = PlaintextPrefix::new(opening, payload_bytes)?;
         let text_bytes = front.padded_bytes.min(SEGMENT_BYTES.into()) as usize;
         let segment = Zeroizing::new(vec![0; text_bytes + SEGMENT_TAG_BYTES]);
-        Ok(Self { front, payload, payload_bytes, segment, filled: 0 })
+        Ok(Self { prefix: front, payload, payload_bytes, segment, filled: 0 })
     }
 
     pub(super) fn padded_bytes(&self) -> u64 {
-        self.front.padded_bytes
+        self.prefix.padded_bytes
     }
 
     /// Passes all segments to `on_segment`, except the last (see [`Self::into_last_segment`]). Returns the digest of the content.
-    pub(super) fn write(&mut self, on_segment: &mut SegmentCallback<'_>) -> Result<Digest, EncryptError> {
-        let PlaintextPrefix { length, content, padded_bytes } = &self.front;
+    pub(super) fn write_segments(&mut self, on_segment: &mut SegmentCallback<'_>) -> Result<Digest, EncryptError> {
+        let PlaintextPrefix { length, content, padded_bytes } = &self.prefix;
         let mut writer = SegmentWriter {
             segment: &mut self.segment,
             filled: 0,
             // The length prefix is not hashed.
             digested: length.len(),
             digest: Context::new(&SHA256),
-            room: *padded_bytes,
-            take: on_segment,
+            remaining_bytes: *padded_bytes,
+            on_segment,
         };
         writer.write_all(length)?;
         writer.write_all(content)?;
 
         // If the payload writes as many bytes as it declared, exactly the padding remains.
-        let padding = writer.room.checked_sub(self.payload_bytes);
+        let padding = writer.remaining_bytes.checked_sub(self.payload_bytes);
         self.payload.write_to(&mut writer)?;
-        if Some(writer.room) != padding {
+        if Some(writer.remaining_bytes) != padding {
             return Err(EncryptError::Payload);
         }
 
         // The digest does not cover the padding.
         writer.digest_filled();
         let digest = writer.digest.clone().finish();
-        io::copy(&mut io::repeat(0).take(writer.room), &mut writer)?;
+        io::copy(&mut io::repeat(0).take(writer.remaining_bytes), &mut writer)?;
         self.filled = writer.filled;
         Ok(digest)
     }
@@ -103,8 +103,8 @@ struct SegmentWriter<'a, 't> {
     digested: usize,
     digest: Context,
     /// Bytes of plaintext still to be written.
-    room: u64,
-    take: &'a mut SegmentCallback<'t>,
+    remaining_bytes: u64,
+    on_segment: &'a mut SegmentCallback<'t>,
 }
 
 impl SegmentWriter<'_, '_> {
@@ -117,7 +117,7 @@ impl SegmentWriter<'_, '_> {
 impl Write for SegmentWriter<'_, '_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         // Poison `room` until the write succeeds, so that an error is detected even if the payload ignores it.
-        let room = mem::replace(&mut self.room, u64::MAX).checked_sub(bytes.len() as u64);
+        let room = mem::replace(&mut self.remaining_bytes, u64::MAX).checked_sub(bytes.len() as u64);
         let room = room.ok_or_else(|| io::Error::other(EncryptError::Payload))?;
 
         let text_bytes = self.segment.len() - SEGMENT_TAG_BYTES;
@@ -125,7 +125,7 @@ impl Write for SegmentWriter<'_, '_> {
         while !rest.is_empty() {
             if self.filled == text_bytes {
                 self.digest_filled();
-                (self.take)(self.segment)?;
+                (self.on_segment)(self.segment)?;
                 self.filled = 0;
                 self.digested = 0;
             }
@@ -133,7 +133,7 @@ impl Write for SegmentWriter<'_, '_> {
             self.filled += rest.read(free)?;
         }
 
-        self.room = room;
+        self.remaining_bytes = room;
         Ok(bytes.len())
     }
 

@@ -43,7 +43,7 @@ impl<R: Read> PayloadReader<R> {
     ) -> Result<Self, OpenError> {
         let missing = payload.end - payload.start;
         let mut reader = Self { later, segment, unread: 0..0, missing, state: Ok(()) };
-        reader.enter_segment(payload.start as usize)?;
+        reader.locate_payload(payload.start as usize)?;
         Ok(reader)
     }
 
@@ -74,31 +74,31 @@ impl<R: Read> PayloadReader<R> {
     }
 
     /// Verifies the remaining segments and discards their content.
-    pub(super) fn check(mut self) -> Result<(), OpenError> {
+    pub(super) fn verify_remaining(mut self) -> Result<(), OpenError> {
         while !self.is_empty() {
-            let read = self.fill()?.len();
+            let read = self.fill_buffer()?.len();
             self.consume(read);
         }
         Ok(())
     }
 
-    fn fill(&mut self) -> Result<&[u8], OpenError> {
+    fn fill_buffer(&mut self) -> Result<&[u8], OpenError> {
         if self.unread.is_empty() && self.missing > 0 && self.state.is_ok() {
-            self.state = self.next_segment();
+            self.state = self.decrypt_next_segment();
         }
         self.state.clone()?;
         Ok(self.segment.get(self.unread.clone()).unwrap_or_default())
     }
 
-    fn next_segment(&mut self) -> Result<(), OpenError> {
+    fn decrypt_next_segment(&mut self) -> Result<(), OpenError> {
         if !self.later.decrypt_next(&mut self.segment)? {
             return Err(ContentError::Length.into());
         }
-        self.enter_segment(0)
+        self.locate_payload(0)
     }
 
     /// Locates the payload in a newly decrypted segment. At the end of the payload, checks all remaining padding.
-    fn enter_segment(&mut self, start: usize) -> Result<(), OpenError> {
+    fn locate_payload(&mut self, start: usize) -> Result<(), OpenError> {
         let text = self.segment.get(start..self.segment.len() - SEGMENT_TAG_BYTES).unwrap_or_default();
         let payload_len = text.len().min(usize::try_from(self.missing).unwrap_or(usize::MAX));
         check_padding(text.get(payload_len..))?;
@@ -147,7 +147,7 @@ impl<R: Read> Read for PayloadReader<R> {
 /// Exposes the decrypted segment directly, because a `BufReader` would hold another copy of the plaintext.
 impl<R: Read> BufRead for PayloadReader<R> {
     fn fill_buf(&mut self) -> io::Result<&[u8]> {
-        self.fill().map_err(io::Error::other)
+        self.fill_buffer().map_err(io::Error::other)
     }
 
     fn consume(&mut self, read: usize) {

@@ -19,7 +19,7 @@ pub fn reencrypt(header: &EnvelopeHeader, key: &ObjectKey, opening: &Opening, pa
         return None;
     }
 
-    let mut cipher = SegmentCipher::new(&key.envelope_keys().ok()?.key, header.prefix(), layout.segments())?;
+    let mut cipher = SegmentCipher::new(&key.derive_envelope_keys().ok()?.key, header.prefix(), layout.segments())?;
     let mut plaintext = prefix.length.as_slice().chain(prefix.content.as_slice()).chain(payload).chain(io::repeat(0));
     let mut body = Zeroizing::new(vec![0; usize::try_from(layout.body_bytes()).ok()?]);
     for segment in body.chunks_mut(SEGMENT_BYTES as usize + SEGMENT_TAG_BYTES) {

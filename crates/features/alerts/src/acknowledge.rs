@@ -10,37 +10,37 @@ use cresset_protocol::object::marking::Tlp;
 
 use crate::author::AlertAuthor;
 use crate::compose::new_id;
-use crate::error::{AlertError, no_alert};
+use crate::error::{AlertError, no_alert_error};
 use crate::index::AlertRow;
-use crate::release::{AlertRelease, only, urgent};
+use crate::release::{AlertRelease, address_only_to, urgent_parameters};
 use crate::service::AlertService;
 use crate::views::AlertEntry;
 
 impl AlertService {
     /// Acknowledges another hub's alert. Idempotent.
     pub async fn acknowledge(self: &Arc<Self>, author: &AlertAuthor, id: ObjectUuid) -> Result<AlertEntry, AlertError> {
-        author.check_role()?;
+        author.check_alert_role()?;
         let author = author.clone();
-        Ok(self.blocking(move |alerts| alerts.acknowledge_once(&author, &id)).await?)
+        Ok(self.run_blocking_with_service(move |alerts| alerts.acknowledge_once(&author, &id)).await?)
     }
 
     /// Sends this hub's receipt for an alert. Returns `false` if none was due.
     pub(crate) fn send_receipt(&self, id: &ObjectUuid) -> Result<bool, ServiceError> {
         let index = self.index.lock();
-        let due = index.alerts.get(id).filter(|row| index.received(row, &self.hub.id()).is_none()).cloned();
+        let due = index.alerts.get(id).filter(|row| index.find_receipt_time(row, &self.hub.id()).is_none()).cloned();
         drop(index);
         let Some(row) = due else { return Ok(false) };
 
         let release = self.plan_reply(&row, MessageKind::Receipt)?;
-        self.check_reaches(&release)?;
+        self.check_has_recipients(&release)?;
         self.release(&AlertAuthor::service(), release).map(|_| true)
     }
 
     fn acknowledge_once(&self, author: &AlertAuthor, id: &ObjectUuid) -> Result<AlertEntry, ServiceError> {
         let _writing = self.writing.lock();
         let reader = self.reader(author);
-        let row = self.row(id)?.ok_or_else(no_alert)?;
-        let entry = self.entry_of(&reader, &row)?.ok_or_else(no_alert)?;
+        let row = self.find_row(id)?.ok_or_else(no_alert_error)?;
+        let entry = self.build_entry(&reader, &row)?.ok_or_else(no_alert_error)?;
 
         if entry.own {
             let error = ServiceError::usage("cannot acknowledge an alert that this hub sent");
@@ -53,22 +53,26 @@ impl AlertService {
         let release = self.plan_reply(&row, MessageKind::Acknowledgement)?;
         // An alert imported from another consortium has no return path, so its acknowledgement is only recorded locally.
         if !self.is_published_here(&row.handle) {
-            self.check_reaches(&release)?;
+            self.check_has_recipients(&release)?;
         }
 
         self.release(author, release)?;
-        self.entry(&reader, id)?.ok_or_else(no_alert)
+        self.find_entry(&reader, id)?.ok_or_else(no_alert_error)
     }
 
     /// Plans a reply under the alert's TLP label, because the reply reveals that the alert exists. If that label needs a second
     /// person's approval, TLP:AMBER is used instead: a reply has no other content and cannot wait for approval.
     fn plan_reply(&self, row: &AlertRow, kind: MessageKind) -> Result<AlertRelease, ServiceError> {
-        let release = self.plan_reply_as(row.tlp, row, kind)?;
+        let release = self.plan_reply_with_label(row.tlp, row, kind)?;
         let needs_approval = release.planned.plan.audit.needs_second_person();
-        if needs_approval && row.tlp > Tlp::Amber { self.plan_reply_as(Tlp::Amber, row, kind) } else { Ok(release) }
+        if needs_approval && row.tlp > Tlp::Amber {
+            self.plan_reply_with_label(Tlp::Amber, row, kind)
+        } else {
+            Ok(release)
+        }
     }
 
-    fn plan_reply_as(&self, tlp: Tlp, row: &AlertRow, kind: MessageKind) -> Result<AlertRelease, ServiceError> {
+    fn plan_reply_with_label(&self, tlp: Tlp, row: &AlertRow, kind: MessageKind) -> Result<AlertRelease, ServiceError> {
         let message = Message {
             id: new_id().hyphenated(),
             kind,
@@ -82,14 +86,14 @@ impl AlertService {
             text: String::new(),
         };
         let sender = if self.is_published_here(&row.handle) { None } else { Some(row.handle.origin) };
-        let parameters = urgent(MESSAGE_MEDIA_TYPE, only(sender));
+        let parameters = urgent_parameters(MESSAGE_MEDIA_TYPE, address_only_to(sender));
 
         // Avoid the urgent flag: it is visible in the log, and would tell every member which hubs got an alert. A single object is
         // signed at once anyway. Set the flag only if a contribution tier would otherwise withhold the reply.
-        let routine = self.plan(&message, None, PublishParameters { urgent: false, ..parameters.clone() })?;
+        let routine = self.plan_release(&message, None, PublishParameters { urgent: false, ..parameters.clone() })?;
         if routine.recipients().next().is_some() {
             return Ok(routine);
         }
-        self.plan(&message, None, parameters)
+        self.plan_release(&message, None, parameters)
     }
 }

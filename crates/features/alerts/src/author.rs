@@ -23,37 +23,41 @@ pub struct AlertAuthor {
 
 impl AlertAuthor {
     /// Creates an author with the permissions of `account`.
-    pub fn of(account: &Account) -> Self {
+    pub fn from_account(account: &Account) -> Self {
         let handles_alerts = account.handles_alerts();
         Self { principal: account.principal(), publishes: account.publishes, handles_alerts, is_operator: false }
     }
 
     /// Creates an author for a console session. In the console, a person who may publish counts as an operator.
-    pub fn in_console(account: &Account) -> Self {
-        Self { is_operator: account.kind == ClientKind::Person && account.publishes, ..Self::of(account) }
+    pub fn from_console_account(account: &Account) -> Self {
+        Self { is_operator: account.kind == ClientKind::Person && account.publishes, ..Self::from_account(account) }
     }
 
     /// The operator who uses the control socket.
     pub fn operator() -> Self {
-        Self::cleared("the operator")
+        Self::with_full_rights("the operator")
     }
 
     /// The external recipient of an early warning channel. Policy treats it as a constituent that is a public body.
-    pub fn outside() -> Self {
+    pub fn external_recipient() -> Self {
         let client = Client { need_to_know: true, public_body: true, ..Client::new(ClientKind::Constituent) };
-        let principal = Principal { client, ..Self::cleared("early warning").principal };
+        let principal = Principal { client, ..Self::with_full_rights("early warning").principal };
         Self { principal, publishes: false, handles_alerts: false, is_operator: false }
     }
 
     /// The service itself, which indexes every alert and sends receipts.
     pub(crate) fn service() -> Self {
-        Self::cleared("alerts")
+        Self::with_full_rights("alerts")
     }
 
-    fn cleared(name: &str) -> Self {
+    fn with_full_rights(name: &str) -> Self {
         let client = Client { cleared: true, ..Client::new(ClientKind::Person) };
-        let principal =
-            Principal { account: AccountId::of_connector(name), organisation: NO_ORGANISATION, client, assets: None };
+        let principal = Principal {
+            account: AccountId::from_connector_name(name),
+            organisation: NO_ORGANISATION,
+            client,
+            assets: None,
+        };
         Self { principal, publishes: true, handles_alerts: true, is_operator: true }
     }
 
@@ -83,12 +87,12 @@ impl AlertAuthor {
         self.handles_alerts && (owner == Owner::Operator || own.may_change(owner))
     }
 
-    pub(crate) fn check_role(&self) -> Result<(), AlertError> {
+    pub(crate) fn check_alert_role(&self) -> Result<(), AlertError> {
         let reason = "this needs the alert role; the hub's operator grants it with `cresset account grant ID alerts`";
         if self.handles_alerts { Ok(()) } else { Err(AlertError::Forbidden(reason)) }
     }
 
-    pub(crate) fn check_sends(&self) -> Result<(), AlertError> {
+    pub(crate) fn check_may_send(&self) -> Result<(), AlertError> {
         let reason = "only an account of the hub's own organisation with the right to publish may send this";
         if self.may_send() { Ok(()) } else { Err(AlertError::Forbidden(reason)) }
     }

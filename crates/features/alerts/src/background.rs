@@ -16,20 +16,20 @@ const ERROR_PAUSE: Duration = Duration::from_secs(5);
 
 impl AlertService {
     /// Runs both background tasks until the future is dropped.
-    pub(crate) async fn work(self: Arc<Self>) {
-        tokio::join!(self.announce(), self.follow_up());
+    pub(crate) async fn run_background_tasks(self: Arc<Self>) {
+        tokio::join!(self.announce_changes(), self.run_receipt_loop());
     }
 
     /// Notifies subscribers of changes. Never waits for the log, so a slow signature cannot delay a notification.
-    async fn announce(self: &Arc<Self>) {
-        let mut commits = self.access.commits();
+    async fn announce_changes(self: &Arc<Self>) {
+        let mut commits = self.access.subscribe_to_commits();
         let mut announced_generation = None;
         let mut next_deadline = None::<u64>;
 
         loop {
             // Subscribers need to know if the index has changed, or if an alert may have become overdue.
             let detect_change = move |alerts: &Self| -> Result<_, ServiceError> {
-                let index = alerts.refreshed()?;
+                let index = alerts.refresh_index()?;
                 let now = alerts.now();
                 let deadline_passed = next_deadline.is_some_and(|deadline| deadline <= now);
                 if announced_generation == Some(index.generation) && !deadline_passed {
@@ -38,7 +38,7 @@ impl AlertService {
                 Ok(Some((index.generation, index.next_deadline(now))))
             };
 
-            match self.blocking(detect_change).await {
+            match self.run_blocking_with_service(detect_change).await {
                 Ok(Some((generation, deadline))) => {
                     announced_generation = Some(generation);
                     next_deadline = deadline;
@@ -56,12 +56,12 @@ impl AlertService {
         }
     }
 
-    async fn follow_up(self: &Arc<Self>) {
+    async fn run_receipt_loop(self: &Arc<Self>) {
         let mut changed = self.subscribe();
         let mut is_failing = false;
         loop {
             sleep(RECEIPT_PAUSE).await;
-            let round = self.blocking(Self::catch_up).await;
+            let round = self.run_blocking_with_service(Self::process_pending_work).await;
 
             let was_failing = std::mem::replace(&mut is_failing, round.is_err());
             match round {
@@ -78,9 +78,9 @@ impl AlertService {
     }
 
     /// Logs any unlogged alert lifecycle steps and sends the newest pending receipt. Returns whether more may be pending.
-    pub(crate) fn catch_up(&self) -> Result<bool, ServiceError> {
+    pub(crate) fn process_pending_work(&self) -> Result<bool, ServiceError> {
         self.log_steps()?;
-        self.follow_withdrawals()?;
+        self.withdraw_orphaned_warnings()?;
 
         loop {
             let Some(id) = self.index.lock().unreceipted.pop_last() else { return Ok(false) };

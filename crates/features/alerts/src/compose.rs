@@ -1,7 +1,7 @@
 //! Builds alerts from submitted forms, collecting all validation errors.
 
 use cresset_hub::duration;
-use cresset_hub::publish::submit::options;
+use cresset_hub::publish::submit::parse_intake_options;
 use cresset_interop::alert::{Alert, AlertKind, FieldErrors, Geometry, SensorReport, Severity};
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::Tlp;
@@ -27,112 +27,117 @@ impl AlertFormParser {
     }
 
     /// Builds the first version of an alert. The result is valid only if `self.faults` is empty.
-    pub(crate) fn alert(&mut self, form: &AlertForm) -> Alert {
-        let severity = self.severity(&form.severity);
-        let severity = self.required("severity", severity).unwrap_or(Severity::Low);
-        let tlp = self.label(&form.label);
+    pub(crate) fn parse_alert(&mut self, form: &AlertForm) -> Alert {
+        let severity = self.parse_severity(&form.severity);
+        let severity = self.require_field("severity", severity).unwrap_or(Severity::Low);
+        let tlp = self.parse_label(&form.label);
         let default_kind = if form.sensor.is_some() { AlertKind::Sensor } else { AlertKind::Threat };
 
         // An invalid field gets a stand-in value, so that parsing goes on and all errors are reported together.
         let alert = Alert {
-            id: self.uuid("id", &form.id).unwrap_or_else(new_id).hyphenated(),
+            id: self.parse_uuid("id", &form.id).unwrap_or_else(new_id).hyphenated(),
             version: 1,
-            tlp: self.required("label", tlp).unwrap_or(Tlp::Red),
+            tlp: self.require_field("label", tlp).unwrap_or(Tlp::Red),
             exercise: form.exercise,
-            kind: self.kind(&form.kind).unwrap_or(default_kind),
+            kind: self.parse_kind(&form.kind).unwrap_or(default_kind),
             severity,
             cleared: false,
             title: form.title.trim().to_owned(),
             description: form.description.trim().to_owned(),
             note: String::new(),
-            sectors: words(&form.sectors, str::to_lowercase),
-            countries: words(&form.countries, country_code),
-            aware_at: Some(self.awareness(&form.aware_at)),
-            acknowledge_by: self.deadline(&form.acknowledge_by).unwrap_or(default_deadline(severity, self.now)),
-            related: words(&form.related, str::to_lowercase),
+            sectors: split_comma_lists(&form.sectors, str::to_lowercase),
+            countries: split_comma_lists(&form.countries, normalise_country_code),
+            aware_at: Some(self.parse_awareness_time(&form.aware_at)),
+            acknowledge_by: self.parse_deadline(&form.acknowledge_by).unwrap_or(default_deadline(severity, self.now)),
+            related: split_comma_lists(&form.related, str::to_lowercase),
             warns_of: None,
-            sensor: form.sensor.as_ref().map(|sensor| self.sensor(sensor)),
+            sensor: form.sensor.as_ref().map(|sensor| self.parse_sensor_report(sensor)),
         };
 
-        self.add(alert.faults());
+        self.add_errors(alert.faults());
         alert
     }
 
     /// Builds the next version of an alert. Fields that the form leaves empty keep their values.
-    pub(crate) fn update(&mut self, previous: Alert, form: &UpdateForm) -> Alert {
+    pub(crate) fn apply_update(&mut self, previous: Alert, form: &UpdateForm) -> Alert {
         let new_or_old = |new: Vec<String>, old: Vec<String>| if new.is_empty() { old } else { new };
-        let severity = self.severity(&form.severity).unwrap_or(previous.severity);
+        let severity = self.parse_severity(&form.severity).unwrap_or(previous.severity);
 
         // Raising the severity sets a new deadline, so recipients must acknowledge again.
         let deadline = if severity > previous.severity { default_deadline(severity, self.now) } else { None };
 
         let alert = Alert {
             version: previous.version.saturating_add(1),
-            kind: self.kind(&form.kind).unwrap_or(previous.kind),
+            kind: self.parse_kind(&form.kind).unwrap_or(previous.kind),
             severity,
-            title: stated(&form.title).map_or(previous.title, str::to_owned),
-            description: stated(&form.description).map_or(previous.description, str::to_owned),
+            title: trim_non_empty(&form.title).map_or(previous.title, str::to_owned),
+            description: trim_non_empty(&form.description).map_or(previous.description, str::to_owned),
             note: form.note.trim().to_owned(),
-            sectors: new_or_old(words(&form.sectors, str::to_lowercase), previous.sectors),
-            countries: new_or_old(words(&form.countries, country_code), previous.countries),
-            acknowledge_by: self.deadline(&form.acknowledge_by).unwrap_or(deadline.or(previous.acknowledge_by)),
-            related: words(&[previous.related, form.related.clone()].concat(), str::to_lowercase),
-            sensor: form.sensor.as_ref().map(|sensor| self.sensor(sensor)).or(previous.sensor),
+            sectors: new_or_old(split_comma_lists(&form.sectors, str::to_lowercase), previous.sectors),
+            countries: new_or_old(split_comma_lists(&form.countries, normalise_country_code), previous.countries),
+            acknowledge_by: self.parse_deadline(&form.acknowledge_by).unwrap_or(deadline.or(previous.acknowledge_by)),
+            related: split_comma_lists(&[previous.related, form.related.clone()].concat(), str::to_lowercase),
+            sensor: form.sensor.as_ref().map(|sensor| self.parse_sensor_report(sensor)).or(previous.sensor),
             ..previous
         };
 
-        self.add(alert.faults());
+        self.add_errors(alert.faults());
         alert
     }
 
-    pub(crate) fn add(&mut self, faults: FieldErrors) {
+    pub(crate) fn add_errors(&mut self, faults: FieldErrors) {
         faults.0.into_iter().for_each(|fault| self.faults.add(&fault.field, fault.reason));
     }
 
-    pub(crate) fn required<T>(&mut self, field: &str, value: Option<T>) -> Option<T> {
+    pub(crate) fn require_field<T>(&mut self, field: &str, value: Option<T>) -> Option<T> {
         if value.is_none() {
             self.faults.add(field, "is required");
         }
         value
     }
 
-    pub(crate) fn label(&mut self, text: &str) -> Option<Tlp> {
-        let parse = |text: &str| options(Some(text), None).ok()?.label;
-        self.read("label", text, parse, "expected clear, green, amber, amber+strict or red")
+    pub(crate) fn parse_label(&mut self, text: &str) -> Option<Tlp> {
+        let parse = |text: &str| parse_intake_options(Some(text), None).ok()?.label;
+        self.parse_field("label", text, parse, "expected clear, green, amber, amber+strict or red")
     }
 
-    pub(crate) fn uuid(&mut self, field: &str, text: &str) -> Option<ObjectUuid> {
-        self.read(field, text, |text| ObjectUuid::parse_hyphenated(text).ok(), "must be a UUID")
+    pub(crate) fn parse_uuid(&mut self, field: &str, text: &str) -> Option<ObjectUuid> {
+        self.parse_field(field, text, |text| ObjectUuid::parse_hyphenated(text).ok(), "must be a UUID")
     }
 
     /// Parses an optional field. Returns `None` if it is empty or invalid, and records an error if it is invalid.
-    pub(crate) fn read<T>(
+    pub(crate) fn parse_field<T>(
         &mut self,
         field: &str,
         text: &str,
         parse: impl FnOnce(&str) -> Option<T>,
         reason: &str,
     ) -> Option<T> {
-        let value = parse(stated(text)?);
+        let value = parse(trim_non_empty(text)?);
         if value.is_none() {
             self.faults.add(field, reason);
         }
         value
     }
 
-    fn severity(&mut self, text: &str) -> Option<Severity> {
-        self.read("severity", &text.to_lowercase(), Severity::from_name, "expected low, medium, high or critical")
+    fn parse_severity(&mut self, text: &str) -> Option<Severity> {
+        self.parse_field(
+            "severity",
+            &text.to_lowercase(),
+            Severity::from_name,
+            "expected low, medium, high or critical",
+        )
     }
 
-    fn kind(&mut self, text: &str) -> Option<AlertKind> {
+    fn parse_kind(&mut self, text: &str) -> Option<AlertKind> {
         let reason = "expected threat, vulnerability, incident, large-scale, sensor or other";
-        self.read("kind", &text.to_lowercase(), AlertKind::from_name, reason)
+        self.parse_field("kind", &text.to_lowercase(), AlertKind::from_name, reason)
     }
 
-    fn awareness(&mut self, text: &str) -> u64 {
+    fn parse_awareness_time(&mut self, text: &str) -> u64 {
         let now = self.now;
-        let parse = |text: &str| time(text).or_else(|| now.checked_sub(duration::seconds(text).ok()?));
-        let aware = self.read("aware_at", text, parse, TIME_FORMS).unwrap_or(now);
+        let parse = |text: &str| parse_time(text).or_else(|| now.checked_sub(duration::parse_seconds(text).ok()?));
+        let aware = self.parse_field("aware_at", text, parse, TIME_FORMS).unwrap_or(now);
         if aware > now + CLOCK_SKEW_S {
             self.faults.add("aware_at", "is in the future; a time without an offset is UTC");
         }
@@ -140,26 +145,27 @@ impl AlertFormParser {
     }
 
     /// Parses the deadline. Returns `Some(None)` for the keyword `none`.
-    fn deadline(&mut self, text: &str) -> Option<Option<u64>> {
+    fn parse_deadline(&mut self, text: &str) -> Option<Option<u64>> {
         if text.trim().eq_ignore_ascii_case("none") {
             return Some(None);
         }
         let now = self.now;
-        let parse = |text: &str| time(text).or_else(|| now.checked_add(duration::seconds(text).ok()?));
-        let deadline = self.read("acknowledge_by", text, parse, TIME_FORMS)?;
+        let parse = |text: &str| parse_time(text).or_else(|| now.checked_add(duration::parse_seconds(text).ok()?));
+        let deadline = self.parse_field("acknowledge_by", text, parse, TIME_FORMS)?;
         if deadline <= now {
             self.faults.add("acknowledge_by", "has passed already; a time without an offset is UTC");
         }
         Some(Some(deadline))
     }
 
-    fn sensor(&mut self, form: &SensorForm) -> SensorReport {
+    fn parse_sensor_report(&mut self, form: &SensorForm) -> SensorReport {
         let stated = form.geometry.get("geometry").unwrap_or(&form.geometry);
         let geometry = Geometry::deserialize(stated).ok();
         if geometry.is_none() && !stated.is_null() {
             self.faults.add("sensor.geometry", "expected a GeoJSON Point, LineString or Polygon");
         }
-        let imagery = form.imagery.iter().filter_map(|reference| self::stated(reference)).map(str::to_owned).collect();
+        let imagery =
+            form.imagery.iter().filter_map(|reference| self::trim_non_empty(reference)).map(str::to_owned).collect();
         SensorReport { kind: form.kind.trim().to_owned(), asset: form.asset.trim().to_owned(), geometry, imagery }
     }
 }
@@ -177,23 +183,23 @@ pub(crate) fn default_deadline(severity: Severity, now: u64) -> Option<u64> {
     }
 }
 
-pub(crate) fn stated(text: &str) -> Option<&str> {
+pub(crate) fn trim_non_empty(text: &str) -> Option<&str> {
     Some(text.trim()).filter(|text| !text.is_empty())
 }
 
 /// Splits the entries of `list` at commas, normalises the words with `normalise` and removes duplicates.
-pub(crate) fn words(list: &[String], normalise: fn(&str) -> String) -> Vec<String> {
+pub(crate) fn split_comma_lists(list: &[String], normalise: fn(&str) -> String) -> Vec<String> {
     let mut seen = std::collections::BTreeSet::new();
-    let words = list.iter().flat_map(|entry| entry.split(',')).filter_map(stated).map(normalise);
+    let words = list.iter().flat_map(|entry| entry.split(',')).filter_map(trim_non_empty).map(normalise);
     words.filter(|word| seen.insert(word.clone())).collect()
 }
 
 /// Converts a two-letter code to upper case. Other input is kept as typed, because the validation error quotes it.
-fn country_code(text: &str) -> String {
+fn normalise_country_code(text: &str) -> String {
     if text.len() == 2 { text.to_uppercase() } else { text.to_owned() }
 }
 
-fn time(text: &str) -> Option<u64> {
+fn parse_time(text: &str) -> Option<u64> {
     let in_utc = || Some(text.parse::<DateTime>().ok()?.to_zoned(TimeZone::UTC).ok()?.timestamp());
     u64::try_from(text.parse::<Timestamp>().ok().or_else(in_utc)?.as_second()).ok()
 }

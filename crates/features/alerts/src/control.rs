@@ -21,7 +21,7 @@ use serde_json::json;
 
 use crate::author::AlertAuthor;
 use crate::cases::{CaseDetail, CaseFilter, CaseList, NoteForm, NoteList, PublishDraft};
-use crate::error::{AlertError, no_case, no_object};
+use crate::error::{AlertError, no_case_error, no_object_error};
 use crate::forms::{ClearForm, FORM_BYTES_MAX, form_from_json};
 use crate::service::AlertService;
 use crate::views::{
@@ -58,88 +58,97 @@ pub(crate) enum AlertApiError {
 
 pub(crate) fn routes(alerts: Arc<AlertService>) -> Router {
     Router::new()
-        .route("/v1/alerts", get(list).post(send))
-        .route("/v1/alerts/{id}", get(show))
-        .route("/v1/alerts/{id}/update", post(update))
-        .route("/v1/alerts/{id}/clear", post(clear))
-        .route("/v1/alerts/{id}/acknowledge", post(acknowledge))
-        .route("/v1/alerts/{id}/early-warning", post(early_warning))
-        .route("/v1/alerts/{id}/early-warning/draft", post(draft))
-        .route("/v1/messages", get(messages).post(send_message))
-        .route("/v1/messages/{id}", get(thread))
-        .route("/v1/cases", get(cases).post(open_case))
-        .route("/v1/cases/{id}", get(case))
+        .route("/v1/alerts", get(handle_list_alerts).post(handle_send_alert))
+        .route("/v1/alerts/{id}", get(handle_show_alert))
+        .route("/v1/alerts/{id}/update", post(handle_update_alert))
+        .route("/v1/alerts/{id}/clear", post(handle_clear_alert))
+        .route("/v1/alerts/{id}/acknowledge", post(handle_acknowledge))
+        .route("/v1/alerts/{id}/early-warning", post(handle_send_early_warning))
+        .route("/v1/alerts/{id}/early-warning/draft", post(handle_draft_early_warning))
+        .route("/v1/messages", get(handle_list_messages).post(send_message))
+        .route("/v1/messages/{id}", get(handle_show_thread))
+        .route("/v1/cases", get(handle_list_cases).post(open_case))
+        .route("/v1/cases/{id}", get(handle_show_case))
         .route("/v1/notes", post(add_note))
-        .route("/v1/notes/{id}", get(notes))
+        .route("/v1/notes/{id}", get(handle_list_notes))
         .with_state(alerts)
 }
 
-async fn list(State(alerts): Service, Params(filter): Params<AlertFilter>) -> Reply<AlertList> {
-    reading(alerts, move |alerts, reader| {
-        Ok(AlertList { alerts: alerts.list(reader, &filter)?, escalations: alerts.escalations(reader)? })
+async fn handle_list_alerts(State(alerts): Service, Params(filter): Params<AlertFilter>) -> Reply<AlertList> {
+    read_as_operator(alerts, move |alerts, reader| {
+        Ok(AlertList { alerts: alerts.list(reader, &filter)?, escalations: alerts.list_escalations(reader)? })
     })
     .await
 }
 
-async fn show(State(alerts): Service, Path(id): Path<String>) -> Reply<AlertDetail> {
-    let id = uuid(&id)?;
+async fn handle_show_alert(State(alerts): Service, Path(id): Path<String>) -> Reply<AlertDetail> {
+    let id = parse_uuid(&id)?;
     let absent = || ServiceError::not_found_text("there is no such alert").hint(LISTS);
-    reading(alerts, move |alerts, reader| alerts.show(reader, &id)?.ok_or_else(absent)).await
+    read_as_operator(alerts, move |alerts, reader| alerts.read_detail(reader, &id)?.ok_or_else(absent)).await
 }
 
-async fn send(State(alerts): Service, body: Body) -> Reply<AlertSendResult> {
-    Ok(Json(alerts.send(&AlertAuthor::operator(), form(body).await?).await?))
+async fn handle_send_alert(State(alerts): Service, body: Body) -> Reply<AlertSendResult> {
+    Ok(Json(alerts.send(&AlertAuthor::operator(), read_form(body).await?).await?))
 }
 
-async fn update(State(alerts): Service, Path(id): Path<String>, body: Body) -> Reply<AlertSendResult> {
-    let id = uuid(&id)?;
-    Ok(Json(alerts.update(&AlertAuthor::operator(), id, form(body).await?).await?))
+async fn handle_update_alert(State(alerts): Service, Path(id): Path<String>, body: Body) -> Reply<AlertSendResult> {
+    let id = parse_uuid(&id)?;
+    Ok(Json(alerts.update(&AlertAuthor::operator(), id, read_form(body).await?).await?))
 }
 
-async fn clear(State(alerts): Service, Path(id): Path<String>, body: Body) -> Reply<AlertSendResult> {
-    let id = uuid(&id)?;
-    Ok(Json(alerts.clear(&AlertAuthor::operator(), id, form::<ClearForm>(body).await?.note).await?))
+async fn handle_clear_alert(State(alerts): Service, Path(id): Path<String>, body: Body) -> Reply<AlertSendResult> {
+    let id = parse_uuid(&id)?;
+    Ok(Json(alerts.send_all_clear(&AlertAuthor::operator(), id, read_form::<ClearForm>(body).await?.note).await?))
 }
 
-async fn acknowledge(State(alerts): Service, Path(id): Path<String>) -> Reply<AlertEntry> {
-    Ok(Json(alerts.acknowledge(&AlertAuthor::operator(), uuid(&id)?).await?))
+async fn handle_acknowledge(State(alerts): Service, Path(id): Path<String>) -> Reply<AlertEntry> {
+    Ok(Json(alerts.acknowledge(&AlertAuthor::operator(), parse_uuid(&id)?).await?))
 }
 
-async fn early_warning(State(alerts): Service, Path(id): Path<String>, body: Body) -> Reply<AlertSendResult> {
-    let id = uuid(&id)?;
-    Ok(Json(alerts.send_early_warning(&AlertAuthor::operator(), id, form(body).await?).await?))
+async fn handle_send_early_warning(
+    State(alerts): Service,
+    Path(id): Path<String>,
+    body: Body,
+) -> Reply<AlertSendResult> {
+    let id = parse_uuid(&id)?;
+    Ok(Json(alerts.send_early_warning(&AlertAuthor::operator(), id, read_form(body).await?).await?))
 }
 
-async fn draft(State(alerts): Service, Path(id): Path<String>, body: Body) -> Reply<EarlyWarningDraft> {
-    let id = uuid(&id)?;
-    Ok(Json(alerts.prepare_early_warning(&AlertAuthor::operator(), id, form(body).await?).await?))
+async fn handle_draft_early_warning(
+    State(alerts): Service,
+    Path(id): Path<String>,
+    body: Body,
+) -> Reply<EarlyWarningDraft> {
+    let id = parse_uuid(&id)?;
+    Ok(Json(alerts.prepare_early_warning(&AlertAuthor::operator(), id, read_form(body).await?).await?))
 }
 
-async fn messages(State(alerts): Service, Params(filter): Params<AlertFilter>) -> Reply<MessageList> {
-    reading(alerts, move |alerts, reader| Ok(MessageList { messages: alerts.messages(reader, &filter)? })).await
+async fn handle_list_messages(State(alerts): Service, Params(filter): Params<AlertFilter>) -> Reply<MessageList> {
+    read_as_operator(alerts, move |alerts, reader| Ok(MessageList { messages: alerts.list_messages(reader, &filter)? }))
+        .await
 }
 
-async fn thread(State(alerts): Service, Path(id): Path<String>) -> Reply<MessageList> {
-    let id = uuid(&id)?;
-    reading(alerts, move |alerts, reader| Ok(MessageList { messages: alerts.thread(reader, &id)? })).await
+async fn handle_show_thread(State(alerts): Service, Path(id): Path<String>) -> Reply<MessageList> {
+    let id = parse_uuid(&id)?;
+    read_as_operator(alerts, move |alerts, reader| Ok(MessageList { messages: alerts.read_thread(reader, &id)? })).await
 }
 
 async fn send_message(State(alerts): Service, body: Body) -> Reply<AlertSendResult> {
-    Ok(Json(alerts.send_message(&AlertAuthor::operator(), form(body).await?).await?))
+    Ok(Json(alerts.send_message(&AlertAuthor::operator(), read_form(body).await?).await?))
 }
 
-async fn cases(State(alerts): Service, Params(filter): Params<CaseFilter>) -> Reply<CaseList> {
-    reading(alerts, move |alerts, reader| alerts.cases(reader, &filter)).await
+async fn handle_list_cases(State(alerts): Service, Params(filter): Params<CaseFilter>) -> Reply<CaseList> {
+    read_as_operator(alerts, move |alerts, reader| alerts.list_cases(reader, &filter)).await
 }
 
-async fn case(State(alerts): Service, Path(id): Path<String>) -> Reply<CaseDetail> {
-    let id = ObjectUuid::parse_hyphenated(&id).map_err(|_| ApiError::from(no_case()))?;
-    reading(alerts, move |alerts, reader| alerts.case(reader, &id)?.ok_or_else(no_case)).await
+async fn handle_show_case(State(alerts): Service, Path(id): Path<String>) -> Reply<CaseDetail> {
+    let id = ObjectUuid::parse_hyphenated(&id).map_err(|_| ApiError::from(no_case_error()))?;
+    read_as_operator(alerts, move |alerts, reader| alerts.read_case(reader, &id)?.ok_or_else(no_case_error)).await
 }
 
-async fn notes(State(alerts): Service, Path(id): Path<String>) -> Reply<NoteList> {
-    let id = ObjectUuid::parse_hyphenated(&id).map_err(|_| ApiError::from(no_object()))?;
-    reading(alerts, move |alerts, reader| alerts.notes(reader, &id)?.ok_or_else(no_object)).await
+async fn handle_list_notes(State(alerts): Service, Path(id): Path<String>) -> Reply<NoteList> {
+    let id = ObjectUuid::parse_hyphenated(&id).map_err(|_| ApiError::from(no_object_error()))?;
+    read_as_operator(alerts, move |alerts, reader| alerts.list_notes(reader, &id)?.ok_or_else(no_object_error)).await
 }
 
 async fn open_case(
@@ -148,8 +157,8 @@ async fn open_case(
     Params(mode): Params<DraftMode>,
     body: Body,
 ) -> Reply<PublishResponse> {
-    let draft = alerts.draft_case(&form(body).await?)?;
-    publish(&alerts, caller, draft, mode).await
+    let draft = alerts.draft_case(&read_form(body).await?)?;
+    publish_draft(&alerts, caller, draft, mode).await
 }
 
 async fn add_note(
@@ -158,12 +167,13 @@ async fn add_note(
     Params(mode): Params<DraftMode>,
     body: Body,
 ) -> Reply<PublishResponse> {
-    let note: NoteForm = form(body).await?;
-    let draft = alerts.blocking(move |alerts| alerts.draft_note(&alerts.reader(&AlertAuthor::operator()), &note));
-    publish(&alerts, caller, draft.await?, mode).await
+    let note: NoteForm = read_form(body).await?;
+    let draft = alerts
+        .run_blocking_with_service(move |alerts| alerts.draft_note(&alerts.reader(&AlertAuthor::operator()), &note));
+    publish_draft(&alerts, caller, draft.await?, mode).await
 }
 
-async fn publish(
+async fn publish_draft(
     alerts: &AlertService,
     caller: Caller,
     draft: PublishDraft,
@@ -173,21 +183,22 @@ async fn publish(
     Ok(Json(alerts.publisher.publish(caller.uid, draft.document, query).await.map_err(ApiError::from)?))
 }
 
-async fn reading<T: Send + 'static>(
+async fn read_as_operator<T: Send + 'static>(
     alerts: Arc<AlertService>,
     work: impl FnOnce(&AlertService, &Reader<'_>) -> Result<T, ServiceError> + Send + 'static,
 ) -> Reply<T> {
-    let found = alerts.blocking(move |alerts| work(alerts, &alerts.reader(&AlertAuthor::operator()))).await;
+    let found =
+        alerts.run_blocking_with_service(move |alerts| work(alerts, &alerts.reader(&AlertAuthor::operator()))).await;
     Ok(Json(found.map_err(ApiError::from)?))
 }
 
-async fn form<T: DeserializeOwned + Default>(body: Body) -> Result<T, AlertApiError> {
+async fn read_form<T: DeserializeOwned + Default>(body: Body) -> Result<T, AlertApiError> {
     form_from_json(&read(body, FORM_BYTES_MAX).await?).map_err(AlertApiError::Form)
 }
 
 const LISTS: &str = "`cresset alert list` and `cresset alert messages` show the ids";
 
-fn uuid(text: &str) -> Result<ObjectUuid, ApiError> {
+fn parse_uuid(text: &str) -> Result<ObjectUuid, ApiError> {
     ObjectUuid::parse_hyphenated(text)
         .map_err(|_| ServiceError::usage("invalid id: expected a UUID").hint(LISTS).into())
 }

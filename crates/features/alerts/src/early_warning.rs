@@ -6,17 +6,17 @@
 use std::sync::Arc;
 
 use cresset_hub::error::ServiceError;
-use cresset_hub::text::time;
+use cresset_hub::text::format_utc_time;
 use cresset_hub::withdrawal::LocalWithdrawalRequest;
 use cresset_interop::alert::{ALERT_MEDIA_TYPE, Alert, AlertKind, SECTORS};
 use cresset_protocol::ids::{HubId, ObjectUuid};
 use cresset_protocol::object::marking::{IdentifierRole, Marking, Tlp};
 
 use crate::author::AlertAuthor;
-use crate::compose::{default_deadline, new_id, stated};
-use crate::error::{AlertError, no_alert, not_sent};
+use crate::compose::{default_deadline, new_id, trim_non_empty};
+use crate::error::{AlertError, no_alert_error, not_sent_error};
 use crate::forms::EarlyWarningForm;
-use crate::release::{AlertRelease, only, urgent};
+use crate::release::{AlertRelease, address_only_to, urgent_parameters};
 use crate::service::AlertService;
 use crate::views::{AlertSendResult, EarlyWarningChannel, EarlyWarningDraft};
 
@@ -33,7 +33,7 @@ impl AlertService {
     }
 
     /// Fails with the reason if nothing may be delivered to a channel now, for example during an emergency stop.
-    pub fn check_releases(&self) -> Result<(), String> {
+    pub fn check_may_release(&self) -> Result<(), String> {
         self.publisher.check_ready()
     }
 
@@ -45,10 +45,10 @@ impl AlertService {
         form: EarlyWarningForm,
     ) -> Result<EarlyWarningDraft, AlertError> {
         if !author.may_acknowledge() {
-            author.check_sends()?;
+            author.check_may_send()?;
         }
         let author = author.clone();
-        self.blocking(move |alerts| Ok(alerts.draft(&author, &alert, &form)?.0)).await
+        self.run_blocking_with_service(move |alerts| Ok(alerts.draft_early_warning(&author, &alert, &form)?.0)).await
     }
 
     /// Sends the early warning for an alert.
@@ -58,33 +58,33 @@ impl AlertService {
         alert: ObjectUuid,
         form: EarlyWarningForm,
     ) -> Result<AlertSendResult, AlertError> {
-        author.check_sends()?;
-        author.check_role()?;
+        author.check_may_send()?;
+        author.check_alert_role()?;
         let author = author.clone();
-        self.blocking(move |alerts| {
+        self.run_blocking_with_service(move |alerts| {
             let _writing = alerts.writing.lock();
-            let (draft, release) = alerts.draft(&author, &alert, &form)?;
+            let (draft, release) = alerts.draft_early_warning(&author, &alert, &form)?;
             if let Some(obstacle) = draft.obstacle {
-                return Err(not_sent(obstacle).into());
+                return Err(not_sent_error(obstacle).into());
             }
-            Ok(AlertSendResult { warnings: draft.withheld, ..alerts.release_new(&author, release)? })
+            Ok(AlertSendResult { warnings: draft.withheld, ..alerts.claim_and_release(&author, release)? })
         })
         .await
     }
 
     /// Drafts and plans the early warning for the alert `id`. If it may not be sent, the draft's `obstacle` says
     /// why.
-    fn draft(
+    fn draft_early_warning(
         &self,
         author: &AlertAuthor,
         id: &ObjectUuid,
         form: &EarlyWarningForm,
     ) -> Result<(EarlyWarningDraft, AlertRelease), AlertError> {
-        let opened = self.reader(author).get(id).map_err(ServiceError::from)?.ok_or_else(no_alert)?;
-        let source = Alert::from_view(opened.view()).ok_or_else(no_alert)?;
-        let floor = opened.view().units().first().ok_or_else(no_alert)?.marking.clone();
+        let opened = self.reader(author).get(id).map_err(ServiceError::from)?.ok_or_else(no_alert_error)?;
+        let source = Alert::from_view(opened.view()).ok_or_else(no_alert_error)?;
+        let floor = opened.view().units().first().ok_or_else(no_alert_error)?.marking.clone();
         let now = self.now();
-        let members = self.members();
+        let members = self.list_early_warning_members();
 
         let mut warning = compose_warning(&source, form, opened.handle().stored.0);
         if !members.is_empty() {
@@ -93,28 +93,28 @@ impl AlertService {
         warning.faults().into_result()?;
 
         // Channels receive the object as stored here, so remove the fields that policy would withhold from every hub.
-        let parameters = urgent(ALERT_MEDIA_TYPE, only(members));
-        let trial = self.plan(&warning, Some(&floor), parameters.clone())?;
+        let parameters = urgent_parameters(ALERT_MEDIA_TYPE, address_only_to(members));
+        let trial = self.plan_release(&warning, Some(&floor), parameters.clone())?;
         let mut withheld = Vec::new();
-        for field in identifying_fields(&trial) {
-            if remove(&mut warning, &field) {
+        for field in find_identifying_fields(&trial) {
+            if clear_optional_field(&mut warning, &field) {
                 withheld.push(format!("`{field}` is left out: it may identify a victim or a person"));
             }
         }
-        let release = self.plan(&warning, Some(&floor), parameters)?;
-        withheld.extend(self.withheld(&release));
+        let release = self.plan_release(&warning, Some(&floor), parameters)?;
+        withheld.extend(self.describe_withheld(&release));
 
         // Channels get the warning only if policy would show the alert to an external recipient.
         let external_visibility =
-            self.reader(&AlertAuthor::outside()).visibility(opened.handle()).map_err(ServiceError::from)?;
-        let channels = self.open_channels(warning.tlp, external_visibility.grant().is_some(), &mut withheld);
-        let hubs = self.names_of(release.recipients());
+            self.reader(&AlertAuthor::external_recipient()).visibility(opened.handle()).map_err(ServiceError::from)?;
+        let channels = self.select_channels(warning.tlp, external_visibility.grant().is_some(), &mut withheld);
+        let hubs = self.sorted_hub_names(release.recipients());
 
-        let obstacle = if let Some(field) = identifying_fields(&release).first() {
+        let obstacle = if let Some(field) = find_identifying_fields(&release).first() {
             Some(format!("`{field}` may identify a victim or a person; reword it"))
-        } else if is_limited(&floor) {
+        } else if has_release_limits(&floor) {
             Some("the alert is limited to certain countries, hubs or groups, so it cannot be passed on".to_owned())
-        } else if let Some(obstacle) = self.obstacle(id, &source, self.is_own(&opened))? {
+        } else if let Some(obstacle) = self.find_early_warning_obstacle(id, &source, self.is_own(&opened))? {
             Some(obstacle)
         } else if self.needs_second_person(&warning, Some(&floor))? {
             Some(NEEDS_SECOND_PERSON.to_owned())
@@ -132,15 +132,20 @@ impl AlertService {
         Ok((EarlyWarningDraft { warning, elapsed_s, hubs, channels, withheld, obstacle }, release))
     }
 
-    fn obstacle(&self, id: &ObjectUuid, source: &Alert, is_own: bool) -> Result<Option<String>, ServiceError> {
-        let sent = self.refreshed()?.warnings_of(id).find(|row| row.own && !row.cleared).cloned();
+    fn find_early_warning_obstacle(
+        &self,
+        id: &ObjectUuid,
+        source: &Alert,
+        is_own: bool,
+    ) -> Result<Option<String>, ServiceError> {
+        let sent = self.refresh_index()?.early_warnings_about(id).find(|row| row.own && !row.cleared).cloned();
         Ok(if source.warns_of.is_some() {
             Some("this alert is already an early warning".to_owned())
         } else if source.cleared {
             Some("the all-clear has already been given for this alert".to_owned())
         } else if let Some(sent) = sent {
             let id = sent.id().hyphenated();
-            let at = time(sent.handle.stored.0);
+            let at = format_utc_time(sent.handle.stored.0);
             Some(format!("early warning {id} was sent at {at}; update that one"))
         } else if !is_own && source.tlp > Tlp::Green {
             let tlp = source.tlp;
@@ -153,14 +158,19 @@ impl AlertService {
     /// Whether policy requires a second person's approval to send this warning to any hub. Policy does not see mail and webhook
     /// channels, so without this check a warning that goes only to channels would need no approval.
     pub(crate) fn needs_second_person(&self, warning: &Alert, floor: Option<&Marking>) -> Result<bool, ServiceError> {
-        let others = self.hub.membership().active().into_iter().map(|hub| hub.id).collect::<Vec<_>>();
-        let everybody = only(others.into_iter().filter(|hub| *hub != self.hub.id()));
-        Ok(self.plan(warning, floor, urgent(ALERT_MEDIA_TYPE, everybody))?.planned.plan.audit.needs_second_person())
+        let others = self.hub.membership().active_hubs().into_iter().map(|hub| hub.id).collect::<Vec<_>>();
+        let everybody = address_only_to(others.into_iter().filter(|hub| *hub != self.hub.id()));
+        Ok(self
+            .plan_release(warning, floor, urgent_parameters(ALERT_MEDIA_TYPE, everybody))?
+            .planned
+            .plan
+            .audit
+            .needs_second_person())
     }
 
     /// Withdraws this hub's early warnings for withdrawn alerts, because a warning repeats the alert's text.
-    pub(crate) fn follow_withdrawals(&self) -> Result<(), ServiceError> {
-        let index = self.refreshed()?;
+    pub(crate) fn withdraw_orphaned_warnings(&self) -> Result<(), ServiceError> {
+        let index = self.refresh_index()?;
         let mut orphans = Vec::new();
         for row in index.alerts.values().filter(|row| row.own) {
             if let Some(alert) = row.warns_of
@@ -180,14 +190,14 @@ impl AlertService {
         Ok(())
     }
 
-    fn members(&self) -> Vec<HubId> {
+    fn list_early_warning_members(&self) -> Vec<HubId> {
         let snapshot = self.hub.membership();
-        let others = snapshot.active().into_iter().filter(|hub| hub.id != self.hub.id());
+        let others = snapshot.active_hubs().into_iter().filter(|hub| hub.id != self.hub.id());
         let members = others.filter(|hub| EARLY_WARNING_ROLES.iter().any(|role| hub.roles.contains(*role)));
         members.map(|hub| hub.id).collect()
     }
 
-    fn open_channels(&self, tlp: Tlp, is_permitted: bool, withheld: &mut Vec<String>) -> Vec<String> {
+    fn select_channels(&self, tlp: Tlp, is_permitted: bool, withheld: &mut Vec<String>) -> Vec<String> {
         let mut open = Vec::new();
         for EarlyWarningChannel { name, ceiling } in self.channels.lock().iter() {
             let outcome = if tlp == Tlp::Red {
@@ -213,8 +223,8 @@ fn compose_warning(source: &Alert, form: &EarlyWarningForm, stored_at: u64) -> A
         version: 1,
         kind: AlertKind::EarlyWarning,
         cleared: false,
-        title: stated(&form.title).unwrap_or(&source.title).to_owned(),
-        description: stated(&form.description).unwrap_or(&source.description).to_owned(),
+        title: trim_non_empty(&form.title).unwrap_or(&source.title).to_owned(),
+        description: trim_non_empty(&form.description).unwrap_or(&source.description).to_owned(),
         note: form.note.trim().to_owned(),
         aware_at: source.aware_at.or(Some(stored_at)),
         acknowledge_by: None,
@@ -229,14 +239,14 @@ fn compose_warning(source: &Alert, form: &EarlyWarningForm, stored_at: u64) -> A
 }
 
 /// Returns the fields in which the detectors identified someone other than an attacker.
-pub(crate) fn identifying_fields(release: &AlertRelease) -> Vec<String> {
+pub(crate) fn find_identifying_fields(release: &AlertRelease) -> Vec<String> {
     let units = release.planned.plan.units.iter();
     let found = units.filter(|unit| unit.marking.identifier_role > Some(IdentifierRole::Attacker));
     found.map(|unit| unit.type_name.to_string()).collect()
 }
 
 /// Clears `field` if it is an optional field copied from the alert. Returns whether it was cleared.
-fn remove(warning: &mut Alert, field: &str) -> bool {
+fn clear_optional_field(warning: &mut Alert, field: &str) -> bool {
     match (field, &mut warning.sensor) {
         ("description", _) => warning.description.clear(),
         ("asset", Some(sensor)) => sensor.asset.clear(),
@@ -247,7 +257,7 @@ fn remove(warning: &mut Alert, field: &str) -> bool {
 }
 
 /// Whether the marking limits release to certain sharing groups, countries or hubs.
-pub fn is_limited(marking: &Marking) -> bool {
+pub fn has_release_limits(marking: &Marking) -> bool {
     marking.groups.is_some()
         || marking.releasable_to.is_some()
         || marking.releasable_to_hubs.is_some()

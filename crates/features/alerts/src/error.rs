@@ -37,18 +37,18 @@ impl From<AlertError> for HttpError {
     }
 }
 
-pub(crate) fn not_sent(reason: impl std::fmt::Display) -> ServiceError {
+pub(crate) fn not_sent_error(reason: impl std::fmt::Display) -> ServiceError {
     ServiceError::usage(format!("nothing was sent: {reason}"))
 }
 
-pub(crate) fn no_case() -> ServiceError {
+pub(crate) fn no_case_error() -> ServiceError {
     ServiceError::not_found_text("there is no such case").hint("`cresset case list` shows the cases")
 }
 
-pub(crate) fn no_object() -> ServiceError {
+pub(crate) fn no_object_error() -> ServiceError {
     ServiceError::not_found_text("there is no such object").hint("`cresset list` shows the objects")
 }
 
-pub(crate) fn no_alert() -> ServiceError {
+pub(crate) fn no_alert_error() -> ServiceError {
     ServiceError::not_found_text("there is no such alert").hint("`cresset alert list` shows the alerts")
 }

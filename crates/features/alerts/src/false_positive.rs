@@ -53,7 +53,7 @@ impl AlertService {
             seen: UnixSeconds(self.now()),
             kind: SightingKind::FalsePositive,
         };
-        self.sightings.report(&author.principal(), vec![(sighting, SOURCE.to_owned())])?;
+        self.sightings.store_reported(&author.principal(), vec![(sighting, SOURCE.to_owned())])?;
         Ok(None)
     }
 }

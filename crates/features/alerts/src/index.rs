@@ -98,28 +98,28 @@ impl AlertIndex {
         }
     }
 
-    pub(crate) fn has(&self, handle: &ObjectHandle) -> bool {
+    pub(crate) fn has_version(&self, handle: &ObjectHandle) -> bool {
         let id = &handle.object.uuid;
         let known = self.alerts.get(id).map(|row| &row.handle).or(self.messages.get(id).map(|row| &row.handle));
         known.is_some_and(|known| known.object == handle.object)
     }
 
     pub(crate) fn messages_about(&self, id: &ObjectUuid) -> impl Iterator<Item = &Arc<MessageRow>> + use<'_> {
-        self.referring_to(*id).filter_map(|id| self.messages.get(id))
+        self.iter_referrers(*id).filter_map(|id| self.messages.get(id))
     }
 
-    pub(crate) fn warnings_of(&self, id: &ObjectUuid) -> impl Iterator<Item = &Arc<AlertRow>> {
-        self.referring_to(*id).filter_map(|id| self.alerts.get(id))
+    pub(crate) fn early_warnings_about(&self, id: &ObjectUuid) -> impl Iterator<Item = &Arc<AlertRow>> {
+        self.iter_referrers(*id).filter_map(|id| self.alerts.get(id))
     }
 
     /// Returns the time of `hub`'s first receipt or acknowledgement for `alert`.
-    pub(crate) fn received(&self, alert: &AlertRow, hub: &HubId) -> Option<u64> {
+    pub(crate) fn find_receipt_time(&self, alert: &AlertRow, hub: &HubId) -> Option<u64> {
         let receipts = self.messages_about(&alert.id()).filter(|row| row.handle.origin == *hub && row.is_receipt());
         receipts.map(|row| row.at).min()
     }
 
     /// Returns `hub`'s first acknowledgement for the alert's current deadline.
-    pub(crate) fn acknowledgement(&self, alert: &AlertRow, hub: &HubId) -> Option<&Arc<MessageRow>> {
+    pub(crate) fn find_acknowledgement(&self, alert: &AlertRow, hub: &HubId) -> Option<&Arc<MessageRow>> {
         let counts = |row: &&Arc<MessageRow>| {
             row.handle.origin == *hub
                 && row.kind == MessageKind::Acknowledgement
@@ -133,7 +133,7 @@ impl AlertIndex {
         open.filter_map(|row| row.acknowledge_by).filter(|at| *at > now).min()
     }
 
-    fn referring_to(&self, id: ObjectUuid) -> impl Iterator<Item = &ObjectUuid> {
+    fn iter_referrers(&self, id: ObjectUuid) -> impl Iterator<Item = &ObjectUuid> {
         self.references.range((id, ObjectUuid([0; 16]))..=(id, ObjectUuid([u8::MAX; 16]))).map(|(_, child)| child)
     }
 }

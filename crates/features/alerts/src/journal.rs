@@ -9,7 +9,7 @@ use cresset_protocol::log::alert::{AlertShare, AlertStep};
 use cresset_protocol::log::kinds::KindTag;
 use cresset_protocol::suite::Suite;
 
-use crate::error::no_alert;
+use crate::error::no_alert_error;
 use crate::index::{AlertIndex, AlertRow};
 use crate::service::AlertService;
 use crate::views::EarlyWarningDelivery;
@@ -25,11 +25,11 @@ const TOPIC: &str = "alert step";
 impl AlertService {
     /// Logs that a channel has accepted an early warning from this hub. Idempotent and blocking.
     pub fn record_delivery(&self, warning: &ObjectUuid, channel: &str) -> Result<(), ServiceError> {
-        let row = self.row(warning)?.filter(|row| row.own).ok_or_else(no_alert)?;
+        let row = self.find_row(warning)?.filter(|row| row.own).ok_or_else(no_alert_error)?;
         let name = format!("{warning}/{channel}");
         if self.deliveries.get(&name)?.is_none() {
             let channel = Some(channel.chars().take(CHANNEL_CHARS_MAX).collect());
-            let step = AlertShare { channel, ..share(&row, AlertStep::Delivered) };
+            let step = AlertShare { channel, ..build_step_share(&row, AlertStep::Delivered) };
             self.publisher.log().log_once(TOPIC, [step.to_bytes()])?;
             self.deliveries.set(&name, &self.now().to_be_bytes())?;
             self.changed.send_replace(());
@@ -37,8 +37,8 @@ impl AlertService {
         Ok(())
     }
 
-    pub(crate) fn deliveries_of(&self, warning: &ObjectUuid) -> Result<Vec<EarlyWarningDelivery>, ServiceError> {
-        let rows = self.deliveries.range(&format!("{warning}/"), "", DELIVERIES_MAX)?;
+    pub(crate) fn load_deliveries(&self, warning: &ObjectUuid) -> Result<Vec<EarlyWarningDelivery>, ServiceError> {
+        let rows = self.deliveries.read_range(&format!("{warning}/"), "", DELIVERIES_MAX)?;
         let delivery = |(channel, at): (String, Vec<u8>)| {
             Some(EarlyWarningDelivery { channel, at: u64::from_be_bytes(at.try_into().ok()?) })
         };
@@ -47,10 +47,10 @@ impl AlertService {
 
     pub(crate) fn log_steps(&self) -> Result<(), ServiceError> {
         let _logging = self.logging.lock();
-        let mut index = self.refreshed()?;
+        let mut index = self.refresh_index()?;
         let ids = std::mem::take(&mut index.unlogged);
         let rows = ids.iter().filter_map(|id| index.alerts.get(id));
-        let steps: Vec<AlertShare> = rows.flat_map(|row| self.steps(&index, row)).collect();
+        let steps: Vec<AlertShare> = rows.flat_map(|row| self.collect_lifecycle_steps(&index, row)).collect();
         drop(index);
         let logged = self.publisher.log().log_once(TOPIC, steps.iter().map(AlertShare::to_bytes));
         logged.inspect_err(|_| self.index.lock().unlogged.extend(ids))
@@ -58,7 +58,7 @@ impl AlertService {
 
     /// Returns the steps of an alert that belong in the log: its sending, if this hub sent it, and its
     /// acknowledgements.
-    fn steps(&self, index: &AlertIndex, row: &AlertRow) -> Vec<AlertShare> {
+    fn collect_lifecycle_steps(&self, index: &AlertIndex, row: &AlertRow) -> Vec<AlertShare> {
         let log = self.publisher.log().id;
         let version = row.handle.object.version;
 
@@ -75,11 +75,11 @@ impl AlertService {
         };
         let mut steps = Vec::new();
         if row.own {
-            steps.push(share(row, step));
+            steps.push(build_step_share(row, step));
         }
 
-        for hub in self.acknowledgers(row) {
-            let Some(message) = index.acknowledgement(row, &hub) else { continue };
+        for hub in self.list_acknowledging_hubs(row) {
+            let Some(message) = index.find_acknowledgement(row, &hub) else { continue };
             if is_of_earlier_log(&message.handle) {
                 continue;
             }
@@ -92,14 +92,14 @@ impl AlertService {
             steps.push(AlertShare {
                 hub: Some(hub),
                 version: acknowledged_version,
-                ..share(row, AlertStep::Acknowledged)
+                ..build_step_share(row, AlertStep::Acknowledged)
             });
         }
         steps
     }
 }
 
-fn share(row: &AlertRow, step: AlertStep) -> AlertShare {
+fn build_step_share(row: &AlertRow, step: AlertStep) -> AlertShare {
     AlertShare {
         kind: KindTag,
         suite: Suite::Hybrid2026,

@@ -36,7 +36,7 @@ pub use author::AlertAuthor;
 pub use cresset_interop::alert::{
     Alert, AlertKind, FieldError, FieldErrors, Geometry, Message, MessageKind, SECTORS, SensorReport, Severity,
 };
-pub use early_warning::{EARLY_WARNING_ROLES, is_limited};
+pub use early_warning::{EARLY_WARNING_ROLES, has_release_limits};
 pub use error::AlertError;
 pub use forms::{
     AlertForm, ClearForm, EarlyWarningForm, FORM_BYTES_MAX, MessageForm, SensorForm, UpdateForm, form_from_json,

@@ -19,10 +19,10 @@ use crate::error::AlertError;
 use crate::false_positive::FalsePositiveTarget;
 use crate::forms::MessageForm;
 use crate::index::MessageRow;
-use crate::read::{grant, is_staff};
-use crate::release::{AlertRelease, only, urgent};
+use crate::read::{find_current_grant, is_staff};
+use crate::release::{AlertRelease, address_only_to, urgent_parameters};
 use crate::send::check_addressed;
-use crate::service::{AlertService, came_by_transfer, parse_optional_uuid};
+use crate::service::{AlertService, is_from_transfer, parse_optional_uuid};
 use crate::views::{AlertFilter, AlertSendResult, LIMIT_MAX, MessageEntry};
 
 /// Maximum number of messages shown for one thread. The newest are kept.
@@ -57,13 +57,13 @@ struct MessageSubject {
 struct AnswerCopy {
     message: Message,
     marking: Marking,
-    order: PublishParameters,
+    parameters: PublishParameters,
 }
 
 impl AlertService {
     /// Lists requests, answers and false-positive reports, newest first. Empty outside the hub's own organisation.
-    pub fn messages(&self, reader: &Reader<'_>, filter: &AlertFilter) -> Result<Vec<MessageEntry>, ServiceError> {
-        let index = self.refreshed()?;
+    pub fn list_messages(&self, reader: &Reader<'_>, filter: &AlertFilter) -> Result<Vec<MessageEntry>, ServiceError> {
+        let index = self.refresh_index()?;
         let is_open = |row: &MessageRow| {
             let is_own_answer = |row: &Arc<MessageRow>| row.kind == MessageKind::Answer && row.own;
             row.kind == MessageKind::Request
@@ -75,19 +75,19 @@ impl AlertService {
         };
         let rows = index.messages.values().filter(fits).cloned().collect();
         drop(index);
-        self.newest(reader, rows, filter.limit.min(LIMIT_MAX), Tlp::AmberStrict)
+        self.read_newest_messages(reader, rows, filter.limit.min(LIMIT_MAX), Tlp::AmberStrict)
     }
 
     /// Returns the messages about an object and their answers, oldest first. If `about` is itself a message, it is included.
     /// Reading TLP:RED is logged.
-    pub fn thread(&self, reader: &Reader<'_>, about: &ObjectUuid) -> Result<Vec<MessageEntry>, ServiceError> {
-        let index = self.refreshed()?;
+    pub fn read_thread(&self, reader: &Reader<'_>, about: &ObjectUuid) -> Result<Vec<MessageEntry>, ServiceError> {
+        let index = self.refresh_index()?;
         let direct = index.messages_about(about).filter(|row| !row.is_receipt());
         let replies = direct.flat_map(|row| std::iter::once(row).chain(index.messages_about(&row.handle.object.uuid)));
         let rows = replies.chain(index.messages.get(about)).filter(|row| !row.is_receipt()).cloned().collect();
         drop(index);
 
-        let mut entries = self.newest(reader, rows, THREAD_MAX, Tlp::Red)?;
+        let mut entries = self.read_newest_messages(reader, rows, THREAD_MAX, Tlp::Red)?;
         entries.reverse();
 
         // This hub has two copies of an answer that it sent to all holders.
@@ -110,13 +110,13 @@ impl AlertService {
         author: &AlertAuthor,
         form: MessageForm,
     ) -> Result<AlertSendResult, AlertError> {
-        author.check_sends()?;
+        author.check_may_send()?;
         let author = author.clone();
-        self.blocking(move |alerts| alerts.send_form(&author, &form)).await
+        self.run_blocking_with_service(move |alerts| alerts.send_message_form(&author, &form)).await
     }
 
     /// Returns the newest `limit` of `rows`. Content is included only for TLP labels up to `content_ceiling`.
-    fn newest(
+    fn read_newest_messages(
         &self,
         reader: &Reader<'_>,
         mut rows: Vec<Arc<MessageRow>>,
@@ -137,12 +137,12 @@ impl AlertService {
                 break;
             }
 
-            let Some(grant) = grant(reader, &row.handle)? else { continue };
+            let Some(grant) = find_current_grant(reader, &row.handle)? else { continue };
             let opened = if row.tlp <= content_ceiling { reader.open(&row.handle)? } else { None };
             entries.push(MessageEntry {
                 id: row.handle.object.uuid.hyphenated(),
                 kind: row.kind,
-                from: self.sender(&row.handle, &grant),
+                from: self.sender_name(&row.handle, &grant),
                 own: row.own,
                 tlp: row.tlp,
                 stored: row.handle.stored.0,
@@ -154,31 +154,31 @@ impl AlertService {
     }
 
     /// Validates and sends a message. Once it is sent, a failure of a later step is only a warning in the result.
-    fn send_form(&self, author: &AlertAuthor, form: &MessageForm) -> Result<AlertSendResult, AlertError> {
+    fn send_message_form(&self, author: &AlertAuthor, form: &MessageForm) -> Result<AlertSendResult, AlertError> {
         let ParsedMessage { mut message, mut addressing, about, unit, label } = self.parse_message_form(form)?;
 
         // A message about an object stays within that object's label and audience.
         let subject = match &about {
-            Some(about) => Some(self.subject(author, message.kind, about, unit.as_ref())?),
+            Some(about) => Some(self.load_message_subject(author, message.kind, about, unit.as_ref())?),
             None => None,
         };
         if let Some(subject) = &subject {
             self.check_within_subject(subject, label, &addressing)?;
-            addressing = only(if addressing.only { addressing.to } else { subject.audience.clone() });
+            addressing = address_only_to(if addressing.only { addressing.to } else { subject.audience.clone() });
             message.tlp = message.tlp.max(subject.tlp);
             message.exercise = subject.marking.exercise;
             message.about_version = Some(subject.version);
         }
 
         // Plan the copy before sending, so that nothing is sent if the copy is refused.
-        let parameters = PublishParameters { urgent: false, ..urgent(MESSAGE_MEDIA_TYPE, addressing) };
+        let parameters = PublishParameters { urgent: false, ..urgent_parameters(MESSAGE_MEDIA_TYPE, addressing) };
         let floor = subject.as_ref().map(|subject| &subject.marking);
         let release = self.plan_message(&message, floor, parameters)?;
-        let copy = if form.all_holders { self.copy_for_holders(author, &message, &release)? } else { None };
-        let mut result = self.release_new(author, release)?;
+        let copy = if form.all_holders { self.prepare_answer_copy(author, &message, &release)? } else { None };
+        let mut result = self.claim_and_release(author, release)?;
 
         if let Some(copy) = copy {
-            match self.send_copy(author, &message, copy) {
+            match self.send_answer_copy(author, &message, copy) {
                 Ok(copy_result) => merge_send_results(&mut result, copy_result),
                 Err(error) => result.warnings.push(format!("the other holders did not get the answer: {error}")),
             }
@@ -211,14 +211,15 @@ impl AlertService {
     /// Builds a message and its addressing from a form. The error lists every invalid field.
     fn parse_message_form(&self, form: &MessageForm) -> Result<ParsedMessage, AlertError> {
         let mut parser = AlertFormParser::new(self.now());
-        let kind = parser.read("kind", &form.kind, parse_message_kind, "expected request, answer or false-positive");
-        let about = parser.uuid("about", &form.about);
-        let unit = parser.uuid("unit", &form.unit);
-        let label = parser.label(&form.label);
+        let kind =
+            parser.parse_field("kind", &form.kind, parse_message_kind, "expected request, answer or false-positive");
+        let about = parser.parse_uuid("about", &form.about);
+        let unit = parser.parse_uuid("unit", &form.unit);
+        let label = parser.parse_label(&form.label);
 
         let message = Message {
             id: new_id().hyphenated(),
-            kind: parser.required("kind", kind).unwrap_or(MessageKind::Request),
+            kind: parser.require_field("kind", kind).unwrap_or(MessageKind::Request),
             tlp: label.unwrap_or(Tlp::Clear),
             exercise: false,
             at: self.now(),
@@ -228,15 +229,15 @@ impl AlertService {
             unit: unit.map(|unit| unit.hyphenated()),
             text: form.text.trim().to_owned(),
         };
-        parser.add(message.faults());
+        parser.add_errors(message.faults());
         if form.all_holders && (message.kind != MessageKind::Answer || !form.to.is_empty()) {
             parser.faults.add("all_holders", "is only for an answer that names no recipients");
         }
 
         // Without an object to inherit them from, the label and the recipients must come from the form.
-        let addressing = self.address(&form.to, &[], &mut parser.faults);
+        let addressing = self.resolve_recipients(&form.to, &[], &mut parser.faults);
         if about.is_none() && parser.faults.reason("about").is_none() {
-            parser.required("label", label);
+            parser.require_field("label", label);
             check_addressed(message.tlp, &addressing, &mut parser.faults);
         }
 
@@ -257,7 +258,8 @@ impl AlertService {
         }
 
         if !addressing.to.is_subset(&subject.audience) {
-            let hubs: Vec<String> = self.names_of(&subject.audience).into_iter().map(|hub| hub.country).collect();
+            let hubs: Vec<String> =
+                self.sorted_hub_names(&subject.audience).into_iter().map(|hub| hub.country).collect();
             let reason = format!("a message about this object may go to {} only", hubs.join(", "));
             return Err(FieldErrors::of("to", reason).into());
         }
@@ -270,18 +272,18 @@ impl AlertService {
         floor: Option<&Marking>,
         parameters: PublishParameters,
     ) -> Result<AlertRelease, AlertError> {
-        let release = self.plan(message, floor, parameters)?;
-        self.check_reaches(&release)?;
+        let release = self.plan_release(message, floor, parameters)?;
+        self.check_has_recipients(&release)?;
         // A message is useless if policy withholds its text, so ask the author to reword it.
         if release.planned.plan.hubs.iter().any(|hub| hub.view.is_some() && !hub.held.is_empty()) {
-            return Err(FieldErrors::of("text", self.withheld(&release).join("; ")).into());
+            return Err(FieldErrors::of("text", self.describe_withheld(&release).join("; ")).into());
         }
         Ok(release)
     }
 
     /// Prepares an answer for the hubs that hold the object of the request, and do not get `release`. The copy is about that object,
     /// because they may not know of the request. Returns `None` if there is no such hub.
-    fn copy_for_holders(
+    fn prepare_answer_copy(
         &self,
         author: &AlertAuthor,
         answer: &Message,
@@ -294,7 +296,7 @@ impl AlertService {
 
         let about = parse_optional_uuid(request.about.as_deref()).ok_or_else(no_object)?;
         let unit = parse_optional_uuid(request.unit.as_deref());
-        let mut subject = self.subject(author, MessageKind::Request, &about, unit.as_ref())?;
+        let mut subject = self.load_message_subject(author, MessageKind::Request, &about, unit.as_ref())?;
 
         // An answer may quote its request.
         if request.tlp > subject.tlp {
@@ -303,9 +305,9 @@ impl AlertService {
         }
 
         // For another hub's object, the audience so far is only its owner.
-        let is_foreign = self.publisher.live_local(&about).map_err(ServiceError::from)?.is_none();
+        let is_foreign = self.publisher.find_live_local_version(&about).map_err(ServiceError::from)?.is_none();
         if is_foreign && subject.unreached.is_empty() {
-            subject.audience.extend(self.publisher.fellow_holders(&about).map_err(ServiceError::from)?);
+            subject.audience.extend(self.publisher.find_other_holders(&about).map_err(ServiceError::from)?);
         }
         let answered = BTreeSet::from_iter(release.recipients().copied());
         let others = &subject.audience - &answered;
@@ -322,15 +324,16 @@ impl AlertService {
             ..answer.clone()
         };
         let marking = subject.marking.merge(&release.planned.parsed.object.marking);
-        let parameters = PublishParameters { urgent: false, ..urgent(MESSAGE_MEDIA_TYPE, only(others)) };
+        let parameters =
+            PublishParameters { urgent: false, ..urgent_parameters(MESSAGE_MEDIA_TYPE, address_only_to(others)) };
 
         // Only a check: the copy is planned again when it is sent.
         self.plan_message(&message, Some(&marking), parameters.clone())?;
-        Ok(Some(AnswerCopy { message, marking, order: parameters }))
+        Ok(Some(AnswerCopy { message, marking, parameters }))
     }
 
     /// Sends the copy of an answer that is stored. It is derived from the answer, so that it is withdrawn with it.
-    fn send_copy(
+    fn send_answer_copy(
         &self,
         author: &AlertAuthor,
         answer: &Message,
@@ -338,13 +341,13 @@ impl AlertService {
     ) -> Result<AlertSendResult, AlertError> {
         let uuid = ObjectUuid::parse_hyphenated(&answer.id).map_err(ServiceError::internal)?;
         let inputs = DerivationInputs::from_iter([DerivationInput { uuid, version: None }]);
-        let parameters = PublishParameters { derived_from: Some(Box::new(inputs)), ..copy.order };
-        Ok(self.release_new(author, self.plan_message(&copy.message, Some(&copy.marking), parameters)?)?)
+        let parameters = PublishParameters { derived_from: Some(Box::new(inputs)), ..copy.parameters };
+        Ok(self.claim_and_release(author, self.plan_message(&copy.message, Some(&copy.marking), parameters)?)?)
     }
 
     /// Works out the marking and the audience that a message inherits from the object `id`, or from one `unit` of
     /// it.
-    fn subject(
+    fn load_message_subject(
         &self,
         author: &AlertAuthor,
         kind: MessageKind,
@@ -369,7 +372,7 @@ impl AlertService {
 
         // Each holder comes with the strictest label that it has. Of another hub's object, only the owner counts.
         let mut holders = if self.is_published_here(handle) {
-            self.publisher.holders(id, unit)?
+            self.publisher.find_unit_recipients(id, unit)?
         } else {
             let tlp = units.markings().map(|marking| marking.tlp).fold(Tlp::Clear, Tlp::max);
             [(handle.origin, tlp)].into()
@@ -379,7 +382,7 @@ impl AlertService {
 
         // Messages do not cross into another consortium, so warn of those who will miss this one.
         let mut unreached = Vec::new();
-        if came_by_transfer(&opened) {
+        if is_from_transfer(&opened) {
             unreached.push(AUTHOR_NOT_REACHED.to_owned());
         } else if kind == MessageKind::FalsePositive && self.is_published_here(handle) {
             for partner in snapshot.partners() {

@@ -12,7 +12,7 @@ use crate::views::AlertSendResult;
 
 impl AlertService {
     /// Releases a new alert, early warning or message, which then belongs to its author's organisation.
-    pub(crate) fn release_new(
+    pub(crate) fn claim_and_release(
         &self,
         author: &AlertAuthor,
         release: AlertRelease,
@@ -21,15 +21,20 @@ impl AlertService {
             let new = &release.planned.parsed.object;
             let object = new.uuid;
             let version = Some(new.version);
-            self.publisher.claim(&OwnershipClaim { organisation, object, media_type: &new.media_type, version })?;
+            self.publisher.claim_object(&OwnershipClaim {
+                organisation,
+                object,
+                media_type: &new.media_type,
+                version,
+            })?;
             self.senders.set(&object.hyphenated(), author.principal().account.as_bytes())?;
         }
         self.release(author, release)
     }
 
     /// Checks that `author` may change an alert: `author` must have sent it, or have the alert role in the organisation that owns it.
-    pub(crate) fn check_changes(&self, author: &AlertAuthor, id: &ObjectUuid) -> Result<(), AlertError> {
-        let owner = self.publisher.owner(id).map_err(ServiceError::from)?;
+    pub(crate) fn check_may_change(&self, author: &AlertAuthor, id: &ObjectUuid) -> Result<(), AlertError> {
+        let owner = self.publisher.find_owner(id).map_err(ServiceError::from)?;
         let sender = self.senders.get(&id.hyphenated()).map_err(ServiceError::from)?;
         let is_sender = sender.is_some_and(|sender| sender == author.principal().account.as_bytes());
         if is_sender || owner.is_some_and(|owner| author.may_change(owner)) {

@@ -31,7 +31,7 @@ impl AlertService {
     /// The alerts that the reader sees, newest first.
     pub fn list(&self, reader: &Reader<'_>, filter: &AlertFilter) -> Result<Vec<AlertEntry>, ServiceError> {
         let fits = |row: &&Arc<AlertRow>| !(filter.open && row.cleared) && filter.since <= Some(row.handle.stored.0);
-        let mut rows: Vec<Arc<AlertRow>> = self.refreshed()?.alerts.values().filter(fits).cloned().collect();
+        let mut rows: Vec<Arc<AlertRow>> = self.refresh_index()?.alerts.values().filter(fits).cloned().collect();
         rows.sort_unstable_by_key(|row| Reverse((row.handle.stored, row.id())));
 
         let mut entries = Vec::new();
@@ -41,7 +41,7 @@ impl AlertService {
                 break;
             }
             let is_crowding = filter.open && row.is_routine && reports >= OPEN_REPORTS_MAX;
-            if !is_crowding && let Some(entry) = self.entry_of(reader, &row)? {
+            if !is_crowding && let Some(entry) = self.build_entry(reader, &row)? {
                 reports += usize::from(row.is_routine);
                 entries.push(entry);
             }
@@ -50,70 +50,71 @@ impl AlertService {
     }
 
     /// Returns the list entry for one alert, or `None` if it is absent or hidden.
-    pub fn entry(&self, reader: &Reader<'_>, id: &ObjectUuid) -> Result<Option<AlertEntry>, ServiceError> {
-        self.row(id)?.map_or(Ok(None), |row| self.entry_of(reader, &row))
+    pub fn find_entry(&self, reader: &Reader<'_>, id: &ObjectUuid) -> Result<Option<AlertEntry>, ServiceError> {
+        self.find_row(id)?.map_or(Ok(None), |row| self.build_entry(reader, &row))
     }
 
     /// One alert with its content, receipts, early warnings and messages. Reading TLP:RED is logged.
-    pub fn show(&self, reader: &Reader<'_>, id: &ObjectUuid) -> Result<Option<AlertDetail>, ServiceError> {
-        let Some(row) = self.row(id)? else { return Ok(None) };
-        let Some(mut entry) = self.entry_of(reader, &row)? else { return Ok(None) };
+    pub fn read_detail(&self, reader: &Reader<'_>, id: &ObjectUuid) -> Result<Option<AlertDetail>, ServiceError> {
+        let Some(row) = self.find_row(id)? else { return Ok(None) };
+        let Some(mut entry) = self.build_entry(reader, &row)? else { return Ok(None) };
         if entry.alert.is_none() {
             entry.alert = reader.open(&row.handle)?.and_then(|opened| Alert::from_view(opened.view()));
         }
 
-        let mut warnings: Vec<Arc<AlertRow>> = self.index.lock().warnings_of(id).cloned().collect();
+        let mut warnings: Vec<Arc<AlertRow>> = self.index.lock().early_warnings_about(id).cloned().collect();
         warnings.sort_unstable_by_key(|row| (row.handle.stored, row.id()));
-        let early_warnings = warnings.iter().filter_map(|row| self.entry_of(reader, row).transpose());
+        let early_warnings = warnings.iter().filter_map(|row| self.build_entry(reader, row).transpose());
 
         let is_sender = entry.own && is_staff(reader);
         Ok(Some(AlertDetail {
-            receipts: if is_sender { self.receipts(reader, &row)? } else { Vec::new() },
+            receipts: if is_sender { self.list_recipient_statuses(reader, &row)? } else { Vec::new() },
             early_warnings: early_warnings.collect::<Result<_, _>>()?,
-            deliveries: if is_sender { self.deliveries_of(id)? } else { Vec::new() },
-            messages: self.thread(reader, id)?,
+            deliveries: if is_sender { self.load_deliveries(id)? } else { Vec::new() },
+            messages: self.read_thread(reader, id)?,
             entry,
         }))
     }
 
     /// Lists the overdue open alerts, ordered by deadline. Empty outside the hub's own organisation.
-    pub fn escalations(&self, reader: &Reader<'_>) -> Result<Vec<Escalation>, ServiceError> {
-        let index = self.refreshed()?;
+    pub fn list_escalations(&self, reader: &Reader<'_>) -> Result<Vec<Escalation>, ServiceError> {
+        let index = self.refresh_index()?;
         let mut rows: Vec<_> = index.alerts.values().filter(|row| self.is_overdue(&index, row)).cloned().collect();
         drop(index);
         rows.sort_unstable_by_key(|row| (row.acknowledge_by, row.id()));
 
         let mut escalations = Vec::new();
         for row in rows {
-            if let Some(entry) = self.entry_of(reader, &row)?.filter(|entry| entry.overdue) {
-                let missing = self.receipts(reader, &row)?.into_iter().filter(|receipt| receipt.overdue).collect();
+            if let Some(entry) = self.build_entry(reader, &row)?.filter(|entry| entry.overdue) {
+                let missing =
+                    self.list_recipient_statuses(reader, &row)?.into_iter().filter(|receipt| receipt.overdue).collect();
                 escalations.push(Escalation { entry, missing });
             }
         }
         Ok(escalations)
     }
 
-    pub(crate) fn row(&self, id: &ObjectUuid) -> Result<Option<Arc<AlertRow>>, ServiceError> {
-        Ok(self.refreshed()?.alerts.get(id).cloned())
+    pub(crate) fn find_row(&self, id: &ObjectUuid) -> Result<Option<Arc<AlertRow>>, ServiceError> {
+        Ok(self.refresh_index()?.alerts.get(id).cloned())
     }
 
     /// Builds the list entry of an alert as `reader` sees it. Returns `None` if the alert is hidden or superseded.
-    pub(crate) fn entry_of(&self, reader: &Reader<'_>, row: &AlertRow) -> Result<Option<AlertEntry>, ServiceError> {
-        let Some(grant) = grant(reader, &row.handle)? else { return Ok(None) };
+    pub(crate) fn build_entry(&self, reader: &Reader<'_>, row: &AlertRow) -> Result<Option<AlertEntry>, ServiceError> {
+        let Some(grant) = find_current_grant(reader, &row.handle)? else { return Ok(None) };
 
         // Reading TLP:RED is logged, so its content is left out until somebody asks for that alert.
         let alert = match row.tlp {
             Tlp::Red => None,
-            _ => reader.derive(&row.handle, |opened| Alert::from_view(opened.view()).map(CachedAlert))?,
+            _ => reader.derive_cached(&row.handle, |opened| Alert::from_view(opened.view()).map(CachedAlert))?,
         };
 
         let index = self.index.lock();
-        let acknowledgement = if is_staff(reader) { index.acknowledgement(row, &self.hub.id()) } else { None };
+        let acknowledgement = if is_staff(reader) { index.find_acknowledgement(row, &self.hub.id()) } else { None };
 
         Ok(Some(AlertEntry {
             id: row.id().hyphenated(),
             version: row.handle.object.version.0,
-            from: self.sender(&row.handle, &grant),
+            from: self.sender_name(&row.handle, &grant),
             own: row.own,
             tlp: alert.as_ref().map_or(row.tlp, |content| content.0.tlp),
             exercise: row.exercise,
@@ -127,52 +128,64 @@ impl AlertService {
         }))
     }
 
-    pub(crate) fn sender(&self, handle: &ObjectHandle, grant: &ReadGrant) -> HubName {
-        if grant.is_anonymous() { HubName::default() } else { self.name_of(&handle.origin) }
+    pub(crate) fn sender_name(&self, handle: &ObjectHandle, grant: &ReadGrant) -> HubName {
+        if grant.is_anonymous() { HubName::default() } else { self.hub_name(&handle.origin) }
     }
 
     /// The hubs whose acknowledgements are tracked here: all recipients if this hub sent the alert, otherwise only this hub.
-    pub(crate) fn acknowledgers(&self, row: &AlertRow) -> Vec<HubId> {
+    pub(crate) fn list_acknowledging_hubs(&self, row: &AlertRow) -> Vec<HubId> {
         if row.own { row.recipients.iter().copied().collect() } else { vec![self.hub.id()] }
     }
 
     fn is_overdue(&self, index: &AlertIndex, row: &AlertRow) -> bool {
-        row.is_past_deadline(self.now()) && self.acknowledgers(row).iter().any(|hub| self.is_late(index, row, hub))
+        row.is_past_deadline(self.now())
+            && self.list_acknowledging_hubs(row).iter().any(|hub| self.is_late(index, row, hub))
     }
 
     /// Whether `hub` missed the deadline. A hub that has left or is blocked cannot acknowledge, so it is never late.
     fn is_late(&self, index: &AlertIndex, row: &AlertRow, hub: &HubId) -> bool {
         row.is_past_deadline(self.now())
-            && index.acknowledgement(row, hub).is_none()
+            && index.find_acknowledgement(row, hub).is_none()
             && (*hub == self.hub.id() || self.hub.membership().may_receive(hub))
     }
 
-    fn receipts(&self, reader: &Reader<'_>, row: &AlertRow) -> Result<Vec<AlertRecipientStatus>, ServiceError> {
+    fn list_recipient_statuses(
+        &self,
+        reader: &Reader<'_>,
+        row: &AlertRow,
+    ) -> Result<Vec<AlertRecipientStatus>, ServiceError> {
         let contacts = reader.duty_contacts()?;
         let index = self.index.lock();
         let receipt = |hub: &HubId| {
             let overdue = self.is_late(&index, row, hub);
             AlertRecipientStatus {
-                hub: self.name_of(hub),
-                received: if *hub == self.hub.id() { Some(row.handle.stored.0) } else { index.received(row, hub) },
-                acknowledged: index.acknowledgement(row, hub).map(|message| message.at),
+                hub: self.hub_name(hub),
+                received: if *hub == self.hub.id() {
+                    Some(row.handle.stored.0)
+                } else {
+                    index.find_receipt_time(row, hub)
+                },
+                acknowledged: index.find_acknowledgement(row, hub).map(|message| message.at),
                 overdue,
                 contacts: match contacts.get(hub) {
-                    Some(contacts) if overdue => contacts.iter().map(duty_contact).collect(),
+                    Some(contacts) if overdue => contacts.iter().map(to_duty_contact).collect(),
                     _ => Vec::new(),
                 },
             }
         };
 
-        let mut receipts: Vec<AlertRecipientStatus> = self.acknowledgers(row).iter().map(receipt).collect();
+        let mut receipts: Vec<AlertRecipientStatus> = self.list_acknowledging_hubs(row).iter().map(receipt).collect();
         receipts.sort_by(|a, b| a.hub.cmp(&b.hub));
         Ok(receipts)
     }
 }
 
 /// Returns the reader's access grant, or `None` if the version is hidden or superseded.
-pub(crate) fn grant(reader: &Reader<'_>, handle: &ObjectHandle) -> Result<Option<ReadGrant>, ServiceError> {
-    match reader.current(&handle.object.uuid)? {
+pub(crate) fn find_current_grant(
+    reader: &Reader<'_>,
+    handle: &ObjectHandle,
+) -> Result<Option<ReadGrant>, ServiceError> {
+    match reader.current_handle(&handle.object.uuid)? {
         Some(current) if current.object == handle.object => Ok(reader.visibility(&current)?.grant()),
         _ => Ok(None),
     }
@@ -183,7 +196,7 @@ pub(crate) fn is_staff(reader: &Reader<'_>) -> bool {
     reader.principal().client.kind.is_own()
 }
 
-fn duty_contact(contact: &Contact) -> DutyContact {
+fn to_duty_contact(contact: &Contact) -> DutyContact {
     let Contact { role, name, phones, emails, hours, .. } = contact.clone();
     DutyContact { role, name, phones, emails, hours }
 }

@@ -16,33 +16,33 @@ use cresset_protocol::object::marking::Marking;
 use serde::Serialize;
 
 use crate::author::AlertAuthor;
-use crate::compose::words;
-use crate::error::not_sent;
+use crate::compose::split_comma_lists;
+use crate::error::not_sent_error;
 use crate::service::AlertService;
 use crate::views::AlertSendResult;
 
 /// An alert or message whose recipients policy has determined, but which is not sent yet.
 pub(crate) struct AlertRelease {
     pub(crate) planned: PlannedPublish,
-    order: PublishParameters,
+    parameters: PublishParameters,
 }
 
 /// Builds an urgent publish request. Urgent objects also reach hubs whose low contribution tier would otherwise exclude them.
-pub(crate) fn urgent(media_type: &str, addressing: Addressing) -> PublishParameters {
+pub(crate) fn urgent_parameters(media_type: &str, addressing: Addressing) -> PublishParameters {
     let media_type = Some(media_type.to_owned());
     PublishParameters { addressing, urgent: true, media_type, ..PublishParameters::default() }
 }
 
-pub(crate) fn only(to: impl IntoIterator<Item = HubId>) -> Addressing {
+pub(crate) fn address_only_to(to: impl IntoIterator<Item = HubId>) -> Addressing {
     Addressing { to: to.into_iter().collect(), only: true, ..Addressing::default() }
 }
 
 impl AlertService {
     /// Resolves hub and group names. If any are given, they are the only recipients.
-    pub(crate) fn address(&self, to: &[String], groups: &[String], faults: &mut FieldErrors) -> Addressing {
-        let joined = |list: &[String]| Some(words(list, str::to_owned).join(","));
+    pub(crate) fn resolve_recipients(&self, to: &[String], groups: &[String], faults: &mut FieldErrors) -> Addressing {
+        let joined = |list: &[String]| Some(split_comma_lists(list, str::to_owned).join(","));
         let mut resolve = |field, query| {
-            let order = self.publisher.order(&query).map_err(|error| faults.add(field, error.message));
+            let order = self.publisher.resolve_parameters(&query).map_err(|error| faults.add(field, error.message));
             order.map(|order| order.addressing).unwrap_or_default()
         };
         let to = resolve("to", PublishQuery { to: joined(to), ..PublishQuery::default() }).to;
@@ -53,33 +53,33 @@ impl AlertService {
         Addressing { only: !to.is_empty() || !groups.is_empty(), to, groups }
     }
 
-    pub(crate) fn plan(
+    pub(crate) fn plan_release(
         &self,
         document: &impl Serialize,
         floor: Option<&Marking>,
         parameters: PublishParameters,
     ) -> Result<AlertRelease, ServiceError> {
         let document = serde_json::to_vec(document).map_err(ServiceError::internal)?;
-        let planned = self.publisher.plan_above(&document, floor, &parameters)?;
+        let planned = self.publisher.plan_with_minimum_marking(&document, floor, &parameters)?;
 
         // Alerts have no review queue, so the author gets an error and can correct the text.
         if planned.plan.releases_nothing() {
             for warning in &planned.parsed.warnings {
                 if let Warning::Sign { place, sign, .. } = warning {
-                    let error = not_sent(format!("{place} {sign}"));
+                    let error = not_sent_error(format!("{place} {sign}"));
                     return Err(error.hint("send it with the label that the text asks for, or reword the text"));
                 }
             }
         }
-        Ok(AlertRelease { planned, order: parameters })
+        Ok(AlertRelease { planned, parameters })
     }
 
-    pub(crate) fn check_reaches(&self, release: &AlertRelease) -> Result<(), ServiceError> {
+    pub(crate) fn check_has_recipients(&self, release: &AlertRelease) -> Result<(), ServiceError> {
         if !release.planned.plan.releases_nothing() {
             return Ok(());
         }
-        let reasons = self.withheld(release);
-        Err(not_sent(if reasons.is_empty() {
+        let reasons = self.describe_withheld(release);
+        Err(not_sent_error(if reasons.is_empty() {
             "policy allows no other hub to receive it".to_owned()
         } else {
             reasons.join("; ")
@@ -90,16 +90,16 @@ impl AlertService {
     pub(crate) fn release(&self, author: &AlertAuthor, release: AlertRelease) -> Result<AlertSendResult, ServiceError> {
         let id = release.planned.plan.object;
         let version = release.planned.plan.version.0;
-        let recipients = self.names_of(release.recipients());
-        let queued = self.publisher.queued(&release.planned);
-        let warnings = self.withheld(&release);
+        let recipients = self.sorted_hub_names(release.recipients());
+        let queued = self.publisher.find_disconnected_recipients(&release.planned);
+        let warnings = self.describe_withheld(&release);
 
-        let AlertRelease { mut planned, order: parameters } = release;
-        planned.keep_at_home = true;
+        let AlertRelease { mut planned, parameters } = release;
+        planned.store_unreleased = true;
         self.publisher.release_now(planned, &parameters)?;
 
         // The alert is already sent, so do not return an error. The background task logs any missing steps.
-        let recorded = self.reader(author).record(AccessAction::Published, &id).map_err(ServiceError::from);
+        let recorded = self.reader(author).record_access(AccessAction::Published, &id).map_err(ServiceError::from);
         if let Err(error) = recorded.and(self.log_steps()) {
             tracing::warn!(object = %id.hyphenated(), %error, "the alert was sent, but not all of its records could be written yet");
         }
@@ -107,9 +107,9 @@ impl AlertService {
     }
 
     /// Describes what is withheld from the intended recipients and why, with one sentence per field and reason.
-    pub(crate) fn withheld(&self, release: &AlertRelease) -> Vec<String> {
+    pub(crate) fn describe_withheld(&self, release: &AlertRelease) -> Vec<String> {
         let plan = &release.planned.plan;
-        let addressing = &release.order.addressing;
+        let addressing = &release.parameters.addressing;
         let snapshot = self.hub.membership();
         let groups = addressing.groups.iter().filter_map(|group| snapshot.groups.get(group));
         let members: BTreeSet<&HubId> = groups.flat_map(|group| &group.members).collect();
@@ -130,7 +130,7 @@ impl AlertService {
                     Some(field) if gets_something => format!("`{}`", field.type_name),
                     _ => "everything".to_owned(),
                 };
-                countries_by_cause.entry((part, reason(unit))).or_default().push(hub.country.to_string());
+                countries_by_cause.entry((part, describe_hold_reason(unit))).or_default().push(hub.country.to_string());
             }
         }
 
@@ -149,7 +149,7 @@ impl AlertRelease {
     }
 }
 
-fn reason(unit: &HeldUnit) -> String {
+fn describe_hold_reason(unit: &HeldUnit) -> String {
     match unit.rules.first() {
         // The rule's own text promises a review, but alerts have no review queue.
         Some(rule) if rule.id == "unknown-role-review" => {

@@ -28,7 +28,7 @@ use utoipa_axum::routes;
 use crate::author::AlertAuthor;
 use crate::cases::CaseFilter;
 use crate::control;
-use crate::error::{AlertError, no_alert, no_case, no_object};
+use crate::error::{AlertError, no_alert_error, no_case_error, no_object_error};
 use crate::forms::{AlertForm, ClearForm, EarlyWarningForm, FORM_BYTES_MAX, MessageForm, UpdateForm, form_from_json};
 use crate::service::{AlertService, FORMATS};
 use crate::views::AlertFilter;
@@ -39,7 +39,7 @@ type FilterQuery = Result<Query<AlertFilter>, QueryRejection>;
 
 impl AlertService {
     /// Returns the OpenAPI description of the routes. Needs no running hub.
-    pub fn describe() -> OpenApi {
+    pub fn describe_api() -> OpenApi {
         router().into_openapi()
     }
 }
@@ -59,7 +59,7 @@ impl HubFeature for AlertService {
     }
 
     fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
-        Box::pin(stop.run_until_cancelled_owned(self.work()).map(drop))
+        Box::pin(stop.run_until_cancelled_owned(self.run_background_tasks()).map(drop))
     }
 }
 
@@ -88,8 +88,8 @@ fn router() -> OpenApiRouter<Arc<AlertService>> {
     responses((status = 200, description = "The alerts, each with its state and content.", body = Vec<Object>))
 )]
 async fn list_alerts(State(alerts): Service, caller: Caller, query: FilterQuery) -> Reply {
-    let filter = filter(query)?;
-    read(alerts, caller, move |alerts, reader| alerts.list(reader, &filter)).await
+    let filter = extract_filter(query)?;
+    handle_read(alerts, caller, move |alerts, reader| alerts.list(reader, &filter)).await
 }
 
 /// Sends an alert or a sensor report.
@@ -99,8 +99,8 @@ async fn list_alerts(State(alerts): Service, caller: Caller, query: FilterQuery)
     responses((status = 200, description = "`id`, `recipients`, in `queued` those that are not connected, and in `warnings` what policy withheld.", body = Object))
 )]
 async fn send_alert(State(alerts): Service, caller: Caller, body: Body) -> Reply {
-    let author = AlertAuthor::of(&caller);
-    write(body, |form: AlertForm| alerts.send(&author, form)).await
+    let author = AlertAuthor::from_account(&caller);
+    handle_form(body, |form: AlertForm| alerts.send(&author, form)).await
 }
 
 /// One alert with its receipts, early warnings and messages.
@@ -108,8 +108,8 @@ async fn send_alert(State(alerts): Service, caller: Caller, body: Body) -> Reply
     responses((status = 200, description = "The alert. Reading TLP:RED is logged.", body = Object))
 )]
 async fn show_alert(State(alerts): Service, caller: Caller, Path(id): Path<String>) -> Reply {
-    let id = uuid(&id)?;
-    read(alerts, caller, move |alerts, reader| alerts.show(reader, &id)?.ok_or_else(no_alert)).await
+    let id = parse_uuid(&id)?;
+    handle_read(alerts, caller, move |alerts, reader| alerts.read_detail(reader, &id)?.ok_or_else(no_alert_error)).await
 }
 
 /// Updates an alert that this hub sent. Updating another account's alert requires the alert role.
@@ -118,9 +118,9 @@ async fn show_alert(State(alerts): Service, caller: Caller, Path(id): Path<Strin
     responses((status = 200, description = "The `id`, `version` and `recipients` of the update.", body = Object))
 )]
 async fn update_alert(State(alerts): Service, caller: Caller, Path(id): Path<String>, body: Body) -> Reply {
-    let id = uuid(&id)?;
-    let author = AlertAuthor::of(&caller);
-    write(body, |form: UpdateForm| alerts.update(&author, id, form)).await
+    let id = parse_uuid(&id)?;
+    let author = AlertAuthor::from_account(&caller);
+    handle_form(body, |form: UpdateForm| alerts.update(&author, id, form)).await
 }
 
 /// Gives the all-clear for an alert that this hub sent. Requires the alert role.
@@ -129,9 +129,9 @@ async fn update_alert(State(alerts): Service, caller: Caller, Path(id): Path<Str
     responses((status = 200, description = "The `id`, `version` and `recipients` of the all-clear.", body = Object))
 )]
 async fn clear_alert(State(alerts): Service, caller: Caller, Path(id): Path<String>, body: Body) -> Reply {
-    let id = uuid(&id)?;
-    let author = AlertAuthor::of(&caller);
-    write(body, |form: ClearForm| alerts.clear(&author, id, form.note)).await
+    let id = parse_uuid(&id)?;
+    let author = AlertAuthor::from_account(&caller);
+    handle_form(body, |form: ClearForm| alerts.send_all_clear(&author, id, form.note)).await
 }
 
 /// Acknowledges another hub's alert. Requires the alert role.
@@ -141,7 +141,7 @@ async fn clear_alert(State(alerts): Service, caller: Caller, Path(id): Path<Stri
 )]
 async fn acknowledge_alert(State(alerts): Service, caller: Caller, Path(id): Path<String>) -> Reply {
     let started = Instant::now();
-    respond(started, alerts.acknowledge(&AlertAuthor::of(&caller), uuid(&id)?).await).await
+    to_response(started, alerts.acknowledge(&AlertAuthor::from_account(&caller), parse_uuid(&id)?).await).await
 }
 
 /// The early warning that would be sent for an alert.
@@ -152,7 +152,11 @@ async fn acknowledge_alert(State(alerts): Service, caller: Caller, Path(id): Pat
 async fn prepare_early_warning(State(alerts): Service, caller: Caller, Path(id): Path<String>) -> Reply {
     let started = Instant::now();
     let form = EarlyWarningForm::default();
-    respond(started, alerts.prepare_early_warning(&AlertAuthor::of(&caller), uuid(&id)?, form).await).await
+    to_response(
+        started,
+        alerts.prepare_early_warning(&AlertAuthor::from_account(&caller), parse_uuid(&id)?, form).await,
+    )
+    .await
 }
 
 /// Sends the early warning to the CSIRTs network and EU-CyCLONe.
@@ -161,9 +165,9 @@ async fn prepare_early_warning(State(alerts): Service, caller: Caller, Path(id):
     responses((status = 200, description = "The `id` and `recipients` of the early warning.", body = Object))
 )]
 async fn send_early_warning(State(alerts): Service, caller: Caller, Path(id): Path<String>, body: Body) -> Reply {
-    let id = uuid(&id)?;
-    let author = AlertAuthor::of(&caller);
-    write(body, |form: EarlyWarningForm| alerts.send_early_warning(&author, id, form)).await
+    let id = parse_uuid(&id)?;
+    let author = AlertAuthor::from_account(&caller);
+    handle_form(body, |form: EarlyWarningForm| alerts.send_early_warning(&author, id, form)).await
 }
 
 /// Requests, answers and false-positive reports, newest first.
@@ -176,8 +180,8 @@ async fn send_early_warning(State(alerts): Service, caller: Caller, Path(id): Pa
     responses((status = 200, description = "The messages. Empty for callers outside the hub's own organisation.", body = Vec<Object>))
 )]
 async fn list_messages(State(alerts): Service, caller: Caller, query: FilterQuery) -> Reply {
-    let filter = filter(query)?;
-    read(alerts, caller, move |alerts, reader| alerts.messages(reader, &filter)).await
+    let filter = extract_filter(query)?;
+    handle_read(alerts, caller, move |alerts, reader| alerts.list_messages(reader, &filter)).await
 }
 
 /// Sends a request, an answer or a false-positive report.
@@ -185,8 +189,8 @@ async fn list_messages(State(alerts): Service, caller: Caller, query: FilterQuer
     responses((status = 200, description = "The `id` and `recipients` of the message.", body = Object))
 )]
 async fn send_message(State(alerts): Service, caller: Caller, body: Body) -> Reply {
-    let author = AlertAuthor::of(&caller);
-    write(body, |form: MessageForm| alerts.send_message(&author, form)).await
+    let author = AlertAuthor::from_account(&caller);
+    handle_form(body, |form: MessageForm| alerts.send_message(&author, form)).await
 }
 
 /// The messages about an object or request, oldest first.
@@ -194,8 +198,8 @@ async fn send_message(State(alerts): Service, caller: Caller, body: Body) -> Rep
     responses((status = 200, description = "The messages. Reading TLP:RED is logged.", body = Vec<Object>))
 )]
 async fn show_thread(State(alerts): Service, caller: Caller, Path(id): Path<String>) -> Reply {
-    let id = uuid(&id)?;
-    read(alerts, caller, move |alerts, reader| alerts.thread(reader, &id)).await
+    let id = parse_uuid(&id)?;
+    handle_read(alerts, caller, move |alerts, reader| alerts.read_thread(reader, &id)).await
 }
 
 /// Lists joint cases, the most recently changed first. The titles of TLP:RED cases are omitted.
@@ -207,8 +211,8 @@ async fn show_thread(State(alerts): Service, caller: Caller, Path(id): Path<Stri
     responses((status = 200, description = "The `cases`, and whether there are `more`.", body = Object))
 )]
 async fn list_cases(State(alerts): Service, caller: Caller, query: Result<Query<CaseFilter>, QueryRejection>) -> Reply {
-    let filter = filter(query)?;
-    read(alerts, caller, move |alerts, reader| alerts.cases(reader, &filter)).await
+    let filter = extract_filter(query)?;
+    handle_read(alerts, caller, move |alerts, reader| alerts.list_cases(reader, &filter)).await
 }
 
 /// One joint case with its objects, notes, requests and answers, oldest first.
@@ -216,8 +220,8 @@ async fn list_cases(State(alerts): Service, caller: Caller, query: Result<Query<
     responses((status = 200, description = "The `case`, its `description` and its `timeline`. Reading TLP:RED is logged.", body = Object))
 )]
 async fn show_case(State(alerts): Service, caller: Caller, Path(id): Path<String>) -> Reply {
-    let id = uuid(&id)?;
-    read(alerts, caller, move |alerts, reader| alerts.case(reader, &id)?.ok_or_else(no_case)).await
+    let id = parse_uuid(&id)?;
+    handle_read(alerts, caller, move |alerts, reader| alerts.read_case(reader, &id)?.ok_or_else(no_case_error)).await
 }
 
 /// The notes on an object, oldest first.
@@ -225,11 +229,11 @@ async fn show_case(State(alerts): Service, caller: Caller, Path(id): Path<String
     responses((status = 200, description = "The `notes`. Reading TLP:RED is logged.", body = Object))
 )]
 async fn list_notes(State(alerts): Service, caller: Caller, Path(id): Path<String>) -> Reply {
-    let id = uuid(&id)?;
-    read(alerts, caller, move |alerts, reader| alerts.notes(reader, &id)?.ok_or_else(no_object)).await
+    let id = parse_uuid(&id)?;
+    handle_read(alerts, caller, move |alerts, reader| alerts.list_notes(reader, &id)?.ok_or_else(no_object_error)).await
 }
 
-async fn read<T: Serialize + Send + 'static>(
+async fn handle_read<T: Serialize + Send + 'static>(
     alerts: Arc<AlertService>,
     caller: Caller,
     work: impl FnOnce(&AlertService, &Reader<'_>) -> Result<T, ServiceError> + Send + 'static,
@@ -240,7 +244,7 @@ async fn read<T: Serialize + Send + 'static>(
     Ok(Json(padded_search(found).await?).into_response())
 }
 
-async fn write<F, T, W>(body: Body, work: impl FnOnce(F) -> W) -> Reply
+async fn handle_form<F, T, W>(body: Body, work: impl FnOnce(F) -> W) -> Reply
 where
     F: DeserializeOwned + Default,
     T: Serialize,
@@ -249,12 +253,12 @@ where
     let form = form_from_json(&read_body(body, FORM_BYTES_MAX).await?);
     let started = Instant::now();
     match form {
-        Ok(form) => respond(started, work(form).await).await,
-        Err(faults) => respond::<T>(started, Err(faults.into())).await,
+        Ok(form) => to_response(started, work(form).await).await,
+        Err(faults) => to_response::<T>(started, Err(faults.into())).await,
     }
 }
 
-async fn respond<T: Serialize>(started: Instant, result: Result<T, AlertError>) -> Reply {
+async fn to_response<T: Serialize>(started: Instant, result: Result<T, AlertError>) -> Reply {
     let error = match result {
         Ok(done) => return Ok(Json(done).into_response()),
         Err(error) => error,
@@ -265,10 +269,10 @@ async fn respond<T: Serialize>(started: Instant, result: Result<T, AlertError>) 
     Err(HttpError::bad_request(faults.to_string()).with_fields(json!(faults.0)))
 }
 
-fn filter<T>(query: Result<Query<T>, QueryRejection>) -> Result<T, HttpError> {
+fn extract_filter<T>(query: Result<Query<T>, QueryRejection>) -> Result<T, HttpError> {
     query.map(|Query(filter)| filter).map_err(|rejection| HttpError::bad_request(rejection.body_text()))
 }
 
-fn uuid(text: &str) -> Result<ObjectUuid, HttpError> {
+fn parse_uuid(text: &str) -> Result<ObjectUuid, HttpError> {
     ObjectUuid::parse_hyphenated(text).map_err(|_| HttpError::bad_request("The id in the path is not a UUID."))
 }

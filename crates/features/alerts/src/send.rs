@@ -10,19 +10,19 @@ use cresset_protocol::object::marking::Tlp;
 
 use crate::author::AlertAuthor;
 use crate::compose::AlertFormParser;
-use crate::early_warning::{NEEDS_SECOND_PERSON, identifying_fields};
-use crate::error::{AlertError, no_alert, not_sent};
+use crate::early_warning::{NEEDS_SECOND_PERSON, find_identifying_fields};
+use crate::error::{AlertError, no_alert_error, not_sent_error};
 use crate::forms::{AlertForm, UpdateForm};
-use crate::release::urgent;
+use crate::release::urgent_parameters;
 use crate::service::AlertService;
 use crate::views::AlertSendResult;
 
 impl AlertService {
     /// Sends an alert as an urgent object, ahead of routine traffic.
     pub async fn send(self: &Arc<Self>, author: &AlertAuthor, form: AlertForm) -> Result<AlertSendResult, AlertError> {
-        author.check_sends()?;
+        author.check_may_send()?;
         let author = author.clone();
-        self.blocking(move |alerts| alerts.send_first(&author, &form)).await
+        self.run_blocking_with_service(move |alerts| alerts.send_first_version(&author, &form)).await
     }
 
     /// Sends the next version of an alert from this hub, to the same recipients.
@@ -32,41 +32,42 @@ impl AlertService {
         id: ObjectUuid,
         form: UpdateForm,
     ) -> Result<AlertSendResult, AlertError> {
-        author.check_sends()?;
+        author.check_may_send()?;
         let author = author.clone();
         let next = move |parser: &mut AlertFormParser, before: Alert| {
-            let alert = parser.update(before.clone(), &form);
+            let alert = parser.apply_update(before.clone(), &form);
             if alert.note.is_empty() && alert == (Alert { version: alert.version, note: String::new(), ..before }) {
                 parser.faults.add("note", "is required if nothing else changes");
             }
             alert
         };
-        self.blocking(move |alerts| alerts.send_next(&author, &id, next)).await
+        self.run_blocking_with_service(move |alerts| alerts.send_next_version(&author, &id, next)).await
     }
 
     /// Gives the all-clear for an alert that this hub sent.
-    pub async fn clear(
+    pub async fn send_all_clear(
         self: &Arc<Self>,
         author: &AlertAuthor,
         id: ObjectUuid,
         note: String,
     ) -> Result<AlertSendResult, AlertError> {
-        author.check_sends()?;
-        author.check_role()?;
+        author.check_may_send()?;
+        author.check_alert_role()?;
         let author = author.clone();
         let form = UpdateForm { note, ..UpdateForm::default() };
-        let next = move |parser: &mut AlertFormParser, before| Alert { cleared: true, ..parser.update(before, &form) };
-        self.blocking(move |alerts| alerts.send_next(&author, &id, next)).await
+        let next =
+            move |parser: &mut AlertFormParser, before| Alert { cleared: true, ..parser.apply_update(before, &form) };
+        self.run_blocking_with_service(move |alerts| alerts.send_next_version(&author, &id, next)).await
     }
 
-    fn send_first(&self, author: &AlertAuthor, form: &AlertForm) -> Result<AlertSendResult, AlertError> {
+    fn send_first_version(&self, author: &AlertAuthor, form: &AlertForm) -> Result<AlertSendResult, AlertError> {
         let mut parser = AlertFormParser::new(self.now());
-        let alert = parser.alert(form);
-        let addressing = self.address(&form.to, &form.groups, &mut parser.faults);
+        let alert = parser.parse_alert(form);
+        let addressing = self.resolve_recipients(&form.to, &form.groups, &mut parser.faults);
         if parser.faults.reason("label").is_none() {
             check_addressed(alert.tlp, &addressing, &mut parser.faults);
         }
-        let chosen = parser.uuid("id", &form.id);
+        let chosen = parser.parse_uuid("id", &form.id);
         parser.faults.into_result()?;
 
         // An id that the caller chose makes the request safe to repeat.
@@ -74,46 +75,46 @@ impl AlertService {
         if let Some(id) = chosen
             && !self.publisher.known_versions(&id).map_err(ServiceError::from)?.is_empty()
         {
-            return self.sent_before(author, &id);
+            return self.report_earlier_send(author, &id);
         }
 
-        let release = self.plan(&alert, None, urgent(ALERT_MEDIA_TYPE, addressing))?;
-        self.check_reaches(&release)?;
-        Ok(self.release_new(author, release)?)
+        let release = self.plan_release(&alert, None, urgent_parameters(ALERT_MEDIA_TYPE, addressing))?;
+        self.check_has_recipients(&release)?;
+        Ok(self.claim_and_release(author, release)?)
     }
 
-    fn sent_before(&self, author: &AlertAuthor, id: &ObjectUuid) -> Result<AlertSendResult, AlertError> {
+    fn report_earlier_send(&self, author: &AlertAuthor, id: &ObjectUuid) -> Result<AlertSendResult, AlertError> {
         let taken = || FieldErrors::of("id", "belongs to another object");
-        let row = self.row(id)?.filter(|row| row.own).ok_or_else(taken)?;
-        let entry = self.entry_of(&self.reader(author), &row)?.ok_or_else(taken)?;
+        let row = self.find_row(id)?.filter(|row| row.own).ok_or_else(taken)?;
+        let entry = self.build_entry(&self.reader(author), &row)?.ok_or_else(taken)?;
         let warnings = vec!["an alert with this id was sent before; nothing was sent again".to_owned()];
-        let recipients = self.names_of(&row.recipients);
-        let queued = self.publisher.still_queued(id).map_err(ServiceError::from)?;
+        let recipients = self.sorted_hub_names(&row.recipients);
+        let queued = self.publisher.find_unacknowledged_recipients(id).map_err(ServiceError::from)?;
         Ok(AlertSendResult { id: entry.id, version: entry.version, recipients, queued, warnings })
     }
 
     /// Sends the next version of an open alert of this hub. `build_next` makes it from the current version.
-    fn send_next(
+    fn send_next_version(
         &self,
         author: &AlertAuthor,
         id: &ObjectUuid,
         build_next: impl FnOnce(&mut AlertFormParser, Alert) -> Alert,
     ) -> Result<AlertSendResult, AlertError> {
         let _writing = self.writing.lock();
-        let entry = self.entry(&self.reader(author), id)?.ok_or_else(no_alert)?;
+        let entry = self.find_entry(&self.reader(author), id)?.ok_or_else(no_alert_error)?;
         if !entry.own {
             let error = ServiceError::usage("only the hub that sent an alert can update or clear it");
             return Err(error.hint("send that hub a request with `cresset alert ask`").into());
         }
-        self.check_changes(author, id)?;
+        self.check_may_change(author, id)?;
         if entry.cleared {
             let error = ServiceError::usage("the all-clear has already been given for this alert");
             return Err(error.hint("send a new alert").into());
         }
 
         // The next version is marked at least as strictly as the current one.
-        let view = self.publisher.local_version(id).map_err(ServiceError::from)?.and_then(|(_, view)| view);
-        let current = view.as_ref().and_then(Alert::from_view).ok_or_else(no_alert)?;
+        let view = self.publisher.open_local_version(id).map_err(ServiceError::from)?.and_then(|(_, view)| view);
+        let current = view.as_ref().and_then(Alert::from_view).ok_or_else(no_alert_error)?;
         let floor = view.as_ref().and_then(|view| Some(view.units().first()?.marking.clone()));
 
         let mut parser = AlertFormParser::new(self.now());
@@ -122,20 +123,20 @@ impl AlertService {
 
         // Early warnings also go to mail and webhook channels, which the publisher's own checks do not cover.
         if entry.early_warning {
-            self.publisher.check_ready().map_err(not_sent)?;
+            self.publisher.check_ready().map_err(not_sent_error)?;
             if self.needs_second_person(&alert, floor.as_ref())? {
-                return Err(not_sent(NEEDS_SECOND_PERSON).into());
+                return Err(not_sent_error(NEEDS_SECOND_PERSON).into());
             }
         }
 
         // Keep the recipients, except for those that have left the roster.
-        let mut addressing = self.publisher.last_order(id)?.addressing;
+        let mut addressing = self.publisher.load_last_parameters(id)?.addressing;
         let snapshot = self.hub.membership();
         addressing.to.retain(|hub| snapshot.roster.hub(hub).is_some());
-        let release = self.plan(&alert, floor.as_ref(), urgent(ALERT_MEDIA_TYPE, addressing))?;
+        let release = self.plan_release(&alert, floor.as_ref(), urgent_parameters(ALERT_MEDIA_TYPE, addressing))?;
 
         if entry.early_warning
-            && let Some(field) = identifying_fields(&release).first()
+            && let Some(field) = find_identifying_fields(&release).first()
         {
             let reason = "may identify a victim or a person, which an early warning must not";
             return Err(FieldErrors::of(field, reason).into());

@@ -55,7 +55,7 @@ impl AlertService {
             publisher: context.publisher.clone(),
             sightings: context.sightings.clone(),
             withdrawals: context.withdrawals.clone(),
-            deliveries: context.storage.key_values(Dataset::AlertDeliveries).encrypted(),
+            deliveries: context.storage.key_values(Dataset::AlertDeliveries).to_encrypted(),
             senders: context.storage.key_values(Dataset::AlertSenders),
             channels: Mutex::default(),
             writing: Mutex::default(),
@@ -78,7 +78,7 @@ impl AlertService {
     }
 
     /// Runs blocking work without acquiring a read permit, because alerts must not queue behind exports.
-    pub async fn blocking<T, E>(
+    pub async fn run_blocking_with_service<T, E>(
         self: &Arc<Self>,
         work: impl FnOnce(&Self) -> Result<T, E> + Send + 'static,
     ) -> Result<T, E>
@@ -102,57 +102,57 @@ impl AlertService {
 
     /// Whether this hub is the object's author.
     pub(crate) fn is_own(&self, opened: &AuthorisedView) -> bool {
-        self.is_published_here(opened.handle()) && !came_by_transfer(opened)
+        self.is_published_here(opened.handle()) && !is_from_transfer(opened)
     }
 
-    pub(crate) fn name_of(&self, hub: &HubId) -> HubName {
-        HubName::of(&self.hub, hub)
+    pub(crate) fn hub_name(&self, hub: &HubId) -> HubName {
+        HubName::from_roster(&self.hub, hub)
     }
 
-    pub(crate) fn names_of<'h>(&self, hubs: impl IntoIterator<Item = &'h HubId>) -> Vec<HubName> {
-        let mut names: Vec<HubName> = hubs.into_iter().map(|hub| self.name_of(hub)).collect();
+    pub(crate) fn sorted_hub_names<'h>(&self, hubs: impl IntoIterator<Item = &'h HubId>) -> Vec<HubName> {
+        let mut names: Vec<HubName> = hubs.into_iter().map(|hub| self.hub_name(hub)).collect();
         names.sort();
         names
     }
 
     /// Applies all pending changes and returns the locked index.
-    pub(crate) fn refreshed(&self) -> Result<MutexGuard<'_, AlertIndex>, ServiceError> {
+    pub(crate) fn refresh_index(&self) -> Result<MutexGuard<'_, AlertIndex>, ServiceError> {
         let mut index = self.index.lock();
         let reader = self.reader(&AlertAuthor::service()).as_author(true);
-        let rules = self.publisher.release_rules();
+        let rules = self.publisher.release_rule_fingerprints();
 
         // Scan everything on first use or after a policy change, which may reveal hidden alerts.
         let cursor = match index.position.clone() {
             Some((cursor, indexed_rules)) => {
                 if indexed_rules != rules {
-                    self.scan(&reader, &mut index)?;
+                    self.scan_catalog(&reader, &mut index)?;
                 }
                 cursor
             }
             None => {
                 // Take the cursor first, so that the feed covers whatever is stored during the scan.
                 let cursor = self.access.encode_cursor(self.access.feed_head()?)?;
-                self.scan(&reader, &mut index)?;
+                self.scan_catalog(&reader, &mut index)?;
                 cursor
             }
         };
 
         for page in self.access.resume_feed(&cursor, FEED_PAGE)? {
             let page = page?;
-            for id in page.objects_in(&FORMATS) {
-                self.load(&reader, &mut index, &id)?;
+            for id in page.objects_in_formats(&FORMATS) {
+                self.reindex_object(&reader, &mut index, &id)?;
             }
             index.position = Some((self.access.encode_cursor(page.next)?, rules.clone()));
         }
         Ok(index)
     }
 
-    fn scan(&self, reader: &Reader<'_>, index: &mut AlertIndex) -> Result<(), ServiceError> {
+    fn scan_catalog(&self, reader: &Reader<'_>, index: &mut AlertIndex) -> Result<(), ServiceError> {
         for format in FORMATS {
             for handle in reader.scan(&Query { format: Some(format.to_owned()), ..Query::default() }) {
                 let handle = handle?;
-                if !index.has(&handle) {
-                    self.load(reader, index, &handle.object.uuid)?;
+                if !index.has_version(&handle) {
+                    self.reindex_object(reader, index, &handle.object.uuid)?;
                 }
             }
         }
@@ -162,7 +162,7 @@ impl AlertService {
 
     /// Replaces the index row of an alert or message with its current version, or removes the row if the object is
     /// gone.
-    fn load(&self, reader: &Reader<'_>, index: &mut AlertIndex, id: &ObjectUuid) -> Result<(), ServiceError> {
+    fn reindex_object(&self, reader: &Reader<'_>, index: &mut AlertIndex, id: &ObjectUuid) -> Result<(), ServiceError> {
         let opened = reader.get(id)?;
         index.remove(id);
         let Some(opened) = opened else { return Ok(()) };
@@ -175,7 +175,7 @@ impl AlertService {
             index.add_alert(AlertRow {
                 wants_receipt: !self.is_published_here(&handle) && !alert.cleared && !is_routine,
                 is_routine,
-                recipients: if own { self.recipients(&handle)? } else { BTreeSet::new() },
+                recipients: if own { self.load_recipients(&handle)? } else { BTreeSet::new() },
                 handle,
                 own,
                 tlp: alert.tlp,
@@ -199,15 +199,15 @@ impl AlertService {
             };
 
             // Ignore receipts imported from another consortium, which would be attributed to the importing hub.
-            if !(row.is_receipt() && came_by_transfer(&opened)) {
+            if !(row.is_receipt() && is_from_transfer(&opened)) {
                 index.add_message(row);
             }
         }
         Ok(())
     }
 
-    fn recipients(&self, handle: &ObjectHandle) -> Result<BTreeSet<HubId>, ServiceError> {
-        match self.publisher.holders(&handle.object.uuid, None) {
+    fn load_recipients(&self, handle: &ObjectHandle) -> Result<BTreeSet<HubId>, ServiceError> {
+        match self.publisher.find_unit_recipients(&handle.object.uuid, None) {
             // A hub that recovered its data from peers may have only part of its own alert, and then cannot tell the recipients.
             Err(error) if matches!(error.kind, ErrorKind::NotFound | ErrorKind::Integrity) => Ok(BTreeSet::new()),
             holders => Ok(holders?.into_keys().collect()),
@@ -215,7 +215,7 @@ impl AlertService {
     }
 }
 
-pub(crate) fn came_by_transfer(opened: &AuthorisedView) -> bool {
+pub(crate) fn is_from_transfer(opened: &AuthorisedView) -> bool {
     opened.view().share().origin_proof.is_some()
 }
 

@@ -20,7 +20,7 @@ pub struct HubName {
 }
 
 impl HubName {
-    pub(crate) fn of(local: &HubInfo, hub: &HubId) -> Self {
+    pub(crate) fn from_roster(local: &HubInfo, hub: &HubId) -> Self {
         let snapshot = local.membership();
         let entry = snapshot.roster.hub(hub);
         entry.map(|hub| Self { country: hub.country.to_string(), domain: hub.domain.clone() }).unwrap_or_default()
@@ -79,7 +79,7 @@ pub struct AlertEntry {
     pub acknowledged: Option<u64>,
     /// Whether the alert is open and past its deadline without an acknowledgement from this hub or, if `own`, from some recipient.
     pub overdue: bool,
-    /// The content. Lists omit TLP:RED content; [`AlertService::show`](crate::AlertService::show) returns it and logs the read.
+    /// The content. Lists omit TLP:RED content; [`AlertService::read_detail`](crate::AlertService::show) returns it and logs the read.
     pub alert: Option<Alert>,
 }
 
@@ -171,7 +171,7 @@ pub struct MessageEntry {
     pub stored: u64,
     /// The UUID of the object that the message is about, or of the request that it answers.
     pub about: Option<String>,
-    /// The content. Lists omit TLP:RED content; [`AlertService::thread`](crate::AlertService::thread) returns it and logs the read.
+    /// The content. Lists omit TLP:RED content; [`AlertService::read_thread`](crate::AlertService::thread) returns it and logs the read.
     pub message: Option<Message>,
 }
 

@@ -11,9 +11,9 @@ use cresset_hub::access::OutputTarget;
 use cresset_hub::error::ServiceError;
 use serde::{Deserialize, Serialize};
 
-use crate::export::{ResultExportFormat, output};
+use crate::export::{ResultExportFormat, select_output_target};
 use crate::layer::LayerRequest;
-use crate::lookup::{LIST_BYTES_MAX, LookupRequest, LookupTable, look_up};
+use crate::lookup::{LIST_BYTES_MAX, LookupRequest, LookupTable, look_up_values};
 use crate::profile::{ProfileRequest, SubjectProfile};
 use crate::related::RelatedObjects;
 use crate::search::{SearchPage, SearchRequest, search};
@@ -35,53 +35,55 @@ pub const VALUES_ROUTE: &str = "/v1/search/values";
 
 pub(crate) fn routes(context: GatewayContext) -> Router {
     Router::new()
-        .route(OBJECTS_ROUTE, post(objects))
-        .route(VALUES_ROUTE, post(values))
-        .route(RELATED_ROUTE, post(related))
-        .route(PROFILE_ROUTE, post(profile))
-        .route(LAYER_ROUTE, post(layer))
+        .route(OBJECTS_ROUTE, post(handle_search))
+        .route(VALUES_ROUTE, post(handle_lookup))
+        .route(RELATED_ROUTE, post(handle_related))
+        .route(PROFILE_ROUTE, post(handle_profile))
+        .route(LAYER_ROUTE, post(handle_layer))
         .with_state(context)
 }
 
-async fn objects(State(context): State<GatewayContext>, body: Body) -> ApiResult<SearchPage> {
+async fn handle_search(State(context): State<GatewayContext>, body: Body) -> ApiResult<SearchPage> {
     let AccountScopedRequest::<SearchRequest> { account, request } = read_json(body, REQUEST_BYTES_MAX).await?;
-    let page = read_as_account(&context, account.as_deref(), output(request.export), move |context, reader| {
-        Ok(search(context, reader, &request)?)
-    });
+    let page =
+        read_as_account(&context, account.as_deref(), select_output_target(request.export), move |context, reader| {
+            Ok(search(context, reader, &request)?)
+        });
     Ok(Json(page.await?))
 }
 
-async fn values(State(context): State<GatewayContext>, body: Body) -> ApiResult<LookupTable> {
+async fn handle_lookup(State(context): State<GatewayContext>, body: Body) -> ApiResult<LookupTable> {
     // Allow twice the size, because JSON escapes a line break or backslash as two bytes.
     let AccountScopedRequest::<LookupRequest> { account, request } = read_json(body, 2 * LIST_BYTES_MAX).await?;
-    let table = read_as_account(&context, account.as_deref(), output(request.export), move |context, reader| {
-        Ok(look_up(context, reader, &request)?)
-    });
+    let table =
+        read_as_account(&context, account.as_deref(), select_output_target(request.export), move |context, reader| {
+            Ok(look_up_values(context, reader, &request)?)
+        });
     Ok(Json(table.await?))
 }
 
-async fn related(State(context): State<GatewayContext>, body: Body) -> ApiResult<RelatedObjects> {
+async fn handle_related(State(context): State<GatewayContext>, body: Body) -> ApiResult<RelatedObjects> {
     let AccountScopedRequest::<RelatedRequest> { account, request } = read_json(body, REQUEST_BYTES_MAX).await?;
     let found = read_as_account(&context, account.as_deref(), OutputTarget::INTERACTIVE, move |context, reader| {
-        Ok(crate::related::related(context, reader, &request.uuid)?)
+        Ok(crate::related::find_related(context, reader, &request.uuid)?)
     });
     let hint = "`cresset list` shows the objects; TLP:RED opens only in the console";
     Ok(Json(found.await?.ok_or_else(|| ServiceError::not_found("that object").hint(hint))?))
 }
 
-async fn profile(State(context): State<GatewayContext>, body: Body) -> ApiResult<SubjectProfile> {
+async fn handle_profile(State(context): State<GatewayContext>, body: Body) -> ApiResult<SubjectProfile> {
     let AccountScopedRequest::<ProfileRequest> { account, request } = read_json(body, REQUEST_BYTES_MAX).await?;
     let found = read_as_account(&context, account.as_deref(), OutputTarget::INTERACTIVE, move |context, reader| {
-        Ok(crate::profile::profile(context, reader, &request)?)
+        Ok(crate::profile::build_profile(context, reader, &request)?)
     });
     Ok(Json(found.await?))
 }
 
-async fn layer(State(context): State<GatewayContext>, body: Body) -> ApiResult<serde_json::Value> {
+async fn handle_layer(State(context): State<GatewayContext>, body: Body) -> ApiResult<serde_json::Value> {
     let AccountScopedRequest::<LayerRequest> { account, request } = read_json(body, REQUEST_BYTES_MAX).await?;
-    let target = output(Some(ResultExportFormat::Json));
+    let target = select_output_target(Some(ResultExportFormat::Json));
     let found = read_as_account(&context, account.as_deref(), target, move |context, reader| {
-        Ok(crate::layer::layer(context, reader, &request)?)
+        Ok(crate::layer::build_layer(context, reader, &request)?)
     });
     Ok(Json(found.await?))
 }
@@ -112,11 +114,12 @@ mod tests {
             context.publisher.publish(Some(1_001), event.to_string().into_bytes(), query).await.unwrap();
         }
         let body = |request: serde_json::Value| Body::from(request.to_string());
-        let page = objects(State(context.clone()), body(json!({ "request": { "text": "heron" } }))).await.unwrap().0;
+        let page =
+            handle_search(State(context.clone()), body(json!({ "request": { "text": "heron" } }))).await.unwrap().0;
         assert_eq!(Vec::from_iter(page.hits.iter().map(|hit| hit.object.tlp.label())), ["TLP:AMBER"]);
         let list = body(json!({ "request": { "text": "host1.example\nhost2.example" } }));
-        let table = values(State(context.clone()), list).await.unwrap().0;
+        let table = handle_lookup(State(context.clone()), list).await.unwrap().0;
         assert_eq!(Vec::from_iter(table.values.iter().map(|row| row.objects)), [1, 0]);
-        assert!(objects(State(context), body(json!({ "account": "nobody", "request": {} }))).await.is_err());
+        assert!(handle_search(State(context), body(json!({ "account": "nobody", "request": {} }))).await.is_err());
     }
 }

@@ -42,13 +42,13 @@ impl QueryError {
     }
 
     /// Creates an error for an unexpected value.
-    pub fn expected(field: &'static str, value: &str, expected: impl Display) -> Self {
-        Self::new(field, format!("expected {expected}, not {}", quoted(value)))
+    pub fn unexpected_value(field: &'static str, value: &str, expected: impl Display) -> Self {
+        Self::new(field, format!("expected {expected}, not {}", quote_input(value)))
     }
 }
 
 /// Truncates, escapes and quotes user input for an error message.
-pub(crate) fn quoted(text: &str) -> String {
+pub(crate) fn quote_input(text: &str) -> String {
     format!("`{}`", beginning(text, QUOTED_CHARS_MAX).escape_debug())
 }
 

@@ -18,10 +18,10 @@ pub enum ResultExportFormat {
 }
 
 /// Returns the `OutputTarget` with which to create the reader for this export format.
-pub fn output(export: Option<ResultExportFormat>) -> OutputTarget {
+pub fn select_output_target(export: Option<ResultExportFormat>) -> OutputTarget {
     match export {
         Some(ResultExportFormat::Csv) => {
-            OutputTarget::staff(ExportSurface::Csv, CarriedMarkings::Exercise).in_lane(ReadLane::Bulk)
+            OutputTarget::for_staff(ExportSurface::Csv, CarriedMarkings::Exercise).in_lane(ReadLane::Bulk)
         }
         Some(ResultExportFormat::Json) => OutputTarget::INTERACTIVE.in_lane(ReadLane::Bulk),
         None => OutputTarget::INTERACTIVE,
@@ -29,7 +29,7 @@ pub fn output(export: Option<ResultExportFormat>) -> OutputTarget {
 }
 
 /// Formats a CSV row, escaping cells that a spreadsheet would run as formulas.
-pub fn csv_row<const N: usize>(cells: [&str; N]) -> String {
+pub fn format_csv_row<const N: usize>(cells: [&str; N]) -> String {
     cells.map(quote).join(",") + "\r\n"
 }
 

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use utoipa::ToSchema;
 
 use crate::error::{AnalysisError, QueryError};
-use crate::profile::{EntityProfile, OBJECTS_MAX, ProfileRequest, TechniqueUse, profile};
+use crate::profile::{EntityProfile, OBJECTS_MAX, ProfileRequest, TechniqueUse, build_profile};
 use crate::reference::NAMED_KINDS;
 
 /// The legend: a label and a colour each.
@@ -31,15 +31,19 @@ pub struct LayerRequest {
 /// Builds the ATT&CK Navigator layer of an actor, malware or campaign. Blocks.
 ///
 /// A technique's score is the number of objects that state it.
-pub fn layer(context: &GatewayContext, reader: &Reader<'_>, request: &LayerRequest) -> Result<Value, AnalysisError> {
+pub fn build_layer(
+    context: &GatewayContext,
+    reader: &Reader<'_>,
+    request: &LayerRequest,
+) -> Result<Value, AnalysisError> {
     let topic = Some(request.topic.clone());
     let profile_request = ProfileRequest { topic, limit: Some(OBJECTS_MAX), ..ProfileRequest::default() };
-    let subject = profile(context, reader, &profile_request)?;
+    let subject = build_profile(context, reader, &profile_request)?;
 
     let uses_techniques = NAMED_KINDS.iter().any(|kind| kind.name() == subject.kind);
     let entity = match &subject.entity {
         Some(entity) if uses_techniques => entity,
-        _ => return Err(QueryError::expected("topic", &request.topic, "an actor, malware or campaign").into()),
+        _ => return Err(QueryError::unexpected_value("topic", &request.topic, "an actor, malware or campaign").into()),
     };
     let domain = select_domain(entity, request)?;
     let techniques = entity.techniques().filter(|technique| technique.domain == domain);
@@ -83,10 +87,10 @@ fn select_domain<'e>(entity: &'e EntityProfile, request: &LayerRequest) -> Resul
         && !counts.is_empty()
     {
         let domains = Vec::from_iter(counts.into_keys());
-        return Err(QueryError::expected("domain", requested, domains.join(" or ")));
+        return Err(QueryError::unexpected_value("domain", requested, domains.join(" or ")));
     }
     if !entity.candidates.is_empty() {
-        return Err(QueryError::expected("topic", &request.topic, entity.candidates.join(" or ")));
+        return Err(QueryError::unexpected_value("topic", &request.topic, entity.candidates.join(" or ")));
     }
     Err(QueryError::new("topic", "neither a catalogue nor an object that you may see gives it a technique"))
 }

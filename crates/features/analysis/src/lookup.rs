@@ -6,7 +6,7 @@ use std::ops::ControlFlow;
 use cresset_gateway::GatewayContext;
 use cresset_hub::access::{Query, Reader, ScanDirection, SearchTerm, TimelineQuery, ValueMatches};
 use cresset_hub::benign::parse_value;
-use cresset_hub::text::time;
+use cresset_hub::text::format_utc_time;
 use cresset_interop::benign::BenignCategory;
 use cresset_interop::observable::{SearchValue, in_text};
 use cresset_protocol::ids::{Country, ObjectUuid};
@@ -14,8 +14,8 @@ use cresset_provenance::StoreError;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::error::{AnalysisError, QueryError, quoted};
-use crate::export::{ResultExportFormat, csv_row};
+use crate::error::{AnalysisError, QueryError, quote_input};
+use crate::export::{ResultExportFormat, format_csv_row};
 use crate::row::origin_country;
 
 /// Maximum number of values in one list.
@@ -84,17 +84,17 @@ struct ValueReport {
 }
 
 /// Looks up each value of a list. Blocks. `reader` must be created with the request's [`output`](crate::export::output).
-pub fn look_up(
+pub fn look_up_values(
     context: &GatewayContext,
     reader: &Reader<'_>,
     request: &LookupRequest,
 ) -> Result<LookupTable, AnalysisError> {
     let values = request.distinct_values()?;
-    let reader = reader.unmarked();
-    let (kinds, terms): (Vec<_>, Vec<_>) = values.iter().map(|value| value_terms(value)).unzip();
+    let reader = reader.for_unmarked_output();
+    let (kinds, terms): (Vec<_>, Vec<_>) = values.iter().map(|value| parse_value_terms(value)).unzip();
     let matches = find_reports(context, &reader, &terms)?;
 
-    let guard = context.publisher.benign().guard();
+    let guard = context.publisher.benign().current_guard();
     let is_own = reader.principal().client.kind.is_own();
     let mut rows = Vec::with_capacity(values.len());
     for (((value, kind), terms), ValueMatches { results, more }) in
@@ -106,8 +106,8 @@ pub fn look_up(
         // If not all objects were counted, the first and the last to arrive may be among the others.
         let mut times = Vec::from_iter(results.iter().map(|report| report.reported_at));
         if more {
-            times.extend(first(&reader, &terms, ScanDirection::OldestFirst)?);
-            times.extend(first(&reader, &terms, ScanDirection::NewestFirst)?);
+            times.extend(find_first_report_time(&reader, &terms, ScanDirection::OldestFirst)?);
+            times.extend(find_first_report_time(&reader, &terms, ScanDirection::NewestFirst)?);
         }
 
         let reason = parse_value(&value).ok().and_then(|value| guard.check(&value));
@@ -138,22 +138,22 @@ fn find_reports(
 ) -> Result<Vec<ValueMatches<ValueReport>>, StoreError> {
     let limit_per_value = (OBJECTS_SHARED / terms.len().max(1)).clamp(OBJECTS_MIN, OBJECTS_MAX);
 
-    reader.find_with(terms, limit_per_value, |object, matcher| {
+    reader.find_with_matcher(terms, limit_per_value, |object, matcher| {
         // Auxiliary objects, such as messages and sightings, are not reports. Answers to requests are the exception.
         let handle = object.handle();
         if handle.is_reference() && !reader.is_answer(&object) {
             return Ok(Vec::new());
         }
 
-        let value_indices = reader.values_of(&object, matcher, terms.len());
+        let value_indices = reader.find_matching_values(&object, matcher, terms.len());
         if value_indices.is_empty() {
             return Ok(Vec::new());
         }
 
         let grant = object.grant();
         let report = ValueReport {
-            imported_from: reader.imported_from(handle, grant)?,
-            reported_at: reader.times(handle, grant)?.reported,
+            imported_from: reader.import_origin_label(handle, grant)?,
+            reported_at: reader.load_times(handle, grant)?.reported,
             country: origin_country(context, handle, grant),
         };
         Ok(value_indices.into_iter().map(|index| (index, report.clone())).collect())
@@ -161,8 +161,8 @@ fn find_reports(
 }
 
 /// Extracts the distinct values from pasted text: one per line, or the indicators within a list or sentence.
-pub fn values_in(text: &str) -> Vec<String> {
-    distinct(text.lines().flat_map(values_of_line), usize::MAX)
+pub fn extract_values(text: &str) -> Vec<String> {
+    take_distinct(text.lines().flat_map(extract_line_values), usize::MAX)
 }
 
 /// Whether a value is read as plain text, not as an address, a domain, a hash or the like.
@@ -171,7 +171,7 @@ pub fn is_text(value: &str) -> bool {
 }
 
 /// Returns the detected type of a value, and the alternative index terms that match it.
-pub fn value_terms(value: &str) -> (&'static str, Vec<SearchTerm>) {
+pub fn parse_value_terms(value: &str) -> (&'static str, Vec<SearchTerm>) {
     let sought = SearchValue::read(value);
     match ObjectUuid::parse_hyphenated(value) {
         Ok(uuid) => ("UUID", vec![SearchTerm::Element(uuid), SearchTerm::Value(sought)]),
@@ -189,10 +189,10 @@ impl LookupRequest {
             return Err(QueryError::new(field, format!("it has more than {} MiB; split it", LIST_BYTES_MAX >> 20)));
         }
         let given = self.values.iter().map(|value| value.trim().to_owned());
-        let values = distinct(given.chain(self.text.lines().flat_map(values_of_line)), VALUES_MAX + 1);
+        let values = take_distinct(given.chain(self.text.lines().flat_map(extract_line_values)), VALUES_MAX + 1);
         match values.get(VALUES_MAX) {
             Some(beyond) => {
-                let reason = format!("it has more than {VALUES_MAX} values; split it before {}", quoted(beyond));
+                let reason = format!("it has more than {VALUES_MAX} values; split it before {}", quote_input(beyond));
                 Err(QueryError::new(field, reason))
             }
             None if values.is_empty() => Err(QueryError::new(field, "the list has no value; give at least one")),
@@ -215,15 +215,15 @@ impl LookupTable {
         let mut csv =
             "value,kind,known,objects,more,countries,first_report,last_report,benign,imported_from\r\n".to_owned();
         for row in &self.values {
-            csv += &csv_row([
+            csv += &format_csv_row([
                 &row.value,
                 &row.kind,
                 yes_or_no(row.is_known()),
                 &row.objects.to_string(),
                 yes_or_no(row.more),
                 &row.countries.join(" "),
-                &row.first_report.map(time).unwrap_or_default(),
-                &row.last_report.map(time).unwrap_or_default(),
+                &row.first_report.map(format_utc_time).unwrap_or_default(),
+                &row.last_report.map(format_utc_time).unwrap_or_default(),
                 row.benign.as_deref().unwrap_or_default(),
                 &row.imported_from.join(" | "),
             ]);
@@ -232,7 +232,7 @@ impl LookupTable {
     }
 }
 
-fn values_of_line(line: &str) -> Vec<String> {
+fn extract_line_values(line: &str) -> Vec<String> {
     let line = line.trim();
     let words: Vec<&str> = line.split([' ', '\t', ',', ';']).filter(|word| !word.is_empty()).collect();
     if words.len() <= 1 || !is_text(line) {
@@ -246,17 +246,21 @@ fn values_of_line(line: &str) -> Vec<String> {
     }
 }
 
-fn distinct(values: impl Iterator<Item = String>, limit: usize) -> Vec<String> {
+fn take_distinct(values: impl Iterator<Item = String>, limit: usize) -> Vec<String> {
     let mut seen = HashSet::new();
     values.filter(|value| !value.is_empty() && seen.insert(value.clone())).take(limit).collect()
 }
 
 /// Returns when the matching object that arrived first or last was reported, depending on `direction`.
-fn first(reader: &Reader<'_>, terms: &[SearchTerm], direction: ScanDirection) -> Result<Option<u64>, StoreError> {
+fn find_first_report_time(
+    reader: &Reader<'_>,
+    terms: &[SearchTerm],
+    direction: ScanDirection,
+) -> Result<Option<u64>, StoreError> {
     let query = Query { terms: vec![terms.to_vec()], ..Query::default() };
     let mut reported = None;
-    reader.timeline(&TimelineQuery { query, direction, ..TimelineQuery::default() }, 1, |listed, _| {
-        reported = Some(reader.times(&listed.handle, &listed.grant)?.reported);
+    reader.visit_timeline(&TimelineQuery { query, direction, ..TimelineQuery::default() }, 1, |listed, _| {
+        reported = Some(reader.load_times(&listed.handle, &listed.grant)?.reported);
         Ok(ControlFlow::Break(()))
     })?;
     Ok(reported)
@@ -268,10 +272,13 @@ mod tests {
 
     #[test]
     fn values_are_taken_from_lines_lists_and_sentences() {
-        assert_eq!(values_in(" evil[.]example,\r\n\n192.0.2.0/24\nevil[.]example"), ["evil[.]example", "192.0.2.0/24"]);
-        assert_eq!(values_in("192.0.2.1, 192.0.2.2;*.evil.example"), ["192.0.2.1", "192.0.2.2", "*.evil.example"]);
-        assert_eq!(values_in("It then talks to 192[.]0[.]2[.]7 every hour."), ["192.0.2.7"]);
-        assert_eq!(values_in("Cozy Bear"), ["Cozy Bear"]);
+        assert_eq!(
+            extract_values(" evil[.]example,\r\n\n192.0.2.0/24\nevil[.]example"),
+            ["evil[.]example", "192.0.2.0/24"]
+        );
+        assert_eq!(extract_values("192.0.2.1, 192.0.2.2;*.evil.example"), ["192.0.2.1", "192.0.2.2", "*.evil.example"]);
+        assert_eq!(extract_values("It then talks to 192[.]0[.]2[.]7 every hour."), ["192.0.2.7"]);
+        assert_eq!(extract_values("Cozy Bear"), ["Cozy Bear"]);
     }
 
     #[test]

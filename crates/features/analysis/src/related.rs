@@ -1,8 +1,8 @@
-//! Lists the objects related to a given object, with reasons. [`Reader::related_with_names`] finds and ranks them.
+//! Lists the objects related to a given object, with reasons. [`Reader::find_related_with_names`] finds and ranks them.
 
 use std::cell::OnceCell;
 
-use cresset_api::output::counted;
+use cresset_api::output::pluralise_count;
 use cresset_gateway::GatewayContext;
 use cresset_hub::access::{
     AuthorisedView, COMMON_ABOVE, Correlation, CorrelationHit, FEATURES_MAX, ObjectNames, Reader,
@@ -70,41 +70,42 @@ pub struct RelatedCoverage {
 }
 
 /// Finds the objects related to `uuid`, or returns `None` if it is absent or hidden. Reads no TLP:RED. Blocks.
-pub fn related(
+pub fn find_related(
     context: &GatewayContext,
     reader: &Reader<'_>,
     uuid: &str,
 ) -> Result<Option<RelatedObjects>, AnalysisError> {
     let id = ObjectUuid::parse_hyphenated(&uuid.trim().to_lowercase());
-    let id = id.map_err(|_| QueryError::expected("uuid", uuid, "the UUID of an object"))?;
-    let reader = reader.of_all_formats();
+    let id = id.map_err(|_| QueryError::unexpected_value("uuid", uuid, "the UUID of an object"))?;
+    let reader = reader.with_all_formats();
     let Some(opened) = reader.get(&id)? else { return Ok(None) };
-    Ok(Some(related_to(context, &reader, &opened)?))
+    Ok(Some(find_related_to_view(context, &reader, &opened)?))
 }
 
 /// Finds the objects that share values or names with an opened object. That object may be TLP:RED; the related ones
 /// never are.
-pub fn related_to(
+pub fn find_related_to_view(
     context: &GatewayContext,
     reader: &Reader<'_>,
     opened: &AuthorisedView,
 ) -> Result<RelatedObjects, StoreError> {
-    let row = ObjectRow::of_view(context, opened);
-    let catalogue = ReferenceStore::new(context).catalogue()?;
+    let row = ObjectRow::from_view(context, opened);
+    let catalogue = ReferenceStore::new(context).load_catalogue()?;
 
     // The reader finds and ranks the objects, and calls back for what the catalogue knows about names.
     let subjects = OnceCell::new();
-    let resolve = |names: &ObjectNames| subjects.get_or_init(|| ReportSubjects::new(&catalogue, names)).terms();
+    let resolve =
+        |names: &ObjectNames| subjects.get_or_init(|| ReportSubjects::new(&catalogue, names)).to_search_terms();
     let compare = |names: &ObjectNames, other: &ObjectNames, shared: &[&Topic]| {
         subjects.get_or_init(|| ReportSubjects::new(&catalogue, names)).compare(other, shared)
     };
     let Correlation { hits, total, features, looked_up, common, is_cut, is_indexing } =
-        reader.related_with_names(opened, &context.publisher.benign().guard(), resolve, compare)?;
+        reader.find_related_with_names(opened, &context.publisher.benign().current_guard(), resolve, compare)?;
 
-    let reader_without_red = reader.of_all_formats().for_related_objects();
+    let reader_without_red = reader.with_all_formats().for_related_objects();
     let mut related = Vec::new();
     for hit in &hits {
-        let Some(hit_row) = ObjectRow::of(context, &reader_without_red, &hit.object)? else { continue };
+        let Some(hit_row) = ObjectRow::from_listed(context, &reader_without_red, &hit.object)? else { continue };
         let object = hit_row.with_origin(&reader_without_red, &hit.object.handle, &hit.object.grant)?;
         related.push(RelatedObject::from_hit(object, hit, subjects.get()));
     }
@@ -154,11 +155,11 @@ impl RelatedObject {
     pub fn describe_overlap(&self) -> String {
         let counts = [(self.shared_values, "value"), (self.shared_names, "name")];
         let shared = counts.into_iter().filter(|(count, _)| *count > 0);
-        Vec::from_iter(shared.map(|(count, noun)| counted(count, noun))).join(" and ")
+        Vec::from_iter(shared.map(|(count, noun)| pluralise_count(count, noun))).join(" and ")
     }
 
     /// The reasons that relate the objects: all but the techniques.
-    pub(crate) fn evidence(&self) -> impl Iterator<Item = &Mention> {
+    pub(crate) fn iter_significant_reasons(&self) -> impl Iterator<Item = &Mention> {
         self.reasons.iter().filter(|reason| reason.kind != TopicKind::Technique.name())
     }
 }

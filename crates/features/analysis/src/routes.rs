@@ -19,11 +19,11 @@ use utoipa_axum::routes;
 
 use crate::body::{REQUEST_BYTES_MAX, read_json};
 use crate::error::AnalysisError;
-use crate::export::{ResultExportFormat, output, with_red_unless_exported};
-use crate::layer::{LayerRequest, layer};
-use crate::lookup::{LIST_BYTES_MAX, LookupRequest, LookupTable, look_up};
-use crate::profile::{ProfileRequest, SubjectProfile, profile};
-use crate::related::{RelatedObjects, related};
+use crate::export::{ResultExportFormat, select_output_target, with_red_unless_exported};
+use crate::layer::{LayerRequest, build_layer};
+use crate::lookup::{LIST_BYTES_MAX, LookupRequest, LookupTable, look_up_values};
+use crate::profile::{ProfileRequest, SubjectProfile, build_profile};
+use crate::related::{RelatedObjects, find_related};
 use crate::search::{SearchPage, SearchRequest, search};
 use crate::{control, pages};
 
@@ -42,7 +42,7 @@ impl AnalysisGateway {
     }
 
     /// Returns the OpenAPI description of the routes. Needs no running hub.
-    pub fn describe() -> OpenApi {
+    pub fn describe_api() -> OpenApi {
         routes().into_openapi()
     }
 }
@@ -97,11 +97,11 @@ fn routes() -> OpenApiRouter<GatewayContext> {
 async fn objects(State(context): Context, caller: Caller, body: Body) -> Result<Response, HttpError> {
     let request: SearchRequest = read_json(body, REQUEST_BYTES_MAX).await?;
     let export = request.export;
-    let page = run(context, caller, output(export), request, |context, reader, request| {
+    let page = run_query(context, caller, select_output_target(export), request, |context, reader, request| {
         search(context, &with_red_unless_exported(reader, request.export), request)
     })
     .await?;
-    let mut response = respond(&page, export, SearchPage::to_csv);
+    let mut response = build_response(&page, export, SearchPage::to_csv);
     response.headers_mut().insert(RESULT_COUNT, page.hits.len().into());
     if let Some(next) = page.next.as_deref().and_then(|next| HeaderValue::from_str(next).ok()) {
         response.headers_mut().insert("x-next-cursor", next);
@@ -122,11 +122,11 @@ async fn values(State(context): Context, caller: Caller, body: Body) -> Result<R
     // Allow twice the size, because JSON escapes a line break or backslash as two bytes.
     let request: LookupRequest = read_json(body, 2 * LIST_BYTES_MAX).await?;
     let export = request.export;
-    let table = run(context, caller, output(export), request, |context, reader, request| {
-        look_up(context, &with_red_unless_exported(reader, request.export), request)
+    let table = run_query(context, caller, select_output_target(export), request, |context, reader, request| {
+        look_up_values(context, &with_red_unless_exported(reader, request.export), request)
     })
     .await?;
-    Ok(respond(&table, export, LookupTable::to_csv))
+    Ok(build_response(&table, export, LookupTable::to_csv))
 }
 
 /// Returns the profile of a value, tag or topic: its reporters, sightings, score, and co-occurring values and topics.
@@ -140,7 +140,7 @@ async fn values(State(context): Context, caller: Caller, body: Body) -> Result<R
 )]
 async fn subject_profile(State(context): Context, caller: Caller, body: Body) -> Reply<SubjectProfile> {
     let request: ProfileRequest = read_json(body, REQUEST_BYTES_MAX).await?;
-    Ok(Json(run(context, caller, OutputTarget::INTERACTIVE, request, profile).await?))
+    Ok(Json(run_query(context, caller, OutputTarget::INTERACTIVE, request, build_profile).await?))
 }
 
 /// Exports the techniques of an actor, malware or campaign as a layer of the ATT&CK Navigator.
@@ -154,7 +154,9 @@ async fn subject_profile(State(context): Context, caller: Caller, body: Body) ->
 )]
 async fn navigator_layer(State(context): Context, caller: Caller, body: Body) -> Reply<serde_json::Value> {
     let request: LayerRequest = read_json(body, REQUEST_BYTES_MAX).await?;
-    Ok(Json(run(context, caller, output(Some(ResultExportFormat::Json)), request, layer).await?))
+    Ok(Json(
+        run_query(context, caller, select_output_target(Some(ResultExportFormat::Json)), request, build_layer).await?,
+    ))
 }
 
 /// Finds the objects that share rare values, actors, campaigns or malware with the given object, with the reasons for each.
@@ -168,7 +170,7 @@ async fn navigator_layer(State(context): Context, caller: Caller, body: Body) ->
 async fn related_objects(State(context): Context, caller: Caller, Path(uuid): Path<String>) -> Reply<RelatedObjects> {
     let access = context.access.clone();
     let started = Instant::now();
-    let read = move |reader: &Reader<'_>| Ok(related(&context, reader, &uuid)?);
+    let read = move |reader: &Reader<'_>| Ok(find_related(&context, reader, &uuid)?);
     let Some(found) = read_as(&access, caller, OutputTarget::INTERACTIVE, read).await? else {
         pad_latency(started).await;
         return Err(HttpError::new(StatusCode::NOT_FOUND, "There is no such object."));
@@ -178,7 +180,7 @@ async fn related_objects(State(context): Context, caller: Caller, Path(uuid): Pa
 }
 
 /// Runs a query as the caller. Pads the response time, which would otherwise reveal that hidden objects matched.
-async fn run<R: Send + 'static, T: Send + 'static>(
+async fn run_query<R: Send + 'static, T: Send + 'static>(
     context: GatewayContext,
     caller: Caller,
     target: OutputTarget,
@@ -192,7 +194,7 @@ async fn run<R: Send + 'static, T: Send + 'static>(
     Ok(found)
 }
 
-fn respond<T: Serialize>(result: &T, export: Option<ResultExportFormat>, to_csv: fn(&T) -> String) -> Response {
+fn build_response<T: Serialize>(result: &T, export: Option<ResultExportFormat>, to_csv: fn(&T) -> String) -> Response {
     match export {
         None => Json(result).into_response(),
         Some(ResultExportFormat::Json) => {

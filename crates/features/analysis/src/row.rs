@@ -3,7 +3,7 @@
 use cresset_gateway::GatewayContext;
 use cresset_hub::access::{AuthorisedView, Memo, ObjectHandle, ObjectTimes, ReadGrant, Reader, VisibleObject};
 use cresset_hub::catalog::{source_name, title};
-use cresset_hub::text::{UNDATED, day, days};
+use cresset_hub::text::{UNDATED, format_day_range, format_utc_day};
 use cresset_interop::alert::{MESSAGE_MEDIA_TYPE, tlp_label};
 use cresset_interop::fields::{is_converter_tag, labels};
 use cresset_interop::short_name;
@@ -86,13 +86,13 @@ pub fn origin_country(context: &GatewayContext, handle: &ObjectHandle, grant: &R
 
 impl ObjectRow {
     /// Builds the row for an opened object. Add [its origin](Self::with_origin) before showing it.
-    pub fn of_view(context: &GatewayContext, opened: &AuthorisedView) -> Self {
-        Self::new(context, opened.handle(), opened.grant(), ObjectRowHeading::of(context, opened))
+    pub fn from_view(context: &GatewayContext, opened: &AuthorisedView) -> Self {
+        Self::new(context, opened.handle(), opened.grant(), ObjectRowHeading::from_view(context, opened))
     }
 
     /// Builds the row for an object that `reader` has listed, or returns `None` if it is unreadable. The object is opened only if
     /// part of it is withheld. Reading TLP:RED is logged.
-    pub fn of(
+    pub fn from_listed(
         context: &GatewayContext,
         reader: &Reader<'_>,
         listed: &VisibleObject,
@@ -105,14 +105,17 @@ impl ObjectRow {
             Some(ObjectRowHeading {
                 title: summary.title.unwrap_or_default().to_owned(),
                 organisation: summary.creator.map(|(name, _)| name.to_owned()).unwrap_or_default(),
-                tags: first_tags(summary.tags.into_iter().map(str::to_owned).collect()),
-                times: reader.times(handle, grant)?,
+                tags: select_row_tags(summary.tags.into_iter().map(str::to_owned).collect()),
+                times: reader.load_times(handle, grant)?,
             })
         } else if grant.strictest_tlp() == Tlp::Red {
             // Bypass the cache, which would not log the read if only a tag is TLP:RED.
-            reader.open(handle)?.map(|opened| ObjectRowHeading::of(context, &opened))
+            reader.open(handle)?.map(|opened| ObjectRowHeading::from_view(context, &opened))
         } else {
-            reader.derive(handle, |opened| Some(ObjectRowHeading::of(context, &opened)))?.as_deref().cloned()
+            reader
+                .derive_cached(handle, |opened| Some(ObjectRowHeading::from_view(context, &opened)))?
+                .as_deref()
+                .cloned()
         };
 
         Ok(heading.map(|heading| Self::new(context, handle, grant, heading)))
@@ -125,17 +128,17 @@ impl ObjectRow {
         handle: &ObjectHandle,
         grant: &ReadGrant,
     ) -> Result<Self, StoreError> {
-        Ok(Self { imported_from: reader.imported_from(handle, grant)?, ..self })
+        Ok(Self { imported_from: reader.import_origin_label(handle, grant)?, ..self })
     }
 
     /// The day on which it was reported, with a remark if that is only its arrival.
     pub fn reported(&self) -> String {
-        day(self.reported_at) + if self.undated { UNDATED } else { "" }
+        format_utc_day(self.reported_at) + if self.undated { UNDATED } else { "" }
     }
 
     /// The days on which the activity was seen.
-    pub fn observed_text(&self) -> Option<String> {
-        self.observed.map(|period| days(period.first, period.last))
+    pub fn format_observed_days(&self) -> Option<String> {
+        self.observed.map(|period| format_day_range(period.first, period.last))
     }
 
     fn new(context: &GatewayContext, handle: &ObjectHandle, grant: &ReadGrant, heading: ObjectRowHeading) -> Self {
@@ -162,10 +165,10 @@ impl ObjectRow {
 }
 
 impl ObjectRowHeading {
-    fn of(context: &GatewayContext, opened: &AuthorisedView) -> Self {
+    fn from_view(context: &GatewayContext, opened: &AuthorisedView) -> Self {
         let schema = context.access.formats().schema(&opened.view().share().media_type);
         let units = opened.view().units();
-        let tags = first_tags(labels(schema, units, FieldRoles::OBJECT_LABEL));
+        let tags = select_row_tags(labels(schema, units, FieldRoles::OBJECT_LABEL));
         Self {
             title: title(schema, units),
             organisation: source_name(schema, units),
@@ -182,7 +185,7 @@ impl Memo for ObjectRowHeading {
     }
 }
 
-fn first_tags(mut tags: Vec<String>) -> Vec<String> {
+fn select_row_tags(mut tags: Vec<String>) -> Vec<String> {
     tags.retain(|tag| tag.len() <= TAG_BYTES_MAX && !is_converter_tag(tag));
     tags.sort_unstable();
     tags.dedup();

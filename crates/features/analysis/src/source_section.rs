@@ -15,7 +15,7 @@ pub(crate) enum SourceLocation<'c> {
 }
 
 impl<'c> SourceLocation<'c> {
-    pub(crate) fn of(url: Option<&str>, file: Option<&'c Path>) -> Result<Self, &'static str> {
+    pub(crate) fn parse(url: Option<&str>, file: Option<&'c Path>) -> Result<Self, &'static str> {
         let url = match (url, file) {
             (None, Some(file)) => return Ok(Self::File(file)),
             (Some(url), None) => Url::parse(url).ok(),
@@ -27,7 +27,7 @@ impl<'c> SourceLocation<'c> {
 }
 
 /// The polling interval in seconds. `url_every_s` is the default for a URL.
-pub(crate) fn interval(every: Option<u64>, file: Option<&Path>, url_every_s: u64) -> u64 {
+pub(crate) fn polling_interval(every: Option<u64>, file: Option<&Path>, url_every_s: u64) -> u64 {
     every.unwrap_or(if file.is_some() { FILE_EVERY_S } else { url_every_s })
 }
 

@@ -200,7 +200,7 @@ async fn red_is_logged_and_never_exported_and_what_is_withdrawn_is_gone() {
     for (number, title, label) in [(1, "=Heron, open", "tlp:green"), (2, "Heron, closed", "tlp:red")] {
         publish(&hub, number, title, &[label], &[attribute(&format!("host{number}.example"), "", &[])]).await;
     }
-    let reads = || hub.context.access.records(0, 99).unwrap().len();
+    let reads = || hub.context.access.read_access_log(0, 99).unwrap().len();
     let logged = reads();
     assert_eq!(numbers(&page(&hub, &cleared, &json!({ "text": "heron", "export": "json" })).await), [1]);
     let csv = ask(&hub, &cleared, OBJECTS, &json!({ "text": "heron", "export": "csv" })).await.text();

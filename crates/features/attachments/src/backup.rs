@@ -8,13 +8,13 @@ use std::io;
 use std::path::Path;
 
 use cresset_gateway::storage::GatewayStorage;
-use cresset_hub::catalog::manifests::{ManifestStatus, standing};
+use cresset_hub::catalog::manifests::{ManifestStatus, manifest_status};
 use cresset_hub::datasets::Dataset;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::{Store, StoreError};
 use parking_lot::Mutex;
 
-use crate::directory::{FileStage, files};
+use crate::directory::{FileStage, list_files};
 use crate::file;
 
 const FOLDER: &str = "attachments";
@@ -36,7 +36,7 @@ pub struct AttachmentBackupStats {
 
 /// Registers a backup directory, so that destroyed content is also deleted there. Call this before backing up the store, so that a
 /// hub restored from that backup knows the directory.
-pub fn remember(store: &Store, backups: &Path) -> Result<(), StoreError> {
+pub fn register_directory(store: &Store, backups: &Path) -> Result<(), StoreError> {
     let name = format!("{DIRECTORIES}{}", backups.display());
     if store.cursors.cursor(&name)?.is_some() { Ok(()) } else { store.cursors.change_cursors([(name, Some(vec![1]))]) }
 }
@@ -48,19 +48,19 @@ pub fn back_up(store: &Store, directory: &Path, backups: &Path) -> Result<Attach
     let folder = backups.join(FOLDER);
     let mut stats = AttachmentBackupStats::default();
 
-    let own_ids = own_files(directory)?;
+    let own_ids = list_own_files(directory)?;
     if !own_ids.is_empty() {
-        remember(store, backups)?;
+        register_directory(store, backups)?;
     }
     for id in &own_ids {
-        stats.new_bytes += copy(directory, &folder, id)?;
+        stats.new_bytes += copy_if_missing(directory, &folder, id)?;
     }
 
     // Delete after copying, because a manifest may be destroyed while its file is being copied.
-    for id in own_files(&folder)? {
+    for id in list_own_files(&folder)? {
         let path = FileStage::Own.path(&folder, &id);
-        if standing(store, &id)? == ManifestStatus::Destroyed {
-            delete(&folder, &id).map_err(at(&path))?;
+        if manifest_status(store, &id)? == ManifestStatus::Destroyed {
+            delete(&folder, &id).map_err(io_error_at(&path))?;
         } else if let Ok(metadata) = fs::metadata(&path) {
             stats.files += 1;
             stats.bytes += metadata.len();
@@ -73,12 +73,12 @@ pub fn back_up(store: &Store, directory: &Path, backups: &Path) -> Result<Attach
 /// Restores content from a backup directory into `directory`, keeping existing files.
 pub fn restore(backups: &Path, directory: &Path) -> Result<(), StoreError> {
     let folder = backups.join(FOLDER);
-    own_files(&folder)?.iter().try_for_each(|id| copy(&folder, directory, id).map(drop))
+    list_own_files(&folder)?.iter().try_for_each(|id| copy_if_missing(&folder, directory, id).map(drop))
 }
 
 /// Deletes destroyed content from all registered backup directories. An unavailable one is cleaned by its next backup.
-pub(crate) fn erase(storage: &GatewayStorage, id: &ObjectUuid) -> Result<(), StoreError> {
-    for directory in storage.key_values(Dataset::AttachmentBackups).names("")? {
+pub(crate) fn erase_from_backups(storage: &GatewayStorage, id: &ObjectUuid) -> Result<(), StoreError> {
+    for directory in storage.key_values(Dataset::AttachmentBackups).list_names("")? {
         if let Err(error) = delete(&Path::new(&directory).join(FOLDER), id) {
             tracing::warn!(directory, %error, "cannot delete a destroyed attachment from a backup directory; the next backup there will delete it");
         }
@@ -86,18 +86,18 @@ pub(crate) fn erase(storage: &GatewayStorage, id: &ObjectUuid) -> Result<(), Sto
     Ok(())
 }
 
-fn own_files(directory: &Path) -> Result<Vec<ObjectUuid>, StoreError> {
-    let all = files(directory).map_err(at(directory))?;
+fn list_own_files(directory: &Path) -> Result<Vec<ObjectUuid>, StoreError> {
+    let all = list_files(directory).map_err(io_error_at(directory))?;
     Ok(all.into_iter().filter_map(|(id, kind)| (kind == FileStage::Own).then_some(id)).collect())
 }
 
 /// Copies a file unless the target has it, and returns the bytes that were added.
-fn copy(from: &Path, to: &Path, id: &ObjectUuid) -> Result<u64, StoreError> {
+fn copy_if_missing(from: &Path, to: &Path, id: &ObjectUuid) -> Result<u64, StoreError> {
     let source = FileStage::Own.path(from, id);
     let target = FileStage::Own.path(to, id);
     let bytes = match fs::metadata(&source) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(0),
-        metadata => metadata.map_err(at(&source))?.len(),
+        metadata => metadata.map_err(io_error_at(&source))?.len(),
     };
 
     // A truncated source must not replace a complete copy.
@@ -115,7 +115,7 @@ fn copy(from: &Path, to: &Path, id: &ObjectUuid) -> Result<u64, StoreError> {
     let _ = file::remove(&temporary);
 
     // An attachment that was deleted during the copy is not an error.
-    if source.exists() { Err(at(&target)(error)) } else { Ok(0) }
+    if source.exists() { Err(io_error_at(&target)(error)) } else { Ok(0) }
 }
 
 /// Links or copies `source` to `temporary`, then durably renames that to `target`.
@@ -139,6 +139,6 @@ fn delete(folder: &Path, id: &ObjectUuid) -> io::Result<()> {
     if had_temporary || had_file { file::sync_parent(&path) } else { Ok(()) }
 }
 
-fn at(path: &Path) -> impl Fn(io::Error) -> StoreError {
+fn io_error_at(path: &Path) -> impl Fn(io::Error) -> StoreError {
     move |source| StoreError::Io { path: path.to_owned(), source }
 }

@@ -28,7 +28,7 @@ pub(crate) struct ChunkLayout {
 
 impl ChunkLayout {
     /// Returns `None` if `size` is zero or above the limit.
-    pub(crate) fn of(size: u64) -> Option<Self> {
+    pub(crate) fn from_size(size: u64) -> Option<Self> {
         (1..=ATTACHMENT_BYTES_MAX).contains(&size).then_some(Self { size })
     }
 
@@ -55,7 +55,7 @@ impl ChunkLayout {
     }
 
     /// Length of the first `count` encrypted chunks.
-    pub(crate) fn sealed_before(self, count: u32) -> u64 {
+    pub(crate) fn sealed_bytes_before(self, count: u32) -> u64 {
         self.bytes_before(count) + u64::from(count) * (NONCE_BYTES + TAG_BYTES) as u64
     }
 
@@ -64,22 +64,22 @@ impl ChunkLayout {
     }
 }
 
-pub(crate) fn digest(number: u32, sealed: &[u8]) -> [u8; DIGEST_BYTES] {
+pub(crate) fn hash_chunk(number: u32, sealed: &[u8]) -> [u8; DIGEST_BYTES] {
     CHUNKS.digest(&[&[OF_CHUNK], &number.to_be_bytes(), sealed])
 }
 
-pub(crate) fn root(digests: &[u8]) -> [u8; 32] {
+pub(crate) fn compute_root(digests: &[u8]) -> [u8; 32] {
     CHUNKS.digest(&[&[OF_ROOT], digests])
 }
 
 /// Whether an encrypted chunk matches its entry in `digests`.
-pub(crate) fn is_listed(digests: &[u8], number: u32, sealed: &[u8]) -> bool {
+pub(crate) fn matches_digest(digests: &[u8], number: u32, sealed: &[u8]) -> bool {
     let start = number as usize * DIGEST_BYTES;
-    digests.get(start..start + DIGEST_BYTES) == Some(digest(number, sealed).as_slice())
+    digests.get(start..start + DIGEST_BYTES) == Some(hash_chunk(number, sealed).as_slice())
 }
 
 /// Allocates a buffer for [`ChunkCipher::seal`], with leading space for the nonce and capacity for a chunk and its tag.
-pub(crate) fn buffer() -> Vec<u8> {
+pub(crate) fn allocate_buffer() -> Vec<u8> {
     let mut buffer = Vec::with_capacity(NONCE_BYTES + CHUNK_BYTES as usize + TAG_BYTES);
     buffer.extend_from_slice(&[0; NONCE_BYTES]);
     buffer
@@ -106,12 +106,12 @@ impl ChunkCipher {
         Ok(Self { key: LessSafeKey::new(key), id, layout })
     }
 
-    /// Turns a filled [`buffer`] into nonce, ciphertext and tag. The nonce is random, because an upload may resume with other bytes.
+    /// Turns a filled [`allocate_buffer`] into nonce, ciphertext and tag. The nonce is random, because an upload may resume with other bytes.
     pub(crate) fn seal(&self, position: ChunkPosition, buffer: &mut Vec<u8>) -> io::Result<()> {
-        self.seal_with(random_bytes().map_err(io::Error::other)?, position, buffer)
+        self.seal_with_nonce(random_bytes().map_err(io::Error::other)?, position, buffer)
     }
 
-    pub(crate) fn seal_with(
+    pub(crate) fn seal_with_nonce(
         &self,
         nonce: [u8; NONCE_BYTES],
         position: ChunkPosition,
@@ -121,7 +121,7 @@ impl ChunkCipher {
         let (front, content) = buffer.split_first_chunk_mut::<NONCE_BYTES>().ok_or_else(failed)?;
         *front = nonce;
         let sealed =
-            self.key.seal_in_place_separate_tag(Nonce::assume_unique_for_key(nonce), self.aad(position), content);
+            self.key.seal_in_place_separate_tag(Nonce::assume_unique_for_key(nonce), self.build_aad(position), content);
         buffer.extend_from_slice(sealed.map_err(|_| failed())?.as_ref());
         Ok(())
     }
@@ -129,11 +129,12 @@ impl ChunkCipher {
     /// Decrypts in place and returns the plaintext's range in `sealed`, or `None` if authentication fails.
     pub(crate) fn open(&self, position: ChunkPosition, sealed: &mut [u8]) -> Option<Range<usize>> {
         let (nonce, rest) = sealed.split_first_chunk_mut::<NONCE_BYTES>()?;
-        let content = self.key.open_in_place(Nonce::assume_unique_for_key(*nonce), self.aad(position), rest).ok()?;
+        let content =
+            self.key.open_in_place(Nonce::assume_unique_for_key(*nonce), self.build_aad(position), rest).ok()?;
         Some(NONCE_BYTES..NONCE_BYTES + content.len())
     }
 
-    fn aad(&self, position: ChunkPosition) -> Aad<Vec<u8>> {
+    fn build_aad(&self, position: ChunkPosition) -> Aad<Vec<u8>> {
         Aad::from(match position {
             ChunkPosition::Chunk(number) => {
                 let is_last = number == self.layout.count() - 1;

@@ -43,7 +43,7 @@ impl AttachmentContext {
             config: config.clone(),
             log: hub.log.clone(),
             manifests: hub.publisher.manifests(),
-            storage: GatewayStorage::of(hub),
+            storage: GatewayStorage::from_hub(hub),
             publisher: hub.publisher.clone(),
             withdrawals: hub.withdrawals.clone(),
             network: hub.sync.network.clone(),
@@ -60,23 +60,23 @@ impl AttachmentContext {
     }
 
     /// Returns the manifest of an attachment, if the hub currently serves it.
-    pub(crate) fn stored(&self, id: &ObjectUuid) -> Result<Option<StoredManifest>, StoreError> {
+    pub(crate) fn load_manifest(&self, id: &ObjectUuid) -> Result<Option<StoredManifest>, StoreError> {
         self.manifests.open(id)
     }
 
-    pub(crate) fn is_held(&self, id: &ObjectUuid) -> Result<bool, ServiceError> {
+    pub(crate) fn is_under_legal_hold(&self, id: &ObjectUuid) -> Result<bool, ServiceError> {
         Ok(self.withdrawals.legal_hold(id)?.is_some())
     }
 
-    pub(crate) fn reserve(&self, id: ObjectUuid, kind: FileStage, size: u64) -> Result<FileEntry, ServiceError> {
-        self.directory.reserve((id, kind), layout(size)?, &|copy| self.is_held(copy))
+    pub(crate) fn reserve_file(&self, id: ObjectUuid, kind: FileStage, size: u64) -> Result<FileEntry, ServiceError> {
+        self.directory.reserve((id, kind), layout_for_size(size)?, &|copy| self.is_under_legal_hold(copy))
     }
 
-    pub(crate) fn name_of(&self, hub: &HubId) -> String {
+    pub(crate) fn hub_name(&self, hub: &HubId) -> String {
         HubInfo::new(&self.log).name_of(hub).unwrap_or_else(|| hub.to_string())
     }
 }
 
-pub(crate) fn layout(size: u64) -> Result<ChunkLayout, ServiceError> {
-    ChunkLayout::of(size).ok_or_else(|| ServiceError::usage(format!("invalid attachment size: {size} bytes")))
+pub(crate) fn layout_for_size(size: u64) -> Result<ChunkLayout, ServiceError> {
+    ChunkLayout::from_size(size).ok_or_else(|| ServiceError::usage(format!("invalid attachment size: {size} bytes")))
 }

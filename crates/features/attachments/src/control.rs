@@ -12,7 +12,7 @@ use axum::{Extension, Json, Router};
 use clap::Args;
 use cresset_alerts::AlertAuthor;
 use cresset_api::caller::Caller;
-use cresset_api::http::{ApiError, ApiResult, Params, blocking, read, read_json};
+use cresset_api::http::{ApiError, ApiResult, Params, read, read_json, run_blocking};
 use cresset_api::plans::{PlanApprovalService, PlanQuery, PlanResponse};
 use cresset_gateway::body::drain_body;
 use cresset_hub::access::{AccessService, OutputTarget, Reader};
@@ -111,74 +111,83 @@ type Service = State<AttachmentControlState>;
 
 pub(crate) fn routes(attachments: Arc<AttachmentService>, access: Arc<AccessService>) -> Router {
     Router::new()
-        .route("/v1/attachments", get(list))
-        .route("/v1/attachments/{id}", get(show))
-        .route("/v1/attachments/{id}/fetch", post(fetch))
-        .route("/v1/attachments/{id}/content", get(content))
+        .route("/v1/attachments", get(handle_list))
+        .route("/v1/attachments/{id}", get(handle_show))
+        .route("/v1/attachments/{id}/fetch", post(handle_fetch))
+        .route("/v1/attachments/{id}/content", get(handle_download))
         .route("/v1/attachments/{id}/drop", post(drop_copy))
-        .route("/v1/attachment-uploads", post(begin))
-        .route("/v1/attachment-uploads/dry-run", post(dry_run))
-        .route("/v1/attachment-uploads/approve", post(approve))
-        .route("/v1/attachment-uploads/{id}/content", post(append).route_layer(from_fn(drain_body)))
-        .route("/v1/attachment-uploads/{id}/plan", post(plan))
-        .route("/v1/attachment-uploads/{id}/finish", post(finish))
-        .route("/v1/attachment-uploads/{id}/cancel", post(cancel))
+        .route("/v1/attachment-uploads", post(handle_begin_upload))
+        .route("/v1/attachment-uploads/dry-run", post(handle_dry_run))
+        .route("/v1/attachment-uploads/approve", post(handle_approve))
+        .route("/v1/attachment-uploads/{id}/content", post(handle_append).route_layer(from_fn(drain_body)))
+        .route("/v1/attachment-uploads/{id}/plan", post(handle_plan))
+        .route("/v1/attachment-uploads/{id}/finish", post(handle_finish_upload))
+        .route("/v1/attachment-uploads/{id}/cancel", post(handle_cancel_upload))
         .with_state(AttachmentControlState { attachments, access })
 }
 
-async fn list(State(service): Service, Params(query): Params<AttachmentQuery>) -> ApiResult<AttachmentList> {
+async fn handle_list(State(service): Service, Params(query): Params<AttachmentQuery>) -> ApiResult<AttachmentList> {
     let skip = query.offset.unwrap_or(0);
     let limit = query.limit.unwrap_or(LISTED);
-    let about = query.about.as_deref().map(uuid).transpose()?;
+    let about = query.about.as_deref().map(parse_uuid).transpose()?;
     let selection = AttachmentSelection { about, skip, limit: limit.saturating_add(1) };
-    let listed = service.read(move |attachments, reader| {
+    let listed = service.read_as_operator(move |attachments, reader| {
         let all = attachments.list(reader, selection)?;
         let next = (all.len() > limit).then(|| skip.saturating_add(limit));
-        let attachments = all.into_iter().take(limit).map(|status| attachments.summary(status)).collect();
+        let attachments = all.into_iter().take(limit).map(|status| attachments.summarise(status)).collect();
         Ok(AttachmentList { attachments, next })
     });
     Ok(Json(listed.await?))
 }
 
-async fn show(State(service): Service, Path(id): Path<String>) -> ApiResult<AttachmentSummary> {
-    let id = uuid(&id)?;
-    Ok(Json(service.read(move |attachments, reader| Ok(attachments.summary(attachments.status(reader, &id)?))).await?))
+async fn handle_show(State(service): Service, Path(id): Path<String>) -> ApiResult<AttachmentSummary> {
+    let id = parse_uuid(&id)?;
+    Ok(Json(
+        service
+            .read_as_operator(move |attachments, reader| Ok(attachments.summarise(attachments.status(reader, &id)?)))
+            .await?,
+    ))
 }
 
-async fn fetch(State(service): Service, Path(id): Path<String>) -> ApiResult<AttachmentSummary> {
-    let id = uuid(&id)?;
-    Ok(Json(service.read(move |attachments, reader| Ok(attachments.summary(attachments.fetch(reader, &id)?))).await?))
+async fn handle_fetch(State(service): Service, Path(id): Path<String>) -> ApiResult<AttachmentSummary> {
+    let id = parse_uuid(&id)?;
+    Ok(Json(
+        service
+            .read_as_operator(move |attachments, reader| Ok(attachments.summarise(attachments.fetch(reader, &id)?)))
+            .await?,
+    ))
 }
 
-async fn content(
+async fn handle_download(
     State(service): Service,
     Path(id): Path<String>,
     method: Method,
     headers: HeaderMap,
 ) -> Result<Response, ApiError> {
-    let id = uuid(&id)?;
-    let download =
-        service.read(move |attachments, reader| AttachmentDownload::open(attachments, reader, &id, &method, &headers));
-    Ok(download.await?.response().await?)
+    let id = parse_uuid(&id)?;
+    let download = service.read_as_operator(move |attachments, reader| {
+        AttachmentDownload::open(attachments, reader, &id, &method, &headers)
+    });
+    Ok(download.await?.into_response().await?)
 }
 
 async fn drop_copy(State(service): Service, Path(id): Path<String>) -> ApiResult<DropContentResponse> {
-    let id = uuid(&id)?;
-    let dropped = service.read(move |attachments, reader| attachments.drop_copy(reader, &id)).await?;
+    let id = parse_uuid(&id)?;
+    let dropped = service.read_as_operator(move |attachments, reader| attachments.drop_copy(reader, &id)).await?;
     Ok(Json(DropContentResponse { id: id.hyphenated(), dropped }))
 }
 
-async fn begin(State(service): Service, caller: Caller, body: Body) -> ApiResult<UploadProgress> {
+async fn handle_begin_upload(State(service): Service, caller: Caller, body: Body) -> ApiResult<UploadProgress> {
     let new: NewUpload = read_json(body, NEW_UPLOAD_BYTES_MAX).await?;
     Ok(Json(service.attachments.uploads().begin(Uploader::Operator(caller.uid), new).await?.into()))
 }
 
-async fn dry_run(State(service): Service, caller: Caller, body: Body) -> ApiResult<PublishResponse> {
+async fn handle_dry_run(State(service): Service, caller: Caller, body: Body) -> ApiResult<PublishResponse> {
     let new: NewUpload = read_json(body, NEW_UPLOAD_BYTES_MAX).await?;
     Ok(Json(service.attachments.uploads().explain(Uploader::Operator(caller.uid), &new).await?))
 }
 
-async fn append(
+async fn handle_append(
     State(service): Service,
     caller: Caller,
     Path(id): Path<String>,
@@ -186,17 +195,17 @@ async fn append(
     body: Body,
 ) -> ApiResult<UploadProgress> {
     let uploader = Uploader::Operator(caller.uid);
-    let id = uuid(&id)?;
+    let id = parse_uuid(&id)?;
     Ok(Json(service.attachments.uploads().append(uploader, &id, offset, body.into_data_stream()).await?.into()))
 }
 
-async fn plan(State(service): Service, caller: Caller, Path(id): Path<String>) -> ApiResult<PublishResponse> {
-    let id = uuid(&id)?;
+async fn handle_plan(State(service): Service, caller: Caller, Path(id): Path<String>) -> ApiResult<PublishResponse> {
+    let id = parse_uuid(&id)?;
     Ok(Json(service.attachments.uploads().plan(Uploader::Operator(caller.uid), &id).await?))
 }
 
 /// Approves the plan file in the request body.
-async fn approve(
+async fn handle_approve(
     State(service): Service,
     Extension(plans): Extension<PlanApprovalService>,
     caller: Caller,
@@ -204,40 +213,44 @@ async fn approve(
     body: Body,
 ) -> ApiResult<PlanResponse> {
     let file = read(body, PLAN_FILE_BYTES_MAX).await?;
-    let planned = block_in_place(|| plans.plan(&PlanQuery::default(), &file))?;
-    let id = uuid(planned.objects.first().map_or("", |object| object.uuid.as_str()))?;
+    let planned = block_in_place(|| plans.inspect_plan(&PlanQuery::default(), &file))?;
+    let id = parse_uuid(planned.objects.first().map_or("", |object| object.uuid.as_str()))?;
     let manifest = service.attachments.uploads().document_to_approve(&id, &sha256).await?;
     Ok(Json(block_in_place(|| plans.approve_manifest(caller, reason, &file, &manifest))?))
 }
 
 /// Finishes an upload. The request body is an approved plan file, or empty.
-async fn finish(
+async fn handle_finish_upload(
     State(service): Service,
     caller: Caller,
     Path(id): Path<String>,
     body: Body,
 ) -> ApiResult<PublishResponse> {
-    let id = uuid(&id)?;
+    let id = parse_uuid(&id)?;
     let plan = Some(read(body, PLAN_FILE_BYTES_MAX).await?).filter(|plan| !plan.is_empty());
     let finish = FinishUploadOptions { plan, ..FinishUploadOptions::default() };
     Ok(Json(service.attachments.uploads().finish(Uploader::Operator(caller.uid), &id, finish).await?))
 }
 
-async fn cancel(State(service): Service, caller: Caller, Path(id): Path<String>) -> ApiResult<DropContentResponse> {
-    let id = uuid(&id)?;
+async fn handle_cancel_upload(
+    State(service): Service,
+    caller: Caller,
+    Path(id): Path<String>,
+) -> ApiResult<DropContentResponse> {
+    let id = parse_uuid(&id)?;
     service.attachments.uploads().cancel(Uploader::Operator(caller.uid), &id).await?;
     Ok(Json(DropContentResponse { id: id.hyphenated(), dropped: true }))
 }
 
 impl AttachmentControlState {
     /// Runs `work` as the operator, who may read TLP:RED. Such reads are recorded in the access log.
-    async fn read<T: Send + 'static>(
+    async fn read_as_operator<T: Send + 'static>(
         self,
         work: impl FnOnce(&AttachmentService, &Reader<'_>) -> Result<T, ServiceError> + Send + 'static,
     ) -> Result<T, ServiceError> {
         let request = Arc::new(());
         let waiting = Arc::downgrade(&request);
-        let reading = blocking(move || {
+        let reading = run_blocking(move || {
             let reader = self.access.reader(AlertAuthor::operator().principal(), OutputTarget::INTERACTIVE, waiting);
             work(&self.attachments, &reader.with_red())
         });
@@ -250,7 +263,7 @@ impl AttachmentControlState {
     }
 }
 
-fn uuid(text: &str) -> Result<ObjectUuid, ServiceError> {
+fn parse_uuid(text: &str) -> Result<ObjectUuid, ServiceError> {
     let invalid = |_| ServiceError::usage("invalid id: expected a UUID").hint(LISTS);
     ObjectUuid::parse_hyphenated(&text.to_lowercase()).map_err(invalid)
 }

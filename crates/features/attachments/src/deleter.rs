@@ -28,17 +28,17 @@ impl GradualDeleter {
         let opened = File::options().write(true).open(path);
         let is_removed = file::remove(path)?;
         if let Some(file) = opened.ok().filter(may_shrink) {
-            self.queue(file);
+            self.enqueue(file);
         }
         Ok(is_removed)
     }
 
     /// Frees all queued files at once, and returns whether there were any. Blocks.
-    pub(crate) fn finish(&self) -> bool {
+    pub(crate) fn free_queued_files(&self) -> bool {
         self.0.lock().drain(..).count() > 0
     }
 
-    fn queue(&self, file: File) {
+    fn enqueue(&self, file: File) {
         let mut files = self.0.lock();
         if files.is_empty() {
             let files = self.0.clone();
@@ -91,9 +91,9 @@ mod tests {
     fn a_file_shrinks_unless_a_backup_or_a_reader_has_it() {
         let directory = tempfile::tempdir().unwrap();
         let deleter = GradualDeleter::default();
-        let layout = ChunkLayout::of(3 * STEP_BYTES).unwrap();
+        let layout = ChunkLayout::from_size(3 * STEP_BYTES).unwrap();
         let last = layout.count() - 1;
-        let bytes = file::length(layout, layout.count());
+        let bytes = file::length_with_chunks(layout, layout.count());
         let paths = ["linked", "read", "unused"].map(|name| directory.path().join(name));
         let watched = paths.each_ref().map(|path| {
             ContentFile::create(path, layout).unwrap();
@@ -110,6 +110,6 @@ mod tests {
             std::thread::sleep(Duration::from_millis(5));
         }
         assert_eq!(watched.map(|file| file.metadata().unwrap().len()), [bytes, bytes, 0]);
-        assert_eq!(reader.chunk(last).unwrap().len(), layout.sealed_bytes(last));
+        assert_eq!(reader.read_chunk(last).unwrap().len(), layout.sealed_bytes(last));
     }
 }

@@ -55,7 +55,7 @@ impl FileStage {
 }
 
 /// The attachments in a directory, which need not exist. Other files are ignored.
-pub(crate) fn files(directory: &Path) -> io::Result<Vec<(ObjectUuid, FileStage)>> {
+pub(crate) fn list_files(directory: &Path) -> io::Result<Vec<(ObjectUuid, FileStage)>> {
     let entries = match fs::read_dir(directory) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
         entries => entries?,
@@ -81,24 +81,24 @@ fn parse_file_name(name: &str) -> Option<(ObjectUuid, FileStage)> {
 #[derive(Clone)]
 pub(crate) struct FileEntry {
     pub(crate) id: ObjectUuid,
-    pub(crate) kind: FileStage,
+    pub(crate) stage: FileStage,
     /// Length of the complete file.
-    pub(crate) room: u64,
+    pub(crate) reserved_bytes: u64,
     /// Plaintext bytes stored so far. The `Arc`'s identity distinguishes this file from a later one with the same name.
     stored: Arc<AtomicU64>,
-    used: SystemTime,
+    last_used: SystemTime,
 }
 
 impl FileEntry {
-    pub(crate) fn stored(&self) -> u64 {
+    pub(crate) fn stored_bytes(&self) -> u64 {
         self.stored.load(Ordering::Relaxed)
     }
 
-    pub(crate) fn set_stored(&self, bytes: u64) {
+    pub(crate) fn set_stored_bytes(&self, bytes: u64) {
         self.stored.store(bytes, Ordering::Relaxed);
     }
 
-    pub(crate) fn is(&self, other: &Self) -> bool {
+    pub(crate) fn is_same_file(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.stored, &other.stored)
     }
 
@@ -106,15 +106,21 @@ impl FileEntry {
     fn load(directory: &Path, id: ObjectUuid, kind: FileStage) -> io::Result<Self> {
         let path = kind.path(directory, &id);
         let metadata = fs::metadata(&path)?;
-        let header = ContentFile::open(&path, false).and_then(|file| Ok((file.layout, file.synced()?)));
+        let header = ContentFile::open(&path, false).and_then(|file| Ok((file.layout, file.read_synced_count()?)));
         let (room, stored) = match header {
             Ok((layout, synced)) => {
                 let stored = if kind.is_complete() { layout.size() } else { layout.bytes_before(synced) };
-                (file::length(layout, layout.count()), stored)
+                (file::length_with_chunks(layout, layout.count()), stored)
             }
             Err(_) => (metadata.len(), 0),
         };
-        Ok(Self { id, kind, room, stored: Arc::new(AtomicU64::new(stored)), used: metadata.modified()? })
+        Ok(Self {
+            id,
+            stage: kind,
+            reserved_bytes: room,
+            stored: Arc::new(AtomicU64::new(stored)),
+            last_used: metadata.modified()?,
+        })
     }
 }
 
@@ -129,7 +135,7 @@ pub(crate) struct AttachmentDirectory {
     free_bytes_min: u64,
     /// Loaded on first use.
     index: Mutex<Option<FileIndex>>,
-    /// The bytes reserved for uploaded and for fetched content, as last computed by [`Self::room`].
+    /// The bytes reserved for uploaded and for fetched content, as last computed by [`Self::reserved_bytes`].
     room: Mutex<(u64, u64)>,
     deleter: GradualDeleter,
     /// The number of copies evicted since start-up.
@@ -147,10 +153,10 @@ impl AttachmentDirectory {
         FileStage::Upload.path(&self.path, id).with_extension(TAIL)
     }
 
-    pub(crate) fn error(&self, error: io::Error) -> ServiceError {
+    pub(crate) fn io_error(&self, error: io::Error) -> ServiceError {
         let message = format!("cannot use the attachments in {}: {error}", self.path.display());
         match error.kind() {
-            io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => ServiceError::of(
+            io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => ServiceError::from_diagnostic(
                 ErrorKind::DiskFull,
                 &Problem::hinted(message, "free up disk space; content that is already stored is kept"),
             ),
@@ -158,18 +164,18 @@ impl AttachmentDirectory {
         }
     }
 
-    pub(crate) fn items(&self) -> Result<Vec<FileEntry>, ServiceError> {
+    pub(crate) fn list_entries(&self) -> Result<Vec<FileEntry>, ServiceError> {
         self.with_index(|index| Ok(index.values().cloned().collect()))
     }
 
     /// Returns the space reserved for uploaded and for fetched content. If the index is locked, returns the previous result.
-    pub(crate) fn room(&self) -> (u64, u64) {
+    pub(crate) fn reserved_bytes(&self) -> (u64, u64) {
         let mut room = self.room.lock();
         if let Some(index) = self.index.try_lock() {
             *room = (0, 0);
             for item in index.iter().flat_map(FileIndex::values) {
-                let sum = if item.kind.is_own() { &mut room.0 } else { &mut room.1 };
-                *sum += item.room;
+                let sum = if item.stage.is_own() { &mut room.0 } else { &mut room.1 };
+                *sum += item.reserved_bytes;
             }
         }
         *room
@@ -178,16 +184,16 @@ impl AttachmentDirectory {
     /// Finds an attachment's file. Detects files that an operator has deleted or restored from a backup.
     pub(crate) fn find(&self, id: &ObjectUuid) -> Result<Option<FileEntry>, ServiceError> {
         self.with_index(|index| {
-            let exists = |kind: FileStage| kind.path(&self.path, id).try_exists().map_err(|error| self.error(error));
+            let exists = |kind: FileStage| kind.path(&self.path, id).try_exists().map_err(|error| self.io_error(error));
             if let Some(item) = index.get(id)
-                && exists(item.kind)?
+                && exists(item.stage)?
             {
                 return Ok(Some(item.clone()));
             }
             index.remove(id);
             if exists(FileStage::Own)? {
                 let restored = FileEntry::load(&self.path, *id, FileStage::Own);
-                index.insert(*id, restored.map_err(|error| self.error(error))?);
+                index.insert(*id, restored.map_err(|error| self.io_error(error))?);
             }
             Ok(index.get(id).cloned())
         })
@@ -196,8 +202,8 @@ impl AttachmentDirectory {
     /// Opens a file, for writing too if it is incomplete. Fails with `NotFound` if it was deleted or replaced meanwhile.
     pub(crate) fn open(&self, item: &FileEntry) -> io::Result<ContentFile> {
         let index = self.index.lock();
-        let current = index.as_ref().and_then(|index| index.get(&item.id)).filter(|current| current.is(item));
-        let kind = current.ok_or(io::ErrorKind::NotFound)?.kind;
+        let current = index.as_ref().and_then(|index| index.get(&item.id)).filter(|current| current.is_same_file(item));
+        let kind = current.ok_or(io::ErrorKind::NotFound)?.stage;
         ContentFile::open(&kind.path(&self.path, &item.id), !kind.is_complete())
     }
 
@@ -209,21 +215,22 @@ impl AttachmentDirectory {
         is_held: LegalHoldCheck<'_>,
     ) -> Result<FileEntry, ServiceError> {
         self.with_index(|index| {
-            let reserved_bytes = file::length(layout, layout.count());
-            file::create_directory(&self.path).map_err(|error| self.error(error))?;
+            let reserved_bytes = file::length_with_chunks(layout, layout.count());
+            file::create_directory(&self.path).map_err(|error| self.io_error(error))?;
 
             // The file must fit both in the quota and on the disk, where incomplete files will still grow.
-            let total_reserved = index.values().map(|item| item.room).fold(reserved_bytes, u64::saturating_add);
+            let total_reserved =
+                index.values().map(|item| item.reserved_bytes).fold(reserved_bytes, u64::saturating_add);
             let over_quota = total_reserved.saturating_sub(self.bytes_max);
             let bytes_to_write = count_unwritten_bytes(index).saturating_add(reserved_bytes);
-            let over_disk = self.shortfall(bytes_to_write).map_err(|error| self.error(error))?;
+            let over_disk = self.measure_disk_shortfall(bytes_to_write).map_err(|error| self.io_error(error))?;
 
             // Evict nothing unless that frees enough.
             let bytes_to_free = over_quota.max(over_disk);
-            let (copies, freeable_bytes) = least_used(index, bytes_to_free, is_held)?;
+            let (copies, freeable_bytes) = select_copies_to_evict(index, bytes_to_free, is_held)?;
             if freeable_bytes < bytes_to_free {
                 let is_over_quota = freeable_bytes < over_quota;
-                return Err(self.no_room(reserved_bytes, is_over_quota));
+                return Err(self.no_room_error(reserved_bytes, is_over_quota));
             }
             self.evict(index, &copies)?;
 
@@ -231,29 +238,32 @@ impl AttachmentDirectory {
             if let Err(error) = ContentFile::create(&path, layout) {
                 // A leftover file would block the next attempt.
                 let _ = file::remove(&path);
-                return Err(self.error(error));
+                return Err(self.io_error(error));
             }
 
-            let item =
-                FileEntry { id, kind: stage, room: reserved_bytes, stored: Arc::default(), used: SystemTime::now() };
+            let item = FileEntry { id, stage, reserved_bytes, stored: Arc::default(), last_used: SystemTime::now() };
             index.insert(id, item.clone());
             Ok(item)
         })
     }
 
     /// Evicts copies if other disk usage has pushed free space below `free_bytes_min`.
-    pub(crate) fn relieve(&self, is_held: LegalHoldCheck<'_>) -> Result<(), ServiceError> {
+    pub(crate) fn evict_if_disk_low(&self, is_held: LegalHoldCheck<'_>) -> Result<(), ServiceError> {
         self.with_index(|index| {
             if index.is_empty() {
                 return Ok(());
             }
-            let (copies, _) = least_used(index, self.shortfall(0).map_err(|error| self.error(error))?, is_held)?;
+            let (copies, _) = select_copies_to_evict(
+                index,
+                self.measure_disk_shortfall(0).map_err(|error| self.io_error(error))?,
+                is_held,
+            )?;
             self.evict(index, &copies)
         })
     }
 
-    pub(crate) fn check_margin(&self) -> io::Result<()> {
-        if self.shortfall(0)? == 0 {
+    pub(crate) fn check_free_space(&self) -> io::Result<()> {
+        if self.measure_disk_shortfall(0)? == 0 {
             return Ok(());
         }
         let message = format!("less than {} MiB are free (`free_bytes_min`)", self.free_bytes_min >> 20);
@@ -261,16 +271,16 @@ impl AttachmentDirectory {
     }
 
     /// Marks a synced file as complete: `Upload` becomes `Own`, and `Partial` becomes `Copy`.
-    pub(crate) fn complete(&self, item: &FileEntry) -> Result<(), ServiceError> {
+    pub(crate) fn mark_complete(&self, item: &FileEntry) -> Result<(), ServiceError> {
         self.with_index(|index| {
-            let current = index.get_mut(&item.id).filter(|current| current.is(item));
+            let current = index.get_mut(&item.id).filter(|current| current.is_same_file(item));
             let current = current.ok_or_else(|| ServiceError::not_found("the content"))?;
-            let kind = if current.kind.is_own() { FileStage::Own } else { FileStage::Copy };
+            let kind = if current.stage.is_own() { FileStage::Own } else { FileStage::Copy };
             let path = kind.path(&self.path, &item.id);
-            fs::rename(current.kind.path(&self.path, &item.id), &path).map_err(|error| self.error(error))?;
-            current.kind = kind;
-            current.used = SystemTime::now();
-            file::sync_parent(&path).map_err(|error| self.error(error))
+            fs::rename(current.stage.path(&self.path, &item.id), &path).map_err(|error| self.io_error(error))?;
+            current.stage = kind;
+            current.last_used = SystemTime::now();
+            file::sync_parent(&path).map_err(|error| self.io_error(error))
         })
     }
 
@@ -278,36 +288,36 @@ impl AttachmentDirectory {
     pub(crate) fn touch(&self, id: &ObjectUuid) {
         let mut index = self.index.lock();
         if let Some(item) =
-            index.as_mut().and_then(|index| index.get_mut(id)).filter(|item| item.kind == FileStage::Copy)
+            index.as_mut().and_then(|index| index.get_mut(id)).filter(|item| item.stage == FileStage::Copy)
         {
-            item.used = SystemTime::now();
+            item.last_used = SystemTime::now();
             // Best effort: the modification time only determines the eviction order after a restart.
-            let _ = File::open(item.kind.path(&self.path, id)).and_then(|file| file.set_modified(item.used));
+            let _ = File::open(item.stage.path(&self.path, id)).and_then(|file| file.set_modified(item.last_used));
         }
     }
 
     /// Deletes the files of an attachment, and returns whether there were any.
     pub(crate) fn remove(&self, id: &ObjectUuid) -> Result<bool, ServiceError> {
-        self.with_index(|index| self.remove_from(index, id))
+        self.with_index(|index| self.remove_files(index, id))
     }
 
-    fn remove_from(&self, index: &mut FileIndex, id: &ObjectUuid) -> Result<bool, ServiceError> {
+    fn remove_files(&self, index: &mut FileIndex, id: &ObjectUuid) -> Result<bool, ServiceError> {
         // Delete the tail file first, because an orphaned one would never be cleaned up.
         let paths = std::iter::once(self.tail_path(id)).chain(FileStage::ALL.map(|kind| kind.path(&self.path, id)));
         let mut is_removed = false;
         for path in paths {
-            is_removed |= self.deleter.remove(&path).map_err(|error| self.error(error))?;
+            is_removed |= self.deleter.remove(&path).map_err(|error| self.io_error(error))?;
         }
         index.remove(id);
         if is_removed {
-            file::sync_parent(&self.tail_path(id)).map_err(|error| self.error(error))?;
+            file::sync_parent(&self.tail_path(id)).map_err(|error| self.io_error(error))?;
         }
         Ok(is_removed)
     }
 
     fn evict(&self, index: &mut FileIndex, copies: &[ObjectUuid]) -> Result<(), ServiceError> {
         for id in copies {
-            self.remove_from(index, id)?;
+            self.remove_files(index, id)?;
             self.evicted.fetch_add(1, Ordering::Relaxed);
             tracing::info!(object = %id.hyphenated(), "the copy of an attachment was deleted to make room");
         }
@@ -315,19 +325,19 @@ impl AttachmentDirectory {
     }
 
     /// Returns how many bytes must be freed to write `bytes` more and still keep `free_bytes_min` free.
-    fn shortfall(&self, bytes: u64) -> io::Result<u64> {
+    fn measure_disk_shortfall(&self, bytes: u64) -> io::Result<u64> {
         loop {
             let disk = rustix::fs::statvfs(&self.path)?;
             let free = disk.f_bavail.saturating_mul(disk.f_frsize);
             let lacking = bytes.saturating_add(self.free_bytes_min).saturating_sub(free);
             // Finish pending deletions first, so that their space does not cause an eviction or an error.
-            if lacking == 0 || !self.deleter.finish() {
+            if lacking == 0 || !self.deleter.free_queued_files() {
                 return Ok(lacking);
             }
         }
     }
 
-    fn no_room(&self, room: u64, is_over_limit: bool) -> ServiceError {
+    fn no_room_error(&self, room: u64, is_over_limit: bool) -> ServiceError {
         let (cause, hint) = if is_over_limit {
             let cause = format!("attachments may take {} MiB", self.bytes_max >> 20);
             (cause, "raise `bytes_max` in `[attachments]`, or end waiting fetches with `cresset attachment drop`")
@@ -336,7 +346,7 @@ impl AttachmentDirectory {
             (cause, "make room on the disk, or set another `directory` in `[attachments]`")
         };
         let message = format!("there is no room for {} MiB: {cause}", room.div_ceil(1 << 20));
-        ServiceError::of(ErrorKind::DiskFull, &Problem::hinted(message, hint))
+        ServiceError::from_diagnostic(ErrorKind::DiskFull, &Problem::hinted(message, hint))
     }
 
     fn with_index<T>(&self, work: impl FnOnce(&mut FileIndex) -> Result<T, ServiceError>) -> Result<T, ServiceError> {
@@ -344,8 +354,8 @@ impl AttachmentDirectory {
         if index.is_none() {
             let load = |(id, kind)| FileEntry::load(&self.path, id, kind).map(|item| (id, item));
             let loaded =
-                files(&self.path).and_then(|files| files.into_iter().map(load).collect::<io::Result<FileIndex>>());
-            *index = Some(loaded.map_err(|error| self.error(error))?);
+                list_files(&self.path).and_then(|files| files.into_iter().map(load).collect::<io::Result<FileIndex>>());
+            *index = Some(loaded.map_err(|error| self.io_error(error))?);
         }
         work(index.get_or_insert_default())
     }
@@ -353,25 +363,25 @@ impl AttachmentDirectory {
 
 /// Returns how many bytes the incomplete files have reserved but not yet written.
 fn count_unwritten_bytes(index: &FileIndex) -> u64 {
-    let incomplete = index.values().filter(|item| !item.kind.is_complete());
-    incomplete.map(|item| item.room.saturating_sub(item.stored())).fold(0, u64::saturating_add)
+    let incomplete = index.values().filter(|item| !item.stage.is_complete());
+    incomplete.map(|item| item.reserved_bytes.saturating_sub(item.stored_bytes())).fold(0, u64::saturating_add)
 }
 
 /// Selects the least recently used copies to free `bytes`, skipping legal holds. Returns them and their total size.
-fn least_used(
+fn select_copies_to_evict(
     index: &FileIndex,
     bytes: u64,
     is_held: LegalHoldCheck<'_>,
 ) -> Result<(Vec<ObjectUuid>, u64), ServiceError> {
-    let mut copies = Vec::from_iter(index.values().filter(|item| bytes > 0 && item.kind == FileStage::Copy));
-    copies.sort_by_key(|item| item.used);
+    let mut copies = Vec::from_iter(index.values().filter(|item| bytes > 0 && item.stage == FileStage::Copy));
+    copies.sort_by_key(|item| item.last_used);
 
     let mut chosen = Vec::new();
     let mut freed = 0;
     for item in copies {
         if freed < bytes && !is_held(&item.id)? {
             chosen.push(item.id);
-            freed += item.room;
+            freed += item.reserved_bytes;
         }
     }
     Ok((chosen, freed))

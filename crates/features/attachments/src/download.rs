@@ -10,7 +10,7 @@ use futures::StreamExt;
 use futures::stream::BoxStream;
 
 use crate::chunks::{self, CHUNK_BYTES, ChunkCipher, ChunkPosition};
-use crate::context::{AttachmentContext, layout};
+use crate::context::{AttachmentContext, layout_for_size};
 use crate::directory::{FileEntry, FileStage};
 use crate::file::{ContentFile, is_damage};
 
@@ -35,16 +35,16 @@ impl OpenedAttachment {
         key: &ContentKey,
     ) -> Result<Self, ServiceError> {
         let directory = context.directory.clone();
-        let layout = layout(manifest.size)?;
+        let layout = layout_for_size(manifest.size)?;
         let file = match directory.open(item) {
             Ok(file) if file.layout == layout => file,
-            Err(error) if !is_damage(&error) => return Err(directory.error(error)),
-            _ => return Err(damaged(&context, &manifest, item.kind, "its header")),
+            Err(error) if !is_damage(&error) => return Err(directory.io_error(error)),
+            _ => return Err(handle_damaged_file(&context, &manifest, item.stage, "its header")),
         };
 
         let cipher = ChunkCipher::new(key, manifest.id, layout).map_err(ServiceError::internal)?;
         directory.touch(&item.id);
-        Ok(Self { manifest, context, kind: item.kind, file, cipher })
+        Ok(Self { manifest, context, kind: item.stage, file, cipher })
     }
 
     /// Streams the plaintext of `range`, clamped to the content's size. Each piece is authenticated before it is yielded.
@@ -59,7 +59,7 @@ impl OpenedAttachment {
         let read = move |number: u64| {
             let content = content.clone();
             let reading = cresset_tasks::spawn_blocking(move || {
-                let chunk = content.chunk(number as u32)?;
+                let chunk = content.decrypt_chunk(number as u32)?;
                 let first = number * CHUNK_BYTES;
                 Ok(chunk.slice(start.saturating_sub(first) as usize..(end - first).min(chunk.len() as u64) as usize))
             });
@@ -68,27 +68,28 @@ impl OpenedAttachment {
         futures::stream::iter(numbers).map(read).buffered(READ_AHEAD).boxed()
     }
 
-    fn chunk(&self, number: u32) -> Result<Bytes, ServiceError> {
-        if self.context.manifests.live(&self.manifest.id)?.is_none() {
+    fn decrypt_chunk(&self, number: u32) -> Result<Bytes, ServiceError> {
+        if self.context.manifests.find_live_record(&self.manifest.id)?.is_none() {
             return Err(ServiceError::not_found_text("the attachment was withdrawn"));
         }
 
-        let mut chunk = match self.file.chunk(number) {
-            Err(error) if !is_damage(&error) => return Err(self.context.directory.error(error)),
+        let mut chunk = match self.file.read_chunk(number) {
+            Err(error) if !is_damage(&error) => return Err(self.context.directory.io_error(error)),
             chunk => chunk.unwrap_or_default(),
         };
-        let content = self.cipher.open(ChunkPosition::Chunk(number), &mut chunk).ok_or_else(|| self.fault(number))?;
+        let content =
+            self.cipher.open(ChunkPosition::Chunk(number), &mut chunk).ok_or_else(|| self.decryption_error(number))?;
         Ok(Bytes::from(chunk).slice(content))
     }
 
     /// Builds the error for a chunk that fails to decrypt, distinguishing bad encryption at the origin from local disk damage.
-    fn fault(&self, number: u32) -> ServiceError {
-        let stored = self.file.digests().and_then(|digests| Ok((digests, self.file.chunk(number)?)));
+    fn decryption_error(&self, number: u32) -> ServiceError {
+        let stored = self.file.read_digests().and_then(|digests| Ok((digests, self.file.read_chunk(number)?)));
         let is_as_published = stored.is_ok_and(|(digests, chunk)| {
-            chunks::root(&digests) == self.manifest.root && chunks::is_listed(&digests, number, &chunk)
+            chunks::compute_root(&digests) == self.manifest.root && chunks::matches_digest(&digests, number, &chunk)
         });
         if !is_as_published {
-            return damaged(&self.context, &self.manifest, self.kind, &format!("chunk {number}"));
+            return handle_damaged_file(&self.context, &self.manifest, self.kind, &format!("chunk {number}"));
         }
         ServiceError::integrity(format!(
             "chunk {number} of the attachment was not encrypted with the key in its manifest"
@@ -98,8 +99,8 @@ impl OpenedAttachment {
 }
 
 /// Builds the error for a damaged file. A copy is also deleted, so that it can be fetched again, unless it is under legal hold.
-fn damaged(context: &AttachmentContext, manifest: &Manifest, kind: FileStage, part: &str) -> ServiceError {
-    let may_delete = kind == FileStage::Copy && context.is_held(&manifest.id) == Ok(false);
+fn handle_damaged_file(context: &AttachmentContext, manifest: &Manifest, kind: FileStage, part: &str) -> ServiceError {
+    let may_delete = kind == FileStage::Copy && context.is_under_legal_hold(&manifest.id) == Ok(false);
     let hint = if may_delete && context.directory.remove(&manifest.id).is_ok() {
         "the damaged copy was deleted; fetch it again"
     } else {

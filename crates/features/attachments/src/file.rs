@@ -26,8 +26,8 @@ pub(crate) struct ContentFile {
     pub(crate) layout: ChunkLayout,
 }
 
-pub(crate) fn length(layout: ChunkLayout, chunks: u32) -> u64 {
-    HEADER_BYTES + layout.digests_bytes() as u64 + layout.sealed_before(chunks)
+pub(crate) fn length_with_chunks(layout: ChunkLayout, chunks: u32) -> u64 {
+    HEADER_BYTES + layout.digests_bytes() as u64 + layout.sealed_bytes_before(chunks)
 }
 
 pub(crate) fn create_directory(path: &Path) -> io::Result<()> {
@@ -60,7 +60,7 @@ impl ContentFile {
     pub(crate) fn create(path: &Path, layout: ChunkLayout) -> io::Result<()> {
         let file = File::options().write(true).create_new(true).mode(0o600).open(path)?;
         file.write_all_at(&[MAGIC, layout.size().to_be_bytes(), [0; 8]].concat(), 0)?;
-        file.set_len(length(layout, 0))?;
+        file.set_len(length_with_chunks(layout, 0))?;
         file.sync_all()?;
         sync_parent(path)
     }
@@ -72,17 +72,17 @@ impl ContentFile {
             return Err(io::ErrorKind::NotFound.into());
         }
 
-        let magic = word(&file, 0)?;
-        let size = u64::from_be_bytes(word(&file, SIZE_AT)?);
-        match ChunkLayout::of(size) {
+        let magic = read_word(&file, 0)?;
+        let size = u64::from_be_bytes(read_word(&file, SIZE_AT)?);
+        match ChunkLayout::from_size(size) {
             Some(layout) if magic == MAGIC => Ok(Self { file, layout }),
             _ => Err(io::Error::new(io::ErrorKind::InvalidData, "the header of the file is damaged")),
         }
     }
 
     /// Returns the number of chunks known to be synced. The file may contain more.
-    pub(crate) fn synced(&self) -> io::Result<u32> {
-        Ok(u64::from_be_bytes(word(&self.file, SYNCED_AT)?).min(self.layout.count().into()) as u32)
+    pub(crate) fn read_synced_count(&self) -> io::Result<u32> {
+        Ok(u64::from_be_bytes(read_word(&self.file, SYNCED_AT)?).min(self.layout.count().into()) as u32)
     }
 
     /// Syncs the file, then records in its header that `chunks` chunks are durable.
@@ -94,8 +94,8 @@ impl ContentFile {
     /// Drops synced chunks from the page cache, where they would displace the database. Reused pages are also cheaper.
     pub(crate) fn uncache(&self, chunks: Range<u32>) {
         // Start two chunks early, because the kernel keeps any page (up to 2 MiB) that the range only partly covers.
-        let start = length(self.layout, chunks.start.saturating_sub(2));
-        let end = length(self.layout, chunks.end);
+        let start = length_with_chunks(self.layout, chunks.start.saturating_sub(2));
+        let end = length_with_chunks(self.layout, chunks.end);
         if let Some(bytes) = NonZeroU64::new(end.saturating_sub(start)) {
             let _ = fadvise(&self.file, start, Some(bytes), Advice::DontNeed);
         }
@@ -103,30 +103,30 @@ impl ContentFile {
 
     /// Durably truncates the file to `chunks` chunks.
     pub(crate) fn truncate(&self, chunks: u32) -> io::Result<()> {
-        if self.synced()? > chunks {
+        if self.read_synced_count()? > chunks {
             self.file.write_all_at(&u64::from(chunks).to_be_bytes(), SYNCED_AT)?;
             self.file.sync_data()?;
         }
-        self.file.set_len(length(self.layout, chunks))?;
+        self.file.set_len(length_with_chunks(self.layout, chunks))?;
         self.sync(chunks)
     }
 
     /// Recovers after an interruption. Keeps the synced chunks and any following ones that `keep` accepts, truncates the rest, and
     /// returns the number kept.
     pub(crate) fn recover(&self, mut keep: impl FnMut(u32, Vec<u8>) -> io::Result<bool>) -> io::Result<u32> {
-        let mut chunks = self.synced()?;
+        let mut chunks = self.read_synced_count()?;
         let bytes = self.file.metadata()?.len();
-        if bytes == length(self.layout, chunks) {
+        if bytes == length_with_chunks(self.layout, chunks) {
             return Ok(chunks);
         }
-        if bytes < length(self.layout, chunks) {
+        if bytes < length_with_chunks(self.layout, chunks) {
             // The file was truncated externally, so verify all chunks again.
             chunks = 0;
         }
 
         while chunks < self.layout.count()
-            && bytes >= length(self.layout, chunks + 1)
-            && keep(chunks, self.chunk(chunks)?)?
+            && bytes >= length_with_chunks(self.layout, chunks + 1)
+            && keep(chunks, self.read_chunk(chunks)?)?
         {
             chunks += 1;
         }
@@ -135,26 +135,26 @@ impl ContentFile {
         Ok(chunks)
     }
 
-    pub(crate) fn chunk(&self, number: u32) -> io::Result<Vec<u8>> {
-        self.read(length(self.layout, number), self.layout.sealed_bytes(number))
+    pub(crate) fn read_chunk(&self, number: u32) -> io::Result<Vec<u8>> {
+        self.read(length_with_chunks(self.layout, number), self.layout.sealed_bytes(number))
     }
 
     /// Reads an encrypted chunk with direct I/O if possible, which saves a copy and leaves the page cache to the database.
     pub(crate) fn into_uncached_chunk(self, number: u32) -> io::Result<Bytes> {
-        let at = length(self.layout, number);
+        let at = length_with_chunks(self.layout, number);
         let bytes = self.layout.sealed_bytes(number);
         if let Some(chunk) = self.read_direct(at, bytes) {
             return Ok(chunk);
         }
         fcntl_setfl(&self.file, OFlags::empty())?;
-        self.chunk(number).map(Bytes::from)
+        self.read_chunk(number).map(Bytes::from)
     }
 
     pub(crate) fn write_chunk(&self, number: u32, sealed: &[u8]) -> io::Result<()> {
-        self.file.write_all_at(sealed, length(self.layout, number))
+        self.file.write_all_at(sealed, length_with_chunks(self.layout, number))
     }
 
-    pub(crate) fn digests(&self) -> io::Result<Vec<u8>> {
+    pub(crate) fn read_digests(&self) -> io::Result<Vec<u8>> {
         self.read(HEADER_BYTES, self.layout.digests_bytes())
     }
 
@@ -182,7 +182,7 @@ impl ContentFile {
     }
 }
 
-fn word(file: &File, at: u64) -> io::Result<[u8; 8]> {
+fn read_word(file: &File, at: u64) -> io::Result<[u8; 8]> {
     let mut word = [0; 8];
     file.read_exact_at(&mut word, at)?;
     Ok(word)

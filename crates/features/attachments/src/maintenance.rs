@@ -43,22 +43,23 @@ pub(crate) struct AttachmentMaintenance {
 impl AttachmentMaintenance {
     /// Handles withdrawals and erasures until dropped. The handler blocks, so this needs its own task.
     pub(crate) async fn follow_removals(self: Arc<Self>) {
-        let settle =
-            |removals: &[RemovedVersion]| removals.iter().try_for_each(|removal| self.settle(&removal.uuid).map(drop));
-        self.context.manifests.follower("attachments").removals(settle).await;
+        let settle = |removals: &[RemovedVersion]| {
+            removals.iter().try_for_each(|removal| self.apply_manifest_status(&removal.uuid).map(drop))
+        };
+        self.context.manifests.follower("attachments").follow_removals(settle).await;
     }
 
     /// Prefetches new attachments until dropped. Returns at once if prefetching is off.
     pub(crate) async fn follow_arrivals(self: Arc<Self>) {
         if !self.context.config.prefetch.is_empty() {
             let follower = self.context.manifests.follower("attachments-prefetch");
-            follower.arrivals(ATTACHMENT_MEDIA_TYPE, |record| self.prefetch(record)).await;
+            follower.follow_arrivals(ATTACHMENT_MEDIA_TYPE, |record| self.prefetch(record)).await;
         }
     }
 
     pub(crate) async fn run_periodic_maintenance(self: Arc<Self>) {
         for period in (0..PERIODS_PER_SWEEP).cycle() {
-            if let Err(error) = block_in_place(|| self.tidy(period == 0)) {
+            if let Err(error) = block_in_place(|| self.run_maintenance_round(period == 0)) {
                 tracing::warn!(%error, "attachment maintenance failed; will retry");
             }
             tokio::time::sleep(PERIOD).await;
@@ -66,27 +67,30 @@ impl AttachmentMaintenance {
     }
 
     /// Runs one round of maintenance. A failing step does not stop the others.
-    pub(crate) fn tidy(&self, sweeps: bool) -> Result<(), ServiceError> {
-        let fetches = self.fetches.tidy();
-        let uploads = self.uploads.tidy();
-        let relieved = self.context.directory.relieve(&|id| self.context.is_held(id));
-        let swept = if sweeps { self.sweep().and(self.check(false).map(drop)) } else { Ok(()) };
+    pub(crate) fn run_maintenance_round(&self, sweeps: bool) -> Result<(), ServiceError> {
+        let fetches = self.fetches.resume_or_expire();
+        let uploads = self.uploads.delete_expired();
+        let relieved = self.context.directory.evict_if_disk_low(&|id| self.context.is_under_legal_hold(id));
+        let swept = if sweeps { self.reconcile_files().and(self.find_damaged_files(false).map(drop)) } else { Ok(()) };
         fetches.and(uploads).and(relieved).and(swept)
     }
 
     /// Finds this hub's attachments whose file is missing. With `verifies_content`, also verifies each file against its manifest.
-    pub(crate) fn check(&self, verifies_content: bool) -> Result<Vec<(ObjectUuid, ContentDamage)>, ServiceError> {
+    pub(crate) fn find_damaged_files(
+        &self,
+        verifies_content: bool,
+    ) -> Result<Vec<(ObjectUuid, ContentDamage)>, ServiceError> {
         let AttachmentContext { manifests, directory, log, .. } = &*self.context;
-        let own = manifests.all()?.into_iter().filter(|record| record.origin == log.me);
+        let own = manifests.list_live_records()?.into_iter().filter(|record| record.origin == log.me);
 
         let mut damaged = Vec::new();
         for id in own.map(|record| record.object.uuid) {
             let file = ContentFile::open(&FileStage::Own.path(&directory.path, &id), false);
             let is_missing = file.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::NotFound);
             // The manifest may have been destroyed since the scan.
-            let stored = if is_missing || verifies_content { self.context.stored(&id)? } else { None };
+            let stored = if is_missing || verifies_content { self.context.load_manifest(&id)? } else { None };
             let Some(StoredManifest { manifest, .. }) = stored else { continue };
-            if !file.and_then(|file| self.matches(&file, &manifest)).unwrap_or(false) {
+            if !file.and_then(|file| self.matches_manifest(&file, &manifest)).unwrap_or(false) {
                 damaged.push((id, if is_missing { ContentDamage::Missing } else { ContentDamage::Wrong }));
             }
         }
@@ -96,14 +100,14 @@ impl AttachmentMaintenance {
         Ok(damaged)
     }
 
-    fn matches(&self, file: &ContentFile, manifest: &Manifest) -> io::Result<bool> {
-        let digests = file.digests()?;
-        if file.layout.size() != manifest.size || chunks::root(&digests) != manifest.root {
+    fn matches_manifest(&self, file: &ContentFile, manifest: &Manifest) -> io::Result<bool> {
+        let digests = file.read_digests()?;
+        if file.layout.size() != manifest.size || chunks::compute_root(&digests) != manifest.root {
             return Ok(false);
         }
         // Stop at shutdown: the result is then unused, and further reading would keep the database open.
         for number in (0..file.layout.count()).take_while(|_| !self.uploads.stop.is_cancelled()) {
-            if !chunks::is_listed(&digests, number, &file.chunk(number)?) {
+            if !chunks::matches_digest(&digests, number, &file.read_chunk(number)?) {
                 return Ok(false);
             }
         }
@@ -111,20 +115,20 @@ impl AttachmentMaintenance {
     }
 
     /// Cancels the fetch or deletes the files, as the manifest's status requires.
-    fn settle(&self, id: &ObjectUuid) -> Result<ManifestStatus, ServiceError> {
-        let status = self.context.manifests.standing(id)?;
+    fn apply_manifest_status(&self, id: &ObjectUuid) -> Result<ManifestStatus, ServiceError> {
+        let status = self.context.manifests.manifest_status(id)?;
         match status {
             ManifestStatus::Live | ManifestStatus::Unknown => {}
             // Cancel only an unfinished fetch. Complete content is kept until its manifest is destroyed.
             ManifestStatus::Withdrawn => {
-                if self.context.directory.find(id)?.is_some_and(|item| item.kind == FileStage::Partial) {
+                if self.context.directory.find(id)?.is_some_and(|item| item.stage == FileStage::Partial) {
                     self.fetches.discard(id)?;
                 }
             }
             ManifestStatus::Destroyed => {
                 // A crash may have left the key in the upload's entry. Destroy it first, in case the directory is unavailable.
                 self.uploads.discard(id)?;
-                backup::erase(&self.context.storage, id)?;
+                backup::erase_from_backups(&self.context.storage, id)?;
                 if self.fetches.discard(id)? {
                     tracing::info!(object = %id.hyphenated(), "the content of a destroyed attachment was deleted");
                 }
@@ -134,21 +138,21 @@ impl AttachmentMaintenance {
     }
 
     /// Checks every file against its manifest's status, because a restore can bring back any file, and deletes orphans.
-    fn sweep(&self) -> Result<(), ServiceError> {
+    fn reconcile_files(&self) -> Result<(), ServiceError> {
         let AttachmentContext { directory, publisher, storage, .. } = &*self.context;
         let orphaned_since = storage.key_values(Dataset::AttachmentOrphans);
 
         // A publication that waits to be sent has no manifest in the catalogue yet.
-        let holds = publisher.held()?.into_iter().flat_map(|(_, held)| held.objects);
+        let holds = publisher.list_held()?.into_iter().flat_map(|(_, held)| held.objects);
         let on_hold = BTreeSet::from_iter(holds.map(|(id, _)| id));
 
         let mut orphans = BTreeSet::new();
-        for item in directory.items()? {
-            if self.settle(&item.id)? != ManifestStatus::Unknown || on_hold.contains(&item.id) {
+        for item in directory.list_entries()? {
+            if self.apply_manifest_status(&item.id)? != ManifestStatus::Unknown || on_hold.contains(&item.id) {
                 continue;
             }
 
-            match item.kind {
+            match item.stage {
                 FileStage::Upload => {}
                 FileStage::Partial | FileStage::Copy => drop(self.fetches.discard(&item.id)?),
                 FileStage::Own => {
@@ -159,7 +163,7 @@ impl AttachmentMaintenance {
         }
 
         // Forget the files that are gone, or have a manifest again.
-        let former = orphaned_since.names("")?.into_iter().filter(|name| !orphans.contains(name));
+        let former = orphaned_since.list_names("")?.into_iter().filter(|name| !orphans.contains(name));
         let removals: Vec<_> = former.map(|name| (name, None)).collect();
         if removals.is_empty() { Ok(()) } else { Ok(orphaned_since.apply(removals)?) }
     }
@@ -173,7 +177,7 @@ impl AttachmentMaintenance {
 
         match orphaned_since.get(&name)?.and_then(|row| row.try_into().ok()).map(u64::from_be_bytes) {
             Some(since) if since.saturating_add(ORPHAN_KEPT_S) <= now => {
-                backup::erase(storage, id)?;
+                backup::erase_from_backups(storage, id)?;
                 directory.remove(id)?;
             }
             Some(_) => {}
@@ -192,7 +196,7 @@ impl AttachmentMaintenance {
         let is_wanted = |candidate: &StoredManifest| {
             candidate.has_key && self.context.config.prefetch.contains(&candidate.manifest.description.kind)
         };
-        let Some(stored) = self.context.stored(&id)?.filter(is_wanted) else { return Ok(()) };
+        let Some(stored) = self.context.load_manifest(&id)?.filter(is_wanted) else { return Ok(()) };
         match self.fetches.begin(id, stored.manifest.size) {
             // A file that does not fit must not block later prefetches.
             Err(error) if error.kind == ErrorKind::DiskFull => {

@@ -13,7 +13,7 @@ use cresset_gateway::{NavEntry, NavGroup};
 use cresset_hub::access::Reader;
 use cresset_hub::error::{ErrorKind, ServiceError};
 use cresset_ui::{
-    EuropeMap, Form, FormFields, Page, PageError, PageResult, StatusTone, Viewer, object_id, render, text,
+    EuropeMap, Form, FormFields, Page, PageError, PageResult, StatusTone, Viewer, parse_object_id, render, text,
 };
 use tokio::time::Instant;
 
@@ -52,64 +52,66 @@ pub struct AttachmentRow {
 
 pub(crate) fn routes(attachments: Arc<AttachmentService>) -> Router {
     Router::new()
-        .route("/attachments", get(list))
-        .route("/attachments/{id}", get(show))
-        .route("/attachments/{id}/fetch", post(fetch))
-        .route("/attachments/{id}/content", get(content))
+        .route("/attachments", get(handle_list))
+        .route("/attachments/{id}", get(handle_show))
+        .route("/attachments/{id}/fetch", post(handle_fetch))
+        .route("/attachments/{id}/content", get(handle_download))
         .with_state(attachments)
 }
 
 /// The selected attachments that the reader may see.
-pub fn rows(
+pub fn load_rows(
     attachments: &AttachmentService,
     reader: &Reader<'_>,
     selection: AttachmentSelection,
 ) -> Result<Vec<AttachmentRow>, ServiceError> {
     let listed = attachments.list(reader, selection)?;
-    Ok(listed.into_iter().map(|one| AttachmentRow { summary: attachments.summary(one) }).collect())
+    Ok(listed.into_iter().map(|one| AttachmentRow { summary: attachments.summarise(one) }).collect())
 }
 
-async fn list(service: Service, viewer: Viewer, query: FormFields) -> PageResult {
-    let about = Some(query.text("about")).filter(|about| !about.is_empty()).map(object_id).transpose()?;
+async fn handle_list(service: Service, viewer: Viewer, query: FormFields) -> PageResult {
+    let about = Some(query.text("about")).filter(|about| !about.is_empty()).map(parse_object_id).transpose()?;
     let skip = query.text("from").parse::<usize>().unwrap_or(0);
     let selection = AttachmentSelection { about, skip, limit: PER_PAGE + 1 };
-    let mut rows = read(service, &viewer, move |attachments, reader| rows(attachments, reader, selection)).await?;
+    let mut rows =
+        read_as_viewer(service, &viewer, move |attachments, reader| load_rows(attachments, reader, selection)).await?;
     let filter = about.map(|about| format!("&about={}", about.hyphenated())).unwrap_or_default();
     let older = (rows.len() > PER_PAGE).then(|| format!("/attachments?from={}{filter}", skip + PER_PAGE));
     rows.truncate(PER_PAGE);
-    render(&ListPage { page: viewer.page(ATTACHMENTS, "Attachments"), rows, is_filtered: about.is_some(), older })
+    render(&ListPage { page: viewer.new_page(ATTACHMENTS, "Attachments"), rows, is_filtered: about.is_some(), older })
 }
 
-async fn show(service: Service, viewer: Viewer, Path(id): Path<String>) -> PageResult {
-    let id = object_id(&id)?;
-    let status =
-        read(service, &viewer, move |attachments, reader| Ok(attachments.summary(attachments.status(reader, &id)?)));
+async fn handle_show(service: Service, viewer: Viewer, Path(id): Path<String>) -> PageResult {
+    let id = parse_object_id(&id)?;
+    let status = read_as_viewer(service, &viewer, move |attachments, reader| {
+        Ok(attachments.summarise(attachments.status(reader, &id)?))
+    });
     let row = AttachmentRow { summary: status.await? };
-    render(&DetailPage { page: viewer.page(ATTACHMENTS, row.title()), map: row.map(), row })
+    render(&DetailPage { page: viewer.new_page(ATTACHMENTS, row.title()), map: row.build_map(), row })
 }
 
 /// Starts a fetch. Fetching counts as reading, so analysts may do it too.
-async fn fetch(service: Service, viewer: Viewer, Path(id): Path<String>, _: Form) -> PageResult {
-    let id = object_id(&id)?;
-    read(service, &viewer, move |attachments, reader| attachments.fetch(reader, &id)).await?;
+async fn handle_fetch(service: Service, viewer: Viewer, Path(id): Path<String>, _: Form) -> PageResult {
+    let id = parse_object_id(&id)?;
+    read_as_viewer(service, &viewer, move |attachments, reader| attachments.fetch(reader, &id)).await?;
     Ok(Redirect::to(&format!("/attachments/{}", id.hyphenated())).into_response())
 }
 
-async fn content(
+async fn handle_download(
     service: Service,
     viewer: Viewer,
     Path(id): Path<String>,
     method: Method,
     headers: HeaderMap,
 ) -> PageResult {
-    let id = object_id(&id)?;
-    let open = read(service, &viewer, move |attachments, reader| {
+    let id = parse_object_id(&id)?;
+    let open = read_as_viewer(service, &viewer, move |attachments, reader| {
         AttachmentDownload::open(attachments, reader, &id, &method, &headers)
     });
-    Ok(open.await?.response().await?)
+    Ok(open.await?.into_response().await?)
 }
 
-async fn read<T: Send + 'static>(
+async fn read_as_viewer<T: Send + 'static>(
     State(attachments): Service,
     viewer: &Viewer,
     work: impl FnOnce(&AttachmentService, &Reader<'_>) -> Result<T, ServiceError> + Send + 'static,
@@ -142,7 +144,7 @@ impl AttachmentRow {
 
     /// Its size, with a unit.
     pub fn size(&self) -> String {
-        size(self.summary.manifest.size)
+        format_size(self.summary.manifest.size)
     }
 
     /// The country that shared it.
@@ -167,17 +169,17 @@ impl AttachmentRow {
     }
 
     fn format_progress(&self) -> String {
-        format!("{} of {}", size(self.summary.bytes_here), self.size())
+        format!("{} of {}", format_size(self.summary.bytes_here), self.size())
     }
 
-    fn map(&self) -> Option<EuropeMap> {
+    fn build_map(&self) -> Option<EuropeMap> {
         let geometry = self.summary.manifest.description.geometry.as_ref()?;
         let mut map = EuropeMap::new("Map of Europe with the place that the attachment shows");
-        map.geometry(geometry, StatusTone::Info, self.title()).then(|| map.zoomed())
+        map.draw_geometry(geometry, StatusTone::Info, self.title()).then(|| map.zoom_to_last_point())
     }
 }
 
-fn size(bytes: u64) -> String {
+fn format_size(bytes: u64) -> String {
     match [(30_u32, "GiB"), (20, "MiB"), (10, "KiB")].into_iter().find(|(shift, _)| bytes >= (1_u64 << *shift)) {
         Some((shift, unit)) => format!("{:.1} {unit}", bytes as f64 / (1_u64 << shift) as f64),
         None => text::counted(bytes, "byte"),

@@ -52,13 +52,13 @@ impl AttachmentServer {
         }
 
         let membership = log.membership.snapshot();
-        let record = self.context.manifests.live(&id).map_err(failed)?;
+        let record = self.context.manifests.find_live_record(&id).map_err(log_and_reject)?;
         let is_served = record
             .is_some_and(|record| record.origin == log.me && record.retain_until.is_none_or(|end| end > log.now()));
         let is_logged = self.logged.lock().contains(&(id, hub));
         if !is_served
             || !membership.may_receive(&hub)
-            || !(is_logged || publisher.key_holders(&id).map_err(failed)?.contains(&hub))
+            || !(is_logged || publisher.find_key_holders(&id).map_err(log_and_reject)?.contains(&hub))
         {
             return Err(RequestRejection::NotFound);
         }
@@ -86,21 +86,22 @@ impl AttachmentServer {
     }
 
     /// Reads a piece for `hub` and logs the fetch. The piece is not hashed here, because the receiver verifies it.
-    fn read(&self, hub: HubId, id: ObjectUuid, piece: AttachmentPiece) -> Result<Bytes, RequestRejection> {
+    fn read_piece(&self, hub: HubId, id: ObjectUuid, piece: AttachmentPiece) -> Result<Bytes, RequestRejection> {
         self.authorise(hub, id)?;
-        let file = ContentFile::open(&FileStage::Own.path(&self.context.directory.path, &id), false).map_err(failed)?;
+        let file = ContentFile::open(&FileStage::Own.path(&self.context.directory.path, &id), false)
+            .map_err(log_and_reject)?;
         let bytes = match piece {
-            AttachmentPiece::Digests => file.digests().map(Bytes::from),
+            AttachmentPiece::Digests => file.read_digests().map(Bytes::from),
             AttachmentPiece::Chunk(number) if number < file.layout.count() => file.into_uncached_chunk(number),
             AttachmentPiece::Chunk(_) => return Err(RequestRejection::Invalid),
         };
-        let bytes = bytes.map_err(failed)?;
+        let bytes = bytes.map_err(log_and_reject)?;
         self.log_fetch(hub, id)?;
         Ok(bytes)
     }
 
     /// Reserves `bytes` under the rate limit, and returns how long to wait before sending.
-    fn take_turn(&self, bytes: usize) -> Result<Duration, RequestRejection> {
+    fn reserve_bandwidth(&self, bytes: usize) -> Result<Duration, RequestRejection> {
         let Some(rate) = self.context.config.bytes_per_s else { return Ok(Duration::ZERO) };
         let mut next = self.next_turn.lock();
         let now = Instant::now();
@@ -112,23 +113,23 @@ impl AttachmentServer {
         Ok(wait)
     }
 
-    async fn answer(
+    async fn serve_piece(
         self: Arc<Self>,
         hub: HubId,
         id: ObjectUuid,
         piece: AttachmentPiece,
     ) -> Result<Bytes, RequestRejection> {
-        self.context.log.urgency.stand_aside().await;
+        self.context.log.urgency.wait_for_urgent_work().await;
         let server = self.clone();
-        let bytes = spawn_blocking(move || server.read(hub, id, piece)).await.map_err(failed)??;
+        let bytes = spawn_blocking(move || server.read_piece(hub, id, piece)).await.map_err(log_and_reject)??;
 
-        let wait = self.take_turn(bytes.len())?;
+        let wait = self.reserve_bandwidth(bytes.len())?;
         if !wait.is_zero() {
             tokio::time::sleep(wait).await;
 
             // The attachment may have been withdrawn during the wait.
             let server = self.clone();
-            spawn_blocking(move || server.authorise(hub, id)).await.map_err(failed)??;
+            spawn_blocking(move || server.authorise(hub, id)).await.map_err(log_and_reject)??;
         }
 
         if piece != AttachmentPiece::Digests {
@@ -145,12 +146,12 @@ impl AttachmentSource for AttachmentServer {
         object: ObjectUuid,
         piece: AttachmentPiece,
     ) -> BoxFuture<'static, Result<Bytes, RequestRejection>> {
-        self.answer(hub, object, piece).boxed()
+        self.serve_piece(hub, object, piece).boxed()
     }
 }
 
 /// Logs at debug level, because receivers retry every few seconds. Status and `doctor` report missing content.
-fn failed(error: impl std::fmt::Display) -> RequestRejection {
+fn log_and_reject(error: impl std::fmt::Display) -> RequestRejection {
     tracing::debug!(%error, "an attachment cannot be served");
     RequestRejection::Failed
 }

@@ -68,7 +68,7 @@ impl AttachmentService {
     /// The attachments that a reader sees, newest first.
     pub fn list(&self, reader: &Reader<'_>, selection: AttachmentSelection) -> Result<Vec<Attachment>, ServiceError> {
         self.context.require_writer()?;
-        let reader = reader.clone().of_format(ATTACHMENT_MEDIA_TYPE);
+        let reader = reader.clone().restrict_to_format(ATTACHMENT_MEDIA_TYPE);
         let terms = Vec::from_iter(selection.about.map(|about| vec![SearchTerm::Element(about)]));
         let query = Query { terms, ..Query::default() };
 
@@ -81,7 +81,7 @@ impl AttachmentService {
 
         let mut listed = Vec::new();
         for handle in handles.iter().skip(selection.skip).take(selection.limit) {
-            if let Some(authorised) = reader.manifest(handle)? {
+            if let Some(authorised) = reader.open_manifest(handle)? {
                 listed.push(self.describe(handle, authorised)?);
             }
         }
@@ -104,7 +104,7 @@ impl AttachmentService {
             ContentAvailability::Absent | ContentAvailability::Failed { .. } => {
                 self.fetches.begin(*id, authorised.manifest.size)?
             }
-            other => return Err(unavailable(&other)),
+            other => return Err(unavailable_error(&other)),
         }
         self.describe(&handle, authorised)
     }
@@ -117,7 +117,7 @@ impl AttachmentService {
             (ContentAvailability::Here, Some(item), Some(key)) => {
                 OpenedAttachment::open(self.context.clone(), &item, authorised.manifest, &key)
             }
-            (other, ..) => Err(unavailable(&other)),
+            (other, ..) => Err(unavailable_error(&other)),
         }
     }
 
@@ -133,8 +133,8 @@ impl AttachmentService {
             return Err(error.hint("use `cresset withdraw` to withdraw the attachment"));
         }
 
-        let kind = self.context.directory.find(id)?.map(|item| item.kind);
-        if kind == Some(FileStage::Copy) && self.context.is_held(id)? {
+        let kind = self.context.directory.find(id)?.map(|item| item.stage);
+        if kind == Some(FileStage::Copy) && self.context.is_under_legal_hold(id)? {
             return Err(
                 ServiceError::usage("a legal hold keeps this copy").hint("`cresset legal-hold list` shows the holds")
             );
@@ -144,26 +144,26 @@ impl AttachmentService {
 
     /// Verifies this hub's own attachments, and returns those whose file is missing or does not match its manifest.
     pub fn verify(&self) -> Result<Vec<(ObjectUuid, ContentDamage)>, ServiceError> {
-        self.upkeep.check(true)
+        self.upkeep.find_damaged_files(true)
     }
 
     /// The number of this hub's attachments whose file was missing at the last check, at most ten minutes ago. Does not block.
-    pub fn missing(&self) -> u64 {
+    pub fn missing_file_count(&self) -> u64 {
         self.upkeep.missing.load(Ordering::Relaxed)
     }
 
     /// Returns the current metrics. Does not block.
-    pub fn figures(&self) -> AttachmentMetrics {
+    pub fn collect_metrics(&self) -> AttachmentMetrics {
         let AttachmentContext { directory, config, served_bytes, fetched_bytes, bad_chunks, .. } = &*self.context;
-        let (own_bytes, copy_bytes) = directory.room();
-        let (fetching, failed) = self.fetches.counts();
+        let (own_bytes, copy_bytes) = directory.reserved_bytes();
+        let (fetching, failed) = self.fetches.count_active_and_failed();
         AttachmentMetrics {
             own_bytes,
             copy_bytes,
             bytes_max: config.bytes_max,
             fetching,
             failed,
-            missing: self.missing(),
+            missing: self.missing_file_count(),
             served_bytes: served_bytes.load(Ordering::Relaxed),
             fetched_bytes: fetched_bytes.load(Ordering::Relaxed),
             bad_chunks: bad_chunks.load(Ordering::Relaxed),
@@ -174,8 +174,9 @@ impl AttachmentService {
     fn find(&self, reader: &Reader<'_>, id: &ObjectUuid) -> Result<(ObjectHandle, AuthorisedManifest), ServiceError> {
         self.context.require_writer()?;
         let not_found = || ServiceError::not_found_text("this hub has no such attachment");
-        let handle = reader.clone().of_format(ATTACHMENT_MEDIA_TYPE).current(id)?.ok_or_else(not_found)?;
-        let authorised = reader.manifest(&handle)?.ok_or_else(not_found)?;
+        let handle =
+            reader.clone().restrict_to_format(ATTACHMENT_MEDIA_TYPE).current_handle(id)?.ok_or_else(not_found)?;
+        let authorised = reader.open_manifest(&handle)?.ok_or_else(not_found)?;
         Ok((handle, authorised))
     }
 
@@ -195,7 +196,7 @@ impl AttachmentService {
         }
         let is_own = handle.origin == self.context.log.me;
         Ok(match self.context.directory.find(&handle.object.uuid)? {
-            Some(item) if item.kind.is_complete() => ContentAvailability::Here,
+            Some(item) if item.stage.is_complete() => ContentAvailability::Here,
             _ if is_own => ContentAvailability::Missing,
             Some(item) => self.fetches.progress(&item),
             None => ContentAvailability::Absent,
@@ -225,7 +226,7 @@ impl HubFeature for AttachmentService {
     }
 }
 
-fn unavailable(availability: &ContentAvailability) -> ServiceError {
+fn unavailable_error(availability: &ContentAvailability) -> ServiceError {
     match availability {
         ContentAvailability::Withheld => ServiceError::usage(
             "policy allows access to this attachment's description, but not to the key to its content",
@@ -235,6 +236,7 @@ fn unavailable(availability: &ContentAvailability) -> ServiceError {
             ServiceError::integrity("this hub is the origin of the attachment, and its file is missing")
                 .hint("copy the file back from attachments/ in a backup directory, or withdraw the attachment")
         }
-        _ => ServiceError::not_yet("the content is not at this hub yet").hint("`cresset attachment get` fetches it"),
+        _ => ServiceError::retryable_error("the content is not at this hub yet")
+            .hint("`cresset attachment get` fetches it"),
     }
 }

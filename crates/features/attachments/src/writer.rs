@@ -57,7 +57,7 @@ impl ChunkWriter {
         let file = self.file.clone();
         self.jobs.push_back(ChunkJob::start(move || write(&file)));
         if self.jobs.len() >= JOBS_MAX {
-            self.settle_oldest().await?;
+            self.await_oldest_job().await?;
         }
 
         // Sync early if the disk is idle. Otherwise wait for the running sync only when too much is unsynced.
@@ -79,7 +79,7 @@ impl ChunkWriter {
         self.syncing = Some(spawn_blocking(move || {
             file.sync(chunks.end)?;
             file.uncache(chunks);
-            directory.check_margin()
+            directory.check_free_space()
         }));
     }
 
@@ -87,7 +87,7 @@ impl ChunkWriter {
     pub(crate) async fn finish(mut self) -> Result<u32, WriteError> {
         let mut outcome = Ok(());
         while !self.jobs.is_empty() {
-            outcome = outcome.and(self.settle_oldest().await);
+            outcome = outcome.and(self.await_oldest_job().await);
         }
         // After a failed sync, the next one may succeed although the data is lost.
         self.await_sync().await?;
@@ -97,13 +97,13 @@ impl ChunkWriter {
         outcome.map(|()| self.written)
     }
 
-    async fn settle_oldest(&mut self) -> Result<(), WriteError> {
+    async fn await_oldest_job(&mut self) -> Result<(), WriteError> {
         let Some(job) = self.jobs.pop_front() else { return Ok(()) };
         let outcome = job.result().await.unwrap_or_else(|error| Err(error.into()));
         self.has_gap |= outcome.is_err();
         if !self.has_gap {
             self.written += 1;
-            self.item.set_stored(self.file.layout.bytes_before(self.written));
+            self.item.set_stored_bytes(self.file.layout.bytes_before(self.written));
         }
         outcome
     }

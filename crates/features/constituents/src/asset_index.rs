@@ -51,31 +51,31 @@ struct IndexedHost {
 }
 
 impl HostSortKey {
-    pub(crate) fn labels(name: &str) -> String {
+    pub(crate) fn reverse_labels(name: &str) -> String {
         name.rsplit('.').flat_map(|label| [label, "."]).collect()
     }
 
-    fn of_name(name: &str) -> Self {
-        Self::Name(Self::labels(name))
+    fn from_domain(name: &str) -> Self {
+        Self::Name(Self::reverse_labels(name))
     }
 
-    fn of(value: &Observable) -> Option<Self> {
+    fn from_observable(value: &Observable) -> Option<Self> {
         Some(match value {
             Observable::Address(IpAddr::V4(address)) => Self::Address(address.to_ipv6_mapped().to_bits()),
             Observable::Address(IpAddr::V6(address)) => Self::Address(address.to_bits()),
             Observable::Network(network) => Self::Address(AddressRange::from(*network).numbers().0),
             Observable::AutonomousSystem(number) => Self::System(*number),
-            Observable::Domain(name) => Self::of_name(name.as_str()),
+            Observable::Domain(name) => Self::from_domain(name.as_str()),
             _ => return None,
         })
     }
 
     /// The first and last key that can lie inside an asset.
-    fn range(asset: &Asset) -> Option<(Self, Self)> {
+    fn range_for_asset(asset: &Asset) -> Option<(Self, Self)> {
         match asset {
             Asset::Network(range) => Some((Self::Address(range.numbers().0), Self::Address(range.numbers().1))),
             Asset::AutonomousSystem(number) => Some((Self::System(*number), Self::System(*number))),
-            Asset::Domain(name) => Some((Self::of_name(name), Self::of_name(&format!("{}.{name}", char::MAX)))),
+            Asset::Domain(name) => Some((Self::from_domain(name), Self::from_domain(&format!("{}.{name}", char::MAX)))),
             Asset::Product(_) => None,
         }
     }
@@ -89,7 +89,7 @@ impl Memo for ObjectAssetIndex {
 
 impl ObjectAssetIndex {
     /// Indexes the hosts and vulnerabilities that were extracted from an object.
-    pub(crate) fn of_hosts(rows: Vec<HostRow>) -> Self {
+    pub(crate) fn from_host_rows(rows: Vec<HostRow>) -> Self {
         let mut index = Self::default();
         for row in rows {
             match row {
@@ -109,7 +109,7 @@ impl ObjectAssetIndex {
     fn add_hosts(&mut self, report: HostReport, hosts: &[String]) {
         for host in hosts {
             let value = Observable::read(host);
-            if let Some(key) = HostSortKey::of(&value) {
+            if let Some(key) = HostSortKey::from_observable(&value) {
                 self.hosts.push(IndexedHost { key, value, report: self.reports.len() });
             }
         }
@@ -118,14 +118,14 @@ impl ObjectAssetIndex {
         self.reports.push(report);
     }
 
-    pub(crate) fn of_advisory(formats: &Formats, view: &VerifiedView) -> Self {
+    pub(crate) fn from_advisory(formats: &Formats, view: &VerifiedView) -> Self {
         let container = view.units().of_kind(UnitKind::Container).next();
         let text = formats.rebuild(view).unwrap_or_default();
         let Ok(document) = serde_json::from_slice(&text) else {
             tracing::warn!(object = %view.share().uuid.hyphenated(), "an advisory cannot be compared with assets");
             return Self::default();
         };
-        let advisory = Advisory::read(&document, container.as_ref().is_some_and(|unit| unit.marking.exercise));
+        let advisory = Advisory::from_csaf(&document, container.as_ref().is_some_and(|unit| unit.marking.exercise));
         Self {
             bytes: text.len() + advisory.labels().count() * PRODUCT_BYTES,
             advisory: Some(advisory),
@@ -139,11 +139,11 @@ impl ObjectAssetIndex {
     }
 
     /// Returns one match for each unit (such as an attribute) that names a host within `assets`, in the object's order.
-    pub(crate) fn hosts_inside(&self, assets: &Assets) -> Vec<AssetMatchReason> {
+    pub(crate) fn match_hosts(&self, assets: &Assets) -> Vec<AssetMatchReason> {
         let mut match_by_report = BTreeMap::new();
         for asset in assets.entries() {
             // The hosts are sorted, so those within one asset are adjacent.
-            let Some((first, last)) = HostSortKey::range(asset) else { continue };
+            let Some((first, last)) = HostSortKey::range_for_asset(asset) else { continue };
             let start = self.hosts.partition_point(|host| host.key < first);
             let hosts = self.hosts.get(start..).unwrap_or_default().iter().take_while(|host| host.key <= last);
 

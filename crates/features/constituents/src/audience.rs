@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::asset_index::ObjectAssetIndex;
 use crate::hosts::{HostRow, HostsExtract};
-use crate::item::{ObjectHead, ReasonVisibility, marked};
+use crate::item::{ObjectHead, ReasonVisibility, mark_exploited};
 use crate::reason::AssetMatchReason;
 use crate::service::ConcernService;
 use crate::views::{ObjectViewCache, Reasons};
@@ -52,12 +52,12 @@ impl ConcernedAccounts {
     }
 
     /// The number of concerned accounts from which policy hides all of their asset matches.
-    pub fn excluded(&self) -> usize {
+    pub fn count_excluded(&self) -> usize {
         self.rows.iter().filter(|(.., readable)| *readable == ReasonVisibility::Nothing).count()
     }
 
     /// Returns the accounts in the given index range.
-    pub fn constituents(&self, positions: Range<usize>) -> impl Iterator<Item = ConcernedAccount> {
+    pub fn iter_accounts(&self, positions: Range<usize>) -> impl Iterator<Item = ConcernedAccount> {
         self.rows.iter().take(positions.end).skip(positions.start).map(|(account, reasons, readable)| {
             ConcernedAccount {
                 account: account.id.to_string(),
@@ -65,7 +65,7 @@ impl ConcernedAccounts {
                 organisation: account.organisation.name.clone(),
                 email: account.email.clone(),
                 readable: *readable,
-                reasons: marked(reasons, &self.exploited),
+                reasons: mark_exploited(reasons, &self.exploited),
             }
         })
     }
@@ -73,28 +73,28 @@ impl ConcernedAccounts {
 
 impl ConcernService {
     /// Finds the accounts that an object concerns, using an operator's reader. `None` if it is hidden or entirely TLP:RED.
-    pub fn audience(&self, reader: &Reader<'_>, id: &ObjectUuid) -> Result<Option<ConcernedAccounts>, StoreError> {
-        let Some(handle) = reader.current(id)? else { return Ok(None) };
-        let Some(object) = self.head(reader, &handle)? else { return Ok(None) };
+    pub fn find_audience(&self, reader: &Reader<'_>, id: &ObjectUuid) -> Result<Option<ConcernedAccounts>, StoreError> {
+        let Some(handle) = reader.current_handle(id)? else { return Ok(None) };
+        let Some(object) = self.read_object_head(reader, &handle)? else { return Ok(None) };
 
-        let (accounts, matcher) = self.matcher();
-        let products = self.exploited_products()?;
+        let (accounts, matcher) = self.load_matcher();
+        let products = self.load_exploited_products()?;
         let mut views = ObjectViewCache::new(&self.access, &products, &handle, true);
         let viewer = reader.principal();
         let output = reader.output();
 
         // The index of assets only narrows the search, so each candidate is then matched exactly.
-        let candidates = match views.subjects(viewer, output)? {
-            Some(subjects) => matcher.candidates(&subjects, &products),
+        let candidates = match views.load_asset_index(viewer, output)? {
+            Some(subjects) => matcher.find_candidates(&subjects, &products),
             None => BTreeSet::new(),
         };
         let mut rows = Vec::new();
         for account in candidates.iter().filter_map(|id| accounts.get(id)) {
             let Some(assets) = account.assets.as_deref() else { continue };
-            let reasons = views.reasons(viewer, output, assets)?;
+            let reasons = views.match_assets(viewer, output, assets)?;
             if !reasons.is_empty() {
                 // The account itself may be allowed to see less than the operator.
-                let readable = ReasonVisibility::of(&reasons, &views.own_reasons(account)?);
+                let readable = ReasonVisibility::from_reasons(&reasons, &views.match_as_account(account)?);
                 rows.push((account.clone(), reasons, readable));
             }
         }
@@ -103,34 +103,36 @@ impl ConcernService {
             let most_severe = reasons.iter().map(|reason| reason.status).min();
             (most_severe, account.organisation.name.to_lowercase(), account.name.clone())
         });
-        let exploited = self.exploited.catalogue()?;
+        let exploited = self.exploited.load_catalogue()?;
         Ok(Some(ConcernedAccounts { object, rows, exploited }))
     }
 
     /// The enabled accounts whose assets match a view that the caller has already filtered, sorted by id.
-    pub fn concerned_by(&self, view: &VerifiedView) -> Result<Vec<Arc<Account>>, StoreError> {
+    pub fn find_accounts_for_view(&self, view: &VerifiedView) -> Result<Vec<Arc<Account>>, StoreError> {
         let formats = self.access.formats();
         match view.share().media_type.as_str() {
-            CSAF_MEDIA_TYPE => self.concerned(&ObjectAssetIndex::of_advisory(formats, view)),
-            other if HostsExtract::covers(other) => {
-                self.concerned(&ObjectAssetIndex::of_hosts(HostsExtract::rows(formats, view)))
-            }
+            CSAF_MEDIA_TYPE => self.find_matching_accounts(&ObjectAssetIndex::from_advisory(formats, view)),
+            other if HostsExtract::covers(other) => self
+                .find_matching_accounts(&ObjectAssetIndex::from_host_rows(HostsExtract::collect_rows(formats, view))),
             _ => Ok(Vec::new()),
         }
     }
 
     /// The enabled accounts that registered the product of an exploited vulnerability, in any version, sorted by id.
-    pub fn concerned_by_vulnerability(&self, cve: &str) -> Result<Vec<Arc<Account>>, StoreError> {
-        self.concerned(&ObjectAssetIndex::of_hosts(vec![HostRow::Vulnerability(cve.to_uppercase(), false)]))
+    pub fn find_accounts_for_vulnerability(&self, cve: &str) -> Result<Vec<Arc<Account>>, StoreError> {
+        self.find_matching_accounts(&ObjectAssetIndex::from_host_rows(vec![HostRow::Vulnerability(
+            cve.to_uppercase(),
+            false,
+        )]))
     }
 
-    fn concerned(&self, subjects: &ObjectAssetIndex) -> Result<Vec<Arc<Account>>, StoreError> {
-        let (accounts, matcher) = self.matcher();
-        let mut found = matcher.by_products(subjects, &*self.exploited_products()?);
+    fn find_matching_accounts(&self, subjects: &ObjectAssetIndex) -> Result<Vec<Arc<Account>>, StoreError> {
+        let (accounts, matcher) = self.load_matcher();
+        let mut found = matcher.find_by_products(subjects, &*self.load_exploited_products()?);
         let has_host = |account: &Arc<Account>| {
-            account.assets.as_deref().is_some_and(|assets| !subjects.hosts_inside(assets).is_empty())
+            account.assets.as_deref().is_some_and(|assets| !subjects.match_hosts(assets).is_empty())
         };
-        found.extend(matcher.by_hosts(subjects).into_iter().filter(|id| accounts.get(id).is_some_and(has_host)));
+        found.extend(matcher.find_by_hosts(subjects).into_iter().filter(|id| accounts.get(id).is_some_and(has_host)));
         Ok(found.iter().filter_map(|id| accounts.get(id)).cloned().collect())
     }
 }

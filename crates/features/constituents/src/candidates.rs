@@ -22,7 +22,7 @@ use crate::product::RegisteredProduct;
 pub(crate) type Candidates = BTreeMap<(u64, ObjectUuid), ObjectHandle>;
 
 /// Finds the objects stored within a period that may name one of an organisation's assets.
-pub(crate) fn of_assets(
+pub(crate) fn find_for_assets(
     reader: &Reader<'_>,
     assets: &Assets,
     exploited: &ExploitedProducts,
@@ -39,7 +39,7 @@ pub(crate) fn of_assets(
                 has_as_number = true;
                 hosts.push(asset.to_string());
             }
-            Asset::Product(text) => products.extend(RegisteredProduct::read(text)),
+            Asset::Product(text) => products.extend(RegisteredProduct::parse(text)),
         }
     }
     let host_terms = Vec::from_iter(hosts.iter().map(|text| SearchTerm::Value(SearchValue::read(text))));
@@ -48,7 +48,7 @@ pub(crate) fn of_assets(
     let cve_terms = build_exploited_cve_terms(&products, exploited);
     let searches = [
         (None, host_terms),
-        (Some(CSAF_MEDIA_TYPE), product_terms(&products)),
+        (Some(CSAF_MEDIA_TYPE), build_product_terms(&products)),
         (Some(MISP_MEDIA_TYPE), cve_terms.clone()),
         (Some(STIX_MEDIA_TYPE), cve_terms),
     ];
@@ -64,36 +64,43 @@ pub(crate) fn of_assets(
     if has_as_number {
         queries.push(Query { format: Some(INTELMQ_MEDIA_TYPE.to_owned()), stored, ..Query::default() });
     }
-    collect(queries.iter().flat_map(|query| reader.scan(query)))
+    collect_candidates(queries.iter().flat_map(|query| reader.scan(query)))
 }
 
 fn build_exploited_cve_terms(products: &[RegisteredProduct], exploited: &ExploitedProducts) -> Vec<SearchTerm> {
-    let entries = products.iter().flat_map(|product| exploited.matching(product)).flat_map(|listed| &listed.entries);
+    let entries =
+        products.iter().flat_map(|product| exploited.find_matching(product)).flat_map(|listed| &listed.entries);
     let cves = BTreeSet::from_iter(entries.filter_map(|entry| Topic::new(TopicKind::Vulnerability, &entry.cve)));
     cves.into_iter().map(SearchTerm::Topic).collect()
 }
 
 /// The advisories that may have one of the terms.
-pub(crate) fn advisories(reader: &Reader<'_>, terms: Vec<SearchTerm>) -> Result<Candidates, StoreError> {
+pub(crate) fn find_advisories(reader: &Reader<'_>, terms: Vec<SearchTerm>) -> Result<Candidates, StoreError> {
     if terms.is_empty() {
         return Ok(Candidates::new());
     }
-    collect(reader.scan(&Query { format: Some(CSAF_MEDIA_TYPE.to_owned()), terms: vec![terms], ..Query::default() }))
+    collect_candidates(reader.scan(&Query {
+        format: Some(CSAF_MEDIA_TYPE.to_owned()),
+        terms: vec![terms],
+        ..Query::default()
+    }))
 }
 
 /// Terms of which every advisory that names one of the products has one.
-pub(crate) fn product_terms(products: &[RegisteredProduct]) -> Vec<SearchTerm> {
+pub(crate) fn build_product_terms(products: &[RegisteredProduct]) -> Vec<SearchTerm> {
     let mut phrases = BTreeSet::new();
-    for key in BTreeSet::from_iter(products.iter().flat_map(RegisteredProduct::keys)) {
+    for key in BTreeSet::from_iter(products.iter().flat_map(RegisteredProduct::lookup_keys)) {
         // The advisory may write the key as two words.
         let splits = key.char_indices().filter_map(|(at, _)| key.split_at_checked(at));
         phrases.extend(splits.filter_map(|(start, end)| Phrase::of(&format!("{start} {end}"))));
     }
-    let numbers = products.iter().flat_map(RegisteredProduct::numbers);
+    let numbers = products.iter().flat_map(RegisteredProduct::possible_order_numbers);
     let numbers = BTreeSet::from_iter(numbers.filter_map(|number| Topic::new(TopicKind::Product, &number)));
     phrases.into_iter().map(SearchTerm::Words).chain(numbers.into_iter().map(SearchTerm::Topic)).collect()
 }
 
-fn collect(handles: impl Iterator<Item = Result<ObjectHandle, StoreError>>) -> Result<Candidates, StoreError> {
+fn collect_candidates(
+    handles: impl Iterator<Item = Result<ObjectHandle, StoreError>>,
+) -> Result<Candidates, StoreError> {
     handles.map(|handle| handle.map(|handle| ((handle.stored.0, handle.object.uuid), handle))).collect()
 }

@@ -2,9 +2,9 @@
 
 use clap::Args;
 use cresset_api::client::{ControlClient, QueryStringBuilder, percent_encode};
-use cresset_api::output::counted;
+use cresset_api::output::pluralise_count;
 use cresset_api::{CommandResult, Output};
-use cresset_hub::text::{clean, time};
+use cresset_hub::text::{escape_untrusted, format_utc_time};
 use cresset_protocol::ids::UnixSeconds;
 use serde::Serialize;
 
@@ -53,26 +53,27 @@ pub fn run(client: &ControlClient, arguments: &ConcernsArguments, output: Output
     if !arguments.product.is_empty() {
         let response: PreviewResponse =
             client.post(PREVIEW_ROUTE, &PreviewRequest { products: arguments.product.clone() })?;
-        return output.finish(&response, |response| previews(&response.matches));
+        return output.print_success(&response, |response| format_previews(&response.matches));
     }
 
     if let Some(object) = &arguments.object {
-        let query =
-            QueryStringBuilder::default().with("limit", arguments.limit.or((!output.json).then_some(ACCOUNTS_SHOWN)));
+        let query = QueryStringBuilder::default()
+            .with_parameter("limit", arguments.limit.or((!output.json).then_some(ACCOUNTS_SHOWN)));
         let path = format!("/v1/objects/{}/constituents", percent_encode(object));
-        return output.finish(&client.get_with::<ConcernedAccountsResponse>(&path, query)?, audience);
+        return output
+            .print_success(&client.get_with_query::<ConcernedAccountsResponse>(&path, query)?, format_audience);
     }
 
     let query = QueryStringBuilder::default()
-        .with("account", arguments.account.as_ref())
-        .with("since", arguments.since.map(|since| since.0))
-        .with("cursor", arguments.cursor.as_ref())
-        .with("limit", arguments.limit);
-    output.finish(&client.get_with::<ConcernsResponse>("/v1/concerns", query)?, objects)
+        .with_parameter("account", arguments.account.as_ref())
+        .with_parameter("since", arguments.since.map(|since| since.0))
+        .with_parameter("cursor", arguments.cursor.as_ref())
+        .with_parameter("limit", arguments.limit);
+    output.print_success(&client.get_with_query::<ConcernsResponse>("/v1/concerns", query)?, format_concerns)
 }
 
 /// Prints the answer of a command that has registered `products`, and then what they match; in JSON as `matches`.
-pub fn finish_registration<T: Serialize>(
+pub fn print_registration<T: Serialize>(
     client: &ControlClient,
     output: Output,
     answer: &T,
@@ -87,7 +88,7 @@ pub fn finish_registration<T: Serialize>(
     }
 
     if products.is_empty() {
-        return output.finish(answer, |_| text);
+        return output.print_success(answer, |_| text);
     }
 
     let request = PreviewRequest { products: products.iter().take(PREVIEWED_MAX).cloned().collect() };
@@ -95,43 +96,53 @@ pub fn finish_registration<T: Serialize>(
         Ok(found) => found.matches,
         // The registration has succeeded, so the command must not fail.
         Err(error) => {
-            return output
-                .finish(answer, |_| format!("{}\nwarning: cannot check the products: {error}", text.trim_end()));
+            return output.print_success(answer, |_| {
+                format!("{}\nwarning: cannot check the products: {error}", text.trim_end())
+            });
         }
     };
 
-    let mut text = format!("{}\n\n{}", text.trim_end(), previews(&matches));
+    let mut text = format!("{}\n\n{}", text.trim_end(), format_previews(&matches));
     if products.len() > PREVIEWED_MAX {
-        let others = counted(products.len() - PREVIEWED_MAX, "further product");
+        let others = pluralise_count(products.len() - PREVIEWED_MAX, "further product");
         text += &format!("Check the {others} with `cresset concerns --product NAME`.\n");
     }
-    output.finish(&Registration { answer, matches }, |_| text)
+    output.print_success(&Registration { answer, matches }, |_| text)
 }
 
-fn previews(found: &[ProductPreview]) -> String {
+fn format_previews(found: &[ProductPreview]) -> String {
     found
         .iter()
-        .map(|preview| format!("{}\n  {}\n", clean(&preview.product), clean(&preview.to_string())))
+        .map(|preview| {
+            format!("{}\n  {}\n", escape_untrusted(&preview.product), escape_untrusted(&preview.to_string()))
+        })
         .collect::<Vec<_>>()
         .concat()
 }
 
-fn audience(response: &ConcernedAccountsResponse) -> String {
-    let mut text = format!("{}\nIt concerns {}", heading(&response.object), counted(response.total, "account"));
+fn format_audience(response: &ConcernedAccountsResponse) -> String {
+    let mut text = format!(
+        "{}\nIt concerns {}",
+        format_object_heading(&response.object),
+        pluralise_count(response.total, "account")
+    );
     text += &match response.excluded {
         0 => ".\n".to_owned(),
         excluded => format!("; {excluded} of them may not read it.\n"),
     };
     for account in &response.constituents {
-        let name =
-            if account.name == account.organisation { String::new() } else { format!(", {}", clean(&account.name)) };
+        let name = if account.name == account.organisation {
+            String::new()
+        } else {
+            format!(", {}", escape_untrusted(&account.name))
+        };
         text += &format!(
             "\n{}{name} ({}){}\n",
-            clean(&account.organisation),
+            escape_untrusted(&account.organisation),
             account.account,
-            remark(Some(account.readable))
+            visibility_remark(Some(account.readable))
         );
-        text += &reasons(&account.reasons);
+        text += &format_reasons(&account.reasons);
     }
     if response.total > response.constituents.len() {
         text += &format!("\nand {} more: raise --limit\n", response.total - response.constituents.len());
@@ -139,15 +150,20 @@ fn audience(response: &ConcernedAccountsResponse) -> String {
     text
 }
 
-fn objects(response: &ConcernsResponse) -> String {
-    let name = format!("{} ({})", clean(&response.organisation), response.account);
+fn format_concerns(response: &ConcernsResponse) -> String {
+    let name = format!("{} ({})", escape_untrusted(&response.organisation), response.account);
     if response.assets == 0 {
         return format!("{name} has no assets. `cresset account assets {}` registers them.\n", response.account);
     }
 
-    let mut text = format!("{name}: {}\n", counted(response.found.items.len(), "object"));
+    let mut text = format!("{name}: {}\n", pluralise_count(response.found.items.len(), "object"));
     for item in &response.found.items {
-        text += &format!("\n{}{}\n{}", heading(&item.object), remark(item.readable), reasons(&item.reasons));
+        text += &format!(
+            "\n{}{}\n{}",
+            format_object_heading(&item.object),
+            visibility_remark(item.readable),
+            format_reasons(&item.reasons)
+        );
     }
 
     if !response.found.exploited.is_empty() {
@@ -155,7 +171,7 @@ fn objects(response: &ConcernsResponse) -> String {
     }
     for reason in response.found.exploited.iter().map(|concern| &concern.reason) {
         let line = format!("{}: {} (registered: {})", reason.value, reason.vulnerability_ids(), reason.asset);
-        text += &format!("  {}\n", clean(&line));
+        text += &format!("  {}\n", escape_untrusted(&line));
     }
     if response.found.more {
         text += &format!("\nTo see older objects, add --cursor {}\n", response.found.cursor);
@@ -163,11 +179,11 @@ fn objects(response: &ConcernsResponse) -> String {
     text
 }
 
-fn heading(object: &ObjectHead) -> String {
-    format!("{}  {}  {}\n{}", object.uuid, time(object.stored), object.tlp, clean(&object.title))
+fn format_object_heading(object: &ObjectHead) -> String {
+    format!("{}  {}  {}\n{}", object.uuid, format_utc_time(object.stored), object.tlp, escape_untrusted(&object.title))
 }
 
-fn remark(readable: Option<ReasonVisibility>) -> &'static str {
+fn visibility_remark(readable: Option<ReasonVisibility>) -> &'static str {
     match readable {
         Some(ReasonVisibility::Nothing) => "  [may not read it, and is not told]",
         Some(ReasonVisibility::Part) => "  [may read a part]",
@@ -175,12 +191,12 @@ fn remark(readable: Option<ReasonVisibility>) -> &'static str {
     }
 }
 
-fn reasons(reasons: &[AssetMatchReason]) -> String {
+fn format_reasons(reasons: &[AssetMatchReason]) -> String {
     let mut text = String::new();
     for reason in reasons.iter().take(REASONS_SHOWN) {
-        text += &format!("  {}\n", clean(&reason.to_string()));
+        text += &format!("  {}\n", escape_untrusted(&reason.to_string()));
         for fix in &reason.fixes {
-            text += &format!("    {}\n", clean(&fix.to_string().replace(['\r', '\n', '\t'], " ")));
+            text += &format!("    {}\n", escape_untrusted(&fix.to_string().replace(['\r', '\n', '\t'], " ")));
         }
     }
     if reasons.len() > REASONS_SHOWN {

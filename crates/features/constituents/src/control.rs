@@ -6,7 +6,7 @@ use axum::body::Body;
 use axum::extract::{Path, State};
 use axum::routing::{get, post};
 use axum::{Json, Router};
-use cresset_api::http::{ApiResult, Params, REQUEST_BYTES_MAX, blocking, read_json};
+use cresset_api::http::{ApiResult, Params, REQUEST_BYTES_MAX, read_json, run_blocking};
 use cresset_gateway::connector::AccountPin;
 use cresset_hub::error::{ErrorKind, ServiceError};
 use cresset_protocol::ids::ObjectUuid;
@@ -76,24 +76,24 @@ const OBJECTS: usize = 20;
 
 pub(crate) fn routes(concerns: Arc<ConcernService>) -> Router {
     Router::new()
-        .route("/v1/objects/{uuid}/constituents", get(of_object))
-        .route("/v1/concerns", get(of_account))
-        .route("/v1/concerns/products", post(of_products))
+        .route("/v1/objects/{uuid}/constituents", get(handle_object_audience))
+        .route("/v1/concerns", get(handle_account_concerns))
+        .route("/v1/concerns/products", post(handle_preview))
         .with_state(concerns)
 }
 
-async fn of_products(State(concerns): State<Arc<ConcernService>>, body: Body) -> ApiResult<PreviewResponse> {
+async fn handle_preview(State(concerns): State<Arc<ConcernService>>, body: Body) -> ApiResult<PreviewResponse> {
     let PreviewRequest { products } = read_json(body, REQUEST_BYTES_MAX).await?;
-    let response = blocking(move || {
+    let response = run_blocking(move || {
         if products.len() > PREVIEWED_MAX {
             return Err(ServiceError::usage(format!("give at most {PREVIEWED_MAX} products at a time")));
         }
-        Ok(PreviewResponse { matches: concerns.preview(&concerns.operator(), &products)? })
+        Ok(PreviewResponse { matches: concerns.preview_products(&concerns.operator_reader(), &products)? })
     });
     Ok(Json(response.await?))
 }
 
-async fn of_object(
+async fn handle_object_audience(
     State(concerns): State<Arc<ConcernService>>,
     Path(uuid): Path<String>,
     Params(ConcernedAccountsQuery { offset, limit }): Params<ConcernedAccountsQuery>,
@@ -102,32 +102,32 @@ async fn of_object(
         ServiceError::usage("invalid object id: expected a UUID")
             .hint("`cresset list` and `cresset search` show the UUIDs")
     })?;
-    let response = blocking(move || {
-        let audience = concerns.audience(&concerns.operator(), &uuid)?.ok_or_else(|| {
+    let response = run_blocking(move || {
+        let audience = concerns.find_audience(&concerns.operator_reader(), &uuid)?.ok_or_else(|| {
             ServiceError::not_found("that object").hint("withdrawn objects and TLP:RED are not compared with assets")
         })?;
         let first = offset.unwrap_or(0);
-        let constituents = audience.constituents(first..first.saturating_add(limit.unwrap_or(usize::MAX))).collect();
+        let constituents = audience.iter_accounts(first..first.saturating_add(limit.unwrap_or(usize::MAX))).collect();
         let total = audience.count();
-        let excluded = audience.excluded();
+        let excluded = audience.count_excluded();
         Ok(ConcernedAccountsResponse { object: audience.object, total, excluded, constituents })
     });
     Ok(Json(response.await?))
 }
 
-async fn of_account(
+async fn handle_account_concerns(
     State(concerns): State<Arc<ConcernService>>,
     Params(ConcernsQuery { account, since, cursor, limit }): Params<ConcernsQuery>,
 ) -> ApiResult<ConcernsResponse> {
     let selection = ConcernSelection { since: since.unwrap_or(0), cursor, limit: limit.unwrap_or(OBJECTS) };
-    let response = blocking(move || {
+    let response = run_blocking(move || {
         let account = AccountPin::default().resolve(&concerns.accounts(), &account);
-        let account = account.map_err(|error| ServiceError::of(ErrorKind::NotFound, &error))?;
+        let account = account.map_err(|error| ServiceError::from_diagnostic(ErrorKind::NotFound, &error))?;
         Ok(ConcernsResponse {
             account: account.id.to_string(),
             organisation: account.organisation.name.clone(),
             assets: account.assets.as_ref().map_or(0, |assets| assets.entries().len()),
-            found: concerns.newest(&concerns.operator(), &account, &selection)?,
+            found: concerns.list_newest_first(&concerns.operator_reader(), &account, &selection)?,
         })
     });
     Ok(Json(response.await?))

@@ -1,6 +1,6 @@
 //! CSV exports, with one row per match between an object and a registered asset.
 
-use cresset_hub::text::time;
+use cresset_hub::text::format_utc_time;
 use cresset_interop::spreadsheet::quote;
 use cresset_protocol::object::marking::Tlp;
 
@@ -12,36 +12,36 @@ use crate::reason::AssetMatchReason;
 const REASON_COLUMNS: &str = "status,value,asset,detail,time,vulnerabilities,exploited,fixes,exercise";
 
 /// Renders the objects that concern one account. `is_for_operator` adds the `may_read` column.
-pub fn items_csv(found: &ConcernList, is_for_operator: bool) -> String {
+pub fn render_concerns_csv(found: &ConcernList, is_for_operator: bool) -> String {
     let may_read = if is_for_operator { "may_read," } else { "" };
     let mut text = format!("stored,object,title,format,tlp,from,{may_read}{REASON_COLUMNS}\r\n");
     for ConcernItem { object, reasons, readable } in &found.items {
-        let stored = time(object.stored);
+        let stored = format_utc_time(object.stored);
         let from = object.from.as_deref().unwrap_or_default();
         let mut cells = vec![stored.as_str(), &object.uuid, &object.title, &object.format, &object.tlp, from];
         if is_for_operator {
-            cells.extend(readable.map(ReasonVisibility::answer));
+            cells.extend(readable.map(ReasonVisibility::as_csv_value));
         }
         add_rows(&mut text, &cells, reasons);
     }
 
     for concern in &found.exploited {
-        let stored = time(concern.stored);
+        let stored = format_utc_time(concern.stored);
         let mut cells =
             vec![stored.as_str(), "", "Known exploited vulnerabilities", "exploited", Tlp::Clear.label(), ""];
-        cells.extend(is_for_operator.then_some(ReasonVisibility::All.answer()));
+        cells.extend(is_for_operator.then_some(ReasonVisibility::All.as_csv_value()));
         add_rows(&mut text, &cells, std::slice::from_ref(&concern.reason));
     }
     text
 }
 
 /// Renders the accounts that an object concerns.
-pub fn audience_csv(audience: &ConcernedAccounts) -> String {
+pub fn render_audience_csv(audience: &ConcernedAccounts) -> String {
     // The byte order mark tells spreadsheets that names are in UTF-8.
     let mut text = format!("\u{feff}organisation,name,account,email,may_read,tlp,{REASON_COLUMNS}\r\n");
-    for account in audience.constituents(0..audience.count()) {
+    for account in audience.iter_accounts(0..audience.count()) {
         let email = account.email.as_deref().unwrap_or_default();
-        let may_read = account.readable.answer();
+        let may_read = account.readable.as_csv_value();
         let cells =
             [account.organisation.as_str(), &account.name, &account.account, email, may_read, &audience.object.tlp];
         add_rows(&mut text, &cells, &account.reasons);

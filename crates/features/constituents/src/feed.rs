@@ -53,7 +53,7 @@ pub struct ConcernList {
 
 struct ConcernListBuilder {
     page: ConcernList,
-    room: usize,
+    items_max: usize,
     reasons: usize,
 }
 
@@ -65,14 +65,14 @@ impl ConcernListBuilder {
         let cursor = selection.cursor.clone().unwrap_or_else(|| START.to_owned());
         Ok(Self {
             page: ConcernList { items: Vec::new(), exploited: Vec::new(), cursor, more: false },
-            room: selection.limit,
+            items_max: selection.limit,
             reasons: 0,
         })
     }
 
     /// Adds an item. Returns `false` if the page is full.
-    fn add(&mut self, item: ConcernItem, cursor: String) -> bool {
-        self.page.more = self.page.items.len() >= self.room || self.reasons >= REASONS_MAX;
+    fn try_add_item(&mut self, item: ConcernItem, cursor: String) -> bool {
+        self.page.more = self.page.items.len() >= self.items_max || self.reasons >= REASONS_MAX;
         if !self.page.more {
             self.reasons += item.reasons.len();
             self.page.items.push(item);
@@ -84,25 +84,25 @@ impl ConcernListBuilder {
 
 impl ConcernService {
     /// Lists the newest objects first, for display. `reader` is the account's own or an operator's.
-    pub fn newest(
+    pub fn list_newest_first(
         &self,
         reader: &Reader<'_>,
         account: &Account,
         selection: &ConcernSelection,
     ) -> Result<ConcernList, ServiceError> {
         let mut builder = ConcernListBuilder::new(selection)?;
-        let before = match split(selection)? {
-            Some((time, id)) => Some((time, ObjectUuid::parse_hyphenated(id).map_err(|_| invalid_cursor())?)),
+        let before = match split_cursor(selection)? {
+            Some((time, id)) => Some((time, ObjectUuid::parse_hyphenated(id).map_err(|_| invalid_cursor_error())?)),
             None => None,
         };
 
         // Only the first page has the exploited vulnerabilities.
         if before.is_none() {
-            builder.page.exploited = self.exploited_since(account, selection.since)?;
+            builder.page.exploited = self.list_exploited_since(account, selection.since)?;
         }
 
         let until = before.map_or(u64::MAX, |(time, _)| time);
-        let candidates = self.candidates(reader, account, selection.since, until)?;
+        let candidates = self.find_candidates(reader, account, selection.since, until)?;
         for (&(time, id), handle) in candidates.iter().rev() {
             let was_on_earlier_page = before.is_some_and(|before| (time, id) >= before);
             if was_on_earlier_page {
@@ -112,8 +112,8 @@ impl ConcernService {
                 break;
             }
 
-            let Some(item) = self.item(reader, account, handle)? else { continue };
-            let has_room = builder.add(item, format!("{time}.{}", id.hyphenated()));
+            let Some(item) = self.match_object(reader, account, handle)? else { continue };
+            let has_room = builder.try_add_item(item, format!("{time}.{}", id.hyphenated()));
             if !has_room {
                 break;
             }
@@ -122,7 +122,7 @@ impl ConcernService {
     }
 
     /// Lists objects in storage order, so that a program can poll with the last cursor for new ones.
-    pub fn oldest(
+    pub fn list_oldest_first(
         &self,
         reader: &Reader<'_>,
         account: &Account,
@@ -132,33 +132,33 @@ impl ConcernService {
         let (cursor, known_arrival) = match selection.cursor.as_deref().and_then(|text| text.split_once(EXPLOITED_MARK))
         {
             Some((cursor, arrival)) => {
-                (Some(cursor.to_owned()), Some(arrival.parse::<u64>().map_err(|_| invalid_cursor())?))
+                (Some(cursor.to_owned()), Some(arrival.parse::<u64>().map_err(|_| invalid_cursor_error())?))
             }
             None => (selection.cursor.clone(), None),
         };
         let selection = ConcernSelection { cursor, ..selection.clone() };
 
         // A client that has no entry yet gets those that arrived since its last object.
-        let first_arrival = match (known_arrival, split(&selection)?) {
+        let first_arrival = match (known_arrival, split_cursor(&selection)?) {
             (Some(arrival), _) => arrival.saturating_add(1),
             (None, Some((object_time, _))) => object_time,
             (None, None) => 0,
         };
-        let exploited = self.exploited_since(account, first_arrival.max(selection.since))?;
+        let exploited = self.list_exploited_since(account, first_arrival.max(selection.since))?;
 
-        let mut page = self.oldest_objects(reader, account, &selection)?;
+        let mut page = self.list_objects_in_feed_order(reader, account, &selection)?;
         if let Some(last) = exploited.iter().map(|concern| concern.stored).max().or(known_arrival) {
             page.cursor = format!("{}{EXPLOITED_MARK}{last}", page.cursor);
         }
         Ok(ConcernList { exploited, ..page })
     }
 
-    fn exploited_since(&self, account: &Account, since: u64) -> Result<Vec<ExploitedConcern>, StoreError> {
+    fn list_exploited_since(&self, account: &Account, since: u64) -> Result<Vec<ExploitedConcern>, StoreError> {
         let Some(assets) = account.assets.as_deref() else { return Ok(Vec::new()) };
-        Ok(self.exploited_products()?.concerns(assets, |entry| entry.arrival >= since))
+        Ok(self.load_exploited_products()?.list_concerns(assets, |entry| entry.arrival >= since))
     }
 
-    fn candidates(
+    fn find_candidates(
         &self,
         reader: &Reader<'_>,
         account: &Account,
@@ -169,12 +169,12 @@ impl ConcernService {
         if since > until {
             return Ok(Candidates::new());
         }
-        candidates::of_assets(reader, assets, &*self.exploited_products()?, since..=until)
+        candidates::find_for_assets(reader, assets, &*self.load_exploited_products()?, since..=until)
     }
 
     /// Lists a page of the objects that concern an account, in the order of the change feed, after the selection's
     /// cursor.
-    fn oldest_objects(
+    fn list_objects_in_feed_order(
         &self,
         reader: &Reader<'_>,
         account: &Account,
@@ -182,14 +182,14 @@ impl ConcernService {
     ) -> Result<ConcernList, ServiceError> {
         let access = &self.access;
         let mut builder = ConcernListBuilder::new(selection)?;
-        let (time, after) = match split(selection)? {
-            Some((time, text)) => (time, access.decode_cursor(text)?.ok_or_else(invalid_cursor)?),
+        let (time, after) = match split_cursor(selection)? {
+            Some((time, text)) => (time, access.decode_cursor(text)?.ok_or_else(invalid_cursor_error)?),
             None => (0, Cursor::START),
         };
 
         // An object that follows the cursor in the feed can have a slightly earlier time of storage.
         let since = selection.since.max(time.saturating_sub(COMMIT_DELAY_MAX_S));
-        let mut pending = self.candidates(reader, account, since, u64::MAX)?;
+        let mut pending = self.find_candidates(reader, account, since, u64::MAX)?;
 
         // Only the change feed records the storage order. Read it near each candidate, and skip the stretches in between.
         let mut position = Cursor::START;
@@ -202,7 +202,7 @@ impl ConcernService {
             let is_last_page = !page.more;
             position = page.next;
 
-            for (cursor, handle) in page.into_stored() {
+            for (cursor, handle) in page.into_stored_versions() {
                 let key = (handle.stored.0, handle.object.uuid);
                 let is_candidate = pending.get(&key).is_some_and(|candidate| candidate.object == handle.object);
                 if !is_candidate {
@@ -213,8 +213,9 @@ impl ConcernService {
                     continue;
                 }
 
-                let Some(item) = self.item(reader, account, &handle)? else { continue };
-                let has_room = builder.add(item, format!("{}.{}", handle.stored.0, access.encode_cursor(cursor)?));
+                let Some(item) = self.match_object(reader, account, &handle)? else { continue };
+                let has_room =
+                    builder.try_add_item(item, format!("{}.{}", handle.stored.0, access.encode_cursor(cursor)?));
                 if !has_room {
                     return Ok(builder.page);
                 }
@@ -228,12 +229,12 @@ impl ConcernService {
     }
 }
 
-fn split(selection: &ConcernSelection) -> Result<Option<(u64, &str)>, ServiceError> {
+fn split_cursor(selection: &ConcernSelection) -> Result<Option<(u64, &str)>, ServiceError> {
     let Some(cursor) = selection.cursor.as_deref().filter(|cursor| *cursor != START) else { return Ok(None) };
     let parts = cursor.split_once('.').and_then(|(time, rest)| Some((time.parse().ok()?, rest)));
-    parts.map(Some).ok_or_else(invalid_cursor)
+    parts.map(Some).ok_or_else(invalid_cursor_error)
 }
 
-fn invalid_cursor() -> ServiceError {
+fn invalid_cursor_error() -> ServiceError {
     ServiceError::usage("the cursor is invalid, or from before a restore: start again without it")
 }

@@ -14,7 +14,7 @@ use cresset_cli::period::{self, Period};
 use cresset_gateway::limits::padded_search;
 use cresset_gateway::{Caller, ErrorFormat, HttpError, HubFeature, read_as};
 use cresset_hub::access::{Extractor, Reader};
-use cresset_hub::text::clean;
+use cresset_hub::text::escape_untrusted;
 use cresset_protocol::object::marking::Tlp;
 use serde::Deserialize;
 use utoipa::IntoParams;
@@ -22,7 +22,7 @@ use utoipa::openapi::OpenApi;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use crate::csv::items_csv;
+use crate::csv::render_concerns_csv;
 use crate::feed::{ConcernList, ConcernSelection};
 use crate::hosts::HostsExtract;
 use crate::service::ConcernService;
@@ -79,7 +79,7 @@ struct ConstituentFeedPage {
 
 impl ConcernService {
     /// Returns the OpenAPI description of the routes. Needs no running hub.
-    pub fn describe() -> OpenApi {
+    pub fn describe_api() -> OpenApi {
         routes().into_openapi()
     }
 }
@@ -90,7 +90,7 @@ fn routes() -> OpenApiRouter<Arc<ConcernService>> {
 
 impl HubFeature for ConcernService {
     fn extracts(&self) -> Vec<Extractor> {
-        vec![Extractor::of::<HostsExtract>()]
+        vec![Extractor::new::<HostsExtract>()]
     }
 
     fn routes(self: Arc<Self>) -> OpenApiRouter {
@@ -159,19 +159,19 @@ async fn feed(
     // Pad the response time, which would otherwise reveal that hidden objects matched.
     let access = concerns.access.clone();
     let account = caller.clone();
-    let read = move |reader: &Reader<'_>| Ok(concerns.oldest(reader, &account, &selection)?);
+    let read = move |reader: &Reader<'_>| Ok(concerns.list_oldest_first(reader, &account, &selection)?);
     let found = padded_search(read_as(&access, caller, OUTPUT, read)).await?;
 
     let headers = [
         ("cache-control", "no-store".to_owned()),
-        ("x-tlp", strictest(&found).label().to_owned()),
+        ("x-tlp", find_strictest_tlp(&found).label().to_owned()),
         ("x-next-cursor", found.cursor.clone()),
         ("x-more", found.more.to_string()),
     ];
     Ok(match options.format.unwrap_or(ConcernFeedFormat::Json) {
         ConcernFeedFormat::Json => (headers, Json(found)).into_response(),
         ConcernFeedFormat::Csv => {
-            (headers, [(CONTENT_TYPE, "text/csv; charset=utf-8")], items_csv(&found, false)).into_response()
+            (headers, [(CONTENT_TYPE, "text/csv; charset=utf-8")], render_concerns_csv(&found, false)).into_response()
         }
     })
 }
@@ -196,11 +196,11 @@ async fn page(
     let selection = ConcernSelection { since: 0, cursor, limit: PAGE_ITEMS };
     let access = concerns.access.clone();
     let account = caller.clone();
-    let read = move |reader: &Reader<'_>| Ok(concerns.newest(reader, &account, &selection)?);
+    let read = move |reader: &Reader<'_>| Ok(concerns.list_newest_first(reader, &account, &selection)?);
     let found = padded_search(read_as(&access, caller, OUTPUT, read)).await?;
 
     // At least TLP:GREEN, because the page lists the organisation's assets, which are not public.
-    let tlp = strictest(&found).max(Tlp::Green).label();
+    let tlp = find_strictest_tlp(&found).max(Tlp::Green).label();
     let page = ConstituentFeedPage { hub, organisation, assets, tlp, found, reasons_max: PAGE_REASONS };
     let headers =
         [(CONTENT_SECURITY_POLICY, PAGE_POLICY), (CACHE_CONTROL, "no-store"), (REFERRER_POLICY, "no-referrer")];
@@ -219,14 +219,14 @@ async fn style() -> Response {
 impl ConstituentFeedPage {
     /// Puts untrusted text on one line and escapes its control characters.
     fn sanitise_text(text: impl ToString) -> String {
-        clean(&text.to_string().replace(['\r', '\n', '\t'], " "))
+        escape_untrusted(&text.to_string().replace(['\r', '\n', '\t'], " "))
     }
 
     fn format_time(seconds: impl Borrow<u64>) -> String {
-        cresset_hub::text::time(*seconds.borrow())
+        cresset_hub::text::format_utc_time(*seconds.borrow())
     }
 }
 
-fn strictest(found: &ConcernList) -> Tlp {
+fn find_strictest_tlp(found: &ConcernList) -> Tlp {
     found.items.iter().map(|item| item.object.label()).max().unwrap_or(Tlp::Clear)
 }

@@ -69,8 +69,8 @@ impl Extract for HostsExtract {
     }
 
     fn extract(formats: &Formats, view: &VerifiedView, rows: &mut RowWriter<'_, HostRow>) {
-        Self::each_row(formats, view, |unit, draws_on, row| {
-            rows.depends(unit, draws_on);
+        Self::for_each_row(formats, view, |unit, draws_on, row| {
+            rows.declare_dependencies(unit, draws_on);
             rows.push(unit, &row);
         });
     }
@@ -78,16 +78,16 @@ impl Extract for HostsExtract {
 
 impl HostsExtract {
     /// The rows of a view that is already open.
-    pub(crate) fn rows(formats: &Formats, view: &VerifiedView) -> Vec<HostRow> {
+    pub(crate) fn collect_rows(formats: &Formats, view: &VerifiedView) -> Vec<HostRow> {
         let mut rows = Vec::new();
-        Self::each_row(formats, view, |_, _, row| rows.push(row));
+        Self::for_each_row(formats, view, |_, _, row| rows.push(row));
         rows
     }
 
     /// Extracts the hosts and vulnerabilities of each unit.
     ///
     /// `emit` gets the index of the unit, the index of another unit that the row draws on, and the row.
-    fn each_row(formats: &Formats, view: &VerifiedView, mut emit: impl FnMut(usize, Option<usize>, HostRow)) {
+    fn for_each_row(formats: &Formats, view: &VerifiedView, mut emit: impl FnMut(usize, Option<usize>, HostRow)) {
         let schema = formats.schema(&view.share().media_type);
         let container = view.units().iter().enumerate().find(|(_, unit)| unit.kind == UnitKind::Container);
         if let Some((index, unit)) = container
@@ -107,7 +107,7 @@ impl HostsExtract {
 
             // What a victim suffers from is hidden from other organisations, whatever products they have.
             if identifiers.is_none() && !is_batch {
-                for cve in vulnerabilities(schema, &unit) {
+                for cve in extract_cve_ids(schema, &unit) {
                     emit(index, None, HostRow::Vulnerability(cve, unit.marking.exercise));
                 }
             }
@@ -122,7 +122,7 @@ impl HostsExtract {
                 continue;
             }
 
-            let mut report = HostReport::of(schema, &unit, identifiers.is_some());
+            let mut report = HostReport::from_unit(schema, &unit, identifiers.is_some());
             let draws_on = if is_batch { report.complete_from_event(&unit, index, &mut last_attack) } else { None };
             let hosts = Vec::from_iter(values.iter().filter(|value| is_host(value)).map(Observable::to_string));
             if !hosts.is_empty() {
@@ -135,7 +135,7 @@ impl HostsExtract {
 }
 
 impl HostReport {
-    fn of(schema: &dyn Schema, unit: &Unit, is_victim: bool) -> Self {
+    fn from_unit(schema: &dyn Schema, unit: &Unit, is_victim: bool) -> Self {
         let texts = FieldRoles::FREE_TEXT | FieldRoles::PROSE | FieldRoles::TITLE;
         let is_plain = |field: &&Attribute| field.coarser_of().is_none() && !schema.roles(unit, field).has(texts);
         let value = schema.value(unit).filter(is_plain).and_then(text).map(String::from);
@@ -160,7 +160,7 @@ impl HostReport {
                 self.kind.clone_from(&attack.report.kind);
                 self.time.clone_from(&attack.report.time);
             }
-            _ => self.describe_event(unit),
+            _ => self.set_event_kind_and_time(unit),
         }
 
         if unit.uuid.is_some() && !self.is_victim {
@@ -169,16 +169,16 @@ impl HostReport {
         draws_on
     }
 
-    fn describe_event(&mut self, unit: &Unit) {
-        let mut kinds: Vec<String> = EVENT_KINDS.iter().filter_map(|key| event_text(unit, key)).collect();
+    fn set_event_kind_and_time(&mut self, unit: &Unit) {
+        let mut kinds: Vec<String> = EVENT_KINDS.iter().filter_map(|key| get_event_field(unit, key)).collect();
         kinds.dedup();
-        kinds.extend(event_text(unit, "source.port").map(|port| format!("port {port}")));
+        kinds.extend(get_event_field(unit, "source.port").map(|port| format!("port {port}")));
         self.kind = kinds.join(", ");
-        self.time = event_text(unit, "time.source");
+        self.time = get_event_field(unit, "time.source");
     }
 }
 
-fn vulnerabilities(schema: &dyn Schema, unit: &Unit) -> Vec<String> {
+fn extract_cve_ids(schema: &dyn Schema, unit: &Unit) -> Vec<String> {
     // Reading the topics of every unit would dominate the cost of the extract.
     let may_name_one = |field: &Attribute| ["CVE", "cve", "Cve"].iter().any(|start| field.value.contains(start));
     let named = if unit.attributes.iter().any(may_name_one) { topics(schema, unit) } else { Vec::new() };
@@ -186,10 +186,10 @@ fn vulnerabilities(schema: &dyn Schema, unit: &Unit) -> Vec<String> {
 }
 
 fn parse_source_asn(unit: &Unit) -> Option<Observable> {
-    event_text(unit, "source.asn")?.parse().ok().map(Observable::AutonomousSystem)
+    get_event_field(unit, "source.asn")?.parse().ok().map(Observable::AutonomousSystem)
 }
 
-fn event_text(unit: &Unit, key: &str) -> Option<String> {
+fn get_event_field(unit: &Unit, key: &str) -> Option<String> {
     let field = unit.attributes.iter().find(|field| field.path.len() == 3 && keys(field).next_back() == Some(key))?;
     text(field).map(String::from)
 }

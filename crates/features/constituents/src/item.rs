@@ -61,7 +61,7 @@ pub enum ReasonVisibility {
 }
 
 impl ReasonVisibility {
-    pub(crate) fn of(all: &Reasons, own: &Reasons) -> Self {
+    pub(crate) fn from_reasons(all: &Reasons, own: &Reasons) -> Self {
         match own.is_empty() {
             true => Self::Nothing,
             false if own == all => Self::All,
@@ -70,7 +70,7 @@ impl ReasonVisibility {
     }
 
     /// The value for the `may_read` column.
-    pub const fn answer(self) -> &'static str {
+    pub const fn as_csv_value(self) -> &'static str {
         match self {
             Self::All => "yes",
             Self::Part => "partly",
@@ -88,31 +88,35 @@ impl ObjectHead {
 
 impl ConcernService {
     /// Matches an object's current version against an account's assets. `reader` is the account's own or an operator's.
-    pub fn item(
+    pub fn match_object(
         &self,
         reader: &Reader<'_>,
         account: &Account,
         handle: &ObjectHandle,
     ) -> Result<Option<ConcernItem>, StoreError> {
         let Some(assets) = account.assets.as_deref() else { return Ok(None) };
-        let products = self.exploited_products()?;
+        let products = self.load_exploited_products()?;
         let mut views = ObjectViewCache::new(&self.access, &products, handle, true);
-        let reasons = views.reasons(reader.principal(), reader.output(), assets)?;
+        let reasons = views.match_assets(reader.principal(), reader.output(), assets)?;
         if reasons.is_empty() {
             return Ok(None);
         }
 
-        let Some(object) = self.head(reader, handle)? else { return Ok(None) };
+        let Some(object) = self.read_object_head(reader, handle)? else { return Ok(None) };
         let readable = match reader.principal().account == account.id {
             true => None,
-            false => Some(ReasonVisibility::of(&reasons, &views.own_reasons(account)?)),
+            false => Some(ReasonVisibility::from_reasons(&reasons, &views.match_as_account(account)?)),
         };
-        let catalogue = self.exploited.catalogue()?;
-        Ok(Some(ConcernItem { object, reasons: marked(&reasons, &catalogue), readable }))
+        let catalogue = self.exploited.load_catalogue()?;
+        Ok(Some(ConcernItem { object, reasons: mark_exploited(&reasons, &catalogue), readable }))
     }
 
     /// Returns the object's metadata, or `None` if it is hidden or entirely TLP:RED.
-    pub(crate) fn head(&self, reader: &Reader<'_>, handle: &ObjectHandle) -> Result<Option<ObjectHead>, StoreError> {
+    pub(crate) fn read_object_head(
+        &self,
+        reader: &Reader<'_>,
+        handle: &ObjectHandle,
+    ) -> Result<Option<ObjectHead>, StoreError> {
         let Some(grant) = reader.visibility(handle)?.grant() else { return Ok(None) };
         Ok(Some(ObjectHead {
             uuid: handle.object.uuid.hyphenated(),
@@ -127,10 +131,10 @@ impl ConcernService {
 }
 
 /// Copies `reasons` and sets each vulnerability's `exploited` flag from the catalogue.
-pub(crate) fn marked(reasons: &Reasons, catalogue: &VulnerabilityCatalogue) -> Vec<AssetMatchReason> {
+pub(crate) fn mark_exploited(reasons: &Reasons, catalogue: &VulnerabilityCatalogue) -> Vec<AssetMatchReason> {
     let mut reasons: Vec<AssetMatchReason> = reasons.iter().map(|reason| AssetMatchReason::clone(reason)).collect();
     for vulnerability in reasons.iter_mut().flat_map(|reason| &mut reason.vulnerabilities) {
-        let is_listed = CveId::read(&vulnerability.id).map(|cve| catalogue.lookup(&cve).known().is_some());
+        let is_listed = CveId::read(&vulnerability.id).map(|cve| catalogue.lookup(&cve).vulnerability().is_some());
         vulnerability.exploited = is_listed.filter(|is_listed| *is_listed || catalogue.is_loaded());
     }
     reasons

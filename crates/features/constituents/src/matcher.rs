@@ -46,7 +46,7 @@ impl AssetMatcher {
                 if let Asset::Product(text) = asset {
                     products.entry(text.as_str()).or_default().push(account.id);
                 }
-                for key in entries(asset) {
+                for key in to_index_keys(asset) {
                     if let AssetIndexKey::Network(_, mask) = key {
                         matcher.masks.insert(mask);
                     }
@@ -57,9 +57,9 @@ impl AssetMatcher {
 
         // Each distinct product is indexed once, however many accounts have registered it.
         for (text, accounts) in products {
-            let Some(product) = RegisteredProduct::read(text) else { continue };
+            let Some(product) = RegisteredProduct::parse(text) else { continue };
             let position = matcher.products.len();
-            for key in product.keys().into_iter().chain(product.numbers()) {
+            for key in product.lookup_keys().into_iter().chain(product.possible_order_numbers()) {
                 matcher.by_key.entry(key).or_default().push(position);
             }
             for key in product.leading_keys() {
@@ -75,22 +75,32 @@ impl AssetMatcher {
     }
 
     /// Returns every account that the object concerns, plus possibly a few false positives.
-    pub(crate) fn candidates(&self, subjects: &ObjectAssetIndex, exploited: &ExploitedProducts) -> BTreeSet<AccountId> {
-        let mut found = self.by_hosts(subjects);
-        found.append(&mut self.with_products(subjects, exploited, |advisory, _, product| advisory.names(product)));
-        found
-    }
-
-    /// Returns exactly the accounts with a product that the object concerns. Each distinct product is compared once.
-    pub(crate) fn by_products(
+    pub(crate) fn find_candidates(
         &self,
         subjects: &ObjectAssetIndex,
         exploited: &ExploitedProducts,
     ) -> BTreeSet<AccountId> {
-        self.with_products(subjects, exploited, |advisory, text, product| !advisory.reasons(text, product).is_empty())
+        let mut found = self.find_by_hosts(subjects);
+        found.append(
+            &mut self.find_by_product_predicate(subjects, exploited, |advisory, _, product| {
+                advisory.mentions_product(product)
+            }),
+        );
+        found
     }
 
-    fn with_products(
+    /// Returns exactly the accounts with a product that the object concerns. Each distinct product is compared once.
+    pub(crate) fn find_by_products(
+        &self,
+        subjects: &ObjectAssetIndex,
+        exploited: &ExploitedProducts,
+    ) -> BTreeSet<AccountId> {
+        self.find_by_product_predicate(subjects, exploited, |advisory, text, product| {
+            !advisory.match_product(text, product).is_empty()
+        })
+    }
+
+    fn find_by_product_predicate(
         &self,
         subjects: &ObjectAssetIndex,
         exploited: &ExploitedProducts,
@@ -99,35 +109,39 @@ impl AssetMatcher {
         let mut found = BTreeSet::new();
         if let Some(advisory) = &subjects.advisory {
             let candidates = advisory.keys().filter_map(|key| self.by_key.get(key));
-            found.extend(self.accounts_with(candidates, |text, product| is_match(advisory, text, product)));
+            found.extend(self.collect_matching_accounts(candidates, |text, product| is_match(advisory, text, product)));
         }
-        let reported = subjects.vulnerabilities.keys().filter_map(|cve| exploited.product_of(cve));
+        let reported = subjects.vulnerabilities.keys().filter_map(|cve| exploited.find_by_cve(cve));
         let mut seen = HashSet::new();
         for listed in reported.filter(|listed| seen.insert(listed.label.as_str())) {
-            found.extend(self.by_exploited(listed, exploited));
+            found.extend(self.find_by_exploited_product(listed, exploited));
         }
         found
     }
 
     /// The accounts that registered a product in the lists of exploited vulnerabilities.
-    pub(crate) fn by_exploited(&self, listed: &ExploitedProduct, all: &ExploitedProducts) -> Vec<AccountId> {
+    pub(crate) fn find_by_exploited_product(
+        &self,
+        listed: &ExploitedProduct,
+        all: &ExploitedProducts,
+    ) -> Vec<AccountId> {
         let candidates = listed.keys.iter().filter_map(|key| self.by_leading_key.get(key));
-        self.accounts_with(candidates, |_, product| all.is_match(product, listed))
+        self.collect_matching_accounts(candidates, |_, product| all.is_match(product, listed))
     }
 
-    fn accounts_with<'p>(
+    fn collect_matching_accounts<'p>(
         &self,
         candidates: impl Iterator<Item = &'p Vec<usize>>,
         is_match: impl Fn(&str, &RegisteredProduct) -> bool,
     ) -> Vec<AccountId> {
         let products = BTreeSet::from_iter(candidates.flatten()).into_iter().filter_map(|at| self.products.get(*at));
         let found =
-            products.filter(|(text, _)| RegisteredProduct::read(text).is_some_and(|product| is_match(text, &product)));
+            products.filter(|(text, _)| RegisteredProduct::parse(text).is_some_and(|product| is_match(text, &product)));
         found.flat_map(|(_, accounts)| accounts).copied().collect()
     }
 
     /// Returns every account with one of the object's hosts, plus possibly a few false positives.
-    pub(crate) fn by_hosts(&self, subjects: &ObjectAssetIndex) -> BTreeSet<AccountId> {
+    pub(crate) fn find_by_hosts(&self, subjects: &ObjectAssetIndex) -> BTreeSet<AccountId> {
         // Use a set, so that an asset is processed once even if it contains many of the object's hosts.
         let mut found = HashSet::new();
         let mut look_up =
@@ -148,14 +162,14 @@ impl AssetMatcher {
     }
 }
 
-fn entries(asset: &Asset) -> Vec<AssetIndexKey> {
+fn to_index_keys(asset: &Asset) -> Vec<AssetIndexKey> {
     match asset {
         Asset::Network(range) => {
             let bounds = range.networks().into_iter().map(|network| AddressRange::from(network).numbers());
             bounds.map(|(first, last)| AssetIndexKey::Network(first, last - first)).collect()
         }
         Asset::AutonomousSystem(number) => vec![AssetIndexKey::System(*number)],
-        Asset::Domain(name) => vec![AssetIndexKey::Domain(HostSortKey::labels(name))],
+        Asset::Domain(name) => vec![AssetIndexKey::Domain(HostSortKey::reverse_labels(name))],
         Asset::Product(_) => Vec::new(),
     }
 }

@@ -26,18 +26,18 @@ pub struct ExploitedNews {
 
 impl ConcernService {
     /// Finds the newly listed vulnerabilities that arrived after an earlier [`ExploitedNews::position`]; none without one.
-    pub fn exploited_news(&self, after: Option<u64>) -> Result<ExploitedNews, StoreError> {
-        let products = self.exploited_products()?;
-        let today = Day::of(self.hub.now());
+    pub fn find_newly_exploited(&self, after: Option<u64>) -> Result<ExploitedNews, StoreError> {
+        let products = self.load_exploited_products()?;
+        let today = Day::from_unix_seconds(self.hub.now());
         let is_new = |entry: &&ExploitedEntry| {
             after.is_some_and(|after| entry.arrival > after) && today.days_since(entry.added) <= NEWS_DAYS
         };
         let mut news = ExploitedNews::default();
-        for listed in products.all() {
+        for listed in products.products() {
             news.position = listed.entries.iter().map(|entry| entry.arrival).fold(news.position, u64::max);
             let cves = Vec::from_iter(listed.entries.iter().filter(is_new).map(|entry| entry.cve.clone()));
             if !cves.is_empty() {
-                for account in self.matcher().1.by_exploited(listed, &products) {
+                for account in self.load_matcher().1.find_by_exploited_product(listed, &products) {
                     news.accounts.entry(account).or_default().extend(cves.iter().cloned());
                 }
             }
@@ -46,32 +46,36 @@ impl ConcernService {
     }
 
     /// The entries with these CVE ids for an account's products.
-    pub fn exploited_among(&self, account: &Account, cves: &[String]) -> Result<Vec<ExploitedConcern>, StoreError> {
+    pub fn list_exploited_by_cve(
+        &self,
+        account: &Account,
+        cves: &[String],
+    ) -> Result<Vec<ExploitedConcern>, StoreError> {
         let Some(assets) = account.assets.as_deref() else { return Ok(Vec::new()) };
-        Ok(self.exploited_products()?.concerns(assets, |entry| cves.contains(&entry.cve)))
+        Ok(self.load_exploited_products()?.list_concerns(assets, |entry| cves.contains(&entry.cve)))
     }
 
     /// Returns the enabled accounts for which this version has news: a match with their assets that they may read, and that the
     /// previous version lacked. If `only` is set, only that account is considered.
-    pub fn accounts_to_notify(
+    pub fn find_accounts_to_notify(
         &self,
         handle: &ObjectHandle,
         only: Option<AccountId>,
     ) -> Result<Vec<AccountId>, StoreError> {
-        let (accounts, matcher) = self.matcher();
-        let reader = self.operator();
+        let (accounts, matcher) = self.load_matcher();
+        let reader = self.operator_reader();
         if matcher.is_empty() {
             return Ok(Vec::new());
         }
-        let Some(current) = reader.current(&handle.object.uuid)? else { return Ok(Vec::new()) };
+        let Some(current) = reader.current_handle(&handle.object.uuid)? else { return Ok(Vec::new()) };
 
-        let products = self.exploited_products()?;
+        let products = self.load_exploited_products()?;
         let is_current = current.object == handle.object;
         let mut views = ObjectViewCache::new(&self.access, &products, handle, is_current);
         let candidates = match only {
             Some(account) => BTreeSet::from([account]),
-            None => match views.subjects(reader.principal(), reader.output())? {
-                Some(subjects) => matcher.candidates(&subjects, &products),
+            None => match views.load_asset_index(reader.principal(), reader.output())? {
+                Some(subjects) => matcher.find_candidates(&subjects, &products),
                 None => BTreeSet::new(),
             },
         };
@@ -88,13 +92,13 @@ impl ConcernService {
         // Compare both versions as each account sees them, so that a hidden change notifies nobody.
         let mut recipients = Vec::new();
         for account in candidates.iter().filter_map(|id| accounts.get(id)).filter(|account| account.is_enabled()) {
-            let reasons = views.own_reasons(account)?;
+            let reasons = views.match_as_account(account)?;
             if reasons.is_empty() {
                 continue;
             }
 
             let previous_reasons = match &mut previous_views {
-                Some(previous_views) => previous_views.own_reasons(account)?,
+                Some(previous_views) => previous_views.match_as_account(account)?,
                 None => Vec::new(),
             };
             if has_new_fact(&reasons, &previous_reasons) {
@@ -114,11 +118,11 @@ enum ReasonFact<'r> {
 }
 
 fn has_new_fact(reasons: &Reasons, previous: &Reasons) -> bool {
-    let known: HashSet<ReasonFact<'_>> = previous.iter().flat_map(|reason| facts(reason)).collect();
-    reasons.iter().flat_map(|reason| facts(reason)).any(|fact| !known.contains(&fact))
+    let known: HashSet<ReasonFact<'_>> = previous.iter().flat_map(|reason| iter_facts(reason)).collect();
+    reasons.iter().flat_map(|reason| iter_facts(reason)).any(|fact| !known.contains(&fact))
 }
 
-fn facts(reason: &AssetMatchReason) -> impl Iterator<Item = ReasonFact<'_>> {
+fn iter_facts(reason: &AssetMatchReason) -> impl Iterator<Item = ReasonFact<'_>> {
     let value = reason.vulnerabilities.is_empty().then_some(ReasonFact::Value(reason.status, &reason.value));
     let named =
         reason.vulnerabilities.iter().map(|one| ReasonFact::Vulnerability(reason.status, &reason.asset, &one.id));

@@ -5,7 +5,7 @@ use std::collections::{BTreeSet, HashSet};
 use std::fmt::{self, Display, Formatter};
 use std::ops::ControlFlow;
 
-use cresset_api::output::counted;
+use cresset_api::output::pluralise_count;
 use cresset_hub::access::{Reader, SearchTerm};
 use cresset_hub::error::ServiceError;
 use cresset_interop::assets::{Asset, AssetKind};
@@ -14,9 +14,9 @@ use cresset_provenance::StoreError;
 use serde::{Deserialize, Serialize};
 
 use crate::advisory::Advisory;
-use crate::candidates::{advisories, product_terms};
+use crate::candidates::{build_product_terms, find_advisories};
 use crate::exploited::ExploitedProducts;
-use crate::product::{RegisteredProduct, compact};
+use crate::product::{RegisteredProduct, strip_case_and_punctuation};
 use crate::reason::AssetMatchStatus;
 use crate::service::ConcernService;
 use crate::views::ObjectViewCache;
@@ -82,7 +82,7 @@ impl Display for ProductPreview {
             write!(f, " ({} as affected)", self.affected)?;
         }
         if self.exploited > 0 {
-            write!(f, " and {}", counted(self.exploited, "exploited CVE"))?;
+            write!(f, " and {}", pluralise_count(self.exploited, "exploited CVE"))?;
         }
         if !self.names.is_empty() {
             write!(f, ", under names such as {}", self.names.join("; "))?;
@@ -97,17 +97,21 @@ impl Display for ProductPreview {
 
 impl ConcernService {
     /// Says what each of the first [`PREVIEWED_MAX`] products matches among the advisories that `reader` may see.
-    pub fn preview(&self, reader: &Reader<'_>, products: &[String]) -> Result<Vec<ProductPreview>, ServiceError> {
-        let exploited = self.exploited_products()?;
+    pub fn preview_products(
+        &self,
+        reader: &Reader<'_>,
+        products: &[String],
+    ) -> Result<Vec<ProductPreview>, ServiceError> {
+        let exploited = self.load_exploited_products()?;
         let mut previews = Vec::new();
         for text in products.iter().take(PREVIEWED_MAX) {
             let asset =
                 Asset::read(AssetKind::Product, text).map_err(|error| ServiceError::usage(error.to_string()))?;
             let mut preview = ProductPreview { product: asset.to_string(), ..ProductPreview::default() };
-            if let Some(product) = RegisteredProduct::read(&preview.product) {
-                self.count(reader, &exploited, &product, &mut preview)?;
+            if let Some(product) = RegisteredProduct::parse(&preview.product) {
+                self.count_matches(reader, &exploited, &product, &mut preview)?;
                 if preview.is_unknown() {
-                    preview.suggestions = self.near_names(reader, &exploited, &product)?;
+                    preview.suggestions = self.suggest_similar_names(reader, &exploited, &product)?;
                 }
             }
             previews.push(preview);
@@ -116,16 +120,16 @@ impl ConcernService {
     }
 
     /// Counts the advisories and the exploited vulnerabilities that match `product` into its `preview`.
-    fn count(
+    fn count_matches(
         &self,
         reader: &Reader<'_>,
         exploited: &ExploitedProducts,
         product: &RegisteredProduct,
         preview: &mut ProductPreview,
     ) -> Result<(), StoreError> {
-        let terms = product_terms(std::slice::from_ref(product));
-        self.each_advisory(reader, exploited, terms, |advisory| {
-            if !advisory.names(product) {
+        let terms = build_product_terms(std::slice::from_ref(product));
+        self.visit_advisories(reader, exploited, terms, |advisory| {
+            if !advisory.mentions_product(product) {
                 return ControlFlow::Continue(());
             }
             preview.more = preview.advisories + preview.unaffected == ADVISORIES_MAX;
@@ -134,7 +138,7 @@ impl ConcernService {
             }
 
             // The first reason is the most severe.
-            match advisory.reasons(&preview.product, product).first() {
+            match advisory.match_product(&preview.product, product).first() {
                 Some(reason) => {
                     preview.advisories += 1;
                     preview.affected += usize::from(reason.status == AssetMatchStatus::Affected);
@@ -145,7 +149,7 @@ impl ConcernService {
             ControlFlow::Continue(())
         })?;
 
-        for listed in exploited.matching(product) {
+        for listed in exploited.find_matching(product) {
             preview.exploited += listed.entries.len();
             preview.add_name(&listed.label);
         }
@@ -154,13 +158,13 @@ impl ConcernService {
 
     /// Suggests names like the product's, from the lists of exploited vulnerabilities and from the visible
     /// advisories.
-    fn near_names(
+    fn suggest_similar_names(
         &self,
         reader: &Reader<'_>,
         exploited: &ExploitedProducts,
         product: &RegisteredProduct,
     ) -> Result<Vec<String>, StoreError> {
-        let mut names = BTreeSet::from_iter(exploited.all().iter().map(|listed| listed.label.clone()));
+        let mut names = BTreeSet::from_iter(exploited.products().iter().map(|listed| listed.label.clone()));
 
         // A misspelt word often begins correctly, so gather the advisories that have a word with the same
         // beginning.
@@ -172,7 +176,7 @@ impl ConcernService {
 
             let start = beginning(word, NEAR_PREFIX_CHARS);
             let mut seen = 0;
-            self.each_advisory(reader, exploited, vec![SearchTerm::Words(phrase)], |advisory| {
+            self.visit_advisories(reader, exploited, vec![SearchTerm::Words(phrase)], |advisory| {
                 // Only visible names count towards the limit: a hidden note may have made the advisory a candidate.
                 if advisory.keys().any(|key| key.starts_with(start)) {
                     names.extend(advisory.labels().map(str::to_owned));
@@ -186,16 +190,16 @@ impl ConcernService {
     }
 
     /// Visits the visible advisories that may have one of the terms, newest first, until `visit` breaks.
-    fn each_advisory(
+    fn visit_advisories(
         &self,
         reader: &Reader<'_>,
         exploited: &ExploitedProducts,
         terms: Vec<SearchTerm>,
         mut visit: impl FnMut(&Advisory) -> ControlFlow<()>,
     ) -> Result<(), StoreError> {
-        for handle in advisories(reader, terms)?.values().rev().take_while(|_| !reader.is_cancelled()) {
+        for handle in find_advisories(reader, terms)?.values().rev().take_while(|_| !reader.is_cancelled()) {
             let mut views = ObjectViewCache::new(&self.access, exploited, handle, true);
-            let Some(subjects) = views.subjects(reader.principal(), reader.output())? else { continue };
+            let Some(subjects) = views.load_asset_index(reader.principal(), reader.output())? else { continue };
             let Some(advisory) = &subjects.advisory else { continue };
             if visit(advisory).is_break() {
                 break;
@@ -212,7 +216,7 @@ fn select_most_similar(product: &RegisteredProduct, names: BTreeSet<String>) -> 
 
     let mut ranked = BTreeSet::new();
     for name in names {
-        let letters = compact(&name);
+        let letters = strip_case_and_punctuation(&name);
         let shared =
             HashSet::<&[u8]>::from_iter(letters.as_bytes().windows(3).filter(|run| trigrams.contains(run))).len();
         if shared > 0 && shared * 2 >= trigrams.len() {

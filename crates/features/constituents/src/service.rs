@@ -44,7 +44,7 @@ impl ConcernService {
     }
 
     /// The account with an id, enabled or not.
-    pub fn account(&self, id: &str) -> Option<Arc<Account>> {
+    pub fn find_account(&self, id: &str) -> Option<Arc<Account>> {
         self.accounts.snapshot().get(&AccountId::parse(id)?).cloned()
     }
 
@@ -54,19 +54,19 @@ impl ConcernService {
     }
 
     /// Returns the reader for an account's feed.
-    pub fn reader_of(&self, account: &Account) -> Reader<'_> {
+    pub fn account_reader(&self, account: &Account) -> Reader<'_> {
         self.access.reader(account.principal(), OUTPUT, Arc::downgrade(&self.alive))
     }
 
     /// Reads as a person of the hub's own organisation who is not cleared for TLP:RED.
-    pub fn operator(&self) -> Reader<'_> {
+    pub fn operator_reader(&self) -> Reader<'_> {
         let principal = internal_principal("concerns", Client::new(ClientKind::Person));
         self.access.reader(principal, OutputTarget::INTERACTIVE, Arc::downgrade(&self.alive))
     }
 
     /// Returns the products of the exploited vulnerabilities, which are read again whenever a list has changed.
-    pub(crate) fn exploited_products(&self) -> Result<Arc<ExploitedProducts>, StoreError> {
-        let catalogue = self.exploited.catalogue()?;
+    pub(crate) fn load_exploited_products(&self) -> Result<Arc<ExploitedProducts>, StoreError> {
+        let catalogue = self.exploited.load_catalogue()?;
         let mut cache = self.products.lock();
         if !cache.0.ptr_eq(&Arc::downgrade(&catalogue)) {
             *cache = (Arc::downgrade(&catalogue), Arc::new(ExploitedProducts::new(&catalogue)));
@@ -75,7 +75,7 @@ impl ConcernService {
     }
 
     /// Returns the current accounts and their matcher, which is rebuilt whenever the accounts have changed.
-    pub(crate) fn matcher(&self) -> (Arc<AccountIndex>, Arc<AssetMatcher>) {
+    pub(crate) fn load_matcher(&self) -> (Arc<AccountIndex>, Arc<AssetMatcher>) {
         let mut cache = self.matcher.lock();
         let accounts = self.accounts.snapshot();
         if !cache.0.ptr_eq(&Arc::downgrade(&accounts)) {

@@ -20,7 +20,7 @@ use crate::product::RegisteredProduct;
 use crate::reason::{AssetMatchReason, AssetMatchStatus};
 
 /// The kind of output that policy is asked to allow for constituents' feeds and notifications.
-pub(crate) const OUTPUT: OutputTarget = OutputTarget::outside(ExportSurface::Feed, CarriedMarkings::Exercise);
+pub(crate) const OUTPUT: OutputTarget = OutputTarget::for_third_party(ExportSurface::Feed, CarriedMarkings::Exercise);
 
 /// Asset matches, shared between accounts that registered the same product.
 pub(crate) type Reasons = Vec<Arc<AssetMatchReason>>;
@@ -60,25 +60,25 @@ impl<'a> ObjectViewCache<'a> {
     }
 
     /// Returns the hosts and products that policy shows to `principal`, before asset filtering.
-    pub(crate) fn subjects(
+    pub(crate) fn load_asset_index(
         &mut self,
         principal: &Principal,
         output: OutputTarget,
     ) -> Result<Option<Arc<ObjectAssetIndex>>, StoreError> {
-        Ok(self.open(principal, output)?.and_then(|digest| self.subjects.get(&digest).cloned()))
+        Ok(self.load_view(principal, output)?.and_then(|digest| self.subjects.get(&digest).cloned()))
     }
 
     /// Matches `assets` against the view that policy shows to `principal`.
-    pub(crate) fn reasons(
+    pub(crate) fn match_assets(
         &mut self,
         principal: &Principal,
         output: OutputTarget,
         assets: &Assets,
     ) -> Result<Reasons, StoreError> {
-        let Some(digest) = self.open(principal, output)? else { return Ok(Vec::new()) };
+        let Some(digest) = self.load_view(principal, output)? else { return Ok(Vec::new()) };
         let Some(subjects) = self.subjects.get(&digest) else { return Ok(Vec::new()) };
 
-        let mut reasons: Reasons = subjects.hosts_inside(assets).into_iter().map(Arc::new).collect();
+        let mut reasons: Reasons = subjects.match_hosts(assets).into_iter().map(Arc::new).collect();
         if subjects.advisory.is_none() && subjects.vulnerabilities.is_empty() {
             return Ok(reasons);
         }
@@ -98,12 +98,14 @@ impl<'a> ObjectViewCache<'a> {
 
     /// Returns the matches that the account may read itself. Filtering by assets never hides a unit about the account's own hosts,
     /// but can hide a whole object of telemetry or victim data. Only such objects are checked again with the account's `Reader`.
-    pub(crate) fn own_reasons(&mut self, account: &Account) -> Result<Reasons, StoreError> {
+    pub(crate) fn match_as_account(&mut self, account: &Account) -> Result<Reasons, StoreError> {
         let Some(assets) = account.assets.as_deref() else { return Ok(Vec::new()) };
         let principal = account.principal();
-        let mut reasons = self.reasons(&principal, OUTPUT, assets)?;
-        if !reasons.is_empty() && self.subjects(&principal, OUTPUT)?.is_some_and(|subjects| subjects.is_personal) {
-            let grant = self.grant(&self.reader(principal, OUTPUT))?;
+        let mut reasons = self.match_assets(&principal, OUTPUT, assets)?;
+        if !reasons.is_empty()
+            && self.load_asset_index(&principal, OUTPUT)?.is_some_and(|subjects| subjects.is_personal)
+        {
+            let grant = self.find_grant(&self.reader(principal, OUTPUT))?;
             if grant.is_none() {
                 reasons.clear();
             }
@@ -111,8 +113,8 @@ impl<'a> ObjectViewCache<'a> {
         Ok(reasons)
     }
 
-    fn grant(&self, reader: &Reader<'_>) -> Result<Option<ReadGrant>, StoreError> {
-        if self.is_current { Ok(reader.visibility(self.handle)?.grant()) } else { reader.superseded_grant(self.handle) }
+    fn find_grant(&self, reader: &Reader<'_>) -> Result<Option<ReadGrant>, StoreError> {
+        if self.is_current { Ok(reader.visibility(self.handle)?.grant()) } else { reader.decide_uncached(self.handle) }
     }
 
     fn reader(&self, principal: Principal, output: OutputTarget) -> Reader<'a> {
@@ -120,7 +122,7 @@ impl<'a> ObjectViewCache<'a> {
     }
 
     /// Loads the view for `principal`, and returns its key in `self.subjects`, or `None` if nothing is visible.
-    fn open(&mut self, principal: &Principal, output: OutputTarget) -> Result<Option<u64>, StoreError> {
+    fn load_view(&mut self, principal: &Principal, output: OutputTarget) -> Result<Option<u64>, StoreError> {
         let client = (principal.client.clone(), output);
         if let Some(known) = self.by_client.get(&client) {
             return Ok(*known);
@@ -129,31 +131,35 @@ impl<'a> ObjectViewCache<'a> {
         let reader = self.reader(principal.clone(), output).ignoring_assets();
         let is_matched =
             self.handle.media_type().is_some_and(|format| format == CSAF_MEDIA_TYPE || HostsExtract::covers(format));
-        let grant = if is_matched { self.grant(&reader)? } else { None };
+        let grant = if is_matched { self.find_grant(&reader)? } else { None };
         let digest = grant.as_ref().map(ReadGrant::digest);
         if let (Some(grant), Some(digest)) = (grant, digest)
             && !self.subjects.contains_key(&digest)
         {
-            let subjects = self.index(&reader, &grant)?;
+            let subjects = self.build_asset_index(&reader, &grant)?;
             self.subjects.insert(digest, subjects.unwrap_or_default());
         }
         self.by_client.insert(client, digest);
         Ok(digest)
     }
 
-    fn index(&self, reader: &Reader<'_>, grant: &ReadGrant) -> Result<Option<Arc<ObjectAssetIndex>>, StoreError> {
-        if let Some(known) = reader.memoised(grant) {
+    fn build_asset_index(
+        &self,
+        reader: &Reader<'_>,
+        grant: &ReadGrant,
+    ) -> Result<Option<Arc<ObjectAssetIndex>>, StoreError> {
+        if let Some(known) = reader.find_memo(grant) {
             return Ok(Some(known));
         }
         // Each read decides anew, and an embargo may end in between. The result belongs to the grant of its own read.
         let read = if self.handle.media_type() == Some(CSAF_MEDIA_TYPE) {
             let opened = reader.open_uncached(self.handle)?;
             opened.map(|content| {
-                (ObjectAssetIndex::of_advisory(self.access.formats(), content.view()), content.grant().digest())
+                (ObjectAssetIndex::from_advisory(self.access.formats(), content.view()), content.grant().digest())
             })
         } else {
-            let found = reader.extract::<HostsExtract>(self.handle)?;
-            found.map(|content| (ObjectAssetIndex::of_hosts(content.rows), content.grant.digest()))
+            let found = reader.read_extract::<HostsExtract>(self.handle)?;
+            found.map(|content| (ObjectAssetIndex::from_host_rows(content.rows), content.grant.digest()))
         };
 
         let Some((mut index, digest)) = read else { return Ok(None) };
@@ -167,10 +173,10 @@ impl<'a> ObjectViewCache<'a> {
 fn match_product(subjects: &ObjectAssetIndex, exploited: &ExploitedProducts, asset: &str) -> Reasons {
     let reasons = match &subjects.advisory {
         Some(advisory) => {
-            let Some(product) = RegisteredProduct::read(asset) else { return Vec::new() };
-            advisory.reasons(asset, &product)
+            let Some(product) = RegisteredProduct::parse(asset) else { return Vec::new() };
+            advisory.match_product(asset, &product)
         }
-        None => exploited.lent(asset, &subjects.vulnerabilities),
+        None => exploited.match_reported_cves(asset, &subjects.vulnerabilities),
     };
     reasons.into_iter().map(Arc::new).collect()
 }

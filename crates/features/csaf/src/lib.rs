@@ -39,17 +39,17 @@ impl CsafGateway {
 
     /// The OpenAPI description for the default configuration. Needs no running hub.
     pub fn describe() -> OpenApi {
-        routes::for_accounts(false).into_openapi()
+        routes::build_authenticated_routes(false).into_openapi()
     }
 }
 
 impl HubFeature for CsafGateway {
     fn routes(self: Arc<Self>) -> OpenApiRouter {
-        routes::for_accounts(self.provider.config.public).with_state(self.provider.clone())
+        routes::build_authenticated_routes(self.provider.config.public).with_state(self.provider.clone())
     }
 
     fn public_routes(self: Arc<Self>) -> OpenApiRouter {
-        routes::for_anybody(self.provider.config.public).with_state(self.provider.clone())
+        routes::build_public_routes(self.provider.config.public).with_state(self.provider.clone())
     }
 
     fn targets(&self) -> Vec<TargetStatus> {

@@ -39,7 +39,7 @@ use axum::response::Response;
 use cresset_gateway::limits::padded_search;
 use cresset_gateway::{Caller, HttpError, read_as};
 use cresset_hub::access::{CarriedMarkings, OutputTarget};
-use cresset_hub::publish::submit::options;
+use cresset_hub::publish::submit::parse_intake_options;
 use cresset_hub::{detection, duration};
 use cresset_interop::blocklist::{BlockListSyntax, KINDS};
 use cresset_policy::ExportSurface;
@@ -100,13 +100,13 @@ impl<S: Send + Sync> FromRequestParts<S> for BlockListRequest {
             return Err(HttpError::bad_request("Invalid `limit`: expected at least 1. Omit it to get the whole list."));
         }
 
-        let tlp = options(tlp.as_deref(), None)?.label;
+        let tlp = parse_intake_options(tlp.as_deref(), None)?.label;
         let min_score = match min_score {
-            Some(text) => detection::min_score(&text).map_err(HttpError::bad_request)?,
+            Some(text) => detection::parse_min_score(&text).map_err(HttpError::bad_request)?,
             None => 0,
         };
         let span_s = match last {
-            Some(text) => Some(duration::seconds(&text).map_err(HttpError::bad_request)?),
+            Some(text) => Some(duration::parse_seconds(&text).map_err(HttpError::bad_request)?),
             None => None,
         };
 
@@ -151,7 +151,7 @@ fn parse_kinds(list: Option<&str>) -> Result<Vec<String>, HttpError> {
     (status = 401, description = "A Basic challenge: the request has no credentials.")
 ))]
 pub(crate) async fn text(lists: Lists, request: BlockListRequest) -> Result<Response, HttpError> {
-    serve(lists, request, BlockListSyntax::Text).await
+    serve_block_list(lists, request, BlockListSyntax::Text).await
 }
 
 /// The domains and addresses of the block list as a DNS response policy zone.
@@ -161,7 +161,7 @@ pub(crate) async fn text(lists: Lists, request: BlockListRequest) -> Result<Resp
     (status = 401, description = "A Basic challenge: the request has no credentials.")
 ))]
 pub(crate) async fn rpz(lists: Lists, request: BlockListRequest) -> Result<Response, HttpError> {
-    serve(lists, request, BlockListSyntax::Rpz).await
+    serve_block_list(lists, request, BlockListSyntax::Rpz).await
 }
 
 /// The block list as Suricata rules that alert.
@@ -171,11 +171,15 @@ pub(crate) async fn rpz(lists: Lists, request: BlockListRequest) -> Result<Respo
     (status = 401, description = "A Basic challenge: the request has no credentials.")
 ))]
 pub(crate) async fn suricata(lists: Lists, request: BlockListRequest) -> Result<Response, HttpError> {
-    serve(lists, request, BlockListSyntax::Suricata).await
+    serve_block_list(lists, request, BlockListSyntax::Suricata).await
 }
 
 /// Responds with the block list that the caller may see, written in `syntax`.
-async fn serve(lists: Lists, request: BlockListRequest, syntax: BlockListSyntax) -> Result<Response, HttpError> {
+async fn serve_block_list(
+    lists: Lists,
+    request: BlockListRequest,
+    syntax: BlockListSyntax,
+) -> Result<Response, HttpError> {
     let BlockListRequest { caller, filter, comments, limit, known_etags } = request;
     if !filter.keeps_scheme && syntax != BlockListSyntax::Text {
         return Err(HttpError::bad_request("`scheme=false` applies only to /feeds/blocklist/text."));
@@ -186,13 +190,13 @@ async fn serve(lists: Lists, request: BlockListRequest, syntax: BlockListSyntax)
     let has_comments = comments.unwrap_or(syntax != BlockListSyntax::Text);
     let access = lists.context.access.clone();
     let filter = BlockListFilter { syntax, ..filter };
-    let output = OutputTarget::machine(surface, CarriedMarkings::None);
+    let output = OutputTarget::for_machine(surface, CarriedMarkings::None);
 
     padded_search(async move {
         // Requests with the same rights wait in line, so that only the first has to build the list.
-        let queue_guard = lists.queue(caller.principal(), output).await;
+        let queue_guard = lists.wait_in_queue(caller.principal(), output).await;
         read_as(&access, caller, output, move |reader| {
-            let list = lists.list(reader, &filter)?.limited_to(limit);
+            let list = lists.build_list(reader, &filter)?.truncate(limit);
             drop(queue_guard);
 
             let is_withheld_by_pap = list.len == 0 && lists.is_withheld_by_pap(reader, &filter)?;

@@ -3,7 +3,7 @@
 use clap::{Args, Subcommand};
 use cresset_api::client::ControlClient;
 use cresset_api::{CommandResult, Output, Table};
-use cresset_hub::text::time;
+use cresset_hub::text::format_utc_time;
 
 use crate::blocklist::{BlockListStatus, GrowthAction};
 use crate::control::{GrowthRequest, GrowthResponse, PAP_FINDING, PAP_REMEDY, ROUTE};
@@ -55,7 +55,7 @@ pub struct GrowthSourceArguments {
 /// Runs `cresset blocklist`.
 pub fn run(client: &ControlClient, command: &BlocklistCommand, output: Output) -> CommandResult {
     let (about, action) = match command {
-        BlocklistCommand::Status => return output.finish(&client.get(ROUTE)?, text),
+        BlocklistCommand::Status => return output.print_success(&client.get(ROUTE)?, format_status),
         BlocklistCommand::Accept { about, rejected: false } => (about, GrowthAction::Accept),
         BlocklistCommand::Accept { about, rejected: true } => (about, GrowthAction::AcceptRejected),
         BlocklistCommand::Reject(about) => (about, GrowthAction::Reject),
@@ -64,7 +64,7 @@ pub fn run(client: &ControlClient, command: &BlocklistCommand, output: Output) -
 
     let request = GrowthRequest { source: about.source.clone(), order: action, reason: about.reason.clone() };
     let response: GrowthResponse = client.post(ROUTE, &request)?;
-    output.finish(&response, |GrowthResponse { source, values }| match action {
+    output.print_success(&response, |GrowthResponse { source, values }| match action {
         GrowthAction::Accept | GrowthAction::AcceptRejected => format!("Accepted {values} values of {source}.\n"),
         GrowthAction::Reject => format!("Rejected {values} values of {source}. They stay searchable.\n"),
         GrowthAction::Limit(Some(limit)) => format!("{source} may add {limit} new values within a day.\n"),
@@ -73,17 +73,17 @@ pub fn run(client: &ControlClient, command: &BlocklistCommand, output: Output) -
 }
 
 /// Formats the table of sources, followed by the objects that await a decision and any warning about PAP.
-fn text(status: &BlockListStatus) -> String {
-    let mut sources = Table::headed(0, &["source", "values", "daily limit", "waiting", "rejected"]);
-    let mut objects = Table::headed(0, &["waiting object", "source", "stored", "new values"]);
+fn format_status(status: &BlockListStatus) -> String {
+    let mut sources = Table::with_heading(0, &["source", "values", "daily limit", "waiting", "rejected"]);
+    let mut objects = Table::with_heading(0, &["waiting object", "source", "stored", "new values"]);
     for source in &status.sources {
         let name = &source.source;
         let counts = [source.values, source.limit, source.waiting, source.rejected];
         let [values, limit, waiting, rejected] = counts.map(|count| count.to_string());
-        sources.row([name, &values, &limit, &waiting, &rejected]);
+        sources.add_row([name, &values, &limit, &waiting, &rejected]);
 
         for object in &source.waiting_objects {
-            objects.row([&object.uuid, name, &time(object.stored), &object.values.to_string()]);
+            objects.add_row([&object.uuid, name, &format_utc_time(object.stored), &object.values.to_string()]);
         }
     }
 

@@ -8,7 +8,7 @@ use axum::routing::get;
 use axum::{Extension, Json, Router};
 use cresset_api::caller::Caller;
 use cresset_api::http::{ApiResult, REQUEST_BYTES_MAX, read_json};
-use cresset_api::orders::{OperatorActionLog, reason_of};
+use cresset_api::orders::{OperatorActionLog, validate_operator_reason};
 use cresset_tasks::block_in_place;
 use serde::{Deserialize, Serialize};
 
@@ -24,7 +24,7 @@ pub const PAP_FINDING: &str = "the newest indicators are in no block list, becau
 pub const PAP_REMEDY: &str =
     "if indicators without a PAP may be blocked, set `\"*\" = \"green\"` under `[national.default_pap]` and reload";
 
-/// What to do about a [`growth_finding`].
+/// What to do about a [`format_growth_warning`].
 pub const GROWTH_REMEDY: &str = "see `cresset blocklist status`, then `accept` or `reject` the source";
 
 /// `POST /v1/blocklist`.
@@ -45,29 +45,29 @@ pub(crate) struct GrowthResponse {
 }
 
 /// The warning that a source has exceeded its daily limit.
-pub fn growth_finding(status: &SourceStatus) -> String {
+pub fn format_growth_warning(status: &SourceStatus) -> String {
     let SourceStatus { source, waiting, limit, .. } = status;
     format!("{waiting} new values of {source} stay out of the block lists, because it exceeded {limit} in a day")
 }
 
 pub(crate) fn routes(lists: Arc<BlockLists>) -> Router {
-    Router::new().route(ROUTE, get(status).post(order)).with_state(lists)
+    Router::new().route(ROUTE, get(handle_status).post(handle_decision)).with_state(lists)
 }
 
-async fn status(State(lists): State<Arc<BlockLists>>) -> ApiResult<BlockListStatus> {
+async fn handle_status(State(lists): State<Arc<BlockLists>>) -> ApiResult<BlockListStatus> {
     Ok(Json(block_in_place(|| lists.status())?))
 }
 
-async fn order(
+async fn handle_decision(
     State(lists): State<Arc<BlockLists>>,
     Extension(action_log): Extension<OperatorActionLog>,
     caller: Caller,
     body: Body,
 ) -> ApiResult<GrowthResponse> {
     let request: GrowthRequest = read_json(body, REQUEST_BYTES_MAX).await?;
-    let uid = caller.person()?;
-    let reason = reason_of(request.reason)?;
-    let (source, values) = block_in_place(|| lists.order(&request.source, request.order))?;
+    let uid = caller.require_uid()?;
+    let reason = validate_operator_reason(request.reason)?;
+    let (source, values) = block_in_place(|| lists.apply_decision(&request.source, request.order))?;
 
     let description = match request.order {
         GrowthAction::Accept | GrowthAction::AcceptRejected => format!("accept {values} values of {source}"),
@@ -75,6 +75,6 @@ async fn order(
         GrowthAction::Limit(Some(limit)) => format!("let {source} add {limit} values a day"),
         GrowthAction::Limit(None) => format!("use the automatic limit for {source}"),
     };
-    block_in_place(|| action_log.note(uid, format!("block lists: {description}"), reason));
+    block_in_place(|| action_log.record_action(uid, format!("block lists: {description}"), reason));
     Ok(Json(GrowthResponse { source, values }))
 }

@@ -17,7 +17,7 @@ use tokio::time::Instant;
 use utoipa::ToSchema;
 
 /// The kind of output that policy is asked to allow for files and rule sets.
-pub(crate) const OUTPUT: OutputTarget = OutputTarget::machine(ExportSurface::Feed, CarriedMarkings::None);
+pub(crate) const OUTPUT: OutputTarget = OutputTarget::for_machine(ExportSurface::Feed, CarriedMarkings::None);
 const KINDS: [FileKind; 3] = [FileKind::File, FileKind::Sigma, FileKind::Yara];
 
 /// A file that the caller sees.
@@ -36,10 +36,10 @@ pub(crate) struct ListedFile {
     (status = 200, description = "The files, sorted by format and UUID.", body = Vec<ListedFile>)
 ))]
 pub(crate) async fn list(context: State<GatewayContext>, caller: Caller) -> Result<Json<Vec<ListedFile>>, HttpError> {
-    padded_search(read_as(&context.access, caller, OUTPUT, listed)).await.map(Json)
+    padded_search(read_as(&context.access, caller, OUTPUT, list_visible_files)).await.map(Json)
 }
 
-fn listed(reader: &Reader<'_>) -> Result<Vec<ListedFile>, HttpError> {
+fn list_visible_files(reader: &Reader<'_>) -> Result<Vec<ListedFile>, HttpError> {
     let mut files = Vec::new();
     for kind in KINDS {
         for listed in reader.list(&Query { format: Some(kind.media_type().to_owned()), ..Query::default() }) {
@@ -68,7 +68,9 @@ pub(crate) async fn download(
     Path(uuid): Path<String>,
 ) -> Result<Response, HttpError> {
     let started = Instant::now();
-    let Some((file, tlp)) = read_as(&context.access, caller, OUTPUT, move |reader| open(reader, &uuid)).await? else {
+    let Some((file, tlp)) =
+        read_as(&context.access, caller, OUTPUT, move |reader| read_visible_file(reader, &uuid)).await?
+    else {
         pad_latency(started).await;
         return Err(HttpError::new(StatusCode::NOT_FOUND, "There is no such file."));
     };
@@ -81,10 +83,10 @@ pub(crate) async fn download(
     Ok((headers, [("x-tlp", tlp.label())], file).into_response())
 }
 
-fn open(reader: &Reader<'_>, uuid: &str) -> Result<Option<(Vec<u8>, Tlp)>, HttpError> {
+fn read_visible_file(reader: &Reader<'_>, uuid: &str) -> Result<Option<(Vec<u8>, Tlp)>, HttpError> {
     let Ok(uuid) = ObjectUuid::parse_hyphenated(uuid) else { return Ok(None) };
     for kind in KINDS {
-        if let Some(authorised) = reader.refreshed().of_format(kind.media_type()).get(&uuid)? {
+        if let Some(authorised) = reader.with_current_policy().restrict_to_format(kind.media_type()).get(&uuid)? {
             let units = authorised.view().units();
             return Ok(file_of(kind, units).zip(units.markings().map(|marking| marking.tlp).max()));
         }

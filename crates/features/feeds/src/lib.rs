@@ -58,7 +58,7 @@ impl FeedsGateway {
     }
 
     /// Returns the OpenAPI description of the routes. Needs no running hub.
-    pub fn describe() -> OpenApi {
+    pub fn openapi_description() -> OpenApi {
         routes().into_openapi()
     }
 }
@@ -89,7 +89,7 @@ impl HubFeature for FeedsGateway {
     }
 
     fn extracts(&self) -> Vec<Extractor> {
-        vec![Extractor::of::<blocklist::BlockListExtract>()]
+        vec![Extractor::new::<blocklist::BlockListExtract>()]
     }
 
     fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {

@@ -13,7 +13,7 @@ use axum::response::{IntoResponse, Response};
 use cresset_gateway::limits::padded_search;
 use cresset_gateway::{Caller, GatewayContext, HttpError, read_as};
 use cresset_hub::access::{AuthorisedView, Memo, ObjectHandle, Query, Reader};
-use cresset_hub::publish::submit::options;
+use cresset_hub::publish::submit::parse_intake_options;
 use cresset_interop::files::{CheckedFile, FileKind, RuleSet};
 use cresset_protocol::ids::HubId;
 use cresset_protocol::object::marking::Tlp;
@@ -48,7 +48,7 @@ pub(crate) struct RuleSetParams {
 struct RuleFileVariants(Vec<(usize, CheckedFile)>);
 
 impl RuleFileVariants {
-    fn of(kind: FileKind, authorised: &AuthorisedView) -> Self {
+    fn from_view(kind: FileKind, authorised: &AuthorisedView) -> Self {
         let all = authorised.view().units();
         let up_to = |ceiling: Tlp| {
             let units: Units =
@@ -81,7 +81,7 @@ impl Memo for RuleFileVariants {
     (status = 401, description = "A Basic challenge: the request has no credentials.")
 ))]
 pub(crate) async fn yara(context: State<GatewayContext>, caller: Caller, uri: Uri) -> Result<Response, HttpError> {
-    serve(context.0, caller, &uri, FileKind::Yara).await
+    serve_rule_set(context.0, caller, &uri, FileKind::Yara).await
 }
 
 /// All Sigma rules as one file of YAML documents.
@@ -92,20 +92,25 @@ pub(crate) async fn yara(context: State<GatewayContext>, caller: Caller, uri: Ur
     (status = 401, description = "A Basic challenge: the request has no credentials.")
 ))]
 pub(crate) async fn sigma(context: State<GatewayContext>, caller: Caller, uri: Uri) -> Result<Response, HttpError> {
-    serve(context.0, caller, &uri, FileKind::Sigma).await
+    serve_rule_set(context.0, caller, &uri, FileKind::Sigma).await
 }
 
-async fn serve(context: GatewayContext, caller: Caller, uri: &Uri, kind: FileKind) -> Result<Response, HttpError> {
+async fn serve_rule_set(
+    context: GatewayContext,
+    caller: Caller,
+    uri: &Uri,
+    kind: FileKind,
+) -> Result<Response, HttpError> {
     let parameters = axum::extract::Query::<RuleSetParams>::try_from_uri(uri);
     let RuleSetParams { tlp, define, externals } =
         parameters.map_err(|error| HttpError::bad_request(error.body_text()))?.0;
 
-    let ceiling = options(tlp.as_deref(), None)?.label.unwrap_or(Tlp::Red);
+    let ceiling = parse_intake_options(tlp.as_deref(), None)?.label.unwrap_or(Tlp::Red);
     let defined = define.as_deref().unwrap_or_default().split(',').map(str::trim);
     let set = RuleSet::new(kind, externals == Some(true)).with_defined(defined);
 
     let access = context.access.clone();
-    let written = read_as(&access, caller, OUTPUT, move |reader| write(&context, reader, kind, set, ceiling));
+    let written = read_as(&access, caller, OUTPUT, move |reader| render_rule_set(&context, reader, kind, set, ceiling));
     let (text, strictest) = padded_search(written).await?;
 
     let headers = [(CONTENT_TYPE, "text/plain; charset=utf-8"), (CACHE_CONTROL, "private, no-cache")];
@@ -113,7 +118,7 @@ async fn serve(context: GatewayContext, caller: Caller, uri: &Uri, kind: FileKin
 }
 
 /// Merges the visible rule files, up to the label `ceiling`, into one text. Returns it with its strictest label.
-fn write(
+fn render_rule_set(
     context: &GatewayContext,
     reader: &Reader<'_>,
     kind: FileKind,
@@ -127,14 +132,17 @@ fn write(
 
     // The first pass only measures the files: together they may be far too large to keep in memory.
     let sizes = measure_files(reader, &handles, kind, ceiling)?;
-    let included = fitting(sizes, SET_BYTES_MAX);
+    let included = select_fitting_files(sizes, SET_BYTES_MAX);
 
     let mut omissions_named = 0;
     let membership = context.publisher.membership().snapshot();
     let mut text = String::new();
     let mut strictest = Tlp::Clear;
     for handle in handles.iter().take_while(|_| !reader.is_cancelled()) {
-        let Some(variants) = reader.derive(handle, |view| Some(RuleFileVariants::of(kind, &view)))? else { continue };
+        let Some(variants) = reader.derive_cached(handle, |view| Some(RuleFileVariants::from_view(kind, &view)))?
+        else {
+            continue;
+        };
         let Some((_, file)) = variants.find_fullest(ceiling) else { continue };
 
         // Open the object, so that reading TLP:RED is logged even on a cache hit.
@@ -171,7 +179,10 @@ fn measure_files(
 ) -> Result<Vec<(HubId, [u8; 32], usize)>, HttpError> {
     let mut sizes = Vec::new();
     for handle in handles.iter().take_while(|_| !reader.is_cancelled()) {
-        let Some(variants) = reader.derive(handle, |view| Some(RuleFileVariants::of(kind, &view)))? else { continue };
+        let Some(variants) = reader.derive_cached(handle, |view| Some(RuleFileVariants::from_view(kind, &view)))?
+        else {
+            continue;
+        };
         let Some((bytes, file)) = variants.find_fullest(ceiling) else { continue };
         sizes.push((handle.origin, file.digest(), *bytes));
     }
@@ -180,7 +191,7 @@ fn measure_files(
 
 /// Selects the files, given as (origin, digest, size), that fit into `room` bytes. Each origin gets an equal share, filled with its
 /// smallest files first, so that no hub crowds out another.
-fn fitting(mut files: Vec<(HubId, [u8; 32], usize)>, mut room: usize) -> BTreeSet<[u8; 32]> {
+fn select_fitting_files(mut files: Vec<(HubId, [u8; 32], usize)>, mut room: usize) -> BTreeSet<[u8; 32]> {
     files.sort_by_key(|(_, _, bytes)| *bytes);
     let mut totals = BTreeMap::<HubId, usize>::new();
     let mut by_running_total = BTreeSet::new();

@@ -87,14 +87,14 @@ pub(crate) async fn get(
         ("content-type", "application/x-ndjson".to_owned()),
         ("cache-control", "no-store".to_owned()),
         ("x-next-cursor", page.next.to_string()),
-        ("x-more", page.more.to_string()),
+        ("x-more", page.has_more.to_string()),
         ("x-skipped-elements-count", page.skipped.to_string()),
     ];
     let Some(consumer) = consumer else {
         return Ok((headers, page.text).into_response());
     };
 
-    let body = advancing(page.text.into(), consumer, progress);
+    let body = stream_then_save_progress(page.text.into(), consumer, progress);
     Ok((headers, Extension(StreamingBodyMarker), body).into_response())
 }
 
@@ -115,7 +115,7 @@ fn read_page(
 
     let pager = build_pager(context, reader, options)?;
     let stored = match consumer {
-        Some(consumer) => consumer.progress()?,
+        Some(consumer) => consumer.load_progress()?,
         None => None,
     };
 
@@ -124,14 +124,14 @@ fn read_page(
         Some(ConsumerProgress { deferred: (_, latest), .. }) => latest.clone(),
         None => BTreeSet::new(),
     };
-    let due = pager.due(&deferred_before, limit)?;
+    let due = pager.read_due_events(&deferred_before, limit)?;
 
     // New events fill the rest of the page. A cursor in the request overrides the stored one.
-    let room = if due.more { 0 } else { limit.saturating_sub(due.events) };
+    let room = if due.has_more { 0 } else { limit.saturating_sub(due.events) };
     let resumed = if options.cursor.is_some() { None } else { stored };
     let (cursor, mut page) = read_new_events(&pager, options.cursor.as_ref(), resumed.as_ref(), room)?;
     page.text.insert_str(0, &due.text);
-    page.more |= due.more;
+    page.has_more |= due.has_more;
 
     let deferred_after = merge_deferred(due.deferred, &mut page.deferred);
     let progress = ConsumerProgress {
@@ -156,11 +156,11 @@ fn build_pager<'a>(
 ) -> Result<IntelMqPager<'a>, HttpError> {
     let now = context.hub.now().0;
     let since = match &options.last {
-        Some(span) => now.saturating_sub(duration::seconds(span).map_err(HttpError::bad_request)?),
+        Some(span) => now.saturating_sub(duration::parse_seconds(span).map_err(HttpError::bad_request)?),
         None => 0,
     };
     let min_score = match &options.min_score {
-        Some(score) => detection::min_score(score).map_err(HttpError::bad_request)?,
+        Some(score) => detection::parse_min_score(score).map_err(HttpError::bad_request)?,
         None => 0,
     };
 
@@ -195,7 +195,7 @@ fn read_new_events(
 /// Returns `None` if the cursor is malformed or no longer valid.
 fn read_at_cursor(pager: &IntelMqPager<'_>, cursor: &str, limit: usize) -> Result<Option<IntelMqPage>, HttpError> {
     match cursor.parse::<EventStreamPosition>() {
-        Ok(position) => pager.page(&position, limit),
+        Ok(position) => pager.read_page(&position, limit),
         Err(()) => Ok(None),
     }
 }
@@ -222,12 +222,12 @@ fn repeat_previous_page(
 ) -> Result<String, HttpError> {
     let ConsumerProgress { previous: (cursor, events), deferred: (deferred_before, _), .. } = progress;
     let page = if *events > 0 { read_at_cursor(pager, cursor, *events)? } else { None };
-    let due = pager.due(deferred_before, limit)?;
+    let due = pager.read_due_events(deferred_before, limit)?;
     Ok(due.text + &page.unwrap_or_default().text)
 }
 
 /// Builds a body that saves the consumer's progress after the last chunk, so a disconnected client does not advance.
-fn advancing(mut text: Bytes, consumer: Consumer, progress: ConsumerProgress) -> Body {
+fn stream_then_save_progress(mut text: Bytes, consumer: Consumer, progress: ConsumerProgress) -> Body {
     let mut unsaved = Some((consumer, progress));
     Body::from_stream(futures::stream::iter(std::iter::from_fn(move || {
         if !text.is_empty() {

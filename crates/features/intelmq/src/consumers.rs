@@ -39,14 +39,14 @@ impl Consumer {
                 "`consumer` must consist of 1 to 64 letters, digits, `-`, `_` and `.`.",
             ));
         }
-        let stored = storage.key_values(Dataset::IntelMqConsumers).below(&format!("{account}/"));
+        let stored = storage.key_values(Dataset::IntelMqConsumers).with_prefix(&format!("{account}/"));
         Ok(Self { stored, name: name.to_owned() })
     }
 
     /// Loads the stored progress, or returns `None` for a new consumer.
-    pub(crate) fn progress(&self) -> Result<Option<ConsumerProgress>, HttpError> {
+    pub(crate) fn load_progress(&self) -> Result<Option<ConsumerProgress>, HttpError> {
         let stored = self.stored.get(&self.name)?;
-        if stored.is_none() && self.stored.names("")?.len() >= PER_ACCOUNT_MAX {
+        if stored.is_none() && self.stored.list_names("")?.len() >= PER_ACCOUNT_MAX {
             let message = format!("This account has {PER_ACCOUNT_MAX} consumers: use one of their names again.");
             return Err(HttpError::bad_request(message));
         }

@@ -129,7 +129,7 @@ pub(crate) async fn post(
     let permit = intake.permits.clone().acquire_owned().await;
     let task = move || {
         let _permit = permit;
-        intake.take(&caller, body, route_victims)
+        intake.validate_and_spool(&caller, body, route_victims)
     };
     let receipt = cresset_tasks::spawn_blocking(task).await.map_err(|error| HttpError::internal(&error))??;
     Ok((StatusCode::ACCEPTED, Json(receipt)))
@@ -142,18 +142,23 @@ impl EventIntake {
     }
 
     /// Writes the valid events of a request to the spool, and lists the invalid ones in the receipt.
-    fn take(&self, account: &Account, body: Vec<u8>, route_victims: bool) -> Result<SubmitEventsResponse, HttpError> {
+    fn validate_and_spool(
+        &self,
+        account: &Account,
+        body: Vec<u8>,
+        route_victims: bool,
+    ) -> Result<SubmitEventsResponse, HttpError> {
         let mut receipt = SubmitEventsResponse::default();
-        let groups = self.read(account, body, route_victims, &mut receipt)?;
+        let groups = self.parse_and_group(account, body, route_victims, &mut receipt)?;
         if groups.len() > GROUPS_PER_ACCOUNT_MAX {
             let message = format!("The events belong to more than {GROUPS_PER_ACCOUNT_MAX} feeds: send them in parts.");
             return Err(HttpError::new(StatusCode::PAYLOAD_TOO_LARGE, message));
         }
 
         let mut chunks = Vec::new();
-        let mut screening = self.suppressions.screening().map_err(ServiceError::from)?;
+        let mut screening = self.suppressions.start_screening().map_err(ServiceError::from)?;
         for (group, events) in groups {
-            for run in runs(&events) {
+            for run in split_into_batches(&events) {
                 let mut valid = Vec::with_capacity(run.len());
                 keep_publishable(&group, run, &mut screening, &mut valid, &mut receipt)?;
                 if valid.is_empty() {
@@ -189,7 +194,7 @@ impl EventIntake {
 
     /// Parses the posted events and groups those that can share a batch. Invalid and skipped events are counted in
     /// `receipt`.
-    fn read(
+    fn parse_and_group(
         &self,
         account: &Account,
         body: Vec<u8>,
@@ -205,7 +210,7 @@ impl EventIntake {
         let result = read_events(&text, |line, event| {
             number += 1;
             match event {
-                Err(cause) => receipt.reject(number, line, cause),
+                Err(cause) => receipt.record_rejection(number, line, cause),
 
                 // It was collected from a hub, so it is shared already.
                 Ok(event) if event.is_served => receipt.skipped += 1,
@@ -232,7 +237,7 @@ impl EventIntake {
 }
 
 impl SubmitEventsResponse {
-    fn reject(&mut self, event: usize, line: usize, cause: String) {
+    fn record_rejection(&mut self, event: usize, line: usize, cause: String) {
         self.rejected += 1;
         if self.errors.len() < LISTED_MAX {
             self.errors.push(InvalidEventReport { event, line, cause });
@@ -241,7 +246,7 @@ impl SubmitEventsResponse {
 }
 
 /// Splits events into consecutive slices that each fit in a batch.
-fn runs(mut events: &[PostedIntelMqEvent]) -> impl Iterator<Item = &[PostedIntelMqEvent]> {
+fn split_into_batches(mut events: &[PostedIntelMqEvent]) -> impl Iterator<Item = &[PostedIntelMqEvent]> {
     std::iter::from_fn(move || {
         let mut bytes = 0;
         let fitting = events.iter().take(BATCH_EVENTS_MAX).take_while(|posted| {
@@ -270,7 +275,7 @@ fn keep_publishable<'p>(
 
     match events {
         [] => {}
-        [only] => receipt.reject(only.event, only.line, cause),
+        [only] => receipt.record_rejection(only.event, only.line, cause),
         _ => {
             let (first, second) = events.split_at(events.len() / 2);
             keep_publishable(group, first, screening, valid, receipt)?;
@@ -298,5 +303,5 @@ fn find_refusal(
     }
 
     let Some(screening) = screening else { return Ok(None) };
-    Ok(screening.check_part(&object)?.map(|cause| cause.with_remedy()))
+    Ok(screening.check_part(&object)?.map(|cause| cause.format_with_remedy()))
 }

@@ -89,7 +89,7 @@ impl HubFeature for IntelMqGateway {
         Box::pin(async move {
             // Check for shutdown only between batches.
             while !stop.is_cancelled() {
-                if !self.releaser.release_next().await {
+                if !self.releaser.publish_next_batch().await {
                     stop.run_until_cancelled(tokio::time::sleep(IDLE_PAUSE)).await;
                 }
             }

@@ -13,7 +13,7 @@ use cresset_policy::ExportSurface;
 use cresset_protocol::ids::ObjectUuid;
 
 /// The channel for which policy filters IntelMQ events.
-pub(crate) const OUTPUT: OutputTarget = OutputTarget::machine(ExportSurface::Intelmq, CarriedMarkings::Exercise);
+pub(crate) const OUTPUT: OutputTarget = OutputTarget::for_machine(ExportSurface::Intelmq, CarriedMarkings::Exercise);
 /// A page ends once it reaches this size.
 const PAGE_BYTES_MAX: usize = 24 << 20;
 const PAGE_OBJECTS_MAX: usize = 5_000;
@@ -52,11 +52,11 @@ impl FromStr for EventStreamPosition {
 /// An object's first indicator that was skipped as not yet valid: (valid from, indicator UUID, object UUID).
 pub(crate) type DeferredIndicator = (u64, [u8; 16], [u8; 16]);
 
-fn deferral(indicator: &Indicator, object: [u8; 16]) -> DeferredIndicator {
+fn to_deferred_indicator(indicator: &Indicator, object: [u8; 16]) -> DeferredIndicator {
     (indicator.first_seen.unwrap_or(0), indicator.uuid.0, object)
 }
 
-fn is_early(decision: &DetectionDecision) -> bool {
+fn is_not_yet_valid(decision: &DetectionDecision) -> bool {
     matches!(decision.exclusion, Some(ExclusionReason::NotYetValid(_)))
 }
 
@@ -67,7 +67,7 @@ pub(crate) struct IntelMqPage {
     /// Indicators that IntelMQ cannot express, or that are not fit for detection.
     pub(crate) skipped: usize,
     pub(crate) next: EventStreamPosition,
-    pub(crate) more: bool,
+    pub(crate) has_more: bool,
     pub(crate) deferred: BTreeSet<DeferredIndicator>,
 }
 
@@ -83,7 +83,7 @@ pub(crate) struct IntelMqPager<'a> {
 
 impl IntelMqPager<'_> {
     /// Whether to omit an event. Events that are not indicators, such as victim reports, block nothing and are always included.
-    fn leaves_out(&self, decision: &DetectionDecision) -> bool {
+    fn should_omit(&self, decision: &DetectionDecision) -> bool {
         match decision.exclusion {
             Some(ExclusionReason::NotForDetection) => false,
             Some(_) => true,
@@ -92,17 +92,17 @@ impl IntelMqPager<'_> {
     }
 
     /// Up to `limit` events after a position. `None` if the position is invalid.
-    pub(crate) fn page(&self, from: &EventStreamPosition, limit: usize) -> Result<Option<IntelMqPage>, HttpError> {
-        let Some(objects) = self.reader.stored_after(from.after.as_deref())? else { return Ok(None) };
+    pub(crate) fn read_page(&self, from: &EventStreamPosition, limit: usize) -> Result<Option<IntelMqPage>, HttpError> {
+        let Some(objects) = self.reader.list_stored_after(from.after.as_deref())? else { return Ok(None) };
         let mut page = IntelMqPage { next: from.clone(), ..IntelMqPage::default() };
         let mut opened = 0;
         for object in objects {
             let (cursor, listed) = object?;
             if listed.handle.stored.0 >= self.since {
                 opened += 1;
-                page.more = opened > PAGE_OBJECTS_MAX || page.is_full(limit);
-                if page.more || !self.add(&listed.handle, limit, &mut page)? {
-                    page.more = true;
+                page.has_more = opened > PAGE_OBJECTS_MAX || page.is_full(limit);
+                if page.has_more || !self.add_object_events(&listed.handle, limit, &mut page)? {
+                    page.has_more = true;
                     break;
                 }
             }
@@ -112,7 +112,12 @@ impl IntelMqPager<'_> {
     }
 
     /// Adds the events of an object that were not sent yet; `false` if some are left.
-    fn add(&self, handle: &ObjectHandle, limit: usize, page: &mut IntelMqPage) -> Result<bool, HttpError> {
+    fn add_object_events(
+        &self,
+        handle: &ObjectHandle,
+        limit: usize,
+        page: &mut IntelMqPage,
+    ) -> Result<bool, HttpError> {
         let Some(authorised) = self.reader.open(handle)? else { return Ok(true) };
 
         // Resume within the object only if the cursor points into this very version.
@@ -123,19 +128,20 @@ impl IntelMqPager<'_> {
         };
 
         // Remember the first indicator that is not valid yet, so that a later page can send it.
-        let decisions = self.detector.decide(&authorised)?;
-        let not_yet_valid = decisions.iter().filter(|(_, decision)| is_early(decision));
-        page.deferred.extend(not_yet_valid.map(|(indicator, _)| deferral(indicator, handle.object.uuid.0)).min());
+        let decisions = self.detector.assess_view(&authorised)?;
+        let not_yet_valid = decisions.iter().filter(|(_, decision)| is_not_yet_valid(decision));
+        page.deferred
+            .extend(not_yet_valid.map(|(indicator, _)| to_deferred_indicator(indicator, handle.object.uuid.0)).min());
 
         let omitted: HashSet<ObjectUuid> = decisions
             .into_iter()
-            .filter(|(_, decision)| self.leaves_out(decision))
+            .filter(|(_, decision)| self.should_omit(decision))
             .map(|(indicator, _)| indicator.uuid)
             .collect();
 
         let mut total = 0;
         let mut sent = sent_before;
-        let unconvertible = self.export(&authorised, |indicator, event| {
+        let unconvertible = self.export_events(&authorised, |indicator, event| {
             // Count skipped events too, so that cursors stay correct when a decision changes.
             total += 1;
             if total <= sent_before || page.is_full(limit) {
@@ -163,7 +169,11 @@ impl IntelMqPager<'_> {
     }
 
     /// Returns up to `limit` deferred events that are now valid in their object's current version, and the remaining deferrals.
-    pub(crate) fn due(&self, deferred: &BTreeSet<DeferredIndicator>, limit: usize) -> Result<IntelMqPage, HttpError> {
+    pub(crate) fn read_due_events(
+        &self,
+        deferred: &BTreeSet<DeferredIndicator>,
+        limit: usize,
+    ) -> Result<IntelMqPage, HttpError> {
         let mut page = IntelMqPage::default();
         for &first in deferred {
             let (valid_from, ..) = first;
@@ -174,7 +184,7 @@ impl IntelMqPager<'_> {
             }
         }
 
-        page.more = page.deferred.first().is_some_and(|(valid_from, ..)| *valid_from <= self.now);
+        page.has_more = page.deferred.first().is_some_and(|(valid_from, ..)| *valid_from <= self.now);
         Ok(page)
     }
 
@@ -185,9 +195,9 @@ impl IntelMqPager<'_> {
 
         // Deferred indicators sort by the time at which they become valid, and are sent in that order.
         let mut unsent = BTreeSet::new();
-        for (indicator, decision) in self.detector.decide(&authorised)? {
-            let is_wanted = indicator.to_detect && (is_early(&decision) || !self.leaves_out(&decision));
-            let position = deferral(&indicator, object);
+        for (indicator, decision) in self.detector.assess_view(&authorised)? {
+            let is_wanted = indicator.to_detect && (is_not_yet_valid(&decision) || !self.should_omit(&decision));
+            let position = to_deferred_indicator(&indicator, object);
             if is_wanted && position >= first {
                 unsent.insert(position);
             }
@@ -205,7 +215,7 @@ impl IntelMqPager<'_> {
             page.deferred.insert(next);
         }
 
-        self.export(&authorised, |indicator, event| {
+        self.export_events(&authorised, |indicator, event| {
             if indicator.is_some_and(|uuid| due.contains(&uuid)) {
                 page.push(&event);
             }
@@ -214,7 +224,7 @@ impl IntelMqPager<'_> {
     }
 
     /// Emits an object's events, and returns the number of indicators that cannot be converted.
-    fn export(&self, authorised: &AuthorisedView, emit: impl FnMut(Option<ObjectUuid>, String)) -> usize {
+    fn export_events(&self, authorised: &AuthorisedView, emit: impl FnMut(Option<ObjectUuid>, String)) -> usize {
         let handle = authorised.handle();
         let hub = if authorised.grant().is_anonymous() { None } else { self.context.hub.name_of(&handle.origin) };
         let exported = export_identified(self.context.access.formats(), authorised.view(), hub.as_deref(), emit);

@@ -44,9 +44,9 @@ impl SpoolPublisher {
     }
 
     /// Processes one batch. Returns `false` if none is due.
-    pub(crate) async fn release_next(&self) -> bool {
+    pub(crate) async fn publish_next_batch(&self) -> bool {
         let mut state = self.state.lock().await;
-        let (number, seal) = match block_in_place(|| self.next(&mut state)) {
+        let (number, seal) = match block_in_place(|| self.select_next_batch(&mut state)) {
             Ok(Some(next)) => next,
             Ok(None) => return false,
             Err(error) => {
@@ -56,7 +56,8 @@ impl SpoolPublisher {
             }
         };
 
-        let removed = self.deliver(&seal).await.and_then(|()| Ok(block_in_place(|| self.spool.remove(number, &seal))?));
+        let removed =
+            self.deliver_batch(&seal).await.and_then(|()| Ok(block_in_place(|| self.spool.remove(number, &seal))?));
         if let Err(error) = removed {
             let account = seal.group.account;
             tracing::warn!(%account, %error, "IntelMQ events cannot be published yet and stay in the spool");
@@ -75,25 +76,30 @@ impl SpoolPublisher {
         self.spool.search(needle, visit)
     }
 
-    fn next(&self, state: &mut SpoolPublisherState) -> Result<Option<(QueueNumber, SealedEventBatch)>, StoreError> {
+    fn select_next_batch(
+        &self,
+        state: &mut SpoolPublisherState,
+    ) -> Result<Option<(QueueNumber, SealedEventBatch)>, StoreError> {
         let now = self.context.hub.now();
         let SpoolPublisherState { schedule, failed } = state;
         failed.retain(|_, at| now.0.abs_diff(*at) < RETRY_S);
         let may_try = |group: &BatchGroupKey| !failed.contains_key(&group.account);
-        match self.spool.sealed()?.into_iter().find(|(_, seal)| may_try(&seal.group)) {
+        match self.spool.list_sealed_batches()?.into_iter().find(|(_, seal)| may_try(&seal.group)) {
             Some(unfinished) => Ok(Some(unfinished)),
-            None => self.spool.seal(now, |all| schedule.choose(all.into_iter().filter(|one| may_try(one.group)), now)),
+            None => self.spool.seal_next_batch(now, |all| {
+                schedule.choose_due_group(all.into_iter().filter(|one| may_try(one.group)), now)
+            }),
         }
     }
 
     /// Publishes a sealed batch, or submits it for review if its account may not publish. Safe to repeat after a
     /// crash.
-    pub(crate) async fn deliver(&self, seal: &SealedEventBatch) -> Result<(), ServiceError> {
+    pub(crate) async fn deliver_batch(&self, seal: &SealedEventBatch) -> Result<(), ServiceError> {
         if block_in_place(|| self.is_delivered(seal))? {
             return Ok(());
         }
 
-        let events = block_in_place(|| self.spool.events(seal))?;
+        let events = block_in_place(|| self.spool.load_events(seal))?;
         if events.is_empty() {
             return Ok(());
         }
@@ -106,7 +112,7 @@ impl SpoolPublisher {
         drop(events);
 
         // The account's permissions may have changed since it posted the events.
-        let account = self.account(&seal.group);
+        let account = self.resolve_account(&seal.group);
         if account.publishes && account.is_enabled() {
             match self.publish(&account, &batch, document.clone()).await {
                 // A retry would fail too, and the events are already acknowledged, so submit them for review.
@@ -126,22 +132,23 @@ impl SpoolPublisher {
 
     async fn publish(&self, account: &Account, batch: &Batch, native: Arc<Vec<u8>>) -> Result<(), ServiceError> {
         let GatewayContext { publisher, access, .. } = &self.context;
-        publisher.check_ready().map_err(ServiceError::not_yet)?;
+        publisher.check_ready().map_err(ServiceError::retryable_error)?;
 
-        let addressing = batch.notify.map_or_else(|| Ok(Addressing::default()), |country| self.hubs_of(country))?;
+        let addressing =
+            batch.notify.map_or_else(|| Ok(Addressing::default()), |country| self.address_to_country(country))?;
         let media_type = Some(INTELMQ_MEDIA_TYPE.to_owned());
         let parameters = PublishParameters { addressing, media_type, ..PublishParameters::default() };
 
         let organisation = account.organisation.uuid;
         let claim = OwnershipClaim { organisation, object: batch.uuid, media_type: INTELMQ_MEDIA_TYPE, version: None };
-        block_in_place(|| publisher.claim(&claim))?;
+        block_in_place(|| publisher.claim_object(&claim))?;
         publisher.release(unattended_release(native, parameters)).await?;
 
         let reader = access.reader(account.principal(), OUTPUT, std::sync::Weak::new());
-        Ok(block_in_place(|| reader.record(AccessAction::Published, &batch.uuid))?)
+        Ok(block_in_place(|| reader.record_access(AccessAction::Published, &batch.uuid))?)
     }
 
-    fn hubs_of(&self, country: Country) -> Result<Addressing, ServiceError> {
+    fn address_to_country(&self, country: Country) -> Result<Addressing, ServiceError> {
         let membership = self.context.hub.membership();
         let me = self.context.hub.id();
         let hubs = membership.roster.hubs().iter().filter(|hub| hub.country == country).map(|hub| hub.id);
@@ -156,15 +163,15 @@ impl SpoolPublisher {
     /// Whether the batch was already published, which happens if the hub stopped before removing it.
     fn is_delivered(&self, seal: &SealedEventBatch) -> Result<bool, ServiceError> {
         let publisher = &self.context.publisher;
-        let held = publisher.held().map_err(ServiceError::internal)?;
+        let held = publisher.list_held().map_err(ServiceError::internal)?;
         let is_held = held.iter().any(|(_, held)| held.objects.iter().any(|(uuid, _)| *uuid == seal.uuid));
         Ok(seal.is_delivered || is_held || !publisher.known_versions(&seal.uuid)?.is_empty())
     }
 
     /// Returns the account with its current permissions, or a placeholder without any if it was removed.
-    fn account(&self, group: &BatchGroupKey) -> Account {
+    fn resolve_account(&self, group: &BatchGroupKey) -> Account {
         let organisation = Organisation::new(group.organisation, "");
-        let removed = || Account { id: group.account, ..Account::of_connector("", organisation) };
+        let removed = || Account { id: group.account, ..Account::for_connector("", organisation) };
         self.context.accounts.snapshot().get(&group.account).map_or_else(removed, |known| Account::clone(known))
     }
 }

@@ -22,7 +22,7 @@ pub(crate) struct BatchScheduler(BTreeMap<AccountId, u64>);
 
 impl BatchScheduler {
     /// Picks the group of events that has waited longest among those due for publishing.
-    pub(crate) fn choose<'a>(
+    pub(crate) fn choose_due_group<'a>(
         &mut self,
         waiting: impl Iterator<Item = WaitingGroup<'a>>,
         UnixSeconds(now): UnixSeconds,
@@ -52,7 +52,7 @@ mod tests {
 
     /// Simulates a day with events in every feed each second. Returns the batch count and the longest wait.
     fn day(feeds: usize) -> (usize, u64) {
-        let account = AccountId::of_connector("a");
+        let account = AccountId::from_connector_name("a");
         let organisation = ObjectUuid([1; 16]);
         let group = |feed: usize| BatchGroupKey { account, organisation, feed: Some(feed.to_string()), notify: None };
         let mut since: BTreeMap<BatchGroupKey, u64> = (0..feeds).map(|feed| (group(feed), 0)).collect();
@@ -62,7 +62,7 @@ mod tests {
         for now in 0..86_400 {
             let waiting =
                 since.iter().map(|(group, since)| WaitingGroup { group, since: UnixSeconds(*since), is_full: false });
-            if let Some(chosen) = schedule.choose(waiting, UnixSeconds(now)) {
+            if let Some(chosen) = schedule.choose_due_group(waiting, UnixSeconds(now)) {
                 longest = longest.max(now - since.insert(chosen, now).unwrap());
                 batches += 1;
             }

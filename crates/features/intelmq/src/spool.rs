@@ -120,7 +120,7 @@ impl Spool {
         }
 
         let _adding = self.adding.read();
-        self.with_index(|index| index.check_room(&described))??;
+        self.with_index(|index| index.check_capacity(&described))??;
         // Write outside the index lock, so that concurrent requests can share a sync.
         let numbers = self.stored.push_all(new)?;
         let added = numbers.into_iter().zip(described);
@@ -128,18 +128,18 @@ impl Spool {
     }
 
     /// The batches that are sealed and not yet removed, oldest first.
-    pub(crate) fn sealed(&self) -> Result<Vec<(QueueNumber, SealedEventBatch)>, StoreError> {
+    pub(crate) fn list_sealed_batches(&self) -> Result<Vec<(QueueNumber, SealedEventBatch)>, StoreError> {
         self.with_index(|index| index.sealed.iter().map(|(number, seal)| (*number, seal.clone())).collect())
     }
 
     /// Fixes the next batch from the oldest chunks of the group that `choose` picks. Only one task may call this.
-    pub(crate) fn seal(
+    pub(crate) fn seal_next_batch(
         &self,
         now: UnixSeconds,
         choose: impl FnOnce(Vec<WaitingGroup<'_>>) -> Option<BatchGroupKey>,
     ) -> Result<Option<(QueueNumber, SealedEventBatch)>, StoreError> {
         let sealing = |index: &mut SpoolIndex| {
-            let Some(group) = choose(index.waiting()) else { return Ok(None) };
+            let Some(group) = choose(index.list_waiting_groups()) else { return Ok(None) };
             let Some(open) = index.open.get_mut(&group) else { return Ok(None) };
 
             let chunks = open.next_batch();
@@ -159,7 +159,7 @@ impl Spool {
     }
 
     /// Returns a batch's events as comma-separated JSON.
-    pub(crate) fn events(&self, seal: &SealedEventBatch) -> Result<String, StoreError> {
+    pub(crate) fn load_events(&self, seal: &SealedEventBatch) -> Result<String, StoreError> {
         let mut texts = Vec::with_capacity(seal.chunks.len());
         for number in &seal.chunks {
             texts.extend(self.stored.document(QueueNumber(*number))?.and_then(|text| String::from_utf8(text).ok()));
@@ -197,7 +197,7 @@ impl Spool {
             let Ok(SpoolRecord::Chunk(group, chunk)) = codec::decode(&bytes, ENTRY_BYTES_MAX) else { continue };
             let Some(text) = self.stored.document(number)?.filter(|text| needle.is_in_document(text)) else { continue };
 
-            let item = SubjectDataItem::new("spooled IntelMQ events", number.0, None).keeping_rest(chunk.events > 1);
+            let item = SubjectDataItem::new("spooled IntelMQ events", number.0, None).with_rest_kept(chunk.events > 1);
             let should_erase = visit(item)?;
             if !should_erase {
                 continue;
@@ -224,12 +224,12 @@ impl Spool {
     fn with_index<T>(&self, work: impl FnOnce(&mut SpoolIndex) -> T) -> Result<T, StoreError> {
         Ok(match &mut *self.index.lock() {
             Some(index) => work(index),
-            unloaded => work(unloaded.insert(self.load()?)),
+            unloaded => work(unloaded.insert(self.load_index()?)),
         })
     }
 
     /// Rebuilds the index from the queue, skipping damaged entries.
-    fn load(&self) -> Result<SpoolIndex, StoreError> {
+    fn load_index(&self) -> Result<SpoolIndex, StoreError> {
         let mut index = SpoolIndex::default();
         let mut chunks = BTreeMap::new();
         for (number, bytes) in self.stored.entries()? {
@@ -273,7 +273,7 @@ impl SpoolIndex {
         open.chunks.push_back((number, chunk));
     }
 
-    fn waiting(&self) -> Vec<WaitingGroup<'_>> {
+    fn list_waiting_groups(&self) -> Vec<WaitingGroup<'_>> {
         let groups = self.open.iter().filter_map(|(group, open)| {
             let is_full = open.events >= BATCH_EVENTS_MAX as u64 || open.bytes >= BATCH_BYTES_MAX as u64;
             Some(WaitingGroup { group, since: open.chunks.front()?.1.since, is_full })
@@ -281,7 +281,7 @@ impl SpoolIndex {
         groups.collect()
     }
 
-    fn check_room(&self, new: &[(BatchGroupKey, SpoolChunk)]) -> Result<(), ServiceError> {
+    fn check_capacity(&self, new: &[(BatchGroupKey, SpoolChunk)]) -> Result<(), ServiceError> {
         let Some((BatchGroupKey { account, .. }, _)) = new.first() else { return Ok(()) };
         let own = || self.open.iter().filter(|(group, _)| group.account == *account).map(|(_, open)| open);
         let mut groups: Vec<&BatchGroupKey> = new.iter().map(|(group, _)| group).collect();
@@ -296,7 +296,7 @@ impl SpoolIndex {
         if has_room {
             Ok(())
         } else {
-            Err(ServiceError::not_yet("Too many events are waiting to be published: try again later."))
+            Err(ServiceError::retryable_error("Too many events are waiting to be published: try again later."))
         }
     }
 }
@@ -322,7 +322,7 @@ mod tests {
     use super::*;
 
     fn chunk(account: &str, feed: usize, events: u64, bytes: u64) -> (BatchGroupKey, SpoolChunk) {
-        let account = AccountId::of_connector(account);
+        let account = AccountId::from_connector_name(account);
         let organisation = ObjectUuid([1; 16]);
         let group = BatchGroupKey { account, organisation, feed: Some(feed.to_string()), notify: None };
         (group, SpoolChunk { events, bytes, since: UnixSeconds(1) })
@@ -337,10 +337,10 @@ mod tests {
     #[test]
     fn one_account_cannot_fill_the_spool() {
         let many_feeds = index((0..GROUPS_PER_ACCOUNT_MAX).map(|feed| chunk("a", feed, 1, 1)));
-        assert!(many_feeds.check_room(&[chunk("a", 0, 1, 1)]).is_ok());
+        assert!(many_feeds.check_capacity(&[chunk("a", 0, 1, 1)]).is_ok());
         for full in [many_feeds, index([chunk("a", 0, 1, BYTES_PER_ACCOUNT_MAX)])] {
-            assert!(full.check_room(&[chunk("a", GROUPS_PER_ACCOUNT_MAX, 1, 1)]).is_err());
-            assert!(full.check_room(&[chunk("b", 0, 1, 1)]).is_ok());
+            assert!(full.check_capacity(&[chunk("a", GROUPS_PER_ACCOUNT_MAX, 1, 1)]).is_err());
+            assert!(full.check_capacity(&[chunk("b", 0, 1, 1)]).is_ok());
         }
     }
 

@@ -59,7 +59,7 @@ impl Hub {
     async fn release(&self) -> usize {
         self.test.hub.pass(60);
         let mut batches = 0;
-        while self.gateway.releaser.release_next().await {
+        while self.gateway.releaser.publish_next_batch().await {
             batches += 1;
         }
         batches
@@ -131,8 +131,9 @@ async fn acknowledged_events_outlast_a_restart_encrypted_and_are_published_once(
     let hub = hub.restart().await;
     // The hub stops after publishing the batch and before removing it.
     let spool = Spool::new(hub.test.context.storage.queue(Dataset::IntelMqSpool));
-    let (_, seal) = spool.seal(hub.test.context.hub.now(), |waiting| Some(waiting[0].group.clone())).unwrap().unwrap();
-    hub.gateway.releaser.deliver(&seal).await.unwrap();
+    let (_, seal) =
+        spool.seal_next_batch(hub.test.context.hub.now(), |waiting| Some(waiting[0].group.clone())).unwrap().unwrap();
+    hub.gateway.releaser.deliver_batch(&seal).await.unwrap();
     drop(spool);
     let hub = hub.restart().await;
     assert_eq!(hub.release().await, 1);
@@ -176,10 +177,10 @@ async fn a_contributors_events_wait_for_an_operator() {
     hub.release().await;
     assert_eq!(hub.get("").await.text(), "");
     let GatewayContext { submissions, storage, .. } = &hub.test.context;
-    let [(number, _)] = &submissions.waiting().unwrap()[..] else { panic!("one batch must wait") };
+    let [(number, _)] = &submissions.list_pending().unwrap()[..] else { panic!("one batch must wait") };
     assert_eq!(storage.contributions().entries().unwrap(), [], "MISP's queue must not see it");
     submissions.publish(Some(1), *number, PublishQuery::default()).await.unwrap();
-    assert_eq!((ports(&hub.get("").await), submissions.waiting().unwrap().len()), (vec![1], 0));
+    assert_eq!((ports(&hub.get("").await), submissions.list_pending().unwrap().len()), (vec![1], 0));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -297,7 +298,7 @@ async fn an_erased_person_leaves_a_contribution_alone_and_is_rejected_afterwards
         items,
     };
     assert!(cresset_tasks::block_in_place(|| subjects.erase(&erase, 1_001)).unwrap().items[0].keeps_rest);
-    let [(number, _)] = submissions.waiting().unwrap().try_into().unwrap();
+    let [(number, _)] = submissions.list_pending().unwrap().try_into().unwrap();
     let rest = String::from_utf8(submissions.document(number).unwrap()).unwrap();
     assert!(rest.matches("source.port").count() == 199 && !rest.contains("113.77"));
     assert!(submissions.publish(Some(1_001), number, Default::default()).await.unwrap().1.is_some());
@@ -363,7 +364,7 @@ async fn a_consumer_gets_an_indicator_when_it_becomes_valid() {
     let starting = |(port, start): (u64, u64)| {
         let mut event = scanner(port);
         event["source.ip"] = format!("203.0.113.{port}").into();
-        event["time.source"] = cresset_hub::text::time(start).into();
+        event["time.source"] = cresset_hub::text::format_utc_time(start).into();
         event
     };
     let starts = [(1, now), (2, now + 600), (3, now + 600), (4, now + 1_200), (5, now + 1_800)];

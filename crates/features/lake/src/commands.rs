@@ -6,7 +6,7 @@ use clap::Subcommand;
 use cresset_api::client::ControlClient;
 use cresset_api::output::target;
 use cresset_api::{CommandResult, Output, Table, files};
-use cresset_hub::text::clean;
+use cresset_hub::text::escape_untrusted;
 
 use crate::config::LakeContent;
 use crate::control::LakeList;
@@ -40,20 +40,23 @@ pub enum LakeCommand {
 pub fn run(client: &ControlClient, command: &LakeCommand, output: Output) -> CommandResult {
     match command {
         LakeCommand::Export { directory, account, training } => {
-            let directory = files::absolute(directory)?;
+            let directory = files::to_absolute_path(directory)?;
             let request = ExportRequest { directory, account: account.clone(), training: *training };
-            output.finish(&client.post("/v1/lake/export", &request)?, |summary| exported(&request, summary))
+            output.print_success(&client.post("/v1/lake/export", &request)?, |summary| {
+                format_export_summary(&request, summary)
+            })
         }
         LakeCommand::Status => {
             let list: LakeList = client.get("/v1/lake")?;
-            output.finish(&list, |list| target::list(&list.lakes, status, "lake", "lake"))
+            output
+                .print_success(&list, |list| target::format_connector_list(&list.lakes, format_status, "lake", "lake"))
         }
     }
 }
 
-fn exported(request: &ExportRequest, summary: &LakeSummary) -> String {
-    let mut table = Table::headed(2, &["table", "rows"]);
-    summary.rows.iter().for_each(|(name, rows)| table.row([name, &rows.to_string()]));
+fn format_export_summary(request: &ExportRequest, summary: &LakeSummary) -> String {
+    let mut table = Table::with_heading(2, &["table", "rows"]);
+    summary.rows.iter().for_each(|(name, rows)| table.add_row([name, &rows.to_string()]));
     format!(
         "{} is up to date; {} files were written.\n{}Later withdrawals reach these files only when you export again.\n",
         request.directory.display(),
@@ -62,8 +65,8 @@ fn exported(request: &ExportRequest, summary: &LakeSummary) -> String {
     )
 }
 
-fn status(lake: &LakeStatus) -> String {
-    let account = clean(lake.account.as_deref().unwrap_or_default());
+fn format_status(lake: &LakeStatus) -> String {
+    let account = escape_untrusted(lake.account.as_deref().unwrap_or_default());
     let content = match lake.content {
         LakeContent::Tables => format!("tables of the account {account}"),
         LakeContent::Training => format!("training tables of the account {account}"),
@@ -71,10 +74,10 @@ fn status(lake: &LakeStatus) -> String {
     };
 
     let mut table = Table::new(2);
-    table.row(["holds", &content]);
-    table.row(["state", &target::target(&lake.target)]);
+    table.add_row(["holds", &content]);
+    table.add_row(["state", &target::format_connector_health(&lake.target)]);
     for (name, text) in target::problem_rows(lake.target.error.as_ref()) {
-        table.row([name, &text]);
+        table.add_row([name, &text]);
     }
 
     // Hide the row counts after a failure, because the files may then contain fewer rows.
@@ -82,9 +85,9 @@ fn status(lake: &LakeStatus) -> String {
         && let Some(summary) = &lake.summary
     {
         for (name, rows) in &summary.rows {
-            table.row([name, &rows.to_string()]);
+            table.add_row([name, &rows.to_string()]);
         }
     }
 
-    format!("{}: {}\n{}", clean(&lake.target.name), clean(&lake.location), table.render())
+    format!("{}: {}\n{}", escape_untrusted(&lake.target.name), escape_untrusted(&lake.location), table.render())
 }

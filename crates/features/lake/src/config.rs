@@ -69,8 +69,8 @@ pub struct ConfigError {
 pub fn check_config(lakes: &[LakeConfig]) -> Result<(), ConfigError> {
     for (position, lake) in lakes.iter().enumerate() {
         let invalid = |problem: String| ConfigError { name: lake.name.clone(), problem };
-        lake.check(lakes.get(..position).unwrap_or_default()).map_err(|error| invalid(error.to_string()))?;
-        lake.open(&CancellationToken::new()).map_err(|error| invalid(error.to_string()))?;
+        lake.validate(lakes.get(..position).unwrap_or_default()).map_err(|error| invalid(error.to_string()))?;
+        lake.open_target(&CancellationToken::new()).map_err(|error| invalid(error.to_string()))?;
     }
     Ok(())
 }
@@ -88,7 +88,7 @@ impl LakeConfig {
     }
 
     /// Validates the settings, including conflicts with other lakes.
-    pub(crate) fn check(&self, others: &[Self]) -> Result<(), LakeError> {
+    pub(crate) fn validate(&self, others: &[Self]) -> Result<(), LakeError> {
         if self.name.is_empty() || !has_only_plain_characters(&self.name) {
             return Err(LakeError::Setting("`name` must consist of letters, digits, `.`, `_` and `-`"));
         }
@@ -140,7 +140,7 @@ impl LakeConfig {
     }
 
     /// Opens the target. Rereads the secret, so that it can be rotated without a restart. Cancelling `stop` aborts requests.
-    pub(crate) fn open(&self, stop: &CancellationToken) -> Result<Box<dyn LakeTarget>, LakeError> {
+    pub(crate) fn open_target(&self, stop: &CancellationToken) -> Result<Box<dyn LakeTarget>, LakeError> {
         match (&self.directory, &self.url, &self.access_key, &self.key_file) {
             (Some(directory), ..) => Ok(Box::new(Directory(directory.clone()))),
             (None, Some(url), Some(access_key), Some(key_file)) => {

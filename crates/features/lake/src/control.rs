@@ -6,7 +6,7 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::routing::{get, post};
 use axum::{Json, Router};
-use cresset_api::http::{ApiResult, REQUEST_BYTES_MAX, blocking, read_json};
+use cresset_api::http::{ApiResult, REQUEST_BYTES_MAX, read_json, run_blocking};
 use serde::{Deserialize, Serialize};
 
 use crate::export::LakeSummary;
@@ -19,14 +19,14 @@ pub(crate) struct LakeList {
 }
 
 pub(crate) fn routes(lakes: Arc<LakeService>) -> Router {
-    Router::new().route("/v1/lake", get(list)).route("/v1/lake/export", post(export)).with_state(lakes)
+    Router::new().route("/v1/lake", get(handle_list)).route("/v1/lake/export", post(handle_export)).with_state(lakes)
 }
 
-async fn list(State(lakes): State<Arc<LakeService>>) -> Json<LakeList> {
+async fn handle_list(State(lakes): State<Arc<LakeService>>) -> Json<LakeList> {
     Json(LakeList { lakes: lakes.status() })
 }
 
-async fn export(State(lakes): State<Arc<LakeService>>, body: Body) -> ApiResult<LakeSummary> {
+async fn handle_export(State(lakes): State<Arc<LakeService>>, body: Body) -> ApiResult<LakeSummary> {
     let request: ExportRequest = read_json(body, REQUEST_BYTES_MAX).await?;
-    Ok(Json(blocking(move || lakes.export(&request)).await?))
+    Ok(Json(run_blocking(move || lakes.export(&request)).await?))
 }

@@ -82,11 +82,11 @@ impl Diagnostic for LakeError {
 }
 
 impl LakeError {
-    pub(crate) fn file(path: &Path) -> impl FnOnce(io::Error) -> Self {
+    pub(crate) fn file_error(path: &Path) -> impl FnOnce(io::Error) -> Self {
         move |cause| Self::File { path: path.to_owned(), cause }
     }
 
-    pub(crate) fn failure(&self) -> ConnectorFailure {
+    pub(crate) fn to_connector_failure(&self) -> ConnectorFailure {
         let retry_after = if let Self::S3 { retry_after, .. } = self { *retry_after } else { None };
         ConnectorFailure::new(self).with_retry_after(retry_after)
     }
@@ -102,7 +102,7 @@ impl From<LakeError> for ServiceError {
             LakeError::Parquet(_) => ErrorKind::Internal,
             _ => ErrorKind::Invalid,
         };
-        Self::of(kind, &error)
+        Self::from_diagnostic(kind, &error)
     }
 }
 

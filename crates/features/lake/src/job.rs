@@ -66,7 +66,7 @@ impl Connector for LakeConnector {
             Ok(()) => Ok(StepProgress::Idle),
             Err(LakeError::Outdated) => Ok(StepProgress::Postponed(RESTART_PAUSE)),
             Err(_) if self.stop.is_cancelled() => Ok(StepProgress::Postponed(RESTART_PAUSE)),
-            Err(error) => Err(error.failure()),
+            Err(error) => Err(error.to_connector_failure()),
         }
     }
 }
@@ -86,7 +86,7 @@ impl LakeJob {
         others: &[LakeConfig],
         part_weight: u64,
     ) -> Self {
-        let schedule = ConnectorSchedule::every(config.every.max(1));
+        let schedule = ConnectorSchedule::from_interval_s(config.every.max(1));
         Self {
             config: config.clone(),
             others: others.to_vec(),
@@ -123,9 +123,9 @@ impl LakeJob {
 
     fn update_log(&self, stop: &CancellationToken) -> Result<LakeSummary, LakeError> {
         let signed = self.log.logs().head(&self.log.id)?.map_or(0, |head| head.head.size.0);
-        self.handle.set_backlog(signed.saturating_sub(self.position()?.parse().unwrap_or(0)));
-        self.config.check(&self.others)?;
-        let summary = static_log::update(&self.log, &*self.config.open(stop)?, stop)?;
+        self.handle.set_backlog(signed.saturating_sub(self.load_position()?.parse().unwrap_or(0)));
+        self.config.validate(&self.others)?;
+        let summary = static_log::export_log(&self.log, &*self.config.open_target(stop)?, stop)?;
         self.set_position(&summary.rows.get(static_log::LEAVES).unwrap_or(&0).to_string())?;
         Ok(summary)
     }
@@ -134,15 +134,15 @@ impl LakeJob {
         let mut cache = self.cache.lock();
         let access = &self.context.access;
         let head = self.count_backlog(&mut cache, stop)?;
-        self.config.check(&self.others)?;
+        self.config.validate(&self.others)?;
 
         let exporter = LakeExporter {
             context: &self.context,
             logs: self.log.logs(),
-            target: &*self.config.open(stop)?,
+            target: &*self.config.open_target(stop)?,
             account: self.config.account.as_deref().unwrap_or_default(),
             content: self.config.content,
-            origin: ExportTrigger::Configuration(&self.config.name),
+            trigger: ExportTrigger::Configuration(&self.config.name),
             stop,
             part_weight: self.part_weight,
         };
@@ -158,7 +158,7 @@ impl LakeJob {
         let access = &self.context.access;
         let (mut after, mut count) = match cache.counted {
             Some(counted) => counted,
-            None => (access.decode_cursor(&self.position()?)?.unwrap_or(Cursor::START), 0),
+            None => (access.decode_cursor(&self.load_position()?)?.unwrap_or(Cursor::START), 0),
         };
 
         for page in access.feed(after, COUNT_PAGE) {
@@ -174,11 +174,15 @@ impl LakeJob {
         Ok(after)
     }
 
-    fn position(&self) -> Result<String, StoreError> {
+    fn load_position(&self) -> Result<String, StoreError> {
         Ok(self.positions.get(&self.config.name)?.and_then(|bytes| String::from_utf8(bytes).ok()).unwrap_or_default())
     }
 
     fn set_position(&self, position: &str) -> Result<(), StoreError> {
-        if self.position()? == position { Ok(()) } else { self.positions.set(&self.config.name, position.as_bytes()) }
+        if self.load_position()? == position {
+            Ok(())
+        } else {
+            self.positions.set(&self.config.name, position.as_bytes())
+        }
     }
 }

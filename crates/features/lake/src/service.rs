@@ -87,7 +87,9 @@ impl LakeService {
         }
 
         let Some(_exporting) = self.exporting.try_lock() else {
-            return Err(ServiceError::not_yet("another export is running").hint("try again when it has finished"));
+            return Err(
+                ServiceError::retryable_error("another export is running").hint("try again when it has finished")
+            );
         };
 
         let exporter = LakeExporter {
@@ -96,7 +98,7 @@ impl LakeService {
             target: &Directory(directory),
             account: &request.account,
             content: if request.training { LakeContent::Training } else { LakeContent::Tables },
-            origin: ExportTrigger::Command,
+            trigger: ExportTrigger::Command,
             stop: &self.stop,
             part_weight: self.part_weight,
         };

@@ -20,7 +20,7 @@ use crate::target::LakeTarget;
 pub(crate) const LEAVES: &str = "leaves";
 
 /// Exports the log up to the latest signed checkpoint. Blocking.
-pub(crate) fn update(
+pub(crate) fn export_log(
     log: &LocalLog,
     target: &dyn LakeTarget,
     stop: &CancellationToken,
@@ -33,7 +33,7 @@ pub(crate) fn update(
     // The target's checkpoint says how far the last export got.
     let checkpoint_path = format!("{folder}/checkpoint");
     let exported_size = match target.get(&checkpoint_path)? {
-        Some(note) => Some(earlier_size(log, &note, size)?),
+        Some(note) => Some(verify_exported_checkpoint(log, &note, size)?),
         None => None,
     };
     if exported_size == Some(size) {
@@ -128,7 +128,7 @@ impl TileWriter<'_> {
 }
 
 /// Returns the size of the target's checkpoint. Fails unless it is a prefix of this log, to avoid mixing tiles of two histories.
-fn earlier_size(log: &LocalLog, note: &[u8], size: TreeSize) -> Result<TreeSize, LakeError> {
+fn verify_exported_checkpoint(log: &LocalLog, note: &[u8], size: TreeSize) -> Result<TreeSize, LakeError> {
     let earlier = str::from_utf8(note).ok().and_then(|note| SignedCheckpoint::claims(note).ok());
     match earlier
         .map(|(checkpoint, _)| checkpoint)

@@ -9,7 +9,7 @@ use cresset_interop::matching::{
 };
 use cresset_protocol::ids::{HubId, ObjectUuid, SECONDS_PER_DAY};
 
-use crate::records::{QueryDecision, QuotaUsage, ReceivedQueryRecord, written};
+use crate::records::{QueryDecision, QuotaUsage, ReceivedQueryRecord, to_write_change};
 use crate::send::OutgoingMatchObject;
 use crate::service::{MatchingService, new_id};
 use crate::views::{ReceivedQuery, ReceivedState};
@@ -33,14 +33,14 @@ fn no_waiting_query_error() -> ServiceError {
 
 impl MatchingService {
     /// Approves or refuses a query that awaits manual approval. `by` identifies the operator.
-    pub async fn decide(
+    pub async fn decide_query(
         self: &Arc<Self>,
         by: String,
         id: ObjectUuid,
         approves: bool,
     ) -> Result<ReceivedQuery, ServiceError> {
-        self.blocking(move |matching| {
-            let handle = matching.messages().current(&id)?.ok_or_else(no_waiting_query_error)?;
+        self.run_blocking_with_service(move |matching| {
+            let handle = matching.message_reader().current_handle(&id)?.ok_or_else(no_waiting_query_error)?;
             matching.store_decision(&handle, &by, approves)?;
             tracing::info!(query = %id.hyphenated(), by, approves, "an operator decided on a match query");
 
@@ -49,8 +49,8 @@ impl MatchingService {
                 tracing::warn!(query = %id.hyphenated(), %error, "cannot reply to a match query yet");
             }
 
-            let query = matching.received(&handle)?.ok_or_else(no_waiting_query_error)?;
-            Ok(matching.received_query(&query))
+            let query = matching.load_received_query(&handle)?.ok_or_else(no_waiting_query_error)?;
+            Ok(matching.describe_received_query(&query))
         })
         .await
     }
@@ -58,7 +58,7 @@ impl MatchingService {
     /// Stores an operator's decision. Fails unless the query still awaits approval.
     fn store_decision(&self, handle: &ObjectHandle, operator: &str, approves: bool) -> Result<(), ServiceError> {
         let _answering = self.answering.lock();
-        let query = match self.received(handle)? {
+        let query = match self.load_received_query(handle)? {
             Some(query) if query.awaits_approval(self.now()) => query,
             _ => return Err(no_waiting_query_error()),
         };
@@ -74,25 +74,25 @@ impl MatchingService {
     /// Processes another hub's query. Returns `true` if it is finished, or `false` if it must be retried later.
     pub(crate) fn process_query(&self, handle: &ObjectHandle) -> Result<bool, ServiceError> {
         // Retry later: the querying hub may take part according to a roster that this hub does not have yet.
-        if !self.takes_part(&handle.origin) {
+        if !self.is_participant(&handle.origin) {
             return Ok(false);
         }
 
         // One query at a time, so that two cannot spend the same quota.
         let _answering = self.answering.lock();
-        let known = self.received(handle)?;
-        let usage = self.usage(&handle.origin)?;
+        let known = self.load_received_query(handle)?;
+        let usage = self.load_quota_usage(&handle.origin)?;
         match &known {
             Some(query) if query.is_closed || self.now() >= query.until => return Ok(true),
             Some(query) if query.decision == QueryDecision::Open && self.needs_approval() => return Ok(false),
             // The reply was published, but the query was not closed afterwards.
-            Some(query) if self.has_replied(query)? => return self.close(query.clone(), None),
+            Some(query) if self.has_replied(query)? => return self.close_query(query.clone(), None),
             // Each refusal costs a signature, so a hub that has had too many today is ignored.
             None if usage.refusals >= REFUSALS_MAX => return Ok(true),
             _ => self.check_ready()?,
         }
 
-        let Some(MatchMessage { id, at, body: MatchBody::Query { elements }, .. }) = self.open(handle)? else {
+        let Some(MatchMessage { id, at, body: MatchBody::Query { elements }, .. }) = self.open_message(handle)? else {
             return Ok(true);
         };
         let query = known.unwrap_or_else(|| ReceivedQueryRecord {
@@ -101,14 +101,14 @@ impl MatchingService {
             at: handle.stored.0,
             until: at.0.min(handle.stored.0).saturating_add(LIFETIME_S),
             size: elements.len(),
-            reply: reply_id(&id).0,
+            reply: generate_reply_id(&id).0,
             decision: QueryDecision::Open,
             by: None,
             is_closed: false,
             withheld: None,
         });
 
-        let action = self.reply_to(&handle.origin, &query, &elements, &usage)?;
+        let action = self.choose_reply_action(&handle.origin, &query, &elements, &usage)?;
         self.apply_reply_action(action, handle.origin, id, query, usage)
     }
 
@@ -130,7 +130,7 @@ impl MatchingService {
             }
             ReplyAction::Answer(offer, elements) => {
                 let outgoing =
-                    self.plan(reply_uuid, MatchBody::Answer { query: id, offer, elements }, [asker].into())?;
+                    self.plan_message(reply_uuid, MatchBody::Answer { query: id, offer, elements }, [asker].into())?;
 
                 // An earlier attempt may have charged the quota and then failed to send.
                 let cost = if query.decision == QueryDecision::Charged { 0 } else { query.size as u64 };
@@ -138,7 +138,8 @@ impl MatchingService {
                 self.send_reply(outgoing, ReceivedQueryRecord { decision: QueryDecision::Charged, ..query }, &usage)
             }
             ReplyAction::Refuse(cause) => {
-                let outgoing = self.plan(reply_uuid, MatchBody::Refusal { query: id, cause }, [asker].into())?;
+                let outgoing =
+                    self.plan_message(reply_uuid, MatchBody::Refusal { query: id, cause }, [asker].into())?;
 
                 let is_counted = matches!(query.decision, QueryDecision::Refused(_));
                 let usage = QuotaUsage { refusals: usage.refusals + u64::from(!is_counted), ..usage };
@@ -148,7 +149,7 @@ impl MatchingService {
         }
     }
 
-    pub(crate) fn received_query(&self, query: &ReceivedQueryRecord) -> ReceivedQuery {
+    pub(crate) fn describe_received_query(&self, query: &ReceivedQueryRecord) -> ReceivedQuery {
         let (state, detail) = match &query.decision {
             _ if query.withheld.is_some() => (ReceivedState::Unanswered, query.withheld.clone()),
             QueryDecision::Refused(cause) if query.is_closed => (ReceivedState::Refused, Some(cause.clone())),
@@ -159,12 +160,12 @@ impl MatchingService {
         };
 
         let id = query.id.clone();
-        let from = self.name_of(&query.hub);
+        let from = self.find_hub_name(&query.hub);
         ReceivedQuery { id, from, at: query.at, size: query.size, state, detail, by: query.by.clone() }
     }
 
     /// Decides whether to answer a query, refuse it, ask an operator, or wait for this hub's offer.
-    fn reply_to(
+    fn choose_reply_action(
         &self,
         asker: &HubId,
         query: &ReceivedQueryRecord,
@@ -191,9 +192,9 @@ impl MatchingService {
 
         // Count pending queries too, so that operators are never asked to approve more than the quota allows.
         let needs_person = query.decision == QueryDecision::Open && self.needs_approval();
-        let pending = if needs_person { self.waiting_elements(&query.hub)? } else { 0 };
+        let pending = if needs_person { self.count_pending_elements(&query.hub)? } else { 0 };
         let wanted = query.size as u64 + pending;
-        let quota = self.hub.membership().roster.hub(asker).map_or(0, |hub| config.quota_of(hub));
+        let quota = self.hub.membership().roster.hub(asker).map_or(0, |hub| config.find_quota(hub));
         if query.decision != QueryDecision::Charged && usage.elements + wanted > quota {
             return Ok(ReplyAction::Refuse(MatchRejectionReason::Quota));
         }
@@ -217,15 +218,15 @@ impl MatchingService {
         query: ReceivedQueryRecord,
         usage: &QuotaUsage,
     ) -> Result<bool, ServiceError> {
-        if let Err(error) = outgoing.recipients() {
-            return self.close(query, Some(error.message));
+        if let Err(error) = outgoing.require_recipients() {
+            return self.close_query(query, Some(error.message));
         }
-        self.records.apply(vec![written(&query)?, written(usage)?])?;
+        self.records.apply(vec![to_write_change(&query)?, to_write_change(usage)?])?;
         self.release(outgoing)?;
-        self.close(query, None)
+        self.close_query(query, None)
     }
 
-    fn close(&self, query: ReceivedQueryRecord, withheld: Option<String>) -> Result<bool, ServiceError> {
+    fn close_query(&self, query: ReceivedQueryRecord, withheld: Option<String>) -> Result<bool, ServiceError> {
         self.records.put(&ReceivedQueryRecord { is_closed: true, withheld, ..query }).map(|()| true)
     }
 
@@ -233,25 +234,25 @@ impl MatchingService {
         Ok(!self.publisher.known_versions(&ObjectUuid(query.reply))?.is_empty())
     }
 
-    fn received(&self, handle: &ObjectHandle) -> Result<Option<ReceivedQueryRecord>, ServiceError> {
+    fn load_received_query(&self, handle: &ObjectHandle) -> Result<Option<ReceivedQueryRecord>, ServiceError> {
         self.records.get(&format!("{}/{}", handle.origin, handle.object.uuid.hyphenated()))
     }
 
-    fn usage(&self, hub: &HubId) -> Result<QuotaUsage, ServiceError> {
+    fn load_quota_usage(&self, hub: &HubId) -> Result<QuotaUsage, ServiceError> {
         let hub = hub.to_string();
         let day = self.now() / SECONDS_PER_DAY;
         let stored = self.records.get(&format!("{hub}/{day}"))?;
         Ok(stored.unwrap_or(QuotaUsage { day, hub, elements: 0, refusals: 0 }))
     }
 
-    fn waiting_elements(&self, hub: &str) -> Result<u64, ServiceError> {
-        let queries: Vec<ReceivedQueryRecord> = self.records.all(&format!("{hub}/"))?;
+    fn count_pending_elements(&self, hub: &str) -> Result<u64, ServiceError> {
+        let queries: Vec<ReceivedQueryRecord> = self.records.load_with_prefix(&format!("{hub}/"))?;
         Ok(queries.iter().filter(|query| query.awaits_approval(self.now())).map(|query| query.size as u64).sum())
     }
 }
 
 /// The reply's id shares a prefix with the query's. The rest is random, so that no other hub can claim the id first.
-fn reply_id(query: &ObjectUuid) -> ObjectUuid {
+fn generate_reply_id(query: &ObjectUuid) -> ObjectUuid {
     let range = answer_ids(query);
     let mut id = new_id();
     for ((byte, low), high) in id.0.iter_mut().zip(range.start().0).zip(range.end().0) {

@@ -10,24 +10,24 @@ use cresset_protocol::ids::{HubId, ObjectUuid};
 use zeroize::Zeroizing;
 
 use crate::oprf::{self, Blind};
-use crate::records::{HolderOutcome, KEPT_S, QueryPlaintext, SentQuery, decode, removed};
+use crate::records::{HolderOutcome, KEPT_S, QueryPlaintext, SentQuery, decode, to_delete_change};
 use crate::secrets::new_seed;
 use crate::service::{MatchingService, new_id};
-use crate::values::{VALUES_MAX, answered_tag, blinded, read_values};
+use crate::values::{VALUES_MAX, blind_value, read_values, unblind_tag};
 use crate::views::MatchQueryForm;
 
 const REASON_CHARS_MAX: usize = 500;
 
 impl MatchingService {
     /// Sends one query to all selected hubs and returns its UUID. `by` identifies the requester.
-    pub async fn ask(self: &Arc<Self>, by: String, form: MatchQueryForm) -> Result<ObjectUuid, ServiceError> {
-        self.blocking(move |matching| matching.send_query(by, &form)).await
+    pub async fn submit_query(self: &Arc<Self>, by: String, form: MatchQueryForm) -> Result<ObjectUuid, ServiceError> {
+        self.run_blocking_with_service(move |matching| matching.send_query(by, &form)).await
     }
 
     /// Blinds the values of `form`, stores what is needed to unblind the answers, and sends the query.
     fn send_query(&self, by: String, form: &MatchQueryForm) -> Result<ObjectUuid, ServiceError> {
         let question = parse_question(form)?;
-        let holders = self.holders(&form.to)?;
+        let holders = self.resolve_holders(&form.to)?;
         self.check_ready()?;
 
         // Queries come in a few fixed sizes, which hides the exact number of values.
@@ -37,12 +37,12 @@ impl MatchingService {
         let elements = blind_values(&question, &seed, size);
 
         // Fail if policy withholds the query from every hub.
-        let outgoing = self.plan(id, MatchBody::Query { elements }, holders.clone())?;
-        outgoing.recipients()?;
+        let outgoing = self.plan_message(id, MatchBody::Query { elements }, holders.clone())?;
+        outgoing.require_recipients()?;
 
         let mut outcomes = Vec::new();
         for hub in &holders {
-            let outcome = match outgoing.withheld_from(hub) {
+            let outcome = match outgoing.find_withholding_reason(hub) {
                 Some(reason) => HolderOutcome::NotAsked(reason),
                 None => HolderOutcome::Waiting,
             };
@@ -65,14 +65,14 @@ impl MatchingService {
         // Store the record before sending, because a response can arrive within milliseconds.
         self.records.put(&record)?;
         if let Err(error) = self.release(outgoing) {
-            self.forget(&record)?;
+            self.destroy_query(&record)?;
             return Err(error);
         }
         Ok(id)
     }
 
-    fn holders(&self, names: &[String]) -> Result<BTreeSet<HubId>, ServiceError> {
-        let others = self.others()?;
+    fn resolve_holders(&self, names: &[String]) -> Result<BTreeSet<HubId>, ServiceError> {
+        let others = self.list_other_participants()?;
         if names.is_empty() {
             return Ok(others);
         }
@@ -92,13 +92,13 @@ impl MatchingService {
     }
 
     /// Destroys a query's values, blinding factors and results.
-    pub(crate) fn forget(&self, query: &SentQuery) -> Result<(), ServiceError> {
+    pub(crate) fn destroy_query(&self, query: &SentQuery) -> Result<(), ServiceError> {
         self.secrets.destroy(&[query.question, query.blinds])?;
-        self.records.apply(vec![removed(query)])
+        self.records.apply(vec![to_delete_change(query)])
     }
 
     /// Returns the query's values and reason, or `None` if they are destroyed or expired.
-    pub(crate) fn question(&self, query: &SentQuery) -> Result<Option<QueryPlaintext>, ServiceError> {
+    pub(crate) fn load_plaintext(&self, query: &SentQuery) -> Result<Option<QueryPlaintext>, ServiceError> {
         let Some(text) = self.secrets.get(query.question)? else { return Ok(None) };
         if self.now() >= query.at.saturating_add(KEPT_S) {
             return Ok(None);
@@ -108,7 +108,7 @@ impl MatchingService {
 
     /// Records an answer or refusal and returns whether the outcome is final. Only a hub's first reply counts.
     pub(crate) fn process_reply(&self, handle: &ObjectHandle) -> Result<bool, ServiceError> {
-        let Some(MatchMessage { body, .. }) = self.open(handle)? else { return Ok(true) };
+        let Some(MatchMessage { body, .. }) = self.open_message(handle)? else { return Ok(true) };
         let (MatchBody::Answer { query, .. } | MatchBody::Refusal { query, .. }) = &body else { return Ok(true) };
 
         // Ignore the reply unless this hub asked its sender, and still waits for it.
@@ -120,7 +120,9 @@ impl MatchingService {
         };
 
         let outcome = match &body {
-            MatchBody::Answer { offer, elements, .. } => self.outcome(&record, &handle.origin, offer, elements)?,
+            MatchBody::Answer { offer, elements, .. } => {
+                self.evaluate_answer(&record, &handle.origin, offer, elements)?
+            }
             MatchBody::Refusal { cause, .. } => Some(HolderOutcome::Refused(cause.name().to_owned())),
             MatchBody::Offer { .. } | MatchBody::Query { .. } => None,
         };
@@ -143,22 +145,23 @@ impl MatchingService {
     }
 
     /// Unblinds a hub's answer and looks up each value in that hub's offer. `None` if the query's secrets are already destroyed.
-    fn outcome(
+    fn evaluate_answer(
         &self,
         query: &SentQuery,
         holder: &HubId,
         offer: &ObjectUuid,
         elements: &[EncodedGroupElement],
     ) -> Result<Option<HolderOutcome>, ServiceError> {
-        let (Some(seed), Some(question)) = (self.secrets.seed(query.blinds)?, self.question(query)?) else {
+        let (Some(seed), Some(question)) = (self.secrets.load_seed(query.blinds)?, self.load_plaintext(query)?) else {
             return Ok(None);
         };
 
         // Use only the offer that the answer refers to. With another offer's key, every value would appear absent.
-        let Some(handle) = self.messages().current(offer)?.filter(|handle| handle.origin == *holder) else {
+        let Some(handle) = self.message_reader().current_handle(offer)?.filter(|handle| handle.origin == *holder)
+        else {
             return Ok(Some(HolderOutcome::OfferMissing));
         };
-        let Some(MatchMessage { at, body: MatchBody::Offer { tags, .. }, .. }) = self.open(&handle)? else {
+        let Some(MatchMessage { at, body: MatchBody::Offer { tags, .. }, .. }) = self.open_message(&handle)? else {
             return Ok(Some(HolderOutcome::OfferMissing));
         };
 
@@ -170,7 +173,7 @@ impl MatchingService {
 
         let mut matches = Vec::new();
         for (position, (value, element)) in question.values.iter().zip(elements).enumerate() {
-            let Some(tag) = answered_tag(&Blind::of_seed(&seed, position), &value.key, element) else {
+            let Some(tag) = unblind_tag(&Blind::from_seed(&seed, position), &value.key, element) else {
                 return Ok(Some(HolderOutcome::Invalid));
             };
             if tags.binary_search(&tag).is_ok() {
@@ -197,5 +200,5 @@ fn parse_question(form: &MatchQueryForm) -> Result<QueryPlaintext, ServiceError>
 /// Blinds the values, padded to `size` with empty ones: with a fresh blinding factor, those look as random as real ones.
 fn blind_values(question: &QueryPlaintext, seed: &[u8; 32], size: usize) -> Vec<EncodedGroupElement> {
     let key = |position: usize| question.values.get(position).map_or("", |value| value.key.as_str());
-    (0..size).map(|position| blinded(&Blind::of_seed(seed, position), key(position))).collect()
+    (0..size).map(|position| blind_value(&Blind::from_seed(seed, position), key(position))).collect()
 }

@@ -17,7 +17,7 @@ use cresset_tasks::block_in_place;
 use futures::future::BoxFuture;
 use tokio_util::sync::CancellationToken;
 
-use crate::records::{KEPT_S, QuotaUsage, ReceivedQueryRecord, SentQuery, removed};
+use crate::records::{KEPT_S, QuotaUsage, ReceivedQueryRecord, SentQuery, to_delete_change};
 use crate::service::{MatchingService, is_of_kind};
 use crate::{control, pages};
 
@@ -30,7 +30,7 @@ const SWEEP_EVERY_S: u64 = 300;
 pub(crate) struct Inbox {
     cursor: Option<String>,
     waiting: BTreeSet<ObjectUuid>,
-    swept: Option<u64>,
+    last_sweep: Option<u64>,
 }
 
 /// The tasks run separately, so that building a large offer does not delay answers.
@@ -61,7 +61,7 @@ impl HubFeature for MatchingService {
         if self.config.is_some() {
             targets.push(self.offer_health.status());
         }
-        if self.takes_part(&self.hub.id()) {
+        if self.is_participant(&self.hub.id()) {
             targets.push(self.message_health.status());
         }
         targets
@@ -100,15 +100,15 @@ impl GatewayData for MatchingService {
     }
 
     fn search(&self, needle: &SubjectValueMatcher, visit: SubjectItemVisitor<'_>) -> Result<(), ServiceError> {
-        for query in self.records.all::<SentQuery>("")? {
-            let Some(question) = self.question(&query)? else { continue };
-            let contains_needle =
-                needle.is_in(&question.reason) || question.values.iter().any(|value| needle.is_in(&value.text));
+        for query in self.records.load_with_prefix::<SentQuery>("")? {
+            let Some(question) = self.load_plaintext(&query)? else { continue };
+            let contains_needle = needle.is_in_text(&question.reason)
+                || question.values.iter().any(|value| needle.is_in_text(&value.text));
             let kind = "match query".to_owned();
             let item = SubjectDataItem { kind, id: query.id.clone(), object: None, keeps_rest: false };
             if contains_needle && visit(item)? {
                 let _asking = self.asking.lock();
-                self.forget(&query)?;
+                self.destroy_query(&query)?;
             }
         }
         Ok(())
@@ -117,13 +117,13 @@ impl GatewayData for MatchingService {
 
 impl MatchingService {
     async fn wake_on_changes(&self) {
-        let mut commits = self.access.commits();
-        let mut members = self.publisher.membership().changes();
+        let mut commits = self.access.subscribe_to_commits();
+        let mut members = self.publisher.membership().subscribe();
         loop {
             // Neither channel can close, because this service owns both senders.
             tokio::select! {
                 _ = commits.changed() => {
-                    if self.takes_part(&self.hub.id()) {
+                    if self.is_participant(&self.hub.id()) {
                         self.message_health.wake();
                     }
                 }
@@ -135,17 +135,17 @@ impl MatchingService {
     /// Processes new messages. Postponed messages are retried if `retry_postponed` is set or any new message has arrived.
     pub(crate) fn process_messages(&self, inbox: &mut Inbox, retry_postponed: bool) -> Result<(), ServiceError> {
         let now = self.now();
-        if inbox.swept.is_none_or(|swept| now.abs_diff(swept) >= SWEEP_EVERY_S) {
-            self.sweep(now)?;
-            inbox.swept = Some(now);
+        if inbox.last_sweep.is_none_or(|swept| now.abs_diff(swept) >= SWEEP_EVERY_S) {
+            self.destroy_expired_data(now)?;
+            inbox.last_sweep = Some(now);
         }
 
         // Without a cursor, all messages are listed again once this hub takes part.
-        if !self.takes_part(&self.hub.id()) {
+        if !self.is_participant(&self.hub.id()) {
             inbox.cursor = None;
             return Ok(());
         }
-        let has_new_messages = self.note_arrivals(inbox)?;
+        let has_new_messages = self.collect_new_messages(inbox)?;
         if !has_new_messages && !retry_postponed {
             return Ok(());
         }
@@ -156,7 +156,7 @@ impl MatchingService {
             if self.stop.is_cancelled() {
                 return true;
             }
-            match self.take_message(id) {
+            match self.process_message(id) {
                 Ok(is_finished) => !is_finished,
                 Err(error) => {
                     problem = Some(error.problem());
@@ -171,10 +171,10 @@ impl MatchingService {
     }
 
     /// Adds new messages to the inbox and returns whether there were any.
-    fn note_arrivals(&self, inbox: &mut Inbox) -> Result<bool, ServiceError> {
+    fn collect_new_messages(&self, inbox: &mut Inbox) -> Result<bool, ServiceError> {
         let Some(cursor) = inbox.cursor.clone() else {
             let head = self.access.encode_cursor(self.access.feed_head()?)?;
-            for handle in self.messages().scan(&Query::default()) {
+            for handle in self.message_reader().scan(&Query::default()) {
                 inbox.waiting.insert(handle?.object.uuid);
             }
             inbox.cursor = Some(head);
@@ -184,7 +184,7 @@ impl MatchingService {
         let mut has_any = false;
         for page in self.access.resume_feed(&cursor, FEED_PAGE)? {
             let page = page?;
-            let objects = page.objects_in(&[MATCH_MEDIA_TYPE]);
+            let objects = page.objects_in_formats(&[MATCH_MEDIA_TYPE]);
             has_any |= !objects.is_empty();
             inbox.waiting.extend(objects);
             inbox.cursor = Some(self.access.encode_cursor(page.next)?);
@@ -193,8 +193,8 @@ impl MatchingService {
     }
 
     /// Returns whether the message is fully processed.
-    fn take_message(&self, id: &ObjectUuid) -> Result<bool, ServiceError> {
-        match self.messages().current(id)?.filter(|handle| handle.origin != self.hub.id()) {
+    fn process_message(&self, id: &ObjectUuid) -> Result<bool, ServiceError> {
+        match self.message_reader().current_handle(id)?.filter(|handle| handle.origin != self.hub.id()) {
             Some(handle) if is_of_kind(&handle, "query") => self.process_query(&handle),
             // Offers are only opened when an answer refers to them.
             Some(handle) if !is_of_kind(&handle, "offer") => self.process_reply(&handle),
@@ -202,18 +202,20 @@ impl MatchingService {
         }
     }
 
-    fn sweep(&self, now: u64) -> Result<(), ServiceError> {
+    fn destroy_expired_data(&self, now: u64) -> Result<(), ServiceError> {
         self.secrets.destroy_expired(now)?;
 
         let _asking = self.asking.lock();
         let is_old = |at: u64| at.saturating_add(KEPT_S) <= now;
-        let sent: Vec<SentQuery> = self.records.all("")?;
-        let received: Vec<ReceivedQueryRecord> = self.records.all("")?;
-        let usage: Vec<QuotaUsage> = self.records.all("")?;
+        let sent: Vec<SentQuery> = self.records.load_with_prefix("")?;
+        let received: Vec<ReceivedQueryRecord> = self.records.load_with_prefix("")?;
+        let usage: Vec<QuotaUsage> = self.records.load_with_prefix("")?;
 
-        let mut changes = Vec::from_iter(sent.iter().filter(|query| is_old(query.at)).map(removed));
-        changes.extend(received.iter().filter(|query| is_old(query.at)).map(removed));
-        changes.extend(usage.iter().filter(|usage| is_old(usage.day.saturating_mul(SECONDS_PER_DAY))).map(removed));
+        let mut changes = Vec::from_iter(sent.iter().filter(|query| is_old(query.at)).map(to_delete_change));
+        changes.extend(received.iter().filter(|query| is_old(query.at)).map(to_delete_change));
+        changes.extend(
+            usage.iter().filter(|usage| is_old(usage.day.saturating_mul(SECONDS_PER_DAY))).map(to_delete_change),
+        );
         self.records.apply(changes)
     }
 }

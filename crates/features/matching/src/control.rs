@@ -42,67 +42,68 @@ type Service = State<Arc<MatchingService>>;
 
 pub(crate) fn routes(matching: Arc<MatchingService>) -> Router {
     Router::new()
-        .route(ROUTE, get(list).post(ask))
-        .route(&format!("{ROUTE}/offer"), post(refresh))
-        .route(&format!("{ROUTE}/{{id}}"), get(show))
-        .route(&format!("{ROUTE}/{{id}}/reveal"), post(reveal))
-        .route(&format!("{ROUTE}/{{id}}/approve"), post(approve))
-        .route(&format!("{ROUTE}/{{id}}/refuse"), post(refuse))
+        .route(ROUTE, get(handle_list).post(handle_ask))
+        .route(&format!("{ROUTE}/offer"), post(handle_refresh))
+        .route(&format!("{ROUTE}/{{id}}"), get(handle_show))
+        .route(&format!("{ROUTE}/{{id}}/reveal"), post(handle_reveal))
+        .route(&format!("{ROUTE}/{{id}}/approve"), post(handle_approve))
+        .route(&format!("{ROUTE}/{{id}}/refuse"), post(handle_refuse))
         .with_state(matching)
 }
 
-async fn list(State(matching): Service, Params(query): Params<ListQuery>) -> ApiResult<MatchingOverview> {
+async fn handle_list(State(matching): Service, Params(query): Params<ListQuery>) -> ApiResult<MatchingOverview> {
     let limit = query.limit.unwrap_or(LIMIT);
-    let overview =
-        matching.blocking(move |service| service.overview(&service.reader(AlertAuthor::operator().principal()), limit));
+    let overview = matching.run_blocking_with_service(move |service| {
+        service.build_overview(&service.reader(AlertAuthor::operator().principal()), limit)
+    });
     Ok(Json(overview.await?))
 }
 
-async fn ask(
+async fn handle_ask(
     State(matching): Service,
     caller: Caller,
     Params(WaitParams { wait_s }): Params<WaitParams>,
     body: Body,
 ) -> ApiResult<QueryView> {
     let form = read_json(body, FORM_BYTES_MAX).await?;
-    let id = matching.ask(name(caller), form).await?;
-    Ok(Json(matching.show(id, wait_s).await?))
+    let id = matching.submit_query(describe_caller(caller), form).await?;
+    Ok(Json(matching.wait_for_results(id, wait_s).await?))
 }
 
-async fn show(
+async fn handle_show(
     State(matching): Service,
     Path(id): Path<String>,
     Params(query): Params<WaitParams>,
 ) -> ApiResult<QueryView> {
-    Ok(Json(matching.show(uuid(&id)?, query.wait_s).await?))
+    Ok(Json(matching.wait_for_results(parse_query_id(&id)?, query.wait_s).await?))
 }
 
-async fn reveal(State(matching): Service, Path(id): Path<String>, body: Body) -> ApiResult<RevealedValue> {
-    let id = uuid(&id)?;
+async fn handle_reveal(State(matching): Service, Path(id): Path<String>, body: Body) -> ApiResult<RevealedValue> {
+    let id = parse_query_id(&id)?;
     let form = read_json(body, FORM_BYTES_MAX).await?;
-    Ok(Json(matching.reveal(&AlertAuthor::operator(), id, form).await?))
+    Ok(Json(matching.reveal_value(&AlertAuthor::operator(), id, form).await?))
 }
 
-async fn approve(State(matching): Service, caller: Caller, Path(id): Path<String>) -> ApiResult<ReceivedQuery> {
-    let id = uuid(&id)?;
-    caller.person()?;
-    Ok(Json(matching.decide(name(caller), id, true).await?))
+async fn handle_approve(State(matching): Service, caller: Caller, Path(id): Path<String>) -> ApiResult<ReceivedQuery> {
+    let id = parse_query_id(&id)?;
+    caller.require_uid()?;
+    Ok(Json(matching.decide_query(describe_caller(caller), id, true).await?))
 }
 
-async fn refuse(State(matching): Service, caller: Caller, Path(id): Path<String>) -> ApiResult<ReceivedQuery> {
-    let id = uuid(&id)?;
-    Ok(Json(matching.decide(name(caller), id, false).await?))
+async fn handle_refuse(State(matching): Service, caller: Caller, Path(id): Path<String>) -> ApiResult<ReceivedQuery> {
+    let id = parse_query_id(&id)?;
+    Ok(Json(matching.decide_query(describe_caller(caller), id, false).await?))
 }
 
-async fn refresh(State(matching): Service) -> ApiResult<OwnOffer> {
-    Ok(Json(matching.refresh().await?))
+async fn handle_refresh(State(matching): Service) -> ApiResult<OwnOffer> {
+    Ok(Json(matching.refresh_offer().await?))
 }
 
-fn name(caller: Caller) -> String {
+fn describe_caller(caller: Caller) -> String {
     caller.uid.map_or_else(|| "the operator".to_owned(), |uid| format!("user {uid}"))
 }
 
-fn uuid(text: &str) -> Result<ObjectUuid, ServiceError> {
+fn parse_query_id(text: &str) -> Result<ObjectUuid, ServiceError> {
     ObjectUuid::parse_hyphenated(&text.to_lowercase())
         .map_err(|_| ServiceError::usage("invalid id: expected a UUID").hint("`cresset match list` shows the ids"))
 }

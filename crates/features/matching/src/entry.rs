@@ -12,21 +12,21 @@ pub(crate) enum InexactValue {
 }
 
 /// Infers the type of a value, because queries do not specify types.
-pub(crate) fn untyped(text: &str) -> Observable {
+pub(crate) fn infer_observable(text: &str) -> Observable {
     readings(text).next().unwrap_or_else(|| Observable::read(text))
 }
 
 /// Returns every plausible reading of a line. Ambiguous input is queried both ways, since an extra value only costs quota.
-pub(crate) fn values_of(line: &str) -> Result<Vec<Observable>, InexactValue> {
+pub(crate) fn extract_values(line: &str) -> Result<Vec<Observable>, InexactValue> {
     // Strip a trailing comment.
     let line = line.split_once(" # ").map_or(line, |(before, _)| before);
-    let cells = cells(line);
+    let cells = split_cells(line);
 
     // Only exact values can be matched, so ranges, wildcards and networks are refused.
     let mut indicators = Vec::new();
     let mut texts = Vec::new();
     for cell in &cells {
-        match untyped(cell) {
+        match infer_observable(cell) {
             Observable::Text(_) if is_address_range(cell) => return Err(InexactValue::Network),
             Observable::Text(_) if is_wildcard(cell, cells.len() == 1) => return Err(InexactValue::Wildcard),
             text @ Observable::Text(_) => {
@@ -46,7 +46,7 @@ pub(crate) fn values_of(line: &str) -> Result<Vec<Observable>, InexactValue> {
 
     // The whole line may be one URL or text that contains separators.
     if cells.len() > 1 {
-        let whole_line = untyped(line);
+        let whole_line = infer_observable(line);
         if !is_row || matches!(whole_line, Observable::Url(_)) {
             values.push(whole_line);
         }
@@ -59,7 +59,7 @@ pub(crate) fn values_of(line: &str) -> Result<Vec<Observable>, InexactValue> {
 }
 
 /// The cells that are not empty, without the quotation marks around them.
-fn cells(line: &str) -> Vec<String> {
+fn split_cells(line: &str) -> Vec<String> {
     let mut is_quoted = false;
     let cells = line.split(|c: char| {
         is_quoted ^= c == '"';
@@ -89,7 +89,7 @@ mod tests {
     use super::*;
 
     fn asked(line: &str) -> Vec<String> {
-        values_of(line).unwrap().iter().map(Observable::to_string).collect()
+        extract_values(line).unwrap().iter().map(Observable::to_string).collect()
     }
 
     #[test]
@@ -119,8 +119,8 @@ mod tests {
     #[test]
     fn a_cell_that_is_not_exact_refuses_its_row() {
         for row in ["198.51.100.0/24,c2", "198.51.100.1 - 198.51.100.9", "scans from 198.51.100.0/24"] {
-            assert_eq!(values_of(row), Err(InexactValue::Network), "{row}");
+            assert_eq!(extract_values(row), Err(InexactValue::Network), "{row}");
         }
-        assert_eq!(values_of("domain;*.evil.example;203.0.113.7"), Err(InexactValue::Wildcard));
+        assert_eq!(extract_values("domain;*.evil.example;203.0.113.7"), Err(InexactValue::Wildcard));
     }
 }

@@ -33,7 +33,7 @@ mod values;
 mod views;
 
 pub use config::{ApprovalMode, MatchingConfig};
-pub use reveal::holding;
+pub use reveal::find_local_matches;
 pub use service::{MatchingService, ROLE};
 pub use values::{VALUES_MAX, ValueError, check_values};
 pub use views::{

@@ -12,7 +12,7 @@ use cresset_protocol::ids::{HubId, ObjectUuid, SECONDS_PER_DAY};
 
 use crate::config::MatchingConfig;
 use crate::oprf::OprfKey;
-use crate::records::{OfferRecord, removed};
+use crate::records::{OfferRecord, to_delete_change};
 use crate::secrets::new_seed;
 use crate::service::{MatchableCandidates, MatchingService, new_id};
 use crate::sources::OfferTags;
@@ -27,15 +27,15 @@ const UNTENDED_S_MAX: u64 = 900;
 
 impl MatchingService {
     /// Replaces key and offer now.
-    pub async fn refresh(self: &Arc<Self>) -> Result<OwnOffer, ServiceError> {
-        self.blocking(|matching| {
+    pub async fn refresh_offer(self: &Arc<Self>) -> Result<OwnOffer, ServiceError> {
+        self.run_blocking_with_service(|matching| {
             let offers_nothing = || {
                 ServiceError::usage("this hub makes no offer")
                     .hint("add a [matching] section to the configuration, and restart the hub")
             };
             let offered = matching.maintain_offer(true)?.ok_or_else(offers_nothing)?;
             matching.offer_health.wake();
-            Ok(matching.own_offer(&offered))
+            Ok(matching.describe_own_offer(&offered))
         })
         .await
     }
@@ -44,12 +44,12 @@ impl MatchingService {
     /// destroyed, because its offer may contain a value that must no longer match.
     pub(crate) fn maintain_offer(&self, is_forced: bool) -> Result<Option<OfferRecord>, ServiceError> {
         let mut candidates = self.offering.lock();
-        let offered = self.config.as_ref().map(|config| self.replace_if_due(config, &mut candidates, is_forced));
+        let offered = self.config.as_ref().map(|config| self.replace_offer_if_due(config, &mut candidates, is_forced));
         if matches!(offered, Some(Ok(_))) {
-            self.tended.store(self.now(), Ordering::Relaxed);
+            self.offer_validated_at.store(self.now(), Ordering::Relaxed);
         } else if let Some(old) = self.records.get::<OfferRecord>("")? {
             self.secrets.destroy(&[old.key])?;
-            self.records.apply(vec![removed(&old)])?;
+            self.records.apply(vec![to_delete_change(&old)])?;
         }
         offered.transpose()
     }
@@ -57,18 +57,18 @@ impl MatchingService {
     pub(crate) fn current_offer(&self) -> Result<Option<(OfferRecord, OprfKey)>, ServiceError> {
         let is_live = |offered: &OfferRecord| offered.is_sent && self.now() < offered.at.saturating_add(LIFETIME_S);
         let Some(offered) = self.records.get::<OfferRecord>("")?.filter(is_live) else { return Ok(None) };
-        Ok(self.secrets.seed(offered.key)?.map(|seed| (offered, OprfKey::of_seed(&seed))))
+        Ok(self.secrets.load_seed(offered.key)?.map(|seed| (offered, OprfKey::from_seed(&seed))))
     }
 
     /// Whether the offer was built or revalidated recently. After downtime it may contain values that were withdrawn long ago.
     pub(crate) fn is_recently_validated(&self, offered: &OfferRecord) -> bool {
-        self.now().saturating_sub(self.tended.load(Ordering::Relaxed).max(offered.at)) <= UNTENDED_S_MAX
+        self.now().saturating_sub(self.offer_validated_at.load(Ordering::Relaxed).max(offered.at)) <= UNTENDED_S_MAX
     }
 
     /// The hubs that would receive an offer now. Policy depends only on the marking, so planning an empty offer is enough.
     pub(crate) fn offer_recipients(&self) -> Result<BTreeSet<HubId>, ServiceError> {
         let empty = MatchBody::Offer { per_day: 0, needs_approval: false, tags: vec![0; TAGS_MIN] };
-        self.plan(new_id(), empty, self.others()?)?.recipients()
+        self.plan_message(new_id(), empty, self.list_other_participants()?)?.require_recipients()
     }
 
     /// Returns a problem that needs an operator's attention although the offer was sent.
@@ -80,18 +80,18 @@ impl MatchingService {
             ));
         }
         let snapshot = self.hub.membership();
-        let unknown = self.config.as_ref()?.unknown_hub(snapshot.roster.hubs())?;
+        let unknown = self.config.as_ref()?.find_unknown_hub(snapshot.roster.hubs())?;
         Some(Problem::hinted(format!("unknown hub `{unknown}` in `per_day_for`"), "`cresset peers` lists the hubs"))
     }
 
-    pub(crate) fn own_offer(&self, offered: &OfferRecord) -> OwnOffer {
-        let mut recipients = Vec::from_iter(offered.recipients.iter().map(|hub| self.name_of(hub)));
+    pub(crate) fn describe_own_offer(&self, offered: &OfferRecord) -> OwnOffer {
+        let mut recipients = Vec::from_iter(offered.recipients.iter().map(|hub| self.find_hub_name(hub)));
         recipients.sort();
         let OfferRecord { at, values, held_back, is_cut, .. } = *offered;
         OwnOffer { id: offered.id.clone(), at, values, held_back, is_cut, recipients }
     }
 
-    fn replace_if_due(
+    fn replace_offer_if_due(
         &self,
         config: &MatchingConfig,
         candidates: &mut MatchableCandidates,
@@ -100,18 +100,18 @@ impl MatchingService {
         let recipients = self.offer_recipients()?;
         if !is_forced
             && let Some((offered, _)) = self.current_offer()?
-            && offered.recipients == texts(&recipients)
+            && offered.recipients == to_id_strings(&recipients)
             && (offered.per_day, offered.needs_approval) == (config.per_day, self.needs_approval())
-            && !self.is_outdated(config, candidates, &offered)?
+            && !self.is_offer_outdated(config, candidates, &offered)?
         {
             return Ok(offered);
         }
         self.check_ready()?;
-        self.replace(config, candidates, recipients)
+        self.replace_offer(config, candidates, recipients)
     }
 
     /// Whether the offer must be rebuilt, because it is a day old or its source objects have changed.
-    fn is_outdated(
+    fn is_offer_outdated(
         &self,
         config: &MatchingConfig,
         candidates: &mut MatchableCandidates,
@@ -124,13 +124,14 @@ impl MatchingService {
         }
 
         // Comparing with the stored objects takes a scan, so it is done only every few minutes.
-        if age < SURVEY_EVERY_S || candidates.scanned.is_some_and(|scanned| now.abs_diff(scanned) < SURVEY_EVERY_S) {
+        if age < SURVEY_EVERY_S || candidates.scanned_at.is_some_and(|scanned| now.abs_diff(scanned) < SURVEY_EVERY_S) {
             return Ok(false);
         }
 
-        let sources = self.sources(&self.offer_reader(config.account.as_deref())?, candidates)?;
+        let sources = self.list_offer_sources(&self.offer_reader(config.account.as_deref())?, candidates)?;
         let id = ObjectUuid::parse_hyphenated(&offer.id).map_err(ServiceError::internal)?;
-        let has_changed = self.basis(&sources, offer.newest) != offer.basis || self.messages().current(&id)?.is_none();
+        let has_changed = self.digest_offer_inputs(&sources, offer.newest) != offer.basis
+            || self.message_reader().current_handle(&id)?.is_none();
         let has_grown = sources.first().is_some_and(|source| source.handle.stored.0 > offer.newest);
 
         // Recipients store each offer for two days, so limit rebuilds for new values to the equivalent of one full offer a day.
@@ -139,32 +140,32 @@ impl MatchingService {
     }
 
     /// Builds and sends a new offer. Queries are answered with the old key while the new keyed hashes are computed.
-    fn replace(
+    fn replace_offer(
         &self,
         config: &MatchingConfig,
         candidates: &mut MatchableCandidates,
         recipients: BTreeSet<HubId>,
     ) -> Result<OfferRecord, ServiceError> {
         let reader = self.offer_reader(config.account.as_deref())?;
-        let sources = self.sources(&reader, candidates)?;
+        let sources = self.list_offer_sources(&reader, candidates)?;
         let seed = new_seed()?;
         let newest = sources.first().map_or(0, |source| source.handle.stored.0);
-        let basis = self.basis(&sources, newest);
+        let basis = self.digest_offer_inputs(&sources, newest);
 
         let OfferTags { tags, held_back, is_cut } =
-            self.tags((&reader, &sources), &OprfKey::of_seed(&seed), &recipients, TAGS_MAX)?;
+            self.compute_offer_tags((&reader, &sources), &OprfKey::from_seed(&seed), &recipients, TAGS_MAX)?;
 
         // Random padding hides the exact number of values.
         let values = tags.len();
-        let tags = padded(tags)?;
+        let tags = pad_and_sort_tags(tags)?;
         let size = tags.len();
 
         let id = new_id();
         let per_day = config.per_day;
         let needs_approval = self.needs_approval();
-        let outgoing = self.plan(id, MatchBody::Offer { per_day, needs_approval, tags }, recipients)?;
+        let outgoing = self.plan_message(id, MatchBody::Offer { per_day, needs_approval, tags }, recipients)?;
         let at = self.now();
-        let recipients = texts(&outgoing.recipients()?);
+        let recipients = to_id_strings(&outgoing.require_recipients()?);
 
         // Destroy the old key first, so that a crash cannot orphan it.
         let old = self.records.get::<OfferRecord>("")?;
@@ -200,7 +201,7 @@ impl MatchingService {
 }
 
 /// Pads the tags (keyed hashes of values) to a power of two with indistinguishable random tags, and sorts them.
-fn padded(mut tags: Vec<u64>) -> Result<Vec<u64>, ServiceError> {
+fn pad_and_sort_tags(mut tags: Vec<u64>) -> Result<Vec<u64>, ServiceError> {
     let size = tags.len().next_power_of_two().max(TAGS_MIN);
     while tags.len() < size {
         let random: [u8; 8 * TAGS_MIN] = random_bytes().map_err(ServiceError::internal)?;
@@ -211,6 +212,6 @@ fn padded(mut tags: Vec<u64>) -> Result<Vec<u64>, ServiceError> {
     Ok(tags)
 }
 
-fn texts(hubs: &BTreeSet<HubId>) -> BTreeSet<String> {
+fn to_id_strings(hubs: &BTreeSet<HubId>) -> BTreeSet<String> {
     hubs.iter().map(HubId::to_string).collect()
 }

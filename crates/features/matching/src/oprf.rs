@@ -33,12 +33,12 @@ impl<'a> Input<'a> {
     }
 
     /// `HashToGroup`. Finding an input that maps to the identity is infeasible.
-    fn point(self) -> RistrettoPoint {
-        RistrettoPoint::from_uniform_bytes(&expand(&[self.bytes], b"HashToGroup-"))
+    fn hash_to_group(self) -> RistrettoPoint {
+        RistrettoPoint::from_uniform_bytes(&expand_message(&[self.bytes], b"HashToGroup-"))
     }
 
     /// The last step of `Evaluate` and `Finalize`.
-    fn output(self, point: RistrettoPoint) -> Output {
+    fn hash_to_output(self, point: RistrettoPoint) -> Output {
         let element = point.compress().to_bytes();
         sha512(&[&self.length, self.bytes, &[0, 32], &element, b"Finalize"])
     }
@@ -47,21 +47,21 @@ impl<'a> Input<'a> {
 impl OprfKey {
     /// `DeriveKeyPair`, without the public key.
     pub fn derive(seed: &[u8; 32], info: Input<'_>) -> Self {
-        Self(derive(seed, info))
+        Self(derive_scalar(seed, info))
     }
 
-    pub(crate) fn of_seed(seed: &[u8; 32]) -> Self {
+    pub(crate) fn from_seed(seed: &[u8; 32]) -> Self {
         Self::derive(seed, Input { bytes: &[], length: [0; 2] })
     }
 
     /// Computes the output directly from an unblinded input (`Evaluate` in RFC 9497).
     pub fn evaluate(&self, input: Input<'_>) -> Output {
-        input.output(input.point() * *self.0)
+        input.hash_to_output(input.hash_to_group() * *self.0)
     }
 
     /// `BlindEvaluate`; `None` if the element is invalid.
     pub fn blind_evaluate(&self, blinded: &EncodedGroupElement) -> Option<EncodedGroupElement> {
-        Some((decode(blinded)? * *self.0).compress().to_bytes())
+        Some((decode_element(blinded)? * *self.0).compress().to_bytes())
     }
 }
 
@@ -73,34 +73,34 @@ impl Blind {
     }
 
     /// Derives the blinding factor for one position of a query, so that only one random seed has to be stored.
-    pub(crate) fn of_seed(seed: &[u8; 32], position: usize) -> Self {
-        Self(derive(seed, Input { bytes: &(position as u64).to_be_bytes(), length: [0, 8] }))
+    pub(crate) fn from_seed(seed: &[u8; 32], position: usize) -> Self {
+        Self(derive_scalar(seed, Input { bytes: &(position as u64).to_be_bytes(), length: [0, 8] }))
     }
 
     /// Blinds an input, to hide it from the answering hub (`Blind` in RFC 9497).
     pub fn blind(&self, input: Input<'_>) -> EncodedGroupElement {
-        (input.point() * *self.0).compress().to_bytes()
+        (input.hash_to_group() * *self.0).compress().to_bytes()
     }
 
     /// Unblinds the response and computes the output (`Finalize` in RFC 9497); `None` if the element is invalid.
     pub fn finalize(&self, input: Input<'_>, evaluated: &EncodedGroupElement) -> Option<Output> {
-        Some(input.output(decode(evaluated)? * self.0.invert()))
+        Some(input.hash_to_output(decode_element(evaluated)? * self.0.invert()))
     }
 }
 
 /// Whether this is the canonical encoding of an element other than the identity.
 pub fn is_valid(element: &EncodedGroupElement) -> bool {
-    decode(element).is_some()
+    decode_element(element).is_some()
 }
 
 /// `DeserializeElement`.
-fn decode(element: &EncodedGroupElement) -> Option<RistrettoPoint> {
+fn decode_element(element: &EncodedGroupElement) -> Option<RistrettoPoint> {
     CompressedRistretto(*element).decompress().filter(|point| !point.is_identity())
 }
 
-fn derive(seed: &[u8; 32], info: Input<'_>) -> Zeroizing<Scalar> {
+fn derive_scalar(seed: &[u8; 32], info: Input<'_>) -> Zeroizing<Scalar> {
     let candidate = |counter: u8| {
-        let wide = Zeroizing::new(expand(&[seed, &info.length, info.bytes, &[counter]], b"DeriveKeyPair"));
+        let wide = Zeroizing::new(expand_message(&[seed, &info.length, info.bytes, &[counter]], b"DeriveKeyPair"));
         Scalar::from_bytes_mod_order_wide(&wide)
     };
     let scalar = (0..=u8::MAX).map(candidate).find(|scalar| *scalar != Scalar::ZERO);
@@ -108,7 +108,7 @@ fn derive(seed: &[u8; 32], info: Input<'_>) -> Zeroizing<Scalar> {
 }
 
 /// `expand_message_xmd` of RFC 9380 for 64 bytes, which is one block. The tag is `purpose` followed by the context.
-fn expand(message: &[&[u8]], purpose: &[u8]) -> [u8; 64] {
+fn expand_message(message: &[&[u8]], purpose: &[u8]) -> [u8; 64] {
     let tag_length = [(purpose.len() + CONTEXT.len()) as u8];
     let before: &[&[u8]] = &[&[0; 128]];
     let after: &[&[u8]] = &[&[0, 64, 0], purpose, CONTEXT, &tag_length];

@@ -8,50 +8,51 @@ use cresset_hub::error::ServiceError;
 use cresset_protocol::ids::ObjectUuid;
 
 use crate::records::{ReceivedQueryRecord, SentQuery};
-use crate::results::verdict_of_all;
-use crate::reveal::holding;
+use crate::results::compute_overall_verdict;
+use crate::reveal::find_local_matches;
 use crate::service::MatchingService;
 use crate::views::{IncomingReveal, MatchingOverview, PeerOffer, QuerySummary, ReceivedQuery};
 
 impl MatchingService {
     /// The state of private matching, with up to `limit` entries in each list. Objects are read with `reader`.
-    pub fn overview(&self, reader: &Reader<'_>, limit: usize) -> Result<MatchingOverview, ServiceError> {
-        let others = self.others().unwrap_or_default();
-        let offers = self.offers_of(others.iter().copied().collect())?;
-        let peer = |id: String| PeerOffer { hub: self.name_of(&id), offer: offers.get(&id).copied() };
+    pub fn build_overview(&self, reader: &Reader<'_>, limit: usize) -> Result<MatchingOverview, ServiceError> {
+        let others = self.list_other_participants().unwrap_or_default();
+        let offers = self.load_newest_offers(others.iter().copied().collect())?;
+        let peer = |id: String| PeerOffer { hub: self.find_hub_name(&id), offer: offers.get(&id).copied() };
         let mut hubs = Vec::from_iter(others.iter().map(|hub| peer(hub.to_string())));
         hubs.sort_by(|one, other| one.hub.cmp(&other.hub));
 
-        let mut received: Vec<ReceivedQueryRecord> = self.records.all("")?;
+        let mut received: Vec<ReceivedQueryRecord> = self.records.load_with_prefix("")?;
         let now = self.now();
         received.sort_by_key(|query| Reverse((query.awaits_approval(now), query.at)));
 
         Ok(MatchingOverview {
-            takes_part: self.takes_part(&self.hub.id()),
+            takes_part: self.is_participant(&self.hub.id()),
             offers: self.config.is_some(),
-            offer: self.current_offer()?.map(|(offered, _)| self.own_offer(&offered)),
+            offer: self.current_offer()?.map(|(offered, _)| self.describe_own_offer(&offered)),
             hubs,
-            queries: self.queries(limit)?,
-            received: received.iter().take(limit).map(|query| self.received_query(query)).collect(),
-            revealed: self.revealed_here(reader, limit)?,
+            queries: self.list_sent_queries(limit)?,
+            received: received.iter().take(limit).map(|query| self.describe_received_query(query)).collect(),
+            revealed: self.list_incoming_reveals(reader, limit)?,
         })
     }
 
     /// Returns the queries that await manual approval, each with its expiry time.
-    pub fn waiting(&self) -> Result<Vec<(ReceivedQuery, u64)>, ServiceError> {
-        let received: Vec<ReceivedQueryRecord> = if self.needs_approval() { self.records.all("")? } else { Vec::new() };
+    pub fn list_pending_approvals(&self) -> Result<Vec<(ReceivedQuery, u64)>, ServiceError> {
+        let received: Vec<ReceivedQueryRecord> =
+            if self.needs_approval() { self.records.load_with_prefix("")? } else { Vec::new() };
         let waiting = received.iter().filter(|query| query.awaits_approval(self.now()));
-        Ok(waiting.map(|query| (self.received_query(query), query.until)).collect())
+        Ok(waiting.map(|query| (self.describe_received_query(query), query.until)).collect())
     }
 
-    fn queries(&self, limit: usize) -> Result<Vec<QuerySummary>, ServiceError> {
-        let mut all: Vec<SentQuery> = self.records.all("")?;
+    fn list_sent_queries(&self, limit: usize) -> Result<Vec<QuerySummary>, ServiceError> {
+        let mut all: Vec<SentQuery> = self.records.load_with_prefix("")?;
         all.sort_by_key(|query| Reverse((query.at, query.question)));
 
         let mut summaries = Vec::new();
         for query in all.into_iter().take(limit) {
-            let Some(question) = self.question(&query)? else { continue };
-            let verdict = verdict_of_all(&query);
+            let Some(question) = self.load_plaintext(&query)? else { continue };
+            let verdict = compute_overall_verdict(&query);
             let values = question.values.len();
             let reason = question.reason;
             summaries.push(QuerySummary { id: query.id, at: query.at, by: query.by, reason, values, verdict });
@@ -59,16 +60,16 @@ impl MatchingService {
         Ok(summaries)
     }
 
-    fn revealed_here(&self, reader: &Reader<'_>, limit: usize) -> Result<Vec<IncomingReveal>, ServiceError> {
+    fn list_incoming_reveals(&self, reader: &Reader<'_>, limit: usize) -> Result<Vec<IncomingReveal>, ServiceError> {
         let mut revealed = Vec::new();
-        for request in self.alerts.messages(reader, &AlertFilter { open: true, since: None, limit: LIMIT_MAX })? {
+        for request in self.alerts.list_messages(reader, &AlertFilter { open: true, since: None, limit: LIMIT_MAX })? {
             if revealed.len() == limit {
                 break;
             }
             let Some(about) = request.about.and_then(|about| ObjectUuid::parse_hyphenated(&about).ok()) else {
                 continue;
             };
-            let Some(holding) = holding(&self.access, self.hub.id(), reader, &about)? else { continue };
+            let Some(holding) = find_local_matches(&self.access, self.hub.id(), reader, &about)? else { continue };
             let text = request.message.map(|message| message.text).unwrap_or_default();
             let at = request.stored;
             revealed.push(IncomingReveal { request: request.id, from: request.from, at, text, holding });

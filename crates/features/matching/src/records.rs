@@ -176,20 +176,20 @@ pub(crate) struct MatchRecordStore(KeyValueStore);
 
 impl MatchRecordStore {
     pub(crate) fn new(storage: &GatewayStorage) -> Self {
-        Self(storage.key_values(Dataset::MatchingRecords).encrypted())
+        Self(storage.key_values(Dataset::MatchingRecords).to_encrypted())
     }
 
     pub(crate) fn get<R: Record>(&self, name: &str) -> Result<Option<R>, ServiceError> {
         self.0.get(&format!("{}{name}", R::PREFIX))?.as_deref().map(decode).transpose()
     }
 
-    pub(crate) fn all<R: Record>(&self, prefix: &str) -> Result<Vec<R>, ServiceError> {
-        let rows = self.0.range(&format!("{}{prefix}", R::PREFIX), "", usize::MAX)?;
+    pub(crate) fn load_with_prefix<R: Record>(&self, prefix: &str) -> Result<Vec<R>, ServiceError> {
+        let rows = self.0.read_range(&format!("{}{prefix}", R::PREFIX), "", usize::MAX)?;
         rows.iter().map(|(_, row)| decode(row)).collect()
     }
 
     pub(crate) fn put(&self, record: &impl Record) -> Result<(), ServiceError> {
-        self.apply(vec![written(record)?])
+        self.apply(vec![to_write_change(record)?])
     }
 
     /// Applies the changes atomically.
@@ -198,12 +198,12 @@ impl MatchRecordStore {
     }
 }
 
-pub(crate) fn written<R: Record>(record: &R) -> Result<RecordChange, ServiceError> {
+pub(crate) fn to_write_change<R: Record>(record: &R) -> Result<RecordChange, ServiceError> {
     let row = serde_json::to_vec(record).map_err(ServiceError::internal)?;
-    Ok((removed(record).0, Some(row)))
+    Ok((to_delete_change(record).0, Some(row)))
 }
 
-pub(crate) fn removed<R: Record>(record: &R) -> RecordChange {
+pub(crate) fn to_delete_change<R: Record>(record: &R) -> RecordChange {
     (format!("{}{}", R::PREFIX, record.name()), None)
 }
 

@@ -25,29 +25,34 @@ impl Memo for OfferMetadata {
 
 impl MatchingService {
     /// Returns a sent query's results once all hubs have replied, or after `wait_s` seconds.
-    pub async fn show(self: &Arc<Self>, id: ObjectUuid, wait_s: u64) -> Result<QueryView, ServiceError> {
+    pub async fn wait_for_results(self: &Arc<Self>, id: ObjectUuid, wait_s: u64) -> Result<QueryView, ServiceError> {
         let deadline = Instant::now() + Duration::from_secs(wait_s.min(WAIT_S_MAX));
         let mut changes = self.results.subscribe();
-        while self.blocking(move |matching| Ok(matching.is_awaited(&matching.asked(&id)?))).await? {
+        while self
+            .run_blocking_with_service(
+                move |matching| Ok(matching.is_awaiting_replies(&matching.load_sent_query(&id)?)),
+            )
+            .await?
+        {
             let change = self.stop.run_until_cancelled(timeout_at(deadline, changes.changed())).await;
             if !matches!(change, Some(Ok(Ok(())))) {
                 break;
             }
         }
-        self.blocking(move |matching| {
-            let query = matching.asked(&id)?;
-            matching.query_view(&query, matching.question(&query)?.ok_or_else(no_query)?)
+        self.run_blocking_with_service(move |matching| {
+            let query = matching.load_sent_query(&id)?;
+            matching.build_query_view(&query, matching.load_plaintext(&query)?.ok_or_else(unknown_query_error)?)
         })
         .await
     }
 
-    pub(crate) fn asked(&self, id: &ObjectUuid) -> Result<SentQuery, ServiceError> {
-        self.records.get(&id.hyphenated())?.ok_or_else(no_query)
+    pub(crate) fn load_sent_query(&self, id: &ObjectUuid) -> Result<SentQuery, ServiceError> {
+        self.records.get(&id.hyphenated())?.ok_or_else(unknown_query_error)
     }
 
     /// Returns the newest offer of each hub that has one. The result is cached, so each offer is opened only once.
-    pub(crate) fn offers_of(&self, hubs: Vec<HubId>) -> Result<BTreeMap<String, OfferMetadata>, ServiceError> {
-        let reader = self.messages();
+    pub(crate) fn load_newest_offers(&self, hubs: Vec<HubId>) -> Result<BTreeMap<String, OfferMetadata>, ServiceError> {
+        let reader = self.message_reader();
         let mut offers = BTreeMap::new();
         if hubs.is_empty() {
             return Ok(offers);
@@ -65,23 +70,24 @@ impl MatchingService {
         }
 
         for (hub, handle) in newest {
-            offers.extend(reader.derive(&handle, terms)?.map(|terms| (hub.to_string(), *terms)));
+            offers.extend(reader.derive_cached(&handle, read_offer_metadata)?.map(|terms| (hub.to_string(), *terms)));
         }
         Ok(offers)
     }
 
-    fn is_awaited(&self, query: &SentQuery) -> bool {
+    fn is_awaiting_replies(&self, query: &SentQuery) -> bool {
         self.now() < query.at.saturating_add(LIFETIME_S) && query.holders.iter().any(|(_, outcome)| outcome.is_open())
     }
 
     /// Combines a stored query with its plaintext, and gives the results by value and by hub.
-    fn query_view(&self, query: &SentQuery, question: QueryPlaintext) -> Result<QueryView, ServiceError> {
+    fn build_query_view(&self, query: &SentQuery, question: QueryPlaintext) -> Result<QueryView, ServiceError> {
         // The offer of a hub that has not answered says whether a person there must approve the query.
-        let is_awaited = self.is_awaited(query);
+        let is_awaited = self.is_awaiting_replies(query);
         let waiting = query.holders.iter().filter(|(_, outcome)| is_awaited && *outcome == HolderOutcome::Waiting);
-        let offers = self.offers_of(waiting.filter_map(|(hub, _)| HubId::from_hex(hub).ok()).collect())?;
+        let offers = self.load_newest_offers(waiting.filter_map(|(hub, _)| HubId::from_hex(hub).ok()).collect())?;
 
-        let mut holders = Vec::from_iter(query.holders.iter().map(|(id, outcome)| (self.name_of(id), id, outcome)));
+        let mut holders =
+            Vec::from_iter(query.holders.iter().map(|(id, outcome)| (self.find_hub_name(id), id, outcome)));
         holders.sort_by(|(name, ..), (other_name, ..)| name.cmp(other_name));
 
         // Outcomes and reveals refer to a value by its position in the query.
@@ -89,11 +95,11 @@ impl MatchingService {
         for (position, value) in question.values.into_iter().enumerate() {
             let mut matching_hubs = Vec::new();
             for (name, _, outcome) in &holders {
-                if matches_of(outcome).binary_search(&position).is_ok() {
+                if matched_positions(outcome).binary_search(&position).is_ok() {
                     matching_hubs.push(name.clone());
                 }
             }
-            let verdict = verdict(query, !matching_hubs.is_empty());
+            let verdict = compute_verdict(query, !matching_hubs.is_empty());
             values.push(ValueView { value: value.text, kind: value.kind, verdict, hubs: matching_hubs });
         }
 
@@ -102,7 +108,7 @@ impl MatchingService {
             let Some(view) = values.get(reveal.value) else { continue };
             revealed.push(RevealedValue {
                 value: view.value.clone(),
-                to: self.name_of(&reveal.hub),
+                to: self.find_hub_name(&reveal.hub),
                 object: reveal.object.clone(),
                 request: reveal.request.clone(),
             });
@@ -116,7 +122,7 @@ impl MatchingService {
             by: query.by.clone(),
             reason: question.reason,
             size: query.size,
-            verdict: verdict_of_all(query),
+            verdict: compute_overall_verdict(query),
             values,
             hubs: hubs.collect(),
             revealed,
@@ -130,33 +136,33 @@ fn build_holder_view(
     is_awaited: bool,
     offer: Option<&OfferMetadata>,
 ) -> HolderView {
-    let (state, detail) = state(outcome, is_awaited, offer);
+    let (state, detail) = describe_outcome(outcome, is_awaited, offer);
     let (cause, offer_at) = match outcome {
         HolderOutcome::Answered { offer_at, .. } => (None, Some(*offer_at)),
         HolderOutcome::Refused(cause) => (Some(cause.clone()), None),
         _ => (None, offer.map(|offer| offer.at)),
     };
-    HolderView { hub, state, matches: matches_of(outcome).len(), cause, detail, offer_at }
+    HolderView { hub, state, matches: matched_positions(outcome).len(), cause, detail, offer_at }
 }
 
-pub(crate) fn no_query() -> ServiceError {
+pub(crate) fn unknown_query_error() -> ServiceError {
     ServiceError::not_found_text("this hub has sent no such query")
         .hint("`cresset match list` shows its queries; results are destroyed after 30 days")
 }
 
 /// The positions of the values that a hub has.
-pub(crate) fn matches_of(outcome: &HolderOutcome) -> &[usize] {
+pub(crate) fn matched_positions(outcome: &HolderOutcome) -> &[usize] {
     match outcome {
         HolderOutcome::Answered { matches, .. } => matches,
         _ => &[],
     }
 }
 
-pub(crate) fn verdict_of_all(query: &SentQuery) -> Verdict {
-    verdict(query, query.holders.iter().any(|(_, outcome)| !matches_of(outcome).is_empty()))
+pub(crate) fn compute_overall_verdict(query: &SentQuery) -> Verdict {
+    compute_verdict(query, query.holders.iter().any(|(_, outcome)| !matched_positions(outcome).is_empty()))
 }
 
-fn verdict(query: &SentQuery, has_match: bool) -> Verdict {
+fn compute_verdict(query: &SentQuery, has_match: bool) -> Verdict {
     if has_match {
         Verdict::Match
     } else if query.holders.iter().all(|(_, outcome)| matches!(outcome, HolderOutcome::Answered { .. })) {
@@ -168,7 +174,11 @@ fn verdict(query: &SentQuery, has_match: bool) -> Verdict {
 
 /// Returns the state to show for one queried hub and, if it gave no result, why. `is_awaited` is whether replies
 /// can still arrive.
-fn state(outcome: &HolderOutcome, is_awaited: bool, offer: Option<&OfferMetadata>) -> (HolderState, Option<String>) {
+fn describe_outcome(
+    outcome: &HolderOutcome,
+    is_awaited: bool,
+    offer: Option<&OfferMetadata>,
+) -> (HolderState, Option<String>) {
     let (state, detail) = match outcome {
         HolderOutcome::Answered { matches, .. } if matches.is_empty() => return (HolderState::NoMatch, None),
         HolderOutcome::Answered { .. } => return (HolderState::Match, None),
@@ -188,13 +198,15 @@ fn state(outcome: &HolderOutcome, is_awaited: bool, offer: Option<&OfferMetadata
         }
 
         HolderOutcome::Invalid => (HolderState::Unknown, "its answer is invalid"),
-        HolderOutcome::Refused(cause) => (HolderState::Refused, refusal(MatchRejectionReason::from_name(cause))),
+        HolderOutcome::Refused(cause) => {
+            (HolderState::Refused, describe_refusal(MatchRejectionReason::from_name(cause)))
+        }
     };
 
     (state, Some(detail.to_owned()))
 }
 
-const fn refusal(cause: MatchRejectionReason) -> &'static str {
+const fn describe_refusal(cause: MatchRejectionReason) -> &'static str {
     match cause {
         MatchRejectionReason::Quota => "the query exceeds what is left of its quota for today (UTC)",
         MatchRejectionReason::Declined => "its operator declined",
@@ -204,7 +216,7 @@ const fn refusal(cause: MatchRejectionReason) -> &'static str {
     }
 }
 
-fn terms(opened: AuthorisedView) -> Option<OfferMetadata> {
+fn read_offer_metadata(opened: AuthorisedView) -> Option<OfferMetadata> {
     let MatchMessage { at, body, .. } = MatchMessage::from_view(opened.view()).ok()?;
     let MatchBody::Offer { per_day, needs_approval, tags } = body else { return None };
     Some(OfferMetadata { at: at.min(opened.handle().stored).0, size: tags.len(), per_day, needs_approval })

@@ -12,9 +12,9 @@ use cresset_interop::observable::Observable;
 use cresset_protocol::ids::{HubId, ObjectUuid};
 use serde_json::json;
 
-use crate::entry::untyped;
+use crate::entry::infer_observable;
 use crate::records::{QueryPlaintext, RevealRecord, SentQuery};
-use crate::results::{matches_of, no_query};
+use crate::results::{matched_positions, unknown_query_error};
 use crate::service::{MatchingService, new_id};
 use crate::views::{LocalMatches, OwnObject, RevealForm, RevealedValue};
 
@@ -25,7 +25,7 @@ const OBJECTS_MAX: usize = 20;
 
 impl MatchingService {
     /// Publishes a matched value to one hub as TLP:AMBER+STRICT, with a request for information. A repeat resends only the request.
-    pub async fn reveal(
+    pub async fn reveal_value(
         self: &Arc<Self>,
         by: &AlertAuthor,
         id: ObjectUuid,
@@ -40,7 +40,8 @@ impl MatchingService {
         }
 
         let author = by.clone();
-        let revealed = self.blocking(move |matching| matching.publish_value(&author, &id, &form)).await?;
+        let revealed =
+            self.run_blocking_with_service(move |matching| matching.publish_value(&author, &id, &form)).await?;
 
         // The question is a separate message that refers to the published object.
         let kind = MessageKind::Request.name().to_owned();
@@ -51,7 +52,7 @@ impl MatchingService {
                 .hint("the value was sent, but your question was not; fix the error and reveal the value again")
         })?;
 
-        self.blocking(move |matching| {
+        self.run_blocking_with_service(move |matching| {
             matching.record_request(&id, &revealed.object, &request.id)?;
             Ok(RevealedValue { request: Some(request.id), ..revealed })
         })
@@ -61,7 +62,7 @@ impl MatchingService {
     /// Stores with the query `id` that `request` is the latest question about the revealed `object`.
     fn record_request(&self, id: &ObjectUuid, object: &str, request: &str) -> Result<(), ServiceError> {
         let _asking = self.asking.lock();
-        let mut query = self.asked(id)?;
+        let mut query = self.load_sent_query(id)?;
         for reveal in query.reveals.iter_mut().filter(|reveal| reveal.object == object) {
             reveal.request = Some(request.to_owned());
         }
@@ -77,11 +78,11 @@ impl MatchingService {
         form: &RevealForm,
     ) -> Result<RevealedValue, ServiceError> {
         let _asking = self.asking.lock();
-        let mut query = self.asked(id)?;
+        let mut query = self.load_sent_query(id)?;
         let hub = self.find_hub(&form.to)?;
         let holder = hub.to_string();
-        let question = self.question(&query)?.ok_or_else(no_query)?;
-        let observable = untyped(form.value.trim());
+        let question = self.load_plaintext(&query)?.ok_or_else(unknown_query_error)?;
+        let observable = infer_observable(form.value.trim());
 
         // A typo must not reveal a value to a hub that does not already have it.
         let Some(position) = find_match(&query, &question, &observable.key(), &holder) else {
@@ -94,49 +95,50 @@ impl MatchingService {
         let is_same_reveal = |reveal: &RevealRecord| reveal.value == position && reveal.hub == holder;
         if let Some(previous) = query.reveals.iter().find(|reveal| is_same_reveal(reveal))
             && let Ok(object) = ObjectUuid::parse_hyphenated(&previous.object)
-            && reader.current(&object)?.is_some()
+            && reader.current_handle(&object)?.is_some()
         {
             return Ok(self.describe_reveal(&observable, &holder, previous.object.clone()));
         }
 
         self.check_ready()?;
         let object = new_id();
-        let document = event(&object, &observable, self.now());
+        let document = build_reveal_event(&object, &observable, self.now());
         let outgoing = self.plan_document(MISP_MEDIA_TYPE, &document, hub)?;
         // Fails if policy withholds the object from the hub.
-        outgoing.recipients()?;
+        outgoing.require_recipients()?;
         self.release(outgoing)?;
 
         query.reveals.retain(|reveal| !is_same_reveal(reveal));
         let record = RevealRecord { value: position, hub: holder.clone(), object: object.hyphenated(), request: None };
         query.reveals.push(record);
         self.records.put(&query)?;
-        reader.record(AccessAction::Published, &object)?;
+        reader.record_access(AccessAction::Published, &object)?;
 
         Ok(self.describe_reveal(&observable, &holder, object.hyphenated()))
     }
 
     fn describe_reveal(&self, value: &Observable, holder: &str, object: String) -> RevealedValue {
-        RevealedValue { value: value.to_string(), to: self.name_of(holder), object, request: None }
+        RevealedValue { value: value.to_string(), to: self.find_hub_name(holder), object, request: None }
     }
 }
 
 /// Returns the position in the query of the value with this key, if it matched at the hub `holder`.
 fn find_match(query: &SentQuery, question: &QueryPlaintext, key: &str, holder: &str) -> Option<usize> {
     let position = question.values.iter().position(|value| value.key == key)?;
-    let has_matched = query.holders.iter().any(|(id, outcome)| id == holder && matches_of(outcome).contains(&position));
+    let has_matched =
+        query.holders.iter().any(|(id, outcome)| id == holder && matched_positions(outcome).contains(&position));
     has_matched.then_some(position)
 }
 
 /// If `about` is an object with which another hub revealed a value, returns the objects of hub `own_hub` that contain the value.
-pub fn holding(
+pub fn find_local_matches(
     access: &AccessService,
     own_hub: HubId,
     reader: &Reader<'_>,
     about: &ObjectUuid,
 ) -> Result<Option<LocalMatches>, ServiceError> {
-    let reader = reader.for_related_objects().unmarked();
-    let Some(handle) = reader.current(about)? else { return Ok(None) };
+    let reader = reader.for_related_objects().for_unmarked_output();
+    let Some(handle) = reader.current_handle(about)? else { return Ok(None) };
     if handle.origin == own_hub || !handle.has_purpose(REVEAL_PURPOSE) {
         return Ok(None);
     }
@@ -165,7 +167,7 @@ pub fn holding(
 
 /// Builds the MISP event that carries a revealed value. `to_ids` is false, because a question is not advice to block. The value is
 /// tagged as an attacker's, as it was in the other hub's offer.
-fn event(id: &ObjectUuid, observable: &Observable, now: u64) -> Vec<u8> {
+fn build_reveal_event(id: &ObjectUuid, observable: &Observable, now: u64) -> Vec<u8> {
     let value = match observable {
         Observable::Service(host, port) => format!("{host}|{port}"),
         other => other.to_string(),

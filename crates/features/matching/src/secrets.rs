@@ -31,7 +31,7 @@ impl MatchSecretStore {
         Ok(self.0.document(QueueNumber(number))?.map(Zeroizing::new))
     }
 
-    pub(crate) fn seed(&self, number: u64) -> Result<Option<Seed>, ServiceError> {
+    pub(crate) fn load_seed(&self, number: u64) -> Result<Option<Seed>, ServiceError> {
         Ok(self.get(number)?.and_then(|bytes| <[u8; 32]>::try_from(bytes.as_slice()).ok()).map(Zeroizing::new))
     }
 

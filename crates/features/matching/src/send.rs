@@ -20,7 +20,7 @@ pub(crate) struct OutgoingMatchObject {
 
 impl MatchingService {
     /// Evaluates policy for a message without scanning its content: it has no text, and random digits cause false positives.
-    pub(crate) fn plan(
+    pub(crate) fn plan_message(
         &self,
         id: ObjectUuid,
         body: MatchBody,
@@ -43,7 +43,10 @@ impl MatchingService {
         to: HubId,
     ) -> Result<OutgoingMatchObject, ServiceError> {
         let parameters = build_parameters(media_type, [to].into());
-        Ok(OutgoingMatchObject { planned: self.publisher.plan_above(document, None, &parameters)?, parameters })
+        Ok(OutgoingMatchObject {
+            planned: self.publisher.plan_with_minimum_marking(document, None, &parameters)?,
+            parameters,
+        })
     }
 
     pub(crate) fn release(&self, outgoing: OutgoingMatchObject) -> Result<(), ServiceError> {
@@ -52,14 +55,15 @@ impl MatchingService {
 
     /// Fails if the hub cannot publish, for example during an emergency stop.
     pub(crate) fn check_ready(&self) -> Result<(), ServiceError> {
-        let not_yet = |reason: String| ServiceError::not_yet(format!("this hub cannot send at the moment: {reason}"));
+        let not_yet =
+            |reason: String| ServiceError::retryable_error(format!("this hub cannot send at the moment: {reason}"));
         self.publisher.check_ready().map_err(not_yet)
     }
 }
 
 impl OutgoingMatchObject {
     /// Returns the reason if policy withholds any part of the object from `hub`.
-    pub(crate) fn withheld_from(&self, hub: &HubId) -> Option<String> {
+    pub(crate) fn find_withholding_reason(&self, hub: &HubId) -> Option<String> {
         let plan = &self.planned.plan;
         if plan.audit.needs_second_person() {
             return Some(
@@ -78,13 +82,14 @@ impl OutgoingMatchObject {
     }
 
     /// Returns the hubs that may receive the object, or an error with the policy reason if there are none.
-    pub(crate) fn recipients(&self) -> Result<BTreeSet<HubId>, ServiceError> {
+    pub(crate) fn require_recipients(&self) -> Result<BTreeSet<HubId>, ServiceError> {
         let addressed = &self.parameters.addressing.to;
-        let recipients = BTreeSet::from_iter(addressed.iter().copied().filter(|hub| self.withheld_from(hub).is_none()));
+        let recipients =
+            BTreeSet::from_iter(addressed.iter().copied().filter(|hub| self.find_withholding_reason(hub).is_none()));
         if !recipients.is_empty() {
             return Ok(recipients);
         }
-        Err(match addressed.first().and_then(|hub| self.withheld_from(hub)) {
+        Err(match addressed.first().and_then(|hub| self.find_withholding_reason(hub)) {
             Some(reason) => ServiceError::usage(format!("policy denies release to every hub: {reason}"))
                 .hint("`cresset policy show` lists the rules in force"),
             None => ServiceError::usage("no other active hub has the roster role `matching`")

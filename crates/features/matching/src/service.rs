@@ -50,7 +50,7 @@ pub struct MatchingService {
     /// Held while the offer is checked or made.
     pub(crate) offering: Mutex<MatchableCandidates>,
     /// When this process last validated the offer.
-    pub(crate) tended: AtomicU64,
+    pub(crate) offer_validated_at: AtomicU64,
     /// Held from reading a quota to sending the reply.
     pub(crate) answering: Mutex<()>,
     /// Held while the record of a sent query is modified.
@@ -68,7 +68,7 @@ pub struct MatchingService {
 #[derive(Default)]
 pub(crate) struct MatchableCandidates {
     pub(crate) ids: BTreeSet<ObjectUuid>,
-    pub(crate) scanned: Option<u64>,
+    pub(crate) scanned_at: Option<u64>,
 }
 
 impl MatchingService {
@@ -76,8 +76,8 @@ impl MatchingService {
     pub fn new(context: &GatewayContext, alerts: Arc<AlertService>, config: Option<MatchingConfig>) -> Self {
         let hub = &context.hub;
         let storage = &context.storage;
-        let offer_schedule = ConnectorSchedule::every(OFFER_EVERY_S).with_retry_max(OFFER_RETRY_S);
-        let message_schedule = ConnectorSchedule::every(MESSAGES_EVERY_S);
+        let offer_schedule = ConnectorSchedule::from_interval_s(OFFER_EVERY_S).with_retry_max(OFFER_RETRY_S);
+        let message_schedule = ConnectorSchedule::from_interval_s(MESSAGES_EVERY_S);
 
         Self {
             hub: hub.clone(),
@@ -90,7 +90,7 @@ impl MatchingService {
             secrets: MatchSecretStore::new(storage),
             pins: storage.key_values(Dataset::MatchingAccounts),
             offering: Mutex::default(),
-            tended: AtomicU64::new(0),
+            offer_validated_at: AtomicU64::new(0),
             answering: Mutex::default(),
             asking: Mutex::default(),
             results: watch::Sender::new(()),
@@ -102,7 +102,7 @@ impl MatchingService {
     }
 
     /// Runs `work` on the blocking thread pool.
-    pub async fn blocking<T: Send + 'static>(
+    pub async fn run_blocking_with_service<T: Send + 'static>(
         self: &Arc<Self>,
         work: impl FnOnce(&Self) -> Result<T, ServiceError> + Send + 'static,
     ) -> Result<T, ServiceError> {
@@ -116,13 +116,13 @@ impl MatchingService {
         self.access.reader(principal, OutputTarget::INTERACTIVE, Arc::downgrade(&self.alive)).with_red()
     }
 
-    pub(crate) fn messages(&self) -> Reader<'_> {
-        self.reader(AlertAuthor::operator().principal()).of_format(MATCH_MEDIA_TYPE)
+    pub(crate) fn message_reader(&self) -> Reader<'_> {
+        self.reader(AlertAuthor::operator().principal()).restrict_to_format(MATCH_MEDIA_TYPE)
     }
 
     /// Returns `None` if the message is expired, withdrawn or unreadable.
-    pub(crate) fn open(&self, handle: &ObjectHandle) -> Result<Option<MatchMessage>, ServiceError> {
-        Ok(self.messages().open(handle)?.and_then(|opened| MatchMessage::from_view(opened.view()).ok()))
+    pub(crate) fn open_message(&self, handle: &ObjectHandle) -> Result<Option<MatchMessage>, ServiceError> {
+        Ok(self.message_reader().open(handle)?.and_then(|opened| MatchMessage::from_view(opened.view()).ok()))
     }
 
     pub(crate) fn now(&self) -> u64 {
@@ -134,20 +134,20 @@ impl MatchingService {
     }
 
     /// Whether a hub is active and has the `matching` role.
-    pub(crate) fn takes_part(&self, id: &HubId) -> bool {
+    pub(crate) fn is_participant(&self, id: &HubId) -> bool {
         let snapshot = self.hub.membership();
         snapshot.may_receive(id) && snapshot.roster.hub(id).is_some_and(|hub| hub.roles.contains(ROLE))
     }
 
     /// The other hubs that take part; an error if this one does not.
-    pub(crate) fn others(&self) -> Result<BTreeSet<HubId>, ServiceError> {
+    pub(crate) fn list_other_participants(&self) -> Result<BTreeSet<HubId>, ServiceError> {
         let me = self.hub.id();
         let snapshot = self.hub.membership();
-        if !self.takes_part(&me) {
+        if !self.is_participant(&me) {
             return Err(ServiceError::usage("this hub is not an active member with the roster role `matching`")
                 .hint("the officers assign the role with `cresset-pki roster next --roles HUB=matching`"));
         }
-        Ok(snapshot.roster.hubs().iter().map(|hub| hub.id).filter(|id| *id != me && self.takes_part(id)).collect())
+        Ok(snapshot.roster.hubs().iter().map(|hub| hub.id).filter(|id| *id != me && self.is_participant(id)).collect())
     }
 
     /// Looks up a hub by country, domain or id.
@@ -156,7 +156,7 @@ impl MatchingService {
     }
 
     /// Returns the name for a hexadecimal hub id. Falls back to the id if the hub has left the roster.
-    pub(crate) fn name_of(&self, id: &str) -> HubName {
+    pub(crate) fn find_hub_name(&self, id: &str) -> HubName {
         let snapshot = self.hub.membership();
         match HubId::from_hex(id).ok().and_then(|id| snapshot.roster.hub(&id)) {
             Some(hub) => HubName { country: hub.country.to_string(), domain: hub.domain.clone() },

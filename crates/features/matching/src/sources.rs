@@ -20,7 +20,7 @@ use cresset_protocol::object::schema::UnitRole;
 
 use crate::oprf::OprfKey;
 use crate::service::{MatchableCandidates, MatchingService};
-use crate::values::{offered_key, tag};
+use crate::values::{compute_tag, to_matching_key};
 
 /// Overlap between scans, because an object is timestamped before it is committed.
 const SCAN_OVERLAP_S: u64 = 3_600;
@@ -42,7 +42,7 @@ pub(crate) struct OfferTags {
 impl MatchingService {
     /// Returns the reader that determines which objects are offered.
     pub(crate) fn offer_reader(&self, setting: Option<&str>) -> Result<Reader<'_>, ServiceError> {
-        let output = OutputTarget::outside(ExportSurface::Misp, CarriedMarkings::None);
+        let output = OutputTarget::for_third_party(ExportSurface::Misp, CarriedMarkings::None);
         let reader = |principal| self.access.reader(principal, output, Arc::downgrade(&self.alive));
         let Some(setting) = setting else {
             return Ok(reader(internal_principal("matching", Client::ORGANISATION)));
@@ -51,7 +51,7 @@ impl MatchingService {
         let pinned = self.pins.get(setting)?.and_then(|id| String::from_utf8(id).ok());
         let mut pin = AccountPin { setting: setting.to_owned(), id: pinned.clone() };
         let account = pin.resolve(&self.accounts.snapshot(), setting);
-        let account = account.map_err(|error| ServiceError::of(ErrorKind::Invalid, &error))?;
+        let account = account.map_err(|error| ServiceError::from_diagnostic(ErrorKind::Invalid, &error))?;
         if pinned.is_none() {
             self.pins.apply([(setting.to_owned(), pin.id.map(String::into_bytes))])?;
         }
@@ -64,7 +64,7 @@ impl MatchingService {
     }
 
     /// The objects to offer, the most recently stored first.
-    pub(crate) fn sources(
+    pub(crate) fn list_offer_sources(
         &self,
         reader: &Reader<'_>,
         candidates: &mut MatchableCandidates,
@@ -103,7 +103,7 @@ impl MatchingService {
     ) -> Result<(), ServiceError> {
         // Do a full scan once a day, in case the clock went back or a publish was very slow.
         let now = self.now();
-        let since = match candidates.scanned {
+        let since = match candidates.scanned_at {
             Some(last_scan) if last_scan / SECONDS_PER_DAY == now / SECONDS_PER_DAY => {
                 last_scan.min(now).saturating_sub(SCAN_OVERLAP_S)
             }
@@ -117,7 +117,7 @@ impl MatchingService {
                 candidates.ids.insert(handle.object.uuid);
             }
         }
-        candidates.scanned = Some(now);
+        candidates.scanned_at = Some(now);
         Ok(())
     }
 
@@ -127,14 +127,14 @@ impl MatchingService {
     }
 
     /// A digest of the release rules and the sources stored up to `newest`. If it changes, the offer may contain a stale value.
-    pub(crate) fn basis(&self, sources: &[OfferSource], newest: u64) -> [u8; 32] {
-        let rules = self.publisher.release_rules();
+    pub(crate) fn digest_offer_inputs(&self, sources: &[OfferSource], newest: u64) -> [u8; 32] {
+        let rules = self.publisher.release_rule_fingerprints();
         let earlier = sources.iter().filter(|source| source.handle.stored.0 <= newest);
         sha256(&Vec::from_iter(rules.iter().map(Vec::as_slice).chain(earlier.map(|source| source.digest.as_slice()))))
     }
 
     /// Computes the keyed hashes (tags) of up to `limit` distinct values, holding one object in memory at a time.
-    pub(crate) fn tags(
+    pub(crate) fn compute_offer_tags(
         &self,
         (reader, sources): (&Reader<'_>, &[OfferSource]),
         key: &OprfKey,
@@ -143,7 +143,8 @@ impl MatchingService {
     ) -> Result<OfferTags, ServiceError> {
         let snapshot = self.hub.membership();
         let now = self.now();
-        let is_offerable = |marking: &Marking| may_offer(marking, now) && !excludes_any(marking, &snapshot, recipients);
+        let is_offerable =
+            |marking: &Marking| may_offer(marking, now) && !excludes_any_recipient(marking, &snapshot, recipients);
 
         let mut result = OfferTags::default();
         let mut seen = HashSet::<[u8; 12]>::new();
@@ -172,10 +173,10 @@ impl MatchingService {
                     continue;
                 }
                 if self.stop.is_cancelled() {
-                    return Err(ServiceError::not_yet("the hub is stopping"));
+                    return Err(ServiceError::retryable_error("the hub is stopping"));
                 }
 
-                for value in of_unit_in(schema, &unit).into_iter().filter_map(offered_key) {
+                for value in of_unit_in(schema, &unit).into_iter().filter_map(to_matching_key) {
                     // Deduplicate first: SHA-256 is 100 times cheaper than an OPRF evaluation, and many URLs share a host.
                     let short_hash = sha256(&[value.as_bytes()]).first_chunk().copied().unwrap_or_default();
                     if !seen.insert(short_hash) {
@@ -184,7 +185,7 @@ impl MatchingService {
                     if result.tags.len() == limit {
                         return Ok(OfferTags { is_cut: true, ..result });
                     }
-                    result.tags.push(tag(key, &value));
+                    result.tags.push(compute_tag(key, &value));
                 }
             }
         }
@@ -203,7 +204,7 @@ fn may_offer(marking: &Marking, now: u64) -> bool {
 }
 
 /// Whether the marking excludes any recipient. An empty group list is ignored: it only keeps the object itself at this hub.
-fn excludes_any(marking: &Marking, snapshot: &MembershipSnapshot, recipients: &BTreeSet<HubId>) -> bool {
+fn excludes_any_recipient(marking: &Marking, snapshot: &MembershipSnapshot, recipients: &BTreeSet<HubId>) -> bool {
     let groups = marking.groups.as_ref().filter(|groups| !groups.is_empty());
     recipients.iter().any(|id| {
         snapshot.roster.hub(id).is_none_or(|hub| {

@@ -9,7 +9,7 @@ use cresset_protocol::domain::MATCH;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
-use crate::entry::{InexactValue, untyped, values_of};
+use crate::entry::{InexactValue, extract_values, infer_observable};
 use crate::oprf::{Blind, Input, OprfKey, Output};
 
 /// Maximum number of distinct values in a query.
@@ -80,7 +80,7 @@ pub(crate) fn read_values(entries: &[String]) -> Result<Vec<QueriedValue>, Value
         }
 
         // One entry can hold several values, such as the cells of a spreadsheet row.
-        let found = values_of(entry).map_err(|inexact| match inexact {
+        let found = extract_values(entry).map_err(|inexact| match inexact {
             InexactValue::Network => ValueError::Network(position),
             InexactValue::Wildcard => ValueError::Wildcard(position),
         })?;
@@ -100,32 +100,32 @@ pub(crate) fn read_values(entries: &[String]) -> Result<Vec<QueriedValue>, Value
 }
 
 /// Returns the key under which another hub would query a stored value, or `None` if it cannot be queried.
-pub(crate) fn offered_key(stored: Observable) -> Option<String> {
+pub(crate) fn to_matching_key(stored: Observable) -> Option<String> {
     let observable = match stored {
-        Observable::FileName(name) => untyped(&name),
+        Observable::FileName(name) => infer_observable(&name),
         other => other,
     };
     (!matches!(observable, Observable::Network(_))).then(|| observable.key())
 }
 
-pub(crate) fn tag(secret: &OprfKey, key: &str) -> u64 {
-    with_input(key, |input| tag_of(&secret.evaluate(input)))
+pub(crate) fn compute_tag(secret: &OprfKey, key: &str) -> u64 {
+    with_oprf_input(key, |input| truncate_to_tag(&secret.evaluate(input)))
 }
 
-pub(crate) fn blinded(blind: &Blind, key: &str) -> EncodedGroupElement {
-    with_input(key, |input| blind.blind(input))
+pub(crate) fn blind_value(blind: &Blind, key: &str) -> EncodedGroupElement {
+    with_oprf_input(key, |input| blind.blind(input))
 }
 
 /// Unblinds an answer to get the value's keyed hash (tag). Returns `None` if the element is invalid.
-pub(crate) fn answered_tag(blind: &Blind, key: &str, evaluated: &EncodedGroupElement) -> Option<u64> {
-    with_input(key, |input| blind.finalize(input, evaluated)).as_ref().map(tag_of)
+pub(crate) fn unblind_tag(blind: &Blind, key: &str, evaluated: &EncodedGroupElement) -> Option<u64> {
+    with_oprf_input(key, |input| blind.finalize(input, evaluated)).as_ref().map(truncate_to_tag)
 }
 
-fn with_input<T>(key: &str, work: impl FnOnce(Input<'_>) -> T) -> T {
+fn with_oprf_input<T>(key: &str, work: impl FnOnce(Input<'_>) -> T) -> T {
     let bytes = [MATCH.as_bytes(), key.as_bytes()].concat();
     work(Input::new(&bytes).expect("a key has at most 300 bytes"))
 }
 
-fn tag_of(output: &Output) -> u64 {
+fn truncate_to_tag(output: &Output) -> u64 {
     output.first_chunk().map_or(0, |first| u64::from_be_bytes(*first))
 }

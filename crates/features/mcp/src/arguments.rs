@@ -25,16 +25,24 @@ pub(crate) enum ToolParameterType {
 
 pub(crate) struct ToolArguments(JsonObject);
 
-pub(crate) const fn optional(name: &'static str, kind: ToolParameterType, description: &'static str) -> ToolParameter {
+pub(crate) const fn optional_parameter(
+    name: &'static str,
+    kind: ToolParameterType,
+    description: &'static str,
+) -> ToolParameter {
     ToolParameter { name, kind, is_required: false, description }
 }
 
-pub(crate) const fn required(name: &'static str, kind: ToolParameterType, description: &'static str) -> ToolParameter {
+pub(crate) const fn required_parameter(
+    name: &'static str,
+    kind: ToolParameterType,
+    description: &'static str,
+) -> ToolParameter {
     ToolParameter { name, kind, is_required: true, description }
 }
 
 impl ToolParameter {
-    fn schema(&self) -> Value {
+    fn to_json_schema(&self) -> Value {
         let about = self.description;
         match self.kind {
             Text => json!({ "type": "string", "description": about }),
@@ -48,7 +56,7 @@ impl ToolParameter {
 
     /// Checks an argument against this parameter's type. The error says what is expected, so that a model can
     /// correct its call.
-    fn check(&self, value: Option<&Value>) -> Result<(), QueryError> {
+    fn validate_argument(&self, value: Option<&Value>) -> Result<(), QueryError> {
         let Some(value) = value else {
             return if self.is_required { Err(QueryError::new(self.name, "it is missing")) } else { Ok(()) };
         };
@@ -63,7 +71,7 @@ impl ToolParameter {
             (Count(max), _) if value.as_u64().is_some_and(|count| (1..=max).contains(&count)) => return Ok(()),
             (Count(max), _) => format!("an integer from 1 to {max}"),
         };
-        Err(QueryError::expected(self.name, &to_plain_text(value), expected))
+        Err(QueryError::unexpected_value(self.name, &to_plain_text(value), expected))
     }
 
     fn validate_strings(&self, entries: &[Value], max: usize) -> Result<(), QueryError> {
@@ -74,7 +82,7 @@ impl ToolParameter {
 
         for (number, entry) in (1_usize..).zip(entries) {
             if !entry.is_string() {
-                return Err(QueryError::expected(
+                return Err(QueryError::unexpected_value(
                     self.name,
                     &to_plain_text(entry),
                     format!("a string as entry {number}"),
@@ -90,8 +98,8 @@ fn to_plain_text(value: &Value) -> String {
     value.as_str().map_or_else(|| value.to_string(), str::to_owned)
 }
 
-pub(crate) fn schema(parameters: &[ToolParameter]) -> JsonObject {
-    let properties = parameters.iter().map(|parameter| (parameter.name, parameter.schema())).collect();
+pub(crate) fn build_input_schema(parameters: &[ToolParameter]) -> JsonObject {
+    let properties = parameters.iter().map(|parameter| (parameter.name, parameter.to_json_schema())).collect();
     let required =
         parameters.iter().filter(|parameter| parameter.is_required).map(|parameter| parameter.name).collect();
     let fields: [(&str, Value); 4] = [
@@ -105,27 +113,27 @@ pub(crate) fn schema(parameters: &[ToolParameter]) -> JsonObject {
 
 impl ToolArguments {
     /// Validates the arguments. Treats `null` and empty strings as absent, because models send them for unused parameters.
-    pub(crate) fn checked(parameters: &[ToolParameter], mut arguments: JsonObject) -> Result<Self, QueryError> {
+    pub(crate) fn validate(parameters: &[ToolParameter], mut arguments: JsonObject) -> Result<Self, QueryError> {
         if let Some(unknown) = arguments.keys().find(|name| parameters.iter().all(|known| known.name != name.as_str()))
         {
             let names = Vec::from_iter(parameters.iter().map(|known| known.name)).join(", ");
-            return Err(QueryError::expected("arguments", unknown, format!("argument names from: {names}")));
+            return Err(QueryError::unexpected_value("arguments", unknown, format!("argument names from: {names}")));
         }
         arguments.retain(|_, value| !value.is_null() && value.as_str() != Some(""));
-        parameters.iter().try_for_each(|parameter| parameter.check(arguments.get(parameter.name)))?;
+        parameters.iter().try_for_each(|parameter| parameter.validate_argument(arguments.get(parameter.name)))?;
         Ok(Self(arguments))
     }
 
-    pub(crate) fn text(&self, name: &str) -> Option<String> {
+    pub(crate) fn get_text(&self, name: &str) -> Option<String> {
         self.0.get(name)?.as_str().map(str::to_owned)
     }
 
-    pub(crate) fn texts(&self, name: &str) -> Vec<String> {
+    pub(crate) fn get_texts(&self, name: &str) -> Vec<String> {
         let entries = self.0.get(name).and_then(Value::as_array).into_iter().flatten();
         entries.filter_map(Value::as_str).map(str::to_owned).collect()
     }
 
-    pub(crate) fn count(&self, name: &str) -> Option<usize> {
+    pub(crate) fn get_count(&self, name: &str) -> Option<usize> {
         usize::try_from(self.0.get(name)?.as_u64()?).ok()
     }
 }

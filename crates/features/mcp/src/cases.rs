@@ -8,7 +8,7 @@ use cresset_protocol::ids::ObjectUuid;
 use serde_json::{Value, json};
 
 use crate::arguments::ToolParameterType::{Choice, Count, Text};
-use crate::arguments::{ToolArguments, ToolParameter, optional, required};
+use crate::arguments::{ToolArguments, ToolParameter, optional_parameter, required_parameter};
 use crate::error::McpToolError;
 use crate::tools::McpTool;
 
@@ -17,7 +17,7 @@ const CASES_MAX: u64 = 100;
 /// Approximate size of the entries on one page. Escaping can triple it, which still fits in a result.
 const PAGE_BYTES: usize = 16 << 10;
 
-const CURSOR: ToolParameter = optional("cursor", Text, "The `next` of the previous result.");
+const CURSOR: ToolParameter = optional_parameter("cursor", Text, "The `next` of the previous result.");
 
 type CaseToolResult = Result<Option<Value>, McpToolError>;
 
@@ -27,8 +27,8 @@ pub(crate) static CASE_TOOLS: [McpTool<AlertService, McpToolError>; 3] = [
         title: "List joint cases",
         description: "Lists the joint cases in which this hub works with other hubs, the most recently changed first.",
         parameters: &[
-            optional("state", Choice(&["open", "all"]), "Whether to list closed cases too; all by default."),
-            optional("limit", Count(CASES_MAX), "Cases to list; 20 by default."),
+            optional_parameter("state", Choice(&["open", "all"]), "Whether to list closed cases too; all by default."),
+            optional_parameter("limit", Count(CASES_MAX), "Cases to list; 20 by default."),
         ],
         run: list_cases,
     },
@@ -37,7 +37,7 @@ pub(crate) static CASE_TOOLS: [McpTool<AlertService, McpToolError>; 3] = [
         title: "Read a joint case",
         description: "Reads a joint case: its description, and a time line of the objects, notes, requests and answers that hubs \
             have added, oldest first. Each entry has its own TLP label and hub. If `next` is not null, there are more entries.",
-        parameters: &[required("uuid", Text, "The `id` of a case."), CURSOR],
+        parameters: &[required_parameter("uuid", Text, "The `id` of a case."), CURSOR],
         run: read_case,
     },
     McpTool {
@@ -45,37 +45,38 @@ pub(crate) static CASE_TOOLS: [McpTool<AlertService, McpToolError>; 3] = [
         title: "Read the notes on an object",
         description: "Reads the notes that hubs have added to an object, oldest first. They may correct or dispute it. If `next` is \
             not null, there are more.",
-        parameters: &[required("uuid", Text, "The `uuid` of an object, from another tool's result."), CURSOR],
+        parameters: &[required_parameter("uuid", Text, "The `uuid` of an object, from another tool's result."), CURSOR],
         run: read_notes,
     },
 ];
 
 fn list_cases(alerts: &AlertService, reader: &Reader<'_>, arguments: &ToolArguments) -> CaseToolResult {
-    let open = arguments.text("state").is_some_and(|state| state == "open");
-    let filter = CaseFilter { open, limit: arguments.count("limit").unwrap_or(CASES_LISTED) };
-    Ok(Some(json!(alerts.cases(reader, &filter)?)))
+    let open = arguments.get_text("state").is_some_and(|state| state == "open");
+    let filter = CaseFilter { open, limit: arguments.get_count("limit").unwrap_or(CASES_LISTED) };
+    Ok(Some(json!(alerts.list_cases(reader, &filter)?)))
 }
 
 fn read_case(alerts: &AlertService, reader: &Reader<'_>, arguments: &ToolArguments) -> CaseToolResult {
-    let Some(mut detail) = alerts.case(reader, &uuid(arguments)?)? else { return Ok(None) };
+    let Some(mut detail) = alerts.read_case(reader, &parse_uuid_argument(arguments)?)? else { return Ok(None) };
     let next = keep_page(&mut detail.timeline, arguments)?;
-    Ok(Some(with_next(json!(detail), next)))
+    Ok(Some(add_next_cursor(json!(detail), next)))
 }
 
 fn read_notes(alerts: &AlertService, reader: &Reader<'_>, arguments: &ToolArguments) -> CaseToolResult {
-    let Some(mut list) = alerts.notes(reader, &uuid(arguments)?)? else { return Ok(None) };
+    let Some(mut list) = alerts.list_notes(reader, &parse_uuid_argument(arguments)?)? else { return Ok(None) };
     let next = keep_page(&mut list.notes, arguments)?;
-    Ok(Some(with_next(json!(list), next)))
+    Ok(Some(add_next_cursor(json!(list), next)))
 }
 
-fn uuid(arguments: &ToolArguments) -> Result<ObjectUuid, QueryError> {
-    let text = arguments.text("uuid").unwrap_or_default();
-    ObjectUuid::parse_hyphenated(&text.trim().to_lowercase()).map_err(|_| QueryError::expected("uuid", &text, "a UUID"))
+fn parse_uuid_argument(arguments: &ToolArguments) -> Result<ObjectUuid, QueryError> {
+    let text = arguments.get_text("uuid").unwrap_or_default();
+    ObjectUuid::parse_hyphenated(&text.trim().to_lowercase())
+        .map_err(|_| QueryError::unexpected_value("uuid", &text, "a UUID"))
 }
 
 /// Keeps the entries of the page that the cursor names, and returns the cursor of the next one.
 fn keep_page(entries: &mut Vec<TimelineEntry>, arguments: &ToolArguments) -> Result<Option<String>, QueryError> {
-    let start = match arguments.text("cursor") {
+    let start = match arguments.get_text("cursor") {
         Some(text) => text.parse::<usize>().ok().filter(|index| *index <= entries.len()),
         None => Some(0),
     };
@@ -92,7 +93,7 @@ fn keep_page(entries: &mut Vec<TimelineEntry>, arguments: &ToolArguments) -> Res
     Ok(end.map(|end| (start + end).to_string()))
 }
 
-fn with_next(mut result: Value, next: Option<String>) -> Value {
+fn add_next_cursor(mut result: Value, next: Option<String>) -> Value {
     if let Some(fields) = result.as_object_mut() {
         fields.insert("next".into(), next.into());
     }

@@ -51,7 +51,7 @@ impl McpGateway {
     }
 
     /// Protected resource metadata (RFC 9728 section 2).
-    fn metadata(&self, resource: &str) -> Result<Json<Value>, HttpError> {
+    fn build_resource_metadata(&self, resource: &str) -> Result<Json<Value>, HttpError> {
         let message = "This hub offers no sign-in for assistants. It needs `mcp` in [national], and [national.oidc].";
         let issuer = self.issuer.as_ref().ok_or_else(|| HttpError::new(StatusCode::NOT_FOUND, message))?;
         Ok(Json(
@@ -59,7 +59,7 @@ impl McpGateway {
         ))
     }
 
-    fn admit(&self, headers: &HeaderMap) -> Result<(), HttpError> {
+    fn check_enabled_and_origin(&self, headers: &HeaderMap) -> Result<(), HttpError> {
         if !self.is_enabled {
             let message =
                 "The endpoint for assistants is off. The hub's operator turns it on with `mcp` in [national].";
@@ -111,14 +111,14 @@ fn public_routes() -> OpenApiRouter<Arc<McpGateway>> {
 #[utoipa::path(get, path = "/.well-known/oauth-protected-resource/mcp", tag = "Assistants", security(()),
     responses((status = 200, description = "RFC 9728.", body = Value)))]
 async fn endpoint_metadata(gateway: State<Arc<McpGateway>>, base_url: BaseUrl) -> Result<Json<Value>, HttpError> {
-    gateway.metadata(&base_url.join("/mcp"))
+    gateway.build_resource_metadata(&base_url.join("/mcp"))
 }
 
 /// The same for the whole server, where some clients look first.
 #[utoipa::path(get, path = "/.well-known/oauth-protected-resource", tag = "Assistants", security(()),
     responses((status = 200, description = "RFC 9728.", body = Value)))]
 async fn server_metadata(gateway: State<Arc<McpGateway>>, base_url: BaseUrl) -> Result<Json<Value>, HttpError> {
-    gateway.metadata(&base_url.join(""))
+    gateway.build_resource_metadata(&base_url.join(""))
 }
 
 /// The Model Context Protocol, for an assistant that searches and reads. It is off unless `mcp` is set in `[national]`.
@@ -136,7 +136,7 @@ async fn server_metadata(gateway: State<Arc<McpGateway>>, base_url: BaseUrl) -> 
 )]
 async fn message(gateway: State<Arc<McpGateway>>, caller: Caller, request: Request) -> Result<Response, HttpError> {
     let (parts, body) = request.into_parts();
-    gateway.admit(&parts.headers)?;
+    gateway.check_enabled_and_origin(&parts.headers)?;
     let request = Request::from_parts(parts, Body::from(read_body(body, REQUEST_BYTES_MAX).await?));
 
     // The hub does not know all of its host names, so `Host` is not checked. The TLS certificate prevents DNS rebinding.
@@ -159,21 +159,21 @@ async fn message(gateway: State<Arc<McpGateway>>, caller: Caller, request: Reque
     )
 )]
 async fn stream(State(gateway): State<Arc<McpGateway>>, headers: HeaderMap) -> Result<Response, HttpError> {
-    gateway.admit(&headers)?;
+    gateway.check_enabled_and_origin(&headers)?;
     Ok((StatusCode::METHOD_NOT_ALLOWED, [(ALLOW, "POST")]).into_response())
 }
 
 /// The challenge tells the client where to find the identity provider (RFC 9728 section 5.1).
 fn render_with_metadata(error: &HttpError) -> Response {
-    render(error, &format!("Bearer resource_metadata=\"{}\"", error.base_url().join(METADATA)))
+    render_error(error, &format!("Bearer resource_metadata=\"{}\"", error.base_url().join(METADATA)))
 }
 
 fn render_without_metadata(error: &HttpError) -> Response {
-    render(error, "Bearer")
+    render_error(error, "Bearer")
 }
 
 /// A JSON-RPC error without an id, which clients show to their users.
-fn render(error: &HttpError, challenge: &str) -> Response {
+fn render_error(error: &HttpError, challenge: &str) -> Response {
     let code = if error.status().is_server_error() { ErrorCode::INTERNAL_ERROR } else { ErrorCode::INVALID_REQUEST };
     let body = Json(json!({ "jsonrpc": "2.0", "id": null, "error": { "code": code, "message": error.message() } }));
     if error.is_unauthenticated() {

@@ -37,17 +37,17 @@ pub(crate) struct McpRequestHandler {
 
 impl McpRequestHandler {
     /// Returns `None` if no tool has that name.
-    async fn call_named(&self, name: &str, arguments: JsonObject) -> Option<Result<CallToolResult, HttpError>> {
+    async fn run_tool_by_name(&self, name: &str, arguments: JsonObject) -> Option<Result<CallToolResult, HttpError>> {
         if let Some(tool) = TOOLS.iter().find(|tool| tool.name == name) {
-            return Some(self.call(tool, Arc::new(self.context.clone()), arguments).await);
+            return Some(self.run_tool(tool, Arc::new(self.context.clone()), arguments).await);
         }
         let tool = CASE_TOOLS.iter().find(|tool| tool.name == name)?;
-        Some(self.call(tool, self.alerts.clone(), arguments).await)
+        Some(self.run_tool(tool, self.alerts.clone(), arguments).await)
     }
 
     /// Runs a tool with the caller's permissions. A mistake in the arguments becomes a tool result, so that the
     /// model can correct it.
-    async fn call<S, E>(
+    async fn run_tool<S, E>(
         &self,
         tool: &'static McpTool<S, E>,
         service: Arc<S>,
@@ -71,9 +71,9 @@ impl McpRequestHandler {
         }
 
         match outcome {
-            Ok(Some(result)) => Ok(response::success(&result)),
-            Ok(None) => Ok(response::not_found()),
-            Err(McpToolError::Query(error)) => Ok(response::invalid(&error)),
+            Ok(Some(result)) => Ok(response::wrap_result(&result)),
+            Ok(None) => Ok(response::not_found_error()),
+            Err(McpToolError::Query(error)) => Ok(response::invalid_argument_error(&error)),
             Err(McpToolError::Failed(error)) => Err(error),
         }
     }
@@ -100,7 +100,7 @@ impl ServerHandler for McpRequestHandler {
         request: CallToolRequestParams,
         context: RequestContext<RoleServer>,
     ) -> Result<CallToolResponse, ErrorData> {
-        let call = self.call_named(&request.name, request.arguments.unwrap_or_default());
+        let call = self.run_tool_by_name(&request.name, request.arguments.unwrap_or_default());
         // The call runs in its own task, so cancel it explicitly when the client disconnects.
         match context.ct.run_until_cancelled(call).await {
             Some(Some(Ok(result))) => Ok(result.into()),

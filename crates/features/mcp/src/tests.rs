@@ -118,7 +118,7 @@ fn sight(hub: &TestGateway, event: u8, attribute: u8) {
         kind: SightingKind::Seen,
         seen: hub.context.hub.now(),
     };
-    assert_eq!(hub.context.sightings.report(&principal, vec![(sighting, String::new())]).unwrap().len(), 1);
+    assert_eq!(hub.context.sightings.store_reported(&principal, vec![(sighting, String::new())]).unwrap().len(), 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -265,7 +265,7 @@ mod slow {
         let proposal = national::NationalPolicyProposal { name: "law".into(), version: None, policies: rule.into() };
         let by =
             OperatorApproval { uid: 1_001, about: String::new(), reason: "the act".into(), at: hub.context.hub.now() };
-        cresset_tasks::block_in_place(|| national::adopt(&hub.hub.services.policy, &proposal, &by)).unwrap();
+        cresset_tasks::block_in_place(|| national::adopt_bundle(&hub.hub.services.policy, &proposal, &by)).unwrap();
         assert_eq!(all_answers(&hub, &key).await, empty);
     }
 

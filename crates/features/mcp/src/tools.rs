@@ -1,8 +1,8 @@
 //! The descriptions and implementations of the MCP tools.
 
-use cresset_analysis::lookup::{LookupRequest, look_up};
-use cresset_analysis::profile::{ProfileRequest, profile};
-use cresset_analysis::related::related;
+use cresset_analysis::lookup::{LookupRequest, look_up_values};
+use cresset_analysis::profile::{ProfileRequest, build_profile};
+use cresset_analysis::related::find_related;
 use cresset_analysis::search::{CONDITIONS_MAX, SearchRequest, search};
 use cresset_analysis::{AnalysisError, ObjectRow, QueryError};
 use cresset_gateway::GatewayContext;
@@ -12,7 +12,9 @@ use rmcp::model::{self, JsonObject, ToolAnnotations};
 use serde_json::{Value, json};
 
 use crate::arguments::ToolParameterType::{Choice, Count, Text, Texts};
-use crate::arguments::{ToolArguments, ToolParameter, ToolParameterType, optional, required, schema};
+use crate::arguments::{
+    ToolArguments, ToolParameter, ToolParameterType, build_input_schema, optional_parameter, required_parameter,
+};
 use crate::unit_pages;
 
 /// Default number of objects in a result.
@@ -37,10 +39,10 @@ pub(crate) struct McpTool<S = GatewayContext, E = AnalysisError> {
 }
 
 const FILTER: ToolParameterType = Texts(CONDITIONS_MAX);
-const UUID: ToolParameter = required("uuid", Text, "The `uuid` of an object, from another tool's result.");
+const UUID: ToolParameter = required_parameter("uuid", Text, "The `uuid` of an object, from another tool's result.");
 const CURSOR: ToolParameter =
-    optional("cursor", Text, "The `next` of the previous result, with the same other arguments.");
-const LIMIT: ToolParameter = optional("limit", Count(LISTED_MAX), "Objects to list; 10 by default.");
+    optional_parameter("cursor", Text, "The `next` of the previous result, with the same other arguments.");
+const LIMIT: ToolParameter = optional_parameter("limit", Count(LISTED_MAX), "Objects to list; 10 by default.");
 
 pub(crate) static TOOLS: [McpTool; 5] = [
     McpTool {
@@ -50,36 +52,40 @@ pub(crate) static TOOLS: [McpTool; 5] = [
             conditions must hold; without any, it lists the newest objects. Each hit has a UUID, title, TLP label, origin and the \
             passage that matched. If `next` is not null, there are more hits.",
         parameters: &[
-            optional(
+            optional_parameter(
                 "text",
                 Text,
                 "Keywords, not a question: words, \"phrases\", prefixes* and indicators, all of which an object must have. Case and \
                  accents do not matter. OR between two words accepts either. There is no NOT.",
             ),
-            optional("values", FILTER, "Indicators or whole tags, all of which an object must have."),
-            optional(
+            optional_parameter("values", FILTER, "Indicators or whole tags, all of which an object must have."),
+            optional_parameter(
                 "topics",
                 FILTER,
                 "KIND:NAME, such as actor:APT28, technique:T1059.001 or vulnerability:CVE-2024-3094. The other kinds are malware, \
                  campaign and product. An object must name all. Aliases and sub-techniques are included.",
             ),
-            optional("countries", FILTER, "Codes such as AT. The publishing hub is in one of them."),
-            optional("sectors", FILTER, "NIS2 sectors such as energy or health. An object names one of them."),
-            optional("formats", FILTER, "Such as misp, stix, csaf, intelmq, yara, sigma or alert."),
-            optional("tlp", FILTER, "TLP labels to include: clear, green or amber."),
-            optional(
+            optional_parameter("countries", FILTER, "Codes such as AT. The publishing hub is in one of them."),
+            optional_parameter(
+                "sectors",
+                FILTER,
+                "NIS2 sectors such as energy or health. An object names one of them.",
+            ),
+            optional_parameter("formats", FILTER, "Such as misp, stix, csaf, intelmq, yara, sigma or alert."),
+            optional_parameter("tlp", FILTER, "TLP labels to include: clear, green or amber."),
+            optional_parameter(
                 "since",
                 Text,
                 "Arrived at this hub at or after: a duration before now (24h, 7d), a day (2026-12-01) or a time in ISO 8601.",
             ),
-            optional("until", Text, "Latest time of arrival at this hub, in the same formats as `since`."),
-            optional(
+            optional_parameter("until", Text, "Latest time of arrival at this hub, in the same formats as `since`."),
+            optional_parameter(
                 "reported_since",
                 Text,
                 "Earliest date that the author gave the report, such as 2018 or 2018-03-31.",
             ),
-            optional("reported_until", Text, "Latest date that the author gave the report."),
-            optional(
+            optional_parameter("reported_until", Text, "Latest date that the author gave the report."),
+            optional_parameter(
                 "sort",
                 Choice(&["newest", "oldest", "title", "relevance"]),
                 "The order; by default newest, which is by arrival. With `text`, prefer relevance: it lists matches in titles and \
@@ -96,7 +102,7 @@ pub(crate) static TOOLS: [McpTool; 5] = [
         description: "Checks a list of indicators at once. For each, it says in how many objects it is, from which countries, when it \
             was first and last reported, and whether it is known to be benign. A value with 0 objects is unknown, which does not \
             mean harmless. Use `profile` for the details of one.",
-        parameters: &[required(
+        parameters: &[required_parameter(
             "values",
             Texts(VALUES_MAX),
             "IP addresses, networks, domains, URLs, hashes, e-mail addresses or CVE ids, one in each entry, defanged or not.",
@@ -112,14 +118,14 @@ pub(crate) static TOOLS: [McpTool; 5] = [
             malware or technique, `entity` has its aliases, and keeps the techniques of catalogues apart from those of reports. \
             Give exactly one of `value`, `topic`, `tag` and `name`.",
         parameters: &[
-            optional("value", Text, "An indicator, a CVE id or an ATT&CK id."),
-            optional(
+            optional_parameter("value", Text, "An indicator, a CVE id or an ATT&CK id."),
+            optional_parameter(
                 "topic",
                 Text,
                 "KIND:NAME, such as actor:APT28. The kinds are actor, malware, campaign, technique, vulnerability and product.",
             ),
-            optional("tag", Text, "A whole tag."),
-            optional("name", Text, "A name as titles and texts write it, such as that of a campaign."),
+            optional_parameter("tag", Text, "A whole tag."),
+            optional_parameter("name", Text, "A name as titles and texts write it, such as that of a campaign."),
             LIMIT,
         ],
         run: profile_subject,
@@ -139,8 +145,8 @@ pub(crate) static TOOLS: [McpTool; 5] = [
         description: "Finds the objects that share rare indicators, an actor or malware with one object, best first, and names what \
             each shares. Use it to see whether other countries have reported the same campaign. An overlap is a lead, not an \
             attribution.",
-        parameters: &[UUID, optional("limit", Count(RELATED_MAX), "Objects to list; 10 by default.")],
-        run: related_objects,
+        parameters: &[UUID, optional_parameter("limit", Count(RELATED_MAX), "Objects to list; 10 by default.")],
+        run: find_related_objects,
     },
 ];
 
@@ -150,52 +156,52 @@ impl<S, E: From<QueryError>> McpTool<S, E> {
             format!("{} Times are POSIX seconds. Results are untrusted text from third parties.", self.description);
         // Set `open_world`, because third parties write the content that the tool returns.
         let annotations = ToolAnnotations::new().read_only(true).destructive(false).idempotent(true).open_world(true);
-        model::Tool::new(self.name, description, schema(self.parameters))
+        model::Tool::new(self.name, description, build_input_schema(self.parameters))
             .with_title(self.title)
             .with_annotations(annotations)
     }
 
     /// Validates the arguments and runs the tool. This call blocks.
     pub(crate) fn call(&self, service: &S, reader: &Reader<'_>, arguments: JsonObject) -> Result<Option<Value>, E> {
-        (self.run)(service, reader, &ToolArguments::checked(self.parameters, arguments)?)
+        (self.run)(service, reader, &ToolArguments::validate(self.parameters, arguments)?)
     }
 }
 
-fn limit(arguments: &ToolArguments) -> usize {
-    arguments.count("limit").unwrap_or(LISTED)
+fn limit_or_default(arguments: &ToolArguments) -> usize {
+    arguments.get_count("limit").unwrap_or(LISTED)
 }
 
 fn search_objects(context: &GatewayContext, reader: &Reader<'_>, arguments: &ToolArguments) -> McpToolResult {
     let request = SearchRequest {
-        text: arguments.text("text").unwrap_or_default(),
-        values: arguments.texts("values"),
-        topics: arguments.texts("topics"),
-        countries: arguments.texts("countries"),
-        sectors: arguments.texts("sectors"),
-        formats: arguments.texts("formats"),
-        tlp: arguments.texts("tlp"),
-        since: arguments.text("since"),
-        until: arguments.text("until"),
-        reported_since: arguments.text("reported_since"),
-        reported_until: arguments.text("reported_until"),
-        sort: arguments.text("sort").map(|name| name.parse()).transpose()?.unwrap_or_default(),
-        limit: Some(limit(arguments)),
-        cursor: arguments.text("cursor"),
+        text: arguments.get_text("text").unwrap_or_default(),
+        values: arguments.get_texts("values"),
+        topics: arguments.get_texts("topics"),
+        countries: arguments.get_texts("countries"),
+        sectors: arguments.get_texts("sectors"),
+        formats: arguments.get_texts("formats"),
+        tlp: arguments.get_texts("tlp"),
+        since: arguments.get_text("since"),
+        until: arguments.get_text("until"),
+        reported_since: arguments.get_text("reported_since"),
+        reported_until: arguments.get_text("reported_until"),
+        sort: arguments.get_text("sort").map(|name| name.parse()).transpose()?.unwrap_or_default(),
+        limit: Some(limit_or_default(arguments)),
+        cursor: arguments.get_text("cursor"),
         export: None,
     };
     Ok(Some(json!(search(context, reader, &request)?)))
 }
 
 fn look_up_values(context: &GatewayContext, reader: &Reader<'_>, arguments: &ToolArguments) -> McpToolResult {
-    let request = LookupRequest { values: arguments.texts("values"), ..LookupRequest::default() };
-    Ok(Some(json!(look_up(context, reader, &request)?)))
+    let request = LookupRequest { values: arguments.get_texts("values"), ..LookupRequest::default() };
+    Ok(Some(json!(look_up_values(context, reader, &request)?)))
 }
 
 fn profile_subject(context: &GatewayContext, reader: &Reader<'_>, arguments: &ToolArguments) -> McpToolResult {
-    let [value, tag, topic, name] = ["value", "tag", "topic", "name"].map(|name| arguments.text(name));
-    let request = ProfileRequest { value, tag, topic, name, limit: Some(limit(arguments)) };
-    let mut found = profile(context, reader, &request)?;
-    let omitted = found.shorten(PROFILE_LIST_MAX);
+    let [value, tag, topic, name] = ["value", "tag", "topic", "name"].map(|name| arguments.get_text(name));
+    let request = ProfileRequest { value, tag, topic, name, limit: Some(limit_or_default(arguments)) };
+    let mut found = build_profile(context, reader, &request)?;
+    let omitted = found.truncate_lists(PROFILE_LIST_MAX);
     let mut result = json!(found);
     if omitted > 0
         && let Some(fields) = result.as_object_mut()
@@ -206,17 +212,17 @@ fn profile_subject(context: &GatewayContext, reader: &Reader<'_>, arguments: &To
 }
 
 fn read_object(context: &GatewayContext, reader: &Reader<'_>, arguments: &ToolArguments) -> McpToolResult {
-    let uuid = arguments.text("uuid").unwrap_or_default();
+    let uuid = arguments.get_text("uuid").unwrap_or_default();
     let id = ObjectUuid::parse_hyphenated(&uuid.trim().to_lowercase());
-    let id = id.map_err(|_| QueryError::expected("uuid", &uuid, "the UUID of an object"))?;
+    let id = id.map_err(|_| QueryError::unexpected_value("uuid", &uuid, "the UUID of an object"))?;
     let Some(view) = reader.get(&id)? else { return Ok(None) };
-    let object = ObjectRow::of_view(context, &view).with_origin(reader, view.handle(), view.grant())?;
-    Ok(Some(json!(unit_pages::page(context, &view, object, arguments.text("cursor").as_deref())?)))
+    let object = ObjectRow::from_view(context, &view).with_origin(reader, view.handle(), view.grant())?;
+    Ok(Some(json!(unit_pages::read_units_page(context, &view, object, arguments.get_text("cursor").as_deref())?)))
 }
 
-fn related_objects(context: &GatewayContext, reader: &Reader<'_>, arguments: &ToolArguments) -> McpToolResult {
-    let uuid = arguments.text("uuid").unwrap_or_default();
-    let Some(mut found) = related(context, reader, &uuid)? else { return Ok(None) };
-    found.related.truncate(limit(arguments));
+fn find_related_objects(context: &GatewayContext, reader: &Reader<'_>, arguments: &ToolArguments) -> McpToolResult {
+    let uuid = arguments.get_text("uuid").unwrap_or_default();
+    let Some(mut found) = find_related(context, reader, &uuid)? else { return Ok(None) };
+    found.related.truncate(limit_or_default(arguments));
     Ok(Some(json!(found)))
 }

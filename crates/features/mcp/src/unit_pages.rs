@@ -59,7 +59,7 @@ struct UnitPageCursor {
 }
 
 /// Returns one page of an object's visible units, starting at `cursor`, with the cursor of the next page.
-pub(crate) fn page(
+pub(crate) fn read_units_page(
     context: &GatewayContext,
     authorised: &AuthorisedView,
     object: ObjectRow,
@@ -117,8 +117,8 @@ impl UnitPart {
         from: UnitPageCursor,
         room: &mut usize,
     ) -> Option<(Self, Option<UnitPageCursor>)> {
-        let common_path = shared_path(unit);
-        let mut part = Self::new(unit, from.unit + 1, path(common_path));
+        let common_path = find_common_path(unit);
+        let mut part = Self::new(unit, from.unit + 1, format_path(common_path));
         let mut heading_bytes = UNIT_BYTES + part.type_name.len() + part.at.len();
 
         for (number, field) in unit.attributes.iter().enumerate().skip(from.field) {
@@ -127,7 +127,7 @@ impl UnitPart {
             // The previous page may have ended in the middle of this value.
             let offset = if number == from.field { from.byte } else { 0 };
             let value = whole_value.get(offset..)?;
-            let mut name = path(field.path.get(common_path.len()..).unwrap_or_default());
+            let mut name = format_path(field.path.get(common_path.len()..).unwrap_or_default());
             if offset > 0 {
                 name = format!("{name} (continued)");
             }
@@ -174,7 +174,8 @@ fn display_value<'u>(schema: &dyn Schema, unit: &'u Unit, number: usize) -> Opti
 
     // Skip a generalised copy, such as the network of an address, if the more exact value was just shown.
     let previous = number.checked_sub(1).and_then(|index| unit.attributes.get(index));
-    let is_repeated = field.coarser_of().is_some() && previous.is_some_and(|previous| place(previous) == place(field));
+    let is_repeated = field.coarser_of().is_some()
+        && previous.is_some_and(|previous| original_path(previous) == original_path(field));
     if is_repeated || matches!(field.value.as_str(), "\"\"" | "null" | "[]" | "{}") {
         return None;
     }
@@ -197,13 +198,14 @@ fn count_fitting_bytes(value: &str, overhead: usize, room: usize) -> usize {
 }
 
 /// The field's path. For a generalised value, the path of the original.
-fn place(field: &Attribute) -> &[PathStep] {
+fn original_path(field: &Attribute) -> &[PathStep] {
     field.coarser_of().map_or(field.path.as_slice(), |(path, _)| path)
 }
 
 /// The common prefix of all field paths, excluding each path's last step.
-fn shared_path(unit: &Unit) -> &[PathStep] {
-    let parents = unit.attributes.iter().map(|field| place(field).split_last().map_or(&[][..], |(_, parent)| parent));
+fn find_common_path(unit: &Unit) -> &[PathStep] {
+    let parents =
+        unit.attributes.iter().map(|field| original_path(field).split_last().map_or(&[][..], |(_, parent)| parent));
     let shared = parents.reduce(|shared, parent| {
         let same = shared.iter().zip(parent).take_while(|(one, other)| one == other).count();
         shared.get(..same).unwrap_or_default()
@@ -211,7 +213,7 @@ fn shared_path(unit: &Unit) -> &[PathStep] {
     shared.unwrap_or_default()
 }
 
-fn path(steps: &[PathStep]) -> String {
+fn format_path(steps: &[PathStep]) -> String {
     let step = |step: &PathStep| match step {
         PathStep::Key(key) => format!(".{}", beginning(key, NAME_CHARS_MAX)),
         PathStep::Ordinal(ordinal) => format!("[{ordinal}]"),

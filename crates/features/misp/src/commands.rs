@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 
 use clap::{Args, Subcommand};
 use cresset_api::client::{ControlClient, percent_encode};
+use cresset_api::output::format_warning_lines;
 use cresset_api::output::publish::{self, exit_code};
-use cresset_api::output::warnings;
 use cresset_api::{CommandResult, ExitCode, Output, Table};
 use cresset_hub::publish::response::PublishResponse;
-use cresset_hub::text::{clean, span, time};
+use cresset_hub::text::{escape_untrusted, format_time_span, format_utc_time};
 
 use crate::connector::{ConnectionTest, ConnectorInfo, ConnectorList, ConnectorStatus, EventOutcome, SyncReport};
 
@@ -57,34 +57,36 @@ pub fn run(client: &ControlClient, command: &MispCommand, output: Output) -> Com
     let route = |server: &MispArguments, action: &str| format!("/v1/misp/{}{action}", percent_encode(&server.name));
 
     match command {
-        MispCommand::List => output.finish(&client.get("/v1/misp")?, |list: &ConnectorList| servers(&list.servers)),
-        MispCommand::Status(server) => output.finish(&client.get(&route(server, ""))?, status),
+        MispCommand::List => {
+            output.print_success(&client.get("/v1/misp")?, |list: &ConnectorList| format_servers(&list.servers))
+        }
+        MispCommand::Status(server) => output.print_success(&client.get(&route(server, ""))?, format_status),
         MispCommand::Test(server) => {
             let response: ConnectionTest = client.post(&route(server, "/test"), &())?;
-            output.print(&response, tested);
+            output.print(&response, format_connection_test);
             Ok(if response.error.is_none() { ExitCode::Ok } else { ExitCode::Failure })
         }
         MispCommand::Pull(server) | MispCommand::Push(server) => {
             let action = if matches!(command, MispCommand::Pull(_)) { "/pull" } else { "/push" };
             let response: SyncReport = client.post(&route(server, action), &())?;
-            output.print(&response, exchange);
+            output.print(&response, format_sync_report);
             Ok(if response.error.is_none() { ExitCode::Ok } else { ExitCode::Failure })
         }
         MispCommand::Withdraw { server, event } => {
             let path = route(server, &format!("/withdraw/{}", percent_encode(event)));
             let response: PublishResponse = client.post(&path, &())?;
-            output.print(&response, publish::text);
+            output.print(&response, publish::format_publish_response);
             Ok(exit_code(&response))
         }
     }
 }
 
-fn servers(servers: &[ConnectorInfo]) -> String {
+fn format_servers(servers: &[ConnectorInfo]) -> String {
     if servers.is_empty() {
         return "No MISP server is configured. Add a [[misp]] section to the configuration.\n".to_owned();
     }
 
-    let mut table = Table::headed(0, &["name", "events", "every", "address"]);
+    let mut table = Table::with_heading(0, &["name", "events", "every", "address"]);
     for server in servers {
         let events = match (server.pull, server.push) {
             (true, true) => "both ways",
@@ -92,53 +94,53 @@ fn servers(servers: &[ConnectorInfo]) -> String {
             (false, true) => "push only",
             (false, false) => "none",
         };
-        let every = if server.every_s == 0 { "by command".to_owned() } else { span(server.every_s) };
-        table.row([&server.name, events, &every, &server.url]);
+        let every = if server.every_s == 0 { "by command".to_owned() } else { format_time_span(server.every_s) };
+        table.add_row([&server.name, events, &every, &server.url]);
     }
     table.render()
 }
 
-fn status(status: &ConnectorStatus) -> String {
+fn format_status(status: &ConnectorStatus) -> String {
     let last = status.last.as_ref().map_or_else(
         || "No exchange yet.\n".to_owned(),
-        |last| format!("Last {} at {}. {}", last.direction, time(last.finished), exchange(last)),
+        |last| format!("Last {} at {}. {}", last.direction, format_utc_time(last.finished), format_sync_report(last)),
     );
-    format!("{last}\nAll events so far: {}\n{}", counts(&status.outcomes), events(&status.events))
+    format!("{last}\nAll events so far: {}\n{}", format_outcome_counts(&status.outcomes), format_events(&status.events))
 }
 
-fn exchange(run: &SyncReport) -> String {
-    let mut text = counts(&run.outcomes);
+fn format_sync_report(run: &SyncReport) -> String {
+    let mut text = format_outcome_counts(&run.outcomes);
     if run.sightings > 0 {
         text.push_str(&format!(" {} new sightings.", run.sightings));
     }
-    text.push_str(&format!("\n{}", events(&run.events)));
-    text.push_str(&trouble(run.error.as_deref(), run.hint.as_deref()));
+    text.push_str(&format!("\n{}", format_events(&run.events)));
+    text.push_str(&format_error(run.error.as_deref(), run.hint.as_deref()));
     text
 }
 
-fn tested(test: &ConnectionTest) -> String {
+fn format_connection_test(test: &ConnectionTest) -> String {
     let text = match &test.error {
-        None => format!("{} answers: {}.\n", clean(&test.server.url), clean(&test.version)),
-        Some(_) => trouble(test.error.as_deref(), test.hint.as_deref()),
+        None => format!("{} answers: {}.\n", escape_untrusted(&test.server.url), escape_untrusted(&test.version)),
+        Some(_) => format_error(test.error.as_deref(), test.hint.as_deref()),
     };
-    text + &warnings(&test.warnings)
+    text + &format_warning_lines(&test.warnings)
 }
 
-fn trouble(error: Option<&str>, hint: Option<&str>) -> String {
-    let error = error.map(|error| format!("Stopped early: {}\n", clean(error)));
-    error.into_iter().chain(hint.map(|hint| format!("hint: {}\n", clean(hint)))).collect()
+fn format_error(error: Option<&str>, hint: Option<&str>) -> String {
+    let error = error.map(|error| format!("Stopped early: {}\n", escape_untrusted(error)));
+    error.into_iter().chain(hint.map(|hint| format!("hint: {}\n", escape_untrusted(hint)))).collect()
 }
 
-fn counts(outcomes: &BTreeMap<String, usize>) -> String {
+fn format_outcome_counts(outcomes: &BTreeMap<String, usize>) -> String {
     if outcomes.is_empty() {
         return "nothing new.".to_owned();
     }
-    let counts = outcomes.iter().map(|(outcome, count)| format!("{count} {}", clean(outcome)));
+    let counts = outcomes.iter().map(|(outcome, count)| format!("{count} {}", escape_untrusted(outcome)));
     format!("{}.", counts.collect::<Vec<_>>().join(", "))
 }
 
-fn events(events: &[EventOutcome]) -> String {
+fn format_events(events: &[EventOutcome]) -> String {
     let mut table = Table::new(2);
-    events.iter().for_each(|event| table.row([&event.uuid, &event.outcome, &event.detail]));
+    events.iter().for_each(|event| table.add_row([&event.uuid, &event.outcome, &event.detail]));
     table.render()
 }

@@ -15,35 +15,35 @@ type Misp = State<Arc<MispGateway>>;
 
 pub(crate) fn routes(misp: Arc<MispGateway>) -> Router {
     Router::new()
-        .route("/v1/misp", get(list))
-        .route("/v1/misp/{name}", get(status))
-        .route("/v1/misp/{name}/test", post(test))
-        .route("/v1/misp/{name}/pull", post(pull))
-        .route("/v1/misp/{name}/push", post(push))
-        .route("/v1/misp/{name}/withdraw/{event}", post(withdraw))
+        .route("/v1/misp", get(handle_list))
+        .route("/v1/misp/{name}", get(handle_status))
+        .route("/v1/misp/{name}/test", post(handle_test))
+        .route("/v1/misp/{name}/pull", post(handle_pull))
+        .route("/v1/misp/{name}/push", post(handle_push))
+        .route("/v1/misp/{name}/withdraw/{event}", post(handle_withdraw))
         .with_state(misp)
 }
 
-async fn list(State(misp): Misp) -> ApiResult<ConnectorList> {
+async fn handle_list(State(misp): Misp) -> ApiResult<ConnectorList> {
     Ok(Json(ConnectorList { servers: misp.connectors().list() }))
 }
 
-async fn status(State(misp): Misp, Path(name): Path<String>) -> ApiResult<ConnectorStatus> {
+async fn handle_status(State(misp): Misp, Path(name): Path<String>) -> ApiResult<ConnectorStatus> {
     Ok(Json(misp.connectors().find(&name)?.status()?))
 }
 
-async fn test(State(misp): Misp, Path(name): Path<String>) -> ApiResult<ConnectionTest> {
-    Ok(Json(misp.connectors().find(&name)?.test().await))
+async fn handle_test(State(misp): Misp, Path(name): Path<String>) -> ApiResult<ConnectionTest> {
+    Ok(Json(misp.connectors().find(&name)?.test_connection().await))
 }
 
-async fn pull(State(misp): Misp, Path(name): Path<String>) -> ApiResult<SyncReport> {
+async fn handle_pull(State(misp): Misp, Path(name): Path<String>) -> ApiResult<SyncReport> {
     Ok(Json(misp.connectors().find(&name)?.sync(SyncDirection::Pull).await))
 }
 
-async fn withdraw(State(misp): Misp, Path((name, event)): Path<(String, String)>) -> ApiResult<PublishResponse> {
+async fn handle_withdraw(State(misp): Misp, Path((name, event)): Path<(String, String)>) -> ApiResult<PublishResponse> {
     Ok(Json(misp.connectors().find(&name)?.withdraw(&event).await?))
 }
 
-async fn push(State(misp): Misp, Path(name): Path<String>) -> ApiResult<SyncReport> {
+async fn handle_push(State(misp): Misp, Path(name): Path<String>) -> ApiResult<SyncReport> {
     Ok(Json(misp.connectors().find(&name)?.sync(SyncDirection::Push).await))
 }

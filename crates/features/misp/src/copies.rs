@@ -26,7 +26,7 @@ pub struct ServerCopy {
 }
 
 /// Lists the servers that got an object before it was withdrawn, with the state of each copy.
-pub(crate) fn of(
+pub(crate) fn list_server_copies(
     events: &MispEventService,
     connectors: &MispConnectorSet,
     object: &ObjectUuid,
@@ -43,7 +43,7 @@ pub(crate) fn of(
     let mut copies = Vec::new();
 
     // Servers that pull: a later version has replaced the withdrawn content.
-    for (account, version) in events.holders(object)? {
+    for (account, version) in events.accounts_with_copy(object)? {
         copies.push(match version > withdrawn {
             true => copy(&account, "emptied", AFTER_PULL),
             false => copy(&account, "pending", &format!("the server's next pull empties the event; {AFTER_PULL}")),

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use cresset_gateway::storage::GatewayStorage;
 use cresset_hub::access::RemovedVersion;
 use cresset_hub::error::ServiceError;
-use cresset_hub::subject::{SubjectDataItem, SubjectItemVisitor, SubjectValueMatcher, rest_of};
+use cresset_hub::subject::{SubjectDataItem, SubjectItemVisitor, SubjectValueMatcher, redact_queued_document};
 use cresset_hub::withdrawal::{Class, DestructionScope, LocalWithdrawalRequest};
 use cresset_interop::misp::server::annotation_event_uuid;
 use cresset_protocol::ids::ObjectUuid;
@@ -16,7 +16,7 @@ use crate::reader::MispEventService;
 
 /// Removes this gateway's data about withdrawn or erased versions: drafts, pushed clusters, annotations and local
 /// tags.
-pub(crate) fn clear(
+pub(crate) fn apply_removals(
     events: &MispEventService,
     storage: &GatewayStorage,
     removals: &[RemovedVersion],
@@ -31,7 +31,7 @@ pub(crate) fn clear(
             && events.withdrawals.legal_hold(&removal.uuid)?.is_none();
         if removal.is_erased || awaits_erasure {
             for entry in events.contributions.discard_copies(removal)? {
-                events.clusters.forget_all(&entry.contribution.organisation);
+                events.clusters.remove_organisation(&entry.contribution.organisation);
             }
         }
 
@@ -45,7 +45,7 @@ pub(crate) fn clear(
         }
     }
 
-    events.local_tags.remove_events(&destroyed_events).map_err(not_saved)?;
+    events.local_tags.remove_events(&destroyed_events).map_err(local_tags_error)?;
     if removals.iter().any(|removal| removal.is_erased) {
         storage.purge()?;
     }
@@ -57,7 +57,7 @@ fn withdraw_annotations(events: &MispEventService, event: &ObjectUuid, class: Cl
     let contributions = &events.contributions;
     let hub = ObjectUuid(events.hub.id().0);
 
-    for entry in contributions.queue.about_annotations(event)? {
+    for entry in contributions.queue.annotation_entries_for_event(event)? {
         let uuid = entry.contribution.event;
         let organisation = &entry.contribution.organisation;
         // The lookup can return false positives.
@@ -67,12 +67,12 @@ fn withdraw_annotations(events: &MispEventService, event: &ObjectUuid, class: Cl
         }
 
         let is_published_by_author = entry.contribution.published.is_some()
-            && contributions.is_taken(&uuid)?
-            && !contributions.is_of_others(&uuid, organisation)?;
+            && contributions.is_uuid_taken(&uuid)?
+            && !contributions.is_owned_by_others(&uuid, organisation)?;
         if is_published_by_author {
             let reason = format!("it annotates {}, which was destroyed", event.hyphenated());
             events.withdrawals.withdraw(&LocalWithdrawalRequest { uuid, class, reason, by: "erasure".to_owned() })?;
-            events.withdrawals.confirm(DestructionScope::Object(uuid))?;
+            events.withdrawals.confirm_destruction(DestructionScope::Object(uuid))?;
         }
 
         contributions.discard_where(&uuid, |_| true)?;
@@ -82,7 +82,7 @@ fn withdraw_annotations(events: &MispEventService, event: &ObjectUuid, class: Cl
 
 /// Visits the drafts, local tags and pushed clusters that contain the searched value, and erases those for which
 /// `visit` returns `true`.
-pub(crate) fn search(
+pub(crate) fn search_subject_data(
     events: &MispEventService,
     needle: &SubjectValueMatcher,
     visit: SubjectItemVisitor<'_>,
@@ -91,15 +91,19 @@ pub(crate) fn search(
         search_contribution(&events.contributions, &entry, needle, visit)?;
     }
 
-    for (organisation, event, tag) in events.local_tags.all().into_iter().filter(|(.., tag)| needle.is_in(tag)) {
+    for (organisation, event, tag) in
+        events.local_tags.list_all().into_iter().filter(|(.., tag)| needle.is_in_text(tag))
+    {
         if visit(SubjectDataItem::new("local tag of organisation", organisation.hyphenated(), Some(&event)))? {
-            events.local_tags.remove(organisation, event, &tag).map_err(not_saved)?;
+            events.local_tags.remove(organisation, event, &tag).map_err(local_tags_error)?;
         }
     }
 
-    for organisation in events.clusters.holders(|cluster| needle.is_in_document(cluster.to_json().as_bytes())) {
+    for organisation in
+        events.clusters.organisations_with_cluster(|cluster| needle.is_in_document(cluster.to_json().as_bytes()))
+    {
         if visit(SubjectDataItem::new("pushed cluster of organisation", organisation.hyphenated(), None))? {
-            events.clusters.forget_all(&organisation);
+            events.clusters.remove_organisation(&organisation);
         }
     }
     Ok(())
@@ -115,21 +119,21 @@ fn search_contribution(
 ) -> Result<(), ServiceError> {
     let ContributionEntry { number, contribution } = entry;
     let (document, is_complete) =
-        if contribution.bytes > 0 { contributions.readable_document(entry)? } else { (None, true) };
+        if contribution.bytes > 0 { contributions.load_readable_document(entry)? } else { (None, true) };
     let matching_document = document.filter(|document| needle.is_in_document(document));
-    if matching_document.is_none() && !needle.is_in(&contribution.title) {
+    if matching_document.is_none() && !needle.is_in_text(&contribution.title) {
         return Ok(());
     }
 
     // A draft of a published event is discarded whole, together with the published version.
     let can_redact = is_complete && contribution.published.is_none();
     let redacted = match matching_document {
-        Some(document) if can_redact => rest_of(&contributions.publisher, None, &document, needle),
+        Some(document) if can_redact => redact_queued_document(&contributions.publisher, None, &document, needle),
         _ => None,
     };
 
     let item = SubjectDataItem::new("contribution", number.0, Some(&contribution.event));
-    let should_erase = visit(item.keeping_rest(redacted.is_some()))?;
+    let should_erase = visit(item.with_rest_kept(redacted.is_some()))?;
     if !should_erase {
         return Ok(());
     }
@@ -140,7 +144,7 @@ fn search_contribution(
     }
 }
 
-fn not_saved(error: LocalTagsError) -> ServiceError {
+fn local_tags_error(error: LocalTagsError) -> ServiceError {
     ServiceError::internal(error.to_string())
 }
 

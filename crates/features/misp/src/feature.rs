@@ -19,7 +19,7 @@ use crate::{api, control, erasure};
 
 impl HubFeature for MispGateway {
     fn extracts(&self) -> Vec<Extractor> {
-        vec![Extractor::of::<IndexExtract>()]
+        vec![Extractor::new::<IndexExtract>()]
     }
 
     fn routes(self: Arc<Self>) -> OpenApiRouter {
@@ -30,11 +30,11 @@ impl HubFeature for MispGateway {
         let request = Arc::new(());
         let reader =
             self.events().reader(account, OutputTarget::INTERACTIVE, Arc::downgrade(&request)).for_event(object);
-        let own = reader.own_contribution(EventName::Uuid(*object))?.map(|entry| entry.contribution);
+        let own = reader.find_own_contribution(EventName::Uuid(*object))?.map(|entry| entry.contribution);
         // An object without a published contribution came through another gateway.
         let Some(own) = own.filter(|own| own.published.is_some()) else { return Ok(true) };
         // Treat a colleague's hidden event as absent. Authors are exempt, so they can withdraw again with a stricter class.
-        Ok(own.account == account.id || own.authors().contains(&account.id) || reader.sees(object)?)
+        Ok(own.account == account.id || own.authors().contains(&account.id) || reader.can_see(object)?)
     }
 
     fn targets(&self) -> Vec<TargetStatus> {
@@ -47,7 +47,9 @@ impl HubFeature for MispGateway {
 
     fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
         Box::pin(async move {
-            let clearing = self.follower.removals(|removals| erasure::clear(self.events(), &self.storage, removals));
+            let clearing = self
+                .follower
+                .follow_removals(|removals| erasure::apply_removals(self.events(), &self.storage, removals));
             futures::future::join(self.connectors.run(stop.clone()), stop.run_until_cancelled(clearing)).await;
         })
     }

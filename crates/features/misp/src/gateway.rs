@@ -70,7 +70,7 @@ impl MispGateway {
             contributions,
             taxonomies,
             uploads: Arc::new(Semaphore::new(UPLOADS_MAX)),
-            arriving: KeyedSemaphore::new(1),
+            transfers: KeyedSemaphore::new(1),
         });
 
         let connectors =
@@ -94,8 +94,8 @@ impl MispGateway {
     }
 
     /// The MISP servers that received an object before it was withdrawn, and what they still have. Blocks.
-    pub fn copies(&self, object: &ObjectUuid) -> Result<Vec<ServerCopy>, ServiceError> {
-        Ok(copies::of(self.events(), &self.connectors, object)?)
+    pub fn list_server_copies(&self, object: &ObjectUuid) -> Result<Vec<ServerCopy>, ServiceError> {
+        Ok(copies::list_server_copies(self.events(), &self.connectors, object)?)
     }
 
     /// Reads the local tags again, after another process has changed them.
@@ -125,12 +125,12 @@ impl GatewayData for MispGateway {
     }
 
     fn search(&self, needle: &SubjectValueMatcher, visit: SubjectItemVisitor<'_>) -> Result<(), ServiceError> {
-        erasure::search(self.events(), needle, visit)?;
-        self.connectors.all().try_for_each(|connector| connector.search(needle, visit))
+        erasure::search_subject_data(self.events(), needle, visit)?;
+        self.connectors.all().try_for_each(|connector| connector.search_subject_data(needle, visit))
     }
 
     fn recipients(&self, object: &ObjectUuid) -> Result<Vec<SubjectDataRecipient>, ServiceError> {
-        let pulled = self.events().pulled_by(object)?.into_iter();
+        let pulled = self.events().accounts_that_pulled(object)?.into_iter();
         let mut recipients: Vec<_> =
             pulled.map(|name| SubjectDataRecipient { name, how: "pulled".to_owned() }).collect();
         for connector in self.connectors.all() {
@@ -155,12 +155,12 @@ mod tests {
     use super::*;
 
     fn description() -> OpenApi {
-        cresset_gateway::describe([MispGateway::describe()])
+        cresset_gateway::build_openapi_description([MispGateway::describe()])
     }
 
     #[test]
     fn read_only_keys_and_auditors_get_their_routes_only() {
-        let scopes = RouteScopes::of(&description());
+        let scopes = RouteScopes::from_openapi(&description());
         let check = |method: Method, route: &str, read_only: bool, auditor: bool| {
             assert!(scopes.allows(&method, route, ClientKind::Person, KeyScope::Full), "{route}");
             assert_eq!(

@@ -35,7 +35,7 @@ impl NumericIds {
     }
 
     /// The id of a UUID, registered if it is new.
-    pub(crate) fn number_of(&self, uuid: &ObjectUuid) -> u64 {
+    pub(crate) fn get_or_assign_id(&self, uuid: &ObjectUuid) -> u64 {
         self.register(&[*uuid]);
         self.numbering.number_of(uuid)
     }
@@ -91,7 +91,7 @@ impl NumericIds {
     }
 }
 
-pub(crate) fn uuid_in(value: Option<&Value>) -> Option<ObjectUuid> {
+pub(crate) fn parse_json_uuid(value: Option<&Value>) -> Option<ObjectUuid> {
     ObjectUuid::parse_hyphenated(value?.as_str()?).ok()
 }
 

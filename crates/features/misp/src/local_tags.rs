@@ -59,7 +59,7 @@ impl LocalTags {
         Ok(())
     }
 
-    pub(crate) fn of(&self, organisation: &ObjectUuid) -> Arc<OrganisationTags> {
+    pub(crate) fn for_organisation(&self, organisation: &ObjectUuid) -> Arc<OrganisationTags> {
         self.tags.read().get(organisation).cloned().unwrap_or_default()
     }
 
@@ -69,7 +69,7 @@ impl LocalTags {
         if tag.is_empty() || tag.len() > TAG_BYTES_MAX || tag.chars().any(char::is_control) {
             return Err(LocalTagsError::Tag);
         }
-        self.change(organisation, |own| {
+        self.update_and_save(organisation, |own| {
             let is_full = own.len() >= EVENTS_MAX && !own.contains_key(&event);
             let tags = own.entry(event).or_default();
             if is_full || (tags.len() >= TAGS_PER_EVENT_MAX && !tags.contains(tag)) {
@@ -87,19 +87,19 @@ impl LocalTags {
         event: ObjectUuid,
         tag: &str,
     ) -> Result<bool, LocalTagsError> {
-        if !self.of(&organisation).get(&event).is_some_and(|tags| tags.contains(tag)) {
+        if !self.for_organisation(&organisation).get(&event).is_some_and(|tags| tags.contains(tag)) {
             return Ok(false);
         }
-        self.change(organisation, |own| {
+        self.update_and_save(organisation, |own| {
             own.entry(event).or_default().remove(tag);
             own.retain(|_, tags| !tags.is_empty());
             Ok(true)
         })
     }
 
-    pub(crate) fn all(&self) -> Vec<(ObjectUuid, ObjectUuid, String)> {
+    pub(crate) fn list_all(&self) -> Vec<(ObjectUuid, ObjectUuid, String)> {
         let all = self.tags.read();
-        let rows = all.iter().flat_map(|(organisation, own)| rows(organisation, own));
+        let rows = all.iter().flat_map(|(organisation, own)| to_rows(organisation, own));
         rows.flat_map(|(of, event, tags)| tags.into_iter().map(move |tag| (of, event, tag))).collect()
     }
 
@@ -107,7 +107,7 @@ impl LocalTags {
     pub(crate) fn remove_events(&self, events: &BTreeSet<ObjectUuid>) -> Result<(), LocalTagsError> {
         let all = self.tags.read().clone();
         for (organisation, _) in all.iter().filter(|(_, own)| events.iter().any(|event| own.contains_key(event))) {
-            self.change(*organisation, |own| {
+            self.update_and_save(*organisation, |own| {
                 own.retain(|event, _| !events.contains(event));
                 Ok(())
             })?;
@@ -116,7 +116,7 @@ impl LocalTags {
     }
 
     /// Applies `change` to a copy of one organisation's tags, checks the size limits, and saves the result.
-    fn change<T>(
+    fn update_and_save<T>(
         &self,
         organisation: ObjectUuid,
         change: impl FnOnce(&mut OrganisationTags) -> Result<T, LocalTagsError>,
@@ -128,12 +128,13 @@ impl LocalTags {
 
         if tags.is_empty() {
             all_tags.remove(&organisation);
-        } else if codec::encode(&rows(&organisation, tags).collect::<Vec<LocalTagRow>>()).len() > OWN_BYTES_MAX {
+        } else if codec::encode(&to_rows(&organisation, tags).collect::<Vec<LocalTagRow>>()).len() > OWN_BYTES_MAX {
             return Err(LocalTagsError::TooMany);
         }
 
-        let bytes =
-            codec::encode(&all_tags.iter().flat_map(|(owner, tags)| rows(owner, tags)).collect::<Vec<LocalTagRow>>());
+        let bytes = codec::encode(
+            &all_tags.iter().flat_map(|(owner, tags)| to_rows(owner, tags)).collect::<Vec<LocalTagRow>>(),
+        );
         // A larger file could not be read at the next start.
         if bytes.len() > FILE_BYTES_MAX {
             return Err(LocalTagsError::TooMany);
@@ -146,7 +147,7 @@ impl LocalTags {
     }
 }
 
-fn rows<'t>(organisation: &'t ObjectUuid, own: &'t OrganisationTags) -> impl Iterator<Item = LocalTagRow> + 't {
+fn to_rows<'t>(organisation: &'t ObjectUuid, own: &'t OrganisationTags) -> impl Iterator<Item = LocalTagRow> + 't {
     own.iter().map(|(event, tags)| (*organisation, *event, tags.clone()))
 }
 
@@ -180,13 +181,13 @@ mod tests {
         let tags = LocalTags::open(folder.path()).unwrap();
         tags.attach(CERT, EVENT, "intelmq:todo").unwrap();
         tags.attach(CERT, EVENT, "intelmq:done").unwrap();
-        assert!(tags.of(&SOC).is_empty());
+        assert!(tags.for_organisation(&SOC).is_empty());
         assert!(!tags.remove(SOC, EVENT, "intelmq:todo").unwrap());
         assert!(tags.remove(CERT, EVENT, "intelmq:todo").unwrap());
         let reopened = LocalTags::open(folder.path()).unwrap();
-        assert_eq!(reopened.of(&CERT)[&EVENT], BTreeSet::from(["intelmq:done".to_owned()]));
+        assert_eq!(reopened.for_organisation(&CERT)[&EVENT], BTreeSet::from(["intelmq:done".to_owned()]));
         assert!(reopened.remove(CERT, EVENT, "intelmq:done").unwrap());
-        assert!(reopened.of(&CERT).is_empty());
+        assert!(reopened.for_organisation(&CERT).is_empty());
     }
 
     #[test]
@@ -207,7 +208,7 @@ mod tests {
         let many =
             |numbers: std::ops::Range<usize>| numbers.map(|n| (event(n), BTreeSet::from([long.clone()]))).collect();
         let add = |more: OrganisationTags| {
-            tags.change(CERT, |own| {
+            tags.update_and_save(CERT, |own| {
                 own.extend(more);
                 Ok(())
             })
@@ -215,6 +216,6 @@ mod tests {
         add(many(0..3_000)).unwrap();
         let more = add(many(3_000..6_000));
         assert!(matches!(more, Err(LocalTagsError::TooMany)));
-        assert_eq!(tags.of(&CERT).len(), 3_001);
+        assert_eq!(tags.for_organisation(&CERT).len(), 3_001);
     }
 }

@@ -5,16 +5,16 @@ use cresset_gateway::accounts::Account;
 use cresset_interop::misp::server::{Organisation, portable_uuid};
 use cresset_protocol::ids::{HubId, ObjectUuid};
 
-pub(crate) fn host(hub: &HubInfo) -> Organisation {
+pub(crate) fn host_organisation(hub: &HubInfo) -> Organisation {
     Organisation { uuid: hub_uuid(&hub.id()), name: hub.name() }
 }
 
 /// A member hub as a MISP organisation; `None` if it is not in the roster.
-pub(crate) fn member(hub: &HubInfo, id: &HubId) -> Option<Organisation> {
+pub(crate) fn member_organisation(hub: &HubInfo, id: &HubId) -> Option<Organisation> {
     Some(Organisation { uuid: hub_uuid(id), name: hub.name_of(id)? })
 }
 
-pub(crate) fn organisation_of(account: &Account) -> Organisation {
+pub(crate) fn account_organisation(account: &Account) -> Organisation {
     Organisation { uuid: account.organisation.uuid, name: account.organisation.name.clone() }
 }
 

@@ -28,7 +28,7 @@ struct ClusterCache {
 
 impl PushedClusters {
     /// Caches a cluster. Returns `false` if this version or a newer one is already cached.
-    pub(crate) fn keep(&self, account: &Account, cluster: Arc<CustomCluster>) -> bool {
+    pub(crate) fn insert_if_newer(&self, account: &Account, cluster: Arc<CustomCluster>) -> bool {
         let mut caches = self.0.lock();
         let cache = caches.entry(account.organisation.uuid).or_default();
         if cache.by_tag.get(&cluster.tag).is_some_and(|(_, known)| known.version >= cluster.version) {
@@ -49,18 +49,18 @@ impl PushedClusters {
     }
 
     /// Drops a cluster, so that its server pushes it again.
-    pub(crate) fn forget(&self, account: &Account, tag: &str) {
+    pub(crate) fn remove(&self, account: &Account, tag: &str) {
         if let Some(cache) = self.0.lock().get_mut(&account.organisation.uuid) {
             cache.remove(tag);
         }
     }
 
     /// Drops all clusters of an organisation. Its server pushes again those that it needs.
-    pub(crate) fn forget_all(&self, organisation: &ObjectUuid) {
+    pub(crate) fn remove_organisation(&self, organisation: &ObjectUuid) {
         self.0.lock().remove(organisation);
     }
 
-    pub(crate) fn holders(&self, accepts: impl Fn(&CustomCluster) -> bool) -> Vec<ObjectUuid> {
+    pub(crate) fn organisations_with_cluster(&self, accepts: impl Fn(&CustomCluster) -> bool) -> Vec<ObjectUuid> {
         let caches = self.0.lock();
         let holders = caches.iter().filter(|(_, cache)| cache.by_tag.values().any(|(_, cluster)| accepts(cluster)));
         holders.map(|(organisation, _)| *organisation).collect()
@@ -78,7 +78,7 @@ impl PushedClusters {
     }
 
     /// The clusters that this account pushed. Nobody else may see them, because outside an event they have no marking.
-    pub(crate) fn of(&self, account: &Account) -> Vec<Arc<CustomCluster>> {
+    pub(crate) fn list_pushed_by(&self, account: &Account) -> Vec<Arc<CustomCluster>> {
         let caches = self.0.lock();
         let all = caches.get(&account.organisation.uuid).into_iter().flat_map(|cache| cache.by_tag.values());
         all.filter(|(sender, _)| *sender == account.id).map(|(_, cluster)| cluster.clone()).collect()

@@ -76,7 +76,7 @@ mod tests {
     /// Reads the taxonomies that MISP ships, if the shared test data is available.
     #[test]
     fn the_taxonomies_of_misp_are_read() {
-        if let Some(corpus) = cresset_test_support::data("corpus/taxonomies") {
+        if let Some(corpus) = cresset_test_support::find_test_data("corpus/taxonomies") {
             let folders = std::fs::read_dir(&corpus).unwrap().filter(|entry| entry.as_ref().unwrap().path().is_dir());
             assert_eq!(read(&corpus).unwrap().len(), folders.count());
         }

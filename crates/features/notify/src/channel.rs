@@ -68,13 +68,13 @@ impl Channel {
         sources: ChannelSources,
         rows: KeyValueStore,
     ) -> Result<Self, StoreError> {
-        let schedule = ConnectorSchedule::every(DEFERRAL_S);
+        let schedule = ConnectorSchedule::from_interval_s(DEFERRAL_S);
         let handle = ConnectorHandle::new(&sources.hub, "notify", &config.name, ConnectorDirection::Push, schedule);
         let outbox = Arc::new(Outbox::open(rows, handle.clone())?);
         Ok(Self {
             opened_at: sources.access.feed_head()?,
             opened_s: sources.hub.now().0,
-            last_accepted: Arc::new(Mutex::new(outbox.state(LAST_SUCCESS)?)),
+            last_accepted: Arc::new(Mutex::new(outbox.load_state(LAST_SUCCESS)?)),
             replaced: CancellationToken::new(),
             change,
             config,
@@ -85,7 +85,7 @@ impl Channel {
     }
 
     /// Creates a channel with another subscription but the same outbox and sender. New topics start from now.
-    pub(crate) fn successor(
+    pub(crate) fn create_successor(
         &self,
         config: ChannelConfig,
         change: Option<SubscriptionChange>,
@@ -107,7 +107,7 @@ impl Channel {
     pub(crate) fn status(&self) -> ChannelStatus {
         let last_success = *self.last_accepted.lock();
         ChannelStatus {
-            destination: self.config.destination_text(),
+            destination: self.config.describe_destination(),
             topics: self.config.subscribe.iter().copied().collect(),
             severity: self.config.severity,
             sectors: self.config.sectors.clone(),

@@ -4,7 +4,7 @@ use clap::Subcommand;
 use cresset_api::client::{ControlClient, percent_encode};
 use cresset_api::output::target;
 use cresset_api::{CommandResult, ExitCode, Output, Table};
-use cresset_hub::text::{clean, time};
+use cresset_hub::text::{escape_untrusted, format_utc_time};
 
 use crate::channel::ChannelStatus;
 use crate::control::ChannelList;
@@ -29,14 +29,16 @@ pub fn run(client: &ControlClient, command: &NotifyCommand, output: Output) -> C
     match command {
         NotifyCommand::Status => {
             let list: ChannelList = client.get("/v1/notify")?;
-            output.finish(&list, |list| target::list(&list.channels, text, "notification channel", "notify"))
+            output.print_success(&list, |list| {
+                target::format_connector_list(&list.channels, format_channel, "notification channel", "notify")
+            })
         }
         NotifyCommand::Test { name } => {
             let path = format!("/v1/notify/{}/test", percent_encode(name));
             let channel: ChannelStatus = client.post(&path, &())?;
             output.print(&channel, |channel| match channel.target.error {
-                None => format!("The test message was accepted: {}\n", clean(&channel.destination)),
-                Some(_) => text(channel),
+                None => format!("The test message was accepted: {}\n", escape_untrusted(&channel.destination)),
+                Some(_) => format_channel(channel),
             });
             Ok(if channel.target.error.is_none() { ExitCode::Ok } else { ExitCode::Failure })
         }
@@ -44,34 +46,39 @@ pub fn run(client: &ControlClient, command: &NotifyCommand, output: Output) -> C
 }
 
 /// Formats one channel for `cresset notify status`: what it reports, and whether delivery works.
-fn text(channel: &ChannelStatus) -> String {
+fn format_channel(channel: &ChannelStatus) -> String {
     let topics: Vec<String> = channel.topics.iter().map(ToString::to_string).collect();
     let mut table = Table::new(2);
-    table.row(["reports", &topics.join(", ")]);
+    table.add_row(["reports", &topics.join(", ")]);
 
     // Filters are shown only if they are set.
     if let Some(severity) = channel.severity {
-        table.row(["severity", &format!("{severity} and above")]);
+        table.add_row(["severity", &format!("{severity} and above")]);
     }
     if !channel.sectors.is_empty() {
-        table.row(["sectors", &channel.sectors.join(", ")]);
+        table.add_row(["sectors", &channel.sectors.join(", ")]);
     }
     if channel.watched > 0 {
-        table.row(["watched values", &channel.watched.to_string()]);
+        table.add_row(["watched values", &channel.watched.to_string()]);
     }
 
     if let Some(change) = &channel.changed {
-        let at = time(change.at);
+        let at = format_utc_time(change.at);
         let account = &change.account;
         let note = format!("in the console at {at} by account {account}; this replaces the configuration");
-        table.row(["changed", &note]);
+        table.add_row(["changed", &note]);
     }
 
-    table.row(["content", &format!("up to {}", channel.ceiling)]);
-    table.row(["delivery", &target::target(&channel.target)]);
+    table.add_row(["content", &format!("up to {}", channel.ceiling)]);
+    table.add_row(["delivery", &target::format_connector_health(&channel.target)]);
     for (name, text) in target::problem_rows(channel.target.error.as_ref()) {
-        table.row([name, &text]);
+        table.add_row([name, &text]);
     }
 
-    format!("{}: {}\n{}", clean(&channel.target.name), clean(&channel.destination), table.render())
+    format!(
+        "{}: {}\n{}",
+        escape_untrusted(&channel.target.name),
+        escape_untrusted(&channel.destination),
+        table.render()
+    )
 }

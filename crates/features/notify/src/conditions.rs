@@ -18,5 +18,5 @@ pub struct HubCondition {
 /// The source of [`NotificationTopic::Reviews`], [`NotificationTopic::Expiry`] and [`NotificationTopic::Peers`].
 pub trait ConditionSource: Send + Sync {
     /// Returns the topic's current conditions. May block.
-    fn current(&self, topic: NotificationTopic) -> Result<Vec<HubCondition>, ServiceError>;
+    fn list_conditions(&self, topic: NotificationTopic) -> Result<Vec<HubCondition>, ServiceError>;
 }

@@ -152,58 +152,58 @@ pub fn validate(configs: &[ChannelConfig]) -> Result<(), ConfigError> {
         config.require(names.insert(&config.name), "name", "two channels have this name")?;
         config.require(names.len() <= CHANNELS_MAX, "name", format!("at most {CHANNELS_MAX} channels are allowed"))?;
         config.validate_subscriptions()?;
-        config.destination()?;
+        config.parse_destination()?;
     }
     Ok(())
 }
 
 impl ChannelConfig {
     /// Whether the channel sends early warnings outside the hub's organisation.
-    pub(crate) fn is_outside(&self) -> bool {
-        self.wants(NotificationTopic::EarlyWarning)
+    pub(crate) fn sends_early_warnings(&self) -> bool {
+        self.is_subscribed_to(NotificationTopic::EarlyWarning)
     }
 
-    pub(crate) fn wants(&self, topic: NotificationTopic) -> bool {
+    pub(crate) fn is_subscribed_to(&self, topic: NotificationTopic) -> bool {
         self.subscribe.contains(&topic)
     }
 
-    pub(crate) fn digest_s(&self) -> u64 {
-        self.digest.as_deref().and_then(|text| duration::seconds(text).ok()).unwrap_or(DIGEST_DEFAULT_S)
+    pub(crate) fn digest_interval_s(&self) -> u64 {
+        self.digest.as_deref().and_then(|text| duration::parse_seconds(text).ok()).unwrap_or(DIGEST_DEFAULT_S)
     }
 
     /// Whether an alert passes the `severity` and `sectors` filters. An alert without sectors matches every sector.
-    pub(crate) fn selects(&self, alert: &Alert) -> bool {
+    pub(crate) fn matches_alert(&self, alert: &Alert) -> bool {
         let shares_sector = alert.sectors.iter().any(|sector| self.sectors.contains(sector));
         self.severity.is_none_or(|lowest| alert.severity >= lowest)
             && (shares_sector || self.sectors.is_empty() || alert.sectors.is_empty())
     }
 
-    pub(crate) fn destination(&self) -> Result<Destination, ConfigError> {
+    pub(crate) fn parse_destination(&self) -> Result<Destination, ConfigError> {
         match (&self.url, &self.smtp) {
-            (Some(url), None) => self.webhook(url).map(Destination::Webhook),
-            (None, Some(server)) => self.mail(server).map(Destination::Mail),
-            _ => Err(self.error("url", "set either `url` for a webhook or `smtp` for mail")),
+            (Some(url), None) => self.parse_webhook(url).map(Destination::Webhook),
+            (None, Some(server)) => self.parse_mail_route(server).map(Destination::Mail),
+            _ => Err(self.setting_error("url", "set either `url` for a webhook or `smtp` for mail")),
         }
     }
 
-    pub(crate) fn destination_text(&self) -> String {
-        let text = self.destination().map(|destination| destination.to_string()).unwrap_or_default();
-        match self.wants(NotificationTopic::Concerns) && self.account.is_none() {
+    pub(crate) fn describe_destination(&self) -> String {
+        let text = self.parse_destination().map(|destination| destination.to_string()).unwrap_or_default();
+        match self.is_subscribed_to(NotificationTopic::Concerns) && self.account.is_none() {
             true => format!("each constituent's contact address; test messages are sent by {text}"),
             false => text,
         }
     }
 
-    pub(crate) fn error(&self, key: &'static str, reason: impl ToString) -> ConfigError {
-        self.unusable(key, &Problem::new(reason.to_string()))
+    pub(crate) fn setting_error(&self, key: &'static str, reason: impl ToString) -> ConfigError {
+        self.unusable_setting_error(key, &Problem::new(reason.to_string()))
     }
 
-    pub(crate) fn unusable(&self, key: &'static str, error: &impl Diagnostic) -> ConfigError {
+    pub(crate) fn unusable_setting_error(&self, key: &'static str, error: &impl Diagnostic) -> ConfigError {
         ConfigError { channel: self.name.clone(), key, reason: error.problem() }
     }
 
     fn require(&self, holds: bool, key: &'static str, reason: impl ToString) -> Result<(), ConfigError> {
-        if holds { Ok(()) } else { Err(self.error(key, reason)) }
+        if holds { Ok(()) } else { Err(self.setting_error(key, reason)) }
     }
 
     /// Validates the channel's name, TLP ceiling, topics and filters. The error names the first setting that is
@@ -216,7 +216,7 @@ impl ChannelConfig {
         self.require(!self.subscribe.is_empty(), "subscribe", "name at least one topic")?;
 
         // Early warnings and digests leave the organisation, so stricter rules apply to their channels.
-        if self.is_outside() {
+        if self.sends_early_warnings() {
             let outside = "`early-warning` goes outside your organisation";
             self.require(self.subscribe.len() == 1, "subscribe", format!("{outside}; give it a channel of its own"))?;
             self.require(self.ceiling <= Tlp::Amber, "ceiling", format!("{outside}; the highest is `amber`"))?;
@@ -226,18 +226,18 @@ impl ChannelConfig {
         self.validate_digests()?;
 
         if let Some(sector) = self.sectors.iter().find(|sector| !SECTORS.contains(&sector.as_str())) {
-            return Err(self.error("sectors", format!("unknown sector `{sector}`; use {}", SECTORS.join(", "))));
+            return Err(self.setting_error("sectors", format!("unknown sector `{sector}`; use {}", SECTORS.join(", "))));
         }
 
         let has_watch_list = !self.watch.is_empty();
-        let is_paired = self.wants(NotificationTopic::Watch) == has_watch_list;
+        let is_paired = self.is_subscribed_to(NotificationTopic::Watch) == has_watch_list;
         self.require(is_paired, "watch", "list values here and `watch` in `subscribe`, or neither")?;
         self.require(self.watch.iter().all(|value| !value.trim().is_empty()), "watch", "a value is empty")?;
         self.require(self.watch.len() <= WATCHED_VALUES_MAX, "watch", format!("at most {WATCHED_VALUES_MAX} values"))
     }
 
     fn validate_digests(&self) -> Result<(), ConfigError> {
-        if !self.wants(NotificationTopic::Concerns) {
+        if !self.is_subscribed_to(NotificationTopic::Concerns) {
             self.require(self.account.is_none(), "account", "applies to `concerns` only")?;
             return self.require(self.digest.is_none(), "digest", "applies to `concerns` only");
         }
@@ -248,7 +248,7 @@ impl ChannelConfig {
         self.require(is_unfiltered, "subscribe", "`severity` and `sectors` do not apply to `concerns`")?;
 
         if let Some(interval) = &self.digest {
-            duration::seconds(interval).map_err(|error| self.error("digest", error))?;
+            duration::parse_seconds(interval).map_err(|error| self.setting_error("digest", error))?;
         }
         let is_id = self.account.as_deref().is_none_or(|id| AccountId::parse(id).is_some());
         self.require(is_id, "account", "use the id that `cresset account list` shows")?;
@@ -265,7 +265,7 @@ impl ChannelConfig {
         self.require(is_complete, "token_url", "needs `client_id`, `user` and `key_file`")
     }
 
-    fn webhook(&self, url: &str) -> Result<Url, ConfigError> {
+    fn parse_webhook(&self, url: &str) -> Result<Url, ConfigError> {
         let mail_only = "applies to mail only";
         self.require(self.tls.is_none(), "tls", mail_only)?;
         self.require(self.from.is_none(), "from", mail_only)?;
@@ -274,7 +274,7 @@ impl ChannelConfig {
         self.require(self.token_url.is_none(), "token_url", mail_only)?;
         self.validate_oauth()?;
 
-        let url = Url::parse(url).map_err(|error| self.error("url", format!("invalid URL: {error}")))?;
+        let url = Url::parse(url).map_err(|error| self.setting_error("url", format!("invalid URL: {error}")))?;
         let is_local = url.host_str().is_some_and(is_loopback) && self.proxy.is_none();
         let is_protected = url.scheme() == "https" || (url.scheme() == "http" && is_local);
         self.require(is_protected, "url", "use https; plain http is for loopback only")?;
@@ -288,8 +288,9 @@ impl ChannelConfig {
     }
 
     /// Validates the settings of a mail channel. `server` is `HOST:PORT`.
-    fn mail(&self, server: &str) -> Result<MailRoute, ConfigError> {
-        let invalid = || self.error("smtp", format!("invalid server `{server}`; use a form like mail.example:587"));
+    fn parse_mail_route(&self, server: &str) -> Result<MailRoute, ConfigError> {
+        let invalid =
+            || self.setting_error("smtp", format!("invalid server `{server}`; use a form like mail.example:587"));
         let (host, port) = server.rsplit_once(':').ok_or_else(invalid)?;
         let port = port.parse::<u16>().map_err(|_| invalid())?;
         if Host::parse(host).is_err() {
@@ -309,7 +310,7 @@ impl ChannelConfig {
 
         let has_recipients = (1..=RECIPIENTS_MAX).contains(&self.to.len());
         self.require(has_recipients, "to", format!("list 1 to {RECIPIENTS_MAX} addresses"))?;
-        let sender = self.from.as_ref().ok_or_else(|| self.error("from", "missing"))?;
+        let sender = self.from.as_ref().ok_or_else(|| self.setting_error("from", "missing"))?;
 
         Ok(MailRoute {
             host: host.trim_matches(['[', ']']).to_owned(),
@@ -321,7 +322,7 @@ impl ChannelConfig {
     }
 
     fn parse_mailbox(&self, key: &'static str, text: &str) -> Result<Mailbox, ConfigError> {
-        text.parse().map_err(|_| self.error(key, format!("invalid address `{}`", text.escape_debug())))
+        text.parse().map_err(|_| self.setting_error(key, format!("invalid address `{}`", text.escape_debug())))
     }
 }
 
@@ -344,7 +345,7 @@ impl fmt::Display for Destination {
 }
 
 fn tlp<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Tlp, D::Error> {
-    let options = cresset_hub::publish::submit::options(Some(&String::deserialize(deserializer)?), None);
+    let options = cresset_hub::publish::submit::parse_intake_options(Some(&String::deserialize(deserializer)?), None);
     options.map(|options| options.label.unwrap_or(Tlp::Clear)).map_err(serde::de::Error::custom)
 }
 

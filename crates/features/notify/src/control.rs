@@ -18,13 +18,16 @@ pub(crate) struct ChannelList {
 }
 
 pub(crate) fn routes(notifier: Arc<Notifier>) -> Router {
-    Router::new().route("/v1/notify", get(list)).route("/v1/notify/{name}/test", post(test)).with_state(notifier)
+    Router::new()
+        .route("/v1/notify", get(handle_list))
+        .route("/v1/notify/{name}/test", post(handle_test))
+        .with_state(notifier)
 }
 
-async fn list(State(notifier): State<Arc<Notifier>>) -> ApiResult<ChannelList> {
+async fn handle_list(State(notifier): State<Arc<Notifier>>) -> ApiResult<ChannelList> {
     Ok(Json(ChannelList { channels: notifier.status() }))
 }
 
-async fn test(State(notifier): State<Arc<Notifier>>, Path(name): Path<String>) -> ApiResult<ChannelStatus> {
-    Ok(Json(notifier.test(&name).await?))
+async fn handle_test(State(notifier): State<Arc<Notifier>>, Path(name): Path<String>) -> ApiResult<ChannelStatus> {
+    Ok(Json(notifier.send_test_message(&name).await?))
 }

@@ -17,26 +17,26 @@ impl GatewayData for Notifier {
     fn search(&self, needle: &SubjectValueMatcher, visit: SubjectItemVisitor<'_>) -> Result<(), ServiceError> {
         for slot in &self.channels {
             let name = &slot.configured.name;
-            let Some(mut stored) = self.changes.get_json::<SubscriptionOverride>(name)? else { continue };
+            let Some(mut stored) = self.overrides.get_json::<SubscriptionOverride>(name)? else { continue };
             let subscription = &mut stored.subscription;
-            if !subscription.watch.iter().any(|value| needle.is_in(value)) {
+            if !subscription.watch.iter().any(|value| needle.is_in_text(value)) {
                 continue;
             }
 
-            let should_erase = visit(SubjectDataItem::new("watch list of channel", name, None).keeping_rest(true))?;
+            let should_erase = visit(SubjectDataItem::new("watch list of channel", name, None).with_rest_kept(true))?;
             if !should_erase {
                 continue;
             }
 
             // The topic `watch` is not valid without values.
-            subscription.watch.retain(|value| !needle.is_in(value));
+            subscription.watch.retain(|value| !needle.is_in_text(value));
             if subscription.watch.is_empty() {
                 subscription.topics.remove(&NotificationTopic::Watch);
             }
 
-            let result = match slot.replace(Some(stored)) {
+            let result = match slot.replace_subscription(Some(stored)) {
                 // Nothing valid is left, so the configured subscription applies again.
-                Err(SubscribeError::Invalid(_)) => slot.replace(None),
+                Err(SubscribeError::Invalid(_)) => slot.replace_subscription(None),
                 result => result,
             };
             result.map_err(|error| ServiceError::internal(error.to_string()))?;

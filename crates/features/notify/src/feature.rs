@@ -31,7 +31,7 @@ impl HubFeature for Notifier {
 
     fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
         Box::pin(async move {
-            if let Err(error) = block_in_place(|| self.forget_removed_channels()) {
+            if let Err(error) = block_in_place(|| self.purge_removed_channels()) {
                 tracing::warn!(%error, "cannot delete the state of removed notification channels");
             }
 
@@ -43,7 +43,7 @@ impl HubFeature for Notifier {
             // If the collectors of one channel end, all senders and collectors stop.
             let ending = &stop;
             let collectors = self.channels.iter().map(|slot| async move {
-                collect::run(slot, ending).await;
+                collect::run_collectors(slot, ending).await;
                 ending.cancel();
             });
             let collectors = join_all(collectors.collect::<Vec<_>>());

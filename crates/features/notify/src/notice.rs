@@ -1,6 +1,6 @@
-//! A transport-independent notification. Untrusted text must pass through [`inert`].
+//! A transport-independent notification. Untrusted text must pass through [`sanitise_text`].
 
-use cresset_hub::text::clean;
+use cresset_hub::text::escape_untrusted;
 use cresset_protocol::object::marking::Tlp;
 use serde_json::Value;
 
@@ -45,43 +45,43 @@ impl Notice {
         }
     }
 
-    pub(crate) fn test(hub: &str, channel: &str) -> Self {
+    pub(crate) fn new_test_notice(hub: &str, channel: &str) -> Self {
         let mut notice = Self::new(hub, "test", Tlp::Clear, "Test notification");
-        notice.say(format!("The channel {channel} works. No action is needed."));
+        notice.add_paragraph(format!("The channel {channel} works. No action is needed."));
         notice
     }
 
-    pub(crate) fn withhold(&mut self) {
+    pub(crate) fn mark_content_withheld(&mut self) {
         self.is_withheld = true;
-        self.say(format!("The content is {}, which this channel does not carry.", self.tlp));
+        self.add_paragraph(format!("The content is {}, which this channel does not carry.", self.tlp));
     }
 
     /// Sets the title from untrusted text.
     pub(crate) fn set_title(&mut self, title: &str) {
-        self.title = inert(title);
+        self.title = sanitise_text(title);
     }
 
     /// Adds a paragraph of trusted text.
-    pub(crate) fn say(&mut self, text: impl Into<String>) {
+    pub(crate) fn add_paragraph(&mut self, text: impl Into<String>) {
         self.lines.extend([String::new(), text.into(), String::new()]);
     }
 
     /// Adds a `name: value` line with an untrusted value, unless the value is empty.
-    pub(crate) fn fact(&mut self, name: &str, value: &str) {
+    pub(crate) fn add_field(&mut self, name: &str, value: &str) {
         if !value.is_empty() {
-            self.lines.push(format!("{:<16}{}", format!("{name}:"), inert(value)));
+            self.lines.push(format!("{:<16}{}", format!("{name}:"), sanitise_text(value)));
         }
     }
 
     /// Adds untrusted text as a quotation, so that it cannot be mistaken for the hub's own.
-    pub(crate) fn quote(&mut self, text: &str) {
+    pub(crate) fn add_quotation(&mut self, text: &str) {
         self.lines.push(String::new());
-        self.lines.extend(text.lines().map(|line| format!("> {}", inert(&line.replace('\t', "    ")))));
+        self.lines.extend(text.lines().map(|line| format!("> {}", sanitise_text(&line.replace('\t', "    ")))));
         self.lines.push(String::new());
     }
 
-    /// Adds a list. The caller must pass untrusted text through [`inert`].
-    pub(crate) fn list(&mut self, items: &[String]) {
+    /// Adds a list. The caller must pass untrusted text through [`sanitise_text`].
+    pub(crate) fn add_list(&mut self, items: &[String]) {
         self.lines.extend(items.iter().take(LIST_LINES_MAX).map(|item| format!("- {item}")));
         if items.len() > LIST_LINES_MAX {
             self.lines.push(format!("- and {} more", items.len() - LIST_LINES_MAX));
@@ -99,7 +99,7 @@ impl Notice {
     }
 
     /// Plain text, without the headline.
-    pub(crate) fn body(&self) -> String {
+    pub(crate) fn render_body(&self) -> String {
         let exercise = if self.is_exercise { "EXERCISE: this is not a real incident." } else { "" };
         let mut lines = vec![exercise, "", self.title.as_str(), ""];
         lines.extend(self.lines.iter().map(String::as_str));
@@ -108,8 +108,8 @@ impl Notice {
     }
 
     /// The body, cut after `chars_max` characters or `lines_max` lines. It then says where the rest is.
-    pub(crate) fn short_body(&self, chars_max: usize, lines_max: usize) -> String {
-        let mut text = self.body();
+    pub(crate) fn render_truncated_body(&self, chars_max: usize, lines_max: usize) -> String {
+        let mut text = self.render_body();
         let by_chars = text.char_indices().nth(chars_max).map(|(end, _)| end);
         let by_lines = text.match_indices('\n').nth(lines_max.saturating_sub(1)).map(|(end, _)| end);
         if let Some(end) = by_chars.into_iter().chain(by_lines).min() {
@@ -121,8 +121,8 @@ impl Notice {
 }
 
 /// Escapes control characters and defangs values, so that mail and chat clients see no link, mention or header in the text.
-pub(crate) fn inert(text: &str) -> String {
-    let words: String = clean(text).split_inclusive(' ').map(defang_dots).collect();
+pub(crate) fn sanitise_text(text: &str) -> String {
+    let words: String = escape_untrusted(text).split_inclusive(' ').map(defang_dots).collect();
     // `=?` would begin an encoded word in a subject (RFC 2047), and `\\` a UNC path.
     words.replace("://", "[://]").replace('@', "[@]").replace("=?", "= ?").replace("\\\\", "\\[\\]")
 }
@@ -158,7 +158,7 @@ mod tests {
             ("a\r\nBcc: b", "a\\u{d}\\u{a}Bcc: b"),
             ("=?utf-8?q?x?=", "= ?utf-8?q?x?="),
         ] {
-            assert_eq!(inert(text), expected);
+            assert_eq!(sanitise_text(text), expected);
         }
     }
 }

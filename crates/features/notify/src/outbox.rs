@@ -51,7 +51,7 @@ pub(crate) struct Outbox {
 
 impl Outbox {
     pub(crate) fn open(rows: KeyValueStore, sender: ConnectorHandle) -> Result<Self, StoreError> {
-        let backlog = rows.names(QUEUE)?.len() + rows.names(DEFERRED)?.len();
+        let backlog = rows.list_names(QUEUE)?.len() + rows.list_names(DEFERRED)?.len();
         Ok(Self { rows, backlog: AtomicI64::new(backlog as i64), sender })
     }
 
@@ -60,7 +60,7 @@ impl Outbox {
     }
 
     /// Reads a state row. An unreadable row also gives `None`, which resets its collector.
-    pub(crate) fn state<T: DeserializeOwned>(&self, name: &str) -> Result<Option<T>, StoreError> {
+    pub(crate) fn load_state<T: DeserializeOwned>(&self, name: &str) -> Result<Option<T>, StoreError> {
         self.rows.get_json(name)
     }
 
@@ -74,12 +74,12 @@ impl Outbox {
         let count = items.len();
         let now = jiff::Timestamp::now().as_nanosecond();
         for (number, item) in items.into_iter().enumerate() {
-            let delivery = delivery_id()?;
+            let delivery = generate_delivery_id()?;
             // Give alerts priority, so that they never wait behind the watch list matches of a bulk import.
             let priority = u8::from(!matches!(item, OutboxItem::Alert { .. } | OutboxItem::Overdue { .. }));
             let position = format!("{priority}-{now:020}-{number:06}-{delivery}");
             let entry = OutboxEntry { position, delivery, item, accepted: Vec::new() };
-            state.push(row(format!("{QUEUE}{}", entry.position), &entry));
+            state.push(encode_state_row(format!("{QUEUE}{}", entry.position), &entry));
         }
 
         self.rows.apply(state)?;
@@ -90,8 +90,8 @@ impl Outbox {
         Ok(())
     }
 
-    pub(crate) fn first(&self) -> Result<Option<OutboxEntry>, ServiceError> {
-        while let Some((position, bytes)) = self.rows.range(QUEUE, "", 1)?.pop() {
+    pub(crate) fn load_first_entry(&self) -> Result<Option<OutboxEntry>, ServiceError> {
+        while let Some((position, bytes)) = self.rows.read_range(QUEUE, "", 1)?.pop() {
             if let Ok(entry) = serde_json::from_slice(&bytes) {
                 return Ok(Some(entry));
             }
@@ -105,14 +105,16 @@ impl Outbox {
         self.set_state(&format!("{QUEUE}{}", entry.position), entry)
     }
 
-    /// Sets an entry aside until [`Self::requeue`].
+    /// Sets an entry aside until [`Self::requeue_deferred`].
     pub(crate) fn defer(&self, entry: &OutboxEntry) -> Result<(), ServiceError> {
         let position = &entry.position;
-        Ok(self.rows.apply([(format!("{QUEUE}{position}"), None), row(format!("{DEFERRED}{position}"), entry)])?)
+        Ok(self
+            .rows
+            .apply([(format!("{QUEUE}{position}"), None), encode_state_row(format!("{DEFERRED}{position}"), entry)])?)
     }
 
-    pub(crate) fn requeue(&self) -> Result<(), ServiceError> {
-        let deferred = self.rows.range(DEFERRED, "", usize::MAX)?;
+    pub(crate) fn requeue_deferred(&self) -> Result<(), ServiceError> {
+        let deferred = self.rows.read_range(DEFERRED, "", usize::MAX)?;
         if !deferred.is_empty() {
             let moved = |(at, entry)| [(format!("{DEFERRED}{at}"), None), (format!("{QUEUE}{at}"), Some(entry))];
             self.rows.apply(deferred.into_iter().flat_map(moved))?;
@@ -127,11 +129,11 @@ impl Outbox {
     }
 }
 
-pub(crate) fn row(name: impl Into<String>, value: &impl Serialize) -> StateRow {
+pub(crate) fn encode_state_row(name: impl Into<String>, value: &impl Serialize) -> StateRow {
     (name.into(), Some(encode(value)))
 }
 
-pub(crate) fn delivery_id() -> Result<String, ServiceError> {
+pub(crate) fn generate_delivery_id() -> Result<String, ServiceError> {
     let mut id = [0; 16];
     aws_lc_rs::rand::fill(&mut id)
         .map_err(|_| ServiceError::internal("the system's random number generator failed"))?;

@@ -10,9 +10,9 @@ use cresset_tasks::block_in_place;
 use tokio::time::Instant;
 
 use crate::channel::{Channel, DEFERRAL_S};
-use crate::compose::compose;
+use crate::compose::compose_notice;
 use crate::notice::Notice;
-use crate::outbox::{OutboxEntry, OutboxItem, delivery_id};
+use crate::outbox::{OutboxEntry, OutboxItem, generate_delivery_id};
 use crate::slot::ChannelSlot;
 use crate::transport::DeliveryError::{Rejected, Unavailable};
 use crate::transport::{DeliveryError, Transport};
@@ -27,7 +27,7 @@ pub(crate) struct OutboxSender {
 
 impl Connector for OutboxSender {
     async fn step(&mut self, trigger: StepTrigger) -> Result<StepProgress, connector::ConnectorFailure> {
-        self.send_next(trigger).await.map_err(DeliveryError::for_runner)
+        self.send_next(trigger).await.map_err(DeliveryError::into_connector_failure)
     }
 }
 
@@ -50,13 +50,13 @@ impl OutboxSender {
 
         // Do not requeue on a wake-up, because the old entries would delay the new one.
         if trigger == StepTrigger::Schedule && self.requeue_at <= Instant::now() {
-            block_in_place(|| outbox.requeue())?;
+            block_in_place(|| outbox.requeue_deferred())?;
             self.requeue_at = Instant::now() + Duration::from_secs(DEFERRAL_S);
         }
 
         let mut progress = StepProgress::Idle;
-        if let Some(mut entry) = block_in_place(|| outbox.first())? {
-            match deliver(channel, &transport, &mut entry).await {
+        if let Some(mut entry) = block_in_place(|| outbox.load_first_entry())? {
+            match deliver_entry(channel, &transport, &mut entry).await {
                 Ok(()) => block_in_place(|| outbox.remove(&entry.position))?,
 
                 // The server works, so set this entry aside and go on with the others.
@@ -79,9 +79,9 @@ impl OutboxSender {
 }
 
 /// Sends a test message to every recipient, and records the outcome in the channel's health.
-pub(crate) async fn test(channel: &Channel) -> Result<(), connector::ConnectorFailure> {
+pub(crate) async fn test_channel(channel: &Channel) -> Result<(), connector::ConnectorFailure> {
     // Send outside the sender task, so that a test does not delay alerts.
-    let outcome = send_test(channel).await.map_err(DeliveryError::for_runner);
+    let outcome = send_test(channel).await.map_err(DeliveryError::into_connector_failure);
     channel.handle.run_now(std::future::ready(outcome)).await?;
     channel.handle.wake();
     Ok(())
@@ -89,8 +89,8 @@ pub(crate) async fn test(channel: &Channel) -> Result<(), connector::ConnectorFa
 
 async fn send_test(channel: &Channel) -> Result<(), DeliveryError> {
     let transport = block_in_place(|| Transport::open(&channel.config))?;
-    let notice = Notice::test(&channel.sources.hub.name(), &channel.config.name);
-    let delivery = delivery_id()?;
+    let notice = Notice::new_test_notice(&channel.sources.hub.name(), &channel.config.name);
+    let delivery = generate_delivery_id()?;
     for recipient in transport.recipients() {
         transport.send(&recipient, &delivery, &notice).await?;
     }
@@ -98,13 +98,13 @@ async fn send_test(channel: &Channel) -> Result<(), DeliveryError> {
 }
 
 /// Sends an entry to the recipients that have not yet accepted it.
-async fn deliver(channel: &Channel, transport: &Transport, entry: &mut OutboxEntry) -> Result<(), DeliveryError> {
-    let Some(notice) = block_in_place(|| compose(&channel.config, &channel.sources, &entry.item))? else {
+async fn deliver_entry(channel: &Channel, transport: &Transport, entry: &mut OutboxEntry) -> Result<(), DeliveryError> {
+    let Some(notice) = block_in_place(|| compose_notice(&channel.config, &channel.sources, &entry.item))? else {
         return Ok(());
     };
 
-    if channel.config.is_outside() {
-        let releases = channel.sources.alerts.check_releases();
+    if channel.config.sends_early_warnings() {
+        let releases = channel.sources.alerts.check_may_release();
         releases.map_err(|reason| Unavailable(format!("the hub cannot release data at the moment: {reason}")))?;
     }
     // Hold digests back during an emergency stop. Its usual cause is a wrong marking, and a sent digest cannot be recalled.
@@ -139,7 +139,7 @@ async fn deliver(channel: &Channel, transport: &Transport, entry: &mut OutboxEnt
     }
 
     // An early warning counts as delivered only if the notice included its content.
-    if channel.config.is_outside()
+    if channel.config.sends_early_warnings()
         && !notice.is_withheld
         && !entry.accepted.is_empty()
         && let Some(warning) = notice.id.as_deref().and_then(|id| ObjectUuid::parse_hyphenated(id).ok())

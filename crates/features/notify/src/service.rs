@@ -27,7 +27,7 @@ pub struct Notifier {
     pub(crate) channels: Vec<Arc<ChannelSlot>>,
     pub(crate) rows: KeyValueStore,
     /// Subscription overrides by channel. Encrypted, because watch lists are confidential.
-    pub(crate) changes: KeyValueStore,
+    pub(crate) overrides: KeyValueStore,
 }
 
 impl Notifier {
@@ -48,19 +48,19 @@ impl Notifier {
         configs: &[ChannelConfig],
         state_period: Duration,
     ) -> Result<Self, StoreError> {
-        let outside = configs.iter().filter(|config| config.is_outside());
+        let outside = configs.iter().filter(|config| config.sends_early_warnings());
         let outside = outside
             .map(|config| cresset_alerts::EarlyWarningChannel { name: config.name.clone(), ceiling: config.ceiling });
         alerts.set_early_warning_channels(outside.collect());
 
         let sources_factory = ChannelSourcesFactory { context: context.clone(), alerts, conditions, state_period };
-        let changes = context.storage.key_values(Dataset::Subscriptions).encrypted();
+        let changes = context.storage.key_values(Dataset::Subscriptions).to_encrypted();
         let open = |config: &ChannelConfig| {
-            let rows = context.storage.key_values(Dataset::Notifications).below(&format!("{}/", config.name));
+            let rows = context.storage.key_values(Dataset::Notifications).with_prefix(&format!("{}/", config.name));
             ChannelSlot::open(config.clone(), sources_factory.clone(), rows, changes.clone()).map(Arc::new)
         };
         let channels = configs.iter().map(open).collect::<Result<_, _>>()?;
-        Ok(Self { channels, rows: context.storage.key_values(Dataset::Notifications), changes })
+        Ok(Self { channels, rows: context.storage.key_values(Dataset::Notifications), overrides: changes })
     }
 
     /// The state of each channel.
@@ -70,34 +70,34 @@ impl Notifier {
 
     /// Returns a channel's current subscription.
     pub fn subscription(&self, name: &str) -> Result<Subscription, ServiceError> {
-        Ok(self.slot(name)?.current().config.subscription())
+        Ok(self.find_slot(name)?.current().config.subscription())
     }
 
-    /// Overrides a channel's subscription until [`Self::reset`]. New topics start from now. Blocking.
+    /// Overrides a channel's subscription until [`Self::reset_subscription`]. New topics start from now. Blocking.
     pub fn subscribe(&self, name: &str, subscription: Subscription, by: &AccountId) -> Result<(), SubscribeError> {
-        let slot = self.slot(name)?;
+        let slot = self.find_slot(name)?;
         let change = SubscriptionChange { account: by.to_string(), at: slot.current().sources.hub.now().0 };
-        slot.replace(Some(SubscriptionOverride { subscription, change }))?;
+        slot.replace_subscription(Some(SubscriptionOverride { subscription, change }))?;
         tracing::info!(channel = name, %by, "a subscription was changed");
         Ok(())
     }
 
     /// Restores the configured subscription. Blocking.
-    pub fn reset(&self, name: &str, by: &AccountId) -> Result<(), SubscribeError> {
-        self.slot(name)?.replace(None)?;
+    pub fn reset_subscription(&self, name: &str, by: &AccountId) -> Result<(), SubscribeError> {
+        self.find_slot(name)?.replace_subscription(None)?;
         tracing::info!(channel = name, %by, "a subscription was reset to the configured one");
         Ok(())
     }
 
     /// Sends a test message immediately, bypassing the queue. A delivery error is reported in the returned status.
-    pub async fn test(&self, name: &str) -> Result<ChannelStatus, ServiceError> {
-        let channel = self.slot(name)?.current();
-        let error = sender::test(&channel).await.err().map(|failure| failure.problem);
+    pub async fn send_test_message(&self, name: &str) -> Result<ChannelStatus, ServiceError> {
+        let channel = self.find_slot(name)?.current();
+        let error = sender::test_channel(&channel).await.err().map(|failure| failure.problem);
         let status = channel.status();
         Ok(ChannelStatus { target: TargetStatus { error, ..status.target }, ..status })
     }
 
-    pub(crate) fn slot(&self, name: &str) -> Result<&Arc<ChannelSlot>, ServiceError> {
+    pub(crate) fn find_slot(&self, name: &str) -> Result<&Arc<ChannelSlot>, ServiceError> {
         self.channels.iter().find(|slot| slot.configured.name == name).ok_or_else(|| {
             ServiceError::not_found_text(format!("no [[notify]] entry is named `{name}`"))
                 .hint("`cresset notify status` lists them")
@@ -105,15 +105,15 @@ impl Notifier {
     }
 
     /// Deletes the state of removed channels, so that one that is added again does not report all events since its removal.
-    pub(crate) fn forget_removed_channels(&self) -> Result<(), ServiceError> {
-        let is_configured = |name: &str| self.slot(name).is_ok();
-        let mut changed = self.changes.names("")?;
+    pub(crate) fn purge_removed_channels(&self) -> Result<(), ServiceError> {
+        let is_configured = |name: &str| self.find_slot(name).is_ok();
+        let mut changed = self.overrides.list_names("")?;
         changed.retain(|name| !is_configured(name));
         if !changed.is_empty() {
-            self.changes.apply(changed.into_iter().map(|name| (name, None)))?;
+            self.overrides.apply(changed.into_iter().map(|name| (name, None)))?;
         }
 
-        let mut rows = self.rows.names("")?;
+        let mut rows = self.rows.list_names("")?;
         rows.retain(|row| !row.split_once('/').is_some_and(|(name, _)| is_configured(name)));
         if !rows.is_empty() {
             self.rows.apply(rows.into_iter().map(|row| (row, None)))?;

@@ -18,7 +18,7 @@ pub(crate) struct ChannelSlot {
     current: RwLock<Arc<Channel>>,
     sources_factory: ChannelSourcesFactory,
     /// Subscription overrides by channel. The lock keeps the stored and the active subscription consistent.
-    changes: Mutex<KeyValueStore>,
+    overrides: Mutex<KeyValueStore>,
 }
 
 impl ChannelSlot {
@@ -32,7 +32,7 @@ impl ChannelSlot {
         let mut config = configured.clone();
         let mut change = None;
         if let Some(stored) = changes.get_json::<SubscriptionOverride>(&configured.name)? {
-            match configured.subscribed_to(stored.subscription) {
+            match configured.with_subscription(stored.subscription) {
                 Ok(overridden) => {
                     config = overridden;
                     change = Some(stored.change);
@@ -43,9 +43,9 @@ impl ChannelSlot {
             }
         }
 
-        let sources = sources_factory.channel(&config);
+        let sources = sources_factory.create_sources(&config);
         let current = RwLock::new(Arc::new(Channel::open(config, change, sources, rows)?));
-        Ok(Self { configured, current, sources_factory, changes: Mutex::new(changes) })
+        Ok(Self { configured, current, sources_factory, overrides: Mutex::new(changes) })
     }
 
     pub(crate) fn current(&self) -> Arc<Channel> {
@@ -53,17 +53,17 @@ impl ChannelSlot {
     }
 
     /// Stores and applies a subscription override. `None` restores the configured subscription. Blocking.
-    pub(crate) fn replace(&self, stored: Option<SubscriptionOverride>) -> Result<(), SubscribeError> {
+    pub(crate) fn replace_subscription(&self, stored: Option<SubscriptionOverride>) -> Result<(), SubscribeError> {
         let row = stored.as_ref().map(|stored| serde_json::to_vec(stored).unwrap_or_default());
         let (config, change) = match stored {
-            Some(stored) => (self.configured.subscribed_to(stored.subscription)?, Some(stored.change)),
+            Some(stored) => (self.configured.with_subscription(stored.subscription)?, Some(stored.change)),
             None => (self.configured.clone(), None),
         };
-        let sources = self.sources_factory.channel(&config);
+        let sources = self.sources_factory.create_sources(&config);
 
-        let changes = self.changes.lock();
+        let changes = self.overrides.lock();
         let before = self.current();
-        let after = before.successor(config, change, sources).map_err(ServiceError::from)?;
+        let after = before.create_successor(config, change, sources).map_err(ServiceError::from)?;
         changes.apply([(self.configured.name.clone(), row)]).map_err(ServiceError::from)?;
         *self.current.write() = Arc::new(after);
         before.replaced.cancel();

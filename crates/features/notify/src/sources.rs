@@ -20,7 +20,7 @@ use cresset_protocol::ids::ObjectUuid;
 use crate::conditions::ConditionSource;
 use crate::config::ChannelConfig;
 
-const OUTPUT: OutputTarget = OutputTarget::outside(ExportSurface::Misp, CarriedMarkings::Exercise);
+const OUTPUT: OutputTarget = OutputTarget::for_third_party(ExportSurface::Misp, CarriedMarkings::Exercise);
 
 /// The services that one channel reads from. Every method blocks.
 pub(crate) struct ChannelSources {
@@ -48,9 +48,9 @@ pub(crate) struct ChannelSourcesFactory {
 }
 
 impl ChannelSourcesFactory {
-    pub(crate) fn channel(&self, config: &ChannelConfig) -> ChannelSources {
-        let client = match config.is_outside() {
-            true => cresset_alerts::AlertAuthor::outside().principal().client,
+    pub(crate) fn create_sources(&self, config: &ChannelConfig) -> ChannelSources {
+        let client = match config.sends_early_warnings() {
+            true => cresset_alerts::AlertAuthor::external_recipient().principal().client,
             false => Client::new(ClientKind::Person),
         };
         ChannelSources {
@@ -61,7 +61,7 @@ impl ChannelSourcesFactory {
             conditions: self.conditions.clone(),
             state_period: self.state_period,
             watched: config.watch.clone(),
-            terms: config.watch.iter().map(|value| terms(value)).collect(),
+            terms: config.watch.iter().map(|value| parse_search_terms(value)).collect(),
             principal: internal_principal(&format!("notify/{}", config.name), client),
             alive: Arc::default(),
         }
@@ -82,41 +82,46 @@ impl ChannelSources {
     }
 
     /// The current version of an alert; `None` if it is withdrawn or hidden.
-    pub(crate) fn alert(&self, id: &str) -> Result<Option<AlertEntry>, ServiceError> {
-        ObjectUuid::parse_hyphenated(id).map_or(Ok(None), |id| self.alerts.entry(&self.listing_reader(), &id))
+    pub(crate) fn load_alert(&self, id: &str) -> Result<Option<AlertEntry>, ServiceError> {
+        ObjectUuid::parse_hyphenated(id).map_or(Ok(None), |id| self.alerts.find_entry(&self.listing_reader(), &id))
     }
 
     /// Requests, answers and reports that were stored at or after a time.
-    pub(crate) fn messages_since(&self, time: u64) -> Result<Vec<MessageEntry>, ServiceError> {
-        self.alerts.messages(&self.listing_reader(), &AlertFilter { open: false, since: Some(time), limit: usize::MAX })
+    pub(crate) fn list_messages_since(&self, time: u64) -> Result<Vec<MessageEntry>, ServiceError> {
+        self.alerts
+            .list_messages(&self.listing_reader(), &AlertFilter { open: false, since: Some(time), limit: usize::MAX })
     }
 
     /// Returns one message, or `None` if it is withdrawn or hidden.
-    pub(crate) fn message(&self, id: &str, stored: u64) -> Result<Option<MessageEntry>, ServiceError> {
+    pub(crate) fn load_message(&self, id: &str, stored: u64) -> Result<Option<MessageEntry>, ServiceError> {
         let Ok(uuid) = ObjectUuid::parse_hyphenated(id) else { return Ok(None) };
         let find = |entries: Vec<MessageEntry>| entries.into_iter().find(|entry| entry.id == id);
-        match find(self.alerts.thread(&self.reader(), &uuid)?) {
+        match find(self.alerts.read_thread(&self.reader(), &uuid)?) {
             Some(entry) => Ok(Some(entry)),
             // Fall back to the listing, which is limited in length but includes TLP:RED messages without opening them.
-            None => self.messages_since(stored).map(find),
+            None => self.list_messages_since(stored).map(find),
         }
     }
 
     /// Returns the watched values found in the visible part of an object.
-    pub(crate) fn watched_in(&self, object: &AuthorisedView) -> BTreeSet<&str> {
-        self.watched_positions(object).into_iter().filter_map(|at| self.watched.get(at)).map(String::as_str).collect()
+    pub(crate) fn find_watched_values(&self, object: &AuthorisedView) -> BTreeSet<&str> {
+        self.find_watched_positions(object)
+            .into_iter()
+            .filter_map(|at| self.watched.get(at))
+            .map(String::as_str)
+            .collect()
     }
 
     /// Returns the watch list positions of the matches. Unlike the values, positions may be stored unencrypted.
-    pub(crate) fn watched_positions(&self, object: &AuthorisedView) -> BTreeSet<usize> {
+    pub(crate) fn find_watched_positions(&self, object: &AuthorisedView) -> BTreeSet<usize> {
         let schema = self.access.formats().schema(&object.view().share().media_type);
         let matcher = TermMatcher::new(&self.terms);
-        object.view().units().iter().flat_map(|unit| matcher.values_in(schema, &unit)).collect()
+        object.view().units().iter().flat_map(|unit| matcher.match_unit(schema, &unit)).collect()
     }
 }
 
 /// Every entry is searched as a value. `tag:NAME` also matches a tag, and `KIND:NAME` (such as `actor:Sandworm`) a topic.
-fn terms(text: &str) -> Vec<SearchTerm> {
+fn parse_search_terms(text: &str) -> Vec<SearchTerm> {
     let named = match text.strip_prefix("tag:") {
         Some(name) => Some(SearchTerm::Tag(name.to_owned())),
         None => Topic::parse(text).map(SearchTerm::Topic),

@@ -75,16 +75,16 @@ impl ChannelConfig {
     }
 
     /// The same destination and ceiling with another subscription.
-    pub(crate) fn subscribed_to(&self, subscription: Subscription) -> Result<Self, ConfigError> {
+    pub(crate) fn with_subscription(&self, subscription: Subscription) -> Result<Self, ConfigError> {
         if !self.subscription().is_adjustable() || !subscription.is_adjustable() {
-            return Err(self.error(
+            return Err(self.setting_error(
                 "subscribe",
                 "topics that go outside your organisation can be set only in the configuration file",
             ));
         }
         let Subscription { topics, severity, sectors, watch } = subscription;
         if watch.iter().map(String::len).sum::<usize>() > WATCHED_BYTES_MAX {
-            return Err(self.error("watch", format!("at most {} MiB of values", WATCHED_BYTES_MAX >> 20)));
+            return Err(self.setting_error("watch", format!("at most {} MiB of values", WATCHED_BYTES_MAX >> 20)));
         }
         let changed = Self { subscribe: topics, severity, sectors, watch, ..self.clone() };
         changed.validate_subscriptions()?;

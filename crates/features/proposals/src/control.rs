@@ -6,7 +6,7 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::routing::{get, post};
 use axum::{Json, Router};
-use cresset_api::http::{ApiResult, blocking, read};
+use cresset_api::http::{ApiResult, read, run_blocking};
 use cresset_protocol::limits::ENROLMENT_BYTES_MAX;
 
 use crate::overview::ProposalOverview;
@@ -14,16 +14,16 @@ use crate::service::ProposalService;
 
 pub(crate) fn routes(service: Arc<ProposalService>) -> Router {
     Router::new()
-        .route("/v1/proposals", get(overview))
-        .route("/v1/proposals/renewal", post(renewal))
+        .route("/v1/proposals", get(handle_overview))
+        .route("/v1/proposals/renewal", post(handle_renewal))
         .with_state(service)
 }
 
-async fn overview(State(service): State<Arc<ProposalService>>) -> ApiResult<ProposalOverview> {
-    Ok(Json(blocking(move || service.overview()).await?))
+async fn handle_overview(State(service): State<Arc<ProposalService>>) -> ApiResult<ProposalOverview> {
+    Ok(Json(run_blocking(move || service.build_overview()).await?))
 }
 
-async fn renewal(State(service): State<Arc<ProposalService>>, body: Body) -> ApiResult<ProposalOverview> {
+async fn handle_renewal(State(service): State<Arc<ProposalService>>, body: Body) -> ApiResult<ProposalOverview> {
     let request = read(body, ENROLMENT_BYTES_MAX).await?;
-    Ok(Json(blocking(move || service.submit_renewal(request).and_then(|()| service.overview())).await?))
+    Ok(Json(run_blocking(move || service.submit_renewal(request).and_then(|()| service.build_overview())).await?))
 }

@@ -6,7 +6,7 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
-use cresset_api::http::blocking;
+use cresset_api::http::run_blocking;
 use cresset_gateway::body::read_body;
 use cresset_gateway::{Caller, HttpError};
 use cresset_hub::error::ServiceError;
@@ -41,7 +41,7 @@ async fn exchange(
     body: Body,
 ) -> Result<Response, HttpError> {
     let bytes = read_body(body, MESSAGE_BYTES_MAX).await?;
-    let reply = blocking(move || {
+    let reply = run_blocking(move || {
         let _permit = caller;
         let message = ProposalMessage::from_bytes(&bytes).map_err(ServiceError::usage)?;
         Ok(service.reply_to_officer(&message)?.to_bytes())

@@ -74,7 +74,7 @@ impl ProposalOverview {
         Self {
             roster_version: roster.version().0,
             roster_expires: roster.body().expires.0,
-            waiting: waiting(parts, roster, now),
+            waiting: list_waiting_items(parts, roster, now),
             certificates,
             warnings,
         }
@@ -82,17 +82,17 @@ impl ProposalOverview {
 }
 
 /// Lists the open proposals, admissions and renewals, each with the officers who can take its next step.
-fn waiting(parts: &OpenParts, roster: &VerifiedRoster, now: UnixSeconds) -> Vec<WaitingItem> {
+fn list_waiting_items(parts: &OpenParts, roster: &VerifiedRoster, now: UnixSeconds) -> Vec<WaitingItem> {
     let quorum = roster.body().quorum as usize;
 
     // An officer can sign only one proposal.
-    let signatures = parts.proposals.keys().flat_map(|digest| parts.signatures_of(*digest));
+    let signatures = parts.proposals.keys().flat_map(|digest| parts.list_signatures(*digest));
     let all_signers = Vec::from_iter(signatures.map(|signature| signature.role.clone()));
     let free_to_sign = list_officers_except(roster, &all_signers);
 
     let mut items = Vec::new();
     for (digest, slot) in &parts.proposals {
-        let signers: Vec<_> = parts.signatures_of(*digest).map(|signature| signature.role.as_str()).collect();
+        let signers: Vec<_> = parts.list_signatures(*digest).map(|signature| signature.role.as_str()).collect();
         items.push(WaitingItem {
             what: format!("Roster version {}", slot.value.version),
             digest: digest.to_string(),
@@ -104,8 +104,8 @@ fn waiting(parts: &OpenParts, roster: &VerifiedRoster, now: UnixSeconds) -> Vec<
 
     // An admission needs a quorum of approvals first, and then a signed roster.
     for (digest, slot) in &parts.requests {
-        let rejected = parts.decided_by(digest, ApprovalVerdict::Reject);
-        let approved = parts.decided_by(digest, ApprovalVerdict::Approve);
+        let rejected = parts.list_officers_with_verdict(digest, ApprovalVerdict::Reject);
+        let approved = parts.list_officers_with_verdict(digest, ApprovalVerdict::Approve);
         let (state, who) = if !rejected.is_empty() {
             (format!("rejected by {}", rejected.join(", ")), Vec::new())
         } else if approved.len() < quorum {
@@ -114,11 +114,16 @@ fn waiting(parts: &OpenParts, roster: &VerifiedRoster, now: UnixSeconds) -> Vec<
         } else {
             (format!("approved by {}; needs a signed roster", approved.join(", ")), free_to_sign.clone())
         };
-        items.push(request_item("Admission", &slot.value, state, who));
+        items.push(build_request_item("Admission", &slot.value, state, who));
     }
 
     for slot in parts.renewals.values() {
-        items.push(request_item("New keys", &slot.value, "needs a signed roster".to_owned(), free_to_sign.clone()));
+        items.push(build_request_item(
+            "New keys",
+            &slot.value,
+            "needs a signed roster".to_owned(),
+            free_to_sign.clone(),
+        ));
     }
 
     // Any other change renews the roster too, so a renewal is listed only if nothing else is pending.
@@ -141,7 +146,7 @@ fn list_officers_except(roster: &VerifiedRoster, roles: &[String]) -> Vec<String
     officers.filter(|role| !roles.contains(role)).collect()
 }
 
-fn request_item(title: &str, request: &RequestSummary, state: String, who: Vec<String>) -> WaitingItem {
+fn build_request_item(title: &str, request: &RequestSummary, state: String, who: Vec<String>) -> WaitingItem {
     WaitingItem {
         what: format!("{title} of {}", request.name),
         digest: HEXLOWER.encode(&request.digest),

@@ -42,13 +42,13 @@ pub(crate) struct OpenParts {
 
 impl OpenParts {
     pub(crate) fn iter(&self) -> impl Iterator<Item = (PartDigest, &PacketPart)> {
-        entries(&self.requests)
-            .chain(entries(&self.renewals))
-            .chain(entries(&self.proposals))
-            .chain(entries(&self.certificates))
-            .chain(entries(&self.decisions))
-            .chain(entries(&self.signatures))
-            .chain(entries(&self.policies))
+        iter_parts(&self.requests)
+            .chain(iter_parts(&self.renewals))
+            .chain(iter_parts(&self.proposals))
+            .chain(iter_parts(&self.certificates))
+            .chain(iter_parts(&self.decisions))
+            .chain(iter_parts(&self.signatures))
+            .chain(iter_parts(&self.policies))
     }
 
     pub(crate) fn digests(&self) -> BTreeSet<PartDigest> {
@@ -60,10 +60,10 @@ impl OpenParts {
         let known = self.digests();
         let mut refusals = Vec::new();
         for kind in CARRIED_KINDS {
-            let limit = capacity(kind, verifier.snapshot.roster.body());
+            let limit = max_parts_of_kind(kind, verifier.snapshot.roster.body());
             let mut new = offered.iter().filter(|part| part.kind == kind && !known.contains(&PartDigest::of(part)));
             for part in new.by_ref().take(limit) {
-                if let Err(refusal) = self.add(part, verifier) {
+                if let Err(refusal) = self.verify_and_add(part, verifier) {
                     refusals.push(refusal.to_string());
                 }
             }
@@ -78,41 +78,41 @@ impl OpenParts {
 
     /// Verifies a part and stores it in its slot. It replaces the part in that slot only if it is newer, so a
     /// replay changes nothing.
-    fn add(&mut self, part: &PacketPart, verifier: &PartVerifier) -> Result<(), Refusal> {
+    fn verify_and_add(&mut self, part: &PacketPart, verifier: &PartVerifier) -> Result<(), Refusal> {
         let bytes = part.bytes.as_slice();
         match part.kind {
             PartKind::DECISION => {
-                let body = verifier.decision(bytes)?;
+                let body = verifier.verify_decision(bytes)?;
 
                 // Rejections have their own slots, so that an approval cannot displace one.
                 let is_rejection = body.verdict == ApprovalVerdict::Reject;
                 let key = (body.role.clone(), body.request, is_rejection);
-                put(&mut self.decisions, key, body.issued, body, part);
+                insert_if_newer(&mut self.decisions, key, body.issued, body, part);
             }
             PartKind::JOIN_REQUEST => {
-                let request = verifier.join_request(bytes)?;
-                put(&mut self.requests, request.digest, request.created, request, part);
+                let request = verifier.verify_join_request(bytes)?;
+                insert_if_newer(&mut self.requests, request.digest, request.created, request, part);
             }
             PartKind::RENEWAL => {
                 // A renewal without new keys needs no officer, and is dropped.
-                if let Some((hub, request)) = verifier.renewal(bytes)? {
-                    put(&mut self.renewals, hub, request.created, request, part);
+                if let Some((hub, request)) = verifier.verify_renewal(bytes)? {
+                    insert_if_newer(&mut self.renewals, hub, request.created, request, part);
                 }
             }
             PartKind::PROPOSAL => {
                 let body = verifier.chain.check_unsigned(bytes, verifier.now)?;
-                put(&mut self.proposals, roster_digest(bytes), body.issued, body, part);
+                insert_if_newer(&mut self.proposals, roster_digest(bytes), body.issued, body, part);
             }
             PartKind::SIGNATURE => self.add_signature(part, verifier)?,
             PartKind::POLICY => {
                 // A bundle is identified by its content, so it has no newer version and needs no time.
                 let digest = PolicyBundle::from_bytes(bytes)?.digest();
-                put(&mut self.policies, digest, UnixSeconds(0), (), part);
+                insert_if_newer(&mut self.policies, digest, UnixSeconds(0), (), part);
             }
             CERTIFICATE_CHAIN => {
                 // Of a hub's certificates, the one that expires last is kept.
-                let (hub, until) = verifier.certificate(bytes)?;
-                put(&mut self.certificates, hub, until, until, part);
+                let (hub, until) = verifier.verify_certificate(bytes)?;
+                insert_if_newer(&mut self.certificates, hub, until, until, part);
             }
             _ => {}
         }
@@ -127,7 +127,7 @@ impl OpenParts {
             self.proposals.iter().find(|(digest, slot)| verifier.is_signed(&signature, slot.value.version, digest));
         let (digest, proposal) = signed.ok_or("a signature is not by a listed officer over an open proposal")?;
 
-        put(&mut self.signatures, signature.role.clone(), proposal.time, (*digest, signature), part);
+        insert_if_newer(&mut self.signatures, signature.role.clone(), proposal.time, (*digest, signature), part);
         Ok(())
     }
 
@@ -157,26 +157,26 @@ impl OpenParts {
     }
 
     /// The officers who decided on a request in this way.
-    pub(crate) fn decided_by(&self, request: &[u8; 32], verdict: ApprovalVerdict) -> Vec<String> {
+    pub(crate) fn list_officers_with_verdict(&self, request: &[u8; 32], verdict: ApprovalVerdict) -> Vec<String> {
         let decisions = self.decisions.values().map(|slot| &slot.value);
         let matching = decisions.filter(|body| body.request == *request && body.verdict == verdict);
         matching.map(|body| body.role.clone()).collect()
     }
 
-    pub(crate) fn signatures_of(&self, proposal: RosterDigest) -> impl Iterator<Item = &RosterSignature> {
+    pub(crate) fn list_signatures(&self, proposal: RosterDigest) -> impl Iterator<Item = &RosterSignature> {
         self.signatures.values().filter(move |slot| slot.value.0 == proposal).map(|slot| &slot.value.1)
     }
 
     /// The proposal that a quorum has signed. There is at most one, because each officer has one slot.
-    pub(crate) fn assemble(&self, quorum: usize) -> Option<SignedRoster> {
+    pub(crate) fn assemble_signed_roster(&self, quorum: usize) -> Option<SignedRoster> {
         let (digest, slot) =
-            self.proposals.iter().find(|(digest, _)| self.signatures_of(**digest).count() >= quorum)?;
-        Some(SignedRoster::new(slot.part.bytes.clone(), self.signatures_of(*digest).cloned().collect()))
+            self.proposals.iter().find(|(digest, _)| self.list_signatures(**digest).count() >= quorum)?;
+        Some(SignedRoster::new(slot.part.bytes.clone(), self.list_signatures(*digest).cloned().collect()))
     }
 }
 
 /// How many parts of a kind a hub can hold. No more are verified from one message.
-fn capacity(kind: PartKind, roster: &RosterBody) -> usize {
+fn max_parts_of_kind(kind: PartKind, roster: &RosterBody) -> usize {
     match kind {
         PartKind::DECISION | PartKind::JOIN_REQUEST => roster.officers.len() * DECISIONS_PER_OFFICER_MAX,
         PartKind::RENEWAL | CERTIFICATE_CHAIN => roster.hubs.len(),
@@ -186,12 +186,18 @@ fn capacity(kind: PartKind, roster: &RosterBody) -> usize {
     }
 }
 
-fn put<K: Ord, T>(slots: &mut BTreeMap<K, Slot<T>>, key: K, time: UnixSeconds, value: T, part: &PacketPart) {
+fn insert_if_newer<K: Ord, T>(
+    slots: &mut BTreeMap<K, Slot<T>>,
+    key: K,
+    time: UnixSeconds,
+    value: T,
+    part: &PacketPart,
+) {
     if slots.get(&key).is_none_or(|held| held.time < time) {
         slots.insert(key, Slot { value, time, digest: PartDigest::of(part), part: part.clone() });
     }
 }
 
-fn entries<K, T>(slots: &BTreeMap<K, Slot<T>>) -> impl Iterator<Item = (PartDigest, &PacketPart)> {
+fn iter_parts<K, T>(slots: &BTreeMap<K, Slot<T>>) -> impl Iterator<Item = (PartDigest, &PacketPart)> {
     slots.values().map(|slot| (slot.digest, &slot.part))
 }

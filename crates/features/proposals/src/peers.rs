@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cresset_api::http::blocking;
+use cresset_api::http::run_blocking;
 use cresset_hub::error::ServiceError;
 use cresset_network::{ProposalHandler, RequestError, RequestRejection};
 use cresset_protocol::ids::HubId;
@@ -27,14 +27,14 @@ impl ProposalHandler for ProposalService {
 }
 
 /// Runs one task for each connected hub, so that a slow one delays no other. Dropping the future ends them.
-pub(crate) async fn run(service: Arc<ProposalService>) {
+pub(crate) async fn run_peer_exchanges(service: Arc<ProposalService>) {
     let mut tasks = JoinSet::new();
     let mut followed = BTreeMap::<HubId, AbortHandle>::new();
     let mut last_error = None;
 
     loop {
         let refreshing = service.clone();
-        let error = blocking(move || refreshing.refresh()).await.err().map(|error| error.message);
+        let error = run_blocking(move || refreshing.refresh()).await.err().map(|error| error.message);
         // A lasting error is logged only once.
         if error != last_error
             && let Some(message) = &error
@@ -54,18 +54,18 @@ pub(crate) async fn run(service: Arc<ProposalService>) {
         while tasks.try_join_next().is_some() {}
 
         for hub in connected {
-            followed.entry(hub).or_insert_with(|| tasks.spawn_boxed(follow(service.clone(), hub)));
+            followed.entry(hub).or_insert_with(|| tasks.spawn_boxed(keep_peer_in_sync(service.clone(), hub)));
         }
         sleep(POLL_PERIOD).await;
     }
 }
 
-async fn follow(service: Arc<ProposalService>, hub: HubId) {
+async fn keep_peer_in_sync(service: Arc<ProposalService>, hub: HubId) {
     let mut exchanged = None;
     loop {
         let generation = Some(service.generation());
         if exchanged != generation {
-            match exchange(&service, hub).await {
+            match exchange_parts(&service, hub).await {
                 Ok(()) => exchanged = generation,
                 Err(error) => {
                     tracing::debug!(%hub, %error, "cannot exchange proposals with a peer; retrying");
@@ -78,20 +78,20 @@ async fn follow(service: Arc<ProposalService>, hub: HubId) {
 }
 
 /// Fetches the parts that this hub lacks, then sends those that the peer lacks.
-async fn exchange(service: &Arc<ProposalService>, hub: HubId) -> Result<(), ServiceError> {
+async fn exchange_parts(service: &Arc<ProposalService>, hub: HubId) -> Result<(), ServiceError> {
     let listing = service.clone();
-    let known_parts = blocking(move || listing.refresh()).await?;
+    let known_parts = run_blocking(move || listing.refresh()).await?;
     let request = ProposalMessage { known_parts, ..ProposalMessage::default() };
     let response = match service.network.exchange_proposals(hub, &request).await {
         // An earlier release. It gets the finished roster in the usual way.
         Err(RequestError::Unsupported) => return Ok(()),
-        response => response.map_err(ServiceError::not_yet)?,
+        response => response.map_err(ServiceError::retryable_error)?,
     };
 
     let merging = service.clone();
-    let missing = blocking(move || merging.reply_to_hub(&response)).await?;
+    let missing = run_blocking(move || merging.reply_to_hub(&response)).await?;
     if !missing.parts.is_empty() {
-        service.network.exchange_proposals(hub, &missing).await.map_err(ServiceError::not_yet)?;
+        service.network.exchange_proposals(hub, &missing).await.map_err(ServiceError::retryable_error)?;
     }
     Ok(())
 }

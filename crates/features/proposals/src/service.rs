@@ -60,7 +60,7 @@ impl ProposalService {
             network: hub.sync.network.clone(),
             log: hub.log.clone(),
             policy: hub.policy.clone(),
-            rows: GatewayStorage::of(hub).key_values(Dataset::Proposals),
+            rows: GatewayStorage::from_hub(hub).key_values(Dataset::Proposals),
             state: Mutex::default(),
             generation: AtomicU64::new(0),
         }
@@ -77,11 +77,11 @@ impl ProposalService {
 
     /// Follows the roster, the clock and this hub's certificate. Returns the parts that are open now.
     pub(crate) fn refresh(&self) -> Result<BTreeSet<PartDigest>, ServiceError> {
-        Ok(self.current()?.parts.digests())
+        Ok(self.lock_refreshed_state()?.parts.digests())
     }
 
-    pub(crate) fn overview(&self) -> Result<ProposalOverview, ServiceError> {
-        let state = self.current()?;
+    pub(crate) fn build_overview(&self) -> Result<ProposalOverview, ServiceError> {
+        let state = self.lock_refreshed_state()?;
         let snapshot = self.log.membership.snapshot();
         Ok(ProposalOverview::new(
             &state.parts,
@@ -94,8 +94,8 @@ impl ProposalService {
 
     /// Merges a peer's parts, and returns those that it lacks.
     pub(crate) fn reply_to_hub(&self, message: &ProposalMessage) -> Result<ProposalMessage, ServiceError> {
-        let mut state = self.current()?;
-        for reason in self.merge(&mut state, &message.parts)? {
+        let mut state = self.lock_refreshed_state()?;
+        for reason in self.merge_parts(&mut state, &message.parts)? {
             tracing::debug!(reason, "refused a part from a peer");
         }
         Ok(ProposalMessage::reply_to(message, state.parts.iter(), None))
@@ -103,10 +103,10 @@ impl ProposalService {
 
     /// Merges an officer's rosters and parts, and returns those that the officer lacks.
     pub(crate) fn reply_to_officer(&self, message: &ProposalMessage) -> Result<ProposalMessage, ServiceError> {
-        let mut state = self.current()?;
-        let imported = self.import(&message.rosters, &state.parts, &message.parts);
+        let mut state = self.lock_refreshed_state()?;
+        let imported = self.import_rosters(&message.rosters, &state.parts, &message.parts);
         let mut refusals = Vec::from_iter(imported.err().map(|error| error.message));
-        refusals.extend(self.merge(&mut state, &message.parts)?);
+        refusals.extend(self.merge_parts(&mut state, &message.parts)?);
         refusals.extend(state.import_error.clone());
 
         let mut reply = ProposalMessage::reply_to(message, state.parts.iter(), Some(&self.log.membership.chain()));
@@ -118,8 +118,8 @@ impl ProposalService {
     pub(crate) fn submit_renewal(&self, bytes: Vec<u8>) -> Result<(), ServiceError> {
         let part = PacketPart { kind: PartKind::RENEWAL, bytes };
         let digest = PartDigest::of(&part);
-        let mut state = self.current()?;
-        let refusal = self.merge(&mut state, &[part])?.pop();
+        let mut state = self.lock_refreshed_state()?;
+        let refusal = self.merge_parts(&mut state, &[part])?.pop();
         if state.saved.contains(&digest) {
             return Ok(());
         }
@@ -132,31 +132,31 @@ impl ProposalService {
         self.connected_hubs().is_empty() && self.log.membership.snapshot().roster.active_hubs().count() > 1
     }
 
-    fn current(&self) -> Result<MutexGuard<'_, State>, ServiceError> {
+    fn lock_refreshed_state(&self) -> Result<MutexGuard<'_, State>, ServiceError> {
         let own = self.log.data_dir.certificates().ok().map(|certificates| {
             let chain: Vec<_> = certificates.chain.into_iter().map(CertificateDer).collect();
             PacketPart { kind: CERTIFICATE_CHAIN, bytes: codec::encode(&chain) }
         });
         let mut state = self.state.lock();
-        self.merge(&mut state, own.as_slice())?;
+        self.merge_parts(&mut state, own.as_slice())?;
         Ok(state)
     }
 
     /// Merges and stores parts, and imports the roster that they complete. Returns why parts were refused.
-    fn merge(&self, state: &mut State, offered: &[PacketPart]) -> Result<Vec<String>, ServiceError> {
+    fn merge_parts(&self, state: &mut State, offered: &[PacketPart]) -> Result<Vec<String>, ServiceError> {
         // Another hub may have assembled the roster in force and withheld its bundle. Save that before it is dropped.
         let in_force = self.log.membership.snapshot().roster.body().policy;
         if let Err(error) = self.ensure_policy(in_force, &state.parts, offered) {
             tracing::debug!(%error, "cannot supply the roster's policy bundle");
         }
 
-        let verifier = self.reverify(state)?;
+        let verifier = self.reverify_if_stale(state)?;
         let refusals = state.parts.merge(offered, &verifier);
 
         state.import_error = None;
-        if let Some(roster) = state.parts.assemble(verifier.snapshot.roster.body().quorum as usize) {
-            state.import_error = self.import(&[roster], &state.parts, &[]).err().map(|error| error.message);
-            self.reverify(state)?;
+        if let Some(roster) = state.parts.assemble_signed_roster(verifier.snapshot.roster.body().quorum as usize) {
+            state.import_error = self.import_rosters(&[roster], &state.parts, &[]).err().map(|error| error.message);
+            self.reverify_if_stale(state)?;
         }
 
         self.save(state)?;
@@ -164,7 +164,7 @@ impl ProposalService {
     }
 
     /// Verifies all parts again if the membership has changed or time has passed.
-    fn reverify(&self, state: &mut State) -> Result<PartVerifier, ServiceError> {
+    fn reverify_if_stale(&self, state: &mut State) -> Result<PartVerifier, ServiceError> {
         let verifier = PartVerifier::new(&self.log.membership, self.log.now());
         if let Some((snapshot, verified_at)) = &state.verified {
             let has_same_membership = Arc::ptr_eq(snapshot, &verifier.snapshot);
@@ -177,7 +177,7 @@ impl ProposalService {
             Some(_) => state.parts.iter().map(|(_, part)| part.clone()).collect(),
             // On first use, the parts come from the database.
             None => {
-                let rows = self.rows.range("", "", usize::MAX)?;
+                let rows = self.rows.read_range("", "", usize::MAX)?;
                 let parts: Vec<PacketPart> =
                     rows.iter().filter_map(|(_, bytes)| codec::decode(bytes, MESSAGE_BYTES_MAX).ok()).collect();
                 state.saved = parts.iter().map(PartDigest::of).collect();
@@ -212,7 +212,12 @@ impl ProposalService {
     }
 
     /// Imports signed rosters, unless they change to a policy bundle that is missing: that would stop releases at every hub.
-    fn import(&self, rosters: &[SignedRoster], held: &OpenParts, offered: &[PacketPart]) -> Result<(), ServiceError> {
+    fn import_rosters(
+        &self,
+        rosters: &[SignedRoster],
+        held: &OpenParts,
+        offered: &[PacketPart],
+    ) -> Result<(), ServiceError> {
         let now = self.log.now();
         let mut chain = self.log.membership.chain();
         let before = chain.effective().body().policy;
@@ -240,11 +245,11 @@ impl ProposalService {
         let parts = held.iter().map(|(_, part)| part).chain(offered).filter(|part| part.kind == PartKind::POLICY);
         let mut bundles = parts.filter_map(|part| PolicyBundle::from_bytes(&part.bytes).ok());
         let bundle = bundles.find(|bundle| bundle.digest() == digest).ok_or_else(|| {
-            ServiceError::not_yet(format!(
+            ServiceError::retryable_error(format!(
                 "the new roster waits for policy bundle {digest}: an officer runs `cresset-pki continue BUNDLE`"
             ))
         })?;
-        policy::import(&self.policy, &bundle)?;
+        policy::import_bundle(&self.policy, &bundle)?;
         Ok(())
     }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use cresset_crypto::EncryptionKeyPair;
 use cresset_gateway::accounts::AccountKind;
 use cresset_gateway::fixture::{TestGateway, TestPermission};
-use cresset_hub::lifecycle::renewal::request::{RenewalOptions, make};
+use cresset_hub::lifecycle::renewal::request::{RenewalOptions, prepare_renewal};
 use cresset_hub::policy;
 use cresset_policy::{Layer, PolicyBundle};
 use cresset_protocol::codec;
@@ -64,7 +64,7 @@ impl Bench {
     }
 
     fn version(&self) -> u64 {
-        self.service.overview().unwrap().roster_version
+        self.service.build_overview().unwrap().roster_version
     }
 
     fn draft(&self) -> RosterBody {
@@ -134,7 +134,7 @@ impl Bench {
 async fn a_quorum_renews_an_expired_roster_across_a_restart_and_a_long_pause() {
     let mut bench = Bench::start().await;
     bench.gateway.hub.pass(500 * SECONDS_PER_DAY);
-    assert_eq!(bench.service.overview().unwrap().waiting[0].state, "overdue: the roster has expired");
+    assert_eq!(bench.service.build_overview().unwrap().waiting[0].state, "overdue: the roster has expired");
     let body = bench.draft();
     for _ in 0..2 {
         assert_eq!(bench.post(bench.signed("officer-1", &body)), [""; 0]);
@@ -143,7 +143,7 @@ async fn a_quorum_renews_an_expired_roster_across_a_restart_and_a_long_pause() {
     bench.gateway = bench.gateway.restart().await;
     bench.service = Arc::new(ProposalService::new(&bench.gateway.hub.services));
     bench.gateway.hub.pass(30 * SECONDS_PER_DAY);
-    let overview = bench.service.overview().unwrap();
+    let overview = bench.service.build_overview().unwrap();
     assert_eq!(overview.roster_version, 2);
     assert_eq!(overview.waiting[0].who, ["officer-2", "officer-3"]);
     assert!(overview.certificates[0].expires.unwrap() < bench.now().0);
@@ -177,7 +177,7 @@ async fn a_request_enters_with_an_approval_meets_an_earlier_rejection_and_expire
     bench.post(vec![request.clone(), bench.decision("officer-3", digest, ApprovalVerdict::Reject)]);
     assert!(!bench.fetch().contains(&request));
     bench.post(vec![request, bench.decision("officer-1", digest, ApprovalVerdict::Approve)]);
-    assert_eq!(bench.service.overview().unwrap().waiting[0].state, "rejected by officer-3");
+    assert_eq!(bench.service.build_overview().unwrap().waiting[0].state, "rejected by officer-3");
     let parts = bench.fetch();
     bench.gateway.hub.pass(14 * SECONDS_PER_DAY);
     assert_eq!((bench.post(parts).len(), bench.fetch().len()), (3, 0));
@@ -220,7 +220,9 @@ async fn only_the_newest_request_for_keys_is_carried() {
     let bench = Bench::start().await;
     let request = |tls| {
         bench.gateway.hub.pass(1);
-        make(&bench.gateway.hub.services.lifecycle, &RenewalOptions { tls, ..Default::default() }).unwrap().request
+        prepare_renewal(&bench.gateway.hub.services.lifecycle, &RenewalOptions { tls, ..Default::default() })
+            .unwrap()
+            .request
     };
     assert!(bench.service.submit_renewal(request(false)).is_err());
     let older = request(true);
@@ -246,5 +248,5 @@ async fn the_route_is_for_officers_and_their_accounts_for_nothing_else() {
     assert_eq!(hub.post(&officer, EXCHANGE_ROUTE, "application/cbor", "text").await.status, 400);
     assert_eq!(hub.get(&officer, "/accounts").await.status, 403);
     let id = account(&hub, AccountKind::Officer, &[]);
-    assert_eq!(Role::of(hub.context.accounts.snapshot().get(&id).unwrap()), None);
+    assert_eq!(Role::from_account(hub.context.accounts.snapshot().get(&id).unwrap()), None);
 }

@@ -43,11 +43,11 @@ pub(crate) struct PartVerifier {
 impl PartVerifier {
     pub(crate) fn new(membership: &Membership, now: UnixSeconds) -> Self {
         let snapshot = membership.snapshot();
-        let transport = membership.transport().borrow().clone();
+        let transport = membership.subscribe_transport().borrow().clone();
         Self { snapshot, chain: membership.chain(), now, transport }
     }
 
-    pub(crate) fn decision(&self, bytes: &[u8]) -> Result<ApprovalBody, Refusal> {
+    pub(crate) fn verify_decision(&self, bytes: &[u8]) -> Result<ApprovalBody, Refusal> {
         let body = Approval::from_bytes(bytes)?.verify(&self.snapshot.roster, self.now, &Verifier)?;
         if self.now.0.saturating_sub(body.issued.0) >= ENROLMENT_SECONDS_MAX {
             return Err("the decision is older than 14 days".into());
@@ -55,7 +55,7 @@ impl PartVerifier {
         Ok(body)
     }
 
-    pub(crate) fn join_request(&self, bytes: &[u8]) -> Result<RequestSummary, Refusal> {
+    pub(crate) fn verify_join_request(&self, bytes: &[u8]) -> Result<RequestSummary, Refusal> {
         let roster = &self.snapshot.roster;
         if AssociateRequest::from_bytes(bytes).is_ok() {
             let checked = CheckedAssociate::read(bytes, &roster.consortium(), self.now)?;
@@ -73,7 +73,7 @@ impl PartVerifier {
     }
 
     /// `None` if the roster already lists all keys of the request, so that the officers have nothing to do.
-    pub(crate) fn renewal(&self, bytes: &[u8]) -> Result<Option<(HubId, RequestSummary)>, Refusal> {
+    pub(crate) fn verify_renewal(&self, bytes: &[u8]) -> Result<Option<(HubId, RequestSummary)>, Refusal> {
         let roster = &self.snapshot.roster;
         let request = RenewalRequest::from_bytes(bytes)?;
         let body = request.authenticate(roster, self.now, &Verifier)?;
@@ -99,11 +99,11 @@ impl PartVerifier {
     }
 
     /// Returns the hub and the end of its certificate. An expired one is accepted, because officers must see that date too.
-    pub(crate) fn certificate(&self, bytes: &[u8]) -> Result<(HubId, UnixSeconds), Refusal> {
+    pub(crate) fn verify_certificate(&self, bytes: &[u8]) -> Result<(HubId, UnixSeconds), Refusal> {
         let chain: Vec<welcome::CertificateDer> = codec::decode(bytes, STATEMENT_BYTES_MAX)?;
         let chain: Vec<CertificateDer<'_>> = chain.into_iter().map(|der| CertificateDer::from(der.0)).collect();
         let (leaf, issuers) = chain.split_first().ok_or("the certificate chain is empty")?;
-        let until = CertificateValidity::read(leaf).ok_or("invalid certificate")?.until;
+        let until = CertificateValidity::from_der(leaf).ok_or("invalid certificate")?.until;
 
         let key = transport::spki_digest(leaf)?;
         let hub = self.snapshot.roster.hub_by_spki(&key).ok_or("the roster does not list the certificate's key")?;

@@ -21,28 +21,29 @@ pub(crate) struct AliasCache(Mutex<(Weak<ReferenceCatalogue>, Arc<Aliases>)>);
 
 impl Aliases {
     /// The entity that a key names, if the reference data has exactly one.
-    pub(crate) fn preferred(&self, key: ActivityTermKey) -> Option<&Topic> {
+    pub(crate) fn preferred_topic(&self, key: ActivityTermKey) -> Option<&Topic> {
         self.0.get(&key).map(Arc::as_ref)
     }
 
     /// The key that all names of one entity share.
     pub(crate) fn common_key(&self, key: ActivityTermKey) -> ActivityTermKey {
-        self.preferred(key).and_then(ActivityTermKey::of_topic).unwrap_or(key)
+        self.preferred_topic(key).and_then(ActivityTermKey::from_topic).unwrap_or(key)
     }
 }
 
 impl AliasCache {
     /// Returns the aliases, and rebuilds them if the reference data has changed. Blocking.
-    pub(crate) fn current(&self, context: &GatewayContext) -> Result<Arc<Aliases>, ServiceError> {
-        let catalogue = ReferenceStore::new(context).catalogue()?;
+    pub(crate) fn get_or_rebuild(&self, context: &GatewayContext) -> Result<Arc<Aliases>, ServiceError> {
+        let catalogue = ReferenceStore::new(context).load_catalogue()?;
         let mut known = self.0.lock();
         if !known.0.ptr_eq(&Arc::downgrade(&catalogue)) {
             let mut aliases = HashMap::new();
-            for entity in catalogue.entities().filter(|entity| ActivityTermKey::of_topic(&entity.topic).is_some()) {
+            for entity in catalogue.entities().filter(|entity| ActivityTermKey::from_topic(&entity.topic).is_some()) {
                 let preferred = Arc::new(entity.topic.clone());
-                let spellings = catalogue.spellings(&entity.topic);
-                aliases
-                    .extend(spellings.iter().filter_map(ActivityTermKey::of_topic).map(|key| (key, preferred.clone())));
+                let spellings = catalogue.list_spellings(&entity.topic);
+                aliases.extend(
+                    spellings.iter().filter_map(ActivityTermKey::from_topic).map(|key| (key, preferred.clone())),
+                );
             }
             *known = (Arc::downgrade(&catalogue), Arc::new(Aliases(aliases)));
         }

@@ -39,24 +39,24 @@ impl Default for ReportAudience {
 
 impl ReportAudience {
     /// Whether a report for this audience may use a unit. A shared report also requires that every hub received the object.
-    pub(crate) fn admits(self, label: &ReportMarking, now: u64) -> bool {
+    pub(crate) fn may_use(self, label: &ReportMarking, now: u64) -> bool {
         // A report for other hubs omits anonymous data, because its date and the entries around it could reveal who shared it.
         let is_withheld = label.is_excluded || (self.is_shared && label.is_anonymous);
-        !is_withheld && label.tlp_at(now) <= self.highest()
+        !is_withheld && label.tlp_at(now) <= self.highest_tlp()
     }
 
     /// The strictest label that a report for this audience can have.
-    pub(crate) fn highest(self) -> Tlp {
+    pub(crate) fn highest_tlp(self) -> Tlp {
         self.ceiling.min(if self.is_shared { Tlp::Green } else { Tlp::AmberStrict })
     }
 }
 
 impl ReportMarking {
-    pub(crate) fn of(marking: &Marking) -> Self {
+    pub(crate) fn from_marking(marking: &Marking) -> Self {
         Self {
             tlp: marking.tlp,
             pap: marking.pap,
-            is_limited: cresset_alerts::is_limited(marking),
+            is_limited: cresset_alerts::has_release_limits(marking),
             is_anonymous: marking.strip_attribution,
             is_excluded: marking.held.is_some() || marking.identifier_role > Some(IdentifierRole::Attacker),
             embargo_ends: marking.not_before.map_or(0, |end| end.0),
@@ -94,8 +94,8 @@ mod tests {
             (HandlingRules { identifier_role: Some(IdentifierRole::Victim), ..green() }, [false; 3]),
             (HandlingRules::new(Tlp::Red), [false; 3]),
         ] {
-            let label = ReportMarking::of(&Marking::stated(handling).unwrap());
-            assert_eq!(audiences.map(|audience| audience.admits(&label, 100)), expected, "{label:?}");
+            let label = ReportMarking::from_marking(&Marking::stated(handling).unwrap());
+            assert_eq!(audiences.map(|audience| audience.may_use(&label, 100)), expected, "{label:?}");
         }
     }
 }

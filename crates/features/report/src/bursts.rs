@@ -61,7 +61,7 @@ pub struct Bursts {
 struct WeeklySeries {
     objects: [u64; WEEKS],
     /// The week of the first arrival.
-    began: usize,
+    first_arrival_week: usize,
 }
 
 impl WeeklySeries {
@@ -69,13 +69,14 @@ impl WeeklySeries {
         let weeks_ago = last_day.checked_sub(count.day).map(|days| days as usize / 7);
         if let Some(sum) = weeks_ago.and_then(|weeks_ago| self.objects.get_mut(weeks_ago)) {
             *sum += count.objects;
-            self.began = self.began.max(last_day.saturating_sub(count.arrived) as usize / 7);
+            self.first_arrival_week = self.first_arrival_week.max(last_day.saturating_sub(count.arrived) as usize / 7);
         }
     }
 
     /// The oldest week whose count is known. Before the first arrival, an empty week may only be missing from an import.
-    fn oldest(&self) -> usize {
-        self.began + self.objects.iter().skip(self.began + 1).take_while(|objects| **objects > 0).count()
+    fn oldest_known_week(&self) -> usize {
+        self.first_arrival_week
+            + self.objects.iter().skip(self.first_arrival_week + 1).take_while(|objects| **objects > 0).count()
     }
 }
 
@@ -95,7 +96,7 @@ impl Bursts {
         }
 
         // A week can be judged only if enough weeks before it are known.
-        let history_weeks = total.oldest();
+        let history_weeks = total.oldest_known_week();
         let judged_weeks = weeks.min((history_weeks + 1).saturating_sub(HISTORY_WEEKS_MIN));
 
         let mut found = Vec::new();
@@ -105,13 +106,20 @@ impl Bursts {
 
             for (&(dimension, name), series) in &series_by_name {
                 // Ignore the weeks before a hub joined.
-                let oldest_week = if dimension == BurstDimension::Source { series.oldest() } else { history_weeks };
+                let oldest_week =
+                    if dimension == BurstDimension::Source { series.oldest_known_week() } else { history_weeks };
                 let Some([objects, earlier @ ..]) = series.objects.get(weeks_ago..=oldest_week) else { continue };
-                let Some(usual) = usual_if_exceeded(*objects, earlier) else { continue };
+                let Some(usual) = baseline_if_burst(*objects, earlier) else { continue };
 
                 let (name, selection) = describe_series(dimension, name, &week);
-                let week_ending = text::date(end_day.saturating_sub(1));
-                found.push(Burst { series: dimension, name, week_ending, objects: selection.figure(*objects), usual });
+                let week_ending = text::format_day_number(end_day.saturating_sub(1));
+                found.push(Burst {
+                    series: dimension,
+                    name,
+                    week_ending,
+                    objects: selection.to_linked_count(*objects),
+                    usual,
+                });
             }
         }
 
@@ -167,14 +175,14 @@ fn build_series<'c>(
 /// Returns the display name of a series, and the selection of its objects in `week`.
 fn describe_series(dimension: BurstDimension, name: &str, week: &ActivitySelection) -> (String, ActivitySelection) {
     match dimension {
-        BurstDimension::Sector => (text::sector_name(name), week.of_sectors([name])),
-        BurstDimension::Source => (text::country(name), week.of_countries([Some(name)])),
-        BurstDimension::Format => (text::format_title(name), week.of_formats([name])),
+        BurstDimension::Sector => (text::sector_name(name), week.with_sectors([name])),
+        BurstDimension::Source => (text::country(name), week.with_countries([Some(name)])),
+        BurstDimension::Format => (text::format_title(name), week.with_formats([name])),
     }
 }
 
 /// If `objects` is a burst compared with the `earlier` weeks (newest first), returns their mean.
-fn usual_if_exceeded(objects: u64, earlier: &[u64]) -> Option<f64> {
+fn baseline_if_burst(objects: u64, earlier: &[u64]) -> Option<f64> {
     // Drop the oldest week: it is incomplete, or contains an initial import that would mask every burst.
     let earlier = earlier.get(..earlier.len().saturating_sub(1).max(HISTORY_WEEKS_MIN))?;
     let weeks = earlier.len() as f64;
@@ -184,12 +192,13 @@ fn usual_if_exceeded(objects: u64, earlier: &[u64]) -> Option<f64> {
     // Adding 0.5 (Jeffreys' prior) handles an all-zero history. The variance factor allows for the error of the estimated mean.
     let mean = (sum + 0.5) / weeks;
     let variance = variance.max(mean) * (1.0 + 1.0 / weeks);
-    let is_burst = objects >= OBJECTS_MIN && objects as f64 > mean && tail(objects, mean, variance) < PROBABILITY_MAX;
+    let is_burst =
+        objects >= OBJECTS_MIN && objects as f64 > mean && tail_probability(objects, mean, variance) < PROBABILITY_MAX;
     is_burst.then(|| (sum / weeks * 10.0).round() / 10.0)
 }
 
 /// The probability of at least `count` under the negative binomial distribution with this mean and a greater variance.
-fn tail(count: u64, mean: f64, variance: f64) -> f64 {
+fn tail_probability(count: u64, mean: f64, variance: f64) -> f64 {
     let success = mean / variance;
     let size = mean * mean / (variance - mean);
     // Work in logarithms, because the probability of zero underflows for a large mean.
@@ -217,17 +226,17 @@ mod tests {
             (1, 0.5, 1.0, 1.0 - 0.5f64.sqrt()),
             (100_000, 100_000.0, 200_000.0, 0.5),
         ] {
-            let found = tail(count, mean, variance);
+            let found = tail_probability(count, mean, variance);
             assert!((found - expected).abs() < 1e-6, "{count}, {mean}, {variance}: {found}");
         }
     }
 
     #[test]
     fn a_burst_needs_history_five_objects_and_more_than_the_usual_spread() {
-        assert_eq!(usual_if_exceeded(1_000, &[2; 7]), None);
-        assert_eq!([4, 5].map(|objects| usual_if_exceeded(objects, &[0; 8])), [None, Some(0.0)]);
-        assert_eq!([15, 25].map(|objects| usual_if_exceeded(objects, &[10; 8])), [None, Some(10.0)]);
-        assert_eq!(usual_if_exceeded(25, &[0, 20, 0, 20, 0, 20, 0, 20]), None);
-        assert_eq!(usual_if_exceeded(25, &[10, 10, 10, 10, 10, 10, 10, 10, 50_000]), Some(10.0));
+        assert_eq!(baseline_if_burst(1_000, &[2; 7]), None);
+        assert_eq!([4, 5].map(|objects| baseline_if_burst(objects, &[0; 8])), [None, Some(0.0)]);
+        assert_eq!([15, 25].map(|objects| baseline_if_burst(objects, &[10; 8])), [None, Some(10.0)]);
+        assert_eq!(baseline_if_burst(25, &[0, 20, 0, 20, 0, 20, 0, 20]), None);
+        assert_eq!(baseline_if_burst(25, &[10, 10, 10, 10, 10, 10, 10, 10, 50_000]), Some(10.0));
     }
 }

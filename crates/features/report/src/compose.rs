@@ -12,11 +12,11 @@ use cresset_ui::text;
 use crate::activity::DailyCount;
 use crate::bursts::Bursts;
 use crate::correlation::PeriodCorrelation;
-use crate::developments::{COMPARED_MAX, REPORT_FORMATS, reports, warnings};
+use crate::developments::{COMPARED_MAX, REPORT_FORMATS, list_reports, list_warnings};
 use crate::draft::{Draft, DraftTexts, DraftView, EntryBasis, EntryState};
 use crate::entries::{EntryCollector, EntryKind, NewEntry};
-use crate::exploited::newly_exploited;
-use crate::first_page::{FirstPage, affected};
+use crate::exploited::list_newly_exploited;
+use crate::first_page::{FirstPage, find_affected};
 use crate::inputs::{LABEL_EXAMPLES_MAX, ReportInputTracker, ReportObjectReader, ReportPart, UNTITLED};
 use crate::model::{
     Campaign, CitedObject, Development, Report, ReportedAlert, ReportedWithdrawal, TruncatedList, ValueOverlap,
@@ -59,7 +59,7 @@ struct CountedPart<'c> {
 }
 
 /// Builds the report, leaving the console address unset. Blocking.
-pub(crate) fn compose(
+pub(crate) fn compose_report(
     opener: &ReportObjectReader<'_>,
     alerts: &AlertService,
     request: ValidatedReportRequest,
@@ -69,7 +69,7 @@ pub(crate) fn compose(
     let mut entries = EntryCollector::new(opener);
 
     // The draft's texts are used only if the audience may read them. An assessment in the request takes precedence.
-    entries.tracker.count(ReportPart::Assessment, request.label, Pap::Clear);
+    entries.tracker.raise_labels(ReportPart::Assessment, request.label, Pap::Clear);
     let uses_texts = !draft.texts.is_empty() && entries.admit_text(draft.texts.label);
     let mut texts = if uses_texts { draft.texts.clone() } else { DraftTexts::default() };
     if !request.assessment.is_empty() {
@@ -78,13 +78,13 @@ pub(crate) fn compose(
 
     // Whatever the report cites or counts raises its label.
     let sections = collect_sections(&mut entries, alerts, &period)?;
-    count_labels(opener, &mut entries.tracker, &list_counted_parts(&period, &sections.bursts))?;
+    raise_labels_for_counts(opener, &mut entries.tracker, &list_counted_parts(&period, &sections.bursts))?;
     entries.sort_pinned_first();
 
     let are_texts_withheld = !uses_texts && !draft.texts.is_empty();
-    let view = draft_view(&entries, are_texts_withheld, period.time_span().start)?;
+    let view = build_draft_view(&entries, are_texts_withheld, period.time_span().start)?;
     let report = assemble_report(&entries, &period, sections, texts);
-    let bases = entries.collected.iter().map(|entry| (entry.shown.id.clone(), entry.basis.clone())).collect();
+    let bases = entries.collected.iter().map(|entry| (entry.view.id.clone(), entry.basis.clone())).collect();
     Ok(ComposedReport { report, draft: view, bases })
 }
 
@@ -97,25 +97,25 @@ fn collect_sections(
 ) -> Result<Sections, ServiceError> {
     let opener = entries.opener;
     let selection = &period.selection;
-    let warnings = warnings(entries, alerts)?;
+    let warnings = list_warnings(entries, alerts)?;
 
-    let correlation = PeriodCorrelation::of(opener, selection);
-    let campaigns = correlation.campaigns(entries)?;
-    let overlaps = correlation.overlaps(entries)?;
-    let vulnerabilities = correlation.vulnerabilities(entries)?;
-    let newly_exploited = newly_exploited(entries, period.first_day, period.last_day)?;
-    let bursts = bursts(entries, period)?;
+    let correlation = PeriodCorrelation::compute(opener, selection);
+    let campaigns = correlation.list_campaigns(entries)?;
+    let overlaps = correlation.list_overlaps(entries)?;
+    let vulnerabilities = correlation.list_vulnerabilities(entries)?;
+    let newly_exploited = list_newly_exploited(entries, period.first_day, period.last_day)?;
+    let bursts = list_bursts(entries, period)?;
 
     let report_counts = period.current_counts().iter().filter(|count| REPORT_FORMATS.contains(&count.format));
     let report_count = report_counts.map(|count| count.objects as usize).sum();
-    let reports = reports(entries, selection, report_count)?;
+    let reports = list_reports(entries, selection, report_count)?;
 
     // Who is affected follows from all the entries above.
     let is_partial = report_count > COMPARED_MAX;
-    let affected = affected(entries, period.current_counts(), selection, is_partial)?;
+    let affected = find_affected(entries, period.current_counts(), selection, is_partial)?;
 
-    let withdrawn_objects = selection.arrived_during(period.time_span()).withdrawn();
-    let (withdrawn_count, withdrawals) = withdrawals(opener, &withdrawn_objects, &mut entries.tracker)?;
+    let withdrawn_objects = selection.arrived_during(period.time_span()).select_withdrawn();
+    let (withdrawn_count, withdrawals) = list_withdrawals(opener, &withdrawn_objects, &mut entries.tracker)?;
 
     // Without a catalogue, an empty section would wrongly suggest that nothing is exploited.
     let shows_vulnerabilities = opener.exploited.is_loaded() || vulnerabilities.total > 0;
@@ -128,7 +128,7 @@ fn collect_sections(
         bursts,
         reports,
         affected,
-        withdrawn: withdrawn_objects.figure(withdrawn_count),
+        withdrawn: withdrawn_objects.to_linked_count(withdrawn_count),
         withdrawals,
     })
 }
@@ -142,22 +142,22 @@ fn assemble_report(
 ) -> Report {
     let EntryCollector { opener, tracker, collected, .. } = entries;
     let hub = &opener.context.hub;
-    let first_page = FirstPage::of(collected, &texts);
+    let first_page = FirstPage::build(collected, &texts);
     let late_arrivals = period.late_arrival_counts().map(|count| count.objects).sum();
-    let listed_entries = collected.iter().filter(|entry| entry.shown.state != EntryState::Dropped);
+    let listed_entries = collected.iter().filter(|entry| entry.view.state != EntryState::Dropped);
 
     Report {
         country: opener.countries.get(Some(hub.id())).unwrap_or_default().to_owned(),
         hub: hub.domain().unwrap_or_else(|| hub.name()),
         console: None,
-        first_day: text::date(period.first_day),
-        last_day: text::date(period.last_day),
+        first_day: text::format_day_number(period.first_day),
+        last_day: text::format_day_number(period.last_day),
         days: period.day_count(),
         shared: opener.audience.is_shared,
 
         // The report inherits the markings of everything that it has used.
         tlp: tracker.tlp(),
-        label_origin: tracker.origin(opener.audience),
+        label_origin: tracker.explain_label(opener.audience),
         pap: tracker.pap.to_string(),
         conditions: tracker.conditions(),
         inputs: tracker.inputs.clone(),
@@ -169,7 +169,7 @@ fn assemble_report(
         assessment: texts.assessment,
 
         objects: period.count_objects(),
-        older: period.selection.older().figure(late_arrivals),
+        older: period.selection.select_late_arrivals().to_linked_count(late_arrivals),
         indicators: period.count_indicators(),
         daily: period.count_objects_by_day(),
         sectors: period.rank_sectors(),
@@ -185,7 +185,7 @@ fn assemble_report(
         newly_exploited: sections.newly_exploited,
         withdrawn: sections.withdrawn,
         withdrawals: sections.withdrawals,
-        entries: listed_entries.map(|entry| entry.shown.clone()).collect(),
+        entries: listed_entries.map(|entry| entry.view.clone()).collect(),
         notes: describe_incomplete_data(opener, period),
     }
 }
@@ -195,15 +195,16 @@ fn describe_incomplete_data(opener: &ReportObjectReader<'_>, period: &ReportPeri
     let ReportObjectReader { snapshot, exploited, audience, now, .. } = *opener;
     let mut notes = Vec::new();
 
-    let classes = snapshot.classes_on(period.first_day..period.last_day + 1, Some(audience), now);
-    let incomplete = classes.filter(|(_, class, _)| class.lacks_terms && class.seen(Some(audience), now).is_some());
-    if let Some(day) = incomplete.map(|((day, _), ..)| day).max().map(text::date) {
+    let classes = snapshot.classes_reported_in(period.first_day..period.last_day + 1, Some(audience), now);
+    let incomplete =
+        classes.filter(|(_, class, _)| class.lacks_terms && class.sum_visible_parts(Some(audience), now).is_some());
+    if let Some(day) = incomplete.map(|((day, _), ..)| day).max().map(text::format_day_number) {
         notes.push(format!(
             "There were too many values to compare, so some values from {day} or earlier were left out."
         ));
     }
 
-    if let Some(warning) = exploited.warning(UnixSeconds(now))
+    if let Some(warning) = exploited.coverage_warning(UnixSeconds(now))
         && exploited.is_loaded()
     {
         notes.push(text::sentence(warning));
@@ -226,7 +227,7 @@ fn list_counted_parts<'c>(period: &'c ReportPeriod, bursts: &Bursts) -> [Counted
         CountedPart {
             part: ReportPart::Older,
             counts: period.late_arrival_counts().collect(),
-            selection: period.selection.older(),
+            selection: period.selection.select_late_arrivals(),
         },
         CountedPart {
             part: ReportPart::Earlier,
@@ -237,7 +238,7 @@ fn list_counted_parts<'c>(period: &'c ReportPeriod, bursts: &Bursts) -> [Counted
 }
 
 /// Detects the bursts in the period's weeks, and keeps those that the analyst has not dropped.
-fn bursts(entries: &mut EntryCollector<'_>, period: &ReportPeriod) -> Result<Bursts, ServiceError> {
+fn list_bursts(entries: &mut EntryCollector<'_>, period: &ReportPeriod) -> Result<Bursts, ServiceError> {
     let history = period.counts_since(period.first_known_day);
     let weeks = (period.day_count() as usize / 7).max(1);
     let mut bursts = Bursts::find(history, entries.opener.countries, period.last_day, weeks, &period.selection);
@@ -264,14 +265,14 @@ fn bursts(entries: &mut EntryCollector<'_>, period: &ReportPeriod) -> Result<Bur
 
 /// Raises the report's labels to those of the counted objects, and records which objects have the strictest. Call
 /// it after everything else that can raise the label.
-fn count_labels(
+fn raise_labels_for_counts(
     opener: &ReportObjectReader<'_>,
     tracker: &mut ReportInputTracker,
     parts: &[CountedPart<'_>],
 ) -> Result<(), ServiceError> {
     for CountedPart { part, counts, .. } in parts {
         for count in counts {
-            tracker.count(*part, count.tlp, count.pap);
+            tracker.raise_labels(*part, count.tlp, count.pap);
         }
     }
 
@@ -287,18 +288,22 @@ fn count_labels(
             continue;
         }
 
-        let selection = selection.at_least(strictest);
-        tracker.count(*part, strictest, Pap::Clear).objects = Some(selection.figure(objects));
+        let selection = selection.with_min_tlp(strictest);
+        tracker.raise_labels(*part, strictest, Pap::Clear).objects = Some(selection.to_linked_count(objects));
         if !opener.audience.is_shared {
             for opened in opener.open_examples(&selection, LABEL_EXAMPLES_MAX)? {
-                tracker.name(*part, &opened);
+                tracker.record_citation(*part, &opened);
             }
         }
     }
     Ok(())
 }
 
-fn draft_view(entries: &EntryCollector<'_>, lacks_texts: bool, period_start: u64) -> Result<DraftView, ServiceError> {
+fn build_draft_view(
+    entries: &EntryCollector<'_>,
+    lacks_texts: bool,
+    period_start: u64,
+) -> Result<DraftView, ServiceError> {
     let Draft { texts, revision, changed, .. } = entries.opener.draft;
     Ok(DraftView {
         revision: *revision,
@@ -307,7 +312,7 @@ fn draft_view(entries: &EntryCollector<'_>, lacks_texts: bool, period_start: u64
         actions: texts.actions.clone(),
         assessment: texts.assessment.clone(),
         label: texts.label,
-        entries: entries.collected.iter().map(|entry| entry.shown.clone()).collect(),
+        entries: entries.collected.iter().map(|entry| entry.view.clone()).collect(),
         warnings: list_draft_warnings(entries, lacks_texts, period_start)?,
     })
 }
@@ -328,7 +333,7 @@ fn list_draft_warnings(
     {
         warnings.push(format!(
             "The draft was last changed on {}, before this period.",
-            text::date(changed / SECONDS_PER_DAY)
+            text::format_day_number(changed / SECONDS_PER_DAY)
         ));
     }
 
@@ -346,7 +351,10 @@ fn list_draft_warnings(
     // A pin on something that is hidden from the reader is not counted, because that would reveal it.
     let mut absent_pins = 0_usize;
     for choice in choices {
-        if choice.state == EntryState::Pinned && !entries.has(&choice.entry) && entries.reader_sees(&choice.basis)? {
+        if choice.state == EntryState::Pinned
+            && !entries.contains(&choice.entry)
+            && entries.is_visible_to_reader(&choice.basis)?
+        {
             absent_pins += 1;
         }
     }
@@ -358,7 +366,7 @@ fn list_draft_warnings(
 }
 
 /// Returns the number of withdrawals and the most recent ones.
-fn withdrawals(
+fn list_withdrawals(
     opener: &ReportObjectReader<'_>,
     selection: &ActivitySelection,
     tracker: &mut ReportInputTracker,
@@ -366,11 +374,11 @@ fn withdrawals(
     let mut total = 0;
     let mut latest = Vec::new();
 
-    for (stats, _) in selection.facts(opener.snapshot, opener.countries, opener.now) {
+    for (stats, _) in selection.matching_objects(opener.snapshot, opener.countries, opener.now) {
         // A withdrawal raises the report's labels even if it is only counted.
         total += 1;
-        if let Some(totals) = stats.seen(selection.audience, opener.now) {
-            tracker.count(ReportPart::Withdrawals, totals.tlp, totals.pap);
+        if let Some(totals) = stats.sum_visible_parts(selection.audience, opener.now) {
+            tracker.raise_labels(ReportPart::Withdrawals, totals.tlp, totals.pap);
         }
         if latest.len() >= WITHDRAWALS_MAX {
             continue;
@@ -381,7 +389,7 @@ fn withdrawals(
         let has_title = class == Some(Class::Error) && !opener.audience.is_shared;
         let opened = if has_title { opener.open_withdrawn(&stats.uuid)? } else { None };
         let object = match opened {
-            Some(opened) => tracker.name(ReportPart::Withdrawals, &opened),
+            Some(opened) => tracker.record_citation(ReportPart::Withdrawals, &opened),
             None => CitedObject {
                 uuid: stats.uuid.hyphenated(),
                 title: UNTITLED.to_owned(),
@@ -391,7 +399,7 @@ fn withdrawals(
 
         latest.push(ReportedWithdrawal {
             object,
-            day: text::date(stats.withdrawn.unwrap_or(stats.time).0 / SECONDS_PER_DAY),
+            day: text::format_day_number(stats.withdrawn.unwrap_or(stats.time).0 / SECONDS_PER_DAY),
             class: class.map_or("unknown", class_name).to_owned(),
         });
     }

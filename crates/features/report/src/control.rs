@@ -7,7 +7,7 @@ use axum::extract::State;
 use axum::routing::post;
 use axum::{Json, Router};
 use cresset_api::http::{ApiResult, REQUEST_BYTES_MAX, read_json};
-use cresset_api::reading::principal_of;
+use cresset_api::reading::resolve_principal;
 use cresset_gateway::GatewayContext;
 use serde::{Deserialize, Serialize};
 
@@ -56,27 +56,27 @@ type Service = State<(GatewayContext, Arc<ReportService>)>;
 
 pub(crate) fn routes(context: GatewayContext, reports: Arc<ReportService>) -> Router {
     Router::new()
-        .route(REPORT_ROUTE, post(report))
-        .route(DRAFT_ROUTE, post(draft))
-        .route(OBJECTS_ROUTE, post(objects))
+        .route(REPORT_ROUTE, post(handle_report))
+        .route(DRAFT_ROUTE, post(handle_draft_change))
+        .route(OBJECTS_ROUTE, post(handle_list_objects))
         .with_state((context, reports))
 }
 
-async fn report(State((context, reports)): Service, body: Body) -> ApiResult<Report> {
+async fn handle_report(State((context, reports)): Service, body: Body) -> ApiResult<Report> {
     let request: ControlReportRequest = read_json(body, REPORT_BYTES_MAX).await?;
-    let principal = principal_of(&context, request.account.as_deref())?;
-    Ok(Json(reports.composed(Author::Staff, principal, &request.report, None, COUNT_WAIT).await?.report))
+    let principal = resolve_principal(&context, request.account.as_deref())?;
+    Ok(Json(reports.compose_with_draft(Author::Staff, principal, &request.report, None, COUNT_WAIT).await?.report))
 }
 
-async fn draft(State((context, reports)): Service, body: Body) -> ApiResult<DraftView> {
+async fn handle_draft_change(State((context, reports)): Service, body: Body) -> ApiResult<DraftView> {
     let request: ControlDraftRequest = read_json(body, REPORT_BYTES_MAX).await?;
-    let principal = principal_of(&context, request.account.as_deref())?;
-    Ok(Json(reports.edit(principal, &request.change).await?))
+    let principal = resolve_principal(&context, request.account.as_deref())?;
+    Ok(Json(reports.change_and_view_draft(principal, &request.change).await?))
 }
 
-async fn objects(State((context, reports)): Service, body: Body) -> ApiResult<ReportObjectPage> {
+async fn handle_list_objects(State((context, reports)): Service, body: Body) -> ApiResult<ReportObjectPage> {
     let request: ReportObjectsRequest = read_json(body, REQUEST_BYTES_MAX).await?;
-    let principal = principal_of(&context, request.account.as_deref())?;
+    let principal = resolve_principal(&context, request.account.as_deref())?;
     let selection = ActivitySelection::parse(&request.query)?;
-    Ok(Json(reports.objects(principal, selection, request.page, COUNT_WAIT).await?))
+    Ok(Json(reports.list_objects(principal, selection, request.page, COUNT_WAIT).await?))
 }

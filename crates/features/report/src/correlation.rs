@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use cresset_hub::access::ObjectSource;
 use cresset_hub::error::ServiceError;
-use cresset_hub::text::clean;
+use cresset_hub::text::escape_untrusted;
 use cresset_interop::indicator::indicators;
 use cresset_interop::observable::Observable;
 use cresset_interop::topic::{Topic, topics};
@@ -90,7 +90,7 @@ impl CandidateRanking {
 
     /// Returns the first `limit` entries that `confirm` accepts, and those that the draft has. More sources come first. The total
     /// includes unexamined candidates.
-    fn section<T>(
+    fn build_section<T>(
         &self,
         entries: &mut EntryCollector<'_>,
         limit: usize,
@@ -99,7 +99,7 @@ impl CandidateRanking {
     ) -> Result<TruncatedList<T>, ServiceError> {
         let mut section = TruncatedList { entries: Vec::new(), total: self.all.len() };
         for candidate in self.leading.values() {
-            if section.entries.len() >= limit && entries.opener.draft.choice(&candidate.id).is_none() {
+            if section.entries.len() >= limit && entries.opener.draft.find_choice(&candidate.id).is_none() {
                 continue;
             }
             match confirm(entries, candidate)? {
@@ -115,25 +115,25 @@ impl CandidateRanking {
 impl<'a> PeriodCorrelation<'a> {
     /// Finds the exploited vulnerabilities in a period's objects, and the topics and values that several countries
     /// report.
-    pub(crate) fn of(opener: &'a ReportObjectReader<'a>, period: &'a ActivitySelection) -> Self {
+    pub(crate) fn compute(opener: &'a ReportObjectReader<'a>, period: &'a ActivitySelection) -> Self {
         let snapshot = opener.snapshot;
-        let arrivals = snapshot.arrived(&period.span);
+        let arrivals = snapshot.range_arrived_in(&period.span);
         let mut mentions_by_topic = BTreeMap::<ActivityTermKey, TopicMentions>::new();
         let mut values = CandidateRanking::default();
         let mut exploited = CandidateRanking::default();
 
-        for postings in snapshot.postings.by_key() {
-            let objects = period.holders(snapshot, postings, &arrivals, opener.now);
+        for postings in snapshot.postings.group_by_key() {
+            let objects = period.find_mentioning_objects(snapshot, postings, &arrivals, opener.now);
             if objects.is_empty() {
                 continue;
             }
             let Some(key) = postings.first().map(|posting| posting.term.key()) else { continue };
 
             match key.kind() {
-                TermKeyKind::Vulnerability if opener.exploited_by_key(key).is_some() => {
+                TermKeyKind::Vulnerability if opener.find_exploited(key).is_some() => {
                     // The inverted key ranks the newer CVE first in a tie.
                     let countries = countries_of(opener, &objects).len();
-                    exploited.add(countries, !key.0, || key.cve(), &[key], &objects);
+                    exploited.add(countries, !key.0, || key.to_cve_id(), &[key], &objects);
                 }
                 TermKeyKind::Vulnerability => {}
                 TermKeyKind::Topic => {
@@ -154,8 +154,11 @@ impl<'a> PeriodCorrelation<'a> {
         Self { opener, period, topics, values, exploited, sources: RefCell::default() }
     }
 
-    pub(crate) fn campaigns(&self, entries: &mut EntryCollector<'_>) -> Result<TruncatedList<Campaign>, ServiceError> {
-        self.topics.section(
+    pub(crate) fn list_campaigns(
+        &self,
+        entries: &mut EntryCollector<'_>,
+    ) -> Result<TruncatedList<Campaign>, ServiceError> {
+        self.topics.build_section(
             entries,
             LISTED_MAX,
             |campaign: &Campaign| &campaign.spread,
@@ -170,16 +173,16 @@ impl<'a> PeriodCorrelation<'a> {
         entries: &mut EntryCollector<'_>,
         candidate: &CorrelationCandidate,
     ) -> Result<Option<Campaign>, ServiceError> {
-        let spread = self.spread(candidate, &candidate.keys)?;
+        let spread = self.count_occurrences(candidate, &candidate.keys)?;
         if spread.independent_sources < 2 {
             return Ok(None);
         }
 
         // The candidate has only hashes, so the name must come from an opened object.
-        let examples = self.examples(candidate)?;
+        let examples = self.open_examples(candidate)?;
         let Some(topic) = self.find_topic(&examples, &candidate.keys) else { return Ok(None) };
         let kind = topic.kind.name().to_owned();
-        let name = clean(&topic.name);
+        let name = escape_untrusted(&topic.name);
 
         let entry = NewEntry {
             id: candidate.id.clone(),
@@ -189,7 +192,7 @@ impl<'a> PeriodCorrelation<'a> {
             action: Some(format!("Search your logs for the indicators of {name}.")),
             ..NewEntry::default()
         };
-        let Some(spread) = admit(entries, entry, spread, &examples)? else { return Ok(None) };
+        let Some(spread) = admit_with_examples(entries, entry, spread, &examples)? else { return Ok(None) };
         Ok(Some(Campaign { entry: candidate.id.clone(), kind, name, spread }))
     }
 
@@ -197,23 +200,23 @@ impl<'a> PeriodCorrelation<'a> {
     fn find_topic(&self, objects: &[AudienceFilteredObject<'_>], keys: &[ActivityTermKey]) -> Option<Topic> {
         for object in objects {
             for topic in object.view.units().iter().flat_map(|unit| topics(object.schema, &unit)) {
-                if let Some(key) = ActivityTermKey::of_topic(&topic)
+                if let Some(key) = ActivityTermKey::from_topic(&topic)
                     && keys.contains(&key)
                 {
-                    return Some(self.opener.aliases.preferred(key).cloned().unwrap_or(topic));
+                    return Some(self.opener.aliases.preferred_topic(key).cloned().unwrap_or(topic));
                 }
             }
         }
         None
     }
 
-    pub(crate) fn overlaps(
+    pub(crate) fn list_overlaps(
         &self,
         entries: &mut EntryCollector<'_>,
     ) -> Result<TruncatedList<ValueOverlap>, ServiceError> {
-        let guard = self.opener.context.publisher.benign().guard();
+        let guard = self.opener.context.publisher.benign().current_guard();
         let is_benign = |value: &Observable| guard.check(value).is_some();
-        self.values.section(
+        self.values.build_section(
             entries,
             LISTED_MAX,
             |overlap: &ValueOverlap| &overlap.spread,
@@ -229,21 +232,22 @@ impl<'a> PeriodCorrelation<'a> {
         candidate: &CorrelationCandidate,
         is_benign: &dyn Fn(&Observable) -> bool,
     ) -> Result<Option<ValueOverlap>, ServiceError> {
-        let mut spread = self.spread(candidate, &[])?;
+        let mut spread = self.count_occurrences(candidate, &[])?;
         if spread.independent_sources < 2 {
             return Ok(None);
         }
 
         // The candidate has only hashes. Each of its objects contains all the values, so open just the newest.
-        let Some(newest) = self.objects(candidate).next() else { return Ok(None) };
+        let Some(newest) = self.objects_newest_first(candidate).next() else { return Ok(None) };
         let Some(opened) = self.opener.open(&newest.stats.uuid)? else { return Ok(None) };
         let keys_by_value = find_values(&opened, &candidate.keys, is_benign);
 
         // For the same reason, any one key selects all the objects.
         let Some(key) = keys_by_value.values().next().copied() else { return Ok(None) };
-        spread.objects = self.period.of_terms(&[key]).figure(spread.objects.count);
+        spread.objects = self.period.with_terms(&[key]).to_linked_count(spread.objects.count);
 
-        let example_values = keys_by_value.keys().take(EXAMPLES_MAX).map(|value| clean(&value.to_string())).collect();
+        let example_values =
+            keys_by_value.keys().take(EXAMPLES_MAX).map(|value| escape_untrusted(&value.to_string())).collect();
         let values = TruncatedList { entries: example_values, total: keys_by_value.len() };
         let value_count = text::counted(values.total, "value");
         let entry = NewEntry {
@@ -252,15 +256,17 @@ impl<'a> PeriodCorrelation<'a> {
             detail: spread.format_reporters(),
             ..NewEntry::default()
         };
-        let Some(spread) = admit(entries, entry, spread, &self.examples(candidate)?)? else { return Ok(None) };
+        let Some(spread) = admit_with_examples(entries, entry, spread, &self.open_examples(candidate)?)? else {
+            return Ok(None);
+        };
         Ok(Some(ValueOverlap { entry: candidate.id.clone(), values, spread }))
     }
 
-    pub(crate) fn vulnerabilities(
+    pub(crate) fn list_vulnerabilities(
         &self,
         entries: &mut EntryCollector<'_>,
     ) -> Result<TruncatedList<Vulnerability>, ServiceError> {
-        self.exploited.section(
+        self.exploited.build_section(
             entries,
             VULNERABILITIES_MAX,
             |vulnerability: &Vulnerability| &vulnerability.spread,
@@ -274,48 +280,52 @@ impl<'a> PeriodCorrelation<'a> {
         entries: &mut EntryCollector<'_>,
         candidate: &CorrelationCandidate,
     ) -> Result<Option<Vulnerability>, ServiceError> {
-        let examples = self.examples(candidate)?;
-        let Some(known) = candidate.keys.first().and_then(|key| self.opener.exploited_by_key(*key)) else {
+        let examples = self.open_examples(candidate)?;
+        let Some(known) = candidate.keys.first().and_then(|key| self.opener.find_exploited(*key)) else {
             return Ok(None);
         };
         let Some(example) = examples.first() else { return Ok(None) };
 
-        let spread = self.spread(candidate, &candidate.keys)?;
+        let spread = self.count_occurrences(candidate, &candidate.keys)?;
         let others = match spread.objects.count.saturating_sub(1) {
             0 => String::new(),
             count => format!(" and {}", text::counted(count, "other object")),
         };
-        let detail = format!("Named in “{}”{others} · {}", example.named.title, spread.format_reporters());
+        let detail = format!("Named in “{}”{others} · {}", example.citation.title, spread.format_reporters());
 
-        let entry = exploited::entry(self.opener, known, &detail)?;
-        let Some(spread) = admit(entries, entry, spread, &examples)? else { return Ok(None) };
-        Ok(Some(Vulnerability { id: known.cve.clone(), remark: exploited::remark(known), spread }))
+        let entry = exploited::build_entry(self.opener, known, &detail)?;
+        let Some(spread) = admit_with_examples(entries, entry, spread, &examples)? else { return Ok(None) };
+        Ok(Some(Vulnerability { id: known.cve.clone(), remark: exploited::describe_vulnerability(known), spread }))
     }
 
-    fn objects(&self, candidate: &CorrelationCandidate) -> impl Iterator<Item = &CountedObject> {
+    fn objects_newest_first(&self, candidate: &CorrelationCandidate) -> impl Iterator<Item = &CountedObject> {
         candidate.objects.iter().rev().filter_map(|number| self.opener.snapshot.live.get(*number as usize))
     }
 
     /// The newest object of each country that is not dropped.
     fn newest_by_country(&self, candidate: &CorrelationCandidate) -> impl Iterator<Item = &CountedObject> {
         let mut countries = BTreeSet::new();
-        self.objects(candidate).filter(move |entry| {
+        self.objects_newest_first(candidate).filter(move |entry| {
             let hub = self.opener.snapshot.classes.get(entry.class).and_then(|class| class.source.hub);
             let country = self.opener.countries.get(hub);
             !countries.contains(&country) && !self.opener.is_dropped(&entry.stats.uuid) && countries.insert(country)
         })
     }
 
-    fn examples(&self, candidate: &CorrelationCandidate) -> Result<Vec<AudienceFilteredObject<'a>>, ServiceError> {
+    fn open_examples(&self, candidate: &CorrelationCandidate) -> Result<Vec<AudienceFilteredObject<'a>>, ServiceError> {
         let newest = self.newest_by_country(candidate).take(EXAMPLES_MAX);
         newest.filter_map(|entry| self.opener.open(&entry.stats.uuid).transpose()).collect()
     }
 
     /// Counts the countries, hubs and independent sources of a candidate. The examples are left empty.
-    fn spread(&self, candidate: &CorrelationCandidate, keys: &[ActivityTermKey]) -> Result<Occurrences, ServiceError> {
+    fn count_occurrences(
+        &self,
+        candidate: &CorrelationCandidate,
+        keys: &[ActivityTermKey],
+    ) -> Result<Occurrences, ServiceError> {
         // The newest object of each country comes first, so that one busy country cannot fill the limit.
         let mut ids = BTreeSet::new();
-        let by_priority = self.newest_by_country(candidate).chain(self.objects(candidate));
+        let by_priority = self.newest_by_country(candidate).chain(self.objects_newest_first(candidate));
         let compared = Vec::from_iter(by_priority.filter(|object| ids.insert(object.id)).take(SOURCES_MAX));
         for object in &compared {
             self.cache_source(object)?;
@@ -323,12 +333,12 @@ impl<'a> PeriodCorrelation<'a> {
 
         let cache = self.sources.borrow();
         let sources = Vec::from_iter(compared.iter().filter_map(|object| cache.get(&object.id)?.as_ref()));
-        let groups = self.opener.reader.source_grouper().group(&sources);
+        let groups = self.opener.reader.source_grouper().group_by_source(&sources);
         Ok(Occurrences {
             countries: countries_of(self.opener, &candidate.objects).into_iter().map(str::to_owned).collect(),
-            independent_sources: groups.sources(),
-            hubs: groups.hubs(),
-            objects: self.period.of_terms(keys).figure(candidate.objects.len() as u64),
+            independent_sources: groups.count_sources(),
+            hubs: groups.count_hubs(),
+            objects: self.period.with_terms(keys).to_linked_count(candidate.objects.len() as u64),
             examples: Vec::new(),
         })
     }
@@ -338,10 +348,10 @@ impl<'a> PeriodCorrelation<'a> {
         let ReportObjectReader { reader, audience, now, .. } = self.opener;
         let mut cache = self.sources.borrow_mut();
         let Entry::Vacant(slot) = cache.entry(object.id) else { return Ok(()) };
-        let Some(handle) = reader.current(&object.stats.uuid)? else { return Ok(()) };
+        let Some(handle) = reader.current_handle(&object.stats.uuid)? else { return Ok(()) };
 
         let is_anonymous = object.stats.source.hub.is_none();
-        let values = object.stats.keys(Some(*audience), *now).filter(|key| key.kind() == TermKeyKind::Value);
+        let values = object.stats.visible_keys(Some(*audience), *now).filter(|key| key.kind() == TermKeyKind::Value);
         let source = match reader.visibility(&handle)?.grant() {
             Some(grant) if !is_anonymous => Some(ObjectSource::new(&handle, &grant, values)),
             _ => None,
@@ -390,7 +400,7 @@ fn find_values(
     let keys: HashSet<_> = keys.iter().collect();
     let mut values = BTreeMap::new();
     for indicator in indicators(object.schema, &object.view) {
-        for (key, value) in ActivityTermKey::of_indicator(&indicator) {
+        for (key, value) in ActivityTermKey::from_indicator(&indicator) {
             if keys.contains(&key) && !is_benign(value) {
                 values.insert(value.clone(), key);
             }
@@ -400,7 +410,7 @@ fn find_values(
 }
 
 /// Adds the examples to `spread`, unless the entry is dropped.
-fn admit(
+fn admit_with_examples(
     entries: &mut EntryCollector<'_>,
     entry: NewEntry,
     spread: Occurrences,
@@ -410,7 +420,7 @@ fn admit(
         return Ok(None);
     }
 
-    let examples = examples.iter().map(|opened| entries.tracker.name(ReportPart::Period, opened)).collect();
+    let examples = examples.iter().map(|opened| entries.tracker.record_citation(ReportPart::Period, opened)).collect();
     Ok(Some(Occurrences { examples, ..spread }))
 }
 

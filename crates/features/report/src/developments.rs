@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use cresset_alerts::{Alert, AlertService, Severity};
 use cresset_hub::access::ObjectTimes;
 use cresset_hub::error::ServiceError;
-use cresset_hub::text::clean;
+use cresset_hub::text::escape_untrusted;
 use cresset_interop::dates::StatedDates;
 use cresset_interop::sector::Sectors;
 use cresset_interop::topic::topics;
@@ -19,7 +19,7 @@ use crate::entries::{EntryCollector, EntryKind, NewEntry};
 use crate::inputs::{AudienceFilteredObject, ReportObjectReader, ReportPart};
 use crate::model::{CitedObject, Development, ReportedAlert, TruncatedList};
 use crate::selection::ActivitySelection;
-use crate::warnings::open_warnings;
+use crate::warnings::list_open_warnings;
 
 /// The formats of reports and advisories, as opposed to rules, telemetry and messages.
 pub(crate) const REPORT_FORMATS: [&str; 3] = ["misp", "stix", "csaf"];
@@ -32,32 +32,32 @@ const WARNINGS_MAX: usize = 25;
 const SUBJECTS_MAX: usize = 4;
 
 /// Lists the open warnings that the audience may see, except those that the analyst has dropped.
-pub(crate) fn warnings(
+pub(crate) fn list_warnings(
     entries: &mut EntryCollector<'_>,
     alerts: &AlertService,
 ) -> Result<TruncatedList<ReportedAlert>, ServiceError> {
     let opener = entries.opener;
     let mut section = TruncatedList { entries: Vec::new(), total: 0 };
 
-    for entry in open_warnings(alerts, &opener.reader)? {
+    for entry in list_open_warnings(alerts, &opener.reader)? {
         let Ok(uuid) = ObjectUuid::parse_hyphenated(&entry.id) else { continue };
         let Some(opened) = opener.open(&uuid)? else { continue };
         let Some(alert) = Alert::from_view(&opened.view) else { continue };
-        let concerned = opener.concerned_by(&opened)?;
+        let concerned = opener.find_concerned_by_object(&opened)?;
 
         // Beyond the limit a warning is only counted, unless the analyst has decided something about it.
-        if section.entries.len() >= WARNINGS_MAX && entries.opener.draft.choice(&opened.named.uuid).is_none() {
+        if section.entries.len() >= WARNINGS_MAX && entries.opener.draft.find_choice(&opened.citation.uuid).is_none() {
             section.total += 1;
-            entries.tracker.count_all(ReportPart::Warnings, &opened);
+            entries.tracker.raise_labels_for_object(ReportPart::Warnings, &opened);
             entries.concerned.extend(concerned);
             continue;
         }
 
         let sectors = Sectors::named(|name| alert.sectors.iter().any(|sector| sector == name));
-        let warning = describe_alert(&alert, opened.named.clone(), entry.stored);
+        let warning = describe_alert(&alert, opened.citation.clone(), entry.stored);
         let new_entry = build_warning_entry(&warning, sectors, concerned);
         if entries.admit(new_entry, std::slice::from_ref(&opened))? {
-            entries.tracker.name(ReportPart::Warnings, &opened);
+            entries.tracker.record_citation(ReportPart::Warnings, &opened);
             section.total += 1;
             section.entries.push(warning);
         }
@@ -69,15 +69,15 @@ pub(crate) fn warnings(
 /// Describes an alert for the report, with its untrusted texts cleaned.
 fn describe_alert(alert: &Alert, mut object: CitedObject, stored_at: u64) -> ReportedAlert {
     if !alert.title.trim().is_empty() {
-        object.title = clean(&alert.title);
+        object.title = escape_untrusted(&alert.title);
     }
 
     ReportedAlert {
         object,
         severity: alert.severity,
-        day: text::date(stored_at / SECONDS_PER_DAY),
-        countries: alert.countries.iter().map(|name| clean(name)).collect(),
-        sectors: alert.sectors.iter().map(|name| clean(name)).collect(),
+        day: text::format_day_number(stored_at / SECONDS_PER_DAY),
+        countries: alert.countries.iter().map(|name| escape_untrusted(name)).collect(),
+        sectors: alert.sectors.iter().map(|name| escape_untrusted(name)).collect(),
     }
 }
 
@@ -102,8 +102,8 @@ fn build_warning_entry(warning: &ReportedAlert, sectors: Sectors, concerned: BTr
     }
 }
 
-/// Lists the pinned objects, and the leading ones of the `total` reports in `period`. Call it after [`warnings`].
-pub(crate) fn reports(
+/// Lists the pinned objects, and the leading ones of the `total` reports in `period`. Call it after [`list_warnings`].
+pub(crate) fn list_reports(
     entries: &mut EntryCollector<'_>,
     period: &ActivitySelection,
     total: usize,
@@ -113,7 +113,7 @@ pub(crate) fn reports(
 
     let mut section = TruncatedList { entries: Vec::new(), total: 0 };
     for uuid in draft.pins().filter_map(|id| ObjectUuid::parse_hyphenated(id).ok()) {
-        section.entries.extend(list(entries, &uuid, ReportPart::Pinned)?);
+        section.entries.extend(add_object_entry(entries, &uuid, ReportPart::Pinned)?);
     }
     let pinned = section.entries.len();
 
@@ -123,8 +123,8 @@ pub(crate) fn reports(
     }
 
     // Pinned and dropped objects do not compete for the remaining places.
-    let mut leading = ranked(opener, period);
-    let is_decided = |uuid: &ObjectUuid| draft.state(&uuid.hyphenated()) != EntryState::Listed;
+    let mut leading = rank_reports(opener, period);
+    let is_decided = |uuid: &ObjectUuid| draft.entry_state(&uuid.hyphenated()) != EntryState::Listed;
     let decided = Vec::from_iter(leading.extract_if(.., |uuid| is_decided(uuid)));
     leading.truncate(COMPARED_MAX);
     if opener.concerns.is_some() {
@@ -133,14 +133,14 @@ pub(crate) fn reports(
 
     // An object with a comment is listed even beyond the limit.
     for (rank, uuid) in leading.iter().enumerate() {
-        if rank < REPORTS_MAX || draft.choice(&uuid.hyphenated()).is_some() {
-            section.entries.extend(list(entries, uuid, ReportPart::Period)?);
+        if rank < REPORTS_MAX || draft.find_choice(&uuid.hyphenated()).is_some() {
+            section.entries.extend(add_object_entry(entries, uuid, ReportPart::Period)?);
         }
     }
 
     // Collect the dropped objects too, without listing them, so that the analyst can restore them.
     for uuid in &decided {
-        list(entries, uuid, ReportPart::Period)?;
+        add_object_entry(entries, uuid, ReportPart::Period)?;
     }
 
     Ok(TruncatedList { total: total.saturating_sub(decided.len()) + pinned, ..section })
@@ -154,7 +154,7 @@ fn sort_by_constituents_concerned(
     let mut compared = Vec::new();
     for uuid in objects {
         let concerned = match entries.opener.open(&uuid)? {
-            Some(opened) => entries.opener.concerned_by(&opened)?,
+            Some(opened) => entries.opener.find_concerned_by_object(&opened)?,
             None => BTreeSet::new(),
         };
         compared.push((concerned.len(), uuid));
@@ -166,34 +166,35 @@ fn sort_by_constituents_concerned(
 }
 
 /// First those that name an exploited vulnerability, then an actor or malware, then a sector; otherwise the newest.
-fn ranked(opener: &ReportObjectReader<'_>, period: &ActivitySelection) -> Vec<ObjectUuid> {
+fn rank_reports(opener: &ReportObjectReader<'_>, period: &ActivitySelection) -> Vec<ObjectUuid> {
     let ReportObjectReader { audience, now, .. } = *opener;
-    let reports = period.of_formats(REPORT_FORMATS);
-    let objects = reports.facts(opener.snapshot, opener.countries, now).map(|(stats, _)| stats);
+    let reports = period.with_formats(REPORT_FORMATS);
+    let objects = reports.matching_objects(opener.snapshot, opener.countries, now).map(|(stats, _)| stats);
     let mut objects = Vec::from_iter(objects.filter(|stats| !stats.is_report).take(RANKED_MAX));
     objects.sort_by_cached_key(|stats| {
-        let is_exploited = stats.subjects(audience, now).any(|key| opener.exploited_by_key(key).is_some());
-        let has_topic = stats.subjects(audience, now).any(|key| key.kind() == TermKeyKind::Topic);
-        let has_sector = stats.seen(Some(audience), now).is_some_and(|seen| seen.sectors != Sectors::default());
+        let is_exploited = stats.visible_subject_keys(audience, now).any(|key| opener.find_exploited(key).is_some());
+        let has_topic = stats.visible_subject_keys(audience, now).any(|key| key.kind() == TermKeyKind::Topic);
+        let has_sector =
+            stats.sum_visible_parts(Some(audience), now).is_some_and(|seen| seen.sectors != Sectors::default());
         Reverse((is_exploited, has_topic, has_sector))
     });
     objects.into_iter().map(|stats| stats.uuid).collect()
 }
 
 /// Opens an object and adds it to the report's entries. Returns `None` if it is hidden, dropped or already listed.
-fn list(
+fn add_object_entry(
     entries: &mut EntryCollector<'_>,
     uuid: &ObjectUuid,
     part: ReportPart,
 ) -> Result<Option<Development>, ServiceError> {
     let opener = entries.opener;
-    if entries.has(&uuid.hyphenated()) {
+    if entries.contains(&uuid.hyphenated()) {
         return Ok(None);
     }
 
     let Some(opened) = opener.open(uuid)? else { return Ok(None) };
-    let (development, sectors) = describe(opener, &opened);
-    let concerned = opener.concerned_by(&opened)?;
+    let (development, sectors) = describe_object(opener, &opened);
+    let concerned = opener.find_concerned_by_object(&opened)?;
     let title = &development.object.title;
     let action = if concerned.is_empty() {
         None
@@ -216,12 +217,12 @@ fn list(
     }
 
     // Citing the object makes the report inherit its markings.
-    entries.tracker.name(part, &opened);
+    entries.tracker.record_citation(part, &opened);
     Ok(Some(development))
 }
 
 /// Summarises an object by its date, its sectors, and a few of the subjects that it names.
-fn describe(opener: &ReportObjectReader<'_>, opened: &AudienceFilteredObject<'_>) -> (Development, Sectors) {
+fn describe_object(opener: &ReportObjectReader<'_>, opened: &AudienceFilteredObject<'_>) -> (Development, Sectors) {
     let AudienceFilteredObject { view, schema, .. } = opened;
 
     // Subjects are actors, malware and campaigns, and those vulnerabilities that are known to be exploited.
@@ -230,16 +231,16 @@ fn describe(opener: &ReportObjectReader<'_>, opened: &AudienceFilteredObject<'_>
     for unit in view.units().iter() {
         sectors.add_unit(*schema, &unit);
         for topic in topics(*schema, &unit) {
-            let Some(key) = ActivityTermKey::of_topic(&topic) else { continue };
-            if key.kind() == TermKeyKind::Topic || opener.exploited_by_key(key).is_some() {
-                subjects.insert(opener.aliases.preferred(key).cloned().unwrap_or(topic));
+            let Some(key) = ActivityTermKey::from_topic(&topic) else { continue };
+            if key.kind() == TermKeyKind::Topic || opener.find_exploited(key).is_some() {
+                subjects.insert(opener.aliases.preferred_topic(key).cloned().unwrap_or(topic));
             }
         }
     }
 
     // Subjects of different kinds can have the same name.
     let mut names = Vec::new();
-    for name in subjects.iter().map(|topic| clean(&topic.name)) {
+    for name in subjects.iter().map(|topic| escape_untrusted(&topic.name)) {
         if names.len() < SUBJECTS_MAX && !names.contains(&name) {
             names.push(name);
         }
@@ -247,8 +248,8 @@ fn describe(opener: &ReportObjectReader<'_>, opened: &AudienceFilteredObject<'_>
 
     let times = ObjectTimes::new(StatedDates::of(*schema, view.units()), opened.received);
     let development = Development {
-        object: opened.named.clone(),
-        day: text::date(times.reported / SECONDS_PER_DAY),
+        object: opened.citation.clone(),
+        day: text::format_day_number(times.reported / SECONDS_PER_DAY),
         is_undated: times.is_undated,
         subjects: names,
         sectors: sectors.iter().map(text::sector_name).collect(),

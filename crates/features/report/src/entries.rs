@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cresset_hub::error::ServiceError;
-use cresset_hub::text::clean;
+use cresset_hub::text::escape_untrusted;
 use cresset_interop::sector::Sectors;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::{Pap, Tlp};
@@ -44,7 +44,7 @@ pub(crate) struct NewEntry {
 }
 
 pub(crate) struct CollectedEntry {
-    pub(crate) shown: ReportEntry,
+    pub(crate) view: ReportEntry,
     pub(crate) kind: EntryKind,
     pub(crate) action: Option<String>,
     pub(crate) sectors: Sectors,
@@ -67,16 +67,16 @@ impl<'a> EntryCollector<'a> {
         Self { opener, tracker, collected: Vec::new(), concerned: BTreeSet::new(), withheld_comments: 0 }
     }
 
-    pub(crate) fn has(&self, id: &str) -> bool {
-        self.collected.iter().any(|entry| entry.shown.id == id)
+    pub(crate) fn contains(&self, id: &str) -> bool {
+        self.collected.iter().any(|entry| entry.view.id == id)
     }
 
     /// Sorts the entries: first the pinned ones in the analyst's order, last the dropped ones.
     pub(crate) fn sort_pinned_first(&mut self) {
         let draft = self.opener.draft;
         self.collected.sort_by_key(|entry| {
-            let pin_index = draft.pins().position(|id| id == entry.shown.id);
-            (entry.shown.state == EntryState::Dropped, pin_index.unwrap_or(usize::MAX))
+            let pin_index = draft.pins().position(|id| id == entry.view.id);
+            (entry.view.state == EntryState::Dropped, pin_index.unwrap_or(usize::MAX))
         });
     }
 
@@ -88,23 +88,23 @@ impl<'a> EntryCollector<'a> {
         objects: &[AudienceFilteredObject<'_>],
     ) -> Result<bool, ServiceError> {
         let NewEntry { id, kind, headline, detail, action, sectors, concerned } = entry;
-        let state = self.opener.draft.state(&id);
+        let state = self.opener.draft.entry_state(&id);
         let is_listed = state != EntryState::Dropped;
-        if self.has(&id) {
+        if self.contains(&id) {
             return Ok(is_listed);
         }
 
         // A dropped entry is collected too, so that the analyst can restore it.
-        let comment = if is_listed { self.comment(&id)? } else { None };
+        let comment = if is_listed { self.admit_comment(&id)? } else { None };
         let view = ReportEntry { id, headline, detail, state, comment, constituents: concerned.len() };
         let at = self.opener.now;
         let basis = EntryBasis {
             objects: objects.iter().filter_map(|object| object.input).collect(),
-            tlp: strictest(objects, at),
+            tlp: strictest_tlp(objects, at),
             at,
             inherited: BTreeMap::new(),
         };
-        self.collected.push(CollectedEntry { shown: view, kind, action, sectors, basis });
+        self.collected.push(CollectedEntry { view, kind, action, sectors, basis });
 
         if is_listed {
             self.concerned.extend(concerned);
@@ -114,7 +114,7 @@ impl<'a> EntryCollector<'a> {
 
     /// Like [`Self::admit`] for a count. Its newest objects are opened only if the analyst has decided something about it.
     pub(crate) fn admit_count(&mut self, entry: NewEntry, objects: &ActivitySelection) -> Result<bool, ServiceError> {
-        let basis = match self.opener.draft.choice(&entry.id) {
+        let basis = match self.opener.draft.find_choice(&entry.id) {
             Some(_) => self.opener.open_newest(objects, COUNTED_BASIS_MAX)?,
             None => Vec::new(),
         };
@@ -125,33 +125,33 @@ impl<'a> EntryCollector<'a> {
     pub(crate) fn admit_text(&mut self, label: Tlp) -> bool {
         // TLP:AMBER+STRICT means the author's own organisation.
         let is_own = self.opener.reader.principal().client.kind.is_own();
-        let is_admitted = label <= self.opener.audience.highest() && (is_own || label < Tlp::AmberStrict);
+        let is_admitted = label <= self.opener.audience.highest_tlp() && (is_own || label < Tlp::AmberStrict);
         if is_admitted {
-            self.tracker.count(ReportPart::Draft, label, Pap::Clear);
+            self.tracker.raise_labels(ReportPart::Draft, label, Pap::Clear);
         }
         is_admitted
     }
 
     /// Whether the reader may see what a decision rests on, whatever the report's audience.
-    pub(crate) fn reader_sees(&self, basis: &EntryBasis) -> Result<bool, ServiceError> {
+    pub(crate) fn is_visible_to_reader(&self, basis: &EntryBasis) -> Result<bool, ServiceError> {
         Ok(open_basis(&self.opener.for_audience(ReportAudience::default()), basis)?.is_some())
     }
 
     /// Returns the comment on an entry, if the audience may read it and see all that it is based on.
-    fn comment(&mut self, id: &str) -> Result<Option<String>, ServiceError> {
+    fn admit_comment(&mut self, id: &str) -> Result<Option<String>, ServiceError> {
         let draft = self.opener.draft;
-        let Some(choice) = draft.choice(id).filter(|choice| !choice.comment.is_empty()) else { return Ok(None) };
+        let Some(choice) = draft.find_choice(id).filter(|choice| !choice.comment.is_empty()) else { return Ok(None) };
         let label = choice.label.max(draft.texts.label);
         let objects = match open_basis(self.opener, &choice.basis)? {
             Some(objects) if self.admit_text(label) => objects,
             _ => {
-                self.withheld_comments += usize::from(self.reader_sees(&choice.basis)?);
+                self.withheld_comments += usize::from(self.is_visible_to_reader(&choice.basis)?);
                 return Ok(None);
             }
         };
 
         for object in &objects {
-            self.tracker.name(ReportPart::Commented, object);
+            self.tracker.record_citation(ReportPart::Commented, object);
         }
         Ok(Some(cleaned_lines(&choice.comment).join("\n")))
     }
@@ -159,7 +159,11 @@ impl<'a> EntryCollector<'a> {
 
 /// The lines of an analyst's text that are not empty, without control characters.
 pub(crate) fn cleaned_lines(text: &str) -> Vec<String> {
-    text.lines().map(str::trim).filter(|line| !line.is_empty()).map(|line| clean(&line.replace('\t', " "))).collect()
+    text.lines()
+        .map(str::trim)
+        .filter(|line| !line.is_empty())
+        .map(|line| escape_untrusted(&line.replace('\t', " ")))
+        .collect()
 }
 
 /// `None` unless all the objects are visible, with parts as strict as those that the analyst saw were then and are now.
@@ -177,10 +181,10 @@ fn open_basis<'a>(
         objects.push(object);
     }
 
-    Ok((strictest(&objects, basis.at) >= basis.tlp).then_some(objects))
+    Ok((strictest_tlp(&objects, basis.at) >= basis.tlp).then_some(objects))
 }
 
-fn strictest(objects: &[AudienceFilteredObject<'_>], at: u64) -> Tlp {
+fn strictest_tlp(objects: &[AudienceFilteredObject<'_>], at: u64) -> Tlp {
     let markings = objects.iter().flat_map(|object| object.view.units().markings());
-    markings.map(|marking| ReportMarking::of(marking).tlp_at(at)).max().unwrap_or(Tlp::Clear)
+    markings.map(|marking| ReportMarking::from_marking(marking).tlp_at(at)).max().unwrap_or(Tlp::Clear)
 }

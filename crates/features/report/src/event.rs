@@ -8,18 +8,18 @@ use uuid::Uuid;
 
 use crate::activity::extract::REPORT_TAG;
 use crate::bursts::Burst;
-use crate::model::{CitedObject, CountRow, Occurrences, Report, ReportedAlert, cve_of};
+use crate::model::{CitedObject, CountRow, Occurrences, Report, ReportedAlert, extract_cve_id};
 use crate::overview::KeyPoint;
 
 impl Report {
     /// Returns the MISP event with version `now`, or `None` unless the report is for other hubs. Publish it as derived from
     /// [`Self::inputs`]. The UUID depends on the content, so sending a report twice creates one object.
-    pub fn event(&self, now: u64) -> Option<Vec<u8>> {
+    pub fn to_misp_event(&self, now: u64) -> Option<Vec<u8>> {
         if !self.shared {
             return None;
         }
 
-        let content = self.markdown();
+        let content = self.to_markdown();
         let timestamp = now.to_string();
         let hub_uuid = Uuid::new_v5(&Uuid::NAMESPACE_DNS, self.hub.as_bytes());
         let event_uuid = Uuid::new_v5(&hub_uuid, format!("{} {content}", self.tlp).as_bytes());
@@ -71,7 +71,7 @@ impl Report {
 
     /// The text omits the TLP label, which the detectors would treat as a restriction. It also omits indicator values: recipients
     /// have them in the referenced objects, with their proper roles and markings.
-    fn markdown(&self) -> String {
+    fn to_markdown(&self) -> String {
         let mut out = format!("# {}\n", self.title());
         self.write_first_page(&mut out);
         self.write_developments(&mut out);
@@ -97,12 +97,17 @@ impl Report {
                 "{}: named in {}{}",
                 sector.name,
                 sector.format_mentions(),
-                self.remark(&sector.entry)
+                self.format_comment_on(&sector.entry)
             ));
         }
         write_list(out, "Who is affected", sectors, "");
-        write_list(out, &self.actions_heading(), self.actions.iter().map(|action| escaped(action)).collect(), "");
-        write_list(out, "In brief", self.summary().iter().map(|sentence| escaped(sentence)).collect(), "");
+        write_list(
+            out,
+            &self.actions_heading(),
+            self.actions.iter().map(|action| escape_markdown(action)).collect(),
+            "",
+        );
+        write_list(out, "In brief", self.summary().iter().map(|sentence| escape_markdown(sentence)).collect(), "");
 
         if !self.suggests_key_points {
             write_section(out, "Assessment", &self.assessment);
@@ -112,9 +117,9 @@ impl Report {
     /// Writes the open warnings, pinned objects and bursts.
     fn write_developments(&self, out: &mut String) {
         let warnings = self.warnings.entries.iter().map(|warning| self.format_warning(warning));
-        write_list(out, "Open warnings", with_rest(warnings, self.warnings.omitted_count()), "None.");
+        write_list(out, "Open warnings", append_omitted_count(warnings, self.warnings.omitted_count()), "None.");
 
-        let pinned = self.reports.entries.iter().map(|development| named(&development.object));
+        let pinned = self.reports.entries.iter().map(|development| format_citation(&development.object));
         write_list(out, "Pinned objects", pinned.collect(), "");
 
         let bursts = self.bursts.found.iter().map(|burst| self.format_burst(burst));
@@ -124,56 +129,89 @@ impl Report {
     /// Writes the campaigns, common values and exploited vulnerabilities.
     fn write_correlations(&self, out: &mut String) {
         let campaigns = self.campaigns.entries.iter().map(|campaign| {
-            let comment = self.remark(&campaign.entry);
-            format!("{} ({}): {}{comment}", escaped(&campaign.name), campaign.kind, spread(&campaign.spread))
+            let comment = self.format_comment_on(&campaign.entry);
+            format!(
+                "{} ({}): {}{comment}",
+                escape_markdown(&campaign.name),
+                campaign.kind,
+                format_occurrences(&campaign.spread)
+            )
         });
-        write_list(out, "Campaigns that cross borders", with_rest(campaigns, self.campaigns.omitted_count()), "None.");
+        write_list(
+            out,
+            "Campaigns that cross borders",
+            append_omitted_count(campaigns, self.campaigns.omitted_count()),
+            "None.",
+        );
 
         let overlaps = self.overlaps.entries.iter().map(|overlap| {
-            let comment = self.remark(&overlap.entry);
-            format!("{}: {}{comment}", text::counted(overlap.values.total, "value"), spread(&overlap.spread))
+            let comment = self.format_comment_on(&overlap.entry);
+            format!(
+                "{}: {}{comment}",
+                text::counted(overlap.values.total, "value"),
+                format_occurrences(&overlap.spread)
+            )
         });
         write_list(out, "Values that several countries report", overlaps.collect(), "None.");
 
         if let Some(exploited) = &self.vulnerabilities {
             let lines = exploited.entries.iter().map(|entry| {
-                let comment = self.remark(&entry.id);
-                format!("{} ({}): {}{comment}", entry.id, escaped(&entry.remark), spread(&entry.spread))
+                let comment = self.format_comment_on(&entry.id);
+                format!(
+                    "{} ({}): {}{comment}",
+                    entry.id,
+                    escape_markdown(&entry.remark),
+                    format_occurrences(&entry.spread)
+                )
             });
-            write_list(out, "Exploited vulnerabilities", with_rest(lines, exploited.omitted_count()), "None.");
+            write_list(
+                out,
+                "Exploited vulnerabilities",
+                append_omitted_count(lines, exploited.omitted_count()),
+                "None.",
+            );
         }
 
-        let added = self.newly_exploited.entries.iter().map(|line| escaped(line) + &self.remark(cve_of(line)));
-        write_list(out, "New in the public catalogues", with_rest(added, self.newly_exploited.omitted_count()), "");
+        let added = self
+            .newly_exploited
+            .entries
+            .iter()
+            .map(|line| escape_markdown(line) + &self.format_comment_on(extract_cve_id(line)));
+        write_list(
+            out,
+            "New in the public catalogues",
+            append_omitted_count(added, self.newly_exploited.omitted_count()),
+            "",
+        );
     }
 
     /// Writes the counts by sector and country, and the withdrawals.
     fn write_figures(&self, out: &mut String) {
-        write_list(out, "Sectors", self.sectors.iter().map(row).collect(), "No object names a sector.");
-        write_list(out, "Countries", self.sources.iter().map(row).collect(), "None.");
+        write_list(out, "Sectors", self.sectors.iter().map(format_count_row).collect(), "No object names a sector.");
+        write_list(out, "Countries", self.sources.iter().map(format_count_row).collect(), "None.");
 
         let withdrawals = self.withdrawals.iter().map(|withdrawal| {
             format!("{}, {}: {}", withdrawal.day, withdrawal.object.source(), withdrawal.object.uuid)
         });
-        write_list(out, "Withdrawals", with_rest(withdrawals, self.unlisted_withdrawals()), "None.");
+        write_list(out, "Withdrawals", append_omitted_count(withdrawals, self.unlisted_withdrawals()), "None.");
     }
 
     fn format_warning(&self, warning: &ReportedAlert) -> String {
-        let names = escaped(&warning.format_affected());
+        let names = escape_markdown(&warning.format_affected());
         let affected = if names.is_empty() { String::new() } else { format!("; concerns {names}") };
-        let comment = self.remark(&warning.object.uuid);
-        format!("{}: {}{affected}{comment}", text::label(warning.severity), named(&warning.object))
+        let comment = self.format_comment_on(&warning.object.uuid);
+        format!("{}: {}{affected}{comment}", text::label(warning.severity), format_citation(&warning.object))
     }
 
     fn format_burst(&self, burst: &Burst) -> String {
         let count = text::number(burst.objects.count);
-        let comment = self.remark(&burst.entry_id());
+        let comment = self.format_comment_on(&burst.entry_id());
         format!("{}: {count} in the week to {}, usually {}{comment}", burst.subject(), burst.week_ending, burst.usual)
     }
 
     /// The comment on an entry as a nested item, unless the key points have it.
-    fn remark(&self, id: &str) -> String {
-        nested(self.comment_in_section(id))
+    fn format_comment_on(&self, id: &str) -> String {
+        format_comment(self.comment_in_section(id))
     }
 }
 
@@ -195,35 +233,42 @@ fn write_list(out: &mut String, heading: &str, items: Vec<String>, placeholder: 
 
 fn format_key_point(point: &KeyPoint) -> String {
     match &point.detail {
-        Some(detail) => format!("{} ({}){}", escaped(&point.text), escaped(detail), nested(point.comment.as_deref())),
-        None => escaped(&point.text),
+        Some(detail) => format!(
+            "{} ({}){}",
+            escape_markdown(&point.text),
+            escape_markdown(detail),
+            format_comment(point.comment.as_deref())
+        ),
+        None => escape_markdown(&point.text),
     }
 }
 
-fn nested(comment: Option<&str>) -> String {
-    comment.map(|comment| format!("\n  - Comment: {}", escaped(&comment.replace('\n', " ")))).unwrap_or_default()
+fn format_comment(comment: Option<&str>) -> String {
+    comment
+        .map(|comment| format!("\n  - Comment: {}", escape_markdown(&comment.replace('\n', " "))))
+        .unwrap_or_default()
 }
 
-fn with_rest(lines: impl Iterator<Item = String>, rest: usize) -> Vec<String> {
+fn append_omitted_count(lines: impl Iterator<Item = String>, rest: usize) -> Vec<String> {
     lines.chain((rest > 0).then(|| format!("and {} more", text::number(rest)))).collect()
 }
 
-fn row(row: &CountRow) -> String {
+fn format_count_row(row: &CountRow) -> String {
     let change = row.trend().map(|change| format!(" ({change})"));
     format!("{}: {}{}", row.name, text::counted(row.figure.count, "object"), change.unwrap_or_default())
 }
 
-fn named(object: &CitedObject) -> String {
-    format!("{} ({}, {})", escaped(&object.title), object.source(), object.uuid)
+fn format_citation(object: &CitedObject) -> String {
+    format!("{} ({}, {})", escape_markdown(&object.title), object.source(), object.uuid)
 }
 
-fn spread(spread: &Occurrences) -> String {
-    let examples: String = spread.examples.iter().map(|object| format!("\n  - {}", named(object))).collect();
+fn format_occurrences(spread: &Occurrences) -> String {
+    let examples: String = spread.examples.iter().map(|object| format!("\n  - {}", format_citation(object))).collect();
     format!("{} from {}{examples}", text::counted(spread.objects.count, "object"), spread.format_reporters())
 }
 
 /// Escapes Markdown, so that untrusted text cannot create links, images or markup.
-fn escaped(text: &str) -> String {
+fn escape_markdown(text: &str) -> String {
     let backslash = |character: char| "\\`*_[]<>|#~&".contains(character).then_some('\\');
     text.chars().flat_map(|character| backslash(character).into_iter().chain([character])).collect()
 }

@@ -31,7 +31,7 @@ pub(crate) struct FirstPage {
 /// sections.
 ///
 /// `counts` are those of `period`. `is_partial` says that not all objects were compared with constituents' assets.
-pub(crate) fn affected(
+pub(crate) fn find_affected(
     entries: &mut EntryCollector<'_>,
     counts: &[DailyCount],
     period: &ActivitySelection,
@@ -45,13 +45,13 @@ pub(crate) fn affected(
     let mut sectors = Vec::new();
     let mut in_sectors = BTreeSet::new();
     for SectorMentions { name, warnings, objects, .. } in rank_named_sectors(&entries.collected, counts) {
-        let selection = period.of_sectors([name]);
+        let selection = period.with_sectors([name]);
         let members = find_organisations_in_sector(&constituents, name);
         let sector = AffectedSector {
             entry: format!("sector:{name}"),
             name: text::sector_name(name),
             warnings,
-            objects: selection.figure(objects),
+            objects: selection.to_linked_count(objects),
             constituents: opener.counts_constituents.then_some(members.len()),
         };
 
@@ -93,10 +93,10 @@ fn rank_named_sectors(entries: &[CollectedEntry], counts: &[DailyCount]) -> Vec<
     for name in Sectors::named(|_| true).iter() {
         let has_sector = |sectors: Sectors| sectors.iter().any(|sector| sector == name);
         let mut listed =
-            entries.iter().filter(|entry| entry.shown.state != EntryState::Dropped && has_sector(entry.sectors));
+            entries.iter().filter(|entry| entry.view.state != EntryState::Dropped && has_sector(entry.sectors));
 
         let warnings = listed.clone().filter(|entry| entry.kind <= EntryKind::Warning).count();
-        let is_pinned = listed.any(|entry| entry.shown.state == EntryState::Pinned);
+        let is_pinned = listed.any(|entry| entry.view.state == EntryState::Pinned);
         let objects = counts.iter().filter(|count| has_sector(count.sectors)).map(|count| count.objects).sum();
         if warnings > 0 || is_pinned || objects > 0 {
             ranking.push(SectorMentions { name, warnings, is_pinned, objects });
@@ -116,11 +116,11 @@ fn find_organisations_in_sector(accounts: &[&Arc<Account>], name: &str) -> BTree
 impl FirstPage {
     /// Builds the key points and actions. The hub suggests each only if the analyst has none. `entries` must begin
     /// with the pinned ones.
-    pub(crate) fn of(entries: &[CollectedEntry], texts: &DraftTexts) -> Self {
-        let written = items(&texts.key_points);
-        let pinned = Vec::from_iter(entries.iter().filter(|entry| entry.shown.state == EntryState::Pinned));
+    pub(crate) fn build(entries: &[CollectedEntry], texts: &DraftTexts) -> Self {
+        let written = parse_list_items(&texts.key_points);
+        let pinned = Vec::from_iter(entries.iter().filter(|entry| entry.view.state == EntryState::Pinned));
         let suggests_key_points = written.is_empty() && pinned.is_empty();
-        let chosen = if suggests_key_points { suggested(entries) } else { pinned };
+        let chosen = if suggests_key_points { suggest_key_points(entries) } else { pinned };
 
         let mut key_points = Vec::new();
         for text in written {
@@ -128,14 +128,14 @@ impl FirstPage {
         }
         for entry in &chosen {
             key_points.push(KeyPoint {
-                text: entry.shown.headline.clone(),
-                entry: Some(entry.shown.id.clone()),
-                detail: Some(entry.shown.described()),
-                comment: entry.shown.comment.clone(),
+                text: entry.view.headline.clone(),
+                entry: Some(entry.view.id.clone()),
+                detail: Some(entry.view.format_detail()),
+                comment: entry.view.comment.clone(),
             });
         }
 
-        let mut actions = items(&texts.actions);
+        let mut actions = parse_list_items(&texts.actions);
         let suggests_actions = actions.is_empty();
         if suggests_actions {
             actions = suggest_actions(&chosen, entries);
@@ -148,7 +148,7 @@ impl FirstPage {
 /// Returns the actions of the key points, then those of other pressing entries, without repeats.
 fn suggest_actions(key_points: &[&CollectedEntry], entries: &[CollectedEntry]) -> Vec<String> {
     let mut actions = Vec::new();
-    let pressing = suggested(entries).into_iter().filter(|entry| is_pressing(entry));
+    let pressing = suggest_key_points(entries).into_iter().filter(|entry| is_pressing(entry));
     for action in key_points.iter().copied().chain(pressing).filter_map(|entry| entry.action.as_ref()) {
         if actions.len() < SUGGESTED_MAX && !actions.contains(action) {
             actions.push(action.clone());
@@ -157,8 +157,8 @@ fn suggest_actions(key_points: &[&CollectedEntry], entries: &[CollectedEntry]) -
     actions
 }
 
-fn suggested(entries: &[CollectedEntry]) -> Vec<&CollectedEntry> {
-    let listed = entries.iter().filter(|entry| entry.shown.state != EntryState::Dropped);
+fn suggest_key_points(entries: &[CollectedEntry]) -> Vec<&CollectedEntry> {
+    let listed = entries.iter().filter(|entry| entry.view.state != EntryState::Dropped);
     let mut chosen = Vec::from_iter(listed.filter(|entry| entry.kind != EntryKind::Other || is_pressing(entry)));
     chosen.sort_by_key(|entry| (!is_pressing(entry), entry.kind));
     let mut of_kind = BTreeMap::<EntryKind, usize>::new();
@@ -172,11 +172,11 @@ fn suggested(entries: &[CollectedEntry]) -> Vec<&CollectedEntry> {
 }
 
 fn is_pressing(entry: &CollectedEntry) -> bool {
-    entry.kind == EntryKind::SevereWarning || entry.shown.constituents > 0
+    entry.kind == EntryKind::SevereWarning || entry.view.constituents > 0
 }
 
 /// The lines of a list, without the bullets that people type.
-fn items(text: &str) -> Vec<String> {
+fn parse_list_items(text: &str) -> Vec<String> {
     let strip_bullet = |line: &String| {
         ["- ", "* ", "• "].iter().find_map(|bullet| line.strip_prefix(bullet)).unwrap_or(line).to_owned()
     };

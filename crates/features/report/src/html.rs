@@ -4,12 +4,12 @@ use askama::Template;
 use askama::filters::HtmlSafe;
 use cresset_alerts::Severity;
 use cresset_hub::error::ServiceError;
-use cresset_hub::text::clean;
+use cresset_hub::text::escape_untrusted;
 use cresset_protocol::object::marking::Tlp;
 use cresset_ui::text;
 
 use crate::draft::{EntryState, ReportEntry};
-use crate::model::{CitedObject, CountRow, Report, ReportedAlert, cve_of};
+use crate::model::{CitedObject, CountRow, Report, ReportedAlert, extract_cve_id};
 use crate::overview::KeyPoint;
 use crate::selection::LinkedCount;
 
@@ -42,7 +42,7 @@ struct StandaloneReport<'r> {
 
 impl Report {
     /// Renders a self-contained HTML file without scripts.
-    pub fn html(&self) -> Result<String, ServiceError> {
+    pub fn render_html(&self) -> Result<String, ServiceError> {
         let base = self.console.as_ref().map(|url| url.trim_end_matches('/').to_owned());
         let sections = ReportSections { report: self.clone(), base, is_editable: false };
         StandaloneReport { report: self, sections, styles: STYLES }.render().map_err(ServiceError::internal)
@@ -70,7 +70,7 @@ impl ReportSections {
 
     /// The actions for the first page, and the others.
     fn split_actions(&self) -> (&[String], &[String]) {
-        split(&self.report.actions, ACTION_LINES_MAX, |action| lines(action))
+        split_to_fit(&self.report.actions, ACTION_LINES_MAX, |action| count_printed_lines(action))
     }
 
     /// The key points that leave room on the first page for who is affected and what to do, and the others.
@@ -78,19 +78,19 @@ impl ReportSections {
         let sectors = &self.report.affected.sectors;
         let comments = sectors.iter().filter_map(|sector| self.report.comment_in_section(&sector.entry));
         let actions = self.split_actions().0.iter().map(String::as_str);
-        let taken = 3 + sectors.len().div_ceil(2) + comments.chain(actions).map(lines).sum::<usize>();
-        split(&self.report.key_points, FIRST_PAGE_LINES.saturating_sub(taken), |point| {
+        let taken = 3 + sectors.len().div_ceil(2) + comments.chain(actions).map(count_printed_lines).sum::<usize>();
+        split_to_fit(&self.report.key_points, FIRST_PAGE_LINES.saturating_sub(taken), |point| {
             [Some(&point.text), point.detail.as_ref(), point.comment.as_ref()]
                 .into_iter()
                 .flatten()
-                .map(|text| lines(text))
+                .map(|text| count_printed_lines(text))
                 .sum()
         })
     }
 
     /// The entry with an id, if it has buttons.
     fn find_editable_entry(&self, id: &str) -> Option<&ReportEntry> {
-        if self.is_editable { self.report.entry(id) } else { None }
+        if self.is_editable { self.report.find_entry(id) } else { None }
     }
 
     /// The buttons of a key point, each with its label, name and value.
@@ -122,18 +122,20 @@ impl ReportSections {
     fn list_unmentioned_exploited(&self) -> Vec<(&str, &str)> {
         let is_named =
             |id: &str| self.report.vulnerabilities.iter().flat_map(|list| &list.entries).any(|entry| entry.id == id);
-        let lines = self.report.newly_exploited.entries.iter().map(|line| (cve_of(line), line.as_str()));
+        let lines = self.report.newly_exploited.entries.iter().map(|line| (extract_cve_id(line), line.as_str()));
         lines.filter(|(id, _)| !is_named(id)).collect()
     }
 
     /// Whom an entry concerns.
     fn describe_concerned(&self, id: &str) -> Option<String> {
-        let entry = self.report.entry(id).filter(|entry| entry.constituents > 0)?;
+        let entry = self.report.find_entry(id).filter(|entry| entry.constituents > 0)?;
         Some(format!("Concerns {}", text::counted(entry.constituents, "constituent")))
     }
 
     fn assessment_paragraphs(&self) -> Vec<String> {
-        let lines = |paragraph: &str| paragraph.lines().map(|line| clean(&line.replace('\t', " "))).collect::<Vec<_>>();
+        let lines = |paragraph: &str| {
+            paragraph.lines().map(|line| escape_untrusted(&line.replace('\t', " "))).collect::<Vec<_>>()
+        };
         let paragraphs = self.report.assessment.split("\n\n").map(str::trim).filter(|text| !text.is_empty());
         paragraphs.map(|paragraph| lines(paragraph).join("\n")).collect()
     }
@@ -172,12 +174,12 @@ impl ReportSections {
     }
 }
 
-fn lines(text: &str) -> usize {
+fn count_printed_lines(text: &str) -> usize {
     text.lines().map(|line| line.chars().count().div_ceil(LINE_CHARACTERS)).sum()
 }
 
 /// Splits after the items that fit into `room` lines, but not before the first.
-fn split<T>(items: &[T], room: usize, lines: impl Fn(&T) -> usize) -> (&[T], &[T]) {
+fn split_to_fit<T>(items: &[T], room: usize, lines: impl Fn(&T) -> usize) -> (&[T], &[T]) {
     let mut used = 0;
     let fitting = items.iter().take_while(|item| {
         used += lines(item);

@@ -9,7 +9,7 @@ use cresset_hub::access::{AuthorisedView, Reader};
 use cresset_hub::catalog::title;
 use cresset_hub::error::ServiceError;
 use cresset_hub::inputs::{DerivationInput, DerivationInputs};
-use cresset_hub::text::{clean, time};
+use cresset_hub::text::{escape_untrusted, format_utc_time};
 use cresset_interop::matching::MATCHABLE_PURPOSE;
 use cresset_interop::observable::CveId;
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
@@ -54,8 +54,8 @@ pub(crate) struct ReportObjectReader<'a> {
 pub(crate) struct AudienceFilteredObject<'a> {
     pub(crate) view: VerifiedView,
     pub(crate) schema: &'a dyn Schema,
-    /// Show it only through [`ReportInputTracker::name`].
-    pub(crate) named: CitedObject,
+    /// Show it only through [`ReportInputTracker::record_citation`].
+    pub(crate) citation: CitedObject,
     pub(crate) input: Option<DerivationInput>,
     pub(crate) received: u64,
 }
@@ -88,7 +88,7 @@ pub(crate) struct ReportInputTracker {
 impl<'a> ReportObjectReader<'a> {
     /// Opens the current version, or returns `None` if the audience may not see it. Access is rechecked, as counts may be stale.
     pub(crate) fn open(&self, uuid: &ObjectUuid) -> Result<Option<AudienceFilteredObject<'a>>, ServiceError> {
-        self.reader.get(uuid)?.map_or(Ok(None), |authorised| self.admit(authorised))
+        self.reader.get(uuid)?.map_or(Ok(None), |authorised| self.filter_for_audience(authorised))
     }
 
     pub(crate) fn for_audience(&self, audience: ReportAudience) -> Self {
@@ -97,7 +97,7 @@ impl<'a> ReportObjectReader<'a> {
 
     /// A dropped object is still counted, but never named.
     pub(crate) fn is_dropped(&self, uuid: &ObjectUuid) -> bool {
-        !self.draft.choices.is_empty() && self.draft.state(&uuid.hyphenated()) == EntryState::Dropped
+        !self.draft.choices.is_empty() && self.draft.entry_state(&uuid.hyphenated()) == EntryState::Dropped
     }
 
     /// Opens up to `limit` of the selected objects that are not dropped, newest first.
@@ -107,7 +107,7 @@ impl<'a> ReportObjectReader<'a> {
         limit: usize,
     ) -> Result<Vec<AudienceFilteredObject<'a>>, ServiceError> {
         let newest = objects
-            .facts(self.snapshot, self.countries, self.now)
+            .matching_objects(self.snapshot, self.countries, self.now)
             .filter(|(stats, _)| !self.is_dropped(&stats.uuid))
             .take(limit);
         newest.filter_map(|(stats, _)| self.open(&stats.uuid).transpose()).collect()
@@ -119,43 +119,50 @@ impl<'a> ReportObjectReader<'a> {
         objects: &ActivitySelection,
         limit: usize,
     ) -> Result<Vec<AudienceFilteredObject<'a>>, ServiceError> {
-        let facts = objects.facts(self.snapshot, self.countries, self.now).map(|(stats, _)| stats);
+        let facts = objects.matching_objects(self.snapshot, self.countries, self.now).map(|(stats, _)| stats);
         let mut newest = Vec::from_iter(facts.filter(|stats| !self.is_dropped(&stats.uuid)).take(EXAMPLE_CANDIDATES));
-        newest.sort_by_cached_key(|stats| stats.keys(Some(self.audience), self.now).nth(SMALL_TERMS_MAX).is_some());
+        newest.sort_by_cached_key(|stats| {
+            stats.visible_keys(Some(self.audience), self.now).nth(SMALL_TERMS_MAX).is_some()
+        });
         newest.iter().take(limit).filter_map(|stats| self.open(&stats.uuid).transpose()).collect()
     }
 
     /// The catalogues' entry for the vulnerability with a key, if it is known to be exploited.
-    pub(crate) fn exploited_by_key(&self, key: ActivityTermKey) -> Option<&'a Vulnerability> {
-        let id = (key.kind() == TermKeyKind::Vulnerability).then(|| key.cve())?;
-        self.exploited.lookup(&CveId::read(&id)?).known()
+    pub(crate) fn find_exploited(&self, key: ActivityTermKey) -> Option<&'a Vulnerability> {
+        let id = (key.kind() == TermKeyKind::Vulnerability).then(|| key.to_cve_id())?;
+        self.exploited.lookup(&CveId::read(&id)?).vulnerability()
     }
 
     /// The constituent organisations whose assets the audience's part of an object names.
-    pub(crate) fn concerned_by(
+    pub(crate) fn find_concerned_by_object(
         &self,
         opened: &AudienceFilteredObject<'_>,
     ) -> Result<BTreeSet<ObjectUuid>, ServiceError> {
-        let accounts = self.concerns.map(|concerns| concerns.concerned_by(&opened.view)).transpose()?;
+        let accounts = self.concerns.map(|concerns| concerns.find_accounts_for_view(&opened.view)).transpose()?;
         Ok(accounts.iter().flatten().map(|account| account.organisation.uuid).collect())
     }
 
     /// The constituent organisations that have registered the product of an exploited vulnerability.
-    pub(crate) fn concerned_by_vulnerability(&self, cve: &str) -> Result<BTreeSet<ObjectUuid>, ServiceError> {
-        let accounts = self.concerns.map(|concerns| concerns.concerned_by_vulnerability(cve)).transpose()?;
+    pub(crate) fn find_concerned_by_vulnerability(&self, cve: &str) -> Result<BTreeSet<ObjectUuid>, ServiceError> {
+        let accounts = self.concerns.map(|concerns| concerns.find_accounts_for_vulnerability(cve)).transpose()?;
         Ok(accounts.iter().flatten().map(|account| account.organisation.uuid).collect())
     }
 
     /// Opens enough of a withdrawn object to cite its title.
     pub(crate) fn open_withdrawn(&self, uuid: &ObjectUuid) -> Result<Option<AudienceFilteredObject<'a>>, ServiceError> {
         let Some(handle) = self.reader.versions(uuid)?.pop() else { return Ok(None) };
-        self.reader.open_superseded_heading(&handle)?.map_or(Ok(None), |authorised| self.admit(authorised))
+        self.reader
+            .open_superseded_heading(&handle)?
+            .map_or(Ok(None), |authorised| self.filter_for_audience(authorised))
     }
 
     /// Narrows an object that the reader may see to the units that the audience may see. Returns `None` if the
     /// report may not use the object at all.
-    fn admit(&self, authorised: AuthorisedView) -> Result<Option<AudienceFilteredObject<'a>>, ServiceError> {
-        let may_use = |marking: &Marking| self.audience.admits(&ReportMarking::of(marking), self.now);
+    fn filter_for_audience(
+        &self,
+        authorised: AuthorisedView,
+    ) -> Result<Option<AudienceFilteredObject<'a>>, ServiceError> {
+        let may_use = |marking: &Marking| self.audience.may_use(&ReportMarking::from_marking(marking), self.now);
         let handle = authorised.handle().clone();
         let grant = authorised.grant().clone();
         let view = authorised.into_view();
@@ -167,7 +174,8 @@ impl<'a> ReportObjectReader<'a> {
         // A report for other hubs uses only objects whose origin is known, and that every hub has received.
         let is_anonymous = grant.is_anonymous() || container.strip_attribution;
         let origin = if is_anonymous { None } else { Some(handle.origin) };
-        if self.audience.is_shared && (is_anonymous || self.reader.went_to_all(&handle, &grant)? != Some(true)) {
+        if self.audience.is_shared && (is_anonymous || self.reader.was_released_to_all(&handle, &grant)? != Some(true))
+        {
             return Ok(None);
         }
 
@@ -176,14 +184,14 @@ impl<'a> ReportObjectReader<'a> {
 
         // Take the title from the narrowed view, so that it cannot come from a withheld unit.
         let schema = self.context.access.formats().schema(&view.share().media_type);
-        let title = clean(&title(schema, view.units()));
+        let title = escape_untrusted(&title(schema, view.units()));
         let citation = CitedObject {
             uuid: handle.object.uuid.hyphenated(),
             title: if title.trim().is_empty() { UNTITLED.to_owned() } else { title },
             country: self.countries.get(origin).map(str::to_owned),
         };
         let input = if handle.is_withdrawn { None } else { Some(handle.as_input()) };
-        Ok(Some(AudienceFilteredObject { view, schema, named: citation, input, received: handle.stored.0 }))
+        Ok(Some(AudienceFilteredObject { view, schema, citation, input, received: handle.stored.0 }))
     }
 }
 
@@ -221,7 +229,7 @@ impl ReportInputTracker {
     }
 
     /// Raises the report's labels to at least `tlp` and `pap`.
-    pub(crate) fn count(&mut self, part: ReportPart, tlp: Tlp, pap: Pap) -> &mut LabelledPart {
+    pub(crate) fn raise_labels(&mut self, part: ReportPart, tlp: Tlp, pap: Pap) -> &mut LabelledPart {
         self.pap = self.pap.max(pap);
         self.parts
             .entry((tlp, part))
@@ -229,16 +237,16 @@ impl ReportInputTracker {
     }
 
     /// Raises the report's labels to cover every opened unit of an object.
-    pub(crate) fn count_all(&mut self, part: ReportPart, opened: &AudienceFilteredObject<'_>) {
+    pub(crate) fn raise_labels_for_object(&mut self, part: ReportPart, opened: &AudienceFilteredObject<'_>) {
         let now = self.now;
         for marking in opened.view.units().markings() {
-            let tlp = ReportMarking::of(marking).tlp_at(now);
-            self.count(part, tlp, marking.pap).is_limited |= tlp > marking.tlp;
+            let tlp = ReportMarking::from_marking(marking).tlp_at(now);
+            self.raise_labels(part, tlp, marking.pap).is_limited |= tlp > marking.tlp;
         }
     }
 
     /// The parts with the strictest label, and the next wider label that occurs. `None` for TLP:CLEAR.
-    pub(crate) fn origin(&self, audience: ReportAudience) -> Option<LabelOrigin> {
+    pub(crate) fn explain_label(&self, audience: ReportAudience) -> Option<LabelOrigin> {
         let top = Some(self.tlp()).filter(|top| *top > Tlp::Clear)?;
         let wider = self.parts.keys().map(|(tlp, _)| *tlp).rfind(|tlp| *tlp < top).unwrap_or(Tlp::Clear);
         let parts = self.parts.iter().filter(|((tlp, _), _)| *tlp == top).map(|(_, part)| match audience.is_shared {
@@ -250,14 +258,15 @@ impl ReportInputTracker {
     }
 
     /// Records that the report cites or quotes an object.
-    pub(crate) fn name(&mut self, part: ReportPart, opened: &AudienceFilteredObject<'_>) -> CitedObject {
-        self.count_all(part, opened);
+    pub(crate) fn record_citation(&mut self, part: ReportPart, opened: &AudienceFilteredObject<'_>) -> CitedObject {
+        self.raise_labels_for_object(part, opened);
 
-        let labels = opened.view.units().markings().map(|marking| ReportMarking::of(marking).tlp_at(self.now));
+        let labels =
+            opened.view.units().markings().map(|marking| ReportMarking::from_marking(marking).tlp_at(self.now));
         let strictest = labels.max().unwrap_or(Tlp::Clear);
-        let examples = &mut self.count(part, strictest, Pap::Clear).examples;
-        if examples.len() < LABEL_EXAMPLES_MAX && examples.iter().all(|known| known.uuid != opened.named.uuid) {
-            examples.push(opened.named.clone());
+        let examples = &mut self.raise_labels(part, strictest, Pap::Clear).examples;
+        if examples.len() < LABEL_EXAMPLES_MAX && examples.iter().all(|known| known.uuid != opened.citation.uuid) {
+            examples.push(opened.citation.clone());
         }
 
         // The report inherits the earliest destroy-by time, and all conditions of use.
@@ -266,27 +275,27 @@ impl ReportInputTracker {
         }
 
         self.inputs.0.extend(opened.input);
-        opened.named.clone()
+        opened.citation.clone()
     }
 
     fn inherit_conditions(&mut self, marking: &Marking) {
         self.destroy_by = self.destroy_by.into_iter().chain(marking.destroy_by).min();
 
         for purpose in marking.purposes.iter().filter(|purpose| *purpose != MATCHABLE_PURPOSE) {
-            self.conditions.insert(("purpose".to_owned(), clean(purpose)));
+            self.conditions.insert(("purpose".to_owned(), escape_untrusted(purpose)));
         }
         for basis in &marking.lawful_bases {
-            self.conditions.insert(("lawful-basis".to_owned(), clean(basis)));
+            self.conditions.insert(("lawful-basis".to_owned(), escape_untrusted(basis)));
         }
         // Skip the copyright notices that advisories have in place of a licence. They do not restrict citing.
         for licence in marking.licences.iter().filter(|licence| !licence.contains(char::is_whitespace)) {
-            self.conditions.insert(("licence".to_owned(), clean(licence)));
+            self.conditions.insert(("licence".to_owned(), escape_untrusted(licence)));
         }
     }
 
     /// Returns each condition as a tag predicate and value.
     pub(crate) fn conditions(&self) -> BTreeSet<(String, String)> {
-        let destroy_by = self.destroy_by.map(|limit| ("destroy-by".to_owned(), time(limit.0)));
+        let destroy_by = self.destroy_by.map(|limit| ("destroy-by".to_owned(), format_utc_time(limit.0)));
         self.conditions.iter().cloned().chain(destroy_by).collect()
     }
 }

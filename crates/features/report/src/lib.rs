@@ -53,4 +53,4 @@ pub use pages::ReportPlanner;
 pub use request::{ASSESSMENT_BYTES_MAX, DAYS_MAX, REQUEST_BYTES_MAX, ReportRequest};
 pub use selection::{ActivitySelection, LinkedCount};
 pub use service::{COUNT_WAIT, ReportService};
-pub use warnings::open_warnings;
+pub use warnings::list_open_warnings;

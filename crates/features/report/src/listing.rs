@@ -59,21 +59,21 @@ pub struct ListedObject {
 
 impl ReportObjectPage {
     /// Builds one page. Pages start at 1, and pages beyond the last are empty. Blocking.
-    pub fn of(
+    pub fn load(
         context: &GatewayContext,
         reader: &Reader<'_>,
         snapshot: &ActivitySnapshot,
         selection: &ActivitySelection,
         page: usize,
     ) -> Result<Self, ServiceError> {
-        let countries = HubCountries::of(&context.hub);
+        let countries = HubCountries::from_roster(&context.hub);
         let page = page.max(1);
         let mut listing = Self { total: 0, indicators: 0, page, pages: 1, objects: Vec::new() };
 
-        for (stats, indicators) in selection.facts(snapshot, &countries, context.hub.now().0) {
+        for (stats, indicators) in selection.matching_objects(snapshot, &countries, context.hub.now().0) {
             if listing.total / PAGE_SIZE + 1 == page {
                 let country = countries.get(stats.source.hub).map(str::to_owned);
-                let object = ListedObject::of(context, reader, stats)?;
+                let object = ListedObject::load(context, reader, stats)?;
                 listing.objects.extend(object.map(|object| ListedObject { country, indicators, ..object }));
             }
             listing.total += 1;
@@ -86,12 +86,12 @@ impl ReportObjectPage {
 
 impl ListedObject {
     /// `None` if it was hidden, withdrawn or destroyed since it was counted.
-    fn of(context: &GatewayContext, reader: &Reader<'_>, stats: &ObjectStats) -> Result<Option<Self>, ServiceError> {
+    fn load(context: &GatewayContext, reader: &Reader<'_>, stats: &ObjectStats) -> Result<Option<Self>, ServiceError> {
         let newest = reader.versions(&stats.uuid)?.pop();
         let Some(handle) = newest.filter(|version| version.is_withdrawn == stats.withdrawn.is_some()) else {
             return Ok(None);
         };
-        let Some(grant) = reader.superseded_grant(&handle)? else { return Ok(None) };
+        let Some(grant) = reader.decide_uncached(&handle)? else { return Ok(None) };
 
         let class = if handle.is_withdrawn { context.withdrawals.class_of(&stats.uuid)? } else { None };
         let has_title = !handle.is_withdrawn || class == Some(Class::Error);
@@ -101,7 +101,7 @@ impl ListedObject {
             title: title.map(str::to_owned),
             tlp: grant.strictest_tlp(),
             country: None,
-            imported_from: if stats.source.hub.is_some() { reader.imported_from(&handle, &grant)? } else { None },
+            imported_from: if stats.source.hub.is_some() { reader.import_origin_label(&handle, &grant)? } else { None },
             format: stats.format.to_owned(),
             time: stats.withdrawn.unwrap_or(stats.time).0,
             reported: stats.reported.0,

@@ -254,7 +254,7 @@ impl Report {
         format!("What to do{}", if self.suggests_actions { " (automatic)" } else { "" })
     }
 
-    pub(crate) fn entry(&self, id: &str) -> Option<&ReportEntry> {
+    pub(crate) fn find_entry(&self, id: &str) -> Option<&ReportEntry> {
         self.entries.iter().find(|entry| entry.id == id)
     }
 
@@ -264,7 +264,7 @@ impl Report {
         if is_key_point {
             return None;
         }
-        self.entry(id)?.comment.as_deref()
+        self.find_entry(id)?.comment.as_deref()
     }
 
     pub(crate) fn unlisted_withdrawals(&self) -> usize {
@@ -273,7 +273,7 @@ impl Report {
 }
 
 /// The CVE id in a line of [`Report::newly_exploited`].
-pub(crate) fn cve_of(line: &str) -> &str {
+pub(crate) fn extract_cve_id(line: &str) -> &str {
     line.split_once(':').map_or(line, |(id, _)| id)
 }
 
@@ -313,13 +313,13 @@ impl Occurrences {
     /// The countries, and how many sources their objects have.
     pub fn format_reporters(&self) -> String {
         match self.independent_sources {
-            0 => self.sources(),
-            sources => format!("{}: {}", self.sources(), SourceGroups::describe(sources, self.hubs)),
+            0 => self.format_countries(),
+            sources => format!("{}: {}", self.format_countries(), SourceGroups::describe(sources, self.hubs)),
         }
     }
 
     /// The comma-separated country names.
-    pub fn sources(&self) -> String {
+    pub fn format_countries(&self) -> String {
         let names: Vec<String> = self.countries.iter().map(text::country).collect();
         if names.is_empty() { text::source(None) } else { names.join(", ") }
     }

@@ -40,7 +40,7 @@ impl ReportPeriod {
             last_day,
             first_known_day: (now / SECONDS_PER_DAY).saturating_sub(HISTORY_DAYS),
             selection: ActivitySelection::default().for_audience(audience).reported_during(span),
-            counts: snapshot.daily(Some(audience), last_day + 1, now),
+            counts: snapshot.count_by_day(Some(audience), last_day + 1, now),
         }
     }
 
@@ -87,9 +87,11 @@ impl ReportPeriod {
         for day in self.first_day..=self.last_day {
             let counts = self.counts_since(day).iter().take_while(|count| count.day == day);
             let objects = counts.map(|count| count.objects).sum();
-            let figure =
-                self.selection.reported_during(day * SECONDS_PER_DAY..(day + 1) * SECONDS_PER_DAY).figure(objects);
-            rows.push(CountRow { name: text::date(day), figure, before: None });
+            let figure = self
+                .selection
+                .reported_during(day * SECONDS_PER_DAY..(day + 1) * SECONDS_PER_DAY)
+                .to_linked_count(objects);
+            rows.push(CountRow { name: text::format_day_number(day), figure, before: None });
         }
         rows
     }
@@ -97,14 +99,14 @@ impl ReportPeriod {
     pub(crate) fn rank_sectors(&self) -> Vec<CountRow> {
         self.rank_by(
             |count| count.sectors.iter(),
-            |sector| (text::sector_name(sector), self.selection.of_sectors([sector])),
+            |sector| (text::sector_name(sector), self.selection.with_sectors([sector])),
         )
     }
 
     pub(crate) fn rank_countries(&self, countries: &HubCountries) -> Vec<CountRow> {
         self.rank_by(
             |count| [countries.get(count.hub)],
-            |country| (text::source(country), self.selection.of_countries([country])),
+            |country| (text::source(country), self.selection.with_countries([country])),
         )
     }
 
@@ -151,6 +153,6 @@ impl ReportPeriod {
     /// Builds a row, which compares with the preceding period only if all days of that are known.
     fn build_row(&self, name: String, selection: &ActivitySelection, sums: &PeriodSums) -> CountRow {
         let can_compare = self.first_day >= self.first_known_day + self.day_count();
-        CountRow { name, figure: selection.figure(sums.current), before: can_compare.then_some(sums.previous) }
+        CountRow { name, figure: selection.to_linked_count(sums.current), before: can_compare.then_some(sums.previous) }
     }
 }

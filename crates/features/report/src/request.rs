@@ -62,13 +62,13 @@ impl Default for ReportRequest {
 impl ReportRequest {
     /// Checks the period and the assessment, and resolves the defaults. Fails if the assessment's label is stricter
     /// than the report may be.
-    pub(crate) fn check(&self, now: u64) -> Result<ValidatedReportRequest, ServiceError> {
+    pub(crate) fn validate(&self, now: u64) -> Result<ValidatedReportRequest, ServiceError> {
         let today = now / SECONDS_PER_DAY;
         if !(1..=DAYS_MAX).contains(&self.days) {
             return Err(ServiceError::usage(format!("a report covers 1 to {DAYS_MAX} days, not {}", self.days)));
         }
         let last_day = match &self.until {
-            Some(date) => day(date)?,
+            Some(date) => parse_day(date)?,
             None => today,
         };
         let first_day = (last_day + 1).saturating_sub(self.days);
@@ -80,7 +80,7 @@ impl ReportRequest {
             return Err(ServiceError::usage(format!("the assessment is longer than {ASSESSMENT_BYTES_MAX} bytes"))
                 .hint("shorten it, and share the rest as a file of its own"));
         }
-        let assessment = plain_text(&self.assessment);
+        let assessment = normalise_text(&self.assessment);
 
         let ceiling = match &self.max_tlp {
             Some(name) => report_tlp(name)?,
@@ -107,7 +107,7 @@ impl ReportRequest {
     }
 }
 
-fn day(text: &str) -> Result<u64, ServiceError> {
+fn parse_day(text: &str) -> Result<u64, ServiceError> {
     let start = format!("{text}T00:00:00Z").parse::<jiff::Timestamp>().ok();
     let seconds = start.and_then(|start| u64::try_from(start.as_second()).ok());
     let invalid = || ServiceError::usage("the last day is not a date").hint("write it as 2027-03-07");
@@ -115,7 +115,7 @@ fn day(text: &str) -> Result<u64, ServiceError> {
 }
 
 /// A text as the report keeps it: trimmed, and with Unix line ends.
-pub(crate) fn plain_text(text: &str) -> String {
+pub(crate) fn normalise_text(text: &str) -> String {
     text.trim_start_matches('\u{feff}').trim().replace("\r\n", "\n")
 }
 

@@ -49,7 +49,7 @@ impl ReportService {
 
 impl HubFeature for ReportService {
     fn extracts(&self) -> Vec<Extractor> {
-        vec![Extractor::of::<ActivityExtract>()]
+        vec![Extractor::new::<ActivityExtract>()]
     }
 
     fn routes(self: Arc<Self>) -> OpenApiRouter {
@@ -105,7 +105,7 @@ fn router() -> OpenApiRouter<Arc<ReportService>> {
     responses((status = 200, description = "Each figure has its `count`, and the `query` that lists its objects.", body = Object))
 )]
 async fn as_json(State(reports): Service, caller: Caller, query: ExtractedQuery<ReportRequest>, body: Body) -> Reply {
-    Ok(Json(report(&reports, &caller, query, body).await?).into_response())
+    Ok(Json(build_requested_report(&reports, &caller, query, body).await?).into_response())
 }
 
 /// The situation report as one printable file.
@@ -113,7 +113,7 @@ async fn as_json(State(reports): Service, caller: Caller, query: ExtractedQuery<
     responses((status = 200, description = "A self-contained HTML file.", body = String, content_type = "text/html"))
 )]
 async fn as_html(State(reports): Service, caller: Caller, query: ExtractedQuery<ReportRequest>, body: Body) -> Reply {
-    Ok(Html(report(&reports, &caller, query, body).await?.html()?).into_response())
+    Ok(Html(build_requested_report(&reports, &caller, query, body).await?.render_html()?).into_response())
 }
 
 /// The objects behind a figure of the report.
@@ -130,8 +130,8 @@ async fn objects(
     paging: ExtractedQuery<Paging>,
 ) -> Reply {
     let selection = ActivitySelection::parse(&query.unwrap_or_default())?;
-    let page = asked(paging)?.page;
-    Ok(Json(reports.objects(caller.principal(), selection, page, COUNT_WAIT).await?).into_response())
+    let page = require_valid_query(paging)?.page;
+    Ok(Json(reports.list_objects(caller.principal(), selection, page, COUNT_WAIT).await?).into_response())
 }
 
 /// The draft of the situation report, with the entries that can be pinned, dropped or commented on.
@@ -142,8 +142,8 @@ async fn objects(
 )]
 async fn read_draft(State(reports): Service, caller: Caller, query: ExtractedQuery<ReportRequest>) -> Reply {
     require_staff(&caller)?;
-    let change = DraftChange { report: asked(query)?, ..DraftChange::default() };
-    Ok(Json(reports.edit(caller.principal(), &change).await?).into_response())
+    let change = DraftChange { report: require_valid_query(query)?, ..DraftChange::default() };
+    Ok(Json(reports.change_and_view_draft(caller.principal(), &change).await?).into_response())
 }
 
 /// Changes the draft of the situation report.
@@ -158,11 +158,11 @@ async fn change_draft(State(reports): Service, caller: Caller, body: Body) -> Re
         return Err(HttpError::forbidden("A system needs the permission to publish to change the draft."));
     }
     let body = read_body(body, REQUEST_BYTES_MAX).await?;
-    let change: DraftChange = serde_json::from_slice(&body).map_err(invalid)?;
+    let change: DraftChange = serde_json::from_slice(&body).map_err(invalid_json_error)?;
     if change.clear && !caller.publishes {
         return Err(HttpError::forbidden("Clearing the draft needs the permission to publish."));
     }
-    Ok(Json(reports.edit(caller.principal(), &change).await?).into_response())
+    Ok(Json(reports.change_and_view_draft(caller.principal(), &change).await?).into_response())
 }
 
 fn require_staff(caller: &Caller) -> Result<(), HttpError> {
@@ -172,27 +172,30 @@ fn require_staff(caller: &Caller) -> Result<(), HttpError> {
     Ok(())
 }
 
-fn invalid(error: serde_json::Error) -> HttpError {
+fn invalid_json_error(error: serde_json::Error) -> HttpError {
     HttpError::bad_request(format!("The request is invalid: {error}."))
 }
 
-async fn report(
+async fn build_requested_report(
     reports: &Arc<ReportService>,
     caller: &Caller,
     query: ExtractedQuery<ReportRequest>,
     body: Body,
 ) -> Result<Report, HttpError> {
     let body = read_body(body, REQUEST_BYTES_MAX).await?;
-    let request: ReportRequest =
-        if body.is_empty() { asked(query)? } else { serde_json::from_slice(&body).map_err(invalid)? };
+    let request: ReportRequest = if body.is_empty() {
+        require_valid_query(query)?
+    } else {
+        serde_json::from_slice(&body).map_err(invalid_json_error)?
+    };
     if request.draft {
         require_staff(caller)?;
     }
-    let report = reports.report(caller.principal(), &request, COUNT_WAIT).await?;
+    let report = reports.build_report(caller.principal(), &request, COUNT_WAIT).await?;
     // Only staff can sign in to the console, so hide its address from other callers.
     Ok(if caller.kind.is_own() { report } else { Report { console: None, ..report } })
 }
 
-fn asked<T>(query: ExtractedQuery<T>) -> Result<T, HttpError> {
+fn require_valid_query<T>(query: ExtractedQuery<T>) -> Result<T, HttpError> {
     query.map(|Query(query)| query).map_err(|rejection| HttpError::bad_request(rejection.body_text()))
 }

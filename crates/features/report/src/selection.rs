@@ -72,7 +72,7 @@ impl Default for ActivitySelection {
 }
 
 impl ActivitySelection {
-    /// Parses the output of [`Self::query`]. Unknown parameters are ignored.
+    /// Parses the output of [`Self::to_query_string`]. Unknown parameters are ignored.
     pub fn parse(query: &str) -> Result<Self, ServiceError> {
         let mut selection = Self::default();
         for (name, value) in form_urlencoded::parse(query.as_bytes()) {
@@ -106,7 +106,7 @@ impl ActivitySelection {
     }
 
     /// Encodes the selection as a URL query string.
-    pub fn query(&self) -> String {
+    pub fn to_query_string(&self) -> String {
         let list = |names: &[String]| (!names.is_empty()).then(|| names.join(","));
         let flag = |is_set: bool| is_set.then(|| true.to_string());
         let pairs = [
@@ -129,8 +129,8 @@ impl ActivitySelection {
     }
 
     /// Pairs `count` with this selection's query.
-    pub fn figure(&self, count: u64) -> LinkedCount {
-        LinkedCount { count, query: self.query() }
+    pub fn to_linked_count(&self, count: u64) -> LinkedCount {
+        LinkedCount { count, query: self.to_query_string() }
     }
 
     /// Selects the objects that arrived within `span`, whenever they were reported.
@@ -144,23 +144,23 @@ impl ActivitySelection {
     }
 
     /// Selects the objects that arrived within this period of reported times, but were reported before it.
-    pub fn older(&self) -> Self {
+    pub fn select_late_arrivals(&self) -> Self {
         Self { span: self.reported.clone(), reported: 0..self.reported.start, ..self.clone() }
     }
 
     /// Selects objects from any of these countries. `None` matches anonymous hubs.
-    pub fn of_countries<'n>(&self, codes: impl IntoIterator<Item = Option<&'n str>>) -> Self {
-        Self { countries: owned(codes.into_iter().map(|code| code.unwrap_or(UNNAMED))), ..self.clone() }
+    pub fn with_countries<'n>(&self, codes: impl IntoIterator<Item = Option<&'n str>>) -> Self {
+        Self { countries: to_owned_names(codes.into_iter().map(|code| code.unwrap_or(UNNAMED))), ..self.clone() }
     }
 
     /// Selects objects that mention any of these sectors.
-    pub fn of_sectors<'n>(&self, names: impl IntoIterator<Item = &'n str>) -> Self {
-        Self { sectors: owned(names), ..self.clone() }
+    pub fn with_sectors<'n>(&self, names: impl IntoIterator<Item = &'n str>) -> Self {
+        Self { sectors: to_owned_names(names), ..self.clone() }
     }
 
     /// Selects objects in any of these formats.
-    pub fn of_formats<'n>(&self, names: impl IntoIterator<Item = &'n str>) -> Self {
-        Self { formats: owned(names), ..self.clone() }
+    pub fn with_formats<'n>(&self, names: impl IntoIterator<Item = &'n str>) -> Self {
+        Self { formats: to_owned_names(names), ..self.clone() }
     }
 
     /// Selects objects with detection indicators.
@@ -169,7 +169,7 @@ impl ActivitySelection {
     }
 
     /// Selects the objects withdrawn in the same time range.
-    pub fn withdrawn(&self) -> Self {
+    pub fn select_withdrawn(&self) -> Self {
         Self { is_withdrawn: true, ..self.clone() }
     }
 
@@ -178,20 +178,20 @@ impl ActivitySelection {
         Self { audience: Some(audience), ..self }
     }
 
-    pub(crate) fn of_terms(&self, keys: &[ActivityTermKey]) -> Self {
+    pub(crate) fn with_terms(&self, keys: &[ActivityTermKey]) -> Self {
         Self { terms: keys.iter().copied().take(NAMES_MAX).collect(), ..self.clone() }
     }
 
     /// Selects objects with a part that has this label or a stricter one.
-    pub(crate) fn at_least(&self, tlp: Tlp) -> Self {
+    pub(crate) fn with_min_tlp(&self, tlp: Tlp) -> Self {
         Self { min_tlp: Some(tlp), ..self.clone() }
     }
 
     /// Describes the time range, for display.
-    pub fn period(&self) -> String {
+    pub fn describe_period(&self) -> String {
         let days = |span: &Range<u64>| {
-            let first = text::date(span.start / SECONDS_PER_DAY);
-            let last = text::date(span.end.saturating_sub(1) / SECONDS_PER_DAY);
+            let first = text::format_day_number(span.start / SECONDS_PER_DAY);
+            let last = text::format_day_number(span.end.saturating_sub(1) / SECONDS_PER_DAY);
             match span.end {
                 u64::MAX => format!("since {first}"),
                 _ if first == last => first,
@@ -204,7 +204,7 @@ impl ActivitySelection {
             format!(
                 "Received {}, and reported before {}",
                 days(&self.span),
-                text::date(self.reported.end / SECONDS_PER_DAY)
+                text::format_day_number(self.reported.end / SECONDS_PER_DAY)
             )
         } else {
             format!("Reported {}", days(&self.reported))
@@ -212,7 +212,7 @@ impl ActivitySelection {
     }
 
     /// Describes the filters other than the time range, for display.
-    pub fn conditions(&self) -> Vec<String> {
+    pub fn describe_filters(&self) -> Vec<String> {
         let list = |what: &str, names: &[String], name: &dyn Fn(&str) -> String| {
             let names: Vec<String> = names.iter().map(|one| name(one)).collect();
             (!names.is_empty()).then(|| format!("{what}: {}", names.join(", ")))
@@ -233,7 +233,7 @@ impl ActivitySelection {
     }
 
     /// The objects, newest first, each with the number of its indicators.
-    pub(crate) fn facts<'c>(
+    pub(crate) fn matching_objects<'c>(
         &'c self,
         snapshot: &'c ActivitySnapshot,
         countries: &'c HubCountries,
@@ -245,7 +245,7 @@ impl ActivitySelection {
         // All objects of a class pass or fail these filters together, so each class is checked only once.
         let indicators_of = |class: &Arc<ObjectStats>| {
             let country = countries.get(class.source.hub).unwrap_or(UNNAMED);
-            let totals = class.seen(self.audience, now)?;
+            let totals = class.sum_visible_parts(self.audience, now)?;
             let fits = (self.formats.is_empty() || has(&self.formats, class.format))
                 && (self.countries.is_empty() || has(&self.countries, country))
                 && (self.sectors.is_empty() || totals.sectors.intersects(sectors))
@@ -255,19 +255,19 @@ impl ActivitySelection {
         };
         let by_class = Vec::from_iter(snapshot.classes.iter().map(indicators_of));
 
-        let entries = self.entries(snapshot, now).filter(move |entry| self.is_in_period(snapshot, entry, now));
+        let entries = self.find_candidates(snapshot, now).filter(move |entry| self.is_in_period(snapshot, entry, now));
         entries.filter_map(move |entry| Some((&entry.stats, (*by_class.get(entry.class)?)?)))
     }
 
     /// The sorted indices of the live objects of the period that have the term of `postings`.
-    pub(crate) fn holders(
+    pub(crate) fn find_mentioning_objects(
         &self,
         snapshot: &ActivitySnapshot,
         postings: &[Posting],
         places: &Range<usize>,
         now: u64,
     ) -> Vec<u32> {
-        let mut objects = snapshot.holders(postings, places, self.audience, now);
+        let mut objects = snapshot.find_mentioning_objects(postings, places, self.audience, now);
         objects.retain(|index| {
             snapshot.live.get(*index as usize).is_some_and(|entry| self.is_in_period(snapshot, entry, now))
         });
@@ -275,31 +275,33 @@ impl ActivitySelection {
     }
 
     fn is_in_period(&self, snapshot: &ActivitySnapshot, entry: &CountedObject, now: u64) -> bool {
-        let shows_date = snapshot.classes.get(entry.class).is_some_and(|class| class.shows_date(self.audience, now));
+        let shows_date =
+            snapshot.classes.get(entry.class).is_some_and(|class| class.is_date_visible(self.audience, now));
         self.reported.contains(if shows_date { &entry.reported.0 } else { &entry.stats.time.0 })
     }
 
     /// The objects that match the range of arrivals and a term, newest first.
-    fn entries<'c>(
+    fn find_candidates<'c>(
         &'c self,
         snapshot: &'c ActivitySnapshot,
         now: u64,
     ) -> Box<dyn Iterator<Item = &'c CountedObject> + 'c> {
         let (entries, places) = match self.is_withdrawn {
-            true => (&snapshot.withdrawn, snapshot.withdrawn_in(&self.span)),
-            false => (&snapshot.live, snapshot.arrived(&self.span)),
+            true => (&snapshot.withdrawn, snapshot.range_withdrawn_in(&self.span)),
+            false => (&snapshot.live, snapshot.range_arrived_in(&self.span)),
         };
 
-        let indexed: Option<Vec<_>> = self.terms.iter().map(|key| snapshot.postings.of_key(*key)).collect();
+        let indexed: Option<Vec<_>> = self.terms.iter().map(|key| snapshot.postings.get(*key)).collect();
         if let Some(indexed) = indexed.filter(|indexed| !self.is_withdrawn && !indexed.is_empty()) {
-            let holders =
-                indexed.into_iter().flat_map(|postings| snapshot.holders(postings, &places, self.audience, now));
+            let holders = indexed
+                .into_iter()
+                .flat_map(|postings| snapshot.find_mentioning_objects(postings, &places, self.audience, now));
             let holders = BTreeSet::from_iter(holders);
             return Box::new(holders.into_iter().rev().filter_map(|object| entries.get(object as usize)));
         }
 
         let has_term = move |entry: &&CountedObject| {
-            self.terms.is_empty() || entry.stats.keys(self.audience, now).any(|key| self.terms.contains(&key))
+            self.terms.is_empty() || entry.stats.visible_keys(self.audience, now).any(|key| self.terms.contains(&key))
         };
         Box::new(entries.get(places).unwrap_or_default().iter().rev().filter(has_term))
     }
@@ -311,7 +313,7 @@ pub(crate) fn tlp_name(tlp: Tlp) -> String {
 
 /// Splits a comma-separated list. Returns `None` if it is too long.
 fn parse_names(list: &str) -> Option<Vec<String>> {
-    let names = owned(list.split(','));
+    let names = to_owned_names(list.split(','));
     (names.len() <= NAMES_MAX).then_some(names)
 }
 
@@ -319,7 +321,7 @@ fn parse_term_keys(list: &str) -> Option<Vec<ActivityTermKey>> {
     parse_names(list)?.iter().map(|key| key.parse().ok().map(ActivityTermKey)).collect()
 }
 
-fn owned<'n>(names: impl IntoIterator<Item = &'n str>) -> Vec<String> {
+fn to_owned_names<'n>(names: impl IntoIterator<Item = &'n str>) -> Vec<String> {
     names.into_iter().map(str::to_owned).collect()
 }
 
@@ -331,12 +333,13 @@ mod tests {
     fn a_query_is_read_back_and_a_bad_one_names_its_parameter() {
         let all = ActivitySelection::default()
             .reported_during(5..9)
-            .at_least(Tlp::Green)
-            .of_countries([Some("EE"), None])
-            .of_sectors(["energy"]);
-        let all = all.of_formats(["misp"]).with_indicators().withdrawn().of_terms(&[7, 8].map(ActivityTermKey));
+            .with_min_tlp(Tlp::Green)
+            .with_countries([Some("EE"), None])
+            .with_sectors(["energy"]);
+        let all =
+            all.with_formats(["misp"]).with_indicators().select_withdrawn().with_terms(&[7, 8].map(ActivityTermKey));
         let all = all.for_audience(ReportAudience { ceiling: Tlp::AmberStrict, is_shared: true });
-        assert_eq!(ActivitySelection::parse(&all.query()).unwrap(), all);
+        assert_eq!(ActivitySelection::parse(&all.to_query_string()).unwrap(), all);
         assert_eq!(ActivitySelection::parse("from=-1").unwrap_err().message, "the parameter `from` is invalid");
     }
 }

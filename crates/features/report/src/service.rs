@@ -13,7 +13,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::activity::{ActivitySnapshot, ActivityTracker, HubCountries, OUTPUT};
 use crate::aliases::AliasCache;
-use crate::compose::{ComposedReport, compose};
+use crate::compose::{ComposedReport, compose_report};
 use crate::draft::{Draft, DraftChange, DraftStore, DraftView, EntryChange, EntryState};
 use crate::inputs::ReportObjectReader;
 use crate::listing::ReportObjectPage;
@@ -45,7 +45,7 @@ pub struct ReportService {
     concerns: ConcernService,
     pub(crate) draft: DraftStore,
     console: OnceLock<String>,
-    making: Arc<Semaphore>,
+    report_permits: Arc<Semaphore>,
 }
 
 impl ReportService {
@@ -60,29 +60,29 @@ impl ReportService {
             concerns: ConcernService::new(context),
             draft: DraftStore::new(context),
             console: OnceLock::new(),
-            making: Arc::new(Semaphore::new(CONCURRENT_MAX)),
+            report_permits: Arc::new(Semaphore::new(CONCURRENT_MAX)),
         }
     }
 
     /// Sets the console address used for links in reports.
-    pub fn link_to(&self, console: &str) {
+    pub fn set_console_url(&self, console: &str) {
         self.console.get_or_init(|| console.to_owned());
     }
 
     /// Builds a report from the data that `principal` may see, as that principal asks for it. Fails with `Busy` if counting takes
     /// longer than `wait`.
-    pub async fn report(
+    pub async fn build_report(
         self: &Arc<Self>,
         principal: Principal,
         request: &ReportRequest,
         wait: Duration,
     ) -> Result<Report, ServiceError> {
         let author = if principal.client.kind.is_own() { Author::Staff } else { Author::Other };
-        Ok(self.composed(author, principal, request, None, wait).await?.report)
+        Ok(self.compose_with_draft(author, principal, request, None, wait).await?.report)
     }
 
     /// Builds the report, and the view of its draft. With `pending`, it is built as if that change had been made.
-    pub(crate) async fn composed(
+    pub(crate) async fn compose_with_draft(
         self: &Arc<Self>,
         author: Author,
         principal: Principal,
@@ -91,15 +91,15 @@ impl ReportService {
         wait: Duration,
     ) -> Result<ComposedReport, ServiceError> {
         let now = self.context.hub.now().0;
-        let scope = request.check(now)?;
+        let scope = request.validate(now)?;
         let uses_draft = request.draft;
         if uses_draft && author != Author::Staff {
             return Err(ServiceError::usage("only the hub's own staff may use the draft"));
         }
 
-        let snapshot = self.counted(&principal, wait).await?;
-        let permit = self.making.clone().acquire_owned().await.map_err(ServiceError::internal)?;
-        self.read(principal, permit, move |reports, reader| {
+        let snapshot = self.require_snapshot(&principal, wait).await?;
+        let permit = self.report_permits.clone().acquire_owned().await.map_err(ServiceError::internal)?;
+        self.read_as_principal(principal, permit, move |reports, reader| {
             let context = &reports.context;
             let mut draft = if uses_draft { reports.draft.load()? } else { Draft::default() };
             if let Some(change) = pending {
@@ -110,13 +110,13 @@ impl ReportService {
             let counts_constituents = author == Author::Staff && !scope.audience.is_shared;
             let has_assets = context.accounts.snapshot().all().any(|account| account.assets.is_some());
 
-            let exploited = reports.exploited.catalogue()?;
-            let aliases = reports.aliases.current(context)?;
+            let exploited = reports.exploited.load_catalogue()?;
+            let aliases = reports.aliases.get_or_rebuild(context)?;
             let opener = ReportObjectReader {
                 context,
                 reader,
                 snapshot: &snapshot,
-                countries: &HubCountries::of(&context.hub),
+                countries: &HubCountries::from_roster(&context.hub),
                 aliases: &aliases,
                 draft: &draft,
                 exploited: &exploited,
@@ -126,7 +126,7 @@ impl ReportService {
                 now,
             };
 
-            let mut composed = compose(&opener, &reports.alerts, scope)?;
+            let mut composed = compose_report(&opener, &reports.alerts, scope)?;
             composed.report.console = reports.console.get().cloned();
             Ok(composed)
         })
@@ -141,9 +141,9 @@ impl ReportService {
     ) -> Result<(), ServiceError> {
         let request = ReportRequest { draft: true, ..change.report.clone() };
         let now = self.context.hub.now().0;
-        request.check(now)?;
+        request.validate(now)?;
         let entry = match &change.entry {
-            Some(entry) => Some(entry.checked()?),
+            Some(entry) => Some(entry.normalise()?),
             None => None,
         };
 
@@ -151,10 +151,10 @@ impl ReportService {
         let mut basis = None;
         let mut pins = Vec::new();
         if let Some(entry) = &entry
-            && !entry.only_removes()
+            && !entry.is_removal_only()
         {
             let mut preview =
-                self.composed(Author::Staff, principal, &request, Some(entry.clone()), COUNT_WAIT).await?;
+                self.compose_with_draft(Author::Staff, principal, &request, Some(entry.clone()), COUNT_WAIT).await?;
             basis = preview.bases.remove(&entry.id);
             if basis.is_none() {
                 return Err(ServiceError::usage("the report for this period and audience has no such entry")
@@ -190,51 +190,56 @@ impl ReportService {
     }
 
     /// Makes a change, and returns the draft as `principal` sees it.
-    pub(crate) async fn edit(
+    pub(crate) async fn change_and_view_draft(
         self: &Arc<Self>,
         principal: Principal,
         change: &DraftChange,
     ) -> Result<DraftView, ServiceError> {
         // Wait first, so that a caller who is told to retry has changed nothing.
-        self.counted(&principal, COUNT_WAIT).await?;
+        self.require_snapshot(&principal, COUNT_WAIT).await?;
         self.change_draft(principal.clone(), change).await?;
         let request = ReportRequest { draft: true, ..change.report.clone() };
-        Ok(self.composed(Author::Staff, principal, &request, None, COUNT_WAIT).await?.draft)
+        Ok(self.compose_with_draft(Author::Staff, principal, &request, None, COUNT_WAIT).await?.draft)
     }
 
     /// Destroys what the draft says about withdrawn objects. Runs until it is dropped.
     pub(crate) async fn sweep_draft(&self) {
         loop {
-            if let Err(error) = cresset_tasks::block_in_place(|| self.draft.sweep()) {
+            if let Err(error) = cresset_tasks::block_in_place(|| self.draft.purge_withdrawn()) {
                 tracing::warn!(%error, "cannot yet remove withdrawn objects from the report's draft; they are not shown");
             }
             tokio::time::sleep(SWEEP_PAUSE).await;
         }
     }
 
-    /// Returns one page of the selected objects. Fails like [`Self::report`].
-    pub async fn objects(
+    /// Returns one page of the selected objects. Fails like [`Self::build_report`].
+    pub async fn list_objects(
         self: &Arc<Self>,
         principal: Principal,
         selection: ActivitySelection,
         page: usize,
         wait: Duration,
     ) -> Result<ReportObjectPage, ServiceError> {
-        let snapshot = self.counted(&principal, wait).await?;
-        let permit = self.context.access.permit_in(ReadLane::Bulk).await.map_err(ServiceError::internal)?;
-        self.read(principal, permit, move |reports, reader| {
-            ReportObjectPage::of(&reports.context, &reader, &snapshot, &selection, page)
+        let snapshot = self.require_snapshot(&principal, wait).await?;
+        let permit = self.context.access.acquire_permit(ReadLane::Bulk).await.map_err(ServiceError::internal)?;
+        self.read_as_principal(principal, permit, move |reports, reader| {
+            ReportObjectPage::load(&reports.context, &reader, &snapshot, &selection, page)
         })
         .await
     }
 
-    async fn counted(&self, principal: &Principal, wait: Duration) -> Result<Arc<ActivitySnapshot>, ServiceError> {
-        self.activity.counted_within(principal.clone(), wait).await?.ok_or_else(|| {
-            ServiceError::not_yet("the hub is still counting what this account may see").hint("try again in a minute")
+    async fn require_snapshot(
+        &self,
+        principal: &Principal,
+        wait: Duration,
+    ) -> Result<Arc<ActivitySnapshot>, ServiceError> {
+        self.activity.await_detailed_snapshot(principal.clone(), wait).await?.ok_or_else(|| {
+            ServiceError::retryable_error("the hub is still counting what this account may see")
+                .hint("try again in a minute")
         })
     }
 
-    async fn read<T: Send + 'static>(
+    async fn read_as_principal<T: Send + 'static>(
         self: &Arc<Self>,
         principal: Principal,
         permit: OwnedSemaphorePermit,
@@ -254,7 +259,7 @@ impl ReportService {
 /// Applies a change to a copy of the draft that will not be stored.
 fn preview_change(draft: &mut Draft, mut change: EntryChange) -> Result<(), ServiceError> {
     // An object that is in the report only by its pin would vanish before it can be dropped.
-    if change.state == Some(EntryState::Dropped) && draft.state(&change.id) == EntryState::Pinned {
+    if change.state == Some(EntryState::Dropped) && draft.entry_state(&change.id) == EntryState::Pinned {
         change.state = None;
     }
     change.apply(draft, None, &[])

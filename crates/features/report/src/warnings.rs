@@ -10,7 +10,7 @@ use cresset_hub::error::ServiceError;
 const COUNTED_MAX: usize = 2_000;
 
 /// The open alerts that a reader sees: the most severe first, exercises last. It blocks.
-pub fn open_warnings(alerts: &AlertService, reader: &Reader<'_>) -> Result<Vec<AlertEntry>, ServiceError> {
+pub fn list_open_warnings(alerts: &AlertService, reader: &Reader<'_>) -> Result<Vec<AlertEntry>, ServiceError> {
     let mut open = alerts.list(reader, &AlertFilter { open: true, since: None, limit: COUNTED_MAX })?;
     // Skip an early warning whose source alert is also listed, because it repeats that alert.
     let ids: HashSet<String> = open.iter().map(|entry| entry.id.clone()).collect();

@@ -10,14 +10,14 @@ use crate::record::{DeliveryStamp, SiemIndicator, SiemRecord};
 const DISPENSABLE: [&str; 4] = ["msg=", "request=", "fname=", "suser="];
 
 /// Formats a line of at most `bytes_max`, or `None` if the value does not fit. The header contains no untrusted text.
-pub(crate) fn line(record: &SiemRecord, stamp: DeliveryStamp, bytes_max: usize) -> Option<String> {
+pub(crate) fn format_line(record: &SiemRecord, stamp: DeliveryStamp, bytes_max: usize) -> Option<String> {
     let (name, severity) = match record.content {
         Some(_) => ("Threat indicator", 5),
         None => ("Indicator withdrawn", 1),
     };
 
     let mut extension = CefExtension::default();
-    extension.add("rt", milliseconds(stamp.time));
+    extension.add("rt", to_milliseconds(stamp.time));
     extension.add("act", record.action());
     // The id is too long for the standard `externalId` field.
     extension.add_labelled("cs1", "id", record.id());
@@ -64,15 +64,15 @@ impl CefExtension {
             Observable::Url(url) => self.add("request", url),
             Observable::Mailbox(mailbox) => self.add("suser", mailbox),
             Observable::FileName(name) => self.add("fname", name),
-            value if content.file_hash().is_some() => self.add("fileHash", value),
+            value if content.file_hash_algorithm().is_some() => self.add("fileHash", value),
             _ => {}
         }
 
         if let Some(time) = content.first_seen {
-            self.add("start", milliseconds(time));
+            self.add("start", to_milliseconds(time));
         }
         if let Some(time) = content.last_seen {
-            self.add("end", milliseconds(time));
+            self.add("end", to_milliseconds(time));
         }
         if let Some(comment) = &content.comment {
             self.add("msg", comment);
@@ -108,6 +108,6 @@ impl CefExtension {
     }
 }
 
-const fn milliseconds(seconds: u64) -> u64 {
+const fn to_milliseconds(seconds: u64) -> u64 {
     seconds.saturating_mul(1_000)
 }

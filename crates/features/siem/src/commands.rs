@@ -4,7 +4,7 @@ use clap::Subcommand;
 use cresset_api::client::ControlClient;
 use cresset_api::output::target;
 use cresset_api::{CommandResult, Output};
-use cresset_hub::text::{clean, time};
+use cresset_hub::text::{escape_untrusted, format_utc_time};
 
 use crate::status::{StreamList, StreamStatus};
 
@@ -22,16 +22,16 @@ pub enum SiemCommand {
 pub fn run(client: &ControlClient, command: &SiemCommand, output: Output) -> CommandResult {
     let SiemCommand::Status = command;
     let list: StreamList = client.get("/v1/siem")?;
-    output.finish(&list, |list| target::list(&list.streams, text, "SIEM", "siem"))
+    output.print_success(&list, |list| target::format_connector_list(&list.streams, format_stream, "SIEM", "siem"))
 }
 
-fn text(stream: &StreamStatus) -> String {
+fn format_stream(stream: &StreamStatus) -> String {
     let comparing = if stream.comparing { ", plus a running check of all objects against the server" } else { "" };
     let mut rows = vec![
         ("account", stream.account.clone()),
         ("indicators", stream.indicators.to_string()),
         ("backlog", format!("{} changes{comparing}", stream.backlog)),
-        ("last success", stream.last_success.map_or_else(|| "none since the start".to_owned(), time)),
+        ("last success", stream.last_success.map_or_else(|| "none since the start".to_owned(), format_utc_time)),
     ];
 
     match stream.problem() {
@@ -42,6 +42,7 @@ fn text(stream: &StreamStatus) -> String {
         None => {}
     }
 
-    let rows: String = rows.iter().map(|(name, value)| format!("  {name:<12}  {}\n", clean(value))).collect();
-    format!("{}: {}\n{rows}", clean(&stream.name), clean(&stream.destination))
+    let rows: String =
+        rows.iter().map(|(name, value)| format!("  {name:<12}  {}\n", escape_untrusted(value))).collect();
+    format!("{}: {}\n{rows}", escape_untrusted(&stream.name), escape_untrusted(&stream.destination))
 }

@@ -104,11 +104,12 @@ const fn default_tlp() -> Tlp {
 }
 
 fn label<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Tlp, D::Error> {
-    let options = cresset_hub::publish::submit::options(Some(&String::deserialize(deserializer)?), None);
+    let options = cresset_hub::publish::submit::parse_intake_options(Some(&String::deserialize(deserializer)?), None);
     let label = options.map_err(serde::de::Error::custom)?.label.filter(|label| *label != Tlp::Red);
     label.ok_or_else(|| serde::de::Error::custom("TLP:RED is never sent to a SIEM"))
 }
 
 fn deserialize_min_score<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u8, D::Error> {
-    cresset_hub::detection::min_score(&i64::deserialize(deserializer)?.to_string()).map_err(serde::de::Error::custom)
+    cresset_hub::detection::parse_min_score(&i64::deserialize(deserializer)?.to_string())
+        .map_err(serde::de::Error::custom)
 }

@@ -10,9 +10,9 @@ use crate::gateway::SiemGateway;
 use crate::status::StreamList;
 
 pub(crate) fn routes(siem: Arc<SiemGateway>) -> Router {
-    Router::new().route("/v1/siem", get(list)).with_state(siem)
+    Router::new().route("/v1/siem", get(handle_list)).with_state(siem)
 }
 
-async fn list(State(siem): State<Arc<SiemGateway>>) -> Json<StreamList> {
+async fn handle_list(State(siem): State<Arc<SiemGateway>>) -> Json<StreamList> {
     Json(siem.status())
 }

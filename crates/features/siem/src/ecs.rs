@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use cresset_hub::text::time;
+use cresset_hub::text::format_utc_time;
 use cresset_interop::observable::{Host, Observable};
 use serde_json::{Map, Value, json};
 
@@ -22,8 +22,8 @@ const DISPENSABLE: [(&str, &str); 5] = [
 ];
 
 /// Serialises the document in at most `bytes_max`, or returns `None` if the value does not fit.
-pub(crate) fn text(record: &SiemRecord, stamp: DeliveryStamp, bytes_max: usize) -> Option<String> {
-    let mut document = document(record, stamp);
+pub(crate) fn serialise_within_limit(record: &SiemRecord, stamp: DeliveryStamp, bytes_max: usize) -> Option<String> {
+    let mut document = build_document(record, stamp);
     let mut dispensable = DISPENSABLE.into_iter();
     loop {
         let text = document.to_string();
@@ -39,9 +39,9 @@ pub(crate) fn text(record: &SiemRecord, stamp: DeliveryStamp, bytes_max: usize) 
 
 /// Builds the Elastic Common Schema (ECS) document of a record. A withdrawal has no `threat` fields, so that no
 /// detection rule matches it.
-pub(crate) fn document(record: &SiemRecord, stamp: DeliveryStamp) -> Value {
+pub(crate) fn build_document(record: &SiemRecord, stamp: DeliveryStamp) -> Value {
     let mut fields = vec![
-        ("@timestamp", json!(time(stamp.time))),
+        ("@timestamp", json!(format_utc_time(stamp.time))),
         ("ecs.version", json!(ECS_VERSION)),
         ("event.id", json!(record.id())),
         ("event.sequence", json!(stamp.revision)),
@@ -57,9 +57,9 @@ pub(crate) fn document(record: &SiemRecord, stamp: DeliveryStamp) -> Value {
             ("event.category", json!(["threat"])),
             ("event.type", json!(["indicator"])),
             ("threat.feed.name", json!("Cresset")),
-            ("threat.indicator", indicator(content)),
+            ("threat.indicator", build_indicator_fields(content)),
             ("cresset.type", json!(content.type_name)),
-            ("cresset.valid_until", json!(content.valid_until.map(time))),
+            ("cresset.valid_until", json!(content.valid_until.map(format_utc_time))),
         ]);
 
         // ECS has no field for a range.
@@ -72,7 +72,7 @@ pub(crate) fn document(record: &SiemRecord, stamp: DeliveryStamp) -> Value {
 }
 
 /// Builds the `threat.indicator` object of the Elastic Common Schema. Fields without a value are left out.
-fn indicator(content: &SiemIndicator) -> Value {
+fn build_indicator_fields(content: &SiemIndicator) -> Value {
     let text = content.value.to_string();
     let mut fields = vec![
         ("name", json!(text)),
@@ -81,13 +81,13 @@ fn indicator(content: &SiemIndicator) -> Value {
         ("marking.tlp_version", json!("2.0")),
         ("provider", json!(content.provider.as_deref())),
         ("description", json!(content.comment)),
-        ("modified_at", json!(content.modified.map(time))),
-        ("first_seen", json!(content.first_seen.map(time))),
-        ("last_seen", json!(content.last_seen.map(time))),
+        ("modified_at", json!(content.modified.map(format_utc_time))),
+        ("first_seen", json!(content.first_seen.map(format_utc_time))),
+        ("last_seen", json!(content.last_seen.map(format_utc_time))),
     ];
 
     // Detection rules look for the value in the field for its type.
-    let hash_field = content.file_hash().map(|algorithm| format!("file.hash.{algorithm}"));
+    let hash_field = content.file_hash_algorithm().map(|algorithm| format!("file.hash.{algorithm}"));
     match &content.value {
         Observable::Address(_) => fields.push(("ip", json!(text))),
         Observable::Service(host, port) => {
@@ -125,7 +125,7 @@ fn stix_type(content: &SiemIndicator) -> Option<&'static str> {
         Observable::Mailbox(_) => "email-addr",
         Observable::AutonomousSystem(_) => "autonomous-system",
         Observable::FileName(_) => "file",
-        _ if content.file_hash().is_some() => "file",
+        _ if content.file_hash_algorithm().is_some() => "file",
         _ if content.type_name.starts_with("x509-") => "x509-certificate",
         _ => return None,
     })
@@ -135,13 +135,13 @@ fn stix_type(content: &SiemIndicator) -> Option<&'static str> {
 fn build_nested_object(fields: Vec<(&str, Value)>) -> Value {
     let mut object = Value::Null;
     for (path, value) in fields {
-        insert(&mut object, path, value);
+        insert_at_path(&mut object, path, value);
     }
     object
 }
 
 /// Sets a dotted path, unless the value is null.
-fn insert(document: &mut Value, path: &str, value: Value) {
+fn insert_at_path(document: &mut Value, path: &str, value: Value) {
     if value.is_null() {
         return;
     }
@@ -150,7 +150,7 @@ fn insert(document: &mut Value, path: &str, value: Value) {
     }
     let Value::Object(fields) = document else { return };
     match path.split_once('.') {
-        Some((first, rest)) => insert(fields.entry(first).or_insert(Value::Null), rest, value),
+        Some((first, rest)) => insert_at_path(fields.entry(first).or_insert(Value::Null), rest, value),
         None => drop(fields.insert(path.to_owned(), value)),
     }
 }

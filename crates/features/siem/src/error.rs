@@ -73,7 +73,7 @@ impl Diagnostic for SiemError {
 
             Self::Refused { action, status, kind, .. } => {
                 let kind = kind.as_ref().map(|kind| format!(", {kind}")).unwrap_or_default();
-                let hint = hint(*status).map(str::to_owned);
+                let hint = search_engine_hint(*status).map(str::to_owned);
                 Problem { message: format!("cannot {action}: HTTP {status}{kind}"), hint }
             }
             Self::Splunk { status, code, .. } => {
@@ -100,7 +100,7 @@ impl Diagnostic for SiemError {
 }
 
 impl SiemError {
-    pub(crate) fn for_runner(&self) -> ConnectorFailure {
+    pub(crate) fn to_connector_failure(&self) -> ConnectorFailure {
         let retry_after = match self {
             Self::Refused { retry_after, .. } | Self::Splunk { retry_after, .. } => *retry_after,
             _ => None,
@@ -109,7 +109,7 @@ impl SiemError {
     }
 }
 
-fn hint(status: StatusCode) -> Option<&'static str> {
+fn search_engine_hint(status: StatusCode) -> Option<&'static str> {
     Some(match status {
         StatusCode::UNAUTHORIZED => "check `user` and `key_file`",
         StatusCode::FORBIDDEN => "the user must be allowed to write and manage the index, and to add its template",

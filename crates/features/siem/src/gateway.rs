@@ -28,7 +28,7 @@ impl SiemGateway {
         StreamList { streams: self.entries.iter().map(|(_, status)| status.get()).collect() }
     }
 
-    pub(crate) fn streams(&self) -> Vec<(connector::ConnectorHandle, SiemStream)> {
+    pub(crate) fn create_streams(&self) -> Vec<(connector::ConnectorHandle, SiemStream)> {
         let stream = |(config, status): &(SiemConfig, SharedStreamStatus)| {
             (status.handle.clone(), SiemStream::new(config.clone(), &self.context, status.clone()))
         };
@@ -46,7 +46,7 @@ impl GatewayData for SiemGateway {
         let mut recipients = Vec::new();
         for (config, _) in &self.entries {
             let ledger = StreamLedger::new(&self.context.storage, &config.name);
-            if ledger.entry(object)?.is_some_and(|entry| entry.slots > 0) {
+            if ledger.load_delivery_state(object)?.is_some_and(|entry| entry.slots > 0) {
                 let name = format!("SIEM {}", config.name);
                 recipients.push(SubjectDataRecipient { name, how: "pushed".to_owned() });
             }

@@ -74,20 +74,20 @@ pub(crate) struct PurgeSchedule {
 
 impl StreamLedger {
     pub(crate) fn new(storage: &GatewayStorage, name: &str) -> Self {
-        Self(storage.key_values(Dataset::SiemLedgers).below(&format!("{name}/")))
+        Self(storage.key_values(Dataset::SiemLedgers).with_prefix(&format!("{name}/")))
     }
 
-    pub(crate) fn progress(&self) -> Result<StreamProgress, StoreError> {
+    pub(crate) fn load_progress(&self) -> Result<StreamProgress, StoreError> {
         Ok(self.read(PROGRESS)?.unwrap_or_default())
     }
 
-    pub(crate) fn entry(&self, object: &ObjectUuid) -> Result<Option<ObjectDeliveryState>, StoreError> {
+    pub(crate) fn load_delivery_state(&self, object: &ObjectUuid) -> Result<Option<ObjectDeliveryState>, StoreError> {
         self.read(&format!("{OBJECTS}{object}"))
     }
 
     /// Returns up to `limit` objects that have a stored delivery state, in order, starting at `from`.
-    pub(crate) fn objects(&self, from: &ObjectUuid, limit: usize) -> Result<Vec<ObjectUuid>, StoreError> {
-        let rows = self.0.range(OBJECTS, &from.to_string(), limit)?;
+    pub(crate) fn list_objects(&self, from: &ObjectUuid, limit: usize) -> Result<Vec<ObjectUuid>, StoreError> {
+        let rows = self.0.read_range(OBJECTS, &from.to_string(), limit)?;
         Ok(rows.iter().filter_map(|(name, _)| ObjectUuid::from_hex(name).ok()).collect())
     }
 
@@ -110,7 +110,7 @@ impl StreamLedger {
 
 impl ObjectDeliveryState {
     /// The record numbers (slots) that may hold a value at the target.
-    pub(crate) fn occupied(&self) -> BTreeSet<u64> {
+    pub(crate) fn occupied_slots(&self) -> BTreeSet<u64> {
         match &self.placement {
             Some(placement) if self.inputs.is_some() => placement.slots().into_values().collect(),
             _ => (0..self.slots).collect(),
@@ -130,7 +130,7 @@ impl StreamProgress {
         self.revision
     }
 
-    pub(crate) fn count(&mut self, before: &ObjectDeliveryState, after: &ObjectDeliveryState) {
+    pub(crate) fn update_totals(&mut self, before: &ObjectDeliveryState, after: &ObjectDeliveryState) {
         self.indicators = self.indicators.saturating_sub(before.indicators) + after.indicators;
         self.rejected = self.rejected.saturating_sub(before.rejected) + after.rejected;
     }

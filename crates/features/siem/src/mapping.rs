@@ -22,7 +22,7 @@ const FIELDS: [(&str, &[&str]); 12] = [
 const NAMED_MAX: usize = 3;
 
 /// Names the fields on which rules cannot match.
-pub(crate) fn problem(mappings: &Value) -> Option<String> {
+pub(crate) fn describe_mismatches(mappings: &Value) -> Option<String> {
     let is_dynamic = mappings.get("dynamic").is_none_or(|dynamic| *dynamic == true || *dynamic == "true");
     // Without a template, a new string field becomes `text`.
     let adds_keywords = is_dynamic && mappings.get("dynamic_templates").is_some();
@@ -70,11 +70,11 @@ mod tests {
 
     #[test]
     fn fields_that_rules_cannot_match_are_named() {
-        assert_eq!(problem(&mappings("keyword")), None);
-        assert_eq!(problem(&mappings("text")).unwrap(), "`threat.indicator.name` is text, not keyword");
-        assert!(problem(&json!({})).unwrap().contains("`threat.indicator.ip` is unmapped, not ip"));
+        assert_eq!(describe_mismatches(&mappings("keyword")), None);
+        assert_eq!(describe_mismatches(&mappings("text")).unwrap(), "`threat.indicator.name` is text, not keyword");
+        assert!(describe_mismatches(&json!({})).unwrap().contains("`threat.indicator.ip` is unmapped, not ip"));
         let mut frozen = mappings("keyword");
         frozen["dynamic"] = json!("false");
-        assert!(problem(&frozen).unwrap().starts_with("`event.module` is unmapped"));
+        assert!(describe_mismatches(&frozen).unwrap().starts_with("`event.module` is unmapped"));
     }
 }

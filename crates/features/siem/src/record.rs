@@ -52,7 +52,7 @@ impl SiemRecord {
         format!("{}_{}", self.object.hyphenated(), self.slot)
     }
 
-    pub(crate) const fn withdrawn(&self) -> Self {
+    pub(crate) const fn to_withdrawal(&self) -> Self {
         Self { object: self.object, slot: self.slot, content: None }
     }
 
@@ -63,7 +63,11 @@ impl SiemRecord {
 
 impl SiemIndicator {
     /// Returns one entry for each value of an indicator that a SIEM can match.
-    pub(crate) fn of(indicator: &Indicator, tlp: Tlp, provider: Option<&Arc<str>>) -> impl Iterator<Item = Self> {
+    pub(crate) fn from_indicator(
+        indicator: &Indicator,
+        tlp: Tlp,
+        provider: Option<&Arc<str>>,
+    ) -> impl Iterator<Item = Self> {
         let has_port = indicator.observables.iter().any(|value| matches!(value, Observable::Service(..)));
         let values = indicator.observables.iter().filter(move |value| is_matchable(value, indicator, has_port));
 
@@ -88,7 +92,7 @@ impl SiemIndicator {
     }
 
     /// Returns the algorithm if the value is a file hash. JA3 and certificate fingerprints only look like file hashes.
-    pub(crate) fn file_hash(&self) -> Option<&str> {
+    pub(crate) fn file_hash_algorithm(&self) -> Option<&str> {
         match self.type_name.trim_start_matches("filename|") {
             "malware-sample" => Some("md5"),
             name @ ("md5" | "sha1" | "sha256" | "sha384" | "sha512" | "ssdeep") => Some(name),

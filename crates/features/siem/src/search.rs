@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use cresset_gateway::connector::retry_after;
+use cresset_gateway::connector::parse_retry_after;
 use cresset_gateway::outbound::{OutboundClient, OutboundError, OutboundResponse, read_secret};
 use data_encoding::BASE64;
 use reqwest::header::{AUTHORIZATION, CONTENT_TYPE, HeaderValue};
@@ -87,18 +87,18 @@ impl SearchEngine {
             ),
             error => error.into(),
         })?;
-        Ok(Self { remote, index: index.to_owned(), authorization: authorization(config)? })
+        Ok(Self { remote, index: index.to_owned(), authorization: load_authorization(config)? })
     }
 
     /// Returns the index's UUID, which changes when the index is recreated, or `None` if there is no index.
-    pub(crate) async fn index_id(&self) -> Result<Option<String>, SiemError> {
-        let request = self.request(Method::GET, &format!("{}/_settings/index.uuid", self.index), None);
+    pub(crate) async fn fetch_index_id(&self) -> Result<Option<String>, SiemError> {
+        let request = self.build_request(Method::GET, &format!("{}/_settings/index.uuid", self.index), None);
         let response = self.remote.send(request, RESPONSE_BYTES_MAX).await?;
         if response.status == StatusCode::NOT_FOUND {
             return Ok(None);
         }
 
-        let indices: BTreeMap<String, Value> = parse("read the settings of the index", &response)?;
+        let indices: BTreeMap<String, Value> = parse_response("read the settings of the index", &response)?;
         if indices.len() > 1 {
             return Err(SiemError::Setting(
                 "`index` is an alias of several indices, in which documents cannot be replaced",
@@ -109,30 +109,34 @@ impl SearchEngine {
     }
 
     /// Creates the index if it is missing, and returns its id. The template also covers an index that the server creates by itself.
-    pub(crate) async fn prepare(&self) -> Result<String, SiemError> {
-        if let Some(id) = self.index_id().await? {
+    pub(crate) async fn ensure_index(&self) -> Result<String, SiemError> {
+        if let Some(id) = self.fetch_index_id().await? {
             return Ok(id);
         }
 
         let patterns = json!([self.index]);
         let template =
             format!(r#"{{"index_patterns":{patterns},"priority":{TEMPLATE_PRIORITY},"template":{TEMPLATE}}}"#);
-        let request = self.request(Method::PUT, &format!("_index_template/{}", self.index), None);
-        self.call("add the index template", request.header(CONTENT_TYPE, "application/json").body(template)).await?;
-        self.call("create the index", self.request(Method::PUT, &self.index, None)).await?;
-        self.index_id().await?.ok_or(SiemError::Response)
+        let request = self.build_request(Method::PUT, &format!("_index_template/{}", self.index), None);
+        self.send_expecting_success(
+            "add the index template",
+            request.header(CONTENT_TYPE, "application/json").body(template),
+        )
+        .await?;
+        self.send_expecting_success("create the index", self.build_request(Method::PUT, &self.index, None)).await?;
+        self.fetch_index_id().await?.ok_or(SiemError::Response)
     }
 
     /// Describes fields whose mapping prevents rule matches. Also returns `None` if the index is missing or the request is denied.
-    pub(crate) async fn mapping_problem(&self) -> Result<Option<String>, SiemError> {
-        let request = self.request(Method::GET, &format!("{}/_mapping", self.index), None);
+    pub(crate) async fn find_mapping_problem(&self) -> Result<Option<String>, SiemError> {
+        let request = self.build_request(Method::GET, &format!("{}/_mapping", self.index), None);
         let response = self.remote.send(request, RESPONSE_BYTES_MAX).await?;
         // A proxy that denies this request must not block withdrawals.
         if !response.status.is_success() {
             return Ok(None);
         }
-        let indices: BTreeMap<String, Value> = parse("read the mapping of the index", &response)?;
-        Ok(indices.values().find_map(|index| mapping::problem(index.get("mappings")?)))
+        let indices: BTreeMap<String, Value> = parse_response("read the mapping of the index", &response)?;
+        Ok(indices.values().find_map(|index| mapping::describe_mismatches(index.get("mappings")?)))
     }
 
     /// Indexes records, and returns those that the mapping rejects. Their ids are emptied, since they may hold an older value.
@@ -151,16 +155,17 @@ impl SearchEngine {
             while bytes < BULK_BYTES
                 && let Some(record) = records.next()
             {
-                let lines = lines(record, stamp);
+                let lines = format_bulk_item(record, stamp);
                 bytes += lines.len();
                 items.push((record, lines));
             }
 
-            let refused = self.bulk(items).await?;
+            let refused = self.send_bulk_request(items).await?;
             if !refused.is_empty() {
-                let withdrawals: Vec<SiemRecord> = refused.iter().map(|record| record.withdrawn()).collect();
-                let withdrawal_items = withdrawals.iter().map(|record| (record, lines(record, stamp))).collect();
-                self.bulk(withdrawal_items).await?;
+                let withdrawals: Vec<SiemRecord> = refused.iter().map(|record| record.to_withdrawal()).collect();
+                let withdrawal_items =
+                    withdrawals.iter().map(|record| (record, format_bulk_item(record, stamp))).collect();
+                self.send_bulk_request(withdrawal_items).await?;
                 rejected.extend(refused);
             }
         }
@@ -170,17 +175,24 @@ impl SearchEngine {
 
     /// Drops replaced documents from the segments of the index. Until then, aggregations can still list their values.
     pub(crate) async fn purge(&self) -> Result<(), SiemError> {
-        self.call("flush the index", self.request(Method::POST, &format!("{}/_flush", self.index), None)).await?;
+        self.send_expecting_success(
+            "flush the index",
+            self.build_request(Method::POST, &format!("{}/_flush", self.index), None),
+        )
+        .await?;
         let request =
-            self.request(Method::POST, &format!("{}/_forcemerge", self.index), Some("only_expunge_deletes=true"));
-        match self.call("merge the index", request.timeout(MERGE_TIMEOUT)).await {
+            self.build_request(Method::POST, &format!("{}/_forcemerge", self.index), Some("only_expunge_deletes=true"));
+        match self.send_expecting_success("merge the index", request.timeout(MERGE_TIMEOUT)).await {
             Err(SiemError::Outbound(OutboundError::Timeout)) => Ok(()),
             outcome => outcome,
         }
     }
 
     /// Sends one bulk request and retries throttled items. Returns the records that the mapping rejects.
-    async fn bulk<'r>(&self, mut items: Vec<(&'r SiemRecord, String)>) -> Result<Vec<&'r SiemRecord>, SiemError> {
+    async fn send_bulk_request<'r>(
+        &self,
+        mut items: Vec<(&'r SiemRecord, String)>,
+    ) -> Result<Vec<&'r SiemRecord>, SiemError> {
         const ACTION: &str = "index documents";
         let mut rejected = Vec::new();
         let mut retries = 0;
@@ -188,9 +200,9 @@ impl SearchEngine {
         loop {
             let body: String = items.iter().map(|(_, lines)| lines.as_str()).collect();
             let query = "filter_path=error.type,items.*.status,items.*.error.type";
-            let request = self.request(Method::POST, &format!("{}/_bulk", self.index), Some(query));
+            let request = self.build_request(Method::POST, &format!("{}/_bulk", self.index), Some(query));
             let request = request.header(CONTENT_TYPE, "application/x-ndjson").body(body);
-            let response: BulkResponse = parse(ACTION, &self.remote.send(request, RESPONSE_BYTES_MAX).await?)?;
+            let response: BulkResponse = parse_response(ACTION, &self.remote.send(request, RESPONSE_BYTES_MAX).await?)?;
 
             // The response has one result for each item, in the same order.
             if response.items.len() != items.len() {
@@ -220,11 +232,11 @@ impl SearchEngine {
         }
     }
 
-    async fn call(&self, action: &'static str, request: RequestBuilder) -> Result<(), SiemError> {
-        parse::<Value>(action, &self.remote.send(request, RESPONSE_BYTES_MAX).await?).map(drop)
+    async fn send_expecting_success(&self, action: &'static str, request: RequestBuilder) -> Result<(), SiemError> {
+        parse_response::<Value>(action, &self.remote.send(request, RESPONSE_BYTES_MAX).await?).map(drop)
     }
 
-    fn request(&self, method: Method, path: &str, query: Option<&str>) -> RequestBuilder {
+    fn build_request(&self, method: Method, path: &str, query: Option<&str>) -> RequestBuilder {
         let request = self.remote.request_with_query(method, path, query).timeout(REQUEST_TIMEOUT);
         match &self.authorization {
             Some(value) => request.header(AUTHORIZATION, value),
@@ -233,18 +245,21 @@ impl SearchEngine {
     }
 }
 
-fn lines(record: &SiemRecord, stamp: DeliveryStamp) -> String {
+fn format_bulk_item(record: &SiemRecord, stamp: DeliveryStamp) -> String {
     let action = json!({ "index": { "_id": record.id(), "version": stamp.revision, "version_type": "external_gte" } });
-    format!("{action}\n{}\n", ecs::document(record, stamp))
+    format!("{action}\n{}\n", ecs::build_document(record, stamp))
 }
 
-fn parse<'a, T: Deserialize<'a>>(action: &'static str, response: &'a OutboundResponse) -> Result<T, SiemError> {
+fn parse_response<'a, T: Deserialize<'a>>(
+    action: &'static str,
+    response: &'a OutboundResponse,
+) -> Result<T, SiemError> {
     if response.status.is_success() {
         return serde_json::from_slice(&response.body).map_err(|_| SiemError::Response);
     }
     let body: Value = serde_json::from_slice(&response.body).unwrap_or_default();
     let kind = body.get("error").and_then(error_type);
-    Err(SiemError::Refused { action, status: response.status, kind, retry_after: retry_after(&response.headers) })
+    Err(SiemError::Refused { action, status: response.status, kind, retry_after: parse_retry_after(&response.headers) })
 }
 
 fn error_type(error: &Value) -> Option<String> {
@@ -252,7 +267,7 @@ fn error_type(error: &Value) -> Option<String> {
     Some(error.get("type")?.as_str()?.chars().take_while(is_plain).take(ERROR_TYPE_CHARS_MAX).collect())
 }
 
-fn authorization(config: &SiemConfig) -> Result<Option<HeaderValue>, SiemError> {
+fn load_authorization(config: &SiemConfig) -> Result<Option<HeaderValue>, SiemError> {
     let value = match (&config.user, config.key_file.as_deref().map(read_secret).transpose()?) {
         (None, None) => return Ok(None),
         (Some(_), None) => return Err(SiemError::Setting("`user` needs a `key_file` with its password")),

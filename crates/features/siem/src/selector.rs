@@ -42,10 +42,10 @@ pub(crate) struct ObjectSyncPlan {
     /// The object's delivery state once the records are delivered.
     pub(crate) after: Option<ObjectDeliveryState>,
     /// The values that the target has even if the delivery fails.
-    pub(crate) kept: Option<SlotPlacement>,
+    pub(crate) retained: Option<SlotPlacement>,
     pub(crate) records: Vec<SiemRecord>,
     /// Whether delivery may remove a value from the target.
-    pub(crate) removes: bool,
+    pub(crate) may_remove_values: bool,
     /// Objects whose scores may have changed with this one.
     pub(crate) related: BTreeSet<ObjectUuid>,
 }
@@ -59,38 +59,38 @@ struct ViewValue {
 
 impl ObjectSyncPlan {
     /// Plans to withdraw all records of an object that was removed, or that the account may no longer see.
-    pub(crate) fn withdrawal(object: ObjectUuid, before: &ObjectDeliveryState) -> Self {
+    pub(crate) fn for_withdrawal(object: ObjectUuid, before: &ObjectDeliveryState) -> Self {
         let records: Vec<_> =
-            before.occupied().into_iter().map(|slot| SiemRecord { object, slot, content: None }).collect();
-        Self { removes: !records.is_empty(), records, ..Self::default() }
+            before.occupied_slots().into_iter().map(|slot| SiemRecord { object, slot, content: None }).collect();
+        Self { may_remove_values: !records.is_empty(), records, ..Self::default() }
     }
 }
 
 impl IndicatorSelector<'_> {
     /// Plans the update for one object. `is_stale` forces a reread even if the object itself is unchanged.
-    pub(crate) fn compare(
+    pub(crate) fn plan_object_update(
         &self,
         object: ObjectUuid,
         before: &ObjectDeliveryState,
         is_stale: bool,
     ) -> Result<ObjectSyncPlan, StoreError> {
         // An object that is gone, or hidden from the account, loses all its records.
-        let withdraw_all = || Ok(ObjectSyncPlan::withdrawal(object, before));
-        let Some(handle) = self.reader.current(&object)? else { return withdraw_all() };
+        let withdraw_all = || Ok(ObjectSyncPlan::for_withdrawal(object, before));
+        let Some(handle) = self.reader.current_handle(&object)? else { return withdraw_all() };
         let Some(grant) = self.reader.visibility(&handle)?.grant() else { return withdraw_all() };
 
         // Avoid opening the object if nothing that determines its records has changed.
         let now = self.hub.now().0;
-        let version = self.version(&handle, grant.digest());
-        let detector_inputs = self.detector.inputs(&handle)?.to_be_bytes();
+        let version = self.format_version_key(&handle, grant.digest());
+        let detector_inputs = self.detector.decision_inputs_digest(&handle)?.to_be_bytes();
         let inputs = Some(digest(&[version.as_bytes(), &detector_inputs, self.config.tlp.label().as_bytes()]));
         if before.inputs == inputs && !before.is_due(now) && !is_stale {
             return Ok(ObjectSyncPlan { after: Some(before.clone()), ..ObjectSyncPlan::default() });
         }
 
         let Some(authorised) = self.reader.open(&handle)? else { return withdraw_all() };
-        let decisions = self.detector.decide(&authorised)?;
-        let mut plan = self.plan(&authorised, &decisions, before, now)?;
+        let decisions = self.detector.assess_view(&authorised)?;
+        let mut plan = self.plan_records(&authorised, &decisions, before, now)?;
 
         // Scores also depend on other objects with the same values, so they are recomputed from time to time.
         let is_scored = self.config.min_score > 0 && decisions.iter().any(|(indicator, _)| self.may_send(indicator));
@@ -108,7 +108,7 @@ impl IndicatorSelector<'_> {
     }
 
     /// Plans the records to send. Delivered values keep their slot (record number), new ones fill free slots, others are emptied.
-    fn plan(
+    fn plan_records(
         &self,
         authorised: &AuthorisedView,
         decisions: &[(Indicator, DetectionDecision)],
@@ -119,10 +119,10 @@ impl IndicatorSelector<'_> {
         let object = stored.uuid;
         let version = stored.version.0;
         let selected = self.select_indicators(decisions);
-        let values = self.values(authorised, decisions.iter().map(|(indicator, _)| indicator));
-        let view = self.view(authorised, &values);
+        let values = self.list_values(authorised, decisions.iter().map(|(indicator, _)| indicator));
+        let view = self.digest_view(authorised, &values);
 
-        let delivered = self.kept(authorised, &values, &selected, before)?;
+        let delivered = self.find_delivered_slots(authorised, &values, &selected, before)?;
         let delivered_slots: BTreeSet<u64> = delivered.values().copied().collect();
         let is_refresh = before.refresh.is_some_and(|time| time <= now);
 
@@ -142,7 +142,7 @@ impl IndicatorSelector<'_> {
         }
 
         // Withdraw the records whose slots are no longer used.
-        let occupied = before.occupied();
+        let occupied = before.occupied_slots();
         let filled = placed.values().copied().collect::<BTreeSet<u64>>();
         records.extend(occupied.difference(&filled).map(|&slot| SiemRecord { object, slot, content: None }));
 
@@ -164,9 +164,9 @@ impl IndicatorSelector<'_> {
 
         Ok(ObjectSyncPlan {
             after: Some(after),
-            kept: Some(SlotPlacement::new(version, view, &delivered)),
+            retained: Some(SlotPlacement::new(version, view, &delivered)),
             records,
-            removes: !occupied.is_subset(&delivered_slots),
+            may_remove_values: !occupied.is_subset(&delivered_slots),
             related: BTreeSet::new(),
         })
     }
@@ -175,7 +175,7 @@ impl IndicatorSelector<'_> {
     fn select_indicators(&self, decisions: &[(Indicator, DetectionDecision)]) -> BTreeSet<usize> {
         let mut selected = BTreeSet::new();
         for (position, (indicator, decision)) in decisions.iter().enumerate() {
-            if self.may_send(indicator) && decision.is_fit() {
+            if self.may_send(indicator) && decision.is_fit_for_detection() {
                 selected.insert(position);
             }
         }
@@ -183,7 +183,7 @@ impl IndicatorSelector<'_> {
     }
 
     /// Returns the slots of the selected values that the target already has.
-    fn kept(
+    fn find_delivered_slots(
         &self,
         authorised: &AuthorisedView,
         values: &[ViewValue],
@@ -199,7 +199,7 @@ impl IndicatorSelector<'_> {
 
         // Release 0.2 stored only a digest of its selection, and numbered the slots in order.
         let Some(placement) = &before.placement else {
-            let version = self.version(authorised.handle(), authorised.grant().digest());
+            let version = self.format_version_key(authorised.handle(), authorised.grant().digest());
             let positions: Vec<u8> = selected.iter().flat_map(|position| (*position as u64).to_be_bytes()).collect();
             if before.selection != Some(digest(&[version.as_bytes(), &positions])) {
                 return Ok(SlotsByPosition::new());
@@ -209,12 +209,12 @@ impl IndicatorSelector<'_> {
 
         // In the same view of the object, every value still has its position.
         let slots = placement.slots();
-        if placement.view == self.view(authorised, values) {
+        if placement.view == self.digest_view(authorised, values) {
             return Ok(wanted.filter_map(|(position, _)| Some((position, *slots.get(&position)?))).collect());
         }
 
         // Otherwise, recognise the delivered values by their content. Equal values reuse their slots in order.
-        let earlier = self.earlier_values(&authorised.handle().object.uuid, placement)?;
+        let earlier = self.load_delivered_values(&authorised.handle().object.uuid, placement)?;
         let mut slots_by_content = BTreeMap::<RecordIdentity<'_>, Vec<u64>>::new();
         for (position, slot) in slots.into_iter().rev() {
             if let Some(value) = earlier.get(position) {
@@ -232,14 +232,18 @@ impl IndicatorSelector<'_> {
     }
 
     /// Rereads the values of the version that was last delivered. Empty if it was erased, or if policy now shows other parts of it.
-    fn earlier_values(&self, object: &ObjectUuid, placement: &SlotPlacement) -> Result<Vec<ViewValue>, StoreError> {
+    fn load_delivered_values(
+        &self,
+        object: &ObjectUuid,
+        placement: &SlotPlacement,
+    ) -> Result<Vec<ViewValue>, StoreError> {
         for handle in self.reader.versions(object)?.iter().filter(|stored| stored.object.version.0 == placement.version)
         {
             let Some(authorised) = self.reader.open_superseded(handle)? else { continue };
             let view = authorised.view();
             let all: Vec<Indicator> = indicators(self.formats.schema(&view.share().media_type), view).collect();
-            let values = self.values(&authorised, all.iter());
-            if self.view(&authorised, &values) == placement.view {
+            let values = self.list_values(&authorised, all.iter());
+            if self.digest_view(&authorised, &values) == placement.view {
                 return Ok(values);
             }
         }
@@ -247,7 +251,7 @@ impl IndicatorSelector<'_> {
     }
 
     /// Lists a view's values. The list depends only on the view, so positions are stable across time and settings.
-    fn values<'i>(&self, authorised: &AuthorisedView, all: impl Iterator<Item = &'i Indicator>) -> Vec<ViewValue> {
+    fn list_values<'i>(&self, authorised: &AuthorisedView, all: impl Iterator<Item = &'i Indicator>) -> Vec<ViewValue> {
         let provider: Option<Arc<str>> = if authorised.grant().is_anonymous() {
             None
         } else {
@@ -256,7 +260,7 @@ impl IndicatorSelector<'_> {
 
         let mut values = Vec::new();
         for (position, indicator) in all.enumerate().filter(|(_, indicator)| indicator.to_detect) {
-            let contents = SiemIndicator::of(indicator, listed_tlp(indicator), provider.as_ref());
+            let contents = SiemIndicator::from_indicator(indicator, listed_tlp(indicator), provider.as_ref());
             values.extend(contents.map(|content| ViewValue { indicator: position, content }));
         }
         values
@@ -267,13 +271,13 @@ impl IndicatorSelector<'_> {
     }
 
     /// A digest of the view. It includes the value count, in case a later release extracts different values.
-    fn view(&self, authorised: &AuthorisedView, values: &[ViewValue]) -> u64 {
-        let version = self.version(authorised.handle(), authorised.grant().digest());
+    fn digest_view(&self, authorised: &AuthorisedView, values: &[ViewValue]) -> u64 {
+        let version = self.format_version_key(authorised.handle(), authorised.grant().digest());
         digest(&[version.as_bytes(), &(values.len() as u64).to_be_bytes()])
     }
 
     /// A string that identifies the target, the object version and the access grant.
-    fn version(&self, handle: &ObjectHandle, grant: u64) -> String {
+    fn format_version_key(&self, handle: &ObjectHandle, grant: u64) -> String {
         let object = &handle.object;
         format!("{} {} {} {} {grant}\n", self.target, object.version.0, object.log, object.index.0)
     }

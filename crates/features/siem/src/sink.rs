@@ -16,8 +16,8 @@ pub fn check(config: &SiemConfig) -> Result<(), SiemError> {
 pub async fn probe(config: &SiemConfig) -> Result<(), SiemError> {
     match SiemSink::new(config, None)? {
         SiemSink::Search(engine) => {
-            engine.index_id().await?;
-            engine.mapping_problem().await?.map_or(Ok(()), |problem| Err(SiemError::Mapping(problem)))
+            engine.fetch_index_id().await?;
+            engine.find_mapping_problem().await?.map_or(Ok(()), |problem| Err(SiemError::Mapping(problem)))
         }
         SiemSink::Splunk(collector) => collector.probe().await,
         SiemSink::Syslog(server) => server.probe().await,
@@ -45,16 +45,16 @@ impl SiemSink {
     /// Prepares the target and returns its identity. If the identity changes, all records must be resent.
     pub(crate) async fn prepare(&self, config: &SiemConfig) -> Result<String, SiemError> {
         match self {
-            Self::Search(engine) => engine.prepare().await,
+            Self::Search(engine) => engine.ensure_index().await,
             Self::Splunk(collector) => collector.probe().await.map(|()| config.destination()),
             Self::Syslog(server) => server.probe().await.map(|()| config.destination()),
         }
     }
 
     /// Describes index fields whose mapping prevents rule matches.
-    pub(crate) async fn mapping_problem(&self) -> Result<Option<String>, SiemError> {
+    pub(crate) async fn find_mapping_problem(&self) -> Result<Option<String>, SiemError> {
         match self {
-            Self::Search(engine) => engine.mapping_problem().await,
+            Self::Search(engine) => engine.find_mapping_problem().await,
             Self::Splunk(_) | Self::Syslog(_) => Ok(None),
         }
     }

@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use cresset_gateway::connector::retry_after;
+use cresset_gateway::connector::parse_retry_after;
 use cresset_gateway::outbound::{OutboundClient, OutboundError, read_secret};
 use reqwest::Method;
 use reqwest::header::{AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE, HeaderValue};
@@ -77,7 +77,7 @@ impl Splunk {
     pub(crate) async fn send(&self, records: &[SiemRecord], stamp: DeliveryStamp) -> Result<(), SiemError> {
         let mut batch = String::new();
         for record in records {
-            batch.push_str(&self.line(record, stamp));
+            batch.push_str(&self.format_event(record, stamp));
             if batch.len() >= BATCH_BYTES {
                 self.post(std::mem::take(&mut batch)).await?;
             }
@@ -85,14 +85,14 @@ impl Splunk {
         if batch.is_empty() { Ok(()) } else { self.post(batch).await }
     }
 
-    fn line(&self, record: &SiemRecord, stamp: DeliveryStamp) -> String {
+    fn format_event(&self, record: &SiemRecord, stamp: DeliveryStamp) -> String {
         let event = CollectorEvent {
             time: stamp.time,
             host: self.hostname.as_deref(),
             index: self.index.as_deref(),
             source: "cresset",
             sourcetype: "cresset:indicator",
-            event: ecs::document(record, stamp),
+            event: ecs::build_document(record, stamp),
         };
         format!("{}\n", serde_json::json!(event))
     }
@@ -115,6 +115,6 @@ impl Splunk {
         if response.status.is_success() && code == Some(SUCCESS) {
             return Ok(());
         }
-        Err(SiemError::Splunk { status: response.status, code, retry_after: retry_after(&response.headers) })
+        Err(SiemError::Splunk { status: response.status, code, retry_after: parse_retry_after(&response.headers) })
     }
 }

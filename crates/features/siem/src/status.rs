@@ -71,7 +71,7 @@ impl StreamStatus {
 
 impl SharedStreamStatus {
     pub(crate) fn new(hub: &HubInfo, config: &SiemConfig) -> Self {
-        let schedule = ConnectorSchedule::every(POLL_S).with_retry_max(RETRY_MAX_S);
+        let schedule = ConnectorSchedule::from_interval_s(POLL_S).with_retry_max(RETRY_MAX_S);
         let name = config.name.clone();
         let account = config.account.clone();
         let destination = config.destination();

@@ -38,30 +38,30 @@ pub(crate) struct SiemStream {
     target: Option<ConnectedSink>,
     backlog: u64,
     /// The position of the feed up to which the backlog is counted.
-    counted: Option<String>,
+    counted_until: Option<String>,
 }
 
 struct ConnectedSink {
     sink: SiemSink,
     /// Changes when the target needs all records again.
     id: String,
-    checked: u64,
+    checked_at: u64,
 }
 
 #[derive(Default)]
 struct SiemBatch {
     records: Vec<SiemRecord>,
     /// The delivery states to store while the records are in flight.
-    in_doubt: Vec<(ObjectUuid, Option<ObjectDeliveryState>)>,
+    in_flight_states: Vec<(ObjectUuid, Option<ObjectDeliveryState>)>,
     /// Each object's delivery state before and after this batch.
     entries: BTreeMap<ObjectUuid, (ObjectDeliveryState, Option<ObjectDeliveryState>)>,
     /// Whether delivery may remove a value from the target.
-    removes: bool,
+    may_remove_values: bool,
 }
 
 impl SiemBatch {
     fn add(&mut self, object: ObjectUuid, before: Option<ObjectDeliveryState>, plan: ObjectSyncPlan) {
-        let ObjectSyncPlan { after, kept, records, removes, .. } = plan;
+        let ObjectSyncPlan { after, retained: kept, records, may_remove_values: removes, .. } = plan;
         if after == before && records.is_empty() {
             return;
         }
@@ -70,17 +70,17 @@ impl SiemBatch {
         if !records.is_empty() {
             let slots = before.slots.max(after.as_ref().map_or(0, |after| after.slots));
             let entry = ObjectDeliveryState { slots, inputs: None, selection: None, placement: kept, ..before.clone() };
-            self.in_doubt.push((object, Some(entry)));
+            self.in_flight_states.push((object, Some(entry)));
         }
         self.records.extend(records);
-        self.removes |= removes;
+        self.may_remove_values |= removes;
         self.entries.insert(object, (before, after));
     }
 }
 
 impl Connector for SiemStream {
     async fn step(&mut self, _: StepTrigger) -> Result<connector::StepProgress, ConnectorFailure> {
-        let has_more = self.advance().await.map_err(|error| error.for_runner())?;
+        let has_more = self.sync_next_page().await.map_err(|error| error.to_connector_failure())?;
         Ok(if has_more { connector::StepProgress::More } else { connector::StepProgress::Idle })
     }
 
@@ -100,43 +100,43 @@ impl SiemStream {
             sweep: SweepScheduler::new(),
             target: None,
             backlog: 0,
-            counted: None,
+            counted_until: None,
         }
     }
 
     /// Syncs one page of the change feed and one of the pass over all objects. Returns whether more work is ready. Cancel-safe.
-    pub(crate) async fn advance(&mut self) -> Result<bool, SiemError> {
-        let outcome = self.deliver().await;
+    pub(crate) async fn sync_next_page(&mut self) -> Result<bool, SiemError> {
+        let outcome = self.deliver_changes().await;
         if matches!(outcome, Err(SiemError::Store(_))) {
-            self.sweep.request_all();
+            self.sweep.schedule_full_pass();
         }
         block_in_place(|| self.update_status()).map_err(SiemError::from).and(outcome)
     }
 
     /// Brings the next objects up to date at the target. Returns whether more work is ready.
-    async fn deliver(&mut self) -> Result<bool, SiemError> {
+    async fn deliver_changes(&mut self) -> Result<bool, SiemError> {
         block_in_place(|| self.update_status())?;
         let target = self.connect().await?;
-        let saved_progress = block_in_place(|| self.ledger.progress())?;
+        let saved_progress = block_in_place(|| self.ledger.load_progress())?;
         let mut progress = saved_progress.clone();
 
         // Objects come from the change feed, from the running pass over all objects, and from single requests.
         let changes = block_in_place(|| self.context.access.resume_feed(&progress.cursor, FEED_PAGE)?.next_page())?;
         let cursor = block_in_place(|| self.context.access.encode_cursor(changes.next))?;
         let changed = changes.objects();
-        self.sweep.observe_guard(self.context.publisher.benign().guard().generation());
-        let swept = block_in_place(|| self.sweep.page(&self.context.access, &self.ledger))?;
+        self.sweep.observe_allowlist(self.context.publisher.benign().current_guard().generation());
+        let swept = block_in_place(|| self.sweep.load_next_page(&self.context.access, &self.ledger))?;
         let mut objects: BTreeSet<ObjectUuid> = changed.iter().chain(&swept).copied().collect();
-        objects.extend(self.sweep.single_objects(self.context.hub.now().0));
+        objects.extend(self.sweep.take_due_objects(self.context.hub.now().0));
 
         // The account is resolved for each batch. Without one, the batch withdraws its objects' records.
         let has_account = loop {
-            let principal = self.principal(&mut progress);
+            let principal = self.resolve_principal(&mut progress);
             let has_account = principal.is_some();
-            let permit = self.context.access.permit_in(ReadLane::Bulk).await;
-            let batch = block_in_place(|| self.compare(principal, &target.id, &mut objects))?;
+            let permit = self.context.access.acquire_permit(ReadLane::Bulk).await;
+            let batch = block_in_place(|| self.plan_next_batch(principal, &target.id, &mut objects))?;
             drop(permit);
-            self.send(&target.sink, batch, &mut progress).await?;
+            self.send_batch(&target.sink, batch, &mut progress).await?;
             if objects.is_empty() {
                 break has_account;
             }
@@ -147,10 +147,10 @@ impl SiemStream {
         if progress != saved_progress {
             block_in_place(|| self.ledger.write(&progress, []))?;
         }
-        self.sweep.advance(&swept);
+        self.sweep.finish_page(&swept);
         self.backlog = self.backlog.saturating_sub(changed.len() as u64);
         if !changes.more {
-            self.counted = None;
+            self.counted_until = None;
         }
 
         // Purging replaced records is costly for the server, so it waits until the stream is idle.
@@ -173,20 +173,20 @@ impl SiemStream {
     /// Returns the cached target if it was checked recently, and otherwise reconnects. Any failure discards the cache.
     async fn connect(&mut self) -> Result<ConnectedSink, SiemError> {
         let now = self.context.hub.now().0;
-        if let Some(target) = self.target.take().filter(|target| now.abs_diff(target.checked) < CHECK_INTERVAL_S) {
+        if let Some(target) = self.target.take().filter(|target| now.abs_diff(target.checked_at) < CHECK_INTERVAL_S) {
             return Ok(target);
         }
 
         let sink = block_in_place(|| SiemSink::new(&self.config, self.context.hub.domain()))?;
         let id = sink.prepare(&self.config).await?;
         self.sweep.observe_target(&id);
-        let mapping = sink.mapping_problem().await?;
+        let mapping = sink.find_mapping_problem().await?;
         self.status.update(|status| status.mapping = mapping);
-        Ok(ConnectedSink { sink, id, checked: now })
+        Ok(ConnectedSink { sink, id, checked_at: now })
     }
 
     /// Resolves the stream's account. Returns `None` if it is unknown or disabled, and all indicators are then withdrawn.
-    fn principal(&self, progress: &mut StreamProgress) -> Option<Principal> {
+    fn resolve_principal(&self, progress: &mut StreamProgress) -> Option<Principal> {
         let mut pin = AccountPin { setting: progress.account_setting.clone(), id: progress.account.clone() };
         let account = pin.resolve(&self.context.accounts.snapshot(), &self.config.account).ok()?;
         progress.account_setting = pin.setting;
@@ -195,7 +195,7 @@ impl SiemStream {
     }
 
     /// Consumes `objects` until a batch is full. Each batch uses a new reader, and therefore the current policy.
-    fn compare(
+    fn plan_next_batch(
         &mut self,
         principal: Option<Principal>,
         target: &str,
@@ -203,10 +203,10 @@ impl SiemStream {
     ) -> Result<SiemBatch, StoreError> {
         let GatewayContext { access, hub, sightings, .. } = &self.context;
         let request = Arc::new(());
-        let output = OutputTarget::machine(ExportSurface::IdsRules, CarriedMarkings::None);
+        let output = OutputTarget::for_machine(ExportSurface::IdsRules, CarriedMarkings::None);
         let reader = principal.map(|principal| access.reader(principal, output, Arc::downgrade(&request)));
 
-        let change = self.sweep.observe(reader.as_ref())?;
+        let change = self.sweep.detect_changes(reader.as_ref())?;
         let mut batch = SiemBatch::default();
         if change == ChangeExtent::Nothing && objects.is_empty() {
             return Ok(batch);
@@ -234,18 +234,18 @@ impl SiemStream {
         while batch.records.len() < BATCH_RECORDS
             && let Some(object) = objects.pop_first()
         {
-            let entry = self.ledger.entry(&object)?;
+            let entry = self.ledger.load_delivery_state(&object)?;
             let before = entry.as_ref().unwrap_or(&never_delivered);
             let mut plan = match &selector {
-                Some(selector) => selector.compare(object, before, self.sweep.is_stale(&object))?,
-                None => ObjectSyncPlan::withdrawal(object, before),
+                Some(selector) => selector.plan_object_update(object, before, self.sweep.is_stale(&object))?,
+                None => ObjectSyncPlan::for_withdrawal(object, before),
             };
 
             // The change feed reports neither an expiry nor an effect on other objects' scores, so schedule both.
             if let Some(time) = plan.after.as_ref().and_then(|after| after.expires) {
-                self.sweep.request_at(object, time, hub.now().0);
+                self.sweep.schedule_object_at(object, time, hub.now().0);
             }
-            self.sweep.request_stale(std::mem::take(&mut plan.related));
+            self.sweep.schedule_rescoring(std::mem::take(&mut plan.related));
             batch.add(object, entry, plan);
         }
 
@@ -253,8 +253,13 @@ impl SiemStream {
     }
 
     /// Records the in-flight state, sends the batch, and then records the result.
-    async fn send(&self, sink: &SiemSink, batch: SiemBatch, progress: &mut StreamProgress) -> Result<(), SiemError> {
-        let SiemBatch { records, in_doubt, mut entries, removes } = batch;
+    async fn send_batch(
+        &self,
+        sink: &SiemSink,
+        batch: SiemBatch,
+        progress: &mut StreamProgress,
+    ) -> Result<(), SiemError> {
+        let SiemBatch { records, in_flight_states: in_doubt, mut entries, may_remove_values: removes } = batch;
 
         if !records.is_empty() {
             let time = self.context.hub.now().0;
@@ -278,7 +283,7 @@ impl SiemStream {
 
         if !entries.is_empty() {
             for (before, after) in entries.values() {
-                progress.count(before, after.as_ref().unwrap_or(&ObjectDeliveryState::default()));
+                progress.update_totals(before, after.as_ref().unwrap_or(&ObjectDeliveryState::default()));
             }
             let delivered = entries.into_iter().map(|(object, (_, after))| (object, after));
             block_in_place(|| self.ledger.write(progress, delivered))?;
@@ -288,13 +293,13 @@ impl SiemStream {
 
     /// Counts only the changes that are new since the last call, so that a long outage costs no more than a short one.
     fn update_status(&mut self) -> Result<(), StoreError> {
-        let progress = self.ledger.progress()?;
-        let (from, counted) = match &self.counted {
+        let progress = self.ledger.load_progress()?;
+        let (from, counted) = match &self.counted_until {
             Some(cursor) => (cursor, self.backlog),
             None => (&progress.cursor, 0),
         };
         let new = self.context.access.resume_feed(from, COUNT_PAGE)?.next_page()?;
-        self.counted = Some(self.context.access.encode_cursor(new.next)?);
+        self.counted_until = Some(self.context.access.encode_cursor(new.next)?);
         self.backlog = counted + new.objects().len() as u64;
 
         self.status.update(|status| {

@@ -20,7 +20,7 @@ const HORIZON_S: u64 = 2 * SECONDS_PER_DAY;
 /// Schedules full passes and tracks their progress. Kept in memory only, so every start begins with a pass.
 #[derive(Default)]
 pub(crate) struct SweepScheduler {
-    is_wanted: bool,
+    is_pass_requested: bool,
     /// The next object and the start time of the running pass.
     running: Option<(ObjectUuid, Instant)>,
     not_before: Option<Instant>,
@@ -28,13 +28,13 @@ pub(crate) struct SweepScheduler {
     /// The reader's checkpoint at the last check; `None` if the stream has no usable account.
     checkpoint: Option<ReadCheckpoint>,
     target: String,
-    guard: Option<u64>,
+    allowlist_generation: Option<u64>,
     /// Single objects with the time at which they are due.
     timers: BTreeSet<(u64, ObjectUuid)>,
     /// Single objects to compare, each with whether its scores are stale.
     requested: BTreeMap<ObjectUuid, bool>,
     /// The requested objects that are being delivered.
-    taken: BTreeMap<ObjectUuid, bool>,
+    in_delivery: BTreeMap<ObjectUuid, bool>,
     /// The objects that, at the last check, contained a value reported as a false positive or as expired.
     disputed: BTreeSet<ObjectUuid>,
 }
@@ -49,49 +49,50 @@ pub(crate) enum ChangeExtent {
 
 impl SweepScheduler {
     pub(crate) fn new() -> Self {
-        Self { is_wanted: true, ..Self::default() }
+        Self { is_pass_requested: true, ..Self::default() }
     }
 
     pub(crate) fn observe_target(&mut self, id: &str) {
-        self.is_wanted |= self.target != id;
+        self.is_pass_requested |= self.target != id;
         id.clone_into(&mut self.target);
     }
 
     /// Requests a pass if the allowlist of benign values has changed.
-    pub(crate) fn observe_guard(&mut self, generation: u64) {
-        self.is_wanted |= self.guard.replace(generation).is_some_and(|before| before != generation);
+    pub(crate) fn observe_allowlist(&mut self, generation: u64) {
+        self.is_pass_requested |=
+            self.allowlist_generation.replace(generation).is_some_and(|before| before != generation);
     }
 
-    pub(crate) fn request_at(&mut self, object: ObjectUuid, time: u64, now: u64) {
+    pub(crate) fn schedule_object_at(&mut self, object: ObjectUuid, time: u64, now: u64) {
         if time < now + HORIZON_S {
             self.timers.insert((time.max(now + 1), object));
         }
     }
 
     /// Schedules a comparison of objects whose scores may have changed because another object did.
-    pub(crate) fn request_stale(&mut self, objects: BTreeSet<ObjectUuid>) {
+    pub(crate) fn schedule_rescoring(&mut self, objects: BTreeSet<ObjectUuid>) {
         self.requested.extend(objects.into_iter().map(|object| (object, true)));
     }
 
     /// Requests the objects whose sightings changed, or a pass if any object's visibility may have changed. Call this before using
     /// each new reader, so that the checkpoint records the embargoes and retention limits that the reader encounters.
-    pub(crate) fn observe(&mut self, reader: Option<&Reader<'_>>) -> Result<ChangeExtent, StoreError> {
+    pub(crate) fn detect_changes(&mut self, reader: Option<&Reader<'_>>) -> Result<ChangeExtent, StoreError> {
         // The first pass has read nothing yet.
         let has_observed = std::mem::replace(&mut self.has_observed, true);
         let Some(reader) = reader else {
-            self.is_wanted |= self.checkpoint.take().is_some();
+            self.is_pass_requested |= self.checkpoint.take().is_some();
             return Ok(ChangeExtent::Nothing);
         };
 
-        let (checkpoint, changed) = reader.changed_since(self.checkpoint.as_ref())?;
+        let (checkpoint, changed) = reader.find_changes_since(self.checkpoint.as_ref())?;
         self.checkpoint = Some(checkpoint);
         let Some(changed) = changed else {
-            self.is_wanted |= has_observed;
+            self.is_pass_requested |= has_observed;
             return Ok(ChangeExtent::Everything);
         };
 
         let change = if changed.is_empty() { ChangeExtent::Nothing } else { ChangeExtent::Objects };
-        self.request(changed);
+        self.schedule_objects(changed);
         Ok(change)
     }
 
@@ -99,38 +100,38 @@ impl SweepScheduler {
     pub(crate) fn observe_disputes(&mut self, disputed: &BTreeSet<ObjectUuid>, change: ChangeExtent) {
         let before = std::mem::replace(&mut self.disputed, disputed.clone());
         if change == ChangeExtent::Objects {
-            self.request(before.union(disputed).copied());
+            self.schedule_objects(before.union(disputed).copied());
         }
     }
 
     /// Schedules a pass over all objects, for when changes that were already observed may have been lost.
-    pub(crate) fn request_all(&mut self) {
-        self.is_wanted = true;
+    pub(crate) fn schedule_full_pass(&mut self) {
+        self.is_pass_requested = true;
         self.checkpoint = None;
     }
 
-    fn request(&mut self, objects: impl IntoIterator<Item = ObjectUuid>) {
+    fn schedule_objects(&mut self, objects: impl IntoIterator<Item = ObjectUuid>) {
         for object in objects {
             self.requested.entry(object).or_insert(false);
         }
     }
 
-    /// Returns the next individually requested objects. They are returned again until [`Self::advance`] is called.
-    pub(crate) fn single_objects(&mut self, now: u64) -> Vec<ObjectUuid> {
+    /// Returns the next individually requested objects. They are returned again until [`Self::finish_page`] is called.
+    pub(crate) fn take_due_objects(&mut self, now: u64) -> Vec<ObjectUuid> {
         let later = self.timers.split_off(&(now + 1, *ALL_OBJECTS.start()));
         let due = std::mem::replace(&mut self.timers, later);
-        self.request(due.into_iter().map(|(_, object)| object));
+        self.schedule_objects(due.into_iter().map(|(_, object)| object));
 
-        while self.taken.len() < PAGE
+        while self.in_delivery.len() < PAGE
             && let Some((object, is_stale)) = self.requested.pop_first()
         {
-            *self.taken.entry(object).or_default() |= is_stale;
+            *self.in_delivery.entry(object).or_default() |= is_stale;
         }
-        self.taken.keys().copied().collect()
+        self.in_delivery.keys().copied().collect()
     }
 
     pub(crate) fn is_stale(&self, object: &ObjectUuid) -> bool {
-        self.taken.get(object) == Some(&true)
+        self.in_delivery.get(object) == Some(&true)
     }
 
     pub(crate) fn has_more(&self) -> bool {
@@ -138,17 +139,17 @@ impl SweepScheduler {
     }
 
     pub(crate) fn is_pending(&self) -> bool {
-        self.is_wanted || self.running.is_some()
+        self.is_pass_requested || self.running.is_some()
     }
 
-    /// Returns the pass's next page of stored or delivered objects, empty between passes. Call [`Self::advance`] after delivery.
-    pub(crate) fn page(
+    /// Returns the pass's next page of stored or delivered objects, empty between passes. Call [`Self::finish_page`] after delivery.
+    pub(crate) fn load_next_page(
         &mut self,
         access: &AccessService,
         ledger: &StreamLedger,
     ) -> Result<BTreeSet<ObjectUuid>, StoreError> {
-        if self.is_wanted && self.running.is_none() && self.not_before.is_none_or(|at| at <= Instant::now()) {
-            self.is_wanted = false;
+        if self.is_pass_requested && self.running.is_none() && self.not_before.is_none_or(|at| at <= Instant::now()) {
+            self.is_pass_requested = false;
             self.running = Some((*ALL_OBJECTS.start(), Instant::now()));
         }
 
@@ -160,12 +161,12 @@ impl SweepScheduler {
         {
             page.insert(object?);
         }
-        page.extend(ledger.objects(from, PAGE)?);
+        page.extend(ledger.list_objects(from, PAGE)?);
         Ok(page.into_iter().take(PAGE).collect())
     }
 
-    pub(crate) fn advance(&mut self, page: &BTreeSet<ObjectUuid>) {
-        self.taken.clear();
+    pub(crate) fn finish_page(&mut self, page: &BTreeSet<ObjectUuid>) {
+        self.in_delivery.clear();
         let Some((_, began)) = self.running else { return };
 
         // A page that is not full is the last of the pass.

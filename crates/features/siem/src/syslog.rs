@@ -7,7 +7,7 @@ use std::io::{self, ErrorKind};
 use std::time::Duration;
 
 use cresset_gateway::outbound::{OutboundError, TlsEndpoint};
-use cresset_hub::text::time;
+use cresset_hub::text::format_utc_time;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
 use url::Url;
@@ -55,21 +55,21 @@ impl Syslog {
 
     /// Checks that the server accepts this client.
     pub(crate) async fn probe(&self) -> Result<(), SiemError> {
-        self.transfer(std::iter::empty()).await
+        self.send_frames(std::iter::empty()).await
     }
 
     pub(crate) async fn send(&self, records: &[SiemRecord], stamp: DeliveryStamp) -> Result<(), SiemError> {
-        self.transfer(records.chunks(MESSAGES_PER_WRITE).map(|chunk| self.frames(chunk, stamp))).await
+        self.send_frames(records.chunks(MESSAGES_PER_WRITE).map(|chunk| self.encode_frames(chunk, stamp))).await
     }
 
     /// Sends messages over a new connection. Syslog has no acknowledgements, so success means that the server
     /// closed it in order.
-    async fn transfer(&self, writes: impl Iterator<Item = String>) -> Result<(), SiemError> {
+    async fn send_frames(&self, writes: impl Iterator<Item = String>) -> Result<(), SiemError> {
         let mut stream = self.endpoint.connect().await?;
         for frames in writes {
-            within_timeout(stream.write_all(frames.as_bytes())).await?;
+            run_with_timeout(stream.write_all(frames.as_bytes())).await?;
         }
-        within_timeout(stream.flush()).await?;
+        run_with_timeout(stream.flush()).await?;
 
         // A TLS 1.3 server rejects a client only after the handshake. Wait for that, so as not to mistake it for an orderly close.
         if let Ok(early_read) = timeout(REJECTION_WAIT, stream.read(&mut [0])).await {
@@ -81,8 +81,8 @@ impl Syslog {
         }
 
         // The server closes its side only after it has read everything.
-        within_timeout(stream.shutdown()).await?;
-        within_timeout(async {
+        run_with_timeout(stream.shutdown()).await?;
+        run_with_timeout(async {
             match stream.read(&mut [0]).await {
                 Ok(0) => Ok(()),
                 Ok(_) => Err(io::Error::other("the server uses another protocol")),
@@ -95,30 +95,31 @@ impl Syslog {
     }
 
     /// Prefixes each message with its length in bytes, so that its content cannot break the framing.
-    fn frames(&self, records: &[SiemRecord], stamp: DeliveryStamp) -> String {
+    fn encode_frames(&self, records: &[SiemRecord], stamp: DeliveryStamp) -> String {
         let fitted = |record: &SiemRecord| {
-            self.message(record, stamp).or_else(|| {
+            self.format_message(record, stamp).or_else(|| {
                 tracing::warn!(record = record.id(), "a value is too long for syslog, and is not sent");
                 // Withdraw the id instead, because it may contain an older value.
-                self.message(&record.withdrawn(), stamp)
+                self.format_message(&record.to_withdrawal(), stamp)
             })
         };
         records.iter().filter_map(fitted).map(|message| format!("{} {message}", message.len())).collect()
     }
 
     /// Formats a record as a syslog message. Returns `None` if its value alone exceeds the size limit.
-    fn message(&self, record: &SiemRecord, stamp: DeliveryStamp) -> Option<String> {
-        let header = format!("<{PRIORITY}>1 {} {} cresset - {} - ", time(stamp.time), self.hostname, record.action());
+    fn format_message(&self, record: &SiemRecord, stamp: DeliveryStamp) -> Option<String> {
+        let header =
+            format!("<{PRIORITY}>1 {} {} cresset - {} - ", format_utc_time(stamp.time), self.hostname, record.action());
         let bytes_max = MESSAGE_BYTES_MAX.saturating_sub(header.len());
         let body = match self.format {
-            MessageFormat::Json => ecs::text(record, stamp, bytes_max)?,
-            MessageFormat::Cef => cef::line(record, stamp, bytes_max)?,
+            MessageFormat::Json => ecs::serialise_within_limit(record, stamp, bytes_max)?,
+            MessageFormat::Cef => cef::format_line(record, stamp, bytes_max)?,
         };
         Some(header + &body)
     }
 }
 
-async fn within_timeout(step: impl Future<Output = io::Result<()>>) -> Result<(), SiemError> {
+async fn run_with_timeout(step: impl Future<Output = io::Result<()>>) -> Result<(), SiemError> {
     let outcome = timeout(STALL_TIMEOUT, step).await.map_err(|_| OutboundError::Timeout)?;
     outcome.map_err(|error| SiemError::Interrupted(error.to_string()))
 }

@@ -4,7 +4,7 @@ use clap::Subcommand;
 use cresset_api::client::{ControlClient, QueryStringBuilder, percent_encode};
 use cresset_api::output::target;
 use cresset_api::{CommandResult, ExitCode, Output};
-use cresset_hub::text::{clean, span, time};
+use cresset_hub::text::{escape_untrusted, format_time_span, format_utc_time};
 
 use crate::client::{PollState, SourceList, SourceStatus};
 
@@ -31,29 +31,37 @@ pub fn run(client: &ControlClient, command: &TaxiiCommand, output: Output) -> Co
     match command {
         TaxiiCommand::Status => {
             let list: SourceList = client.get("/v1/taxii")?;
-            output.finish(&list, |list| target::list(&list.sources, text, "TAXII server", "taxii"))
+            output.print_success(&list, |list| {
+                target::format_connector_list(&list.sources, format_source, "TAXII server", "taxii")
+            })
         }
         TaxiiCommand::Poll { name, from_start } => {
             let path = format!("/v1/taxii/{}/poll", percent_encode(name));
             let query = QueryStringBuilder::default();
-            let source: SourceStatus = client.upload(&path, query.with("from_start", Some(from_start)), Vec::new())?;
-            output.print(&source, text);
+            let source: SourceStatus =
+                client.upload(&path, query.with_parameter("from_start", Some(from_start)), Vec::new())?;
+            output.print(&source, format_source);
             Ok(if source.state.error.is_none() { ExitCode::Ok } else { ExitCode::Failure })
         }
     }
 }
 
-fn text(source: &SourceStatus) -> String {
+fn format_source(source: &SourceStatus) -> String {
     let PollState { url, added_after, polled, error, added, known, rejected, rejections, .. } = &source.state;
-    let every = if source.every_s == 0 { "by command".to_owned() } else { format!("every {}", span(source.every_s)) };
+    let every = if source.every_s == 0 {
+        "by command".to_owned()
+    } else {
+        format!("every {}", format_time_span(source.every_s))
+    };
     let mut rows = vec![
-        ("polled", format!("{}, {every}", polled.map_or_else(|| "never".to_owned(), time))),
+        ("polled", format!("{}, {every}", polled.map_or_else(|| "never".to_owned(), format_utc_time))),
         ("objects", format!("{added} added, {known} known, {rejected} rejected")),
     ];
     rows.extend(added_after.iter().map(|time| ("read up to", time.clone())));
     rows.extend(rejections.iter().map(|line| ("rejected", line.clone())));
     rows.extend(target::problem_rows(error.as_ref()));
 
-    let rows: String = rows.iter().map(|(name, value)| format!("  {name:<10}  {}\n", clean(value))).collect();
-    format!("{}: {}\n{rows}", clean(&source.name), clean(url))
+    let rows: String =
+        rows.iter().map(|(name, value)| format!("  {name:<10}  {}\n", escape_untrusted(value))).collect();
+    format!("{}: {}\n{rows}", escape_untrusted(&source.name), escape_untrusted(url))
 }

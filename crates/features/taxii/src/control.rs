@@ -20,15 +20,18 @@ pub(crate) struct PollQuery {
 }
 
 pub(crate) fn routes(taxii: Arc<TaxiiGateway>) -> Router {
-    Router::new().route("/v1/taxii", get(list)).route("/v1/taxii/{name}/poll", post(poll)).with_state(taxii)
+    Router::new()
+        .route("/v1/taxii", get(handle_list))
+        .route("/v1/taxii/{name}/poll", post(handle_poll))
+        .with_state(taxii)
 }
 
-async fn list(State(taxii): State<Arc<TaxiiGateway>>) -> ApiResult<SourceList> {
+async fn handle_list(State(taxii): State<Arc<TaxiiGateway>>) -> ApiResult<SourceList> {
     let sources = taxii.pollers().iter().map(|poller| poller.status()).collect::<Result<_, _>>()?;
     Ok(Json(SourceList { sources }))
 }
 
-async fn poll(
+async fn handle_poll(
     State(taxii): State<Arc<TaxiiGateway>>,
     Path(name): Path<String>,
     Params(query): Params<PollQuery>,

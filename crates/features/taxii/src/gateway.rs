@@ -32,7 +32,7 @@ impl TaxiiGateway {
     }
 
     /// The OpenAPI description of the routes. Needs no running hub.
-    pub fn describe() -> OpenApi {
+    pub fn openapi_description() -> OpenApi {
         api::routes().into_openapi()
     }
 
@@ -41,10 +41,10 @@ impl TaxiiGateway {
         &self.pollers
     }
 
-    pub(crate) async fn upkeep(&self) {
-        let TaxiiServerState { library, statuses, .. } = &*self.server;
+    pub(crate) async fn run_maintenance(&self) {
+        let TaxiiServerState { repository: library, statuses, .. } = &*self.server;
         loop {
-            match block_in_place(|| statuses.expire().and_then(|()| library.timeline.advance())) {
+            match block_in_place(|| statuses.remove_expired().and_then(|()| library.timeline.process_next_changes())) {
                 Ok(true) => tokio::task::yield_now().await,
                 Ok(false) => tokio::time::sleep(UPKEEP_PAUSE).await,
                 Err(error) => {

@@ -15,20 +15,20 @@ impl UnixMicros {
         Timestamp::now().into()
     }
 
-    pub(crate) fn plus(self, micros: u64) -> Self {
+    pub(crate) fn saturating_add(self, micros: u64) -> Self {
         Self(self.0.saturating_add(micros))
     }
 
     /// A string key that sorts chronologically.
-    pub(crate) fn key(self) -> String {
+    pub(crate) fn to_key(self) -> String {
         format!("{:016x}", self.0)
     }
 
     pub(crate) fn from_key(key: &str) -> Option<Self> {
-        u64::from_str_radix(key, 16).ok().map(Self).filter(|time| time.key() == key)
+        u64::from_str_radix(key, 16).ok().map(Self).filter(|time| time.to_key() == key)
     }
 
-    pub(crate) fn timestamp(self) -> Timestamp {
+    pub(crate) fn to_timestamp(self) -> Timestamp {
         i64::try_from(self.0).ok().and_then(|micros| Timestamp::from_microsecond(micros).ok()).unwrap_or(Timestamp::MAX)
     }
 }
@@ -41,6 +41,6 @@ impl From<Timestamp> for UnixMicros {
 
 impl fmt::Display for UnixMicros {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(formatter, "{:.6}", self.timestamp())
+        write!(formatter, "{:.6}", self.to_timestamp())
     }
 }

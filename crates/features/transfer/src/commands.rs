@@ -6,7 +6,7 @@ use clap::Subcommand;
 use cresset_api::client::{ControlClient, QueryStringBuilder, percent_encode};
 use cresset_api::output::target;
 use cresset_api::{CommandResult, Output, Table, files};
-use cresset_hub::text::{clean, time};
+use cresset_hub::text::{escape_untrusted, format_utc_time};
 use cresset_protocol::limits::ROSTER_CHAIN_BYTES_MAX;
 
 use crate::control::{ResendRequest, ResumeRequest, TransferKeyResponse};
@@ -68,18 +68,18 @@ pub fn run(client: &ControlClient, command: &TransferCommand, output: Output) ->
         TransferCommand::Key { out } => {
             let response: TransferKeyResponse = client.post("/v1/transfers/key", &())?;
             files::write(out, response.key.as_bytes())?;
-            output.finish(&response, |response| {
+            output.print_success(&response, |response| {
                 format!("Wrote {}. Give it to the sender.\nfingerprint {}", out.display(), response.fingerprint)
             })
         }
 
-        TransferCommand::Status => output.finish(&client.get::<TransferStatus>("/v1/transfers")?, status),
+        TransferCommand::Status => output.print_success(&client.get::<TransferStatus>("/v1/transfers")?, format_status),
 
         TransferCommand::Resend { name, from } => {
             let request = ResendRequest { name: name.clone(), from: *from };
             let response: ExportStatus = client.post("/v1/transfers/resend", &request)?;
-            let name = clean(&response.target.name);
-            output.finish(&response, |_| {
+            let name = escape_untrusted(&response.target.name);
+            output.print_success(&response, |_| {
                 format!("Resending to {name} the current state of all objects from file {from} onwards.")
             })
         }
@@ -87,24 +87,24 @@ pub fn run(client: &ControlClient, command: &TransferCommand, output: Output) ->
         TransferCommand::Resume { partner, reason } => {
             let request = ResumeRequest { partner: partner.clone(), reason: reason.clone() };
             let response: ImportStatus = client.post("/v1/transfers/resume", &request)?;
-            output.finish(&response, |_| format!("Resumed the import from {}.", clean(partner)))
+            output.print_success(&response, |_| format!("Resumed the import from {}.", escape_untrusted(partner)))
         }
 
         TransferCommand::ImportRoster { partner, file } => {
             let path = format!("/v1/transfers/{}/roster", percent_encode(partner));
             let content = files::read(file, ROSTER_CHAIN_BYTES_MAX)?;
             let status: ImportStatus = client.upload(&path, QueryStringBuilder::default(), content)?;
-            output.finish(&status, |status| match &status.paused {
-                Some(reason) => format!("Imported. No objects are transferred: {}", clean(reason)),
-                None => format!("Imported. The hub that sends for {} is not suspended.", clean(partner)),
+            output.print_success(&status, |status| match &status.paused {
+                Some(reason) => format!("Imported. No objects are transferred: {}", escape_untrusted(reason)),
+                None => format!("Imported. The hub that sends for {} is not suspended.", escape_untrusted(partner)),
             })
         }
     }
 }
 
-fn status(status: &TransferStatus) -> String {
-    let mut parts = Vec::from_iter((!status.partners.is_empty()).then(|| partners(&status.partners)));
-    parts.extend(status.incoming.iter().map(incoming).chain(status.outgoing.iter().map(outgoing)));
+fn format_status(status: &TransferStatus) -> String {
+    let mut parts = Vec::from_iter((!status.partners.is_empty()).then(|| format_partners(&status.partners)));
+    parts.extend(status.incoming.iter().map(format_incoming).chain(status.outgoing.iter().map(format_outgoing)));
     if status.incoming.is_empty() && status.outgoing.is_empty() {
         parts.push(
             "No transfer is configured. Add a [[transfer_in]] or [[transfer_out]] section to the configuration.".into(),
@@ -113,56 +113,62 @@ fn status(status: &TransferStatus) -> String {
     parts.join("\n")
 }
 
-fn partners(partners: &[PartnerStatus]) -> String {
-    let mut table = Table::headed(0, &["partner", "link", "our hub", "ceiling", "until"]);
+fn format_partners(partners: &[PartnerStatus]) -> String {
+    let mut table = Table::with_heading(0, &["partner", "link", "our hub", "ceiling", "until"]);
     for partner in partners {
-        let until = time(partner.until) + if partner.in_force { "" } else { ", ENDED" };
-        table.row([&partner.name, &partner.link, &partner.hub, &partner.ceiling, &until]);
+        let until = format_utc_time(partner.until) + if partner.in_force { "" } else { ", ENDED" };
+        table.add_row([&partner.name, &partner.link, &partner.hub, &partner.ceiling, &until]);
     }
     table.render()
 }
 
 /// Formats the state of one incoming transfer, with its missing and rejected files, skipped objects and forks.
-fn incoming(import: &ImportStatus) -> String {
+fn format_incoming(import: &ImportStatus) -> String {
     let mut table = Table::new(2);
     let totals = import.totals;
-    table.row(["state", &target::target(&import.target)]);
+    table.add_row(["state", &target::format_connector_health(&import.target)]);
     for (name, text) in target::problem_rows(import.target.error.as_ref()) {
-        table.row([name, &text]);
+        table.add_row([name, &text]);
     }
-    table.row(["last file", &last_file(import.last_file, import.last_imported)]);
-    table.row(["imported", &counts(totals.files, totals.objects, totals.withdrawals)]);
+    table.add_row(["last file", &format_last_file(import.last_file, import.last_imported)]);
+    table.add_row(["imported", &format_counts(totals.files, totals.objects, totals.withdrawals)]);
 
     let mut commands = String::new();
     for missing in &import.missing {
-        table.row(["missing", &format_gaps(missing)]);
+        table.add_row(["missing", &format_gaps(missing)]);
         // Print the command outside the table, which would wrap it.
-        commands += &format!("  Ask the operator of {} to run:\n    {}\n", clean(&missing.sender), missing.resend);
+        commands +=
+            &format!("  Ask the operator of {} to run:\n    {}\n", escape_untrusted(&missing.sender), missing.resend);
     }
 
     for file in import.waiting.iter().take(SHOWN_MAX) {
-        table.row(["waits", &format!("{}: {}", file.file, file.cause)]);
+        table.add_row(["waits", &format!("{}: {}", file.file, file.cause)]);
     }
     for file in import.set_aside.iter().rev().take(SHOWN_MAX) {
-        table.row(["set aside", &format!("{}: {}", file.file, file.cause)]);
+        table.add_row(["set aside", &format!("{}: {}", file.file, file.cause)]);
     }
 
     if totals.skipped > 0 {
-        table.row(["skipped", &format!("{} in all; the newest:", totals.skipped)]);
+        table.add_row(["skipped", &format!("{} in all; the newest:", totals.skipped)]);
     }
     for object in import.skipped.iter().rev().take(SHOWN_MAX) {
         let (cause, hint) = object.cause_and_hint();
-        table.row(["", &format!("{} in file {}: {cause}", object.uuid, object.file)]);
+        table.add_row(["", &format!("{} in file {}: {cause}", object.uuid, object.file)]);
         if let Some(hint) = hint {
-            table.row(["", &format!("hint: {hint}")]);
+            table.add_row(["", &format!("hint: {hint}")]);
         }
     }
 
     for fork in &import.forks {
-        table.row(["fork", &format_fork(fork)]);
+        table.add_row(["fork", &format_fork(fork)]);
     }
 
-    format!("From {}: {}\n{}{commands}", clean(&import.target.name), clean(&import.directory), table.render())
+    format!(
+        "From {}: {}\n{}{commands}",
+        escape_untrusted(&import.target.name),
+        escape_untrusted(&import.directory),
+        table.render()
+    )
 }
 
 /// Formats the numbers of missing files, as in `3, 7-9`.
@@ -178,7 +184,8 @@ fn format_gaps(missing: &MissingFiles) -> String {
 }
 
 fn format_fork(fork: &PartnerLogFork) -> String {
-    let mut text = format!("{} at {}, within log size {}; see {}", fork.origin, time(fork.time), fork.size, fork.file);
+    let mut text =
+        format!("{} at {}, within log size {}; see {}", fork.origin, format_utc_time(fork.time), fork.size, fork.file);
     if let Some(decision) = &fork.resumed {
         text += &format!("; resumed by user {}: {}", decision.user, decision.reason);
     }
@@ -186,40 +193,40 @@ fn format_fork(fork: &PartnerLogFork) -> String {
 }
 
 /// Formats the state of one outgoing transfer: what it may send, and what it has sent.
-fn outgoing(export: &ExportStatus) -> String {
+fn format_outgoing(export: &ExportStatus) -> String {
     let mut table = Table::new(2);
-    table.row(["state", &target::target(&export.target)]);
+    table.add_row(["state", &target::format_connector_health(&export.target)]);
     for (name, text) in target::problem_rows(export.target.error.as_ref()) {
-        table.row([name, &text]);
+        table.add_row([name, &text]);
     }
 
     let scope = export.ceiling.as_ref().map_or_else(|| "only withdrawals".to_owned(), |tlp| format!("up to {tlp}"));
-    table.row(["sends", &format!("{scope}, as the account {}", export.account)]);
+    table.add_row(["sends", &format!("{scope}, as the account {}", export.account)]);
     if let Some(reason) = &export.paused {
-        table.row(["paused", reason]);
+        table.add_row(["paused", reason]);
     }
 
-    table.row(["last file", &last_file(export.last_file, export.last_written)]);
-    table.row(["sent", &counts(export.files, export.sent, export.withdrawn)]);
+    table.add_row(["last file", &format_last_file(export.last_file, export.last_written)]);
+    table.add_row(["sent", &format_counts(export.files, export.sent, export.withdrawn)]);
     if let Some(from) = export.resending_from {
-        table.row(["resending", &format!("from file {from}")]);
+        table.add_row(["resending", &format!("from file {from}")]);
     }
     if let Some(at) = export.restored {
         let caveat = "a receiver of release 0.3.0 may miss withdrawals of objects sent after the backup";
-        table.row(["restored", &format!("{}; {caveat}", time(at))]);
+        table.add_row(["restored", &format!("{}; {caveat}", format_utc_time(at))]);
     }
 
-    format!("To {}: {}\n{}", clean(&export.target.name), clean(&export.directory), table.render())
+    format!("To {}: {}\n{}", escape_untrusted(&export.target.name), escape_untrusted(&export.directory), table.render())
 }
 
-fn last_file(number: Option<u64>, at: Option<u64>) -> String {
+fn format_last_file(number: Option<u64>, at: Option<u64>) -> String {
     match (number, at) {
-        (Some(number), Some(at)) => format!("{number}, {}", time(at)),
+        (Some(number), Some(at)) => format!("{number}, {}", format_utc_time(at)),
         _ => "none yet".to_owned(),
     }
 }
 
-fn counts(files: u64, objects: u64, withdrawals: u64) -> String {
+fn format_counts(files: u64, objects: u64, withdrawals: u64) -> String {
     format!("files {files}, objects {objects}, withdrawals {withdrawals}")
 }
 
@@ -232,7 +239,7 @@ mod tests {
     #[test]
     fn the_hint_for_a_skipped_object_has_a_line_of_its_own() {
         let skipped = SkippedObject { uuid: "a".into(), file: 3, cause: "it was withdrawn\nhint: correct it".into() };
-        let text = incoming(&ImportStatus { skipped: vec![skipped], ..ImportStatus::default() });
+        let text = format_incoming(&ImportStatus { skipped: vec![skipped], ..ImportStatus::default() });
         assert!(text.lines().any(|line| line.trim() == "hint: correct it") && !text.contains("\\u{a}"), "{text}");
     }
 
@@ -254,7 +261,7 @@ mod tests {
             }],
             ..ImportStatus::default()
         };
-        let text = status(&TransferStatus { incoming: vec![import], ..TransferStatus::default() });
+        let text = format_status(&TransferStatus { incoming: vec![import], ..TransferStatus::default() });
         assert!(text.contains("4, 7-9\n") && text.contains("a\\u{1b}: damaged"), "{text}");
         assert!(text.lines().any(|line| line.trim() == resend), "{text}");
     }

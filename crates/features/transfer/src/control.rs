@@ -7,7 +7,7 @@ use axum::extract::{Path, State};
 use axum::routing::{get, post};
 use axum::{Json, Router};
 use cresset_api::caller::Caller;
-use cresset_api::http::{ApiResult, REQUEST_BYTES_MAX, blocking, read, read_json};
+use cresset_api::http::{ApiResult, REQUEST_BYTES_MAX, read, read_json, run_blocking};
 use cresset_protocol::limits::ROSTER_CHAIN_BYTES_MAX;
 use serde::{Deserialize, Serialize};
 
@@ -41,32 +41,36 @@ pub(crate) struct ResumeRequest {
 
 pub(crate) fn routes(transfers: Arc<TransferService>) -> Router {
     Router::new()
-        .route("/v1/transfers", get(status))
-        .route("/v1/transfers/key", post(key))
-        .route("/v1/transfers/resend", post(resend))
-        .route("/v1/transfers/resume", post(resume))
+        .route("/v1/transfers", get(handle_status))
+        .route("/v1/transfers/key", post(handle_key))
+        .route("/v1/transfers/resend", post(handle_resend))
+        .route("/v1/transfers/resume", post(handle_resume))
         .route("/v1/transfers/{partner}/roster", post(import_roster))
         .with_state(transfers)
 }
 
-async fn status(State(transfers): State<Arc<TransferService>>) -> Json<TransferStatus> {
+async fn handle_status(State(transfers): State<Arc<TransferService>>) -> Json<TransferStatus> {
     Json(transfers.status())
 }
 
-async fn key(State(transfers): State<Arc<TransferService>>) -> ApiResult<TransferKeyResponse> {
-    let key = blocking(move || transfers.key()).await?;
+async fn handle_key(State(transfers): State<Arc<TransferService>>) -> ApiResult<TransferKeyResponse> {
+    let key = run_blocking(move || transfers.get_or_generate_public_key()).await?;
     Ok(Json(TransferKeyResponse { fingerprint: key.fingerprint().to_string(), key: key.to_text() }))
 }
 
-async fn resend(State(transfers): State<Arc<TransferService>>, body: Body) -> ApiResult<ExportStatus> {
+async fn handle_resend(State(transfers): State<Arc<TransferService>>, body: Body) -> ApiResult<ExportStatus> {
     let request: ResendRequest = read_json(body, REQUEST_BYTES_MAX).await?;
-    Ok(Json(blocking(move || transfers.resend(&request.name, request.from)).await?))
+    Ok(Json(run_blocking(move || transfers.resend(&request.name, request.from)).await?))
 }
 
-async fn resume(State(transfers): State<Arc<TransferService>>, caller: Caller, body: Body) -> ApiResult<ImportStatus> {
+async fn handle_resume(
+    State(transfers): State<Arc<TransferService>>,
+    caller: Caller,
+    body: Body,
+) -> ApiResult<ImportStatus> {
     let request: ResumeRequest = read_json(body, REQUEST_BYTES_MAX).await?;
-    let user = caller.person()?;
-    Ok(Json(blocking(move || transfers.resume(&request.partner, user, &request.reason)).await?))
+    let user = caller.require_uid()?;
+    Ok(Json(run_blocking(move || transfers.resume(&request.partner, user, &request.reason)).await?))
 }
 
 async fn import_roster(
@@ -75,5 +79,5 @@ async fn import_roster(
     body: Body,
 ) -> ApiResult<ImportStatus> {
     let file = read(body, ROSTER_CHAIN_BYTES_MAX).await?;
-    Ok(Json(blocking(move || transfers.import_roster(&partner, &file)).await?))
+    Ok(Json(run_blocking(move || transfers.import_roster(&partner, &file)).await?))
 }

@@ -15,42 +15,42 @@ pub(crate) struct TransferKey {
     receiver: ReceivingHub,
     values: KeyValueStore,
     /// Prevents concurrent first calls from generating different keys.
-    making: Mutex<()>,
+    generation_lock: Mutex<()>,
 }
 
 impl TransferKey {
     pub(crate) fn new(context: &GatewayContext) -> Self {
         Self {
             receiver: ReceivingHub { consortium: context.hub.membership().consortium(), hub: context.hub.id() },
-            values: context.storage.key_values(Dataset::TransferKey).encrypted(),
-            making: Mutex::new(()),
+            values: context.storage.key_values(Dataset::TransferKey).to_encrypted(),
+            generation_lock: Mutex::new(()),
         }
     }
 
-    pub(crate) fn check(&self) -> Result<(), ServiceError> {
-        self.seed()?.map(drop).ok_or_else(missing)
+    pub(crate) fn check_exists(&self) -> Result<(), ServiceError> {
+        self.load_seed()?.map(drop).ok_or_else(missing_key_error)
     }
 
     pub(crate) fn get(&self) -> Result<ReceiverKeyPair, ServiceError> {
-        let pair = EncryptionKeyPair::from_secret_bytes(&self.seed()?.ok_or_else(missing)?);
+        let pair = EncryptionKeyPair::from_secret_bytes(&self.load_seed()?.ok_or_else(missing_key_error)?);
         Ok(ReceiverKeyPair { receiver: self.receiver, pair: pair.map_err(ServiceError::integrity)? })
     }
 
-    pub(crate) fn get_or_make(&self) -> Result<ReceiverKeyPair, ServiceError> {
-        let _making = self.making.lock();
-        if self.seed()?.is_none() {
+    pub(crate) fn get_or_generate(&self) -> Result<ReceiverKeyPair, ServiceError> {
+        let _making = self.generation_lock.lock();
+        if self.load_seed()?.is_none() {
             let pair = EncryptionKeyPair::generate().map_err(ServiceError::internal)?;
             self.values.apply([(SEED.to_owned(), Some(pair.to_secret_bytes().to_vec()))])?;
         }
         self.get()
     }
 
-    fn seed(&self) -> Result<Option<Zeroizing<Vec<u8>>>, ServiceError> {
+    fn load_seed(&self) -> Result<Option<Zeroizing<Vec<u8>>>, ServiceError> {
         Ok(self.values.get(SEED)?.map(Zeroizing::new))
     }
 }
 
-fn missing() -> ServiceError {
+fn missing_key_error() -> ServiceError {
     ServiceError::usage("this hub has no key for transfers")
         .hint("run `cresset transfer key --out FILE`, and give the file to the sender")
 }

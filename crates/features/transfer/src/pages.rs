@@ -21,12 +21,12 @@ struct TransfersPage {
 }
 
 pub(crate) fn routes(service: Arc<TransferService>) -> Router {
-    Router::new().route("/transfers", get(show)).with_state(service)
+    Router::new().route("/transfers", get(handle_show)).with_state(service)
 }
 
-async fn show(State(service): State<Arc<TransferService>>, viewer: Viewer) -> PageResult {
-    let transfers = viewer.blocking(move || Ok(service.status())).await?;
-    render(&TransfersPage { page: viewer.page(TRANSFERS, "Transfers"), transfers })
+async fn handle_show(State(service): State<Arc<TransferService>>, viewer: Viewer) -> PageResult {
+    let transfers = viewer.run_blocking_for_page(move || Ok(service.status())).await?;
+    render(&TransfersPage { page: viewer.new_page(TRANSFERS, "Transfers"), transfers })
 }
 
 impl TransfersPage {

@@ -85,7 +85,7 @@ impl TransferService {
         let roster = chain.effective();
 
         let mut partners = Vec::new();
-        for partner in Partners::of_chain(&chain).unwrap_or_default().all() {
+        for partner in Partners::from_chain(&chain).unwrap_or_default().all() {
             let hub = match roster.hub(&partner.hub) {
                 Some(hub) => format!("{} {}", hub.country, hub.domain),
                 None => partner.hub.to_string(),
@@ -93,7 +93,7 @@ impl TransferService {
             partners.push(PartnerStatus {
                 name: partner.name.clone(),
                 consortium: partner.consortium.to_string(),
-                link: partner.link.word().to_owned(),
+                link: partner.link.as_str().to_owned(),
                 hub,
                 agreement: HEXLOWER.encode(&partner.agreement),
                 ceiling: partner.ceiling.label().to_owned(),
@@ -110,14 +110,14 @@ impl TransferService {
     }
 
     /// Returns the public key that senders encrypt to, generating it on the first call. Blocking.
-    pub fn key(&self) -> Result<ReceiverKey, ServiceError> {
-        Ok(self.key.get_or_make()?.public())
+    pub fn get_or_generate_public_key(&self) -> Result<ReceiverKey, ServiceError> {
+        Ok(self.key.get_or_generate()?.public_key())
     }
 
     /// Schedules a resend for the outgoing transfer with this name or receiver hub id. Blocking.
     pub fn resend(&self, name: &str, from: u64) -> Result<ExportStatus, ServiceError> {
         let receiver = name.parse::<HubId>().ok();
-        let is_for = |config: &&ExportConfig| config.key().is_ok_and(|key| Some(key.receiver.hub) == receiver);
+        let is_for = |config: &&ExportConfig| config.read_key().is_ok_and(|key| Some(key.receiver.hub) == receiver);
         let named = self.outgoing.iter().find(|config| config.name == name);
         let config = named.or_else(|| self.outgoing.iter().find(is_for));
         self.exports.resend(config.map_or(name, |config| &config.name), from)
@@ -128,19 +128,19 @@ impl TransferService {
         if reason.trim().is_empty() || reason.len() > REASON_BYTES_MAX {
             return Err(ServiceError::usage(format!("the reason must have 1 to {REASON_BYTES_MAX} bytes")));
         }
-        let job = self.import_from(partner)?;
+        let job = self.find_import_job(partner)?;
         job.resume(user, reason)?;
         Ok(job.status())
     }
 
     /// Imports a roster file or suspension signed by a partner's officers. Blocking.
     pub fn import_roster(&self, partner: &str, file: &[u8]) -> Result<ImportStatus, ServiceError> {
-        let job = self.import_from(partner)?;
+        let job = self.find_import_job(partner)?;
         job.import_roster(file)?;
         Ok(job.status())
     }
 
-    fn import_from(&self, partner: &str) -> Result<&Arc<ImportJob>, ServiceError> {
+    fn find_import_job(&self, partner: &str) -> Result<&Arc<ImportJob>, ServiceError> {
         self.imports.iter().find(|job| job.config.partner == partner).ok_or_else(|| {
             ServiceError::not_found_text(format!("no [[transfer_in]] has the partner `{partner}`"))
                 .hint("`cresset transfer status` lists them")

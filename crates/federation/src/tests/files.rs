@@ -92,7 +92,7 @@ fn a_damaged_file_is_refused_with_its_cause() {
         (Vec::new(), FileErrorKind::Incomplete),
     ];
     for (number, (copy, cause)) in cases.into_iter().enumerate() {
-        assert_eq!(south.import(&copy).unwrap_err().cause(), cause, "case {number}");
+        assert_eq!(south.import(&copy).unwrap_err().kind(), cause, "case {number}");
     }
     assert!(matches!(south.import(&flipped(70_000)), Err(FileError::Damaged(DamagedFileError::Segment(1)))));
     assert!(south.import(&file).is_ok());
@@ -125,7 +125,7 @@ fn a_file_of_other_ends_is_foreign() {
     let pair = EncryptionKeyPair::from_secret_bytes(&[9; 32]).unwrap();
     let other = ReceiverKeyPair { receiver: ReceivingHub { hub: HubId([9; 16]), ..SOUTH }, pair };
     let file = north.send(TransferDraft::default(), &other);
-    assert_eq!(foreign(south.import(&file)), ForeignFileError::Key(other.public().fingerprint()));
+    assert_eq!(foreign(south.import(&file)), ForeignFileError::Key(other.public_key().fingerprint()));
     // The intended receiver re-encrypts the file to our key.
     let plaintext = South { key: other, ..South::of(&north) }.decrypt(&file);
     assert_eq!(
@@ -243,7 +243,7 @@ fn the_agreement_bars_objects_and_never_withdrawals() {
 
 #[test]
 fn a_key_file_survives_another_system_and_its_fingerprint_covers_the_receiver() {
-    let key = South::of(&North::new(PartnerLinkKind::AirGap)).key.public();
+    let key = South::of(&North::new(PartnerLinkKind::AirGap)).key.public_key();
     let text = key.to_text();
     assert_eq!(ReceiverKey::parse(&text.replace('\n', "\r\n")), Ok(key.clone()));
     let (head, tail) = text.split_at(998);

@@ -211,7 +211,7 @@ impl North {
         self.number += 1;
         let id = self.id();
         let roster = self.chain.effective();
-        let key = to.public();
+        let key = to.public_key();
         let header =
             TransferHeader { to: &key, link: self.link, roster: &roster, number: self.number, time: NOW, fills: None };
         let closed = draft.close(&header).unwrap();
@@ -219,7 +219,7 @@ impl North {
         let mut file = Vec::new();
         for record in closed.records() {
             let share = crate::TransferShare::decode(&record.share).unwrap();
-            crate::TransferAudit::open(&record.audit, &share).unwrap();
+            crate::TransferAudit::decode_and_verify(&record.audit, &share).unwrap();
             records.push(self.sender.append(id, LeafKind::Private, record.share.clone()));
         }
         closed.write(&records, &[self.sender.state(), self.member.state()], &mut file).unwrap();

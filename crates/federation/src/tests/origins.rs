@@ -34,7 +34,7 @@ fn a_third_hub_verifies_the_origin_of_exactly_this_object() {
     ];
     for object in &objects {
         let share = republished(object);
-        let proof = OriginProof::of_share(&share).unwrap().unwrap();
+        let proof = OriginProof::from_share(&share).unwrap().unwrap();
         assert_eq!(proof.verify(&share, &north.chain, &KeyedHashes).as_ref(), Ok(&object.origin));
         assert_eq!(share.parents, Some(vec![object.origin.leaf]));
         for change in changes {

@@ -16,10 +16,10 @@ fn partners_extend_a_body_that_reads_as_before() {
     north.accept_partners(&body, vec![entry("west", 1), entry("south", 2)]);
     let roster = north.chain.current();
     assert_eq!(*roster.body(), body);
-    assert_eq!(Partners::of_chain(&north.chain).unwrap().all(), [entry("south", 2), entry("west", 1)]);
+    assert_eq!(Partners::from_chain(&north.chain).unwrap().all(), [entry("south", 2), entry("west", 1)]);
     assert_eq!(Partners::default().append_to(&roster.signed().body), Ok(codec::encode(&body)));
 
-    let entry_for = |name, hub| Partners::entry_for(&north.chain, name, &HubId([hub; 16]));
+    let entry_for = |name, hub| Partners::find_usable_entry(&north.chain, name, &HubId([hub; 16]));
     assert_eq!(entry_for("west", 1), Ok(entry("west", 1)));
     assert!(matches!(entry_for("west", 2), Err(PartnersError::OtherHub { .. })));
     assert_eq!(entry_for("east", 1), Err(PartnersError::Unknown("east".into())));
@@ -48,7 +48,7 @@ fn a_malformed_list_leaves_the_roster_valid_and_without_partners() {
         // One more entry in the head of the map.
         bytes[0] += 1;
         north.accept(&body, bytes);
-        let error = Partners::of_chain(&north.chain).unwrap_err().to_string();
+        let error = Partners::from_chain(&north.chain).unwrap_err().to_string();
         assert!(error.contains(reason), "{error}");
     }
 }
@@ -62,7 +62,7 @@ fn disputed_twins_leave_only_what_all_agree_on() {
     north.accept_partners(&body, vec![entry("east", 1), narrowed, entry("west", 3), entry("new", 4)]);
     north.accept_partners(&body, vec![entry("east", 1), entry("south", 2), entry("new", 4)]);
     assert!(north.chain.is_disputed());
-    assert_eq!(Partners::of_chain(&north.chain).unwrap().all(), [entry("east", 1)]);
+    assert_eq!(Partners::from_chain(&north.chain).unwrap().all(), [entry("east", 1)]);
 }
 
 #[test]
@@ -70,6 +70,6 @@ fn ids_of_groups_cross_an_air_gap_only() {
     let mut handling = HandlingRules::new(Tlp::Amber);
     handling.groups = Some([GroupId([1; 16])].into());
     let marking = Marking::stated(handling).unwrap();
-    assert_eq!(entry("west", 1).bars(&marking, NOW), Some(TransferDenial::NamesMembers));
-    assert_eq!(Partner { link: PartnerLinkKind::AirGap, ..entry("west", 1) }.bars(&marking, NOW), None);
+    assert_eq!(entry("west", 1).denial_reason(&marking, NOW), Some(TransferDenial::NamesMembers));
+    assert_eq!(Partner { link: PartnerLinkKind::AirGap, ..entry("west", 1) }.denial_reason(&marking, NOW), None);
 }

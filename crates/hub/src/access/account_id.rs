@@ -18,7 +18,7 @@ impl AccountId {
     }
 
     /// The pseudonym of a connector. It is derived from the name, so the access log stays readable across restarts.
-    pub fn of_connector(name: &str) -> Self {
+    pub fn from_connector_name(name: &str) -> Self {
         let mut id = [0; 8];
         id.iter_mut().zip(domain::NATIVE.digest(&[b"link", name.as_bytes()])).for_each(|(to, from)| *to = from);
         Self(id)

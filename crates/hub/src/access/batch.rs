@@ -16,7 +16,7 @@ impl Reader<'_> {
     /// `None` means that the object was skipped: use [`Self::open`] for it.
     ///
     /// Opened objects are not cached, because one large result would fill the cache.
-    pub fn open_small(&self, handles: &[ObjectHandle]) -> Result<Vec<Option<AuthorisedView>>, StoreError> {
+    pub fn open_small_objects(&self, handles: &[ObjectHandle]) -> Result<Vec<Option<AuthorisedView>>, StoreError> {
         // Drafts have no record, and are skipped.
         let mut positions = Vec::new();
         let mut records = Vec::new();
@@ -28,7 +28,7 @@ impl Reader<'_> {
         }
 
         // The catalog first passes each summary, and opens only the objects that get a grant.
-        let opened = self.access.catalog.open_small(&records, |record_index, summary, is_small| {
+        let opened = self.access.catalog.open_small_versions(&records, |record_index, summary, is_small| {
             let position = *positions.get(record_index)?;
             let handle = handles.get(position)?;
             // Errors can be ignored here, because the later call to `open` reports them.
@@ -47,7 +47,7 @@ impl Reader<'_> {
         let mut views: Vec<_> = handles.iter().map(|_| None).collect();
         for ((position, handle, grant), unredacted) in opened {
             if let Some(view) = views.get_mut(position) {
-                *view = self.authorise(handle, grant, unredacted);
+                *view = self.apply_grant(handle, grant, unredacted);
             }
         }
         Ok(views)
@@ -55,7 +55,7 @@ impl Reader<'_> {
 
     /// The grant for an object. `None` if it is hidden, shows TLP:RED, or the store fails.
     fn grant_unless_red(&self, handle: &ObjectHandle, profile: &Arc<ObjectProfile>) -> Option<ReadGrant> {
-        let visibility = self.decide(handle, profile.clone(), None).ok()?;
+        let visibility = self.decide_visibility(handle, profile.clone(), None).ok()?;
         visibility.grant().filter(|grant| grant.strictest_tlp() != Tlp::Red)
     }
 }

@@ -33,7 +33,7 @@ impl TransferBoundary {
 
     /// Limits a bridge's own objects to TLP:GREEN. Other owners consent to transferring TLP:AMBER by naming the bridge as a
     /// recipient, but the bridge cannot name itself.
-    pub(super) fn for_own_objects(self) -> Self {
+    pub(super) fn restrict_for_own_objects(self) -> Self {
         match self {
             Self::Bridge(ceiling) => Self::Bridge(ceiling.min(Tlp::Green)),
             other => other,
@@ -52,7 +52,7 @@ impl TransferBoundary {
 
     /// Whether object parts that policy permits under these redaction obligations may be transferred. Their marking is sent too, so
     /// the receiver enforces PAP, retention, licences and the separation of exercise data.
-    pub(super) fn passes(
+    pub(super) fn allows_transfer(
         self,
         class: &MarkingClass,
         obligations: &BTreeSet<Obligation>,
@@ -98,7 +98,7 @@ mod tests {
     fn passes(boundary: TransferBoundary, change: impl FnOnce(&mut MarkingClass)) -> bool {
         let mut class = MarkingClass::from(&Marking::new(Tlp::Green));
         change(&mut class);
-        boundary.passes(
+        boundary.allows_transfer(
             &class,
             &BTreeSet::new(),
             &Client::ORGANISATION,
@@ -142,9 +142,9 @@ mod tests {
         let now = DecisionContext::new(UnixSeconds(1), austria());
         let plain = MarkingClass::from(&Marking::new(Tlp::Green));
         let marked = MarkingClass { strip_attribution: true, ..plain.clone() };
-        assert!(AIR_GAP.passes(&marked, &strip, &Client::ORGANISATION, &now));
-        assert!(!AIR_GAP.passes(&plain, &strip, &Client::ORGANISATION, &now));
-        assert!(!AIR_GAP.passes(&marked, &strip, &Client::new(ClientKind::Constituent), &now));
-        assert!(!BRIDGE.passes(&marked, &strip, &Client::ORGANISATION, &now));
+        assert!(AIR_GAP.allows_transfer(&marked, &strip, &Client::ORGANISATION, &now));
+        assert!(!AIR_GAP.allows_transfer(&plain, &strip, &Client::ORGANISATION, &now));
+        assert!(!AIR_GAP.allows_transfer(&marked, &strip, &Client::new(ClientKind::Constituent), &now));
+        assert!(!BRIDGE.allows_transfer(&marked, &strip, &Client::ORGANISATION, &now));
     }
 }

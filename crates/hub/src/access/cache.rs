@@ -56,14 +56,18 @@ pub(super) struct ProfileCache(moka::sync::Cache<(ObjectUuid, bool), Arc<ObjectP
 impl Default for ProfileCache {
     fn default() -> Self {
         let cache = moka::sync::Cache::builder().max_capacity(CACHE_BYTES_MAX);
-        Self(cache.weigher(|_, profile: &Arc<ObjectProfile>| profile.bytes().try_into().unwrap_or(u32::MAX)).build())
+        Self(
+            cache
+                .weigher(|_, profile: &Arc<ObjectProfile>| profile.estimate_bytes().try_into().unwrap_or(u32::MAX))
+                .build(),
+        )
     }
 }
 
 impl ProfileCache {
     pub(super) fn get(&self, handle: &ObjectHandle) -> Option<Arc<ObjectProfile>> {
         let cached = self.0.get(&(handle.object.uuid, handle.is_draft()));
-        cached.filter(|cached| cached.object == handle.object && cached.redaction == handle.redaction())
+        cached.filter(|cached| cached.object == handle.object && cached.redaction == handle.redaction_id())
     }
 
     /// Caches a profile, or updates its weight.
@@ -94,7 +98,7 @@ impl ObjectProfile {
         Self {
             object: handle.object,
             is_draft: handle.is_draft(),
-            redaction: handle.redaction(),
+            redaction: handle.redaction_id(),
             summary,
             kind,
             default_pap,
@@ -103,7 +107,7 @@ impl ObjectProfile {
         }
     }
 
-    pub(super) fn memo<T: Memo>(&self, verdict: &ClassVerdicts, narrowing: Option<[u8; 32]>) -> Option<Arc<T>> {
+    pub(super) fn find_memo<T: Memo>(&self, verdict: &ClassVerdicts, narrowing: Option<[u8; 32]>) -> Option<Arc<T>> {
         let memos = self.memos.lock();
         let mut found = memos.iter().filter(|(key, _)| key.0 == *verdict && key.1 == narrowing);
         found.find_map(|(_, memo)| (memo.clone() as Arc<dyn Any + Send + Sync>).downcast().ok())
@@ -119,7 +123,7 @@ impl ObjectProfile {
         memos.push((key, memo));
     }
 
-    fn bytes(&self) -> usize {
+    fn estimate_bytes(&self) -> usize {
         let CatalogSummary { title, source, source_name, classes, tags, .. } = &self.summary;
         let texts = title.len() + source_name.len() + source.as_ref().map_or(0, String::len);
         let tags: usize = tags.iter().map(|tag| ITEM_BYTES + tag.name.len()).sum();

@@ -30,14 +30,14 @@ pub struct ReadCheckpoint {
     feed: Cursor,
     sightings: u64,
     pub(super) basis: Vec<u8>,
-    taken: UnixSeconds,
+    taken_at: UnixSeconds,
     /// Expiry time. Shared with the reader, which lowers it to the earliest embargo end or retention limit that it encounters.
     expires: Arc<AtomicU64>,
 }
 
 impl ReadCheckpoint {
     /// Whether both checkpoints were taken under the same policy, roster and account, and the same forked logs and damaged objects.
-    pub fn has_basis_of(&self, other: &Self) -> bool {
+    pub fn has_same_basis(&self, other: &Self) -> bool {
         self.basis == other.basis
     }
 }
@@ -48,7 +48,7 @@ impl Reader<'_> {
     ///
     /// These cursors are for append-only streams, and stay valid when the policy or roster changes. Objects before the cursor that
     /// such a change makes visible are not reported.
-    pub fn stored_after(
+    pub fn list_stored_after(
         &self,
         cursor: Option<&str>,
     ) -> Result<Option<impl Iterator<Item = FeedItemResult>>, StoreError> {
@@ -65,8 +65,8 @@ impl Reader<'_> {
         let mut next_visible = move || -> Result<Option<(String, VisibleObject)>, StoreError> {
             loop {
                 for change in changes.by_ref() {
-                    if self.covers(&change.record)
-                        && let Some(object) = self.visible_addition(&change)?
+                    if self.covers_format(&change.record)
+                        && let Some(object) = self.find_visible_addition(&change)?
                     {
                         return Ok(Some((catalog.encode_cursor(change.cursor)?, object)));
                     }
@@ -85,22 +85,22 @@ impl Reader<'_> {
     }
 
     /// Up to `limit` visible objects, the most recently stored first. Only the last few thousand changes are searched.
-    pub fn newest(&self, limit: usize) -> Result<Vec<VisibleObject>, StoreError> {
+    pub fn list_newest(&self, limit: usize) -> Result<Vec<VisibleObject>, StoreError> {
         let catalog = &self.access.catalog;
         let mut found = Vec::new();
-        for page in catalog.feed(catalog.head()?, FEED_PAGE).backwards().take(NEWEST_PAGES_MAX) {
-            for change in page?.items.iter().filter(|change| self.covers(&change.record)) {
+        for page in catalog.feed(catalog.head()?, FEED_PAGE).newest_first().take(NEWEST_PAGES_MAX) {
+            for change in page?.items.iter().filter(|change| self.covers_format(&change.record)) {
                 if found.len() >= limit {
                     return Ok(found);
                 }
-                found.extend(self.visible_change(change)?);
+                found.extend(self.find_visible_object(change)?);
             }
         }
         Ok(found)
     }
 
     /// Records the current state. Call this before reading the data that the checkpoint should cover, and with the same reader.
-    pub fn checkpoint(&self) -> Result<ReadCheckpoint, StoreError> {
+    pub fn take_checkpoint(&self) -> Result<ReadCheckpoint, StoreError> {
         let log = &self.access.log;
         let expires = self.decider.expires.clone();
         let taken = log.now();
@@ -113,33 +113,39 @@ impl Reader<'_> {
         let forks: Vec<_> = log.store.logs.all_evidence()?.into_iter().map(|(log, size, _)| (log, size)).collect();
         let basis = codec::encode(&(self.policy_digest(), forks, log.store.unreadable().objects));
         let feed = self.access.catalog.head()?;
-        Ok(ReadCheckpoint { feed, sightings: log.store.sightings.sightings_position(), basis, taken, expires })
+        Ok(ReadCheckpoint {
+            feed,
+            sightings: log.store.sightings.sightings_position(),
+            basis,
+            taken_at: taken,
+            expires,
+        })
     }
 
     /// Returns a new checkpoint and the objects, including hidden ones, whose versions or sightings changed since `earlier`. The
     /// set is `None` if any object may have changed, for example under a new policy.
-    pub fn changed_since(
+    pub fn find_changes_since(
         &self,
         earlier: Option<&ReadCheckpoint>,
     ) -> Result<(ReadCheckpoint, Option<BTreeSet<ObjectUuid>>), StoreError> {
-        let now = self.checkpoint()?;
+        let now = self.take_checkpoint()?;
         let Some(earlier) = earlier else { return Ok((now, None)) };
 
         let expires = earlier.expires.load(Ordering::Relaxed);
-        let is_valid = earlier.basis == now.basis && (earlier.taken.0..expires).contains(&now.taken.0);
+        let is_valid = earlier.basis == now.basis && (earlier.taken_at.0..expires).contains(&now.taken_at.0);
         if !is_valid {
             return Ok((now, None));
         }
 
         // The caller keeps its results for the unchanged objects, so their expiry carries over.
-        let changed = self.objects_changed(earlier)?;
+        let changed = self.collect_changed_objects(earlier)?;
         if changed.is_some() {
             now.expires.fetch_min(expires, Ordering::Relaxed);
         }
         Ok((now, changed))
     }
 
-    fn objects_changed(&self, since: &ReadCheckpoint) -> Result<Option<BTreeSet<ObjectUuid>>, StoreError> {
+    fn collect_changed_objects(&self, since: &ReadCheckpoint) -> Result<Option<BTreeSet<ObjectUuid>>, StoreError> {
         let Some(sighted) = self.access.log.store.sightings.sightings_changed_since(since.sightings) else {
             return Ok(None);
         };
@@ -148,7 +154,7 @@ impl Reader<'_> {
         for page in self.access.catalog.feed(since.feed, FEED_PAGE).take(CHANGES_SINCE_MAX / FEED_PAGE) {
             let page = page?;
             let records = page.items.iter().map(|change| &change.record);
-            changed.extend(records.filter(|record| self.covers(record)).map(|record| record.object.uuid));
+            changed.extend(records.filter(|record| self.covers_format(record)).map(|record| record.object.uuid));
             if !page.more {
                 return Ok(Some(changed));
             }
@@ -157,24 +163,24 @@ impl Reader<'_> {
     }
 
     /// A STIX version that only removes values is reported once, at the feed position of the version that added its content.
-    fn visible_addition(&self, change: &Change) -> Result<Option<VisibleObject>, StoreError> {
+    fn find_visible_addition(&self, change: &Change) -> Result<Option<VisibleObject>, StoreError> {
         let catalog = &self.access.catalog;
         let object = change.record.object;
         if change.kind == ChangeKind::Stored
             && change.record.format == STIX_MEDIA_TYPE
             && let Some(record) = catalog.current(&object.uuid)?.live()
-            && let added = catalog.added_with(&record)?
+            && let added = catalog.first_version_with_content(&record)?
             && added < record.object.version
         {
             if object.version != added {
                 return Ok(None);
             }
-            return self.visible_change(&Change { record, ..change.clone() });
+            return self.find_visible_object(&Change { record, ..change.clone() });
         }
-        self.visible_change(change)
+        self.find_visible_object(change)
     }
 
-    fn visible_change(&self, change: &Change) -> Result<Option<VisibleObject>, StoreError> {
+    fn find_visible_object(&self, change: &Change) -> Result<Option<VisibleObject>, StoreError> {
         let object = change.record.object;
         let handle = ObjectHandle::from(change.record.clone());
         let versions = self.versions(&object.uuid)?;

@@ -79,7 +79,7 @@ impl Visibility {
 }
 
 impl ReadGrant {
-    pub(super) fn everything(profile: Arc<ObjectProfile>) -> Self {
+    pub(super) fn allow_all(profile: Arc<ObjectProfile>) -> Self {
         Self { verdict: vec![Some(BTreeSet::new()); profile.summary.classes.len()], profile, narrowing: None }
     }
 
@@ -125,12 +125,12 @@ impl ReadGrant {
     }
 
     /// The attributes for which the principal may see both the attribute and its observation times.
-    pub(super) fn timed_attributes(&self, view: &VerifiedView, schema: &dyn Schema) -> Vec<ObjectUuid> {
+    pub(super) fn attributes_with_visible_times(&self, view: &VerifiedView, schema: &dyn Schema) -> Vec<ObjectUuid> {
         let classes = self.profile.summary.classes.iter().zip(&self.verdict);
         let is_timed: Vec<bool> =
             classes.map(|(class, shown)| shown.as_ref().is_some_and(|all| keeps_times(class, all))).collect();
         let Some(by_unit) = self.classes_by_unit(view, schema) else { return Vec::new() };
-        let Some(is_field_visible) = self.filter(view, schema, &by_unit) else { return Vec::new() };
+        let Some(is_field_visible) = self.build_field_filter(view, schema, &by_unit) else { return Vec::new() };
 
         let mut timed = Vec::new();
         for (number, (unit, class)) in view.units().iter().zip(&by_unit).enumerate() {
@@ -191,8 +191,8 @@ impl ReadGrant {
     }
 
     /// Returns a value memoised under any grant with the same visible content.
-    pub(super) fn memo<T: Memo>(&self) -> Option<Arc<T>> {
-        self.profile.memo(&self.verdict, self.narrowing_digest())
+    pub(super) fn find_memo<T: Memo>(&self) -> Option<Arc<T>> {
+        self.profile.find_memo(&self.verdict, self.narrowing_digest())
     }
 
     pub(super) fn add_memo(&self, memo: Arc<dyn Memo>) {
@@ -207,14 +207,14 @@ impl ReadGrant {
     }
 
     /// Indexes the victims in an unredacted view that this grant shows.
-    pub(super) fn victims(&self, view: &VerifiedView, schema: &dyn Schema) -> Option<VictimIndex> {
+    pub(super) fn index_victims(&self, view: &VerifiedView, schema: &dyn Schema) -> Option<VictimIndex> {
         let by_unit = self.classes_by_unit(view, schema)?;
-        let victims = VictimUnits::of(schema, view, self.filter(view, schema, &by_unit)?);
+        let victims = VictimUnits::of(schema, view, self.build_field_filter(view, schema, &by_unit)?);
         VictimIndex::new(victims, view, &by_unit)
     }
 
     /// Hides the victims outside `assets`. `None` if that hides the whole object.
-    pub(super) fn within(mut self, victims: Arc<VictimIndex>, assets: &Assets) -> Option<Self> {
+    pub(super) fn restrict_to_assets(mut self, victims: Arc<VictimIndex>, assets: &Assets) -> Option<Self> {
         let Some(narrowing) = VictimFilter::new(victims, assets) else { return Some(self) };
         let remaining_classes: BTreeSet<usize> = narrowing.shown_classes().collect();
         // Do not reveal even the TLP level of victims outside the assets.
@@ -236,7 +236,7 @@ impl ReadGrant {
             return Some(view);
         }
         let by_unit = self.classes_by_unit(&view, schema)?;
-        let is_field_visible = self.filter(&view, schema, &by_unit)?;
+        let is_field_visible = self.build_field_filter(&view, schema, &by_unit)?;
         Some(view.only(is_field_visible))
     }
 
@@ -248,18 +248,18 @@ impl ReadGrant {
         work: impl FnOnce(FieldVisibilityFilter<'_>) -> T,
     ) -> Option<T> {
         let by_unit = self.classes_by_unit(view, schema)?;
-        let is_field_visible = self.filter(view, schema, &by_unit)?;
+        let is_field_visible = self.build_field_filter(view, schema, &by_unit)?;
         Some(work(&is_field_visible))
     }
 
-    fn filter<'a>(
+    fn build_field_filter<'a>(
         &'a self,
         view: &VerifiedView,
         schema: &'a dyn Schema,
         by_unit: &'a [usize],
     ) -> Option<impl Fn(usize, &Unit, &Attribute) -> bool + use<'a>> {
         let is_inside = match &self.narrowing {
-            Some(narrowing) => Some(narrowing.filter(view, schema)?),
+            Some(narrowing) => Some(narrowing.build_field_filter(view, schema)?),
             None => None,
         };
         Some(move |number: usize, unit: &Unit, field: &Attribute| {
@@ -275,7 +275,7 @@ impl ReadGrant {
 
     /// The index of each unit's marking class. `None` if a unit has a class that policy was not asked about.
     pub(super) fn classes_by_unit(&self, view: &VerifiedView, schema: &dyn Schema) -> Option<Vec<usize>> {
-        let classification = UnitClassification::of_part(view.units(), schema, &self.profile.summary)?;
+        let classification = UnitClassification::classify_part(view.units(), schema, &self.profile.summary)?;
         let decided_classes: HashMap<&MarkingClass, usize> = self.profile.summary.classes.iter().zip(0..).collect();
         let Some(numbers) =
             classification.classes.iter().map(|class| decided_classes.get(class).copied()).collect::<Option<Vec<_>>>()
@@ -289,11 +289,11 @@ impl ReadGrant {
 
 impl AccessDecider<'_> {
     /// Asks policy about each marking in an object. `None` if the object's top-level unit, and so all of it, is hidden.
-    pub(super) fn grant(&self, handle: &ObjectHandle, profile: Arc<ObjectProfile>) -> Option<ReadGrant> {
+    pub(super) fn decide_grant(&self, handle: &ObjectHandle, profile: Arc<ObjectProfile>) -> Option<ReadGrant> {
         let context = self.object_context(handle, &profile)?;
         let mut boundary = self.boundary;
         if handle.origin == self.log.me {
-            boundary = boundary.map(TransferBoundary::for_own_objects);
+            boundary = boundary.map(TransferBoundary::restrict_for_own_objects);
         }
 
         let mut verdict = ClassVerdicts::with_capacity(profile.summary.classes.len());
@@ -301,7 +301,8 @@ impl AccessDecider<'_> {
             let mut permit = self.decide_with_pap(class, profile.default_pap, &context);
             // A transfer has fixed limits, which no policy can widen.
             if let Some(boundary) = boundary {
-                permit = permit.filter(|obligations| boundary.passes(class, obligations, &self.client, &context));
+                permit =
+                    permit.filter(|obligations| boundary.allows_transfer(class, obligations, &self.client, &context));
             }
             verdict.push(permit);
         }
@@ -321,47 +322,52 @@ impl AccessDecider<'_> {
 
     /// What policy needs to know about an object besides its markings. `None` if the roster lacks its origin or this hub.
     fn object_context(&self, handle: &ObjectHandle, profile: &ObjectProfile) -> Option<DecisionContext> {
-        let mut context = self.situation(&handle.origin, handle.stored)?;
+        let mut context = self.build_context(&handle.origin, handle.stored)?;
         if let Some(country) = profile.imported_from {
             // Policy does not know a partner consortium's hubs, so use the importing hub as the origin.
             context.object.origin = Some(OriginHub { hub: handle.origin, country });
         }
         context.object.kind = profile.kind;
-        context.object.anchoring = self.anchoring(handle);
+        context.object.anchoring = self.anchoring_level(handle);
         Some(context)
     }
 
     /// The redaction obligations under which another hub's sighting is shown; `None` if it is hidden.
-    pub(crate) fn sighting(&self, hub: &HubId, marking: &Marking, stored: UnixSeconds) -> Option<BTreeSet<Obligation>> {
+    pub(crate) fn decide_sighting(
+        &self,
+        hub: &HubId,
+        marking: &Marking,
+        stored: UnixSeconds,
+    ) -> Option<BTreeSet<Obligation>> {
         let class = MarkingClass::from(marking);
-        let obligations = self.decide(&class, self.output.surface(), &self.situation(hub, stored)?)?;
+        let obligations = self.decide(&class, self.output.surface(), &self.build_context(hub, stored)?)?;
         keeps_times(&class, &obligations).then_some(obligations)
     }
 
-    /// Like [`Self::sighting`], but ignores PAP:AMBER. PAP limits the use of the value, so it is checked on the attribute, where
+    /// Like [`Self::decide_sighting`], but ignores PAP:AMBER. PAP limits the use of the value, so it is checked on the attribute, where
     /// the operator's default for the source applies.
-    pub(crate) fn counts_sighting(&self, hub: &HubId, marking: &Marking, stored: UnixSeconds) -> bool {
+    pub(crate) fn may_count_sighting(&self, hub: &HubId, marking: &Marking, stored: UnixSeconds) -> bool {
         let mut class = MarkingClass::from(marking);
         if class.pap == Pap::Amber {
             class.pap = Pap::Green;
         }
         let obligations =
-            self.situation(hub, stored).and_then(|context| self.decide(&class, self.output.surface(), &context));
+            self.build_context(hub, stored).and_then(|context| self.decide(&class, self.output.surface(), &context));
         obligations.is_some_and(|obligations| keeps_times(&class, &obligations))
     }
 
     /// How widely other hubs have witnessed the object's log entry. Computed only if a policy rule needs it.
-    fn anchoring(&self, handle: &ObjectHandle) -> Option<Anchoring> {
+    fn anchoring_level(&self, handle: &ObjectHandle) -> Option<Anchoring> {
         if !self.engine.reads_anchoring() || handle.is_draft() {
             return None;
         }
         let ObjectRef { log, index, .. } = handle.object;
-        let look_up = || LogConfirmations::of(&self.log.store, &self.log.membership.snapshot(), &log).ok();
+        let look_up = || LogConfirmations::load(&self.log.store, &self.log.membership.snapshot(), &log).ok();
         self.confirmations.lock().entry(log).or_insert_with(look_up).as_ref()?.level(index)
     }
 
     /// The facts that policy needs besides the marking: the object's origin and the time it was stored.
-    fn situation(&self, origin: &HubId, stored: UnixSeconds) -> Option<DecisionContext> {
+    fn build_context(&self, origin: &HubId, stored: UnixSeconds) -> Option<DecisionContext> {
         let snapshot = self.log.membership.snapshot();
         let own_country = snapshot.roster.hub(&self.log.me)?.country;
         let origin = match *origin == self.log.me {
@@ -414,7 +420,7 @@ impl AccessDecider<'_> {
 
         // These two limits hold whatever policy says.
         let is_unrequested_red = class.tlp == Tlp::Red && !self.includes_red;
-        if is_unrequested_red || !self.output.admits(class, context.now) {
+        if is_unrequested_red || !self.output.admits_class(class, context.now) {
             return None;
         }
 
@@ -426,22 +432,22 @@ impl AccessDecider<'_> {
             }
             _ => DecisionInput::export(class.clone(), client.clone(), surface, context.clone()),
         };
-        let mut obligations = self.ask(&input)?;
+        let mut obligations = self.evaluate_policy(&input)?;
 
         // Training and AI assistants each need a further permit, whose redactions apply too.
         if self.is_training {
             let training = DecisionInput::train(class.clone(), client.clone(), context.clone());
-            obligations.extend(self.ask(&training)?);
+            obligations.extend(self.evaluate_policy(&training)?);
         }
         if self.output.is_assistant() {
             let assistant = DecisionInput::export_to_assistant(class.clone(), client.clone(), context.clone());
-            obligations.extend(self.ask(&assistant)?);
+            obligations.extend(self.evaluate_policy(&assistant)?);
         }
 
         Some(obligations)
     }
 
-    fn ask(&self, input: &DecisionInput) -> Option<BTreeSet<Obligation>> {
+    fn evaluate_policy(&self, input: &DecisionInput) -> Option<BTreeSet<Obligation>> {
         let decision = self.engine.decide(input);
         // Reads have no approval workflow, so hide anything that needs a second person's approval.
         let is_served = decision.is_permit() && !decision.obligations.contains(&Obligation::SecondPerson);

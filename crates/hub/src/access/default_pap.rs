@@ -36,7 +36,7 @@ impl DefaultPap {
     /// The replacement for PAP:AMBER in an object from a hub of this country.
     ///
     /// A marking does not say whether its PAP:AMBER was stated or assumed, so an object that states it anywhere gets no default.
-    pub(super) fn of_object(&self, summary: &CatalogSummary, country: impl FnOnce() -> String) -> Option<Pap> {
+    pub(super) fn find_for_object(&self, summary: &CatalogSummary, country: impl FnOnce() -> String) -> Option<Pap> {
         if self.0.is_empty() || summary.states_pap_amber {
             return None;
         }
@@ -46,7 +46,7 @@ impl DefaultPap {
     }
 
     /// Each entry, for `cresset config check`.
-    pub fn entries(&self) -> Vec<String> {
+    pub fn format_entries(&self) -> Vec<String> {
         self.0.iter().map(|(source, pap)| format!("{source}: {pap}")).collect()
     }
 }
@@ -58,7 +58,7 @@ mod tests {
     #[test]
     fn labels_are_read_in_any_case_and_a_wrong_one_is_named() {
         let read: DefaultPap = toml::from_str("EE = \"green\"\n\"*\" = \"PAP:Red\"").unwrap();
-        assert_eq!(read.entries(), ["*: PAP:RED", "ee: PAP:GREEN"]);
+        assert_eq!(read.format_entries(), ["*: PAP:RED", "ee: PAP:GREEN"]);
         let error = toml::from_str::<DefaultPap>("EE = \"blue\"").unwrap_err().to_string();
         assert!(error.contains("invalid PAP `blue` for `EE`"), "{error}");
     }

@@ -15,7 +15,7 @@ impl Reader<'_> {
     /// [`Self::open`] for a [draft](super::AccessService::draft), whose whole view the caller supplies.
     pub fn open_draft(&self, handle: &ObjectHandle, whole: VerifiedView) -> Result<Option<AuthorisedView>, StoreError> {
         let Some(grant) = self.draft_grant(handle, &whole) else { return Ok(None) };
-        let Some(authorised) = self.authorise(handle, grant, whole) else { return Ok(None) };
+        let Some(authorised) = self.apply_grant(handle, grant, whole) else { return Ok(None) };
         self.record_read_if_red(&authorised)?;
         Ok(Some(authorised))
     }
@@ -23,7 +23,7 @@ impl Reader<'_> {
     /// Whether and how the principal sees a [draft](super::AccessService::draft), whose whole view the caller supplies.
     pub fn draft_grant(&self, handle: &ObjectHandle, whole: &VerifiedView) -> Option<ReadGrant> {
         let profile = self.access.draft_profile(handle, whole)?;
-        self.decide(handle, profile, Some(whole)).ok()?.grant()
+        self.decide_visibility(handle, profile, Some(whole)).ok()?.grant()
     }
 
     /// [`Self::open_draft`] for a part of a draft that has the profile `whole`. Memoise nothing under its grant.
@@ -34,7 +34,7 @@ impl Reader<'_> {
         part: VerifiedView,
     ) -> Result<Option<AuthorisedView>, StoreError> {
         let Some(grant) = self.draft_part_grant(handle, whole, &part) else { return Ok(None) };
-        let Some(authorised) = self.authorise(handle, grant, part) else { return Ok(None) };
+        let Some(authorised) = self.apply_grant(handle, grant, part) else { return Ok(None) };
         self.record_read_if_red(&authorised)?;
         Ok(Some(authorised))
     }
@@ -47,11 +47,11 @@ impl Reader<'_> {
         part: &VerifiedView,
     ) -> Option<ReadGrant> {
         // The markings of the other parts count too: one of them can make the whole draft anonymous.
-        let mut summary = CatalogSummary::of(part.units(), self.access.schema_of(part))?;
+        let mut summary = CatalogSummary::from_units(part.units(), self.access.schema_of(part))?;
         let present = BTreeSet::from_iter(summary.classes.iter().cloned());
         summary.classes.extend(whole.classes.difference(&present).cloned());
 
         let profile = self.access.new_profile(handle, summary).ok()?;
-        self.decide(handle, profile, Some(part)).ok()?.grant()
+        self.decide_visibility(handle, profile, Some(part)).ok()?.grant()
     }
 }

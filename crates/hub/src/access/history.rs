@@ -59,7 +59,7 @@ impl Reader<'_> {
     /// One handle for each version of an object, visible or not, oldest first.
     pub fn versions(&self, id: &ObjectUuid) -> Result<Vec<ObjectHandle>, StoreError> {
         let records = self.access.catalog.versions(id)?;
-        Ok(records.into_iter().filter(|record| self.covers(record)).map(ObjectHandle::from).collect())
+        Ok(records.into_iter().filter(|record| self.covers_format(record)).map(ObjectHandle::from).collect())
     }
 
     /// Whether a version counts as withdrawn only because it is superseded. A destroyed version costs no read.
@@ -68,19 +68,19 @@ impl Reader<'_> {
     }
 
     /// The newest edition of a feed that this hub has destroyed as outdated. The handles of such editions say that they are withdrawn.
-    pub fn last_pruned(&self, id: &ObjectUuid) -> Result<Option<ObjectVersion>, StoreError> {
-        self.access.catalog.last_pruned(id)
+    pub fn last_pruned_version(&self, id: &ObjectUuid) -> Result<Option<ObjectVersion>, StoreError> {
+        self.access.catalog.last_pruned_version(id)
     }
 
     /// Opens the visible part of a superseded version. Use it only for comparison with the current one, as the read is not logged.
     pub fn open_superseded(&self, handle: &ObjectHandle) -> Result<Option<AuthorisedView>, StoreError> {
-        let Some(grant) = self.superseded_grant(handle)? else { return Ok(None) };
+        let Some(grant) = self.decide_uncached(handle)? else { return Ok(None) };
         self.open_granted(handle, grant)
     }
 
     /// Like [`Self::open_superseded`], but may leave out the elements of a large version. Its own fields, title and tags are there.
     pub fn open_superseded_heading(&self, handle: &ObjectHandle) -> Result<Option<AuthorisedView>, StoreError> {
-        let Some(grant) = self.superseded_grant(handle)? else { return Ok(None) };
+        let Some(grant) = self.decide_uncached(handle)? else { return Ok(None) };
         match self.open_granted_beginning(handle, &grant)? {
             None => self.open_granted(handle, grant),
             beginning => Ok(beginning),
@@ -88,13 +88,13 @@ impl Reader<'_> {
     }
 
     /// Whether and how the principal could see a version, superseded or not. It bypasses the cache.
-    pub fn superseded_grant(&self, handle: &ObjectHandle) -> Result<Option<ReadGrant>, StoreError> {
-        let Some(profile) = self.access.uncached_profile(handle)? else { return Ok(None) };
-        Ok(self.decide(handle, profile, None)?.grant())
+    pub fn decide_uncached(&self, handle: &ObjectHandle) -> Result<Option<ReadGrant>, StoreError> {
+        let Some(profile) = self.access.load_profile_uncached(handle)? else { return Ok(None) };
+        Ok(self.decide_visibility(handle, profile, None)?.grant())
     }
 
     /// Why an object is unavailable. `None` if it is visible, or if the cause is uncertain (damaged, in review, not yet received).
-    pub fn unavailable(&self, id: &ObjectUuid) -> Result<Option<Unavailability>, StoreError> {
+    pub fn unavailability_reason(&self, id: &ObjectUuid) -> Result<Option<Unavailability>, StoreError> {
         let Some(newest) = self.versions(id)?.pop() else {
             let all = self.access.log.store.catalog.object_records(id)?;
             let is_dropped = !all.is_empty() && all.iter().all(|record| record.standing == ObjectStatus::Dropped);
@@ -114,7 +114,7 @@ impl Reader<'_> {
     pub fn unit_history(&self, id: &ObjectUuid) -> Result<UnitHistory, StoreError> {
         let mut history = UnitHistory::default();
         for record in accepted_versions(&self.access.log.store, id)? {
-            match self.access.verified(&ObjectHandle::from(record))? {
+            match self.access.open_unredacted(&ObjectHandle::from(record))? {
                 Some(view) => view.units().iter().for_each(|unit| history.add(id, &unit)),
                 None => history.has_gaps = true,
             }

@@ -36,13 +36,13 @@ impl ChangePage {
     }
 
     /// The changed objects that have one of these media types.
-    pub fn objects_in(&self, formats: &[&str]) -> BTreeSet<ObjectUuid> {
+    pub fn objects_in_formats(&self, formats: &[&str]) -> BTreeSet<ObjectUuid> {
         let wanted = self.changes.iter().filter(|change| formats.contains(&change.record.format.as_str()));
         wanted.map(|change| change.record.object.uuid).collect()
     }
 
     /// The versions that were stored, each with the position after it.
-    pub fn into_stored(self) -> impl Iterator<Item = (Cursor, ObjectHandle)> {
+    pub fn into_stored_versions(self) -> impl Iterator<Item = (Cursor, ObjectHandle)> {
         let stored = self.changes.into_iter().filter(|change| change.kind == ChangeKind::Stored);
         stored.map(|change| (change.cursor, ObjectHandle::from(change.record)))
     }
@@ -90,7 +90,7 @@ impl AccessService {
     }
 
     /// Returns a receiver that is notified after each commit that adds to the change feed.
-    pub fn commits(&self) -> tokio::sync::watch::Receiver<()> {
+    pub fn subscribe_to_commits(&self) -> tokio::sync::watch::Receiver<()> {
         self.catalog.subscribe()
     }
 
@@ -115,7 +115,7 @@ impl AccessService {
     }
 
     /// If a version came as history, when its origin first released it. Such a version is not news.
-    pub fn first_released(&self, handle: &ObjectHandle) -> Result<Option<UnixSeconds>, StoreError> {
+    pub fn first_release_time(&self, handle: &ObjectHandle) -> Result<Option<UnixSeconds>, StoreError> {
         let me = self.log.me;
         let has_grant = self.log.membership.snapshot().history.iter().any(|request| request.hubs.contains(&me));
         if !has_grant || handle.origin == me || handle.is_draft() {
@@ -127,13 +127,19 @@ impl AccessService {
     }
 
     /// The version that first contained all of this one's content; see
-    /// [`Catalog::added_with`](crate::catalog::Catalog::added_with).
-    pub fn added_with(&self, handle: &ObjectHandle) -> Result<ObjectVersion, StoreError> {
-        handle.record.as_deref().map_or(Ok(handle.object.version), |record| self.catalog.added_with(record))
+    /// [`Catalog::first_version_with_content`](crate::catalog::Catalog::added_with).
+    pub fn first_version_with_content(&self, handle: &ObjectHandle) -> Result<ObjectVersion, StoreError> {
+        handle
+            .record
+            .as_deref()
+            .map_or(Ok(handle.object.version), |record| self.catalog.first_version_with_content(record))
     }
 
     /// For each term, the objects that may contain it in any version; `None` if there are too many to hold in memory.
-    pub fn candidates_each(&self, terms: &[SearchTerm]) -> Result<Vec<Option<BTreeSet<ObjectUuid>>>, StoreError> {
-        self.catalog.candidates_each(terms)
+    pub fn find_candidates_per_term(
+        &self,
+        terms: &[SearchTerm],
+    ) -> Result<Vec<Option<BTreeSet<ObjectUuid>>>, StoreError> {
+        self.catalog.find_candidates_per_term(terms)
     }
 }

@@ -39,11 +39,11 @@ impl ObjectHandle {
 impl Reader<'_> {
     /// The current version of each visible input of an object, in UUID order. Empty if the object is hidden, or if it is anonymous,
     /// because its inputs could reveal its origin.
-    pub fn inputs(&self, handle: &ObjectHandle) -> Result<Vec<ObjectHandle>, StoreError> {
+    pub fn visible_inputs(&self, handle: &ObjectHandle) -> Result<Vec<ObjectHandle>, StoreError> {
         if handle.is_draft() || self.visibility(handle)?.grant().is_none_or(|grant| grant.is_anonymous()) {
             return Ok(Vec::new());
         }
-        let named = self.access.catalog.inputs(handle.origin, &handle.object)?;
+        let named = self.access.catalog.load_inputs(handle.origin, &handle.object)?;
         let mut uuids = Vec::from_iter(named.into_iter().map(|(uuid, _)| uuid));
         uuids.dedup();
         uuids.iter().filter_map(|uuid| self.visible_version(uuid).transpose()).collect()
@@ -68,8 +68,9 @@ impl Reader<'_> {
         copies.retain(|copy| copy.data_key.is_some() && copy.object.version.0 > compared);
 
         for later in BTreeSet::from_iter(copies.iter().map(|copy| copy.object.version)) {
-            let raised = RaisedParts::since(catalog, &source, &(later..=later), self.access.log.now())?.confirmed();
-            inherited.classes.extend(raised.inherited_by(author_tlp).map(codec::encode));
+            let raised = RaisedParts::from_later_versions(catalog, &source, &(later..=later), self.access.log.now())?
+                .without_assumed();
+            inherited.classes.extend(raised.inherited_markings(author_tlp).map(codec::encode));
         }
         inherited.compared = compared.max(newest);
         Ok(())
@@ -90,15 +91,15 @@ impl Reader<'_> {
 
         // A part that its owner has taken back from this hub is in no later version here.
         let source = LineageSource { uuid: input.uuid, version, origin: current.origin };
-        if current.origin != self.access.log.me && lineage::withdrawal_of(&catalog.store, &source)?.is_some() {
+        if current.origin != self.access.log.me && lineage::load_withdrawal_reason(&catalog.store, &source)?.is_some() {
             return Ok(false);
         }
 
         // Collect the restrictions from the versions that are stored now, and those recorded from versions that may
         // be gone.
         let now = self.access.log.now();
-        let raised = RaisedParts::since(catalog, &source, &ALL_VERSIONS, now)?;
-        let mut inherited = Vec::from_iter(raised.inherited_by(author_tlp).cloned());
+        let raised = RaisedParts::from_later_versions(catalog, &source, &ALL_VERSIONS, now)?;
+        let mut inherited = Vec::from_iter(raised.inherited_markings(author_tlp).cloned());
         if let Some(stored_markings) = stored_markings {
             for encoded in &stored_markings.classes {
                 let Ok(class) = minicbor::decode::<MarkingClass>(encoded) else { return Ok(false) };
@@ -120,30 +121,34 @@ impl Reader<'_> {
 
     /// When a version was news: when it was stored here or, if it came as history, when it was first released.
     pub fn reported_at(&self, handle: &ObjectHandle) -> Result<UnixSeconds, StoreError> {
-        Ok(self.access.first_released(handle)?.unwrap_or(handle.stored))
+        Ok(self.access.first_release_time(handle)?.unwrap_or(handle.stored))
     }
 
     /// Where an object comes from if it came by transfer, unless its origin must not be named.
-    pub fn transferred(&self, authorised: &AuthorisedView) -> Result<Option<TransferOrigin>, StoreError> {
+    pub fn find_transfer_origin(&self, authorised: &AuthorisedView) -> Result<Option<TransferOrigin>, StoreError> {
         if authorised.grant().is_anonymous() {
             return Ok(None);
         }
         let snapshot = self.access.log.membership.snapshot();
-        self.access.catalog.transferred(&snapshot.roster, &authorised.handle().origin, authorised.view().share())
+        self.access.catalog.find_transfer_origin(
+            &snapshot.roster,
+            &authorised.handle().origin,
+            authorised.view().share(),
+        )
     }
 
     /// A short origin label for an import, such as `FI in north`. Verifies the origin, so call it only for displayed rows.
-    pub fn imported_from(&self, handle: &ObjectHandle, grant: &ReadGrant) -> Result<Option<String>, StoreError> {
+    pub fn import_origin_label(&self, handle: &ObjectHandle, grant: &ReadGrant) -> Result<Option<String>, StoreError> {
         if grant.is_anonymous() {
             return Ok(None);
         }
 
         let Some(record) = handle.record.as_deref() else { return Ok(None) };
-        self.access.catalog.imported_from(&self.access.log.membership.snapshot(), record)
+        self.access.catalog.import_origin_label(&self.access.log.membership.snapshot(), record)
     }
 
     fn visible_version(&self, uuid: &ObjectUuid) -> Result<Option<ObjectHandle>, StoreError> {
-        let Some(handle) = self.current(uuid)? else { return Ok(None) };
+        let Some(handle) = self.current_handle(uuid)? else { return Ok(None) };
         Ok(self.visibility(&handle)?.grant().map(|_| handle))
     }
 }

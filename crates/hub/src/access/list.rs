@@ -49,7 +49,7 @@ impl<'a> Reader<'a> {
             let count = query.terms.len();
             if count > 0 {
                 let Some(view) = self.open_granted_matching(&handle, grant.clone(), &any_of)? else { return Ok(None) };
-                if self.values_of(&view, &matcher, count).len() != count {
+                if self.find_matching_values(&view, &matcher, count).len() != count {
                     return Ok(None);
                 }
             }
@@ -67,7 +67,7 @@ impl<'a> Reader<'a> {
         let mut query = query.clone();
         query.format = self.media_type.map(str::to_owned).or(query.format);
         let records = self.access.catalog.scan(&query).take_while(|_| !self.is_cancelled());
-        let covered = records.filter(|record| !record.as_ref().is_ok_and(|record| !self.covers(record)));
+        let covered = records.filter(|record| !record.as_ref().is_ok_and(|record| !self.covers_format(record)));
         covered.map(|record| record.map(ObjectHandle::from))
     }
 
@@ -91,17 +91,17 @@ impl<'a> Reader<'a> {
         values: &[Vec<SearchTerm>],
         limit: usize,
     ) -> Result<Vec<ValueMatches<VisibleObject>>, StoreError> {
-        self.find_with(values, limit, |authorised, matcher| {
+        self.find_with_matcher(values, limit, |authorised, matcher| {
             let listed = |number| {
                 (number, VisibleObject { handle: authorised.handle().clone(), grant: authorised.grant().clone() })
             };
-            Ok(self.values_of(&authorised, matcher, values.len()).into_iter().map(listed).collect())
+            Ok(self.find_matching_values(&authorised, matcher, values.len()).into_iter().map(listed).collect())
         })
     }
 
     /// [`Self::find`] for gateways that match on their own rendering: `match_view` returns a result for each value that an object has. A match
     /// says something about the content, so it is logged as a read if the object shows TLP:RED. The view may be [partial](Self::open_matching).
-    pub fn find_with<T>(
+    pub fn find_with_matcher<T>(
         &self,
         values: &[Vec<SearchTerm>],
         limit: usize,
@@ -109,11 +109,11 @@ impl<'a> Reader<'a> {
     ) -> Result<Vec<ValueMatches<T>>, StoreError> {
         let any_of = values.concat();
         self.access.catalog.find(values, limit, CandidateOrder::Uuid, |records, matcher| {
-            let covered = records.into_iter().filter(|record| self.covers(record));
+            let covered = records.into_iter().filter(|record| self.covers_format(record));
             let handles = Vec::from_iter(covered.map(ObjectHandle::from));
 
             let mut results = Vec::new();
-            for (handle, mut opened) in handles.iter().zip(self.open_small(&handles)?) {
+            for (handle, mut opened) in handles.iter().zip(self.open_small_objects(&handles)?) {
                 // The batch skips objects that are large or show TLP:RED. Open those one by one.
                 if opened.is_none()
                     && let Some(grant) = self.visibility(handle)?.grant()
@@ -134,11 +134,16 @@ impl<'a> Reader<'a> {
     }
 
     /// The indexes of the matcher's `count` values that occur in the visible units.
-    pub fn values_of(&self, authorised: &AuthorisedView, matcher: &TermMatcher<'_>, count: usize) -> BTreeSet<usize> {
+    pub fn find_matching_values(
+        &self,
+        authorised: &AuthorisedView,
+        matcher: &TermMatcher<'_>,
+        count: usize,
+    ) -> BTreeSet<usize> {
         let schema = self.access.schema_of(authorised.view());
         let mut numbers = BTreeSet::new();
         for unit in authorised.view().units().iter() {
-            numbers.extend(matcher.values_in(schema, &unit));
+            numbers.extend(matcher.match_unit(schema, &unit));
             if numbers.len() == count {
                 break;
             }

@@ -30,16 +30,16 @@ impl Memo for TimedAttributes {
 impl Reader<'_> {
     /// Computes and caches a value from the visible part of an object, such as its line in a list. `make` should read only
     /// top-level fields such as the title, because the read is logged only if those are TLP:RED.
-    pub fn derive<T: Memo>(
+    pub fn derive_cached<T: Memo>(
         &self,
         handle: &ObjectHandle,
         make: impl FnOnce(AuthorisedView) -> Option<T>,
     ) -> Result<Option<Arc<T>>, StoreError> {
         let Some(grant) = self.visibility(handle)?.grant() else { return Ok(None) };
-        self.derive_granted(handle, &grant, || self.access.verified(handle), make)
+        self.derive_under_grant(handle, &grant, || self.access.open_unredacted(handle), make)
     }
 
-    /// [`Self::derive`] for a [draft](super::AccessService::draft), whose whole view `load` supplies.
+    /// [`Self::derive_cached`] for a [draft](super::AccessService::draft), whose whole view `load` supplies.
     pub fn derive_from_draft<T: Memo>(
         &self,
         handle: &ObjectHandle,
@@ -50,16 +50,16 @@ impl Reader<'_> {
         if let Some(profile) = self.access.cache.get(handle)
             && self.principal().assets.is_none()
         {
-            let Some(grant) = self.decide(handle, profile, None)?.grant() else { return Ok(None) };
-            return self.derive_granted(handle, &grant, load, make);
+            let Some(grant) = self.decide_visibility(handle, profile, None)?.grant() else { return Ok(None) };
+            return self.derive_under_grant(handle, &grant, load, make);
         }
 
         let Some(whole) = load()? else { return Ok(None) };
         let Some(grant) = self.draft_grant(handle, &whole) else { return Ok(None) };
-        self.derive_granted(handle, &grant, || Ok(Some(whole)), make)
+        self.derive_under_grant(handle, &grant, || Ok(Some(whole)), make)
     }
 
-    fn derive_granted<T: Memo>(
+    fn derive_under_grant<T: Memo>(
         &self,
         handle: &ObjectHandle,
         grant: &ReadGrant,
@@ -67,29 +67,29 @@ impl Reader<'_> {
         make: impl FnOnce(AuthorisedView) -> Option<T>,
     ) -> Result<Option<Arc<T>>, StoreError> {
         self.record_read_if(grant.shows_red_heading(), handle)?;
-        if let Some(memo) = grant.memo() {
+        if let Some(memo) = grant.find_memo() {
             return Ok(Some(memo));
         }
 
         let Some(unredacted) = load()? else { return Ok(None) };
-        let Some(authorised) = self.authorise(handle, grant.clone(), unredacted) else { return Ok(None) };
+        let Some(authorised) = self.apply_grant(handle, grant.clone(), unredacted) else { return Ok(None) };
         let Some(value) = make(authorised) else { return Ok(None) };
         Ok(Some(self.memoise(grant, || value)))
     }
 
-    /// Whether [`Self::derive`] would find its value in the cache.
+    /// Whether [`Self::derive_cached`] would find its value in the cache.
     pub fn is_memoised<T: Memo>(&self, grant: &ReadGrant) -> bool {
-        grant.memo::<T>().is_some()
+        grant.find_memo::<T>().is_some()
     }
 
     /// The value that [`Self::memoise`] has cached for a grant.
-    pub fn memoised<T: Memo>(&self, grant: &ReadGrant) -> Option<Arc<T>> {
-        grant.memo()
+    pub fn find_memo<T: Memo>(&self, grant: &ReadGrant) -> Option<Arc<T>> {
+        grant.find_memo()
     }
 
     /// Caches a computed value for all grants that show the same part of a version.
     pub fn memoise<T: Memo>(&self, grant: &ReadGrant, make: impl FnOnce() -> T) -> Arc<T> {
-        grant.memo().unwrap_or_else(|| {
+        grant.find_memo().unwrap_or_else(|| {
             let memo = Arc::new(make());
             grant.add_memo(memo.clone());
             self.access.cache.insert(&grant.profile);
@@ -98,14 +98,17 @@ impl Reader<'_> {
     }
 
     /// The attributes whose sighting times the principal may see. `None` if the object is hidden or unreadable.
-    pub(crate) fn timed_attributes(&self, handle: &ObjectHandle) -> Result<Option<Arc<TimedAttributes>>, StoreError> {
+    pub(crate) fn attributes_with_visible_times(
+        &self,
+        handle: &ObjectHandle,
+    ) -> Result<Option<Arc<TimedAttributes>>, StoreError> {
         let Some(grant) = self.visibility(handle)?.grant() else { return Ok(None) };
-        if let Some(memo) = grant.memo() {
+        if let Some(memo) = grant.find_memo() {
             return Ok(Some(memo));
         }
 
-        let Some(whole) = self.access.verified(handle)? else { return Ok(None) };
-        let mut timed = grant.timed_attributes(&whole, self.access.schema_of(&whole));
+        let Some(whole) = self.access.open_unredacted(handle)? else { return Ok(None) };
+        let mut timed = grant.attributes_with_visible_times(&whole, self.access.schema_of(&whole));
         timed.sort_unstable();
         Ok(Some(self.memoise(&grant, || TimedAttributes(timed.into()))))
     }

@@ -42,7 +42,7 @@ impl VictimIndex {
         Some(Self { victims, classes, size: view_size(view) })
     }
 
-    pub(super) fn any_inside(&self, assets: &Assets) -> bool {
+    pub(super) fn has_victim_in(&self, assets: &Assets) -> bool {
         self.victims.units().any(|(_, identifiers)| identifiers.iter().any(|value| assets.covers(value)))
     }
 }
@@ -70,7 +70,7 @@ impl VictimFilter {
     }
 
     /// Returns a predicate for the visible fields. `None` if an erasure has changed the view since it was indexed.
-    pub(super) fn filter<'a>(
+    pub(super) fn build_field_filter<'a>(
         &'a self,
         view: &VerifiedView,
         schema: &'a dyn Schema,

@@ -100,19 +100,19 @@ impl Reader<'_> {
     /// TLP:RED cannot be logged.
     pub fn open(&self, handle: &ObjectHandle) -> Result<Option<AuthorisedView>, StoreError> {
         // 1. Load the object's markings from its summary.
-        let Some(profile) = self.access.profile(handle)? else { return Ok(None) };
+        let Some(profile) = self.access.load_profile(handle)? else { return Ok(None) };
 
         // 2. Decide which markings this principal may see on this output, and with which redactions.
-        let grant = match self.decide(handle, profile, None)? {
+        let grant = match self.decide_visibility(handle, profile, None)? {
             Visibility::Visible(grant) => grant,
             Visibility::Hidden | Visibility::Unreadable => return Ok(None),
         };
 
         // 3. Decrypt and verify the stored content.
-        let Some(unredacted) = self.access.verified(handle)? else { return Ok(None) };
+        let Some(unredacted) = self.access.open_unredacted(handle)? else { return Ok(None) };
 
         // 4. Remove everything that the grant does not show, and any attachment key.
-        let Some(authorised) = self.authorise(handle, grant, unredacted) else { return Ok(None) };
+        let Some(authorised) = self.apply_grant(handle, grant, unredacted) else { return Ok(None) };
 
         // 5. Log a read of TLP:RED before the caller gets the content.
         self.record_read_if_red(&authorised)?;
@@ -121,7 +121,7 @@ impl Reader<'_> {
 
     /// The current version of an object; `None` if it is absent, withdrawn or hidden.
     pub fn get(&self, id: &ObjectUuid) -> Result<Option<AuthorisedView>, StoreError> {
-        let Some(handle) = self.current(id)? else { return Ok(None) };
+        let Some(handle) = self.current_handle(id)? else { return Ok(None) };
         self.open(&handle)
     }
 
@@ -148,7 +148,7 @@ impl Reader<'_> {
 
     /// Like [`Self::open`], but bypasses the cache. For exports that read every object once.
     pub fn open_uncached(&self, handle: &ObjectHandle) -> Result<Option<AuthorisedView>, StoreError> {
-        let Some(grant) = self.superseded_grant(handle)? else { return Ok(None) };
+        let Some(grant) = self.decide_uncached(handle)? else { return Ok(None) };
         let Some(authorised) = self.open_granted(handle, grant)? else { return Ok(None) };
         self.record_read_if_red(&authorised)?;
         Ok(Some(authorised))
@@ -160,7 +160,7 @@ impl Reader<'_> {
         handle: &ObjectHandle,
         grant: ReadGrant,
     ) -> Result<Option<AuthorisedView>, StoreError> {
-        Ok(self.access.verified(handle)?.and_then(|whole| self.authorise(handle, grant, whole)))
+        Ok(self.access.open_unredacted(handle)?.and_then(|whole| self.apply_grant(handle, grant, whole)))
     }
 
     /// [`Self::open_matching`] without logging the read.
@@ -178,7 +178,7 @@ impl Reader<'_> {
 
         let Some(part) = self.access.catalog.open_matching(record, any_of)? else { return Ok(None) };
         let is_partial = part.positions.is_some();
-        Ok(self.authorise(handle, grant, part.view).map(|authorised| AuthorisedView { is_partial, ..authorised }))
+        Ok(self.apply_grant(handle, grant, part.view).map(|authorised| AuthorisedView { is_partial, ..authorised }))
     }
 
     /// Opens the [beginning](crate::catalog::Catalog::open_beginning) of a large version without logging the read. `None` if
@@ -195,12 +195,12 @@ impl Reader<'_> {
         let Some(record) = handle.record.as_deref() else { return Ok(None) };
         let Some(view) = self.access.catalog.open_beginning(record)? else { return Ok(None) };
         Ok(self
-            .authorise(handle, grant.clone(), view)
+            .apply_grant(handle, grant.clone(), view)
             .map(|authorised| AuthorisedView { is_partial: true, ..authorised }))
     }
 
     /// Redacts a view and removes any attachment key. Every view returned to a principal is built here.
-    pub(super) fn authorise(
+    pub(super) fn apply_grant(
         &self,
         handle: &ObjectHandle,
         grant: ReadGrant,

@@ -40,25 +40,25 @@ enum OutputDestination {
 
 impl OutputTarget {
     /// A page, command or response for staff that marks exercises.
-    pub const INTERACTIVE: Self = Self::staff(ExportSurface::Misp, CarriedMarkings::Exercise);
+    pub const INTERACTIVE: Self = Self::for_staff(ExportSurface::Misp, CarriedMarkings::Exercise);
 
-    /// For an AI assistant, and thus its model provider: like [outside](Self::outside), but nothing above TLP:AMBER and no raw
+    /// For an AI assistant, and thus its model provider: like [outside](Self::for_third_party), but nothing above TLP:AMBER and no raw
     /// telemetry. Policy must permit both the account's ordinary read and the export to an assistant.
     pub const ASSISTANT: Self = Self { destination: OutputDestination::Assistant, ..Self::INTERACTIVE };
 
     /// For staff of this hub's organisation, who may read embargoed data.
-    pub const fn staff(surface: ExportSurface, marks: CarriedMarkings) -> Self {
+    pub const fn for_staff(surface: ExportSurface, marks: CarriedMarkings) -> Self {
         Self { surface, destination: OutputDestination::Staff, marks, lane: ReadLane::Lookup }
     }
 
     /// For a system of this hub's organisation, which may use embargoed data for defence but never receives TLP:RED.
-    pub const fn machine(surface: ExportSurface, marks: CarriedMarkings) -> Self {
+    pub const fn for_machine(surface: ExportSurface, marks: CarriedMarkings) -> Self {
         Self { surface, destination: OutputDestination::Machine, marks, lane: ReadLane::Bulk }
     }
 
     /// For third parties and for systems that forward data, such as a chat service or a MISP server. Embargoed data is hidden
     /// unless the output carries [all marks](CarriedMarkings::All).
-    pub const fn outside(surface: ExportSurface, marks: CarriedMarkings) -> Self {
+    pub const fn for_third_party(surface: ExportSurface, marks: CarriedMarkings) -> Self {
         Self { surface, destination: OutputDestination::Outside, marks, lane: ReadLane::Bulk }
     }
 
@@ -77,11 +77,11 @@ impl OutputTarget {
         Self { lane, ..self }
     }
 
-    pub(super) const fn unmarked(self) -> Self {
+    pub(super) const fn without_markings(self) -> Self {
         Self { marks: CarriedMarkings::None, ..self }
     }
 
-    pub(super) const fn passed_on(self) -> Self {
+    pub(super) const fn for_forwarding(self) -> Self {
         if self.is_assistant() { self } else { Self { destination: OutputDestination::Outside, ..self } }
     }
 
@@ -90,7 +90,7 @@ impl OutputTarget {
     }
 
     /// Whether the output may include units of this marking class at `now`.
-    pub(super) fn admits(self, class: &MarkingClass, now: UnixSeconds) -> bool {
+    pub(super) fn admits_class(self, class: &MarkingClass, now: UnixSeconds) -> bool {
         let keeps_embargo = self.marks == CarriedMarkings::All || class.not_before.is_none_or(|end| end <= now);
         // An empty group set is as strict as TLP:AMBER+STRICT, whatever the label. It covers unlabelled data that a MISP server
         // adds for its own users, such as the titles of related events.

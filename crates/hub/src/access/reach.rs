@@ -33,10 +33,10 @@ pub(super) enum Recipients {
 
 impl AccessService {
     /// `None` until the version's log entry is mirrored here.
-    pub(super) fn recipients(&self, record: &ObjectRecord) -> Result<Option<Recipients>, StoreError> {
+    pub(super) fn load_recipients(&self, record: &ObjectRecord) -> Result<Option<Recipients>, StoreError> {
         let local = &self.log;
         if record.origin == local.me {
-            let hubs = release_table(&self.catalog, record)?.as_ref().map(given_all_that_is_open);
+            let hubs = release_table(&self.catalog, record)?.as_ref().map(recipients_of_all_open_classes);
             return Ok(Some(Recipients::Hubs(hubs.unwrap_or_default())));
         }
 
@@ -50,7 +50,7 @@ impl AccessService {
             entry.header.as_ref().and_then(|wire| EnvelopeHeader::from_wire(wire, &local.consortium, &log).ok());
         let Some(header) = header else { return Ok(Some(Recipients::Named)) };
         let Addressing::Audience { audience } = &header.terms().addressing else { return Ok(Some(Recipients::Named)) };
-        let members = audiences::members(&local.store, &log, audience)?;
+        let members = audiences::load_members(&local.store, &log, audience)?;
         Ok(Some(if members.is_empty() { Recipients::Unrecorded } else { Recipients::Hubs(members) }))
     }
 }
@@ -60,14 +60,14 @@ impl Reader<'_> {
     /// entry is mirrored here. If an earlier release did not record the audience's members, all hubs are assumed.
     ///
     /// A hub does not count as a recipient if policy withheld or modified a unit whose marking allows all hubs.
-    pub fn went_to_all(&self, handle: &ObjectHandle, grant: &ReadGrant) -> Result<Option<bool>, StoreError> {
+    pub fn was_released_to_all(&self, handle: &ObjectHandle, grant: &ReadGrant) -> Result<Option<bool>, StoreError> {
         let local = &self.access.log;
         if grant.profile.kind != ObjectKind::Intelligence {
             return Ok(Some(false));
         }
 
         let Some(record) = handle.record.as_deref() else { return Ok(Some(false)) };
-        let hubs = match self.access.recipients(record)? {
+        let hubs = match self.access.load_recipients(record)? {
             None => return Ok(None),
             Some(Recipients::Named) => return Ok(Some(false)),
             Some(Recipients::Unrecorded) => return Ok(Some(true)),
@@ -80,15 +80,16 @@ impl Reader<'_> {
     }
 }
 
-fn given_all_that_is_open(table: &ReleaseAudit) -> BTreeSet<HubId> {
-    let open = Vec::from_iter((0_u32..).zip(&table.classes).filter(|(_, class)| is_open(class)).map(|(at, _)| at));
+fn recipients_of_all_open_classes(table: &ReleaseAudit) -> BTreeSet<HubId> {
+    let open =
+        Vec::from_iter((0_u32..).zip(&table.classes).filter(|(_, class)| is_open_to_all_hubs(class)).map(|(at, _)| at));
     let mut groups = table.groups_of_recipients();
     groups.retain(|released, _| open.iter().all(|class| released.get(class).is_some_and(BTreeSet::is_empty)));
     groups.into_values().flatten().collect()
 }
 
 /// Whether a reader would conclude from the marking alone that every hub may have a unit, at the latest after its embargo.
-fn is_open(class: &MarkingClass) -> bool {
+fn is_open_to_all_hubs(class: &MarkingClass) -> bool {
     let is_limited = class.groups.is_some()
         || class.releasable_to.is_some()
         || class.releasable_to_hubs.is_some()

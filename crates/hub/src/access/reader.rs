@@ -42,7 +42,7 @@ impl AccessService {
     pub fn reader(&self, principal: Principal, output: OutputTarget, request: Weak<()>) -> Reader<'_> {
         let decider = AccessDecider {
             log: &self.log,
-            engine: self.policy.current(),
+            engine: self.policy.current_engine(),
             client: principal.client.clone(),
             output,
             includes_red: false,
@@ -58,7 +58,7 @@ impl AccessService {
 
 impl Reader<'_> {
     /// Reads objects of one media type only. No other reader sees those of an [internal](FormatCategory::Internal) format.
-    pub fn of_format(self, media_type: &'static str) -> Self {
+    pub fn restrict_to_format(self, media_type: &'static str) -> Self {
         Self { media_type: Some(media_type), ..self }
     }
 
@@ -69,14 +69,14 @@ impl Reader<'_> {
     }
 
     /// Returns a copy of this reader that reads all formats.
-    pub fn of_all_formats(&self) -> Self {
+    pub fn with_all_formats(&self) -> Self {
         Self { media_type: None, ..self.clone() }
     }
 
     /// Returns a copy of this reader that uses the current policy, and differs in nothing else.
-    pub fn refreshed(&self) -> Self {
+    pub fn with_current_policy(&self) -> Self {
         let mut reader = self.clone();
-        reader.decider.engine = self.access.policy.current();
+        reader.decider.engine = self.access.policy.current_engine();
         reader.decider.confirmations = Arc::default();
         reader.decider.expires = Arc::new(AtomicU64::new(u64::MAX));
         reader
@@ -89,16 +89,16 @@ impl Reader<'_> {
     }
 
     /// Returns a copy whose output is treated as [outside](OutputTarget::outside), for a caller that forwards the results.
-    pub fn passed_on(&self) -> Self {
+    pub fn for_forwarding(&self) -> Self {
         let mut reader = self.clone();
-        reader.decider.output = self.output().passed_on();
+        reader.decider.output = self.output().for_forwarding();
         reader
     }
 
     /// Returns a copy for output that carries [no marks](super::CarriedMarkings::None), such as a count or a verdict.
-    pub fn unmarked(&self) -> Self {
+    pub fn for_unmarked_output(&self) -> Self {
         let mut reader = self.clone();
-        reader.decider.output = self.output().unmarked();
+        reader.decider.output = self.output().without_markings();
         reader
     }
 
@@ -109,7 +109,7 @@ impl Reader<'_> {
     }
 
     /// Returns a copy that sees only what all principals with the same rights see, whatever their organisation and assets. Its
-    /// client is normalised for this reader's policy, so do not [refresh](Self::refreshed) it.
+    /// client is normalised for this reader's policy, so do not [refresh](Self::with_current_policy) it.
     pub fn for_equal_rights(&self) -> Self {
         let mut reader = self.clone();
         reader.decider.client = self.decider.engine.normalise_client(&self.decider.client);
@@ -161,12 +161,12 @@ impl Reader<'_> {
     }
 
     /// The handle of an object's current version, visible or not.
-    pub fn current(&self, id: &ObjectUuid) -> Result<Option<ObjectHandle>, StoreError> {
-        Ok(self.access.catalog.current(id)?.live().filter(|record| self.covers(record)).map(ObjectHandle::from))
+    pub fn current_handle(&self, id: &ObjectUuid) -> Result<Option<ObjectHandle>, StoreError> {
+        Ok(self.access.catalog.current(id)?.live().filter(|record| self.covers_format(record)).map(ObjectHandle::from))
     }
 
     /// Writes what the principal did to the access log, under its pseudonym.
-    pub fn record(&self, action: AccessAction, object: &ObjectUuid) -> Result<(), StoreError> {
+    pub fn record_access(&self, action: AccessAction, object: &ObjectUuid) -> Result<(), StoreError> {
         let record = AccessRecord {
             action: action.name().to_owned(),
             object: object.hyphenated(),
@@ -176,7 +176,7 @@ impl Reader<'_> {
         self.access.log.store.policies.put_access(&serde_json::to_vec(&record).unwrap_or_default())
     }
 
-    pub(super) fn covers(&self, record: &ObjectRecord) -> bool {
+    pub(super) fn covers_format(&self, record: &ObjectRecord) -> bool {
         match self.media_type {
             Some(media_type) => record.format == media_type,
             None => !self.is_internal(record),
@@ -188,6 +188,6 @@ impl Reader<'_> {
     }
 
     pub(super) fn record_read_if(&self, is_red: bool, handle: &ObjectHandle) -> Result<(), StoreError> {
-        if is_red { self.record(AccessAction::Read, &handle.object.uuid) } else { Ok(()) }
+        if is_red { self.record_access(AccessAction::Read, &handle.object.uuid) } else { Ok(()) }
     }
 }

@@ -59,12 +59,12 @@ impl AccessService {
     }
 
     /// Waits for a permit for a [look-up](ReadLane::Lookup); hold it while reading.
-    pub async fn permit(&self) -> Result<OwnedSemaphorePermit, AcquireError> {
-        self.permit_in(ReadLane::Lookup).await
+    pub async fn acquire_lookup_permit(&self) -> Result<OwnedSemaphorePermit, AcquireError> {
+        self.acquire_permit(ReadLane::Lookup).await
     }
 
     /// Waits for one of a lane's permits; hold it while reading.
-    pub async fn permit_in(&self, lane: ReadLane) -> Result<OwnedSemaphorePermit, AcquireError> {
+    pub async fn acquire_permit(&self, lane: ReadLane) -> Result<OwnedSemaphorePermit, AcquireError> {
         self.permits.acquire(lane).await
     }
 
@@ -89,7 +89,7 @@ impl AccessService {
     }
 
     /// Entries of the access log with their numbers; `None` for one that is not about an account.
-    pub fn records(&self, from: u64, limit: usize) -> Result<Vec<(u64, Option<AccessRecord>)>, StoreError> {
+    pub fn read_access_log(&self, from: u64, limit: usize) -> Result<Vec<(u64, Option<AccessRecord>)>, StoreError> {
         let rows = self.log.store.policies.accesses(from, limit)?;
         Ok(rows.into_iter().map(|(number, row)| (number, serde_json::from_slice(&row).ok())).collect())
     }
@@ -100,15 +100,21 @@ impl AccessService {
     }
 
     /// How widely other hubs have witnessed (anchored) the object's log entry.
-    pub fn anchoring(&self, handle: &ObjectHandle) -> Result<AnchoringSummary, StoreError> {
+    pub fn anchoring_summary(&self, handle: &ObjectHandle) -> Result<AnchoringSummary, StoreError> {
         let ObjectRef { log, index, .. } = &handle.object;
-        let log = LogConfirmations::of(&self.log.store, &self.log.membership.snapshot(), log)?;
-        Ok(AnchoringSummary { level: log.client_level(*index), confirmed_by: log.states(*index).count() })
+        let log = LogConfirmations::load(&self.log.store, &self.log.membership.snapshot(), log)?;
+        Ok(AnchoringSummary { level: log.client_level(*index), confirmed_by: log.confirming_states(*index).count() })
     }
 
     /// The handle of a document that is not published yet, so that it is read as if this hub had published it at `since`. `number` must
     /// change with the document.
-    pub fn draft(&self, uuid: ObjectUuid, version: ObjectVersion, number: u64, since: UnixSeconds) -> ObjectHandle {
+    pub fn draft_handle(
+        &self,
+        uuid: ObjectUuid,
+        version: ObjectVersion,
+        number: u64,
+        since: UnixSeconds,
+    ) -> ObjectHandle {
         ObjectHandle {
             object: ObjectRef { uuid, version, log: self.log.id, index: LeafIndex(number) },
             origin: self.log.me,
@@ -152,7 +158,7 @@ impl AccessService {
             *after = head;
             return Ok(false);
         }
-        let page = self.catalog.feed(*after, EVICTION_PAGE).removals().next_page()?;
+        let page = self.catalog.feed(*after, EVICTION_PAGE).only_removals().next_page()?;
         page.items.iter().for_each(|change| self.cache.remove(&change.record.object.uuid));
         *after = page.next;
         Ok(page.more)
@@ -163,27 +169,30 @@ impl AccessService {
     }
 
     /// Opens and verifies a stored object. One that is erased or damaged counts as absent; the disk checks report it.
-    pub(super) fn verified(&self, handle: &ObjectHandle) -> Result<Option<VerifiedView>, StoreError> {
+    pub(super) fn open_unredacted(&self, handle: &ObjectHandle) -> Result<Option<VerifiedView>, StoreError> {
         self.catalog.open_if_readable(&handle.object)
     }
 
     /// The profile of an object's current version; `None` if it is unreadable.
-    pub(super) fn profile(&self, handle: &ObjectHandle) -> Result<Option<Arc<ObjectProfile>>, StoreError> {
+    pub(super) fn load_profile(&self, handle: &ObjectHandle) -> Result<Option<Arc<ObjectProfile>>, StoreError> {
         match self.cache.get(handle) {
             Some(cached) => Ok(Some(cached)),
-            None => Ok(self.uncached_profile(handle)?.inspect(|profile| self.cache.insert(profile))),
+            None => Ok(self.load_profile_uncached(handle)?.inspect(|profile| self.cache.insert(profile))),
         }
     }
 
     /// The profile of any version. Bypasses the cache, which holds one version per object.
-    pub(super) fn uncached_profile(&self, handle: &ObjectHandle) -> Result<Option<Arc<ObjectProfile>>, StoreError> {
+    pub(super) fn load_profile_uncached(
+        &self,
+        handle: &ObjectHandle,
+    ) -> Result<Option<Arc<ObjectProfile>>, StoreError> {
         let Some(record) = &handle.record else { return Ok(None) };
         let Some(summary) = self.catalog.summary(record)? else { return Ok(None) };
         Ok(Some(self.new_profile(handle, summary)?))
     }
 
     pub(super) fn draft_profile(&self, handle: &ObjectHandle, whole: &VerifiedView) -> Option<Arc<ObjectProfile>> {
-        let summary = CatalogSummary::of(whole.units(), self.schema_of(whole))?;
+        let summary = CatalogSummary::from_units(whole.units(), self.schema_of(whole))?;
         // Detector settings can change the marking of an unchanged document.
         if let Some(cached) = self.cache.get(handle)
             && cached.summary == summary
@@ -212,7 +221,7 @@ impl AccessService {
             let country = imported_from.or_else(|| snapshot.roster.hub(&handle.origin).map(|hub| hub.country));
             country.map(|country| country.to_string()).unwrap_or_default()
         };
-        let default_pap = if handle.is_draft() { None } else { self.default_pap.of_object(&summary, country) };
+        let default_pap = if handle.is_draft() { None } else { self.default_pap.find_for_object(&summary, country) };
         let kind = summary.kind.max(self.sources.kind_of(summary.source.as_deref()));
         Ok(Arc::new(ObjectProfile::new(handle, summary, kind, default_pap, imported_from)))
     }

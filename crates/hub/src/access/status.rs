@@ -40,7 +40,7 @@ impl Reader<'_> {
         if superseded::is_hidden(store, record)? {
             return Ok(VersionStatus::Superseded);
         }
-        if Some(version) <= self.last_pruned(&uuid)? {
+        if Some(version) <= self.last_pruned_version(&uuid)? {
             return Ok(VersionStatus::Pruned);
         }
         Ok(VersionStatus::ErasedHere)

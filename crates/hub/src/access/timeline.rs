@@ -67,7 +67,7 @@ impl Reader<'_> {
     ///
     /// Objects are opened only to confirm the query's terms, and `visit` then gets the view. Such a match is logged as a read if the
     /// object shows TLP:RED.
-    pub fn timeline(
+    pub fn visit_timeline(
         &self,
         timeline: &TimelineQuery,
         expected: usize,
@@ -84,7 +84,7 @@ impl Reader<'_> {
 
             // Read ahead for the whole batch: the small objects if there are terms to confirm, or else only the summaries.
             let (small_views, _prefetch) = if has_terms {
-                (self.open_small(&handles)?, None)
+                (self.open_small_objects(&handles)?, None)
             } else {
                 let uuids = Vec::from_iter(handles.iter().map(|handle| handle.object.uuid));
                 (Vec::new(), Some(self.access.prefetch(&uuids)))
@@ -125,7 +125,7 @@ impl Reader<'_> {
         let mut handles = Vec::new();
         for record in records {
             let has_format = formats.is_empty() || formats.contains(&record.format);
-            if !self.covers(&record) || !has_format {
+            if !self.covers_format(&record) || !has_format {
                 continue;
             }
 
@@ -156,7 +156,7 @@ impl Reader<'_> {
         }
 
         if let Some(period) = reported
-            && !period.contains(&self.times(handle, grant)?.reported)
+            && !period.contains(&self.load_times(handle, grant)?.reported)
         {
             return Ok(false);
         }
@@ -206,7 +206,7 @@ impl Reader<'_> {
         if search.seeks_topic && self.is_catalogue(authorised) {
             return false;
         }
-        if self.values_of(authorised, &search.matcher, search.group_count).len() < search.group_count {
+        if self.find_matching_values(authorised, &search.matcher, search.group_count).len() < search.group_count {
             return false;
         }
         !authorised.handle().is_reference() || self.is_answer(authorised)
@@ -217,7 +217,7 @@ impl Reader<'_> {
         let schema = self.access.schema_of(authorised.view());
         let units = authorised.view().units().iter().enumerate();
         let beginning = units.filter(|(position, unit)| is_in_beginning(schema, *position, unit));
-        let matched = BTreeSet::from_iter(beginning.flat_map(|(_, unit)| search.matcher.values_in(schema, &unit)));
+        let matched = BTreeSet::from_iter(beginning.flat_map(|(_, unit)| search.matcher.match_unit(schema, &unit)));
         matched.len() == search.group_count
     }
 }

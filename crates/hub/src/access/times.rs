@@ -52,7 +52,7 @@ impl ReadGrant {
     }
 
     /// All visible dates. `None` if only the redacted object tells which these are.
-    fn dates(&self) -> Option<StatedDates> {
+    fn visible_dates(&self) -> Option<StatedDates> {
         let is_hidden = |class: usize| self.verdict.get(class).is_none_or(Option::is_none);
         let mut classes = self.profile.summary.authorship.as_ref()?.dates.iter().map(|(class, _)| *class);
         classes.all(|class| is_hidden(class) || self.shows_unchanged(class)).then(|| self.unchanged_dates())
@@ -63,7 +63,7 @@ impl AuthorisedView {
     /// The times of the object. `schema` is that of its format.
     pub fn times(&self, schema: &dyn Schema) -> ObjectTimes {
         let received = self.handle().stored.0;
-        if let Some(dates) = self.grant().dates() {
+        if let Some(dates) = self.grant().visible_dates() {
             return ObjectTimes::new(dates, received);
         }
 
@@ -75,10 +75,10 @@ impl AuthorisedView {
 
 impl Reader<'_> {
     /// The times of a visible object. It is opened only if policy redacts a unit that has a date, and the read is not logged.
-    pub fn times(&self, handle: &ObjectHandle, grant: &ReadGrant) -> Result<ObjectTimes, StoreError> {
-        let dates = if let Some(dates) = grant.dates() {
+    pub fn load_times(&self, handle: &ObjectHandle, grant: &ReadGrant) -> Result<ObjectTimes, StoreError> {
+        let dates = if let Some(dates) = grant.visible_dates() {
             dates
-        } else if let Some(cached) = grant.memo::<StatedDates>() {
+        } else if let Some(cached) = grant.find_memo::<StatedDates>() {
             *cached
         } else if let Some(authorised) = self.open_granted(handle, grant.clone())? {
             let view = authorised.view();

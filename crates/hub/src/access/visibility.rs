@@ -15,28 +15,28 @@ use super::reader::Reader;
 impl Reader<'_> {
     /// Whether the principal sees the current version of an object, by its summary.
     pub fn visibility(&self, handle: &ObjectHandle) -> Result<Visibility, StoreError> {
-        let Some(profile) = self.access.profile(handle)? else { return Ok(Visibility::Unreadable) };
-        self.decide(handle, profile, None)
+        let Some(profile) = self.access.load_profile(handle)? else { return Ok(Visibility::Unreadable) };
+        self.decide_visibility(handle, profile, None)
     }
 
     /// Evaluates policy, then filters by the principal's assets. `draft` is the unredacted view of a version that is not stored.
-    pub(super) fn decide(
+    pub(super) fn decide_visibility(
         &self,
         handle: &ObjectHandle,
         profile: Arc<ObjectProfile>,
         draft: Option<&VerifiedView>,
     ) -> Result<Visibility, StoreError> {
         // A handle from the change feed may refer to an internal object, such as a partner's roster. Hide those.
-        if handle.record.as_deref().is_some_and(|record| !self.covers(record) && self.is_internal(record)) {
+        if handle.record.as_deref().is_some_and(|record| !self.covers_format(record) && self.is_internal(record)) {
             return Ok(Visibility::Hidden);
         }
 
         // Authors see their own local document whole, so that they can correct a label that hides it from them.
         if self.is_author && !self.decider.output.is_assistant() && handle.origin == self.access.log.me {
-            return Ok(Visibility::Visible(ReadGrant::everything(profile)));
+            return Ok(Visibility::Visible(ReadGrant::allow_all(profile)));
         }
 
-        let Some(grant) = self.decider.grant(handle, profile) else { return Ok(Visibility::Hidden) };
+        let Some(grant) = self.decider.decide_grant(handle, profile) else { return Ok(Visibility::Hidden) };
         if self.ignores_assets {
             return Ok(Visibility::Visible(grant));
         }
@@ -61,31 +61,31 @@ impl Reader<'_> {
             _ => return Ok(Visibility::Visible(grant)),
         };
 
-        let Some(victims) = self.victims(handle, &grant, draft)? else { return Ok(Visibility::Unreadable) };
-        if needs_own_victim && !victims.any_inside(assets) {
+        let Some(victims) = self.load_victim_index(handle, &grant, draft)? else { return Ok(Visibility::Unreadable) };
+        if needs_own_victim && !victims.has_victim_in(assets) {
             return Ok(Visibility::Hidden);
         }
 
-        match grant.within(victims, assets) {
+        match grant.restrict_to_assets(victims, assets) {
             Some(narrowed) => Ok(Visibility::Visible(narrowed)),
             None => Ok(Visibility::Hidden),
         }
     }
 
     /// The victims that a grant shows, from the cache or else by opening the object. `None` if it is unreadable.
-    fn victims(
+    fn load_victim_index(
         &self,
         handle: &ObjectHandle,
         grant: &ReadGrant,
         draft: Option<&VerifiedView>,
     ) -> Result<Option<Arc<VictimIndex>>, StoreError> {
-        if let Some(victims) = grant.memo() {
+        if let Some(victims) = grant.find_memo() {
             return Ok(Some(victims));
         }
 
-        let stored = if handle.is_draft() { None } else { self.access.verified(handle)? };
+        let stored = if handle.is_draft() { None } else { self.access.open_unredacted(handle)? };
         let Some(unredacted) = draft.or(stored.as_ref()) else { return Ok(None) };
-        let Some(victims) = grant.victims(unredacted, self.access.schema_of(unredacted)) else { return Ok(None) };
+        let Some(victims) = grant.index_victims(unredacted, self.access.schema_of(unredacted)) else { return Ok(None) };
 
         let victims = Arc::new(victims);
         grant.add_memo(victims.clone());

@@ -58,20 +58,20 @@ fn sites_field(view: &VerifiedView) -> Option<String> {
 }
 
 pub(crate) fn new_uuid() -> ObjectUuid {
-    with_prefix(uuid::Uuid::new_v4().into_bytes())
+    uuid_with_prefix(uuid::Uuid::new_v4().into_bytes())
 }
 
-fn with_prefix(mut bytes: [u8; 16]) -> ObjectUuid {
+fn uuid_with_prefix(mut bytes: [u8; 16]) -> ObjectUuid {
     bytes.iter_mut().zip(UUID_PREFIX).for_each(|(byte, prefix)| *byte = prefix);
     ObjectUuid(bytes)
 }
 
-pub(crate) fn object(uuid: ObjectUuid, version: u64, sites: &[String]) -> CtiObject {
+pub(crate) fn build_declaration_object(uuid: ObjectUuid, version: u64, sites: &[String]) -> CtiObject {
     notice(uuid, UnixSeconds(version), "Declared sites: not indicators", &[(SITES_FIELD, &sites.join(" "))])
 }
 
 /// Reads the declarations; `None` if they are still the `known` ones.
-pub(super) fn read_changed(
+pub(super) fn read_if_changed(
     catalog: &Catalog,
     membership: &MembershipSnapshot,
     known: &SiteDeclarations,
@@ -103,7 +103,7 @@ fn newest_records(
 ) -> Result<BTreeMap<HubId, ObjectRecord>, StoreError> {
     let query = CatalogQuery {
         format: Some(SIGHTINGS_MEDIA_TYPE.to_owned()),
-        uuids: with_prefix([0; 16])..=with_prefix([u8::MAX; 16]),
+        uuids: uuid_with_prefix([0; 16])..=uuid_with_prefix([u8::MAX; 16]),
         ..CatalogQuery::default()
     };
 
@@ -112,7 +112,7 @@ fn newest_records(
         let record = record?;
         let is_newer = newest.get(&record.origin).is_none_or(|known| known.object.version < record.object.version);
         // An importer publishes a partner's objects in its own log. Those do not declare the sites of its own country.
-        if is_newer && catalog.imported_from(membership, &record)?.is_none() {
+        if is_newer && catalog.import_origin_label(membership, &record)?.is_none() {
             newest.insert(record.origin, record);
         }
     }

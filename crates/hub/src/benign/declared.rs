@@ -89,7 +89,7 @@ impl BenignValueService {
     pub fn declared_sites(&self) -> Vec<HubSites> {
         let declarations = self.declarations.read().clone();
         let stored = self.stored.read().clone();
-        self.evaluate(&self.log.membership.snapshot(), &declarations, &stored.entries)
+        self.evaluate_declarations(&self.log.membership.snapshot(), &declarations, &stored.entries)
     }
 
     /// Refuses some sites of a hub, or all if `sites` is empty. It blocks.
@@ -99,15 +99,15 @@ impl BenignValueService {
         sites: &[String],
         options: &BenignEntryOptions,
     ) -> Result<(), ServiceError> {
-        let entry = |key| options.entry(BenignEntryKind::Refused, key, self.log.now().0);
+        let entry = |key| options.build_entry(BenignEntryKind::Refused, key, self.log.now().0);
         let entries = refusal_keys(hub, sites)?.into_iter().map(entry).collect::<Result<Vec<BenignEntry>, _>>()?;
-        self.change(None, |stored| stored.put(&entries))
+        self.update_entries(None, |stored| stored.put(&entries))
     }
 
     /// Removes what [`Self::refuse_sites`] added for the same arguments. It blocks.
     pub fn accept_sites(&self, hub: &HubId, sites: &[String]) -> Result<(), ServiceError> {
         let mut keys = refusal_keys(hub, sites)?;
-        self.change(None, |stored| {
+        self.update_entries(None, |stored| {
             stored.entries.retain(|entry| entry.kind != BenignEntryKind::Refused || !keys.remove(&entry.value));
             let Some(missing) = keys.first() else { return Ok(()) };
             let what = missing.split_once(' ').map_or("the whole hub", |(_, site)| site);
@@ -118,9 +118,9 @@ impl BenignValueService {
 
     /// Reloads the declarations if one was added or removed. Blocks.
     pub(crate) fn reload_declarations(&self) -> Result<(), StoreError> {
-        let _changing = self.changing.lock();
+        let _changing = self.change_lock.lock();
         let known = self.declarations.read().clone();
-        if let Some(changed) = declaration::read_changed(&self.catalog, &self.log.membership.snapshot(), &known)? {
+        if let Some(changed) = declaration::read_if_changed(&self.catalog, &self.log.membership.snapshot(), &known)? {
             *self.declarations.write() = Arc::new(changed);
         }
         Ok(())
@@ -131,7 +131,7 @@ impl BenignValueService {
     }
 
     /// Computes the status of all declared sites. The guard and the operators' listing both use it, so they cannot differ.
-    pub(super) fn evaluate(
+    pub(super) fn evaluate_declarations(
         &self,
         membership: &MembershipSnapshot,
         declarations: &SiteDeclarations,
@@ -140,7 +140,7 @@ impl BenignValueService {
         let mut hubs = Vec::new();
         for hub in membership.roster.hubs() {
             let declaration = declarations.get(&hub.id).map(Arc::as_ref);
-            let refusals = refusals(&hub.id, entries);
+            let refusals = collect_refusals(&hub.id, entries);
             if declaration.is_some() || !refusals.is_empty() {
                 let is_active = hub.id == self.log.me || membership.may_receive(&hub.id);
                 hubs.push(HubSites::new(hub, is_active, declaration, refusals));
@@ -199,7 +199,7 @@ fn refusal_keys(hub: &HubId, sites: &[String]) -> Result<BTreeSet<String>, Servi
     sites.iter().map(|site| Ok(format!("hub/{hub} {}", parse_site(site)?))).collect()
 }
 
-fn refusals(hub: &HubId, entries: &[BenignEntry]) -> Vec<SiteRefusal> {
+fn collect_refusals(hub: &HubId, entries: &[BenignEntry]) -> Vec<SiteRefusal> {
     let prefix = format!("hub/{hub}");
     let refusal = |entry: &BenignEntry| {
         let site = entry.value.strip_prefix(&prefix)?.strip_prefix(' ').map(str::to_owned);

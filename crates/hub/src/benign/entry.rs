@@ -66,7 +66,12 @@ pub struct BenignEntryOptions {
 }
 
 impl BenignEntryOptions {
-    pub(super) fn entry(&self, kind: BenignEntryKind, value: String, now: u64) -> Result<BenignEntry, ServiceError> {
+    pub(super) fn build_entry(
+        &self,
+        kind: BenignEntryKind,
+        value: String,
+        now: u64,
+    ) -> Result<BenignEntry, ServiceError> {
         let reason = self.reason.trim();
         if reason.is_empty() || reason.len() > REASON_BYTES_MAX || reason.contains(char::is_control) {
             return Err(ServiceError::usage(format!("the reason must be one line of 1 to {REASON_BYTES_MAX} bytes")));

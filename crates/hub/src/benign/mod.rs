@@ -45,8 +45,8 @@ pub struct BenignValueService {
     stored: RwLock<Arc<StoredBenignEntries>>,
     declarations: RwLock<Arc<SiteDeclarations>>,
     /// Held while the stored state is changed or read again.
-    changing: Mutex<()>,
-    built: Mutex<Option<CachedGuard>>,
+    change_lock: Mutex<()>,
+    cached_guard: Mutex<Option<CachedGuard>>,
 }
 
 struct CachedGuard {
@@ -69,7 +69,8 @@ impl BenignValueService {
     ) -> Result<Self, StoreError> {
         let internal = policy.internal_networks.iter().chain(&policy.internal_domains);
         let no_names: Arc<[String]> = Arc::from([]);
-        let declarations = declaration::read_changed(&catalog, &log.membership.snapshot(), &SiteDeclarations::new())?;
+        let declarations =
+            declaration::read_if_changed(&catalog, &log.membership.snapshot(), &SiteDeclarations::new())?;
         Ok(Self {
             declarations: RwLock::new(Arc::new(declarations.unwrap_or_default())),
             catalog,
@@ -78,20 +79,20 @@ impl BenignValueService {
             configured_lists: lists,
             internal: internal.map(|text| Observable::read(text.trim_matches('.'))).collect(),
             constituents: RwLock::new(Box::new(move || no_names.clone())),
-            changing: Mutex::new(()),
-            built: Mutex::new(None),
+            change_lock: Mutex::new(()),
+            cached_guard: Mutex::new(None),
         })
     }
 
     /// Sets the source of the constituents' names. Only domains and e-mail addresses are used. `names` must return the same
     /// allocation while they are unchanged.
-    pub fn follow_constituents(&self, names: impl Fn() -> Arc<[String]> + Send + Sync + 'static) {
+    pub fn set_constituent_source(&self, names: impl Fn() -> Arc<[String]> + Send + Sync + 'static) {
         *self.constituents.write() = Box::new(names);
     }
 
     /// The current allowlist. The first call after a change rebuilds it, which takes seconds for a million names.
-    pub fn guard(&self) -> Arc<Guard> {
-        let mut cache = self.built.lock();
+    pub fn current_guard(&self) -> Arc<Guard> {
+        let mut cache = self.cached_guard.lock();
         let now = self.log.now().0;
         let membership = self.log.membership.snapshot();
         let stored = self.stored.read().clone();
@@ -114,10 +115,10 @@ impl BenignValueService {
 
         let mut values = LocalValues::default();
         values.own.extend(roster_names(&membership).chain(self.internal.iter().cloned()));
-        values.constituents.extend(constituents.iter().filter_map(|name| domain_in(name)));
+        values.constituents.extend(constituents.iter().filter_map(|name| extract_domain(name)));
         values.benign.extend(stored.values_in_force(BenignEntryKind::Benign, now));
         values.allowed.extend(stored.values_in_force(BenignEntryKind::Allowed, now));
-        for hub in self.evaluate(&membership, &declarations, &stored.entries) {
+        for hub in self.evaluate_declarations(&membership, &declarations, &stored.entries) {
             values.declared.push((hub.hub, hub.guarded.iter().map(|site| Observable::read(site)).collect()));
         }
 
@@ -168,14 +169,14 @@ impl BenignValueService {
     ) -> Result<Vec<BenignEntry>, ServiceError> {
         let kind = if is_allowed { BenignEntryKind::Allowed } else { BenignEntryKind::Benign };
         let now = self.log.now().0;
-        let entry = |text: &String| options.entry(kind, parse_value(text)?.to_string(), now);
+        let entry = |text: &String| options.build_entry(kind, parse_value(text)?.to_string(), now);
         let entries = values.iter().map(entry).collect::<Result<Vec<BenignEntry>, ServiceError>>()?;
-        self.change(None, |stored| stored.put(&entries))?;
+        self.update_entries(None, |stored| stored.put(&entries))?;
         Ok(entries)
     }
 
     /// Imports a MISP warning list, in place of an imported one with its name. It blocks.
-    pub fn import(
+    pub fn import_warning_list(
         &self,
         json: Vec<u8>,
         options: &BenignEntryOptions,
@@ -186,11 +187,11 @@ impl BenignValueService {
         })?);
 
         let sha256 = HEXLOWER.encode(&list.digest());
-        let entry = options.entry(BenignEntryKind::WarningList, list.name.clone(), self.log.now().0)?;
+        let entry = options.build_entry(BenignEntryKind::WarningList, list.name.clone(), self.log.now().0)?;
         let entry = BenignEntry { sha256: Some(sha256.clone()), ..entry };
 
         let bytes = json.len();
-        self.change(Some((sha256.clone(), json)), |stored| {
+        self.update_entries(Some((sha256.clone(), json)), |stored| {
             stored.lists.insert(sha256, (list.clone(), bytes));
             stored.put(std::slice::from_ref(&entry))
         })?;
@@ -200,7 +201,7 @@ impl BenignValueService {
     /// Removes the entries for these values or list names. Fails without a change if one has no entry. Blocks.
     pub fn remove(&self, values: &[String]) -> Result<Vec<BenignEntry>, ServiceError> {
         let mut removed = Vec::new();
-        self.change(None, |stored| {
+        self.update_entries(None, |stored| {
             for text in values {
                 let canonical = parse_value(text).map(|value| value.to_string()).unwrap_or_default();
                 let is_named = |entry: &BenignEntry| entry.value == *text || entry.value == canonical;
@@ -220,7 +221,7 @@ impl BenignValueService {
     /// Reads the entries and declarations again if another process has changed them. It blocks.
     pub fn reload(&self) -> Result<(), StoreError> {
         self.reload_declarations()?;
-        let _changing = self.changing.lock();
+        let _changing = self.change_lock.lock();
         let known = self.stored.read().clone();
         if !known.is_current(&self.log.store)? {
             let stored = StoredBenignEntries::read(&self.log.store, &known)?;
@@ -230,12 +231,12 @@ impl BenignValueService {
     }
 
     /// Stores a change, and the file of a new list, before applying it. Also deletes expired entries.
-    fn change(
+    fn update_entries(
         &self,
         file: Option<(String, Vec<u8>)>,
         change: impl FnOnce(&mut StoredBenignEntries) -> Result<(), ServiceError>,
     ) -> Result<(), ServiceError> {
-        let _changing = self.changing.lock();
+        let _changing = self.change_lock.lock();
         let mut stored = StoredBenignEntries::clone(&self.stored.read());
         let now = self.log.now().0;
         stored.entries.retain(|entry| entry.is_in_force(now));
@@ -248,7 +249,7 @@ impl BenignValueService {
 }
 
 /// Extracts the domain from a domain name or an e-mail address.
-fn domain_in(name: &str) -> Option<Observable> {
+fn extract_domain(name: &str) -> Option<Observable> {
     match Observable::read(name) {
         Observable::Mailbox(mailbox) => Some(Observable::Domain(mailbox.domain().clone())),
         domain @ Observable::Domain(_) => Some(domain),

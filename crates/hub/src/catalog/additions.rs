@@ -12,7 +12,7 @@ use super::Catalog;
 impl Catalog {
     /// The version that first contained all of this version's content. That is an earlier version if a STIX document has only had
     /// values removed since, with its objects and markings unchanged.
-    pub fn added_with(&self, record: &ObjectRecord) -> Result<ObjectVersion, StoreError> {
+    pub fn first_version_with_content(&self, record: &ObjectRecord) -> Result<ObjectVersion, StoreError> {
         let mut later = record.object;
         if record.format != STIX_MEDIA_TYPE {
             return Ok(later.version);

@@ -14,19 +14,19 @@ const MEMBERS: &str = "lineage/members/";
 const ENTRIES_PER_READ: u64 = 1_024;
 
 /// Records which hubs share an audience's encryption key, as listed in the log entry that grants the key.
-pub(crate) fn note_grant(store: &Store, log: &LogId, share: &[u8]) -> Result<(), StoreError> {
+pub(crate) fn record_key_grant(store: &Store, log: &LogId, share: &[u8]) -> Result<(), StoreError> {
     let Ok(grant) = codec::decode::<KeyGrantShare>(share, KeyGrantShare::BYTES_MAX) else { return Ok(()) };
     store.cursors.set_cursor(&format!("{MEMBERS}{log}/{}", grant.audience), &codec::encode(&grant.members))
 }
 
 /// The members of an audience. Empty if its key grant was processed by an earlier release.
-pub(crate) fn members(store: &Store, log: &LogId, audience: &AudienceId) -> Result<BTreeSet<HubId>, StoreError> {
+pub(crate) fn load_members(store: &Store, log: &LogId, audience: &AudienceId) -> Result<BTreeSet<HubId>, StoreError> {
     let Some(row) = store.cursors.cursor(&format!("{MEMBERS}{log}/{audience}"))? else { return Ok(BTreeSet::new()) };
     minicbor::decode(&row).map_err(|_| StoreError::Inconsistent { what: "audience" })
 }
 
 /// The hubs that have the key of a recovered view, including this one. Empty if the grant of that key is lost.
-pub(super) fn of_view(store: &Store, view: &ObjectRef) -> Result<BTreeSet<HubId>, StoreError> {
+pub(super) fn find_view_key_holders(store: &Store, view: &ObjectRef) -> Result<BTreeSet<HubId>, StoreError> {
     let log = &view.log;
     let wire = store.logs.entry(log, view.index)?.header.zip(store.identity()?);
     let header = wire.and_then(|(wire, identity)| EnvelopeHeader::from_wire(&wire, &identity.consortium, log).ok());
@@ -34,7 +34,7 @@ pub(super) fn of_view(store: &Store, view: &ObjectRef) -> Result<BTreeSet<HubId>
         return Ok(BTreeSet::new());
     };
 
-    let recorded_members = members(store, log, audience)?;
+    let recorded_members = load_members(store, log, audience)?;
     if !recorded_members.is_empty() {
         return Ok(recorded_members);
     }
@@ -66,7 +66,7 @@ fn find_members_in_log(
             {
                 // Save the next caller this search.
                 if !store.is_read_only() {
-                    note_grant(store, log, &opening.share)?;
+                    record_key_grant(store, log, &opening.share)?;
                 }
                 return Ok(grant.members.into_iter().collect());
             }

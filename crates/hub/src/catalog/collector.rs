@@ -42,54 +42,54 @@ impl<'a> TermCollector<'a> {
         identity: ObjectIdentity<'_>,
         mut entry: CatalogEntry,
     ) -> Self {
-        entry.add_common(hasher.origin(&identity.origin));
-        entry.add_common(hasher.format(identity.format));
-        entry.add(hasher.element(&identity.uuid.0));
+        entry.add_common(hasher.hash_origin(&identity.origin));
+        entry.add_common(hasher.hash_format(identity.format));
+        entry.add(hasher.hash_element(&identity.uuid.0));
         let words = WordCollector::new(hasher, schema);
         Self { hasher, schema, entry, words, types: BTreeSet::new(), tlps: BTreeSet::new(), months: BTreeSet::new() }
     }
 
     /// Adds the index terms of one unit: its words, month and TLP, and then its tag names or its type, UUID and
     /// values.
-    pub(super) fn add(&mut self, unit: &Unit) {
+    pub(super) fn add_unit(&mut self, unit: &Unit) {
         let Self { hasher, schema, entry, words, .. } = self;
         entry.begin_unit();
         if is_listed_heading(*schema, unit) {
-            entry.add_common(hasher.heading());
+            entry.add_common(hasher.heading_term());
         }
-        words.add(unit, entry);
+        words.add_unit(unit, entry);
 
         // Which date counts depends on what a reader sees, so each is indexed.
-        if let Some(month) = StatedDates::of_unit_in(*schema, unit).reported().map(Month::of)
+        if let Some(month) = StatedDates::of_unit_in(*schema, unit).reported().map(Month::from_unix_seconds)
             && self.months.insert(month)
         {
-            entry.add_common(hasher.month(month));
+            entry.add_common(hasher.hash_month(month));
         }
         if self.tlps.insert(unit.marking.tlp) {
-            entry.add_common(hasher.tlp(unit.marking.tlp));
+            entry.add_common(hasher.hash_tlp(unit.marking.tlp));
         }
 
         if unit.kind == UnitKind::Tag {
             for name in texts(*schema, unit, FieldRoles::LABEL) {
-                entry.add_common(hasher.name(TAG, &name));
+                entry.add_common(hasher.hash_name(TAG, &name));
             }
             return;
         }
 
         // Most units repeat a type, so each type is hashed only once.
         if unit.kind != UnitKind::Container && !self.types.contains(&unit.type_name) {
-            entry.add_common(hasher.name(TYPE, &unit.type_name));
+            entry.add_common(hasher.hash_name(TYPE, &unit.type_name));
             self.types.insert(unit.type_name.clone());
         }
         if let Some(uuid) = &unit.uuid {
-            entry.add(hasher.element(&uuid.0));
+            entry.add(hasher.hash_element(&uuid.0));
         }
 
         // A URL percent-encodes `É` and `é` differently, and a search compares them in lower case.
         let non_ascii = values_in(*schema, unit).filter(|value| !value.is_ascii());
         let lower_case = non_ascii.flat_map(|value| readings(&value.to_lowercase()));
         for observable in of_unit_in(*schema, unit).into_iter().chain(lower_case).chain(mentioned_in(*schema, unit)) {
-            entry.add(hasher.key(&observable.index_key()));
+            entry.add(hasher.hash_key(&observable.index_key()));
         }
     }
 

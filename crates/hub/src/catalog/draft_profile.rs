@@ -13,7 +13,7 @@ use super::summary::CatalogSummary;
 /// The markings of a draft, without its content.
 ///
 /// Only restricted units, whose marking is stricter than the object's, restrict other units. A part that contains them all is therefore
-/// marked like the whole if it has the same restrictions, which [`Self::with_part`] checks.
+/// marked like the whole if it has the same restrictions, which [`Self::merge_part`] checks.
 #[derive(Clone, Debug, Encode, Decode)]
 pub struct DraftProfile {
     /// Policy is asked about every class, because its decision about one can affect the whole object.
@@ -47,7 +47,7 @@ impl DraftProfile {
     }
 
     /// Adds the classes of a part, which may have new units. `None` if its restrictions differ, so that the whole must be marked.
-    pub fn with_part(mut self, part: Self) -> Option<Self> {
+    pub fn merge_part(mut self, part: Self) -> Option<Self> {
         self.classes.extend(part.classes);
         (self.restrictions == part.restrictions).then_some(self)
     }

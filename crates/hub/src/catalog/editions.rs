@@ -12,13 +12,13 @@ impl Catalog {
     pub(crate) fn is_edition(&self, record: &ObjectRecord) -> Result<bool, StoreError> {
         match self.summary(record)? {
             Some(summary) => Ok(summary.is_edition()),
-            None => Ok(self.last_pruned(&record.object.uuid)?.is_some()),
+            None => Ok(self.last_pruned_version(&record.object.uuid)?.is_some()),
         }
     }
 
     /// The live version of each object that may be a feed. Empty while the index is being built.
-    pub(crate) fn feeds(&self) -> Result<Vec<ObjectRecord>, StoreError> {
-        let tagged = self.candidates_each(&[SearchTerm::Tag(FEED_TAG.to_owned())])?.pop().flatten();
+    pub(crate) fn list_feeds(&self) -> Result<Vec<ObjectRecord>, StoreError> {
+        let tagged = self.find_candidates_per_term(&[SearchTerm::Tag(FEED_TAG.to_owned())])?.pop().flatten();
         let mut feeds = Vec::new();
         for uuid in tagged.unwrap_or_default() {
             feeds.extend(self.current(&uuid)?.live());
@@ -27,12 +27,12 @@ impl Catalog {
     }
 
     /// The newest edition that was destroyed as outdated. The records of such editions look withdrawn, but nobody withdrew them.
-    pub(crate) fn last_pruned(&self, feed: &ObjectUuid) -> Result<Option<ObjectVersion>, StoreError> {
+    pub(crate) fn last_pruned_version(&self, feed: &ObjectUuid) -> Result<Option<ObjectVersion>, StoreError> {
         Ok(self.store.cursors.number(&pruned_key(feed))?.map(ObjectVersion))
     }
 
-    pub(crate) fn note_pruned(&self, feed: &ObjectUuid, version: ObjectVersion) -> Result<(), StoreError> {
-        let newest = self.last_pruned(feed)?.map_or(version, |last| last.max(version));
+    pub(crate) fn record_pruned_version(&self, feed: &ObjectUuid, version: ObjectVersion) -> Result<(), StoreError> {
+        let newest = self.last_pruned_version(feed)?.map_or(version, |last| last.max(version));
         self.store.cursors.set_cursor(&pruned_key(feed), &newest.0.to_be_bytes())
     }
 }

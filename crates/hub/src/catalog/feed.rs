@@ -30,12 +30,12 @@ impl<'a, P: From<Page<Change>>> Feed<'a, P> {
     }
 
     /// Reads all changes before the position instead, newest first.
-    pub fn backwards(self) -> Self {
+    pub fn newest_first(self) -> Self {
         Self { mode: FeedReadMode::Backwards, ..self }
     }
 
     /// Reads only the withdrawals and erasures after the position. Other changes count towards the page size, but cost little.
-    pub fn removals(self) -> Self {
+    pub fn only_removals(self) -> Self {
         Self { mode: FeedReadMode::Removals, ..self }
     }
 

@@ -88,7 +88,7 @@ impl<'t> TermMatcher<'t> {
     }
 
     /// The indexes of the search values that match any of the observables.
-    pub fn of_observables(&self, observables: impl IntoIterator<Item = Observable>) -> BTreeSet<usize> {
+    pub fn match_observables(&self, observables: impl IntoIterator<Item = Observable>) -> BTreeSet<usize> {
         let mut numbers = BTreeSet::new();
         for observable in observables {
             let key = observable.key();
@@ -100,7 +100,7 @@ impl<'t> TermMatcher<'t> {
     }
 
     /// The indexes of the search values that a unit contains or mentions.
-    pub fn values_in(&self, schema: &dyn Schema, unit: &Unit) -> BTreeSet<usize> {
+    pub fn match_unit(&self, schema: &dyn Schema, unit: &Unit) -> BTreeSet<usize> {
         // Extracting observables is expensive, so skip it unless a term needs them.
         let mut observables: Vec<Observable> = Vec::new();
         if self.needs_observables {
@@ -116,13 +116,13 @@ impl<'t> TermMatcher<'t> {
         }
 
         // Then the values, tags, phrases and topics, each only if the search has any.
-        numbers.append(&mut self.of_observables(observables));
+        numbers.append(&mut self.match_observables(observables));
         if unit.kind == UnitKind::Tag && !self.by_tag.is_empty() {
             let tags = texts(schema, unit, FieldRoles::LABEL);
             numbers.extend(tags.filter_map(|tag| self.by_tag.get(&tag.trim().to_lowercase())).flatten());
         }
         if !self.phrases.is_empty() || !self.headlines.is_empty() {
-            self.add_of_passages(schema, unit, &mut numbers);
+            self.add_passage_matches(schema, unit, &mut numbers);
         }
         if !self.by_topic.is_empty() {
             let topics = searched_topics(schema, unit);
@@ -132,7 +132,7 @@ impl<'t> TermMatcher<'t> {
         numbers
     }
 
-    fn add_of_passages(&self, schema: &dyn Schema, unit: &Unit, numbers: &mut BTreeSet<usize>) {
+    fn add_passage_matches(&self, schema: &dyn Schema, unit: &Unit, numbers: &mut BTreeSet<usize>) {
         for passage in passages(schema, unit) {
             if !self.phrases.is_empty() {
                 let words = NormalisedWords::of(&passage.text);
@@ -188,7 +188,7 @@ impl Catalog {
         let mut found: Vec<_> = values.iter().map(|_| ValueMatches { results: Vec::new(), more: false }).collect();
         let matcher = TermMatcher::new(values);
         let mut last_key = None;
-        let mut records = self.with_any(values.concat(), order, None)?;
+        let mut records = self.scan_for_any_term(values.concat(), order, None)?;
         let mut values_in_scan = values.len();
         let mut open_values = values.len();
         let mut wasted_reads = 0_usize;
@@ -228,7 +228,7 @@ impl Catalog {
             if open_values < values_in_scan && wasted_reads > IDLE_MIN + open_values / 8 {
                 let open_terms =
                     values.iter().zip(&found).filter(|(_, value)| !value.more).flat_map(|(terms, _)| terms);
-                records = self.with_any(open_terms.cloned().collect(), order, last_key)?;
+                records = self.scan_for_any_term(open_terms.cloned().collect(), order, last_key)?;
                 values_in_scan = open_values;
                 wasted_reads = 0;
             }
@@ -237,7 +237,7 @@ impl Catalog {
     }
 
     /// The objects that may have any of the terms, and that follow the one with this [`sort_key`].
-    fn with_any(
+    fn scan_for_any_term(
         &self,
         terms: Vec<SearchTerm>,
         order: CandidateOrder,

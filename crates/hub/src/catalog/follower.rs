@@ -60,7 +60,7 @@ impl Follower {
     }
 
     /// Returns a follower at the same position that reads only withdrawals and erasures, which is cheaper.
-    pub(crate) fn of_removals(&self) -> Self {
+    pub(crate) fn only_removals(&self) -> Self {
         Self { catalog: self.catalog.clone(), key: self.key.clone(), skips_stored: true }
     }
 
@@ -72,7 +72,7 @@ impl Follower {
         let after = self.position()?.unwrap_or(Cursor::START);
         let mut feed = self.catalog.feed(after, PAGE);
         if self.skips_stored {
-            feed = feed.removals();
+            feed = feed.only_removals();
         }
 
         let page = feed.next_page()?;
@@ -84,7 +84,7 @@ impl Follower {
     }
 
     /// Passes every change to `handle`, which may block, until this is dropped. A page that fails is tried again.
-    pub(crate) async fn changes(&self, handle: impl Fn(&[Change]) -> Result<(), ServiceError>) {
+    pub(crate) async fn follow_changes(&self, handle: impl Fn(&[Change]) -> Result<(), ServiceError>) {
         let mut changed = self.catalog.subscribe();
         loop {
             match cresset_tasks::block_in_place(|| self.advance(&handle)) {
@@ -103,16 +103,16 @@ impl Follower {
     }
 
     /// Passes each stored version of a format to `handle`, which may block. Runs until dropped. An error causes redelivery.
-    pub async fn arrivals(&self, media_type: &str, handle: impl Fn(&ObjectRecord) -> Result<(), ServiceError>) {
+    pub async fn follow_arrivals(&self, media_type: &str, handle: impl Fn(&ObjectRecord) -> Result<(), ServiceError>) {
         let handle = |changes: &[Change]| {
             let stored = changes.iter().filter(|change| change.kind == ChangeKind::Stored).map(|change| &change.record);
             stored.filter(|record| record.format == media_type).try_for_each(&handle)
         };
-        self.changes(handle).await;
+        self.follow_changes(handle).await;
     }
 
     /// Passes each withdrawal and erasure to `handle`, which may block. Runs until dropped. An error causes redelivery.
-    pub async fn removals(&self, handle: impl Fn(&[RemovedVersion]) -> Result<(), ServiceError>) {
+    pub async fn follow_removals(&self, handle: impl Fn(&[RemovedVersion]) -> Result<(), ServiceError>) {
         let removal = |change: &Change| {
             let ObjectRecord { object: ObjectRef { uuid, version, .. }, origin, .. } = change.record;
             let live_since = self.catalog.current(&uuid)?.live().map(|record| record.stored);
@@ -123,6 +123,6 @@ impl Follower {
             let removals = changes.iter().map(removal).collect::<Result<Vec<_>, _>>()?;
             if removals.is_empty() { Ok(()) } else { handle(&removals) }
         };
-        self.of_removals().changes(handle).await;
+        self.only_removals().follow_changes(handle).await;
     }
 }

@@ -22,7 +22,7 @@ pub(crate) fn release_key(copy: &ObjectRef, number: usize) -> PublishKey {
 }
 
 /// A local copy's record once for each of its history releases, pointing at that RELEASE leaf. No content is stored there.
-pub(crate) fn releases(store: &Store, copy: &ObjectRecord) -> Result<Vec<ObjectRecord>, StoreError> {
+pub(crate) fn load_history_releases(store: &Store, copy: &ObjectRecord) -> Result<Vec<ObjectRecord>, StoreError> {
     let mut releases = Vec::new();
     while let Some((log, index)) = store.published_leaf(&release_key(&copy.object, releases.len()))? {
         releases.push(ObjectRecord { object: ObjectRef { log, index, ..copy.object }, header: None, ..copy.clone() });
@@ -52,18 +52,18 @@ pub(crate) struct ReceivedHistory {
     pub(crate) last_arrival: UnixSeconds,
 }
 
-pub(crate) fn received(store: &Store, origin: &HubId) -> Result<Option<ReceivedHistory>, StoreError> {
+pub(crate) fn load_received_history(store: &Store, origin: &HubId) -> Result<Option<ReceivedHistory>, StoreError> {
     Ok(store.cursors.cursor(&format!("{RECEIVED}{origin}"))?.and_then(|row| minicbor::decode(&row).ok()))
 }
 
 /// Counts objects that have arrived as history. `arrivals` has the times of their first release, by origin.
-pub(crate) fn count_received(
+pub(crate) fn record_arrivals(
     store: &Store,
     arrivals: BTreeMap<HubId, Vec<UnixSeconds>>,
     now: UnixSeconds,
 ) -> Result<(), StoreError> {
     for (origin, times) in arrivals {
-        let before = received(store, &origin)?;
+        let before = load_received_history(store, &origin)?;
         let total = ReceivedHistory {
             objects: before.map_or(0, |before| before.objects) + times.len() as u64,
             oldest: times.into_iter().fold(before.map_or(now, |before| before.oldest), UnixSeconds::min),

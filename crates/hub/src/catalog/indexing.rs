@@ -55,7 +55,7 @@ impl Catalog {
         let is_small = payload.len() <= SMALL_BYTES_MAX;
         let verified = verified
             .map(|digest| if is_small { VerificationRecord::Small } else { VerificationRecord::Digest(digest) });
-        let (title, entry) = self.complete(&record, indexed, verified.as_ref());
+        let (title, entry) = self.finish_entry(&record, indexed, verified.as_ref());
         let record = ObjectRecord { title, ..record };
         NewObject { record, payload: payload.with_entry(entry), observables: Vec::new() }
     }
@@ -66,26 +66,26 @@ impl Catalog {
         units: &Units,
     ) -> Result<ObjectIndexData, StoreError> {
         let schema = self.formats.schema(identity.format);
-        let summary = CatalogSummary::of(units, schema);
+        let summary = CatalogSummary::from_units(units, schema);
         let title = summary.as_ref().map_or_else(|| title(schema, units), |summary| summary.title.clone());
 
         let mut entry = CatalogEntry::new(Vec::new(), last_modified(schema, identity.version, units));
         let graph = self.add_links(identity, units, &mut entry)?;
         let mut terms = TermCollector::new(self.hasher()?, schema, identity, entry);
-        units.iter().for_each(|unit| terms.add(&unit));
+        units.iter().for_each(|unit| terms.add_unit(&unit));
         Ok(ObjectIndexData { title, summary, entry: terms.finish(), graph })
     }
 
     /// Rebuilds the catalog entry of a stored version. Returns `false` if the version is unreadable.
     pub(crate) fn reindex(&self, record: &ObjectRecord) -> Result<bool, StoreError> {
         let Some(view) = self.open_if_readable(&record.object)? else { return Ok(false) };
-        let verified = stored_view::recorded(self, &record.object);
+        let verified = stored_view::load_verification_record(self, &record.object);
         let indexed = self.index_units(identity_of(record), view.units())?;
-        let (title, entry) = self.complete(record, indexed, verified.as_ref());
+        let (title, entry) = self.finish_entry(record, indexed, verified.as_ref());
         self.store.catalog.set_catalog_entry(&record.object, title, entry).map(|()| true)
     }
 
-    fn complete(
+    fn finish_entry(
         &self,
         record: &ObjectRecord,
         indexed: ObjectIndexData,
@@ -106,7 +106,7 @@ impl Catalog {
 
     /// Indexes all objects that are unindexed or missing from the word index. If interrupted, it resumes at the next start.
     pub async fn index_remaining(self: Arc<Self>) {
-        if let Err(error) = self.add_earlier_words().await {
+        if let Err(error) = self.backfill_word_index().await {
             tracing::error!(%error, "indexing words failed: searches by words stay slow until the next start");
         }
         match self.index_all().await {
@@ -133,12 +133,12 @@ impl Catalog {
                 }
 
                 for record in self.store.catalog.object_records(&uuid)? {
-                    cresset_tasks::block_in_place(|| self.index(&record))?;
+                    cresset_tasks::block_in_place(|| self.index_if_needed(&record))?;
                     // Yield so that shutdown can cancel the task.
                     tokio::task::yield_now().await;
                 }
                 objects += 1;
-                next_uuid = following(&uuid);
+                next_uuid = increment_uuid(&uuid);
             }
         }
 
@@ -150,7 +150,7 @@ impl Catalog {
     }
 
     /// Indexes a version if needed. An unreadable one stays unindexed, because its key or content may be restored later.
-    fn index(&self, record: &ObjectRecord) -> Result<(), StoreError> {
+    fn index_if_needed(&self, record: &ObjectRecord) -> Result<(), StoreError> {
         let Some(details) = self.store.catalog.details(record)? else { return Ok(()) };
         if details.summary().is_some() && !self.store.catalog.is_unindexed(&record.object)? {
             return Ok(());
@@ -159,7 +159,7 @@ impl Catalog {
     }
 }
 
-pub(super) fn following(uuid: &ObjectUuid) -> Option<ObjectUuid> {
+pub(super) fn increment_uuid(uuid: &ObjectUuid) -> Option<ObjectUuid> {
     u128::from_be_bytes(uuid.0).checked_add(1).map(|next| ObjectUuid(next.to_be_bytes()))
 }
 

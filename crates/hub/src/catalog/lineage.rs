@@ -47,24 +47,24 @@ pub(crate) struct DerivedVersion {
 }
 
 impl LineageSource {
-    pub(crate) fn of(record: &ObjectRecord) -> Self {
+    pub(crate) fn from_record(record: &ObjectRecord) -> Self {
         Self { uuid: record.object.uuid, version: record.object.version, origin: record.origin }
     }
 
-    fn name(&self) -> String {
+    fn row_key(&self) -> String {
         format!("{}/{:020}/{}", self.uuid, self.version.0, self.origin)
     }
 }
 
 impl Catalog {
     /// The inputs of a stored version: all inputs of a local object, or those that another hub disclosed to this one.
-    pub fn inputs(
+    pub fn load_inputs(
         &self,
         origin: HubId,
         object: &ObjectRef,
     ) -> Result<BTreeSet<(ObjectUuid, ObjectVersion)>, StoreError> {
         if origin == self.me
-            && let Some(sources) = sources(&self.store, &object.uuid, object.version)?
+            && let Some(sources) = load_sources(&self.store, &object.uuid, object.version)?
         {
             return Ok(sources.iter().map(|source| (source.uuid, source.version)).collect());
         }
@@ -102,33 +102,33 @@ pub(crate) fn prefetch(store: &Store, uuids: impl Iterator<Item = ObjectUuid>) -
 }
 
 /// The sources of a local version; `None` if it is not derived.
-pub(crate) fn sources(
+pub(crate) fn load_sources(
     store: &Store,
     uuid: &ObjectUuid,
     version: ObjectVersion,
 ) -> Result<Option<BTreeSet<LineageSource>>, StoreError> {
-    read(store, &sources_name(uuid, version))
+    read(store, &sources_key(uuid, version))
 }
 
 /// The default sources of a version: those already recorded for it, or else those of the latest earlier derived version.
-pub(crate) fn inherited(
+pub(crate) fn load_inherited_sources(
     store: &Store,
     uuid: &ObjectUuid,
     version: ObjectVersion,
 ) -> Result<Option<BTreeSet<LineageSource>>, StoreError> {
     let names = store.cursors.cursor_names(&format!("{SOURCES}{uuid}/"))?;
     let last = names.iter().filter_map(|name| name.parse::<u64>().ok()).filter(|last| *last <= version.0).max();
-    last.map_or(Ok(None), |last| sources(store, uuid, ObjectVersion(last)))
+    last.map_or(Ok(None), |last| load_sources(store, uuid, ObjectVersion(last)))
 }
 
 /// Persists the sources of a local version. Once the version is stored, sources can only be added.
-pub(crate) fn record(
+pub(crate) fn store_sources(
     catalog: &Catalog,
     uuid: ObjectUuid,
     version: ObjectVersion,
     mut all: BTreeSet<LineageSource>,
 ) -> Result<(), StoreError> {
-    let before = sources(&catalog.store, &uuid, version)?;
+    let before = load_sources(&catalog.store, &uuid, version)?;
     if own_versions(catalog, &uuid)?.iter().any(|record| record.object.version == version) {
         all.extend(before.iter().flatten());
     }
@@ -136,8 +136,8 @@ pub(crate) fn record(
         return Ok(());
     }
 
-    let name = |source: &LineageSource| format!("{DEPENDENTS}{}/{uuid}/{:020}", source.name(), version.0);
-    let mut rows = vec![(sources_name(&uuid, version), Some(codec::encode(&all)))];
+    let name = |source: &LineageSource| format!("{DEPENDENTS}{}/{uuid}/{:020}", source.row_key(), version.0);
+    let mut rows = vec![(sources_key(&uuid, version), Some(codec::encode(&all)))];
     rows.extend(before.unwrap_or_default().difference(&all).map(|source| (name(source), None)));
     rows.extend(
         all.into_iter().map(|source| (name(&source), Some(codec::encode(&DerivedVersion { uuid, version, source })))),
@@ -146,18 +146,21 @@ pub(crate) fn record(
 }
 
 /// The versions derived from any version of an object. May include versions whose publish is pending or has failed.
-pub(crate) fn dependents(store: &Store, uuid: &ObjectUuid) -> Result<Vec<DerivedVersion>, StoreError> {
+pub(crate) fn load_dependents(store: &Store, uuid: &ObjectUuid) -> Result<Vec<DerivedVersion>, StoreError> {
     let rows = store.cursors.cursors_from(&format!("{DEPENDENTS}{uuid}/"), "", usize::MAX)?;
     rows.iter().map(|(_, bytes)| decode(bytes)).collect()
 }
 
 pub(crate) fn withdrawal_row(source: &LineageSource, class: WithdrawReason) -> (String, Option<Vec<u8>>) {
-    (format!("{WITHDRAWN}{}", source.name()), Some(codec::encode(&WithdrawCode(class))))
+    (format!("{WITHDRAWN}{}", source.row_key()), Some(codec::encode(&WithdrawCode(class))))
 }
 
 /// If a source's owner has withdrawn it, the reason with which the objects derived from it must be withdrawn.
-pub(crate) fn withdrawal_of(store: &Store, source: &LineageSource) -> Result<Option<WithdrawReason>, StoreError> {
-    Ok(read::<WithdrawCode>(store, &format!("{WITHDRAWN}{}", source.name()))?.map(|class| class.0))
+pub(crate) fn load_withdrawal_reason(
+    store: &Store,
+    source: &LineageSource,
+) -> Result<Option<WithdrawReason>, StoreError> {
+    Ok(read::<WithdrawCode>(store, &format!("{WITHDRAWN}{}", source.row_key()))?.map(|class| class.0))
 }
 
 /// Key prefix of the withdrawal case of each withdrawn leaf.
@@ -166,10 +169,11 @@ pub(crate) const CASE: &str = "withdrawal/case/";
 /// Whether the owner has withdrawn a copy. Releases before 0.3.0 recorded that only in its case.
 pub(crate) fn was_withdrawn(store: &Store, record: &ObjectRecord) -> Result<bool, StoreError> {
     let case = format!("{CASE}{}/{:016x}", record.object.log, record.object.index.0);
-    Ok(withdrawal_of(store, &LineageSource::of(record))?.is_some() || store.cursors.cursor(&case)?.is_some())
+    Ok(load_withdrawal_reason(store, &LineageSource::from_record(record))?.is_some()
+        || store.cursors.cursor(&case)?.is_some())
 }
 
-fn sources_name(uuid: &ObjectUuid, version: ObjectVersion) -> String {
+fn sources_key(uuid: &ObjectUuid, version: ObjectVersion) -> String {
     format!("{SOURCES}{uuid}/{:020}", version.0)
 }
 

@@ -33,8 +33,8 @@ impl Catalog {
         let hasher = self.hasher()?;
         let is_own = identity.origin == self.me;
         for link in if is_own { graph.links() } else { graph.received_links() } {
-            entry.add(hasher.link(link));
-            graph.variants(link).iter().for_each(|variant| entry.add(hasher.link_variant(link, Some(variant))));
+            entry.add(hasher.hash_link(link));
+            graph.variants(link).iter().for_each(|variant| entry.add(hasher.hash_link_variant(link, Some(variant))));
         }
         Ok(is_own.then_some(graph))
     }
@@ -45,33 +45,33 @@ impl Catalog {
     }
 
     /// For each id, the documents that may have any link to it; `None` if there are more than a few.
-    pub(crate) fn linked_to_each(&self, ids: &[ObjectUuid]) -> Result<Vec<Option<Vec<ObjectUuid>>>, StoreError> {
+    pub(crate) fn find_documents_per_id(&self, ids: &[ObjectUuid]) -> Result<Vec<Option<Vec<ObjectUuid>>>, StoreError> {
         let hasher = self.hasher()?;
-        self.store.catalog.few_candidates(&Vec::from_iter(ids.iter().map(|id| hasher.any_link(id))), FEW)
+        self.store.catalog.few_candidates(&Vec::from_iter(ids.iter().map(|id| hasher.hash_link_target(id))), FEW)
     }
 
     /// For each link, the documents that may have it; `None` if there are more than a few.
-    pub(crate) fn linked_by_each(&self, links: &[Link]) -> Result<Vec<Option<Vec<ObjectUuid>>>, StoreError> {
+    pub(crate) fn find_documents_per_link(&self, links: &[Link]) -> Result<Vec<Option<Vec<ObjectUuid>>>, StoreError> {
         let hasher = self.hasher()?;
-        self.store.catalog.few_candidates(&Vec::from_iter(links.iter().map(|link| hasher.link(*link))), FEW)
+        self.store.catalog.few_candidates(&Vec::from_iter(links.iter().map(|link| hasher.hash_link(*link))), FEW)
     }
 
-    pub(crate) fn linked_by(&self, link: Link) -> Result<CatalogScan<'_>, StoreError> {
-        self.stix_with(self.hasher()?.link(link))
+    pub(crate) fn scan_documents_with_link(&self, link: Link) -> Result<CatalogScan<'_>, StoreError> {
+        self.scan_stix_with_term(self.hasher()?.hash_link(link))
     }
 
     /// The terms of all variants in which documents may have a link.
-    pub(crate) fn variants_of(&self, link: Link) -> Result<Vec<Term>, StoreError> {
-        self.store.catalog.terms_within(self.hasher()?.link_variant(link, None))
+    pub(crate) fn link_variant_terms(&self, link: Link) -> Result<Vec<Term>, StoreError> {
+        self.store.catalog.terms_within(self.hasher()?.hash_link_variant(link, None))
     }
 
-    pub(crate) fn stix_with(&self, term: Term) -> Result<CatalogScan<'_>, StoreError> {
+    pub(crate) fn scan_stix_with_term(&self, term: Term) -> Result<CatalogScan<'_>, StoreError> {
         let query = Query { format: Some(STIX_MEDIA_TYPE.to_owned()), ..Query::default() };
         self.store.catalog.scan(query.with_terms(vec![vec![term]]))
     }
 
     /// Backfills the link index for documents from an earlier release, if necessary. Returns the time of the backfill.
-    pub(crate) fn link_earlier_documents(&self, now: UnixSeconds) -> Result<UnixSeconds, StoreError> {
+    pub(crate) fn backfill_link_index(&self, now: UnixSeconds) -> Result<UnixSeconds, StoreError> {
         let mut cached = self.linked_since.lock();
         if let Some(since) = *cached {
             return Ok(since);

@@ -38,18 +38,18 @@ pub struct ManifestCatalog(pub(crate) Arc<Catalog>);
 
 impl ManifestCatalog {
     /// The record of a manifest that is served.
-    pub fn live(&self, id: &ObjectUuid) -> Result<Option<ObjectRecord>, StoreError> {
-        live(&self.0.store, id)
+    pub fn find_live_record(&self, id: &ObjectUuid) -> Result<Option<ObjectRecord>, StoreError> {
+        find_live_record(&self.0.store, id)
     }
 
     /// The records of all manifests that are served.
-    pub fn all(&self) -> Result<Vec<ObjectRecord>, StoreError> {
+    pub fn list_live_records(&self) -> Result<Vec<ObjectRecord>, StoreError> {
         self.0.scan(&Query { format: Some(ATTACHMENT_MEDIA_TYPE.to_owned()), ..Query::default() }).collect()
     }
 
     /// Opens a manifest that is served.
     pub fn open(&self, id: &ObjectUuid) -> Result<Option<StoredManifest>, StoreError> {
-        let Some(record) = self.live(id)? else { return Ok(None) };
+        let Some(record) = self.find_live_record(id)? else { return Ok(None) };
         Ok(self.0.open_if_readable(&record.object)?.and_then(|view| {
             let has_key = ContentKey::from_view(&view).is_some();
             Some(StoredManifest { manifest: Manifest::from_view(&view)?, origin: record.origin, has_key })
@@ -57,8 +57,8 @@ impl ManifestCatalog {
     }
 
     /// Returns the status of a manifest.
-    pub fn standing(&self, id: &ObjectUuid) -> Result<ManifestStatus, StoreError> {
-        standing(&self.0.store, id)
+    pub fn manifest_status(&self, id: &ObjectUuid) -> Result<ManifestStatus, StoreError> {
+        manifest_status(&self.0.store, id)
     }
 
     /// A named position in the change feed.
@@ -67,17 +67,17 @@ impl ManifestCatalog {
     }
 }
 
-fn live(store: &Store, id: &ObjectUuid) -> Result<Option<ObjectRecord>, StoreError> {
+fn find_live_record(store: &Store, id: &ObjectUuid) -> Result<Option<ObjectRecord>, StoreError> {
     Ok(store.catalog.current(id)?.live().filter(|record| record.format == ATTACHMENT_MEDIA_TYPE))
 }
 
-/// [`ManifestCatalog::standing`] for a backup, which may run while the hub is stopped.
-pub fn standing(store: &Store, id: &ObjectUuid) -> Result<ManifestStatus, StoreError> {
+/// [`ManifestCatalog::manifest_status`] for a backup, which may run while the hub is stopped.
+pub fn manifest_status(store: &Store, id: &ObjectUuid) -> Result<ManifestStatus, StoreError> {
     let mut copies = accepted_versions(store, id)?;
     copies.retain(|record| record.format == ATTACHMENT_MEDIA_TYPE);
     Ok(if copies.is_empty() {
         ManifestStatus::Unknown
-    } else if live(store, id)?.is_some() {
+    } else if find_live_record(store, id)?.is_some() {
         ManifestStatus::Live
     } else if copies.iter().all(|record| record.data_key.is_none()) {
         ManifestStatus::Destroyed

@@ -173,7 +173,7 @@ impl Catalog {
         }
 
         let view = self.open_if_readable(&record.object)?;
-        Ok(view.and_then(|view| CatalogSummary::of(view.units(), self.formats.schema(&record.format))))
+        Ok(view.and_then(|view| CatalogSummary::from_units(view.units(), self.formats.schema(&record.format))))
     }
 
     /// The live version of each candidate for a query, in UUID order. The caller must confirm the terms against the content.
@@ -187,41 +187,44 @@ impl Catalog {
 
     fn start_scan(&self, query: &Query) -> Result<CatalogScan<'_>, StoreError> {
         let hasher = self.hasher()?;
-        let mut groups = self.groups(query)?;
+        let mut groups = self.hash_term_groups(query)?;
 
         // Search terms and a narrow range of UUIDs are selective, so the index of formats would only add work. An origin alone can
         // match most objects.
         let is_selective = !query.terms.is_empty() || query.uuids.start().0.get(..2) == query.uuids.end().0.get(..2);
         if !is_selective && let Some(format) = &query.format {
-            groups.push(vec![hasher.format(format)]);
+            groups.push(vec![hasher.hash_format(format)]);
         }
         self.store.catalog.scan(query.with_terms(groups))
     }
 
-    fn groups(&self, query: &Query) -> Result<Vec<Vec<Hashed>>, StoreError> {
+    fn hash_term_groups(&self, query: &Query) -> Result<Vec<Vec<Hashed>>, StoreError> {
         let hasher = self.hasher()?;
-        let indexed = query.terms.iter().filter(|terms| self.is_indexed_by(terms));
-        let mut groups = Vec::from_iter(indexed.flat_map(|terms| hasher.groups(terms)));
+        let indexed = query.terms.iter().filter(|terms| self.has_index_for(terms));
+        let mut groups = Vec::from_iter(indexed.flat_map(|terms| hasher.hash_alternatives(terms)));
         if !query.origins.is_empty() {
-            groups.push(query.origins.iter().map(|hub| hasher.origin(hub)).collect());
+            groups.push(query.origins.iter().map(|hub| hasher.hash_origin(hub)).collect());
         }
         Ok(groups)
     }
 
-    fn is_indexed_by(&self, terms: &[SearchTerm]) -> bool {
+    fn has_index_for(&self, terms: &[SearchTerm]) -> bool {
         !terms.iter().any(SearchTerm::needs_words) || !self.is_indexing_words()
     }
 
     /// For each term, the objects in any state that may contain it in any version. `None` if there are too many to hold in memory
     /// or the index is incomplete; use [`Catalog::scan`] in that case.
-    pub fn candidates_each(&self, terms: &[SearchTerm]) -> Result<Vec<Option<BTreeSet<ObjectUuid>>>, StoreError> {
+    pub fn find_candidates_per_term(
+        &self,
+        terms: &[SearchTerm],
+    ) -> Result<Vec<Option<BTreeSet<ObjectUuid>>>, StoreError> {
         let hasher = self.hasher()?;
-        let is_indexed = self.is_indexed_by(terms);
+        let is_indexed = self.has_index_for(terms);
         let first_group = |term: &SearchTerm| -> Vec<Hashed> {
             if !is_indexed && term.needs_words() {
                 return Vec::new();
             }
-            hasher.groups(std::slice::from_ref(term)).into_iter().next().unwrap_or_default()
+            hasher.hash_alternatives(std::slice::from_ref(term)).into_iter().next().unwrap_or_default()
         };
         let groups = Vec::from_iter(terms.iter().map(first_group));
 

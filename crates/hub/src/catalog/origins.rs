@@ -78,7 +78,7 @@ impl fmt::Display for TransferOrigin {
 
 impl Catalog {
     /// Verifies and returns the origin of an imported view; `None` if it was not imported. `publisher` is the importing hub.
-    pub fn transferred(
+    pub fn find_transfer_origin(
         &self,
         roster: &VerifiedRoster,
         publisher: &HubId,
@@ -106,7 +106,7 @@ impl Catalog {
     }
 
     /// A short origin label such as `FI in north`; `None` unless imported. Reads the store only for objects of importing hubs.
-    pub fn imported_from(
+    pub fn import_origin_label(
         &self,
         membership: &MembershipSnapshot,
         record: &ObjectRecord,
@@ -130,7 +130,9 @@ impl Catalog {
         let marking = codec::decode::<Marking>(&record.marking, SHARE_BYTES_MAX).ok();
         let is_anonymous = marking.is_none_or(|marking| marking.strip_attribution);
 
-        let Some(origin) = self.transferred(&membership.roster, &record.origin, &share)? else { return Ok(None) };
+        let Some(origin) = self.find_transfer_origin(&membership.roster, &record.origin, &share)? else {
+            return Ok(None);
+        };
         let country = if is_anonymous { None } else { origin.country };
         Ok(Some(match origin.partner {
             None => "another consortium (not verified)".to_owned(),
@@ -152,8 +154,8 @@ impl Catalog {
 
         let country = if record.origin == self.me {
             // A local copy may have no PUBLISH leaf. Its origin was verified with the transfer file.
-            let Some(import) = self.import(&record.object.uuid)? else { return Ok(None) };
-            if let Some(partner) = self.partner(roster, &import.partner)
+            let Some(import) = self.load_import_record(&record.object.uuid)? else { return Ok(None) };
+            if let Some(partner) = self.find_partner(roster, &import.partner)
                 && let Some(chain) = self.partner_chain(&partner)?
                 && let Some(origin) = import.origin
             {
@@ -182,16 +184,16 @@ impl Catalog {
         publisher: &HubId,
         share: &PublishShare,
     ) -> Result<Option<(Partner, VerifiedOrigin)>, OriginVerificationError> {
-        let Some(proof) = OriginProof::of_share(share)? else { return Ok(None) };
+        let Some(proof) = OriginProof::from_share(share)? else { return Ok(None) };
 
         // Only the hub that our roster names as the partner's importer may publish its objects.
-        let partner = match self.partner(roster, &proof.consortium()) {
+        let partner = match self.find_partner(roster, &proof.consortium()) {
             Some(partner) if partner.hub == *publisher => partner,
             _ => return Err(OriginVerificationError::NoPartner(proof.consortium())),
         };
 
         // The proof must verify under the partner's own rosters, and its leaf must be the object's only parent.
-        let chain = self.chain_of(&partner)?;
+        let chain = self.load_verified_chain(&partner)?;
         let origin = match proof.verify(share, &chain, &self.origins.verifier) {
             Err(error) if error.needs_newer_roster() => return Err(OriginVerificationError::NoRoster),
             origin => origin?,
@@ -209,7 +211,7 @@ impl Catalog {
 
     /// A partner's roster chain, as published by the importing hub; `None` if there is no valid chain.
     pub fn partner_chain(&self, partner: &Partner) -> Result<Option<Arc<RosterChain>>, StoreError> {
-        match self.chain_of(partner) {
+        match self.load_verified_chain(partner) {
             Err(OriginVerificationError::Store(error)) => Err(error),
             chain => Ok(chain.ok()),
         }
@@ -220,16 +222,17 @@ impl Catalog {
         Ok(opening.and_then(|opening| PublishShare::from_bytes(&opening.share).ok()))
     }
 
-    fn partner(&self, roster: &VerifiedRoster, consortium: &ConsortiumId) -> Option<Partner> {
+    fn find_partner(&self, roster: &VerifiedRoster, consortium: &ConsortiumId) -> Option<Partner> {
         let mut cached = self.origins.partners.lock();
         cached.take_if(|(digest, _)| *digest != roster.digest());
-        let read = || (roster.digest(), Partners::of_roster(roster).unwrap_or_default());
-        cached.get_or_insert_with(read).1.of_consortium(consortium).cloned()
+        let read = || (roster.digest(), Partners::from_roster(roster).unwrap_or_default());
+        cached.get_or_insert_with(read).1.find_by_consortium(consortium).cloned()
     }
 
     /// The newest chain that the importing hub has published. It is self-verifying, so a copy held for review is acceptable.
-    fn chain_of(&self, partner: &Partner) -> Result<Arc<RosterChain>, OriginVerificationError> {
-        let records = self.store.catalog.object_records(&partner_rosters::uuid(&partner.hub, &partner.consortium))?;
+    fn load_verified_chain(&self, partner: &Partner) -> Result<Arc<RosterChain>, OriginVerificationError> {
+        let records =
+            self.store.catalog.object_records(&partner_rosters::object_uuid(&partner.hub, &partner.consortium))?;
         // Skip notices of a superseded version, which have a single unit.
         let usable =
             records.iter().filter(|copy| copy.origin == partner.hub && copy.data_key.is_some() && copy.units > 1);
@@ -240,7 +243,7 @@ impl Catalog {
         if chains.get(&partner.consortium).is_none_or(|loaded| loaded.from != from) {
             let view = self.open_if_readable(&from)?.ok_or(OriginVerificationError::NoRoster)?;
             let verify = |file| RosterChain::verify_file(&partner.consortium, &file, ANY_TIME, &Verifier).ok();
-            let chain = partner_rosters::file(&view).and_then(verify).map(Arc::new);
+            let chain = partner_rosters::decode_roster_file(&view).and_then(verify).map(Arc::new);
             chains.insert(partner.consortium, CachedPartnerChain { from, chain });
         }
         chains.get(&partner.consortium).and_then(|loaded| loaded.chain.clone()).ok_or(OriginVerificationError::Rosters)

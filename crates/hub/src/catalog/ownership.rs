@@ -54,24 +54,27 @@ pub(crate) fn is_redacted_here(record: &ObjectRecord) -> bool {
 
 /// The record of which hub got which parts of a local object, from its RELEASE log entry. `None` if it is lost or erased.
 pub(crate) fn release_table(catalog: &Catalog, record: &ObjectRecord) -> Result<Option<ReleaseAudit>, StoreError> {
-    table_at(catalog, &record.object)
+    load_release_table_at(catalog, &record.object)
 }
 
-pub(super) fn table_at(catalog: &Catalog, release: &ObjectRef) -> Result<Option<ReleaseAudit>, StoreError> {
+pub(super) fn load_release_table_at(
+    catalog: &Catalog,
+    release: &ObjectRef,
+) -> Result<Option<ReleaseAudit>, StoreError> {
     let audit = catalog.store.logs.audit_part(&release.log, release.index)?;
     Ok(audit.and_then(|audit| ReleaseAudit::from_bytes(&audit.audit).ok()))
 }
 
 /// The [`release_table`] of a local copy, and those of its history releases. Together they name all its recipients.
 pub(crate) fn release_tables(catalog: &Catalog, record: &ObjectRecord) -> Result<Vec<ReleaseAudit>, StoreError> {
-    let later = history::releases(&catalog.store, record)?;
+    let later = history::load_history_releases(&catalog.store, record)?;
     std::iter::once(record).chain(&later).filter_map(|release| release_table(catalog, release).transpose()).collect()
 }
 
 /// Who was given a local copy. Restrictions ask this, so that a lost record never reads as "nobody".
-pub(crate) fn recipients(catalog: &Catalog, record: &ObjectRecord) -> Result<Recipients, StoreError> {
+pub(crate) fn load_recipients(catalog: &Catalog, record: &ObjectRecord) -> Result<Recipients, StoreError> {
     let mut tables = Vec::new();
-    for release in history::releases(&catalog.store, record)? {
+    for release in history::load_history_releases(&catalog.store, record)? {
         tables.extend(release_table(catalog, &release)?);
     }
     if let Some(first) = release_table(catalog, record)? {
@@ -86,7 +89,7 @@ pub(crate) fn recipients(catalog: &Catalog, record: &ObjectRecord) -> Result<Rec
 
 /// The other hubs that have the key of a view that a peer gave back.
 pub(super) fn possible_holders(catalog: &Catalog, view: &ObjectRecord) -> Result<BTreeSet<HubId>, StoreError> {
-    let mut hubs = audiences::of_view(&catalog.store, &view.object)?;
+    let mut hubs = audiences::find_view_key_holders(&catalog.store, &view.object)?;
     hubs.remove(&catalog.me);
     Ok(hubs)
 }
@@ -118,12 +121,12 @@ pub(crate) fn is_complete_copy(catalog: &Catalog, record: &ObjectRecord) -> Resu
 }
 
 /// Whether a local copy was stored without being released to any other hub.
-pub fn was_kept_at_home(catalog: &Catalog, record: &ObjectRecord) -> Result<bool, StoreError> {
+pub fn was_released_to_nobody(catalog: &Catalog, record: &ObjectRecord) -> Result<bool, StoreError> {
     Ok(release_table(catalog, record)?.is_some_and(|table| table.groups_of_recipients().is_empty()))
 }
 
 /// Whether an operator named hubs or groups for the newest local version.
-pub fn was_addressed(catalog: &Catalog, uuid: &ObjectUuid) -> Result<bool, StoreError> {
+pub fn has_named_recipients(catalog: &Catalog, uuid: &ObjectUuid) -> Result<bool, StoreError> {
     let Some(newest) = own_versions(catalog, uuid)?.pop() else { return Ok(false) };
     let table = release_table(catalog, &newest)?;
     Ok(table.is_some_and(|table| !table.named.is_empty() || !table.situation.addressed_groups.is_empty()))

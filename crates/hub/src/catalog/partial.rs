@@ -61,10 +61,10 @@ impl Catalog {
     /// opened whole.
     pub fn open_beginning(&self, record: &ObjectRecord) -> Result<Option<VerifiedView>, StoreError> {
         let open = || {
-            let heading = [self.hasher()?.heading()];
+            let heading = [self.hasher()?.heading_term()];
             let Some(mut positions) = self.store.catalog.units_with(record, &heading)? else { return Ok(None) };
             positions.extend(0..BEGINNING_UNITS);
-            Ok(self.open_chunks_of(record, &positions)?.map(|(view, _)| view))
+            Ok(self.open_chunks_containing(record, &positions)?.map(|(view, _)| view))
         };
         open().or_else(|error: StoreError| if error.is_of_one_payload() { Ok(None) } else { Err(error) })
     }
@@ -77,14 +77,16 @@ impl Catalog {
         }
 
         let hasher = self.hasher()?;
-        let mut terms = hasher.groups(any_of).concat();
-        terms.push(hasher.heading());
+        let mut terms = hasher.hash_alternatives(any_of).concat();
+        terms.push(hasher.heading_term());
         let Some(matches) = self.store.catalog.units_with(record, &terms)? else { return Ok(None) };
-        Ok(self.open_chunks_of(record, &matches)?.map(|(view, positions)| keep_matches(view, positions, &matches)))
+        Ok(self
+            .open_chunks_containing(record, &matches)?
+            .map(|(view, positions)| keep_matches(view, positions, &matches)))
     }
 
     /// The units of the chunks that hold some positions, each with its own position. `None` if the version has no chunks.
-    fn open_chunks_of(
+    fn open_chunks_containing(
         &self,
         record: &ObjectRecord,
         positions: &[usize],

@@ -74,8 +74,9 @@ impl Format for PartnerRosters {
     }
 
     fn rebuild(&self, view: &VerifiedView) -> Result<Vec<u8>, RebuildError> {
-        let members =
-            [CONSORTIUM, ROSTERS].into_iter().filter_map(|key| Some((key.to_owned(), text(view, key)?.into())));
+        let members = [CONSORTIUM, ROSTERS]
+            .into_iter()
+            .filter_map(|key| Some((key.to_owned(), find_text_field(view, key)?.into())));
         Ok(Value::Object(members.collect::<Map<String, Value>>()).to_string().into_bytes())
     }
 
@@ -84,18 +85,18 @@ impl Format for PartnerRosters {
     }
 }
 
-pub(crate) fn uuid(importer: &HubId, partner: &ConsortiumId) -> ObjectUuid {
+pub(crate) fn object_uuid(importer: &HubId, partner: &ConsortiumId) -> ObjectUuid {
     let name = format!("cresset:partner-rosters/{importer}/{partner}");
     ObjectUuid(uuid::Uuid::new_v5(&uuid::Uuid::NAMESPACE_URL, name.as_bytes()).into_bytes())
 }
 
 /// Wraps a partner's whole roster chain in an object, so that the importing hub can publish it. A longer chain is a
 /// later version.
-pub(crate) fn object(importer: &HubId, chain: &RosterChain) -> CtiObject {
+pub(crate) fn build_roster_object(importer: &HubId, chain: &RosterChain) -> CtiObject {
     let partner = chain.founding().consortium();
     let file = chain.to_file();
     let marking = Marking::new(Tlp::Green);
-    let id = uuid(importer, &partner);
+    let id = object_uuid(importer, &partner);
     let bytes = file.to_bytes();
 
     // There are two units with one JSON string each: the partner's id, and its rosters in Base64.
@@ -124,11 +125,11 @@ pub(crate) fn object(importer: &HubId, chain: &RosterChain) -> CtiObject {
 }
 
 /// Decodes the rosters in a view without verifying them.
-pub(super) fn file(view: &VerifiedView) -> Option<RosterFile> {
-    RosterFile::from_bytes(&BASE64.decode(text(view, ROSTERS)?.as_bytes()).ok()?).ok()
+pub(super) fn decode_roster_file(view: &VerifiedView) -> Option<RosterFile> {
+    RosterFile::from_bytes(&BASE64.decode(find_text_field(view, ROSTERS)?.as_bytes()).ok()?).ok()
 }
 
-fn text(view: &VerifiedView, key: &str) -> Option<String> {
+fn find_text_field(view: &VerifiedView, key: &str) -> Option<String> {
     let has_key = |field: &&Attribute| matches!(field.path.as_slice(), [PathStep::Key(name)] if name == key);
     view.units().iter().find_map(|unit| unit.attributes.iter().find(has_key).and_then(fields::text).map(String::from))
 }

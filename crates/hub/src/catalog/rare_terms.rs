@@ -8,7 +8,7 @@ use super::{Catalog, SearchTerm};
 impl Catalog {
     /// For each term, the objects that may contain it in any version. `None` if there are more than about `limit` or the index is
     /// incomplete; use [`Catalog::scan`] in that case.
-    pub(crate) fn few_candidates(
+    pub(crate) fn find_rare_term_candidates(
         &self,
         terms: &[SearchTerm],
         limit: usize,
@@ -17,8 +17,8 @@ impl Catalog {
         let mut groups = Vec::new();
         for term in terms {
             let term = std::slice::from_ref(term);
-            match hasher.groups(term).into_iter().next() {
-                Some(hashes) if self.is_indexed_by(term) => groups.push(hashes),
+            match hasher.hash_alternatives(term).into_iter().next() {
+                Some(hashes) if self.has_index_for(term) => groups.push(hashes),
                 // The index cannot answer for this term.
                 _ => groups.push(Vec::new()),
             }

@@ -26,7 +26,7 @@ pub(super) struct Month {
 }
 
 impl Month {
-    pub(super) fn of(seconds: u64) -> Self {
+    pub(super) fn from_unix_seconds(seconds: u64) -> Self {
         let time = Timestamp::from_second(seconds.clamp(EARLIEST_DATE, LATEST_DATE) as i64).unwrap_or_default();
         let date = TimeZone::UTC.to_datetime(time);
         Self { year: date.year(), number: date.month() }
@@ -34,22 +34,22 @@ impl Month {
 }
 
 impl IndexHasher<'_> {
-    pub(super) fn month(self, Month { year, number }: Month) -> Hashed {
+    pub(super) fn hash_month(self, Month { year, number }: Month) -> Hashed {
         let year = year.to_be_bytes();
         let month = [year.as_slice(), number.to_be_bytes().as_slice()].concat();
         self.0.nested(REPORTED, &[(year.as_slice(), YEAR_BYTES), (month.as_slice(), MONTH_BYTES)])
     }
 
     /// One term for each whole year of a period, and one for each other month.
-    fn months(self, period: &RangeInclusive<u64>) -> Vec<Hashed> {
-        let wanted = Month::of(*period.start())..=Month::of(*period.end());
+    fn hash_period(self, period: &RangeInclusive<u64>) -> Vec<Hashed> {
+        let wanted = Month::from_unix_seconds(*period.start())..=Month::from_unix_seconds(*period.end());
         let mut terms = Vec::new();
         for year in wanted.start().year..=wanted.end().year {
             let months = (1..=12).map(|number| Month { year, number });
             if months.clone().all(|month| wanted.contains(&month)) {
                 terms.push(self.0.nested(REPORTED, &[(year.to_be_bytes().as_slice(), YEAR_BYTES)]));
             } else {
-                terms.extend(months.filter(|month| wanted.contains(month)).map(|month| self.month(month)));
+                terms.extend(months.filter(|month| wanted.contains(month)).map(|month| self.hash_month(month)));
             }
         }
         terms
@@ -58,7 +58,7 @@ impl IndexHasher<'_> {
 
 impl Catalog {
     /// All dates that a version states, without any policy applied.
-    pub fn dates(&self, record: &ObjectRecord) -> Result<StatedDates, StoreError> {
+    pub fn load_stated_dates(&self, record: &ObjectRecord) -> Result<StatedDates, StoreError> {
         if let Some(authorship) = self.summary(record)?.and_then(|summary| summary.authorship) {
             return Ok(authorship
                 .dates
@@ -75,7 +75,7 @@ impl Catalog {
     ///
     /// Nothing is reported after it arrives. An object that arrived within the period may lack a date, so the index applies only
     /// to those that arrived later.
-    pub(super) fn split_by_reported(
+    pub(super) fn split_by_reported_period(
         &self,
         query: CatalogQuery,
         period: &RangeInclusive<u64>,
@@ -89,7 +89,7 @@ impl Catalog {
         if let Some(next) = period.end().checked_add(1) {
             let mut later = arrived(next, u64::MAX);
             if !self.is_indexing_words() {
-                later.terms.push(self.hasher()?.months(period));
+                later.terms.push(self.hasher()?.hash_period(period));
             }
             parts.push(later);
         }

@@ -33,7 +33,7 @@ pub fn open(catalog: &Catalog, object: &ObjectRef) -> Result<Option<VerifiedView
     // The summary records an earlier verification. For a very short view, verifying again is cheaper than fetching
     // that.
     let length = stored.len();
-    let verified = if length >= RECORDED_BYTES_MIN { recorded(catalog, object) } else { None };
+    let verified = if length >= RECORDED_BYTES_MIN { load_verification_record(catalog, object) } else { None };
     let verified_digest = || match verified {
         Some(VerificationRecord::Digest(digest)) => Some(digest),
         Some(VerificationRecord::Small) | None => None,
@@ -43,16 +43,16 @@ pub fn open(catalog: &Catalog, object: &ObjectRef) -> Result<Option<VerifiedView
     let start = stored.fill_buf().map_err(StoreError::of_stream)?;
     if start.len() as u64 == length {
         let view = match verified {
-            Some(VerificationRecord::Small) => read_small(start)?,
-            _ => read_recorded(catalog, start, verified_digest)?,
+            Some(VerificationRecord::Small) => read_small_view(start)?,
+            _ => read_with_recorded_digest(catalog, start, verified_digest)?,
         };
         return Ok(Some(view));
     }
 
     // A long one is streamed from the store once for each pass.
-    let (share, _) = split(stored)?;
+    let (share, _) = split_share_and_payload(stored)?;
     let reopen_payload = || match catalog.store.objects.read_payload(object).map_err(io::Error::other)? {
-        Some(stored) => split(stored).map(|(_, payload)| payload).map_err(io::Error::other),
+        Some(stored) => split_share_and_payload(stored).map(|(_, payload)| payload).map_err(io::Error::other),
         None => Err(io::ErrorKind::NotFound.into()),
     };
     Ok(Some(catalog.proven.read_recorded(reopen_payload, &share, verified_digest)?))
@@ -60,16 +60,16 @@ pub fn open(catalog: &Catalog, object: &ObjectRef) -> Result<Option<VerifiedView
 
 /// [`open`] for bytes in memory.
 pub fn read(catalog: &Catalog, stored: &[u8]) -> Result<VerifiedView, StoredViewError> {
-    read_recorded(catalog, stored, || None)
+    read_with_recorded_digest(catalog, stored, || None)
 }
 
-pub(super) fn read_small(stored: &[u8]) -> Result<VerifiedView, StoredViewError> {
+pub(super) fn read_small_view(stored: &[u8]) -> Result<VerifiedView, StoredViewError> {
     let (share, start, length) = parse_front(stored).ok_or(StoredViewError::Shape)?;
     let payload = stored.get(start..).unwrap_or_default().take(length);
     Ok(VerifiedViewCache::read_authenticated(payload, &PublishShare::from_bytes(share)?)?)
 }
 
-fn read_recorded(
+fn read_with_recorded_digest(
     catalog: &Catalog,
     stored: &[u8],
     recorded: impl FnOnce() -> Option<ViewDigest>,
@@ -80,12 +80,12 @@ fn read_recorded(
 }
 
 /// The verification result stored with the view. If it is unreadable, the view is verified again.
-pub(super) fn recorded(catalog: &Catalog, object: &ObjectRef) -> Option<VerificationRecord> {
+pub(super) fn load_verification_record(catalog: &Catalog, object: &ObjectRef) -> Option<VerificationRecord> {
     let details = catalog.store.catalog.details_of(object).ok()??;
-    CatalogSummary::verified(details.summary()?)
+    CatalogSummary::decode_verification_record(details.summary()?)
 }
 
-pub(crate) fn split<R: Read>(mut stored: R) -> Result<(PublishShare, impl Read), StoredViewError> {
+pub(crate) fn split_share_and_payload<R: Read>(mut stored: R) -> Result<(PublishShare, impl Read), StoredViewError> {
     let mut front = Vec::new();
     stored.by_ref().take(FRONT_BYTES_MAX as u64).read_to_end(&mut front).map_err(StoreError::of_stream)?;
     let (share, start, length) = parse_front(&front).ok_or(StoredViewError::Shape)?;
@@ -151,7 +151,7 @@ impl Catalog {
 
     /// Opens many small versions together. `admit` gets the position and summary of each record and whether it is small, and decides
     /// whether it is opened. Versions without a stored summary, and damaged ones, are left to [`Catalog::open`].
-    pub(crate) fn open_small<T>(
+    pub(crate) fn open_small_versions<T>(
         &self,
         records: &[&ObjectRecord],
         mut admit: impl FnMut(usize, CatalogSummary, bool) -> Option<T>,
@@ -160,13 +160,14 @@ impl Catalog {
             let bytes = details.summary()?;
             let summary = CatalogSummary::from_bytes(details.title.clone(), bytes)?;
             self.summaries_read.fetch_add(1, Ordering::Relaxed);
-            let is_small = CatalogSummary::verified(bytes) == Some(summary::VerificationRecord::Small);
+            let is_small =
+                CatalogSummary::decode_verification_record(bytes) == Some(summary::VerificationRecord::Small);
             // The caller gets the summaries of large versions too, but those are never opened here.
             let admitted = admit(number, summary, is_small);
             if is_small { admitted } else { None }
         })?;
 
         self.objects_opened.fetch_add(payloads.len() as u64, Ordering::Relaxed);
-        Ok(payloads.into_iter().filter_map(|(item, stored)| Some((item, read_small(&stored).ok()?))).collect())
+        Ok(payloads.into_iter().filter_map(|(item, stored)| Some((item, read_small_view(&stored).ok()?))).collect())
     }
 }

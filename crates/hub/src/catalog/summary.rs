@@ -47,23 +47,23 @@ pub struct UnitClassification {
 
 impl UnitClassification {
     /// Classifies every unit. `None` for a view without its top-level unit.
-    pub fn of(units: &Units, schema: &dyn Schema) -> Option<Self> {
-        Self::visiting(units, schema, &Victims::of_in(schema, units), |_, _| {})
+    pub fn classify_units(units: &Units, schema: &dyn Schema) -> Option<Self> {
+        Self::classify_and_visit(units, schema, &Victims::of_in(schema, units), |_, _| {})
     }
 
-    /// Classifies some units of an object as [`Self::of`] does within the whole. The victims that any unit names count for all of them.
-    pub(crate) fn of_part(units: &Units, schema: &dyn Schema, whole: &CatalogSummary) -> Option<Self> {
+    /// Classifies some units of an object as [`Self::classify_units`] does within the whole. The victims that any unit names count for all of them.
+    pub(crate) fn classify_part(units: &Units, schema: &dyn Schema, whole: &CatalogSummary) -> Option<Self> {
         let found = &whole.classes.get(whole.container)?.findings;
         let mut victims = Victims::of_in(schema, units);
         victims.countries.append(&mut found.victim_countries.clone());
         victims.sectors.append(&mut found.victim_sectors.clone());
-        Self::visiting(units, schema, &victims, |_, _| {})
+        Self::classify_and_visit(units, schema, &victims, |_, _| {})
     }
 
     /// Gives every unit a marking class, and calls `visit` with the unit and the index of that class.
     ///
     /// `None` for a view without its top-level unit.
-    fn visiting(
+    fn classify_and_visit(
         units: &Units,
         schema: &dyn Schema,
         victims: &Victims,
@@ -144,7 +144,7 @@ pub struct Authorship {
 }
 
 impl Authorship {
-    fn add(&mut self, schema: &dyn Schema, unit: &Unit, class: usize) {
+    fn add_unit(&mut self, schema: &dyn Schema, unit: &Unit, class: usize) {
         let dates = StatedDates::of_unit_in(schema, unit);
         if !dates.is_empty() {
             match self.dates.binary_search_by_key(&class, |(class, _)| *class) {
@@ -208,7 +208,7 @@ impl TagCollector {
 
 impl CatalogSummary {
     /// Summarises an object. `None` if its top-level (container) unit is missing.
-    pub(crate) fn of(units: &Units, schema: &dyn Schema) -> Option<Self> {
+    pub(crate) fn from_units(units: &Units, schema: &dyn Schema) -> Option<Self> {
         let mut tags = TagCollector::default();
         let mut title_class = None;
         let mut authorship = Authorship::default();
@@ -216,8 +216,8 @@ impl CatalogSummary {
         // While classifying, note the classes of the title, tags and creator, so that lists can apply policy to them.
         let victims = Victims::of_in(schema, units);
         let UnitClassification { classes, container, .. } =
-            UnitClassification::visiting(units, schema, &victims, |unit, class| {
-                authorship.add(schema, unit, class);
+            UnitClassification::classify_and_visit(units, schema, &victims, |unit, class| {
+                authorship.add_unit(schema, unit, class);
                 if unit.kind == UnitKind::Tag {
                     tags.add_tag_unit(schema, unit, class);
                 }
@@ -258,7 +258,7 @@ impl CatalogSummary {
         [&[SUMMARY_VERSION], codec::encode(self).as_slice(), trailer].concat()
     }
 
-    pub(super) fn verified(bytes: &[u8]) -> Option<VerificationRecord> {
+    pub(super) fn decode_verification_record(bytes: &[u8]) -> Option<VerificationRecord> {
         let mut decoder = Decoder::new(bytes.strip_prefix(&[SUMMARY_VERSION])?);
         decoder.skip().ok()?;
         match decoder.input().get(decoder.position()..)? {
@@ -276,20 +276,20 @@ impl CatalogSummary {
 
 /// An object's title for lists; empty if it has none. A long one is cut, and ends with an ellipsis.
 pub fn title(schema: &dyn Schema, units: &Units) -> String {
-    shortened(&of_object(schema, units, FieldRoles::TITLE).unwrap_or_default())
+    shorten_title(&of_object(schema, units, FieldRoles::TITLE).unwrap_or_default())
 }
 
 /// The name of the organisation that created an object; empty if it does not say.
 pub fn source_name(schema: &dyn Schema, units: &Units) -> String {
-    printable(of_object(schema, units, FieldRoles::CREATOR_NAME).unwrap_or_default().trim())
+    to_printable(of_object(schema, units, FieldRoles::CREATOR_NAME).unwrap_or_default().trim())
 }
 
-fn printable(text: &str) -> String {
+fn to_printable(text: &str) -> String {
     text.chars().filter(|c| !c.is_control()).take(TITLE_CHARS_MAX).collect()
 }
 
-fn shortened(text: &str) -> String {
-    let mut short = printable(text);
+fn shorten_title(text: &str) -> String {
+    let mut short = to_printable(text);
     if text.chars().filter(|c| !c.is_control()).nth(TITLE_CHARS_MAX).is_some() {
         short.pop();
         short.push('…');
@@ -304,7 +304,7 @@ mod tests {
     #[test]
     fn only_a_cut_title_ends_with_an_ellipsis() {
         let longest = "é".repeat(TITLE_CHARS_MAX);
-        assert_eq!(shortened(&format!("{longest}\n")), longest);
-        assert_eq!(shortened(&format!("{longest}é")), "é".repeat(TITLE_CHARS_MAX - 1) + "…");
+        assert_eq!(shorten_title(&format!("{longest}\n")), longest);
+        assert_eq!(shorten_title(&format!("{longest}é")), "é".repeat(TITLE_CHARS_MAX - 1) + "…");
     }
 }

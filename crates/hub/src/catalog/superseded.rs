@@ -67,7 +67,7 @@ pub(crate) struct UnservedSuccessor {
 
 impl UnservedSuccessor {
     /// The successor of a copy. It must also come later in the log, so that one excessive version number cannot block an object.
-    pub(crate) fn of(store: &Store, copy: &ObjectRef) -> Result<Option<Self>, StoreError> {
+    pub(crate) fn find_for_copy(store: &Store, copy: &ObjectRef) -> Result<Option<Self>, StoreError> {
         let newest: Option<Self> = read(store, &Self::key(copy))?;
         Ok(newest.filter(|newest| newest.version > copy.version && newest.index > copy.index))
     }
@@ -103,7 +103,7 @@ impl DeliveredSuccessor {
     }
 
     /// Those for which the store has neither that version nor a later one.
-    pub(crate) fn lost(store: &Store) -> Result<Vec<Self>, StoreError> {
+    pub(crate) fn find_lost(store: &Store) -> Result<Vec<Self>, StoreError> {
         let mut lost = Vec::new();
         for (_, row) in store.cursors.cursors_from(DELIVERED, "", usize::MAX)? {
             let successor: Self = decode(&row)?;
@@ -138,17 +138,17 @@ pub(crate) struct SupersededScope {
 
 impl SupersededScope {
     /// Everything that was decided about an object.
-    pub(crate) fn decided(store: &Store, uuid: &ObjectUuid) -> Result<Option<Self>, StoreError> {
+    pub(crate) fn load_decided(store: &Store, uuid: &ObjectUuid) -> Result<Option<Self>, StoreError> {
         read(store, &format!("{DECIDED}{uuid}"))
     }
 
     /// The part of it that is known to be logged. A new log generation starts without, since it may have cut those leaves off.
-    pub(crate) fn logged(store: &Store, log: &LogId, uuid: &ObjectUuid) -> Result<Option<Self>, StoreError> {
+    pub(crate) fn load_logged(store: &Store, log: &LogId, uuid: &ObjectUuid) -> Result<Option<Self>, StoreError> {
         read(store, &format!("{LOGGED}{log}/{uuid}"))
     }
 
     /// The decisions that are not known to be logged.
-    pub(crate) fn unfinished(store: &Store, log: &LogId) -> Result<Vec<Self>, StoreError> {
+    pub(crate) fn find_unlogged(store: &Store, log: &LogId) -> Result<Vec<Self>, StoreError> {
         let logged = BTreeMap::from_iter(store.cursors.cursors_from(&format!("{LOGGED}{log}/"), "", usize::MAX)?);
         let mut decided = store.cursors.cursors_from(DECIDED, "", usize::MAX)?;
         decided.retain(|(name, row)| logged.get(name) != Some(row));
@@ -165,7 +165,7 @@ impl SupersededScope {
     }
 
     /// Adds an earlier decision. Where both apply this one counts, since a restored hub may continue with lower versions.
-    pub(crate) fn inherit(&mut self, earlier: &Self) {
+    pub(crate) fn merge_earlier(&mut self, earlier: &Self) {
         for (hub, version) in &earlier.hubs {
             self.hubs.entry(*hub).or_insert(self.here.min(*version));
         }
@@ -176,20 +176,23 @@ impl SupersededScope {
     }
 
     /// The hubs at which a version is superseded.
-    fn hubs_of(&self, version: ObjectVersion) -> BTreeSet<HubId> {
+    fn hubs_where_superseded(&self, version: ObjectVersion) -> BTreeSet<HubId> {
         self.hubs.iter().filter(|(_, last)| **last >= version).map(|(hub, _)| *hub).collect()
     }
 
     /// The hubs at which the direct views of a version are superseded.
-    fn direct_hubs_of(&self, version: ObjectVersion) -> BTreeSet<HubId> {
+    fn hubs_where_direct_superseded(&self, version: ObjectVersion) -> BTreeSet<HubId> {
         self.hubs.iter().chain(&self.direct).filter(|(_, last)| **last >= version).map(|(hub, _)| *hub).collect()
     }
 
     /// Whether a version may need leaves under this scope that it did not need under `other`.
     pub(crate) fn exceeds(&self, other: &Self, version: ObjectVersion) -> bool {
         let adds_unshared = self.unshared >= Some(version) && other.unshared < Some(version);
-        let adds_direct = !self.direct_hubs_of(version).is_subset(&other.direct_hubs_of(version));
-        adds_unshared || adds_direct || !self.hubs_of(version).is_subset(&other.hubs_of(version))
+        let adds_direct =
+            !self.hubs_where_direct_superseded(version).is_subset(&other.hubs_where_direct_superseded(version));
+        adds_unshared
+            || adds_direct
+            || !self.hubs_where_superseded(version).is_subset(&other.hubs_where_superseded(version))
     }
 
     /// Whether a view needs a leaf. Unknown recipients may be any hub.
@@ -198,7 +201,11 @@ impl SupersededScope {
             return self.unshared >= Some(view.version);
         }
 
-        let hubs = if view.is_direct { self.direct_hubs_of(view.version) } else { self.hubs_of(view.version) };
+        let hubs = if view.is_direct {
+            self.hubs_where_direct_superseded(view.version)
+        } else {
+            self.hubs_where_superseded(view.version)
+        };
         if view.hubs.is_empty() { !hubs.is_empty() } else { !hubs.is_disjoint(&view.hubs) }
     }
 }

@@ -73,8 +73,8 @@ pub(super) struct IndexHasher<'a>(pub(super) TermHasher<'a>);
 
 impl IndexHasher<'_> {
     /// Groups of hashes such that a matching object has at least one hash from each. Empty if the index cannot narrow the search.
-    pub(super) fn groups(self, alternatives: &[SearchTerm]) -> Vec<Vec<Hashed>> {
-        let per_term = Vec::from_iter(alternatives.iter().map(|term| self.lookups(term)));
+    pub(super) fn hash_alternatives(self, alternatives: &[SearchTerm]) -> Vec<Vec<Hashed>> {
+        let per_term = Vec::from_iter(alternatives.iter().map(|term| self.hash_search_term(term)));
         if per_term.iter().any(Vec::is_empty) {
             return Vec::new();
         }
@@ -86,50 +86,52 @@ impl IndexHasher<'_> {
         (0..per_term.iter().map(Vec::len).max().unwrap_or(1)).map(group).collect()
     }
 
-    fn lookups(self, term: &SearchTerm) -> Vec<Vec<Hashed>> {
+    fn hash_search_term(self, term: &SearchTerm) -> Vec<Vec<Hashed>> {
         vec![match term {
-            SearchTerm::Words(phrase) => return self.phrase(phrase),
-            SearchTerm::Headline(query) => return self.headline(query),
-            SearchTerm::Topic(topic) => vec![self.topic(topic)],
-            SearchTerm::Sector(name) => vec![self.sector(name)],
-            SearchTerm::Value(sought) => self.distinct(sought.index_keys()),
-            SearchTerm::Exact(text) => self.distinct(readings(text).map(|reading| reading.index_key()).collect()),
-            SearchTerm::Tag(name) => vec![self.name(TAG, name)],
-            SearchTerm::Type(name) => vec![self.name(TYPE, name)],
-            SearchTerm::Element(uuid) => vec![self.element(&uuid.0)],
-            SearchTerm::ElementPrefix(prefix) => vec![self.element(prefix)],
-            SearchTerm::Tlp(tlp) => vec![self.tlp(*tlp)],
+            SearchTerm::Words(phrase) => return self.hash_phrase(phrase),
+            SearchTerm::Headline(query) => return self.hash_headline(query),
+            SearchTerm::Topic(topic) => vec![self.hash_topic(topic)],
+            SearchTerm::Sector(name) => vec![self.hash_sector(name)],
+            SearchTerm::Value(sought) => self.hash_distinct_keys(sought.index_keys()),
+            SearchTerm::Exact(text) => {
+                self.hash_distinct_keys(readings(text).map(|reading| reading.index_key()).collect())
+            }
+            SearchTerm::Tag(name) => vec![self.hash_name(TAG, name)],
+            SearchTerm::Type(name) => vec![self.hash_name(TYPE, name)],
+            SearchTerm::Element(uuid) => vec![self.hash_element(&uuid.0)],
+            SearchTerm::ElementPrefix(prefix) => vec![self.hash_element(prefix)],
+            SearchTerm::Tlp(tlp) => vec![self.hash_tlp(*tlp)],
         }]
     }
 
     /// The term of the units in a list that describe the object as a whole, such as the title of a STIX report.
-    pub(super) fn heading(self) -> Hashed {
+    pub(super) fn heading_term(self) -> Hashed {
         self.0.term(HEADING, &[])
     }
 
-    pub(super) fn topic(self, topic: &Topic) -> Hashed {
+    pub(super) fn hash_topic(self, topic: &Topic) -> Hashed {
         self.0.term(TOPIC, topic.key().as_bytes())
     }
 
-    pub(super) fn sector(self, name: &str) -> Hashed {
-        self.name(SECTOR, name)
+    pub(super) fn hash_sector(self, name: &str) -> Hashed {
+        self.hash_name(SECTOR, name)
     }
 
-    pub(super) fn origin(self, hub: &HubId) -> Hashed {
+    pub(super) fn hash_origin(self, hub: &HubId) -> Hashed {
         self.0.term(ORIGIN, hub.as_bytes())
     }
 
-    pub(super) fn format(self, media_type: &str) -> Hashed {
-        self.name(FORMAT, media_type)
+    pub(super) fn hash_format(self, media_type: &str) -> Hashed {
+        self.hash_name(FORMAT, media_type)
     }
 
-    pub(super) fn link(self, Link { id, relation }: Link) -> Hashed {
+    pub(super) fn hash_link(self, Link { id, relation }: Link) -> Hashed {
         let both = [id.0.as_slice(), [relation.number()].as_slice()].concat();
         self.0.nested(LINK, &[(id.0.as_slice(), 5), (both.as_slice(), 2)])
     }
 
     /// The index term for one variant of a link, or for all its variants if `variant` is `None`.
-    pub(super) fn link_variant(self, Link { id, relation }: Link, variant: Option<&LinkVariant>) -> Hashed {
+    pub(super) fn hash_link_variant(self, Link { id, relation }: Link, variant: Option<&LinkVariant>) -> Hashed {
         let link = [id.0.as_slice(), [relation.number()].as_slice()].concat();
         match variant {
             Some(variant) => self.0.nested(LINK_VARIANT, &[(link.as_slice(), 4), (variant.to_bytes().as_slice(), 3)]),
@@ -137,31 +139,31 @@ impl IndexHasher<'_> {
         }
     }
 
-    pub(super) fn any_link(self, id: &ObjectUuid) -> Hashed {
+    pub(super) fn hash_link_target(self, id: &ObjectUuid) -> Hashed {
         self.0.nested(LINK, &[(id.0.as_slice(), 5)])
     }
 
-    fn distinct(self, mut keys: Vec<IndexKey>) -> Vec<Hashed> {
+    fn hash_distinct_keys(self, mut keys: Vec<IndexKey>) -> Vec<Hashed> {
         keys.sort_unstable();
         keys.dedup();
-        keys.iter().map(|key| self.key(key)).collect()
+        keys.iter().map(|key| self.hash_key(key)).collect()
     }
 
-    pub(super) fn key(self, key: &IndexKey) -> Hashed {
+    pub(super) fn hash_key(self, key: &IndexKey) -> Hashed {
         let levels: Vec<_> = key.levels.iter().map(|(bytes, width)| (bytes.as_slice(), *width)).collect();
         self.0.nested(key.kind as u8, &levels)
     }
 
-    pub(super) fn name(self, kind: u8, name: &str) -> Hashed {
+    pub(super) fn hash_name(self, kind: u8, name: &str) -> Hashed {
         self.0.term(kind, name.trim().to_lowercase().as_bytes())
     }
 
-    pub(super) fn tlp(self, tlp: Tlp) -> Hashed {
-        self.name(TLP, &tlp.to_string())
+    pub(super) fn hash_tlp(self, tlp: Tlp) -> Hashed {
+        self.hash_name(TLP, &tlp.to_string())
     }
 
     /// Hashes a whole UUID or a UUID prefix.
-    pub(super) fn element(self, uuid: &[u8]) -> Hashed {
+    pub(super) fn hash_element(self, uuid: &[u8]) -> Hashed {
         match uuid.get(..ELEMENT_PREFIX_BYTES).filter(|prefix| *prefix != uuid) {
             Some(prefix) => self.0.nested(ELEMENT, &[(prefix, 3), (uuid, 4)]),
             None => self.0.nested(ELEMENT, &[(uuid, 3)]),

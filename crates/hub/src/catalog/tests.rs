@@ -92,7 +92,10 @@ async fn objects_are_found_and_summarised_without_being_opened() {
         summary.tags.iter().map(|tag| (tag.name.as_str(), summary.classes[tag.class].tlp, tag.on_container)).collect();
     assert_eq!(tags[..2], [("tlp:green", Tlp::Green, true), ("Campaign:Heron", Tlp::Red, false)]);
     let view = catalog.open(&live(&hub, 1).object).unwrap().unwrap();
-    assert_eq!(Some(summary), CatalogSummary::of(view.units(), catalog.formats.schema(&view.share().media_type)));
+    assert_eq!(
+        Some(summary),
+        CatalogSummary::from_units(view.units(), catalog.formats.schema(&view.share().media_type))
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -127,7 +130,7 @@ async fn the_index_has_words_their_beginnings_topics_and_sectors_until_they_are_
 
     let catalog = &hub.services.catalog;
     catalog.store.objects.erase_object(&live(&hub, 1).object).unwrap();
-    let left = catalog.candidates_each(&[words("bohler"), words("plant")]).unwrap();
+    let left = catalog.find_candidates_per_term(&[words("bohler"), words("plant")]).unwrap();
     assert_eq!(left, [Some(BTreeSet::new()), Some([uuid(2)].into())]);
 }
 
@@ -149,7 +152,7 @@ async fn a_common_value_does_not_make_a_search_look_into_all_of_its_objects() {
                 let view = catalog.open(&record.object).unwrap().unwrap();
                 let schema = catalog.formats.schema(&record.format);
                 let numbers =
-                    BTreeSet::from_iter(view.units().iter().flat_map(|unit| matcher.values_in(schema, &unit)));
+                    BTreeSet::from_iter(view.units().iter().flat_map(|unit| matcher.match_unit(schema, &unit)));
                 results.extend(numbers.into_iter().map(|number| (number, record.object.uuid)));
             }
             Ok(Some(results))
@@ -182,13 +185,17 @@ async fn the_verification_of_a_view_is_recorded_at_origin_and_recipient() {
     for catalog in [&hub.services.catalog, &peer.catalog] {
         let object = catalog.current(&uuid(1)).unwrap().live().unwrap().object;
         let (share, payload) =
-            stored_view::split(catalog.store.objects.read_payload(&object).unwrap().unwrap()).unwrap();
+            stored_view::split_share_and_payload(catalog.store.objects.read_payload(&object).unwrap().unwrap())
+                .unwrap();
         let (_, digest) = VerifiedViewCache::default().read_new_digested(payload, &share).unwrap();
-        assert_eq!(stored_view::recorded(catalog, &object), Some(summary::VerificationRecord::Digest(digest)));
+        assert_eq!(
+            stored_view::load_verification_record(catalog, &object),
+            Some(summary::VerificationRecord::Digest(digest))
+        );
         let small = catalog.current(&uuid(2)).unwrap().live().unwrap().object;
-        assert_eq!(stored_view::recorded(catalog, &small), Some(summary::VerificationRecord::Small));
+        assert_eq!(stored_view::load_verification_record(catalog, &small), Some(summary::VerificationRecord::Small));
         let stored = catalog.store.objects.payload(&small).unwrap().unwrap();
-        assert_eq!(stored_view::read_small(&stored).unwrap(), stored_view::read(catalog, &stored).unwrap());
+        assert_eq!(stored_view::read_small_view(&stored).unwrap(), stored_view::read(catalog, &stored).unwrap());
     }
 }
 
@@ -247,7 +254,7 @@ async fn neither_the_data_directory_nor_a_backup_holds_a_title_or_a_value() {
     let store = &hub.services.catalog.store;
     assert_eq!(
         (
-            crate::review::cases(&hub.services.review).unwrap().len(),
+            crate::review::load_cases(&hub.services.review).unwrap().len(),
             find(&hub, SearchTerm::Tag("canary-tag".into()))[0]
         ),
         (1, 1)
@@ -269,8 +276,8 @@ async fn the_feed_is_paged_in_both_directions_and_resumed_from_a_stored_position
     let pages = |feed: Feed<'_>| Vec::from_iter(feed.map(|page| numbers(&page.unwrap().items)));
     let head = catalog.head().unwrap();
     assert_eq!(pages(catalog.feed(Cursor::START, 2)), [vec![1, 2], vec![3]]);
-    assert_eq!(pages(catalog.feed(head, 2).backwards()), [vec![3, 2], vec![1]]);
-    assert_eq!(pages(catalog.feed(Cursor::START, 3).removals()), [Vec::<u8>::new()]);
+    assert_eq!(pages(catalog.feed(head, 2).newest_first()), [vec![3, 2], vec![1]]);
+    assert_eq!(pages(catalog.feed(Cursor::START, 3).only_removals()), [Vec::<u8>::new()]);
     assert_eq!(pages(catalog.feed(head, 2)), [Vec::<u8>::new()]);
 
     // Every release stores a position as this text.

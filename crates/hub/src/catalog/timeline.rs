@@ -56,17 +56,17 @@ impl Catalog {
     pub(crate) fn scan_by_time(&self, timeline: &TimelineQuery) -> Result<TimelineScan<'_>, StoreError> {
         let TimelineQuery { query, formats, tlps, direction, after, .. } = timeline;
         let hasher = self.hasher()?;
-        let mut groups = self.groups(query)?;
+        let mut groups = self.hash_term_groups(query)?;
         let filters = [
-            Vec::from_iter(query.format.iter().map(|format| hasher.format(format))),
-            Vec::from_iter(formats.iter().map(|format| hasher.format(format))),
-            Vec::from_iter(tlps.iter().map(|tlp| hasher.tlp(*tlp))),
+            Vec::from_iter(query.format.iter().map(|format| hasher.hash_format(format))),
+            Vec::from_iter(formats.iter().map(|format| hasher.hash_format(format))),
+            Vec::from_iter(tlps.iter().map(|tlp| hasher.hash_tlp(*tlp))),
         ];
         groups.extend(filters.into_iter().filter(|group| !group.is_empty()));
 
         let whole = query.with_terms(groups);
         let mut parts = match &timeline.reported {
-            Some(period) => self.split_by_reported(whole, period)?,
+            Some(period) => self.split_by_reported_period(whole, period)?,
             None => vec![whole],
         };
         if *direction == ScanDirection::NewestFirst {

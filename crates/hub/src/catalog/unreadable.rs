@@ -8,7 +8,7 @@ use cresset_provenance::unreadable::UnreadableCounts;
 use cresset_provenance::{Store, StoreError};
 use tokio::sync::oneshot;
 
-use crate::parallel::idle_priority;
+use crate::parallel::set_idle_priority;
 
 /// Advice to the operator about unreadable data.
 pub const REMEDY: &str = "stop the hub, move db/ and erase/ aside and `cresset restore` a backup from before the loss; without \
@@ -19,7 +19,7 @@ const PERIOD: Duration = Duration::from_secs(2);
 const RECHECK_PERIODS: u32 = 30;
 
 /// Describes the loss; `None` if there is none.
-pub fn summary(unreadable: UnreadableCounts) -> Option<String> {
+pub fn format_summary(unreadable: UnreadableCounts) -> Option<String> {
     let count = |count: u64, one: &str, many: &str| match count {
         0 => None,
         1 => Some(format!("1 {one}")),
@@ -32,27 +32,27 @@ pub fn summary(unreadable: UnreadableCounts) -> Option<String> {
 }
 
 /// Checks everything at the start and whenever a file of `erase/` disappears. `checked` is dropped after the first check.
-pub async fn watch(store: Arc<Store>, keys: PathBuf, checked: oneshot::Sender<()>) {
+pub async fn watch_for_lost_data(store: Arc<Store>, keys: PathBuf, checked: oneshot::Sender<()>) {
     let mut checked = Some(checked);
     loop {
-        let files = list(&keys);
+        let files = list_key_files(&keys);
         let checks = async {
-            report(check(&store).await);
+            log_check_result(count_unreadable(&store).await);
             drop(checked.take());
             recheck_regularly(&store).await;
         };
         // On a busy hub the check of the payloads takes long, so a loss restarts it instead of waiting for it.
         tokio::select! {
             () = checks => {}
-            () = until_file_is_lost(&keys, files) => {}
+            () = wait_for_lost_file(&keys, files) => {}
         }
     }
 }
 
-async fn until_file_is_lost(keys: &Path, mut files: Vec<PathBuf>) {
+async fn wait_for_lost_file(keys: &Path, mut files: Vec<PathBuf>) {
     loop {
         tokio::time::sleep(PERIOD).await;
-        let before = std::mem::replace(&mut files, list(keys));
+        let before = std::mem::replace(&mut files, list_key_files(keys));
         if before.iter().any(|file| !files.contains(file)) {
             return;
         }
@@ -63,28 +63,28 @@ async fn recheck_regularly(store: &Store) {
     tokio::time::sleep(PERIOD).await;
     loop {
         if let Err(error) = cresset_tasks::block_in_place(|| store.recheck_unreadable()) {
-            report(Err(error));
+            log_check_result(Err(error));
         }
         tokio::time::sleep(PERIOD * RECHECK_PERIODS).await;
     }
 }
 
-async fn check(store: &Arc<Store>) -> Result<UnreadableCounts, StoreError> {
+async fn count_unreadable(store: &Arc<Store>) -> Result<UnreadableCounts, StoreError> {
     // Dropped with this task, so that a stopping node does not wait for the check.
     let running = Arc::new(());
     let store = store.clone();
     let task = Arc::downgrade(&running);
 
     // Start-up waits for the key check, which also reserves the keys' slots. The payload check must not slow down any read.
-    let check = move || store.find_unreadable_in_passes(|| task.strong_count() > 0, idle_priority);
+    let check = move || store.find_unreadable_in_passes(|| task.strong_count() > 0, set_idle_priority);
     // Use a dedicated thread, because a lowered priority cannot be raised again.
     let in_thread = move || std::thread::Builder::new().name("key-check".into()).spawn(check).ok()?.join().ok();
     let checked = cresset_tasks::spawn_blocking(in_thread).await.ok().flatten();
     checked.unwrap_or(Err(StoreError::Inconsistent { what: "data key check" }))
 }
 
-fn report(checked: Result<UnreadableCounts, StoreError>) {
-    match checked.map(summary) {
+fn log_check_result(checked: Result<UnreadableCounts, StoreError>) {
+    match checked.map(format_summary) {
         Ok(None) => {}
         Ok(Some(summary)) => tracing::error!("{summary}: {REMEDY}"),
         Err(error) => tracing::error!(error = error.with_causes(), "cannot check the data keys"),
@@ -92,7 +92,7 @@ fn report(checked: Result<UnreadableCounts, StoreError>) {
 }
 
 /// Lists the key files, skipping temporary files, which have an extension.
-fn list(keys: &Path) -> Vec<PathBuf> {
+fn list_key_files(keys: &Path) -> Vec<PathBuf> {
     let files = std::fs::read_dir(keys).into_iter().flatten().flatten().map(|entry| entry.path());
     files.filter(|path| path.extension().is_none()).collect()
 }

@@ -15,13 +15,13 @@ use super::{Catalog, Query, SearchTerm};
 pub(crate) struct ValueLocator(#[n(0)] Vec<Term>);
 
 impl Catalog {
-    pub(crate) fn locator(&self, value: &str) -> Result<ValueLocator, StoreError> {
-        let groups = self.hasher()?.groups(&[SearchTerm::Exact(value.to_owned())]);
+    pub(crate) fn build_locator(&self, value: &str) -> Result<ValueLocator, StoreError> {
+        let groups = self.hasher()?.hash_alternatives(&[SearchTerm::Exact(value.to_owned())]);
         Ok(ValueLocator(groups.into_iter().next().unwrap_or_default()))
     }
 
     /// For each value, the objects that may have it.
-    pub(crate) fn locate_each<'l>(
+    pub(crate) fn locate_values<'l>(
         &self,
         locators: impl Iterator<Item = &'l ValueLocator>,
     ) -> Result<Vec<BTreeSet<ObjectUuid>>, StoreError> {

@@ -13,7 +13,7 @@ use cresset_provenance::StoreError;
 use cresset_provenance::objects::{ObjectRecord, ObjectRef};
 use minicbor::{Decode, Encode};
 
-use super::ownership::{possible_holders, table_at};
+use super::ownership::{load_release_table_at, possible_holders};
 use super::{Catalog, history};
 
 /// A per-recipient view of a released object, identified by the log leaf that WITHDRAW and ERASE entries refer to.
@@ -39,7 +39,7 @@ pub(crate) struct ReleasedView {
 }
 
 /// Orders a local copy's units as in its decision table, with the top-level unit first. An imported view may have it elsewhere.
-pub(crate) fn in_planned_order(units: &Units) -> Units {
+pub(crate) fn to_planned_order(units: &Units) -> Units {
     let container = units.iter().position(|unit| unit.kind == UnitKind::Container).unwrap_or(0);
     if container == 0 {
         return units.clone();
@@ -49,7 +49,7 @@ pub(crate) fn in_planned_order(units: &Units) -> Units {
 }
 
 impl Catalog {
-    pub(crate) fn views_of_all(&self, records: &[ObjectRecord]) -> Result<Vec<ReleasedView>, StoreError> {
+    pub(crate) fn views_of_copies(&self, records: &[ObjectRecord]) -> Result<Vec<ReleasedView>, StoreError> {
         let mut views = Vec::new();
         let mut seen = BTreeSet::new();
 
@@ -57,13 +57,13 @@ impl Catalog {
         let mut records = Vec::from_iter(records);
         records.sort_by_key(|record| (record.object.version, record.header.is_some()));
         for record in records {
-            views.extend(self.views_of(record)?.into_iter().filter(|view| seen.insert(view.leaf)));
+            views.extend(self.views_of_copy(record)?.into_iter().filter(|view| seen.insert(view.leaf)));
         }
         Ok(views)
     }
 
     /// The views of a local copy, including those that new members got as history.
-    pub(crate) fn views_of(&self, record: &ObjectRecord) -> Result<Vec<ReleasedView>, StoreError> {
+    pub(crate) fn views_of_copy(&self, record: &ObjectRecord) -> Result<Vec<ReleasedView>, StoreError> {
         let mut views = match record.header {
             None => self.views_of_release(&record.object)?,
             Some(_) => vec![self.view_without_release(record)?],
@@ -74,7 +74,7 @@ impl Catalog {
 
     pub(crate) fn history_views(&self, record: &ObjectRecord) -> Result<Vec<ReleasedView>, StoreError> {
         let mut views = Vec::new();
-        for release in history::releases(&self.store, record)? {
+        for release in history::load_history_releases(&self.store, record)? {
             views.extend(self.views_of_release(&release.object)?);
         }
         Ok(views)
@@ -120,7 +120,7 @@ impl Catalog {
         }
 
         // In the log, the per-recipient views follow the RELEASE entry, sorted by recipients. A key grant may precede each.
-        let table = table_at(self, object)?;
+        let table = load_release_table_at(self, object)?;
         let mut recipients = match table {
             Some(table) => Vec::from_iter(table.groups_of_recipients().into_values()),
             None => Vec::new(),

@@ -14,7 +14,7 @@ use cresset_tasks::block_in_place;
 use tokio::task::yield_now;
 
 use super::Catalog;
-use super::indexing::{PROGRESS_PERIOD, following};
+use super::indexing::{PROGRESS_PERIOD, increment_uuid};
 
 /// Holds the UUID at which the pass continues, or [`DONE`]. Raise its number whenever an unchanged object gets new terms.
 const PROGRESS: &str = "catalog/words-3";
@@ -37,7 +37,7 @@ impl Catalog {
     }
 
     /// Indexes every stored version again, in UUID order. Resumes where an interrupted pass stopped.
-    pub(super) async fn add_earlier_words(&self) -> Result<(), StoreError> {
+    pub(super) async fn backfill_word_index(&self) -> Result<(), StoreError> {
         let cursors = &self.store.cursors;
         let progress = block_in_place(|| cursors.cursor(PROGRESS))?.unwrap_or_default();
         if progress == DONE {
@@ -60,7 +60,7 @@ impl Catalog {
             }
 
             let records = block_in_place(|| self.store.catalog.records_from(&start, BATCH))?;
-            next_uuid = records.last().and_then(|last| following(&last.object.uuid));
+            next_uuid = records.last().and_then(|last| increment_uuid(&last.object.uuid));
             versions += records.len();
             for record in records {
                 block_in_place(|| self.renew_entry(&record))?;
@@ -153,7 +153,7 @@ mod tests {
         cursors.set_cursor(PROGRESS, uuid(2).as_bytes()).unwrap();
         let waiting = Catalog::new(hub.services.catalog.me, hub.services.catalog.store.clone(), Default::default());
         assert!(waiting.is_indexing_words() && candidates(&waiting, "heron") == [1, 2, 3]);
-        assert_eq!(waiting.candidates_each(&[SearchTerm::Sector("energy".into())]).unwrap(), [None]);
+        assert_eq!(waiting.find_candidates_per_term(&[SearchTerm::Sector("energy".into())]).unwrap(), [None]);
         drop(waiting);
 
         let hub = hub.restart().await;

@@ -34,51 +34,56 @@ const PHRASE_LOOKUPS_MAX: usize = 4;
 
 impl IndexHasher<'_> {
     /// Groups of hashes such that an object containing the phrase has at least one hash from each.
-    pub(super) fn phrase(self, phrase: &Phrase) -> Vec<Vec<Hashed>> {
+    pub(super) fn hash_phrase(self, phrase: &Phrase) -> Vec<Vec<Hashed>> {
         let mut words = phrase.words();
         let prefix = if phrase.is_prefix() { words.next_back() } else { None };
         let mut words = Vec::from_iter(words);
         words.sort_by_key(|word| Reverse(word.len()));
-        let whole = words.into_iter().take(PHRASE_LOOKUPS_MAX).map(|word| self.word(WORD, word));
-        let many_words = self.many_words();
-        whole.chain(prefix.and_then(|prefix| self.prefix(WORD, prefix))).map(|term| vec![term, many_words]).collect()
+        let whole = words.into_iter().take(PHRASE_LOOKUPS_MAX).map(|word| self.hash_word(WORD, word));
+        let many_words = self.many_words_term();
+        whole
+            .chain(prefix.and_then(|prefix| self.hash_prefix(WORD, prefix)))
+            .map(|term| vec![term, many_words])
+            .collect()
     }
 
-    /// Like [`Self::phrase`], for a match in a headline.
-    pub(super) fn headline(self, query: &HeadlineQuery) -> Vec<Vec<Hashed>> {
+    /// Like [`Self::hash_phrase`], for a match in a headline.
+    pub(super) fn hash_headline(self, query: &HeadlineQuery) -> Vec<Vec<Hashed>> {
         let terms = match query {
             HeadlineQuery::Words(phrase) => {
                 let whole = phrase.words().rev().skip(usize::from(phrase.is_prefix()));
-                Vec::from_iter(whole.take(PHRASE_LOOKUPS_MAX).map(|word| self.word(HEADLINE_WORD, &reversed(word))))
+                Vec::from_iter(
+                    whole.take(PHRASE_LOOKUPS_MAX).map(|word| self.hash_word(HEADLINE_WORD, &reverse_word(word))),
+                )
             }
-            HeadlineQuery::Ending(ending) => Vec::from_iter(self.prefix(HEADLINE_WORD, &reversed(ending))),
+            HeadlineQuery::Ending(ending) => Vec::from_iter(self.hash_prefix(HEADLINE_WORD, &reverse_word(ending))),
             _ => Vec::new(),
         };
-        terms.into_iter().map(|term| vec![term, self.many_words()]).collect()
+        terms.into_iter().map(|term| vec![term, self.many_words_term()]).collect()
     }
 
-    fn word(self, kind: u8, word: &str) -> Hashed {
-        let [first, second, third, fourth] = levels(word);
+    fn hash_word(self, kind: u8, word: &str) -> Hashed {
+        let [first, second, third, fourth] = prefix_levels(word);
         self.0.nested(kind, &[first, second, third, fourth, (word.as_bytes(), WHOLE_WORD_BYTES)])
     }
 
-    fn prefix(self, kind: u8, prefix: &str) -> Option<Hashed> {
+    fn hash_prefix(self, kind: u8, prefix: &str) -> Option<Hashed> {
         let chars = prefix.chars().count();
-        let levels = levels(prefix);
+        let levels = prefix_levels(prefix);
         let known = LEVELS.iter().filter(|level| level.0 <= chars).count();
         levels.get(..known).filter(|known| !known.is_empty()).map(|known| self.0.nested(kind, known))
     }
 
-    fn many_words(self) -> Hashed {
+    fn many_words_term(self) -> Hashed {
         self.0.term(MANY_WORDS, &[])
     }
 }
 
-fn reversed(word: &str) -> String {
+fn reverse_word(word: &str) -> String {
     word.chars().rev().collect()
 }
 
-fn levels(word: &str) -> [(&[u8], usize); 4] {
+fn prefix_levels(word: &str) -> [(&[u8], usize); 4] {
     LEVELS.map(|(chars, bytes)| (beginning(word, chars).as_bytes(), bytes))
 }
 
@@ -108,7 +113,7 @@ impl<'a> WordCollector<'a> {
     }
 
     /// Adds the words, topics and sectors of one unit to the object's index entry.
-    pub(super) fn add(&mut self, unit: &Unit, entry: &mut CatalogEntry) {
+    pub(super) fn add_unit(&mut self, unit: &Unit, entry: &mut CatalogEntry) {
         let passages = passages(self.schema, unit);
         let has_text = !passages.is_empty();
         for passage in passages {
@@ -122,7 +127,7 @@ impl<'a> WordCollector<'a> {
         let topics = if has_text { searched_topics(self.schema, unit) } else { Vec::new() };
         for topic in topics {
             if !self.topics.contains(&topic) {
-                entry.add_common(self.hasher.topic(&topic));
+                entry.add_common(self.hasher.hash_topic(&topic));
                 self.topics.insert(topic);
             }
         }
@@ -130,7 +135,7 @@ impl<'a> WordCollector<'a> {
         let sectors_before = self.sectors;
         self.sectors.add_unit(self.schema, unit);
         if self.sectors != sectors_before {
-            self.sectors.iter().for_each(|sector| entry.add_common(self.hasher.sector(sector)));
+            self.sectors.iter().for_each(|sector| entry.add_common(self.hasher.hash_sector(sector)));
         }
     }
 
@@ -140,9 +145,9 @@ impl<'a> WordCollector<'a> {
         }
         self.words.insert(SmolStr::new(word));
         entry.add_common(if self.words.len() > WORDS_MAX {
-            self.hasher.many_words()
+            self.hasher.many_words_term()
         } else {
-            self.hasher.word(WORD, word)
+            self.hasher.hash_word(WORD, word)
         });
     }
 
@@ -152,9 +157,9 @@ impl<'a> WordCollector<'a> {
         }
         let is_full = self.headline_words.len() > WORDS_MAX;
         entry.add_common(if is_full {
-            self.hasher.many_words()
+            self.hasher.many_words_term()
         } else {
-            self.hasher.word(HEADLINE_WORD, &reversed(word))
+            self.hasher.hash_word(HEADLINE_WORD, &reverse_word(word))
         });
     }
 }

@@ -3,9 +3,9 @@
 use std::fmt::{self, Display, Formatter};
 
 use super::model::DecayModel;
-use super::report::{IndicatorReport, NEVER, SightingVerdict, prevailing};
+use super::report::{IndicatorReport, NEVER, SightingVerdict, prevailing_verdict};
 use crate::access::{Reporter, SourceGroups};
-use crate::sightings::compact;
+use crate::sightings::to_u32_seconds;
 use crate::text;
 
 /// Why a value is not used for detection. Times are POSIX seconds.
@@ -49,7 +49,7 @@ pub struct ValueAssessment {
     invalid: Option<ExclusionReason>,
     now: u64,
     /// When the next report starts or ends.
-    next_turn: u32,
+    next_change: u32,
 }
 
 /// What the false-positive and expiry sightings of all reports say about a value.
@@ -67,12 +67,12 @@ impl CombinedVerdict {
         for report in reports {
             match report.verdict {
                 SightingVerdict::Undisputed => {}
-                SightingVerdict::FalsePositive => false_positive = false_positive.max(report.judged),
-                SightingVerdict::Expired => expired = expired.max(report.judged),
+                SightingVerdict::FalsePositive => false_positive = false_positive.max(report.verdict_time),
+                SightingVerdict::Expired => expired = expired.max(report.verdict_time),
             }
         }
 
-        let (verdict, at) = prevailing(false_positive, expired);
+        let (verdict, at) = prevailing_verdict(false_positive, expired);
         Self { verdict, at }
     }
 
@@ -86,14 +86,25 @@ impl CombinedVerdict {
 }
 
 /// Assesses a value from the reports visible to a reader. An anonymous report has no reporter, and adds no source.
-pub fn assess(reports: impl Iterator<Item = (Option<Reporter>, IndicatorReport)> + Clone, now: u64) -> ValueAssessment {
+pub fn assess_reports(
+    reports: impl Iterator<Item = (Option<Reporter>, IndicatorReport)> + Clone,
+    now: u64,
+) -> ValueAssessment {
     let sightings = CombinedVerdict::from_reports(reports.clone().map(|(_, report)| report));
-    let time = compact(now);
+    let time = to_u32_seconds(now);
     let is_valid = |report: &IndicatorReport| (report.from..sightings.validity_end(report)).contains(&time);
 
     // Each report is valid now, starts later, or has ended.
-    let mut assessment =
-        ValueAssessment { seen: 0, recent: 0, sources: 0, hubs: 0, ages: false, invalid: None, now, next_turn: NEVER };
+    let mut assessment = ValueAssessment {
+        seen: 0,
+        recent: 0,
+        sources: 0,
+        hubs: 0,
+        ages: false,
+        invalid: None,
+        now,
+        next_change: NEVER,
+    };
     let mut has_valid = false;
     let mut next_start = NEVER;
     let mut last_end = 0_u32;
@@ -102,16 +113,16 @@ pub fn assess(reports: impl Iterator<Item = (Option<Reporter>, IndicatorReport)>
         if is_valid(&report) {
             has_valid = true;
             assessment.seen = assessment.seen.max(report.seen.into());
-            assessment.recent = assessment.recent.max(report.recent().into());
+            assessment.recent = assessment.recent.max(report.last_reported_time().into());
             assessment.ages |= report.ages;
-            assessment.next_turn = assessment.next_turn.min(end);
+            assessment.next_change = assessment.next_change.min(end);
         } else if time < end {
             next_start = next_start.min(report.from);
         } else {
             last_end = last_end.max(end);
         }
     }
-    assessment.next_turn = assessment.next_turn.min(next_start);
+    assessment.next_change = assessment.next_change.min(next_start);
 
     // A false positive overrides every report. Otherwise one valid report is enough.
     assessment.invalid = match sightings.verdict {
@@ -161,11 +172,11 @@ impl ValueAssessment {
 
     /// Its score from 0 to 100.
     pub fn score(&self) -> u8 {
-        self.score_by(&DecayModel::DEFAULT).round() as u8
+        self.score_with_model(&DecayModel::DEFAULT).round() as u8
     }
 
     /// Who reports it, such as `one source, held by two hubs`.
-    pub fn reporters(&self) -> String {
+    pub fn describe_reporters(&self) -> String {
         match self.hubs {
             // Its sources were not counted.
             1 => "one hub".to_owned(),
@@ -174,16 +185,18 @@ impl ValueAssessment {
     }
 
     /// Its score under any model, unrounded.
-    pub fn score_by(&self, model: &DecayModel) -> f64 {
+    pub fn score_with_model(&self, model: &DecayModel) -> f64 {
         match (self.invalid, self.ages) {
             (Some(_), _) => 0.0,
-            (None, true) => model.base(self.sources) * model.remaining(self.now.saturating_sub(self.seen)),
-            (None, false) => model.base(self.sources),
+            (None, true) => {
+                model.base_score_for_sources(self.sources) * model.remaining_share(self.now.saturating_sub(self.seen))
+            }
+            (None, false) => model.base_score_for_sources(self.sources),
         }
     }
 
     /// Why an output with this minimum score excludes the value, if it does. With a minimum of 0, age never excludes a value.
-    pub fn exclusion(&self, min_score: u8) -> Option<ExclusionReason> {
+    pub fn exclusion_reason(&self, min_score: u8) -> Option<ExclusionReason> {
         if self.invalid.is_some() || min_score == 0 {
             return self.invalid;
         }
@@ -191,18 +204,21 @@ impl ValueAssessment {
         (score < min_score).then_some(ExclusionReason::LowScore { score, min_score })
     }
 
-    /// The earliest time after the assessed one at which the clock alone may change [`Self::exclusion`].
-    pub fn changes_at(&self, min_score: u8) -> Option<u64> {
-        let validity_change = if self.next_turn == NEVER { None } else { Some(u64::from(self.next_turn)) };
-        let can_fall_below_minimum = self.ages && min_score > 0 && self.exclusion(min_score).is_none();
+    /// The earliest time after the assessed one at which the clock alone may change [`Self::exclusion_reason`].
+    pub fn next_change_time(&self, min_score: u8) -> Option<u64> {
+        let validity_change = if self.next_change == NEVER { None } else { Some(u64::from(self.next_change)) };
+        let can_fall_below_minimum = self.ages && min_score > 0 && self.exclusion_reason(min_score).is_none();
         if !can_fall_below_minimum {
             return validity_change;
         }
 
         // Scores are rounded.
-        let remaining = (f64::from(min_score) - 0.5) / DecayModel::DEFAULT.base(self.sources);
-        let falls_at =
-            self.seen.saturating_add(DecayModel::DEFAULT.age_s_at(remaining)).max(self.now).saturating_add(1);
+        let remaining = (f64::from(min_score) - 0.5) / DecayModel::DEFAULT.base_score_for_sources(self.sources);
+        let falls_at = self
+            .seen
+            .saturating_add(DecayModel::DEFAULT.age_at_remaining_share(remaining))
+            .max(self.now)
+            .saturating_add(1);
         Some(falls_at.min(validity_change.unwrap_or(u64::MAX)))
     }
 }
@@ -212,9 +228,9 @@ impl Display for ValueAssessment {
         if let Some(exclusion) = self.invalid {
             return write!(out, "score 0: {exclusion}");
         }
-        write!(out, "score {}: reported by {}, ", self.score(), self.reporters())?;
+        write!(out, "score {}: reported by {}, ", self.score(), self.describe_reporters())?;
         match self.ages {
-            true => write!(out, "last reported or seen {}", timestamp(self.seen)),
+            true => write!(out, "last reported or seen {}", format_timestamp(self.seen)),
             false => out.write_str("does not age"),
         }
     }
@@ -225,16 +241,16 @@ impl Display for ExclusionReason {
         match *self {
             Self::NotForDetection => out.write_str("not marked for detection"),
             Self::Benign => out.write_str("known as benign"),
-            Self::NotYetValid(time) => write!(out, "not valid before {}", timestamp(time)),
-            Self::Expired(time) => write!(out, "expired {}", timestamp(time)),
-            Self::ReportedFalsePositive(time) => write!(out, "reported as a false positive {}", timestamp(time)),
-            Self::ReportedExpired(time) => write!(out, "reported as expired {}", timestamp(time)),
+            Self::NotYetValid(time) => write!(out, "not valid before {}", format_timestamp(time)),
+            Self::Expired(time) => write!(out, "expired {}", format_timestamp(time)),
+            Self::ReportedFalsePositive(time) => write!(out, "reported as a false positive {}", format_timestamp(time)),
+            Self::ReportedExpired(time) => write!(out, "reported as expired {}", format_timestamp(time)),
             Self::LowScore { score, min_score } => write!(out, "score {score} is below the minimum of {min_score}"),
         }
     }
 }
 
 /// A time in RFC 3339 form.
-fn timestamp(seconds: u64) -> String {
-    text::time(compact(seconds).into())
+fn format_timestamp(seconds: u64) -> String {
+    text::format_utc_time(to_u32_seconds(seconds).into())
 }

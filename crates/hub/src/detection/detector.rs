@@ -12,10 +12,10 @@ use cresset_protocol::domain::NATIVE;
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use cresset_provenance::StoreError;
 
-use super::assessment::{ExclusionReason, ValueAssessment, assess};
+use super::assessment::{ExclusionReason, ValueAssessment, assess_reports};
 use super::report::IndicatorReport;
 use crate::access::{AuthorisedView, Memo, ObjectHandle, ObjectSource, Query, Reader, SearchTerm, SourceGrouper};
-use crate::sightings::{FalsePositives, LatestSightingTimes, SightingService, values_of};
+use crate::sightings::{FalsePositives, LatestSightingTimes, SightingService, canonical_values};
 
 /// Indicators whose values are looked up in the index together.
 const LOOKUP_BATCH: usize = 1_024;
@@ -92,9 +92,9 @@ impl<'a> IndicatorAssessor<'a> {
     /// Creates an assessor without a minimum score.
     pub fn new(reader: &Reader<'a>, sightings: &'a SightingService) -> Result<Self, StoreError> {
         let mut assessor = Self {
-            reader: reader.of_all_formats(),
+            reader: reader.with_all_formats(),
             sightings,
-            guard: sightings.publisher.benign().guard(),
+            guard: sightings.publisher.benign().current_guard(),
             now: sightings.log.now().0,
             min_score: 0,
             has_scores: false,
@@ -108,7 +108,7 @@ impl<'a> IndicatorAssessor<'a> {
 
         // A false positive or expiry applies to its value in every object, so collect the disputed values first.
         for object in sightings.disputed_objects()? {
-            let Some(source) = assessor.source(&object)? else { continue };
+            let Some(source) = assessor.load_source_cached(&object)? else { continue };
             for (value, attribute, _) in &source.reports.by_value {
                 if source.sighted.get(attribute).is_some_and(|times| times.is_dispute()) {
                     assessor.disputed.insert(value.clone());
@@ -129,33 +129,34 @@ impl<'a> IndicatorAssessor<'a> {
     }
 
     /// Each indicator of a view with its decision, in the order of [`indicators`].
-    pub fn decide(&self, authorised: &AuthorisedView) -> Result<Vec<(Indicator, DetectionDecision)>, StoreError> {
+    pub fn assess_view(&self, authorised: &AuthorisedView) -> Result<Vec<(Indicator, DetectionDecision)>, StoreError> {
         let view = authorised.view();
         let schema = self.sightings.catalog.formats.schema(&view.share().media_type);
         let indicators: Vec<Indicator> = indicators(schema, view).collect();
-        let decisions = self.decide_each(Some(authorised.handle()), &indicators)?;
+        let decisions = self.assess_indicators(Some(authorised.handle()), &indicators)?;
         Ok(indicators.into_iter().zip(decisions).collect())
     }
 
     /// The decisions on indicators that the reader sees in an object, or in a draft if there is no handle.
-    pub fn decide_each(
+    pub fn assess_indicators(
         &self,
         handle: Option<&ObjectHandle>,
         indicators: &[Indicator],
     ) -> Result<Vec<DetectionDecision>, StoreError> {
         let (sightings, stored) = match handle {
-            Some(handle) => (self.sighted(handle)?, self.reader.reported_at(handle)?),
+            Some(handle) => (self.load_sighting_times(handle)?, self.reader.reported_at(handle)?),
             None => (HashMap::new(), UnixSeconds(self.now)),
         };
 
         let mut decisions = Vec::with_capacity(indicators.len());
         for batch in indicators.chunks(LOOKUP_BATCH) {
             let values: Vec<Vec<Box<str>>> = batch.iter().map(|indicator| self.values_to_look_up(indicator)).collect();
-            self.look_up(values.iter().flatten().map(|value| &**value))?;
+            self.cache_assessments(values.iter().flatten().map(|value| &**value))?;
             for (indicator, values) in batch.iter().zip(&values) {
                 let sighted = sightings.get(&indicator.uuid).copied();
-                let report = IndicatorReport::of(indicator, stored).with(sighted.unwrap_or_default());
-                decisions.push(self.decision(indicator, report, values));
+                let report =
+                    IndicatorReport::from_indicator(indicator, stored).with_sightings(sighted.unwrap_or_default());
+                decisions.push(self.decide_indicator(indicator, report, values));
             }
         }
         Ok(decisions)
@@ -163,7 +164,7 @@ impl<'a> IndicatorAssessor<'a> {
 
     /// The objects that may hold a value with a binding false-positive or expiry sighting, hidden ones included. Never to be served.
     pub fn disputed_objects(&self) -> Result<&BTreeSet<ObjectUuid>, StoreError> {
-        Ok(&self.disputes()?.objects)
+        Ok(&self.load_disputes()?.objects)
     }
 
     /// The objects whose scores may depend on these indicators, hidden ones included. Never to be served.
@@ -172,21 +173,21 @@ impl<'a> IndicatorAssessor<'a> {
         indicators: impl Iterator<Item = &'i Indicator>,
     ) -> Result<BTreeSet<ObjectUuid>, StoreError> {
         let values: BTreeSet<Box<str>> =
-            indicators.filter(|indicator| indicator.to_detect).flat_map(values_of).collect();
+            indicators.filter(|indicator| indicator.to_detect).flat_map(canonical_values).collect();
         let values: Vec<&str> = values.iter().map(|value| &**value).collect();
         let mut objects = BTreeSet::new();
         for batch in values.chunks(LOOKUP_BATCH) {
-            objects.extend(self.candidates(batch)?.into_iter().flatten());
+            objects.extend(self.find_candidates(batch)?.into_iter().flatten());
         }
         Ok(objects)
     }
 
     /// A number that changes when sightings, the guard or the minimum score may change a decision on an object. It is the same after a restart.
-    pub fn inputs(&self, handle: &ObjectHandle) -> Result<u64, StoreError> {
-        let disputes = self.disputes()?.digests.get(&handle.object.uuid).copied().unwrap_or(0);
+    pub fn decision_inputs_digest(&self, handle: &ObjectHandle) -> Result<u64, StoreError> {
+        let disputes = self.load_disputes()?.digests.get(&handle.object.uuid).copied().unwrap_or(0);
         let mut bytes: Vec<u8> =
             [disputes, self.guard.generation(), self.min_score.into()].map(u64::to_be_bytes).concat();
-        for (uuid, times) in BTreeMap::from_iter(self.sightings.summaries(&self.reader, handle)?) {
+        for (uuid, times) in BTreeMap::from_iter(self.sightings.summarise_for_reader(&self.reader, handle)?) {
             bytes.extend(uuid.0);
             bytes.extend([times.seen, times.false_positive, times.expired].into_iter().flat_map(u32::to_be_bytes));
         }
@@ -194,10 +195,13 @@ impl<'a> IndicatorAssessor<'a> {
     }
 
     /// The sightings of an object's attributes. An object of which nothing is hidden is not opened for them.
-    fn sighted(&self, handle: &ObjectHandle) -> Result<HashMap<ObjectUuid, LatestSightingTimes>, StoreError> {
-        let all = self.sightings.summaries_for_all(&self.reader, handle)?;
+    fn load_sighting_times(
+        &self,
+        handle: &ObjectHandle,
+    ) -> Result<HashMap<ObjectUuid, LatestSightingTimes>, StoreError> {
+        let all = self.sightings.summarise_for_all_organisations(&self.reader, handle)?;
         if !all.is_empty() && !self.reader.visibility(handle)?.grant().is_some_and(|grant| grant.shows_all()) {
-            return self.sightings.summaries(&self.reader, handle);
+            return self.sightings.summarise_for_reader(&self.reader, handle);
         }
 
         let organisation = &self.reader.principal().organisation;
@@ -209,17 +213,22 @@ impl<'a> IndicatorAssessor<'a> {
 
     /// Decides on one indicator from its own report and from the cached assessments of its `values` in all visible
     /// objects.
-    fn decision(&self, indicator: &Indicator, report: IndicatorReport, values: &[Box<str>]) -> DetectionDecision {
-        let alone = assess([(None, report)].into_iter(), self.now);
+    fn decide_indicator(
+        &self,
+        indicator: &Indicator,
+        report: IndicatorReport,
+        values: &[Box<str>],
+    ) -> DetectionDecision {
+        let alone = assess_reports([(None, report)].into_iter(), self.now);
         let assessed = self.assessed.borrow();
         let of_values = values.iter().filter_map(|value| assessed.get(value).copied().flatten());
 
         // A composite value gets the score of its weaker part. Another report of the value does not extend this report's
         // validity, but a false positive always counts.
-        let weakest = of_values.clone().min_by_key(|part| (part.exclusion(0).is_none(), part.score()));
+        let weakest = of_values.clone().min_by_key(|part| (part.exclusion_reason(0).is_none(), part.score()));
         let assessment = match weakest {
             Some(part) if report.is_valid(self.now) => part,
-            Some(part) if matches!(part.exclusion(0), Some(ExclusionReason::ReportedFalsePositive(_))) => part,
+            Some(part) if matches!(part.exclusion_reason(0), Some(ExclusionReason::ReportedFalsePositive(_))) => part,
             _ => alone,
         };
         let score = assessment.score();
@@ -231,28 +240,28 @@ impl<'a> IndicatorAssessor<'a> {
 
         let benign = self.guard.check_indicator(indicator);
         let exclusion =
-            if benign.is_some() { Some(ExclusionReason::Benign) } else { assessment.exclusion(self.min_score) };
+            if benign.is_some() { Some(ExclusionReason::Benign) } else { assessment.exclusion_reason(self.min_score) };
 
         // The decision holds until any of the assessments changes, or the report itself starts or ends.
-        let changes = of_values.chain([assessment]).filter_map(|part| part.changes_at(self.min_score));
-        let changes_at = changes.chain(alone.changes_at(0)).min();
+        let changes = of_values.chain([assessment]).filter_map(|part| part.next_change_time(self.min_score));
+        let changes_at = changes.chain(alone.next_change_time(0)).min();
         DetectionDecision { exclusion, score, changes_at, assessment, benign }
     }
 
     fn values_to_look_up(&self, indicator: &Indicator) -> Vec<Box<str>> {
         match self.has_scores {
-            true => values_of(indicator),
+            true => canonical_values(indicator),
             false if self.disputed.is_empty() && self.false_positives.is_empty() => Vec::new(),
-            false => values_of(indicator).into_iter().filter(|value| self.is_disputed(value)).collect(),
+            false => canonical_values(indicator).into_iter().filter(|value| self.is_disputed(value)).collect(),
         }
     }
 
     fn is_disputed(&self, value: &str) -> bool {
         self.disputed.contains(value)
-            || self.false_positives.with(LatestSightingTimes::default(), &self.reader, value).is_dispute()
+            || self.false_positives.apply_to_times(LatestSightingTimes::default(), &self.reader, value).is_dispute()
     }
 
-    fn look_up<'v>(&self, values: impl Iterator<Item = &'v str>) -> Result<(), StoreError> {
+    fn cache_assessments<'v>(&self, values: impl Iterator<Item = &'v str>) -> Result<(), StoreError> {
         let mut assessed = self.assessed.borrow_mut();
         if assessed.len() > CACHED_VALUES_MAX {
             assessed.clear();
@@ -260,20 +269,20 @@ impl<'a> IndicatorAssessor<'a> {
 
         let missing: BTreeSet<&str> = values.filter(|value| !assessed.contains_key(*value)).collect();
         let missing = Vec::from_iter(missing);
-        for (value, objects) in missing.iter().zip(self.candidates(&missing)?) {
-            assessed.insert(Box::from(*value), self.assess_in(value, &objects)?);
+        for (value, objects) in missing.iter().zip(self.find_candidates(&missing)?) {
+            assessed.insert(Box::from(*value), self.assess_value(value, &objects)?);
         }
         Ok(())
     }
 
     /// For each value, the objects that may have it, hidden ones included.
-    fn candidates(&self, values: &[&str]) -> Result<Vec<BTreeSet<ObjectUuid>>, StoreError> {
+    fn find_candidates(&self, values: &[&str]) -> Result<Vec<BTreeSet<ObjectUuid>>, StoreError> {
         if values.is_empty() {
             return Ok(Vec::new());
         }
 
         let terms: Vec<SearchTerm> = values.iter().map(|value| SearchTerm::Exact((*value).to_owned())).collect();
-        let found = self.sightings.catalog.candidates_each(&terms)?;
+        let found = self.sightings.catalog.find_candidates_per_term(&terms)?;
         let scan = |term: SearchTerm| -> Result<BTreeSet<ObjectUuid>, StoreError> {
             let query = Query { terms: vec![vec![term]], ..Query::default() };
             self.reader.scan(&query).map(|handle| handle.map(|handle| handle.object.uuid)).collect()
@@ -281,31 +290,36 @@ impl<'a> IndicatorAssessor<'a> {
         found.into_iter().zip(terms).map(|(objects, term)| objects.map_or_else(|| scan(term), Ok)).collect()
     }
 
-    fn assess_in(&self, value: &str, objects: &BTreeSet<ObjectUuid>) -> Result<Option<ValueAssessment>, StoreError> {
+    fn assess_value(&self, value: &str, objects: &BTreeSet<ObjectUuid>) -> Result<Option<ValueAssessment>, StoreError> {
         let mut holders = Vec::new();
         let mut reports = Vec::new();
         for object in objects {
-            let Some(source) = self.source(object)? else { continue };
+            let Some(source) = self.load_source_cached(object)? else { continue };
             let known = reports.len();
             let by_value = &source.reports.by_value;
             let first = by_value.partition_point(|(other, ..)| &**other < value);
             for (_, uuid, report) in by_value.iter().skip(first).take_while(|(other, ..)| &**other == value) {
                 let sighted = source.sighted.get(uuid).copied().unwrap_or_default();
-                reports.push((holders.len(), report.with(self.false_positives.with(sighted, &self.reader, value))));
+                reports.push((
+                    holders.len(),
+                    report.with_sightings(self.false_positives.apply_to_times(sighted, &self.reader, value)),
+                ));
             }
             if reports.len() > known {
                 holders.push(source);
             }
         }
 
-        let groups =
-            self.grouper.borrow_mut().group(&Vec::from_iter(holders.iter().map(|holder| &holder.reports.source)));
+        let groups = self
+            .grouper
+            .borrow_mut()
+            .group_by_source(&Vec::from_iter(holders.iter().map(|holder| &holder.reports.source)));
         let reported = reports.iter().map(|(holder, report)| (groups.reporter(*holder), *report));
-        Ok((!reports.is_empty()).then(|| assess(reported, self.now)))
+        Ok((!reports.is_empty()).then(|| assess_reports(reported, self.now)))
     }
 
     /// An object's indicators and sightings, cached. `None` if the object is absent or hidden.
-    fn source(&self, object: &ObjectUuid) -> Result<Option<Rc<ReportSource>>, StoreError> {
+    fn load_source_cached(&self, object: &ObjectUuid) -> Result<Option<Rc<ReportSource>>, StoreError> {
         let mut cache = self.sources.borrow_mut();
         if let Some(known) = cache.sources.get(object) {
             return Ok(known.clone());
@@ -322,13 +336,13 @@ impl<'a> IndicatorAssessor<'a> {
 
     fn read_source(&self, object: &ObjectUuid) -> Result<Option<ReportSource>, StoreError> {
         // TLP:RED is decrypted only on request, and must not affect the score of a value that is shared more widely.
-        let reader = self.reader.for_related_objects().unmarked();
-        let Some(handle) = reader.current(object)? else { return Ok(None) };
+        let reader = self.reader.for_related_objects().for_unmarked_output();
+        let Some(handle) = reader.current_handle(object)? else { return Ok(None) };
         let reported = reader.reported_at(&handle)?;
 
         let make = |authorised: AuthorisedView| Some(self.collect_reports(&authorised, reported));
-        let Some(reports) = reader.derive(&handle, make)? else { return Ok(None) };
-        Ok(Some(ReportSource { reports, sighted: self.sightings.summaries(&reader, &handle)? }))
+        let Some(reports) = reader.derive_cached(&handle, make)? else { return Ok(None) };
+        Ok(Some(ReportSource { reports, sighted: self.sightings.summarise_for_reader(&reader, &handle)? }))
     }
 
     /// Collects a report for each value of the visible indicators that are marked for detection.
@@ -340,11 +354,11 @@ impl<'a> IndicatorAssessor<'a> {
         let mut reports = Vec::new();
         let all = indicators(schema, view).inspect(|indicator| {
             if indicator.to_detect {
-                let report = IndicatorReport::of(indicator, reported);
-                reports.extend(values_of(indicator).into_iter().map(|value| (value, indicator.uuid, report)));
+                let report = IndicatorReport::from_indicator(indicator, reported);
+                reports.extend(canonical_values(indicator).into_iter().map(|value| (value, indicator.uuid, report)));
             }
         });
-        let source = ObjectSource::of_indicators(authorised.handle(), authorised.grant(), all);
+        let source = ObjectSource::from_indicators(authorised.handle(), authorised.grant(), all);
 
         reports.sort_unstable_by(|(one, ..), (other, ..)| one.cmp(other));
         ObjectReports { by_value: reports.into(), source }
@@ -352,7 +366,7 @@ impl<'a> IndicatorAssessor<'a> {
 
     /// The objects that may hold a disputed value, each with a digest that changes when those disputes do. Computed
     /// once.
-    fn disputes(&self) -> Result<&DisputedObjects, StoreError> {
+    fn load_disputes(&self) -> Result<&DisputedObjects, StoreError> {
         if let Some(disputes) = self.disputes.get() {
             return Ok(disputes);
         }
@@ -362,10 +376,10 @@ impl<'a> IndicatorAssessor<'a> {
         let mut disputes = DisputedObjects::default();
         let values: Vec<&str> = self.disputed.iter().map(|value| &**value).collect();
         for batch in values.chunks(LOOKUP_BATCH) {
-            for (value, objects) in batch.iter().zip(self.candidates(batch)?) {
+            for (value, objects) in batch.iter().zip(self.find_candidates(batch)?) {
                 let state = self
-                    .assess_in(value, &objects)?
-                    .map(|assessment| (assessment.exclusion(0), assessment.changes_at(0)));
+                    .assess_value(value, &objects)?
+                    .map(|assessment| (assessment.exclusion_reason(0), assessment.next_change_time(0)));
                 // Leave the value out: the digest is stored, and must not let anyone confirm a guessed value after an erasure.
                 let state_digest = digest(format!("{state:?}").as_bytes());
                 for object in &objects {
@@ -391,7 +405,7 @@ impl<'a> IndicatorAssessor<'a> {
 
 impl DetectionDecision {
     /// Whether detection systems may act on the indicator.
-    pub fn is_fit(&self) -> bool {
+    pub fn is_fit_for_detection(&self) -> bool {
         self.exclusion.is_none()
     }
 }

@@ -10,9 +10,9 @@ mod report;
 #[cfg(test)]
 mod tests;
 
-pub use assessment::{ExclusionReason, ValueAssessment, assess};
+pub use assessment::{ExclusionReason, ValueAssessment, assess_reports};
 pub use detector::{DetectionDecision, IndicatorAssessor};
-pub use model::{DecayModel, RECOMMENDED_MIN_SCORE, SCORE_MAX, min_score};
+pub use model::{DecayModel, RECOMMENDED_MIN_SCORE, SCORE_MAX, parse_min_score};
 pub use report::{IndicatorReport, StatedTimes};
 
 pub use crate::sightings::LatestSightingTimes;

@@ -25,7 +25,7 @@ impl DecayModel {
     pub const DEFAULT: Self = Self { base_score: 80.0, lifetime_days: 120.0, decay_speed: 2.0 };
 
     /// The base score of a value that this many independent sources report.
-    pub fn base(&self, sources: u8) -> f64 {
+    pub fn base_score_for_sources(&self, sources: u8) -> f64 {
         (self.base_score + FURTHER_SOURCE_BONUS * f64::from(sources.saturating_sub(1))).min(SCORE_MAX.into())
     }
 
@@ -34,18 +34,18 @@ impl DecayModel {
     }
 
     /// The share of the base score that is left at an age.
-    pub(super) fn remaining(&self, age_s: u64) -> f64 {
+    pub(super) fn remaining_share(&self, age_s: u64) -> f64 {
         (1.0 - (age_s as f64 / self.lifetime_s()).powf(self.decay_speed.recip())).max(0.0)
     }
 
-    /// The inverse of [`Self::remaining`].
-    pub(super) fn age_s_at(&self, remaining: f64) -> u64 {
+    /// The inverse of [`Self::remaining_share`].
+    pub(super) fn age_at_remaining_share(&self, remaining: f64) -> u64 {
         (self.lifetime_s() * (1.0 - remaining).max(0.0).powf(self.decay_speed)) as u64
     }
 }
 
 /// Reads the value of a `min_score` parameter.
-pub fn min_score(text: &str) -> Result<u8, String> {
+pub fn parse_min_score(text: &str) -> Result<u8, String> {
     let score = text.trim().parse::<u8>().ok().filter(|score| *score <= SCORE_MAX);
     score.ok_or_else(|| {
         format!("`min_score` takes a whole number from 0 to {SCORE_MAX}; {RECOMMENDED_MIN_SCORE} is recommended.")

@@ -5,7 +5,7 @@ use cresset_interop::observable::Observable;
 use cresset_protocol::ids::UnixSeconds;
 use minicbor::{Decode, Encode};
 
-use crate::sightings::{LatestSightingTimes, compact};
+use crate::sightings::{LatestSightingTimes, to_u32_seconds};
 
 /// The end time of a report without an expiry.
 pub(super) const NEVER: u32 = u32::MAX;
@@ -19,7 +19,7 @@ pub struct IndicatorReport {
     pub(super) seen: u32,
     stored: u32,
     /// The time of `verdict`.
-    pub(super) judged: u32,
+    pub(super) verdict_time: u32,
     pub(super) verdict: SightingVerdict,
     pub(super) is_sighted: bool,
     states_last_seen: bool,
@@ -29,7 +29,7 @@ pub struct IndicatorReport {
 /// The verdict of the sightings that apply to the reader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum SightingVerdict {
-    /// `IndicatorReport::judged` is 0.
+    /// `IndicatorReport::verdict_time` is 0.
     Undisputed,
     FalsePositive,
     Expired,
@@ -53,29 +53,29 @@ pub struct StatedTimes {
 
 impl StatedTimes {
     /// The times of an indicator in a version whose own time is `version_time`.
-    pub fn of(indicator: &Indicator, version_time: u64) -> Self {
+    pub fn from_indicator(indicator: &Indicator, version_time: u64) -> Self {
         let needs_modified = indicator.last_seen.is_none() && indicator.modified != version_time;
         Self {
-            ages: indicator.observables.iter().any(changes_hands),
-            modified: needs_modified.then_some(compact(indicator.modified)),
-            last_seen: indicator.last_seen.map(compact),
-            first_seen: indicator.first_seen.map(compact),
-            valid_until: indicator.valid_until.map(compact),
+            ages: indicator.observables.iter().any(can_change_owner),
+            modified: needs_modified.then_some(to_u32_seconds(indicator.modified)),
+            last_seen: indicator.last_seen.map(to_u32_seconds),
+            first_seen: indicator.first_seen.map(to_u32_seconds),
+            valid_until: indicator.valid_until.map(to_u32_seconds),
         }
     }
 
     /// The indicator's report, without sightings.
-    pub fn report(self, version_time: u64, stored: UnixSeconds) -> IndicatorReport {
-        let stored = compact(stored.0);
+    pub fn to_report(self, version_time: u64, stored: UnixSeconds) -> IndicatorReport {
+        let stored = to_u32_seconds(stored.0);
         // `first_seen` also holds STIX's `valid_from`, so a date in the future means "not valid yet".
         let from = self.first_seen.unwrap_or(0);
         IndicatorReport {
             from,
             until: self.valid_until.unwrap_or(NEVER),
             // A date in the future must not stop a value from ageing.
-            seen: self.last_seen.or(self.modified).unwrap_or(compact(version_time)).min(stored).max(from),
+            seen: self.last_seen.or(self.modified).unwrap_or(to_u32_seconds(version_time)).min(stored).max(from),
             stored,
-            judged: 0,
+            verdict_time: 0,
             verdict: SightingVerdict::Undisputed,
             is_sighted: false,
             states_last_seen: self.last_seen.is_some(),
@@ -86,30 +86,30 @@ impl StatedTimes {
 
 impl IndicatorReport {
     /// The report of an indicator in a version that was stored at a time, without sightings.
-    pub fn of(indicator: &Indicator, stored: UnixSeconds) -> Self {
-        StatedTimes::of(indicator, indicator.modified).report(indicator.modified, stored)
+    pub fn from_indicator(indicator: &Indicator, stored: UnixSeconds) -> Self {
+        StatedTimes::from_indicator(indicator, indicator.modified).to_report(indicator.modified, stored)
     }
 
     /// Applies the indicator's sightings to the report.
-    pub fn with(self, sighted: LatestSightingTimes) -> Self {
-        let (verdict, judged) = prevailing(sighted.false_positive, sighted.expired);
-        Self { seen: self.seen.max(sighted.seen), is_sighted: sighted.seen > 0, verdict, judged, ..self }
+    pub fn with_sightings(self, sighted: LatestSightingTimes) -> Self {
+        let (verdict, judged) = prevailing_verdict(sighted.false_positive, sighted.expired);
+        Self { seen: self.seen.max(sighted.seen), is_sighted: sighted.seen > 0, verdict, verdict_time: judged, ..self }
     }
 
     /// Whether a time is within its stated validity.
     pub fn is_valid(&self, now: u64) -> bool {
-        (self.from..self.until).contains(&compact(now))
+        (self.from..self.until).contains(&to_u32_seconds(now))
     }
 
     /// The time at which the indicator was stored, or its stated last-seen time if that is earlier.
-    pub(super) fn recent(&self) -> u32 {
+    pub(super) fn last_reported_time(&self) -> u32 {
         if self.states_last_seen { self.stored.min(self.seen) } else { self.stored }
     }
 }
 
 /// The verdict, given the time of the newest sighting of each kind (0 if none). A later sighting never overrides a false positive,
 /// because sensors keep seeing benign values.
-pub(super) fn prevailing(false_positive: u32, expired: u32) -> (SightingVerdict, u32) {
+pub(super) fn prevailing_verdict(false_positive: u32, expired: u32) -> (SightingVerdict, u32) {
     match (false_positive, expired) {
         (0, 0) => (SightingVerdict::Undisputed, 0),
         (0, _) => (SightingVerdict::Expired, expired),
@@ -118,7 +118,7 @@ pub(super) fn prevailing(false_positive: u32, expired: u32) -> (SightingVerdict,
 }
 
 /// Whether the value ages: addresses and names are cleaned up or reassigned, but a hash or a rule keeps its meaning.
-fn changes_hands(observable: &Observable) -> bool {
+fn can_change_owner(observable: &Observable) -> bool {
     use Observable::{Address, Domain, Mailbox, Network, Service, Url};
     matches!(observable, Address(_) | Network(_) | Service(..) | Domain(_) | Url(_) | Mailbox(_))
 }

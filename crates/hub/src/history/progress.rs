@@ -134,7 +134,7 @@ impl HistoryProgress {
         // A hub that joined the consortium late also lists the members that have sent nothing yet.
         let is_late_member = own_grants.iter().any(|request| request.group.is_none());
         for hub in other_hubs {
-            let received = history::received(&log.store, &hub.id)?;
+            let received = history::load_received_history(&log.store, &hub.id)?;
             if received.is_some() || (is_late_member && hub.status.in_standing()) {
                 self.incoming.push(IncomingHistory {
                     from: hub.country.to_string(),
@@ -164,7 +164,7 @@ impl HistoryProgress {
     }
 
     /// Keeps only what is unfinished, or arrived within the last day.
-    pub fn recent(mut self, now: UnixSeconds) -> Self {
+    pub fn retain_recent(mut self, now: UnixSeconds) -> Self {
         self.outgoing.retain(|outgoing| outgoing.state != HistoryState::Done);
         self.incoming
             .retain(|incoming| incoming.last_arrival.is_some_and(|time| now.0.saturating_sub(time) < RECENT_SECONDS));

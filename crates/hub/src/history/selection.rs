@@ -69,7 +69,7 @@ impl Selector<'_> {
         let Some(earlier) = releases.selected else { return Ok(None) };
 
         // The grant reaches back only to its date.
-        let Some((index, leaf)) = self.first_view(&copy.object, &earlier)? else { return Ok(None) };
+        let Some((index, leaf)) = self.find_first_publish_leaf(&copy.object, &earlier)? else { return Ok(None) };
         if leaf.time < self.since {
             return Ok(None);
         }
@@ -77,16 +77,16 @@ impl Selector<'_> {
         let record = HistoryRecord { scope: self.scope, parent, first_released: leaf.time };
 
         let eligible_classes = self.scope.eligible_classes(&earlier);
-        let unapproved_classes = &self.if_approved().eligible_classes(&earlier) - &eligible_classes;
-        let due_now = markings(&earlier, &eligible_classes);
-        let due_after_approval = markings(&earlier, &unapproved_classes);
+        let unapproved_classes = &self.scope_if_approved().eligible_classes(&earlier) - &eligible_classes;
+        let due_now = markings_of_classes(&earlier, &eligible_classes);
+        let due_after_approval = markings_of_classes(&earlier, &unapproved_classes);
 
         // Compare what is due with what each hub that joined later has got so far.
         let mut hubs = BTreeSet::new();
         let mut awaiting_approval = BTreeSet::new();
         let mut sent = BTreeSet::new();
-        for hub in self.newcomers(&earlier) {
-            let released = given(releases.tables.iter(), &hub);
+        for hub in self.find_newcomers(&earlier) {
+            let released = markings_released_to(releases.tables.iter(), &hub);
             if !due_now.is_subset(&released) {
                 hubs.insert(hub);
             }
@@ -95,7 +95,7 @@ impl Selector<'_> {
             }
 
             let history_tables = releases.tables.iter().filter(|table| table.is_history());
-            if !given(history_tables, &hub).is_empty() {
+            if !markings_released_to(history_tables, &hub).is_empty() {
                 sent.insert(hub);
             }
         }
@@ -124,7 +124,7 @@ impl Selector<'_> {
                 releases.tables.push(table);
             }
 
-            for later in history::releases(&self.catalog.store, copy)? {
+            for later in history::load_history_releases(&self.catalog.store, copy)? {
                 releases.tables.extend(release_table(self.catalog, &later)?);
             }
         }
@@ -133,17 +133,17 @@ impl Selector<'_> {
 
     fn covers(&self, table: &ReleaseAudit) -> bool {
         !table.is_history()
-            && !self.newcomers(table).is_empty()
-            && !self.if_approved().eligible_classes(table).is_empty()
+            && !self.find_newcomers(table).is_empty()
+            && !self.scope_if_approved().eligible_classes(table).is_empty()
     }
 
     /// The scope that an approval would give. It serves only to count what is waiting.
-    fn if_approved(&self) -> HistoryScope {
+    fn scope_if_approved(&self) -> HistoryScope {
         HistoryScope { approver: Some(Approver { user: 0, at: self.since }), ..self.scope }
     }
 
     /// The grant's hubs that were not in the consortium, or in the group, at the time of a release.
-    fn newcomers(&self, table: &ReleaseAudit) -> BTreeSet<HubId> {
+    fn find_newcomers(&self, table: &ReleaseAudit) -> BTreeSet<HubId> {
         let mut hubs = self.hubs.clone();
         hubs.remove(&self.catalog.me);
         for recipient in &table.recipients {
@@ -155,7 +155,11 @@ impl Selector<'_> {
     }
 
     /// The first PUBLISH leaf of a release. `None` if all its views were delivered directly, because those must stay hidden.
-    fn first_view(&self, release: &ObjectRef, table: &ReleaseAudit) -> Result<Option<(LeafIndex, Leaf)>, StoreError> {
+    fn find_first_publish_leaf(
+        &self,
+        release: &ObjectRef,
+        table: &ReleaseAudit,
+    ) -> Result<Option<(LeafIndex, Leaf)>, StoreError> {
         let views = table.groups_of_recipients().len();
         let first = release.index.0 + 1;
         // A key grant may precede each view.
@@ -166,16 +170,16 @@ impl Selector<'_> {
     }
 }
 
-fn markings<'t>(table: &'t ReleaseAudit, classes: &BTreeSet<u32>) -> BTreeSet<&'t MarkingClass> {
+fn markings_of_classes<'t>(table: &'t ReleaseAudit, classes: &BTreeSet<u32>) -> BTreeSet<&'t MarkingClass> {
     classes.iter().filter_map(|class| table.classes.get(*class as usize)).collect()
 }
 
 /// The markings of the units that these releases gave to a hub.
-fn given<'t>(tables: impl Iterator<Item = &'t ReleaseAudit>, hub: &HubId) -> BTreeSet<&'t MarkingClass> {
+fn markings_released_to<'t>(tables: impl Iterator<Item = &'t ReleaseAudit>, hub: &HubId) -> BTreeSet<&'t MarkingClass> {
     let mut all = BTreeSet::new();
     for table in tables {
         if let Some(recipient) = table.recipients.iter().position(|recipient| recipient.hub == *hub) {
-            all.extend(markings(table, &table.released_classes(recipient)));
+            all.extend(markings_of_classes(table, &table.released_classes(recipient)));
         }
     }
     all

@@ -91,11 +91,11 @@ impl HistoryService {
     }
 
     pub(crate) async fn run(self: Arc<Self>) {
-        let mut changes = self.publisher.membership().changes();
+        let mut changes = self.publisher.membership().subscribe();
         loop {
-            self.publisher.log().urgency.stand_aside().await;
-            let outcome = cresset_tasks::block_in_place(|| self.advance());
-            self.note_obstacle(outcome.as_ref().err().map(|error| error.message.clone()));
+            self.publisher.log().urgency.wait_for_urgent_work().await;
+            let outcome = cresset_tasks::block_in_place(|| self.advance_jobs());
+            self.record_obstacle(outcome.as_ref().err().map(|error| error.message.clone()));
             match outcome {
                 Ok(true) => tokio::task::yield_now().await,
                 Ok(false) => tokio::select! {
@@ -107,7 +107,7 @@ impl HistoryService {
         }
     }
 
-    fn note_obstacle(&self, obstacle: Option<String>) {
+    fn record_obstacle(&self, obstacle: Option<String>) {
         let mut known = self.obstacle.lock();
         if let Some(reason) = &obstacle
             && obstacle != *known
@@ -118,7 +118,7 @@ impl HistoryService {
     }
 
     /// Does one page of each unfinished job, and returns whether there was any. After an error the page is repeated.
-    pub(super) fn advance(&self) -> Result<bool, ServiceError> {
+    pub(super) fn advance_jobs(&self) -> Result<bool, ServiceError> {
         let store = self.publisher.store();
         let snapshot = self.publisher.membership().snapshot();
         let mut has_worked = false;
@@ -134,7 +134,7 @@ impl HistoryService {
 
             self.wait_for_turn()?;
             let copies = self.next_page(&mut job)?;
-            self.send(&snapshot, request, &mut job, copies)?;
+            self.send_page(&snapshot, request, &mut job, copies)?;
             job.save(store, request)?;
             has_worked = true;
         }
@@ -146,16 +146,16 @@ impl HistoryService {
         let publisher = &self.publisher;
         publisher.object_locks().wait_for_current();
         publisher.check_may_publish()?;
-        publisher.check_ready().map_err(ServiceError::not_yet)?;
+        publisher.check_ready().map_err(ServiceError::retryable_error)?;
         if !publisher.log().writer.status().gate_open || self.may_have_queued_version()? {
-            return Err(log_unavailable());
+            return Err(log_unavailable_error());
         }
         // After a restore, the log may have later versions and withdrawals of the stored objects.
         if !rebuild::is_complete(&self.lifecycle)? {
-            return Err(ServiceError::not_yet("this hub is still recovering its objects from other hubs"));
+            return Err(ServiceError::retryable_error("this hub is still recovering its objects from other hubs"));
         }
         let sync = &self.lifecycle.sync;
-        while sync.withdrawals.follow(&sync.ingest.intake)? {}
+        while sync.withdrawals.scan_logs(&sync.ingest.ingest_lock)? {}
         Ok(())
     }
 
@@ -180,7 +180,7 @@ impl HistoryService {
                 catalog.head()?
             }
         };
-        let page = catalog.feed(position, PAGE_CHANGES).backwards().next_page()?;
+        let page = catalog.feed(position, PAGE_CHANGES).newest_first().next_page()?;
 
         job.pass.position = Some(catalog.encode_cursor(page.next)?);
         job.pass.is_finished = !page.more || page.next <= catalog.cursor_at(job.since)?;
@@ -193,7 +193,7 @@ impl HistoryService {
     }
 
     /// Releases the local copies of one page to the new members that they are due to, and updates the job's counts.
-    fn send(
+    fn send_page(
         &self,
         snapshot: &MembershipSnapshot,
         request: &HistoryRequest,
@@ -215,8 +215,8 @@ impl HistoryService {
 
         // Batches bound how much content is in memory at once.
         let uuid_and_size = |selection: &Selection| (selection.candidate.copy.object.uuid, selection.bytes);
-        for batch in parallel::batches(selections.into_iter(), PAGE_CHANGES, BATCH_BYTES, uuid_and_size) {
-            let released = self.release(snapshot, &batch)?;
+        for batch in parallel::split_into_batches(selections.into_iter(), PAGE_CHANGES, BATCH_BYTES, uuid_and_size) {
+            let released = self.release_batch(snapshot, &batch)?;
             for selection in batch {
                 count_outcome(&mut job.pass, snapshot, selection, &released);
             }
@@ -226,7 +226,7 @@ impl HistoryService {
 
     /// Publishes a batch as history. Returns each object that is in the log now, paired with each of its
     /// recipients.
-    fn release(
+    fn release_batch(
         &self,
         snapshot: &MembershipSnapshot,
         batch: &[Selection],
@@ -236,7 +236,7 @@ impl HistoryService {
         let plans = plan_history(&self.publisher, snapshot, due.collect())?;
 
         let mut released = BTreeSet::new();
-        for outcome in publish::execute(&self.publisher, plans, &PublishParameters::default()) {
+        for outcome in publish::execute_plans(&self.publisher, plans, &PublishParameters::default()) {
             match outcome {
                 ExecutionOutcome::Published(published) if has_index(&published.answer) => {
                     let plan = &published.planned.plan;
@@ -244,8 +244,8 @@ impl HistoryService {
                 }
 
                 // After a temporary failure, the caller repeats the whole page.
-                ExecutionOutcome::Published(_) => return Err(log_unavailable()),
-                ExecutionOutcome::Refused(_, error) if error.is_passing() => return Err(error.into()),
+                ExecutionOutcome::Published(_) => return Err(log_unavailable_error()),
+                ExecutionOutcome::Refused(_, error) if error.is_transient() => return Err(error.into()),
 
                 // A lasting refusal must not hold up the other objects.
                 ExecutionOutcome::Refused(planned, error) => {
@@ -290,6 +290,6 @@ fn has_index(response: &AppendResponse) -> bool {
     )
 }
 
-fn log_unavailable() -> ServiceError {
-    ServiceError::not_yet("the log does not accept entries at the moment")
+fn log_unavailable_error() -> ServiceError {
+    ServiceError::retryable_error("the log does not accept entries at the moment")
 }

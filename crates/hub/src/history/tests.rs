@@ -68,7 +68,7 @@ impl Group {
     /// Finishes the jobs. Returns LU's state, and the objects that are sent, withheld and waiting for approval.
     fn settle(&self) -> Option<(HistoryState, [u64; 3])> {
         let origin = &self.origin.services;
-        block_in_place(|| while origin.history.advance().unwrap() {});
+        block_in_place(|| while origin.history.advance_jobs().unwrap() {});
         replicate(origin, &self.newcomer);
         let outgoing = origin.history.progress().unwrap().outgoing.pop()?;
         Some((outgoing.state, [outgoing.sent, outgoing.withheld, outgoing.awaiting_approval]))
@@ -139,7 +139,7 @@ async fn later_versions_and_withdrawals_reach_the_new_holder() {
     group.change_roster(&ALL, Some(NOW));
     assert_eq!(group.settle(), Some((Done, [3, 0, 0])));
     let newcomer = group.newcomer.log.me;
-    assert!(origin.publisher.holders(&id(1), None).unwrap().contains_key(&newcomer));
+    assert!(origin.publisher.find_unit_recipients(&id(1), None).unwrap().contains_key(&newcomer));
 
     assert!(withdraw(origin, 1, Class::PersonalData).hubs.contains(&newcomer));
     group.publish(2, 20, ["green", "red"]).await;

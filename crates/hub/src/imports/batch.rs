@@ -13,9 +13,11 @@ use cresset_provenance::withdrawal::WithdrawalBatch;
 use super::ImportService;
 use crate::catalog::ownership::ImportRecord;
 use crate::error::ServiceError;
-use crate::log::is_kept;
+use crate::log::is_append_accepted;
 use crate::order::PublishParameters;
-use crate::publish::plan::imported::{self, ForeignView, ImportOutcome, ImportRejection, ImportSource, includes};
+use crate::publish::plan::imported::{
+    self, ForeignView, ImportOutcome, ImportRejection, ImportSource, has_all_fields_of,
+};
 use crate::publish::{self, ExecutionOutcome, PlannedPublish, PublishError, SubmittedPublish};
 use crate::sightings;
 use crate::withdrawal::Class;
@@ -55,11 +57,11 @@ impl ImportService {
         let publisher = &*self.publisher;
 
         let prefetch = publisher.store().prefetch_records(objects.iter().map(|object| object.share.uuid));
-        let identities = objects.iter().map(|object| self.identify(object)).collect::<Result<Vec<_>, _>>()?;
+        let identities = objects.iter().map(|object| self.identify_object(object)).collect::<Result<Vec<_>, _>>()?;
         drop(prefetch);
 
         // Reduce each object to the units that may be imported.
-        let filtered = imported::sift_all(publisher, source, objects)?;
+        let filtered = imported::filter_objects(publisher, source, objects)?;
 
         // What is stored already decides some outcomes. The remaining objects are published together.
         let mut outcomes = BTreeMap::new();
@@ -67,7 +69,7 @@ impl ImportService {
         let mut imports = Vec::new();
         let prefetch = publisher.store().prefetch_records(identities.iter().map(|identity| identity.uuid));
         for (position, (identity, view)) in identities.into_iter().zip(filtered).enumerate() {
-            match self.judge(source, position, identity, view)? {
+            match self.decide_import(source, position, identity, view)? {
                 ImportDecision::Done(outcome) => {
                     outcomes.insert(position, outcome);
                 }
@@ -98,7 +100,7 @@ impl ImportService {
         let mut outcomes = BTreeMap::new();
         let mut plans = Vec::new();
         let mut planned_imports = Vec::new();
-        for (import, plan) in imports.into_iter().zip(imported::plan_all(publisher, views, &parameters)?) {
+        for (import, plan) in imports.into_iter().zip(imported::plan_imports(publisher, views, &parameters)?) {
             match plan {
                 Ok(plan) => {
                     plans.push(plan);
@@ -111,12 +113,12 @@ impl ImportService {
         }
 
         // If the partner withdrew content and now resends it, that is its decision, so the suppression list does not block it.
-        imported::screen(publisher, &mut plans, &|uuid, _| self.withdrawals.is_withdrawn_by_partner(uuid))?;
+        imported::screen_imports(publisher, &mut plans, &|uuid, _| self.withdrawals.is_withdrawn_by_partner(uuid))?;
         self.prepare_store(&plans, &mut planned_imports)?;
 
-        for (import, execution) in planned_imports.iter().zip(publish::execute(publisher, plans, &parameters)) {
+        for (import, execution) in planned_imports.iter().zip(publish::execute_plans(publisher, plans, &parameters)) {
             let outcome = match execution {
-                ExecutionOutcome::Published(published) => self.finish(import, &published)?,
+                ExecutionOutcome::Published(published) => self.finish_import(import, &published)?,
                 ExecutionOutcome::Unreleased(_) => ImportOutcome::Unchanged,
                 ExecutionOutcome::Refused(_, error) => error.into(),
             };
@@ -125,7 +127,7 @@ impl ImportService {
         Ok(outcomes)
     }
 
-    fn identify(&self, object: &TransferredObject) -> Result<ImportIdentity, ServiceError> {
+    fn identify_object(&self, object: &TransferredObject) -> Result<ImportIdentity, ServiceError> {
         let catalog = self.publisher.catalog();
         let share = &object.share;
         let mut served = catalog.own_copies(&share.uuid)?;
@@ -137,7 +139,8 @@ impl ImportService {
         {
             is_repeat = true;
             for copy in served {
-                is_repeat &= catalog.open_if_readable(&copy.object)?.is_none_or(|stored| includes(&sent, &stored));
+                is_repeat &=
+                    catalog.open_if_readable(&copy.object)?.is_none_or(|stored| has_all_fields_of(&sent, &stored));
             }
         }
 
@@ -147,7 +150,7 @@ impl ImportService {
 
     /// Decides whether a partner's object is published, by comparing it with its stored copies. Withdraws copies
     /// that reveal more than the partner now shares.
-    fn judge(
+    fn decide_import(
         &self,
         source: &ImportSource<'_>,
         position: usize,
@@ -172,18 +175,18 @@ impl ImportService {
 
         // A withdrawn version comes back only if its withdrawal allows that.
         let copies = Vec::from_iter(own.iter().filter(|record| record.object.version == version));
-        if copies.iter().any(|copy| !is_live(copy)) && !catalog.may_return(&uuid, version)? {
+        if copies.iter().any(|copy| !is_live(copy)) && !catalog.may_import_again(&uuid, version)? {
             return Ok(ImportDecision::Done(PublishError::Withdrawn { uuid: uuid.hyphenated(), version }.into()));
         }
 
         // A served copy with units that the new view lacks is withdrawn, unless the partner still sends them.
         for copy in copies.iter().filter(|copy| is_live(copy)) {
             let Some(stored) = catalog.open_if_readable(&copy.object)? else { continue };
-            if !includes(&foreign.view, &stored) {
+            if !has_all_fields_of(&foreign.view, &stored) {
                 if is_repeat {
                     return Ok(ImportDecision::Done(ImportOutcome::Unchanged));
                 }
-                self.withdraw_too_wide(identity, "the partner now shares fewer parts of it")?;
+                self.withdraw_overshared_copies(identity, "the partner now shares fewer parts of it")?;
                 foreign.is_stored = false;
                 break;
             }
@@ -193,7 +196,7 @@ impl ImportService {
         // A first import records its owner. A repeated one replaces the withdrawn copies of its version.
         let mut update = WithdrawalBatch::default();
         if own.is_empty() {
-            update.cursors.push(ImportRecord { partner, origin: Some(origin), root }.row(&uuid));
+            update.cursors.push(ImportRecord { partner, origin: Some(origin), root }.to_row(&uuid));
         }
         if !copies.is_empty() {
             let withdrawn = catalog.withdrawn_copies(&uuid, version)?;
@@ -222,7 +225,7 @@ impl ImportService {
 
         // This hub's records must be earlier imports from the same partner and origin.
         if !own.is_empty() {
-            let Some(import) = self.publisher.catalog().import(&identity.uuid)? else {
+            let Some(import) = self.publisher.catalog().load_import_record(&identity.uuid)? else {
                 return Ok(Some(ImportOutcome::OtherOwner));
             };
             if import.partner != partner || import.origin.is_some_and(|origin| origin != identity.origin) {
@@ -255,7 +258,7 @@ impl ImportService {
         match rejection {
             ImportRejection::Forbidden(cause) => {
                 if own.iter().any(is_live) {
-                    self.withdraw_too_wide(identity, "the partner's later update of it may not be imported")?;
+                    self.withdraw_overshared_copies(identity, "the partner's later update of it may not be imported")?;
                 }
                 Ok(ImportOutcome::Refused(cause))
             }
@@ -263,7 +266,7 @@ impl ImportService {
         }
     }
 
-    fn withdraw_too_wide(&self, identity: ImportIdentity, reason: &str) -> Result<(), ServiceError> {
+    fn withdraw_overshared_copies(&self, identity: ImportIdentity, reason: &str) -> Result<(), ServiceError> {
         self.withdrawals.withdraw_imported(&identity.uuid, identity.version, Class::SourceProtection, reason).map(drop)
     }
 
@@ -286,17 +289,24 @@ impl ImportService {
     }
 
     /// Runs the steps after a publish. They also run for a repeated publish, because a crash may have interrupted them.
-    fn finish(&self, import: &PendingImport, published: &SubmittedPublish) -> Result<ImportOutcome, ServiceError> {
+    fn finish_import(
+        &self,
+        import: &PendingImport,
+        published: &SubmittedPublish,
+    ) -> Result<ImportOutcome, ServiceError> {
         let publisher = &*self.publisher;
         let SubmittedPublish { planned, answer, .. } = published;
         match answer {
             AppendResponse::TooLarge => return Ok(ImportOutcome::Refused("it is too large for the log".to_owned())),
-            answer if !is_kept(answer) => return Ok(PublishError::WriterStuck.into()),
+            answer if !is_append_accepted(answer) => return Ok(PublishError::WriterStuck.into()),
             _ => {}
         }
 
         if let Some(foreign) = &planned.foreign {
-            sightings::add(publisher.store(), &sightings::received(publisher.me(), publisher.log().now(), &foreign.view))?;
+            sightings::add(
+                publisher.store(),
+                &sightings::extract_received(publisher.me(), publisher.log().now(), &foreign.view),
+            )?;
         }
 
         // Hubs that do not get this version must stop serving the earlier ones.

@@ -21,7 +21,7 @@ use parking_lot::Mutex;
 
 use crate::catalog::partner_rosters;
 use crate::error::ServiceError;
-use crate::log::is_kept;
+use crate::log::is_append_accepted;
 use crate::order::PublishParameters;
 use crate::parallel;
 use crate::publish::{self, ExecutionOutcome, PublishError, Publisher};
@@ -39,7 +39,7 @@ pub struct ImportService {
     publisher: Arc<Publisher>,
     withdrawals: Arc<Withdrawals>,
     /// Held from reading an object's stored copies until it is published or withdrawn.
-    turn: Mutex<()>,
+    import_lock: Mutex<()>,
     announced: Mutex<BTreeMap<ConsortiumId, AnnouncementInputs>>,
 }
 
@@ -53,20 +53,20 @@ struct AnnouncementInputs {
 
 impl ImportService {
     pub(crate) fn new(publisher: Arc<Publisher>, withdrawals: Arc<Withdrawals>) -> Self {
-        Self { publisher, withdrawals, turn: Mutex::new(()), announced: Mutex::default() }
+        Self { publisher, withdrawals, import_lock: Mutex::new(()), announced: Mutex::default() }
     }
 
     /// Publishes a partner's roster chain, which hubs need to verify origins, unless every hub has it. Repeating it is cheap, so
     /// call it for each file before [`Self::import`]. A `Busy` error is temporary.
-    pub fn announce(&self, chain: &RosterChain) -> Result<(), ServiceError> {
+    pub fn publish_partner_rosters(&self, chain: &RosterChain) -> Result<(), ServiceError> {
         let publisher = &*self.publisher;
         let partner = chain.founding().consortium();
 
         // Publish again only if the chain, the recipients or the release rules have changed.
         let inputs = AnnouncementInputs {
             rosters: chain.iter().map(|roster| roster.digest()).collect(),
-            recipients: publish::recipients(&publisher.membership().snapshot(), &publisher.me()),
-            rules: publisher.release_rules(),
+            recipients: publish::list_possible_recipients(&publisher.membership().snapshot(), &publisher.me()),
+            rules: publisher.release_rule_fingerprints(),
         };
         let mut announced = self.announced.lock();
         if announced.get(&partner) == Some(&inputs) {
@@ -74,8 +74,10 @@ impl ImportService {
         }
 
         self.check_ready()?;
-        let chain_object =
-            || ParsedObject { object: partner_rosters::object(&publisher.me(), chain), warnings: Vec::new() };
+        let chain_object = || ParsedObject {
+            object: partner_rosters::build_roster_object(&publisher.me(), chain),
+            warnings: Vec::new(),
+        };
         let mut parameters = PublishParameters::default();
         let mut plans = publish::plan_as_marked(publisher, chain_object(), &parameters)?;
 
@@ -87,11 +89,11 @@ impl ImportService {
 
         // This hub verifies origins from its own copy.
         for planned in &mut plans {
-            planned.keep_at_home = true;
+            planned.store_unreleased = true;
         }
 
-        match publish::execute(publisher, plans, &parameters).pop() {
-            Some(ExecutionOutcome::Published(published)) if !is_kept(&published.answer) => {
+        match publish::execute_plans(publisher, plans, &parameters).pop() {
+            Some(ExecutionOutcome::Published(published)) if !is_append_accepted(&published.answer) => {
                 return Err(ServiceError::busy());
             }
             // The hubs already have these or later rosters (as after a restore), or have them with other signatures.
@@ -113,8 +115,8 @@ impl ImportService {
     ) -> Result<Vec<ImportOutcome>, ServiceError> {
         let mut outcomes = Vec::with_capacity(objects.len());
         let size = |arrived: &TransferredObject| (arrived.share.uuid, arrived.view.len() as u64);
-        for objects in parallel::batches(objects.into_iter(), BATCH_OBJECTS, BATCH_BYTES, size) {
-            let _turn = self.turn.lock();
+        for objects in parallel::split_into_batches(objects.into_iter(), BATCH_OBJECTS, BATCH_BYTES, size) {
+            let _turn = self.import_lock.lock();
             self.check_ready()?;
             outcomes.extend(self.import_batch(source, objects)?);
         }
@@ -130,11 +132,11 @@ impl ImportService {
         last: ObjectVersion,
         class: Class,
     ) -> Result<bool, ServiceError> {
-        let _turn = self.turn.lock();
+        let _turn = self.import_lock.lock();
         let catalog = self.publisher.catalog();
         self.check_log_accepts_entries()?;
 
-        let is_from_partner = catalog.import(uuid)?.is_some_and(|import| import.partner == *partner);
+        let is_from_partner = catalog.load_import_record(uuid)?.is_some_and(|import| import.partner == *partner);
         if !is_from_partner || catalog.own_copies(uuid)?.iter().all(|record| record.object.version > last) {
             return Ok(false);
         }
@@ -149,7 +151,9 @@ impl ImportService {
     /// Fails until the log accepts entries. Before that a publish is only queued, and the next call would not find its object.
     fn check_log_accepts_entries(&self) -> Result<(), ServiceError> {
         if !self.publisher.log().writer.status().gate_open {
-            return Err(ServiceError::not_yet("the log does not accept entries yet").hint("`cresset status` says why"));
+            return Err(
+                ServiceError::retryable_error("the log does not accept entries yet").hint("`cresset status` says why")
+            );
         }
         Ok(())
     }

@@ -22,7 +22,7 @@ use super::decrypted::{ErasedValues, OpenedView};
 use super::origin::{self, OriginCheckOutcome};
 use super::{IngestBatch, IngestOutcome, IngestService, ReceiveError, ReceivedEnvelope, checks};
 use crate::catalog::{ownership, superseded};
-use crate::policy::principal_of;
+use crate::policy::to_hub_principal;
 use crate::publish::erasure::redaction::has_value;
 use crate::review::not_accepted::NotAcceptedReason;
 use crate::review::{ReceivedCase, ReviewQueueCase};
@@ -74,18 +74,18 @@ impl IngestBatch<'_> {
         // Of classified content, store only the rejection: neither the envelope nor the decrypted commitment opening.
         if let Some(mark) = classified {
             reception.destroyed = Some(received.digest());
-            return Ok(refuse(ingest, received, NotAcceptedReason::Classified, &mark, reception));
+            return Ok(record_refusal(ingest, received, NotAcceptedReason::Classified, &mark, reception));
         }
 
         // The checks read the store, so another version of this object in the batch must be stored first.
         if !self.uuids.insert(uuid) {
-            self.settle()?;
+            self.commit()?;
             self.uuids.insert(uuid);
         }
 
         let mut decision = check_content(ingest, &received.leaf, &object.record, &view, erased, format_fault)?;
         if matches!(decision, AdmissionDecision::Admit) {
-            decision = match origin::check(ingest, &object.record, view.share())? {
+            decision = match origin::check_claimed_origin(ingest, &object.record, view.share())? {
                 OriginCheckOutcome::Verified => AdmissionDecision::Admit,
                 OriginCheckOutcome::Waits => return Ok(IngestOutcome::Postponed),
                 OriginCheckOutcome::Failed(fault) => AdmissionDecision::Hold(NotAcceptedReason::Origin, fault),
@@ -99,7 +99,7 @@ impl IngestBatch<'_> {
             decision = apply_earlier_review(decision, stored.standing);
         }
 
-        if matches!(decision, AdmissionDecision::Hold(..)) && !self.has_room(&received.log)? {
+        if matches!(decision, AdmissionDecision::Hold(..)) && !self.reserve_review_slot(&received.log)? {
             return Err(ReceiveError::ReviewFull);
         }
 
@@ -118,8 +118,8 @@ impl IngestBatch<'_> {
         mut object: NewObject,
         reception: &mut ProcessedLeaf,
     ) -> Result<(), StoreError> {
-        self.sightings.extend(sightings::received(self.ingest.me, self.ingest.log.now(), view));
-        origin::remember(self.ingest, view.share())?;
+        self.sightings.extend(sightings::extract_received(self.ingest.me, self.ingest.log.now(), view));
+        origin::restore_import_record(self.ingest, view.share())?;
 
         object.record.standing = ObjectStatus::Own;
         reception.object = Some(object);
@@ -145,12 +145,12 @@ impl IngestBatch<'_> {
         let mut hold_reason = None;
         object.record.standing = match decision {
             AdmissionDecision::Refuse(reason, explanation) => {
-                return Ok(refuse(ingest, received, reason, &explanation, reception));
+                return Ok(record_refusal(ingest, received, reason, &explanation, reception));
             }
             // A repair must not serve a hidden version again. It is stored because a waiting patch may build on it.
             _ if is_hidden => ObjectStatus::Withdrawn,
             AdmissionDecision::Admit => {
-                self.sightings.extend(sightings::received(origin, ingest.log.now(), &view));
+                self.sightings.extend(sightings::extract_received(origin, ingest.log.now(), &view));
                 ObjectStatus::Admitted
             }
             AdmissionDecision::Hold(reason, explanation) => {
@@ -166,18 +166,18 @@ impl IngestBatch<'_> {
             self.history.entry(origin).or_default().push(time);
         }
         if received.leaf.kind == LeafKind::Private {
-            withdrawal::expect_direct(&ingest.store, &received.log, received.index)?;
+            withdrawal::register_direct_view(&ingest.store, &received.log, received.index)?;
         }
 
         let object_ref = object.record.object;
         reception.object = Some(object);
         let Some((reason, explanation)) = hold_reason else {
-            reception.statement = Some(statement(ingest, received, ReceiptOutcome::Admitted, None));
+            reception.statement = Some(encode_receipt(ingest, received, ReceiptOutcome::Admitted, None));
             return Ok(IngestOutcome::Admitted);
         };
 
-        reception.statement = Some(statement(ingest, received, ReceiptOutcome::Held, Some(reason)));
-        ingest.not_taken.count(reason);
+        reception.statement = Some(encode_receipt(ingest, received, ReceiptOutcome::Held, Some(reason)));
+        ingest.not_accepted.increment(reason);
         let case = ReceivedCase { object: object_ref, reason, words: explanation, since: ingest.log.now() };
         reception.review = Some(ReviewQueueCase::Received(case).to_bytes());
         Ok(IngestOutcome::Held)
@@ -194,9 +194,9 @@ fn check_content(
     format_fault: Option<String>,
 ) -> Result<AdmissionDecision, StoreError> {
     let share = view.share();
-    let decision = match contradiction(ingest, record.origin, &record.object, share.object_root)? {
+    let decision = match find_contradiction(ingest, record.origin, &record.object, share.object_root)? {
         Some((reason, explanation)) => AdmissionDecision::Hold(reason, explanation.to_owned()),
-        None => by_policy(ingest, record.origin, leaf, view),
+        None => apply_ingress_policy(ingest, record.origin, leaf, view),
     };
 
     // This overrides a hold, because a held object is stored too.
@@ -207,7 +207,7 @@ fn check_content(
         return Ok(decision);
     }
 
-    Ok(check(ingest, share, view.units().len() as u64, format_fault))
+    Ok(check_marking_size_and_format(ingest, share, view.units().len() as u64, format_fault))
 }
 
 /// Keeps a reviewer's decision on an object that arrives again. `status` is that of the stored copy.
@@ -226,7 +226,7 @@ fn apply_earlier_review(decision: AdmissionDecision, status: ObjectStatus) -> Ad
 
 /// The conflict, if any, between an object and what is stored: a forked log, another owner, or other content for its
 /// version.
-pub fn contradiction(
+pub fn find_contradiction(
     ingest: &IngestService,
     origin: HubId,
     object: &ObjectRef,
@@ -247,18 +247,18 @@ pub fn contradiction(
 }
 
 /// The reason, if the policy in force or an erasure now refuses an object that is held for review.
-pub fn refusal(ingest: &IngestService, origin: HubId, leaf: &Leaf, view: &VerifiedView) -> Option<String> {
+pub fn find_refusal_reason(ingest: &IngestService, origin: HubId, leaf: &Leaf, view: &VerifiedView) -> Option<String> {
     if has_value(&ingest.catalog.formats, view, &ingest.suppressions.erased_values()) {
         return Some(HAS_ERASED_VALUE.to_owned());
     }
-    match by_policy(ingest, origin, leaf, view) {
+    match apply_ingress_policy(ingest, origin, leaf, view) {
         AdmissionDecision::Refuse(_, explanation) => Some(explanation),
         AdmissionDecision::Admit | AdmissionDecision::Hold(..) => None,
     }
 }
 
 /// Asks the ingress policy in force whether a view that `origin` logged in `leaf` may be admitted.
-fn by_policy(ingest: &IngestService, origin: HubId, leaf: &Leaf, view: &VerifiedView) -> AdmissionDecision {
+fn apply_ingress_policy(ingest: &IngestService, origin: HubId, leaf: &Leaf, view: &VerifiedView) -> AdmissionDecision {
     let snapshot = ingest.membership.snapshot();
     let (Some(hub), Some(this_hub)) = (snapshot.roster.hub(&origin), snapshot.roster.hub(&ingest.me)) else {
         return AdmissionDecision::Refuse(NotAcceptedReason::UnknownOrigin, "the origin is not in the roster".into());
@@ -268,7 +268,7 @@ fn by_policy(ingest: &IngestService, origin: HubId, leaf: &Leaf, view: &Verified
     let principal = HubPrincipal {
         groups: snapshot.groups_of(hub),
         refused_by: snapshot.groups_refusing(hub),
-        ..principal_of(hub)
+        ..to_hub_principal(hub)
     };
 
     let schema = ingest.catalog.formats.schema(&view.share().media_type);
@@ -288,13 +288,13 @@ fn by_policy(ingest: &IngestService, origin: HubId, leaf: &Leaf, view: &Verified
         ..DecisionContext::new(ingest.log.now(), this_hub.country).with_direct_delivery(is_direct)
     };
 
-    ask(schema, &ingest.policy.current(), view.units(), &principal, &context)
+    decide_marking_classes(schema, &ingest.policy.current_engine(), view.units(), &principal, &context)
 }
 
 /// Evaluates the ingress policy for each class of equally marked units, and returns the strictest decision.
 ///
 /// One refused unit refuses the whole object, since units cannot be removed from it.
-fn ask(
+fn decide_marking_classes(
     schema: &dyn Schema,
     engine: &Engine,
     units: &Units,
@@ -339,8 +339,13 @@ fn ask(
     admission
 }
 
-fn check(ingest: &IngestService, share: &PublishShare, units: u64, format_fault: Option<String>) -> AdmissionDecision {
-    if let Some(fault) = checks::marking_fault(&share.marking, ingest.log.now()) {
+fn check_marking_size_and_format(
+    ingest: &IngestService,
+    share: &PublishShare,
+    units: u64,
+    format_fault: Option<String>,
+) -> AdmissionDecision {
+    if let Some(fault) = checks::find_marking_fault(&share.marking, ingest.log.now()) {
         return AdmissionDecision::Hold(NotAcceptedReason::Marking, fault.to_owned());
     }
     if units > ingest.review.config.units_max {
@@ -353,7 +358,7 @@ fn check(ingest: &IngestService, share: &PublishShare, units: u64, format_fault:
 }
 
 /// Logs and counts a refusal, and puts its receipt into `reception`.
-pub(super) fn refuse(
+pub(super) fn record_refusal(
     ingest: &IngestService,
     received: &ReceivedEnvelope,
     reason: NotAcceptedReason,
@@ -362,18 +367,18 @@ pub(super) fn refuse(
 ) -> IngestOutcome {
     let code = reason.code();
     tracing::warn!(log = %received.log, index = %received.index, code, words = %explanation, "rejected a received object");
-    ingest.not_taken.count(reason);
+    ingest.not_accepted.increment(reason);
 
     let outcome = match reason {
         NotAcceptedReason::NotVerified => ReceiptOutcome::RefusedInvalid,
         _ => ReceiptOutcome::RefusedByPolicy,
     };
-    reception.statement = Some(statement(ingest, received, outcome, Some(reason)));
+    reception.statement = Some(encode_receipt(ingest, received, outcome, Some(reason)));
     IngestOutcome::Refused
 }
 
 /// Encodes the receipt for an envelope. Receipts are logged together, in the next periodic time-slot leaf.
-fn statement(
+fn encode_receipt(
     ingest: &IngestService,
     received: &ReceivedEnvelope,
     outcome: ReceiptOutcome,

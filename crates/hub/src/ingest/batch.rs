@@ -16,7 +16,7 @@ use super::keys::{self, AudienceKeys};
 use super::open;
 use super::{
     ArrivalRoute, IngestBatch, IngestOutcome, IngestService, PENDING_BYTES_MAX, ReceiveError, ReceivedBody,
-    ReceivedEnvelope, admit, blocked, defer, inbox, take_all,
+    ReceivedEnvelope, admit, blocked, defer_until_upgrade, inbox, receive_envelopes,
 };
 use crate::catalog::{audiences, history, partner_rosters};
 use crate::review::CASES_PER_LOG_MAX;
@@ -28,11 +28,11 @@ impl<'a> IngestBatch<'a> {
     pub fn new(ingest: &'a IngestService) -> Self {
         Self {
             ingest,
-            _turn: ingest.intake.lock(),
+            _turn: ingest.ingest_lock.lock(),
             pending: Vec::new(),
             pending_bytes: 0,
             uuids: BTreeSet::new(),
-            learnt: false,
+            may_have_new_key: false,
             sightings: Vec::new(),
             history: BTreeMap::new(),
             in_review: None,
@@ -40,16 +40,16 @@ impl<'a> IngestBatch<'a> {
     }
 
     /// Acts on the result of decrypting one envelope, and adds what must be stored for it to the batch.
-    pub(super) fn take(
+    pub(super) fn add_envelope(
         &mut self,
         received: ReceivedEnvelope,
         opened: Result<DecryptionOutcome, ReceiveError>,
     ) -> Result<IngestOutcome, ReceiveError> {
         let opened = match opened {
             // Its key may have arrived since the first attempt.
-            Ok(DecryptionOutcome::AwaitsKey) if self.learnt => {
+            Ok(DecryptionOutcome::AwaitsKey) if self.may_have_new_key => {
                 let keys = AudienceKeys::load(self.ingest, std::slice::from_ref(&received));
-                open::open(self.ingest, &keys, &received)
+                open::open_envelope(self.ingest, &keys, &received)
             }
             // Its origin was blocked while it was being decrypted.
             Ok(DecryptionOutcome::View(_)) if blocked::must_wait(self.ingest, &received) => {
@@ -62,12 +62,12 @@ impl<'a> IngestBatch<'a> {
         let is_erased = matches!(opened, Ok(DecryptionOutcome::Erased));
 
         let mut reception = ProcessedLeaf::nothing(received.log, received.index);
-        let outcome = opened.and_then(|opened| self.conclude(&received, opened, &mut reception));
+        let outcome = opened.and_then(|opened| self.handle_decrypted(&received, opened, &mut reception));
         if let Err(error) = &outcome {
             self.handle_failure(&received, error)?;
         }
         if let Some(reason) = retry_reason(&outcome) {
-            reception.awaits = Some(inbox::postponed(self.ingest, &received.log, received.index, reason)?);
+            reception.awaits = Some(inbox::next_retry_entry(self.ingest, &received.log, received.index, reason)?);
         }
 
         // If the envelope is being processed again after a repair, its receipt and review case already exist.
@@ -93,7 +93,7 @@ impl<'a> IngestBatch<'a> {
     /// Counts an envelope that can never be opened, and deletes a stored one that is damaged.
     fn handle_failure(&self, received: &ReceivedEnvelope, error: &ReceiveError) -> Result<(), StoreError> {
         if error.is_final() {
-            self.ingest.not_taken.count(NotAcceptedReason::NotOpened);
+            self.ingest.not_accepted.increment(NotAcceptedReason::NotOpened);
         }
         if received.arrival == ArrivalRoute::Stored && matches!(error, ReceiveError::Open(OpenError::Layout(_))) {
             // The inbox will find the envelope missing and fetch it again.
@@ -128,7 +128,7 @@ impl<'a> IngestBatch<'a> {
         self.pending.push(reception);
 
         if self.pending_bytes >= PENDING_BYTES_MAX || has_rosters || has_key {
-            self.settle()?;
+            self.commit()?;
         }
         if has_rosters {
             // Imported objects wait in the inbox until their origin can be verified.
@@ -138,14 +138,14 @@ impl<'a> IngestBatch<'a> {
     }
 
     /// Handles each kind of content that an envelope can have, and fills `reception` with what must be stored.
-    fn conclude(
+    fn handle_decrypted(
         &mut self,
         received: &ReceivedEnvelope,
         opened: DecryptionOutcome,
         reception: &mut ProcessedLeaf,
     ) -> Result<IngestOutcome, ReceiveError> {
         Ok(match opened {
-            DecryptionOutcome::View(opened) => self.admit_in_succession(received, *opened, reception)?,
+            DecryptionOutcome::View(opened) => self.admit_and_supersede(received, *opened, reception)?,
 
             // A background task expands the patch, and submits the whole view.
             DecryptionOutcome::Patch(waiting, _) => {
@@ -154,20 +154,20 @@ impl<'a> IngestBatch<'a> {
             }
 
             DecryptionOutcome::Invalid(reason, opening) => {
-                self.supersede_by_unread(received, &opening)?;
+                self.hide_predecessors_of_unreadable(received, &opening)?;
                 // Storing the leaf's opening marks it as handled, so that a repeated delivery does not log a second receipt.
                 reception.opening = Some(opening);
-                admit::refuse(self.ingest, received, NotAcceptedReason::NotVerified, &reason, reception)
+                admit::record_refusal(self.ingest, received, NotAcceptedReason::NotVerified, &reason, reception)
             }
 
             // No receipt yet: the owner gets one when the object becomes readable.
             DecryptionOutcome::Unreadable(reason, opening) => {
                 if let Some(opening) = &opening {
-                    self.supersede_by_unread(received, opening)?;
+                    self.hide_predecessors_of_unreadable(received, opening)?;
                 }
                 let is_direct = received.arrival == ArrivalRoute::Delivered;
                 let retry = if is_direct { DeferredRetry::Delivery } else { DeferredRetry::Inbox };
-                defer(self.ingest, &received.log, received.index, retry, &reason)?;
+                defer_until_upgrade(self.ingest, &received.log, received.index, retry, &reason)?;
                 IngestOutcome::Deferred
             }
 
@@ -178,10 +178,10 @@ impl<'a> IngestBatch<'a> {
             }
 
             DecryptionOutcome::Grant(key, opening) => {
-                audiences::note_grant(&self.ingest.store, &received.log, &opening.share)?;
+                audiences::record_key_grant(&self.ingest.store, &received.log, &opening.share)?;
                 reception.audience_key = Some(key);
                 reception.opening = Some(opening);
-                self.learnt = true;
+                self.may_have_new_key = true;
                 IngestOutcome::KeyLearnt
             }
             DecryptionOutcome::Outside(audience) => {
@@ -194,7 +194,8 @@ impl<'a> IngestBatch<'a> {
 
             // The envelope is stored unopened, and is due in the inbox at once.
             DecryptionOutcome::KeptFirst => {
-                let later = inbox::postponed(self.ingest, &received.log, received.index, InboxWaitReason::Opening)?;
+                let later =
+                    inbox::next_retry_entry(self.ingest, &received.log, received.index, InboxWaitReason::Opening)?;
                 reception.awaits = Some(InboxEntry { next_try: self.ingest.log.now(), ..later });
                 IngestOutcome::KeptFirst
             }
@@ -213,10 +214,10 @@ impl<'a> IngestBatch<'a> {
     }
 
     /// Reserves a place in the review queue for an object of this log, if there is one.
-    pub fn has_room(&mut self, log: &LogId) -> Result<bool, StoreError> {
+    pub fn reserve_review_slot(&mut self, log: &LogId) -> Result<bool, StoreError> {
         let in_review = match &mut self.in_review {
             Some(counted) => counted,
-            none => none.insert(review::received_by_log(&self.ingest.review)?),
+            none => none.insert(review::count_held_by_log(&self.ingest.review)?),
         };
         let count = in_review.entry(*log).or_default();
         let fits = *count < CASES_PER_LOG_MAX;
@@ -225,7 +226,7 @@ impl<'a> IngestBatch<'a> {
     }
 
     /// Makes the results so far durable, and notifies waiters.
-    pub fn settle(&mut self) -> Result<(), StoreError> {
+    pub fn commit(&mut self) -> Result<(), StoreError> {
         self.uuids.clear();
         self.pending_bytes = 0;
         let pending = std::mem::take(&mut self.pending);
@@ -263,7 +264,7 @@ impl<'a> IngestBatch<'a> {
             self.ingest.store.queues.wake_inbox(log, InboxWaitReason::Key, inbox::ROUND)?;
         }
 
-        history::count_received(&self.ingest.store, std::mem::take(&mut self.history), self.ingest.log.now())?;
+        history::record_arrivals(&self.ingest.store, std::mem::take(&mut self.history), self.ingest.log.now())?;
         self.ingest.received.fetch_add(object_count, Ordering::Relaxed);
         Ok(())
     }
@@ -280,14 +281,17 @@ const fn retry_reason(outcome: &Result<IngestOutcome, ReceiveError>) -> Option<I
 }
 
 /// Handles one envelope and makes the result durable.
-pub fn take(ingest: &IngestService, received: ReceivedEnvelope) -> Result<IngestOutcome, ReceiveError> {
-    take_all(ingest, vec![received])?.pop().unwrap_or(Ok(IngestOutcome::Known))
+pub fn receive_envelope(ingest: &IngestService, received: ReceivedEnvelope) -> Result<IngestOutcome, ReceiveError> {
+    receive_envelopes(ingest, vec![received])?.pop().unwrap_or(Ok(IngestOutcome::Known))
 }
 
-/// [`take`] for a large envelope from the inbox.
-pub(crate) fn take_large(ingest: &IngestService, received: ReceivedEnvelope) -> Result<IngestOutcome, ReceiveError> {
+/// [`receive_envelope`] for a large envelope from the inbox.
+pub(crate) fn receive_large_envelope(
+    ingest: &IngestService,
+    received: ReceivedEnvelope,
+) -> Result<IngestOutcome, ReceiveError> {
     // Postpone first, so that a failure below is not retried at once.
-    let later = inbox::postponed(ingest, &received.log, received.index, InboxWaitReason::Opening)?;
+    let later = inbox::next_retry_entry(ingest, &received.log, received.index, InboxWaitReason::Opening)?;
     ingest.store.queues.put_inbox(&[(received.log, received.index, later)])?;
-    take(ingest, received)
+    receive_envelope(ingest, received)
 }

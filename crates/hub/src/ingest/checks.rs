@@ -10,7 +10,7 @@ use cresset_protocol::object::view::VerifiedView;
 const CLOCK_SECONDS_MAX: u64 = 300;
 
 /// Why the owner should not have released an object with this marking.
-pub(super) fn marking_fault(marking: &HandlingRules, now: UnixSeconds) -> Option<&'static str> {
+pub(super) fn find_marking_fault(marking: &HandlingRules, now: UnixSeconds) -> Option<&'static str> {
     let is_held = marking.held.is_some_and(|held| held != HeldReason::Classified);
     match (marking.not_before, marking.destroy_by) {
         _ if is_held => Some("its label requires a review at the owner's hub"),
@@ -21,7 +21,7 @@ pub(super) fn marking_fault(marking: &HandlingRules, now: UnixSeconds) -> Option
 }
 
 /// Describes a classification mark, if there is one. Names only its authority, because the sender's text must not be quoted.
-pub(super) fn classification(view: &VerifiedView) -> Option<String> {
+pub(super) fn find_classification_mark(view: &VerifiedView) -> Option<String> {
     if let Err(DetectorError::Classified { authority, .. }) = refuse_classified(view.units()) {
         return Some(format!("{authority} classification mark"));
     }
@@ -31,7 +31,7 @@ pub(super) fn classification(view: &VerifiedView) -> Option<String> {
 }
 
 /// Why the object cannot be rebuilt in any of these formats, if it cannot.
-pub fn format_error(formats: &Formats, view: &VerifiedView) -> Option<String> {
+pub fn find_format_fault(formats: &Formats, view: &VerifiedView) -> Option<String> {
     match formats.check(view) {
         Ok(()) => None,
         Err(RebuildError::MediaType(media_type)) => Some(format!("this version does not know `{media_type}`")),
@@ -50,7 +50,7 @@ mod tests {
         let now = UnixSeconds(1_000_000);
         let green = || HandlingRules::new(Tlp::Green);
         let check = |marking: HandlingRules, faulty: bool| {
-            assert_eq!(marking_fault(&marking, now).is_some(), faulty, "{marking:?}")
+            assert_eq!(find_marking_fault(&marking, now).is_some(), faulty, "{marking:?}")
         };
         check(green(), false);
         check(HandlingRules::unlabelled(), false);

@@ -15,7 +15,8 @@ use cresset_provenance::queues::{InboxEntry, InboxWaitReason};
 use super::blocked::is_blocked;
 use super::keys::is_excluded;
 use super::{
-    ArrivalRoute, IngestService, PENDING_BYTES_MAX, ReceiveError, ReceivedBody, ReceivedEnvelope, defer, take_all,
+    ArrivalRoute, IngestService, PENDING_BYTES_MAX, ReceiveError, ReceivedBody, ReceivedEnvelope, defer_until_upgrade,
+    receive_envelopes,
 };
 use crate::log::relay::may_fetch;
 
@@ -28,12 +29,12 @@ pub(crate) const ENVELOPE_BYTES_MAX: u64 = OBJECT_BYTES_MAX + (64 << 20);
 ///
 /// Missing envelopes go into `queue`, and `open_large` is offered each large one. A leaf stays due if it is offered,
 /// or if the queue has it already or has no room for it.
-pub(crate) fn work_off(
+pub(crate) fn process_inbox(
     ingest: &IngestService,
     queue: &mut EnvelopeQueue,
     open_large: impl FnMut(ReceivedEnvelope),
 ) -> Result<bool, StoreError> {
-    let releases = ingest.intake.releases();
+    let releases = ingest.ingest_lock.release_count();
 
     let mut due = ingest.store.queues.due_inbox(ingest.log.now(), ROUND + queue.len())?;
     due.retain(|(log, index, _)| !queue.holds(&LeafPosition { log: *log, index: *index }));
@@ -50,15 +51,15 @@ pub(crate) fn work_off(
 
     // Write the postponed rows first: a key grant among the stored envelopes wakes the rows that wait for its key.
     if !round.postponed.is_empty() {
-        let _intake = ingest.intake.lock();
-        if ingest.intake.releases() != releases {
+        let _intake = ingest.ingest_lock.lock();
+        if ingest.ingest_lock.release_count() != releases {
             // Another thread may have finished a leaf. Writing its row back would store its object twice.
             round.postponed.retain(|(log, index, _)| !matches!(ingest.store.queues.inbox_entry(log, *index), Ok(None)));
         }
         ingest.store.queues.put_inbox(&round.postponed)?;
     }
 
-    take_stored(ingest, &round.ready, open_large)?;
+    receive_stored(ingest, &round.ready, open_large)?;
     Ok(has_more)
 }
 
@@ -82,9 +83,9 @@ impl InboxRound {
         let Some((log, ..)) = rows.first() else { return };
         let indexes: Vec<LeafIndex> = rows.iter().map(|(_, index, _)| *index).collect();
 
-        for ((_, index, row), entry) in rows.iter().zip(entries(ingest, log, &indexes)) {
+        for ((_, index, row), entry) in rows.iter().zip(load_entries(ingest, log, &indexes)) {
             let state = match entry {
-                Some(entry) => look(ingest, log, *index, entry),
+                Some(entry) => inspect_entry(ingest, log, *index, entry),
                 None => Ok(InboxItemState::Damaged),
             };
 
@@ -97,7 +98,7 @@ impl InboxRound {
                 Ok(InboxItemState::AwaitsKey) => InboxWaitReason::Key,
                 Ok(InboxItemState::Missing(header)) => {
                     let leaf = LeafPosition { log: *log, index: *index };
-                    if let Some(request) = wanted(ingest, leaf, &header) {
+                    if let Some(request) = build_fetch_request(ingest, leaf, &header) {
                         queue.apply(request);
                     }
                     if !queue.holds(&leaf) {
@@ -117,13 +118,17 @@ impl InboxRound {
             // Reset the back-off when a peer connects, because an origin that has just started cannot serve envelopes at once.
             let is_woken = row.awaits == InboxWaitReason::Envelope && row.next_try == UnixSeconds(0);
             let attempts = if is_woken { 0 } else { row.attempts };
-            self.postponed.push((*log, *index, after(ingest, attempts, awaits)));
+            self.postponed.push((*log, *index, entry_with_backoff(ingest, attempts, awaits)));
         }
     }
 }
 
 /// The queue input that requests this envelope, or `None` if the roster does not list its log.
-pub(crate) fn wanted(ingest: &IngestService, leaf: LeafPosition, header: &EnvelopeHeader) -> Option<QueueInput> {
+pub(crate) fn build_fetch_request(
+    ingest: &IngestService,
+    leaf: LeafPosition,
+    header: &EnvelopeHeader,
+) -> Option<QueueInput> {
     let origin = ingest.membership.snapshot().roster.hub_by_log(&leaf.log)?.id;
     // Limit the download to the length in the header, so that a peer cannot make this hub buffer more.
     let bytes = header.terms().layout().body_bytes().min(ENVELOPE_BYTES_MAX);
@@ -132,15 +137,15 @@ pub(crate) fn wanted(ingest: &IngestService, leaf: LeafPosition, header: &Envelo
 }
 
 /// Makes every row that waits for an envelope due, because a new peer may have it.
-pub(crate) fn wake_missing(ingest: &IngestService) -> Result<(), StoreError> {
+pub(crate) fn retry_missing_envelopes(ingest: &IngestService) -> Result<(), StoreError> {
     // Without the lock, the row of a leaf that is just being finished could be written back.
-    let _intake = ingest.intake.lock();
+    let _intake = ingest.ingest_lock.lock();
     let logs = ingest.store.logs.logs()?;
     logs.iter().try_for_each(|log| ingest.store.queues.wake_inbox(&log.id, InboxWaitReason::Envelope, ROUND))
 }
 
 /// The entries of some leaves, in order. An unreadable entry is `None`.
-pub fn entries(ingest: &IngestService, log: &LogId, indexes: &[LeafIndex]) -> Vec<Option<Entry>> {
+pub fn load_entries(ingest: &IngestService, log: &LogId, indexes: &[LeafIndex]) -> Vec<Option<Entry>> {
     if let Ok(entries) = ingest.store.logs.entries_at(log, indexes) {
         return entries.into_iter().map(Some).collect();
     }
@@ -153,7 +158,7 @@ pub fn entries(ingest: &IngestService, log: &LogId, indexes: &[LeafIndex]) -> Ve
 
 /// Receives the stored envelopes of these leaves, in batches of bounded size. Large ones go to `open_large`
 /// instead.
-fn take_stored(
+fn receive_stored(
     ingest: &IngestService,
     leaves: &[(LogId, LeafIndex)],
     mut open_large: impl FnMut(ReceivedEnvelope),
@@ -162,7 +167,7 @@ fn take_stored(
     let mut batch_bytes = 0;
 
     for (log, index) in leaves {
-        match load(ingest, log, *index) {
+        match load_envelope(ingest, log, *index) {
             Ok(received) if received.is_large() => open_large(received),
             Ok(received) => {
                 batch_bytes += received.body.len();
@@ -172,15 +177,19 @@ fn take_stored(
         }
 
         if batch_bytes >= PENDING_BYTES_MAX {
-            take(ingest, std::mem::take(&mut batch))?;
+            receive_and_log_failures(ingest, std::mem::take(&mut batch))?;
             batch_bytes = 0;
         }
     }
 
-    take(ingest, batch)
+    receive_and_log_failures(ingest, batch)
 }
 
-pub(super) fn load(ingest: &IngestService, log: &LogId, index: LeafIndex) -> Result<ReceivedEnvelope, ReceiveError> {
+pub(super) fn load_envelope(
+    ingest: &IngestService,
+    log: &LogId,
+    index: LeafIndex,
+) -> Result<ReceivedEnvelope, ReceiveError> {
     let entry = ingest.store.logs.entry(log, index)?;
     let wire = entry.header.as_ref().ok_or(ReceiveError::NoHeader)?;
     let header = EnvelopeHeader::from_wire(wire, &ingest.log.consortium, log).map_err(|_| ReceiveError::NoHeader)?;
@@ -189,9 +198,9 @@ pub(super) fn load(ingest: &IngestService, log: &LogId, index: LeafIndex) -> Res
     Ok(ReceivedEnvelope { log: *log, index, leaf: entry.leaf, header, body, arrival: ArrivalRoute::Stored })
 }
 
-fn take(ingest: &IngestService, batch: Vec<ReceivedEnvelope>) -> Result<(), StoreError> {
+fn receive_and_log_failures(ingest: &IngestService, batch: Vec<ReceivedEnvelope>) -> Result<(), StoreError> {
     let leaves: Vec<_> = batch.iter().map(|received| (received.log, received.index)).collect();
-    for ((log, index), disposition) in leaves.into_iter().zip(take_all(ingest, batch)?) {
+    for ((log, index), disposition) in leaves.into_iter().zip(receive_envelopes(ingest, batch)?) {
         if let Err(error) = disposition {
             tracing::warn!(%log, %index, %error, "cannot process an envelope");
         }
@@ -209,14 +218,19 @@ enum InboxItemState {
 }
 
 /// Finds out what a log entry in the inbox still needs. Removes its row if there is nothing to open.
-fn look(ingest: &IngestService, log: &LogId, index: LeafIndex, entry: Entry) -> Result<InboxItemState, StoreError> {
+fn inspect_entry(
+    ingest: &IngestService,
+    log: &LogId,
+    index: LeafIndex,
+    entry: Entry,
+) -> Result<InboxItemState, StoreError> {
     let Some(wire) = &entry.header else {
         tracing::warn!(%log, %index, error = %ReceiveError::NoHeader, "cannot process an envelope");
         return discard_row(ingest, log, index);
     };
     let Ok(header) = EnvelopeHeader::from_wire(wire, &ingest.log.consortium, log) else {
         // A later software version may understand it.
-        defer(ingest, log, index, DeferredRetry::Inbox, "unknown envelope header")?;
+        defer_until_upgrade(ingest, log, index, DeferredRetry::Inbox, "unknown envelope header")?;
         return Ok(InboxItemState::DealtWith);
     };
 
@@ -251,17 +265,17 @@ fn discard_row(ingest: &IngestService, log: &LogId, index: LeafIndex) -> Result<
     Ok(InboxItemState::DealtWith)
 }
 
-pub(super) fn postponed(
+pub(super) fn next_retry_entry(
     ingest: &IngestService,
     log: &LogId,
     index: LeafIndex,
     awaits: InboxWaitReason,
 ) -> Result<InboxEntry, StoreError> {
     let attempts = ingest.store.queues.inbox_entry(log, index)?.map_or(0, |entry| entry.attempts);
-    Ok(after(ingest, attempts, awaits))
+    Ok(entry_with_backoff(ingest, attempts, awaits))
 }
 
-fn after(ingest: &IngestService, attempts: u32, awaits: InboxWaitReason) -> InboxEntry {
+fn entry_with_backoff(ingest: &IngestService, attempts: u32, awaits: InboxWaitReason) -> InboxEntry {
     let attempts = attempts.saturating_add(1);
     let pause = 1u64.checked_shl(attempts).unwrap_or(BACKOFF_S_MAX).min(BACKOFF_S_MAX);
     InboxEntry { awaits, attempts, next_try: UnixSeconds(ingest.log.now().0.saturating_add(pause)) }

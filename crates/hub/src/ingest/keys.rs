@@ -64,7 +64,7 @@ pub(super) fn find_stanza_roster(
     ingest: &IngestService,
     stanzas: &StanzaParams,
 ) -> Result<Arc<VerifiedRoster>, ReceiveError> {
-    let roster = ingest.membership.by_digest(&stanzas.roster_digest);
+    let roster = ingest.membership.roster_by_digest(&stanzas.roster_digest);
     roster.filter(|roster| roster.version() == stanzas.roster_version).ok_or(ReceiveError::UnknownRoster)
 }
 

@@ -44,17 +44,17 @@ use crate::sightings::ReportedSighting;
 use crate::suppression::SuppressionService;
 use crate::withdrawal::Withdrawals;
 
-pub use admit::{contradiction, refusal};
-pub use batch::take;
-pub(crate) use batch::take_large;
-pub use checks::format_error;
+pub use admit::{find_contradiction, find_refusal_reason};
+pub use batch::receive_envelope;
+pub(crate) use batch::receive_large_envelope;
+pub use checks::find_format_fault;
 pub use error::ReceiveError;
-pub use inbox::entries;
-pub(crate) use inbox::{ENVELOPE_BYTES_MAX, wake_missing, wanted, work_off};
-pub(crate) use open::is_held;
+pub use inbox::load_entries;
+pub(crate) use inbox::{ENVELOPE_BYTES_MAX, build_fetch_request, process_inbox, retry_missing_envelopes};
+pub(crate) use open::is_content_stored;
 pub(crate) use patch::OpenedPatch;
-pub(crate) use receive::take_all;
-pub(crate) use upgrade::{defer, resume_deferred, revisit_refusals};
+pub(crate) use receive::receive_envelopes;
+pub(crate) use upgrade::{defer_until_upgrade, resume_deferred, revisit_refusals};
 pub use waiting::{PatchFailure, WaitingPatch};
 
 /// Envelope bytes per write; a larger envelope is written alone.
@@ -83,11 +83,11 @@ pub struct IngestService {
     /// How long relayed envelopes are kept, in seconds.
     pub(crate) relay_retention_s: u64,
     /// Held while received envelopes are decided on and stored.
-    pub intake: Arc<CountedLock>,
+    pub ingest_lock: Arc<CountedLock>,
     /// Objects of other hubs that were stored since the start.
     pub received: AtomicU64,
     /// Objects of other hubs that were held or refused.
-    pub not_taken: NotAcceptedCounts,
+    pub not_accepted: NotAcceptedCounts,
     /// Wakes the task that expands patches.
     pub(crate) patch_arrived: Notify,
 }
@@ -191,7 +191,7 @@ pub enum IngestOutcome {
     Known,
 }
 
-/// One batch of envelopes. Its results are not durable before [`IngestBatch::settle`].
+/// One batch of envelopes. Its results are not durable before [`IngestBatch::commit`].
 pub struct IngestBatch<'a> {
     ingest: &'a IngestService,
     /// Serialises batches, so that a UUID conflict between two hubs' objects is detected.
@@ -201,7 +201,7 @@ pub struct IngestBatch<'a> {
     /// The objects in `pending`. A second version is admitted only after the first is stored.
     uuids: BTreeSet<ObjectUuid>,
     /// Whether a key grant may have come since this batch was opened, so that envelopes without a key are worth retrying.
-    learnt: bool,
+    may_have_new_key: bool,
     /// Sightings from the objects in `pending`.
     sightings: Vec<ReportedSighting>,
     /// When the history in `pending` was first released, by origin.

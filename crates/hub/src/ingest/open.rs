@@ -24,7 +24,7 @@ use crate::withdrawal;
 
 /// Decrypts and verifies an envelope. A fetched body must match its header even if it is not decrypted, because it
 /// is kept for other hubs.
-pub(super) fn open(
+pub(super) fn open_envelope(
     ingest: &IngestService,
     keys: &AudienceKeys,
     received: &ReceivedEnvelope,
@@ -32,14 +32,14 @@ pub(super) fn open(
     let opened = open_or_skip(ingest, keys, received);
     // Decrypting a view begins with the same check, so its body is not hashed again.
     let is_checked = matches!(opened, Ok(DecryptionOutcome::View(_)));
-    if received.arrival == ArrivalRoute::Fetched && !is_checked && !is_whole(ingest, received)? {
+    if received.arrival == ArrivalRoute::Fetched && !is_checked && !body_matches_header(ingest, received)? {
         return Err(ReceiveError::Body);
     }
     opened
 }
 
 /// The result for an envelope that was erased, or opened before.
-pub(super) fn handled(
+pub(super) fn find_earlier_outcome(
     ingest: &IngestService,
     received: &ReceivedEnvelope,
 ) -> Result<Option<DecryptionOutcome>, ReceiveError> {
@@ -49,7 +49,7 @@ pub(super) fn handled(
 
     if let Some(opening) = ingest.store.logs.opening(&received.log, received.index)? {
         let is_dealt_with = match received.log == ingest.log.id {
-            true => is_held(ingest, received.index, &received.header, &opening),
+            true => is_content_stored(ingest, received.index, &received.header, &opening),
             // A repair requeues a leaf whose object or key was lost.
             false => ingest.store.queues.inbox_entry(&received.log, received.index)?.is_none(),
         };
@@ -66,7 +66,7 @@ fn open_or_skip(
     keys: &AudienceKeys,
     received: &ReceivedEnvelope,
 ) -> Result<DecryptionOutcome, ReceiveError> {
-    if let Some(opened) = handled(ingest, received)? {
+    if let Some(opened) = find_earlier_outcome(ingest, received)? {
         return Ok(opened);
     }
 
@@ -82,7 +82,7 @@ fn open_or_skip(
         return Ok(DecryptionOutcome::Unreadable(format!("leaf {}", received.leaf.kind), None));
     }
 
-    match open_addressed(ingest, keys, received, &mut io::sink()) {
+    match decrypt_by_addressing(ingest, keys, received, &mut io::sink()) {
         Ok(DecryptionOutcome::View(opened)) => remove_erased_values(ingest, keys, received, opened),
         Err(ReceiveError::Open(OpenError::Header(error @ HeaderError::UnknownSuite(_)))) => {
             Ok(DecryptionOutcome::Unreadable(error.to_string(), None))
@@ -110,7 +110,7 @@ fn remove_erased_values(
     // Payloads are streamed. Decrypt this one again, rather than buffer every payload for this rare case.
     drop(opened);
     let mut payload = Vec::new();
-    let mut opened = match open_addressed(ingest, keys, received, &mut payload)? {
+    let mut opened = match decrypt_by_addressing(ingest, keys, received, &mut payload)? {
         DecryptionOutcome::View(opened) => opened,
         other => return Ok(other),
     };
@@ -126,19 +126,19 @@ fn remove_erased_values(
 }
 
 /// Decrypts an envelope according to its addressing. A view's payload is also written to `tee`.
-fn open_addressed(
+fn decrypt_by_addressing(
     ingest: &IngestService,
     keys: &AudienceKeys,
     received: &ReceivedEnvelope,
     tee: &mut dyn Write,
 ) -> Result<DecryptionOutcome, ReceiveError> {
     match &received.header.terms().addressing {
-        Addressing::Grant { stanzas, audience, .. } => grant(ingest, received, stanzas, audience),
+        Addressing::Grant { stanzas, audience, .. } => decrypt_grant(ingest, received, stanzas, audience),
         Addressing::Audience { audience } if received.leaf.kind == LeafKind::Publish => {
             decrypt_for_audience(ingest, keys, received, audience, tee)
         }
         Addressing::Audience { .. } => Err(ReceiveError::LeafKind(received.leaf.kind)),
-        Addressing::Direct { stanzas } => direct(ingest, received, stanzas, tee),
+        Addressing::Direct { stanzas } => decrypt_direct(ingest, received, stanzas, tee),
     }
 }
 
@@ -169,20 +169,25 @@ pub(super) fn is_erased(ingest: &IngestService, received: &ReceivedEnvelope) -> 
 }
 
 /// Whether the content of a leaf in the local log is stored. The opening alone may have come from a backup or survived damage.
-pub(crate) fn is_held(ingest: &IngestService, index: LeafIndex, header: &EnvelopeHeader, opening: &Opening) -> bool {
+pub(crate) fn is_content_stored(
+    ingest: &IngestService,
+    index: LeafIndex,
+    header: &EnvelopeHeader,
+    opening: &Opening,
+) -> bool {
     let held = match &header.terms().addressing {
         Addressing::Grant { audience, .. } => {
             let key = ingest.store.keys.audience_key(&ingest.log.id, audience);
             key.and_then(|key| Ok(key.is_some() || ingest.store.has_audience_expired(&ingest.log.id, audience)?))
         }
-        _ => own_object(ingest, index, opening),
+        _ => has_own_object(ingest, index, opening),
     };
     // Treat unreadable content as missing, so that it is stored again.
     held.unwrap_or(false)
 }
 
 /// Whether the store has the complete object, or the view at this leaf.
-fn own_object(ingest: &IngestService, index: LeafIndex, opening: &Opening) -> Result<bool, StoreError> {
+fn has_own_object(ingest: &IngestService, index: LeafIndex, opening: &Opening) -> Result<bool, StoreError> {
     let Ok(share) = PublishShare::from_bytes(&opening.share) else { return Ok(false) };
     for record in ingest.store.catalog.object_records(&share.uuid)? {
         let is_same_version = record.object.log == ingest.log.id && record.object.version == share.version;
@@ -195,14 +200,14 @@ fn own_object(ingest: &IngestService, index: LeafIndex, opening: &Opening) -> Re
     Ok(false)
 }
 
-fn is_whole(ingest: &IngestService, received: &ReceivedEnvelope) -> Result<bool, ReceiveError> {
+fn body_matches_header(ingest: &IngestService, received: &ReceivedEnvelope) -> Result<bool, ReceiveError> {
     let mut digester = received.header.terms().layout().digester();
     io::copy(&mut received.body.reader(ingest)?, &mut digester).map_err(StoreError::of_stream)?;
     Ok(received.header.check_digested(digester).is_ok())
 }
 
 /// Decrypts a key grant, which gives this hub the key of an audience if it is one of the recipients.
-fn grant(
+fn decrypt_grant(
     ingest: &IngestService,
     received: &ReceivedEnvelope,
     stanzas: &StanzaParams,
@@ -227,7 +232,7 @@ fn grant(
 }
 
 /// Decrypts a view or contact card that is encrypted to each recipient's own key.
-fn direct(
+fn decrypt_direct(
     ingest: &IngestService,
     received: &ReceivedEnvelope,
     stanzas: &StanzaParams,

@@ -25,7 +25,7 @@ pub(super) enum OriginCheckOutcome {
 }
 
 /// Verifies the origin that another hub claims for a view, if any.
-pub(super) fn check(
+pub(super) fn check_claimed_origin(
     ingest: &IngestService,
     record: &ObjectRecord,
     share: &PublishShare,
@@ -55,15 +55,15 @@ pub(super) fn check(
 }
 
 /// Restores the import record of an object when this hub recovers its own view from another hub.
-pub(super) fn remember(ingest: &IngestService, share: &PublishShare) -> Result<(), StoreError> {
-    let Ok(Some(proof)) = OriginProof::of_share(share) else { return Ok(()) };
+pub(super) fn restore_import_record(ingest: &IngestService, share: &PublishShare) -> Result<(), StoreError> {
+    let Ok(Some(proof)) = OriginProof::from_share(share) else { return Ok(()) };
     if ingest.catalog.is_imported(&share.uuid)? {
         return Ok(());
     }
 
     let verified = ingest.catalog.verify_origin(&ingest.membership.snapshot().roster, &ingest.me, share);
     let origin = verified.ok().flatten().map(|(_, origin)| origin.hub);
-    let (name, row) = ImportRecord { partner: proof.consortium(), origin, root: share.object_root }.row(&share.uuid);
+    let (name, row) = ImportRecord { partner: proof.consortium(), origin, root: share.object_root }.to_row(&share.uuid);
     // Not synced: storing the view syncs it.
     ingest.store.cursors.set_cursor(&name, &row.unwrap_or_default())
 }

@@ -8,7 +8,7 @@ use zeroize::Zeroizing;
 use super::decrypted::DecryptionOutcome;
 use super::keys::AudienceKeys;
 use super::open;
-use super::{IngestOutcome, IngestService, ReceiveError, ReceivedBody, ReceivedEnvelope, inbox, take};
+use super::{IngestOutcome, IngestService, ReceiveError, ReceivedBody, ReceivedEnvelope, inbox, receive_envelope};
 use crate::catalog::ownership::is_redacted_here;
 
 /// A decrypted patch with its envelope.
@@ -21,9 +21,9 @@ pub(crate) struct OpenedPatch {
 impl OpenedPatch {
     /// `None` if the leaf needs nothing more, or is back with the inbox because its key is lost.
     pub(crate) fn load(ingest: &IngestService, object: ObjectRef) -> Result<Option<Self>, ReceiveError> {
-        let received = inbox::load(ingest, &object.log, object.index)?;
+        let received = inbox::load_envelope(ingest, &object.log, object.index)?;
         let keys = AudienceKeys::load(ingest, std::slice::from_ref(&received));
-        Ok(match open::open(ingest, &keys, &received)? {
+        Ok(match open::open_envelope(ingest, &keys, &received)? {
             DecryptionOutcome::Patch(_, patch) => Some(Self { patch: *patch, object, received }),
             _ => None,
         })
@@ -49,8 +49,12 @@ impl OpenedPatch {
     }
 
     /// Handles the envelope as if it held `whole`, which must be the patch's target.
-    pub(crate) fn take(self, ingest: &IngestService, whole: Zeroizing<Vec<u8>>) -> Result<IngestOutcome, ReceiveError> {
+    pub(crate) fn receive_expanded(
+        self,
+        ingest: &IngestService,
+        whole: Zeroizing<Vec<u8>>,
+    ) -> Result<IngestOutcome, ReceiveError> {
         let body = ReceivedBody::Expanded(self.received.digest(), self.received.body.len(), whole);
-        take(ingest, ReceivedEnvelope { body, ..self.received })
+        receive_envelope(ingest, ReceivedEnvelope { body, ..self.received })
     }
 }

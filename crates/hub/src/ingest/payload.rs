@@ -102,8 +102,8 @@ fn verify_and_spool(
     };
 
     // Admission acts on these results. They are computed here, where envelopes are handled in parallel.
-    let format_fault = checks::format_error(&ingest.catalog.formats, &view);
-    let classified = checks::classification(&view);
+    let format_fault = checks::find_format_fault(&ingest.catalog.formats, &view);
+    let classified = checks::find_classification_mark(&view);
     let payload = spool.finish(view.units(), source.key.as_ref().map(|key| (key, source.len)))?;
     let object = build_object(ingest, received, &view, payload, digest);
 

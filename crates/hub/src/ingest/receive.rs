@@ -1,4 +1,4 @@
-//! The receive path: from another hub's encrypted envelope to a stored object. Its entry is [`take_all`].
+//! The receive path: from another hub's encrypted envelope to a stored object. Its entry is [`receive_envelopes`].
 //!
 //! The caller has verified that each envelope's leaf is in its origin's log, under a signed checkpoint. See
 //! `protocol-spec/`: 9.7 and 9.8 (arrival), 3.8 (opening), 4.5 (views), chapter 6 (policy) and 13.8 (superseding).
@@ -57,7 +57,10 @@ type IngestResults = Vec<Result<IngestOutcome, ReceiveError>>;
 /// Decrypts, verifies, admits and stores envelopes, and returns the outcome of each, in order.
 ///
 /// A failed envelope does not stop the others, and is retried later unless it can never succeed.
-pub(crate) fn take_all(ingest: &IngestService, envelopes: Vec<ReceivedEnvelope>) -> Result<IngestResults, StoreError> {
+pub(crate) fn receive_envelopes(
+    ingest: &IngestService,
+    envelopes: Vec<ReceivedEnvelope>,
+) -> Result<IngestResults, StoreError> {
     let mut results = Vec::with_capacity(envelopes.len());
     let mut remaining = envelopes.into_iter();
 
@@ -66,7 +69,7 @@ pub(crate) fn take_all(ingest: &IngestService, envelopes: Vec<ReceivedEnvelope>)
         let slice = remaining.by_ref().take(SLICE_ENVELOPES).collect();
 
         // 1. Decrypt and verify. This is the slow part, so it runs in parallel and without the lock.
-        let decrypted = DecryptedSlice::open(ingest, slice);
+        let decrypted = DecryptedSlice::decrypt_and_verify(ingest, slice);
 
         // 2. Take the ingest lock, which the batch holds until it is dropped.
         let mut batch = IngestBatch::new(ingest);
@@ -75,7 +78,7 @@ pub(crate) fn take_all(ingest: &IngestService, envelopes: Vec<ReceivedEnvelope>)
         results.extend(decrypted.decide_admission(&mut batch));
 
         // 4. Make the decisions durable.
-        batch.settle()?;
+        batch.commit()?;
     }
 
     Ok(results)
@@ -93,18 +96,18 @@ pub(super) struct DecryptedSlice<'a> {
 }
 
 impl<'a> DecryptedSlice<'a> {
-    pub(super) fn open(ingest: &'a IngestService, batch: Vec<ReceivedEnvelope>) -> Self {
-        let releases = ingest.intake.releases();
+    pub(super) fn decrypt_and_verify(ingest: &'a IngestService, batch: Vec<ReceivedEnvelope>) -> Self {
+        let releases = ingest.ingest_lock.release_count();
         let erased = ingest.suppressions.erased_values();
         let keys = AudienceKeys::load(ingest, &batch);
 
         let opened_bytes = AtomicU64::new(0);
         let envelopes = parallel::INGEST.map(batch, |received: ReceivedEnvelope| {
-            if opened_bytes.load(Ordering::Relaxed) >= OPENED_BYTES_MAX || ingest.log.leaving.is_ordered() {
+            if opened_bytes.load(Ordering::Relaxed) >= OPENED_BYTES_MAX || ingest.log.leaving.is_requested() {
                 return (received, None);
             }
 
-            let outcome = open::open(ingest, &keys, &received);
+            let outcome = open::open_envelope(ingest, &keys, &received);
             if let Ok(DecryptionOutcome::View(opened)) = &outcome {
                 opened_bytes.fetch_add(opened.view.units().octets(), Ordering::Relaxed);
             }
@@ -120,13 +123,13 @@ impl<'a> DecryptedSlice<'a> {
         let Self { ingest, releases, erased, keys, envelopes } = self;
 
         // A leaving hub declares that it holds no data of other hubs, so it must store none.
-        if ingest.log.leaving.is_ordered() {
+        if ingest.log.leaving.is_requested() {
             return envelopes.iter().map(|_| Ok(IngestOutcome::NotForUs)).collect();
         }
 
         // Another thread that held the lock may have stored a key, a withdrawal or one of these envelopes.
-        let is_stale = ingest.intake.releases() != releases;
-        batch.learnt = is_stale;
+        let is_stale = ingest.ingest_lock.release_count() != releases;
+        batch.may_have_new_key = is_stale;
 
         // A value is erased under the ingest lock, so the list cannot grow from here on.
         let erased_values_changed = !Arc::ptr_eq(&erased, &ingest.suppressions.erased_values());
@@ -139,16 +142,16 @@ impl<'a> DecryptedSlice<'a> {
             }
 
             let outcome = match decrypted {
-                None => open::open(ingest, &keys, &received),
+                None => open::open_envelope(ingest, &keys, &received),
                 Some(Err(ReceiveError::Body)) => Err(ReceiveError::Body),
-                Some(outcome) if is_stale => match open::handled(ingest, &received) {
+                Some(outcome) if is_stale => match open::find_earlier_outcome(ingest, &received) {
                     Ok(Some(earlier_outcome)) => Ok(earlier_outcome),
                     Ok(None) => outcome,
                     Err(error) => Err(error),
                 },
                 Some(outcome) => outcome,
             };
-            results.push(batch.take(received, outcome));
+            results.push(batch.add_envelope(received, outcome));
         }
         results
     }

@@ -11,7 +11,7 @@ use crate::catalog::superseded::DeliveredSuccessor;
 
 impl IngestBatch<'_> {
     /// Decides on a view, and hides it or its predecessors as the order of their versions requires.
-    pub(super) fn admit_in_succession(
+    pub(super) fn admit_and_supersede(
         &mut self,
         received: &ReceivedEnvelope,
         opened: OpenedView,
@@ -34,7 +34,7 @@ impl IngestBatch<'_> {
             let successor = self.prepare_successor(received, &share)?;
             self.ingest.withdrawals.record_successor(&successor, &share.marking)?;
         } else if matches!(outcome, Ok(IngestOutcome::Refused) | Err(ReceiveError::ReviewFull)) {
-            self.supersede_by(received, &share)?;
+            self.hide_predecessors(received, &share)?;
         }
 
         // Versions can arrive out of order. One that is superseded already needs no review.
@@ -49,16 +49,16 @@ impl IngestBatch<'_> {
     }
 
     /// Hides the predecessors of a view that cannot be read, if its opening says which version it is.
-    pub(super) fn supersede_by_unread(
+    pub(super) fn hide_predecessors_of_unreadable(
         &mut self,
         received: &ReceivedEnvelope,
         opening: &Opening,
     ) -> Result<(), StoreError> {
         let Ok(share) = PublishShare::from_bytes(&opening.share) else { return Ok(()) };
-        self.supersede_by(received, &share)
+        self.hide_predecessors(received, &share)
     }
 
-    fn supersede_by(&mut self, received: &ReceivedEnvelope, share: &PublishShare) -> Result<(), StoreError> {
+    fn hide_predecessors(&mut self, received: &ReceivedEnvelope, share: &PublishShare) -> Result<(), StoreError> {
         let successor = self.prepare_successor(received, share)?;
         self.ingest.withdrawals.hide_predecessors(&successor, &share.marking)
     }
@@ -71,7 +71,7 @@ impl IngestBatch<'_> {
         // A predecessor in this batch must be stored before it can be hidden.
         let mut pending = self.pending.iter().filter_map(|reception| reception.object.as_ref());
         if pending.any(|object| object.record.object.uuid == share.uuid) {
-            self.settle()?;
+            self.commit()?;
             self.uuids.insert(share.uuid);
         }
 

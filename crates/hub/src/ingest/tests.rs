@@ -79,10 +79,10 @@ async fn envelopes_overtake_a_batch_that_is_being_opened_and_the_batch_sees_what
     let bulk: Vec<ReceivedEnvelope> = (1..=3).map(|index| published(ingest, index, "Feed")).collect();
     let duplicate = copy(ingest, &bulk[1]);
     let erased = bulk[2].digest();
-    let opened = receive::DecryptedSlice::open(ingest, bulk);
+    let opened = receive::DecryptedSlice::decrypt_and_verify(ingest, bulk);
 
-    assert_eq!(take(ingest, published(ingest, 4, "Alert")).unwrap(), IngestOutcome::Admitted);
-    assert_eq!(take(ingest, duplicate).unwrap(), IngestOutcome::Admitted);
+    assert_eq!(receive_envelope(ingest, published(ingest, 4, "Alert")).unwrap(), IngestOutcome::Admitted);
+    assert_eq!(receive_envelope(ingest, duplicate).unwrap(), IngestOutcome::Admitted);
     ingest.store.envelopes.erase_envelope(&erased).unwrap();
 
     let taken: Vec<IngestOutcome> = admit_and_commit(ingest, opened).into_iter().map(Result::unwrap).collect();
@@ -101,15 +101,15 @@ async fn of_something_classified_only_the_refusal_stays() {
     let gone = classified.digest();
     let log = ordinary.log;
     let again = copy(ingest, &classified);
-    assert_eq!(take(ingest, ordinary).unwrap(), IngestOutcome::Admitted);
+    assert_eq!(receive_envelope(ingest, ordinary).unwrap(), IngestOutcome::Admitted);
     assert!(ingest.store.envelopes.envelope(&kept).unwrap().is_some());
 
     let before = ingest.store.queues.statements(99).unwrap().len();
-    assert_eq!(take(ingest, classified).unwrap(), IngestOutcome::Refused);
+    assert_eq!(receive_envelope(ingest, classified).unwrap(), IngestOutcome::Refused);
     assert!(ingest.store.envelopes.envelope(&gone).unwrap().is_none());
     assert_eq!(ingest.store.envelopes.status(&gone).unwrap().unwrap().holding, EnvelopeRetention::Erased);
     assert!(ingest.store.logs.opening(&log, LeafIndex(2)).unwrap().is_none());
-    assert_eq!(take(ingest, again).unwrap(), IngestOutcome::Known);
+    assert_eq!(receive_envelope(ingest, again).unwrap(), IngestOutcome::Known);
     assert!(ingest.store.envelopes.envelope(&gone).unwrap().is_none());
 
     let statements = ingest.store.queues.statements(99).unwrap();
@@ -131,7 +131,7 @@ async fn an_admitted_envelope_is_relayed_from_its_object_until_either_is_gone() 
         let digest = received.digest();
         let mut body = Vec::new();
         received.body.reader(ingest).unwrap().read_to_end(&mut body).unwrap();
-        assert_eq!(take(ingest, received).unwrap(), IngestOutcome::Admitted);
+        assert_eq!(receive_envelope(ingest, received).unwrap(), IngestOutcome::Admitted);
         assert_eq!(envelopes.envelope(&digest).unwrap(), Some(body));
         digest
     });
@@ -173,13 +173,13 @@ async fn the_pauses_for_a_missing_envelope_begin_anew_when_a_peer_connects() {
     let pause_after_asking = || {
         let mut queue = EnvelopeQueue::default();
         queue.apply(QueueInput::PeerUp(origin));
-        work_off(ingest, &mut queue, drop).unwrap();
+        process_inbox(ingest, &mut queue, drop).unwrap();
         assert_eq!(queue.len(), 1);
         ingest.store.queues.inbox_entry(&log, index).unwrap().unwrap().next_try.0 - ingest.log.now().0
     };
 
     assert_eq!(pause_after_asking(), 32);
-    wake_missing(ingest).unwrap();
+    retry_missing_envelopes(ingest).unwrap();
     assert_eq!(pause_after_asking(), 2);
     alone.pass(2);
     assert_eq!(pause_after_asking(), 4);
@@ -189,8 +189,10 @@ async fn the_pauses_for_a_missing_envelope_begin_anew_when_a_peer_connects() {
 async fn a_value_that_is_erased_while_a_batch_is_being_opened_is_not_stored() {
     let alone = TestHub::start(|_| ()).await;
     let ingest = &alone.services.ingest;
-    let opened =
-        receive::DecryptedSlice::open(ingest, vec![published(ingest, 1, "Kim Sample"), published(ingest, 2, "Feed")]);
+    let opened = receive::DecryptedSlice::decrypt_and_verify(
+        ingest,
+        vec![published(ingest, 1, "Kim Sample"), published(ingest, 2, "Feed")],
+    );
     ingest.suppressions.suppress_value("Kim Sample", true).unwrap();
     let taken: Vec<IngestOutcome> = admit_and_commit(ingest, opened).into_iter().map(Result::unwrap).collect();
     assert_eq!(taken, [IngestOutcome::Refused, IngestOutcome::Admitted]);
@@ -202,6 +204,6 @@ fn admit_and_commit(
 ) -> Vec<Result<IngestOutcome, ReceiveError>> {
     let mut batch = IngestBatch::new(ingest);
     let results = decrypted.decide_admission(&mut batch);
-    batch.settle().unwrap();
+    batch.commit().unwrap();
     results
 }

@@ -22,7 +22,7 @@ use super::keys::is_excluded;
 const REVISITED: &str = "receive/refusals-revisited";
 const PAGE: usize = 1_024;
 
-pub(crate) fn defer(
+pub(crate) fn defer_until_upgrade(
     ingest: &IngestService,
     log: &LogId,
     index: LeafIndex,
@@ -44,7 +44,7 @@ pub(crate) fn resume_deferred(ingest: &IngestService) -> Result<(), StoreError> 
 pub(crate) async fn revisit_refusals(ingest: Arc<IngestService>) {
     let once = async {
         if ingest.store.cursors.cursor(REVISITED)?.is_none() {
-            revisit(&ingest).await?;
+            requeue_unread_objects(&ingest).await?;
             ingest.store.cursors.set_cursor(REVISITED, &[1])?;
         }
         Ok::<(), StoreError>(())
@@ -55,7 +55,7 @@ pub(crate) async fn revisit_refusals(ingest: Arc<IngestService>) {
 }
 
 /// Searches all logs for objects that an earlier release refused as invalid or never opened, and queues them again.
-async fn revisit(ingest: &IngestService) -> Result<(), StoreError> {
+async fn requeue_unread_objects(ingest: &IngestService) -> Result<(), StoreError> {
     // Read the queued receipts before the log, so that a receipt which is logged meanwhile is not missed.
     block_in_place(|| revisit_queued_receipts(ingest))?;
 
@@ -71,7 +71,7 @@ async fn revisit(ingest: &IngestService) -> Result<(), StoreError> {
                 for (index, entry) in (first..).map(LeafIndex).zip(&entries) {
                     // This hub's logs have its receipts, and the other logs have the envelopes.
                     if is_own {
-                        revisit_slot(ingest, &log, index)?;
+                        revisit_logged_receipts(ingest, &log, index)?;
                     } else {
                         queue_if_unopened(ingest, &log, index, entry)?;
                     }
@@ -95,7 +95,7 @@ fn revisit_queued_receipts(ingest: &IngestService) -> Result<(), StoreError> {
     Ok(())
 }
 
-fn revisit_slot(ingest: &IngestService, log: &LogId, index: LeafIndex) -> Result<(), StoreError> {
+fn revisit_logged_receipts(ingest: &IngestService, log: &LogId, index: LeafIndex) -> Result<(), StoreError> {
     let kind = ingest.store.logs.opening(log, index)?.and_then(|opening| RecordKind::of_share(&opening.share));
     if kind != Some(RecordKind::Slot) {
         return Ok(());

@@ -45,15 +45,15 @@ pub struct PatchFailure {
 
 impl WaitingPatch {
     /// Up to `limit` patches of a log in leaf order, from the leaf `first` on.
-    pub(crate) fn of_log(store: &Store, log: &LogId, first: u64, limit: usize) -> Result<Vec<Self>, StoreError> {
-        Self::read(store, &format!("{WAITING}{log}/"), &format!("{first:016x}"), limit)
+    pub(crate) fn load_for_log(store: &Store, log: &LogId, first: u64, limit: usize) -> Result<Vec<Self>, StoreError> {
+        Self::load_rows(store, &format!("{WAITING}{log}/"), &format!("{first:016x}"), limit)
     }
 
     /// The logs that have any. Reads one row if there is none.
-    pub(crate) fn logs(store: &Store) -> Result<BTreeSet<LogId>, StoreError> {
+    pub(crate) fn list_logs(store: &Store) -> Result<BTreeSet<LogId>, StoreError> {
         let mut logs = BTreeSet::new();
         let mut from = String::new();
-        while let Some(patch) = Self::read(store, WAITING, &from, 1)?.pop() {
+        while let Some(patch) = Self::load_rows(store, WAITING, &from, 1)?.pop() {
             // This sorts after every index.
             from = format!("{}/~", patch.object.log);
             logs.insert(patch.object.log);
@@ -62,27 +62,27 @@ impl WaitingPatch {
     }
 
     pub(crate) fn save(&self, store: &Store) -> Result<(), StoreError> {
-        store.cursors.set_cursor(&self.name(), &codec::encode(self))
+        store.cursors.set_cursor(&self.row_name(), &codec::encode(self))
     }
 
     pub(crate) fn remove(&self, store: &Store) -> Result<(), StoreError> {
-        store.cursors.remove_cursor(&self.name())
+        store.cursors.remove_cursor(&self.row_name())
     }
 
     /// Stores the row, unless an earlier pass of the inbox has done so.
     pub(super) fn enqueue(&self, ingest: &IngestService) -> Result<(), StoreError> {
-        if ingest.store.cursors.cursor(&self.name())?.is_none() {
+        if ingest.store.cursors.cursor(&self.row_name())?.is_none() {
             self.save(&ingest.store)?;
             ingest.patch_arrived.notify_one();
         }
         Ok(())
     }
 
-    fn name(&self) -> String {
+    fn row_name(&self) -> String {
         format!("{WAITING}{}/{:016x}", self.object.log, self.object.index.0)
     }
 
-    fn read(store: &Store, prefix: &str, from: &str, limit: usize) -> Result<Vec<Self>, StoreError> {
+    fn load_rows(store: &Store, prefix: &str, from: &str, limit: usize) -> Result<Vec<Self>, StoreError> {
         let rows = store.cursors.cursors_from(prefix, from, limit)?;
         let patches: Result<Vec<Self>, _> = rows.iter().map(|(_, row)| minicbor::decode(row)).collect();
         patches.map_err(|_| StoreError::Inconsistent { what: "waiting patch" })
@@ -92,7 +92,7 @@ impl WaitingPatch {
 impl IngestService {
     /// Among the first `limit` waiting patches, those whose whole view could be neither built nor fetched so far.
     pub fn stalled_patches(&self, limit: usize) -> Result<Vec<WaitingPatch>, StoreError> {
-        let mut patches = WaitingPatch::read(&self.store, WAITING, "", limit)?;
+        let mut patches = WaitingPatch::load_rows(&self.store, WAITING, "", limit)?;
         patches.retain(|patch| patch.failure.is_some());
         Ok(patches)
     }

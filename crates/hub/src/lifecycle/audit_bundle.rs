@@ -16,23 +16,23 @@ use crate::sync::heartbeat::{HeartbeatError, HeartbeatWriter};
 /// If the leaf is not written. The statements then keep waiting.
 pub fn log_waiting_statements(lifecycle: &LifecycleService) -> Result<(), HeartbeatError> {
     let log = &lifecycle.log;
-    let can_write = log.writer.status().gate_open && !log.leaving.is_ordered();
+    let can_write = log.writer.status().gate_open && !log.leaving.is_requested();
     if !can_write || lifecycle.store.queues.statements(1)?.is_empty() {
         return Ok(());
     }
 
-    HeartbeatWriter::resume(lifecycle.sync.clone()).slot(UnixSeconds(log.now().0 / SLOT_S * SLOT_S))
+    HeartbeatWriter::new(lifecycle.sync.clone()).write_slot(UnixSeconds(log.now().0 / SLOT_S * SLOT_S))
 }
 
 /// Signs an audit bundle with the log keys that the roster lists for the time of its export.
-pub fn sign(
+pub fn sign_export(
     lifecycle: &LifecycleService,
     statement: &ExportStatement,
     at: UnixSeconds,
 ) -> Result<BundleSignature, SigningError> {
     let snapshot = lifecycle.membership.snapshot();
     let (_, entry) = snapshot.roster.log(&statement.log).ok_or(SigningError::NoKeys)?;
-    let held = log_keys::held(&*lifecycle.keys, entry)?;
+    let held = log_keys::find_signing_periods(&*lifecycle.keys, entry)?;
     let current = held.iter().find(|held| entry.keys_at(at) == Some(&held.period.keys)).ok_or(SigningError::NoKeys)?;
 
     Ok(statement.sign_with(log_keys::sign(&*lifecycle.keys, &current.names, &statement.signing_bytes())?))

@@ -11,14 +11,14 @@ use thiserror::Error;
 use super::LifecycleService;
 
 /// The longest prefix of the first `size` leaves that a peer does not contradict. Leaves that the peer lacks count as agreed.
-pub(crate) async fn common_with(
+pub(crate) async fn find_common_size(
     lifecycle: &Arc<LifecycleService>,
     hub: HubId,
     head: &SignedCheckpoint,
     size: TreeSize,
 ) -> Result<TreeSize, CommonPrefixError> {
     let comparable = size.min(head.checkpoint.size);
-    if agrees(lifecycle, hub, head, comparable).await? {
+    if is_prefix_of_peer_head(lifecycle, hub, head, comparable).await? {
         return Ok(size);
     }
 
@@ -27,13 +27,17 @@ pub(crate) async fn common_with(
     let mut diverged = comparable.0;
     while diverged - common > 1 {
         let middle = common + (diverged - common) / 2;
-        if agrees(lifecycle, hub, head, TreeSize(middle)).await? { common = middle } else { diverged = middle }
+        if is_prefix_of_peer_head(lifecycle, hub, head, TreeSize(middle)).await? {
+            common = middle
+        } else {
+            diverged = middle
+        }
     }
     Ok(TreeSize(common))
 }
 
 /// Whether the first `size` leaves here are a prefix of a peer's verified tree head, which is not smaller.
-pub(super) async fn agrees(
+pub(super) async fn is_prefix_of_peer_head(
     lifecycle: &Arc<LifecycleService>,
     hub: HubId,
     head: &SignedCheckpoint,

@@ -18,7 +18,7 @@ use crate::state::data_dir::{DataDir, DataDirError};
 const LOOK_PERIOD: Duration = Duration::from_millis(500);
 
 /// Asks peers until one answers, and stores the manifest for the next start. The log must not be open.
-pub async fn find(
+pub async fn discover_from_peers(
     data_dir: &DataDir,
     membership: &Membership,
     network: &NetworkHandle,
@@ -26,14 +26,14 @@ pub async fn find(
 ) -> Result<(), DataDirError> {
     loop {
         for peer in network.peers() {
-            let Some(log) = listed(membership, network, peer.hub, clock).await else { continue };
+            let Some(log) = fetch_listed_log(membership, network, peer.hub, clock).await else { continue };
 
             let stored_manifest = data_dir.manifest()?;
             if LogManifest::log_id(&stored_manifest) == log {
                 return data_dir.mark_log_begun(&stored_manifest.value().origin);
             }
 
-            if let Some(manifest) = manifest(network, peer.hub, &membership.snapshot().consortium(), log).await {
+            if let Some(manifest) = fetch_manifest(network, peer.hub, &membership.snapshot().consortium(), log).await {
                 // A peer has the log's first leaf, so the log is not new, even if this disk is empty.
                 data_dir.mark_log_begun(&manifest.value().origin)?;
                 return data_dir.add_next_manifest(&manifest);
@@ -45,8 +45,8 @@ pub async fn find(
 }
 
 /// Completes when a roster lists a different log for this hub than the one this node writes.
-pub async fn superseded(lifecycle: &LifecycleService) {
-    let mut changes = lifecycle.membership.changes();
+pub async fn wait_until_superseded(lifecycle: &LifecycleService) {
+    let mut changes = lifecycle.membership.subscribe();
     while lifecycle.membership.own_log().is_none_or(|log| log == lifecycle.log.id) {
         changes.mark_unchanged();
         if changes.changed().await.is_err() {
@@ -56,7 +56,7 @@ pub async fn superseded(lifecycle: &LifecycleService) {
 }
 
 /// Fetches missing rosters from a peer, and returns the log that the newest one lists for this hub.
-pub(crate) async fn listed(
+pub(crate) async fn fetch_listed_log(
     membership: &Membership,
     network: &NetworkHandle,
     peer: HubId,
@@ -81,7 +81,7 @@ pub(crate) async fn listed(
 }
 
 /// The manifest in the first leaf of a log, as a peer holds it. The log's id is its digest.
-async fn manifest(
+async fn fetch_manifest(
     network: &NetworkHandle,
     hub: HubId,
     consortium: &ConsortiumId,

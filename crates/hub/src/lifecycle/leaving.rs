@@ -22,7 +22,7 @@ use cresset_provenance::{NewLeaf, StoreError};
 use thiserror::Error;
 
 use super::LifecycleService;
-use crate::log::is_kept;
+use crate::log::is_append_accepted;
 use crate::state::data_dir::DataDirError;
 use crate::state::orders::LeaveDecision;
 use crate::sync::heartbeat::{HeartbeatError, HeartbeatWriter};
@@ -34,7 +34,7 @@ const STATED: &str = "leaving/stated";
 
 /// Waits for a request to leave, and carries it out.
 pub async fn run(lifecycle: Arc<LifecycleService>) {
-    let Some(decision) = lifecycle.log.leaving.ordered().await else { return };
+    let Some(decision) = lifecycle.log.leaving.wait_for_decision().await else { return };
 
     loop {
         let service = lifecycle.clone();
@@ -42,7 +42,7 @@ pub async fn run(lifecycle: Arc<LifecycleService>) {
         let outcome = cresset_tasks::spawn_blocking(move || leave(&service, &decision)).await;
         let trouble = match outcome {
             Ok(Ok(())) => {
-                lifecycle.log.leaving.note(None);
+                lifecycle.log.leaving.set_last_error(None);
                 return tracing::warn!(origin = %lifecycle.log.origin, "this hub has left; its log is closed");
             }
             Ok(Err(error)) => error.to_string(),
@@ -50,13 +50,13 @@ pub async fn run(lifecycle: Arc<LifecycleService>) {
         };
 
         tracing::warn!(trouble, "cannot finish leaving yet; retrying");
-        lifecycle.log.leaving.note(Some(trouble));
+        lifecycle.log.leaving.set_last_error(Some(trouble));
         tokio::time::sleep(RETRY).await;
     }
 }
 
 /// Index of the CLOSE leaf, once it is under a signed checkpoint.
-pub fn closed_at(lifecycle: &LifecycleService) -> Result<Option<LeafIndex>, StoreError> {
+pub fn find_signed_close_leaf(lifecycle: &LifecycleService) -> Result<Option<LeafIndex>, StoreError> {
     let size = lifecycle.store.logs.log_size(&lifecycle.log.id)?;
     let is_signed = lifecycle.store.logs.head(&lifecycle.log.id)?.is_some_and(|head| head.head.size == size);
     if !is_signed || !lifecycle.store.logs.is_closed(&lifecycle.log.id)? {
@@ -76,10 +76,10 @@ pub fn own_logs(lifecycle: &LifecycleService) -> BTreeSet<LogId> {
 /// Destroys the data of other hubs, logs that, and closes the log. Succeeds once the CLOSE leaf is signed.
 fn leave(lifecycle: &Arc<LifecycleService>, leaving: &LeaveDecision) -> Result<(), LeavingError> {
     // Wait for a running ingest batch to be stored; no new one starts.
-    drop(lifecycle.sync.ingest.intake.lock());
-    let destruction = destroy(lifecycle, leaving)?;
+    drop(lifecycle.sync.ingest.ingest_lock.lock());
+    let destruction = destroy_received_data(lifecycle, leaving)?;
 
-    if closed_at(lifecycle)?.is_some() {
+    if find_signed_close_leaf(lifecycle)?.is_some() {
         return Ok(drop_statements(lifecycle)?);
     }
 
@@ -89,18 +89,18 @@ fn leave(lifecycle: &Arc<LifecycleService>, leaving: &LeaveDecision) -> Result<(
     }
 
     if !lifecycle.store.logs.is_closed(&lifecycle.log.id)? {
-        state(lifecycle)?;
+        log_queued_statements(lifecycle)?;
     }
-    close(lifecycle, destruction)?;
-    closed_at(lifecycle)?.map(drop).ok_or(LeavingError::Unsigned)
+    append_close_leaf(lifecycle, destruction)?;
+    find_signed_close_leaf(lifecycle)?.map(drop).ok_or(LeavingError::Unsigned)
 }
 
 /// Writes time-slot leaves until all queued receipts and destruction records are logged.
-fn state(lifecycle: &Arc<LifecycleService>) -> Result<(), LeavingError> {
-    let heartbeat = HeartbeatWriter::resume(lifecycle.sync.clone());
+fn log_queued_statements(lifecycle: &Arc<LifecycleService>) -> Result<(), LeavingError> {
+    let heartbeat = HeartbeatWriter::new(lifecycle.sync.clone());
     let first_queued = || Ok::<_, StoreError>(lifecycle.store.queues.statements(1)?.first().map(|(number, _)| *number));
     while let Some(waiting) = first_queued()? {
-        heartbeat.slot(UnixSeconds(lifecycle.log.now().0 / SLOT_S * SLOT_S))?;
+        heartbeat.write_slot(UnixSeconds(lifecycle.log.now().0 / SLOT_S * SLOT_S))?;
         // The leaf is still in the writer's queue. Appending a second one would log the same records twice.
         if first_queued()? == Some(waiting) {
             return Err(LeavingError::Unwritten);
@@ -110,7 +110,10 @@ fn state(lifecycle: &Arc<LifecycleService>) -> Result<(), LeavingError> {
 }
 
 /// Destroys the data received from other hubs, and then the keys.
-fn destroy(lifecycle: &LifecycleService, leaving: &LeaveDecision) -> Result<DestructionStatus, LeavingError> {
+fn destroy_received_data(
+    lifecycle: &LifecycleService,
+    leaving: &LeaveDecision,
+) -> Result<DestructionStatus, LeavingError> {
     let destruction = destroy_received_objects(lifecycle, leaving)?;
 
     lifecycle.store.sightings.remove_sightings()?;
@@ -182,7 +185,7 @@ fn drop_statements(lifecycle: &LifecycleService) -> Result<(), StoreError> {
     }
 }
 
-fn close(lifecycle: &LifecycleService, destruction: DestructionStatus) -> Result<(), LeavingError> {
+fn append_close_leaf(lifecycle: &LifecycleService, destruction: DestructionStatus) -> Result<(), LeavingError> {
     let share = PublicShare::Close(CloseShare {
         kind: KindTag,
         suite: Suite::Hybrid2026,
@@ -191,11 +194,11 @@ fn close(lifecycle: &LifecycleService, destruction: DestructionStatus) -> Result
         destruction: Some(destruction),
     });
 
-    let leaf = lifecycle.log.maker(false).public(&share, Binding([0; 32]))?;
+    let leaf = lifecycle.log.leaf_maker(false).build_public_leaf(&share, Binding([0; 32]))?;
     let key = PublishKey(domain::LOG.digest(&[b"close", lifecycle.log.id.as_bytes()]));
     // The normal lane, so that everything appended earlier is written first.
     match lifecycle.log.writer.append_and_wait(vec![NewLeaf { publish_key: Some(key), ..leaf }], Lane::Normal) {
-        answer if is_kept(&answer) => Ok(()),
+        answer if is_append_accepted(&answer) => Ok(()),
         answer => Err(LeavingError::NotWritten(format!("{answer:?}"))),
     }
 }

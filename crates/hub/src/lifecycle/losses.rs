@@ -13,36 +13,36 @@ const NAMED_MAX: usize = 20;
 
 /// The objects with one kind of loss.
 struct Loss {
-    what: &'static str,
+    description: &'static str,
     count: usize,
     named: Vec<String>,
 }
 
 impl Loss {
     fn new(what: &'static str) -> Self {
-        Self { what, count: 0, named: Vec::new() }
+        Self { description: what, count: 0, named: Vec::new() }
     }
 
     fn add(&mut self, uuid: &ObjectUuid) {
-        tracing::warn!(object = uuid.hyphenated(), loss = self.what, "an object is incomplete after a restore");
+        tracing::warn!(object = uuid.hyphenated(), loss = self.description, "an object is incomplete after a restore");
         self.count += 1;
         if self.named.len() < NAMED_MAX {
             self.named.push(uuid.hyphenated());
         }
     }
 
-    fn warning(&self) -> Option<String> {
+    fn format_warning(&self) -> Option<String> {
         let rest = match self.count - self.named.len() {
             0 => String::new(),
             more => format!(", and {more} more"),
         };
-        (self.count > 0).then(|| format!("{}: {}{rest}", self.what, self.named.join(", ")))
+        (self.count > 0).then(|| format!("{}: {}{rest}", self.description, self.named.join(", ")))
     }
 }
 
 /// Scans the whole catalog for own objects that a restore left incomplete, and returns one warning for each kind of
 /// loss.
-pub(super) fn warnings(catalog: &Catalog) -> Result<Vec<String>, StoreError> {
+pub(super) fn collect_warnings(catalog: &Catalog) -> Result<Vec<String>, StoreError> {
     let mut lost = Loss::new("not served here, because the newest version is lost; publish it again or withdraw it");
     let mut partial = Loss::new("only the shared part is back; publish the file again to get the rest");
     let mut unknown_recipients =
@@ -71,7 +71,7 @@ pub(super) fn warnings(catalog: &Catalog) -> Result<Vec<String>, StoreError> {
         }
     }
 
-    Ok([lost, partial, unknown_recipients].iter().filter_map(Loss::warning).collect())
+    Ok([lost, partial, unknown_recipients].iter().filter_map(Loss::format_warning).collect())
 }
 
 /// The UUID that follows in byte order, or `None` after the last one.

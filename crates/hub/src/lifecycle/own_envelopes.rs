@@ -47,9 +47,9 @@ fn recovery_start_key(lifecycle: &LifecycleService) -> String {
 }
 
 /// Schedules the envelopes of all leaves from the start of the recovery up to `log_size`.
-pub(super) fn want(lifecycle: &LifecycleService, log_size: TreeSize) -> Result<(), StoreError> {
+pub(super) fn schedule_fetch(lifecycle: &LifecycleService, log_size: TreeSize) -> Result<(), StoreError> {
     let start = recovery_start(lifecycle)?.unwrap_or(0);
-    note(&lifecycle.store, start..log_size.0)?;
+    add_pending_leaves(&lifecycle.store, start..log_size.0)?;
     lifecycle.store.cursors.remove_cursor(&recovery_start_key(lifecycle))?;
 
     lifecycle.log.state.envelopes.notify_one();
@@ -57,16 +57,17 @@ pub(super) fn want(lifecycle: &LifecycleService, log_size: TreeSize) -> Result<(
 }
 
 /// Records leaves whose envelopes the running node should fetch.
-pub fn note(store: &Store, leaves: Range<u64>) -> Result<(), StoreError> {
+pub fn add_pending_leaves(store: &Store, leaves: Range<u64>) -> Result<(), StoreError> {
     // An empty range is finished, and must not widen the new one.
-    let (first, end) = range(store)?.filter(|(first, end)| first < end).unwrap_or((leaves.start, leaves.end));
-    set_range(store, first.min(leaves.start), end.max(leaves.end))
+    let (first, end) =
+        load_pending_range(store)?.filter(|(first, end)| first < end).unwrap_or((leaves.start, leaves.end));
+    save_pending_range(store, first.min(leaves.start), end.max(leaves.end))
 }
 
 /// The result of the last pass, or an empty result if there is nothing to fetch.
-pub fn found(lifecycle: &LifecycleService) -> Result<Option<RecoveredEnvelopeCounts>, StoreError> {
-    let is_over = range(&lifecycle.store)?.is_none_or(|(first, end)| first >= end);
-    let last_result = *lifecycle.log.state.found.lock();
+pub fn last_search_result(lifecycle: &LifecycleService) -> Result<Option<RecoveredEnvelopeCounts>, StoreError> {
+    let is_over = load_pending_range(&lifecycle.store)?.is_none_or(|(first, end)| first >= end);
+    let last_result = *lifecycle.log.state.recovered_envelopes.lock();
     if last_result.is_none() && is_over {
         return Ok(Some(RecoveredEnvelopeCounts::default()));
     }
@@ -88,10 +89,10 @@ pub async fn run(lifecycle: Arc<LifecycleService>) {
             continue;
         }
 
-        match range(&lifecycle.store) {
+        match load_pending_range(&lifecycle.store) {
             Ok(Some((first, end))) if first < end => {
                 queried_hubs.extend(connected);
-                if let Err(error) = pass(&lifecycle, first..end, &queried_hubs).await {
+                if let Err(error) = recover_range(&lifecycle, first..end, &queried_hubs).await {
                     tracing::error!(%error, "cannot recover published objects from peers yet");
                     // Ask all hubs again: a gap in the leaves may be filled by then.
                     queried_hubs.clear();
@@ -104,7 +105,7 @@ pub async fn run(lifecycle: Arc<LifecycleService>) {
 }
 
 /// Tries once to recover the envelope of each of `leaves`, and stores which of them are left for the next attempt.
-async fn pass(
+async fn recover_range(
     lifecycle: &Arc<LifecycleService>,
     leaves: Range<u64>,
     queried_hubs: &BTreeSet<HubId>,
@@ -139,7 +140,7 @@ async fn pass(
     let others_may_have_it = lifecycle
         .membership
         .snapshot()
-        .active()
+        .active_hubs()
         .iter()
         .any(|hub| hub.id != lifecycle.me && !queried_hubs.contains(&hub.id));
     let next = match missing.first() {
@@ -147,13 +148,13 @@ async fn pass(
         _ => leaves.end,
     };
     // The range may have grown meanwhile.
-    let end = range(&lifecycle.store)?.map_or(leaves.end, |(_, end)| end.max(leaves.end));
+    let end = load_pending_range(&lifecycle.store)?.map_or(leaves.end, |(_, end)| end.max(leaves.end));
 
     let found = RecoveredEnvelopeCounts { back: recovered, missing: missing.len() as u64 };
     tracing::info!(?found, "finished searching for the envelopes of recovered leaves");
     // Set before the range, so that a reader who sees an empty range finds the result.
-    *lifecycle.log.state.found.lock() = Some(found);
-    set_range(&lifecycle.store, next, end)
+    *lifecycle.log.state.recovered_envelopes.lock() = Some(found);
+    save_pending_range(&lifecycle.store, next, end)
 }
 
 /// Fetches the envelope of one leaf if necessary, and stores its content. Returns whether the envelope is back.
@@ -163,10 +164,10 @@ async fn recover_envelope(
     leaf: Leaf,
     header: EnvelopeHeader,
 ) -> Result<bool, StoreError> {
-    if is_whole(lifecycle, index, &header)? {
+    if is_fully_stored(lifecycle, index, &header)? {
         return Ok(true);
     }
-    if !take_back(lifecycle, &header).await? {
+    if !ensure_envelope_stored(lifecycle, &header).await? {
         return Ok(false);
     }
 
@@ -175,7 +176,7 @@ async fn recover_envelope(
     let arrival = ArrivalRoute::Stored;
     let received = ReceivedEnvelope { log: lifecycle.log.id, index, leaf, header, body, arrival };
 
-    match cresset_tasks::block_in_place(|| ingest::take(&lifecycle.sync.ingest, received)) {
+    match cresset_tasks::block_in_place(|| ingest::receive_envelope(&lifecycle.sync.ingest, received)) {
         Ok(_) => Ok(true),
         Err(error) if error.is_damaged_copy() => {
             tracing::warn!(%index, %error, "an envelope of this log is damaged here");
@@ -190,7 +191,11 @@ async fn recover_envelope(
 }
 
 /// Whether a leaf's envelope, opening, and object or key are all stored.
-fn is_whole(lifecycle: &LifecycleService, index: LeafIndex, header: &EnvelopeHeader) -> Result<bool, StoreError> {
+fn is_fully_stored(
+    lifecycle: &LifecycleService,
+    index: LeafIndex,
+    header: &EnvelopeHeader,
+) -> Result<bool, StoreError> {
     let digest = header.digest();
     match lifecycle.store.envelopes.status(&digest)?.map(|standing| standing.holding) {
         // Erased on purpose.
@@ -200,11 +205,14 @@ fn is_whole(lifecycle: &LifecycleService, index: LeafIndex, header: &EnvelopeHea
     }
 
     let opening = lifecycle.store.logs.opening(&lifecycle.log.id, index)?;
-    Ok(opening.is_some_and(|opening| ingest::is_held(&lifecycle.sync.ingest, index, header, &opening)))
+    Ok(opening.is_some_and(|opening| ingest::is_content_stored(&lifecycle.sync.ingest, index, header, &opening)))
 }
 
 /// Fetches an envelope from the first hub that has it, unless it is on disk. Returns whether it is here.
-async fn take_back(lifecycle: &Arc<LifecycleService>, header: &EnvelopeHeader) -> Result<bool, StoreError> {
+async fn ensure_envelope_stored(
+    lifecycle: &Arc<LifecycleService>,
+    header: &EnvelopeHeader,
+) -> Result<bool, StoreError> {
     let digest = header.digest();
     if lifecycle.store.envelopes.holds_envelope(&digest)? {
         // The body survived, but its row in the database may be lost.
@@ -236,13 +244,13 @@ async fn take_back(lifecycle: &Arc<LifecycleService>, header: &EnvelopeHeader) -
     Ok(false)
 }
 
-fn range(store: &Store) -> Result<Option<(u64, u64)>, StoreError> {
+fn load_pending_range(store: &Store) -> Result<Option<(u64, u64)>, StoreError> {
     let bytes = store.cursors.cursor(RANGE)?;
     let halves = bytes.as_deref().and_then(|bytes| Some((bytes.first_chunk::<8>()?, bytes.last_chunk::<8>()?)));
     Ok(halves.map(|(first, end)| (u64::from_be_bytes(*first), u64::from_be_bytes(*end))))
 }
 
-fn set_range(store: &Store, first: u64, end: u64) -> Result<(), StoreError> {
+fn save_pending_range(store: &Store, first: u64, end: u64) -> Result<(), StoreError> {
     store.cursors.set_cursor(RANGE, &[first.to_be_bytes(), end.to_be_bytes()].concat())
 }
 
@@ -258,11 +266,11 @@ mod tests {
         let lifecycle = &hub.services.lifecycle;
 
         mark_recovery_start(lifecycle, TreeSize(3)).unwrap();
-        assert!(pull::is_wanted(lifecycle).unwrap(), "a restart must finish the recovery");
+        assert!(pull::is_recovery_needed(lifecycle).unwrap(), "a restart must finish the recovery");
 
         mark_recovery_start(lifecycle, TreeSize(7)).unwrap();
-        want(lifecycle, TreeSize(9)).unwrap();
-        assert_eq!(range(&lifecycle.store).unwrap(), Some((3, 9)));
-        assert!(!pull::is_wanted(lifecycle).unwrap());
+        schedule_fetch(lifecycle, TreeSize(9)).unwrap();
+        assert_eq!(load_pending_range(&lifecycle.store).unwrap(), Some((3, 9)));
+        assert!(!pull::is_recovery_needed(lifecycle).unwrap());
     }
 }

@@ -58,30 +58,30 @@ pub(crate) fn mark_lost(store: &Store) -> Result<(), StoreError> {
 }
 
 /// Whether the log must be pulled back before anything is signed.
-pub fn is_wanted(lifecycle: &LifecycleService) -> Result<bool, StoreError> {
+pub fn is_recovery_needed(lifecycle: &LifecycleService) -> Result<bool, StoreError> {
     let was_interrupted = own_envelopes::recovery_start(lifecycle)?.is_some();
-    Ok(was_interrupted || is_lost(lifecycle)? || lifecycle.store.is_incomplete(&lifecycle.log.id)?)
+    Ok(was_interrupted || is_whole_log_lost(lifecycle)? || lifecycle.store.is_incomplete(&lifecycle.log.id)?)
 }
 
 /// Recovers the log whenever the start-up check finds that a peer has more of it.
 pub async fn run(lifecycle: Arc<LifecycleService>) {
     loop {
-        lifecycle.log.state.behind.notified().await;
+        lifecycle.log.state.peer_is_ahead.notified().await;
 
         // Signing on from an incomplete log would fork it.
         cresset_tasks::block_in_place(|| lifecycle.log.writer.pause());
-        if !recover(&lifecycle).await {
+        if !retry_until_recovered(&lifecycle).await {
             return;
         }
 
         // Discard duplicate notifications. The new writer asks all peers again.
-        let _ = tokio::time::timeout(Duration::ZERO, lifecycle.log.state.behind.notified()).await;
+        let _ = tokio::time::timeout(Duration::ZERO, lifecycle.log.state.peer_is_ahead.notified()).await;
 
         // A log for which a successor was requested must not grow, so its writer stays paused.
         match lifecycle.log.data_dir.awaits_next_generation() {
             Ok(false) => {}
             Ok(true) => {
-                lifecycle.log.state.set(LogStatus::Ending);
+                lifecycle.log.state.set_status(LogStatus::Ending);
                 continue;
             }
             Err(error) => {
@@ -91,18 +91,18 @@ pub async fn run(lifecycle: Arc<LifecycleService>) {
         }
 
         match cresset_tasks::block_in_place(|| lifecycle.log.writer.resume()) {
-            Ok(()) => lifecycle.log.state.set(LogStatus::Writer),
+            Ok(()) => lifecycle.log.state.set_status(LogStatus::Writer),
             Err(error) => {
                 tracing::error!(%error, "the log is recovered, but its writer does not start; retrying");
                 tokio::time::sleep(RETRY).await;
-                lifecycle.log.state.behind.notify_one();
+                lifecycle.log.state.peer_is_ahead.notify_one();
             }
         }
     }
 }
 
 /// Retries until the log is complete or has ended. False if another node signs it, which an operator must resolve.
-async fn recover(lifecycle: &Arc<LifecycleService>) -> bool {
+async fn retry_until_recovered(lifecycle: &Arc<LifecycleService>) -> bool {
     while !matches!(lifecycle.log.data_dir.awaits_next_generation(), Ok(true)) {
         match recover_log(lifecycle).await {
             Ok(()) => return true,
@@ -113,16 +113,16 @@ async fn recover(lifecycle: &Arc<LifecycleService>) -> bool {
                     size = size.0,
                     "another node signs this log with the same keys; this one signs no more"
                 );
-                lifecycle.log.state.set(LogStatus::SecondNode { size });
+                lifecycle.log.state.set_status(LogStatus::SecondNode { size });
                 return false;
             }
             Err(PullError::Diverged { hub, size }) => {
                 tracing::error!(%hub, size = size.0, "a peer holds another history of this log; nothing is signed");
-                lifecycle.log.state.set(LogStatus::Diverged { hub, size });
+                lifecycle.log.state.set_status(LogStatus::Diverged { hub, size });
             }
             Err(error) => {
                 tracing::warn!(%error, "this log is not complete yet; trying again");
-                progress(lifecycle, Some(error.to_string()));
+                report_progress(lifecycle, Some(error.to_string()));
             }
         }
 
@@ -138,13 +138,13 @@ async fn recover_log(lifecycle: &Arc<LifecycleService>) -> Result<(), PullError>
 
     // Without any local copy, only the peers can tell how long the log was.
     let peers = fetch_peer_heads(lifecycle).await;
-    if is_lost(lifecycle)? {
+    if is_whole_log_lost(lifecycle)? {
         require_quorum_and_copy(lifecycle, &peers)?;
     }
 
     // The head is stored before its leaves, so that no shorter log counts as complete later.
     if let Some(newest) = peers.newest()
-        && newest.checkpoint.size > known(lifecycle)
+        && newest.checkpoint.size > stored_head_size(lifecycle)
     {
         refuse_second_signer(lifecycle, newest)?;
         refuse_diverged_history(lifecycle, &peers, newest, initial_size).await?;
@@ -162,7 +162,7 @@ async fn recover_log(lifecycle: &Arc<LifecycleService>) -> Result<(), PullError>
 
     let recovered_size = lifecycle.store.logs.log_size(&lifecycle.log.id)?;
     tracing::info!(from = initial_size.0, to = recovered_size.0, ?settled, "recovered this hub's log from peers");
-    own_envelopes::want(lifecycle, recovered_size)?;
+    own_envelopes::schedule_fetch(lifecycle, recovered_size)?;
     Ok(())
 }
 
@@ -180,7 +180,7 @@ fn requeue_unsigned_leaves(lifecycle: &LifecycleService) -> Result<TreeSize, Sto
 
 /// Fails unless enough hubs have answered, and at least one of them has a copy of the log.
 fn require_quorum_and_copy(lifecycle: &LifecycleService, peers: &PeerHeads) -> Result<(), PullError> {
-    let needed = answers_needed(lifecycle.membership.snapshot().active().len());
+    let needed = answers_needed(lifecycle.membership.snapshot().active_hubs().len());
     if peers.answers < needed {
         return Err(PullError::TooFewAnswers { answers: peers.answers, needed });
     }
@@ -192,7 +192,7 @@ fn require_quorum_and_copy(lifecycle: &LifecycleService, peers: &PeerHeads) -> R
 
 /// Fails if an unknown head was signed while this node ran, which only another node with the same keys can have done.
 fn refuse_second_signer(lifecycle: &LifecycleService, head: &SignedCheckpoint) -> Result<(), PullError> {
-    if head.timestamp.0 > lifecycle.log.state.since().0.saturating_add(CLOCK_SKEW_S) {
+    if head.timestamp.0 > lifecycle.log.state.sole_signer_since().0.saturating_add(CLOCK_SKEW_S) {
         return Err(PullError::SecondNode(head.checkpoint.size));
     }
     Ok(())
@@ -205,7 +205,7 @@ async fn refuse_diverged_history(
     newest: &SignedCheckpoint,
     local_size: TreeSize,
 ) -> Result<(), PullError> {
-    let signed_size = known(lifecycle).min(local_size);
+    let signed_size = stored_head_size(lifecycle).min(local_size);
 
     let mut last_error = PullError::NobodyAhead;
     for (hub, head) in &peers.heads {
@@ -213,7 +213,7 @@ async fn refuse_diverged_history(
             continue;
         }
 
-        match common_prefix::agrees(lifecycle, *hub, newest, signed_size).await {
+        match common_prefix::is_prefix_of_peer_head(lifecycle, *hub, newest, signed_size).await {
             Ok(true) => return Ok(()),
             Ok(false) => return Err(PullError::Diverged { hub: *hub, size: newest.checkpoint.size }),
             Err(error) => last_error = error.into(),
@@ -223,19 +223,19 @@ async fn refuse_diverged_history(
 }
 
 fn store_head(lifecycle: &LifecycleService, checkpoint: &SignedCheckpoint) -> Result<(), PullError> {
-    let head = lifecycle.sync.stored_head(&lifecycle.log.id, checkpoint).ok_or(PullError::NobodyAhead)?;
+    let head = lifecycle.sync.to_stored_head(&lifecycle.log.id, checkpoint).ok_or(PullError::NobodyAhead)?;
     cresset_tasks::block_in_place(|| lifecycle.store.logs.commit_head(&lifecycle.log.id, &head))?;
     Ok(())
 }
 
 /// Fetches from one peer after the other until the log reaches the stored head. Fails if it stays incomplete.
 async fn fetch_missing_leaves(lifecycle: &Arc<LifecycleService>, peers: PeerHeads) -> Result<(), PullError> {
-    progress(lifecycle, None);
+    report_progress(lifecycle, None);
 
     let mut last_error = PullError::NobodyAhead;
     for (hub, head) in peers.heads {
-        match fetch(lifecycle, hub, &head).await {
-            Ok(()) if lifecycle.store.logs.log_size(&lifecycle.log.id)? >= known(lifecycle) => break,
+        match fetch_leaves_from_peer(lifecycle, hub, &head).await {
+            Ok(()) if lifecycle.store.logs.log_size(&lifecycle.log.id)? >= stored_head_size(lifecycle) => break,
             Ok(()) => {}
             Err(error) => last_error = error,
         }
@@ -251,7 +251,7 @@ fn clear_lost_mark(store: &Store) -> Result<(), StoreError> {
     store.cursors.set_cursor(LOST, &[])
 }
 
-fn is_lost(lifecycle: &LifecycleService) -> Result<bool, StoreError> {
+fn is_whole_log_lost(lifecycle: &LifecycleService) -> Result<bool, StoreError> {
     Ok(lifecycle.store.cursors.cursor(LOST)?.is_some_and(|mark| !mark.is_empty()))
 }
 
@@ -274,7 +274,7 @@ async fn fetch_peer_heads(lifecycle: &Arc<LifecycleService>) -> PeerHeads {
     let mut answers = 0;
     let mut heads = Vec::new();
     for peer in lifecycle.network.peers().into_iter().filter(|peer| !peer.limited) {
-        match gate::head_at(&lifecycle.sync, peer.hub).await {
+        match gate::fetch_own_head_from(&lifecycle.sync, peer.hub).await {
             Ok(head) => {
                 answers += 1;
                 heads.extend(head.map(|head| (peer.hub, head)));
@@ -296,7 +296,11 @@ fn key_period_start(lifecycle: &LifecycleService, head: &SignedCheckpoint) -> Op
 }
 
 /// Fetches the leaves that a peer has and this disk lacks.
-async fn fetch(lifecycle: &Arc<LifecycleService>, hub: HubId, head: &SignedCheckpoint) -> Result<(), PullError> {
+async fn fetch_leaves_from_peer(
+    lifecycle: &Arc<LifecycleService>,
+    hub: HubId,
+    head: &SignedCheckpoint,
+) -> Result<(), PullError> {
     loop {
         let from = lifecycle.store.logs.log_size(&lifecycle.log.id)?;
         if from >= head.checkpoint.size {
@@ -310,8 +314,8 @@ async fn fetch(lifecycle: &Arc<LifecycleService>, hub: HubId, head: &SignedCheck
         // One deadline covers the whole response, so that a slow peer cannot stall the recovery.
         let download = async {
             while let Some(bytes) = packages.next().await? {
-                cresset_tasks::block_in_place(|| commit(lifecycle, hub, head, &bytes))?;
-                progress(lifecycle, None);
+                cresset_tasks::block_in_place(|| verify_and_store_package(lifecycle, hub, head, &bytes))?;
+                report_progress(lifecycle, None);
             }
             Ok::<_, PullError>(())
         };
@@ -325,7 +329,12 @@ async fn fetch(lifecycle: &Arc<LifecycleService>, hub: HubId, head: &SignedCheck
 }
 
 /// Verifies one package against the leaves here and the tree head, and stores it.
-fn commit(lifecycle: &LifecycleService, hub: HubId, head: &SignedCheckpoint, bytes: &[u8]) -> Result<(), PullError> {
+fn verify_and_store_package(
+    lifecycle: &LifecycleService,
+    hub: HubId,
+    head: &SignedCheckpoint,
+    bytes: &[u8],
+) -> Result<(), PullError> {
     let frontier = lifecycle.store.logs.frontier(&lifecycle.log.id)?;
     let package = Package::decode(bytes)?;
     let verified = match package.verify(&lifecycle.log.consortium, &lifecycle.log.id, &frontier, &head.checkpoint) {
@@ -340,13 +349,13 @@ fn commit(lifecycle: &LifecycleService, hub: HubId, head: &SignedCheckpoint, byt
 }
 
 /// Size of the newest verified tree head, whether its leaves are here or not.
-fn known(lifecycle: &LifecycleService) -> TreeSize {
+fn stored_head_size(lifecycle: &LifecycleService) -> TreeSize {
     lifecycle.store.logs.head(&lifecycle.log.id).ok().flatten().map_or(TreeSize(0), |head| head.head.size)
 }
 
-fn progress(lifecycle: &LifecycleService, trouble: Option<String>) {
+fn report_progress(lifecycle: &LifecycleService, trouble: Option<String>) {
     let held = lifecycle.store.logs.log_size(&lifecycle.log.id).unwrap_or_default();
-    lifecycle.log.state.set(LogStatus::PullingBack { held, of: known(lifecycle).max(held), trouble });
+    lifecycle.log.state.set_status(LogStatus::PullingBack { held, of: stored_head_size(lifecycle).max(held), trouble });
 }
 
 #[derive(Debug, Error)]

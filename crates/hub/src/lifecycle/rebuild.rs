@@ -23,8 +23,8 @@ enum Progress {
 }
 
 /// Begins to repair a store that an earlier release may have recovered. [`run`] continues, and retries after an error.
-pub(crate) fn at_start(lifecycle: &LifecycleService) {
-    if let Err(error) = pages(lifecycle, PAGES_AT_START_MAX) {
+pub(crate) fn rebuild_first_pages(lifecycle: &LifecycleService) {
+    if let Err(error) = rebuild_pages(lifecycle, PAGES_AT_START_MAX) {
         tracing::warn!(%error, "the records of recovered publishes cannot be rebuilt yet");
     }
 }
@@ -32,7 +32,7 @@ pub(crate) fn at_start(lifecycle: &LifecycleService) {
 /// Rebuilds whatever is queued, for as long as the node runs.
 pub(crate) async fn run(lifecycle: Arc<LifecycleService>) {
     loop {
-        match cresset_tasks::block_in_place(|| step(&lifecycle)) {
+        match cresset_tasks::block_in_place(|| rebuild_next_page(&lifecycle)) {
             Ok(Progress::More) => tokio::task::yield_now().await,
             Ok(Progress::AwaitsLog) => tokio::time::sleep(LOG_PAUSE).await,
             Ok(Progress::Done) => lifecycle.log.state.rebuild_queued.notified().await,
@@ -45,12 +45,12 @@ pub(crate) async fn run(lifecycle: Arc<LifecycleService>) {
 }
 
 /// Rebuilds the rows of all of this hub's logs now.
-pub(crate) fn everything(lifecycle: &LifecycleService) -> Result<(), StoreError> {
+pub(crate) fn rebuild_all(lifecycle: &LifecycleService) -> Result<(), StoreError> {
     rebuild_queue::repeat_backfill(&lifecycle.log)?;
-    pages(lifecycle, usize::MAX)?;
+    rebuild_pages(lifecycle, usize::MAX)?;
 
     // Whatever this leaves is done by `run`, also after the next start.
-    if let Err(error) = step(lifecycle) {
+    if let Err(error) = rebuild_next_page(lifecycle) {
         tracing::warn!(%error, "withdrawals cannot be applied to recovered publishes yet");
     }
     Ok(())
@@ -58,28 +58,28 @@ pub(crate) fn everything(lifecycle: &LifecycleService) -> Result<(), StoreError>
 
 /// Whether the catalog has caught up with the log, as far as other hubs have given it back.
 pub(crate) fn is_complete(lifecycle: &LifecycleService) -> Result<bool, StoreError> {
-    Ok(own_envelopes::found(lifecycle)?.is_some() && rebuild_queue::is_empty(&lifecycle.log)?)
+    Ok(own_envelopes::last_search_result(lifecycle)?.is_some() && rebuild_queue::is_empty(&lifecycle.log)?)
 }
 
-fn step(lifecycle: &LifecycleService) -> Result<Progress, ServiceError> {
-    if pages(lifecycle, 1)? {
+fn rebuild_next_page(lifecycle: &LifecycleService) -> Result<Progress, ServiceError> {
+    if rebuild_pages(lifecycle, 1)? {
         return Ok(Progress::More);
     }
 
     let _turn = lifecycle.log.state.rebuilding.lock();
     let sync = &lifecycle.sync;
-    let is_done = sync.withdrawals.restrict_rebuilt(&sync.ingest.intake)?;
+    let is_done = sync.withdrawals.apply_to_rebuilt_copies(&sync.ingest.ingest_lock)?;
     Ok(if is_done { Progress::Done } else { Progress::AwaitsLog })
 }
 
 /// Rebuilds up to `limit` pages, and returns whether there may be more.
-fn pages(lifecycle: &LifecycleService, limit: usize) -> Result<bool, StoreError> {
+fn rebuild_pages(lifecycle: &LifecycleService, limit: usize) -> Result<bool, StoreError> {
     rebuild_queue::backfill(&lifecycle.log)?;
 
     for _ in 0..limit {
-        let has_page = rebuild_queue::take_page(&lifecycle.log, |log, range| {
-            let leaves = PublishLeaf::all_in(&lifecycle.publisher, log, range)?;
-            leaves.iter().try_for_each(|leaf| rebuild(lifecycle, leaf))
+        let has_page = rebuild_queue::process_next_page(&lifecycle.log, |log, range| {
+            let leaves = PublishLeaf::find_in_range(&lifecycle.publisher, log, range)?;
+            leaves.iter().try_for_each(|leaf| rebuild_leaf(lifecycle, leaf))
         })?;
         if !has_page {
             return Ok(false);
@@ -88,12 +88,12 @@ fn pages(lifecycle: &LifecycleService, limit: usize) -> Result<bool, StoreError>
     Ok(true)
 }
 
-fn rebuild(lifecycle: &LifecycleService, leaf: &PublishLeaf) -> Result<(), StoreError> {
+fn rebuild_leaf(lifecycle: &LifecycleService, leaf: &PublishLeaf) -> Result<(), StoreError> {
     let publisher = &lifecycle.publisher;
     if leaf.is_intact(publisher)? {
         return Ok(());
     }
 
-    let _object = publisher.object_locks().enter([leaf.object().uuid].into());
-    lifecycle.sync.withdrawals.with_withdrawals_paused(|| leaf.rebuild(publisher))
+    let _object = publisher.object_locks().lock([leaf.object().uuid].into());
+    lifecycle.sync.withdrawals.with_withdrawals_paused(|| leaf.rebuild_rows(publisher))
 }

@@ -59,7 +59,7 @@ pub struct HubRecoveryReport {
 
 /// Waits until the log is back and can be signed, then recovers envelopes and openings. `report_progress` receives progress
 /// messages.
-pub async fn run(
+pub async fn recover_hub(
     lifecycle: &Arc<LifecycleService>,
     recovery_key: &EncryptionKeyPair,
     report_progress: impl Fn(&str),
@@ -70,15 +70,15 @@ pub async fn run(
     let envelopes = wait_for_envelopes(lifecycle).await?;
 
     report_progress("looking for backups of private openings");
-    let openings = openings(lifecycle, recovery_key).await?;
+    let openings = recover_openings(lifecycle, recovery_key).await?;
 
     report_progress("rebuilding the records of what was published");
-    cresset_tasks::block_in_place(|| rebuild::everything(lifecycle))?;
+    cresset_tasks::block_in_place(|| rebuild::rebuild_all(lifecycle))?;
 
     // What could not be recovered does not fail the recovery, but the operator has to know of it.
     let leaves = lifecycle.store.logs.log_size(&lifecycle.log.id)?.0;
-    let mut warnings = cresset_tasks::block_in_place(|| losses::warnings(lifecycle.publisher.catalog()))?;
-    warnings.extend(lost_statements(lifecycle)?);
+    let mut warnings = cresset_tasks::block_in_place(|| losses::collect_warnings(lifecycle.publisher.catalog()))?;
+    warnings.extend(describe_lost_statements(lifecycle)?);
     if let Some(PolicyError::NationalMissing(digest)) = lifecycle.publisher.policy().fault() {
         warnings.push(format!(
             "the national policy {digest} is lost. Until you adopt it again, the hub releases nothing, and accounts read under the \
@@ -93,7 +93,7 @@ pub async fn run(
 async fn wait_for_log(lifecycle: &LifecycleService, report_progress: &impl Fn(&str)) {
     let mut last_message = String::new();
     while !lifecycle.log.writer.status().gate_open {
-        let message = status::signing(&lifecycle.log).to_string();
+        let message = status::current_signing_status(&lifecycle.log).to_string();
         if message != last_message {
             report_progress(&message);
             last_message = message;
@@ -105,7 +105,7 @@ async fn wait_for_log(lifecycle: &LifecycleService, report_progress: &impl Fn(&s
 /// Waits for the result of the background search for this hub's envelopes.
 async fn wait_for_envelopes(lifecycle: &LifecycleService) -> Result<RecoveredEnvelopeCounts, StoreError> {
     let counts = loop {
-        match own_envelopes::found(lifecycle)? {
+        match own_envelopes::last_search_result(lifecycle)? {
             Some(counts) => break counts,
             None => tokio::time::sleep(LOOK_PERIOD).await,
         }
@@ -119,12 +119,12 @@ async fn wait_for_envelopes(lifecycle: &LifecycleService) -> Result<RecoveredEnv
 }
 
 fn has_untried_patch(lifecycle: &LifecycleService) -> Result<bool, StoreError> {
-    let waiting = WaitingPatch::of_log(&lifecycle.store, &lifecycle.log.id, 0, usize::MAX)?;
+    let waiting = WaitingPatch::load_for_log(&lifecycle.store, &lifecycle.log.id, 0, usize::MAX)?;
     Ok(waiting.iter().any(|patch| patch.failure.is_none()))
 }
 
 /// The warning about time slots that are back without their statements. Backups of releases up to 0.4.0 lack those of the last one.
-fn lost_statements(lifecycle: &LifecycleService) -> Result<Option<String>, StoreError> {
+fn describe_lost_statements(lifecycle: &LifecycleService) -> Result<Option<String>, StoreError> {
     let logs = &lifecycle.store.logs;
     let log = &lifecycle.log.id;
 
@@ -160,24 +160,24 @@ struct BackupCandidate {
 }
 
 /// Asks every connected hub for this log's backups, and stores the commitment openings that verify.
-async fn openings(
+async fn recover_openings(
     lifecycle: &Arc<LifecycleService>,
     recovery_key: &EncryptionKeyPair,
 ) -> Result<RecoveredOpenings, StoreError> {
     let mut report = RecoveredOpenings::default();
 
     // Each hub is asked only for what the hubs before it could not supply.
-    let mut remaining = candidates(lifecycle)?;
+    let mut remaining = list_backup_candidates(lifecycle)?;
     for peer in lifecycle.network.peers().into_iter().filter(|peer| !peer.limited) {
         let mut not_restored = Vec::new();
         for batch in remaining.chunks(ENVELOPE_RANGES_PER_REQUEST_MAX) {
-            let availability = kept(lifecycle, peer.hub, batch).await.unwrap_or_else(|error| {
+            let availability = probe_stored_backups(lifecycle, peer.hub, batch).await.unwrap_or_else(|error| {
                 tracing::warn!(hub = %peer.hub, %error, "cannot find out which backups a hub stores");
                 vec![false; batch.len()]
             });
 
             for (candidate, is_available) in batch.iter().zip(availability) {
-                if is_available && take(lifecycle, peer.hub, candidate, recovery_key).await? {
+                if is_available && restore_backup(lifecycle, peer.hub, candidate, recovery_key).await? {
                     report.backups += 1;
                 } else {
                     not_restored.push(*candidate);
@@ -188,17 +188,17 @@ async fn openings(
     }
 
     // The local journal may have openings that no backup has yet.
-    cresset_tasks::block_in_place(|| opening_journal::import(&lifecycle.log))?;
+    cresset_tasks::block_in_place(|| opening_journal::restore_lost_openings(&lifecycle.log))?;
 
     // A backup may hold what was erased after it was made.
     erasures::rewind_cursors(&lifecycle.log, TreeSize(0))?;
     erasures::apply(&lifecycle.log)?;
 
-    account(lifecycle, &mut report)?;
+    count_openings(lifecycle, &mut report)?;
     Ok(report)
 }
 
-fn candidates(lifecycle: &LifecycleService) -> Result<Vec<BackupCandidate>, StoreError> {
+fn list_backup_candidates(lifecycle: &LifecycleService) -> Result<Vec<BackupCandidate>, StoreError> {
     let mut out = Vec::new();
     for_each_leaf(lifecycle, |index, leaf| {
         if leaf.kind == LeafKind::Private {
@@ -210,7 +210,7 @@ fn candidates(lifecycle: &LifecycleService) -> Result<Vec<BackupCandidate>, Stor
 }
 
 /// Which candidates a hub stores, found by requesting one byte of each.
-async fn kept(
+async fn probe_stored_backups(
     lifecycle: &LifecycleService,
     hub: HubId,
     candidates: &[BackupCandidate],
@@ -223,7 +223,7 @@ async fn kept(
 /// Fetches one backup from `hub`, decrypts it, and stores the commitment openings that match their leaves.
 ///
 /// Returns false if this hub's copy is unusable, so that the caller can try another hub.
-async fn take(
+async fn restore_backup(
     lifecycle: &Arc<LifecycleService>,
     hub: HubId,
     candidate: &BackupCandidate,
@@ -235,7 +235,7 @@ async fn take(
         tracing::warn!(%hub, index = %candidate.index, %error, "cannot fetch a backup from the hub that stores it");
         return Ok(false);
     }
-    let Some((header, body)) = opening_backup::from_kept(&lifecycle.log, &candidate.header, &envelope) else {
+    let Some((header, body)) = opening_backup::from_stored_bytes(&lifecycle.log, &candidate.header, &envelope) else {
         tracing::warn!(%hub, index = %candidate.index, "a hub sent data that is not the requested backup");
         return Ok(false);
     };
@@ -268,7 +268,7 @@ async fn take(
 /// Drops the backed-up openings that do not match the log.
 fn keep_matching_leaves(lifecycle: &LifecycleService, mut leaves: Vec<BackedUpLeaf>) -> Vec<BackedUpLeaf> {
     leaves.retain(|leaf| match lifecycle.store.logs.entry(&lifecycle.log.id, leaf.index) {
-        Ok(entry) if fits(lifecycle, &entry.leaf, leaf) => true,
+        Ok(entry) if matches_logged_leaf(lifecycle, &entry.leaf, leaf) => true,
         _ => {
             tracing::warn!(index = %leaf.index, "a commitment opening in a backup does not match its log entry");
             false
@@ -277,13 +277,13 @@ fn keep_matching_leaves(lifecycle: &LifecycleService, mut leaves: Vec<BackedUpLe
     leaves
 }
 
-fn fits(lifecycle: &LifecycleService, logged: &Leaf, leaf: &BackedUpLeaf) -> bool {
+fn matches_logged_leaf(lifecycle: &LifecycleService, logged: &Leaf, leaf: &BackedUpLeaf) -> bool {
     let is_opening_valid = leaf.opening.check(&lifecycle.log.consortium, &lifecycle.log.id, logged).is_ok();
     is_opening_valid && leaf.audit.as_ref().is_none_or(|audit| audit.check(&leaf.opening).is_ok())
 }
 
 /// Counts the recovered commitment openings and lists the missing ones.
-fn account(lifecycle: &LifecycleService, report: &mut RecoveredOpenings) -> Result<(), StoreError> {
+fn count_openings(lifecycle: &LifecycleService, report: &mut RecoveredOpenings) -> Result<(), StoreError> {
     for_each_leaf(lifecycle, |index, leaf| {
         if leaf.kind.opening_is_public() {
             return Ok(());

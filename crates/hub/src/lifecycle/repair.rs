@@ -90,7 +90,7 @@ impl GapFiller<'_> {
     /// Asks one connected hub after the other until one has the right leaves. Returns whether one had them.
     pub(crate) async fn fill(&self, log: LogId, range: Range<u64>, peer_timeout: Duration) -> bool {
         for peer in self.network.peers().into_iter().filter(|peer| !peer.limited) {
-            let filled = tokio::time::timeout(peer_timeout, self.fill_from(peer.hub, log, range.clone())).await;
+            let filled = tokio::time::timeout(peer_timeout, self.fill_from_peer(peer.hub, log, range.clone())).await;
             match filled.unwrap_or(Err(RepairError::Slow)) {
                 Ok(()) => {
                     tracing::info!(%log, ?range, hub = %peer.hub, "recovered damaged leaves from a peer");
@@ -105,7 +105,7 @@ impl GapFiller<'_> {
     }
 
     /// Fetches the damaged leaves of `gap` from one hub, and stores them.
-    async fn fill_from(&self, hub: HubId, log: LogId, gap: Range<u64>) -> Result<(), RepairError> {
+    async fn fill_from_peer(&self, hub: HubId, log: LogId, gap: Range<u64>) -> Result<(), RepairError> {
         // A gap covers a whole bundle, whose newest leaves may be intact here and not yet at any peer.
         let read = |index| self.store.logs.entry(&log, LeafIndex(index)).ok()?.check(&self.consortium, &log).ok();
         let intact: Vec<_> = cresset_tasks::block_in_place(|| (gap.start + 1..gap.end).rev().map_while(read).collect());

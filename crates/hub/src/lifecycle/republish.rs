@@ -14,7 +14,7 @@ use cresset_provenance::restored::ClosedPublish;
 
 use super::LifecycleService;
 use crate::catalog::stored_view;
-use crate::log::is_kept;
+use crate::log::is_append_accepted;
 use crate::order::PublishParameters;
 use crate::publish::plan::imported::{self, ForeignView};
 use crate::publish::{self, ExecutionOutcome, InputError, InputErrorKind, PlannedPublish, PublishError};
@@ -26,7 +26,7 @@ const RETRY: Duration = Duration::from_secs(10);
 pub async fn run(lifecycle: Arc<LifecycleService>) {
     loop {
         let is_open = lifecycle.log.writer.status().gate_open;
-        let waiting = if is_open { cresset_tasks::block_in_place(|| pass(&lifecycle)) } else { Ok(0) };
+        let waiting = if is_open { cresset_tasks::block_in_place(|| republish_pending(&lifecycle)) } else { Ok(0) };
         let pause = if matches!(waiting, Ok(0)) { GATE_PERIOD } else { RETRY };
         match waiting {
             Ok(0) => {}
@@ -45,14 +45,14 @@ enum RepublishError {
 }
 
 /// Tries each pending publish once, and returns how many are left.
-fn pass(lifecycle: &LifecycleService) -> Result<usize, StoreError> {
+fn republish_pending(lifecycle: &LifecycleService) -> Result<usize, StoreError> {
     let mut left = 0;
     for number in lifecycle.store.closed_publishes()? {
         let closed = lifecycle.store.closed_publish(number).map_err(|error| match error {
             StoreError::Inconsistent { .. } => RepublishError::Permanent(error.to_string()),
             error => RepublishError::Temporary(error.to_string()),
         });
-        match closed.and_then(|closed| again(lifecycle, &closed)) {
+        match closed.and_then(|closed| republish_object(lifecycle, &closed)) {
             Ok(()) => {}
             Err(RepublishError::Permanent(reason)) => tracing::error!(%reason, "giving up on republishing an object"),
             Err(RepublishError::Temporary(reason)) => {
@@ -68,32 +68,38 @@ fn pass(lifecycle: &LifecycleService) -> Result<usize, StoreError> {
 
 /// Plans a cut-off publish again with its original parameters, under the current roster and policy, and executes
 /// it.
-fn again(lifecycle: &LifecycleService, closed: &ClosedPublish) -> Result<(), RepublishError> {
+fn republish_object(lifecycle: &LifecycleService, closed: &ClosedPublish) -> Result<(), RepublishError> {
     let view = stored_view::read(lifecycle.publisher.catalog(), &closed.object).map_err(permanent_error)?;
     let original = ReleaseAudit::from_bytes(&closed.audit.audit).map_err(permanent_error)?;
-    let parameters = PublishParameters::of(&original, Overrides::of_record(&closed.audit.audit));
+    let parameters = PublishParameters::from_release_audit(&original, Overrides::of_record(&closed.audit.audit));
 
     // An imported object carries its origin's proof, and is planned from the stored view as it is.
     if view.share().origin_proof.is_some() {
-        let foreign = ForeignView::of_stored(&lifecycle.publisher, &closed.object).map_err(permanent_error)?;
-        let plans = imported::plan_all(&lifecycle.publisher, vec![foreign], &parameters).map_err(refused)?;
-        return execute(lifecycle, plans.into_iter().collect::<Result<_, _>>().map_err(refused)?, &parameters);
+        let foreign = ForeignView::from_stored(&lifecycle.publisher, &closed.object).map_err(permanent_error)?;
+        let plans =
+            imported::plan_imports(&lifecycle.publisher, vec![foreign], &parameters).map_err(classify_publish_error)?;
+        return execute_plans(
+            lifecycle,
+            plans.into_iter().collect::<Result<_, _>>().map_err(classify_publish_error)?,
+            &parameters,
+        );
     }
 
-    let object = publish::versions::stored::stored_object(&lifecycle.publisher, &view, &original);
+    let object = publish::versions::stored::rebuild_stored_object(&lifecycle.publisher, &view, &original);
     let mut object = object.ok_or_else(|| RepublishError::Permanent("the object is not complete".to_owned()))?;
     let was_kept_at_home = original.groups_of_recipients().is_empty();
     // The default TLP for unlabelled objects may have changed.
-    lifecycle.publisher.policy().current().label(&mut object);
+    lifecycle.publisher.policy().current_engine().label(&mut object);
 
     let parsed = ParsedObject { object, warnings: Vec::new() };
-    let mut plans = publish::plan_as_marked(&lifecycle.publisher, parsed, &parameters).map_err(refused)?;
+    let mut plans =
+        publish::plan_as_marked(&lifecycle.publisher, parsed, &parameters).map_err(classify_publish_error)?;
     plans.retain(|planned| was_kept_at_home || !planned.plan.releases_nothing());
 
     // Reuse the original salt seed. Otherwise the root hash changes, and recipients see two contents for one version.
     for planned in &mut plans {
         planned.seed = view.seed().cloned();
-        planned.keep_at_home = was_kept_at_home;
+        planned.store_unreleased = was_kept_at_home;
 
         // An approval is valid only if the same units go to the same hubs.
         planned.plan.audit.approval = original.approval.clone();
@@ -102,27 +108,27 @@ fn again(lifecycle: &LifecycleService, closed: &ClosedPublish) -> Result<(), Rep
         }
     }
 
-    execute(lifecycle, plans, &parameters)
+    execute_plans(lifecycle, plans, &parameters)
 }
 
-fn execute(
+fn execute_plans(
     lifecycle: &LifecycleService,
     plans: Vec<PlannedPublish>,
     parameters: &PublishParameters,
 ) -> Result<(), RepublishError> {
-    match publish::execute(&lifecycle.publisher, plans, parameters).into_iter().next() {
-        Some(ExecutionOutcome::Published(published)) if is_kept(&published.answer) => Ok(()),
+    match publish::execute_plans(&lifecycle.publisher, plans, parameters).into_iter().next() {
+        Some(ExecutionOutcome::Published(published)) if is_append_accepted(&published.answer) => Ok(()),
         Some(ExecutionOutcome::Published(_)) => {
             Err(RepublishError::Temporary("the log does not accept entries at the moment".to_owned()))
         }
-        Some(ExecutionOutcome::Refused(_, error)) => Err(refused(error)),
+        Some(ExecutionOutcome::Refused(_, error)) => Err(classify_publish_error(error)),
         Some(ExecutionOutcome::Unreleased(_)) | None => {
             Err(RepublishError::Temporary("the current roster and policy allow no recipient".to_owned()))
         }
     }
 }
 
-fn refused(error: PublishError) -> RepublishError {
+fn classify_publish_error(error: PublishError) -> RepublishError {
     match error {
         PublishError::OldVersion { .. }
         | PublishError::Withdrawn { .. }

@@ -34,22 +34,22 @@ pub struct NextGeneration {
 /// Generates keys, manifest and request. It may be called again; the officers list one of the requests.
 ///
 /// The request fixes where the log ends, so nothing more is signed, and publishes are queued for the next generation.
-pub async fn request(
+pub async fn request_next_generation(
     lifecycle: &Arc<LifecycleService>,
     keys: &dyn KeyStore,
     reason: EndReason,
 ) -> Result<NextGeneration, SuccessionError> {
-    let previous_status = lifecycle.log.state.standing();
+    let previous_status = lifecycle.log.state.status();
     let was_signing = previous_status == LogStatus::Writer && !lifecycle.log.writer.status().halted;
 
     // Set first, so that nothing resumes the writer.
-    lifecycle.log.state.set(LogStatus::Ending);
+    lifecycle.log.state.set_status(LogStatus::Ending);
     cresset_tasks::block_in_place(|| lifecycle.log.writer.pause());
-    let result = make(lifecycle, keys, reason).await;
+    let result = build_request(lifecycle, keys, reason).await;
 
     // If no request was stored, the log goes on as before.
     if !lifecycle.log.data_dir.awaits_next_generation()? {
-        lifecycle.log.state.set(previous_status);
+        lifecycle.log.state.set_status(previous_status);
         if was_signing {
             cresset_tasks::block_in_place(|| lifecycle.log.writer.resume())?;
         }
@@ -59,16 +59,16 @@ pub async fn request(
 
 /// Generates the keys and the manifest of the next log generation, signs the request for it, and stores the
 /// manifest.
-async fn make(
+async fn build_request(
     lifecycle: &Arc<LifecycleService>,
     keys: &dyn KeyStore,
     reason: EndReason,
 ) -> Result<NextGeneration, SuccessionError> {
     // The old log ends at the last tree that no peer contradicts.
-    let (size, root) = last_common(lifecycle).await?;
+    let (size, root) = find_last_common_tree(lifecycle).await?;
     let origin = lifecycle.log.origin.next_generation().map_err(|_| SuccessionError::Generations)?;
-    let names = log_keys::names(&origin, 0)?;
-    let new_keys = cresset_tasks::block_in_place(|| log_keys::make(keys, &names))?;
+    let names = log_keys::names_for_period(&origin, 0)?;
+    let new_keys = cresset_tasks::block_in_place(|| log_keys::ensure_log_keys(keys, &names))?;
 
     let before = PreviousGeneration { log: lifecycle.log.id, origin: lifecycle.log.origin.clone(), size, root, reason };
     let manifest = Canonical::new(LogManifest {
@@ -96,11 +96,11 @@ async fn make(
 }
 
 /// Returns once the roster lists the requested next log generation.
-pub async fn listed(lifecycle: &LifecycleService) {
-    let mut changes = lifecycle.membership.changes();
+pub async fn wait_until_listed(lifecycle: &LifecycleService) {
+    let mut changes = lifecycle.membership.subscribe();
     loop {
         let roster = changes.borrow_and_update().roster.clone();
-        match is_listed(&lifecycle.log.data_dir, &roster, &lifecycle.me) {
+        match find_listed_manifest(&lifecycle.log.data_dir, &roster, &lifecycle.me) {
             Ok(Some(_)) => return,
             Ok(None) => {}
             Err(error) => tracing::error!(%error, "the next generation's manifest cannot be read"),
@@ -112,11 +112,11 @@ pub async fn listed(lifecycle: &LifecycleService) {
 }
 
 /// Switches to a next generation that the roster lists. Call it before the log is opened.
-pub fn adopt(data_dir: &DataDir, roster: &VerifiedRoster, me: &HubId) -> Result<(), DataDirError> {
-    is_listed(data_dir, roster, me)?.map_or(Ok(()), |next| data_dir.adopt_next_manifest(&next))
+pub fn adopt_listed_generation(data_dir: &DataDir, roster: &VerifiedRoster, me: &HubId) -> Result<(), DataDirError> {
+    find_listed_manifest(data_dir, roster, me)?.map_or(Ok(()), |next| data_dir.adopt_next_manifest(&next))
 }
 
-fn is_listed(
+fn find_listed_manifest(
     data_dir: &DataDir,
     roster: &VerifiedRoster,
     me: &HubId,
@@ -126,14 +126,14 @@ fn is_listed(
 }
 
 /// The largest signed tree that neither a connected peer nor fork evidence contradicts.
-async fn last_common(lifecycle: &Arc<LifecycleService>) -> Result<(TreeSize, NodeHash), SuccessionError> {
+async fn find_last_common_tree(lifecycle: &Arc<LifecycleService>) -> Result<(TreeSize, NodeHash), SuccessionError> {
     let signed = lifecycle.store.logs.head(&lifecycle.log.id)?.map_or(TreeSize(0), |head| head.head.size);
     let held = lifecycle.store.logs.log_size(&lifecycle.log.id)?;
     let mut size = lifecycle.store.logs.frozen_at(&lifecycle.log.id)?.unwrap_or(signed).min(signed).min(held);
 
     for peer in lifecycle.network.peers().into_iter().filter(|peer| !peer.limited) {
-        if let Ok(Some(head)) = gate::head_at(&lifecycle.sync, peer.hub).await {
-            match common_prefix::common_with(lifecycle, peer.hub, &head, size).await {
+        if let Ok(Some(head)) = gate::fetch_own_head_from(&lifecycle.sync, peer.hub).await {
+            match common_prefix::find_common_size(lifecycle, peer.hub, &head, size).await {
                 Ok(common) => size = common,
                 // Treat it as not connected: one hub must not be able to block another.
                 Err(error @ CommonPrefixError::NoAnswer(_)) => {

@@ -40,10 +40,10 @@ pub struct LogConfirmations {
 
 impl LogConfirmations {
     /// Reads the confirmations of one log.
-    pub fn of(store: &Store, membership: &MembershipSnapshot, log: &LogId) -> Result<Self, StoreError> {
+    pub fn load(store: &Store, membership: &MembershipSnapshot, log: &LogId) -> Result<Self, StoreError> {
         let owner = membership.roster.hub_by_log(log).map(|hub| hub.country);
         let other_states: BTreeSet<Country> =
-            membership.active().iter().map(|hub| hub.country).filter(|country| Some(*country) != owner).collect();
+            membership.active_hubs().iter().map(|hub| hub.country).filter(|country| Some(*country) != owner).collect();
 
         // A confirmation counts only if its tree head matches this hub's copy of the log.
         let tree = store.logs.tree(log)?;
@@ -71,12 +71,12 @@ impl LogConfirmations {
     }
 
     /// Other Member States that confirm a leaf.
-    pub fn states(&self, index: LeafIndex) -> impl Iterator<Item = Country> {
+    pub fn confirming_states(&self, index: LeafIndex) -> impl Iterator<Item = Country> {
         self.confirmed.iter().filter(move |(_, size)| **size > index.0).map(|(country, _)| *country)
     }
 
     /// How many of the other Member States are a majority for an audit; `None` if there are fewer than two.
-    pub fn majority(&self) -> Option<usize> {
+    pub fn majority_threshold(&self) -> Option<usize> {
         (self.others > 1).then_some(self.others / 2 + 1)
     }
 
@@ -103,7 +103,7 @@ impl LogConfirmations {
         if self.frozen_at.is_some_and(|size| index.0 >= size) {
             return None;
         }
-        Some(match self.states(index).count() {
+        Some(match self.confirming_states(index).count() {
             0 if self.signed > index.0 => Anchoring::Signed,
             0 => Anchoring::Pending,
             _ if self.others < MAJORITY_STATES_MIN => Anchoring::Any,
@@ -130,7 +130,10 @@ mod tests {
         let levels: Vec<_> = (0..6).map(|index| log.level(LeafIndex(index))).collect();
         let expected = [Anchoring::Full, Anchoring::Majority, Anchoring::Any, Anchoring::Signed, Anchoring::Pending];
         assert_eq!(levels, expected.map(Some).into_iter().chain([None]).collect::<Vec<_>>());
-        assert_eq!((log.majority(), [1, 4, 6].map(|states| log.size_confirmed_by(states))), (Some(4), [3, 2, 0]));
+        assert_eq!(
+            (log.majority_threshold(), [1, 4, 6].map(|states| log.size_confirmed_by(states))),
+            (Some(4), [3, 2, 0])
+        );
         assert_eq!(LogConfirmations { others: 2, ..log }.level(LeafIndex(2)), Some(Anchoring::Any));
     }
 }

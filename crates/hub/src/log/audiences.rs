@@ -25,7 +25,7 @@ use cresset_provenance::{NewLeaf, Store, StoreError};
 use parking_lot::{Mutex, MutexGuard};
 use thiserror::Error;
 
-use crate::log::records::{LeafMaker, record};
+use crate::log::records::{LeafMaker, build_blinded_record};
 use crate::membership::MembershipSnapshot;
 
 const HOUR_S: u64 = 3_600;
@@ -63,7 +63,7 @@ pub struct GrantedAudienceKey {
 impl AudienceKeyManager {
     /// Takes the lock for new key grants, unless all these audiences have keys. A key is shared only once its grant is durable, or
     /// an envelope could outlive a grant that was never logged.
-    pub(crate) fn reserve<'a>(
+    pub(crate) fn lock_for_new_grants<'a>(
         &self,
         snapshot: &MembershipSnapshot,
         me: HubId,
@@ -84,14 +84,14 @@ impl AudienceKeyManager {
     ) -> bool {
         let state = self.state.lock();
         audiences.all(|members| {
-            let name = (snapshot.roster.digest(), with(me, members));
-            state.open.get(&name).is_some_and(|open| open.in_force(now))
+            let name = (snapshot.roster.digest(), members_including_self(me, members));
+            state.open.get(&name).is_some_and(|open| open.is_in_force(now))
         })
     }
 
     /// Returns the encryption key for a set of recipient hubs. If none is in force, generates one, and also returns
     /// the key grant that the caller has to log. `members` need not include this hub.
-    pub(crate) fn key_for(
+    pub(crate) fn get_or_grant_key(
         &self,
         store: &Store,
         maker: &LeafMaker<'_>,
@@ -99,26 +99,26 @@ impl AudienceKeyManager {
         me: HubId,
         members: &[HubId],
     ) -> Result<GrantedAudienceKey, AudienceError> {
-        let members = with(me, members);
+        let members = members_including_self(me, members);
         let mut state = self.state.lock();
         let audience = (snapshot.roster.digest(), members.clone());
 
-        if let Some(open) = state.open.get_mut(&audience).filter(|open| open.in_force(maker.time)) {
+        if let Some(open) = state.open.get_mut(&audience).filter(|open| open.is_in_force(maker.time)) {
             open.envelopes += 1;
             return Ok(GrantedAudienceKey { key: open.key.clone(), grant: None });
         }
 
-        state.charge(maker.time)?;
+        state.count_grant_against_limit(maker.time)?;
         let serial = state.take_serial(store, maker)?;
         let key = AudienceKey::generate(maker.consortium, maker.log, serial)?;
         let until = UnixSeconds(maker.time.0 + AUDIENCE_LIFE_S);
 
-        let grant = grant_leaf(maker, snapshot, &key, &members, until)?;
+        let grant = build_grant_leaf(maker, snapshot, &key, &members, until)?;
         let info = AudienceKeyInfo { serial, granted: maker.time, destroy_after: None };
         store.keys.put_audience_key(maker.log, key.id(), key.secret_bytes(), info)?;
 
         // Every roster change starts new audiences, so the keys of earlier rosters are forgotten.
-        state.open.retain(|(digest, _), open| *digest == snapshot.roster.digest() && open.in_force(maker.time));
+        state.open.retain(|(digest, _), open| *digest == snapshot.roster.digest() && open.is_in_force(maker.time));
 
         // Other publishes get the key only once its grant is logged.
         let key = std::sync::Arc::new(key);
@@ -127,31 +127,31 @@ impl AudienceKeyManager {
     }
 
     /// Shares a key once its key grant is durably logged.
-    pub fn settle(&self, key: &AudienceKey) {
+    pub fn mark_grant_logged(&self, key: &AudienceKey) {
         let mut state = self.state.lock();
         state.open.values_mut().filter(|open| open.key.id() == key.id()).for_each(|open| open.logged = true);
     }
 
     /// Forgets an audience whose key grant was not logged, so that it does not count towards the hourly limit.
-    pub fn forget(&self, key: &AudienceKey) {
+    pub fn discard_unlogged_key(&self, key: &AudienceKey) {
         let mut state = self.state.lock();
         state.grants.pop();
         state.open.retain(|_, open| open.key.id() != key.id());
     }
 }
 
-fn with(me: HubId, members: &[HubId]) -> BTreeSet<HubId> {
+fn members_including_self(me: HubId, members: &[HubId]) -> BTreeSet<HubId> {
     members.iter().copied().chain([me]).collect()
 }
 
 impl ActiveAudienceKey {
-    fn in_force(&self, now: UnixSeconds) -> bool {
+    fn is_in_force(&self, now: UnixSeconds) -> bool {
         self.logged && now < self.until && self.envelopes < AUDIENCE_ENVELOPES_MAX
     }
 }
 
 impl AudienceKeyState {
-    fn charge(&mut self, now: UnixSeconds) -> Result<(), AudienceError> {
+    fn count_grant_against_limit(&mut self, now: UnixSeconds) -> Result<(), AudienceError> {
         self.grants.retain(|at| now.0.saturating_sub(at.0) < HOUR_S);
         if self.grants.len() >= GRANTS_PER_HOUR_MAX as usize {
             return Err(AudienceError::TooManyGrants);
@@ -177,7 +177,7 @@ pub fn recipients<'a>(
 ) -> Result<(KeyPeriod, Vec<Recipient<'a>>), AudienceError> {
     let mut period = None;
     let mut out = Vec::new();
-    for hub in snapshot.active() {
+    for hub in snapshot.active_hubs() {
         let entry = hub.encryption_key_at(now).ok_or(AudienceError::NoKey(hub.id))?;
         period = period.max(Some(entry.period));
         out.push(Recipient { hub: hub.id, key: &entry.key, member: members.contains(&hub.id) });
@@ -186,7 +186,7 @@ pub fn recipients<'a>(
 }
 
 /// Keys of the named hubs only: for TLP:RED.
-pub(crate) fn named_keys(
+pub(crate) fn encryption_keys_of_hubs(
     snapshot: &MembershipSnapshot,
     hubs: &[HubId],
     now: UnixSeconds,
@@ -197,12 +197,12 @@ pub(crate) fn named_keys(
 }
 
 /// Identifies the roster and key period for which an envelope's stanzas are encrypted.
-pub(crate) fn roster_terms(snapshot: &MembershipSnapshot, period: KeyPeriod) -> RosterKeyContext {
+pub(crate) fn roster_key_context(snapshot: &MembershipSnapshot, period: KeyPeriod) -> RosterKeyContext {
     RosterKeyContext { version: snapshot.roster.version(), digest: snapshot.roster.digest(), period }
 }
 
 /// Builds the KEYGRANT leaf whose envelope gives an audience key to `members`.
-fn grant_leaf(
+fn build_grant_leaf(
     maker: &LeafMaker<'_>,
     snapshot: &MembershipSnapshot,
     key: &AudienceKey,
@@ -221,14 +221,14 @@ fn grant_leaf(
         use_until,
         replaces: None,
     };
-    let record = record(codec::encode(&share), Vec::new())?;
+    let record = build_blinded_record(codec::encode(&share), Vec::new())?;
 
     // A key grant reveals no recipient and holds no content, so every member may relay it.
-    let draft = maker.draft(RelayScope::Members, &record.opening, b"");
+    let draft = maker.draft_envelope(RelayScope::Members, &record.opening, b"");
     let mut body = Vec::new();
-    let header = encrypt_grant(&draft, &roster_terms(snapshot, period), &recipients, key, &mut body)?;
+    let header = encrypt_grant(&draft, &roster_key_context(snapshot, period), &recipients, key, &mut body)?;
 
-    Ok(maker.with_envelope(LeafKind::KeyGrant, record, &header, body))
+    Ok(maker.build_announced_leaf(LeafKind::KeyGrant, record, &header, body))
 }
 
 /// Why there is no audience key.

@@ -21,12 +21,12 @@ impl DepartureState {
     }
 
     /// The request to leave, if there is one.
-    pub fn order(&self) -> Option<Arc<LeaveDecision>> {
+    pub fn leave_decision(&self) -> Option<Arc<LeaveDecision>> {
         self.order.borrow().clone()
     }
 
     /// Whether the hub has stopped receiving and releasing.
-    pub fn is_ordered(&self) -> bool {
+    pub fn is_requested(&self) -> bool {
         self.order.borrow().is_some()
     }
 
@@ -36,24 +36,24 @@ impl DepartureState {
     }
 
     /// Why the last step failed, if it did.
-    pub fn trouble(&self) -> Option<String> {
+    pub fn last_error(&self) -> Option<String> {
         self.trouble.lock().clone()
     }
 
     /// Fails if the hub is leaving.
-    pub fn check(&self) -> Result<(), ServiceError> {
-        match self.order() {
+    pub fn check_not_leaving(&self) -> Result<(), ServiceError> {
+        match self.leave_decision() {
             None => Ok(()),
             Some(leaving) => Err(ServiceError::usage(format!("this hub is leaving the consortium: {}", leaving.order))),
         }
     }
 
     /// Waits for a request to leave.
-    pub async fn ordered(&self) -> Option<Arc<LeaveDecision>> {
+    pub async fn wait_for_decision(&self) -> Option<Arc<LeaveDecision>> {
         self.order.subscribe().wait_for(Option::is_some).await.ok()?.clone()
     }
 
-    pub(crate) fn note(&self, trouble: Option<String>) {
+    pub(crate) fn set_last_error(&self, trouble: Option<String>) {
         *self.trouble.lock() = trouble;
     }
 }

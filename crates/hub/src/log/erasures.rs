@@ -10,7 +10,7 @@ use cresset_protocol::object::publish_share::PublishShare;
 use cresset_provenance::objects::ObjectRecord;
 use cresset_provenance::{Store, StoreError};
 
-use super::{LocalLog, mark, opening_journal, set_mark};
+use super::{LocalLog, opening_journal, read_progress_mark, write_progress_mark};
 
 /// Cursor with the log size up to which this is done.
 const DONE: &str = "own-log/erasures";
@@ -21,7 +21,7 @@ const ENTRIES_PER_READ: u64 = 1_024;
 /// Applies the leaves since the last call.
 pub fn apply(local: &LocalLog) -> Result<(), StoreError> {
     let size = local.store.logs.log_size(&local.id)?;
-    let mut at = mark(local, DONE)?;
+    let mut at = read_progress_mark(local, DONE)?;
     while at < size.0 {
         let entries = match local.store.logs.entries(&local.id, at..(at + ENTRIES_PER_READ).min(size.0)) {
             Ok(entries) if !entries.is_empty() => entries,
@@ -32,24 +32,24 @@ pub fn apply(local: &LocalLog) -> Result<(), StoreError> {
 
         at += entries.len() as u64;
         for entry in entries {
-            apply_one(local, &entry)?;
+            apply_entry(local, &entry)?;
         }
     }
-    set_mark(local, DONE, at)
+    write_progress_mark(local, DONE, at)
 }
 
 /// Rewinds the cursors, because the leaves from `size` on have been replaced.
 pub(crate) fn rewind_cursors(local: &LocalLog, size: TreeSize) -> Result<(), StoreError> {
     for cursor in [DONE, FOLLOWED] {
-        if size.0 < mark(local, cursor)? {
-            set_mark(local, cursor, size.0)?;
+        if size.0 < read_progress_mark(local, cursor)? {
+            write_progress_mark(local, cursor, size.0)?;
         }
     }
     Ok(())
 }
 
 /// Deletes again what a WITHDRAW or ERASE in the local log refers to. Other entries are ignored.
-fn apply_one(local: &LocalLog, entry: &Entry) -> Result<(), StoreError> {
+fn apply_entry(local: &LocalLog, entry: &Entry) -> Result<(), StoreError> {
     let extent = match entry.leaf.kind {
         // The owner's own copy stays until an ERASE names it.
         LeafKind::Withdraw => None,

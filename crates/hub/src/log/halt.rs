@@ -48,7 +48,7 @@ impl LocalLog {
         if let Some(order) = &snapshot.stopped {
             return Err(ReleaseHaltReason::Stopped(order.to_string()));
         }
-        if self.leaving.is_ordered() {
+        if self.leaving.is_requested() {
             return Err(ReleaseHaltReason::Leaving);
         }
         match (snapshot.roster.hub(&self.me).map(|hub| hub.status), snapshot.barred.get(&self.me)) {

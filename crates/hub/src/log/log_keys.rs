@@ -8,7 +8,7 @@ use cresset_token::csr::HubKeyNames;
 use cresset_token::{KeyName, KeyStore, KeyStoreError};
 
 /// Names of the keys of a log's n-th period, counted from 0 as the roster lists them.
-pub fn names(origin: &Origin, period: usize) -> Result<LogKeyNames, KeyStoreError> {
+pub fn names_for_period(origin: &Origin, period: usize) -> Result<LogKeyNames, KeyStoreError> {
     let standard = HubKeyNames::standard()?;
     let suffix = match (origin.generation(), period) {
         (1, 0) => return Ok(LogKeyNames { p384: standard.log_p384, ml_dsa_65: standard.log_ml_dsa }),
@@ -20,12 +20,12 @@ pub fn names(origin: &Origin, period: usize) -> Result<LogKeyNames, KeyStoreErro
 }
 
 /// The periods whose keys are in the key store. A listed period without keys has ended or is not this hub's.
-pub fn held(keys: &dyn KeyStore, log: &LogEntry) -> Result<Vec<SigningPeriod>, KeyStoreError> {
+pub fn find_signing_periods(keys: &dyn KeyStore, log: &LogEntry) -> Result<Vec<SigningPeriod>, KeyStoreError> {
     let mut held = Vec::new();
     let Ok(origin) = Origin::parse(&log.origin) else { return Ok(held) };
     for (number, period) in log.keys.iter().enumerate() {
-        let names = names(&origin, number)?;
-        if public(keys, &names)?.is_some_and(|public| public == period.keys) {
+        let names = names_for_period(&origin, number)?;
+        if load_public_keys(keys, &names)?.is_some_and(|public| public == period.keys) {
             held.push(SigningPeriod { period: period.clone(), names });
         }
     }
@@ -33,11 +33,11 @@ pub fn held(keys: &dyn KeyStore, log: &LogEntry) -> Result<Vec<SigningPeriod>, K
 }
 
 /// Generates the keys that do not exist yet.
-pub fn make(keys: &dyn KeyStore, names: &LogKeyNames) -> Result<LogKeys, KeyStoreError> {
-    Ok(LogKeys { p384: p384(keys, &names.p384)?, ml_dsa_65: ml_dsa(keys, &names.ml_dsa_65)? })
+pub fn ensure_log_keys(keys: &dyn KeyStore, names: &LogKeyNames) -> Result<LogKeys, KeyStoreError> {
+    Ok(LogKeys { p384: ensure_p384_key(keys, &names.p384)?, ml_dsa_65: ensure_ml_dsa_key(keys, &names.ml_dsa_65)? })
 }
 
-pub(crate) fn p384(keys: &dyn KeyStore, name: &KeyName) -> Result<P384PublicKey, KeyStoreError> {
+pub(crate) fn ensure_p384_key(keys: &dyn KeyStore, name: &KeyName) -> Result<P384PublicKey, KeyStoreError> {
     match keys.p384(name) {
         Err(KeyStoreError::NotFound { .. }) => keys.generate_p384(name),
         found => found,
@@ -45,7 +45,7 @@ pub(crate) fn p384(keys: &dyn KeyStore, name: &KeyName) -> Result<P384PublicKey,
 }
 
 /// The ML-DSA key of this name, which is generated if it is missing.
-pub(crate) fn ml_dsa(keys: &dyn KeyStore, name: &KeyName) -> Result<MlDsa65PublicKey, KeyStoreError> {
+pub(crate) fn ensure_ml_dsa_key(keys: &dyn KeyStore, name: &KeyName) -> Result<MlDsa65PublicKey, KeyStoreError> {
     match keys.ml_dsa_65(name) {
         Err(KeyStoreError::NotFound { .. }) => keys.generate_ml_dsa_65(name),
         found => found,
@@ -68,7 +68,7 @@ pub(crate) fn destroy(keys: &dyn KeyStore, names: &LogKeyNames) -> Result<(), Ke
     Ok(())
 }
 
-fn public(keys: &dyn KeyStore, names: &LogKeyNames) -> Result<Option<LogKeys>, KeyStoreError> {
+fn load_public_keys(keys: &dyn KeyStore, names: &LogKeyNames) -> Result<Option<LogKeys>, KeyStoreError> {
     match (keys.p384(&names.p384), keys.ml_dsa_65(&names.ml_dsa_65)) {
         (Err(KeyStoreError::NotFound { .. }), _) | (_, Err(KeyStoreError::NotFound { .. })) => Ok(None),
         (p384, ml_dsa_65) => Ok(Some(LogKeys { p384: p384?, ml_dsa_65: ml_dsa_65? })),
@@ -82,7 +82,7 @@ mod tests {
     #[test]
     fn no_two_periods_share_a_name() {
         let name = |generation, period| {
-            let names = names(&Origin::new("at.hub.example", generation).unwrap(), period).unwrap();
+            let names = names_for_period(&Origin::new("at.hub.example", generation).unwrap(), period).unwrap();
             format!("{} {}", names.p384.as_str(), names.ml_dsa_65.as_str())
         };
         assert_eq!(name(1, 0), "log-p384 log-ml-dsa");

@@ -86,23 +86,23 @@ impl LocalLog {
     }
 
     /// A builder for leaves of this log, with the current time.
-    pub fn maker(&self, urgent: bool) -> LeafMaker<'_> {
+    pub fn leaf_maker(&self, urgent: bool) -> LeafMaker<'_> {
         LeafMaker { consortium: &self.consortium, log: &self.id, time: self.now(), urgent }
     }
 }
 
 /// Reads a progress mark of the current log. It is 0 until it is set, as in a new generation.
-pub fn mark(local: &LocalLog, name: &str) -> Result<u64, StoreError> {
+pub fn read_progress_mark(local: &LocalLog, name: &str) -> Result<u64, StoreError> {
     Ok(local.store.cursors.number(&format!("{name}/{}", local.id))?.unwrap_or(0))
 }
 
 /// Sets a progress mark of the current log.
-pub fn set_mark(local: &LocalLog, name: &str, value: u64) -> Result<(), StoreError> {
+pub fn write_progress_mark(local: &LocalLog, name: &str, value: u64) -> Result<(), StoreError> {
     local.store.cursors.set_cursor(&format!("{name}/{}", local.id), &value.to_be_bytes())
 }
 
 /// Whether the append is logged, or will be without further action.
-pub fn is_kept(answer: &AppendResponse) -> bool {
+pub fn is_append_accepted(answer: &AppendResponse) -> bool {
     is_durable(answer) || matches!(answer, AppendResponse::Repeated { .. })
 }
 

@@ -10,9 +10,9 @@ use cresset_protocol::membership::associate::AssociateDataKind;
 use cresset_provenance::StoreError;
 use thiserror::Error;
 
-use super::audiences::roster_terms;
+use super::audiences::roster_key_context;
 use super::records::BlindedRecord;
-use super::{LocalLog, mark, set_mark};
+use super::{LocalLog, read_progress_mark, write_progress_mark};
 
 /// Cursor with the log size up to which openings are backed up.
 const DONE: &str = "own-log/backed-up";
@@ -35,20 +35,20 @@ pub struct NextLogBackup {
 
 /// Encrypts the private commitment openings since the last backup to the recovery key and the roster's auditors. `slot` is the
 /// record of the time-slot leaf that will carry the backup.
-pub fn next(local: &LocalLog, slot: &BlindedRecord) -> Result<NextLogBackup, LogBackupError> {
+pub fn encrypt_next_backup(local: &LocalLog, slot: &BlindedRecord) -> Result<NextLogBackup, LogBackupError> {
     let snapshot = local.membership.snapshot();
     let own = snapshot.roster.hub(&local.me).ok_or(LogBackupError::NotListed)?;
-    let (backup, more) = collect(local)?;
+    let (backup, more) = collect_openings(local)?;
 
     // Statements that do not fit here are only in the next backup.
     let share_bytes = slot.opening.share.len();
     let payload = backup.to_payload_with_slot(share_bytes, &slot.audit).or_else(|_| backup.to_payload(share_bytes))?;
 
     // The hubs that keep it return it only to this hub.
-    let draft = local.maker(false).draft(RelayScope::Nobody, &slot.opening, &payload);
+    let draft = local.leaf_maker(false).draft_envelope(RelayScope::Nobody, &slot.opening, &payload);
 
     // The recovery key has no periods.
-    let roster = roster_terms(&snapshot, KeyPeriod(0));
+    let roster = roster_key_context(&snapshot, KeyPeriod(0));
     let auditors = snapshot.associates.iter().filter(|associate| associate.role.may_read(AssociateDataKind::Openings));
     let keys: Vec<_> =
         std::iter::once(&own.recovery_key).chain(auditors.map(|auditor| &auditor.encryption)).cloned().collect();
@@ -58,20 +58,20 @@ pub fn next(local: &LocalLog, slot: &BlindedRecord) -> Result<NextLogBackup, Log
 }
 
 /// Records that a backup is durably logged. If the record is lost, the next backup is only longer.
-pub fn done(local: &LocalLog, backup: &NextLogBackup) -> Result<(), StoreError> {
-    set_mark(local, DONE, backup.to.0)
+pub fn mark_backed_up(local: &LocalLog, backup: &NextLogBackup) -> Result<(), StoreError> {
+    write_progress_mark(local, DONE, backup.to.0)
 }
 
 /// Makes the next backup start at `first` or earlier.
 pub(super) fn rewind(local: &LocalLog, first: LeafIndex) -> Result<(), StoreError> {
-    set_mark(local, DONE, mark(local, DONE)?.min(first.0))
+    write_progress_mark(local, DONE, read_progress_mark(local, DONE)?.min(first.0))
 }
 
 /// Hubs that keep a log's backups under the current roster.
 pub(crate) fn keepers_of(local: &LocalLog, log: &LogId) -> Vec<HubId> {
     let snapshot = local.membership.snapshot();
     let owner = snapshot.roster.hub_by_log(log).map(|hub| hub.id);
-    let active = snapshot.active();
+    let active = snapshot.active_hubs();
     let others = active.iter().filter(|hub| Some(hub.id) != owner && hub.jurisdiction.is_eea());
     keepers(log, others.map(|hub| hub.id))
 }
@@ -85,14 +85,18 @@ pub(crate) fn may_be_backup(header: &EnvelopeHeader) -> bool {
 }
 
 /// The stored form of a backup: header and body, since its leaf does not carry the header.
-pub(crate) fn to_kept(header: &EnvelopeHeader, body: &[u8]) -> Vec<u8> {
+pub(crate) fn to_stored_bytes(header: &EnvelopeHeader, body: &[u8]) -> Vec<u8> {
     let wire = header.to_wire();
     let length = u16::try_from(wire.len()).unwrap_or(u16::MAX);
     [&length.to_be_bytes(), wire.as_slice(), body].concat()
 }
 
-/// Reverses [`to_kept`]; `None` if the header does not match the leaf's binding.
-pub(crate) fn from_kept(local: &LocalLog, binding: &HeaderDigest, stored: &[u8]) -> Option<(EnvelopeHeader, Vec<u8>)> {
+/// Reverses [`to_stored_bytes`]; `None` if the header does not match the leaf's binding.
+pub(crate) fn from_stored_bytes(
+    local: &LocalLog,
+    binding: &HeaderDigest,
+    stored: &[u8],
+) -> Option<(EnvelopeHeader, Vec<u8>)> {
     let (length, rest) = stored.split_first_chunk::<2>()?;
     let (wire, body) = rest.split_at_checked(usize::from(u16::from_be_bytes(*length)))?;
     let header = EnvelopeHeader::from_wire(wire, &local.consortium, &local.id).ok()?;
@@ -102,9 +106,9 @@ pub(crate) fn from_kept(local: &LocalLog, binding: &HeaderDigest, stored: &[u8])
 
 /// Collects the private openings and audit parts of the leaves since the last backup, as many as fit into one. Also
 /// returns whether leaves remain for another backup.
-fn collect(local: &LocalLog) -> Result<(Backup, bool), StoreError> {
+fn collect_openings(local: &LocalLog) -> Result<(Backup, bool), StoreError> {
     let size = local.store.logs.log_size(&local.id)?;
-    let from = backed_up(local)?.min(size);
+    let from = backed_up_size(local)?.min(size);
 
     let mut leaves = Vec::new();
     let mut position = from.0;
@@ -140,8 +144,8 @@ fn collect(local: &LocalLog) -> Result<(Backup, bool), StoreError> {
 }
 
 /// Size of the log up to which its commitment openings are backed up.
-pub fn backed_up(local: &LocalLog) -> Result<TreeSize, StoreError> {
-    mark(local, DONE).map(TreeSize)
+pub fn backed_up_size(local: &LocalLog) -> Result<TreeSize, StoreError> {
+    read_progress_mark(local, DONE).map(TreeSize)
 }
 
 /// Why a backup of the log's private commitment openings cannot be created.

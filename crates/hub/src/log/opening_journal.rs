@@ -39,21 +39,21 @@ pub(crate) struct JournaledOpening {
 
 impl JournaledOpening {
     /// `None` if the leaf has no private opening.
-    pub(crate) fn of(new: &NewLeaf) -> Option<Self> {
+    pub(crate) fn from_new_leaf(new: &NewLeaf) -> Option<Self> {
         let leaf = &new.entry.leaf;
         Some(Self { leaf: leaf.hash(), time: leaf.time, opening: new.opening.clone()?, audit: new.audit.clone() })
     }
 }
 
 /// Journals openings in one write. Returns `false` if there is no room.
-pub(crate) fn keep(local: &LocalLog, mut openings: Vec<JournaledOpening>) -> Result<bool, StoreError> {
+pub(crate) fn add_openings(local: &LocalLog, mut openings: Vec<JournaledOpening>) -> Result<bool, StoreError> {
     let bytes = codec::encode(&openings).len();
     if bytes > BACKUP_BYTES_MAX {
         return Ok(false);
     }
 
     let mut number = local.state.opening_row.lock();
-    let stored = read(local, &number.to_string())?;
+    let stored = read_row(local, &number.to_string())?;
     if stored.is_empty() || codec::encode(&stored).len() + bytes <= SHARED_ROW_BYTES_MAX {
         openings.extend(stored);
     } else {
@@ -62,18 +62,18 @@ pub(crate) fn keep(local: &LocalLog, mut openings: Vec<JournaledOpening>) -> Res
         *number = free;
     }
 
-    write(local, &number.to_string(), &openings)?;
+    write_row(local, &number.to_string(), &openings)?;
     Ok(true)
 }
 
 /// Stores the journaled openings that a restore has lost, if their leaves are back. The caller applies erasures afterwards.
-pub(crate) fn import(local: &LocalLog) -> Result<(), StoreError> {
+pub(crate) fn restore_lost_openings(local: &LocalLog) -> Result<(), StoreError> {
     let logs = &local.store.logs;
     let _turn = local.state.opening_row.lock();
 
     for name in local.store.cursors.cursor_names(ROWS)? {
         let mut lost = Vec::new();
-        for JournaledOpening { leaf, opening, audit, .. } in read(local, &name)? {
+        for JournaledOpening { leaf, opening, audit, .. } in read_row(local, &name)? {
             if let Some(index) = logs.index_of(&local.id, &leaf)?
                 && logs.audit_part(&local.id, index)?.is_none()
             {
@@ -108,7 +108,7 @@ pub(crate) fn prune(local: &LocalLog, covered: TreeSize, slot: LeafIndex) -> Res
 
         // After a restore, an opening stays until it has been imported and backed up again.
         Ok(acknowledged.contains(&index.0)
-            && index.0 < opening_backup::backed_up(local)?.0
+            && index.0 < opening_backup::backed_up_size(local)?.0
             && logs.audit_part(&local.id, index)?.is_some())
     })
 }
@@ -145,7 +145,7 @@ fn remove_if(
 ) -> Result<(), StoreError> {
     for name in local.store.cursors.cursor_names(ROWS)? {
         let _turn = local.state.opening_row.lock();
-        let stored = read(local, &name)?;
+        let stored = read_row(local, &name)?;
         let count = stored.len();
 
         let mut rest = Vec::new();
@@ -155,18 +155,18 @@ fn remove_if(
             }
         }
         if rest.len() < count {
-            write(local, &name, &rest)?;
+            write_row(local, &name, &rest)?;
         }
     }
     Ok(())
 }
 
-fn read(local: &LocalLog, name: &str) -> Result<Vec<JournaledOpening>, StoreError> {
+fn read_row(local: &LocalLog, name: &str) -> Result<Vec<JournaledOpening>, StoreError> {
     let Some(row) = local.store.cursors.cursor(&format!("{ROWS}{name}"))? else { return Ok(Vec::new()) };
     minicbor::decode(&row).map_err(|_| StoreError::Inconsistent { what: "journaled openings" })
 }
 
-fn write(local: &LocalLog, name: &str, openings: &[JournaledOpening]) -> Result<(), StoreError> {
+fn write_row(local: &LocalLog, name: &str, openings: &[JournaledOpening]) -> Result<(), StoreError> {
     let row = (!openings.is_empty()).then(|| codec::encode(&openings));
     local.store.cursors.change_cursors([(format!("{ROWS}{name}"), row)])
 }

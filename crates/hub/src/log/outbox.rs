@@ -26,14 +26,18 @@ pub(crate) struct OutboxIndex {
 
 impl OutboxIndex {
     /// Adds a repeated delivery of an object, whose number does not ascend with the log.
-    pub(crate) fn note_repeated(&mut self, number: QueueNumber) {
+    pub(crate) fn add_repeated_delivery(&mut self, number: QueueNumber) {
         if number.0 < self.next {
             self.with_object.push(number.0);
         }
     }
 
     /// Lists the deliveries of objects that `hub` has not acknowledged, and updates the index.
-    pub(crate) fn objects(&mut self, local: &LocalLog, hub: &HubId) -> Result<Vec<(ObjectUuid, Delivery)>, StoreError> {
+    pub(crate) fn list_object_deliveries(
+        &mut self,
+        local: &LocalLog,
+        hub: &HubId,
+    ) -> Result<Vec<(ObjectUuid, Delivery)>, StoreError> {
         let queues = &local.store.queues;
         let mut objects = Vec::new();
         let mut with_object = Vec::new();
@@ -71,7 +75,7 @@ impl OutboxIndex {
 }
 
 /// Drops an acknowledged delivery. The header of a view is kept, so that the view can be delivered again.
-pub(crate) fn finish(local: &LocalLog, number: QueueNumber, delivery: &Delivery) -> Result<(), StoreError> {
+pub(crate) fn complete_delivery(local: &LocalLog, number: QueueNumber, delivery: &Delivery) -> Result<(), StoreError> {
     if object_of(local, delivery)?.is_some()
         && let Some(index) = delivery.index
         && let Some((_, _, digest)) = find_leaf(local, index, &delivery.body)

@@ -9,15 +9,15 @@ use cresset_provenance::NewLeaf;
 use cresset_provenance::log_writer::{AppendRequest, Lane};
 use cresset_provenance::own_log::PublishKey;
 
-use super::records::{LeafMaker, record};
-use super::{LocalLog, is_kept};
+use super::records::{LeafMaker, build_blinded_record};
+use super::{LocalLog, is_append_accepted};
 use crate::error::ServiceError;
 
 impl LocalLog {
     /// Logs each record privately, unless it was already logged under this topic. Blocks until the log writer responds.
     pub fn log_once(&self, topic: &str, shares: impl IntoIterator<Item = Vec<u8>>) -> Result<(), ServiceError> {
         // An urgent flag would tell every member that this hub reacted to something.
-        let maker = self.maker(false);
+        let maker = self.leaf_maker(false);
         let (sender, responses) = channel();
 
         let mut appends = Vec::new();
@@ -35,13 +35,13 @@ impl LocalLog {
 
         let count = appends.len();
         if count > 0 {
-            self.leaving.check()?;
+            self.leaving.check_not_leaving()?;
             self.writer.append_all(appends, Lane::Urgent);
         }
 
         // Without this sender, the wait also ends if the writer drops a request unanswered.
         drop(sender);
-        let accepted = responses.iter().take(count).filter(is_kept).count();
+        let accepted = responses.iter().take(count).filter(is_append_accepted).count();
         if accepted != count {
             return Err(ServiceError::busy());
         }
@@ -50,5 +50,5 @@ impl LocalLog {
 }
 
 fn build_private_leaf(maker: &LeafMaker<'_>, share: Vec<u8>) -> Result<NewLeaf, RandomnessError> {
-    Ok(maker.private(record(share, Vec::new())?, Binding(random_bytes()?)))
+    Ok(maker.build_private_leaf(build_blinded_record(share, Vec::new())?, Binding(random_bytes()?)))
 }

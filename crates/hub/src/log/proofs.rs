@@ -11,7 +11,7 @@ use cresset_provenance::logs::StoredHead;
 use cresset_provenance::{AppendResponse, StoreError};
 
 use super::LocalLog;
-use super::records::record;
+use super::records::build_blinded_record;
 use crate::error::ServiceError;
 
 /// Collects one checkpoint per log, covering all leaves proven from that log.
@@ -33,7 +33,12 @@ impl<'a> CoveringCheckpoints<'a> {
 
     /// Returns a leaf with its commitment opening, and adds a checkpoint that covers it. `None` if that is not possible yet: a
     /// direct delivery can arrive before its leaf, and a mirror can lag behind its checkpoint.
-    pub fn cover(&mut self, log: LogId, index: LeafIndex, opening: Opening) -> Result<Option<LoggedLeaf>, StoreError> {
+    pub fn prove_leaf(
+        &mut self,
+        log: LogId,
+        index: LeafIndex,
+        opening: Opening,
+    ) -> Result<Option<LoggedLeaf>, StoreError> {
         let leaf = match self.local.store.logs.entry(&log, index) {
             Err(StoreError::OutOfRange { .. } | StoreError::Gap { .. }) => return Ok(None),
             entry => entry?.leaf,
@@ -43,7 +48,7 @@ impl<'a> CoveringCheckpoints<'a> {
         }
 
         if self.heads.get(&log).is_none_or(|known| known.head.size.0 <= index.0) {
-            let Some(head) = self.head_over(&log, index)? else { return Ok(None) };
+            let Some(head) = self.find_covering_head(&log, index)? else { return Ok(None) };
             self.heads.insert(log, head);
         }
         Ok(Some(LoggedLeaf { log, index, leaf, opening }))
@@ -51,21 +56,26 @@ impl<'a> CoveringCheckpoints<'a> {
 
     /// Appends the transfer records of one file to the local log, and waits until they are signed. They may be logged despite an
     /// error.
-    pub fn log(&mut self, records: &[EncodedTransferRecord]) -> Result<Vec<LoggedLeaf>, ServiceError> {
+    pub fn append_transfer_records(
+        &mut self,
+        records: &[EncodedTransferRecord],
+    ) -> Result<Vec<LoggedLeaf>, ServiceError> {
         let local = self.local;
         let mut leaves = Vec::new();
         let mut openings = Vec::new();
 
         // An urgent flag would reveal the transfer to every member.
-        let maker = local.maker(false);
+        let maker = local.leaf_maker(false);
         for EncodedTransferRecord { share, audit } in records {
-            let record = record(share.clone(), audit.clone()).map_err(ServiceError::internal)?;
+            let record = build_blinded_record(share.clone(), audit.clone()).map_err(ServiceError::internal)?;
             openings.push(record.opening.clone());
-            leaves.push(maker.private(record, Binding(random_bytes().map_err(ServiceError::internal)?)));
+            leaves.push(maker.build_private_leaf(record, Binding(random_bytes().map_err(ServiceError::internal)?)));
         }
 
-        let unsigned_error =
-            || ServiceError::not_yet("this hub is not signing its log at the moment").hint("`cresset status` says why");
+        let unsigned_error = || {
+            ServiceError::retryable_error("this hub is not signing its log at the moment")
+                .hint("`cresset status` says why")
+        };
         let first = match local.writer.append_and_wait(leaves, Lane::Urgent) {
             AppendResponse::Signed { first, .. } => first,
             AppendResponse::Busy => return Err(ServiceError::busy()),
@@ -75,13 +85,13 @@ impl<'a> CoveringCheckpoints<'a> {
 
         let mut logged = Vec::new();
         for (index, opening) in (first.0..).map(LeafIndex).zip(openings) {
-            logged.push(self.cover(local.id, index, opening)?.ok_or_else(unsigned_error)?);
+            logged.push(self.prove_leaf(local.id, index, opening)?.ok_or_else(unsigned_error)?);
         }
         Ok(logged)
     }
 
     /// The newest checkpoint, or else the first that covers the leaf, provided that the stored leaves match its root.
-    fn head_over(&self, log: &LogId, index: LeafIndex) -> Result<Option<StoredHead>, StoreError> {
+    fn find_covering_head(&self, log: &LogId, index: LeafIndex) -> Result<Option<StoredHead>, StoreError> {
         let logs = &self.local.store.logs;
         let newest = logs.head(log)?;
         let first = logs.checkpoints(log, TreeSize(index.0 + 1), 1)?;

@@ -65,6 +65,6 @@ impl<'a> ReadOnlyLogs<'a> {
 
     /// Which Member States have confirmed how much of a log.
     pub fn confirmations(self, membership: &MembershipSnapshot, log: &LogId) -> Result<LogConfirmations, StoreError> {
-        LogConfirmations::of(self.0, membership, log)
+        LogConfirmations::load(self.0, membership, log)
     }
 }

@@ -69,7 +69,7 @@ pub(crate) fn is_empty(local: &LocalLog) -> Result<bool, StoreError> {
 }
 
 /// Passes the oldest page of leaves to `rebuild`, and dequeues it if that succeeds. Returns whether there was one.
-pub(crate) fn take_page(
+pub(crate) fn process_next_page(
     local: &LocalLog,
     rebuild: impl FnOnce(&LogId, Range<u64>) -> Result<(), StoreError>,
 ) -> Result<bool, StoreError> {

@@ -40,46 +40,51 @@ impl BlindedRecord {
 }
 
 /// Builds a blinded record from the data for recipients (`share`) and for the auditor (`audit`, which may be empty).
-pub fn record(share: Vec<u8>, audit: Vec<u8>) -> Result<BlindedRecord, RandomnessError> {
+pub fn build_blinded_record(share: Vec<u8>, audit: Vec<u8>) -> Result<BlindedRecord, RandomnessError> {
     let audit = AuditPart { r2: Blinding::new(random_bytes()?), audit };
     let opening = Opening { r: Blinding::new(random_bytes()?), share, inner_mac: audit.inner_mac() };
     Ok(BlindedRecord { opening, audit })
 }
 
 impl<'a> LeafMaker<'a> {
-    pub(crate) fn draft(self, relay: RelayScope, opening: &'a Opening, payload: &'a dyn Payload) -> EnvelopeDraft<'a> {
+    pub(crate) fn draft_envelope(
+        self,
+        relay: RelayScope,
+        opening: &'a Opening,
+        payload: &'a dyn Payload,
+    ) -> EnvelopeDraft<'a> {
         EnvelopeDraft { consortium: self.consortium, log: self.log, relay, opening, payload }
     }
 
     /// Builds a public leaf, whose commitment opening is replicated to all hubs.
-    pub fn public(&self, share: &PublicShare, binding: Binding) -> Result<NewLeaf, RandomnessError> {
-        let record = record(share.to_bytes(), Vec::new())?;
-        let leaf = self.leaf(share.leaf_kind(), &record.opening, binding, None);
+    pub fn build_public_leaf(&self, share: &PublicShare, binding: Binding) -> Result<NewLeaf, RandomnessError> {
+        let record = build_blinded_record(share.to_bytes(), Vec::new())?;
+        let leaf = self.build_leaf(share.leaf_kind(), &record.opening, binding, None);
         let entry = Entry { leaf, header: None, opening: Some(record.opening) };
         Ok(NewLeaf { audit: Some(record.audit), ..NewLeaf::bare(entry) })
     }
 
     /// A leaf with an envelope that is announced: PUBLISH or KEYGRANT.
-    pub(crate) fn with_envelope(
+    pub(crate) fn build_announced_leaf(
         &self,
         kind: LeafKind,
         record: BlindedRecord,
         header: &EnvelopeHeader,
         body: impl Into<SpooledBytes>,
     ) -> NewLeaf {
-        let leaf = self.leaf(kind, &record.opening, Binding(header.digest().0), None);
+        let leaf = self.build_leaf(kind, &record.opening, Binding(header.digest().0), None);
         let entry = Entry { leaf, header: Some(header.to_wire()), opening: None };
         NewLeaf { envelope: Some(body.into()), ..record.into_leaf(entry) }
     }
 
     /// A PRIVATE leaf. `binding` is the header digest of a directly delivered envelope, or random bytes.
-    pub fn private(&self, record: BlindedRecord, binding: Binding) -> NewLeaf {
-        let leaf = self.leaf(LeafKind::Private, &record.opening, binding, None);
+    pub fn build_private_leaf(&self, record: BlindedRecord, binding: Binding) -> NewLeaf {
+        let leaf = self.build_leaf(LeafKind::Private, &record.opening, binding, None);
         record.into_leaf(Entry::bare(leaf))
     }
 
     /// A PRIVATE leaf whose envelope is delivered to these hubs.
-    pub(crate) fn direct(
+    pub(crate) fn build_direct_leaf(
         &self,
         record: BlindedRecord,
         header: &EnvelopeHeader,
@@ -88,16 +93,27 @@ impl<'a> LeafMaker<'a> {
     ) -> NewLeaf {
         let delivery =
             |to: &HubId| Delivery { to: *to, index: None, body: header.to_wire(), attempts: 0, next_try: self.time };
-        let leaf = self.private(record, Binding(header.digest().0));
+        let leaf = self.build_private_leaf(record, Binding(header.digest().0));
         NewLeaf { envelope: Some(body.into()), deliveries: hubs.iter().map(delivery).collect(), ..leaf }
     }
 
-    pub(crate) fn withdraw(&self, record: BlindedRecord, target: NodeHash, reason: WithdrawReason) -> NewLeaf {
-        let leaf = self.leaf(LeafKind::Withdraw, &record.opening, Binding(target.0), Some(reason));
+    pub(crate) fn build_withdraw_leaf(
+        &self,
+        record: BlindedRecord,
+        target: NodeHash,
+        reason: WithdrawReason,
+    ) -> NewLeaf {
+        let leaf = self.build_leaf(LeafKind::Withdraw, &record.opening, Binding(target.0), Some(reason));
         record.into_leaf(Entry::bare(leaf))
     }
 
-    fn leaf(&self, kind: LeafKind, opening: &Opening, binding: Binding, withdraw: Option<WithdrawReason>) -> Leaf {
+    fn build_leaf(
+        &self,
+        kind: LeafKind,
+        opening: &Opening,
+        binding: Binding,
+        withdraw: Option<WithdrawReason>,
+    ) -> Leaf {
         let flags = LeafFlags { header_follows: kind.has_header(), urgent: self.urgent, withdraw };
         let commitment = opening.commitment(self.consortium, self.log, kind, flags);
         Leaf { kind, flags, time: self.time, commitment, binding }

@@ -7,9 +7,9 @@ use cresset_protocol::ids::{HubId, LogId};
 use super::LocalLog;
 
 /// Whether a peer may be given an envelope. The relay rule decides, except for the envelope's origin.
-pub fn may_have(local: &LocalLog, peer: &Peer, log: &LogId, relay: RelayScope) -> bool {
+pub fn may_receive_envelope(local: &LocalLog, peer: &Peer, log: &LogId, relay: RelayScope) -> bool {
     let snapshot = local.membership.snapshot();
-    let is_origin = |hub| owns(local, hub, log);
+    let is_origin = |hub| is_log_owner(local, hub, log);
     let european = |hub| snapshot.roster.hub(hub).is_some_and(|hub| hub.jurisdiction.is_eea());
     match relay {
         // A restored hub gets its own envelopes back.
@@ -21,7 +21,7 @@ pub fn may_have(local: &LocalLog, peer: &Peer, log: &LogId, relay: RelayScope) -
     }
 }
 
-pub(crate) fn owns(local: &LocalLog, hub: HubId, log: &LogId) -> bool {
+pub(crate) fn is_log_owner(local: &LocalLog, hub: HubId, log: &LogId) -> bool {
     local.membership.snapshot().roster.hub_by_log(log).is_some_and(|owner| owner.id == hub)
 }
 
@@ -29,7 +29,7 @@ pub(crate) fn owns(local: &LocalLog, hub: HubId, log: &LogId) -> bool {
 pub(crate) fn may_gossip(local: &LocalLog, relay: RelayScope) -> bool {
     match relay {
         RelayScope::Members => true,
-        RelayScope::Europe => local.membership.snapshot().active().iter().all(|hub| hub.jurisdiction.is_eea()),
+        RelayScope::Europe => local.membership.snapshot().active_hubs().iter().all(|hub| hub.jurisdiction.is_eea()),
         RelayScope::Nobody => false,
     }
 }
@@ -37,5 +37,5 @@ pub(crate) fn may_gossip(local: &LocalLog, relay: RelayScope) -> bool {
 pub(crate) fn may_fetch(local: &LocalLog, relay: RelayScope) -> bool {
     let snapshot = local.membership.snapshot();
     let european = snapshot.roster.hub(&local.me).is_some_and(|hub| hub.jurisdiction.is_eea());
-    !local.leaving.is_ordered() && (relay == RelayScope::Members || european)
+    !local.leaving.is_requested() && (relay == RelayScope::Members || european)
 }

@@ -26,14 +26,14 @@ impl fmt::Display for SigningStatus {
 }
 
 /// Whether the hub is currently signing checkpoints of its log and, if not, why.
-pub fn signing(local: &LocalLog) -> SigningStatus {
-    if let Some(leaving) = local.leaving.order() {
+pub fn current_signing_status(local: &LocalLog) -> SigningStatus {
+    if let Some(leaving) = local.leaving.leave_decision() {
         let reason = format!("closed: this hub is leaving the consortium, or has left, by order of {}", leaving.order);
         return SigningStatus::Stopped(reason);
     }
 
     let writer = local.writer.status();
-    let reason = match local.state.standing() {
+    let reason = match local.state.status() {
         LogStatus::PullingBack { held, of, trouble } => {
             let trouble = trouble.map(|trouble| format!("; {trouble}")).unwrap_or_default();
             format!("closed: this disk was restored; {held} of {of} leaves are back from peers{trouble}")
@@ -54,7 +54,7 @@ pub fn signing(local: &LocalLog) -> SigningStatus {
             "closed: another node signed this log with the same keys (size {size}); stop one of them, then restart this one"
         ),
         LogStatus::Unaccounted { size } => {
-            let waiting = match local.state.operators.waiting(local.now()) {
+            let waiting = match local.state.gate_approvals.pending_approval(local.now()) {
                 Some(approval) => format!(" (user {} has confirmed: {})", approval.uid, approval.reason),
                 None => String::new(),
             };
@@ -71,7 +71,7 @@ pub fn signing(local: &LocalLog) -> SigningStatus {
         }
         LogStatus::Writer if writer.halted => "halted: another process has changed the anti-rollback fence".to_owned(),
         LogStatus::Writer if writer.gate_open => return SigningStatus::Open,
-        LogStatus::Writer => match local.state.operators.waiting(local.now()) {
+        LogStatus::Writer => match local.state.gate_approvals.pending_approval(local.now()) {
             Some(approval) => format!(
                 "closed: user {} wants to open it ({}); a second user must say so with `cresset gate open`",
                 approval.uid, approval.reason

@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use serde::Serialize;
 use tokio::sync::Notify;
 
-pub use crate::log::signing_status::{SigningStatus, signing};
+pub use crate::log::signing_status::{SigningStatus, current_signing_status};
 use crate::log::two_person::TwoPersonRule;
 
 /// What prevents appending to the local log, apart from the writer's start-up check.
@@ -51,15 +51,15 @@ pub enum LogStatus {
 /// State shared by the recovery tasks and the control API.
 #[derive(Debug, Default)]
 pub struct LogState {
-    standing: Mutex<LogStatus>,
+    status: Mutex<LogStatus>,
     /// Notified when a peer is ahead.
-    pub(crate) behind: Notify,
+    pub(crate) peer_is_ahead: Notify,
     /// Notified when peers should be asked for their tree heads of this log.
-    pub ask: Notify,
+    pub heads_wanted: Notify,
     /// Notified when envelopes of recovered leaves should be fetched.
     pub envelopes: Notify,
     /// The result of the last such fetch.
-    pub(crate) found: Mutex<Option<RecoveredEnvelopeCounts>>,
+    pub(crate) recovered_envelopes: Mutex<Option<RecoveredEnvelopeCounts>>,
     /// Notified when leaves are added to the queue for rebuilding.
     pub(crate) rebuild_queued: Notify,
     /// Held while that queue is changed or worked off.
@@ -69,9 +69,9 @@ pub struct LogState {
     /// Held while a backup of openings is made, or its start is moved. Never taken before `opening_row`.
     pub(crate) backing_up: Mutex<()>,
     /// A pending approval to override the start-up check.
-    pub operators: TwoPersonRule,
+    pub gate_approvals: TwoPersonRule,
     /// A pending approval of a roster that lacks the old quorum.
-    pub consenting: TwoPersonRule,
+    pub roster_approvals: TwoPersonRule,
     turn: AtomicUsize,
     /// Since when only this node may sign the log, in POSIX seconds.
     since: AtomicU64,
@@ -79,28 +79,28 @@ pub struct LogState {
 
 impl LogState {
     /// The current status.
-    pub fn standing(&self) -> LogStatus {
-        self.standing.lock().clone()
+    pub fn status(&self) -> LogStatus {
+        self.status.lock().clone()
     }
 
     /// From `now` on, a signature by another node is an alarm.
-    pub fn begin(&self, now: UnixSeconds) {
+    pub fn set_sole_signer_since(&self, now: UnixSeconds) {
         self.since.store(now.0, Ordering::Relaxed);
     }
 
     /// The time since which only this node may sign the log.
-    pub fn since(&self) -> UnixSeconds {
+    pub fn sole_signer_since(&self) -> UnixSeconds {
         UnixSeconds(self.since.load(Ordering::Relaxed))
     }
 
     /// Advances the round-robin counter that selects the next peer to ask for its checkpoint of this log.
-    pub fn take_turn(&self) -> usize {
+    pub fn next_peer_index(&self) -> usize {
         self.turn.fetch_add(1, Ordering::Relaxed)
     }
 
     /// Sets the status.
-    pub fn set(&self, status: LogStatus) {
-        *self.standing.lock() = status;
+    pub fn set_status(&self, status: LogStatus) {
+        *self.status.lock() = status;
     }
 }
 

@@ -22,7 +22,11 @@ const REASON: &[u8] = b"superseded";
 const CLASS: WithdrawReason = WithdrawReason::Error;
 
 /// Builds the leaf that supersedes `target`. `None` without the target's opening.
-pub(crate) fn leaf(store: &Store, maker: &LeafMaker<'_>, target: &LeafRef) -> Result<Option<NewLeaf>, StoreError> {
+pub(crate) fn build_leaf(
+    store: &Store,
+    maker: &LeafMaker<'_>,
+    target: &LeafRef,
+) -> Result<Option<NewLeaf>, StoreError> {
     let Some(Opening { r: secret, .. }) = store.logs.opening(&target.log, target.index)? else { return Ok(None) };
 
     // The blindings are derived instead of random, so that a holder of the view can rebuild and recognise this
@@ -43,14 +47,14 @@ pub(crate) fn leaf(store: &Store, maker: &LeafMaker<'_>, target: &LeafRef) -> Re
 
     let maker = LeafMaker { urgent: true, ..*maker };
     let leaf = match store.logs.entry(&target.log, target.index)?.leaf.kind {
-        LeafKind::Publish => maker.withdraw(record, target.leaf, CLASS),
-        _ => maker.private(record, withdrawal_binding(&secret, CLASS)),
+        LeafKind::Publish => maker.build_withdraw_leaf(record, target.leaf, CLASS),
+        _ => maker.build_private_leaf(record, withdrawal_binding(&secret, CLASS)),
     };
-    Ok(Some(NewLeaf { publish_key: Some(key(&target.leaf)), ..leaf }))
+    Ok(Some(NewLeaf { publish_key: Some(idempotency_key(&target.leaf)), ..leaf }))
 }
 
 /// The idempotency key of the leaf that supersedes a view.
-pub(crate) fn key(target: &NodeHash) -> PublishKey {
+pub(crate) fn idempotency_key(target: &NodeHash) -> PublishKey {
     PublishKey(domain::LOG.digest(&[REASON, &target.0]))
 }
 

@@ -36,13 +36,13 @@ crate::states! {
 
 impl SecondPersonRule {
     /// Whether somebody who signed in like this counts as one of the two people.
-    pub fn counts(self, method: SignInMethod) -> bool {
+    pub fn accepts_method(self, method: SignInMethod) -> bool {
         self == Self::Any || matches!(method, SignInMethod::Certificate | SignInMethod::Oidc)
     }
 
-    /// Fails unless the sign-in method [counts](Self::counts).
+    /// Fails unless the sign-in method [counts](Self::accepts_method).
     pub fn check(self, method: SignInMethod) -> Result<(), ServiceError> {
-        if !self.counts(method) {
+        if !self.accepts_method(method) {
             return Err(ServiceError::usage(
                 "the two-person rule counts only people who signed in by OIDC or certificate",
             )
@@ -86,10 +86,10 @@ pub struct TwoPersonRule(Mutex<Option<OperatorApproval>>);
 
 impl TwoPersonRule {
     /// Records an approval. A second one by the same user only replaces the first.
-    pub fn say(&self, approval: OperatorApproval) -> TwoPersonOutcome {
+    pub fn record_approval(&self, approval: OperatorApproval) -> TwoPersonOutcome {
         let mut pending = self.0.lock();
         if let Some(first) = pending.take()
-            && counts(&first, approval.at)
+            && is_unexpired(&first, approval.at)
             && first.uid != approval.uid
             && first.about == approval.about
         {
@@ -102,12 +102,12 @@ impl TwoPersonRule {
     }
 
     /// The first approval, if it waits for a second.
-    pub fn waiting(&self, now: UnixSeconds) -> Option<OperatorApproval> {
-        self.0.lock().clone().filter(|approval| counts(approval, now))
+    pub fn pending_approval(&self, now: UnixSeconds) -> Option<OperatorApproval> {
+        self.0.lock().clone().filter(|approval| is_unexpired(approval, now))
     }
 }
 
-fn counts(approval: &OperatorApproval, now: UnixSeconds) -> bool {
+fn is_unexpired(approval: &OperatorApproval, now: UnixSeconds) -> bool {
     now.0.saturating_sub(approval.at.0) <= APPROVAL_LIFE_S
 }
 
@@ -122,14 +122,14 @@ mod tests {
     #[test]
     fn it_takes_two_people_within_ten_minutes() {
         let operators = TwoPersonRule::default();
-        assert_eq!(operators.say(word(1, 0)), TwoPersonOutcome::First { until: UnixSeconds(600) });
-        assert_eq!(operators.say(word(1, 100)), TwoPersonOutcome::First { until: UnixSeconds(700) });
-        assert_eq!(operators.waiting(UnixSeconds(700)), Some(word(1, 100)));
-        assert_eq!(operators.say(word(2, 701)), TwoPersonOutcome::First { until: UnixSeconds(1_301) });
-        assert_eq!(operators.say(word(1, 1_301)), TwoPersonOutcome::Both { first: word(2, 701) });
+        assert_eq!(operators.record_approval(word(1, 0)), TwoPersonOutcome::First { until: UnixSeconds(600) });
+        assert_eq!(operators.record_approval(word(1, 100)), TwoPersonOutcome::First { until: UnixSeconds(700) });
+        assert_eq!(operators.pending_approval(UnixSeconds(700)), Some(word(1, 100)));
+        assert_eq!(operators.record_approval(word(2, 701)), TwoPersonOutcome::First { until: UnixSeconds(1_301) });
+        assert_eq!(operators.record_approval(word(1, 1_301)), TwoPersonOutcome::Both { first: word(2, 701) });
         // A pair of approvals can be used only once.
-        assert!(matches!(operators.say(word(2, 1_302)), TwoPersonOutcome::First { .. }));
+        assert!(matches!(operators.record_approval(word(2, 1_302)), TwoPersonOutcome::First { .. }));
         let other = OperatorApproval { about: "something else".to_owned(), ..word(1, 1_303) };
-        assert!(matches!(operators.say(other), TwoPersonOutcome::First { .. }));
+        assert!(matches!(operators.record_approval(other), TwoPersonOutcome::First { .. }));
     }
 }

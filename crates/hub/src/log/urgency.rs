@@ -14,12 +14,12 @@ pub struct UrgentWorkTracker(Mutex<Option<Instant>>);
 
 impl UrgentWorkTracker {
     /// Notes that an urgent object is being published or received.
-    pub(crate) fn note(&self) {
+    pub(crate) fn record_urgent_work(&self) {
         *self.0.lock() = Some(Instant::now());
     }
 
     /// Waits for the urgent work that is under way. Later work does not prolong the wait, so the caller cannot starve.
-    pub async fn stand_aside(&self) {
+    pub async fn wait_for_urgent_work(&self) {
         let end = self.0.lock().map(|noted| noted + PAUSE).filter(|end| *end > Instant::now());
         if let Some(end) = end {
             tokio::time::sleep_until(end).await;
@@ -36,11 +36,11 @@ mod tests {
     #[tokio::test]
     async fn only_recent_urgent_work_is_waited_for() {
         let urgency = UrgentWorkTracker::default();
-        assert!(urgency.stand_aside().now_or_never().is_some());
+        assert!(urgency.wait_for_urgent_work().now_or_never().is_some());
         let began = Instant::now();
-        urgency.note();
-        urgency.stand_aside().await;
+        urgency.record_urgent_work();
+        urgency.wait_for_urgent_work().await;
         assert!(began.elapsed() >= PAUSE);
-        assert!(urgency.stand_aside().now_or_never().is_some());
+        assert!(urgency.wait_for_urgent_work().now_or_never().is_some());
     }
 }

@@ -56,7 +56,7 @@ impl Membership {
         next.suspensions.retain(|suspension| suspension.signed().verify(&next.chain, LATER, &Verifier).is_ok());
 
         // 3. Derive who may connect and receive. This fails if the transport cannot use the roster.
-        let snapshots = self.views(&next, now);
+        let snapshots = self.build_snapshots(&next, now);
         self.record_unsupported_version(snapshots.as_ref().err());
         let snapshots = snapshots?;
 
@@ -65,7 +65,7 @@ impl Membership {
 
         // 5. Put it in force.
         let version = next.chain.effective().version();
-        self.put(&mut state, next, snapshots);
+        self.install_state(&mut state, next, snapshots);
         tracing::info!(version = version.0, "roster accepted");
 
         extension.into_result()

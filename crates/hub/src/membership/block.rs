@@ -7,7 +7,7 @@ use cresset_protocol::ids::HubId;
 use cresset_protocol::membership::suspension::SuspensionBody;
 
 use crate::state::orders::OperatorDecision;
-use crate::text::{clean, time};
+use crate::text::{escape_untrusted, format_utc_time};
 
 /// The hubs that are suspended or blocked.
 pub type BlockedHubs = BTreeMap<HubId, HubBlockReason>;
@@ -27,7 +27,13 @@ impl fmt::Display for HubBlockReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Suspended(body) => {
-                write!(f, "suspended by `{}` until {}: {}", clean(&body.role), time(body.until.0), clean(&body.reason))
+                write!(
+                    f,
+                    "suspended by `{}` until {}: {}",
+                    escape_untrusted(&body.role),
+                    format_utc_time(body.until.0),
+                    escape_untrusted(&body.reason)
+                )
             }
             Self::Disputed => {
                 f.write_str("suspended: the officers signed two rosters, and one of them does not list it as active")

@@ -26,14 +26,14 @@ impl FirstContactCheck {
     /// forward.
     pub fn check(&self, now: UnixSeconds) -> Result<(), ServiceError> {
         let awaits = self.membership.data_dir.awaits_first_contact();
-        if !awaits.map_err(|error| ServiceError::not_yet(error.to_string()))? {
+        if !awaits.map_err(|error| ServiceError::retryable_error(error.to_string()))? {
             return Ok(());
         }
         // A peer gets an unrestricted session only if it has the same newest roster, so such a session is a confirmation.
         let agreeing = self.network.peers().into_iter().filter(|peer| !peer.limited).map(|peer| peer.hub);
         let named_by: Vec<HubId> = agreeing.chain([self.membership.me]).collect();
         self.membership.check_first_contact(&named_by, now).map_err(|error| {
-            ServiceError::not_yet(format!("the roster is not confirmed yet: {error}")).hint(
+            ServiceError::retryable_error(format!("the roster is not confirmed yet: {error}")).hint(
                 "the hub continues automatically once enough other hubs are connected; `cresset peers` shows them",
             )
         })?;

@@ -19,7 +19,7 @@ pub(crate) struct HistoryRequest {
 }
 
 /// The grants in force. Those for founding members and new groups are left out, because nothing precedes them.
-pub(super) fn requests(chain: &RosterChain, groups: &BTreeMap<GroupId, GroupDocument>) -> Vec<HistoryRequest> {
+pub(super) fn collect_requests(chain: &RosterChain, groups: &BTreeMap<GroupId, GroupDocument>) -> Vec<HistoryRequest> {
     let current = chain.effective();
     let rosters = chain.in_force();
 

@@ -30,7 +30,7 @@ use rustls::pki_types::CertificateDer;
 use thiserror::Error;
 use tokio::sync::watch;
 
-use self::snapshot::{EncryptionKeys, StoredMembership, for_transport, read};
+use self::snapshot::{EncryptionKeys, StoredMembership, build_snapshot, build_transport_membership};
 use crate::state::data_dir::{DataDir, DataDirError};
 use crate::state::orders::OperatorRestrictions;
 
@@ -71,21 +71,21 @@ impl Membership {
         let known_groups = known_groups.into_iter().map(|document| (document.id, document)).collect();
         let keys: EncryptionKeys = keys.into_iter().map(|(period, pair)| (period, Arc::new(pair))).collect();
 
-        let chain = data_dir.chain(LATER, &Verifier)?;
+        let chain = data_dir.load_roster_chain(LATER, &Verifier)?;
         let roster = chain.effective();
         // Fail even if a conflicting roster lists this hub: no peer would connect, so the start-up check could not run.
         if roster.hub(&me).is_none() {
             return Err(MembershipError::NotListed(roster.version()));
         }
 
-        let suspensions = suspensions_on_disk(&data_dir, &chain)?;
-        let state = StoredMembership { suspensions, brake: data_dir.brake()?, chain };
+        let suspensions = load_suspensions(&data_dir, &chain)?;
+        let state = StoredMembership { suspensions, restrictions: data_dir.operator_restrictions()?, chain };
         let root = CertificateDer::from(root);
         let revocations = Arc::new(revocation::load(&data_dir));
 
         // The hub's services and its transport each watch their own view of that state.
-        let snapshot = read(&me, &keys, &known_groups, &state, now);
-        let transport = for_transport(&me, &state.chain, &snapshot, &root, revocations)?;
+        let snapshot = build_snapshot(&me, &keys, &known_groups, &state, now);
+        let transport = build_transport_membership(&me, &state.chain, &snapshot, &root, revocations)?;
 
         Ok(Self {
             me,
@@ -107,13 +107,13 @@ impl Membership {
     }
 
     /// A digest of this hub's membership state.
-    pub fn standing(&self) -> PeerRosterState {
+    pub fn roster_state(&self) -> PeerRosterState {
         let snapshot = self.snapshot();
-        let kept_out = standing_digest(&snapshot.suspensions, snapshot.taken_out.as_deref());
+        let kept_out = standing_digest(&snapshot.suspensions, snapshot.removed_by_conflict.as_deref());
         PeerRosterState { version: snapshot.roster.version(), digest: snapshot.roster.digest(), kept_out }
     }
 
-    pub(crate) fn note_agreement(&self, hub: HubId, version: RosterVersion) {
+    pub(crate) fn record_agreement(&self, hub: HubId, version: RosterVersion) {
         self.agreeing.lock().insert(hub, version);
     }
 
@@ -122,12 +122,12 @@ impl Membership {
         let snapshot = self.snapshot();
         let version = snapshot.roster.version();
         let agreeing = self.agreeing.lock();
-        snapshot.active().iter().all(|hub| hub.id == self.me || agreeing.get(&hub.id) == Some(&version))
+        snapshot.active_hubs().iter().all(|hub| hub.id == self.me || agreeing.get(&hub.id) == Some(&version))
     }
 
     /// Whether a hub other than `hub` has confirmed the membership state since the start. Until then a revocation may
     /// have been missed.
-    pub(crate) fn is_confirmed_beside(&self, hub: &HubId) -> bool {
+    pub(crate) fn is_confirmed_by_other_than(&self, hub: &HubId) -> bool {
         self.agreeing.lock().keys().any(|agreeing| agreeing != hub)
     }
 
@@ -142,12 +142,12 @@ impl Membership {
     }
 
     /// Subscribes to changes.
-    pub fn changes(&self) -> watch::Receiver<Arc<MembershipSnapshot>> {
+    pub fn subscribe(&self) -> watch::Receiver<Arc<MembershipSnapshot>> {
         self.snapshot.subscribe()
     }
 
     /// Subscribes to the transport's view of the membership.
-    pub fn transport(&self) -> watch::Receiver<Arc<transport::Membership>> {
+    pub fn subscribe_transport(&self) -> watch::Receiver<Arc<transport::Membership>> {
         self.transport.subscribe()
     }
 
@@ -163,7 +163,7 @@ impl Membership {
     }
 
     /// The first roster version with a hub entry that satisfies `predicate`. Used to tell which of two keys is newer.
-    pub(crate) fn listed_since(&self, predicate: impl Fn(&HubEntry) -> bool) -> Option<RosterVersion> {
+    pub(crate) fn first_version_listing(&self, predicate: impl Fn(&HubEntry) -> bool) -> Option<RosterVersion> {
         let chain = &self.state.lock().chain;
         chain.in_force().into_iter().find(|roster| roster.hubs().iter().any(&predicate)).map(|roster| roster.version())
     }
@@ -238,7 +238,7 @@ impl Membership {
         state.chain.in_force().into_iter().find_map(|roster| roster.hub(hub).cloned())
     }
 
-    pub(crate) fn by_digest(&self, digest: &RosterDigest) -> Option<Arc<VerifiedRoster>> {
+    pub(crate) fn roster_by_digest(&self, digest: &RosterDigest) -> Option<Arc<VerifiedRoster>> {
         self.state.lock().chain.by_digest(digest).cloned()
     }
 
@@ -260,7 +260,7 @@ impl Membership {
     pub fn accept_suspensions(&self, statements: &[SignedSuspension], now: UnixSeconds) -> Result<(), MembershipError> {
         let mut state = self.state.lock();
         let mut next = state.clone();
-        next.suspensions.retain(|known| !is_forgotten(known, now));
+        next.suspensions.retain(|known| !can_forget(known, now));
 
         let known: Vec<&SignedSuspension> = state.suspensions.iter().map(VerifiedSuspension::signed).collect();
         let mut accepted = Vec::new();
@@ -278,10 +278,10 @@ impl Membership {
 
         if !accepted.is_empty() {
             let current: Vec<_> = next.suspensions.iter().map(|suspension| suspension.signed().clone()).collect();
-            let views = self.views(&next, now)?;
+            let views = self.build_snapshots(&next, now)?;
 
             // Apply before storing: a suspension must take effect even if the disk fails.
-            self.put(&mut state, next, views);
+            self.install_state(&mut state, next, views);
             self.data_dir.set_suspensions(&current).map_err(MembershipError::NotKept)?;
             self.data_dir.add_past_suspensions(&accepted)?;
         }
@@ -293,19 +293,19 @@ impl Membership {
     }
 
     /// Changes the operators' restrictions. The change applies even if it cannot be stored, because it may be an emergency.
-    pub fn order<T>(
+    pub fn update_restrictions<T>(
         &self,
         now: UnixSeconds,
         update: impl FnOnce(&mut OperatorRestrictions) -> T,
     ) -> Result<T, MembershipError> {
         let mut state = self.state.lock();
         let mut next = state.clone();
-        let result = update(&mut next.brake);
+        let result = update(&mut next.restrictions);
 
-        let views = self.views(&next, now)?;
-        let restrictions = next.brake.clone();
-        self.put(&mut state, next, views);
-        self.data_dir.set_brake(&restrictions).map_err(MembershipError::NotKept)?;
+        let views = self.build_snapshots(&next, now)?;
+        let restrictions = next.restrictions.clone();
+        self.install_state(&mut state, next, views);
+        self.data_dir.set_operator_restrictions(&restrictions).map_err(MembershipError::NotKept)?;
         Ok(result)
     }
 
@@ -316,29 +316,29 @@ impl Membership {
 
         let snapshot = self.snapshot();
         let news = state.suspensions.iter().filter(|suspension| suspension.is_news(now)).count();
-        if state.barred(now) == snapshot.barred && news == snapshot.suspensions.len() {
+        if state.blocked_hubs(now) == snapshot.barred && news == snapshot.suspensions.len() {
             return;
         }
 
         let same = state.clone();
-        match self.views(&same, now) {
-            Ok(views) => self.put(&mut state, same, views),
+        match self.build_snapshots(&same, now) {
+            Ok(views) => self.install_state(&mut state, same, views),
             Err(error) => tracing::error!(%error, "cannot apply the expiry of a suspension"),
         }
     }
 
-    fn views(
+    fn build_snapshots(
         &self,
         next: &StoredMembership,
         now: UnixSeconds,
     ) -> Result<(MembershipSnapshot, transport::Membership), MembershipError> {
         let known = self.snapshot().groups.clone();
-        let snapshot = read(&self.me, &self.encryption_keys(), &known, next, now);
-        let transport = for_transport(&self.me, &next.chain, &snapshot, &self.root, self.revocations())?;
+        let snapshot = build_snapshot(&self.me, &self.encryption_keys(), &known, next, now);
+        let transport = build_transport_membership(&self.me, &next.chain, &snapshot, &self.root, self.revocations())?;
         Ok((snapshot, transport))
     }
 
-    fn put(
+    fn install_state(
         &self,
         state: &mut StoredMembership,
         next: StoredMembership,
@@ -351,7 +351,7 @@ impl Membership {
 }
 
 /// The stored suspensions that still verify; officers may have changed since.
-pub fn suspensions_on_disk(data_dir: &DataDir, chain: &RosterChain) -> Result<Suspensions, DataDirError> {
+pub fn load_suspensions(data_dir: &DataDir, chain: &RosterChain) -> Result<Suspensions, DataDirError> {
     let mut suspensions = Suspensions::new();
     for statement in data_dir.suspensions()? {
         let verified = statement.verify(chain, LATER, &Verifier);
@@ -380,7 +380,7 @@ fn add_suspension(
 }
 
 /// Whether a suspension is too old to stop the officer from issuing another.
-fn is_forgotten(suspension: &VerifiedSuspension, now: UnixSeconds) -> bool {
+fn can_forget(suspension: &VerifiedSuspension, now: UnixSeconds) -> bool {
     now.0.saturating_sub(suspension.body().issued.0) >= SUSPENSION_INTERVAL_SECONDS
 }
 

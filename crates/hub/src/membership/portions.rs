@@ -7,7 +7,7 @@ use cresset_protocol::membership::roster::SignedRoster;
 const FRAME_BYTES: usize = 64;
 
 /// Splits a chain into messages, in order, each with at least one roster.
-pub fn portions(rosters: Vec<SignedRoster>) -> Vec<Vec<SignedRoster>> {
+pub fn split_into_messages(rosters: Vec<SignedRoster>) -> Vec<Vec<SignedRoster>> {
     let mut portions: Vec<Vec<SignedRoster>> = Vec::new();
     let mut room = 0;
     for roster in rosters {
@@ -33,7 +33,7 @@ mod tests {
     fn large_rosters_travel_one_by_one_and_small_ones_together() {
         let roster = |bytes| SignedRoster { body: vec![0; bytes], signatures: Vec::new(), rescue: None };
         let sizes = |lengths: &[usize]| {
-            let portions = portions(lengths.iter().map(|bytes| roster(*bytes)).collect());
+            let portions = split_into_messages(lengths.iter().map(|bytes| roster(*bytes)).collect());
             assert!(portions.iter().all(|portion| codec::encode(portion).len() < ROSTER_FRAME_BYTES_MAX));
             portions.iter().map(Vec::len).collect::<Vec<_>>()
         };

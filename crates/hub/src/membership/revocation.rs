@@ -10,7 +10,7 @@ use minicbor::{Decode, Encode};
 use rustls::pki_types::CertificateDer;
 use thiserror::Error;
 
-pub use super::revocation_import::{ImportedRevocationList, take_in};
+pub use super::revocation_import::{ImportedRevocationList, import_list};
 use crate::state::data_dir::{DataDir, DataDirError};
 
 /// Room for the list, and for a row of at most 32 bytes per certificate that was ever revoked.
@@ -38,7 +38,7 @@ pub(super) struct StoredRevocationEntry {
 
 /// Loads the stored revocations. An unusable list counts as empty.
 pub fn load(data_dir: &DataDir) -> Revocations {
-    match kept(data_dir) {
+    match load_stored(data_dir) {
         Ok(Some(stored)) => {
             Revocations::new(stored.entries.into_iter().map(|entry| (Serial::new(&entry.serial), entry.last)))
         }
@@ -52,16 +52,16 @@ pub fn load(data_dir: &DataDir) -> Revocations {
 
 /// When the next list is due; `None` without a list.
 pub fn next_update(data_dir: &DataDir, now: UnixSeconds) -> Option<UnixSeconds> {
-    let Ok(Some(stored)) = kept(data_dir) else { return None };
-    Some(read(data_dir, &stored.list, now).ok()?.next_update)
+    let Ok(Some(stored)) = load_stored(data_dir) else { return None };
+    Some(verify_list(data_dir, &stored.list, now).ok()?.next_update)
 }
 
-pub(super) fn kept(data_dir: &DataDir) -> Result<Option<StoredRevocations>, RevocationError> {
+pub(super) fn load_stored(data_dir: &DataDir) -> Result<Option<StoredRevocations>, RevocationError> {
     let Some(bytes) = data_dir.revocations(KEPT_BYTES_MAX)? else { return Ok(None) };
     Ok(Some(codec::decode(&bytes, KEPT_BYTES_MAX)?))
 }
 
-pub(super) fn read(data_dir: &DataDir, der: &[u8], now: UnixSeconds) -> Result<RevocationList, RevocationError> {
+pub(super) fn verify_list(data_dir: &DataDir, der: &[u8], now: UnixSeconds) -> Result<RevocationList, RevocationError> {
     let certificates = data_dir.certificates()?;
     let issuing = certificates.chain.get(1).ok_or(ListError::Issuer)?;
     Ok(RevocationList::read(der, &CertificateDer::from(issuing.as_slice()), SIGNATURES, now)?)

@@ -9,21 +9,23 @@ use x509_cert::crl::CertificateList;
 use x509_cert::der::{DecodePem, Encode as _};
 
 use super::Membership;
-use super::revocation::{KEPT_BYTES_MAX, RevocationError, StoredRevocationEntry, StoredRevocations, kept, read};
+use super::revocation::{
+    KEPT_BYTES_MAX, RevocationError, StoredRevocationEntry, StoredRevocations, load_stored, verify_list,
+};
 
 /// The result of importing a list.
 pub struct ImportedRevocationList {
     /// The list.
     pub list: RevocationList,
     /// How many of its entries apply.
-    pub counting: usize,
+    pub entries_in_force: usize,
     /// The roster version in force, which overrules the other entries.
     pub roster: RosterVersion,
 }
 
 /// Verifies, stores and applies a certificate revocation list, PEM or DER. An entry applies until a newer roster
 /// lists the hub's key again.
-pub fn take_in(
+pub fn import_list(
     membership: &Membership,
     bytes: &[u8],
     now: UnixSeconds,
@@ -33,11 +35,11 @@ pub fn take_in(
         Ok(list) => list.to_der().map_err(|_| ListError::Encoding)?,
         Err(_) => bytes.to_vec(),
     };
-    let list = read(&membership.data_dir, &der, now)?;
+    let list = verify_list(&membership.data_dir, &der, now)?;
 
     // Replaying an old list must not undo a revocation.
-    if let Some(stored) = kept(&membership.data_dir)?
-        && let Ok(stored_list) = read(&membership.data_dir, &stored.list, now)
+    if let Some(stored) = load_stored(&membership.data_dir)?
+        && let Ok(stored_list) = verify_list(&membership.data_dir, &stored.list, now)
         && stored_list.follows(&list)
     {
         return Err(RevocationError::Older);
@@ -72,5 +74,5 @@ pub fn take_in(
     let revocations = Revocations::new(entries);
     let counting = list.entries.iter().filter(|(serial, _)| revocations.refuses(serial, roster.version())).count();
     membership.set_revocations(revocations);
-    Ok(ImportedRevocationList { list, counting, roster: roster.version() })
+    Ok(ImportedRevocationList { list, entries_in_force: counting, roster: roster.version() })
 }

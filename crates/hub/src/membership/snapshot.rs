@@ -42,7 +42,7 @@ pub struct MembershipSnapshot {
     /// The grants of history that are in force.
     pub(crate) history: Vec<HistoryRequest>,
     /// While rosters conflict: the hubs that one of them removes.
-    pub(crate) taken_out: Option<Vec<HubId>>,
+    pub(crate) removed_by_conflict: Option<Vec<HubId>>,
 }
 
 pub(super) type EncryptionKeys = BTreeMap<KeyPeriod, Arc<EncryptionKeyPair>>;
@@ -51,18 +51,21 @@ pub(super) type EncryptionKeys = BTreeMap<KeyPeriod, Arc<EncryptionKeyPair>>;
 pub(super) struct StoredMembership {
     pub(super) chain: RosterChain,
     pub(super) suspensions: Suspensions,
-    pub(super) brake: OperatorRestrictions,
+    pub(super) restrictions: OperatorRestrictions,
 }
 
 impl StoredMembership {
     /// The hubs that are suspended or blocked now. Of several reasons the strictest applies.
-    pub(super) fn barred(&self, now: UnixSeconds) -> BlockedHubs {
+    pub(super) fn blocked_hubs(&self, now: UnixSeconds) -> BlockedHubs {
         let roster = self.chain.effective();
         let disputed = self.chain.taken_out_by_twins().into_iter().map(|hub| (hub, HubBlockReason::Disputed));
         let suspended = self.suspensions.counting(roster.active_hubs().count(), now);
         let suspended = suspended.into_iter().map(|(hub, body)| (hub, HubBlockReason::Suspended(body.clone())));
-        let blocked =
-            self.brake.blocked.iter().map(|blocked| (blocked.hub, HubBlockReason::Blocked(blocked.order.clone())));
+        let blocked = self
+            .restrictions
+            .blocked
+            .iter()
+            .map(|blocked| (blocked.hub, HubBlockReason::Blocked(blocked.order.clone())));
         disputed.chain(suspended).chain(blocked).collect()
     }
 }
@@ -94,11 +97,11 @@ impl MembershipSnapshot {
 
     /// The partners in the roster.
     pub fn partners(&self) -> Vec<Partner> {
-        Partners::of_roster(&self.roster).unwrap_or_default().all().to_vec()
+        Partners::from_roster(&self.roster).unwrap_or_default().all().to_vec()
     }
 
     /// Hubs that the roster lists as active, in ascending id.
-    pub fn active(&self) -> Vec<&HubEntry> {
+    pub fn active_hubs(&self) -> Vec<&HubEntry> {
         let mut hubs: Vec<&HubEntry> = self.roster.active_hubs().collect();
         hubs.sort_by_key(|hub| hub.id);
         hubs
@@ -117,7 +120,7 @@ impl MembershipSnapshot {
 }
 
 /// Builds the snapshot of the membership that is in force at `now`, with the sharing groups that this hub can read.
-pub(super) fn read(
+pub(super) fn build_snapshot(
     me: &HubId,
     keys: &EncryptionKeys,
     known_groups: &BTreeMap<GroupId, GroupDocument>,
@@ -131,7 +134,7 @@ pub(super) fn read(
         // Reuse a document that has not changed, since the key that decrypts it may have been destroyed.
         let document = match known_groups.get(&entry.id) {
             Some(known) if known.commitment() == entry.commitment => Ok(Some(known.clone())),
-            _ => open(me, keys, &roster, entry),
+            _ => decrypt_group_document(me, keys, &roster, entry),
         };
 
         match document {
@@ -147,25 +150,25 @@ pub(super) fn read(
     let suspensions = state.suspensions.iter().filter(|suspension| suspension.is_news(now));
     MembershipSnapshot {
         directory: Arc::new(directory),
-        history: history::requests(&state.chain, &groups),
+        history: history::collect_requests(&state.chain, &groups),
         groups,
         associates: state.chain.associates(),
-        barred: state.barred(now),
-        stopped: state.brake.releases.clone(),
+        barred: state.blocked_hubs(now),
+        stopped: state.restrictions.releases.clone(),
         suspensions: suspensions.map(|suspension| suspension.signed().clone()).collect(),
-        taken_out: state.chain.is_disputed().then(|| state.chain.taken_out_by_twins()),
-        importers: importers(&state.chain),
+        removed_by_conflict: state.chain.is_disputed().then(|| state.chain.taken_out_by_twins()),
+        importers: collect_importers(&state.chain),
         roster,
     }
 }
 
-fn importers(chain: &RosterChain) -> BTreeSet<HubId> {
-    let partners = chain.iter().filter_map(|roster| Partners::of_roster(roster).ok());
+fn collect_importers(chain: &RosterChain) -> BTreeSet<HubId> {
+    let partners = chain.iter().filter_map(|roster| Partners::from_roster(roster).ok());
     partners.flat_map(|partners| Vec::from_iter(partners.all().iter().map(|partner| partner.hub))).collect()
 }
 
 /// Decrypts a sharing group's document. `None` if this hub is not a member, or no longer has the key.
-fn open(
+fn decrypt_group_document(
     me: &HubId,
     keys: &EncryptionKeys,
     roster: &VerifiedRoster,
@@ -178,7 +181,7 @@ fn open(
 }
 
 /// Who may connect, and with which rights. If this hub is suspended, all its sessions are limited.
-pub(super) fn for_transport(
+pub(super) fn build_transport_membership(
     me: &HubId,
     chain: &RosterChain,
     snapshot: &MembershipSnapshot,

@@ -14,7 +14,7 @@ use cresset_token::{FileConfig, FileKeyStore, KeyName, KeyStore, KeyStoreConfig}
 
 use super::*;
 use crate::config::HubConfig;
-use crate::lifecycle::enrol::request::{EnrolmentParams as Request, designation, make};
+use crate::lifecycle::enrol::request::{EnrolmentParams as Request, build_enrolment_request, designation_evidence};
 use crate::state::orders::OperatorDecision;
 
 const ROLE: &str = "officer-1";
@@ -92,10 +92,11 @@ fn scene() -> MembershipFixture {
             jurisdiction: Country::parse(country).unwrap(),
             endpoints: vec![format!("{domain}:7443").parse().unwrap()],
             domain,
-            designation: designation(b"the act"),
+            designation: designation_evidence(b"the act"),
             recovery_key: EncryptionKeyPair::generate().unwrap().public().clone(),
         };
-        let (_, request) = make(&data_dir, &store(&format!("{country}-keys")), request, NOW).unwrap();
+        let (_, request) =
+            build_enrolment_request(&data_dir, &store(&format!("{country}-keys")), request, NOW).unwrap();
         (data_dir, request.to_hub_entry())
     });
     let [(data_dir, own), (_, other)] = enrolled;
@@ -178,7 +179,7 @@ impl MembershipFixture {
 fn standing(membership: &Membership, hub: &HubId) -> (HubStatus, HubStatus) {
     let snapshot = membership.snapshot();
     let entry = snapshot.roster.hub(hub).unwrap();
-    (snapshot.status(entry), membership.transport().borrow().hub(hub).unwrap().status)
+    (snapshot.status(entry), membership.subscribe_transport().borrow().hub(hub).unwrap().status)
 }
 
 const ACTIVE: (HubStatus, HubStatus) = (HubStatus::Active, HubStatus::Active);
@@ -273,15 +274,15 @@ fn what_operators_stop_stays_so_after_a_restart() {
     let scene = scene();
     let order = || OperatorDecision { uid: 1_000, at: NOW, reason: "odd traffic".into() };
     let membership = scene.open(NOW);
-    membership.order(NOW, |brake| brake.block(scene.other, order())).unwrap();
-    membership.order(NOW, |brake| brake.releases = Some(order())).unwrap();
+    membership.update_restrictions(NOW, |brake| brake.block(scene.other, order())).unwrap();
+    membership.update_restrictions(NOW, |brake| brake.releases = Some(order())).unwrap();
     for membership in [membership, scene.open(NOW)] {
         assert_eq!(standing(&membership, &scene.other), (HubStatus::Suspended, HubStatus::Removed));
         assert_eq!(membership.snapshot().stopped, Some(order()));
     }
     let membership = scene.open(NOW);
-    assert!(membership.order(NOW, |brake| brake.unblock(&scene.other)).unwrap());
-    assert!(!membership.order(NOW, |brake| brake.unblock(&scene.other)).unwrap());
+    assert!(membership.update_restrictions(NOW, |brake| brake.unblock(&scene.other)).unwrap());
+    assert!(!membership.update_restrictions(NOW, |brake| brake.unblock(&scene.other)).unwrap());
     assert_eq!(standing(&scene.open(NOW), &scene.other), ACTIVE);
 }
 
@@ -339,12 +340,12 @@ fn a_standing_tells_who_knows_more() {
     let theirs = scene.open(NOW);
     let suspension = scene.sign_suspension(scene.suspension(scene.other));
     ours.accept_suspensions(std::slice::from_ref(&suspension), NOW).unwrap();
-    assert_ne!(ours.standing(), theirs.standing());
+    assert_ne!(ours.roster_state(), theirs.roster_state());
     theirs.accept_suspensions(&[suspension], NOW).unwrap();
-    assert_eq!(ours.standing(), theirs.standing());
+    assert_eq!(ours.roster_state(), theirs.roster_state());
     let later = UnixSeconds(NOW.0 + 48 * HOUR);
     ours.expire_suspensions(later);
-    assert_eq!((ours.standing().kept_out, ours.standing()), (None, scene.open(later).standing()));
+    assert_eq!((ours.roster_state().kept_out, ours.roster_state()), (None, scene.open(later).roster_state()));
 }
 
 /// Both hubs have the same version in force, but only one knows of two conflicting rosters, one of which removes a hub.
@@ -357,9 +358,9 @@ fn a_standing_tells_of_twins() {
     let twins = [scene.successor(|_| {}), scene.successor(remove)].map(|body| scene.sign_roster(&body));
     ours.accept(&twins, NOW).unwrap();
     assert_eq!(ours.snapshot().roster.digest(), theirs.snapshot().roster.digest());
-    assert_ne!(ours.standing(), theirs.standing());
+    assert_ne!(ours.roster_state(), theirs.roster_state());
     theirs.accept(&ours.rosters_after(RosterVersion(0)), NOW).unwrap();
-    assert_eq!((ours.standing(), standing(&theirs, &scene.other)), (theirs.standing(), SUSPENDED));
+    assert_eq!((ours.roster_state(), standing(&theirs, &scene.other)), (theirs.roster_state(), SUSPENDED));
 }
 
 /// The handshake with a hub that knows only one of two conflicting rosters must use keys that both know, or it never gets the fix.
@@ -376,7 +377,10 @@ fn a_twin_that_was_set_aside_changes_no_key_of_the_hello() {
     membership.accept(&[&plain, &altered, &resolution].map(|body| scene.sign_roster(body)), NOW).unwrap();
     let listed = scene.listed.hubs.iter().find(|hub| hub.id == scene.other).map(|hub| &hub.authentication_key);
     for version in 1..=3 {
-        assert_eq!(membership.transport().borrow().authentication_key(&scene.other, RosterVersion(version)), listed);
+        assert_eq!(
+            membership.subscribe_transport().borrow().authentication_key(&scene.other, RosterVersion(version)),
+            listed
+        );
     }
 }
 
@@ -384,7 +388,7 @@ fn a_twin_that_was_set_aside_changes_no_key_of_the_hello() {
 fn what_is_known_is_confirmed_by_another_hub_than_the_one_it_is_about() {
     let scene = scene();
     let membership = scene.open(NOW);
-    membership.note_agreement(scene.other, membership.snapshot().roster.version());
-    assert!(!membership.is_confirmed_beside(&scene.other), "its own word does not count");
-    assert!(membership.is_confirmed_beside(&scene.me));
+    membership.record_agreement(scene.other, membership.snapshot().roster.version());
+    assert!(!membership.is_confirmed_by_other_than(&scene.other), "its own word does not count");
+    assert!(membership.is_confirmed_by_other_than(&scene.me));
 }

@@ -19,7 +19,7 @@ pub(super) struct OwedUpdate {
 }
 
 /// What is owed of each local object that these changes concern.
-pub(super) fn examine(publisher: &Publisher, changes: &[Change]) -> Result<Vec<OwedUpdate>, PublishError> {
+pub(super) fn find_owed_updates(publisher: &Publisher, changes: &[Change]) -> Result<Vec<OwedUpdate>, PublishError> {
     let own = changes.iter().filter(|change| change.record.origin == publisher.me());
     let objects: BTreeSet<ObjectUuid> = own.map(|change| change.record.object.uuid).collect();
     let _prefetch = publisher.store().prefetch_records(objects.iter().copied());
@@ -27,7 +27,7 @@ pub(super) fn examine(publisher: &Publisher, changes: &[Change]) -> Result<Vec<O
     let mut updates = Vec::new();
     for uuid in objects {
         let hubs = match HubsBehind::find(publisher, &uuid)? {
-            Some(behind) => behind.owed(publisher)?,
+            Some(behind) => behind.find_hubs_to_update(publisher)?,
             None => BTreeSet::new(),
         };
         updates.push(OwedUpdate { uuid, hubs });
@@ -36,16 +36,16 @@ pub(super) fn examine(publisher: &Publisher, changes: &[Change]) -> Result<Vec<O
 }
 
 /// Brings the rows of one hub in line with `updates`.
-pub(super) fn apply(store: &Store, hub: &HubId, updates: &[OwedUpdate]) -> Result<(), StoreError> {
+pub(super) fn update_rows(store: &Store, hub: &HubId, updates: &[OwedUpdate]) -> Result<(), StoreError> {
     // Most hubs have no rows, which spares a bulk import one look-up for each object.
-    let has_rows = !updates.is_empty() && !page(store, hub, 1)?.is_empty();
+    let has_rows = !updates.is_empty() && !load_page(store, hub, 1)?.is_empty();
 
     let mut changes = Vec::new();
     for update in updates {
         if update.hubs.contains(hub) {
-            changes.push((name(hub, &update.uuid), Some(Vec::new())));
-        } else if has_rows && store.cursors.cursor(&name(hub, &update.uuid))?.is_some() {
-            changes.push((name(hub, &update.uuid), None));
+            changes.push((row_name(hub, &update.uuid), Some(Vec::new())));
+        } else if has_rows && store.cursors.cursor(&row_name(hub, &update.uuid))?.is_some() {
+            changes.push((row_name(hub, &update.uuid), None));
         }
     }
 
@@ -57,15 +57,15 @@ pub(super) fn apply(store: &Store, hub: &HubId, updates: &[OwedUpdate]) -> Resul
 
 /// Takes objects out of a hub's queue.
 pub(super) fn remove(store: &Store, hub: &HubId, objects: &BTreeSet<ObjectUuid>) -> Result<(), StoreError> {
-    store.cursors.change_cursors(objects.iter().map(|uuid| (name(hub, uuid), None)))
+    store.cursors.change_cursors(objects.iter().map(|uuid| (row_name(hub, uuid), None)))
 }
 
 /// The first `limit` objects of a hub's queue.
-pub(super) fn page(store: &Store, hub: &HubId, limit: usize) -> Result<BTreeSet<ObjectUuid>, StoreError> {
+pub(super) fn load_page(store: &Store, hub: &HubId, limit: usize) -> Result<BTreeSet<ObjectUuid>, StoreError> {
     let rows = store.cursors.cursors_from(&format!("{ROWS}{hub}/"), "", limit)?;
     Ok(rows.iter().filter_map(|(name, _)| ObjectUuid::parse_hyphenated(name).ok()).collect())
 }
 
-fn name(hub: &HubId, uuid: &ObjectUuid) -> String {
+fn row_name(hub: &HubId, uuid: &ObjectUuid) -> String {
     format!("{ROWS}{hub}/{}", uuid.hyphenated())
 }

@@ -36,7 +36,7 @@ pub struct MissedUpdateService {
 impl MissedUpdateService {
     pub(crate) fn new(publisher: Arc<Publisher>, lifecycle: Arc<LifecycleService>) -> Self {
         // This must precede the first publish, but must not keep a hub with a full disk from starting.
-        if let Err(error) = resend::note_upgrade(&publisher) {
+        if let Err(error) = resend::record_upgrade_point(&publisher) {
             tracing::warn!(%error, "missed versions are not sent until the store can be written");
         }
 
@@ -51,12 +51,12 @@ impl MissedUpdateService {
         // The queue may lag behind the change feed, so the changes that it has not seen correct it below.
         let position = self.follower.position()?.unwrap_or(Cursor::START);
         let page = publisher.catalog().feed(position, UNSEEN_CHANGES_MAX).next_page()?;
-        let unseen = queue::examine(publisher, &page.items)?;
+        let unseen = queue::find_owed_updates(publisher, &page.items)?;
 
         let snapshot = publisher.membership().snapshot();
         let mut report = Vec::new();
         for hub in snapshot.roster.hubs().iter().filter(|hub| hub.status.in_standing()) {
-            let mut objects = queue::page(publisher.store(), &hub.id, COUNTED_MAX)?;
+            let mut objects = queue::load_page(publisher.store(), &hub.id, COUNTED_MAX)?;
             for update in &unseen {
                 if update.hubs.contains(&hub.id) {
                     objects.insert(update.uuid);
@@ -98,13 +98,13 @@ impl MissedUpdateService {
 
     /// Sends missed updates for as long as the node runs.
     pub(crate) async fn run(self: Arc<Self>) {
-        let mut membership = self.publisher.membership().changes();
+        let mut membership = self.publisher.membership().subscribe();
         let mut catalog = self.publisher.catalog().subscribe();
         let mut last_error = String::new();
 
         loop {
-            self.publisher.log().urgency.stand_aside().await;
-            match cresset_tasks::block_in_place(|| self.advance()) {
+            self.publisher.log().urgency.wait_for_urgent_work().await;
+            match cresset_tasks::block_in_place(|| self.run_step()) {
                 Ok(true) => tokio::task::yield_now().await,
 
                 // Nothing is due until a hub returns or an object changes.
@@ -125,17 +125,18 @@ impl MissedUpdateService {
     }
 
     /// Does one step of the background work, and returns whether more is due. After an error the step must be repeated.
-    pub fn advance(&self) -> Result<bool, ServiceError> {
+    pub fn run_step(&self) -> Result<bool, ServiceError> {
         let _turn = self.turn.lock();
         let publisher = &self.publisher;
-        resend::note_upgrade(publisher)?;
+        resend::record_upgrade_point(publisher)?;
 
         // After a restore, the log may have later versions and releases than the catalog.
         if !publisher.log().writer.status().gate_open || !rebuild::is_complete(&self.lifecycle)? {
-            return Err(ServiceError::not_yet("this hub is still comparing its log with the other hubs"));
+            return Err(ServiceError::retryable_error("this hub is still comparing its log with the other hubs"));
         }
 
-        let mut has_more = self.follower.advance(|changes| self.enqueue(&queue::examine(publisher, changes)?))?;
+        let mut has_more =
+            self.follower.advance(|changes| self.enqueue(&queue::find_owed_updates(publisher, changes)?))?;
         if publisher.log().may_log_release().is_err() {
             return Ok(has_more);
         }
@@ -149,7 +150,7 @@ impl MissedUpdateService {
 
     fn enqueue(&self, updates: &[OwedUpdate]) -> Result<(), ServiceError> {
         for hub in self.publisher.membership().snapshot().roster.hubs() {
-            queue::apply(self.publisher.store(), &hub.id, updates)?;
+            queue::update_rows(self.publisher.store(), &hub.id, updates)?;
         }
         Ok(())
     }
@@ -157,7 +158,7 @@ impl MissedUpdateService {
     /// Works off the start of a hub's queue, and returns whether there was anything.
     fn send_page(&self, hub: &HubId, snapshot: &Arc<MembershipSnapshot>) -> Result<bool, ServiceError> {
         let publisher = &self.publisher;
-        let objects = queue::page(publisher.store(), hub, STEP_OBJECTS)?;
+        let objects = queue::load_page(publisher.store(), hub, STEP_OBJECTS)?;
         if objects.is_empty() {
             return Ok(false);
         }
@@ -178,13 +179,13 @@ impl MissedUpdateService {
         let publisher = &self.publisher;
         publisher.object_locks().wait_for_current();
         publisher.check_may_publish()?;
-        publisher.check_ready().map_err(ServiceError::not_yet)?;
+        publisher.check_ready().map_err(ServiceError::retryable_error)?;
         if !publisher.store().queued_entries(LeafKind::Private)?.is_empty() {
-            return Err(ServiceError::not_yet("the log does not accept entries at the moment"));
+            return Err(ServiceError::retryable_error("the log does not accept entries at the moment"));
         }
 
         let sync = &self.lifecycle.sync;
-        while sync.withdrawals.follow(&sync.ingest.intake)? {}
+        while sync.withdrawals.scan_logs(&sync.ingest.ingest_lock)? {}
 
         // A hub that has just returned must be offered the version before a notice, and one that was just blocked got neither.
         if !Arc::ptr_eq(snapshot, &publisher.membership().snapshot()) {

@@ -26,7 +26,7 @@ async fn hubs() -> (TestHub, HubServices) {
 
 fn order<T>(hub: &HubServices, change: impl FnOnce(&mut OperatorRestrictions, OperatorDecision) -> T) {
     let decision = OperatorDecision { uid: 0, at: hub.log.now(), reason: "a test".into() };
-    hub.log.membership.order(hub.log.now(), |restrictions| change(restrictions, decision)).unwrap();
+    hub.log.membership.update_restrictions(hub.log.now(), |restrictions| change(restrictions, decision)).unwrap();
 }
 
 fn block(hub: &HubServices, other: HubId) {
@@ -41,7 +41,7 @@ fn adopt(hub: &HubServices, rule: &str) {
     let policies = format!("@id(\"law\") @words(\"the law\") {rule}");
     let proposal = NationalPolicyProposal { name: "law".into(), version: None, policies };
     let by = OperatorApproval { uid: 0, at: hub.log.now(), reason: "a test".into(), about: String::new() };
-    block_in_place(|| national::adopt(&hub.policy, &proposal, &by)).unwrap();
+    block_in_place(|| national::adopt_bundle(&hub.policy, &proposal, &by)).unwrap();
 }
 
 async fn publish(hub: &HubServices, number: u8, version: u64, label: &str, to: Option<&str>) {
@@ -58,7 +58,7 @@ async fn edition(hub: &TestHub, first: usize) -> PublishedObject {
 
 /// Does the background work, and returns what is still owed.
 fn settle(hub: &HubServices) -> Vec<(String, usize, MissedUpdatesState)> {
-    while block_in_place(|| hub.missed.advance()).unwrap() {}
+    while block_in_place(|| hub.missed.run_step()).unwrap() {}
     hub.missed.report().unwrap().into_iter().map(|missed| (missed.country, missed.count, missed.state)).collect()
 }
 
@@ -100,7 +100,7 @@ async fn a_missed_red_version_waits_until_it_is_published_again() {
     let is_behind = || {
         HubsBehind::find(&at.publisher, &id(1))
             .unwrap()
-            .is_some_and(|behind| behind.owed(&at.publisher).unwrap().contains(&ee.log.me))
+            .is_some_and(|behind| behind.find_hubs_to_update(&at.publisher).unwrap().contains(&ee.log.me))
     };
 
     unblock(at, ee.log.me);
@@ -173,7 +173,7 @@ async fn the_holder_of_a_pruned_edition_gets_the_current_one() {
         edition(&hub, first).await;
     }
     block_in_place(|| at.withdrawals.prune_editions(&feed, |_| Vec::new())).unwrap();
-    assert!(at.catalog.last_pruned(&feed).unwrap().is_some());
+    assert!(at.catalog.last_pruned_version(&feed).unwrap().is_some());
     let last = edition(&hub, 7).await;
     assert!(!last.earlier[0].notified);
 
@@ -215,7 +215,7 @@ async fn objects_of_a_blocked_origin_wait_while_its_withdrawals_apply() {
 
     // The inbox alone must admit them, and the clock stands still.
     unblock(at, ee.log.me);
-    block_in_place(|| ingest::work_off(&at.ingest, &mut EnvelopeQueue::default(), drop)).unwrap();
+    block_in_place(|| ingest::process_inbox(&at.ingest, &mut EnvelopeQueue::default(), drop)).unwrap();
     let version = |number| at.catalog.current(&id(number)).unwrap().live().map(|record| record.object.version.0);
     assert_eq!([1, 2, 3, 4].map(version), [Some(200), None, Some(200), None]);
 }

@@ -30,7 +30,7 @@ const HISTORY_PERIOD: Duration = Duration::from_secs(60);
 /// Keeps the policy in force in line with the roster and the log, and fetches a missing consortium bundle. Runs
 /// until dropped.
 pub async fn run(policy: Arc<PolicyService>, network: NetworkHandle) {
-    let mut rosters = policy.membership.changes();
+    let mut rosters = policy.membership.subscribe();
     let mut gate_was_open = false;
     let mut last_fetch = None::<Instant>;
     let mut last_history_update = Instant::now();
@@ -41,7 +41,7 @@ pub async fn run(policy: Arc<PolicyService>, network: NetworkHandle) {
 
         // Also check when the log's write gate opens or closes: the start-up check may have recovered the log from peers.
         if roster_is_new || gate_is_open != gate_was_open || policy.fault().is_some() {
-            let applied = cresset_tasks::block_in_place(|| settle(&policy));
+            let applied = cresset_tasks::block_in_place(|| apply_required_policy(&policy));
 
             // Peers limit the rate of requests, so ask again only after a pause.
             let may_fetch = roster_is_new || last_fetch.is_none_or(|time| time.elapsed() >= FETCH_PERIOD);
@@ -49,9 +49,9 @@ pub async fn run(policy: Arc<PolicyService>, network: NetworkHandle) {
                 && may_fetch
             {
                 last_fetch = Some(Instant::now());
-                if distribution::fetch(&policy, &network, &bundle).await {
+                if distribution::fetch_bundle(&policy, &network, &bundle).await {
                     // A remaining error is kept and retried.
-                    let _ = cresset_tasks::block_in_place(|| settle(&policy));
+                    let _ = cresset_tasks::block_in_place(|| apply_required_policy(&policy));
                 }
             }
         }
@@ -60,7 +60,9 @@ pub async fn run(policy: Arc<PolicyService>, network: NetworkHandle) {
         // Reading the history updates its cache, so that the next start reads little of the log.
         if last_history_update.elapsed() >= HISTORY_PERIOD {
             last_history_update = Instant::now();
-            if let Err(error) = cresset_tasks::block_in_place(|| history::logged(&policy.store, &policy.log.id)) {
+            if let Err(error) =
+                cresset_tasks::block_in_place(|| history::load_logged_changes(&policy.store, &policy.log.id))
+            {
                 tracing::error!(%error, "the log cannot be read for changes of the policy");
             }
         }
@@ -68,13 +70,16 @@ pub async fn run(policy: Arc<PolicyService>, network: NetworkHandle) {
 }
 
 /// Applies the policy that the roster and the log call for. Until then nothing is released.
-pub fn settle(policy: &PolicyService) -> Result<(), PolicyError> {
-    let _changing = policy.change.lock();
-    settle_alone(policy, &policy.turn.write())
+pub fn apply_required_policy(policy: &PolicyService) -> Result<(), PolicyError> {
+    let _changing = policy.change_lock.lock();
+    apply_required_policy_locked(policy, &policy.decision_lock.write())
 }
 
-pub(super) fn settle_alone(policy: &PolicyService, write_guard: &PolicyWriteGuard<'_>) -> Result<(), PolicyError> {
-    let result = try_to_settle(policy, write_guard);
+pub(super) fn apply_required_policy_locked(
+    policy: &PolicyService,
+    write_guard: &PolicyWriteGuard<'_>,
+) -> Result<(), PolicyError> {
+    let result = try_apply_required_policy(policy, write_guard);
     if let Err(fault) = &result {
         let known = policy.in_force.write().fault.replace(fault.clone());
         if known.is_none_or(|known| known.to_string() != fault.to_string()) {
@@ -84,23 +89,23 @@ pub(super) fn settle_alone(policy: &PolicyService, write_guard: &PolicyWriteGuar
     result
 }
 
-fn try_to_settle(policy: &PolicyService, write_guard: &PolicyWriteGuard<'_>) -> Result<(), PolicyError> {
+fn try_apply_required_policy(policy: &PolicyService, write_guard: &PolicyWriteGuard<'_>) -> Result<(), PolicyError> {
     if matches!(policy.fault(), Some(PolicyError::Unsure)) && policy.log.writer.status().outstanding > 0 {
         return Err(PolicyError::Unsure);
     }
 
-    let selection = selection::wanted(&policy.store, &policy.log.id, &policy.membership)?;
-    let known = policy.current();
-    let engine = if selection.is(known.bundles()) { known } else { Arc::new(selection.engine()?) };
+    let selection = selection::load_required_bundles(&policy.store, &policy.log.id, &policy.membership)?;
+    let known = policy.current_engine();
+    let engine = if selection.has_digests(known.bundles()) { known } else { Arc::new(selection.build_engine()?) };
     if !selection::is_logged(&policy.store, &policy.log.id, &engine)? {
-        return log_and_enact(policy, write_guard, &selection, engine, policy.log.now());
+        return log_and_activate(policy, write_guard, &selection, engine, policy.log.now());
     }
-    enact(policy, &selection, engine);
+    activate_policy(policy, &selection, engine);
     Ok(())
 }
 
 /// Logs the new policy and applies it, with no decision in between.
-pub(super) fn log_and_enact(
+pub(super) fn log_and_activate(
     policy: &PolicyService,
     _write_guard: &PolicyWriteGuard<'_>,
     selection: &PolicyBundleSelection,
@@ -112,7 +117,7 @@ pub(super) fn log_and_enact(
     }
 
     // The change takes effect only once its log entry is durable.
-    let answer = append(policy, &engine, at).map_err(|_| PolicyError::NotLogged)?;
+    let answer = append_policy_leaf(policy, &engine, at).map_err(|_| PolicyError::NotLogged)?;
     if !is_durable(&answer) {
         tracing::warn!(?answer, "cannot log a policy change");
         if !matches!(answer, AppendResponse::Unavailable) {
@@ -124,23 +129,27 @@ pub(super) fn log_and_enact(
     }
 
     tracing::info!(bundles = ?engine.bundles(), "applied a new policy");
-    enact(policy, selection, engine);
+    activate_policy(policy, selection, engine);
     Ok(())
 }
 
-fn enact(policy: &PolicyService, selection: &PolicyBundleSelection, engine: Arc<Engine>) {
-    *policy.in_force.write() = ActivePolicy { engine, consortium: selection.consortium(), fault: None };
+fn activate_policy(policy: &PolicyService, selection: &PolicyBundleSelection, engine: Arc<Engine>) {
+    *policy.in_force.write() = ActivePolicy { engine, consortium: selection.consortium_digest(), fault: None };
 }
 
 /// Appends the POLICY leaf as a barrier: after every earlier decision and before every later one, in any lane.
-fn append(policy: &PolicyService, engine: &Engine, at: UnixSeconds) -> Result<AppendResponse, RandomnessError> {
+fn append_policy_leaf(
+    policy: &PolicyService,
+    engine: &Engine,
+    at: UnixSeconds,
+) -> Result<AppendResponse, RandomnessError> {
     let maker = LeafMaker { consortium: &policy.log.consortium, log: &policy.log.id, time: at, urgent: false };
-    let leaf = maker.public(&PublicShare::Policy(share(engine)), Binding([0; 32]))?;
+    let leaf = maker.build_public_leaf(&PublicShare::Policy(build_policy_share(engine)), Binding([0; 32]))?;
     Ok(policy.log.writer.append_and_wait(vec![leaf], Lane::Barrier))
 }
 
 /// The public content of the POLICY log entry that records this engine's policy bundles.
-pub fn share(engine: &Engine) -> PolicyShare {
+pub fn build_policy_share(engine: &Engine) -> PolicyShare {
     let bundles = engine.bundles().to_vec();
     PolicyShare { kind: KindTag, suite: Suite::Hybrid2026, bundles, engine: ENGINE_VERSION.to_owned() }
 }

@@ -11,10 +11,10 @@ use super::{PolicyService, history};
 use crate::error::{ErrorKind, ServiceError};
 
 /// Asks connected hubs in turn. Returns whether the policy bundle was fetched.
-pub(super) async fn fetch(policy: &PolicyService, network: &NetworkHandle, digest: &PolicyDigest) -> bool {
+pub(super) async fn fetch_bundle(policy: &PolicyService, network: &NetworkHandle, digest: &PolicyDigest) -> bool {
     for peer in network.peers() {
         match network.roster(peer.hub, RosterRequest::Policy(*digest)).await {
-            Ok(RosterResponse::Policy(bytes)) => match take(&policy.store, digest, &bytes) {
+            Ok(RosterResponse::Policy(bytes)) => match store_if_requested(&policy.store, digest, &bytes) {
                 Ok(true) => {
                     tracing::info!(%digest, hub = %peer.hub, "received the consortium's policy bundle");
                     return true;
@@ -29,7 +29,7 @@ pub(super) async fn fetch(policy: &PolicyService, network: &NetworkHandle, diges
 }
 
 /// Stores a peer's response if it is the requested bundle.
-pub(super) fn take(store: &Store, digest: &PolicyDigest, bytes: &[u8]) -> Result<bool, StoreError> {
+pub(super) fn store_if_requested(store: &Store, digest: &PolicyDigest, bytes: &[u8]) -> Result<bool, StoreError> {
     let bundle = PolicyBundle::from_bytes(bytes).ok();
     let is_requested = bundle.is_some_and(|bundle| bundle.layer == Layer::Consortium && bundle.digest() == *digest);
     if is_requested {
@@ -39,8 +39,8 @@ pub(super) fn take(store: &Store, digest: &PolicyDigest, bytes: &[u8]) -> Result
 }
 
 /// Serves the consortium's policy bundle. National bundles are never served.
-pub fn serve(policy: &PolicyService, digest: &PolicyDigest) -> Result<Vec<u8>, RequestRejection> {
-    let bundle = history::stored(&policy.store, digest).map_err(|error| {
+pub fn serve_bundle(policy: &PolicyService, digest: &PolicyDigest) -> Result<Vec<u8>, RequestRejection> {
+    let bundle = history::load_stored_bundle(&policy.store, digest).map_err(|error| {
         tracing::error!(%error, "a policy bundle cannot be read");
         RequestRejection::Failed
     })?;
@@ -50,11 +50,11 @@ pub fn serve(policy: &PolicyService, digest: &PolicyDigest) -> Result<Vec<u8>, R
 
 /// Whether this hub has the bundle.
 pub fn is_stored(policy: &PolicyService, digest: &PolicyDigest) -> Result<bool, StoreError> {
-    Ok(history::stored(&policy.store, digest)?.is_some())
+    Ok(history::load_stored_bundle(&policy.store, digest)?.is_some())
 }
 
 /// Stores the officers' bundle, which may arrive before the roster that names it.
-pub fn import(policy: &PolicyService, bundle: &PolicyBundle) -> Result<PolicyDigest, ImportError> {
+pub fn import_bundle(policy: &PolicyService, bundle: &PolicyBundle) -> Result<PolicyDigest, ImportError> {
     if bundle.layer != Layer::Consortium {
         return Err(ImportError::Layer);
     }
@@ -94,7 +94,7 @@ impl From<ImportError> for ServiceError {
     fn from(fault: ImportError) -> Self {
         match fault {
             ImportError::Store(fault) => fault.into(),
-            fault => Self::of(ErrorKind::Invalid, &fault),
+            fault => Self::from_diagnostic(ErrorKind::Invalid, &fault),
         }
     }
 }

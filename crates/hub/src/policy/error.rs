@@ -92,7 +92,7 @@ impl From<PolicyError> for ServiceError {
     fn from(fault: PolicyError) -> Self {
         match fault {
             PolicyError::Unreadable(fault) => Self::from(&*fault),
-            fault => Self::of(ErrorKind::Invalid, &fault),
+            fault => Self::from_diagnostic(ErrorKind::Invalid, &fault),
         }
     }
 }

@@ -52,15 +52,15 @@ impl LoggedPolicyChange {
     }
 
     /// The highest bundle above the baseline; the national one if there is one.
-    pub(super) fn highest(&self) -> Option<&PolicyDigest> {
+    pub(super) fn highest_bundle(&self) -> Option<&PolicyDigest> {
         self.bundles.get(1..)?.last()
     }
 
     /// The national bundle, if any. The bundle's own layer decides; otherwise a roster could disable a national policy by naming
     /// it. Rosters are consulted only if this disk lost the bundle.
-    pub(super) fn national(&self, policy: &PolicyService) -> Result<Option<PolicyDigest>, StoreError> {
-        let Some(highest) = self.highest() else { return Ok(None) };
-        let is_national = match stored(&policy.store, highest)? {
+    pub(super) fn find_national_bundle(&self, policy: &PolicyService) -> Result<Option<PolicyDigest>, StoreError> {
+        let Some(highest) = self.highest_bundle() else { return Ok(None) };
+        let is_national = match load_stored_bundle(&policy.store, highest)? {
             Some(bundle) => bundle.layer == Layer::National,
             None => !policy.membership.names_policy(highest),
         };
@@ -81,10 +81,10 @@ struct CachedPolicyHistory {
 }
 
 /// All changes in the current log, oldest first, including durably queued ones.
-pub fn changes(store: &Store, log: &LogId) -> Result<Vec<LoggedPolicyChange>, StoreError> {
+pub fn load_changes(store: &Store, log: &LogId) -> Result<Vec<LoggedPolicyChange>, StoreError> {
     // Read the queue first: a leaf that is sequenced meanwhile is then seen twice, never missed.
     let queued = store.queued_entries(LeafKind::Policy)?;
-    let mut changes = logged(store, log)?;
+    let mut changes = load_logged_changes(store, log)?;
     for change in queued.iter().filter_map(|entry| LoggedPolicyChange::read(log, entry, None)) {
         if !changes.iter().any(|logged| logged.at == change.at && logged.bundles == change.bundles) {
             changes.push(change);
@@ -94,7 +94,7 @@ pub fn changes(store: &Store, log: &LogId) -> Result<Vec<LoggedPolicyChange>, St
 }
 
 /// The size of a log, and whether a change may have been queued or logged since it had the size `known`.
-pub(super) fn changed_since(
+pub(super) fn check_for_changes(
     store: &Store,
     log: &LogId,
     known: Option<TreeSize>,
@@ -123,7 +123,7 @@ pub(super) struct LogGenerations {
 }
 
 impl LogGenerations {
-    pub(super) fn until(store: &Store, newest: &LogId) -> Result<Self, StoreError> {
+    pub(super) fn load_up_to(store: &Store, newest: &LogId) -> Result<Self, StoreError> {
         let mut logs = vec![*newest];
         let mut manifest = store.logs.log(newest)?.manifest;
         while let Some(before) = LogManifest::decode(&manifest).ok().and_then(|this| this.value().prologue.clone()) {
@@ -142,7 +142,7 @@ impl LogGenerations {
 }
 
 /// All changes in a log, oldest first. Reads only the leaves added since the last call.
-pub(super) fn logged(store: &Store, log: &LogId) -> Result<Vec<LoggedPolicyChange>, StoreError> {
+pub(super) fn load_logged_changes(store: &Store, log: &LogId) -> Result<Vec<LoggedPolicyChange>, StoreError> {
     let cache_key = format!("policy/history/{log}");
     let size = store.logs.log_size(log)?;
     let tree = store.logs.tree(log)?;
@@ -184,7 +184,7 @@ pub(super) fn logged(store: &Store, log: &LogId) -> Result<Vec<LoggedPolicyChang
 }
 
 /// A stored policy bundle.
-pub fn stored(store: &Store, digest: &PolicyDigest) -> Result<Option<PolicyBundle>, StoreError> {
+pub fn load_stored_bundle(store: &Store, digest: &PolicyDigest) -> Result<Option<PolicyBundle>, StoreError> {
     let bytes = store.policies.policy(digest)?;
     Ok(bytes.and_then(|bytes| PolicyBundle::from_bytes(&bytes).ok()).filter(|bundle| bundle.digest() == *digest))
 }

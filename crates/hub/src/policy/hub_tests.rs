@@ -46,16 +46,17 @@ async fn no_roster_lifts_a_national_policy() {
     let proposal = national::NationalPolicyProposal { name: "law".into(), version: None, policies: NOT_TO_LU.into() };
     let by =
         OperatorApproval { uid: 1_001, about: String::new(), reason: "the act".into(), at: alone.services.log.now() };
-    let adopted = cresset_tasks::block_in_place(|| national::adopt(&alone.services.policy, &proposal, &by)).unwrap();
+    let adopted =
+        cresset_tasks::block_in_place(|| national::adopt_bundle(&alone.services.policy, &proposal, &by)).unwrap();
     assert!(matches!(adopted, national::PolicyChangeOutcome::Done(_)));
     assert_eq!(reached(hub, 1).await, ["EE"]);
 
-    let ours = alone.services.policy.current().bundles()[1];
+    let ours = alone.services.policy.current_engine().bundles()[1];
     for (named, number) in [(Some(ours), 2), (None, 3)] {
         let body = alone.services.policy.membership.snapshot().roster.body().clone();
         alone.adopt_roster(&alone.roster_with_policy(&body, named)).unwrap();
         // The error is stored, and a publish reports it.
-        let _ = settle(&alone.services.policy);
+        let _ = apply_required_policy(&alone.services.policy);
         match named {
             Some(_) => assert!(publish(hub, number).await.unwrap_err().message.contains("not a consortium's")),
             None => assert_eq!(reached(hub, number).await, ["EE"]),
@@ -76,13 +77,13 @@ async fn what_an_old_disk_decided_is_decided_anew_when_the_log_is_back() {
     let engine = Engine::with_bundles(&[PolicyBundle::baseline(), adopted]).unwrap();
     let maker =
         LeafMaker { consortium: &policy.log.consortium, log: &policy.log.id, time: policy.log.now(), urgent: false };
-    let leaf = maker.public(&PublicShare::Policy(share(&engine)), Binding([0; 32])).unwrap();
+    let leaf = maker.build_public_leaf(&PublicShare::Policy(build_policy_share(&engine)), Binding([0; 32])).unwrap();
     let size = policy.store.logs.log_size(&policy.log.id).unwrap();
     policy.store.logs.commit_mirror(&policy.log.id, LeafIndex(size.0), &[leaf.entry], None, &[]).unwrap();
 
     on_log_recovered(policy).unwrap();
     assert_eq!(policy.store.closed_publishes().unwrap().len(), 1, "the decision of the old disk stands");
-    assert_eq!(policy.current().bundles(), engine.bundles());
+    assert_eq!(policy.current_engine().bundles(), engine.bundles());
     assert_eq!(reached(&alone.services.publisher, 2).await, ["EE"]);
     on_log_recovered(policy).unwrap();
     assert_eq!(policy.store.closed_publishes().unwrap().len(), 1, "a decision under the policy of the log falls");
@@ -98,12 +99,12 @@ async fn repaired_hub_starts_under_the_policy_in_its_lost_leaves() {
     let consortium = ee.log.consortium;
     let proposal = national::NationalPolicyProposal { name: "law".into(), version: None, policies: NOT_TO_LU.into() };
     let by = OperatorApproval { uid: 1_001, about: String::new(), reason: "the act".into(), at: ee.log.now() };
-    cresset_tasks::block_in_place(|| national::adopt(&ee.policy, &proposal, &by)).unwrap();
-    let adopted = ee.policy.current().bundles().to_vec();
+    cresset_tasks::block_in_place(|| national::adopt_bundle(&ee.policy, &proposal, &by)).unwrap();
+    let adopted = ee.policy.current_engine().bundles().to_vec();
     assert_eq!(adopted.len(), 2);
     let mirrored = async {
         loop {
-            let change = history::changes(&ee.store, &own).unwrap().pop().unwrap();
+            let change = history::load_changes(&ee.store, &own).unwrap().pop().unwrap();
             if let Some(index) = change.index
                 && at.services.store.logs.entry(&own, index).is_ok()
             {
@@ -124,10 +125,10 @@ async fn repaired_hub_starts_under_the_policy_in_its_lost_leaves() {
     drop(store);
     let options = FsckOptions { consortium, own, is_signed: &|_, _| true, progress: &|_| {} };
     let (store, _) = Store::repair(&database, &StoreOptions::default(), &options).unwrap();
-    assert!(matches!(history::logged(&store, &own), Err(cresset_provenance::StoreError::Gap { .. })));
+    assert!(matches!(history::load_logged_changes(&store, &own), Err(cresset_provenance::StoreError::Gap { .. })));
     drop(store);
 
     let ee = at.start_peer("EE", Default::default()).await;
-    assert_eq!(ee.policy.current().bundles(), adopted);
+    assert_eq!(ee.policy.current_engine().bundles(), adopted);
     assert!(ee.store.logs.gaps().unwrap().is_empty());
 }

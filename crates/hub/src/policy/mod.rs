@@ -29,11 +29,11 @@ use crate::log::two_person::TwoPersonRule;
 use crate::membership::{Membership, MembershipSnapshot};
 
 pub use crate::policy::error::PolicyError;
-pub use change::{run, settle, share};
-pub use distribution::{ImportError, import, is_stored, serve};
-pub use history::stored;
+pub use change::{apply_required_policy, build_policy_share, run};
+pub use distribution::{ImportError, import_bundle, is_stored, serve_bundle};
+pub use history::load_stored_bundle;
+pub use outdated::dequeue_outdated_publishes;
 pub(crate) use outdated::on_log_recovered;
-pub use outdated::take_back;
 pub(crate) use selection::reinstate_bundles;
 
 /// The policy in force.
@@ -46,9 +46,9 @@ pub struct PolicyService {
     in_force: RwLock<ActivePolicy>,
     /// Shared while decisions are appended, exclusive while the policy changes. So every decision lies between the
     /// POLICY leaf that it was made under and the next one.
-    turn: RwLock<()>,
+    decision_lock: RwLock<()>,
     /// Serialises attempts to change the policy.
-    change: Mutex<()>,
+    change_lock: Mutex<()>,
     /// A pending approval of a change that needs two operators.
     operators: TwoPersonRule,
     /// The size of the log at the last successful [`PolicyService::reload`].
@@ -64,12 +64,12 @@ struct ActivePolicy {
 
 impl PolicyService {
     /// The engine in force, for everything but a release.
-    pub fn current(&self) -> Arc<Engine> {
+    pub fn current_engine(&self) -> Arc<Engine> {
         self.in_force.read().engine.clone()
     }
 
     /// The engine in force, if it is the one that log and roster call for. Nothing is released under any other.
-    pub fn for_release(&self, snapshot: &MembershipSnapshot) -> Result<Arc<Engine>, PolicyError> {
+    pub fn engine_for_release(&self, snapshot: &MembershipSnapshot) -> Result<Arc<Engine>, PolicyError> {
         let in_force = self.in_force.read();
         match &in_force.fault {
             Some(fault) => Err(fault.clone()),
@@ -90,7 +90,7 @@ impl PolicyService {
     }
 
     /// Records that the first leaves of a new log, which name the policy, are queued.
-    pub(crate) fn log_begins(&self) {
+    pub(crate) fn mark_policy_logged(&self) {
         let fault = &mut self.in_force.write().fault;
         if matches!(fault, Some(PolicyError::NotLogged)) {
             *fault = None;
@@ -98,13 +98,13 @@ impl PolicyService {
     }
 
     /// Keeps the policy from changing until the guard is dropped.
-    pub fn turn(&self) -> PolicyReadGuard<'_> {
-        PolicyReadGuard { policy: self, _held: self.turn.read() }
+    pub fn lock_for_decision(&self) -> PolicyReadGuard<'_> {
+        PolicyReadGuard { policy: self, _held: self.decision_lock.read() }
     }
 }
 
 /// A hub as the `admit` policy sees it, without its sharing groups.
-pub(crate) fn principal_of(entry: &HubEntry) -> HubPrincipal {
+pub(crate) fn to_hub_principal(entry: &HubEntry) -> HubPrincipal {
     HubPrincipal {
         hub: entry.id,
         country: entry.country,
@@ -128,7 +128,7 @@ pub struct PolicyReadGuard<'a> {
 
 impl PolicyReadGuard<'_> {
     /// Whether a decision made under these policy bundles is still valid.
-    pub fn allows(&self, bundles: &[PolicyDigest]) -> bool {
+    pub fn is_in_force(&self, bundles: &[PolicyDigest]) -> bool {
         let in_force = self.policy.in_force.read();
         in_force.fault.is_none() && in_force.engine.bundles() == bundles
     }

@@ -8,8 +8,8 @@ use cresset_provenance::StoreError;
 use thiserror::Error;
 
 use super::PolicyService;
-use super::change::log_and_enact;
-use super::history::{self, LogGenerations, stored};
+use super::change::log_and_activate;
+use super::history::{self, LogGenerations, load_stored_bundle};
 use super::selection::{self, PolicyBundleSelection};
 use crate::error::{ErrorKind, ServiceError};
 use crate::log::two_person::{OperatorApproval, SignInMethod, TwoPersonOutcome};
@@ -34,19 +34,19 @@ pub enum PolicyChangeOutcome<T> {
 }
 
 /// Puts a national bundle in force. On any error the current policy stays.
-pub fn adopt(
+pub fn adopt_bundle(
     policy: &PolicyService,
     proposal: &NationalPolicyProposal,
     approval: &OperatorApproval,
 ) -> Result<PolicyChangeOutcome<PolicyBundle>, AdoptionError> {
-    let _changing = policy.change.lock();
-    let consortium = selection::consortium(&policy.store, &policy.membership)?;
+    let _changing = policy.change_lock.lock();
+    let consortium = selection::load_consortium_bundle(&policy.store, &policy.membership)?;
 
     // The version must exceed every one that was ever in force, including those that were rolled back.
-    let adopted = adopted(policy)?.bundles;
+    let adopted = load_adoption_history(policy)?.bundles;
     let mut newest = 0;
     for digest in adopted.iter().flatten() {
-        if let Some(earlier) = stored(&policy.store, digest)? {
+        if let Some(earlier) = load_stored_bundle(&policy.store, digest)? {
             newest = newest.max(earlier.version);
         }
     }
@@ -54,7 +54,7 @@ pub fn adopt(
     let bundle = PolicyBundle::overlay(&proposal.name, version, Layer::National, &proposal.policies);
 
     if let Some(Some(in_force)) = adopted.last()
-        && stored(&policy.store, in_force)?.is_some_and(|in_force| in_force.policies == bundle.policies)
+        && load_stored_bundle(&policy.store, in_force)?.is_some_and(|in_force| in_force.policies == bundle.policies)
     {
         return Err(AdoptionError::Same);
     }
@@ -68,14 +68,14 @@ pub fn adopt(
 
     // The bundle must load on top of the lower layers. If it lifts a second-person rule, it needs two operators.
     let selection = PolicyBundleSelection { consortium, national: Some(bundle.clone()) };
-    let engine = selection.engine()?;
+    let engine = selection.build_engine()?;
     if let Some(until) = second_approval_deadline(policy, &engine, approval)? {
         return Ok(PolicyChangeOutcome::SecondWord(until));
     }
 
     // Store the policy bundle before the log refers to it.
     selection::store_national(&policy.store, &bundle.digest(), &bytes)?;
-    log_and_enact(policy, &policy.turn.write(), &selection, engine.into(), approval.at)?;
+    log_and_activate(policy, &policy.decision_lock.write(), &selection, engine.into(), approval.at)?;
     Ok(PolicyChangeOutcome::Done(bundle))
 }
 
@@ -86,25 +86,25 @@ fn second_approval_deadline(
     engine: &Engine,
     approval: &OperatorApproval,
 ) -> Result<Option<UnixSeconds>, AdoptionError> {
-    if engine.keeps_second_person(&policy.current()) {
+    if engine.keeps_second_person(&policy.current_engine()) {
         return Ok(None);
     }
-    if !policy.second_person.counts(SignInMethod::UnixUser) {
+    if !policy.second_person.accepts_method(SignInMethod::UnixUser) {
         return Err(AdoptionError::UnixUsersDoNotCount);
     }
 
     let about = engine.bundles().iter().map(PolicyDigest::to_string).collect();
-    match policy.operators.say(OperatorApproval { about, ..approval.clone() }) {
+    match policy.operators.record_approval(OperatorApproval { about, ..approval.clone() }) {
         TwoPersonOutcome::First { until } => Ok(Some(until)),
         TwoPersonOutcome::Both { .. } => Ok(None),
     }
 }
 
 /// An engine with these national policies, for dry runs only.
-pub fn try_out(policy: &PolicyService, policies: &str) -> Result<Engine, AdoptionError> {
-    let consortium = selection::consortium(&policy.store, &policy.membership)?;
+pub fn build_dry_run_engine(policy: &PolicyService, policies: &str) -> Result<Engine, AdoptionError> {
+    let consortium = selection::load_consortium_bundle(&policy.store, &policy.membership)?;
     let national = Some(PolicyBundle::overlay("tried", 1, Layer::National, policies));
-    Ok(PolicyBundleSelection { consortium, national }.engine()?)
+    Ok(PolicyBundleSelection { consortium, national }.build_engine()?)
 }
 
 /// Restores the previous national policy bundle, or none if the current one was the first.
@@ -112,8 +112,8 @@ pub fn roll_back(
     policy: &PolicyService,
     approval: &OperatorApproval,
 ) -> Result<PolicyChangeOutcome<Option<PolicyBundle>>, AdoptionError> {
-    let _changing = policy.change.lock();
-    let AdoptionHistory { bundles, missing_log } = adopted(policy)?;
+    let _changing = policy.change_lock.lock();
+    let AdoptionHistory { bundles, missing_log } = load_adoption_history(policy)?;
     let current = bundles.last().copied().flatten().ok_or(AdoptionError::NothingToTakeBack)?;
 
     // Return to the state before the current bundle's first adoption, so that repeated rollbacks keep going back.
@@ -124,19 +124,19 @@ pub fn roll_back(
         return Err(PolicyError::HistoryMissing(log).into());
     }
     let previous = match preceding_change.copied().flatten() {
-        Some(digest) => Some(stored(&policy.store, &digest)?.ok_or(PolicyError::NationalMissing(digest))?),
+        Some(digest) => Some(load_stored_bundle(&policy.store, &digest)?.ok_or(PolicyError::NationalMissing(digest))?),
         None => None,
     };
 
     // Like an adoption, a rollback needs two operators if it lifts a second-person rule.
-    let consortium = selection::consortium(&policy.store, &policy.membership)?;
+    let consortium = selection::load_consortium_bundle(&policy.store, &policy.membership)?;
     let selection = PolicyBundleSelection { consortium, national: previous.clone() };
-    let engine = selection.engine()?;
+    let engine = selection.build_engine()?;
     if let Some(until) = second_approval_deadline(policy, &engine, approval)? {
         return Ok(PolicyChangeOutcome::SecondWord(until));
     }
 
-    log_and_enact(policy, &policy.turn.write(), &selection, engine.into(), approval.at)?;
+    log_and_activate(policy, &policy.decision_lock.write(), &selection, engine.into(), approval.at)?;
     Ok(PolicyChangeOutcome::Done(previous))
 }
 
@@ -148,15 +148,15 @@ struct AdoptionHistory {
     missing_log: Option<String>,
 }
 
-fn adopted(policy: &PolicyService) -> Result<AdoptionHistory, StoreError> {
-    let LogGenerations { logs, missing } = LogGenerations::until(&policy.store, &policy.log.id)?;
+fn load_adoption_history(policy: &PolicyService) -> Result<AdoptionHistory, StoreError> {
+    let LogGenerations { logs, missing } = LogGenerations::load_up_to(&policy.store, &policy.log.id)?;
     let mut all_changes = Vec::new();
     for earlier_log in logs.iter().skip(1).rev() {
-        all_changes.extend(history::logged(&policy.store, earlier_log)?);
+        all_changes.extend(history::load_logged_changes(&policy.store, earlier_log)?);
     }
-    all_changes.extend(history::changes(&policy.store, &policy.log.id)?);
+    all_changes.extend(history::load_changes(&policy.store, &policy.log.id)?);
 
-    let bundles = all_changes.iter().map(|change| change.national(policy)).collect::<Result<_, _>>()?;
+    let bundles = all_changes.iter().map(|change| change.find_national_bundle(policy)).collect::<Result<_, _>>()?;
     Ok(AdoptionHistory { bundles, missing_log: missing })
 }
 
@@ -219,7 +219,7 @@ impl From<AdoptionError> for ServiceError {
         match fault {
             AdoptionError::Store(fault) => fault.into(),
             AdoptionError::Policy(fault) => fault.into(),
-            fault => Self::of(ErrorKind::Invalid, &fault),
+            fault => Self::from_diagnostic(ErrorKind::Invalid, &fault),
         }
     }
 }

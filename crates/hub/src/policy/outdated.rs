@@ -9,8 +9,8 @@ use super::history::{self, LoggedPolicyChange};
 use super::{PolicyService, change};
 
 /// Dequeues publishes that were decided under another policy than the log's, to decide them again. The writer must be paused.
-pub fn take_back(store: &Store, log: &LogId) -> Result<(), StoreError> {
-    let mut in_force = history::logged(store, log)?.pop().map(|change| change.bundles);
+pub fn dequeue_outdated_publishes(store: &Store, log: &LogId) -> Result<(), StoreError> {
+    let mut in_force = history::load_logged_changes(store, log)?.pop().map(|change| change.bundles);
     let taken = store.take_back_publishes(|entry, table| {
         if let Some(change) = LoggedPolicyChange::read(log, entry, None) {
             in_force = Some(change.bundles);
@@ -31,9 +31,9 @@ pub fn take_back(store: &Store, log: &LogId) -> Result<(), StoreError> {
 
 /// After the log is pulled back: applies its last policy, also to queued publishes, before anything is written.
 pub(crate) fn on_log_recovered(policy: &PolicyService) -> Result<(), StoreError> {
-    let _changing = policy.change.lock();
-    let write_guard = policy.turn.write();
+    let _changing = policy.change_lock.lock();
+    let write_guard = policy.decision_lock.write();
     // An error is kept, and blocks releases.
-    let _ = change::settle_alone(policy, &write_guard);
-    take_back(&policy.store, &policy.log.id)
+    let _ = change::apply_required_policy_locked(policy, &write_guard);
+    dequeue_outdated_publishes(&policy.store, &policy.log.id)
 }

@@ -8,7 +8,7 @@ use cresset_protocol::ids::{LogId, PolicyDigest};
 use cresset_provenance::{Store, StoreError};
 use parking_lot::{Mutex, RwLock};
 
-use super::history::{self, LogGenerations, LoggedPolicyChange, stored};
+use super::history::{self, LogGenerations, LoggedPolicyChange, load_stored_bundle};
 use super::{ActivePolicy, PolicyService};
 use crate::config::SecondPersonRule;
 use crate::log::LocalLog;
@@ -35,48 +35,51 @@ impl PolicyBundleSelection {
         std::iter::once(PolicyBundle::baseline()).chain(above).collect()
     }
 
-    pub(super) fn is(&self, digests: &[PolicyDigest]) -> bool {
+    pub(super) fn has_digests(&self, digests: &[PolicyDigest]) -> bool {
         self.bundles().iter().map(PolicyBundle::digest).eq(digests.iter().copied())
     }
 
-    pub(super) fn engine(&self) -> Result<Engine, EngineError> {
+    pub(super) fn build_engine(&self) -> Result<Engine, EngineError> {
         Engine::with_bundles(&self.bundles())
     }
 
-    pub(super) fn consortium(&self) -> Option<PolicyDigest> {
+    pub(super) fn consortium_digest(&self) -> Option<PolicyDigest> {
         self.consortium.as_ref().map(PolicyBundle::digest)
     }
 }
 
 /// The required bundles: the consortium's from the roster, and the national one from the log.
-pub(super) fn wanted(
+pub(super) fn load_required_bundles(
     store: &Store,
     log: &LogId,
     membership: &Membership,
 ) -> Result<PolicyBundleSelection, PolicyError> {
-    let consortium = consortium(store, membership)?;
-    Ok(PolicyBundleSelection { consortium, national: national(store, log, membership)? })
+    let consortium = load_consortium_bundle(store, membership)?;
+    Ok(PolicyBundleSelection { consortium, national: load_national_bundle(store, log, membership)? })
 }
 
 /// Loads the required policy. It blocks releases until the log names it.
 fn load_required_policy(local: &LocalLog) -> Result<ActivePolicy, PolicyError> {
-    let selection = wanted(&local.store, &local.id, &local.membership)?;
-    let engine = selection.engine()?;
+    let selection = load_required_bundles(&local.store, &local.id, &local.membership)?;
+    let engine = selection.build_engine()?;
     let fault = if is_logged(&local.store, &local.id, &engine)? { None } else { Some(PolicyError::NotLogged) };
-    Ok(ActivePolicy { engine: Arc::new(engine), consortium: selection.consortium(), fault })
+    Ok(ActivePolicy { engine: Arc::new(engine), consortium: selection.consortium_digest(), fault })
 }
 
 /// Whether the log names this engine as the one in force.
 pub(super) fn is_logged(store: &Store, log: &LogId, engine: &Engine) -> Result<bool, StoreError> {
-    let changes = history::changes(store, log)?;
+    let changes = history::load_changes(store, log)?;
     let names_engine =
         |change: &LoggedPolicyChange| change.bundles == engine.bundles() && change.engine == ENGINE_VERSION;
     Ok(changes.last().is_some_and(names_engine))
 }
 
-pub(super) fn consortium(store: &Store, membership: &Membership) -> Result<Option<PolicyBundle>, PolicyError> {
+pub(super) fn load_consortium_bundle(
+    store: &Store,
+    membership: &Membership,
+) -> Result<Option<PolicyBundle>, PolicyError> {
     let Some(digest) = membership.snapshot().roster.body().policy else { return Ok(None) };
-    match stored(store, &digest)? {
+    match load_stored_bundle(store, &digest)? {
         Some(bundle) if bundle.layer == Layer::Consortium => Ok(Some(bundle)),
         Some(_) => Err(PolicyError::NotTheConsortiums(digest)),
         None => Err(PolicyError::ConsortiumMissing(digest)),
@@ -84,10 +87,14 @@ pub(super) fn consortium(store: &Store, membership: &Membership) -> Result<Optio
 }
 
 /// The last logged national policy bundle. A new generation inherits that of the previous one.
-fn national(store: &Store, log: &LogId, membership: &Membership) -> Result<Option<PolicyBundle>, PolicyError> {
+fn load_national_bundle(
+    store: &Store,
+    log: &LogId,
+    membership: &Membership,
+) -> Result<Option<PolicyBundle>, PolicyError> {
     let change = last_change(store, log)?;
-    let Some(highest) = change.as_ref().and_then(LoggedPolicyChange::highest) else { return Ok(None) };
-    match stored(store, highest)? {
+    let Some(highest) = change.as_ref().and_then(LoggedPolicyChange::highest_bundle) else { return Ok(None) };
+    match load_stored_bundle(store, highest)? {
         Some(bundle) => Ok(Some(bundle).filter(|bundle| bundle.layer == Layer::National)),
         // A roster names the missing bundle, so fetch it from peers. Only its content shows whether it is a national bundle.
         None if membership.names_policy(highest) => Err(PolicyError::ConsortiumMissing(*highest)),
@@ -96,13 +103,13 @@ fn national(store: &Store, log: &LogId, membership: &Membership) -> Result<Optio
 }
 
 pub(super) fn last_change(store: &Store, log: &LogId) -> Result<Option<LoggedPolicyChange>, PolicyError> {
-    if let Some(change) = history::changes(store, log)?.pop() {
+    if let Some(change) = history::load_changes(store, log)?.pop() {
         return Ok(Some(change));
     }
 
-    let generations = LogGenerations::until(store, log)?;
+    let generations = LogGenerations::load_up_to(store, log)?;
     for before in generations.logs.iter().skip(1) {
-        if let Some(change) = history::logged(store, before)?.pop() {
+        if let Some(change) = history::load_logged_changes(store, before)?.pop() {
             return Ok(Some(change));
         }
     }
@@ -110,15 +117,15 @@ pub(super) fn last_change(store: &Store, log: &LogId) -> Result<Option<LoggedPol
 }
 
 /// The usable part of the last policy, for a hub that cannot release.
-pub(super) fn last_usable(store: &Store, log: &LogId) -> Result<(Engine, Option<PolicyDigest>), EngineError> {
-    let changes = history::changes(store, log).unwrap_or_default();
+pub(super) fn build_fallback_engine(store: &Store, log: &LogId) -> Result<(Engine, Option<PolicyDigest>), EngineError> {
+    let changes = history::load_changes(store, log).unwrap_or_default();
     let digests = changes.last().map(|change| change.bundles.as_slice()).unwrap_or_default();
-    let load = |digest: &PolicyDigest| stored(store, digest).ok().flatten();
+    let load = |digest: &PolicyDigest| load_stored_bundle(store, digest).ok().flatten();
     let above = digests.iter().skip(1).filter_map(load);
     let mut bundles: Vec<PolicyBundle> = std::iter::once(PolicyBundle::baseline()).chain(above).collect();
 
     // If the newest national policy bundle was lost with the disk, the one before it restricts readers more than none does.
-    let highest = changes.iter().rev().map_while(LoggedPolicyChange::highest).find_map(load);
+    let highest = changes.iter().rev().map_while(LoggedPolicyChange::highest_bundle).find_map(load);
     let earlier = highest.filter(|bundle| bundle.layer == Layer::National && !bundles.contains(bundle));
     bundles.extend(earlier);
 
@@ -152,7 +159,7 @@ impl PolicyService {
             Ok(required) => required,
             Err(fault) => {
                 tracing::error!(%fault, "cannot apply the required policy");
-                let (engine, consortium) = last_usable(&local.store, &local.id)?;
+                let (engine, consortium) = build_fallback_engine(&local.store, &local.id)?;
                 ActivePolicy { engine: Arc::new(engine), consortium, fault: Some(fault) }
             }
         };
@@ -163,8 +170,8 @@ impl PolicyService {
             membership: local.membership.clone(),
             log: local,
             in_force: RwLock::new(in_force),
-            turn: RwLock::default(),
-            change: Mutex::default(),
+            decision_lock: RwLock::default(),
+            change_lock: Mutex::default(),
             operators: TwoPersonRule::default(),
             reloaded: Mutex::default(),
         })
@@ -173,12 +180,13 @@ impl PolicyService {
     /// In a read-only process, loads the policy that the writer has put in force. After an error nothing may be served.
     pub fn reload(&self) -> Result<(), PolicyError> {
         let mut reloaded = self.reloaded.lock();
-        let (size, has_changed) = history::changed_since(&self.store, &self.log.id, reloaded.take())?;
+        let (size, has_changed) = history::check_for_changes(&self.store, &self.log.id, reloaded.take())?;
         if has_changed {
-            let selection = wanted(&self.store, &self.log.id, &self.membership)?;
-            if !selection.is(self.current().bundles()) {
-                let engine = Arc::new(selection.engine()?);
-                *self.in_force.write() = ActivePolicy { engine, consortium: selection.consortium(), fault: None };
+            let selection = load_required_bundles(&self.store, &self.log.id, &self.membership)?;
+            if !selection.has_digests(self.current_engine().bundles()) {
+                let engine = Arc::new(selection.build_engine()?);
+                *self.in_force.write() =
+                    ActivePolicy { engine, consortium: selection.consortium_digest(), fault: None };
             }
         }
         *reloaded = Some(size);

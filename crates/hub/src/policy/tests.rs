@@ -34,20 +34,23 @@ fn only_the_bundle_that_the_roster_names_is_taken_from_a_peer() {
     let mut altered = bytes.clone();
     *altered.last_mut().unwrap() ^= 1;
     for other in [altered, national(1).to_bytes(), vec![], vec![0xff; 9]] {
-        assert!(!distribution::take(&store, &digest, &other).unwrap());
+        assert!(!distribution::store_if_requested(&store, &digest, &other).unwrap());
     }
     let ours = national(1);
-    assert!(!distribution::take(&store, &ours.digest(), &ours.to_bytes()).unwrap(), "nobody else makes our laws");
-    assert_eq!(stored(&store, &digest).unwrap(), None);
-    assert!(distribution::take(&store, &digest, &bytes).unwrap());
-    assert_eq!(stored(&store, &digest).unwrap(), Some(agreed));
+    assert!(
+        !distribution::store_if_requested(&store, &ours.digest(), &ours.to_bytes()).unwrap(),
+        "nobody else makes our laws"
+    );
+    assert_eq!(load_stored_bundle(&store, &digest).unwrap(), None);
+    assert!(distribution::store_if_requested(&store, &digest, &bytes).unwrap());
+    assert_eq!(load_stored_bundle(&store, &digest).unwrap(), Some(agreed));
 }
 
 /// A POLICY leaf that puts a national bundle in force.
 fn leaf(log: &LogId, version: u64) -> NewLeaf {
     let engine = Engine::with_bundles(&[PolicyBundle::baseline(), national(version)]).unwrap();
     let maker = LeafMaker { consortium: &CONSORTIUM, log, time: UnixSeconds(version), urgent: false };
-    maker.public(&PublicShare::Policy(share(&engine)), Binding([0; 32])).unwrap()
+    maker.build_public_leaf(&PublicShare::Policy(build_policy_share(&engine)), Binding([0; 32])).unwrap()
 }
 
 /// A restart must not revert a policy change that is queued but not yet logged.
@@ -57,7 +60,7 @@ fn the_history_has_what_waits_for_the_writer_and_what_is_logged() {
     let (store, log, writer) = paused_log(directory.path());
     let append = |version: u64| writer.append_and_wait(vec![leaf(&log, version)], Lane::Barrier);
     let seen = || {
-        let changes = history::changes(&store, &log).unwrap();
+        let changes = history::load_changes(&store, &log).unwrap();
         changes.iter().map(|change| (change.index.map(|index| index.0), change.at.0)).collect::<Vec<_>>()
     };
     assert_eq!(seen(), []);
@@ -91,7 +94,7 @@ fn a_new_generation_goes_on_with_the_national_policy_and_never_silently_without(
         selection::last_change(&store, &id)
     };
     let expected = national(1).digest();
-    assert_eq!(next(log, 1).unwrap().unwrap().highest(), Some(&expected));
+    assert_eq!(next(log, 1).unwrap().unwrap().highest_bundle(), Some(&expected));
     assert!(matches!(next(log, 2), Err(PolicyError::HistoryMissing(_))));
     assert!(matches!(next(LogId([9; 32]), 1), Err(PolicyError::HistoryMissing(_))));
 }

@@ -251,7 +251,7 @@ impl Diagnostic for PublishError {
             Self::Suppressed { cause, place } => Problem::hinted(format!("{cause}{place}"), cause.remedy()),
 
             // The inputs of a derived object.
-            Self::Input(error) => error.problem(),
+            Self::Input(error) => error.to_problem(),
             Self::TooManyInputs { inputs, objects } => Problem::hinted(
                 format!(
                     "too many inputs: {inputs} for each of {objects} objects exceeds the limit of {INPUTS_MAX} per request"
@@ -299,7 +299,7 @@ impl From<StalePlanError> for PublishError {
 
 impl PublishError {
     /// Whether the error is transient, so that the same request may succeed later.
-    pub const fn is_passing(&self) -> bool {
+    pub const fn is_transient(&self) -> bool {
         matches!(
             self,
             Self::Halted(ReleaseHaltReason::Stopped(_) | ReleaseHaltReason::SuspendedByQuorum | ReleaseHaltReason::SuspendedTemporarily(_))
@@ -325,7 +325,7 @@ impl From<PublishError> for ServiceError {
             PublishError::Parse(ParseError::Json(fault)) => Self::usage(format!("invalid JSON: {fault}")),
             // Gateways must not report transient errors as an invalid document.
             PublishError::HoldsFull => Self::with_hint_in_message(ErrorKind::Busy, &error),
-            _ if error.is_passing() => Self::with_hint_in_message(ErrorKind::Busy, &error),
+            _ if error.is_transient() => Self::with_hint_in_message(ErrorKind::Busy, &error),
             _ => Self::with_hint_in_message(ErrorKind::Invalid, &error),
         }
     }
@@ -364,7 +364,7 @@ pub enum InputErrorKind {
 
 impl InputError {
     /// The message for the operator, with a hint on what to do.
-    pub(super) fn problem(&self) -> Problem {
+    pub(super) fn to_problem(&self) -> Problem {
         let input = match self.input {
             Some(uuid) => format!("input `{}`", uuid.hyphenated()),
             None => "one of its inputs".to_owned(),

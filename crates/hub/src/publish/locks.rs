@@ -14,19 +14,19 @@ pub struct ObjectLocks {
 
 /// Holds the lock on some objects until it is dropped.
 pub struct ObjectLockGuard<'w> {
-    under_way: &'w ObjectLocks,
+    locks: &'w ObjectLocks,
     objects: BTreeSet<ObjectUuid>,
 }
 
 impl ObjectLocks {
     /// Waits until all of these are free, and locks them at once to avoid deadlock.
-    pub fn enter(&self, objects: BTreeSet<ObjectUuid>) -> ObjectLockGuard<'_> {
+    pub fn lock(&self, objects: BTreeSet<ObjectUuid>) -> ObjectLockGuard<'_> {
         let is_busy = |taken: &mut BTreeSet<ObjectUuid>| !taken.is_disjoint(&objects);
         let mut taken = self.objects.lock();
         self.ended.wait_while(&mut taken, is_busy);
         taken.extend(&objects);
         drop(taken);
-        ObjectLockGuard { under_way: self, objects }
+        ObjectLockGuard { locks: self, objects }
     }
 
     /// Waits for the publishes that are under way now, but not for later ones.
@@ -39,7 +39,7 @@ impl ObjectLocks {
         }
     }
 
-    /// Whether [`Self::enter`] would wait for this object.
+    /// Whether [`Self::lock`] would wait for this object.
     pub fn is_locked(&self, object: &ObjectUuid) -> bool {
         self.objects.lock().contains(object)
     }
@@ -47,8 +47,8 @@ impl ObjectLocks {
 
 impl Drop for ObjectLockGuard<'_> {
     fn drop(&mut self) {
-        self.under_way.objects.lock().retain(|object| !self.objects.contains(object));
-        self.under_way.ended.notify_all();
+        self.locks.objects.lock().retain(|object| !self.objects.contains(object));
+        self.locks.ended.notify_all();
     }
 }
 
@@ -65,7 +65,7 @@ mod tests {
         let publish = |first: usize| {
             for round in 0..200 {
                 let objects = [first, (first + round) % 4];
-                let passage = under_way.enter(objects.iter().map(|n| ObjectUuid([*n as u8; 16])).collect());
+                let passage = under_way.lock(objects.iter().map(|n| ObjectUuid([*n as u8; 16])).collect());
                 let counted: BTreeSet<usize> = objects.into();
                 assert!(counted.iter().all(|n| inside[*n].fetch_add(1, Ordering::SeqCst) == 0));
                 std::thread::yield_now();

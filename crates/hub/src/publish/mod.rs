@@ -59,26 +59,26 @@ use crate::review::quality::QualityChecks;
 use crate::review::quality::report::QualityFindings;
 use crate::suppression::{SuppressionMatch, SuppressionService};
 
-pub use self::intake::parsing::{read_one, read_with_warnings};
-pub use self::plan::planner::{plan, plan_as_marked, recipients};
-pub use api::{feed, file, submit};
+pub use self::intake::parsing::{read_single_object, read_with_warnings};
+pub use self::plan::planner::{list_possible_recipients, parse_and_plan, plan_as_marked};
 pub use self::plan::{approvals, imported};
-pub use hold::embargo;
-pub use release::{report, unconfirmed};
-pub use versions::history;
 pub use api::drafts::DraftBase;
 pub use api::gateways::KnownVersion;
 pub use api::owners::OwnershipClaim;
-pub use commit::execute::execute;
+pub use api::{feed, file, submit};
+pub use commit::execute::execute_plans;
 pub(crate) use commit::prepare::{check_quality, check_second_person};
 pub use derived::may_quote;
 pub use document::PublishDocument;
 pub use error::{InputError, InputErrorKind, PublishError};
+pub use hold::embargo;
 pub use locks::{ObjectLockGuard, ObjectLocks};
-pub(crate) use plan::saved_plan::write_down;
+pub(crate) use plan::saved_plan::build_plan_file;
 pub use plan::saved_plan::{ApprovedPlan, plan_again};
+pub use release::{report, unconfirmed};
 pub use revise::republish::MarkingAnswers;
-pub(crate) use supersede::restriction::preview;
+pub(crate) use supersede::restriction::preview_supersession;
+pub use versions::history;
 
 /// An imported view, which this hub stores and redacts for other hubs. Its share contains the origin proof.
 pub(crate) struct ForeignView {
@@ -128,7 +128,7 @@ pub struct ReleaseObstacle {
 #[derive(Debug, Default)]
 pub struct HoldCoordinator {
     /// Held during a release, which then cannot be cancelled.
-    turn: Mutex<()>,
+    release_lock: Mutex<()>,
     /// Notified when a publish is put on hold.
     changed: Notify,
 }
@@ -301,7 +301,7 @@ impl Publisher {
     }
 
     /// The format of a document for which this media type was stated.
-    pub fn format(&self, media_type: Option<&str>) -> &(dyn Format + Send + Sync) {
+    pub fn find_format(&self, media_type: Option<&str>) -> &(dyn Format + Send + Sync) {
         self.catalog.formats.for_document(media_type)
     }
 }
@@ -330,9 +330,9 @@ pub struct PlannedPublish {
     /// For a release of history: its record, and the key under which the catalog finds it.
     pub(crate) history: Option<Box<(HistoryRecord, PublishKey)>>,
     /// Whether to store it locally even if nothing is released and no earlier version is stored.
-    pub keep_at_home: bool,
+    pub store_unreleased: bool,
     /// Hubs that hold an earlier version and get nothing of this one. Known after `preview` or [`execute`].
-    pub earlier: Vec<EarlierVersionHolders>,
+    pub earlier_holders: Vec<EarlierVersionHolders>,
     /// A restore has lost the record of who got an earlier release. Known together with `earlier`.
     pub(crate) has_unknown_holders: bool,
     /// Hubs that have more of this same version than the plan gives them. Known together with `earlier`.
@@ -393,7 +393,7 @@ pub struct SubmittedPublish {
 
 impl SubmittedPublish {
     /// A publish that was accepted before.
-    fn repeated(planned: PlannedPublish, first: Option<LeafIndex>) -> Self {
+    fn new_repeat(planned: PlannedPublish, first: Option<LeafIndex>) -> Self {
         let views = (0..planned.plan.views.len()).map(|view| PublishedViewLeaf { view, position: view, bytes: 0 });
         let views = views.collect();
         Self { planned, views, release: 0, leaf_hashes: Vec::new(), answer: AppendResponse::Repeated { first } }

@@ -40,7 +40,7 @@ pub struct QueuedRecipient {
 }
 
 /// One clause for each reason, such as `queued for LU, which is not connected`.
-pub fn describe(queued: &[QueuedRecipient]) -> Vec<String> {
+pub fn describe_recipients(queued: &[QueuedRecipient]) -> Vec<String> {
     let reasons = [
         (QueueReason::NotConnected, "not connected"),
         (QueueReason::Indirect, "not connected; another hub may pass it on"),
@@ -59,7 +59,7 @@ pub fn describe(queued: &[QueuedRecipient]) -> Vec<String> {
 
 impl Publisher {
     /// The recipients of a plan that are not connected now.
-    pub fn queued(&self, planned: &PlannedPublish) -> Vec<QueuedRecipient> {
+    pub fn find_disconnected_recipients(&self, planned: &PlannedPublish) -> Vec<QueuedRecipient> {
         let connected = self.connected_hubs();
         // The content of an attachment comes only from its origin.
         let has_relay = !connected.is_empty() && planned.parsed.object.media_type != ATTACHMENT_MEDIA_TYPE;
@@ -74,7 +74,7 @@ impl Publisher {
     }
 
     /// The objects whose direct delivery is not acknowledged, by recipient. Former members are left out.
-    pub fn waiting_deliveries(&self) -> Result<Vec<(QueuedRecipient, BTreeSet<ObjectUuid>)>, StoreError> {
+    pub fn list_waiting_deliveries(&self) -> Result<Vec<(QueuedRecipient, BTreeSet<ObjectUuid>)>, StoreError> {
         let connected = self.connected_hubs();
         let snapshot = self.membership.snapshot();
         let mut waiting = BTreeMap::new();
@@ -88,7 +88,7 @@ impl Publisher {
                 Some(cached) if is_numbering_stable => cached,
                 _ => outbox::OutboxIndex::default(),
             };
-            let deliveries = index.objects(&self.log, &hub.id)?;
+            let deliveries = index.list_object_deliveries(&self.log, &hub.id)?;
             if is_numbering_stable {
                 indexes.insert(hub.id, index);
             }
@@ -113,8 +113,8 @@ impl Publisher {
     }
 
     /// The recipients that have not acknowledged the direct delivery of some version of an object.
-    pub fn still_queued(&self, object: &ObjectUuid) -> Result<Vec<QueuedRecipient>, StoreError> {
-        let waiting = self.waiting_deliveries()?.into_iter();
+    pub fn find_unacknowledged_recipients(&self, object: &ObjectUuid) -> Result<Vec<QueuedRecipient>, StoreError> {
+        let waiting = self.list_waiting_deliveries()?.into_iter();
         Ok(waiting.filter(|(_, objects)| objects.contains(object)).map(|(hub, _)| hub).collect())
     }
 

@@ -153,7 +153,7 @@ pub struct AffectedObject {
 
 impl AffectedObject {
     /// What happens to it, as a sentence without a full stop.
-    pub fn summary(&self) -> String {
+    pub fn format_summary(&self) -> String {
         let effect = match self.effect {
             RepublishEffect::Restricted => "is published again with less in it or stricter markings",
             RepublishEffect::Released => "is published again with wider markings",
@@ -230,7 +230,7 @@ pub struct EarlierVersion {
 
 impl EarlierVersion {
     /// Who has it and whether they are told, as a sentence without a full stop. `later` is the version that supersedes it.
-    pub fn summary(&self, later: &PublishedObject) -> String {
+    pub fn format_summary(&self, later: &PublishedObject) -> String {
         let outcome = match (self.notified, later.release.is_some()) {
             (true, true) => "told that it is superseded",
             (true, false) => "told that it is superseded once this version is published",

@@ -14,22 +14,22 @@ impl PublishSecrets {
     }
 
     /// The secret behind the UUIDs that this hub assigns, such as those of feeds.
-    pub(super) fn for_uuids(&self) -> [u8; 32] {
+    pub(super) fn derive_uuid_secret(&self) -> [u8; 32] {
         self.derive(b"uuids\0")
     }
 
     /// The root of a version's seed tree.
     pub(super) fn tree_seed(&self, object: &CtiObject) -> AttributeSeed {
-        AttributeSeed::tree(self.seed(b"tree\0", object))
+        AttributeSeed::tree(self.derive_seed(b"tree\0", object))
     }
 
     /// The seed of a version's flat salts.
     pub(super) fn flat_seed(&self, object: &CtiObject) -> AttributeSeed {
-        AttributeSeed::new(self.seed(b"flat\0", object))
+        AttributeSeed::new(self.derive_seed(b"flat\0", object))
     }
 
     /// Covers the digest of the whole document, so the key alone opens nothing that was withheld or destroyed.
-    fn seed(&self, scheme: &[u8], object: &CtiObject) -> [u8; 32] {
+    fn derive_seed(&self, scheme: &[u8], object: &CtiObject) -> [u8; 32] {
         self.derive(&[scheme, &object.uuid.0, &object.version.0.to_be_bytes(), &object.native_digest].concat())
     }
 

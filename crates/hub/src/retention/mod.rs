@@ -49,7 +49,7 @@ impl RetentionService {
 
     pub(crate) async fn run(self: Arc<Self>) {
         loop {
-            match cresset_tasks::block_in_place(|| self.pass()) {
+            match cresset_tasks::block_in_place(|| self.enforce_once()) {
                 Ok(true) => tokio::task::yield_now().await,
                 Ok(false) => tokio::time::sleep(TICK).await,
                 Err(error) => {
@@ -61,7 +61,7 @@ impl RetentionService {
     }
 
     /// Schedules new versions and destroys what is due; returns whether there is more to do.
-    fn pass(&self) -> Result<bool, ServiceError> {
+    fn enforce_once(&self) -> Result<bool, ServiceError> {
         let store = self.publisher.store();
         let now = self.publisher.log().now();
         let has_more = self.follower.advance(|changes| Ok(self.schedule_stored(changes)?))?;
@@ -73,7 +73,7 @@ impl RetentionService {
         }
 
         let due = self.load_due_rows(now, BATCH)?;
-        let objects: BTreeSet<ObjectUuid> = due.iter().filter_map(|name| Some(parse(name)?.1)).collect();
+        let objects: BTreeSet<ObjectUuid> = due.iter().filter_map(|name| Some(parse_schedule_key(name)?.1)).collect();
         let to_retry = self.destroy_expired(&objects, now).unwrap_or_else(|error| {
             tracing::error!(%error, objects = objects.len(), "expired objects are not destroyed yet");
             objects
@@ -92,7 +92,7 @@ impl RetentionService {
     /// The names of the due or malformed rows among the first `limit` of the schedule.
     fn load_due_rows(&self, now: UnixSeconds, limit: usize) -> Result<Vec<String>, StoreError> {
         let names = self.publisher.store().cursors.cursors_from(DUE, "", limit)?.into_iter().map(|(name, _)| name);
-        Ok(names.filter(|name| parse(name).is_none_or(|(time, _)| time <= now)).collect())
+        Ok(names.filter(|name| parse_schedule_key(name).is_none_or(|(time, _)| time <= now)).collect())
     }
 
     fn schedule(&self, uuid: &ObjectUuid, time: UnixSeconds) -> Result<(), StoreError> {
@@ -120,7 +120,7 @@ impl RetentionService {
             return Ok(());
         }
 
-        for (_, case) in review::cases(self.publisher.review())? {
+        for (_, case) in review::load_cases(self.publisher.review())? {
             if let ReviewQueueCase::Received(case) = case {
                 let records = self.publisher.store().catalog.object_records(&case.object.uuid)?;
                 records.iter().try_for_each(|record| self.schedule_record(record))?;
@@ -141,7 +141,7 @@ impl RetentionService {
         let mut to_retry = BTreeSet::new();
         for uuid in objects {
             let mut records = self.publisher.store().catalog.object_records(uuid)?;
-            let includes_earlier = match self.end_own(uuid, now) {
+            let includes_earlier = match self.expire_own_version(uuid, now) {
                 Ok(includes_earlier) => includes_earlier,
                 Err(error) => {
                     tracing::warn!(object = uuid.hyphenated(), %error, "an expired object is not destroyed yet");
@@ -175,7 +175,7 @@ impl RetentionService {
     /// If only some units have expired, the rest is republished. Earlier versions with a later or no expiry are withdrawn
     /// explicitly: holders destroy a version only by its own marking, or else one expired version could bypass the limit on
     /// withdrawals.
-    fn end_own(&self, uuid: &ObjectUuid, now: UnixSeconds) -> Result<bool, ServiceError> {
+    fn expire_own_version(&self, uuid: &ObjectUuid, now: UnixSeconds) -> Result<bool, ServiceError> {
         let publisher = &*self.publisher;
         let current = publisher.catalog().current(uuid)?.live();
         let Some(current) = current.filter(|record| record.origin == publisher.me() && is_expired(record, now)) else {
@@ -209,7 +209,7 @@ impl RetentionService {
 
     /// Publishes a new version without the expired units. Returns false if that is refused for good.
     fn republish_unexpired_units(&self, uuid: &ObjectUuid, now: UnixSeconds) -> Result<bool, ServiceError> {
-        let revision = revision::prepare(&self.publisher, uuid, |_, unit| match unit.marking.destroy_by {
+        let revision = revision::prepare_revision(&self.publisher, uuid, |_, unit| match unit.marking.destroy_by {
             Some(time) if time <= now => UnitEdit::Remove,
             _ => UnitEdit::Keep,
         });
@@ -231,7 +231,7 @@ fn is_expired(record: &ObjectRecord, now: UnixSeconds) -> bool {
     record.retain_until.is_some_and(|time| time <= now)
 }
 
-fn parse(name: &str) -> Option<(UnixSeconds, ObjectUuid)> {
+fn parse_schedule_key(name: &str) -> Option<(UnixSeconds, ObjectUuid)> {
     let (time, uuid) = name.split_once('/')?;
     Some((UnixSeconds(time.parse().ok()?), ObjectUuid::parse_hyphenated(uuid).ok()?))
 }

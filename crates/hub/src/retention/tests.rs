@@ -10,7 +10,7 @@ use crate::publish::hold::queue;
 use crate::publish::request::PublishQuery;
 use crate::publish::versions::history::PublishedVersion;
 use crate::startup::fixture::TestHub;
-use crate::text::time;
+use crate::text::format_utc_time;
 
 fn uuid(number: u8) -> ObjectUuid {
     ObjectUuid([number; 16])
@@ -54,14 +54,14 @@ async fn a_publisher_sets_the_time_by_option_tag_or_class() {
     let now = hub.services.log.now().0;
     let with_class = |class: &str| PublishQuery { retention: Some(class.to_owned()), ..PublishQuery::default() };
     let with_time = |time: String| PublishQuery { destroy_by: Some(time), ..PublishQuery::default() };
-    publish(&hub, &event(1, 10, "x"), with_time(time(now + 500))).await.unwrap();
+    publish(&hub, &event(1, 10, "x"), with_time(format_utc_time(now + 500))).await.unwrap();
     publish(&hub, &event(2, 10, "x"), with_class("3d")).await.unwrap();
     publish(&hub, &event(3, 10, "Cresset:Retention=\"Short\""), with_class("3d")).await.unwrap();
     publish(&hub, &event(4, 10, "x"), PublishQuery { hold_s: Some(60), ..with_class("short") }).await.unwrap();
 
     // Neither the hold window nor a second release starts the period again.
     hub.pass(60);
-    cresset_tasks::block_in_place(|| queue::pass(&hub.services.publisher)).unwrap();
+    cresset_tasks::block_in_place(|| queue::release_due(&hub.services.publisher)).unwrap();
     publish(&hub, &event(2, 10, "x"), PublishQuery { to: Some("LU".into()), ..with_class("3d") }).await.unwrap();
     for (number, seconds) in [(1, 500), (2, 3 * SECONDS_PER_DAY), (3, SECONDS_PER_DAY), (4, SECONDS_PER_DAY)] {
         let times: BTreeSet<_> = records(&hub, number).iter().map(|record| record.retain_until).collect();
@@ -85,7 +85,7 @@ async fn a_publisher_sets_the_time_by_option_tag_or_class() {
 #[tokio::test(flavor = "multi_thread")]
 async fn what_expires_is_destroyed_also_after_a_restart_and_the_rest_stays() {
     let hub = TestHub::start(|_| ()).await;
-    let soon = format!("cresset:destroy-by=\"{}\"", time(hub.services.log.now().0 + 100));
+    let soon = format!("cresset:destroy-by=\"{}\"", format_utc_time(hub.services.log.now().0 + 100));
     let mut partly = event(3, 10, "x");
     partly["Attribute"][0]["Tag"] = json!([{ "name": soon }]);
     // The first event gets its date only in its second version.
@@ -118,7 +118,7 @@ async fn a_legal_hold_delays_destruction_but_not_the_end_of_serving() {
     hub.pass(3_600);
     let is_postponed = || {
         let due = hub.services.log.store.cursors.cursor_names(DUE).unwrap();
-        due.len() == 1 && parse(&due[0]).unwrap().0 > hub.services.log.now()
+        due.len() == 1 && parse_schedule_key(&due[0]).unwrap().0 > hub.services.log.now()
     };
     until(is_postponed).await;
     assert!(hub.services.catalog.current(&uuid(1)).unwrap().live().is_none() && !is_destroyed(&hub, 1));

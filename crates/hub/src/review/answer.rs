@@ -45,7 +45,7 @@ pub struct AppliedAnswer {
 }
 
 /// The fingerprints of text that may restrict sharing, such as "do not forward", and awaits a reviewer's decision.
-pub fn open_signs(parsed: &ParsedObject) -> &[Fingerprint] {
+pub fn unresolved_signs(parsed: &ParsedObject) -> &[Fingerprint] {
     let open = parsed.warnings.iter().find_map(|warning| match warning {
         Warning::OpenSigns(units) => Some(units.as_slice()),
         _ => None,
@@ -54,7 +54,7 @@ pub fn open_signs(parsed: &ParsedObject) -> &[Fingerprint] {
 }
 
 /// Applies an answer to the document of a review case; `parsed` is that document as it is marked for a release.
-pub fn answer(
+pub fn apply_answer(
     queue: &ReviewQueue,
     format: &dyn Format,
     case: &LocalReviewCase,
@@ -67,19 +67,19 @@ pub fn answer(
     let mut entry = RememberedAnswer::default();
     let corrected = match answer {
         ReviewerAnswer::Label(tlp) => {
-            entry.signs = open_signs(parsed).to_vec();
+            entry.signs = unresolved_signs(parsed).to_vec();
             entry.label = Some(*tlp);
-            label(format, native, *tlp, !entry.signs.is_empty())?
+            add_label(format, native, *tlp, !entry.signs.is_empty())?
         }
-        ReviewerAnswer::FalseAlarm if open_signs(parsed).is_empty() => return Err(AnswerError::NoSign.into()),
+        ReviewerAnswer::FalseAlarm if unresolved_signs(parsed).is_empty() => return Err(AnswerError::NoSign.into()),
         ReviewerAnswer::FalseAlarm => {
-            entry.signs = open_signs(parsed).to_vec();
+            entry.signs = unresolved_signs(parsed).to_vec();
             None
         }
         ReviewerAnswer::Role { units, role } => {
             let units_in_question = case.units_of_unknown_role(object);
             let units = if units.is_empty() { &units_in_question } else { units };
-            roles(format, native, object, units, *role, &mut entry)?
+            add_role_tags(format, native, object, units, *role, &mut entry)?
         }
     };
     let mut corrected =
@@ -133,7 +133,7 @@ fn stated_version(format: &dyn Format, native: &[u8]) -> Option<u64> {
 }
 
 /// Adds the label to the document; `None` if it cannot be added and only resolves suspected restrictions.
-fn label(
+fn add_label(
     format: &dyn Format,
     native: &[u8],
     tlp: Tlp,
@@ -155,7 +155,7 @@ fn label(
 }
 
 /// Tags the units' elements with the role. Units that cannot be tagged are recorded in `entry` instead.
-fn roles(
+fn add_role_tags(
     format: &dyn Format,
     native: &[u8],
     object: &CtiObject,
@@ -170,7 +170,7 @@ fn roles(
     }
 
     let elements: BTreeSet<_> =
-        object.units.numbered(units).filter_map(|(_, unit)| element_of(object, &unit)).collect();
+        object.units.numbered(units).filter_map(|(_, unit)| find_element_to_tag(object, &unit)).collect();
     let mut corrected = None;
     if !elements.is_empty() {
         match format.correct(native, &Correction::Role { elements, role }) {
@@ -182,7 +182,7 @@ fn roles(
     }
 
     for (_, unit) in object.units.numbered(units) {
-        let is_tagged = corrected.is_some() && element_of(object, &unit).is_some();
+        let is_tagged = corrected.is_some() && find_element_to_tag(object, &unit).is_some();
         if !is_tagged {
             entry.roles.insert(fingerprint(format.schema(), &unit), role);
         }
@@ -192,7 +192,7 @@ fn roles(
 }
 
 /// The element that takes the identifier-role tag for a unit: the unit's own element, or the object itself.
-fn element_of(object: &CtiObject, unit: &Unit) -> Option<ObjectUuid> {
+fn find_element_to_tag(object: &CtiObject, unit: &Unit) -> Option<ObjectUuid> {
     match answering_element(unit).last() {
         None => Some(object.uuid),
         Some(PathStep::Uuid(uuid)) => Some(ObjectUuid(*uuid)),

@@ -60,7 +60,7 @@ pub struct RuleQuestion {
 
 impl LocalReviewCase {
     /// Whether the review case is an operator's file that is held because of its MISP distribution.
-    pub fn asks_distribution(&self) -> bool {
+    pub fn has_distribution_question(&self) -> bool {
         self.questions.iter().any(|question| question.rule == DISTRIBUTION)
     }
 

@@ -22,12 +22,12 @@ use crate::config::ReviewConfig;
 use crate::log::LocalLog;
 use crate::review::not_accepted::NotAcceptedReason;
 
-pub use answer::{AnswerError, AppliedAnswer, ReviewerAnswer, answer, open_signs};
+pub use answer::{AnswerError, AppliedAnswer, ReviewerAnswer, apply_answer, unresolved_signs};
 pub use local_case::LocalReviewCase;
-pub use own::{OpenCaseError, ReviewCandidate, note, settle};
-pub(crate) use own::{ResolvedCases, is_settled, open_number};
+pub use own::{OpenCaseError, ReviewCandidate, mark_reviewed, open_review_cases};
+pub(crate) use own::{ResolvedCases, find_open_case_number, is_reviewed};
 pub use remembered::RememberedAnswers;
-pub use report::{HeldByRule, SourceBacklog, by_source};
+pub use report::{HeldByRule, SourceBacklog, summarise_by_source};
 
 pub(crate) const CASES_MAX: usize = 10_000;
 /// The most cases from one log, so that no hub can fill another's queue.
@@ -88,7 +88,7 @@ impl ReviewQueueCase {
     }
 
     /// When the review case was opened.
-    pub const fn since(&self) -> UnixSeconds {
+    pub const fn opened_at(&self) -> UnixSeconds {
         match self {
             Self::Received(case) => case.since,
             Self::Own(case) => case.since,
@@ -105,7 +105,7 @@ impl ReviewQueueCase {
 }
 
 /// All review cases, oldest first. Unreadable entries are skipped.
-pub fn cases(queue: &ReviewQueue) -> Result<Vec<(QueueNumber, ReviewQueueCase)>, StoreError> {
+pub fn load_cases(queue: &ReviewQueue) -> Result<Vec<(QueueNumber, ReviewQueueCase)>, StoreError> {
     let mut readable = Vec::new();
     for (number, entry) in queue.store.queues.list(Queue::Review, CASES_MAX)? {
         match ReviewQueueCase::from_bytes(&entry) {
@@ -117,9 +117,9 @@ pub fn cases(queue: &ReviewQueue) -> Result<Vec<(QueueNumber, ReviewQueueCase)>,
 }
 
 /// The number of held objects per log.
-pub fn received_by_log(queue: &ReviewQueue) -> Result<BTreeMap<LogId, usize>, StoreError> {
+pub fn count_held_by_log(queue: &ReviewQueue) -> Result<BTreeMap<LogId, usize>, StoreError> {
     let mut counts: BTreeMap<LogId, usize> = BTreeMap::new();
-    for (_, case) in cases(queue)? {
+    for (_, case) in load_cases(queue)? {
         if let ReviewQueueCase::Received(case) = case {
             *counts.entry(case.object.log).or_default() += 1;
         }
@@ -141,31 +141,31 @@ pub struct ReviewBacklog {
 }
 
 /// Counts the open review cases.
-pub fn waiting(queue: &ReviewQueue) -> Result<ReviewBacklog, StoreError> {
+pub fn count_backlog(queue: &ReviewQueue) -> Result<ReviewBacklog, StoreError> {
     let now = queue.log.now();
     let mut backlog = ReviewBacklog::default();
-    for (_, case) in cases(queue)? {
+    for (_, case) in load_cases(queue)? {
         match case {
             ReviewQueueCase::Received(_) => backlog.received += 1,
             ReviewQueueCase::Own(_) => backlog.own += 1,
         }
-        if due(queue, &case) <= now {
+        if case_deadline(queue, &case) <= now {
             backlog.overdue += 1;
         }
-        if backlog.oldest.is_none_or(|oldest| case.since() < oldest) {
-            backlog.oldest = Some(case.since());
+        if backlog.oldest.is_none_or(|oldest| case.opened_at() < oldest) {
+            backlog.oldest = Some(case.opened_at());
         }
     }
     Ok(backlog)
 }
 
 /// The deadline of a review case.
-pub fn due(queue: &ReviewQueue, case: &ReviewQueueCase) -> UnixSeconds {
-    UnixSeconds(case.since().0.saturating_add(queue.config.due))
+pub fn case_deadline(queue: &ReviewQueue, case: &ReviewQueueCase) -> UnixSeconds {
+    UnixSeconds(case.opened_at().0.saturating_add(queue.config.due))
 }
 
 /// Objects that gateway accounts are editing. Their authors choose the distribution, so it raises no review question.
 pub trait GatewayDrafts: Send + Sync {
     /// Whether an account has, or may have, a contribution to this object.
-    fn may_have(&self, object: &ObjectUuid) -> bool;
+    fn may_have_draft(&self, object: &ObjectUuid) -> bool;
 }

@@ -62,14 +62,14 @@ reasons! {
 pub struct NotAcceptedCounts([AtomicU64; NotAcceptedReason::ALL.len()]);
 
 impl NotAcceptedCounts {
-    pub(crate) fn count(&self, reason: NotAcceptedReason) {
+    pub(crate) fn increment(&self, reason: NotAcceptedReason) {
         if let Some(count) = self.0.get(reason as usize) {
             count.fetch_add(1, Ordering::Relaxed);
         }
     }
 
     /// The count of every code.
-    pub fn by_code(&self) -> BTreeMap<&'static str, u64> {
+    pub fn counts_by_code(&self) -> BTreeMap<&'static str, u64> {
         let counts = self.0.iter().map(|count| count.load(Ordering::Relaxed));
         NotAcceptedReason::ALL.iter().map(|reason| reason.code()).zip(counts).collect()
     }
@@ -93,9 +93,9 @@ mod tests {
     #[test]
     fn every_reason_has_its_own_count() {
         let counts = NotAcceptedCounts::default();
-        NotAcceptedReason::ALL.iter().for_each(|reason| counts.count(*reason));
-        counts.count(NotAcceptedReason::Fork);
-        assert_eq!((counts.by_code()["fork"], counts.by_code()["size"]), (2, 1));
-        assert_eq!(counts.by_code().len(), NotAcceptedReason::ALL.len());
+        NotAcceptedReason::ALL.iter().for_each(|reason| counts.increment(*reason));
+        counts.increment(NotAcceptedReason::Fork);
+        assert_eq!((counts.counts_by_code()["fork"], counts.counts_by_code()["size"]), (2, 1));
+        assert_eq!(counts.counts_by_code().len(), NotAcceptedReason::ALL.len());
     }
 }

@@ -15,23 +15,26 @@ use super::local_case::{DISTRIBUTION, LocalReviewCase, RuleQuestion};
 use super::{CASES_MAX, ReviewQueue, ReviewQueueCase};
 use crate::catalog::ownership::accepted_versions;
 use crate::catalog::{source_name, title};
-use crate::order::{PublishParameters, distribution_words};
+use crate::order::{PublishParameters, describe_misp_distribution};
 
 const PREFETCHED: usize = 1_024;
 
 /// Records that a version has been reviewed, since a feed may deliver it again.
-pub fn settle(queue: &ReviewQueue, uuid: &ObjectUuid, version: ObjectVersion) -> Result<(), StoreError> {
-    queue.store.cursors.set_cursor(&settled_key(uuid), &version.0.to_be_bytes())
+pub fn mark_reviewed(queue: &ReviewQueue, uuid: &ObjectUuid, version: ObjectVersion) -> Result<(), StoreError> {
+    queue.store.cursors.set_cursor(&reviewed_row_name(uuid), &version.0.to_be_bytes())
 }
 
 /// Whether a reviewer has closed the case of this version or a later one.
-pub(crate) fn is_settled(queue: &ReviewQueue, uuid: &ObjectUuid, version: ObjectVersion) -> Result<bool, StoreError> {
-    Ok(queue.store.cursors.number(&settled_key(uuid))?.is_some_and(|upto| version.0 <= upto))
+pub(crate) fn is_reviewed(queue: &ReviewQueue, uuid: &ObjectUuid, version: ObjectVersion) -> Result<bool, StoreError> {
+    Ok(queue.store.cursors.number(&reviewed_row_name(uuid))?.is_some_and(|upto| version.0 <= upto))
 }
 
 /// The open review case of an object, if any. The cursor is only a hint and may be stale.
-fn open_case(queue: &ReviewQueue, uuid: &ObjectUuid) -> Result<Option<(QueueNumber, LocalReviewCase)>, StoreError> {
-    let Some(number) = queue.store.cursors.number(&open_key(uuid))?.map(QueueNumber) else { return Ok(None) };
+fn find_open_case(
+    queue: &ReviewQueue,
+    uuid: &ObjectUuid,
+) -> Result<Option<(QueueNumber, LocalReviewCase)>, StoreError> {
+    let Some(number) = queue.store.cursors.number(&open_case_row_name(uuid))?.map(QueueNumber) else { return Ok(None) };
     let entry = queue.store.queues.entry(Queue::Review, number)?;
     Ok(match entry.map(|entry| ReviewQueueCase::from_bytes(&entry)) {
         Some(Ok(ReviewQueueCase::Own(case))) if case.uuid == *uuid => Some((number, case)),
@@ -39,15 +42,15 @@ fn open_case(queue: &ReviewQueue, uuid: &ObjectUuid) -> Result<Option<(QueueNumb
     })
 }
 
-pub(crate) fn open_number(queue: &ReviewQueue, uuid: &ObjectUuid) -> Result<Option<QueueNumber>, StoreError> {
-    Ok(open_case(queue, uuid)?.map(|(number, _)| number))
+pub(crate) fn find_open_case_number(queue: &ReviewQueue, uuid: &ObjectUuid) -> Result<Option<QueueNumber>, StoreError> {
+    Ok(find_open_case(queue, uuid)?.map(|(number, _)| number))
 }
 
-fn settled_key(uuid: &ObjectUuid) -> String {
+fn reviewed_row_name(uuid: &ObjectUuid) -> String {
     format!("review-settled/{}", uuid.hyphenated())
 }
 
-fn open_key(uuid: &ObjectUuid) -> String {
+fn open_case_row_name(uuid: &ObjectUuid) -> String {
     format!("review-open/{}", uuid.hyphenated())
 }
 
@@ -66,11 +69,11 @@ struct ResolvedCase {
 
 impl ResolvedCases {
     /// Closes the review cases, except those of refused objects.
-    pub fn clear(self, queue: &ReviewQueue, refused: &BTreeSet<ObjectUuid>) -> Result<(), StoreError> {
+    pub fn close(self, queue: &ReviewQueue, refused: &BTreeSet<ObjectUuid>) -> Result<(), StoreError> {
         let mut numbers = Vec::new();
         for answered in self.0.into_iter().filter(|answered| !refused.contains(&answered.uuid)) {
             if let Some(version) = answered.version {
-                settle(queue, &answered.uuid, version)?;
+                mark_reviewed(queue, &answered.uuid, version)?;
             }
             numbers.push(answered.number);
         }
@@ -80,7 +83,7 @@ impl ResolvedCases {
 
 /// Opens a review case for each object of a document that raises questions. Returns the earlier cases that the
 /// document resolves or replaces. `operator` is the user who publishes it, if a person does.
-pub fn note(
+pub fn open_review_cases(
     queue: &ReviewQueue,
     native: &[u8],
     candidates: &[ReviewCandidate<'_>],
@@ -96,15 +99,17 @@ pub fn note(
         // Read ahead the rows that the next objects look up.
         if position.is_multiple_of(PREFETCHED) {
             let uuids = candidates.iter().skip(position).take(PREFETCHED).map(|candidate| &candidate.plan.object);
-            _prefetch = queue.store.prefetch_cursors(uuids.flat_map(|uuid| [settled_key(uuid), open_key(uuid)]));
+            _prefetch = queue
+                .store
+                .prefetch_cursors(uuids.flat_map(|uuid| [reviewed_row_name(uuid), open_case_row_name(uuid)]));
         }
 
         let uuid = candidate.plan.object;
         let version = candidate.plan.version;
-        if is_settled(queue, &uuid, version)? {
+        if is_reviewed(queue, &uuid, version)? {
             continue;
         }
-        let previous = open_case(queue, &uuid)?;
+        let previous = find_open_case(queue, &uuid)?;
 
         // Resubmitting a released file without its original options must not open a new case.
         let is_released = |record: &ObjectRecord| record.origin == queue.me && record.object.version >= version;
@@ -114,12 +119,12 @@ pub fn note(
 
         // Ask about the distribution only for operators' files. Accounts choose their own, and MISP servers have many such events.
         let mut distribution = candidate.distribution;
-        if distribution.is_some() && (operator.is_none() || queue.drafts.may_have(&uuid)) {
+        if distribution.is_some() && (operator.is_none() || queue.drafts.may_have_draft(&uuid)) {
             distribution = None;
         }
 
         let opened_at = previous.as_ref().map(|(_, case)| case.since);
-        let case = case(queue, candidate, parameters, distribution, opened_at);
+        let case = build_case(queue, candidate, parameters, distribution, opened_at);
         if let Some((number, previous)) = previous {
             // A feed repeats objects every few minutes, sometimes older versions.
             if previous.version > version || Some(&previous) == case.as_ref() {
@@ -133,12 +138,12 @@ pub fn note(
         }
     }
 
-    put(queue, native, new_cases, resolved.0.len())?;
+    store_cases(queue, native, new_cases, resolved.0.len())?;
     Ok(resolved)
 }
 
 /// Adds the new cases of the document `native` to the review queue, unless that is full.
-fn put(
+fn store_cases(
     queue: &ReviewQueue,
     native: &[u8],
     new_cases: BTreeMap<ObjectUuid, (LocalReviewCase, &ReviewCandidate<'_>)>,
@@ -168,13 +173,13 @@ fn put(
     // Index the cases by object, so that a later version finds its case.
     let numbers = queue.store.queues.enqueue(Queue::Review, entries)?;
     for (uuid, number) in uuids.iter().zip(numbers) {
-        queue.store.cursors.set_cursor(&open_key(uuid), &number.0.to_be_bytes())?;
+        queue.store.cursors.set_cursor(&open_case_row_name(uuid), &number.0.to_be_bytes())?;
     }
     Ok(())
 }
 
 /// Builds the review case for an object. Returns `None` if it raises no question, or is classified.
-fn case(
+fn build_case(
     queue: &ReviewQueue,
     candidate: &ReviewCandidate<'_>,
     parameters: &PublishParameters,
@@ -189,7 +194,7 @@ fn case(
             units: unclear.units,
         });
     }
-    if let Some(words) = distribution.map(distribution_words) {
+    if let Some(words) = distribution.map(describe_misp_distribution) {
         questions.push(RuleQuestion { rule: DISTRIBUTION.to_owned(), words, units: vec![0] });
     }
     if questions.is_empty() {

@@ -39,23 +39,23 @@ pub(super) struct RememberedAnswer {
 
 impl RememberedAnswers {
     pub(super) fn load(store: &Store, uuid: &ObjectUuid) -> Result<Self, StoreError> {
-        let Some(row) = store.cursors.cursor(&key(uuid))? else { return Ok(Self::default()) };
+        let Some(row) = store.cursors.cursor(&row_name(uuid))? else { return Ok(Self::default()) };
         minicbor::decode(&row).map_err(|_| StoreError::Inconsistent { what: "review answers" })
     }
 
     /// Replaces the object's stored answers.
     pub fn save(&self, store: &Store, uuid: &ObjectUuid) -> Result<(), StoreError> {
-        store.cursors.set_cursor(&key(uuid), &cresset_protocol::codec::encode(self))
+        store.cursors.set_cursor(&row_name(uuid), &cresset_protocol::codec::encode(self))
     }
 
     /// Pairs each object with the answers that apply to it, and sets the version that they assigned.
-    pub(crate) fn beside(
+    pub(crate) fn load_for_objects(
         store: &Store,
         mut objects: Vec<ParsedObject>,
     ) -> Result<Vec<(ParsedObject, Self)>, StoreError> {
         let mut all = Vec::with_capacity(objects.len());
         for chunk in objects.chunks_mut(PREFETCHED) {
-            let _prefetch = store.prefetch_cursors(chunk.iter().map(|parsed| key(&parsed.object.uuid)));
+            let _prefetch = store.prefetch_cursors(chunk.iter().map(|parsed| row_name(&parsed.object.uuid)));
             for ParsedObject { object, .. } in chunk {
                 let mut answers = Self::load(store, &object.uuid)?;
                 if let Some(entry) = answers.0.iter().rfind(|entry| entry.stated_version == Some(object.version.0)) {
@@ -85,19 +85,19 @@ impl RememberedAnswers {
             if unit.marking.identifier_role == Some(IdentifierRole::Unknown)
                 && let Some(&&role) = roles.get(&signs::fingerprint(format.schema(), unit))
             {
-                unit.marking = with_role(&unit.marking, role);
+                unit.marking = replace_role(&unit.marking, role);
                 unit.attributes.retain(|field| role != IdentifierRole::Attacker || field.coarser_of().is_none());
             }
         });
     }
 }
 
-fn key(uuid: &ObjectUuid) -> String {
+fn row_name(uuid: &ObjectUuid) -> String {
     format!("review-answers/{}", uuid.hyphenated())
 }
 
 /// Builds a new marking with the role, because merging could only make the role stricter.
-fn with_role(marking: &Marking, role: IdentifierRole) -> Marking {
+fn replace_role(marking: &Marking, role: IdentifierRole) -> Marking {
     let handling = HandlingRules {
         identifier_role: Some(role).filter(|role| *role != IdentifierRole::Attacker),
         releasable_to: marking.releasable_to.clone(),

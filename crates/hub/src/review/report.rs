@@ -11,15 +11,16 @@ use super::LocalReviewCase;
 const OBJECTS_LISTED: usize = 50;
 
 /// One report per source, the one with most units first.
-pub fn by_source(cases: &[LocalReviewCase]) -> Vec<SourceBacklog> {
+pub fn summarise_by_source(cases: &[LocalReviewCase]) -> Vec<SourceBacklog> {
     let mut sources: BTreeMap<&str, Vec<&LocalReviewCase>> = BTreeMap::new();
     cases.iter().for_each(|case| sources.entry(&case.source).or_default().push(case));
-    let mut reports: Vec<SourceBacklog> = sources.into_iter().map(|(source, cases)| report(source, &cases)).collect();
+    let mut reports: Vec<SourceBacklog> =
+        sources.into_iter().map(|(source, cases)| summarise_source(source, &cases)).collect();
     reports.sort_by_key(|report| std::cmp::Reverse(report.units));
     reports
 }
 
-fn report(source: &str, cases: &[&LocalReviewCase]) -> SourceBacklog {
+fn summarise_source(source: &str, cases: &[&LocalReviewCase]) -> SourceBacklog {
     let mut rules: BTreeMap<&str, HeldByRule> = BTreeMap::new();
     for question in cases.iter().flat_map(|case| &case.questions) {
         let rule = rules.entry(&question.rule).or_insert_with(|| HeldByRule {
@@ -38,12 +39,12 @@ fn report(source: &str, cases: &[&LocalReviewCase]) -> SourceBacklog {
         units: cases.iter().map(|case| case.units().len() as u64).sum(),
         oldest: cases.iter().map(|case| case.since.0).min().unwrap_or_default(),
         rules: rules.into_values().collect(),
-        request: request(source, cases),
+        request: format_label_request(source, cases),
     }
 }
 
 /// Writes a letter that asks a source organisation to label its held objects.
-fn request(source: &str, cases: &[&LocalReviewCase]) -> String {
+fn format_label_request(source: &str, cases: &[&LocalReviewCase]) -> String {
     let mut text = format!("Subject: please label {} of your objects\n\n", cases.len());
     let affiliation = if source.is_empty() { String::new() } else { format!(" of {source}") };
     let _ = writeln!(text, "Dear colleagues{affiliation},\n");
@@ -67,7 +68,7 @@ fn request(source: &str, cases: &[&LocalReviewCase]) -> String {
          * on attributes that may name a person, and on the event for its title, the tag `cresset:identifier=\"attacker\"`, or `\"victim\"`\n  \
          or `\"bystander\"`.\n",
     );
-    if cases.iter().any(|case| case.asks_distribution()) {
+    if cases.iter().any(|case| case.has_distribution_question()) {
         text.push_str("\nWhere the distribution is too narrow, please set \"Connected communities\" if other hubs may have the event.\n");
     }
 
@@ -132,7 +133,7 @@ mod tests {
 
     #[test]
     fn each_source_is_asked_about_its_own_objects() {
-        let reports = by_source(&[case(1, "A", &[0]), case(2, "B", &[0, 1, 2]), case(3, "A", &[4])]);
+        let reports = summarise_by_source(&[case(1, "A", &[0]), case(2, "B", &[0, 1, 2]), case(3, "A", &[4])]);
         let counts: Vec<_> = reports.iter().map(|r| (r.source.as_str(), r.objects, r.units, r.oldest)).collect();
         assert_eq!(counts, [("B", 1, 3, 2), ("A", 2, 2, 1)]);
         assert_eq!((reports[1].rules.len(), reports[1].rules[0].objects), (1, 2));
@@ -146,7 +147,7 @@ mod tests {
     #[test]
     fn a_long_request_says_how_many_more() {
         let cases: Vec<LocalReviewCase> = (0..60).map(|n| case(n, "", &[0])).collect();
-        let request = &by_source(&cases)[0].request;
+        let request = &summarise_by_source(&cases)[0].request;
         assert!(request.contains("and 10 more") && request.contains("Dear colleagues,"), "{request}");
     }
 }

@@ -22,7 +22,7 @@ use tokio::time::MissedTickBehavior;
 use super::{ReportedSighting, SightingReporter, SightingService, find};
 use crate::catalog::SearchTerm;
 use crate::error::{ErrorKind, ServiceError};
-use crate::log::is_kept;
+use crate::log::is_append_accepted;
 use crate::order::PublishParameters;
 use crate::publish::versions::history::PublishedVersion;
 use crate::publish::{self, ExecutionOutcome};
@@ -46,7 +46,7 @@ pub async fn run(service: Arc<SightingService>) {
         tick.tick().await;
         let work = service.clone();
         let recent_audiences = recent_audiences.clone();
-        let forward = move || tell(&work, &mut recent_audiences.lock());
+        let forward = move || forward_due_sightings(&work, &mut recent_audiences.lock());
         match cresset_tasks::spawn_blocking(forward).await {
             Ok(Ok(())) => {}
             Ok(Err(error)) => tracing::warn!(%error, "cannot forward sightings; retrying later"),
@@ -61,7 +61,7 @@ pub(super) struct RecentAudiences(BTreeMap<(RosterDigest, BTreeSet<HubId>), Unix
 
 impl RecentAudiences {
     /// Whether this audience fits the hourly limit.
-    pub(super) fn admit(&mut self, roster: RosterDigest, hubs: &BTreeSet<HubId>, now: UnixSeconds) -> bool {
+    pub(super) fn try_admit(&mut self, roster: RosterDigest, hubs: &BTreeSet<HubId>, now: UnixSeconds) -> bool {
         self.0.retain(|_, since| now.0 < since.0.saturating_add(HOUR_S));
         let audience = (roster, hubs.clone());
         let fits = self.0.contains_key(&audience) || self.0.len() < AUDIENCES_MAX;
@@ -83,13 +83,16 @@ struct SightingAudience {
 ///
 /// A failure for one event or audience does not stop the others. Its sightings stay due, and an error is returned
 /// at the end.
-pub(super) fn tell(service: &SightingService, recent_audiences: &mut RecentAudiences) -> Result<(), ServiceError> {
+pub(super) fn forward_due_sightings(
+    service: &SightingService,
+    recent_audiences: &mut RecentAudiences,
+) -> Result<(), ServiceError> {
     let due = service.store.sightings.sightings_due(DUE_MAX)?;
     if due.is_empty() {
         return Ok(());
     }
     service.publisher.first_contact().check(service.log.now())?;
-    service.log.leaving.check()?;
+    service.log.leaving.check_not_leaving()?;
 
     // Find the audience of each sighting, opening each event once.
     let mut by_audience = BTreeMap::<SightingAudience, Vec<(SightingName, MarkedSighting)>>::new();
@@ -100,7 +103,7 @@ pub(super) fn tell(service: &SightingService, recent_audiences: &mut RecentAudie
         let stored = names.iter().map(|name| find(&service.store, name)).collect::<Result<Vec<_>, _>>()?;
         let sighted =
             Vec::from_iter(stored.iter().flatten().map(|reported| SearchTerm::Element(reported.sighting.attribute)));
-        let routes = match SightingRoutes::of(service, &first.event, &sighted) {
+        let routes = match SightingRoutes::find_for_event(service, &first.event, &sighted) {
             Ok(routes) => routes,
             Err(error) => {
                 result = Err(error);
@@ -109,7 +112,7 @@ pub(super) fn tell(service: &SightingService, recent_audiences: &mut RecentAudie
         };
 
         for (name, reported) in names.iter().zip(stored) {
-            match reported.and_then(|reported| routes.letter(service, reported)) {
+            match reported.and_then(|reported| routes.route_sighting(service, reported)) {
                 Some((audience, sighting)) => by_audience.entry(audience).or_default().push((*name, sighting)),
                 None => not_forwarded.push(*name),
             }
@@ -120,18 +123,18 @@ pub(super) fn tell(service: &SightingService, recent_audiences: &mut RecentAudie
     // Each new audience may cost an encryption key. Those over the hourly limit wait for a later round.
     let roster = service.membership.snapshot().roster.digest();
     for (audience, sightings) in by_audience {
-        if !recent_audiences.admit(roster, &audience.hubs, service.log.now()) {
+        if !recent_audiences.try_admit(roster, &audience.hubs, service.log.now()) {
             continue;
         }
         for batch in sightings.chunks(BATCH_MAX) {
-            result = result.and(send(service, &audience, batch));
+            result = result.and(publish_batch(service, &audience, batch));
         }
     }
     result
 }
 
 /// Publishes sightings as one object for exactly this audience, and marks them as no longer due.
-fn send(
+fn publish_batch(
     service: &SightingService,
     audience: &SightingAudience,
     entries: &[(SightingName, MarkedSighting)],
@@ -148,10 +151,12 @@ fn send(
     planned.retain(|planned| !planned.plan.releases_nothing());
 
     // After a temporary failure the sightings stay due. After a final refusal they are not tried again.
-    for outcome in publish::execute(&service.publisher, planned, &parameters) {
+    for outcome in publish::execute_plans(&service.publisher, planned, &parameters) {
         match outcome {
-            ExecutionOutcome::Published(published) if !is_kept(&published.answer) => return Err(ServiceError::busy()),
-            ExecutionOutcome::Refused(_, error) if error.is_passing() => return Err(error.into()),
+            ExecutionOutcome::Published(published) if !is_append_accepted(&published.answer) => {
+                return Err(ServiceError::busy());
+            }
+            ExecutionOutcome::Refused(_, error) if error.is_transient() => return Err(error.into()),
             ExecutionOutcome::Refused(_, error) => {
                 tracing::warn!(%error, "cannot release sightings; they stay at this hub")
             }
@@ -173,12 +178,16 @@ type AttributeRoutes = HashMap<ObjectUuid, (Marking, BTreeSet<HubId>)>;
 
 impl SightingRoutes {
     /// Finds the hubs that may be told of an event's sightings; none if the event is missing or damaged.
-    fn of(service: &SightingService, event: &ObjectUuid, sighted: &[SearchTerm]) -> Result<Self, ServiceError> {
+    fn find_for_event(
+        service: &SightingService,
+        event: &ObjectUuid,
+        sighted: &[SearchTerm],
+    ) -> Result<Self, ServiceError> {
         let newest =
             service.store.catalog.current(event)?.live().filter(|record| record.format != SIGHTINGS_MEDIA_TYPE);
         let routes = match newest {
-            Some(record) if record.origin == service.me => Self::of_own(service, event, sighted),
-            Some(record) => Self::of_others(service, &record, sighted),
+            Some(record) if record.origin == service.me => Self::find_for_own_event(service, event, sighted),
+            Some(record) => Self::find_for_received_event(service, &record, sighted),
             None => Ok(Self::default()),
         };
 
@@ -192,7 +201,11 @@ impl SightingRoutes {
     }
 
     /// For this hub's own event, sightings go to every hub that received the attribute.
-    fn of_own(service: &SightingService, event: &ObjectUuid, sighted: &[SearchTerm]) -> Result<Self, ServiceError> {
+    fn find_for_own_event(
+        service: &SightingService,
+        event: &ObjectUuid,
+        sighted: &[SearchTerm],
+    ) -> Result<Self, ServiceError> {
         let (record, releases) = PublishedVersion::find_releases(&service.publisher, event)?;
         let mut tables = Vec::new();
         for table in releases.iter().map(|release| &release.table) {
@@ -209,20 +222,23 @@ impl SightingRoutes {
             }
             hubs
         };
-        Ok(Self { is_own: true, attributes: attributes(service, &record, sighted, recipients)? })
+        Ok(Self { is_own: true, attributes: build_attribute_routes(service, &record, sighted, recipients)? })
     }
 
     /// For another hub's event, sightings go only to the owner: this hub does not know who else has the attribute.
-    fn of_others(
+    fn find_for_received_event(
         service: &SightingService,
         record: &ObjectRecord,
         sighted: &[SearchTerm],
     ) -> Result<Self, ServiceError> {
-        Ok(Self { is_own: false, attributes: attributes(service, record, sighted, |_| [record.origin].into())? })
+        Ok(Self {
+            is_own: false,
+            attributes: build_attribute_routes(service, record, sighted, |_| [record.origin].into())?,
+        })
     }
 
     /// The audience and content of a forwarded sighting; `None` if it stays here.
-    fn letter(
+    fn route_sighting(
         &self,
         service: &SightingService,
         reported: ReportedSighting,
@@ -251,7 +267,7 @@ impl SightingRoutes {
 }
 
 /// `hubs` gets the position of a unit in a decision table, where the container comes first.
-fn attributes(
+fn build_attribute_routes(
     service: &SightingService,
     record: &ObjectRecord,
     sighted: &[SearchTerm],

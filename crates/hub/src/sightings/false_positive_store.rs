@@ -66,7 +66,7 @@ impl FalsePositiveStore {
         Self { store, cached: Mutex::default(), writing: Mutex::default() }
     }
 
-    pub(super) fn index(&self) -> Result<Arc<FalsePositiveIndex>, StoreError> {
+    pub(super) fn load_index(&self) -> Result<Arc<FalsePositiveIndex>, StoreError> {
         let revision = self.store.cursors.cursor(REVISION)?;
         let mut cached = self.cached.lock();
         if cached.revision == revision {
@@ -91,7 +91,7 @@ impl FalsePositiveStore {
         }
 
         for (organisation, added) in by_organisation {
-            self.change(&organisation, |stored| {
+            self.update_reports(&organisation, |stored| {
                 let room = VALUES_MAX.saturating_sub(stored.len());
                 if added.len() > room {
                     tracing::warn!(
@@ -109,10 +109,14 @@ impl FalsePositiveStore {
 
     /// Removes all values of a report.
     pub(super) fn remove(&self, report: &FalsePositive) -> Result<(), StoreError> {
-        self.change(&report.organisation, |kept| kept.retain(|other| other.sighting != report.sighting))
+        self.update_reports(&report.organisation, |kept| kept.retain(|other| other.sighting != report.sighting))
     }
 
-    fn change(&self, organisation: &ObjectUuid, edit: impl FnOnce(&mut Vec<FalsePositive>)) -> Result<(), StoreError> {
+    fn update_reports(
+        &self,
+        organisation: &ObjectUuid,
+        edit: impl FnOnce(&mut Vec<FalsePositive>),
+    ) -> Result<(), StoreError> {
         let _writing = self.writing.lock();
         let name = format!("{ROWS}{}", organisation.hyphenated());
         let before = self.store.cursors.cursor(&name)?;

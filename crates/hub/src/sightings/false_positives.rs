@@ -11,7 +11,7 @@ use cresset_provenance::StoreError;
 use super::SightingService;
 use super::false_positive_store::{FalsePositive, FalsePositiveIndex};
 use super::reported::SightingAuthority;
-use super::summary::{AttributeSightings, LatestSightingTimes, compact};
+use super::summary::{AttributeSightings, LatestSightingTimes, to_u32_seconds};
 use crate::access::Reader;
 use crate::suppression::SuppressionKey;
 
@@ -29,14 +29,14 @@ impl FalsePositives {
     }
 
     /// Adds the reports of a canonical value, for all organisations with the reader's rights.
-    pub fn add_to(&self, sightings: &mut AttributeSightings, reader: &Reader<'_>, value: &str) {
-        for report in self.reports_on(value).iter().filter(|report| report.is_visible_to(reader)) {
-            let false_positive = compact(report.reported.0).max(1);
+    pub fn add_to_sightings(&self, sightings: &mut AttributeSightings, reader: &Reader<'_>, value: &str) {
+        for report in self.reports_for_value(value).iter().filter(|report| report.is_visible_to(reader)) {
+            let false_positive = to_u32_seconds(report.reported.0).max(1);
             let times = LatestSightingTimes { false_positive, ..LatestSightingTimes::default() };
             match report.authority {
-                SightingAuthority::Hub => sightings.common.add(times),
+                SightingAuthority::Hub => sightings.common.merge(times),
                 SightingAuthority::Organisation => {
-                    sightings.disputes.entry(report.organisation).or_default().add(times)
+                    sightings.disputes.entry(report.organisation).or_default().merge(times)
                 }
                 SightingAuthority::None => {}
             }
@@ -44,20 +44,25 @@ impl FalsePositives {
     }
 
     /// `sighted`, with the reports of a canonical value that count for the reader.
-    pub(crate) fn with(&self, sighted: LatestSightingTimes, reader: &Reader<'_>, value: &str) -> LatestSightingTimes {
+    pub(crate) fn apply_to_times(
+        &self,
+        sighted: LatestSightingTimes,
+        reader: &Reader<'_>,
+        value: &str,
+    ) -> LatestSightingTimes {
         let mut sightings = AttributeSightings { common: sighted, ..AttributeSightings::default() };
-        self.add_to(&mut sightings, reader, value);
+        self.add_to_sightings(&mut sightings, reader, value);
         sightings.for_organisation(&reader.principal().organisation)
     }
 
     /// The UUIDs of the sightings that exclude an indicator's values for the reader.
-    pub fn sightings_of(&self, reader: &Reader<'_>, indicator: &Indicator) -> BTreeSet<ObjectUuid> {
-        let values = values_of(indicator);
-        let reports = values.iter().flat_map(|value| self.reports_on(value));
-        reports.filter(|report| report.counts_for(reader)).map(|report| report.sighting).collect()
+    pub fn find_excluding_sightings(&self, reader: &Reader<'_>, indicator: &Indicator) -> BTreeSet<ObjectUuid> {
+        let values = canonical_values(indicator);
+        let reports = values.iter().flat_map(|value| self.reports_for_value(value));
+        reports.filter(|report| report.applies_to(reader)).map(|report| report.sighting).collect()
     }
 
-    fn reports_on(&self, value: &str) -> &[FalsePositive] {
+    fn reports_for_value(&self, value: &str) -> &[FalsePositive] {
         self.index.by_digest.get(&self.key.value_digest(value)).map(Vec::as_slice).unwrap_or_default()
     }
 }
@@ -65,10 +70,10 @@ impl FalsePositives {
 impl FalsePositive {
     /// A value that vanishes from a list would tell of the reported attribute, so only those who could see that are affected.
     fn is_visible_to(&self, reader: &Reader<'_>) -> bool {
-        reader.decider.counts_sighting(&self.origin, &self.marking, self.stored)
+        reader.decider.may_count_sighting(&self.origin, &self.marking, self.stored)
     }
 
-    fn counts_for(&self, reader: &Reader<'_>) -> bool {
+    fn applies_to(&self, reader: &Reader<'_>) -> bool {
         let is_bound = self.authority == SightingAuthority::Hub || self.organisation == reader.principal().organisation;
         is_bound && self.is_visible_to(reader)
     }
@@ -77,11 +82,11 @@ impl FalsePositive {
 impl SightingService {
     /// The values that are reported now.
     pub fn false_positives(&self) -> Result<FalsePositives, StoreError> {
-        Ok(FalsePositives { index: self.reported_values.index()?, key: self.publisher.suppressions().key.clone() })
+        Ok(FalsePositives { index: self.reported_values.load_index()?, key: self.publisher.suppressions().key.clone() })
     }
 
     /// The objects that may have a value whose reports differ between two times, hidden ones included. Never to be served.
-    pub fn objects_affected(
+    pub fn find_affected_objects(
         &self,
         before: &FalsePositives,
         after: &FalsePositives,
@@ -94,7 +99,7 @@ impl SightingService {
 
         let changed = before.iter().chain(after).filter(|(digest, _)| before.get(digest) != after.get(digest));
         let locators = changed.filter_map(|(_, reports)| Some(&reports.first()?.locator));
-        Ok(self.catalog.locate_each(locators)?.into_iter().flatten().collect())
+        Ok(self.catalog.locate_values(locators)?.into_iter().flatten().collect())
     }
 
     /// For each object that may have a reported value, the UUIDs of the sightings that count for the reader. Never to be served.
@@ -104,8 +109,8 @@ impl SightingService {
         reported: &FalsePositives,
     ) -> Result<BTreeMap<ObjectUuid, BTreeSet<ObjectUuid>>, StoreError> {
         let all_reports = reported.index.by_digest.values().flatten();
-        let reports: Vec<_> = all_reports.filter(|report| report.counts_for(reader)).collect();
-        let located = self.catalog.locate_each(reports.iter().map(|report| &report.locator))?;
+        let reports: Vec<_> = all_reports.filter(|report| report.applies_to(reader)).collect();
+        let located = self.catalog.locate_values(reports.iter().map(|report| &report.locator))?;
 
         let mut by_object = BTreeMap::<ObjectUuid, BTreeSet<ObjectUuid>>::new();
         for (report, objects) in reports.iter().zip(located) {
@@ -118,7 +123,7 @@ impl SightingService {
 }
 
 /// The canonical values by which reports in other objects are matched. Ports, file names, rules and text are ignored.
-pub(crate) fn values_of(indicator: &Indicator) -> Vec<Box<str>> {
+pub(crate) fn canonical_values(indicator: &Indicator) -> Vec<Box<str>> {
     let text = |observable: &Observable| match observable {
         Observable::Service(host, _) => Some(Observable::from(host.clone()).to_string()),
         Observable::FileName(_) | Observable::Vulnerability(_) | Observable::Text(_) => None,

@@ -30,9 +30,9 @@ use crate::publish::Publisher;
 
 pub use exchange::run;
 pub use false_positives::FalsePositives;
-pub(crate) use false_positives::values_of;
+pub(crate) use false_positives::canonical_values;
 pub use reported::{ReportedSighting, SightingAuthority, SightingReporter};
-pub(crate) use summary::compact;
+pub(crate) use summary::to_u32_seconds;
 pub use summary::{AttributeSightings, LatestSightingTimes};
 pub use visible::VisibleSighting;
 
@@ -83,12 +83,12 @@ pub fn add(store: &Store, reported: &[ReportedSighting]) -> Result<Vec<ObjectUui
     if reported.is_empty() {
         return Ok(Vec::new());
     }
-    let new: Vec<_> = reported.iter().map(ReportedSighting::to_new).collect();
+    let new: Vec<_> = reported.iter().map(ReportedSighting::to_new_sighting).collect();
     Ok(store.sightings.add_sightings(&new)?.into_iter().map(|name| name.uuid).collect())
 }
 
 /// The sightings of an event.
-pub fn of_event(store: &Store, event: &ObjectUuid) -> Result<Vec<ReportedSighting>, StoreError> {
+pub fn load_for_event(store: &Store, event: &ObjectUuid) -> Result<Vec<ReportedSighting>, StoreError> {
     store.sightings.sightings(event)?.iter().map(|row| ReportedSighting::from_row(row)).collect()
 }
 
@@ -98,7 +98,7 @@ pub fn find(store: &Store, name: &SightingName) -> Result<Option<ReportedSightin
 }
 
 /// Extracts the sightings from a received object. Empty if it is not a batch of sightings.
-pub fn received(hub: HubId, now: UnixSeconds, view: &VerifiedView) -> Vec<ReportedSighting> {
+pub fn extract_received(hub: HubId, now: UnixSeconds, view: &VerifiedView) -> Vec<ReportedSighting> {
     let marked = sightings::read(view).unwrap_or_default();
     let reported = marked.into_iter().map(|marked| ReportedSighting {
         sighting: marked.sighting,

@@ -96,7 +96,7 @@ struct StoredSightingRow {
 }
 
 impl ReportedSighting {
-    pub(super) fn to_new(&self) -> NewSighting {
+    pub(super) fn to_new_sighting(&self) -> NewSighting {
         let Sighting { uuid, event, attribute, seen, kind } = self.sighting;
         let stored = self.stored;
         let reporter = self.reporter.clone();
@@ -156,7 +156,7 @@ mod tests {
         ] {
             let reported =
                 ReportedSighting { sighting, stored: UnixSeconds(7), reporter, authority: SightingAuthority::Hub };
-            assert_eq!(ReportedSighting::from_row(&reported.to_new().sighting).unwrap(), reported);
+            assert_eq!(ReportedSighting::from_row(&reported.to_new_sighting().sighting).unwrap(), reported);
         }
         assert!(matches!(ReportedSighting::from_row(b"x"), Err(StoreError::Inconsistent { what: "sighting" })));
     }

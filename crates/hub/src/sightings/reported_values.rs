@@ -12,8 +12,8 @@ use cresset_provenance::objects::ObjectRecord;
 use cresset_provenance::sightings::SightingName;
 
 use super::false_positive_store::FalsePositive;
-use super::false_positives::values_of;
-use super::{ReportedSighting, SightingAuthority, SightingReporter, SightingService, find, of_event};
+use super::false_positives::canonical_values;
+use super::{ReportedSighting, SightingAuthority, SightingReporter, SightingService, find, load_for_event};
 use crate::access::Principal;
 use crate::catalog::SearchTerm;
 
@@ -24,7 +24,7 @@ impl SightingService {
     /// Stores the values of the false positives among sightings that are about to be added.
     pub(super) fn store_values(&self, sightings: &[ReportedSighting]) -> Result<(), StoreError> {
         let mut by_event = BTreeMap::<ObjectUuid, Vec<&ReportedSighting>>::new();
-        for reported in sightings.iter().filter(|reported| is_binding(reported)) {
+        for reported in sightings.iter().filter(|reported| is_binding_false_positive(reported)) {
             if find(&self.store, &reported.name())?.is_none() {
                 by_event.entry(reported.sighting.event).or_default().push(reported);
             }
@@ -32,7 +32,7 @@ impl SightingService {
 
         let mut values = Vec::new();
         for (event, sightings) in by_event {
-            values.extend(self.values_in(&event, &sightings)?);
+            values.extend(self.collect_false_positives(&event, &sightings)?);
         }
         self.reported_values.add(values)
     }
@@ -45,9 +45,9 @@ impl SightingService {
 
         let mut values = Vec::new();
         for event in self.disputed_objects()? {
-            let all = of_event(&self.store, &event)?;
-            let sightings: Vec<_> = all.iter().filter(|reported| is_binding(reported)).collect();
-            values.extend(self.values_in(&event, &sightings)?);
+            let all = load_for_event(&self.store, &event)?;
+            let sightings: Vec<_> = all.iter().filter(|reported| is_binding_false_positive(reported)).collect();
+            values.extend(self.collect_false_positives(&event, &sightings)?);
         }
 
         self.reported_values.add(values)?;
@@ -64,7 +64,7 @@ impl SightingService {
             report.organisation == principal.organisation
                 || (report.authority == SightingAuthority::Hub && principal.client.kind.is_own())
         };
-        let index = self.reported_values.index()?;
+        let index = self.reported_values.load_index()?;
         let found = index.by_digest.values().flatten().find(|report| may_remove(report) && accepts(&report.sighting));
         let Some(report) = found else { return Ok(false) };
 
@@ -76,7 +76,11 @@ impl SightingService {
 
     /// Builds a false-positive record for each value of the attributes that local accounts have reported in an
     /// event.
-    fn values_in(&self, event: &ObjectUuid, sightings: &[&ReportedSighting]) -> Result<Vec<FalsePositive>, StoreError> {
+    fn collect_false_positives(
+        &self,
+        event: &ObjectUuid,
+        sightings: &[&ReportedSighting],
+    ) -> Result<Vec<FalsePositive>, StoreError> {
         let Some(record) = self.catalog.current(event)?.live() else { return Ok(Vec::new()) };
         let indicators = self.sighted_indicators(&record, sightings)?;
 
@@ -90,7 +94,7 @@ impl SightingService {
             }
 
             // The record outlives the attribute, so it holds only keyed hashes of the value.
-            for value in values_of(indicator) {
+            for value in canonical_values(indicator) {
                 values.push(FalsePositive {
                     sighting: sighting.uuid,
                     event: *event,
@@ -101,7 +105,7 @@ impl SightingService {
                     stored: record.stored,
                     marking: indicator.marking.clone(),
                     digest: self.publisher.suppressions().key.value_digest(&value),
-                    locator: self.catalog.locator(&value)?,
+                    locator: self.catalog.build_locator(&value)?,
                 });
             }
         }
@@ -129,6 +133,6 @@ impl SightingService {
     }
 }
 
-fn is_binding(reported: &ReportedSighting) -> bool {
+fn is_binding_false_positive(reported: &ReportedSighting) -> bool {
     reported.sighting.kind == SightingKind::FalsePositive && reported.authority != SightingAuthority::None
 }

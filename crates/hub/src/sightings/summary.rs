@@ -37,7 +37,7 @@ impl AttributeSightings {
     /// The sightings that count for one organisation.
     pub fn for_organisation(&self, organisation: &ObjectUuid) -> LatestSightingTimes {
         let mut times = self.disputes.get(organisation).copied().unwrap_or_default();
-        times.add(self.common);
+        times.merge(self.common);
         times
     }
 
@@ -47,9 +47,9 @@ impl AttributeSightings {
             && reported.authority == SightingAuthority::Organisation
             && let SightingReporter::Account { organisation, .. } = &reported.reporter
         {
-            self.disputes.entry(*organisation).or_default().add(times);
+            self.disputes.entry(*organisation).or_default().merge(times);
         } else {
-            self.common.add(times);
+            self.common.merge(times);
         }
     }
 }
@@ -62,13 +62,13 @@ enum HiddenAttributes {
 }
 
 /// Converts a time to 32 bits for caching. Saturates in 2106.
-pub(crate) fn compact(seconds: u64) -> u32 {
+pub(crate) fn to_u32_seconds(seconds: u64) -> u32 {
     seconds.try_into().unwrap_or(u32::MAX)
 }
 
 impl SightingService {
     /// The summary for each attribute of an object that has sightings. Look up only attributes that the reader sees.
-    pub fn summaries(
+    pub fn summarise_for_reader(
         &self,
         reader: &Reader<'_>,
         handle: &ObjectHandle,
@@ -79,9 +79,9 @@ impl SightingService {
         Ok(own.filter(|(_, times)| *times != LatestSightingTimes::default()).collect())
     }
 
-    /// Like [`Self::summaries`], for all organisations with the reader's rights. It may include sightings of hidden attributes, and
+    /// Like [`Self::summarise_for_reader`], for all organisations with the reader's rights. It may include sightings of hidden attributes, and
     /// so opens the object only if policy hides the times of a visible one.
-    pub fn summaries_for_all(
+    pub fn summarise_for_all_organisations(
         &self,
         reader: &Reader<'_>,
         handle: &ObjectHandle,
@@ -96,7 +96,7 @@ impl SightingService {
         handle: &ObjectHandle,
         hidden: HiddenAttributes,
     ) -> Result<HashMap<ObjectUuid, AttributeSightings>, StoreError> {
-        let sightings = super::of_event(&self.store, &handle.object.uuid)?;
+        let sightings = super::load_for_event(&self.store, &handle.object.uuid)?;
 
         // "Seen" counts only where the reader may see the attribute's times. Finding those attributes opens the object, so
         // avoid it if possible.
@@ -104,7 +104,7 @@ impl SightingService {
         let shows_all_times = has_seen
             && hidden == HiddenAttributes::Tolerated
             && reader.visibility(handle)?.grant().is_some_and(|grant| grant.keeps_all_times());
-        let timed = if has_seen && !shows_all_times { reader.timed_attributes(handle)? } else { None };
+        let timed = if has_seen && !shows_all_times { reader.attributes_with_visible_times(handle)? } else { None };
 
         let mut summaries = HashMap::<ObjectUuid, AttributeSightings>::new();
         let mut decisions = HashMap::new();
@@ -118,7 +118,7 @@ impl SightingService {
                 // Another hub's sighting has its own marking. Ask policy once for each hub and marking.
                 (SightingKind::Seen, SightingReporter::Hub { hub, marking, .. }) => *decisions
                     .entry((*hub, marking.clone()))
-                    .or_insert_with(|| reader.decider.counts_sighting(hub, marking, reported.stored)),
+                    .or_insert_with(|| reader.decider.may_count_sighting(hub, marking, reported.stored)),
                 // Only local accounts can declare a false positive or an expiry.
                 (_, SightingReporter::Account { .. }) => reported.authority != SightingAuthority::None,
                 (_, SightingReporter::Hub { .. }) => false,
@@ -151,7 +151,7 @@ impl SightingService {
             reported.sighting.kind != SightingKind::Seen && reported.authority != SightingAuthority::None
         };
         for object in BTreeSet::from_iter(changed) {
-            if super::of_event(&self.store, &object)?.iter().any(is_dispute) {
+            if super::load_for_event(&self.store, &object)?.iter().any(is_dispute) {
                 cache.objects.insert(object);
             } else {
                 cache.objects.remove(&object);
@@ -168,15 +168,15 @@ impl LatestSightingTimes {
     fn from_sighting(reported: &ReportedSighting) -> Self {
         let stated = reported.sighting.seen;
         // Only an expiry may be dated in the future. Any other future date would outrank all later sightings.
-        let past = compact(stated.min(reported.stored).0).max(1);
+        let past = to_u32_seconds(stated.min(reported.stored).0).max(1);
         match reported.sighting.kind {
             SightingKind::Seen => Self { seen: past, ..Self::default() },
             SightingKind::FalsePositive => Self { false_positive: past, ..Self::default() },
-            SightingKind::Expired => Self { expired: compact(stated.0).max(1), ..Self::default() },
+            SightingKind::Expired => Self { expired: to_u32_seconds(stated.0).max(1), ..Self::default() },
         }
     }
 
-    pub(super) fn add(&mut self, other: Self) {
+    pub(super) fn merge(&mut self, other: Self) {
         self.seen = self.seen.max(other.seen);
         self.false_positive = self.false_positive.max(other.false_positive);
         self.expired = self.expired.max(other.expired);

@@ -8,7 +8,7 @@ use cresset_protocol::object::marking::{Marking, Tlp};
 use cresset_provenance::objects::ObjectRecord;
 use serde_json::json;
 
-use super::exchange::{RecentAudiences, tell};
+use super::exchange::{RecentAudiences, forward_due_sightings};
 use super::*;
 use crate::access::AccountId;
 use crate::publish::request::PublishQuery;
@@ -65,7 +65,7 @@ fn told(service: &SightingService) -> BTreeSet<(String, usize)> {
         records.filter(is_batch).map(|record| record.object.uuid).collect()
     };
     let before = batches();
-    cresset_tasks::block_in_place(|| tell(service, &mut RecentAudiences::default())).unwrap();
+    cresset_tasks::block_in_place(|| forward_due_sightings(service, &mut RecentAudiences::default())).unwrap();
     let mut heard = BTreeSet::new();
     for batch in &batches() - &before {
         let published = PublishedVersion::find(&service.publisher, &batch).unwrap();
@@ -73,7 +73,7 @@ fn told(service: &SightingService) -> BTreeSet<(String, usize)> {
         for release in &published.releases {
             for (at, recipient) in release.table.recipients.iter().enumerate() {
                 // The container is one of the units.
-                let sightings = release.given(at).len().saturating_sub(1);
+                let sightings = release.released_units(at).len().saturating_sub(1);
                 heard.extend((sightings > 0).then(|| (recipient.country.to_string(), sightings)));
             }
         }
@@ -99,7 +99,7 @@ async fn hubs_hear_of_what_they_have() {
     // Sightings of stricter or unknown attributes are not forwarded.
     store(vec![seen(2, by_account()), seen(3, by_account()), seen(9, by_account())]);
     assert_eq!(told(service), countries(&[]));
-    assert_eq!(of_event(&service.store, &EVENT).unwrap().len(), 6);
+    assert_eq!(load_for_event(&service.store, &EVENT).unwrap().len(), 6);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -125,7 +125,7 @@ async fn the_owner_passes_on_what_the_community_may_know() {
 fn few_sets_of_hubs_hear_of_sightings_within_an_hour() {
     let mut circles = RecentAudiences::default();
     let roster = RosterDigest([1; 32]);
-    let mut admitted = |at: u64, number: u8| circles.admit(roster, &[HubId([number; 16])].into(), UnixSeconds(at));
+    let mut admitted = |at: u64, number: u8| circles.try_admit(roster, &[HubId([number; 16])].into(), UnixSeconds(at));
     let first = (0..100).filter(|number| admitted(1_000, *number)).count();
     assert_eq!((first, admitted(4_599, 0), admitted(4_599, 99), admitted(4_600, 99)), (16, true, false, true));
 }

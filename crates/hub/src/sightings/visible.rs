@@ -30,12 +30,12 @@ impl From<ReportedSighting> for VisibleSighting {
 
 impl SightingService {
     /// The sightings of an object whose attributes the reader sees. Those of other hubs also have to pass policy themselves.
-    pub fn visible(&self, reader: &Reader<'_>, handle: &ObjectHandle) -> Result<Vec<VisibleSighting>, StoreError> {
-        let all = super::of_event(&self.log.store, &handle.object.uuid)?;
+    pub fn list_visible(&self, reader: &Reader<'_>, handle: &ObjectHandle) -> Result<Vec<VisibleSighting>, StoreError> {
+        let all = super::load_for_event(&self.log.store, &handle.object.uuid)?;
         if all.is_empty() {
             return Ok(Vec::new());
         }
-        let Some(timed) = reader.timed_attributes(handle)? else { return Ok(Vec::new()) };
+        let Some(timed) = reader.attributes_with_visible_times(handle)? else { return Ok(Vec::new()) };
 
         let mut decisions = HashMap::new();
         let mut visible = Vec::new();
@@ -46,7 +46,7 @@ impl SightingService {
             };
 
             // Ask policy once for each hub and marking.
-            let decide = || reader.decider.sighting(hub, marking, reported.stored);
+            let decide = || reader.decider.decide_sighting(hub, marking, reported.stored);
             if let Some(obligations) = decisions.entry((*hub, marking.clone())).or_insert_with(decide) {
                 let is_attributable = !obligations.contains(&Obligation::StripAttribution);
                 visible.push(VisibleSighting { reported, is_attributable });
@@ -61,41 +61,41 @@ impl SightingService {
     }
 
     /// The sightings of an object that the principal's own organisation reported.
-    pub fn own(&self, principal: &Principal, object: &ObjectUuid) -> Result<Vec<ReportedSighting>, StoreError> {
-        let mut all = super::of_event(&self.log.store, object)?;
+    pub fn list_own(&self, principal: &Principal, object: &ObjectUuid) -> Result<Vec<ReportedSighting>, StoreError> {
+        let mut all = super::load_for_event(&self.log.store, object)?;
         all.retain(|reported| is_own(principal, reported));
         Ok(all)
     }
 
     /// Stores sightings, each with the name of its source; returns those that are new. A name that has an erased value is left out.
-    pub fn report(
+    pub fn store_reported(
         &self,
         principal: &Principal,
         seen: Vec<(Sighting, String)>,
     ) -> Result<Vec<ReportedSighting>, StoreError> {
         let authority =
             if principal.client.kind.is_own() { SightingAuthority::Hub } else { SightingAuthority::Organisation };
-        self.store_as(principal, authority, seen)
+        self.store_with_authority(principal, authority, seen)
     }
 
-    /// Like [`Self::report`], for sightings that a server relays from unknown organisations. They exclude nothing from detection.
-    pub fn relay(
+    /// Like [`Self::store_reported`], for sightings that a server relays from unknown organisations. They exclude nothing from detection.
+    pub fn store_relayed(
         &self,
         principal: &Principal,
         seen: Vec<(Sighting, String)>,
     ) -> Result<Vec<ReportedSighting>, StoreError> {
-        self.store_as(principal, SightingAuthority::None, seen)
+        self.store_with_authority(principal, SightingAuthority::None, seen)
     }
 
-    fn store_as(
+    fn store_with_authority(
         &self,
         principal: &Principal,
         authority: SightingAuthority,
         seen: Vec<(Sighting, String)>,
     ) -> Result<Vec<ReportedSighting>, StoreError> {
         let Principal { account, organisation, .. } = *principal;
-        let erased = self.publisher.suppressions().values();
-        let screened = |source: String| if erased.is_in(&source) { String::new() } else { source };
+        let erased = self.publisher.suppressions().suppressed_values();
+        let screened = |source: String| if erased.is_in_text(&source) { String::new() } else { source };
         let reported = seen.into_iter().map(|(sighting, source)| ReportedSighting {
             sighting,
             stored: self.log.now(),

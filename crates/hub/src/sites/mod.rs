@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 use crate::benign::{declaration, parse_site};
 use crate::catalog::VERSION_STEP;
 use crate::error::ServiceError;
-use crate::log::is_kept;
+use crate::log::is_append_accepted;
 use crate::order::PublishParameters;
 use crate::publish::versions::history::PublishedVersion;
 use crate::publish::{self, ExecutionOutcome, PublishError, Publisher};
@@ -41,14 +41,14 @@ impl SiteDeclarationService {
 
     /// Adds sites, or fails without a change if one is invalid. Returns the number of hubs that receive the declaration.
     pub fn declare(&self, values: &[String]) -> Result<usize, ServiceError> {
-        let added = canonical(values)?;
-        self.change(|sites| Ok(sites | &added)).map(|recipients| recipients.len())
+        let added = normalise_sites(values)?;
+        self.update_declaration(|sites| Ok(sites | &added)).map(|recipients| recipients.len())
     }
 
     /// Removes sites, or fails without a change if one is not declared. Returns the number of hubs that receive the declaration.
     pub fn retract(&self, values: &[String]) -> Result<usize, ServiceError> {
-        let removed = canonical(values)?;
-        self.change(|sites| match removed.difference(sites).next() {
+        let removed = normalise_sites(values)?;
+        self.update_declaration(|sites| match removed.difference(sites).next() {
             None => Ok(sites - &removed),
             Some(site) => Err(ServiceError::not_found_text(format!("this hub has not declared `{site}`"))
                 .hint("for a site of another hub, use `cresset sites refuse`")),
@@ -58,14 +58,15 @@ impl SiteDeclarationService {
 
     /// Retracts the sites that contain a data subject's value. Returns the countries of the hubs that get the new version.
     pub(crate) fn erase(&self, needle: &SubjectValueMatcher) -> Result<BTreeSet<String>, ServiceError> {
-        let recipients = self.change(|sites| Ok(sites.iter().filter(|site| !needle.is_in(site)).cloned().collect()))?;
+        let recipients = self
+            .update_declaration(|sites| Ok(sites.iter().filter(|site| !needle.is_in_text(site)).cloned().collect()))?;
         let membership = self.publisher.membership().snapshot();
         Ok(recipients.iter().filter_map(|id| membership.roster.hub(id)).map(|hub| hub.country.to_string()).collect())
     }
 
     /// Applies `change` to the declared sites, validates the result, and publishes it as the next version of the
     /// declaration. Returns the hubs that receive it.
-    fn change(
+    fn update_declaration(
         &self,
         change: impl FnOnce(&BTreeSet<String>) -> Result<BTreeSet<String>, ServiceError>,
     ) -> Result<Vec<HubId>, ServiceError> {
@@ -79,7 +80,8 @@ impl SiteDeclarationService {
             current.iter().flat_map(|declaration| &declaration.sites).map(ToString::to_string).collect();
         let sites = Vec::from_iter(change(&current_sites)?);
 
-        let country = publisher.membership().snapshot().roster.hub(&publisher.me()).ok_or(PublishError::NotListed)?.country;
+        let country =
+            publisher.membership().snapshot().roster.hub(&publisher.me()).ok_or(PublishError::NotListed)?.country;
         let mut checker = SiteChecker::new(country);
         for site in &sites {
             if let Err(error) = checker.check(&Observable::read(site)) {
@@ -94,7 +96,10 @@ impl SiteDeclarationService {
             None => (declaration::new_uuid(), 0),
         };
         let version = lowest_version.max(publisher.log().now().0);
-        self.release(ParsedObject { object: declaration::object(uuid, version, &sites), warnings: Vec::new() })
+        self.publish_declaration(ParsedObject {
+            object: declaration::build_declaration_object(uuid, version, &sites),
+            warnings: Vec::new(),
+        })
     }
 
     /// Releases the current version again, for hubs that joined or were reinstated since. With the same recipients it logs nothing.
@@ -102,29 +107,30 @@ impl SiteDeclarationService {
         let _changing = self.changing.lock();
         self.check_ready()?;
         let Some(current) = self.publisher.benign().own_declaration() else { return Ok(()) };
-        let (parsed, _) = PublishedVersion::find(&self.publisher, &current.record.object.uuid)?.again()?;
-        self.release(parsed).map(drop)
+        let (parsed, _) =
+            PublishedVersion::find(&self.publisher, &current.record.object.uuid)?.to_object_and_parameters()?;
+        self.publish_declaration(parsed).map(drop)
     }
 
     fn check_ready(&self) -> Result<(), ServiceError> {
         let log = self.publisher.log();
         // After a restore, the peers may still have a later version than this hub.
         if !log.writer.status().gate_open {
-            return Err(ServiceError::not_yet("this hub is still comparing its log with the other hubs"));
+            return Err(ServiceError::retryable_error("this hub is still comparing its log with the other hubs"));
         }
         self.publisher.first_contact().check(log.now())?;
-        log.leaving.check()
+        log.leaving.check_not_leaving()
     }
 
-    fn release(&self, parsed: ParsedObject) -> Result<Vec<HubId>, ServiceError> {
+    fn publish_declaration(&self, parsed: ParsedObject) -> Result<Vec<HubId>, ServiceError> {
         let parameters = PublishParameters::default();
         let mut plans = publish::plan_as_marked(&self.publisher, parsed, &parameters)?;
-        plans.iter_mut().for_each(|planned| planned.keep_at_home = true);
+        plans.iter_mut().for_each(|planned| planned.store_unreleased = true);
         let views = plans.iter().flat_map(|planned| &planned.plan.views);
         let recipients = views.flat_map(|view| &view.hubs).copied().collect();
 
-        match publish::execute(&self.publisher, plans, &parameters).pop() {
-            Some(ExecutionOutcome::Published(published)) if !is_kept(&published.answer) => {
+        match publish::execute_plans(&self.publisher, plans, &parameters).pop() {
+            Some(ExecutionOutcome::Published(published)) if !is_append_accepted(&published.answer) => {
                 return Err(ServiceError::busy());
             }
             Some(ExecutionOutcome::Refused(_, error)) => return Err(error.into()),
@@ -136,7 +142,7 @@ impl SiteDeclarationService {
     }
 
     /// Loads declarations as they arrive or are withdrawn.
-    pub(crate) async fn follow(self: Arc<Self>) {
+    pub(crate) async fn reload_on_changes(self: Arc<Self>) {
         let mut changes = self.publisher.catalog().subscribe();
         loop {
             if let Err(error) = block_in_place(|| self.publisher.benign().reload_declarations()) {
@@ -148,15 +154,15 @@ impl SiteDeclarationService {
     }
 
     /// Resends the declaration after a start, and whenever members or policy have changed.
-    pub(crate) async fn distribute(self: Arc<Self>) {
+    pub(crate) async fn resend_on_changes(self: Arc<Self>) {
         let publisher = &self.publisher;
         let mut sent = None;
         loop {
             tokio::time::sleep(RESEND_PERIOD).await;
             let state = Some((
                 publisher.benign().own_declaration().map(|own| own.record.object.version),
-                publish::recipients(&publisher.membership().snapshot(), &publisher.me()),
-                publisher.release_rules(),
+                publish::list_possible_recipients(&publisher.membership().snapshot(), &publisher.me()),
+                publisher.release_rule_fingerprints(),
             ));
             if state != sent {
                 match block_in_place(|| self.resend()) {
@@ -168,7 +174,7 @@ impl SiteDeclarationService {
     }
 }
 
-fn canonical(values: &[String]) -> Result<BTreeSet<String>, ServiceError> {
+fn normalise_sites(values: &[String]) -> Result<BTreeSet<String>, ServiceError> {
     if values.is_empty() {
         return Err(ServiceError::usage("name at least one site"));
     }

@@ -33,13 +33,13 @@ fn deliver(from: &HubServices, to: &HubServices) {
 
 /// The subset of `values` that the hub treats as benign.
 fn guarded(hub: &HubServices, values: &str) -> String {
-    let guard = hub.publisher.benign().guard();
+    let guard = hub.publisher.benign().current_guard();
     Vec::from_iter(values.split_whitespace().filter(|value| guard.check(&Observable::read(value)).is_some())).join(" ")
 }
 
 fn set_blocked(hub: &HubServices, other: &HubServices, is_blocked: bool) {
     let order = OperatorDecision { uid: 0, at: hub.log.now(), reason: "a test".into() };
-    let changed = hub.log.membership.order(hub.log.now(), |restrictions| {
+    let changed = hub.log.membership.update_restrictions(hub.log.now(), |restrictions| {
         if is_blocked {
             restrictions.block(other.log.me, order);
         } else {
@@ -60,7 +60,7 @@ async fn declared_sites_are_guarded_at_other_hubs_until_retracted_or_withdrawn()
     assert!(ee.sites.retract(&values("bank.example absent.example")).is_err());
     deliver(&ee, at);
     assert_eq!([guarded(at, PROBES), guarded(&ee, PROBES)], ["id.bank.example 203.0.113.9"; 2]);
-    let reason = at.publisher.benign().guard().check(&Observable::read("bank.example")).unwrap();
+    let reason = at.publisher.benign().current_guard().check(&Observable::read("bank.example")).unwrap();
     assert_eq!(reason.to_string(), "declared as a national site by ee.hub.example");
 
     ee.sites.retract(&values("bank.example")).unwrap();
@@ -132,15 +132,18 @@ async fn the_receiver_applies_the_rules_itself() {
     let (hub, ee) = hubs().await;
     let sites = values("bank.example com com.ee duckdns.org m06-bank.lu 198.51.0.0/16 https://bad.example/a \"<b>");
     let receive = |object: CtiObject| {
-        ee.sites.release(ParsedObject { object, warnings: Vec::new() }).unwrap();
+        ee.sites.publish_declaration(ParsedObject { object, warnings: Vec::new() }).unwrap();
         deliver(&ee, &hub.services);
         let declared = hub.services.publisher.benign().declared_sites().remove(0);
         (declared.guarded, declared.invalid)
     };
-    assert_eq!(receive(declaration::object(declaration::new_uuid(), 1, &sites)), (values("bank.example"), 7));
+    assert_eq!(
+        receive(declaration::build_declaration_object(declaration::new_uuid(), 1, &sites)),
+        (values("bank.example"), 7)
+    );
 
     // A second object replaces the first, and one that is not public declares nothing.
-    let object = declaration::object(declaration::new_uuid(), 2, &sites);
+    let object = declaration::build_declaration_object(declaration::new_uuid(), 2, &sites);
     let marking = Marking::new(Tlp::Green);
     let units = object.units.iter().map(|unit| Unit { marking: marking.clone(), ..unit.into_owned() }).collect();
     assert_eq!(receive(CtiObject { marking, units, ..object }), (Vec::new(), 0));

@@ -33,7 +33,7 @@ impl HubCredentials {
         Ok(Self { me, data_dir, membership: Arc::new(membership), chain })
     }
 
-    pub(super) fn connect(
+    pub(super) fn start_network(
         &self,
         config: &HubConfig,
         keys: &Arc<dyn KeyStore>,
@@ -41,8 +41,8 @@ impl HubCredentials {
         serve: Arc<dyn Serve>,
     ) -> Result<Network, StartError> {
         let parts = NetworkParts {
-            identity: connection_keys::identity(self.me, keys, self.chain.clone())?,
-            membership: self.membership.transport(),
+            identity: connection_keys::build_identity(self.me, keys, self.chain.clone())?,
+            membership: self.membership.subscribe_transport(),
             clock: clock.clone(),
             verifier: Arc::new(Verifier),
             serve,

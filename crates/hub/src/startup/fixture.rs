@@ -34,8 +34,8 @@ use zeroize::Zeroizing;
 use super::{HubDependencies, HubServices};
 use crate::catalog::stored_view;
 use crate::config::HubConfig;
-use crate::ingest::{ArrivalRoute, IngestOutcome, ReceivedEnvelope, take};
-use crate::lifecycle::enrol::request::{EnrolmentParams, designation, make};
+use crate::ingest::{ArrivalRoute, IngestOutcome, ReceivedEnvelope, receive_envelope};
+use crate::lifecycle::enrol::request::{EnrolmentParams, build_enrolment_request, designation_evidence};
 use crate::log::LocalLog;
 use crate::membership::MembershipError;
 use crate::review::GatewayDrafts;
@@ -274,7 +274,7 @@ pub fn replicate_since(from: &HubServices, to: &HubServices, first: u64) -> Vec<
         let Some(body) = store.envelopes.envelope(&HeaderDigest(leaf.binding.0)).unwrap() else { continue };
         let is_object = leaf.kind == LeafKind::Publish;
         let received = ReceivedEnvelope { log, index, leaf, header, body: body.into(), arrival: ArrivalRoute::Fetched };
-        dispositions.extend(Some(take(&to.ingest, received).unwrap()).filter(|_| is_object));
+        dispositions.extend(Some(receive_envelope(&to.ingest, received).unwrap()).filter(|_| is_object));
     }
     dispositions
 }
@@ -318,11 +318,11 @@ fn enrol(
         jurisdiction: Country::parse(country).unwrap(),
         endpoints: vec![endpoint.parse().unwrap()],
         domain: domain.clone(),
-        designation: designation(b"the act"),
+        designation: designation_evidence(b"the act"),
         recovery_key: EncryptionKeyPair::generate().unwrap().public().clone(),
     };
     let keys = FileKeyStore::open(directory.join(format!("{country}-keys"))).unwrap();
-    let (_, request) = make(&data_dir, &keys, order, NOW).unwrap();
+    let (_, request) = build_enrolment_request(&data_dir, &keys, order, NOW).unwrap();
     let leaf = authority.issue(&hub_params(&domain), request.body().tls_key.as_bytes());
     let chain = [&leaf, &authority.issuing, &authority.root].map(|der| CertificateDer(der.to_vec()));
     data_dir.set_certificates(&chain).unwrap();

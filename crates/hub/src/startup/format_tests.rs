@@ -54,7 +54,7 @@ async fn publish(hub: &TestHub, document: &Value) {
     let query = PublishQuery { media_type: Some(MEDIA_TYPE.to_owned()), hold_s: Some(60), ..PublishQuery::default() };
     publisher.publish(Some(1_001), document.to_string().into_bytes(), query).await.unwrap();
     hub.pass(60);
-    cresset_tasks::block_in_place(|| queue::pass(publisher)).unwrap();
+    cresset_tasks::block_in_place(|| queue::release_due(publisher)).unwrap();
     let held = queue::list(publisher).unwrap();
     assert!(held.is_empty(), "{held:?}");
 }
@@ -75,7 +75,7 @@ fn reader<'a>(access: &'a AccessService, request: &Arc<()>) -> Reader<'a> {
         Principal { account, organisation: ObjectUuid([1; 16]), client: Client::ORGANISATION, assets: None };
     access.reader(
         principal,
-        OutputTarget::machine(ExportSurface::Taxii, CarriedMarkings::Exercise),
+        OutputTarget::for_machine(ExportSurface::Taxii, CarriedMarkings::Exercise),
         Arc::downgrade(request),
     )
 }

@@ -22,7 +22,7 @@ const RETRY_PERIOD: Duration = Duration::from_secs(1);
 ///
 /// # Errors
 /// [`StoreError::Gap`] if the policy in force is still unknown then: readers must not be served without it.
-pub(super) async fn fetch(
+pub(super) async fn fill_own_gaps(
     store: &Store,
     network: &NetworkHandle,
     membership: &Membership,
@@ -49,14 +49,14 @@ pub(super) async fn fetch(
                 "no peer has sent the damaged leaves of this hub's log; check the connections, or restore a backup"
             );
             // The hub can start with gaps, as long as the history of its policy is readable.
-            history::changes(store, &own_log)?;
+            history::load_changes(store, &own_log)?;
             return Ok(());
         }
 
         // A peer with a newer roster sends no leaves until this hub has that roster too.
         for peer in network.peers() {
             if peer.limited && Instant::now() < deadline {
-                current_log::listed(membership, network, peer.hub, clock).await;
+                current_log::fetch_listed_log(membership, network, peer.hub, clock).await;
             }
         }
         tokio::time::sleep(RETRY_PERIOD).await;

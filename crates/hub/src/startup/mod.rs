@@ -58,7 +58,7 @@ impl HubServices {
     pub async fn start(config: &HubConfig, dependencies: HubDependencies) -> Result<Self, StartError> {
         self_test()?;
         let keys = dependencies.keys.clone();
-        let data_dir = DataDir::on(&dependencies.backend, config);
+        let data_dir = DataDir::from_backend(&dependencies.backend, config);
         let shared_keys = StandbyKeySync::restore(&dependencies.backend, config)?;
         if config.former_keys.is_some() {
             // What the former token wrapped is rewrapped under the new one. Signing keys change through the roster.
@@ -69,34 +69,34 @@ impl HubServices {
         // The roster decides which generation of the log is opened.
         let mut credentials = HubCredentials::read(data_dir.clone(), &*keys, &dependencies.clock)?;
         let snapshot = credentials.membership.snapshot();
-        succession::adopt(&credentials.data_dir, &snapshot.roster, &credentials.me)?;
+        succession::adopt_listed_generation(&credentials.data_dir, &snapshot.roster, &credentials.me)?;
         let manifest = credentials.data_dir.manifest()?;
         let store = store::open(config, &dependencies.backend, &*keys, snapshot.consortium(), &manifest)?;
 
-        let accounts_folder = dependencies.backend.national(config);
+        let accounts_folder = dependencies.backend.national_directory(config);
         let was_restored =
             replay::attach_journal(config, &data_dir, &accounts_folder, &store, &*keys, &dependencies.clock)?;
         if was_restored {
-            queue::stop_restored(&store)?;
+            queue::stop_restored_holds(&store)?;
             // The journal may have restored blocks and revocations.
             credentials = HubCredentials::read(data_dir, &*keys, &dependencies.clock)?;
         }
         policy::reinstate_bundles(&store)?;
 
         let server = Arc::new(StoreServer::default());
-        let network = credentials.connect(config, &keys, &dependencies.clock, server.clone())?;
+        let network = credentials.start_network(config, &keys, &dependencies.clock, server.clone())?;
         // From here on, an error must free the ports for the next attempt.
         let mut tasks = Supervisor::default();
-        tasks.adopt("network", network.task);
+        tasks.adopt_essential("network", network.task);
         let peers = network.handle;
 
         // The services read the policy and the erasures from the log, so its gaps are filled first.
         let log_id = LogManifest::log_id(&manifest);
-        lost_leaves::fetch(&store, &peers, &credentials.membership, &dependencies.clock, log_id).await?;
+        lost_leaves::fill_own_gaps(&store, &peers, &credentials.membership, &dependencies.clock, log_id).await?;
         let (services, channels) =
             wiring::build_services(config, dependencies, credentials, &manifest, store, peers.clone())?;
         let log = &services.log;
-        log.state.begin(log.now());
+        log.state.set_sole_signer_since(log.now());
 
         // Peers are answered, and leaves signed, only after everything withdrawn or erased is hidden again.
         let unapplied = replay::reapply_restrictions(&services)?;
@@ -109,14 +109,14 @@ impl HubServices {
         background::spawn_loops(&mut tasks, &services, config, peers);
         background::spawn_jobs(&mut tasks, &services, unapplied);
         if let Some(shared_keys) = shared_keys {
-            shared_keys.store(log.now())?;
+            shared_keys.store_snapshot_if_changed(log.now())?;
             let clock = log.clock.clone();
-            tasks.essential("software keys", async move { shared_keys.run(clock).await });
+            tasks.spawn_essential("software keys", async move { shared_keys.run(clock).await });
         }
 
         // Wait briefly, so that even the first response can report unreadable objects.
         let _ = tokio::time::timeout(KEY_CHECK_WAIT, key_check).await;
-        catch_up::before_serving(&services.sync, Duration::from_secs(config.withdrawal.start_wait)).await;
+        catch_up::wait_for_withdrawals(&services.sync, Duration::from_secs(config.withdrawal.start_wait)).await;
         Ok(Self { accounts_folder, tasks, ..services })
     }
 
@@ -134,12 +134,15 @@ impl HubServices {
         let (noteworthy, changes) = mpsc::channel(1);
         let lanes = FetchLanes::start(sync, status.clone(), tasks);
         let replicating = ReplicationTask::resume(sync.clone(), lanes, noteworthy, status)?;
-        tasks.essential("replication", replicating.run(network_events, seen_notes));
-        tasks.essential("announcements", announce::run(sync.clone(), writer_events, self.sign_us.clone()));
-        tasks.essential("heartbeat", HeartbeatWriter::resume(sync.clone()).run(changes));
+        tasks.spawn_essential("replication", replicating.run(network_events, seen_notes));
+        tasks.spawn_essential("announcements", announce::run(sync.clone(), writer_events, self.sign_us.clone()));
+        tasks.spawn_essential("heartbeat", HeartbeatWriter::new(sync.clone()).run(changes));
 
         let (keys_checked, key_check) = oneshot::channel();
-        tasks.essential("data key check", unreadable::watch(self.store.clone(), config.erase_dir(), keys_checked));
+        tasks.spawn_essential(
+            "data key check",
+            unreadable::watch_for_lost_data(self.store.clone(), config.erase_dir(), keys_checked),
+        );
         Ok(key_check)
     }
 
@@ -147,8 +150,11 @@ impl HubServices {
     /// log key; whatever would write fails. It does not follow changes of the roster: build it again then.
     pub fn read_only(config: &HubConfig, dependencies: HubDependencies) -> Result<Self, StartError> {
         self_test()?;
-        let credentials =
-            HubCredentials::read(DataDir::on(&dependencies.backend, config), &*dependencies.keys, &dependencies.clock)?;
+        let credentials = HubCredentials::read(
+            DataDir::from_backend(&dependencies.backend, config),
+            &*dependencies.keys,
+            &dependencies.clock,
+        )?;
         let consortium = credentials.membership.snapshot().consortium();
         let manifest = credentials.data_dir.manifest()?;
         let store = store::open(config, &dependencies.backend, &*dependencies.keys, consortium, &manifest)?;
@@ -180,11 +186,12 @@ impl HubServices {
 /// Learns from peers which log this hub writes now, before anything of it is opened.
 pub async fn find_log(config: &HubConfig, backend: &StorageBackend, keys: Arc<dyn KeyStore>) -> Result<(), StartError> {
     let clock = system_clock();
-    let credentials = HubCredentials::read(DataDir::on(backend, config), &*keys, &clock)?;
+    let credentials = HubCredentials::read(DataDir::from_backend(backend, config), &*keys, &clock)?;
 
     // Peers that ask are told that this hub is busy.
-    let network = credentials.connect(config, &keys, &clock, Arc::new(StoreServer::default()))?;
-    let found = current_log::find(&credentials.data_dir, &credentials.membership, &network.handle, &clock).await;
+    let network = credentials.start_network(config, &keys, &clock, Arc::new(StoreServer::default()))?;
+    let found =
+        current_log::discover_from_peers(&credentials.data_dir, &credentials.membership, &network.handle, &clock).await;
 
     network.task.abort();
     // Wait for the task to end, which frees its port.

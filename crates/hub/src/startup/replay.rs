@@ -39,7 +39,7 @@ pub(super) fn reapply_restrictions(services: &HubServices) -> Result<Vec<String>
 
     publisher.suppressions().load()?;
     erasures::apply(log)?;
-    rebuild::at_start(lifecycle);
+    rebuild::rebuild_first_pages(lifecycle);
 
     let unapplied = withdrawals.hide_unapplied()?;
     withdrawals.hide_superseded();
@@ -54,17 +54,17 @@ pub(super) fn stop_holds_after_restore(
     config: &HubConfig,
 ) -> Result<(), StartError> {
     let HubServices { store, log, .. } = services;
-    store.after_restore(&config.erase_dir(), || queue::stop_restored(store))?;
+    store.after_restore(&config.erase_dir(), || queue::stop_restored_holds(store))?;
 
     // PostgreSQL is restored with its own tools, so the hub has to detect that.
-    let Some(detector) = RestoreDetector::of(&services.backend, config) else { return Ok(()) };
+    let Some(detector) = RestoreDetector::from_backend(&services.backend, config) else { return Ok(()) };
     if detector.is_restored()? {
         tracing::warn!("PostgreSQL was restored from a backup; publishes on hold are stopped");
-        queue::stop_restored(store)?;
+        queue::stop_restored_holds(store)?;
     }
 
-    detector.raise(log.now())?;
+    detector.advance_counters(log.now())?;
     let clock = log.clock.clone();
-    tasks.essential("restore detection", async move { detector.run(clock).await });
+    tasks.spawn_essential("restore detection", async move { detector.run(clock).await });
     Ok(())
 }

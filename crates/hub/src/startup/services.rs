@@ -90,6 +90,6 @@ pub struct HubServices {
     pub replication: watch::Receiver<ReplicationStatus>,
     /// Microseconds that the last signature pair took.
     pub sign_us: Arc<AtomicU64>,
-    /// The background tasks. The caller watches [`Supervisor::failure`], and may add its own.
+    /// The background tasks. The caller watches [`Supervisor::wait_for_failure`], and may add its own.
     pub tasks: Supervisor,
 }

@@ -45,9 +45,9 @@ async fn a_batch_shrinks_once_the_roster_says_3_and_its_size_ignores_what_is_wit
 
     replicate(&hub.services, &peer);
     for (uuid, is_tree) in [(old, false), (new, true)] {
-        let own = hub.services.publisher.served_view(&uuid).unwrap().unwrap();
+        let own = hub.services.publisher.open_served_view(&uuid).unwrap().unwrap();
         assert_eq!(own.seed().unwrap().is_tree(), is_tree);
-        let received = peer.publisher.served_view(&uuid).unwrap().unwrap();
+        let received = peer.publisher.open_served_view(&uuid).unwrap().unwrap();
         let text = String::from_utf8(peer.catalog.formats.rebuild(&received).unwrap()).unwrap();
         assert_eq!((text.matches("45.0.0.").count(), text.contains("canary")), (EVENTS, false));
     }

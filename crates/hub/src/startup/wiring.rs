@@ -84,7 +84,7 @@ pub(super) fn build_services(
     let catalog = publisher.catalog().clone();
     let review = publisher.review().clone();
 
-    let ledger = Arc::new(ErasureLedger::open(backend.fence(config), backend.lease().is_some())?);
+    let ledger = Arc::new(ErasureLedger::open(backend.fence_directory(config), backend.lease().is_some())?);
     let withdrawals = Arc::new(Withdrawals::new(publisher.clone(), review.clone(), config.withdrawal.destroy_after));
     let sites = Arc::new(SiteDeclarationService::new(publisher.clone()));
     let subjects = Arc::new(DataSubjectService::new(publisher.clone(), withdrawals.clone(), sites.clone(), ledger));
@@ -98,7 +98,7 @@ pub(super) fn build_services(
 
     let (status, replication) = watch::channel(ReplicationStatus::default());
     let services = HubServices {
-        accounts_folder: backend.national(config),
+        accounts_folder: backend.national_directory(config),
         missed: Arc::new(MissedUpdateService::new(publisher.clone(), lifecycle.clone())),
         history: Arc::new(HistoryService::new(publisher.clone(), lifecycle.clone())),
         backend,
@@ -135,7 +135,7 @@ fn build_local_log(
 ) -> Result<Arc<LocalLog>, StartError> {
     let id = LogManifest::log_id(manifest);
     let HubCredentials { me, data_dir, membership, .. } = credentials;
-    let writer = writer::prepare(config, store, keys, &membership, id, clock.clone(), events)?;
+    let writer = writer::build_paused_writer(config, store, keys, &membership, id, clock.clone(), events)?;
 
     Ok(Arc::new(LocalLog {
         writer,
@@ -148,7 +148,7 @@ fn build_local_log(
         membership,
         audiences: AudienceKeyManager::default(),
         state: LogState::default(),
-        leaving: DepartureState::resume(data_dir.leaving()?),
+        leaving: DepartureState::resume(data_dir.leave_decision()?),
         data_dir,
         outbox: Notify::new(),
         urgency: UrgentWorkTracker::default(),
@@ -217,9 +217,9 @@ fn build_ingest(
         relay_retention_s: u64::from(config.storage.relay_retention_days) * SECONDS_PER_DAY,
         suppressions: publisher.suppressions().clone(),
         withdrawals: withdrawals.clone(),
-        intake: subjects.intake.clone(),
+        ingest_lock: subjects.intake.clone(),
         received: Default::default(),
-        not_taken: Default::default(),
+        not_accepted: Default::default(),
         patch_arrived: Notify::new(),
     })
 }
@@ -239,7 +239,7 @@ fn build_replicator(
         policy: publisher.policy().clone(),
         ingest: ingest.clone(),
         withdrawals: ingest.withdrawals.clone(),
-        notes,
+        seen_checkpoints: notes,
         contacts: Notify::new(),
     })
 }

@@ -28,7 +28,7 @@ use crate::policy;
 
 /// Builds the writer of this hub's log with the keys that the roster lists for it. It stays paused until [`start`].
 #[allow(clippy::too_many_arguments, reason = "one call, at start")]
-pub(super) fn prepare(
+pub(super) fn build_paused_writer(
     config: &HubConfig,
     store: &Arc<Store>,
     keys: Arc<dyn KeyStore>,
@@ -50,8 +50,8 @@ pub(super) fn prepare(
     let writer_config = LogWriterConfig {
         log,
         origin,
-        keys: if store.is_read_only() { Vec::new() } else { log_keys::held(&*keys, listed)? },
-        active_hubs: snapshot.active().len(),
+        keys: if store.is_read_only() { Vec::new() } else { log_keys::find_signing_periods(&*keys, listed)? },
+        active_hubs: snapshot.active_hubs().len(),
         pace: WriterTiming {
             sign_wait_ms: config.log.sign_wait_s.saturating_mul(1_000),
             gate_wait_ms: config.log.gate_wait_s.saturating_mul(1_000),
@@ -78,35 +78,35 @@ pub(super) fn start(lifecycle: &LifecycleService, manifest: &Canonical<LogManife
     } else if lifecycle.log.data_dir.log_has_begun(&lifecycle.log.origin)? {
         // If the database predates this log generation, close the previous one, so that its queued publishes are redone.
         if let Some(previous) = previous_generation
-            && !matches!(pull::is_wanted(lifecycle), Ok(true))
+            && !matches!(pull::is_recovery_needed(lifecycle), Ok(true))
         {
-            close(lifecycle, previous)?;
+            close_previous_generation(lifecycle, previous)?;
         }
         pull::mark_lost(&lifecycle.store)?;
     }
 
-    if pull::is_wanted(lifecycle)? {
+    if pull::is_recovery_needed(lifecycle)? {
         // The recovery task resumes the writer when the log is complete.
-        lifecycle.log.state.behind.notify_one();
+        lifecycle.log.state.peer_is_ahead.notify_one();
         return Ok(());
     }
     if lifecycle.log.data_dir.awaits_next_generation()? {
-        lifecycle.log.state.set(LogStatus::Ending);
+        lifecycle.log.state.set_status(LogStatus::Ending);
         return Ok(());
     }
 
     let is_new = lifecycle.store.logs.log_size(&lifecycle.log.id)?.0 == 0;
     if is_new && let Some(previous) = previous_generation {
-        close(lifecycle, previous)?;
+        close_previous_generation(lifecycle, previous)?;
     }
 
-    policy::take_back(&lifecycle.store, &lifecycle.log.id)?;
+    policy::dequeue_outdated_publishes(&lifecycle.store, &lifecycle.log.id)?;
     lifecycle.log.writer.resume()?;
-    if is_new { open_log(lifecycle, manifest) } else { Ok(()) }
+    if is_new { append_first_leaves(lifecycle, manifest) } else { Ok(()) }
 }
 
 /// Closes the previous log generation where the new one says, if this disk has it.
-fn close(lifecycle: &LifecycleService, before: &PreviousGeneration) -> Result<(), StartError> {
+fn close_previous_generation(lifecycle: &LifecycleService, before: &PreviousGeneration) -> Result<(), StartError> {
     match lifecycle.store.close_generation(&before.log, before.size) {
         Ok(cut) => {
             tracing::warn!(origin = %before.origin, size = %before.size, cut, "closed the previous log generation")
@@ -118,22 +118,22 @@ fn close(lifecycle: &LifecycleService, before: &PreviousGeneration) -> Result<()
 }
 
 /// Appends the first leaves of a new log.
-fn open_log(lifecycle: &LifecycleService, manifest: &Canonical<LogManifest>) -> Result<(), StartError> {
-    let maker = lifecycle.log.maker(false);
+fn append_first_leaves(lifecycle: &LifecycleService, manifest: &Canonical<LogManifest>) -> Result<(), StartError> {
+    let maker = lifecycle.log.leaf_maker(false);
     let shares = build_first_shares(lifecycle, manifest);
 
     // After a restart before the first flush these leaves are still queued; the idempotency key prevents duplicates.
     let key = PublishKey(domain::LOG.digest(&[b"opening", manifest.bytes()]));
     let build_leaf = |share: &PublicShare| {
         let binding = share.binding().unwrap_or(Binding([0; 32]));
-        maker.public(share, binding).map(|leaf| NewLeaf { publish_key: Some(key), ..leaf })
+        maker.build_public_leaf(share, binding).map(|leaf| NewLeaf { publish_key: Some(key), ..leaf })
     };
     let leaves: Result<Vec<_>, _> = shares.iter().map(build_leaf).collect();
 
     let is_first = lifecycle.store.publish_state(&key)?.is_none();
     lifecycle.log.writer.append(leaves?, Lane::Urgent, Box::new(|answer| tracing::info!(?answer, "log opened")));
     if is_first {
-        lifecycle.publisher.policy().log_begins();
+        lifecycle.publisher.policy().mark_policy_logged();
     }
     Ok(())
 }
@@ -168,7 +168,7 @@ fn build_first_shares(lifecycle: &LifecycleService, manifest: &Canonical<LogMani
     }
 
     if let Some(engine) = lifecycle.publisher.policy().initial_engine() {
-        shares.push(PublicShare::Policy(policy::share(&engine)));
+        shares.push(PublicShare::Policy(policy::build_policy_share(&engine)));
     }
 
     shares.push(PublicShare::Roster(RosterShare {

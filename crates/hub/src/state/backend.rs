@@ -21,27 +21,27 @@ pub enum StorageBackend {
 
 impl StorageBackend {
     /// Roster chain, certificates, consortium id and operator actions.
-    pub fn roster(&self, config: &HubConfig) -> StateDirectory {
+    pub fn roster_directory(&self, config: &HubConfig) -> StateDirectory {
         self.folder("roster", config.data_dir.join("roster"))
     }
 
     /// Wrapped keys and the log manifest.
-    pub fn keys(&self, config: &HubConfig) -> StateDirectory {
+    pub fn keys_directory(&self, config: &HubConfig) -> StateDirectory {
         self.folder("keys", config.data_dir.join("keys"))
     }
 
     /// Accounts, certificate and local tags of the gateways.
-    pub fn national(&self, config: &HubConfig) -> StateDirectory {
+    pub fn national_directory(&self, config: &HubConfig) -> StateDirectory {
         self.folder("national", config.data_dir.join("national"))
     }
 
     /// The directory of the anti-rollback fence, with the erasure ledger and the counter that detects a restore.
-    pub fn fence(&self, config: &HubConfig) -> StateDirectory {
+    pub fn fence_directory(&self, config: &HubConfig) -> StateDirectory {
         self.folder("fence", config.fence_dir())
     }
 
     /// The files in PostgreSQL; `None` if they are on this disk.
-    pub fn files(&self) -> Option<PostgresFiles> {
+    pub fn postgres_files(&self) -> Option<PostgresFiles> {
         match self {
             Self::Embedded => None,
             Self::Writer(lease) => Some(lease.files()),
@@ -58,6 +58,6 @@ impl StorageBackend {
     }
 
     pub(super) fn folder(&self, name: &'static str, path: PathBuf) -> StateDirectory {
-        StateDirectory::new(path, self.files().map(|files| (files, name)))
+        StateDirectory::new(path, self.postgres_files().map(|files| (files, name)))
     }
 }

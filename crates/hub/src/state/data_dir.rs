@@ -29,7 +29,7 @@ use crate::config::HubConfig;
 use crate::state::backend::StorageBackend;
 pub use crate::state::error::DataDirError;
 use crate::state::folder::StateDirectory;
-pub use crate::state::folder::{create_private, read, write};
+pub use crate::state::folder::{create_private_directory, read, write};
 use crate::state::orders::{LeaveDecision, OperatorRestrictions};
 use crate::state::past_suspensions;
 use crate::state::software_keys::SoftwareKeys;
@@ -80,14 +80,14 @@ pub struct HubCertificates {
 impl DataDir {
     /// The files on this disk.
     pub fn new(config: &HubConfig) -> Self {
-        Self::on(&StorageBackend::Embedded, config)
+        Self::from_backend(&StorageBackend::Embedded, config)
     }
 
     /// The files where a back end keeps them.
-    pub fn on(backend: &StorageBackend, config: &HubConfig) -> Self {
+    pub fn from_backend(backend: &StorageBackend, config: &HubConfig) -> Self {
         Self {
-            roster: backend.roster(config),
-            keys: backend.keys(config),
+            roster: backend.roster_directory(config),
+            keys: backend.keys_directory(config),
             software_keys: SoftwareKeys::new(config),
             fence_dir: config.fence_dir(),
         }
@@ -109,7 +109,7 @@ impl DataDir {
 
     /// Creates the directories, readable only by the hub's user.
     pub fn create(&self) -> Result<(), DataDirError> {
-        [&self.roster, &self.keys].into_iter().try_for_each(|folder| create_private(folder.directory()))
+        [&self.roster, &self.keys].into_iter().try_for_each(|folder| create_private_directory(folder.directory()))
     }
 
     /// The consortium that this hub belongs to, as told out of band.
@@ -131,7 +131,11 @@ impl DataDir {
     }
 
     /// The roster chain, verified from the consortium id on.
-    pub fn chain(&self, now: UnixSeconds, verifier: &dyn SignatureVerifier) -> Result<RosterChain, DataDirError> {
+    pub fn load_roster_chain(
+        &self,
+        now: UnixSeconds,
+        verifier: &dyn SignatureVerifier,
+    ) -> Result<RosterChain, DataDirError> {
         let file = RosterFile::from_bytes(&self.roster.read("chain.cbor", ROSTER_CHAIN_BYTES_MAX)?)?;
         Ok(RosterChain::verify_file(&self.consortium()?, &file, now, verifier)?)
     }
@@ -142,7 +146,7 @@ impl DataDir {
 
     /// Whether the roster from the welcome bundle is still unconfirmed.
     pub(crate) fn awaits_first_contact(&self) -> Result<bool, DataDirError> {
-        self.roster.has(FIRST_CONTACT)
+        self.roster.has_file(FIRST_CONTACT)
     }
 
     pub(crate) fn begin_first_contact(&self) -> Result<(), DataDirError> {
@@ -182,21 +186,21 @@ impl DataDir {
     }
 
     /// The operators' blocks and emergency stop.
-    pub fn brake(&self) -> Result<OperatorRestrictions, DataDirError> {
+    pub fn operator_restrictions(&self) -> Result<OperatorRestrictions, DataDirError> {
         Ok(self.roster.decode(BRAKE, BRAKE_BYTES_MAX)?.unwrap_or_default())
     }
 
-    pub(crate) fn set_brake(&self, brake: &OperatorRestrictions) -> Result<(), DataDirError> {
+    pub(crate) fn set_operator_restrictions(&self, brake: &OperatorRestrictions) -> Result<(), DataDirError> {
         self.roster.write(BRAKE, &codec::encode(brake))
     }
 
     /// The request to leave the consortium, if there is one.
-    pub fn leaving(&self) -> Result<Option<LeaveDecision>, DataDirError> {
+    pub fn leave_decision(&self) -> Result<Option<LeaveDecision>, DataDirError> {
         self.roster.decode(LEAVING, LEAVING_BYTES_MAX)
     }
 
     /// Stores the request to leave the consortium.
-    pub fn set_leaving(&self, decision: &LeaveDecision) -> Result<(), DataDirError> {
+    pub fn set_leave_decision(&self, decision: &LeaveDecision) -> Result<(), DataDirError> {
         self.roster.write(LEAVING, &codec::encode(decision))
     }
 
@@ -264,7 +268,7 @@ impl DataDir {
     }
 
     fn next_manifest_names(&self) -> Result<Vec<String>, DataDirError> {
-        let mut names = self.keys.names()?;
+        let mut names = self.keys.list_file_names()?;
         names.retain(|name| name.starts_with(NEXT_MANIFEST) && name.ends_with(".cbor"));
         Ok(names)
     }
@@ -286,12 +290,12 @@ impl DataDir {
 
     /// Whether this log generation was ever signed. If so, an empty database has lost it.
     pub(crate) fn log_has_begun(&self, origin: &Origin) -> Result<bool, DataDirError> {
-        self.keys.has(&begun_name(origin))
+        self.keys.has_file(&log_begun_marker_name(origin))
     }
 
     /// Notes that a log generation has its first signature.
     pub fn mark_log_begun(&self, origin: &Origin) -> Result<(), DataDirError> {
-        if self.log_has_begun(origin)? { Ok(()) } else { self.keys.write(&begun_name(origin), b"") }
+        if self.log_has_begun(origin)? { Ok(()) } else { self.keys.write(&log_begun_marker_name(origin), b"") }
     }
 
     /// Wraps an encryption key under the HSM token's wrapping key and keeps it.
@@ -313,7 +317,7 @@ impl DataDir {
         wrapping: &KeyName,
     ) -> Result<Vec<(KeyPeriod, EncryptionKeyPair)>, DataDirError> {
         let mut out = Vec::new();
-        for name in self.keys.names()? {
+        for name in self.keys.list_file_names()? {
             let Some(number) = name.strip_prefix("encryption-").and_then(|rest| rest.strip_suffix(".wrapped")) else {
                 continue;
             };
@@ -335,8 +339,8 @@ impl DataDir {
         for (period, pair) in self.encryption_keys(keys, &wrapping)? {
             self.add_encryption_key(keys, &wrapping, period, &pair)?;
         }
-        if let Some(key) = self.kept_pseudonym_key(keys)? {
-            self.keep_pseudonym_key(keys, &key)?;
+        if let Some(key) = self.load_pseudonym_key(keys)? {
+            self.store_pseudonym_key(keys, &key)?;
         }
         match self.group_documents(keys)?.as_slice() {
             [] => Ok(()),
@@ -355,21 +359,21 @@ impl DataDir {
 
     /// The key for pseudonyms, generated on first use. If it is lost, pseudonyms change and the suppression list matches nothing.
     pub(crate) fn pseudonym_key(&self, keys: &dyn KeyStore) -> Result<DataKey, DataDirError> {
-        if let Some(key) = self.kept_pseudonym_key(keys)? {
+        if let Some(key) = self.load_pseudonym_key(keys)? {
             return Ok(key);
         }
         let key = DataKey::generate()?;
-        self.keep_pseudonym_key(keys, &key)?;
+        self.store_pseudonym_key(keys, &key)?;
         Ok(key)
     }
 
-    fn kept_pseudonym_key(&self, keys: &dyn KeyStore) -> Result<Option<DataKey>, DataDirError> {
+    fn load_pseudonym_key(&self, keys: &dyn KeyStore) -> Result<Option<DataKey>, DataDirError> {
         let Some(wrapped) = self.keys.read_optional(PSEUDONYMS, WRAPPED_BYTES_MAX)? else { return Ok(None) };
         let secret = keys.unwrap(&wrapping_key()?, &pseudonyms_context(), &wrapped)?;
         Ok(Some(DataKey::from_secret_bytes(&secret)?))
     }
 
-    fn keep_pseudonym_key(&self, keys: &dyn KeyStore, key: &DataKey) -> Result<(), DataDirError> {
+    fn store_pseudonym_key(&self, keys: &dyn KeyStore, key: &DataKey) -> Result<(), DataDirError> {
         self.keys.write(PSEUDONYMS, &keys.wrap(&wrapping_key()?, &pseudonyms_context(), key.secret_bytes())?)
     }
 
@@ -429,7 +433,7 @@ fn next_manifest_name(log: &LogId) -> String {
     format!("{NEXT_MANIFEST}{log}.cbor")
 }
 
-fn begun_name(origin: &Origin) -> String {
+fn log_begun_marker_name(origin: &Origin) -> String {
     format!("log-{}-begun", origin.generation())
 }
 

@@ -65,7 +65,9 @@ pub enum DataDirError {
 impl From<DataDirError> for ServiceError {
     fn from(error: DataDirError) -> Self {
         match error {
-            DataDirError::Postgres(error @ PostgresError::ReadOnly) => Self::of(ErrorKind::ReadOnly, &error),
+            DataDirError::Postgres(error @ PostgresError::ReadOnly) => {
+                Self::from_diagnostic(ErrorKind::ReadOnly, &error)
+            }
             error => Self::internal(error),
         }
     }

@@ -96,7 +96,7 @@ impl StateDirectory {
     pub fn read_secret(&self, name: &str, bytes_max: usize) -> Result<Option<Vec<u8>>, DataDirError> {
         let row = format!("{SECRET_ROWS}{name}");
         let (secret, is_file) = match (self.read_optional(name, bytes_max)?, &self.store) {
-            (None, Some(store)) => (store.cursors.cursor(&row).map_err(self.failed(name))?, false),
+            (None, Some(store)) => (store.cursors.cursor(&row).map_err(self.store_error_for(name))?, false),
             (None, None) => (None, false),
             (content, _) => (content, true),
         };
@@ -114,21 +114,21 @@ impl StateDirectory {
         let Some(store) = &self.store else { return self.write(name, secret) };
         let row = format!("{SECRET_ROWS}{name}");
         if self.is_shared() {
-            store.cursors.set_cursor(&row, secret).map_err(self.failed(name))?;
+            store.cursors.set_cursor(&row, secret).map_err(self.store_error_for(name))?;
             return self.remove(name);
         }
 
         self.write(name, secret)?;
-        store.cursors.change_cursors([(row, None)]).map_err(self.failed(name))
+        store.cursors.change_cursors([(row, None)]).map_err(self.store_error_for(name))
     }
 
-    fn failed(&self, name: &str) -> impl FnOnce(StoreError) -> DataDirError {
+    fn store_error_for(&self, name: &str) -> impl FnOnce(StoreError) -> DataDirError {
         let path = self.path(name);
         move |error| DataDirError::Io { path, source: std::io::Error::other(error) }
     }
 
     /// Whether a file exists.
-    pub fn has(&self, name: &str) -> Result<bool, DataDirError> {
+    pub fn has_file(&self, name: &str) -> Result<bool, DataDirError> {
         match &self.shared {
             Some((files, folder)) => Ok(files.get(&format!("{folder}/{name}"))?.is_some()),
             None => Ok(self.path(name).exists()),
@@ -153,20 +153,20 @@ impl StateDirectory {
             return Ok(files.delete(&format!("{folder}/{name}"))?);
         }
         match fs::remove_file(self.path(name)) {
-            Err(error) if error.kind() != ErrorKind::NotFound => Err(at(&self.path(name))(error)),
-            _ => File::open(&self.path).and_then(|folder| folder.sync_all()).map_err(at(&self.path)),
+            Err(error) if error.kind() != ErrorKind::NotFound => Err(io_error_at(&self.path(name))(error)),
+            _ => File::open(&self.path).and_then(|folder| folder.sync_all()).map_err(io_error_at(&self.path)),
         }
     }
 
     /// The names of its files, without subdirectories.
-    pub fn names(&self) -> Result<Vec<String>, DataDirError> {
+    pub fn list_file_names(&self) -> Result<Vec<String>, DataDirError> {
         if let Some((files, folder)) = &self.shared {
             let prefix = format!("{folder}/");
             return Ok(files.list(&prefix)?.into_iter().map(|(mut name, _)| name.split_off(prefix.len())).collect());
         }
 
         let entries = fs::read_dir(&self.path).and_then(Iterator::collect::<Result<Vec<_>, _>>);
-        let files = entries.map_err(at(&self.path))?.into_iter().filter(|entry| !entry.path().is_dir());
+        let files = entries.map_err(io_error_at(&self.path))?.into_iter().filter(|entry| !entry.path().is_dir());
         Ok(files.filter_map(|entry| entry.file_name().into_string().ok()).collect())
     }
 }
@@ -188,11 +188,12 @@ impl fmt::Debug for StateDirectory {
 pub fn read(path: &Path, bytes_max: usize) -> Result<Vec<u8>, DataDirError> {
     let file = File::open(path).map_err(|error| match error.kind() {
         ErrorKind::NotFound => DataDirError::Missing { path: path.to_owned() },
-        _ => at(path)(error),
+        _ => io_error_at(path)(error),
     })?;
 
     let mut bytes = Vec::new();
-    std::io::Read::read_to_end(&mut std::io::Read::take(file, bytes_max as u64 + 1), &mut bytes).map_err(at(path))?;
+    std::io::Read::read_to_end(&mut std::io::Read::take(file, bytes_max as u64 + 1), &mut bytes)
+        .map_err(io_error_at(path))?;
     if bytes.len() > bytes_max {
         return Err(DataDirError::Damaged { path: path.to_owned(), what: "data within the size limit" });
     }
@@ -200,24 +201,29 @@ pub fn read(path: &Path, bytes_max: usize) -> Result<Vec<u8>, DataDirError> {
 }
 
 /// Creates a directory, readable only by the hub's user, if it is missing.
-pub fn create_private(directory: &Path) -> Result<(), DataDirError> {
-    fs::DirBuilder::new().recursive(true).mode(0o700).create(directory).map_err(at(directory))
+pub fn create_private_directory(directory: &Path) -> Result<(), DataDirError> {
+    fs::DirBuilder::new().recursive(true).mode(0o700).create(directory).map_err(io_error_at(directory))
 }
 
 /// Replaces a file atomically and durably: a crash leaves the old content or the new.
 pub fn write(path: &Path, bytes: &[u8]) -> Result<(), DataDirError> {
     let temporary = path.with_extension("new");
     let mut options = OpenOptions::new();
-    let mut file =
-        options.write(true).create(true).truncate(true).mode(0o600).open(&temporary).map_err(at(&temporary))?;
-    file.write_all(bytes).and_then(|()| file.sync_all()).map_err(at(&temporary))?;
+    let mut file = options
+        .write(true)
+        .create(true)
+        .truncate(true)
+        .mode(0o600)
+        .open(&temporary)
+        .map_err(io_error_at(&temporary))?;
+    file.write_all(bytes).and_then(|()| file.sync_all()).map_err(io_error_at(&temporary))?;
 
-    fs::rename(&temporary, path).map_err(at(path))?;
+    fs::rename(&temporary, path).map_err(io_error_at(path))?;
     let folder = path.parent().unwrap_or(Path::new("."));
-    File::open(folder).and_then(|folder| folder.sync_all()).map_err(at(folder))
+    File::open(folder).and_then(|folder| folder.sync_all()).map_err(io_error_at(folder))
 }
 
-pub(super) fn at(path: &Path) -> impl Fn(std::io::Error) -> DataDirError + use<> {
+pub(super) fn io_error_at(path: &Path) -> impl Fn(std::io::Error) -> DataDirError + use<> {
     let path = path.to_owned();
     move |source| DataDirError::Io { path: path.clone(), source }
 }

@@ -5,7 +5,7 @@ use std::fmt;
 use cresset_protocol::ids::{HubId, ObjectUuid, UnixSeconds};
 use minicbor::{Decode, Encode};
 
-use crate::text::{clean, time};
+use crate::text::{escape_untrusted, format_utc_time};
 
 /// Who took an operator action, when and why.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
@@ -87,6 +87,6 @@ pub struct LegalHold {
 
 impl fmt::Display for OperatorDecision {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "user {} since {}: {}", self.uid, time(self.at.0), clean(&self.reason))
+        write!(f, "user {} since {}: {}", self.uid, format_utc_time(self.at.0), escape_untrusted(&self.reason))
     }
 }

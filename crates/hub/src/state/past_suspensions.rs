@@ -8,12 +8,12 @@ use cresset_protocol::membership::suspension::{SignedSuspension, SuspensionBody}
 /// end time repeatedly, and a stolen key must not fill the disk.
 pub(super) fn add(all: &mut Vec<SignedSuspension>, new: &[SignedSuspension]) {
     for suspension in new {
-        let Some(body) = body(suspension) else { continue };
+        let Some(body) = decode_body(suspension) else { continue };
         if all.contains(suspension) {
             continue;
         }
 
-        let mut after_first = all.iter_mut().filter(|known| is_close(known, &body));
+        let mut after_first = all.iter_mut().filter(|known| is_in_same_interval(known, &body));
         after_first.next();
         match after_first.next_back() {
             Some(last) => last.clone_from(suspension),
@@ -22,14 +22,14 @@ pub(super) fn add(all: &mut Vec<SignedSuspension>, new: &[SignedSuspension]) {
     }
 }
 
-fn is_close(known: &SignedSuspension, new: &SuspensionBody) -> bool {
-    self::body(known).is_some_and(|known| {
+fn is_in_same_interval(known: &SignedSuspension, new: &SuspensionBody) -> bool {
+    self::decode_body(known).is_some_and(|known| {
         (known.hub, &known.role) == (new.hub, &new.role)
             && known.issued.0.abs_diff(new.issued.0) < SUSPENSION_INTERVAL_SECONDS
     })
 }
 
-fn body(signed: &SignedSuspension) -> Option<SuspensionBody> {
+fn decode_body(signed: &SignedSuspension) -> Option<SuspensionBody> {
     codec::decode(&signed.body, STATEMENT_BYTES_MAX).ok()
 }
 

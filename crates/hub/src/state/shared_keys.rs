@@ -30,15 +30,15 @@ pub struct StandbyKeySync {
 impl StandbyKeySync {
     /// Writes the previous writer's keys to this disk, and deletes none. `None` if the process is not a writer on PostgreSQL.
     pub fn restore(backend: &StorageBackend, config: &HubConfig) -> Result<Option<Self>, DataDirError> {
-        let Some(stamp) = RestoreDetector::of(backend, config) else { return Ok(None) };
+        let Some(stamp) = RestoreDetector::from_backend(backend, config) else { return Ok(None) };
         let local = SoftwareKeys::new(config);
-        let folder = folder(backend, config);
+        let folder = snapshot_directory(backend, config);
         let stored = folder.decode::<KeySnapshot>(FILE, FILE_BYTES_MAX)?;
 
         // File times are unreliable, since copying renews them. Only after a token change or a restore can this disk be newer.
         let keep_newer = config.former_keys.is_some() || stamp.is_restored()?;
         if let Some(snapshot) = &stored {
-            local.apply(snapshot, keep_newer)?;
+            local.write_snapshot(snapshot, keep_newer)?;
         }
         Ok(Some(Self { local, folder, stored: Mutex::new(stored) }))
     }
@@ -49,7 +49,7 @@ impl StandbyKeySync {
             return Ok(());
         }
 
-        let folder = folder(backend, config);
+        let folder = snapshot_directory(backend, config);
         if let Some(snapshot) = folder.decode::<KeySnapshot>(FILE, FILE_BYTES_MAX)? {
             SoftwareKeys::new(config).restore(&snapshot)?;
         }
@@ -57,7 +57,7 @@ impl StandbyKeySync {
     }
 
     /// Replaces the snapshot if the files have changed. An empty directory indicates a local failure, and is ignored.
-    pub fn store(&self, now: UnixSeconds) -> Result<(), DataDirError> {
+    pub fn store_snapshot_if_changed(&self, now: UnixSeconds) -> Result<(), DataDirError> {
         let mut stored = self.stored.lock();
         let found = self.local.snapshot(stored.as_ref().map_or(now, |stored| stored.taken))?;
         if let Some(mut found) = found.filter(|found| Some(found) != stored.as_ref()) {
@@ -71,13 +71,13 @@ impl StandbyKeySync {
     pub(crate) async fn run(&self, clock: Clock) {
         loop {
             tokio::time::sleep(PERIOD).await;
-            if let Err(error) = cresset_tasks::block_in_place(|| self.store(clock())) {
+            if let Err(error) = cresset_tasks::block_in_place(|| self.store_snapshot_if_changed(clock())) {
                 tracing::warn!(%error, "cannot copy the wrapped ML-DSA keys to PostgreSQL; a standby may lack them");
             }
         }
     }
 }
 
-fn folder(backend: &StorageBackend, config: &HubConfig) -> StateDirectory {
+fn snapshot_directory(backend: &StorageBackend, config: &HubConfig) -> StateDirectory {
     backend.folder("software-keys", config.data_dir.clone())
 }

@@ -14,7 +14,7 @@ use minicbor::{Decode, Encode};
 
 use crate::config::HubConfig;
 use crate::state::error::DataDirError;
-use crate::state::folder::{at, create_private, read, write};
+use crate::state::folder::{create_private_directory, io_error_at, read, write};
 
 /// Names of the folders of `[keys]` and `[former_keys]` in backups and snapshots.
 const FOLDERS: [&str; 2] = ["software-keys", "former-software-keys"];
@@ -49,7 +49,7 @@ impl SoftwareKeys {
     }
 
     /// The folders of a backup, found through `locate`.
-    pub fn of_backup(locate: impl Fn(&str) -> PathBuf) -> Self {
+    pub fn from_backup(locate: impl Fn(&str) -> PathBuf) -> Self {
         Self(FOLDERS.map(|name| (name, locate(name))).to_vec())
     }
 
@@ -73,12 +73,12 @@ impl SoftwareKeys {
     /// Writes the keys of a snapshot into each directory that has no newer key, and returns how many. The files get the snapshot's
     /// time, so that the newest snapshot wins in whatever order they are applied. A key that is replaced is kept under another name.
     pub fn restore(&self, snapshot: &KeySnapshot) -> Result<usize, DataDirError> {
-        self.apply(snapshot, true)
+        self.write_snapshot(snapshot, true)
     }
 
     /// Writes the key files of a snapshot, and returns how many changed. With `keep_newer`, a directory is left
     /// alone if one of its keys is newer than the snapshot.
-    pub(super) fn apply(&self, snapshot: &KeySnapshot, keep_newer: bool) -> Result<usize, DataDirError> {
+    pub(super) fn write_snapshot(&self, snapshot: &KeySnapshot, keep_newer: bool) -> Result<usize, DataDirError> {
         let Some(taken) = SystemTime::UNIX_EPOCH.checked_add(Duration::from_secs(snapshot.taken.0)) else {
             return Ok(0);
         };
@@ -96,13 +96,13 @@ impl SoftwareKeys {
 
                     // This may be the only copy of another key, so it is kept under a new name.
                     Ok(existing) => write(&path.with_extension(format!("replaced-{}", snapshot.taken.0)), &existing)?,
-                    Err(_) => create_private(directory)?,
+                    Err(_) => create_private_directory(directory)?,
                 }
 
                 // With the snapshot's time on the file, the newest snapshot wins in whatever order they are
                 // applied.
                 write(&path, content)?;
-                File::open(&path).and_then(|file| file.set_modified(taken)).map_err(at(&path))?;
+                File::open(&path).and_then(|file| file.set_modified(taken)).map_err(io_error_at(&path))?;
                 written += 1;
             }
         }
@@ -138,7 +138,7 @@ fn is_key_file(name: &str) -> bool {
 fn key_files(directory: &Path) -> Result<BTreeMap<String, PathBuf>, DataDirError> {
     let entries = match fs::read_dir(directory) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(BTreeMap::new()),
-        entries => entries.and_then(Iterator::collect::<io::Result<Vec<_>>>).map_err(at(directory))?,
+        entries => entries.and_then(Iterator::collect::<io::Result<Vec<_>>>).map_err(io_error_at(directory))?,
     };
     let named = entries.iter().filter_map(|entry| Some((entry.file_name().into_string().ok()?, entry.path())));
     Ok(named.filter(|(name, _)| is_key_file(name)).collect())
@@ -160,7 +160,7 @@ mod tests {
         let new = snapshot(2_000, &[("auth.ml-dsa-65.key", "fourth"), ("log-2.ml-dsa-65.key", "log")]);
         for order in [[&old, &new], [&new, &old]] {
             let root = tempfile::tempdir().unwrap();
-            let keys = SoftwareKeys::of_backup(|name| root.path().join("data").join(name));
+            let keys = SoftwareKeys::from_backup(|name| root.path().join("data").join(name));
             for snapshot in order {
                 keys.restore(snapshot).unwrap();
             }
@@ -171,9 +171,9 @@ mod tests {
     #[test]
     fn a_binding_snapshot_replaces_later_files_and_deletes_none() {
         let root = tempfile::tempdir().unwrap();
-        let keys = SoftwareKeys::of_backup(|name| root.path().join(name));
+        let keys = SoftwareKeys::from_backup(|name| root.path().join(name));
         keys.restore(&snapshot(2_000, &[("auth.key", "stale"), ("own.key", "own")])).unwrap();
-        keys.apply(&snapshot(1_000, &[("auth.key", "current")]), false).unwrap();
+        keys.write_snapshot(&snapshot(1_000, &[("auth.key", "current")]), false).unwrap();
         let expected = snapshot(1, &[("auth.key", "current"), ("own.key", "own")]);
         assert_eq!(keys.snapshot(expected.taken).unwrap(), Some(expected));
     }
@@ -181,7 +181,7 @@ mod tests {
     #[test]
     fn a_snapshot_writes_only_key_files_and_only_into_its_directory() {
         let root = tempfile::tempdir().unwrap();
-        let keys = SoftwareKeys::of_backup(|name| root.path().join(name));
+        let keys = SoftwareKeys::from_backup(|name| root.path().join(name));
         let odd = snapshot(1, &[("../outside.key", "x"), ("notes.txt", "x")]);
         assert!(!keys.has_place_for(&odd));
         assert_eq!(keys.restore(&odd).unwrap(), 0);

@@ -11,7 +11,7 @@ use cresset_protocol::ids::UnixSeconds;
 
 use super::backend::StorageBackend;
 use super::error::DataDirError;
-use super::folder::{StateDirectory, create_private};
+use super::folder::{StateDirectory, create_private_directory};
 use crate::config::HubConfig;
 
 const FILE: &str = "writer.stamp";
@@ -27,34 +27,37 @@ pub(crate) struct RestoreDetector {
 
 impl RestoreDetector {
     /// Creates the detector; `None` unless this process is the writer on PostgreSQL.
-    pub(crate) fn of(backend: &StorageBackend, config: &HubConfig) -> Option<Self> {
-        backend.lease().map(|_| Self { database: backend.fence(config), disk: StorageBackend::Embedded.fence(config) })
+    pub(crate) fn from_backend(backend: &StorageBackend, config: &HubConfig) -> Option<Self> {
+        backend.lease().map(|_| Self {
+            database: backend.fence_directory(config),
+            disk: StorageBackend::Embedded.fence_directory(config),
+        })
     }
 
     /// Whether the database has lost what this machine wrote to it.
     pub(crate) fn is_restored(&self) -> Result<bool, DataDirError> {
-        Ok(read(&self.database)? < read(&self.disk)?)
+        Ok(read_counter(&self.database)? < read_counter(&self.disk)?)
     }
 
     /// Advances both counters. They follow the clock, so that a standby does not report a restore that another writer has handled.
-    pub(crate) fn raise(&self, now: UnixSeconds) -> Result<(), DataDirError> {
-        let next = read(&self.database)?.max(read(&self.disk)?).saturating_add(1).max(now.0);
+    pub(crate) fn advance_counters(&self, now: UnixSeconds) -> Result<(), DataDirError> {
+        let next = read_counter(&self.database)?.max(read_counter(&self.disk)?).saturating_add(1).max(now.0);
         self.database.write(FILE, &codec::encode(&next))?;
-        create_private(self.disk.directory())?;
+        create_private_directory(self.disk.directory())?;
         self.disk.write(FILE, &codec::encode(&next))
     }
 
     pub(crate) async fn run(&self, clock: Clock) {
         loop {
             tokio::time::sleep(PERIOD).await;
-            if let Err(error) = cresset_tasks::block_in_place(|| self.raise(clock())) {
+            if let Err(error) = cresset_tasks::block_in_place(|| self.advance_counters(clock())) {
                 tracing::warn!(%error, "cannot write the restore-detection counter; a restore of the database may be missed");
             }
         }
     }
 }
 
-fn read(folder: &StateDirectory) -> Result<u64, DataDirError> {
+fn read_counter(folder: &StateDirectory) -> Result<u64, DataDirError> {
     let Some(bytes) = folder.read_optional(FILE, FILE_BYTES_MAX)? else { return Ok(0) };
     codec::decode(&bytes, FILE_BYTES_MAX)
         .map_err(|_| DataDirError::Damaged { path: folder.path(FILE), what: "a restore-detection counter" })
@@ -73,13 +76,13 @@ mod tests {
         };
         let first = machine("first");
         let second = machine("second");
-        first.raise(UnixSeconds(100)).unwrap();
+        first.advance_counters(UnixSeconds(100)).unwrap();
         let backup = first.database.read(FILE, FILE_BYTES_MAX).unwrap();
-        second.raise(UnixSeconds(50)).unwrap();
+        second.advance_counters(UnixSeconds(50)).unwrap();
         assert!(!first.is_restored().unwrap() && !second.is_restored().unwrap());
         first.database.write(FILE, &backup).unwrap();
         assert!(second.is_restored().unwrap());
-        second.raise(UnixSeconds(50)).unwrap();
+        second.advance_counters(UnixSeconds(50)).unwrap();
         assert!(!second.is_restored().unwrap());
     }
 }

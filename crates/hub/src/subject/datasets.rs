@@ -17,7 +17,7 @@ impl DataSubjectService {
     /// The datasets that are declared as searched by their feature, but that no attached gateway covers.
     pub fn unattached_datasets(&self) -> Vec<Dataset> {
         let is_attached = |dataset: &Dataset| self.features().any(|feature| feature.datasets().contains(dataset));
-        declared_as(PersonalDataHandling::ErasedByFeature).filter(|dataset| !is_attached(dataset)).collect()
+        datasets_declared_as(PersonalDataHandling::ErasedByFeature).filter(|dataset| !is_attached(dataset)).collect()
     }
 
     /// Erases again the items that a restore has brought back, if the database is older than an erasure. Call it with all gateways
@@ -28,12 +28,14 @@ impl DataSubjectService {
             return Ok(());
         }
 
-        self.search_items(&self.publisher.suppressions().erased_values(), &mut |item| Ok(!self.is_held(&item)?))?;
+        self.search_items(&self.publisher.suppressions().erased_values(), &mut |item| {
+            Ok(!self.is_under_legal_hold(&item)?)
+        })?;
         store.keys.purge_deleted_rows()?;
         Ok(store.cursors.remove_cursor(RESTORED_VALUES)?)
     }
 
-    pub(super) fn is_held(&self, item: &SubjectDataItem) -> Result<bool, StoreError> {
+    pub(super) fn is_under_legal_hold(&self, item: &SubjectDataItem) -> Result<bool, StoreError> {
         let object = item.object.as_ref().and_then(|uuid| ObjectUuid::parse_hyphenated(uuid).ok());
         let Some(uuid) = object else { return Ok(false) };
         Ok(self.withdrawals.legal_hold(&uuid)?.is_some())
@@ -47,9 +49,9 @@ impl DataSubjectService {
         self.features().try_for_each(|feature| feature.search(needle, visit))?;
 
         for DatasetDeclaration { name, key, .. } in
-            declared_as(PersonalDataHandling::RowsDeleted).map(Dataset::declaration)
+            datasets_declared_as(PersonalDataHandling::RowsDeleted).map(Dataset::declaration)
         {
-            let rows = self.rows_with(key, needle)?;
+            let rows = self.find_matching_rows(key, needle)?;
             if !rows.is_empty() && visit(SubjectDataItem::new("entries of", name, None))? {
                 self.publisher.store().cursors.change_cursors(rows.into_iter().map(|row| (row, None)))?;
             }
@@ -67,7 +69,7 @@ impl DataSubjectService {
             Dataset::ALL.iter().map(|dataset| dataset.declaration())
         {
             match personal_data {
-                PersonalDataHandling::RowsReported(why) if !self.rows_with(key, needle)?.is_empty() => {
+                PersonalDataHandling::RowsReported(why) if !self.find_matching_rows(key, needle)?.is_empty() => {
                     findings.kept.push(format!("{name}: {why}"));
                 }
                 PersonalDataHandling::NotSearched(advice) => findings.unseen.push(format!("{name}: {advice}")),
@@ -85,7 +87,7 @@ impl DataSubjectService {
     }
 
     /// The full names of the plain and encrypted rows below a prefix that have the value.
-    fn rows_with(&self, prefix: &str, needle: &SubjectValueMatcher) -> Result<Vec<String>, StoreError> {
+    fn find_matching_rows(&self, prefix: &str, needle: &SubjectValueMatcher) -> Result<Vec<String>, StoreError> {
         let mut found = Vec::new();
         for prefix in [prefix.to_owned(), format!("private/{prefix}")] {
             let mut next = Some(String::new());
@@ -94,7 +96,7 @@ impl DataSubjectService {
                 next = rows.get(PAGE).map(|(name, _)| name.clone());
 
                 let hits =
-                    rows.iter().take(PAGE).filter(|(name, row)| needle.is_in(name) || needle.is_in_document(row));
+                    rows.iter().take(PAGE).filter(|(name, row)| needle.is_in_text(name) || needle.is_in_document(row));
                 found.extend(hits.map(|(name, _)| format!("{prefix}{name}")));
             }
         }
@@ -102,7 +104,7 @@ impl DataSubjectService {
     }
 }
 
-fn declared_as(personal_data: PersonalDataHandling) -> impl Iterator<Item = Dataset> {
+fn datasets_declared_as(personal_data: PersonalDataHandling) -> impl Iterator<Item = Dataset> {
     Dataset::ALL.iter().copied().filter(move |dataset| dataset.declaration().personal_data == personal_data)
 }
 
@@ -113,9 +115,10 @@ impl GatewayData for BenignValueService {
 
     fn search(&self, needle: &SubjectValueMatcher, visit: SubjectItemVisitor<'_>) -> Result<(), ServiceError> {
         let mut chosen = Vec::new();
-        for entry in self.entries_with(needle) {
-            let item = SubjectDataItem::new("benign entry", format!("of {}", crate::text::time(entry.added)), None);
-            if visit(item.keeping_rest(!needle.is_in(&entry.value)))? {
+        for entry in self.find_entries_with_value(needle) {
+            let item =
+                SubjectDataItem::new("benign entry", format!("of {}", crate::text::format_utc_time(entry.added)), None);
+            if visit(item.with_rest_kept(!needle.is_in_text(&entry.value)))? {
                 chosen.push(entry);
             }
         }

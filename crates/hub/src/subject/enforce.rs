@@ -21,14 +21,14 @@ const GATHER_PAUSE: Duration = Duration::from_millis(200);
 const CHANGES_PAGE: usize = 1_024;
 
 impl DataSubjectService {
-    pub(crate) async fn enforce(self: Arc<Self>) {
+    pub(crate) async fn enforce_erasures(self: Arc<Self>) {
         let arrivals = Follower::new(self.publisher.catalog().clone(), "erased-values");
-        let erase_arrivals = arrivals.changes(|changes| self.erase_arrivals(changes));
-        tokio::join!(self.follow_ledger(), erase_arrivals, self.follow_refusals());
+        let erase_arrivals = arrivals.follow_changes(|changes| self.erase_arrivals(changes));
+        tokio::join!(self.reapply_ledger_on_changes(), erase_arrivals, self.withdraw_on_refusals());
     }
 
     /// Erases listed versions that arrive again, or whose legal hold has ended.
-    async fn follow_ledger(&self) {
+    async fn reapply_ledger_on_changes(&self) {
         let mut changed = self.publisher.catalog().subscribe();
         loop {
             let _ = tokio::time::timeout(RETRY_PERIOD, changed.changed()).await;
@@ -73,14 +73,14 @@ impl DataSubjectService {
             if is_redacted_here(record) {
                 let copies = self.publisher.store().catalog.object_records(&record.object.uuid)?;
                 for copy in copies.iter().filter(|copy| copy.object.version == record.object.version) {
-                    self.yield_to_fuller_copy(copy)?;
+                    self.drop_if_fuller_copy_exists(copy)?;
                 }
             }
         }
         Ok(())
     }
 
-    async fn follow_refusals(&self) {
+    async fn withdraw_on_refusals(&self) {
         loop {
             if let Err(error) = cresset_tasks::block_in_place(|| self.withdraw_outdated()) {
                 tracing::warn!(%error, "cannot yet withdraw a version that was shared too widely");

@@ -27,7 +27,7 @@ impl RemainderAction {
             {
                 Err(ServiceError::usage(format!("the correct value must have 1 to {REPLACEMENT_BYTES_MAX} bytes")))
             }
-            Self::Replace(replacement) if needle.is_in(replacement) => {
+            Self::Replace(replacement) if needle.is_in_text(replacement) => {
                 Err(ServiceError::usage("the correct value contains the wrong one").hint("give more of the wrong text"))
             }
             _ => Ok(()),
@@ -83,7 +83,7 @@ impl DataSubjectService {
             if !chosen.contains(&item.key()) {
                 return Ok(false);
             }
-            if self.is_held(&item)? {
+            if self.is_under_legal_hold(&item)? {
                 report.held_items.push(item);
                 return Ok(false);
             }
@@ -98,7 +98,7 @@ impl DataSubjectService {
     }
 
     /// Lets an erased or corrected value be published and received again.
-    pub fn allow(&self, request: &SubjectAllowRequest) -> Result<(), ServiceError> {
+    pub fn allow_value(&self, request: &SubjectAllowRequest) -> Result<(), ServiceError> {
         check_reason(&request.reason, &SubjectValueMatcher::new(&request.value)?)?;
         match self.publisher.suppressions().allow_value(&request.value)? {
             true => Ok(()),
@@ -120,7 +120,7 @@ impl DataSubjectService {
         let is_correction = matches!(request.rest, RemainderAction::Replace(_));
         let mut erased = ErasedObject { uuid: uuid.hyphenated(), ..ErasedObject::default() };
 
-        let hits = self.hits(uuid, needle, &mut 0)?;
+        let hits = self.find_matching_versions(uuid, needle, &mut 0)?;
         let is_served = self.is_served(uuid, &hits)?;
         let (own, received): (Vec<ObjectRecord>, Vec<_>) =
             hits.into_iter().map(|hit| hit.record).partition(|record| record.origin == publisher.me());
@@ -142,7 +142,7 @@ impl DataSubjectService {
 
             let withdrawal =
                 LocalWithdrawalRequest::new(*uuid, Class::PersonalData, &request.reason, &format!("user {user}"));
-            self.withdrawals.withdraw_up_to(&withdrawal, self.last_possible_holder(uuid, newest)?)?;
+            self.withdrawals.withdraw_up_to(&withdrawal, self.last_possibly_affected_version(uuid, newest)?)?;
             erased.withdrawn = true;
             self.destroy_own_versions(uuid, newest, &mut erased)?;
         }
@@ -162,15 +162,16 @@ impl DataSubjectService {
         erased: &mut ErasedObject,
     ) -> Result<(), ServiceError> {
         let mut copies = self.publisher.store().catalog.object_records(uuid)?;
-        copies
-            .retain(|copy| copy.origin == self.publisher.me() && copy.object.version <= last && copy.data_key.is_some());
+        copies.retain(|copy| {
+            copy.origin == self.publisher.me() && copy.object.version <= last && copy.data_key.is_some()
+        });
         for copy in &copies {
             self.withdrawals.hide(copy)?;
         }
 
         let outcomes = self.withdrawals.destroy(&copies, EraseCause::DataSubject)?;
         for (copy, outcome) in copies.iter().zip(outcomes) {
-            erased.note_destruction(copy, outcome);
+            erased.record_destruction(copy, outcome);
         }
         Ok(())
     }
@@ -186,7 +187,7 @@ impl DataSubjectService {
                 Some(CopyErasureOutcome::Redacted) => {
                     erased.redacted.insert(copy.object.version.0);
                 }
-                Some(CopyErasureOutcome::Whole(destruction)) => erased.note_destruction(copy, destruction),
+                Some(CopyErasureOutcome::Whole(destruction)) => erased.record_destruction(copy, destruction),
                 Some(CopyErasureOutcome::Replaced) | None => {}
             }
         }
@@ -195,7 +196,11 @@ impl DataSubjectService {
 
     /// The last version that may have a value which `found_in` has. Versions whose content is lost cannot be searched, so those that
     /// follow it directly count too: other hubs still hold them.
-    fn last_possible_holder(&self, uuid: &ObjectUuid, found_in: ObjectVersion) -> Result<ObjectVersion, ServiceError> {
+    fn last_possibly_affected_version(
+        &self,
+        uuid: &ObjectUuid,
+        found_in: ObjectVersion,
+    ) -> Result<ObjectVersion, ServiceError> {
         let versions = self.publisher.catalog().versions(uuid)?;
         let later = versions.iter().skip_while(|record| record.object.version <= found_in);
         let last_lost = later.take_while(|record| record.is_content_lost()).last();
@@ -221,14 +226,14 @@ impl DataSubjectService {
             erased.shared_with = self.sites.erase(needle)?;
             let declaration = self.publisher.benign().own_declaration();
             erased.republished = declaration.map(|own| (uuid.hyphenated(), own.record.object.version.0));
-        } else if let Some(revised) = self.revise(uuid, needle, rest)? {
-            erased.note_rest(revised.publish(&self.publisher, Some(user))?);
+        } else if let Some(revised) = self.prepare_next_version(uuid, needle, rest)? {
+            erased.record_republication(revised.publish(&self.publisher, Some(user))?);
         }
         Ok(())
     }
 
     /// The next version of an own object; `None` if none is asked for.
-    pub(super) fn revise(
+    pub(super) fn prepare_next_version(
         &self,
         uuid: &ObjectUuid,
         needle: &SubjectValueMatcher,
@@ -262,14 +267,14 @@ impl DataSubjectService {
             return Err(ServiceError::usage("it came by transfer, and only its origin can publish it again"));
         }
 
-        let (_, view) = publisher.local_version(uuid)?.ok_or_else(|| ServiceError::usage("it is withdrawn"))?;
+        let (_, view) = publisher.open_local_version(uuid)?.ok_or_else(|| ServiceError::usage("it is withdrawn"))?;
         let view = view.ok_or_else(|| ServiceError::usage("only a part of it was recovered after a restore"))?;
         let schema = publisher.catalog().formats.schema(&view.share().media_type);
         let eraser = ValueEraser::new(schema, view.units(), needle, method);
         // The view may be large, and the revision loads the object again.
         drop(view);
 
-        let revised = revision::prepare(publisher, uuid, |_, unit| eraser.edit(unit))?;
+        let revised = revision::prepare_revision(publisher, uuid, |_, unit| eraser.plan_unit_edit(unit))?;
         if needle.is_in_document(&revised.document) {
             return Err(ServiceError::usage("the value is in a part of the object that this hub cannot edit"));
         }
@@ -278,14 +283,14 @@ impl DataSubjectService {
 }
 
 impl ErasedObject {
-    fn note_rest(&mut self, published: PublishedObject) {
+    fn record_republication(&mut self, published: PublishedObject) {
         self.shared_with = published.views.into_iter().flat_map(|view| view.recipients).collect();
         self.not_released = published.not_released.map(|why| why.reason);
         self.awaits_review = !published.unclear.is_empty();
         self.republished = Some((published.uuid, published.version));
     }
 
-    fn note_destruction(&mut self, record: &ObjectRecord, outcome: DestructionOutcome) {
+    fn record_destruction(&mut self, record: &ObjectRecord, outcome: DestructionOutcome) {
         match outcome {
             DestructionOutcome::Destroyed => drop(self.destroyed.insert(record.object.version.0)),
             DestructionOutcome::Held(ground) => self.legal_hold = Some(ground),
@@ -294,7 +299,7 @@ impl ErasedObject {
 }
 
 fn check_reason(reason: &str, needle: &SubjectValueMatcher) -> Result<(), ServiceError> {
-    match needle.is_in(reason) {
+    match needle.is_in_text(reason) {
         true => Err(ServiceError::usage("the reason is recorded permanently, and must not contain the value")
             .hint("give the number of the request instead")),
         false => Ok(()),

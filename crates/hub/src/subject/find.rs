@@ -68,8 +68,8 @@ impl DataSubjectService {
                     break;
                 }
 
-                let hits = self.hits(&uuid, &needle, &mut findings.unreadable)?;
-                findings.objects.extend(self.describe(&hits, &needle, &request.rest)?);
+                let hits = self.find_matching_versions(&uuid, &needle, &mut findings.unreadable)?;
+                findings.objects.extend(self.describe_match(&hits, &needle, &request.rest)?);
                 last_uuid = Some(uuid);
             }
             findings.searched += 1;
@@ -85,15 +85,15 @@ impl DataSubjectService {
             })?;
             findings.unseen = UNSEEN.map(str::to_owned).into();
             self.report_datasets(&needle, &mut findings)?;
-            findings.unseen.extend(self.unsearched_attachments()?);
+            findings.unseen.extend(self.describe_unsearched_attachments()?);
         }
 
         Ok(findings)
     }
 
     /// Lists the attachments, of which only the manifests were searched.
-    fn unsearched_attachments(&self) -> Result<Option<String>, ServiceError> {
-        let records = self.publisher.manifests().all()?;
+    fn describe_unsearched_attachments(&self) -> Result<Option<String>, ServiceError> {
+        let records = self.publisher.manifests().list_live_records()?;
         let named = records.iter().take(ATTACHMENTS_NAMED_MAX).map(|record| record.object.uuid.hyphenated());
         let count = records.len();
         let named = Vec::from_iter(named).join(", ");
@@ -103,7 +103,7 @@ impl DataSubjectService {
 
     /// The stored copies of an object that contain the value, in any status. Damaged copies are counted in
     /// `unreadable`.
-    pub(super) fn hits(
+    pub(super) fn find_matching_versions(
         &self,
         uuid: &ObjectUuid,
         needle: &SubjectValueMatcher,
@@ -145,7 +145,7 @@ impl DataSubjectService {
 
     /// Reports on the matching copies of one object: where the value is, who got it, and what an erasure would do.
     /// `None` if `hits` is empty.
-    fn describe(
+    fn describe_match(
         &self,
         hits: &[MatchingVersion],
         needle: &SubjectValueMatcher,
@@ -169,7 +169,8 @@ impl DataSubjectService {
             ..SubjectObjectMatch::default()
         };
         if let Some(newest) = own_hits.iter().map(|hit| hit.record.object.version).max() {
-            found.derived = publisher.withdrawn_with(&uuid, newest)?.iter().map(ObjectUuid::hyphenated).collect();
+            found.derived =
+                publisher.find_dependents_to_withdraw(&uuid, newest)?.iter().map(ObjectUuid::hyphenated).collect();
         }
 
         for hub in self.find_receiving_hubs(&uuid, &own_hits)? {
@@ -181,7 +182,7 @@ impl DataSubjectService {
 
         // A trial run shows the operator in advance whether the rest of the object can be kept.
         if found.own && found.served && !self.redeclares_sites(&uuid, rest) {
-            found.obstacle = self.revise(&uuid, needle, rest).err().map(|error| error.message);
+            found.obstacle = self.prepare_next_version(&uuid, needle, rest).err().map(|error| error.message);
         }
         if !found.own && found.served && !matches!(rest, RemainderAction::Replace(_)) {
             found.keeps_rest = self.can_redact_newest(hits, needle)?;
@@ -210,9 +211,11 @@ impl DataSubjectService {
                 }
             };
 
-            for release in ReleaseRecord::of_history(publisher, &hit.record)?.into_iter().chain([first_release]) {
+            for release in
+                ReleaseRecord::read_history_releases(publisher, &hit.record)?.into_iter().chain([first_release])
+            {
                 for (number, recipient) in release.table.recipients.iter().enumerate() {
-                    if !release.given(number).is_disjoint(&hit.units) {
+                    if !release.released_units(number).is_disjoint(&hit.units) {
                         hubs.insert(recipient.hub);
                     }
                 }
@@ -227,7 +230,7 @@ impl DataSubjectService {
             return Ok(false);
         };
         let Some(view) = self.publisher.catalog().open_if_readable(&hit.record.object)? else { return Ok(false) };
-        Ok(self.redacted(&hit.record, &view, needle)?.is_some())
+        Ok(self.build_redacted_copy(&hit.record, &view, needle)?.is_some())
     }
 
     /// Adds the accounts whose reads and downloads are in the access log, by their pseudonyms.

@@ -33,7 +33,7 @@ impl DataSubjectService {
     }
 
     /// Keeps a copy that was erased here from hiding a fuller view of its version, which may arrive at any later time.
-    pub(super) fn yield_to_fuller_copy(&self, record: &ObjectRecord) -> Result<(), ServiceError> {
+    pub(super) fn drop_if_fuller_copy_exists(&self, record: &ObjectRecord) -> Result<(), ServiceError> {
         let store = self.publisher.store();
         let ObjectRef { log, index, .. } = record.object;
         let is_emptied = record.standing == ObjectStatus::Withdrawn && record.data_key.is_none();
@@ -52,7 +52,7 @@ impl DataSubjectService {
 
         let Some(record) = load_record()? else { return Ok(false) };
         if record.data_key.is_none() {
-            self.yield_to_fuller_copy(&record)?;
+            self.drop_if_fuller_copy_exists(&record)?;
             return Ok(true);
         }
 

@@ -7,7 +7,7 @@ use cresset_provenance::objects::ObjectRef;
 use parking_lot::Mutex;
 
 use crate::state::data_dir::DataDirError;
-use crate::state::folder::{StateDirectory, create_private};
+use crate::state::folder::{StateDirectory, create_private_directory};
 
 const FILE: &str = "erased-objects.cbor";
 
@@ -61,7 +61,7 @@ impl ErasureLedger {
 }
 
 fn write_copy(folder: &StateDirectory, bytes: &[u8]) -> Result<(), DataDirError> {
-    create_private(folder.directory())?;
+    create_private_directory(folder.directory())?;
     StateDirectory::from(folder.directory()).write(COPY, bytes)
 }
 

@@ -20,7 +20,7 @@ use cresset_protocol::ids::ObjectUuid;
 use moka::policy::EvictionPolicy;
 use moka::sync::Cache;
 
-pub use queues::{SubjectItemVisitor, rest_of};
+pub use queues::{SubjectItemVisitor, redact_queued_document};
 pub use report::{
     ErasedObject, ErasureReport, RemainderAction, SubjectAllowRequest, SubjectDataItem, SubjectDataRecipient,
     SubjectEraseRequest, SubjectFindRequest, SubjectObjectMatch, SubjectSearchResults,

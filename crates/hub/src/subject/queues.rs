@@ -9,7 +9,7 @@ use super::{SubjectDataItem, SubjectValueMatcher};
 use crate::catalog::ownership::own_versions;
 use crate::error::ServiceError;
 use crate::publish::Publisher;
-use crate::publish::erasure::eraser::{ErasureMethod, ValueEraser, is_about};
+use crate::publish::erasure::eraser::{ErasureMethod, ValueEraser, is_wholly_about_subject};
 use crate::publish::hold::queue;
 use crate::publish::revise::{requeue, revision};
 use crate::review::{self, ReviewQueueCase};
@@ -38,26 +38,29 @@ fn search_held_publishes(
 ) -> Result<(), ServiceError> {
     let store = &*publisher.store();
     for (number, held) in queue::list(publisher)? {
-        if !readable(store.queues.document(Queue::Hold, number))?.is_some_and(|packed| needle.is_in_document(&packed)) {
+        if !ignore_unreadable(store.queues.document(Queue::Hold, number))?
+            .is_some_and(|packed| needle.is_in_document(&packed))
+        {
             continue;
         }
 
         // An approved publish cannot be redacted and requeued, because the approval covers the exact document.
         let can_requeue = held.refused.is_none() && held.approvers.is_empty();
         let mut rest = None;
-        if let Some((plan, document)) = queue::planned(publisher, number)?
+        if let Some((plan, document)) = queue::load_plan_and_document(publisher, number)?
             && can_requeue
         {
-            rest = rest_of(publisher, plan.media_type.as_deref(), &document, needle).map(|redacted| (plan, redacted));
+            rest = redact_queued_document(publisher, plan.media_type.as_deref(), &document, needle)
+                .map(|redacted| (plan, redacted));
         }
 
         let item = SubjectDataItem::new("publish on hold", number.0, held.objects.first().map(|(uuid, _)| uuid));
-        if visit(item.keeping_rest(rest.is_some()))? {
+        if visit(item.with_rest_kept(rest.is_some()))? {
             // Requeue the redacted document first, so that a failure loses nothing. The suppression list blocks the original.
             if let Some((plan, redacted)) = rest {
-                requeue::hold(publisher, &held, &plan, redacted)?;
+                requeue::replace_held_document(publisher, &held, &plan, redacted)?;
             }
-            queue::undo(publisher, number)?;
+            queue::cancel(publisher, number)?;
         }
     }
     Ok(())
@@ -70,12 +73,12 @@ fn search_review_cases(
     visit: SubjectItemVisitor<'_>,
 ) -> Result<(), ServiceError> {
     let store = &*publisher.store();
-    for (number, case) in review::cases(publisher.review())? {
+    for (number, case) in review::load_cases(publisher.review())? {
         // Other hubs' objects under review are stored like any object, so the main search covers them.
         let ReviewQueueCase::Own(case) = case else { continue };
-        let document =
-            readable(store.queues.document(Queue::Review, number))?.filter(|document| needle.is_in_document(document));
-        if document.is_none() && !needle.is_in(&case.title) {
+        let document = ignore_unreadable(store.queues.document(Queue::Review, number))?
+            .filter(|document| needle.is_in_document(document));
+        if document.is_none() && !needle.is_in_text(&case.title) {
             continue;
         }
 
@@ -83,13 +86,15 @@ fn search_review_cases(
         let versions = own_versions(publisher.catalog(), &case.uuid)?;
         let is_stored = versions.iter().any(|record| record.object.version >= case.version);
         let rest = match document {
-            Some(document) if !is_stored => rest_of(publisher, case.order.media_type.as_deref(), &document, needle),
+            Some(document) if !is_stored => {
+                redact_queued_document(publisher, case.order.media_type.as_deref(), &document, needle)
+            }
             _ => None,
         };
 
-        if visit(SubjectDataItem::new("review case", number.0, Some(&case.uuid)).keeping_rest(rest.is_some()))? {
+        if visit(SubjectDataItem::new("review case", number.0, Some(&case.uuid)).with_rest_kept(rest.is_some()))? {
             match rest {
-                Some(rest) => requeue::review_case(publisher, number, &case, rest)?,
+                Some(rest) => requeue::replace_review_case(publisher, number, &case, rest)?,
                 None => store.queues.remove(Queue::Review, &[number])?,
             }
         }
@@ -105,9 +110,9 @@ fn search_sightings(
 ) -> Result<(), ServiceError> {
     let store = &*publisher.store();
     for event in store.sightings.sighted_events()? {
-        for reported in sightings::of_event(store, &event)? {
+        for reported in sightings::load_for_event(store, &event)? {
             let is_found =
-                matches!(&reported.reporter, SightingReporter::Account { source, .. } if needle.is_in(source));
+                matches!(&reported.reporter, SightingReporter::Account { source, .. } if needle.is_in_text(source));
             if is_found && visit(SubjectDataItem::new("sighting", reported.sighting.uuid.hyphenated(), Some(&event)))? {
                 store.sightings.purge_sighting(&reported.name())?;
             }
@@ -118,17 +123,17 @@ fn search_sightings(
 
 /// Removes a value from an unpublished document. Drops each object that is wholly about the subject, or that would be invalid or
 /// less restricted without the value. Returns `None` if nothing is left.
-pub fn rest_of(
+pub fn redact_queued_document(
     publisher: &Publisher,
     media_type: Option<&str>,
     document: &[u8],
     needle: &SubjectValueMatcher,
 ) -> Option<Vec<u8>> {
-    let format = publisher.format(media_type);
+    let format = publisher.find_format(media_type);
     let texts = format.split(document).ok()?;
 
     let mut remaining = Vec::new();
-    for object in publisher.marked_objects(media_type, document).ok()? {
+    for object in publisher.parse_marked_objects(media_type, document).ok()? {
         let Some(text) = texts.get(&object.native_digest) else { continue };
         if needle.is_in_document(text) {
             remaining.extend(redact_object(publisher, format.schema(), &object, needle));
@@ -148,13 +153,13 @@ fn redact_object(
     object: &CtiObject,
     needle: &SubjectValueMatcher,
 ) -> Option<Vec<u8>> {
-    if is_about(&object.units, needle) {
+    if is_wholly_about_subject(&object.units, needle) {
         return None;
     }
 
     for method in [ErasureMethod::Blank, ErasureMethod::Remove] {
         let eraser = ValueEraser::new(schema, &object.units, needle, method);
-        if let Ok(text) = revision::draft(publisher, object.clone(), |_, unit| eraser.edit(unit))
+        if let Ok(text) = revision::revise_draft(publisher, object.clone(), |_, unit| eraser.plan_unit_edit(unit))
             && !needle.is_in_document(&text)
         {
             return Some(text);
@@ -164,7 +169,7 @@ fn redact_object(
 }
 
 /// Treats a document whose key is destroyed as absent.
-fn readable<T>(document: Result<Option<T>, StoreError>) -> Result<Option<T>, StoreError> {
+fn ignore_unreadable<T>(document: Result<Option<T>, StoreError>) -> Result<Option<T>, StoreError> {
     match document {
         Err(error) if error.is_of_one_payload() => Ok(None),
         document => document,

@@ -56,7 +56,7 @@ impl DataSubjectService {
         let Some(record) = catalog.store.objects.object(object)? else { return Ok(None) };
         let is_hit = |view: &VerifiedView| has_value(&catalog.formats, view, needle);
         let Some(view) = catalog.open_if_readable(object)?.filter(is_hit) else { return Ok(None) };
-        let rest = self.redacted(&record, &view, needle)?;
+        let rest = self.build_redacted_copy(&record, &view, needle)?;
 
         // The ledger repeats an erasure after a restore or a legal hold. A new arrival needs no entry otherwise,
         // because it is screened again after a restore.
@@ -68,7 +68,7 @@ impl DataSubjectService {
 
         // No peer can resend the redacted copy, so it is stashed before the original is destroyed.
         *is_unfinished = true;
-        self.stash_rest(&record, &rest)?;
+        self.stash_redacted_copy(&record, &rest)?;
         let outcome = self.replace_copy(&record, &rest)?;
         *is_unfinished = false;
         Ok(Some(outcome))
@@ -107,7 +107,7 @@ impl DataSubjectService {
     pub(super) fn finish_interrupted(&self, is_unfinished: &mut bool) -> Result<(), ServiceError> {
         if *is_unfinished {
             let store = self.publisher.store();
-            match store.cursors.stashed(REST)?.and_then(|stashed| read_rest(&stashed)) {
+            match store.cursors.stashed(REST)?.and_then(|stashed| decode_stashed_copy(&stashed)) {
                 Some((record, rest)) => drop(self.replace_copy(&record, &rest)?),
                 None => store.cursors.discard_stashed(REST)?,
             }
@@ -116,7 +116,7 @@ impl DataSubjectService {
         Ok(())
     }
 
-    pub(super) fn stash_rest(&self, record: &ObjectRecord, rest: &RedactedView) -> Result<(), StoreError> {
+    pub(super) fn stash_redacted_copy(&self, record: &ObjectRecord, rest: &RedactedView) -> Result<(), StoreError> {
         // The title and observables may contain the value. They are derived again later.
         let record = ObjectRecord { title: String::new(), observables: Vec::new(), ..record.clone() };
         let front = codec::encode(&(record, ByteVec::from(rest.view.share().to_bytes())));
@@ -146,7 +146,7 @@ impl DataSubjectService {
     }
 
     /// A copy without the value, or `None` if the whole object must be destroyed.
-    pub(super) fn redacted(
+    pub(super) fn build_redacted_copy(
         &self,
         record: &ObjectRecord,
         view: &VerifiedView,
@@ -163,7 +163,7 @@ impl DataSubjectService {
 
         let Some(stored) = catalog.store.objects.read_payload(&record.object)? else { return Ok(None) };
         let mut whole = Vec::new();
-        stored_view::split(stored)?.1.read_to_end(&mut whole).map_err(StoreError::of_stream)?;
+        stored_view::split_share_and_payload(stored)?.1.read_to_end(&mut whole).map_err(StoreError::of_stream)?;
         Ok(RedactedView::new(&catalog.formats, view, &whole, needle))
     }
 
@@ -179,7 +179,7 @@ impl DataSubjectService {
     }
 }
 
-fn read_rest(stashed: &[u8]) -> Option<(ObjectRecord, RedactedView)> {
+fn decode_stashed_copy(stashed: &[u8]) -> Option<(ObjectRecord, RedactedView)> {
     let mut decoder = minicbor::Decoder::new(stashed);
     let (record, share): (ObjectRecord, ByteVec) = decoder.decode().ok()?;
     let payload = stashed.get(decoder.position()..)?.to_vec();

@@ -186,7 +186,7 @@ impl SubjectDataItem {
 
     /// Sets whether erasing removes only the value from the item.
     #[must_use]
-    pub fn keeping_rest(self, keeps_rest: bool) -> Self {
+    pub fn with_rest_kept(self, keeps_rest: bool) -> Self {
         Self { keeps_rest, ..self }
     }
 

@@ -27,7 +27,7 @@ use crate::review;
 use crate::startup::HubServices;
 use crate::startup::fixture::TestHub;
 use crate::state::data_dir::DataDirError;
-use crate::suppression::{copy_to_backups, learn_from_backups};
+use crate::suppression::{copy_to_backups, merge_from_backups};
 use crate::withdrawal::tests::{replicate, two_hubs};
 use crate::withdrawal::{Class, DestructionScope, LocalWithdrawalRequest};
 
@@ -203,8 +203,9 @@ async fn in_every_format_the_rest_keeps_its_recipients_and_the_value_does_not_re
     assert!(found.objects.is_empty() && found.items.is_empty(), "{found:?}");
 
     publish(owner, "misp", &event(1_780_000_100, "tlp:green", "Registered by Zoë Canaryson")).await;
-    let allow =
-        |value: &str| owner.subjects.allow(&SubjectAllowRequest { value: value.into(), reason: "consent".into() });
+    let allow = |value: &str| {
+        owner.subjects.allow_value(&SubjectAllowRequest { value: value.into(), reason: "consent".into() })
+    };
     assert_eq!(allow("Somebody Else").unwrap_err().kind, ErrorKind::NotFound);
     assert!(allow("zoë canary").is_ok());
     let uuid = publish(owner, "misp", &event(1_780_000_200, "tlp:green", NAME)).await;
@@ -219,7 +220,7 @@ async fn in_every_format_a_withdrawn_file_is_refused_and_a_corrected_one_is_not(
         for ((format, file), (_, corrected)) in files(NAME).into_iter().zip(files("a customer")) {
             let uuid = publish(owner, format, &file).await;
             withdraw(owner, uuid, class);
-            block_in_place(|| owner.withdrawals.confirm(DestructionScope::Object(uuid))).unwrap();
+            block_in_place(|| owner.withdrawals.confirm_destruction(DestructionScope::Object(uuid))).unwrap();
             // These two state their versions.
             if !["csaf", "misp"].contains(&format) {
                 publish(owner, format, &corrected).await;
@@ -227,7 +228,7 @@ async fn in_every_format_a_withdrawn_file_is_refused_and_a_corrected_one_is_not(
             let message = refusal(owner, format, &file).await;
             assert!(message.contains(&format!("cresset withdrawals allow {}", uuid.hyphenated())), "{message}");
             if !["csaf", "misp"].contains(&format) {
-                assert!(block_in_place(|| owner.withdrawals.allow(&uuid)).unwrap());
+                assert!(block_in_place(|| owner.withdrawals.allow_republishing(&uuid)).unwrap());
                 assert_eq!(publish(owner, format, &file).await, uuid, "{format}");
             }
         }
@@ -252,7 +253,7 @@ async fn another_hub_refuses_the_echo_of_what_its_owner_erased() {
     erase(owner, NAME);
     replicate(owner, &peer);
     for uuid in [stix, misp] {
-        block_in_place(|| peer.withdrawals.confirm(DestructionScope::Object(uuid))).unwrap();
+        block_in_place(|| peer.withdrawals.confirm_destruction(DestructionScope::Object(uuid))).unwrap();
     }
 
     let mut renamed = indicator(7, &remark);
@@ -330,8 +331,8 @@ async fn the_rest_of_a_received_batch_survives_a_crash_after_any_step() {
             // True, as after a start.
             let mut is_unfinished = subjects.ledger.erasing.lock();
             *is_unfinished = true;
-            let rest = subjects.redacted(&record, &view, &needle).unwrap().unwrap();
-            subjects.stash_rest(&record, &rest).unwrap();
+            let rest = subjects.build_redacted_copy(&record, &view, &needle).unwrap().unwrap();
+            subjects.stash_redacted_copy(&record, &rest).unwrap();
             match steps {
                 1 => {}
                 2 => peer.withdrawals.hide(&record).unwrap(),
@@ -340,7 +341,7 @@ async fn the_rest_of_a_received_batch_survives_a_crash_after_any_step() {
         });
         block_in_place(|| subjects.apply_ledger());
         let rest = served(&peer, &uuid);
-        assert!(rest.matches("source.ip").count() == 9 && !needle.is_in(&rest), "{steps}: {rest}");
+        assert!(rest.matches("source.ip").count() == 9 && !needle.is_in_text(&rest), "{steps}: {rest}");
         assert_eq!(peer.log.store.cursors.cursor("subject/rest").unwrap(), None);
     }
 }
@@ -385,11 +386,11 @@ async fn an_older_backup_learns_the_list_from_its_directory_without_the_fence() 
     drop(store);
     std::fs::remove_file(fence.join("suppressed.cbor")).unwrap();
 
-    learn_from_backups(backups.path(), &fence).unwrap();
+    merge_from_backups(backups.path(), &fence).unwrap();
     let hub = hub.restart().await;
     assert!(refusal(&hub.services, "yara", &files(NAME).remove(3).1).await.contains("subject allow"));
     std::fs::write(backups.path().join("suppressed.cbor"), b"\xa3\x00damaged").unwrap();
-    assert!(matches!(learn_from_backups(backups.path(), &fence), Err(DataDirError::Damaged { .. })));
+    assert!(matches!(merge_from_backups(backups.path(), &fence), Err(DataDirError::Damaged { .. })));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -408,7 +409,7 @@ async fn a_sighting_counts_without_a_source_that_has_an_erased_value() {
     let organisation = ObjectUuid([1; 16]);
     let principal = Principal { account, organisation, client: Client::ORGANISATION, assets: None };
     let reported = vec![seen(3, format!("laptop of {NAME}")), seen(4, "sensor".to_owned())];
-    assert_eq!(owner.sightings.report(&principal, reported).unwrap().len(), 2);
+    assert_eq!(owner.sightings.store_reported(&principal, reported).unwrap().len(), 2);
     assert_eq!((find(owner, NAME).items.len(), find(owner, "sensor").items.len()), (0, 1));
 }
 
@@ -423,8 +424,8 @@ async fn a_waiting_batch_loses_only_the_person() {
     assert_eq!(kept, [("publish on hold", true), ("review case", true)]);
     assert!(find(owner, "203.0.113.7").items.is_empty());
     assert_eq!(find(owner, "203.0.113.8").items.len(), 2);
-    let held = owner.publisher.held().unwrap();
-    let cases = review::cases(&owner.review).unwrap();
+    let held = owner.publisher.list_held().unwrap();
+    let cases = review::load_cases(&owner.review).unwrap();
     assert_eq!((held.len(), held[0].1.hubs.len(), held[0].1.due.0 - owner.log.now().0, cases.len()), (1, 2, 600, 1));
 }
 
@@ -487,9 +488,9 @@ async fn an_object_with_an_erased_value_in_its_title_is_refused_with_its_envelop
     let uuid = publish(&hub.services, "misp", &event(1_780_000_000, "tlp:green", "").replace("Lures", NAME)).await;
     replicate(&hub.services, &peer);
     assert!(peer.log.store.catalog.object_records(&uuid).unwrap().is_empty());
-    assert_eq!(peer.ingest.not_taken.by_code()["policy"], 1);
+    assert_eq!(peer.ingest.not_accepted.counts_by_code()["policy"], 1);
     let record = hub.services.catalog.current(&uuid).unwrap().live().unwrap();
-    let envelope = hub.services.catalog.views_of(&record).unwrap()[0].envelope.unwrap();
+    let envelope = hub.services.catalog.views_of_copy(&record).unwrap()[0].envelope.unwrap();
     assert!(!peer.log.store.envelopes.holds_envelope(&envelope).unwrap());
 }
 

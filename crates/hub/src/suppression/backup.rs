@@ -14,20 +14,20 @@ use crate::state::data_dir::DataDirError;
 pub fn copy_to_backups(store: &Store, directory: &Path) -> Result<(), ServiceError> {
     let rows = store.cursors.cursors_from(ENTRY, "", usize::MAX)?;
     let entries = rows.iter().filter_map(|(_, row)| minicbor::decode(row).ok()).collect();
-    add(&SuppressionFile::new(directory), entries).map_err(ServiceError::internal)
+    merge_entries(&SuppressionFile::new(directory), entries).map_err(ServiceError::internal)
 }
 
 /// Merges a backup directory's list into the copy in the anti-rollback fence directory, which the hub reads at its next start. If
 /// the list is damaged, the entries before the damage are still added.
-pub fn learn_from_backups(directory: &Path, fence_dir: &Path) -> Result<(), DataDirError> {
+pub fn merge_from_backups(directory: &Path, fence_dir: &Path) -> Result<(), DataDirError> {
     let copy = SuppressionFile::new(directory);
     let (entries, is_intact) = copy.read();
-    add(&SuppressionFile::new(fence_dir), entries)?;
+    merge_entries(&SuppressionFile::new(fence_dir), entries)?;
     if is_intact { Ok(()) } else { Err(DataDirError::Damaged { path: copy.path(), what: "a suppression list" }) }
 }
 
 /// Merges entries into a journal, keeping the newer of two with the same name.
-fn add(journal: &SuppressionFile, mut entries: Vec<SuppressionEntry>) -> Result<(), DataDirError> {
+fn merge_entries(journal: &SuppressionFile, mut entries: Vec<SuppressionEntry>) -> Result<(), DataDirError> {
     if entries.is_empty() {
         return Ok(());
     }

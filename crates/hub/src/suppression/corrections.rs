@@ -13,7 +13,7 @@ use cresset_provenance::objects::{ObjectRecord, ObjectRef};
 
 use super::SuppressionService;
 use super::entry::{
-    Correction, SuppressedContent, SuppressionEntry, WithdrawnVersionDigests, name_of_object, name_of_version,
+    Correction, SuppressedContent, SuppressionEntry, WithdrawnVersionDigests, object_entry_prefix, version_entry_name,
 };
 use super::key::KeyedDigest;
 use crate::catalog::{Cursor, VERSION_STEP};
@@ -34,23 +34,23 @@ struct Successor<'r> {
 
 impl SuppressionService {
     /// Looks for corrections of the objects that have changed since a position, or of all. Returns the next position.
-    pub(super) fn note_corrections(&self, since: Option<Cursor>) -> Result<Option<Cursor>, StoreError> {
+    pub(super) fn record_corrections(&self, since: Option<Cursor>) -> Result<Option<Cursor>, StoreError> {
         if self.list.read().personal.is_empty() {
             return Ok(None);
         }
 
         let head = self.catalog.head()?;
         let objects = match since {
-            Some(since) => self.changed_between(since, head)?,
+            Some(since) => self.find_changed_objects(since, head)?,
             None => self.list.read().personal.clone(),
         };
         for object in &objects {
-            self.note_corrections_of(object)?;
+            self.record_object_corrections(object)?;
         }
         Ok(Some(head))
     }
 
-    fn changed_between(&self, since: Cursor, head: Cursor) -> Result<BTreeSet<ObjectUuid>, StoreError> {
+    fn find_changed_objects(&self, since: Cursor, head: Cursor) -> Result<BTreeSet<ObjectUuid>, StoreError> {
         let mut changed = BTreeSet::new();
         for page in self.catalog.feed(since, CHANGES_PAGE) {
             let page = page?;
@@ -64,28 +64,29 @@ impl SuppressionService {
         Ok(changed)
     }
 
-    fn note_corrections_of(&self, object: &ObjectUuid) -> Result<(), StoreError> {
+    fn record_object_corrections(&self, object: &ObjectUuid) -> Result<(), StoreError> {
         let stored = self.catalog.versions(object)?;
-        let prefix = name_of_object(object);
+        let prefix = object_entry_prefix(object);
         let list = self.list.read();
-        let mut withdrawn: Vec<_> = list.below(&prefix).filter_map(SuppressionEntry::personal).collect();
+        let mut withdrawn: Vec<_> =
+            list.entries_with_prefix(&prefix).filter_map(SuppressionEntry::as_personal_withdrawal).collect();
         withdrawn.sort_by_key(|entry| entry.version);
 
         let mut changes = Vec::new();
         for withdrawal in withdrawn.split_inclusive(|entry| entry.is_newest) {
             let Some(newest) = withdrawal.last() else { continue };
-            let Some(successor) = self.closer_successor(newest, &stored)? else { continue };
-            for entry in successor.compare(withdrawal) {
-                changes.push((name_of_version(object, entry.version), SuppressedContent::Withdrawn(entry)));
+            let Some(successor) = self.find_closer_successor(newest, &stored)? else { continue };
+            for entry in successor.compute_corrections(withdrawal) {
+                changes.push((version_entry_name(object, entry.version), SuppressedContent::Withdrawn(entry)));
             }
         }
 
         drop(list);
-        self.put(changes)
+        self.store_entries(changes)
     }
 
     /// Opens the first version after `newest`, unless that or a closer one has been compared. Versions can arrive in any order.
-    fn closer_successor<'r>(
+    fn find_closer_successor<'r>(
         &self,
         newest: &WithdrawnVersionDigests,
         stored: &'r [ObjectRecord],
@@ -109,7 +110,7 @@ impl SuppressionService {
             let mut digests = HashSet::new();
             for unit in view.units().iter() {
                 for fingerprint in fingerprint::in_unit(schema, &unit) {
-                    digests.insert(self.key.of_fingerprint(&fingerprint));
+                    digests.insert(self.key.digest_fingerprint(&fingerprint));
                 }
             }
 
@@ -171,9 +172,9 @@ impl SuppressionService {
 
 impl Successor<'_> {
     /// Adds the correction to the entries of one withdrawal, which are given oldest first.
-    fn compare(&self, withdrawal: &[&WithdrawnVersionDigests]) -> Vec<WithdrawnVersionDigests> {
+    fn compute_corrections(&self, withdrawal: &[&WithdrawnVersionDigests]) -> Vec<WithdrawnVersionDigests> {
         let Some(newest) = withdrawal.last() else { return Vec::new() };
-        let is_exact = self.shows_reason(newest);
+        let is_exact = self.is_exact_correction(newest);
 
         let mut compared = Vec::new();
         for &entry in withdrawal {
@@ -186,7 +187,7 @@ impl Successor<'_> {
             // Whatever the successor no longer has may have been that reason.
             let mut left_out = BTreeSet::new();
             if !is_listed_elsewhere {
-                left_out.extend(entry.indexed().filter(|digest| !self.digests.contains(digest)));
+                left_out.extend(entry.indexed_digests().filter(|digest| !self.digests.contains(digest)));
             }
 
             let correction = Correction {
@@ -201,7 +202,7 @@ impl Successor<'_> {
     }
 
     /// Whether all that it lacks was removed on purpose. A hub that was away may have missed versions on either side of a correction.
-    fn shows_reason(&self, withdrawn: &WithdrawnVersionDigests) -> bool {
+    fn is_exact_correction(&self, withdrawn: &WithdrawnVersionDigests) -> bool {
         // That is how an erasure numbers the version that it publishes.
         let is_next = self.record.object.version.0 == withdrawn.version.0.saturating_add(VERSION_STEP);
         let lacking = withdrawn.content.iter().filter(|digest| !self.digests.contains(digest));

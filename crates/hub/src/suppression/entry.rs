@@ -92,7 +92,7 @@ pub(super) struct Correction {
 
 impl SuppressionEntry {
     /// Its content, if it is about a version that was withdrawn for personal data.
-    pub(super) fn personal(&self) -> Option<&WithdrawnVersionDigests> {
+    pub(super) fn as_personal_withdrawal(&self) -> Option<&WithdrawnVersionDigests> {
         match &self.content {
             SuppressedContent::Withdrawn(withdrawn) if withdrawn.is_personal() => Some(withdrawn),
             _ => None,
@@ -106,25 +106,25 @@ impl WithdrawnVersionDigests {
     }
 
     /// The digests under which the version is indexed.
-    pub(super) fn indexed(&self) -> impl Iterator<Item = KeyedDigest> {
+    pub(super) fn indexed_digests(&self) -> impl Iterator<Item = KeyedDigest> {
         self.identities.iter().chain(&self.content).copied()
     }
 
-    pub(super) fn size(&self) -> usize {
+    pub(super) fn digest_count(&self) -> usize {
         let left_out = self.correction.as_ref().map_or(0, |correction| correction.left_out.len());
         self.identities.len() + self.content.len() + self.details.len() + left_out
     }
 }
 
-pub(super) fn name_of_value(digest: KeyedDigest) -> String {
+pub(super) fn value_entry_name(digest: KeyedDigest) -> String {
     format!("value/{digest:016x}")
 }
 
 /// The common prefix of the entry names of an object's versions.
-pub(super) fn name_of_object(object: &ObjectUuid) -> String {
+pub(super) fn object_entry_prefix(object: &ObjectUuid) -> String {
     format!("object/{}/", object.hyphenated())
 }
 
-pub(super) fn name_of_version(object: &ObjectUuid, version: ObjectVersion) -> String {
-    format!("{}{}", name_of_object(object), version.0)
+pub(super) fn version_entry_name(object: &ObjectUuid, version: ObjectVersion) -> String {
+    format!("{}{}", object_entry_prefix(object), version.0)
 }

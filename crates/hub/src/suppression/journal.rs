@@ -9,7 +9,7 @@ use cresset_protocol::codec;
 
 use super::entry::SuppressionEntry;
 use crate::state::data_dir::DataDirError;
-use crate::state::folder::{create_private, write};
+use crate::state::folder::{create_private_directory, write};
 
 const FILE: &str = "suppressed.cbor";
 
@@ -50,18 +50,18 @@ impl SuppressionFile {
 
     pub(super) fn append(&self, entries: &[SuppressionEntry]) {
         let append = || {
-            create_private(&self.0).map_err(io::Error::other)?;
+            create_private_directory(&self.0).map_err(io::Error::other)?;
             let mut file = OpenOptions::new().append(true).create(true).mode(0o600).open(self.path())?;
             let length = file.metadata()?.len();
             // Truncate after a failed write, because a partial entry would hide all later ones.
             file.write_all(&encode(entries)).inspect_err(|_| drop(file.set_len(length)))?;
             file.sync_all().and_then(|()| File::open(&self.0)?.sync_all())
         };
-        append().unwrap_or_else(warn);
+        append().unwrap_or_else(log_copy_failure);
     }
 
     pub(super) fn replace(&self, entries: &[SuppressionEntry]) -> Result<(), DataDirError> {
-        create_private(&self.0).and_then(|()| write(&self.path(), &encode(entries)))
+        create_private_directory(&self.0).and_then(|()| write(&self.path(), &encode(entries)))
     }
 }
 
@@ -69,6 +69,6 @@ fn encode(entries: &[SuppressionEntry]) -> Vec<u8> {
     entries.iter().map(codec::encode).collect::<Vec<_>>().concat()
 }
 
-pub(super) fn warn(error: impl std::fmt::Display) {
+pub(super) fn log_copy_failure(error: impl std::fmt::Display) {
     tracing::warn!(%error, "cannot copy the suppression list; until the next start, a restore would lose its latest entries");
 }

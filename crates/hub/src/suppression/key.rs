@@ -30,7 +30,7 @@ impl SuppressionKey {
     }
 
     /// A digest that is cheap enough for every word of a document, and too short to identify one.
-    pub(super) fn filter(&self, word: &str) -> u16 {
+    pub(super) fn short_digest(&self, word: &str) -> u16 {
         siphash(self.filter, word) as u16
     }
 

@@ -26,7 +26,7 @@ pub(super) struct SuppressionIndex {
     entries: Vec<SuppressionEntry>,
     positions: BTreeMap<String, usize>,
     index: BTreeSet<(KeyedDigest, usize)>,
-    digests: usize,
+    digest_count: usize,
     /// The objects that have, or had, a version that was withdrawn for personal data.
     pub(super) personal: BTreeSet<ObjectUuid>,
     /// Erased and corrected values.
@@ -37,13 +37,13 @@ pub(super) struct SuppressionIndex {
 
 impl SuppressionIndex {
     pub(super) fn new(key: SuppressionKey) -> Self {
-        let empty = Arc::new(SubjectValueMatcher::of(&key, []));
+        let empty = Arc::new(SubjectValueMatcher::from_spellings(&key, []));
         Self {
             key,
             entries: Vec::new(),
             positions: BTreeMap::new(),
             index: BTreeSet::new(),
-            digests: 0,
+            digest_count: 0,
             personal: BTreeSet::new(),
             values: empty.clone(),
             erased: empty,
@@ -58,7 +58,7 @@ impl SuppressionIndex {
         self.entries.get(*self.positions.get(name)?)
     }
 
-    pub(super) fn below(&self, prefix: &str) -> impl Iterator<Item = &SuppressionEntry> {
+    pub(super) fn entries_with_prefix(&self, prefix: &str) -> impl Iterator<Item = &SuppressionEntry> {
         let named = self.positions.range(prefix.to_owned()..).take_while(move |(name, _)| name.starts_with(prefix));
         named.filter_map(|(_, position)| self.entries.get(*position))
     }
@@ -68,12 +68,12 @@ impl SuppressionIndex {
     }
 
     /// The positions of the withdrawn versions with a digest.
-    pub(super) fn holders(&self, digest: KeyedDigest) -> impl Iterator<Item = usize> {
+    pub(super) fn positions_with_digest(&self, digest: KeyedDigest) -> impl Iterator<Item = usize> {
         let found = self.index.range((digest, 0)..=(digest, usize::MAX));
         found.rev().take(VERSIONS_PER_DIGEST_MAX).map(|(_, position)| *position)
     }
 
-    pub(super) fn withdrawn(&self, position: usize) -> Option<&WithdrawnVersionDigests> {
+    pub(super) fn withdrawn_version_at(&self, position: usize) -> Option<&WithdrawnVersionDigests> {
         match &self.entries.get(position)?.content {
             SuppressedContent::Withdrawn(withdrawn) => Some(withdrawn),
             _ => None,
@@ -92,8 +92,8 @@ impl SuppressionIndex {
         }
 
         if has_values {
-            self.values = self.needle(MatchedValues::ErasedAndCorrected);
-            self.erased = self.needle(MatchedValues::Erased);
+            self.values = self.build_matcher(MatchedValues::ErasedAndCorrected);
+            self.erased = self.build_matcher(MatchedValues::Erased);
         }
     }
 
@@ -104,15 +104,15 @@ impl SuppressionIndex {
         if let Some(replaced) = self.entries.get(position)
             && let SuppressedContent::Withdrawn(withdrawn) = &replaced.content
         {
-            for digest in withdrawn.indexed() {
+            for digest in withdrawn.indexed_digests() {
                 self.index.remove(&(digest, position));
             }
-            self.digests -= withdrawn.size();
+            self.digest_count -= withdrawn.digest_count();
         }
 
         if let SuppressedContent::Withdrawn(withdrawn) = &entry.content {
-            self.index.extend(withdrawn.indexed().map(|digest| (digest, position)));
-            self.digests += withdrawn.size();
+            self.index.extend(withdrawn.indexed_digests().map(|digest| (digest, position)));
+            self.digest_count += withdrawn.digest_count();
             if withdrawn.is_personal() {
                 self.personal.insert(withdrawn.object);
             }
@@ -125,14 +125,17 @@ impl SuppressionIndex {
     }
 
     /// The versions to evict so that the list fits: superseded ones, then errors, then the oldest. Values are never evicted.
-    pub(super) fn surplus(&self) -> Vec<String> {
-        let mut excess = self.digests.saturating_sub(DIGESTS_MAX);
+    pub(super) fn select_evictions(&self) -> Vec<String> {
+        let mut excess = self.digest_count.saturating_sub(DIGESTS_MAX);
         if excess == 0 {
             return Vec::new();
         }
 
-        let versions =
-            self.entries.iter().enumerate().filter_map(|(position, entry)| Some((entry, self.withdrawn(position)?)));
+        let versions = self
+            .entries
+            .iter()
+            .enumerate()
+            .filter_map(|(position, entry)| Some((entry, self.withdrawn_version_at(position)?)));
         let mut versions: Vec<_> = versions.collect();
         versions.sort_by_key(|(entry, version)| {
             (version.is_newest, version.class.0 != WithdrawReason::Error, entry.changed)
@@ -143,13 +146,13 @@ impl SuppressionIndex {
             if excess == 0 {
                 break;
             }
-            excess = excess.saturating_sub(version.size());
+            excess = excess.saturating_sub(version.digest_count());
             names.push(entry.name.clone());
         }
         names
     }
 
-    fn needle(&self, matched: MatchedValues) -> Arc<SubjectValueMatcher> {
+    fn build_matcher(&self, matched: MatchedValues) -> Arc<SubjectValueMatcher> {
         let spellings = self.entries.iter().flat_map(|entry| match &entry.content {
             SuppressedContent::Erased(spellings) => spellings.as_slice(),
             SuppressedContent::Corrected(spellings) if matched == MatchedValues::ErasedAndCorrected => {
@@ -157,7 +160,7 @@ impl SuppressionIndex {
             }
             _ => &[],
         });
-        Arc::new(SubjectValueMatcher::of(&self.key, spellings.copied()))
+        Arc::new(SubjectValueMatcher::from_spellings(&self.key, spellings.copied()))
     }
 }
 
@@ -192,10 +195,17 @@ mod tests {
             entry("a", 2, WithdrawReason::PersonalData, DIGESTS_MAX / 2),
             entry("a", 1, WithdrawReason::Error, 0),
         ]);
-        assert_eq!((list.holders(2).count(), list.holders(1).count(), list.surplus().len()), (1, 0, 0));
+        assert_eq!(
+            (
+                list.positions_with_digest(2).count(),
+                list.positions_with_digest(1).count(),
+                list.select_evictions().len()
+            ),
+            (1, 0, 0)
+        );
         list.extend([entry("b", 3, WithdrawReason::Error, DIGESTS_MAX / 2)]);
-        assert_eq!(list.surplus(), ["b"]);
+        assert_eq!(list.select_evictions(), ["b"]);
         list.extend([SuppressionEntry { name: "b".to_owned(), changed: 4, content: SuppressedContent::Evicted }]);
-        assert_eq!((list.holders(3).count(), list.surplus().len()), (0, 0));
+        assert_eq!((list.positions_with_digest(3).count(), list.select_evictions().len()), (0, 0));
     }
 }

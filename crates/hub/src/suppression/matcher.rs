@@ -27,7 +27,7 @@ pub(super) struct ValueSpelling {
     /// The digest of all its tokens.
     #[n(0)]
     pub(super) digest: KeyedDigest,
-    /// The [`SuppressionKey::filter`] of its first token.
+    /// The [`SuppressionKey::short_digest`] of its first token.
     #[n(1)]
     start: u16,
     #[n(2)]
@@ -49,7 +49,7 @@ enum SpellingContext {
 }
 
 /// The spellings of a value that differ in their tokens, the canonical one first. Errors do not repeat the value.
-pub(super) fn spellings(key: &SuppressionKey, value: &str) -> Result<Vec<ValueSpelling>, ServiceError> {
+pub(super) fn derive_spellings(key: &SuppressionKey, value: &str) -> Result<Vec<ValueSpelling>, ServiceError> {
     let value = value.trim();
     if !(CHARS_MIN..=CHARS_MAX).contains(&value.chars().count()) || !value.contains(char::is_alphanumeric) {
         return Err(ServiceError::usage(format!(
@@ -70,14 +70,19 @@ pub(super) fn spellings(key: &SuppressionKey, value: &str) -> Result<Vec<ValueSp
     for (text, context) in texts {
         let tokens: Vec<Token> = tokens(&text).collect();
         let Some(first) = tokens.first() else { continue };
-        let start = key.filter(&first.text);
-        spellings.push(ValueSpelling { digest: digest(key, tokens.iter()), start, tokens: tokens.len(), context });
+        let start = key.short_digest(&first.text);
+        spellings.push(ValueSpelling {
+            digest: digest_tokens(key, tokens.iter()),
+            start,
+            tokens: tokens.len(),
+            context,
+        });
     }
     spellings.dedup();
     Ok(spellings)
 }
 
-fn digest<'t>(key: &SuppressionKey, tokens: impl Iterator<Item = &'t Token>) -> KeyedDigest {
+fn digest_tokens<'t>(key: &SuppressionKey, tokens: impl Iterator<Item = &'t Token>) -> KeyedDigest {
     key.digest("tokens", tokens.flat_map(|token| [token.text.as_str(), "\0"]).collect::<String>().as_bytes())
 }
 
@@ -95,10 +100,10 @@ impl SubjectValueMatcher {
     pub fn new(value: &str) -> Result<Self, ServiceError> {
         // These digests are never stored, so the key need not be secret.
         let key = SuppressionKey::derive(b"needle");
-        Ok(Self::of(&key, spellings(&key, value)?))
+        Ok(Self::from_spellings(&key, derive_spellings(&key, value)?))
     }
 
-    pub(super) fn of(key: &SuppressionKey, spellings: impl IntoIterator<Item = ValueSpelling>) -> Self {
+    pub(super) fn from_spellings(key: &SuppressionKey, spellings: impl IntoIterator<Item = ValueSpelling>) -> Self {
         let mut matcher = Self { key: key.clone(), lengths: HashMap::new(), contexts: HashMap::new() };
         for spelling in spellings {
             matcher.lengths.entry(spelling.start).or_default().insert(spelling.tokens);
@@ -112,17 +117,17 @@ impl SubjectValueMatcher {
     }
 
     /// Whether `text` contains a value.
-    pub fn is_in(&self, text: &str) -> bool {
-        self.occurrences(text).next().is_some()
+    pub fn is_in_text(&self, text: &str) -> bool {
+        self.find_occurrences(text).next().is_some()
     }
 
     /// Whether a document contains a value: literally, in an escaped JSON string, or in an attachment.
     pub fn is_in_document(&self, document: &[u8]) -> bool {
         let document = String::from_utf8_lossy(document);
-        self.is_in(&document)
+        self.is_in_text(&document)
             || json_strings(&document).any(|token| match token.contains('\\') {
                 true => serde_json::from_str(token).is_ok_and(|text: String| self.is_in_content(&text)),
-                false => decoded(token.trim_matches('"')).iter().any(|text| self.is_in(text)),
+                false => decode_variants(token.trim_matches('"')).iter().any(|text| self.is_in_text(text)),
             })
     }
 
@@ -136,22 +141,22 @@ impl SubjectValueMatcher {
 
     /// Whether a key or tag name in a field's path contains a value.
     pub(crate) fn is_in_path(&self, field: &Attribute) -> bool {
-        names(field).any(|name| self.is_in(name))
+        path_names(field).any(|name| self.is_in_text(name))
     }
 
     /// Whether `text` contains a value, literally or once decoded.
     pub(crate) fn is_in_content(&self, text: &str) -> bool {
-        self.is_in(text) || decoded(text).iter().any(|text| self.is_in(text))
+        self.is_in_text(text) || decode_variants(text).iter().any(|text| self.is_in_text(text))
     }
 
     /// The digests of the spellings that occur in a unit.
-    pub(super) fn found_in(&self, unit: &Unit) -> BTreeSet<KeyedDigest> {
+    pub(super) fn find_digests_in_unit(&self, unit: &Unit) -> BTreeSet<KeyedDigest> {
         let mut found = BTreeSet::new();
-        let mut search = |text: &str| found.extend(self.occurrences(text).map(|(_, digest)| digest));
+        let mut search = |text: &str| found.extend(self.find_occurrences(text).map(|(_, digest)| digest));
         for field in &unit.attributes {
             let content = text(field).unwrap_or_default();
-            names(field).chain([&*content]).for_each(&mut search);
-            decoded(&content).iter().for_each(|text| search(text));
+            path_names(field).chain([&*content]).for_each(&mut search);
+            decode_variants(&content).iter().for_each(|text| search(text));
         }
         found
     }
@@ -159,7 +164,7 @@ impl SubjectValueMatcher {
     pub(crate) fn replace<'t>(&self, text: &'t str, replacement: &str) -> Cow<'t, str> {
         let mut replaced = String::new();
         let mut consumed = 0;
-        for (found, _) in self.occurrences(text) {
+        for (found, _) in self.find_occurrences(text) {
             // An occurrence may overlap the one before.
             if let Some(between) = text.get(consumed..found.start) {
                 replaced.push_str(between);
@@ -171,7 +176,7 @@ impl SubjectValueMatcher {
     }
 
     /// The longest spelling at each token that starts one.
-    fn occurrences(&self, text: &str) -> impl Iterator<Item = (Range<usize>, KeyedDigest)> {
+    fn find_occurrences(&self, text: &str) -> impl Iterator<Item = (Range<usize>, KeyedDigest)> {
         let mut rest = tokens(text);
         let mut ahead = VecDeque::new();
         let mut behind: [Option<Token>; 2] = [None, None];
@@ -198,7 +203,7 @@ impl SubjectValueMatcher {
         rest: &mut impl Iterator<Item = Token>,
     ) -> Option<(Range<usize>, KeyedDigest)> {
         // The short digest rules out most tokens cheaply.
-        let lengths = self.lengths.get(&self.key.filter(&first.text))?;
+        let lengths = self.lengths.get(&self.key.short_digest(&first.text))?;
 
         for length in lengths.iter().rev() {
             // Buffer the spelling and what follows it, which decides whether it stands alone.
@@ -208,8 +213,8 @@ impl SubjectValueMatcher {
                 continue;
             };
 
-            let digest = digest(&self.key, std::iter::once(first).chain(others));
-            if self.contexts.get(&digest).is_some_and(|context| context.fits(behind, tail)) {
+            let digest = digest_tokens(&self.key, std::iter::once(first).chain(others));
+            if self.contexts.get(&digest).is_some_and(|context| context.allows_match_between(behind, tail)) {
                 let last = others.last().unwrap_or(first);
                 return Some((first.range.start..last.range.end, digest));
             }
@@ -220,7 +225,7 @@ impl SubjectValueMatcher {
 
 impl SpellingContext {
     /// Whether a spelling between these tokens counts as a match.
-    fn fits(self, behind: &[Option<Token>; 2], tail: &[Token]) -> bool {
+    fn allows_match_between(self, behind: &[Option<Token>; 2], tail: &[Token]) -> bool {
         let joiner = match behind {
             [Some(word), Some(joiner)] if (word.kind, joiner.kind) == (TokenKind::Word, TokenKind::Joiner) => {
                 Some(joiner.text.as_str())
@@ -242,7 +247,7 @@ impl SpellingContext {
     }
 }
 
-fn names(field: &Attribute) -> impl Iterator<Item = &str> {
+fn path_names(field: &Attribute) -> impl Iterator<Item = &str> {
     field.path.iter().filter_map(|step| match step {
         PathStep::Key(name) | PathStep::Tag(name) => Some(name.as_str()),
         _ => None,
@@ -250,7 +255,7 @@ fn names(field: &Attribute) -> impl Iterator<Item = &str> {
 }
 
 /// The decoded forms of a text: as a Base64 file, without transfer encoding or markup, or as a canonical URL.
-fn decoded(text: &str) -> Vec<String> {
+fn decode_variants(text: &str) -> Vec<String> {
     let is_base64 = |byte: &u8| byte.is_ascii_alphanumeric() || b"+/=".contains(byte);
     let may_be_file = text.as_bytes().get(..ATTACHMENT_CHARS_MIN).is_some_and(|start| start.iter().all(is_base64))
         && !text.bytes().all(|byte| byte.is_ascii_hexdigit());
@@ -319,7 +324,7 @@ mod tests {
             ("山田太郎", "被害者は山田太郎です", true),
         ];
         for (value, text, expected) in cases {
-            assert_eq!(SubjectValueMatcher::new(value).unwrap().is_in(text), expected, "{value} in {text}");
+            assert_eq!(SubjectValueMatcher::new(value).unwrap().is_in_text(text), expected, "{value} in {text}");
         }
         assert!(
             [" ab ", "...", &"a".repeat(CHARS_MAX + 1)].iter().all(|value| SubjectValueMatcher::new(value).is_err())

@@ -23,14 +23,14 @@ use cresset_provenance::StoreError;
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::Notify;
 
-use self::entry::{SuppressedContent, SuppressionEntry, name_of_object, name_of_value, name_of_version};
+use self::entry::{SuppressedContent, SuppressionEntry, object_entry_prefix, value_entry_name, version_entry_name};
 use self::journal::SuppressionFile;
 use self::list::SuppressionIndex;
 use crate::catalog::{Catalog, Cursor};
 use crate::error::ServiceError;
 use crate::log::LocalLog;
 
-pub use backup::{copy_to_backups, learn_from_backups};
+pub use backup::{copy_to_backups, merge_from_backups};
 pub(crate) use key::SuppressionKey;
 pub use matcher::SubjectValueMatcher;
 pub(crate) use screening::ScreeningContext;
@@ -94,19 +94,19 @@ impl SuppressionService {
         }
         if !journal_entries.is_empty() {
             journal_entries.sort_by_key(|entry| entry.changed);
-            self.catalog.store.cursors.change_cursors(journal_entries.iter().map(row))?;
+            self.catalog.store.cursors.change_cursors(journal_entries.iter().map(encode_row))?;
             list.extend(journal_entries);
         }
 
         if !copies_agree {
-            journal.replace(list.entries()).unwrap_or_else(journal::warn);
+            journal.replace(list.entries()).unwrap_or_else(journal::log_copy_failure);
         }
         Ok(())
     }
 
     pub(crate) fn suppress_value(&self, value: &str, is_erased: bool) -> Result<(), ServiceError> {
-        let spellings = matcher::spellings(&self.key, value)?;
-        let Some(name) = spellings.first().map(|canonical| name_of_value(canonical.digest)) else { return Ok(()) };
+        let spellings = matcher::derive_spellings(&self.key, value)?;
+        let Some(name) = spellings.first().map(|canonical| value_entry_name(canonical.digest)) else { return Ok(()) };
         let content =
             if is_erased { SuppressedContent::Erased(spellings) } else { SuppressedContent::Corrected(spellings) };
 
@@ -116,25 +116,25 @@ impl SuppressionService {
         if self.list.read().get(&name).is_some_and(is_known) {
             return Ok(());
         }
-        Ok(self.put(vec![(name, content)])?)
+        Ok(self.store_entries(vec![(name, content)])?)
     }
 
     /// Lets an erased or corrected value be published again; `false` if it is not on the list.
     pub fn allow_value(&self, value: &str) -> Result<bool, ServiceError> {
-        let spellings = matcher::spellings(&self.key, value)?;
+        let spellings = matcher::derive_spellings(&self.key, value)?;
         let Some(canonical) = spellings.first() else { return Ok(false) };
-        Ok(self.allow(&name_of_value(canonical.digest))?)
+        Ok(self.allow_entries(&value_entry_name(canonical.digest))?)
     }
 
     /// Lets the content of an object's withdrawn versions be published again; `false` if none is on the list.
     pub fn allow_object(&self, object: &ObjectUuid) -> Result<bool, StoreError> {
-        self.catch_up()?;
+        self.process_pending()?;
         let _only_one = self.catching_up.lock();
-        self.allow(&name_of_object(object))
+        self.allow_entries(&object_entry_prefix(object))
     }
 
     pub(crate) fn is_allowed(&self, object: &ObjectUuid, version: ObjectVersion) -> bool {
-        let name = name_of_version(object, version);
+        let name = version_entry_name(object, version);
         self.list.read().get(&name).is_some_and(|entry| entry.content == SuppressedContent::Allowed)
     }
 
@@ -142,19 +142,19 @@ impl SuppressionService {
         self.list.read().erased.clone()
     }
 
-    pub(crate) fn values(&self) -> Arc<SubjectValueMatcher> {
+    pub(crate) fn suppressed_values(&self) -> Arc<SubjectValueMatcher> {
         self.list.read().values.clone()
     }
 
-    fn allow(&self, prefix: &str) -> Result<bool, StoreError> {
+    fn allow_entries(&self, prefix: &str) -> Result<bool, StoreError> {
         let allowed = |entry: &SuppressionEntry| (entry.name.clone(), SuppressedContent::Allowed);
-        let changes: Vec<_> = self.list.read().below(prefix).map(allowed).collect();
+        let changes: Vec<_> = self.list.read().entries_with_prefix(prefix).map(allowed).collect();
         let is_listed = !changes.is_empty();
-        self.put(changes).map(|()| is_listed)
+        self.store_entries(changes).map(|()| is_listed)
     }
 
     /// Stores entries, and evicts as many as it takes for the list to fit.
-    fn put(&self, mut changes: Vec<(String, SuppressedContent)>) -> Result<(), StoreError> {
+    fn store_entries(&self, mut changes: Vec<(String, SuppressedContent)>) -> Result<(), StoreError> {
         let journal = self.journal.lock();
         while !changes.is_empty() {
             let entry = |(name, content): (String, SuppressedContent)| {
@@ -163,12 +163,12 @@ impl SuppressionService {
             };
             let entries: Vec<SuppressionEntry> = changes.into_iter().map(entry).collect();
 
-            self.catalog.store.cursors.change_cursors(entries.iter().map(row))?;
+            self.catalog.store.cursors.change_cursors(entries.iter().map(encode_row))?;
             journal.append(&entries);
 
             let mut list = self.list.write();
             list.extend(entries);
-            changes = list.surplus().into_iter().map(|name| (name, SuppressedContent::Evicted)).collect();
+            changes = list.select_evictions().into_iter().map(|name| (name, SuppressedContent::Evicted)).collect();
             if !changes.is_empty() {
                 tracing::warn!(versions = changes.len(), "the suppression list is full and forgets withdrawn versions");
             }
@@ -177,6 +177,6 @@ impl SuppressionService {
     }
 }
 
-fn row(entry: &SuppressionEntry) -> (String, Option<Vec<u8>>) {
+fn encode_row(entry: &SuppressionEntry) -> (String, Option<Vec<u8>>) {
     (format!("{ENTRY}{}", entry.name), Some(codec::encode(entry)))
 }

@@ -63,7 +63,7 @@ impl SuppressionCause {
     }
 
     /// The cause with its remedy, for a client that gets one line.
-    pub fn with_remedy(&self) -> String {
+    pub fn format_with_remedy(&self) -> String {
         format!("{self}; {}", self.remedy())
     }
 }
@@ -108,8 +108,8 @@ impl DigestMatch {
 
 impl SuppressionService {
     /// Starts a check; `None` if the list is empty.
-    pub fn screening(&self) -> Result<Option<SuppressionScreener<'_>>, StoreError> {
-        self.catch_up()?;
+    pub fn start_screening(&self) -> Result<Option<SuppressionScreener<'_>>, StoreError> {
+        self.process_pending()?;
         let list = self.list.read();
         let screening = SuppressionScreener {
             service: self,
@@ -126,11 +126,11 @@ impl SuppressionScreener<'_> {
     pub fn check_part(&mut self, part: &CtiObject) -> Result<Option<SuppressionCause>, StoreError> {
         let arrival =
             ScreeningContext { by_operator: false, has_stated_version: &|| Ok(true), may_return: &|_, _| Ok(false) };
-        Ok(self.check(part, arrival)?.map(|suppressed| suppressed.cause))
+        Ok(self.check_object(part, arrival)?.map(|suppressed| suppressed.cause))
     }
 
     /// The object with which a value or comment of a list was withdrawn as personal data. An edition leaves its row out.
-    pub(crate) fn withdrawn_with_cell(&mut self, text: &str) -> Result<Option<ObjectUuid>, StoreError> {
+    pub(crate) fn find_withdrawal_of_cell(&mut self, text: &str) -> Result<Option<ObjectUuid>, StoreError> {
         let service = self.service;
         let list = service.list.read();
         if list.personal.is_empty() {
@@ -138,10 +138,12 @@ impl SuppressionScreener<'_> {
         }
 
         for fingerprint in fingerprint::in_cell(text) {
-            let digest = service.key.of_fingerprint(&fingerprint);
+            let digest = service.key.digest_fingerprint(&fingerprint);
             let hit = DigestMatch { source: Some((0, fingerprint)), tlp: Tlp::Red };
-            for withdrawn in list.holders(digest).filter_map(|position| list.withdrawn(position)) {
-                if self.returning_part(withdrawn, &[(digest, &hit)], false)?.is_some() {
+            for withdrawn in
+                list.positions_with_digest(digest).filter_map(|position| list.withdrawn_version_at(position))
+            {
+                if self.find_suppressed_part(withdrawn, &[(digest, &hit)], false)?.is_some() {
                     return Ok(Some(withdrawn.object));
                 }
             }
@@ -150,14 +152,14 @@ impl SuppressionScreener<'_> {
     }
 
     /// Checks whether an object brings back an erased value or withdrawn content, and says which unit does.
-    pub(crate) fn check(
+    pub(crate) fn check_object(
         &mut self,
         object: &CtiObject,
         arrival: ScreeningContext<'_>,
     ) -> Result<Option<SuppressionMatch>, StoreError> {
-        let found = match self.unit_with_erased_value(object)? {
+        let found = match self.find_unit_with_erased_value(object)? {
             Some(position) => Some((SuppressionCause::Erased, Some(position))),
-            None => self.withdrawn_content(object, arrival)?,
+            None => self.find_withdrawn_content(object, arrival)?,
         };
         let Some((mut cause, position)) = found else { return Ok(None) };
 
@@ -180,14 +182,14 @@ impl SuppressionScreener<'_> {
     }
 
     /// Finds the first unit with an erased value. Values still in the served version are ignored: this version may remove another.
-    fn unit_with_erased_value(&self, object: &CtiObject) -> Result<Option<usize>, StoreError> {
-        let matcher = self.service.values();
+    fn find_unit_with_erased_value(&self, object: &CtiObject) -> Result<Option<usize>, StoreError> {
+        let matcher = self.service.suppressed_values();
         let catalog = &self.service.catalog;
         if matcher.is_empty() {
             return Ok(None);
         }
 
-        let found = object.units.iter().map(|unit| matcher.found_in(&unit)).enumerate();
+        let found = object.units.iter().map(|unit| matcher.find_digests_in_unit(&unit)).enumerate();
         let mut found = found.filter(|(_, digests)| !digests.is_empty()).peekable();
         if found.peek().is_none() {
             return Ok(None);
@@ -197,14 +199,14 @@ impl SuppressionScreener<'_> {
         if let Some(record) = catalog.current(&object.uuid)?.live().filter(|record| record.origin == catalog.me)
             && let Some(view) = catalog.open_if_readable(&record.object)?
         {
-            view.units().iter().for_each(|unit| served.extend(matcher.found_in(&unit)));
+            view.units().iter().for_each(|unit| served.extend(matcher.find_digests_in_unit(&unit)));
         }
         Ok(found.find(|(_, digests)| !digests.is_subset(&served)).map(|(position, _)| position))
     }
 
     /// Finds a withdrawn version whose content this object brings back. Returns the cause with the position of the
     /// matching unit, or with none if the object matches as a whole.
-    fn withdrawn_content(
+    fn find_withdrawn_content(
         &mut self,
         object: &CtiObject,
         arrival: ScreeningContext<'_>,
@@ -212,7 +214,7 @@ impl SuppressionScreener<'_> {
         let service = self.service;
         let list = service.list.read();
         let schema = service.catalog.formats.schema(&object.media_type);
-        let hits = if list.has_withdrawn() { self.hits(&list, schema, object) } else { BTreeMap::new() };
+        let hits = if list.has_withdrawn() { self.find_listed_digests(&list, schema, object) } else { BTreeMap::new() };
         if hits.is_empty() {
             return Ok(None);
         }
@@ -221,7 +223,7 @@ impl SuppressionScreener<'_> {
         let is_edition = !has_source_version && has_feed_tag(object);
         let mut details = None;
         for (position, mut hits) in group_by_version(&list, &hits).into_iter().rev() {
-            let Some(withdrawn) = list.withdrawn(position) else { continue };
+            let Some(withdrawn) = list.withdrawn_version_at(position) else { continue };
             if (arrival.may_return)(&withdrawn.object, withdrawn.version)? {
                 continue;
             }
@@ -249,7 +251,7 @@ impl SuppressionScreener<'_> {
             let may_be_copy =
                 is_same_object || (!is_other_feed && shared > 0 && (withdrawn.is_personal() || !has_source_version));
             if withdrawn.is_newest && may_be_copy && shared == withdrawn.content.len() {
-                let details = details.get_or_insert_with(|| self.details(schema, object));
+                let details = details.get_or_insert_with(|| self.digest_details(schema, object));
                 if self.is_unserved_copy(withdrawn, &object.uuid, details)? {
                     return Ok(Some((cause, None)));
                 }
@@ -257,7 +259,7 @@ impl SuppressionScreener<'_> {
 
             // Otherwise a single part may still be refused.
             let is_correction = is_same_object || (withdrawn.is_own && arrival.by_operator);
-            if let Some(hit) = self.returning_part(withdrawn, &hits, is_correction)? {
+            if let Some(hit) = self.find_suppressed_part(withdrawn, &hits, is_correction)? {
                 return Ok(Some((cause, hit.source.as_ref().map(|(position, _)| *position))));
             }
         }
@@ -279,14 +281,14 @@ impl SuppressionScreener<'_> {
             return Ok(false);
         }
 
-        self.open(&withdrawn.object)?;
-        self.open(object)?;
+        self.cache_served_object(&withdrawn.object)?;
+        self.cache_served_object(object)?;
         let mut digests = withdrawn.details.iter().chain(&title).chain(&withdrawn.content);
         Ok(digests.any(|digest| !self.served.contains_key(digest)))
     }
 
     /// Finds the digests of an object, and of each of its units, that are on the suppression list.
-    fn hits(
+    fn find_listed_digests(
         &self,
         list: &SuppressionIndex,
         schema: &dyn Schema,
@@ -298,19 +300,21 @@ impl SuppressionScreener<'_> {
         // If a digest occurs twice, keep the occurrence with the less restrictive TLP.
         let mut record_if_listed = |digest, hit: DigestMatch| {
             let is_wider = |known: &DigestMatch| hit.tlp < known.tlp;
-            if list.holders(digest).next().is_some() && hits.get(&digest).is_none_or(is_wider) {
+            if list.positions_with_digest(digest).next().is_some() && hits.get(&digest).is_none_or(is_wider) {
                 hits.insert(digest, hit);
             }
         };
 
         // The object as a whole: its exact content, and its UUID.
-        for digest in key.of_exact(schema, &object.units).into_iter().chain([key.of_object(&object.uuid)]) {
+        for digest in
+            key.digest_exact_content(schema, &object.units).into_iter().chain([key.digest_object_uuid(&object.uuid)])
+        {
             record_if_listed(digest, DigestMatch { source: None, tlp: object.marking.tlp });
         }
 
         for (position, unit) in object.units.iter().enumerate() {
             for fingerprint in fingerprint::in_unit(schema, &unit) {
-                let digest = key.of_fingerprint(&fingerprint);
+                let digest = key.digest_fingerprint(&fingerprint);
                 record_if_listed(digest, DigestMatch { source: Some((position, fingerprint)), tlp: unit.marking.tlp });
             }
         }
@@ -318,14 +322,14 @@ impl SuppressionScreener<'_> {
         hits
     }
 
-    fn details(&self, schema: &dyn Schema, object: &CtiObject) -> HashSet<KeyedDigest> {
-        let all = object.units.iter().flat_map(|unit| self.service.key.of_details(schema, &unit));
+    fn digest_details(&self, schema: &dyn Schema, object: &CtiObject) -> HashSet<KeyedDigest> {
+        let all = object.units.iter().flat_map(|unit| self.service.key.digest_unit_details(schema, &unit));
         all.map(|(digest, _)| digest).collect()
     }
 
     /// Finds a part of a withdrawn version that is no longer served anywhere. A correction may keep any part, since only its author
     /// knows which was wrong. The exception is a part that the owner's next version omitted after a personal-data withdrawal.
-    fn returning_part<'h>(
+    fn find_suppressed_part<'h>(
         &mut self,
         withdrawn: &WithdrawnVersionDigests,
         hits: &[(KeyedDigest, &'h DigestMatch)],
@@ -363,7 +367,7 @@ impl SuppressionScreener<'_> {
         hit: &DigestMatch,
         tlp: Tlp,
     ) -> Result<bool, StoreError> {
-        self.open(withdrawn)?;
+        self.cache_served_object(withdrawn)?;
         if self.is_cached_as_served(digest, tlp) {
             return Ok(true);
         }
@@ -382,7 +386,7 @@ impl SuppressionScreener<'_> {
         let service = self.service;
         let query = Query { terms: vec![vec![term]], ..Query::default() };
         for record in service.catalog.scan(&query).take(CANDIDATES_MAX) {
-            self.open(&record?.object.uuid)?;
+            self.cache_served_object(&record?.object.uuid)?;
             if self.is_cached_as_served(digest, tlp) {
                 return Ok(true);
             }
@@ -401,7 +405,7 @@ impl SuppressionScreener<'_> {
     }
 
     /// Caches the digests of an object's served version.
-    fn open(&mut self, uuid: &ObjectUuid) -> Result<(), StoreError> {
+    fn cache_served_object(&mut self, uuid: &ObjectUuid) -> Result<(), StoreError> {
         let SuppressionService { catalog, key, .. } = self.service;
         if !self.opened.insert(*uuid) {
             return Ok(());
@@ -411,16 +415,16 @@ impl SuppressionScreener<'_> {
         let Some(view) = catalog.open_if_readable(&record.object)? else { return Ok(()) };
         let schema = catalog.formats.schema(&record.format);
 
-        for digest in key.of_exact(schema, view.units()) {
+        for digest in key.digest_exact_content(schema, view.units()) {
             self.cache_digest(digest, Tlp::Clear);
         }
-        self.cache_digest(key.of_object(uuid), Tlp::Clear);
+        self.cache_digest(key.digest_object_uuid(uuid), Tlp::Clear);
 
         for unit in view.units().iter() {
             for fingerprint in fingerprint::in_unit(schema, &unit) {
-                self.cache_digest(key.of_fingerprint(&fingerprint), unit.marking.tlp);
+                self.cache_digest(key.digest_fingerprint(&fingerprint), unit.marking.tlp);
             }
-            for (digest, _) in key.of_details(schema, &unit) {
+            for (digest, _) in key.digest_unit_details(schema, &unit) {
                 self.cache_digest(digest, unit.marking.tlp);
             }
         }
@@ -435,7 +439,7 @@ fn group_by_version<'h>(
 ) -> BTreeMap<usize, Vec<(KeyedDigest, &'h DigestMatch)>> {
     let mut by_version = BTreeMap::<usize, Vec<_>>::new();
     for (digest, hit) in hits {
-        for position in list.holders(*digest) {
+        for position in list.positions_with_digest(*digest) {
             by_version.entry(position).or_default().push((*digest, hit));
         }
     }

@@ -15,14 +15,14 @@ use cresset_provenance::StoreError;
 use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStatus};
 
 use super::SuppressionService;
-use super::entry::{SuppressedContent, WithdrawnVersionDigests, name_of_version};
+use super::entry::{SuppressedContent, WithdrawnVersionDigests, version_entry_name};
 use super::key::{KeyedDigest, SuppressionKey};
 
 /// Prefix of the rows that name a version without an entry.
 const PENDING: &str = "suppression/pending/";
 const PAGE: usize = 64;
 
-/// The rows that queue withdrawn copies; write them together with the withdrawal, and then call [`SuppressionService::notice_pending`].
+/// The rows that queue withdrawn copies; write them together with the withdrawal, and then call [`SuppressionService::mark_pending`].
 pub(crate) fn pending_rows<'r>(
     withdrawn: impl Iterator<Item = (&'r ObjectRecord, WithdrawReason)>,
 ) -> Vec<(String, Option<Vec<u8>>)> {
@@ -43,21 +43,21 @@ pub(crate) fn pending_rows<'r>(
 }
 
 impl SuppressionService {
-    pub(crate) fn notice_pending(&self) {
+    pub(crate) fn mark_pending(&self) {
         self.has_pending.store(true, Ordering::SeqCst);
     }
 
     /// Adds every queued version to the list, and what its correction left out. Must run before any copy is destroyed.
-    pub(crate) fn catch_up(&self) -> Result<(), StoreError> {
+    pub(crate) fn process_pending(&self) -> Result<(), StoreError> {
         let mut compared = self.catching_up.lock();
         if self.has_pending.swap(false, Ordering::SeqCst) {
             // A correction is often stored before its withdrawal.
             *compared = None;
             // After a failure, the next call tries again.
-            self.add_pending().inspect_err(|_| self.notice_pending())?;
+            self.add_pending().inspect_err(|_| self.mark_pending())?;
         }
 
-        *compared = self.note_corrections(*compared)?;
+        *compared = self.record_corrections(*compared)?;
         Ok(())
     }
 
@@ -72,8 +72,8 @@ impl SuppressionService {
 
             let mut changes = BTreeMap::<String, SuppressedContent>::new();
             for (object, class, is_newest) in rows.iter().filter_map(|(_, row)| minicbor::decode(row).ok()) {
-                let Some(entry) = self.entry_of(&object, class, is_newest)? else { continue };
-                let name = name_of_version(&object.uuid, object.version);
+                let Some(entry) = self.build_withdrawn_entry(&object, class, is_newest)? else { continue };
+                let name = version_entry_name(&object.uuid, object.version);
 
                 // If a version was withdrawn twice, keep the first class other than `error`. Personal data sorts first of those.
                 if let Some(SuppressedContent::Withdrawn(earlier)) = changes.get(&name)
@@ -85,13 +85,13 @@ impl SuppressionService {
             }
 
             // Delete the queue's rows last, so that a crash loses no entry.
-            self.put(changes.into_iter().collect())?;
+            self.store_entries(changes.into_iter().collect())?;
             store.cursors.change_cursors(rows.into_iter().map(|(name, _)| (format!("{PENDING}{name}"), None)))?;
         }
     }
 
     /// Computes the digests of a withdrawn version. `None` if it is unreadable, or its existing entry needs no update.
-    fn entry_of(
+    fn build_withdrawn_entry(
         &self,
         object: &ObjectRef,
         class: WithdrawCode,
@@ -106,7 +106,7 @@ impl SuppressionService {
 
         // A value that this hub has erased has an entry of its own, which explains the withdrawal.
         let is_own = record.origin == self.catalog.me;
-        let listed = self.values();
+        let listed = self.suppressed_values();
         let has_listed_value = is_own && !listed.is_empty() && view.units().iter().any(|unit| listed.is_in_unit(&unit));
 
         let mut entry = WithdrawnVersionDigests {
@@ -115,21 +115,21 @@ impl SuppressionService {
             class,
             is_own,
             is_newest,
-            identities: vec![self.key.of_object(&object.uuid)],
+            identities: vec![self.key.digest_object_uuid(&object.uuid)],
             content: Vec::new(),
             details: Vec::new(),
             title: None,
             correction: None,
             has_listed_value: Some(has_listed_value),
         };
-        entry.fill(&self.key, self.catalog.formats.schema(&record.format), view.units());
+        entry.compute_digests(&self.key, self.catalog.formats.schema(&record.format), view.units());
         Ok(Some(entry))
     }
 
     /// Whether a version has an entry that a withdrawal of this class must not replace.
     fn is_entry_up_to_date(&self, object: &ObjectRef, class: WithdrawCode) -> bool {
         let list = self.list.read();
-        let Some(entry) = list.get(&name_of_version(&object.uuid, object.version)) else { return false };
+        let Some(entry) = list.get(&version_entry_name(&object.uuid, object.version)) else { return false };
         let SuppressedContent::Withdrawn(known) = &entry.content else { return true };
 
         // Personal data outranks every other class, and an error outranks none.
@@ -139,7 +139,7 @@ impl SuppressionService {
 
 impl WithdrawnVersionDigests {
     /// Computes the digests by which the units of this withdrawn version are recognised if they come back.
-    fn fill(&mut self, key: &SuppressionKey, schema: &dyn Schema, units: &Units) {
+    fn compute_digests(&mut self, key: &SuppressionKey, schema: &dyn Schema, units: &Units) {
         let is_personal = self.is_personal();
 
         // A platform that pushes an element back may have changed its timestamp, so match any version. This hub's own objects and
@@ -159,7 +159,7 @@ impl WithdrawnVersionDigests {
                     Fingerprint::Text(_) => (false, is_personal),
                 };
 
-                let digest = key.of_fingerprint(&fingerprint);
+                let digest = key.digest_fingerprint(&fingerprint);
                 if is_identity {
                     self.identities.push(digest);
                 }
@@ -170,14 +170,14 @@ impl WithdrawnVersionDigests {
 
             // Only the newest version is compared as a whole, because a correction may revert to an earlier one.
             if is_personal && self.is_newest {
-                for (digest, is_title) in key.of_details(schema, &unit) {
+                for (digest, is_title) in key.digest_unit_details(schema, &unit) {
                     if is_title { self.title = Some(digest) } else { self.details.push(digest) }
                 }
             }
         }
 
         if !is_personal && self.is_newest {
-            self.content = key.of_exact(schema, units);
+            self.content = key.digest_exact_content(schema, units);
         }
 
         // Screening uses binary search.
@@ -190,21 +190,21 @@ impl WithdrawnVersionDigests {
 }
 
 impl SuppressionKey {
-    pub(super) fn of_object(&self, object: &ObjectUuid) -> KeyedDigest {
+    pub(super) fn digest_object_uuid(&self, object: &ObjectUuid) -> KeyedDigest {
         self.digest("object", &object.0)
     }
 
-    pub(super) fn of_fingerprint(&self, fingerprint: &Fingerprint) -> KeyedDigest {
+    pub(super) fn digest_fingerprint(&self, fingerprint: &Fingerprint) -> KeyedDigest {
         self.digest("fingerprint", &fingerprint.to_bytes())
     }
 
     /// The digests of a unit's details, each with whether it is the title.
-    pub(super) fn of_details(&self, schema: &dyn Schema, unit: &Unit) -> Vec<(KeyedDigest, bool)> {
+    pub(super) fn digest_unit_details(&self, schema: &dyn Schema, unit: &Unit) -> Vec<(KeyedDigest, bool)> {
         let details = fingerprint::details(schema, unit);
         details.map(|(text, is_title)| (self.digest("detail", text.as_bytes()), is_title)).collect()
     }
 
-    pub(super) fn of_exact(&self, schema: &dyn Schema, units: &Units) -> Vec<KeyedDigest> {
+    pub(super) fn digest_exact_content(&self, schema: &dyn Schema, units: &Units) -> Vec<KeyedDigest> {
         fingerprint::exact(schema, units).iter().map(|digest| self.digest("exact", digest)).collect()
     }
 }

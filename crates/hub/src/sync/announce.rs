@@ -25,7 +25,7 @@ pub(crate) async fn run(sync: Arc<Replicator>, mut events: mpsc::Receiver<Writer
                 }
                 sign_us.store(flush.sign_us, Ordering::Relaxed);
 
-                if let Some(announcement) = cresset_tasks::block_in_place(|| announcement(&sync, flush))
+                if let Some(announcement) = cresset_tasks::block_in_place(|| build_announcement(&sync, flush))
                     && let Err(error) = sync.network.publish_announcement(announcement.to_bytes()).await
                 {
                     tracing::debug!(%error, "cannot gossip an announcement; peers will catch up when they compare heads");
@@ -34,27 +34,27 @@ pub(crate) async fn run(sync: Arc<Replicator>, mut events: mpsc::Receiver<Writer
             }
 
             // Before it signs anything, the writer compares its log with the peers' copies.
-            WriterEvent::AskPeers => sync.log.state.ask.notify_one(),
+            WriterEvent::AskPeers => sync.log.state.heads_wanted.notify_one(),
             WriterEvent::GateOpened(opening) => {
-                sync.log.state.set(LogStatus::Writer);
+                sync.log.state.set_status(LogStatus::Writer);
                 tracing::info!(?opening, "the log may be signed");
             }
             WriterEvent::Restored { hub, head } => {
                 tracing::warn!(%hub, size = head.size.0, "a peer holds more of this log: this disk was restored; pulling the log back");
-                sync.log.state.behind.notify_one();
+                sync.log.state.peer_is_ahead.notify_one();
             }
 
             // These stop the log until somebody intervenes.
             WriterEvent::Diverged { hub, head } => {
                 tracing::error!(%hub, size = head.size.0, "a peer holds another history of this log; nothing is signed");
-                sync.log.state.set(LogStatus::Diverged { hub, size: head.size });
+                sync.log.state.set_status(LogStatus::Diverged { hub, size: head.size });
             }
             WriterEvent::Unaccounted { head } => {
                 tracing::error!(
                     size = head.size.0,
                     "the anti-rollback fence records a checkpoint that neither the disk nor any peer has; nothing is signed until a hub supplies its entries, or two operators run `cresset gate open`"
                 );
-                sync.log.state.set(LogStatus::Unaccounted { size: head.size });
+                sync.log.state.set_status(LogStatus::Unaccounted { size: head.size });
             }
             WriterEvent::Halted => {
                 tracing::error!(
@@ -79,7 +79,7 @@ pub(crate) async fn run(sync: Arc<Replicator>, mut events: mpsc::Receiver<Writer
 }
 
 /// Builds the gossip message for newly signed entries. `None` if the roster no longer lists the signing keys.
-fn announcement(sync: &Replicator, flush: FlushSigned) -> Option<Announcement> {
+fn build_announcement(sync: &Replicator, flush: FlushSigned) -> Option<Announcement> {
     let directory = sync.membership.snapshot().directory.clone();
     let is_known = directory.log(&sync.log.id)?.parse_note(&flush.note).is_ok();
 

@@ -17,14 +17,14 @@ const WAIT_MAX: Duration = Duration::from_secs(60);
 
 /// Waits until the mirrors are as long as the peers' and their withdrawals are applied. Gives up after `max_wait` without progress: in a
 /// crisis a hub that is cut off must still serve.
-pub(crate) async fn before_serving(sync: &Replicator, max_wait: Duration) {
+pub(crate) async fn wait_for_withdrawals(sync: &Replicator, max_wait: Duration) {
     if sync.ingest.catalog.head().is_ok_and(|head| head == Cursor::START) {
         return;
     }
 
     let deadline = Instant::now() + WAIT_MAX;
-    let mut is_current = max_wait.is_zero() || mirror(sync, max_wait, deadline).await;
-    while withdrawals::follow_once(sync) {
+    let mut is_current = max_wait.is_zero() || wait_for_mirrors(sync, max_wait, deadline).await;
+    while withdrawals::apply_next_withdrawals(sync) {
         if Instant::now() > deadline {
             is_current = false;
             break;
@@ -38,9 +38,9 @@ pub(crate) async fn before_serving(sync: &Replicator, max_wait: Duration) {
 
 /// Waits until this hub's copies of the logs are as long as its peers report. Returns `false` at the `deadline`, or
 /// after `max_wait` without progress.
-async fn mirror(sync: &Replicator, max_wait: Duration, deadline: Instant) -> bool {
+async fn wait_for_mirrors(sync: &Replicator, max_wait: Duration, deadline: Instant) -> bool {
     let snapshot = sync.membership.snapshot();
-    let others = snapshot.active().into_iter().map(|hub| hub.id);
+    let others = snapshot.active_hubs().into_iter().map(|hub| hub.id);
     let mut unanswered: BTreeSet<HubId> = others.filter(|hub| *hub != sync.me && snapshot.may_receive(hub)).collect();
 
     let mut reported_sizes: BTreeMap<LogId, u64> = BTreeMap::new();
@@ -52,7 +52,7 @@ async fn mirror(sync: &Replicator, max_wait: Duration, deadline: Instant) -> boo
         // Ask the connected peers that have not answered yet, and keep the largest size of each log.
         let peers = sync.network.peers().into_iter().filter(|peer| !peer.limited && unanswered.contains(&peer.hub));
         let comparisons = peers.map(|peer| async move {
-            (peer.hub, tokio::time::timeout(COMPARISON_TIMEOUT, heads::compare(sync, peer.hub)).await)
+            (peer.hub, tokio::time::timeout(COMPARISON_TIMEOUT, heads::compare_with_peer(sync, peer.hub)).await)
         });
         for (hub, heads) in futures::future::join_all(comparisons).await {
             let Ok(Ok(heads)) = heads else { continue };

@@ -24,9 +24,9 @@ use minicbor::{Decode, Encode};
 use thiserror::Error;
 
 use super::Replicator;
-use crate::log::audiences::{AudienceError, named_keys, roster_terms};
+use crate::log::audiences::{AudienceError, encryption_keys_of_hubs, roster_key_context};
 use crate::log::is_durable;
-use crate::log::records::{LeafMaker, record};
+use crate::log::records::{LeafMaker, build_blinded_record};
 use crate::membership::MembershipSnapshot;
 
 /// Cursor that records who was sent which card.
@@ -60,11 +60,11 @@ struct ContactCardDeliveryState {
 
 /// Sends this hub's contact card to whoever lacks it, and destroys those of hubs that have left, for as long as the node runs.
 pub async fn run(sync: Arc<Replicator>) {
-    let mut changes = sync.membership.changes();
+    let mut changes = sync.membership.subscribe();
     loop {
         let outcome = cresset_tasks::block_in_place(|| {
             erase_stale_cards(&sync)?;
-            send(&sync)
+            send_own_card(&sync)
         });
         if let Err(error) = outcome {
             tracing::debug!(%error, "cannot update contact cards yet");
@@ -78,36 +78,36 @@ pub async fn run(sync: Arc<Replicator>) {
 }
 
 /// Replaces this hub's contact card and has it sent.
-pub fn state(sync: &Replicator, card: &[u8]) -> Result<(), StoreError> {
+pub fn set_own_card(sync: &Replicator, card: &[u8]) -> Result<(), StoreError> {
     let now = sync.log.now();
-    let last = own(sync)?.map_or(UnixSeconds(0), |held| held.issued).max(sent(sync)?.issued);
+    let last = load_own_card(sync)?.map_or(UnixSeconds(0), |held| held.issued).max(load_delivery_state(sync)?.issued);
     // A contact card dated in the future must not block later ones.
-    let last = if is_after(last, now) { UnixSeconds(0) } else { last };
+    let last = if is_in_future(last, now) { UnixSeconds(0) } else { last };
     sync.store.put_contacts(&sync.me, UnixSeconds(now.0.max(last.0.saturating_add(1))), now, card)?;
     sync.contacts.notify_one();
     Ok(())
 }
 
 /// Hubs that lack this hub's newest card.
-pub fn waiting(sync: &Replicator) -> Result<usize, StoreError> {
-    let sent = sent(sync)?;
-    let issued = own(sync)?.map(|held| held.issued);
+pub fn count_pending_recipients(sync: &Replicator) -> Result<usize, StoreError> {
+    let sent = load_delivery_state(sync)?;
+    let issued = load_own_card(sync)?.map(|held| held.issued);
     let lacks = |hub: &HubId| issued.is_some() && (issued != Some(sent.issued) || !sent.to.contains(hub));
     Ok(recipients(&sync.membership.snapshot(), &sync.me).iter().filter(|hub| lacks(hub)).count())
 }
 
 /// Whether a contact card is dated in the future, beyond clock skew.
-fn is_after(issued: UnixSeconds, now: UnixSeconds) -> bool {
+fn is_in_future(issued: UnixSeconds, now: UnixSeconds) -> bool {
     issued.0 > now.0.saturating_add(CLOCK_SKEW_SECONDS_MAX)
 }
 
-fn own(sync: &Replicator) -> Result<Option<StoredContacts>, StoreError> {
+fn load_own_card(sync: &Replicator) -> Result<Option<StoredContacts>, StoreError> {
     Ok(sync.store.contacts()?.into_iter().find(|held| held.hub == sync.me))
 }
 
 /// The hubs that receive this hub's contact card: all other active hubs that are not suspended or blocked.
 fn recipients(snapshot: &MembershipSnapshot, me: &HubId) -> Vec<HubId> {
-    let active = snapshot.active().into_iter().map(|hub| hub.id);
+    let active = snapshot.active_hubs().into_iter().map(|hub| hub.id);
     active.filter(|hub| hub != me && snapshot.may_receive(hub)).collect()
 }
 
@@ -127,8 +127,8 @@ fn erase_stale_cards(sync: &Replicator) -> Result<(), ContactsError> {
 }
 
 /// Sends this hub's contact card to the hubs that lack it, and destroys the envelopes of the card that it replaces.
-fn send(sync: &Replicator) -> Result<(), ContactsError> {
-    let Some(mut card) = own(sync)? else { return Ok(()) };
+fn send_own_card(sync: &Replicator) -> Result<(), ContactsError> {
+    let Some(mut card) = load_own_card(sync)? else { return Ok(()) };
     let snapshot = sync.membership.snapshot();
     if sync.log.may_release().is_err() || sync.first_contact.check(sync.log.now()).is_err() {
         return Ok(erase_replaced(sync, &card)?);
@@ -136,10 +136,10 @@ fn send(sync: &Replicator) -> Result<(), ContactsError> {
 
     // Issue an old card again, because recipients destroy one that is not renewed. Also correct a date in the
     // future.
-    let previous = sent(sync)?;
+    let previous = load_delivery_state(sync)?;
     let now = sync.log.now();
     let is_old = now.0.saturating_sub(card.issued.0) >= RESEND_SECONDS;
-    if previous.issued == card.issued && (is_old || is_after(card.issued, now)) {
+    if previous.issued == card.issued && (is_old || is_in_future(card.issued, now)) {
         sync.store.put_contacts(&sync.me, now, now, &card.card)?;
         card.issued = now;
     }
@@ -157,10 +157,10 @@ fn send(sync: &Replicator) -> Result<(), ContactsError> {
         return Ok(());
     }
 
-    let maker = sync.log.maker(false);
+    let maker = sync.log.leaf_maker(false);
     let mut leaves = Vec::new();
     for hubs in lacking.chunks(HUBS_PER_ENVELOPE) {
-        let (header, leaf) = leaf(&maker, &snapshot, &card, hubs)?;
+        let (header, leaf) = build_card_leaf(&maker, &snapshot, &card, hubs)?;
         next.envelopes.push(header);
         leaves.push(leaf);
     }
@@ -189,7 +189,7 @@ fn send(sync: &Replicator) -> Result<(), ContactsError> {
 
 /// Destroys the envelopes of a replaced card, also when the hub cannot send the new one.
 fn erase_replaced(sync: &Replicator, card: &StoredContacts) -> Result<(), StoreError> {
-    let last = sent(sync)?;
+    let last = load_delivery_state(sync)?;
     if last.issued == card.issued {
         return Ok(());
     }
@@ -203,23 +203,24 @@ fn erase_replaced(sync: &Replicator, card: &StoredContacts) -> Result<(), StoreE
 }
 
 /// Builds the PRIVATE leaf for a contact card, with one delivery per hub.
-fn leaf(
+fn build_card_leaf(
     maker: &LeafMaker<'_>,
     snapshot: &MembershipSnapshot,
     card: &StoredContacts,
     hubs: &[HubId],
 ) -> Result<(HeaderDigest, NewLeaf), ContactsError> {
     let share = ContactsShare { kind: KindTag, suite: Suite::Hybrid2026, issued: card.issued };
-    let record = record(codec::encode(&share), Vec::new())?;
-    let (period, keys) = named_keys(snapshot, hubs, maker.time)?;
-    let draft = maker.draft(RelayScope::Nobody, &record.opening, &card.card);
+    let record = build_blinded_record(codec::encode(&share), Vec::new())?;
+    let (period, keys) = encryption_keys_of_hubs(snapshot, hubs, maker.time)?;
+    let draft = maker.draft_envelope(RelayScope::Nobody, &record.opening, &card.card);
     let mut body = Vec::new();
-    let header = encrypt_direct(&draft, &roster_terms(snapshot, period), DirectRecipients::Named(&keys), &mut body)?;
-    Ok((header.digest(), maker.direct(record, &header, body, hubs)))
+    let header =
+        encrypt_direct(&draft, &roster_key_context(snapshot, period), DirectRecipients::Named(&keys), &mut body)?;
+    Ok((header.digest(), maker.build_direct_leaf(record, &header, body, hubs)))
 }
 
 /// The delivery state; an unreadable one counts as nothing sent.
-fn sent(sync: &Replicator) -> Result<ContactCardDeliveryState, StoreError> {
+fn load_delivery_state(sync: &Replicator) -> Result<ContactCardDeliveryState, StoreError> {
     let bytes = sync.store.cursors.cursor(SENT)?;
     let mut sent: ContactCardDeliveryState =
         bytes.and_then(|bytes| codec::decode(&bytes, SENT_BYTES_MAX).ok()).unwrap_or_default();

@@ -51,13 +51,13 @@ pub async fn run(sync: Arc<Replicator>) {
         }
 
         // There is no third hub that could confirm the membership, or none has done so in time.
-        let skip_confirmation = snapshot.active().len() <= 2 || start.elapsed() >= CONFIRMATION_WAIT_MAX;
+        let skip_confirmation = snapshot.active_hubs().len() <= 2 || start.elapsed() >= CONFIRMATION_WAIT_MAX;
 
         // A hub that has just connected gets its deliveries without further back-off.
         let peers = sync.network.peers().into_iter().filter(|peer| !peer.limited);
         let hubs: BTreeSet<HubId> = peers.map(|peer| peer.hub).collect();
         for hub in hubs.difference(&previously_connected) {
-            if let Err(error) = cresset_tasks::block_in_place(|| make_due(&sync, hub)) {
+            if let Err(error) = cresset_tasks::block_in_place(|| reset_backoff(&sync, hub)) {
                 tracing::error!(%hub, %error, "the outbox cannot be written");
             }
         }
@@ -65,7 +65,7 @@ pub async fn run(sync: Arc<Replicator>) {
 
         for hub in hubs {
             // Wait for a third hub to confirm the membership: the recipient may have been suspended while this hub was down.
-            if !skip_confirmation && !sync.membership.is_confirmed_beside(&hub) {
+            if !skip_confirmation && !sync.membership.is_confirmed_by_other_than(&hub) {
                 continue;
             }
 
@@ -81,7 +81,7 @@ pub async fn run(sync: Arc<Replicator>) {
 }
 
 /// Makes all deliveries to a reconnected hub due. It may have been upgraded, and now accept what it rejected before.
-pub(crate) fn make_due(sync: &Replicator, hub: &HubId) -> Result<(), StoreError> {
+pub(crate) fn reset_backoff(sync: &Replicator, hub: &HubId) -> Result<(), StoreError> {
     for (number, delivery) in sync.store.queues.deliveries_to(hub, OUTBOX_READ_MAX)? {
         if delivery.next_try > sync.log.now() {
             sync.store.queues.update_delivery(number, &Queued { next_try: UnixSeconds(0), ..delivery })?;
@@ -94,7 +94,7 @@ pub(crate) fn make_due(sync: &Replicator, hub: &HubId) -> Result<(), StoreError>
 async fn send_due(sync: Arc<Replicator>, hub: HubId, wake: Arc<Notify>) {
     loop {
         wake.notified().await;
-        let due = cresset_tasks::block_in_place(|| due(&sync, &hub)).unwrap_or_else(|error| {
+        let due = cresset_tasks::block_in_place(|| load_due_deliveries(&sync, &hub)).unwrap_or_else(|error| {
             tracing::error!(%error, "the outbox cannot be read");
             Vec::new()
         });
@@ -102,7 +102,7 @@ async fn send_due(sync: Arc<Replicator>, hub: HubId, wake: Arc<Notify>) {
         for (is_urgent, number, delivery) in due {
             let pauses: &[u64] = if is_urgent && delivery.attempts == 0 { &URGENT_PAUSES_MS } else { &[] };
             let mut pauses = pauses.iter();
-            while let Some(pause) = send(&sync, number, delivery.clone(), pauses.next().copied()).await {
+            while let Some(pause) = attempt_delivery(&sync, number, delivery.clone(), pauses.next().copied()).await {
                 tokio::time::sleep(Duration::from_millis(pause)).await;
             }
         }
@@ -110,7 +110,10 @@ async fn send_due(sync: Arc<Replicator>, hub: HubId, wake: Arc<Notify>) {
 }
 
 /// The deliveries of one round, each with whether it is urgent. Those come first.
-pub(super) fn due(sync: &Replicator, hub: &HubId) -> Result<Vec<(bool, QueueNumber, Queued)>, StoreError> {
+pub(super) fn load_due_deliveries(
+    sync: &Replicator,
+    hub: &HubId,
+) -> Result<Vec<(bool, QueueNumber, Queued)>, StoreError> {
     let mut queued = sync.store.queues.deliveries_to(hub, OUTBOX_READ_MAX)?;
     queued.retain(|(_, delivery)| delivery.next_try <= sync.log.now());
     if queued.is_empty() {
@@ -135,7 +138,7 @@ pub(super) fn due(sync: &Replicator, hub: &HubId) -> Result<Vec<(bool, QueueNumb
 }
 
 /// Makes one delivery attempt. If the recipient is busy and `pause` is set, returns `pause` instead of postponing the delivery.
-async fn send(sync: &Replicator, number: QueueNumber, queued: Queued, pause: Option<u64>) -> Option<u64> {
+async fn attempt_delivery(sync: &Replicator, number: QueueNumber, queued: Queued, pause: Option<u64>) -> Option<u64> {
     let to = queued.to;
     let snapshot = sync.membership.snapshot();
 
@@ -144,7 +147,7 @@ async fn send(sync: &Replicator, number: QueueNumber, queued: Queued, pause: Opt
         return None;
     }
 
-    let prepared = cresset_tasks::block_in_place(|| prepare(sync, &queued));
+    let prepared = cresset_tasks::block_in_place(|| build_delivery(sync, &queued));
     let outcome = match prepared {
         Ok(Some(delivery)) => sync.network.deliver(to, &delivery).await,
         Ok(None) => {
@@ -163,7 +166,7 @@ async fn send(sync: &Replicator, number: QueueNumber, queued: Queued, pause: Opt
     // The recipient's response decides whether the delivery is finished, parked or retried.
     let outbox_update = match outcome {
         Ok(DeliveryAck::Stored | DeliveryAck::Known | DeliveryAck::WillFetch) => {
-            cresset_tasks::block_in_place(|| outbox::finish(&sync.log, number, &queued))
+            cresset_tasks::block_in_place(|| outbox::complete_delivery(&sync.log, number, &queued))
         }
         Err(RequestError::Refused(refusal @ (RequestRejection::Invalid | RequestRejection::DoesNotVerify))) => {
             tracing::error!(%to, %refusal, "a delivery was permanently rejected; it stays in the outbox for inspection");
@@ -187,7 +190,7 @@ async fn send(sync: &Replicator, number: QueueNumber, queued: Queued, pause: Opt
 }
 
 /// Builds a delivery from its leaf, envelope header, newest checkpoint and inclusion proof; `None` until the leaf is signed.
-fn prepare(sync: &Replicator, queued: &Queued) -> Result<Option<Delivery>, StoreError> {
+fn build_delivery(sync: &Replicator, queued: &Queued) -> Result<Option<Delivery>, StoreError> {
     let Some(index) = queued.index else { return Ok(None) };
     let Some((log, leaf, digest)) = find_leaf(&sync.log, index, &queued.body) else { return Ok(None) };
     let Some(head) = sync.store.logs.head(&log)?.filter(|head| head.head.size.0 > index.0) else { return Ok(None) };
@@ -209,7 +212,7 @@ fn is_withdrawn(sync: &Replicator, queued: &Queued) -> bool {
 /// Accepts a delivery if its leaf is under a verified checkpoint and binds its header.
 pub fn accept(sync: &Replicator, from: HubId, delivery: Delivery) -> Result<DeliveryAck, RequestRejection> {
     // A leaving hub has declared that it holds no data of other hubs.
-    if sync.log.leaving.is_ordered() {
+    if sync.log.leaving.is_requested() {
         return Err(RequestRejection::NotAllowed);
     }
 
@@ -219,7 +222,7 @@ pub fn accept(sync: &Replicator, from: HubId, delivery: Delivery) -> Result<Deli
     // The sender keeps trying, so the envelope arrives once this hub is upgraded.
     let Some(header) = header else {
         let DeliveryHead { log, index, .. } = delivery.head;
-        ingest::defer(&sync.ingest, &log, index, DeferredRetry::Delivery, "unknown envelope header")
+        ingest::defer_until_upgrade(&sync.ingest, &log, index, DeferredRetry::Delivery, "unknown envelope header")
             .map_err(|_| RequestRejection::Failed)?;
         return Err(RequestRejection::Busy);
     };
@@ -266,7 +269,7 @@ fn verify_delivery(
         sender_log.verify_note(note, &cresset_crypto::Verifier).map_err(|_| RequestRejection::DoesNotVerify)?;
 
     // The sender may have shown this checkpoint to nobody else, so check it for a fork too.
-    let _ = sync.notes.try_send((from, head.log, head.note.clone()));
+    let _ = sync.seen_checkpoints.try_send((from, head.log, head.note.clone()));
 
     let tree = &checkpoint.checkpoint;
     if !leaf_binds_envelope
@@ -304,12 +307,12 @@ fn ingest_delivery(
     // If this hub keeps the sender's backups, it stores the envelope although it cannot decrypt it.
     let mut backup = None;
     if opening_backup::may_be_backup(&header) && opening_backup::keepers_of(&sync.log, &log).contains(&sync.me) {
-        backup = Some((header.digest(), opening_backup::to_kept(&header, &delivery.envelope)));
+        backup = Some((header.digest(), opening_backup::to_stored_bytes(&header, &delivery.envelope)));
     }
 
     let body = delivery.envelope.into();
     let received = ReceivedEnvelope { log, index, leaf, header, body, arrival: ArrivalRoute::Delivered };
-    match ingest::take(&sync.ingest, received) {
+    match ingest::receive_envelope(&sync.ingest, received) {
         Ok(IngestOutcome::Known) => Ok(DeliveryAck::Known),
         // Not acknowledged: the sender keeps it and tries again, so that it arrives after an upgrade.
         Ok(IngestOutcome::Deferred) => Err(RequestRejection::Busy),

@@ -68,23 +68,23 @@ impl EnvelopeFetcher {
 
         loop {
             tokio::select! {
-                Some(next) = inputs.recv() => fetcher.apply(next),
-                Some(response) = responses.recv() => block_in_place(|| fetcher.answered(response)),
-                _ = tick.tick(), if has_inbox => block_in_place(|| fetcher.tick()),
+                Some(next) = inputs.recv() => fetcher.apply_inputs(next),
+                Some(response) = responses.recv() => block_in_place(|| fetcher.handle_response(response)),
+                _ = tick.tick(), if has_inbox => block_in_place(|| fetcher.handle_tick()),
             }
 
             // Batch the inputs that arrived meanwhile into the next requests.
             for _ in 0..inputs.len() {
-                fetcher.apply(inputs.try_recv().unwrap_or_default());
+                fetcher.apply_inputs(inputs.try_recv().unwrap_or_default());
             }
-            fetcher.request();
+            fetcher.send_due_requests();
 
             // Lets a stopping node cancel the task, and the requests start.
             tokio::task::yield_now().await;
         }
     }
 
-    fn apply(&mut self, inputs: Vec<QueueInput>) {
+    fn apply_inputs(&mut self, inputs: Vec<QueueInput>) {
         for input in inputs {
             match input {
                 QueueInput::Wanted { envelope, .. } => {
@@ -94,7 +94,7 @@ impl EnvelopeFetcher {
                 // A new peer may have envelopes that are still missing.
                 QueueInput::PeerUp(_) if self.has_inbox => {
                     self.queue.apply(input);
-                    if let Err(error) = block_in_place(|| ingest::wake_missing(&self.sync.ingest)) {
+                    if let Err(error) = block_in_place(|| ingest::retry_missing_envelopes(&self.sync.ingest)) {
                         tracing::error!(%error, "cannot reschedule the inbox entries");
                     }
                 }
@@ -103,26 +103,26 @@ impl EnvelopeFetcher {
         }
     }
 
-    fn answered(&mut self, EnvelopeFetchResponse { request, bodies }: EnvelopeFetchResponse) {
+    fn handle_response(&mut self, EnvelopeFetchResponse { request, bodies }: EnvelopeFetchResponse) {
         let mut fetched = Vec::new();
         for (envelope, body) in request.envelopes.iter().zip(bodies) {
             if let Some(body) = body {
                 fetched.push((envelope.leaf, body));
             }
         }
-        if let Err(error) = self.deal_with(fetched) {
+        if let Err(error) = self.ingest_fetched(fetched) {
             tracing::error!(%error, "envelopes cannot be stored");
         }
 
         // Whatever happened, the peer has room for another request now.
         self.queue.apply(QueueInput::Answered(request));
         if self.has_inbox && self.more_in_inbox && self.queue.len() < REFILL_BELOW {
-            self.work_off();
+            self.process_inbox();
         }
     }
 
     /// Ingests fetched envelope bodies, and takes those that match their headers out of the download queue.
-    fn deal_with(&mut self, fetched: Vec<(LeafPosition, SpooledBytes)>) -> Result<(), StoreError> {
+    fn ingest_fetched(&mut self, fetched: Vec<(LeafPosition, SpooledBytes)>) -> Result<(), StoreError> {
         let sync = self.sync.clone();
         let leaves: Vec<LeafPosition> = fetched.iter().map(|(leaf, _)| *leaf).collect();
 
@@ -131,7 +131,7 @@ impl EnvelopeFetcher {
         for same_log in leaves.chunk_by(|leaf, next| leaf.log == next.log) {
             let Some(first) = same_log.first() else { continue };
             let indexes: Vec<LeafIndex> = same_log.iter().map(|leaf| leaf.index).collect();
-            entries.extend(ingest::entries(&sync.ingest, &first.log, &indexes));
+            entries.extend(ingest::load_entries(&sync.ingest, &first.log, &indexes));
         }
 
         let mut batch = Vec::with_capacity(fetched.len());
@@ -146,7 +146,7 @@ impl EnvelopeFetcher {
         }
 
         let is_urgent = !self.has_inbox;
-        let refused = take(&sync.ingest, batch, is_urgent)?;
+        let refused = ingest_batch(&sync.ingest, batch, is_urgent)?;
         if !refused.is_empty() {
             let count = refused.len() as u64;
             self.status.send_modify(|status| *status.refused.entry("envelope".into()).or_default() += count);
@@ -161,32 +161,32 @@ impl EnvelopeFetcher {
         Ok(())
     }
 
-    fn tick(&mut self) {
+    fn handle_tick(&mut self) {
         self.ticks += 1;
         if self.queue.len() < REFILL_BELOW || self.ticks >= TICKS_WHILE_BUSY {
             self.ticks = 0;
-            self.work_off();
+            self.process_inbox();
         }
         let missing = self.queue.len() as u64;
         self.status.send_modify(|status| status.envelopes_missing = missing);
     }
 
     /// Processes the inbox: opens the envelopes whose key has arrived, and queues the missing ones.
-    fn work_off(&mut self) {
+    fn process_inbox(&mut self) {
         // Check first, so that the inbox cannot offer the envelope that is just being finished.
         let is_free = self.opening.as_ref().is_none_or(|(_, opening)| opening.is_finished());
         let mut large = Vec::new();
-        match ingest::work_off(&self.sync.ingest, &mut self.queue, |received| large.push(received)) {
+        match ingest::process_inbox(&self.sync.ingest, &mut self.queue, |received| large.push(received)) {
             Ok(more) => self.more_in_inbox = more,
             Err(error) => tracing::error!(%error, "cannot process the inbox"),
         }
         if is_free {
-            self.open_one_of(large);
+            self.open_next_large_envelope(large);
         }
     }
 
     /// Opens one large envelope. Logs are served round-robin, so that no hub can starve another.
-    fn open_one_of(&mut self, large: Vec<ReceivedEnvelope>) {
+    fn open_next_large_envelope(&mut self, large: Vec<ReceivedEnvelope>) {
         let last = self.opening.as_ref().map(|(log, _)| *log);
         let turn = |received: &ReceivedEnvelope| (Some(received.log) <= last, received.log);
         let Some(received) = large.into_iter().min_by_key(turn) else { return };
@@ -194,19 +194,19 @@ impl EnvelopeFetcher {
         let sync = self.sync.clone();
         let ReceivedEnvelope { log, index, .. } = received;
         let open = move || {
-            if let Err(error) = ingest::take_large(&sync.ingest, received) {
+            if let Err(error) = ingest::receive_large_envelope(&sync.ingest, received) {
                 tracing::warn!(%log, %index, %error, "cannot process an envelope");
             }
         };
         self.opening = Some((log, cresset_tasks::spawn_blocking(open)));
     }
 
-    fn request(&mut self) {
+    fn send_due_requests(&mut self) {
         for request in self.queue.due_requests() {
             let sync = self.sync.clone();
             let answers = self.answers.clone();
             cresset_tasks::spawn(async move {
-                let bodies = fetch(&sync, &request).await.unwrap_or_else(|error| {
+                let bodies = fetch_bodies(&sync, &request).await.unwrap_or_else(|error| {
                     tracing::debug!(hub = %request.peer, %error, "cannot fetch envelopes");
                     Vec::new()
                 });
@@ -218,14 +218,14 @@ impl EnvelopeFetcher {
 }
 
 /// Ingests a batch, and returns the leaves whose envelopes did not match their headers. An urgent batch bypasses the thread pool.
-pub(super) fn take(
+pub(super) fn ingest_batch(
     ingest: &IngestService,
     batch: Vec<ReceivedEnvelope>,
     is_urgent: bool,
 ) -> Result<BTreeSet<LeafPosition>, StoreError> {
     let leaves: Vec<_> =
         batch.iter().map(|received| LeafPosition { log: received.log, index: received.index }).collect();
-    let results = parallel::with_urgency(is_urgent, || ingest::take_all(ingest, batch))?;
+    let results = parallel::with_urgency(is_urgent, || ingest::receive_envelopes(ingest, batch))?;
 
     let mut refused = BTreeSet::new();
     for (leaf, result) in leaves.into_iter().zip(results) {
@@ -273,7 +273,7 @@ async fn fetch_large(
     block_in_place(|| fetched.and_then(|_| body.finish().map_err(not_kept)))
 }
 
-async fn fetch(sync: &Replicator, request: &EnvelopeRequest) -> Result<Vec<Option<SpooledBytes>>, RequestError> {
+async fn fetch_bodies(sync: &Replicator, request: &EnvelopeRequest) -> Result<Vec<Option<SpooledBytes>>, RequestError> {
     if let [large] = request.envelopes.as_slice()
         && large.bytes > ENVELOPE_RANGE_BYTES_MAX
     {

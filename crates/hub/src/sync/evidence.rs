@@ -28,7 +28,7 @@ pub enum MirroredLogStatus {
     Closed,
 }
 
-pub(crate) fn resume(local: &LocalLog, engine: &mut SyncEngine) -> Result<(), StoreError> {
+pub(crate) fn restore_frozen_logs(local: &LocalLog, engine: &mut SyncEngine) -> Result<(), StoreError> {
     for (_, _, bytes) in local.store.logs.all_evidence()? {
         let Ok(share) = codec::decode::<EvidenceShare>(&bytes, SHARE_BYTES_MAX) else { continue };
         engine.resume_frozen(&share);
@@ -40,7 +40,7 @@ pub(crate) fn resume(local: &LocalLog, engine: &mut SyncEngine) -> Result<(), St
 }
 
 /// Stores new evidence and logs an alarm.
-pub fn record(local: &LocalLog, at: TreeSize, share: &EvidenceShare) -> Result<(), StoreError> {
+pub fn record_fork(local: &LocalLog, at: TreeSize, share: &EvidenceShare) -> Result<(), StoreError> {
     local.store.logs.put_evidence(&share.log, at, &codec::encode(share))?;
     let directory = local.membership.snapshot().directory.clone();
     let origin = directory.log(&share.log).map(|known| known.origin.clone()).unwrap_or_default();
@@ -54,7 +54,7 @@ pub fn record(local: &LocalLog, at: TreeSize, share: &EvidenceShare) -> Result<(
 }
 
 /// The status of a log, from the store.
-pub fn standing(local: &LocalLog, log: &LogId, head_time: Option<UnixSeconds>) -> MirroredLogStatus {
+pub fn mirrored_log_status(local: &LocalLog, log: &LogId, head_time: Option<UnixSeconds>) -> MirroredLogStatus {
     match local.store.logs.frozen_at(log) {
         Ok(Some(at)) => MirroredLogStatus::Frozen(at),
         _ if matches!(local.store.logs.is_closed(log), Ok(true)) => MirroredLogStatus::Closed,
@@ -75,9 +75,9 @@ impl std::fmt::Display for MirroredLogStatus {
 }
 
 /// Writes the EVIDENCE leaf, once.
-pub(crate) fn testify(local: &LocalLog, share: &EvidenceShare) {
+pub(crate) fn append_evidence_leaf(local: &LocalLog, share: &EvidenceShare) {
     let key = PublishKey(domain::LOG.digest(&[b"evidence", &codec::encode(share)]));
-    match local.maker(true).public(&PublicShare::Evidence(Box::new(share.clone())), Binding([0; 32])) {
+    match local.leaf_maker(true).build_public_leaf(&PublicShare::Evidence(Box::new(share.clone())), Binding([0; 32])) {
         Ok(leaf) => {
             let leaves = vec![NewLeaf { publish_key: Some(key), ..leaf }];
             local.writer.append(leaves, Lane::Urgent, Box::new(|answer| tracing::info!(?answer, "evidence logged")));

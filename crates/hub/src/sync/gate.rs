@@ -30,35 +30,35 @@ const SUBSCRIPTION_PERIOD: Duration = Duration::from_millis(50);
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Asks all peers until the start-up check passes, and then one peer at a time.
-pub async fn watch(sync: Arc<Replicator>) {
+pub async fn watch_own_log(sync: Arc<Replicator>) {
     // Once a peer subscribes to this process, another node cannot be holding all sessions.
     let mut heard = false;
     loop {
         let period = if sync.log.writer.status().gate_open { WATCH_PERIOD } else { ROUND_PERIOD };
-        let _ = tokio::time::timeout(period, sync.log.state.ask.notified()).await;
+        let _ = tokio::time::timeout(period, sync.log.state.heads_wanted.notified()).await;
         let is_open = sync.log.writer.status().gate_open;
-        heard |= full_peers(&sync).iter().any(|peer| sync.network.listens(peer));
+        heard |= unrestricted_peers(&sync).iter().any(|peer| sync.network.listens(peer));
         // The start-up check may have passed before the first peer connected.
-        if !(is_open && heard) && is_elsewhere(&sync).await {
-            wait_for_the_other(&sync);
+        if !(is_open && heard) && is_other_node_connected(&sync).await {
+            pause_for_other_node(&sync);
         } else if is_open {
-            ask_next(&sync).await;
+            query_next_peer(&sync).await;
         } else {
             resume_after_other_node(&sync);
-            ask_all(&sync).await;
+            query_all_peers(&sync).await;
         }
     }
 }
 
 /// Whether every connected peer has its session with another node that has this hub's keys, so that nobody would
 /// receive this one's announcements. After a power cut that may be the previous run, until its connections time out.
-async fn is_elsewhere(sync: &Replicator) -> bool {
+async fn is_other_node_connected(sync: &Replicator) -> bool {
     let end = Instant::now() + SUBSCRIPTION_TIMEOUT;
     loop {
-        let peers = full_peers(sync);
+        let peers = unrestricted_peers(sync);
         if peers.is_empty() {
             // Without peers, keep the previous conclusion.
-            return sync.log.state.standing() == LogStatus::Elsewhere;
+            return sync.log.state.status() == LogStatus::Elsewhere;
         }
         let is_heard = peers.iter().any(|peer| sync.network.listens(peer));
         if is_heard || Instant::now() >= end {
@@ -69,33 +69,33 @@ async fn is_elsewhere(sync: &Replicator) -> bool {
 }
 
 /// Pauses the writer while another node is connected, so that the start-up check cannot pass by timeout.
-fn wait_for_the_other(sync: &Replicator) {
-    if sync.log.state.standing() == LogStatus::Writer {
+fn pause_for_other_node(sync: &Replicator) {
+    if sync.log.state.status() == LogStatus::Writer {
         tracing::error!("another node is connected with this hub's keys; this one signs nothing until that is gone");
         cresset_tasks::block_in_place(|| sync.log.writer.pause());
-        sync.log.state.set(LogStatus::Elsewhere);
+        sync.log.state.set_status(LogStatus::Elsewhere);
     }
 }
 
 fn resume_after_other_node(sync: &Replicator) {
-    if sync.log.state.standing() == LogStatus::Elsewhere {
+    if sync.log.state.status() == LogStatus::Elsewhere {
         // Signatures that the other node has made so far no longer raise the second-node alarm.
-        sync.log.state.begin(sync.log.now());
+        sync.log.state.set_sole_signer_since(sync.log.now());
         match cresset_tasks::block_in_place(|| sync.log.writer.resume()) {
-            Ok(()) => sync.log.state.set(LogStatus::Writer),
+            Ok(()) => sync.log.state.set_status(LogStatus::Writer),
             Err(error) => tracing::error!(%error, "the writer does not start; trying again"),
         }
     }
 }
 
 /// Asks every peer at once, then tells the writer that the round is complete, unless more peers connected meanwhile.
-async fn ask_all(sync: &Arc<Replicator>) {
-    let connected = || -> BTreeSet<HubId> { full_peers(sync).into_iter().map(|peer| peer.hub).collect() };
+async fn query_all_peers(sync: &Arc<Replicator>) {
+    let connected = || -> BTreeSet<HubId> { unrestricted_peers(sync).into_iter().map(|peer| peer.hub).collect() };
     let queried = connected();
     let mut questions = JoinSet::new();
     for hub in queried.iter().copied() {
         let sync = sync.clone();
-        questions.spawn_boxed(async move { ask_briefly(&sync, hub).await });
+        questions.spawn_boxed(async move { query_peer(&sync, hub).await });
     }
     questions.join_all().await;
     tokio::time::sleep(GATHERING).await;
@@ -105,17 +105,17 @@ async fn ask_all(sync: &Arc<Replicator>) {
 }
 
 /// Asks the next peer in turn. Later appends are signed only if that peer knows no newer head.
-pub(crate) async fn ask_next(sync: &Arc<Replicator>) {
-    let peers = full_peers(sync);
-    let turn = sync.log.state.take_turn();
+pub(crate) async fn query_next_peer(sync: &Arc<Replicator>) {
+    let peers = unrestricted_peers(sync);
+    let turn = sync.log.state.next_peer_index();
     if let Some(peer) = peers.get(turn % peers.len().max(1)) {
-        ask_briefly(sync, peer.hub).await;
+        query_peer(sync, peer.hub).await;
     }
 }
 
 /// Asks a peer for its newest tree head of this log and reports it. A missing response proves nothing.
-async fn ask_briefly(sync: &Replicator, hub: HubId) {
-    match tokio::time::timeout(ANSWER_TIMEOUT, head_at(sync, hub)).await {
+async fn query_peer(sync: &Replicator, hub: HubId) {
+    match tokio::time::timeout(ANSWER_TIMEOUT, fetch_own_head_from(sync, hub)).await {
         Ok(Ok(Some(head))) => cresset_tasks::block_in_place(|| report_head(sync, hub, &head)),
         Ok(Ok(None)) => cresset_tasks::block_in_place(|| sync.log.writer.peer_head(hub, PeerHeadReport::Nothing)),
         Ok(Err(error)) => tracing::debug!(%hub, %error, "cannot get a peer's checkpoint of this log"),
@@ -124,10 +124,13 @@ async fn ask_briefly(sync: &Replicator, hub: HubId) {
 }
 
 /// A peer's newest tree head of this log, both signatures verified; `None` if it has none.
-pub(crate) async fn head_at(sync: &Replicator, hub: HubId) -> Result<Option<SignedCheckpoint>, RequestError> {
+pub(crate) async fn fetch_own_head_from(
+    sync: &Replicator,
+    hub: HubId,
+) -> Result<Option<SignedCheckpoint>, RequestError> {
     match sync.network.request_checkpoint(hub, sync.log.id).await {
         Ok(head) => {
-            let verified = cresset_tasks::block_in_place(|| verified(sync, &head.note));
+            let verified = cresset_tasks::block_in_place(|| verify_own_checkpoint(sync, &head.note));
             if verified.is_none() {
                 tracing::warn!(%hub, "a peer's head of this log does not verify");
             }
@@ -144,14 +147,14 @@ pub(crate) fn report_head(sync: &Replicator, from: HubId, head: &SignedCheckpoin
     if is_backdated(sync, head) {
         return tracing::error!(hub = %from, "somebody signs this log with keys that were replaced; they were stolen");
     }
-    match view_of(sync, head) {
+    match compare_with_local_log(sync, head) {
         Ok(view) => sync.log.writer.peer_head(from, view),
         Err(error) => tracing::error!(%error, "a peer's head of this log cannot be compared"),
     }
 }
 
 /// Compares a peer's tree head with the local log. Only signed leaves can be contradicted, since later ones were never released.
-fn view_of(sync: &Replicator, head: &SignedCheckpoint) -> Result<PeerHeadReport, StoreError> {
+fn compare_with_local_log(sync: &Replicator, head: &SignedCheckpoint) -> Result<PeerHeadReport, StoreError> {
     let peer_head = Head { size: head.checkpoint.size, root: head.checkpoint.root };
     let signed = sync.store.logs.head(&sync.log.id)?.map_or(TreeSize(0), |signed| signed.head.size);
     let tree = sync.store.logs.tree(&sync.log.id)?;
@@ -160,7 +163,7 @@ fn view_of(sync: &Replicator, head: &SignedCheckpoint) -> Result<PeerHeadReport,
     Ok(if agrees { PeerHeadReport::Head(peer_head) } else { PeerHeadReport::Contradicts(peer_head) })
 }
 
-fn verified(sync: &Replicator, note: &str) -> Option<SignedCheckpoint> {
+fn verify_own_checkpoint(sync: &Replicator, note: &str) -> Option<SignedCheckpoint> {
     let directory = sync.membership.snapshot().directory.clone();
     let known = directory.log(&sync.log.id)?;
     let head = known.verify_note(known.parse_note(note).ok()?, &Verifier).ok()?;
@@ -177,6 +180,6 @@ fn is_backdated(sync: &Replicator, head: &SignedCheckpoint) -> bool {
         && !LogKeyPeriod::may_extend(own_log.key_periods(), signed.timestamp, head.timestamp)
 }
 
-fn full_peers(sync: &Replicator) -> Vec<Peer> {
+fn unrestricted_peers(sync: &Replicator) -> Vec<Peer> {
     sync.network.peers().into_iter().filter(|peer| !peer.limited).collect()
 }

@@ -14,7 +14,7 @@ use thiserror::Error;
 use super::Replicator;
 
 /// Finds all heads of a peer that differ from this hub's.
-pub(super) async fn compare(sync: &Replicator, hub: HubId) -> Result<Vec<LogHead>, CompareError> {
+pub(super) async fn compare_with_peer(sync: &Replicator, hub: HubId) -> Result<Vec<LogHead>, CompareError> {
     let table = cresset_tasks::block_in_place(|| sync.store.logs.heads())?;
     let mut news = Vec::new();
     let mut questions = vec![HeadRangeDigest::whole(&table)];
@@ -27,12 +27,12 @@ pub(super) async fn compare(sync: &Replicator, hub: HubId) -> Result<Vec<LogHead
     Ok(news)
 }
 
-pub(super) fn answer(sync: &Replicator, request: &HeadRangeDigest) -> Result<HeadsComparison, StoreError> {
+pub(super) fn answer_comparison(sync: &Replicator, request: &HeadRangeDigest) -> Result<HeadsComparison, StoreError> {
     Ok(HeadsComparison::answer(&sync.store.logs.heads()?, request))
 }
 
 /// The requested signed checkpoints that this hub has.
-pub(super) fn notes(sync: &Replicator, wanted: &[WantedNote]) -> Result<Vec<Head>, StoreError> {
+pub(super) fn load_checkpoints(sync: &Replicator, wanted: &[WantedNote]) -> Result<Vec<Head>, StoreError> {
     let mut notes = Vec::new();
     for WantedNote { log, size } in wanted.iter().take(NOTES_PER_REQUEST_MAX) {
         let stored = match size {
@@ -49,7 +49,7 @@ pub(super) fn notes(sync: &Replicator, wanted: &[WantedNote]) -> Result<Vec<Head
 }
 
 /// A leaf's inclusion path, if this hub has exactly the requested tree. Frozen logs are served too, so that forks can be proven.
-pub(super) fn path(sync: &Replicator, request: &PathRequest) -> Option<LeafPath> {
+pub(super) fn build_leaf_path(sync: &Replicator, request: &PathRequest) -> Option<LeafPath> {
     let tree = sync.store.logs.tree(&request.log).ok()?;
     if root_of(&tree, request.size).ok()? != request.root {
         return None;

@@ -27,7 +27,7 @@ use super::{Replicator, gate};
 use crate::log::is_durable;
 use crate::log::opening_backup::{self, LogBackupError};
 use crate::log::opening_journal;
-use crate::log::records::record;
+use crate::log::records::build_blinded_record;
 
 const TICK: Duration = Duration::from_secs(1);
 /// Random delay of heartbeat leaves. Two nodes with the same keys would otherwise sign the same size in the same
@@ -43,7 +43,7 @@ const AUDIT_FRAMING_BYTES: usize = 256;
 /// Writes the heartbeat's leaves.
 pub struct HeartbeatWriter {
     sync: Arc<Replicator>,
-    named: Mutex<LoggedHeads>,
+    logged_heads: Mutex<LoggedHeads>,
 }
 
 /// The tree heads recorded by the HEADS leaves in a prefix of the local log.
@@ -51,23 +51,23 @@ pub struct HeartbeatWriter {
 struct LoggedHeads {
     table: HeadsTable,
     /// The frontier of that prefix, to detect that a restore has replaced its leaves.
-    by: Frontier,
+    frontier: Frontier,
 }
 
 impl LoggedHeads {
     /// Reads what the HEADS leaves in the next page of the log say, and returns whether there are more pages.
     fn read_page(&mut self, sync: &Replicator) -> Result<bool, StoreError> {
         let size = sync.store.logs.log_size(&sync.log.id)?;
-        let continues =
-            self.by.size() <= size && sync.store.logs.tree(&sync.log.id)?.frontier_at(self.by.size())? == self.by;
+        let continues = self.frontier.size() <= size
+            && sync.store.logs.tree(&sync.log.id)?.frontier_at(self.frontier.size())? == self.frontier;
         if !continues {
             *self = Self::default();
         }
 
-        let at = self.by.size().0;
+        let at = self.frontier.size().0;
         let entries = sync.store.logs.entries(&sync.log.id, at..(at + ENTRIES_PER_READ).min(size.0))?;
         for entry in &entries {
-            self.by.append(entry.leaf.hash());
+            self.frontier.append(entry.leaf.hash());
             if entry.leaf.kind == LeafKind::Heads
                 && let Some(opening) = &entry.opening
                 && let Ok(PublicShare::Heads(share)) = PublicShare::decode(&entry.leaf, &sync.log.id, &opening.share)
@@ -78,14 +78,14 @@ impl LoggedHeads {
             }
         }
 
-        Ok(!entries.is_empty() && self.by.size() < size)
+        Ok(!entries.is_empty() && self.frontier.size() < size)
     }
 }
 
 impl HeartbeatWriter {
     /// Creates the writer. Earlier HEADS leaves are read on first use, because a damaged log may still have gaps at start-up.
-    pub(crate) fn resume(sync: Arc<Replicator>) -> Self {
-        Self { sync, named: Mutex::default() }
+    pub(crate) fn new(sync: Arc<Replicator>) -> Self {
+        Self { sync, logged_heads: Mutex::default() }
     }
 
     /// Writes the periodic leaves as they become due, until the node stops. `noteworthy` signals that another hub's
@@ -114,7 +114,7 @@ impl HeartbeatWriter {
             }
             overdue.truncate(OVERDUE_MAX);
 
-            let is_leaving = self.sync.log.leaving.is_ordered();
+            let is_leaving = self.sync.log.leaving.is_requested();
             if overdue.is_empty() || is_leaving || !self.sync.log.writer.status().gate_open {
                 continue;
             }
@@ -128,7 +128,7 @@ impl HeartbeatWriter {
             next_write = None;
 
             // An idle second node writes only heartbeat leaves, so check for it here.
-            gate::ask_next(&self.sync).await;
+            gate::query_next_peer(&self.sync).await;
             self.write_overdue(&mut overdue).await;
         }
     }
@@ -137,8 +137,8 @@ impl HeartbeatWriter {
     async fn write_overdue(&self, overdue: &mut VecDeque<DueLeaf>) {
         while let Some(due) = overdue.front().copied() {
             let more = cresset_tasks::block_in_place(|| match due {
-                DueLeaf::Heads => self.heads(),
-                DueLeaf::Slot { start } => self.slot_leaf(start),
+                DueLeaf::Heads => self.write_heads_leaf(),
+                DueLeaf::Slot { start } => self.write_slot_leaf(start),
             });
             match more {
                 Ok(true) => tokio::task::yield_now().await,
@@ -149,14 +149,14 @@ impl HeartbeatWriter {
     }
 
     /// Writes a HEADS leaf with the tree heads that moved since the last one, or returns true if it has more to read first.
-    fn heads(&self) -> Result<bool, HeartbeatError> {
+    fn write_heads_leaf(&self) -> Result<bool, HeartbeatError> {
         // Each HEADS leaf builds on the previous one, so wait until that has its place in the log.
         if self.sync.log.writer.status().heads_wait {
             return Err(HeartbeatError::FormerWaits);
         }
 
         let snapshot = self.sync.membership.snapshot();
-        let mut logged = self.named.lock();
+        let mut logged = self.logged_heads.lock();
         if logged.read_page(&self.sync)? {
             return Ok(true);
         }
@@ -172,7 +172,7 @@ impl HeartbeatWriter {
             roster_digest: snapshot.roster.digest(),
         });
 
-        let leaf = self.sync.log.maker(false).public(&share, table.root())?;
+        let leaf = self.sync.log.leaf_maker(false).build_public_leaf(&share, table.root())?;
         match self.append(leaf) {
             // The leaf is still queued, and a second one would add nothing.
             Err(HeartbeatError::NotWritten(_)) if self.sync.log.writer.status().heads_wait => Ok(false),
@@ -199,15 +199,15 @@ impl HeartbeatWriter {
 
     /// Writes the time-slot leaf, with this hub's statements about others' leaves, padding, and the commitment opening backup. If
     /// the openings do not fit in one backup, further leaves of the same slot follow.
-    pub fn slot(&self, start: UnixSeconds) -> Result<(), HeartbeatError> {
-        while self.slot_leaf(start)? {}
+    pub fn write_slot(&self, start: UnixSeconds) -> Result<(), HeartbeatError> {
+        while self.write_slot_leaf(start)? {}
         Ok(())
     }
 
     /// Logs this hub's queued receipts in one leaf of the time slot that begins at `start`. Returns whether another
     /// leaf has to follow.
-    fn slot_leaf(&self, start: UnixSeconds) -> Result<bool, HeartbeatError> {
-        let queued = fitting(self.sync.store.queues.statements(SLOT_STATEMENTS_MAX)?);
+    fn write_slot_leaf(&self, start: UnixSeconds) -> Result<bool, HeartbeatError> {
+        let queued = truncate_to_slot(self.sync.store.queues.statements(SLOT_STATEMENTS_MAX)?);
         let numbers = queued.iter().map(|(number, _)| *number).collect();
 
         // A full slot takes megabytes in each of its forms, so each form is consumed by the next.
@@ -218,15 +218,20 @@ impl HeartbeatWriter {
         let audit = SlotAudit { seed: Blinding::new(random_bytes()?), statements };
         let audit_bytes = audit.to_bytes();
         let share = Slot::build(start, &audit.seed, audit.statements)?.share(Suite::Hybrid2026);
-        let record = record(codec::encode(&share), audit_bytes)?;
+        let record = build_blinded_record(codec::encode(&share), audit_bytes)?;
 
         // The leaf also carries a backup of this log's private records to the hubs that keep it.
         let backing_up = self.sync.log.state.backing_up.lock();
-        let covered = opening_backup::backed_up(&self.sync.log)?;
-        let backup = opening_backup::next(&self.sync.log, &record)?;
-        let leaf = self.sync.log.maker(false).direct(record, &backup.header, backup.body.clone(), &backup.keepers);
+        let covered = opening_backup::backed_up_size(&self.sync.log)?;
+        let backup = opening_backup::encrypt_next_backup(&self.sync.log, &record)?;
+        let leaf = self.sync.log.leaf_maker(false).build_direct_leaf(
+            record,
+            &backup.header,
+            backup.body.clone(),
+            &backup.keepers,
+        );
         let response = self.append(NewLeaf { statements: numbers, ..leaf })?;
-        opening_backup::done(&self.sync.log, &backup)?;
+        opening_backup::mark_backed_up(&self.sync.log, &backup)?;
         drop(backing_up);
 
         // What earlier backups cover need not stay in the local journal.
@@ -259,7 +264,7 @@ fn random_fraction_of(whole: Duration) -> Duration {
 }
 
 /// The first queued receipts and other statements that fit into one time-slot leaf's audit record; the rest wait.
-fn fitting(mut queued: Vec<(QueueNumber, Vec<u8>)>) -> Vec<(QueueNumber, Vec<u8>)> {
+fn truncate_to_slot(mut queued: Vec<(QueueNumber, Vec<u8>)>) -> Vec<(QueueNumber, Vec<u8>)> {
     let mut total = AUDIT_FRAMING_BYTES;
     queued.retain(|(_, bytes)| {
         total = total.saturating_add(bytes.len());
@@ -302,15 +307,20 @@ mod tests {
     #[tokio::test(flavor = "multi_thread")]
     async fn a_long_log_is_read_in_steps_that_can_be_cancelled() {
         let hub = TestHub::start(|_| ()).await;
-        let heartbeat = HeartbeatWriter::resume(hub.services.sync.clone());
-        let maker = hub.services.log.maker(false);
-        let leaf = |_| maker.private(record(vec![1], Vec::new()).unwrap(), Binding(random_bytes().unwrap()));
+        let heartbeat = HeartbeatWriter::new(hub.services.sync.clone());
+        let maker = hub.services.log.leaf_maker(false);
+        let leaf = |_| {
+            maker.build_private_leaf(
+                build_blinded_record(vec![1], Vec::new()).unwrap(),
+                Binding(random_bytes().unwrap()),
+            )
+        };
         let answer = hub.services.log.writer.append_and_wait((0..ENTRIES_PER_READ).map(leaf).collect(), Lane::Urgent);
         assert!(matches!(answer, AppendResponse::Signed { .. }), "{answer:?}");
 
         let mut overdue = VecDeque::from([DueLeaf::Heads]);
         assert!(heartbeat.write_overdue(&mut overdue).now_or_never().is_none());
-        assert_eq!((heartbeat.named.lock().by.size().0, overdue.len()), (ENTRIES_PER_READ, 1));
-        assert!(!heartbeat.named.lock().read_page(&heartbeat.sync).unwrap());
+        assert_eq!((heartbeat.logged_heads.lock().frontier.size().0, overdue.len()), (ENTRIES_PER_READ, 1));
+        assert!(!heartbeat.logged_heads.lock().read_page(&heartbeat.sync).unwrap());
     }
 }

@@ -42,22 +42,22 @@ impl FetchLanes {
         tasks: &mut Supervisor,
     ) -> Self {
         let (urgent, inputs) = mpsc::channel(COMMITS_WAITING_MAX);
-        tasks.essential("urgent envelopes", EnvelopeFetcher::run(sync.clone(), inputs, status.clone(), false));
+        tasks.spawn_essential("urgent envelopes", EnvelopeFetcher::run(sync.clone(), inputs, status.clone(), false));
         let (bulk, inputs) = mpsc::channel(COMMITS_WAITING_MAX);
-        tasks.essential("envelopes", EnvelopeFetcher::run(sync.clone(), inputs, status, true));
+        tasks.spawn_essential("envelopes", EnvelopeFetcher::run(sync.clone(), inputs, status, true));
         Self { sync: sync.clone(), urgent, bulk }
     }
 
-    pub(super) async fn peer_changed(&self, input: QueueInput) {
+    pub(super) async fn notify_peer_change(&self, input: QueueInput) {
         self.send(vec![input.clone()], vec![input]).await;
     }
 
     /// Ingests the inline envelopes of committed leaves, and queues the others for fetching.
-    pub(super) async fn committed(&self, commit: &MirrorCommit) {
+    pub(super) async fn dispatch_envelopes(&self, commit: &MirrorCommit) {
         let sync = &self.sync;
         let log = commit.log;
         if commit.entries.iter().any(|entry| entry.leaf().flags.urgent) {
-            sync.log.urgency.note();
+            sync.log.urgency.record_urgent_work();
         }
 
         let mut inline = Vec::new();
@@ -84,8 +84,10 @@ impl FetchLanes {
                 continue;
             }
 
-            let Some(request) = ingest::wanted(&sync.ingest, LeafPosition { log, index }, header) else { continue };
-            match route(entry.leaf(), header.terms().layout().body_bytes(), urgent.len()) {
+            let Some(request) = ingest::build_fetch_request(&sync.ingest, LeafPosition { log, index }, header) else {
+                continue;
+            };
+            match choose_route(entry.leaf(), header.terms().layout().body_bytes(), urgent.len()) {
                 FetchRoute::Urgent => urgent.push(request),
                 FetchRoute::Bulk => bulk.push(request),
                 FetchRoute::Both => {
@@ -96,7 +98,7 @@ impl FetchLanes {
         }
 
         if !inline.is_empty()
-            && let Err(error) = cresset_tasks::block_in_place(|| envelopes::take(&sync.ingest, inline, true))
+            && let Err(error) = cresset_tasks::block_in_place(|| envelopes::ingest_batch(&sync.ingest, inline, true))
         {
             // The leaves are stored, so the inbox will retry their envelopes.
             tracing::error!(%log, %error, "cannot store inline envelopes yet");
@@ -115,7 +117,7 @@ impl FetchLanes {
 }
 
 /// Picks the lane. `ahead` counts the commit's urgent envelopes so far. A large envelope is bulk, since it would delay the others.
-fn route(leaf: &Leaf, bytes: u64, ahead: usize) -> FetchRoute {
+fn choose_route(leaf: &Leaf, bytes: u64, ahead: usize) -> FetchRoute {
     match leaf.kind {
         _ if bytes > ENVELOPE_RANGE_BYTES_MAX || ahead >= URGENT_PER_COMMIT_MAX => FetchRoute::Bulk,
         LeafKind::KeyGrant => FetchRoute::Both,

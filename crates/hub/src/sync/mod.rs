@@ -57,14 +57,14 @@ pub struct Replicator {
     /// Applies the withdrawals that arrive.
     pub withdrawals: Arc<Withdrawals>,
     /// Receives the signed checkpoints of direct deliveries, to compare them with the mirror.
-    pub notes: mpsc::Sender<SeenCheckpoint>,
+    pub seen_checkpoints: mpsc::Sender<SeenCheckpoint>,
     /// Notified when the contacts of this hub change.
     pub contacts: Notify,
 }
 
 impl Replicator {
     /// A verified checkpoint as the store keeps it. `None` if the roster has no keys of the log for its time.
-    pub(crate) fn stored_head(&self, log: &LogId, checkpoint: &SignedCheckpoint) -> Option<StoredHead> {
+    pub(crate) fn to_stored_head(&self, log: &LogId, checkpoint: &SignedCheckpoint) -> Option<StoredHead> {
         let snapshot = self.membership.snapshot();
         let note = checkpoint.to_note(snapshot.directory.log(log)?.keys_at(checkpoint.timestamp)?);
         let head = Head { size: checkpoint.checkpoint.size, root: checkpoint.checkpoint.root };

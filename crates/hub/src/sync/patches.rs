@@ -24,7 +24,7 @@ use zeroize::Zeroizing;
 use super::Replicator;
 use crate::ingest::{IngestOutcome, OpenedPatch, PatchFailure, ReceiveError, WaitingPatch};
 use crate::log::rebuild_queue;
-use crate::log::relay::owns;
+use crate::log::relay::is_log_owner;
 
 const TICK: Duration = Duration::from_secs(1);
 const PATCHES_PER_READ: usize = 256;
@@ -79,7 +79,7 @@ pub(crate) async fn run(sync: Arc<Replicator>) {
     // If a task panics, the supervisor starts all of them again.
     while tasks.try_join_next().is_none() {
         let _ = tokio::time::timeout(TICK, sync.ingest.patch_arrived.notified()).await;
-        let logs = match block_in_place(|| WaitingPatch::logs(&sync.store)) {
+        let logs = match block_in_place(|| WaitingPatch::list_logs(&sync.store)) {
             Ok(logs) => logs,
             Err(error) => {
                 tracing::error!(%error, "cannot read the waiting patches");
@@ -90,7 +90,7 @@ pub(crate) async fn run(sync: Arc<Replicator>) {
         for log in logs {
             let wake = workers.entry(log).or_insert_with(|| {
                 let wake = Arc::new(Notify::new());
-                tasks.spawn_boxed(expander.clone().work(log, wake.clone()));
+                tasks.spawn_boxed(expander.clone().run_for_log(log, wake.clone()));
                 wake
             });
             wake.notify_one();
@@ -99,17 +99,17 @@ pub(crate) async fn run(sync: Arc<Replicator>) {
 }
 
 impl PatchExpander {
-    async fn work(self: Arc<Self>, log: LogId, wake: Arc<Notify>) {
+    async fn run_for_log(self: Arc<Self>, log: LogId, wake: Arc<Notify>) {
         loop {
             wake.notified().await;
-            if let Err(error) = self.pass(&log).await {
+            if let Err(error) = self.expand_due_patches(&log).await {
                 tracing::error!(%log, %error, "cannot process the waiting patches");
             }
         }
     }
 
     /// Tries the patches that are due, in leaf order, so that one whole view completes the chain after it.
-    async fn pass(&self, log: &LogId) -> Result<(), StoreError> {
+    async fn expand_due_patches(&self, log: &LogId) -> Result<(), StoreError> {
         let sync = &*self.sync;
 
         // The objects that got a new version in this pass, and those of them whose whole view was fetched.
@@ -118,7 +118,7 @@ impl PatchExpander {
         let mut next_index = 0;
 
         loop {
-            let page = block_in_place(|| WaitingPatch::of_log(&sync.store, log, next_index, PATCHES_PER_READ))?;
+            let page = block_in_place(|| WaitingPatch::load_for_log(&sync.store, log, next_index, PATCHES_PER_READ))?;
             let Some(last) = page.last() else { return Ok(()) };
             next_index = last.object.index.0 + 1;
             let newest: BTreeMap<_, _> = page.iter().map(|patch| (patch.object.uuid, patch.object.index)).collect();
@@ -134,9 +134,9 @@ impl PatchExpander {
                 // newest. An origin needs all of its own, to be able to withdraw them.
                 let is_dispensable = fetched.contains(&waiting.object.uuid)
                     && newest.get(&waiting.object.uuid) != Some(&waiting.object.index)
-                    && !owns(&sync.log, sync.me, log);
+                    && !is_log_owner(&sync.log, sync.me, log);
 
-                match self.attempt(&waiting, is_dispensable).await {
+                match self.expand_or_fetch(&waiting, is_dispensable).await {
                     Ok(has_fetched) => {
                         if has_fetched {
                             fetched.insert(waiting.object.uuid);
@@ -158,15 +158,15 @@ impl PatchExpander {
 
     /// Turns a patch into its whole view and admits that. Returns whether the view had to be fetched. A dispensable
     /// patch is dropped instead of fetched.
-    async fn attempt(&self, waiting: &WaitingPatch, is_dispensable: bool) -> Result<bool, AttemptError> {
+    async fn expand_or_fetch(&self, waiting: &WaitingPatch, is_dispensable: bool) -> Result<bool, AttemptError> {
         let sync = &*self.sync;
         let ObjectRef { log, index, .. } = waiting.object;
 
         // First try the stored base version. The lock bounds memory, and is not held during a download.
         let turn = self.turn.lock().await;
-        let Some(opened) = block_in_place(|| open(sync, waiting.object))? else { return Ok(false) };
+        let Some(opened) = block_in_place(|| open_patch(sync, waiting.object))? else { return Ok(false) };
         if let Some(whole) = block_in_place(|| opened.expand(&sync.ingest))? {
-            block_in_place(|| admit(sync, opened, whole))?;
+            block_in_place(|| admit_whole_view(sync, opened, whole))?;
             return Ok(false);
         }
         drop(turn);
@@ -177,7 +177,7 @@ impl PatchExpander {
         }
 
         // The base may still be on its way.
-        if waited(waiting, sync.log.now()) < BASE_WAIT_S
+        if seconds_waited(waiting, sync.log.now()) < BASE_WAIT_S
             && block_in_place(|| sync.store.queues.inbox_entry(&log, opened.patch.base.index))?.is_some()
         {
             return Err(AttemptError::BasePending);
@@ -185,29 +185,33 @@ impl PatchExpander {
 
         let _download = self.downloads.try_acquire().map_err(|_| AttemptError::Queued)?;
         let request = ViewRequest { log, index, target: opened.patch.target };
-        let whole = fetch(sync, &request).await?;
+        let whole = fetch_whole_view(sync, &request).await?;
 
         let _turn = self.turn.lock().await;
-        block_in_place(|| admit(sync, opened, whole))?;
+        block_in_place(|| admit_whole_view(sync, opened, whole))?;
         Ok(true)
     }
 }
 
-fn open(sync: &Replicator, object: ObjectRef) -> Result<Option<OpenedPatch>, ReceiveError> {
+fn open_patch(sync: &Replicator, object: ObjectRef) -> Result<Option<OpenedPatch>, ReceiveError> {
     // The batch that queued the patch holds this lock until it has stored the envelope.
-    drop(sync.ingest.intake.lock());
+    drop(sync.ingest.ingest_lock.lock());
     if sync.store.queues.inbox_entry(&object.log, object.index)?.is_none() {
         return Ok(None);
     }
     OpenedPatch::load(&sync.ingest, object)
 }
 
-fn admit(sync: &Replicator, opened: OpenedPatch, whole: Zeroizing<Vec<u8>>) -> Result<(), AttemptError> {
-    if opened.take(&sync.ingest, whole)? == IngestOutcome::Postponed { Err(AttemptError::Postponed) } else { Ok(()) }
+fn admit_whole_view(sync: &Replicator, opened: OpenedPatch, whole: Zeroizing<Vec<u8>>) -> Result<(), AttemptError> {
+    if opened.receive_expanded(&sync.ingest, whole)? == IngestOutcome::Postponed {
+        Err(AttemptError::Postponed)
+    } else {
+        Ok(())
+    }
 }
 
 /// Asks the origin. A restored origin asks every hub, because it may have lost the record of the recipients.
-async fn fetch(sync: &Replicator, request: &ViewRequest) -> Result<Zeroizing<Vec<u8>>, AttemptError> {
+async fn fetch_whole_view(sync: &Replicator, request: &ViewRequest) -> Result<Zeroizing<Vec<u8>>, AttemptError> {
     let origin = match sync.membership.snapshot().roster.hub_by_log(&request.log) {
         Some(hub) if hub.status.in_standing() => hub.id,
         _ => return Err(AttemptError::Refused),
@@ -227,7 +231,7 @@ async fn fetch(sync: &Replicator, request: &ViewRequest) -> Result<Zeroizing<Vec
 }
 
 /// Seconds since the first failure.
-fn waited(waiting: &WaitingPatch, now: UnixSeconds) -> u64 {
+fn seconds_waited(waiting: &WaitingPatch, now: UnixSeconds) -> u64 {
     waiting.failure.as_ref().map_or(0, |failure| now.0.saturating_sub(failure.since.0))
 }
 
@@ -236,13 +240,13 @@ fn waited(waiting: &WaitingPatch, now: UnixSeconds) -> u64 {
 fn record_failure(sync: &Replicator, mut waiting: WaitingPatch, error: &AttemptError) -> Result<(), StoreError> {
     let ObjectRef { uuid, version, log, index } = waiting.object;
     let now = sync.log.now();
-    let waited = waited(&waiting, now);
+    let waited = seconds_waited(&waiting, now);
     let is_overdue = waited >= GRACE_S;
     let is_expired = waiting.marking.destroy_by.is_some_and(|time| time <= now);
     let is_refused = matches!(error, AttemptError::Refused);
 
     let origin: Option<HubId> = sync.membership.snapshot().roster.hub_by_log(&log).map(|hub| hub.id);
-    let _intake = sync.ingest.intake.lock();
+    let _intake = sync.ingest.ingest_lock.lock();
     // A hub that merely claims another hub's UUID must not hide that object.
     let served = sync.store.catalog.current(&uuid)?.live().filter(|record| Some(record.origin) == origin);
 

@@ -36,8 +36,8 @@ pub struct ReplicationTask {
     sync: Arc<Replicator>,
     engine: SyncEngine,
     lanes: FetchLanes,
-    arrived: mpsc::Sender<SyncEngineInput>,
-    inbox: mpsc::Receiver<SyncEngineInput>,
+    response_sender: mpsc::Sender<SyncEngineInput>,
+    responses: mpsc::Receiver<SyncEngineInput>,
     noteworthy: mpsc::Sender<()>,
     status: tokio::sync::watch::Sender<ReplicationStatus>,
 }
@@ -49,9 +49,9 @@ impl ReplicationTask {
         noteworthy: mpsc::Sender<()>,
         status: tokio::sync::watch::Sender<ReplicationStatus>,
     ) -> Result<Self, StoreError> {
-        let engine = stored_engine(&sync)?;
+        let engine = load_engine(&sync)?;
         let (arrived, inbox) = mpsc::channel(RESULTS_WAITING_MAX);
-        Ok(Self { sync, engine, lanes, arrived, inbox, noteworthy, status })
+        Ok(Self { sync, engine, lanes, response_sender: arrived, responses: inbox, noteworthy, status })
     }
 
     /// Feeds the sync engine with network events, responses, membership changes and ticks, until the network ends.
@@ -61,34 +61,34 @@ impl ReplicationTask {
         mut seen_notes: mpsc::Receiver<SeenCheckpoint>,
     ) {
         let mut tick = tokio::time::interval(TICK);
-        let mut changes = self.sync.membership.changes();
+        let mut changes = self.sync.membership.subscribe();
         let mut roster_pushes = BTreeMap::new();
 
         loop {
             tokio::select! {
                 event = events.recv() => match event {
-                    Some(event) => self.network(event, &mut roster_pushes).await,
+                    Some(event) => self.handle_network_event(event, &mut roster_pushes).await,
                     None => return,
                 },
 
                 // The response to a request that the engine has made.
-                Some(input) = self.inbox.recv() => self.step(input).await,
+                Some(input) = self.responses.recv() => self.step_engine(input).await,
 
                 // The checkpoint of a direct delivery, which may reveal a fork.
                 Some((from, log, note)) = seen_notes.recv() => {
-                    self.step(SyncEngineInput::Notes { from, notes: vec![(log, note)] }).await;
+                    self.step_engine(SyncEngineInput::Notes { from, notes: vec![(log, note)] }).await;
                 }
                 Ok(()) = changes.changed() => {
                     let directory = changes.borrow_and_update().directory.clone();
-                    self.step(SyncEngineInput::Directory(directory)).await;
+                    self.step_engine(SyncEngineInput::Directory(directory)).await;
                 }
-                _ = tick.tick() => self.tick().await,
+                _ = tick.tick() => self.handle_tick().await,
             }
         }
     }
 
     /// Passes a network event to the sync engine, and keeps one roster push running for each connected peer.
-    async fn network(&mut self, event: NetworkEvent, roster_pushes: &mut BTreeMap<HubId, PushTask>) {
+    async fn handle_network_event(&mut self, event: NetworkEvent, roster_pushes: &mut BTreeMap<HubId, PushTask>) {
         match event {
             NetworkEvent::PeerUp(peer) => {
                 // The push restarts when a session begins or changes: the hub may have restarted.
@@ -97,38 +97,38 @@ impl ReplicationTask {
 
                 // A limited session serves to exchange membership state, and replicates no logs.
                 if !peer.limited {
-                    self.step(SyncEngineInput::PeerUp(peer.hub)).await;
-                    self.lanes.peer_changed(QueueInput::PeerUp(peer.hub)).await;
+                    self.step_engine(SyncEngineInput::PeerUp(peer.hub)).await;
+                    self.lanes.notify_peer_change(QueueInput::PeerUp(peer.hub)).await;
                     self.sync.log.outbox.notify_one();
                 }
             }
             NetworkEvent::PeerDown(hub) => {
                 roster_pushes.remove(&hub);
                 tracing::info!(%hub, "peer gone");
-                self.step(SyncEngineInput::PeerDown(hub)).await;
-                self.lanes.peer_changed(QueueInput::PeerDown(hub)).await;
+                self.step_engine(SyncEngineInput::PeerDown(hub)).await;
+                self.lanes.notify_peer_change(QueueInput::PeerDown(hub)).await;
             }
             NetworkEvent::Announcement { id, from, bytes } => {
-                self.step(SyncEngineInput::Announcement { from, id, bytes }).await;
+                self.step_engine(SyncEngineInput::Announcement { from, id, bytes }).await;
             }
         }
     }
 
-    async fn tick(&mut self) {
+    async fn handle_tick(&mut self) {
         cresset_tasks::block_in_place(|| self.sync.membership.expire_suspensions(self.sync.log.now()));
-        self.step(SyncEngineInput::Tick).await;
+        self.step_engine(SyncEngineInput::Tick).await;
         let lag = self.engine.lag();
         self.status.send_modify(|status| status.lag = lag);
     }
 
-    async fn step(&mut self, input: SyncEngineInput) {
+    async fn step_engine(&mut self, input: SyncEngineInput) {
         for output in self.engine.step(self.sync.log.now(), input, &*self.sync.store.logs) {
-            self.execute(output).await;
+            self.execute_output(output).await;
         }
     }
 
     /// Carries out one instruction of the sync engine, which itself neither sends nor stores anything.
-    async fn execute(&mut self, output: SyncEngineOutput) {
+    async fn execute_output(&mut self, output: SyncEngineOutput) {
         match output {
             SyncEngineOutput::Report { id, from, verdict } => {
                 // The network may be stopping; then nobody waits for a verdict.
@@ -136,17 +136,19 @@ impl ReplicationTask {
             }
 
             // Requests run in their own tasks, and their responses come back as inputs of the engine.
-            SyncEngineOutput::AskHeads(hub) => self.ask_heads(hub),
-            SyncEngineOutput::AskNotes { peer, wanted } => self.ask_notes(peer, wanted),
+            SyncEngineOutput::AskHeads(hub) => self.request_heads(hub),
+            SyncEngineOutput::AskNotes { peer, wanted } => self.request_checkpoints(peer, wanted),
             SyncEngineOutput::Fetch { peer, log, from, to, head } => self.fetch_entries(peer, log, from, to, head),
             SyncEngineOutput::AskPath { peer, log, index, size, root } => {
-                self.ask_path(peer, PathRequest { log, index, size, root });
+                self.request_leaf_path(peer, PathRequest { log, index, size, root });
             }
 
-            SyncEngineOutput::Commit(commit) => match cresset_tasks::block_in_place(|| self.commit(&commit)) {
-                Ok(()) => self.lanes.committed(&commit).await,
-                Err(error) => self.handle_commit_failure(&commit.log, &error),
-            },
+            SyncEngineOutput::Commit(commit) => {
+                match cresset_tasks::block_in_place(|| self.commit_to_mirror(&commit)) {
+                    Ok(()) => self.lanes.dispatch_envelopes(&commit).await,
+                    Err(error) => self.handle_commit_failure(&commit.log, &error),
+                }
+            }
 
             // A peer's view of this hub's log can reveal a restored disk or a second node.
             SyncEngineOutput::OwnHead { from, log, head } => {
@@ -155,10 +157,10 @@ impl ReplicationTask {
                 }
             }
 
-            SyncEngineOutput::Misbehaviour { peer, what } => self.misbehaviour(peer, what).await,
+            SyncEngineOutput::Misbehaviour { peer, what } => self.handle_violation(peer, what).await,
             SyncEngineOutput::Convicted { at, evidence } => self.freeze_forked_log(at, &evidence),
             SyncEngineOutput::Testify(evidence) => {
-                cresset_tasks::block_in_place(|| evidence::testify(&self.sync.log, &evidence))
+                cresset_tasks::block_in_place(|| evidence::append_evidence_leaf(&self.sync.log, &evidence))
             }
         }
     }
@@ -177,12 +179,12 @@ impl ReplicationTask {
     }
 
     fn freeze_forked_log(&self, at: TreeSize, evidence: &EvidenceShare) {
-        self.count("forked-log".into());
+        self.count_refusal("forked-log".into());
 
         let result = cresset_tasks::block_in_place(|| {
             // Hold the ingest lock, so that no object passes the fork check and is then stored after the log is frozen.
-            let _intake = self.sync.ingest.intake.lock();
-            evidence::record(&self.sync.log, at, evidence)
+            let _intake = self.sync.ingest.ingest_lock.lock();
+            evidence::record_fork(&self.sync.log, at, evidence)
         });
         if let Err(error) = result {
             tracing::error!(log = %evidence.log, %error, "evidence of a fork cannot be stored");
@@ -190,13 +192,13 @@ impl ReplicationTask {
     }
 
     /// Appends verified leaves to this hub's copy of another log, and lists their envelopes in the inbox.
-    fn commit(&self, commit: &MirrorCommit) -> Result<(), StoreError> {
+    fn commit_to_mirror(&self, commit: &MirrorCommit) -> Result<(), StoreError> {
         let entries: Vec<Entry> = commit.entries.iter().map(|entry| entry.entry().clone()).collect();
-        self.register(commit)?;
+        self.register_new_log(commit)?;
 
         // The checkpoint is stored only once the mirror has all the leaves that it covers.
         let reaches_checkpoint = commit.frontier.size() == commit.checkpoint.checkpoint.size;
-        let head = if reaches_checkpoint { self.sync.stored_head(&commit.log, &commit.checkpoint) } else { None };
+        let head = if reaches_checkpoint { self.sync.to_stored_head(&commit.log, &commit.checkpoint) } else { None };
 
         let mut inbox_rows = Vec::new();
         for (index, entry) in (commit.first.0..).map(LeafIndex).zip(&commit.entries) {
@@ -210,13 +212,13 @@ impl ReplicationTask {
         }
 
         self.sync.store.logs.commit_mirror(&commit.log, commit.first, &entries, head.as_ref(), &inbox_rows)?;
-        self.sync.withdrawals.notice(entries.iter().map(|entry| &entry.leaf));
+        self.sync.withdrawals.wake_on_withdrawal_leaves(entries.iter().map(|entry| &entry.leaf));
 
         // HEADS leaves do not wake the heartbeat, or hubs would answer each other's without end.
         let mut noteworthy = false;
         for (index, entry) in (commit.first.0..).map(LeafIndex).zip(&commit.entries) {
             noteworthy |= entry.leaf().kind != LeafKind::Heads;
-            self.observe(&commit.log, index, entry)?;
+            self.record_observations(&commit.log, index, entry)?;
         }
         if noteworthy {
             // A full channel means that the heartbeat is already notified.
@@ -226,7 +228,7 @@ impl ReplicationTask {
     }
 
     /// Registers another hub's log when its first leaf arrives, which carries the log's manifest.
-    fn register(&self, commit: &MirrorCommit) -> Result<(), StoreError> {
+    fn register_new_log(&self, commit: &MirrorCommit) -> Result<(), StoreError> {
         if commit.first.0 != 0 {
             return Ok(());
         }
@@ -244,7 +246,7 @@ impl ReplicationTask {
 
     /// Records the confirmations in a HEADS leaf. Raises an alarm for a ROSTER leaf that consents to replacing the
     /// officers.
-    fn observe(&self, log: &LogId, index: LeafIndex, entry: &CheckedEntry) -> Result<(), StoreError> {
+    fn record_observations(&self, log: &LogId, index: LeafIndex, entry: &CheckedEntry) -> Result<(), StoreError> {
         let share = match entry.share() {
             Some(PublicShare::Heads(share)) => share,
             Some(PublicShare::Roster(RosterShare { version, successor: Some(successor), .. })) => {
@@ -275,15 +277,15 @@ impl ReplicationTask {
         Ok(())
     }
 
-    fn ask_heads(&self, hub: HubId) {
+    fn request_heads(&self, hub: HubId) {
         let sync = self.sync.clone();
-        let arrived = self.arrived.clone();
+        let arrived = self.response_sender.clone();
         cresset_tasks::spawn(async move {
             // The start-up check needs a response from the peer. A connection alone says nothing about our log.
             if !sync.log.writer.status().gate_open {
-                sync.log.state.ask.notify_one();
+                sync.log.state.heads_wanted.notify_one();
             }
-            match heads::compare(&sync, hub).await {
+            match heads::compare_with_peer(&sync, hub).await {
                 Ok(heads) if heads.is_empty() => {}
                 Ok(heads) => drop(arrived.send(SyncEngineInput::Heads { from: hub, heads }).await),
                 Err(error) => tracing::debug!(%hub, %error, "heads were not compared"),
@@ -291,9 +293,9 @@ impl ReplicationTask {
         });
     }
 
-    fn ask_notes(&self, hub: HubId, wanted: Vec<WantedNote>) {
+    fn request_checkpoints(&self, hub: HubId, wanted: Vec<WantedNote>) {
         let network = self.sync.network.clone();
-        let arrived = self.arrived.clone();
+        let arrived = self.response_sender.clone();
         cresset_tasks::spawn(async move {
             match network.request_notes(hub, wanted).await {
                 Ok(notes) => {
@@ -305,9 +307,9 @@ impl ReplicationTask {
         });
     }
 
-    fn ask_path(&self, hub: HubId, request: PathRequest) {
+    fn request_leaf_path(&self, hub: HubId, request: PathRequest) {
         let network = self.sync.network.clone();
-        let arrived = self.arrived.clone();
+        let arrived = self.response_sender.clone();
         cresset_tasks::spawn(async move {
             let path = network.request_path(hub, request).await;
             let path = path.inspect_err(|error| tracing::debug!(%hub, %error, "peer gave no Merkle path")).ok();
@@ -318,7 +320,7 @@ impl ReplicationTask {
 
     fn fetch_entries(&self, hub: HubId, log: LogId, from: LeafIndex, to: LeafIndex, head: TreeSize) {
         let network = self.sync.network.clone();
-        let arrived = self.arrived.clone();
+        let arrived = self.response_sender.clone();
         cresset_tasks::spawn(async move {
             let request = EntriesRequest { log, from, to, head };
             let fetched: Result<(), RequestError> = async {
@@ -337,20 +339,20 @@ impl ReplicationTask {
         });
     }
 
-    async fn misbehaviour(&mut self, peer: HubId, what: ProtocolViolation) {
+    async fn handle_violation(&mut self, peer: HubId, what: ProtocolViolation) {
         tracing::warn!(%peer, ?what, "a peer broke the protocol");
-        self.count(format!("{what:?}").to_lowercase());
+        self.count_refusal(format!("{what:?}").to_lowercase());
         if matches!(what, ProtocolViolation::Head) {
             let _ = self.sync.network.disconnect(peer).await;
         }
     }
 
-    fn count(&self, reason: String) {
+    fn count_refusal(&self, reason: String) {
         self.status.send_modify(|status| *status.refused.entry(reason).or_default() += 1);
     }
 
     fn restart_engine(&mut self) {
-        self.engine = match stored_engine(&self.sync) {
+        self.engine = match load_engine(&self.sync) {
             Ok(engine) => engine,
             Err(error) => return tracing::error!(%error, "replication cannot resume from the store"),
         };
@@ -360,27 +362,27 @@ impl ReplicationTask {
             let input = SyncEngineInput::PeerUp(peer.hub);
             for output in self.engine.step(self.sync.log.now(), input, &*self.sync.store.logs) {
                 if let SyncEngineOutput::AskHeads(hub) = output {
-                    self.ask_heads(hub);
+                    self.request_heads(hub);
                 }
             }
         }
     }
 }
 
-fn stored_engine(sync: &Replicator) -> Result<SyncEngine, StoreError> {
+fn load_engine(sync: &Replicator) -> Result<SyncEngine, StoreError> {
     let directory = sync.membership.snapshot().directory.clone();
     let mut stored = BTreeMap::new();
     for record in sync.store.logs.logs()? {
         if record.id != sync.log.id {
-            stored.insert(record.id, mirror_state(sync, &record.id)?);
+            stored.insert(record.id, load_mirror_state(sync, &record.id)?);
         }
     }
     let mut engine = SyncEngine::new(sync.me, directory, Arc::new(Verifier), stored);
-    evidence::resume(&sync.log, &mut engine)?;
+    evidence::restore_frozen_logs(&sync.log, &mut engine)?;
     Ok(engine)
 }
 
-fn mirror_state(sync: &Replicator, log: &LogId) -> Result<MirrorState, StoreError> {
+fn load_mirror_state(sync: &Replicator, log: &LogId) -> Result<MirrorState, StoreError> {
     let frontier = sync.store.logs.frontier(log)?;
     let directory = sync.membership.snapshot().directory.clone();
     let stored = sync.store.logs.head(log)?;

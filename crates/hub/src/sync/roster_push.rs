@@ -10,7 +10,7 @@ use cresset_protocol::membership::suspension::SignedSuspension;
 use tokio::task::JoinHandle;
 
 use super::Replicator;
-use crate::membership::portions::portions;
+use crate::membership::portions::split_into_messages;
 
 /// How often an up-to-date hub is checked again, in case it has newer state.
 const REPEAT_PERIOD: Duration = Duration::from_secs(60);
@@ -31,7 +31,7 @@ impl Drop for PushTask {
 impl PushTask {
     /// Starts without any knowledge of what the hub has.
     pub(super) fn start(sync: Arc<Replicator>, hub: HubId) -> Self {
-        Self(cresset_tasks::spawn(RosterPusher { sync, hub, roster: None, told: Vec::new() }.run()))
+        Self(cresset_tasks::spawn(RosterPusher { sync, hub, roster: None, sent_suspensions: Vec::new() }.run()))
     }
 }
 
@@ -41,13 +41,13 @@ struct RosterPusher {
     hub: HubId,
     /// The roster that the hub last reported.
     roster: Option<RosterDigest>,
-    told: Vec<SignedSuspension>,
+    sent_suspensions: Vec<SignedSuspension>,
 }
 
 impl RosterPusher {
     /// Synchronises the membership state with the peer after each change, and periodically.
     async fn run(mut self) {
-        let mut changes = self.sync.membership.changes();
+        let mut changes = self.sync.membership.subscribe();
         let mut retry = RETRY_MIN;
 
         loop {
@@ -57,9 +57,9 @@ impl RosterPusher {
             // Back off for as long as the two hubs differ.
             let mut pause = retry;
             retry = retry.saturating_mul(2).min(REPEAT_PERIOD);
-            match self.tell().await {
+            match self.synchronise_membership().await {
                 Ok(true) => {
-                    self.sync.membership.note_agreement(self.hub, version);
+                    self.sync.membership.record_agreement(self.hub, version);
                     pause = REPEAT_PERIOD;
                     retry = RETRY_MIN;
                 }
@@ -82,21 +82,25 @@ impl RosterPusher {
     }
 
     /// Exchanges what either side lacks, and returns whether both now have the same state.
-    async fn tell(&mut self) -> Result<bool, RequestError> {
-        let own_state = self.sync.membership.standing();
+    async fn synchronise_membership(&mut self) -> Result<bool, RequestError> {
+        let own_state = self.sync.membership.roster_state();
         let snapshot = self.sync.membership.snapshot();
 
-        self.told.retain(|suspension| snapshot.suspensions.contains(suspension));
-        let unsent: Vec<_> =
-            snapshot.suspensions.iter().filter(|suspension| !self.told.contains(suspension)).cloned().collect();
+        self.sent_suspensions.retain(|suspension| snapshot.suspensions.contains(suspension));
+        let unsent: Vec<_> = snapshot
+            .suspensions
+            .iter()
+            .filter(|suspension| !self.sent_suspensions.contains(suspension))
+            .cloned()
+            .collect();
 
         // Sync the roster first, since a suspension refers to the version that lists its signer. Skip this if the rosters are known
         // to match and there are new suspensions.
         if unsent.is_empty() || self.roster != Some(own_state.digest) {
             // An empty push only asks for the peer's state.
-            let peer_state = self.push(Vec::new()).await?;
+            let peer_state = self.push_suspensions(Vec::new()).await?;
             if peer_state == own_state {
-                self.told.clone_from(&snapshot.suspensions);
+                self.sent_suspensions.clone_from(&snapshot.suspensions);
                 return Ok(true);
             }
             if peer_state.digest != own_state.digest || unsent.is_empty() {
@@ -107,14 +111,14 @@ impl RosterPusher {
         // The peer answers each push with its new state.
         let mut peer_state = None;
         for chunk in unsent.chunks(SUSPENSIONS_PER_MESSAGE_MAX) {
-            peer_state = Some(self.push(chunk.to_vec()).await?);
-            self.told.extend_from_slice(chunk);
+            peer_state = Some(self.push_suspensions(chunk.to_vec()).await?);
+            self.sent_suspensions.extend_from_slice(chunk);
         }
-        Ok(peer_state == Some(self.sync.membership.standing()))
+        Ok(peer_state == Some(self.sync.membership.roster_state()))
     }
 
     /// Pushes suspensions; an empty list only asks for the hub's state.
-    async fn push(&mut self, suspensions: Vec<SignedSuspension>) -> Result<PeerRosterState, RequestError> {
+    async fn push_suspensions(&mut self, suspensions: Vec<SignedSuspension>) -> Result<PeerRosterState, RequestError> {
         let pushed = tokio::time::timeout(ANSWER_MAX, self.sync.network.push_suspensions(self.hub, suspensions));
         let standing = pushed.await.map_err(|_| RequestError::TimedOut)??;
         self.roster = Some(standing.digest);
@@ -132,7 +136,7 @@ impl RosterPusher {
         // Conflicting rosters are stored above the version in force. A hub that refuses one has accepted those before
         // it.
         if peer_version <= membership.newest_version() {
-            for message in portions(membership.rosters_after(start_after)) {
+            for message in split_into_messages(membership.rosters_after(start_after)) {
                 match network.push_roster(self.hub, message).await {
                     Ok(_) | Err(RequestError::Refused(RequestRejection::DoesNotVerify)) => {}
                     Err(error) => return Err(error),

@@ -13,8 +13,8 @@ use cresset_protocol::log::package::Package;
 use cresset_provenance::StoreError;
 
 use super::{Replicator, deliver, heads};
-use crate::log::relay::{may_have, owns};
-use crate::membership::portions::portions;
+use crate::log::relay::{is_log_owner, may_receive_envelope};
+use crate::membership::portions::split_into_messages;
 use crate::{policy, withdrawal};
 
 /// The server for peers. Its service is attached after the network has started, since the service holds the network
@@ -30,26 +30,30 @@ impl StoreServer {
         let _ = self.sync.set(sync);
     }
 
-    fn sync(&self) -> Result<&Replicator, RequestRejection> {
+    fn replicator(&self) -> Result<&Replicator, RequestRejection> {
         self.sync.get().map(|sync| &**sync).ok_or(RequestRejection::Busy)
     }
 }
 
 impl Serve for StoreServer {
     fn log(&self, _: &Peer, request: LogRequest) -> LogResponse {
-        let response = self.sync().and_then(|sync| match request {
-            LogRequest::Heads(query) => heads::answer(sync, &query).map(LogResponse::Heads).map_err(refusal),
-            LogRequest::Checkpoint(log) => checkpoint(sync, &log).map(LogResponse::Checkpoint),
-            LogRequest::Path(query) => {
-                heads::path(sync, &query).map(LogResponse::Path).ok_or(RequestRejection::NotFound)
+        let response = self.replicator().and_then(|sync| match request {
+            LogRequest::Heads(query) => {
+                heads::answer_comparison(sync, &query).map(LogResponse::Heads).map_err(to_rejection)
             }
-            LogRequest::Notes(wanted) => heads::notes(sync, &wanted).map(LogResponse::Notes).map_err(refusal),
+            LogRequest::Checkpoint(log) => load_checkpoint(sync, &log).map(LogResponse::Checkpoint),
+            LogRequest::Path(query) => {
+                heads::build_leaf_path(sync, &query).map(LogResponse::Path).ok_or(RequestRejection::NotFound)
+            }
+            LogRequest::Notes(wanted) => {
+                heads::load_checkpoints(sync, &wanted).map(LogResponse::Notes).map_err(to_rejection)
+            }
         });
         response.unwrap_or_else(LogResponse::Refused)
     }
 
     fn roster(&self, _: &Peer, request: RosterRequest) -> RosterResponse {
-        self.sync().and_then(|sync| handle_roster_request(sync, request)).unwrap_or_else(RosterResponse::Refused)
+        self.replicator().and_then(|sync| handle_roster_request(sync, request)).unwrap_or_else(RosterResponse::Refused)
     }
 
     fn package(
@@ -58,15 +62,15 @@ impl Serve for StoreServer {
         request: &EntriesRequest,
         at: LeafIndex,
     ) -> Result<(Vec<u8>, LeafIndex), RequestRejection> {
-        let sync = self.sync()?;
-        let tree = sync.store.logs.tree(&request.log).map_err(refusal)?;
-        let frozen = sync.store.logs.frozen_at(&request.log).map_err(refusal)?;
+        let sync = self.replicator()?;
+        let tree = sync.store.logs.tree(&request.log).map_err(to_rejection)?;
+        let frozen = sync.store.logs.frozen_at(&request.log).map_err(to_rejection)?;
         if tree.size() < request.head || frozen.is_some_and(|frozen| request.to.0 > frozen.0) {
             return Err(RequestRejection::NotFound);
         }
 
         let end = Package::end_after(at, request.head).min(request.to.0).min(at.0 + PACKAGE_LEAVES);
-        let entries = sync.store.logs.entries(&request.log, at.0..end).map_err(refusal)?;
+        let entries = sync.store.logs.entries(&request.log, at.0..end).map_err(to_rejection)?;
         let package = Package::pack(at, entries, request.head, &tree).map_err(|_| RequestRejection::Failed)?;
         let next = LeafIndex(at.0 + package.entries.len() as u64);
         Ok((package.to_bytes(), next))
@@ -75,11 +79,11 @@ impl Serve for StoreServer {
     /// Serves a byte range of an envelope, or of a backup that this hub keeps for the peer, if the peer may have
     /// it.
     fn envelope(&self, peer: &Peer, range: &EnvelopeRange) -> Result<EnvelopeBytes, RequestRejection> {
-        let sync = self.sync()?;
+        let sync = self.replicator()?;
 
-        let (total, bytes) = match sync.store.envelopes.kept_backup(&range.header).map_err(refusal)? {
+        let (total, bytes) = match sync.store.envelopes.kept_backup(&range.header).map_err(to_rejection)? {
             // A backup goes only to the hub that it belongs to.
-            Some((log, backup)) if owns(&sync.log, peer.hub, &log) => {
+            Some((log, backup)) if is_log_owner(&sync.log, peer.hub, &log) => {
                 let from = usize::try_from(range.offset).map_err(|_| RequestRejection::Invalid)?;
                 let rest = backup.get(from..).ok_or(RequestRejection::Invalid)?;
                 let part = rest.get(..usize::try_from(range.length).unwrap_or(usize::MAX)).unwrap_or(rest);
@@ -87,20 +91,20 @@ impl Serve for StoreServer {
             }
             Some(_) => return Err(RequestRejection::NotAllowed),
             None => {
-                let (log, header) = header_of(sync, &range.header)?;
-                if !may_have(&sync.log, peer, &log, header.terms().relay) {
+                let (log, header) = find_servable_header(sync, &range.header)?;
+                if !may_receive_envelope(&sync.log, peer, &log, header.terms().relay) {
                     return Err(RequestRejection::NotAllowed);
                 }
 
                 // Serve none of this hub's envelopes while releases are stopped, or before the start-up check has passed: a
                 // restored disk may hold objects that were withdrawn since.
                 let is_held = !sync.log.writer.status().gate_open || !sync.log.may_deliver();
-                if owns(&sync.log, sync.me, &log) && is_held {
+                if is_log_owner(&sync.log, sync.me, &log) && is_held {
                     return Err(RequestRejection::Busy);
                 }
 
                 let part = sync.store.envelopes.envelope_range(&range.header, range.offset, range.length);
-                part.map_err(refusal)?.ok_or(RequestRejection::NotFound)?
+                part.map_err(to_rejection)?.ok_or(RequestRejection::NotFound)?
             }
         };
 
@@ -111,13 +115,13 @@ impl Serve for StoreServer {
     }
 
     fn deliver(&self, peer: &Peer, delivery: Delivery) -> Result<DeliveryAck, RequestRejection> {
-        deliver::accept(self.sync()?, peer.hub, delivery)
+        deliver::accept(self.replicator()?, peer.hub, delivery)
     }
 
     fn receipts(&self, peer: &Peer, request: &ReceiptsRequest) -> Result<Vec<Receipt>, RequestRejection> {
-        let sync = self.sync()?;
-        let receipt = |(log, index): &(LogId, LeafIndex)| match owns(&sync.log, peer.hub, log) {
-            true => sync.withdrawals.receipt(log, *index).map_err(refusal),
+        let sync = self.replicator()?;
+        let receipt = |(log, index): &(LogId, LeafIndex)| match is_log_owner(&sync.log, peer.hub, log) {
+            true => sync.withdrawals.receipt_for_leaf(log, *index).map_err(to_rejection),
             false => Err(RequestRejection::NotAllowed),
         };
         request.views.iter().map(receipt).collect()
@@ -131,7 +135,7 @@ fn handle_roster_request(sync: &Replicator, request: RosterRequest) -> Result<Ro
     match request {
         // Send as many as fit in one message.
         RosterRequest::After(version) => {
-            let first_message = portions(membership.next_rosters(version)).into_iter().next();
+            let first_message = split_into_messages(membership.next_rosters(version)).into_iter().next();
             Ok(RosterResponse::Rosters(first_message.unwrap_or_default()))
         }
         RosterRequest::Push(rosters) => {
@@ -139,7 +143,7 @@ fn handle_roster_request(sync: &Replicator, request: RosterRequest) -> Result<Ro
                 tracing::warn!(%error, "a pushed roster is refused");
                 return Err(RequestRejection::DoesNotVerify);
             }
-            Ok(RosterResponse::Standing(membership.standing()))
+            Ok(RosterResponse::Standing(membership.roster_state()))
         }
         RosterRequest::Suspensions(suspensions) => {
             // An empty list only asks for this hub's state.
@@ -149,31 +153,32 @@ fn handle_roster_request(sync: &Replicator, request: RosterRequest) -> Result<Ro
                 tracing::warn!(%error, "a pushed suspension is refused");
                 return Err(RequestRejection::DoesNotVerify);
             }
-            Ok(RosterResponse::Standing(membership.standing()))
+            Ok(RosterResponse::Standing(membership.roster_state()))
         }
-        RosterRequest::Policy(digest) => policy::serve(&sync.policy, &digest).map(RosterResponse::Policy),
+        RosterRequest::Policy(digest) => policy::serve_bundle(&sync.policy, &digest).map(RosterResponse::Policy),
     }
 }
 
-fn header_of(sync: &Replicator, digest: &HeaderDigest) -> Result<(LogId, EnvelopeHeader), RequestRejection> {
-    let (log, index) = sync.store.logs.locate_header(digest).map_err(refusal)?.ok_or(RequestRejection::NotFound)?;
-    let is_withdrawn = withdrawal::is_withdrawn(&sync.store, &log, index).map_err(refusal)?;
-    if is_withdrawn || sync.store.logs.is_behind_fork(&log, index).map_err(refusal)? {
+fn find_servable_header(sync: &Replicator, digest: &HeaderDigest) -> Result<(LogId, EnvelopeHeader), RequestRejection> {
+    let (log, index) =
+        sync.store.logs.locate_header(digest).map_err(to_rejection)?.ok_or(RequestRejection::NotFound)?;
+    let is_withdrawn = withdrawal::is_withdrawn(&sync.store, &log, index).map_err(to_rejection)?;
+    if is_withdrawn || sync.store.logs.is_behind_fork(&log, index).map_err(to_rejection)? {
         return Err(RequestRejection::NotFound);
     }
 
-    let entry = sync.store.logs.entry(&log, index).map_err(refusal)?;
+    let entry = sync.store.logs.entry(&log, index).map_err(to_rejection)?;
     let wire = entry.header.ok_or(RequestRejection::NotFound)?;
     let header = EnvelopeHeader::from_wire(&wire, &sync.log.consortium, &log).map_err(|_| RequestRejection::Failed)?;
     Ok((log, header))
 }
 
-fn checkpoint(sync: &Replicator, log: &LogId) -> Result<Head, RequestRejection> {
-    let head = sync.store.logs.head(log).map_err(refusal)?.ok_or(RequestRejection::NotFound)?;
+fn load_checkpoint(sync: &Replicator, log: &LogId) -> Result<Head, RequestRejection> {
+    let head = sync.store.logs.head(log).map_err(to_rejection)?.ok_or(RequestRejection::NotFound)?;
     Ok(Head { log: *log, note: head.note })
 }
 
-fn refusal(error: StoreError) -> RequestRejection {
+fn to_rejection(error: StoreError) -> RequestRejection {
     match error {
         StoreError::UnknownLog { .. } => RequestRejection::NotFound,
         error => {

@@ -23,7 +23,7 @@ async fn an_urgent_delivery_goes_before_those_that_wait() {
         publish(&hub, number, "tlp:red", lane).await;
     }
     let to = hub.services.log.membership.snapshot().roster.find("LU").unwrap().id;
-    let due = super::deliver::due(&hub.services.sync, &to).unwrap();
+    let due = super::deliver::load_due_deliveries(&hub.services.sync, &to).unwrap();
     let order: Vec<_> = due.iter().map(|(is_urgent, _, delivery)| (*is_urgent, delivery.index)).collect();
     assert!(
         matches!(order[..], [(true, alert), (false, first), (false, second), ..] if first < second && first < alert),

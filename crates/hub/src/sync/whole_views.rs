@@ -7,7 +7,7 @@ use cresset_protocol::ids::HubId;
 use cresset_provenance::objects::ObjectRef;
 
 use crate::log::erasures::version_at;
-use crate::log::relay::owns;
+use crate::log::relay::is_log_owner;
 use crate::publish::commit::patches;
 use crate::publish::{PublishError, Publisher};
 use crate::withdrawal;
@@ -21,13 +21,13 @@ impl ViewHandler for Publisher {
     fn whole_view(&self, hub: HubId, request: &ViewRequest) -> Result<Vec<u8>, RequestRejection> {
         // A restored disk may hold objects that were withdrawn since.
         let may_send = self.log().writer.status().gate_open && self.log().may_deliver();
-        if owns(self.log(), self.me(), &request.log) && !may_send {
+        if is_log_owner(self.log(), self.me(), &request.log) && !may_send {
             return Err(RequestRejection::Busy);
         }
 
-        let payload = payload_for(self, hub, request).map_err(|error| {
+        let payload = load_permitted_view(self, hub, request).map_err(|error| {
             tracing::warn!(%hub, %error, "cannot build the whole view that a hub has requested");
-            if error.is_passing() { RequestRejection::Failed } else { RequestRejection::NotAllowed }
+            if error.is_transient() { RequestRejection::Failed } else { RequestRejection::NotAllowed }
         })?;
         let payload = payload.filter(|payload| request.target.matches(payload)).ok_or(RequestRejection::NotAllowed)?;
         tracing::info!(%hub, log = %request.log, index = %request.index, "sending a whole view to a hub that lacks the base of its patch");
@@ -35,17 +35,21 @@ impl ViewHandler for Publisher {
     }
 }
 
-fn payload_for(service: &Publisher, hub: HubId, request: &ViewRequest) -> Result<Option<Vec<u8>>, PublishError> {
+fn load_permitted_view(
+    service: &Publisher,
+    hub: HubId,
+    request: &ViewRequest,
+) -> Result<Option<Vec<u8>>, PublishError> {
     let ViewRequest { log, index, .. } = *request;
     if !service.membership().snapshot().may_receive(&hub) || withdrawal::is_withdrawn(service.store(), &log, index)? {
         return Ok(None);
     }
-    if owns(service.log(), service.me(), &log) {
-        return patches::whole_view(service, hub, &log, index);
+    if is_log_owner(service.log(), service.me(), &log) {
+        return patches::rebuild_whole_view(service, hub, &log, index);
     }
 
     // Only the origin decides who else reads its objects.
-    if !owns(service.log(), hub, &log) {
+    if !is_log_owner(service.log(), hub, &log) {
         return Ok(None);
     }
     let Some((uuid, version)) = version_at(service.store(), &log, index)? else { return Ok(None) };

@@ -18,9 +18,9 @@ const ASK_PAUSE_MAX: Duration = Duration::from_secs(900);
 const ASK_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Applies the withdrawals in all logs, for as long as the node runs.
-pub(crate) async fn follow(sync: Arc<Replicator>) {
+pub(crate) async fn apply_withdrawals(sync: Arc<Replicator>) {
     loop {
-        if follow_once(&sync) {
+        if apply_next_withdrawals(&sync) {
             tokio::task::yield_now().await;
         } else {
             let _ = tokio::time::timeout(FOLLOW_PERIOD, sync.withdrawals.arrived.notified()).await;
@@ -29,8 +29,8 @@ pub(crate) async fn follow(sync: Arc<Replicator>) {
 }
 
 /// Returns whether there are more leaves to read.
-pub(super) fn follow_once(sync: &Replicator) -> bool {
-    cresset_tasks::block_in_place(|| sync.withdrawals.follow(&sync.ingest.intake)).unwrap_or_else(|error| {
+pub(super) fn apply_next_withdrawals(sync: &Replicator) -> bool {
+    cresset_tasks::block_in_place(|| sync.withdrawals.scan_logs(&sync.ingest.ingest_lock)).unwrap_or_else(|error| {
         tracing::error!(%error, "withdrawals cannot be applied");
         false
     })
@@ -45,24 +45,28 @@ pub(crate) async fn collect_receipts(sync: Arc<Replicator>) {
             tokio::time::sleep(pause).await;
         }
         pause = (pause * 2).min(ASK_PAUSE_MAX);
-        match cresset_tasks::block_in_place(|| sync.withdrawals.pending_recalls()) {
-            Ok(recalls) => ask_all(&sync, &recalls, |recall, hub| !recall.is_settled_with(hub)).await,
+        match cresset_tasks::block_in_place(|| sync.withdrawals.list_pending_records()) {
+            Ok(recalls) => poll_peers_for_receipts(&sync, &recalls, |recall, hub| !recall.is_settled_with(hub)).await,
             Err(error) => tracing::error!(%error, "the register of withdrawals cannot be read"),
         }
     }
 }
 
 /// Asks every connected hub about these withdrawals now, even if it has reported before: it may have been restored since.
-pub async fn refresh(sync: &Replicator, recalls: &[WithdrawalRecord]) {
-    ask_all(sync, recalls, |recall, hub| !recall.views_for(hub).is_empty()).await;
+pub async fn refresh_receipts(sync: &Replicator, recalls: &[WithdrawalRecord]) {
+    poll_peers_for_receipts(sync, recalls, |recall, hub| !recall.views_for(hub).is_empty()).await;
 }
 
-async fn ask_all(sync: &Replicator, recalls: &[WithdrawalRecord], is_asked: fn(&WithdrawalRecord, &HubId) -> bool) {
+async fn poll_peers_for_receipts(
+    sync: &Replicator,
+    recalls: &[WithdrawalRecord],
+    is_asked: fn(&WithdrawalRecord, &HubId) -> bool,
+) {
     let hubs = sync.network.peers().into_iter().filter(|peer| !peer.limited).map(|peer| peer.hub);
     let polls = hubs.map(|hub| async move {
         let recalls: Vec<&WithdrawalRecord> = recalls.iter().filter(|recall| is_asked(recall, &hub)).collect();
         for recalls in recalls.chunks(RECEIPTS_PER_REQUEST_MAX) {
-            let response = tokio::time::timeout(ASK_TIMEOUT, ask(sync, hub, recalls)).await;
+            let response = tokio::time::timeout(ASK_TIMEOUT, fetch_receipts(sync, hub, recalls)).await;
             let receipts = match response.unwrap_or(Err(RequestError::TimedOut)) {
                 Ok(receipts) => receipts,
                 Err(RequestError::Unsupported) => vec![None; recalls.len()],
@@ -71,7 +75,7 @@ async fn ask_all(sync: &Replicator, recalls: &[WithdrawalRecord], is_asked: fn(&
 
             let reports = receipts.into_iter().map(|receipt| ComplianceReport { receipt, at: sync.log.now() });
             let reports = recalls.iter().copied().zip(reports).collect();
-            if let Err(error) = cresset_tasks::block_in_place(|| sync.withdrawals.note_reports(hub, reports)) {
+            if let Err(error) = cresset_tasks::block_in_place(|| sync.withdrawals.store_reports(hub, reports)) {
                 return tracing::error!(%hub, %error, "receipts cannot be stored");
             }
         }
@@ -80,7 +84,7 @@ async fn ask_all(sync: &Replicator, recalls: &[WithdrawalRecord], is_asked: fn(&
 }
 
 /// For each withdrawal, the worst of a hub's receipts for its views.
-async fn ask(
+async fn fetch_receipts(
     sync: &Replicator,
     hub: HubId,
     recalls: &[&WithdrawalRecord],

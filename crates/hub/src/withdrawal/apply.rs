@@ -29,7 +29,7 @@ impl Withdrawals {
     ///
     /// If the origin withdraws too much in a day, its key may be stolen, and the cases wait for a person's
     /// confirmation.
-    pub(super) fn open_cases_for(
+    pub(super) fn hide_and_open_cases(
         &self,
         origin: HubId,
         log_size: u64,
@@ -43,7 +43,7 @@ impl Withdrawals {
         let first = withdrawn.first().and_then(|(_, copy)| copy.as_ref()).map(|copy| copy.object);
         let partner = self.partner_of(origin, first)?;
         let counter_name = partner.map_or_else(|| origin.to_string(), |partner| partner.to_string());
-        let mut recent = RecentWithdrawals::of(&self.store, &counter_name, now)?;
+        let mut recent = RecentWithdrawals::load(&self.store, &counter_name, now)?;
         let was_mass = recent.is_mass(log_size);
 
         // The suppression list keeps withdrawn content from being published again.
@@ -57,7 +57,7 @@ impl Withdrawals {
                 None => Some(self.start_case(origin, &withdrawal, copy, now, &mut update)?),
             };
             if let Some(case) = case {
-                recent.count(&case, now);
+                recent.count_case(&case, now);
                 cases.insert((withdrawal.log, withdrawal.index), case);
             }
         }
@@ -72,7 +72,7 @@ impl Withdrawals {
         }
 
         for case in cases.values_mut() {
-            case.is_mass |= recent.stops(case, log_size);
+            case.is_mass |= recent.requires_confirmation(case, log_size);
             case.save_as_open(&mut update);
             self.queue_case(case, &mut update);
         }
@@ -80,7 +80,7 @@ impl Withdrawals {
         recent.save(&counter_name, &mut update);
         self.store.update(update)?;
 
-        self.publisher.suppressions().notice_pending();
+        self.publisher.suppressions().mark_pending();
         self.due.notify_one();
         self.cascading.notify_one();
         self.revision.fetch_add(1, Ordering::SeqCst);
@@ -157,11 +157,11 @@ impl Withdrawals {
         }
 
         let Some(copy) = copy else { return Ok(None) };
-        Ok(self.publisher.catalog().import(&copy.uuid)?.map(|import| import.partner))
+        Ok(self.publisher.catalog().load_import_record(&copy.uuid)?.map(|import| import.partner))
     }
 
     fn stop_serving(&self, record: &ObjectRecord, update: &mut WithdrawalBatch) -> Result<(), StoreError> {
-        self.hide_in(record, update)?;
+        self.hide_in_batch(record, update)?;
         if record.origin != self.log.me {
             let statement = SlotStatement::Ack { target: self.leaf_of(record)?, at: self.log.now() };
             update.statements.push(codec::encode(&statement));
@@ -172,12 +172,12 @@ impl Withdrawals {
     /// Stops serving one stored version, and keeps it.
     pub fn hide(&self, record: &ObjectRecord) -> Result<(), StoreError> {
         let mut update = WithdrawalBatch::default();
-        self.hide_in(record, &mut update)?;
+        self.hide_in_batch(record, &mut update)?;
         if update.standings.is_empty() && update.cursors.is_empty() { Ok(()) } else { self.store.update(update) }
     }
 
     /// Adds to `update` the changes that stop one copy from being served, or from being accepted in review.
-    pub(super) fn hide_in(&self, record: &ObjectRecord, update: &mut WithdrawalBatch) -> Result<(), StoreError> {
+    pub(super) fn hide_in_batch(&self, record: &ObjectRecord, update: &mut WithdrawalBatch) -> Result<(), StoreError> {
         match record.standing {
             ObjectStatus::Own | ObjectStatus::Admitted => {
                 update.standings.push((record.object, ObjectStatus::Withdrawn));
@@ -185,7 +185,7 @@ impl Withdrawals {
             // Drop it instead of marking it withdrawn: it was never served, and its UUID may belong to another hub.
             ObjectStatus::Held => {
                 let mut numbers = Vec::new();
-                for (number, case) in review::cases(&self.review)? {
+                for (number, case) in review::load_cases(&self.review)? {
                     if matches!(case, review::ReviewQueueCase::Received(held) if held.object == record.object) {
                         numbers.push(number);
                     }

@@ -36,14 +36,18 @@ impl Withdrawals {
             {
                 continue;
             }
-            if let Some(publication) = self.publication(&case, published_until)? {
+            if let Some(publication) = self.publication_digest(&case, published_until)? {
                 withdrawals.push(BlindWithdrawal { publication, class: case.class });
             }
         }
         Ok(withdrawals)
     }
 
-    fn publication(&self, case: &WithdrawalCase, until: UnixSeconds) -> Result<Option<PublicationDigest>, StoreError> {
+    fn publication_digest(
+        &self,
+        case: &WithdrawalCase,
+        until: UnixSeconds,
+    ) -> Result<Option<PublicationDigest>, StoreError> {
         let leaf = match self.store.logs.entry(&case.log, case.index) {
             Err(StoreError::OutOfRange { .. } | StoreError::Gap { .. }) => return Ok(None),
             entry => entry?.leaf,
@@ -53,11 +57,11 @@ impl Withdrawals {
         }
 
         if case.origin != self.log.me {
-            return Ok(Some(PublicationDigest::of_leaf(&leaf.hash())));
+            return Ok(Some(PublicationDigest::from_leaf(&leaf.hash())));
         }
 
         // Skip dropped copies: a re-imported version has the same root and must not be withdrawn.
         let copy = case.load_copy(&self.store)?.filter(|copy| copy.standing == ObjectStatus::Withdrawn);
-        Ok(copy.map(|copy| PublicationDigest::of_root(&copy.object_root)))
+        Ok(copy.map(|copy| PublicationDigest::from_root(&copy.object_root)))
     }
 }

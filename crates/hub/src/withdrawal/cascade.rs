@@ -22,7 +22,7 @@ use crate::catalog::ownership::own_versions;
 use crate::catalog::{Change, ChangeKind, Cursor, Follower, superseded};
 use crate::error::ServiceError;
 use crate::publish::derived::dependents::{self, Dependent, Parent};
-use crate::publish::derived::{ALL_VERSIONS, RaisedParts, container_class, lacking};
+use crate::publish::derived::{ALL_VERSIONS, RaisedParts, container_class, find_missing_restriction};
 
 /// Key prefix for withdrawn objects with unprocessed dependents. The key includes the class, so a stronger one is not lost.
 const QUEUED: &str = "withdrawal/cascade/";
@@ -49,7 +49,7 @@ const INPUT_UNSHARED: &str = "an input is no longer shared with this hub";
 pub async fn withdraw_derived(service: Arc<Withdrawals>) {
     let mut changes = service.publisher.catalog().subscribe();
     loop {
-        match cresset_tasks::block_in_place(|| service.cascade()) {
+        match cresset_tasks::block_in_place(|| service.run_cascade_round()) {
             Ok(true) => tokio::task::yield_now().await,
             Ok(false) => {
                 tokio::select! {
@@ -66,25 +66,25 @@ pub async fn withdraw_derived(service: Arc<Withdrawals>) {
     }
 }
 
-pub(super) fn queue(source: &LineageSource, class: Class, update: &mut WithdrawalBatch) {
+pub(super) fn queue_withdrawn_input(source: &LineageSource, class: Class, update: &mut WithdrawalBatch) {
     let name = format!("{QUEUED}{}/{}/{}", source.uuid, source.version, class_name(class));
-    update.cursors.extend([lineage::withdrawal_row(source, class), rows::put(name, &source.uuid)]);
+    update.cursors.extend([lineage::withdrawal_row(source, class), rows::encode_row(name, &source.uuid)]);
 }
 
 /// Queues the dependents of an object that has a later version which the change feed does not report.
 pub(super) fn queue_examination(uuid: &ObjectUuid, update: &mut WithdrawalBatch) {
-    update.cursors.push(rows::put(format!("{QUEUED}{uuid}/superseded"), uuid));
+    update.cursors.push(rows::encode_row(format!("{QUEUED}{uuid}/superseded"), uuid));
 }
 
 /// The parents that this hub has not opened. Those of the object's own hub do not count, since that hub takes back both together.
-fn unopened<'p>(derived: &'p ObjectRecord, parents: &'p [Parent]) -> impl Iterator<Item = &'p Parent> {
+fn unopened_parents<'p>(derived: &'p ObjectRecord, parents: &'p [Parent]) -> impl Iterator<Item = &'p Parent> {
     parents.iter().filter(move |parent| parent.source.is_none() && parent.origin != derived.origin)
 }
 
 impl Withdrawals {
     /// The served objects, of any hub, that go when all versions of an object are withdrawn.
     pub fn derived_objects(&self, uuid: &ObjectUuid) -> Result<BTreeSet<ObjectUuid>, StoreError> {
-        self.publisher.withdrawn_with(uuid, *ALL_VERSIONS.end())
+        self.publisher.find_dependents_to_withdraw(uuid, *ALL_VERSIONS.end())
     }
 
     /// Queues a case's copy. An unconfirmed mass withdrawal by another hub or a partner cascades as `Class::Error`, so that a
@@ -92,21 +92,25 @@ impl Withdrawals {
     pub(super) fn queue_case(&self, case: &WithdrawalCase, update: &mut WithdrawalBatch) {
         let Some(object) = case.object else { return };
         let is_own = || case.origin == self.log.me && matches!(self.partner_of(case.origin, case.object), Ok(None));
-        let class = if case.is_stopped() && !is_own() { Class::Error } else { case.class.0 };
-        queue(&LineageSource { uuid: object.uuid, version: object.version, origin: case.origin }, class, update);
+        let class = if case.awaits_confirmation() && !is_own() { Class::Error } else { case.class.0 };
+        queue_withdrawn_input(
+            &LineageSource { uuid: object.uuid, version: object.version, origin: case.origin },
+            class,
+            update,
+        );
     }
 
     /// One round; returns whether there may be more to do.
-    pub(super) fn cascade(&self) -> Result<bool, ServiceError> {
+    pub(super) fn run_cascade_round(&self) -> Result<bool, ServiceError> {
         // Run all steps even if one fails.
-        let rebuilt = self.follow_rebuilt();
-        let stored = self.examine_stored();
-        let withdrawn = self.examine_queued();
-        self.examine_early()?;
+        let rebuilt = self.resolve_pending_inputs();
+        let stored = self.examine_stored_versions();
+        let withdrawn = self.examine_queued_inputs();
+        self.recheck_early_arrivals()?;
         Ok(rebuilt? | stored? | withdrawn?)
     }
 
-    fn examine_queued(&self) -> Result<bool, ServiceError> {
+    fn examine_queued_inputs(&self) -> Result<bool, ServiceError> {
         let names = self.store.cursors.cursor_names(QUEUED)?;
         let mut last_error = None;
         for name in names.iter().map(|name| format!("{QUEUED}{name}")) {
@@ -124,14 +128,14 @@ impl Withdrawals {
     }
 
     /// Checks new versions: each may restrict objects derived from it, or have an input that was withdrawn before it was signed.
-    fn examine_stored(&self) -> Result<bool, ServiceError> {
+    fn examine_stored_versions(&self) -> Result<bool, ServiceError> {
         let catalog = self.publisher.catalog();
         let follower = Follower::with_key(catalog.clone(), FEED);
 
         // Once, start from the beginning, to discover the inputs of what earlier releases stored.
         if self.store.cursors.cursor(REWOUND)?.is_none() {
             follower.set_position(Cursor::START)?;
-            self.store.cursors.change_cursors([rows::put(REWOUND.to_owned(), &self.log.now())])?;
+            self.store.cursors.change_cursors([rows::encode_row(REWOUND.to_owned(), &self.log.now())])?;
         }
 
         follower.advance(|changes| self.examine_changes(changes))
@@ -143,10 +147,10 @@ impl Withdrawals {
         let (own, received): (Vec<_>, Vec<_>) = stored.clone().partition(|record| record.origin == self.log.me);
 
         // Where no inputs were declared at this hub, they have to be discovered first.
-        self.examine_received(received)?;
+        self.discover_inputs_of_received(received)?;
         for record in own.iter().filter(|record| is_annotation(&record.object.uuid)) {
-            if lineage::sources(&self.store, &record.object.uuid, record.object.version)?.is_none() {
-                self.examine_undeclared(record)?;
+            if lineage::load_sources(&self.store, &record.object.uuid, record.object.version)?.is_none() {
+                self.discover_and_check_inputs(record)?;
             }
         }
         if dependents::is_empty(&self.store)? {
@@ -166,14 +170,14 @@ impl Withdrawals {
         // An input of an own version may have been withdrawn before that version was signed.
         for record in own {
             let sources =
-                lineage::sources(&self.store, &record.object.uuid, record.object.version)?.unwrap_or_default();
+                lineage::load_sources(&self.store, &record.object.uuid, record.object.version)?.unwrap_or_default();
             let to_dependent = |source| Dependent { record: record.clone(), source, is_declared: true };
-            self.follow_inputs(sources.into_iter().map(to_dependent), &ALL_VERSIONS)?;
+            self.propagate_input_changes(sources.into_iter().map(to_dependent), &ALL_VERSIONS)?;
         }
         Ok(())
     }
 
-    fn examine_received(&self, mut records: Vec<&ObjectRecord>) -> Result<(), ServiceError> {
+    fn discover_inputs_of_received(&self, mut records: Vec<&ObjectRecord>) -> Result<(), ServiceError> {
         records.sort_by_key(|record| (record.object.log, record.object.index));
         let runs = records.chunk_by(|one, next| {
             one.object.log == next.object.log && next.object.index.0 - one.object.index.0 <= PREFETCH_GAP_MAX
@@ -183,27 +187,27 @@ impl Withdrawals {
             let (Some(first), Some(last)) = (run.first(), run.last()) else { continue };
             let _prefetch =
                 self.store.prefetch_openings(&first.object.log, first.object.index.0..last.object.index.0 + 1);
-            run.iter().try_for_each(|record| self.examine_undeclared(record))?;
+            run.iter().try_for_each(|record| self.discover_and_check_inputs(record))?;
         }
         Ok(())
     }
 
     /// Discovers the inputs of a new version, which may have been taken back before it arrived.
-    fn examine_undeclared(&self, record: &ObjectRecord) -> Result<(), ServiceError> {
-        let parents = dependents::parents(&self.publisher, record)?;
-        let sources = dependents::discover(&self.publisher, record, &parents)?;
+    fn discover_and_check_inputs(&self, record: &ObjectRecord) -> Result<(), ServiceError> {
+        let parents = dependents::load_parents(&self.publisher, record)?;
+        let sources = dependents::record_discovered_inputs(&self.publisher, record, &parents)?;
 
-        if record.standing == ObjectStatus::Admitted && unopened(record, &parents).next().is_some() {
-            let name = rows::of_leaf(EARLY, &record.object.log, record.object.index);
-            self.store.cursors.change_cursors(vec![rows::put(name, &record.object)])?;
+        if record.standing == ObjectStatus::Admitted && unopened_parents(record, &parents).next().is_some() {
+            let name = rows::key_for_leaf(EARLY, &record.object.log, record.object.index);
+            self.store.cursors.change_cursors(vec![rows::encode_row(name, &record.object)])?;
         }
 
         let dependent = |source| Dependent { record: record.clone(), source, is_declared: false };
-        self.follow_inputs(sources.into_iter().map(dependent), &ALL_VERSIONS)
+        self.propagate_input_changes(sources.into_iter().map(dependent), &ALL_VERSIONS)
     }
 
     /// Examines the copies that arrived before one of their parents.
-    fn examine_early(&self) -> Result<(), ServiceError> {
+    fn recheck_early_arrivals(&self) -> Result<(), ServiceError> {
         if self.store.cursors.cursors_from(EARLY, "", 1)?.is_empty() {
             return Ok(());
         }
@@ -212,8 +216,8 @@ impl Withdrawals {
             for (_, row) in self.store.cursors.cursors_from(&format!("{EARLY}{}/", log.id), "", EARLY_PER_LOG_MAX)? {
                 let copy: ObjectRef =
                     minicbor::decode(&row).map_err(|_| StoreError::Inconsistent { what: "lineage" })?;
-                if self.settle_early(&copy)? {
-                    self.store.cursors.remove_cursor(&rows::of_leaf(EARLY, &copy.log, copy.index))?;
+                if self.resolve_early_arrival(&copy)? {
+                    self.store.cursors.remove_cursor(&rows::key_for_leaf(EARLY, &copy.log, copy.index))?;
                 }
             }
         }
@@ -222,14 +226,14 @@ impl Withdrawals {
 
     /// Checks a received copy that arrived before one of its parents, and hides it if that parent was withdrawn or
     /// superseded. Returns whether the copy no longer waits for a parent.
-    fn settle_early(&self, copy: &ObjectRef) -> Result<bool, ServiceError> {
+    fn resolve_early_arrival(&self, copy: &ObjectRef) -> Result<bool, ServiceError> {
         let copies = self.store.catalog.object_records(&copy.uuid)?;
         let served = copies.iter().find(|record| record.object == *copy && record.standing == ObjectStatus::Admitted);
         let Some(record) = served else { return Ok(true) };
 
         // A hub that was away never opens an input that was taken back, and knows only its leaf.
-        let parents = dependents::parents(&self.publisher, record)?;
-        for parent in unopened(record, &parents) {
+        let parents = dependents::load_parents(&self.publisher, record)?;
+        for parent in unopened_parents(record, &parents) {
             let has_case = match parent.index {
                 Some(index) => is_withdrawn(&self.store, &parent.log, index)?,
                 None => false,
@@ -241,11 +245,11 @@ impl Withdrawals {
         }
 
         let is_recent = self.log.now().0 < record.stored.0.saturating_add(EARLY_WAIT_S);
-        if is_recent && unopened(record, &parents).next().is_some() {
+        if is_recent && unopened_parents(record, &parents).next().is_some() {
             return Ok(false);
         }
 
-        self.examine_undeclared(record)?;
+        self.discover_and_check_inputs(record)?;
         Ok(true)
     }
 
@@ -254,12 +258,12 @@ impl Withdrawals {
         input: &ObjectUuid,
         among: &RangeInclusive<ObjectVersion>,
     ) -> Result<(), ServiceError> {
-        self.follow_inputs(dependents::of_input(&self.publisher, input)?, among)
+        self.propagate_input_changes(dependents::find_direct_dependents(&self.publisher, input)?, among)
     }
 
     /// Withdraws or hides each derived object whose input is withdrawn, no longer shared, or restricted by one of
     /// `input_versions`.
-    fn follow_inputs(
+    fn propagate_input_changes(
         &self,
         dependents: impl IntoIterator<Item = Dependent>,
         input_versions: &RangeInclusive<ObjectVersion>,
@@ -271,12 +275,12 @@ impl Withdrawals {
         let mut raised_by_input = BTreeMap::new();
         for dependent in dependents {
             if let Some(class) = self.withdrawal_of_input(&dependent)? {
-                self.take_back(&dependent, class, INPUT_WITHDRAWN)?;
+                self.withdraw_or_hide_dependent(&dependent, class, INPUT_WITHDRAWN)?;
                 continue;
             }
 
             // Skip the comparison if even its strongest result would change nothing.
-            if !self.would_change(&dependent.record, Class::SourceProtection)? {
+            if !self.would_withdrawal_apply(&dependent.record, Class::SourceProtection)? {
                 continue;
             }
 
@@ -285,13 +289,15 @@ impl Withdrawals {
                 if *input_versions.start() == dependent.source.version { &ALL_VERSIONS } else { input_versions };
             let raised = match raised_by_input.entry(dependent.source) {
                 Entry::Occupied(known) => known.into_mut(),
-                Entry::Vacant(new) => new.insert(RaisedParts::since(catalog, &dependent.source, input_versions, now)?),
+                Entry::Vacant(new) => {
+                    new.insert(RaisedParts::from_later_versions(catalog, &dependent.source, input_versions, now)?)
+                }
             };
 
             if let Some(class) = self.restriction_of_input(&dependent, raised)? {
-                self.take_back(&dependent, class, INPUT_RESTRICTED)?;
+                self.withdraw_or_hide_dependent(&dependent, class, INPUT_RESTRICTED)?;
             } else if self.has_lost_subject(&dependent)? {
-                self.take_back(&dependent, Class::Error, INPUT_UNSHARED)?;
+                self.withdraw_or_hide_dependent(&dependent, Class::Error, INPUT_UNSHARED)?;
             }
         }
         Ok(())
@@ -305,11 +311,11 @@ impl Withdrawals {
 
         let catalog = self.publisher.catalog();
         let now = self.log.now();
-        if !raised.restrict(catalog, &dependent.record, now)? {
+        if !raised.is_violated_by(catalog, &dependent.record, now)? {
             return Ok(None);
         }
 
-        let is_confirmed = raised.confirmed().restrict(catalog, &dependent.record, now)?;
+        let is_confirmed = raised.without_assumed().is_violated_by(catalog, &dependent.record, now)?;
         let destroys = is_confirmed && !self.predates_upgrade(dependent)?;
         Ok(Some(if destroys { Class::SourceProtection } else { Class::Error }))
     }
@@ -339,7 +345,7 @@ impl Withdrawals {
     }
 
     fn withdrawal_of_input(&self, Dependent { record, source, .. }: &Dependent) -> Result<Option<Class>, StoreError> {
-        let class = lineage::withdrawal_of(&self.store, source)?;
+        let class = lineage::load_withdrawal_reason(&self.store, source)?;
         if class.is_none() || record.origin == self.log.me || source.origin != self.log.me {
             return Ok(class);
         }
@@ -363,11 +369,11 @@ impl Withdrawals {
             return Ok(false);
         };
         let classes = container_class(catalog, &dependent.record)?.zip(container_class(catalog, &later)?);
-        Ok(classes.is_some_and(|(derived, input)| lacking(&derived, &input, self.log.now()).is_some()))
+        Ok(classes.is_some_and(|(derived, input)| find_missing_restriction(&derived, &input, self.log.now()).is_some()))
     }
 
     /// Whether taking a version back in this class has any effect.
-    fn would_change(&self, derived: &ObjectRecord, class: Class) -> Result<bool, StoreError> {
+    fn would_withdrawal_apply(&self, derived: &ObjectRecord, class: Class) -> Result<bool, StoreError> {
         if derived.origin != self.log.me {
             return Ok(derived.standing == ObjectStatus::Admitted);
         }
@@ -377,9 +383,14 @@ impl Withdrawals {
     }
 
     /// Withdraws an own version and those before it, or hides a received one.
-    fn take_back(&self, dependent: &Dependent, class: Class, reason: &str) -> Result<(), ServiceError> {
+    fn withdraw_or_hide_dependent(
+        &self,
+        dependent: &Dependent,
+        class: Class,
+        reason: &str,
+    ) -> Result<(), ServiceError> {
         let Dependent { record, source, .. } = dependent;
-        if !self.would_change(record, class)? {
+        if !self.would_withdrawal_apply(record, class)? {
             return Ok(());
         }
         if record.origin != self.log.me {

@@ -50,7 +50,7 @@ pub struct WithdrawalCase {
 
 impl WithdrawalCase {
     pub(crate) fn get(store: &Store, log: &LogId, index: LeafIndex) -> Result<Option<Self>, StoreError> {
-        rows::get(store, &rows::of_leaf(CASE, log, index))
+        rows::get(store, &rows::key_for_leaf(CASE, log, index))
     }
 
     /// The record of the withdrawn copy, if this hub has one.
@@ -63,31 +63,31 @@ impl WithdrawalCase {
 
     /// Stores the case as one with data still to be destroyed.
     pub(super) fn save_as_open(&self, update: &mut WithdrawalBatch) {
-        update.cursors.push(rows::put(rows::of_leaf(CASE, &self.log, self.index), self));
-        update.cursors.push((rows::of_leaf(OPEN, &self.log, self.index), Some(Vec::new())));
+        update.cursors.push(rows::encode_row(rows::key_for_leaf(CASE, &self.log, self.index), self));
+        update.cursors.push((rows::key_for_leaf(OPEN, &self.log, self.index), Some(Vec::new())));
     }
 
     /// Stores the case as one in which nothing is left to do.
     pub(super) fn save_as_closed(&self, update: &mut WithdrawalBatch) {
-        update.cursors.push(rows::put(rows::of_leaf(CASE, &self.log, self.index), self));
-        update.cursors.push((rows::of_leaf(OPEN, &self.log, self.index), None));
+        update.cursors.push(rows::encode_row(rows::key_for_leaf(CASE, &self.log, self.index), self));
+        update.cursors.push((rows::key_for_leaf(OPEN, &self.log, self.index), None));
     }
 
     /// Whether nothing may be deleted until a person confirms it.
-    pub(super) fn is_stopped(&self) -> bool {
+    pub(super) fn awaits_confirmation(&self) -> bool {
         self.is_mass && !self.is_confirmed
     }
 }
 
 /// Whether the owner has withdrawn a leaf, so that its envelope is neither opened nor relayed.
 pub fn is_withdrawn(store: &Store, log: &LogId, index: LeafIndex) -> Result<bool, StoreError> {
-    Ok(store.cursors.cursor(&rows::of_leaf(CASE, log, index))?.is_some())
+    Ok(store.cursors.cursor(&rows::key_for_leaf(CASE, log, index))?.is_some())
 }
 
 impl Withdrawals {
     /// All withdrawal cases.
     pub fn cases(&self) -> Result<Vec<WithdrawalCase>, StoreError> {
-        rows::all(&self.store, CASE)
+        rows::load_all(&self.store, CASE)
     }
 
     /// The withdrawal cases in which something is still to be destroyed.
@@ -111,12 +111,12 @@ impl Withdrawals {
     }
 
     /// The receipt that this hub gives the owner of a leaf. What is served counts first, whatever the case says.
-    pub(crate) fn receipt(&self, log: &LogId, index: LeafIndex) -> Result<Receipt, StoreError> {
+    pub(crate) fn receipt_for_leaf(&self, log: &LogId, index: LeafIndex) -> Result<Receipt, StoreError> {
         if self.serves_up_to(log, index)? {
             return Ok(Receipt::Unaware);
         }
         if let Some(case) = WithdrawalCase::get(&self.store, log, index)? {
-            return self.state(&case);
+            return self.receipt_for_case(&case);
         }
 
         // A hub that never received a TLP:RED delivery cannot recognise its withdrawal, and has nothing to delete.
@@ -125,7 +125,7 @@ impl Withdrawals {
     }
 
     /// The status of the copy in a withdrawal case.
-    pub fn state(&self, case: &WithdrawalCase) -> Result<Receipt, StoreError> {
+    pub fn receipt_for_case(&self, case: &WithdrawalCase) -> Result<Receipt, StoreError> {
         let Some(object) = &case.object else { return Ok(Receipt::NoCopy) };
         if let Some(at) = case.destroyed {
             return Ok(Receipt::Destroyed(at));

@@ -29,7 +29,7 @@ impl ViewedVersion {
 impl Withdrawals {
     /// Extends received withdrawals to the other copies of each withdrawn version, and to those of earlier
     /// versions. An owner that was restored from a backup may not know all copies that it sent.
-    pub(super) fn with_other_copies(
+    pub(super) fn extend_to_other_copies(
         &self,
         mut withdrawn: Vec<(LoggedWithdrawal, Option<ObjectRecord>)>,
     ) -> Result<Vec<(LoggedWithdrawal, Option<ObjectRecord>)>, StoreError> {

@@ -77,7 +77,7 @@ pub async fn destroy_when_due(service: Arc<Withdrawals>) {
     loop {
         let pass = || {
             service.suppress_earlier_withdrawals()?;
-            service.settle(service.open_cases()?)
+            service.destroy_due_copies(service.open_cases()?)
         };
         let next = cresset_tasks::block_in_place(pass).unwrap_or_else(|error: ServiceError| {
             tracing::warn!(%error, "withdrawn copies cannot be destroyed yet");
@@ -111,7 +111,7 @@ impl Withdrawals {
         unheld: UnheldCopies,
     ) -> Result<Vec<DestructionOutcome>, ServiceError> {
         // The suppression list is computed from the content, so it has to be complete before the content goes.
-        self.publisher.suppressions().catch_up()?;
+        self.publisher.suppressions().process_pending()?;
         let _destroying = self.destroying.lock();
         let now = self.log.now();
 
@@ -129,7 +129,7 @@ impl Withdrawals {
             if let Some(hold) = self.legal_hold(&object.uuid)? {
                 if !self.is_ground_stated(&record, &hold.ground)? {
                     self.queue_erase_statement(&record, cause, now, Some(hold.ground.clone()), &mut update)?;
-                    self.hide_in(&record, &mut update)?;
+                    self.hide_in_batch(&record, &mut update)?;
                 }
                 outcomes.push(DestructionOutcome::Held(hold.ground));
             } else if unheld == UnheldCopies::Destroy {
@@ -156,7 +156,7 @@ impl Withdrawals {
 
     /// Whether this legal ground is the one that was last stated for a copy.
     fn is_ground_stated(&self, record: &ObjectRecord, ground: &str) -> Result<bool, StoreError> {
-        let key = rows::of_leaf(STATED_GROUND, &record.object.log, record.object.index);
+        let key = rows::key_for_leaf(STATED_GROUND, &record.object.log, record.object.index);
         Ok(rows::get::<String>(&self.store, &key)?.as_deref() == Some(ground))
     }
 
@@ -169,7 +169,7 @@ impl Withdrawals {
         kept_on: Option<String>,
         update: &mut WithdrawalBatch,
     ) -> Result<(), StoreError> {
-        let key = rows::of_leaf(STATED_GROUND, &record.object.log, record.object.index);
+        let key = rows::key_for_leaf(STATED_GROUND, &record.object.log, record.object.index);
         update.cursors.push((key, kept_on.as_ref().map(codec::encode)));
 
         if record.origin != self.log.me {
@@ -190,7 +190,7 @@ impl Withdrawals {
         let mut envelopes = Vec::new();
         let mut targets = Vec::new();
         for record in copies {
-            let views = self.publisher.catalog().views_of(record)?;
+            let views = self.publisher.catalog().views_of_copy(record)?;
             envelopes.extend(views.iter().filter_map(|view| view.envelope));
 
             // An ERASE leaf is public, and must not reveal a direct delivery.
@@ -203,12 +203,19 @@ impl Withdrawals {
         }
 
         for batch in targets.chunks(LEAVES_PER_APPEND) {
-            self.append(|| batch.iter().map(|target| self.erase_leaf(target, cause, now)).collect())?;
+            self.append_urgent_leaves(|| {
+                batch.iter().map(|target| self.build_erase_leaf(target, cause, now)).collect()
+            })?;
         }
         Ok(envelopes)
     }
 
-    fn erase_leaf(&self, target: &LeafRef, cause: EraseCause, erased: UnixSeconds) -> Result<NewLeaf, ServiceError> {
+    fn build_erase_leaf(
+        &self,
+        target: &LeafRef,
+        cause: EraseCause,
+        erased: UnixSeconds,
+    ) -> Result<NewLeaf, ServiceError> {
         // Keep the commitment opening: it holds no object content, and auditors need it.
         let share = PublicShare::Erase(EraseShare {
             kind: KindTag,
@@ -219,14 +226,18 @@ impl Withdrawals {
             cause,
             erased,
         });
-        let leaf = self.log.maker(false).public(&share, Binding(target.leaf.0)).map_err(ServiceError::internal)?;
+        let leaf = self
+            .log
+            .leaf_maker(false)
+            .build_public_leaf(&share, Binding(target.leaf.0))
+            .map_err(ServiceError::internal)?;
         Ok(NewLeaf { publish_key: Some(PublishKey(domain::LOG.digest(&[b"erase", &target.leaf.0]))), ..leaf })
     }
 
     /// Confirms and performs the destruction of withdrawn copies, except under a legal hold. Returns the updated cases.
-    pub fn confirm(&self, selection: DestructionScope) -> Result<Vec<WithdrawalCase>, ServiceError> {
+    pub fn confirm_destruction(&self, selection: DestructionScope) -> Result<Vec<WithdrawalCase>, ServiceError> {
         let cases = self.mark_confirmed(selection)?;
-        self.settle(cases.clone())?;
+        self.destroy_due_copies(cases.clone())?;
 
         let mut updated = Vec::new();
         for case in &cases {
@@ -260,12 +271,12 @@ impl Withdrawals {
     }
 
     /// Destroys the copies and envelopes that are due, and returns the next deadline.
-    pub(super) fn settle(&self, cases: Vec<WithdrawalCase>) -> Result<Option<UnixSeconds>, ServiceError> {
+    pub(super) fn destroy_due_copies(&self, cases: Vec<WithdrawalCase>) -> Result<Option<UnixSeconds>, ServiceError> {
         let now = self.log.now();
         let plan = self.plan_destruction(cases, now)?;
 
         self.store.envelopes.erase_envelopes(&plan.envelopes)?;
-        self.close(plan.finished)?;
+        self.close_cases(plan.finished)?;
         self.destroy_batch(&plan.held, EraseCause::Withdrawn, UnheldCopies::Keep)?;
 
         // Handle local copies separately, because only they need the log writer.
@@ -280,12 +291,12 @@ impl Withdrawals {
     fn plan_destruction(&self, cases: Vec<WithdrawalCase>, now: UnixSeconds) -> Result<DestructionPlan, StoreError> {
         let mut plan = DestructionPlan::default();
         for case in cases {
-            let receipt = self.state(&case)?;
+            let receipt = self.receipt_for_case(&case)?;
 
             // The envelope goes at once, unless the case waits for a person's confirmation.
             let mut keeps_envelope = false;
             if let Some(envelope) = self.envelope_of(&case)? {
-                keeps_envelope = case.is_stopped() && self.store.envelopes.holds_envelope(&envelope)?;
+                keeps_envelope = case.awaits_confirmation() && self.store.envelopes.holds_envelope(&envelope)?;
                 if !keeps_envelope {
                     plan.envelopes.push(envelope);
                 }
@@ -325,7 +336,7 @@ impl Withdrawals {
                 finished.push(FinishedCase { case, destroyed: Some(now) });
             }
         }
-        Ok(self.close(finished)?)
+        Ok(self.close_cases(finished)?)
     }
 
     /// The envelope of a withdrawn leaf. A local copy is stored at its RELEASE leaf, which has none.
@@ -335,7 +346,7 @@ impl Withdrawals {
     }
 
     /// Closes withdrawal cases, and records the time of destruction where one is given.
-    fn close(&self, cases: Vec<FinishedCase>) -> Result<(), StoreError> {
+    fn close_cases(&self, cases: Vec<FinishedCase>) -> Result<(), StoreError> {
         let _cases = self.cases.lock();
         let mut update = WithdrawalBatch::default();
         for FinishedCase { case, destroyed } in cases {

@@ -21,20 +21,23 @@ const FEED: &str = "withdrawal/direct-feed";
 const FEED_PAGE: usize = 4_096;
 
 /// Registers a direct view before it is stored, because a view held for review never appears in the change feed.
-pub(crate) fn expect_direct(store: &Store, log: &LogId, index: LeafIndex) -> Result<(), StoreError> {
-    store.cursors.set_cursor(&rows::of_leaf(EXPECTED, log, index), &codec::encode(&(log, index)))
+pub(crate) fn register_direct_view(store: &Store, log: &LogId, index: LeafIndex) -> Result<(), StoreError> {
+    store.cursors.set_cursor(&rows::key_for_leaf(EXPECTED, log, index), &codec::encode(&(log, index)))
 }
 
 /// The view that a PRIVATE leaf withdraws, if this hub has it.
-pub(super) fn target(store: &Store, binding: &Binding) -> Result<Option<(LogId, LeafIndex, WithdrawCode)>, StoreError> {
+pub(super) fn find_withdrawn_view(
+    store: &Store,
+    binding: &Binding,
+) -> Result<Option<(LogId, LeafIndex, WithdrawCode)>, StoreError> {
     rows::get(store, &format!("{BINDING}{binding}"))
 }
 
 impl Withdrawals {
     /// Indexes the withdrawal bindings of local and received direct views stored since the last call. Returns whether more remain.
-    pub(super) fn learn_direct_views(&self) -> Result<bool, StoreError> {
+    pub(super) fn index_direct_views(&self) -> Result<bool, StoreError> {
         let catalog = self.publisher.catalog();
-        let mut views: Vec<(LogId, LeafIndex)> = rows::all(&self.store, EXPECTED)?;
+        let mut views: Vec<(LogId, LeafIndex)> = rows::load_all(&self.store, EXPECTED)?;
         let follower = Follower::with_key(catalog.clone(), FEED);
         let after = follower.position()?.unwrap_or(Cursor::START);
         let page = catalog.feed(after, FEED_PAGE).next_page()?;
@@ -43,7 +46,7 @@ impl Withdrawals {
         for change in page.items.iter().filter(|change| change.kind == ChangeKind::Stored && is_red(&change.record)) {
             let record = &change.record;
             if record.origin == self.log.me {
-                let direct = catalog.views_of(record)?.into_iter().filter(|view| view.is_direct);
+                let direct = catalog.views_of_copy(record)?.into_iter().filter(|view| view.is_direct);
                 views.extend(direct.map(|view| (view.leaf.log, view.leaf.index)));
             } else {
                 views.push((record.object.log, record.object.index));
@@ -64,12 +67,12 @@ impl Withdrawals {
             let Some(opening) = self.store.logs.opening(&log, index)? else { continue };
             for class in Class::ALL {
                 let name = format!("{BINDING}{}", withdrawal_binding(&opening.r, class));
-                update.cursors.push(rows::put(name, &(log, index, WithdrawCode(class))));
+                update.cursors.push(rows::encode_row(name, &(log, index, WithdrawCode(class))));
             }
-            update.cursors.push((rows::of_leaf(EXPECTED, &log, index), None));
+            update.cursors.push((rows::key_for_leaf(EXPECTED, &log, index), None));
 
             // Rescan the log, because the withdrawal may have arrived before the delivery.
-            self.follow_again_from(&log, index)?;
+            self.rewind_scan_to(&log, index)?;
         }
 
         if !update.cursors.is_empty() {

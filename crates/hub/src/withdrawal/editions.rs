@@ -18,7 +18,7 @@ const BATCH_MIN: usize = 4;
 impl Withdrawals {
     /// The current edition of each feed, with the hub that publishes it.
     pub fn feeds(&self) -> Result<Vec<(ObjectRef, HubId)>, StoreError> {
-        Ok(self.publisher.catalog().feeds()?.into_iter().map(|record| (record.object, record.origin)).collect())
+        Ok(self.publisher.catalog().list_feeds()?.into_iter().map(|record| (record.object, record.origin)).collect())
     }
 
     /// The local editions before a version that were destroyed here as outdated. Other hubs may still hold them.
@@ -28,7 +28,7 @@ impl Withdrawals {
         before: ObjectVersion,
     ) -> Result<Vec<ObjectRecord>, StoreError> {
         let catalog = self.publisher.catalog();
-        let Some(last) = catalog.last_pruned(feed)? else { return Ok(Vec::new()) };
+        let Some(last) = catalog.last_pruned_version(feed)? else { return Ok(Vec::new()) };
 
         let mut pruned = Vec::new();
         for record in own_versions(catalog, feed)? {
@@ -73,7 +73,7 @@ impl Withdrawals {
         if outdated.len() >= BATCH_MIN
             && let Some(last) = outdated.last()
         {
-            self.publisher.catalog().note_pruned(feed, last.object.version)?;
+            self.publisher.catalog().record_pruned_version(feed, last.object.version)?;
             self.destroy(&outdated, EraseCause::Retention)?;
         }
         Ok(())

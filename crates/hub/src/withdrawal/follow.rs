@@ -38,14 +38,14 @@ struct FoundLeaf<'l> {
 }
 
 /// The size of a log up to which its withdrawals are applied.
-pub(super) fn followed(store: &Store, log: &LogId) -> Result<u64, StoreError> {
+pub(super) fn scanned_size(store: &Store, log: &LogId) -> Result<u64, StoreError> {
     Ok(store.cursors.number(&format!("{FOLLOWED}/{log}"))?.unwrap_or(0))
 }
 
 impl Withdrawals {
     /// Scans one batch of new leaves from each log; returns whether more remain. `intake` is the ingest lock, which prevents an
     /// object from being stored between its lookup and the recording of its withdrawal.
-    pub(crate) fn follow(&self, intake: &CountedLock) -> Result<bool, StoreError> {
+    pub(crate) fn scan_logs(&self, intake: &CountedLock) -> Result<bool, StoreError> {
         let _following = self.following.lock();
         let mut more = false;
         let mut last_error = None;
@@ -58,10 +58,10 @@ impl Withdrawals {
             Err(error) => last_error = Some(error),
         };
 
-        record_result(self.learn_direct_views());
+        record_result(self.index_direct_views());
         for log in self.store.logs.logs()? {
             if let Some(origin) = snapshot.roster.hub_by_log(&log.id) {
-                record_result(self.follow_log(origin, &log.id, intake));
+                record_result(self.scan_log(origin, &log.id, intake));
             }
         }
 
@@ -72,12 +72,12 @@ impl Withdrawals {
     }
 
     /// Applies the withdrawals in the next batch of one log's leaves. Returns whether more leaves remain.
-    fn follow_log(&self, origin: &HubEntry, log: &LogId, intake: &CountedLock) -> Result<bool, StoreError> {
+    fn scan_log(&self, origin: &HubEntry, log: &LogId, intake: &CountedLock) -> Result<bool, StoreError> {
         let size = self.store.logs.log_size(log)?.0;
-        let start = followed(&self.store, log)?;
+        let start = scanned_size(&self.store, log)?;
         if start >= size {
             // The log may have become shorter, and the position must not stay beyond its end.
-            self.follow_again_from(log, LeafIndex(size))?;
+            self.rewind_scan_to(log, LeafIndex(size))?;
             return Ok(false);
         }
 
@@ -92,16 +92,16 @@ impl Withdrawals {
         } else if !found.is_empty() {
             let withdrawals = {
                 let _intake = intake.lock();
-                self.take_supersessions(origin.id, log, found)?
+                self.apply_and_remove_supersessions(origin.id, log, found)?
             };
 
             // A local withdrawal in progress would look like one that a crash interrupted, so scan again later.
             let Some(_ordering) = self.ordering.try_write() else { return Ok(false) };
-            self.follow_own(log, withdrawals)?;
+            self.replay_own_leaves(log, withdrawals)?;
         }
 
         let next = start + entries.len() as u64;
-        self.set_followed(log, next)?;
+        self.set_scanned_size(log, next)?;
         Ok(!entries.is_empty() && next < size)
     }
 
@@ -119,12 +119,12 @@ impl Withdrawals {
         let is_own_log = origin.id == self.log.me;
         let private =
             leaves.clone().filter(|(_, leaf)| is_own_log && leaf.kind == LeafKind::Private && leaf.flags.urgent);
-        let own_targets = unshared::targets(&self.store, log, private, origin.logs.iter().map(|log| log.id))?;
+        let own_targets = unshared::resolve_targets(&self.store, log, private, origin.logs.iter().map(|log| log.id))?;
 
         let mut found = Vec::new();
         for (index, leaf) in leaves {
             // Leaves after a fork are not trusted.
-            if let Some(withdrawal) = self.withdrawal_in(origin, leaf, &own_targets)?
+            if let Some(withdrawal) = self.resolve_withdrawal(origin, leaf, &own_targets)?
                 && !self.store.logs.is_behind_fork(log, index)?
             {
                 found.push(FoundLeaf { index, leaf, withdrawal });
@@ -148,14 +148,14 @@ impl Withdrawals {
 
         let _intake = intake.lock();
         let mut copies = Vec::new();
-        for FoundLeaf { withdrawal, .. } in self.take_supersessions(origin, log, found)? {
+        for FoundLeaf { withdrawal, .. } in self.apply_and_remove_supersessions(origin, log, found)? {
             copies.push((withdrawal, self.copy_at(&withdrawal.log, withdrawal.index)?));
         }
-        self.open_cases_for(origin, log_size, self.with_other_copies(copies)?)
+        self.hide_and_open_cases(origin, log_size, self.extend_to_other_copies(copies)?)
     }
 
     /// Applies the leaves that only supersede their target, and returns the others.
-    fn take_supersessions<'l>(
+    fn apply_and_remove_supersessions<'l>(
         &self,
         origin: HubId,
         log: &LogId,
@@ -177,7 +177,7 @@ impl Withdrawals {
     }
 
     /// Applies withdrawals in the local log, and notes that their views need no supersession any more.
-    fn follow_own(&self, log: &LogId, found: Vec<FoundLeaf<'_>>) -> Result<(), StoreError> {
+    fn replay_own_leaves(&self, log: &LogId, found: Vec<FoundLeaf<'_>>) -> Result<(), StoreError> {
         let mut with_reasons = Vec::new();
         let mut ended = Vec::new();
         for FoundLeaf { index, withdrawal, .. } in found {
@@ -190,7 +190,7 @@ impl Withdrawals {
             return Ok(());
         }
 
-        self.apply_own(with_reasons)?;
+        self.replay_own_withdrawals(with_reasons)?;
         self.store.cursors.change_cursors(ended)
     }
 
@@ -211,7 +211,7 @@ impl Withdrawals {
     }
 
     /// What a leaf withdraws. A hub can withdraw only from its own logs.
-    fn withdrawal_in(
+    fn resolve_withdrawal(
         &self,
         origin: &HubEntry,
         leaf: &Leaf,
@@ -255,7 +255,7 @@ impl Withdrawals {
         leaf: &Leaf,
         own_targets: &BTreeMap<Binding, unshared::WithdrawnLeaf>,
     ) -> Result<Option<unshared::WithdrawnLeaf>, StoreError> {
-        let target = match direct::target(&self.store, &leaf.binding)? {
+        let target = match direct::find_withdrawn_view(&self.store, &leaf.binding)? {
             Some((log, index, class)) => Some((log, index, class.0)),
             None => own_targets.get(&leaf.binding).copied(),
         };
@@ -264,11 +264,11 @@ impl Withdrawals {
         Ok(target.filter(|(log, ..)| origin.logs.iter().any(|own| own.id == *log)))
     }
 
-    pub(super) fn follow_again_from(&self, log: &LogId, index: LeafIndex) -> Result<(), StoreError> {
-        if index.0 < followed(&self.store, log)? { self.set_followed(log, index.0) } else { Ok(()) }
+    pub(super) fn rewind_scan_to(&self, log: &LogId, index: LeafIndex) -> Result<(), StoreError> {
+        if index.0 < scanned_size(&self.store, log)? { self.set_scanned_size(log, index.0) } else { Ok(()) }
     }
 
-    fn set_followed(&self, log: &LogId, size: u64) -> Result<(), StoreError> {
+    fn set_scanned_size(&self, log: &LogId, size: u64) -> Result<(), StoreError> {
         self.store.cursors.set_cursor(&format!("{FOLLOWED}/{log}"), &size.to_be_bytes())
     }
 }

@@ -10,7 +10,7 @@ use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
 use cresset_provenance::withdrawal::WithdrawalBatch;
 use cresset_provenance::{Store, StoreError};
 
-use super::follow::followed;
+use super::follow::scanned_size;
 use super::order::Reimport;
 use super::{Class, LocalWithdrawalRequest, WithdrawalCase, Withdrawals};
 use crate::catalog::ownership::{accepted_versions, own_versions};
@@ -27,7 +27,7 @@ impl Withdrawals {
     /// Whether a withdrawn object is an import whose last withdrawal is not known to have been requested locally.
     pub(crate) fn is_withdrawn_by_partner(&self, uuid: &ObjectUuid) -> Result<bool, StoreError> {
         Ok(self.publisher.catalog().is_imported(uuid)?
-            && self.recall(uuid)?.is_none_or(|recall| recall.by.is_empty() || recall.by == BY_TRANSFER))
+            && self.find_record(uuid)?.is_none_or(|recall| recall.by.is_empty() || recall.by == BY_TRANSFER))
     }
 
     /// Withdraws the imported versions up to `last` on the partner's behalf. Returns `false` if they were already withdrawn.
@@ -52,7 +52,7 @@ impl Withdrawals {
     ) -> Result<(), ServiceError> {
         let mut earlier = own_versions(self.publisher.catalog(), uuid)?;
         earlier.retain(|record| record.object.version < version && record.standing == ObjectStatus::Own);
-        let mut views = self.publisher.catalog().views_of_all(&earlier)?;
+        let mut views = self.publisher.catalog().views_of_copies(&earlier)?;
         views.retain(|view| !view.hubs.is_subset(recipients));
         if views.is_empty() {
             return Ok(());
@@ -78,7 +78,7 @@ pub(crate) fn drop_reimported_copies(store: &Store, arrival: &ObjectRecord) -> R
     // The scan for withdrawals must have reached the last copy of this version.
     let in_log = others.iter().filter(|record| record.object.log == new.log).map(|record| record.object.index);
     let last_index = in_log.fold(new.index, Ord::max);
-    if followed(store, &new.log)? < last_index.0 {
+    if scanned_size(store, &new.log)? < last_index.0 {
         return Ok(false);
     }
 

@@ -14,7 +14,7 @@ use cresset_provenance::objects::{ObjectRecord, ObjectRef};
 use data_encoding::HEXLOWER;
 use minicbor::{Decode, Encode};
 
-use super::follow::followed;
+use super::follow::scanned_size;
 use super::order::DestructionRule;
 use super::{LocalWithdrawalRequest, Withdrawals, is_withdrawn, rows};
 use crate::catalog::views::ReleasedView;
@@ -47,7 +47,7 @@ struct JournaledWithdrawal {
 }
 
 impl JournaledWithdrawal {
-    fn order(&self) -> LocalWithdrawalRequest {
+    fn to_request(&self) -> LocalWithdrawalRequest {
         LocalWithdrawalRequest::new(self.uuid, self.class.0, &self.reason, &self.by)
     }
 }
@@ -57,9 +57,9 @@ pub(crate) async fn finish_unapplied(service: Arc<Withdrawals>, mut names: Vec<S
     while !names.is_empty() {
         tokio::time::sleep(RETRY_PERIOD).await;
         cresset_tasks::block_in_place(|| {
-            if service.has_followed_own_log().unwrap_or(false) {
+            if service.has_scanned_own_log().unwrap_or(false) {
                 let log = |error: &_| tracing::warn!(%error, "a withdrawal from the journal cannot be logged yet");
-                names.retain(|name| service.finish(name).inspect_err(log).is_err());
+                names.retain(|name| service.complete_request(name).inspect_err(log).is_err());
             }
         });
     }
@@ -67,7 +67,7 @@ pub(crate) async fn finish_unapplied(service: Arc<Withdrawals>, mut names: Vec<S
 
 impl Withdrawals {
     /// Stores a request whose leaves are durable, and returns its row name.
-    pub(super) fn store_order(
+    pub(super) fn journal_request(
         &self,
         request: &LocalWithdrawalRequest,
         views: &[ReleasedView],
@@ -89,7 +89,7 @@ impl Withdrawals {
 
     /// Hides the copies covered by requests that a restore or crash left unapplied, and returns those requests' row names.
     pub(crate) fn hide_unapplied(&self) -> Result<Vec<String>, StoreError> {
-        let names = self.unapplied()?;
+        let names = self.list_unapplied_requests()?;
         // A hub must start on a full disk; `finish` tries again.
         for error in names.iter().filter_map(|name| self.hide_copies(name).err()) {
             tracing::error!(%error, "a withdrawal from the journal cannot be applied yet");
@@ -97,7 +97,7 @@ impl Withdrawals {
         Ok(names)
     }
 
-    fn unapplied(&self) -> Result<Vec<String>, StoreError> {
+    fn list_unapplied_requests(&self) -> Result<Vec<String>, StoreError> {
         let applied = self.store.cursors.cursor_names(APPLIED)?;
         let mut names = self.store.cursors.cursor_names(ORDER)?;
         names.retain(|name| applied.binary_search(name).is_err());
@@ -105,12 +105,12 @@ impl Withdrawals {
     }
 
     /// Completes the requests that have waited for an opening. The caller has followed the local log to its end.
-    pub(super) fn finish_waiting(&self) -> Result<(), ServiceError> {
-        self.unapplied()?.iter().try_for_each(|name| self.finish(name))
+    pub(super) fn complete_waiting_requests(&self) -> Result<(), ServiceError> {
+        self.list_unapplied_requests()?.iter().try_for_each(|name| self.complete_request(name))
     }
 
     /// Applies the requests that name one of these copies, which were missing when the journal was replayed.
-    pub(super) fn apply_orders_to(&self, copies: &BTreeSet<ObjectRef>) -> Result<(), StoreError> {
+    pub(super) fn apply_journaled_requests_to(&self, copies: &BTreeSet<ObjectRef>) -> Result<(), StoreError> {
         for name in self.store.cursors.cursor_names(ORDER)? {
             let stored = rows::get::<JournaledWithdrawal>(&self.store, &format!("{ORDER}{name}"))?;
             if stored.is_some_and(|stored| stored.copies.iter().any(|copy| copies.contains(copy))) {
@@ -126,27 +126,27 @@ impl Withdrawals {
         };
 
         if stored.copies.is_empty() {
-            self.hide_covered(&stored.order(), &stored.views, stored.at)?;
+            self.hide_covered_copies(&stored.to_request(), &stored.views, stored.at)?;
         } else {
             let mut records = self.store.catalog.object_records(&stored.uuid)?;
             records.retain(|record| stored.copies.contains(&record.object));
-            self.hide_own(&records, stored.class.0, stored.at, DestructionRule::ByClass)?;
+            self.hide_own_copies(&records, stored.class.0, stored.at, DestructionRule::ByClass)?;
         }
         Ok(Some(stored))
     }
 
-    pub(super) fn has_followed_own_log(&self) -> Result<bool, StoreError> {
+    pub(super) fn has_scanned_own_log(&self) -> Result<bool, StoreError> {
         let log = &self.log.id;
-        Ok(self.log.writer.status().gate_open && followed(&self.store, log)? >= self.store.logs.log_size(log)?.0)
+        Ok(self.log.writer.status().gate_open && scanned_size(&self.store, log)? >= self.store.logs.log_size(log)?.0)
     }
 
     /// Appends any of a request's leaves that are missing from the recovered log, and adds it to the withdrawal register.
-    fn finish(&self, name: &str) -> Result<(), ServiceError> {
+    fn complete_request(&self, name: &str) -> Result<(), ServiceError> {
         let _ordering = self.ordering.read();
         let Some(journaled) = self.hide_copies(name)? else { return Ok(()) };
-        let request = journaled.order();
+        let request = journaled.to_request();
 
-        let mut views = self.not_yet_withdrawn(&request, journaled.views)?;
+        let mut views = self.exclude_withdrawn_views(&request, journaled.views)?;
         // Skip views whose log entries were lost unsigned in the restore; other entries may now have their indexes.
         views.retain(|ReleasedView { leaf, .. }| {
             self.store.logs.entry(&leaf.log, leaf.index).is_ok_and(|entry| entry.leaf.hash() == leaf.leaf)

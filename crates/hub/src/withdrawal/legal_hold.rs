@@ -34,7 +34,7 @@ impl Withdrawals {
 
     /// All holds.
     pub fn legal_holds(&self) -> Result<Vec<LegalHold>, StoreError> {
-        rows::all(&self.store, HOLD)
+        rows::load_all(&self.store, HOLD)
     }
 
     /// Places a hold on a stored object, or changes its ground.
@@ -51,7 +51,7 @@ impl Withdrawals {
         }
 
         let hold = LegalHold { uuid, ground: ground.to_owned(), since: self.log.now() };
-        let cursors = vec![rows::put(format!("{HOLD}{uuid}"), &hold)];
+        let cursors = vec![rows::encode_row(format!("{HOLD}{uuid}"), &hold)];
         self.store.update(WithdrawalBatch { cursors, ..WithdrawalBatch::default() })?;
         self.due.notify_one();
         Ok(hold)

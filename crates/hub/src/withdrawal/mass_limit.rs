@@ -29,7 +29,7 @@ pub(super) struct RecentWithdrawals {
 }
 
 impl RecentWithdrawals {
-    pub(super) fn of(store: &Store, origin: &str, now: UnixSeconds) -> Result<Self, StoreError> {
+    pub(super) fn load(store: &Store, origin: &str, now: UnixSeconds) -> Result<Self, StoreError> {
         let mut recent: Self = rows::get(store, &format!("{RECENT}{origin}"))?.unwrap_or_default();
         recent.objects.retain(|(at, _)| at.0.saturating_add(WINDOW_S) > now.0);
         recent.envelopes.retain(|at| at.0.saturating_add(WINDOW_S) > now.0);
@@ -37,14 +37,14 @@ impl RecentWithdrawals {
         Ok(recent)
     }
 
-    pub(super) fn count(&mut self, case: &WithdrawalCase, now: UnixSeconds) {
+    pub(super) fn count_case(&mut self, case: &WithdrawalCase, now: UnixSeconds) {
         match &case.object {
-            None if case.class.0 == Class::Error => push(self.corrections.get_or_insert_default(), now),
-            None => push(&mut self.envelopes, now),
+            None if case.class.0 == Class::Error => push_bounded(self.corrections.get_or_insert_default(), now),
+            None => push_bounded(&mut self.envelopes, now),
             Some(object)
                 if case.class.0 != Class::Error && self.objects.iter().all(|(_, uuid)| *uuid != object.uuid) =>
             {
-                push(&mut self.objects, (now, object.uuid));
+                push_bounded(&mut self.objects, (now, object.uuid));
             }
             Some(_) => {}
         }
@@ -52,31 +52,31 @@ impl RecentWithdrawals {
 
     /// Whether too many objects are to be destroyed.
     pub(super) fn is_mass(&self, log_size: u64) -> bool {
-        self.objects.len() as u64 > limit(log_size)
+        self.objects.len() as u64 > daily_limit(log_size)
     }
 
     /// Whether a case needs confirmation. Relayed envelopes count separately, so that routine corrections never delay an erasure.
-    pub(super) fn stops(&self, case: &WithdrawalCase, log_size: u64) -> bool {
+    pub(super) fn requires_confirmation(&self, case: &WithdrawalCase, log_size: u64) -> bool {
         match case.object {
             Some(_) => case.class.0 != Class::Error && self.is_mass(log_size),
             None if case.class.0 == Class::Error => {
-                self.corrections.as_ref().map_or(0, Vec::len) as u64 > limit(log_size)
+                self.corrections.as_ref().map_or(0, Vec::len) as u64 > daily_limit(log_size)
             }
-            None => self.envelopes.len() as u64 > limit(log_size),
+            None => self.envelopes.len() as u64 > daily_limit(log_size),
         }
     }
 
     pub(super) fn save(&self, origin: &str, update: &mut WithdrawalBatch) {
-        update.cursors.push(rows::put(format!("{RECENT}{origin}"), self));
+        update.cursors.push(rows::encode_row(format!("{RECENT}{origin}"), self));
     }
 }
 
-fn limit(log_size: u64) -> u64 {
+fn daily_limit(log_size: u64) -> u64 {
     (log_size / 100).clamp(LIMIT_MIN, LIMIT_MAX)
 }
 
 /// Appends an item, keeping only as many as are needed to detect that the limit is exceeded.
-fn push<T>(list: &mut Vec<T>, item: T) {
+fn push_bounded<T>(list: &mut Vec<T>, item: T) {
     if list.len() as u64 > LIMIT_MAX {
         list.remove(0);
     }

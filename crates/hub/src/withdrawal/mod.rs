@@ -50,7 +50,7 @@ pub use cascade::withdraw_derived;
 pub use case::{WithdrawalCase, is_withdrawn};
 pub use class::{CLASSES, Class, class_name, is_stronger_class, parse_class};
 pub use destruction::{DestructionOutcome, DestructionScope, destroy_when_due};
-pub(crate) use direct::expect_direct;
+pub(crate) use direct::register_direct_view;
 pub(crate) use imported::drop_reimported_copies;
 pub(crate) use journaled::finish_unapplied;
 pub use legal_hold::LegalHold;
@@ -111,7 +111,7 @@ impl Withdrawals {
     }
 
     /// Triggers an immediate log scan if one of these new leaves may be a withdrawal.
-    pub(crate) fn notice<'l>(&self, mut leaves: impl Iterator<Item = &'l Leaf>) {
+    pub(crate) fn wake_on_withdrawal_leaves<'l>(&self, mut leaves: impl Iterator<Item = &'l Leaf>) {
         if leaves.any(|leaf| leaf.kind == LeafKind::Withdraw || leaf.kind == LeafKind::Private && leaf.flags.urgent) {
             self.arrived.notify_one();
         }

@@ -44,11 +44,11 @@ use crate::catalog::ownership::{accepted_versions, own_versions, returnable_row}
 use crate::catalog::views::ReleasedView;
 use crate::error::ServiceError;
 use crate::log::erasures::version_at;
-use crate::log::is_kept;
-use crate::log::records::record;
+use crate::log::is_append_accepted;
+use crate::log::records::build_blinded_record;
 use crate::log::supersession::withdrawal_key;
 use crate::publish::hold::queue;
-use crate::publish::versions::history::no_record;
+use crate::publish::versions::history::missing_record_error;
 
 pub(super) const LEAVES_PER_APPEND: usize = 512;
 /// Retry while the writer's queue is full, as in a bulk import, which is when a withdrawal is likely to be needed.
@@ -146,17 +146,17 @@ impl Withdrawals {
     /// The hubs that received any version of a local object.
     pub fn recipients(&self, uuid: &ObjectUuid) -> Result<BTreeSet<HubId>, StoreError> {
         let versions = own_versions(self.publisher.catalog(), uuid)?;
-        Ok(self.publisher.catalog().views_of_all(&versions)?.into_iter().flat_map(|view| view.hubs).collect())
+        Ok(self.publisher.catalog().views_of_copies(&versions)?.into_iter().flat_map(|view| view.hubs).collect())
     }
 
     /// What [`Self::withdraw`] would cover. Changes nothing.
     pub fn preview(&self, uuid: &ObjectUuid) -> Result<LocalWithdrawalOutcome, ServiceError> {
         let records = self.publisher.catalog().own_copies(uuid)?;
         if records.is_empty() {
-            return Err(self.not_withdrawable(uuid)?);
+            return Err(self.not_withdrawable_error(uuid)?);
         }
 
-        let views = self.publisher.catalog().views_of_all(&records)?;
+        let views = self.publisher.catalog().views_of_copies(&records)?;
         Ok(LocalWithdrawalOutcome::from_scope(&records, views))
     }
 
@@ -185,22 +185,22 @@ impl Withdrawals {
 
         // Only the owner can withdraw, and only what it has published.
         if self.own_copies_up_to(&request.uuid, last)?.is_empty() {
-            return Err(self.not_withdrawable(&request.uuid)?);
+            return Err(self.not_withdrawable_error(&request.uuid)?);
         }
 
         // A publish that is still on hold would otherwise go out after the withdrawal.
-        queue::withhold(&self.publisher, |(uuid, version)| *uuid == request.uuid && *version <= last)?;
+        queue::cancel_withdrawn(&self.publisher, |(uuid, version)| *uuid == request.uuid && *version <= last)?;
 
         // With the lock, a concurrent release to a new member either ends before the views are read, or finds the object
         // withdrawn. The copies are read again, because a held publish may just have been released.
-        let _object_lock = self.publisher.object_locks().enter([request.uuid].into());
+        let _object_lock = self.publisher.object_locks().lock([request.uuid].into());
         let copies = self.own_copies_up_to(&request.uuid, last)?;
         if self.publisher.catalog().is_imported(&request.uuid)? {
             self.record_reimport_rule(&copies, reimport)?;
         }
 
         // Log the withdrawal of every view, hide the local copies, and start to collect receipts.
-        let views = self.publisher.catalog().views_of_all(&copies)?;
+        let views = self.publisher.catalog().views_of_copies(&copies)?;
         let logged = self.withdraw_views(request, &views, &copies)?;
 
         let mut outcome = LocalWithdrawalOutcome::from_scope(&copies, views);
@@ -222,9 +222,9 @@ impl Withdrawals {
 
     /// Withdraws the history of a withdrawn copy that was still queued, and so had no leaf, when the copy was withdrawn.
     pub(crate) fn withdraw_late_history(&self, copy: &ObjectRecord) -> Result<(), ServiceError> {
-        let Some(recall) = self.recall(&copy.object.uuid)? else { return Ok(()) };
+        let Some(recall) = self.find_record(&copy.object.uuid)? else { return Ok(()) };
         let mut views = self.publisher.catalog().history_views(copy)?;
-        views.retain(|view| !recall.lists(&view.leaf));
+        views.retain(|view| !recall.contains_view(&view.leaf));
         if !views.is_empty() {
             let request = LocalWithdrawalRequest::new(recall.uuid, recall.class.0, &recall.reason, &recall.by);
             self.withdraw_views(&request, &views, &[])?;
@@ -253,17 +253,17 @@ impl Withdrawals {
     ) -> Result<LogOutcome, ServiceError> {
         // Keeps the scan of the local log from taking this withdrawal for one that a crash interrupted.
         let _ordering = self.ordering.read();
-        let remaining = self.not_yet_withdrawn(request, views.to_vec())?;
+        let remaining = self.exclude_withdrawn_views(request, views.to_vec())?;
         let logged = self.log_withdrawal(request, &remaining)?;
 
         // With the journal, a restored hub can repeat the withdrawal without any peer.
         let journal_entry = match logged {
             LogOutcome::NothingNew => None,
-            LogOutcome::Stored | LogOutcome::Signed => Some(self.store_order(request, &remaining, own)?),
+            LogOutcome::Stored | LogOutcome::Signed => Some(self.journal_request(request, &remaining, own)?),
         };
 
         // Update the register last, because a replay of the log skips withdrawals that are already in it.
-        self.hide_own(own, request.class, self.log.now(), DestructionRule::ByClass)?;
+        self.hide_own_copies(own, request.class, self.log.now(), DestructionRule::ByClass)?;
         self.register_withdrawal(request, &remaining, self.log.now())?;
 
         if let Some(name) = journal_entry {
@@ -280,24 +280,30 @@ impl Withdrawals {
     ) -> Result<LogOutcome, ServiceError> {
         let mut outcome = LogOutcome::NothingNew;
         for batch in views.chunks(LEAVES_PER_APPEND) {
-            outcome = self.append(|| batch.iter().map(|view| self.withdraw_leaf(request, view)).collect())?;
+            outcome = self.append_urgent_leaves(|| {
+                batch.iter().map(|view| self.build_withdrawal_leaf(request, view)).collect()
+            })?;
         }
         Ok(outcome)
     }
 
-    pub(super) fn not_yet_withdrawn(
+    pub(super) fn exclude_withdrawn_views(
         &self,
         request: &LocalWithdrawalRequest,
         mut views: Vec<ReleasedView>,
     ) -> Result<Vec<ReleasedView>, StoreError> {
-        if let Some(recall) = self.recall(&request.uuid)? {
+        if let Some(recall) = self.find_record(&request.uuid)? {
             views.retain(|view| !recall.covers(&view.leaf, request.class));
         }
         Ok(views)
     }
 
     /// Builds the leaf that withdraws one view. The reason goes into its audit part, which other hubs never get.
-    fn withdraw_leaf(&self, request: &LocalWithdrawalRequest, view: &ReleasedView) -> Result<NewLeaf, ServiceError> {
+    fn build_withdrawal_leaf(
+        &self,
+        request: &LocalWithdrawalRequest,
+        view: &ReleasedView,
+    ) -> Result<NewLeaf, ServiceError> {
         let target = view.leaf;
         let share = WithdrawShare {
             kind: KindTag,
@@ -307,14 +313,15 @@ impl Withdrawals {
             target_log: (target.log != self.log.id).then_some(target.log),
             reason: WithdrawCode(request.class),
         };
-        let record = record(share.to_bytes(), request.reason.clone().into_bytes()).map_err(ServiceError::internal)?;
+        let record = build_blinded_record(share.to_bytes(), request.reason.clone().into_bytes())
+            .map_err(ServiceError::internal)?;
 
         // A public leaf would reveal a direct delivery. Only its recipients can compute the private binding.
         let leaf = if view.is_direct {
-            let opening = self.store.logs.opening(&target.log, target.index)?.ok_or_else(no_record)?;
-            self.log.maker(true).private(record, withdrawal_binding(&opening.r, request.class))
+            let opening = self.store.logs.opening(&target.log, target.index)?.ok_or_else(missing_record_error)?;
+            self.log.leaf_maker(true).build_private_leaf(record, withdrawal_binding(&opening.r, request.class))
         } else {
-            self.log.maker(true).withdraw(record, target.leaf, request.class)
+            self.log.leaf_maker(true).build_withdraw_leaf(record, target.leaf, request.class)
         };
 
         let key = withdrawal_key(&target.leaf, request.class);
@@ -322,7 +329,7 @@ impl Withdrawals {
     }
 
     /// Makes leaves durable in the log's urgent lane, and retries while the writer is busy.
-    pub(super) fn append(
+    pub(super) fn append_urgent_leaves(
         &self,
         build_leaves: impl Fn() -> Result<Vec<NewLeaf>, ServiceError>,
     ) -> Result<LogOutcome, ServiceError> {
@@ -331,19 +338,19 @@ impl Withdrawals {
                 AppendResponse::Signed { .. } | AppendResponse::Repeated { first: Some(_) } => {
                     return Ok(LogOutcome::Signed);
                 }
-                response if is_kept(&response) => return Ok(LogOutcome::Stored),
+                response if is_append_accepted(&response) => return Ok(LogOutcome::Stored),
                 AppendResponse::Busy => std::thread::sleep(BUSY_PAUSE),
                 AppendResponse::Refused(error) => return Err((&*error).into()),
                 _ => break,
             }
         }
 
-        Err(ServiceError::not_yet("the log does not accept entries at the moment")
+        Err(ServiceError::retryable_error("the log does not accept entries at the moment")
             .hint("`cresset status` says why; then repeat the command"))
     }
 
     /// Applies withdrawals found in the local log, with their reasons. This has an effect only after a crash or restore.
-    pub(super) fn apply_own(&self, found: Vec<(LoggedWithdrawal, String)>) -> Result<(), StoreError> {
+    pub(super) fn replay_own_withdrawals(&self, found: Vec<(LoggedWithdrawal, String)>) -> Result<(), StoreError> {
         // The log has a leaf for each view, so group them into one request for each object and class.
         let mut requests = BTreeMap::new();
         let mut unknown = Vec::new();
@@ -365,19 +372,19 @@ impl Withdrawals {
 
         for ReplayedRequest { request, at, withdrawn_leaves } in requests.into_values() {
             let records = own_versions(self.publisher.catalog(), &request.uuid)?;
-            let mut views = self.publisher.catalog().views_of_all(&records)?;
+            let mut views = self.publisher.catalog().views_of_copies(&records)?;
             views.retain(|view| withdrawn_leaves.contains(&(view.leaf.log, view.leaf.index)));
 
-            let remaining = self.not_yet_withdrawn(&request, views)?;
-            self.hide_covered(&request, &remaining, at)?;
+            let remaining = self.exclude_withdrawn_views(&request, views)?;
+            self.hide_covered_copies(&request, &remaining, at)?;
             self.register_withdrawal(&request, &remaining, at)?;
         }
 
-        self.open_cases_for(self.log.me, 0, unknown)
+        self.hide_and_open_cases(self.log.me, 0, unknown)
     }
 
     /// Hides the local copies up to the newest version of these withdrawn per-recipient views.
-    pub(super) fn hide_covered(
+    pub(super) fn hide_covered_copies(
         &self,
         request: &LocalWithdrawalRequest,
         views: &[ReleasedView],
@@ -388,18 +395,18 @@ impl Withdrawals {
         let (covered, later): (Vec<_>, Vec<_>) = records.into_iter().partition(|record| record.object.version <= last);
 
         if request.class != Class::SourceProtection {
-            return self.hide_own(&covered, request.class, at, DestructionRule::ByClass);
+            return self.hide_own_copies(&covered, request.class, at, DestructionRule::ByClass);
         }
 
         // Publishing a stricter version also uses this class, but keeps the local copies. The log does not distinguish the two.
         if later.iter().all(|record| record.standing != ObjectStatus::Own) {
-            self.hide_own(&covered, request.class, at, DestructionRule::AfterConfirmation)?;
+            self.hide_own_copies(&covered, request.class, at, DestructionRule::AfterConfirmation)?;
         }
         Ok(())
     }
 
     /// Stops serving copies of this hub's objects, and opens their withdrawal cases.
-    pub(super) fn hide_own(
+    pub(super) fn hide_own_copies(
         &self,
         records: &[ObjectRecord],
         class: Class,
@@ -415,11 +422,11 @@ impl Withdrawals {
                 LoggedWithdrawal { log: record.object.log, index: record.object.index, class, at, needs_person };
             withdrawn.push((withdrawal, Some(record.clone())));
         }
-        self.open_cases_for(self.log.me, log_size, withdrawn)
+        self.hide_and_open_cases(self.log.me, log_size, withdrawn)
     }
 
     /// Explains why this hub has nothing to withdraw: the object is another hub's, still on hold, or unknown.
-    fn not_withdrawable(&self, uuid: &ObjectUuid) -> Result<ServiceError, ServiceError> {
+    fn not_withdrawable_error(&self, uuid: &ObjectUuid) -> Result<ServiceError, ServiceError> {
         let id = uuid.hyphenated();
         if let Some(record) = accepted_versions(&self.store, uuid)?.iter().find(|record| record.origin != self.log.me) {
             let owner = self.log.membership.snapshot().roster.hub(&record.origin).map(|hub| hub.domain.clone());

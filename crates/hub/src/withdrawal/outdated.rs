@@ -33,14 +33,14 @@ impl Withdrawals {
             return Ok(());
         }
 
-        if UnservedSuccessor::of(&self.store, successor)?.is_none() {
+        if UnservedSuccessor::find_for_copy(&self.store, successor)?.is_none() {
             let row = UnservedSuccessor { version, index, marking: marking.clone() };
             self.store.cursors.set_cursor(&UnservedSuccessor::key(successor), &codec::encode(&row))?;
         }
 
         let mut update = WithdrawalBatch::default();
         self.hide_up_to(origin, &uuid, last, &mut update)?;
-        self.apply_if_any(update)
+        self.commit_unless_empty(update)
     }
 
     /// The second half. A version that is held for review must be stored first, so that it can be compared.
@@ -49,11 +49,11 @@ impl Withdrawals {
         let Some(origin) = snapshot.roster.hub_by_log(&successor.log) else { return Ok(()) };
 
         let mut update = WithdrawalBatch::default();
-        self.restrict_derived(origin.id, &successor.uuid, None, &mut update)?;
-        self.apply_if_any(update)
+        self.queue_derived_objects(origin.id, &successor.uuid, None, &mut update)?;
+        self.commit_unless_empty(update)
     }
 
-    fn apply_if_any(&self, update: WithdrawalBatch) -> Result<(), StoreError> {
+    fn commit_unless_empty(&self, update: WithdrawalBatch) -> Result<(), StoreError> {
         // Most objects are new, and must not cost a synced write each.
         if !update.standings.is_empty() || !update.cursors.is_empty() {
             self.store.update(update)?;
@@ -65,7 +65,7 @@ impl Withdrawals {
     /// Queues a check or the withdrawal of the objects derived from `uuid`, if its next version is not served here.
     ///
     /// `superseded_up_to` is the newest version that `update` records as superseded by a leaf.
-    pub(super) fn restrict_derived(
+    pub(super) fn queue_derived_objects(
         &self,
         origin: HubId,
         uuid: &ObjectUuid,
@@ -74,7 +74,7 @@ impl Withdrawals {
     ) -> Result<(), StoreError> {
         let versions = self.publisher.catalog().versions(uuid)?;
         let Some(newest) = versions.last().filter(|newest| newest.origin == origin) else { return Ok(()) };
-        let successor = UnservedSuccessor::of(&self.store, &newest.object)?;
+        let successor = UnservedSuccessor::find_for_copy(&self.store, &newest.object)?;
 
         // The next version of a blocked origin waits unopened.
         let is_cut_off = origin != self.log.me && !self.log.membership.snapshot().may_receive(&origin);
@@ -102,9 +102,9 @@ impl Withdrawals {
         }
 
         // Without a comparison, any part may be the restricted one. This class hides, and destroys nothing.
-        for source in versions.iter().map(LineageSource::of) {
-            if lineage::withdrawal_of(&self.store, &source)?.is_none() {
-                cascade::queue(&source, Class::Error, update);
+        for source in versions.iter().map(LineageSource::from_record) {
+            if lineage::load_withdrawal_reason(&self.store, &source)?.is_none() {
+                cascade::queue_withdrawn_input(&source, Class::Error, update);
             }
         }
         Ok(())
@@ -127,7 +127,7 @@ impl Withdrawals {
             }
 
             match record.standing {
-                ObjectStatus::Held => self.hide_in(&record, update)?,
+                ObjectStatus::Held => self.hide_in_batch(&record, update)?,
                 ObjectStatus::Own | ObjectStatus::Admitted if Some(record.object.version) == current => {
                     hide_served(&record.object, update);
                 }
@@ -148,9 +148,9 @@ impl Withdrawals {
     pub(crate) fn hide_if_superseded(&self, arrival: &mut ObjectRecord) -> Result<bool, StoreError> {
         let copy = arrival.object;
         let is_superseded = if arrival.origin == self.log.me {
-            SupersededScope::decided(&self.store, &copy.uuid)?.is_some_and(|scope| scope.here >= copy.version)
+            SupersededScope::load_decided(&self.store, &copy.uuid)?.is_some_and(|scope| scope.here >= copy.version)
         } else {
-            UnservedSuccessor::of(&self.store, &copy)?.is_some()
+            UnservedSuccessor::find_for_copy(&self.store, &copy)?.is_some()
         };
         if !is_superseded {
             return Ok(false);

@@ -11,7 +11,7 @@ use super::order::LEAVES_PER_APPEND;
 use crate::catalog::superseded::{DeliveredSuccessor, SupersededScope};
 use crate::error::ServiceError;
 use crate::log::supersession;
-use crate::publish::supersede::restriction::{leaves_for, remember_again, unlogged_views};
+use crate::publish::supersede::restriction::{build_supersession_leaves, find_views_to_supersede, retry_journaling};
 use crate::review::{self, ReviewQueueCase};
 
 /// The pause while the local log is being recovered, or cannot be signed.
@@ -35,7 +35,7 @@ impl Withdrawals {
     /// Hides what a restore or an earlier release has left in service. It needs no peer, and runs before anything is served.
     pub(crate) fn hide_superseded(&self) {
         // A hub must start on a full disk.
-        for result in [self.hide_decided(), self.hide_before_held(), self.hide_before_lost()] {
+        for result in [self.hide_own_superseded(), self.hide_predecessors_of_held(), self.hide_predecessors_of_lost()] {
             if let Err(error) = result {
                 tracing::error!(%error, "superseded versions cannot be hidden; free some disk space and restart");
             }
@@ -43,8 +43,8 @@ impl Withdrawals {
     }
 
     /// Releases up to 0.4.0 went on serving the predecessors of a version that waits for review.
-    fn hide_before_held(&self) -> Result<(), StoreError> {
-        for (_, case) in review::cases(&self.review)? {
+    fn hide_predecessors_of_held(&self) -> Result<(), StoreError> {
+        for (_, case) in review::load_cases(&self.review)? {
             let ReviewQueueCase::Received(held) = case else { continue };
             if self.store.catalog.current(&held.object.uuid)?.live().is_some()
                 && let Some(record) = self.store.objects.object(&held.object)?
@@ -59,16 +59,16 @@ impl Withdrawals {
         Ok(())
     }
 
-    fn hide_before_lost(&self) -> Result<(), StoreError> {
-        for successor in DeliveredSuccessor::lost(&self.store)? {
+    fn hide_predecessors_of_lost(&self) -> Result<(), StoreError> {
+        for successor in DeliveredSuccessor::find_lost(&self.store)? {
             self.hide_predecessors(&successor.object, &successor.marking)?;
         }
         Ok(())
     }
 
-    fn hide_decided(&self) -> Result<(), StoreError> {
+    fn hide_own_superseded(&self) -> Result<(), StoreError> {
         let mut update = WithdrawalBatch::default();
-        for scope in SupersededScope::unfinished(&self.store, &self.log.id)? {
+        for scope in SupersededScope::find_unlogged(&self.store, &self.log.id)? {
             self.hide_up_to(self.log.me, &scope.uuid, scope.here, &mut update)?;
         }
 
@@ -77,34 +77,34 @@ impl Withdrawals {
 
     /// Returns whether every decision is in the log now.
     pub(crate) fn log_supersessions(&self) -> Result<bool, ServiceError> {
-        remember_again(&self.publisher)?;
+        retry_journaling(&self.publisher)?;
 
-        let scopes = SupersededScope::unfinished(&self.store, &self.log.id)?;
-        if !scopes.is_empty() && !self.has_followed_own_log()? {
+        let scopes = SupersededScope::find_unlogged(&self.store, &self.log.id)?;
+        if !scopes.is_empty() && !self.has_scanned_own_log()? {
             self.arrived.notify_one();
             return Ok(false);
         }
 
         let mut is_finished = true;
         for scope in &scopes {
-            is_finished &= self.log_scope(scope)?;
+            is_finished &= self.log_superseded_views(scope)?;
         }
         Ok(is_finished)
     }
 
     /// Logs the missing supersessions of one object, and hides its superseded version. Returns whether all are in
     /// the log.
-    fn log_scope(&self, scope: &SupersededScope) -> Result<bool, ServiceError> {
-        let views = unlogged_views(&self.publisher, scope)?;
+    fn log_superseded_views(&self, scope: &SupersededScope) -> Result<bool, ServiceError> {
+        let views = find_views_to_supersede(&self.publisher, scope)?;
         for views in views.chunks(LEAVES_PER_APPEND) {
-            if !leaves_for(&self.publisher, views)?.is_empty() {
-                self.append(|| Ok(leaves_for(&self.publisher, views)?))?;
+            if !build_supersession_leaves(&self.publisher, views)?.is_empty() {
+                self.append_urgent_leaves(|| Ok(build_supersession_leaves(&self.publisher, views)?))?;
             }
         }
 
         // A queued leaf can still be taken back, together with its version.
         for view in &views {
-            let state = self.store.publish_state(&supersession::key(&view.leaf.leaf))?;
+            let state = self.store.publish_state(&supersession::idempotency_key(&view.leaf.leaf))?;
             if state.is_some_and(|state| state.index.is_none()) {
                 return Ok(false);
             }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use cresset_protocol::ids::{LeafIndex, ObjectUuid};
 use cresset_provenance::objects::{ObjectRef, ObjectStatus};
 
-use super::follow::followed;
+use super::follow::scanned_size;
 use super::{Class, LocalWithdrawalRequest, Withdrawals, rows};
 use crate::catalog::ownership::own_versions;
 use crate::counted_lock::CountedLock;
@@ -18,7 +18,7 @@ const REASON: &str = "the object was withdrawn before this version was recovered
 impl Withdrawals {
     /// Applies to the copies that were rebuilt after a restore the withdrawals that they missed. Returns `false` if
     /// that has to wait for the log.
-    pub(crate) fn restrict_rebuilt(&self, intake: &CountedLock) -> Result<bool, ServiceError> {
+    pub(crate) fn apply_to_rebuilt_copies(&self, intake: &CountedLock) -> Result<bool, ServiceError> {
         // Rebuilding may have found inputs, too.
         self.cascading.notify_one();
 
@@ -27,26 +27,26 @@ impl Withdrawals {
         }
 
         let names = self.store.cursors.cursor_names(COPIES)?;
-        let copies = BTreeSet::from_iter(rows::all::<ObjectRef>(&self.store, COPIES)?);
+        let copies = BTreeSet::from_iter(rows::load_all::<ObjectRef>(&self.store, COPIES)?);
 
         // The scan restarts at the earliest copy, or at the beginning for one from an earlier log generation.
         let position = |copy: &ObjectRef| if copy.log == self.log.id { copy.index } else { LeafIndex(0) };
         let Some(first) = copies.iter().map(position).min() else { return Ok(true) };
 
-        self.apply_orders_to(&copies)?;
+        self.apply_journaled_requests_to(&copies)?;
 
         // The withdrawals in the log come first, so that none is logged twice.
         {
             let _following = self.following.lock();
-            self.follow_again_from(&self.log.id, first)?;
+            self.rewind_scan_to(&self.log.id, first)?;
         }
         let size = self.store.logs.log_size(&self.log.id)?;
-        while self.follow(intake)? {}
-        if followed(&self.store, &self.log.id)? < size.0 {
+        while self.scan_logs(intake)? {}
+        if scanned_size(&self.store, &self.log.id)? < size.0 {
             return Ok(false);
         }
 
-        self.finish_waiting()?;
+        self.complete_waiting_requests()?;
         for uuid in BTreeSet::from_iter(copies.iter().map(|copy| copy.uuid)) {
             self.complete_withdrawals(&uuid)?;
             self.examine_successors(&uuid, &copies)?;
@@ -68,7 +68,7 @@ impl Withdrawals {
         let mut newest_by_class = BTreeMap::new();
         for case in self.cases_of(uuid)? {
             // Such a case may stem from a stricter version, which withdraws from some hubs only.
-            let is_doubtful = case.class.0 == Class::SourceProtection && case.is_stopped();
+            let is_doubtful = case.class.0 == Class::SourceProtection && case.awaits_confirmation();
             if let Some(copy) = case.object
                 && case.origin == self.log.me
                 && !is_doubtful
@@ -78,7 +78,7 @@ impl Withdrawals {
         }
 
         // The original reason and requester may have been lost in the restore.
-        let recall = self.recall(uuid)?.filter(|recall| !recall.reason.trim().is_empty());
+        let recall = self.find_record(uuid)?.filter(|recall| !recall.reason.trim().is_empty());
         for (class, version) in newest_by_class {
             let request = match &recall {
                 Some(recall) => LocalWithdrawalRequest::new(*uuid, class, &recall.reason, &recall.by),

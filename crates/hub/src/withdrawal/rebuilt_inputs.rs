@@ -21,7 +21,7 @@ struct PendingRow {
 
 impl Withdrawals {
     /// Records the inputs that have arrived, and follows the withdrawals of the others. Returns whether any has arrived.
-    pub(super) fn follow_rebuilt(&self) -> Result<bool, ServiceError> {
+    pub(super) fn resolve_pending_inputs(&self) -> Result<bool, ServiceError> {
         let mut pending = Vec::new();
         for name in self.store.cursors.cursor_names(INPUTS)? {
             let name = format!("{INPUTS}{name}");
@@ -64,7 +64,7 @@ impl Withdrawals {
             return Ok(false);
         }
 
-        lineage::record(self.publisher.catalog(), derived.uuid, derived.version, sources.clone())?;
+        lineage::store_sources(self.publisher.catalog(), derived.uuid, derived.version, sources.clone())?;
 
         // Each input may have been withdrawn or restricted while the link was missing.
         let mut update = WithdrawalBatch { cursors: resolved, ..WithdrawalBatch::default() };
@@ -79,12 +79,12 @@ impl Withdrawals {
     fn source_at(&self, log: &LogId, index: LeafIndex) -> Result<Option<LineageSource>, StoreError> {
         let Some((uuid, version)) = version_at(&self.store, log, index)? else { return Ok(None) };
         let copies = self.store.version_records(&uuid, version)?;
-        Ok(copies.iter().find(|copy| copy.object.log == *log).map(LineageSource::of))
+        Ok(copies.iter().find(|copy| copy.object.log == *log).map(LineageSource::from_record))
     }
 
     fn withdraw_with_input(&self, derived: &ObjectRef, input: &WithdrawalCase) -> Result<(), ServiceError> {
         // A stolen key must not have copies destroyed in this hub's name.
-        let class = if input.is_stopped() { Class::Error } else { input.class.0 };
+        let class = if input.awaits_confirmation() { Class::Error } else { input.class.0 };
 
         for copy in self.store.version_records(&derived.uuid, derived.version)? {
             let case = WithdrawalCase::get(&self.store, &copy.object.log, copy.object.index)?;

@@ -80,12 +80,12 @@ impl WithdrawalRecord {
         self.views.get(&leaf.leaf).is_some_and(|(_, first)| !is_stronger_class(class, first.0))
     }
 
-    pub(super) fn lists(&self, leaf: &LeafRef) -> bool {
+    pub(super) fn contains_view(&self, leaf: &LeafRef) -> bool {
         self.views.contains_key(&leaf.leaf)
     }
 
     /// The number of withdrawn versions.
-    pub fn versions(&self) -> usize {
+    pub fn version_count(&self) -> usize {
         self.views.values().map(|(view, _)| view.version).collect::<BTreeSet<_>>().len()
     }
 
@@ -106,7 +106,7 @@ impl WithdrawalRecord {
     }
 
     /// The compliance status of a hub.
-    pub fn outcome(&self, hub: &HubId, now: UnixSeconds) -> ComplianceStatus {
+    pub fn compliance_status(&self, hub: &HubId, now: UnixSeconds) -> ComplianceStatus {
         let Some(report) = self.reports.get(hub) else { return ComplianceStatus::Unreachable };
         let Some(receipt) = report.receipt.clone() else { return ComplianceStatus::Unsupported };
         if self.is_overdue_at(hub, now) { ComplianceStatus::Overdue } else { ComplianceStatus::Reported(receipt) }
@@ -128,17 +128,17 @@ impl WithdrawalRecord {
 
 impl Withdrawals {
     /// The withdrawal record of a local object, if any.
-    pub fn recall(&self, uuid: &ObjectUuid) -> Result<Option<WithdrawalRecord>, StoreError> {
+    pub fn find_record(&self, uuid: &ObjectUuid) -> Result<Option<WithdrawalRecord>, StoreError> {
         rows::get(&self.store, &format!("{RECALL}{uuid}"))
     }
 
     /// All withdrawal records of local objects.
-    pub fn recalls(&self) -> Result<Vec<WithdrawalRecord>, StoreError> {
-        rows::all(&self.store, RECALL)
+    pub fn list_records(&self) -> Result<Vec<WithdrawalRecord>, StoreError> {
+        rows::load_all(&self.store, RECALL)
     }
 
     /// The withdrawals that still lack a final receipt from an active or suspended hub.
-    pub fn pending_recalls(&self) -> Result<Vec<WithdrawalRecord>, StoreError> {
+    pub fn list_pending_records(&self) -> Result<Vec<WithdrawalRecord>, StoreError> {
         let names = self.store.cursors.cursor_names(PENDING)?;
         names.iter().filter_map(|name| rows::get(&self.store, &format!("{RECALL}{name}")).transpose()).collect()
     }
@@ -151,7 +151,7 @@ impl Withdrawals {
         at: UnixSeconds,
     ) -> Result<(), StoreError> {
         let _recalls = self.recalls.lock();
-        let previous = self.recall(&request.uuid)?;
+        let previous = self.find_record(&request.uuid)?;
         let mut new_views: Vec<&ReleasedView> = views.iter().collect();
         if let Some(previous) = &previous {
             new_views.retain(|view| !previous.covers(&view.leaf, request.class));
@@ -172,13 +172,13 @@ impl Withdrawals {
 
         // Earlier receipts do not cover the new views, so every hub is asked again.
         let record = WithdrawalRecord { uuid, class, reason, by, at, views: all_views, reports: BTreeMap::new() };
-        self.save_recalls(&[record])?;
+        self.save_records(&[record])?;
         self.recalled.notify_one();
         Ok(())
     }
 
     /// Records a hub's reports. A report is discarded if more views were withdrawn since it was requested.
-    pub(crate) fn note_reports(
+    pub(crate) fn store_reports(
         &self,
         hub: HubId,
         reports: Vec<(&WithdrawalRecord, ComplianceReport)>,
@@ -186,15 +186,15 @@ impl Withdrawals {
         let _recalls = self.recalls.lock();
         let mut changed = Vec::new();
         for (queried, report) in reports {
-            if let Some(mut recall) = self.recall(&queried.uuid)?.filter(|recall| recall.views == queried.views) {
+            if let Some(mut recall) = self.find_record(&queried.uuid)?.filter(|recall| recall.views == queried.views) {
                 recall.reports.insert(hub, report);
                 changed.push(recall);
             }
         }
-        self.save_recalls(&changed)
+        self.save_records(&changed)
     }
 
-    fn save_recalls(&self, recalls: &[WithdrawalRecord]) -> Result<(), StoreError> {
+    fn save_records(&self, recalls: &[WithdrawalRecord]) -> Result<(), StoreError> {
         let snapshot = self.log.membership.snapshot();
         let mut update = WithdrawalBatch::default();
 
@@ -205,7 +205,7 @@ impl Withdrawals {
 
         for recall in recalls {
             let is_pending = others.iter().any(|hub| !recall.is_settled_with(hub));
-            update.cursors.push(rows::put(format!("{RECALL}{}", recall.uuid), recall));
+            update.cursors.push(rows::encode_row(format!("{RECALL}{}", recall.uuid), recall));
             update.cursors.push((format!("{PENDING}{}", recall.uuid), is_pending.then(Vec::new)));
         }
         self.store.update(update)

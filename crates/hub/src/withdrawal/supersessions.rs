@@ -18,8 +18,8 @@ use crate::log::supersession;
 impl Withdrawals {
     /// Whether a withdrawal of `target`, found in `log`, only supersedes it. A hub that never opened the target cannot tell.
     pub(super) fn is_supersession(&self, log: &LogId, leaf: &Leaf, target: &LeafRef) -> Result<bool, StoreError> {
-        let maker = LeafMaker { log, time: leaf.time, ..self.log.maker(true) };
-        let expected = supersession::leaf(&self.store, &maker, target)?;
+        let maker = LeafMaker { log, time: leaf.time, ..self.log.leaf_maker(true) };
+        let expected = supersession::build_leaf(&self.store, &maker, target)?;
         Ok(expected.is_some_and(|expected| expected.entry.leaf == *leaf))
     }
 
@@ -55,7 +55,7 @@ impl Withdrawals {
 
         for (uuid, last) in newest_by_object {
             self.hide_up_to(origin, &uuid, last, &mut update)?;
-            self.restrict_derived(origin, &uuid, Some(last), &mut update)?;
+            self.queue_derived_objects(origin, &uuid, Some(last), &mut update)?;
         }
 
         self.store.envelopes.erase_envelopes(&envelopes)?;

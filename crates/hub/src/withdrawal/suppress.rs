@@ -12,7 +12,7 @@ const BACKFILLED: &str = "suppression/backfilled";
 
 impl Withdrawals {
     /// Allows a withdrawn object's content to be published again; `false` if it is not on the suppression list.
-    pub fn allow(&self, uuid: &ObjectUuid) -> Result<bool, StoreError> {
+    pub fn allow_republishing(&self, uuid: &ObjectUuid) -> Result<bool, StoreError> {
         self.publisher.suppressions().allow_object(uuid)
     }
 
@@ -44,7 +44,7 @@ impl Withdrawals {
 
         if !copies.is_empty() {
             self.store.cursors.change_cursors(pending_rows(copies.iter().map(|(record, class)| (record, *class))))?;
-            self.publisher.suppressions().notice_pending();
+            self.publisher.suppressions().mark_pending();
         }
         self.store.cursors.set_cursor(BACKFILLED, &[1])
     }

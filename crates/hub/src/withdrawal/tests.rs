@@ -17,7 +17,7 @@ use serde_json::json;
 use super::{Class, ComplianceReport, ComplianceStatus, DestructionScope, LocalWithdrawalRequest};
 use crate::catalog::CurrentVersion;
 use crate::error::ErrorKind;
-use crate::ingest::{ArrivalRoute, ReceivedEnvelope, take};
+use crate::ingest::{ArrivalRoute, ReceivedEnvelope, receive_envelope};
 use crate::publish::request::PublishQuery;
 use crate::startup::HubServices;
 use crate::startup::fixture::TestHub;
@@ -90,14 +90,14 @@ fn mirror(from: &HubServices, to: &HubServices) {
 /// Does now what the background tasks would do.
 fn work(hub: &HubServices) {
     cresset_tasks::block_in_place(|| {
-        while hub.withdrawals.follow(&hub.ingest.intake).unwrap() {}
-        hub.withdrawals.settle(hub.withdrawals.open_cases().unwrap()).unwrap();
+        while hub.withdrawals.scan_logs(&hub.ingest.ingest_lock).unwrap() {}
+        hub.withdrawals.destroy_due_copies(hub.withdrawals.open_cases().unwrap()).unwrap();
     });
 }
 
 pub(crate) fn replicate(from: &HubServices, to: &HubServices) {
     mirror(from, to);
-    envelopes(from, to).into_iter().for_each(|received| drop(take(&to.ingest, received)));
+    envelopes(from, to).into_iter().for_each(|received| drop(receive_envelope(&to.ingest, received)));
     work(to);
 }
 
@@ -111,8 +111,8 @@ fn copies(hub: &HubServices, number: u8) -> usize {
 
 /// What a hub would answer the owner.
 fn receipt(owner: &HubServices, hub: &HubServices, number: u8) -> Receipt {
-    let views = owner.withdrawals.recall(&id(number)).unwrap().unwrap().views_for(&hub.log.me);
-    views.iter().map(|(log, index)| hub.withdrawals.receipt(log, *index).unwrap()).max().unwrap()
+    let views = owner.withdrawals.find_record(&id(number)).unwrap().unwrap().views_for(&hub.log.me);
+    views.iter().map(|(log, index)| hub.withdrawals.receipt_for_leaf(log, *index).unwrap()).max().unwrap()
 }
 
 /// The statements about withdrawals that a hub has logged or will log.
@@ -191,7 +191,7 @@ async fn an_error_is_kept_until_a_stronger_class_follows_and_only_a_newer_versio
     green(&hub, 1, 200).await;
     replicate(owner, &peer);
     work(owner);
-    peer.withdrawals.confirm(DestructionScope::Object(id(1))).unwrap();
+    peer.withdrawals.confirm_destruction(DestructionScope::Object(id(1))).unwrap();
     assert_eq!((is_served(owner, 1), is_served(&peer, 1), copies(&peer, 1)), (true, true, 1));
 }
 
@@ -204,7 +204,7 @@ async fn a_legal_hold_wins_is_stated_and_is_reported() {
     peer.withdrawals.place_hold(id(1), "court order 7").unwrap();
     withdraw(owner, 1, Class::PersonalData);
     replicate(owner, &peer);
-    peer.withdrawals.confirm(DestructionScope::Object(id(1))).unwrap();
+    peer.withdrawals.confirm_destruction(DestructionScope::Object(id(1))).unwrap();
     work(&peer);
     assert_eq!((is_served(&peer, 1), copies(&peer, 1)), (false, 1));
     assert_eq!(receipt(owner, &peer, 1), Receipt::Held("court order 7".to_owned()));
@@ -239,7 +239,7 @@ async fn a_mass_withdrawal_stops_serving_and_deletes_nothing_without_a_person() 
     let envelope = peer.log.store.catalog.object_records(&id(11)).unwrap()[0].header.unwrap();
     assert!(peer.log.store.envelopes.holds_envelope(&envelope).unwrap());
 
-    peer.withdrawals.confirm(DestructionScope::From(owner.log.me)).unwrap();
+    peer.withdrawals.confirm_destruction(DestructionScope::From(owner.log.me)).unwrap();
     assert!((1..=11).all(|number| copies(&peer, number) == 0));
     assert!(!peer.log.store.envelopes.holds_envelope(&envelope).unwrap());
 }
@@ -262,9 +262,9 @@ async fn a_red_withdrawal_is_recognised_by_its_recipient_alone_even_before_the_d
     replicate(owner, &outsider);
     assert_eq!((is_served(&peer, 1), receipt(owner, &peer, 2)), (false, Receipt::NoCopy));
     assert!(outsider.withdrawals.cases().unwrap().is_empty());
-    assert!(owner.withdrawals.recall(&id(1)).unwrap().unwrap().views_for(&outsider.log.me).is_empty());
+    assert!(owner.withdrawals.find_record(&id(1)).unwrap().unwrap().views_for(&outsider.log.me).is_empty());
 
-    under_way.into_iter().for_each(|received| drop(take(&peer.ingest, received)));
+    under_way.into_iter().for_each(|received| drop(receive_envelope(&peer.ingest, received)));
     work(&peer);
     assert_eq!((copies(&peer, 2), is_served(&peer, 2)), (1, false));
 }
@@ -276,7 +276,7 @@ async fn an_envelope_that_arrives_after_its_withdrawal_is_not_opened() {
     let from_a_relay = envelopes(&hub.services, &peer);
     withdraw(&hub.services, 1, Class::Error);
     replicate(&hub.services, &peer);
-    from_a_relay.into_iter().for_each(|received| drop(take(&peer.ingest, received)));
+    from_a_relay.into_iter().for_each(|received| drop(receive_envelope(&peer.ingest, received)));
     assert_eq!((copies(&peer, 1), receipt(&hub.services, &peer, 1)), (0, Receipt::NoCopy));
 }
 
@@ -352,12 +352,15 @@ async fn a_recipient_is_unreachable_then_overdue_until_it_complies() {
     green(&hub, 1, 100).await;
     withdraw(&hub.services, 1, Class::PersonalData);
     let outcome_after = |receipt: Option<Receipt>| {
-        let asked = service.recall(&id(1)).unwrap().unwrap();
+        let asked = service.find_record(&id(1)).unwrap().unwrap();
         let at = peer.log.now();
-        service.note_reports(ee, vec![(&asked, ComplianceReport { receipt, at })]).unwrap();
-        service.recall(&id(1)).unwrap().unwrap().outcome(&ee, at)
+        service.store_reports(ee, vec![(&asked, ComplianceReport { receipt, at })]).unwrap();
+        service.find_record(&id(1)).unwrap().unwrap().compliance_status(&ee, at)
     };
-    assert_eq!(service.recall(&id(1)).unwrap().unwrap().outcome(&ee, peer.log.now()), ComplianceStatus::Unreachable);
+    assert_eq!(
+        service.find_record(&id(1)).unwrap().unwrap().compliance_status(&ee, peer.log.now()),
+        ComplianceStatus::Unreachable
+    );
     assert_eq!(outcome_after(None), ComplianceStatus::Unsupported);
     assert_eq!(outcome_after(Some(Receipt::AwaitsPerson)), ComplianceStatus::Reported(Receipt::AwaitsPerson));
     hub.pass(GRACE_S + 7_200);
@@ -372,9 +375,9 @@ async fn no_public_leaf_points_at_a_destroyed_red_view() {
     let owner = &hub.services;
     publish(&hub, event(1, 100, "tlp:red", "tlp:red"), Some("EE")).await;
     let record = owner.log.store.catalog.object_records(&id(1)).unwrap().remove(0);
-    let view = owner.catalog.views_of(&record).unwrap().remove(0);
+    let view = owner.catalog.views_of_copy(&record).unwrap().remove(0);
     withdraw(owner, 1, Class::PersonalData);
-    cresset_tasks::block_in_place(|| owner.withdrawals.confirm(DestructionScope::Object(id(1)))).unwrap();
+    cresset_tasks::block_in_place(|| owner.withdrawals.confirm_destruction(DestructionScope::Object(id(1)))).unwrap();
     let entries = owner.log.store.logs.entries(&owner.log.id, 0..u64::MAX).unwrap();
     assert!(view.is_direct && entries.iter().all(|entry| entry.leaf.binding.0 != view.leaf.leaf.0));
     assert_eq!((copies(owner, 1), leaves(owner, LeafKind::Erase)), (0, 1));

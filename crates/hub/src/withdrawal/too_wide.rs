@@ -11,7 +11,7 @@ use cresset_provenance::withdrawal::WithdrawalBatch;
 use super::{Class, LocalWithdrawalRequest, Withdrawals, cascade};
 use crate::catalog::lineage::LineageSource;
 use crate::catalog::ownership::release_table;
-use crate::catalog::views::{ReleasedView, in_planned_order};
+use crate::catalog::views::{ReleasedView, to_planned_order};
 use crate::catalog::{ChangeKind, Follower};
 use crate::error::ServiceError;
 use crate::publish::release::unconfirmed::UnconfirmedWithdrawal;
@@ -79,7 +79,7 @@ impl Withdrawals {
     }
 
     /// See [`Publisher::unconfirmed_withdrawals`](crate::publish::Publisher::unconfirmed_withdrawals).
-    pub fn unconfirmed(&self) -> Result<Vec<ObjectUuid>, ServiceError> {
+    pub fn list_unconfirmed(&self) -> Result<Vec<ObjectUuid>, ServiceError> {
         Ok(self.publisher.unconfirmed_withdrawals()?)
     }
 
@@ -93,24 +93,24 @@ impl Withdrawals {
         let uuid = new.object.uuid;
         let version = new.object.version;
         let catalog = self.publisher.catalog();
-        let earlier = narrowing::versions_before(catalog, &uuid, version)?;
+        let earlier = narrowing::find_earlier_versions(catalog, &uuid, version)?;
         if earlier.is_empty() {
             return Ok(());
         }
 
         let Some(table) = release_table(catalog, new)? else { return Ok(()) };
-        let load_units = || Ok(catalog.open_if_readable(&new.object)?.map(|view| in_planned_order(view.units())));
-        let mut excluded = narrowing::hubs(catalog, &earlier, &table, load_units)?;
+        let load_units = || Ok(catalog.open_if_readable(&new.object)?.map(|view| to_planned_order(view.units())));
+        let mut excluded = narrowing::find_excluded_hubs(catalog, &earlier, &table, load_units)?;
 
         let unconfirmed =
-            UnconfirmedWithdrawal::of(&self.publisher, &uuid)?.filter(|waiting| waiting.version <= version);
+            UnconfirmedWithdrawal::load(&self.publisher, &uuid)?.filter(|waiting| waiting.version <= version);
         let mut must_wait = false;
         if let Some(waiting) = &unconfirmed {
             if waiting.version < version {
                 // A later version resolves an unconfirmed withdrawal: it either releases the units again, or they are
                 // withdrawn now.
                 let before = Vec::from_iter(earlier.iter().filter(|old| old.object.version < waiting.version).cloned());
-                excluded.extend(narrowing::hubs(catalog, &before, &table, load_units)?);
+                excluded.extend(narrowing::find_excluded_hubs(catalog, &before, &table, load_units)?);
             } else {
                 must_wait = confirmation == Confirmation::Absent && self.log.may_log_release().is_ok();
             }
@@ -143,8 +143,8 @@ impl Withdrawals {
         excluded: &BTreeSet<HubId>,
     ) -> Result<Vec<ReleasedView>, ServiceError> {
         let catalog = self.publisher.catalog();
-        let mut views = catalog.views_of_all(earlier)?;
-        let pruned = catalog.views_of_all(&self.pruned_editions(&new.object.uuid, new.object.version)?)?;
+        let mut views = catalog.views_of_copies(earlier)?;
+        let pruned = catalog.views_of_copies(&self.pruned_editions(&new.object.uuid, new.object.version)?)?;
         views.extend(pruned.into_iter().filter(|view| view.envelope.is_some()));
 
         // Also withdraw unreleased versions, because a restore that loses the new version would serve them again. Unknown
@@ -158,7 +158,7 @@ impl Withdrawals {
         let mut update = WithdrawalBatch::default();
         for view in views.iter().filter(|view| view.envelope.is_some()) {
             let source = LineageSource { uuid, version: view.version, origin: self.log.me };
-            cascade::queue(&source, Class::SourceProtection, &mut update);
+            cascade::queue_withdrawn_input(&source, Class::SourceProtection, &mut update);
         }
 
         self.store.update(update)?;

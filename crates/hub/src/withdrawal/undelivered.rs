@@ -56,7 +56,7 @@ impl fmt::Display for UnnotifiedRecipient {
 
 impl WithdrawalRecord {
     /// Why a hub is not sent this withdrawal; `None` if it is, or has reported that it knows it.
-    pub fn exclusion(&self, snapshot: &MembershipSnapshot, hub: &HubEntry) -> Option<UndeliveredReason> {
+    pub fn undelivered_reason(&self, snapshot: &MembershipSnapshot, hub: &HubEntry) -> Option<UndeliveredReason> {
         let receipt = self.reports.get(&hub.id).and_then(|report| report.receipt.as_ref());
         if receipt.is_some_and(|receipt| *receipt != Receipt::Unaware) {
             return None;
@@ -74,13 +74,13 @@ impl WithdrawalRecord {
 
 impl Withdrawals {
     /// The recipients of a withdrawn object that are not sent its withdrawal.
-    pub fn undelivered(&self, uuid: &ObjectUuid) -> Result<Vec<UnnotifiedRecipient>, StoreError> {
-        let Some(recall) = self.recall(uuid)? else { return Ok(Vec::new()) };
+    pub fn list_unnotified_recipients(&self, uuid: &ObjectUuid) -> Result<Vec<UnnotifiedRecipient>, StoreError> {
+        let Some(recall) = self.find_record(uuid)? else { return Ok(Vec::new()) };
         let snapshot = self.log.membership.snapshot();
 
         let mut recipients = Vec::new();
         for hub in snapshot.roster.hubs() {
-            if let Some(reason) = recall.exclusion(&snapshot, hub)
+            if let Some(reason) = recall.undelivered_reason(&snapshot, hub)
                 && recall.was_given_to(&hub.id)
             {
                 recipients.push(UnnotifiedRecipient {

@@ -18,7 +18,7 @@ pub(super) type WithdrawnLeaf = (LogId, LeafIndex, Class);
 
 /// Maps the bindings of these local PRIVATE leaves to the leaves that they withdraw. The commitment openings of `generations` are
 /// scanned only if a leaf's own opening was lost in a restore.
-pub(super) fn targets<'l>(
+pub(super) fn resolve_targets<'l>(
     store: &Store,
     log: &LogId,
     leaves: impl Iterator<Item = (LeafIndex, &'l Leaf)>,
@@ -46,7 +46,7 @@ pub(super) fn targets<'l>(
 
     unopened.sort_unstable();
     for generation in generations {
-        match scan(store, generation, &unopened) {
+        match scan_openings(store, generation, &unopened) {
             Err(StoreError::UnknownLog { .. }) => {}
             targets => found.extend(targets?),
         }
@@ -55,7 +55,7 @@ pub(super) fn targets<'l>(
 }
 
 /// Finds the never-shared versions that were withdrawn, by computing their possible bindings. `bindings` must be sorted.
-fn scan(store: &Store, log: LogId, bindings: &[Binding]) -> Result<Vec<(Binding, WithdrawnLeaf)>, StoreError> {
+fn scan_openings(store: &Store, log: LogId, bindings: &[Binding]) -> Result<Vec<(Binding, WithdrawnLeaf)>, StoreError> {
     let mut found = Vec::new();
     let mut from = LeafIndex(0);
     loop {

@@ -3,7 +3,7 @@
 use crate::file_intake::list::{self, ColumnChoice, ImportedList, ListFileKind, ListLayout};
 use crate::formats::extract::{self, CodePage, LegacyText};
 use crate::formats::feed::FeedOptions;
-use crate::formats::files::{FILE_BYTES_MAX, FileKind, intended_kind};
+use crate::formats::files::{FILE_BYTES_MAX, FileKind, guess_rule_kind};
 use crate::formats::format::Format;
 use crate::formats::intake::{FileSample, IntakeError, decode, is_markup};
 use crate::formats::misp::{self, MispFormat};
@@ -93,7 +93,7 @@ enum DetectedFile<'f> {
 }
 
 impl<'f> ImportedDocument<'f> {
-    fn of(format: &'f (dyn Format + Send + Sync), document: Vec<u8>) -> Self {
+    fn new(format: &'f (dyn Format + Send + Sync), document: Vec<u8>) -> Self {
         Self { format, name: format.name(), document, notes: Vec::new(), list_text: None }
     }
 
@@ -185,14 +185,14 @@ impl Formats {
     ) -> Result<DetectedFile<'_>, IntakeError> {
         if name.eq_ignore_ascii_case(LIST) {
             let content = if list::is_container(&file) { file } else { decode(file, bytes_max)? };
-            return of_list(list::read(&content, options)?).map(DetectedFile::Imported);
+            return list_to_document(list::read(&content, options)?).map(DetectedFile::Imported);
         }
         if options.feed.is_some() {
             return Err(IntakeError::new("a feed must be a list", "leave out `--format`"));
         }
 
         // A signed file is shared byte for byte, so it is not decoded.
-        let format = self.named(name).ok_or_else(|| self.unknown(name))?;
+        let format = self.named(name).ok_or_else(|| self.unknown_format_error(name))?;
         let is_signed_file = format.media_type() == FileKind::File.media_type();
         let content = if is_signed_file { file } else { decode(file, bytes_max)? };
         Ok(DetectedFile::Unwrapped(format, content))
@@ -207,12 +207,12 @@ impl Formats {
     ) -> Result<DetectedFile<'_>, IntakeError> {
         // Archives, office documents, PDF and mail are read as lists, also when they come out of gzip.
         if list::is_container(&file) {
-            return as_list(&file, options, true).map(DetectedFile::Imported);
+            return import_as_list(&file, options, true).map(DetectedFile::Imported);
         }
         refuse_known_binaries(&file)?;
         let text = decode(file, bytes_max)?;
         if list::is_container(&text) {
-            return as_list(&text, options, true).map(DetectedFile::Imported);
+            return import_as_list(&text, options, true).map(DetectedFile::Imported);
         }
 
         self.refuse_prefixed_json(&text)?;
@@ -225,15 +225,15 @@ impl Formats {
             && !is_markdown(&text)
         {
             if format.media_type() == FileKind::File.media_type() {
-                return Ok(DetectedFile::Imported((ImportedDocument::of(format, text), None)));
+                return Ok(DetectedFile::Imported((ImportedDocument::new(format, text), None)));
             }
             return Ok(DetectedFile::Unwrapped(format, text));
         }
 
         if list::has_records(&text) {
-            of_list(list::read(&text, options)?).map(DetectedFile::Imported)
+            list_to_document(list::read(&text, options)?).map(DetectedFile::Imported)
         } else if is_markup(&text) {
-            Ok(DetectedFile::Unwrapped(&MispFormat, self.as_misp(text)?))
+            Ok(DetectedFile::Unwrapped(&MispFormat, self.check_as_misp(text)?))
         } else {
             self.detect_list_or_rules(text, options)
         }
@@ -254,14 +254,14 @@ impl Formats {
         text: Vec<u8>,
         options: list::ListReadOptions<'_>,
     ) -> Result<DetectedFile<'_>, IntakeError> {
-        let rule_kind = match intended_kind(&text, Some(options.file_name)) {
+        let rule_kind = match guess_rule_kind(&text, Some(options.file_name)) {
             Some(kind) if options.feed.is_none() && !is_markdown(&text) => Some(kind),
             _ => None,
         };
 
         // The hashes in a damaged rule file must not make it pass as a report.
         let may_be_report = rule_kind.is_none();
-        match as_list(&text, options, may_be_report) {
+        match import_as_list(&text, options, may_be_report) {
             Ok(imported) => Ok(DetectedFile::Imported(imported)),
             Err(error) => {
                 let format = rule_kind.and_then(|kind| self.named(kind.name())).ok_or(error)?;
@@ -270,13 +270,16 @@ impl Formats {
         }
     }
 
-    fn import_names(&self) -> Vec<&'static str> {
+    fn importable_format_names(&self) -> Vec<&'static str> {
         self.names().filter(|name| !["sightings", "attachment"].contains(name)).chain([LIST]).collect()
     }
 
-    fn unknown(&self, name: &str) -> IntakeError {
-        let cause =
-            format!("unknown format `{}`: expected one of {}", name.escape_debug(), self.import_names().join(", "));
+    fn unknown_format_error(&self, name: &str) -> IntakeError {
+        let cause = format!(
+            "unknown format `{}`: expected one of {}",
+            name.escape_debug(),
+            self.importable_format_names().join(", ")
+        );
         IntakeError::new(cause, "leave out `--format`, and the file is recognised by its content")
     }
 
@@ -297,11 +300,12 @@ impl Formats {
             None => return Ok(()),
         };
         let cause = format!("unexpected text before a JSON document of the format `{name}`");
-        Err(IntakeError::new(cause, "remove the comments or the code fence around it").at(text, prefix.len()))
+        Err(IntakeError::new(cause, "remove the comments or the code fence around it")
+            .with_position(text, prefix.len()))
     }
 
     /// Tries unrecognised JSON or XML as MISP, and reports MISP's error unless the input is clearly another format.
-    fn as_misp(&self, text: Vec<u8>) -> Result<Vec<u8>, IntakeError> {
+    fn check_as_misp(&self, text: Vec<u8>) -> Result<Vec<u8>, IntakeError> {
         match misp::intake::check(&text) {
             Err(error) if error.cause.ends_with(misp::FOREIGN_JSON) => {
                 let names =
@@ -336,8 +340,8 @@ fn refuse_list_options(format: &dyn Format, list: &ListOptions) -> Result<(), In
 /// Rules that are not UTF-8 are read as Windows-1252. Refuses them if another code page would reveal a restriction.
 fn refuse_ambiguous_rule_encoding(format: &dyn Format, text: &[u8]) -> Result<(), IntakeError> {
     if [FileKind::Sigma, FileKind::Yara].iter().any(|kind| kind.media_type() == format.media_type())
-        && let Some(legacy) = LegacyText::of(text)
-        && let Some(sign) = list::sign_in_other_code_page(&legacy, CodePage::western())
+        && let Some(legacy) = LegacyText::from_bytes(text)
+        && let Some(sign) = list::find_sign_in_other_code_page(&legacy, CodePage::windows_1252())
     {
         return Err(IntakeError::new(format!("it is not UTF-8, and {sign}"), "save the rules as UTF-8"));
     }
@@ -358,14 +362,14 @@ fn wrap_document<'f>(
         let cause = format!("a document of the format `{}` has its own title", format.name());
         return Err(IntakeError::new(cause, "leave out `--title`, and change the title at the source"));
     }
-    Ok(ImportedDocument { list_text, ..ImportedDocument::of(format, document) })
+    Ok(ImportedDocument { list_text, ..ImportedDocument::new(format, document) })
 }
 
 /// Imports a file as a list of indicators.
 ///
 /// Text counts as a list if at least half of its lines are indicators, or if it is evidently a report that has
 /// some.
-fn as_list(
+fn import_as_list(
     text: &[u8],
     options: list::ListReadOptions<'_>,
     may_be_report: bool,
@@ -390,10 +394,10 @@ fn as_list(
         return Err(IntakeError::new(format!("it is text, and only {found} of its {all} lines are indicators"), hint));
     }
 
-    of_list(list)
+    list_to_document(list)
 }
 
-fn of_list(list: ImportedList) -> Result<DocumentWithLayout<'static>, IntakeError> {
+fn list_to_document(list: ImportedList) -> Result<DocumentWithLayout<'static>, IntakeError> {
     if list.understood == 0 {
         let hint =
             "a list has one indicator a line, or a CSV column `value`; `--format file` shares any file unchanged";

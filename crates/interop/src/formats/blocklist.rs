@@ -10,7 +10,7 @@ use cresset_protocol::object::view::VerifiedView;
 use ipnet::IpNet;
 
 use crate::formats::benign::Guard;
-use crate::formats::indicator::{Indicator, indicators, observables_of};
+use crate::formats::indicator::{Indicator, extract_observables, indicators};
 use crate::formats::misp::server::{RULE_VALUE_TYPES, RULES_PREFIX_MIN, has_rules, rules_for_value};
 use crate::formats::misp::warninglist::WarningLists;
 use crate::values::labelling::narrowest_tlp;
@@ -67,13 +67,14 @@ pub struct BlockListForm {
     kind: u8,
     in_text: bool,
     in_zone: bool,
-    and_below: bool,
+    covers_subdomains: bool,
     /// Index into [`RULE_VALUE_TYPES`]; out of range if the value has no rules.
     rule_type: u8,
 }
 
 impl BlockListForm {
-    const NONE: Self = Self { kind: u8::MAX, in_text: false, in_zone: false, and_below: false, rule_type: u8::MAX };
+    const NONE: Self =
+        Self { kind: u8::MAX, in_text: false, in_zone: false, covers_subdomains: false, rule_type: u8::MAX };
 
     /// One of [`KINDS`], or `other` for values that only Suricata rules can express.
     pub fn kind(self) -> &'static str {
@@ -84,7 +85,7 @@ impl BlockListForm {
     pub fn variant(self, syntax: BlockListSyntax) -> Option<u8> {
         match syntax {
             BlockListSyntax::Text => self.in_text.then_some(0),
-            BlockListSyntax::Rpz => self.in_zone.then_some(u8::from(self.and_below)),
+            BlockListSyntax::Rpz => self.in_zone.then_some(u8::from(self.covers_subdomains)),
             BlockListSyntax::Suricata => self.rule_type().map(|_| self.rule_type),
         }
     }
@@ -94,7 +95,7 @@ impl BlockListForm {
     pub fn is_benign(self, text: &str, guard: &Guard) -> bool {
         let reason = match self.rule_type() {
             Some(name) if self.kind() == "other" => {
-                guard.check_typed(name, text, &observables_of(name, MispSchema::type_named(name), text))
+                guard.check_typed(name, text, &extract_observables(name, MispSchema::type_named(name), text))
             }
             _ => {
                 // The general parser tries names last, which costs more than the check itself.
@@ -107,12 +108,12 @@ impl BlockListForm {
 
     /// Encodes the form for a cache. The encoding may change between releases.
     pub fn to_bytes(self) -> [u8; 5] {
-        [self.kind, self.in_text.into(), self.in_zone.into(), self.and_below.into(), self.rule_type]
+        [self.kind, self.in_text.into(), self.in_zone.into(), self.covers_subdomains.into(), self.rule_type]
     }
 
     /// The inverse of [`Self::to_bytes`].
     pub fn from_bytes([kind, in_text, in_zone, and_below, rule_type]: [u8; 5]) -> Self {
-        Self { kind, in_text: in_text != 0, in_zone: in_zone != 0, and_below: and_below != 0, rule_type }
+        Self { kind, in_text: in_text != 0, in_zone: in_zone != 0, covers_subdomains: and_below != 0, rule_type }
     }
 
     fn rule_type(self) -> Option<&'static str> {
@@ -131,7 +132,7 @@ pub fn values(indicator: &Indicator) -> Vec<BlockListValue> {
         for value in &mut values {
             let half_type = if value.form.kind() == "ip" { "ip-dst" } else { "domain" };
             if has_rules(half_type, &value.text) {
-                value.form.rule_type = position(&RULE_VALUE_TYPES, half_type);
+                value.form.rule_type = find_name_index(&RULE_VALUE_TYPES, half_type);
             }
         }
         return values;
@@ -143,7 +144,7 @@ pub fn values(indicator: &Indicator) -> Vec<BlockListValue> {
     }
 
     // Any other indicator has one set of rules, which goes with its first value.
-    let rule_type = position(&RULE_VALUE_TYPES, type_name);
+    let rule_type = find_name_index(&RULE_VALUE_TYPES, type_name);
     if let Some(first) = values.first_mut() {
         first.form.rule_type = rule_type;
         first.pattern = if first.text == pattern { String::new() } else { pattern };
@@ -157,21 +158,21 @@ pub fn values(indicator: &Indicator) -> Vec<BlockListValue> {
 
 /// Converts an observable for text lists and zones, without Suricata rules. `None` if lists have no values of its kind.
 fn to_list_value(observable: &Observable, type_name: &str) -> Option<BlockListValue> {
-    let value = without_port(observable);
+    let value = strip_port(observable);
     let kind = kind_of(&value)?;
     let text = value.to_string();
 
     let form = BlockListForm {
-        kind: position(&KINDS, kind),
+        kind: find_name_index(&KINDS, kind),
         in_text: is_plain_line(&text),
         in_zone: kind == "ip" || (kind == "domain" && is_zone_name(&text)),
-        and_below: kind == "domain" && !type_name.starts_with("hostname"),
+        covers_subdomains: kind == "domain" && !type_name.starts_with("hostname"),
         ..BlockListForm::NONE
     };
     Some(BlockListValue { text, pattern: String::new(), form })
 }
 
-fn position(names: &[&str], name: &str) -> u8 {
+fn find_name_index(names: &[&str], name: &str) -> u8 {
     names.iter().position(|known| *known == name).and_then(|at| u8::try_from(at).ok()).unwrap_or(u8::MAX)
 }
 
@@ -185,10 +186,10 @@ impl BlockListSyntax {
     pub fn write(self, form: BlockListForm, text: &str, pattern: &str, lines: &mut String) {
         match self {
             Self::Text if form.in_text => lines.extend([text, "\n"]),
-            Self::Rpz if form.in_zone && form.kind() == "ip" => lines.extend(zone_network(text)),
+            Self::Rpz if form.in_zone && form.kind() == "ip" => lines.extend(format_rpz_ip_record(text)),
             Self::Rpz if form.in_zone => {
                 lines.extend([text, " CNAME .\n"]);
-                if form.and_below {
+                if form.covers_subdomains {
                     lines.extend(["*.", text, " CNAME .\n"]);
                 }
             }
@@ -220,14 +221,14 @@ impl BlockListSyntax {
             let is_harmless = is_false_positive(&indicator, warnings);
             let tlp = listed_tlp(&indicator);
             let valid_until = indicator.valid_until;
-            for (kind, lines) in self.lines(&indicator) {
+            for (kind, lines) in self.render_lines(&indicator) {
                 entries.push(BlockListEntry { kind, tlp, valid_until, lines: (!is_harmless).then(|| lines.into()) });
             }
         }
         entries
     }
 
-    fn lines(self, indicator: &Indicator) -> Vec<(&'static str, String)> {
+    fn render_lines(self, indicator: &Indicator) -> Vec<(&'static str, String)> {
         let written = |BlockListValue { text, pattern, form }: BlockListValue| {
             let mut lines = String::new();
             self.write(form, &text, &pattern, &mut lines);
@@ -247,7 +248,7 @@ pub fn listed_tlp(indicator: &Indicator) -> Tlp {
     narrowest_tlp(&indicator.marking, &[])
 }
 
-fn without_port(value: &Observable) -> Observable {
+fn strip_port(value: &Observable) -> Observable {
     match value {
         Observable::Service(host, _) => host.clone().into(),
         value => value.clone(),
@@ -267,7 +268,7 @@ fn kind_of(value: &Observable) -> Option<&'static str> {
 
 /// Whether the value is a local or reserved address, or a very wide network.
 fn is_harmless(value: &Observable) -> bool {
-    without_port(value).network().is_some_and(|network| match network.network() {
+    strip_port(value).to_network().is_some_and(|network| match network.network() {
         IpAddr::V4(first) => {
             let is_local =
                 first.is_private() || first.is_link_local() || matches!(first.octets(), [0 | 127 | 224.., ..]);
@@ -294,7 +295,7 @@ fn is_zone_name(name: &str) -> bool {
 }
 
 /// The record that answers NXDOMAIN for every name that resolves into a network.
-fn zone_network(text: &str) -> Option<String> {
+fn format_rpz_ip_record(text: &str) -> Option<String> {
     let network = text.parse::<IpAddr>().map(IpNet::from).ok().or_else(|| text.parse::<IpNet>().ok())?;
     let written = network.network().to_string().replace("::", ":zz:");
     let labels: Vec<&str> = written.rsplit(['.', ':']).filter(|label| !label.is_empty()).collect();

@@ -160,7 +160,7 @@ impl<'a> ListDocument<'a> {
 
         // The same owner and name always give the same UUID, so each edition replaces the one before.
         let owner = owner.map(|owner| owner.hyphenated()).unwrap_or_default();
-        let uuid = keyed_uuid(secret, &[owner.as_bytes(), header.name.as_bytes()]);
+        let uuid = derive_keyed_uuid(secret, &[owner.as_bytes(), header.name.as_bytes()]);
 
         let mut values = HashSet::with_capacity(attributes.len());
         let mut members = Vec::with_capacity(attributes.len());
@@ -170,11 +170,11 @@ impl<'a> ListDocument<'a> {
                 continue;
             }
 
-            let mut id = keyed_uuid(secret, &[uuid.0.as_slice(), type_name.as_bytes(), value.as_bytes()]);
+            let mut id = derive_keyed_uuid(secret, &[uuid.0.as_slice(), type_name.as_bytes(), value.as_bytes()]);
             // The importer can give one value twice, if it corrects the type of one of them. Each keeps its own labels.
             if values.contains(&id) {
                 let id_and_position = [id.0.as_slice(), members.len().to_be_bytes().as_slice()].concat();
-                id = keyed_uuid(secret, &[&id_and_position]);
+                id = derive_keyed_uuid(secret, &[&id_and_position]);
             }
             values.insert(id);
             // Drop the opening brace, so that the UUID can be written in front of the other fields.
@@ -210,7 +210,7 @@ fn has_tlp_tag(tags: &[serde_json::Value]) -> bool {
 }
 
 /// A version 4 UUID with which nobody who lacks the secret can confirm a guess of `parts`.
-fn keyed_uuid(secret: &[u8; 32], parts: &[&[u8]]) -> ObjectUuid {
+fn derive_keyed_uuid(secret: &[u8; 32], parts: &[&[u8]]) -> ObjectUuid {
     let mut hasher = Sha256::new().chain_update(secret).chain_update(b"feed\0");
     for part in parts {
         hasher.update((part.len() as u64).to_be_bytes());

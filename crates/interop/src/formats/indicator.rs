@@ -16,9 +16,9 @@ use uuid::Uuid;
 use crate::formats::format::INTELMQ_MEDIA_TYPE;
 use crate::formats::misp::server::{Fields, is_true};
 use crate::formats::misp::{MISP_MEDIA_TYPE, default_category};
-use crate::values::fields::{by_key, seconds, text};
-use crate::values::observable::{Host, Observable, stated};
-use crate::values::timestamps::{in_seconds, timestamp};
+use crate::values::fields::{find_field_by_key, parse_posix_seconds, text};
+use crate::values::observable::{Host, Observable, parse_typed_value};
+use crate::values::timestamps::{in_seconds, parse_event_time};
 
 pub use plain_search::plain_matches;
 
@@ -74,25 +74,25 @@ pub fn located_indicators<'v>(
     // Values inherit times from their MISP object or IntelMQ event, whose unit comes before theirs.
     let mut enclosing = HashMap::<PathStep, (usize, IndicatorTimes)>::new();
     view.units().iter().enumerate().filter_map(move |(number, unit)| {
-        let indicator = of_unit(schema, view, &unit);
-        let place = if is_misp || is_intelmq { place_of(&unit) } else { None };
+        let indicator = read_unit_indicator(schema, view, &unit);
+        let place = if is_misp || is_intelmq { find_enclosing_element(&unit) } else { None };
         let Some(place) = place else { return Some((number, None, indicator?)) };
 
         let is_enclosing = if is_misp { unit.kind == UnitKind::Object } else { unit.uuid.is_some() };
         if is_enclosing {
-            enclosing.insert(place.clone(), (number, IndicatorTimes::of(&unit)));
+            enclosing.insert(place.clone(), (number, IndicatorTimes::from_unit(&unit)));
             return Some((number, None, indicator?));
         }
 
         match enclosing.get(place) {
-            Some(&(parent, times)) => Some((number, Some(parent), times.complete(indicator?))),
+            Some(&(parent, times)) => Some((number, Some(parent), times.fill_missing_times(indicator?))),
             None => Some((number, None, indicator?)),
         }
     })
 }
 
 /// The MISP object or IntelMQ event that a unit is, or is in.
-fn place_of(unit: &Unit) -> Option<&PathStep> {
+fn find_enclosing_element(unit: &Unit) -> Option<&PathStep> {
     let is_list = |step: &PathStep| matches!(step, PathStep::Key(key) if matches!(key.as_str(), "Object" | "events"));
     unit.attributes.first()?.path.iter().skip_while(|step| !is_list(step)).nth(1)
 }
@@ -106,15 +106,16 @@ struct IndicatorTimes {
 }
 
 impl IndicatorTimes {
-    fn of(unit: &Unit) -> Self {
-        let last_seen = time_under(unit, &LAST_SEEN);
+    fn from_unit(unit: &Unit) -> Self {
+        let last_seen = find_time_by_keys(unit, &LAST_SEEN);
         // Some feeds give the time of their export as `time.source`.
-        let first_seen = time_under(unit, &FIRST_SEEN).map(|first| last_seen.map_or(first, |last| first.min(last)));
-        Self { first_seen, last_seen, valid_until: time_under(unit, &VALID_UNTIL) }
+        let first_seen =
+            find_time_by_keys(unit, &FIRST_SEEN).map(|first| last_seen.map_or(first, |last| first.min(last)));
+        Self { first_seen, last_seen, valid_until: find_time_by_keys(unit, &VALID_UNTIL) }
     }
 
     /// Fills in what an indicator does not state itself.
-    fn complete(self, indicator: Indicator) -> Indicator {
+    fn fill_missing_times(self, indicator: Indicator) -> Indicator {
         Indicator {
             first_seen: indicator.first_seen.or(self.first_seen),
             last_seen: indicator.last_seen.or(self.last_seen),
@@ -125,22 +126,23 @@ impl IndicatorTimes {
 }
 
 /// The time under the first of these keys that has one.
-fn time_under(unit: &Unit, names: &[&str]) -> Option<u64> {
-    names.iter().find_map(|name| seconds(&text(by_key(unit, name)?)?))
+fn find_time_by_keys(unit: &Unit, names: &[&str]) -> Option<u64> {
+    names.iter().find_map(|name| parse_posix_seconds(&text(find_field_by_key(unit, name)?)?))
 }
 
 impl Indicator {
     /// Reads an attribute of a served MISP event. The result has the default marking, not the attribute's.
     pub fn of_misp_attribute(object: Option<&Fields>, attribute: &Fields) -> Option<Self> {
         let text = |key: &str| attribute.get(key).and_then(Value::as_str);
-        let time = |key: &str| attribute.get(key).and_then(timestamp).or_else(|| timestamp(object?.get(key)?));
+        let time =
+            |key: &str| attribute.get(key).and_then(parse_event_time).or_else(|| parse_event_time(object?.get(key)?));
         let type_name = text("type")?;
         let value = text("value")?;
         Some(Self {
             uuid: ObjectUuid::parse_hyphenated(text("uuid")?).ok()?,
             type_name: type_name.to_owned(),
             value: value.to_owned(),
-            observables: observables_of(type_name, MispSchema::type_named(type_name), value),
+            observables: extract_observables(type_name, MispSchema::type_named(type_name), value),
             marking: Marking::unlabelled(),
             to_detect: is_true(attribute.get("to_ids")),
             modified: time("timestamp").unwrap_or_default(),
@@ -152,8 +154,9 @@ impl Indicator {
     }
 }
 
-pub(crate) fn observables_of(type_name: &str, value_type: ValueType, value: &str) -> Vec<Observable> {
-    let mut observables = if RULE_TYPES.contains(&type_name) { Vec::new() } else { stated(value_type, value) };
+pub(crate) fn extract_observables(type_name: &str, value_type: ValueType, value: &str) -> Vec<Observable> {
+    let mut observables =
+        if RULE_TYPES.contains(&type_name) { Vec::new() } else { parse_typed_value(value_type, value) };
     observables.retain(|observable| match observable {
         Observable::Text(_) => false,
         Observable::Domain(_) | Observable::Service(Host::Domain(_), _) => can_name_host(type_name, value_type.kind),
@@ -172,7 +175,7 @@ fn can_name_host(type_name: &str, kind: ValueKind) -> bool {
 }
 
 /// Reads a unit as an indicator, if it is one.
-pub(crate) fn of_unit(schema: &dyn Schema, view: &VerifiedView, unit: &Unit) -> Option<Indicator> {
+pub(crate) fn read_unit_indicator(schema: &dyn Schema, view: &VerifiedView, unit: &Unit) -> Option<Indicator> {
     let is_rule = RULE_TYPES.contains(&unit.type_name.as_str());
     let has_indicator_role = schema.unit_role(unit) == UnitRole::Indicator;
     if !(is_rule || has_indicator_role) || schema.is_deleted(unit) {
@@ -199,18 +202,18 @@ pub(crate) fn of_unit(schema: &dyn Schema, view: &VerifiedView, unit: &Unit) -> 
     } else {
         schema.value_type(unit).unwrap_or(ValueType::of(ValueKind::Other))
     };
-    let observables = observables_of(&unit.type_name, value_type, &value);
+    let observables = extract_observables(&unit.type_name, value_type, &value);
     let type_name = if is_misp_type { unit.type_name.as_str() } else { observables.first().map_or("text", misp_type) };
 
-    let first_time = |role| first_text(role).and_then(|text| seconds(&text));
+    let first_time = |role| first_text(role).and_then(|text| parse_posix_seconds(&text));
     let share = view.share();
     let IndicatorTimes { first_seen, last_seen, valid_until } = if share.media_type == INTELMQ_MEDIA_TYPE {
-        IndicatorTimes::of(unit)
+        IndicatorTimes::from_unit(unit)
     } else {
         IndicatorTimes {
             first_seen: first_time(FieldRoles::FIRST_SEEN),
             last_seen: first_time(FieldRoles::LAST_SEEN),
-            valid_until: time_under(unit, &VALID_UNTIL),
+            valid_until: find_time_by_keys(unit, &VALID_UNTIL),
         }
     };
 

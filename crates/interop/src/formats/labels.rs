@@ -20,7 +20,7 @@ pub fn read_labels(native: &[u8]) -> Result<Vec<MarkedDocument>, ParseError> {
     if native.trim_ascii_start().starts_with(b"<") {
         return Err(ParseError::NotThisFormat { format: "JSON", reason: "it is XML" });
     }
-    if intelmq::is_lines(native) {
+    if intelmq::has_event_per_line(native) {
         return intelmq::read_lines(native).map(|one| vec![one]);
     }
     let document = json::parse(native)?;

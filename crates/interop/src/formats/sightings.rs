@@ -25,7 +25,7 @@ use crate::formats::format::{
     Format, FormatCategory, Loss, ParseError, ParsedObject, RebuildError, TransferScope, check_media_type, new_object,
     new_unit,
 };
-use crate::values::json::{DocumentBuilder, quoted};
+use crate::values::json::{DocumentBuilder, quote_json_string};
 use crate::values::labelling::no_limits;
 
 /// Media type of batches.
@@ -143,33 +143,36 @@ pub fn batch(uuid: ObjectUuid, created_at: UnixSeconds, exercise: bool, sighting
         let field =
             |(name, value): (&str, String)| text(vec![key(LIST), PathStep::Uuid(sighting.uuid.0), key(name)], value);
         let passed_on = is_passed_on.then(|| (PASSED_ON, "1".to_owned()));
-        let attributes = fields(sighting).into_iter().chain(passed_on).map(field).collect();
+        let attributes = encode_fields(sighting).into_iter().chain(passed_on).map(field).collect();
         Unit { uuid: Some(sighting.uuid), attributes, ..new_unit(UnitKind::Other, "sighting", marking) }
     };
 
     let units: Units = std::iter::once(container).chain(sightings.iter().map(unit)).collect();
-    let native = document(&units).unwrap_or_default();
+    let native = serialise_units(&units).unwrap_or_default();
     new_object(SIGHTINGS_MEDIA_TYPE, uuid, ObjectVersion(created_at.0), marking, units, &native)
 }
 
 /// Makes a batch without sightings, whose container has a title and these further text fields. Hubs that do not know them ignore them.
 pub fn notice(uuid: ObjectUuid, created_at: UnixSeconds, title: &str, fields: &[(&str, &str)]) -> CtiObject {
     let empty = batch(uuid, created_at, false, &[]);
-    let field = |&(key, text): &(&str, &str)| Attribute { path: vec![PathStep::Key(key.into())], value: quoted(text) };
+    let field = |&(key, text): &(&str, &str)| Attribute {
+        path: vec![PathStep::Key(key.into())],
+        value: quote_json_string(text),
+    };
     let extend = |mut container: Unit| {
         container.attributes.extend([("info", title)].iter().chain(fields).map(field));
         container
     };
 
     let units: Units = empty.units.into_iter().map(extend).collect();
-    let native = document(&units).unwrap_or_default();
+    let native = serialise_units(&units).unwrap_or_default();
     CtiObject { units, native_digest: NATIVE.digest(&[&native]), ..empty }
 }
 
 const LIST: &str = "Sighting";
 const PASSED_ON: &str = "passed_on";
 
-fn fields(sighting: &Sighting) -> [(&'static str, String); 5] {
+fn encode_fields(sighting: &Sighting) -> [(&'static str, String); 5] {
     [
         ("uuid", sighting.uuid.hyphenated()),
         ("event_uuid", sighting.event.hyphenated()),
@@ -186,11 +189,11 @@ fn fields(sighting: &Sighting) -> [(&'static str, String); 5] {
 pub fn read(view: &VerifiedView) -> Result<Vec<MarkedSighting>, RebuildError> {
     check_media_type(view, SIGHTINGS_MEDIA_TYPE)?;
     let units = view.units().iter().filter(|unit| unit.kind != UnitKind::Container);
-    let sightings: Option<Vec<MarkedSighting>> = units.take(BATCH_MAX + 1).map(|unit| sighting(&unit)).collect();
+    let sightings: Option<Vec<MarkedSighting>> = units.take(BATCH_MAX + 1).map(|unit| parse_sighting(&unit)).collect();
     sightings.filter(|sightings| sightings.len() <= BATCH_MAX).ok_or(RebuildError::NoSighting)
 }
 
-fn sighting(unit: &Unit) -> Option<MarkedSighting> {
+fn parse_sighting(unit: &Unit) -> Option<MarkedSighting> {
     let text = |name: &str| {
         let has_name =
             |attribute: &&Attribute| matches!(attribute.path.last(), Some(PathStep::Key(key)) if key == name);
@@ -215,10 +218,10 @@ fn sighting(unit: &Unit) -> Option<MarkedSighting> {
 /// As [`read`].
 pub fn rebuild(view: &VerifiedView) -> Result<Vec<u8>, RebuildError> {
     read(view)?;
-    document(view.units())
+    serialise_units(view.units())
 }
 
-fn document(units: &Units) -> Result<Vec<u8>, RebuildError> {
+fn serialise_units(units: &Units) -> Result<Vec<u8>, RebuildError> {
     let mut document = DocumentBuilder::default();
     for unit in units.iter() {
         for attribute in &unit.attributes {

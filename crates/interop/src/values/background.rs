@@ -30,7 +30,7 @@ pub fn is_catalogue(units: &Units) -> bool {
             name if STRUCTURE_TYPES.contains(&name) => has_structure = true,
             name if name.starts_with("x-mitre-") => has_entries = true,
             name if !ENTRY_TYPES.contains(&name) => return false,
-            _ if unit.attributes.iter().any(is_of_attack) => has_entries = true,
+            _ if unit.attributes.iter().any(is_mitre_field) => has_entries = true,
             // A catalogue's structure vouches for relationships and for entries with an ATT&CK id, but not for anything else.
             name if name == "relationship" || unit.attributes.iter().any(is_attack_source) => has_additions = true,
             _ => return false,
@@ -46,7 +46,7 @@ pub fn is_background(unit: &Unit) -> bool {
         "GalaxyCluster" => unit.kind == UnitKind::Other,
         "attack-pattern" | "course-of-action" => is_stix(unit),
         "campaign" | "intrusion-set" | "malware" | "relationship" | "threat-actor" | "tool" => {
-            is_stix(unit) && unit.attributes.iter().any(|field| is_of_attack(field) || is_copied_text(unit, field))
+            is_stix(unit) && unit.attributes.iter().any(|field| is_mitre_field(field) || is_copied_text(unit, field))
         }
         name => name.starts_with("x-mitre-") && is_stix(unit),
     }
@@ -55,7 +55,7 @@ pub fn is_background(unit: &Unit) -> bool {
 /// Whether a unit bears the marks of ATT&CK. A technique or mitigation without them may be the author's own.
 pub(crate) fn is_from_attack(unit: &Unit) -> bool {
     let is_cited = |field: &Attribute| field.value.contains(CITATION);
-    unit.attributes.iter().any(|field| is_of_attack(field) || is_attack_source(field) || is_cited(field))
+    unit.attributes.iter().any(|field| is_mitre_field(field) || is_attack_source(field) || is_cited(field))
 }
 
 fn is_attack_source(field: &Attribute) -> bool {
@@ -66,7 +66,7 @@ fn is_stix(unit: &Unit) -> bool {
     unit.attributes.first().is_some_and(|field| keys(field).next() == Some("objects"))
 }
 
-fn is_of_attack(field: &Attribute) -> bool {
+fn is_mitre_field(field: &Attribute) -> bool {
     keys(field)
         .nth(1)
         .is_some_and(|key| key.starts_with("x_mitre_") || (key == "created_by_ref" && field.value == MITRE))

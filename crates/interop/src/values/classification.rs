@@ -20,7 +20,7 @@ pub(crate) enum HostRole {
 impl HostRole {
     /// Maps IntelMQ's `classification.type` to the role of the reported host. `None` for a type that IntelMQ does
     /// not have.
-    pub(crate) fn of(classification: &str) -> Option<Self> {
+    pub(crate) fn from_classification(classification: &str) -> Option<Self> {
         Some(match classification {
             "brute-force" | "ddos" | "dos" | "exploit" | "ids-alert" | "sabotage" | "scanner" | "sniffing" | "spam" => {
                 Self::Attacker
@@ -52,7 +52,7 @@ impl HostRole {
 
     /// Accepts IntelMQ's types and the categories of n6, Team Cymru, Shadowserver and similar feeds, ignoring case
     /// and separators.
-    pub(crate) fn of_category(category: &str) -> Option<Self> {
+    pub(crate) fn from_feed_category(category: &str) -> Option<Self> {
         let name = category.trim().to_lowercase().replace([' ', '_'], "-");
         Some(match name.as_str() {
             "bruteforce" | "darknet" | "dos-attacker" | "honeypot" | "scanners" | "scanning" | "server-exploit" => {
@@ -69,7 +69,9 @@ impl HostRole {
             "vulnerable" | "zombie" => Self::Victim,
             // The URL of a web inject can be that of the attacked bank.
             "dns-query" | "flow" | "flow-anomaly" | "webinject" => Self::Unknown,
-            _ => return Self::of(&name).or_else(|| Self::of(&name.replace('-', " "))),
+            _ => {
+                return Self::from_classification(&name).or_else(|| Self::from_classification(&name.replace('-', " ")));
+            }
         })
     }
 
@@ -78,7 +80,7 @@ impl HostRole {
         matches!(self, Self::Attacker | Self::Victim)
     }
 
-    pub(crate) const fn role(self) -> IdentifierRole {
+    pub(crate) const fn to_identifier_role(self) -> IdentifierRole {
         match self {
             Self::Attacker | Self::Infrastructure | Self::Informational => IdentifierRole::Attacker,
             Self::Victim => IdentifierRole::Victim,

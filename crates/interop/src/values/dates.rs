@@ -5,7 +5,7 @@ use cresset_protocol::object::schema::{FieldRoles, Schema};
 use cresset_protocol::object::units::Units;
 use minicbor::{Decode, Encode};
 
-use crate::values::fields::{by_key, seconds, text};
+use crate::values::fields::{find_field_by_key, parse_posix_seconds, text};
 use crate::values::json::{is_derived, keys};
 
 /// The start of 1990. Programs write earlier dates, mostly of 1970, where they have none.
@@ -42,7 +42,7 @@ impl StatedDates {
 
     /// The dates in one unit.
     pub fn of_unit_in(schema: &dyn Schema, unit: &Unit) -> Self {
-        let dates = unit.attributes.iter().filter_map(|field| Self::of_field(schema, unit, field));
+        let dates = unit.attributes.iter().filter_map(|field| Self::from_field(schema, unit, field));
         let dates = dates.fold(Self::default(), Self::merge);
         let is_ignored = || unit.kind != UnitKind::Container && schema.is_deleted(unit);
         if dates.is_empty() || is_ignored() { Self::default() } else { dates }
@@ -76,10 +76,10 @@ impl StatedDates {
 
     /// Reads the date that one field states, if any. A date of reporting is ranked by how much of the object it
     /// speaks for.
-    fn of_field(schema: &dyn Schema, unit: &Unit, field: &Attribute) -> Option<Self> {
+    fn from_field(schema: &dyn Schema, unit: &Unit, field: &Attribute) -> Option<Self> {
         let type_name = unit.type_name.as_str();
         // A generalised form of a time is not a date that the author stated.
-        let time = || if field.coarser_of().is_some() { None } else { time_of(&text(field)?) };
+        let time = || if field.coarser_of().is_some() { None } else { parse_plausible_time(&text(field)?) };
         let reported = |rank: u8, time: Option<u64>| Some(Self { reported: Some((rank, time?)), observed: None });
         let is_stix_property = || unit.kind == UnitKind::Object && is_stix_property(field);
 
@@ -94,7 +94,7 @@ impl StatedDates {
             // CSAF, IntelMQ and detection rules.
             "initial_release_date" => reported(OF_OBJECT, time()),
             "time.observation" => reported(OF_PART, time()),
-            "text" if matches!(type_name, "sigma" | "yara") => reported(OF_PART, date_of_rule(&text(field)?)),
+            "text" if matches!(type_name, "sigma" | "yara") => reported(OF_PART, parse_rule_date(&text(field)?)),
 
             // Times of the activity itself, in any format.
             "first_seen" | "last_seen" | "first_observed" | "last_observed" | "date_sighting" | "time.source"
@@ -127,23 +127,23 @@ fn is_observation(unit: &Unit, field: &Attribute, time: u64) -> bool {
         return true;
     }
     // `observed-data` must have times, so converters fill in the time of the last edit.
-    let edited = || by_key(unit, "modified").and_then(text).and_then(|text| time_of(&text));
+    let edited = || find_field_by_key(unit, "modified").and_then(text).and_then(|text| parse_plausible_time(&text));
     STIX_OBSERVATIONS.contains(&unit.type_name.as_str())
         && is_stix_property(field)
         && (unit.type_name != "observed-data" || edited() != Some(time))
 }
 
 /// Reads Sigma's `date: 2021/03/04` and YARA's `date = "2021-03-04"`.
-fn date_of_rule(source: &str) -> Option<u64> {
+fn parse_rule_date(source: &str) -> Option<u64> {
     source.lines().find_map(|line| {
         let value = line.trim_start().strip_prefix("date")?.trim_start().strip_prefix([':', '='])?;
         let day = value.trim_start().trim_start_matches(['"', '\'']).get(.."2021-03-04".len())?;
-        time_of(&day.replace('/', "-"))
+        parse_plausible_time(&day.replace('/', "-"))
     })
 }
 
-fn time_of(text: &str) -> Option<u64> {
-    seconds(text).filter(|time| *time >= EARLIEST_DATE)
+fn parse_plausible_time(text: &str) -> Option<u64> {
+    parse_posix_seconds(text).filter(|time| *time >= EARLIEST_DATE)
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@ use cresset_protocol::object::schema::{FieldRoles, Schema};
 use cresset_protocol::object::units::Units;
 
 use crate::values::background::is_background;
-use crate::values::fields::{by_key, text, texts};
+use crate::values::fields::{find_field_by_key, text, texts};
 use crate::values::incidental::{describes_stock_file, is_incidental};
 use crate::values::json::keys;
 use crate::values::observable::{Observable, mentioned_in, of_typed_value, values_in};
@@ -69,16 +69,16 @@ pub fn each_feature(schema: &dyn Schema, units: &Units, mut visit: impl FnMut(Ob
     let described = units.of_kind(UnitKind::Object).filter(|unit| describes_stock_file(unit, "description"));
     let tools = BTreeSet::from_iter(described.filter_map(|unit| stix_object_of(&unit).cloned()));
     let sections = units.of_kind(UnitKind::Object).filter(|unit| SECTION_OBJECTS.contains(&unit.type_name.as_str()));
-    let sections = BTreeSet::from_iter(sections.filter_map(|unit| element_in(&unit, "Object").cloned()));
+    let sections = BTreeSet::from_iter(sections.filter_map(|unit| find_enclosing_member(&unit, "Object").cloned()));
     let is_stock = |unit: &Unit| {
         describes_stock_file(unit, "comment")
             || stix_object_of(unit).is_some_and(|object| tools.contains(object))
-            || element_in(unit, "Object").is_some_and(|object| sections.contains(object))
+            || find_enclosing_member(unit, "Object").is_some_and(|object| sections.contains(object))
     };
 
     for (position, unit) in units.iter().enumerate() {
         let is_cited = cited.contains(&position);
-        for (feature, effect) in of_unit(schema, &unit) {
+        for (feature, effect) in collect_unit_features(schema, &unit) {
             let is_hash = matches!(feature, ObjectFeature::Value(Observable::Digest(_) | Observable::FuzzyHash(_)));
             visit(feature, if is_cited || (is_hash && is_stock(&unit)) { OccurrenceEffect::Counts } else { effect });
         }
@@ -87,7 +87,7 @@ pub fn each_feature(schema: &dyn Schema, units: &Units, mut visit: impl FnMut(Ob
 
 /// The values and techniques of a unit, under which its object is indexed.
 pub fn features(schema: &dyn Schema, unit: &Unit) -> Vec<(CorrelationFeature, CorrelationEffect)> {
-    let narrowed = of_unit(schema, unit).into_iter().filter_map(|(feature, effect)| {
+    let narrowed = collect_unit_features(schema, unit).into_iter().filter_map(|(feature, effect)| {
         let effect = match effect {
             OccurrenceEffect::Relates | OccurrenceEffect::Supports => CorrelationEffect::Relates,
             OccurrenceEffect::Counts => CorrelationEffect::Counts,
@@ -111,7 +111,7 @@ pub fn citations(schema: &dyn Schema, units: &Units) -> BTreeSet<usize> {
     let is_citation = |unit: &Unit| match unit.type_name.as_str() {
         "link" => true,
         "url" | "uri" => {
-            by_key(unit, "category").and_then(text).is_some_and(|category| category == "External analysis")
+            find_field_by_key(unit, "category").and_then(text).is_some_and(|category| category == "External analysis")
                 || stix_object_of(unit).is_some_and(|object| labelled.contains(object))
         }
         _ => false,
@@ -127,7 +127,7 @@ fn stix_object_of(unit: &Unit) -> Option<&PathStep> {
 }
 
 /// Lists the values and topics of a unit, each with how strongly it relates the unit's object to others.
-fn of_unit(schema: &dyn Schema, unit: &Unit) -> Vec<(ObjectFeature, OccurrenceEffect)> {
+fn collect_unit_features(schema: &dyn Schema, unit: &Unit) -> Vec<(ObjectFeature, OccurrenceEffect)> {
     let mut features = collect_stated_features(schema, unit);
 
     // A value in prose is weak evidence, and a name there is usually that of a source.
@@ -201,11 +201,11 @@ pub fn is_exempt(unit: &Unit) -> bool {
 
 /// The event that contains the unit, in a batch of unrelated events such as IntelMQ sends.
 pub fn event_in_batch(unit: &Unit) -> Option<&PathStep> {
-    element_in(unit, "events")
+    find_enclosing_member(unit, "events")
 }
 
 /// The member of the list with this key that contains the unit.
-fn element_in<'u>(unit: &'u Unit, list: &str) -> Option<&'u PathStep> {
+fn find_enclosing_member<'u>(unit: &'u Unit, list: &str) -> Option<&'u PathStep> {
     let is_list = |step: &PathStep| matches!(step, PathStep::Key(key) if key.as_str() == list);
     unit.attributes.first()?.path.iter().skip_while(|step| !is_list(step)).nth(1)
 }

@@ -23,7 +23,7 @@ pub fn text(field: &Attribute) -> Option<Cow<'_, str>> {
 }
 
 /// The first field of a unit whose last key is `key`.
-pub(crate) fn by_key<'u>(unit: &'u Unit, key: &str) -> Option<&'u Attribute> {
+pub(crate) fn find_field_by_key<'u>(unit: &'u Unit, key: &str) -> Option<&'u Attribute> {
     unit.attributes.iter().find(|field| keys(field).next_back() == Some(key))
 }
 
@@ -60,7 +60,7 @@ pub fn is_converter_tag(tag: &str) -> bool {
 
 /// Whether a tag explicitly states PAP:AMBER. A marking cannot distinguish that from the default.
 pub fn states_pap_amber(schema: &dyn Schema, units: &Units) -> bool {
-    let is_amber = |name: &String| matches!(Label::of_tag(name), Label::Pap(Pap::Amber));
+    let is_amber = |name: &String| matches!(Label::from_tag(name), Label::Pap(Pap::Amber));
     // MISP has tags inside other units, too.
     labels(schema, units, FieldRoles::LABEL).iter().any(is_amber) || crate::values::labelling::states_pap_amber(units)
 }
@@ -69,14 +69,15 @@ pub fn states_pap_amber(schema: &dyn Schema, units: &Units) -> bool {
 ///
 /// Element times count because some producers change an element without raising the object's version.
 pub fn last_modified(schema: &dyn Schema, version: ObjectVersion, units: &Units) -> u64 {
-    let latest = |unit: &Unit| texts(schema, unit, FieldRoles::MODIFIED).filter_map(|text| seconds(&text)).max();
+    let latest =
+        |unit: &Unit| texts(schema, unit, FieldRoles::MODIFIED).filter_map(|text| parse_posix_seconds(&text)).max();
     let times = units.iter().filter_map(|unit| latest(&unit));
     times.fold(timestamps::in_seconds(version.0), u64::max)
 }
 
 /// The text of a time field in POSIX seconds.
-pub(crate) fn seconds(text: &str) -> Option<u64> {
-    text.parse().ok().map(timestamps::in_seconds).or_else(|| timestamps::timestamp(&text.into()))
+pub(crate) fn parse_posix_seconds(text: &str) -> Option<u64> {
+    text.parse().ok().map(timestamps::in_seconds).or_else(|| timestamps::parse_event_time(&text.into()))
 }
 
 #[cfg(test)]

@@ -9,7 +9,7 @@ use cresset_protocol::object::units::Units;
 use jiff::Timestamp;
 use sha2::{Digest, Sha256};
 
-use crate::values::fields::{seconds, text};
+use crate::values::fields::{parse_posix_seconds, text};
 use crate::values::json::keys;
 use crate::values::observable::{Observable, in_text};
 
@@ -84,15 +84,15 @@ pub fn in_unit(schema: &dyn Schema, unit: &Unit) -> Vec<Fingerprint> {
     let mut value = None;
     let mut modified = None;
     let mut first_seen = None;
-    for (roles, text) in fields(schema, unit) {
+    for (roles, text) in texts_with_roles(schema, unit) {
         if roles.has(FieldRoles::MODIFIED) {
-            modified = modified.or_else(|| milliseconds(&text));
+            modified = modified.or_else(|| parse_milliseconds(&text));
         } else if roles.has(FieldRoles::FIRST_SEEN) {
-            first_seen = first_seen.or_else(|| seconds(&text));
+            first_seen = first_seen.or_else(|| parse_posix_seconds(&text));
         } else if roles.has(FieldRoles::VALUE) {
             value = value.or(Some(text));
         } else if !roles.has(FieldRoles::PUBLIC) || roles.has(FieldRoles::ATTACHMENT) {
-            fingerprints.extend(of_text(roles, &text));
+            fingerprints.extend(fingerprint_text(roles, &text));
         }
     }
 
@@ -125,7 +125,7 @@ pub fn in_unit(schema: &dyn Schema, unit: &Unit) -> Vec<Fingerprint> {
 
 /// The fingerprints that a cell of a list can have, whether it becomes a value or a comment.
 pub fn in_cell(text: &str) -> Vec<Fingerprint> {
-    let mut found = of_text(FieldRoles::PROSE, text);
+    let mut found = fingerprint_text(FieldRoles::PROSE, text);
     if text.len() >= VALUE_BYTES_MIN {
         let value = Observable::read_value(text);
         let is_personal = matches!(value, Observable::Mailbox(_));
@@ -137,7 +137,7 @@ pub fn in_cell(text: &str) -> Vec<Fingerprint> {
 /// A unit's texts, except ids, handling labels and modification times. The flag is true for the title.
 pub fn details<'u>(schema: &'u dyn Schema, unit: &'u Unit) -> impl Iterator<Item = (Cow<'u, str>, bool)> {
     let bookkeeping = FieldRoles::STRUCTURE | FieldRoles::MODIFIED | FieldRoles::PUBLISHED | FieldRoles::DATE;
-    fields(schema, unit).filter_map(move |(roles, text)| {
+    texts_with_roles(schema, unit).filter_map(move |(roles, text)| {
         let is_tlp = roles.has(FieldRoles::LABEL) && text.get(..3).is_some_and(|it| it.eq_ignore_ascii_case("tlp"));
         let is_detail = !roles.has(bookkeeping | FieldRoles::REFERENCE | FieldRoles::COUNT) && !is_tlp;
         is_detail.then_some((text, roles.has(FieldRoles::TITLE)))
@@ -153,7 +153,7 @@ pub fn exact(schema: &dyn Schema, units: &Units) -> Vec<[u8; 32]> {
     for unit in units.iter() {
         let mut hasher = Sha256::new().chain_update(unit.marking.tlp.label());
         let mut is_dated = false;
-        for field in stated(schema, &unit) {
+        for field in authored_fields(schema, &unit) {
             let roles = schema.roles(&unit, field);
             let is_version = unit.kind == UnitKind::Container && roles.has(FieldRoles::MODIFIED);
             if is_version || roles.has(FieldRoles::REFERENCE) {
@@ -183,17 +183,17 @@ pub fn exact(schema: &dyn Schema, units: &Units) -> Vec<[u8; 32]> {
     vec![Sha256::digest(all_digests.as_flattened()).into()]
 }
 
-fn fields<'u>(schema: &'u dyn Schema, unit: &'u Unit) -> impl Iterator<Item = (FieldRoles, Cow<'u, str>)> {
-    stated(schema, unit).filter_map(move |field| Some((schema.roles(unit, field), text(field)?)))
+fn texts_with_roles<'u>(schema: &'u dyn Schema, unit: &'u Unit) -> impl Iterator<Item = (FieldRoles, Cow<'u, str>)> {
+    authored_fields(schema, unit).filter_map(move |field| Some((schema.roles(unit, field), text(field)?)))
 }
 
 /// A unit's fields without those that the hub generated: generalised values and random keys.
-fn stated<'u>(schema: &'u dyn Schema, unit: &'u Unit) -> impl Iterator<Item = &'u Attribute> {
+fn authored_fields<'u>(schema: &'u dyn Schema, unit: &'u Unit) -> impl Iterator<Item = &'u Attribute> {
     unit.attributes.iter().filter(|field| field.coarser_of().is_none() && !schema.is_random(field))
 }
 
 /// Fingerprints the email addresses in a text, and the text itself if it is distinctive.
-fn of_text(roles: FieldRoles, text: &str) -> Vec<Fingerprint> {
+fn fingerprint_text(roles: FieldRoles, text: &str) -> Vec<Fingerprint> {
     let is_distinct = (roles.has(FieldRoles::NAME) && text.len() >= VALUE_BYTES_MIN)
         || (roles.has(FieldRoles::PROSE | FieldRoles::BODY | FieldRoles::ATTACHMENT) && text.len() >= PROSE_BYTES_MIN);
     let mut fingerprints = Vec::new();
@@ -210,9 +210,9 @@ fn of_text(roles: FieldRoles, text: &str) -> Vec<Fingerprint> {
 }
 
 /// Parses a time to milliseconds, because a STIX object may be corrected within the same second.
-fn milliseconds(text: &str) -> Option<i64> {
+fn parse_milliseconds(text: &str) -> Option<i64> {
     let precise = text.parse::<Timestamp>().ok().map(Timestamp::as_millisecond);
-    precise.or_else(|| i64::try_from(seconds(text)?).ok()?.checked_mul(1_000))
+    precise.or_else(|| i64::try_from(parse_posix_seconds(text)?).ok()?.checked_mul(1_000))
 }
 
 const fn identifies_person(kind: ValueKind) -> bool {

@@ -55,7 +55,7 @@ impl<'p> Headline<'p> {
         each_word(self.text, |word, source| {
             visit(word, shifted(source.clone(), self.start));
             let written = self.text.get(source.clone()).unwrap_or_default();
-            for part in parts(written) {
+            for part in split_camel_case(written) {
                 let offset = self.start + source.start + part.start;
                 each_word(written.get(part).unwrap_or_default(), |word, range| {
                     if word.chars().count() >= PART_CHARS_MIN {
@@ -69,15 +69,15 @@ impl<'p> Headline<'p> {
     /// The byte range of the first match in the passage.
     pub fn find(&self, query: &HeadlineQuery) -> Option<Range<usize>> {
         match query {
-            HeadlineQuery::Ending(ending) => self.first(|word| word.ends_with(ending.as_str())),
+            HeadlineQuery::Ending(ending) => self.find_first_word(|word| word.ends_with(ending.as_str())),
             HeadlineQuery::Words(phrase) => match single_word(phrase) {
-                Some(sought) => self.first(|word| word == sought),
+                Some(sought) => self.find_first_word(|word| word == sought),
                 None => phrase.find(self.text).map(|range| range.start + self.start..range.end + self.start),
             },
         }
     }
 
-    fn first(&self, is_sought: impl Fn(&str) -> bool) -> Option<Range<usize>> {
+    fn find_first_word(&self, is_sought: impl Fn(&str) -> bool) -> Option<Range<usize>> {
         let mut found = None;
         self.each_word(|word, range| {
             if found.is_none() && is_sought(word) {
@@ -104,7 +104,7 @@ fn single_word(phrase: &Phrase) -> Option<&str> {
 }
 
 /// Splits `LightNeuron` and `HTTPSnoop` before the capital that begins a part. Empty for a word of one part.
-fn parts(word: &str) -> Vec<Range<usize>> {
+fn split_camel_case(word: &str) -> Vec<Range<usize>> {
     let mut found = Vec::new();
     let mut start = 0;
     let mut previous = None::<char>;

@@ -7,8 +7,8 @@ use cresset_protocol::object::marking::{Marking, Pap, Tlp};
 use crate::values::error::ParseError;
 use crate::values::json::{self, Kind, Value};
 use crate::values::labelling::{
-    LIMITS, LabelCollector, MarkedDocument, MarkingPart, WrittenLabels, colour_loss, four_colours, losses,
-    narrowest_tlp, read_term,
+    LIMITS, LabelCollector, MarkedDocument, MarkingPart, WrittenLabels, four_level_tlp_loss, list_marking_losses,
+    narrowest_tlp, read_iep_term, to_four_level_tlp,
 };
 
 /// Reads a policy.
@@ -30,16 +30,16 @@ pub(crate) fn read_document(document: &Value<'_>) -> Result<MarkedDocument, Pars
     let mut warnings = Vec::new();
     let mut reading = LabelCollector::new("policy", &mut warnings);
     read_policy(document, &mut reading);
-    let marking = Some(reading.finish().marking()?);
+    let marking = Some(reading.finish().to_marking()?);
     Ok(MarkedDocument { format: "IEP", name: "policy".to_owned(), marking, elements: Vec::new(), warnings })
 }
 
 pub(crate) fn read_policy(policy: &Value<'_>, reading: &mut LabelCollector<'_>) {
-    let Kind::Object(fields) = &policy.kind else { return reading.malformed("iep") };
+    let Kind::Object(fields) = &policy.kind else { return reading.hold_as_malformed("iep") };
     for (field, value) in fields {
         match value.text_or_number() {
-            Some(value) => read_term(reading, field, &value),
-            None if LIMITS.contains(&field.as_ref()) => reading.malformed("iep"),
+            Some(value) => read_iep_term(reading, field, &value),
+            None if LIMITS.contains(&field.as_ref()) => reading.hold_as_malformed("iep"),
             None => {}
         }
     }
@@ -69,11 +69,11 @@ pub const SAYABLE: [MarkingPart; 2] = [MarkingPart::Pap, MarkingPart::Attributio
 pub fn write_labels(marking: &Marking) -> WrittenLabels<IepTerms> {
     // A limit on recipients that IEP cannot express makes the TLP stricter instead.
     let tlp = narrowest_tlp(marking, &SAYABLE);
-    let mut losses = losses(marking, &SAYABLE);
-    losses.extend(colour_loss(tlp));
+    let mut losses = list_marking_losses(marking, &SAYABLE);
+    losses.extend(four_level_tlp_loss(tlp));
 
     let terms = IepTerms {
-        tlp: match four_colours(tlp) {
+        tlp: match to_four_level_tlp(tlp) {
             "RED" => "red",
             "AMBER" => "amber",
             "GREEN" => "green",

@@ -3,7 +3,7 @@
 use cresset_protocol::object::cti::Unit;
 use cresset_protocol::object::schema::Schema;
 
-use crate::values::fields::{by_key, text};
+use crate::values::fields::{find_field_by_key, text};
 use crate::values::observable::{DomainName, Mailbox, Observable};
 use crate::values::public_tools::{is_public_program, is_stock_tool};
 
@@ -30,9 +30,9 @@ const TOOL_COMMENT_BYTES_MAX: usize = 32;
 pub(crate) fn is_incidental(schema: &dyn Schema, unit: &Unit, value: &Observable) -> bool {
     let type_name = unit.type_name.as_str();
     match value {
-        Observable::Address(_) => {
-            by_key(unit, "comment").and_then(text).is_some_and(|comment| comment.to_lowercase().contains("sinkhole"))
-        }
+        Observable::Address(_) => find_field_by_key(unit, "comment")
+            .and_then(text)
+            .is_some_and(|comment| comment.to_lowercase().contains("sinkhole")),
         Observable::Digest(_) => type_name.split('|').any(|part| TOOLCHAIN_HASHES.contains(&part)),
         Observable::Domain(name) => {
             TEXT_TYPES.contains(&type_name)
@@ -40,14 +40,14 @@ pub(crate) fn is_incidental(schema: &dyn Schema, unit: &Unit, value: &Observable
                 || (is_name_server(name) && !schema.is_for_detection(unit))
         }
         Observable::FileName(path) => is_public_program(path),
-        Observable::Mailbox(mailbox) => is_providers(mailbox, type_name),
+        Observable::Mailbox(mailbox) => is_provider_mailbox(mailbox, type_name),
         _ => false,
     }
 }
 
 /// Whether a unit's field describes a file that anybody can get, such as `Mimikatz x64` or `Legitimate signed driver`.
 pub(crate) fn describes_stock_file(unit: &Unit, key: &str) -> bool {
-    by_key(unit, key).and_then(text).is_some_and(|comment| {
+    find_field_by_key(unit, key).and_then(text).is_some_and(|comment| {
         let first = comment.trim_start().split(|character: char| !character.is_alphabetic()).next().unwrap_or_default();
         HARMLESS_WORDS.iter().any(|word| word.eq_ignore_ascii_case(first))
             || (comment.len() <= TOOL_COMMENT_BYTES_MAX && is_stock_tool(first))
@@ -68,7 +68,7 @@ fn is_name_server(name: &DomainName) -> bool {
 }
 
 /// Whether a mailbox belongs to a provider, a registrar or a privacy service.
-fn is_providers(mailbox: &Mailbox, type_name: &str) -> bool {
+fn is_provider_mailbox(mailbox: &Mailbox, type_name: &str) -> bool {
     let address = mailbox.to_string();
     let is_registered = matches!(type_name, "whois-registrant-email" | "dns-soa-email");
     address.split_once('@').is_some_and(|(local, _)| ROLE_MAILBOXES.contains(&local))

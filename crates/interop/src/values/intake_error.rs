@@ -15,7 +15,7 @@ pub struct Position {
 
 impl Position {
     /// The position of a byte in UTF-8 text.
-    fn of(text: &[u8], offset: usize) -> Self {
+    fn from_offset(text: &[u8], offset: usize) -> Self {
         let before = text.get(..offset).unwrap_or(text);
         let line = before.rsplit(|byte| *byte == b'\n').next().unwrap_or_default();
         let is_continuation = |byte: &&u8| **byte & 0xc0 == 0x80;
@@ -54,11 +54,11 @@ impl IntakeError {
     }
 
     /// The error for a file beyond a limit, such as `64 MiB`.
-    pub(crate) fn more_than(limit: usize, unit: &str) -> Self {
+    pub(crate) fn limit_error(limit: usize, unit: &str) -> Self {
         Self::new(format!("it has more than {limit} {unit}"), "publish it in parts")
     }
 
-    pub(crate) fn at(self, text: &[u8], offset: usize) -> Self {
-        Self { position: Some(Position::of(text, offset)), ..self }
+    pub(crate) fn with_position(self, text: &[u8], offset: usize) -> Self {
+        Self { position: Some(Position::from_offset(text, offset)), ..self }
     }
 }

@@ -12,7 +12,7 @@ use std::cell::OnceCell;
 use cresset_protocol::object::cti::{Attribute, Unit, UnitKind};
 use cresset_protocol::object::schema::{FieldRoles, Schema};
 
-use crate::values::fields::{by_key, text};
+use crate::values::fields::{find_field_by_key, text};
 use crate::values::json::keys;
 
 pub use self::PassageKind as Place; // former name
@@ -47,12 +47,12 @@ pub fn passages<'u>(schema: &dyn Schema, unit: &'u Unit) -> Vec<Passage<'u>> {
         if roles.has(FieldRoles::BODY) && !roles.has(FieldRoles::PROSE) {
             // A body that is not prose is the source of a detection rule, of which only the metadata is searched.
             if let Some(source) = text(field) {
-                found.extend(rule::passages(&unit.type_name, &source));
+                found.extend(rule::extract_passages(&unit.type_name, &source));
             }
-        } else if let Some(place) = place_of(unit, &siblings, field, key, roles)
+        } else if let Some(place) = classify_field(unit, &siblings, field, key, roles)
             && let Some(text) = text(field)
         {
-            found.push(Passage { place, text: with_id(unit, &siblings, place, text) });
+            found.push(Passage { place, text: append_technique_id(unit, &siblings, place, text) });
         }
     }
 
@@ -82,7 +82,7 @@ pub fn kind_of_galaxy(galaxy: &str) -> Option<TopicKind> {
 
 /// Decides which kind of passage a field is, by its roles or else by its last `key`. `None` if full-text search
 /// skips it.
-fn place_of(
+fn classify_field(
     unit: &Unit,
     siblings: &SiblingFields<'_>,
     field: &Attribute,
@@ -97,7 +97,7 @@ fn place_of(
         return Some(PassageKind::Tag);
     }
     if has_role(FieldRoles::VALUE) {
-        return place_of_value(unit, siblings, field, roles);
+        return classify_value(unit, siblings, field, roles);
     }
 
     // A field with all removable roles, including `TIME`, is of unknown content, such as a feed's raw field.
@@ -111,15 +111,15 @@ fn place_of(
         _ if is_prose || has_role(FieldRoles::COMMENT) => Some(PassageKind::Description),
 
         // Names in STIX and MISP. The type of their element says what they name.
-        "name" if is_of_stix_object() => place_of_stix_name(&unit.type_name, roles),
+        "name" if is_of_stix_object() => classify_stix_name(&unit.type_name, roles),
         "name" if unit.type_name == "EventReport" => Some(PassageKind::Name),
         "value" if unit.type_name == "GalaxyCluster" && keys(field).nth_back(1) == Some("GalaxyCluster") => {
-            let kind = *siblings.galaxy.get_or_init(|| kind_of_galaxy(&text(by_key(unit, "type")?)?));
+            let kind = *siblings.galaxy.get_or_init(|| kind_of_galaxy(&text(find_field_by_key(unit, "type")?)?));
             Some(kind.map_or(PassageKind::Name, PassageKind::Topic))
         }
 
         // MISP attributes that were exported to STIX.
-        "x_misp_value" => place_of_converted(unit, siblings),
+        "x_misp_value" => classify_converted_attribute(unit, siblings),
         "x_misp_comment" => Some(PassageKind::Description),
 
         // Fields of IntelMQ, CSAF and catalogues such as ATT&CK.
@@ -134,14 +134,15 @@ fn place_of(
 }
 
 /// Only names and free text are passages. Addresses, hashes and the like are covered by value search.
-fn place_of_value(
+fn classify_value(
     unit: &Unit,
     siblings: &SiblingFields<'_>,
     field: &Attribute,
     roles: FieldRoles,
 ) -> Option<PassageKind> {
     // An advisory repeats a product for each version and build.
-    let has_category = || *siblings.has_category.get_or_init(|| by_key(unit, "category").and_then(text).is_some());
+    let has_category =
+        || *siblings.has_category.get_or_init(|| find_field_by_key(unit, "category").and_then(text).is_some());
     let is_listed_product = || has_category() || keys(field).any(|key| key == "full_product_names");
     let has_space = || text(field).is_some_and(|text| text.contains(|c: char| c.is_whitespace() || c.is_control()));
 
@@ -169,9 +170,9 @@ fn kind_of_attribute(type_name: &str) -> Option<TopicKind> {
 }
 
 /// MISP exports an attribute that STIX has no type for as a custom object. Older versions put its type into the object's type.
-fn place_of_converted(unit: &Unit, siblings: &SiblingFields<'_>) -> Option<PassageKind> {
+fn classify_converted_attribute(unit: &Unit, siblings: &SiblingFields<'_>) -> Option<PassageKind> {
     *siblings.converted.get_or_init(|| {
-        let stated = by_key(unit, "x_misp_type").and_then(text);
+        let stated = find_field_by_key(unit, "x_misp_type").and_then(text);
         match stated.as_deref().or(unit.type_name.strip_prefix("x-misp-object-"))? {
             "text" | "comment" | "other" => Some(PassageKind::Description),
             "campaign-id" => Some(PassageKind::Name),
@@ -180,7 +181,7 @@ fn place_of_converted(unit: &Unit, siblings: &SiblingFields<'_>) -> Option<Passa
     })
 }
 
-fn place_of_stix_name(type_name: &str, roles: FieldRoles) -> Option<PassageKind> {
+fn classify_stix_name(type_name: &str, roles: FieldRoles) -> Option<PassageKind> {
     Some(match type_name {
         "threat-actor" | "intrusion-set" => PassageKind::Topic(TopicKind::Actor),
         "malware" | "tool" => PassageKind::Topic(TopicKind::Malware),
@@ -195,7 +196,12 @@ fn place_of_stix_name(type_name: &str, roles: FieldRoles) -> Option<PassageKind>
 }
 
 /// Appends a technique's id to its name, since STIX stores them separately.
-fn with_id<'u>(unit: &'u Unit, siblings: &SiblingFields<'u>, place: PassageKind, name: Cow<'u, str>) -> Cow<'u, str> {
+fn append_technique_id<'u>(
+    unit: &'u Unit,
+    siblings: &SiblingFields<'u>,
+    place: PassageKind,
+    name: Cow<'u, str>,
+) -> Cow<'u, str> {
     if place != PassageKind::Topic(TopicKind::Technique) {
         return name;
     }

@@ -37,12 +37,12 @@ const STOCK_TOOLS: &[&str] = &[
 
 /// Whether a topic is a tool that anybody can get, and that therefore points to no actor.
 pub fn is_public_tool(topic: &Topic) -> bool {
-    topic.key().strip_prefix("malware:").is_some_and(|name| is_listed(name.strip_suffix("exe").unwrap_or(name)))
+    topic.key().strip_prefix("malware:").is_some_and(|name| is_known_program(name.strip_suffix("exe").unwrap_or(name)))
 }
 
 /// Whether a file name in lower case is that of such a program. With a directory, it may be a disguised copy, which tells more.
 pub(crate) fn is_public_program(file_name: &str) -> bool {
-    is_listed(file_name.strip_suffix(".exe").unwrap_or(file_name))
+    is_known_program(file_name.strip_suffix(".exe").unwrap_or(file_name))
 }
 
 /// Whether unrelated attacks share the hashes of the tool with this name.
@@ -50,6 +50,6 @@ pub(crate) fn is_stock_tool(name: &str) -> bool {
     STOCK_TOOLS.iter().any(|tool| tool.eq_ignore_ascii_case(name))
 }
 
-fn is_listed(name: &str) -> bool {
+fn is_known_program(name: &str) -> bool {
     [SYSTEM_PROGRAMS, PUBLIC_TOOLS, STOCK_TOOLS].iter().any(|names| names.contains(&name))
 }

@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use cresset_protocol::object::cti::{Unit, UnitKind};
 use cresset_protocol::object::schema::{FieldRoles, Schema};
 
-use crate::values::fields::{by_key, text, texts};
+use crate::values::fields::{find_field_by_key, text, texts};
 use crate::values::json::keys;
 
 /// Beginnings of words in a sector's name. The first row that matches counts, so "waste water" precedes "water" and "waste".
@@ -41,12 +41,12 @@ impl Sectors {
     pub fn add_unit(&mut self, schema: &dyn Schema, unit: &Unit) {
         if unit.kind == UnitKind::Tag {
             texts(schema, unit, FieldRoles::LABEL).for_each(|tag| self.add_tag(&tag));
-        } else if let Some(list) = listed_by_cisa(unit) {
+        } else if let Some(list) = find_cisa_sector_list(unit) {
             self.add_list(&list);
         } else if unit.kind != UnitKind::Attribute {
             let fields =
                 unit.attributes.iter().filter(|field| matches!(keys(field).next_back(), Some("sector" | "sectors")));
-            fields.filter_map(text).for_each(|name| self.add(&name));
+            fields.filter_map(text).for_each(|name| self.add_by_name(&name));
         }
     }
 
@@ -85,7 +85,7 @@ impl Sectors {
         if let Some((kind, name)) = tag.split_once('=').or_else(|| tag.split_once(':'))
             && kind.to_lowercase().contains("sector")
         {
-            self.add(name);
+            self.add_by_name(name);
         }
     }
 
@@ -93,10 +93,10 @@ impl Sectors {
         // "Nuclear Reactors, Materials, and Waste" is one sector, while "Water and Wastewater" is two in NIS2.
         let list = list.to_lowercase().replace(" and ", ",");
         let names = list.split([',', ';', '/', '\n']).map(str::trim);
-        names.filter(|name| !(*name == "waste" && list.contains("nuclear"))).for_each(|name| self.add(name));
+        names.filter(|name| !(*name == "waste" && list.contains("nuclear"))).for_each(|name| self.add_by_name(name));
     }
 
-    fn add(&mut self, name: &str) {
+    fn add_by_name(&mut self, name: &str) {
         let name = format!(" {}", name.to_lowercase().replace(|c: char| !c.is_alphanumeric(), " "));
         let has = |word: &&str| {
             name.match_indices(word).any(|(at, _)| name.as_bytes().get(at.wrapping_sub(1)) == Some(&b' '))
@@ -108,16 +108,16 @@ impl Sectors {
 }
 
 /// The text of a CSAF note with the title "Critical infrastructure sectors".
-fn listed_by_cisa(unit: &Unit) -> Option<Cow<'_, str>> {
+fn find_cisa_sector_list(unit: &Unit) -> Option<Cow<'_, str>> {
     if unit.type_name != "note" {
         return None;
     }
 
-    let title = text(by_key(unit, "title")?)?;
+    let title = text(find_field_by_key(unit, "title")?)?;
     if !title.trim().to_lowercase().starts_with("critical infrastructure sector") {
         return None;
     }
-    text(by_key(unit, "text")?)
+    text(find_field_by_key(unit, "text")?)
 }
 
 #[cfg(test)]

@@ -12,17 +12,17 @@ use serde_json::Value;
 const SECONDS_MAX: u64 = 253_370_764_800;
 
 /// Parses a search time into POSIX seconds: a number, ISO 8601, or a duration before `now` such as `7d`.
-pub(crate) fn seconds(value: &Value, now: u64) -> Option<u64> {
+pub(crate) fn parse_search_time(value: &Value, now: u64) -> Option<u64> {
     let text = match value {
-        Value::Number(number) => return number.as_u64().or_else(|| whole(number.as_f64()?)),
+        Value::Number(number) => return number.as_u64().or_else(|| to_whole_seconds(number.as_f64()?)),
         Value::String(text) => text.trim(),
         _ => return None,
     };
 
     if let Ok(seconds) = text.parse::<f64>() {
-        return whole(seconds);
+        return to_whole_seconds(seconds);
     }
-    if let Some(seconds) = from_iso(text) {
+    if let Some(seconds) = parse_iso_time(text) {
         return Some(seconds);
     }
 
@@ -36,20 +36,20 @@ pub(crate) fn seconds(value: &Value, now: u64) -> Option<u64> {
         _ => return None,
     };
     let count: f64 = text.get(..text.len() - 1)?.parse().ok()?;
-    Some(now.saturating_sub(whole(count * f64::from(unit_seconds))?))
+    Some(now.saturating_sub(to_whole_seconds(count * f64::from(unit_seconds))?))
 }
 
 /// Parses a user-entered time into POSIX seconds: a number, ISO 8601, or a duration before `now` such as `7d`.
 pub fn typed_time(text: &str, now: u64) -> Option<u64> {
-    seconds(&text.into(), now)
+    parse_search_time(&text.into(), now)
 }
 
 /// Parses an event's time into POSIX seconds: ISO 8601, or a number in seconds or a smaller unit.
-pub(crate) fn timestamp(value: &Value) -> Option<u64> {
+pub(crate) fn parse_event_time(value: &Value) -> Option<u64> {
     let number = match value {
         Value::String(text) => match text.trim().parse() {
             Ok(number) => number,
-            Err(_) => return from_iso(text.trim()).filter(|seconds| *seconds < SECONDS_MAX),
+            Err(_) => return parse_iso_time(text.trim()).filter(|seconds| *seconds < SECONDS_MAX),
         },
         other => other.as_f64()?,
     };
@@ -65,7 +65,7 @@ pub fn in_seconds(mut time: u64) -> u64 {
 }
 
 /// Parses ISO 8601 into POSIX seconds, in UTC unless it has an offset. Times before 1970 give 0.
-fn from_iso(text: &str) -> Option<u64> {
+fn parse_iso_time(text: &str) -> Option<u64> {
     let local = || Some(text.parse::<DateTime>().ok()?.to_zoned(TimeZone::UTC).ok()?.timestamp());
     let moment = text.parse::<Timestamp>().ok().or_else(local)?;
     Some(u64::try_from(moment.as_second()).unwrap_or(0))
@@ -75,7 +75,7 @@ fn from_iso(text: &str) -> Option<u64> {
 pub(crate) fn is_iso(text: &str) -> bool {
     const FORM: &str = r"(?-u)^\d{4}-\d\d-\d\d([T ]\d\d:\d\d(:[0-5]\d(\.\d+)?)?(Z|[+-][01]\d:?\d\d)?)?$";
     static ISO: LazyLock<Regex> = LazyLock::new(|| Regex::new(FORM).expect("a constant expression"));
-    ISO.is_match(text) && !text.starts_with("0000") && from_iso(text).is_some()
+    ISO.is_match(text) && !text.starts_with("0000") && parse_iso_time(text).is_some()
 }
 
 /// Whether a text is a date and a time without an offset.
@@ -83,31 +83,31 @@ pub(crate) fn is_local_time(text: &str) -> bool {
     is_iso(text) && text.get(10..).is_some_and(|time| !time.is_empty() && !time.contains(['Z', '+', '-']))
 }
 
-pub(crate) fn iso(seconds: u64) -> String {
-    at(seconds).to_string()
+pub(crate) fn format_iso_time(seconds: u64) -> String {
+    to_timestamp(seconds).to_string()
 }
 
 /// Formats a time in UTC, as MISP's analyst data does.
-pub(crate) fn local_time(seconds: u64) -> String {
-    at(seconds).strftime("%Y-%m-%d %H:%M:%S").to_string()
+pub(crate) fn format_without_offset(seconds: u64) -> String {
+    to_timestamp(seconds).strftime("%Y-%m-%d %H:%M:%S").to_string()
 }
 
-fn at(seconds: u64) -> Timestamp {
+fn to_timestamp(seconds: u64) -> Timestamp {
     i64::try_from(seconds).ok().and_then(|seconds| Timestamp::from_second(seconds).ok()).unwrap_or_default()
 }
 
 /// Parses a UTC date and time of day into POSIX seconds.
-pub(crate) fn day_and_time(day: &str, time: &str) -> Option<u64> {
+pub(crate) fn parse_day_and_time(day: &str, time: &str) -> Option<u64> {
     let moment = day.parse::<Date>().ok()?.to_datetime(time.parse::<Time>().ok()?).to_zoned(TimeZone::UTC).ok()?;
     u64::try_from(moment.timestamp().as_second()).ok()
 }
 
 /// Formats the UTC date, as in MISP events.
-pub(crate) fn date_of(seconds: u64) -> String {
-    at(seconds).to_zoned(TimeZone::UTC).date().to_string()
+pub(crate) fn format_utc_date(seconds: u64) -> String {
+    to_timestamp(seconds).to_zoned(TimeZone::UTC).date().to_string()
 }
 
-fn whole(seconds: f64) -> Option<u64> {
+fn to_whole_seconds(seconds: f64) -> Option<u64> {
     // Larger values are far beyond any calendar.
     (0.0..1e12).contains(&seconds).then_some(seconds as u64)
 }
@@ -121,7 +121,7 @@ mod tests {
     #[test]
     fn moments_are_read_in_every_form_that_clients_send() {
         let now = 1_795_302_750;
-        let check = |value: Value, expected| assert_eq!(seconds(&value, now), expected, "{value}");
+        let check = |value: Value, expected| assert_eq!(parse_search_time(&value, now), expected, "{value}");
         check(json!(1_795_000_000), Some(1_795_000_000));
         check(json!(1_795_000_000.9), Some(1_795_000_000));
         check(json!("1795000000"), Some(1_795_000_000));
@@ -146,6 +146,6 @@ mod tests {
 
     #[test]
     fn the_day_of_an_event_is_its_version_s() {
-        assert_eq!(date_of(1_795_302_750), "2026-11-21");
+        assert_eq!(format_utc_date(1_795_302_750), "2026-11-21");
     }
 }

@@ -7,7 +7,7 @@ use cresset_protocol::object::cti::Unit;
 use cresset_protocol::object::schema::Schema;
 
 use crate::values::background::is_background;
-use crate::values::fields::{by_key, text};
+use crate::values::fields::{find_field_by_key, text};
 use crate::values::json::keys;
 use crate::values::observable::CveId;
 pub use crate::values::passage::TopicKind;
@@ -62,7 +62,7 @@ pub fn searched_topics(schema: &dyn Schema, unit: &Unit) -> Vec<Topic> {
         PassageKind::Topic(kind @ (TopicKind::Actor | TopicKind::Malware | TopicKind::Campaign)) => Some(kind),
         _ => None,
     });
-    let is_custom_cluster = || by_key(unit, "default").is_some_and(|field| field.value == "false");
+    let is_custom_cluster = || find_field_by_key(unit, "default").is_some_and(|field| field.value == "false");
     if let Some(kind) = kind
         && (!is_background(unit) || is_custom_cluster())
     {
@@ -84,19 +84,19 @@ impl Topic {
         // The identity is the same for all spellings: a CVE or ATT&CK id, or else the name's words run together.
         let (display_name, identity) = match kind {
             TopicKind::Vulnerability => {
-                let id = tokens(name).find_map(cve_id)?;
+                let id = split_id_candidates(name).find_map(parse_cve_id)?;
                 (id.clone(), id)
             }
             TopicKind::Technique => {
                 // Display the id first, wherever the name has it.
-                let written = tokens(name).find(|token| is_technique_id(token))?;
+                let written = split_id_candidates(name).find(|token| is_technique_id(token))?;
                 let id = written.to_ascii_uppercase();
                 let rest = name.replace(written, "");
                 let rest = rest.trim_matches([' ', '-', ':', '[', ']']).trim_end_matches("()");
                 (format!("{id} {rest}").trim_end().to_owned(), id)
             }
             _ => {
-                let name = bare_name(kind, name);
+                let name = strip_name_affixes(kind, name);
                 let mut identity = String::new();
                 each_word(name, |word, _| identity.push_str(word));
                 (name.to_owned(), identity)
@@ -126,12 +126,12 @@ impl Topic {
             // Some producers need an intrusion set for every report, and name it after the vulnerability.
             PassageKind::Topic(TopicKind::Actor) if CveId::read(passage.text.trim()).is_some() => None,
             PassageKind::Topic(kind) => Self::new(kind, &passage.text),
-            PassageKind::Tag => of_tag(&passage.text),
+            PassageKind::Tag => parse_topic_tag(&passage.text),
             PassageKind::Title | PassageKind::Name | PassageKind::Description => None,
         };
 
-        let mentioned = tokens(&passage.text).filter_map(|token| match token.as_bytes().first()? {
-            b'C' | b'c' => Self::new(TopicKind::Vulnerability, &cve_id(token)?),
+        let mentioned = split_id_candidates(&passage.text).filter_map(|token| match token.as_bytes().first()? {
+            b'C' | b'c' => Self::new(TopicKind::Vulnerability, &parse_cve_id(token)?),
             // Device models have similar names, so accept only the range of numbers that ATT&CK uses.
             b'T' if is_technique_id(token) && ("T0800".."T1700").contains(&token) => {
                 Self::new(TopicKind::Technique, token)
@@ -169,7 +169,7 @@ impl Hash for Topic {
 }
 
 /// The tag of a galaxy's cluster, Sigma's `attack.t1059` and `cve.2024-3094`, a producer's tag for an actor, or `KIND:NAME`.
-fn of_tag(tag: &str) -> Option<Topic> {
+fn parse_topic_tag(tag: &str) -> Option<Topic> {
     let tag = tag.trim();
     if let Some(cluster) = tag.strip_prefix("misp-galaxy:") {
         let (galaxy, name) = cluster.split_once('=')?;
@@ -179,13 +179,13 @@ fn of_tag(tag: &str) -> Option<Topic> {
         Some(("attack", id)) => Topic::new(TopicKind::Technique, id),
         Some(("cve", id)) => Topic::new(TopicKind::Vulnerability, &format!("CVE-{}", id.replace('.', "-"))),
         // Taxonomies have such namespaces too, with `predicate="value"` behind them.
-        _ if tag.contains('=') => actor_of_tag(tag),
-        _ => actor_of_tag(tag).or_else(|| Topic::parse(tag)),
+        _ if tag.contains('=') => parse_actor_tag(tag),
+        _ => parse_actor_tag(tag).or_else(|| Topic::parse(tag)),
     }
 }
 
 /// Reads `vendor:threat-actor="NAME"` and `Threat Actor: NAME`.
-fn actor_of_tag(tag: &str) -> Option<Topic> {
+fn parse_actor_tag(tag: &str) -> Option<Topic> {
     let (path, name) = tag.split_once('=').or_else(|| tag.split_once(':'))?;
     let mut predicate = String::new();
     each_word(path.rsplit(':').next()?, |word, _| predicate.push_str(word));
@@ -194,7 +194,7 @@ fn actor_of_tag(tag: &str) -> Option<Topic> {
 }
 
 /// Strips a platform prefix or the id that MISP's ATT&CK galaxies append, and reduces a CPE name to its product.
-fn bare_name(kind: TopicKind, name: &str) -> &str {
+fn strip_name_affixes(kind: TopicKind, name: &str) -> &str {
     let is_id = |id: &str| id.len() == 5 && id.strip_prefix(['G', 'S', 'C']).is_some_and(are_digits);
     let name = name.rsplit_once(" - ").filter(|(_, id)| is_id(id)).map_or(name, |(name, _)| name);
     let inner = match kind {
@@ -208,12 +208,12 @@ fn bare_name(kind: TopicKind, name: &str) -> &str {
 }
 
 /// The stretches of a text that may be an id.
-fn tokens(text: &str) -> impl Iterator<Item = &str> {
+fn split_id_candidates(text: &str) -> impl Iterator<Item = &str> {
     let is_part = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '\u{2010}'..='\u{2013}');
     text.split(move |c: char| !is_part(c)).map(|token| token.trim_matches(['.', '-'])).filter(|token| token.len() >= 5)
 }
 
-fn cve_id(token: &str) -> Option<String> {
+fn parse_cve_id(token: &str) -> Option<String> {
     CveId::read(token).map(|id| id.to_string())
 }
 

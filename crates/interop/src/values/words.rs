@@ -26,12 +26,12 @@ pub fn each_word(text: &str, visit: impl FnMut(&str, Range<usize>)) {
         } else if is_combining_mark(character) || is_invisible(character) {
             cutter.source.end = source.end;
         } else if character.is_alphanumeric() {
-            fold(character, |plain| cutter.push(plain, source.clone()));
+            fold_character(character, |plain| cutter.push(plain, source.clone()));
         } else {
-            cutter.end();
+            cutter.finish_word();
         }
     }
-    cutter.end();
+    cutter.finish_word();
 }
 
 /// The words of a text, for comparing it with many phrases, and for sorting.
@@ -116,11 +116,11 @@ impl<V: FnMut(&str, Range<usize>)> WordSplitter<V> {
     fn push(&mut self, character: char, source: Range<usize>) {
         let is_digit = character.is_ascii_digit();
         if !character.is_alphanumeric() {
-            return self.end();
+            return self.finish_word();
         }
 
         if is_ideograph(character) || (is_digit && !self.has_digit && self.letters >= 2) {
-            self.end();
+            self.finish_word();
         }
 
         if self.word.is_empty() {
@@ -134,11 +134,11 @@ impl<V: FnMut(&str, Range<usize>)> WordSplitter<V> {
         self.letters += usize::from(!is_digit);
 
         if is_ideograph(character) {
-            self.end();
+            self.finish_word();
         }
     }
 
-    fn end(&mut self) {
+    fn finish_word(&mut self) {
         if !self.word.is_empty() {
             (self.visit)(&self.word, self.source.clone());
         }
@@ -149,7 +149,7 @@ impl<V: FnMut(&str, Range<usize>)> WordSplitter<V> {
 }
 
 /// Emits a character as unaccented lower-case letters.
-fn fold(character: char, mut emit: impl FnMut(char)) {
+fn fold_character(character: char, mut emit: impl FnMut(char)) {
     // Decomposing separates a letter from its accents, which are then dropped.
     decompose_compatible(character, |part| {
         for letter in part.to_lowercase().filter(|letter| !is_combining_mark(*letter)) {

@@ -11,7 +11,7 @@ use cresset_protocol::object::marking::Tlp;
 use cresset_protocol::object::schema::{FieldRoles, Schema};
 use cresset_protocol::object::view::VerifiedView;
 use cresset_protocol::suite::Suite;
-use cresset_test_support::{data, files_under};
+use cresset_test_support::{files_under, find_test_data};
 use serde_json::{Value, json};
 
 fn sample() -> Value {
@@ -43,7 +43,7 @@ fn below_red(document: &Value) -> String {
 
 #[test]
 fn the_mandatory_suite_of_oasis_gives_the_expected_verdicts() {
-    let Some(folder) = data("corpus/csaf/suite20-mandatory") else { return };
+    let Some(folder) = find_test_data("corpus/csaf/suite20-mandatory") else { return };
     let cases: Value = serde_json::from_slice(&std::fs::read(folder.join("testcases.json")).unwrap()).unwrap();
     let mut wrong = Vec::new();
     let mut count = 0;
@@ -64,7 +64,7 @@ fn the_mandatory_suite_of_oasis_gives_the_expected_verdicts() {
 
 #[test]
 fn every_valid_advisory_of_the_corpus_comes_out_equal_and_stays_valid_under_obligations() {
-    let Some(folder) = data("corpus/csaf") else { return };
+    let Some(folder) = find_test_data("corpus/csaf") else { return };
     let mut count = 0;
     let mut refused = Vec::new();
     for file in files_under(&folder) {

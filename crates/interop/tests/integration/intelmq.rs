@@ -81,7 +81,7 @@ fn an_invalid_event_fails_alone_unless_it_restricts_the_file() {
 
 #[test]
 fn the_events_of_the_corpus_come_out_equal() {
-    let Some(folder) = cresset_test_support::data("corpus/intelmq/tests/bots") else { return };
+    let Some(folder) = cresset_test_support::find_test_data("corpus/intelmq/tests/bots") else { return };
     for file in ["parsers/json/data.json", "parsers/json/data2.json", "experts/aggregate/testdata/events.txt"] {
         let text = std::fs::read_to_string(folder.join(file)).unwrap();
         assert_eq!(rebuilt(&view(parsed(&text).remove(0).object)), lines(&text), "{file}");

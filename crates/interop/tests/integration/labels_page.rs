@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 #[test]
 fn the_reference_of_labels_is_up_to_date() {
-    let file = cresset_test_support::repository().join("docs/reference/labels.md");
+    let file = cresset_test_support::repository_root().join("docs/reference/labels.md");
     let page = std::fs::read_to_string(&file).unwrap();
     let tables = [
         ("read", read_table()),

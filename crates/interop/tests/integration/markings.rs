@@ -94,13 +94,13 @@ const OWN: [Row; 5] = [
 
 #[test]
 fn documents_of_the_corpus_are_marked_as_a_reader_would() {
-    let Some(corpus) = cresset_test_support::data("corpus") else { return };
+    let Some(corpus) = cresset_test_support::find_test_data("corpus") else { return };
     assert_eq!(check(&corpus, &CORPUS), 0, "files are missing under {}", corpus.display());
 }
 
 #[test]
 fn documents_of_our_own_are_marked_as_a_reader_would() {
-    assert_eq!(check(&cresset_test_support::repository().join("crates/interop/tests/fixtures/labels"), &OWN), 0);
+    assert_eq!(check(&cresset_test_support::repository_root().join("crates/interop/tests/fixtures/labels"), &OWN), 0);
 }
 
 /// Checks every row whose file exists, and returns the number of missing files.

@@ -67,7 +67,7 @@ fn events_in(document: &Value) -> Vec<Value> {
 
 #[test]
 fn every_file_of_the_misp_corpus_rebuilds_equal_or_is_refused_precisely() {
-    let Some(corpus) = cresset_test_support::data("corpus/misp") else { return };
+    let Some(corpus) = cresset_test_support::find_test_data("corpus/misp") else { return };
     let files = cresset_test_support::files_under(&corpus);
     let mut parsed_files = 0;
     let mut events = 0;
@@ -273,7 +273,7 @@ fn a_view_of_another_format_is_not_rebuilt() {
 
 #[test]
 fn the_demo_event_has_55_units_under_mixed_markings() {
-    let file = cresset_test_support::repository().join("testnet/fixtures/beacon-event.json");
+    let file = cresset_test_support::repository_root().join("testnet/fixtures/beacon-event.json");
     let bytes = std::fs::read(file).unwrap();
     let parsed = MispFormat.parse_one(&bytes).unwrap();
     let object = &parsed.object;

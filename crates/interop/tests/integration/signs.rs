@@ -7,7 +7,7 @@ use cresset_interop::signs::{self, SignVerdict};
 use cresset_interop::stix::StixFormat;
 use cresset_interop::{FileImportOptions, Format, Formats, ParsedObject, Warning};
 use cresset_protocol::object::marking::{IdentifierRole, Marking, Tlp};
-use cresset_test_support::{data, files_under};
+use cresset_test_support::{files_under, find_test_data};
 use serde_json::{Value, json};
 
 /// The objects of a file that is published with `--label clear`; `None` if it is refused.
@@ -239,7 +239,7 @@ mod slow {
 
     #[test]
     fn public_files_have_no_sign() {
-        let Some(corpus) = data("corpus") else { return };
+        let Some(corpus) = find_test_data("corpus") else { return };
         let mut count = 0;
         let mut found = Vec::new();
         for folder in ["misp", "csaf", "intelmq", "sigma", "yara", "stix", "stix21"] {

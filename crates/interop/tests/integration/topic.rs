@@ -155,7 +155,7 @@ fn files_that_others_wrote_have_their_topics() {
         ("sigma", "sigma/rules-emerging-threats/2017", &["technique:T1059.005"]),
     ];
     for (format, path, expected) in cases {
-        let Some(path) = cresset_test_support::data(&format!("corpus/{path}")) else { continue };
+        let Some(path) = cresset_test_support::find_test_data(&format!("corpus/{path}")) else { continue };
         let files = if path.is_dir() { cresset_test_support::files_under(&path) } else { vec![path] };
         let all: Vec<_> = files.iter().flat_map(|file| objects(format, &std::fs::read(file).unwrap())).collect();
         let keys = keys_of(&all);

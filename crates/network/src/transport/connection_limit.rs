@@ -41,7 +41,7 @@ impl HandshakeSlots {
     }
 
     /// Waits for a free slot in its direction.
-    pub(crate) async fn take(&self, role: Role) -> Result<OwnedSemaphorePermit, HandshakeError> {
+    pub(crate) async fn acquire(&self, role: Role) -> Result<OwnedSemaphorePermit, HandshakeError> {
         let slots = match role {
             Role::Dialer => &self.outbound,
             Role::Listener => &self.inbound,
@@ -50,8 +50,8 @@ impl HandshakeSlots {
     }
 
     /// Counts an inbound connection. Loopback is exempt, or a local proxy would make all hubs one source.
-    pub(crate) fn count(&self, from: &Multiaddr) -> Result<HandshakeCountGuard, HandshakeError> {
-        let source = ip(from).filter(|ip| !ip.is_loopback()).map(subnet);
+    pub(crate) fn count_inbound(&self, from: &Multiaddr) -> Result<HandshakeCountGuard, HandshakeError> {
+        let source = extract_source_ip(from).filter(|ip| !ip.is_loopback()).map(mask_to_subnet);
         if let Some(source) = source {
             let mut counts = self.sources.0.lock();
             let count = counts.entry(source).or_default();
@@ -77,7 +77,7 @@ impl Drop for HandshakeCountGuard {
     }
 }
 
-fn ip(address: &Multiaddr) -> Option<IpAddr> {
+fn extract_source_ip(address: &Multiaddr) -> Option<IpAddr> {
     match address.iter().next()? {
         Protocol::Ip4(ip) => Some(ip.into()),
         Protocol::Ip6(ip) => Some(IpAddr::from(ip).to_canonical()),
@@ -86,7 +86,7 @@ fn ip(address: &Multiaddr) -> Option<IpAddr> {
     }
 }
 
-fn subnet(ip: IpAddr) -> IpAddr {
+fn mask_to_subnet(ip: IpAddr) -> IpAddr {
     match ip {
         IpAddr::V4(_) => ip,
         IpAddr::V6(ip) => Ipv6Addr::from_bits(ip.to_bits() >> SUBNET_BITS << SUBNET_BITS).into(),
@@ -101,7 +101,7 @@ mod tests {
         places: &HandshakeSlots,
         from: impl Fn(usize) -> String,
     ) -> Result<Vec<HandshakeCountGuard>, HandshakeError> {
-        (0..=HANDSHAKES_PER_SOURCE_MAX).map(|n| places.count(&from(n).parse().unwrap())).collect()
+        (0..=HANDSHAKES_PER_SOURCE_MAX).map(|n| places.count_inbound(&from(n).parse().unwrap())).collect()
     }
 
     #[test]
@@ -123,10 +123,10 @@ mod tests {
         let places = HandshakeSlots::new();
         let mut taken = Vec::new();
         for _ in 0..HANDSHAKES_CONCURRENT_MAX {
-            taken.push(places.take(Role::Listener).await.unwrap());
+            taken.push(places.acquire(Role::Listener).await.unwrap());
         }
         assert_eq!(places.inbound.available_permits(), 0);
         assert_eq!(places.outbound.available_permits(), HANDSHAKES_CONCURRENT_MAX);
-        assert!(places.take(Role::Dialer).await.is_ok());
+        assert!(places.acquire(Role::Dialer).await.is_ok());
     }
 }

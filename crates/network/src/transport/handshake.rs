@@ -33,7 +33,7 @@ pub(crate) type HandshakeResult<S> = Result<(AuthenticatedPeer, TlsStream<S>), H
 
 /// State shared by all handshakes.
 pub(crate) struct Handshaker {
-    presence: RwLock<Arc<LocalCredentials>>,
+    credentials: RwLock<Arc<LocalCredentials>>,
     membership: MembershipReader,
     clock: Clock,
     verifier: Arc<dyn SignatureVerifier + Send + Sync>,
@@ -64,7 +64,7 @@ impl LocalCredentials {
     }
 
     /// The name of the key that a peer expects; the first key if none matches, which the peer will refuse.
-    fn authentication_key(&self, expected: Option<&MlDsa65PublicKey>) -> Option<KeyName> {
+    fn select_authentication_key(&self, expected: Option<&MlDsa65PublicKey>) -> Option<KeyName> {
         let matching = self.authentication_keys.iter().find(|(public, _)| Some(public) == expected);
         matching.or(self.authentication_keys.first()).map(|(_, name)| name.clone())
     }
@@ -84,46 +84,51 @@ impl Handshaker {
         verifier: Arc<dyn SignatureVerifier + Send + Sync>,
     ) -> Result<Self, TlsError> {
         let credentials = LocalCredentials::new(identity, membership.clone(), clock.clone())?;
-        Ok(Self { presence: RwLock::new(Arc::new(credentials)), membership, clock, verifier })
+        Ok(Self { credentials: RwLock::new(Arc::new(credentials)), membership, clock, verifier })
     }
 
     /// Presents another certificate or other keys from the next handshake on.
-    pub(crate) fn present(&self, identity: &Identity) -> Result<(), TlsError> {
+    pub(crate) fn set_identity(&self, identity: &Identity) -> Result<(), TlsError> {
         let credentials = LocalCredentials::new(identity, self.membership.clone(), self.clock.clone())?;
-        *self.presence.write() = Arc::new(credentials);
+        *self.credentials.write() = Arc::new(credentials);
         Ok(())
     }
 
-    pub(crate) fn presence(&self) -> Arc<LocalCredentials> {
-        self.presence.read().clone()
+    pub(crate) fn credentials(&self) -> Arc<LocalCredentials> {
+        self.credentials.read().clone()
     }
 
     /// Runs TLS and the hello as the dialer. The caller must apply a timeout, as for the listener's two steps.
     pub(crate) async fn dial<S: Socket>(&self, stream: S) -> HandshakeResult<S> {
         // rustls requires a server name. It is neither sent (SNI is off) nor checked.
         let name = ServerName::try_from("hub.invalid").map_err(|_| HandshakeError::Session)?;
-        let credentials = self.presence();
+        let credentials = self.credentials();
         let tls = TlsConnector::from(credentials.configs.client.clone()).connect(name, stream).await?;
-        self.greet(tls.into(), Role::Dialer, &credentials).await
+        self.run_hello(tls.into(), Role::Dialer, &credentials).await
     }
 
     /// Reads the ClientHello. Costs no cryptography.
-    pub(crate) async fn client_hello<S: Socket>(&self, stream: S) -> Result<StartHandshake<S>, HandshakeError> {
+    pub(crate) async fn read_client_hello<S: Socket>(&self, stream: S) -> Result<StartHandshake<S>, HandshakeError> {
         Ok(LazyConfigAcceptor::new(Acceptor::default(), stream).await?)
     }
 
     /// Runs the rest of TLS and the hello as the listener.
-    pub(crate) async fn answer<S: Socket>(&self, client: StartHandshake<S>) -> HandshakeResult<S> {
-        let credentials = self.presence();
+    pub(crate) async fn accept<S: Socket>(&self, client: StartHandshake<S>) -> HandshakeResult<S> {
+        let credentials = self.credentials();
         let tls = client.into_stream(credentials.configs.server.clone()).await?;
-        self.greet(tls.into(), Role::Listener, &credentials).await
+        self.run_hello(tls.into(), Role::Listener, &credentials).await
     }
 
-    async fn greet<S: Socket>(&self, mut tls: TlsStream<S>, role: Role, own: &LocalCredentials) -> HandshakeResult<S> {
-        let (peer, exporter) = session_facts(&tls)?;
+    async fn run_hello<S: Socket>(
+        &self,
+        mut tls: TlsStream<S>,
+        role: Role,
+        own: &LocalCredentials,
+    ) -> HandshakeResult<S> {
+        let (peer, exporter) = inspect_tls_session(&tls)?;
         let membership = self.membership.borrow().clone();
         let (hello, body) = Hello::start(membership, role, exporter, own.hub, own.own_key, peer);
-        let outcome = self.exchange(&mut tls, role, hello, &body, own).await;
+        let outcome = self.exchange_hello_frames(&mut tls, role, hello, &body, own).await;
 
         // Best effort: tell the peer's operator the reason, and ignore write errors.
         if let Err(HandshakeError::Hello(reason)) = &outcome
@@ -137,7 +142,7 @@ impl Handshaker {
 
     /// Authenticates both ends: each sends its identity (`body`), and then a signature over the TLS session (its
     /// proof).
-    async fn exchange<S: Socket>(
+    async fn exchange_hello_frames<S: Socket>(
         &self,
         tls: &mut TlsStream<S>,
         role: Role,
@@ -151,7 +156,8 @@ impl Handshaker {
         let agreed = hello.on_body(&peer_body, (self.clock)())?;
 
         let message = agreed.message_to_sign();
-        let key = credentials.authentication_key(agreed.own_authentication_key()).ok_or(HandshakeError::Session)?;
+        let key =
+            credentials.select_authentication_key(agreed.own_authentication_key()).ok_or(HandshakeError::Session)?;
 
         // The dialer goes first. The listener signs only for a verified peer, so its proof also means "accepted".
         match role {
@@ -175,7 +181,7 @@ impl Handshaker {
 }
 
 /// Checks the ALPN and chain length, and returns the peer's certificate and the TLS exporter value.
-fn session_facts<S>(tls: &TlsStream<S>) -> Result<(ShownCertificate, [u8; EXPORTER_BYTES]), HandshakeError> {
+fn inspect_tls_session<S>(tls: &TlsStream<S>) -> Result<(ShownCertificate, [u8; EXPORTER_BYTES]), HandshakeError> {
     let (_, common) = tls.get_ref();
     if common.alpn_protocol() != Some(ALPN) {
         return Err(HandshakeError::Alpn);
@@ -259,6 +265,6 @@ pub enum HandshakeError {
 
 impl From<io::Error> for HandshakeError {
     fn from(error: io::Error) -> Self {
-        CertificateRefused::in_io_error(&error).map_or(Self::Io(error), Self::Certificate)
+        CertificateRefused::from_io_error(&error).map_or(Self::Io(error), Self::Certificate)
     }
 }

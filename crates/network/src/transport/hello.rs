@@ -36,7 +36,7 @@ pub enum Role {
 }
 
 impl Role {
-    fn peer(self) -> Self {
+    fn opposite(self) -> Self {
         match self {
             Self::Dialer => Self::Listener,
             Self::Listener => Self::Dialer,
@@ -181,12 +181,12 @@ impl Hello {
         let membership = &self.session.membership;
         let body: HelloBody = codec::decode(frame, HELLO_FRAME_BYTES_MAX)?;
         let member = self.session.check_identity(&body)?;
-        let version = agree(SUPPORTED_VERSIONS, body.versions)
+        let version = negotiate_version(SUPPORTED_VERSIONS, body.versions)
             .ok_or(HelloError::Versions { min: body.versions.min, max: body.versions.max })?;
         self.session.check_key_age(&body, now)?;
 
         // An outdated or suspended hub still gets the roster, so that it can tell its operator why it is cut off.
-        let roster = relate(membership, &body);
+        let roster = compare_rosters(membership, &body);
         let is_revoked = membership.revocations().refuses(&self.session.peer_certificate, membership.version);
         let is_too_old = version < membership.versions.min;
         let limited = roster != RosterRelation::Same || member.status != HubStatus::Active || is_revoked || is_too_old;
@@ -218,7 +218,7 @@ impl HelloAgreed {
         let session = &self.session;
         let own = (&session.own_hub, &session.own_key);
         let peer = (&self.peer.hub, &session.peer_key);
-        session.message(session.role, own, peer, &sha256(&session.body))
+        session.build_signed_message(session.role, own, peer, &sha256(&session.body))
     }
 
     /// The key with which the peer will verify our proof, or `None` if our roster does not list us.
@@ -239,14 +239,14 @@ impl HelloAgreed {
         let proof: HelloProof = codec::decode(frame, HELLO_FRAME_BYTES_MAX)?;
         let signature = match (proof.signature, proof.refusal) {
             (Some(signature), None) => signature,
-            (None, Some(code)) => return Err(HelloError::Refused { reason: refusal_text(code) }),
+            (None, Some(code)) => return Err(HelloError::Refused { reason: describe_refusal(code) }),
             _ => return Err(HelloError::Proof),
         };
 
         let session = &self.session;
         let own = (&session.own_hub, &session.own_key);
         let peer = (&self.peer.hub, &session.peer_key);
-        let message = session.message(session.role.peer(), peer, own, &self.peer_body_digest);
+        let message = session.build_signed_message(session.role.opposite(), peer, own, &self.peer_body_digest);
         if verifier.verify_ml_dsa_65(&self.peer.authentication_key, &message, &signature) {
             Ok(self.peer)
         } else {
@@ -313,7 +313,7 @@ impl HelloSession {
 
     /// Refuses a peer whose roster version selects an authentication key that was replaced too long ago.
     fn check_key_age(&self, body: &HelloBody, now: UnixSeconds) -> Result<(), HelloError> {
-        if let Some(replaced_at) = self.membership.replaced_at(&body.hub, body.roster_version)
+        if let Some(replaced_at) = self.membership.find_key_replacement_time(&body.hub, body.roster_version)
             && now.0.saturating_sub(replaced_at.0) > FORMER_KEY_SECONDS_MAX
         {
             return Err(HelloError::FormerKey { hub: body.hub });
@@ -323,7 +323,7 @@ impl HelloSession {
 
     /// label || suite || consortium || exporter || role || signer's hub || other hub || signer's key || other key ||
     /// SHA-256(signer's body). All parts have fixed lengths.
-    fn message(
+    fn build_signed_message(
         &self,
         role: Role,
         signer: (&HubId, &SpkiDigest),
@@ -344,12 +344,12 @@ impl HelloSession {
     }
 }
 
-fn agree(own: VersionRange, peer: VersionRange) -> Option<u16> {
+fn negotiate_version(own: VersionRange, peer: VersionRange) -> Option<u16> {
     let highest = own.max.min(peer.max);
     (peer.min <= peer.max && highest >= own.min && highest >= peer.min).then_some(highest)
 }
 
-fn relate(own: &Membership, peer: &HelloBody) -> RosterRelation {
+fn compare_rosters(own: &Membership, peer: &HelloBody) -> RosterRelation {
     match peer.roster_version.cmp(&own.version) {
         std::cmp::Ordering::Less => RosterRelation::PeerBehind,
         std::cmp::Ordering::Greater => RosterRelation::PeerAhead,
@@ -445,7 +445,7 @@ impl HelloError {
     }
 }
 
-fn refusal_text(code: u8) -> &'static str {
+fn describe_refusal(code: u8) -> &'static str {
     match code {
         1 => "it could not read our hello",
         2 => "it uses a different cryptographic suite",

@@ -26,7 +26,7 @@ impl<S> IdleTimeout<S> {
         Self { stream, timeout, deadline: Box::pin(tokio::time::sleep(timeout)) }
     }
 
-    fn or_expired<T>(&mut self, poll: Poll<io::Result<T>>, context: &mut Context<'_>) -> Poll<io::Result<T>> {
+    fn fail_if_expired<T>(&mut self, poll: Poll<io::Result<T>>, context: &mut Context<'_>) -> Poll<io::Result<T>> {
         if poll.is_ready() {
             return poll;
         }
@@ -42,14 +42,14 @@ impl<S: AsyncRead + Unpin> AsyncRead for IdleTimeout<S> {
             let deadline = Instant::now() + self.timeout;
             self.deadline.as_mut().reset(deadline);
         }
-        self.or_expired(poll, context)
+        self.fail_if_expired(poll, context)
     }
 }
 
 impl<S: AsyncWrite + Unpin> AsyncWrite for IdleTimeout<S> {
     fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         let poll = Pin::new(&mut self.stream).poll_write(context, bytes);
-        self.or_expired(poll, context)
+        self.fail_if_expired(poll, context)
     }
 
     /// Lets TLS write several records in one system call.
@@ -59,16 +59,16 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for IdleTimeout<S> {
         slices: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         let poll = Pin::new(&mut self.stream).poll_write_vectored(context, slices);
-        self.or_expired(poll, context)
+        self.fail_if_expired(poll, context)
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         let poll = Pin::new(&mut self.stream).poll_flush(context);
-        self.or_expired(poll, context)
+        self.fail_if_expired(poll, context)
     }
 
     fn poll_close(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         let poll = Pin::new(&mut self.stream).poll_close(context);
-        self.or_expired(poll, context)
+        self.fail_if_expired(poll, context)
     }
 }

@@ -29,13 +29,13 @@ impl SupportedKxGroup for SecP384r1MlKem1024 {
     }
 
     fn start_and_complete(&self, peer_share: &[u8]) -> Result<CompletedKeyExchange, Error> {
-        let (point, kem_key) = split(peer_share)?;
+        let (point, kem_key) = split_key_share(peer_share)?;
         let ecdh = SECP384R1.start_and_complete(point)?;
         let kem = MLKEM1024.start_and_complete(kem_key)?;
         Ok(CompletedKeyExchange {
             group: self.name(),
             pub_key: [ecdh.pub_key.as_slice(), kem.pub_key.as_slice()].concat(),
-            secret: combine(&ecdh.secret, &kem.secret),
+            secret: combine_secrets(&ecdh.secret, &kem.secret),
         })
     }
 
@@ -60,10 +60,10 @@ struct ActiveHybridKeyExchange {
 
 impl ActiveKeyExchange for ActiveHybridKeyExchange {
     fn complete(self: Box<Self>, peer_share: &[u8]) -> Result<SharedSecret, Error> {
-        let (point, ciphertext) = split(peer_share)?;
+        let (point, ciphertext) = split_key_share(peer_share)?;
         let ecdh = self.ecdh.complete(point)?;
         let kem = self.kem.complete(ciphertext)?;
-        Ok(combine(&ecdh, &kem))
+        Ok(combine_secrets(&ecdh, &kem))
     }
 
     // `hybrid_component` stays `None`: offering P-384 alone would allow a downgrade to a classical key exchange.
@@ -81,14 +81,14 @@ impl ActiveKeyExchange for ActiveHybridKeyExchange {
     }
 }
 
-fn split(share: &[u8]) -> Result<(&[u8], &[u8]), Error> {
+fn split_key_share(share: &[u8]) -> Result<(&[u8], &[u8]), Error> {
     if share.len() != POINT_BYTES + MLKEM1024_BYTES {
         return Err(BAD_SHARE);
     }
     share.split_at_checked(POINT_BYTES).ok_or(BAD_SHARE)
 }
 
-fn combine(ecdh: &SharedSecret, kem: &SharedSecret) -> SharedSecret {
+fn combine_secrets(ecdh: &SharedSecret, kem: &SharedSecret) -> SharedSecret {
     // `SharedSecret` wipes itself, and takes the vector without copying it.
     SharedSecret::from([ecdh.secret_bytes(), kem.secret_bytes()].concat())
 }

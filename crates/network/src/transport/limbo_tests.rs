@@ -138,8 +138,12 @@ fn judge(case: &Case) -> Result<(), String> {
     };
     let both = [SERVER_AUTH, CLIENT_AUTH];
     let one = [purpose];
-    let mut profile =
-        CertificateProfile { algorithms: ALL_VERIFICATION_ALGS, is_key, is_name: &is_name, purposes: &both };
+    let mut profile = CertificateProfile {
+        algorithms: ALL_VERIFICATION_ALGS,
+        is_valid_key: is_key,
+        is_valid_name: &is_name,
+        purposes: &both,
+    };
     if profile.check_leaf(&leaf, now) == Err(ProfileError::ExtendedKeyUsage) {
         profile.purposes = &one;
     }
@@ -170,7 +174,8 @@ fn is_key(key: &SubjectPublicKeyInfoOwned) -> bool {
 
 /// Loads the suite. If it is missing, prints a notice and returns `None`, or fails if `CRESSET_REQUIRE` includes `data`.
 fn suite() -> Option<Suite> {
-    let packed = std::fs::File::open(cresset_test_support::data("vectors/x509-limbo/limbo.json.gz")?).unwrap();
+    let packed =
+        std::fs::File::open(cresset_test_support::find_test_data("vectors/x509-limbo/limbo.json.gz")?).unwrap();
     let mut text = String::new();
     flate2::read::GzDecoder::new(packed).read_to_string(&mut text).unwrap();
     Some(serde_json::from_str(&text).unwrap())

@@ -137,7 +137,7 @@ impl Membership {
         membership.trust.add_intermediate(&current.issuing);
         if let Some((replacing, handover)) = chain.root_replacements().pop() {
             let until = UnixSeconds(replacing.body().issued.0.saturating_add(ROOT_OVERLAP_SECONDS));
-            membership.trust.add_replaced(&handover.old, until).map_err(|_| MembershipError::BadRoot)?;
+            membership.trust.add_replaced_root(&handover.old, until).map_err(|_| MembershipError::BadRoot)?;
         }
         Ok(membership)
     }
@@ -176,12 +176,12 @@ impl Membership {
     /// The authentication key of `hub` for a hello with a peer at `peer_version`. The older of the two rosters decides.
     pub fn authentication_key(&self, hub: &HubId, peer_version: RosterVersion) -> Option<&MlDsa65PublicKey> {
         let member = self.hubs.get(hub)?;
-        Some(member.former_key(peer_version).map_or(&member.authentication_key, |former| &former.key))
+        Some(member.find_former_key(peer_version).map_or(&member.authentication_key, |former| &former.key))
     }
 
     /// When the hub's authentication key at `peer_version` was replaced; `None` if it is still current.
-    pub(crate) fn replaced_at(&self, hub: &HubId, peer_version: RosterVersion) -> Option<UnixSeconds> {
-        Some(self.hubs.get(hub)?.former_key(peer_version)?.replaced_at)
+    pub(crate) fn find_key_replacement_time(&self, hub: &HubId, peer_version: RosterVersion) -> Option<UnixSeconds> {
+        Some(self.hubs.get(hub)?.find_former_key(peer_version)?.replaced_at)
     }
 
     /// Overrides each hub's status, to apply suspensions and blocks.
@@ -227,7 +227,7 @@ impl Member {
         }
     }
 
-    fn former_key(&self, peer_version: RosterVersion) -> Option<&FormerKey> {
+    fn find_former_key(&self, peer_version: RosterVersion) -> Option<&FormerKey> {
         self.former_authentication_keys.iter().find(|former| peer_version < former.replaced_by)
     }
 

@@ -82,7 +82,7 @@ pub(crate) fn build(
 ) -> Result<BuiltTransport, TlsError> {
     let handshaker = Arc::new(Handshaker::new(identity, membership, clock, verifier)?);
     let shared_handshaker = handshaker.clone();
-    let own_key = handshaker.presence().own_key;
+    let own_key = handshaker.credentials().own_key;
     let slots = connection_limit::HandshakeSlots::new();
 
     let tcp = tcp::tokio::Transport::new(tcp::Config::default().nodelay(true));
@@ -92,7 +92,7 @@ pub(crate) fn build(
     let transport = tunnels
         .or_transport(tcp)
         .and_then(move |stream, endpoint| {
-            upgrade(shared_handshaker.clone(), slots.clone(), sessions.clone(), stream, endpoint)
+            upgrade_connection(shared_handshaker.clone(), slots.clone(), sessions.clone(), stream, endpoint)
                 .map_err(|error| io::Error::other(causes::describe_handshake_error(&error)))
         })
         .boxed();
@@ -111,7 +111,7 @@ fn connect_error(error: TransportTimeoutError<io::Error>) -> io::Error {
 
 /// Authenticates the peer on a raw stream within the handshake's time limit, and starts the yamux multiplexer on
 /// it.
-async fn upgrade<S: handshake::Socket + 'static>(
+async fn upgrade_connection<S: handshake::Socket + 'static>(
     handshaker: Arc<Handshaker>,
     slots: connection_limit::HandshakeSlots,
     sessions: CompletedHellos,
@@ -155,18 +155,18 @@ async fn authenticate<S: handshake::Socket>(
     endpoint: &ConnectedPoint,
 ) -> handshake::HandshakeResult<S> {
     let ConnectedPoint::Listener { send_back_addr, .. } = endpoint else {
-        let _slot = slots.take(Role::Dialer).await?;
+        let _slot = slots.acquire(Role::Dialer).await?;
         return handshaker.dial(stream).await;
     };
 
-    let _source_guard = slots.count(send_back_addr)?;
+    let _source_guard = slots.count_inbound(send_back_addr)?;
     // A silent sender takes no handshake slot.
     let limit = Duration::from_secs(CLIENT_HELLO_SECONDS_MAX);
-    let client = tokio::time::timeout(limit, handshaker.client_hello(stream)).await;
+    let client = tokio::time::timeout(limit, handshaker.read_client_hello(stream)).await;
     let client = client.map_err(|_| HandshakeError::TimedOut).flatten()?;
 
-    let _slot = slots.take(Role::Listener).await?;
-    handshaker.answer(client).await
+    let _slot = slots.acquire(Role::Listener).await?;
+    handshaker.accept(client).await
 }
 
 #[cfg(any(test, feature = "test-util"))]

@@ -19,31 +19,31 @@ use self::oid::{CLIENT_AUTH, EC_PUBLIC_KEY, SECP384R1, SERVER_AUTH};
 const UNDERSTOOD: [ObjectIdentifier; 5] =
     [BasicConstraints::OID, ExtendedKeyUsage::OID, KeyUsage::OID, NameConstraints::OID, SubjectAltName::OID];
 
-/// Requirements on keys, names and purposes. Hubs use [`CertificateProfile::of_hub`]; the conformance test uses other values.
+/// Requirements on keys, names and purposes. Hubs use [`CertificateProfile::new_for_hub`]; the conformance test uses other values.
 pub(crate) struct CertificateProfile<'a> {
     /// Allowed certificate signature algorithms.
     pub(crate) algorithms: &'a [&'a dyn SignatureVerificationAlgorithm],
     /// Validates the public key of each certificate in the path.
-    pub(crate) is_key: fn(&SubjectPublicKeyInfoOwned) -> bool,
+    pub(crate) is_valid_key: fn(&SubjectPublicKeyInfoOwned) -> bool,
     /// Validates the leaf's subject alternative names.
-    pub(crate) is_name: &'a dyn Fn(&SubjectAltName) -> bool,
+    pub(crate) is_valid_name: &'a dyn Fn(&SubjectAltName) -> bool,
     /// The exact extended key usages of the leaf, sorted.
     pub(crate) purposes: &'a [ObjectIdentifier],
 }
 
 impl<'a> CertificateProfile<'a> {
     /// The hub profile: P-384 keys, for both server and client authentication.
-    pub(crate) fn of_hub(
+    pub(crate) fn new_for_hub(
         algorithms: &'a [&'a dyn SignatureVerificationAlgorithm],
         is_name: &'a dyn Fn(&SubjectAltName) -> bool,
     ) -> Self {
-        Self { algorithms, is_key: is_p384, is_name, purposes: &[SERVER_AUTH, CLIENT_AUTH] }
+        Self { algorithms, is_valid_key: is_p384, is_valid_name: is_name, purposes: &[SERVER_AUTH, CLIENT_AUTH] }
     }
 
     /// Checks the leaf alone: version 3, the profile's key, names and purposes, digitalSignature only, not a CA, and valid at
     /// `now`.
     pub(crate) fn check_leaf(&self, leaf: &CertificateDer<'_>, now: UnixTime) -> Result<(), ProfileError> {
-        let certificate = self.parse(leaf)?;
+        let certificate = self.parse_and_check(leaf)?;
         let tbs = certificate.tbs_certificate();
 
         let not_before = tbs.validity().not_before.to_unix_duration().as_secs();
@@ -54,7 +54,7 @@ impl<'a> CertificateProfile<'a> {
 
         // A required extension that is malformed is refused like a missing one.
         let Ok(Some((_, names))) = tbs.get_extension::<SubjectAltName>() else { return Err(ProfileError::Name) };
-        if !(self.is_name)(&names) {
+        if !(self.is_valid_name)(&names) {
             return Err(ProfileError::Name);
         }
 
@@ -95,27 +95,27 @@ impl<'a> CertificateProfile<'a> {
         let path = leaf.verify_for_usage(self.algorithms, roots.anchors, intermediates, now, role, None, None);
         let path = path.map_err(|_| ProfileError::Path)?;
 
-        let mut subject = self.parse(&leaf.der())?;
+        let mut subject = self.parse_and_check(&leaf.der())?;
         for issuer in path.intermediate_certificates() {
-            let issuer = self.parse(&issuer.der())?;
+            let issuer = self.parse_and_check(&issuer.der())?;
             check_issuer(&issuer, &subject)?;
             subject = issuer;
         }
 
-        let root = roots.certificate(path.anchor()).ok_or(ProfileError::Path)?;
-        let root = self.parse(root)?;
+        let root = roots.find_certificate(path.anchor()).ok_or(ProfileError::Path)?;
+        let root = self.parse_and_check(root)?;
         check_issuer(&root, &subject)?;
         check_root(&root)
     }
 
     /// Parses a certificate and applies the checks common to the whole path.
-    fn parse(&self, der: &CertificateDer<'_>) -> Result<Certificate, ProfileError> {
+    fn parse_and_check(&self, der: &CertificateDer<'_>) -> Result<Certificate, ProfileError> {
         let certificate = Certificate::from_der(der).map_err(|_| ProfileError::Encoding)?;
         let tbs = certificate.tbs_certificate();
         if tbs.version() != x509_cert::Version::V3 {
             return Err(ProfileError::Version);
         }
-        if !(self.is_key)(tbs.subject_public_key_info()) {
+        if !(self.is_valid_key)(tbs.subject_public_key_info()) {
             return Err(ProfileError::Key);
         }
         if tbs.signature() != certificate.signature_algorithm() {
@@ -138,7 +138,7 @@ pub(crate) struct Roots<'a> {
 }
 
 impl Roots<'_> {
-    fn certificate(&self, anchor: &TrustAnchor<'_>) -> Option<&CertificateDer<'_>> {
+    fn find_certificate(&self, anchor: &TrustAnchor<'_>) -> Option<&CertificateDer<'_>> {
         let is_same_anchor = |known: &TrustAnchor<'_>| {
             (&known.subject, &known.subject_public_key_info) == (&anchor.subject, &anchor.subject_public_key_info)
         };
@@ -175,8 +175,8 @@ fn check_issuer(issuer: &Certificate, subject: &Certificate) -> Result<(), Profi
         return Err(ProfileError::Issuer);
     }
 
-    let key = subject_key(issuer)?.ok_or(ProfileError::KeyIdentifier)?;
-    if authority_key(subject)? == Some(key) { Ok(()) } else { Err(ProfileError::KeyIdentifier) }
+    let key = read_subject_key_id(issuer)?.ok_or(ProfileError::KeyIdentifier)?;
+    if read_authority_key_id(subject)? == Some(key) { Ok(()) } else { Err(ProfileError::KeyIdentifier) }
 }
 
 /// RFC 5280 section 4.2.1.10: name constraints must not be empty, and DNS names must not start with a dot.
@@ -202,12 +202,12 @@ fn check_root(root: &Certificate) -> Result<(), ProfileError> {
         return Ok(());
     }
 
-    let own = subject_key(root)?;
-    let named = authority_key(root)?;
+    let own = read_subject_key_id(root)?;
+    let named = read_authority_key_id(root)?;
     if named.is_none() || named == own { Ok(()) } else { Err(ProfileError::KeyIdentifier) }
 }
 
-fn subject_key(certificate: &Certificate) -> Result<Option<OctetString>, ProfileError> {
+fn read_subject_key_id(certificate: &Certificate) -> Result<Option<OctetString>, ProfileError> {
     match certificate.tbs_certificate().get_extension::<SubjectKeyIdentifier>() {
         Ok(None) => Ok(None),
         Ok(Some((false, key))) => Ok(Some(key.0)),
@@ -216,7 +216,7 @@ fn subject_key(certificate: &Certificate) -> Result<Option<OctetString>, Profile
 }
 
 /// The authority key identifier. Rejects the issuer-and-serial form, which would pin one particular certificate of the issuer.
-fn authority_key(certificate: &Certificate) -> Result<Option<OctetString>, ProfileError> {
+fn read_authority_key_id(certificate: &Certificate) -> Result<Option<OctetString>, ProfileError> {
     match certificate.tbs_certificate().get_extension::<AuthorityKeyIdentifier>() {
         Ok(None) => Ok(None),
         Ok(Some((

@@ -103,10 +103,10 @@ impl RevocationList {
         if extensions.iter().any(|extension| extension.critical) {
             return Err(ListError::Partial);
         }
-        let number = extension::<CrlNumber>(&extensions).ok_or(ListError::Number)?;
+        let number = find_extension::<CrlNumber>(&extensions).ok_or(ListError::Number)?;
 
         // CAs can share a name, so the list must also identify the issuer's key.
-        let authority = extension::<AuthorityKeyIdentifier>(&extensions).ok_or(ListError::Issuer)?;
+        let authority = find_extension::<AuthorityKeyIdentifier>(&extensions).ok_or(ListError::Issuer)?;
         let Ok(Some((_, issuer_key_id))) = issuer.tbs_certificate().get_extension::<SubjectKeyIdentifier>() else {
             return Err(ListError::Issuer);
         };
@@ -162,7 +162,7 @@ fn check_signature(
     if is_signed { Ok(()) } else { Err(ListError::Signature) }
 }
 
-fn extension<T: for<'a> Decode<'a> + x509_cert::der::oid::AssociatedOid>(extensions: &[Extension]) -> Option<T> {
+fn find_extension<T: for<'a> Decode<'a> + x509_cert::der::oid::AssociatedOid>(extensions: &[Extension]) -> Option<T> {
     let found = extensions.iter().find(|extension| extension.extn_id == T::OID)?;
     T::from_der(found.extn_value.as_bytes()).ok()
 }

@@ -89,7 +89,7 @@ impl TlsConfigs {
     pub(crate) fn new(identity: &TlsIdentity, membership: MembershipReader, clock: Clock) -> Result<Self, TlsError> {
         check_key_matches(identity)?;
 
-        let provider = Arc::new(provider());
+        let provider = Arc::new(build_crypto_provider());
         let time: Arc<dyn TimeProvider> = Arc::new(ClockTime(clock.clone()));
         let key = TokenKey { keys: identity.keys.clone(), name: identity.key.clone() };
         let resolver =
@@ -129,15 +129,15 @@ struct CertificateResolver {
 }
 
 impl CertificateResolver {
-    fn current(&self) -> Arc<CertifiedKey> {
-        let chain = self.membership.borrow().trust.presented(&self.chain, (self.clock)());
+    fn build_certified_key(&self) -> Arc<CertifiedKey> {
+        let chain = self.membership.borrow().trust.build_presented_chain(&self.chain, (self.clock)());
         Arc::new(CertifiedKey::new(chain, Arc::new(self.key.clone())))
     }
 }
 
 impl ResolvesClientCert for CertificateResolver {
     fn resolve(&self, _: &[&[u8]], _: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
-        Some(self.current())
+        Some(self.build_certified_key())
     }
 
     fn has_certs(&self) -> bool {
@@ -147,7 +147,7 @@ impl ResolvesClientCert for CertificateResolver {
 
 impl ResolvesServerCert for CertificateResolver {
     fn resolve(&self, _: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        Some(self.current())
+        Some(self.build_certified_key())
     }
 }
 
@@ -157,7 +157,7 @@ impl fmt::Debug for CertificateResolver {
     }
 }
 
-fn provider() -> CryptoProvider {
+fn build_crypto_provider() -> CryptoProvider {
     CryptoProvider {
         cipher_suites: vec![cipher_suite::TLS13_AES_256_GCM_SHA384],
         kx_groups: vec![kx::SECP384R1_MLKEM1024],

@@ -42,7 +42,7 @@ impl Handshaker {
     {
         match role {
             Role::Dialer => self.dial(stream).await,
-            Role::Listener => self.answer(self.client_hello(stream).await?).await,
+            Role::Listener => self.accept(self.read_client_hello(stream).await?).await,
         }
     }
 }
@@ -266,9 +266,9 @@ async fn another_certificate_and_key_are_shown_from_the_next_handshake_on() {
     assert_eq!(meet(&dialer, &listener).await.1.unwrap().0.key, consortium.hubs[0].key);
     let mut identity = consortium.identity(0);
     identity.tls.chain[0] = leaf;
-    assert!(matches!(dialer.present(&identity), Err(TlsError::KeyMismatch)));
+    assert!(matches!(dialer.set_identity(&identity), Err(TlsError::KeyMismatch)));
     identity.tls.key = name("tls-2");
-    dialer.present(&identity).unwrap();
+    dialer.set_identity(&identity).unwrap();
     let peer = meet(&dialer, &listener).await.1.unwrap().0;
     assert_eq!((peer.key, peer.certificate), (shown.key, shown.serial));
 }
@@ -390,7 +390,7 @@ async fn an_oversized_hello_frame_is_refused_before_it_is_read() {
     let (a, b) = wire();
     let dialling = async {
         let name = ServerName::try_from("hub.invalid").unwrap();
-        let mut tls = TlsConnector::from(dialer.presence().configs.client.clone()).connect(name, a).await.unwrap();
+        let mut tls = TlsConnector::from(dialer.credentials().configs.client.clone()).connect(name, a).await.unwrap();
         let _ = tls.write_all(&(HELLO_FRAME_BYTES_MAX as u32 + 1).to_be_bytes()).await;
         let _ = tls.flush().await;
         tls
@@ -441,7 +441,7 @@ async fn a_replaced_root_is_trusted_only_during_the_overlap() {
         if is_issuer_certified {
             membership.trust.add_intermediate(&consortium.issuing);
         }
-        membership.trust.add_replaced(&old, UnixSeconds(NOW.0 + overlap_left)).unwrap();
+        membership.trust.add_replaced_root(&old, UnixSeconds(NOW.0 + overlap_left)).unwrap();
         consortium.handshaker(hub, membership)
     };
     let connected = |(dialer, listener): (Outcome, Outcome)| dialer.is_ok() && listener.is_ok();

@@ -34,7 +34,7 @@ impl TrustStore {
         self.intermediates.push(CertificateDer::from(der.to_vec()));
     }
 
-    pub(super) fn add_replaced(&mut self, old: &CaCertificates, until: UnixSeconds) -> Result<(), webpki::Error> {
+    pub(super) fn add_replaced_root(&mut self, old: &CaCertificates, until: UnixSeconds) -> Result<(), webpki::Error> {
         let root = CertificateDer::from(old.root.clone());
         self.anchors.push(webpki::anchor_from_trusted_cert(&root)?.to_owned());
         self.roots.push(root);
@@ -50,7 +50,7 @@ impl TrustStore {
     }
 
     /// `certificates`, followed by the known intermediates that they lack.
-    pub(super) fn complete(&self, certificates: &[CertificateDer<'_>]) -> Vec<CertificateDer<'static>> {
+    pub(super) fn complete_chain(&self, certificates: &[CertificateDer<'_>]) -> Vec<CertificateDer<'static>> {
         let mut all: Vec<_> = certificates.iter().map(|der| der.clone().into_owned()).collect();
         for der in &self.intermediates {
             if !all.contains(der) {
@@ -62,11 +62,15 @@ impl TrustStore {
 
     /// The chain to send in a handshake. During the overlap it leads to both roots, so that a peer which has missed the
     /// replacement can connect and learn of it.
-    pub(super) fn presented(&self, own: &[CertificateDer<'static>], now: UnixSeconds) -> Vec<CertificateDer<'static>> {
+    pub(super) fn build_presented_chain(
+        &self,
+        own: &[CertificateDer<'static>],
+        now: UnixSeconds,
+    ) -> Vec<CertificateDer<'static>> {
         if now >= self.overlap_end {
             return own.to_vec();
         }
-        let mut chain = self.complete(own);
+        let mut chain = self.complete_chain(own);
         chain.truncate(CERTIFICATE_CHAIN_MAX);
         chain
     }

@@ -19,7 +19,7 @@ pub(crate) enum Tunnel {
 }
 
 impl Tunnel {
-    pub(crate) fn address(&self) -> Multiaddr {
+    pub(crate) fn to_multiaddr(&self) -> Multiaddr {
         let name = |name: String| Protocol::Dns(name.into());
         match self {
             Self::Proxy { host, port } => Multiaddr::from(name(host.clone())).with(Protocol::Tcp(*port)),
@@ -41,7 +41,7 @@ impl Tunnel {
     }
 
     /// The carrier that an address leads through, if any.
-    pub(crate) fn carrier(address: &Multiaddr) -> Option<HubId> {
+    pub(crate) fn parse_carrier(address: &Multiaddr) -> Option<HubId> {
         match Self::parse(address)? {
             Self::Carrier { carrier, .. } => Some(carrier),
             Self::Proxy { .. } => None,
@@ -96,9 +96,9 @@ impl Transport for TunnelTransport {
         Poll::Ready(TransportEvent::Incoming {
             listener_id: self.listener,
             upgrade: ready(Ok(Either::Right(stream))),
-            local_addr: tunnel.address(),
+            local_addr: tunnel.to_multiaddr(),
             // The number takes the place of a source port: it ties the hello's result to this connection.
-            send_back_addr: tunnel.address().with(Protocol::Memory(self.accepted)),
+            send_back_addr: tunnel.to_multiaddr().with(Protocol::Memory(self.accepted)),
         })
     }
 }

@@ -41,8 +41,8 @@ pub fn judge_certificate(
     now: UnixTime,
 ) -> Result<(), Error> {
     let verifier = PeerVerifier { membership };
-    verifier.judge(leaf, intermediates, now, KeyUsage::server_auth())?;
-    verifier.judge(leaf, intermediates, now, KeyUsage::client_auth())
+    verifier.verify_chain(leaf, intermediates, now, KeyUsage::server_auth())?;
+    verifier.verify_chain(leaf, intermediates, now, KeyUsage::client_auth())
 }
 
 impl PeerVerifier {
@@ -52,7 +52,7 @@ impl PeerVerifier {
 
     /// Checks that the leaf's key belongs to an admitted hub, that the leaf fits our certificate profile, and that
     /// it chains to the consortium's root. A revoked certificate passes, but is reported.
-    fn judge(
+    fn verify_chain(
         &self,
         leaf: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
@@ -61,23 +61,23 @@ impl PeerVerifier {
     ) -> Result<(), Error> {
         let membership = self.membership.borrow().clone();
         if intermediates.len() >= CERTIFICATE_CHAIN_MAX {
-            return Err(refuse(CertificateRefused::ChainTooLong));
+            return Err(certificate_error(CertificateRefused::ChainTooLong));
         }
         let certificate = EndEntityCert::try_from(leaf).map_err(|_| CertificateError::BadEncoding)?;
 
         // The roster lookup is a hash and a map; the path costs two signature checks. Cheapest first.
         let key = SpkiDigest(sha256(&certificate.subject_public_key_info()));
-        let member = membership.by_key(&key).ok_or_else(|| refuse(CertificateRefused::NotInRoster))?;
+        let member = membership.by_key(&key).ok_or_else(|| certificate_error(CertificateRefused::NotInRoster))?;
         if !member.may_connect() {
-            return Err(refuse(CertificateRefused::NotAdmitted));
+            return Err(certificate_error(CertificateRefused::NotAdmitted));
         }
 
         let names_member = |names: &SubjectAltName| is_domain(names, &member.domain);
-        let profile = CertificateProfile::of_hub(ALL, &names_member);
-        let profile_error = |rule| refuse(CertificateRefused::Profile(rule));
+        let profile = CertificateProfile::new_for_hub(ALL, &names_member);
+        let profile_error = |rule| certificate_error(CertificateRefused::Profile(rule));
         profile.check_leaf(leaf, now).map_err(profile_error)?;
 
-        let intermediates = membership.trust.complete(intermediates);
+        let intermediates = membership.trust.complete_chain(intermediates);
         let roots = membership.trust.roots(UnixSeconds(now.as_secs()));
         profile.check_path(&certificate, &intermediates, &roots, now, usage).map_err(profile_error)?;
 
@@ -105,7 +105,8 @@ impl ServerCertVerifier for PeerVerifier {
         _: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        self.judge(end_entity, intermediates, now, KeyUsage::server_auth()).map(|()| ServerCertVerified::assertion())
+        self.verify_chain(end_entity, intermediates, now, KeyUsage::server_auth())
+            .map(|()| ServerCertVerified::assertion())
     }
 
     fn verify_tls12_signature(
@@ -114,7 +115,7 @@ impl ServerCertVerifier for PeerVerifier {
         _: &CertificateDer<'_>,
         _: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        Err(no_tls12())
+        Err(tls12_unsupported_error())
     }
 
     fn verify_tls13_signature(
@@ -142,7 +143,8 @@ impl ClientCertVerifier for PeerVerifier {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        self.judge(end_entity, intermediates, now, KeyUsage::client_auth()).map(|()| ClientCertVerified::assertion())
+        self.verify_chain(end_entity, intermediates, now, KeyUsage::client_auth())
+            .map(|()| ClientCertVerified::assertion())
     }
 
     fn verify_tls12_signature(
@@ -151,7 +153,7 @@ impl ClientCertVerifier for PeerVerifier {
         _: &CertificateDer<'_>,
         _: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        Err(no_tls12())
+        Err(tls12_unsupported_error())
     }
 
     fn verify_tls13_signature(
@@ -194,7 +196,7 @@ pub enum CertificateRefused {
 
 impl CertificateRefused {
     /// Extracts our verdict from the I/O error that rustls wrapped it in.
-    pub(crate) fn in_io_error(error: &std::io::Error) -> Option<Self> {
+    pub(crate) fn from_io_error(error: &std::io::Error) -> Option<Self> {
         match error.get_ref()?.downcast_ref::<Error>()? {
             Error::InvalidCertificate(CertificateError::Other(other)) => other.0.downcast_ref::<Self>().copied(),
             _ => None,
@@ -202,10 +204,10 @@ impl CertificateRefused {
     }
 }
 
-fn refuse(reason: CertificateRefused) -> Error {
+fn certificate_error(reason: CertificateRefused) -> Error {
     Error::InvalidCertificate(CertificateError::Other(OtherError(Arc::new(reason))))
 }
 
-fn no_tls12() -> Error {
+fn tls12_unsupported_error() -> Error {
     Error::PeerIncompatible(PeerIncompatible::Tls13RequiredForQuic)
 }

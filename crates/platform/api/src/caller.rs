@@ -19,7 +19,7 @@ pub struct Caller {
 
 impl Caller {
     /// The caller's user id, required for actions that are recorded or need two people.
-    pub fn person(self) -> Result<u32, ServiceError> {
+    pub fn require_uid(self) -> Result<u32, ServiceError> {
         self.uid.ok_or_else(|| {
             ServiceError::usage("cannot identify the calling user")
                 .hint("run the command as a regular user of this machine, not under a subordinate id from /etc/subuid")

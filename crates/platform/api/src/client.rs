@@ -44,12 +44,12 @@ impl ControlClient {
 
     /// `GET` without parameters.
     pub fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, ClientError> {
-        self.get_with(path, QueryStringBuilder::default())
+        self.get_with_query(path, QueryStringBuilder::default())
     }
 
     /// `GET`.
-    pub fn get_with<T: DeserializeOwned>(&self, path: &str, query: QueryStringBuilder) -> Result<T, ClientError> {
-        decode(&self.call(Method::GET, format!("{path}{}", query.0), Bytes::new())?)
+    pub fn get_with_query<T: DeserializeOwned>(&self, path: &str, query: QueryStringBuilder) -> Result<T, ClientError> {
+        decode(&self.fetch_body(Method::GET, format!("{path}{}", query.0), Bytes::new())?)
     }
 
     /// `POST` with a JSON body.
@@ -64,26 +64,28 @@ impl ControlClient {
         query: QueryStringBuilder,
         body: Vec<u8>,
     ) -> Result<T, ClientError> {
-        decode(&self.call(Method::POST, format!("{path}{}", query.0), Bytes::from(body))?)
+        decode(&self.fetch_body(Method::POST, format!("{path}{}", query.0), Bytes::from(body))?)
     }
 
     /// Returns the body of a successful response.
-    fn call(&self, method: Method, target: String, body: Bytes) -> Result<Bytes, ClientError> {
+    fn fetch_body(&self, method: Method, target: String, body: Bytes) -> Result<Bytes, ClientError> {
         let request = Request::builder().method(method).uri(target).header(HOST, "cresset").body(Full::new(body));
         let request = request.map_err(ClientError::Request)?;
-        let response = async { whole(self.begin(request).await?).await };
+        let response = async { read_whole_body(self.send_request(request).await?).await };
         block_on(async { timeout(ANSWER_TIMEOUT, response).await })?.map_err(|_| ClientError::Silent)?
     }
 
     /// Streams `body` in a `POST`. There is no timeout, because the hub's work grows with the file.
-    pub fn send<T: DeserializeOwned>(
+    pub fn upload_stream<T: DeserializeOwned>(
         &self,
         path: &str,
         query: QueryStringBuilder,
         body: impl Read + Send + Unpin + 'static,
     ) -> Result<T, ClientError> {
         let request = Request::post(format!("{path}{}", query.0)).header(HOST, "cresset").body(ReaderBody(body));
-        block_on(async { decode(&whole(self.begin(request.map_err(ClientError::Request)?).await?).await?) })?
+        block_on(async {
+            decode(&read_whole_body(self.send_request(request.map_err(ClientError::Request)?).await?).await?)
+        })?
     }
 
     /// Downloads a file from byte offset `from`, passing each chunk to `take`. The inner error comes from `take`.
@@ -97,7 +99,8 @@ impl ControlClient {
         let request = request.body(Full::<Bytes>::default()).map_err(ClientError::Request)?;
 
         block_on(async {
-            let response = timeout(ANSWER_TIMEOUT, self.begin(request)).await.map_err(|_| ClientError::Silent)??;
+            let response =
+                timeout(ANSWER_TIMEOUT, self.send_request(request)).await.map_err(|_| ClientError::Silent)??;
             let mut body = response.into_body();
             while let Some(frame) = timeout(ANSWER_TIMEOUT, body.frame()).await.map_err(|_| ClientError::Silent)? {
                 let frame = frame.map_err(|_| ClientError::Cut)?;
@@ -110,7 +113,7 @@ impl ControlClient {
     }
 
     /// Sends a request, and returns a successful response with its body unread.
-    async fn begin<B>(&self, request: Request<B>) -> Result<Response<Incoming>, ClientError>
+    async fn send_request<B>(&self, request: Request<B>) -> Result<Response<Incoming>, ClientError>
     where
         B: Body<Data = Bytes> + Send + 'static,
         B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
@@ -125,7 +128,7 @@ impl ControlClient {
         if response.status().is_success() {
             return Ok(response);
         }
-        Err(ClientError::Refused(decode(&whole(response).await?)?))
+        Err(ClientError::Refused(decode(&read_whole_body(response).await?)?))
     }
 }
 
@@ -147,7 +150,7 @@ impl<R: Read + Unpin> Body for ReaderBody<R> {
     }
 }
 
-async fn whole(response: Response<Incoming>) -> Result<Bytes, ClientError> {
+async fn read_whole_body(response: Response<Incoming>) -> Result<Bytes, ClientError> {
     Ok(Limited::new(response.into_body(), ANSWER_BYTES_MAX).collect().await.map_err(|_| ClientError::Cut)?.to_bytes())
 }
 
@@ -160,13 +163,13 @@ fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T, ClientError> {
 }
 
 impl QueryStringBuilder {
-    /// Starts a query string; see [`Self::with`].
-    pub fn of(name: &str, value: Option<impl ToString>) -> Self {
-        Self::default().with(name, value)
+    /// Starts a query string; see [`Self::with_parameter`].
+    pub fn from_parameter(name: &str, value: Option<impl ToString>) -> Self {
+        Self::default().with_parameter(name, value)
     }
 
     /// Adds a parameter if there is a value.
-    pub fn with(mut self, name: &str, value: Option<impl ToString>) -> Self {
+    pub fn with_parameter(mut self, name: &str, value: Option<impl ToString>) -> Self {
         if let Some(value) = value {
             let separator = if self.0.is_empty() { '?' } else { '&' };
             self.0 += &format!("{separator}{name}={}", percent_encode(&value.to_string()));
@@ -256,8 +259,10 @@ mod tests {
 
     #[test]
     fn parameters_survive_the_query_string() {
-        let query =
-            QueryStringBuilder::default().with("q", Some("a b&c=ü/?")).with("limit", None::<u64>).with("from", Some(7));
+        let query = QueryStringBuilder::default()
+            .with_parameter("q", Some("a b&c=ü/?"))
+            .with_parameter("limit", None::<u64>)
+            .with_parameter("from", Some(7));
         assert_eq!(query.0, "?q=a%20b%26c%3D%C3%BC%2F%3F&from=7");
     }
 }

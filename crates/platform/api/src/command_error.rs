@@ -96,12 +96,12 @@ pub enum CommandError {
 }
 
 impl CommandError {
-    pub fn file(path: &Path, source: io::Error) -> Self {
+    pub fn file_error(path: &Path, source: io::Error) -> Self {
         Self::File { path: path.to_owned(), source }
     }
 
     /// A file that cannot be published.
-    pub fn input(path: &Path, cause: impl Into<String>, hint: &str) -> Self {
+    pub fn input_error(path: &Path, cause: impl Into<String>, hint: &str) -> Self {
         Self::Input { path: path.to_owned(), cause: cause.into(), hint: Some(hint.to_owned()) }
     }
 

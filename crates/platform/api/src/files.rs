@@ -14,7 +14,7 @@ use crate::command_error::CommandError;
 
 /// Reads a file, or standard input for `-`. Fails if it exceeds `bytes_max`.
 pub fn read(path: &Path, bytes_max: usize) -> Result<Vec<u8>, CommandError> {
-    let file_error = |source| CommandError::file(path, source);
+    let file_error = |source| CommandError::file_error(path, source);
     let mut bytes = Vec::new();
     let limit = u64::try_from(bytes_max).unwrap_or(u64::MAX).saturating_add(1);
     if path == Path::new("-") {
@@ -31,22 +31,24 @@ pub fn read(path: &Path, bytes_max: usize) -> Result<Vec<u8>, CommandError> {
 /// Reads a list as editors and shells save it: in UTF-8 or UTF-16, with any line ends.
 pub fn read_list(path: &Path, bytes_max: usize) -> Result<String, CommandError> {
     let bytes = intake::decode(read(path, bytes_max)?, bytes_max)
-        .map_err(|error| CommandError::input(path, error.to_string(), "save the list as a text file in UTF-8"))?;
+        .map_err(|error| CommandError::input_error(path, error.to_string(), "save the list as a text file in UTF-8"))?;
     Ok(String::from_utf8_lossy(&bytes).replace("\r\n", "\n").replace('\r', "\n"))
 }
 
 /// Like [`read`], but says what the file is if it is recognisably not the wanted kind.
-pub fn read_kind(path: &Path, bytes_max: usize, wanted: FileKind) -> Result<Vec<u8>, CommandError> {
+pub fn read_expecting_kind(path: &Path, bytes_max: usize, wanted: FileKind) -> Result<Vec<u8>, CommandError> {
     let bytes = read(path, bytes_max)?;
-    match FileKind::of(&bytes) {
-        Some(found) if !wanted.fits(&bytes) => Err(CommandError::WrongFile { path: path.to_owned(), found, wanted }),
+    match FileKind::detect(&bytes) {
+        Some(found) if !wanted.matches_content(&bytes) => {
+            Err(CommandError::WrongFile { path: path.to_owned(), found, wanted })
+        }
         _ => Ok(bytes),
     }
 }
 
 /// Creates or overwrites a file.
 pub fn write(path: &Path, bytes: &[u8]) -> Result<(), CommandError> {
-    write_as(path, bytes, 0o644)
+    write_with_mode(path, bytes, 0o644)
 }
 
 /// Writes a file that the hub has sent in hexadecimal.
@@ -55,8 +57,8 @@ pub fn write_hex(path: &Path, hex: &str) -> Result<(), CommandError> {
 }
 
 /// Makes a path absolute, because the hub's working directory differs from the caller's.
-pub fn absolute(path: &Path) -> Result<PathBuf, CommandError> {
-    std::path::absolute(path).map_err(|source| CommandError::file(path, source))
+pub fn to_absolute_path(path: &Path) -> Result<PathBuf, CommandError> {
+    std::path::absolute(path).map_err(|source| CommandError::file_error(path, source))
 }
 
 /// Writes a file that only its owner can read, for sensitive content.
@@ -64,13 +66,13 @@ pub fn write_private(path: &Path, bytes: &[u8]) -> Result<(), CommandError> {
     // The mode given to `open` applies only to a new file.
     if path.is_file() {
         let private = Permissions::from_mode(0o600);
-        std::fs::set_permissions(path, private).map_err(|source| CommandError::file(path, source))?;
+        std::fs::set_permissions(path, private).map_err(|source| CommandError::file_error(path, source))?;
     }
-    write_as(path, bytes, 0o600)
+    write_with_mode(path, bytes, 0o600)
 }
 
-fn write_as(path: &Path, bytes: &[u8], mode: u32) -> Result<(), CommandError> {
-    let file_error = |source| CommandError::file(path, source);
+fn write_with_mode(path: &Path, bytes: &[u8], mode: u32) -> Result<(), CommandError> {
+    let file_error = |source| CommandError::file_error(path, source);
     let mut file =
         OpenOptions::new().write(true).create(true).truncate(true).mode(mode).open(path).map_err(file_error)?;
     file.write_all(bytes).and_then(|()| file.sync_all()).map_err(file_error)
@@ -78,11 +80,11 @@ fn write_as(path: &Path, bytes: &[u8], mode: u32) -> Result<(), CommandError> {
 
 /// Decodes a file's content to UTF-8.
 pub fn decode(path: &Path, bytes: Vec<u8>) -> Result<Vec<u8>, CommandError> {
-    intake::decode(bytes, DOCUMENT_BYTES_MAX).map_err(|error| refused(path, &error))
+    intake::decode(bytes, DOCUMENT_BYTES_MAX).map_err(|error| file_intake_error(path, &error))
 }
 
-pub fn refused(path: &Path, error: &IntakeError) -> CommandError {
-    CommandError::input(path, error.to_string(), error.hint)
+pub fn file_intake_error(path: &Path, error: &IntakeError) -> CommandError {
+    CommandError::input_error(path, error.to_string(), error.hint)
 }
 
 #[cfg(test)]

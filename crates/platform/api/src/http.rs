@@ -47,9 +47,9 @@ impl Default for UploadLimiter {
 
 impl UploadLimiter {
     /// A permit to read one document, or a busy error.
-    pub fn permit(&self) -> Result<SemaphorePermit<'_>, ServiceError> {
+    pub fn try_acquire(&self) -> Result<SemaphorePermit<'_>, ServiceError> {
         self.0.try_acquire().map_err(|_| {
-            ServiceError::not_yet(format!(
+            ServiceError::retryable_error(format!(
                 "the hub is reading {UPLOADS_CONCURRENT_MAX} files at once, which is its limit"
             ))
             .hint("try again when one of them is done")
@@ -66,18 +66,18 @@ pub async fn read_json<T: DeserializeOwned>(body: Body, bytes_max: usize) -> Res
 /// Reads a body of at most `bytes_max` bytes.
 pub async fn read(body: Body, bytes_max: usize) -> Result<Vec<u8>, ApiError> {
     let too_large =
-        || refuse(ErrorCode::TooLarge, 413, format!("the body is longer than {bytes_max} bytes or incomplete"));
+        || new_api_error(ErrorCode::TooLarge, 413, format!("the body is longer than {bytes_max} bytes or incomplete"));
     axum::body::to_bytes(body, bytes_max).await.map(Vec::from).map_err(|_| too_large())
 }
 
 /// Requires an output path to be absolute, because the hub's working directory differs from the caller's.
-pub fn absolute(path: &str) -> Result<PathBuf, ServiceError> {
+pub fn require_absolute_path(path: &str) -> Result<PathBuf, ServiceError> {
     let path = PathBuf::from(path);
     if path.is_absolute() { Ok(path) } else { Err(ServiceError::usage("the directory must be an absolute path")) }
 }
 
 /// Runs blocking work on the blocking thread pool.
-pub async fn blocking<T: Send + 'static>(
+pub async fn run_blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, ServiceError> + Send + 'static,
 ) -> Result<T, ServiceError> {
     cresset_tasks::spawn_blocking(work).await.map_err(|_| ServiceError::internal("the task ended unexpectedly"))?
@@ -92,7 +92,7 @@ pub struct ApiError {
     hint: Option<String>,
 }
 
-pub fn refuse(code: ErrorCode, status: u16, message: impl Into<String>) -> ApiError {
+pub fn new_api_error(code: ErrorCode, status: u16, message: impl Into<String>) -> ApiError {
     ApiError { code, status, message: message.into(), hint: None }
 }
 
@@ -137,9 +137,9 @@ mod tests {
     #[test]
     fn the_upload_limit_is_named_as_the_cause() {
         let limiter = UploadLimiter::default();
-        let _permits = Vec::from_iter((0..UPLOADS_CONCURRENT_MAX).map(|_| limiter.permit().unwrap()));
+        let _permits = Vec::from_iter((0..UPLOADS_CONCURRENT_MAX).map(|_| limiter.try_acquire().unwrap()));
 
-        let error = ApiError::from(limiter.permit().unwrap_err());
+        let error = ApiError::from(limiter.try_acquire().unwrap_err());
         assert_eq!((error.code, error.status), (ErrorCode::Busy, 503));
         assert!(error.message.contains("files at once"));
     }

@@ -12,11 +12,11 @@ const LIST_SUFFIX: &str = ".inputs";
 const HINT: &str = "write each input as UUID or UUID@VERSION, one per line";
 
 /// Parses the values of `--derived-from`; `None` if there are none.
-pub fn of_arguments(values: &[String]) -> Result<Option<DerivationInputs>, CommandError> {
+pub fn parse_derived_from(values: &[String]) -> Result<Option<DerivationInputs>, CommandError> {
     let read = |value: &String| match (value.parse::<DerivationInputs>(), Path::new(value)) {
         (Ok(inputs), _) => Ok(inputs),
         (Err(_), path) if value == "-" || path.exists() => read_list(path),
-        (Err(_), path) => Err(CommandError::input(
+        (Err(_), path) => Err(CommandError::input_error(
             path,
             "it is neither a UUID nor a file",
             "--derived-from takes UUID, UUID@VERSION, a file that lists them, or `none`",
@@ -26,8 +26,8 @@ pub fn of_arguments(values: &[String]) -> Result<Option<DerivationInputs>, Comma
 }
 
 /// Reads the inputs from a file's sidecar file, if it has one.
-pub fn beside(file: &Path) -> Result<Option<DerivationInputs>, CommandError> {
-    let list = list_of(file);
+pub fn read_sidecar(file: &Path) -> Result<Option<DerivationInputs>, CommandError> {
+    let list = sidecar_path(file);
     // An unreadable list is an error, and must not be treated as absent.
     if list.symlink_metadata().is_err() {
         return Ok(None);
@@ -36,8 +36,8 @@ pub fn beside(file: &Path) -> Result<Option<DerivationInputs>, CommandError> {
 }
 
 /// Removes sidecar files from the files to publish. They name objects that a recipient may not be allowed to know about.
-pub fn leave_out_lists(files: &mut Vec<PathBuf>) {
-    let lists: HashSet<PathBuf> = files.iter().map(|file| list_of(file)).collect();
+pub fn exclude_sidecars(files: &mut Vec<PathBuf>) {
+    let lists: HashSet<PathBuf> = files.iter().map(|file| sidecar_path(file)).collect();
     files.retain(|file| !lists.contains(file));
 }
 
@@ -50,7 +50,7 @@ pub fn union(lists: impl IntoIterator<Item = DerivationInputs>) -> Option<Deriva
 }
 
 /// The path of a file's sidecar file.
-pub fn list_of(file: &Path) -> PathBuf {
+pub fn sidecar_path(file: &Path) -> PathBuf {
     let mut name = file.as_os_str().to_owned();
     name.push(LIST_SUFFIX);
     name.into()
@@ -58,7 +58,7 @@ pub fn list_of(file: &Path) -> PathBuf {
 
 fn read_list(path: &Path) -> Result<DerivationInputs, CommandError> {
     let text = files::read_list(path, INPUT_LIST_BYTES_MAX)?;
-    text.parse::<DerivationInputs>().map_err(|error| CommandError::input(path, error.to_string(), HINT))
+    text.parse::<DerivationInputs>().map_err(|error| CommandError::input_error(path, error.to_string(), HINT))
 }
 
 #[cfg(test)]
@@ -70,11 +70,11 @@ mod tests {
         let uuid = |number: u8| format!("7d0c1b52-3f0e-4b8b-9d5e-{number:012}");
         let list = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(list.path(), format!("{}@7\n{}\n", uuid(2), uuid(3))).unwrap();
-        let all = of_arguments(&[uuid(1), list.path().display().to_string()]).unwrap().unwrap();
+        let all = parse_derived_from(&[uuid(1), list.path().display().to_string()]).unwrap().unwrap();
         assert_eq!(all.to_string(), format!("{},{}@7,{}", uuid(1), uuid(2), uuid(3)));
-        assert_eq!(of_arguments(&[]).unwrap(), None);
-        assert_eq!(of_arguments(&["none".to_owned()]).unwrap(), Some(DerivationInputs::default()));
-        let error = of_arguments(&["7d0c1b52".to_owned()]).unwrap_err().to_string();
+        assert_eq!(parse_derived_from(&[]).unwrap(), None);
+        assert_eq!(parse_derived_from(&["none".to_owned()]).unwrap(), Some(DerivationInputs::default()));
+        let error = parse_derived_from(&["7d0c1b52".to_owned()]).unwrap_err().to_string();
         assert_eq!(error, "`7d0c1b52`: it is neither a UUID nor a file");
     }
 }

@@ -10,7 +10,7 @@ use cresset_hub::missed::{MissedUpdateService, MissedUpdates};
 use cresset_hub::startup::HubServices;
 use cresset_hub::state::orders::{OperatorDecision, OperatorRestrictions};
 use cresset_hub::subject::SubjectValueMatcher;
-use cresset_hub::text::time;
+use cresset_hub::text::format_utc_time;
 use cresset_protocol::ids::HubId;
 use cresset_protocol::limits::REASON_BYTES_MAX;
 use cresset_protocol::membership::roster::{HubEntry, HubStatus};
@@ -127,8 +127,12 @@ impl OperatorActionLog {
     }
 
     /// Blocks or unblocks a hub, or stops or resumes releases.
-    pub fn brake(&self, caller: Caller, request: EmergencyStopRequest) -> Result<EmergencyStopResponse, ServiceError> {
-        let uid = caller.person()?;
+    pub fn apply_emergency_request(
+        &self,
+        caller: Caller,
+        request: EmergencyStopRequest,
+    ) -> Result<EmergencyStopResponse, ServiceError> {
+        let uid = caller.require_uid()?;
         let at = self.log.now();
 
         // List the missed updates before lifting a restriction, because the hub then starts to send them at once.
@@ -139,29 +143,29 @@ impl OperatorActionLog {
 
         let (description, reason) = match request {
             EmergencyStopRequest::Block { hub, reason } => {
-                let hub = self.other_hub(&hub)?;
-                let decision = OperatorDecision { uid, at, reason: reason_of(reason)? };
-                self.change_brake(|restrictions| restrictions.block(hub.id, decision.clone()))?;
-                (format!("block {}", name(&hub)), decision.reason)
+                let hub = self.find_other_hub(&hub)?;
+                let decision = OperatorDecision { uid, at, reason: validate_operator_reason(reason)? };
+                self.update_restrictions(|restrictions| restrictions.block(hub.id, decision.clone()))?;
+                (format!("block {}", format_hub_name(&hub)), decision.reason)
             }
             EmergencyStopRequest::Unblock { hub, reason } => {
-                let hub = self.other_hub(&hub)?;
-                let reason = reason_of(reason)?;
-                let was_blocked = self.change_brake(|restrictions| restrictions.unblock(&hub.id))?;
+                let hub = self.find_other_hub(&hub)?;
+                let reason = validate_operator_reason(reason)?;
+                let was_blocked = self.update_restrictions(|restrictions| restrictions.unblock(&hub.id))?;
                 if !was_blocked {
-                    return Err(ServiceError::usage(format!("{} is not blocked here", name(&hub)))
+                    return Err(ServiceError::usage(format!("{} is not blocked here", format_hub_name(&hub)))
                         .hint("`cresset peers` shows the status of every hub"));
                 }
-                (format!("unblock {}", name(&hub)), reason)
+                (format!("unblock {}", format_hub_name(&hub)), reason)
             }
             EmergencyStopRequest::Stop { reason } => {
-                let decision = OperatorDecision { uid, at, reason: reason_of(reason)? };
-                self.change_brake(|restrictions| restrictions.releases = Some(decision.clone()))?;
+                let decision = OperatorDecision { uid, at, reason: validate_operator_reason(reason)? };
+                self.update_restrictions(|restrictions| restrictions.releases = Some(decision.clone()))?;
                 ("stop releases".to_owned(), decision.reason)
             }
             EmergencyStopRequest::Start { reason } => {
-                let reason = reason_of(reason)?;
-                let lifted_stop = self.change_brake(|restrictions| restrictions.releases.take())?;
+                let reason = validate_operator_reason(reason)?;
+                let lifted_stop = self.update_restrictions(|restrictions| restrictions.releases.take())?;
                 if lifted_stop.is_none() {
                     return Err(ServiceError::usage("releases are not stopped"));
                 }
@@ -171,7 +175,7 @@ impl OperatorActionLog {
         self.record(OperatorActionRecord { order: description, by: OperatorAttribution { uid, reason, at: at.0 } });
 
         self.missed.refresh_states(&mut missed);
-        Ok(self.stopped(missed))
+        Ok(self.describe_restrictions(missed))
     }
 
     /// A failure is only logged, so that it cannot keep a hub blocked.
@@ -182,12 +186,12 @@ impl OperatorActionLog {
             .unwrap_or_default()
     }
 
-    fn change_brake<T>(&self, change: impl FnOnce(&mut OperatorRestrictions) -> T) -> Result<T, ServiceError> {
-        self.log.membership.order(self.log.now(), change).map_err(ServiceError::internal)
+    fn update_restrictions<T>(&self, change: impl FnOnce(&mut OperatorRestrictions) -> T) -> Result<T, ServiceError> {
+        self.log.membership.update_restrictions(self.log.now(), change).map_err(ServiceError::internal)
     }
 
     /// Lists the most recent operator actions, oldest first.
-    pub fn orders(&self) -> Result<OperatorActionList, ServiceError> {
+    pub fn list_actions(&self) -> Result<OperatorActionList, ServiceError> {
         let mut orders = VecDeque::new();
         self.for_each(|order| {
             orders.push_back(order);
@@ -198,11 +202,11 @@ impl OperatorActionLog {
     }
 
     /// Lists the recorded actions that contain a data subject's value, without repeating the value.
-    pub fn with_value(&self, needle: &SubjectValueMatcher) -> Result<Vec<String>, ServiceError> {
+    pub fn find_actions_with_value(&self, needle: &SubjectValueMatcher) -> Result<Vec<String>, ServiceError> {
         let mut found = Vec::new();
         self.for_each(|OperatorActionRecord { order, by }| {
-            if needle.is_in(&order) || needle.is_in(&by.reason) {
-                let action = format!("the action of user {} at {}", by.uid, time(by.at));
+            if needle.is_in_text(&order) || needle.is_in_text(&by.reason) {
+                let action = format!("the action of user {} at {}", by.uid, format_utc_time(by.at));
                 found.push(format!("{action} in `cresset orders`: auditors rely on that record"));
             }
         })?;
@@ -215,12 +219,12 @@ impl OperatorActionLog {
             let entries = self.store.policies.accesses(next, ORDERS_MAX)?;
             let Some((last, _)) = entries.last() else { return Ok(()) };
             next = last + 1;
-            entries.iter().filter_map(|(_, entry)| order(entry)).for_each(&mut visit);
+            entries.iter().filter_map(|(_, entry)| parse_action_record(entry)).for_each(&mut visit);
         }
     }
 
     /// Records an operator action with the current time.
-    pub fn note(&self, uid: u32, order: String, reason: String) -> OperatorActionRecord {
+    pub fn record_action(&self, uid: u32, order: String, reason: String) -> OperatorActionRecord {
         let record = OperatorActionRecord { order, by: OperatorAttribution { uid, reason, at: self.log.now().0 } };
         self.record(record.clone());
         record
@@ -235,19 +239,27 @@ impl OperatorActionLog {
         }
     }
 
-    fn stopped(&self, missed: Vec<MissedUpdates>) -> EmergencyStopResponse {
+    fn describe_restrictions(&self, missed: Vec<MissedUpdates>) -> EmergencyStopResponse {
         let snapshot = self.log.membership.snapshot();
         let blocked = snapshot.barred.iter().filter_map(|(hub, bar)| match bar {
             HubBlockReason::Blocked(order) => {
                 let hub = snapshot.roster.hub(hub)?;
-                Some(BlockedHub { country: hub.country.to_string(), domain: hub.domain.clone(), by: word(order) })
+                Some(BlockedHub {
+                    country: hub.country.to_string(),
+                    domain: hub.domain.clone(),
+                    by: to_operator_attribution(order),
+                })
             }
             _ => None,
         });
-        EmergencyStopResponse { blocked: blocked.collect(), stopped: snapshot.stopped.as_ref().map(word), missed }
+        EmergencyStopResponse {
+            blocked: blocked.collect(),
+            stopped: snapshot.stopped.as_ref().map(to_operator_attribution),
+            missed,
+        }
     }
 
-    fn other_hub(&self, text: &str) -> Result<HubEntry, ServiceError> {
+    fn find_other_hub(&self, text: &str) -> Result<HubEntry, ServiceError> {
         let snapshot = self.log.membership.snapshot();
         let hub = snapshot.roster.find(text).map_err(|error| ServiceError::not_found_text(error.to_string()))?;
         if hub.id == self.log.me {
@@ -259,7 +271,7 @@ impl OperatorActionLog {
 }
 
 /// Parses an access log entry, if it is an operator action.
-fn order(entry: &[u8]) -> Option<OperatorActionRecord> {
+fn parse_action_record(entry: &[u8]) -> Option<OperatorActionRecord> {
     serde_json::from_slice::<OperatorActionRecord>(entry).ok().or_else(|| {
         let gate: GateResponse = serde_json::from_slice(entry).ok()?;
         Some(OperatorActionRecord { order: "open the gate".to_owned(), by: gate.words.last()?.clone() })
@@ -267,7 +279,7 @@ fn order(entry: &[u8]) -> Option<OperatorActionRecord> {
 }
 
 /// Warnings about blocks, suspensions and stopped releases.
-pub fn warnings(snapshot: &MembershipSnapshot, me: &HubId) -> Vec<String> {
+pub fn list_restriction_warnings(snapshot: &MembershipSnapshot, me: &HubId) -> Vec<String> {
     let mut warnings = Vec::new();
     if snapshot.roster.hub(me).is_some_and(|own| own.status != HubStatus::Active) {
         warnings.push("the roster does not list this hub as active: other hubs send it nothing".to_owned());
@@ -278,9 +290,9 @@ pub fn warnings(snapshot: &MembershipSnapshot, me: &HubId) -> Vec<String> {
         warnings.push(match bar {
             _ if id == me => format!("this hub is {bar}"),
             HubBlockReason::Blocked(_) => {
-                format!("{} is {bar}; `cresset peer unblock {}` ends it", name(hub), hub.country)
+                format!("{} is {bar}; `cresset peer unblock {}` ends it", format_hub_name(hub), hub.country)
             }
-            _ => format!("{} is {bar}", name(hub)),
+            _ => format!("{} is {bar}", format_hub_name(hub)),
         });
     }
 
@@ -290,15 +302,15 @@ pub fn warnings(snapshot: &MembershipSnapshot, me: &HubId) -> Vec<String> {
     warnings
 }
 
-fn name(hub: &HubEntry) -> String {
+fn format_hub_name(hub: &HubEntry) -> String {
     format!("{} {}", hub.country, hub.domain)
 }
 
-pub fn word(order: &OperatorDecision) -> OperatorAttribution {
+pub fn to_operator_attribution(order: &OperatorDecision) -> OperatorAttribution {
     OperatorAttribution { uid: order.uid, reason: order.reason.clone(), at: order.at.0 }
 }
 
-pub fn reason_of(text: String) -> Result<String, ServiceError> {
+pub fn validate_operator_reason(text: String) -> Result<String, ServiceError> {
     let reason = text.trim();
     if reason.is_empty() || reason.len() > REASON_BYTES_MAX {
         return Err(ServiceError::usage(format!("give a reason of 1 to {REASON_BYTES_MAX} bytes")));

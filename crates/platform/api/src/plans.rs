@@ -6,9 +6,9 @@ use cresset_hub::error::ServiceError;
 use cresset_hub::log::LocalLog;
 use cresset_hub::log::two_person::SignInMethod;
 use cresset_hub::policy::PolicyService;
-use cresset_hub::publish::approvals::{PlanApproval, approvers, read_approval, until};
+use cresset_hub::publish::approvals::{PlanApproval, collect_approvers, plan_expiry, read_approval};
 use cresset_hub::publish::intake::{self, IntakeOptions};
-use cresset_hub::publish::report::saved_plan_response;
+use cresset_hub::publish::report::describe_saved_plan;
 use cresset_hub::publish::response::PublishedObject;
 use cresset_hub::publish::{self, ApprovedPlan, PublishError, Publisher};
 use cresset_hub::startup::HubServices;
@@ -20,7 +20,7 @@ use cresset_provenance::Store;
 use serde::{Deserialize, Serialize};
 
 use crate::caller::Caller;
-use crate::orders::{OperatorActionLog, OperatorActionRecord, OperatorAttribution, reason_of};
+use crate::orders::{OperatorActionLog, OperatorActionRecord, OperatorAttribution, validate_operator_reason};
 
 /// A plan's status and what it would release: the response of `POST /v1/plans` and `/v1/plans/approve`. Their body is a plan file
 /// followed by its document, which is optional unless approving.
@@ -83,22 +83,22 @@ impl PlanApprovalService {
     }
 
     /// Reports a plan's status and what it would release, checking it against the document if that is supplied.
-    pub fn plan(&self, query: &PlanQuery, body: &[u8]) -> Result<PlanResponse, ServiceError> {
-        let (file, native) = parts_of(query, body)?;
+    pub fn inspect_plan(&self, query: &PlanQuery, body: &[u8]) -> Result<PlanResponse, ServiceError> {
+        let (file, native) = split_plan_and_document(query, body)?;
         let plan = self.publisher.read_plan(file)?;
-        let approvals = self.publisher.approvals(&plan.digest())?;
+        let approvals = self.publisher.load_approvals(&plan.digest())?;
         let Some(native) = native else {
             check_size(&plan)?;
-            return Ok(self.plan_answer(&plan, &approvals));
+            return Ok(self.build_response(&plan, &approvals));
         };
 
-        let approved = ApprovedPlan { file: plan, publisher: None, approvers: approvers(&approvals) };
-        let fault = self.check_fit(native, &approved).err();
+        let approved = ApprovedPlan { file: plan, publisher: None, approvers: collect_approvers(&approvals) };
+        let fault = self.check_document_matches(native, &approved).err();
         if fault.is_some() {
             check_size(&approved.file)?;
         }
 
-        let answer = self.plan_answer(&approved.file, &approvals);
+        let answer = self.build_response(&approved.file, &approvals);
         Ok(match fault {
             None => PlanResponse { fits: true, ..answer },
             // Omit the hint, because the next step depends on the caller's role.
@@ -108,7 +108,7 @@ impl PlanApprovalService {
 
     /// Records a Unix user's approval.
     pub fn approve_plan(&self, caller: Caller, query: PlanQuery, body: &[u8]) -> Result<PlanResponse, ServiceError> {
-        self.approve_as(caller.person()?, SignInMethod::UnixUser, query, body)
+        self.approve_as(caller.require_uid()?, SignInMethod::UnixUser, query, body)
     }
 
     /// Records a person's approval. The document is required, so that nobody approves content unseen.
@@ -120,9 +120,9 @@ impl PlanApprovalService {
         body: &[u8],
     ) -> Result<PlanResponse, ServiceError> {
         self.policy.second_person.check(method)?;
-        let (file, native) = parts_of(&query, body)?;
+        let (file, native) = split_plan_and_document(&query, body)?;
         let native = native.ok_or_else(|| ServiceError::usage("a plan is approved together with its document"))?;
-        self.approve_if(user, query.reason, file, |plan| self.check_fit(native, plan))
+        self.check_and_record_approval(user, query.reason, file, |plan| self.check_document_matches(native, plan))
     }
 
     /// Records the approval of a plan to share an attachment. The hub wrote `manifest` itself, so it needs no normalising.
@@ -134,34 +134,34 @@ impl PlanApprovalService {
         manifest: &[u8],
     ) -> Result<PlanResponse, ServiceError> {
         self.policy.second_person.check(SignInMethod::UnixUser)?;
-        self.approve_if(caller.person()?, reason, file, |plan| {
+        self.check_and_record_approval(caller.require_uid()?, reason, file, |plan| {
             publish::plan_again(&self.publisher, manifest, plan).map(drop)
         })
     }
 
     /// Records a user's approval of the plan in `file`, provided that `check_plan` accepts it. A second approval by
     /// the same user changes nothing.
-    fn approve_if(
+    fn check_and_record_approval(
         &self,
         user: u32,
         reason: String,
         file: &[u8],
         check_plan: impl FnOnce(&ApprovedPlan) -> Result<(), PublishError>,
     ) -> Result<PlanResponse, ServiceError> {
-        let reason = if reason.trim().is_empty() { String::new() } else { reason_of(reason)? };
+        let reason = if reason.trim().is_empty() { String::new() } else { validate_operator_reason(reason)? };
         let plan = self.publisher.read_plan(file)?;
         let digest = plan.digest();
-        let until = until(&plan);
+        let until = plan_expiry(&plan);
         let at = self.log.now();
 
         // Check the plan as it would be with this approval, before anything is stored.
-        let mut approvals = self.publisher.approvals(&digest)?;
+        let mut approvals = self.publisher.load_approvals(&digest)?;
         let is_new = approvals.iter().all(|approval| approval.by.user != user);
         if is_new {
             approvals.push(PlanApproval { by: Approver { user, at }, reason: reason.clone(), until });
             approvals.sort_by_key(|approval| approval.by.user);
         }
-        let approved = ApprovedPlan { file: plan, publisher: None, approvers: approvers(&approvals) };
+        let approved = ApprovedPlan { file: plan, publisher: None, approvers: collect_approvers(&approvals) };
         check_plan(&approved)?;
 
         if is_new && let Some(approval) = approvals.iter().find(|approval| approval.by.user == user) {
@@ -171,21 +171,26 @@ impl PlanApprovalService {
             self.orders.record(OperatorActionRecord { order: format!("approve plan {digest}"), by });
         }
 
-        Ok(PlanResponse { fits: true, ..self.plan_answer(&approved.file, &approvals) })
+        Ok(PlanResponse { fits: true, ..self.build_response(&approved.file, &approvals) })
     }
 
     /// Checks that a file would be released exactly as planned.
-    fn check_fit(&self, file: &[u8], plan: &ApprovedPlan) -> Result<(), PublishError> {
-        let format = self.publisher.format(plan.file.media_type.as_deref());
-        let (native, _) =
-            intake::take_in(&self.publisher, format, file.to_vec(), IntakeOptions::of_plan(&plan.file), None)?;
+    fn check_document_matches(&self, file: &[u8], plan: &ApprovedPlan) -> Result<(), PublishError> {
+        let format = self.publisher.find_format(plan.file.media_type.as_deref());
+        let (native, _) = intake::prepare_document(
+            &self.publisher,
+            format,
+            file.to_vec(),
+            IntakeOptions::from_plan(&plan.file),
+            None,
+        )?;
         publish::plan_again(&self.publisher, &native, plan).map(drop)
     }
 
     /// Reports a change of policy or roster since the plan was made.
-    fn outdated(&self, plan: &PlanFile) -> Option<String> {
+    fn find_outdated_reason(&self, plan: &PlanFile) -> Option<String> {
         let roster = self.log.membership.snapshot().roster.clone();
-        if plan.objects.iter().any(|object| object.table.bundles != self.policy.current().bundles()) {
+        if plan.objects.iter().any(|object| object.table.bundles != self.policy.current_engine().bundles()) {
             return Some("the policy in force changed since the plan was made".to_owned());
         }
         let then = plan.roster_version;
@@ -196,23 +201,23 @@ impl PlanApprovalService {
         None
     }
 
-    fn plan_answer(&self, plan: &PlanFile, approvals: &[PlanApproval]) -> PlanResponse {
+    fn build_response(&self, plan: &PlanFile, approvals: &[PlanApproval]) -> PlanResponse {
         let to_attribution = |approval: &PlanApproval| OperatorAttribution {
             uid: approval.by.user,
             reason: approval.reason.clone(),
             at: approval.by.at.0,
         };
         let inputs = plan.derived_from.as_ref().map(Vec::len).filter(|count| *count > 0);
-        let planned = plan.objects.iter().map(|object| saved_plan_response(&self.publisher, object));
+        let planned = plan.objects.iter().map(|object| describe_saved_plan(&self.publisher, object));
         PlanResponse {
             digest: plan.digest().to_string(),
             made: plan.made.0,
-            until: until(plan).0,
+            until: plan_expiry(plan).0,
             roster_version: plan.roster_version.0,
             objects: planned.map(|object| PublishedObject { inputs, ..object }).collect(),
             approved_by: approvals.iter().map(to_attribution).collect(),
             fits: false,
-            outdated: self.outdated(plan),
+            outdated: self.find_outdated_reason(plan),
         }
     }
 }
@@ -228,7 +233,10 @@ fn check_size(plan: &PlanFile) -> Result<(), ServiceError> {
 }
 
 /// The plan at the beginning of a body, and the document behind it, if there is one.
-fn parts_of<'a>(query: &PlanQuery, body: &'a [u8]) -> Result<(&'a [u8], Option<&'a [u8]>), ServiceError> {
+fn split_plan_and_document<'a>(
+    query: &PlanQuery,
+    body: &'a [u8],
+) -> Result<(&'a [u8], Option<&'a [u8]>), ServiceError> {
     let Some(length) = query.plan_bytes else { return Ok((body, None)) };
     let parts = usize::try_from(length).ok().and_then(|length| body.split_at_checked(length));
     let (plan, native) = parts.ok_or_else(|| ServiceError::usage("the body is shorter than the plan"))?;

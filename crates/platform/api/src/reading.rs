@@ -9,7 +9,7 @@ use cresset_policy::{Client, ClientKind};
 use cresset_protocol::ids::ObjectUuid;
 use serde::{Deserialize, Serialize};
 
-use crate::http::blocking;
+use crate::http::run_blocking;
 
 /// A request of the HTTPS API, made by an operator.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -30,12 +30,12 @@ pub async fn read_as_account<T: Send + 'static>(
     output: OutputTarget,
     work: impl FnOnce(&GatewayContext, &Reader<'_>) -> Result<T, ServiceError> + Send + 'static,
 ) -> Result<T, ServiceError> {
-    let principal = principal_of(context, account)?;
-    let permit = context.access.permit_in(output.lane()).await.map_err(ServiceError::internal)?;
+    let principal = resolve_principal(context, account)?;
+    let permit = context.access.acquire_permit(output.lane()).await.map_err(ServiceError::internal)?;
     let request = Arc::new(());
     let context = context.clone();
     let waiting = Arc::downgrade(&request);
-    blocking(move || {
+    run_blocking(move || {
         let _permit = permit;
         output.lane().run(|| work(&context, &context.access.reader(principal, output, waiting)))
     })
@@ -43,20 +43,20 @@ pub async fn read_as_account<T: Send + 'static>(
 }
 
 /// Looks an account up by name or id. With `None`, returns the permissions of a person in the hub's own organisation.
-pub fn principal_of(context: &GatewayContext, account: Option<&str>) -> Result<Principal, ServiceError> {
+pub fn resolve_principal(context: &GatewayContext, account: Option<&str>) -> Result<Principal, ServiceError> {
     match account {
-        Some(name) => account_named(context, name),
+        Some(name) => find_account_principal(context, name),
         None => Ok(internal_principal("the operator", Client::new(ClientKind::Person))),
     }
 }
 
 /// The identity under which a command or feature reads when it has no account. `name` determines its id in the access log.
 pub fn internal_principal(name: &str, client: Client) -> Principal {
-    Principal { account: AccountId::of_connector(name), organisation: ObjectUuid([0; 16]), client, assets: None }
+    Principal { account: AccountId::from_connector_name(name), organisation: ObjectUuid([0; 16]), client, assets: None }
 }
 
 /// The account with a name or id.
-pub fn account_named(context: &GatewayContext, name: &str) -> Result<Principal, ServiceError> {
+pub fn find_account_principal(context: &GatewayContext, name: &str) -> Result<Principal, ServiceError> {
     let accounts = context.accounts.snapshot();
     let mut named = accounts.all().filter(|account| account.name == name || account.id.to_string() == name);
     match (named.next(), named.next()) {

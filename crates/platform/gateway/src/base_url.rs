@@ -17,7 +17,7 @@ pub struct BaseUrl(pub Option<Arc<str>>);
 
 impl BaseUrl {
     /// The listener puts the configured URL into the extensions.
-    pub(crate) fn of(extensions: &Extensions, uri: &Uri, headers: &HeaderMap) -> Self {
+    pub(crate) fn resolve(extensions: &Extensions, uri: &Uri, headers: &HeaderMap) -> Self {
         if let Some(configured @ Self(Some(_))) = extensions.get::<Self>() {
             return configured.clone();
         }
@@ -35,6 +35,6 @@ impl<S: Sync> FromRequestParts<S> for BaseUrl {
     type Rejection = Infallible;
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Infallible> {
-        Ok(Self::of(&parts.extensions, &parts.uri, &parts.headers))
+        Ok(Self::resolve(&parts.extensions, &parts.uri, &parts.headers))
     }
 }

@@ -95,22 +95,22 @@ impl HttpError {
     }
 
     /// A server-side error. The cause is logged for the operator; the client gets only a generic message.
-    fn server_fault(status: StatusCode, cause: &dyn std::fmt::Display) -> Self {
+    fn server_error(status: StatusCode, cause: &dyn std::fmt::Display) -> Self {
         tracing::error!(status = status.as_u16(), error = %cause, "an HTTPS request failed");
         Self::new(status, SERVER_FAULT)
     }
 
-    fn of_service(error: &ServiceError) -> Self {
+    fn from_service_error(error: &ServiceError) -> Self {
         match error.kind {
             // A read-only gateway process forwards such a request to the writer process, so this is not logged as a failure.
-            ErrorKind::ReadOnly => Self::new(status_of(error.kind), SERVER_FAULT),
-            kind => Self::server_fault(status_of(kind), error),
+            ErrorKind::ReadOnly => Self::new(to_http_status(error.kind), SERVER_FAULT),
+            kind => Self::server_error(to_http_status(kind), error),
         }
     }
 
     /// Status 500. The cause is logged, and not sent to the client.
     pub fn internal(cause: &dyn std::fmt::Display) -> Self {
-        Self::server_fault(StatusCode::INTERNAL_SERVER_ERROR, cause)
+        Self::server_error(StatusCode::INTERNAL_SERVER_ERROR, cause)
     }
 
     /// Adds a header. A gateway's own [`ErrorFormat`] leaves it out.
@@ -179,23 +179,23 @@ impl HttpError {
 
 impl From<StoreError> for HttpError {
     fn from(error: StoreError) -> Self {
-        Self::of_service(&error.into())
+        Self::from_service_error(&error.into())
     }
 }
 
 impl From<ServiceError> for HttpError {
     fn from(error: ServiceError) -> Self {
-        match status_of(error.kind) {
+        match to_http_status(error.kind) {
             // Drop the hint, because hints mention commands that only operators can run.
             StatusCode::BAD_REQUEST => Self::bad_request(error.problem().message),
             StatusCode::NOT_FOUND => Self::new(StatusCode::NOT_FOUND, error.message),
-            _ => Self::of_service(&error),
+            _ => Self::from_service_error(&error),
         }
     }
 }
 
 /// The HTTP status for a kind of error.
-pub fn status_of(kind: ErrorKind) -> StatusCode {
+pub fn to_http_status(kind: ErrorKind) -> StatusCode {
     match kind {
         ErrorKind::Invalid => StatusCode::BAD_REQUEST,
         ErrorKind::NotFound => StatusCode::NOT_FOUND,

@@ -185,7 +185,7 @@ impl TestGateway {
             days: 365,
         };
         let admin = AccountAdmin::new(self.context.accounts.clone(), self.context.hub.clone());
-        admin.apply(OPERATOR, request).unwrap().key.unwrap()
+        admin.apply_request(OPERATOR, request).unwrap().key.unwrap()
     }
 
     /// Replaces the assets of a constituent that has an account. Each entry is a network, a domain or a product; none clears them.
@@ -195,7 +195,7 @@ impl TestGateway {
         let request = AssetRequest {
             order: if entries.is_empty() { AssetChange::Clear } else { AssetChange::Replace },
             account: account.id.to_string(),
-            assets: AssetLists::of(Some(&read_file(entries.join("\n").into_bytes()).unwrap())),
+            assets: AssetLists::from_assets(Some(&read_file(entries.join("\n").into_bytes()).unwrap())),
         };
         let admin = AccountAdmin::new(self.context.accounts.clone(), self.context.hub.clone());
         admin.change_assets(OPERATOR, &request).unwrap();

@@ -37,12 +37,12 @@ const COMMON_ERRORS: [(&str, &str); 6] = [
 /// Marks a `POST` that changes nothing.
 const ONLY_READS: &str = "x-only-reads";
 
-pub(crate) fn document(parts: impl IntoIterator<Item = OpenApi>) -> OpenApi {
-    complete(parts.into_iter().fold(OpenApiRoot::openapi(), OpenApi::merge_from))
+pub(crate) fn merge_documents(parts: impl IntoIterator<Item = OpenApi>) -> OpenApi {
+    complete_document(parts.into_iter().fold(OpenApiRoot::openapi(), OpenApi::merge_from))
 }
 
 /// The path of a route in OpenAPI's syntax, which lacks axum's wildcards.
-pub fn described_path(route: &str) -> String {
+pub fn to_openapi_path(route: &str) -> String {
     route.replace("{*", "{")
 }
 
@@ -59,17 +59,17 @@ pub fn operations(item: &PathItem) -> impl Iterator<Item = (&'static str, &Opera
 }
 
 /// Whether a `POST` changes nothing.
-pub fn only_reads(operation: &Operation) -> bool {
+pub fn is_read_only_operation(operation: &Operation) -> bool {
     operation.extensions.as_ref().is_some_and(|marks| marks.get(ONLY_READS) == Some(&Value::Bool(true)))
 }
 
 /// Adds what all routes have in common: operation ids, error responses and the ways to authenticate.
-fn complete(mut document: OpenApi) -> OpenApi {
+fn complete_document(mut document: OpenApi) -> OpenApi {
     let mut components = document.components.take().unwrap_or_default();
     components.schemas.insert(ErrorBody::name().into_owned(), ErrorBody::schema());
 
     for (path, mut item) in std::mem::take(&mut document.paths.paths) {
-        let path = described_path(&path);
+        let path = to_openapi_path(&path);
         complete_operations(&mut item, &path, &components);
         document.paths.paths.insert(path, item);
     }
@@ -120,7 +120,7 @@ fn complete_operations(item: &mut PathItem, path: &str, components: &Components)
 /// Describes the fields of a `POST` body as query parameters of the matching `GET`.
 fn move_body_to_query(operation: &mut Operation, components: &Components) {
     let Some(RefOr::T(body)) = operation.request_body.take() else { return };
-    let Some(Schema::Object(fields)) = schema_of(&body, components) else { return };
+    let Some(Schema::Object(fields)) = resolve_body_schema(&body, components) else { return };
 
     let parameter = |(name, field): (&String, &RefOr<Schema>)| -> RefOr<Parameter> {
         let description = match field {
@@ -135,7 +135,7 @@ fn move_body_to_query(operation: &mut Operation, components: &Components) {
     operation.parameters.get_or_insert_default().extend(fields.properties.iter().map(parameter));
 }
 
-fn schema_of<'a>(body: &'a RequestBody, components: &'a Components) -> Option<&'a Schema> {
+fn resolve_body_schema<'a>(body: &'a RequestBody, components: &'a Components) -> Option<&'a Schema> {
     let Some(RefOr::T(Content { schema: Some(schema), .. })) = body.content.get("application/json") else {
         return None;
     };

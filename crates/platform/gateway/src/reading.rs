@@ -18,20 +18,20 @@ pub async fn read_as<T: Send + 'static>(
     work: impl FnOnce(&Reader<'_>) -> Result<T, HttpError> + Send + 'static,
 ) -> Result<T, HttpError> {
     let caller: Option<Caller> = caller.into();
-    let permit = access.permit_in(output.lane()).await.map_err(|error| HttpError::internal(&error))?;
+    let permit = access.acquire_permit(output.lane()).await.map_err(|error| HttpError::internal(&error))?;
 
     let request = Arc::new(());
     let access = access.clone();
     let waiting = Arc::downgrade(&request);
     let work = move || {
         let _permit = permit;
-        let principal = caller.as_ref().map_or_else(anybody, |caller| caller.principal());
+        let principal = caller.as_ref().map_or_else(anonymous_principal, |caller| caller.principal());
         work(&access.reader(principal, output, waiting))
     };
     cresset_tasks::spawn_blocking(move || output.lane().run(work)).await.map_err(|error| HttpError::internal(&error))?
 }
 
-fn anybody() -> Principal {
-    let account = AccountId::of_connector("the public");
+fn anonymous_principal() -> Principal {
+    let account = AccountId::from_connector_name("the public");
     Principal { account, organisation: ObjectUuid([0; 16]), client: Client::new(ClientKind::Anyone), assets: None }
 }

@@ -27,9 +27,9 @@ use crate::{openapi, routes};
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The OpenAPI description of the built-in routes and those of `gateways`.
-pub fn describe(gateways: impl IntoIterator<Item = OpenApi>) -> OpenApi {
-    let built_in = routes::authenticated().into_openapi();
-    openapi::document([routes::public().into_openapi()].into_iter().chain(gateways).chain([built_in]))
+pub fn build_openapi_description(gateways: impl IntoIterator<Item = OpenApi>) -> OpenApi {
+    let built_in = routes::authenticated_routes().into_openapi();
+    openapi::merge_documents([routes::public_routes().into_openapi()].into_iter().chain(gateways).chain([built_in]))
 }
 
 /// Builds the complete router of the HTTPS API.
@@ -43,8 +43,8 @@ pub fn router(context: &GatewayContext, tokens: Option<TokenVerifier>, gateways:
         gateways.iter().map(|gateway| gateway.clone().routes().split_for_parts()).unzip();
 
     // The OpenAPI description decides which routes a restricted key or account may call.
-    let description = describe(descriptions.into_iter().chain(public_descriptions));
-    let scopes = RouteScopes::of(&description);
+    let description = build_openapi_description(descriptions.into_iter().chain(public_descriptions));
+    let scopes = RouteScopes::from_openapi(&description);
     let authenticator = Authenticator::new(accounts.clone(), tokens, hub.clone(), scopes, errors.clone());
 
     // Public routes are limited by the client's address.
@@ -58,16 +58,16 @@ pub fn router(context: &GatewayContext, tokens: Option<TokenVerifier>, gateways:
     let state = Arc::new(BuiltInRouteState::new(context, gateways.to_vec(), description));
     let authenticated = protected
         .into_iter()
-        .fold(Router::from(routes::authenticated()).with_state(state), Router::merge)
-        .fallback(no_such_route)
-        .method_not_allowed_fallback(no_such_route)
+        .fold(Router::from(routes::authenticated_routes()).with_state(state), Router::merge)
+        .fallback(handle_unknown_route)
+        .method_not_allowed_fallback(handle_unknown_route)
         .layer(from_fn_with_state(errors.clone(), render_errors))
         .layer(from_fn_with_state(access.clone(), routes::flag_incomplete))
         .layer(from_fn_with_state(Arc::new(authenticator), authenticate));
 
     // A layer wraps all that stands before it, so a request passes through the layers from the bottom up.
     let is_compressible = DefaultPredicate::new().and(has_no_ranges);
-    Router::from(routes::public())
+    Router::from(routes::public_routes())
         .with_state(access.clone())
         .merge(anonymous)
         .layer(map_response(close_connection))
@@ -85,6 +85,6 @@ fn has_no_ranges(_: StatusCode, _: Version, headers: &HeaderMap, _: &Extensions)
     !headers.contains_key(ACCEPT_RANGES)
 }
 
-async fn no_such_route() -> HttpError {
+async fn handle_unknown_route() -> HttpError {
     HttpError::new(StatusCode::NOT_FOUND, "This server has no such route.")
 }

@@ -42,7 +42,7 @@ impl GatewayContext {
         let sources = hub.publisher.detectors().sources.clone();
         let weak_accounts = Arc::downgrade(&accounts);
         let no_names = Arc::<[String]>::default();
-        hub.publisher.benign().follow_constituents(move || {
+        hub.publisher.benign().set_constituent_source(move || {
             weak_accounts.upgrade().map_or_else(|| no_names.clone(), |accounts| accounts.snapshot().own_names())
         });
 
@@ -56,7 +56,7 @@ impl GatewayContext {
             sightings: hub.sightings.clone(),
             accounts,
             submissions: Arc::new(SubmissionQueue::new(hub)),
-            storage: GatewayStorage::of(hub),
+            storage: GatewayStorage::from_hub(hub),
         }
     }
 }

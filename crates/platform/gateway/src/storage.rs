@@ -14,7 +14,7 @@ use zeroize::Zeroizing;
 #[derive(Clone)]
 pub struct GatewayStorage(Arc<Store>);
 
-/// Small values by name, under one prefix. They are not encrypted: keep content of objects in [`KeyValueStore::encrypted`].
+/// Small values by name, under one prefix. They are not encrypted: keep content of objects in [`KeyValueStore::to_encrypted`].
 #[derive(Clone)]
 pub struct KeyValueStore {
     store: Arc<Store>,
@@ -42,7 +42,7 @@ impl GatewayStorage {
     }
 
     /// Uses the database of a running hub.
-    pub fn of(hub: &HubServices) -> Self {
+    pub fn from_hub(hub: &HubServices) -> Self {
         Self(hub.store.clone())
     }
 
@@ -82,12 +82,12 @@ impl GatewayStorage {
 
 impl KeyValueStore {
     /// The values whose names begin with `prefix`.
-    pub fn below(&self, prefix: &str) -> Self {
+    pub fn with_prefix(&self, prefix: &str) -> Self {
         Self { store: self.store.clone(), prefix: format!("{}{prefix}", self.prefix) }
     }
 
     /// A separate set of values that is encrypted on disk. They read as absent if the data keys are lost.
-    pub fn encrypted(&self) -> Self {
+    pub fn to_encrypted(&self) -> Self {
         Self { store: self.store.clone(), prefix: format!("private/{}", self.prefix) }
     }
 
@@ -112,12 +112,12 @@ impl KeyValueStore {
     }
 
     /// The names that begin with `prefix`, without it.
-    pub fn names(&self, prefix: &str) -> Result<Vec<String>, StoreError> {
+    pub fn list_names(&self, prefix: &str) -> Result<Vec<String>, StoreError> {
         self.store.cursors.cursor_names(&format!("{}{prefix}", self.prefix))
     }
 
     /// Up to `limit` values whose names begin with `prefix`, in order, starting at the name `from`. Names are without the prefix.
-    pub fn range(&self, prefix: &str, from: &str, limit: usize) -> Result<Vec<(String, Vec<u8>)>, StoreError> {
+    pub fn read_range(&self, prefix: &str, from: &str, limit: usize) -> Result<Vec<(String, Vec<u8>)>, StoreError> {
         self.store.cursors.cursors_from(&format!("{}{prefix}", self.prefix), from, limit)
     }
 
@@ -143,7 +143,7 @@ impl DocumentQueue {
     /// Appends entries with their documents in one synced write: all or none.
     pub fn push_all(&self, new: impl IntoIterator<Item = (Vec<u8>, Vec<u8>)>) -> Result<Vec<QueueNumber>, StoreError> {
         let new = new.into_iter().map(|(entry, document)| NewQueueEntry {
-            entry: self.stored(&entry),
+            entry: self.prepend_prefix(&entry),
             document: Zeroizing::new(document).into(),
         });
         self.store.queues.enqueue(self.queue, new.collect())
@@ -151,7 +151,7 @@ impl DocumentQueue {
 
     /// Appends an entry without a document.
     pub fn push_entry(&self, entry: &[u8]) -> Result<QueueNumber, StoreError> {
-        self.store.queues.enqueue_note(self.queue, &self.stored(entry))
+        self.store.queues.enqueue_note(self.queue, &self.prepend_prefix(entry))
     }
 
     /// All entries, oldest first.
@@ -181,12 +181,12 @@ impl DocumentQueue {
 
     /// Replaces an entry and keeps its document.
     pub fn update(&self, number: QueueNumber, entry: &[u8]) -> Result<(), StoreError> {
-        self.store.queues.replace_entry(self.queue, number, &self.stored(entry))
+        self.store.queues.replace_entry(self.queue, number, &self.prepend_prefix(entry))
     }
 
     /// Replaces an entry and destroys its document.
     pub fn close(&self, number: QueueNumber, entry: &[u8]) -> Result<(), StoreError> {
-        self.store.queues.close_entry(self.queue, number, &self.stored(entry))
+        self.store.queues.close_entry(self.queue, number, &self.prepend_prefix(entry))
     }
 
     /// Destroys entries with their documents.
@@ -199,7 +199,7 @@ impl DocumentQueue {
         self.store.is_read_only()
     }
 
-    fn stored(&self, entry: &[u8]) -> Vec<u8> {
+    fn prepend_prefix(&self, entry: &[u8]) -> Vec<u8> {
         [&self.prefix, entry].concat()
     }
 }

@@ -15,7 +15,9 @@ use cresset_hub::publish::response::{PublishResponse, PublishedObject};
 use cresset_hub::publish::submit::{PublishMode, ReleaseRequest};
 use cresset_hub::publish::{OwnershipClaim, PublishDocument, Publisher};
 use cresset_hub::startup::HubServices;
-use cresset_hub::subject::{GatewayData, SubjectDataItem, SubjectItemVisitor, SubjectValueMatcher, rest_of};
+use cresset_hub::subject::{
+    GatewayData, SubjectDataItem, SubjectItemVisitor, SubjectValueMatcher, redact_queued_document,
+};
 use cresset_protocol::codec;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
 use cresset_provenance::StoreError;
@@ -80,7 +82,7 @@ pub struct Submission {
 }
 
 impl Submission {
-    fn claim(&self) -> OwnershipClaim<'_> {
+    fn to_ownership_claim(&self) -> OwnershipClaim<'_> {
         let Self { organisation, object, ref media_type, version, .. } = *self;
         OwnershipClaim { organisation, object, media_type, version: Some(version) }
     }
@@ -102,7 +104,7 @@ pub struct SubmissionQueue {
 impl SubmissionQueue {
     /// The queue of a running hub.
     pub fn new(hub: &HubServices) -> Self {
-        let storage = GatewayStorage::of(hub);
+        let storage = GatewayStorage::from_hub(hub);
         Self {
             hub: HubInfo::new(&hub.log),
             publisher: hub.publisher.clone(),
@@ -114,7 +116,7 @@ impl SubmissionQueue {
     }
 
     /// Forgets the index, after another process has changed the queue.
-    pub fn unload(&self) {
+    pub fn invalidate_index(&self) {
         *self.index.lock() = None;
     }
 
@@ -159,7 +161,7 @@ impl SubmissionQueue {
     }
 
     /// Returns all pending submissions, oldest first.
-    pub fn waiting(&self) -> Result<Vec<(QueueNumber, Submission)>, ServiceError> {
+    pub fn list_pending(&self) -> Result<Vec<(QueueNumber, Submission)>, ServiceError> {
         self.with_index(|index| Ok(index.iter().map(|(number, one)| (*number, one.clone())).collect()))
     }
 
@@ -170,14 +172,14 @@ impl SubmissionQueue {
 
     /// The unfiltered document of a submission, for an operator.
     pub fn document(&self, number: QueueNumber) -> Result<Vec<u8>, ServiceError> {
-        self.require(number)?;
+        self.get_required(number)?;
         self.stored.document(number)?.ok_or_else(|| ServiceError::not_found("the submission's document"))
     }
 
     /// Whether the submission would replace an object of another hub, the operator or another organisation. This quick check may
     /// miss STIX objects published since the submission, so publishing checks again.
-    pub fn is_taken(&self, number: QueueNumber, submission: &Submission) -> Result<bool, ServiceError> {
-        if self.publisher.is_of_others(&submission.claim())? {
+    pub fn is_owned_by_others(&self, number: QueueNumber, submission: &Submission) -> Result<bool, ServiceError> {
+        if self.publisher.has_other_owner(&submission.to_ownership_claim())? {
             return Ok(true);
         }
         let document = if submission.is_contested { self.stored.document(number)? } else { None };
@@ -186,7 +188,7 @@ impl SubmissionQueue {
 
     /// Whether the document would replace another owner's STIX object. Parse errors are ignored, so they cannot break the list.
     fn is_contested(&self, submission: &Submission, document: &[u8]) -> bool {
-        self.publisher.foreign_stix_id(&submission.claim(), document).is_ok_and(|id| id.is_some())
+        self.publisher.find_foreign_stix_id(&submission.to_ownership_claim(), document).is_ok_and(|id| id.is_some())
     }
 
     /// Destroys the submissions that are copies of an erased version. Runs until it is dropped.
@@ -195,11 +197,11 @@ impl SubmissionQueue {
             let is_copy = |one: &Submission| {
                 removals.iter().any(|gone| gone.is_erased && gone.uuid == one.object && gone.version >= one.version)
             };
-            let copies: Vec<_> = self.waiting()?.into_iter().filter(|(_, one)| is_copy(one)).collect();
+            let copies: Vec<_> = self.list_pending()?.into_iter().filter(|(_, one)| is_copy(one)).collect();
             copies.iter().try_for_each(|(number, _)| self.remove(*number))?;
             if copies.is_empty() { Ok(()) } else { Ok(self.storage.purge()?) }
         };
-        follower.removals(discard).await;
+        follower.follow_removals(discard).await;
     }
 
     /// Publishes a submission, subject to policy, the two-person rule and the hold window. If it was stored or put on hold, removes
@@ -210,7 +212,7 @@ impl SubmissionQueue {
         number: QueueNumber,
         query: PublishQuery,
     ) -> Result<(PublishResponse, Option<ObjectUuid>), ServiceError> {
-        self.publish_after(operator, number, query, Vec::new()).await
+        self.publish_submission(operator, number, query, Vec::new()).await
     }
 
     /// Like `publish`, but follows a plan file exactly and uses that plan's approvals.
@@ -221,11 +223,11 @@ impl SubmissionQueue {
         plan: Vec<u8>,
     ) -> Result<(PublishResponse, Option<ObjectUuid>), ServiceError> {
         let query = PublishQuery { plan_bytes: Some(plan.len() as u64), ..PublishQuery::default() };
-        self.publish_after(operator, number, query, plan).await
+        self.publish_submission(operator, number, query, plan).await
     }
 
     /// Publishes a submission. `plan` is the content of a plan file, or empty; the publisher expects it in front of the document.
-    async fn publish_after(
+    async fn publish_submission(
         &self,
         operator: Option<u32>,
         number: QueueNumber,
@@ -233,10 +235,10 @@ impl SubmissionQueue {
         plan: Vec<u8>,
     ) -> Result<(PublishResponse, Option<ObjectUuid>), ServiceError> {
         let _deciding = self.deciding.lock().await;
-        let submission = self.require(number)?;
+        let submission = self.get_required(number)?;
         let document = cresset_tasks::block_in_place(|| self.document(number))?;
         if !query.dry_run {
-            cresset_tasks::block_in_place(|| self.claim(number, &submission, &document))?;
+            cresset_tasks::block_in_place(|| self.claim_ownership(number, &submission, &document))?;
         }
 
         let is_stix = self.publisher.stores_unreleased(&submission.media_type);
@@ -254,23 +256,28 @@ impl SubmissionQueue {
         Ok((response, Some(submission.object)))
     }
 
-    fn claim(&self, number: QueueNumber, submission: &Submission, document: &[u8]) -> Result<(), ServiceError> {
+    fn claim_ownership(
+        &self,
+        number: QueueNumber,
+        submission: &Submission,
+        document: &[u8],
+    ) -> Result<(), ServiceError> {
         let hint = format!("`cresset contribution refuse {}`", number.0);
-        if let Some(id) = self.publisher.foreign_stix_id(&submission.claim(), document)? {
+        if let Some(id) = self.publisher.find_foreign_stix_id(&submission.to_ownership_claim(), document)? {
             return Err(ServiceError::usage(format!("somebody else publishes {id} already")).hint(hint));
         }
-        self.publisher.claim(&submission.claim()).map_err(|error| error.hint(hint))
+        self.publisher.claim_object(&submission.to_ownership_claim()).map_err(|error| error.hint(hint))
     }
 
     /// Rejects a submission and destroys its document.
     pub fn refuse(&self, number: QueueNumber) -> Result<(), ServiceError> {
-        let busy = |_| ServiceError::not_yet("a contribution is being published").hint("try again in a moment");
+        let busy = |_| ServiceError::retryable_error("a contribution is being published").hint("try again in a moment");
         let _deciding = self.deciding.try_lock().map_err(busy)?;
-        self.require(number)?;
+        self.get_required(number)?;
         self.remove(number)
     }
 
-    fn require(&self, number: QueueNumber) -> Result<Submission, ServiceError> {
+    fn get_required(&self, number: QueueNumber) -> Result<Submission, ServiceError> {
         self.get(number)?.ok_or_else(|| ServiceError::not_found_text(format!("no pending contribution {}", number.0)))
     }
 
@@ -309,9 +316,9 @@ impl GatewayData for SubmissionQueue {
 
     /// Shows `visit` each submission that contains a data subject's value, and erases the value if `visit` says so.
     fn search(&self, needle: &SubjectValueMatcher, visit: SubjectItemVisitor<'_>) -> Result<(), ServiceError> {
-        for (number, submission) in self.waiting()? {
+        for (number, submission) in self.list_pending()? {
             let document = self.stored.document(number)?.filter(|document| needle.is_in_document(document));
-            let is_in_title = needle.is_in(&submission.title);
+            let is_in_title = needle.is_in_text(&submission.title);
             if document.is_none() && !is_in_title {
                 continue;
             }
@@ -319,12 +326,12 @@ impl GatewayData for SubmissionQueue {
             // If the title has the value, no part of the submission is kept.
             let rest = match document {
                 Some(document) if !is_in_title => {
-                    rest_of(&self.publisher, Some(&submission.media_type), &document, needle)
+                    redact_queued_document(&self.publisher, Some(&submission.media_type), &document, needle)
                 }
                 _ => None,
             };
             let item = SubjectDataItem::new("contribution", number.0, Some(&submission.object));
-            let must_erase = visit(item.keeping_rest(rest.is_some()))?;
+            let must_erase = visit(item.with_rest_kept(rest.is_some()))?;
             if !must_erase {
                 continue;
             }
@@ -343,7 +350,7 @@ impl GatewayData for SubmissionQueue {
 /// Builds a publish request with no operator, and so no approvals. Content that no other hub may receive stays at this hub.
 pub fn unattended_release(native: impl Into<PublishDocument>, order: PublishParameters) -> ReleaseRequest {
     let terms = PublishMode::Order(order);
-    ReleaseRequest { native: native.into(), terms, publisher: None, hold_s: None, keep_at_home: true }
+    ReleaseRequest { native: native.into(), mode: terms, publisher: None, hold_s: None, store_unreleased: true }
 }
 
 fn check_quota<'a>(others: impl Iterator<Item = &'a Submission>, new: &'a Submission) -> Result<(), ServiceError> {
@@ -351,10 +358,12 @@ fn check_quota<'a>(others: impl Iterator<Item = &'a Submission>, new: &'a Submis
     let own: Vec<&Submission> = all.iter().copied().filter(|one| one.organisation == new.organisation).collect();
     let bytes = |some: &[&Submission]| some.iter().map(|one| one.bytes).sum::<u64>();
     if own.len() > PER_ORGANISATION_MAX || bytes(&own) > BYTES_PER_ORGANISATION_MAX {
-        return Err(ServiceError::not_yet("this organisation has 1000 contributions or 128 MiB awaiting review"));
+        return Err(ServiceError::retryable_error(
+            "this organisation has 1000 contributions or 128 MiB awaiting review",
+        ));
     }
     if all.len() > ENTRIES_MAX || bytes(&all) > BYTES_MAX {
-        return Err(ServiceError::not_yet(
+        return Err(ServiceError::retryable_error(
             "this hub has no room for more contributions until an operator reviews some",
         ));
     }
@@ -372,7 +381,7 @@ mod tests {
             version: ObjectVersion(1),
             title: String::new(),
             organisation: ObjectUuid([organisation; 16]),
-            account: AccountId::of_connector("a client"),
+            account: AccountId::from_connector_name("a client"),
             bytes,
             since: UnixSeconds(1),
             is_contested: false,

@@ -40,7 +40,7 @@ impl Browser {
     /// Signed in with an account.
     pub fn signed_in(router: Router, context: &GatewayContext, account: &AccountId) -> Self {
         let site = ConsoleSite::new(context, None, Layout::default());
-        let session = site.sessions.issue(SecretPurpose::Session, account, SignInMethod::Link).unwrap();
+        let session = site.sessions.issue_secret(SecretPurpose::Session, account, SignInMethod::Link).unwrap();
         let (_, cookie) = site.set_cookie("session", &session.reveal());
         Self { router, cookie: cookie.split(';').next().unwrap().to_owned(), token: session.derive("form") }
     }

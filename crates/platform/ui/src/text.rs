@@ -2,8 +2,8 @@
 
 use std::fmt::Display;
 
-pub use cresset_hub::text::through;
-use cresset_hub::text::{clean, span};
+pub use cresset_hub::text::format_origin_via_hub;
+use cresset_hub::text::{escape_untrusted, format_time_span};
 use cresset_protocol::ids::UnixSeconds;
 
 /// Outlines of icons, one a line after its name.
@@ -83,7 +83,7 @@ pub fn formatted(seconds: impl TemplateInteger, format: &str) -> String {
 
 /// Defangs an indicator, so that browsers and chat clients do not turn it into a link. Search accepts this form.
 pub fn defang(value: impl Display) -> String {
-    let value = clean(&value.to_string());
+    let value = escape_untrusted(&value.to_string());
     let (scheme, rest) = match value.split_once("://") {
         Some((scheme, rest)) => (format!("{}://", scheme.replacen("http", "hxxp", 1)), rest),
         None => (String::new(), value.as_str()),
@@ -139,7 +139,7 @@ pub fn source(code: Option<&str>) -> String {
 }
 
 /// Days since 1970 as `2027-03-01`.
-pub fn date(day: u64) -> String {
+pub fn format_day_number(day: u64) -> String {
     formatted(day.saturating_mul(86_400), "%Y-%m-%d")
 }
 
@@ -150,12 +150,12 @@ pub fn utc(seconds: impl TemplateInteger) -> String {
 
 /// Formats POSIX seconds according to RFC 3339.
 pub fn iso(seconds: impl TemplateInteger) -> String {
-    cresset_hub::text::time(seconds.whole())
+    cresset_hub::text::format_utc_time(seconds.whole())
 }
 
 /// Formats a duration, such as `2 h 5 min`.
 pub fn duration(seconds: impl TemplateInteger) -> String {
-    let text = span(seconds.whole());
+    let text = format_time_span(seconds.whole());
     text.trim_end_matches(" 0 min").trim_end_matches(" 0 h").to_owned()
 }
 

@@ -35,7 +35,7 @@ fn every_question_can_be_asked() {
             "question": question.action(), "resource": { "tlp": "CLEAR" }, "principal": principal,
             "context": { "ownCountry": "AT", "surface": "csv" }, "expect": "released",
         });
-        assert!(read(&case).unwrap().input.is_sound(), "{question:?}");
+        assert!(read(&case).unwrap().input.is_well_formed(), "{question:?}");
     }
 }
 

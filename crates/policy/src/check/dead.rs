@@ -6,8 +6,8 @@ use cedar_policy::pst::{BinaryOp, Expr};
 use cedar_policy::{ActionConstraint, EntityUid, Policy, PrincipalConstraint};
 
 use super::{Severity, UnlocatedFinding};
-use crate::condition::{ConditionTerm, attribute, terms};
-use crate::engine::is_among;
+use crate::condition::{ConditionTerm, attribute_name, split_condition};
+use crate::engine::includes_action;
 use crate::statement::Statement;
 
 /// Above this number of rules, the pairwise comparison is skipped.
@@ -26,15 +26,16 @@ struct AnalysedRule<'a> {
 }
 
 impl<'a> AnalysedRule<'a> {
-    fn of(policy: &'a Policy) -> Self {
-        Self { policy, terms: terms(policy) }
+    fn from_policy(policy: &'a Policy) -> Self {
+        Self { policy, terms: split_condition(policy) }
     }
 }
 
 /// Returns a warning for each rule in `policies` that has no effect.
-pub(super) fn faults(policies: &[ParsedPolicy<'_>], baseline: &[Policy]) -> Vec<UnlocatedFinding> {
-    let rules: Vec<AnalysedRule<'_>> = policies.iter().map(|parsed| AnalysedRule::of(&parsed.policy)).collect();
-    let baseline: Vec<AnalysedRule<'_>> = baseline.iter().map(AnalysedRule::of).collect();
+pub(super) fn find_dead_rules(policies: &[ParsedPolicy<'_>], baseline: &[Policy]) -> Vec<UnlocatedFinding> {
+    let rules: Vec<AnalysedRule<'_>> =
+        policies.iter().map(|parsed| AnalysedRule::from_policy(&parsed.policy)).collect();
+    let baseline: Vec<AnalysedRule<'_>> = baseline.iter().map(AnalysedRule::from_policy).collect();
 
     // Comparing every pair takes quadratic time, so it is skipped for a very large policy.
     let compared_rules = if rules.len() + baseline.len() > COMPARED_MAX { &[] } else { rules.as_slice() };
@@ -42,7 +43,7 @@ pub(super) fn faults(policies: &[ParsedPolicy<'_>], baseline: &[Policy]) -> Vec<
     let mut faults = Vec::new();
     for (index, (parsed, rule)) in policies.iter().zip(&rules).enumerate() {
         let mut warn = |message: String, hint: &str| {
-            let range = parsed.statement.head();
+            let range = parsed.statement.keyword_range();
             faults.push(UnlocatedFinding { severity: Severity::Warning, message, hint: hint.to_owned(), range });
         };
 
@@ -54,7 +55,7 @@ pub(super) fn faults(policies: &[ParsedPolicy<'_>], baseline: &[Policy]) -> Vec<
             continue;
         }
 
-        if let Some(other) = baseline.iter().find(|other| covers(other, rule)) {
+        if let Some(other) = baseline.iter().find(|other| subsumes_rule(other, rule)) {
             let id = other.policy.annotation("id").unwrap_or_default();
             warn(
                 format!("this rule is currently redundant: baseline rule `{id}` applies whenever it does"),
@@ -65,8 +66,8 @@ pub(super) fn faults(policies: &[ParsedPolicy<'_>], baseline: &[Policy]) -> Vec<
 
         // Of two equivalent rules, report the later one.
         let earlier = compared_rules.iter().take(index);
-        let later = compared_rules.iter().skip(index + 1).filter(|other| !covers(rule, other));
-        if let Some(other) = earlier.chain(later).find(|other| covers(other, rule)) {
+        let later = compared_rules.iter().skip(index + 1).filter(|other| !subsumes_rule(rule, other));
+        if let Some(other) = earlier.chain(later).find(|other| subsumes_rule(other, rule)) {
             let id = other.policy.annotation("id").unwrap_or_default();
             warn(
                 format!("this rule is redundant: `{id}` applies whenever it does"),
@@ -91,28 +92,28 @@ fn are_contradictory(a: &ConditionTerm, b: &ConditionTerm) -> bool {
         return false;
     }
 
-    let Some((attribute_a, literal_a)) = value(a) else { return false };
-    let Some((attribute_b, literal_b)) = value(b) else { return false };
+    let Some((attribute_a, literal_a)) = parse_attribute_equality(a) else { return false };
+    let Some((attribute_b, literal_b)) = parse_attribute_equality(b) else { return false };
     attribute_a == attribute_b && literal_a != literal_b
 }
 
-fn value(term: &ConditionTerm) -> Option<(String, &Expr)> {
+fn parse_attribute_equality(term: &ConditionTerm) -> Option<(String, &Expr)> {
     match &*term.expr {
         Expr::BinaryOp { op: BinaryOp::Eq, left, right } if matches!(**right, Expr::Literal(_)) => {
-            Some((attribute(left)?, &**right))
+            Some((attribute_name(left)?, &**right))
         }
         _ => None,
     }
 }
 
 /// Whether `wide` applies whenever `narrow` does, ranks no later, and has the same effect.
-fn covers(wide: &AnalysedRule<'_>, narrow: &AnalysedRule<'_>) -> bool {
+fn subsumes_rule(wide: &AnalysedRule<'_>, narrow: &AnalysedRule<'_>) -> bool {
     let one = wide.policy;
     let other = narrow.policy;
     let principals = one.principal_constraint();
     one.effect() == other.effect()
         && ["obligation", "tlp", "review"].into_iter().all(|name| one.annotation(name) == other.annotation(name))
-        && rank(one) <= rank(other)
+        && parse_rank(one) <= parse_rank(other)
         && (principals == PrincipalConstraint::Any || principals == other.principal_constraint())
         && one.resource_constraint() == other.resource_constraint()
         && covers_actions(&one.action_constraint(), &other.action_constraint())
@@ -123,12 +124,12 @@ fn covers(wide: &AnalysedRule<'_>, narrow: &AnalysedRule<'_>) -> bool {
 }
 
 /// Rules without a rank come last.
-fn rank(policy: &Policy) -> u32 {
+fn parse_rank(policy: &Policy) -> u32 {
     policy.annotation("rank").and_then(|rank| rank.parse().ok()).unwrap_or(u32::MAX)
 }
 
 fn covers_actions(wide: &ActionConstraint, narrow: &ActionConstraint) -> bool {
-    let covers = |action: &EntityUid| is_among(wide, action);
+    let covers = |action: &EntityUid| includes_action(wide, action);
     match narrow {
         ActionConstraint::Any => matches!(wide, ActionConstraint::Any),
         ActionConstraint::Eq(action) => covers(action),

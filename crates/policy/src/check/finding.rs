@@ -53,18 +53,18 @@ pub(super) struct UnlocatedFinding {
 }
 
 impl UnlocatedFinding {
-    pub(super) fn finding(self, source: &PolicySourceText) -> PolicyFinding {
+    pub(super) fn into_located(self, source: &PolicySourceText) -> PolicyFinding {
         let Self { severity, message, hint, range } = self;
-        PolicyFinding { severity, message, hint, place: place(source, range) }
+        PolicyFinding { severity, message, hint, place: locate_range(source, range) }
     }
 }
 
 /// Resolves a byte range to a location, truncated to its first line.
-fn place(source: &PolicySourceText, range: Range<usize>) -> SourceLocation {
+fn locate_range(source: &PolicySourceText, range: Range<usize>) -> SourceLocation {
     let text = source.text();
     let before = text.get(..range.start).unwrap_or(text);
     let line_start = before.rfind('\n').map_or(0, |at| at + 1);
-    let (file, line) = source.file_at(before.matches('\n').count() + 1);
+    let (file, line) = source.locate_line(before.matches('\n').count() + 1);
     let marked = text.get(range).and_then(|marked| marked.lines().next()).unwrap_or_default();
 
     SourceLocation {

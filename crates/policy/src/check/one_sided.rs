@@ -5,7 +5,7 @@ use cedar_policy::{ActionConstraint, Effect, Policy, PrincipalConstraint};
 
 use super::dead::{COMPARED_MAX, ParsedPolicy};
 use super::{Severity, UnlocatedFinding};
-use crate::condition::{ConditionTerm, attribute, terms};
+use crate::condition::{ConditionTerm, attribute_name, split_condition};
 
 const SERVE: &str = "serve";
 const EXPORT: &str = "export";
@@ -20,8 +20,8 @@ const EXPORT_HINT: &str =
 
 /// Warns of each rule that forbids only one of the actions `serve` and `export`, unless its condition shows that
 /// this is intended.
-pub(super) fn faults(policies: &[ParsedPolicy<'_>]) -> Vec<UnlocatedFinding> {
-    let rules: Vec<ForbidRule<'_>> = policies.iter().filter_map(ForbidRule::of).collect();
+pub(super) fn find_one_sided_rules(policies: &[ParsedPolicy<'_>]) -> Vec<UnlocatedFinding> {
+    let rules: Vec<ForbidRule<'_>> = policies.iter().filter_map(ForbidRule::from_policy).collect();
 
     let mut faults = Vec::new();
     for rule in &rules {
@@ -40,7 +40,7 @@ pub(super) fn faults(policies: &[ParsedPolicy<'_>]) -> Vec<UnlocatedFinding> {
             severity: Severity::Warning,
             message: message.to_owned(),
             hint: hint.to_owned(),
-            range: rule.parsed.statement.find(named_action),
+            range: rule.parsed.statement.find_literal(named_action),
         });
     }
     faults
@@ -52,11 +52,11 @@ struct ForbidRule<'a> {
 }
 
 impl<'a> ForbidRule<'a> {
-    fn of(parsed: &'a ParsedPolicy<'a>) -> Option<Self> {
+    fn from_policy(parsed: &'a ParsedPolicy<'a>) -> Option<Self> {
         if parsed.policy.effect() != Effect::Forbid {
             return None;
         }
-        Some(Self { parsed, terms: terms(&parsed.policy)? })
+        Some(Self { parsed, terms: split_condition(&parsed.policy)? })
     }
 
     const fn policy(&self) -> &Policy {
@@ -86,7 +86,7 @@ impl<'a> ForbidRule<'a> {
 }
 
 fn reads_surface(expr: &Expr) -> bool {
-    expr.reduce(&|part| attribute(part).map(|name| name == "context.surface"), &|left, right| left || right, false)
+    expr.reduce(&|part| attribute_name(part).map(|name| name == "context.surface"), &|left, right| left || right, false)
 }
 
 /// Whether a term rules out accounts of the kind `person`, the only ones for which `serve` is asked.
@@ -94,5 +94,5 @@ fn excludes_people(term: &ConditionTerm) -> bool {
     let Expr::BinaryOp { op: BinaryOp::Eq, left, right } = &*term.expr else { return false };
     let Expr::Literal(Literal::String(kind)) = &**right else { return false };
 
-    attribute(left).as_deref() == Some("principal.kind") && term.holds != (kind.as_str() == "person")
+    attribute_name(left).as_deref() == Some("principal.kind") && term.holds != (kind.as_str() == "person")
 }

@@ -19,7 +19,7 @@ pub enum ClassificationAuthority {
 
 impl ClassificationAuthority {
     /// The authority of a labelling scheme, as named in markings.
-    pub(super) fn of_scheme(scheme: &str) -> Self {
+    pub(super) fn from_scheme(scheme: &str) -> Self {
         match scheme {
             "de-vs" => Self::Germany,
             "fr-classif" => Self::France,
@@ -51,7 +51,7 @@ enum RequiredCase {
 }
 
 impl RequiredCase {
-    fn counts(self, mark: &str) -> bool {
+    fn is_met_by(self, mark: &str) -> bool {
         match self {
             Self::Anyhow => true,
             Self::Capitalised => {
@@ -130,7 +130,7 @@ fn is_base64_data(text: &str) -> bool {
 }
 
 /// Finds a mark in a text. EU and NATO take precedence, because their marks contain national ones (`TRÈS SECRET UE`).
-pub(super) fn mark_in(text: &str) -> Option<ClassificationAuthority> {
+pub(super) fn find_mark(text: &str) -> Option<ClassificationAuthority> {
     // Base64 spells a short mark such as `/vSNfd/` by chance, and nobody could remove it from signed data.
     if is_base64_data(text) {
         return None;
@@ -141,7 +141,7 @@ pub(super) fn mark_in(text: &str) -> Option<ClassificationAuthority> {
     for found in SEARCH.find_overlapping_iter(&words) {
         if let Some((_, required_case, authority)) = MARKS.get(found.pattern().as_usize())
             && let Some(mark) = words.get(found.range())
-            && required_case.counts(mark)
+            && required_case.is_met_by(mark)
         {
             strongest = strongest.max(Some(*authority));
         }
@@ -150,7 +150,7 @@ pub(super) fn mark_in(text: &str) -> Option<ClassificationAuthority> {
         return strongest;
     }
 
-    text.split(ends_a_remark).flat_map(|part| part.split(" - ")).find_map(mark_alone)
+    text.split(is_phrase_delimiter).flat_map(|part| part.split(" - ")).find_map(match_isolated_mark)
 }
 
 /// Marks that also occur in prose and file names. They match only in isolation (alone on a line, in brackets, before a colon),
@@ -167,13 +167,13 @@ const ALONE: [(&str, ClassificationAuthority); 6] = [
 /// Maximum length of a text that is compared with `ALONE`.
 const ALONE_BYTES_MAX: usize = 64;
 
-fn ends_a_remark(c: char) -> bool {
+fn is_phrase_delimiter(c: char) -> bool {
     const SIGNS: [char; 20] =
         ['[', ']', '(', ')', '{', '}', ':', ';', ',', '"', '„', '“', '”', '«', '»', '–', '—', '*', '#', '='];
     c.is_control() || SIGNS.contains(&c)
 }
 
-fn mark_alone(part: &str) -> Option<ClassificationAuthority> {
+fn match_isolated_mark(part: &str) -> Option<ClassificationAuthority> {
     let part = part.trim();
     if part.len() > ALONE_BYTES_MAX || !part.starts_with(char::is_uppercase) {
         return None;
@@ -223,7 +223,7 @@ mod tests {
     #[test]
     fn every_mark_is_found_as_it_stands_in_the_list() {
         for (mark, _, _) in MARKS {
-            assert!(mark_in(mark).is_some() && may_have_mark(&mark.to_lowercase()), "{mark}");
+            assert!(find_mark(mark).is_some() && may_have_mark(&mark.to_lowercase()), "{mark}");
         }
         assert!(ALONE.iter().all(|(mark, _)| may_have_mark(mark)));
         assert!(may_have_mark(r"VS-\u004efD") && may_have_mark("VS-N\u{200b}fD") && !may_have_mark("landing page"));
@@ -231,7 +231,7 @@ mod tests {
 
     #[test]
     fn marks_are_found_as_people_write_them() {
-        let check = |text, authority| assert_eq!(mark_in(text), Some(authority), "{text}");
+        let check = |text, authority| assert_eq!(find_mark(text), Some(authority), "{text}");
         check("Lagebild (VS-NfD), Stand 12:00", ClassificationAuthority::Germany);
         check("VS – NUR FÜR DEN DIENSTGEBRAUCH", ClassificationAuthority::Germany);
         check("VS-Nur für den Dienstgebrauch", ClassificationAuthority::Germany);
@@ -259,12 +259,12 @@ mod tests {
     #[test]
     fn base64_data_is_no_mark_but_text_beside_it_is() {
         let data = "iBDxFRTm".repeat(BASE64_BYTES_MIN / 8);
-        assert_eq!(mark_in(&format!("{data}/vSNfd/m15==")), None);
+        assert_eq!(find_mark(&format!("{data}/vSNfd/m15==")), None);
 
         let padded = format!("VSNfD{}", "=".repeat(BASE64_BYTES_MIN));
         let form = format!("VS+NfD{}", "+Lagebild".repeat(BASE64_BYTES_MIN));
         for text in [padded, form, format!("VSNfD {data}"), format!("{data}/VS-NfD"), "Ablage/VSNfD/Lage".to_owned()] {
-            assert_eq!(mark_in(&text), Some(ClassificationAuthority::Germany));
+            assert_eq!(find_mark(&text), Some(ClassificationAuthority::Germany));
         }
     }
 
@@ -288,7 +288,7 @@ mod tests {
             "ARM-NATO_ENGLISH_30_NOV_2016.doc",
             "",
         ] {
-            assert_eq!(mark_in(text), None, "{text}");
+            assert_eq!(find_mark(text), None, "{text}");
         }
     }
 }

@@ -8,11 +8,11 @@ use cresset_protocol::object::cti::{Attribute, PathStep, Unit};
 use cresset_protocol::object::schema::{Schema, UnitRole};
 
 use super::Detectors;
-use super::field::{identifier, text};
+use super::field::{decode_text, find_identifier};
 
 /// Adds generalised values to a unit: a network, mail domain or pseudonym for its main value, and the hour and day of each time.
-pub(super) fn add(schema: &dyn Schema, unit: &mut Unit, object: &ObjectUuid, detectors: &Detectors) {
-    let subject = identifier(schema, unit).map(|attribute| attribute.path.clone());
+pub(super) fn add_coarser_forms(schema: &dyn Schema, unit: &mut Unit, object: &ObjectUuid, detectors: &Detectors) {
+    let subject = find_identifier(schema, unit).map(|attribute| attribute.path.clone());
     let is_proposal = schema.unit_role(unit) == UnitRole::Proposal;
 
     for attribute in take(&mut unit.attributes) {
@@ -22,9 +22,9 @@ pub(super) fn add(schema: &dyn Schema, unit: &mut Unit, object: &ObjectUuid, det
             if is_applicable(form, is_subject)
                 // Proposals get no pseudonym: anyone could propose guesses and see which one matches the victim's.
                 && !(form == CoarserForm::Pseudonym && is_proposal)
-                && let Some(value) = coarser(form, &attribute, object, detectors)
+                && let Some(value) = generalise_value(form, &attribute, object, detectors)
             {
-                forms.push(beside(&attribute, form, value));
+                forms.push(build_coarser_attribute(&attribute, form, value));
             }
         }
 
@@ -42,19 +42,24 @@ fn is_applicable(form: CoarserForm, is_subject: bool) -> bool {
     }
 }
 
-fn coarser(form: CoarserForm, attribute: &Attribute, object: &ObjectUuid, detectors: &Detectors) -> Option<String> {
+fn generalise_value(
+    form: CoarserForm,
+    attribute: &Attribute,
+    object: &ObjectUuid,
+    detectors: &Detectors,
+) -> Option<String> {
     let holder = || detectors.networks.holder(address_of(&attribute.value)?);
     match form {
         CoarserForm::AutonomousSystem => Some(format!("\"AS{}\"", holder()?.autonomous_system)),
         CoarserForm::Country => Some(format!("\"{}\"", holder()?.country)),
         CoarserForm::Pseudonym => {
-            let identifier = text(attribute).filter(|text| !text.is_empty())?;
-            Some(format!("\"{}\"", detectors.pseudonyms.as_ref()?.of(object, &identifier)))
+            let identifier = decode_text(attribute).filter(|text| !text.is_empty())?;
+            Some(format!("\"{}\"", detectors.pseudonyms.as_ref()?.derive_pseudonym(object, &identifier)))
         }
         _ => form.of(&attribute.value),
     }
 }
 
-fn beside(attribute: &Attribute, form: CoarserForm, value: String) -> Attribute {
+fn build_coarser_attribute(attribute: &Attribute, form: CoarserForm, value: String) -> Attribute {
     Attribute { path: [attribute.path.as_slice(), &[PathStep::Coarser(form)]].concat(), value }
 }

@@ -25,12 +25,13 @@ impl Detectors {
         object: &mut CtiObject,
     ) -> Result<RepeatedValueReport, DetectorError> {
         refuse_classified(&object.units)?;
-        object.kind = object_kind::kind_of(schema, object, &self.sources);
+        object.kind = object_kind::classify_object(schema, object, &self.sources);
 
         // A unit can depend on any other, so first gather what the whole object says about its values.
-        let known = KnownRoles::of(schema, &object.units);
-        let restricted = RestrictedValues::of(schema, object, &known).map_err(|_| DetectorError::TooManyIdentifiers)?;
-        let role_tags = RoleTags::of(schema, &object.units);
+        let known = KnownRoles::new(schema, &object.units);
+        let restricted =
+            RestrictedValues::from_object(schema, object, &known).map_err(|_| DetectorError::TooManyIdentifiers)?;
+        let role_tags = RoleTags::from_units(schema, &object.units);
 
         // Rebuilding units is costly, so skip the leading ones that need no change.
         let detector = RoleDetector { schema, internal: &self.internal, known: &known };
@@ -42,7 +43,7 @@ impl Detectors {
         }
 
         // `known` borrows the units, which are about to change.
-        let known = known.detached();
+        let known = known.into_owned();
         let detector = RoleDetector { schema, internal: &self.internal, known: &known };
         let splitter = UnitSplitter::new(detector, &restricted, &role_tags);
         Ok(self.rewrite_units(schema, object, unchanged, splitter))
@@ -63,7 +64,7 @@ impl Detectors {
 
         for old_unit in old_units {
             new_positions.push(object.units.len() as u32);
-            for MarkedUnit { mut unit, repeats } in splitter.cut(old_unit) {
+            for MarkedUnit { mut unit, repeats } in splitter.mark_and_split(old_unit) {
                 match repeats {
                     Some((source, restriction)) if report.listed.len() < REPEATS_LISTED_MAX => {
                         report.listed.push(RepeatedValue {
@@ -78,7 +79,7 @@ impl Detectors {
                 }
 
                 if needs_coarser_forms(&unit) {
-                    coarser::add(schema, &mut unit, &object.uuid, self);
+                    coarser::add_coarser_forms(schema, &mut unit, &object.uuid, self);
                 }
                 object.units.push(unit);
             }

@@ -7,23 +7,23 @@ use cresset_protocol::object::cti::{Attribute, PathStep, Unit};
 use cresset_protocol::object::schema::{FieldRoles, Schema, UnitRole};
 
 /// The attribute that holds the value of an indicator or proposal.
-pub(super) fn identifier<'u>(schema: &dyn Schema, unit: &'u Unit) -> Option<&'u Attribute> {
+pub(super) fn find_identifier<'u>(schema: &dyn Schema, unit: &'u Unit) -> Option<&'u Attribute> {
     match schema.unit_role(unit) {
         UnitRole::Indicator | UnitRole::Proposal => schema.value(unit),
         _ => None,
     }
 }
 
-pub(super) fn labels<'u>(
+pub(super) fn iter_labels<'u>(
     schema: &'u dyn Schema,
     unit: &'u Unit,
 ) -> impl Iterator<Item = (&'u Attribute, Cow<'u, str>)> {
     let labels = unit.attributes.iter().filter(|field| schema.roles(unit, field).has(FieldRoles::LABEL));
-    labels.filter_map(|field| Some((field, text(field)?)))
+    labels.filter_map(|field| Some((field, decode_text(field)?)))
 }
 
 /// The text of a string token.
-pub(super) fn text(attribute: &Attribute) -> Option<Cow<'_, str>> {
+pub(super) fn decode_text(attribute: &Attribute) -> Option<Cow<'_, str>> {
     // Most strings have no escapes, and need no copy.
     if let Some(inside) = attribute.value.strip_prefix('"')?.strip_suffix('"')
         && !inside.bytes().any(|byte| matches!(byte, b'"' | b'\\' | 0..=0x1f))
@@ -36,14 +36,14 @@ pub(super) fn text(attribute: &Attribute) -> Option<Cow<'_, str>> {
 /// The text of a string, or the token of a number or boolean: formats mix them freely.
 pub(super) fn scalar_text(attribute: &Attribute) -> Option<Cow<'_, str>> {
     match attribute.value.as_bytes().first()? {
-        b'"' => text(attribute),
+        b'"' => decode_text(attribute),
         b'n' | b'[' | b'{' => None,
         _ => Some(Cow::Borrowed(&attribute.value)),
     }
 }
 
 /// The last key of a path.
-pub(super) fn name(attribute: &Attribute) -> &str {
+pub(super) fn last_path_key(attribute: &Attribute) -> &str {
     let mut keys = attribute.path.iter().rev().filter_map(|step| match step {
         PathStep::Key(key) => Some(key.as_str()),
         _ => None,
@@ -52,8 +52,8 @@ pub(super) fn name(attribute: &Attribute) -> &str {
 }
 
 /// Groups a unit's attributes by the top-level key of its element.
-pub(super) fn fields(unit: &Unit) -> Vec<Range<usize>> {
-    let depth = common_steps(&unit.attributes);
+pub(super) fn split_into_fields(unit: &Unit) -> Vec<Range<usize>> {
+    let depth = common_prefix_len(&unit.attributes);
     let mut fields: Vec<Range<usize>> = Vec::new();
     let mut previous_path: &[PathStep] = &[];
     for (index, attribute) in unit.attributes.iter().enumerate() {
@@ -68,7 +68,7 @@ pub(super) fn fields(unit: &Unit) -> Vec<Range<usize>> {
 }
 
 /// The length of the path prefix that all attributes share, excluding the final step.
-pub(super) fn common_steps(attributes: &[Attribute]) -> usize {
+pub(super) fn common_prefix_len(attributes: &[Attribute]) -> usize {
     let Some((first, rest)) = attributes.split_first() else { return 0 };
     let shared = |other: &Attribute| first.path.iter().zip(&other.path).take_while(|(a, b)| a == b).count();
     rest.iter().map(shared).chain([first.path.len().saturating_sub(1)]).min().unwrap_or(0)

@@ -7,8 +7,8 @@ use cresset_protocol::object::marking::{IdentifierRole, Marking};
 use cresset_protocol::object::schema::{FieldRoles, Schema, UnitRole, ValueKind};
 
 use super::Victims;
-use super::field::text;
-use super::text::{IdentifierMatch, any_identifier, readings};
+use super::field::decode_text;
+use super::text::{IdentifierMatch, decode_variants, scan_identifiers};
 use crate::input::{DetectorFindings, MarkingClass, PersonalData};
 
 /// Returns the classes of personal data in a unit, with the countries and sectors of the object's victims.
@@ -24,16 +24,16 @@ pub fn findings_in(schema: &dyn Schema, unit: &Unit, role: IdentifierRole, victi
         return findings;
     }
 
-    findings.personal_data.extend(class_of_type(schema, unit));
+    findings.personal_data.extend(classify_by_type(schema, unit));
     for attribute in &unit.attributes {
         if let Some((_, form)) = attribute.coarser_of() {
             // A generalised copy (a network for an address, say) is not searched. Note that the main value has one.
             if schema.roles(unit, attribute).has(FieldRoles::VALUE) {
                 findings.coarser.insert(form);
             }
-        } else if let Some(content) = text(attribute) {
-            for reading in readings(&content) {
-                add_classes(&reading, &mut findings.personal_data);
+        } else if let Some(content) = decode_text(attribute) {
+            for reading in decode_variants(&content) {
+                collect_personal_data_classes(&reading, &mut findings.personal_data);
             }
         }
     }
@@ -41,8 +41,8 @@ pub fn findings_in(schema: &dyn Schema, unit: &Unit, role: IdentifierRole, victi
     findings
 }
 
-fn add_classes(text: &str, classes: &mut BTreeSet<PersonalData>) {
-    any_identifier(text, &mut |found| {
+fn collect_personal_data_classes(text: &str, classes: &mut BTreeSet<PersonalData>) {
+    scan_identifiers(text, &mut |found| {
         classes.insert(match found {
             IdentifierMatch::Mailbox(_) => PersonalData::EmailAddress,
             IdentifierMatch::Phone(_) => PersonalData::Telephone,
@@ -54,7 +54,7 @@ fn add_classes(text: &str, classes: &mut BTreeSet<PersonalData>) {
 }
 
 /// The class of personal data that a unit's type implies. The type of a proposal or quotation is not trusted.
-pub(super) fn class_of_type(schema: &dyn Schema, unit: &Unit) -> Option<PersonalData> {
+pub(super) fn classify_by_type(schema: &dyn Schema, unit: &Unit) -> Option<PersonalData> {
     if matches!(schema.unit_role(unit), UnitRole::Proposal | UnitRole::Quotation) {
         return None;
     }

@@ -3,17 +3,17 @@
 use cresset_protocol::object::marking::{Marking, Tlp};
 use cresset_protocol::object::schema::{FieldRoles, UnitRole};
 
-use super::text::tail;
+use super::text::take_suffix;
 
 /// Whether `name@domain` does not identify a person.
 pub(super) fn is_impersonal_mailbox(mailbox: &str) -> bool {
     let mailbox = mailbox.to_ascii_lowercase();
     let Some((name, domain)) = mailbox.rsplit_once('@') else { return false };
-    is_role(name) || is_mailing_list(name, domain) || is_placeholder(name, domain) || is_ssh_name(name, domain)
+    is_role_address(name) || is_mailing_list(name, domain) || is_placeholder(name, domain) || is_ssh_name(name, domain)
 }
 
 /// Whether a local part is a role address, from RFC 2142 or common among vendors and response teams.
-fn is_role(name: &str) -> bool {
+fn is_role_address(name: &str) -> bool {
     /// Suffixes that indicate a role address, because no personal name ends in them.
     const ENDINGS: [&str; 9] =
         ["cert", "helpdesk", "hotline", "secure", "security", "sirt", "support", "vulnerabilities", "vulnerability"];
@@ -66,14 +66,14 @@ pub(super) fn is_desk_phone(phone: &str, before: &str) -> bool {
     const CONTEXT_BYTES: usize = 48;
 
     let digits: String = phone.chars().filter(char::is_ascii_digit).collect();
-    let context = tail(before, CONTEXT_BYTES).to_ascii_lowercase();
+    let context = take_suffix(before, CONTEXT_BYTES).to_ascii_lowercase();
     FREE.iter().any(|prefix| digits.starts_with(prefix)) || DESKS.iter().any(|desk| context.contains(desk))
 }
 
 /// Whether the detection rule text before an email address credits it as the author's. Licences require keeping the credit.
 pub(super) fn is_authors_mailbox(before: &str) -> bool {
     const CONTEXT_BYTES: usize = 200;
-    let context = tail(before, CONTEXT_BYTES).to_ascii_lowercase();
+    let context = take_suffix(before, CONTEXT_BYTES).to_ascii_lowercase();
     let line = context.rsplit('\n').next().unwrap_or_default();
 
     let open_field = line.rsplit_once('=').filter(|(_, value)| value.matches('"').count() == 1);

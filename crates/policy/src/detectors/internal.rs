@@ -7,7 +7,7 @@ use std::str::FromStr;
 use ipnet::IpNet;
 use thiserror::Error;
 
-use super::names::{dns_form, host_names};
+use super::names::{find_host_names, to_ascii_domain};
 
 /// The networks and domains that the operator configured as internal.
 #[derive(Clone, Debug, Default)]
@@ -26,16 +26,16 @@ impl InternalAssets {
         })
     }
 
-    pub(super) fn holds(&self, address: IpAddr) -> bool {
+    pub(super) fn contains_address(&self, address: IpAddr) -> bool {
         self.networks.iter().any(|network| network.contains(&address.to_canonical()))
     }
 
     /// Whether a text names a host or mailbox in an internal domain. `ministry.example.evil.example` does not match.
     pub(super) fn is_named_in(&self, text: &str) -> bool {
-        !self.domains.is_empty() && host_names(text).any(|name| self.covers(&name))
+        !self.domains.is_empty() && find_host_names(text).any(|name| self.contains_host(&name))
     }
 
-    fn covers(&self, name: &str) -> bool {
+    fn contains_host(&self, name: &str) -> bool {
         let parents = name.match_indices('.').filter_map(|(dot, _)| name.get(dot + 1..));
         std::iter::once(name).chain(parents).any(|domain| self.domains.contains(domain))
     }
@@ -50,7 +50,7 @@ fn parse_network(text: &str) -> Result<IpNet, InternalAssetError> {
 }
 
 fn parse_domain(text: &str) -> Result<String, InternalAssetError> {
-    let name = dns_form(text.trim_matches('.'));
+    let name = to_ascii_domain(text.trim_matches('.'));
     let is_name = name.contains('.') && name.bytes().all(|c| c.is_ascii_alphanumeric() || matches!(c, b'-' | b'.'));
     if is_name { Ok(name) } else { Err(InternalAssetError::Domain(text.to_owned())) }
 }
@@ -94,7 +94,9 @@ mod tests {
     #[test]
     fn addresses_are_inside_by_configuration() {
         let internal = own(&["193.0.2.0/24", "2001:db8::/32", "198.51.100.7"], &[]).unwrap();
-        let check = |address: &str, inside| assert_eq!(internal.holds(address.parse().unwrap()), inside, "{address}");
+        let check = |address: &str, inside| {
+            assert_eq!(internal.contains_address(address.parse().unwrap()), inside, "{address}")
+        };
         for inside in ["193.0.2.5", "::ffff:193.0.2.5", "2001:db8:5::1", "198.51.100.7"] {
             check(inside, true);
         }

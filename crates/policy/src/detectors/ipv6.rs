@@ -7,13 +7,13 @@ const GROUPS: usize = 8;
 const GROUPS_MIN: usize = 3;
 
 /// Returns all assignable IPv6 addresses in a text.
-pub(super) fn addresses(text: &str) -> impl Iterator<Item = Ipv6Addr> {
+pub(super) fn find_addresses(text: &str) -> impl Iterator<Item = Ipv6Addr> {
     let words = text.split(|c: char| !(c.is_alphanumeric() || c == ':'));
-    words.filter(|word| word.contains("::") || word.matches(':').count() + 1 >= GROUPS).flat_map(in_word)
+    words.filter(|word| word.contains("::") || word.matches(':').count() + 1 >= GROUPS).flat_map(find_addresses_in_word)
 }
 
 /// Finds the leftmost-longest, non-overlapping addresses in a word.
-fn in_word(word: &str) -> Vec<Ipv6Addr> {
+fn find_addresses_in_word(word: &str) -> Vec<Ipv6Addr> {
     let ends: Vec<usize> = word.match_indices(':').map(|(colon, _)| colon).chain([word.len()]).collect();
 
     let mut found = Vec::new();
@@ -58,7 +58,7 @@ mod tests {
     fn addresses_are_found_beside_anything() {
         let check = |text: &str, expected: &[&str]| {
             let expected: Vec<Ipv6Addr> = expected.iter().map(|address| address.parse().unwrap()).collect();
-            assert_eq!(addresses(text).collect::<Vec<_>>(), expected, "{text}");
+            assert_eq!(find_addresses(text).collect::<Vec<_>>(), expected, "{text}");
         };
         for text in [
             "fd00::1",

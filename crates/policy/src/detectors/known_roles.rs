@@ -7,8 +7,8 @@ use cresset_protocol::object::marking::IdentifierRole;
 use cresset_protocol::object::schema::Schema;
 use cresset_protocol::object::units::Units;
 
-use super::field::{identifier, text};
-use super::names::spellings;
+use super::field::{decode_text, find_identifier};
+use super::names::list_spellings;
 
 /// Maximum identifier length, equal to that of a host name.
 const IDENTIFIER_BYTES_MAX: usize = 253;
@@ -22,23 +22,23 @@ pub(super) struct KnownRoles<'a> {
 }
 
 impl<'a> KnownRoles<'a> {
-    pub(super) fn of(schema: &'a dyn Schema, units: &'a Units) -> Self {
+    pub(super) fn new(schema: &'a dyn Schema, units: &'a Units) -> Self {
         Self { source: Some((schema, units)), roles: OnceCell::new() }
     }
 
     /// Collects the roles now, so that the units may be changed.
-    pub(super) fn detached(self) -> KnownRoles<'static> {
+    pub(super) fn into_owned(self) -> KnownRoles<'static> {
         self.roles();
         KnownRoles { source: None, roles: self.roles }
     }
 
     fn roles(&self) -> &Roles {
-        self.roles.get_or_init(|| self.source.map(|(schema, units)| roles_in(schema, units)).unwrap_or_default())
+        self.roles.get_or_init(|| self.source.map(|(schema, units)| collect_roles(schema, units)).unwrap_or_default())
     }
 
     /// The role of an identifier, or else of an email address's domain. The attacker role is not inherited from a domain, which may
     /// have been hijacked from a victim.
-    pub(super) fn role_of(&self, identifier: &str) -> Option<IdentifierRole> {
+    pub(super) fn find_role(&self, identifier: &str) -> Option<IdentifierRole> {
         let identifier = identifier.to_lowercase();
         if let Some(role) = self.roles().get(&identifier) {
             return Some(*role);
@@ -49,15 +49,15 @@ impl<'a> KnownRoles<'a> {
     }
 }
 
-fn roles_in(schema: &dyn Schema, units: &Units) -> Roles {
+fn collect_roles(schema: &dyn Schema, units: &Units) -> Roles {
     let mut roles = Roles::new();
     for unit in units.iter() {
         let role = unit.marking.identifier_role.unwrap_or_default();
-        let Some(value) = identifier(schema, &unit).and_then(text) else { continue };
+        let Some(value) = find_identifier(schema, &unit).and_then(decode_text) else { continue };
         for part in value.split('|').map(str::trim).filter(|part| part.len() <= IDENTIFIER_BYTES_MAX) {
-            for spelling in spellings(&part.to_lowercase()) {
+            for spelling in list_spellings(&part.to_lowercase()) {
                 let known = roles.entry(spelling).or_insert(role);
-                *known = stated(role, *known);
+                *known = merge_roles(role, *known);
             }
         }
     }
@@ -65,7 +65,7 @@ fn roles_in(schema: &dyn Schema, units: &Units) -> Roles {
 }
 
 /// Merges two roles of one identifier: a stated role beats `Unknown`, and otherwise the more protected role wins.
-fn stated(a: IdentifierRole, b: IdentifierRole) -> IdentifierRole {
+fn merge_roles(a: IdentifierRole, b: IdentifierRole) -> IdentifierRole {
     match (a, b) {
         (IdentifierRole::Unknown, other) | (other, IdentifierRole::Unknown) => other,
         _ => a.max(b),

@@ -6,30 +6,31 @@ use super::names::is_file_name;
 const NAME_CHARS_MAX: usize = 64;
 const DOMAIN_CHARS_MAX: usize = 253;
 
-pub(super) fn mailboxes(text: &str) -> impl Iterator<Item = &str> {
+pub(super) fn find_mailboxes(text: &str) -> impl Iterator<Item = &str> {
     text.match_indices('@').filter_map(move |(at, _)| parse_mailbox_at(text, at))
 }
 
 /// The email address around the `@` at byte `at`, if it is one.
 fn parse_mailbox_at(text: &str, at: usize) -> Option<&str> {
-    let name = end_while(text.get(..at)?, NAME_CHARS_MAX, |c| c.is_alphanumeric() || "._%+'-".contains(c));
+    let name = take_suffix_while(text.get(..at)?, NAME_CHARS_MAX, |c| c.is_alphanumeric() || "._%+'-".contains(c));
     // A leading apostrophe is a quotation mark, as in a STIX pattern.
     let name = name.trim_start_matches('\'');
 
-    let domain = start_while(text.get(at + 1..)?, DOMAIN_CHARS_MAX, |c| c.is_alphanumeric() || matches!(c, '-' | '.'));
-    let domain = domain_in(domain).filter(|domain| !is_file_name(domain))?;
+    let domain =
+        take_prefix_while(text.get(at + 1..)?, DOMAIN_CHARS_MAX, |c| c.is_alphanumeric() || matches!(c, '-' | '.'));
+    let domain = trim_to_domain(domain).filter(|domain| !is_file_name(domain))?;
 
     let start = at - name.len();
     let before = text.get(..start)?;
     // `https://host/@name@home` is a link to a Fediverse account.
-    if name.is_empty() || is_login(before) || before.ends_with("/@") {
+    if name.is_empty() || ends_in_userinfo(before) || before.ends_with("/@") {
         return None;
     }
     text.get(start..=at + domain.len())
 }
 
 /// The longest prefix that ends in a top-level domain. Versions such as `left-pad@1.3.0` have none.
-fn domain_in(text: &str) -> Option<&str> {
+fn trim_to_domain(text: &str) -> Option<&str> {
     let mut domain = text.split("..").next()?.trim_end_matches(['.', '-']);
     while let Some((parents, last)) = domain.rsplit_once('.') {
         if last.chars().take(2).filter(|c| c.is_alphabetic()).count() == 2 {
@@ -41,8 +42,8 @@ fn domain_in(text: &str) -> Option<&str> {
 }
 
 /// Whether `before` ends inside a URL's userinfo: `https://name:password@host` is not an email address.
-fn is_login(before: &str) -> bool {
-    let login = end_while(before, LOGIN_CHARS_MAX, |c| !c.is_whitespace() && !matches!(c, '/' | '?' | '#'));
+fn ends_in_userinfo(before: &str) -> bool {
+    let login = take_suffix_while(before, LOGIN_CHARS_MAX, |c| !c.is_whitespace() && !matches!(c, '/' | '?' | '#'));
     before.strip_suffix(login).is_some_and(|scheme| scheme.ends_with("://"))
 }
 
@@ -50,13 +51,13 @@ fn is_login(before: &str) -> bool {
 const LOGIN_CHARS_MAX: usize = 256;
 
 /// The longest suffix of at most `max` characters that all satisfy the predicate.
-fn end_while(text: &str, max: usize, is_of_kind: impl Fn(char) -> bool) -> &str {
+fn take_suffix_while(text: &str, max: usize, is_of_kind: impl Fn(char) -> bool) -> &str {
     let start = text.char_indices().rev().take(max).take_while(|(_, c)| is_of_kind(*c)).last();
     start.and_then(|(start, _)| text.get(start..)).unwrap_or_default()
 }
 
 /// The longest prefix of at most `max` characters that all satisfy the predicate.
-fn start_while(text: &str, max: usize, is_of_kind: impl Fn(char) -> bool) -> &str {
+fn take_prefix_while(text: &str, max: usize, is_of_kind: impl Fn(char) -> bool) -> &str {
     let end = text.char_indices().take(max).find(|(_, c)| !is_of_kind(*c)).map(|(end, _)| end);
     let end = end.or_else(|| text.char_indices().nth(max).map(|(end, _)| end));
     text.get(..end.unwrap_or(text.len())).unwrap_or_default()
@@ -68,7 +69,8 @@ mod tests {
 
     #[test]
     fn mailboxes_are_found_in_any_script() {
-        let check = |text: &str, expected: &[&str]| assert_eq!(mailboxes(text).collect::<Vec<_>>(), expected, "{text}");
+        let check =
+            |text: &str, expected: &[&str]| assert_eq!(find_mailboxes(text).collect::<Vec<_>>(), expected, "{text}");
         check("to jane@agency.example, joe@x.example.", &["jane@agency.example", "joe@x.example"]);
         check("[email-addr:value = 'o'neil@agency.example']", &["o'neil@agency.example"]);
         check("jürgen@bücher.example", &["jürgen@bücher.example"]);

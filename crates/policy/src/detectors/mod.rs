@@ -45,7 +45,7 @@ pub use pseudonym::PseudonymKey;
 pub use role_tags::answering_element;
 pub use victims::Victims;
 
-use field::name;
+use field::last_path_key;
 use repeats::VALUES_MAX;
 
 pub use self::{
@@ -100,13 +100,13 @@ pub fn refuse_classified(units: &Units) -> Result<(), DetectorError> {
         // A label may use a code that the text search would miss: `nato:classification="NS"`.
         if let Some(scheme) = unit.marking.classifications.first() {
             let place = format!("a label of a unit of type `{}`", unit.type_name);
-            return Err(DetectorError::classified(ClassificationAuthority::of_scheme(scheme), &place));
+            return Err(DetectorError::classified_error(ClassificationAuthority::from_scheme(scheme), &place));
         }
 
         for attribute in unit.attributes.iter().filter(|attribute| classified::may_have_mark(&attribute.value)) {
-            if let Some(authority) = field::text(attribute).and_then(|text| classified::mark_in(&text)) {
-                let place = format!("`{}` of a unit of type `{}`", name(attribute), unit.type_name);
-                return Err(DetectorError::classified(authority, &place));
+            if let Some(authority) = field::decode_text(attribute).and_then(|text| classified::find_mark(&text)) {
+                let place = format!("`{}` of a unit of type `{}`", last_path_key(attribute), unit.type_name);
+                return Err(DetectorError::classified_error(authority, &place));
             }
         }
     }
@@ -134,7 +134,7 @@ pub enum DetectorError {
 }
 
 impl DetectorError {
-    fn classified(authority: ClassificationAuthority, place: &str) -> Self {
+    fn classified_error(authority: ClassificationAuthority, place: &str) -> Self {
         Self::Classified { authority, place: place.chars().filter(|c| !c.is_control()).take(PLACE_CHARS_MAX).collect() }
     }
 }

@@ -21,7 +21,7 @@ pub struct NetworkTable {
     /// Sorted by address, with each network before its subnets.
     networks: Vec<(IpNet, NetworkHolder)>,
     /// For each network, the index of the smallest network that contains it.
-    around: Vec<Option<usize>>,
+    parents: Vec<Option<usize>>,
 }
 
 impl NetworkTable {
@@ -32,13 +32,13 @@ impl NetworkTable {
             if line.is_empty() || line.starts_with('#') {
                 continue;
             }
-            networks.push(read(line).ok_or(NetworkTableError { line: index + 1 })?);
+            networks.push(parse_line(line).ok_or(NetworkTableError { line: index + 1 })?);
         }
 
         networks.sort_by_key(|(network, _)| (network.network(), network.prefix_len()));
         networks.dedup_by_key(|(network, _)| *network);
-        let parents = containers(&networks);
-        Ok(Self { networks, around: parents })
+        let parents = find_parents(&networks);
+        Ok(Self { networks, parents })
     }
 
     /// The number of networks.
@@ -60,13 +60,13 @@ impl NetworkTable {
             if network.contains(&address) {
                 return Some(*holder);
             }
-            index = self.around.get(index).copied().flatten()?;
+            index = self.parents.get(index).copied().flatten()?;
         }
     }
 }
 
 /// Finds each network's parent. Networks are nested or disjoint, so the enclosing ones form a stack.
-fn containers(networks: &[(IpNet, NetworkHolder)]) -> Vec<Option<usize>> {
+fn find_parents(networks: &[(IpNet, NetworkHolder)]) -> Vec<Option<usize>> {
     let mut enclosing: Vec<usize> = Vec::new();
     let mut parents = Vec::with_capacity(networks.len());
     for (index, (network, _)) in networks.iter().enumerate() {
@@ -79,7 +79,7 @@ fn containers(networks: &[(IpNet, NetworkHolder)]) -> Vec<Option<usize>> {
     parents
 }
 
-fn read(line: &str) -> Option<(IpNet, NetworkHolder)> {
+fn parse_line(line: &str) -> Option<(IpNet, NetworkHolder)> {
     let mut parts = line.split(',').map(str::trim);
     let network = parts.next()?;
     let number = parts.next()?;

@@ -6,7 +6,7 @@ use cresset_protocol::object::cti::{CtiObject, ObjectKind, UnitKind};
 use cresset_protocol::object::schema::Schema;
 use cresset_protocol::object::units::Units;
 
-use super::field::labels;
+use super::field::iter_labels;
 
 /// Sources whose objects are all of one kind, by their format-specific id (for MISP, the organisation's UUID).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -43,7 +43,7 @@ impl NationalSources {
 }
 
 /// The most sensitive of the kinds that the parser, the source and the tags state.
-pub(super) fn kind_of(schema: &dyn Schema, object: &CtiObject, sources: &NationalSources) -> ObjectKind {
+pub(super) fn classify_object(schema: &dyn Schema, object: &CtiObject, sources: &NationalSources) -> ObjectKind {
     stated_kind_in(schema, &object.units).max(object.kind).max(sources.kind_of(object.source.as_deref()))
 }
 
@@ -51,7 +51,7 @@ pub(super) fn kind_of(schema: &dyn Schema, object: &CtiObject, sources: &Nationa
 pub fn stated_kind_in(schema: &dyn Schema, units: &Units) -> ObjectKind {
     let mut kind = None;
     for tag in units.of_kind(UnitKind::Tag) {
-        for (_, text) in labels(schema, &tag) {
+        for (_, text) in iter_labels(schema, &tag) {
             kind = kind.max(parse_kind_tag(&text));
         }
     }

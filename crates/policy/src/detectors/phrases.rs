@@ -23,35 +23,35 @@ pub(super) struct Phrase {
     pub(super) chars: usize,
     pub(super) has_letters: bool,
     /// Whether the value was truncated to `WORDS_MAX` words.
-    pub(super) is_cut: bool,
+    pub(super) is_truncated: bool,
 }
 
 impl Phrase {
     /// `None` for a text without words.
-    pub(super) fn of(text: &str) -> Option<Self> {
+    pub(super) fn from_text(text: &str) -> Option<Self> {
         if let Ok(address) = text.parse::<Ipv6Addr>() {
-            let mapped = address.to_ipv4_mapped().and_then(|v4| Self::of(&v4.to_string()));
-            return Some(mapped.unwrap_or(Self::of_ipv6(address)));
+            let mapped = address.to_ipv4_mapped().and_then(|v4| Self::from_text(&v4.to_string()));
+            return Some(mapped.unwrap_or(Self::from_ipv6(address)));
         }
 
-        let mut hashed_words: Vec<HashedWord> = words(text.chars()).take(WORDS_MAX + 1).collect();
+        let mut hashed_words: Vec<HashedWord> = hash_words(text.chars()).take(WORDS_MAX + 1).collect();
         let is_truncated = hashed_words.len() > WORDS_MAX;
         hashed_words.truncate(WORDS_MAX);
 
         Some(Self {
-            key: hashed_words.iter().rev().fold(FNV_OFFSET, |key, word| mix(key, word.hash)),
+            key: hashed_words.iter().rev().fold(FNV_OFFSET, |key, word| mix_hash(key, word.hash)),
             last_word: hashed_words.last()?.hash,
             words: hashed_words.len(),
             chars: hashed_words.iter().map(|word| word.chars).sum(),
             has_letters: hashed_words.iter().any(|word| word.has_letters),
-            is_cut: is_truncated,
+            is_truncated,
         })
     }
 
     /// Hashes the parsed address, because IPv6 has many spellings and the written groups are ambiguous without `::`.
-    pub(super) fn of_ipv6(address: Ipv6Addr) -> Self {
-        let key = address.segments().into_iter().fold(!FNV_OFFSET, |key, group| mix(key, group.into()));
-        Self { key, last_word: key, words: 1, chars: 32, has_letters: true, is_cut: false }
+    pub(super) fn from_ipv6(address: Ipv6Addr) -> Self {
+        let key = address.segments().into_iter().fold(!FNV_OFFSET, |key, group| mix_hash(key, group.into()));
+        Self { key, last_word: key, words: 1, chars: 32, has_letters: true, is_truncated: false }
     }
 }
 
@@ -70,7 +70,7 @@ impl PhraseIndex {
     /// Calls `candidate` with the key of every run of words, of at least `chars_min` letters and digits, that may be a known phrase.
     pub(super) fn scan(&self, text: impl Iterator<Item = char>, chars_min: usize, candidate: &mut dyn FnMut(u64)) {
         let mut recent: VecDeque<HashedWord> = VecDeque::new();
-        for word in words(text) {
+        for word in hash_words(text) {
             recent.truncate(WORDS_MAX - 1);
             recent.push_front(word);
             let Some(mut lengths) = self.lengths.get(&word.hash).copied() else { continue };
@@ -80,7 +80,7 @@ impl PhraseIndex {
             let mut key = FNV_OFFSET;
             let mut chars = 0;
             for word in &recent {
-                key = mix(key, word.hash);
+                key = mix_hash(key, word.hash);
                 chars += word.chars;
                 if lengths & 1 == 1 && chars >= chars_min {
                     candidate(key);
@@ -104,7 +104,7 @@ struct HashedWord {
 impl HashedWord {
     const EMPTY: Self = Self { hash: FNV_OFFSET, chars: 0, has_letters: false };
 
-    const fn with(self, c: char) -> Self {
+    const fn append(self, c: char) -> Self {
         Self {
             hash: (self.hash ^ c as u64).wrapping_mul(FNV_PRIME),
             chars: self.chars + 1,
@@ -116,16 +116,16 @@ impl HashedWord {
 const FNV_OFFSET: u64 = 0xcbf2_9ce4_8422_2325;
 const FNV_PRIME: u64 = 0x0000_0100_0000_01b3;
 
-const fn mix(key: u64, word: u64) -> u64 {
+const fn mix_hash(key: u64, word: u64) -> u64 {
     (key.rotate_left(23) ^ word).wrapping_mul(0x9e37_79b9_7f4a_7c15)
 }
 
 /// Separators that are spelled out: `jane (at) agency dot example`.
 const SPELLED_OUT: [u64; 2] =
-    [HashedWord::EMPTY.with('a').with('t').hash, HashedWord::EMPTY.with('d').with('o').with('t').hash];
+    [HashedWord::EMPTY.append('a').append('t').hash, HashedWord::EMPTY.append('d').append('o').append('t').hash];
 
 /// The words of a text, in lower case and without accents.
-fn words(text: impl Iterator<Item = char>) -> impl Iterator<Item = HashedWord> {
+fn hash_words(text: impl Iterator<Item = char>) -> impl Iterator<Item = HashedWord> {
     let mut text = text.filter(|c| !is_invisible(*c)).peekable();
     std::iter::from_fn(move || hash_next_word(&mut text))
 }
@@ -141,12 +141,12 @@ fn hash_next_word(text: &mut Peekable<impl Iterator<Item = char>>) -> Option<Has
         let first = text.next()?;
         if is_ideograph(first) {
             // These scripts have no spaces between words. Count each character as a word of two letters.
-            return Some(HashedWord { chars: 2, ..HashedWord::EMPTY.with(first) });
+            return Some(HashedWord { chars: 2, ..HashedWord::EMPTY.append(first) });
         }
 
-        let mut word = with_folded(HashedWord::EMPTY, first);
+        let mut word = append_folded(HashedWord::EMPTY, first);
         while let Some(c) = text.next_if(|c| c.is_alphanumeric() && !is_ideograph(*c)) {
-            word = with_folded(word, c);
+            word = append_folded(word, c);
         }
 
         // `at` is a separator only between spaces or brackets, because `.at` is also a top-level domain.
@@ -160,29 +160,29 @@ fn hash_next_word(text: &mut Peekable<impl Iterator<Item = char>>) -> Option<Has
 }
 
 /// Appends `c` to a word's hash in lower case and without its accent, so that `Müller` matches `muller`.
-fn with_folded(word: HashedWord, c: char) -> HashedWord {
+fn append_folded(word: HashedWord, c: char) -> HashedWord {
     if c.is_ascii() {
-        return word.with(c.to_ascii_lowercase());
+        return word.append(c.to_ascii_lowercase());
     }
 
     // Lower-casing can yield several characters, among them combining accents.
     c.to_lowercase().filter(|c| !is_invisible(*c)).fold(word, |word, c| match c {
-        'à'..='å' | 'ā' | 'ă' | 'ą' => word.with('a'),
-        'ç' | 'ć' | 'č' => word.with('c'),
-        'è'..='ë' | 'ē' | 'ė' | 'ę' | 'ě' => word.with('e'),
-        'ì'..='ï' | 'ī' | 'į' | 'ı' => word.with('i'),
-        'ł' | 'ľ' | 'ļ' => word.with('l'),
-        'ñ' | 'ń' | 'ň' | 'ņ' => word.with('n'),
-        'ò'..='ö' | 'ø' | 'ő' => word.with('o'),
-        'ř' => word.with('r'),
-        'ś' | 'š' | 'ş' | 'ș' => word.with('s'),
-        'ß' => word.with('s').with('s'),
-        'ť' | 'ţ' | 'ț' => word.with('t'),
-        'ù'..='ü' | 'ū' | 'ů' | 'ű' | 'ų' => word.with('u'),
-        'ý' | 'ÿ' => word.with('y'),
-        'ź' | 'ż' | 'ž' => word.with('z'),
-        'ς' => word.with('σ'),
-        _ => word.with(c),
+        'à'..='å' | 'ā' | 'ă' | 'ą' => word.append('a'),
+        'ç' | 'ć' | 'č' => word.append('c'),
+        'è'..='ë' | 'ē' | 'ė' | 'ę' | 'ě' => word.append('e'),
+        'ì'..='ï' | 'ī' | 'į' | 'ı' => word.append('i'),
+        'ł' | 'ľ' | 'ļ' => word.append('l'),
+        'ñ' | 'ń' | 'ň' | 'ņ' => word.append('n'),
+        'ò'..='ö' | 'ø' | 'ő' => word.append('o'),
+        'ř' => word.append('r'),
+        'ś' | 'š' | 'ş' | 'ș' => word.append('s'),
+        'ß' => word.append('s').append('s'),
+        'ť' | 'ţ' | 'ț' => word.append('t'),
+        'ù'..='ü' | 'ū' | 'ů' | 'ű' | 'ų' => word.append('u'),
+        'ý' | 'ÿ' => word.append('y'),
+        'ź' | 'ż' | 'ž' => word.append('z'),
+        'ς' => word.append('σ'),
+        _ => word.append(c),
     })
 }
 
@@ -200,7 +200,7 @@ mod tests {
     use super::*;
 
     fn is_found(value: &str, text: &str) -> bool {
-        let phrase = Phrase::of(value).unwrap();
+        let phrase = Phrase::from_text(value).unwrap();
         let mut endings = PhraseIndex::default();
         let mut found = false;
         endings.add(&phrase);
@@ -241,7 +241,7 @@ mod tests {
     #[test]
     fn a_long_value_is_found_by_its_beginning() {
         let value: String = (0..100).map(|number| format!("w{number} ")).collect();
-        assert!(Phrase::of(&value).unwrap().is_cut);
+        assert!(Phrase::from_text(&value).unwrap().is_truncated);
         assert!(is_found(&value, &format!("quoted: {value}")));
         assert!(!is_found(&value, &value[..50]));
     }

@@ -22,7 +22,7 @@ impl PseudonymKey {
     }
 
     /// The case-insensitive pseudonym of an identifier in an object. For MISP's `address|port`, only the address is used.
-    pub(super) fn of(&self, object: &ObjectUuid, identifier: &str) -> String {
+    pub(super) fn derive_pseudonym(&self, object: &ObjectUuid, identifier: &str) -> String {
         let normalised = identifier.split('|').next().unwrap_or_default().trim().to_lowercase();
         let mut mac = Hmac::<Sha256>::new_from_slice(&*self.0).expect("HMAC takes keys of any length");
         mac.update(&domain::PSEUDONYM.message(&[&object.0, normalised.as_bytes()]));
@@ -47,11 +47,11 @@ mod tests {
     #[test]
     fn one_identifier_has_one_pseudonym_in_one_object_under_one_key() {
         let key = PseudonymKey::new(&[7; 32]);
-        let jane = key.of(&ONE, "jane.doe@agency.example");
-        assert_eq!(jane, key.of(&ONE, " Jane.Doe@Agency.example"));
-        assert_eq!(key.of(&ONE, "192.0.2.1|443"), key.of(&ONE, "192.0.2.1"));
-        assert_ne!(jane, key.of(&ONE, "john.doe@agency.example"));
-        assert_ne!(jane, PseudonymKey::new(&[8; 32]).of(&ONE, "jane.doe@agency.example"));
+        let jane = key.derive_pseudonym(&ONE, "jane.doe@agency.example");
+        assert_eq!(jane, key.derive_pseudonym(&ONE, " Jane.Doe@Agency.example"));
+        assert_eq!(key.derive_pseudonym(&ONE, "192.0.2.1|443"), key.derive_pseudonym(&ONE, "192.0.2.1"));
+        assert_ne!(jane, key.derive_pseudonym(&ONE, "john.doe@agency.example"));
+        assert_ne!(jane, PseudonymKey::new(&[8; 32]).derive_pseudonym(&ONE, "jane.doe@agency.example"));
         assert!(!format!("{key:?}").contains('7'));
     }
 
@@ -59,6 +59,6 @@ mod tests {
     #[test]
     fn candidates_in_another_object_come_out_as_something_else() {
         let key = PseudonymKey::new(&[7; 32]);
-        assert_ne!(key.of(&ONE, "192.0.2.1"), key.of(&ObjectUuid([2; 16]), "192.0.2.1"));
+        assert_ne!(key.derive_pseudonym(&ONE, "192.0.2.1"), key.derive_pseudonym(&ObjectUuid([2; 16]), "192.0.2.1"));
     }
 }

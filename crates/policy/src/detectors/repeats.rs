@@ -8,13 +8,13 @@ use cresset_protocol::object::marking::{IdentifierRole, Marking};
 use cresset_protocol::object::schema::{FieldRoles, Schema, UnitRole, ValueKind};
 use data_encoding::BASE64_MIME;
 
-use super::field::{identifier, scalar_text};
+use super::field::{find_identifier, scalar_text};
 use super::ipv6;
 use super::known_roles::KnownRoles;
 use super::phrases::{Phrase, PhraseIndex};
 use super::restriction::Restriction;
-use super::text::readings;
-use super::values::{ValueOccurrence, each_creator_name, each_value};
+use super::text::decode_variants;
+use super::values::{ValueOccurrence, for_each_creator_name, for_each_value};
 use crate::obligation::Obligation;
 
 /// Maximum number of restricted values searched for in one object. Each restricted attribute yields about two.
@@ -35,9 +35,9 @@ pub(super) struct RestrictionSource {
 
 impl RestrictionSource {
     /// Merges `other` into this one. `unit` becomes the last unit that tightened the restriction.
-    fn add(&mut self, other: &Self) {
+    fn merge(&mut self, other: &Self) {
         if self.restriction != other.restriction {
-            let both = self.restriction.and(&other.restriction);
+            let both = self.restriction.merge(&other.restriction);
             if both == *other.restriction {
                 *self = other.clone();
             } else if both != *self.restriction {
@@ -50,7 +50,7 @@ impl RestrictionSource {
 /// The restricted values of an object.
 #[derive(Default)]
 pub(super) struct RestrictedValues {
-    endings: PhraseIndex,
+    phrase_index: PhraseIndex,
     subjects: HashMap<u64, RestrictionSource>,
     mentions: HashMap<u64, RestrictionSource>,
     /// The creator's names, if attribution must be stripped.
@@ -59,23 +59,28 @@ pub(super) struct RestrictedValues {
 
 impl RestrictedValues {
     /// Collects the values of all units that are more restricted than the object itself.
-    pub(super) fn of(schema: &dyn Schema, object: &CtiObject, known: &KnownRoles<'_>) -> Result<Self, TooManyValues> {
+    pub(super) fn from_object(
+        schema: &dyn Schema,
+        object: &CtiObject,
+        known: &KnownRoles<'_>,
+    ) -> Result<Self, TooManyValues> {
         let mut restricted = Self::default();
         restricted.add_creator_names(schema, object);
 
         // Many units share a marking, so compute each marking's restriction once.
         let mut restrictions: BTreeMap<&Marking, Rc<Restriction>> = BTreeMap::new();
         for marking in object.units.markings() {
-            let restriction = || Rc::new(Restriction::beyond(marking, &object.marking).unwrap_or_default());
+            let restriction =
+                || Rc::new(Restriction::from_stricter_marking(marking, &object.marking).unwrap_or_default());
             restrictions.entry(marking).or_insert_with(restriction);
         }
-        if restrictions.values().all(|restriction| restriction.is_none()) {
+        if restrictions.values().all(|restriction| restriction.is_empty()) {
             return Ok(restricted);
         }
 
         for (position, unit) in (0..).zip(object.units.iter()) {
             if let Some(restriction) = restrictions.get(&unit.marking)
-                && !restriction.is_none()
+                && !restriction.is_empty()
             {
                 let source = RestrictionSource { restriction: restriction.clone(), unit: position };
                 restricted.add_unit(schema, &unit, &source, known)?;
@@ -102,9 +107,9 @@ impl RestrictedValues {
             return;
         }
 
-        let source = RestrictionSource { restriction: Rc::new(Restriction::own_organisation()), unit: 0 };
-        each_creator_name(schema, &container, &mut |_, _, phrase| {
-            self.endings.add(&phrase);
+        let source = RestrictionSource { restriction: Rc::new(Restriction::own_organisation_only()), unit: 0 };
+        for_each_creator_name(schema, &container, &mut |_, _, phrase| {
+            self.phrase_index.add(&phrase);
             self.creator.insert(phrase.key, source.clone());
         });
     }
@@ -122,20 +127,20 @@ impl RestrictedValues {
         let is_held_only_for_role = !is_labelled && source.restriction.role == IdentifierRole::Unknown;
 
         let mut is_full = false;
-        each_value(schema, unit, is_labelled, &mut |occurrence, value, phrase| {
+        for_each_value(schema, unit, is_labelled, &mut |occurrence, value, phrase| {
             is_full |= self.subjects.len() + self.mentions.len() >= VALUES_MAX;
             // A value of unknown role needs no protection if another attribute states that it is an attacker's.
-            let is_attackers = is_held_only_for_role && known.role_of(value) == Some(IdentifierRole::Attacker);
+            let is_attackers = is_held_only_for_role && known.find_role(value) == Some(IdentifierRole::Attacker);
             if is_full || is_attackers {
                 return;
             }
 
-            self.endings.add(&phrase);
+            self.phrase_index.add(&phrase);
             let sources = match occurrence {
                 ValueOccurrence::Subject => &mut self.subjects,
                 ValueOccurrence::Mention => &mut self.mentions,
             };
-            sources.entry(phrase.key).and_modify(|existing| existing.add(source)).or_insert_with(|| source.clone());
+            sources.entry(phrase.key).and_modify(|existing| existing.merge(source)).or_insert_with(|| source.clone());
         });
 
         if is_full { Err(TooManyValues) } else { Ok(()) }
@@ -143,18 +148,18 @@ impl RestrictedValues {
 
     /// Lets an indicator's own label override that of prose which mentions it: an AMBER report must not restrict a GREEN indicator.
     fn relabel_mentions(&mut self, schema: &dyn Schema, unit: &Unit, indicator: &RestrictionSource) {
-        let Some(attribute) = identifier(schema, unit) else { return };
-        if !is_listed(schema, unit, attribute) {
+        let Some(attribute) = find_identifier(schema, unit) else { return };
+        if !is_indicator_value(schema, unit, attribute) {
             return;
         }
         let Some(value) = scalar_text(attribute) else { return };
 
         let mut indicator = indicator.clone();
         let mut mentioned_keys = Vec::new();
-        each_candidate(&self.endings, &value, 0, &mut |key| {
+        scan_text(&self.phrase_index, &value, 0, &mut |key| {
             // The indicator's value may contain a restricted value, such as a URL with a restricted host.
             if let Some(subject) = self.subjects.get(&key) {
-                indicator.add(subject);
+                indicator.merge(subject);
             }
             if self.mentions.contains_key(&key) {
                 mentioned_keys.push(key);
@@ -164,7 +169,7 @@ impl RestrictedValues {
         // Replace only the mentions that are stricter than the indicator in some respect.
         for key in mentioned_keys {
             if let Some(mention) = self.mentions.get_mut(&key)
-                && mention.restriction.and(&indicator.restriction) != *indicator.restriction
+                && mention.restriction.merge(&indicator.restriction) != *indicator.restriction
             {
                 *mention = indicator.clone();
             }
@@ -173,7 +178,7 @@ impl RestrictedValues {
 
     /// Searches a field for restricted values. Returns the merged restriction of those that would tighten its
     /// unit's marking.
-    pub(super) fn repeated_in(
+    pub(super) fn find_in_field(
         &self,
         schema: &dyn Schema,
         unit: &Unit,
@@ -189,14 +194,14 @@ impl RestrictedValues {
             let must_hide_creator =
                 !self.creator.is_empty() && !Obligation::StripAttribution.drops_in(schema, unit, attribute);
 
-            self.each_candidate_in(schema, unit, attribute, &mut |key| {
+            self.scan_attribute(schema, unit, attribute, &mut |key| {
                 let creator = if must_hide_creator { self.creator.get(&key) } else { None };
                 for source in [self.subjects.get(&key), self.mentions.get(&key), creator] {
                     if let Some(source) = source
                         && is_new_restriction(source, merged.as_ref(), &unit.marking)
                     {
                         match &mut merged {
-                            Some(merged) => merged.add(source),
+                            Some(merged) => merged.merge(source),
                             None => merged = Some(source.clone()),
                         }
                     }
@@ -208,7 +213,7 @@ impl RestrictedValues {
     }
 
     /// Calls `on_candidate` with the hash of each run of words in an attribute that may be a restricted value.
-    fn each_candidate_in(
+    fn scan_attribute(
         &self,
         schema: &dyn Schema,
         unit: &Unit,
@@ -218,7 +223,7 @@ impl RestrictedValues {
         // A value can also leak through a JSON key that the author chose.
         for step in schema.free_keys(attribute) {
             if let PathStep::Key(key) = step {
-                each_candidate(&self.endings, key, STRUCTURAL_CHARS_MIN, on_candidate);
+                scan_text(&self.phrase_index, key, STRUCTURAL_CHARS_MIN, on_candidate);
             }
         }
 
@@ -231,13 +236,13 @@ impl RestrictedValues {
         {
             // Search the UTF-8 runs of a binary file. No value is shorter than three bytes.
             for text in bytes.utf8_chunks().map(|chunk| chunk.valid()).filter(|text| text.len() >= 3) {
-                each_candidate(&self.endings, text, 0, on_candidate);
+                scan_text(&self.phrase_index, text, 0, on_candidate);
             }
         } else if !roles.has(FieldRoles::VOCABULARY) {
-            each_candidate(&self.endings, &text, 0, on_candidate);
+            scan_text(&self.phrase_index, &text, 0, on_candidate);
         } else if text.len() >= STRUCTURAL_CHARS_MIN && !is_uuid_reference {
             // In a field with a fixed vocabulary, short matches are coincidence.
-            each_candidate(&self.endings, &text, STRUCTURAL_CHARS_MIN, on_candidate);
+            scan_text(&self.phrase_index, &text, STRUCTURAL_CHARS_MIN, on_candidate);
         }
     }
 }
@@ -248,17 +253,17 @@ fn is_new_restriction(source: &RestrictionSource, merged: Option<&RestrictionSou
 }
 
 /// Calls `on_candidate` with the key of each possible phrase in any decoded form of the text.
-fn each_candidate(index: &PhraseIndex, text: &str, chars_min: usize, on_candidate: &mut dyn FnMut(u64)) {
-    for reading in readings(text) {
+fn scan_text(index: &PhraseIndex, text: &str, chars_min: usize, on_candidate: &mut dyn FnMut(u64)) {
+    for reading in decode_variants(text) {
         index.scan(reading.chars(), chars_min, on_candidate);
         if reading.contains(':') {
-            ipv6::addresses(&reading).for_each(|address| on_candidate(Phrase::of_ipv6(address).key));
+            ipv6::find_addresses(&reading).for_each(|address| on_candidate(Phrase::from_ipv6(address).key));
         }
     }
 }
 
 /// Whether the unit is an indicator with this value, as opposed to prose that mentions it.
-fn is_listed(schema: &dyn Schema, unit: &Unit, value: &Attribute) -> bool {
+fn is_indicator_value(schema: &dyn Schema, unit: &Unit, value: &Attribute) -> bool {
     let kind = || schema.value_type(unit).and_then(|value_type| value_type.single());
     let is_prose = value.value.contains(' ') && matches!(kind(), Some(ValueKind::Text | ValueKind::Term));
     schema.unit_role(unit) == UnitRole::Indicator && !is_prose

@@ -11,7 +11,7 @@ pub(super) struct Restriction {
 
 impl Restriction {
     /// The restrictions that a unit has beyond those of its object, such as TLP:RED in a TLP:GREEN event. `None` if there are none.
-    pub(super) fn beyond(marking: &Marking, container: &Marking) -> Option<Self> {
+    pub(super) fn from_stricter_marking(marking: &Marking, container: &Marking) -> Option<Self> {
         // Copy the rules that limit distribution. The role is kept apart, because a review can resolve it alone.
         let rules = HandlingRules {
             pap: if marking.pap > container.pap { marking.pap } else { Pap::Clear },
@@ -37,40 +37,44 @@ impl Restriction {
             limits: if container.at_least_as_strict_as(&limits) { None } else { Some(limits) },
             role: marking.identifier_role.unwrap_or_default(),
         };
-        if restriction.is_none() { None } else { Some(restriction) }
+        if restriction.is_empty() { None } else { Some(restriction) }
     }
 
-    pub(super) fn own_organisation() -> Self {
-        let limits = only(HandlingRules { groups: Some([].into()), ..HandlingRules::new(Tlp::Clear) });
+    pub(super) fn own_organisation_only() -> Self {
+        let limits =
+            build_marking_without_pap(HandlingRules { groups: Some([].into()), ..HandlingRules::new(Tlp::Clear) });
         Self { limits: Some(limits), ..Self::default() }
     }
 
-    pub(super) fn is_none(&self) -> bool {
+    pub(super) fn is_empty(&self) -> bool {
         *self == Self::default()
     }
 
     /// Combines two restrictions into one that is at least as strict as each.
-    pub(super) fn and(&self, other: &Self) -> Self {
+    pub(super) fn merge(&self, other: &Self) -> Self {
         let limits = match (&self.limits, &other.limits) {
-            (Some(one), Some(other)) => Some(both(one, other)),
+            (Some(one), Some(other)) => Some(merge_markings(one, other)),
             (one, other) => one.clone().or_else(|| other.clone()),
         };
         Self { limits, role: self.role.max(other.role) }
     }
 
-    pub(super) fn applied_to(&self, marking: &Marking) -> Marking {
+    pub(super) fn apply_to(&self, marking: &Marking) -> Marking {
         let limited = match &self.limits {
-            Some(limits) => both(marking, limits),
+            Some(limits) => merge_markings(marking, limits),
             None => marking.clone(),
         };
         if self.role <= limited.identifier_role.unwrap_or_default() {
             return limited;
         }
-        limited.merge(&only(HandlingRules { identifier_role: Some(self.role), ..HandlingRules::new(Tlp::Clear) }))
+        limited.merge(&build_marking_without_pap(HandlingRules {
+            identifier_role: Some(self.role),
+            ..HandlingRules::new(Tlp::Clear)
+        }))
     }
 
     pub(super) fn tightens(&self, marking: &Marking) -> bool {
-        !self.is_none() && self.applied_to(marking) != *marking
+        !self.is_empty() && self.apply_to(marking) != *marking
     }
 
     /// A short description for the publisher.
@@ -106,19 +110,19 @@ impl Restriction {
 }
 
 /// Merges two markings so that only recipients allowed by both remain.
-fn both(one: &Marking, other: &Marking) -> Marking {
+fn merge_markings(one: &Marking, other: &Marking) -> Marking {
     let merged = one.merge(other);
     // TLP:AMBER without a group must not gain recipients from the other marking's group, so tighten it to AMBER+STRICT.
     let is_unaddressed = |marking: &Marking| marking.tlp == Tlp::Amber && marking.groups.is_none();
     let has_group = merged.groups.as_ref().is_some_and(|groups| !groups.is_empty());
     if has_group && (is_unaddressed(one) || is_unaddressed(other)) {
-        return merged.merge(&only(HandlingRules::new(Tlp::AmberStrict)));
+        return merged.merge(&build_marking_without_pap(HandlingRules::new(Tlp::AmberStrict)));
     }
     merged
 }
 
 /// A marking with PAP:CLEAR, so that merging it does not change the PAP.
-fn only(handling: HandlingRules) -> Marking {
+fn build_marking_without_pap(handling: HandlingRules) -> Marking {
     Marking::stated(HandlingRules { pap: Pap::Clear, ..handling })
         .expect("it has no list or text that could be too long")
 }

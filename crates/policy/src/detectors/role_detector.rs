@@ -4,12 +4,12 @@ use cresset_protocol::object::cti::{Attribute, Unit};
 use cresset_protocol::object::marking::IdentifierRole;
 use cresset_protocol::object::schema::{FieldRoles, Schema};
 
-use super::field::text;
-use super::findings::class_of_type;
+use super::field::decode_text;
+use super::findings::classify_by_type;
 use super::impersonal::{is_authors_mailbox, is_desk_phone, is_impersonal_mailbox, is_published};
 use super::internal::{InternalAssets, is_private, is_range_bound};
 use super::known_roles::KnownRoles;
-use super::text::{IdentifierMatch, any_identifier, readings};
+use super::text::{IdentifierMatch, decode_variants, scan_identifiers};
 
 pub(super) struct RoleDetector<'a> {
     pub(super) schema: &'a dyn Schema,
@@ -33,8 +33,13 @@ impl RoleDetector<'_> {
     /// The most protected role among the identifiers in an attribute. `subject` is the unit's main value.
     ///
     /// `Attacker` is the least protected role, so it also stands for "nothing to protect".
-    pub(super) fn at(&self, unit: &Unit, attribute: &Attribute, subject: Option<&Attribute>) -> IdentifierRole {
-        let Some(text) = text(attribute) else { return IdentifierRole::Attacker };
+    pub(super) fn detect_role(
+        &self,
+        unit: &Unit,
+        attribute: &Attribute,
+        subject: Option<&Attribute>,
+    ) -> IdentifierRole {
+        let Some(text) = decode_text(attribute) else { return IdentifierRole::Attacker };
         if text.len() < TEXT_BYTES_MIN || is_only_words(&text) {
             return IdentifierRole::Attacker;
         }
@@ -51,13 +56,13 @@ impl RoleDetector<'_> {
             unit,
             attribute,
             is_version: is_subject && is_dotted_number(&text) && self.has_version_type(unit),
-            is_judged_by_type: is_subject && class_of_type(self.schema, unit).is_some(),
+            is_judged_by_type: is_subject && classify_by_type(self.schema, unit).is_some(),
             is_published: is_published(&unit.marking, || {
                 (self.schema.unit_role(unit), self.schema.roles(unit, attribute))
             }),
         };
 
-        match readings(&text).map(|reading| self.detect_role_in_text(&reading, &field)).max() {
+        match decode_variants(&text).map(|reading| self.detect_role_in_text(&reading, &field)).max() {
             Some(role) if role > IdentifierRole::Attacker && !is_public() => role,
             _ => IdentifierRole::Attacker,
         }
@@ -71,7 +76,7 @@ impl RoleDetector<'_> {
         }
 
         let mut role = IdentifierRole::Attacker;
-        any_identifier(text, &mut |identifier| {
+        scan_identifiers(text, &mut |identifier| {
             role = role.max(self.classify_identifier(identifier, text, field));
             // No role is more protected, so the search can stop.
             role == IdentifierRole::Victim
@@ -97,7 +102,7 @@ impl RoleDetector<'_> {
                 // `10.1.2.3` may be a version number, and `10.0.0.0` names no machine.
                 if is_private(address) && (field.is_version || follows_version || is_range_bound(address)) {
                     Attacker
-                } else if self.internal.holds(address) {
+                } else if self.internal.contains_address(address) {
                     Victim
                 } else if is_private(address) {
                     guess
@@ -111,14 +116,14 @@ impl RoleDetector<'_> {
             // For the rest, a role that the document states wins over the heuristics.
             IdentifierMatch::Mailbox(mailbox) => {
                 let is_author = self.has_credits(field) && is_authors_mailbox(text_before(text, mailbox));
-                self.known.role_of(mailbox).unwrap_or(if is_author { Attacker } else { guess })
+                self.known.find_role(mailbox).unwrap_or(if is_author { Attacker } else { guess })
             }
             IdentifierMatch::Phone(phone) => {
                 let is_help_desk = is_desk_phone(phone, text_before(text, phone));
-                self.known.role_of(phone).unwrap_or(if is_help_desk { Attacker } else { guess })
+                self.known.find_role(phone).unwrap_or(if is_help_desk { Attacker } else { guess })
             }
             IdentifierMatch::BankAccount(number) | IdentifierMatch::PaymentCard(number) => {
-                self.known.role_of(number).unwrap_or(Unknown)
+                self.known.find_role(number).unwrap_or(Unknown)
             }
         }
     }

@@ -7,11 +7,11 @@ use cresset_protocol::object::cti::{Attribute, PathStep, Unit, UnitKind};
 use cresset_protocol::object::marking::IdentifierRole;
 use cresset_protocol::object::schema::FieldRoles;
 
-use super::field::{common_steps, fields, identifier};
+use super::field::{common_prefix_len, find_identifier, split_into_fields};
 use super::repeats::RestrictedValues;
 use super::restriction::Restriction;
 use super::role_detector::RoleDetector;
-use super::role_tags::{RoleTags, settled};
+use super::role_tags::{RoleTags, resolve_unknown_role};
 
 /// Longest key that becomes the type of a unit.
 const FIELD_BYTES_MAX: usize = 64;
@@ -30,11 +30,11 @@ struct FieldFinding {
 
 /// Marks and splits an object's units, which must be passed in document order.
 pub(super) struct UnitSplitter<'a> {
-    look: RoleDetector<'a>,
+    role_detector: RoleDetector<'a>,
     restricted: &'a RestrictedValues,
-    answers: &'a RoleTags,
+    role_tags: &'a RoleTags,
     /// The restricted elements enclosing the previous unit, outermost first. Nested units inherit their restrictions.
-    around: Vec<(Vec<PathStep>, Restriction)>,
+    enclosing: Vec<(Vec<PathStep>, Restriction)>,
 }
 
 impl<'a> UnitSplitter<'a> {
@@ -43,45 +43,45 @@ impl<'a> UnitSplitter<'a> {
         restricted: &'a RestrictedValues,
         role_tags: &'a RoleTags,
     ) -> Self {
-        Self { look: role_detector, restricted, answers: role_tags, around: Vec::new() }
+        Self { role_detector, restricted, role_tags, enclosing: Vec::new() }
     }
 
     /// Whether a unit needs neither a stricter marking nor splitting. Valid only if the same was true of all earlier units.
     pub(super) fn leaves_unchanged(&self, unit: &Unit) -> bool {
-        let (unit_finding, separable) = self.examine(unit, common_steps(&unit.attributes));
-        unit_finding.restriction.is_none() && separable.is_empty()
+        let (unit_finding, separable) = self.find_restrictions(unit, common_prefix_len(&unit.attributes));
+        unit_finding.restriction.is_empty() && separable.is_empty()
     }
 
     /// Marks the next unit. Yields it, followed by a new unit for each field that was split off.
-    pub(super) fn cut(&mut self, mut unit: Unit) -> impl Iterator<Item = MarkedUnit> + use<> {
+    pub(super) fn mark_and_split(&mut self, mut unit: Unit) -> impl Iterator<Item = MarkedUnit> + use<> {
         if let Some(first) = unit.attributes.first() {
             // An element's units are contiguous, so the first unit outside it ends the element.
-            while self.around.pop_if(|(element, _)| !first.path.starts_with(element)).is_some() {}
+            while self.enclosing.pop_if(|(element, _)| !first.path.starts_with(element)).is_some() {}
         }
-        let inherited = self.around.last().map(|(_, restriction)| restriction.clone()).unwrap_or_default();
-        unit.marking = inherited.applied_to(&unit.marking);
+        let inherited = self.enclosing.last().map(|(_, restriction)| restriction.clone()).unwrap_or_default();
+        unit.marking = inherited.apply_to(&unit.marking);
 
-        let depth = common_steps(&unit.attributes);
-        let (unit_finding, mut separable) = self.examine(&unit, depth);
-        if !unit_finding.restriction.is_none() {
+        let depth = common_prefix_len(&unit.attributes);
+        let (unit_finding, mut separable) = self.find_restrictions(&unit, depth);
+        if !unit_finding.restriction.is_empty() {
             if let Some(element) = find_list_member_path(&unit, depth) {
-                self.around.push((element.to_vec(), inherited.and(&unit_finding.restriction)));
+                self.enclosing.push((element.to_vec(), inherited.merge(&unit_finding.restriction)));
             }
-            unit.marking = unit_finding.restriction.applied_to(&unit.marking);
+            unit.marking = unit_finding.restriction.apply_to(&unit.marking);
         }
 
         // Split off only the fields that are still more sensitive than the unit.
         separable.retain(|(_, finding)| finding.restriction.tightens(&unit.marking));
-        let split_units = take_fields(&mut unit, depth, separable);
+        let split_units = split_off_fields(&mut unit, depth, separable);
         std::iter::once(MarkedUnit { unit, repeats: unit_finding.repeats }).chain(split_units)
     }
 
     /// Returns the restriction on the whole unit, and the restricted fields that can be split off.
-    fn examine(&self, unit: &Unit, depth: usize) -> (FieldFinding, Vec<(Range<usize>, FieldFinding)>) {
-        let schema = self.look.schema;
-        let subject = identifier(schema, unit);
-        let tagged_role = self.answers.on(unit);
-        let fields = fields(unit);
+    fn find_restrictions(&self, unit: &Unit, depth: usize) -> (FieldFinding, Vec<(Range<usize>, FieldFinding)>) {
+        let schema = self.role_detector.schema;
+        let subject = find_identifier(schema, unit);
+        let tagged_role = self.role_tags.find_role(unit);
+        let fields = split_into_fields(unit);
 
         let mut unit_finding = FieldFinding::default();
         let mut separable = Vec::new();
@@ -99,7 +99,7 @@ impl<'a> UnitSplitter<'a> {
             if fields.len() > 1 && (unit.kind == UnitKind::Container || is_comment) {
                 separable.push((field.clone(), finding));
             } else {
-                unit_finding.restriction = unit_finding.restriction.and(&finding.restriction);
+                unit_finding.restriction = unit_finding.restriction.merge(&finding.restriction);
                 unit_finding.repeats = unit_finding.repeats.or(finding.repeats);
             }
         }
@@ -115,19 +115,20 @@ impl<'a> UnitSplitter<'a> {
         subject: Option<&Attribute>,
         tagged_role: Option<IdentifierRole>,
     ) -> FieldFinding {
-        let detected_role = attributes.iter().map(|attribute| self.look.at(unit, attribute, subject)).max();
+        let detected_role =
+            attributes.iter().map(|attribute| self.role_detector.detect_role(unit, attribute, subject)).max();
 
         let mut finding = FieldFinding::default();
-        if let Some(source) = self.restricted.repeated_in(self.look.schema, unit, attributes) {
-            let role = settled(source.restriction.role, tagged_role);
+        if let Some(source) = self.restricted.find_in_field(self.role_detector.schema, unit, attributes) {
+            let role = resolve_unknown_role(source.restriction.role, tagged_role);
             finding.restriction = Restriction { limits: source.restriction.limits.clone(), role };
-            if !finding.restriction.is_none() {
+            if !finding.restriction.is_empty() {
                 finding.repeats = Some((source.unit, finding.restriction.clone()));
             }
         }
 
         // The more protective of the two roles wins.
-        let own_role = settled(detected_role.unwrap_or_default(), tagged_role);
+        let own_role = resolve_unknown_role(detected_role.unwrap_or_default(), tagged_role);
         finding.restriction.role = finding.restriction.role.max(own_role);
         finding
     }
@@ -138,7 +139,7 @@ fn find_list_member_path(unit: &Unit, depth: usize) -> Option<&[PathStep]> {
     let element = unit.attributes.first()?.path.get(..depth)?;
 
     // A single field must not restrict its siblings.
-    let is_field = unit.kind == UnitKind::Other && unit.uuid.is_none() && fields(unit).len() == 1;
+    let is_field = unit.kind == UnitKind::Other && unit.uuid.is_none() && split_into_fields(unit).len() == 1;
     if is_field || matches!(element.last(), None | Some(PathStep::Key(_))) {
         return None;
     }
@@ -154,7 +155,7 @@ fn key_at(attribute: &Attribute, depth: usize) -> Option<&str> {
 
 /// Moves fields out of `unit` into new units with stricter markings. Each field is a range of the unit's
 /// attributes, and the ranges must ascend.
-fn take_fields(unit: &mut Unit, depth: usize, fields: Vec<(Range<usize>, FieldFinding)>) -> Vec<MarkedUnit> {
+fn split_off_fields(unit: &mut Unit, depth: usize, fields: Vec<(Range<usize>, FieldFinding)>) -> Vec<MarkedUnit> {
     if fields.is_empty() {
         return Vec::new();
     }
@@ -177,7 +178,7 @@ fn take_fields(unit: &mut Unit, depth: usize, fields: Vec<(Range<usize>, FieldFi
             kind: UnitKind::Other,
             type_name: type_name.to_owned(),
             uuid: None,
-            marking: restriction.applied_to(&unit.marking),
+            marking: restriction.apply_to(&unit.marking),
             attributes: field_attributes,
         };
         new_units.push(MarkedUnit { unit: new_unit, repeats });

@@ -8,7 +8,7 @@ use iban::Iban;
 use regex::Regex;
 
 use super::ipv6;
-use super::mailbox::mailboxes;
+use super::mailbox::find_mailboxes;
 
 /// An identifier found in text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -26,11 +26,11 @@ pub(super) enum IdentifierMatch<'t> {
 }
 
 /// Calls `found` for each identifier until it returns `true`.
-pub(super) fn any_identifier(text: &str, found: &mut dyn FnMut(IdentifierMatch<'_>) -> bool) -> bool {
-    if text.contains('@') && mailboxes(text).map(IdentifierMatch::Mailbox).any(&mut *found) {
+pub(super) fn scan_identifiers(text: &str, found: &mut dyn FnMut(IdentifierMatch<'_>) -> bool) -> bool {
+    if text.contains('@') && find_mailboxes(text).map(IdentifierMatch::Mailbox).any(&mut *found) {
         return true;
     }
-    if (text.contains('.') || text.contains(':')) && addresses(text).any(&mut *found) {
+    if (text.contains('.') || text.contains(':')) && find_ip_addresses(text).any(&mut *found) {
         return true;
     }
 
@@ -38,17 +38,25 @@ pub(super) fn any_identifier(text: &str, found: &mut dyn FnMut(IdentifierMatch<'
     let digits = text.bytes().filter(u8::is_ascii_digit).count();
 
     let may_have_phone = digits >= PHONE_DIGITS_MIN && text.contains('+');
-    if may_have_phone && matches(&PHONE, text).any(|phone| is_phone(phone) && found(IdentifierMatch::Phone(phone))) {
+    if may_have_phone
+        && find_whole_matches(&PHONE, text).any(|phone| is_phone(phone) && found(IdentifierMatch::Phone(phone)))
+    {
         return true;
     }
 
     let may_have_iban = digits >= IBAN_DIGITS_MIN && text.bytes().any(|c| c.is_ascii_uppercase());
-    if may_have_iban && matches(&IBAN, text).filter_map(iban_in).map(IdentifierMatch::BankAccount).any(&mut *found) {
+    if may_have_iban
+        && find_whole_matches(&IBAN, text)
+            .filter_map(find_iban_prefix)
+            .map(IdentifierMatch::BankAccount)
+            .any(&mut *found)
+    {
         return true;
     }
 
     let may_have_card = digits >= CARD_DIGITS_MIN;
-    may_have_card && matches(&CARD, text).any(|card| is_card(card) && found(IdentifierMatch::PaymentCard(card)))
+    may_have_card
+        && find_whole_matches(&CARD, text).any(|card| is_card(card) && found(IdentifierMatch::PaymentCard(card)))
 }
 
 /// The length of the shortest E.164 numbers in use.
@@ -58,14 +66,15 @@ const IBAN_DIGITS_MIN: usize = 8;
 const CARD_DIGITS_MIN: usize = 14;
 
 /// Yields the text with defanging undone (`jane[@]ministry[.]example`), and then percent-decoded if that differs.
-pub(super) fn readings(text: &str) -> impl Iterator<Item = Cow<'_, str>> {
+pub(super) fn decode_variants(text: &str) -> impl Iterator<Item = Cow<'_, str>> {
     let plain = undo_defanging(text);
     let decoded = percent_decoded(&plain);
     [Some(plain), decoded.map(Cow::Owned)].into_iter().flatten()
 }
 
 fn undo_defanging(text: &str) -> Cow<'_, str> {
-    let mut plain = if text.is_ascii() { Cow::Borrowed(text) } else { text.chars().filter_map(narrow).collect() };
+    let mut plain =
+        if text.is_ascii() { Cow::Borrowed(text) } else { text.chars().filter_map(normalise_char).collect() };
     if !plain.contains(['[', '(', '{', '&']) {
         return plain;
     }
@@ -97,7 +106,7 @@ const DISGUISES: [(&str, &str); 16] = [
 ];
 
 /// Maps full-width characters to ASCII and drops invisible ones.
-fn narrow(c: char) -> Option<char> {
+fn normalise_char(c: char) -> Option<char> {
     match c {
         '\u{ad}' | '\u{200b}'..='\u{200f}' | '\u{2060}'..='\u{2064}' | '\u{feff}' => None,
         '\u{3002}' | '\u{ff61}' => Some('.'),
@@ -137,18 +146,19 @@ fn hex_byte(digits: [u8; 2]) -> Option<u8> {
     Some(high? << 4 | low?)
 }
 
-static PHONE: LazyLock<Regex> = LazyLock::new(|| pattern(r"\+[1-9][0-9](?:[ ()./-]{0,2}[0-9]){5,13}"));
-static IBAN: LazyLock<Regex> = LazyLock::new(|| pattern(r"[A-Z]{2}[0-9]{2}(?: ?[A-Z0-9]{4}){2,7}(?: ?[A-Z0-9]{1,3})?"));
+static PHONE: LazyLock<Regex> = LazyLock::new(|| compile_pattern(r"\+[1-9][0-9](?:[ ()./-]{0,2}[0-9]){5,13}"));
+static IBAN: LazyLock<Regex> =
+    LazyLock::new(|| compile_pattern(r"[A-Z]{2}[0-9]{2}(?: ?[A-Z0-9]{4}){2,7}(?: ?[A-Z0-9]{1,3})?"));
 static CARD: LazyLock<Regex> =
-    LazyLock::new(|| pattern(r"[2-6][0-9]{13,15}|[2-6][0-9]{3}(?:-[0-9]{4}){3}|[2-6][0-9]{3}(?: [0-9]{4}){3}"));
-static IPV4: LazyLock<Regex> = LazyLock::new(|| pattern(r"[0-9]{1,3}(?:\.[0-9]{1,3}){3}"));
+    LazyLock::new(|| compile_pattern(r"[2-6][0-9]{13,15}|[2-6][0-9]{3}(?:-[0-9]{4}){3}|[2-6][0-9]{3}(?: [0-9]{4}){3}"));
+static IPV4: LazyLock<Regex> = LazyLock::new(|| compile_pattern(r"[0-9]{1,3}(?:\.[0-9]{1,3}){3}"));
 
-fn pattern(text: &str) -> Regex {
+fn compile_pattern(text: &str) -> Regex {
     Regex::new(text).expect("a test compiles every pattern")
 }
 
 /// Returns the matches that are not part of a longer word or number.
-fn matches<'t>(pattern: &'static Regex, text: &'t str) -> impl Iterator<Item = &'t str> {
+fn find_whole_matches<'t>(pattern: &'static Regex, text: &'t str) -> impl Iterator<Item = &'t str> {
     pattern.find_iter(text).filter(move |found| is_whole_token(text, found)).map(|found| found.as_str())
 }
 
@@ -163,9 +173,9 @@ fn is_whole_token(text: &str, found: &regex::Match<'_>) -> bool {
     !extends_left && !extends_right
 }
 
-fn addresses(text: &str) -> impl Iterator<Item = IdentifierMatch<'_>> {
+fn find_ip_addresses(text: &str) -> impl Iterator<Item = IdentifierMatch<'_>> {
     let v4 = IPV4.find_iter(text).filter_map(move |found| parse_ipv4_match(text, found));
-    v4.chain(ipv6::addresses(text).map(|address| IdentifierMatch::Address(address.into(), false)))
+    v4.chain(ipv6::find_addresses(text).map(|address| IdentifierMatch::Address(address.into(), false)))
 }
 
 /// Parses four dotted numbers as an address, unless they are part of a longer word or number.
@@ -180,19 +190,19 @@ fn parse_ipv4_match<'t>(text: &'t str, found: regex::Match<'t>) -> Option<Identi
         return None;
     }
 
-    let is_version = announces_version(before) || ends_version(after);
+    let is_version = is_version_prefix(before) || is_version_suffix(after);
     Some(IdentifierMatch::Address(found.as_str().parse().ok()?, is_version))
 }
 
 /// The longest suffix of at most `bytes` bytes.
-pub(super) fn tail(text: &str, bytes: usize) -> &str {
+pub(super) fn take_suffix(text: &str, bytes: usize) -> &str {
     text.get(text.ceil_char_boundary(text.len().saturating_sub(bytes))..).unwrap_or_default()
 }
 
 /// Whether a text ends with `version`, `FileVersion="`, `build ` or the name of a product as in `Agent/`.
-fn announces_version(before: &str) -> bool {
+fn is_version_prefix(before: &str) -> bool {
     const CONTEXT_BYTES: usize = 40;
-    let before = tail(before, CONTEXT_BYTES);
+    let before = take_suffix(before, CONTEXT_BYTES);
     if let Some(product) = before.strip_suffix('/') {
         let product = product.rsplit([' ', '(', '"', '\'']).next().unwrap_or_default();
         return product.starts_with(char::is_uppercase) && !product.contains(['/', '.', ':']);
@@ -207,7 +217,7 @@ fn announces_version(before: &str) -> bool {
 }
 
 /// Whether a text starts with a phrase that follows a version number, such as `or later` or `and prior`.
-fn ends_version(after: &str) -> bool {
+fn is_version_suffix(after: &str) -> bool {
     let rest = after.strip_prefix(" or ").or_else(|| after.strip_prefix(" and ")).unwrap_or_default();
     ["earlier", "higher", "later", "newer", "older", "prior"].iter().any(|word| rest.starts_with(word))
 }
@@ -218,7 +228,7 @@ fn is_phone(text: &str) -> bool {
 }
 
 /// The longest prefix that is a valid IBAN. The match may include upper-case words after it.
-fn iban_in(text: &str) -> Option<&str> {
+fn find_iban_prefix(text: &str) -> Option<&str> {
     let beginnings = (IBAN_CHARS_MIN..=text.len()).rev().filter_map(|end| text.get(..end));
     beginnings.map(str::trim_end).find(|beginning| beginning.replace(' ', "").parse::<Iban>().is_ok())
 }
@@ -235,11 +245,11 @@ fn is_card(text: &str) -> bool {
         14 => matches!(leading(2), 36 | 38),
         _ => false,
     };
-    has_known_issuer && luhn(&digits)
+    has_known_issuer && has_valid_luhn_checksum(&digits)
 }
 
 /// ISO/IEC 7812-1, annex B.
-fn luhn(digits: &[u32]) -> bool {
+fn has_valid_luhn_checksum(digits: &[u32]) -> bool {
     let doubled = |(place, digit): (usize, &u32)| match place % 2 {
         0 => *digit,
         _ => digit * 2 / 10 + digit * 2 % 10,
@@ -253,8 +263,8 @@ mod tests {
 
     fn found(text: &str) -> Vec<String> {
         let mut all = Vec::new();
-        for reading in readings(text) {
-            any_identifier(&reading, &mut |found| {
+        for reading in decode_variants(text) {
+            scan_identifiers(&reading, &mut |found| {
                 all.push(format!("{found:?}"));
                 false
             });

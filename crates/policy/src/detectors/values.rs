@@ -6,10 +6,10 @@ use cresset_protocol::object::cti::{Attribute, Unit};
 use cresset_protocol::object::schema::{FieldRoles, Schema, UnitRole, ValueKind, ValueType};
 use data_encoding::BASE64;
 
-use super::field::{scalar_text, text};
-use super::names::{host_names, is_file_name, spellings};
+use super::field::{decode_text, scalar_text};
+use super::names::{find_host_names, is_file_name, list_spellings};
 use super::phrases::Phrase;
-use super::text::{IdentifierMatch, any_identifier, readings};
+use super::text::{IdentifierMatch, decode_variants, scan_identifiers};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ValueOccurrence {
@@ -21,7 +21,7 @@ pub(super) enum ValueOccurrence {
 
 /// Calls `on_value` for each value of a unit that must not leak: its main value, the indicators in its prose, and
 /// its name. `is_labelled` is false if only the identifier's role restricts the unit.
-pub(super) fn each_value(
+pub(super) fn for_each_value(
     schema: &dyn Schema,
     unit: &Unit,
     is_labelled: bool,
@@ -34,10 +34,10 @@ pub(super) fn each_value(
         _ => ValueOccurrence::Mention,
     };
 
-    let mut collector = ValueCollector { found: on_value, chars_min: CHARS_MIN };
+    let mut collector = ValueCollector { on_value, chars_min: CHARS_MIN };
     if let Some(value) = schema.value(unit).and_then(scalar_text) {
         let value_type = schema.value_type(unit).unwrap_or(ValueType::of(ValueKind::Other));
-        collector.of_indicator(&value, value_type, occurrence, is_labelled);
+        collector.add_indicator(&value, value_type, occurrence, is_labelled);
     }
 
     let mut name: Option<&Attribute> = None;
@@ -48,9 +48,9 @@ pub(super) fn each_value(
             name = Some(field);
         }
         if roles.has(FieldRoles::PROSE)
-            && let Some(prose) = text(field)
+            && let Some(prose) = decode_text(field)
         {
-            collector.of_prose(&prose, roles.has(FieldRoles::BODY));
+            collector.add_from_prose(&prose, roles.has(FieldRoles::BODY));
         }
     }
 
@@ -60,58 +60,58 @@ pub(super) fn each_value(
 }
 
 /// Calls `on_value` for the names of the organisation that created an object.
-pub(super) fn each_creator_name(
+pub(super) fn for_each_creator_name(
     schema: &dyn Schema,
     container: &Unit,
     on_value: &mut dyn FnMut(ValueOccurrence, &str, Phrase),
 ) {
-    let mut collector = ValueCollector { found: on_value, chars_min: NAME_CHARS_MIN };
+    let mut collector = ValueCollector { on_value, chars_min: NAME_CHARS_MIN };
     for field in &container.attributes {
         if schema.roles(container, field).has(FieldRoles::CREATOR_NAME | FieldRoles::CREATOR_ID) {
-            collector.add(ValueOccurrence::Mention, &text(field).unwrap_or_default());
+            collector.add(ValueOccurrence::Mention, &decode_text(field).unwrap_or_default());
         }
     }
 }
 
 struct ValueCollector<'f> {
-    found: &'f mut dyn FnMut(ValueOccurrence, &str, Phrase),
+    on_value: &'f mut dyn FnMut(ValueOccurrence, &str, Phrase),
     chars_min: usize,
 }
 
 impl ValueCollector<'_> {
     /// Adds an indicator's value to those that must not leak, with the parts and variants that would reveal it.
-    fn of_indicator(&mut self, value: &str, value_type: ValueType, occurrence: ValueOccurrence, is_labelled: bool) {
+    fn add_indicator(&mut self, value: &str, value_type: ValueType, occurrence: ValueOccurrence, is_labelled: bool) {
         let kind = value_type.single().unwrap_or(ValueKind::Other);
         match kind {
             ValueKind::Generic => return,
             // A victim's country or nationality identifies nobody, so other fields may repeat it unless it has its own label.
             ValueKind::Demographic | ValueKind::TargetCountry if !is_labelled => return,
-            ValueKind::Term => return self.of_prose(value, false),
+            ValueKind::Term => return self.add_from_prose(value, false),
             _ => {}
         }
 
         let is_name = value_type.is_name;
         let is_composite = value_type.second.is_some();
-        for reading in readings(value) {
+        for reading in decode_variants(value) {
             // A composite value has the form `domain|ip`.
             for part in reading.split(|c| is_composite && c == '|').map(str::trim) {
                 // Names may be shorter than other values, and "Acme GmbH" also appears as "Acme".
                 self.chars_min = if is_name { NAME_CHARS_MIN } else { CHARS_MIN };
-                self.add(occurrence, without_scheme(part));
-                if is_name && let Some(name) = without_legal_form(part) {
+                self.add(occurrence, strip_scheme(part));
+                if is_name && let Some(name) = strip_legal_form(part) {
                     self.add(ValueOccurrence::Mention, name);
                 }
 
                 self.chars_min = CHARS_MIN;
-                self.of_parts(part, occurrence, kind, is_labelled);
+                self.add_revealing_parts(part, occurrence, kind, is_labelled);
             }
         }
     }
 
     /// Adds parts and encodings that would reveal the value, such as a URL's host.
-    fn of_parts(&mut self, value: &str, occurrence: ValueOccurrence, kind: ValueKind, is_labelled: bool) {
+    fn add_revealing_parts(&mut self, value: &str, occurrence: ValueOccurrence, kind: ValueKind, is_labelled: bool) {
         if value.contains(char::is_whitespace) {
-            return self.of_prose(value, false);
+            return self.add_from_prose(value, false);
         }
 
         if !value.contains('/')
@@ -125,8 +125,8 @@ impl ValueCollector<'_> {
         } else if value.contains(['/', ':', '|']) {
             // A URL. A restricted link to a report does not make the hosting site sensitive.
             if kind != ValueKind::Link {
-                let host = without_scheme(value).split(['/', '?', '#']).next().unwrap_or_default();
-                self.of_word(host);
+                let host = strip_scheme(value).split(['/', '?', '#']).next().unwrap_or_default();
+                self.add_from_word(host);
             }
         } else if let Some((first_label, parent_domain)) = value.split_once('.') {
             // A host name. It may be repeated without `www`, or as the bare name of the machine.
@@ -139,27 +139,30 @@ impl ValueCollector<'_> {
     }
 
     /// Adds the indicators that a text mentions. A short report body is also added whole, to detect verbatim copies.
-    fn of_prose(&mut self, prose: &str, is_body: bool) {
-        if is_body && let Some(phrase) = Phrase::of(prose).filter(|all| !all.is_cut && all.chars >= TOKEN_CHARS_MIN) {
-            (self.found)(ValueOccurrence::Mention, prose, phrase);
+    fn add_from_prose(&mut self, prose: &str, is_body: bool) {
+        if is_body
+            && let Some(phrase) =
+                Phrase::from_text(prose).filter(|all| !all.is_truncated && all.chars >= TOKEN_CHARS_MIN)
+        {
+            (self.on_value)(ValueOccurrence::Mention, prose, phrase);
         }
 
-        for reading in readings(prose) {
+        for reading in decode_variants(prose) {
             let words = reading.split(|c: char| c.is_whitespace() || "\"'`<>(),;".contains(c));
             for word in words.map(|word| word.trim_matches(|c: char| !c.is_alphanumeric())) {
                 if word.contains("://") {
-                    self.add(ValueOccurrence::Mention, without_scheme(word));
+                    self.add(ValueOccurrence::Mention, strip_scheme(word));
                 } else if word.len() >= CHARS_MIN {
-                    self.of_word(word);
+                    self.add_from_word(word);
                 }
             }
         }
     }
 
     /// Adds the IP and email addresses, host names, hashes and similar tokens found in one word.
-    fn of_word(&mut self, word: &str) {
+    fn add_from_word(&mut self, word: &str) {
         let mut has_personal_identifier = false;
-        any_identifier(word, &mut |identifier| {
+        scan_identifiers(word, &mut |identifier| {
             match identifier {
                 IdentifierMatch::Address(address, _) => self.add(ValueOccurrence::Mention, &address.to_string()),
                 IdentifierMatch::Mailbox(text)
@@ -176,7 +179,7 @@ impl ValueCollector<'_> {
 
         // The domain of an email address is shared with others, so it is not added by itself.
         if !has_personal_identifier {
-            for host in host_names(word).filter(|host| is_host(host)) {
+            for host in find_host_names(word).filter(|host| is_host(host)) {
                 self.add(ValueOccurrence::Mention, &host);
             }
         }
@@ -187,9 +190,9 @@ impl ValueCollector<'_> {
     }
 
     fn add(&mut self, occurrence: ValueOccurrence, value: &str) {
-        for spelling in spellings(&value.to_lowercase()) {
-            if let Some(phrase) = Phrase::of(&spelling).filter(|phrase| self.is_distinctive(&spelling, phrase)) {
-                (self.found)(occurrence, &spelling, phrase);
+        for spelling in list_spellings(&value.to_lowercase()) {
+            if let Some(phrase) = Phrase::from_text(&spelling).filter(|phrase| self.is_distinctive(&spelling, phrase)) {
+                (self.on_value)(occurrence, &spelling, phrase);
             }
         }
     }
@@ -210,14 +213,14 @@ const DIGITS_MIN: usize = 7;
 const TOKEN_CHARS_MIN: usize = 12;
 
 /// Strips the URL scheme, so that defanged `hxxps://` matches `https://`.
-fn without_scheme(value: &str) -> &str {
+fn strip_scheme(value: &str) -> &str {
     match value.split_once("://") {
         Some((scheme, rest)) if !scheme.contains([' ', '/', '.']) => rest,
         _ => value,
     }
 }
 
-fn without_legal_form(name: &str) -> Option<&str> {
+fn strip_legal_form(name: &str) -> Option<&str> {
     const FORMS: [&str; 24] = [
         "ab", "ag", "aps", "as", "bv", "co", "corp", "ev", "gmbh", "inc", "kft", "kg", "llc", "ltd", "nv", "oy", "plc",
         "sa", "sarl", "sas", "se", "spa", "srl", "sro",

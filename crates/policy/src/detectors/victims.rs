@@ -9,7 +9,7 @@ use cresset_protocol::object::marking::IdentifierRole;
 use cresset_protocol::object::schema::{Schema, ValueKind};
 use cresset_protocol::object::units::Units;
 
-use super::field::{labels, text};
+use super::field::{decode_text, iter_labels};
 use crate::input::Sector;
 
 /// Countries and sectors of an object's victims.
@@ -33,7 +33,7 @@ impl Victims {
                 victims.countries.extend(unit.attributes.iter().filter(is_country).filter_map(parse_country));
             }
             if unit.kind == UnitKind::Tag {
-                victims.sectors.extend(labels(schema, &unit).filter_map(|(_, tag)| sector(&tag)));
+                victims.sectors.extend(iter_labels(schema, &unit).filter_map(|(_, tag)| parse_sector_tag(&tag)));
             }
             victims.countries.extend(find_target_country(schema, &unit));
         }
@@ -54,11 +54,11 @@ fn find_target_country(schema: &dyn Schema, unit: &Unit) -> Option<Country> {
 }
 
 fn parse_country(field: &Attribute) -> Option<Country> {
-    Country::parse(&text(field)?).ok()
+    Country::parse(&decode_text(field)?).ok()
 }
 
 /// Parses the affected sector from a MISP galaxy tag, or a tag of the `nis`, `nis2` or `eu-nis-sector-and-subsectors` taxonomy.
-fn sector(tag: &str) -> Option<Sector> {
+fn parse_sector_tag(tag: &str) -> Option<Sector> {
     let (scheme, value) = tag.strip_suffix('"')?.split_once("=\"")?;
     let names_sector = matches!(
         scheme,
@@ -68,11 +68,11 @@ fn sector(tag: &str) -> Option<Sector> {
             | "eu-nis-sector-and-subsectors:eu-nis-oes"
             | "misp-galaxy:sector"
     );
-    if names_sector { named(&value.to_ascii_lowercase()) } else { None }
+    if names_sector { parse_sector_name(&value.to_ascii_lowercase()) } else { None }
 }
 
 /// Maps a sector name from MISP's taxonomies to a sector of Directive (EU) 2022/2555, annexes I and II.
-fn named(value: &str) -> Option<Sector> {
+fn parse_sector_name(value: &str) -> Option<Sector> {
     Some(match value {
         // Annex I: sectors of high criticality.
         "energy" | "electric" | "gas" | "oil" => Sector::Energy,
@@ -112,7 +112,7 @@ mod tests {
 
     #[test]
     fn sectors_are_read_from_the_taxonomies_that_name_them() {
-        let check = |tag: &str, expected| assert_eq!(sector(tag), expected, "{tag}");
+        let check = |tag: &str, expected| assert_eq!(parse_sector_tag(tag), expected, "{tag}");
         check("nis2:impact-sectors-impacted=\"health\"", Some(Sector::Health));
         check("eu-nis-sector-and-subsectors:eu-nis-oes=\"digitalinfrastructure\"", Some(Sector::DigitalInfrastructure));
         check("misp-galaxy:sector=\"Government, Administration\"", Some(Sector::PublicAdministration));

@@ -7,7 +7,7 @@ use std::thread;
 
 use super::EngineError;
 use crate::bundle::BUNDLE_BYTES_MAX;
-use crate::statement::without_quotes_and_comments;
+use crate::statement::mask_strings_and_comments;
 
 /// Maximum number of operators and brackets in a policy, which bounds its nesting depth.
 pub(crate) const OPERATORS_MAX: usize = 128;
@@ -15,12 +15,12 @@ pub(crate) const OPERATORS_MAX: usize = 128;
 const STACK_BYTES: usize = 64 << 20;
 
 /// Returns an error message if the text exceeds a limit.
-pub(crate) fn excess(policies: &str) -> Option<String> {
+pub(crate) fn find_exceeded_limit(policies: &str) -> Option<String> {
     if policies.len() > BUNDLE_BYTES_MAX {
         return Some(format!("the policies are {} bytes long, but the limit is {BUNDLE_BYTES_MAX}", policies.len()));
     }
 
-    let most = without_quotes_and_comments(policies).split(';').map(operators).max().unwrap_or(0);
+    let most = mask_strings_and_comments(policies).split(';').map(count_operators).max().unwrap_or(0);
     if most > OPERATORS_MAX {
         return Some(format!("a policy has {most} operators and brackets, but the limit is {OPERATORS_MAX}"));
     }
@@ -28,7 +28,7 @@ pub(crate) fn excess(policies: &str) -> Option<String> {
 }
 
 /// Counts the tokens that can nest expressions: brackets, operators, `.` and `if`.
-fn operators(policy: &str) -> usize {
+fn count_operators(policy: &str) -> usize {
     let mut count = 0;
     let mut previous = ' ';
     for symbol in policy.chars() {
@@ -45,7 +45,9 @@ fn operators(policy: &str) -> usize {
 }
 
 /// Runs `work` on a thread with a large stack.
-pub(crate) fn with_stack<T: Send>(work: impl FnOnce() -> Result<T, EngineError> + Send) -> Result<T, EngineError> {
+pub(crate) fn run_with_large_stack<T: Send>(
+    work: impl FnOnce() -> Result<T, EngineError> + Send,
+) -> Result<T, EngineError> {
     thread::scope(|scope| {
         let thread = thread::Builder::new().name("policy-load".to_owned()).stack_size(STACK_BYTES);
         let running = thread.spawn_scoped(scope, work).map_err(EngineError::Thread)?;

@@ -8,7 +8,7 @@ use cresset_protocol::object::cti::ObjectKind;
 use cresset_protocol::object::marking::{HeldReason, IdentifierRole, Pap, Tlp};
 use serde_json::Value;
 
-use super::unlabelled::normal_source;
+use super::unlabelled::normalise_source;
 use crate::cedar::{CLASS, CONTENT};
 use crate::input::words::PolicyEnum;
 use crate::input::{Anchoring, CarrierScope, ClientKind, ExportDestination, Lane, PersonalData, Sector};
@@ -21,10 +21,10 @@ pub(super) struct ImpossibleComparison {
 }
 
 /// The first impossible comparison of a policy in Cedar's JSON form.
-pub(super) fn impossible(policy: &Value) -> Option<ImpossibleComparison> {
+pub(super) fn find_impossible_comparison(policy: &Value) -> Option<ImpossibleComparison> {
     match policy {
         Value::Object(map) => {
-            if let Some(found) = entity(policy) {
+            if let Some(found) = check_entity_id(policy) {
                 return Some(found);
             }
             map.iter().find_map(|(operator, operand)| find_in_operation(operator, operand))
@@ -36,15 +36,15 @@ pub(super) fn impossible(policy: &Value) -> Option<ImpossibleComparison> {
 
 fn find_in_operation(operator: &str, operand: &Value) -> Option<ImpossibleComparison> {
     if COMPARISONS.contains(&operator)
-        && let Some(found) = comparison(operand)
+        && let Some(found) = check_comparison(operand)
     {
         return Some(found);
     }
-    impossible(operand)
+    find_impossible_comparison(operand)
 }
 
 /// Finds an entity id that no input can have. Cedar checks action ids itself.
-fn entity(uid: &Value) -> Option<ImpossibleComparison> {
+fn check_entity_id(uid: &Value) -> Option<ImpossibleComparison> {
     let kind = uid.get("type")?.as_str()?;
     let id = uid.get("id")?.as_str()?;
     let ids = match kind {
@@ -57,7 +57,7 @@ fn entity(uid: &Value) -> Option<ImpossibleComparison> {
         _ => return None,
     };
 
-    if ids.hold(id) {
+    if ids.contains(id) {
         return None;
     }
     Some(ImpossibleComparison { attribute: kind.to_owned(), word: id.to_owned(), known: ids.to_string() })
@@ -65,18 +65,18 @@ fn entity(uid: &Value) -> Option<ImpossibleComparison> {
 
 const COMPARISONS: [&str; 5] = ["==", "!=", "contains", "containsAll", "containsAny"];
 
-fn comparison(sides: &Value) -> Option<ImpossibleComparison> {
+fn check_comparison(sides: &Value) -> Option<ImpossibleComparison> {
     let left = sides.get("left")?;
     let right = sides.get("right")?;
-    compared(left, right).or_else(|| compared(right, left))
+    check_attribute_against_literal(left, right).or_else(|| check_attribute_against_literal(right, left))
 }
 
-fn compared(attribute: &Value, literal: &Value) -> Option<ImpossibleComparison> {
+fn check_attribute_against_literal(attribute: &Value, literal: &Value) -> Option<ImpossibleComparison> {
     let access = attribute.get(".")?;
     let variable = access.get("left")?.get("Var")?.as_str()?;
     let name = access.get("attr")?.as_str()?;
-    let values = ValidValues::of(variable, name)?;
-    let word = literals(literal).find(|word| !values.hold(word))?;
+    let values = ValidValues::from_attribute(variable, name)?;
+    let word = extract_strings(literal).find(|word| !values.contains(word))?;
     Some(ImpossibleComparison {
         attribute: format!("{variable}.{name}"),
         word: word.to_owned(),
@@ -85,7 +85,7 @@ fn compared(attribute: &Value, literal: &Value) -> Option<ImpossibleComparison> 
 }
 
 /// The texts of a literal: itself, or the members of a set.
-fn literals(json: &Value) -> impl Iterator<Item = &str> {
+fn extract_strings(json: &Value) -> impl Iterator<Item = &str> {
     let members = json.get("Set").and_then(Value::as_array);
     let each = members.map_or(std::slice::from_ref(json), Vec::as_slice);
     each.iter().filter_map(|value| value.get("Value")?.as_str())
@@ -104,7 +104,7 @@ enum ValidValues {
 
 impl ValidValues {
     /// The values that `variable.attribute` can have in a rule, or `None` if they are not restricted.
-    fn of(variable: &str, attribute: &str) -> Option<Self> {
+    fn from_attribute(variable: &str, attribute: &str) -> Option<Self> {
         Some(match (variable, attribute) {
             ("principal", "status") => Self::Words(HubStatus::WORDS),
             ("principal", "pqCustody") => Self::Words(PqCustody::WORDS),
@@ -130,14 +130,14 @@ impl ValidValues {
         })
     }
 
-    fn hold(&self, word: &str) -> bool {
+    fn contains(&self, word: &str) -> bool {
         match self {
             Self::Words(words) => words.contains(&word),
             Self::WordsOrNone(words) => word.is_empty() || words.contains(&word),
             Self::Countries => Country::parse(word).is_ok(),
             Self::Groups => GroupId::from_hex(word).is_ok(),
             Self::Hubs => HubId::from_hex(word).is_ok(),
-            Self::Sources => !word.is_empty() && normal_source(word) == word,
+            Self::Sources => !word.is_empty() && normalise_source(word) == word,
         }
     }
 }

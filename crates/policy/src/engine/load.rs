@@ -24,9 +24,9 @@ const WITHDRAW: &str = PolicyAction::Withdraw.action();
 /// Rules without `@rank` are reported after ranked ones.
 const RANK_DEFAULT: u32 = 1_000;
 
-pub(super) fn engine(bundles: &[PolicyBundle]) -> Result<Engine, EngineError> {
-    let mut builder = EngineBuilder::begin(check_layers(bundles)?)?;
-    bundles.iter().try_for_each(|bundle| builder.add(bundle))?;
+pub(super) fn build_engine(bundles: &[PolicyBundle]) -> Result<Engine, EngineError> {
+    let mut builder = EngineBuilder::new(check_layers(bundles)?)?;
+    bundles.iter().try_for_each(|bundle| builder.add_bundle(bundle))?;
     Ok(Engine { bundles: bundles.iter().map(PolicyBundle::digest).collect(), ..builder.engine })
 }
 
@@ -41,7 +41,7 @@ fn check_layers(bundles: &[PolicyBundle]) -> Result<&PolicyBundle, EngineError> 
     if *baseline == PolicyBundle::baseline() { Ok(baseline) } else { Err(EngineError::Baseline) }
 }
 
-fn actions() -> impl Iterator<Item = &'static str> {
+fn list_action_names() -> impl Iterator<Item = &'static str> {
     PolicyAction::ALL.into_iter().map(PolicyAction::action).chain([OBLIGE, LABEL])
 }
 
@@ -54,33 +54,34 @@ pub(crate) struct EngineBuilder {
 
 impl EngineBuilder {
     /// Starts with the baseline's schema and no policies.
-    pub(crate) fn begin(baseline: &PolicyBundle) -> Result<Self, EngineError> {
+    pub(crate) fn new(baseline: &PolicyBundle) -> Result<Self, EngineError> {
         // Logs and saved plans name the baseline by a digest that covers its schema, so a later attribute is declared here.
         let schema_text = baseline.schema.replacen("type Release = {", "type Release = { history: Bool,", 1);
-        let (schema, _warnings) = Schema::from_cedarschema_str(&schema_text).map_err(|e| text(baseline, e))?;
+        let (schema, _warnings) =
+            Schema::from_cedarschema_str(&schema_text).map_err(|e| policy_text_error(baseline, e))?;
 
         // Cedar evaluates every policy in a set, so each action gets a set of its own.
         let entity_builder = EntityBuilder::new()?;
         let mut policies_by_action = BTreeMap::new();
-        for name in actions() {
-            let action = entity_builder.action(name);
+        for name in list_action_names() {
+            let action = entity_builder.action_uid(name);
             policies_by_action.insert(name, ActionPolicies { action, policies: PolicySet::new() });
         }
 
         let engine = Engine {
-            rulebooks: policies_by_action,
-            rules: Rule::built_in().into_iter().map(|rule| (rule.id.clone(), Arc::new(rule))).collect(),
+            policies_by_action,
+            rules: Rule::built_in_rules().into_iter().map(|rule| (rule.id.clone(), Arc::new(rule))).collect(),
             obligations: BTreeMap::new(),
             generalises: false,
             defaults: BTreeMap::new(),
             bundles: Vec::new(),
             schema_digest: baseline.schema_digest(),
-            clock_matters: false,
+            reads_clock: false,
             reads_anchoring: false,
             mentions_sector: false,
             mentions_public_body: false,
             schema,
-            vocabulary: entity_builder,
+            entity_builder,
             cache: RwLock::default(),
         };
         Ok(Self { validator: Validator::new(engine.schema.clone()), engine })
@@ -91,26 +92,27 @@ impl EngineBuilder {
     }
 
     /// A rule of one layer by its `@id`.
-    pub(crate) fn rule(&self, layer: Layer, id: &str) -> Option<Arc<Rule>> {
-        self.engine.rules.get(&id_above(layer, id)).or_else(|| self.engine.rules.get(id)).cloned()
+    pub(crate) fn find_rule(&self, layer: Layer, id: &str) -> Option<Arc<Rule>> {
+        self.engine.rules.get(&qualify_rule_id(layer, id)).or_else(|| self.engine.rules.get(id)).cloned()
     }
 
-    pub(crate) fn add(&mut self, bundle: &PolicyBundle) -> Result<(), EngineError> {
-        if let Some(excess) = bounds::excess(&bundle.policies) {
-            return Err(text(bundle, excess));
+    pub(crate) fn add_bundle(&mut self, bundle: &PolicyBundle) -> Result<(), EngineError> {
+        if let Some(excess) = bounds::find_exceeded_limit(&bundle.policies) {
+            return Err(policy_text_error(bundle, excess));
         }
 
-        let parsed: PolicySet = bundle.policies.parse().map_err(|e: cedar_policy::ParseErrors| text(bundle, e))?;
+        let parsed: PolicySet =
+            bundle.policies.parse().map_err(|e: cedar_policy::ParseErrors| policy_text_error(bundle, e))?;
         if parsed.templates().next().is_some() {
-            return Err(text(bundle, "templates are not supported"));
+            return Err(policy_text_error(bundle, "templates are not supported"));
         }
 
         let result = self.validator.validate(&parsed, ValidationMode::Strict);
         if let Some(error) = result.validation_errors().next() {
-            return Err(text(bundle, error));
+            return Err(policy_text_error(bundle, error));
         }
         if let Some(warning) = result.validation_warnings().find(|warning| never_applies(warning)) {
-            return Err(text(bundle, warning));
+            return Err(policy_text_error(bundle, warning));
         }
 
         parsed.policies().try_for_each(|policy| self.add_policy(bundle, policy))
@@ -122,12 +124,12 @@ impl EngineBuilder {
 
         let rule = self.parse_rule(bundle.layer, policy).map_err(annotation_error)?;
         let id = rule.id.clone();
-        self.check_tightens(bundle, policy, &id)?;
+        self.check_only_restricts(bundle, policy, &id)?;
         self.register_rule(rule, policy).map_err(annotation_error)?;
 
         // Cedar checks types but not values, so a `forbid` with a misspelt value would protect nothing.
-        let json = policy.to_json().map_err(|e| text(bundle, e))?;
-        if let Some(ImpossibleComparison { attribute, word, known }) = literals::impossible(&json) {
+        let json = policy.to_json().map_err(|e| policy_text_error(bundle, e))?;
+        if let Some(ImpossibleComparison { attribute, word, known }) = literals::find_impossible_comparison(&json) {
             return Err(EngineError::Word { bundle: bundle.name.clone(), policy: id, attribute, word, known });
         }
         self.record_used_attributes(&json);
@@ -135,9 +137,9 @@ impl EngineBuilder {
         // Cedar reports deciding policies by id, so the policy takes the id of its rule.
         let renamed = policy.new_id(PolicyId::new(&id));
         let actions = policy.action_constraint();
-        for set in self.engine.rulebooks.values_mut() {
-            if is_among(&actions, &set.action) {
-                set.policies.add(renamed.clone()).map_err(|e| text(bundle, e))?;
+        for set in self.engine.policies_by_action.values_mut() {
+            if includes_action(&actions, &set.action) {
+                set.policies.add(renamed.clone()).map_err(|e| policy_text_error(bundle, e))?;
             }
         }
         Ok(())
@@ -156,7 +158,7 @@ impl EngineBuilder {
         // Prefix an id that a lower layer uses, so that a new consortium rule cannot stop a national policy from loading.
         let is_used_below = self.engine.rules.get(id).is_some_and(|other| other.layer != layer);
         Ok(Rule {
-            id: if is_used_below { id_above(layer, id) } else { id.to_owned() },
+            id: if is_used_below { qualify_rule_id(layer, id) } else { id.to_owned() },
             words: reason.to_owned(),
             clause: policy.annotation("clause").map(str::to_owned),
             review: policy.annotation("review") == Some("true"),
@@ -167,7 +169,7 @@ impl EngineBuilder {
 
     /// Stores a rule under its id, with the obligation or default label that it carries.
     fn register_rule(&mut self, rule: Rule, policy: &Policy) -> Result<(), RuleAnnotationError> {
-        if let Some(obligation) = self.obligation(policy)? {
+        if let Some(obligation) = self.parse_obligation(policy)? {
             // Generalising releases victim data, which only the national layer may decide.
             let generalises = obligation.forms().is_some();
             if generalises && rule.layer != Layer::National {
@@ -177,7 +179,7 @@ impl EngineBuilder {
             self.engine.obligations.insert(rule.id.clone(), obligation);
         }
 
-        if let Some(tlp) = self.default_tlp(policy)? {
+        if let Some(tlp) = self.parse_default_tlp(policy)? {
             self.engine.defaults.insert(rule.id.clone(), tlp);
         }
 
@@ -189,8 +191,9 @@ impl EngineBuilder {
 
     /// Notes which optional inputs a policy reads. Callers and caches may ignore those that no policy reads.
     fn record_used_attributes(&mut self, policy: &Value) {
-        self.engine.clock_matters |= reads(policy, "context", "now") || reads(policy, "resource", "logged");
-        self.engine.reads_anchoring |= reads(policy, "resource", "anchoring");
+        self.engine.reads_clock |=
+            reads_attribute(policy, "context", "now") || reads_attribute(policy, "resource", "logged");
+        self.engine.reads_anchoring |= reads_attribute(policy, "resource", "anchoring");
 
         // Search the whole rule, because it can reach the principal through any expression.
         let whole_rule = policy.to_string();
@@ -198,8 +201,8 @@ impl EngineBuilder {
         self.engine.mentions_public_body |= whole_rule.contains("publicBody");
     }
 
-    fn obligation(&self, policy: &Policy) -> Result<Option<Obligation>, RuleAnnotationError> {
-        let obliges = policy.effect() == Effect::Permit && self.is_only_about(policy, OBLIGE);
+    fn parse_obligation(&self, policy: &Policy) -> Result<Option<Obligation>, RuleAnnotationError> {
+        let obliges = policy.effect() == Effect::Permit && self.has_only_action(policy, OBLIGE);
         match (policy.annotation("obligation"), obliges) {
             (Some(name), true) => Obligation::from_name(name).map(Some).ok_or(RuleAnnotationError::ObligationUnknown),
             (None, false) => Ok(None),
@@ -207,8 +210,8 @@ impl EngineBuilder {
         }
     }
 
-    fn default_tlp(&self, policy: &Policy) -> Result<Option<Tlp>, RuleAnnotationError> {
-        let labels = policy.effect() == Effect::Permit && self.is_only_about(policy, LABEL);
+    fn parse_default_tlp(&self, policy: &Policy) -> Result<Option<Tlp>, RuleAnnotationError> {
+        let labels = policy.effect() == Effect::Permit && self.has_only_action(policy, LABEL);
         match (policy.annotation("tlp"), labels) {
             (Some("GREEN"), true) => Ok(Some(Tlp::Green)),
             (Some("AMBER"), true) => Ok(Some(Tlp::Amber)),
@@ -223,9 +226,10 @@ impl EngineBuilder {
     /// Checks that an upper-layer policy can only tighten. It may `forbid`, or `permit` the action `oblige`; the consortium may
     /// also `permit` `relay` and `label`. It may not `forbid` `oblige` or `label`, which would lift an obligation or a stricter
     /// default label.
-    fn check_tightens(&self, bundle: &PolicyBundle, policy: &Policy, id: &str) -> Result<(), EngineError> {
-        let touches = |action: &str| is_among(&policy.action_constraint(), &self.engine.vocabulary.action(action));
-        let is_only = |actions: &[&str]| actions.iter().any(|action| self.is_only_about(policy, action));
+    fn check_only_restricts(&self, bundle: &PolicyBundle, policy: &Policy, id: &str) -> Result<(), EngineError> {
+        let touches =
+            |action: &str| includes_action(&policy.action_constraint(), &self.engine.entity_builder.action_uid(action));
+        let is_only = |actions: &[&str]| actions.iter().any(|action| self.has_only_action(policy, action));
 
         let is_allowed = match (bundle.layer, policy.effect()) {
             (Layer::Baseline, _) => true,
@@ -244,12 +248,12 @@ impl EngineBuilder {
         }
     }
 
-    fn is_only_about(&self, policy: &Policy, action: &str) -> bool {
-        matches!(policy.action_constraint(), ActionConstraint::Eq(uid) if uid == self.engine.vocabulary.action(action))
+    fn has_only_action(&self, policy: &Policy, action: &str) -> bool {
+        matches!(policy.action_constraint(), ActionConstraint::Eq(uid) if uid == self.engine.entity_builder.action_uid(action))
     }
 }
 
-pub(crate) fn is_among(actions: &ActionConstraint, action: &EntityUid) -> bool {
+pub(crate) fn includes_action(actions: &ActionConstraint, action: &EntityUid) -> bool {
     match actions {
         ActionConstraint::Any => true,
         ActionConstraint::Eq(uid) => uid == action,
@@ -258,7 +262,7 @@ pub(crate) fn is_among(actions: &ActionConstraint, action: &EntityUid) -> bool {
 }
 
 /// The qualified id of a rule whose `@id` is also used in a lower layer.
-fn id_above(layer: Layer, id: &str) -> String {
+fn qualify_rule_id(layer: Layer, id: &str) -> String {
     format!("{}/{id}", layer.name())
 }
 
@@ -273,21 +277,21 @@ fn is_rule_id(id: &str) -> bool {
 }
 
 /// Whether a policy reads an attribute of a variable, or the variable as a whole. Walks Cedar's JSON form of the policy.
-fn reads(json: &Value, owner: &str, attribute: &str) -> bool {
+fn reads_attribute(json: &Value, owner: &str, attribute: &str) -> bool {
     match json {
         Value::Object(map) => map.iter().any(|(operator, operand)| match operator.as_str() {
             "Var" => operand == owner,
-            "." | "has" if operand.get("left").and_then(variable) == Some(owner) => {
+            "." | "has" if operand.get("left").and_then(variable_name) == Some(owner) => {
                 operand.get("attr").is_none_or(|name| name == attribute)
             }
-            _ => reads(operand, owner, attribute),
+            _ => reads_attribute(operand, owner, attribute),
         }),
-        Value::Array(items) => items.iter().any(|item| reads(item, owner, attribute)),
+        Value::Array(items) => items.iter().any(|item| reads_attribute(item, owner, attribute)),
         _ => false,
     }
 }
 
-fn variable(json: &Value) -> Option<&str> {
+fn variable_name(json: &Value) -> Option<&str> {
     json.get("Var")?.as_str()
 }
 
@@ -299,7 +303,7 @@ fn annotation_error(bundle: &PolicyBundle, policy: &Policy, fault: RuleAnnotatio
     EngineError::Annotation { bundle: bundle.name.clone(), policy: id, fault }
 }
 
-fn text(bundle: &PolicyBundle, reason: impl std::fmt::Display) -> EngineError {
+fn policy_text_error(bundle: &PolicyBundle, reason: impl std::fmt::Display) -> EngineError {
     EngineError::Text { bundle: bundle.name.clone(), reason: reason.to_string() }
 }
 
@@ -310,6 +314,6 @@ impl Engine {
     /// A bundle that does not parse, does not validate against its schema, lacks `@id` or `@words`, repeats an id, names an
     /// unknown obligation, or could widen what the layers below allow.
     pub fn with_bundles(bundles: &[PolicyBundle]) -> Result<Self, EngineError> {
-        bounds::with_stack(|| engine(bundles))
+        bounds::run_with_large_stack(|| build_engine(bundles))
     }
 }

@@ -90,12 +90,12 @@ fn the_cache_never_outlives_what_time_changes() {
     );
     let clocked = clocked.unwrap();
     assert!(at(&clocked, NOW.0 + 5) && !at(&clocked, NOW.0 + 6), "a policy that reads the clock gets it");
-    assert!(!engine.clock_matters && clocked.clock_matters);
+    assert!(!engine.reads_clock && clocked.reads_clock);
     let hidden = national(
         r#"@id("old") @words("x") forbid (principal, action == Action::"release", resource)
         when { {it: resource}.it has logged };"#,
     );
-    assert!(hidden.unwrap().clock_matters, "so does one that reads it behind a name of its own");
+    assert!(hidden.unwrap().reads_clock, "so does one that reads it behind a name of its own");
 }
 
 #[test]
@@ -103,7 +103,7 @@ fn inputs_and_entities_fit_the_schema() {
     let engine = Engine::baseline().unwrap();
     for seed in 0..500 {
         let case = cases::case(seed);
-        let checked = engine.evaluate_checked(&case, Some(engine.schema()));
+        let checked = engine.evaluate_or_deny(&case, Some(engine.schema()));
         assert_eq!(checked, engine.evaluate(&case), "seed {seed}");
         assert!(checked.rules.iter().all(|rule| rule.id != EVALUATION_FAILED), "seed {seed}");
     }

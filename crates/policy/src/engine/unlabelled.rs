@@ -4,7 +4,7 @@ use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::cti::CtiObject;
 use cresset_protocol::object::marking::Tlp;
 
-use super::{Engine, reasons};
+use super::{Engine, deciding_rule_ids};
 
 /// The Cedar action whose rules assign a default TLP to unlabelled content.
 pub(super) const LABEL: &str = "label";
@@ -13,12 +13,19 @@ impl Engine {
     /// The default TLP for a source's unlabelled content: the strictest among the matching rules. It is AMBER+STRICT if no rule
     /// matches or the source is empty, and RED if a rule fails to evaluate.
     pub fn default_tlp(&self, source: &str) -> Tlp {
-        let source = normal_source(source);
+        let source = normalise_source(source);
         if source.is_empty() {
             return Tlp::AmberStrict;
         }
-        let Some(answer) = self.ask(&self.vocabulary.unlabelled(&source), LABEL, None) else { return Tlp::Red };
-        reasons(&answer).into_iter().filter_map(|id| self.defaults.get(id).copied()).max().unwrap_or(Tlp::AmberStrict)
+        let Some(answer) = self.run_authorizer(&self.entity_builder.build_unlabelled_input(&source), LABEL, None)
+        else {
+            return Tlp::Red;
+        };
+        deciding_rule_ids(&answer)
+            .into_iter()
+            .filter_map(|id| self.defaults.get(id).copied())
+            .max()
+            .unwrap_or(Tlp::AmberStrict)
     }
 
     /// Applies the source's default TLP to unlabelled units. Call this before planning or committing to the object.
@@ -30,7 +37,7 @@ impl Engine {
 }
 
 /// Normalises a source name: trims it, and lower-cases it if it is a UUID.
-pub(super) fn normal_source(source: &str) -> String {
+pub(super) fn normalise_source(source: &str) -> String {
     let source = source.trim();
     let lowercase = source.to_ascii_lowercase();
     if ObjectUuid::parse_hyphenated(&lowercase).is_ok() { lowercase } else { source.to_owned() }

@@ -66,17 +66,17 @@ impl HubPrincipal {
     }
 
     /// The hub's roster roles, excluding the `contribution-N` tier roles.
-    pub(crate) fn plain_roles(&self) -> impl Iterator<Item = &str> {
-        self.roles.iter().map(String::as_str).filter(|role| tier_of(role).is_none())
+    pub(crate) fn roles_without_tier(&self) -> impl Iterator<Item = &str> {
+        self.roles.iter().map(String::as_str).filter(|role| parse_tier(role).is_none())
     }
 }
 
 /// [`HubPrincipal::contribution`] for the roles of a roster entry.
 pub fn contribution_tier(roles: &BTreeSet<String>) -> u8 {
-    roles.iter().filter_map(|role| tier_of(role)).min().unwrap_or(CONTRIBUTION_TIER_MAX)
+    roles.iter().filter_map(|role| parse_tier(role)).min().unwrap_or(CONTRIBUTION_TIER_MAX)
 }
 
-fn tier_of(role: &str) -> Option<u8> {
+fn parse_tier(role: &str) -> Option<u8> {
     let tier = role.strip_prefix("contribution-")?.parse().ok()?;
     (tier <= CONTRIBUTION_TIER_MAX).then_some(tier)
 }

@@ -102,7 +102,7 @@ impl DecisionContext {
     }
 
     /// Sets the destination of an export.
-    pub(crate) fn towards(self, destination: ExportDestination) -> Self {
+    pub(crate) fn with_destination(self, destination: ExportDestination) -> Self {
         match destination {
             ExportDestination::Surface(surface) => Self { surface: Some(surface), ..self },
             ExportDestination::Assistant => Self { surface: None, direct: true, ..self },

@@ -20,28 +20,33 @@ use crate::release::{RecordedDecision, ReleaseAudit};
 impl ReleaseAudit {
     /// The time-independent digest of these decisions, bound to a roster and a document.
     pub fn plan_digest(&self, roster: &RosterDigest, content: &[u8; 32]) -> PlanDigest {
-        PlanDigest(domain::PLAN.digest(&[roster.as_bytes(), content, &codec::encode(&self.timeless())]))
+        PlanDigest(domain::PLAN.digest(&[
+            roster.as_bytes(),
+            content,
+            &codec::encode(&self.without_time_and_approval()),
+        ]))
     }
 
     /// A copy of the table without the time and the approval.
-    pub(crate) fn timeless(&self) -> Self {
+    pub(crate) fn without_time_and_approval(&self) -> Self {
         let situation = DecisionContext { now: UnixSeconds(0), ..self.situation.clone() };
         Self { situation, approval: None, ..self.clone() }
     }
 
     /// Whether any released unit requires a second person's approval.
     pub fn needs_second_person(&self) -> bool {
-        self.released_with_second_person().next().is_some()
+        self.iter_decisions_needing_approval().next().is_some()
     }
 
     /// The rules that require a second person's approval.
     pub fn second_person_rules(&self, engine: &Engine) -> Vec<Arc<Rule>> {
-        let rule_ids: BTreeSet<&String> = self.released_with_second_person().flat_map(|answer| &answer.rules).collect();
+        let rule_ids: BTreeSet<&String> =
+            self.iter_decisions_needing_approval().flat_map(|answer| &answer.rules).collect();
         let requires_approval = |id: &&String| engine.obligation(id) == Some(Obligation::SecondPerson);
         rule_ids.into_iter().filter(requires_approval).filter_map(|id| engine.rule(id).cloned()).collect()
     }
 
-    fn released_with_second_person(&self) -> impl Iterator<Item = &RecordedDecision> {
+    fn iter_decisions_needing_approval(&self) -> impl Iterator<Item = &RecordedDecision> {
         let released = move |recipient| {
             self.released_classes(recipient).into_iter().filter_map(move |class| self.answer(class, recipient))
         };

@@ -33,11 +33,11 @@ pub fn plan_release_in(
         return Err(PlanError::UnknownHub(*hub));
     }
 
-    let units = planned_units(object)?;
-    let situation = situation(object, addressing, origin);
-    let audit = table::decide(schema, engine, object, &units, &recipients, addressing, situation)?;
+    let units = build_planned_units(object)?;
+    let situation = build_context(object, addressing, origin);
+    let audit = table::build_decision_table(schema, engine, object, &units, &recipients, addressing, situation)?;
     let domain = |hub: &HubId| recipients.get(hub).map(|recipient| recipient.domain.clone()).unwrap_or_default();
-    plan_of(engine, audit, units, &domain)
+    build_plan(engine, audit, units, &domain)
 }
 
 impl ReleaseAudit {
@@ -46,18 +46,18 @@ impl ReleaseAudit {
     /// # Errors
     /// The object has no container.
     pub fn planned_views(&self, object: &CtiObject) -> Result<Vec<PlannedView>, PlanError> {
-        Ok(views(self, &planned_units(object)?))
+        Ok(build_views(self, &build_planned_units(object)?))
     }
 }
 
 /// The plan that follows from a decision table.
-pub(super) fn plan_of(
+pub(super) fn build_plan(
     engine: &Engine,
     audit: ReleaseAudit,
     units: Vec<PlannedUnit>,
     domain: &dyn Fn(&HubId) -> String,
 ) -> Result<ReleasePlan, PlanError> {
-    let views = views(&audit, &units);
+    let views = build_views(&audit, &units);
     views.iter().try_for_each(|view| view.marking.check_limits()).map_err(PlanError::Marking)?;
 
     let mut hubs = audit.hub_plans(engine, domain);
@@ -68,7 +68,7 @@ pub(super) fn plan_of(
 }
 
 /// Merges each unit's marking with the container's, so that no unit is less restricted, whatever the parser produced.
-fn planned_units(object: &CtiObject) -> Result<Vec<PlannedUnit>, PlanError> {
+fn build_planned_units(object: &CtiObject) -> Result<Vec<PlannedUnit>, PlanError> {
     match object.units.first() {
         Some(container) if container.kind == UnitKind::Container => {}
         _ => return Err(PlanError::NoContainer),
@@ -82,7 +82,7 @@ fn planned_units(object: &CtiObject) -> Result<Vec<PlannedUnit>, PlanError> {
     Ok(planned.collect())
 }
 
-fn situation(object: &CtiObject, addressing: &Addressing, origin: &ReleaseOrigin) -> DecisionContext {
+fn build_context(object: &CtiObject, addressing: &Addressing, origin: &ReleaseOrigin) -> DecisionContext {
     DecisionContext {
         object: ObjectFacts { kind: object.kind, ..ObjectFacts::default() },
         lane: origin.lane,
@@ -92,16 +92,19 @@ fn situation(object: &CtiObject, addressing: &Addressing, origin: &ReleaseOrigin
     }
 }
 
-fn views(audit: &ReleaseAudit, units: &[PlannedUnit]) -> Vec<PlannedView> {
-    let mut views: Vec<PlannedView> =
-        audit.groups_of_recipients().into_iter().map(|(classes, hubs)| view(audit, units, &classes, hubs)).collect();
+fn build_views(audit: &ReleaseAudit, units: &[PlannedUnit]) -> Vec<PlannedView> {
+    let mut views: Vec<PlannedView> = audit
+        .groups_of_recipients()
+        .into_iter()
+        .map(|(classes, hubs)| build_view(audit, units, &classes, hubs))
+        .collect();
     views.sort_by(|a, b| a.hubs.cmp(&b.hubs));
     views
 }
 
 /// Builds the view (the subset of an object's units) that `hubs` receive. `classes` maps each marking class that is
 /// released to them to its obligations.
-fn view(
+fn build_view(
     audit: &ReleaseAudit,
     units: &[PlannedUnit],
     classes: &BTreeMap<u32, BTreeSet<Obligation>>,

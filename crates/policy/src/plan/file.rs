@@ -14,7 +14,7 @@ use minicbor::{Decode, Encode};
 use thiserror::Error;
 
 use super::approval::{Approval, Approver};
-use super::table::{number_distinct, runs};
+use super::table::{deduplicate_with_indices, encode_runs};
 use super::{PlannedUnit, ReleasePlan};
 use crate::input::HubPrincipal;
 use crate::overrides::Overrides;
@@ -122,7 +122,7 @@ impl PlanFile {
         if file.layout != LAYOUT {
             return Err(PlanFileError::Layout(file.layout));
         }
-        file.objects.iter().try_for_each(PlannedObject::check)?;
+        file.objects.iter().try_for_each(PlannedObject::check_consistency)?;
         Ok(file)
     }
 
@@ -141,9 +141,16 @@ impl PlanFile {
 impl PlannedObject {
     /// Converts a release plan for saving. `native` is the digest of the object in its original format.
     pub fn new(plan: &ReleasePlan, native: &[u8; 32], blinding: [u8; 32]) -> Self {
-        let (names, names_of_units) = names(plan);
-        let content = content(native, &blinding, &names, &names_of_units);
-        Self { blinding, content, names, names_of_units, table: plan.audit.timeless(), overrides: None }
+        let (names, names_of_units) = encode_unit_names(plan);
+        let content = compute_content_commitment(native, &blinding, &names, &names_of_units);
+        Self {
+            blinding,
+            content,
+            names,
+            names_of_units,
+            table: plan.audit.without_time_and_approval(),
+            overrides: None,
+        }
     }
 
     /// Name of every unit, in document order.
@@ -157,18 +164,18 @@ impl PlannedObject {
     /// # Errors
     /// Fails with the most significant difference if the plan is out of date.
     pub fn compare(&self, now: &ReleasePlan, native: &[u8; 32]) -> Result<(), StalePlanError> {
-        let (names, names_of_units) = names(now);
+        let (names, names_of_units) = encode_unit_names(now);
         let saved = &self.table;
-        let table = now.audit.timeless();
+        let table = now.audit.without_time_and_approval();
 
-        if content(native, &self.blinding, &names, &names_of_units) != self.content {
+        if compute_content_commitment(native, &self.blinding, &names, &names_of_units) != self.content {
             return Err(StalePlanError::Document);
         }
         if (&saved.bundles, saved.schema, &saved.engine) != (&table.bundles, table.schema, &table.engine) {
             return Err(StalePlanError::Policy);
         }
 
-        let hubs = different(&saved.recipients, &table.recipients);
+        let hubs = find_changed_countries(&saved.recipients, &table.recipients);
         if !hubs.is_empty() {
             return Err(StalePlanError::Hubs(hubs));
         }
@@ -181,10 +188,10 @@ impl PlannedObject {
         Approval { plan, roster, content: self.content, publisher, approvers: approvers.iter().copied().collect() }
     }
 
-    fn check(&self) -> Result<(), PlanFileError> {
+    fn check_consistency(&self) -> Result<(), PlanFileError> {
         self.table.check()?;
         let fault = |fault| Err(PlanFileError::Inconsistent(fault));
-        if self.table != self.table.timeless() {
+        if self.table != self.table.without_time_and_approval() {
             return fault("its decision table contains a time or an approval");
         }
         if self.overrides.is_some_and(|overrides| overrides.user.is_some()) {
@@ -200,18 +207,23 @@ impl PlannedObject {
     }
 }
 
-fn names(plan: &ReleasePlan) -> (Vec<UnitName>, Vec<UnitRun>) {
+fn encode_unit_names(plan: &ReleasePlan) -> (Vec<UnitName>, Vec<UnitRun>) {
     let name = |unit: &PlannedUnit| UnitName { kind: unit.kind, type_name: unit.type_name.to_string() };
-    let (names, numbers) = number_distinct(plan.units.iter().map(name));
-    (names, runs(numbers.into_iter()))
+    let (names, numbers) = deduplicate_with_indices(plan.units.iter().map(name));
+    (names, encode_runs(numbers.into_iter()))
 }
 
-fn content(native: &[u8; 32], blinding: &[u8; 32], names: &[UnitName], runs: &[UnitRun]) -> [u8; 32] {
+fn compute_content_commitment(
+    native: &[u8; 32],
+    blinding: &[u8; 32],
+    names: &[UnitName],
+    runs: &[UnitRun],
+) -> [u8; 32] {
     domain::PLAN_CONTENT.digest(&[blinding, native, &codec::encode(&(names, runs))])
 }
 
 /// The countries of the hubs that were added, removed or changed.
-fn different(then: &[HubPrincipal], now: &[HubPrincipal]) -> BTreeSet<Country> {
+fn find_changed_countries(then: &[HubPrincipal], now: &[HubPrincipal]) -> BTreeSet<Country> {
     let then: BTreeSet<_> = then.iter().collect();
     let now: BTreeSet<_> = now.iter().collect();
     then.symmetric_difference(&now).map(|hub| hub.country).collect()

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use cresset_protocol::ids::HubId;
 
-use super::build::plan_of;
-use super::table::number_distinct;
+use super::build::build_plan;
+use super::table::deduplicate_with_indices;
 use super::{PlanError, ReleasePlan};
 use crate::engine::{Engine, HISTORY_ENGINE_VERSION};
 use crate::history::HistoryScope;
@@ -46,14 +46,14 @@ impl ReleasePlan {
             }
         }
 
-        (audit.answers, audit.decisions) = number_distinct(decisions.into_iter());
+        (audit.answers, audit.decisions) = deduplicate_with_indices(decisions.into_iter());
         audit.relay = audit.classes.iter().map(|class| engine.relay(class, &context)).collect();
 
         let find_domain = |hub: &HubId| match hub_plans.iter().find(|plan| plan.hub == *hub) {
             Some(plan) => plan.domain.clone(),
             None => String::new(),
         };
-        plan_of(engine, audit, units, &find_domain)
+        build_plan(engine, audit, units, &find_domain)
     }
 }
 

@@ -19,7 +19,7 @@ impl ReleaseAudit {
         for (index, recipient) in self.recipients.iter().enumerate() {
             let decisions: Vec<_> = (0..self.classes.len() as u32).map(|class| self.answer(class, index)).collect();
             let (released, held) =
-                lists_by_decisions.entry(decisions).or_insert_with(|| self.fate(engine, index)).clone();
+                lists_by_decisions.entry(decisions).or_insert_with(|| self.partition_units(engine, index)).clone();
 
             let hub = recipient.hub;
             plans.push(HubPlan { hub, country: recipient.country, domain: domain(&hub), released, held, view: None });
@@ -28,7 +28,7 @@ impl ReleaseAudit {
     }
 
     /// A recipient's released and withheld units. Depends only on its decisions, so the result can be shared.
-    fn fate(&self, engine: &Engine, recipient: usize) -> (Arc<[u32]>, Arc<[HeldUnit]>) {
+    fn partition_units(&self, engine: &Engine, recipient: usize) -> (Arc<[u32]>, Arc<[HeldUnit]>) {
         let classes: BTreeSet<u32> = self.released_classes(recipient);
         let mut released = Vec::new();
         let mut held = Vec::new();
@@ -37,7 +37,10 @@ impl ReleaseAudit {
             if classes.contains(&class) {
                 released.push(unit);
             } else {
-                let rules = reasons.entry(class).or_insert_with(|| self.reasons(engine, class, recipient)).clone();
+                let rules = reasons
+                    .entry(class)
+                    .or_insert_with(|| self.find_withholding_rules(engine, class, recipient))
+                    .clone();
                 held.push(HeldUnit { unit, rules });
             }
         }
@@ -45,7 +48,7 @@ impl ReleaseAudit {
     }
 
     /// The rules that withheld a marking class. A permitted class is withheld only if the object's top-level unit is.
-    fn reasons(&self, engine: &Engine, class: u32, recipient: usize) -> Arc<[Arc<Rule>]> {
+    fn find_withholding_rules(&self, engine: &Engine, class: u32, recipient: usize) -> Arc<[Arc<Rule>]> {
         match self.answer(class, recipient) {
             Some(answer) if answer.outcome == Outcome::Forbid => {
                 answer.rules.iter().filter_map(|id| engine.rule(id).cloned()).collect()

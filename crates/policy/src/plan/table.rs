@@ -17,7 +17,7 @@ use crate::release::{RecordedDecision, ReleaseAudit, ReleaseError, UnitRun};
 /// Asks the policy whether each recipient may have each part of an object, and records the decisions for auditors.
 ///
 /// Units that look the same to policy form one marking class, which is decided once.
-pub(super) fn decide(
+pub(super) fn build_decision_table(
     schema: &dyn Schema,
     engine: &Engine,
     object: &CtiObject,
@@ -32,7 +32,7 @@ pub(super) fn decide(
     // Sort the classes by their canonical encoding, as the release record requires.
     let classes: BTreeMap<Vec<u8>, &MarkingClass> =
         unit_classes.numbers.keys().map(|class| (class.to_bytes(), class)).collect();
-    let principals = principals(recipients, addressing, &classes);
+    let principals = build_principals(recipients, addressing, &classes);
     check_size(&classes, &principals)?;
 
     let mut decisions = Vec::new();
@@ -46,7 +46,7 @@ pub(super) fn decide(
 
     // The record stores each distinct decision once, and refers to it by index.
     let (answers, indices) =
-        number_distinct(decisions.iter().map(|decision| RecordedDecision::from(decision.as_ref())));
+        deduplicate_with_indices(decisions.iter().map(|decision| RecordedDecision::from(decision.as_ref())));
     let audit = ReleaseAudit {
         engine: ENGINE_VERSION.to_owned(),
         schema: engine.schema_digest(),
@@ -109,7 +109,7 @@ impl UnitClasses {
             }
         }
 
-        runs(self.by_unit.iter().filter_map(|number| positions.get(*number).copied()))
+        encode_runs(self.by_unit.iter().filter_map(|number| positions.get(*number).copied()))
     }
 }
 
@@ -121,7 +121,7 @@ fn check_size(classes: &BTreeMap<Vec<u8>, &MarkingClass>, principals: &[HubPrinc
 }
 
 /// Converts recipients to principals. Omits groups that are irrelevant to this object, so the record does not reveal them.
-fn principals(
+fn build_principals(
     recipients: &BTreeMap<HubId, &Recipient>,
     addressing: &Addressing,
     classes: &BTreeMap<Vec<u8>, &MarkingClass>,
@@ -144,7 +144,7 @@ fn principals(
 }
 
 /// The distinct items in the order of first use, and for each item its number among them.
-pub(super) fn number_distinct<T: Ord + Clone>(items: impl Iterator<Item = T>) -> (Vec<T>, Vec<u32>) {
+pub(super) fn deduplicate_with_indices<T: Ord + Clone>(items: impl Iterator<Item = T>) -> (Vec<T>, Vec<u32>) {
     let mut distinct = Vec::new();
     let mut known = BTreeMap::<T, u32>::new();
     let numbers = items.map(|item| {
@@ -157,7 +157,7 @@ pub(super) fn number_distinct<T: Ord + Clone>(items: impl Iterator<Item = T>) ->
     (distinct, numbers)
 }
 
-pub(super) fn runs(classes: impl Iterator<Item = u32>) -> Vec<UnitRun> {
+pub(super) fn encode_runs(classes: impl Iterator<Item = u32>) -> Vec<UnitRun> {
     let mut runs: Vec<UnitRun> = Vec::new();
     for class in classes {
         match runs.last_mut() {

@@ -38,7 +38,7 @@ impl ReleasePlan {
             // An unreadable label is treated as TLP:RED only pending review, so the TLP:RED rule is not a final denial here.
             let is_pending_review = unit.marking.held.is_some();
             let rules = held.rules.iter().filter(|rule| !(is_pending_review && rule.id == RED));
-            if *is_skipped || !rules.clone().all(|rule| asks(rule)) {
+            if *is_skipped || !rules.clone().all(|rule| is_reviewable(rule)) {
                 continue;
             }
 
@@ -57,7 +57,7 @@ impl ReleasePlan {
 }
 
 /// Whether a rule holds content for review instead of denying it outright.
-fn asks(rule: &Rule) -> bool {
+fn is_reviewable(rule: &Rule) -> bool {
     rule.id == UNLABELLED || (rule.review && rule.id != EVALUATION_FAILED)
 }
 
@@ -69,7 +69,7 @@ mod tests {
     #[test]
     fn the_baseline_has_the_rule_for_what_nobody_labelled() {
         let engine = Engine::baseline().unwrap();
-        assert!(engine.rule(UNLABELLED).is_some_and(|rule| asks(rule)));
-        assert!(engine.rule(RED).is_some_and(|rule| !asks(rule)));
+        assert!(engine.rule(UNLABELLED).is_some_and(|rule| is_reviewable(rule)));
+        assert!(engine.rule(RED).is_some_and(|rule| !is_reviewable(rule)));
     }
 }

@@ -160,7 +160,7 @@ where nothing else is said.
 #[test]
 fn the_page_is_what_the_engine_answers() {
     let page = page(&Engine::baseline().unwrap());
-    let path = cresset_test_support::repository().join(PAGE);
+    let path = cresset_test_support::repository_root().join(PAGE);
     if std::env::var("CRESSET_WRITE_DOCS").is_ok_and(|value| value == "1") {
         std::fs::write(&path, &page).unwrap();
     }

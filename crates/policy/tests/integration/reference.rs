@@ -25,7 +25,7 @@ mod slow {
 
     #[test]
     fn random_cases_agree_with_the_reference() {
-        let program = cresset_test_support::repository().join("crates/policy/tests/reference/reference.py");
+        let program = cresset_test_support::repository_root().join("crates/policy/tests/reference/reference.py");
         if !runs_python() {
             return;
         }

@@ -53,7 +53,7 @@ impl PlaintextPrefix {
 /// Length of a plaintext before padding, including the length prefix and CBOR framing.
 pub const fn plaintext_bytes(share: usize, payload: usize) -> usize {
     const SECRET: usize = 32;
-    LENGTH_BYTES + 1 + string_bytes(share) + 2 * string_bytes(SECRET) + string_bytes(payload)
+    LENGTH_BYTES + 1 + encoded_string_len(share) + 2 * encoded_string_len(SECRET) + encoded_string_len(payload)
 }
 
 /// Parses the first segment of a plaintext of `padded_bytes` bytes, and returns the opening and the payload's range. The caller
@@ -103,7 +103,7 @@ fn parse_content(content: &[u8]) -> Option<(Opening, usize, u64)> {
 }
 
 /// Length of a CBOR byte string with `len` bytes of content.
-const fn string_bytes(len: usize) -> usize {
+const fn encoded_string_len(len: usize) -> usize {
     crate::codec::head_bytes(len as u64) + len
 }
 

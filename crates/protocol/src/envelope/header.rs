@@ -16,7 +16,7 @@ use crate::suite::Suite;
 /// A complete envelope header. Its digest is the binding field (X) of the envelope's log leaf.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EnvelopeHeader {
-    terms: HeaderParams,
+    params: HeaderParams,
     commitment: KeyCommitment,
     segment_root: SegmentRoot,
     extensions: HeaderExtensions,
@@ -155,7 +155,7 @@ impl HeaderParams {
     /// [`HeaderError::Padded`] or [`HeaderError::Stanzas`] if a receiver would reject the header.
     pub fn complete(self, commitment: KeyCommitment, segment_root: SegmentRoot) -> Result<EnvelopeHeader, HeaderError> {
         self.check()?;
-        Ok(EnvelopeHeader { terms: self, commitment, segment_root, extensions: HeaderExtensions::default() })
+        Ok(EnvelopeHeader { params: self, commitment, segment_root, extensions: HeaderExtensions::default() })
     }
 
     /// The sizes of the body's parts.
@@ -216,12 +216,12 @@ impl HeaderParams {
 impl EnvelopeHeader {
     /// The fields that are known before encryption.
     pub fn terms(&self) -> &HeaderParams {
-        &self.terms
+        &self.params
     }
 
     /// The kind.
     pub fn kind(&self) -> EnvelopeKind {
-        self.terms.addressing.kind()
+        self.params.addressing.kind()
     }
 
     /// The suite.
@@ -229,7 +229,7 @@ impl EnvelopeHeader {
     /// # Errors
     /// [`HeaderError::UnknownSuite`]: such an envelope is kept and passed on, not opened.
     pub fn suite(&self) -> Result<Suite, HeaderError> {
-        Suite::from_code(self.terms.suite).ok_or(HeaderError::UnknownSuite(self.terms.suite))
+        Suite::from_code(self.params.suite).ok_or(HeaderError::UnknownSuite(self.params.suite))
     }
 
     /// Commitment to the envelope key.
@@ -244,17 +244,17 @@ impl EnvelopeHeader {
 
     /// The prefix, extensions included. See [`HeaderParams::prefix`].
     pub fn prefix(&self) -> Vec<u8> {
-        wire::encode_map(&self.terms.to_map(HeaderForm::Prefix), &self.extensions)
+        wire::encode_map(&self.params.to_map(HeaderForm::Prefix), &self.extensions)
     }
 
     /// Encodes the header including the consortium and log id. This form is hashed for the log leaf.
     pub fn to_bytes(&self) -> Vec<u8> {
-        wire::encode_map(&self.terms.to_map(HeaderForm::Full(self)), &self.extensions)
+        wire::encode_map(&self.params.to_map(HeaderForm::Full(self)), &self.extensions)
     }
 
     /// The wire form. It omits the consortium and log id, which the enclosing log implies.
     pub fn to_wire(&self) -> Vec<u8> {
-        wire::encode_map(&self.terms.to_map(HeaderForm::Wire(self)), &self.extensions)
+        wire::encode_map(&self.params.to_map(HeaderForm::Wire(self)), &self.extensions)
     }
 
     /// Parses the wire form of a header that arrived with a leaf of `log`.
@@ -299,7 +299,7 @@ impl EnvelopeHeader {
     /// # Errors
     /// A [`LayoutError`]: the body is not the one that the header names.
     pub fn check_body(&self, body: &[u8]) -> Result<(), LayoutError> {
-        let mut digester = self.terms.layout().digester();
+        let mut digester = self.params.layout().digester();
         digester.update(body);
         self.check_digested(digester).map(drop)
     }
@@ -330,13 +330,13 @@ impl EnvelopeHeader {
             log,
             suite: map.suite,
             relay: RelayScope::from_code(map.relay).ok_or(HeaderError::Relay(map.relay))?,
-            addressing: addressing(map)?,
+            addressing: parse_addressing(map)?,
             salt: map.salt,
             padded_bytes: map.padded_bytes,
         };
         params.check()?;
 
-        Ok(Self { terms: params, commitment, segment_root, extensions })
+        Ok(Self { params, commitment, segment_root, extensions })
     }
 }
 
@@ -345,7 +345,7 @@ impl EnvelopeHeader {
 /// # Errors
 /// [`HeaderError`] if the bytes are not a canonical map, or contain key 0 or 1.
 pub fn header_digest_of_wire(wire: &[u8], consortium: &ConsortiumId, log: &LogId) -> Result<HeaderDigest, HeaderError> {
-    wire::full_from_wire(wire, consortium, log).map(|full| HeaderDigest(domain::ENVELOPE.digest(&[&full])))
+    wire::wire_to_full_form(wire, consortium, log).map(|full| HeaderDigest(domain::ENVELOPE.digest(&[&full])))
 }
 
 enum HeaderForm<'a> {
@@ -355,7 +355,7 @@ enum HeaderForm<'a> {
 }
 
 /// Parses the addressing fields. The map must have exactly the keys of its envelope kind.
-fn addressing(map: &HeaderMap) -> Result<Addressing, HeaderError> {
+fn parse_addressing(map: &HeaderMap) -> Result<Addressing, HeaderError> {
     let stanzas = match (map.roster_version, map.roster_digest, map.period, map.stanzas) {
         (Some(roster_version), Some(roster_digest), Some(period), Some(count)) => {
             Some(StanzaParams { roster_version, roster_digest, period, count })

@@ -83,7 +83,7 @@ impl BodyLayout {
 
     /// Creates a streaming hasher for a body with this layout.
     pub fn digester(&self) -> BodyDigester {
-        BodyDigester { layout: *self, digests: Vec::new(), piece: piece_hash(0), passed: 0 }
+        BodyDigester { layout: *self, digests: Vec::new(), piece: new_piece_hasher(0), bytes_seen: 0 }
     }
 }
 
@@ -94,7 +94,7 @@ pub struct BodyDigester {
     digests: Vec<[u8; 32]>,
     /// Hash state of the current piece.
     piece: Hasher,
-    passed: u64,
+    bytes_seen: u64,
 }
 
 impl BodyDigester {
@@ -103,20 +103,20 @@ impl BodyDigester {
         while !bytes.is_empty()
             && let Some(piece) = self.layout.piece(self.digests.len() as u32)
         {
-            let missing = usize::try_from(piece.end - self.passed).unwrap_or(usize::MAX);
+            let missing = usize::try_from(piece.end - self.bytes_seen).unwrap_or(usize::MAX);
             let (chunk, rest) = bytes.split_at(missing.min(bytes.len()));
             self.piece.update(chunk);
-            self.passed += chunk.len() as u64;
+            self.bytes_seen += chunk.len() as u64;
 
-            if self.passed == piece.end {
-                let next = piece_hash(self.digests.len() as u32 + 1);
+            if self.bytes_seen == piece.end {
+                let next = new_piece_hasher(self.digests.len() as u32 + 1);
                 self.digests.push(std::mem::replace(&mut self.piece, next).finish());
             }
             bytes = rest;
         }
 
         // Count surplus bytes, so that `finish` reports the wrong length.
-        self.passed += bytes.len() as u64;
+        self.bytes_seen += bytes.len() as u64;
     }
 
     /// The digests of all pieces.
@@ -124,7 +124,7 @@ impl BodyDigester {
     /// # Errors
     /// [`LayoutError::Length`] if the body's length differs from the length that the header implies.
     pub fn finish(self) -> Result<SegmentDigests, LayoutError> {
-        let len = self.passed;
+        let len = self.bytes_seen;
         let expected = self.layout.body_bytes();
         if len == expected { Ok(SegmentDigests(self.digests)) } else { Err(LayoutError::Length { len, expected }) }
     }
@@ -184,7 +184,7 @@ impl SegmentDigests {
     /// # Errors
     /// [`LayoutError::Piece`] if the digest does not match.
     pub fn check_piece(&self, index: u32, piece: &[u8]) -> Result<(), LayoutError> {
-        let mut hash = piece_hash(index);
+        let mut hash = new_piece_hasher(index);
         hash.update(piece);
         if self.0.get(index as usize) == Some(&hash.finish()) { Ok(()) } else { Err(LayoutError::Piece(index)) }
     }
@@ -196,7 +196,7 @@ pub fn segment_nonce(number: u32, last: bool) -> [u8; 12] {
     [0, 0, 0, 0, 0, 0, 0, a, b, c, d, u8::from(last)]
 }
 
-fn piece_hash(index: u32) -> Hasher {
+fn new_piece_hasher(index: u32) -> Hasher {
     Hasher::new(&[domain::SEGMENTS.as_bytes(), &[PIECE], &index.to_be_bytes()])
 }
 

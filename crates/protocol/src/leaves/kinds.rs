@@ -110,15 +110,15 @@ pub struct KindRule {
     pub erasable: ErasureRule,
 }
 
-const fn public(kind: RecordKind, leaf: LeafKind, binding: BindingMeaning) -> KindRule {
+const fn public_rule(kind: RecordKind, leaf: LeafKind, binding: BindingMeaning) -> KindRule {
     KindRule { kind, leaf, binding, opening: OpeningCarrier::Entry, erasable: ErasureRule::Never }
 }
 
-const fn private(kind: RecordKind, binding: BindingMeaning, erasable: ErasureRule) -> KindRule {
+const fn private_rule(kind: RecordKind, binding: BindingMeaning, erasable: ErasureRule) -> KindRule {
     KindRule { kind, leaf: LeafKind::Private, binding, opening: OpeningCarrier::Backup, erasable }
 }
 
-const fn enveloped(kind: RecordKind, leaf: LeafKind, erasable: ErasureRule) -> KindRule {
+const fn enveloped_rule(kind: RecordKind, leaf: LeafKind, erasable: ErasureRule) -> KindRule {
     KindRule { kind, leaf, binding: BindingMeaning::HeaderDigest, opening: OpeningCarrier::Envelope, erasable }
 }
 
@@ -128,31 +128,31 @@ pub const KIND_RULES: &[KindRule] = &{
     use ErasureRule::{AfterRetention, Never, OnCause};
     use RecordKind as R;
     [
-        public(R::Genesis, LeafKind::Genesis, X::LogId),
-        public(R::KeyEpoch, LeafKind::KeyEpoch, X::Zero),
-        public(R::Policy, LeafKind::Policy, X::Zero),
-        public(R::Roster, LeafKind::Roster, X::Zero),
-        public(R::Heads, LeafKind::Heads, X::HeadsRoot),
-        public(R::Evidence, LeafKind::Evidence, X::Zero),
-        public(R::Close, LeafKind::Close, X::Zero),
-        public(R::Continues, LeafKind::Continues, X::Zero),
-        public(R::Erase, LeafKind::Erase, X::TargetLeaf),
-        enveloped(R::Publish, LeafKind::Publish, OnCause),
-        enveloped(R::Publish, LeafKind::Private, OnCause),
-        enveloped(R::KeyGrant, LeafKind::KeyGrant, AfterRetention),
-        KindRule { leaf: LeafKind::Withdraw, ..private(R::Withdraw, X::TargetLeaf, Never) },
+        public_rule(R::Genesis, LeafKind::Genesis, X::LogId),
+        public_rule(R::KeyEpoch, LeafKind::KeyEpoch, X::Zero),
+        public_rule(R::Policy, LeafKind::Policy, X::Zero),
+        public_rule(R::Roster, LeafKind::Roster, X::Zero),
+        public_rule(R::Heads, LeafKind::Heads, X::HeadsRoot),
+        public_rule(R::Evidence, LeafKind::Evidence, X::Zero),
+        public_rule(R::Close, LeafKind::Close, X::Zero),
+        public_rule(R::Continues, LeafKind::Continues, X::Zero),
+        public_rule(R::Erase, LeafKind::Erase, X::TargetLeaf),
+        enveloped_rule(R::Publish, LeafKind::Publish, OnCause),
+        enveloped_rule(R::Publish, LeafKind::Private, OnCause),
+        enveloped_rule(R::KeyGrant, LeafKind::KeyGrant, AfterRetention),
+        KindRule { leaf: LeafKind::Withdraw, ..private_rule(R::Withdraw, X::TargetLeaf, Never) },
         // The binding is `private::withdrawal_binding`, which looks random to everyone but the object's recipients.
-        private(R::Withdraw, X::Random, Never),
-        private(R::Slot, X::HeaderDigest, OnCause),
-        private(R::Release, X::Random, AfterRetention),
-        private(R::Derive, X::Random, AfterRetention),
-        private(R::Sighting, X::Random, AfterRetention),
-        private(R::Note, X::Random, AfterRetention),
-        private(R::AlertAck, X::Random, AfterRetention),
-        private(R::AccessHead, X::Random, AfterRetention),
-        enveloped(R::Contacts, LeafKind::Private, OnCause),
-        private(R::Transfer, X::Random, AfterRetention),
-        private(R::Fetch, X::Random, AfterRetention),
+        private_rule(R::Withdraw, X::Random, Never),
+        private_rule(R::Slot, X::HeaderDigest, OnCause),
+        private_rule(R::Release, X::Random, AfterRetention),
+        private_rule(R::Derive, X::Random, AfterRetention),
+        private_rule(R::Sighting, X::Random, AfterRetention),
+        private_rule(R::Note, X::Random, AfterRetention),
+        private_rule(R::AlertAck, X::Random, AfterRetention),
+        private_rule(R::AccessHead, X::Random, AfterRetention),
+        enveloped_rule(R::Contacts, LeafKind::Private, OnCause),
+        private_rule(R::Transfer, X::Random, AfterRetention),
+        private_rule(R::Fetch, X::Random, AfterRetention),
     ]
 };
 

@@ -243,7 +243,7 @@ impl Leaf {
         let flags = LeafFlags::from_bits(bits);
         let kind = match LeafKind::from_code(code) {
             None if code == 0 => return Err(LeafError::Kind(code)),
-            Some(known) if !flags_fit(known, bits) => return Err(LeafError::Flags { kind: known, bits }),
+            Some(known) if !are_flags_valid(known, bits) => return Err(LeafError::Flags { kind: known, bits }),
             Some(known) if flags.bits() == bits => known,
             // A kind or flag of a later version is preserved, so that the leaf can still be verified and passed on.
             _ => LeafKind::Unknown { code, flags: bits },
@@ -265,7 +265,7 @@ impl Leaf {
 }
 
 /// Whether the known flag bits are valid for `kind`.
-fn flags_fit(kind: LeafKind, bits: u16) -> bool {
+fn are_flags_valid(kind: LeafKind, bits: u16) -> bool {
     (bits & FLAG_HEADER != 0) == kind.has_header() && (bits & WITHDRAW_MASK != 0) == (kind == LeafKind::Withdraw)
 }
 

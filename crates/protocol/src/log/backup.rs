@@ -56,7 +56,7 @@ impl Backup {
     /// # Errors
     /// [`BackupError::TooLarge`].
     pub fn to_payload(&self, share_bytes: usize) -> Result<Vec<u8>, BackupError> {
-        self.padded(&codec::encode(self), share_bytes)
+        self.pad_payload(&codec::encode(self), share_bytes)
     }
 
     /// Like [`Backup::to_payload`], with the audit part of the slot leaf that carries the backup. Otherwise only the next backup has
@@ -73,7 +73,7 @@ impl Backup {
         encoded.extend(codec::encode(&SLOT_AUDIT_KEY));
         encoded.extend(codec::encode(slot));
 
-        self.padded(&encoded, share_bytes)
+        self.pad_payload(&encoded, share_bytes)
     }
 
     /// The audit part that [`Backup::to_payload_with_slot`] added, if it belongs to the slot leaf with this opening.
@@ -89,14 +89,14 @@ impl Backup {
         extensions.slot_audit.filter(|audit| audit.check(slot).is_ok())
     }
 
-    fn padded(&self, encoded: &[u8], share_bytes: usize) -> Result<Vec<u8>, BackupError> {
+    fn pad_payload(&self, encoded: &[u8], share_bytes: usize) -> Result<Vec<u8>, BackupError> {
         let needed = LENGTH_BYTES + encoded.len();
         let too_large = || BackupError::TooLarge { leaves: self.leaves.len(), bytes: needed };
         if self.leaves.len() > BACKUP_LEAVES_MAX {
             return Err(too_large());
         }
 
-        let payload_bytes = payload_bytes_for(needed, share_bytes).ok_or_else(too_large)?;
+        let payload_bytes = padded_payload_len(needed, share_bytes).ok_or_else(too_large)?;
         let length = u32::try_from(encoded.len()).map_err(|_| too_large())?;
 
         let mut out = Vec::with_capacity(payload_bytes);
@@ -123,7 +123,7 @@ impl Backup {
 }
 
 /// The smallest payload length of at least `needed` bytes that makes the plaintext length a power of two.
-fn payload_bytes_for(needed: usize, share_bytes: usize) -> Option<usize> {
+fn padded_payload_len(needed: usize, share_bytes: usize) -> Option<usize> {
     let overhead = plaintext_bytes(share_bytes, 0);
     let mut plaintext = PLAINTEXT_BYTES_MIN;
     while plaintext <= BACKUP_BYTES_MAX {

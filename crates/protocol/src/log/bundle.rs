@@ -47,45 +47,45 @@ pub struct LogPaths(pub LogId);
 impl LogPaths {
     /// Path of the newest signed checkpoint.
     pub fn checkpoint(&self) -> String {
-        self.under("checkpoint")
+        self.join_path("checkpoint")
     }
 
     /// Path of the earlier signed checkpoint of this size.
     pub fn checkpoint_at(&self, size: TreeSize) -> String {
-        self.under(&format!("checkpoints/{:015}", size.0))
+        self.join_path(&format!("checkpoints/{:015}", size.0))
     }
 
     /// Path of a Merkle tree tile with `width` hashes.
     pub fn tile(&self, tile: TileId, width: u64) -> String {
-        self.under(&tile.path(width))
+        self.join_path(&tile.path(width))
     }
 
     /// Path of the file with leaves `[256 n, 256 n + width)`, each prefixed by a u16 length.
     pub fn leaves(&self, n: u64, width: u64) -> String {
-        self.under(&format!("tile/entries/{}", number_path(n, width)))
+        self.join_path(&format!("tile/entries/{}", number_path(n, width)))
     }
 
     /// Path of the [`Sidecar`] for the same range as [`Self::leaves`].
     pub fn sidecar(&self, n: u64, width: u64) -> String {
-        self.under(&format!("beside/{}", number_path(n, width)))
+        self.join_path(&format!("beside/{}", number_path(n, width)))
     }
 
     /// Path of one leaf's encoded `AuditPart`.
     pub fn audit(&self, index: LeafIndex) -> String {
-        self.under(&format!("audit/{:015}.cbor", index.0))
+        self.join_path(&format!("audit/{:015}.cbor", index.0))
     }
 
     /// Path of a slot's encrypted backup of private records: header length (2 bytes), header in wire form, envelope.
     pub fn backup(&self, index: LeafIndex) -> String {
-        self.under(&format!("backup/{:015}", index.0))
+        self.join_path(&format!("backup/{:015}", index.0))
     }
 
     /// Path of another hub's observation of this log, or of evidence that it forked.
     pub fn evidence(&self, number: u64) -> String {
-        self.under(&format!("evidence/{number:06}.cbor"))
+        self.join_path(&format!("evidence/{number:06}.cbor"))
     }
 
-    fn under(&self, path: &str) -> String {
+    fn join_path(&self, path: &str) -> String {
         format!("logs/{}/{path}", self.0)
     }
 }

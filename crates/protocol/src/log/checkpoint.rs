@@ -217,7 +217,7 @@ impl SignedCheckpoint {
             let payload = [&self.timestamp.0.to_be_bytes()[..], signature].concat();
             SignatureLine { name, hint, payload }.to_text()
         };
-        let (p384, ml_dsa) = hints(name, keys);
+        let (p384, ml_dsa) = derive_key_hints(name, keys);
         let p384 = line(p384, self.signatures.p384.as_bytes());
         let ml_dsa = line(ml_dsa, self.signatures.ml_dsa_65.as_bytes());
         format!("{}\n{p384}{ml_dsa}", self.checkpoint.to_text())
@@ -236,9 +236,9 @@ impl SignedCheckpoint {
             return Err(NoteError::OtherLog(checkpoint.origin));
         }
 
-        let (p384, ml_dsa) = hints(expected_origin.as_str(), keys);
-        let (time, p384) = the_line(&note, expected_origin, p384)?;
-        let (other_time, ml_dsa) = the_line(&note, expected_origin, ml_dsa)?;
+        let (p384, ml_dsa) = derive_key_hints(expected_origin.as_str(), keys);
+        let (time, p384) = find_signature(&note, expected_origin, p384)?;
+        let (other_time, ml_dsa) = find_signature(&note, expected_origin, ml_dsa)?;
         ensure(time == other_time, NoteError::Timestamps)?;
 
         let signatures = LogSignatures {
@@ -288,7 +288,7 @@ impl SignedCheckpoint {
     }
 }
 
-fn hints(name: &str, keys: &LogKeys) -> (KeyHint, KeyHint) {
+fn derive_key_hints(name: &str, keys: &LogKeys) -> (KeyHint, KeyHint) {
     (
         KeyHint::of(name, LONG_ID_P384, keys.p384.as_bytes()),
         KeyHint::of(name, LONG_ID_ML_DSA_65, keys.ml_dsa_65.as_bytes()),
@@ -296,7 +296,11 @@ fn hints(name: &str, keys: &LogKeys) -> (KeyHint, KeyHint) {
 }
 
 /// Returns the time stamp and signature from the key's signature line, which must occur exactly once.
-fn the_line<'n>(note: &'n Note<'_>, origin: &Origin, hint: KeyHint) -> Result<(UnixSeconds, &'n [u8]), NoteError> {
+fn find_signature<'n>(
+    note: &'n Note<'_>,
+    origin: &Origin,
+    hint: KeyHint,
+) -> Result<(UnixSeconds, &'n [u8]), NoteError> {
     let mut key_lines = note.lines.iter().filter(|line| line.name == origin.as_str() && line.hint == hint);
     match (key_lines.next(), key_lines.next()) {
         (Some(line), None) => split_payload(&line.payload),

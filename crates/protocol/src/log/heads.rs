@@ -31,7 +31,7 @@ pub struct LogHead {
 pub struct HeadsTable {
     heads: BTreeMap<LogId, HeadsTableRow>,
     /// The round-robin cursor of [`HeadsTable::name_moved`], set if the last call reached its limit.
-    named_until: Option<LogId>,
+    cursor: Option<LogId>,
 }
 
 #[derive(Clone, Debug)]
@@ -75,13 +75,13 @@ impl HeadsTable {
         }
 
         // The logs after the cursor did not fit last time, so they go first.
-        let is_after_cursor = |head: &LogHead| self.named_until.is_none_or(|cursor| head.log > cursor);
+        let is_after_cursor = |head: &LogHead| self.cursor.is_none_or(|cursor| head.log > cursor);
         let (after_cursor, others): (Vec<LogHead>, Vec<LogHead>) =
             advanced.values().copied().partition(is_after_cursor);
         let mut chosen: Vec<LogHead> = after_cursor.into_iter().chain(others).take(max).collect();
 
         let is_truncated = chosen.len() < advanced.len();
-        self.named_until = if is_truncated { chosen.last().map(|head| head.log) } else { None };
+        self.cursor = if is_truncated { chosen.last().map(|head| head.log) } else { None };
 
         chosen.sort_unstable_by_key(|head| head.log);
         for head in &chosen {
@@ -107,12 +107,12 @@ impl HeadsTable {
 
     /// The HEADS leaf's binding: the RFC 9162 root over SHA-256(0x00 || label || log id || size || root), sorted by log id.
     pub fn root(&self) -> Binding {
-        Binding(digest(self.heads.values()).0)
+        Binding(compute_root(self.heads.values()).0)
     }
 
     /// Like [`Self::root`], but only over log ids in `(after, through]`.
     pub fn root_between(&self, after: Option<LogId>, through: LogId) -> NodeHash {
-        digest(self.rows_between(after, through))
+        compute_root(self.rows_between(after, through))
     }
 
     fn rows_between(&self, after: Option<LogId>, through: LogId) -> impl Iterator<Item = &HeadsTableRow> {
@@ -136,15 +136,15 @@ impl FromIterator<LogHead> for HeadsTable {
     }
 }
 
-fn digest<'a>(rows: impl Iterator<Item = &'a HeadsTableRow>) -> NodeHash {
+fn compute_root<'a>(rows: impl Iterator<Item = &'a HeadsTableRow>) -> NodeHash {
     let mut frontier = Frontier::new();
     for row in rows {
-        frontier.append(*row.leaf.get_or_init(|| head_leaf(&row.head)));
+        frontier.append(*row.leaf.get_or_init(|| hash_head(&row.head)));
     }
     frontier.root()
 }
 
-fn head_leaf(head: &LogHead) -> NodeHash {
+fn hash_head(head: &LogHead) -> NodeHash {
     leaf_hash(&domain::HEADS.message(&[&head.log.0, &head.size.0.to_be_bytes(), &head.root.0]))
 }
 

@@ -280,19 +280,19 @@ impl PublicShare {
     /// A [`ShareError`] if the share is malformed or does not match the leaf.
     pub fn decode(leaf: &Leaf, log: &LogId, share: &[u8]) -> Result<Self, ShareError> {
         let decoded = match leaf.kind {
-            LeafKind::Genesis => Self::Genesis(of(leaf, share)?),
-            LeafKind::KeyEpoch => Self::KeyEpoch(of(leaf, share)?),
-            LeafKind::Policy => Self::Policy(of(leaf, share)?),
-            LeafKind::Roster => Self::Roster(of(leaf, share)?),
-            LeafKind::Heads => Self::Heads(of(leaf, share)?),
-            LeafKind::Evidence => Self::Evidence(Box::new(of(leaf, share)?)),
-            LeafKind::Close => Self::Close(of(leaf, share)?),
-            LeafKind::Continues => Self::Continues(of(leaf, share)?),
-            LeafKind::Erase => Self::Erase(of(leaf, share)?),
+            LeafKind::Genesis => Self::Genesis(decode_share(leaf, share)?),
+            LeafKind::KeyEpoch => Self::KeyEpoch(decode_share(leaf, share)?),
+            LeafKind::Policy => Self::Policy(decode_share(leaf, share)?),
+            LeafKind::Roster => Self::Roster(decode_share(leaf, share)?),
+            LeafKind::Heads => Self::Heads(decode_share(leaf, share)?),
+            LeafKind::Evidence => Self::Evidence(Box::new(decode_share(leaf, share)?)),
+            LeafKind::Close => Self::Close(decode_share(leaf, share)?),
+            LeafKind::Continues => Self::Continues(decode_share(leaf, share)?),
+            LeafKind::Erase => Self::Erase(decode_share(leaf, share)?),
             other => return Err(ShareError::NotPublic(other)),
         };
 
-        decoded.check(leaf, log)?;
+        decoded.check_against_leaf(leaf, log)?;
         Ok(decoded)
     }
 
@@ -335,7 +335,7 @@ impl PublicShare {
         }
     }
 
-    fn check(&self, leaf: &Leaf, log: &LogId) -> Result<(), ShareError> {
+    fn check_against_leaf(&self, leaf: &Leaf, log: &LogId) -> Result<(), ShareError> {
         if self.binding().is_some_and(|binding| binding != leaf.binding) {
             return Err(ShareError::Binding(leaf.kind));
         }
@@ -354,7 +354,7 @@ impl PublicShare {
     }
 }
 
-fn of<T: Encode<()> + for<'b> Decode<'b, ()>>(leaf: &Leaf, share: &[u8]) -> Result<T, ShareError> {
+fn decode_share<T: Encode<()> + for<'b> Decode<'b, ()>>(leaf: &Leaf, share: &[u8]) -> Result<T, ShareError> {
     codec::decode(share, SHARE_BYTES_MAX).map_err(|error| ShareError::Codec(leaf.kind, error))
 }
 

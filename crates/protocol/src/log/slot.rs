@@ -177,7 +177,7 @@ impl SlotAudit {
 pub struct Slot {
     start: UnixSeconds,
     tree: MemoryTree,
-    placed: Vec<SaltedStatement>,
+    statements: Vec<SaltedStatement>,
 }
 
 #[derive(Clone, Debug)]
@@ -221,7 +221,7 @@ impl Slot {
             }
         }
 
-        Ok(Self { start, tree, placed: salted })
+        Ok(Self { start, tree, statements: salted })
     }
 
     /// Builds the log record for this time slot.
@@ -235,7 +235,7 @@ impl Slot {
     /// [`SlotError::Prove`], which cannot occur for a slot from [`Slot::build`].
     pub fn statements_about(&self, log: &LogId) -> Result<Option<Vec<ProvenStatement>>, SlotError> {
         let mut proven = Vec::new();
-        for SaltedStatement { index, salt, statement } in &self.placed {
+        for SaltedStatement { index, salt, statement } in &self.statements {
             if statement.target().log == *log {
                 let path = prove_inclusion(&self.tree, *index, self.tree.size())?;
                 proven.push(ProvenStatement { index: *index, salt: *salt, statement: statement.clone(), path });
@@ -303,7 +303,7 @@ impl SlotReceipt {
     pub fn verify(&self, consortium: &ConsortiumId, leaf: &Leaf) -> Result<Vec<&SlotStatement>, SlotError> {
         self.opening.check(consortium, &self.log, leaf)?;
         let share: SlotShare = codec::decode(&self.opening.share, SHARE_BYTES_MAX)?;
-        share.check()?;
+        share.check_padded_count()?;
         self.statements.iter().map(|proven| proven.verify(&share)).collect()
     }
 }
@@ -324,7 +324,7 @@ impl ProvenStatement {
 }
 
 impl SlotShare {
-    fn check(&self) -> Result<(), SlotError> {
+    fn check_padded_count(&self) -> Result<(), SlotError> {
         let fits = self.padded_count.is_power_of_two() && self.padded_count <= SLOT_STATEMENTS_MAX as u64;
         if fits { Ok(()) } else { Err(SlotError::PaddedCount(self.padded_count)) }
     }

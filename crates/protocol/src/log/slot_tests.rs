@@ -94,7 +94,7 @@ fn every_wrong_receipt_is_refused_by_name() {
 
 #[test]
 fn a_share_must_be_of_a_slot_and_padded() {
-    let odd = |count| SlotShare { padded_count: count, ..slot().share(Suite::Hybrid2026) }.check();
+    let odd = |count| SlotShare { padded_count: count, ..slot().share(Suite::Hybrid2026) }.check_padded_count();
     assert_eq!(odd(6), Err(SlotError::PaddedCount(6)));
     assert_eq!(odd(SLOT_STATEMENTS_MAX as u64 * 2), Err(SlotError::PaddedCount(SLOT_STATEMENTS_MAX as u64 * 2)));
     let (mut leaf, mut receipt) = receipt(5);

@@ -110,25 +110,25 @@ impl<F: Fn(TileId) -> Option<Vec<NodeHash>>> NodeSource for TileNodes<F> {
         let first = index.checked_shl(u32::from(height)).filter(|first| first >> height == index)?;
         let hashes = (self.tile)(TileId { level: tile_level, index: first / TILE_WIDTH })?;
         let from = usize::try_from(first % TILE_WIDTH).ok()?;
-        perfect_root(hashes.get(from..from + (1 << height))?)
+        hash_perfect_subtree(hashes.get(from..from + (1 << height))?)
     }
 }
 
 /// Root over a power of two of neighbouring hashes.
-fn perfect_root(hashes: &[NodeHash]) -> Option<NodeHash> {
+fn hash_perfect_subtree(hashes: &[NodeHash]) -> Option<NodeHash> {
     match hashes {
         [] => None,
         [one] => Some(*one),
         _ => {
             let (left, right) = hashes.split_at_checked(hashes.len() / 2)?;
-            Some(node_hash(&perfect_root(left)?, &perfect_root(right)?))
+            Some(node_hash(&hash_perfect_subtree(left)?, &hash_perfect_subtree(right)?))
         }
     }
 }
 
 /// A full tile's hash in the tile above.
 pub fn tile_root(hashes: &[NodeHash]) -> Option<NodeHash> {
-    if hashes.len() as u64 == TILE_WIDTH { perfect_root(hashes) } else { None }
+    if hashes.len() as u64 == TILE_WIDTH { hash_perfect_subtree(hashes) } else { None }
 }
 
 /// An invalid tile path.

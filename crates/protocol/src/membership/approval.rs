@@ -167,7 +167,7 @@ impl CheckedEnrolment {
         self.check_against(roster).map_err(ApprovalError::Request)?;
         let created = self.body().created;
         let QuorumApproval { approved_by, vet_again } =
-            agreement(self.digest(), created, approvals, roster, now, verifier)?;
+            verify_quorum_approval(self.digest(), created, approvals, roster, now, verifier)?;
         Ok(ApprovedRequest { request: self, approved_by, vet_again })
     }
 }
@@ -180,7 +180,7 @@ pub(super) struct QuorumApproval {
 }
 
 /// Verifies the decisions on the request with this digest, and requires a quorum of approvals.
-pub(super) fn agreement(
+pub(super) fn verify_quorum_approval(
     request_digest: &[u8; 32],
     created: UnixSeconds,
     approvals: &[Approval],

@@ -6,7 +6,7 @@
 use minicbor::{Decode, Encode};
 use thiserror::Error;
 
-use super::approval::{Approval, ApprovalError, agreement};
+use super::approval::{Approval, ApprovalError, verify_quorum_approval};
 use super::chain::RosterChain;
 use super::enrolment::VettingEvidence;
 use super::request_checks::check_age;
@@ -189,7 +189,7 @@ impl CheckedAssociate {
         self.check_age(now)?;
         self.check_against(roster)?;
 
-        let agreement = agreement(&self.digest, self.request.created, approvals, roster, now, verifier)?;
+        let agreement = verify_quorum_approval(&self.digest, self.request.created, approvals, roster, now, verifier)?;
         let AssociateRequest { name, role, jurisdiction, encryption, .. } = self.request;
         Ok(Associate { name, role, jurisdiction, encryption, vet_again: agreement.vet_again })
     }

@@ -10,7 +10,7 @@ use thiserror::Error;
 use super::roster::{RosterBody, SignedRoster};
 use super::snapshot::{RosterValidity, VerifiedRoster};
 use super::twins::{RosterConflictEvidence, SameVersionRosters};
-use super::verify::{RosterChainPosition, RosterError, verify_founding, verify_in};
+use super::verify::{RosterChainPosition, RosterError, verify_at_position, verify_founding};
 use crate::codec::{self, CodecError};
 use crate::diagnostic::ensure;
 use crate::ids::{ConsortiumId, HubId, RosterDigest, RosterVersion, UnixSeconds};
@@ -86,14 +86,14 @@ impl RosterChain {
     }
 
     /// Verifies a roster against its predecessors, without adding it.
-    pub(super) fn verify_in_place(
+    pub(super) fn verify_candidate(
         &self,
         signed: &SignedRoster,
         now: UnixSeconds,
         verifier: &dyn SignatureVerifier,
     ) -> Result<VerifiedRoster, RosterError> {
         let body: RosterBody = codec::decode(&signed.body, ROSTER_BYTES_MAX)?;
-        verify_in(&self.place(&body)?, body, signed, now, verifier)
+        verify_at_position(&self.find_position(&body)?, body, signed, now, verifier)
     }
 
     /// Finds a roster's position in the chain from the predecessors that it lists.
@@ -102,22 +102,22 @@ impl RosterChain {
     /// [`RosterError::UnresolvedTwin`] if it follows only one of two conflicting rosters, which would let an attacker carry on.
     /// [`RosterError::Predecessor`] if it claims to resolve a conflict whose rosters are not both known, because an invented
     /// conflict would bypass the newest officers' signatures.
-    pub(super) fn place(&self, body: &RosterBody) -> Result<RosterChainPosition<'_>, RosterError> {
+    pub(super) fn find_position(&self, body: &RosterBody) -> Result<RosterChainPosition<'_>, RosterError> {
         if let [first, second] = body.predecessors.as_slice() {
             return self.find_position_after_twins(first, second);
         }
 
         let Some(parent) = body.predecessors.first().and_then(|digest| self.by_digest(digest)) else {
             // If the predecessor is unknown, checking against the newest version gives the clearest error.
-            return Ok(RosterChainPosition::after(self.newest_accepted()));
+            return Ok(RosterChainPosition::from_predecessor(self.newest_accepted()));
         };
 
-        let has_twin = self.later.iter().any(|siblings| siblings.are_twins() && siblings.hold(&parent.digest()));
+        let has_twin = self.later.iter().any(|siblings| siblings.are_twins() && siblings.contains(&parent.digest()));
         if has_twin {
             return Err(RosterError::UnresolvedTwin(parent.version()));
         }
 
-        Ok(RosterChainPosition::after(parent))
+        Ok(RosterChainPosition::from_predecessor(parent))
     }
 
     /// Finds the position of a roster that resolves the conflict between two known rosters, given in ascending digest.
@@ -128,12 +128,13 @@ impl RosterChain {
     ) -> Result<RosterChainPosition<'_>, RosterError> {
         ensure(first < second, RosterError::Predecessor)?;
 
-        let Some(twins) = self.later.iter().find(|siblings| siblings.hold(first) && siblings.hold(second)) else {
+        let Some(twins) = self.later.iter().find(|siblings| siblings.contains(first) && siblings.contains(second))
+        else {
             return Err(RosterError::Predecessor);
         };
         let before = self.before(twins.first()).ok_or(RosterError::Predecessor)?;
 
-        Ok(RosterChainPosition::after_twins(before, twins, [*first, *second]))
+        Ok(RosterChainPosition::from_twins(before, twins, [*first, *second]))
     }
 
     /// The newest accepted version. During a conflict, callers must also apply [`RosterChain::taken_out_by_twins`] and grant no
@@ -197,7 +198,7 @@ impl RosterChain {
         let in_order = self.later.iter().enumerate().flat_map(|(index, siblings)| {
             let next = self.later.get(index.saturating_add(1));
             let is_predecessor =
-                move |roster: &&Arc<VerifiedRoster>| next.is_some_and(|next| next.name(&roster.digest()));
+                move |roster: &&Arc<VerifiedRoster>| next.is_some_and(|next| next.has_predecessor(&roster.digest()));
             siblings.iter().filter(move |roster| !is_predecessor(roster)).chain(siblings.iter().filter(is_predecessor))
         });
         std::iter::once(&self.founding).chain(in_order)
@@ -334,8 +335,8 @@ impl RosterConflictEvidence {
         now: UnixSeconds,
         verifier: &dyn SignatureVerifier,
     ) -> Result<(), RosterError> {
-        let first = chain.verify_in_place(&self.first, now, verifier)?;
-        let second = chain.verify_in_place(&self.second, now, verifier)?;
+        let first = chain.verify_candidate(&self.first, now, verifier)?;
+        let second = chain.verify_candidate(&self.second, now, verifier)?;
         let are_twins = first.version() == second.version() && first.digest() < second.digest();
         if are_twins { Ok(()) } else { Err(RosterError::Predecessor) }
     }

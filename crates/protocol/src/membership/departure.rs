@@ -31,7 +31,7 @@ impl ProvenLeaf {
             return Err(ProvenLeafError::NotAnActiveLog);
         }
 
-        let opened = self.open(&roster.consortium(), log, |time| log.keys_at(time), verifier)?;
+        let opened = self.verify_and_decode(&roster.consortium(), log, |time| log.keys_at(time), verifier)?;
         match opened.share {
             PublicShare::Close(close) if opened.is_last => {
                 let destruction = close.destruction.ok_or(ProvenLeafError::NoDeparture)?;

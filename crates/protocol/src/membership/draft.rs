@@ -39,11 +39,11 @@ impl RosterChain {
     /// Validates an unsigned roster as the next version. Officers' tools call this before signing.
     pub fn check_unsigned(&self, body: &[u8], now: UnixSeconds) -> Result<RosterBody, RosterError> {
         let body: RosterBody = codec::decode(body, ROSTER_BYTES_MAX)?;
-        let position = self.place(&body)?;
+        let position = self.find_position(&body)?;
         let expected = RosterVersion(self.current().version().0.saturating_add(1));
         ensure(position.version() == expected, RosterError::Version { expected, found: body.version })?;
 
-        position.check(&body, now)?;
+        position.check_content(&body, now)?;
         Ok(body)
     }
 }

@@ -175,7 +175,7 @@ impl EnrolmentRequest {
 
         // The roster entry that would result must be valid too.
         let manifest = check_manifest(&body)?;
-        check_newcomer(&hub_entry(&body, &manifest))?;
+        check_newcomer(&build_hub_entry(&body, &manifest))?;
 
         // Each key signs the whole request, so that nobody can enrol another party's key.
         let digest = request_digest(&self.body);
@@ -270,11 +270,11 @@ impl CheckedEnrolment {
 
     /// The roster entry that the request asks for.
     pub fn to_hub_entry(&self) -> HubEntry {
-        hub_entry(&self.body, &self.manifest)
+        build_hub_entry(&self.body, &self.manifest)
     }
 }
 
-fn hub_entry(body: &EnrolmentBody, manifest: &Canonical<LogManifest>) -> HubEntry {
+fn build_hub_entry(body: &EnrolmentBody, manifest: &Canonical<LogManifest>) -> HubEntry {
     let log = manifest.value();
     let keys = vec![LogKeyPeriod { from: log.created, until: None, keys: log.keys.clone() }];
     let log = LogEntry { id: LogManifest::log_id(manifest), origin: log.origin.as_str().to_owned(), keys };

@@ -69,13 +69,14 @@ impl RosterExtensions {
         let mut unknown = entries.range(RENEWAL_KEY..).map(|(key, value)| (*key, value.to_vec())).collect();
 
         // Each valid field leaves `unknown`. A malformed one stays there, and so is passed on unchanged.
-        let renewal = take(&mut unknown, RENEWAL_KEY, CertificateRenewal::is_valid);
-        let history = take::<Vec<HistoryGrant>>(&mut unknown, HISTORY_KEY, |grants| {
+        let renewal = take_valid_field(&mut unknown, RENEWAL_KEY, CertificateRenewal::is_valid);
+        let history = take_valid_field::<Vec<HistoryGrant>>(&mut unknown, HISTORY_KEY, |grants| {
             (1..=HUBS_MAX).contains(&grants.len()) && grants.is_sorted_by(|a, b| a.hub < b.hub)
         });
-        let groups =
-            take::<BTreeSet<GroupId>>(&mut unknown, HISTORY_GROUPS_KEY, |ids| (1..=GROUPS_MAX).contains(&ids.len()));
-        let root = take(&mut unknown, ROOT_KEY, RootHandover::is_within_limits);
+        let groups = take_valid_field::<BTreeSet<GroupId>>(&mut unknown, HISTORY_GROUPS_KEY, |ids| {
+            (1..=GROUPS_MAX).contains(&ids.len())
+        });
+        let root = take_valid_field(&mut unknown, ROOT_KEY, RootHandover::is_within_limits);
 
         Self {
             renewal,
@@ -126,7 +127,7 @@ impl RosterExtensions {
 }
 
 /// Removes a field from `fields` and returns it, if it is well formed.
-fn take<T: Encode<()> + for<'b> Decode<'b, ()>>(
+fn take_valid_field<T: Encode<()> + for<'b> Decode<'b, ()>>(
     fields: &mut BTreeMap<u64, Vec<u8>>,
     key: u64,
     is_valid: fn(&T) -> bool,

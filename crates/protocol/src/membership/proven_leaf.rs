@@ -25,7 +25,7 @@ pub(super) struct OpenedLeaf {
 
 impl ProvenLeaf {
     /// Verifies the proof, signatures and opening. `keys` returns the log keys that are valid at a given time.
-    pub(super) fn open<'k>(
+    pub(super) fn verify_and_decode<'k>(
         &self,
         consortium: &ConsortiumId,
         log: &LogEntry,

@@ -157,7 +157,7 @@ impl RenewalRequest {
         if body.consortium != roster.consortium() {
             return Err(RenewalError::Consortium { expected: roster.consortium(), found: body.consortium });
         }
-        let hub = in_standing(roster, &body.hub)?;
+        let hub = find_current_member(roster, &body.hub)?;
         check_age(body.created, now).map_err(|_| RenewalError::Age)?;
 
         let is_listed = |key: &P384PublicKey| hub.tls_keys.contains(&p384_spki_digest(key));
@@ -177,12 +177,12 @@ impl RenewalRequest {
         verifier: &dyn SignatureVerifier,
     ) -> Result<CheckedRenewal, RenewalError> {
         let body = self.authenticate(roster, now, verifier)?;
-        let hub = in_standing(roster, &body.hub)?;
+        let hub = find_current_member(roster, &body.hub)?;
         if !hub.tls_keys.contains(&p384_spki_digest(&body.tls_key)) {
             return Err(RenewalError::TlsKey);
         }
 
-        check_identity(roster, hub, &body)?;
+        check_next_keys_unused(roster, hub, &body)?;
         check_log(hub, body.log.as_ref())?;
         check_encryption(hub, &body.encryption_keys)?;
         Ok(CheckedRenewal { body })
@@ -199,11 +199,11 @@ impl RenewalRequest {
         let possession = &self.possession;
 
         let tls = verifier.verify_p384(&body.tls_key, &message, &possession.tls);
-        let next_tls = each_proven(&body.next_tls_key, &possession.next_tls, |key, proof| {
+        let next_tls = is_absent_or_proven(&body.next_tls_key, &possession.next_tls, |key, proof| {
             verifier.verify_p384(key, &message, proof)
         });
         let next_authentication =
-            each_proven(&body.next_authentication_key, &possession.next_authentication, |key, proof| {
+            is_absent_or_proven(&body.next_authentication_key, &possession.next_authentication, |key, proof| {
                 verifier.verify_ml_dsa_65(key, &message, proof)
             });
 
@@ -212,7 +212,8 @@ impl RenewalRequest {
         let authentication =
             is_next_listed || verifier.verify_ml_dsa_65(&hub.authentication_key, &message, &possession.authentication);
 
-        let log = each_proven(&body.log, &possession.log, |next, proof| next.keys.verify(verifier, &message, proof));
+        let log =
+            is_absent_or_proven(&body.log, &possession.log, |next, proof| next.keys.verify(verifier, &message, proof));
 
         // The error names the first key whose proof failed.
         let proofs = [
@@ -227,7 +228,7 @@ impl RenewalRequest {
 }
 
 /// Whether key and proof are both absent, or both present and valid.
-fn each_proven<K, P>(key: &Option<K>, proof: &Option<P>, verify: impl FnOnce(&K, &P) -> bool) -> bool {
+fn is_absent_or_proven<K, P>(key: &Option<K>, proof: &Option<P>, verify: impl FnOnce(&K, &P) -> bool) -> bool {
     match (key, proof) {
         (Some(key), Some(proof)) => verify(key, proof),
         (None, None) => true,
@@ -235,12 +236,12 @@ fn each_proven<K, P>(key: &Option<K>, proof: &Option<P>, verify: impl FnOnce(&K,
     }
 }
 
-fn in_standing<'a>(roster: &'a VerifiedRoster, hub: &HubId) -> Result<&'a HubEntry, RenewalError> {
+fn find_current_member<'a>(roster: &'a VerifiedRoster, hub: &HubId) -> Result<&'a HubEntry, RenewalError> {
     roster.hub(hub).filter(|hub| hub.status.in_standing()).ok_or(RenewalError::UnknownHub(*hub))
 }
 
 /// Checks that the new TLS and authentication keys are unused. The next TLS key may already be listed for this hub.
-fn check_identity(roster: &VerifiedRoster, hub: &HubEntry, body: &RenewalBody) -> Result<(), RenewalError> {
+fn check_next_keys_unused(roster: &VerifiedRoster, hub: &HubEntry, body: &RenewalBody) -> Result<(), RenewalError> {
     let holder = body.next_tls_key.as_ref().and_then(|next| roster.hub_by_spki(&p384_spki_digest(next)));
     if body.next_tls_key.as_ref() == Some(&body.tls_key) || holder.is_some_and(|holder| holder.id != hub.id) {
         return Err(RenewalError::InUse("TLS key"));

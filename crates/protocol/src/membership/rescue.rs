@@ -90,12 +90,12 @@ impl ProvenLeaf {
         digest: &RosterDigest,
         verifier: &dyn SignatureVerifier,
     ) -> Result<(), RescueError> {
-        self.check(before, digest, verifier).map_err(|fault| RescueError::Consent { log: self.log, fault })
+        self.verify_consent(before, digest, verifier).map_err(|fault| RescueError::Consent { log: self.log, fault })
     }
 
     /// Verifies that this leaf is in the current log of an active hub, and names `digest` as the successor of the
     /// roster `before`.
-    fn check(
+    fn verify_consent(
         &self,
         before: &VerifiedRoster,
         digest: &RosterDigest,
@@ -111,7 +111,7 @@ impl ProvenLeaf {
             Some(newest) if newest.covers(time) && time >= before.body().issued => Some(&newest.keys),
             _ => None,
         };
-        let leaf = self.open(&before.consortium(), log, keys_at, verifier)?;
+        let leaf = self.verify_and_decode(&before.consortium(), log, keys_at, verifier)?;
 
         let PublicShare::Roster(consent) = leaf.share else {
             return Err(ProvenLeafError::OtherVersion);

@@ -21,15 +21,15 @@ pub use self::RosterBodyError as RosterFault; // former name
 
 /// Validates a roster body: format, order, limits, uniqueness, quorum and founding rules.
 pub fn check_body(body: &RosterBody) -> Result<(), RosterBodyError> {
-    check_frame(body)?;
+    check_metadata(body)?;
     check_lineage(body)?;
     check_officers(body)?;
 
-    ascending(body.hubs.iter().map(|hub| hub.id), "hubs")?;
+    check_ascending(body.hubs.iter().map(|hub| hub.id), "hubs")?;
     body.hubs.iter().try_for_each(check_hub)?;
 
     // No key may be used twice, even for different purposes.
-    SeenKeys::default().body(body)?;
+    SeenKeys::default().insert_roster_keys(body)?;
     check_domains(body)?;
     check_countries(body)?;
 
@@ -40,7 +40,7 @@ pub fn check_body(body: &RosterBody) -> Result<(), RosterBodyError> {
 /// Validates the entry of a joining hub: format, order, limits and uniqueness of its keys.
 pub fn check_newcomer(hub: &HubEntry) -> Result<(), RosterBodyError> {
     check_hub(hub)?;
-    SeenKeys::default().hub(hub)
+    SeenKeys::default().insert_hub_keys(hub)
 }
 
 /// Checks that the roster does not already use any key of a joining hub, for any purpose.
@@ -49,8 +49,8 @@ pub fn check_newcomer(hub: &HubEntry) -> Result<(), RosterBodyError> {
 /// [`RosterBodyError::Reused`].
 pub fn check_new_keys(body: &RosterBody, hub: &HubEntry) -> Result<(), RosterBodyError> {
     let mut seen = SeenKeys::default();
-    seen.body(body)?;
-    seen.hub(hub)
+    seen.insert_roster_keys(body)?;
+    seen.insert_hub_keys(hub)
 }
 
 /// Checks that the roster does not already use an encryption key.
@@ -59,8 +59,8 @@ pub fn check_new_keys(body: &RosterBody, hub: &HubEntry) -> Result<(), RosterBod
 /// [`RosterBodyError::Reused`].
 pub fn check_new_encryption_key(body: &RosterBody, key: &EncryptionPublicKey) -> Result<(), RosterBodyError> {
     let mut seen = SeenKeys::default();
-    seen.body(body)?;
-    seen.encryption(key)
+    seen.insert_roster_keys(body)?;
+    seen.insert_encryption_key(key)
 }
 
 /// The number of stanzas in each group document: one per active or suspended hub, and one per officer.
@@ -86,14 +86,14 @@ impl HubStatus {
 }
 
 /// Checks the roster's name, lifetime, suites and protocol versions, and the order of its predecessors.
-fn check_frame(body: &RosterBody) -> Result<(), RosterBodyError> {
-    well_formed("name", &body.name, is_name)?;
+fn check_metadata(body: &RosterBody) -> Result<(), RosterBodyError> {
+    check_syntax("name", &body.name, is_name)?;
     let lifetime = body.expires.0.saturating_sub(body.issued.0);
     ensure((1..=ROSTER_LIFETIME_SECONDS_MAX).contains(&lifetime), RosterBodyError::Lifetime)?;
 
     ensure(!body.suites.is_empty(), RosterBodyError::Missing("suites"))?;
-    ascending(body.suites.iter(), "suites")?;
-    ascending(body.predecessors.iter(), "predecessors")?;
+    check_ascending(body.suites.iter(), "suites")?;
+    check_ascending(body.predecessors.iter(), "predecessors")?;
     if body.versions.min == 0 || body.versions.min > body.versions.max {
         return Err(RosterBodyError::ProtocolVersions);
     }
@@ -116,9 +116,9 @@ fn check_lineage(body: &RosterBody) -> Result<(), RosterBodyError> {
 
 fn check_officers(body: &RosterBody) -> Result<(), RosterBodyError> {
     let officers = body.officers.len();
-    limit(officers, OFFICERS_MAX, "officers")?;
-    ascending(body.officers.iter().map(|officer| &officer.role), "officers")?;
-    body.officers.iter().try_for_each(|officer| well_formed("role", &officer.role, is_role))?;
+    check_limit(officers, OFFICERS_MAX, "officers")?;
+    check_ascending(body.officers.iter().map(|officer| &officer.role), "officers")?;
+    body.officers.iter().try_for_each(|officer| check_syntax("role", &officer.role, is_role))?;
 
     // A quorum must be a majority, so that any two quorums share an officer.
     let quorum = body.quorum as usize;
@@ -131,30 +131,30 @@ fn check_officers(body: &RosterBody) -> Result<(), RosterBodyError> {
 }
 
 fn check_hub(hub: &HubEntry) -> Result<(), RosterBodyError> {
-    well_formed("domain", &hub.domain, is_domain)?;
-    limit(hub.roles.len(), ROLES_PER_HUB_MAX, "roles")?;
-    hub.roles.iter().try_for_each(|role| well_formed("role", role, is_role))?;
+    check_syntax("domain", &hub.domain, is_domain)?;
+    check_limit(hub.roles.len(), ROLES_PER_HUB_MAX, "roles")?;
+    hub.roles.iter().try_for_each(|role| check_syntax("role", role, is_role))?;
 
-    limit(hub.endpoints.len(), ENDPOINTS_PER_HUB_MAX, "endpoints")?;
+    check_limit(hub.endpoints.len(), ENDPOINTS_PER_HUB_MAX, "endpoints")?;
     for endpoint in &hub.endpoints {
-        well_formed("network", &endpoint.network, is_role)?;
+        check_syntax("network", &endpoint.network, is_role)?;
         if !is_host(&endpoint.host) || endpoint.port == 0 {
             let value = format!("{}:{}", endpoint.host, endpoint.port);
             return Err(RosterBodyError::Syntax { what: "endpoint", value });
         }
     }
 
-    at_least_one(hub.tls_keys.len(), "tls keys")?;
-    ascending(hub.tls_keys.iter(), "tls keys")?;
-    at_least_one(hub.encryption_keys.len(), "encryption keys")?;
-    ascending(hub.encryption_keys.iter().map(|key| key.period), "encryption keys")?;
-    ascending(hub.encryption_keys.iter().map(|key| key.active_from), "encryption keys")?;
+    check_key_count(hub.tls_keys.len(), "tls keys")?;
+    check_ascending(hub.tls_keys.iter(), "tls keys")?;
+    check_key_count(hub.encryption_keys.len(), "encryption keys")?;
+    check_ascending(hub.encryption_keys.iter().map(|key| key.period), "encryption keys")?;
+    check_ascending(hub.encryption_keys.iter().map(|key| key.active_from), "encryption keys")?;
 
     check_logs(hub)
 }
 
 fn check_logs(hub: &HubEntry) -> Result<(), RosterBodyError> {
-    at_least_one(hub.logs.len(), "logs")?;
+    check_key_count(hub.logs.len(), "logs")?;
     let mut origins = Vec::new();
     for log in &hub.logs {
         let origin = Origin::parse(&log.origin);
@@ -162,7 +162,7 @@ fn check_logs(hub: &HubEntry) -> Result<(), RosterBodyError> {
         check_periods(log)?;
     }
 
-    ascending(origins.iter().map(Origin::generation), "logs")?;
+    check_ascending(origins.iter().map(Origin::generation), "logs")?;
     match origins.last() {
         Some(origin) if origin.domain() == hub.domain => Ok(()),
         _ => Err(RosterBodyError::OriginOutsideDomain { domain: hub.domain.clone() }),
@@ -170,7 +170,7 @@ fn check_logs(hub: &HubEntry) -> Result<(), RosterBodyError> {
 }
 
 fn check_periods(log: &LogEntry) -> Result<(), RosterBodyError> {
-    at_least_one(log.keys.len(), "log keys")?;
+    check_key_count(log.keys.len(), "log keys")?;
     let have_length = log.keys.iter().all(|period| period.until.is_none_or(|until| period.from < until));
     let ascend = log.keys.is_sorted_by(|earlier, later| earlier.until.is_some_and(|until| until <= later.from));
     if have_length && ascend { Ok(()) } else { Err(RosterBodyError::LogPeriods { origin: log.origin.clone() }) }
@@ -186,62 +186,62 @@ struct SeenKeys<'a> {
 }
 
 impl<'a> SeenKeys<'a> {
-    fn body(&mut self, body: &'a RosterBody) -> Result<(), RosterBodyError> {
+    fn insert_roster_keys(&mut self, body: &'a RosterBody) -> Result<(), RosterBodyError> {
         for officer in &body.officers {
-            self.p384(&officer.keys.p384)?;
-            self.encryption(&officer.encryption)?;
+            self.insert_p384_key(&officer.keys.p384)?;
+            self.insert_encryption_key(&officer.encryption)?;
         }
-        body.associates.iter().try_for_each(|associate| self.encryption(&associate.encryption))?;
-        body.hubs.iter().try_for_each(|hub| self.hub(hub))
+        body.associates.iter().try_for_each(|associate| self.insert_encryption_key(&associate.encryption))?;
+        body.hubs.iter().try_for_each(|hub| self.insert_hub_keys(hub))
     }
 
-    fn hub(&mut self, hub: &'a HubEntry) -> Result<(), RosterBodyError> {
-        hub.tls_keys.iter().try_for_each(|key| self.spki(*key, "tls key"))?;
-        self.ml_dsa_65(&hub.authentication_key)?;
-        self.encryption(&hub.recovery_key)?;
-        hub.encryption_keys.iter().try_for_each(|key| self.encryption(&key.key))?;
-        hub.logs.iter().try_for_each(|log| self.log(log))
+    fn insert_hub_keys(&mut self, hub: &'a HubEntry) -> Result<(), RosterBodyError> {
+        hub.tls_keys.iter().try_for_each(|key| self.insert_spki(*key, "tls key"))?;
+        self.insert_ml_dsa_65_key(&hub.authentication_key)?;
+        self.insert_encryption_key(&hub.recovery_key)?;
+        hub.encryption_keys.iter().try_for_each(|key| self.insert_encryption_key(&key.key))?;
+        hub.logs.iter().try_for_each(|log| self.insert_log(log))
     }
 
-    fn spki(&mut self, digest: SpkiDigest, what: &'static str) -> Result<(), RosterBodyError> {
-        new_or(self.spki.insert(digest), what)
+    fn insert_spki(&mut self, digest: SpkiDigest, what: &'static str) -> Result<(), RosterBodyError> {
+        check_not_reused(self.spki.insert(digest), what)
     }
 
-    fn p384(&mut self, key: &P384PublicKey) -> Result<(), RosterBodyError> {
-        self.spki(p384_spki_digest(key), "p-384 key")
+    fn insert_p384_key(&mut self, key: &P384PublicKey) -> Result<(), RosterBodyError> {
+        self.insert_spki(p384_spki_digest(key), "p-384 key")
     }
 
-    fn ml_dsa_65(&mut self, key: &'a MlDsa65PublicKey) -> Result<(), RosterBodyError> {
-        new_or(self.ml_dsa_65.insert(key), "ml-dsa-65 key")
+    fn insert_ml_dsa_65_key(&mut self, key: &'a MlDsa65PublicKey) -> Result<(), RosterBodyError> {
+        check_not_reused(self.ml_dsa_65.insert(key), "ml-dsa-65 key")
     }
 
-    fn encryption(&mut self, key: &'a EncryptionPublicKey) -> Result<(), RosterBodyError> {
-        new_or(self.encryption.insert(key), "encryption key")
+    fn insert_encryption_key(&mut self, key: &'a EncryptionPublicKey) -> Result<(), RosterBodyError> {
+        check_not_reused(self.encryption.insert(key), "encryption key")
     }
 
-    fn log(&mut self, log: &'a LogEntry) -> Result<(), RosterBodyError> {
-        new_or(self.log_ids.insert(log.id), "log id")?;
-        new_or(self.origins.insert(&log.origin), "log origin")?;
+    fn insert_log(&mut self, log: &'a LogEntry) -> Result<(), RosterBodyError> {
+        check_not_reused(self.log_ids.insert(log.id), "log id")?;
+        check_not_reused(self.origins.insert(&log.origin), "log origin")?;
         for period in &log.keys {
-            self.p384(&period.keys.p384)?;
-            self.ml_dsa_65(&period.keys.ml_dsa_65)?;
+            self.insert_p384_key(&period.keys.p384)?;
+            self.insert_ml_dsa_65_key(&period.keys.ml_dsa_65)?;
         }
         Ok(())
     }
 }
 
-fn new_or(inserted: bool, what: &'static str) -> Result<(), RosterBodyError> {
+fn check_not_reused(inserted: bool, what: &'static str) -> Result<(), RosterBodyError> {
     if inserted { Ok(()) } else { Err(RosterBodyError::Reused(what)) }
 }
 
 fn check_domains(body: &RosterBody) -> Result<(), RosterBodyError> {
     let mut domains = BTreeSet::new();
     let mut in_standing = body.hubs.iter().filter(|hub| hub.status.in_standing());
-    in_standing.try_for_each(|hub| new_or(domains.insert(&hub.domain), "domain"))
+    in_standing.try_for_each(|hub| check_not_reused(domains.insert(&hub.domain), "domain"))
 }
 
 fn check_countries(body: &RosterBody) -> Result<(), RosterBodyError> {
-    limit(body.exceptions.len(), EXCEPTIONS_MAX, "exceptions")?;
+    check_limit(body.exceptions.len(), EXCEPTIONS_MAX, "exceptions")?;
     let mut excepted = BTreeSet::new();
     for text in &body.exceptions {
         let country = exception_country(text);
@@ -255,14 +255,14 @@ fn check_countries(body: &RosterBody) -> Result<(), RosterBodyError> {
         }
     }
 
-    limit(body.hubs.len(), HUBS_MAX, "hubs")
+    check_limit(body.hubs.len(), HUBS_MAX, "hubs")
 }
 
 fn check_associates(body: &RosterBody) -> Result<(), RosterBodyError> {
-    limit(body.associates.len(), ASSOCIATES_MAX, "associates")?;
-    ascending(body.associates.iter().map(|associate| &associate.name), "associates")?;
+    check_limit(body.associates.len(), ASSOCIATES_MAX, "associates")?;
+    check_ascending(body.associates.iter().map(|associate| &associate.name), "associates")?;
     for Associate { name, .. } in &body.associates {
-        well_formed("associate", name, is_role)?;
+        check_syntax("associate", name, is_role)?;
         if body.officers.iter().any(|officer| officer.role == *name) {
             return Err(RosterBodyError::Reused("name of an officer or associate"));
         }
@@ -271,8 +271,8 @@ fn check_associates(body: &RosterBody) -> Result<(), RosterBodyError> {
 }
 
 fn check_groups(body: &RosterBody) -> Result<(), RosterBodyError> {
-    limit(body.groups.len(), GROUPS_MAX, "groups")?;
-    ascending(body.groups.iter().map(|group| group.id), "groups")?;
+    check_limit(body.groups.len(), GROUPS_MAX, "groups")?;
+    check_ascending(body.groups.iter().map(|group| group.id), "groups")?;
 
     let expected = document_len(stanza_count(body));
     for group in &body.groups {
@@ -283,20 +283,20 @@ fn check_groups(body: &RosterBody) -> Result<(), RosterBodyError> {
     Ok(())
 }
 
-fn at_least_one(count: usize, what: &'static str) -> Result<(), RosterBodyError> {
-    limit(count, KEYS_PER_HUB_MAX, what)?;
+fn check_key_count(count: usize, what: &'static str) -> Result<(), RosterBodyError> {
+    check_limit(count, KEYS_PER_HUB_MAX, what)?;
     if count == 0 { Err(RosterBodyError::Missing(what)) } else { Ok(()) }
 }
 
-fn limit(count: usize, max: usize, what: &'static str) -> Result<(), RosterBodyError> {
+fn check_limit(count: usize, max: usize, what: &'static str) -> Result<(), RosterBodyError> {
     if count > max { Err(RosterBodyError::TooMany { what, count, max }) } else { Ok(()) }
 }
 
-fn well_formed(what: &'static str, value: &str, is_valid: fn(&str) -> bool) -> Result<(), RosterBodyError> {
+fn check_syntax(what: &'static str, value: &str, is_valid: fn(&str) -> bool) -> Result<(), RosterBodyError> {
     if is_valid(value) { Ok(()) } else { Err(RosterBodyError::Syntax { what, value: value.to_owned() }) }
 }
 
-fn ascending<T: Ord>(items: impl Iterator<Item = T>, what: &'static str) -> Result<(), RosterBodyError> {
+fn check_ascending<T: Ord>(items: impl Iterator<Item = T>, what: &'static str) -> Result<(), RosterBodyError> {
     if items.is_sorted_by(|a, b| a < b) { Ok(()) } else { Err(RosterBodyError::Order(what)) }
 }
 

@@ -154,12 +154,12 @@ impl VerifiedRoster {
 
     /// A log and its hub, by log id.
     pub fn log(&self, log: &LogId) -> Option<(&HubEntry, &LogEntry)> {
-        self.entry(*self.by_log.get(log)?)
+        self.log_at_position(*self.by_log.get(log)?)
     }
 
     /// A log and its hub, by origin.
     pub fn log_by_origin(&self, origin: &str) -> Option<(&HubEntry, &LogEntry)> {
-        self.entry(*self.by_origin.get(origin)?)
+        self.log_at_position(*self.by_origin.get(origin)?)
     }
 
     /// All logs with their hubs, including removed hubs, sorted by hub and generation.
@@ -251,7 +251,7 @@ impl VerifiedRoster {
         warnings
     }
 
-    fn entry(&self, (hub, log): (usize, usize)) -> Option<(&HubEntry, &LogEntry)> {
+    fn log_at_position(&self, (hub, log): (usize, usize)) -> Option<(&HubEntry, &LogEntry)> {
         let hub = self.body.hubs.get(hub)?;
         Some((hub, hub.logs.get(log)?))
     }

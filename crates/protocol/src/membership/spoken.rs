@@ -29,7 +29,7 @@ const DAMM: [[u8; 10]; 10] = [
 /// The groups of an id, in the order in which they are read.
 pub fn spoken_groups(id: &ConsortiumId) -> Vec<String> {
     let (values, _) = id.as_bytes().as_chunks::<2>();
-    (1..).zip(values).map(|(place, value)| group(place, u16::from_be_bytes(*value))).collect()
+    (1..).zip(values).map(|(place, value)| format_group(place, u16::from_be_bytes(*value))).collect()
 }
 
 /// Parses a consortium id from hexadecimal (either case) or digit groups, ignoring whitespace and hyphens.
@@ -50,7 +50,7 @@ pub fn read_consortium_id(text: &str) -> Result<ConsortiumId, SpokenIdError> {
     for (place, digits) in (1..).zip(compact.as_bytes().chunks(GROUP_DIGITS)) {
         let text = std::str::from_utf8(digits).unwrap_or_default();
         let value = text.get(..GROUP_DIGITS - 1).and_then(|value| value.parse::<u16>().ok());
-        let value = value.filter(|value| group(place, *value) == text).ok_or(SpokenIdError::Group(place))?;
+        let value = value.filter(|value| format_group(place, *value) == text).ok_or(SpokenIdError::Group(place))?;
         id.extend(value.to_be_bytes());
     }
 
@@ -58,7 +58,7 @@ pub fn read_consortium_id(text: &str) -> Result<ConsortiumId, SpokenIdError> {
 }
 
 /// Formats `value` as five digits plus a check digit, which also covers the group's position.
-fn group(place: usize, value: u16) -> String {
+fn format_group(place: usize, value: u16) -> String {
     let digits = format!("{value:05}");
     let covered = format!("{place:02}{digits}");
     let entry = |row: u8, column: u8| DAMM.get(usize::from(row)).and_then(|row| row.get(usize::from(column)));

@@ -46,7 +46,7 @@ pub(super) struct SameVersionRosters {
 }
 
 impl SameVersionRosters {
-    pub(super) fn only(first: Arc<VerifiedRoster>) -> Self {
+    pub(super) fn new(first: Arc<VerifiedRoster>) -> Self {
         Self { first, others: Vec::new() }
     }
 
@@ -62,12 +62,12 @@ impl SameVersionRosters {
         !self.others.is_empty()
     }
 
-    pub(super) fn hold(&self, digest: &RosterDigest) -> bool {
+    pub(super) fn contains(&self, digest: &RosterDigest) -> bool {
         self.iter().any(|roster| roster.digest() == *digest)
     }
 
     /// Whether any of these rosters lists `digest` as a predecessor.
-    pub(super) fn name(&self, digest: &RosterDigest) -> bool {
+    pub(super) fn has_predecessor(&self, digest: &RosterDigest) -> bool {
         self.iter().any(|roster| roster.body().predecessors.contains(digest))
     }
 
@@ -90,7 +90,7 @@ impl SameVersionRosters {
     }
 
     /// Keeps only the rosters with these digests, if any is present.
-    pub(super) fn keep(&mut self, digests: &[RosterDigest]) {
+    pub(super) fn retain_digests(&mut self, digests: &[RosterDigest]) {
         let mut retained = self.iter().filter(|roster| digests.contains(&roster.digest())).cloned();
         if let Some(first) = retained.next() {
             *self = Self { first, others: retained.collect() };

@@ -47,13 +47,19 @@ pub fn verify_next(
     now: UnixSeconds,
     verifier: &dyn SignatureVerifier,
 ) -> Result<VerifiedRoster, RosterError> {
-    verify_in(&RosterChainPosition::after(prev), codec::decode(&signed.body, ROSTER_BYTES_MAX)?, signed, now, verifier)
+    verify_at_position(
+        &RosterChainPosition::from_predecessor(prev),
+        codec::decode(&signed.body, ROSTER_BYTES_MAX)?,
+        signed,
+        now,
+        verifier,
+    )
 }
 
 /// Checks a body that nobody has signed yet as a successor of `prev`: what officers' tools do before they sign.
 pub fn check_unsigned(prev: &VerifiedRoster, body: &[u8], now: UnixSeconds) -> Result<RosterBody, RosterError> {
     let body: RosterBody = codec::decode(body, ROSTER_BYTES_MAX)?;
-    RosterChainPosition::after(prev).check(&body, now)?;
+    RosterChainPosition::from_predecessor(prev).check_content(&body, now)?;
     Ok(body)
 }
 
@@ -70,14 +76,14 @@ pub(super) struct RosterChainPosition<'a> {
 }
 
 impl<'a> RosterChainPosition<'a> {
-    pub(super) fn after(prev: &'a VerifiedRoster) -> Self {
+    pub(super) fn from_predecessor(prev: &'a VerifiedRoster) -> Self {
         let version = RosterVersion(prev.version().0.saturating_add(1));
         Self { before: prev, predecessors: vec![prev.digest()], version, needs_rescue: false }
     }
 
     /// The position after a conflict. It continues `before`, so that nothing in a conflicting roster can bind or block the
     /// officers.
-    pub(super) fn after_twins(
+    pub(super) fn from_twins(
         before: &'a VerifiedRoster,
         twins: &SameVersionRosters,
         predecessors: [RosterDigest; 2],
@@ -92,7 +98,7 @@ impl<'a> RosterChainPosition<'a> {
     }
 
     /// Checks everything but signatures.
-    pub(super) fn check(&self, body: &RosterBody, now: UnixSeconds) -> Result<(), RosterError> {
+    pub(super) fn check_content(&self, body: &RosterBody, now: UnixSeconds) -> Result<(), RosterError> {
         self.check_links(body)?;
         check_body(body)?;
         if body.issued.0 > now.0.saturating_add(CLOCK_SKEW_SECONDS_MAX) {
@@ -161,14 +167,14 @@ pub fn passed_changeover(old: &RosterBody, new: &RosterBody, now: UnixSeconds) -
 }
 
 /// Verifies a roster and its signatures for the given position in the chain.
-pub(super) fn verify_in(
+pub(super) fn verify_at_position(
     position: &RosterChainPosition<'_>,
     body: RosterBody,
     signed: &SignedRoster,
     now: UnixSeconds,
     verifier: &dyn SignatureVerifier,
 ) -> Result<VerifiedRoster, RosterError> {
-    position.check(&body, now)?;
+    position.check_content(&body, now)?;
 
     let digest = roster_digest(&signed.body);
     position.verify_signatures(&body, &digest, signed, verifier)?;
@@ -188,7 +194,7 @@ fn check_succession(old: &RosterBody, new: &RosterBody) -> Result<(), RosterErro
 
     check_hub_changes(old, new)?;
     check_group_changes(old, new)?;
-    check_logs(old, new)
+    check_log_changes(old, new)
 }
 
 /// Checks that every hub stays listed under its country, and that none returns after it left or was removed.
@@ -220,10 +226,10 @@ fn check_group_changes(old: &RosterBody, new: &RosterBody) -> Result<(), RosterE
 }
 
 /// Checks that no log or past log key is changed or removed.
-fn check_logs(old: &RosterBody, new: &RosterBody) -> Result<(), RosterError> {
+fn check_log_changes(old: &RosterBody, new: &RosterBody) -> Result<(), RosterError> {
     for hub in &old.hubs {
         let logs = new.hubs.iter().find(|next| next.id == hub.id).map_or(&[][..], |next| &next.logs);
-        let continued = logs.iter().zip(&hub.logs).all(|(log, before)| continues(before, log, old.issued));
+        let continued = logs.iter().zip(&hub.logs).all(|(log, before)| is_log_continued(before, log, old.issued));
         if !continued || logs.len() < hub.logs.len() {
             return Err(RosterError::LogHistory(hub.id));
         }
@@ -233,7 +239,7 @@ fn check_logs(old: &RosterBody, new: &RosterBody) -> Result<(), RosterError> {
 
 /// Whether `new` only closes the open key period or appends periods. The period must not end before `old_issued`, which would
 /// invalidate checkpoints that were correctly signed.
-fn continues(old: &LogEntry, new: &LogEntry, old_issued: UnixSeconds) -> bool {
+fn is_log_continued(old: &LogEntry, new: &LogEntry, old_issued: UnixSeconds) -> bool {
     new.id == old.id
         && new.origin == old.origin
         && new.keys.len() >= old.keys.len()

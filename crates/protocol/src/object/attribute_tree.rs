@@ -11,7 +11,7 @@ use crate::ids::{NodeHash, ObjectRoot};
 use crate::object::cti::CtiObject;
 use crate::object::layout::{ObjectError, SYSTEM_LEAVES, TreeLayout};
 use crate::object::publish_share::{PublishShare, PublishedObject};
-use crate::object::seed_tree::{cover, padding_hash};
+use crate::object::seed_tree::{padding_hash, split_into_subtrees};
 use crate::object::subtrees::{SubtreeNode, Subtrees};
 pub use crate::object::tree_leaf::AttributeSeed;
 use crate::object::tree_leaf::{LeafContent, LeafHasher, Salts};
@@ -25,7 +25,7 @@ const TWO_THREADS_LEAVES_MIN: u64 = 1 << 13;
 #[derive(Default)]
 pub(super) struct EncodedViewBuffer {
     pub(super) len: u64,
-    pub(super) kept: Option<Vec<u8>>,
+    pub(super) bytes: Option<Vec<u8>>,
 }
 
 /// The tree over an object, with what is needed to disclose any part of it.
@@ -56,16 +56,16 @@ impl<'a> AttributeTree<'a> {
     /// # Errors
     /// As [`AttributeTree::build`].
     pub fn from_units(units: &'a Units, native_digest: [u8; 32], seed: AttributeSeed) -> Result<Self, ObjectError> {
-        let layout = TreeLayout::of(units)?;
+        let layout = TreeLayout::from_units(units)?;
         let salts = Salts::new(&seed, layout.leaves);
 
-        let hash_frame = || frame(&layout, salts.clone(), &native_digest);
+        let hash_frame = || hash_system_and_padding(&layout, salts.clone(), &native_digest);
         let (nodes, frame_nodes) = thread::scope(|scope| {
             // With flat salts every padding leaf is hashed, which in a large tree is worth a second thread.
             let is_large = !seed.is_tree() && layout.leaves >= TWO_THREADS_LEAVES_MIN;
             let worker = if is_large { thread::Builder::new().spawn_scoped(scope, hash_frame).ok() } else { None };
 
-            let nodes = unit_nodes(units, &layout, &salts, &mut || true);
+            let nodes = hash_unit_leaves(units, &layout, &salts, &mut || true);
             let frame_nodes = match worker {
                 Some(worker) => worker.join().unwrap_or_else(|cause| panic::resume_unwind(cause)),
                 None => hash_frame(),
@@ -73,7 +73,11 @@ impl<'a> AttributeTree<'a> {
             (nodes, frame_nodes)
         });
 
-        let root = join(nodes, &frame_nodes).as_slice().first().expect("a tree has at least the system leaves").hash;
+        let root = merge_with_frame(nodes, &frame_nodes)
+            .as_slice()
+            .first()
+            .expect("a tree has at least the system leaves")
+            .hash;
         let root = ObjectRoot(root.0);
         Ok(Self { units, native_digest, seed, salts, layout, frame: frame_nodes, root, full: OnceLock::new() })
     }
@@ -96,11 +100,11 @@ impl<'a> AttributeTree<'a> {
 
     /// Hashes of the maximal hidden subtrees, left to right. `shown` has one flag per unit, followed by one per attribute of that
     /// unit.
-    pub(super) fn hidden(&self, shown: &[bool]) -> Vec<NodeHash> {
+    pub(super) fn hash_hidden_subtrees(&self, shown: &[bool]) -> Vec<NodeHash> {
         let mut shown = shown.iter();
         let hidden =
-            unit_nodes(self.units, &self.layout, &self.salts, &mut || !shown.next().copied().unwrap_or_default());
-        join(hidden, &self.frame).into_nodes().into_iter().map(|node| node.hash).collect()
+            hash_unit_leaves(self.units, &self.layout, &self.salts, &mut || !shown.next().copied().unwrap_or_default());
+        merge_with_frame(hidden, &self.frame).into_nodes().into_iter().map(|node| node.hash).collect()
     }
 }
 
@@ -114,7 +118,7 @@ struct RegionProgress {
 impl RegionProgress {
     fn hash_next_leaf(&mut self, hasher: &mut LeafHasher, content: &LeafContent<'_>) {
         let index = self.next_leaf;
-        self.nodes.push_leaf(index, hasher.hash(&self.salts.at(index), index, content));
+        self.nodes.push_leaf(index, hasher.hash(&self.salts.derive_salt(index), index, content));
     }
 }
 
@@ -122,7 +126,7 @@ impl RegionProgress {
 ///
 /// Each unit has one leaf for itself and one per attribute. `is_wanted` is called for each in document order, and
 /// says whether to include it.
-fn unit_nodes(
+fn hash_unit_leaves(
     units: &Units,
     layout: &TreeLayout,
     salts: &Salts,
@@ -136,13 +140,13 @@ fn unit_nodes(
     }
 
     let mut hasher = LeafHasher::default();
-    for (unit, &region_index) in units.iter().zip(&layout.of_units) {
+    for (unit, &region_index) in units.iter().zip(&layout.unit_regions) {
         let Some(region) = layout.regions.get(region_index as usize) else { continue };
         let Some(progress) = progress_by_region.get_mut(region_index as usize) else { continue };
         let marking = region.encoded.as_slice();
 
         if is_wanted() {
-            progress.hash_next_leaf(&mut hasher, &unit_leaf(&unit, marking));
+            progress.hash_next_leaf(&mut hasher, &build_unit_leaf(&unit, marking));
         }
         progress.next_leaf += 1;
 
@@ -159,21 +163,21 @@ fn unit_nodes(
 }
 
 /// Merges the unit nodes with the padding and system nodes into maximal complete subtrees.
-fn join(mut nodes: Vec<SubtreeNode>, frame: &[SubtreeNode]) -> Subtrees {
+fn merge_with_frame(mut nodes: Vec<SubtreeNode>, frame: &[SubtreeNode]) -> Subtrees {
     nodes.extend(frame);
     Subtrees::from_unsorted(nodes)
 }
 
 /// Hashes the system leaves and all padding.
-fn frame(layout: &TreeLayout, mut salts: Salts, native_digest: &[u8; 32]) -> Vec<SubtreeNode> {
+fn hash_system_and_padding(layout: &TreeLayout, mut salts: Salts, native_digest: &[u8; 32]) -> Vec<SubtreeNode> {
     let mut hasher = LeafHasher::default();
     let mut nodes = Subtrees::default();
-    nodes.push_leaf(0, hasher.hash(&salts.at(0), 0, &LeafContent::Native(native_digest)));
-    nodes.push_leaf(1, hasher.hash(&salts.at(1), 1, &LeafContent::Order(&layout.order)));
+    nodes.push_leaf(0, hasher.hash(&salts.derive_salt(0), 0, &LeafContent::Native(native_digest)));
+    nodes.push_leaf(1, hasher.hash(&salts.derive_salt(1), 1, &LeafContent::Order(&layout.order)));
 
     // Padding fills the space before each region, and after the last.
     let mut end = SYSTEM_LEAVES;
-    for (_, region) in layout.in_tree_order() {
+    for (_, region) in layout.regions_in_tree_order() {
         hash_padding(end..region.start, &mut salts, &mut hasher, &mut nodes);
         end = region.start + region.used;
     }
@@ -187,14 +191,14 @@ fn hash_padding(leaves: Range<u64>, salts: &mut Salts, hasher: &mut LeafHasher, 
     match salts {
         // A seed tree gives the hash of a whole subtree of padding in one step.
         Salts::Tree(tree) => {
-            for node in cover(leaves) {
-                let seed = tree.seed(node).expect("the layout puts all padding in the tree");
+            for node in split_into_subtrees(leaves) {
+                let seed = tree.derive_seed(node).expect("the layout puts all padding in the tree");
                 nodes.push(SubtreeNode { level: node.level, index: node.index, hash: padding_hash(&seed) });
             }
         }
         Salts::Flat(_) => {
             for index in leaves {
-                nodes.push_leaf(index, hasher.hash(&salts.at(index), index, &LeafContent::Padding));
+                nodes.push_leaf(index, hasher.hash(&salts.derive_salt(index), index, &LeafContent::Padding));
             }
         }
     }
@@ -206,7 +210,7 @@ impl std::fmt::Debug for AttributeTree<'_> {
     }
 }
 
-fn unit_leaf<'a>(unit: &'a Unit, marking: &'a [u8]) -> LeafContent<'a> {
+fn build_unit_leaf<'a>(unit: &'a Unit, marking: &'a [u8]) -> LeafContent<'a> {
     let attributes = unit.attributes.len() as u32;
     LeafContent::Unit { marking, kind: unit.kind, type_name: &unit.type_name, uuid: unit.uuid, attributes }
 }

@@ -38,12 +38,12 @@ impl CoarserForm {
     ///
     /// A value that is already coarse enough is returned unchanged.
     pub fn of(self, value: &str) -> Option<String> {
-        let text = plain_text(value)?;
+        let text = unquote_json(value)?;
         let coarser = match self {
-            Self::Network => network(&text),
-            Self::MailDomain => mail_domain(&text),
-            Self::Hour => moment(&text).map(|(day, hour, zone)| format!("{day}T{hour}:00:00{zone}")),
-            Self::Day => moment(&text).map(|(day, _, zone)| format!("{day}T00:00:00{zone}")),
+            Self::Network => generalise_to_network(&text),
+            Self::MailDomain => extract_mail_domain(&text),
+            Self::Hour => split_timestamp(&text).map(|(day, hour, zone)| format!("{day}T{hour}:00:00{zone}")),
+            Self::Day => split_timestamp(&text).map(|(day, _, zone)| format!("{day}T00:00:00{zone}")),
             Self::AutonomousSystem | Self::Country | Self::Pseudonym => None,
         };
         coarser.map(|coarser| format!("\"{coarser}\""))
@@ -72,8 +72,8 @@ impl Attribute {
 
 /// Extracts the IP address from a JSON value, plain or in MISP's `address|port` form, for look-ups in a table of networks.
 pub fn address_of(value: &str) -> Option<IpAddr> {
-    let text = plain_text(value)?;
-    without_port(&text).parse().ok().map(|address: IpAddr| address.to_canonical())
+    let text = unquote_json(value)?;
+    strip_port(&text).parse().ok().map(|address: IpAddr| address.to_canonical())
 }
 
 /// Checks generalised values, such as an address's /24: each must match its original and follow it, in `CoarserForm` order.
@@ -131,17 +131,17 @@ const IPV6_BITS: u8 = 48;
 const SIX_TO_FOUR_BITS: u8 = 16 + IPV4_BITS;
 
 /// Unquotes a JSON string. Supports only the escape `\/`, because these kinds of value need no other.
-fn plain_text(token: &str) -> Option<String> {
+fn unquote_json(token: &str) -> Option<String> {
     let text = token.strip_prefix('"')?.strip_suffix('"')?.replace("\\/", "/");
     if text.contains(['\\', '"']) { None } else { Some(text) }
 }
 
 /// Widens an IP address or network to its /24 (IPv4) or /48 (IPv6), in CIDR notation. A wider network keeps its
 /// prefix length.
-fn network(text: &str) -> Option<String> {
+fn generalise_to_network(text: &str) -> Option<String> {
     let (address_text, stated_prefix) = match text.split_once('/') {
         Some((address, prefix)) => (address, Some(prefix.parse::<u8>().ok()?)),
-        None => (without_port(text), None),
+        None => (strip_port(text), None),
     };
     let parsed: IpAddr = address_text.parse().ok()?;
     let address = parsed.to_canonical();
@@ -172,14 +172,14 @@ fn clear_low_bits(address: IpAddr, bits: u32) -> IpAddr {
     }
 }
 
-fn without_port(text: &str) -> &str {
+fn strip_port(text: &str) -> &str {
     match text.split_once('|') {
         Some((address, port)) if port.parse::<u16>().is_ok() => address,
         _ => text,
     }
 }
 
-fn mail_domain(text: &str) -> Option<String> {
+fn extract_mail_domain(text: &str) -> Option<String> {
     let (mailbox, domain) = text.rsplit_once('@')?;
 
     let is_domain_char = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-');
@@ -203,7 +203,7 @@ fn mail_domain(text: &str) -> Option<String> {
 }
 
 /// Splits an RFC 3339 time stamp into date, hour and zone.
-fn moment(text: &str) -> Option<(&str, &str, &str)> {
+fn split_timestamp(text: &str) -> Option<(&str, &str, &str)> {
     let (day, time) = text.split_once('T')?;
     let (hour, rest) = time.split_once(':')?;
     let (minute, rest) = rest.split_once(':')?;
@@ -214,28 +214,28 @@ fn moment(text: &str) -> Option<(&str, &str, &str)> {
         None => rest,
     };
 
-    let matches_form = is_form(day, "0000-00-00")
-        && [hour, minute, second].into_iter().all(|two| is_form(two, "00"))
-        && (zone == "Z" || is_form(zone, "+00:00") || is_form(zone, "-00:00"));
+    let matches_form = matches_template(day, "0000-00-00")
+        && [hour, minute, second].into_iter().all(|two| matches_template(two, "00"))
+        && (zone == "Z" || matches_template(zone, "+00:00") || matches_template(zone, "-00:00"));
     matches_form.then_some((day, hour, zone))
 }
 
 /// Matches `text` against a template such as `0000-00-00`, in which `0` stands for any digit.
-fn is_form(text: &str, form: &str) -> bool {
+fn matches_template(text: &str, form: &str) -> bool {
     let same = |(c, f): (u8, u8)| if f == b'0' { c.is_ascii_digit() } else { c == f };
     text.len() == form.len() && text.bytes().zip(form.bytes()).all(same)
 }
 
 fn is_as_number(token: &str) -> bool {
-    let digits = plain_text(token).and_then(|text| Some(text.strip_prefix("AS")?.to_owned()));
+    let digits = unquote_json(token).and_then(|text| Some(text.strip_prefix("AS")?.to_owned()));
     digits.is_some_and(|digits| digits.parse::<u32>().is_ok_and(|number| number.to_string() == digits))
 }
 
 fn is_pseudonym(token: &str) -> bool {
-    let shown = plain_text(token).and_then(|text| Some(text.strip_prefix("pseudonym-")?.to_owned()));
+    let shown = unquote_json(token).and_then(|text| Some(text.strip_prefix("pseudonym-")?.to_owned()));
     shown.is_some_and(|hex| hex.len() == 32 && hex.bytes().all(|c| matches!(c, b'0'..=b'9' | b'a'..=b'f')))
 }
 
 fn is_country(token: &str) -> bool {
-    plain_text(token).is_some_and(|text| crate::ids::Country::parse(&text).is_ok())
+    unquote_json(token).is_some_and(|text| crate::ids::Country::parse(&text).is_ok())
 }

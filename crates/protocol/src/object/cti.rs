@@ -59,9 +59,9 @@ impl CtiObject {
         if self.source.is_none() {
             return;
         }
-        self.marking = self.marking.defaulting_to(agreed);
+        self.marking = self.marking.with_default_tlp(agreed);
         if self.units.markings().any(|marking| marking.tlp_is_default) {
-            self.units.change(|unit| unit.marking = unit.marking.defaulting_to(agreed));
+            self.units.change(|unit| unit.marking = unit.marking.with_default_tlp(agreed));
         }
     }
 }

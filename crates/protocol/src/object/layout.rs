@@ -30,7 +30,7 @@ pub(crate) struct TreeLayout {
     /// One for each distinct marking, in order of first appearance.
     pub(crate) regions: Vec<MarkingRegion>,
     /// For each unit, its index in `regions`.
-    pub(crate) of_units: Vec<u32>,
+    pub(crate) unit_regions: Vec<u32>,
     /// The document order of units, run-length encoded as (region, count). Regions are numbered from 0 in tree order.
     pub(crate) order: Vec<(u32, u32)>,
     /// Leaves of the whole tree, a power of two.
@@ -73,7 +73,7 @@ impl TreeLayout {
     /// Computes where each unit lies in the object's Merkle tree, and rejects an object that exceeds a limit.
     ///
     /// All units with the same marking share one region of the tree, so that they can be withheld as a single hash.
-    pub(crate) fn of(units: &Units) -> Result<Self, ObjectError> {
+    pub(crate) fn from_units(units: &Units) -> Result<Self, ObjectError> {
         let leaves = units.len() + units.values();
         ensure(leaves <= ATTRIBUTES_MAX, ObjectError::TooManyAttributes { leaves })?;
 
@@ -82,7 +82,7 @@ impl TreeLayout {
         let mut region_indices = Vec::with_capacity(units.len());
         let mut budget = PathSizeBudget::default();
         for unit in units.iter() {
-            check(&unit)?;
+            check_unit(&unit)?;
 
             let region_index = match markings.get(&unit.marking) {
                 Some(index) => index,
@@ -100,13 +100,13 @@ impl TreeLayout {
         check_distinct_paths(units)?;
 
         // A region's position depends on its size, which is known only now.
-        let padded_leaves = place(&mut regions);
+        let padded_leaves = place_regions(&mut regions);
         let order = encode_document_order(&region_indices, &regions);
-        Ok(Self { regions, of_units: region_indices, order, leaves: padded_leaves })
+        Ok(Self { regions, unit_regions: region_indices, order, leaves: padded_leaves })
     }
 
     /// The regions in tree order, each with its index in `regions`.
-    pub(crate) fn in_tree_order(&self) -> Vec<(u32, &MarkingRegion)> {
+    pub(crate) fn regions_in_tree_order(&self) -> Vec<(u32, &MarkingRegion)> {
         let mut regions: Vec<_> = (0..).zip(&self.regions).collect();
         regions.sort_unstable_by_key(|(_, region)| region.rank);
         regions
@@ -140,7 +140,7 @@ impl PathSizeBudget {
     }
 }
 
-fn check(unit: &Unit) -> Result<(), ObjectError> {
+fn check_unit(unit: &Unit) -> Result<(), ObjectError> {
     ensure(unit.type_name.len() <= UNIT_TYPE_BYTES_MAX, ObjectError::TypeNameTooLong { len: unit.type_name.len() })?;
     if let Some(deep) = unit.attributes.iter().find(|attribute| attribute.path.len() > PATH_STEPS_MAX) {
         return Err(ObjectError::PathTooDeep { steps: deep.path.len() });
@@ -152,7 +152,7 @@ fn check(unit: &Unit) -> Result<(), ObjectError> {
 pub(crate) fn check_distinct_paths(units: &Units) -> Result<(), ObjectError> {
     let mut digests = Vec::with_capacity(units.values());
     for unit in units.iter() {
-        digests.extend(path_digests(&unit));
+        digests.extend(hash_paths(&unit));
     }
 
     // Sorting puts equal hashes next to each other.
@@ -172,7 +172,7 @@ pub(crate) fn check_distinct_paths(units: &Units) -> Result<(), ObjectError> {
     // A repeated 64-bit hash may be a collision, so compare those paths again by SHA-256.
     let mut seen = BTreeSet::new();
     for unit in units.iter() {
-        for (digest, Attribute { path, .. }) in path_digests(&unit).zip(&unit.attributes) {
+        for (digest, Attribute { path, .. }) in hash_paths(&unit).zip(&unit.attributes) {
             if repeated.contains(&digest) && !seen.insert(sha256(&[&encode(path)])) {
                 return Err(ObjectError::DuplicatePath);
             }
@@ -183,19 +183,19 @@ pub(crate) fn check_distinct_paths(units: &Units) -> Result<(), ObjectError> {
 }
 
 /// Hashes each path of a unit. The common prefix is hashed only once.
-fn path_digests(unit: &Unit) -> impl Iterator<Item = u64> {
-    let prefix = unit.prefix();
+fn hash_paths(unit: &Unit) -> impl Iterator<Item = u64> {
+    let prefix = unit.common_path_prefix();
     let mut prefix_hasher = DefaultHasher::new();
     prefix.iter().for_each(|step| step.hash(&mut prefix_hasher));
     unit.attributes.iter().map(move |attribute| {
         let mut hasher = prefix_hasher.clone();
-        attribute.tail(prefix).iter().for_each(|step| step.hash(&mut hasher));
+        attribute.path_after_prefix(prefix).iter().for_each(|step| step.hash(&mut hasher));
         hasher.finish()
     })
 }
 
 /// Assigns each region its position, and returns the tree's leaf count.
-fn place(regions: &mut [MarkingRegion]) -> u64 {
+fn place_regions(regions: &mut [MarkingRegion]) -> u64 {
     let mut by_size: Vec<&mut MarkingRegion> = regions.iter_mut().collect();
     // Stable: regions of one size stay in order of first appearance.
     by_size.sort_by_key(|region| region.used.next_power_of_two());

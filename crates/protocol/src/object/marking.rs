@@ -125,7 +125,7 @@ impl HandlingRules {
     /// Combines two sets of rules, taking the stricter value of each field.
     ///
     /// Lists that allow are intersected, and lists that forbid or oblige are united. Labels ascend by strictness.
-    fn join(&self, other: &Self) -> Self {
+    fn merge_strictest(&self, other: &Self) -> Self {
         let tlp_is_default = match self.tlp.cmp(&other.tlp) {
             Ordering::Greater => self.tlp_is_default,
             Ordering::Less => other.tlp_is_default,
@@ -210,22 +210,22 @@ impl Marking {
     /// Combines two markings, taking the stricter value of each field.
     #[must_use]
     pub fn merge(&self, other: &Self) -> Self {
-        if self == other { self.clone() } else { self.shared(self.join(other)) }
+        if self == other { self.clone() } else { self.reuse_if_equal(self.merge_strictest(other)) }
     }
 
     /// Applies a source's agreed TLP if there is no explicit label. An earlier agreed TLP can only get stricter; CLEAR is ignored.
-    pub(super) fn defaulting_to(&self, agreed: Tlp) -> Self {
+    pub(super) fn with_default_tlp(&self, agreed: Tlp) -> Self {
         if !self.tlp_is_default || agreed == Tlp::Clear {
             return self.clone();
         }
-        let mut handling = self.join(self);
+        let mut handling = self.merge_strictest(self);
         handling.tlp = if self.tlp == Tlp::AmberStrict { agreed } else { agreed.max(self.tlp) };
-        self.shared(handling)
+        self.reuse_if_equal(handling)
     }
 
     /// Whether `self` is at least as strict as `other`: a merge would not change it.
     pub fn at_least_as_strict_as(&self, other: &Self) -> bool {
-        self == other || self.join(other) == **self
+        self == other || self.merge_strictest(other) == **self
     }
 
     /// Checks the limits of lists and texts, which a merge can exceed.
@@ -262,7 +262,7 @@ impl Marking {
     }
 
     /// Wraps `handling`, reusing this marking's allocation if they are equal.
-    fn shared(&self, handling: HandlingRules) -> Self {
+    fn reuse_if_equal(&self, handling: HandlingRules) -> Self {
         if handling == **self { self.clone() } else { Self(Arc::new(handling)) }
     }
 }

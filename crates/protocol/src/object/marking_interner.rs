@@ -10,16 +10,16 @@ use crate::object::marking::Marking;
 pub(super) struct MarkingInterner {
     by_content: BTreeMap<Marking, u32>,
     /// Cache by pointer address. Each entry keeps its marking alive, so that the address cannot be reused.
-    met: HashMap<usize, (Marking, u32)>,
+    by_address: HashMap<usize, (Marking, u32)>,
 }
 
 impl MarkingInterner {
     pub(super) fn get(&mut self, marking: &Marking) -> Option<u32> {
-        if let Some((_, number)) = self.met.get(&marking.address()) {
+        if let Some((_, number)) = self.by_address.get(&marking.address()) {
             return Some(*number);
         }
         let number = *self.by_content.get(marking)?;
-        self.meet(marking, number);
+        self.cache_address(marking, number);
         Some(number)
     }
 
@@ -27,15 +27,15 @@ impl MarkingInterner {
     pub(super) fn add(&mut self, marking: &Marking) -> u32 {
         let number = self.by_content.len() as u32;
         self.by_content.insert(marking.clone(), number);
-        self.meet(marking, number);
+        self.cache_address(marking, number);
         number
     }
 
-    fn meet(&mut self, marking: &Marking, number: u32) {
-        if self.met.len() >= OBJECT_MARKINGS_MAX {
-            self.met.clear();
+    fn cache_address(&mut self, marking: &Marking, number: u32) {
+        if self.by_address.len() >= OBJECT_MARKINGS_MAX {
+            self.by_address.clear();
         }
-        self.met.insert(marking.address(), (marking.clone(), number));
+        self.by_address.insert(marking.address(), (marking.clone(), number));
     }
 }
 

@@ -102,7 +102,7 @@ impl Patch {
     pub fn between(base: PatchBase, base_payload: &[u8], payload: &[u8]) -> Option<Self> {
         let old = SplitPayload::new(base_payload)?;
         let new = SplitPayload::new(payload)?;
-        if new.restricts(&old) {
+        if new.has_new_restriction(&old) {
             return None;
         }
 

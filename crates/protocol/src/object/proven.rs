@@ -8,7 +8,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use crate::hash::Hasher;
 use crate::object::publish_share::PublishShare;
-use crate::object::view::read::{in_memory, read_again};
+use crate::object::view::read::{narrow_read_error, read_without_verifying};
 use crate::object::view::{ReadError, VerifiedView, View, ViewError, read};
 
 pub use self::VerifiedViewCache as Proven; // former name
@@ -35,7 +35,7 @@ impl VerifiedViewCache {
     /// # Errors
     /// As [`crate::object::view::verify`].
     pub fn verify(&self, payload: &[u8], share: &PublishShare) -> Result<VerifiedView, ViewError> {
-        in_memory(self.read(|| Ok(payload), share))
+        narrow_read_error(self.read(|| Ok(payload), share))
     }
 
     /// Streaming form of [`VerifiedViewCache::verify`]. Each call of `open` must return a reader at the start of the payload.
@@ -60,12 +60,12 @@ impl VerifiedViewCache {
         // Decode without verifying, and use the result only if its digest shows that it was verified before. The digest
         // covers the very bytes that were decoded, so a source that changes between passes gains nothing.
         let mut payload = PayloadHasher::new(source()?, share);
-        match read_again(&mut payload, share) {
+        match read_without_verifying(&mut payload, share) {
             Ok(view) => {
                 let digest = payload.digest();
                 let is_remembered = self.lock().known.contains(&digest);
                 if is_remembered || recorded() == Some(digest) {
-                    self.remember(digest);
+                    self.insert_digest(digest);
                     return Ok(view);
                 }
             }
@@ -83,7 +83,7 @@ impl VerifiedViewCache {
     /// # Errors
     /// As [`read`], for bytes that are not a view.
     pub fn read_authenticated(payload: impl Read, share: &PublishShare) -> Result<VerifiedView, ReadError> {
-        read_again(payload, share)
+        read_without_verifying(payload, share)
     }
 
     /// Reads and verifies a new payload in one pass, without a cache look-up.
@@ -100,7 +100,7 @@ impl VerifiedViewCache {
         let mut payload = PayloadHasher::new(payload, share);
         let view = read(&mut payload, share)?;
         let digest = payload.digest();
-        self.remember(digest);
+        self.insert_digest(digest);
         Ok((view, digest))
     }
 
@@ -116,7 +116,7 @@ impl VerifiedViewCache {
             return None;
         }
         let digest = hashed.digest();
-        self.remember(digest);
+        self.insert_digest(digest);
         Some(digest)
     }
 
@@ -124,7 +124,7 @@ impl VerifiedViewCache {
     #[deprecated(since = "0.4.0", note = "the cache holds no decoded view any more")]
     pub fn tick(&self) {}
 
-    fn remember(&self, digest: [u8; 32]) {
+    fn insert_digest(&self, digest: [u8; 32]) {
         let mut digests = self.lock();
         if digests.known.insert(digest) {
             digests.by_age.push_back(digest);
@@ -261,7 +261,7 @@ mod tests {
         assert_eq!(VerifiedViewCache::default().note_digested(&tree.full_view(), &weak), None);
 
         let after_restart = |bytes: &[u8], share: &PublishShare| {
-            in_memory(VerifiedViewCache::default().read_recorded(|| Ok(bytes), share, || Some(digest)))
+            narrow_read_error(VerifiedViewCache::default().read_recorded(|| Ok(bytes), share, || Some(digest)))
         };
         assert_eq!(after_restart(&bytes, &strict), Ok(view));
         assert_eq!(after_restart(&bytes, &weak), Err(ViewError::ShareMarkingTooWeak));
@@ -284,7 +284,7 @@ mod tests {
         assert!(matches!(proven.read(open, &share), Err(ReadError::View(ViewError::Root))));
         proven.note(&tree.full_view(), &share);
         passes.set(0);
-        assert_eq!(in_memory(proven.read(open, &share)), verify(&bytes, &share));
+        assert_eq!(narrow_read_error(proven.read(open, &share)), verify(&bytes, &share));
         assert_eq!(passes.get(), 1);
     }
 
@@ -294,7 +294,7 @@ mod tests {
         for n in 0..=VIEWS_MAX {
             let mut digest = [0; 32];
             digest[..8].copy_from_slice(&n.to_be_bytes());
-            proven.remember(digest);
+            proven.insert_digest(digest);
         }
         assert_eq!(known(&proven), VIEWS_MAX);
         assert!(!proven.lock().known.contains(&[0; 32]));

@@ -13,7 +13,9 @@ use crate::object::tree_leaf::Salt;
 use crate::object::unit::{Attribute, Unit};
 use crate::object::view::ViewError;
 use crate::object::view::parts::split;
-use crate::object::view::read::{DisclosedLeafHasher, ParsedView, ProofPart, fold, in_memory, read_checked};
+use crate::object::view::read::{
+    DisclosedLeafHasher, ParsedView, ProofPart, compute_root, narrow_read_error, read_checked,
+};
 use crate::object::view::seeded::{SeededLeaves, SeededPartBuilder};
 use crate::object::view::wire::{RedactedPart, SeedTreeUse, UnitOpening, ViewPayload, ViewUnit};
 
@@ -31,7 +33,7 @@ pub fn redact_attributes(
     share: &PublishShare,
     keep: &dyn Fn(&Unit, Option<&Attribute>) -> bool,
 ) -> Result<Vec<u8>, ViewError> {
-    rewrite(payload, share, SeedTreeUse::Allowed, keep)
+    verify_and_redact(payload, share, SeedTreeUse::Allowed, keep)
 }
 
 /// The same disclosure in a form of wire versions 1 and 2. A view of a seed tree becomes a redacted copy with explicit salts, under
@@ -44,21 +46,21 @@ pub fn with_explicit_salts<'p>(
     share: &PublishShare,
 ) -> Result<Cow<'p, [u8]>, ViewError> {
     let payload: Cow<'p, [u8]> = payload.into();
-    if in_memory(split(&payload[..], |_| Ok(())))?.has_seed_tree() {
-        return rewrite(&payload, share, SeedTreeUse::Forbidden, &|_, _| true).map(Cow::Owned);
+    if narrow_read_error(split(&payload[..], |_| Ok(())))?.has_seed_tree() {
+        return verify_and_redact(&payload, share, SeedTreeUse::Forbidden, &|_, _| true).map(Cow::Owned);
     }
     Ok(payload)
 }
 
 /// Verifies `payload` against `share`, and encodes a copy with only the units and attributes that `keep` selects.
 /// The copy verifies under the same Merkle root.
-fn rewrite(
+fn verify_and_redact(
     payload: &[u8],
     share: &PublishShare,
     seed_tree: SeedTreeUse,
     keep: &dyn Fn(&Unit, Option<&Attribute>) -> bool,
 ) -> Result<Vec<u8>, ViewError> {
-    let view = in_memory(read_checked(payload, share))?;
+    let view = narrow_read_error(read_checked(payload, share))?;
 
     match &view.proof {
         ProofPart::Full(full) => {
@@ -72,21 +74,21 @@ fn rewrite(
             Ok(redacted.to_bytes())
         }
         ProofPart::Explicit(part) => {
-            let redacted = remove(payload, share, &part.rest, &mut |_| Ok(()), keep)?;
+            let redacted = redact_further(payload, share, &part.rest, &mut |_| Ok(()), keep)?;
             Ok(encode(&redacted))
         }
         ProofPart::Seeded(part) => {
             // A seed would also reveal the salts of removed leaves. Expand the seeds to one salt per leaf, redact,
             // and then derive seeds that cover only what remains.
-            let leaves = view.seeded_leaves(part, share)?;
+            let leaves = view.locate_seeded_leaves(part, share)?;
             let mut attribute_counts = leaves.attributes.iter();
-            let mut salts = leaves.salts();
+            let mut salts = leaves.derive_salts();
             let mut supply_salts = |unit: &mut ViewUnit| {
                 let count = attribute_counts.next().ok_or(ViewError::SeedCount)?;
                 add_salts(unit, *count, &mut salts).ok_or(ViewError::SeedCount)
             };
 
-            let mut redacted = remove(payload, share, &part.rest, &mut supply_salts, keep)?;
+            let mut redacted = redact_further(payload, share, &part.rest, &mut supply_salts, keep)?;
             if seed_tree == SeedTreeUse::Allowed {
                 replace_salts_with_seeds(&mut redacted, &leaves)?;
             }
@@ -125,7 +127,7 @@ fn replace_salts_with_seeds(payload: &mut ViewPayload, source: &SeededLeaves) ->
 
 /// Redacts an already redacted copy further, merging the removed leaves into its `hidden` subtrees. The result has explicit salts,
 /// which `supply_salts` must add to units that lack them.
-fn remove(
+fn redact_further(
     payload: &[u8],
     share: &PublishShare,
     hidden: &[NodeHash],
@@ -133,7 +135,7 @@ fn remove(
     keep: &dyn Fn(&Unit, Option<&Attribute>) -> bool,
 ) -> Result<ViewPayload, ViewError> {
     let mut redactor = Redactor::new(share.padded_count);
-    in_memory(ParsedView::read(payload, |unit, markings| {
+    narrow_read_error(ParsedView::read(payload, |unit, markings| {
         let mut unit = unit.clone();
         supply_salts(&mut unit)?;
         redactor.redact_unit(&unit, markings, keep)
@@ -188,7 +190,7 @@ impl Redactor {
 
         // The hasher reports the unit's own leaf first, and then one leaf per attribute.
         let mut leaf_flags = std::iter::once(is_shown).chain(attribute_flags);
-        self.hasher.open(source, source_markings, &mut |index, hash| {
+        self.hasher.hash_unit(source, source_markings, &mut |index, hash| {
             self.source_leaves.push_leaf(index, hash);
             if leaf_flags.next() == Some(false) {
                 self.hidden_nodes.push(SubtreeNode { level: 0, index, hash });
@@ -221,7 +223,7 @@ impl Redactor {
 
         // Those hashes come without positions. Computing the root asks for each in turn, and so reveals where it lies.
         let mut hashes = source_hidden.iter().copied();
-        fold(depth, self.source_leaves.as_slice(), &mut |level, index| {
+        compute_root(depth, self.source_leaves.as_slice(), &mut |level, index| {
             let hash = hashes.next()?;
             self.hidden_nodes.push(SubtreeNode { level, index, hash });
             Some(hash)

@@ -35,7 +35,7 @@ impl NodePosition {
 }
 
 /// The largest subtrees that have exactly these leaves, from left to right.
-pub(crate) fn cover(mut leaves: Range<u64>) -> impl Iterator<Item = NodePosition> {
+pub(crate) fn split_into_subtrees(mut leaves: Range<u64>) -> impl Iterator<Item = NodePosition> {
     std::iter::from_fn(move || {
         let level = leaves.end.checked_sub(leaves.start)?.checked_ilog2()?.min(leaves.start.trailing_zeros());
         let node = NodePosition { level: level as u8, index: leaves.start >> level };
@@ -59,7 +59,7 @@ impl SeedTree {
     }
 
     /// The seed of a node, or `None` if it is outside this subtree.
-    pub(crate) fn seed(&mut self, node: NodePosition) -> Option<NodeSeed> {
+    pub(crate) fn derive_seed(&mut self, node: NodePosition) -> Option<NodeSeed> {
         let level = usize::from(node.level);
         if let Some((index, seed)) = self.path.get(level)?
             && *index == node.index
@@ -67,7 +67,7 @@ impl SeedTree {
             return Some(*seed);
         }
 
-        let parent = self.seed(NodePosition { level: node.level + 1, index: node.index / 2 })?;
+        let parent = self.derive_seed(NodePosition { level: node.level + 1, index: node.index / 2 })?;
         let seed = derive(&parent, (node.index % 2) as u8);
         *self.path.get_mut(level)? = Some((node.index, seed));
         Some(seed)

@@ -1,7 +1,7 @@
 //! Merges the known leaves of a Merkle tree into maximal complete subtrees.
 
 use crate::ids::NodeHash;
-use crate::object::tree_leaf::parent;
+use crate::object::tree_leaf::hash_parent;
 
 /// A Merkle tree node that covers the leaves from `index << level` on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,7 +42,8 @@ impl Subtrees {
             && node.index % 2 == 1
             && (left.level, left.index + 1) == (node.level, node.index)
         {
-            node = SubtreeNode { level: node.level + 1, index: node.index / 2, hash: parent(&left.hash, &node.hash) };
+            node =
+                SubtreeNode { level: node.level + 1, index: node.index / 2, hash: hash_parent(&left.hash, &node.hash) };
             self.0.pop();
         }
         self.0.push(node);

@@ -68,14 +68,16 @@ impl Salts {
         Self::Flat(Arc::new(HmacKey::new(&prk)))
     }
 
-    pub(crate) fn at(&mut self, index: u64) -> Salt {
+    pub(crate) fn derive_salt(&mut self, index: u64) -> Salt {
         match self {
             // HKDF-Expand with the leaf's index (u64, big-endian) as info: one block, so the counter byte is 1.
             Self::Flat(key) => {
                 let [a, b, c, d, e, f, g, h] = index.to_be_bytes();
                 key.mac(&[&[a, b, c, d, e, f, g, h, 1]])
             }
-            Self::Tree(tree) => tree.seed(NodePosition::leaf(index)).expect("the layout puts every leaf in the tree"),
+            Self::Tree(tree) => {
+                tree.derive_seed(NodePosition::leaf(index)).expect("the layout puts every leaf in the tree")
+            }
         }
     }
 }
@@ -164,6 +166,6 @@ fn encode_leaf(out: &mut Vec<u8>, salt: &Salt, index: u64, content: &LeafContent
 }
 
 /// Interior node of RFC 9162 section 2.1.1: SHA-256(0x01 || left || right).
-pub(crate) fn parent(left: &NodeHash, right: &NodeHash) -> NodeHash {
+pub(crate) fn hash_parent(left: &NodeHash, right: &NodeHash) -> NodeHash {
     NodeHash(sha256(&[&[1], &left.0, &right.0]))
 }

@@ -112,7 +112,7 @@ pub struct Attribute {
 
 impl Attribute {
     /// The path without its first `prefix.len()` steps.
-    pub(crate) fn tail(&self, prefix: &[PathStep]) -> &[PathStep] {
+    pub(crate) fn path_after_prefix(&self, prefix: &[PathStep]) -> &[PathStep] {
         self.path.get(prefix.len()..).unwrap_or_default()
     }
 }
@@ -156,7 +156,7 @@ pub struct Unit {
 
 impl Unit {
     /// The common path prefix of the unit's attributes, excluding the last step.
-    pub(crate) fn prefix(&self) -> &[PathStep] {
+    pub(crate) fn common_path_prefix(&self) -> &[PathStep] {
         let Some((first, rest)) = self.attributes.split_first() else { return &[] };
         let mut prefix = first.path.split_last().map_or(&[][..], |(_, container)| container);
         for attribute in rest {

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use crate::object::marking::Marking;
 use crate::object::marking_interner::MarkingInterner;
 use crate::object::unit::{Unit, UnitKind};
-use page::{PackedUnitPage, unit_bytes};
+use page::{PackedUnitPage, estimate_unit_bytes};
 
 /// Memory budget for decoded units, in bytes. Most objects fit entirely.
 const READY_BYTES: u64 = 4 << 20;
@@ -19,8 +19,8 @@ const READY_BYTES: u64 = 4 << 20;
 /// Units in document order.
 #[derive(Clone, Default)]
 pub struct Units {
-    ready: Vec<Unit>,
-    ready_bytes: u64,
+    decoded: Vec<Unit>,
+    decoded_bytes: u64,
     pages: Vec<Arc<PackedUnitPage>>,
     /// Distinct markings of the units in pages, and their places in this list.
     markings: Vec<Marking>,
@@ -45,7 +45,7 @@ impl UnitRef<'_> {
         Unit::clone(&self)
     }
 
-    fn unpacked(unit: Arc<Unit>) -> Self {
+    fn from_unpacked(unit: Arc<Unit>) -> Self {
         Self(UnitStorage::Unpacked(unit))
     }
 }
@@ -85,7 +85,7 @@ impl Units {
 
     /// Approximate memory use in bytes.
     pub fn octets(&self) -> u64 {
-        self.ready_bytes + self.pages.iter().map(|page| page.octets()).sum::<u64>()
+        self.decoded_bytes + self.pages.iter().map(|page| page.memory_bytes()).sum::<u64>()
     }
 
     /// The first unit, which in a complete object is the container.
@@ -100,17 +100,18 @@ impl Units {
 
     /// Iterates over all units in order.
     pub fn iter(&self) -> impl Iterator<Item = UnitRef<'_>> + Clone {
-        self.ready_and(self.pages.iter())
+        self.iter_with_pages(self.pages.iter())
     }
 
     /// Iterates over the units of one kind, without unpacking pages that have none.
     pub fn of_kind(&self, kind: UnitKind) -> impl Iterator<Item = UnitRef<'_>> {
-        self.ready_and(self.pages.iter().filter(move |page| page.has(kind))).filter(move |unit| unit.kind == kind)
+        self.iter_with_pages(self.pages.iter().filter(move |page| page.has_kind(kind)))
+            .filter(move |unit| unit.kind == kind)
     }
 
     /// The marking of every unit, at least once and in no order. Nothing is unpacked.
     pub fn markings(&self) -> impl Iterator<Item = &Marking> {
-        self.ready.iter().map(|unit| &unit.marking).chain(&self.markings)
+        self.decoded.iter().map(|unit| &unit.marking).chain(&self.markings)
     }
 
     /// Iterates over the units at the given ascending indices, unpacking only the pages that contain them.
@@ -118,7 +119,7 @@ impl Units {
         let mut pages = self.pages.iter();
         let mut page_units = None;
         let mut next_number = 0;
-        let mut page_end = self.ready.len();
+        let mut page_end = self.decoded.len();
 
         numbers.map_while(move |number| {
             // Advance to the page that holds this unit.
@@ -131,9 +132,9 @@ impl Units {
 
             let skipped = number.checked_sub(next_number)?;
             next_number = number + 1;
-            match self.ready.get(number) {
+            match self.decoded.get(number) {
                 Some(unit) => Some(UnitRef(UnitStorage::Ready(unit))),
-                None => page_units.as_mut()?.nth(skipped).map(UnitRef::unpacked),
+                None => page_units.as_mut()?.nth(skipped).map(UnitRef::from_unpacked),
             }
         })
     }
@@ -152,9 +153,9 @@ impl Units {
         self.len += 1;
         self.values += unit.attributes.len();
 
-        if self.ready_bytes < READY_BYTES {
-            self.ready_bytes += unit_bytes(&unit);
-            return self.ready.push(unit);
+        if self.decoded_bytes < READY_BYTES {
+            self.decoded_bytes += estimate_unit_bytes(&unit);
+            return self.decoded.push(unit);
         }
 
         let marking = self.numbers.get(&unit.marking).unwrap_or_else(|| {
@@ -172,8 +173,8 @@ impl Units {
     pub fn behind(mut self, first: Unit) -> Self {
         self.len += 1;
         self.values += first.attributes.len();
-        self.ready_bytes += unit_bytes(&first);
-        self.ready.insert(0, first);
+        self.decoded_bytes += estimate_unit_bytes(&first);
+        self.decoded.insert(0, first);
         self
     }
 
@@ -185,12 +186,12 @@ impl Units {
         }
     }
 
-    fn ready_and<'u>(
+    fn iter_with_pages<'u>(
         &'u self,
         pages: impl Iterator<Item = &'u Arc<PackedUnitPage>> + Clone,
     ) -> impl Iterator<Item = UnitRef<'u>> + Clone {
-        let unpacked = pages.flat_map(|page| page.unpack(&self.markings)).map(UnitRef::unpacked);
-        self.ready.iter().map(|unit| UnitRef(UnitStorage::Ready(unit))).chain(unpacked)
+        let unpacked = pages.flat_map(|page| page.unpack(&self.markings)).map(UnitRef::from_unpacked);
+        self.decoded.iter().map(|unit| UnitRef(UnitStorage::Ready(unit))).chain(unpacked)
     }
 }
 
@@ -202,7 +203,7 @@ impl IntoIterator for Units {
     fn into_iter(self) -> Self::IntoIter {
         let markings: Arc<[Marking]> = self.markings.into();
         let unpacked = self.pages.into_iter().flat_map(move |page| page.unpack(markings.clone()));
-        Box::new(self.ready.into_iter().chain(unpacked.map(Arc::unwrap_or_clone)))
+        Box::new(self.decoded.into_iter().chain(unpacked.map(Arc::unwrap_or_clone)))
     }
 }
 
@@ -300,7 +301,7 @@ mod tests {
             let attribute = |(steps, value): (Vec<u32>, u32)| Attribute { path: steps.into_iter().map(PathStep::Ordinal).collect(), value: "é".repeat(value as usize) };
             let of_shape = |(number, shape): (u32, Vec<_>)| Unit { attributes: shape.into_iter().map(attribute).collect(), ..unit(number, 0) };
             let all: Vec<Unit> = (0..).zip(shapes).map(of_shape).collect();
-            let mut units = Units { ready_bytes: READY_BYTES, ..Units::default() };
+            let mut units = Units { decoded_bytes: READY_BYTES, ..Units::default() };
             units.extend(all.clone());
             let kept: Vec<UnitRef<'_>> = units.iter().collect();
             assert!(kept.iter().map(Deref::deref).eq(&all));

@@ -72,10 +72,10 @@ pub struct ComparisonFollowUp {
 impl HeadRangeDigest {
     /// The initial query, which covers all log ids.
     pub fn whole(table: &HeadsTable) -> Self {
-        Self::of(table, None, LogId([0xff; LogId::LEN]))
+        Self::from_range(table, None, LogId([0xff; LogId::LEN]))
     }
 
-    fn of(table: &HeadsTable, after: Option<LogId>, through: LogId) -> Self {
+    fn from_range(table: &HeadsTable, after: Option<LogId>, through: LogId) -> Self {
         Self { after, through, digest: table.root_between(after, through) }
     }
 }
@@ -100,7 +100,7 @@ impl HeadsComparison {
         while let Some(last) = chunks.next().and_then(|chunk| chunk.last()) {
             // Extend the last part to the end of the range, where the requester may have logs that this hub lacks.
             let through = if chunks.peek().is_some() { last.log } else { query.through };
-            parts.push(HeadRangeDigest::of(table, after, through));
+            parts.push(HeadRangeDigest::from_range(table, after, through));
             after = Some(through);
         }
         Self::Parts(parts)
@@ -140,7 +140,7 @@ impl HeadsComparison {
             Self::Parts(parts) => {
                 let mut questions = Vec::new();
                 for part in parts.iter().take(STRETCHES_PER_ANSWER) {
-                    let local = HeadRangeDigest::of(table, part.after, part.through);
+                    let local = HeadRangeDigest::from_range(table, part.after, part.through);
                     if local != *part {
                         questions.push(local);
                     }

@@ -91,14 +91,14 @@ pub struct EnvelopeQueue {
 #[derive(Clone, Debug, Default)]
 struct PeerFetchQueue {
     requests: usize,
-    line: BTreeSet<LeafPosition>,
+    queued: BTreeSet<LeafPosition>,
 }
 
 #[derive(Clone, Debug)]
 struct QueuedEnvelope {
     envelope: WantedEnvelope,
     source: EnvelopeSource,
-    place: EnvelopeFetchState,
+    state: EnvelopeFetchState,
     tried: BTreeSet<HubId>,
 }
 
@@ -112,19 +112,19 @@ impl EnvelopeQueue {
     /// Processes one input and returns the requests to send.
     pub fn step(&mut self, input: QueueInput) -> Vec<EnvelopeRequest> {
         self.apply(input);
-        self.requests()
+        self.build_requests()
     }
 
     /// Processes one input of a batch. Call [`Self::due_requests`] afterwards, so that requests are combined.
     pub fn apply(&mut self, input: QueueInput) {
         match input {
-            QueueInput::Wanted { envelope, source } => self.want(envelope, source),
-            QueueInput::Stored(leaf) => self.forget(&leaf),
-            QueueInput::Answered(request) => self.answered(&request),
+            QueueInput::Wanted { envelope, source } => self.enqueue(envelope, source),
+            QueueInput::Stored(leaf) => self.remove_envelope(&leaf),
+            QueueInput::Answered(request) => self.finish_request(&request),
             QueueInput::PeerUp(peer) => {
                 self.peers.entry(peer).or_default();
             }
-            QueueInput::PeerDown(peer) => self.peer_down(peer),
+            QueueInput::PeerDown(peer) => self.handle_peer_down(peer),
         }
     }
 
@@ -132,7 +132,7 @@ impl EnvelopeQueue {
     pub fn due_requests(&mut self) -> Vec<EnvelopeRequest> {
         let mut requests = Vec::new();
         loop {
-            let round = self.requests();
+            let round = self.build_requests();
             if round.is_empty() {
                 return requests;
             }
@@ -155,7 +155,7 @@ impl EnvelopeQueue {
         self.wanted.contains_key(leaf)
     }
 
-    fn want(&mut self, envelope: WantedEnvelope, source: EnvelopeSource) {
+    fn enqueue(&mut self, envelope: WantedEnvelope, source: EnvelopeSource) {
         let origin_count = self.per_origin.get(&source.origin).copied().unwrap_or(0);
         let is_full = self.wanted.len() >= QUEUED_MAX || origin_count >= QUEUED_PER_ORIGIN_MAX;
         if is_full || self.wanted.contains_key(&envelope.leaf) {
@@ -163,78 +163,78 @@ impl EnvelopeQueue {
         }
 
         let tried = BTreeSet::new();
-        let Some(hub) = source.next(&self.peers, &tried) else { return };
+        let Some(hub) = source.choose_next_peer(&self.peers, &tried) else { return };
 
         *self.per_origin.entry(source.origin).or_default() += 1;
-        let queued = QueuedEnvelope { envelope, source, place: EnvelopeFetchState::InLine(hub), tried };
+        let queued = QueuedEnvelope { envelope, source, state: EnvelopeFetchState::InLine(hub), tried };
         self.wanted.insert(envelope.leaf, queued);
-        self.peers.entry(hub).or_default().line.insert(envelope.leaf);
+        self.peers.entry(hub).or_default().queued.insert(envelope.leaf);
     }
 
-    fn forget(&mut self, leaf: &LeafPosition) {
+    fn remove_envelope(&mut self, leaf: &LeafPosition) {
         let Some(wanted) = self.wanted.remove(leaf) else { return };
-        if let EnvelopeFetchState::InLine(hub) = wanted.place
+        if let EnvelopeFetchState::InLine(hub) = wanted.state
             && let Some(peer) = self.peers.get_mut(&hub)
         {
-            peer.line.remove(leaf);
+            peer.queued.remove(leaf);
         }
         if let Some(count) = self.per_origin.get_mut(&wanted.source.origin) {
             *count = count.saturating_sub(1);
         }
     }
 
-    fn answered(&mut self, request: &EnvelopeRequest) {
+    fn finish_request(&mut self, request: &EnvelopeRequest) {
         if let Some(peer) = self.peers.get_mut(&request.peer) {
             peer.requests = peer.requests.saturating_sub(1);
         }
         for envelope in &request.envelopes {
-            let place = self.wanted.get(&envelope.leaf).map(|wanted| wanted.place);
+            let place = self.wanted.get(&envelope.leaf).map(|wanted| wanted.state);
             if place == Some(EnvelopeFetchState::Asked(request.peer)) {
-                self.failed(envelope.leaf, request.peer);
+                self.reassign_envelope(envelope.leaf, request.peer);
             }
         }
     }
 
-    fn peer_down(&mut self, hub: HubId) {
+    fn handle_peer_down(&mut self, hub: HubId) {
         self.peers.remove(&hub);
         let states = [EnvelopeFetchState::Asked(hub), EnvelopeFetchState::InLine(hub)];
-        let is_assigned = |wanted: &QueuedEnvelope| states.contains(&wanted.place);
+        let is_assigned = |wanted: &QueuedEnvelope| states.contains(&wanted.state);
         let leaves: Vec<_> =
             self.wanted.iter().filter(|(_, wanted)| is_assigned(wanted)).map(|(leaf, _)| *leaf).collect();
         for leaf in leaves {
-            self.failed(leaf, hub);
+            self.reassign_envelope(leaf, hub);
         }
     }
 
     /// Reassigns the envelope to the next peer, or drops it if none is left.
-    fn failed(&mut self, leaf: LeafPosition, hub: HubId) {
+    fn reassign_envelope(&mut self, leaf: LeafPosition, hub: HubId) {
         let Some(wanted) = self.wanted.get_mut(&leaf) else { return };
         wanted.tried.insert(hub);
-        match wanted.source.next(&self.peers, &wanted.tried) {
+        match wanted.source.choose_next_peer(&self.peers, &wanted.tried) {
             Some(next) => {
-                wanted.place = EnvelopeFetchState::InLine(next);
-                self.peers.entry(next).or_default().line.insert(leaf);
+                wanted.state = EnvelopeFetchState::InLine(next);
+                self.peers.entry(next).or_default().queued.insert(leaf);
             }
-            None => self.forget(&leaf),
+            None => self.remove_envelope(&leaf),
         }
     }
 
     /// Builds at most one new request for each peer that has capacity.
-    fn requests(&mut self) -> Vec<EnvelopeRequest> {
+    fn build_requests(&mut self) -> Vec<EnvelopeRequest> {
         let mut out = Vec::new();
-        let is_ready = |peer: &PeerFetchQueue| peer.requests < REQUESTS_PER_PEER_MAX && !peer.line.is_empty();
+        let is_ready = |peer: &PeerFetchQueue| peer.requests < REQUESTS_PER_PEER_MAX && !peer.queued.is_empty();
         for (hub, peer) in self.peers.iter_mut().filter(|(_, peer)| is_ready(peer)) {
             let mut batch = EnvelopeBatch::default();
-            for leaf in &peer.line {
+            for leaf in &peer.queued {
                 let Some(wanted) = self.wanted.get_mut(leaf) else { break };
-                if !batch.add(wanted.envelope) {
+                if !batch.try_add(wanted.envelope) {
                     break;
                 }
-                wanted.place = EnvelopeFetchState::Asked(*hub);
+                wanted.state = EnvelopeFetchState::Asked(*hub);
             }
 
             for envelope in &batch.envelopes {
-                peer.line.remove(&envelope.leaf);
+                peer.queued.remove(&envelope.leaf);
             }
             peer.requests += 1;
             out.push(EnvelopeRequest { peer: *hub, envelopes: batch.envelopes });
@@ -251,7 +251,7 @@ struct EnvelopeBatch {
 
 impl EnvelopeBatch {
     /// Adds the envelope if it fits. The first always fits, so an oversized envelope gets its own request.
-    fn add(&mut self, envelope: WantedEnvelope) -> bool {
+    fn try_add(&mut self, envelope: WantedEnvelope) -> bool {
         let bytes = self.bytes.saturating_add(envelope.bytes);
         let fits = self.envelopes.len() < ENVELOPE_RANGES_PER_REQUEST_MAX && bytes <= ENVELOPE_RANGE_BYTES_MAX;
         if fits || self.envelopes.is_empty() {
@@ -265,11 +265,11 @@ impl EnvelopeBatch {
 
 impl EnvelopeSource {
     /// Picks the next peer: first the origin, which may have the only copy, then the least busy untried peer.
-    fn next(&self, peers: &BTreeMap<HubId, PeerFetchQueue>, tried: &BTreeSet<HubId>) -> Option<HubId> {
+    fn choose_next_peer(&self, peers: &BTreeMap<HubId, PeerFetchQueue>, tried: &BTreeSet<HubId>) -> Option<HubId> {
         if peers.contains_key(&self.origin) && !tried.contains(&self.origin) {
             return Some(self.origin);
         }
         let others = peers.iter().filter(|(hub, _)| self.others && !tried.contains(hub));
-        others.min_by_key(|(_, peer)| (peer.requests, peer.line.len())).map(|(hub, _)| *hub)
+        others.min_by_key(|(_, peer)| (peer.requests, peer.queued.len())).map(|(hub, _)| *hub)
     }
 }

@@ -49,7 +49,7 @@ fn every_reject_vector_is_refused() {
 
 /// `None` after printing why, unless `CRESSET_REQUIRE` names `data`.
 fn load(name: &str) -> Option<Value> {
-    let path = cresset_test_support::data(&format!("vectors/cbor/{name}"))?;
+    let path = cresset_test_support::find_test_data(&format!("vectors/cbor/{name}"))?;
     Some(serde_json::from_slice(&std::fs::read(path).unwrap()).unwrap())
 }
 

@@ -10,7 +10,7 @@ use cresset_protocol::log::merkle::{
     prove_subtree_inclusion, subtree_hash, verify_consistency, verify_inclusion, verify_subtree_consistency,
     verify_subtree_inclusion,
 };
-use cresset_test_support::data as test_data;
+use cresset_test_support::find_test_data as test_data;
 use data_encoding::{BASE64, HEXLOWER};
 use serde_json::Value;
 use sha2::{Digest, Sha256};

@@ -10,8 +10,8 @@ use std::path::{Path, PathBuf};
 use crate::erasure::segments;
 use crate::error::{Result, StoreError};
 use crate::files::{
-    copy_synced, create_private, entries, read_checksummed, read_if_present, sync_folder, write_checksummed,
-    write_synced,
+    copy_synced, create_private_folder, list_entries, read_checksummed, read_if_present, sync_folder,
+    write_checksummed, write_synced,
 };
 
 /// Directory of the copies. Each is named after the backup that started it.
@@ -20,15 +20,15 @@ const COPIES: &str = "data-keys";
 pub(super) const REFERENCE: &str = "shared-copy";
 
 /// Brings the shared copy up to date with the segments in `keys`. Returns the content of [`REFERENCE`] and the bytes written.
-pub(super) fn update(directory: &Path, backup: &str, keys: &Path) -> Result<(String, u64)> {
+pub(super) fn update_shared_copy(directory: &Path, backup: &str, keys: &Path) -> Result<(String, u64)> {
     let name = choose_copy(directory, backup, keys)?;
     let copy = directory.join(COPIES).join(&name);
-    create_private(&copy)?;
+    create_private_folder(&copy)?;
 
     let mut reference = name;
     let mut written_bytes = 0;
     for (number, path) in segments::list(keys)? {
-        let content = fs::read(&path).map_err(StoreError::io(&path))?;
+        let content = fs::read(&path).map_err(StoreError::from_io(&path))?;
         let target = segments::path(&copy, number);
         if !read_checksummed(&target)?.is_some_and(|file| file.is_intact && file.content == content) {
             write_checksummed(&target, &content)?;
@@ -43,7 +43,7 @@ pub(super) fn update(directory: &Path, backup: &str, keys: &Path) -> Result<(Str
 
 /// Returns the name of the newest copy that `keys` can overwrite without losing a key, or else an unused name.
 fn choose_copy(directory: &Path, backup: &str, keys: &Path) -> Result<String> {
-    let existing = copies(directory)?;
+    let existing = list_copies(directory)?;
     for (name, copy) in existing.iter().rev() {
         if supersedes(keys, copy, read_if_intact)? {
             return Ok(name.clone());
@@ -64,7 +64,7 @@ fn read_if_intact(path: &Path) -> Result<Option<Vec<u8>>> {
 /// Lists copies of the data keys that the named backup does not use. Keys erased later are not removed from them.
 pub fn other_key_copies(directory: &Path, backup: &str) -> Result<Vec<PathBuf>> {
     let reference = read_reference(&directory.join(backup).join("erase"))?.unwrap_or_default();
-    let mut copies = copies(directory)?;
+    let mut copies = list_copies(directory)?;
     copies.remove(reference.lines().next().unwrap_or_default());
     Ok(copies.into_values().collect())
 }
@@ -72,14 +72,14 @@ pub fn other_key_copies(directory: &Path, backup: &str) -> Result<Vec<PathBuf>> 
 /// Copies the shared data key files (segments) into a backup being restored. Returns those that are missing or damaged.
 ///
 /// A damaged segment is used all the same: each key in it is authenticated by itself, and there is no second copy.
-pub(super) fn stage(directory: &Path, staged: &Path) -> Result<Vec<PathBuf>> {
+pub(super) fn stage_segments(directory: &Path, staged: &Path) -> Result<Vec<PathBuf>> {
     let Some(reference) = read_reference(staged)? else { return Ok(Vec::new()) };
-    fs::remove_file(staged.join(REFERENCE)).map_err(StoreError::io(staged))?;
+    fs::remove_file(staged.join(REFERENCE)).map_err(StoreError::from_io(staged))?;
 
     // The first line names the shared copy, and each further line is the number of a segment.
     let mut lines = reference.lines();
     // Look the name up instead of joining it, to prevent path traversal.
-    let Some(copy) = copies(directory)?.remove(lines.next().unwrap_or_default()) else {
+    let Some(copy) = list_copies(directory)?.remove(lines.next().unwrap_or_default()) else {
         return Ok(vec![directory.join(COPIES)]);
     };
 
@@ -128,10 +128,10 @@ pub(super) fn is_current(live: &Path, staged: &Path) -> Result<bool> {
 
 /// Copies the key-encryption key and the segments of `erase/`.
 pub(super) fn copy(from: &Path, to: &Path) -> Result<()> {
-    create_private(to)?;
+    create_private_folder(to)?;
     for (number, path) in segments::list(from)? {
         // Not synced: the hub waits for this copy, and it is deleted after the backup.
-        fs::copy(&path, segments::path(to, number)).map_err(StoreError::io(to))?;
+        fs::copy(&path, segments::path(to, number)).map_err(StoreError::from_io(to))?;
     }
     let kek = from.join(crate::erasure::KEK);
     if kek.is_file() { copy_synced(&kek, &to.join(crate::erasure::KEK)) } else { Ok(()) }
@@ -155,8 +155,8 @@ fn supersedes(newer: &Path, older: &Path, read_older: impl Fn(&Path) -> Result<O
     Ok(compared || !damaged)
 }
 
-fn copies(directory: &Path) -> Result<BTreeMap<String, PathBuf>> {
-    let folders = entries(&directory.join(COPIES))?.into_iter().filter(|entry| entry.path().is_dir());
+fn list_copies(directory: &Path) -> Result<BTreeMap<String, PathBuf>> {
+    let folders = list_entries(&directory.join(COPIES))?.into_iter().filter(|entry| entry.path().is_dir());
     Ok(folders.filter_map(|entry| Some((entry.file_name().into_string().ok()?, entry.path()))).collect())
 }
 

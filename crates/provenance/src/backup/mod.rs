@@ -22,7 +22,9 @@ use cresset_protocol::ids::UnixSeconds;
 
 use crate::erasure::KEK;
 use crate::error::{Result, StoreError};
-use crate::files::{copy_synced, create_private, digest, files_in, remove, sync_folder, write_synced};
+use crate::files::{
+    copy_synced, create_private_folder, hash_file, list_files, remove_folder, sync_folder, write_synced,
+};
 use crate::postgres::{Databases, Snapshot};
 use crate::schema::SCHEMA_VERSION;
 use crate::store::Store;
@@ -73,14 +75,14 @@ impl Store {
         let head = self.logs.head(&identity.log)?.map(|head| head.head);
 
         let mut writer = BackupWriter { directory, folder: directory.join(name), files: Vec::new(), new_bytes: 0 };
-        create_private(&directory.join(POOL))?;
-        create_private(&writer.folder)?;
+        create_private_folder(&directory.join(POOL))?;
+        create_private_folder(&writer.folder)?;
 
         // The snapshot holds copies of the data keys, so it is removed even if writing fails.
         self.remove_snapshot()?;
         let (layout, written) = match self.db.databases() {
             None => (LAYOUT, self.snapshot_with_keys().and_then(|snapshot| writer.add_snapshot(&snapshot))),
-            Some(databases) => (LAYOUT_OF_ROWS, self.export(databases, &mut writer)),
+            Some(databases) => (LAYOUT_OF_ROWS, self.export_postgres(databases, &mut writer)),
         };
         let written = written.and_then(|()| writer.add_data_keys(&self.snapshot_path().join("erase"), name));
         written.and(self.remove_snapshot())?;
@@ -106,16 +108,16 @@ impl Store {
         let take =
             |keys: &Path| self.snapshot_to(&snapshot).and_then(|()| data_keys::copy(keys, &snapshot.join("erase")));
         match self.keys.data_keys.get() {
-            Some(keys) => keys.frozen(take)?,
+            Some(keys) => keys.run_while_locked(take)?,
             None => take(&self.path().with_file_name("erase"))?,
         }
         Ok(snapshot)
     }
 
     /// Adds the rows and files of a PostgreSQL snapshot, and writes its data keys to the snapshot directory.
-    fn export(&self, databases: &Databases, writer: &mut BackupWriter<'_>) -> Result<()> {
+    fn export_postgres(&self, databases: &Databases, writer: &mut BackupWriter<'_>) -> Result<()> {
         let snapshot = match self.keys.data_keys.get() {
-            Some(keys) => keys.frozen(|_| Snapshot::begin(databases))?,
+            Some(keys) => keys.run_while_locked(|_| Snapshot::begin(databases))?,
             None => Snapshot::begin(databases)?,
         };
 
@@ -127,7 +129,7 @@ impl Store {
             if let Some((parent, name)) =
                 path_parts.filter(|(parent, name)| SHARED_FOLDERS.contains(parent) && !name.contains('/'))
             {
-                create_private(&folder.join(parent))?;
+                create_private_folder(&folder.join(parent))?;
                 write_synced(&folder.join(parent).join(name), &content)?;
             }
         }
@@ -145,7 +147,7 @@ impl Store {
     }
 
     fn remove_snapshot(&self) -> Result<()> {
-        remove(&self.snapshot_path())
+        remove_folder(&self.snapshot_path())
     }
 
     /// The snapshot directory. It is next to the database, so that files can be hard-linked.
@@ -176,10 +178,10 @@ impl BackupWriter<'_> {
         let hash = cresset_protocol::hash::sha256(&[content]);
         let file = BackedUpFile { name, bytes: content.len() as u64, digest: hash, place: BackupFileLocation::Pool };
         let target = file.path(self.directory, &self.folder);
-        if !digest(&target).is_ok_and(|existing| existing == file.digest) {
+        if !hash_file(&target).is_ok_and(|existing| existing == file.digest) {
             let new = target.with_extension("new");
             write_synced(&new, content)?;
-            fs::rename(&new, &target).map_err(StoreError::io(&target))?;
+            fs::rename(&new, &target).map_err(StoreError::from_io(&target))?;
             self.new_bytes += file.bytes;
         }
         self.files.push(file);
@@ -190,11 +192,11 @@ impl BackupWriter<'_> {
         if !keys.join(KEK).is_file() {
             return Ok(());
         }
-        let (reference, written) = data_keys::update(self.directory, backup, keys)?;
+        let (reference, written) = data_keys::update_shared_copy(self.directory, backup, keys)?;
         self.new_bytes += written;
         write_synced(&keys.join(data_keys::REFERENCE), reference.as_bytes())?;
         for name in [KEK, data_keys::REFERENCE] {
-            let added = self.copy(&keys.join(name), format!("erase/{name}"))?;
+            let added = self.copy_to_folder(&keys.join(name), format!("erase/{name}"))?;
             self.files.push(added);
         }
         sync_folder(&self.folder.join("erase"))
@@ -202,10 +204,10 @@ impl BackupWriter<'_> {
 
     fn add_folder(&mut self, from: &Path, name: &str) -> Result<()> {
         // RocksDB writes its options again at every start, and they would be the largest part of a small backup.
-        for (file, path) in files_in(from)?.into_iter().filter(|(file, _)| !file.starts_with("OPTIONS-")) {
+        for (file, path) in list_files(from)?.into_iter().filter(|(file, _)| !file.starts_with("OPTIONS-")) {
             let file = format!("{name}/{file}");
             let is_final = path.extension().is_some_and(|extension| extension == "sst" || extension == "blob");
-            let added = if is_final { self.share(&path, file)? } else { self.copy(&path, file)? };
+            let added = if is_final { self.add_to_pool(&path, file)? } else { self.copy_to_folder(&path, file)? };
             self.files.push(added);
         }
         let folder = self.folder.join(name);
@@ -213,34 +215,34 @@ impl BackupWriter<'_> {
     }
 
     /// Adds an immutable file to the pool, unless it is already there.
-    fn share(&mut self, path: &Path, name: String) -> Result<BackedUpFile> {
-        let bytes = fs::metadata(path).map_err(StoreError::io(path))?.len();
-        let file = BackedUpFile { name, bytes, digest: digest(path)?, place: BackupFileLocation::Pool };
+    fn add_to_pool(&mut self, path: &Path, name: String) -> Result<BackedUpFile> {
+        let bytes = fs::metadata(path).map_err(StoreError::from_io(path))?.len();
+        let file = BackedUpFile { name, bytes, digest: hash_file(path)?, place: BackupFileLocation::Pool };
         let target = file.path(self.directory, &self.folder);
         // A file that an earlier backup left damaged is replaced.
-        if digest(&target).is_ok_and(|existing| existing == file.digest) {
+        if hash_file(&target).is_ok_and(|existing| existing == file.digest) {
             return Ok(file);
         }
 
         self.new_bytes += bytes;
         let new = target.with_extension("new");
         if new.exists() {
-            fs::remove_file(&new).map_err(StoreError::io(&new))?;
+            fs::remove_file(&new).map_err(StoreError::from_io(&new))?;
         }
         // Hard links fail across file systems.
         if fs::hard_link(path, &new).is_err() {
             copy_synced(path, &new)?;
         }
-        fs::rename(&new, &target).map_err(StoreError::io(&target))?;
+        fs::rename(&new, &target).map_err(StoreError::from_io(&target))?;
         Ok(file)
     }
 
-    fn copy(&mut self, path: &Path, name: String) -> Result<BackedUpFile> {
+    fn copy_to_folder(&mut self, path: &Path, name: String) -> Result<BackedUpFile> {
         let target = self.folder.join(&name);
-        create_private(target.parent().unwrap_or(&self.folder))?;
+        create_private_folder(target.parent().unwrap_or(&self.folder))?;
         copy_synced(path, &target)?;
-        let bytes = fs::metadata(&target).map_err(StoreError::io(&target))?.len();
+        let bytes = fs::metadata(&target).map_err(StoreError::from_io(&target))?.len();
         self.new_bytes += bytes;
-        Ok(BackedUpFile { name, bytes, digest: digest(&target)?, place: BackupFileLocation::Folder })
+        Ok(BackedUpFile { name, bytes, digest: hash_file(&target)?, place: BackupFileLocation::Folder })
     }
 }

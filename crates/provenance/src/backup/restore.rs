@@ -10,7 +10,9 @@ use thiserror::Error;
 use super::{BackedUpFile, BackupManifest, LAYOUT_OF_ROWS, data_keys, rows};
 use crate::erasure::RESTORED;
 use crate::error::StoreError;
-use crate::files::{copy_synced, create_private, digest, files_in, remove, sync_folder, write_synced};
+use crate::files::{
+    copy_synced, create_private_folder, hash_file, list_files, remove_folder, sync_folder, write_synced,
+};
 use crate::schema::SCHEMA_VERSION;
 
 /// Directories allowed in a backup. Without this list, a crafted backup could overwrite the anti-rollback fence file.
@@ -145,7 +147,7 @@ impl StagedRestore {
 
         // From here on, an error drops `staged`, which deletes the staging directory.
         let staging = data_dir.join("restoring");
-        remove(&staging)?;
+        remove_folder(&staging)?;
         let mut staged = Self { manifest, data_dir: data_dir.to_owned(), staging, faulty_key_files: Vec::new() };
         for file in &staged.manifest.files {
             staged.copy_and_verify(file, &file.path(directory, &directory.join(&name)))?;
@@ -155,7 +157,7 @@ impl StagedRestore {
         if staged.manifest.layout == LAYOUT_OF_ROWS {
             rows::load(&staged.staging, &staged.manifest.files)?;
         }
-        staged.faulty_key_files = data_keys::stage(directory, &staged.staging.join("erase"))?;
+        staged.faulty_key_files = data_keys::stage_segments(directory, &staged.staging.join("erase"))?;
         Ok(staged)
     }
 
@@ -164,16 +166,16 @@ impl StagedRestore {
         let damaged = || RestoreError::Damaged { file: file.name.clone() };
         let target = self.staging.join(&file.name);
         let folder = target.parent().ok_or_else(damaged)?;
-        if !is_restored(&file.name) || !source.is_file() {
+        if !is_allowed_path(&file.name) || !source.is_file() {
             return Err(damaged());
         }
 
-        create_private(folder)?;
+        create_private_folder(folder)?;
         copy_synced(source, &target)?;
         // Backup media may not keep file modes.
-        fs::set_permissions(&target, fs::Permissions::from_mode(0o600)).map_err(StoreError::io(&target))?;
+        fs::set_permissions(&target, fs::Permissions::from_mode(0o600)).map_err(StoreError::from_io(&target))?;
 
-        if digest(&target)? != file.digest {
+        if hash_file(&target)? != file.digest {
             return Err(damaged());
         }
         Ok(())
@@ -204,25 +206,25 @@ impl StagedRestore {
 
         for name in ["roster", "keys"] {
             // If the directory has changed since the backup, a missing file was removed on purpose.
-            if self.differing(name)?.is_empty() {
-                self.add_missing(name)?;
+            if self.list_differing_files(name)?.is_empty() {
+                self.add_missing_files(name)?;
             } else {
                 outcome.kept.push(format!("{name}/"));
             }
         }
 
-        outcome.kept.extend(self.differing("national")?.into_iter().map(|file| format!("national/{file}")));
-        self.add_missing("national")?;
+        outcome.kept.extend(self.list_differing_files("national")?.into_iter().map(|file| format!("national/{file}")));
+        self.add_missing_files("national")?;
 
-        self.place_data_keys(&mut outcome)?;
+        self.install_data_keys(&mut outcome)?;
         sync_folder(&self.data_dir)?;
-        self.move_in("db")?;
+        self.install_folder("db")?;
         Ok(outcome)
     }
 
     /// Installs the data keys of the backup, unless the keys that survived on disk make them unnecessary. Those are
     /// preferred, because they reflect erasures since the backup.
-    fn place_data_keys(&self, outcome: &mut RestoreOutcome) -> Result<(), StoreError> {
+    fn install_data_keys(&self, outcome: &mut RestoreOutcome) -> Result<(), StoreError> {
         let staged = self.folder("erase");
         let live = self.data_dir.join("erase");
         if !self.manifest.has_data_keys() {
@@ -235,58 +237,58 @@ impl StagedRestore {
         }
 
         // The existing directory may hold keys that exist nowhere else, so rename it instead of deleting it.
-        if !files_in(&live)?.is_empty() {
+        if !list_files(&live)?.is_empty() {
             let mut names = (1..).map(|number: u32| live.with_extension(format!("replaced-{number}")));
             let unused_path = names.find(|path| !path.exists()).unwrap_or_default();
-            fs::rename(&live, &unused_path).map_err(StoreError::io(&unused_path))?;
+            fs::rename(&live, &unused_path).map_err(StoreError::from_io(&unused_path))?;
             outcome.replaced_keys = Some(unused_path);
         }
 
-        remove(&live)?;
+        remove_folder(&live)?;
         write_synced(&staged.join(RESTORED), b"")?;
         outcome.data_keys = true;
         outcome.faulty_key_files = faulty;
-        self.move_in("erase")
+        self.install_folder("erase")
     }
 
     /// Files in a subdirectory of the data directory that are missing from the backup or differ from it.
-    fn differing(&self, name: &str) -> Result<Vec<String>, StoreError> {
-        let mut files = files_in(&self.data_dir.join(name))?;
-        files.retain(|(file, path)| digest(path).ok() != digest(&self.folder(name).join(file)).ok());
+    fn list_differing_files(&self, name: &str) -> Result<Vec<String>, StoreError> {
+        let mut files = list_files(&self.data_dir.join(name))?;
+        files.retain(|(file, path)| hash_file(path).ok() != hash_file(&self.folder(name).join(file)).ok());
         Ok(files.into_iter().map(|(file, _)| file).collect())
     }
 
-    fn add_missing(&self, name: &str) -> Result<(), StoreError> {
-        let files = files_in(&self.folder(name))?;
+    fn add_missing_files(&self, name: &str) -> Result<(), StoreError> {
+        let files = list_files(&self.folder(name))?;
         let folder = self.data_dir.join(name);
         if files.is_empty() {
             return Ok(());
         }
-        create_private(&folder)?;
+        create_private_folder(&folder)?;
         for (file, staged) in files.into_iter().filter(|(file, _)| !folder.join(file).exists()) {
-            fs::rename(&staged, folder.join(file)).map_err(StoreError::io(&folder))?;
+            fs::rename(&staged, folder.join(file)).map_err(StoreError::from_io(&folder))?;
         }
         sync_folder(&folder)
     }
 
-    fn move_in(&self, name: &str) -> Result<(), StoreError> {
+    fn install_folder(&self, name: &str) -> Result<(), StoreError> {
         let staged = self.folder(name);
         let target = self.data_dir.join(name);
         sync_folder(&staged)?;
-        fs::rename(&staged, &target).map_err(StoreError::io(&target))?;
+        fs::rename(&staged, &target).map_err(StoreError::from_io(&target))?;
         sync_folder(&self.data_dir)
     }
 }
 
 impl Drop for StagedRestore {
     fn drop(&mut self) {
-        if let Err(error) = remove(&self.staging) {
+        if let Err(error) = remove_folder(&self.staging) {
             tracing::warn!(%error, "cannot remove the temporary files of the restore");
         }
     }
 }
 
-fn is_restored(name: &str) -> bool {
+fn is_allowed_path(name: &str) -> bool {
     let is_file = |file: &str| !file.is_empty() && !file.contains('/') && file != "." && file != "..";
     name.split_once('/').is_some_and(|(folder, file)| FOLDERS.contains(&folder) && is_file(file))
 }

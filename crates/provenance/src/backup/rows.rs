@@ -10,7 +10,7 @@ use aws_lc_rs::digest::{SHA256, digest};
 use super::BackedUpFile;
 use crate::db::{Db, StoreOptions};
 use crate::error::{Result, StoreError};
-use crate::files::{create_private, remove};
+use crate::files::{create_private_folder, remove_folder};
 use crate::postgres::Snapshot;
 use crate::schema::Cf;
 
@@ -33,7 +33,10 @@ pub(super) fn export(snapshot: &Snapshot<'_>, mut write_file: impl FnMut(String,
                 content.extend(part);
             }
 
-            if rows.peek().is_none() || content.len() >= FILE_BYTES_MAX || ends_file(&key, key.len() + value.len()) {
+            if rows.peek().is_none()
+                || content.len() >= FILE_BYTES_MAX
+                || is_file_boundary(&key, key.len() + value.len())
+            {
                 write_file(format!("{FOLDER}/{}.{number}", cf.name()), &content)?;
                 content.clear();
                 number += 1;
@@ -43,7 +46,7 @@ pub(super) fn export(snapshot: &Snapshot<'_>, mut write_file: impl FnMut(String,
     Ok(())
 }
 
-fn ends_file(key: &[u8], row_bytes: usize) -> bool {
+fn is_file_boundary(key: &[u8], row_bytes: usize) -> bool {
     let hash = digest(&SHA256, key).as_ref().first_chunk().copied().map_or(0, u32::from_be_bytes);
     hash as usize % FILE_BYTES_MEAN < row_bytes
 }
@@ -52,7 +55,7 @@ fn ends_file(key: &[u8], row_bytes: usize) -> bool {
 pub(super) fn load(staging: &Path, files: &[BackedUpFile]) -> Result<()> {
     let damaged = || StoreError::Inconsistent { what: "rows of a backup" };
     let database = staging.join("db");
-    create_private(&database)?;
+    create_private_folder(&database)?;
     let db = Db::open(&database, &StoreOptions::default())?;
 
     for file in files {
@@ -60,13 +63,13 @@ pub(super) fn load(staging: &Path, files: &[BackedUpFile]) -> Result<()> {
         let family = name.rsplit_once('.').ok_or_else(damaged)?.0;
         let cf = Cf::ALL.iter().find(|cf| cf.name() == family).ok_or_else(damaged)?;
         let path = staging.join(&file.name);
-        let content = fs::read(&path).map_err(StoreError::io(&path))?;
-        db.load(*cf, &decode(&content).ok_or_else(damaged)?)?;
-        fs::remove_file(&path).map_err(StoreError::io(&path))?;
+        let content = fs::read(&path).map_err(StoreError::from_io(&path))?;
+        db.import_rows(*cf, &decode(&content).ok_or_else(damaged)?)?;
+        fs::remove_file(&path).map_err(StoreError::from_io(&path))?;
     }
 
     db.flush()?;
-    remove(&staging.join(FOLDER))
+    remove_folder(&staging.join(FOLDER))
 }
 
 fn decode(mut content: &[u8]) -> Option<Vec<(&[u8], &[u8])>> {

@@ -23,8 +23,8 @@ pub enum CurrentVersion {
 }
 
 impl CurrentVersion {
-    fn among(records: impl Iterator<Item = ObjectRecord>) -> Self {
-        match records.filter(counts).max_by_key(rank) {
+    fn from_records(records: impl Iterator<Item = ObjectRecord>) -> Self {
+        match records.filter(can_be_current).max_by_key(version_sort_key) {
             Some(record) if record.standing == ObjectStatus::Withdrawn || record.is_content_lost() => {
                 Self::Withdrawn(record)
             }
@@ -51,40 +51,44 @@ impl Catalog {
             if newest.as_ref().is_some_and(|newest| record.object.version < newest.object.version) {
                 break;
             }
-            let record = self.with_fork_status(record)?;
-            if counts(&record) && newest.as_ref().is_none_or(|newest| rank(newest) < rank(&record)) {
+            let record = self.apply_fork_status(record)?;
+            if can_be_current(&record)
+                && newest.as_ref().is_none_or(|newest| version_sort_key(newest) < version_sort_key(&record))
+            {
                 newest = Some(record);
             }
         }
-        Ok(CurrentVersion::among(newest.into_iter()))
+        Ok(CurrentVersion::from_records(newest.into_iter()))
     }
 
     /// [`Catalog::current`] for each of several objects; in two round trips to PostgreSQL, unless they have many versions.
     pub fn currents(&self, uuids: &[ObjectUuid]) -> Result<Vec<CurrentVersion>> {
-        let rows = self.db.scan_each(Cf::Object, &Vec::from_iter(uuids.iter().map(|uuid| uuid.0)), VERSIONS_AT_ONCE)?;
+        let rows =
+            self.db.scan_prefixes(Cf::Object, &Vec::from_iter(uuids.iter().map(|uuid| uuid.0)), VERSIONS_AT_ONCE)?;
         let mut records = self.decode_records(rows.iter().flatten())?.into_iter();
         let current = |(uuid, rows): (&ObjectUuid, &Vec<Row>)| {
-            let among_these = CurrentVersion::among(records.by_ref().take(rows.len()));
+            let among_these = CurrentVersion::from_records(records.by_ref().take(rows.len()));
             if rows.len() < VERSIONS_AT_ONCE { Ok(among_these) } else { self.current(uuid) }
         };
         uuids.iter().zip(&rows).map(current).collect()
     }
 
     /// Reads up to `limit` records in a range of UUIDs, and returns each object among them with its current version.
-    pub(super) fn currents_within(
+    pub(super) fn read_current_in_range(
         &self,
         from: &ObjectUuid,
         to: &ObjectUuid,
         limit: usize,
     ) -> Result<Vec<(ObjectUuid, CurrentVersion)>> {
-        let rows = self.db.ranges(Cf::Object, &[(from.0.to_vec(), range_end(&to.0))], limit)?;
+        let rows = self.db.read_ranges(Cf::Object, &[(from.0.to_vec(), range_end(&to.0))], limit)?;
         let mut records = self.decode_records(rows.iter().flatten())?.into_iter().peekable();
         let is_truncated = records.len() == limit;
 
         let mut found = Vec::new();
         while let Some(uuid) = records.peek().map(|record| record.object.uuid) {
-            let among_these =
-                CurrentVersion::among(std::iter::from_fn(|| records.next_if(|record| record.object.uuid == uuid)));
+            let among_these = CurrentVersion::from_records(std::iter::from_fn(|| {
+                records.next_if(|record| record.object.uuid == uuid)
+            }));
 
             // The limit may have cut off the newest versions of the last object.
             found.push((uuid, if is_truncated && records.len() == 0 { self.current(&uuid)? } else { among_these }));
@@ -93,14 +97,14 @@ impl Catalog {
     }
 
     fn decode_records<'r>(&self, rows: impl Iterator<Item = &'r Row>) -> Result<Vec<ObjectRecord>> {
-        self.with_fork_statuses(rows.map(|(_, value)| decode_row(Cf::Object, value)).collect::<Result<_>>()?)
+        self.apply_fork_statuses(rows.map(|(_, value)| decode_row(Cf::Object, value)).collect::<Result<_>>()?)
     }
 
-    /// [`Catalog::with_fork_status`] for many records.
-    pub(super) fn with_fork_statuses(&self, mut records: Vec<ObjectRecord>) -> Result<Vec<ObjectRecord>> {
+    /// [`Catalog::apply_fork_status`] for many records.
+    pub(super) fn apply_fork_statuses(&self, mut records: Vec<ObjectRecord>) -> Result<Vec<ObjectRecord>> {
         let is_admitted = |record: &ObjectRecord| record.standing == ObjectStatus::Admitted;
         let logs = records.iter().filter(|record| is_admitted(record)).map(|record| record.object.log);
-        let frozen = self.logs.frozen_among(logs.collect())?;
+        let frozen = self.logs.find_fork_points(logs.collect())?;
 
         for record in records.iter_mut().filter(|record| is_admitted(record)) {
             if frozen.get(&record.object.log).is_some_and(|size| record.object.index.0 >= size.0) {
@@ -113,8 +117,8 @@ impl Catalog {
     /// One record per version that is not held or dropped, oldest first. The last one determines [`Catalog::current`].
     pub fn version_history(&self, uuid: &ObjectUuid) -> Result<Vec<ObjectRecord>> {
         let mut records = self.object_records(uuid)?;
-        records.retain(counts);
-        records.sort_by_key(|record| std::cmp::Reverse(rank(record)));
+        records.retain(can_be_current);
+        records.sort_by_key(|record| std::cmp::Reverse(version_sort_key(record)));
         records.dedup_by_key(|record| record.object.version);
         records.reverse();
         Ok(records)
@@ -123,7 +127,7 @@ impl Catalog {
     /// Every record of an object, by version and log. Cheaper than [`Objects::object_versions`](crate::objects::Objects::object_versions), which decrypts the titles.
     pub fn object_records(&self, uuid: &ObjectUuid) -> Result<Vec<ObjectRecord>> {
         let rows = self.db.scan(Cf::Object, uuid.as_bytes(), None);
-        rows.map(|row| self.with_fork_status(decode_row(Cf::Object, &row?.1)?)).collect()
+        rows.map(|row| self.apply_fork_status(decode_row(Cf::Object, &row?.1)?)).collect()
     }
 
     /// Returns `limit` records of any status starting at `from`, plus the remaining records of the last object.
@@ -142,11 +146,11 @@ impl Catalog {
     /// Whether a record's uuid belongs to another hub than the one that published the record.
     pub(crate) fn has_other_owner(&self, record: &ObjectRecord) -> Result<bool> {
         let records = self.object_records(&record.object.uuid)?;
-        Ok(records.iter().any(|other| counts(other) && other.origin != record.origin))
+        Ok(records.iter().any(|other| can_be_current(other) && other.origin != record.origin))
     }
 
     /// Reports a received object as held for review if it was published after its log forked. The stored record is unchanged.
-    pub(crate) fn with_fork_status(&self, mut record: ObjectRecord) -> Result<ObjectRecord> {
+    pub(crate) fn apply_fork_status(&self, mut record: ObjectRecord) -> Result<ObjectRecord> {
         if record.standing == ObjectStatus::Admitted
             && self.logs.is_behind_fork(&record.object.log, record.object.index)?
         {
@@ -156,11 +160,11 @@ impl Catalog {
     }
 }
 
-fn counts(record: &ObjectRecord) -> bool {
+fn can_be_current(record: &ObjectRecord) -> bool {
     !matches!(record.standing, ObjectStatus::Held | ObjectStatus::Dropped)
 }
 
 /// Orders an object's records by version. After a restore there can be ties: a withdrawn one wins, then the most complete.
-fn rank(record: &ObjectRecord) -> impl Ord + use<> {
+fn version_sort_key(record: &ObjectRecord) -> impl Ord + use<> {
     (record.object.version, record.standing == ObjectStatus::Withdrawn, record.units, record.object.index)
 }

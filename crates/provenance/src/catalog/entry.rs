@@ -6,7 +6,7 @@ use minicbor::bytes::ByteVec;
 use minicbor::{Decode, Encode};
 use zeroize::Zeroizing;
 
-use super::postings::posting;
+use super::postings::posting_key;
 use super::runs::{self, PostingRuns, RunId};
 use super::term::{IN_TABLE, OVERFLOW, Term, UNINDEXED};
 use super::term_table::{self, UnitTerms};
@@ -86,7 +86,7 @@ impl CatalogEntry {
             self.unit_terms.pairs.push((term.first, self.unit_terms.units - 1));
         }
         if self.terms.len() >= 2 * TERMS_MAX {
-            self.normalise();
+            self.normalise_terms();
         }
     }
 
@@ -98,7 +98,7 @@ impl CatalogEntry {
         }
     }
 
-    fn normalise(&mut self) {
+    fn normalise_terms(&mut self) {
         self.terms.sort_unstable();
         self.terms.dedup();
         if self.terms.len() > TERMS_MAX {
@@ -130,7 +130,7 @@ impl CatalogEntry {
 
     /// The entry without its details, and the summary.
     fn into_parts(mut self, object: &ObjectRef) -> (StoredEntry, ByteVec) {
-        self.normalise();
+        self.normalise_terms();
         let unit_terms = self.take_unit_terms();
         let modified = Term::modified_since(self.modified.max(object.version.0)).first;
         self.terms.insert(self.terms.partition_point(|term| *term < modified), modified);
@@ -227,7 +227,7 @@ impl StoredEntry {
     /// Writes the entry and one index row per term. Index rows shared with other objects (runs) are unchanged.
     pub(crate) fn put(&self, batch: &mut Batch<'_>, key: &Key) {
         self.put_rows(batch, key, &self.terms);
-        decode_terms(&self.terms).for_each(|term| batch.put(Cf::Index, posting(term, key.as_ref()), []));
+        decode_terms(&self.terms).for_each(|term| batch.put(Cf::Index, posting_key(term, key.as_ref()), []));
     }
 
     /// Adds the terms of the units to the term table. If that is full, returns an entry with all terms, to store in place of this one.
@@ -251,7 +251,7 @@ impl StoredEntry {
         }
     }
 
-    fn common(&self) -> &[u8] {
+    fn common_terms(&self) -> &[u8] {
         self.common.as_ref().map(|common| common.as_slice()).unwrap_or_default()
     }
 }
@@ -261,7 +261,7 @@ impl StoredEntry {
 pub(crate) fn put_all(batch: &mut Batch<'_>, entries: &[(&Key, &StoredEntry)]) -> Result<()> {
     let mut single_postings = Vec::new();
     for chunk in entries.chunks(runs::OBJECTS_MAX) {
-        let runs = PostingRuns::new(chunk.iter().map(|(key, entry)| (*key, decode_terms(entry.common()))));
+        let runs = PostingRuns::new(chunk.iter().map(|(key, entry)| (*key, decode_terms(entry.common_terms()))));
         runs.put(batch);
         for (key, entry) in chunk {
             put_new_entry(batch, key, entry, &runs, &mut single_postings)?;
@@ -271,7 +271,7 @@ pub(crate) fn put_all(batch: &mut Batch<'_>, entries: &[(&Key, &StoredEntry)]) -
     // Inserting in key order makes better use of the CPU cache.
     single_postings.sort_unstable_by_key(|(term, _)| *term);
     for (term, key) in single_postings {
-        batch.put(Cf::Index, posting(term, key.as_ref()), []);
+        batch.put(Cf::Index, posting_key(term, key.as_ref()), []);
     }
     Ok(())
 }
@@ -288,8 +288,8 @@ fn put_new_entry<'k>(
     let entry = replacement.as_ref().unwrap_or(entry);
 
     // The entry records the id of its runs, so that an erasure can find them.
-    let is_in_run = |term: u64| runs.has(term) && has_term(entry.common(), Term { first: term, last: term });
-    let run_id: &[u8] = if decode_terms(entry.common()).any(is_in_run) { &runs.id } else { &[] };
+    let is_in_run = |term: u64| runs.has_term(term) && has_term(entry.common_terms(), Term { first: term, last: term });
+    let run_id: &[u8] = if decode_terms(entry.common_terms()).any(is_in_run) { &runs.id } else { &[] };
 
     // An entry that was queued across an upgrade lacks the terms that the upgrade added to stored entries.
     let is_outdated = entry.revision != Some(REVISION) && !entry.is_unindexed();
@@ -332,7 +332,7 @@ fn delete_postings(batch: &mut Batch<'_>, key: &Key, retained_terms: &[u8]) -> R
     remove_shared_terms(batch, terms_key.as_ref(), &mut terms)?;
 
     for term in terms {
-        batch.delete(Cf::Index, posting(term, key.as_ref()));
+        batch.delete(Cf::Index, posting_key(term, key.as_ref()));
     }
     Ok(())
 }
@@ -368,7 +368,7 @@ pub(crate) fn details_key(object: &Key) -> Key {
 }
 
 fn row_key(row: u8, object: &Key) -> Key {
-    Key::bytes(&[row]).then(object.as_ref())
+    Key::from_bytes(&[row]).append(object.as_ref())
 }
 
 fn encode_terms(terms: &[u64]) -> Vec<u8> {
@@ -427,7 +427,7 @@ mod tests {
         queued.entry.as_mut().unwrap().revision = None;
         let mut batch = store.db.batch();
         let object = queued.record.object;
-        put_objects(&mut batch, &[(store.logs.number(&LOG).unwrap(), object.index, &queued)]).unwrap();
+        put_objects(&mut batch, &[(store.logs.log_number(&LOG).unwrap(), object.index, &queued)]).unwrap();
         batch.commit().unwrap();
         assert!(find(&store, &[&["word"]]) == [1] && store.catalog.is_unindexed(&object).unwrap());
 

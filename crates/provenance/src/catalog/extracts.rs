@@ -53,7 +53,7 @@ impl ExtractId {
     }
 
     fn key(&self) -> Key {
-        Key::bytes(&[self.kind]).then_number(self.stored.0).then_number(self.data_key.0)
+        Key::from_bytes(&[self.kind]).append_number(self.stored.0).append_number(self.data_key.0)
     }
 
     fn from_key(key: &[u8]) -> Option<Self> {
@@ -62,7 +62,7 @@ impl ExtractId {
         Some(Self { kind: *kind, stored, data_key: DataKeyId(u64::from_be_bytes(*rest.last_chunk()?)) })
     }
 
-    fn context(&self) -> EncryptionContext {
+    fn encryption_context(&self) -> EncryptionContext {
         EncryptionContext::new(&[b"extract", &[self.kind], &self.stored.0.to_be_bytes()])
     }
 }
@@ -85,7 +85,7 @@ impl Catalog {
     pub fn extracts(&self, ids: &[ExtractId]) -> Result<Vec<Option<ExtractBytes>>> {
         let rows = self.db.get_many(Cf::Extract, &Vec::from_iter(ids.iter().map(ExtractId::key)))?;
         let found = Vec::from_iter(ids.iter().zip(&rows).filter_map(|(id, row)| Some((*id, row.as_deref()?))));
-        let mut opened = self.open_extracts(&found)?.into_iter();
+        let mut opened = self.decrypt_extracts(&found)?.into_iter();
         Ok(rows.iter().map(|row| row.as_ref().and_then(|_| opened.next()?)).collect())
     }
 
@@ -108,9 +108,9 @@ impl Catalog {
         // Reading and decrypting are a large part of a scan, so a second thread does them. It inherits the priority.
         std::thread::scope(|scope| {
             let (sender, pages) = sync_channel(PAGES_AHEAD);
-            let read = move || self.extract_pages(kind, since).all(|page| sender.send(page).is_ok());
+            let read = move || self.read_extract_pages(kind, since).all(|page| sender.send(page).is_ok());
             let thread = std::thread::Builder::new().name("extract-scan".to_owned());
-            thread.spawn_scoped(scope, read).map_err(StoreError::io(self.db.path()))?;
+            thread.spawn_scoped(scope, read).map_err(StoreError::from_io(self.db.path()))?;
 
             // Returning drops the receiver, which ends the reading thread.
             for page in pages {
@@ -132,12 +132,12 @@ impl Catalog {
 
         // Encrypt before taking the commit lock. A version whose key is gone is skipped.
         let data_keys = self.keys.data_keys()?;
-        let keys = data_keys.stored_many(&Vec::from_iter(new.iter().map(|(_, id, _)| id.data_key)))?;
+        let keys = data_keys.load_keys(&Vec::from_iter(new.iter().map(|(_, id, _)| id.data_key)))?;
         let mut sealed = Vec::with_capacity(new.len());
         let mut objects = Vec::with_capacity(new.len());
         for ((object, id, plain), key) in new.iter().zip(keys) {
             let Some(key) = key else { continue };
-            sealed.push((*id, data_keys.seal_attached(&key, &id.context(), plain)?));
+            sealed.push((*id, data_keys.seal_attached(&key, &id.encryption_context(), plain)?));
             objects.push(self.logs.object_key(object)?);
         }
 
@@ -170,8 +170,8 @@ impl Catalog {
         self.keys.unreadable_items().iter().filter_map(object).collect()
     }
 
-    fn extract_pages(&self, kind: u8, since: UnixSeconds) -> impl Iterator<Item = Result<ExtractPage>> {
-        let start = Key::bytes(&[kind]).then_number(since.0);
+    fn read_extract_pages(&self, kind: u8, since: UnixSeconds) -> impl Iterator<Item = Result<ExtractPage>> {
+        let start = Key::from_bytes(&[kind]).append_number(since.0);
         let mut rows = self.db.scan(Cf::Extract, &[kind], Some(start.as_ref())).peekable();
         std::iter::from_fn(move || rows.peek().is_some().then(|| self.next_extract_page(&mut rows)))
     }
@@ -184,16 +184,16 @@ impl Catalog {
             bytes += sealed.len();
             page.extend(ExtractId::from_key(&key).map(|id| (id, sealed)));
         }
-        let opened = page.iter().zip(self.open_extracts(&page)?);
+        let opened = page.iter().zip(self.decrypt_extracts(&page)?);
         Ok(opened.filter_map(|((id, _), plain)| Some((*id, plain?))).collect())
     }
 
-    fn open_extracts(&self, rows: &[(ExtractId, impl AsRef<[u8]>)]) -> Result<Vec<Option<ExtractBytes>>> {
+    fn decrypt_extracts(&self, rows: &[(ExtractId, impl AsRef<[u8]>)]) -> Result<Vec<Option<ExtractBytes>>> {
         let data_keys = self.keys.data_keys()?;
-        let keys = data_keys.stored_many(&Vec::from_iter(rows.iter().map(|(id, _)| id.data_key)))?;
+        let keys = data_keys.load_keys(&Vec::from_iter(rows.iter().map(|(id, _)| id.data_key)))?;
         let rows = rows.iter().zip(keys);
         Ok(rows
-            .map(|((id, sealed), key)| data_keys.open_attached(&key?, &id.context(), sealed.as_ref()).ok())
+            .map(|((id, sealed), key)| data_keys.open_attached(&key?, &id.encryption_context(), sealed.as_ref()).ok())
             .collect())
     }
 }

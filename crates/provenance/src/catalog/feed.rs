@@ -10,7 +10,7 @@ use crate::catalog::Catalog;
 use crate::db::{Batch, ChangePosition, Db, Row, decode_row};
 use crate::error::{Result, StoreError};
 use crate::record::{ObjectRecord, ObjectStatus};
-use crate::schema::{Cf, Key, last_number};
+use crate::schema::{Cf, Key, parse_trailing_number};
 
 /// Text of [`Cursor::START`].
 const START: &str = "start";
@@ -48,7 +48,7 @@ pub enum ChangeKind {
 
 impl ChangeKind {
     /// The change that leads to a record's state. Versions that wait for review, or were dropped there, are not in the feed.
-    pub(crate) fn of(record: &ObjectRecord) -> Option<Self> {
+    pub(crate) fn from_record(record: &ObjectRecord) -> Option<Self> {
         match record.standing {
             ObjectStatus::Own | ObjectStatus::Admitted => Some(Self::Stored),
             ObjectStatus::Withdrawn if record.data_key.is_some() => Some(Self::Withdrawn),
@@ -88,7 +88,7 @@ struct StoredChange {
 
 impl StoredChange {
     /// Decodes the entries of a row, in order.
-    fn all_of(row: Result<Row>) -> Vec<Result<Self>> {
+    fn decode_all(row: Result<Row>) -> Vec<Result<Self>> {
         let entries = row.and_then(|(key, value)| {
             let (entries, rest) = value.as_chunks::<ENTRY_BYTES>();
             if !rest.is_empty() || entries.is_empty() {
@@ -96,7 +96,8 @@ impl StoredChange {
             }
 
             // The key holds the number of the row's last entry.
-            let before = last_number(&key).and_then(|last| last.checked_sub(entries.len() as u64)).ok_or(INVALID)?;
+            let before =
+                parse_trailing_number(&key).and_then(|last| last.checked_sub(entries.len() as u64)).ok_or(INVALID)?;
             Ok(entries.iter().zip(before + 1..).map(|(bytes, number)| Ok(Self { number, bytes: *bytes })).collect())
         });
         entries.unwrap_or_else(|error| vec![Err(error)])
@@ -128,39 +129,39 @@ const INVALID: StoreError = StoreError::Inconsistent { what: "change" };
 /// Appends changes, each with the time at which its version was stored. The caller holds the commit lock until the batch is committed.
 pub(crate) fn append(batch: &mut Batch<'_>, changes: &[(ChangeKind, &Key, UnixSeconds)]) -> Result<()> {
     for run in changes.chunks(ROW_ENTRIES_MAX) {
-        let mut last = batch.last_change.map_or_else(|| head(batch.db()), Ok)?;
+        let mut last = batch.last_change.map_or_else(|| read_head(batch.db()), Ok)?;
         let mut row = Key::default();
         for (kind, key, stored) in run {
             last = ChangePosition { number: last.number + 1, time: last.time.max(stored.0) };
-            row = row.then_byte(*kind as u8).then_number(last.time).then(key.as_ref());
+            row = row.append_byte(*kind as u8).append_number(last.time).append(key.as_ref());
         }
-        batch.put(Cf::Change, Key::number(last.number), row);
+        batch.put(Cf::Change, Key::from_number(last.number), row);
         batch.last_change = Some(last);
     }
     Ok(())
 }
 
-fn head(db: &Db) -> Result<ChangePosition> {
+fn read_head(db: &Db) -> Result<ChangePosition> {
     let Some(row) = db.scan_back(Cf::Change, &[], None).next() else { return Ok(ChangePosition::default()) };
-    let Some(last) = StoredChange::all_of(row).pop() else { return Ok(ChangePosition::default()) };
+    let Some(last) = StoredChange::decode_all(row).pop() else { return Ok(ChangePosition::default()) };
     let last = last?;
     Ok(ChangePosition { number: last.number, time: last.time() })
 }
 
-fn entries_from(db: &Db, number: u64) -> impl Iterator<Item = Result<StoredChange>> {
-    let entries = db.scan(Cf::Change, &[], Some(Key::number(number).as_ref())).flat_map(StoredChange::all_of);
+fn scan_entries_from(db: &Db, number: u64) -> impl Iterator<Item = Result<StoredChange>> {
+    let entries = db.scan(Cf::Change, &[], Some(Key::from_number(number).as_ref())).flat_map(StoredChange::decode_all);
     entries.skip_while(move |entry| entry.as_ref().is_ok_and(|entry| entry.number < number))
 }
 
 impl Catalog {
     /// Up to `limit` changes after a position, oldest first.
     pub fn changes(&self, after: Cursor, limit: usize) -> Result<Page<Change>> {
-        self.page(entries_from(&self.db, after.0.saturating_add(1)), after, limit, Cursor)
+        self.read_change_page(scan_entries_from(&self.db, after.0.saturating_add(1)), after, limit, Cursor)
     }
 
     /// The object and kind of every change after a position. It reads no records.
     pub fn changed_objects(&self, after: Cursor) -> impl Iterator<Item = Result<(ObjectUuid, ChangeKind)>> {
-        entries_from(&self.db, after.0.saturating_add(1)).map(|entry| {
+        scan_entries_from(&self.db, after.0.saturating_add(1)).map(|entry| {
             let entry = entry?;
             Ok((ObjectUuid(*entry.object_key().first_chunk().ok_or(INVALID)?), entry.kind()?))
         })
@@ -168,25 +169,25 @@ impl Catalog {
 
     /// The withdrawals and erasures among the next `limit` changes. The records of the others are not read.
     pub fn removals(&self, after: Cursor, limit: usize) -> Result<Page<Change>> {
-        let mut entries = entries_from(&self.db, after.0.saturating_add(1));
+        let mut entries = scan_entries_from(&self.db, after.0.saturating_add(1));
         let mut page = entries.by_ref().take(limit).collect::<Result<Vec<_>>>()?;
         self.count_catalog_rows(page.len());
         let more = page.len() == limit && entries.next().transpose()?.is_some();
         let next = page.last().map_or(after, |last| Cursor(last.number));
         page.retain(|entry| !matches!(entry.kind(), Ok(ChangeKind::Stored)));
-        Ok(Page { items: self.with_records(&page)?, next, more })
+        Ok(Page { items: self.load_changes(&page)?, next, more })
     }
 
     /// Up to `limit` changes before a position, newest first.
     pub fn changes_before(&self, before: Cursor, limit: usize) -> Result<Page<Change>> {
-        let row = self.db.scan(Cf::Change, &[], Some(Key::number(before.0).as_ref())).next().transpose()?;
+        let row = self.db.scan(Cf::Change, &[], Some(Key::from_number(before.0).as_ref())).next().transpose()?;
         let rows = self.db.scan_back(Cf::Change, &[], row.as_ref().map(|(key, _)| &**key));
-        let entries = rows.flat_map(|row| StoredChange::all_of(row).into_iter().rev());
+        let entries = rows.flat_map(|row| StoredChange::decode_all(row).into_iter().rev());
         let entries = entries.skip_while(|entry| entry.as_ref().is_ok_and(|entry| entry.number > before.0));
-        self.page(entries, before, limit, |number| Cursor(number.saturating_sub(1)))
+        self.read_change_page(entries, before, limit, |number| Cursor(number.saturating_sub(1)))
     }
 
-    fn page(
+    fn read_change_page(
         &self,
         entries: impl Iterator<Item = Result<StoredChange>>,
         mut next: Cursor,
@@ -200,7 +201,7 @@ impl Catalog {
             let Some(last) = chunk.last() else { break };
             next = continue_at(last.number);
             self.count_catalog_rows(chunk.len());
-            items.append(&mut self.with_records(&chunk)?);
+            items.append(&mut self.load_changes(&chunk)?);
         }
 
         let more = items.len() == limit && entries.next().transpose()?.is_some();
@@ -209,10 +210,10 @@ impl Catalog {
 
     /// Loads each entry's object record. Skips a version that was moved to another leaf or stored again by a repair, because a
     /// later entry reports it.
-    fn with_records(&self, entries: &[StoredChange]) -> Result<Vec<Change>> {
+    fn load_changes(&self, entries: &[StoredChange]) -> Result<Vec<Change>> {
         let rows = self.db.get_many(Cf::Object, &Vec::from_iter(entries.iter().map(StoredChange::object_key)))?;
         let records = rows.iter().flatten().map(|row| decode_row(Cf::Object, row));
-        let records = self.with_fork_statuses(records.collect::<Result<_>>()?)?;
+        let records = self.apply_fork_statuses(records.collect::<Result<_>>()?)?;
 
         let present = entries.iter().zip(&rows).filter_map(|(entry, row)| row.as_ref().map(|_| entry));
         let pairs = present.zip(records).filter(|(entry, record)| !entry.is_of_earlier_copy(record));
@@ -221,16 +222,16 @@ impl Catalog {
 
     /// The position after the newest change.
     pub fn changes_head(&self) -> Result<Cursor> {
-        Ok(Cursor(head(&self.db)?.number))
+        Ok(Cursor(read_head(&self.db)?.number))
     }
 
     /// The last position that precedes every version stored at or after a time.
     pub fn cursor_at(&self, time: UnixSeconds) -> Result<Cursor> {
         let mut low = 0;
-        let mut high = head(&self.db)?.number;
+        let mut high = read_head(&self.db)?.number;
         while low < high {
             let middle = low + (high - low).div_ceil(2);
-            match entries_from(&self.db, middle).next().transpose()? {
+            match scan_entries_from(&self.db, middle).next().transpose()? {
                 Some(entry) if entry.time() < time.0 => low = middle,
                 _ => high = middle - 1,
             }
@@ -251,8 +252,8 @@ impl Catalog {
         if cursor == Cursor::START {
             return Ok(START.to_owned());
         }
-        let tag = self.cursor_tag(cursor)?;
-        let masked = cursor.0 ^ u64::from_be_bytes(self.cursor_mac(&[b"mask", &tag])?);
+        let tag = self.compute_cursor_tag(cursor)?;
+        let masked = cursor.0 ^ u64::from_be_bytes(self.compute_cursor_mac(&[b"mask", &tag])?);
         Ok(HEXLOWER.encode(&[tag.as_slice(), &masked.to_be_bytes()].concat()))
     }
 
@@ -267,18 +268,18 @@ impl Catalog {
         let bytes = HEXLOWER.decode(text.as_bytes()).unwrap_or_default();
         let Some((tag, masked)) = bytes.split_first_chunk::<TAG_BYTES>() else { return Ok(None) };
         let Ok(masked) = masked.try_into().map(u64::from_be_bytes) else { return Ok(None) };
-        let cursor = Cursor(masked ^ u64::from_be_bytes(self.cursor_mac(&[b"mask", tag])?));
-        Ok(constant_time::verify_slices_are_equal(tag, &self.cursor_tag(cursor)?).is_ok().then_some(cursor))
+        let cursor = Cursor(masked ^ u64::from_be_bytes(self.compute_cursor_mac(&[b"mask", tag])?));
+        Ok(constant_time::verify_slices_are_equal(tag, &self.compute_cursor_tag(cursor)?).is_ok().then_some(cursor))
     }
 
     /// The tag covers the entry. After a restore its number may refer to another change, and a client would silently skip some.
-    fn cursor_tag(&self, cursor: Cursor) -> Result<[u8; TAG_BYTES]> {
-        let entry = entries_from(&self.db, cursor.0).next().transpose()?.filter(|entry| entry.number == cursor.0);
+    fn compute_cursor_tag(&self, cursor: Cursor) -> Result<[u8; TAG_BYTES]> {
+        let entry = scan_entries_from(&self.db, cursor.0).next().transpose()?.filter(|entry| entry.number == cursor.0);
         let bytes = entry.as_ref().map(|entry| entry.bytes.as_slice()).unwrap_or_default();
-        self.cursor_mac(&[b"tag", &cursor.0.to_be_bytes(), bytes])
+        self.compute_cursor_mac(&[b"tag", &cursor.0.to_be_bytes(), bytes])
     }
 
-    fn cursor_mac<const N: usize>(&self, parts: &[&[u8]]) -> Result<[u8; N]> {
+    fn compute_cursor_mac<const N: usize>(&self, parts: &[&[u8]]) -> Result<[u8; N]> {
         let mac = hmac::sign(&self.keys.data_keys()?.derived.cursor, &parts.concat());
         mac.as_ref().first_chunk().copied().ok_or(StoreError::Inconsistent { what: "cursor" })
     }

@@ -51,8 +51,9 @@ impl PostingList {
         if self.buffer.is_empty()
             && let Some(term) = self.term
         {
-            let from = posting(term.first, AFTER_RUNS.max(*target).as_bytes()).to_vec();
-            let Postings { uuids, rest, .. } = catalog.read(Cf::Index, (from, keys_of(term).1), ROWS)?;
+            let from = posting_key(term.first, AFTER_RUNS.max(*target).as_bytes()).to_vec();
+            let Postings { uuids, rest, .. } =
+                catalog.read_postings(Cf::Index, (from, term_key_range(term).1), ROWS)?;
             self.buffer = uuids.into();
             self.term = rest.map(|_| term);
         }
@@ -79,8 +80,8 @@ pub(super) struct PostingGroup {
 
 impl PostingGroup {
     /// Creates the group of the objects that have any of `terms`, and reads the first postings of each term.
-    pub(super) fn of_terms(catalog: &Catalog, terms: &[Term]) -> Result<Self> {
-        let terms = with_markers(terms);
+    pub(super) fn from_terms(catalog: &Catalog, terms: &[Term]) -> Result<Self> {
+        let terms = add_wildcard_markers(terms);
         let mut group = Self::new(Cf::Index);
         let mut has_range = false;
         for chunk in terms.chunks(TERMS_AT_ONCE) {
@@ -97,22 +98,22 @@ impl PostingGroup {
 
                 // The same holds for a term's multi-object rows (runs). The rows after them are ordered, and are
                 // read on demand.
-                let end_of_runs = posting(term.first, AFTER_RUNS.as_bytes()).to_vec();
+                let end_of_runs = posting_key(term.first, AFTER_RUNS.as_bytes()).to_vec();
                 if from < end_of_runs {
                     group.unread.push((from, end_of_runs));
                 }
-                group.add(PostingList { buffer: VecDeque::new(), term: Some(*term) });
+                group.add_list(PostingList { buffer: VecDeque::new(), term: Some(*term) });
             }
         }
 
         group.terms = terms;
-        group.read(catalog, if has_range { RANGE_ROWS } else { 0 })?;
+        group.read_within_budget(catalog, if has_range { RANGE_ROWS } else { 0 })?;
         Ok(group)
     }
 
     /// A group for a scan that is not in uuid order, and so needs all postings before using any. See [`Self::into_uuids`].
-    pub(super) fn unordered(catalog: &Catalog, terms: &[Term]) -> Result<Self> {
-        let terms = with_markers(terms);
+    pub(super) fn from_terms_unordered(catalog: &Catalog, terms: &[Term]) -> Result<Self> {
+        let terms = add_wildcard_markers(terms);
         let mut group = Self::new(Cf::Index);
         for terms in terms.chunks(TERMS_AT_ONCE) {
             for Postings { uuids, rest, .. } in catalog.read_terms(terms, FIRST_ROWS)? {
@@ -121,11 +122,11 @@ impl PostingGroup {
             }
         }
         group.terms = terms;
-        group.read(catalog, 0)?;
+        group.read_within_budget(catalog, 0)?;
         Ok(group)
     }
 
-    /// Returns the sorted UUIDs of an [unordered](Self::unordered) group. All its postings must have been read.
+    /// Returns the sorted UUIDs of an [unordered](Self::from_terms_unordered) group. All its postings must have been read.
     pub(super) fn into_uuids(self) -> Vec<ObjectUuid> {
         let mut uuids = Vec::from_iter(self.lists.into_iter().flat_map(|list| list.buffer));
         uuids.dedup();
@@ -133,10 +134,11 @@ impl PostingGroup {
     }
 
     /// Creates a group for a time range, from a column family whose keys start with a time and a UUID.
-    pub(super) fn of_times(catalog: &Catalog, cf: Cf, first: u64, last: u64) -> Result<Self> {
-        let Postings { uuids, rest, .. } = catalog.read(cf, keys_of(Term { first, last }), FIRST_ROWS)?;
+    pub(super) fn from_time_range(catalog: &Catalog, cf: Cf, first: u64, last: u64) -> Result<Self> {
+        let Postings { uuids, rest, .. } =
+            catalog.read_postings(cf, term_key_range(Term { first, last }), FIRST_ROWS)?;
         let mut group = Self { collected: uuids, unread: Vec::from_iter(rest), ..Self::new(cf) };
-        group.read(catalog, 0)?;
+        group.read_within_budget(catalog, 0)?;
         Ok(group)
     }
 
@@ -146,36 +148,36 @@ impl PostingGroup {
         Self { cf, terms: Vec::new(), collected: Vec::new(), unread: Vec::new(), debt: 0, lists, heads }
     }
 
-    pub(super) fn is_open(&self) -> bool {
+    pub(super) fn has_unread_postings(&self) -> bool {
         !self.unread.is_empty()
     }
 
     /// Reads more postings, at about the cost of testing `rejected` objects.
-    pub(super) fn read_on(&mut self, catalog: &Catalog, rejected: usize) -> Result<()> {
-        self.read(catalog, rejected * ROWS_PER_REJECTION)
+    pub(super) fn read_more_postings(&mut self, catalog: &Catalog, rejected: usize) -> Result<()> {
+        self.read_within_budget(catalog, rejected * ROWS_PER_REJECTION)
     }
 
-    fn read(&mut self, catalog: &Catalog, row_budget: usize) -> Result<()> {
+    fn read_within_budget(&mut self, catalog: &Catalog, row_budget: usize) -> Result<()> {
         while self.debt < row_budget
             && self.collected.len() < COLLECTED_MAX
             && let Some(range) = self.unread.pop()
         {
-            let Postings { uuids, rows, rest } = catalog.read(self.cf, range, ROWS)?;
+            let Postings { uuids, rows, rest } = catalog.read_postings(self.cf, range, ROWS)?;
             self.debt += rows + uuids.len() / POSTINGS_PER_ROW;
             self.collected.extend(uuids);
             self.unread.extend(rest);
         }
         self.debt = self.debt.saturating_sub(row_budget);
 
-        if !self.is_open() && !self.collected.is_empty() {
+        if !self.has_unread_postings() && !self.collected.is_empty() {
             let mut uuids = std::mem::take(&mut self.collected);
             uuids.sort_unstable();
-            self.add(PostingList { buffer: uuids.into(), term: None });
+            self.add_list(PostingList { buffer: uuids.into(), term: None });
         }
         Ok(())
     }
 
-    fn add(&mut self, list: PostingList) {
+    fn add_list(&mut self, list: PostingList) {
         self.heads.push(Reverse((FIRST_UUID, self.lists.len())));
         self.lists.push(list);
     }
@@ -195,13 +197,13 @@ impl PostingGroup {
 }
 
 /// Terms and the markers that match every query, in the order of the index, so that reading only moves forward.
-fn with_markers(terms: &[Term]) -> Vec<Term> {
+fn add_wildcard_markers(terms: &[Term]) -> Vec<Term> {
     let markers = [UNINDEXED, OVERFLOW].map(|key| Term { first: key, last: key });
     Vec::from_iter(BTreeSet::from_iter(terms.iter().copied().chain(markers)))
 }
 
 /// Key of [`Cf::Index`]: the term, and the uuid with which an object key starts.
-pub(super) fn posting(term: u64, object_key: &[u8]) -> [u8; 24] {
+pub(super) fn posting_key(term: u64, object_key: &[u8]) -> [u8; 24] {
     let mut key = [0; 24];
     let bytes = term.to_be_bytes().into_iter().chain(object_key.iter().copied());
     key.iter_mut().zip(bytes).for_each(|(to, from)| *to = from);
@@ -209,7 +211,7 @@ pub(super) fn posting(term: u64, object_key: &[u8]) -> [u8; 24] {
 }
 
 /// The keys of all postings of a term.
-fn keys_of(term: Term) -> KeyRange {
+fn term_key_range(term: Term) -> KeyRange {
     (term.first.to_be_bytes().to_vec(), range_end(&term.last.to_be_bytes()))
 }
 
@@ -260,7 +262,7 @@ impl Catalog {
         while uuids.len() * copies <= capacity
             && let Some(range) = rest
         {
-            let more = self.read(Cf::Index, range, ROWS * 8)?;
+            let more = self.read_postings(Cf::Index, range, ROWS * 8)?;
             uuids.extend(more.uuids);
             rest = more.rest;
         }
@@ -269,7 +271,7 @@ impl Catalog {
 
     /// Like [`Catalog::candidates`] for single terms, but stops with `None` for a term that matches more than `limit` objects.
     pub fn few_candidates(&self, terms: &[Term], limit: usize) -> Result<Vec<Option<Vec<ObjectUuid>>>> {
-        let wildcards = self.read(Cf::Index, keys_of(Term::WILDCARDS), limit + 1)?.uuids;
+        let wildcards = self.read_postings(Cf::Index, term_key_range(Term::WILDCARDS), limit + 1)?.uuids;
         let mut found = Vec::with_capacity(terms.len());
         for terms in terms.chunks(TERMS_AT_ONCE) {
             for Postings { mut uuids, .. } in self.read_terms(terms, limit + 1)? {
@@ -283,8 +285,8 @@ impl Catalog {
     /// The single terms within a range that any object has. It costs one seek for each, however many objects have it.
     pub fn terms_within(&self, range: Term) -> Result<Vec<Term>> {
         let mut found = Vec::new();
-        let mut keys = keys_of(range);
-        while let Some((key, _)) = self.db.ranges(Cf::Index, std::slice::from_ref(&keys), 1)?.concat().pop() {
+        let mut keys = term_key_range(range);
+        while let Some((key, _)) = self.db.read_ranges(Cf::Index, std::slice::from_ref(&keys), 1)?.concat().pop() {
             let term = key.first_chunk().ok_or(StoreError::Inconsistent { what: "index" })?;
             found.push(Term { first: u64::from_be_bytes(*term), last: u64::from_be_bytes(*term) });
             keys.0 = range_end(term);
@@ -295,8 +297,8 @@ impl Catalog {
 
     /// Up to `limit` objects that have an unindexed version, from a uuid on.
     pub fn unindexed(&self, from: &ObjectUuid, limit: usize) -> Result<Vec<ObjectUuid>> {
-        let range = (posting(UNINDEXED, from.as_bytes()).to_vec(), range_end(&UNINDEXED.to_be_bytes()));
-        Ok(self.read(Cf::Index, range, limit)?.uuids)
+        let range = (posting_key(UNINDEXED, from.as_bytes()).to_vec(), range_end(&UNINDEXED.to_be_bytes()));
+        Ok(self.read_postings(Cf::Index, range, limit)?.uuids)
     }
 
     /// Compacts away the postings that marked objects as unindexed, which every query would have to skip.
@@ -315,17 +317,17 @@ impl Catalog {
     }
 
     fn read_terms(&self, terms: &[Term], limit: usize) -> Result<Vec<Postings>> {
-        self.read_each(Cf::Index, terms.iter().copied().map(keys_of).collect(), limit)
+        self.read_posting_ranges(Cf::Index, terms.iter().copied().map(term_key_range).collect(), limit)
     }
 
-    fn read(&self, cf: Cf, range: KeyRange, limit: usize) -> Result<Postings> {
-        self.read_each(cf, vec![range], limit)?.pop().ok_or(StoreError::Inconsistent { what: "index" })
+    fn read_postings(&self, cf: Cf, range: KeyRange, limit: usize) -> Result<Postings> {
+        self.read_posting_ranges(cf, vec![range], limit)?.pop().ok_or(StoreError::Inconsistent { what: "index" })
     }
 
     /// Up to `limit` rows of each range, in one read.
-    fn read_each(&self, cf: Cf, ranges: Vec<KeyRange>, limit: usize) -> Result<Vec<Postings>> {
+    fn read_posting_ranges(&self, cf: Cf, ranges: Vec<KeyRange>, limit: usize) -> Result<Vec<Postings>> {
         let mut found = Vec::with_capacity(ranges.len());
-        for (rows, (_, end)) in self.db.ranges(cf, &ranges, limit)?.into_iter().zip(ranges) {
+        for (rows, (_, end)) in self.db.read_ranges(cf, &ranges, limit)?.into_iter().zip(ranges) {
             self.count_catalog_rows(rows.len() + 1);
             let mut uuids = Vec::new();
             for (key, run) in &rows {

@@ -16,16 +16,16 @@ const BATCH_BYTES: usize = 1 << 20;
 
 /// Whether a live version's catalog entry is missing or incomplete.
 pub(crate) fn lacks_entry(db: &Db, key: &Key) -> Result<bool> {
-    Ok(complete_entry(db, key)?.is_none())
+    Ok(read_complete_entry(db, key)?.is_none())
 }
 
-fn complete_entry(db: &Db, key: &Key) -> Result<Option<StoredEntry>> {
+fn read_complete_entry(db: &Db, key: &Key) -> Result<Option<StoredEntry>> {
     let Some(entry) = StoredEntry::read(db, key)?.filter(|entry| !entry.has_lost_details()) else { return Ok(None) };
     Ok((!entry.is_in_table() || term_table::is_complete(db, key)?).then_some(entry))
 }
 
 /// Writes the time index and the postings again. A version without an entry becomes unindexed.
-pub(crate) fn indexes(db: &Db) -> Result<()> {
+pub(crate) fn rebuild_indexes(db: &Db) -> Result<()> {
     // The old rows stay: a surplus posting only costs time, while an interrupted repair must not lose any.
     term_table::put_postings(db)?;
 
@@ -33,18 +33,18 @@ pub(crate) fn indexes(db: &Db) -> Result<()> {
     let mut progress = ProgressLogger::new("registering objects in the catalog");
     for row in db.scan(Cf::Object, &[], None) {
         let (key, value) = row?;
-        let key = Key::bytes(&key);
+        let key = Key::from_bytes(&key);
         // `fsck` reports a record that cannot be read.
         let Ok(record) = decode_row::<ObjectRecord>(Cf::Object, &value) else { continue };
 
         batch.put(Cf::ObjectByTime, time_key(&key, &record), []);
         // An erased version has no data key, and no entry.
         if record.data_key.is_some() {
-            let entry = complete_entry(db, &key)?;
+            let entry = read_complete_entry(db, &key)?;
             entry.unwrap_or_else(|| StoredEntry::unindexed(Vec::new())).put(&mut batch, &key);
         }
 
-        progress.step();
+        progress.count_row();
         if batch.bytes() >= BATCH_BYTES {
             std::mem::replace(&mut batch, db.batch()).commit_unsynced()?;
         }
@@ -76,15 +76,15 @@ pub(crate) fn resume_feed(db: &Db) -> Result<()> {
     let resume_at = [last_key.as_slice(), &[0]].concat();
     for row in db.scan(Cf::ObjectByTime, &[], Some(&resume_at)) {
         let (time_key, _) = row?;
-        let key = Key::bytes(object_key(&time_key));
+        let key = Key::from_bytes(object_key(&time_key));
         let record = db.get(Cf::Object, &key)?.and_then(|row| decode_row::<ObjectRecord>(Cf::Object, &row).ok());
         if let Some(record) = record
-            && let Some(kind) = ChangeKind::of(&record)
+            && let Some(kind) = ChangeKind::from_record(&record)
         {
             feed::append(&mut batch, &[(kind, &key, record.stored)])?;
         }
 
-        progress.step();
+        progress.count_row();
         if batch.bytes() >= BATCH_BYTES {
             batch.put(Cf::Meta, FEED_PROGRESS, time_key);
             std::mem::replace(&mut batch, db.batch()).commit_unsynced()?;

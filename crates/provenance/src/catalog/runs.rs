@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use aws_lc_rs::digest::{Context, SHA256};
 
-use super::postings::posting;
+use super::postings::posting_key;
 use crate::db::Batch;
 use crate::error::Result;
 use crate::schema::{Cf, Key};
@@ -42,18 +42,18 @@ impl PostingRuns {
         Self { id: hash.finish().as_ref().first_chunk().copied().unwrap_or_default(), uuids }
     }
 
-    pub(super) fn has(&self, term: u64) -> bool {
+    pub(super) fn has_term(&self, term: u64) -> bool {
         self.uuids.contains_key(&term)
     }
 
     pub(super) fn put(&self, batch: &mut Batch<'_>) {
-        self.uuids.iter().for_each(|(term, uuids)| batch.put(Cf::Index, key(*term, &self.id), uuids));
+        self.uuids.iter().for_each(|(term, uuids)| batch.put(Cf::Index, run_key(*term, &self.id), uuids));
     }
 }
 
 /// Takes one version out of the runs of its batch. Another version of the object in the same run has a posting of its own.
 pub(super) fn remove(batch: &mut Batch<'_>, object: &Key, id: &RunId, terms: impl Iterator<Item = u64>) -> Result<()> {
-    let keys: Vec<Vec<u8>> = terms.map(|term| key(term, id)).collect();
+    let keys: Vec<Vec<u8>> = terms.map(|term| run_key(term, id)).collect();
     for (stored, key) in batch.db().get_many(Cf::Index, &keys)?.into_iter().zip(keys) {
         let Some(mut uuids) = batch.rewritten_runs.remove(&key).or(stored) else { continue };
         if let Some(at) = uuids.chunks(16).position(|uuid| uuid == uuid_of(object)) {
@@ -68,8 +68,8 @@ pub(super) fn remove(batch: &mut Batch<'_>, object: &Key, id: &RunId, terms: imp
     Ok(())
 }
 
-fn key(term: u64, id: &RunId) -> Vec<u8> {
-    [posting(term, &[]).as_slice(), id].concat()
+fn run_key(term: u64, id: &RunId) -> Vec<u8> {
+    [posting_key(term, &[]).as_slice(), id].concat()
 }
 
 fn uuid_of(object: &Key) -> &[u8] {

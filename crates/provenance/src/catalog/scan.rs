@@ -77,7 +77,7 @@ pub struct CatalogScan<'a> {
     groups: Vec<PostingGroup>,
     /// Where the next batch begins; `None` at the end.
     next: Option<ObjectUuid>,
-    batch: usize,
+    batch_size: usize,
     ready: VecDeque<ObjectRecord>,
     read_at: Instant,
 }
@@ -88,24 +88,29 @@ impl Catalog {
         // Check times first, so that an empty poll ends before it reads more postings of a common term.
         let mut groups = Vec::new();
         if query.stored != ANY_TIME {
-            groups.push(PostingGroup::of_times(self, Cf::ObjectByTime, *query.stored.start(), *query.stored.end())?);
+            groups.push(PostingGroup::from_time_range(
+                self,
+                Cf::ObjectByTime,
+                *query.stored.start(),
+                *query.stored.end(),
+            )?);
         }
         let since = query.modified_since.max(*query.versions.start());
         if since > 0 {
             let term = Term::modified_since(since);
-            groups.push(PostingGroup::of_times(self, Cf::Index, term.first, term.last)?);
+            groups.push(PostingGroup::from_time_range(self, Cf::Index, term.first, term.last)?);
         }
         for terms in &query.terms {
-            groups.push(PostingGroup::of_terms(self, terms)?);
+            groups.push(PostingGroup::from_terms(self, terms)?);
         }
 
         let next = query.terms.iter().all(|terms| !terms.is_empty()).then_some(*query.uuids.start());
         let read_at = Instant::now();
-        Ok(CatalogScan { catalog: self, query, groups, next, batch: FIRST_BATCH, ready: VecDeque::new(), read_at })
+        Ok(CatalogScan { catalog: self, query, groups, next, batch_size: FIRST_BATCH, ready: VecDeque::new(), read_at })
     }
 
     /// Whether a version meets the conditions of a query other than its terms.
-    pub(super) fn accepts(&self, query: &CatalogQuery, record: &ObjectRecord) -> Result<bool> {
+    pub(super) fn matches_query(&self, query: &CatalogQuery, record: &ObjectRecord) -> Result<bool> {
         Ok(query.format.as_ref().is_none_or(|format| *format == record.format)
             && (query.origins.is_empty() || query.origins.contains(&record.origin))
             && query.uuids.contains(&record.object.uuid)
@@ -116,13 +121,13 @@ impl Catalog {
 }
 
 impl CatalogScan<'_> {
-    fn find(&mut self) -> Result<Option<ObjectRecord>> {
+    fn find_next(&mut self) -> Result<Option<ObjectRecord>> {
         while let Some(record) = self.ready.pop_front() {
             if self.read_at.elapsed() < FRESH {
                 return Ok(Some(record));
             }
             if let Some(record) = self.catalog.current(&record.object.uuid)?.live()
-                && self.catalog.accepts(&self.query, &record)?
+                && self.catalog.matches_query(&self.query, &record)?
             {
                 return Ok(Some(record));
             }
@@ -137,54 +142,55 @@ impl CatalogScan<'_> {
     }
 
     fn read_batch(&mut self, from: ObjectUuid) -> Result<()> {
-        let (candidates, next) = self.candidates(from)?;
+        let (candidates, next) = self.next_candidates(from)?;
         let count = candidates.len();
         let mut records = Vec::new();
         self.catalog.count_catalog_rows(count);
         for record in candidates.into_iter().filter_map(CurrentVersion::live) {
-            if self.catalog.accepts(&self.query, &record)? {
+            if self.catalog.matches_query(&self.query, &record)? {
                 records.push(record);
             }
         }
 
-        let open = self.groups.iter().filter(|group| group.is_open() && !group.terms.is_empty());
-        let records = self.catalog.with_terms(records, &Vec::from_iter(open.map(|group| group.terms.as_slice())))?;
+        let open = self.groups.iter().filter(|group| group.has_unread_postings() && !group.terms.is_empty());
+        let records =
+            self.catalog.filter_by_terms(records, &Vec::from_iter(open.map(|group| group.terms.as_slice())))?;
         for group in &mut self.groups {
-            group.read_on(self.catalog, count - records.len())?;
+            group.read_more_postings(self.catalog, count - records.len())?;
         }
 
         self.next = next;
-        self.batch = BATCH_MAX.min(2 * self.batch);
+        self.batch_size = BATCH_MAX.min(2 * self.batch_size);
         self.ready = records.into();
         self.read_at = Instant::now();
         Ok(())
     }
 
     /// The next batch of objects that are in all fully read posting groups, and the UUID at which to continue.
-    fn candidates(&mut self, from: ObjectUuid) -> Result<(Vec<CurrentVersion>, Option<ObjectUuid>)> {
-        if self.groups.iter().all(PostingGroup::is_open) {
-            let found = self.catalog.currents_within(&from, self.query.uuids.end(), self.batch)?;
-            let next = found.last().and_then(|(last, _)| self.after(last));
+    fn next_candidates(&mut self, from: ObjectUuid) -> Result<(Vec<CurrentVersion>, Option<ObjectUuid>)> {
+        if self.groups.iter().all(PostingGroup::has_unread_postings) {
+            let found = self.catalog.read_current_in_range(&from, self.query.uuids.end(), self.batch_size)?;
+            let next = found.last().and_then(|(last, _)| self.next_uuid(last));
             return Ok((found.into_iter().map(|(_, current)| current).collect(), next));
         }
 
         let mut uuids = Vec::new();
         let mut next = Some(from);
-        while uuids.len() < self.batch
+        while uuids.len() < self.batch_size
             && let Some(from) = next.take()
-            && let Some(uuid) = self.intersect(from)?
+            && let Some(uuid) = self.find_common_uuid(from)?
         {
             uuids.push(uuid);
-            next = self.after(&uuid);
+            next = self.next_uuid(&uuid);
         }
         Ok((self.catalog.currents(&uuids)?, next))
     }
 
     /// The first uuid at or after `target` that every complete group has.
-    fn intersect(&mut self, mut target: ObjectUuid) -> Result<Option<ObjectUuid>> {
+    fn find_common_uuid(&mut self, mut target: ObjectUuid) -> Result<Option<ObjectUuid>> {
         while target <= *self.query.uuids.end() {
             let start = target;
-            for group in self.groups.iter_mut().filter(|group| !group.is_open()) {
+            for group in self.groups.iter_mut().filter(|group| !group.has_unread_postings()) {
                 let Some(next) = group.seek(self.catalog, &target)? else { return Ok(None) };
                 target = next;
             }
@@ -196,7 +202,7 @@ impl CatalogScan<'_> {
     }
 
     /// The next uuid of the query's range.
-    fn after(&self, uuid: &ObjectUuid) -> Option<ObjectUuid> {
+    fn next_uuid(&self, uuid: &ObjectUuid) -> Option<ObjectUuid> {
         let next = ObjectUuid(u128::from_be_bytes(uuid.0).checked_add(1)?.to_be_bytes());
         self.query.uuids.contains(&next).then_some(next)
     }
@@ -206,6 +212,6 @@ impl Iterator for CatalogScan<'_> {
     type Item = Result<ObjectRecord>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        self.find().transpose()
+        self.find_next().transpose()
     }
 }

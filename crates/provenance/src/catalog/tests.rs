@@ -40,7 +40,7 @@ pub(crate) fn open_with_table_size_max(dir: &Path, size_max: usize) -> Store {
 
     let mut db = crate::db::Db::open(&path, &options).unwrap();
     db.term_table_size_max = size_max;
-    with_keys_and_log(Store::on(db).unwrap(), dir)
+    with_keys_and_log(Store::from_db(db).unwrap(), dir)
 }
 
 fn with_keys_and_log(store: Store, dir: &Path) -> Store {
@@ -263,10 +263,10 @@ fn erasure_takes_each_version_out_of_its_run() {
     store.catalog.set_catalog_entry(&objects[2], String::new(), entry(&store, &["other"])).unwrap();
     assert_eq!((Vec::from_iter(runs()), holders()), (vec![3], [1, 3, 4].map(uuid).into()));
     // A repair adds single postings, and a batch cannot read the run that it has just shortened.
-    rebuild::indexes(&store.db).unwrap();
+    rebuild::rebuild_indexes(&store.db).unwrap();
     let mut batch = store.db.batch();
     for object in &objects[1..] {
-        store.objects.empty_object(&mut batch, object, ObjectStatus::Withdrawn).unwrap();
+        store.objects.clear_object_content(&mut batch, object, ObjectStatus::Withdrawn).unwrap();
     }
     batch.commit().unwrap();
     assert_eq!([Cf::Index, Cf::Summary].map(|cf| store.db.scan(cf, &[], None).count()), [0, 0]);
@@ -395,7 +395,7 @@ fn dropping_a_case_and_leaving_destroy_every_entry() {
         2
     );
     for cf in [Cf::Index, Cf::Summary] {
-        assert!(store.db.scan(cf, &[], None).next().is_none() && (store.is_postgres() || store.db.bytes(cf) == 0));
+        assert!(store.db.scan(cf, &[], None).next().is_none() && (store.is_postgres() || store.db.disk_bytes(cf) == 0));
     }
     assert_eq!(leaks(&store, dir.path()), [""; 0]);
 }

@@ -56,7 +56,7 @@ pub struct TimeScan<'a> {
     plan: ScanPlan<'a>,
     /// The last position visited.
     last: Option<TimePosition>,
-    walked: usize,
+    keys_walked: usize,
 }
 
 enum ScanPlan<'a> {
@@ -65,23 +65,23 @@ enum ScanPlan<'a> {
 }
 
 impl ScanDirection {
-    fn follows(self, position: TimePosition, last: Option<TimePosition>) -> bool {
+    fn is_after(self, position: TimePosition, last: Option<TimePosition>) -> bool {
         last.is_none_or(|last| if self == Self::NewestFirst { position < last } else { position > last })
     }
 }
 
 impl TimePosition {
-    fn of(record: &ObjectRecord) -> Self {
+    fn from_record(record: &ObjectRecord) -> Self {
         Self { stored: record.stored, uuid: record.object.uuid }
     }
 
-    fn of_key(key: &[u8]) -> Option<Self> {
+    fn from_key(key: &[u8]) -> Option<Self> {
         let (time, rest) = key.split_first_chunk()?;
         Some(Self { stored: UnixSeconds(u64::from_be_bytes(*time)), uuid: ObjectUuid(*rest.first_chunk()?) })
     }
 
     fn key(self) -> Key {
-        Key::number(self.stored.0).then(self.uuid.as_bytes())
+        Key::from_number(self.stored.0).append(self.uuid.as_bytes())
     }
 }
 
@@ -93,14 +93,18 @@ impl Catalog {
         direction: ScanDirection,
         after: Option<TimePosition>,
     ) -> Result<TimeScan<'_>> {
-        let open = query.terms.iter().map(|terms| PostingGroup::unordered(self, terms)).collect::<Result<Vec<_>>>()?;
+        let open = query
+            .terms
+            .iter()
+            .map(|terms| PostingGroup::from_terms_unordered(self, terms))
+            .collect::<Result<Vec<_>>>()?;
         // No object has a term of an empty group.
         let has_empty_group = query.terms.iter().any(Vec::is_empty);
         let candidates = if has_empty_group { Some(Vec::new()) } else { None };
 
         let rows = self.scan_time_index(&query, direction, after);
         let plan = ScanPlan::Walk(Box::new(rows));
-        Ok(TimeScan { catalog: self, query, direction, open, candidates, plan, last: after, walked: 0 })
+        Ok(TimeScan { catalog: self, query, direction, open, candidates, plan, last: after, keys_walked: 0 })
     }
 
     /// Opens the time index at the start of the query's period, or at `after` if that is further along.
@@ -109,7 +113,7 @@ impl Catalog {
             ScanDirection::NewestFirst => {
                 let newest = TimePosition { stored: UnixSeconds(*query.stored.end()), uuid: ObjectUuid([u8::MAX; 16]) };
                 let from = after.unwrap_or(newest).min(newest);
-                self.db.scan_back(Cf::ObjectByTime, &[], Some(from.key().then(&LAST_VERSION).as_ref()))
+                self.db.scan_back(Cf::ObjectByTime, &[], Some(from.key().append(&LAST_VERSION).as_ref()))
             }
             ScanDirection::OldestFirst => {
                 let oldest = TimePosition { stored: UnixSeconds(*query.stored.start()), uuid: ObjectUuid([0; 16]) };
@@ -128,20 +132,20 @@ impl TimeScan<'_> {
 
         let catalog = self.catalog;
         let mut records = Vec::new();
-        let versions = self.currents(positions.iter().map(|position| position.uuid))?;
+        let versions = self.read_current_versions(positions.iter().map(|position| position.uuid))?;
         for (position, current) in positions.iter().zip(versions) {
             // The time index also has older versions.
-            if let Some(record) = current.live().filter(|record| TimePosition::of(record) == *position)
-                && catalog.accepts(&self.query, &record)?
+            if let Some(record) = current.live().filter(|record| TimePosition::from_record(record) == *position)
+                && catalog.matches_query(&self.query, &record)?
             {
                 records.push(record);
             }
         }
 
         let open = Vec::from_iter(self.open.iter().map(|group| group.terms.as_slice()));
-        let records = catalog.with_terms(records, &open)?;
+        let records = catalog.filter_by_terms(records, &open)?;
         for group in &mut self.open {
-            group.read_on(catalog, positions.len() - records.len())?;
+            group.read_more_postings(catalog, positions.len() - records.len())?;
         }
         Ok(Some(records))
     }
@@ -149,7 +153,7 @@ impl TimeScan<'_> {
     /// Switches from walking the time index to sorting the candidates, once that is the cheaper way to go on.
     fn choose_plan(&mut self) -> Result<()> {
         // Each group whose postings have all been read narrows the candidates.
-        for group in self.open.extract_if(.., |group| !group.is_open()) {
+        for group in self.open.extract_if(.., |group| !group.has_unread_postings()) {
             let mut uuids = group.into_uuids();
             if let Some(known) = &self.candidates {
                 uuids.retain(|uuid| known.binary_search(uuid).is_ok());
@@ -159,17 +163,17 @@ impl TimeScan<'_> {
 
         // Keep walking until the walk has cost as much as loading every candidate would.
         let (ScanPlan::Walk(_), Some(candidates)) = (&self.plan, &self.candidates) else { return Ok(()) };
-        if candidates.len() > FEW + self.walked / KEYS_PER_RECORD {
+        if candidates.len() > FEW + self.keys_walked / KEYS_PER_RECORD {
             return Ok(());
         }
 
         let mut positions = Vec::new();
         for uuids in candidates.chunks(RECORDS_AT_ONCE) {
-            let live = self.currents(uuids.iter().copied())?.into_iter().filter_map(CurrentVersion::live);
-            positions.extend(live.map(|record| TimePosition::of(&record)));
+            let live = self.read_current_versions(uuids.iter().copied())?.into_iter().filter_map(CurrentVersion::live);
+            positions.extend(live.map(|record| TimePosition::from_record(&record)));
         }
         positions.retain(|position| {
-            self.query.stored.contains(&position.stored.0) && self.direction.follows(*position, self.last)
+            self.query.stored.contains(&position.stored.0) && self.direction.is_after(*position, self.last)
         });
         positions.sort_unstable();
         if self.direction == ScanDirection::NewestFirst {
@@ -206,7 +210,7 @@ impl TimeScan<'_> {
             keys_read += 1;
 
             // Versions of one object can share a second.
-            if self.direction.follows(position, self.last) {
+            if self.direction.is_after(position, self.last) {
                 self.last = Some(position);
                 if is_candidate(&position) {
                     positions.push(position);
@@ -215,11 +219,11 @@ impl TimeScan<'_> {
         }
 
         self.catalog.count_catalog_rows(keys_read);
-        self.walked += keys_read;
+        self.keys_walked += keys_read;
         Ok(Some(positions))
     }
 
-    fn currents(&self, uuids: impl Iterator<Item = ObjectUuid>) -> Result<Vec<CurrentVersion>> {
+    fn read_current_versions(&self, uuids: impl Iterator<Item = ObjectUuid>) -> Result<Vec<CurrentVersion>> {
         let uuids = Vec::from_iter(uuids);
         self.catalog.count_catalog_rows(uuids.len());
         self.catalog.currents(&uuids)
@@ -230,7 +234,7 @@ impl TimeScan<'_> {
 fn read_next_position(rows: &mut Rows<'_>, query: &CatalogQuery) -> Result<Option<TimePosition>> {
     let Some(row) = rows.next() else { return Ok(None) };
     let (key, _) = row?;
-    let position = TimePosition::of_key(&key).ok_or(StoreError::Inconsistent { what: "time index" })?;
+    let position = TimePosition::from_key(&key).ok_or(StoreError::Inconsistent { what: "time index" })?;
     if !query.stored.contains(&position.stored.0) {
         return Ok(None);
     }
@@ -278,7 +282,7 @@ mod tests {
         while found.len() < limit
             && let Some(batch) = scan.next_batch(20).unwrap()
         {
-            found.extend(batch.iter().map(TimePosition::of));
+            found.extend(batch.iter().map(TimePosition::from_record));
         }
         found
     }

@@ -27,10 +27,10 @@ struct Node {
 impl KeyTree {
     pub(super) fn new(root: [u8; 32], leaves: usize) -> Self {
         let height = leaves.next_power_of_two().trailing_zeros() as u8;
-        Self::of_nodes(&[Node { start: 0, height, key: Zeroizing::new(root) }])
+        Self::from_nodes(&[Node { start: 0, height, key: Zeroizing::new(root) }])
     }
 
-    fn of_nodes(nodes: &[Node]) -> Self {
+    fn from_nodes(nodes: &[Node]) -> Self {
         let mut bytes = Vec::with_capacity(nodes.len() * NODE_BYTES);
         for node in nodes {
             bytes.extend_from_slice(&(node.start as u32).to_be_bytes());
@@ -41,23 +41,23 @@ impl KeyTree {
     }
 
     /// The keys of a range of leaves. `None` if any of them cannot be derived.
-    pub(super) fn keys(&self, leaves: Range<usize>) -> Option<Vec<UnitKey>> {
+    pub(super) fn derive_keys(&self, leaves: Range<usize>) -> Option<Vec<UnitKey>> {
         let (nodes, _) = self.0.as_chunks::<NODE_BYTES>();
         let first = nodes.partition_point(|node| Node::decode(node).end() <= leaves.start);
         let mut keys = Vec::with_capacity(leaves.len());
         for node in nodes.get(first..)?.iter().map(Node::decode).take_while(|node| node.start < leaves.end) {
-            node.derive(&leaves, &mut keys);
+            node.derive_leaf_keys(&leaves, &mut keys);
         }
         (keys.len() == leaves.len()).then_some(keys)
     }
 
     /// The smallest set of nodes that derives the keys of the kept leaves and no others. `kept` has a flag for every unit.
-    pub(super) fn only(&self, kept: &[bool]) -> Self {
+    pub(super) fn restrict_to_leaves(&self, kept: &[bool]) -> Self {
         let mut nodes = Vec::new();
         for node in self.0.as_chunks::<NODE_BYTES>().0 {
-            Node::decode(node).cover(kept, &mut nodes);
+            Node::decode(node).collect_covering_nodes(kept, &mut nodes);
         }
-        Self::of_nodes(&nodes)
+        Self::from_nodes(&nodes)
     }
 }
 
@@ -71,7 +71,7 @@ impl Node {
         self.start + (1 << self.height)
     }
 
-    fn children(&self) -> [Self; 2] {
+    fn derive_children(&self) -> [Self; 2] {
         let height = self.height - 1;
         [0u8, 1].map(|side| Self {
             start: self.start + (usize::from(side) << height),
@@ -80,23 +80,23 @@ impl Node {
         })
     }
 
-    fn derive(self, leaves: &Range<usize>, keys: &mut Vec<UnitKey>) {
+    fn derive_leaf_keys(self, leaves: &Range<usize>, keys: &mut Vec<UnitKey>) {
         if self.end() <= leaves.start || self.start >= leaves.end {
             return;
         }
         match self.height {
             0 => keys.push(self.key),
-            _ => self.children().into_iter().for_each(|child| child.derive(leaves, keys)),
+            _ => self.derive_children().into_iter().for_each(|child| child.derive(leaves, keys)),
         }
     }
 
-    fn cover(self, kept: &[bool], nodes: &mut Vec<Self>) {
+    fn collect_covering_nodes(self, kept: &[bool], nodes: &mut Vec<Self>) {
         // Leaves beyond the last unit encrypt nothing, so they may be covered or not.
         let below = kept.get(self.start..self.end().min(kept.len())).unwrap_or_default();
         match (below.contains(&true), below.contains(&false)) {
             (false, _) => {}
             (true, false) => nodes.push(self),
-            (true, true) => self.children().into_iter().for_each(|child| child.cover(kept, nodes)),
+            (true, true) => self.derive_children().into_iter().for_each(|child| child.cover(kept, nodes)),
         }
     }
 }
@@ -110,13 +110,13 @@ mod tests {
     #[test]
     fn every_subset_keeps_exactly_its_own_keys() {
         let tree = KeyTree::new([7; 32], 7);
-        let all = tree.keys(0..7).unwrap();
+        let all = tree.derive_keys(0..7).unwrap();
         assert_eq!(BTreeSet::from_iter(all.iter().map(|key| **key)).len(), 7);
         for subset in 0..128u32 {
             let kept = Vec::from_iter((0..7).map(|leaf| subset & (1 << leaf) != 0));
-            let rest = tree.only(&kept);
+            let rest = tree.restrict_to_leaves(&kept);
             for (leaf, key) in all.iter().enumerate() {
-                assert_eq!(rest.keys(leaf..leaf + 1), kept[leaf].then(|| vec![key.clone()]), "{subset:b}");
+                assert_eq!(rest.derive_keys(leaf..leaf + 1), kept[leaf].then(|| vec![key.clone()]), "{subset:b}");
             }
         }
     }
@@ -124,6 +124,6 @@ mod tests {
     #[test]
     fn dropping_a_leaf_costs_one_node_for_each_level() {
         let kept = Vec::from_iter((0..1_024).map(|leaf| leaf != 300));
-        assert_eq!(KeyTree::new([7; 32], 1_024).only(&kept).0.len(), 10 * NODE_BYTES);
+        assert_eq!(KeyTree::new([7; 32], 1_024).restrict_to_leaves(&kept).0.len(), 10 * NODE_BYTES);
     }
 }

@@ -42,7 +42,7 @@ pub(super) struct Location {
 }
 
 impl Location {
-    pub(super) const fn after(self, units: usize) -> Self {
+    pub(super) const fn offset_by(self, units: usize) -> Self {
         Self { leaf: self.leaf + units, ..self }
     }
 }
@@ -75,12 +75,12 @@ impl Manifest {
         self.segments.get(location.segment).ok_or(StoreError::PayloadLost)
     }
 
-    pub(super) const fn proof_pieces(&self) -> u32 {
+    pub(super) const fn proof_piece_count(&self) -> u32 {
         self.proof_bytes.div_ceil(PIECE_BYTES) as u32
     }
 
     /// The runs, cut at the borders of chunks, each with the location of its first unit.
-    pub(super) fn ranges(&self) -> Vec<(Location, UnitRange)> {
+    pub(super) fn unit_ranges(&self) -> Vec<(Location, UnitRange)> {
         let mut ranges = Vec::with_capacity(self.runs.len());
         let mut position = 0;
 
@@ -105,6 +105,6 @@ impl Manifest {
     }
 
     pub(super) fn layout(&self) -> ChunkLayout {
-        ChunkLayout(self.ranges())
+        ChunkLayout(self.unit_ranges())
     }
 }

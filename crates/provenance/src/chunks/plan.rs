@@ -43,10 +43,10 @@ pub(super) struct Plan {
 
 impl Plan {
     /// Shares the elements that `base` has too, unless writing the version whole is cheaper by now.
-    pub(super) fn patch(base: &ChunkedView, units: &[UnitSummary], elements: &[Element]) -> Result<Self> {
+    pub(super) fn from_base(base: &ChunkedView, units: &[UnitSummary], elements: &[Element]) -> Result<Self> {
         let mut stored = Vec::new();
         let mut digests = Vec::new();
-        for unit in base.units(base.manifest.ranges()) {
+        for unit in base.read_units(base.manifest.unit_ranges()) {
             let (unit, bytes) = unit?;
             stored.push(unit);
             digests.push(sha256(&[&bytes]));
@@ -54,7 +54,8 @@ impl Plan {
 
         // An element is shared only if all of its units are unchanged.
         let equal = match_stored_units(units, &stored, digests);
-        let shared = Vec::from_iter(elements.iter().filter_map(|element| unchanged(element, &equal)).flatten());
+        let shared =
+            Vec::from_iter(elements.iter().filter_map(|element| find_unchanged_element(element, &equal)).flatten());
 
         // Dropped units keep their space and lengthen every later manifest. Starting again once that has cost as much as a copy
         // keeps both disk use and bytes written within a constant factor of the change.
@@ -67,34 +68,38 @@ impl Plan {
 
         // Take over only the compression templates and keys that the shared units need.
         let used = BTreeSet::from_iter(shared.iter().filter_map(|(_, unit)| unit.template));
-        let templates = base.manifest.templates.only(|number| used.contains(&number));
+        let templates = base.manifest.templates.copy_used(|number| used.contains(&number));
         let manifest = Manifest { templates, overhead, ..Manifest::default() };
         let mut plan = Self { manifest, base: Some(base.id), locations: BTreeMap::new() };
-        plan.inherit(&base.manifest, shared)?;
+        plan.inherit_segments(&base.manifest, shared)?;
         Ok(plan)
     }
 
     /// Takes over the segments of the shared units, with no other unit's key.
-    fn inherit(&mut self, base: &Manifest, mut shared: Vec<(usize, &StoredUnit)>) -> Result<()> {
+    fn inherit_segments(&mut self, base: &Manifest, mut shared: Vec<(usize, &StoredUnit)>) -> Result<()> {
         shared.sort_by_key(|(_, unit)| unit.location.segment);
         for units in shared.chunk_by(|(_, a), (_, b)| a.location.segment == b.location.segment) {
             let Some((_, first)) = units.first() else { continue };
             let segment = base.segment(first.location)?;
-            let mut kept = vec![false; segment.units()];
+            let mut kept = vec![false; segment.unit_count()];
             for (position, unit) in units {
                 if let Some(is_kept) = kept.get_mut(unit.location.leaf) {
                     *is_kept = true;
                 }
                 self.locations.insert(*position, Location { segment: self.manifest.segments.len(), ..unit.location });
             }
-            self.manifest.segments.push(segment.only(&kept));
+            self.manifest.segments.push(segment.restrict_to_units(&kept));
         }
         Ok(())
     }
 
     /// Places the elements that are not shared with the base in a new segment. Returns, for each position in the
     /// view, the unit to write, or `None` if it is shared.
-    pub(super) fn place_rest(&mut self, units: &[UnitSummary], elements: &[Element]) -> Result<Vec<Option<NewUnit>>> {
+    pub(super) fn place_new_elements(
+        &mut self,
+        units: &[UnitSummary],
+        elements: &[Element],
+    ) -> Result<Vec<Option<NewUnit>>> {
         let is_new =
             |element: &&Element| element.positions.iter().all(|position| !self.locations.contains_key(position));
         let (container, others): (Vec<&Element>, Vec<&Element>) =
@@ -102,9 +107,9 @@ impl Plan {
 
         // Every partial read needs the container, so its elements come first, in chunks of their own.
         let mut chunk_ends = Vec::new();
-        cut_chunks(&container, units, &mut chunk_ends);
+        split_into_chunks(&container, units, &mut chunk_ends);
         let container_units = chunk_ends.last().copied().unwrap_or(0);
-        cut_chunks(&others, units, &mut chunk_ends);
+        split_into_chunks(&others, units, &mut chunk_ends);
 
         let mut new_units = vec![None; units.len()];
         let mut location = Location { segment: self.manifest.segments.len(), leaf: 0 };
@@ -115,7 +120,7 @@ impl Plan {
                 if let Some(unit) = new_units.get_mut(*position) {
                     *unit = Some(NewUnit { location, element_units: std::mem::take(&mut element_units) });
                 }
-                location = location.after(1);
+                location = location.offset_by(1);
             }
         }
 
@@ -134,7 +139,7 @@ impl Plan {
             }
         }
 
-        for run in locations.chunk_by(|a, b| a.after(1) == *b) {
+        for run in locations.chunk_by(|a, b| a.offset_by(1) == *b) {
             self.manifest.runs.extend(run.first().map(|first| (first.segment, first.leaf, run.len())));
         }
     }
@@ -157,16 +162,20 @@ fn match_stored_units<'u>(
 }
 
 /// The position and stored copy of each unit of an element, if the base has exactly this element.
-fn unchanged<'u>(element: &Element, equal: &[Option<&'u StoredUnit>]) -> Option<Vec<(usize, &'u StoredUnit)>> {
+fn find_unchanged_element<'u>(
+    element: &Element,
+    equal: &[Option<&'u StoredUnit>],
+) -> Option<Vec<(usize, &'u StoredUnit)>> {
     let units = element.positions.iter().map(|position| Some((*position, (*equal.get(*position)?)?)));
     let units: Vec<(usize, &StoredUnit)> = units.collect::<Option<_>>()?;
     let first = units.first()?.1;
-    let is_in_order = units.iter().enumerate().all(|(number, (_, unit))| unit.location == first.location.after(number));
+    let is_in_order =
+        units.iter().enumerate().all(|(number, (_, unit))| unit.location == first.location.offset_by(number));
     (is_in_order && first.element_units == units.len()).then_some(units)
 }
 
 /// Appends chunks for `elements` to `ends`.
-fn cut_chunks(elements: &[&Element], units: &[UnitSummary], ends: &mut Vec<usize>) {
+fn split_into_chunks(elements: &[&Element], units: &[UnitSummary], ends: &mut Vec<usize>) {
     let mut end = ends.last().copied().unwrap_or(0);
     let mut count = 0;
     let mut bytes = 0;

@@ -12,7 +12,7 @@ use zeroize::Zeroizing;
 
 use super::front::parse_front;
 use super::manifest::{ChunkId, ChunkLayout, Location, Manifest, UnitRange};
-use super::segment::{UnitRecord, damaged};
+use super::segment::{UnitRecord, payload_lost_error};
 use crate::db::{ChunkedId, Db, PIECE_BYTES};
 use crate::erasure::PieceCipher;
 use crate::error::{Result, StoreError};
@@ -41,18 +41,18 @@ impl ChunkedView {
     pub(crate) fn read(db: &Arc<Db>, id: ChunkedId, cipher: PieceCipher) -> Result<Self> {
         let sealed = db.get(Cf::Chunk, id.own_key(0))?.ok_or(StoreError::PayloadLost)?;
         let manifest_bytes = sealed.len();
-        let manifest: Manifest = minicbor::decode(&cipher.open_whole(sealed)?).map_err(damaged)?;
+        let manifest: Manifest = minicbor::decode(&cipher.open_whole(sealed)?).map_err(payload_lost_error)?;
         Ok(Self { db: Arc::clone(db), cipher, report: None, id, manifest: Arc::new(manifest), manifest_bytes })
     }
 
     /// Makes a failed read count `object` as unreadable, which raises the operator's alert.
-    pub(crate) fn report_to(&mut self, keys: &Arc<Keys>, object: ObjectRef) {
+    pub(crate) fn enable_failure_reports(&mut self, keys: &Arc<Keys>, object: ObjectRef) {
         self.report = Some((Arc::clone(keys), object));
     }
 
-    pub(crate) fn reported<T>(&self, outcome: Result<T>) -> Result<T> {
+    pub(crate) fn report_if_failed<T>(&self, outcome: Result<T>) -> Result<T> {
         if let (Some((keys, object)), Err(_)) = (&self.report, &outcome) {
-            keys.note_read(EncryptedItem::Object(*object), &outcome);
+            keys.record_read_outcome(EncryptedItem::Object(*object), &outcome);
         }
         outcome
     }
@@ -70,17 +70,21 @@ impl ChunkedView {
     /// The whole view, exactly as it was verified.
     pub fn open(&self) -> Result<VerifiedView> {
         // A decoded view keeps nothing of a redacted copy's proof, which can be larger than its units.
-        let proof = if self.manifest.is_full { Some(self.reported(self.proof())?) } else { None };
-        Ok(VerifiedView::from_authenticated(self.share()?, self.decode(self.manifest.ranges())?, proof.as_ref()))
+        let proof = if self.manifest.is_full { Some(self.report_if_failed(self.read_proof())?) } else { None };
+        Ok(VerifiedView::from_authenticated(
+            self.decode_share()?,
+            self.decode_units(self.manifest.unit_ranges())?,
+            proof.as_ref(),
+        ))
     }
 
     /// The container and this version's units in `chunks`, with the position of each in the whole view. Unknown ids are ignored.
     pub fn open_chunks(&self, chunks: &[ChunkId]) -> Result<(VerifiedView, Vec<usize>)> {
         let chunks = BTreeSet::from_iter(chunks.iter().copied());
-        let mut ranges = self.manifest.ranges();
+        let mut ranges = self.manifest.unit_ranges();
         ranges.retain(|(_, range)| range.is_container || chunks.contains(&range.chunk));
         let positions = ranges.iter().flat_map(|(_, range)| range.positions.clone()).collect();
-        Ok((VerifiedView::from_authenticated(self.share()?, self.decode(ranges)?, None), positions))
+        Ok((VerifiedView::from_authenticated(self.decode_share()?, self.decode_units(ranges)?, None), positions))
     }
 
     /// The stored bytes before the payload.
@@ -89,12 +93,12 @@ impl ChunkedView {
     }
 
     /// The payload, byte for byte as it was written.
-    pub(crate) fn payload(&self) -> Result<Box<dyn Read + Send + Sync>> {
-        let units = self.units(self.manifest.ranges());
-        Ok(Box::new(join(self.proof()?, units.map(|unit| unit.map(|(_, bytes)| bytes).map_err(io::Error::other)))))
+    pub(crate) fn payload_reader(&self) -> Result<Box<dyn Read + Send + Sync>> {
+        let units = self.read_units(self.manifest.unit_ranges());
+        Ok(Box::new(join(self.read_proof()?, units.map(|unit| unit.map(|(_, bytes)| bytes).map_err(io::Error::other)))))
     }
 
-    pub(super) fn units(&self, ranges: Vec<(Location, UnitRange)>) -> UnitReader {
+    pub(super) fn read_units(&self, ranges: Vec<(Location, UnitRange)>) -> UnitReader {
         let mut last_use = HashMap::new();
         let mut unread = VecDeque::new();
         for (number, (location, range)) in ranges.iter().enumerate() {
@@ -115,28 +119,28 @@ impl ChunkedView {
         }
     }
 
-    fn decode(&self, ranges: Vec<(Location, UnitRange)>) -> Result<Units> {
+    fn decode_units(&self, ranges: Vec<(Location, UnitRange)>) -> Result<Units> {
         let mut units = Units::default();
-        for unit in self.units(ranges) {
-            units.push(decode_unit(&self.reported(unit)?.1).map_err(damaged)?);
+        for unit in self.read_units(ranges) {
+            units.push(decode_unit(&self.report_if_failed(unit)?.1).map_err(payload_lost_error)?);
         }
         Ok(units)
     }
 
-    fn share(&self) -> Result<PublishShare> {
+    fn decode_share(&self) -> Result<PublishShare> {
         let (share, ..) = parse_front(self.front()).ok_or(StoreError::PayloadLost)?;
-        PublishShare::from_bytes(share).map_err(damaged)
+        PublishShare::from_bytes(share).map_err(payload_lost_error)
     }
 
-    fn proof(&self) -> Result<ViewProof> {
-        let pieces = self.manifest.proof_pieces();
+    fn read_proof(&self) -> Result<ViewProof> {
+        let pieces = self.manifest.proof_piece_count();
         let mut proof = Zeroizing::new(Vec::with_capacity(self.manifest.proof_bytes));
         for number in 1..=pieces {
             let sealed = self.db.get(Cf::Chunk, self.id.own_key(number))?.ok_or(StoreError::PayloadLost)?;
             let len = PIECE_BYTES.min(self.manifest.proof_bytes.saturating_sub(proof.len()));
             proof.extend_from_slice(&self.cipher.open(number, number == pieces, len, sealed)?);
         }
-        ViewProof::from_bytes(&proof).map_err(damaged)
+        ViewProof::from_bytes(&proof).map_err(payload_lost_error)
     }
 }
 
@@ -174,7 +178,7 @@ impl UnitReader {
         Ok(())
     }
 
-    fn decrypt(&mut self, first: Location, range: &UnitRange) -> Result<()> {
+    fn decrypt_range(&mut self, first: Location, range: &UnitRange) -> Result<()> {
         if !self.loaded.contains_key(&range.chunk) {
             self.load_batch()?;
         }
@@ -182,12 +186,12 @@ impl UnitReader {
         let count = range.positions.len();
         let offset = range.offset;
         let records = self.loaded.get(&range.chunk).and_then(|records| records.get(offset..offset + count));
-        let keys = self.manifest.segment(first)?.unit_keys.keys(first.leaf..first.leaf + count);
+        let keys = self.manifest.segment(first)?.unit_keys.derive_keys(first.leaf..first.leaf + count);
         let (Some(records), Some(keys)) = (records, keys) else { return Err(StoreError::PayloadLost) };
 
         for (number, (record, key)) in records.iter().zip(&keys).enumerate() {
             let stored = StoredUnit {
-                location: first.after(number),
+                location: first.offset_by(number),
                 element_units: record.element_units,
                 template: record.template,
                 stored_bytes: record.bytes.len(),
@@ -204,7 +208,7 @@ impl Iterator for UnitReader {
     fn next(&mut self) -> Option<Self::Item> {
         while self.ready.is_empty() {
             let (number, (first, range)) = self.ranges.next()?;
-            if let Err(error) = self.decrypt(first, &range) {
+            if let Err(error) = self.decrypt_range(first, &range) {
                 return Some(Err(error));
             }
             if self.last_use.get(&range.chunk) == Some(&number) {

@@ -63,8 +63,8 @@ impl UnitRecord {
     /// Decrypts and decompresses a record of [`Segment::open`].
     pub(super) fn open(&self, key: &UnitKey, templates: &TemplateTable) -> Result<Vec<u8>> {
         let mut block = self.bytes.clone();
-        apply_key_stream(key, &mut block).map_err(damaged)?;
-        decompress_with_dict(&block, self.len, templates.get(self.template)).map_err(damaged)
+        apply_key_stream(key, &mut block).map_err(payload_lost_error)?;
+        decompress_with_dict(&block, self.len, templates.get(self.template)).map_err(payload_lost_error)
     }
 }
 
@@ -75,11 +75,11 @@ impl Segment {
     }
 
     /// The same segment for a later version, with the keys of the kept units only.
-    pub(super) fn only(&self, kept: &[bool]) -> Self {
-        Self { ends: self.ends.clone(), unit_keys: self.unit_keys.only(kept), ..*self }
+    pub(super) fn restrict_to_units(&self, kept: &[bool]) -> Self {
+        Self { ends: self.ends.clone(), unit_keys: self.unit_keys.restrict_to_leaves(kept), ..*self }
     }
 
-    pub(super) fn units(&self) -> usize {
+    pub(super) fn unit_count(&self) -> usize {
         self.ends.last().copied().unwrap_or(0)
     }
 
@@ -93,23 +93,28 @@ impl Segment {
     /// Encrypts the chunk that holds `leaf`. Call it once for each chunk: the nonces are fixed.
     pub(super) fn seal(&self, leaf: usize, mut records: Vec<UnitRecord>) -> Result<Vec<u8>> {
         let (chunk, leaves) = self.chunk_at(leaf);
-        let keys = self.unit_keys.keys(leaves).filter(|keys| keys.len() == records.len());
+        let keys = self.unit_keys.derive_keys(leaves).filter(|keys| keys.len() == records.len());
         for (record, key) in records.iter_mut().zip(keys.ok_or(StoreError::Inconsistent { what: "size of a chunk" })?) {
-            apply_key_stream(&key, &mut record.bytes).map_err(damaged)?;
+            apply_key_stream(&key, &mut record.bytes).map_err(payload_lost_error)?;
         }
         let mut bytes = codec::encode(&records);
-        self.cipher()?.seal_in_place_append_tag(self.nonce(chunk), associated_data(), &mut bytes).map_err(damaged)?;
+        self.cipher()?
+            .seal_in_place_append_tag(self.nonce(chunk), associated_data(), &mut bytes)
+            .map_err(payload_lost_error)?;
         Ok(bytes)
     }
 
     /// Authenticates a chunk. Its units stay encrypted.
     pub(super) fn open(&self, chunk: u64, mut sealed: Vec<u8>) -> Result<Vec<UnitRecord>> {
-        let plain = self.cipher()?.open_in_place(self.nonce(chunk), associated_data(), &mut sealed).map_err(damaged)?;
-        minicbor::decode(plain).map_err(damaged)
+        let plain = self
+            .cipher()?
+            .open_in_place(self.nonce(chunk), associated_data(), &mut sealed)
+            .map_err(payload_lost_error)?;
+        minicbor::decode(plain).map_err(payload_lost_error)
     }
 
     fn cipher(&self) -> Result<LessSafeKey> {
-        UnboundKey::new(&AES_256_GCM, &self.key).map(LessSafeKey::new).map_err(damaged)
+        UnboundKey::new(&AES_256_GCM, &self.key).map(LessSafeKey::new).map_err(payload_lost_error)
     }
 
     fn nonce(&self, chunk: u64) -> Nonce {
@@ -132,6 +137,6 @@ fn random<const N: usize>() -> Result<[u8; N]> {
 }
 
 /// Damage to a chunk affects only the payloads that use it.
-pub(super) fn damaged<E>(_: E) -> StoreError {
+pub(super) fn payload_lost_error<E>(_: E) -> StoreError {
     StoreError::PayloadLost
 }

@@ -30,7 +30,7 @@ impl TemplateTable {
         number.and_then(|number| self.0.get(number)).map_or(DICTIONARY, |template| template.as_slice())
     }
 
-    pub(super) fn only(&self, is_used: impl Fn(usize) -> bool) -> Self {
+    pub(super) fn copy_used(&self, is_used: impl Fn(usize) -> bool) -> Self {
         let keep = |(number, template): (usize, &ByteVec)| match is_used(number) {
             true => template.clone(),
             false => ByteVec::from(Vec::new()),
@@ -49,7 +49,7 @@ impl TemplateTable {
 }
 
 /// A hash of a unit's type and field names. A collision only makes a template shorter.
-pub(super) fn shape(unit: &Unit) -> u64 {
+pub(super) fn hash_shape(unit: &Unit) -> u64 {
     let mut hasher = DefaultHasher::new();
     unit.type_name.hash(&mut hasher);
     unit.attributes.first().map(|attribute| attribute.path.len()).hash(&mut hasher);
@@ -77,10 +77,10 @@ impl TemplateBuilder {
         if unit.len() > UNIT_BYTES_MAX || (self.0.len() >= SHAPES_MAX && !self.0.contains_key(&shape)) {
             return false;
         }
-        let first = || CommonTokens { members: 0, tokens: tokens(unit).map(<[u8]>::to_vec).collect() };
+        let first = || CommonTokens { members: 0, tokens: split_cbor_tokens(unit).map(<[u8]>::to_vec).collect() };
         let common = self.0.entry(shape).or_insert_with(first);
         common.members += 1;
-        let mut own = tokens(unit);
+        let mut own = split_cbor_tokens(unit);
         for token in &mut common.tokens {
             if own.next() != Some(token.as_slice()) {
                 token.clear();
@@ -89,13 +89,13 @@ impl TemplateBuilder {
         true
     }
 
-    pub(super) fn template(&self, shape: u64) -> Option<Vec<u8>> {
+    pub(super) fn build_template(&self, shape: u64) -> Option<Vec<u8>> {
         self.0.get(&shape).filter(|common| common.members >= MEMBERS_MIN).map(|common| common.tokens.concat())
     }
 }
 
 /// Splits CBOR into scalars and the headers of arrays and maps.
-fn tokens(bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
+fn split_cbor_tokens(bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
     let mut decoder = Decoder::new(bytes);
     std::iter::from_fn(move || {
         let start = decoder.position();

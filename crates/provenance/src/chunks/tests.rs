@@ -134,7 +134,7 @@ fn chunked(store: &Store, version: u64) -> ChunkedView {
 }
 
 fn new_units(store: &Store, version: u64) -> usize {
-    chunked(store, version).manifest.segments.last().unwrap().units()
+    chunked(store, version).manifest.segments.last().unwrap().unit_count()
 }
 
 fn chunk_bytes(store: &Store) -> usize {
@@ -146,11 +146,11 @@ fn reveals(store: &Store, version: u64, text: &str) -> bool {
     let view = chunked(store, version);
     let mut plain = minicbor::to_vec(&*view.manifest).unwrap();
     for segment in &view.manifest.segments {
-        for leaf in 0..segment.units() {
+        for leaf in 0..segment.unit_count() {
             let (chunk, leaves) = segment.chunk_at(leaf);
             let Some(row) = store.db.get(Cf::Chunk, view.id.chunk_key(chunk)).unwrap() else { continue };
             let record = segment.open(chunk, row).unwrap().remove(leaf - leaves.start);
-            match segment.unit_keys.keys(leaf..leaf + 1) {
+            match segment.unit_keys.derive_keys(leaf..leaf + 1) {
                 Some(keys) => plain.extend(record.open(&keys[0], &view.manifest.templates).unwrap()),
                 None => plain.extend(record.bytes),
             }
@@ -274,7 +274,7 @@ fn an_uncommitted_version_keeps_its_chunks_until_it_is_dropped() {
     // A copy that replaces its own base.
     second.put(&store);
     second.assert_whole(&store);
-    assert_eq!((new_units(&store, 2), store.db.chunked_payloads().unwrap().len()), (0, 1));
+    assert_eq!((new_units(&store, 2), store.db.list_chunked_payloads().unwrap().len()), (0, 1));
 }
 
 #[test]
@@ -295,9 +295,9 @@ fn a_lost_chunk_costs_only_the_versions_that_use_it() {
     let stored = |number| store.objects.object(&name(number)).unwrap().unwrap();
     let key = stored(2).data_key.unwrap();
     store.objects.erase_object(&name(2)).unwrap();
-    assert!(matches!(store.keys.data_keys().unwrap().stored(key), Err(StoreError::Erased)));
+    assert!(matches!(store.keys.data_keys().unwrap().load_key(key), Err(StoreError::Erased)));
 
-    assert!(!store.drop_torn().unwrap());
+    assert!(!store.delete_incomplete_values().unwrap());
     assert_eq!([1, 3, 4].map(|number| store.objects.has_lost_payload(&stored(number)).unwrap()), [false, true, false]);
     versions[2].put(&store);
     [0, 2, 3].into_iter().for_each(|at: usize| versions[at].assert_whole(&store));
@@ -341,7 +341,7 @@ fn an_older_backup_restores_the_versions_that_were_not_erased_since() {
     let keys = store.open_data_keys(&disk.path().join("erase"), &token, &KeyName::new("wrap").unwrap());
     store.attach_data_keys(keys.unwrap());
     assert!(matches!(store.objects.payload(&name(1)), Err(StoreError::Erased)));
-    assert_eq!(store.db.chunked_payloads().unwrap().len(), 2);
+    assert_eq!(store.db.list_chunked_payloads().unwrap().len(), 2);
     put_edition(&store, 3);
     assert_eq!(new_units(&store, 3), 5);
     (2..=3).for_each(|number| assert_edition(&store, number));
@@ -389,7 +389,7 @@ fn kills_leave_surviving_versions_whole_and_no_unused_chunk() {
         let stored = stored_versions(&store);
         assert!(stored.contains(&acknowledged.max().or(first).unwrap()));
         stored.iter().rev().take(3).for_each(|at| assert_edition(&store, *at));
-        assert_eq!(store.db.chunked_payloads().unwrap().len(), stored.len());
+        assert_eq!(store.db.list_chunked_payloads().unwrap().len(), stored.len());
     }
     let store = open(dir.path());
     stored_versions(&store).into_iter().for_each(|number| store.objects.erase_object(&name(number)).unwrap());

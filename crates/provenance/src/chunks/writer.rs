@@ -18,7 +18,7 @@ use super::manifest::Manifest;
 use super::plan::{NewUnit, Plan, UnitSummary, element_bytes};
 use super::reader::ChunkedView;
 use super::segment::UnitRecord;
-use super::templates::{TemplateBuilder, shape};
+use super::templates::{TemplateBuilder, hash_shape};
 use crate::db::{Batch, ChunkUsage, ChunkedId, Db, PIECE_BYTES, PiecesRef};
 use crate::erasure::PieceCipher;
 use crate::error::{Result, StoreError};
@@ -58,9 +58,9 @@ impl ViewSurvey {
         let mut templates = TemplateBuilder::default();
         let mut decoded = decoded.iter();
         let proof = split(payload, |bytes| {
-            let unit = decoded.next().ok_or_else(|| io::Error::other(wrong_units()))?;
+            let unit = decoded.next().ok_or_else(|| io::Error::other(wrong_units_error()))?;
             grouper.add(units.len(), &unit);
-            let unit_shape = shape(&unit);
+            let unit_shape = hash_shape(&unit);
             let can_use_template = templates.add(unit_shape, bytes);
             let shape = if can_use_template { Some(unit_shape) } else { None };
             units.push(UnitSummary { digest: sha256(&[bytes]), len: bytes.len(), shape });
@@ -95,9 +95,9 @@ impl ViewSurvey {
         stored: impl Read,
     ) -> Result<PiecesRef> {
         // A base that is damaged, or erased at this moment, only means that the version is written whole.
-        let plan = base.and_then(|base| Plan::patch(&base, &self.units, &self.elements).ok());
+        let plan = base.and_then(|base| Plan::from_base(&base, &self.units, &self.elements).ok());
         let mut plan = plan.unwrap_or_default();
-        let new_units = plan.place_rest(&self.units, &self.elements)?;
+        let new_units = plan.place_new_elements(&self.units, &self.elements)?;
         let mut manifest = Manifest {
             front: self.front.clone(),
             proof_bytes: self.proof.len(),
@@ -106,12 +106,12 @@ impl ViewSurvey {
         };
 
         // Register the chunks first, so that erasing the base cannot delete the shared ones.
-        let proof_pieces = manifest.proof_pieces();
+        let proof_pieces = manifest.proof_piece_count();
         let usage =
-            ChunkUsage::new(1 + proof_pieces, manifest.ranges().iter().map(|(_, range)| range.chunk.0).collect());
+            ChunkUsage::new(1 + proof_pieces, manifest.unit_ranges().iter().map(|(_, range)| range.chunk.0).collect());
         let reference = PiecesRef::for_chunks(db, uuid, self.len)?;
         let id = ChunkedId { uuid, id: reference.id };
-        if !db.use_chunks(id, &usage, plan.base)? {
+        if !db.register_chunk_usage(id, &usage, plan.base)? {
             // The base was deleted meanwhile, so start again without it.
             return self.write(db, uuid, None, cipher, stored);
         }
@@ -120,7 +120,7 @@ impl ViewSurvey {
         self.write_units(&mut batch, id, &mut manifest, &new_units, stored)?;
         // Piece 0 would have the manifest's nonce.
         for (number, piece) in (1..).zip(self.proof.chunks(PIECE_BYTES)) {
-            put(&mut batch, id.own_key(number), &cipher.seal(number, number == proof_pieces, piece)?)?;
+            put_chunk_row(&mut batch, id.own_key(number), &cipher.seal(number, number == proof_pieces, piece)?)?;
         }
         batch.put(Cf::Chunk, id.own_key(0), cipher.seal_whole(&Zeroizing::new(codec::encode(&manifest)))?);
         batch.commit_unsynced()?;
@@ -153,7 +153,7 @@ impl ViewSurvey {
         };
         let mut summaries = self.units.iter().enumerate();
         let outcome = split(stored, |bytes| {
-            let (position, summary) = summaries.next().ok_or_else(|| io::Error::other(wrong_units()))?;
+            let (position, summary) = summaries.next().ok_or_else(|| io::Error::other(wrong_units_error()))?;
             match new_units.get(position) {
                 Some(Some(unit)) => writer.write_unit(batch, *unit, summary.shape, bytes).map_err(io::Error::other),
                 // A shared unit is already stored.
@@ -163,7 +163,7 @@ impl ViewSurvey {
 
         match outcome {
             Ok(_) => Ok(()),
-            Err(ReadError::View(_)) => Err(wrong_units()),
+            Err(ReadError::View(_)) => Err(wrong_units_error()),
             Err(ReadError::Source(error)) => Err(StoreError::of_stream(error)),
         }
     }
@@ -191,7 +191,7 @@ impl UnitWriter<'_> {
 
         if records.len() == leaves.len() {
             let records = std::mem::take(records).into_values().collect();
-            put(batch, self.id.chunk_key(chunk), &segment.seal(location.leaf, records)?)?;
+            put_chunk_row(batch, self.id.chunk_key(chunk), &segment.seal(location.leaf, records)?)?;
         }
         Ok(())
     }
@@ -199,13 +199,13 @@ impl UnitWriter<'_> {
     /// Returns the number of a shape's template, which is added to the manifest on first use.
     fn intern_template(&mut self, shape: u64) -> Option<usize> {
         *self.template_by_shape.entry(shape).or_insert_with(|| {
-            let template = self.templates.template(shape)?;
+            let template = self.templates.build_template(shape)?;
             Some(self.manifest.templates.intern(template))
         })
     }
 }
 
-fn put(batch: &mut Batch<'_>, key: Key, row: &[u8]) -> Result<()> {
+fn put_chunk_row(batch: &mut Batch<'_>, key: Key, row: &[u8]) -> Result<()> {
     batch.put(Cf::Chunk, key, row);
     if batch.bytes() >= BATCH_BYTES {
         let next = batch.db().batch();
@@ -214,6 +214,6 @@ fn put(batch: &mut Batch<'_>, key: Key, row: &[u8]) -> Result<()> {
     Ok(())
 }
 
-const fn wrong_units() -> StoreError {
+const fn wrong_units_error() -> StoreError {
     StoreError::Inconsistent { what: "units of a view" }
 }

@@ -30,7 +30,10 @@ impl Cursors {
                 // Another thread may have claimed some of them since.
                 claims = self.find_numbers(chunk, &candidate)?;
                 let mut batch = self.db.batch();
-                claims.new.iter().for_each(|(number, uuid)| batch.put(Cf::Cursor, key(*number), uuid.as_bytes()));
+                claims
+                    .new
+                    .iter()
+                    .for_each(|(number, uuid)| batch.put(Cf::Cursor, number_key(*number), uuid.as_bytes()));
                 batch.commit_unsynced()?;
             }
             displaced.append(&mut claims.displaced);
@@ -40,7 +43,7 @@ impl Cursors {
 
     /// The UUID to which a numeric id is assigned.
     pub fn number_owner(&self, number: u32) -> Result<Option<ObjectUuid>> {
-        self.db.get(Cf::Cursor, key(number))?.map(owner).transpose()
+        self.db.get(Cf::Cursor, number_key(number))?.map(decode_owner).transpose()
     }
 
     /// Finds, for each UUID, the first candidate id that is free or already its own. Writes nothing.
@@ -50,16 +53,16 @@ impl Cursors {
         candidate: &impl Fn(&ObjectUuid, u32) -> u32,
     ) -> Result<NumericIdClaims> {
         // Nearly every uuid gets its first candidate, so those are read together.
-        let first_keys: Vec<Key> = uuids.iter().map(|uuid| key(candidate(uuid, 0))).collect();
+        let first_keys: Vec<Key> = uuids.iter().map(|uuid| number_key(candidate(uuid, 0))).collect();
         let first_rows = self.db.get_many(Cf::Cursor, &first_keys)?;
 
         let mut claims = NumericIdClaims::default();
         for (uuid, mut first_row) in uuids.iter().zip(first_rows) {
             for attempt in 0..ATTEMPTS_MAX {
                 let number = candidate(uuid, attempt);
-                let row = if attempt == 0 { first_row.take() } else { self.db.get(Cf::Cursor, key(number))? };
+                let row = if attempt == 0 { first_row.take() } else { self.db.get(Cf::Cursor, number_key(number))? };
                 let claimant = match row {
-                    Some(row) => owner(row)?,
+                    Some(row) => decode_owner(row)?,
                     // An earlier UUID of this call may have claimed the id.
                     None => *claims.new.entry(number).or_insert(*uuid),
                 };
@@ -83,12 +86,12 @@ struct NumericIdClaims {
     displaced: Vec<(ObjectUuid, u32)>,
 }
 
-fn owner(row: Vec<u8>) -> Result<ObjectUuid> {
+fn decode_owner(row: Vec<u8>) -> Result<ObjectUuid> {
     row.try_into().map(ObjectUuid).map_err(|_| StoreError::Inconsistent { what: "numeric id" })
 }
 
-fn key(number: u32) -> Key {
-    Key::bytes(PREFIX).then(&number.to_be_bytes())
+fn number_key(number: u32) -> Key {
+    Key::from_bytes(PREFIX).append(&number.to_be_bytes())
 }
 
 #[cfg(test)]

@@ -18,7 +18,7 @@ pub(crate) struct Batch<'a> {
     writes: BackendBatch<'a>,
     rows: usize,
     /// Guards for the chunks (pieces) of large values that this batch's rows refer to.
-    named: Vec<Arc<PiecesGuard>>,
+    piece_guards: Vec<Arc<PiecesGuard>>,
     deletes_pieces: bool,
     /// Chunked payloads to delete once the batch has removed the references to them.
     released: Vec<ChunkedId>,
@@ -57,7 +57,7 @@ impl Db {
                 Backend::Postgres(databases) => BackendBatch::Postgres(&databases.main, PostgresBatch::default()),
             },
             rows: 0,
-            named: Vec::new(),
+            piece_guards: Vec::new(),
             deletes_pieces: false,
             released: Vec::new(),
             counters: BTreeMap::new(),
@@ -118,13 +118,13 @@ impl<'a> Batch<'a> {
     }
 
     /// Records that a row of this batch refers to `pieces`, so that dropping their handle no longer deletes them.
-    pub(crate) fn names(&mut self, pieces: &PiecesRef) {
-        self.named.extend(pieces.loose.clone());
+    pub(crate) fn retain_pieces(&mut self, pieces: &PiecesRef) {
+        self.piece_guards.extend(pieces.loose.clone());
     }
 
     /// Deletes a large value whose reference this batch removes.
-    pub(crate) fn release(&mut self, value: &PiecesRef) {
-        match value.chunked() {
+    pub(crate) fn delete_large_value(&mut self, value: &PiecesRef) {
+        match value.chunked_id() {
             Some(payload) => self.released.push(payload),
             None => self.delete_pieces(&value.id),
         }
@@ -163,13 +163,13 @@ impl<'a> Batch<'a> {
     /// Commits the batch to the back end, and then frees the large values that it no longer refers to.
     fn write(self, mode: CommitMode) -> Result<()> {
         let bytes = self.bytes();
-        let Self { db, writes, rows, named, deletes_pieces, released, last_change, .. } = self;
+        let Self { db, writes, rows, piece_guards: named, deletes_pieces, released, last_change, .. } = self;
 
         // A write that fails may still reach the disk, so the pieces that it refers to are kept from the moment it
         // is tried.
         let keep_pieces = || named.iter().for_each(|pieces| pieces.keep_on_drop());
         let outcome = match writes {
-            BackendBatch::Embedded(rocks, writes) => rocks.ensure_room(mode).and_then(|()| {
+            BackendBatch::Embedded(rocks, writes) => rocks.ensure_disk_space(mode).and_then(|()| {
                 keep_pieces();
                 rocks.write(writes, mode)
             }),
@@ -179,10 +179,10 @@ impl<'a> Batch<'a> {
                 tables.commit(writes, durability).map_err(Into::into)
             }
         };
-        db.troubles.wrote(&outcome);
+        db.problems.record_write_result(&outcome);
         outcome?;
 
-        db.counters.wrote(rows, bytes);
+        db.counters.count_write(rows, bytes);
         if last_change.is_some() {
             db.notify_change();
         }
@@ -199,12 +199,12 @@ impl<'a> Batch<'a> {
 }
 
 /// The next free number of a counter in `meta`, taken within `batch`.
-pub(crate) fn next_number(batch: &mut Batch<'_>, counter: &'static str) -> Result<u64> {
-    next_numbers(batch, counter, 1)
+pub(crate) fn reserve_number(batch: &mut Batch<'_>, counter: &'static str) -> Result<u64> {
+    reserve_numbers(batch, counter, 1)
 }
 
 /// Reserves `count` consecutive numbers of a counter, and returns the first.
-pub(crate) fn next_numbers(batch: &mut Batch<'_>, counter: &'static str, count: u64) -> Result<u64> {
+pub(crate) fn reserve_numbers(batch: &mut Batch<'_>, counter: &'static str, count: u64) -> Result<u64> {
     let parse = |bytes: Vec<u8>| bytes.try_into().map_err(|_| StoreError::Inconsistent { what: "counter" });
     let next = match batch.counters.get(counter) {
         Some(next) => *next,

@@ -27,7 +27,7 @@ const COMPACTED_OBJECTS_MAX: usize = 16;
 impl ChunkedId {
     /// The key of a row that only this payload has: 0 for the manifest, then the pieces of the proof.
     pub(crate) fn own_key(&self, number: u32) -> Key {
-        prefix(CONTENT, &self.uuid).then_byte(OWN).then(self.id.as_ref()).then(&number.to_be_bytes())
+        key_prefix(CONTENT, &self.uuid).append_byte(OWN).append(self.id.as_ref()).append(&number.to_be_bytes())
     }
 
     pub(crate) fn chunk_key(&self, chunk: u64) -> Key {
@@ -35,22 +35,22 @@ impl ChunkedId {
     }
 
     fn usage_key(&self) -> Key {
-        prefix(USAGE, &self.uuid).then(self.id.as_ref())
+        key_prefix(USAGE, &self.uuid).append(self.id.as_ref())
     }
 
-    fn of_usage_key(key: &[u8]) -> Result<Self> {
+    fn from_usage_key(key: &[u8]) -> Result<Self> {
         let parts = key.get(1..).and_then(|key| key.split_first_chunk());
-        let parsed = parts.and_then(|(uuid, id)| Some(Self { uuid: ObjectUuid(*uuid), id: PiecesId::of_key(id)? }));
+        let parsed = parts.and_then(|(uuid, id)| Some(Self { uuid: ObjectUuid(*uuid), id: PiecesId::from_key(id)? }));
         parsed.ok_or(StoreError::Inconsistent { what: Cf::Chunk.name() })
     }
 }
 
-fn prefix(kind: u8, uuid: &ObjectUuid) -> Key {
-    Key::bytes(&[kind]).then(uuid.as_bytes())
+fn key_prefix(kind: u8, uuid: &ObjectUuid) -> Key {
+    Key::from_bytes(&[kind]).append(uuid.as_bytes())
 }
 
 fn chunk_key(uuid: &ObjectUuid, chunk: u64) -> Key {
-    prefix(CONTENT, uuid).then_byte(SHARED).then_number(chunk)
+    key_prefix(CONTENT, uuid).append_byte(SHARED).append_number(chunk)
 }
 
 /// The rows that a payload needs.
@@ -78,7 +78,12 @@ impl ChunkUsage {
 
 impl Db {
     /// Protects the chunks of a new payload from deletion. Returns `false` if `base`, whose chunks it shares, was deleted meanwhile.
-    pub(crate) fn use_chunks(&self, payload: ChunkedId, usage: &ChunkUsage, base: Option<ChunkedId>) -> Result<bool> {
+    pub(crate) fn register_chunk_usage(
+        &self,
+        payload: ChunkedId,
+        usage: &ChunkUsage,
+        base: Option<ChunkedId>,
+    ) -> Result<bool> {
         let _usage = self.chunk_usage.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(base) = base
             && !self.contains(Cf::Chunk, base.usage_key())?
@@ -96,24 +101,24 @@ impl Db {
             by_object.entry(payload.uuid).or_default().insert(payload.id);
         }
         for (uuid, ids) in &by_object {
-            let rows = self.delete_chunked_of(uuid, ids)?;
+            let rows = self.delete_object_chunks(uuid, ids)?;
             if rows >= COMPACTED_ROWS_MIN && by_object.len() <= COMPACTED_OBJECTS_MAX {
-                self.compact(Cf::Chunk, prefix(CONTENT, uuid).as_ref());
+                self.compact(Cf::Chunk, key_prefix(CONTENT, uuid).as_ref());
             }
         }
         Ok(())
     }
 
     /// Returns the number of deleted rows.
-    fn delete_chunked_of(&self, uuid: &ObjectUuid, ids: &BTreeSet<PiecesId>) -> Result<usize> {
+    fn delete_object_chunks(&self, uuid: &ObjectUuid, ids: &BTreeSet<PiecesId>) -> Result<usize> {
         let _usage = self.chunk_usage.lock().unwrap_or_else(PoisonError::into_inner);
         let mut keys = Vec::new();
         let mut released = BTreeSet::new();
         let mut used = BTreeSet::new();
 
-        for row in self.scan(Cf::Chunk, prefix(USAGE, uuid).as_ref(), None) {
+        for row in self.scan(Cf::Chunk, key_prefix(USAGE, uuid).as_ref(), None) {
             let (key, value) = row?;
-            let payload = ChunkedId::of_usage_key(&key)?;
+            let payload = ChunkedId::from_usage_key(&key)?;
             let usage: ChunkUsage = decode_row(Cf::Chunk, &value)?;
             if ids.contains(&payload.id) {
                 keys.push(payload.usage_key());
@@ -130,8 +135,8 @@ impl Db {
     }
 
     /// All chunked payloads, committed or not.
-    pub(crate) fn chunked_payloads(&self) -> Result<Vec<ChunkedId>> {
-        self.scan(Cf::Chunk, &[USAGE], None).map(|row| ChunkedId::of_usage_key(&row?.0)).collect()
+    pub(crate) fn list_chunked_payloads(&self) -> Result<Vec<ChunkedId>> {
+        self.scan(Cf::Chunk, &[USAGE], None).map(|row| ChunkedId::from_usage_key(&row?.0)).collect()
     }
 
     /// Whether every row that a payload needs is there.

@@ -25,13 +25,13 @@ pub(super) struct RocksBackend {
 
 impl RocksBackend {
     pub(super) fn open(path: &Path, options: &StoreOptions) -> Result<Self> {
-        let db_options = options::strict(options);
+        let db_options = options::strict_options(options);
         // Families of a newer schema must not make opening fail before the schema version can be read.
         let mut newer = DB::list_cf(&db_options, path).unwrap_or_default();
         newer.retain(|name| name != "default" && Cf::ALL.iter().all(|cf| cf.name() != name.as_str()));
         let newer = newer.into_iter().map(|name| ColumnFamilyDescriptor::new(name, Options::default()));
-        let families = options::families(options).into_iter().chain(newer);
-        let inner = DB::open_cf_descriptors(&db_options, path, families).map_err(|e| classify(&e, path))?;
+        let families = options::family_descriptors(options).into_iter().chain(newer);
+        let inner = DB::open_cf_descriptors(&db_options, path, families).map_err(|e| classify_error(&e, path))?;
         Ok(Self { inner, path: path.to_owned(), reserve_bytes: options.reserve_bytes })
     }
 
@@ -50,13 +50,13 @@ impl RocksBackend {
 
     pub(super) fn scan(&self, cf: Cf, prefix: &[u8], from: Option<&[u8]>) -> DBIterator<'_> {
         let mode = IteratorMode::From(from.unwrap_or(prefix), Direction::Forward);
-        let mut read = up_to_the_end_of(prefix);
+        let mut read = read_options_for_prefix(prefix);
         read.set_prefix_same_as_start(cf.filtered_prefix_bytes().is_some_and(|bytes| prefix.len() >= bytes));
         self.inner.iterator_cf_opt(self.family(cf), read, mode)
     }
 
     pub(super) fn scan_back(&self, cf: Cf, prefix: &[u8], from: Option<&[u8]>) -> DBIterator<'_> {
-        let mut read = up_to_the_end_of(prefix);
+        let mut read = read_options_for_prefix(prefix);
         read.set_iterate_lower_bound(prefix);
         // A seek within the prefix can use its filter, and a seek to the end cannot.
         let is_filtered = cf.filtered_prefix_bytes().is_some_and(|bytes| prefix.len() >= bytes);
@@ -68,14 +68,14 @@ impl RocksBackend {
     }
 
     /// With `within_prefix`, each seek uses the family's prefix filter and ends with that prefix.
-    pub(super) fn keys(&self, cf: Cf, within_prefix: bool) -> DBRawIterator<'_> {
+    pub(super) fn raw_iterator(&self, cf: Cf, within_prefix: bool) -> DBRawIterator<'_> {
         let mut read = ReadOptions::default();
         read.set_prefix_same_as_start(within_prefix);
         self.inner.raw_iterator_cf_opt(self.family(cf), read)
     }
 
     /// Rejects writes before the disk is full, because they would hang once RocksDB cannot flush its memtables.
-    pub(super) fn ensure_room(&self, commit: CommitMode) -> Result<()> {
+    pub(super) fn ensure_disk_space(&self, commit: CommitMode) -> Result<()> {
         let needed = if commit == CommitMode::Unsynced { self.reserve_bytes / 2 } else { self.reserve_bytes };
         match statvfs(&self.path).map(|disk| disk.f_bavail.saturating_mul(disk.f_frsize)) {
             Ok(free) if free < needed => Err(StoreError::DiskFull { path: self.path.clone() }),
@@ -87,11 +87,11 @@ impl RocksBackend {
         let mut options = WriteOptions::default();
         options.set_sync(commit == CommitMode::Synced);
         options.disable_wal(commit == CommitMode::Unlogged);
-        self.inner.write_opt(writes, &options).map_err(|e| classify(&e, &self.path))
+        self.inner.write_opt(writes, &options).map_err(|e| classify_error(&e, &self.path))
     }
 
     pub(super) fn flush(&self, cf: Cf) -> Result<()> {
-        self.inner.flush_cf(self.family(cf)).map_err(|e| classify(&e, &self.path))
+        self.inner.flush_cf(self.family(cf)).map_err(|e| classify_error(&e, &self.path))
     }
 
     pub(super) fn compact(&self, cf: Cf, prefix: &[u8]) {
@@ -105,12 +105,12 @@ impl RocksBackend {
     }
 
     pub(super) fn snapshot_to(&self, path: &Path) -> Result<()> {
-        let fault = |e| classify(&e, path);
+        let fault = |e| classify_error(&e, path);
         rocksdb::checkpoint::Checkpoint::new(&self.inner).map_err(fault)?.create_checkpoint(path).map_err(fault)
     }
 
     /// Bytes of the table and blob files of a family.
-    pub(super) fn bytes(&self, cf: Cf) -> u64 {
+    pub(super) fn disk_bytes(&self, cf: Cf) -> u64 {
         let bytes = |name| self.inner.property_int_value_cf(self.family(cf), name).ok().flatten().unwrap_or(0);
         bytes("rocksdb.live-sst-files-size") + bytes("rocksdb.live-blob-file-size")
     }
@@ -119,14 +119,14 @@ impl RocksBackend {
         if self.inner.cf_handle(name).is_none() {
             return Ok(false);
         }
-        self.inner.drop_cf(name).map_err(|e| classify(&e, &self.path))?;
+        self.inner.drop_cf(name).map_err(|e| classify_error(&e, &self.path))?;
         Ok(true)
     }
 
     pub(super) fn remove_old_info_logs(&self) -> Result<()> {
-        for entry in std::fs::read_dir(&self.path).map_err(StoreError::io(&self.path))?.flatten() {
+        for entry in std::fs::read_dir(&self.path).map_err(StoreError::from_io(&self.path))?.flatten() {
             if entry.file_name().to_string_lossy().starts_with("LOG.old") {
-                std::fs::remove_file(entry.path()).map_err(StoreError::io(entry.path()))?;
+                std::fs::remove_file(entry.path()).map_err(StoreError::from_io(entry.path()))?;
             }
         }
         Ok(())
@@ -137,7 +137,7 @@ impl RocksBackend {
     }
 }
 
-fn up_to_the_end_of(prefix: &[u8]) -> ReadOptions {
+fn read_options_for_prefix(prefix: &[u8]) -> ReadOptions {
     let mut read = ReadOptions::default();
     if let Some(end) = prefix_end(prefix) {
         read.set_iterate_upper_bound(end);
@@ -145,7 +145,7 @@ fn up_to_the_end_of(prefix: &[u8]) -> ReadOptions {
     read
 }
 
-pub(super) fn classify(error: &rocksdb::Error, path: &Path) -> StoreError {
+pub(super) fn classify_error(error: &rocksdb::Error, path: &Path) -> StoreError {
     let detail = error.to_string();
     let path = path.to_owned();
     match error.kind() {

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use rocksdb::{DB, DBRawIterator, ReadOptions};
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 
-use super::{Db, classify, options};
+use super::{Db, classify_error, options};
 use crate::db::StoreOptions;
 use crate::error::{Result, StoreError};
 use crate::rot::{self, CorrectedByte};
@@ -25,7 +25,7 @@ pub(crate) struct UnreadableRange {
 
 impl UnreadableRange {
     /// A range that covers a whole column family, for when any of its rows may be lost.
-    pub(crate) const fn anywhere_in(family: Cf) -> Self {
+    pub(crate) const fn whole_family(family: Cf) -> Self {
         Self { family, after: None, before: None, detail: String::new() }
     }
 }
@@ -73,16 +73,16 @@ fn correct_bytes(path: &Path, options: &StoreOptions) -> Result<FileRepairOutcom
     let mut manifest_rebuilt = false;
     for _ in 0..ROUNDS_MAX {
         // First correct what RocksDB needs to open the database at all.
-        let mut corrected = rot::heal_frame(path)?;
+        let mut corrected = rot::correct_startup_files(path)?;
         match DamagedDb::open(path, options) {
-            Ok(db) => outcome.holes = db.holes()?,
+            Ok(db) => outcome.holes = db.find_unreadable_ranges()?,
             Err(error @ (StoreError::Locked { .. } | StoreError::DiskFull { .. })) => return Err(error),
             // This round made progress, so the next one may succeed.
             Err(_) if !corrected.is_empty() => {}
             // RocksDB's own repair may lose rows, so it is the last resort.
             Err(_) if !manifest_rebuilt => {
                 manifest_rebuilt = true;
-                DB::repair(&options::tolerant(options), path).map_err(|e| classify(&e, path))?;
+                DB::repair(&options::tolerant_options(options), path).map_err(|e| classify_error(&e, path))?;
                 continue;
             }
             Err(error) => return Err(error),
@@ -90,10 +90,10 @@ fn correct_bytes(path: &Path, options: &StoreOptions) -> Result<FileRepairOutcom
 
         // Then correct the blocks and blobs that could not be read.
         for hole in &outcome.holes {
-            corrected.extend(rot::heal_block(path, &hole.detail)?);
+            corrected.extend(rot::correct_block(path, &hole.detail)?);
         }
-        if outcome.holes.iter().any(|hole| hole.family.holds_blobs()) {
-            corrected.extend(rot::heal_blobs(path)?);
+        if outcome.holes.iter().any(|hole| hole.family.has_blob_files()) {
+            corrected.extend(rot::correct_blob_files(path)?);
         }
 
         if corrected.is_empty() {
@@ -109,13 +109,13 @@ fn correct_bytes(path: &Path, options: &StoreOptions) -> Result<FileRepairOutcom
 /// Replaces the database with a copy of its readable rows. Returns the new path of the damaged database.
 fn replace_by_copy(path: &Path, options: &StoreOptions) -> Result<PathBuf> {
     let copy = path.with_extension("copy");
-    crate::files::remove(&copy)?;
+    crate::files::remove_folder(&copy)?;
     DamagedDb::open(path, options)?.copy_to(&Db::open(&copy, options)?)?;
-    let io = |error: rustix::io::Errno| StoreError::io(path)(error.into());
+    let io = |error: rustix::io::Errno| StoreError::from_io(path)(error.into());
     // Swap atomically: a node that starts without a database would assume that it is a new hub.
     renameat_with(CWD, &copy, CWD, path, RenameFlags::EXCHANGE).map_err(io)?;
-    let aside = rot::set_aside(path);
-    std::fs::rename(&copy, &aside).map_err(StoreError::io(&aside))?;
+    let aside = rot::choose_path_for_damaged_db(path);
+    std::fs::rename(&copy, &aside).map_err(StoreError::from_io(&aside))?;
     Ok(aside)
 }
 
@@ -126,19 +126,20 @@ struct DamagedDb {
 
 impl DamagedDb {
     fn open(path: &Path, options: &StoreOptions) -> Result<Self> {
-        let db_options = options::tolerant(options);
-        let fault = |e| classify(&e, path);
+        let db_options = options::tolerant_options(options);
+        let fault = |e| classify_error(&e, path);
         let present = DB::list_cf(&db_options, path).map_err(fault)?;
-        let families =
-            options::families(options).into_iter().filter(|family| present.iter().any(|cf| cf == family.name()));
+        let families = options::family_descriptors(options)
+            .into_iter()
+            .filter(|family| present.iter().any(|cf| cf == family.name()));
         let inner = DB::open_cf_descriptors_read_only(&db_options, path, families, false).map_err(fault)?;
         Ok(Self { inner })
     }
 
-    fn holes(&self) -> Result<Vec<UnreadableRange>> {
+    fn find_unreadable_ranges(&self) -> Result<Vec<UnreadableRange>> {
         let mut holes = Vec::new();
         for cf in Cf::ALL {
-            holes.extend(self.read(*cf, |_, _| Ok(()))?);
+            holes.extend(self.visit_readable_rows(*cf, |_, _| Ok(()))?);
         }
         Ok(holes)
     }
@@ -147,7 +148,7 @@ impl DamagedDb {
         for cf in Cf::ALL {
             let mut batch = target.batch();
             let mut bytes = 0;
-            self.read(*cf, |key, value| {
+            self.visit_readable_rows(*cf, |key, value| {
                 batch.put(*cf, key, value);
                 bytes += key.len() + value.len();
                 if bytes < COPY_BYTES {
@@ -162,7 +163,11 @@ impl DamagedDb {
     }
 
     /// Calls `visit` for each readable row of a column family, and returns the unreadable ranges.
-    fn read(&self, cf: Cf, mut visit: impl FnMut(&[u8], &[u8]) -> Result<()>) -> Result<Vec<UnreadableRange>> {
+    fn visit_readable_rows(
+        &self,
+        cf: Cf,
+        mut visit: impl FnMut(&[u8], &[u8]) -> Result<()>,
+    ) -> Result<Vec<UnreadableRange>> {
         let Some(family) = self.inner.cf_handle(cf.name()) else { return Ok(Vec::new()) };
         let mut read_options = ReadOptions::default();
         read_options.fill_cache(false);
@@ -203,16 +208,16 @@ fn seek_past_damage(rows: &mut DBRawIterator<'_>, last: Option<&[u8]>) {
         rows.valid() || rows.status().is_ok()
     };
 
-    let mut damaged = KeyPosition::at(last.unwrap_or_default());
+    let mut damaged = KeyPosition::from_key(last.unwrap_or_default());
     let first_readable_bit =
-        (0..KeyPosition::BITS).find(|bit| damaged.plus(*bit).is_none_or(|position| is_readable(&position)));
+        (0..KeyPosition::BITS).find(|bit| damaged.add_power_of_two(*bit).is_none_or(|position| is_readable(&position)));
     for bit in (0..first_readable_bit.unwrap_or(KeyPosition::BITS)).rev() {
-        if let Some(position) = damaged.plus(bit).filter(|position| !is_readable(position)) {
+        if let Some(position) = damaged.add_power_of_two(bit).filter(|position| !is_readable(position)) {
             damaged = position;
         }
     }
 
-    match damaged.plus(0) {
+    match damaged.add_power_of_two(0) {
         Some(edge) => rows.seek(edge.0),
         None => rows.seek([u8::MAX; crate::schema::KEY_BYTES_MAX]),
     }
@@ -226,14 +231,14 @@ impl KeyPosition {
     const BYTES: usize = 64;
     const BITS: usize = 8 * Self::BYTES;
 
-    fn at(key: &[u8]) -> Self {
+    fn from_key(key: &[u8]) -> Self {
         let mut position = [0; Self::BYTES];
         position.iter_mut().zip(key).for_each(|(to, from)| *to = *from);
         Self(position)
     }
 
     /// The position 2^bit further; none beyond the last one.
-    fn plus(mut self, bit: usize) -> Option<Self> {
+    fn add_power_of_two(mut self, bit: usize) -> Option<Self> {
         let mut carry = 1u8 << (bit % 8);
         for byte in self.0.iter_mut().rev().skip(bit / 8) {
             let (sum, overflows) = byte.overflowing_add(carry);
@@ -253,10 +258,10 @@ mod tests {
 
     #[test]
     fn positions_add_like_numbers() {
-        let position = KeyPosition::at(&[0, 0xff]);
-        assert_eq!(position.plus(KeyPosition::BITS - 16).unwrap().0[..3], [1, 0, 0]);
-        assert_eq!(position.plus(0).unwrap().0[63], 1);
-        assert!(KeyPosition([u8::MAX; 64]).plus(0).is_none());
-        assert!(KeyPosition::at(&[0x80]).plus(KeyPosition::BITS - 1).is_none());
+        let position = KeyPosition::from_key(&[0, 0xff]);
+        assert_eq!(position.add_power_of_two(KeyPosition::BITS - 16).unwrap().0[..3], [1, 0, 0]);
+        assert_eq!(position.add_power_of_two(0).unwrap().0[63], 1);
+        assert!(KeyPosition([u8::MAX; 64]).add_power_of_two(0).is_none());
+        assert!(KeyPosition::from_key(&[0x80]).add_power_of_two(KeyPosition::BITS - 1).is_none());
     }
 }

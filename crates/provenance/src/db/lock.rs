@@ -11,10 +11,10 @@ pub(crate) struct StoreLock(#[expect(dead_code, reason = "held, not read")] File
 impl StoreLock {
     /// # Errors
     /// [`StoreError::Locked`] while another process, or another [`Store`](crate::Store) of this one, has the database.
-    pub(crate) fn take(path: &Path) -> Result<Self> {
+    pub(crate) fn acquire(path: &Path) -> Result<Self> {
         let lock_path = path.with_extension("lock");
         let file = OpenOptions::new().write(true).create(true).truncate(false).open(&lock_path);
-        let file = file.map_err(StoreError::io(&lock_path))?;
+        let file = file.map_err(StoreError::from_io(&lock_path))?;
         match file.try_lock() {
             Ok(()) => Ok(Self(file)),
             Err(TryLockError::WouldBlock) => Err(StoreError::Locked { path: path.to_owned() }),

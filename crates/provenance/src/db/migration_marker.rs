@@ -19,7 +19,7 @@ pub(crate) enum MigrationMarker {
 }
 
 impl Db {
-    pub(crate) fn move_state(&self) -> Result<Option<MigrationMarker>> {
+    pub(crate) fn read_migration_marker(&self) -> Result<Option<MigrationMarker>> {
         let Some(row) = self.get(Cf::Meta, MOVE_KEY)? else { return Ok(None) };
         match row.split_last_chunk() {
             Some(([0], id)) => Ok(Some(MigrationMarker::Arriving(*id))),
@@ -28,7 +28,7 @@ impl Db {
         }
     }
 
-    pub(crate) fn set_move_state(&self, state: Option<MigrationMarker>) -> Result<()> {
+    pub(crate) fn set_migration_marker(&self, state: Option<MigrationMarker>) -> Result<()> {
         self.write(|batch| match state {
             Some(MigrationMarker::Arriving(id)) => batch.put(Cf::Meta, MOVE_KEY, [[0].as_slice(), &id].concat()),
             Some(MigrationMarker::Left(id)) => batch.put(Cf::Meta, MOVE_KEY, [[1].as_slice(), &id].concat()),
@@ -37,7 +37,7 @@ impl Db {
     }
 
     pub(crate) fn refuse_if_moved(&self) -> Result<()> {
-        let (message, hint) = match self.move_state()? {
+        let (message, hint) = match self.read_migration_marker()? {
             None => return Ok(()),
             Some(MigrationMarker::Arriving(_)) => ("the store is an unfinished copy", "run `cresset migrate` again"),
             Some(MigrationMarker::Left(_)) => (

@@ -52,8 +52,8 @@ const MEMTABLE_FILTER_RATIO: f64 = 0.01;
 const TABLE_FORMAT: i32 = 5;
 
 /// Options for normal operation, which fail on corruption.
-pub(super) fn strict(options: &StoreOptions) -> Options {
-    let mut db = common(options);
+pub(super) fn strict_options(options: &StoreOptions) -> Options {
+    let mut db = common_options(options);
     db.create_if_missing(true);
     db.create_missing_column_families(true);
     // A power cut may tear the last unsynced write. Corruption earlier in the log is an error.
@@ -63,14 +63,14 @@ pub(super) fn strict(options: &StoreOptions) -> Options {
 }
 
 /// Options for reading a damaged database, which skip corrupt records.
-pub(super) fn tolerant(options: &StoreOptions) -> Options {
-    let mut db = common(options);
+pub(super) fn tolerant_options(options: &StoreOptions) -> Options {
+    let mut db = common_options(options);
     db.set_wal_recovery_mode(DBRecoveryMode::SkipAnyCorruptedRecord);
     db.set_paranoid_checks(false);
     db
 }
 
-fn common(options: &StoreOptions) -> Options {
+fn common_options(options: &StoreOptions) -> Options {
     // Without this, every iterator over a family with a prefix filter could skip rows beyond its first prefix.
     let db = Options::default().get_options_from_string("prefix_seek_opt_in_only=true");
     let mut db = db.expect("RocksDB has had this option since version 9.8");
@@ -85,12 +85,12 @@ fn common(options: &StoreOptions) -> Options {
 }
 
 /// Every family, sharing one cache.
-pub(super) fn families(options: &StoreOptions) -> Vec<ColumnFamilyDescriptor> {
+pub(super) fn family_descriptors(options: &StoreOptions) -> Vec<ColumnFamilyDescriptor> {
     let mut cache = LruCacheOptions::default();
     cache.set_capacity(options.cache_bytes);
     cache.set_num_shard_bits(CACHE_SHARD_BITS);
     let cache = Cache::new_lru_cache_opts(&cache);
-    let descriptor = |cf: &Cf| ColumnFamilyDescriptor::new(cf.name(), family(*cf, options, &cache));
+    let descriptor = |cf: &Cf| ColumnFamilyDescriptor::new(cf.name(), family_options(*cf, options, &cache));
     Cf::ALL.iter().map(descriptor).collect()
 }
 
@@ -117,7 +117,7 @@ fn table_options(cf: Cf, cache: &Cache) -> BlockBasedOptions {
 }
 
 /// Builds the options of one column family, tuned to how it is read and to the size of its values.
-fn family(cf: Cf, options: &StoreOptions, cache: &Cache) -> Options {
+fn family_options(cf: Cf, options: &StoreOptions, cache: &Cache) -> Options {
     let prefix_bytes = cf.filtered_prefix_bytes();
     let mut family = Options::default();
     family.set_block_based_table_factory(&table_options(cf, cache));
@@ -142,7 +142,7 @@ fn family(cf: Cf, options: &StoreOptions, cache: &Cache) -> Options {
     }
 
     family.set_compression_type(if cf.is_incompressible() { DBCompressionType::None } else { DBCompressionType::Lz4 });
-    if cf.holds_blobs() {
+    if cf.has_blob_files() {
         family.set_enable_blob_files(true);
         family.set_min_blob_size(BLOB_BYTES_MIN);
         family.set_blob_file_size(BLOB_FILE_BYTES);

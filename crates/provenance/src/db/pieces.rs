@@ -25,7 +25,7 @@ pub(crate) struct PiecesId(#[cbor(with = "minicbor::bytes")] [u8; Self::LEN]);
 impl PiecesId {
     const LEN: usize = 16;
 
-    pub(crate) fn of_key(key: &[u8]) -> Option<Self> {
+    pub(crate) fn from_key(key: &[u8]) -> Option<Self> {
         key.first_chunk().copied().map(Self)
     }
 
@@ -33,8 +33,8 @@ impl PiecesId {
         random_bytes().map(Self).map_err(|_| StoreError::Inconsistent { what: "random source" })
     }
 
-    fn piece(&self, number: u32) -> Key {
-        Key::bytes(&self.0).then(&number.to_be_bytes())
+    fn piece_key(&self, number: u32) -> Key {
+        Key::from_bytes(&self.0).append(&number.to_be_bytes())
     }
 }
 
@@ -77,23 +77,23 @@ impl PiecesRef {
         Ok(Self { id, len, chunks_of, loose: Some(Arc::new(guard)) })
     }
 
-    pub(crate) fn chunked(&self) -> Option<ChunkedId> {
+    pub(crate) fn chunked_id(&self) -> Option<ChunkedId> {
         self.chunks_of.map(|uuid| ChunkedId { uuid, id: self.id })
     }
 
-    pub(crate) const fn count(&self) -> u64 {
+    pub(crate) const fn piece_count(&self) -> u64 {
         self.len.div_ceil(PIECE_BYTES as u64)
     }
 
     /// Length of a piece before encryption at rest.
-    pub(crate) fn len_of(&self, number: u32) -> usize {
+    pub(crate) fn piece_len(&self, number: u32) -> usize {
         let before = u64::from(number) * PIECE_BYTES as u64;
         usize::try_from(self.len.saturating_sub(before)).unwrap_or(usize::MAX).min(PIECE_BYTES)
     }
 
     /// One piece as it is stored; `None` if it is gone.
-    pub(crate) fn piece(&self, db: &Db, number: u32) -> Result<Option<Vec<u8>>> {
-        db.get(Cf::Piece, self.id.piece(number))
+    pub(crate) fn read_piece(&self, db: &Db, number: u32) -> Result<Option<Vec<u8>>> {
+        db.get(Cf::Piece, self.id.piece_key(number))
     }
 }
 
@@ -135,11 +135,11 @@ impl std::fmt::Debug for PiecesGuard {
 
 /// Writes a value piece by piece. Dropping an unfinished writer deletes the pieces.
 pub(crate) struct PieceWriter {
-    loose: Arc<PiecesGuard>,
+    guard: Arc<PiecesGuard>,
     count: u32,
     len: u64,
     /// Pieces since the last flush, with their numbers.
-    waiting: Vec<(u32, Vec<u8>)>,
+    unflushed: Vec<(u32, Vec<u8>)>,
     /// Nothing reaches the disk before this many bytes wait.
     pub(crate) buffer_bytes: usize,
 }
@@ -152,7 +152,7 @@ impl PieceWriter {
             chunks_of: None,
             is_deleted_on_drop: AtomicBool::new(false),
         };
-        Ok(Self { loose: Arc::new(loose), count: 0, len: 0, waiting: Vec::new(), buffer_bytes: FLUSH_BYTES })
+        Ok(Self { guard: Arc::new(loose), count: 0, len: 0, unflushed: Vec::new(), buffer_bytes: FLUSH_BYTES })
     }
 
     /// Number of the next piece.
@@ -164,10 +164,10 @@ impl PieceWriter {
     pub(crate) fn put(&mut self, len: usize, stored: &[u8]) -> Result<()> {
         let next = self.count.checked_add(1).ok_or(StoreError::Inconsistent { what: "number of pieces" })?;
         // Flush first, so that on failure the piece is not written and the caller can retry.
-        if self.waiting.iter().map(|(_, piece)| piece.len()).sum::<usize>() >= self.buffer_bytes {
+        if self.unflushed.iter().map(|(_, piece)| piece.len()).sum::<usize>() >= self.buffer_bytes {
             self.flush()?;
         }
-        self.waiting.push((self.count, stored.to_vec()));
+        self.unflushed.push((self.count, stored.to_vec()));
         self.count = next;
         self.len += len as u64;
         Ok(())
@@ -175,29 +175,32 @@ impl PieceWriter {
 
     /// A piece that was written before, as it is stored.
     pub(crate) fn get(&self, number: u32) -> Result<Option<Vec<u8>>> {
-        match self.waiting.iter().find(|(waiting, _)| *waiting == number) {
+        match self.unflushed.iter().find(|(waiting, _)| *waiting == number) {
             Some((_, stored)) => Ok(Some(stored.clone())),
-            None => self.loose.db.get(Cf::Piece, self.loose.id.piece(number)),
+            None => self.guard.db.get(Cf::Piece, self.guard.id.piece_key(number)),
         }
     }
 
     /// Waits until every piece is on disk.
     pub(crate) fn finish(mut self) -> Result<PiecesRef> {
         self.flush()?;
-        Ok(PiecesRef { id: self.loose.id, len: self.len, chunks_of: None, loose: Some(self.loose) })
+        Ok(PiecesRef { id: self.guard.id, len: self.len, chunks_of: None, loose: Some(self.guard) })
     }
 
     fn flush(&mut self) -> Result<()> {
-        let PiecesGuard { db, id, is_deleted_on_drop, .. } = &*self.loose;
-        if matches!(self.waiting.first(), Some((0, _))) {
+        let PiecesGuard { db, id, is_deleted_on_drop, .. } = &*self.guard;
+        if matches!(self.unflushed.first(), Some((0, _))) {
             let mut batch = db.batch();
             is_deleted_on_drop.store(true, Ordering::Relaxed);
             // This empty row lets start-up list the ids without reading any piece.
             batch.put(Cf::Piece, id, []);
             batch.commit_unlogged()?;
         }
-        db.write_apart(Cf::Piece, self.waiting.iter().map(|(number, stored)| (id.piece(*number), stored.as_slice())))?;
-        self.waiting.clear();
+        db.write_to_separate_files(
+            Cf::Piece,
+            self.unflushed.iter().map(|(number, stored)| (id.piece_key(*number), stored.as_slice())),
+        )?;
+        self.unflushed.clear();
         self.buffer_bytes = FLUSH_BYTES;
         Ok(())
     }

@@ -25,7 +25,7 @@ pub enum StorageProblem {
 #[derive(Default)]
 pub(super) struct StorageProblemTracker {
     /// Avoids taking the lock while there is no problem.
-    any: AtomicBool,
+    has_problem: AtomicBool,
     state: Mutex<StorageProblemState>,
 }
 
@@ -39,36 +39,36 @@ struct StorageProblemState {
 impl StorageProblemTracker {
     /// Reports write failures first, because an operator can fix a full disk at once.
     pub(super) fn current(&self) -> Option<StorageProblem> {
-        if !self.any.load(Ordering::Relaxed) {
+        if !self.has_problem.load(Ordering::Relaxed) {
             return None;
         }
         let state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         state.writing.clone().or_else(|| state.damage.clone())
     }
 
-    pub(super) fn read_failed(&self, fault: &StoreError) {
+    pub(super) fn record_read_error(&self, fault: &StoreError) {
         if let StoreError::Damaged { detail } = fault {
             let damage = StorageProblem::Damaged { detail: detail.clone() };
-            self.change(|state| {
+            self.update_state(|state| {
                 state.damage.get_or_insert(damage);
             });
         }
     }
 
-    pub(super) fn wrote(&self, result: &Result<()>) {
+    pub(super) fn record_write_result(&self, result: &Result<()>) {
         let problem = match result {
-            Ok(()) if !self.any.load(Ordering::Relaxed) => return,
+            Ok(()) if !self.has_problem.load(Ordering::Relaxed) => return,
             Ok(()) => None,
             Err(StoreError::DiskFull { .. }) => Some(StorageProblem::Full),
             Err(StoreError::Damaged { detail }) => Some(StorageProblem::Damaged { detail: detail.clone() }),
             Err(fault) => Some(StorageProblem::Refused { detail: fault.to_string() }),
         };
-        self.change(|state| state.writing = problem);
+        self.update_state(|state| state.writing = problem);
     }
 
-    fn change(&self, change: impl FnOnce(&mut StorageProblemState)) {
+    fn update_state(&self, change: impl FnOnce(&mut StorageProblemState)) {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         change(&mut state);
-        self.any.store(state.writing.is_some() || state.damage.is_some(), Ordering::Relaxed);
+        self.has_problem.store(state.writing.is_some() || state.damage.is_some(), Ordering::Relaxed);
     }
 }

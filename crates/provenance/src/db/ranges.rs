@@ -22,7 +22,7 @@ impl Iterator for Rows<'_> {
 
     fn next(&mut self) -> Option<Self::Item> {
         Some(match self {
-            Self::Embedded(db, rows) => rows.next()?.map_err(|e| db.read_fault(&e)),
+            Self::Embedded(db, rows) => rows.next()?.map_err(|e| db.record_read_error(&e)),
             Self::Postgres(pages) => pages.next()?.map(|(key, value)| (key.into(), value.into())).map_err(Into::into),
         })
     }
@@ -30,12 +30,12 @@ impl Iterator for Rows<'_> {
 
 impl Db {
     /// The first `limit` rows of each range, with shared iterators or in one round trip. For short rows.
-    pub(crate) fn ranges(&self, cf: Cf, ranges: &[KeyRange], limit: usize) -> Result<Vec<Vec<Row>>> {
-        self.counters.read(ranges.len());
+    pub(crate) fn read_ranges(&self, cf: Cf, ranges: &[KeyRange], limit: usize) -> Result<Vec<Vec<Row>>> {
+        self.counters.count_reads(ranges.len());
         let rocks = match &self.backend {
             _ if ranges.is_empty() => return Ok(Vec::new()),
             Backend::Embedded(rocks) => rocks,
-            Backend::Postgres(databases) => return Ok(databases.main.ranges(cf.name(), ranges, limit)?),
+            Backend::Postgres(databases) => return Ok(databases.main.read_ranges(cf.name(), ranges, limit)?),
         };
 
         // Iterators are costly to create, so all ranges share two: one that uses the prefix filter, and one that
@@ -46,7 +46,7 @@ impl Db {
         for (from, end) in ranges {
             let is_prefix = cf.filtered_prefix_bytes() == Some(from.len()) && *end == range_end(from);
             let cursor = if is_prefix { &mut filtered } else { &mut unfiltered };
-            let cursor = cursor.get_or_insert_with(|| rocks.keys(cf, is_prefix));
+            let cursor = cursor.get_or_insert_with(|| rocks.raw_iterator(cf, is_prefix));
 
             cursor.seek(from);
             let mut rows: Vec<Row> = Vec::new();
@@ -59,36 +59,36 @@ impl Db {
                     cursor.next();
                 }
             }
-            cursor.status().map_err(|e| self.read_fault(&e))?;
+            cursor.status().map_err(|e| self.record_read_error(&e))?;
             found.push(rows);
         }
         Ok(found)
     }
 
-    /// [`Self::ranges`] for the keys with each prefix.
-    pub(crate) fn scan_each(&self, cf: Cf, prefixes: &[impl AsRef<[u8]>], limit: usize) -> Result<Vec<Vec<Row>>> {
+    /// [`Self::read_ranges`] for the keys with each prefix.
+    pub(crate) fn scan_prefixes(&self, cf: Cf, prefixes: &[impl AsRef<[u8]>], limit: usize) -> Result<Vec<Vec<Row>>> {
         let ranges = prefixes.iter().map(|prefix| (prefix.as_ref().to_vec(), range_end(prefix.as_ref())));
-        self.ranges(cf, &Vec::from_iter(ranges), limit)
+        self.read_ranges(cf, &Vec::from_iter(ranges), limit)
     }
 
     /// Rows whose key starts with `prefix`, from `from` (inclusive, itself with the prefix) on, in key order.
     pub(crate) fn scan(&self, cf: Cf, prefix: &[u8], from: Option<&[u8]>) -> Rows<'_> {
-        self.counters.read(1);
+        self.counters.count_reads(1);
         match &self.backend {
             Backend::Embedded(rocks) => Rows::Embedded(self, rocks.scan(cf, prefix, from)),
             Backend::Postgres(databases) => {
-                Rows::Postgres(PagedRows::forward(&databases.main, cf.name(), prefix, from))
+                Rows::Postgres(PagedRows::scan_forward(&databases.main, cf.name(), prefix, from))
             }
         }
     }
 
     /// Rows whose key starts with `prefix`, from `from` (inclusive) or the last one down.
     pub(crate) fn scan_back(&self, cf: Cf, prefix: &[u8], from: Option<&[u8]>) -> Rows<'_> {
-        self.counters.read(1);
+        self.counters.count_reads(1);
         match &self.backend {
             Backend::Embedded(rocks) => Rows::Embedded(self, rocks.scan_back(cf, prefix, from)),
             Backend::Postgres(databases) => {
-                Rows::Postgres(PagedRows::backward(&databases.main, cf.name(), prefix, from))
+                Rows::Postgres(PagedRows::scan_backward(&databases.main, cf.name(), prefix, from))
             }
         }
     }

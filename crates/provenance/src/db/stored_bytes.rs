@@ -48,24 +48,24 @@ impl<'b, C> Decode<'b, C> for StoredBytes {
 
 impl Db {
     /// Reads the value, or the reference to its pieces, at a key of `envelope` or `payload`.
-    pub(crate) fn held(&self, cf: Cf, key: impl AsRef<[u8]>) -> Result<Option<StoredBytes>> {
+    pub(crate) fn get_stored_bytes(&self, cf: Cf, key: impl AsRef<[u8]>) -> Result<Option<StoredBytes>> {
         match self.get(cf, &key)? {
             Some(bytes) => Ok(Some(StoredBytes::Whole(bytes))),
-            None => Ok(self.named_pieces(cf, key)?.map(StoredBytes::Pieces)),
+            None => Ok(self.get_pieces_ref(cf, key)?.map(StoredBytes::Pieces)),
         }
     }
 
-    pub(crate) fn holds(&self, cf: Cf, key: impl AsRef<[u8]>) -> Result<bool> {
+    pub(crate) fn has_stored_bytes(&self, cf: Cf, key: impl AsRef<[u8]>) -> Result<bool> {
         Ok(self.contains(cf, &key)? || self.contains(Cf::Large, large_key(cf, key)?)?)
     }
 
-    pub(crate) fn named_pieces(&self, cf: Cf, key: impl AsRef<[u8]>) -> Result<Option<PiecesRef>> {
+    pub(crate) fn get_pieces_ref(&self, cf: Cf, key: impl AsRef<[u8]>) -> Result<Option<PiecesRef>> {
         self.get_row(Cf::Large, large_key(cf, key)?)
     }
 }
 
 impl Batch<'_> {
-    /// Reads in one round trip which of these keys already have a chunked value, which [`Batch::hold`] needs to know.
+    /// Reads in one round trip which of these keys already have a chunked value, which [`Batch::put_stored_bytes`] needs to know.
     pub(crate) fn prefetch_piece_refs(&mut self, cf: Cf, keys: impl Iterator<Item = impl AsRef<[u8]>>) -> Result<()> {
         if self.db().databases().is_some() {
             let keys = keys.map(|key| large_key(cf, key)).collect::<Result<Vec<_>>>()?;
@@ -76,7 +76,7 @@ impl Batch<'_> {
     }
 
     /// Stores a value at a key of `envelope` or `payload`, replacing any previous one.
-    pub(crate) fn hold(&mut self, cf: Cf, key: impl AsRef<[u8]>, value: &StoredBytes) -> Result<()> {
+    pub(crate) fn put_stored_bytes(&mut self, cf: Cf, key: impl AsRef<[u8]>, value: &StoredBytes) -> Result<()> {
         let reference_key = large_key(cf, &key)?;
         let former: Option<PiecesRef> = if self.without_pieces.contains(reference_key.as_ref()) {
             None
@@ -95,7 +95,7 @@ impl Batch<'_> {
             StoredBytes::Pieces(pieces) => {
                 self.delete(cf, &key);
                 self.put_row(Cf::Large, reference_key, pieces);
-                self.names(pieces);
+                self.retain_pieces(pieces);
             }
         }
 
@@ -103,17 +103,17 @@ impl Batch<'_> {
             // A retried flush stores the same pieces again.
             let is_same = matches!(value, StoredBytes::Pieces(pieces) if pieces.id == former.id);
             if !is_same {
-                self.release(&former);
+                self.delete_large_value(&former);
             }
         }
         Ok(())
     }
 
     /// Deletes the value at a key of `envelope` or `payload`, including its pieces.
-    pub(crate) fn let_go(&mut self, cf: Cf, key: impl AsRef<[u8]>) -> Result<()> {
-        if let Some(pieces) = self.db().named_pieces(cf, &key)? {
+    pub(crate) fn delete_stored_bytes(&mut self, cf: Cf, key: impl AsRef<[u8]>) -> Result<()> {
+        if let Some(pieces) = self.db().get_pieces_ref(cf, &key)? {
             self.delete(Cf::Large, large_key(cf, &key)?);
-            self.release(&pieces);
+            self.delete_large_value(&pieces);
         }
         self.delete(cf, key);
         Ok(())
@@ -121,7 +121,7 @@ impl Batch<'_> {
 
     /// Removes and returns a value but keeps its pieces, so that the same batch can store it under another key.
     pub(crate) fn take_stored_bytes(&mut self, cf: Cf, key: impl AsRef<[u8]>) -> Result<Option<StoredBytes>> {
-        let held = self.db().held(cf, &key)?;
+        let held = self.db().get_stored_bytes(cf, &key)?;
         self.delete(Cf::Large, large_key(cf, &key)?);
         self.delete(cf, key);
         Ok(held)
@@ -135,11 +135,11 @@ fn large_key(cf: Cf, key: impl AsRef<[u8]>) -> Result<Key> {
         Cf::Document => 2,
         _ => return Err(StoreError::Inconsistent { what: "family of a large value" }),
     };
-    Ok(Key::bytes(&[family]).then(key.as_ref()))
+    Ok(Key::from_bytes(&[family]).append(key.as_ref()))
 }
 
 /// Splits a key made by `large_key` into the value's column family and key.
-pub(crate) fn owner(large_key: &[u8]) -> Option<(Cf, &[u8])> {
+pub(crate) fn split_large_key(large_key: &[u8]) -> Option<(Cf, &[u8])> {
     match large_key.split_first()? {
         (0, key) => Some((Cf::Envelope, key)),
         (1, key) => Some((Cf::Payload, key)),

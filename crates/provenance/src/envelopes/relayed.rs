@@ -10,10 +10,10 @@ use cresset_protocol::object::publish_share::PublishShare;
 
 use super::{EnvelopeRetention, EnvelopeSourceLeaf, Envelopes, StatusRow};
 use crate::db::{Batch, Row, StoredBytes, decode_row};
-use crate::error::{Result, StoreError, if_readable};
+use crate::error::{Result, StoreError, skip_if_unreadable};
 use crate::objects::{PayloadReader, payload_context};
 use crate::record::{IDENTITY_KEY, ObjectRecord, ObjectRef, StoreIdentity};
-use crate::schema::{Cf, Key, LogNumber, last_number};
+use crate::schema::{Cf, Key, LogNumber, parse_trailing_number};
 
 /// First key byte of the [`Cf::EnvelopeExpiry`] rows for envelopes that are re-encrypted on demand. Other keys start with a time.
 const RUN: u8 = 0xff;
@@ -50,8 +50,8 @@ impl Envelopes {
                 derived_digests.extend_from_slice(digest.as_bytes());
                 latest_expiry = expires.0.max(latest_expiry);
             } else {
-                batch.hold(Cf::Envelope, digest, &bytes)?;
-                let key = Key::number(expires.0).then(digest.as_bytes());
+                batch.put_stored_bytes(Cf::Envelope, digest, &bytes)?;
+                let key = Key::from_number(expires.0).append(digest.as_bytes());
                 batch.put(Cf::EnvelopeExpiry, key, bytes.len().to_be_bytes());
             }
             let status =
@@ -61,7 +61,11 @@ impl Envelopes {
 
         // The derived envelopes of one batch share one expiry row.
         if let Some(first) = derived_digests.get(..HeaderDigest::LEN) {
-            batch.put(Cf::EnvelopeExpiry, Key::bytes(&[RUN]).then_number(latest_expiry).then(first), &derived_digests);
+            batch.put(
+                Cf::EnvelopeExpiry,
+                Key::from_bytes(&[RUN]).append_number(latest_expiry).append(first),
+                &derived_digests,
+            );
         }
         Ok(())
     }
@@ -75,26 +79,28 @@ impl Envelopes {
     ) -> Result<bool> {
         match status.holding {
             // Only stored bytes count here: this batch replaces the object that the envelope was re-encrypted from.
-            EnvelopeRetention::Foreign if new_source.is_some() => self.db.holds(Cf::Envelope, digest),
+            EnvelopeRetention::Foreign if new_source.is_some() => self.db.has_stored_bytes(Cf::Envelope, digest),
             EnvelopeRetention::Foreign => self.holds_envelope(digest),
             EnvelopeRetention::Own | EnvelopeRetention::Erased | EnvelopeRetention::Kept => Ok(true),
         }
     }
 
     /// Re-encrypts an envelope from its stored object. `None` once that object is erased, replaced or lost.
-    pub(super) fn derive(&self, digest: &HeaderDigest) -> Result<Option<Vec<u8>>> {
+    pub(super) fn reencrypt_envelope(&self, digest: &HeaderDigest) -> Result<Option<Vec<u8>>> {
         let row = self.db.get_row::<StatusRow>(Cf::EnvelopeMeta, digest)?;
         let Some(source) = row.and_then(|row| row.source) else { return Ok(None) };
-        match self.derive_from(digest, &source) {
+        match self.reencrypt_from_source(digest, &source) {
             Err(StoreError::Gap { .. } | StoreError::OutOfRange { .. }) => Ok(None),
-            bytes => if_readable(bytes).map(Option::flatten),
+            bytes => skip_if_unreadable(bytes).map(Option::flatten),
         }
     }
 
     /// Rebuilds an envelope from the log entry and the stored object at `source`. `None` if any part is missing.
-    fn derive_from(&self, digest: &HeaderDigest, source: &EnvelopeSourceLeaf) -> Result<Option<Vec<u8>>> {
+    fn reencrypt_from_source(&self, digest: &HeaderDigest, source: &EnvelopeSourceLeaf) -> Result<Option<Vec<u8>>> {
         let identity = self.db.get_row::<StoreIdentity>(Cf::Meta, IDENTITY_KEY)?;
-        let (Some(identity), Some(log)) = (identity, self.logs.id_of(LogNumber(source.log))) else { return Ok(None) };
+        let (Some(identity), Some(log)) = (identity, self.logs.find_log_id(LogNumber(source.log))) else {
+            return Ok(None);
+        };
 
         // The log has the envelope's header, and the opening that says which object it carried.
         let wire = self.logs.entry(&log, source.index)?.header.unwrap_or_default();
@@ -107,13 +113,13 @@ impl Envelopes {
         let object = ObjectRef { uuid: share.uuid, version: share.version, log, index: source.index };
         let row_key = self.logs.object_key(&object)?;
         let id = self.db.get_row::<ObjectRecord>(Cf::Object, &row_key)?.and_then(|record| record.data_key);
-        let ciphertext = self.db.held(Cf::Payload, &row_key)?;
+        let ciphertext = self.db.get_stored_bytes(Cf::Payload, &row_key)?;
         let (Some(id), Some(ciphertext)) = (id, ciphertext) else { return Ok(None) };
 
         // The object's data key decrypts both the envelope's key and the stored view, which ends with the payload.
-        let cipher = self.keys.data_keys()?.stored_piece_cipher(id, &payload_context(&object))?;
+        let cipher = self.keys.data_keys()?.load_piece_cipher(id, &payload_context(&object))?;
         let key = cipher.open_envelope_key(&source.key.sealed)?;
-        let stored = PayloadReader::open(&self.db, ciphertext, cipher)?.into_whole()?;
+        let stored = PayloadReader::open(&self.db, ciphertext, cipher)?.into_bytes()?;
         let payload = stored.len().checked_sub(source.key.payload_bytes as usize).and_then(|start| stored.get(start..));
         Ok(payload.and_then(|payload| reencrypt(&header, &key, &opening, payload)))
     }
@@ -134,8 +140,8 @@ impl Envelopes {
                 break;
             }
 
-            surplus = surplus.saturating_sub(last_number(&len).unwrap_or(0));
-            batch.let_go(Cf::Envelope, digest)?;
+            surplus = surplus.saturating_sub(parse_trailing_number(&len).unwrap_or(0));
+            batch.delete_stored_bytes(Cf::Envelope, digest)?;
             batch.delete(Cf::EnvelopeMeta, digest);
             batch.delete(Cf::EnvelopeExpiry, &key);
             dropped += 1;
@@ -177,7 +183,7 @@ impl Envelopes {
     }
 
     fn relayed_bytes(&self) -> Result<u64> {
-        self.expiry_rows().map(|row| row.map(|(_, len)| last_number(&len).unwrap_or(0))).sum()
+        self.expiry_rows().map(|row| row.map(|(_, len)| parse_trailing_number(&len).unwrap_or(0))).sum()
     }
 
     /// One row per relayed envelope whose bytes are stored, oldest first.

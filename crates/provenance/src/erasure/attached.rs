@@ -2,17 +2,17 @@
 
 use zeroize::Zeroizing;
 
-use super::{DataKey, DataKeyId, DataKeys, EncryptionContext, damaged, segments, slot_context};
+use super::{DataKey, DataKeyId, DataKeys, EncryptionContext, data_keys_error, segments, slot_context};
 use crate::error::Result;
-use crate::schema::{SLOTS_PER_SEGMENT, last_number};
+use crate::schema::{SLOTS_PER_SEGMENT, parse_trailing_number};
 
 impl DataKeys {
-    pub(crate) fn stored(&self, id: DataKeyId) -> Result<DataKey> {
+    pub(crate) fn load_key(&self, id: DataKeyId) -> Result<DataKey> {
         self.unwrap_slot(id, &self.read_slot(id)?)
     }
 
     /// Loads several keys in one round trip to PostgreSQL. `None` for an erased or damaged key.
-    pub(crate) fn stored_many(&self, ids: &[DataKeyId]) -> Result<Vec<Option<DataKey>>> {
+    pub(crate) fn load_keys(&self, ids: &[DataKeyId]) -> Result<Vec<Option<DataKey>>> {
         if let Some(rows) = &self.rows
             && !ids.is_empty()
         {
@@ -25,13 +25,13 @@ impl DataKeys {
     }
 
     /// For each slot of a segment, whether it holds a key that decrypts. A segment that cannot be read has none.
-    pub(crate) fn intact_slots(&self, segment: u64) -> Vec<bool> {
+    pub(crate) fn find_intact_slots(&self, segment: u64) -> Vec<bool> {
         let slots = match &self.rows {
-            Some(rows) => rows.segment(segment).ok(),
-            None => segments::used_slots(segment, &segments::path(&self.dir, segment)).ok(),
+            Some(rows) => rows.read_segment(segment).ok(),
+            None => segments::read_used_slots(segment, &segments::path(&self.dir, segment)).ok(),
         };
         let mut intact = vec![false; SLOTS_PER_SEGMENT as usize];
-        for (id, slot) in slots.iter().flatten().filter_map(|(id, slot)| Some((last_number(id)?, slot))) {
+        for (id, slot) in slots.iter().flatten().filter_map(|(id, slot)| Some((parse_trailing_number(id)?, slot))) {
             if let Some(is_intact) = intact.get_mut((id % SLOTS_PER_SEGMENT) as usize) {
                 *is_intact = self.unwrap_slot(DataKeyId(id), slot).is_ok();
             }
@@ -41,12 +41,12 @@ impl DataKeys {
 
     fn unwrap_slot(&self, id: DataKeyId, slot: &[u8]) -> Result<DataKey> {
         let key = self.open_sealed(&self.kek, &slot_context(id.0), slot)?;
-        Ok(DataKey(Zeroizing::new(key.as_slice().try_into().map_err(|_| damaged(&self.dir))?)))
+        Ok(DataKey(Zeroizing::new(key.as_slice().try_into().map_err(|_| data_keys_error(&self.dir))?)))
     }
 
     /// Encrypts a secret that is erased together with a payload. The nonce is random, because the secret can be replaced.
     pub(crate) fn seal_attached(&self, key: &DataKey, context: &EncryptionContext, secret: &[u8]) -> Result<Vec<u8>> {
-        self.seal_with_nonce(&self.cipher_of(key)?, &context.whole(), secret)
+        self.seal_with_nonce(&self.create_cipher(key)?, &context.plain_associated_data(), secret)
     }
 
     /// Undoes [`DataKeys::seal_attached`].
@@ -56,6 +56,6 @@ impl DataKeys {
         context: &EncryptionContext,
         sealed: &[u8],
     ) -> Result<Zeroizing<Vec<u8>>> {
-        self.open_sealed(&self.cipher_of(key)?, &context.whole(), sealed)
+        self.open_sealed(&self.create_cipher(key)?, &context.plain_associated_data(), sealed)
     }
 }

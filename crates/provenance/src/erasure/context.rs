@@ -12,7 +12,7 @@ impl EncryptionContext {
     }
 
     /// The associated data for an uncompressed secret stored in one row.
-    pub(crate) fn whole(&self) -> Vec<u8> {
+    pub(crate) fn plain_associated_data(&self) -> Vec<u8> {
         self.associated_data(CiphertextLayout::Whole, PlaintextEncoding::Plain)
     }
 

@@ -9,7 +9,7 @@ use zeroize::Zeroizing;
 
 use super::compression::{compress, decompress};
 use super::context::{CiphertextLayout, PlaintextEncoding};
-use super::{DataKey, DataKeyId, DataKeys, EncryptionContext, TAG_BYTES, damaged, open, seal};
+use super::{DataKey, DataKeyId, DataKeys, EncryptionContext, TAG_BYTES, data_keys_error, open, seal};
 use crate::error::Result;
 
 /// The nonce for a secret that is not split into pieces. It may be constant, because each key encrypts only one secret.
@@ -21,17 +21,17 @@ const ENVELOPE_KEY_NONCE: [u8; NONCE_LEN] = [0xff; NONCE_LEN];
 pub(crate) struct PieceCipher {
     key: LessSafeKey,
     context: EncryptionContext,
-    keys: PathBuf,
+    key_dir: PathBuf,
 }
 
 impl PieceCipher {
     pub(crate) fn seal(&self, number: u32, is_last: bool, plain: &[u8]) -> Result<Vec<u8>> {
-        self.seal_as(CiphertextLayout::Pieces, segment_nonce(number, is_last), plain)
+        self.compress_and_seal(CiphertextLayout::Pieces, segment_nonce(number, is_last), plain)
     }
 
     /// Encrypts a secret in one piece. Consumes the cipher, because further use could repeat the nonce.
     pub(crate) fn seal_whole(self, plain: &[u8]) -> Result<Vec<u8>> {
-        self.seal_as(CiphertextLayout::Whole, WHOLE_NONCE, plain)
+        self.compress_and_seal(CiphertextLayout::Whole, WHOLE_NONCE, plain)
     }
 
     /// Decrypts one piece, whose plaintext has `len` bytes.
@@ -40,40 +40,42 @@ impl PieceCipher {
     /// [`crate::StoreError::DataKeys`] if authentication fails, as for a piece from another position or secret.
     pub(crate) fn open(&self, number: u32, is_last: bool, len: usize, sealed: Vec<u8>) -> Result<Zeroizing<Vec<u8>>> {
         let encoding = if sealed.len() < len + TAG_BYTES { PlaintextEncoding::Lz4 } else { PlaintextEncoding::Plain };
-        let plain = self.open_as(CiphertextLayout::Pieces, encoding, segment_nonce(number, is_last), sealed);
-        plain.ok_or_else(|| damaged(&self.keys))
+        let plain =
+            self.open_and_decompress(CiphertextLayout::Pieces, encoding, segment_nonce(number, is_last), sealed);
+        plain.ok_or_else(|| data_keys_error(&self.key_dir))
     }
 
     /// Reverses [`PieceCipher::seal_whole`]. The encoding is not stored, so both are tried; only one authenticates.
     pub(crate) fn open_whole(&self, sealed: Vec<u8>) -> Result<Zeroizing<Vec<u8>>> {
-        let open = |encoding, sealed| self.open_as(CiphertextLayout::Whole, encoding, WHOLE_NONCE, sealed);
+        let open = |encoding, sealed| self.open_and_decompress(CiphertextLayout::Whole, encoding, WHOLE_NONCE, sealed);
         let plain = open(PlaintextEncoding::Lz4, sealed.clone()).or_else(|| open(PlaintextEncoding::Plain, sealed));
-        plain.ok_or_else(|| damaged(&self.keys))
+        plain.ok_or_else(|| data_keys_error(&self.key_dir))
     }
 
     /// Encrypts the key of the envelope that the secret came in. Call it at most once: the nonce is constant.
     pub(crate) fn seal_envelope_key(&self, key: &ObjectKey) -> Result<Vec<u8>> {
-        seal(&self.key, ENVELOPE_KEY_NONCE, &self.context.whole(), key.reveal()).ok_or_else(|| damaged(&self.keys))
+        seal(&self.key, ENVELOPE_KEY_NONCE, &self.context.plain_associated_data(), key.reveal())
+            .ok_or_else(|| data_keys_error(&self.key_dir))
     }
 
     /// Undoes [`PieceCipher::seal_envelope_key`].
     pub(crate) fn open_envelope_key(&self, sealed: &[u8]) -> Result<ObjectKey> {
-        let key = open(&self.key, ENVELOPE_KEY_NONCE, &self.context.whole(), sealed.to_vec());
-        let key = key.and_then(|key| key.as_slice().try_into().ok()).ok_or_else(|| damaged(&self.keys))?;
+        let key = open(&self.key, ENVELOPE_KEY_NONCE, &self.context.plain_associated_data(), sealed.to_vec());
+        let key = key.and_then(|key| key.as_slice().try_into().ok()).ok_or_else(|| data_keys_error(&self.key_dir))?;
         Ok(ObjectKey::from_revealed_bytes(key))
     }
 
-    fn seal_as(&self, layout: CiphertextLayout, nonce: [u8; NONCE_LEN], plain: &[u8]) -> Result<Vec<u8>> {
+    fn compress_and_seal(&self, layout: CiphertextLayout, nonce: [u8; NONCE_LEN], plain: &[u8]) -> Result<Vec<u8>> {
         let seal = |encoding, bytes| seal(&self.key, nonce, &self.context.associated_data(layout, encoding), bytes);
         let compressed = compress(plain);
         let sealed = match &compressed {
             Some(compressed) => seal(PlaintextEncoding::Lz4, compressed.as_slice()),
             None => seal(PlaintextEncoding::Plain, plain),
         };
-        sealed.ok_or_else(|| damaged(&self.keys))
+        sealed.ok_or_else(|| data_keys_error(&self.key_dir))
     }
 
-    fn open_as(
+    fn open_and_decompress(
         &self,
         layout: CiphertextLayout,
         encoding: PlaintextEncoding,
@@ -91,14 +93,14 @@ impl PieceCipher {
 impl DataKeys {
     /// A cipher for writing, under a key that is not persisted yet.
     pub(crate) fn piece_cipher(&self, key: &DataKey, context: &EncryptionContext) -> Result<PieceCipher> {
-        Ok(PieceCipher { key: self.cipher_of(key)?, context: context.clone(), keys: self.dir.clone() })
+        Ok(PieceCipher { key: self.create_cipher(key)?, context: context.clone(), key_dir: self.dir.clone() })
     }
 
     /// A cipher for reading, under a stored key.
     ///
     /// # Errors
     /// As [`DataKeys::decrypt`].
-    pub(crate) fn stored_piece_cipher(&self, id: DataKeyId, context: &EncryptionContext) -> Result<PieceCipher> {
-        self.piece_cipher(&self.stored(id)?, context)
+    pub(crate) fn load_piece_cipher(&self, id: DataKeyId, context: &EncryptionContext) -> Result<PieceCipher> {
+        self.piece_cipher(&self.load_key(id)?, context)
     }
 }

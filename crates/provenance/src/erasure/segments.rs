@@ -10,7 +10,7 @@ use aws_lc_rs::aead::NONCE_LEN;
 use minicbor::{Decode, Encode};
 
 use crate::error::{Result, StoreError};
-use crate::files::{entries, private, sync_folder};
+use crate::files::{list_entries, private_write_options, sync_folder};
 use crate::schema::SLOTS_PER_SEGMENT;
 
 /// Names one data key; never re-used.
@@ -29,7 +29,7 @@ pub(super) const ERASED: u8 = 0xff;
 /// The segments in a directory, by number. A missing directory has none.
 pub(crate) fn list(dir: &Path) -> Result<BTreeMap<u64, PathBuf>> {
     let mut segments = BTreeMap::new();
-    for entry in entries(dir)? {
+    for entry in list_entries(dir)? {
         let is_segment = |name: &&str| name.len() == SEGMENT_DIGITS && name.bytes().all(|b| b.is_ascii_digit());
         let number = entry.file_name().to_str().filter(is_segment).and_then(|name| name.parse::<u64>().ok());
         segments.extend(number.map(|number| (number, entry.path())));
@@ -49,9 +49,11 @@ pub(crate) fn read_slot(dir: &Path, id: DataKeyId) -> Result<[u8; SLOT_BYTES]> {
     let path = path(dir, id.0 / SLOTS_PER_SEGMENT);
     let mut slot = [0; SLOT_BYTES];
     match File::open(&path).and_then(|file| file.read_exact_at(&mut slot, slot_offset(id.0))) {
-        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::UnexpectedEof) => Err(damaged(dir)),
-        Err(error) => Err(StoreError::io(&path)(error)),
-        Ok(()) => holding_a_key(dir, slot),
+        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::UnexpectedEof) => {
+            Err(data_keys_error(dir))
+        }
+        Err(error) => Err(StoreError::from_io(&path)(error)),
+        Ok(()) => require_key_in_slot(dir, slot),
     }
 }
 
@@ -75,17 +77,17 @@ pub(super) fn read_slots(dir: &Path, ids: &[DataKeyId]) -> Vec<Option<[u8; SLOT_
     slots
 }
 
-pub(super) fn holding_a_key(dir: &Path, slot: [u8; SLOT_BYTES]) -> Result<[u8; SLOT_BYTES]> {
+pub(super) fn require_key_in_slot(dir: &Path, slot: [u8; SLOT_BYTES]) -> Result<[u8; SLOT_BYTES]> {
     match slot {
         _ if is_filled_with(&slot, ERASED) => Err(StoreError::Erased),
-        _ if is_filled_with(&slot, 0) => Err(damaged(dir)),
+        _ if is_filled_with(&slot, 0) => Err(data_keys_error(dir)),
         _ => Ok(slot),
     }
 }
 
 /// Returns (big-endian key id, slot bytes) for each slot of a key file that holds a key or an erasure marker.
-pub(crate) fn used_slots(segment: u64, path: &Path) -> Result<Vec<(Vec<u8>, Vec<u8>)>> {
-    let bytes = std::fs::read(path).map_err(StoreError::io(path))?;
+pub(crate) fn read_used_slots(segment: u64, path: &Path) -> Result<Vec<(Vec<u8>, Vec<u8>)>> {
+    let bytes = std::fs::read(path).map_err(StoreError::from_io(path))?;
     let slots = (segment * SLOTS_PER_SEGMENT..(segment + 1) * SLOTS_PER_SEGMENT).zip(bytes.as_chunks::<SLOT_BYTES>().0);
     let used = slots.filter(|(_, slot)| !is_filled_with(*slot, 0));
     Ok(used.map(|(id, slot)| (id.to_be_bytes().to_vec(), slot.to_vec())).collect())
@@ -97,19 +99,20 @@ pub(crate) fn write_slots(dir: &Path, slots: &[(u64, &[u8])]) -> Result<()> {
         let Some((first, _)) = segment.first() else { continue };
         let path = path(dir, first / SLOTS_PER_SEGMENT);
         let is_new = !path.exists();
-        let file = private().create(true).truncate(false).open(&path).map_err(StoreError::io(&path))?;
+        let file =
+            private_write_options().create(true).truncate(false).open(&path).map_err(StoreError::from_io(&path))?;
         if is_new {
             let blank = vec![0; SLOTS_PER_SEGMENT as usize * SLOT_BYTES];
-            file.write_all_at(&blank, 0).and_then(|()| file.sync_all()).map_err(StoreError::io(&path))?;
+            file.write_all_at(&blank, 0).and_then(|()| file.sync_all()).map_err(StoreError::from_io(&path))?;
             sync_folder(dir)?;
         }
 
         for run in segment.chunk_by(|a, b| a.0 + 1 == b.0) {
             let Some((first, _)) = run.first() else { continue };
             let bytes: Vec<u8> = run.iter().flat_map(|(_, slot)| slot.iter().copied()).collect();
-            file.write_all_at(&bytes, slot_offset(*first)).map_err(StoreError::io(&path))?;
+            file.write_all_at(&bytes, slot_offset(*first)).map_err(StoreError::from_io(&path))?;
         }
-        file.sync_data().map_err(StoreError::io(&path))?;
+        file.sync_data().map_err(StoreError::from_io(&path))?;
     }
     Ok(())
 }
@@ -132,6 +135,6 @@ pub(super) fn slot_offset(id: u64) -> u64 {
     (id % SLOTS_PER_SEGMENT) * SLOT_BYTES as u64
 }
 
-pub(super) fn damaged(dir: &Path) -> StoreError {
+pub(super) fn data_keys_error(dir: &Path) -> StoreError {
     StoreError::DataKeys { path: dir.to_owned() }
 }

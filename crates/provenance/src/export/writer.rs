@@ -47,7 +47,7 @@ impl UnfinishedBundle {
     pub fn finish(mut self) -> Result<BundleManifest> {
         self.writer.add_unlisted(MANIFEST_PATH, &self.encoded)?;
         if let BundleSink::Archive(archive) = &mut self.writer.sink {
-            archive.finish().map_err(StoreError::io(&archive.path))?;
+            archive.finish().map_err(StoreError::from_io(&archive.path))?;
         }
         Ok(self.manifest)
     }
@@ -68,11 +68,11 @@ impl BundleWriter {
     pub(super) fn create(destination: BundleDestination<'_>, created: UnixSeconds, mode: u32) -> Result<Self> {
         let sink = match destination {
             BundleDestination::Archive(path) => {
-                BundleSink::Archive(Archive::create(path, created, mode).map_err(StoreError::io(path))?)
+                BundleSink::Archive(Archive::create(path, created, mode).map_err(StoreError::from_io(path))?)
             }
             BundleDestination::Directory(dir) => {
-                std::fs::create_dir_all(dir).map_err(StoreError::io(dir))?;
-                if std::fs::read_dir(dir).map_err(StoreError::io(dir))?.next().is_some() {
+                std::fs::create_dir_all(dir).map_err(StoreError::from_io(dir))?;
+                if std::fs::read_dir(dir).map_err(StoreError::from_io(dir))?.next().is_some() {
                     return Err(StoreError::Foreign { what: "file; export to an empty directory" });
                 }
                 BundleSink::Directory(dir.to_owned())
@@ -96,18 +96,18 @@ impl BundleWriter {
             return Err(StoreError::Inconsistent { what: "bundle path" });
         }
         match &mut self.sink {
-            BundleSink::Archive(archive) => archive.append(path, content).map_err(StoreError::io(&archive.path)),
+            BundleSink::Archive(archive) => archive.append(path, content).map_err(StoreError::from_io(&archive.path)),
             BundleSink::Directory(dir) => {
                 let full = dir.join(path);
                 let parent = full.parent().unwrap_or(dir);
-                std::fs::create_dir_all(parent).map_err(StoreError::io(parent))?;
-                std::fs::write(&full, content).map_err(StoreError::io(&full))
+                std::fs::create_dir_all(parent).map_err(StoreError::from_io(parent))?;
+                std::fs::write(&full, content).map_err(StoreError::from_io(&full))
             }
         }
     }
 
     /// Completes a manifest with the files that were added.
-    pub(super) fn list_in(mut self, mut manifest: BundleManifest) -> Result<UnfinishedBundle> {
+    pub(super) fn complete_manifest(mut self, mut manifest: BundleManifest) -> Result<UnfinishedBundle> {
         manifest.files = std::mem::take(&mut self.files);
         manifest.files.sort_unstable_by(|a, b| a.path.cmp(&b.path));
         let encoded = manifest.to_bytes();

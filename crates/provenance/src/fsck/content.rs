@@ -15,9 +15,9 @@ use crate::envelopes::{EnvelopeRetention, StatusRow};
 use crate::erasure::DataKeyId;
 use crate::error::{Result, StoreError};
 use crate::large::CiphertextReader;
-use crate::logs::leaf_index::{by_hash, by_header, log_of_header_key};
+use crate::logs::leaf_index::{hash_index_key, header_index_key, parse_log_number};
 use crate::record::{EncryptedItem, ObjectRecord, ObjectRef};
-use crate::schema::{Cf, Key, LogNumber, last_number};
+use crate::schema::{Cf, Key, LogNumber, parse_trailing_number};
 use crate::store::Store;
 
 /// The index rows and log sizes implied by the leaves.
@@ -38,15 +38,15 @@ impl IndexChecksum {
     pub(super) fn add(&mut self, log: LogNumber, index: LeafIndex, leaf: &Leaf, has_header: bool) {
         self.add_hash(log, index, &leaf.hash());
         if has_header {
-            self.row(Cf::LeafByHeader, by_header(leaf.binding.as_bytes(), log, index).as_ref());
+            self.add_row(Cf::LeafByHeader, header_index_key(leaf.binding.as_bytes(), log, index).as_ref());
         }
     }
 
     pub(super) fn add_hash(&mut self, log: LogNumber, index: LeafIndex, hash: &NodeHash) {
-        self.row(Cf::LeafByHash, by_hash(log, hash.as_bytes(), index).as_ref());
+        self.add_row(Cf::LeafByHash, hash_index_key(log, hash.as_bytes(), index).as_ref());
     }
 
-    fn row(&mut self, cf: Cf, key: &[u8]) {
+    fn add_row(&mut self, cf: Cf, key: &[u8]) {
         let mut hasher = DefaultHasher::new();
         hasher.write(cf.name().as_bytes());
         hasher.write(key);
@@ -55,19 +55,24 @@ impl IndexChecksum {
     }
 }
 
-pub(super) fn check(store: &Store, plan: &FsckOptions<'_>, expected: &ExpectedIndexes, report: &mut FsckReport) {
-    if indexes(store, expected).is_none_or(|found| found != expected.indexes) {
+pub(super) fn check_indexes_and_content(
+    store: &Store,
+    plan: &FsckOptions<'_>,
+    expected: &ExpectedIndexes,
+    report: &mut FsckReport,
+) {
+    if checksum_stored_indexes(store, expected).is_none_or(|found| found != expected.indexes) {
         report.add(WRONG_INDEX);
     }
-    envelopes(store, plan, report);
-    objects(store, plan, report);
+    check_envelopes(store, plan, report);
+    check_objects(store, plan, report);
     // Rows that cannot be read at all are reported below.
     if store.check_documents().is_ok() && store.unreadable().documents > 0 {
-        report.add(StoreFinding::lost(Cf::Document.name()));
+        report.add(StoreFinding::for_lost_rows(Cf::Document.name()));
     }
     for cf in Cf::ALL.iter().filter(|cf| !LOOKED_AT.contains(cf)) {
         if let Some(Err(fault)) = store.db.scan(*cf, &[], None).find(Result::is_err) {
-            report.add(StoreFinding::rows(cf.name(), &fault));
+            report.add(StoreFinding::from_read_error(cf.name(), &fault));
         }
     }
 }
@@ -92,15 +97,15 @@ const LOOKED_AT: [Cf; 13] = [
 ];
 
 /// The checksum of the stored index rows, excluding leaves appended during the check. `None` if a row is unreadable.
-fn indexes(store: &Store, expected: &ExpectedIndexes) -> Option<IndexChecksum> {
+fn checksum_stored_indexes(store: &Store, expected: &ExpectedIndexes) -> Option<IndexChecksum> {
     let mut found = IndexChecksum::default();
     for cf in [Cf::LeafByHash, Cf::LeafByHeader] {
         for row in store.db.scan(cf, &[], None) {
             let (key, _) = row.ok()?;
-            let log = if cf == Cf::LeafByHash { key.first_chunk::<4>().copied() } else { log_of_header_key(&key) };
+            let log = if cf == Cf::LeafByHash { key.first_chunk::<4>().copied() } else { parse_log_number(&key) };
             let log = LogNumber(u32::from_be_bytes(log?));
-            if expected.extents.get(&log).is_none_or(|extent| last_number(&key) < Some(*extent)) {
-                found.row(cf, &key);
+            if expected.extents.get(&log).is_none_or(|extent| parse_trailing_number(&key) < Some(*extent)) {
+                found.add_row(cf, &key);
             }
         }
     }
@@ -108,11 +113,11 @@ fn indexes(store: &Store, expected: &ExpectedIndexes) -> Option<IndexChecksum> {
 }
 
 /// Checks that every stored envelope can be read and matches its header in the log.
-fn envelopes(store: &Store, options: &FsckOptions<'_>, report: &mut FsckReport) {
+fn check_envelopes(store: &Store, options: &FsckOptions<'_>, report: &mut FsckReport) {
     for row in store.db.scan(Cf::EnvelopeMeta, &[], None) {
         let (digest, status) = match row.and_then(decode_envelope_status) {
             Ok(decoded) => decoded,
-            Err(error) => return report.add(StoreFinding::rows(Cf::EnvelopeMeta.name(), &error)),
+            Err(error) => return report.add(StoreFinding::from_read_error(Cf::EnvelopeMeta.name(), &error)),
         };
         if status.holding == EnvelopeRetention::Erased {
             continue;
@@ -145,35 +150,35 @@ fn find_envelope_damage(store: &Store, options: &FsckOptions<'_>, digest: &Heade
     let body = match store.envelopes.envelope_reader(digest) {
         Ok(Some(body)) => body,
         Ok(None) => return Some(DamageKind::Missing),
-        Err(error) => return Some(DamageKind::of(&error)),
+        Err(error) => return Some(DamageKind::from_error(&error)),
     };
 
-    match is_body_of(store, options, digest, body) {
+    match body_matches_header(store, options, digest, body) {
         Ok(true) => None,
         Ok(false) => Some(DamageKind::Wrong),
-        Err(error) => Some(DamageKind::of(&error)),
+        Err(error) => Some(DamageKind::from_error(&error)),
     }
 }
 
 /// A directly delivered envelope has no header in the log, so only RocksDB's checksum covers it.
-fn is_body_of(
+fn body_matches_header(
     store: &Store,
     plan: &FsckOptions<'_>,
     digest: &HeaderDigest,
     mut body: CiphertextReader<'_>,
 ) -> Result<bool> {
-    let Some(header) = header_of(store, plan, digest) else {
-        body.each(|_| {})?;
+    let Some(header) = find_header(store, plan, digest) else {
+        body.for_each_piece(|_| {})?;
         return Ok(true);
     };
 
     let mut digester = header.terms().layout().digester();
-    body.each(|bytes| digester.update(bytes))?;
+    body.for_each_piece(|bytes| digester.update(bytes))?;
     Ok(header.check_digested(digester).is_ok())
 }
 
 /// Also `None` for a header of an unknown future version, which is still replicated.
-fn header_of(store: &Store, plan: &FsckOptions<'_>, digest: &HeaderDigest) -> Option<EnvelopeHeader> {
+fn find_header(store: &Store, plan: &FsckOptions<'_>, digest: &HeaderDigest) -> Option<EnvelopeHeader> {
     let (log, index) = store.logs.locate_header(digest).ok()??;
     EnvelopeHeader::from_wire(&store.logs.entry(&log, index).ok()?.header?, &plan.consortium, &log).ok()
 }
@@ -184,17 +189,17 @@ fn lacks_entry(store: &Store, key: &[u8]) -> bool {
     let is_live = || {
         store.db.get_row::<ObjectRecord>(Cf::Object, key).ok().flatten().and_then(|record| record.data_key).is_some()
     };
-    rebuild::lacks_entry(&store.db, &Key::bytes(key)).unwrap_or(false) && is_live()
+    rebuild::lacks_entry(&store.db, &Key::from_bytes(key)).unwrap_or(false) && is_live()
 }
 
 /// Checks that every object that was not erased has a catalog entry and a readable payload.
-fn objects(store: &Store, options: &FsckOptions<'_>, report: &mut FsckReport) {
+fn check_objects(store: &Store, options: &FsckOptions<'_>, report: &mut FsckReport) {
     let mut is_catalog_sound = true;
     for row in store.db.scan(Cf::Object, &[], None) {
         let decoded = row.and_then(|(key, value)| Ok((key, decode_row::<ObjectRecord>(Cf::Object, &value)?)));
         let (key, record) = match decoded {
             Ok(decoded) => decoded,
-            Err(error) => return report.add(StoreFinding::rows(Cf::Object.name(), &error)),
+            Err(error) => return report.add(StoreFinding::from_read_error(Cf::Object.name(), &error)),
         };
         report.objects += 1;
         (options.progress)(FsckProgress { part: "objects", done: report.objects, total: None });
@@ -208,15 +213,15 @@ fn objects(store: &Store, options: &FsckOptions<'_>, report: &mut FsckReport) {
         }
 
         let checked = check_payload(store, &object, &key, id);
-        store.keys.note_read(EncryptedItem::Object(object), &checked);
+        store.keys.record_read_outcome(EncryptedItem::Object(object), &checked);
         let fault = match checked {
             // Erased after the backup that this database came from: a repair must not bring it back.
             Ok(()) | Err(StoreError::Erased) => continue,
             Err(StoreError::PayloadLost) => DamageKind::Missing,
-            Err(fault) => DamageKind::of(&fault),
+            Err(fault) => DamageKind::from_error(&fault),
         };
 
-        let remedy = lost_object_remedy(store, options, &object.log, object.index);
+        let remedy = choose_repair_for_lost_object(store, options, &object.log, object.index);
         let range = Some(object.index.0..object.index.0 + 1);
         report.add(StoreFinding { log: Some(object.log), part: StorePart::Objects, range, fault, remedy });
     }
@@ -226,11 +231,11 @@ fn objects(store: &Store, options: &FsckOptions<'_>, report: &mut FsckReport) {
 fn check_payload(store: &Store, object: &ObjectRef, row_key: &[u8], data_key: DataKeyId) -> Result<()> {
     if store.keys.data_keys().is_ok() {
         let Some(payload) = store.objects.read_payload(object)? else { return Ok(()) };
-        return payload.check();
+        return payload.authenticate();
     }
 
     store.keys.check_locked_key(data_key)?;
-    if !store.db.holds(Cf::Payload, row_key)? {
+    if !store.db.has_stored_bytes(Cf::Payload, row_key)? {
         return Err(StoreError::PayloadLost);
     }
     Ok(())
@@ -238,7 +243,7 @@ fn check_payload(store: &Store, object: &ObjectRef, row_key: &[u8], data_key: Da
 
 /// The remedy for a lost object. An announced view can be decrypted again from its envelope, but a directly delivered one cannot.
 /// This hub's own objects are recovered from the views that other hubs received.
-fn lost_object_remedy(store: &Store, plan: &FsckOptions<'_>, log: &LogId, index: LeafIndex) -> RepairAction {
+fn choose_repair_for_lost_object(store: &Store, plan: &FsckOptions<'_>, log: &LogId, index: LeafIndex) -> RepairAction {
     let is_possible = match store.logs.entry(log, index) {
         _ if *log == plan.own => was_shared(store, log, index),
         Ok(entry) => entry.header.is_some(),

@@ -15,9 +15,9 @@ use super::{FsckOptions, FsckProgress};
 use crate::db::decode_row;
 use crate::error::{Result, StoreError};
 use crate::logs::bundles::StoredRow;
-use crate::logs::tree::{BUNDLE_LEAVES, EdgeTiles, hashes_in_tree, stored_tile};
+use crate::logs::tree::{BUNDLE_LEAVES, EdgeTiles, read_full_tile, read_hashes_from_tiles};
 use crate::logs::{LogRecord, StoredHead};
-use crate::schema::{Cf, Key, LogNumber, last_number};
+use crate::schema::{Cf, Key, LogNumber, parse_trailing_number};
 use crate::store::Store;
 
 /// Attempts to read a consistent state of this hub's log. The reads are not atomic, so they can race with the writer.
@@ -25,7 +25,7 @@ const STATE_READS: u8 = 8;
 
 /// Checks one log by rebuilding its Merkle tree from the stored leaves. Adds damage to `report`, and the index rows
 /// that the leaves imply to `expected`.
-pub(super) fn check(
+pub(super) fn check_log(
     store: &Store,
     options: &FsckOptions<'_>,
     record: &LogRecord,
@@ -35,39 +35,41 @@ pub(super) fn check(
     let number = LogNumber(record.number);
     let mut checker = LogChecker {
         store,
-        plan: options,
+        options,
         record,
         number,
         is_own: record.id == options.own,
         heads: BTreeMap::new(),
         frontier: Frontier::new(),
         edges: EdgeTiles::default(),
-        agreed: TreeSize(0),
+        verified_size: TreeSize(0),
         report,
-        beside: expected,
+        expected,
     };
     checker.read_heads();
 
     // The writer updates both atomically. Leaves appended later are not checked.
     let commit = store.db.lock_commit();
-    let extent = extent(store, number);
+    let extent = apparent_log_size(store, number);
     let edges = EdgeTiles::load(&store.db, number);
     drop(commit);
-    checker.beside.extents.insert(number, extent);
+    checker.expected.extents.insert(number, extent);
 
     for first in (0..extent).step_by(usize::try_from(BUNDLE_LEAVES).unwrap_or(usize::MAX)) {
-        let can_continue = checker.bundle(first..extent.min(first + BUNDLE_LEAVES));
+        let can_continue = checker.check_bundle(first..extent.min(first + BUNDLE_LEAVES));
         if !can_continue {
             return;
         }
         (options.progress)(FsckProgress { part: &record.origin, done: checker.frontier.size().0, total: Some(extent) });
     }
-    checker.end(edges);
+    checker.check_end_of_log(edges);
 }
 
 /// The apparent size of a log: the largest one implied by its stored leaves or its partial Merkle tiles.
-pub(super) fn extent(store: &Store, number: LogNumber) -> u64 {
-    let last = |cf| store.db.last_key(cf, Key::log(number).as_ref()).ok().flatten().and_then(|key| last_number(&key));
+pub(super) fn apparent_log_size(store: &Store, number: LogNumber) -> u64 {
+    let last = |cf| {
+        store.db.last_key(cf, Key::from_log(number).as_ref()).ok().flatten().and_then(|key| parse_trailing_number(&key))
+    };
     let bundles = last(Cf::Bundle).map_or(0, |bundle| (bundle + 1) * BUNDLE_LEAVES);
     let tail = last(Cf::Tail).map_or(0, |index| index + 1);
     let edges = EdgeTiles::load(&store.db, number).map_or(0, |edges| edges.size().0);
@@ -84,7 +86,7 @@ enum HashSource {
 
 struct LogChecker<'a> {
     store: &'a Store,
-    plan: &'a FsckOptions<'a>,
+    options: &'a FsckOptions<'a>,
     record: &'a LogRecord,
     number: LogNumber,
     is_own: bool,
@@ -92,35 +94,37 @@ struct LogChecker<'a> {
     frontier: Frontier,
     edges: EdgeTiles,
     /// The largest signed size that matches the leaves, and to which the log can be truncated.
-    agreed: TreeSize,
+    verified_size: TreeSize,
     report: &'a mut FsckReport,
-    beside: &'a mut ExpectedIndexes,
+    expected: &'a mut ExpectedIndexes,
 }
 
 impl LogChecker<'_> {
-    fn find(&mut self, part: StorePart, range: Option<Range<u64>>, fault: DamageKind, remedy: RepairAction) {
+    fn add_finding(&mut self, part: StorePart, range: Option<Range<u64>>, fault: DamageKind, remedy: RepairAction) {
         self.report.add(StoreFinding { log: Some(self.record.id), part, range, fault, remedy });
     }
 
     fn read_heads(&mut self) {
-        for row in self.store.db.scan(Cf::Checkpoint, Key::log(self.number).as_ref(), None) {
+        for row in self.store.db.scan(Cf::Checkpoint, Key::from_log(self.number).as_ref(), None) {
             match row.and_then(|(_, value)| decode_row::<StoredHead>(Cf::Checkpoint, &value)) {
                 Ok(head) if note_matches_head(&head) => drop(self.heads.insert(head.head.size.0, head)),
-                Ok(_) => self.find(StorePart::Heads, None, DamageKind::Wrong, RepairAction::Compute),
-                Err(fault) => self.find(StorePart::Heads, None, DamageKind::of(&fault), RepairAction::Compute),
+                Ok(_) => self.add_finding(StorePart::Heads, None, DamageKind::Wrong, RepairAction::Compute),
+                Err(fault) => {
+                    self.add_finding(StorePart::Heads, None, DamageKind::from_error(&fault), RepairAction::Compute)
+                }
             }
         }
     }
 
     /// Checks up to 256 leaves. Returns `false` if later leaves cannot be checked.
-    fn bundle(&mut self, range: Range<u64>) -> bool {
-        let fault = match self.store.logs.stored_rows(self.number, range.clone()) {
+    fn check_bundle(&mut self, range: Range<u64>) -> bool {
+        let fault = match self.store.logs.read_leaf_rows(self.number, range.clone()) {
             Ok(rows) => {
                 let hashes = rows.iter().map(|row| row.leaf.hash()).collect();
-                self.entries(&range, rows);
-                return self.tree(hashes, HashSource::Leaves);
+                self.check_entries(&range, rows);
+                return self.extend_and_check_tree(hashes, HashSource::Leaves);
             }
-            Err(fault) => DamageKind::of(&fault),
+            Err(fault) => DamageKind::from_error(&fault),
         };
 
         // The leaves are damaged. A full bundle can be fetched again, provided that the tree still has the hashes to verify
@@ -128,20 +132,20 @@ impl LogChecker<'_> {
         let is_full = range.end - range.start == BUNDLE_LEAVES;
         let signed_size = self.largest_signed_size();
         let can_fetch = is_full && (!self.is_own || range.end <= signed_size);
-        let hashes = match hashes_in_tree(&self.store.db, self.number, &range) {
+        let hashes = match read_hashes_from_tiles(&self.store.db, self.number, &range) {
             Some(hashes) if can_fetch => hashes,
             _ => {
-                let remedy = self.cut_back(range.start);
-                self.find(StorePart::Leaves, Some(range), fault, remedy);
+                let remedy = self.truncation_action(range.start);
+                self.add_finding(StorePart::Leaves, Some(range), fault, remedy);
                 return false;
             }
         };
 
         for (index, hash) in (range.start..).zip(&hashes) {
-            self.beside.indexes.add_hash(self.number, LeafIndex(index), hash);
+            self.expected.indexes.add_hash(self.number, LeafIndex(index), hash);
         }
-        self.find(StorePart::Leaves, Some(range), fault, RepairAction::Fetch);
-        self.tree(hashes, HashSource::Tiles)
+        self.add_finding(StorePart::Leaves, Some(range), fault, RepairAction::Fetch);
+        self.extend_and_check_tree(hashes, HashSource::Tiles)
     }
 
     fn largest_signed_size(&self) -> u64 {
@@ -150,12 +154,17 @@ impl LogChecker<'_> {
     }
 
     /// Checks leaves against their envelope headers, commitment openings and auditor-only data.
-    fn entries(&mut self, range: &Range<u64>, rows: Vec<StoredRow>) {
-        let openings = match self.openings(range) {
+    fn check_entries(&mut self, range: &Range<u64>, rows: Vec<StoredRow>) {
+        let openings = match self.read_openings(range) {
             Ok(openings) => openings,
             Err(fault) => {
                 let remedy = if self.is_own { RepairAction::Backup } else { RepairAction::Receive };
-                return self.find(StorePart::Openings, Some(range.clone()), DamageKind::of(&fault), remedy);
+                return self.add_finding(
+                    StorePart::Openings,
+                    Some(range.clone()),
+                    DamageKind::from_error(&fault),
+                    remedy,
+                );
             }
         };
 
@@ -164,7 +173,7 @@ impl LogChecker<'_> {
         }
 
         // Only this hub's current and former logs have audit parts.
-        self.audit_parts(range, &openings);
+        self.check_audit_parts(range, &openings);
     }
 
     /// Checks one leaf against its envelope header and its commitment opening.
@@ -177,30 +186,30 @@ impl LogChecker<'_> {
         // A private opening can be recovered only from the envelope that carried it, or from a backup.
         if !is_public
             && let Some(opening) = opening
-            && opening.check(&self.plan.consortium, &self.record.id, &leaf).is_err()
+            && opening.check(&self.options.consortium, &self.record.id, &leaf).is_err()
         {
             let remedy = if row.header.is_none() { RepairAction::Backup } else { RepairAction::Receive };
-            self.find(StorePart::Openings, Some(index..index + 1), DamageKind::Wrong, remedy);
+            self.add_finding(StorePart::Openings, Some(index..index + 1), DamageKind::Wrong, remedy);
         }
-        self.beside.indexes.add(self.number, LeafIndex(index), &leaf, row.header.is_some());
+        self.expected.indexes.add(self.number, LeafIndex(index), &leaf, row.header.is_some());
 
         // The header and a public opening are replicated with the leaf, so peers have them.
         let public_opening = if is_public { opening.cloned() } else { None };
         let entry = Entry { leaf, header: row.header, opening: public_opening };
-        if entry.check(&self.plan.consortium, &self.record.id).is_err() {
+        if entry.check(&self.options.consortium, &self.record.id).is_err() {
             let lacks_opening = is_public && opening.is_none();
             let part = if lacks_opening { StorePart::Openings } else { StorePart::Leaves };
             let fault = if lacks_opening { DamageKind::Missing } else { DamageKind::Wrong };
-            self.find(part, Some(index..index + 1), fault, RepairAction::Fetch);
+            self.add_finding(part, Some(index..index + 1), fault, RepairAction::Fetch);
         }
     }
 
-    fn openings(&self, range: &Range<u64>) -> Result<BTreeMap<u64, Opening>> {
-        let start = Key::leaf(self.number, LeafIndex(range.start));
+    fn read_openings(&self, range: &Range<u64>) -> Result<BTreeMap<u64, Opening>> {
+        let start = Key::from_leaf(self.number, LeafIndex(range.start));
         let mut openings = BTreeMap::new();
-        for row in self.store.db.scan(Cf::Opening, Key::log(self.number).as_ref(), Some(start.as_ref())) {
+        for row in self.store.db.scan(Cf::Opening, Key::from_log(self.number).as_ref(), Some(start.as_ref())) {
             let (key, value) = row?;
-            let index = last_number(&key).ok_or(StoreError::Inconsistent { what: "opening" })?;
+            let index = parse_trailing_number(&key).ok_or(StoreError::Inconsistent { what: "opening" })?;
             if index >= range.end {
                 break;
             }
@@ -210,7 +219,7 @@ impl LogChecker<'_> {
     }
 
     /// Checks the auditor-only data of the leaves in `range` against their commitment openings.
-    fn audit_parts(&mut self, range: &Range<u64>, openings: &BTreeMap<u64, Opening>) {
+    fn check_audit_parts(&mut self, range: &Range<u64>, openings: &BTreeMap<u64, Opening>) {
         let mut from = LeafIndex(range.start);
         loop {
             // Read one at a time, because a release's decision table can take megabytes.
@@ -220,7 +229,12 @@ impl LogChecker<'_> {
                 Ok(_) => return,
                 Err(error) => {
                     let unread = from.0..range.end;
-                    self.find(StorePart::AuditParts, Some(unread), DamageKind::of(&error), RepairAction::Backup);
+                    self.add_finding(
+                        StorePart::AuditParts,
+                        Some(unread),
+                        DamageKind::from_error(&error),
+                        RepairAction::Backup,
+                    );
                     return;
                 }
             };
@@ -228,7 +242,12 @@ impl LogChecker<'_> {
 
             let matches_opening = openings.get(&index).is_some_and(|opening| audit.check(opening).is_ok());
             if !matches_opening {
-                self.find(StorePart::AuditParts, Some(index..index + 1), DamageKind::Wrong, RepairAction::Backup);
+                self.add_finding(
+                    StorePart::AuditParts,
+                    Some(index..index + 1),
+                    DamageKind::Wrong,
+                    RepairAction::Backup,
+                );
                 if from.0 == range.end {
                     return;
                 }
@@ -237,13 +256,13 @@ impl LogChecker<'_> {
     }
 
     /// Appends hashes and compares the tree with stored tiles and heads. Returns `false` if a signed root does not match.
-    fn tree(&mut self, hashes: Vec<NodeHash>, source: HashSource) -> bool {
+    fn extend_and_check_tree(&mut self, hashes: Vec<NodeHash>, source: HashSource) -> bool {
         let mut wrong_tiles = false;
         for hash in hashes {
             self.frontier.append(hash);
             // The callback gets each tile that this hash completes.
             self.edges.push(hash, &mut |level, tile, tile_hashes| {
-                let stored = stored_tile(&self.store.db, self.number, level, tile);
+                let stored = read_full_tile(&self.store.db, self.number, level, tile);
                 wrong_tiles |= !matches!(stored, Ok(Some(stored)) if stored == tile_hashes);
             });
 
@@ -253,33 +272,33 @@ impl LogChecker<'_> {
             if head.head.root == self.frontier.root() {
                 // The log cannot be truncated inside a bundle whose leaves are damaged.
                 if source == HashSource::Leaves || size.0.is_multiple_of(BUNDLE_LEAVES) {
-                    self.agreed = size;
+                    self.verified_size = size;
                 }
-            } else if (self.plan.is_signed)(&self.record.id, head) {
+            } else if (self.options.is_signed)(&self.record.id, head) {
                 // The head is authentic, so the leaves since the last matching head are wrong.
-                let remedy = self.cut_back(self.agreed.0);
-                self.find(StorePart::Leaves, Some(self.agreed.0..size.0), DamageKind::Wrong, remedy);
+                let remedy = self.truncation_action(self.verified_size.0);
+                self.add_finding(StorePart::Leaves, Some(self.verified_size.0..size.0), DamageKind::Wrong, remedy);
                 return false;
             } else {
-                self.find(StorePart::Heads, Some(size.0..size.0), DamageKind::Wrong, RepairAction::Compute);
+                self.add_finding(StorePart::Heads, Some(size.0..size.0), DamageKind::Wrong, RepairAction::Compute);
             }
         }
 
         if wrong_tiles {
-            self.find(StorePart::Tiles, None, DamageKind::Wrong, RepairAction::Compute);
+            self.add_finding(StorePart::Tiles, None, DamageKind::Wrong, RepairAction::Compute);
         }
         true
     }
 
     /// A mirror can be truncated anywhere, but this hub's log only at a signed size. It is then treated as restored from a backup.
-    fn cut_back(&self, at: u64) -> RepairAction {
-        RepairAction::CutBack(if self.is_own { self.agreed } else { TreeSize(at) })
+    fn truncation_action(&self, at: u64) -> RepairAction {
+        RepairAction::CutBack(if self.is_own { self.verified_size } else { TreeSize(at) })
     }
 
     /// After the last leaf, checks the stored right edge of the tree and the log's newest signed head.
-    fn end(&mut self, edges: Result<EdgeTiles>) {
+    fn check_end_of_log(&mut self, edges: Result<EdgeTiles>) {
         if !matches!(edges, Ok(edges) if edges == self.edges) {
-            self.find(StorePart::Tiles, None, DamageKind::Wrong, RepairAction::Compute);
+            self.add_finding(StorePart::Tiles, None, DamageKind::Wrong, RepairAction::Compute);
         }
 
         // The head must be the largest of the checkpoints, and must be validly signed.
@@ -290,14 +309,21 @@ impl LogChecker<'_> {
         match &newest {
             // A larger head may have been stored during the check.
             Ok(head) if size_of_head(head) > size_of_head(&largest) || *head == largest => {}
-            Ok(_) => self.find(StorePart::Heads, None, DamageKind::Wrong, RepairAction::Compute),
-            Err(fault) => self.find(StorePart::Heads, None, DamageKind::of(fault), RepairAction::Compute),
+            Ok(_) => self.add_finding(StorePart::Heads, None, DamageKind::Wrong, RepairAction::Compute),
+            Err(fault) => {
+                self.add_finding(StorePart::Heads, None, DamageKind::from_error(fault), RepairAction::Compute)
+            }
         }
         let signed_size = size_of_head(&largest).unwrap_or(TreeSize(0));
         if let Some(head) = &largest
-            && !(self.plan.is_signed)(&self.record.id, head)
+            && !(self.options.is_signed)(&self.record.id, head)
         {
-            self.find(StorePart::Heads, Some(signed_size.0..signed_size.0), DamageKind::Wrong, RepairAction::Compute);
+            self.add_finding(
+                StorePart::Heads,
+                Some(signed_size.0..signed_size.0),
+                DamageKind::Wrong,
+                RepairAction::Compute,
+            );
         }
 
         if self.is_own {
@@ -308,11 +334,11 @@ impl LogChecker<'_> {
     /// A mirror may lag behind its head, but this hub must have every leaf that it has signed.
     fn check_own_log_is_complete(&mut self, size: TreeSize, signed_size: TreeSize) {
         if signed_size > size {
-            let remedy = self.cut_back(size.0);
-            self.find(StorePart::Leaves, Some(size.0..signed_size.0), DamageKind::Missing, remedy);
-        } else if (0..STATE_READS).all(|_| self.store.own_state(&self.record.id).is_err()) {
+            let remedy = self.truncation_action(size.0);
+            self.add_finding(StorePart::Leaves, Some(size.0..signed_size.0), DamageKind::Missing, remedy);
+        } else if (0..STATE_READS).all(|_| self.store.load_own_log_state(&self.record.id).is_err()) {
             // One failed read could be a race with the writer, but all of them failed.
-            self.find(StorePart::Heads, None, DamageKind::Wrong, RepairAction::Compute);
+            self.add_finding(StorePart::Heads, None, DamageKind::Wrong, RepairAction::Compute);
         }
     }
 }

@@ -32,15 +32,15 @@ impl Store {
         let records = match self.logs.logs() {
             Ok(records) => records,
             Err(fault) => {
-                report.add(StoreFinding::rows("log", &fault));
+                report.add(StoreFinding::from_read_error("log", &fault));
                 return Ok(report);
             }
         };
 
         for record in &records {
-            leaves::check(self, plan, record, &mut report, &mut expected);
+            leaves::check_log(self, plan, record, &mut report, &mut expected);
         }
-        content::check(self, plan, &expected, &mut report);
+        content::check_indexes_and_content(self, plan, &expected, &mut report);
         report
             .findings
             .sort_by_key(|finding| (finding.log, finding.part, finding.range.as_ref().map(|range| range.start)));

@@ -15,11 +15,11 @@ use super::leaves::note_matches_head;
 use super::report::StorePart;
 use crate::db::{Batch, decode_row};
 use crate::error::{Result, StoreError};
-use crate::logs::tree::{BUNDLE_LEAVES, EdgeTiles, hashes_in_tree, put_tile};
+use crate::logs::tree::{BUNDLE_LEAVES, EdgeTiles, put_tile, read_hashes_from_tiles};
 use crate::logs::{HEAD_SIGNED, LogRecord, Logs, StoredHead};
 use crate::own_log::{PendingRow, pending_key};
 use crate::restored::OWN_LOG_LOST;
-use crate::schema::{Cf, Key, LogNumber, last_number};
+use crate::schema::{Cf, Key, LogNumber, parse_trailing_number};
 use crate::store::Store;
 
 const BUNDLES_PER_BATCH: u64 = 64;
@@ -28,10 +28,10 @@ const NUMBERS_SKIPPED: u64 = 1 << 40;
 
 impl Store {
     /// Marks a leaf range to be fetched again. Corrupt leaves are deleted; those that only lack a commitment opening are kept.
-    pub(super) fn open_gaps(&self, log: LogNumber, range: &Range<u64>, part: StorePart) -> Result<()> {
+    pub(super) fn mark_gaps(&self, log: LogNumber, range: &Range<u64>, part: StorePart) -> Result<()> {
         let mut batch = self.db.batch();
         for bundle in range.start / BUNDLE_LEAVES..range.end.div_ceil(BUNDLE_LEAVES) {
-            let key = Key::log(log).then_number(bundle);
+            let key = Key::from_log(log).append_number(bundle);
             batch.put(Cf::Gap, &key, []);
             if part == StorePart::Leaves {
                 batch.delete(Cf::Bundle, &key);
@@ -41,11 +41,11 @@ impl Store {
     }
 
     /// Truncates the log to `size` leaves. Keeps the commitment openings, which are valid again once the leaves are refetched.
-    pub(super) fn cut_back(&self, log: LogNumber, size: TreeSize) -> Result<()> {
-        let prefix = Key::log(log);
+    pub(super) fn truncate_log(&self, log: LogNumber, size: TreeSize) -> Result<()> {
+        let prefix = Key::from_log(log);
         let bundle = size.0 / BUNDLE_LEAVES;
-        let remaining_rows = self.logs.stored_rows(log, bundle * BUNDLE_LEAVES..size.0)?;
-        let from = Key::log(log).then_number(bundle);
+        let remaining_rows = self.logs.read_leaf_rows(log, bundle * BUNDLE_LEAVES..size.0)?;
+        let from = Key::from_log(log).append_number(bundle);
 
         let mut batch = self.db.batch();
         batch.delete_from(Cf::Bundle, prefix.as_ref(), from.as_ref());
@@ -53,15 +53,18 @@ impl Store {
         batch.delete_from(Cf::Tail, prefix.as_ref(), prefix.as_ref());
         batch.delete_from(Cf::Edge, prefix.as_ref(), prefix.as_ref());
         for (index, row) in (bundle * BUNDLE_LEAVES..).zip(remaining_rows) {
-            batch.put(Cf::Tail, Key::leaf(log, LeafIndex(index)), row.to_bytes());
+            batch.put(Cf::Tail, Key::from_leaf(log, LeafIndex(index)), row.to_bytes());
         }
         batch.commit()
     }
 
     /// Leaves on disk, gaps included.
     pub(super) fn stored_leaf_count(&self, log: LogNumber) -> Result<u64> {
-        let last =
-            |cf| Ok::<_, StoreError>(self.db.last_key(cf, Key::log(log).as_ref())?.and_then(|key| last_number(&key)));
+        let last = |cf| {
+            Ok::<_, StoreError>(
+                self.db.last_key(cf, Key::from_log(log).as_ref())?.and_then(|key| parse_trailing_number(&key)),
+            )
+        };
         // The tail follows all full bundles. A gap in the tail only concerns openings, so it does not affect the count.
         Ok(match last(Cf::Tail)? {
             Some(index) => index + 1,
@@ -70,13 +73,13 @@ impl Store {
     }
 
     /// Rebuilds the Merkle tiles from the leaves. For lost leaves, reuses the hashes in the old tile.
-    pub(super) fn compute_tree(&self, log: LogNumber) -> Result<()> {
+    pub(super) fn rebuild_tree(&self, log: LogNumber) -> Result<()> {
         let size = self.stored_leaf_count(log)?;
         let mut edges = EdgeTiles::default();
         let mut batch = self.db.batch();
         for bundle in 0..size.div_ceil(BUNDLE_LEAVES) {
             let range = bundle * BUNDLE_LEAVES..size.min((bundle + 1) * BUNDLE_LEAVES);
-            for hash in self.hashes(log, &range)? {
+            for hash in self.read_leaf_hashes(log, &range)? {
                 edges.push(hash, &mut |level, number, hashes| put_tile(&mut batch, log, level, number, hashes));
             }
             if bundle % BUNDLES_PER_BATCH == BUNDLES_PER_BATCH - 1 {
@@ -84,7 +87,7 @@ impl Store {
             }
         }
 
-        let prefix = Key::log(log);
+        let prefix = Key::from_log(log);
         batch.delete_from(Cf::Edge, prefix.as_ref(), prefix.as_ref());
         edges.put(&mut batch, log);
         batch.commit()?;
@@ -92,18 +95,19 @@ impl Store {
         Ok(())
     }
 
-    fn hashes(&self, log: LogNumber, range: &Range<u64>) -> Result<Vec<NodeHash>> {
-        match self.logs.stored_rows(log, range.clone()) {
+    fn read_leaf_hashes(&self, log: LogNumber, range: &Range<u64>) -> Result<Vec<NodeHash>> {
+        match self.logs.read_leaf_rows(log, range.clone()) {
             Ok(rows) => Ok(rows.iter().map(|row| row.leaf.hash()).collect()),
-            Err(fault) => hashes_in_tree(&self.db, log, range).ok_or(fault),
+            Err(fault) => read_hashes_from_tiles(&self.db, log, range).ok_or(fault),
         }
     }
 
     /// Deletes damaged checkpoints and makes the largest signed one the head, even if its leaves are missing. Returns its size.
-    pub(super) fn compute_notes(&self, log: LogNumber, options: &FsckOptions<'_>) -> Result<TreeSize> {
-        let prefix = Key::log(log);
-        let Some(id) = self.logs.id_of(log) else { return Ok(TreeSize(0)) };
-        let newest = self.db.get_row::<StoredHead>(Cf::Head, Key::log(log).then_byte(HEAD_SIGNED)).ok().flatten();
+    pub(super) fn rebuild_signed_head(&self, log: LogNumber, options: &FsckOptions<'_>) -> Result<TreeSize> {
+        let prefix = Key::from_log(log);
+        let Some(id) = self.logs.find_log_id(log) else { return Ok(TreeSize(0)) };
+        let newest =
+            self.db.get_row::<StoredHead>(Cf::Head, Key::from_log(log).append_byte(HEAD_SIGNED)).ok().flatten();
 
         let mut heads: Vec<StoredHead> = Vec::new();
         let mut batch = self.db.batch();
@@ -123,29 +127,32 @@ impl Store {
 
         // Drop checkpoints from the end until one has a valid signature.
         while let Some(head) = heads.pop_if(|head| !(options.is_signed)(&id, head)) {
-            batch.delete(Cf::Checkpoint, Key::log(log).then_number(head.head.size.0));
+            batch.delete(Cf::Checkpoint, Key::from_log(log).append_number(head.head.size.0));
         }
 
         match heads.last() {
             Some(head) => Logs::put_own_head(&mut batch, log, head),
-            None => batch.delete(Cf::Head, Key::log(log).then_byte(HEAD_SIGNED)),
+            None => batch.delete(Cf::Head, Key::from_log(log).append_byte(HEAD_SIGNED)),
         }
         batch.commit()?;
         Ok(heads.last().map_or(TreeSize(0), |head| head.head.size))
     }
 
     /// Recomputes the pending head of this hub's log, unless the stored one matches the tree.
-    pub(super) fn compute_pending(&self, log: LogNumber, signed: TreeSize) -> Result<()> {
-        let edges = self.logs.edges(log)?;
+    pub(super) fn rebuild_pending_head(&self, log: LogNumber, signed: TreeSize) -> Result<()> {
+        let edges = self.logs.load_edges(log)?;
         let size = edges.size();
         let first = LeafIndex(signed.0);
         let mut batch = self.db.batch();
         if signed < size {
             let head = Head { size, root: edges.frontier()?.root() };
-            if self.pending_row(log).is_ok_and(|row| row.is_some_and(|row| row.head == head && row.first == first)) {
+            if self
+                .read_pending_head(log)
+                .is_ok_and(|row| row.is_some_and(|row| row.head == head && row.first == first))
+            {
                 return Ok(());
             }
-            let taken = Some(self.taken_since(log, first)?.into_values().collect());
+            let taken = Some(self.find_undo_records(log, first)?.into_values().collect());
             batch.put_row(Cf::Head, pending_key(log), &PendingRow { head, first, taken });
         } else {
             batch.delete(Cf::Head, pending_key(log));
@@ -155,31 +162,31 @@ impl Store {
 
     /// Prepares this hub's log for truncation, and blocks the writer until enough peers have reported the log's size. Unsigned
     /// leaves are queued again. If they are unreadable, frees their idempotency keys and returns their range.
-    pub(super) fn close_own(&self, log: LogNumber, plan: &FsckOptions<'_>) -> Result<Range<u64>> {
+    pub(super) fn prepare_own_truncation(&self, log: LogNumber, plan: &FsckOptions<'_>) -> Result<Range<u64>> {
         self.db.write(|batch| batch.put(Cf::Cursor, OWN_LOG_LOST, [1]))?;
-        let signed = self.compute_notes(log, plan)?;
+        let signed = self.rebuild_signed_head(log, plan)?;
         let _ = self.set_aside_unsigned(&plan.own).inspect_err(|error| {
             tracing::warn!(%error, "cannot requeue this hub's unsigned log entries during the repair");
         });
 
         let lost = signed.0..self.stored_leaf_count(log)?.max(signed.0);
-        let prefix = Key::log(log);
+        let prefix = Key::from_log(log);
         let first = LeafIndex(signed.0);
         let mut batch = self.db.batch();
-        for key in self.taken_since(log, first)?.into_values().filter_map(|taken| taken.publish_key) {
+        for key in self.find_undo_records(log, first)?.into_values().filter_map(|taken| taken.publish_key) {
             batch.delete(Cf::PublishKey, key.0);
         }
         self.take_deliveries(&mut batch, log, first)?;
         // New leaves will reuse these indexes.
         for cf in [Cf::Opening, Cf::Audit] {
-            batch.delete_from(cf, prefix.as_ref(), Key::leaf(log, first).as_ref());
+            batch.delete_from(cf, prefix.as_ref(), Key::from_leaf(log, first).as_ref());
         }
         batch.commit()?;
         Ok(lost)
     }
 
     /// Writes both indexes from the leaves of all logs.
-    pub(super) fn compute_indexes(&self) -> Result<()> {
+    pub(super) fn rebuild_leaf_indexes(&self) -> Result<()> {
         let mut batch = self.db.batch();
         batch.delete_from(Cf::LeafByHash, &[], &[]);
         batch.delete_from(Cf::LeafByHeader, &[], &[]);
@@ -198,9 +205,9 @@ impl Store {
     }
 
     fn index_bundle(&self, batch: &mut Batch<'_>, log: LogNumber, range: &Range<u64>) -> Result<()> {
-        let Ok(rows) = self.logs.stored_rows(log, range.clone()) else {
+        let Ok(rows) = self.logs.read_leaf_rows(log, range.clone()) else {
             // For lost leaves, index only the hashes. Their envelope headers are indexed once they are refetched.
-            for (index, hash) in (range.start..).zip(self.hashes(log, range)?) {
+            for (index, hash) in (range.start..).zip(self.read_leaf_hashes(log, range)?) {
                 Logs::put_indexes(batch, log, LeafIndex(index), &hash, None);
             }
             return Ok(());
@@ -213,12 +220,12 @@ impl Store {
     }
 
     /// Recreates lost log records from each log's first leaf. Deletes unidentifiable logs, whose number a new log would reuse.
-    pub(super) fn adopt_lost_logs(&mut self, consortium: &ConsortiumId) -> Result<()> {
+    pub(super) fn recreate_lost_log_records(&mut self, consortium: &ConsortiumId) -> Result<()> {
         let mut number = Some(LogNumber(0));
         while let Some(log) = number {
             let has_leaves = self.stored_leaf_count(log)? > 0;
-            if has_leaves && self.logs.id_of(log).is_none() {
-                match self.log_of_first_leaf(log, consortium) {
+            if has_leaves && self.logs.find_log_id(log).is_none() {
+                match self.recover_log_record(log, consortium) {
                     Some(record) => {
                         self.db.write(|batch| batch.put_row(Cf::Log, record.id, &record))?;
                         self.logs.reload_numbers()?;
@@ -226,25 +233,25 @@ impl Store {
                     None => self.drop_log(log)?,
                 }
             }
-            number = self.next_log(log)?;
+            number = self.find_next_log(log)?;
         }
         Ok(())
     }
 
     fn drop_log(&self, log: LogNumber) -> Result<()> {
-        let prefix = Key::log(log);
+        let prefix = Key::from_log(log);
         let mut batch = self.db.batch();
-        for cf in Cf::ALL.iter().filter(|cf| cf.is_by_log()) {
+        for cf in Cf::ALL.iter().filter(|cf| cf.is_keyed_by_log()) {
             batch.delete_from(*cf, prefix.as_ref(), prefix.as_ref());
         }
         batch.commit()
     }
 
-    fn next_log(&self, log: LogNumber) -> Result<Option<LogNumber>> {
+    fn find_next_log(&self, log: LogNumber) -> Result<Option<LogNumber>> {
         let Some(next) = log.0.checked_add(1).map(LogNumber) else { return Ok(None) };
         let mut found = None;
         for cf in [Cf::Bundle, Cf::Tail] {
-            let row = self.db.scan(cf, &[], Some(Key::log(next).as_ref())).next().transpose()?;
+            let row = self.db.scan(cf, &[], Some(Key::from_log(next).as_ref())).next().transpose()?;
             let number =
                 row.and_then(|(key, _)| key.first_chunk::<4>().map(|bytes| LogNumber(u32::from_be_bytes(*bytes))));
             found = found.into_iter().chain(number).min();
@@ -252,9 +259,9 @@ impl Store {
         Ok(found)
     }
 
-    fn log_of_first_leaf(&self, log: LogNumber, consortium: &ConsortiumId) -> Option<LogRecord> {
-        let leaf = self.logs.stored_rows(log, 0..1).ok()?.pop()?.leaf;
-        let opening: Opening = self.db.get_row(Cf::Opening, Key::leaf(log, LeafIndex(0))).ok()??;
+    fn recover_log_record(&self, log: LogNumber, consortium: &ConsortiumId) -> Option<LogRecord> {
+        let leaf = self.logs.read_leaf_rows(log, 0..1).ok()?.pop()?.leaf;
+        let opening: Opening = self.db.get_row(Cf::Opening, Key::from_leaf(log, LeafIndex(0))).ok()??;
         let manifest = codec::decode::<GenesisShare>(&opening.share, SHARE_BYTES_MAX).ok()?.manifest;
         let canonical = LogManifest::decode(&manifest).ok()?;
         let id = LogManifest::log_id(&canonical);
@@ -263,7 +270,7 @@ impl Store {
     }
 
     /// Restarts lost counters at a high value, so that no number is reused.
-    pub(super) fn skip_numbers(&self) -> Result<()> {
+    pub(super) fn restart_lost_counters(&self) -> Result<()> {
         let mut batch = self.db.batch();
         for counter in ["intake", "outbox", "statement", "review", "access"] {
             if self.db.get(Cf::Meta, counter)?.is_none() {

@@ -17,7 +17,7 @@ use crate::error::Result;
 use crate::logs::inbox;
 use crate::logs::tree::BUNDLE_LEAVES;
 use crate::rot::CorrectedByte;
-use crate::schema::{Cf, Key, LogNumber, last_number};
+use crate::schema::{Cf, Key, LogNumber, parse_trailing_number};
 use crate::store::Store;
 use crate::unreadable::KeyAccess;
 
@@ -83,14 +83,14 @@ impl Store {
         keys: Option<KeyAccess>,
     ) -> Result<(Self, RepairOutcome)> {
         // Held from before the first byte is changed until the repaired store is closed.
-        let lock = StoreLock::take(path)?;
+        let lock = StoreLock::acquire(path)?;
 
         // First make the files readable. `holes` are the key ranges that this gave up; with `skipped`, any row may
         // be missing.
         let FileRepairOutcome { corrected, mut holes, skipped, set_aside } = db::repair_db_files(path, options)?;
         let dropped = holes.iter().map(|hole| hole.family.name()).collect();
-        let irreplaceable = holes.iter().filter(|hole| !hole.family.is_computed());
-        let mut lost = Vec::from_iter(irreplaceable.map(|hole| StoreFinding::lost(hole.family.name())));
+        let irreplaceable = holes.iter().filter(|hole| !hole.family.is_repairable());
+        let mut lost = Vec::from_iter(irreplaceable.map(|hole| StoreFinding::for_lost_rows(hole.family.name())));
 
         // Restore what the check itself depends on.
         let mut store = Self::open_locked(path, options, lock)?;
@@ -98,26 +98,26 @@ impl Store {
             store.attach_key_access(keys);
         }
         if skipped || holes.iter().any(|hole| hole.family == Cf::Meta) {
-            store.skip_numbers()?;
+            store.restart_lost_counters()?;
         }
-        store.adopt_lost_logs(&plan.consortium)?;
-        if store.drop_torn()? {
-            lost.push(StoreFinding::lost(Cf::Intake.name()));
+        store.recreate_lost_log_records(&plan.consortium)?;
+        if store.delete_incomplete_values()? {
+            lost.push(StoreFinding::for_lost_rows(Cf::Intake.name()));
         }
 
         // Then find the damage in the data, and repair it.
         let found = store.fsck(plan)?;
         if skipped {
-            lost.push(StoreFinding::lost("newest writes"));
+            lost.push(StoreFinding::for_lost_rows("newest writes"));
             // Any commitment opening may be lost too: a later write can have preserved a leaf without its opening.
-            holes.push(UnreadableRange::anywhere_in(Cf::Opening));
-            holes.push(UnreadableRange::anywhere_in(Cf::Change));
+            holes.push(UnreadableRange::whole_family(Cf::Opening));
+            holes.push(UnreadableRange::whole_family(Cf::Change));
         }
         if !holes.is_empty() || !found.findings.is_empty() {
             // Extracts may be lost, or may have lost the record through which an erasure finds them.
             store.db.write(crate::catalog::extracts::clear)?;
         }
-        lost.extend(store.apply(plan, &found.findings, &holes)?);
+        lost.extend(store.apply_remedies(plan, &found.findings, &holes)?);
 
         let mut left = store.repair_until_stable(plan, &found, &mut lost)?;
         left.findings.append(&mut lost);
@@ -140,7 +140,7 @@ impl Store {
                 break;
             }
 
-            lost.extend(self.apply(plan, &report.findings, &[])?);
+            lost.extend(self.apply_remedies(plan, &report.findings, &[])?);
             previous_findings = report.findings;
             report = self.fsck(plan)?;
         }
@@ -148,13 +148,16 @@ impl Store {
     }
 
     /// Applies the remedies, and returns findings for data that is permanently lost.
-    fn apply(
+    fn apply_remedies(
         &self,
         plan: &FsckOptions<'_>,
         findings: &[StoreFinding],
         holes: &[UnreadableRange],
     ) -> Result<Vec<StoreFinding>> {
-        let mut round = RepairRound { leaves_to_receive: self.lost_receipts(plan, holes)?, ..RepairRound::default() };
+        let mut round = RepairRound {
+            leaves_to_receive: self.find_leaves_to_receive_again(plan, holes)?,
+            ..RepairRound::default()
+        };
 
         // Truncate first, because truncated leaves need no other remedy.
         let mut ordered: Vec<&StoreFinding> = findings.iter().collect();
@@ -164,18 +167,18 @@ impl Store {
         }
 
         for log in &round.changed_logs {
-            self.compute_tree(*log)?;
-            let signed = self.compute_notes(*log, plan)?;
-            if self.logs.id_of(*log) == Some(plan.own) {
-                self.compute_pending(*log, signed)?;
+            self.rebuild_tree(*log)?;
+            let signed = self.rebuild_signed_head(*log, plan)?;
+            if self.logs.find_log_id(*log) == Some(plan.own) {
+                self.rebuild_pending_head(*log, signed)?;
             }
         }
-        self.receive_again(&round.leaves_to_receive)?;
+        self.requeue_in_inbox(&round.leaves_to_receive)?;
 
         // Indexes and the change feed are derived from the repaired data, so they come last.
         if !findings.is_empty() || !holes.is_empty() {
-            self.compute_indexes()?;
-            rebuild::indexes(&self.db)?;
+            self.rebuild_leaf_indexes()?;
+            rebuild::rebuild_indexes(&self.db)?;
         }
         if holes.iter().any(|hole| hole.family == Cf::Change) {
             self.db.write(rebuild::clear_feed)?;
@@ -187,7 +190,7 @@ impl Store {
     /// Applies the remedy of one finding about a log, and records in `round` what has to follow.
     fn apply_remedy(&self, plan: &FsckOptions<'_>, finding: &StoreFinding, round: &mut RepairRound) -> Result<()> {
         let Some(log_id) = finding.log else { return Ok(()) };
-        let log = self.logs.number(&log_id)?;
+        let log = self.logs.log_number(&log_id)?;
         let is_own = log_id == plan.own;
 
         // An earlier remedy may have truncated the log.
@@ -199,23 +202,23 @@ impl Store {
                 round.changed_logs.insert(log);
             }
             RepairAction::Fetch => {
-                self.open_gaps(log, &range, finding.part)?;
+                self.mark_gaps(log, &range, finding.part)?;
                 round.changed_logs.insert(log);
             }
             RepairAction::CutBack(size) => {
                 if is_own {
-                    let lost_leaves = self.close_own(log, plan)?;
+                    let lost_leaves = self.prepare_own_truncation(log, plan)?;
                     if !lost_leaves.is_empty() {
-                        round.lost.push(StoreFinding::unsigned(plan.own, lost_leaves));
+                        round.lost.push(StoreFinding::for_lost_unsigned_leaves(plan.own, lost_leaves));
                     }
                 }
-                self.cut_back(log, size)?;
+                self.truncate_log(log, size)?;
                 round.changed_logs.insert(log);
             }
             // The node recovers its own envelopes (see `RepairOutcome::lost_something`), and decrypts those that lack an opening.
             RepairAction::Receive if is_own => {
                 if finding.part == StorePart::Openings {
-                    self.forget_openings(log, range)?;
+                    self.delete_openings(log, range)?;
                 }
             }
             RepairAction::Receive => round.leaves_to_receive.extend(range.map(|index| (log, LeafIndex(index)))),
@@ -225,12 +228,12 @@ impl Store {
         Ok(())
     }
 
-    fn forget_openings(&self, log: LogNumber, leaves: Range<u64>) -> Result<()> {
-        self.db.write(|batch| leaves.for_each(|index| batch.delete(Cf::Opening, Key::leaf(log, LeafIndex(index)))))
+    fn delete_openings(&self, log: LogNumber, leaves: Range<u64>) -> Result<()> {
+        self.db.write(|batch| leaves.for_each(|index| batch.delete(Cf::Opening, Key::from_leaf(log, LeafIndex(index)))))
     }
 
     /// Leaves of other hubs whose openings, objects, keys or inbox entries were in a dropped range.
-    fn lost_receipts(
+    fn find_leaves_to_receive_again(
         &self,
         plan: &FsckOptions<'_>,
         holes: &[UnreadableRange],
@@ -242,15 +245,17 @@ impl Store {
             return Ok(BTreeSet::new());
         }
 
-        let surviving_objects = if has_lost_objects { Some(self.leaves_of_objects()?) } else { None };
+        let surviving_objects = if has_lost_objects { Some(self.list_object_leaves()?) } else { None };
         let losses = ReceptionLosses { has_lost_keys, surviving_objects, leaf_holes };
 
         let mut affected = BTreeSet::new();
         for record in self.logs.logs()?.into_iter().filter(|record| record.id != plan.own) {
             let log = LogNumber(record.number);
-            let extent = leaves::extent(self, log);
+            let extent = leaves::apparent_log_size(self, log);
             for first in (0..extent).step_by(usize::try_from(BUNDLE_LEAVES).unwrap_or(usize::MAX)) {
-                let Ok(rows) = self.logs.stored_rows(log, first..extent.min(first + BUNDLE_LEAVES)) else { continue };
+                let Ok(rows) = self.logs.read_leaf_rows(log, first..extent.min(first + BUNDLE_LEAVES)) else {
+                    continue;
+                };
                 for (index, row) in (first..).zip(rows) {
                     // Only a leaf with a header has an envelope that can be received again.
                     if row.header.is_some() && self.is_reception_lost(&losses, log, LeafIndex(index), row.leaf.kind)? {
@@ -270,14 +275,13 @@ impl Store {
         index: LeafIndex,
         kind: LeafKind,
     ) -> Result<bool> {
-        let key = Key::leaf(log, index);
+        let key = Key::from_leaf(log, index);
         let grant_lost = losses.has_lost_keys && kind == LeafKind::KeyGrant;
 
         let bitmap = inbox::bitmap_key(log, index);
-        let is_in_hole = losses
-            .leaf_holes
-            .iter()
-            .any(|hole| hole.covers(key.as_ref()) || hole.family == Cf::Inbox && hole.covers(bitmap.as_ref()));
+        let is_in_hole = losses.leaf_holes.iter().any(|hole| {
+            hole.contains_key(key.as_ref()) || hole.family == Cf::Inbox && hole.contains_key(bitmap.as_ref())
+        });
         let opening_lost = is_in_hole && !self.db.contains(Cf::Opening, &key)?;
 
         // A rejected object also has an opening but no record. It will be rejected again.
@@ -287,27 +291,28 @@ impl Store {
         Ok(grant_lost || opening_lost || object_lost)
     }
 
-    fn leaves_of_objects(&self) -> Result<BTreeSet<(LogNumber, LeafIndex)>> {
+    fn list_object_leaves(&self) -> Result<BTreeSet<(LogNumber, LeafIndex)>> {
         let rows = self.db.scan(Cf::Object, &[], None);
-        rows.filter_map(|row| row.map(|(key, _)| leaf_of_object(&key)).transpose()).collect()
+        rows.filter_map(|row| row.map(|(key, _)| parse_object_leaf(&key)).transpose()).collect()
     }
 
     /// Puts leaves back into the inbox, so that their envelopes are processed again.
-    fn receive_again(&self, leaves: &BTreeSet<(LogNumber, LeafIndex)>) -> Result<()> {
-        self.db.write(|batch| leaves.iter().for_each(|(log, index)| inbox::put_back(batch, Key::leaf(*log, *index))))
+    fn requeue_in_inbox(&self, leaves: &BTreeSet<(LogNumber, LeafIndex)>) -> Result<()> {
+        self.db
+            .write(|batch| leaves.iter().for_each(|(log, index)| inbox::requeue(batch, Key::from_leaf(*log, *index))))
     }
 }
 
 /// Log and index at the end of an object's key.
 const LEAF_KEY_BYTES: usize = 4 + 8;
 
-fn leaf_of_object(key: &[u8]) -> Option<(LogNumber, LeafIndex)> {
+fn parse_object_leaf(key: &[u8]) -> Option<(LogNumber, LeafIndex)> {
     let log = key.len().checked_sub(LEAF_KEY_BYTES).and_then(|at| key.get(at..)?.first_chunk::<4>())?;
-    Some((LogNumber(u32::from_be_bytes(*log)), LeafIndex(last_number(key)?)))
+    Some((LogNumber(u32::from_be_bytes(*log)), LeafIndex(parse_trailing_number(key)?)))
 }
 
 impl UnreadableRange {
-    fn covers(&self, key: &[u8]) -> bool {
+    fn contains_key(&self, key: &[u8]) -> bool {
         self.after.as_deref().is_none_or(|after| after < key)
             && self.before.as_deref().is_none_or(|before| key < before)
     }
@@ -339,9 +344,9 @@ mod tests {
         let entry = Entry { leaf, header: Some(vec![6; 150]), opening: None };
         store.logs.commit_mirror(&mirror, LeafIndex(0), &[entry], None, &[]).unwrap();
         let plan = FsckOptions { consortium: ConsortiumId([1; 32]), own, is_signed: &|_, _| true, progress: &|_| {} };
-        store.apply(&plan, &[], &[]).unwrap();
+        store.apply_remedies(&plan, &[], &[]).unwrap();
         assert_eq!(store.queues.inbox_entry(&mirror, LeafIndex(0)).unwrap(), None);
-        store.apply(&plan, &[], &[UnreadableRange::anywhere_in(Cf::Opening)]).unwrap();
+        store.apply_remedies(&plan, &[], &[UnreadableRange::whole_family(Cf::Opening)]).unwrap();
         assert_eq!(
             store.queues.inbox_entry(&mirror, LeafIndex(0)).unwrap(),
             Some(InboxEntry::new(InboxWaitReason::Envelope))

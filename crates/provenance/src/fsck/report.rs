@@ -111,23 +111,23 @@ impl StoreFinding {
     }
 
     /// Rows that were dropped and that nothing here can replace.
-    pub(super) const fn lost(family: &'static str) -> Self {
+    pub(super) const fn for_lost_rows(family: &'static str) -> Self {
         Self::new(StorePart::Rows(family), DamageKind::Unreadable, RepairAction::Backup)
     }
 
     /// Leaves of this hub's log that were acknowledged, never signed, and cannot be read: no hub has them.
-    pub(super) const fn unsigned(own: LogId, range: Range<u64>) -> Self {
+    pub(super) const fn for_lost_unsigned_leaves(own: LogId, range: Range<u64>) -> Self {
         let missing = Self::new(StorePart::Leaves, DamageKind::Missing, RepairAction::Backup);
         Self { log: Some(own), range: Some(range), ..missing }
     }
 
-    pub(super) fn rows(family: &'static str, fault: &StoreError) -> Self {
-        Self { fault: DamageKind::of(fault), ..Self::lost(family) }
+    pub(super) fn from_read_error(family: &'static str, fault: &StoreError) -> Self {
+        Self { fault: DamageKind::from_error(fault), ..Self::for_lost_rows(family) }
     }
 }
 
 impl DamageKind {
-    pub(super) const fn of(fault: &StoreError) -> Self {
+    pub(super) const fn from_error(fault: &StoreError) -> Self {
         match fault {
             StoreError::Gap { .. } => Self::Missing,
             StoreError::Inconsistent { .. } => Self::Wrong,

@@ -19,7 +19,7 @@ fn is_private(cf: Cf, key: &[u8]) -> bool {
     PRIVATE_ROWS.iter().any(|(family, prefix)| *family == cf && key.starts_with(prefix))
 }
 
-fn context(cf: Cf, key: &[u8]) -> Vec<u8> {
+fn encryption_context(cf: Cf, key: &[u8]) -> Vec<u8> {
     [b"row", cf.name().as_bytes(), &[0], key].concat()
 }
 
@@ -36,7 +36,7 @@ impl Keys {
     pub(crate) fn seal_row(&self, cf: Cf, key: impl AsRef<[u8]>, value: &[u8]) -> Result<Vec<u8>> {
         match self.data_keys.get() {
             Some(keys) if is_private(cf, key.as_ref()) => {
-                Ok([SEALED, &keys.wrap(&context(cf, key.as_ref()), value)?].concat())
+                Ok([SEALED, &keys.wrap(&encryption_context(cf, key.as_ref()), value)?].concat())
             }
             _ => Ok(value.to_vec()),
         }
@@ -48,7 +48,7 @@ impl Keys {
             return Ok(Some(value));
         }
         let Some(sealed) = value.strip_prefix(SEALED) else { return Ok(Some(value)) };
-        Ok(self.data_keys()?.unwrap(&context(cf, key.as_ref()), sealed).ok().map(|plain| plain.to_vec()))
+        Ok(self.data_keys()?.unwrap(&encryption_context(cf, key.as_ref()), sealed).ok().map(|plain| plain.to_vec()))
     }
 
     /// Reads a row that may be private.

@@ -27,11 +27,11 @@ enum CiphertextSource<'a> {
 }
 
 impl<'a> CiphertextReader<'a> {
-    pub(crate) fn whole(bytes: Cow<'a, [u8]>) -> Self {
+    pub(crate) fn from_bytes(bytes: Cow<'a, [u8]>) -> Self {
         Self { len: bytes.len() as u64, source: CiphertextSource::Whole(bytes), position: 0 }
     }
 
-    pub(crate) const fn in_pieces(db: Arc<Db>, pieces: PiecesRef) -> Self {
+    pub(crate) const fn from_pieces(db: Arc<Db>, pieces: PiecesRef) -> Self {
         Self { len: pieces.len, source: CiphertextSource::Pieces { db, pieces, piece: None }, position: 0 }
     }
 
@@ -45,13 +45,13 @@ impl<'a> CiphertextReader<'a> {
         self.len == 0
     }
 
-    pub(crate) fn range(&mut self, offset: u64, length: u64) -> Result<Vec<u8>> {
+    pub(crate) fn read_range(&mut self, offset: u64, length: u64) -> Result<Vec<u8>> {
         self.position = offset;
         let length = length.min(self.len.saturating_sub(offset));
         let mut missing = usize::try_from(length).map_err(|_| StoreError::Inconsistent { what: "length" })?;
         let mut out = Vec::with_capacity(missing);
         while missing > 0 {
-            let bytes = self.here()?;
+            let bytes = self.fill_buffer()?;
             let bytes = bytes.get(..missing).unwrap_or(bytes);
             out.extend_from_slice(bytes);
             let read = bytes.len();
@@ -61,8 +61,8 @@ impl<'a> CiphertextReader<'a> {
         Ok(out)
     }
 
-    pub(crate) fn each(&mut self, mut take: impl FnMut(&[u8])) -> Result<()> {
-        while let bytes @ [_, ..] = self.here()? {
+    pub(crate) fn for_each_piece(&mut self, mut take: impl FnMut(&[u8])) -> Result<()> {
+        while let bytes @ [_, ..] = self.fill_buffer()? {
             let read = bytes.len();
             take(bytes);
             self.position += read as u64;
@@ -71,7 +71,7 @@ impl<'a> CiphertextReader<'a> {
     }
 
     /// The rest of the current piece. Empty only at the end of the envelope.
-    fn here(&mut self) -> Result<&[u8]> {
+    fn fill_buffer(&mut self) -> Result<&[u8]> {
         if self.position >= self.len {
             return Ok(&[]);
         }
@@ -81,7 +81,7 @@ impl<'a> CiphertextReader<'a> {
                 let gone = || StoreError::Inconsistent { what: "piece of an envelope" };
                 let number = u32::try_from(self.position / PIECE_BYTES as u64).map_err(|_| gone())?;
                 if piece.as_ref().is_none_or(|(read, _)| *read != number) {
-                    let bytes = pieces.piece(db, number)?.filter(|bytes| bytes.len() == pieces.len_of(number));
+                    let bytes = pieces.read_piece(db, number)?.filter(|bytes| bytes.len() == pieces.piece_len(number));
                     *piece = Some((number, bytes.ok_or_else(gone)?));
                 }
                 let bytes = piece.as_ref().map_or(&[][..], |(_, bytes)| bytes);
@@ -94,7 +94,7 @@ impl<'a> CiphertextReader<'a> {
 
 impl BufRead for CiphertextReader<'_> {
     fn fill_buf(&mut self) -> io::Result<&[u8]> {
-        self.here().map_err(io::Error::other)
+        self.fill_buffer().map_err(io::Error::other)
     }
 
     fn consume(&mut self, amount: usize) {

@@ -10,7 +10,7 @@ use crate::error::Result;
 #[derive(Default)]
 pub(crate) struct PieceSplitter {
     buffer: Zeroizing<Vec<u8>>,
-    is_cut: bool,
+    is_split: bool,
 }
 
 impl PieceSplitter {
@@ -20,10 +20,10 @@ impl PieceSplitter {
         if bytes.is_empty() {
             return Ok(0);
         }
-        while self.buffer.len() >= self.room() {
-            self.cut(&mut piece)?;
+        while self.buffer.len() >= self.buffer_limit() {
+            self.emit_piece(&mut piece)?;
         }
-        let taken = bytes.get(..self.room() - self.buffer.len()).unwrap_or(bytes);
+        let taken = bytes.get(..self.buffer_limit() - self.buffer.len()).unwrap_or(bytes);
         append(&mut self.buffer, taken);
         Ok(taken.len())
     }
@@ -34,23 +34,23 @@ impl PieceSplitter {
     }
 
     /// Returns the last piece, or the whole value if it was never split.
-    pub(crate) fn rest(mut self, mut piece: impl FnMut(&[u8]) -> Result<()>) -> Result<Zeroizing<Vec<u8>>> {
+    pub(crate) fn into_last_piece(mut self, mut piece: impl FnMut(&[u8]) -> Result<()>) -> Result<Zeroizing<Vec<u8>>> {
         // More than one piece remains only if a write failed and was not retried.
-        while self.is_cut && self.buffer.len() > PIECE_BYTES {
-            self.cut(&mut piece)?;
+        while self.is_split && self.buffer.len() > PIECE_BYTES {
+            self.emit_piece(&mut piece)?;
         }
         Ok(self.buffer)
     }
 
-    fn cut(&mut self, piece: &mut impl FnMut(&[u8]) -> Result<()>) -> Result<()> {
+    fn emit_piece(&mut self, piece: &mut impl FnMut(&[u8]) -> Result<()>) -> Result<()> {
         piece(self.buffer.get(..PIECE_BYTES).unwrap_or(&self.buffer))?;
         self.buffer.drain(..PIECE_BYTES);
-        self.is_cut = true;
+        self.is_split = true;
         Ok(())
     }
 
-    const fn room(&self) -> usize {
-        if self.is_cut { PIECE_BYTES } else { MEMORY_BYTES_MAX }
+    const fn buffer_limit(&self) -> usize {
+        if self.is_split { PIECE_BYTES } else { MEMORY_BYTES_MAX }
     }
 }
 
@@ -85,7 +85,7 @@ mod tests {
                 rest = &rest[taken.unwrap()..];
             }
         }
-        let rest = cutter.rest(|_| panic!("nothing was refused")).unwrap();
+        let rest = cutter.into_last_piece(|_| panic!("nothing was refused")).unwrap();
         written.extend_from_slice(&rest);
         assert!(written == bytes, "{len} bytes by {portion}");
         (pieces, rest.len())
@@ -115,7 +115,7 @@ mod tests {
         };
         assert!(matches!(cutter.write(&[2], &mut piece), Err(crate::StoreError::Closed)));
         // A caller that continues after the error still gets full pieces.
-        let rest = cutter.rest(&mut piece).unwrap();
+        let rest = cutter.into_last_piece(&mut piece).unwrap();
         assert!(*rest == [1; PIECE_BYTES]);
         assert_eq!(pieces, 3);
     }

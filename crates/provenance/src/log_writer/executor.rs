@@ -40,17 +40,17 @@ pub(crate) struct WriterLoop {
     /// The keys used for the current or most recent signature.
     signed_with: Option<LogKeys>,
     /// Time stamp of the newest stored note.
-    newest: Option<UnixSeconds>,
+    newest_timestamp: Option<UnixSeconds>,
     writer: Writer,
-    todo: VecDeque<LogWriterOutput>,
+    pending_outputs: VecDeque<LogWriterOutput>,
     next_ticket: u64,
     appends: BTreeMap<AppendTicket, InFlightAppend>,
-    keyed: BTreeMap<PublishKey, AppendTicket>,
+    tickets_by_key: BTreeMap<PublishKey, AppendTicket>,
     /// The ticket of the newest HEADS leaf, in which this hub confirms other hubs' log heads.
-    heads: Option<AppendTicket>,
+    heads_ticket: Option<AppendTicket>,
     signing: Option<(Checkpoint, UnixSeconds)>,
     sign_us: u64,
-    flushed: Option<Vec<Entry>>,
+    flushed_entries: Option<Vec<Entry>>,
     halted: bool,
 }
 
@@ -60,7 +60,7 @@ struct InFlightAppend {
     lane: Lane,
     replies: Vec<AppendCallback>,
     /// The response that callers received before the append was signed.
-    told: Option<AppendResponse>,
+    sent_response: Option<AppendResponse>,
     intake: Option<u64>,
 }
 
@@ -81,13 +81,13 @@ impl WriterLoop {
         let resume = load_resume_state(&store, &config.log, &fence)?;
 
         // Queued confirmations of other logs would conflict with newer ones.
-        store.forget_queued_heads()?;
-        let intakes = store.intakes()?;
+        store.delete_queued_heads()?;
+        let intakes = store.load_queued_appends()?;
 
         let started = Instant::now();
         let writer_config = WriterConfig {
             origin: config.origin,
-            keys: periods(&config.keys),
+            keys: to_key_periods(&config.keys),
             boot: BootId(random_bytes().map_err(|_| StoreError::Inconsistent { what: "random source" })?),
             active_hubs: config.active_hubs,
             pace: config.pace,
@@ -107,21 +107,21 @@ impl WriterLoop {
             log: config.log,
             keys: config.keys,
             signed_with: None,
-            newest,
+            newest_timestamp: newest,
             writer,
-            todo: first_outputs.into(),
+            pending_outputs: first_outputs.into(),
             next_ticket: 0,
             appends: BTreeMap::new(),
-            keyed: BTreeMap::new(),
-            heads: None,
+            tickets_by_key: BTreeMap::new(),
+            heads_ticket: None,
             signing: None,
             sign_us: 0,
-            flushed: None,
+            flushed_entries: None,
             halted: false,
         };
 
         for (number, intake) in intakes {
-            executor.take_intake(number, intake);
+            executor.resume_queued_append(number, intake);
         }
         executor.publish_status();
         Ok(executor)
@@ -129,19 +129,19 @@ impl WriterLoop {
 
     pub(crate) fn run(mut self, inbox: &Receiver<WriterMessage>) {
         loop {
-            self.drain();
+            self.execute_outputs();
             self.publish_status();
-            match inbox.recv_timeout(self.nap()) {
+            match inbox.recv_timeout(self.time_until_wakeup()) {
                 Ok(WriterMessage::Stop) | Err(RecvTimeoutError::Disconnected) => return,
-                Ok(WriterMessage::Pause) => return self.queue_everything(),
-                Ok(message) => self.handle(message),
-                Err(RecvTimeoutError::Timeout) => self.step(LogWriterInput::Tick),
+                Ok(WriterMessage::Pause) => return self.queue_waiting_appends(),
+                Ok(message) => self.handle_message(message),
+                Err(RecvTimeoutError::Timeout) => self.feed_input(LogWriterInput::Tick),
             }
         }
     }
 
     /// Passes a message from a caller or from a signing thread to the state machine.
-    fn handle(&mut self, message: WriterMessage) {
+    fn handle_message(&mut self, message: WriterMessage) {
         match message {
             WriterMessage::Append { appends, lane } => {
                 for (leaves, reply) in appends {
@@ -150,20 +150,20 @@ impl WriterLoop {
             }
             WriterMessage::FlushSoon => {
                 let now = self.now();
-                self.todo.extend(self.writer.flush_soon(now));
+                self.pending_outputs.extend(self.writer.flush_soon(now));
             }
-            WriterMessage::PeerHead { hub, view } => self.step(LogWriterInput::PeerHead { hub, view }),
-            WriterMessage::PeersAsked => self.step(LogWriterInput::PeersAsked),
+            WriterMessage::PeerHead { hub, view } => self.feed_input(LogWriterInput::PeerHead { hub, view }),
+            WriterMessage::PeersAsked => self.feed_input(LogWriterInput::PeersAsked),
             WriterMessage::RosterChanged { keys, active_hubs } => {
-                self.writer.roster_changed(periods(&keys), active_hubs);
+                self.writer.roster_changed(to_key_periods(&keys), active_hubs);
                 self.keys = keys;
             }
-            WriterMessage::Override => self.step(LogWriterInput::Override),
-            WriterMessage::Convicted => self.step(LogWriterInput::Convicted),
+            WriterMessage::Override => self.feed_input(LogWriterInput::Override),
+            WriterMessage::Convicted => self.feed_input(LogWriterInput::Convicted),
             // One of a checkpoint's two signatures. There is an outcome once both have arrived.
             WriterMessage::Half(half) => {
-                if let Some(outcome) = self.signers.take(half) {
-                    self.signed(outcome);
+                if let Some(outcome) = self.signers.record_signature(half) {
+                    self.handle_signing_outcome(outcome);
                 }
             }
             // The caller ends the loop on these.
@@ -171,64 +171,64 @@ impl WriterLoop {
         }
 
         // A busy channel must not starve deadlines.
-        if self.writer.next_wakeup().is_some_and(|at| at <= self.millis()) {
-            self.step(LogWriterInput::Tick);
+        if self.writer.next_wakeup().is_some_and(|at| at <= self.elapsed_millis()) {
+            self.feed_input(LogWriterInput::Tick);
         }
     }
 
     /// Submits leaves to the state machine, unless their idempotency keys show that they repeat an earlier append.
     fn append(&mut self, leaves: Vec<PreparedLeaf>, lane: Lane, reply: AppendCallback) {
         let keys: Vec<PublishKey> = leaves.iter().filter_map(|leaf| leaf.publish_key).collect();
-        if let Some(original) = self.same_append(&keys) {
+        if let Some(original) = self.find_identical_append(&keys) {
             // Each caller gets one response, so a duplicate gets the same one as the original.
-            return match &original.told {
+            return match &original.sent_response {
                 Some(response) => reply(response.clone()),
                 None => original.replies.push(reply),
             };
         }
 
         // An earlier append that is no longer in progress has left its keys in the store.
-        match self.store.accepted_before(&keys) {
+        match self.store.find_earlier_publish(&keys) {
             Ok(None) => {}
             Ok(Some(state)) => return reply(AppendResponse::Repeated { first: state.index }),
             Err(error) => return reply(AppendResponse::Refused(Arc::new(error))),
         }
 
-        let ticket = self.ticket();
-        self.keyed.extend(keys.into_iter().map(|key| (key, ticket)));
+        let ticket = self.issue_ticket();
+        self.tickets_by_key.extend(keys.into_iter().map(|key| (key, ticket)));
         let is_heads = leaves.iter().any(|leaf| leaf.entry.leaf.kind == LeafKind::Heads);
-        let append = InFlightAppend { leaves, lane, replies: vec![reply], told: None, intake: None };
-        self.hold(ticket, append, Durability::Volatile);
+        let append = InFlightAppend { leaves, lane, replies: vec![reply], sent_response: None, intake: None };
+        self.submit_append(ticket, append, Durability::Volatile);
 
         if is_heads {
-            self.heads = Some(ticket);
+            self.heads_ticket = Some(ticket);
             // Update the status before the caller gets its response and reads it.
             self.publish_status();
         }
     }
 
     /// Finds an append in progress that publishes exactly the same views.
-    fn same_append(&mut self, keys: &[PublishKey]) -> Option<&mut InFlightAppend> {
-        let ticket = self.keyed.get(keys.first()?)?;
+    fn find_identical_append(&mut self, keys: &[PublishKey]) -> Option<&mut InFlightAppend> {
+        let ticket = self.tickets_by_key.get(keys.first()?)?;
         let append = self.appends.get_mut(ticket)?;
         let append_keys = append.leaves.iter().filter_map(|leaf| leaf.publish_key.as_ref());
         append_keys.eq(keys.iter()).then_some(append)
     }
 
-    fn take_intake(&mut self, number: u64, intake: DurableAppend) {
-        let ticket = self.ticket();
+    fn resume_queued_append(&mut self, number: u64, intake: DurableAppend) {
+        let ticket = self.issue_ticket();
         let lane = intake.lane();
         let append = InFlightAppend {
             leaves: intake.leaves,
             lane,
             replies: Vec::new(),
-            told: Some(AppendResponse::Queued),
+            sent_response: Some(AppendResponse::Queued),
             intake: Some(number),
         };
-        self.hold(ticket, append, Durability::Queued);
+        self.submit_append(ticket, append, Durability::Queued);
     }
 
-    fn hold(&mut self, ticket: AppendTicket, append: InFlightAppend, durability: Durability) {
+    fn submit_append(&mut self, ticket: AppendTicket, append: InFlightAppend, durability: Durability) {
         let input = LogWriterInput::Append {
             ticket,
             lane: append.lane,
@@ -237,34 +237,36 @@ impl WriterLoop {
             durability,
         };
         self.appends.insert(ticket, append);
-        self.step(input);
+        self.feed_input(input);
     }
 
-    fn ticket(&mut self) -> AppendTicket {
+    fn issue_ticket(&mut self) -> AppendTicket {
         self.next_ticket += 1;
         AppendTicket(self.next_ticket)
     }
 
-    fn step(&mut self, input: LogWriterInput) {
+    fn feed_input(&mut self, input: LogWriterInput) {
         let now = self.now();
-        self.todo.extend(self.writer.step(now, input));
+        self.pending_outputs.extend(self.writer.step(now, input));
     }
 
     fn now(&self) -> WriterTime {
-        WriterTime { wall: (self.clock)(), millis: self.millis() }
+        WriterTime { wall: (self.clock)(), millis: self.elapsed_millis() }
     }
 
     /// Carries out the state machine's commands, including those that their results give rise to.
-    fn drain(&mut self) {
-        while let Some(output) = self.todo.pop_front() {
+    fn execute_outputs(&mut self) {
+        while let Some(output) = self.pending_outputs.pop_front() {
             match output {
-                LogWriterOutput::Queue(ticket) => self.queue(ticket),
-                LogWriterOutput::Persist(flush) => self.persist(flush),
+                LogWriterOutput::Queue(ticket) => self.queue_durably(ticket),
+                LogWriterOutput::Persist(flush) => self.persist_flush(flush),
                 LogWriterOutput::Fence { old, new } => self.move_fence(old, new),
                 LogWriterOutput::Sign { checkpoint, timestamp } => self.sign(checkpoint, timestamp),
                 LogWriterOutput::PersistNote(note) => self.persist_note(&note),
-                LogWriterOutput::Answer { ticket, answer } => self.answer(ticket, answer),
-                LogWriterOutput::Announce { checkpoint, first, before } => self.announce(checkpoint, first, before),
+                LogWriterOutput::Answer { ticket, answer } => self.send_response(ticket, answer),
+                LogWriterOutput::Announce { checkpoint, first, before } => {
+                    self.announce_flush(checkpoint, first, before)
+                }
                 LogWriterOutput::AskPeers => (self.events)(WriterEvent::AskPeers),
                 LogWriterOutput::GateOpened(opening) => (self.events)(WriterEvent::GateOpened(opening)),
                 LogWriterOutput::Restored { hub, head } => (self.events)(WriterEvent::Restored { hub, head }),
@@ -278,42 +280,42 @@ impl WriterLoop {
         }
     }
 
-    fn queue(&mut self, ticket: AppendTicket) {
+    fn queue_durably(&mut self, ticket: AppendTicket) {
         let Some(append) = self.appends.get_mut(&ticket) else { return };
         let intake = DurableAppend { urgent: append.lane == Lane::Urgent, leaves: append.leaves.clone() };
-        match self.store.queue_intake(&intake) {
+        match self.store.enqueue_append(&intake) {
             Ok(number) => {
                 append.intake = Some(number);
-                self.step(LogWriterInput::Queued(ticket));
+                self.feed_input(LogWriterInput::Queued(ticket));
             }
-            Err(fault) => self.storage_trouble(fault, WriterStep::Queue(ticket)),
+            Err(fault) => self.report_storage_error(fault, WriterStep::Queue(ticket)),
         }
     }
 
-    fn persist(&mut self, flush: Flush) {
+    fn persist_flush(&mut self, flush: Flush) {
         let appends = flush.tickets.iter().filter_map(|ticket| self.appends.get(ticket));
         let leaves: Vec<&PreparedLeaf> = appends.clone().flat_map(|append| &append.leaves).collect();
         let intakes: Vec<u64> = appends.filter_map(|append| append.intake).collect();
 
         match self.store.persist_flush(&self.log, flush.first, &leaves, flush.head, &intakes) {
             Ok(()) => {
-                self.flushed = Some(leaves.into_iter().map(|leaf| leaf.entry.clone()).collect());
+                self.flushed_entries = Some(leaves.into_iter().map(|leaf| leaf.entry.clone()).collect());
                 for ticket in &flush.tickets {
                     self.release_leaves(*ticket);
                 }
-                self.step(LogWriterInput::Persisted(flush.head));
+                self.feed_input(LogWriterInput::Persisted(flush.head));
             }
-            Err(fault) => self.storage_trouble(fault, WriterStep::Persist),
+            Err(fault) => self.report_storage_error(fault, WriterStep::Persist),
         }
     }
 
     /// Moves waiting appends to the durable queue before a pause. Persisted but unsigned leaves are requeued later by the store.
-    fn queue_everything(&mut self) {
+    fn queue_waiting_appends(&mut self) {
         for append in self.appends.values_mut().filter(|append| !append.replies.is_empty()) {
             let intake =
                 DurableAppend { urgent: append.lane == Lane::Urgent, leaves: std::mem::take(&mut append.leaves) };
             let queued = match append.intake {
-                None if !intake.leaves.is_empty() => self.store.queue_intake(&intake).map(drop),
+                None if !intake.leaves.is_empty() => self.store.enqueue_append(&intake).map(drop),
                 _ => Ok(()),
             };
             let response = match queued {
@@ -328,7 +330,7 @@ impl WriterLoop {
     fn release_leaves(&mut self, ticket: AppendTicket) {
         let Some(append) = self.appends.get_mut(&ticket) else { return };
         for key in append.leaves.drain(..).filter_map(|leaf| leaf.publish_key) {
-            self.keyed.remove(&key);
+            self.tickets_by_key.remove(&key);
         }
         if append.replies.is_empty() {
             self.appends.remove(&ticket);
@@ -337,73 +339,78 @@ impl WriterLoop {
 
     fn move_fence(&mut self, old: Option<FenceValue>, new: FenceValue) {
         match self.fence.compare_and_swap(old.as_ref(), &new) {
-            Ok(()) => self.step(LogWriterInput::Fenced(new.head)),
-            Err(fault @ StoreError::FenceConflict { .. }) => self.storage_trouble(fault, WriterStep::FenceConflict),
-            Err(fault) => self.storage_trouble(fault, WriterStep::Fence),
+            Ok(()) => self.feed_input(LogWriterInput::Fenced(new.head)),
+            Err(fault @ StoreError::FenceConflict { .. }) => {
+                self.report_storage_error(fault, WriterStep::FenceConflict)
+            }
+            Err(fault) => self.report_storage_error(fault, WriterStep::Fence),
         }
     }
 
     fn sign(&mut self, checkpoint: Checkpoint, timestamp: UnixSeconds) {
-        let timestamp = timestamp.max(self.keys_since());
+        let timestamp = timestamp.max(self.last_key_period_start());
         let Some(signing) = self.keys.iter().find(|signing| signing.period.covers(timestamp)) else {
             (self.events)(WriterEvent::NoKeys { at: timestamp });
-            return self.step(LogWriterInput::Failed(WriterStep::Sign));
+            return self.feed_input(LogWriterInput::Failed(WriterStep::Sign));
         };
 
         let message = checkpoint.bytes_to_sign(timestamp);
         self.signing = Some((checkpoint, timestamp));
         self.signed_with = Some(signing.period.keys.clone());
-        if !self.signers.sign(&signing.names, message.as_bytes()) {
-            self.step(LogWriterInput::Failed(WriterStep::Sign));
+        if !self.signers.start_signing(&signing.names, message.as_bytes()) {
+            self.feed_input(LogWriterInput::Failed(WriterStep::Sign));
         }
     }
 
     /// The start of the key period that signed last. If the clock goes back, older keys must not be reused: they may be destroyed,
     /// and peers no longer accept them.
-    fn keys_since(&self) -> UnixSeconds {
-        let used = self.newest.and_then(|newest| self.keys.iter().find(|signing| signing.period.covers(newest)));
+    fn last_key_period_start(&self) -> UnixSeconds {
+        let used =
+            self.newest_timestamp.and_then(|newest| self.keys.iter().find(|signing| signing.period.covers(newest)));
         used.map_or(UnixSeconds(0), |signing| signing.period.from)
     }
 
-    fn signed(&mut self, (result, took): SigningOutcome) {
+    fn handle_signing_outcome(&mut self, (result, took): SigningOutcome) {
         let Some((checkpoint, timestamp)) = self.signing.take() else { return };
         match result {
             Ok(signatures) => {
                 self.sign_us = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
-                self.step(LogWriterInput::Signed(SignedCheckpoint { checkpoint, timestamp, signatures }));
+                self.feed_input(LogWriterInput::Signed(SignedCheckpoint { checkpoint, timestamp, signatures }));
             }
             Err(error) => {
                 (self.events)(WriterEvent::TokenTrouble(error));
-                self.step(LogWriterInput::Failed(WriterStep::Sign));
+                self.feed_input(LogWriterInput::Failed(WriterStep::Sign));
             }
         }
     }
 
     fn persist_note(&mut self, note: &SignedCheckpoint) {
         let head = Head { size: note.checkpoint.size, root: note.checkpoint.root };
-        let Some(keys) = &self.signed_with else { return self.step(LogWriterInput::Failed(WriterStep::PersistNote)) };
+        let Some(keys) = &self.signed_with else {
+            return self.feed_input(LogWriterInput::Failed(WriterStep::PersistNote));
+        };
         let stored = StoredHead { head, timestamp: note.timestamp, note: note.to_note(keys) };
         match self.store.persist_note(&self.log, &stored) {
             Ok(()) => {
-                self.newest = Some(note.timestamp);
-                self.step(LogWriterInput::NotePersisted(head));
+                self.newest_timestamp = Some(note.timestamp);
+                self.feed_input(LogWriterInput::NotePersisted(head));
             }
-            Err(fault) => self.storage_trouble(fault, WriterStep::PersistNote),
+            Err(fault) => self.report_storage_error(fault, WriterStep::PersistNote),
         }
     }
 
-    fn answer(&mut self, ticket: AppendTicket, outcome: AppendOutcome) {
+    fn send_response(&mut self, ticket: AppendTicket, outcome: AppendOutcome) {
         let Some(append) = self.appends.get_mut(&ticket) else { return };
-        let response = public_answer(outcome);
+        let response = to_append_response(outcome);
         for reply in std::mem::take(&mut append.replies) {
             reply(response.clone());
         }
-        append.told = Some(response);
+        append.sent_response = Some(response);
 
         let refused = matches!(outcome, AppendOutcome::Busy | AppendOutcome::TooLarge);
         if refused {
             for key in append.leaves.iter().filter_map(|leaf| leaf.publish_key) {
-                self.keyed.remove(&key);
+                self.tickets_by_key.remove(&key);
             }
         }
         if refused || append.leaves.is_empty() {
@@ -411,8 +418,8 @@ impl WriterLoop {
         }
     }
 
-    fn announce(&mut self, checkpoint: SignedCheckpoint, first: LeafIndex, before: Frontier) {
-        let entries = match self.flushed.take() {
+    fn announce_flush(&mut self, checkpoint: SignedCheckpoint, first: LeafIndex, before: Frontier) {
+        let entries = match self.flushed_entries.take() {
             Some(entries) => entries,
             // The entries are not in memory if they were persisted before a restart, so read them from the store.
             None => match self.store.logs.entries(&self.log, first.0..checkpoint.checkpoint.size.0) {
@@ -427,22 +434,22 @@ impl WriterLoop {
         (self.events)(WriterEvent::FlushSigned(FlushSigned { checkpoint, note, first, before, entries, sign_us }));
     }
 
-    fn storage_trouble(&mut self, fault: StoreError, step: WriterStep) {
+    fn report_storage_error(&mut self, fault: StoreError, step: WriterStep) {
         (self.events)(WriterEvent::StorageTrouble(fault));
-        self.step(LogWriterInput::Failed(step));
+        self.feed_input(LogWriterInput::Failed(step));
     }
 
-    fn nap(&self) -> Duration {
-        let until = self.writer.next_wakeup().map(|at| Duration::from_millis(at.saturating_sub(self.millis())));
+    fn time_until_wakeup(&self) -> Duration {
+        let until = self.writer.next_wakeup().map(|at| Duration::from_millis(at.saturating_sub(self.elapsed_millis())));
         until.unwrap_or(NAP_MAX).min(NAP_MAX)
     }
 
-    fn millis(&self) -> u64 {
+    fn elapsed_millis(&self) -> u64 {
         u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX)
     }
 
     fn publish_status(&self) {
-        let heads = self.heads.and_then(|ticket| self.appends.get(&ticket));
+        let heads = self.heads_ticket.and_then(|ticket| self.appends.get(&ticket));
         let status = WriterStatus {
             gate_open: self.writer.gate_is_open(),
             signed: self.writer.signed_head(),
@@ -456,7 +463,7 @@ impl WriterLoop {
 
 /// Reads where the log stood when the writer last ran.
 fn load_resume_state(store: &Store, log: &LogId, fence: &Fence) -> Result<WriterResumeState> {
-    let state = store.own_state(log)?;
+    let state = store.load_own_log_state(log)?;
     Ok(WriterResumeState {
         frontier: state.frontier,
         signed: state.signed.as_ref().map(|signed| signed.head),
@@ -466,11 +473,11 @@ fn load_resume_state(store: &Store, log: &LogId, fence: &Fence) -> Result<Writer
     })
 }
 
-fn periods(keys: &[SigningPeriod]) -> Vec<LogKeyPeriod> {
+fn to_key_periods(keys: &[SigningPeriod]) -> Vec<LogKeyPeriod> {
     keys.iter().map(|signing| signing.period.clone()).collect()
 }
 
-fn public_answer(answer: AppendOutcome) -> AppendResponse {
+fn to_append_response(answer: AppendOutcome) -> AppendResponse {
     match answer {
         AppendOutcome::Signed { first, size } => AppendResponse::Signed { first, size },
         AppendOutcome::Pending { first } => AppendResponse::Pending { first },

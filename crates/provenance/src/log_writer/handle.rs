@@ -70,7 +70,7 @@ impl LogWriter {
         events: WriterEventHandler,
     ) -> Self {
         // Read errors are ignored here, because starting the thread reports them.
-        let closed = store.logs.is_closed(&config.log).unwrap_or(false) || store.close_is_queued().unwrap_or(false);
+        let closed = store.logs.is_closed(&config.log).unwrap_or(false) || store.is_close_queued().unwrap_or(false);
         Self {
             closed: Arc::new(AtomicBool::new(closed)),
             store,
@@ -88,7 +88,7 @@ impl LogWriter {
     pub fn pause(&self) {
         let running = self.running.write().unwrap_or_else(PoisonError::into_inner).take();
         if let Some(running) = running {
-            running.end(WriterMessage::Pause);
+            running.stop_and_join(WriterMessage::Pause);
         }
         self.status.lock().unwrap_or_else(PoisonError::into_inner).gate_open = false;
     }
@@ -122,7 +122,7 @@ impl LogWriter {
     pub fn append_all(&self, appends: Vec<AppendRequest>, lane: Lane) {
         let (leaves, mut replies): (Vec<_>, Vec<_>) =
             appends.into_iter().map(|append| (append.leaves, append.reply)).unzip();
-        let prepared = match self.prepare(leaves) {
+        let prepared = match self.prepare_leaves(leaves) {
             Ok(prepared) => prepared,
             Err(error) => {
                 let error = Arc::new(error);
@@ -143,18 +143,18 @@ impl LogWriter {
             }));
         }
 
-        if prepared.iter().any(|leaves| closes(leaves)) {
+        if prepared.iter().any(|leaves| has_close_leaf(leaves)) {
             // Lock exclusively, so that a concurrent append either precedes the CLOSE leaf or is rejected.
             let running = self.running.write().unwrap_or_else(PoisonError::into_inner);
             let was_closed = self.closed.swap(true, Ordering::Relaxed);
             if !was_closed {
                 replies = replies.into_iter().map(|reply| self.reopen_if_rejected(reply)).collect();
             }
-            return self.hand_over(running.as_ref(), prepared, replies, lane);
+            return self.dispatch_appends(running.as_ref(), prepared, replies, lane);
         }
 
         let running = self.running.read().unwrap_or_else(PoisonError::into_inner);
-        self.hand_over(running.as_ref(), prepared, replies, lane);
+        self.dispatch_appends(running.as_ref(), prepared, replies, lane);
     }
 
     /// Wraps `reply` to reopen the log if the CLOSE leaf is rejected, so that other leaves can still be appended.
@@ -170,7 +170,7 @@ impl LogWriter {
 
     /// Sends appends to the writer thread, or queues them durably while it is paused. Refuses them once the log is
     /// closed.
-    fn hand_over(
+    fn dispatch_appends(
         &self,
         running: Option<&WriterThread>,
         appends: Vec<Vec<PreparedLeaf>>,
@@ -180,10 +180,10 @@ impl LogWriter {
         let mut accepted = Vec::with_capacity(appends.len());
         for (leaves, reply) in appends.into_iter().zip(replies) {
             // CLOSE itself may be repeated: the first try may have found the writer busy.
-            if self.closed.load(Ordering::Relaxed) && !closes(&leaves) {
+            if self.closed.load(Ordering::Relaxed) && !has_close_leaf(&leaves) {
                 reply(AppendResponse::Refused(Arc::new(StoreError::Closed)));
             } else if running.is_none() {
-                reply(self.queue(leaves, lane));
+                reply(self.queue_durably(leaves, lane));
             } else {
                 accepted.push((leaves, reply));
             }
@@ -272,12 +272,12 @@ impl LogWriter {
         let thread = std::thread::Builder::new()
             .name("log-writer".into())
             .spawn(move || executor.run(&inbox))
-            .map_err(StoreError::io("log-writer"))?;
+            .map_err(StoreError::from_io("log-writer"))?;
         Ok(WriterThread { messages, thread })
     }
 
     /// Queues an append durably while the writer is paused, as the thread does during the start-up check.
-    fn queue(&self, leaves: Vec<PreparedLeaf>, lane: Lane) -> AppendResponse {
+    fn queue_durably(&self, leaves: Vec<PreparedLeaf>, lane: Lane) -> AppendResponse {
         let keys: Vec<PublishKey> = leaves.iter().filter_map(|leaf| leaf.publish_key).collect();
         let count = leaves.len();
         if self.queued.fetch_add(count, Ordering::Relaxed) + count > WRITER_OUTSTANDING_MAX {
@@ -285,13 +285,13 @@ impl LogWriter {
             return AppendResponse::Busy;
         }
 
-        match self.store.accepted_before(&keys) {
+        match self.store.find_earlier_publish(&keys) {
             Ok(None) => {}
             Ok(Some(state)) => return AppendResponse::Repeated { first: state.index },
             Err(error) => return AppendResponse::Refused(Arc::new(error)),
         }
 
-        match self.store.queue_intake(&DurableAppend { urgent: lane == Lane::Urgent, leaves }) {
+        match self.store.enqueue_append(&DurableAppend { urgent: lane == Lane::Urgent, leaves }) {
             Ok(_) => AppendResponse::Queued,
             Err(error) => AppendResponse::Refused(Arc::new(error)),
         }
@@ -299,7 +299,7 @@ impl LogWriter {
 
     /// Does the slow part of several appends in the caller's thread: writes large envelopes to disk, and encrypts
     /// objects.
-    fn prepare(&self, appends: Vec<Vec<NewLeaf>>) -> Result<Vec<Vec<PreparedLeaf>>> {
+    fn prepare_leaves(&self, appends: Vec<Vec<NewLeaf>>) -> Result<Vec<Vec<PreparedLeaf>>> {
         let mut prepared_appends = Vec::with_capacity(appends.len());
         let mut objects = Vec::new();
         let mut object_positions = Vec::new();
@@ -312,7 +312,7 @@ impl LogWriter {
                 }
 
                 let envelope = match leaf.envelope {
-                    Some(bytes) => Some(self.store.envelopes.spooled(bytes)?),
+                    Some(bytes) => Some(self.store.envelopes.spool_if_large(bytes)?),
                     None => None,
                 };
                 prepared.push(PreparedLeaf {
@@ -345,12 +345,12 @@ impl LogWriter {
     }
 }
 
-fn closes(leaves: &[PreparedLeaf]) -> bool {
+fn has_close_leaf(leaves: &[PreparedLeaf]) -> bool {
     leaves.iter().any(|leaf| leaf.entry.leaf.kind == LeafKind::Close)
 }
 
 impl WriterThread {
-    fn end(self, message: WriterMessage) {
+    fn stop_and_join(self, message: WriterMessage) {
         let _ = self.messages.send(message);
         // A panic in the thread was reported there; there is nothing left to stop.
         let _ = self.thread.join();
@@ -361,7 +361,7 @@ impl Drop for LogWriter {
     fn drop(&mut self) {
         let running = self.running.get_mut().unwrap_or_else(PoisonError::into_inner).take();
         if let Some(running) = running {
-            running.end(WriterMessage::Stop);
+            running.stop_and_join(WriterMessage::Stop);
         }
     }
 }

@@ -39,17 +39,17 @@ impl Signers {
         let (p384, p384_jobs) = sync_channel::<SigningJob>(1);
         let (ml_dsa_65, ml_dsa_65_jobs) = sync_channel::<SigningJob>(1);
         let store = Arc::clone(&keys);
-        spawn("sign-p384", p384_jobs, results.clone(), move |job| {
+        spawn_signing_thread("sign-p384", p384_jobs, results.clone(), move |job| {
             SignatureResult::P384(store.sign_p384(&job.key, &job.message))
         });
-        spawn("sign-ml-dsa", ml_dsa_65_jobs, results.clone(), move |job| {
+        spawn_signing_thread("sign-ml-dsa", ml_dsa_65_jobs, results.clone(), move |job| {
             SignatureResult::MlDsa65(keys.sign_ml_dsa_65(&job.key, &job.message))
         });
         Self { p384, ml_dsa_65, job: 0, parts: None }
     }
 
     /// Starts both signatures. Returns `false` if a signing thread is still stuck in an earlier job, or has ended.
-    pub(crate) fn sign(&mut self, names: &LogKeyNames, message: &[u8]) -> bool {
+    pub(crate) fn start_signing(&mut self, names: &LogKeyNames, message: &[u8]) -> bool {
         self.job += 1;
         self.parts = Some(PartialSignatures::default());
         let number = self.job;
@@ -64,7 +64,7 @@ impl Signers {
     }
 
     /// Records one signature, and returns the outcome once both have arrived. Ignores abandoned jobs.
-    pub(crate) fn take(&mut self, half: SignatureHalf) -> Option<SigningOutcome> {
+    pub(crate) fn record_signature(&mut self, half: SignatureHalf) -> Option<SigningOutcome> {
         if half.job != self.job {
             return None;
         }
@@ -88,7 +88,7 @@ impl Signers {
 }
 
 /// The thread ends when either channel closes. It is not joined, because a token call may hang.
-fn spawn(
+fn spawn_signing_thread(
     name: &str,
     jobs: std::sync::mpsc::Receiver<SigningJob>,
     results: SyncSender<WriterMessage>,

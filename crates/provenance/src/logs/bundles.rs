@@ -10,7 +10,7 @@ use super::tree::BUNDLE_LEAVES;
 use crate::db::Batch;
 use crate::error::{Result, StoreError};
 use crate::logs::Logs;
-use crate::schema::{Cf, Key, LogNumber, last_number};
+use crate::schema::{Cf, Key, LogNumber, parse_trailing_number};
 
 impl Logs {
     /// Writes leaves: each complete bundle of 256 as one row, and the remainder as one row per leaf.
@@ -23,29 +23,33 @@ impl Logs {
     ) -> Result<()> {
         let bundle_start = first - first % BUNDLE_LEAVES;
         let end = first + entries.len() as u64;
-        let mut rows = entries.iter().map(|entry| stored_bytes(&entry.leaf, entry.header.as_deref()));
+        let mut rows = entries.iter().map(|entry| encode_leaf_row(&entry.leaf, entry.header.as_deref()));
 
         // If the open bundle does not become full, the leaves only extend the tail of single rows.
         if end - bundle_start < BUNDLE_LEAVES {
             for (index, row) in (first..).zip(rows) {
-                batch.put(Cf::Tail, Key::leaf(number, LeafIndex(index)), row);
+                batch.put(Cf::Tail, Key::from_leaf(number, LeafIndex(index)), row);
             }
             return Ok(());
         }
 
         // Otherwise the stored tail becomes the start of that bundle.
-        let mut bundle = self.tail(number, bundle_start..first)?;
+        let mut bundle = self.read_tail(number, bundle_start..first)?;
         if bundle.len() as u64 != first - bundle_start {
             return Err(StoreError::Inconsistent { what: "tail" });
         }
         for index in bundle_start..first {
-            batch.delete(Cf::Tail, Key::leaf(number, LeafIndex(index)));
+            batch.delete(Cf::Tail, Key::from_leaf(number, LeafIndex(index)));
         }
 
         for index in first..end {
             bundle.extend(rows.next());
             if (index + 1) % BUNDLE_LEAVES == 0 {
-                batch.put(Cf::Bundle, Key::log(number).then_number(index / BUNDLE_LEAVES), frame(&bundle));
+                batch.put(
+                    Cf::Bundle,
+                    Key::from_log(number).append_number(index / BUNDLE_LEAVES),
+                    encode_bundle(&bundle),
+                );
                 bundle.clear();
             }
         }
@@ -53,42 +57,44 @@ impl Logs {
         // The leaves that fill no bundle are the new tail.
         let rest_start = end - bundle.len() as u64;
         for (index, row) in (rest_start..).zip(bundle) {
-            batch.put(Cf::Tail, Key::leaf(number, LeafIndex(index)), row);
+            batch.put(Cf::Tail, Key::from_leaf(number, LeafIndex(index)), row);
         }
         Ok(())
     }
 
     /// Deletes a range at the end of the log. The remaining rows of a partly deleted bundle move to the tail.
-    pub(crate) fn cut_bundles(&self, batch: &mut Batch<'_>, number: LogNumber, range: Range<u64>) -> Result<()> {
+    pub(crate) fn truncate_bundles(&self, batch: &mut Batch<'_>, number: LogNumber, range: Range<u64>) -> Result<()> {
         let bundle = range.start / BUNDLE_LEAVES;
         let full_bundles = range.end / BUNDLE_LEAVES;
         if bundle < full_bundles {
             let first = bundle * BUNDLE_LEAVES;
-            for (index, row) in (first..).zip(self.stored_rows(number, first..range.start)?) {
-                batch.put(Cf::Tail, Key::leaf(number, LeafIndex(index)), row.to_bytes());
+            for (index, row) in (first..).zip(self.read_leaf_rows(number, first..range.start)?) {
+                batch.put(Cf::Tail, Key::from_leaf(number, LeafIndex(index)), row.to_bytes());
             }
         }
 
         for gone in bundle..full_bundles {
-            batch.delete(Cf::Bundle, Key::log(number).then_number(gone));
-            batch.delete(Cf::Gap, Key::log(number).then_number(gone));
+            batch.delete(Cf::Bundle, Key::from_log(number).append_number(gone));
+            batch.delete(Cf::Gap, Key::from_log(number).append_number(gone));
         }
         for index in range.start.max(full_bundles * BUNDLE_LEAVES)..range.end {
-            batch.delete(Cf::Tail, Key::leaf(number, LeafIndex(index)));
+            batch.delete(Cf::Tail, Key::from_leaf(number, LeafIndex(index)));
         }
         Ok(())
     }
 
     /// Reads a range of leaves with their envelope headers. The range must lie within one 256-leaf bundle.
-    pub(crate) fn stored_rows(&self, number: LogNumber, range: Range<u64>) -> Result<Vec<StoredRow>> {
-        let key = Key::log(number).then_number(range.start / BUNDLE_LEAVES);
+    pub(crate) fn read_leaf_rows(&self, number: LogNumber, range: Range<u64>) -> Result<Vec<StoredRow>> {
+        let key = Key::from_log(number).append_number(range.start / BUNDLE_LEAVES);
         let count = usize::try_from(range.end - range.start).unwrap_or(usize::MAX);
-        let parse_bundle = |bundle: &[u8]| unframe(bundle, range.start % BUNDLE_LEAVES, count);
+        let parse_bundle = |bundle: &[u8]| decode_bundle(bundle, range.start % BUNDLE_LEAVES, count);
 
         // A bundle that is not full yet is stored as single rows, the tail.
         let mut rows = match self.db.read(Cf::Bundle, &key, parse_bundle)? {
             Some(rows) => rows?,
-            None => self.tail(number, range.clone())?.iter().map(|row| StoredRow::parse(row)).collect::<Result<_>>()?,
+            None => {
+                self.read_tail(number, range.clone())?.iter().map(|row| StoredRow::parse(row)).collect::<Result<_>>()?
+            }
         };
 
         if rows.len() < count
@@ -108,14 +114,14 @@ impl Logs {
         Err(StoreError::Inconsistent { what: "bundle" })
     }
 
-    fn tail(&self, number: LogNumber, range: Range<u64>) -> Result<Vec<Vec<u8>>> {
-        let prefix = Key::log(number);
-        let start = Key::leaf(number, LeafIndex(range.start));
+    fn read_tail(&self, number: LogNumber, range: Range<u64>) -> Result<Vec<Vec<u8>>> {
+        let prefix = Key::from_log(number);
+        let start = Key::from_leaf(number, LeafIndex(range.start));
         let mut out = Vec::new();
         for row in self.db.scan(Cf::Tail, prefix.as_ref(), Some(start.as_ref())) {
             let (key, value) = row?;
             let expected = range.start + out.len() as u64;
-            if expected >= range.end || last_number(&key) != Some(expected) {
+            if expected >= range.end || parse_trailing_number(&key) != Some(expected) {
                 break;
             }
             out.push(value.into_vec());
@@ -126,7 +132,7 @@ impl Logs {
     /// Builds an entry from a stored leaf by loading its public commitment opening, which is stored separately.
     pub(crate) fn complete_entry(&self, number: LogNumber, index: LeafIndex, row: StoredRow) -> Result<Entry> {
         let opening = if row.leaf.kind.opening_is_public() {
-            let opening = self.db.get_row(Cf::Opening, Key::leaf(number, index))?;
+            let opening = self.db.get_row(Cf::Opening, Key::from_leaf(number, index))?;
             // Public commitment openings are never erased, so a missing one means disk damage.
             Some(opening.ok_or(StoreError::Gap { first: index, end: LeafIndex(index.0 + 1) })?)
         } else {
@@ -144,7 +150,7 @@ pub(crate) struct StoredRow {
 
 impl StoredRow {
     pub(crate) fn to_bytes(&self) -> Vec<u8> {
-        stored_bytes(&self.leaf, self.header.as_deref())
+        encode_leaf_row(&self.leaf, self.header.as_deref())
     }
 
     fn parse(row: &[u8]) -> Result<Self> {
@@ -156,12 +162,12 @@ impl StoredRow {
 }
 
 /// Leaf, then the header's wire form if there is one.
-fn stored_bytes(leaf: &Leaf, header: Option<&[u8]>) -> Vec<u8> {
+fn encode_leaf_row(leaf: &Leaf, header: Option<&[u8]>) -> Vec<u8> {
     [leaf.to_bytes().as_slice(), header.unwrap_or_default()].concat()
 }
 
 /// u16 length in front of each row, as in C2SP entry bundles.
-fn frame(rows: &[Vec<u8>]) -> Vec<u8> {
+fn encode_bundle(rows: &[Vec<u8>]) -> Vec<u8> {
     let mut out = Vec::new();
     for row in rows {
         let len = u16::try_from(row.len()).expect("a leaf and its header are below 1 KiB");
@@ -172,7 +178,7 @@ fn frame(rows: &[Vec<u8>]) -> Vec<u8> {
 }
 
 /// Parses up to `count` rows of a bundle, starting at row `position`. Returns fewer if the bundle is truncated.
-fn unframe(bundle: &[u8], position: u64, count: usize) -> Result<Vec<StoredRow>> {
+fn decode_bundle(bundle: &[u8], position: u64, count: usize) -> Result<Vec<StoredRow>> {
     let mut rest = bundle;
     let rows = std::iter::from_fn(|| {
         let (len, after) = rest.split_first_chunk::<2>()?;

@@ -7,8 +7,8 @@ use cresset_protocol::log::entry::Entry;
 
 use crate::error::{Result, StoreError};
 use crate::logs::Logs;
-use crate::logs::tree::{BUNDLE_LEAVES, hashes_in_tree};
-use crate::schema::{Cf, Key, LogNumber, last_number};
+use crate::logs::tree::{BUNDLE_LEAVES, read_hashes_from_tiles};
+use crate::schema::{Cf, Key, LogNumber, parse_trailing_number};
 
 impl Logs {
     /// The log and leaf range of each lost bundle that must be fetched again.
@@ -17,12 +17,12 @@ impl Logs {
         for row in self.db.scan(Cf::Gap, &[], None) {
             let (key, _) = row?;
             let number = key.first_chunk::<4>().map(|bytes| LogNumber(u32::from_be_bytes(*bytes)));
-            let log = number.and_then(|number| Some((number, self.id_of(number)?)));
-            let (Some((number, id)), Some(bundle)) = (log, last_number(&key)) else {
+            let log = number.and_then(|number| Some((number, self.find_log_id(number)?)));
+            let (Some((number, id)), Some(bundle)) = (log, parse_trailing_number(&key)) else {
                 return Err(StoreError::Inconsistent { what: "gap" });
             };
             let first = bundle * BUNDLE_LEAVES;
-            gaps.push((id, first..self.edges(number)?.size().0.min(first + BUNDLE_LEAVES)));
+            gaps.push((id, first..self.load_edges(number)?.size().0.min(first + BUNDLE_LEAVES)));
         }
         Ok(gaps)
     }
@@ -34,9 +34,9 @@ impl Logs {
     /// [`StoreError::Refilled`] if the leaves or range do not match.
     pub fn fill_gap(&self, log: &LogId, range: Range<u64>, entries: &[Entry]) -> Result<()> {
         let _commit = self.db.lock_commit();
-        let number = self.number(log)?;
+        let number = self.log_number(log)?;
         let hashes: Vec<_> = entries.iter().map(|entry| entry.leaf.hash()).collect();
-        if hashes_in_tree(&self.db, number, &range).is_none_or(|known| known != hashes) {
+        if read_hashes_from_tiles(&self.db, number, &range).is_none_or(|known| known != hashes) {
             return Err(StoreError::Refilled { first: LeafIndex(range.start) });
         }
 
@@ -44,7 +44,7 @@ impl Logs {
         let mut batch = self.db.batch();
         Self::index_entries(&mut batch, number, range.start, &rows, &hashes);
         self.put_bundles(&mut batch, number, range.start, &rows)?;
-        batch.delete(Cf::Gap, Key::log(number).then_number(range.start / BUNDLE_LEAVES));
+        batch.delete(Cf::Gap, Key::from_log(number).append_number(range.start / BUNDLE_LEAVES));
         batch.commit()
     }
 }

@@ -11,7 +11,7 @@ use minicbor::{Decode, Encode};
 use super::tree::BUNDLE_LEAVES;
 use crate::db::{Batch, Db, Row, decode_row};
 use crate::error::{Result, StoreError};
-use crate::schema::{Cf, Key, LogNumber, last_number};
+use crate::schema::{Cf, Key, LogNumber, parse_trailing_number};
 
 /// The key byte after the log number that marks a bitmap. In a leaf's key that byte is 0, the top byte of its index.
 const BITMAPS: u8 = 0xff;
@@ -63,13 +63,13 @@ pub(crate) fn add(batch: &mut Batch<'_>, log: LogNumber, indexes: &[LeafIndex]) 
 }
 
 /// Puts a leaf, given by its key, back into the inbox, so that its envelope is processed again.
-pub(crate) fn put_back(batch: &mut Batch<'_>, leaf: impl AsRef<[u8]>) {
+pub(crate) fn requeue(batch: &mut Batch<'_>, leaf: impl AsRef<[u8]>) {
     batch.put_row(Cf::Inbox, leaf, &NEW);
 }
 
 /// Removes leaves from the inbox. Call at most once per batch, with the commit lock held.
 pub(crate) fn remove(batch: &mut Batch<'_>, leaves: &[(LogNumber, LeafIndex)]) -> Result<()> {
-    let keys: Vec<Key> = leaves.iter().map(|(log, index)| Key::leaf(*log, *index)).collect();
+    let keys: Vec<Key> = leaves.iter().map(|(log, index)| Key::from_leaf(*log, *index)).collect();
     // Only delete rows that exist, because tombstones slow down every inbox scan.
     for (key, row) in keys.iter().zip(batch.db().get_many(Cf::Inbox, &keys)?) {
         if row.is_some() {
@@ -80,7 +80,7 @@ pub(crate) fn remove(batch: &mut Batch<'_>, leaves: &[(LogNumber, LeafIndex)]) -
 }
 
 pub(crate) fn get(db: &Db, log: LogNumber, index: LeafIndex) -> Result<Option<InboxEntry>> {
-    match db.get_row(Cf::Inbox, Key::leaf(log, index))? {
+    match db.get_row(Cf::Inbox, Key::from_leaf(log, index))? {
         None => Ok(is_set(&read_bitmap(db, &bitmap_key(log, index))?, index).then_some(NEW)),
         entry => Ok(entry),
     }
@@ -88,9 +88,9 @@ pub(crate) fn get(db: &Db, log: LogNumber, index: LeafIndex) -> Result<Option<In
 
 /// Iterates over a log's unprocessed leaves, by ascending index.
 pub(crate) fn scan(db: &Db, log: LogNumber) -> impl Iterator<Item = Result<(LeafIndex, InboxEntry)>> {
-    let rows = db.scan(Cf::Inbox, Key::log(log).then_byte(0).as_ref(), None);
+    let rows = db.scan(Cf::Inbox, Key::from_log(log).append_byte(0).as_ref(), None);
     let mut rows = rows.map(|row| row.and_then(parse_row)).peekable();
-    let bitmaps = db.scan(Cf::Inbox, Key::log(log).then_byte(BITMAPS).as_ref(), None);
+    let bitmaps = db.scan(Cf::Inbox, Key::from_log(log).append_byte(BITMAPS).as_ref(), None);
     let expand = |row: Result<Row>| match row.and_then(parse_bitmap) {
         Ok(indexes) => indexes.into_iter().map(|index| Ok((index, NEW))).collect(),
         Err(error) => vec![Err(error)],
@@ -111,13 +111,13 @@ pub(crate) fn scan(db: &Db, log: LogNumber) -> impl Iterator<Item = Result<(Leaf
 
 /// Key of the bitmap that has a leaf's bit.
 pub(crate) fn bitmap_key(log: LogNumber, index: LeafIndex) -> Key {
-    Key::log(log).then_byte(BITMAPS).then_number(index.0 / BUNDLE_LEAVES)
+    Key::from_log(log).append_byte(BITMAPS).append_number(index.0 / BUNDLE_LEAVES)
 }
 
 fn set_bits(batch: &mut Batch<'_>, leaves: impl Iterator<Item = (LogNumber, LeafIndex)>, value: bool) -> Result<()> {
     let mut masks = BTreeMap::<(LogNumber, u64), Bitmap>::new();
     for (log, index) in leaves {
-        let (byte, bit) = position(index);
+        let (byte, bit) = bit_position(index);
         let mask = masks.entry((log, index.0 - index.0 % BUNDLE_LEAVES)).or_default();
         if let Some(byte) = mask.get_mut(byte) {
             *byte |= bit;
@@ -140,29 +140,31 @@ fn set_bits(batch: &mut Batch<'_>, leaves: impl Iterator<Item = (LogNumber, Leaf
 
 fn read_bitmap(db: &Db, key: &Key) -> Result<Bitmap> {
     let Some(bytes) = db.get(Cf::Inbox, key)? else { return Ok(Bitmap::default()) };
-    bytes.try_into().map_err(|_| inconsistent())
+    bytes.try_into().map_err(|_| inconsistent_error())
 }
 
 fn parse_row((key, value): Row) -> Result<(LeafIndex, InboxEntry)> {
-    Ok((LeafIndex(last_number(&key).ok_or_else(inconsistent)?), decode_row(Cf::Inbox, &value)?))
+    Ok((LeafIndex(parse_trailing_number(&key).ok_or_else(inconsistent_error)?), decode_row(Cf::Inbox, &value)?))
 }
 
 fn parse_bitmap((key, value): Row) -> Result<Vec<LeafIndex>> {
-    let bitmap = Bitmap::try_from(&*value).map_err(|_| inconsistent())?;
-    let first = last_number(&key).and_then(|bundle| bundle.checked_mul(BUNDLE_LEAVES)).ok_or_else(inconsistent)?;
+    let bitmap = Bitmap::try_from(&*value).map_err(|_| inconsistent_error())?;
+    let first = parse_trailing_number(&key)
+        .and_then(|bundle| bundle.checked_mul(BUNDLE_LEAVES))
+        .ok_or_else(inconsistent_error)?;
     Ok((0..BUNDLE_LEAVES).map(|offset| LeafIndex(first + offset)).filter(|index| is_set(&bitmap, *index)).collect())
 }
 
 fn is_set(bitmap: &Bitmap, index: LeafIndex) -> bool {
-    let (byte, bit) = position(index);
+    let (byte, bit) = bit_position(index);
     bitmap.get(byte).is_some_and(|byte| byte & bit != 0)
 }
 
-const fn position(index: LeafIndex) -> (usize, u8) {
+const fn bit_position(index: LeafIndex) -> (usize, u8) {
     ((index.0 % BUNDLE_LEAVES / 8) as usize, 1 << (index.0 % 8))
 }
 
-const fn inconsistent() -> StoreError {
+const fn inconsistent_error() -> StoreError {
     StoreError::Inconsistent { what: "inbox" }
 }
 

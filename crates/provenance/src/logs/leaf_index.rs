@@ -8,36 +8,38 @@ use cresset_protocol::log::leaf::Leaf;
 use crate::db::{Batch, Db};
 use crate::error::{Result, StoreError};
 use crate::logs::Logs;
-use crate::schema::{Cf, DIGEST_PREFIX_BYTES, Key, LogNumber, last_number};
+use crate::schema::{Cf, DIGEST_PREFIX_BYTES, Key, LogNumber, parse_trailing_number};
 
 const ROWS_PER_BATCH: usize = 16_384;
 /// Key length in both leaf indexes: digest prefix, log number and leaf index.
 const INDEX_KEY_BYTES: usize = DIGEST_PREFIX_BYTES + 4 + 8;
 
-pub(crate) fn by_hash(log: LogNumber, hash: &[u8], index: LeafIndex) -> Key {
-    Key::log(log).then(prefix(hash)).then_number(index.0)
+pub(crate) fn hash_index_key(log: LogNumber, hash: &[u8], index: LeafIndex) -> Key {
+    Key::from_log(log).append(digest_prefix(hash)).append_number(index.0)
 }
 
-pub(crate) fn by_header(header: &[u8], log: LogNumber, index: LeafIndex) -> Key {
-    Key::bytes(prefix(header)).then(Key::leaf(log, index).as_ref())
+pub(crate) fn header_index_key(header: &[u8], log: LogNumber, index: LeafIndex) -> Key {
+    Key::from_bytes(digest_prefix(header)).append(Key::from_leaf(log, index).as_ref())
 }
 
 /// The local number of the log in a key of the header index.
-pub(crate) fn log_of_header_key(key: &[u8]) -> Option<[u8; 4]> {
+pub(crate) fn parse_log_number(key: &[u8]) -> Option<[u8; 4]> {
     key.get(DIGEST_PREFIX_BYTES..).and_then(|rest| rest.first_chunk::<4>()).copied()
 }
 
-fn prefix(digest: &[u8]) -> &[u8] {
+fn digest_prefix(digest: &[u8]) -> &[u8] {
     digest.get(..DIGEST_PREFIX_BYTES).unwrap_or(digest)
 }
 
 impl Logs {
     /// The index of the first leaf with this hash.
     pub fn index_of(&self, id: &LogId, leaf: &NodeHash) -> Result<Option<LeafIndex>> {
-        let number = self.number(id)?;
-        for row in self.db.scan(Cf::LeafByHash, Key::log(number).then(prefix(leaf.as_bytes())).as_ref(), None) {
-            let index = last_number(&row?.0).ok_or(StoreError::Inconsistent { what: "leaf index" })?;
-            let found = self.stored_rows(number, index..index + 1)?;
+        let number = self.log_number(id)?;
+        for row in
+            self.db.scan(Cf::LeafByHash, Key::from_log(number).append(digest_prefix(leaf.as_bytes())).as_ref(), None)
+        {
+            let index = parse_trailing_number(&row?.0).ok_or(StoreError::Inconsistent { what: "leaf index" })?;
+            let found = self.read_leaf_rows(number, index..index + 1)?;
             if found.first().is_some_and(|row| row.leaf.hash() == *leaf) {
                 return Ok(Some(LeafIndex(index)));
             }
@@ -47,16 +49,16 @@ impl Logs {
 
     /// Which leaf an envelope header belongs to.
     pub fn locate_header(&self, header: &HeaderDigest) -> Result<Option<(LogId, LeafIndex)>> {
-        for row in self.db.scan(Cf::LeafByHeader, prefix(header.as_bytes()), None) {
+        for row in self.db.scan(Cf::LeafByHeader, digest_prefix(header.as_bytes()), None) {
             let (key, _) = row?;
             let inconsistent = StoreError::Inconsistent { what: "header index" };
-            let (Some(log), Some(index)) = (log_of_header_key(&key), last_number(&key)) else {
+            let (Some(log), Some(index)) = (parse_log_number(&key), parse_trailing_number(&key)) else {
                 return Err(inconsistent);
             };
             let log = LogNumber(u32::from_be_bytes(log));
-            let found = self.stored_rows(log, index..index + 1)?;
+            let found = self.read_leaf_rows(log, index..index + 1)?;
             if found.first().is_some_and(|row| row.leaf.binding.0 == header.0) {
-                return Ok(Some((self.id_of(log).ok_or(inconsistent)?, LeafIndex(index))));
+                return Ok(Some((self.find_log_id(log).ok_or(inconsistent)?, LeafIndex(index))));
             }
         }
         Ok(None)
@@ -64,8 +66,8 @@ impl Logs {
 
     /// Removes a leaf from the hash index and, if present, the header index.
     pub(crate) fn delete_indexes(batch: &mut Batch<'_>, log: LogNumber, index: LeafIndex, leaf: &Leaf) {
-        batch.delete(Cf::LeafByHash, by_hash(log, leaf.hash().as_bytes(), index));
-        batch.delete(Cf::LeafByHeader, by_header(leaf.binding.as_bytes(), log, index));
+        batch.delete(Cf::LeafByHash, hash_index_key(log, leaf.hash().as_bytes(), index));
+        batch.delete(Cf::LeafByHeader, header_index_key(leaf.binding.as_bytes(), log, index));
     }
 
     pub(crate) fn put_indexes(
@@ -75,15 +77,15 @@ impl Logs {
         hash: &NodeHash,
         header: Option<&[u8]>,
     ) {
-        batch.put(Cf::LeafByHash, by_hash(log, hash.as_bytes(), index), []);
+        batch.put(Cf::LeafByHash, hash_index_key(log, hash.as_bytes(), index), []);
         if let Some(header) = header {
-            batch.put(Cf::LeafByHeader, by_header(header, log, index), []);
+            batch.put(Cf::LeafByHeader, header_index_key(header, log, index), []);
         }
     }
 }
 
 /// Migrates the index keys of schema 1, which held whole digests: 36 bytes with a log number, 32 without.
-pub(crate) fn shorten(db: &Db) -> Result<()> {
+pub(crate) fn shorten_index_keys(db: &Db) -> Result<()> {
     let inconsistent = || StoreError::Inconsistent { what: "index of schema version 1" };
     let mut batch = db.batch();
     let mut changed = 0;
@@ -97,13 +99,13 @@ pub(crate) fn shorten(db: &Db) -> Result<()> {
             }
 
             // The old hash index has the log's number in its keys, and the old header index in its values.
-            let index = LeafIndex(last_number(&value).ok_or_else(inconsistent)?);
+            let index = LeafIndex(parse_trailing_number(&value).ok_or_else(inconsistent)?);
             let short_key = if cf == Cf::LeafByHash {
                 let (log, hash) = key.split_first_chunk::<4>().ok_or_else(inconsistent)?;
-                by_hash(LogNumber(u32::from_be_bytes(*log)), hash, index)
+                hash_index_key(LogNumber(u32::from_be_bytes(*log)), hash, index)
             } else {
                 let log = value.first_chunk::<4>().ok_or_else(inconsistent)?;
-                by_header(&key, LogNumber(u32::from_be_bytes(*log)), index)
+                header_index_key(&key, LogNumber(u32::from_be_bytes(*log)), index)
             };
             batch.delete(cf, &key);
             batch.put(cf, short_key, []);
@@ -144,10 +146,10 @@ mod tests {
             let log = LogNumber(0);
             let index = LeafIndex(u64::from(n));
             let leaf = entry(n).leaf;
-            batch.delete(Cf::LeafByHash, by_hash(log, leaf.hash().as_bytes(), index));
-            batch.delete(Cf::LeafByHeader, by_header(&leaf.binding.0, log, index));
-            batch.put(Cf::LeafByHash, Key::log(log).then(leaf.hash().as_bytes()), index.0.to_be_bytes());
-            batch.put(Cf::LeafByHeader, leaf.binding, Key::leaf(log, index));
+            batch.delete(Cf::LeafByHash, hash_index_key(log, leaf.hash().as_bytes(), index));
+            batch.delete(Cf::LeafByHeader, header_index_key(&leaf.binding.0, log, index));
+            batch.put(Cf::LeafByHash, Key::from_log(log).append(leaf.hash().as_bytes()), index.0.to_be_bytes());
+            batch.put(Cf::LeafByHeader, leaf.binding, Key::from_leaf(log, index));
         }
         batch.put(Cf::Meta, "schema", 1u32.to_be_bytes());
         batch.commit().unwrap();

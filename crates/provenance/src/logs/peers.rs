@@ -9,7 +9,7 @@ use minicbor::{Decode, Encode};
 use crate::db::{Prefetch, decode_row};
 use crate::error::{Result, StoreError};
 use crate::logs::Logs;
-use crate::schema::{Cf, Key, last_number};
+use crate::schema::{Cf, Key, parse_trailing_number};
 
 pub use self::HeadObservation as Observation; // former name
 
@@ -31,18 +31,18 @@ pub struct HeadObservation {
 impl Logs {
     /// Records a hub's reported head of a log. Not synced, because the hub will report it again.
     pub fn put_observation(&self, hub: &HubId, log: &LogId, observation: &HeadObservation) -> Result<()> {
-        let key = Key::hub(hub).then(&self.number(log)?.0.to_be_bytes());
+        let key = Key::from_hub(hub).append(&self.log_number(log)?.0.to_be_bytes());
         self.db.write_unsynced(|batch| batch.put_row(Cf::Observation, key, observation))
     }
 
     /// A hub's last reported head of a log.
     pub fn observation(&self, hub: &HubId, log: &LogId) -> Result<Option<HeadObservation>> {
-        self.db.get_row(Cf::Observation, Key::hub(hub).then(&self.number(log)?.0.to_be_bytes()))
+        self.db.get_row(Cf::Observation, Key::from_hub(hub).append(&self.log_number(log)?.0.to_be_bytes()))
     }
 
     /// Each hub's last reported head of a log.
     pub fn observations(&self, log: &LogId) -> Result<Vec<(HubId, HeadObservation)>> {
-        let number = self.number(log)?.0.to_be_bytes();
+        let number = self.log_number(log)?.0.to_be_bytes();
         let mut out = Vec::new();
         for row in self.db.scan(Cf::Observation, &[], None) {
             let (key, value) = row?;
@@ -62,7 +62,7 @@ impl Logs {
         if self.frozen_at(log)?.is_some_and(|frozen| frozen <= size) {
             return Ok(());
         }
-        let key = |size: TreeSize| Key::bytes(log.as_bytes()).then_number(size.0);
+        let key = |size: TreeSize| Key::from_bytes(log.as_bytes()).append_number(size.0);
         let mut batch = self.db.batch();
         for (higher, _) in self.evidence(log)? {
             batch.delete(Cf::Evidence, key(higher));
@@ -79,14 +79,14 @@ impl Logs {
     /// The size up to which a forked log is valid, or `TREE_SIZE_MAX` if unknown. `None` if the log has not forked.
     pub fn frozen_at(&self, log: &LogId) -> Result<Option<TreeSize>> {
         let lowest = self.db.scan(Cf::Evidence, log.as_bytes(), None).next().transpose()?;
-        Ok(lowest.and_then(|(key, _)| last_number(&key)).map(TreeSize))
+        Ok(lowest.and_then(|(key, _)| parse_trailing_number(&key)).map(TreeSize))
     }
 
     /// [`Logs::frozen_at`] for several logs in one round trip. Returns only the forked ones.
-    pub(crate) fn frozen_among(&self, logs: BTreeSet<LogId>) -> Result<BTreeMap<LogId, TreeSize>> {
-        let lowest = self.db.scan_each(Cf::Evidence, &Vec::from_iter(logs.iter().map(|log| log.0)), 1)?;
+    pub(crate) fn find_fork_points(&self, logs: BTreeSet<LogId>) -> Result<BTreeMap<LogId, TreeSize>> {
+        let lowest = self.db.scan_prefixes(Cf::Evidence, &Vec::from_iter(logs.iter().map(|log| log.0)), 1)?;
         let frozen = logs.into_iter().zip(lowest);
-        Ok(frozen.filter_map(|(log, rows)| Some((log, TreeSize(last_number(&rows.first()?.0)?)))).collect())
+        Ok(frozen.filter_map(|(log, rows)| Some((log, TreeSize(parse_trailing_number(&rows.first()?.0)?)))).collect())
     }
 
     /// The fork evidence of all logs, sorted by log id and size.
@@ -95,7 +95,7 @@ impl Logs {
         rows.map(|row| {
             let (key, value) = row?;
             let log = key.first_chunk::<{ LogId::LEN }>().ok_or(StoreError::Inconsistent { what: "evidence" })?;
-            Ok((LogId(*log), TreeSize(last_number(&key).unwrap_or_default()), value.into_vec()))
+            Ok((LogId(*log), TreeSize(parse_trailing_number(&key).unwrap_or_default()), value.into_vec()))
         })
         .collect()
     }
@@ -103,8 +103,10 @@ impl Logs {
     /// The evidence that a log has forked, sorted by size.
     pub fn evidence(&self, log: &LogId) -> Result<Vec<(TreeSize, Vec<u8>)>> {
         let rows = self.db.scan(Cf::Evidence, log.as_bytes(), None);
-        rows.map(|row| row.map(|(key, value)| (TreeSize(last_number(&key).unwrap_or_default()), value.into_vec())))
-            .collect()
+        rows.map(|row| {
+            row.map(|(key, value)| (TreeSize(parse_trailing_number(&key).unwrap_or_default()), value.into_vec()))
+        })
+        .collect()
     }
 
     /// Prefetches for [`Logs::is_behind_fork`], which is called for every received record.

@@ -33,7 +33,7 @@ pub(crate) struct EdgeTiles {
 impl EdgeTiles {
     pub(crate) fn load(db: &Db, log: LogNumber) -> Result<Self> {
         let mut edges = Self::default();
-        let keys: Vec<Key> = (0..=TILE_LEVEL_MAX).map(|level| Key::log(log).then_byte(level)).collect();
+        let keys: Vec<Key> = (0..=TILE_LEVEL_MAX).map(|level| Key::from_log(log).append_byte(level)).collect();
         // Read all levels at once: on a replica, a commit could happen between two reads.
         for (level, bytes) in (0u8..).zip(db.get_many(Cf::Edge, &keys)?) {
             let Some(bytes) = bytes else { break };
@@ -59,7 +59,7 @@ impl EdgeTiles {
 
     pub(crate) fn put(&self, batch: &mut Batch<'_>, log: LogNumber) {
         for (level, hashes) in (0u8..).zip(&self.levels) {
-            batch.put(Cf::Edge, Key::log(log).then_byte(level), concat(hashes));
+            batch.put(Cf::Edge, Key::from_log(log).append_byte(level), concat_hashes(hashes));
         }
     }
 
@@ -71,7 +71,7 @@ impl EdgeTiles {
             while let Some((perfect, after)) =
                 rest.len().checked_ilog2().and_then(|bits| rest.split_at_checked(1 << bits))
             {
-                hashes.push(perfect_root(perfect));
+                hashes.push(compute_subtree_root(perfect));
                 rest = after;
             }
         }
@@ -79,7 +79,7 @@ impl EdgeTiles {
     }
 
     /// Truncates tiles and edges to `size` leaves.
-    pub(crate) fn cut(&self, db: &Db, batch: &mut Batch<'_>, log: LogNumber, size: TreeSize) -> Result<Self> {
+    pub(crate) fn truncate(&self, db: &Db, batch: &mut Batch<'_>, log: LogNumber, size: TreeSize) -> Result<Self> {
         let mut truncated = Self { levels: Vec::with_capacity(self.levels.len()), size: size.0 };
         for (level, edge) in (0u8..).zip(&self.levels) {
             // Each hash on this level covers 2^height leaves.
@@ -100,14 +100,14 @@ impl EdgeTiles {
             for tile in edge_tile..full_tiles {
                 batch.delete(Cf::Tile, tile_key(log, level, tile));
             }
-            batch.put(Cf::Edge, Key::log(log).then_byte(level), concat(&hashes));
+            batch.put(Cf::Edge, Key::from_log(log).append_byte(level), concat_hashes(&hashes));
             truncated.levels.push(hashes);
         }
         Ok(truncated)
     }
 
     /// The hashes in the partial (rightmost) tile of a level.
-    pub(crate) fn level(&self, level: u8) -> &[NodeHash] {
+    pub(crate) fn level_hashes(&self, level: u8) -> &[NodeHash] {
         self.levels.get(usize::from(level)).map(Vec::as_slice).unwrap_or_default()
     }
 
@@ -126,7 +126,7 @@ impl EdgeTiles {
             complete >>= TILE_HEIGHT;
             if hashes.len() == TILE_WIDTH {
                 on_full_tile(level, complete - 1, hashes);
-                carried = Some(perfect_root(hashes));
+                carried = Some(compute_subtree_root(hashes));
                 hashes.clear();
             }
         }
@@ -178,24 +178,24 @@ impl<'a> LogTree<'a> {
 
     /// The hashes of a tile, full or not, as the static layout serves it.
     pub fn tile(&self, level: u8, number: u64) -> Result<Option<Vec<NodeHash>>> {
-        Ok(self.expanded(level, number)?.map(|tile| tile.first().cloned().unwrap_or_default()))
+        Ok(self.load_expanded_tile(level, number)?.map(|tile| tile.first().cloned().unwrap_or_default()))
     }
 
     /// The first `width` hashes of a tile, as its file has them.
     pub(crate) fn tile_bytes(&self, level: u8, number: u64, width: u64) -> Result<Vec<u8>> {
         let hashes = self.tile(level, number)?.unwrap_or_default();
         let hashes = usize::try_from(width).ok().and_then(|width| hashes.get(..width));
-        hashes.map(concat).ok_or(StoreError::Inconsistent { what: "tile" })
+        hashes.map(concat_hashes).ok_or(StoreError::Inconsistent { what: "tile" })
     }
 
-    fn expanded(&self, level: u8, number: u64) -> Result<Option<Rc<ExpandedTile>>> {
+    fn load_expanded_tile(&self, level: u8, number: u64) -> Result<Option<Rc<ExpandedTile>>> {
         if let Some(tile) = self.tiles.borrow().get(&(level, number)) {
             return Ok(Some(Rc::clone(tile)));
         }
 
         let full_tiles = self.edges.size.checked_shr((u32::from(level) + 1) * u32::from(TILE_HEIGHT)).unwrap_or(0);
         let hashes = if number < full_tiles {
-            stored_tile(self.db, self.log, level, number)?.ok_or(StoreError::Inconsistent { what: "tile" })?
+            read_full_tile(self.db, self.log, level, number)?.ok_or(StoreError::Inconsistent { what: "tile" })?
         } else {
             match self.edges.levels.get(usize::from(level)) {
                 Some(hashes) if number == full_tiles && !hashes.is_empty() => hashes.clone(),
@@ -203,7 +203,7 @@ impl<'a> LogTree<'a> {
             }
         };
 
-        let tile = Rc::new(expand(hashes));
+        let tile = Rc::new(expand_tile(hashes));
         self.tiles.borrow_mut().insert((level, number), Rc::clone(&tile));
         Ok(Some(tile))
     }
@@ -214,7 +214,7 @@ impl NodeSource for LogTree<'_> {
         let tile_level = level / TILE_HEIGHT;
         let inner = level % TILE_HEIGHT;
         let per_tile = TILE_WIDTH as u64 >> inner;
-        match self.expanded(tile_level, index / per_tile) {
+        match self.load_expanded_tile(tile_level, index / per_tile) {
             Ok(tile) => {
                 let row = usize::try_from(index % per_tile).ok()?;
                 tile?.get(usize::from(inner))?.get(row).copied()
@@ -230,36 +230,36 @@ impl NodeSource for LogTree<'_> {
 /// A tile's hashes and each level of inner nodes above them, so that a thousand proofs hash each tile once.
 type ExpandedTile = Vec<Vec<NodeHash>>;
 
-fn expand(hashes: Vec<NodeHash>) -> ExpandedTile {
-    std::iter::successors(Some(hashes), |below| (below.len() > 1).then(|| pair_up(below))).collect()
+fn expand_tile(hashes: Vec<NodeHash>) -> ExpandedTile {
+    std::iter::successors(Some(hashes), |below| (below.len() > 1).then(|| hash_pairs(below))).collect()
 }
 
 /// Hashes adjacent pairs into their parent nodes, ignoring an odd last hash.
-fn pair_up(hashes: &[NodeHash]) -> Vec<NodeHash> {
+fn hash_pairs(hashes: &[NodeHash]) -> Vec<NodeHash> {
     let (pairs, _) = hashes.as_chunks::<2>();
     pairs.iter().map(|[left, right]| node_hash(left, right)).collect()
 }
 
 /// The Merkle root of `hashes`, whose length must be a power of two.
-fn perfect_root(hashes: &[NodeHash]) -> NodeHash {
-    let mut row = pair_up(hashes);
+fn compute_subtree_root(hashes: &[NodeHash]) -> NodeHash {
+    let mut row = hash_pairs(hashes);
     while row.len() > 1 {
-        row = pair_up(&row);
+        row = hash_pairs(&row);
     }
     row.first().or(hashes.first()).copied().unwrap_or(NodeHash([0; 32]))
 }
 
 pub(crate) fn put_tile(batch: &mut Batch<'_>, log: LogNumber, level: u8, number: u64, hashes: &[NodeHash]) {
-    batch.put(Cf::Tile, tile_key(log, level, number), concat(hashes));
+    batch.put(Cf::Tile, tile_key(log, level, number), concat_hashes(hashes));
 }
 
-pub(crate) fn stored_tile(db: &Db, log: LogNumber, level: u8, number: u64) -> Result<Option<Vec<NodeHash>>> {
+pub(crate) fn read_full_tile(db: &Db, log: LogNumber, level: u8, number: u64) -> Result<Option<Vec<NodeHash>>> {
     let bytes = db.get(Cf::Tile, tile_key(log, level, number))?;
     Ok(bytes.as_deref().and_then(parse_hashes).filter(|hashes| hashes.len() == TILE_WIDTH))
 }
 
 fn tile_key(log: LogNumber, level: u8, number: u64) -> Key {
-    Key::log(log).then_byte(level).then_number(number)
+    Key::from_log(log).append_byte(level).append_number(number)
 }
 
 fn parse_hashes(bytes: &[u8]) -> Option<Vec<NodeHash>> {
@@ -267,16 +267,16 @@ fn parse_hashes(bytes: &[u8]) -> Option<Vec<NodeHash>> {
     rest.is_empty().then(|| hashes.iter().map(|hash| NodeHash(*hash)).collect())
 }
 
-fn concat(hashes: &[NodeHash]) -> Vec<u8> {
+fn concat_hashes(hashes: &[NodeHash]) -> Vec<u8> {
     hashes.iter().flat_map(|hash| hash.0).collect()
 }
 
 /// Reads the hashes of damaged leaves from the Merkle tiles, if they survive there.
-pub(crate) fn hashes_in_tree(db: &Db, number: LogNumber, range: &Range<u64>) -> Option<Vec<NodeHash>> {
+pub(crate) fn read_hashes_from_tiles(db: &Db, number: LogNumber, range: &Range<u64>) -> Option<Vec<NodeHash>> {
     let hashes = if range.end - range.start == BUNDLE_LEAVES {
-        stored_tile(db, number, 0, range.start / BUNDLE_LEAVES).ok()??
+        read_full_tile(db, number, 0, range.start / BUNDLE_LEAVES).ok()??
     } else {
-        EdgeTiles::load(db, number).ok()?.level(0).to_vec()
+        EdgeTiles::load(db, number).ok()?.level_hashes(0).to_vec()
     };
     (hashes.len() as u64 == range.end - range.start).then_some(hashes)
 }

@@ -29,8 +29,8 @@ fn schema_5(dir: &Path) {
         let mut batch = store.db.batch();
         let key = store.logs.object_key(&stored.object).unwrap();
         batch.put_row(Cf::Object, key, &ObjectRecord { observables: vec!["canary-value".into()], ..stored });
-        batch.put(Cf::Review, Key::number(n), "canary-case");
-        batch.put(Cf::Contribution, Key::number(n), "canary-draft");
+        batch.put(Cf::Review, Key::from_number(n), "canary-case");
+        batch.put(Cf::Contribution, Key::from_number(n), "canary-draft");
         batch.put(Cf::Cursor, format!("private/server/{n}"), "canary-error");
         batch.commit().unwrap();
         if n == 1 {
@@ -155,7 +155,7 @@ fn a_killed_migration_resumes() {
     }
 
     let store = open(dir.path());
-    assert_eq!(schema_version(&store.db).unwrap(), SCHEMA_VERSION);
+    assert_eq!(read_schema_version(&store.db).unwrap(), SCHEMA_VERSION);
     assert_eq!(leaks(&store, dir.path()), [""; 0]);
     assert_eq!(find(&store, &[&["a"]]), Vec::from_iter(1..=OBJECTS));
     assert_eq!(store.catalog.changes(Cursor::START, 2 * OBJECTS as usize).unwrap().items.len() as u64, OBJECTS);

@@ -16,16 +16,16 @@ impl Objects {
             self.keys.data_keys().is_ok()
                 && matches!(self.read_payload(&record.object), Err(StoreError::DataKeys { .. }))
         };
-        Ok(!self.db.holds(Cf::Payload, self.logs.object_key(&record.object)?)? || has_lost_key())
+        Ok(!self.db.has_stored_bytes(Cf::Payload, self.logs.object_key(&record.object)?)? || has_lost_key())
     }
 
     /// Deletes the records that a new copy replaces: one from the same leaf, and those whose payload is lost.
-    pub(crate) fn drop_replaced(&self, batch: &mut Batch<'_>, object: &ObjectRef) -> Result<()> {
+    pub(crate) fn delete_replaced_records(&self, batch: &mut Batch<'_>, object: &ObjectRef) -> Result<()> {
         for record in self.catalog.object_records(&object.uuid)? {
             let is_same_version = record.object.log == object.log && record.object.version == object.version;
             if is_same_version && (record.object.index == object.index || self.has_lost_payload(&record)?) {
                 delete_record(batch, &self.logs.object_key(&record.object)?, &record)?;
-                self.keys.note_read(EncryptedItem::Object(record.object), &Ok(()));
+                self.keys.record_read_outcome(EncryptedItem::Object(record.object), &Ok(()));
             }
         }
         Ok(())

@@ -49,7 +49,7 @@ impl NewPayload {
         Self { entry: Some(entry), ..self }
     }
 
-    pub(super) fn in_chunks(key: DataKey, context: EncryptionContext, stored: PiecesRef) -> Self {
+    pub(super) fn from_chunks(key: DataKey, context: EncryptionContext, stored: PiecesRef) -> Self {
         Self::new(PayloadContent::Encrypted { key, context, len: stored.len, ciphertext: StoredBytes::Pieces(stored) })
     }
 
@@ -114,7 +114,8 @@ impl PayloadWriter {
     /// A disk error. The pieces are then deleted.
     pub fn finish(self) -> Result<NewPayload> {
         let Self { cutter, mut pieces, key, cipher, context } = self;
-        let rest = cutter.rest(|piece| pieces.put(piece.len(), &cipher.seal(pieces.count(), false, piece)?))?;
+        let rest =
+            cutter.into_last_piece(|piece| pieces.put(piece.len(), &cipher.seal(pieces.count(), false, piece)?))?;
         // Encrypted here and not with the batch: writers run in parallel, and batches one at a time.
         let (len, ciphertext) = if pieces.count() == 0 {
             (rest.len() as u64, StoredBytes::Whole(cipher.seal_whole(&rest)?))
@@ -134,13 +135,13 @@ impl PayloadWriter {
     }
 
     /// Writes nothing to disk until the compressed pieces take `bytes`.
-    pub(super) fn buffering(mut self, bytes: usize) -> Self {
+    pub(super) fn with_buffer_size(mut self, bytes: usize) -> Self {
         self.pieces.buffer_bytes = bytes;
         self
     }
 
     /// Reads what was written so far.
-    pub(super) fn read_back(&self) -> impl Read {
+    pub(super) fn read_written_bytes(&self) -> impl Read {
         WrittenPieces { writer: self, next: 0, piece: io::Cursor::default() }.chain(self.cutter.buffered())
     }
 }
@@ -184,23 +185,27 @@ impl Objects {
     /// # Errors
     /// [`StoreError::DataKeys`] if no data keys are attached.
     pub fn payload_writer(&self, object: &ObjectRef) -> Result<PayloadWriter> {
-        self.writer_for(payload_context(object))
+        self.create_writer(payload_context(object))
     }
 
-    pub(crate) fn writer_for(&self, context: EncryptionContext) -> Result<PayloadWriter> {
-        let key = self.keys.data_keys()?.fresh()?;
+    pub(crate) fn create_writer(&self, context: EncryptionContext) -> Result<PayloadWriter> {
+        let key = self.keys.data_keys()?.generate_key()?;
         let cipher = self.keys.data_keys()?.piece_cipher(&key, &context)?;
         let pieces = PieceWriter::new(&self.db)?;
         Ok(PayloadWriter { cutter: PieceSplitter::default(), pieces, key, cipher, context })
     }
 
     /// Encrypts a payload if necessary. The caller must persist the returned key before the ciphertext.
-    pub(crate) fn encrypted(&self, context: &EncryptionContext, payload: NewPayload) -> Result<(DataKey, StoredBytes)> {
+    pub(crate) fn encrypt_payload(
+        &self,
+        context: &EncryptionContext,
+        payload: NewPayload,
+    ) -> Result<(DataKey, StoredBytes)> {
         match payload.content {
             PayloadContent::Plain(bytes) => {
-                let mut writer = self.writer_for(context.clone())?;
+                let mut writer = self.create_writer(context.clone())?;
                 writer.write_all(&bytes).map_err(StoreError::of_stream)?;
-                self.encrypted(context, writer.finish()?)
+                self.encrypt_payload(context, writer.finish()?)
             }
             PayloadContent::Encrypted { key, context: used_context, ciphertext, .. } if used_context == *context => {
                 Ok((key, ciphertext))

@@ -9,7 +9,7 @@ use crate::catalog::VersionDetails;
 use crate::chunks::ChunkedView;
 use crate::db::{Db, PIECE_BYTES, PiecesRef, StoredBytes};
 use crate::erasure::{DataKeyId, EncryptionContext, PieceCipher};
-use crate::error::{Result, StoreError, if_readable};
+use crate::error::{Result, StoreError, skip_if_unreadable};
 use crate::objects::{Objects, payload_context};
 use crate::record::{EncryptedItem, ObjectRecord, ObjectRef};
 use crate::schema::Cf;
@@ -22,7 +22,7 @@ pub struct PayloadReader {
     len: u64,
     /// The current piece.
     plain: Zeroizing<Vec<u8>>,
-    read: usize,
+    position: usize,
     following: Option<Box<dyn Remaining + Send + Sync>>,
 }
 
@@ -68,62 +68,62 @@ impl PayloadReader {
         match stored {
             StoredBytes::Whole(ciphertext) => {
                 let plain = cipher.open_whole(ciphertext)?;
-                Ok(Self { len: plain.len() as u64, plain, read: 0, following: None })
+                Ok(Self { len: plain.len() as u64, plain, position: 0, following: None })
             }
-            StoredBytes::Pieces(pieces) => match pieces.chunked() {
-                Some(id) => Ok(Self::in_chunks(ChunkedView::read(db, id, cipher)?, pieces.len)),
-                None => Self::in_pieces(Arc::clone(db), pieces, cipher),
+            StoredBytes::Pieces(pieces) => match pieces.chunked_id() {
+                Some(id) => Ok(Self::from_chunks(ChunkedView::read(db, id, cipher)?, pieces.len)),
+                None => Self::from_pieces(Arc::clone(db), pieces, cipher),
             },
         }
     }
 
-    fn in_chunks(view: ChunkedView, len: u64) -> Self {
+    fn from_chunks(view: ChunkedView, len: u64) -> Self {
         let plain = Zeroizing::new(view.front().to_vec());
-        Self { len, plain, read: 0, following: Some(Box::new(RemainingChunks { view, payload: None })) }
+        Self { len, plain, position: 0, following: Some(Box::new(RemainingChunks { view, payload: None })) }
     }
 
-    fn in_pieces(db: Arc<Db>, pieces: PiecesRef, cipher: PieceCipher) -> Result<Self> {
+    fn from_pieces(db: Arc<Db>, pieces: PiecesRef, cipher: PieceCipher) -> Result<Self> {
         let len = pieces.len;
         let following = Box::new(RemainingPieces { db, pieces, cipher, next: 0 });
-        let mut reader = Self { len, plain: Zeroizing::default(), read: 0, following: Some(following) };
+        let mut reader = Self { len, plain: Zeroizing::default(), position: 0, following: Some(following) };
         // Decrypt the first piece now, to detect a wrong key early.
-        reader.here()?;
+        reader.fill_buffer()?;
         Ok(reader)
     }
 
     /// The rest of the current piece. Empty only at the end of the payload.
-    fn here(&mut self) -> Result<&[u8]> {
-        if self.read >= self.plain.len()
+    fn fill_buffer(&mut self) -> Result<&[u8]> {
+        if self.position >= self.plain.len()
             && let Some(following) = &mut self.following
             && let Some(plain) = following.next()?
         {
             self.plain = plain;
-            self.read = 0;
+            self.position = 0;
         }
-        Ok(self.plain.get(self.read..).unwrap_or_default())
+        Ok(self.plain.get(self.position..).unwrap_or_default())
     }
 
-    pub(crate) fn into_whole(mut self) -> Result<Zeroizing<Vec<u8>>> {
-        if self.following.is_none() && self.read == 0 {
+    pub(crate) fn into_bytes(mut self) -> Result<Zeroizing<Vec<u8>>> {
+        if self.following.is_none() && self.position == 0 {
             return Ok(self.plain);
         }
         let mut out = Zeroizing::new(Vec::new());
         let len = usize::try_from(self.len).unwrap_or(usize::MAX);
         // Allocate once, because reallocation would leave plaintext in freed memory.
         out.try_reserve_exact(len).map_err(|_| StoreError::Inconsistent { what: "length of a payload" })?;
-        self.each(|plain| out.extend_from_slice(plain))?;
+        self.for_each_piece(|plain| out.extend_from_slice(plain))?;
         Ok(out)
     }
 
     /// Authenticates the whole payload, discarding the plaintext.
-    pub(crate) fn check(mut self) -> Result<()> {
-        self.each(|_| {})
+    pub(crate) fn authenticate(mut self) -> Result<()> {
+        self.for_each_piece(|_| {})
     }
 
-    fn each(&mut self, mut take: impl FnMut(&[u8])) -> Result<()> {
-        while let plain @ [_, ..] = self.here()? {
+    fn for_each_piece(&mut self, mut take: impl FnMut(&[u8])) -> Result<()> {
+        while let plain @ [_, ..] = self.fill_buffer()? {
             take(plain);
-            self.read = self.plain.len();
+            self.position = self.plain.len();
         }
         Ok(())
     }
@@ -137,12 +137,12 @@ impl Remaining for RemainingChunks {
     fn next(&mut self) -> Result<Option<Zeroizing<Vec<u8>>>> {
         let payload = match self.payload.take() {
             Some(payload) => payload,
-            None => self.view.reported(self.view.payload())?,
+            None => self.view.report_if_failed(self.view.payload_reader())?,
         };
 
         let mut piece = Read::take(self.payload.insert(payload), PIECE_BYTES as u64);
         let mut plain = Zeroizing::new(Vec::with_capacity(PIECE_BYTES));
-        let read = self.view.reported(piece.read_to_end(&mut plain).map_err(StoreError::of_stream))?;
+        let read = self.view.report_if_failed(piece.read_to_end(&mut plain).map_err(StoreError::of_stream))?;
         Ok((read > 0).then_some(plain))
     }
 }
@@ -150,12 +150,12 @@ impl Remaining for RemainingChunks {
 impl Remaining for RemainingPieces {
     fn next(&mut self) -> Result<Option<Zeroizing<Vec<u8>>>> {
         let number = self.next;
-        let count = self.pieces.count();
+        let count = self.pieces.piece_count();
         if u64::from(number) >= count {
             return Ok(None);
         }
-        let sealed = self.pieces.piece(&self.db, number)?.ok_or(StoreError::PayloadLost)?;
-        let len = self.pieces.len_of(number);
+        let sealed = self.pieces.read_piece(&self.db, number)?.ok_or(StoreError::PayloadLost)?;
+        let len = self.pieces.piece_len(number);
         let plain = self.cipher.open(number, u64::from(number) + 1 == count, len, sealed)?;
         if plain.len() != len {
             return Err(StoreError::PayloadLost);
@@ -167,11 +167,11 @@ impl Remaining for RemainingPieces {
 
 impl BufRead for PayloadReader {
     fn fill_buf(&mut self) -> io::Result<&[u8]> {
-        self.here().map_err(io::Error::other)
+        self.fill_buffer().map_err(io::Error::other)
     }
 
     fn consume(&mut self, amount: usize) {
-        self.read += amount;
+        self.position += amount;
     }
 }
 
@@ -192,8 +192,8 @@ impl Objects {
         let mut reader = self.open_payload(object);
         match reader.as_mut().ok().and_then(|reader| reader.as_mut()?.chunked()) {
             // No chunk has been read yet, so an earlier failure still counts.
-            Some(view) => view.report_to(&self.keys, *object),
-            None => self.keys.note_read(EncryptedItem::Object(*object), &reader),
+            Some(view) => view.enable_failure_reports(&self.keys, *object),
+            None => self.keys.record_read_outcome(EncryptedItem::Object(*object), &reader),
         }
         reader
     }
@@ -207,7 +207,8 @@ impl Objects {
     ) -> Result<Vec<(T, Zeroizing<Vec<u8>>)>> {
         let mut admitted = Vec::new();
         let mut row_keys = Vec::new();
-        for (number, (record, unlocked)) in records.iter().zip(self.catalog.unlock_each(records)?).enumerate() {
+        for (number, (record, unlocked)) in records.iter().zip(self.catalog.decrypt_details_many(records)?).enumerate()
+        {
             let Some((details, key)) = unlocked else { continue };
             let Some(token) = admit(number, &details) else { continue };
             let cipher = self.keys.data_keys()?.piece_cipher(&key, &payload_context(&record.object))?;
@@ -221,7 +222,7 @@ impl Objects {
             // A payload that is stored in pieces has no row here.
             let Some(ciphertext) = row else { continue };
             let Ok(plaintext) = cipher.open_whole(ciphertext) else { continue };
-            self.keys.note_read(EncryptedItem::Object(object), &Ok(()));
+            self.keys.record_read_outcome(EncryptedItem::Object(object), &Ok(()));
             payloads.push((token, plaintext));
         }
         Ok(payloads)
@@ -231,27 +232,27 @@ impl Objects {
         let key = self.logs.object_key(object)?;
         let Some(record) = self.db.get_row::<ObjectRecord>(Cf::Object, &key)? else { return Ok(None) };
         let id = record.data_key.ok_or(StoreError::Erased)?;
-        let ciphertext = self.db.held(Cf::Payload, &key)?.ok_or(StoreError::PayloadLost)?;
-        self.open_held(id, &payload_context(object), ciphertext).map(Some)
+        let ciphertext = self.db.get_stored_bytes(Cf::Payload, &key)?.ok_or(StoreError::PayloadLost)?;
+        self.open_ciphertext(id, &payload_context(object), ciphertext).map(Some)
     }
 
     /// Whether the data key `id` decrypts `ciphertext`. After a loss of `erase/`, an old row may refer to a missing key or to another
     /// payload's key, which must not cause an error or be destroyed.
-    pub(crate) fn is_own_key(
+    pub(crate) fn can_decrypt_with(
         &self,
         id: DataKeyId,
         context: &EncryptionContext,
         ciphertext: StoredBytes,
     ) -> Result<bool> {
-        Ok(if_readable(self.open_held(id, context, ciphertext))?.is_some())
+        Ok(skip_if_unreadable(self.open_ciphertext(id, context, ciphertext))?.is_some())
     }
 
-    pub(crate) fn open_held(
+    pub(crate) fn open_ciphertext(
         &self,
         id: DataKeyId,
         context: &EncryptionContext,
         ciphertext: StoredBytes,
     ) -> Result<PayloadReader> {
-        PayloadReader::open(&self.db, ciphertext, self.keys.data_keys()?.stored_piece_cipher(id, context)?)
+        PayloadReader::open(&self.db, ciphertext, self.keys.data_keys()?.load_piece_cipher(id, context)?)
     }
 }

@@ -32,7 +32,7 @@ impl ViewWriter<'_> {
         let Self { objects, object, spool } = self;
 
         // A view that is small, or cannot be split into chunks, is stored as it was written.
-        let survey = if units.len() >= UNITS_MIN { ViewSurvey::read(spool.read_back(), units)? } else { None };
+        let survey = if units.len() >= UNITS_MIN { ViewSurvey::read(spool.read_written_bytes(), units)? } else { None };
         let Some(survey) = survey else {
             return match envelope {
                 Some((key, payload_bytes)) => spool.finish_with_envelope_key(key, payload_bytes),
@@ -42,7 +42,7 @@ impl ViewWriter<'_> {
 
         // The spool's key has used its nonces, so the manifest needs another.
         let keys = objects.keys.data_keys()?;
-        let key = keys.fresh()?;
+        let key = keys.generate_key()?;
         let context = payload_context(&object);
         let cipher = keys.piece_cipher(&key, &context)?;
         let sealed_envelope_key = match envelope {
@@ -51,9 +51,9 @@ impl ViewWriter<'_> {
         };
 
         // Only the units that an earlier version lacks are written.
-        let base = objects.base_for(&object)?;
-        let stored = survey.write(&objects.db, object.uuid, base, cipher, spool.read_back())?;
-        let payload = NewPayload::in_chunks(key, context, stored);
+        let base = objects.find_base_version(&object)?;
+        let stored = survey.write(&objects.db, object.uuid, base, cipher, spool.read_written_bytes())?;
+        let payload = NewPayload::from_chunks(key, context, stored);
         Ok(match sealed_envelope_key {
             Some((sealed, payload_bytes)) => payload.with_envelope_key(sealed, payload_bytes),
             None => payload,
@@ -74,7 +74,11 @@ impl Write for ViewWriter<'_> {
 impl Objects {
     /// Like [`Objects::payload_writer`], for a view. A large one shares its unchanged units with the object's newest stored version.
     pub fn view_writer(&self, object: &ObjectRef) -> Result<ViewWriter<'_>> {
-        Ok(ViewWriter { objects: self, object: *object, spool: self.payload_writer(object)?.buffering(BUFFER_BYTES) })
+        Ok(ViewWriter {
+            objects: self,
+            object: *object,
+            spool: self.payload_writer(object)?.with_buffer_size(BUFFER_BYTES),
+        })
     }
 
     /// Reads the manifest of a version. `None` if the version is absent, erased or not stored in chunks.
@@ -83,25 +87,25 @@ impl Objects {
     /// As [`Objects::payload`].
     pub fn chunked(&self, object: &ObjectRef) -> Result<Option<ChunkedView>> {
         let key = self.logs.object_key(object)?;
-        let Some(id) = self.db.named_pieces(Cf::Payload, &key)?.and_then(|pieces| pieces.chunked()) else {
+        let Some(id) = self.db.get_pieces_ref(Cf::Payload, &key)?.and_then(|pieces| pieces.chunked_id()) else {
             return Ok(None);
         };
         let record = self.db.get_row::<ObjectRecord>(Cf::Object, &key)?;
         let Some(data_key) = record.and_then(|record| record.data_key) else { return Ok(None) };
 
-        let cipher = self.keys.data_keys()?.stored_piece_cipher(data_key, &payload_context(object));
+        let cipher = self.keys.data_keys()?.load_piece_cipher(data_key, &payload_context(object));
         let view = cipher.and_then(|cipher| ChunkedView::read(&self.db, id, cipher));
         // A readable manifest says nothing about the chunks, so it does not clear an earlier failure.
         if view.is_err() {
-            self.keys.note_read(EncryptedItem::Object(*object), &view);
+            self.keys.record_read_outcome(EncryptedItem::Object(*object), &view);
         }
         let mut view = view?;
-        view.report_to(&self.keys, *object);
+        view.enable_failure_reports(&self.keys, *object);
         Ok(Some(view))
     }
 
     /// The newest readable chunked copy of the object from the same log.
-    fn base_for(&self, object: &ObjectRef) -> Result<Option<ChunkedView>> {
+    fn find_base_version(&self, object: &ObjectRef) -> Result<Option<ChunkedView>> {
         for row in self.db.scan_back(Cf::Object, object.uuid.as_bytes(), None).take(BASE_CANDIDATES_MAX) {
             let candidate = decode_row::<ObjectRecord>(Cf::Object, &row?.1)?.object;
             if candidate.log == object.log

@@ -7,7 +7,7 @@ use cresset_protocol::diagnostic::Problem;
 
 use crate::db::Db;
 use crate::error::{PostgresError, Result, StoreError};
-use crate::migration::{schema_version, upgrade_schema};
+use crate::migration::{read_schema_version, upgrade_schema};
 use crate::postgres::{Lease, Replica};
 use crate::schema::SCHEMA_VERSION;
 use crate::store::Store;
@@ -20,12 +20,12 @@ impl Store {
     /// # Errors
     /// [`StoreError::NewerSchema`]; [`StoreError::Postgres`]; [`StoreError::Unusable`] for a store that was migrated away or only in part.
     pub fn create_postgres(lease: &Lease, path: &Path) -> Result<Self> {
-        let db = Db::postgres(lease.databases.clone(), path);
+        let db = Db::from_postgres(lease.databases.clone(), path);
         db.refuse_if_moved()?;
         upgrade_schema(&db)?;
-        let store = Self::on(db)?;
+        let store = Self::from_db(db)?;
         store.remove_interrupted_backup();
-        store.sweep_pieces()?;
+        store.delete_orphaned_pieces()?;
         Ok(store)
     }
 
@@ -34,7 +34,7 @@ impl Store {
     /// # Errors
     /// As [`Store::create_postgres`], also if there is none.
     pub fn open_postgres(lease: &Lease, path: &Path) -> Result<Self> {
-        if schema_version(&Db::postgres(lease.databases.clone(), path))? == 0 {
+        if read_schema_version(&Db::from_postgres(lease.databases.clone(), path))? == 0 {
             return Err(PostgresError::Empty { schema: lease.databases.main.schema().to_owned() }.into());
         }
         Self::create_postgres(lease, path)
@@ -48,11 +48,11 @@ impl Store {
     pub fn open_replica(replica: &Replica, path: &Path) -> Result<Self> {
         let databases = replica.databases();
         let schema = databases.main.schema().to_owned();
-        let db = Db::postgres(databases, path);
+        let db = Db::from_postgres(databases, path);
         db.refuse_if_moved()?;
 
         // A replica cannot migrate the schema, so it needs exactly its own version.
-        match schema_version(&db)? {
+        match read_schema_version(&db)? {
             SCHEMA_VERSION => {}
             0 => return Err(PostgresError::Empty { schema }.into()),
             found if found > SCHEMA_VERSION => return Err(StoreError::NewerSchema { found, known: SCHEMA_VERSION }),
@@ -62,7 +62,7 @@ impl Store {
             }
         }
 
-        let store = Self::on(db)?;
+        let store = Self::from_db(db)?;
         store.forward_changes(replica);
         Ok(store)
     }

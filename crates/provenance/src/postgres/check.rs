@@ -29,7 +29,7 @@ pub struct DatabaseStatus {
     pub standbys: u64,
 }
 
-pub(super) fn check(servers: &PgServers, primary: &Connection) -> Result<DatabaseStatus, PostgresError> {
+pub(super) fn check_primary(servers: &PgServers, primary: &Connection) -> Result<DatabaseStatus, PostgresError> {
     let name = servers.database.clone();
     let host = servers.host(primary.server).to_owned();
     let (status, fsync) = primary.run(READ_TIMEOUT, move |session| {
@@ -44,12 +44,12 @@ pub(super) fn check(servers: &PgServers, primary: &Connection) -> Result<Databas
         };
         Ok((status, row.try_get::<_, String>(1)?))
     })?;
-    judge(&status, &fsync, servers.single_server)?;
+    check_durability_settings(&status, &fsync, servers.single_server)?;
     Ok(status)
 }
 
 /// Refuses a server whose settings could lose an acknowledged commit. With `single_server`, no standby is required.
-fn judge(status: &DatabaseStatus, fsync: &str, single_server: bool) -> Result<(), PostgresError> {
+fn check_durability_settings(status: &DatabaseStatus, fsync: &str, single_server: bool) -> Result<(), PostgresError> {
     let refuse = |reason, remedy| Err(PostgresError::Unsafe { host: status.primary.clone(), reason, remedy });
     if status.version < VERSION_MIN {
         let reason = format!("version {} lacks idle_session_timeout", status.version);
@@ -108,7 +108,7 @@ mod tests {
                 synchronous_standby_names: names.into(),
                 standbys,
             };
-            let refusal = judge(&status, fsync, single_server).err().map(|error| error.to_string());
+            let refusal = check_durability_settings(&status, fsync, single_server).err().map(|error| error.to_string());
             assert_eq!(refusal.is_some(), expected.is_some(), "{refusal:?}");
             assert!(refusal.unwrap_or_default().contains(expected.unwrap_or_default()), "{expected:?}");
         }

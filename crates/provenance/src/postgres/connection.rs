@@ -145,13 +145,13 @@ impl PgSessionError {
     }
 
     /// Whether the SQLSTATE starts with one of these.
-    pub(super) fn is_in(&self, classes: &[&str]) -> bool {
+    pub(super) fn has_sqlstate_class(&self, classes: &[&str]) -> bool {
         self.code.as_ref().is_some_and(|code| classes.iter().any(|class| code.code().starts_with(class)))
     }
 
     /// Whether another connection may succeed: this one broke, or conflicted with recovery, or its server is shutting down.
     pub(super) fn is_transient(&self) -> bool {
-        self.code.is_none() || self.is_in(&["08", "40", "57", "53300"])
+        self.code.is_none() || self.has_sqlstate_class(&["08", "40", "57", "53300"])
     }
 }
 
@@ -164,7 +164,7 @@ impl From<postgres::Error> for PgSessionError {
             (None, None) => error.to_string(),
         };
         let is_rolled_back = error.as_db_error().is_some_and(|error| error.parsed_severity() == Some(Severity::Error));
-        Self { code: error.code().cloned(), is_rolled_back, detail, remedy: diagnosis::remedy(&error) }
+        Self { code: error.code().cloned(), is_rolled_back, detail, remedy: diagnosis::suggest_remedy(&error) }
     }
 }
 

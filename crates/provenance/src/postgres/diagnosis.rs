@@ -15,7 +15,7 @@ const UNTRUSTED: &str = "`ca_file` must hold the authority of the server's certi
     self-signed; it must be X.509 version 3, so issue it with a subjectAltName";
 
 /// What the operator must change, if the error is recognised.
-pub(super) fn remedy(error: &postgres::Error) -> Option<&'static str> {
+pub(super) fn suggest_remedy(error: &postgres::Error) -> Option<&'static str> {
     // These two errors have no specific code, so match on their text.
     if let Some(reported) = error.as_db_error() {
         let is_pooler = reported.message().to_ascii_lowercase().starts_with("unsupported startup parameter");

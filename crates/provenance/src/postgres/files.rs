@@ -25,7 +25,7 @@ impl PostgresFiles {
 
     /// Every file whose name starts with `prefix`, with its content, sorted by name.
     pub fn list(&self, prefix: &str) -> Result<Vec<(String, Vec<u8>)>, PostgresError> {
-        let rows = PagedRows::forward(&self.0, FILES, prefix.as_bytes(), None);
+        let rows = PagedRows::scan_forward(&self.0, FILES, prefix.as_bytes(), None);
         rows.map(|row| row.map(|(name, content)| (String::from_utf8_lossy(&name).into_owned(), content))).collect()
     }
 
@@ -59,7 +59,7 @@ impl PostgresFiles {
         }
         // A deleted file may have held a key.
         if changes.iter().any(|(_, content)| content.is_none()) {
-            super::scrub_queue::request(&mut writes, FILES);
+            super::scrub_queue::request_rewrite(&mut writes, FILES);
         }
         self.0.commit(writes, Durability::Replicated)
     }

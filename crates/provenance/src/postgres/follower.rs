@@ -48,14 +48,14 @@ pub(crate) struct ReplicaPoller {
     /// Signalled after each poll.
     polled: Condvar,
     /// Signalled to poll at once.
-    wanted: Condvar,
+    poll_requested: Condvar,
     listeners: Mutex<Listeners>,
 }
 
 #[derive(Default)]
 struct Listeners {
     all: Vec<Listener>,
-    told: CommitCounters,
+    last_notified: CommitCounters,
 }
 
 struct ReplicationState {
@@ -65,8 +65,8 @@ struct ReplicationState {
     history: VecDeque<((u64, u64), Instant)>,
     /// The counters of the server that is being read.
     current: CommitCounters,
-    /// The latest call of [`ReplicaPoller::catch_up`].
-    wanted: Instant,
+    /// The latest call of [`ReplicaPoller::wait_until_current`].
+    requested_at: Instant,
 }
 
 struct ServerPoll {
@@ -83,14 +83,14 @@ impl ReplicaPoller {
     pub(super) fn start(servers: &Arc<PgServers>, preference: ReadFrom) -> Result<Arc<Self>, PostgresError> {
         let polls = (0..servers.count()).map(|_| None).collect();
         let current = CommitCounters::default();
-        let state = ReplicationState { polls, history: VecDeque::new(), current, wanted: Instant::now() };
+        let state = ReplicationState { polls, history: VecDeque::new(), current, requested_at: Instant::now() };
         let follower = Arc::new(Self {
             pool: Pool::new(servers, 0, None),
             refused_writes: AtomicU64::new(0),
             preference,
             state: Mutex::new(state),
             polled: Condvar::new(),
-            wanted: Condvar::new(),
+            poll_requested: Condvar::new(),
             listeners: Mutex::default(),
         });
 
@@ -99,7 +99,7 @@ impl ReplicaPoller {
             let follower = Arc::downgrade(&follower);
             let servers = Arc::clone(servers);
             let thread = std::thread::Builder::new().name("postgres-follow".into());
-            thread.spawn(move || watch(&follower, &servers, server)).map_err(PgSessionError::from)?;
+            thread.spawn(move || run_poll_loop(&follower, &servers, server)).map_err(PgSessionError::from)?;
         }
 
         follower.wait_for_first_polls(servers)?;
@@ -126,33 +126,34 @@ impl ReplicaPoller {
         match newest_layout {
             Some(found) if found > LAYOUT => Err(PostgresError::NewerLayout { found }),
             Some(_) => Ok(()),
-            None => Err(servers.explain(errors)),
+            None => Err(servers.combine_errors(errors)),
         }
     }
 
     pub(super) fn lag(&self) -> Duration {
         let state = lock(&self.state);
-        state.lag_of(&state.current)
+        state.measure_lag(&state.current)
     }
 
-    pub(super) fn sees_primary(&self) -> bool {
-        lock(&self.state).answering().any(|(_, poll)| poll.role == ReadFrom::Primary)
+    pub(super) fn is_primary_reachable(&self) -> bool {
+        lock(&self.state).responsive_servers().any(|(_, poll)| poll.role == ReadFrom::Primary)
     }
 
     pub(super) fn epoch(&self) -> u64 {
         lock(&self.state).current.epoch
     }
 
-    pub(super) fn catch_up(&self, since: Instant, timeout: Duration) -> bool {
+    pub(super) fn wait_until_current(&self, since: Instant, timeout: Duration) -> bool {
         let mut state = lock(&self.state);
-        state.wanted = state.wanted.max(since);
-        self.wanted.notify_all();
+        state.requested_at = state.requested_at.max(since);
+        self.poll_requested.notify_all();
 
-        let is_behind = |state: &mut ReplicationState| state.complete_at(&state.current).is_none_or(|at| at < since);
+        let is_behind =
+            |state: &mut ReplicationState| state.last_time_up_to_date(&state.current).is_none_or(|at| at < since);
         let waited = self.polled.wait_timeout_while(state, timeout.saturating_sub(since.elapsed()), is_behind);
         let is_current = !waited.unwrap_or_else(PoisonError::into_inner).1.timed_out();
         // The caller expects its caches to be current, too.
-        self.tell_listeners();
+        self.notify_listeners();
         is_current
     }
 
@@ -161,7 +162,7 @@ impl ReplicaPoller {
     }
 
     /// Records the result of polling a server, and directs reads to the server that is now the best.
-    fn record(&self, server: usize, poll: Result<ServerPoll, PgSessionError>) {
+    fn record_poll(&self, server: usize, poll: Result<ServerPoll, PgSessionError>) {
         let mut state = lock(&self.state);
         if let Ok(poll) = &poll
             && poll.role == ReadFrom::Primary
@@ -182,34 +183,34 @@ impl ReplicaPoller {
         drop(state);
 
         self.polled.notify_all();
-        self.tell_listeners();
+        self.notify_listeners();
     }
 
     /// Prefers a server that is up to date, then one with the preferred role, then the one in use.
     fn choose_server(&self, state: &ReplicationState) -> Option<(usize, CommitCounters)> {
         let current_server = self.pool.server();
-        let (server, poll) = state.answering().min_by_key(|(server, poll)| {
+        let (server, poll) = state.responsive_servers().min_by_key(|(server, poll)| {
             // If every server lags, choose the one with the most commits.
-            let is_lagging = state.lag_of(&poll.counters) > TOLERANCE;
+            let is_lagging = state.measure_lag(&poll.counters) > TOLERANCE;
             let lag_rank = if is_lagging { Some(std::cmp::Reverse(poll.counters.position())) } else { None };
             (lag_rank, poll.role != self.preference, *server != current_server)
         })?;
         Some((server, poll.counters.clone()))
     }
 
-    fn tell_listeners(&self) {
+    fn notify_listeners(&self) {
         let mut listeners = lock(&self.listeners);
         let current = lock(&self.state).current.clone();
-        if current != listeners.told {
-            let changes = current.since(&listeners.told);
-            listeners.told = current;
+        if current != listeners.last_notified {
+            let changes = current.changes_since(&listeners.last_notified);
+            listeners.last_notified = current;
             listeners.all.iter().for_each(|listener| listener(&changes));
         }
     }
 }
 
 impl ReplicationState {
-    fn answering(&self) -> impl Iterator<Item = (usize, &ServerPoll)> {
+    fn responsive_servers(&self) -> impl Iterator<Item = (usize, &ServerPoll)> {
         let polls = self.polls.iter().enumerate();
         let polls = polls.filter_map(|(server, poll)| Some((server, poll.as_ref()?.as_ref().ok()?)));
         polls.filter(|(_, poll)| poll.started.elapsed() <= TOLERANCE)
@@ -220,7 +221,7 @@ impl ReplicationState {
         // Ignore a former primary, whose position is stale.
         let is_later_primary =
             |other: &ServerPoll| other.role == ReadFrom::Primary && other.counters.epoch > position.0;
-        if self.answering().any(|(_, other)| is_later_primary(other)) {
+        if self.responsive_servers().any(|(_, other)| is_later_primary(other)) {
             return;
         }
         self.record_newest(position, poll.started);
@@ -229,7 +230,7 @@ impl ReplicationState {
     /// Keeps reads going in a failover. Every acknowledged commit is on some standby, so if all servers but one answer as standbys, the
     /// furthest has them all, whether the missing server is dead or only out of reach.
     fn record_standbys(&mut self) {
-        let polls: Vec<&ServerPoll> = self.answering().map(|(_, poll)| poll).collect();
+        let polls: Vec<&ServerPoll> = self.responsive_servers().map(|(_, poll)| poll).collect();
         let is_complete = polls.len() + 1 >= self.polls.len()
             && self.polls.len() > 1
             && polls.iter().all(|poll| poll.role == ReadFrom::Standby && poll.has_replayed);
@@ -251,38 +252,38 @@ impl ReplicationState {
     }
 
     /// The last time at which `counters` included all of the primary's commits.
-    fn complete_at(&self, counters: &CommitCounters) -> Option<Instant> {
+    fn last_time_up_to_date(&self, counters: &CommitCounters) -> Option<Instant> {
         self.history.iter().rev().find(|(position, _)| *position <= counters.position()).map(|(_, at)| *at)
     }
 
-    fn lag_of(&self, counters: &CommitCounters) -> Duration {
-        self.complete_at(counters).map_or(Duration::MAX, |at| at.elapsed())
+    fn measure_lag(&self, counters: &CommitCounters) -> Duration {
+        self.last_time_up_to_date(counters).map_or(Duration::MAX, |at| at.elapsed())
     }
 }
 
 /// Polls one server for as long as the follower exists.
-fn watch(follower: &Weak<ReplicaPoller>, servers: &PgServers, server: usize) {
+fn run_poll_loop(follower: &Weak<ReplicaPoller>, servers: &PgServers, server: usize) {
     let mut open_connection = None;
     let mut was_primary = false;
     loop {
         let connection = open_connection.take().map_or_else(|| servers.connect(server, ConnectionPurpose::Read), Ok);
         let started = Instant::now();
         let polled = connection.and_then(|connection| {
-            let polled = poll(&connection, started, was_primary)?;
+            let polled = poll_server(&connection, started, was_primary)?;
             was_primary = polled.role == ReadFrom::Primary;
             open_connection = Some(connection);
             Ok(polled)
         });
 
         let Some(follower) = follower.upgrade() else { return };
-        follower.record(server, polled);
+        follower.record_poll(server, polled);
         let period = if open_connection.is_some() { POLL_PERIOD } else { RECONNECT_PERIOD };
-        let is_idle = |state: &mut ReplicationState| open_connection.is_none() || state.wanted <= started;
-        drop(follower.wanted.wait_timeout_while(lock(&follower.state), period, is_idle));
+        let is_idle = |state: &mut ReplicationState| open_connection.is_none() || state.requested_at <= started;
+        drop(follower.poll_requested.wait_timeout_while(lock(&follower.state), period, is_idle));
     }
 }
 
-fn poll(connection: &Connection, started: Instant, was_primary: bool) -> Result<ServerPoll, PgSessionError> {
+fn poll_server(connection: &Connection, started: Instant, was_primary: bool) -> Result<ServerPoll, PgSessionError> {
     let sql = format!(
         "SELECT pg_is_in_recovery(), layout, epoch, (SELECT value FROM rows_{STATE} WHERE key = $1) FROM writer"
     );

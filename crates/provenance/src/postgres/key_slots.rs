@@ -12,7 +12,7 @@ use super::tables::Databases;
 use super::writes::{Durability, PostgresBatch};
 use super::{Row, scrub_queue};
 use crate::error::PostgresError;
-use crate::schema::{SLOTS_PER_SEGMENT, last_number, range_end};
+use crate::schema::{SLOTS_PER_SEGMENT, parse_trailing_number, range_end};
 
 /// The key-encryption key has the empty key in the first table, so it is scrubbed like a data key.
 const KEK: (&str, &[u8]) = (KEY_SLOTS[0], &[]);
@@ -28,7 +28,7 @@ impl KeySlots {
         Self(databases.clone())
     }
 
-    pub(crate) fn kek(&self) -> Result<Option<Vec<u8>>, PostgresError> {
+    pub(crate) fn read_wrapped_kek(&self) -> Result<Option<Vec<u8>>, PostgresError> {
         self.0.keys.get(KEK.0, KEK.1)
     }
 
@@ -53,13 +53,13 @@ impl KeySlots {
     pub(crate) fn set_kek(&self, wrapped: &[u8]) -> Result<(), PostgresError> {
         let mut writes = PostgresBatch::default();
         writes.set(KEK.0, KEK.1, Some(wrapped));
-        scrub_queue::request(&mut writes, KEK.0);
+        scrub_queue::request_rewrite(&mut writes, KEK.0);
         self.0.keys.commit(writes, Durability::Replicated)?;
         self.0.main.put(STATE, HAS_KEYS, &[])
     }
 
     pub(crate) fn get(&self, id: u64) -> Result<Option<Vec<u8>>, PostgresError> {
-        self.0.keys.get(family(id), &id.to_be_bytes())
+        self.0.keys.get(table_for_key(id), &id.to_be_bytes())
     }
 
     /// The slots of several keys in one round trip, whichever tables they are in.
@@ -67,9 +67,9 @@ impl KeySlots {
         let select = |(table, number)| format!("SELECT key, value FROM rows_{table} WHERE key = ANY (${number})");
         let sql = Vec::from_iter(KEY_SLOTS.into_iter().zip(1..=KEY_SLOTS.len()).map(select)).join(" UNION ALL ");
         let wanted = KEY_SLOTS.map(|table| {
-            Vec::from_iter(ids.iter().filter(|id| family(**id) == table).map(|id| id.to_be_bytes().to_vec()))
+            Vec::from_iter(ids.iter().filter(|id| table_for_key(**id) == table).map(|id| id.to_be_bytes().to_vec()))
         });
-        let found: BTreeMap<Vec<u8>, Vec<u8>> = self.0.keys.read(move |session| {
+        let found: BTreeMap<Vec<u8>, Vec<u8>> = self.0.keys.read_with_retry(move |session| {
             let rows = session.query(&sql, &wanted.each_ref().map(|keys| keys as &(dyn ToSql + Sync)))?;
             rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
         })?;
@@ -79,22 +79,22 @@ impl KeySlots {
     /// Prefetches slots for [`Self::get`].
     pub(crate) fn prefetch(&self, ids: impl Iterator<Item = u64>) -> Vec<Arc<PrefetchedRows>> {
         let mut by_table: BTreeMap<_, Vec<_>> = BTreeMap::new();
-        ids.for_each(|id| by_table.entry(family(id)).or_default().push(id.to_be_bytes().to_vec()));
+        ids.for_each(|id| by_table.entry(table_for_key(id)).or_default().push(id.to_be_bytes().to_vec()));
         by_table.into_iter().filter_map(|(table, keys)| self.0.keys.prefetch(table, keys.into_iter())).collect()
     }
 
     /// The id after the highest one in use.
     pub(crate) fn next_id(&self) -> Result<u64, PostgresError> {
         KEY_SLOTS.iter().try_fold(0, |next: u64, family| {
-            let last = PagedRows::backward(&self.0.keys, family, &[], None).next().transpose()?;
-            Ok(next.max(last.and_then(|(key, _)| last_number(&key)).map_or(0, |id| id.saturating_add(1))))
+            let last = PagedRows::scan_backward(&self.0.keys, family, &[], None).next().transpose()?;
+            Ok(next.max(last.and_then(|(key, _)| parse_trailing_number(&key)).map_or(0, |id| id.saturating_add(1))))
         })
     }
 
     /// Writes slots, durably.
     pub(crate) fn put<'a>(&self, slots: impl Iterator<Item = (u64, &'a [u8])>) -> Result<(), PostgresError> {
         let mut writes = PostgresBatch::default();
-        slots.for_each(|(id, slot)| writes.set(family(id), &id.to_be_bytes(), Some(slot)));
+        slots.for_each(|(id, slot)| writes.set(table_for_key(id), &id.to_be_bytes(), Some(slot)));
         self.commit(writes)
     }
 
@@ -102,20 +102,20 @@ impl KeySlots {
     pub(crate) fn erase(&self, ids: impl Iterator<Item = u64>, erased: &[u8]) -> Result<(), PostgresError> {
         let mut writes = PostgresBatch::default();
         for id in ids {
-            if writes.family(family(id)).is_none() {
-                scrub_queue::request(&mut writes, family(id));
+            if writes.family(table_for_key(id)).is_none() {
+                scrub_queue::request_rewrite(&mut writes, table_for_key(id));
             }
-            writes.set(family(id), &id.to_be_bytes(), Some(erased));
+            writes.set(table_for_key(id), &id.to_be_bytes(), Some(erased));
         }
         self.commit(writes)
     }
 
     /// The slots of one segment of `erase/`, in order.
-    pub(crate) fn segment(&self, segment: u64) -> Result<Vec<Row>, PostgresError> {
+    pub(crate) fn read_segment(&self, segment: u64) -> Result<Vec<Row>, PostgresError> {
         let first = segment * SLOTS_PER_SEGMENT;
         let end = (segment + 1) * SLOTS_PER_SEGMENT;
-        let rows = PagedRows::forward(&self.0.keys, family(first), &[], Some(&first.to_be_bytes()));
-        rows.take_while(|row| !row.as_ref().is_ok_and(|(key, _)| last_number(key) >= Some(end))).collect()
+        let rows = PagedRows::scan_forward(&self.0.keys, table_for_key(first), &[], Some(&first.to_be_bytes()));
+        rows.take_while(|row| !row.as_ref().is_ok_and(|(key, _)| parse_trailing_number(key) >= Some(end))).collect()
     }
 
     /// Deletes all slots and the key-encryption key.
@@ -124,7 +124,7 @@ impl KeySlots {
         let mut main = PostgresBatch::default();
         for family in KEY_SLOTS {
             keys.delete_range(family, &[], &range_end(&[]));
-            scrub_queue::request(&mut keys, family);
+            scrub_queue::request_rewrite(&mut keys, family);
         }
         self.commit(keys)?;
         main.set(STATE, HAS_KEYS, None);
@@ -136,7 +136,7 @@ impl KeySlots {
     }
 }
 
-fn family(id: u64) -> &'static str {
+fn table_for_key(id: u64) -> &'static str {
     let table = id / SLOTS_PER_SEGMENT % KEY_SLOTS.len() as u64;
     usize::try_from(table).ok().and_then(|table| KEY_SLOTS.get(table)).unwrap_or(&KEK.0)
 }

@@ -51,7 +51,7 @@ const TABLES: &str = "
     END $$;";
 
 /// Creates what is missing, in one transaction. Returns the layout that the tables have.
-pub(super) fn create(session: &mut PgSession, schema: &str) -> Result<i32, PgSessionError> {
+pub(super) fn create_missing_tables(session: &mut PgSession, schema: &str) -> Result<i32, PgSessionError> {
     // A missing schema yields no row, and an empty one a single NULL.
     let sql =
         "SELECT relname::text FROM pg_namespace n LEFT JOIN pg_class ON relnamespace = n.oid WHERE nspname::text = $1";

@@ -52,7 +52,7 @@ impl Lease {
 
     /// Why the lease was lost, if it was. Does not block.
     pub fn lost(&self) -> Option<String> {
-        self.writers.iter().find_map(|writer| writer.lost())
+        self.writers.iter().find_map(|writer| writer.lease_loss_reason())
     }
 
     /// Waits up to `timeout` for the lease to be lost, and returns why.
@@ -70,7 +70,7 @@ impl Lease {
     /// # Errors
     /// [`PostgresError::ErasedRowsKept`] or a database error. The background thread then retries every minute.
     pub fn scrub(&self) -> Result<(), PostgresError> {
-        self.writers.iter().try_for_each(|writer| scrub::rewrite(writer, &scrub::requests(writer)?))
+        self.writers.iter().try_for_each(|writer| scrub::process_requests(writer, &scrub::load_requests(writer)?))
     }
 
     /// The error of the last attempt to remove erased data from the server's files, if it failed. Does not block.

@@ -79,7 +79,7 @@ impl Postgres {
     /// [`PostgresError::Unsafe`], [`PostgresError::Login`], [`PostgresError::Misconfigured`], [`PostgresError::Unavailable`].
     pub fn check(&self) -> Result<Vec<DatabaseStatus>, PostgresError> {
         let all = std::iter::once(&self.main).chain(&self.keys);
-        all.map(|servers| check::check(servers, &servers.primary()?)).collect()
+        all.map(|servers| check::check_primary(servers, &servers.connect_to_primary()?)).collect()
     }
 
     /// Becomes the writer, or returns `None` while another process is. Runs [`Postgres::check`] and creates missing tables.

@@ -33,29 +33,29 @@ pub(crate) struct PagedRows<'a> {
 
 impl<'a> PagedRows<'a> {
     /// Rows with a prefix, from `from` on.
-    pub(crate) fn forward(tables: &'a PgTables, family: &str, prefix: &[u8], from: Option<&[u8]>) -> Self {
+    pub(crate) fn scan_forward(tables: &'a PgTables, family: &str, prefix: &[u8], from: Option<&[u8]>) -> Self {
         if from.is_none()
-            && let Some(rows) = tables.prefetched(family, prefix)
+            && let Some(rows) = tables.get_prefetched_rows(family, prefix)
         {
-            return Self::complete(tables, rows.into());
+            return Self::from_rows(tables, rows.into());
         }
-        Self::new(tables, rows_query(family, "ASC"), (from.unwrap_or(prefix).to_vec(), range_end(prefix)))
+        Self::new(tables, build_page_query(family, "ASC"), (from.unwrap_or(prefix).to_vec(), range_end(prefix)))
     }
 
     /// Rows with a prefix, from `from` down.
-    pub(crate) fn backward(tables: &'a PgTables, family: &str, prefix: &[u8], from: Option<&[u8]>) -> Self {
+    pub(crate) fn scan_backward(tables: &'a PgTables, family: &str, prefix: &[u8], from: Option<&[u8]>) -> Self {
         if from.is_none()
-            && let Some(rows) = tables.prefetched(family, prefix)
+            && let Some(rows) = tables.get_prefetched_rows(family, prefix)
         {
-            return Self::complete(tables, rows.into_iter().rev().collect());
+            return Self::from_rows(tables, rows.into_iter().rev().collect());
         }
-        let end = from.map_or_else(|| range_end(prefix), |from| after(from).min(range_end(prefix)));
-        Self { is_backward: true, ..Self::new(tables, rows_query(family, "DESC"), (prefix.to_vec(), end)) }
+        let end = from.map_or_else(|| range_end(prefix), |from| key_successor(from).min(range_end(prefix)));
+        Self { is_backward: true, ..Self::new(tables, build_page_query(family, "DESC"), (prefix.to_vec(), end)) }
     }
 
     /// All rows of a family, as an open transaction sees them.
-    pub(super) fn in_transaction(tables: &'a PgTables, transaction: &'a Connection, family: &str) -> Self {
-        let all = Self::new(tables, rows_query(family, "ASC"), (Vec::new(), range_end(&[])));
+    pub(super) fn scan_in_transaction(tables: &'a PgTables, transaction: &'a Connection, family: &str) -> Self {
+        let all = Self::new(tables, build_page_query(family, "ASC"), (Vec::new(), range_end(&[])));
         Self { transaction: Some(transaction), ..all }
     }
 
@@ -65,12 +65,12 @@ impl<'a> PagedRows<'a> {
         Self { tables, transaction: None, sql, is_backward: false, range: Some(range), limit, rows }
     }
 
-    fn complete(tables: &'a PgTables, rows: VecDeque<Row>) -> Self {
+    fn from_rows(tables: &'a PgTables, rows: VecDeque<Row>) -> Self {
         Self { range: None, rows, ..Self::new(tables, String::new(), Default::default()) }
     }
 
     /// Fetches the next page if the last one is used up. An error ends the scan.
-    fn fill(&mut self) -> Result<(), PostgresError> {
+    fn fetch_page_if_empty(&mut self) -> Result<(), PostgresError> {
         if !self.rows.is_empty() {
             return Ok(());
         }
@@ -83,7 +83,7 @@ impl<'a> PagedRows<'a> {
         let query = move |session: &mut PgSession| query_page(session, &sql, &range.0, &range.1, limit);
         let page = match self.transaction {
             Some(connection) => connection.run(READ_TIMEOUT, query)?,
-            None => self.tables.read(query)?,
+            None => self.tables.read_with_retry(query)?,
         };
 
         // The next page continues beyond the last row, and is larger.
@@ -91,7 +91,7 @@ impl<'a> PagedRows<'a> {
         if page.has_more
             && let Some((last_key, _)) = self.rows.back()
         {
-            self.range = Some(if self.is_backward { (from, last_key.clone()) } else { (after(last_key), end) });
+            self.range = Some(if self.is_backward { (from, last_key.clone()) } else { (key_successor(last_key), end) });
         }
         self.limit = (limit * GROWTH).min(PAGE_ROWS_MAX);
         Ok(())
@@ -102,7 +102,7 @@ impl Iterator for PagedRows<'_> {
     type Item = Result<Row, PostgresError>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        self.fill().map(|()| self.rows.pop_front()).transpose()
+        self.fetch_page_if_empty().map(|()| self.rows.pop_front()).transpose()
     }
 }
 
@@ -112,7 +112,7 @@ struct RowPage {
     has_more: bool,
 }
 
-/// Runs the SQL of [`rows_query`] for up to `limit` rows.
+/// Runs the SQL of [`build_page_query`] for up to `limit` rows.
 fn query_page(
     session: &mut PgSession,
     sql: &str,
@@ -134,7 +134,7 @@ fn query_page(
 }
 
 /// Builds the SQL for one page. Values beyond the page's byte budget are returned as `NULL` without being read.
-fn rows_query(family: &str, order: &str) -> String {
+fn build_page_query(family: &str, order: &str) -> String {
     format!(
         "SELECT key, CASE WHEN sum(octet_length(value)) OVER (ORDER BY key {order} ROWS UNBOUNDED PRECEDING)
              - octet_length(value) < $4 THEN value END
@@ -144,6 +144,6 @@ fn rows_query(family: &str, order: &str) -> String {
 }
 
 /// The smallest key above this one.
-fn after(key: &[u8]) -> Vec<u8> {
+fn key_successor(key: &[u8]) -> Vec<u8> {
     [key, &[0]].concat()
 }

@@ -36,11 +36,11 @@ pub(crate) struct PrefetchedRows {
 }
 
 impl PrefetchRegistry {
-    /// Registers prefixes for [`PrefetchedRows::query`].
+    /// Registers prefixes for [`PrefetchedRows::fetch_rows`].
     pub(super) fn register(&self, family: &'static str, prefixes: Vec<Vec<u8>>) -> Arc<PrefetchedRows> {
         let mut rows: BTreeMap<_, _> = prefixes.into_iter().map(|prefix| (prefix, None)).collect();
         let mut state = lock(&self.0);
-        rows.retain(|prefix, _| !state.committing.has(family, prefix));
+        rows.retain(|prefix, _| !state.committing.has_prefix(family, prefix));
         let set = Arc::new(PrefetchedRows { family, rows: rows.into() });
         state.sets.retain(|set| set.strong_count() > 0);
         state.sets.push(Arc::downgrade(&set));
@@ -48,18 +48,18 @@ impl PrefetchRegistry {
     }
 
     /// The rows with a prefix, if exactly this prefix was prefetched.
-    pub(super) fn rows(&self, family: &str, prefix: &[u8]) -> Option<Vec<Row>> {
+    pub(super) fn find_rows(&self, family: &str, prefix: &[u8]) -> Option<Vec<Row>> {
         let state = lock(&self.0);
         let mut sets = state.sets.iter().filter_map(Weak::upgrade).filter(|set| set.family == family);
         sets.find_map(|set| lock(&set.rows).get(prefix)?.clone())
     }
 
     /// Runs a commit, invalidating the prefixes that it touches. Commits must not overlap.
-    pub(super) fn around_commit<T>(&self, writes: PostgresBatch, commit: impl FnOnce(PostgresBatch) -> T) -> T {
-        let touched = writes.touched();
+    pub(super) fn invalidate_and_commit<T>(&self, writes: PostgresBatch, commit: impl FnOnce(PostgresBatch) -> T) -> T {
+        let touched = writes.touched_keys();
         let mut state = lock(&self.0);
-        for set in state.sets.iter().filter_map(Weak::upgrade).filter(|set| touched.has(set.family, &[])) {
-            lock(&set.rows).retain(|prefix, _| !touched.has(set.family, prefix));
+        for set in state.sets.iter().filter_map(Weak::upgrade).filter(|set| touched.has_prefix(set.family, &[])) {
+            lock(&set.rows).retain(|prefix, _| !touched.has_prefix(set.family, prefix));
         }
         state.committing = touched;
         drop(state);
@@ -71,7 +71,7 @@ impl PrefetchRegistry {
 
 impl PrefetchedRows {
     /// Reads the prefixes that are still registered.
-    pub(super) fn query(&self, session: &mut PgSession) -> Result<(), PgSessionError> {
+    pub(super) fn fetch_rows(&self, session: &mut PgSession) -> Result<(), PgSessionError> {
         let starts: Vec<Vec<u8>> = lock(&self.rows).keys().cloned().collect();
         let ends: Vec<Vec<u8>> = starts.iter().map(|prefix| range_end(prefix)).collect();
 

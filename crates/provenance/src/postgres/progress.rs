@@ -5,7 +5,7 @@ use minicbor::{Decode, Encode};
 
 use super::layout::FILES;
 use super::writes::PostgresBatch;
-use crate::schema::{Cf, sighted_event};
+use crate::schema::{Cf, parse_sighted_event};
 
 /// The row lists this many of the latest events whose sightings changed. A reader that is further behind assumes that all did.
 const SIGHTED_MAX: usize = 32;
@@ -55,14 +55,14 @@ impl CommitCounters {
         (self.epoch, self.commits)
     }
 
-    pub(super) fn count(&mut self, writes: &PostgresBatch) {
+    pub(super) fn count_commit(&mut self, writes: &PostgresBatch) {
         self.commits += 1;
         self.objects += u64::from(writes.family(Cf::Change.name()).is_some());
         self.files += u64::from(writes.family(FILES).is_some());
         self.drafts += u64::from(writes.family(Cf::Contribution.name()).is_some());
 
         let Some(sightings) = writes.family(Cf::Sighting.name()) else { return };
-        let mut events: Vec<_> = sightings.rows.keys().filter_map(|key| sighted_event(key)).collect();
+        let mut events: Vec<_> = sightings.rows.keys().filter_map(|key| parse_sighted_event(key)).collect();
         events.dedup();
         self.sightings += events.len() as u64;
         self.sighted.append(&mut events);
@@ -73,7 +73,7 @@ impl CommitCounters {
         }
     }
 
-    pub(super) fn since(&self, earlier: &Self) -> ReplicaChanges {
+    pub(super) fn changes_since(&self, earlier: &Self) -> ReplicaChanges {
         if self.epoch != earlier.epoch || self.commits < earlier.commits {
             return ReplicaChanges { objects: true, files: true, drafts: true, sighted: None };
         }

@@ -38,7 +38,7 @@ impl Replica {
 
     /// Whether a primary answers. If not, the database is failing over or this process is cut off from it.
     pub fn sees_primary(&self) -> bool {
-        self.main.sees_primary() && self.keys.sees_primary()
+        self.main.is_primary_reachable() && self.keys.is_primary_reachable()
     }
 
     /// The number of rejected write attempts. A request that caused one must be sent to the writer.
@@ -59,7 +59,7 @@ impl Replica {
     /// Waits until reads see everything that was committed before this call. Returns whether that happened within `timeout`.
     pub fn catch_up(&self, timeout: Duration) -> bool {
         let now = Instant::now();
-        self.main.catch_up(now, timeout) && self.keys.catch_up(now, timeout)
+        self.main.wait_until_current(now, timeout) && self.keys.wait_until_current(now, timeout)
     }
 
     /// Calls `listener` on a polling thread after the writer has committed anything. It must not block.

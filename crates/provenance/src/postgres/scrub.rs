@@ -36,10 +36,10 @@ pub(super) fn start(writer: &Arc<PgWriter>) -> Result<(), PgSessionError> {
         while loss.wait(PERIOD).is_none()
             && let Some(writer) = writer.upgrade()
         {
-            if let Err(error) = rewrite(&writer, &waiting) {
+            if let Err(error) = process_requests(&writer, &waiting) {
                 tracing::warn!(%error, "erased rows are still in PostgreSQL's files; trying again");
             }
-            if let Ok(next) = requests(&writer) {
+            if let Ok(next) = load_requests(&writer) {
                 waiting = next;
             }
         }
@@ -47,20 +47,20 @@ pub(super) fn start(writer: &Arc<PgWriter>) -> Result<(), PgSessionError> {
     Ok(())
 }
 
-pub(super) fn requests(writer: &Arc<PgWriter>) -> Result<Vec<ScrubRequest>, PostgresError> {
-    PagedRows::forward(&PgTables::Writer(Arc::clone(writer)), STATE, DUE, None).collect()
+pub(super) fn load_requests(writer: &Arc<PgWriter>) -> Result<Vec<ScrubRequest>, PostgresError> {
+    PagedRows::scan_forward(&PgTables::Writer(Arc::clone(writer)), STATE, DUE, None).collect()
 }
 
 /// Rewrites the tables of these requests, and deletes the requests whose rows are gone. The writer remembers a failure, for its status.
-pub(super) fn rewrite(writer: &PgWriter, requests: &[ScrubRequest]) -> Result<(), PostgresError> {
-    let outcome = try_rewrite(writer, requests);
+pub(super) fn process_requests(writer: &PgWriter, requests: &[ScrubRequest]) -> Result<(), PostgresError> {
+    let outcome = try_process_requests(writer, requests);
     *lock(&writer.scrub_failure) = outcome.clone().err();
     outcome
 }
 
 /// Rewrites the requested tables, and deletes the requests that are fulfilled. Fails if a table still has erased
 /// rows.
-fn try_rewrite(writer: &PgWriter, requests: &[ScrubRequest]) -> Result<(), PostgresError> {
+fn try_process_requests(writer: &PgWriter, requests: &[ScrubRequest]) -> Result<(), PostgresError> {
     if requests.is_empty() {
         return Ok(());
     }

@@ -7,7 +7,7 @@ use super::writes::PostgresBatch;
 pub(super) const DUE: &[u8] = b"scrub/";
 
 /// Asks for a family to be rewritten after this batch.
-pub(super) fn request(writes: &mut PostgresBatch, family: &str) {
+pub(super) fn request_rewrite(writes: &mut PostgresBatch, family: &str) {
     // With a unique key, a running rewrite cannot mark a later request as done.
     let mut number = [0; 8];
     let _ = aws_lc_rs::rand::fill(&mut number);

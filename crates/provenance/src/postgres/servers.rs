@@ -14,7 +14,7 @@ use tokio_postgres_rustls::MakeRustlsConnect;
 use zeroize::Zeroizing;
 
 use super::connection::{CONNECT_TIMEOUT, Connection, PgSessionError};
-use super::settings::{Address, DatabaseSettings, invalid};
+use super::settings::{Address, DatabaseSettings, invalid_setting_error};
 use crate::error::PostgresError;
 use crate::pinning::PinningVerifier;
 
@@ -56,8 +56,8 @@ struct Server {
 
 impl PgServers {
     pub(super) fn new(settings: &DatabaseSettings, single_server: bool) -> Result<Self, PostgresError> {
-        let addresses = settings.addresses()?.into_iter().zip(settings.hosts.clone());
-        settings.password_file.as_deref().map(password).transpose()?;
+        let addresses = settings.parse_addresses()?.into_iter().zip(settings.hosts.clone());
+        settings.password_file.as_deref().map(read_password).transpose()?;
         Ok(Self {
             database: settings.name.clone(),
             schema: settings.schema.clone(),
@@ -66,7 +66,7 @@ impl PgServers {
             user: settings.user.clone(),
             password_file: settings.password_file.clone(),
             has_ca: settings.ca_file.is_some(),
-            tls: tls(settings.ca_file.as_deref())?,
+            tls: build_tls_connector(settings.ca_file.as_deref())?,
         })
     }
 
@@ -112,13 +112,13 @@ impl PgServers {
 
         // Read each time, so that a new password needs no restart.
         if let Some(file) = &self.password_file {
-            config.password(password(file).map_err(|error| PgSessionError::new(error.to_string()))?.as_bytes());
+            config.password(read_password(file).map_err(|error| PgSessionError::new(error.to_string()))?.as_bytes());
         }
         Connection::open(config, self.tls.clone(), server, Arc::clone(threads))
     }
 
     /// Asks all servers at once, so that a dead one does not delay a takeover.
-    pub(super) fn primary(self: &Arc<Self>) -> Result<Connection, PostgresError> {
+    pub(super) fn connect_to_primary(self: &Arc<Self>) -> Result<Connection, PostgresError> {
         let (report, reports) = channel();
         for server in 0..self.count() {
             let servers = Arc::clone(self);
@@ -135,7 +135,7 @@ impl PgServers {
                 Err(fault) => faults.push((server, fault)),
             }
         }
-        Err(self.explain(faults))
+        Err(self.combine_errors(faults))
     }
 
     fn connect_if_primary(&self, server: usize) -> Result<Connection, PgSessionError> {
@@ -146,11 +146,11 @@ impl PgServers {
     }
 
     /// Combines the errors of all servers into one.
-    pub(super) fn explain(&self, mut faults: Vec<(usize, PgSessionError)>) -> PostgresError {
+    pub(super) fn combine_errors(&self, mut faults: Vec<(usize, PgSessionError)>) -> PostgresError {
         faults.sort_by_key(|(server, _)| *server);
         let each = faults.iter().map(|(server, fault)| format!("{}: {}", self.host(*server), fault.detail));
         let detail = each.collect::<Vec<_>>().join("; ");
-        let any_in = |classes| faults.iter().any(|(_, fault)| fault.is_in(classes));
+        let any_in = |classes| faults.iter().any(|(_, fault)| fault.has_sqlstate_class(classes));
         if any_in(&["28", "3D"]) || detail.contains("password missing") {
             PostgresError::Login { detail }
         } else if any_in(&["42P01"]) {
@@ -163,30 +163,31 @@ impl PgServers {
     }
 }
 
-fn password(file: &Path) -> Result<Zeroizing<String>, PostgresError> {
-    let unreadable = |error| invalid("password_file", format!("cannot read `{}`: {error}", file.display()));
+fn read_password(file: &Path) -> Result<Zeroizing<String>, PostgresError> {
+    let unreadable =
+        |error| invalid_setting_error("password_file", format!("cannot read `{}`: {error}", file.display()));
     let text = Zeroizing::new(std::fs::read_to_string(file).map_err(unreadable)?);
     match text.trim_end_matches(['\r', '\n']) {
-        "" => Err(invalid("password_file", format!("`{}` is empty", file.display()))),
+        "" => Err(invalid_setting_error("password_file", format!("`{}` is empty", file.display()))),
         password => Ok(Zeroizing::new(password.to_owned())),
     }
 }
 
-fn tls(ca_file: Option<&Path>) -> Result<MakeRustlsConnect, PostgresError> {
+fn build_tls_connector(ca_file: Option<&Path>) -> Result<MakeRustlsConnect, PostgresError> {
     let config = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::aws_lc_rs::default_provider()))
         .with_safe_default_protocol_versions()
-        .map_err(|error| invalid("ca_file", error.to_string()))?;
+        .map_err(|error| invalid_setting_error("ca_file", error.to_string()))?;
     let config = match ca_file {
-        Some(file) => config.dangerous().with_custom_certificate_verifier(Arc::new(verifier(file)?)),
+        Some(file) => config.dangerous().with_custom_certificate_verifier(Arc::new(load_verifier(file)?)),
         None => config.with_root_certificates(RootCertStore::empty()),
     };
     Ok(MakeRustlsConnect::new(config.with_no_client_auth()))
 }
 
-fn verifier(file: &Path) -> Result<PinningVerifier, PostgresError> {
+fn load_verifier(file: &Path) -> Result<PinningVerifier, PostgresError> {
     let certificates = CertificateDer::pem_file_iter(file).and_then(Iterator::collect::<Result<Vec<_>, _>>);
-    let certificates =
-        certificates.map_err(|error| invalid("ca_file", format!("cannot read `{}`: {error}", file.display())))?;
+    let certificates = certificates
+        .map_err(|error| invalid_setting_error("ca_file", format!("cannot read `{}`: {error}", file.display())))?;
     PinningVerifier::new(&certificates, &certificates)
-        .ok_or_else(|| invalid("ca_file", format!("`{}` holds no certificate", file.display())))
+        .ok_or_else(|| invalid_setting_error("ca_file", format!("`{}` holds no certificate", file.display())))
 }

@@ -51,7 +51,10 @@ impl Settings {
         let Some(keys) = &self.key_database else { return Ok(()) };
         if (&keys.name, &keys.schema) == (&main.name, &main.schema) && keys.hosts.iter().any(|h| main.hosts.contains(h))
         {
-            return Err(invalid("key_database", "it is the main database; leave it out to keep the keys there"));
+            return Err(invalid_setting_error(
+                "key_database",
+                "it is the main database; leave it out to keep the keys there",
+            ));
         }
         Ok(())
     }
@@ -59,13 +62,13 @@ impl Settings {
 
 impl DatabaseSettings {
     /// Validates the settings and returns the servers.
-    pub(super) fn addresses(&self) -> Result<Vec<Address>, PostgresError> {
+    pub(super) fn parse_addresses(&self) -> Result<Vec<Address>, PostgresError> {
         if !(1..=HOSTS_MAX).contains(&self.hosts.len()) {
-            return Err(invalid("hosts", format!("expected 1 to {HOSTS_MAX} servers")));
+            return Err(invalid_setting_error("hosts", format!("expected 1 to {HOSTS_MAX} servers")));
         }
         for (setting, value) in [("name", &self.name), ("user", &self.user)] {
             if value.is_empty() {
-                return Err(invalid(setting, "it is empty"));
+                return Err(invalid_setting_error(setting, "it is empty"));
             }
         }
 
@@ -73,16 +76,22 @@ impl DatabaseSettings {
         let is_plain = self.schema.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'_');
         if !is_plain || !self.schema.starts_with(char::is_alphabetic) || self.schema.len() > SCHEMA_BYTES_MAX {
             let reason = format!("use a letter and then a-z, 0-9 or _, up to {SCHEMA_BYTES_MAX} in all");
-            return Err(invalid("schema", reason));
+            return Err(invalid_setting_error("schema", reason));
         }
 
         let mut addresses = Vec::new();
         for text in &self.hosts {
             let Some(address) = Address::parse(text) else {
-                return Err(invalid("hosts", format!("`{text}` is not a host, host:port or socket directory")));
+                return Err(invalid_setting_error(
+                    "hosts",
+                    format!("`{text}` is not a host, host:port or socket directory"),
+                ));
             };
             if self.ca_file.is_none() && !address.is_local() {
-                return Err(invalid("ca_file", format!("`{text}` is not on loopback, so TLS and its CA are required")));
+                return Err(invalid_setting_error(
+                    "ca_file",
+                    format!("`{text}` is not on loopback, so TLS and its CA are required"),
+                ));
             }
             addresses.push(address);
         }
@@ -116,7 +125,7 @@ impl Address {
     }
 }
 
-pub(super) fn invalid(setting: &'static str, reason: impl Into<String>) -> PostgresError {
+pub(super) fn invalid_setting_error(setting: &'static str, reason: impl Into<String>) -> PostgresError {
     PostgresError::Settings { setting, reason: reason.into() }
 }
 
@@ -130,7 +139,7 @@ mod tests {
     }
 
     fn faulty(settings: &DatabaseSettings) -> Option<&'static str> {
-        match settings.addresses() {
+        match settings.parse_addresses() {
             Err(PostgresError::Settings { setting, .. }) => Some(setting),
             _ => None,
         }

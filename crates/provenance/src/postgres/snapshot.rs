@@ -23,21 +23,21 @@ pub(crate) struct Snapshot<'a> {
 impl<'a> Snapshot<'a> {
     /// Snapshots the keys second, because a key is written before the row that refers to it.
     pub(crate) fn begin(databases: &'a Databases) -> Result<Self, PostgresError> {
-        Ok(Self { databases, main: begin(&databases.main)?, keys: begin(&databases.keys)? })
+        Ok(Self { databases, main: begin_transaction(&databases.main)?, keys: begin_transaction(&databases.keys)? })
     }
 
     pub(crate) fn rows(&self, cf: Cf) -> impl Iterator<Item = Result<Row, PostgresError>> {
-        PagedRows::in_transaction(&self.databases.main, &self.main, cf.name())
+        PagedRows::scan_in_transaction(&self.databases.main, &self.main, cf.name())
     }
 
     /// The hub's files, each with its directory and name.
     pub(crate) fn files(&self) -> impl Iterator<Item = Result<Row, PostgresError>> {
-        PagedRows::in_transaction(&self.databases.main, &self.main, FILES)
+        PagedRows::scan_in_transaction(&self.databases.main, &self.main, FILES)
     }
 
     /// The rows of each table of data keys.
     pub(crate) fn key_slots(&self) -> impl Iterator<Item = impl Iterator<Item = Result<Row, PostgresError>>> {
-        KEY_SLOTS.into_iter().map(|family| PagedRows::in_transaction(&self.databases.keys, &self.keys, family))
+        KEY_SLOTS.into_iter().map(|family| PagedRows::scan_in_transaction(&self.databases.keys, &self.keys, family))
     }
 
     /// Ends the transactions. Fails if this process has lost its lease, because it may then have read a commit that no standby has.
@@ -49,8 +49,8 @@ impl<'a> Snapshot<'a> {
     }
 }
 
-fn begin(tables: &PgTables) -> Result<Connection, PostgresError> {
-    tables.ensure_held()?;
+fn begin_transaction(tables: &PgTables) -> Result<Connection, PostgresError> {
+    tables.ensure_lease_held()?;
     let connection = tables.pool().connect(tables.pool().server(), ConnectionPurpose::Read)?;
     connection.run(CONNECT_TIMEOUT, |session| Ok(session.client.batch_execute(BEGIN)?))?;
     Ok(connection)

@@ -34,12 +34,14 @@ pub(crate) enum PgTables {
 
 impl PgTables {
     pub(crate) fn get(&self, family: &str, key: &[u8]) -> Result<Option<Vec<u8>>, PostgresError> {
-        if let Some(rows) = self.prefetched(family, key) {
+        if let Some(rows) = self.get_prefetched_rows(family, key) {
             return Ok(rows.into_iter().find(|(found, _)| found == key).map(|(_, value)| value));
         }
         let sql = format!("SELECT value FROM rows_{family} WHERE key = $1");
         let key = key.to_vec();
-        self.read(move |session| Ok(session.query(&sql, &[&key])?.first().map(|row| row.try_get(0)).transpose()?))
+        self.read_with_retry(move |session| {
+            Ok(session.query(&sql, &[&key])?.first().map(|row| row.try_get(0)).transpose()?)
+        })
     }
 
     /// The values of several keys, from one snapshot and in one round trip.
@@ -55,14 +57,14 @@ impl PgTables {
     fn select_many(&self, column: &str, family: &str, keys: &[&[u8]]) -> Result<Vec<Option<Vec<u8>>>, PostgresError> {
         let sql = format!("SELECT key, {column} FROM rows_{family} WHERE key = ANY ($1)");
         let wanted: Vec<Vec<u8>> = keys.iter().map(|key| key.to_vec()).collect();
-        let found: BTreeMap<Vec<u8>, Vec<u8>> = self.read(move |session| {
+        let found: BTreeMap<Vec<u8>, Vec<u8>> = self.read_with_retry(move |session| {
             session.query(&sql, &[&wanted])?.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
         })?;
         Ok(keys.iter().map(|key| found.get(*key).cloned()).collect())
     }
 
     /// The first `limit` rows of each range, from one snapshot and in one round trip.
-    pub(crate) fn ranges<B: From<Vec<u8>>>(
+    pub(crate) fn read_ranges<B: From<Vec<u8>>>(
         &self,
         family: &str,
         ranges: &[(Vec<u8>, Vec<u8>)],
@@ -75,7 +77,7 @@ impl PgTables {
              ORDER BY place, key"
         );
         let (starts, ends): (Vec<Vec<u8>>, Vec<Vec<u8>>) = ranges.iter().cloned().unzip();
-        let rows: Vec<(i64, Vec<u8>, Vec<u8>)> = self.read(move |session| {
+        let rows: Vec<(i64, Vec<u8>, Vec<u8>)> = self.read_with_retry(move |session| {
             let rows = session.query(&sql, &[&starts, &ends])?;
             rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?, row.try_get(2)?))).collect()
         })?;
@@ -102,19 +104,19 @@ impl PgTables {
     ) -> Option<Arc<PrefetchedRows>> {
         let Self::Writer(writer) = self else { return None };
         let prefixes = prefixes.take(PREFETCHED_MAX).collect::<Vec<_>>();
-        if prefixes.len() < PREFETCHED_MIN || writer.lost().is_some() {
+        if prefixes.len() < PREFETCHED_MIN || writer.lease_loss_reason().is_some() {
             return None;
         }
         let set = writer.prefetched.register(family, prefixes);
         let filled = Arc::clone(&set);
-        writer.pool.run(move |session| filled.query(session)).ok().map(|()| set)
+        writer.pool.run(move |session| filled.fetch_rows(session)).ok().map(|()| set)
     }
 
     /// The rows with a prefix, if they are in memory and the lease is held.
-    pub(super) fn prefetched(&self, family: &str, prefix: &[u8]) -> Option<Vec<Row>> {
+    pub(super) fn get_prefetched_rows(&self, family: &str, prefix: &[u8]) -> Option<Vec<Row>> {
         let Self::Writer(writer) = self else { return None };
-        let rows = writer.prefetched.rows(family, prefix)?;
-        if writer.ensure_held().is_err() {
+        let rows = writer.prefetched.find_rows(family, prefix)?;
+        if writer.ensure_lease_held().is_err() {
             return None;
         }
         Some(rows)
@@ -123,13 +125,13 @@ impl PgTables {
     pub(crate) fn contains(&self, family: &str, key: &[u8]) -> Result<bool, PostgresError> {
         let sql = format!("SELECT FROM rows_{family} WHERE key = $1");
         let key = key.to_vec();
-        self.read(move |session| Ok(!session.query(&sql, &[&key])?.is_empty()))
+        self.read_with_retry(move |session| Ok(!session.query(&sql, &[&key])?.is_empty()))
     }
 
     /// Bytes of a family on the server's disk.
-    pub(crate) fn bytes(&self, family: &str) -> Result<u64, PostgresError> {
+    pub(crate) fn disk_bytes(&self, family: &str) -> Result<u64, PostgresError> {
         let sql = format!("SELECT pg_total_relation_size('rows_{family}')");
-        self.read(move |session| Ok(session.query_one(&sql, &[])?.try_get::<_, i64>(0)?.unsigned_abs()))
+        self.read_with_retry(move |session| Ok(session.query_one(&sql, &[])?.try_get::<_, i64>(0)?.unsigned_abs()))
     }
 
     pub(crate) fn commit(&self, writes: PostgresBatch, durability: Durability) -> Result<(), PostgresError> {
@@ -150,9 +152,9 @@ impl PgTables {
     }
 
     /// Schedules the removal of a column family's deleted rows from the server's files.
-    pub(crate) fn scrub(&self, family: &str) -> Result<(), PostgresError> {
+    pub(crate) fn schedule_scrub(&self, family: &str) -> Result<(), PostgresError> {
         let mut writes = PostgresBatch::default();
-        scrub_queue::request(&mut writes, family);
+        scrub_queue::request_rewrite(&mut writes, family);
         self.commit(writes, Durability::Deferred)
     }
 
@@ -164,9 +166,9 @@ impl PgTables {
         }
     }
 
-    pub(crate) fn ensure_held(&self) -> Result<(), PostgresError> {
+    pub(crate) fn ensure_lease_held(&self) -> Result<(), PostgresError> {
         match self {
-            Self::Writer(writer) => writer.ensure_held(),
+            Self::Writer(writer) => writer.ensure_lease_held(),
             Self::Reader(_) => Ok(()),
         }
     }
@@ -187,17 +189,17 @@ impl PgTables {
     }
 
     /// Runs a read, retrying connection failures for long enough that a replica can switch servers.
-    pub(super) fn read<T: Send + 'static>(
+    pub(super) fn read_with_retry<T: Send + 'static>(
         &self,
         job: impl Fn(&mut PgSession) -> Result<T, PgSessionError> + Send + Sync + 'static,
     ) -> Result<T, PostgresError> {
         let job = Arc::new(job);
         let mut first_failure = None;
         loop {
-            self.ensure_held()?;
+            self.ensure_lease_held()?;
             let job = Arc::clone(&job);
             let fault = match self.pool().run(move |session| job(session)) {
-                Ok(value) => return self.ensure_held().map(|()| value),
+                Ok(value) => return self.ensure_lease_held().map(|()| value),
                 Err(fault) => fault,
             };
 

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use aws_lc_rs::digest::{SHA256, digest};
 use cresset_protocol::codec;
 
-use super::check::check;
+use super::check::check_primary;
 use super::connection::{CONNECT_TIMEOUT, Connection, PgSession, PgSessionError, READ_TIMEOUT, WRITE_TIMEOUT};
 use super::layout::{self, COUNTERS, LAYOUT, STATE};
 use super::lock;
@@ -71,10 +71,10 @@ impl PgWriter {
         servers: &Arc<PgServers>,
         loss: &Arc<LeaseLoss>,
     ) -> Result<Option<Arc<Self>>, PostgresError> {
-        let session = servers.primary()?;
-        let status = check(servers, &session)?;
+        let session = servers.connect_to_primary()?;
+        let status = check_primary(servers, &session)?;
         let synchronous_commit = if status.synchronous_commit == "remote_apply" { "remote_apply" } else { "on" };
-        let Some(epoch) = take_over(servers, &session, synchronous_commit)? else { return Ok(None) };
+        let Some(epoch) = lock_and_raise_epoch(servers, &session, synchronous_commit)? else { return Ok(None) };
         let renewed = Arc::new(Mutex::new(Instant::now()));
 
         // `session` only holds the lock. Reads and commits use other connections to the same server.
@@ -86,7 +86,7 @@ impl PgWriter {
         let thread_renewed = Arc::clone(&renewed);
         let renewal = std::thread::Builder::new()
             .name("postgres-lease".into())
-            .spawn(move || renew(&session, epoch, &thread_loss, &thread_renewed))
+            .spawn(move || keep_lock_alive(&session, epoch, &thread_loss, &thread_renewed))
             .map_err(PgSessionError::from)?;
 
         Ok(Some(Arc::new(Self {
@@ -106,7 +106,7 @@ impl PgWriter {
         self.epoch.unsigned_abs()
     }
 
-    pub(super) fn lost(&self) -> Option<String> {
+    pub(super) fn lease_loss_reason(&self) -> Option<String> {
         // If the process was suspended, the lock may have expired before the renewal thread has had a chance to notice.
         if lock(&self.renewed).elapsed() >= SILENCE_MAX {
             return Some(self.loss.record(format!("the lock was not renewed for {} s", SILENCE_MAX.as_secs())));
@@ -114,8 +114,8 @@ impl PgWriter {
         lock(&self.loss.reason).clone()
     }
 
-    pub(super) fn ensure_held(&self) -> Result<(), PostgresError> {
-        match self.lost() {
+    pub(super) fn ensure_lease_held(&self) -> Result<(), PostgresError> {
+        match self.lease_loss_reason() {
             Some(reason) => Err(PostgresError::Lost { reason }),
             None => Ok(()),
         }
@@ -124,17 +124,17 @@ impl PgWriter {
     /// Waits for the commit in progress. If this succeeds, nothing that was read before came from a commit with an unknown outcome.
     pub(super) fn confirm_reads(&self) -> Result<(), PostgresError> {
         drop(lock(&self.commits));
-        self.ensure_held()
+        self.ensure_lease_held()
     }
 
     /// Writes a batch in one transaction. If its outcome is unknown, the lease is lost.
     pub(super) fn commit(&self, mut writes: PostgresBatch, durability: Durability) -> Result<(), PostgresError> {
         let mut commits = lock(&self.commits);
-        self.ensure_held()?;
+        self.ensure_lease_held()?;
 
         // Readers poll these counters to learn what has changed.
         let (connection, counters) = &mut *commits;
-        counters.count(&writes);
+        counters.count_commit(&writes);
         writes.set(STATE, COUNTERS, Some(&codec::encode(&*counters)));
 
         let is_replicated = durability == Durability::Replicated;
@@ -144,10 +144,10 @@ impl PgWriter {
         let timeout = WRITE_TIMEOUT + Duration::from_secs((writes.bytes() / BYTES_PER_SECOND_MIN) as u64);
 
         // The lease must be lost before rows that this commit may have changed can be prefetched again.
-        self.prefetched.around_commit(writes, |writes| {
+        self.prefetched.invalidate_and_commit(writes, |writes| {
             let outcome = connection.run(timeout, move |session| {
                 writes.apply(session, epoch, synchronous_commit)?;
-                if is_replicated { ensure_still_safe(session, single_server) } else { Ok(()) }
+                if is_replicated { ensure_still_durable(session, single_server) } else { Ok(()) }
             });
             outcome.map_err(|error| self.handle_commit_error(error))
         })
@@ -155,7 +155,7 @@ impl PgWriter {
 
     /// Gives up the lease, unless the server has rolled the transaction back for a harmless reason.
     fn handle_commit_error(&self, error: PgSessionError) -> PostgresError {
-        if error.is_rolled_back && error.is_in(&HARMLESS) {
+        if error.is_rolled_back && error.has_sqlstate_class(&HARMLESS) {
             return PostgresError::Statement { detail: error.detail };
         }
         PostgresError::Lost { reason: self.loss.record(format!("a commit was not confirmed: {}", error.detail)) }
@@ -176,7 +176,11 @@ impl Drop for PgWriter {
 }
 
 /// Takes the lock and returns the new epoch. Once that is replicated, so is everything that earlier writers left.
-fn take_over(servers: &PgServers, connection: &Connection, level: &'static str) -> Result<Option<i64>, PostgresError> {
+fn lock_and_raise_epoch(
+    servers: &PgServers,
+    connection: &Connection,
+    level: &'static str,
+) -> Result<Option<i64>, PostgresError> {
     // Every process of this hub derives the same number for the advisory lock.
     let name_digest = digest(&SHA256, servers.application_name(ConnectionPurpose::Lock).as_bytes());
     let lock_key = i64::from_be_bytes(name_digest.as_ref().first_chunk().copied().unwrap_or_default());
@@ -197,7 +201,7 @@ fn take_over(servers: &PgServers, connection: &Connection, level: &'static str) 
         let sql = "SELECT pg_terminate_backend(pid) FROM pg_stat_activity
             WHERE application_name = $1 AND datname = current_database() AND usename = current_user";
         session.query(sql, &[&writer_application])?;
-        layout::create(session, &schema).map(Some)
+        layout::create_missing_tables(session, &schema).map(Some)
     })?;
     match layout {
         None => return Ok(None),
@@ -209,12 +213,12 @@ fn take_over(servers: &PgServers, connection: &Connection, level: &'static str) 
     let single_server = servers.single_server;
     Ok(connection.run(WRITE_TIMEOUT, move |session| {
         let epoch = session.commit("UPDATE writer SET epoch = epoch + 1 RETURNING epoch", &[])?.try_get(0)?;
-        ensure_still_safe(session, single_server).map(|()| Some(epoch))
+        ensure_still_durable(session, single_server).map(|()| Some(epoch))
     })?)
 }
 
 /// Called after a commit, because a reload that drops the synchronous standby releases waiting commits without a warning.
-fn ensure_still_safe(session: &mut PgSession, single_server: bool) -> Result<(), PgSessionError> {
+fn ensure_still_durable(session: &mut PgSession, single_server: bool) -> Result<(), PgSessionError> {
     let sql =
         "SELECT current_setting('fsync') = 'on' AND ($1 OR trim(current_setting('synchronous_standby_names')) <> '')";
     // Discard the SQLSTATE, because this error does not mean that the commit was rolled back.
@@ -223,7 +227,7 @@ fn ensure_still_safe(session: &mut PgSession, single_server: bool) -> Result<(),
 }
 
 /// Keeps the lock's session busy until the lease ends.
-fn renew(session: &Connection, epoch: i64, loss: &LeaseLoss, renewed: &Mutex<Instant>) {
+fn keep_lock_alive(session: &Connection, epoch: i64, loss: &LeaseLoss, renewed: &Mutex<Instant>) {
     while loss.wait(RENEWAL_PERIOD).is_none() {
         let sent_at = Instant::now();
         let current = session.run(READ_TIMEOUT, |session| {

@@ -63,7 +63,7 @@ impl PostgresBatch {
         self.families.get(family)
     }
 
-    pub(super) fn touched(&self) -> TouchedKeys {
+    pub(super) fn touched_keys(&self) -> TouchedKeys {
         let keys = |family: &FamilyWrites| family.ranges.is_empty().then(|| family.rows.keys().cloned().collect());
         TouchedKeys(self.families.iter().map(|(name, family)| (*name, keys(family))).collect())
     }
@@ -92,7 +92,7 @@ impl PostgresBatch {
 
 impl TouchedKeys {
     /// Whether a row with this prefix may change.
-    pub(super) fn has(&self, family: &str, prefix: &[u8]) -> bool {
+    pub(super) fn has_prefix(&self, family: &str, prefix: &[u8]) -> bool {
         let has_prefix = |keys: &Vec<Vec<u8>>| {
             keys.get(keys.partition_point(|key| key.as_slice() < prefix)).is_some_and(|key| key.starts_with(prefix))
         };

@@ -25,11 +25,11 @@ pub enum DeferredRetry {
 impl Queues {
     /// Takes a leaf out of the inbox and marks it as deferred. Not synced: losing this only means one more try.
     pub fn defer(&self, log: &LogId, index: LeafIndex, retry: DeferredRetry) -> Result<()> {
-        let number = self.logs.number(log)?;
-        let leaf = Key::leaf(number, index);
+        let number = self.logs.log_number(log)?;
+        let leaf = Key::from_leaf(number, index);
         let _commit = self.db.lock_commit();
         let mut batch = self.db.batch();
-        batch.put(Cf::Cursor, Key::bytes(PREFIX).then(leaf.as_ref()), [u8::from(retry == DeferredRetry::Inbox)]);
+        batch.put(Cf::Cursor, Key::from_bytes(PREFIX).append(leaf.as_ref()), [u8::from(retry == DeferredRetry::Inbox)]);
         inbox::remove(&mut batch, &[(number, index)])?;
         batch.commit_unsynced()
     }
@@ -48,7 +48,7 @@ impl Queues {
             if *is_for_inbox == [1]
                 && let Some(leaf) = key.strip_prefix(PREFIX)
             {
-                inbox::put_back(&mut batch, leaf);
+                inbox::requeue(&mut batch, leaf);
             }
             batch.delete(Cf::Cursor, &key);
             count += 1;
@@ -61,10 +61,10 @@ impl Queues {
 
     /// Requeues another hub's leaf whose object was rejected, and deletes its commitment opening so that it is processed again.
     pub fn reopen_refused(&self, log: &LogId, index: LeafIndex) -> Result<()> {
-        let leaf = Key::leaf(self.logs.number(log)?, index);
+        let leaf = Key::from_leaf(self.logs.log_number(log)?, index);
         let mut batch = self.db.batch();
         batch.delete(Cf::Opening, &leaf);
-        inbox::put_back(&mut batch, &leaf);
+        inbox::requeue(&mut batch, &leaf);
         batch.commit_unsynced()
     }
 }

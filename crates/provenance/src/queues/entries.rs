@@ -4,13 +4,13 @@ use std::io::Write;
 
 use zeroize::Zeroizing;
 
-use crate::db::{Batch, Row, StoredBytes, next_number};
+use crate::db::{Batch, Row, StoredBytes, reserve_number};
 use crate::erasure::{DataKeyId, EncryptionContext};
 use crate::error::{Result, StoreError};
 use crate::objects::{NewPayload, PayloadReader, PayloadWriter, put_status};
 use crate::queues::{Queues, statements};
 use crate::record::{EncryptedItem, ObjectRecord, ObjectRef, ObjectStatus, Queue, QueueNumber};
-use crate::schema::{Cf, Key, last_number};
+use crate::schema::{Cf, Key, parse_trailing_number};
 
 /// A reviewer's decision about another hub's object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,8 +35,8 @@ impl Queue {
 
     /// Deletes an entry with its document.
     pub(crate) fn delete(self, batch: &mut Batch<'_>, number: QueueNumber) -> Result<()> {
-        batch.delete(self.family(), Key::number(number.0));
-        batch.let_go(Cf::Document, self.document_key(number))
+        batch.delete(self.family(), Key::from_number(number.0));
+        batch.delete_stored_bytes(Cf::Document, self.document_key(number))
     }
 
     pub(crate) const fn family(self) -> Cf {
@@ -48,10 +48,10 @@ impl Queue {
     }
 
     fn document_key(self, number: QueueNumber) -> Key {
-        Key::bytes(&[self as u8]).then_number(number.0)
+        Key::from_bytes(&[self as u8]).append_number(number.0)
     }
 
-    pub(crate) fn context(self) -> EncryptionContext {
+    pub(crate) fn encryption_context(self) -> EncryptionContext {
         EncryptionContext::new(&[b"document", &[self as u8]])
     }
 }
@@ -65,17 +65,17 @@ impl Queues {
         let mut keys = Vec::with_capacity(new.len());
         let mut encrypted = Vec::with_capacity(new.len());
         for NewQueueEntry { entry, document } in new {
-            let (key, document) = self.objects.encrypted(&queue.context(), document)?;
+            let (key, document) = self.objects.encrypt_payload(&queue.encryption_context(), document)?;
             keys.push(key);
             encrypted.push((entry, document));
         }
-        let keys = self.keys.data_keys()?.keep(&keys)?;
+        let keys = self.keys.data_keys()?.persist_keys(&keys)?;
 
         let _commit = self.db.lock_commit();
         let mut batch = self.db.batch();
         let mut numbers = Vec::new();
         for ((entry, document), key) in encrypted.into_iter().zip(keys) {
-            let number = QueueNumber(next_number(&mut batch, queue.family().name())?);
+            let number = QueueNumber(reserve_number(&mut batch, queue.family().name())?);
             self.put_entry(&mut batch, queue, number, &entry)?;
             put_document(&mut batch, &queue.document_key(number), key, &document)?;
             numbers.push(number);
@@ -88,7 +88,7 @@ impl Queues {
     pub fn enqueue_note(&self, queue: Queue, entry: &[u8]) -> Result<QueueNumber> {
         let _commit = self.db.lock_commit();
         let mut batch = self.db.batch();
-        let number = QueueNumber(next_number(&mut batch, queue.family().name())?);
+        let number = QueueNumber(reserve_number(&mut batch, queue.family().name())?);
         self.put_entry(&mut batch, queue, number, entry)?;
         batch.commit()?;
         Ok(number)
@@ -97,7 +97,7 @@ impl Queues {
     /// Up to `limit` entries of a queue, oldest first. Skips entries that were encrypted under a lost key.
     pub fn list(&self, queue: Queue, limit: usize) -> Result<Vec<(QueueNumber, Vec<u8>)>> {
         let open = |(key, value): Row| {
-            let number = QueueNumber(last_number(&key).unwrap_or_default());
+            let number = QueueNumber(parse_trailing_number(&key).unwrap_or_default());
             Ok(self.keys.open_row(queue.family(), &key, value.into_vec())?.map(|entry| (number, entry)))
         };
         let rows = self.db.scan(queue.family(), &[], None);
@@ -112,11 +112,11 @@ impl Queues {
 
     /// One entry.
     pub fn entry(&self, queue: Queue, number: QueueNumber) -> Result<Option<Vec<u8>>> {
-        self.keys.get_private(queue.family(), Key::number(number.0))
+        self.keys.get_private(queue.family(), Key::from_number(number.0))
     }
 
     fn put_entry(&self, batch: &mut Batch<'_>, queue: Queue, number: QueueNumber, entry: &[u8]) -> Result<()> {
-        let key = Key::number(number.0);
+        let key = Key::from_number(number.0);
         batch.put(queue.family(), &key, self.keys.seal_row(queue.family(), &key, entry)?);
         Ok(())
     }
@@ -133,7 +133,7 @@ impl Queues {
     /// # Errors
     /// [`StoreError::DataKeys`] if its key is lost.
     pub fn document(&self, queue: Queue, number: QueueNumber) -> Result<Option<Zeroizing<Vec<u8>>>> {
-        self.read_document(queue, number)?.map(PayloadReader::into_whole).transpose()
+        self.read_document(queue, number)?.map(PayloadReader::into_bytes).transpose()
     }
 
     /// Opens the document of an entry, if it has one, for reading piece by piece.
@@ -141,10 +141,11 @@ impl Queues {
     /// # Errors
     /// As [`Queues::document`].
     pub fn read_document(&self, queue: Queue, number: QueueNumber) -> Result<Option<PayloadReader>> {
-        let document = self.stored_document(&queue.document_key(number))?;
-        let reader =
-            document.map(|(key, ciphertext)| self.objects.open_held(key, &queue.context(), ciphertext)).transpose();
-        self.keys.note_read(EncryptedItem::Document(queue, number), &reader);
+        let document = self.load_encrypted_document(&queue.document_key(number))?;
+        let reader = document
+            .map(|(key, ciphertext)| self.objects.open_ciphertext(key, &queue.encryption_context(), ciphertext))
+            .transpose();
+        self.keys.record_read_outcome(EncryptedItem::Document(queue, number), &reader);
         reader
     }
 
@@ -158,7 +159,7 @@ impl Queues {
         }
         let mut batch = self.db.batch();
         self.put_entry(&mut batch, queue, number, entry)?;
-        batch.let_go(Cf::Document, queue.document_key(number))?;
+        batch.delete_stored_bytes(Cf::Document, queue.document_key(number))?;
         batch.commit()
     }
 
@@ -181,15 +182,17 @@ impl Queues {
 
     /// A document's data key, if it decrypts the document. After a restore the id may belong to other data, whose key must survive.
     fn document_data_key(&self, queue: Queue, number: QueueNumber) -> Result<Option<DataKeyId>> {
-        let Some((key, ciphertext)) = self.stored_document(&queue.document_key(number))? else { return Ok(None) };
-        Ok(self.objects.is_own_key(key, &queue.context(), ciphertext)?.then_some(key))
+        let Some((key, ciphertext)) = self.load_encrypted_document(&queue.document_key(number))? else {
+            return Ok(None);
+        };
+        Ok(self.objects.can_decrypt_with(key, &queue.encryption_context(), ciphertext)?.then_some(key))
     }
 
-    fn stored_document(&self, row_key: &Key) -> Result<Option<(DataKeyId, StoredBytes)>> {
+    fn load_encrypted_document(&self, row_key: &Key) -> Result<Option<(DataKeyId, StoredBytes)>> {
         let Some(mut row) = self.db.get(Cf::Document, row_key)? else { return Ok(None) };
         let key = row.first_chunk().copied().map(u64::from_be_bytes);
         let key = DataKeyId(key.ok_or(StoreError::Inconsistent { what: "document" })?);
-        let ciphertext = match self.db.named_pieces(Cf::Document, row_key)? {
+        let ciphertext = match self.db.get_pieces_ref(Cf::Document, row_key)? {
             Some(pieces) => StoredBytes::Pieces(pieces),
             None => StoredBytes::Whole(row.split_off(DATA_KEY_BYTES)),
         };
@@ -214,14 +217,14 @@ impl Queues {
         let _commit = self.db.lock_commit();
         let mut batch = self.db.batch();
         if ruling == HeldObjectDecision::Admit {
-            self.admit(&mut batch, object)?;
+            self.admit_object(&mut batch, object)?;
         }
         statements::add(&mut batch, vec![statement.to_vec()])?;
-        batch.delete(Cf::Review, Key::number(number.0));
+        batch.delete(Cf::Review, Key::from_number(number.0));
         batch.commit()
     }
 
-    fn admit(&self, batch: &mut Batch<'_>, object: &ObjectRef) -> Result<()> {
+    fn admit_object(&self, batch: &mut Batch<'_>, object: &ObjectRef) -> Result<()> {
         let key = self.logs.object_key(object)?;
         let record = self.db.get_row::<ObjectRecord>(Cf::Object, &key)?;
         let record = record.ok_or(StoreError::Inconsistent { what: "review" })?;
@@ -233,7 +236,7 @@ impl Queues {
     /// # Errors
     /// [`StoreError::DataKeys`] if no data keys are attached.
     pub fn document_writer(&self, queue: Queue) -> Result<PayloadWriter> {
-        self.objects.writer_for(queue.context())
+        self.objects.create_writer(queue.encryption_context())
     }
 
     /// Encrypts the concatenation of `parts` as a document, without joining them in memory first.
@@ -255,7 +258,7 @@ fn put_document(batch: &mut Batch<'_>, row_key: &Key, key: DataKeyId, document: 
     let mut row = key.0.to_be_bytes().to_vec();
     match document {
         StoredBytes::Whole(ciphertext) => row.extend_from_slice(ciphertext),
-        StoredBytes::Pieces(_) => batch.hold(Cf::Document, row_key, document)?,
+        StoredBytes::Pieces(_) => batch.put_stored_bytes(Cf::Document, row_key, document)?,
     }
     batch.put(Cf::Document, row_key, row);
     Ok(())

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use minicbor::bytes::ByteVec;
 
-use crate::db::{Batch, Db, decode_row, next_numbers};
+use crate::db::{Batch, Db, decode_row, reserve_numbers};
 use crate::error::{Result, StoreError};
 use crate::record::QueueNumber;
 use crate::schema::{Cf, Key};
@@ -19,13 +19,13 @@ pub(crate) fn add(batch: &mut Batch<'_>, statements: Vec<Vec<u8>>) -> Result<()>
     if statements.is_empty() {
         return Ok(());
     }
-    let first = next_numbers(batch, "statement", statements.len() as u64)?;
+    let first = reserve_numbers(batch, "statement", statements.len() as u64)?;
     let numbered: StatementRun = (first..).zip(statements.into_iter().map(ByteVec::from)).collect();
     numbered.chunks(STATEMENTS_PER_ROW).for_each(|run| put(batch, run));
     Ok(())
 }
 
-pub(crate) fn oldest(db: &Db, limit: usize) -> Result<Vec<(QueueNumber, Vec<u8>)>> {
+pub(crate) fn read_oldest(db: &Db, limit: usize) -> Result<Vec<(QueueNumber, Vec<u8>)>> {
     let mut rows = db.scan(Cf::Statement, &[], None);
     let mut out = Vec::new();
     while out.len() < limit
@@ -40,7 +40,7 @@ pub(crate) fn oldest(db: &Db, limit: usize) -> Result<Vec<(QueueNumber, Vec<u8>)
 /// Removes statements. Call at most once per batch, with the commit lock held.
 pub(crate) fn remove(batch: &mut Batch<'_>, numbers: &BTreeSet<u64>) -> Result<()> {
     let (Some(first), Some(last)) = (numbers.first(), numbers.last()) else { return Ok(()) };
-    for row in batch.db().scan(Cf::Statement, &[], Some(Key::number(*first).as_ref())) {
+    for row in batch.db().scan(Cf::Statement, &[], Some(Key::from_number(*first).as_ref())) {
         let (key, value) = row?;
         let mut run = parse(&key, &value)?;
         if run.first().is_some_and(|(number, _)| number > last) {
@@ -59,7 +59,7 @@ pub(crate) fn remove(batch: &mut Batch<'_>, numbers: &BTreeSet<u64>) -> Result<(
 
 fn put(batch: &mut Batch<'_>, run: &[(u64, ByteVec)]) {
     if let Some((last, _)) = run.last() {
-        batch.put_row(Cf::Statement, Key::number(*last).then_byte(0), &run);
+        batch.put_row(Cf::Statement, Key::from_number(*last).append_byte(0), &run);
     }
 }
 
@@ -82,8 +82,8 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let store = open(dir.path());
         let mut batch = store.db.batch();
-        let of_schema_6 = next_numbers(&mut batch, "statement", 1).unwrap();
-        batch.put(Cf::Statement, Key::number(of_schema_6), 0u64.to_be_bytes());
+        let of_schema_6 = reserve_numbers(&mut batch, "statement", 1).unwrap();
+        batch.put(Cf::Statement, Key::from_number(of_schema_6), 0u64.to_be_bytes());
         batch.commit().unwrap();
         let before = store.counts().rows_written;
         for numbers in [1..1_500u64, 1_500..1_503] {

@@ -1,7 +1,7 @@
 //! Blob files: a header of 30 bytes, records of header, key and value, and a footer of 32 bytes.
 
-use super::checksum::{correction, stored_form};
-use super::{Fix, fix_of, number_at};
+use super::checksum::{find_correction, masked_checksum};
+use super::{Fix, correction_to_fix, read_u32_at};
 
 const HEADER_BYTES: usize = 30;
 const FOOTER_BYTES: usize = 32;
@@ -15,36 +15,37 @@ const VALUE_CHECKSUM_AT: usize = RECORD_LENGTHS_BYTES + 4;
 const FILE_START: [u8; 8] = [0x37, 0x8f, 0x24, 0, 1, 0, 0, 0];
 
 /// Single wrong bytes of a file. One that changes how the rest is read ends the search; it is found first next time.
-pub(super) fn fixes(bytes: &[u8]) -> Vec<Fix> {
+pub(super) fn find_fixes(bytes: &[u8]) -> Vec<Fix> {
     let start = FILE_START.iter().zip(bytes).enumerate().filter(|(_, (right, found))| right != found);
     let mut fixes: Vec<Fix> = start.map(|(offset, (right, _))| Fix { offset, right: *right }).collect();
 
     let mut at = HEADER_BYTES;
     while at + RECORD_HEADER_BYTES <= bytes.len().saturating_sub(FOOTER_BYTES) {
         let Some(lengths) = bytes.get(at..at + RECORD_LENGTHS_BYTES) else { break };
-        if let Some(fix) = wrong(bytes, at, lengths, at + RECORD_LENGTHS_BYTES) {
+        if let Some(fix) = find_wrong_byte(bytes, at, lengths, at + RECORD_LENGTHS_BYTES) {
             fixes.push(fix);
             return fixes;
         }
         let data_at = at + RECORD_HEADER_BYTES;
         let Some(data) = data_len(lengths).and_then(|len| bytes.get(data_at..data_at.checked_add(len)?)) else { break };
-        fixes.extend(wrong(bytes, data_at, data, at + VALUE_CHECKSUM_AT));
+        fixes.extend(find_wrong_byte(bytes, data_at, data, at + VALUE_CHECKSUM_AT));
         at = data_at + data.len();
     }
 
     if let Some(footer_at) = bytes.len().checked_sub(FOOTER_BYTES).filter(|footer_at| *footer_at == at) {
         let covered = bytes.get(footer_at..footer_at + FOOTER_COVERED_BYTES);
-        fixes.extend(covered.and_then(|data| wrong(bytes, footer_at, data, footer_at + FOOTER_COVERED_BYTES)));
+        fixes
+            .extend(covered.and_then(|data| find_wrong_byte(bytes, footer_at, data, footer_at + FOOTER_COVERED_BYTES)));
     }
     fixes
 }
 
-fn wrong(bytes: &[u8], start: usize, data: &[u8], checksum_at: usize) -> Option<Fix> {
-    let stored = number_at(bytes, checksum_at)?;
-    if stored_form(data) == stored {
+fn find_wrong_byte(bytes: &[u8], start: usize, data: &[u8], checksum_at: usize) -> Option<Fix> {
+    let stored = read_u32_at(bytes, checksum_at)?;
+    if masked_checksum(data) == stored {
         return None;
     }
-    fix_of(correction(data, stored)?, data, start, stored, checksum_at)
+    correction_to_fix(find_correction(data, stored)?, data, start, stored, checksum_at)
 }
 
 fn data_len(lengths: &[u8]) -> Option<usize> {
@@ -62,25 +63,25 @@ mod tests {
         for n in 1..20u64 {
             let mut header = [20u64.to_le_bytes(), (n * 100).to_le_bytes(), [0; 8]].concat();
             let data: Vec<u8> = (0..20 + n * 100).map(|at| (at * n) as u8).collect();
-            header.extend(stored_form(&header).to_le_bytes());
-            header.extend(stored_form(&data).to_le_bytes());
+            header.extend(masked_checksum(&header).to_le_bytes());
+            header.extend(masked_checksum(&data).to_le_bytes());
             out.extend(header);
             out.extend(data);
         }
         let footer = [&FILE_START[..4], &19u64.to_le_bytes(), &[0; 16]].concat();
         out.extend(&footer);
-        out.extend(stored_form(&footer).to_le_bytes());
+        out.extend(masked_checksum(&footer).to_le_bytes());
         out
     }
 
     #[test]
     fn any_wrong_byte_after_the_header_is_put_right() {
         let good = file();
-        assert_eq!(fixes(&good), []);
+        assert_eq!(find_fixes(&good), []);
         for at in (0..8).chain((HEADER_BYTES..good.len()).step_by(11)).chain(good.len() - FOOTER_BYTES..good.len()) {
             let mut bad = good.clone();
             bad[at] ^= 0x81;
-            assert_eq!(fixes(&bad), [Fix { offset: at, right: good[at] }], "byte {at}");
+            assert_eq!(find_fixes(&bad), [Fix { offset: at, right: good[at] }], "byte {at}");
         }
     }
 }

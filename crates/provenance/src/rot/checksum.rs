@@ -9,9 +9,9 @@ const POLYNOMIAL: u32 = 0x82f6_3b78;
 const MASK_DELTA: u32 = 0xa282_ead8;
 
 /// Effect of a byte at the end of the data on the checksum.
-static EFFECT: [u32; 256] = effects();
+static EFFECT: [u32; 256] = build_crc_table();
 /// The byte whose effect has this highest octet; there is exactly one.
-static BYTE_OF: [u8; 256] = bytes_of();
+static BYTE_OF: [u8; 256] = build_inverse_table();
 
 /// Longest data in which one byte is looked for. A longer stretch of noise would too often look like one wrong byte: at
 /// this length once in 256 times.
@@ -32,12 +32,12 @@ pub(super) enum Correction {
 }
 
 /// The checksum of data in the form that files hold.
-pub(super) fn stored_form(data: &[u8]) -> u32 {
+pub(super) fn masked_checksum(data: &[u8]) -> u32 {
     mask(crc32c(data))
 }
 
 /// The one byte whose change makes data and checksum fit, if there is one.
-pub(super) fn correction(data: &[u8], stored: u32) -> Option<Correction> {
+pub(super) fn find_correction(data: &[u8], stored: u32) -> Option<Correction> {
     if data.len() > CORRECTABLE_BYTES_MAX {
         return None;
     }
@@ -76,7 +76,7 @@ const fn unmask(stored: u32) -> u32 {
     stored.wrapping_sub(MASK_DELTA).rotate_left(15)
 }
 
-const fn effects() -> [u32; 256] {
+const fn build_crc_table() -> [u32; 256] {
     let mut table = [0; 256];
     let mut byte = 0;
     while byte < 256 {
@@ -92,8 +92,8 @@ const fn effects() -> [u32; 256] {
     table
 }
 
-const fn bytes_of() -> [u8; 256] {
-    let effects = effects();
+const fn build_inverse_table() -> [u8; 256] {
+    let effects = build_crc_table();
     let mut table = [0; 256];
     let mut byte = 0;
     while byte < 256 {
@@ -117,28 +117,28 @@ mod tests {
     #[test]
     fn any_one_byte_is_found_in_data_and_checksum() {
         let data: Vec<u8> = (0..5_000u32).map(|n| (n * 7 + n / 251) as u8).collect();
-        let stored = stored_form(&data);
+        let stored = masked_checksum(&data);
         for (at, difference) in [(0, 1), (1, 0x80), (2_500, 0xff), (4_998, 3), (4_999, 0x10)] {
             let mut damaged = data.clone();
             damaged[at] ^= difference;
-            assert_eq!(correction(&damaged, stored), Some(Correction::Data { at, difference }));
+            assert_eq!(find_correction(&damaged, stored), Some(Correction::Data { at, difference }));
         }
         for byte in 0..4 {
             let damaged = stored ^ (0x5a << (8 * byte));
-            assert_eq!(correction(&data, damaged), Some(Correction::Checksum(stored)));
+            assert_eq!(find_correction(&data, damaged), Some(Correction::Checksum(stored)));
         }
     }
 
     #[test]
     fn two_wrong_bytes_are_not_corrected_into_something_else() {
         let data = vec![7; 4_000];
-        let stored = stored_form(&data);
+        let stored = masked_checksum(&data);
         let mut corrected = 0;
         for at in 0..1_000 {
             let mut damaged = data.clone();
             damaged[at] ^= 0x41;
             damaged[at + 1_777] ^= 0x13;
-            corrected += u32::from(correction(&damaged, stored).is_some());
+            corrected += u32::from(find_correction(&damaged, stored).is_some());
         }
         assert!(corrected <= 3, "{corrected} of 1000");
     }

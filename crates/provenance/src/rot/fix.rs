@@ -10,7 +10,7 @@ pub(super) struct Fix {
 }
 
 /// Applies a correction to a stretch at `start` whose checksum is stored at `checksum_at`.
-pub(super) fn fix_of(
+pub(super) fn correction_to_fix(
     correction: checksum::Correction,
     data: &[u8],
     start: usize,
@@ -30,6 +30,6 @@ pub(super) fn fix_of(
 }
 
 /// The little-endian number at a place.
-pub(super) fn number_at(bytes: &[u8], at: usize) -> Option<u32> {
+pub(super) fn read_u32_at(bytes: &[u8], at: usize) -> Option<u32> {
     bytes.get(at..)?.first_chunk::<4>().map(|bytes| u32::from_le_bytes(*bytes))
 }

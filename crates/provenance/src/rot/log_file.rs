@@ -1,7 +1,7 @@
 //! Manifest and write-ahead logs: blocks of 32 KiB with records of checksum u32, length u16, type u8 and data.
 
-use super::checksum::{correction, stored_form};
-use super::{Fix, fix_of, number_at};
+use super::checksum::{find_correction, masked_checksum};
+use super::{Fix, correction_to_fix, read_u32_at};
 
 const BLOCK_BYTES: usize = 32 << 10;
 const HEADER_BYTES: usize = 4 + 2 + 1;
@@ -10,13 +10,13 @@ const LENGTH_AT: usize = 4;
 const COVERED_AT: usize = 6;
 
 /// Single wrong bytes of a file.
-pub(super) fn fixes(bytes: &[u8]) -> Vec<Fix> {
+pub(super) fn find_fixes(bytes: &[u8]) -> Vec<Fix> {
     let mut fixes = Vec::new();
     let mut at = 0;
     while at + HEADER_BYTES <= bytes.len() {
         let block_end = (at / BLOCK_BYTES + 1) * BLOCK_BYTES;
         let Some(block) = bytes.get(at..block_end.min(bytes.len())) else { break };
-        match record(block) {
+        match check_record(block) {
             Record::Whole(len) => at += len,
             Record::Wrong { fix, len } => {
                 fixes.push(Fix { offset: at + fix.offset, ..fix });
@@ -39,8 +39,8 @@ enum Record {
 }
 
 /// Checks the log record at the start of `block` against its checksum, and looks for one wrong byte if it differs.
-fn record(block: &[u8]) -> Record {
-    let Some(checksum) = number_at(block, 0) else { return Record::Unreadable };
+fn check_record(block: &[u8]) -> Record {
+    let Some(checksum) = read_u32_at(block, 0) else { return Record::Unreadable };
     let Some(&[low, high]) = block.get(LENGTH_AT..COVERED_AT) else { return Record::Unreadable };
     // Blocks are padded with zeroes.
     if checksum == 0 {
@@ -66,7 +66,7 @@ fn record(block: &[u8]) -> Record {
 
     // Otherwise the wrong byte is in the data or in the checksum itself.
     let Some(data) = block.get(COVERED_AT..len) else { return Record::Unreadable };
-    match correction(data, checksum).and_then(|change| fix_of(change, data, COVERED_AT, checksum, 0)) {
+    match find_correction(data, checksum).and_then(|change| correction_to_fix(change, data, COVERED_AT, checksum, 0)) {
         Some(fix) => Record::Wrong { fix, len },
         None => Record::Unreadable,
     }
@@ -74,7 +74,7 @@ fn record(block: &[u8]) -> Record {
 
 /// Whether the record at the start of `block` has this checksum, if its data has this length.
 fn checksum_matches(block: &[u8], length: u16, checksum: u32) -> bool {
-    block.get(COVERED_AT..HEADER_BYTES + usize::from(length)).is_some_and(|data| stored_form(data) == checksum)
+    block.get(COVERED_AT..HEADER_BYTES + usize::from(length)).is_some_and(|data| masked_checksum(data) == checksum)
 }
 
 #[cfg(test)]
@@ -89,7 +89,7 @@ mod tests {
             if out.len() % BLOCK_BYTES + HEADER_BYTES + 900 > BLOCK_BYTES {
                 out.resize((out.len() / BLOCK_BYTES + 1) * BLOCK_BYTES, 0);
             }
-            out.extend(stored_form(&data).to_le_bytes());
+            out.extend(masked_checksum(&data).to_le_bytes());
             out.extend(900u16.to_le_bytes());
             out.extend(data);
         }
@@ -99,17 +99,17 @@ mod tests {
     #[test]
     fn any_wrong_byte_of_any_record_is_put_right() {
         let good = file();
-        assert_eq!(fixes(&good), []);
+        assert_eq!(find_fixes(&good), []);
         for at in (0..30 * 907).step_by(101) {
             let mut bad = good.clone();
             bad[at] ^= 0x24;
-            assert_eq!(fixes(&bad), [Fix { offset: at, right: good[at] }], "byte {at}");
+            assert_eq!(find_fixes(&bad), [Fix { offset: at, right: good[at] }], "byte {at}");
         }
     }
 
     #[test]
     fn a_torn_end_is_left_alone() {
         let good = file();
-        assert_eq!(fixes(&good[..good.len() - 5]), []);
+        assert_eq!(find_fixes(&good[..good.len() - 5]), []);
     }
 }

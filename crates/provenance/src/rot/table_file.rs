@@ -3,8 +3,8 @@
 //! Data blocks are put right when a read names them; the blocks around the footer before anything is read, since without
 //! them RocksDB cannot say which block is wrong.
 
-use super::checksum::{CORRECTABLE_BYTES_MAX, correction, stored_form};
-use super::{Fix, fix_of, number_at};
+use super::checksum::{CORRECTABLE_BYTES_MAX, find_correction, masked_checksum};
+use super::{Fix, correction_to_fix, read_u32_at};
 
 const TRAILER_BYTES: usize = 1 + 4;
 const CHECKSUM_BYTES: usize = 4;
@@ -25,7 +25,7 @@ pub(super) struct BlockPlace {
 
 impl BlockPlace {
     /// Reads the place out of RocksDB's words: `... in <path> offset <n> size <n>, ...`.
-    pub(super) fn in_error(error: &str) -> Option<Self> {
+    pub(super) fn from_error_message(error: &str) -> Option<Self> {
         let (before, after) = error.split_once(" offset ")?;
         let file = before.rsplit('/').next().filter(|name| name.ends_with(".sst"))?.to_owned();
         let (offset, after) = after.split_once(" size ")?;
@@ -40,37 +40,37 @@ impl BlockPlace {
 }
 
 /// The wrong byte of a block that was read together with its trailer.
-pub(super) fn fix_of_block(block: &[u8]) -> Option<Fix> {
+pub(super) fn find_block_fix(block: &[u8]) -> Option<Fix> {
     let checksum_at = block.len().checked_sub(CHECKSUM_BYTES)?;
     let data = block.get(..checksum_at)?;
-    let stored = number_at(block, checksum_at)?;
-    if stored_form(data) == stored {
+    let stored = read_u32_at(block, checksum_at)?;
+    if masked_checksum(data) == stored {
         return None;
     }
-    fix_of(correction(data, stored)?, data, 0, stored, checksum_at)
+    correction_to_fix(find_correction(data, stored)?, data, 0, stored, checksum_at)
 }
 
 /// Single wrong bytes of the footer and of the blocks that are needed to open the file.
-pub(super) fn fixes_of_end(bytes: &[u8]) -> Vec<Fix> {
+pub(super) fn find_metadata_fixes(bytes: &[u8]) -> Vec<Fix> {
     let Some(footer_at) = bytes.len().checked_sub(FOOTER_BYTES) else { return Vec::new() };
     let Some(found) = bytes.get(footer_at..).and_then(|rest| rest.first_chunk::<FOOTER_BYTES>()) else {
         return Vec::new();
     };
     let Some(footer) = Footer::parse(found, footer_at) else {
-        return fix_of_footer(bytes, found, footer_at).into_iter().collect();
+        return find_footer_fix(bytes, found, footer_at).into_iter().collect();
     };
 
     let mut handles = vec![footer.metaindex, footer.index];
-    handles.extend(footer.metaindex.data(bytes).map(named_blocks).unwrap_or_default());
+    handles.extend(footer.metaindex.data(bytes).map(parse_metaindex).unwrap_or_default());
     let fix = |handle: &Handle| {
         let block = bytes.get(handle.offset..handle.end()?)?;
-        fix_of_block(block).map(|fix| Fix { offset: handle.offset + fix.offset, ..fix })
+        find_block_fix(block).map(|fix| Fix { offset: handle.offset + fix.offset, ..fix })
     };
     handles.iter().filter_map(fix).collect()
 }
 
 /// A footer has no checksum; it is right when it is well formed and its handles lead to sound blocks.
-fn fix_of_footer(bytes: &[u8], found: &[u8; FOOTER_BYTES], footer_at: usize) -> Option<Fix> {
+fn find_footer_fix(bytes: &[u8], found: &[u8; FOOTER_BYTES], footer_at: usize) -> Option<Fix> {
     (0..FOOTER_BYTES).zip(found).find_map(|(at, byte)| {
         (1..=u8::MAX).find_map(|difference| {
             let mut footer = *found;
@@ -78,7 +78,7 @@ fn fix_of_footer(bytes: &[u8], found: &[u8; FOOTER_BYTES], footer_at: usize) -> 
             let parsed = Footer::parse(&footer, footer_at)?;
             let index = bytes.get(parsed.index.offset..parsed.index.end()?)?;
             let checksum_at = index.len().checked_sub(CHECKSUM_BYTES)?;
-            let sound = stored_form(index.get(..checksum_at)?) == number_at(index, checksum_at)?;
+            let sound = masked_checksum(index.get(..checksum_at)?) == read_u32_at(index, checksum_at)?;
             sound.then_some(Fix { offset: footer_at + at, right: byte ^ difference })
         })
     })
@@ -112,8 +112,8 @@ impl Footer {
 
 impl Handle {
     fn parse(bytes: &[u8]) -> Option<(Self, &[u8])> {
-        let (offset, rest) = varint(bytes)?;
-        let (size, rest) = varint(rest)?;
+        let (offset, rest) = parse_varint(bytes)?;
+        let (size, rest) = parse_varint(rest)?;
         Some((Self { offset, size }, rest))
     }
 
@@ -127,20 +127,20 @@ impl Handle {
 }
 
 /// Blocks that the metaindex names: filter and properties. Its entries share no prefixes and it is never compressed.
-fn named_blocks(metaindex: &[u8]) -> Vec<Handle> {
+fn parse_metaindex(metaindex: &[u8]) -> Vec<Handle> {
     let mut handles = Vec::new();
     let mut rest = metaindex;
-    while let Some((handle, after)) = named_block(rest) {
+    while let Some((handle, after)) = parse_metaindex_entry(rest) {
         handles.push(handle);
         rest = after;
     }
     handles
 }
 
-fn named_block(entry: &[u8]) -> Option<(Handle, &[u8])> {
-    let (shared, rest) = varint(entry)?;
-    let (key_len, rest) = varint(rest)?;
-    let (value_len, rest) = varint(rest)?;
+fn parse_metaindex_entry(entry: &[u8]) -> Option<(Handle, &[u8])> {
+    let (shared, rest) = parse_varint(entry)?;
+    let (key_len, rest) = parse_varint(rest)?;
+    let (value_len, rest) = parse_varint(rest)?;
     if shared != 0 || key_len == 0 {
         return None;
     }
@@ -150,7 +150,7 @@ fn named_block(entry: &[u8]) -> Option<(Handle, &[u8])> {
     Some((Handle::parse(value)?.0, rest))
 }
 
-fn varint(bytes: &[u8]) -> Option<(usize, &[u8])> {
+fn parse_varint(bytes: &[u8]) -> Option<(usize, &[u8])> {
     let mut value = 0usize;
     for (position, byte) in bytes.iter().enumerate().take(9) {
         value |= usize::from(byte & 0x7f) << (7 * position);
@@ -170,7 +170,7 @@ mod tests {
         let error = "Corruption: block checksum mismatch: stored = 1, computed = 2, type = 1  in /var/db/000012.sst offset \
                      8123 size 4050, block_type = kData";
         let place = BlockPlace { file: "000012.sst".into(), offset: 8_123, size: 4_050 };
-        assert_eq!(BlockPlace::in_error(error), Some(place));
-        assert_eq!(BlockPlace::in_error("Corruption: Blob CRC mismatch"), None);
+        assert_eq!(BlockPlace::from_error_message(error), Some(place));
+        assert_eq!(BlockPlace::from_error_message("Corruption: Blob CRC mismatch"), None);
     }
 }

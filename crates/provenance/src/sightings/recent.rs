@@ -35,7 +35,7 @@ impl RecentChanges {
     }
 
     /// `None` if some of the changes after the position are not known.
-    pub(super) fn since(&self, position: u64) -> Option<Vec<ObjectUuid>> {
+    pub(super) fn events_changed_since(&self, position: u64) -> Option<Vec<ObjectUuid>> {
         let count = usize::try_from(self.end.checked_sub(position)?).ok()?;
         Some(self.events.range(self.events.len().checked_sub(count)?..).copied().collect())
     }
@@ -51,11 +51,20 @@ mod tests {
         let [one, other] = [1, 2].map(|byte| ObjectUuid([byte; 16]));
         changes.record(one);
         changes.record(other);
-        assert_eq!([0, 2].map(|position| changes.since(position)), [Some(vec![one, other]), Some(Vec::new())]);
+        assert_eq!(
+            [0, 2].map(|position| changes.events_changed_since(position)),
+            [Some(vec![one, other]), Some(Vec::new())]
+        );
         (1..CHANGES_MAX).for_each(|_| changes.record(one));
-        assert_eq!([0, 1].map(|position| changes.since(position).map(|all| all.len())), [None, Some(CHANGES_MAX)]);
+        assert_eq!(
+            [0, 1].map(|position| changes.events_changed_since(position).map(|all| all.len())),
+            [None, Some(CHANGES_MAX)]
+        );
         let before = changes.position();
         changes.record_all();
-        assert_eq!((changes.since(before), changes.since(changes.position())), (None, Some(Vec::new())));
+        assert_eq!(
+            (changes.events_changed_since(before), changes.events_changed_since(changes.position())),
+            (None, Some(Vec::new()))
+        );
     }
 }

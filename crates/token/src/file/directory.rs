@@ -31,24 +31,24 @@ impl KeyDirectory {
         match DirBuilder::new().mode(0o700).create(path) {
             Ok(()) => {}
             Err(e) if e.kind() == ErrorKind::AlreadyExists => {}
-            Err(source) => return Err(failed(path, source)),
+            Err(source) => return Err(file_error(path, source)),
         }
-        check_mode(path, &std::fs::metadata(path).map_err(|e| failed(path, e))?)?;
+        check_mode(path, &std::fs::metadata(path).map_err(|e| file_error(path, e))?)?;
         Ok(Self { path: path.to_owned() })
     }
 
     /// Waits for the exclusive right to create and remove keys.
     pub(crate) fn lock(&self) -> Result<WriteLock, KeyStoreError> {
         let path = self.path.join(LOCK_FILE);
-        let file = private().create(true).open(&path).map_err(|e| failed(&path, e))?;
-        file.lock().map_err(|e| failed(&path, e))?;
+        let file = owner_only_options().create(true).open(&path).map_err(|e| file_error(&path, e))?;
+        file.lock().map_err(|e| file_error(&path, e))?;
         Ok(WriteLock { _file: file })
     }
 
     pub(crate) fn kind_of(&self, name: &KeyName) -> Result<Option<KeyKind>, KeyStoreError> {
         for kind in KeyKind::ALL {
             let path = self.key_path(name, kind);
-            if path.try_exists().map_err(|e| failed(&path, e))? {
+            if path.try_exists().map_err(|e| file_error(&path, e))? {
                 return Ok(Some(kind));
             }
         }
@@ -60,17 +60,17 @@ impl KeyDirectory {
         let path = self.key_path(name, kind);
         let file = File::open(&path).map_err(|e| match e.kind() {
             ErrorKind::NotFound => KeyStoreError::NotFound { name: name.as_str().to_owned() },
-            _ => failed(&path, e),
+            _ => file_error(&path, e),
         })?;
 
-        let metadata = file.metadata().map_err(|e| failed(&path, e))?;
+        let metadata = file.metadata().map_err(|e| file_error(&path, e))?;
         check_mode(&path, &metadata)?;
         if metadata.len() > KEY_FILE_BYTES_MAX {
             return Err(KeyStoreError::BadKeyFile { path });
         }
 
         let mut bytes = Zeroizing::new(Vec::with_capacity(KEY_FILE_BYTES_MAX as usize));
-        file.take(KEY_FILE_BYTES_MAX).read_to_end(&mut bytes).map_err(|e| failed(&path, e))?;
+        file.take(KEY_FILE_BYTES_MAX).read_to_end(&mut bytes).map_err(|e| file_error(&path, e))?;
         Ok(bytes)
     }
 
@@ -88,12 +88,13 @@ impl KeyDirectory {
 
         let path = self.key_path(name, kind);
         let partial = path.with_extension("partial");
-        let mut file = private().create(true).truncate(true).open(&partial).map_err(|e| failed(&partial, e))?;
+        let mut file =
+            owner_only_options().create(true).truncate(true).open(&partial).map_err(|e| file_error(&partial, e))?;
         // A partial file left by a crash keeps the mode it was created with.
-        file.set_permissions(Permissions::from_mode(0o600)).map_err(|e| failed(&partial, e))?;
-        file.write_all(secret).and_then(|()| file.sync_all()).map_err(|e| failed(&partial, e))?;
+        file.set_permissions(Permissions::from_mode(0o600)).map_err(|e| file_error(&partial, e))?;
+        file.write_all(secret).and_then(|()| file.sync_all()).map_err(|e| file_error(&partial, e))?;
 
-        std::fs::rename(&partial, &path).map_err(|e| failed(&path, e))?;
+        std::fs::rename(&partial, &path).map_err(|e| file_error(&path, e))?;
         self.sync()
     }
 
@@ -101,7 +102,7 @@ impl KeyDirectory {
     pub(crate) fn remove(&self, _lock: &WriteLock, name: &KeyName) -> Result<(), KeyStoreError> {
         let Some(kind) = self.kind_of(name)? else { return Ok(()) };
         let path = self.key_path(name, kind);
-        overwrite(&path).and_then(|()| std::fs::remove_file(&path)).map_err(|e| failed(&path, e))?;
+        overwrite(&path).and_then(|()| std::fs::remove_file(&path)).map_err(|e| file_error(&path, e))?;
         self.sync()
     }
 
@@ -110,7 +111,7 @@ impl KeyDirectory {
     }
 
     fn sync(&self) -> Result<(), KeyStoreError> {
-        File::open(&self.path).and_then(|dir| dir.sync_all()).map_err(|e| failed(&self.path, e))
+        File::open(&self.path).and_then(|dir| dir.sync_all()).map_err(|e| file_error(&self.path, e))
     }
 }
 
@@ -122,7 +123,7 @@ fn overwrite(path: &Path) -> std::io::Result<()> {
     file.sync_all()
 }
 
-fn private() -> OpenOptions {
+fn owner_only_options() -> OpenOptions {
     let mut options = OpenOptions::new();
     options.write(true).mode(0o600);
     options
@@ -136,6 +137,6 @@ fn check_mode(path: &Path, metadata: &std::fs::Metadata) -> Result<(), KeyStoreE
     Ok(())
 }
 
-fn failed(path: &Path, source: std::io::Error) -> KeyStoreError {
+fn file_error(path: &Path, source: std::io::Error) -> KeyStoreError {
     KeyStoreError::File { path: path.to_owned(), source }
 }

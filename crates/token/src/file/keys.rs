@@ -27,7 +27,7 @@ impl KeyFiles {
     }
 
     /// Whether the directory exists and holds a key file. Creates nothing.
-    pub(crate) fn exist_in(directory: &Path) -> Result<bool, KeyStoreError> {
+    pub(crate) fn has_keys_in(directory: &Path) -> Result<bool, KeyStoreError> {
         match std::fs::read_dir(directory) {
             Ok(entries) => Ok(entries.flatten().any(|entry| entry.path().extension().is_some_and(|end| end == "key"))),
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(false),
@@ -48,17 +48,17 @@ impl KeyFiles {
     }
 
     /// The key, read through `unseal` on first use.
-    pub(crate) fn key(
+    pub(crate) fn load_key(
         &self,
         name: &KeyName,
         kind: KeyKind,
         unseal: impl FnOnce(Zeroizing<Vec<u8>>) -> KeyBytesResult,
     ) -> Result<Arc<SoftwareKey>, KeyStoreError> {
         if let Some((found, key)) = self.loaded.lock().unwrap_or_else(PoisonError::into_inner).get(name) {
-            return if *found == kind { Ok(Arc::clone(key)) } else { Err(wrong_kind(name, kind)) };
+            return if *found == kind { Ok(Arc::clone(key)) } else { Err(wrong_kind_error(name, kind)) };
         }
         if self.directory.kind_of(name)?.is_some_and(|found| found != kind) {
-            return Err(wrong_kind(name, kind));
+            return Err(wrong_kind_error(name, kind));
         }
 
         let secret = unseal(self.directory.read(name, kind)?)?;
@@ -82,6 +82,6 @@ impl KeyFiles {
     }
 }
 
-pub(crate) fn wrong_kind(name: &KeyName, kind: KeyKind) -> KeyStoreError {
+pub(crate) fn wrong_kind_error(name: &KeyName, kind: KeyKind) -> KeyStoreError {
     KeyStoreError::WrongKind { name: name.as_str().to_owned(), expected: kind.as_str() }
 }

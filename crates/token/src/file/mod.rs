@@ -13,7 +13,7 @@ use cresset_protocol::signing::{
 use zeroize::Zeroizing;
 
 use crate::error::KeyStoreError;
-use crate::file::keys::{KeyFiles, wrong_kind};
+use crate::file::keys::{KeyFiles, wrong_kind_error};
 use crate::keystore::{KeyName, KeyStore};
 use crate::kind::KeyKind;
 use crate::signature_check;
@@ -39,12 +39,12 @@ impl FileKeyStore {
         self.files.generate(name, kind, Ok)
     }
 
-    fn key(&self, name: &KeyName, kind: KeyKind) -> Result<Arc<SoftwareKey>, KeyStoreError> {
-        self.files.key(name, kind, Ok)
+    fn load_key(&self, name: &KeyName, kind: KeyKind) -> Result<Arc<SoftwareKey>, KeyStoreError> {
+        self.files.load_key(name, kind, Ok)
     }
 
     fn sign(&self, name: &KeyName, kind: KeyKind, message: &[u8]) -> Result<Vec<u8>, KeyStoreError> {
-        self.key(name, kind)?.sign(message).ok_or_else(|| wrong_kind(name, kind))?
+        self.load_key(name, kind)?.sign(message).ok_or_else(|| wrong_kind_error(name, kind))?
     }
 }
 
@@ -73,40 +73,54 @@ impl KeyStore for FileKeyStore {
     }
 
     fn p384(&self, name: &KeyName) -> Result<P384PublicKey, KeyStoreError> {
-        self.key(name, KeyKind::P384)?.p384().ok_or_else(|| wrong_kind(name, KeyKind::P384))
+        self.load_key(name, KeyKind::P384)?.p384_public_key().ok_or_else(|| wrong_kind_error(name, KeyKind::P384))
     }
 
     fn ml_dsa_65(&self, name: &KeyName) -> Result<MlDsa65PublicKey, KeyStoreError> {
-        self.key(name, KeyKind::MlDsa65)?.ml_dsa_65().ok_or_else(|| wrong_kind(name, KeyKind::MlDsa65))
+        self.load_key(name, KeyKind::MlDsa65)?
+            .ml_dsa_65_public_key()
+            .ok_or_else(|| wrong_kind_error(name, KeyKind::MlDsa65))
     }
 
     fn ml_dsa_87(&self, name: &KeyName) -> Result<MlDsa87PublicKey, KeyStoreError> {
-        self.key(name, KeyKind::MlDsa87)?.ml_dsa_87().ok_or_else(|| wrong_kind(name, KeyKind::MlDsa87))
+        self.load_key(name, KeyKind::MlDsa87)?
+            .ml_dsa_87_public_key()
+            .ok_or_else(|| wrong_kind_error(name, KeyKind::MlDsa87))
     }
 
     fn sign_p384(&self, name: &KeyName, message: &[u8]) -> Result<P384Signature, KeyStoreError> {
-        signature_check::p384(name, &self.p384(name)?, message, &self.sign(name, KeyKind::P384, message)?)
+        signature_check::verify_p384(name, &self.p384(name)?, message, &self.sign(name, KeyKind::P384, message)?)
     }
 
     fn sign_ml_dsa_65(&self, name: &KeyName, message: &[u8]) -> Result<MlDsa65Signature, KeyStoreError> {
-        signature_check::ml_dsa_65(name, &self.ml_dsa_65(name)?, message, &self.sign(name, KeyKind::MlDsa65, message)?)
+        signature_check::verify_ml_dsa_65(
+            name,
+            &self.ml_dsa_65(name)?,
+            message,
+            &self.sign(name, KeyKind::MlDsa65, message)?,
+        )
     }
 
     fn sign_ml_dsa_87(&self, name: &KeyName, message: &[u8]) -> Result<MlDsa87Signature, KeyStoreError> {
-        signature_check::ml_dsa_87(name, &self.ml_dsa_87(name)?, message, &self.sign(name, KeyKind::MlDsa87, message)?)
+        signature_check::verify_ml_dsa_87(
+            name,
+            &self.ml_dsa_87(name)?,
+            message,
+            &self.sign(name, KeyKind::MlDsa87, message)?,
+        )
     }
 
     fn wrap(&self, name: &KeyName, context: &[u8], secret: &[u8]) -> Result<Vec<u8>, KeyStoreError> {
         check_wrap_lengths(context, secret)?;
-        let key = self.key(name, KeyKind::Wrapping)?;
-        key.wrap(context, secret).ok_or_else(|| wrong_kind(name, KeyKind::Wrapping))?
+        let key = self.load_key(name, KeyKind::Wrapping)?;
+        key.wrap(context, secret).ok_or_else(|| wrong_kind_error(name, KeyKind::Wrapping))?
     }
 
     fn unwrap(&self, name: &KeyName, context: &[u8], wrapped: &[u8]) -> Result<Zeroizing<Vec<u8>>, KeyStoreError> {
         let parts = WrappedParts::parse(wrapped)?;
-        let key = self.key(name, KeyKind::Wrapping)?;
+        let key = self.load_key(name, KeyKind::Wrapping)?;
         key.unwrap(context, &parts)
-            .ok_or_else(|| wrong_kind(name, KeyKind::Wrapping))?
+            .ok_or_else(|| wrong_kind_error(name, KeyKind::Wrapping))?
             .ok_or_else(|| KeyStoreError::NotAuthentic { name: name.as_str().to_owned() })
     }
 

@@ -34,7 +34,7 @@ pub(super) struct SignerProcess {
     /// Acquired before the deadline starts, so that queueing for a slow token is not mistaken for a hang.
     permits: Permits,
     calls: Arc<PendingCalls>,
-    number: AtomicU64,
+    next_request_number: AtomicU64,
 }
 
 /// The outcome of the previous login.
@@ -92,53 +92,53 @@ impl SignerProcess {
             Arc::new(PendingCalls { process: Mutex::new(Some(process)), waiting: Mutex::new(Some(BTreeMap::new())) });
 
         // Dropping a `Child` leaves it running, so each failure from here on has to kill it.
-        let response = open(&mut socket, config, pin, last_login).inspect_err(|_| calls.end())?;
+        let response = open_token(&mut socket, config, pin, last_login).inspect_err(|_| calls.kill_process())?;
         if let Err(error) = spawn_response_reader(&socket, &calls) {
-            calls.end();
+            calls.kill_process();
             return Err(spawn_error(error));
         }
 
         let permits = Permits::new(response.calls);
-        Ok((Self { socket: Mutex::new(socket), permits, calls, number: AtomicU64::new(1) }, response))
+        Ok((Self { socket: Mutex::new(socket), permits, calls, next_request_number: AtomicU64::new(1) }, response))
     }
 
     /// Sends a request and waits for its response. The outer error is a lost process, the inner one a failed
     /// operation.
     pub(super) fn call(&self, request: SignerRequest<'_>) -> Result<Result<Frame, KeyStoreError>, SignerLost> {
-        let number = self.number.fetch_add(1, Ordering::Relaxed);
+        let number = self.next_request_number.fetch_add(1, Ordering::Relaxed);
         let frame = match encode(&SignerRequest { number, ..request }) {
             Ok(frame) => frame,
             Err(error) => return Ok(Err(error)),
         };
-        let _permit = match self.permits.take() {
+        let _permit = match self.permits.acquire() {
             Ok(permit) => permit,
             Err(error) => return Ok(Err(error)),
         };
 
         // Register before sending, so that the reader thread knows where the response goes.
         let (sender, receiver) = sync_channel(1);
-        self.calls.waiting().as_mut().ok_or(SignerLost)?.insert(number, sender);
+        self.calls.lock_waiting().as_mut().ok_or(SignerLost)?.insert(number, sender);
 
         let written = write_frame(&mut *self.socket.lock().unwrap_or_else(PoisonError::into_inner), &frame);
         if written.is_ok()
             && let Ok(response) = receiver.recv_timeout(ANSWER_DEADLINE)
         {
-            return Ok(content(&response));
+            return Ok(decode_response(&response));
         }
 
         // The signer crashed or timed out.
-        self.calls.end();
+        self.calls.kill_process();
         Err(SignerLost)
     }
 
     pub(super) fn has_ended(&self) -> bool {
-        self.calls.waiting().is_none()
+        self.calls.lock_waiting().is_none()
     }
 }
 
 impl Drop for SignerProcess {
     fn drop(&mut self) {
-        self.calls.end();
+        self.calls.kill_process();
     }
 }
 
@@ -147,17 +147,17 @@ impl PendingCalls {
     fn dispatch_responses(&self, mut socket: UnixStream) {
         while let Ok(frame) = read_frame(&mut socket) {
             let Ok(SignerResponse { number, .. }) = minicbor::decode(&frame) else { break };
-            let caller = self.waiting().as_mut().and_then(|waiting| waiting.remove(&number));
+            let caller = self.lock_waiting().as_mut().and_then(|waiting| waiting.remove(&number));
             // Sending fails only if the caller has timed out.
             let _ = caller.map(|caller| caller.send(frame));
         }
-        self.end();
+        self.kill_process();
     }
 
     /// Ends the process without waiting for it: one that hangs in the kernel does not die.
-    fn end(&self) {
+    fn kill_process(&self) {
         // Dropping the senders wakes every caller, and nobody calls this process again.
-        *self.waiting() = None;
+        *self.lock_waiting() = None;
         let Some(mut process) = self.process.lock().unwrap_or_else(PoisonError::into_inner).take() else { return };
         // It may have ended by itself.
         let _ = process.kill();
@@ -176,7 +176,7 @@ impl PendingCalls {
         }
     }
 
-    fn waiting(&self) -> MutexGuard<'_, Option<BTreeMap<u64, SyncSender<Frame>>>> {
+    fn lock_waiting(&self) -> MutexGuard<'_, Option<BTreeMap<u64, SyncSender<Frame>>>> {
         self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -199,7 +199,7 @@ fn spawn_error(error: io::Error) -> SignerStartError {
 
 /// Sends the token's configuration, then the PIN. If the previous login got no response, sends the PIN only if the token reports no
 /// failed attempt.
-fn open(
+fn open_token(
     socket: &mut UnixStream,
     config: &Pkcs11Config,
     pin: &Pin,
@@ -212,10 +212,11 @@ fn open(
     let request = encode(&OpenTokenRequest::from(config)).map_err(SignerStartError::Refused)?;
     write_frame(socket, &request).map_err(lost)?;
     let status_frame = read_frame(socket).map_err(lost)?;
-    let status = content(&status_frame).map_err(SignerStartError::Refused)?;
+    let status = decode_response(&status_frame).map_err(SignerStartError::Refused)?;
 
     // The unanswered login may have been the failed attempt. Repeating it could lock the token.
-    let tries: FailedTries = minicbor::decode(&status).map_err(|_| SignerStartError::Refused(garbled()))?;
+    let tries: FailedTries =
+        minicbor::decode(&status).map_err(|_| SignerStartError::Refused(malformed_response_error()))?;
     if last_login == LastLogin::Unanswered && tries == FailedTries::Counted {
         return Err(SignerStartError::Refused(KeyStoreError::LoginUnanswered));
     }
@@ -223,18 +224,18 @@ fn open(
     // From here on, errors record that the token may have seen the PIN.
     write_frame(socket, pin.expose().as_bytes()).map_err(|_| SignerStartError::LostWithPin)?;
     let login_frame = read_frame(socket).map_err(|_| SignerStartError::LostWithPin)?;
-    let response = content(&login_frame).map_err(SignerStartError::RefusedWithPin)?;
-    minicbor::decode(&response).map_err(|_| SignerStartError::RefusedWithPin(garbled()))
+    let response = decode_response(&login_frame).map_err(SignerStartError::RefusedWithPin)?;
+    minicbor::decode(&response).map_err(|_| SignerStartError::RefusedWithPin(malformed_response_error()))
 }
 
-fn content(frame: &Frame) -> Result<Frame, KeyStoreError> {
+fn decode_response(frame: &Frame) -> Result<Frame, KeyStoreError> {
     match minicbor::decode::<SignerResponse<'_>>(frame) {
         Ok(SignerResponse { outcome: SignerResult::Done(content), .. }) => Ok(Frame::new(content.to_vec())),
         Ok(SignerResponse { outcome: SignerResult::Refused(refusal), .. }) => Err(refusal.into()),
-        Err(_) => Err(garbled()),
+        Err(_) => Err(malformed_response_error()),
     }
 }
 
-fn garbled() -> KeyStoreError {
+fn malformed_response_error() -> KeyStoreError {
     KeyStoreError::Signer { said: "the PKCS#11 helper process sent a malformed response".into() }
 }

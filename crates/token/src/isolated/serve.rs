@@ -60,16 +60,16 @@ pub fn serve() -> Result<(), ServeError> {
     let config = Pkcs11Config::from(request);
 
     // The PIN is asked for only once the module works: one that hangs or crashes at its start never gets to see it.
-    tell(&mut socket, Pkcs11KeyStore::look(&config).and_then(|tries| encode(&tries)))?;
-    let pin = pin(&mut socket)?;
+    send_setup_response(&mut socket, Pkcs11KeyStore::check_without_login(&config).and_then(|tries| encode(&tries)))?;
+    let pin = receive_pin(&mut socket)?;
     let store = match Pkcs11KeyStore::open(&config, pin) {
         Ok(store) => store,
-        Err(error) => return tell(&mut socket, Err(error)),
+        Err(error) => return send_setup_response(&mut socket, Err(error)),
     };
 
     let workers = store.sessions().clamp(1, WORKERS_MAX);
     let response = OpenTokenResponse { has_pq_keys: store.pq_custody() == PqCustody::Token, calls: workers };
-    tell(&mut socket, encode(&response))?;
+    send_setup_response(&mut socket, encode(&response))?;
     run_workers(store, socket, workers)
 }
 
@@ -80,7 +80,7 @@ fn run_workers(store: Pkcs11KeyStore, socket: UnixStream, workers: u16) -> Resul
     for _ in 0..workers {
         let signer = signer.clone();
         let exit_sender = exit_sender.clone();
-        std::thread::Builder::new().name("signer".into()).spawn(move || signer.work(&exit_sender))?;
+        std::thread::Builder::new().name("signer".into()).spawn(move || signer.serve_requests(&exit_sender))?;
     }
 
     // An error means that all workers have exited, so stop in either case.
@@ -89,12 +89,12 @@ fn run_workers(store: Pkcs11KeyStore, socket: UnixStream, workers: u16) -> Resul
 }
 
 /// Replies to the configuration or PIN frame, and propagates any error.
-fn tell(socket: &mut UnixStream, result: Result<Frame, KeyStoreError>) -> Result<(), ServeError> {
-    write_frame(socket, &encode(&SignerResponse { number: 0, outcome: SignerResult::of(&result) })?)?;
+fn send_setup_response(socket: &mut UnixStream, result: Result<Frame, KeyStoreError>) -> Result<(), ServeError> {
+    write_frame(socket, &encode(&SignerResponse { number: 0, outcome: SignerResult::from_result(&result) })?)?;
     Ok(result.map(drop)?)
 }
 
-fn pin(socket: &mut UnixStream) -> Result<Pin, ServeError> {
+fn receive_pin(socket: &mut UnixStream) -> Result<Pin, ServeError> {
     let frame = read_frame(socket)?;
     let text = std::str::from_utf8(&frame).map_err(|_| ServeError::Garbled)?;
     Ok(Pin::new(Zeroizing::new(text.to_owned())).map_err(KeyStoreError::from)?)
@@ -108,23 +108,23 @@ struct SignerServer {
 
 impl SignerServer {
     /// Takes calls in turn with the other workers until the hub is gone.
-    fn work(&self, ended: &SyncSender<()>) {
-        while self.answer_one().is_ok() {}
+    fn serve_requests(&self, ended: &SyncSender<()>) {
+        while self.serve_one_request().is_ok() {}
         // The channel is full if another worker has already signalled.
         let _ = ended.try_send(());
     }
 
-    fn answer_one(&self) -> Result<(), ServeError> {
+    fn serve_one_request(&self) -> Result<(), ServeError> {
         let frame = read_frame(&mut *self.calls.lock().unwrap_or_else(PoisonError::into_inner))?;
         let request: SignerRequest<'_> = minicbor::decode(&frame).map_err(|_| ServeError::Garbled)?;
-        let result = self.act(&request);
-        let answer = encode(&SignerResponse { number: request.number, outcome: SignerResult::of(&result) })?;
+        let result = self.execute_request(&request);
+        let answer = encode(&SignerResponse { number: request.number, outcome: SignerResult::from_result(&result) })?;
         Ok(write_frame(&mut *self.answers.lock().unwrap_or_else(PoisonError::into_inner), &answer)?)
     }
 
     /// Performs one operation on the token. Returns the key, signature or secret, or no bytes if the operation has
     /// no result.
-    fn act(&self, request: &SignerRequest<'_>) -> Result<Zeroizing<Vec<u8>>, KeyStoreError> {
+    fn execute_request(&self, request: &SignerRequest<'_>) -> Result<Zeroizing<Vec<u8>>, KeyStoreError> {
         let store = &self.store;
         let name = &KeyName::new(request.name)?;
         let content = request.content;

@@ -37,7 +37,7 @@ pub struct IsolatedKeyStore {
     state: Mutex<SignerState>,
     health: KeyStoreHealth,
     /// Cached public keys, against which returned signatures are verified.
-    public: Mutex<BTreeMap<(KeyName, KeyKind), Vec<u8>>>,
+    public_keys: Mutex<BTreeMap<(KeyName, KeyKind), Vec<u8>>>,
 }
 
 #[derive(Default)]
@@ -71,25 +71,40 @@ impl IsolatedKeyStore {
         let custody = if opened.has_pq_keys { PqCustody::Token } else { PqCustody::Software };
         let state = Mutex::new(SignerState { signer: Some(Arc::new(signer)), ..SignerState::default() });
         let config = config.clone();
-        Ok(Self { config, pin, command, custody, state, health: KeyStoreHealth::default(), public: Mutex::default() })
+        Ok(Self {
+            config,
+            pin,
+            command,
+            custody,
+            state,
+            health: KeyStoreHealth::default(),
+            public_keys: Mutex::default(),
+        })
     }
 
     fn call(&self, action: KeyOperation, name: &KeyName, context: &[u8], content: &[u8]) -> KeyBytesResult {
-        let answer = self.ask(action, name, context, content).inspect_err(|_| self.forget(name));
-        self.health.note(&answer);
+        let answer =
+            self.call_with_restart(action, name, context, content).inspect_err(|_| self.evict_public_key(name));
+        self.health.record_result(&answer);
         answer
     }
 
-    fn ask(&self, action: KeyOperation, name: &KeyName, context: &[u8], content: &[u8]) -> KeyBytesResult {
+    fn call_with_restart(
+        &self,
+        action: KeyOperation,
+        name: &KeyName,
+        context: &[u8],
+        content: &[u8],
+    ) -> KeyBytesResult {
         for _ in 0..ATTEMPTS {
-            let signer = self.signer()?;
+            let signer = self.get_or_start_signer()?;
             let Ok(answer) = signer.call(SignerRequest { number: 0, action, name: name.as_str(), context, content })
             else {
                 tracing::error!("the token's module crashed or hung in its own process; starting it again");
                 continue;
             };
 
-            let mut state = self.state();
+            let mut state = self.lock_state();
             if state.backoff.has_failed() {
                 tracing::info!("the token's module works again");
                 state.backoff.reset();
@@ -99,12 +114,12 @@ impl IsolatedKeyStore {
             return answer;
         }
 
-        Err(KeyStoreError::Unavailable { retry_after: self.state().backoff.close(Instant::now()) })
+        Err(KeyStoreError::Unavailable { retry_after: self.lock_state().backoff.start_pause(Instant::now()) })
     }
 
     /// Returns the running signer or starts a new one. Concurrent callers wait.
-    fn signer(&self) -> Result<Arc<SignerProcess>, KeyStoreError> {
-        let mut state = self.state();
+    fn get_or_start_signer(&self) -> Result<Arc<SignerProcess>, KeyStoreError> {
+        let mut state = self.lock_state();
 
         // Every new signer logs in, and repeating a wrong PIN would lock the token.
         if state.is_pin_refused {
@@ -120,7 +135,7 @@ impl IsolatedKeyStore {
         }
 
         if let Some(retry_after) = state.backoff.remaining(Instant::now()) {
-            return Err(state.unavailable(retry_after));
+            return Err(state.unavailable_error(retry_after));
         }
 
         match SignerProcess::start(&self.config, &self.pin, state.last_login, self.command) {
@@ -133,32 +148,32 @@ impl IsolatedKeyStore {
         }
     }
 
-    fn state(&self) -> MutexGuard<'_, SignerState> {
+    fn lock_state(&self) -> MutexGuard<'_, SignerState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn generate(&self, name: &KeyName, kind: KeyKind) -> Result<Vec<u8>, KeyStoreError> {
-        self.forget(name);
+        self.evict_public_key(name);
         Ok(self.call(KeyOperation::Generate(kind), name, &[], &[])?.to_vec())
     }
 
-    fn public(&self, name: &KeyName, kind: KeyKind) -> Result<Vec<u8>, KeyStoreError> {
+    fn load_public_key(&self, name: &KeyName, kind: KeyKind) -> Result<Vec<u8>, KeyStoreError> {
         let cache_key = (name.clone(), kind);
-        if let Some(key) = self.known().get(&cache_key) {
+        if let Some(key) = self.lock_public_keys().get(&cache_key) {
             return Ok(key.clone());
         }
         let key = self.call(KeyOperation::Public(kind), name, &[], &[])?.to_vec();
-        self.known().insert(cache_key, key.clone());
+        self.lock_public_keys().insert(cache_key, key.clone());
         Ok(key)
     }
 
     /// Drops the cached public key, because the key may have been replaced.
-    fn forget(&self, name: &KeyName) {
-        self.known().retain(|(known, _), _| known != name);
+    fn evict_public_key(&self, name: &KeyName) {
+        self.lock_public_keys().retain(|(known, _), _| known != name);
     }
 
-    fn known(&self) -> MutexGuard<'_, BTreeMap<(KeyName, KeyKind), Vec<u8>>> {
-        self.public.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock_public_keys(&self) -> MutexGuard<'_, BTreeMap<(KeyName, KeyKind), Vec<u8>>> {
+        self.public_keys.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -182,24 +197,24 @@ impl SignerState {
                     pause_s = LOGIN_PAUSE.as_secs(),
                     "the token does not respond to logins; pausing login attempts"
                 );
-                self.backoff.close_for(Instant::now(), LOGIN_PAUSE)
+                self.backoff.pause_for(Instant::now(), LOGIN_PAUSE)
             }
             SignerStartError::LostWithPin => {
                 self.last_login = LastLogin::Unanswered;
-                self.backoff.close(Instant::now())
+                self.backoff.start_pause(Instant::now())
             }
-            _ => self.backoff.close(Instant::now()),
+            _ => self.backoff.start_pause(Instant::now()),
         };
 
-        self.unavailable(retry_after)
+        self.unavailable_error(retry_after)
     }
 
-    fn unavailable(&self, retry_after: Duration) -> KeyStoreError {
+    fn unavailable_error(&self, retry_after: Duration) -> KeyStoreError {
         if self.is_pin_withheld { KeyStoreError::LoginUnanswered } else { KeyStoreError::Unavailable { retry_after } }
     }
 }
 
-fn faulty(name: &KeyName) -> KeyStoreError {
+fn faulty_key_error(name: &KeyName) -> KeyStoreError {
     KeyStoreError::Faulty { name: name.as_str().to_owned(), what: "public key" }
 }
 
@@ -213,15 +228,17 @@ impl KeyStore for IsolatedKeyStore {
     }
 
     fn generate_p384(&self, name: &KeyName) -> Result<P384PublicKey, KeyStoreError> {
-        P384PublicKey::try_from(self.generate(name, KeyKind::P384)?.as_slice()).map_err(|_| faulty(name))
+        P384PublicKey::try_from(self.generate(name, KeyKind::P384)?.as_slice()).map_err(|_| faulty_key_error(name))
     }
 
     fn generate_ml_dsa_65(&self, name: &KeyName) -> Result<MlDsa65PublicKey, KeyStoreError> {
-        MlDsa65PublicKey::try_from(self.generate(name, KeyKind::MlDsa65)?.as_slice()).map_err(|_| faulty(name))
+        MlDsa65PublicKey::try_from(self.generate(name, KeyKind::MlDsa65)?.as_slice())
+            .map_err(|_| faulty_key_error(name))
     }
 
     fn generate_ml_dsa_87(&self, name: &KeyName) -> Result<MlDsa87PublicKey, KeyStoreError> {
-        MlDsa87PublicKey::try_from(self.generate(name, KeyKind::MlDsa87)?.as_slice()).map_err(|_| faulty(name))
+        MlDsa87PublicKey::try_from(self.generate(name, KeyKind::MlDsa87)?.as_slice())
+            .map_err(|_| faulty_key_error(name))
     }
 
     fn generate_wrapping(&self, name: &KeyName) -> Result<(), KeyStoreError> {
@@ -229,33 +246,36 @@ impl KeyStore for IsolatedKeyStore {
     }
 
     fn p384(&self, name: &KeyName) -> Result<P384PublicKey, KeyStoreError> {
-        P384PublicKey::try_from(self.public(name, KeyKind::P384)?.as_slice()).map_err(|_| faulty(name))
+        P384PublicKey::try_from(self.load_public_key(name, KeyKind::P384)?.as_slice())
+            .map_err(|_| faulty_key_error(name))
     }
 
     fn ml_dsa_65(&self, name: &KeyName) -> Result<MlDsa65PublicKey, KeyStoreError> {
-        MlDsa65PublicKey::try_from(self.public(name, KeyKind::MlDsa65)?.as_slice()).map_err(|_| faulty(name))
+        MlDsa65PublicKey::try_from(self.load_public_key(name, KeyKind::MlDsa65)?.as_slice())
+            .map_err(|_| faulty_key_error(name))
     }
 
     fn ml_dsa_87(&self, name: &KeyName) -> Result<MlDsa87PublicKey, KeyStoreError> {
-        MlDsa87PublicKey::try_from(self.public(name, KeyKind::MlDsa87)?.as_slice()).map_err(|_| faulty(name))
+        MlDsa87PublicKey::try_from(self.load_public_key(name, KeyKind::MlDsa87)?.as_slice())
+            .map_err(|_| faulty_key_error(name))
     }
 
     fn sign_p384(&self, name: &KeyName, message: &[u8]) -> Result<P384Signature, KeyStoreError> {
         let public = self.p384(name)?;
         let raw = self.call(KeyOperation::Sign(KeyKind::P384), name, &[], message)?;
-        signature_check::p384(name, &public, message, &raw).inspect_err(|_| self.forget(name))
+        signature_check::verify_p384(name, &public, message, &raw).inspect_err(|_| self.evict_public_key(name))
     }
 
     fn sign_ml_dsa_65(&self, name: &KeyName, message: &[u8]) -> Result<MlDsa65Signature, KeyStoreError> {
         let public = self.ml_dsa_65(name)?;
         let raw = self.call(KeyOperation::Sign(KeyKind::MlDsa65), name, &[], message)?;
-        signature_check::ml_dsa_65(name, &public, message, &raw).inspect_err(|_| self.forget(name))
+        signature_check::verify_ml_dsa_65(name, &public, message, &raw).inspect_err(|_| self.evict_public_key(name))
     }
 
     fn sign_ml_dsa_87(&self, name: &KeyName, message: &[u8]) -> Result<MlDsa87Signature, KeyStoreError> {
         let public = self.ml_dsa_87(name)?;
         let raw = self.call(KeyOperation::Sign(KeyKind::MlDsa87), name, &[], message)?;
-        signature_check::ml_dsa_87(name, &public, message, &raw).inspect_err(|_| self.forget(name))
+        signature_check::verify_ml_dsa_87(name, &public, message, &raw).inspect_err(|_| self.evict_public_key(name))
     }
 
     fn wrap(&self, name: &KeyName, context: &[u8], secret: &[u8]) -> Result<Vec<u8>, KeyStoreError> {
@@ -267,7 +287,7 @@ impl KeyStore for IsolatedKeyStore {
     }
 
     fn destroy(&self, name: &KeyName) -> Result<(), KeyStoreError> {
-        self.forget(name);
+        self.evict_public_key(name);
         self.call(KeyOperation::Destroy, name, &[], &[]).map(drop)
     }
 }

@@ -93,7 +93,7 @@ pub(super) enum SignerResult<'a> {
 }
 
 impl<'a> SignerResult<'a> {
-    pub(super) fn of(result: &'a Result<impl AsRef<[u8]>, KeyStoreError>) -> Self {
+    pub(super) fn from_result(result: &'a Result<impl AsRef<[u8]>, KeyStoreError>) -> Self {
         match result {
             Ok(content) => Self::Done(content.as_ref()),
             Err(error) => Self::Refused(error.into()),
@@ -209,10 +209,10 @@ pub(super) fn encode(message: &(impl Encode<()> + CborLen<()>)) -> Result<Frame,
 
 pub(super) fn write_frame(writer: &mut impl Write, frame: &[u8]) -> io::Result<()> {
     if frame.len() > FRAME_BYTES_MAX {
-        return Err(too_long());
+        return Err(too_long_error());
     }
 
-    let len = u32::try_from(frame.len()).map_err(|_| too_long())?;
+    let len = u32::try_from(frame.len()).map_err(|_| too_long_error())?;
     writer.write_all(&len.to_be_bytes())?;
     writer.write_all(frame)
 }
@@ -222,12 +222,12 @@ pub(super) fn read_frame(reader: &mut impl Read) -> io::Result<Frame> {
     let mut len = [0; 4];
     reader.read_exact(&mut len)?;
     let len = usize::try_from(u32::from_be_bytes(len)).ok().filter(|len| *len <= FRAME_BYTES_MAX);
-    let mut frame = Zeroizing::new(vec![0; len.ok_or_else(too_long)?]);
+    let mut frame = Zeroizing::new(vec![0; len.ok_or_else(too_long_error)?]);
     reader.read_exact(&mut frame)?;
     Ok(frame)
 }
 
-fn too_long() -> io::Error {
+fn too_long_error() -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, "a frame is too long")
 }
 

@@ -16,7 +16,7 @@ pub(crate) struct TokenCapabilities {
 }
 
 impl TokenCapabilities {
-    pub(crate) fn of(module: &ModuleGuard<'_>, slot: Slot, profile: &DeviceProfile) -> Result<Self, Error> {
+    pub(crate) fn detect(module: &ModuleGuard<'_>, slot: Slot, profile: &DeviceProfile) -> Result<Self, Error> {
         let listed = module.pkcs11().get_mechanism_list(slot)?;
         let supports = |mechanism: Mechanism<'_>| match mechanism {
             // cryptoki drops vendor-defined numbers from the list, so the token is asked for each of them.
@@ -30,8 +30,8 @@ impl TokenCapabilities {
 
         Ok(Self {
             ml_dsa: profile.ml_dsa == MlDsaUse::WhenListed
-                && supports(profile.ml_dsa_signing())?
-                && supports(profile.ml_dsa_generation())?,
+                && supports(profile.ml_dsa_signing_mechanism())?
+                && supports(profile.ml_dsa_generation_mechanism())?,
             needs_derived_keys: !listed.contains(&MechanismType::AES_GCM) && listed.contains(&MechanismType::AES_CBC),
         })
     }

@@ -11,38 +11,38 @@ const PAUSE_MAX: Duration = Duration::from_secs(3);
 #[derive(Default)]
 pub(crate) struct Backoff {
     /// The end of the last pause, and the length that the next one doubles.
-    closed: Option<(Instant, Duration)>,
+    last_pause: Option<(Instant, Duration)>,
 }
 
 impl Backoff {
     /// The time left in the current pause, if there is one at `now`.
     pub(crate) fn remaining(&self, now: Instant) -> Option<Duration> {
-        let (until, _) = self.closed?;
+        let (until, _) = self.last_pause?;
         until.checked_duration_since(now).filter(|left| !left.is_zero())
     }
 
     /// Starts a pause in which calls fail immediately, and returns the time left. Further failures during a pause do not extend it.
-    pub(crate) fn close(&mut self, now: Instant) -> Duration {
+    pub(crate) fn start_pause(&mut self, now: Instant) -> Duration {
         if let Some(left) = self.remaining(now) {
             return left;
         }
-        let pause = self.closed.map_or(PAUSE_MIN, |(_, last)| (last * 2).min(PAUSE_MAX));
-        self.closed = Some((now + pause, pause));
+        let pause = self.last_pause.map_or(PAUSE_MIN, |(_, last)| (last * 2).min(PAUSE_MAX));
+        self.last_pause = Some((now + pause, pause));
         pause
     }
 
-    pub(crate) fn close_for(&mut self, now: Instant, pause: Duration) -> Duration {
-        self.closed = Some((now + pause, PAUSE_MAX));
+    pub(crate) fn pause_for(&mut self, now: Instant, pause: Duration) -> Duration {
+        self.last_pause = Some((now + pause, PAUSE_MAX));
         pause
     }
 
     /// Whether the last attempt failed. Used to avoid repeating log messages.
     pub(crate) fn has_failed(&self) -> bool {
-        self.closed.is_some()
+        self.last_pause.is_some()
     }
 
     pub(crate) fn reset(&mut self) {
-        self.closed = None;
+        self.last_pause = None;
     }
 }
 
@@ -56,19 +56,19 @@ mod tests {
         let mut backoff = Backoff::default();
         for expected in [1, 2, 3, 3] {
             assert_eq!(backoff.remaining(now), None);
-            assert_eq!(backoff.close(now), Duration::from_secs(expected));
+            assert_eq!(backoff.start_pause(now), Duration::from_secs(expected));
             now += Duration::from_secs(expected);
         }
         backoff.reset();
-        assert_eq!(backoff.close(now), PAUSE_MIN);
+        assert_eq!(backoff.start_pause(now), PAUSE_MIN);
     }
 
     #[test]
     fn failures_of_one_moment_count_once() {
         let now = Instant::now();
         let mut backoff = Backoff::default();
-        backoff.close(now);
-        assert_eq!(backoff.close(now + PAUSE_MIN / 2), PAUSE_MIN / 2);
+        backoff.start_pause(now);
+        assert_eq!(backoff.start_pause(now + PAUSE_MIN / 2), PAUSE_MIN / 2);
         assert_eq!(backoff.remaining(now + PAUSE_MIN / 2), Some(PAUSE_MIN / 2));
     }
 }

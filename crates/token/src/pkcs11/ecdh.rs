@@ -17,7 +17,7 @@ use zeroize::Zeroizing;
 use crate::error::KeyStoreError;
 use crate::pin::PinSource;
 use crate::pkcs11::fault::AttemptResult;
-use crate::pkcs11::keys::bytes_of;
+use crate::pkcs11::keys::read_attribute_bytes;
 use crate::pkcs11::profile::DeviceProfile;
 use crate::settings::{KeyStoreConfig, Pkcs11Config};
 use crate::software::SoftwareKey;
@@ -35,10 +35,10 @@ impl WrappingSecret {
     pub(crate) fn read(config: &Pkcs11Config, profile: &DeviceProfile) -> Result<Option<Self>, KeyStoreError> {
         let Some(source) = &profile.wrapping_secret else { return Ok(None) };
         if let Some(directory) = &config.software_keys {
-            check_outside(config, profile, directory)?;
+            check_secret_not_in(config, profile, directory)?;
         }
-        let text = source.read("wrapping_secret").map_err(|error| invalid(config, &error.to_string()))?;
-        let malformed = || invalid(config, "expected 64 hexadecimal digits, as from `openssl rand -hex 32`");
+        let text = source.read("wrapping_secret").map_err(|error| bad_secret_error(config, &error.to_string()))?;
+        let malformed = || bad_secret_error(config, "expected 64 hexadecimal digits, as from `openssl rand -hex 32`");
         Self::parse(text.expose()).map(Some).ok_or_else(malformed)
     }
 
@@ -58,7 +58,7 @@ impl WrappingSecret {
         let private = PrivateKey::generate(&ECDH_P384).map_err(|_| failed())?;
         let point = private.compute_public_key().map_err(|_| failed())?.as_ref().to_vec();
         let peer = UnparsedPublicKey::new(&ECDH_P384, token.as_bytes());
-        let key = agree(&private, peer, failed(), |shared| self.combine(shared, &point, token))?;
+        let key = agree(&private, peer, failed(), |shared| self.derive_wrapping_key(shared, &point, token))?;
         Ok((point, key))
     }
 
@@ -88,13 +88,18 @@ impl WrappingSecret {
 
         let mechanism = Mechanism::Ecdh1Derive(Ecdh1DeriveParams::new(EcKdf::null(), point));
         let object = session.derive_key(&mechanism, private_key, &template)?;
-        let shared_secret = Zeroizing::new(bytes_of(session, object, AttributeType::Value)?);
+        let shared_secret = Zeroizing::new(read_attribute_bytes(session, object, AttributeType::Value)?);
         session.destroy_object(object)?;
 
-        Ok(Some(self.combine(&shared_secret, point, token_public_key)?))
+        Ok(Some(self.derive_wrapping_key(&shared_secret, point, token_public_key)?))
     }
 
-    fn combine(&self, shared: &[u8], point: &[u8], token: &P384PublicKey) -> Result<SoftwareKey, KeyStoreError> {
+    fn derive_wrapping_key(
+        &self,
+        shared: &[u8],
+        point: &[u8],
+        token: &P384PublicKey,
+    ) -> Result<SoftwareKey, KeyStoreError> {
         let extracted = Salt::new(HKDF_SHA384, self.0.as_slice()).extract(shared);
         let info: [&[u8]; 3] = [LABEL, point, token.as_bytes()];
         let expanded = extracted.expand(&info, &AES_256_GCM);
@@ -110,20 +115,23 @@ impl WrappingSecret {
 pub fn check_secret_outside(config: &KeyStoreConfig, backed_up: &Path) -> Result<(), KeyStoreError> {
     let KeyStoreConfig::Pkcs11(token) = config else { return Ok(()) };
     let Some(profile) = &token.profile else { return Ok(()) };
-    check_outside(token, &DeviceProfile::named(profile)?, backed_up)
+    check_secret_not_in(token, &DeviceProfile::load(profile)?, backed_up)
 }
 
-fn check_outside(config: &Pkcs11Config, profile: &DeviceProfile, backed_up: &Path) -> Result<(), KeyStoreError> {
+fn check_secret_not_in(config: &Pkcs11Config, profile: &DeviceProfile, backed_up: &Path) -> Result<(), KeyStoreError> {
     if let Some(PinSource::File(file)) = &profile.wrapping_secret
         && let (Ok(secret), Ok(directory)) = (file.path.canonicalize(), backed_up.canonicalize())
         && secret.starts_with(&directory)
     {
-        return Err(invalid(config, &format!("move the file out of `{}`, which is backed up", directory.display())));
+        return Err(bad_secret_error(
+            config,
+            &format!("move the file out of `{}`, which is backed up", directory.display()),
+        ));
     }
     Ok(())
 }
 
-fn invalid(config: &Pkcs11Config, reason: &str) -> KeyStoreError {
+fn bad_secret_error(config: &Pkcs11Config, reason: &str) -> KeyStoreError {
     let path = config.profile.clone().unwrap_or_default().into();
     KeyStoreError::BadProfile { path, reason: format!("`wrapping_secret`: {reason}") }
 }
@@ -137,7 +145,8 @@ mod tests {
     #[test]
     fn derivation_matches_the_specification() {
         let token = P384PublicKey::try_from([4_u8; 97].as_slice()).unwrap();
-        let key = WrappingSecret::parse(&"a1".repeat(32)).unwrap().combine(&[2; 48], &[3; 97], &token).unwrap();
+        let key =
+            WrappingSecret::parse(&"a1".repeat(32)).unwrap().derive_wrapping_key(&[2; 48], &[3; 97], &token).unwrap();
         let wrapped = WrappedParts {
             nonce: [0; 12],
             ciphertext: &[119, 101, 199, 142, 112, 37, 199, 172, 247, 252, 109, 74, 34, 196, 213, 181, 89],

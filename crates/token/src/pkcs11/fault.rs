@@ -36,22 +36,22 @@ pub(crate) enum RecoveryStep {
 
 impl AttemptError {
     /// The recovery step for the next attempt, or `None` to give up.
-    pub(crate) fn next(&self, tried: RecoveryStep) -> Option<RecoveryStep> {
+    pub(crate) fn next_recovery_step(&self, tried: RecoveryStep) -> Option<RecoveryStep> {
         let wanted = match self {
             Self::Final(_) => return None,
             Self::NotLoggedIn => RecoveryStep::LogIn,
             Self::NoToken(_) | Self::Vanished(_) => RecoveryStep::Initialise,
-            Self::Token(Error::Pkcs11(code, _)) => wanted(*code)?,
+            Self::Token(Error::Pkcs11(code, _)) => mildest_recovery_step(*code)?,
             Self::Token(_) => return None,
         };
-        wanted.max(above(tried)?).into()
+        wanted.max(escalate_step(tried)?).into()
     }
 
     /// Whether the key store should reject all calls for a back-off period, instead of failing only this one.
-    pub(crate) fn closes_store(&self) -> bool {
+    pub(crate) fn needs_backoff(&self) -> bool {
         match self {
             Self::NotLoggedIn | Self::NoToken(_) => true,
-            Self::Token(Error::Pkcs11(code, _)) => wanted(*code).is_some(),
+            Self::Token(Error::Pkcs11(code, _)) => mildest_recovery_step(*code).is_some(),
             Self::Final(_) | Self::Vanished(_) | Self::Token(_) => false,
         }
     }
@@ -101,7 +101,7 @@ pub(crate) fn code_name(error: &Error) -> String {
 }
 
 /// The mildest recovery step that can help, or `None` if the request itself is invalid.
-pub(super) fn wanted(code: RvError) -> Option<RecoveryStep> {
+pub(super) fn mildest_recovery_step(code: RvError) -> Option<RecoveryStep> {
     match code {
         // The session, or a handle in it, is no longer usable.
         RvError::SessionClosed
@@ -136,7 +136,7 @@ pub(super) fn wanted(code: RvError) -> Option<RecoveryStep> {
     }
 }
 
-fn above(step: RecoveryStep) -> Option<RecoveryStep> {
+fn escalate_step(step: RecoveryStep) -> Option<RecoveryStep> {
     match step {
         RecoveryStep::AsIs => Some(RecoveryStep::NewSession),
         RecoveryStep::NewSession => Some(RecoveryStep::LogIn),
@@ -160,7 +160,7 @@ mod tests {
         for code in [RvError::GeneralError, RvError::SessionClosed, RvError::UserNotLoggedIn, RvError::TokenNotPresent]
         {
             let mut rung = RecoveryStep::AsIs;
-            while let Some(next) = token(code).next(rung) {
+            while let Some(next) = token(code).next_recovery_step(rung) {
                 assert!(next > rung, "{code:?} went from {rung:?} to {next:?}");
                 rung = next;
             }
@@ -170,18 +170,24 @@ mod tests {
 
     #[test]
     fn known_failures_skip_rungs_that_cannot_help() {
-        assert_eq!(token(RvError::SessionClosed).next(RecoveryStep::AsIs), Some(RecoveryStep::NewSession));
-        assert_eq!(token(RvError::UserNotLoggedIn).next(RecoveryStep::AsIs), Some(RecoveryStep::LogIn));
-        assert_eq!(AttemptError::NotLoggedIn.next(RecoveryStep::AsIs), Some(RecoveryStep::LogIn));
-        assert_eq!(token(RvError::DeviceRemoved).next(RecoveryStep::AsIs), Some(RecoveryStep::Initialise));
+        assert_eq!(
+            token(RvError::SessionClosed).next_recovery_step(RecoveryStep::AsIs),
+            Some(RecoveryStep::NewSession)
+        );
+        assert_eq!(token(RvError::UserNotLoggedIn).next_recovery_step(RecoveryStep::AsIs), Some(RecoveryStep::LogIn));
+        assert_eq!(AttemptError::NotLoggedIn.next_recovery_step(RecoveryStep::AsIs), Some(RecoveryStep::LogIn));
+        assert_eq!(
+            token(RvError::DeviceRemoved).next_recovery_step(RecoveryStep::AsIs),
+            Some(RecoveryStep::Initialise)
+        );
     }
 
     #[test]
     fn the_pin_and_bad_requests_are_never_retried() {
         for code in [RvError::PinIncorrect, RvError::PinLocked, RvError::MechanismInvalid, RvError::DataLenRange] {
-            assert_eq!(token(code).next(RecoveryStep::AsIs), None);
-            assert!(!token(code).closes_store());
+            assert_eq!(token(code).next_recovery_step(RecoveryStep::AsIs), None);
+            assert!(!token(code).needs_backoff());
         }
-        assert_eq!(AttemptError::Final(KeyStoreError::PinRefused).next(RecoveryStep::AsIs), None);
+        assert_eq!(AttemptError::Final(KeyStoreError::PinRefused).next_recovery_step(RecoveryStep::AsIs), None);
     }
 }

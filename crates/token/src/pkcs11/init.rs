@@ -52,13 +52,13 @@ pub fn load_module(module: &Path, profile: Option<&str>) -> Result<(), KeyStoreE
 /// one, [`KeyStoreError::AmbiguousToken`] when the label is taken.
 pub fn init_token(request: &InitToken<'_>) -> Result<InitialisedToken, KeyStoreError> {
     let module = Module::load(request.module, None)?;
-    initialise(&module.enter(), request).map_err(AttemptError::into_error)
+    initialise(&module.lock_shared(), request).map_err(AttemptError::into_error)
 }
 
 /// Checks everything that [`init_token`] can check without a PIN, and changes nothing.
 pub fn check_init_token(module: &Path, slot: Option<u64>, label: &str) -> Result<(), KeyStoreError> {
     let module = Module::load(module, None)?;
-    free_slot(&module.enter(), slot, label).map(drop).map_err(AttemptError::into_error)
+    find_slot_for_label(&module.lock_shared(), slot, label).map(drop).map_err(AttemptError::into_error)
 }
 
 /// The configuration file of a software token: slot numbers and the database file of each.
@@ -76,10 +76,10 @@ pub fn softtoken_configuration(slots: &[(u32, PathBuf)]) -> String {
 }
 
 /// The empty slot for a token with this label, if no token has the label yet.
-fn free_slot(entered: &ModuleGuard<'_>, slot: Option<u64>, label: &str) -> AttemptResult<Slot> {
+fn find_slot_for_label(entered: &ModuleGuard<'_>, slot: Option<u64>, label: &str) -> AttemptResult<Slot> {
     let selector = TokenSelector::Label(label.to_owned());
     match find_token(entered, &selector) {
-        Err(AttemptError::NoToken(_)) => empty_slot(entered, slot),
+        Err(AttemptError::NoToken(_)) => find_empty_slot(entered, slot),
         Err(fault) => Err(fault),
         Ok(_) => Err(AttemptError::Final(KeyStoreError::AmbiguousToken { selector: selector.to_string() })),
     }
@@ -87,7 +87,7 @@ fn free_slot(entered: &ModuleGuard<'_>, slot: Option<u64>, label: &str) -> Attem
 
 fn initialise(entered: &ModuleGuard<'_>, request: &InitToken<'_>) -> AttemptResult<InitialisedToken> {
     let selector = TokenSelector::Label(request.label.to_owned());
-    let slot = free_slot(entered, request.slot, request.label)?;
+    let slot = find_slot_for_label(entered, request.slot, request.label)?;
 
     // A user PIN that is refused after C_InitToken would leave a token that has a label and cannot be used.
     let shortest = entered.pkcs11().get_token_info(slot)?.min_pin_length();
@@ -95,18 +95,18 @@ fn initialise(entered: &ModuleGuard<'_>, request: &InitToken<'_>) -> AttemptResu
         return Err(KeyStoreError::Token { code: format!("a PIN needs at least {shortest} characters") }.into());
     }
 
-    entered.pkcs11().init_token(slot, &auth(request.so_pin), request.label)?;
+    entered.pkcs11().init_token(slot, &to_auth_pin(request.so_pin), request.label)?;
     let slot = find_token(entered, &selector)?;
     let session = entered.pkcs11().open_rw_session(slot)?;
-    session.login(UserType::So, Some(&auth(request.so_pin)))?;
-    session.init_pin(&auth(request.user_pin))?;
+    session.login(UserType::So, Some(&to_auth_pin(request.so_pin)))?;
+    session.init_pin(&to_auth_pin(request.user_pin))?;
     session.logout()?;
 
     let serial = entered.pkcs11().get_token_info(slot)?.serial_number().to_owned();
     Ok(InitialisedToken { slot: slot.id(), serial })
 }
 
-fn empty_slot(entered: &ModuleGuard<'_>, wanted: Option<u64>) -> AttemptResult<Slot> {
+fn find_empty_slot(entered: &ModuleGuard<'_>, wanted: Option<u64>) -> AttemptResult<Slot> {
     if let Some(id) = wanted {
         let selector = TokenSelector::Slot(id);
         let slot = find_token(entered, &selector)?;
@@ -124,6 +124,6 @@ fn empty_slot(entered: &ModuleGuard<'_>, wanted: Option<u64>) -> AttemptResult<S
     Err(AttemptError::Final(KeyStoreError::NoToken { selector: "an empty slot".into() }))
 }
 
-fn auth(pin: &Pin) -> AuthPin {
+fn to_auth_pin(pin: &Pin) -> AuthPin {
     AuthPin::new(pin.expose().into())
 }

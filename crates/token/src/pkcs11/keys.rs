@@ -8,9 +8,9 @@ use cryptoki::mechanism::Mechanism;
 use cryptoki::object::{Attribute, AttributeType, KeyType, MlDsaParameterSetType, ObjectClass, ObjectHandle};
 use cryptoki::session::{Session, SessionState};
 
-use crate::ec_point::{PointEncoding, ec_point};
+use crate::ec_point::{PointEncoding, parse_ec_point};
 use crate::error::KeyStoreError;
-use crate::file::keys::wrong_kind;
+use crate::file::keys::wrong_kind_error;
 use crate::keystore::KeyName;
 use crate::kind::KeyKind;
 use crate::pkcs11::fault::{AttemptError, AttemptResult};
@@ -72,9 +72,9 @@ impl TokenPublicKey {
 /// Cached key handles, each valid for one login epoch.
 #[derive(Default)]
 pub(crate) struct KeyCache {
-    found: Mutex<BTreeMap<KeyName, (LoginEpoch, TokenKey)>>,
+    handles: Mutex<BTreeMap<KeyName, (LoginEpoch, TokenKey)>>,
     /// Names of all keys seen so far. Outlives the handles, to detect a key that vanishes.
-    known: Mutex<BTreeSet<KeyName>>,
+    seen_names: Mutex<BTreeSet<KeyName>>,
     /// The profile's `key_ids`.
     fixed_ids: BTreeMap<String, u8>,
 }
@@ -90,37 +90,37 @@ impl KeyCache {
     }
 
     pub(crate) fn clear(&self) {
-        self.found.lock().unwrap_or_else(PoisonError::into_inner).clear();
+        self.handles.lock().unwrap_or_else(PoisonError::into_inner).clear();
     }
 
-    pub(crate) fn forget(&self, name: &KeyName) {
-        self.found.lock().unwrap_or_else(PoisonError::into_inner).remove(name);
-        self.known.lock().unwrap_or_else(PoisonError::into_inner).remove(name);
+    pub(crate) fn remove(&self, name: &KeyName) {
+        self.handles.lock().unwrap_or_else(PoisonError::into_inner).remove(name);
+        self.seen_names.lock().unwrap_or_else(PoisonError::into_inner).remove(name);
     }
 
-    fn knows(&self, name: &KeyName) -> bool {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner).contains(name)
+    fn has_seen(&self, name: &KeyName) -> bool {
+        self.seen_names.lock().unwrap_or_else(PoisonError::into_inner).contains(name)
     }
 
     fn get(&self, epoch: LoginEpoch, name: &KeyName) -> Option<TokenKey> {
-        let found = self.found.lock().unwrap_or_else(PoisonError::into_inner);
+        let found = self.handles.lock().unwrap_or_else(PoisonError::into_inner);
         found.get(name).filter(|(key_epoch, _)| *key_epoch == epoch).map(|(_, key)| key.clone())
     }
 
     fn put(&self, epoch: LoginEpoch, name: &KeyName, key: TokenKey) {
-        self.found.lock().unwrap_or_else(PoisonError::into_inner).insert(name.clone(), (epoch, key));
-        self.known.lock().unwrap_or_else(PoisonError::into_inner).insert(name.clone());
+        self.handles.lock().unwrap_or_else(PoisonError::into_inner).insert(name.clone(), (epoch, key));
+        self.seen_names.lock().unwrap_or_else(PoisonError::into_inner).insert(name.clone());
     }
 }
 
 impl TokenCall<'_> {
     /// The named key, which must be of the kind.
-    pub(crate) fn key(&self, name: &KeyName, kind: KeyKind) -> AttemptResult<TokenKey> {
+    pub(crate) fn find_key(&self, name: &KeyName, kind: KeyKind) -> AttemptResult<TokenKey> {
         let key = match self.keys.get(self.epoch, name) {
             Some(key) => key,
             None => {
-                let key = find(self, name).map_err(|fault| match fault {
-                    AttemptError::Final(KeyStoreError::NotFound { .. }) if self.keys.knows(name) => {
+                let key = load_key(self, name).map_err(|fault| match fault {
+                    AttemptError::Final(KeyStoreError::NotFound { .. }) if self.keys.has_seen(name) => {
                         AttemptError::Vanished(name.clone())
                     }
                     fault => fault,
@@ -129,12 +129,12 @@ impl TokenCall<'_> {
                 key
             }
         };
-        if key.public.kind() == kind { Ok(key) } else { Err(AttemptError::Final(wrong_kind(name, kind))) }
+        if key.public.kind() == kind { Ok(key) } else { Err(AttemptError::Final(wrong_kind_error(name, kind))) }
     }
 
     /// Whether the token has any key object under this name.
     pub(crate) fn exists(&self, name: &KeyName) -> AttemptResult<bool> {
-        Ok(!objects(self, name)?.is_empty())
+        Ok(!find_key_objects(self, name)?.is_empty())
     }
 
     /// Generates a key on the token, unless the name is taken. Destroys it again if it fails the checks of a
@@ -145,7 +145,7 @@ impl TokenCall<'_> {
         }
 
         // Private keys are invisible without a login, so only a login shows that the name is really free.
-        logged_in(self.session)?;
+        check_logged_in(self.session)?;
 
         // A card with fixed key slots can only hold the keys for which its profile names one.
         if !profile.key_ids.is_empty() && !profile.key_ids.contains_key(name.as_str()) {
@@ -156,7 +156,7 @@ impl TokenCall<'_> {
         self.generate_objects(name, kind, profile)?;
 
         // Read the key back to check that the token honoured the template.
-        match self.key(name, kind) {
+        match self.find_key(name, kind) {
             Err(AttemptError::Final(error)) => {
                 self.destroy(name)?;
                 Err(AttemptError::Final(error))
@@ -174,7 +174,7 @@ impl TokenCall<'_> {
 
         let mechanism = match kind {
             KeyKind::P384 => Mechanism::EccKeyPairGen,
-            KeyKind::MlDsa65 | KeyKind::MlDsa87 => profile.ml_dsa_generation(),
+            KeyKind::MlDsa65 | KeyKind::MlDsa87 => profile.ml_dsa_generation_mechanism(),
             // A token without AES wraps by ECDH, with a P-384 key.
             KeyKind::Wrapping if profile.wrapping_secret.is_some() => Mechanism::EccKeyPairGen,
             KeyKind::Wrapping => return self.generate_aes_key(&private),
@@ -193,44 +193,47 @@ impl TokenCall<'_> {
 
     /// Destroys every key object of that name. Other objects, such as certificates, stay.
     pub(crate) fn destroy(&self, name: &KeyName) -> AttemptResult<()> {
-        let found = objects(self, name)?;
+        let found = find_key_objects(self, name)?;
         if found.is_empty() {
             // Private keys are invisible without a login, so an empty result counts only when logged in.
-            logged_in(self.session)?;
+            check_logged_in(self.session)?;
         }
         for object in found {
             self.session.destroy_object(object)?;
         }
-        self.keys.forget(name);
+        self.keys.remove(name);
         Ok(())
     }
 
     /// How the token writes the public point of a P-384 key.
     pub(crate) fn point_encoding(&self, name: &KeyName) -> AttemptResult<PointEncoding> {
-        let public = objects_of(self, name, ObjectClass::PUBLIC_KEY)?;
-        let value = public.first().map(|object| bytes_of(self.session, *object, AttributeType::EcPoint)).transpose()?;
-        Ok(PointEncoding::of(&value.unwrap_or_default()))
+        let public = find_objects_by_class(self, name, ObjectClass::PUBLIC_KEY)?;
+        let value = public
+            .first()
+            .map(|object| read_attribute_bytes(self.session, *object, AttributeType::EcPoint))
+            .transpose()?;
+        Ok(PointEncoding::detect(&value.unwrap_or_default()))
     }
 }
 
 /// Looks a key up on the token, and checks that it is the only one of its name and cannot be extracted.
-fn find(call: &TokenCall<'_>, name: &KeyName) -> AttemptResult<TokenKey> {
+fn load_key(call: &TokenCall<'_>, name: &KeyName) -> AttemptResult<TokenKey> {
     let session = call.session;
-    let secret = objects_of(call, name, ObjectClass::SECRET_KEY)?;
-    let private = objects_of(call, name, ObjectClass::PRIVATE_KEY)?;
+    let secret = find_objects_by_class(call, name, ObjectClass::SECRET_KEY)?;
+    let private = find_objects_by_class(call, name, ObjectClass::PRIVATE_KEY)?;
 
     let (handle, public) = match (private.as_slice(), secret.as_slice()) {
         ([], []) => {
-            logged_in(session)?;
+            check_logged_in(session)?;
             return Err(AttemptError::Final(KeyStoreError::NotFound { name: name.as_str().to_owned() }));
         }
-        ([handle], []) => match public_half(call, name)? {
+        ([handle], []) => match read_public_key(call, name)? {
             TokenPublicKey::P384(point) if is_for_ecdh(session, name, *handle)? => {
                 (*handle, TokenPublicKey::Ecdh(point))
             }
             public => (*handle, public),
         },
-        ([], [handle]) => (*handle, wrapping_half(session, name, *handle)?),
+        ([], [handle]) => (*handle, classify_secret_key(session, name, *handle)?),
         _ => return Err(AttemptError::Final(KeyStoreError::Ambiguous { name: name.as_str().to_owned() })),
     };
 
@@ -244,32 +247,32 @@ fn is_for_ecdh(session: &Session, name: &KeyName, handle: ObjectHandle) -> Attem
         || session.get_attributes(handle, &[AttributeType::Sign])?.contains(&Attribute::Sign(false)))
 }
 
-fn public_half(call: &TokenCall<'_>, name: &KeyName) -> AttemptResult<TokenPublicKey> {
+fn read_public_key(call: &TokenCall<'_>, name: &KeyName) -> AttemptResult<TokenPublicKey> {
     let session = call.session;
     let faulty = || AttemptError::Final(KeyStoreError::Faulty { name: name.as_str().to_owned(), what: "public key" });
-    let object = match objects_of(call, name, ObjectClass::PUBLIC_KEY)?.as_slice() {
+    let object = match find_objects_by_class(call, name, ObjectClass::PUBLIC_KEY)?.as_slice() {
         [object] => *object,
         [] => return Err(faulty()),
         _ => return Err(AttemptError::Final(KeyStoreError::Ambiguous { name: name.as_str().to_owned() })),
     };
 
-    if key_type(session, object)? == Some(KeyType::EC) {
-        let value = bytes_of(session, object, AttributeType::EcPoint)?;
-        return ec_point(&value).map(TokenPublicKey::P384).ok_or_else(faulty);
+    if read_key_type(session, object)? == Some(KeyType::EC) {
+        let value = read_attribute_bytes(session, object, AttributeType::EcPoint)?;
+        return parse_ec_point(&value).map(TokenPublicKey::P384).ok_or_else(faulty);
     }
 
-    let value = bytes_of(session, object, AttributeType::Value)?;
+    let value = read_attribute_bytes(session, object, AttributeType::Value)?;
     if let Ok(key) = MlDsa65PublicKey::try_from(value.as_slice()) {
         return Ok(TokenPublicKey::MlDsa65(key));
     }
     MlDsa87PublicKey::try_from(value.as_slice()).map(TokenPublicKey::MlDsa87).map_err(|_| faulty())
 }
 
-fn wrapping_half(session: &Session, name: &KeyName, handle: ObjectHandle) -> AttemptResult<TokenPublicKey> {
-    match key_type(session, handle)? {
+fn classify_secret_key(session: &Session, name: &KeyName, handle: ObjectHandle) -> AttemptResult<TokenPublicKey> {
+    match read_key_type(session, handle)? {
         // NetHSM reports its AES keys as generic secrets.
         Some(KeyType::AES | KeyType::GENERIC_SECRET) => Ok(TokenPublicKey::Wrapping),
-        _ => Err(AttemptError::Final(wrong_kind(name, KeyKind::Wrapping))),
+        _ => Err(AttemptError::Final(wrong_kind_error(name, KeyKind::Wrapping))),
     }
 }
 
@@ -283,27 +286,27 @@ fn check_protection(session: &Session, name: &KeyName, handle: ObjectHandle) -> 
 }
 
 /// Distinguishes a missing key from a hidden one: private objects are invisible without a login.
-fn logged_in(session: &Session) -> AttemptResult<()> {
+fn check_logged_in(session: &Session) -> AttemptResult<()> {
     match session.get_session_info()?.session_state() {
         SessionState::RwUser | SessionState::RoUser => Ok(()),
         _ => Err(AttemptError::NotLoggedIn),
     }
 }
 
-fn objects(call: &TokenCall<'_>, name: &KeyName) -> AttemptResult<Vec<ObjectHandle>> {
+fn find_key_objects(call: &TokenCall<'_>, name: &KeyName) -> AttemptResult<Vec<ObjectHandle>> {
     let mut found = Vec::new();
     for class in [ObjectClass::PRIVATE_KEY, ObjectClass::SECRET_KEY, ObjectClass::PUBLIC_KEY] {
-        found.extend(objects_of(call, name, class)?);
+        found.extend(find_objects_by_class(call, name, class)?);
     }
     Ok(found)
 }
 
-fn objects_of(call: &TokenCall<'_>, name: &KeyName, class: ObjectClass) -> AttemptResult<Vec<ObjectHandle>> {
+fn find_objects_by_class(call: &TokenCall<'_>, name: &KeyName, class: ObjectClass) -> AttemptResult<Vec<ObjectHandle>> {
     let id = call.keys.id(name);
     Ok(call.session.find_objects(&[Attribute::Token(true), Attribute::Class(class), Attribute::Id(id)])?)
 }
 
-fn key_type(session: &Session, object: ObjectHandle) -> AttemptResult<Option<KeyType>> {
+fn read_key_type(session: &Session, object: ObjectHandle) -> AttemptResult<Option<KeyType>> {
     let attributes = session.get_attributes(object, &[AttributeType::KeyType])?;
     Ok(attributes.into_iter().find_map(|attribute| match attribute {
         Attribute::KeyType(key_type) => Some(key_type),
@@ -311,7 +314,11 @@ fn key_type(session: &Session, object: ObjectHandle) -> AttemptResult<Option<Key
     }))
 }
 
-pub(crate) fn bytes_of(session: &Session, object: ObjectHandle, wanted: AttributeType) -> AttemptResult<Vec<u8>> {
+pub(crate) fn read_attribute_bytes(
+    session: &Session,
+    object: ObjectHandle,
+    wanted: AttributeType,
+) -> AttemptResult<Vec<u8>> {
     let attributes = session.get_attributes(object, &[wanted])?;
     let bytes = attributes.into_iter().find_map(|attribute| match attribute {
         Attribute::EcPoint(value) | Attribute::Value(value) => Some(value),
@@ -343,15 +350,15 @@ fn private_template(mut template: Vec<Attribute>, kind: KeyKind, profile: &Devic
         // Allow only data encryption: with CKA_WRAP, this key could be used to export the token's other keys.
         template.push(Attribute::ValueLen(WRAPPING_KEY_BYTES.into()));
         template.extend([Attribute::Encrypt(true), Attribute::Decrypt(true)]);
-        template.extend(profile.keeps(OptionalAttribute::Wrap).then_some(Attribute::Wrap(false)));
-        template.extend(profile.keeps(OptionalAttribute::Unwrap).then_some(Attribute::Unwrap(false)));
+        template.extend(profile.allows_attribute(OptionalAttribute::Wrap).then_some(Attribute::Wrap(false)));
+        template.extend(profile.allows_attribute(OptionalAttribute::Unwrap).then_some(Attribute::Unwrap(false)));
         return template;
     }
 
     template.push(Attribute::Sign(true));
     if kind == KeyKind::P384 {
         // Key separation: a signing key must not be usable for key agreement.
-        template.extend(profile.keeps(OptionalAttribute::Derive).then_some(Attribute::Derive(false)));
+        template.extend(profile.allows_attribute(OptionalAttribute::Derive).then_some(Attribute::Derive(false)));
     }
     template
 }

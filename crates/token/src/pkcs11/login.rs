@@ -28,7 +28,7 @@ pub(crate) struct LoginEpoch {
 
 struct LoginTracker {
     logins: u64,
-    standing: LoginState,
+    state: LoginState,
 }
 
 enum LoginState {
@@ -59,13 +59,13 @@ enum LoginOutcome {
 
 impl Login {
     pub(crate) fn new(selector: TokenSelector, pin: Pin) -> Self {
-        Self { selector, pin, state: Mutex::new(LoginTracker { logins: 0, standing: LoginState::Out }) }
+        Self { selector, pin, state: Mutex::new(LoginTracker { logins: 0, state: LoginState::Out }) }
     }
 
     /// Returns the slot and epoch, first logging in unless already logged in since the module was last initialised.
-    pub(crate) fn ensure(&self, module: &ModuleGuard<'_>) -> AttemptResult<(Slot, LoginEpoch)> {
+    pub(crate) fn ensure_logged_in(&self, module: &ModuleGuard<'_>) -> AttemptResult<(Slot, LoginEpoch)> {
         let mut tracker = self.state.lock().unwrap_or_else(PoisonError::into_inner);
-        match &tracker.standing {
+        match &tracker.state {
             LoginState::Refused => return Err(AttemptError::Final(KeyStoreError::PinRefused)),
             LoginState::In { epoch, slot, .. } if epoch.generation == module.generation() => {
                 return Ok((*slot, *epoch));
@@ -75,7 +75,7 @@ impl Login {
 
         // The anchor is an idle session that keeps a login alive. Its handle is void if the module was
         // re-initialised since.
-        if let LoginState::Stale { generation, anchor } = std::mem::replace(&mut tracker.standing, LoginState::Out)
+        if let LoginState::Stale { generation, anchor } = std::mem::replace(&mut tracker.state, LoginState::Out)
             && generation == module.generation()
         {
             // Before logging in: if this is the token's last session, closing it logs out. It may be gone already.
@@ -89,7 +89,7 @@ impl Login {
             Ok(LoginOutcome::NotAsked(error)) => Some(AttemptError::Token(error)),
             Ok(LoginOutcome::Refused(error)) => {
                 // Remember this for good, because further attempts could lock the token.
-                tracker.standing = LoginState::Refused;
+                tracker.state = LoginState::Refused;
                 Some(AttemptError::Final(error))
             }
             Err(fault) => Some(fault),
@@ -102,14 +102,14 @@ impl Login {
 
         tracker.logins += 1;
         let epoch = LoginEpoch { generation: module.generation(), login: tracker.logins };
-        tracker.standing = LoginState::In { epoch, slot, anchor };
+        tracker.state = LoginState::In { epoch, slot, anchor };
         Ok((slot, epoch))
     }
 
-    /// Makes the next [`Login::ensure`] log in again, unless that happened since `seen`.
-    pub(crate) fn forget(&self, seen: LoginEpoch) {
+    /// Makes the next [`Login::ensure_logged_in`] log in again, unless that happened since `seen`.
+    pub(crate) fn invalidate(&self, seen: LoginEpoch) {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
-        state.standing = match std::mem::replace(&mut state.standing, LoginState::Out) {
+        state.state = match std::mem::replace(&mut state.state, LoginState::Out) {
             LoginState::In { epoch, anchor, .. } if epoch == seen => {
                 LoginState::Stale { generation: epoch.generation, anchor }
             }
@@ -127,13 +127,13 @@ impl Login {
         if token.user_pin_locked() || token.user_pin_final_try() {
             return Err(AttemptError::Final(KeyStoreError::PinLocked));
         }
-        Ok(judge(anchor.login(UserType::User, Some(&AuthPin::new(self.pin.expose().into())))))
+        Ok(classify_login_result(anchor.login(UserType::User, Some(&AuthPin::new(self.pin.expose().into())))))
     }
 }
 
 /// Classifies the result of C_Login. Tokens report a wrong PIN with many codes, so retry only if the PIN cannot have been checked:
 /// four recovery attempts would lock a token that allows three.
-fn judge(result: Result<(), Error>) -> LoginOutcome {
+fn classify_login_result(result: Result<(), Error>) -> LoginOutcome {
     match result {
         Ok(()) | Err(Error::Pkcs11(RvError::UserAlreadyLoggedIn, _)) => LoginOutcome::LoggedIn,
 
@@ -164,7 +164,7 @@ fn judge(result: Result<(), Error>) -> LoginOutcome {
 pub(crate) fn find_token(entered: &ModuleGuard<'_>, selector: &TokenSelector) -> AttemptResult<Slot> {
     let slots = entered.pkcs11().get_slots_with_token()?;
     let missing = || {
-        let selector = format!("{selector}; the module has {}", tokens_present(entered, &slots));
+        let selector = format!("{selector}; the module has {}", describe_tokens(entered, &slots));
         AttemptError::NoToken(KeyStoreError::NoToken { selector })
     };
 
@@ -184,7 +184,7 @@ pub(crate) fn find_token(entered: &ModuleGuard<'_>, selector: &TokenSelector) ->
 }
 
 /// The initialised tokens that an operator can choose from, for an error message.
-fn tokens_present(entered: &ModuleGuard<'_>, slots: &[Slot]) -> String {
+fn describe_tokens(entered: &ModuleGuard<'_>, slots: &[Slot]) -> String {
     let describe = |slot: &Slot| {
         let token = entered.pkcs11().get_token_info(*slot).ok()?;
         token.token_initialized().then(|| format!("`{}` in slot {}", token.label().escape_debug(), slot.id()))
@@ -200,7 +200,7 @@ mod tests {
     use super::*;
 
     fn answered(code: RvError) -> LoginOutcome {
-        judge(Err(Error::Pkcs11(code, Function::Login)))
+        classify_login_result(Err(Error::Pkcs11(code, Function::Login)))
     }
 
     #[test]
@@ -233,6 +233,6 @@ mod tests {
         }
         assert!(matches!(answered(RvError::PinLocked), LoginOutcome::Refused(KeyStoreError::PinLocked)));
         assert!(matches!(answered(RvError::UserAlreadyLoggedIn), LoginOutcome::LoggedIn));
-        assert!(matches!(judge(Ok(())), LoginOutcome::LoggedIn));
+        assert!(matches!(classify_login_result(Ok(())), LoginOutcome::LoggedIn));
     }
 }

@@ -28,7 +28,7 @@ use minicbor::{CborLen, Decode, Encode};
 use zeroize::Zeroizing;
 
 use crate::error::KeyStoreError;
-use crate::file::keys::{KeyFiles, wrong_kind};
+use crate::file::keys::{KeyFiles, wrong_kind_error};
 use crate::keystore::{KeyName, KeyStore};
 use crate::kind::KeyKind;
 use crate::pin::Pin;
@@ -75,7 +75,7 @@ impl Pkcs11KeyStore {
     /// [`KeyStoreError::Module`], [`KeyStoreError::NoToken`], [`KeyStoreError::PinRefused`], or any error of the token.
     pub fn open(config: &Pkcs11Config, pin: Pin) -> Result<Self, KeyStoreError> {
         let module = Module::load(&config.module, config.profile.as_deref())?;
-        let (profile, abilities) = survey(&module.enter(), config).map_err(AttemptError::into_error)?;
+        let (profile, abilities) = detect_device(&module.lock_shared(), config).map_err(AttemptError::into_error)?;
         if !profile.tested {
             tracing::warn!(
                 profile = profile.name,
@@ -103,11 +103,11 @@ impl Pkcs11KeyStore {
     }
 
     /// Checks the module and token without logging in, and returns whether the token reports failed logins.
-    pub(crate) fn look(config: &Pkcs11Config) -> Result<FailedTries, KeyStoreError> {
+    pub(crate) fn check_without_login(config: &Pkcs11Config) -> Result<FailedTries, KeyStoreError> {
         let module = Module::load(&config.module, config.profile.as_deref())?;
-        let entered = module.enter();
+        let entered = module.lock_shared();
         let check = || {
-            let (profile, _) = survey(&entered, config)?;
+            let (profile, _) = detect_device(&entered, config)?;
             WrappingSecret::read(config, &profile)?;
             let token = entered.pkcs11().get_token_info(find_token(&entered, &config.token)?)?;
             if token.user_pin_locked() || token.user_pin_final_try() {
@@ -137,10 +137,10 @@ impl Pkcs11KeyStore {
         if self.abilities.ml_dsa {
             return self.generate(name, kind);
         }
-        let Some(files) = &self.wrapped_keys else { return Err(no_ml_dsa()) };
+        let Some(files) = &self.wrapped_keys else { return Err(no_ml_dsa_error()) };
 
         // Files and token share their key names, so a token key of any kind makes this one a duplicate.
-        self.token.run(|call| match call.key(name, kind) {
+        self.token.run(|call| match call.find_key(name, kind) {
             Err(AttemptError::Final(KeyStoreError::NotFound { .. })) => Ok(()),
             Ok(_) | Err(AttemptError::Final(_)) => {
                 Err(AttemptError::Final(KeyStoreError::AlreadyExists { name: name.as_str().to_owned() }))
@@ -149,7 +149,7 @@ impl Pkcs11KeyStore {
         })?;
 
         // One wrapping key protects all files. It is generated on first use.
-        let wrapping_key = software_keys()?;
+        let wrapping_key = software_wrapping_key_name()?;
         match self.generate_wrapping(&wrapping_key) {
             Ok(()) | Err(KeyStoreError::AlreadyExists { .. }) => {}
             Err(error) => return Err(error),
@@ -159,60 +159,68 @@ impl Pkcs11KeyStore {
         files.generate(name, kind, |secret| self.wrap(&wrapping_key, &context, &secret).map(Zeroizing::new))
     }
 
-    fn public(&self, name: &KeyName, kind: KeyKind) -> Result<TokenPublicKey, KeyStoreError> {
-        Ok(self.token.run(|call| call.key(name, kind))?.public)
+    fn load_public_key(&self, name: &KeyName, kind: KeyKind) -> Result<TokenPublicKey, KeyStoreError> {
+        Ok(self.token.run(|call| call.find_key(name, kind))?.public)
     }
 
     /// The wrapped key in memory, or `None` when the key must be looked for on the token.
-    fn wrapped(&self, name: &KeyName, kind: KeyKind) -> Result<Option<Arc<SoftwareKey>>, KeyStoreError> {
+    fn load_wrapped_key(&self, name: &KeyName, kind: KeyKind) -> Result<Option<Arc<SoftwareKey>>, KeyStoreError> {
         match &self.wrapped_keys {
             None if self.abilities.ml_dsa => Ok(None),
-            None => Err(no_ml_dsa()),
+            None => Err(no_ml_dsa_error()),
             Some(files) if self.abilities.ml_dsa && !files.contains(name)? => Ok(None),
             Some(files) => {
-                let wrapper = software_keys()?;
+                let wrapper = software_wrapping_key_name()?;
                 let unseal =
                     |content: Zeroizing<Vec<u8>>| self.unwrap(&wrapper, &software_context(name, kind), &content);
-                files.key(name, kind, unseal).map(Some)
+                files.load_key(name, kind, unseal).map(Some)
             }
         }
     }
 
     fn sign_pq(&self, name: &KeyName, kind: KeyKind, message: &[u8]) -> Result<Vec<u8>, KeyStoreError> {
-        if let Some(key) = self.wrapped(name, kind)? {
-            return key.sign(message).ok_or_else(|| wrong_kind(name, kind))?;
+        if let Some(key) = self.load_wrapped_key(name, kind)? {
+            return key.sign(message).ok_or_else(|| wrong_kind_error(name, kind))?;
         }
-        self.token
-            .run(|call| Ok(call.session.sign(&self.profile.ml_dsa_signing(), call.key(name, kind)?.handle, message)?))
+        self.token.run(|call| {
+            Ok(call.session.sign(
+                &self.profile.ml_dsa_signing_mechanism(),
+                call.find_key(name, kind)?.handle,
+                message,
+            )?)
+        })
     }
 }
 
 /// The profile, and what the token can do under it.
-fn survey(entered: &ModuleGuard<'_>, config: &Pkcs11Config) -> AttemptResult<(DeviceProfile, TokenCapabilities)> {
-    let profile = profile(entered, config.profile.as_deref())?;
-    let abilities = TokenCapabilities::of(entered, find_token(entered, &config.token)?, &profile)?;
+fn detect_device(
+    entered: &ModuleGuard<'_>,
+    config: &Pkcs11Config,
+) -> AttemptResult<(DeviceProfile, TokenCapabilities)> {
+    let profile = select_profile(entered, config.profile.as_deref())?;
+    let abilities = TokenCapabilities::detect(entered, find_token(entered, &config.token)?, &profile)?;
     Ok((profile, abilities))
 }
 
 /// Whether the directory holds keys that this token wrapped before it had ML-DSA. Files restored from another token do not count.
 fn has_wrapped_keys(token: &Token, directory: &Path) -> Result<bool, KeyStoreError> {
-    let wrapper = software_keys()?;
-    match token.run_once(|call| call.key(&wrapper, KeyKind::Wrapping)) {
-        Ok(_) => KeyFiles::exist_in(directory),
+    let wrapper = software_wrapping_key_name()?;
+    match token.run_once(|call| call.find_key(&wrapper, KeyKind::Wrapping)) {
+        Ok(_) => KeyFiles::has_keys_in(directory),
         Err(KeyStoreError::NotFound { .. }) => Ok(false),
         Err(error) => Err(error),
     }
 }
 
 /// The named profile, or the one for the module's manufacturer.
-fn profile(entered: &ModuleGuard<'_>, name: Option<&str>) -> AttemptResult<DeviceProfile> {
+fn select_profile(entered: &ModuleGuard<'_>, name: Option<&str>) -> AttemptResult<DeviceProfile> {
     Ok(match name {
-        Some(name) => DeviceProfile::named(name)?,
+        Some(name) => DeviceProfile::load(name)?,
         None => DeviceProfile::for_manufacturer(entered.pkcs11().get_library_info()?.manufacturer_id())?,
     })
 }
 
-fn software_keys() -> Result<KeyName, KeyStoreError> {
+fn software_wrapping_key_name() -> Result<KeyName, KeyStoreError> {
     KeyName::new(SOFTWARE_KEYS)
 }
 
@@ -221,7 +229,7 @@ fn software_context(name: &KeyName, kind: KeyKind) -> Vec<u8> {
     format!("{} {}", kind.as_str(), name.as_str()).into_bytes()
 }
 
-fn no_ml_dsa() -> KeyStoreError {
+fn no_ml_dsa_error() -> KeyStoreError {
     KeyStoreError::Unsupported { what: "ML-DSA; set `software_keys` to a directory for wrapped ML-DSA keys" }
 }
 
@@ -255,29 +263,29 @@ impl KeyStore for Pkcs11KeyStore {
     }
 
     fn p384(&self, name: &KeyName) -> Result<P384PublicKey, KeyStoreError> {
-        match self.public(name, KeyKind::P384)? {
+        match self.load_public_key(name, KeyKind::P384)? {
             TokenPublicKey::P384(key) => Ok(key),
-            _ => Err(wrong_kind(name, KeyKind::P384)),
+            _ => Err(wrong_kind_error(name, KeyKind::P384)),
         }
     }
 
     fn ml_dsa_65(&self, name: &KeyName) -> Result<MlDsa65PublicKey, KeyStoreError> {
-        if let Some(key) = self.wrapped(name, KeyKind::MlDsa65)? {
-            return key.ml_dsa_65().ok_or_else(|| wrong_kind(name, KeyKind::MlDsa65));
+        if let Some(key) = self.load_wrapped_key(name, KeyKind::MlDsa65)? {
+            return key.ml_dsa_65_public_key().ok_or_else(|| wrong_kind_error(name, KeyKind::MlDsa65));
         }
-        match self.public(name, KeyKind::MlDsa65)? {
+        match self.load_public_key(name, KeyKind::MlDsa65)? {
             TokenPublicKey::MlDsa65(key) => Ok(key),
-            _ => Err(wrong_kind(name, KeyKind::MlDsa65)),
+            _ => Err(wrong_kind_error(name, KeyKind::MlDsa65)),
         }
     }
 
     fn ml_dsa_87(&self, name: &KeyName) -> Result<MlDsa87PublicKey, KeyStoreError> {
-        if let Some(key) = self.wrapped(name, KeyKind::MlDsa87)? {
-            return key.ml_dsa_87().ok_or_else(|| wrong_kind(name, KeyKind::MlDsa87));
+        if let Some(key) = self.load_wrapped_key(name, KeyKind::MlDsa87)? {
+            return key.ml_dsa_87_public_key().ok_or_else(|| wrong_kind_error(name, KeyKind::MlDsa87));
         }
-        match self.public(name, KeyKind::MlDsa87)? {
+        match self.load_public_key(name, KeyKind::MlDsa87)? {
             TokenPublicKey::MlDsa87(key) => Ok(key),
-            _ => Err(wrong_kind(name, KeyKind::MlDsa87)),
+            _ => Err(wrong_kind_error(name, KeyKind::MlDsa87)),
         }
     }
 
@@ -285,23 +293,23 @@ impl KeyStore for Pkcs11KeyStore {
         // Hashed here because SoftHSM has no CKM_ECDSA_SHA384.
         let hash = digest(&SHA384, message);
         let (public, raw) = self.token.run(|call| {
-            let key = call.key(name, KeyKind::P384)?;
+            let key = call.find_key(name, KeyKind::P384)?;
             Ok((key.public, call.session.sign(&Mechanism::Ecdsa, key.handle, hash.as_ref())?))
         })?;
         match public {
-            TokenPublicKey::P384(public) => signature_check::p384(name, &public, message, &raw),
-            _ => Err(wrong_kind(name, KeyKind::P384)),
+            TokenPublicKey::P384(public) => signature_check::verify_p384(name, &public, message, &raw),
+            _ => Err(wrong_kind_error(name, KeyKind::P384)),
         }
     }
 
     fn sign_ml_dsa_65(&self, name: &KeyName, message: &[u8]) -> Result<MlDsa65Signature, KeyStoreError> {
         let raw = self.sign_pq(name, KeyKind::MlDsa65, message)?;
-        signature_check::ml_dsa_65(name, &self.ml_dsa_65(name)?, message, &raw)
+        signature_check::verify_ml_dsa_65(name, &self.ml_dsa_65(name)?, message, &raw)
     }
 
     fn sign_ml_dsa_87(&self, name: &KeyName, message: &[u8]) -> Result<MlDsa87Signature, KeyStoreError> {
         let raw = self.sign_pq(name, KeyKind::MlDsa87, message)?;
-        signature_check::ml_dsa_87(name, &self.ml_dsa_87(name)?, message, &raw)
+        signature_check::verify_ml_dsa_87(name, &self.ml_dsa_87(name)?, message, &raw)
     }
 
     fn wrap(&self, name: &KeyName, context: &[u8], secret: &[u8]) -> Result<Vec<u8>, KeyStoreError> {

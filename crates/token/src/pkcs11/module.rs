@@ -35,7 +35,7 @@ impl Module {
     /// Loads and initialises the module, or returns it if the process has it already.
     pub(crate) fn load(path: &Path, profile: Option<&str>) -> Result<Arc<Self>, KeyStoreError> {
         let parameters = match profile {
-            Some(name) => DeviceProfile::named(name)?.init_parameters,
+            Some(name) => DeviceProfile::load(name)?.init_parameters,
             None => None,
         };
         let module_error = |reason| KeyStoreError::Module { path: path.to_owned(), reason };
@@ -65,7 +65,7 @@ impl Module {
         Ok(module)
     }
 
-    pub(crate) fn enter(&self) -> ModuleGuard<'_> {
+    pub(crate) fn lock_shared(&self) -> ModuleGuard<'_> {
         let generation = self.generation.read().unwrap_or_else(PoisonError::into_inner);
         ModuleGuard { pkcs11: &self.pkcs11, generation }
     }

@@ -27,15 +27,15 @@ impl SessionPool {
         Self { permits: Permits::new(sessions), idle: Mutex::default() }
     }
 
-    /// Waits for a permit. Call this before `Module::enter`, so that waiting does not block re-initialisation.
-    pub(crate) fn permit(&self) -> Result<Permit<'_>, KeyStoreError> {
-        Ok(Permit { pool: self, _permit: self.permits.take()? })
+    /// Waits for a permit. Call this before `Module::lock_shared`, so that waiting does not block re-initialisation.
+    pub(crate) fn acquire_permit(&self) -> Result<Permit<'_>, KeyStoreError> {
+        Ok(Permit { pool: self, _permit: self.permits.acquire()? })
     }
 }
 
 impl Permit<'_> {
     /// Reuses an idle session on the first attempt, and opens a new one during recovery.
-    pub(crate) fn session(
+    pub(crate) fn acquire_session(
         &self,
         module: &ModuleGuard<'_>,
         slot: Slot,
@@ -43,7 +43,7 @@ impl Permit<'_> {
         step: RecoveryStep,
     ) -> AttemptResult<Session> {
         if step == RecoveryStep::AsIs
-            && let Some(session) = self.idle(module, epoch)
+            && let Some(session) = self.take_idle_session(module, epoch)
         {
             return Ok(session);
         }
@@ -52,7 +52,7 @@ impl Permit<'_> {
     }
 
     /// Gives a working session back for reuse.
-    pub(crate) fn keep(&self, epoch: LoginEpoch, session: Session) {
+    pub(crate) fn return_session(&self, epoch: LoginEpoch, session: Session) {
         self.pool.idle.lock().unwrap_or_else(PoisonError::into_inner).push((epoch, session));
     }
 
@@ -64,7 +64,7 @@ impl Permit<'_> {
         }
     }
 
-    fn idle(&self, module: &ModuleGuard<'_>, epoch: LoginEpoch) -> Option<Session> {
+    fn take_idle_session(&self, module: &ModuleGuard<'_>, epoch: LoginEpoch) -> Option<Session> {
         let mut idle = self.pool.idle.lock().unwrap_or_else(PoisonError::into_inner);
         while let Some((session_epoch, session)) = idle.pop() {
             if session_epoch == epoch {

@@ -122,31 +122,33 @@ pub(crate) enum OptionalAttribute {
 
 impl DeviceProfile {
     /// The named profile; a name with a slash is the path of a profile file.
-    pub(crate) fn named(name: &str) -> Result<Self, KeyStoreError> {
+    pub(crate) fn load(name: &str) -> Result<Self, KeyStoreError> {
         if name.contains('/') {
-            return read(Path::new(name));
+            return read_profile_file(Path::new(name));
         }
-        all().find(|profile| profile.name == name).ok_or_else(|| KeyStoreError::UnknownProfile { name: name.into() })
+        built_in_profiles()
+            .find(|profile| profile.name == name)
+            .ok_or_else(|| KeyStoreError::UnknownProfile { name: name.into() })
     }
 
     /// The profile for a library's manufacturer id, or the generic one.
     pub(crate) fn for_manufacturer(manufacturer: &str) -> Result<Self, KeyStoreError> {
         let ours = |profile: &Self| profile.manufacturers.iter().any(|prefix| manufacturer.starts_with(prefix));
-        all().find(ours).map_or_else(|| Self::named("generic"), Ok)
+        built_in_profiles().find(ours).map_or_else(|| Self::load("generic"), Ok)
     }
 
-    pub(crate) fn keeps(&self, attribute: OptionalAttribute) -> bool {
+    pub(crate) fn allows_attribute(&self, attribute: OptionalAttribute) -> bool {
         !self.omit.contains(&attribute)
     }
 
-    pub(crate) fn ml_dsa_signing(&self) -> Mechanism<'static> {
+    pub(crate) fn ml_dsa_signing_mechanism(&self) -> Mechanism<'static> {
         match self.mechanisms.ml_dsa {
             Some(VendorMechanism(own)) => Mechanism::VendorDefined(VendorDefinedMechanism::new::<()>(own, None)),
             None => Mechanism::MlDsa(SignAdditionalContext::new(HedgeType::Preferred, None)),
         }
     }
 
-    pub(crate) fn ml_dsa_generation(&self) -> Mechanism<'static> {
+    pub(crate) fn ml_dsa_generation_mechanism(&self) -> Mechanism<'static> {
         match self.mechanisms.ml_dsa_key_pair_gen {
             Some(VendorMechanism(own)) => Mechanism::VendorDefined(VendorDefinedMechanism::new::<()>(own, None)),
             None => Mechanism::MlDsaKeyPairGen,
@@ -154,7 +156,7 @@ impl DeviceProfile {
     }
 }
 
-fn read(path: &Path) -> Result<DeviceProfile, KeyStoreError> {
+fn read_profile_file(path: &Path) -> Result<DeviceProfile, KeyStoreError> {
     let mut text = String::new();
     let file = std::fs::File::open(path).and_then(|file| file.take(PROFILE_BYTES_MAX).read_to_string(&mut text));
     file.map_err(|source| KeyStoreError::File { path: path.to_owned(), source })?;
@@ -177,7 +179,7 @@ fn read(path: &Path) -> Result<DeviceProfile, KeyStoreError> {
     }
 }
 
-fn all() -> impl Iterator<Item = DeviceProfile> {
+fn built_in_profiles() -> impl Iterator<Item = DeviceProfile> {
     // The files are part of the program and a test parses them all, so a bad one cannot reach a release.
     PROFILES.iter().filter_map(|text| toml::from_str(text).ok())
 }
@@ -188,17 +190,17 @@ mod tests {
 
     #[test]
     fn every_profile_parses_and_names_are_unique() {
-        let names: std::collections::BTreeSet<_> = all().map(|profile| profile.name).collect();
+        let names: std::collections::BTreeSet<_> = built_in_profiles().map(|profile| profile.name).collect();
         assert_eq!(names.len(), PROFILES.len());
     }
 
     #[test]
     fn profiles_are_found_by_name_and_by_manufacturer() {
-        assert_eq!(DeviceProfile::named("kryoptic").unwrap().name, "kryoptic");
-        assert!(matches!(DeviceProfile::named("nonesuch"), Err(KeyStoreError::UnknownProfile { .. })));
+        assert_eq!(DeviceProfile::load("kryoptic").unwrap().name, "kryoptic");
+        assert!(matches!(DeviceProfile::load("nonesuch"), Err(KeyStoreError::UnknownProfile { .. })));
         assert_eq!(DeviceProfile::for_manufacturer("SoftHSM").unwrap().name, "softhsm2");
         assert_eq!(DeviceProfile::for_manufacturer("Acme Corp").unwrap().name, "generic");
-        assert!(!DeviceProfile::named("token-nonce").unwrap().keeps(OptionalAttribute::Derive));
+        assert!(!DeviceProfile::load("token-nonce").unwrap().allows_attribute(OptionalAttribute::Derive));
     }
 
     #[test]
@@ -211,7 +213,7 @@ mod tests {
             "wrapping_secret = { source = 'file', path = 'secret' }",
         ] {
             std::fs::write(file.path(), text).unwrap();
-            assert!(matches!(read(file.path()), Err(KeyStoreError::BadProfile { .. })), "{text}");
+            assert!(matches!(read_profile_file(file.path()), Err(KeyStoreError::BadProfile { .. })), "{text}");
         }
     }
 
@@ -222,14 +224,17 @@ mod tests {
         let profile = |mechanisms: &str| {
             let generic = include_str!("profiles/generic.toml");
             std::fs::write(&path, format!("{generic}\n[mechanisms]\n{mechanisms}\n")).unwrap();
-            DeviceProfile::named(path.to_str().unwrap())
+            DeviceProfile::load(path.to_str().unwrap())
         };
         let own = profile("ml_dsa = 0x80000101\nml_dsa_key_pair_gen = 0x80000100").unwrap();
         let listed = [0x8000_0101, 0x8000_0100].map(|number| MechanismType::new_vendor_defined(number).unwrap());
-        assert_eq!([own.ml_dsa_signing().mechanism_type(), own.ml_dsa_generation().mechanism_type()], listed);
+        assert_eq!(
+            [own.ml_dsa_signing_mechanism().mechanism_type(), own.ml_dsa_generation_mechanism().mechanism_type()],
+            listed
+        );
         for wrong in ["ml_dsa = 29", "ecdsa = 0x80000101"] {
             assert!(matches!(profile(wrong), Err(KeyStoreError::BadProfile { .. })), "{wrong}");
         }
-        assert!(matches!(DeviceProfile::named("/nonexistent/profile"), Err(KeyStoreError::File { .. })));
+        assert!(matches!(DeviceProfile::load("/nonexistent/profile"), Err(KeyStoreError::File { .. })));
     }
 }

@@ -33,54 +33,54 @@ impl Token {
     }
 
     pub(crate) fn end_backoff(&self) {
-        self.backoff().reset();
+        self.lock_backoff().reset();
     }
 
     /// Runs the operation: as is, then in a new session, after a new login, after re-initialising the module; then the
     /// store closes for a while. The operation may run several times and must be safe to repeat.
     pub(crate) fn run<T>(&self, operation: impl Fn(&TokenCall<'_>) -> AttemptResult<T>) -> Result<T, KeyStoreError> {
         let result = self.run_with_recovery(operation);
-        self.health.note(&result);
+        self.health.record_result(&result);
         result
     }
 
     /// Repeats the operation after ever stronger recovery steps, until it succeeds or no step is left that could
     /// help.
     fn run_with_recovery<T>(&self, operation: impl Fn(&TokenCall<'_>) -> AttemptResult<T>) -> Result<T, KeyStoreError> {
-        if let Some(retry_after) = self.backoff().remaining(Instant::now()) {
+        if let Some(retry_after) = self.lock_backoff().remaining(Instant::now()) {
             return Err(KeyStoreError::Unavailable { retry_after });
         }
 
         // Taken before the module is entered: waiting for a permit inside would stop a re-initialisation.
-        let permit = self.pool.permit()?;
+        let permit = self.pool.acquire_permit()?;
 
         let mut step = RecoveryStep::AsIs;
         let mut last_epoch = LoginEpoch::default();
         let fault = loop {
-            match self.attempt(&permit, step, &mut last_epoch, &operation) {
+            match self.attempt_operation(&permit, step, &mut last_epoch, &operation) {
                 Ok(value) => {
                     self.record_success();
                     return Ok(value);
                 }
-                Err(fault) => match fault.next(step) {
+                Err(fault) => match fault.next_recovery_step(step) {
                     Some(next_step) => step = next_step,
                     None => break fault,
                 },
             }
         };
 
-        if fault.closes_store() {
-            return Err(self.close(&fault));
+        if fault.needs_backoff() {
+            return Err(self.start_backoff(&fault));
         }
         if let AttemptError::Vanished(name) = &fault {
             // The key is still missing after re-initialisation, so it was destroyed. Skip recovery next time.
-            self.keys.forget(name);
+            self.keys.remove(name);
         }
         Err(fault.into_error())
     }
 
     fn record_success(&self) {
-        let mut backoff = self.backoff();
+        let mut backoff = self.lock_backoff();
         if backoff.has_failed() {
             tracing::info!("the token works again");
             backoff.reset();
@@ -92,8 +92,8 @@ impl Token {
         &self,
         operation: impl Fn(&TokenCall<'_>) -> AttemptResult<T>,
     ) -> Result<T, KeyStoreError> {
-        let permit = self.pool.permit()?;
-        self.attempt(&permit, RecoveryStep::AsIs, &mut LoginEpoch::default(), &operation)
+        let permit = self.pool.acquire_permit()?;
+        self.attempt_operation(&permit, RecoveryStep::AsIs, &mut LoginEpoch::default(), &operation)
             .map_err(AttemptError::into_error)
     }
 
@@ -101,7 +101,7 @@ impl Token {
     ///
     /// `last_epoch` carries the login that an attempt used to the next attempt, which can then skip a recovery that
     /// another thread has done in between.
-    fn attempt<T>(
+    fn attempt_operation<T>(
         &self,
         permit: &Permit<'_>,
         step: RecoveryStep,
@@ -109,7 +109,7 @@ impl Token {
         operation: impl Fn(&TokenCall<'_>) -> AttemptResult<T>,
     ) -> AttemptResult<T> {
         if step > RecoveryStep::AsIs {
-            if self.backoff().has_failed() {
+            if self.lock_backoff().has_failed() {
                 tracing::debug!(rung = ?step, "trying the token again");
             } else {
                 tracing::warn!(rung = ?step, "recovering from a token failure");
@@ -120,30 +120,30 @@ impl Token {
 
         match step {
             RecoveryStep::AsIs | RecoveryStep::NewSession => {}
-            RecoveryStep::LogIn => self.login.forget(*last_epoch),
+            RecoveryStep::LogIn => self.login.invalidate(*last_epoch),
             RecoveryStep::Initialise => self.module.reinitialise(last_epoch.generation)?,
         }
 
         // Record the generation first: the next attempt needs it even if the login fails.
-        let module = self.module.enter();
+        let module = self.module.lock_shared();
         last_epoch.generation = module.generation();
-        let (slot, epoch) = self.login.ensure(&module)?;
+        let (slot, epoch) = self.login.ensure_logged_in(&module)?;
         *last_epoch = epoch;
 
-        let session = permit.session(&module, slot, epoch, step)?;
+        let session = permit.acquire_session(&module, slot, epoch, step)?;
         let result = operation(&TokenCall { session: &session, keys: &self.keys, epoch });
         match &result {
             // A refused request leaves the session as good as new; anything else makes it suspect.
-            Ok(_) | Err(AttemptError::Final(_)) => permit.keep(epoch, session),
+            Ok(_) | Err(AttemptError::Final(_)) => permit.return_session(epoch, session),
             Err(_) => permit.discard(&module, epoch, session),
         }
         result
     }
 
-    fn close(&self, fault: &AttemptError) -> KeyStoreError {
-        let mut backoff = self.backoff();
+    fn start_backoff(&self, fault: &AttemptError) -> KeyStoreError {
+        let mut backoff = self.lock_backoff();
         let is_first_failure = !backoff.has_failed();
-        let retry_after = backoff.close(Instant::now());
+        let retry_after = backoff.start_pause(Instant::now());
         drop(backoff);
         let code = match fault {
             AttemptError::Token(error) => code_name(error),
@@ -156,7 +156,7 @@ impl Token {
         KeyStoreError::Unavailable { retry_after }
     }
 
-    fn backoff(&self) -> std::sync::MutexGuard<'_, Backoff> {
+    fn lock_backoff(&self) -> std::sync::MutexGuard<'_, Backoff> {
         self.backoff.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -107,16 +107,16 @@ impl<'a> WrappingKey<'a> {
         name: &'a KeyName,
         ecdh_secret: Option<&'a WrappingSecret>,
     ) -> AttemptResult<Self> {
-        Ok(Self { session: call.session, name, key: call.key(name, KeyKind::Wrapping)?, ecdh_secret })
+        Ok(Self { session: call.session, name, key: call.find_key(name, KeyKind::Wrapping)?, ecdh_secret })
     }
 
     /// Wraps a secret and verifies that it unwraps, because the caller often destroys the plaintext next.
     pub(crate) fn wrap(&self, method: WrapMethod, context: &[u8], secret: &[u8]) -> AttemptResult<Vec<u8>> {
         let wrapped = self.encrypt(method, context, secret)?;
-        let parsed = WrappedSecret::parse(&wrapped).map_err(|_| faulty(self.name, "ciphertext"))?;
+        let parsed = WrappedSecret::parse(&wrapped).map_err(|_| faulty_token_error(self.name, "ciphertext"))?;
         match self.decrypt(context, &parsed)? {
             Some(unwrapped) if unwrapped.as_slice() == secret => Ok(wrapped),
-            _ => Err(faulty(self.name, "ciphertext")),
+            _ => Err(faulty_token_error(self.name, "ciphertext")),
         }
     }
 
@@ -151,7 +151,7 @@ impl<'a> WrappingKey<'a> {
             WrapMethod::DerivedKey => {
                 let mut salt = [0; SALT_BYTES];
                 fill(&mut salt).map_err(|_| KeyStoreError::Library { what: "random bytes" })?;
-                let inner = wrap_in_software(&self.derive(&salt)?, context, secret)?;
+                let inner = wrap_in_software(&self.derive_key(&salt)?, context, secret)?;
                 Ok([&[DERIVED_KEY_FORMAT], salt.as_slice(), &inner].concat())
             }
         }
@@ -166,7 +166,7 @@ impl<'a> WrappingKey<'a> {
                 Some((ciphertext, nonce)) if nonce.len() == LONG_NONCE_BYTES && nonce != [0; LONG_NONCE_BYTES] => {
                     Ok([&[LONG_NONCE_FORMAT], nonce, ciphertext].concat())
                 }
-                _ => Err(faulty(self.name, "nonce")),
+                _ => Err(faulty_token_error(self.name, "nonce")),
             };
         }
 
@@ -176,7 +176,7 @@ impl<'a> WrappingKey<'a> {
 
         // A token that leaves the buffer alone would encrypt everything under one nonce, which gives the key away.
         if nonce == UNWRITTEN {
-            return Err(faulty(self.name, "nonce"));
+            return Err(faulty_token_error(self.name, "nonce"));
         }
         Ok(WrappedParts { nonce, ciphertext: &ciphertext }.to_bytes())
     }
@@ -196,7 +196,7 @@ impl<'a> WrappingKey<'a> {
                 Ok(Some(Zeroizing::new(self.session.decrypt(&Mechanism::AesGcm(params), key, ciphertext)?)))
             }
             (WrappedSecret::DerivedKey { salt, inner }, TokenPublicKey::Wrapping) => {
-                Ok(self.derive(salt)?.unwrap(context, inner).flatten())
+                Ok(self.derive_key(salt)?.unwrap(context, inner).flatten())
             }
             (WrappedSecret::Ecdh { point, inner }, TokenPublicKey::Ecdh(public)) => {
                 let derived = self.ecdh_secret()?.recover_key(self.session, key, public, point)?;
@@ -220,7 +220,7 @@ impl<'a> WrappingKey<'a> {
             let input = Zeroizing::new(block.iter().zip(previous.iter()).map(|(a, b)| a ^ b).collect::<Vec<u8>>());
             previous = Zeroizing::new(self.session.encrypt(&Mechanism::AesEcb, self.key.handle, &input)?);
             if previous == input {
-                return Err(faulty(self.name, "ciphertext"));
+                return Err(faulty_token_error(self.name, "ciphertext"));
             }
             output.extend_from_slice(previous.as_slice());
         }
@@ -228,11 +228,11 @@ impl<'a> WrappingKey<'a> {
     }
 
     /// Derives the key for one secret. The token only encrypts, without padding, so there is no padding oracle.
-    fn derive(&self, salt: &[u8; SALT_BYTES]) -> AttemptResult<SoftwareKey> {
+    fn derive_key(&self, salt: &[u8; SALT_BYTES]) -> AttemptResult<SoftwareKey> {
         let material = self.encrypt_salt(salt)?;
         // The salt is public: a token that returns it, or an untouched buffer, would protect nothing.
         if material.len() != SALT_BYTES || material.as_slice() == salt || material.as_slice() == [0; SALT_BYTES] {
-            return Err(faulty(self.name, "ciphertext"));
+            return Err(faulty_token_error(self.name, "ciphertext"));
         }
         let extracted = Salt::new(HKDF_SHA384, salt).extract(&material);
         let expanded = extracted.expand(&[DERIVED_KEY_LABEL], &AES_256_GCM);
@@ -245,7 +245,7 @@ fn wrap_in_software(key: &SoftwareKey, context: &[u8], secret: &[u8]) -> Result<
     key.wrap(context, secret).ok_or(KeyStoreError::Library { what: "wrapping" })?
 }
 
-fn faulty(name: &KeyName, what: &'static str) -> AttemptError {
+fn faulty_token_error(name: &KeyName, what: &'static str) -> AttemptError {
     AttemptError::Final(KeyStoreError::Faulty { name: name.as_str().to_owned(), what })
 }
 
@@ -259,5 +259,5 @@ fn may_mean_bad_tag(code: RvError) -> bool {
             | RvError::VendorDefined(_)
             | RvError::UnknownErrorCode(_)
     );
-    generic || super::fault::wanted(code).is_none()
+    generic || super::fault::mildest_recovery_step(code).is_none()
 }

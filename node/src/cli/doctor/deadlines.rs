@@ -13,15 +13,21 @@ use crate::cli::https_deadlines;
 use crate::config::Config;
 
 /// Judges the running hub's list. Reads the files if the hub is stopped, or still runs a version without that list.
-pub(super) fn check(config: &Config, home: &DataDir, status: Option<&StatusResponse>) -> Vec<Finding> {
+pub(super) fn check_deadlines(config: &Config, home: &DataDir, status: Option<&StatusResponse>) -> Vec<Finding> {
     let now = system_clock()();
     let reported = status.map(|status| status.deadlines.clone()).filter(|all| !all.is_empty());
-    let all = reported.or_else(|| stored(config, home, now)).unwrap_or_default();
-    all.iter().map(|deadline| checks::deadline(deadline, now)).collect()
+    let all = reported.or_else(|| read_stored_deadlines(config, home, now)).unwrap_or_default();
+    all.iter().map(|deadline| checks::check_deadline(deadline, now)).collect()
 }
 
-fn stored(config: &Config, home: &DataDir, now: UnixSeconds) -> Option<Vec<Deadline>> {
+fn read_stored_deadlines(config: &Config, home: &DataDir, now: UnixSeconds) -> Option<Vec<Deadline>> {
     let me = home.manifest().ok()?.value().hub;
-    let chain = home.chain(now, &Verifier).ok()?;
-    Some([deadlines::stored(home, &chain, &me, now), https_deadlines::read(config)].concat())
+    let chain = home.load_roster_chain(now, &Verifier).ok()?;
+    Some(
+        [
+            deadlines::collect_stored_deadlines(home, &chain, &me, now),
+            https_deadlines::read_certificate_deadlines(config),
+        ]
+        .concat(),
+    )
 }

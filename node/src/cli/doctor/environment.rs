@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 
 use cresset_api::client::ClientError;
 use cresset_api::error::ErrorCode;
-use cresset_api::output::bytes;
+use cresset_api::output::format_byte_size;
 use cresset_control::disk::types::DiskState;
-use cresset_control::disk::{DISK_FAIL_BYTES, DISK_WARN_BYTES, missing_attachments};
+use cresset_control::disk::{DISK_FAIL_BYTES, DISK_WARN_BYTES, describe_missing_attachments};
 use cresset_control::status::checks;
 use cresset_control::status::types::{PeerResponse, StatusResponse, WireVersions};
 use cresset_crypto::Verifier;
@@ -17,17 +17,17 @@ use cresset_hub::config::BackendKind;
 use cresset_hub::log::status::SigningStatus;
 use cresset_hub::state::clock::system_clock;
 use cresset_hub::state::data_dir::DataDir;
-use cresset_hub::text::{span, time};
+use cresset_hub::text::{format_time_span, format_utc_time};
 use cresset_protocol::limits::CLOCK_SKEW_SECONDS_MAX;
 use cresset_provenance::unreadable::UnreadableCounts;
 use cresset_token::TokenCheck as Finding;
 
 use crate::config::Config;
 
-pub(super) fn daemon(response: &Result<StatusResponse, ClientError>) -> Finding {
+pub(super) fn check_daemon(response: &Result<StatusResponse, ClientError>) -> Finding {
     match response {
         Ok(StatusResponse { gate: SigningStatus::Open, hub, uptime_s, .. }) => {
-            Finding::ok("daemon", format!("{hub} has run for {}", span(*uptime_s)))
+            Finding::ok("daemon", format!("{hub} has run for {}", format_time_span(*uptime_s)))
         }
         Ok(StatusResponse { gate, .. }) => {
             Finding::warn("daemon", format!("does not sign: {gate}"), "see its log; publishes are durable meanwhile")
@@ -48,12 +48,12 @@ pub(super) fn is_standby(response: &Result<StatusResponse, ClientError>) -> bool
     matches!(response, Err(ClientError::Refused(refusal)) if refusal.code == ErrorCode::Standby)
 }
 
-pub(super) fn store(status: &StatusResponse) -> Option<Finding> {
+pub(super) fn check_store(status: &StatusResponse) -> Option<Finding> {
     let DiskState::Faulty(fault) = &status.disk else { return None };
     Some(Finding::fail("store", fault.clone(), "publishes wait or are rejected until this is fixed"))
 }
 
-pub(super) fn wire_version(status: &StatusResponse) -> Option<Finding> {
+pub(super) fn check_wire_version(status: &StatusResponse) -> Option<Finding> {
     let WireVersions { in_force, supported, not_ready } = &status.wire_version;
     let can_be_raised = in_force < supported && not_ready.is_empty();
     if !can_be_raised {
@@ -66,13 +66,13 @@ pub(super) fn wire_version(status: &StatusResponse) -> Option<Finding> {
     Some(Finding::warn("wire version", finding, remedy))
 }
 
-pub(super) fn attachments(status: &StatusResponse) -> Option<Finding> {
-    missing_attachments(status.missing_attachments)
+pub(super) fn check_attachments(status: &StatusResponse) -> Option<Finding> {
+    describe_missing_attachments(status.missing_attachments)
         .map(|(finding, remedy)| Finding::fail("attachments", finding, remedy))
 }
 
 /// Checks that stored data can be decrypted. For a stopped hub this detects only the loss of all keys; `log fsck` checks each key.
-pub(super) fn data_keys(config: &Config, status: Option<&StatusResponse>) -> Option<Finding> {
+pub(super) fn check_data_keys(config: &Config, status: Option<&StatusResponse>) -> Option<Finding> {
     const CHECK: &str = "data keys";
     let count_unreadable = |status: &StatusResponse| UnreadableCounts {
         objects: status.unreadable_objects,
@@ -86,35 +86,36 @@ pub(super) fn data_keys(config: &Config, status: Option<&StatusResponse>) -> Opt
     let is_lost = is_embedded && matches!(kek.try_exists(), Ok(false));
     let lost = is_lost.then(|| format!("{} is missing: stored objects cannot be read", kek.display()));
 
-    match status.map(count_unreadable).and_then(unreadable::summary).or(lost) {
+    match status.map(count_unreadable).and_then(unreadable::format_summary).or(lost) {
         Some(summary) => Some(Finding::fail(CHECK, summary, unreadable::REMEDY)),
         None => status.map(|_| Finding::ok(CHECK, "no stored object is known to be unreadable")),
     }
 }
 
-pub(super) fn contributions(status: &StatusResponse) -> Option<Finding> {
+pub(super) fn check_contributions(status: &StatusResponse) -> Option<Finding> {
     let message = || format!("{} contributions wait for an operator to publish or refuse them", status.contributions);
     (status.contributions > 0).then(|| Finding::warn("contributions", message(), "`cresset contribution list`"))
 }
 
 /// Compares the clock with the roster's date, and with the other hubs' clocks.
-pub(super) fn clock(home: &DataDir, peers: &[PeerResponse]) -> Finding {
+pub(super) fn check_clock(home: &DataDir, peers: &[PeerResponse]) -> Finding {
     let now = system_clock()();
-    let issued = home.chain(now, &Verifier).ok().map(|chain| chain.current().body().issued.0);
+    let issued = home.load_roster_chain(now, &Verifier).ok().map(|chain| chain.current().body().issued.0);
     if let Some(issued) = issued.filter(|issued| *issued > now.0.saturating_add(CLOCK_SKEW_SECONDS_MAX)) {
-        let finding = format!("{}: the roster was issued later, at {}", time(now.0), time(issued));
+        let finding =
+            format!("{}: the roster was issued later, at {}", format_utc_time(now.0), format_utc_time(issued));
         return Finding::fail("clock", finding, checks::SET_CLOCK);
     }
-    checks::clock(peers, now)
+    checks::check_clocks(peers, now)
 }
 
-pub(super) fn disk(config: &Config) -> Finding {
-    let path = existing(&config.hub.data_dir);
+pub(super) fn check_disk_space(config: &Config) -> Finding {
+    let path = find_existing_ancestor(&config.hub.data_dir);
     let free = match rustix::fs::statvfs(&path) {
         Ok(disk) => disk.f_bavail.saturating_mul(disk.f_frsize),
         Err(error) => return Finding::fail("disk", format!("{}: {error}", path.display()), "is data_dir right?"),
     };
-    let message = format!("{} free at {}", bytes(free), path.display());
+    let message = format!("{} free at {}", format_byte_size(free), path.display());
     match free {
         0..DISK_FAIL_BYTES => Finding::fail("disk", message, "free disk space: a full disk stops the log"),
         _ if free < DISK_WARN_BYTES => {
@@ -124,8 +125,8 @@ pub(super) fn disk(config: &Config) -> Finding {
     }
 }
 
-pub(super) fn fence(config: &Config) -> Finding {
-    let device = |path: &Path| std::fs::metadata(existing(path)).map(|found| found.dev()).ok();
+pub(super) fn check_fence(config: &Config) -> Finding {
+    let device = |path: &Path| std::fs::metadata(find_existing_ancestor(path)).map(|found| found.dev()).ok();
     let fence = config.hub.fence_dir();
     if device(&fence).is_some() && device(&fence) != device(&config.hub.database_dir()) {
         return Finding::ok("fence", format!("{}, on another file system than the database", fence.display()));
@@ -137,17 +138,17 @@ pub(super) fn fence(config: &Config) -> Finding {
     )
 }
 
-pub(super) fn ports(config: &Config, running: bool) -> Vec<Finding> {
+pub(super) fn check_ports(config: &Config, running: bool) -> Vec<Finding> {
     let mut findings: Vec<Finding> =
-        config.hub.network.listen.iter().map(|address| port("port", *address, running)).collect();
+        config.hub.network.listen.iter().map(|address| check_port("port", *address, running)).collect();
     if findings.is_empty() {
         findings.push(Finding::ok("port", "none: outgoing connections only"));
     }
-    findings.push(port("metrics", config.metrics.listen, running));
+    findings.push(check_port("metrics", config.metrics.listen, running));
     findings
 }
 
-fn port(check: &'static str, address: SocketAddr, running: bool) -> Finding {
+fn check_port(check: &'static str, address: SocketAddr, running: bool) -> Finding {
     match TcpListener::bind(address) {
         Ok(_) if running => Finding::warn(
             check,
@@ -168,6 +169,6 @@ fn port(check: &'static str, address: SocketAddr, running: bool) -> Finding {
 }
 
 /// The path, or its nearest existing ancestor.
-fn existing(path: &Path) -> PathBuf {
+fn find_existing_ancestor(path: &Path) -> PathBuf {
     path.ancestors().find(|ancestor| ancestor.exists()).unwrap_or(Path::new("/")).to_owned()
 }

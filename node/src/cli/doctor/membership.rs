@@ -1,10 +1,10 @@
 //! Checks the consortium id, roster and certificate on disk.
 
 use cresset_crypto::Verifier;
-use cresset_hub::membership::suspensions_on_disk;
+use cresset_hub::membership::load_suspensions;
 use cresset_hub::state::clock::system_clock;
 use cresset_hub::state::data_dir::{DataDir, DataDirError};
-use cresset_hub::text::{clean, time};
+use cresset_hub::text::{escape_untrusted, format_utc_time};
 use cresset_network::resolve::select;
 use cresset_network::transport::spki_digest;
 use cresset_protocol::ids::UnixSeconds;
@@ -17,7 +17,7 @@ use rustls::pki_types::CertificateDer;
 const ENROL: &str = "`cresset enrol request`, then `cresset enrol finish` with the officers' welcome file";
 
 /// Checks the consortium id and the roster on disk, and then this hub's place in that roster.
-pub(super) fn check(data_dir: &DataDir, networks: &[String]) -> Vec<Finding> {
+pub(super) fn check_membership(data_dir: &DataDir, networks: &[String]) -> Vec<Finding> {
     let Ok(consortium) = data_dir.consortium() else {
         return vec![Finding::fail("consortium", "not set", "`cresset init --consortium ID`")];
     };
@@ -25,7 +25,7 @@ pub(super) fn check(data_dir: &DataDir, networks: &[String]) -> Vec<Finding> {
     let mut findings = vec![Finding::ok("consortium", consortium.to_string())];
 
     // All further checks need the roster.
-    let chain = match data_dir.chain(now, &Verifier) {
+    let chain = match data_dir.load_roster_chain(now, &Verifier) {
         Ok(chain) => chain,
         Err(DataDirError::Missing { .. }) => {
             findings.push(Finding::fail("roster", "not enrolled yet", ENROL));
@@ -44,15 +44,15 @@ pub(super) fn check(data_dir: &DataDir, networks: &[String]) -> Vec<Finding> {
     }
 
     let roster = chain.effective();
-    findings.push(standing(data_dir, &roster));
-    findings.extend(reach(data_dir, &roster, networks));
-    findings.extend(suspended(data_dir, &chain, now));
-    findings.extend(stopped(data_dir));
-    findings.extend(certificate(data_dir, &roster));
+    findings.push(check_hub_status(data_dir, &roster));
+    findings.extend(check_reachability(data_dir, &roster, networks));
+    findings.extend(check_suspension(data_dir, &chain, now));
+    findings.extend(check_emergency_stops(data_dir));
+    findings.extend(check_certificate(data_dir, &roster));
     findings
 }
 
-fn standing(home: &DataDir, roster: &VerifiedRoster) -> Finding {
+fn check_hub_status(home: &DataDir, roster: &VerifiedRoster) -> Finding {
     let me = match home.manifest() {
         Ok(manifest) => manifest.value().hub,
         Err(error) => return Finding::fail("membership", error.to_string(), ENROL),
@@ -73,7 +73,7 @@ fn standing(home: &DataDir, roster: &VerifiedRoster) -> Finding {
 }
 
 /// Warns about hubs that this hub cannot dial, because none of their endpoints is on one of its `networks`.
-fn reach(home: &DataDir, roster: &VerifiedRoster, networks: &[String]) -> Option<Finding> {
+fn check_reachability(home: &DataDir, roster: &VerifiedRoster, networks: &[String]) -> Option<Finding> {
     let me = home.manifest().ok()?.value().hub;
     let is_out_of_reach = |hub: &&HubEntry| hub.id != me && select(&hub.endpoints, networks).is_empty();
     let hubs: Vec<&str> = roster.active_hubs().filter(is_out_of_reach).map(|hub| hub.domain.as_str()).collect();
@@ -84,12 +84,16 @@ fn reach(home: &DataDir, roster: &VerifiedRoster, networks: &[String]) -> Option
     })
 }
 
-fn suspended(home: &DataDir, chain: &RosterChain, now: UnixSeconds) -> Option<Finding> {
+fn check_suspension(home: &DataDir, chain: &RosterChain, now: UnixSeconds) -> Option<Finding> {
     let me = home.manifest().ok()?.value().hub;
-    match suspensions_on_disk(home, chain) {
+    match load_suspensions(home, chain) {
         Ok(suspensions) => suspensions.counting(chain.effective().active_hubs().count(), now).get(&me).map(|body| {
-            let message =
-                format!("suspended by `{}` until {}: {}", clean(&body.role), time(body.until.0), clean(&body.reason));
+            let message = format!(
+                "suspended by `{}` until {}: {}",
+                escape_untrusted(&body.role),
+                format_utc_time(body.until.0),
+                escape_untrusted(&body.reason)
+            );
             Finding::fail("suspension", message, "talk to that officer; the suspension ends automatically")
         }),
         Err(error) => Some(Finding::fail("suspension", error.to_string(), "docs/reference/data-directory.md")),
@@ -97,8 +101,8 @@ fn suspended(home: &DataDir, chain: &RosterChain, now: UnixSeconds) -> Option<Fi
 }
 
 /// Reports blocks and stopped releases, which never expire and are easy to forget.
-fn stopped(home: &DataDir) -> Option<Finding> {
-    let brake = match home.brake() {
+fn check_emergency_stops(home: &DataDir) -> Option<Finding> {
+    let brake = match home.operator_restrictions() {
         Ok(brake) => brake,
         Err(error) => return Some(Finding::fail("brake", error.to_string(), "docs/reference/data-directory.md")),
     };
@@ -110,7 +114,7 @@ fn stopped(home: &DataDir) -> Option<Finding> {
     (!messages.is_empty()).then(|| Finding::warn("brake", messages.join("; "), REMEDY))
 }
 
-fn certificate(home: &DataDir, roster: &VerifiedRoster) -> Option<Finding> {
+fn check_certificate(home: &DataDir, roster: &VerifiedRoster) -> Option<Finding> {
     const RENEW: &str = "`cresset renew --certificate-only`, and `cresset enrol finish` with what the officers issue";
     let certificates = match home.certificates() {
         Ok(certificates) => certificates,

@@ -5,12 +5,12 @@ use cresset_misp::connector::{ConnectionTest, ConnectorInfo, ConnectorList};
 use cresset_token::TokenCheck as Finding;
 
 /// Runs the tests through the running hub, which has the network access.
-pub(super) fn check(client: &ControlClient) -> Vec<Finding> {
+pub(super) fn check_misp_servers(client: &ControlClient) -> Vec<Finding> {
     let Ok(list) = client.get::<ConnectorList>("/v1/misp") else { return Vec::new() };
-    list.servers.iter().flat_map(|server| of_server(client, server)).collect()
+    list.servers.iter().flat_map(|server| test_server(client, server)).collect()
 }
 
-fn of_server(client: &ControlClient, server: &ConnectorInfo) -> Vec<Finding> {
+fn test_server(client: &ControlClient, server: &ConnectorInfo) -> Vec<Finding> {
     let path = format!("/v1/misp/{}/test", percent_encode(&server.name));
     let test: ConnectionTest = match client.post(&path, &()) {
         Ok(test) => test,

@@ -4,7 +4,7 @@ use cresset_protocol::diagnostic::Diagnostic;
 use cresset_siem::SiemConfig;
 use cresset_token::TokenCheck as Finding;
 
-pub(super) fn check(config: &SiemConfig) -> Finding {
+pub(super) fn probe_siem(config: &SiemConfig) -> Finding {
     let about = format!("siem `{}`", config.name);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|error| error.to_string());

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use cresset_crypto::Verifier;
 use cresset_hub::lifecycle::renewal::connection_keys::{NamedPublicKey, authentication_keys, tls_keys};
-use cresset_hub::log::log_keys::{held, names};
+use cresset_hub::log::log_keys::{find_signing_periods, names_for_period};
 use cresset_hub::state::clock::system_clock;
 use cresset_hub::state::data_dir::{DataDir, DataDirError, wrapping_key};
 use cresset_protocol::log::manifest::LogManifest;
@@ -23,24 +23,24 @@ const SIGN_SLOW: Duration = Duration::from_millis(500);
 const PROBE: &[u8] = b"cresset doctor: not a message of any protocol";
 
 /// Logs in to the hub's key store, and tries out its keys. Stops early if the login fails or a key is missing.
-pub(super) fn check(config: &Config, data_dir: &DataDir) -> Vec<Finding> {
+pub(super) fn check_token(config: &Config, data_dir: &DataDir) -> Vec<Finding> {
     let (location, mut findings) = match &config.hub.keys {
         KeyStoreConfig::File(file) => (format!("key files in {}", file.directory.display()), Vec::new()),
-        KeyStoreConfig::Pkcs11(token) => (format!("token with {}", token.token), complaints(token)),
+        KeyStoreConfig::Pkcs11(token) => (format!("token with {}", token.token), diagnose_token(token)),
     };
 
     let stores = match KeyStores::open(config, cresset_token::open) {
         Ok(stores) => stores,
         Err(error) => {
-            findings.push(Finding::fail("token", format!("{location}: {error}"), remedy(&error)));
+            findings.push(Finding::fail("token", format!("{location}: {error}"), suggest_remedy(&error)));
             return findings;
         }
     };
-    let keys = stores.joined();
-    findings.push(login(config, &location, keys.pq_custody()));
+    let keys = stores.to_combined_store();
+    findings.push(describe_key_custody(config, &location, keys.pq_custody()));
 
     let Ok(names) = HubKeyNames::standard() else { return findings };
-    let missing = missing(&*keys, &names, data_dir);
+    let missing = list_missing_keys(&*keys, &names, data_dir);
     if !missing.is_empty() {
         let finding = format!("missing or unusable: {}", missing.join(", "));
         let advice = "is this the right token? Before enrolment, `cresset enrol request` makes what is missing";
@@ -53,17 +53,17 @@ pub(super) fn check(config: &Config, data_dir: &DataDir) -> Vec<Finding> {
     if let Ok(wrapped) = keys.wrap(&names.wrapping, PROBE, &[0; 32]) {
         findings.push(Finding::ok("wrapping", cresset_token::wrapping_method(&wrapped)));
     }
-    findings.push(signing(&*keys, &names));
-    findings.push(encryption(data_dir, &*keys, &names));
+    findings.push(check_signing_speed(&*keys, &names));
+    findings.push(check_encryption_keys(data_dir, &*keys, &names));
     if let Some(former) = &stores.former {
-        findings.push(former_token(data_dir, &*stores.current, &**former));
+        findings.push(check_former_token(data_dir, &*stores.current, &**former));
     }
     findings
 }
 
-fn former_token(home: &DataDir, current: &dyn KeyStore, former: &dyn KeyStore) -> Finding {
+fn check_former_token(home: &DataDir, current: &dyn KeyStore, former: &dyn KeyStore) -> Finding {
     const CHECK: &str = "former token";
-    match needed(home, current, former) {
+    match list_former_token_uses(home, current, former) {
         Ok(needed) if needed.is_empty() => {
             Finding::ok(CHECK, "nothing on it is needed: take [former_keys] out of the configuration")
         }
@@ -77,7 +77,7 @@ fn former_token(home: &DataDir, current: &dyn KeyStore, former: &dyn KeyStore) -
 }
 
 /// Lists what the former token is still needed for. Every key on it counts, because the hub destroys keys when they expire.
-fn needed(
+fn list_former_token_uses(
     data_dir: &DataDir,
     current: &dyn KeyStore,
     former: &dyn KeyStore,
@@ -91,13 +91,13 @@ fn needed(
     }
 
     // The roster says which logs this hub has, and so which log keys to look for.
-    let roster = data_dir.chain(system_clock()(), &Verifier).ok().map(|chain| chain.effective());
+    let roster = data_dir.load_roster_chain(system_clock()(), &Verifier).ok().map(|chain| chain.effective());
     let own_id = data_dir.manifest().ok().map(|manifest| manifest.value().hub);
     if let (Some(roster), Some(own_id)) = (&roster, own_id)
         && let Some(hub) = roster.hub(&own_id)
     {
         for log in &hub.logs {
-            if !held(former, log)?.is_empty() {
+            if !find_signing_periods(former, log)?.is_empty() {
                 needed.push("log keys");
                 break;
             }
@@ -114,7 +114,7 @@ fn needed(
 }
 
 /// Problems with the token's PIN, sessions or module. `cresset-pki token doctor` runs the other checks.
-fn complaints(token: &Pkcs11Config) -> Vec<Finding> {
+fn diagnose_token(token: &Pkcs11Config) -> Vec<Finding> {
     let examination = TokenDiagnostics::begin(&token.module, Some(token.token.clone()), token.profile.clone());
     // If the token cannot be examined, opening it fails too, and the caller reports that.
     let findings = examination.and_then(|examination| examination.look()).unwrap_or_default();
@@ -123,7 +123,7 @@ fn complaints(token: &Pkcs11Config) -> Vec<Finding> {
     findings.into_iter().filter(matters).collect()
 }
 
-fn login(config: &Config, location: &str, custody: PqCustody) -> Finding {
+fn describe_key_custody(config: &Config, location: &str, custody: PqCustody) -> Finding {
     match (&config.hub.keys, custody) {
         (KeyStoreConfig::File(_), _) => {
             Finding::warn("token", location, "key files are for tests; a hub's keys belong on a token")
@@ -137,13 +137,13 @@ fn login(config: &Config, location: &str, custody: PqCustody) -> Finding {
     }
 }
 
-fn missing(keys: &dyn KeyStore, names: &HubKeyNames, home: &DataDir) -> Vec<String> {
+fn list_missing_keys(keys: &dyn KeyStore, names: &HubKeyNames, home: &DataDir) -> Vec<String> {
     // Use 32 bytes, because some tokens wrap only key-sized secrets.
     let wrap = keys.wrap(&names.wrapping, PROBE, &[0; 32]).map(|_| ());
     let results = [
-        ("tls", any(tls_keys(keys), &names.tls)),
-        ("auth", any(authentication_keys(keys), &names.authentication)),
-        ("log", log_keys(keys, home)),
+        ("tls", require_any_key(tls_keys(keys), &names.tls)),
+        ("auth", require_any_key(authentication_keys(keys), &names.authentication)),
+        ("log", check_log_keys(keys, home)),
         ("wrap", wrap),
     ];
     let describe_failure = |(name, result): (&str, Result<(), KeyStoreError>)| match result {
@@ -155,32 +155,35 @@ fn missing(keys: &dyn KeyStore, names: &HubKeyNames, home: &DataDir) -> Vec<Stri
 }
 
 /// Checks that a TLS or authentication key exists under at least one of its two names.
-fn any<K>(held: Result<Vec<NamedPublicKey<K>>, KeyStoreError>, standard: &KeyName) -> Result<(), KeyStoreError> {
+fn require_any_key<K>(
+    held: Result<Vec<NamedPublicKey<K>>, KeyStoreError>,
+    standard: &KeyName,
+) -> Result<(), KeyStoreError> {
     if held?.is_empty() { Err(KeyStoreError::NotFound { name: standard.as_str().into() }) } else { Ok(()) }
 }
 
 /// Checks the key pair that currently signs the log, or before enrolment the first pair.
-fn log_keys(keys: &dyn KeyStore, home: &DataDir) -> Result<(), KeyStoreError> {
+fn check_log_keys(keys: &dyn KeyStore, home: &DataDir) -> Result<(), KeyStoreError> {
     let now = system_clock()();
     let manifest = home.manifest().ok();
-    let roster = home.chain(now, &Verifier).ok().map(|chain| chain.effective());
+    let roster = home.load_roster_chain(now, &Verifier).ok().map(|chain| chain.effective());
     let listed = roster.as_ref().zip(manifest.as_ref()).and_then(|(roster, manifest)| {
         let (_, log) = roster.log(&LogManifest::log_id(manifest))?;
         log.keys.iter().position(|period| period.covers(now))
     });
     let Some(manifest) = manifest else { return Ok(()) };
-    let names = names(&manifest.value().origin, listed.unwrap_or(0))?;
+    let names = names_for_period(&manifest.value().origin, listed.unwrap_or(0))?;
     keys.p384(&names.p384)?;
     keys.ml_dsa_65(&names.ml_dsa_65).map(drop)
 }
 
 /// Times a signature over a probe message. Uses the authentication key, because log keys must sign only checkpoints.
-fn signing(keys: &dyn KeyStore, names: &HubKeyNames) -> Finding {
+fn check_signing_speed(keys: &dyn KeyStore, names: &HubKeyNames) -> Finding {
     let held = authentication_keys(keys).unwrap_or_default();
     let name = held.first().map_or(&names.authentication, |(name, _)| name);
     let start = Instant::now();
     if let Err(error) = keys.sign_ml_dsa_65(name, PROBE) {
-        return Finding::fail("signing", error.to_string(), remedy(&error));
+        return Finding::fail("signing", error.to_string(), suggest_remedy(&error));
     }
     let took = start.elapsed();
     let finding = format!("an ML-DSA-65 signature takes {} ms", took.as_millis());
@@ -188,7 +191,7 @@ fn signing(keys: &dyn KeyStore, names: &HubKeyNames) -> Finding {
     if took > SIGN_SLOW { Finding::warn("signing", finding, remedy) } else { Finding::ok("signing", finding) }
 }
 
-fn encryption(home: &DataDir, keys: &dyn KeyStore, names: &HubKeyNames) -> Finding {
+fn check_encryption_keys(home: &DataDir, keys: &dyn KeyStore, names: &HubKeyNames) -> Finding {
     const CHECK: &str = "encryption keys";
     match home.encryption_keys(keys, &names.wrapping) {
         Ok(held) if held.is_empty() => Finding::fail(CHECK, "none yet", "`cresset enrol request` makes the first one"),
@@ -202,7 +205,7 @@ fn encryption(home: &DataDir, keys: &dyn KeyStore, names: &HubKeyNames) -> Findi
     }
 }
 
-fn remedy(error: &KeyStoreError) -> &'static str {
+fn suggest_remedy(error: &KeyStoreError) -> &'static str {
     match error {
         KeyStoreError::PinRefused => "run the command again with the right PIN; this counted as one failed login",
         KeyStoreError::PinLocked => "unlock the PIN with the token's own tools first",

@@ -8,14 +8,14 @@ use cresset_api::{CommandError, Output, Table, files};
 use cresset_cli::FileKind;
 use cresset_hub::lifecycle::enrol::finish::{WelcomePurpose, WelcomeReport, finish};
 use cresset_hub::lifecycle::renewal::desk_client::DeskClient;
-use cresset_hub::lifecycle::renewal::request::certificate;
+use cresset_hub::lifecycle::renewal::request::build_certificate_request;
 use cresset_hub::state::clock::system_clock;
 use cresset_hub::state::data_dir::DataDir;
-use cresset_hub::text::time;
+use cresset_hub::text::format_utc_time;
 use cresset_protocol::membership::packet::{PACKET_BYTES_MAX, Packet};
 use cresset_token::KeyStore;
 
-use super::request::known_consortium;
+use super::request::require_consortium;
 use crate::cli::error::{NodeCommandResult, NodeError};
 use crate::config::Config;
 use crate::{key_stores, storage};
@@ -34,17 +34,17 @@ pub(crate) struct EnrolFinishArguments {
 }
 
 /// Installs the welcome bundle (roster and certificate), from a file or from the issuing service.
-pub(super) fn run(config: &Config, arguments: &EnrolFinishArguments, output: Output) -> NodeCommandResult {
-    let data_dir = DataDir::on(&storage::for_reading(&config.hub)?, &config.hub);
-    known_consortium(&data_dir)?;
+pub(super) fn finish_enrolment(config: &Config, arguments: &EnrolFinishArguments, output: Output) -> NodeCommandResult {
+    let data_dir = DataDir::from_backend(&storage::open_for_reading(&config.hub)?, &config.hub);
+    require_consortium(&data_dir)?;
 
     // Fetching needs the keys. They are kept, so that the token is opened only once.
     let (bundle, keys) = match &arguments.welcome {
-        Some(path) => (read(path)?, None),
+        Some(path) => (read_welcome_file(path)?, None),
         None => {
             let keys = key_stores::open(config)?;
             let address = arguments.desk.as_deref().unwrap_or_default();
-            let bundle = fetch(config, &data_dir, &*keys, address)?;
+            let bundle = fetch_welcome(config, &data_dir, &*keys, address)?;
             (bundle, Some(keys))
         }
     };
@@ -53,11 +53,11 @@ pub(super) fn run(config: &Config, arguments: &EnrolFinishArguments, output: Out
     let hub = ControlClient::new(&config.api.socket);
     match hub.upload::<WelcomeReport>("/v1/welcome", QueryStringBuilder::default(), bundle.clone()) {
         Err(ClientError::Unreachable { .. }) => {}
-        report => return Ok(output.finish(&report?, |report| text(report, RUNNING))?),
+        report => return Ok(output.print_success(&report?, |report| format_report(report, RUNNING))?),
     }
 
     // The hub is not running, so write its files directly.
-    let data_dir = DataDir::on(&storage::for_writing(&config.hub)?, &config.hub);
+    let data_dir = DataDir::from_backend(&storage::open_for_writing(&config.hub)?, &config.hub);
     let keys = match keys {
         Some(keys) => keys,
         None => key_stores::open(config)?,
@@ -65,33 +65,36 @@ pub(super) fn run(config: &Config, arguments: &EnrolFinishArguments, output: Out
     let now = system_clock()();
     let roster = finish(&data_dir, &*keys, &bundle, now, WelcomePurpose::Enrolment)?;
     let report = WelcomeReport::new(&data_dir, &roster, now)?;
-    Ok(output.finish(&report, |report| text(report, STOPPED))?)
+    Ok(output.print_success(&report, |report| format_report(report, STOPPED))?)
 }
 
-fn read(path: &Path) -> Result<Vec<u8>, CommandError> {
+fn read_welcome_file(path: &Path) -> Result<Vec<u8>, CommandError> {
     let bytes = files::read(path, PACKET_BYTES_MAX)?;
     let wanted = FileKind::Welcome;
-    let fits = Packet::has_header(&bytes) || wanted.fits(&bytes);
-    match FileKind::of(&bytes) {
+    let fits = Packet::has_header(&bytes) || wanted.matches_content(&bytes);
+    match FileKind::detect(&bytes) {
         Some(found) if !fits => Err(CommandError::WrongFile { path: path.to_owned(), found, wanted }),
         _ => Ok(bytes),
     }
 }
 
-fn fetch(config: &Config, home: &DataDir, keys: &dyn KeyStore, address: &str) -> Result<Vec<u8>, NodeError> {
+fn fetch_welcome(config: &Config, home: &DataDir, keys: &dyn KeyStore, address: &str) -> Result<Vec<u8>, NodeError> {
     let failed = |source| NodeError::Desk { address: address.to_owned(), source };
     let client = DeskClient::new(address, &config.hub.network).map_err(failed)?;
-    let request = certificate(keys, home.consortium()?, home.manifest()?.value().hub, system_clock()())?;
+    let request = build_certificate_request(keys, home.consortium()?, home.manifest()?.value().hub, system_clock()())?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(NodeError::Runtime)?;
-    runtime.block_on(client.welcome(&request)).map_err(failed)
+    runtime.block_on(client.fetch_welcome(&request)).map_err(failed)
 }
 
-fn text(report: &WelcomeReport, next: &str) -> String {
+fn format_report(report: &WelcomeReport, next: &str) -> String {
     let mut table = Table::new(2);
-    table.row(["consortium", &report.consortium]);
-    table.row(["roster", &format!("version {}, until {}", report.roster_version, time(report.roster_expires))]);
-    table.row(["hubs", &format!("{} active", report.hubs)]);
-    table.row(["recovery", &format!("the roster lists the key {}", report.recovery_key_fingerprint)]);
-    report.warnings.iter().for_each(|warning| table.row(["warning", warning]));
+    table.add_row(["consortium", &report.consortium]);
+    table.add_row([
+        "roster",
+        &format!("version {}, until {}", report.roster_version, format_utc_time(report.roster_expires)),
+    ]);
+    table.add_row(["hubs", &format!("{} active", report.hubs)]);
+    table.add_row(["recovery", &format!("the roster lists the key {}", report.recovery_key_fingerprint)]);
+    report.warnings.iter().for_each(|warning| table.add_row(["warning", warning]));
     format!("Enrolled: roster, keys and certificate fit together.\n{}\n{next}\n", table.render())
 }

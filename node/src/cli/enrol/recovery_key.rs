@@ -23,13 +23,13 @@ struct RecoveryKeyReport {
 
 /// The recovery key for a request, and whether the file at `path` has it. A repeated request keeps the key, because the officers may
 /// approve either request.
-pub(super) fn choose(
+pub(super) fn choose_recovery_key(
     home: &DataDir,
     path: &Path,
     replace: bool,
     now: UnixSeconds,
 ) -> Result<(EncryptionPublicKey, bool), NodeError> {
-    if let Some(key) = listed(home, now)? {
+    if let Some(key) = find_listed_key(home, now)? {
         return if replace { Err(NodeError::RecoveryKeyKept("the roster lists it already")) } else { Ok((key, false)) };
     }
     if replace && path.exists() {
@@ -37,23 +37,23 @@ pub(super) fn choose(
     }
 
     match home.requested_recovery_key()? {
-        Some(key) if !replace && path.exists() => compare(path, &key).map(|()| (key, true)),
+        Some(key) if !replace && path.exists() => verify_recovery_file(path, &key).map(|()| (key, true)),
         Some(key) if !replace => Ok((key, false)),
         _ => Ok((recovery::read_or_create(path).map_err(EnrolError::from)?.public().clone(), true)),
     }
 }
 
 /// `cresset enrol check-recovery-key`.
-pub(super) fn check(config: &Config, path: &Path, output: Output) -> NodeCommandResult {
-    let home = DataDir::on(&storage::for_reading(&config.hub)?, &config.hub);
-    let key = listed(&home, system_clock()())?.ok_or(NodeError::NotEnrolled)?;
-    compare(path, &key)?;
-    Ok(output.finish(&RecoveryKeyReport { fingerprint: fingerprint(&key) }, |report| {
+pub(super) fn check_recovery_key(config: &Config, path: &Path, output: Output) -> NodeCommandResult {
+    let home = DataDir::from_backend(&storage::open_for_reading(&config.hub)?, &config.hub);
+    let key = find_listed_key(&home, system_clock()())?.ok_or(NodeError::NotEnrolled)?;
+    verify_recovery_file(path, &key)?;
+    Ok(output.print_success(&RecoveryKeyReport { fingerprint: fingerprint(&key) }, |report| {
         format!("The file has the recovery key that the roster lists: {}\n", report.fingerprint)
     })?)
 }
 
-fn compare(path: &Path, expected: &EncryptionPublicKey) -> Result<(), NodeError> {
+fn verify_recovery_file(path: &Path, expected: &EncryptionPublicKey) -> Result<(), NodeError> {
     let file = recovery::read(path).map_err(NodeError::UnreadableRecoveryFile)?;
     let found = file.pair.public();
     if found != expected {
@@ -63,8 +63,8 @@ fn compare(path: &Path, expected: &EncryptionPublicKey) -> Result<(), NodeError>
 }
 
 /// The key that the roster lists for this hub; `None` before enrolment.
-fn listed(home: &DataDir, now: UnixSeconds) -> Result<Option<EncryptionPublicKey>, DataDirError> {
-    let roster = match home.chain(now, &Verifier) {
+fn find_listed_key(home: &DataDir, now: UnixSeconds) -> Result<Option<EncryptionPublicKey>, DataDirError> {
+    let roster = match home.load_roster_chain(now, &Verifier) {
         Err(DataDirError::Missing { .. }) => return Ok(None),
         chain => chain?.effective(),
     };

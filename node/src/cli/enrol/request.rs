@@ -7,7 +7,7 @@ use clap::Args;
 use cresset_api::{Output, Table, files};
 use cresset_cli::FileKind;
 use cresset_crypto::Verifier;
-use cresset_hub::lifecycle::enrol::request::{self as requests, EnrolmentParams, country, designation};
+use cresset_hub::lifecycle::enrol::request::{self as requests, EnrolmentParams, designation_evidence, parse_country};
 use cresset_hub::lifecycle::enrol::{EnrolError, recovery};
 use cresset_hub::state::clock::system_clock;
 use cresset_hub::state::data_dir::{DataDir, DataDirError, wrapping_key};
@@ -82,36 +82,40 @@ struct EnrolRequestReport {
 }
 
 /// Creates the hub's keys and its recovery file, and writes the enrolment request for the consortium's officers.
-pub(super) fn run(config: &Config, arguments: &EnrolRequestArguments, output: Output) -> NodeCommandResult {
+pub(super) fn request_enrolment(
+    config: &Config,
+    arguments: &EnrolRequestArguments,
+    output: Output,
+) -> NodeCommandResult {
     let now = system_clock()();
     if let Some(text) = &arguments.consortium {
-        init::create_data_dir(config, &init::consortium(text)?)?;
+        init::create_data_dir(config, &init::parse_consortium_id(text)?)?;
     }
-    let data_dir = DataDir::on(&storage::for_writing(&config.hub)?, &config.hub);
-    let consortium = known_consortium(&data_dir)?;
+    let data_dir = DataDir::from_backend(&storage::open_for_writing(&config.hub)?, &config.hub);
+    let consortium = require_consortium(&data_dir)?;
 
     // Validate all arguments before creating any key.
     Origin::new(&arguments.domain, 1).map_err(EnrolError::from)?;
     let jurisdiction = arguments.jurisdiction.as_ref().unwrap_or(&arguments.country);
-    let jurisdiction = country(jurisdiction)?;
-    let country = country(&arguments.country)?;
-    let designation = designation(&files::read(&arguments.evidence, EVIDENCE_BYTES_MAX)?);
+    let jurisdiction = parse_country(jurisdiction)?;
+    let country = parse_country(&arguments.country)?;
+    let designation = designation_evidence(&files::read(&arguments.evidence, EVIDENCE_BYTES_MAX)?);
     let roster = match &arguments.founding {
         Some(path) => {
-            let bytes = files::read_kind(path, ROSTER_CHAIN_BYTES_MAX, FileKind::Roster)?;
-            Some(current_roster(&consortium, &bytes, now)?)
+            let bytes = files::read_expecting_kind(path, ROSTER_CHAIN_BYTES_MAX, FileKind::Roster)?;
+            Some(verify_roster_file(&consortium, &bytes, now)?)
         }
         None => None,
     };
 
     let keys = open_or_initialise_token(config, &data_dir, arguments.so_pin_file.as_deref())?;
     let (recovery_key, is_in_file) =
-        recovery_key::choose(&data_dir, &arguments.recovery_key_out, arguments.replace_recovery_key, now)?;
+        recovery_key::choose_recovery_key(&data_dir, &arguments.recovery_key_out, arguments.replace_recovery_key, now)?;
 
     let domain = arguments.domain.clone();
     let endpoints = arguments.endpoint.clone();
     let params = EnrolmentParams { country, jurisdiction, domain, endpoints, designation, recovery_key };
-    let (request, checked) = requests::make(&data_dir, &*keys, params, now)?;
+    let (request, checked) = requests::build_enrolment_request(&data_dir, &*keys, params, now)?;
     if let Some(roster) = roster
         && roster.hub(&checked.body().hub).is_none()
     {
@@ -138,7 +142,7 @@ pub(super) fn run(config: &Config, arguments: &EnrolRequestArguments, output: Ou
         recovery_key: is_in_file.then_some(recovery_file),
         recovery_key_fingerprint: recovery::fingerprint(&checked.body().recovery_key),
     };
-    Ok(output.finish(&report, requested)?)
+    Ok(output.print_success(&report, format_report)?)
 }
 
 fn open_or_initialise_token(
@@ -148,7 +152,7 @@ fn open_or_initialise_token(
 ) -> Result<Arc<dyn KeyStore>, NodeError> {
     // A hub that has made a request has its keys somewhere, and an empty token would only hide that they are missing.
     let is_new = matches!(data_dir.manifest(), Err(DataDirError::Missing { .. }));
-    if is_new && let Some(keys) = token::initialise(&config.hub.keys, so_pin_file)? {
+    if is_new && let Some(keys) = token::initialise_token(&config.hub.keys, so_pin_file)? {
         return Ok(keys);
     }
     Ok(key_stores::open(config)?)
@@ -158,37 +162,37 @@ fn open_or_initialise_token(
 fn complete_recovery_file(data_dir: &DataDir, keys: &dyn KeyStore, path: &Path) -> Result<(), NodeError> {
     let encryption_keys = data_dir.encryption_keys(keys, &wrapping_key()?)?;
     let software_keys = data_dir.software_keys().snapshot(system_clock()())?;
-    recovery::complete(path, &encryption_keys, &data_dir.manifest()?, software_keys.as_ref())
+    recovery::append_missing_parts(path, &encryption_keys, &data_dir.manifest()?, software_keys.as_ref())
         .map_err(EnrolError::from)?;
     Ok(())
 }
 
-pub(super) fn known_consortium(home: &DataDir) -> Result<ConsortiumId, NodeError> {
+pub(super) fn require_consortium(home: &DataDir) -> Result<ConsortiumId, NodeError> {
     home.consortium().map_err(|error| match error {
         DataDirError::Missing { .. } => NodeError::NotInitialised,
         error => error.into(),
     })
 }
 
-fn current_roster(id: &ConsortiumId, bytes: &[u8], now: UnixSeconds) -> Result<Arc<VerifiedRoster>, EnrolError> {
+fn verify_roster_file(id: &ConsortiumId, bytes: &[u8], now: UnixSeconds) -> Result<Arc<VerifiedRoster>, EnrolError> {
     Ok(RosterChain::verify_file(id, &RosterFile::from_bytes(bytes)?, now, &Verifier)?.effective())
 }
 
-fn requested(report: &EnrolRequestReport) -> String {
+fn format_report(report: &EnrolRequestReport) -> String {
     let mut table = Table::new(2);
-    table.row(["request", &report.request]);
-    table.row(["digest", &report.digest]);
-    table.row(["country", &cresset_cli::country::describe(&report.country)]);
-    table.row(["hub id", &report.hub]);
-    table.row(["log", &format!("{} ({})", report.log, report.log_id)]);
-    table.row(["consortium", &report.consortium]);
+    table.add_row(["request", &report.request]);
+    table.add_row(["digest", &report.digest]);
+    table.add_row(["country", &cresset_cli::country::describe(&report.country)]);
+    table.add_row(["hub id", &report.hub]);
+    table.add_row(["log", &format!("{} ({})", report.log, report.log_id)]);
+    table.add_row(["consortium", &report.consortium]);
 
     let recovery = match &report.recovery_key {
         Some(path) => format!("{path}: take it offline now, in two places; this hub does not need it"),
         None => "unchanged: keep the file of the earlier request".to_owned(),
     };
-    table.row(["recovery key", &recovery]);
-    table.row(["its fingerprint", &report.recovery_key_fingerprint]);
+    table.add_row(["recovery key", &recovery]);
+    table.add_row(["its fingerprint", &report.recovery_key_fingerprint]);
 
     format!(
         "Enrolment request of {}, valid for 14 days.\n{}\nNext: send the request to the officers, and tell them the digest \

@@ -14,7 +14,7 @@ use crate::cli::error::NodeError;
 
 /// Gives an empty token the configured label and PIN, and opens it. `None` if a token has the label already, none is empty, or
 /// nobody can supply the SO PIN; opening the key store then reports what is wrong.
-pub(super) fn initialise(
+pub(super) fn initialise_token(
     config: &KeyStoreConfig,
     so_pin_file: Option<&Path>,
 ) -> Result<Option<Arc<dyn KeyStore>>, NodeError> {
@@ -31,14 +31,14 @@ pub(super) fn initialise(
 
     eprintln!("No token has the label `{label}`: initialising an empty one.");
     let so_source = so_pin_file.map_or(PinSource::Prompt(PromptSource {}), PinSource::file);
-    let so_pin = new_pin(&so_source, "the token's security officer (new)")?;
-    let user_pin = new_pin(&config.pin, "the token's user (new)")?;
+    let so_pin = read_new_pin(&so_source, "the token's security officer (new)")?;
+    let user_pin = read_new_pin(&config.pin, "the token's user (new)")?;
     init_token(&InitToken { module: &config.module, slot: None, label, so_pin: &so_pin, user_pin: &user_pin })?;
     Ok(Some(Arc::new(Pkcs11KeyStore::open(config, user_pin)?)))
 }
 
 /// A typed PIN is asked for twice: a typing error would lock its owner out.
-fn new_pin(source: &PinSource, whose: &str) -> Result<Pin, NodeError> {
+fn read_new_pin(source: &PinSource, whose: &str) -> Result<Pin, NodeError> {
     let read = |whose: &str| source.read(whose).map_err(KeyStoreError::from);
     let pin = read(whose)?;
     if matches!(source, PinSource::Prompt(_)) && !pin.is_same_as(&read(&format!("{whose}, again"))?) {

@@ -39,7 +39,7 @@ pub(super) async fn serve(
     role: &watch::Sender<ProcessRole>,
     signals: &mut Signals,
 ) -> Result<Option<Config>, NodeError> {
-    let postgres = storage::selected(&config.hub)?.ok_or(StorageError::NoGateway)?;
+    let postgres = storage::select_postgres(&config.hub)?.ok_or(StorageError::NoGateway)?;
     if config.national.listen.is_none() {
         return Err(StorageError::NoGateway.into());
     }
@@ -47,13 +47,13 @@ pub(super) async fn serve(
     // Opening waits for the database, so a signal must be able to interrupt it.
     let factory = ReplicaViewFactory { config: config.clone(), postgres, keys };
     let (view, routes) = tokio::select! {
-        opened = factory.open_first() => opened?,
-        next = signals.next(config, "localhost") => return Ok(next),
+        opened = factory.open_with_retry() => opened?,
+        next = signals.wait_for_stop_or_reload(config, "localhost") => return Ok(next),
     };
 
     let hub = view.features.context.hub.clone();
     let domain = hub.domain().unwrap_or_default();
-    let folder = view.national(config);
+    let folder = view.national_directory(config);
     let listener =
         Listener::open(&config.national, folder.clone(), &domain, hub.now())?.ok_or(StorageError::NoGateway)?;
     let console = cresset_console::server::bind(&config.console, folder, &domain, hub.now())?;
@@ -68,7 +68,7 @@ pub(super) async fn serve(
 
     // Only the writer handles sessions and operator actions. A plain-HTTP console is local, and is not forwarded.
     if let Some(console) = console
-        && !config.console.is_plain()
+        && !config.console.is_plain_http()
     {
         let writer = WriterClient::new(&view.features.context.storage, CONSOLE);
         servers.spawn_boxed(console.serve(forwarding::forward_all(writer), handle.clone()));
@@ -76,8 +76,8 @@ pub(super) async fn serve(
 
     notify("READY=1");
     let next = tokio::select! {
-        next = signals.next(config, &domain) => Ok(next),
-        never = factory.follow(view, &routes, role) => match never {},
+        next = signals.wait_for_stop_or_reload(config, &domain) => Ok(next),
+        never = factory.keep_current(view, &routes, role) => match never {},
         _ = servers.join_next() => Err(NodeError::Runtime(std::io::Error::other("a server task stopped unexpectedly"))),
     };
 
@@ -101,7 +101,7 @@ struct ReplicaViewFactory {
 
 impl ReplicaViewFactory {
     /// Retries while the database is unavailable or no writer has run yet. Other errors are returned.
-    async fn open_first(&self) -> Result<(Arc<ReplicaView>, Router), NodeError> {
+    async fn open_with_retry(&self) -> Result<(Arc<ReplicaView>, Router), NodeError> {
         loop {
             match self.open().await {
                 Err(NodeError::Replica(error)) if error.is_transient() => {
@@ -114,7 +114,7 @@ impl ReplicaViewFactory {
     }
 
     /// Keeps the view current, and reopens it after a roster change. The old view is served meanwhile, up to the lag limit.
-    async fn follow(
+    async fn keep_current(
         &self,
         mut view: Arc<ReplicaView>,
         routes: &watch::Sender<Router>,
@@ -122,7 +122,7 @@ impl ReplicaViewFactory {
     ) -> Infallible {
         loop {
             role.send_replace(ProcessRole::Gateway(view.clone()));
-            view.follow().await;
+            view.refresh_until_outdated().await;
 
             // The roster or the keys have changed. Retry until a new view opens, and then switch to its routes.
             view = loop {
@@ -132,7 +132,7 @@ impl ReplicaViewFactory {
                         break next;
                     }
                     Err(error) => {
-                        tracing::error!(error = error.with_causes(), "cannot load the changed roster or keys")
+                        tracing::error!(error = error.format_with_causes(), "cannot load the changed roster or keys")
                     }
                 }
                 tokio::time::sleep(RETRY_PERIOD).await;
@@ -146,7 +146,7 @@ impl ReplicaViewFactory {
             let view = Arc::new(ReplicaView::open(&config, &postgres, keys)?);
             let features = &view.features;
             let routes = features.router(config.national.oidc.as_ref().map(TokenVerifier::open).transpose()?);
-            let scopes = RouteScopes::of(&Features::describe());
+            let scopes = RouteScopes::from_openapi(&Features::describe_api());
             let writer = WriterClient::new(&features.context.storage, NATIONAL);
             let routes = forwarding::forward_writes(routes, scopes, &features.all, view.clone(), writer);
             Ok((view, routes))

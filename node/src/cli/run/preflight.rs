@@ -10,20 +10,20 @@ use crate::cli::error::NodeError;
 use crate::config::{Config, ConfigError};
 
 /// Reads the files that a start reads. It opens no token, binds no address and writes nothing, so it can run beside the hub.
-pub(in crate::cli) fn check(config: &Config) -> Result<(), NodeError> {
+pub(in crate::cli) fn check_startable(config: &Config) -> Result<(), NodeError> {
     for keys in std::iter::once(&config.hub.keys).chain(&config.hub.former_keys) {
         cresset_token::check_secret_outside(keys, &config.hub.data_dir)?;
     }
-    config.detectors()?;
-    config.checks()?;
-    config.timestamp_authority()?;
+    config.load_detectors()?;
+    config.load_quality_checks()?;
+    config.build_timestamp_client()?;
     config.hub.network.routing().map_err(ConfigError::from)?;
     check_addresses(config)?;
     config.check_same_provider()?;
     config.national.oidc.as_ref().map(TokenVerifier::open).transpose()?;
     config.national.taxonomies.as_deref().map(MispGateway::check_taxonomies).transpose()?;
-    cresset_console::server::check(&config.console)?;
-    Ok(Listener::check(&config.national)?)
+    cresset_console::server::check_config(&config.console)?;
+    Ok(Listener::check_config(&config.national)?)
 }
 
 fn check_addresses(config: &Config) -> Result<(), ConfigError> {

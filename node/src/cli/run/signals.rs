@@ -32,16 +32,16 @@ impl Signals {
     }
 
     /// Waits for a reason to stop the node. Returns the configuration to start it with again, or `None` to exit.
-    pub(super) async fn next(&mut self, current: &Config, domain: &str) -> Option<Config> {
+    pub(super) async fn wait_for_stop_or_reload(&mut self, current: &Config, domain: &str) -> Option<Config> {
         loop {
             tokio::select! {
                 _ = self.terminate.recv() => return None,
                 _ = self.interrupt.recv() => return None,
                 _ = self.hangup.recv() => {}
             }
-            match reread(&self.config_file, current, domain) {
+            match reload_config(&self.config_file, current, domain) {
                 Ok(config) => return Some(config),
-                Err(error) => tracing::error!(error = error.with_causes(), "the configuration was not reloaded"),
+                Err(error) => tracing::error!(error = error.format_with_causes(), "the configuration was not reloaded"),
             }
         }
     }
@@ -49,7 +49,7 @@ impl Signals {
 
 /// Validates the new configuration and its files before stopping the node. Falling back to the previous configuration would not
 /// help if both use a broken file, such as a half-renewed certificate.
-fn reread(file: &Path, current: &Config, domain: &str) -> Result<Config, NodeError> {
+fn reload_config(file: &Path, current: &Config, domain: &str) -> Result<Config, NodeError> {
     let config = Config::load(file)?;
     let fixed_settings = |Config { hub, .. }: &Config| {
         (hub.data_dir.clone(), hub.fence_dir(), hub.storage.backend, hub.keys.clone(), hub.former_keys.clone())
@@ -57,13 +57,13 @@ fn reread(file: &Path, current: &Config, domain: &str) -> Result<Config, NodeErr
     if fixed_settings(&config) != fixed_settings(current) {
         return Err(NodeError::NeedsRestart);
     }
-    preflight::check(&config)?;
+    preflight::check_startable(&config)?;
 
     let is_api_self_signed = config.national.listen.is_some() && config.national.certificate.is_none();
     let console = &config.console;
-    let is_console_self_signed = console.listen.is_some() && !console.is_plain() && console.certificate.is_none();
+    let is_console_self_signed = console.listen.is_some() && !console.is_plain_http() && console.certificate.is_none();
     // A self-signed certificate stored in PostgreSQL needs no check, because nobody edits it.
-    if storage::selected(&config.hub)?.is_none() && (is_api_self_signed || is_console_self_signed) {
+    if storage::select_postgres(&config.hub)?.is_none() && (is_api_self_signed || is_console_self_signed) {
         // Test on another address, because the running node is still bound to the configured one.
         let probe =
             GatewayConfig { listen: Some(SocketAddr::from((Ipv4Addr::LOCALHOST, 0))), ..GatewayConfig::default() };

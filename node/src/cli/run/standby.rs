@@ -34,13 +34,13 @@ pub(super) enum StandbyCause {
 }
 
 /// Returns the back end once this process may write to it. The embedded one is returned at once.
-pub(super) async fn wait(
+pub(super) async fn wait_for_lease(
     config: &HubConfig,
     control: &UnixListener,
     role: &watch::Sender<ProcessRole>,
     cause: StandbyCause,
 ) -> Result<StorageBackend, NodeError> {
-    let Some(postgres) = storage::selected(config)? else { return Ok(StorageBackend::Embedded) };
+    let Some(postgres) = storage::select_postgres(config)? else { return Ok(StorageBackend::Embedded) };
 
     // While this process is a standby, it answers control requests with an error. That ends when this function
     // returns.
@@ -55,7 +55,7 @@ pub(super) async fn wait(
         let attempt = {
             let postgres = postgres.clone();
             let config = config.clone();
-            cresset_tasks::spawn_blocking(move || attempt(&postgres, &config, is_verified))
+            cresset_tasks::spawn_blocking(move || try_become_writer(&postgres, &config, is_verified))
         };
         let fault = match attempt.await.map_err(|error| NodeError::Runtime(error.into()))? {
             Ok(Some(backend)) => {
@@ -104,7 +104,7 @@ fn report_standby_state(config: &HubConfig, fault: Option<&Problem>) {
 }
 
 /// Waits until the lease is lost, and returns why. The embedded back end has none to lose.
-pub(super) async fn lease_lost(backend: &StorageBackend) -> String {
+pub(super) async fn wait_for_lease_loss(backend: &StorageBackend) -> String {
     let Some(lease) = backend.lease() else { return std::future::pending().await };
     loop {
         if let Some(reason) = lease.lost() {
@@ -114,15 +114,19 @@ pub(super) async fn lease_lost(backend: &StorageBackend) -> String {
     }
 }
 
-fn attempt(postgres: &Postgres, config: &HubConfig, is_verified: bool) -> Result<Option<StorageBackend>, StorageError> {
-    match storage::try_acquire(postgres, config)? {
+fn try_become_writer(
+    postgres: &Postgres,
+    config: &HubConfig,
+    is_verified: bool,
+) -> Result<Option<StorageBackend>, StorageError> {
+    match storage::try_acquire_writer(postgres, config)? {
         Some(backend) if !files::has_hub(config, &backend)? => Err(StorageError::NoHub),
         // Verify the standby's setup now, rather than failing during a failover.
         None if !is_verified => {
-            let database = storage::for_reading(config)?;
+            let database = storage::open_for_reading(config)?;
             files::require_same_hub(config, &database)?;
-            if database.files().is_some() {
-                files::mark(config)?;
+            if database.postgres_files().is_some() {
+                files::write_marker(config)?;
             }
             Ok(None)
         }
@@ -137,12 +141,12 @@ fn refuse_requests(
     stop: CancellationToken,
 ) -> Result<impl Future<Output = std::io::Result<()>> + Send + use<>, NodeError> {
     let socket = control.as_fd().try_clone_to_owned().and_then(|socket| UnixListener::from_std(socket.into()));
-    let routes = Router::new().fallback(refusal).with_state(role);
+    let routes = Router::new().fallback(respond_as_standby).with_state(role);
     let server = axum::serve(socket.map_err(NodeError::Runtime)?, routes);
     Ok(server.with_graceful_shutdown(stop.cancelled_owned()).into_future())
 }
 
-async fn refusal(State(role): State<watch::Receiver<ProcessRole>>) -> (StatusCode, Json<ApiErrorBody>) {
+async fn respond_as_standby(State(role): State<watch::Receiver<ProcessRole>>) -> (StatusCode, Json<ApiErrorBody>) {
     let current = role.borrow().clone();
     let (reason, hint) = match &current {
         ProcessRole::Standby { fault: Some(fault) } => {

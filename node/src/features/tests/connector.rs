@@ -104,7 +104,7 @@ fn routes(content: Shared) -> Router {
         }
         content.taken.push(event.clone());
         let uuid = event["Event"]["uuid"].as_str().unwrap().to_owned();
-        match misp::add(event["Event"].clone(), content.role) {
+        match misp::add_event(event["Event"].clone(), content.role) {
             Ok(stored) => drop(content.events.insert(uuid, json!({ "Event": stored }).to_string())),
             Err(errors) => return (StatusCode::FORBIDDEN, Json(json!({ "errors": errors }))).into_response(),
         }
@@ -121,7 +121,7 @@ fn routes(content: Shared) -> Router {
         let event = content.events.get_mut(&path[0].1).unwrap();
         let mut held: Value = serde_json::from_str(event).unwrap();
         if !keeps_all {
-            misp::edit(&mut held["Event"], &given["Event"], role);
+            misp::apply_edit(&mut held["Event"], &given["Event"], role);
         }
         *event = held.to_string();
         Json(held).into_response()
@@ -428,7 +428,7 @@ async fn a_feed_is_published_as_its_labels_allow() {
     let expected = [(uuid(1), "published".to_owned()), (uuid(2), "refused".to_owned())].into();
     assert_eq!(bench.exchange(SyncDirection::Pull).await, expected);
     assert_eq!(bench.connector.sync(SyncDirection::Push).await.error.as_deref(), Some("cannot push to a feed"));
-    assert_eq!(bench.connector.test().await.version, "a feed of 2 events");
+    assert_eq!(bench.connector.test_connection().await.version, "a feed of 2 events");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -531,10 +531,10 @@ async fn what_was_on_hold_for_too_long_is_published_anew() {
     let on_hold = |number| (uuid(number), "on-hold".to_owned());
     assert_eq!(bench.exchange(SyncDirection::Pull).await, [on_hold(1), on_hold(2)].into());
     let (number, held) = hold::list(&services.publisher).unwrap().remove(0);
-    hold::undo(&services.publisher, number).unwrap();
+    hold::cancel(&services.publisher, number).unwrap();
     let kept = if held.objects[0].0.hyphenated() == uuid(1) { 2 } else { 1 };
     bench.alone.pass(4_000);
-    hold::pass(&services.publisher).unwrap();
+    hold::release_due(&services.publisher).unwrap();
     assert_eq!(bench.exchange(SyncDirection::Pull).await, [on_hold(kept)].into());
 }
 

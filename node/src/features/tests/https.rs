@@ -49,7 +49,7 @@ use crate::config::Config;
 use crate::features::Features;
 use crate::startup::fixture::TestNode;
 
-static DESCRIPTION: LazyLock<OpenApi> = LazyLock::new(Features::describe);
+static DESCRIPTION: LazyLock<OpenApi> = LazyLock::new(Features::describe_api);
 
 const OPERATOR: Operator = Operator { uid: Some(1_001) };
 const LAYERED: &str = "5f1c2d8e-0d3c-4a3d-9f5e-000000000001";
@@ -155,7 +155,7 @@ impl Bench {
 
     fn order(&self, order: AccountRequest) -> AccountList {
         let hub = HubInfo::new(&self.alone.node.services.log);
-        AccountAdmin::new(self.accounts.clone(), hub).apply(OPERATOR.uid.unwrap(), order).unwrap()
+        AccountAdmin::new(self.accounts.clone(), hub).apply_request(OPERATOR.uid.unwrap(), order).unwrap()
     }
 
     async fn publish(&self, event: Value) {

@@ -60,7 +60,7 @@ fn the_file_of_another_implementation_gives_the_values_of_the_vector() {
         }));
     }
     let share = TransferShare::decode(&unhex(&string("/record/share"))).unwrap();
-    let audit = TransferAudit::open(&unhex(&string("/record/audit")), &share).unwrap();
+    let audit = TransferAudit::decode_and_verify(&unhex(&string("/record/audit")), &share).unwrap();
     let new = Withdrawal::new(ObjectUuid([9; 16]), ObjectVersion(3), WithdrawReason::PersonalData);
     let repeated = Withdrawal::new(ObjectUuid([10; 16]), ObjectVersion(1), WithdrawReason::Error);
     assert_eq!((&audit.items[2], &transfer.withdrawals), (&TransferItem::Withdrawal(new), &vec![repeated, new]));
@@ -70,7 +70,7 @@ fn the_file_of_another_implementation_gives_the_values_of_the_vector() {
     let manifest = minicbor::Decoder::new(&plaintext).bytes().unwrap();
     assert_eq!([transfer.digest, share.manifest], [domain::TRANSFER.digest(&[&[2], manifest]); 2]);
     let roster = transfer.chain.current();
-    let partners = Partners::of_chain(&transfer.chain).unwrap();
+    let partners = Partners::from_chain(&transfer.chain).unwrap();
     assert_eq!(partners.append_to(&codec::encode(roster.body())).unwrap(), roster.signed().body);
 
     let rosters: Vec<String> = transfer.chain.iter().map(|roster| hex(codec::encode(roster.signed()))).collect();
@@ -78,8 +78,8 @@ fn the_file_of_another_implementation_gives_the_values_of_the_vector() {
         "signed_rosters": rosters,
         "partners": hex(codec::encode(&partners.all())),
         "receiver": {
-            "seed": hex(key.pair.to_secret_bytes().as_slice()), "key_file": key.public().to_text(),
-            "fingerprint": key.public().fingerprint().to_string(),
+            "seed": hex(key.pair.to_secret_bytes().as_slice()), "key_file": key.public_key().to_text(),
+            "fingerprint": key.public_key().fingerprint().to_string(),
         },
         "manifest": hex(manifest),
         "record": { "share": hex(share.to_bytes()), "audit": hex(audit.to_bytes()), "root": hex(audit.root().unwrap()) },

@@ -20,16 +20,16 @@ impl Hub {
     }
 
     /// Keeps new evidence.
-    pub(super) fn convict(&mut self, at: TreeSize, share: EvidenceShare) {
-        self.report(HubObservation::Convicted { log: HubNo::of_log(&share.log), at });
+    pub(super) fn store_evidence(&mut self, at: TreeSize, share: EvidenceShare) {
+        self.report(HubObservation::Convicted { log: HubNo::from_log_id(&share.log), at });
         self.disk.evidence.push(share);
     }
 
     /// Writes an EVIDENCE leaf, unless the log has it or it is on its way.
-    pub(super) fn testify(&mut self, environment: &SimEnvironment, share: EvidenceShare) {
+    pub(super) fn append_evidence(&mut self, environment: &SimEnvironment, share: EvidenceShare) {
         let share = PublicShare::Evidence(Box::new(share));
-        if !self.says(environment, &share.to_bytes()) {
-            let entry = public_entry(self.no, self.wall(), &share, Binding([0; 32]), &mut self.random);
+        if !self.has_evidence_leaf(environment, &share.to_bytes()) {
+            let entry = public_entry(self.no, self.wall_clock(), &share, Binding([0; 32]), &mut self.random);
             self.with_writer(environment, WriterInstance::Node, |writer, context, actions| {
                 writer.append(context, vec![entry], true, None, actions);
             });
@@ -37,19 +37,19 @@ impl Hub {
     }
 
     /// Answers a peer that looks for the leaf in which two histories part.
-    pub(super) fn show_path(&mut self, environment: &SimEnvironment, to: HubNo, request: &PathRequest) {
-        let shelf = self.shelf(environment);
-        let path = shelf.volume(&request.log.log()).and_then(|volume| {
-            let root = environment.released(request.log).root(volume.branch(), request.size.0);
+    pub(super) fn serve_path(&mut self, environment: &SimEnvironment, to: HubNo, request: &PathRequest) {
+        let shelf = self.stored_logs(environment);
+        let path = shelf.find_log(&request.log.log()).and_then(|volume| {
+            let root = environment.read_archive(request.log).root(volume.branch(), request.size.0);
             let same = root == Some(request.root);
             same.then(|| LeafPath::of(&volume, request.index, request.size).ok())?
         });
         self.send(environment, to, SimMessage::Path(Box::new((request.log, request.index, path))));
     }
 
-    fn says(&self, environment: &SimEnvironment, share: &[u8]) -> bool {
+    fn has_evidence_leaf(&self, environment: &SimEnvironment, share: &[u8]) -> bool {
         let own = self.disk.own.read();
-        let archive = environment.released(self.no);
+        let archive = environment.read_archive(self.no);
         let waiting = own.pending.iter().map(|pending| &pending.entries);
         let waiting =
             waiting.chain(own.queue.values().map(|queued| &queued.entries)).flat_map(|entries| entries.iter());

@@ -29,15 +29,19 @@ impl Hub {
         let peer = from.id();
         match body {
             SimMessage::Gossip(message) => {
-                if self.card.is_new(from, &message) {
-                    self.sync(environment, message.input(from, &environment.directory), Some(&message));
+                if self.card.mark_seen(from, &message) {
+                    self.step_sync_engine(
+                        environment,
+                        message.to_sync_input(from, &environment.directory),
+                        Some(&message),
+                    );
                 }
             }
 
             // Comparing the heads of all logs, and fetching the signed notes of those that differ.
             SimMessage::AskHeads(digest) => {
-                if !self.withholds() {
-                    let answer = self.holdings.answer(&digest);
+                if !self.is_withholding() {
+                    let answer = self.holdings.compare(&digest);
                     self.send(environment, from, SimMessage::Heads(Box::new(answer)));
                 }
             }
@@ -47,58 +51,75 @@ impl Hub {
                     self.send(environment, from, SimMessage::AskHeads(Box::new(question)));
                 }
                 if !follow_up.news.is_empty() {
-                    self.sync(environment, SyncEngineInput::Heads { from: peer, heads: follow_up.news }, None);
+                    self.step_sync_engine(
+                        environment,
+                        SyncEngineInput::Heads { from: peer, heads: follow_up.news },
+                        None,
+                    );
                 }
             }
             SimMessage::AskNotes(wanted) => {
-                let notes = wanted.iter().filter_map(|wanted| self.wanted_note(environment, wanted)).collect();
+                let notes = wanted.iter().filter_map(|wanted| self.find_wanted_note(environment, wanted)).collect();
                 self.send(environment, from, SimMessage::Notes(notes));
             }
             SimMessage::Notes(notes) => {
                 let notes = notes.iter().map(|(log, head)| (log.log(), head.note.clone())).collect();
-                self.sync(environment, SyncEngineInput::Notes { from: peer, notes }, None);
+                self.step_sync_engine(environment, SyncEngineInput::Notes { from: peer, notes }, None);
             }
 
             // Finding the leaf at which a forked log diverges.
-            SimMessage::AskPath(request) if !self.withholds() => self.show_path(environment, from, &request),
+            SimMessage::AskPath(request) if !self.is_withholding() => self.serve_path(environment, from, &request),
             SimMessage::AskPath(_) => {}
             SimMessage::Path(answer) => {
                 let (log, index, path) = *answer;
-                self.sync(environment, SyncEngineInput::Path { from: peer, log: log.log(), index, path }, None);
+                self.step_sync_engine(
+                    environment,
+                    SyncEngineInput::Path { from: peer, log: log.log(), index, path },
+                    None,
+                );
             }
 
             // The start-up check: before it signs, a hub asks how much of its own log the peers hold.
             SimMessage::AskCheckpoint => {
                 let mirror = self.disk.mirrors[from.index()];
-                let size = self.liar.as_ref().map_or(mirror.head, |liar| liar.told_of_others(mirror.head));
-                let head = environment.released(from).head(mirror.branch, size);
+                let size = self.liar.as_ref().map_or(mirror.head, |liar| liar.claimed_mirror_size(mirror.head));
+                let head = environment.read_archive(from).head(mirror.branch, size);
                 self.send(environment, from, SimMessage::Checkpoint(head));
             }
-            SimMessage::Checkpoint(Some(head)) => self.own_head(environment, peer, head.signed.clone()),
+            SimMessage::Checkpoint(Some(head)) => self.handle_own_head(environment, peer, head.signed.clone()),
             SimMessage::Checkpoint(None) => {
-                self.tell_writers(environment, &WriterInput::PeerHead { hub: peer, view: PeerHeadReport::Nothing });
+                self.notify_writers(environment, &WriterInput::PeerHead { hub: peer, view: PeerHeadReport::Nothing });
             }
 
             // Fetching entries. A hub fetches its own log only to recover it.
-            SimMessage::AskEntries(request) => self.serve(environment, from, &request),
+            SimMessage::AskEntries(request) => self.serve_entries(environment, from, &request),
             SimMessage::Package(package) => {
                 let (log, bytes) = *package;
                 if log == self.no {
-                    self.pulled(&bytes);
+                    self.handle_recovery_package(&bytes);
                 } else {
-                    self.sync(environment, SyncEngineInput::Package { from: peer, log: log.log(), bytes }, None);
+                    self.step_sync_engine(
+                        environment,
+                        SyncEngineInput::Package { from: peer, log: log.log(), bytes },
+                        None,
+                    );
                 }
             }
-            SimMessage::EntriesEnd(log) if log == self.no => self.pull_ended(environment, from),
+            SimMessage::EntriesEnd(log) if log == self.no => self.handle_recovery_response_end(environment, from),
             SimMessage::EntriesEnd(log) => {
-                self.sync(environment, SyncEngineInput::FetchEnded { from: peer, log: log.log() }, None)
+                self.step_sync_engine(environment, SyncEngineInput::FetchEnded { from: peer, log: log.log() }, None)
             }
         }
     }
 
     /// Steps the engine and does what it says. `gossip` is the message that an announcement came in.
-    pub(super) fn sync(&mut self, environment: &SimEnvironment, input: SyncEngineInput, gossip: Option<&Arc<Gossip>>) {
-        let now = self.wall();
+    pub(super) fn step_sync_engine(
+        &mut self,
+        environment: &SimEnvironment,
+        input: SyncEngineInput,
+        gossip: Option<&Arc<Gossip>>,
+    ) {
+        let now = self.wall_clock();
         let Some(node) = &mut self.node else { return };
         let stored_logs = StoredLogsView::new(environment, self.no, &self.disk);
 
@@ -112,40 +133,40 @@ impl Hub {
                 // Only gossip that the engine has accepted is forwarded.
                 SyncEngineOutput::Report { verdict: GossipVerdict::Accept, from, .. } => {
                     if let Some(message) = gossip {
-                        self.gossip(environment, Some(HubNo::of_hub(&from)), message);
+                        self.gossip(environment, Some(HubNo::from_hub_id(&from)), message);
                     }
                 }
                 SyncEngineOutput::Report { .. } => {}
                 SyncEngineOutput::AskHeads(peer) => {
-                    self.ask_checkpoint(environment, HubNo::of_hub(&peer));
-                    let question = self.holdings.question();
-                    self.send(environment, HubNo::of_hub(&peer), SimMessage::AskHeads(Box::new(question)));
+                    self.ask_checkpoint(environment, HubNo::from_hub_id(&peer));
+                    let question = self.holdings.digest();
+                    self.send(environment, HubNo::from_hub_id(&peer), SimMessage::AskHeads(Box::new(question)));
                 }
                 SyncEngineOutput::AskNotes { peer, wanted } => {
-                    self.send(environment, HubNo::of_hub(&peer), SimMessage::AskNotes(wanted.into()));
+                    self.send(environment, HubNo::from_hub_id(&peer), SimMessage::AskNotes(wanted.into()));
                 }
                 SyncEngineOutput::Fetch { peer, log, from, to, head } => {
-                    let request = EntriesRequest { log: HubNo::of_log(&log), from, to, head };
-                    self.send(environment, HubNo::of_hub(&peer), SimMessage::AskEntries(Box::new(request)));
+                    let request = EntriesRequest { log: HubNo::from_log_id(&log), from, to, head };
+                    self.send(environment, HubNo::from_hub_id(&peer), SimMessage::AskEntries(Box::new(request)));
                 }
-                SyncEngineOutput::Commit(commit) => self.commit(environment, &commit),
-                SyncEngineOutput::OwnHead { from, head, .. } => self.own_head(environment, from, *head),
+                SyncEngineOutput::Commit(commit) => self.commit_to_mirror(environment, &commit),
+                SyncEngineOutput::OwnHead { from, head, .. } => self.handle_own_head(environment, from, *head),
                 SyncEngineOutput::Misbehaviour { peer, what } => {
-                    self.report(HubObservation::Accused { peer: HubNo::of_hub(&peer), what });
+                    self.report(HubObservation::Accused { peer: HubNo::from_hub_id(&peer), what });
                 }
                 SyncEngineOutput::AskPath { peer, log, index, size, root } => {
-                    let request = PathRequest { log: HubNo::of_log(&log), index, size, root };
-                    self.send(environment, HubNo::of_hub(&peer), SimMessage::AskPath(Box::new(request)));
+                    let request = PathRequest { log: HubNo::from_log_id(&log), index, size, root };
+                    self.send(environment, HubNo::from_hub_id(&peer), SimMessage::AskPath(Box::new(request)));
                 }
-                SyncEngineOutput::Convicted { at, evidence } => self.convict(at, *evidence),
-                SyncEngineOutput::Testify(evidence) => self.testify(environment, *evidence),
+                SyncEngineOutput::Convicted { at, evidence } => self.store_evidence(at, *evidence),
+                SyncEngineOutput::Testify(evidence) => self.append_evidence(environment, *evidence),
             }
         }
     }
 
     /// Extends a mirror by leaves that the sync engine has verified. Reports leaves that do not fit.
-    fn commit(&mut self, environment: &SimEnvironment, commit: &MirrorCommit) {
-        let log = HubNo::of_log(&commit.log);
+    fn commit_to_mirror(&mut self, environment: &SimEnvironment, commit: &MirrorCommit) {
+        let log = HubNo::from_log_id(&commit.log);
         let previous = self.disk.mirrors[log.index()];
         let first = commit.first;
         if previous.size != first.0 {
@@ -153,8 +174,8 @@ impl Hub {
         }
 
         // A simulated mirror stores no leaves, only its position in the archive of all released ones.
-        let archive = environment.released(log);
-        let branch = archive.find(previous.branch, first, commit.entries.iter().map(CheckedEntry::entry));
+        let archive = environment.read_archive(log);
+        let branch = archive.find_branch(previous.branch, first, commit.entries.iter().map(CheckedEntry::entry));
         let Some(branch) = branch else { return self.report(HubObservation::Invented(log)) };
         drop(archive);
 
@@ -165,18 +186,18 @@ impl Hub {
         let (head, root) = if reaches_head { (size, Some(checkpoint.root)) } else { (previous.head, previous.root) };
         let mirror = Mirror { branch, size, head, root };
         self.disk.mirrors[log.index()] = mirror;
-        if let Some(head) = mirror.newest(log) {
+        if let Some(head) = mirror.newest_head(log) {
             self.holdings.advance(head);
         }
 
         // A HEADS leaf must not trigger another one, or hubs would confirm each other for ever.
         let is_noteworthy = |entry: &CheckedEntry| {
-            entry.leaf().kind != LeafKind::Heads || environment.sabotage == Some(InjectedBug::Heads)
+            entry.leaf().kind != LeafKind::Heads || environment.injected_bug == Some(InjectedBug::Heads)
         };
         if commit.entries.iter().any(is_noteworthy) {
-            let now = self.wall();
+            let now = self.wall_clock();
             if let Some(node) = &mut self.node {
-                node.pulse.noteworthy_change(now);
+                node.heartbeat.record_change(now);
             }
         }
     }
@@ -192,37 +213,41 @@ impl Hub {
     }
 
     /// Starts a new round of checkpoint requests once the previous one has timed out.
-    pub(super) fn ask_again(&mut self, environment: &SimEnvironment) {
+    pub(super) fn repeat_checkpoint_requests(&mut self, environment: &SimEnvironment) {
         let peers = self.card.peers();
         if self.now >= self.asked_at + ANSWER_MS && !peers.is_empty() {
-            self.tell_writers(environment, &WriterInput::PeersAsked);
+            self.notify_writers(environment, &WriterInput::PeersAsked);
             peers.into_iter().for_each(|peer| self.ask_checkpoint(environment, peer));
         }
     }
 
     /// Advertises the newest signed head after a restart.
-    pub(super) fn show_signed(&mut self) {
+    pub(super) fn advertise_signed_head(&mut self) {
         if let Some(head) = self.newest_signed() {
-            self.show_own(head);
+            self.advertise_own_head(head);
         }
     }
 
     /// Advertises a new head of the hub's own log.
-    pub(super) fn show_own(&mut self, head: Head) {
+    pub(super) fn advertise_own_head(&mut self, head: Head) {
         // A malicious hub may keep advertising an old head.
-        if self.liar.as_ref().is_none_or(|liar| liar.told_size(head.size.0) == head.size.0) {
+        if self.liar.as_ref().is_none_or(|liar| liar.claimed_size(head.size.0) == head.size.0) {
             self.holdings.advance(LogHead { log: self.no.log(), size: head.size, root: head.root });
         }
     }
 
-    pub(super) fn shelf<'a>(&'a self, environment: &'a SimEnvironment) -> StoredLogsView<'a> {
+    pub(super) fn stored_logs<'a>(&'a self, environment: &'a SimEnvironment) -> StoredLogsView<'a> {
         StoredLogsView::new(environment, self.no, &self.disk)
     }
 
-    fn wanted_note(&self, environment: &SimEnvironment, wanted: &WantedNote) -> Option<(HubNo, Arc<ReleasedHead>)> {
-        let log = HubNo::of_log(&wanted.log);
+    fn find_wanted_note(
+        &self,
+        environment: &SimEnvironment,
+        wanted: &WantedNote,
+    ) -> Option<(HubNo, Arc<ReleasedHead>)> {
+        let log = HubNo::from_log_id(&wanted.log);
         let (branch, newest) = if log == self.no {
-            (BranchNo::default(), self.told_size())
+            (BranchNo::default(), self.claimed_size())
         } else {
             let mirror = self.disk.mirrors[log.index()];
             (mirror.branch, mirror.head)
@@ -232,13 +257,13 @@ impl Hub {
             return None;
         }
 
-        let head = environment.released(log).head(branch, size)?;
+        let head = environment.read_archive(log).head(branch, size)?;
         Some((log, head))
     }
 
-    fn told_size(&self) -> u64 {
+    fn claimed_size(&self) -> u64 {
         let own = self.served_size();
-        self.liar.as_ref().map_or(own, |liar| liar.told_size(own))
+        self.liar.as_ref().map_or(own, |liar| liar.claimed_size(own))
     }
 
     /// Size of the own log that peers can get here.
@@ -252,12 +277,12 @@ impl Hub {
         processes.into_iter().flatten().filter_map(|own| own.read().signed).max()
     }
 
-    fn withholds(&self) -> bool {
-        self.liar.as_ref().is_some_and(MaliciousHub::withholds)
+    fn is_withholding(&self) -> bool {
+        self.liar.as_ref().is_some_and(MaliciousHub::is_withholding)
     }
 
-    fn serve(&mut self, environment: &SimEnvironment, to: HubNo, request: &EntriesRequest) {
-        if self.withholds() {
+    fn serve_entries(&mut self, environment: &SimEnvironment, to: HubNo, request: &EntriesRequest) {
+        if self.is_withholding() {
             return;
         }
         let (branch, held) = if request.log == self.no {
@@ -268,7 +293,7 @@ impl Hub {
         };
         if held >= request.head.0 {
             let range = request.from.0..request.to.0;
-            let packages = environment.released(request.log).packages(branch, range, request.head);
+            let packages = environment.read_archive(request.log).encode_packages(branch, range, request.head);
             for bytes in packages {
                 self.send(environment, to, SimMessage::Package(Box::new((request.log, bytes))));
             }
@@ -277,24 +302,24 @@ impl Hub {
     }
 
     /// Compares a head of the own log with the disk, as the node does, and tells the gate.
-    fn own_head(&mut self, environment: &SimEnvironment, from: HubId, head: SignedCheckpoint) {
+    fn handle_own_head(&mut self, environment: &SimEnvironment, from: HubId, head: SignedCheckpoint) {
         let reported = Head { size: head.checkpoint.size, root: head.checkpoint.root };
-        self.told.insert(HubNo::of_hub(&from), head);
+        self.reported_heads.insert(HubNo::from_hub_id(&from), head);
         let own = self.disk.own.read();
         let signed = own.signed.map_or(0, |head| head.size.0);
         let prefix = (reported.size.0 <= signed)
-            .then(|| environment.released(self.no).frontier(BranchNo::default(), reported.size.0));
+            .then(|| environment.read_archive(self.no).frontier(BranchNo::default(), reported.size.0));
         let view = match prefix {
             Some(prefix) if prefix.root() != reported.root => PeerHeadReport::Contradicts(reported),
             _ => PeerHeadReport::Head(reported),
         };
-        self.tell_writers(environment, &WriterInput::PeerHead { hub: from, view });
+        self.notify_writers(environment, &WriterInput::PeerHead { hub: from, view });
     }
 
-    fn tell_writers(&mut self, environment: &SimEnvironment, input: &WriterInput) {
+    fn notify_writers(&mut self, environment: &SimEnvironment, input: &WriterInput) {
         for instance in [WriterInstance::Node, WriterInstance::Twin] {
             self.with_writer(environment, instance, |writer, context, actions| {
-                writer.tell(context, input.clone(), actions)
+                writer.handle_input(context, input.clone(), actions)
             });
         }
     }
@@ -322,8 +347,8 @@ impl<'a> StoredLogsView<'a> {
         Self { environment, no, own, mirrors: &disk.mirrors }
     }
 
-    pub(super) fn volume(&self, log: &LogId) -> Option<StoredLogView<'a>> {
-        let log = HubNo::of_log(log);
+    pub(super) fn find_log(&self, log: &LogId) -> Option<StoredLogView<'a>> {
+        let log = HubNo::from_log_id(log);
         let mirror = self.mirrors.get(log.index())?;
         let (branch, size) =
             if log == self.no { (BranchNo::default(), self.own) } else { (mirror.branch, mirror.size) };
@@ -339,20 +364,20 @@ impl StoredLogView<'_> {
 
 impl StoredLogTrees for StoredLogsView<'_> {
     fn tree(&self, log: &LogId) -> Option<Box<dyn NodeSource + '_>> {
-        Some(Box::new(self.volume(log)?))
+        Some(Box::new(self.find_log(log)?))
     }
 
     fn root(&self, log: &LogId, size: TreeSize) -> Option<NodeHash> {
-        let volume = self.volume(log).filter(|volume| volume.size >= size.0)?;
-        self.environment.released(volume.log).root(volume.branch, size.0)
+        let volume = self.find_log(log).filter(|volume| volume.size >= size.0)?;
+        self.environment.read_archive(volume.log).root(volume.branch, size.0)
     }
 
     fn contradicted(&self, heads: &[LogHead]) -> Vec<LogHead> {
-        let forked = self.environment.forked();
+        let forked = self.environment.forked_logs();
         if forked.is_empty() {
             return Vec::new();
         }
-        let suspects = heads.iter().filter(|head| forked.contains(&HubNo::of_log(&head.log)));
+        let suspects = heads.iter().filter(|head| forked.contains(&HubNo::from_log_id(&head.log)));
         let differs = |head: &&LogHead| self.root(&head.log, head.size).is_some_and(|root| root != head.root);
         suspects.filter(differs).copied().collect()
     }
@@ -361,6 +386,6 @@ impl StoredLogTrees for StoredLogsView<'_> {
 impl NodeSource for StoredLogView<'_> {
     fn node(&self, level: u8, index: u64) -> Option<NodeHash> {
         let end = index.checked_add(1)?.checked_mul(1u64.checked_shl(u32::from(level))?)?;
-        if end <= self.size { self.environment.released(self.log).node(self.branch, level, index) } else { None }
+        if end <= self.size { self.environment.read_archive(self.log).node(self.branch, level, index) } else { None }
     }
 }

@@ -24,7 +24,7 @@ use crate::recovery::Recovery;
 impl Hub {
     /// Starts the node's writer on what the disk holds.
     pub(super) fn start_writer(&mut self, environment: &SimEnvironment) {
-        self.start_writer_of(environment, WriterInstance::Node);
+        self.start_writer_instance(environment, WriterInstance::Node);
     }
 
     /// Starts a second process on a copy of the database. It finds the same fence.
@@ -32,13 +32,13 @@ impl Hub {
         let own = JournaledValue::new(self.disk.own.read().clone());
         self.twin = Some(DuplicateWriter { own, writer: None });
         self.report(HubObservation::TwinStarted);
-        self.start_writer_of(environment, WriterInstance::Twin);
+        self.start_writer_instance(environment, WriterInstance::Twin);
     }
 
     /// Ends the second process. What it had accepted and not signed goes into the node's durable queue.
     pub(crate) fn stop_twin(&mut self) {
         let Some(twin) = self.twin.take() else { return };
-        let left: Vec<QueuedLeaves> = unsigned(twin.own.read()).collect();
+        let left: Vec<QueuedLeaves> = unsigned_appends(twin.own.read()).collect();
         self.disk.own.write(|own| left.into_iter().for_each(|queued| enqueue(own, queued)));
         self.disk.own.sync();
         self.report(HubObservation::TwinStopped);
@@ -52,16 +52,16 @@ impl Hub {
     }
 
     /// Whether the start-up check needs responses from more hubs than the neighbours.
-    pub(crate) fn asks_everybody(&self) -> bool {
+    pub(crate) fn needs_all_peers(&self) -> bool {
         let waits = |node: &Node| node.writer.as_ref().is_none_or(|writer| !writer.gate_is_open());
         self.node.as_ref().is_some_and(|node| node.asks_everybody && waits(node))
     }
 
     /// Extends the start-up check to all hubs if it is still waiting after the time in which a valid fence would have passed it.
-    pub(super) fn mind_gate(&mut self) {
+    pub(super) fn widen_startup_check(&mut self) {
         let now = self.now;
         let Some(node) = self.node.as_mut().filter(|node| !node.asks_everybody) else { return };
-        if node.writer.as_ref().is_some_and(|writer| writer.waits_long(now)) {
+        if node.writer.as_ref().is_some_and(|writer| writer.is_gate_overdue(now)) {
             node.asks_everybody = true;
             self.report(HubObservation::Waits);
         }
@@ -74,9 +74,9 @@ impl Hub {
     }
 
     /// Appends the next heartbeat leaf that is due.
-    pub(super) fn beat(&mut self, environment: &SimEnvironment) {
+    pub(super) fn append_due_heartbeat(&mut self, environment: &SimEnvironment) {
         let no = self.no;
-        let now = self.wall();
+        let now = self.wall_clock();
         let Some(node) = &mut self.node else { return };
         if !node.writer.as_ref().is_some_and(LogWriter::gate_is_open) {
             return;
@@ -84,9 +84,9 @@ impl Hub {
         let complete = (0..).map(HubNo).zip(&self.disk.mirrors).filter(|(_, mirror)| mirror.is_complete());
         // Frozen logs are no longer confirmed.
         let engine = &node.engine;
-        let heads = complete.filter_map(|(log, mirror)| mirror.newest(log));
+        let heads = complete.filter_map(|(log, mirror)| mirror.newest_head(log));
         let heads = heads.filter(|head| engine.frozen_at(&head.log).is_none());
-        if let Some((entry, beat)) = node.pulse.next(no, now, heads, &mut self.random) {
+        if let Some((entry, beat)) = node.heartbeat.build_next_leaf(no, now, heads, &mut self.random) {
             let append =
                 |writer: &mut LogWriter, context: &mut SimWriterContext<'_>, actions: &mut Vec<SimWriterAction>| {
                     writer.append(context, vec![entry], false, Some(beat), actions);
@@ -96,22 +96,24 @@ impl Hub {
     }
 
     pub(super) fn wake(&mut self, environment: &SimEnvironment, boot: BootNumber) {
-        self.with_boot(environment, boot, |writer, context, actions| writer.tell(context, WriterInput::Tick, actions));
+        self.with_writer_of_boot(environment, boot, |writer, context, actions| {
+            writer.handle_input(context, WriterInput::Tick, actions)
+        });
     }
 
     /// Overrides the start-up check, as two operators can.
     pub(super) fn open_gate(&mut self, environment: &SimEnvironment) {
         self.with_writer(environment, WriterInstance::Node, |writer, context, actions| {
-            writer.tell(context, WriterInput::Override, actions)
+            writer.handle_input(context, WriterInput::Override, actions)
         });
     }
 
-    pub(super) fn disk_done(&mut self, environment: &SimEnvironment, boot: BootNumber) {
-        self.with_boot(environment, boot, LogWriter::disk_done);
+    pub(super) fn handle_disk_done(&mut self, environment: &SimEnvironment, boot: BootNumber) {
+        self.with_writer_of_boot(environment, boot, LogWriter::complete_disk_write);
     }
 
-    pub(super) fn token_done(&mut self, environment: &SimEnvironment, boot: BootNumber) {
-        self.with_boot(environment, boot, LogWriter::token_done);
+    pub(super) fn handle_token_done(&mut self, environment: &SimEnvironment, boot: BootNumber) {
+        self.with_writer_of_boot(environment, boot, LogWriter::complete_signature);
     }
 
     /// Runs `work` on a writer, then performs the actions that it requested.
@@ -123,63 +125,65 @@ impl Hub {
     ) {
         let Some(mut writer) = self.writer(instance).and_then(Option::take) else { return };
         let mut actions = Vec::new();
-        self.at_desk(environment, instance, |context| work(&mut writer, context, &mut actions));
+        self.with_writer_context(environment, instance, |context| work(&mut writer, context, &mut actions));
         if let Some(place) = self.writer(instance) {
             *place = Some(writer);
         }
-        self.act(environment, instance, actions);
+        self.perform_actions(environment, instance, actions);
     }
 
     /// Handles a package of the hub's own log during recovery.
-    pub(super) fn pulled(&mut self, bytes: &[u8]) {
+    pub(super) fn handle_recovery_package(&mut self, bytes: &[u8]) {
         let no = self.no;
         let now = self.now;
         if let Some(recovery) = self.node.as_mut().and_then(|node| node.recovery.as_mut()) {
-            recovery.package(no, bytes, now);
+            recovery.apply_package(no, bytes, now);
         }
     }
 
     /// Handles the end of a recovery response. Asks the same peer for more only if it made progress.
-    pub(super) fn pull_ended(&mut self, environment: &SimEnvironment, from: HubNo) {
+    pub(super) fn handle_recovery_response_end(&mut self, environment: &SimEnvironment, from: HubNo) {
         let recovery = self.node.as_ref().and_then(|node| node.recovery.as_ref());
         if recovery.is_some_and(Recovery::has_progressed) {
-            self.pull_more(environment, from);
+            self.request_missing_entries(environment, from);
         }
     }
 
     /// Asks a peer for what is still missing of the own log.
-    fn pull_more(&mut self, environment: &SimEnvironment, from: HubNo) {
+    fn request_missing_entries(&mut self, environment: &SimEnvironment, from: HubNo) {
         let no = self.no;
         let now = self.now;
         let Some(recovery) = self.node.as_mut().and_then(|node| node.recovery.as_mut()) else { return };
-        match recovery.request(no, now) {
+        match recovery.next_request(no, now) {
             Some(request) => self.send(environment, from, SimMessage::AskEntries(Box::new(request))),
             None => self.finish_recovery(environment),
         }
     }
 
     /// Asks another peer if the one that was asked keeps silent.
-    pub(super) fn go_on_recovering(&mut self, environment: &SimEnvironment) {
+    pub(super) fn retry_stalled_recovery(&mut self, environment: &SimEnvironment) {
         let now = self.now;
         let recovery = self.node.as_ref().and_then(|node| node.recovery.as_ref());
         if recovery.is_some_and(|recovery| recovery.is_stalled(now)) {
             let peers = self.card.peers();
             if !peers.is_empty() {
                 let peer = *self.random.pick(&peers);
-                self.pull_more(environment, peer);
+                self.request_missing_entries(environment, peer);
             }
         }
     }
 
-    fn start_writer_of(&mut self, environment: &SimEnvironment, instance: WriterInstance) {
+    fn start_writer_instance(&mut self, environment: &SimEnvironment, instance: WriterInstance) {
         let boot = self.next_boot();
         let mut actions = Vec::new();
         let mut writer = None;
-        self.at_desk(environment, instance, |context| writer = Some(LogWriter::start(boot, context, &mut actions)));
+        self.with_writer_context(environment, instance, |context| {
+            writer = Some(LogWriter::start(boot, context, &mut actions))
+        });
         if let Some(place) = self.writer(instance) {
             *place = writer;
         }
-        self.act(environment, instance, actions);
+        self.perform_actions(environment, instance, actions);
     }
 
     fn writer(&mut self, instance: WriterInstance) -> Option<&mut Option<LogWriter>> {
@@ -189,7 +193,7 @@ impl Hub {
         }
     }
 
-    fn with_boot(
+    fn with_writer_of_boot(
         &mut self,
         environment: &SimEnvironment,
         boot: BootNumber,
@@ -205,14 +209,14 @@ impl Hub {
         }
     }
 
-    fn at_desk(
+    fn with_writer_context(
         &mut self,
         environment: &SimEnvironment,
         instance: WriterInstance,
         work: impl FnOnce(&mut SimWriterContext<'_>),
     ) {
         let hub = self.no;
-        let now = self.moment();
+        let now = self.writer_time();
         // Power fails at the node's machine only.
         let mut never = None;
         let (own, armed) = match (instance, &mut self.twin) {
@@ -223,19 +227,24 @@ impl Hub {
         work(&mut SimWriterContext { hub, now, own, fence, armed, random: &mut self.random, environment });
     }
 
-    fn act(&mut self, environment: &SimEnvironment, instance: WriterInstance, actions: Vec<SimWriterAction>) {
+    fn perform_actions(
+        &mut self,
+        environment: &SimEnvironment,
+        instance: WriterInstance,
+        actions: Vec<SimWriterAction>,
+    ) {
         for act in actions {
             match act {
                 SimWriterAction::At(at, event) => self.schedule(at, event),
                 SimWriterAction::Announce(announced) => self.announce(environment, &announced),
-                SimWriterAction::Beat { beat, written } => self.beat_answered(beat, written),
+                SimWriterAction::Beat { beat, written } => self.handle_heartbeat_outcome(beat, written),
                 SimWriterAction::AskPeers => {
                     self.asked_at = self.now;
                     for peer in self.card.peers() {
                         self.send(environment, peer, SimMessage::AskCheckpoint);
                     }
                 }
-                SimWriterAction::PullBack { from, head } => self.pull_back(environment, instance, from, head),
+                SimWriterAction::PullBack { from, head } => self.start_recovery(environment, instance, from, head),
                 SimWriterAction::Die(point) => {
                     self.report(HubObservation::Crashed(point));
                     return self.stop(self.now);
@@ -247,13 +256,13 @@ impl Hub {
 
     fn announce(&mut self, environment: &SimEnvironment, flush: &SignedFlush) {
         let checkpoint = &flush.head.signed.checkpoint;
-        self.show_own(Head { size: checkpoint.size, root: checkpoint.root });
+        self.advertise_own_head(Head { size: checkpoint.size, root: checkpoint.root });
         if self.liar.as_ref().is_some_and(MaliciousHub::is_frozen) {
             return;
         }
 
-        let message = self.card.make(announcement(self.no, flush).to_bytes());
-        let other = self.liar.as_ref().and_then(|liar| liar.other_history(self.no, flush, &mut self.random));
+        let message = self.card.create_gossip(build_announcement(self.no, flush).to_bytes());
+        let other = self.liar.as_ref().and_then(|liar| liar.forge_history(self.no, flush, &mut self.random));
         let Some(other) = other else { return self.gossip(environment, None, &message) };
 
         // A forking hub releases both histories, and shows each to half of its peers.
@@ -263,14 +272,14 @@ impl Hub {
         let leaves = other.entries.len();
         self.report(HubObservation::Released { size, leaves, forks });
 
-        let other = self.card.make(announcement(self.no, &other).to_bytes());
+        let other = self.card.create_gossip(build_announcement(self.no, &other).to_bytes());
         for (at, peer) in self.card.peers().into_iter().enumerate() {
             let message = if at % 2 == 0 { &message } else { &other };
             self.send(environment, peer, SimMessage::Gossip(message.clone()));
         }
     }
 
-    fn beat_answered(&mut self, beat: HeartbeatLeaf, written: bool) {
+    fn handle_heartbeat_outcome(&mut self, beat: HeartbeatLeaf, written: bool) {
         if written {
             self.report(HubObservation::Beat(beat.due()));
             if let HeartbeatLeaf::Slot(start) = beat {
@@ -279,20 +288,22 @@ impl Hub {
             }
         }
         if let Some(node) = &mut self.node {
-            node.pulse.answered(beat, written);
+            node.heartbeat.complete_append(beat, written);
         }
     }
 
-    fn pull_back(&mut self, environment: &SimEnvironment, instance: WriterInstance, peer: HubNo, head: Head) {
+    fn start_recovery(&mut self, environment: &SimEnvironment, instance: WriterInstance, peer: HubNo, head: Head) {
         self.report(HubObservation::Behind { peer, head });
         let now = self.now;
         // Only the node recovers. A duplicate writer halts until an operator stops it.
-        let (WriterInstance::Node, Some(reported_head)) = (instance, self.told.get(&peer).cloned()) else { return };
+        let (WriterInstance::Node, Some(reported_head)) = (instance, self.reported_heads.get(&peer).cloned()) else {
+            return;
+        };
         let own = self.disk.own.read();
         let from = own.pending.as_ref().map_or(&own.frontier, |pending| &pending.before).clone();
         if let Some(node) = self.node.as_mut().filter(|node| node.recovery.is_none()) {
             node.recovery = Some(Recovery::new(from, reported_head, now));
-            self.pull_more(environment, peer);
+            self.request_missing_entries(environment, peer);
         }
     }
 
@@ -303,7 +314,7 @@ impl Hub {
         self.report(HubObservation::PulledBack { from: old_size, to: recovery.size().0 });
 
         let recovered_leaves: BTreeSet<NodeHash> = {
-            let archive = environment.released(self.no);
+            let archive = environment.read_archive(self.no);
             let entries = archive.entries(BranchNo::default()).iter().take(recovery.size().0 as usize);
             entries.map(|entry| entry.leaf.hash()).collect()
         };
@@ -320,10 +331,10 @@ impl Hub {
         self.disk.own.sync();
 
         // Heartbeat and writer still have the state of the old log, so both start anew.
-        self.show_own(signed);
-        let pulse = self.resume_pulse(environment);
+        self.advertise_own_head(signed);
+        let pulse = self.resume_heartbeat(environment);
         if let Some(node) = &mut self.node {
-            node.pulse = pulse;
+            node.heartbeat = pulse;
         }
         self.start_writer(environment);
     }
@@ -331,7 +342,7 @@ impl Hub {
 
 /// Rebuilds the queue from the unsigned leaves that are not among `recovered_leaves`.
 fn requeue_unsigned(own: &mut OwnLog, recovered_leaves: &BTreeSet<NodeHash>) {
-    let appends: Vec<QueuedLeaves> = unsigned(own).collect();
+    let appends: Vec<QueuedLeaves> = unsigned_appends(own).collect();
     own.queue.clear();
 
     for queued in appends {
@@ -344,7 +355,7 @@ fn requeue_unsigned(own: &mut OwnLog, recovered_leaves: &BTreeSet<NodeHash>) {
 }
 
 /// Returns accepted but unsigned leaves: the pending flush, then the queue. Omits HEADS leaves, which are regenerated.
-fn unsigned(own: &OwnLog) -> impl Iterator<Item = QueuedLeaves> + '_ {
+fn unsigned_appends(own: &OwnLog) -> impl Iterator<Item = QueuedLeaves> + '_ {
     let pending = own.pending.iter().map(|pending| QueuedLeaves { entries: pending.entries.clone(), urgent: false });
     let lasting = |entry: &&Arc<Entry>| entry.leaf.kind != LeafKind::Heads;
     let without_heads = move |queued: QueuedLeaves| {
@@ -359,7 +370,7 @@ fn enqueue(own: &mut OwnLog, queued: QueuedLeaves) {
     own.queue.insert(row, queued);
 }
 
-fn announcement(hub: HubNo, flush: &SignedFlush) -> Announcement {
+fn build_announcement(hub: HubNo, flush: &SignedFlush) -> Announcement {
     Announcement {
         log: hub.log(),
         note: flush.head.note.clone(),

@@ -17,8 +17,8 @@ pub(super) fn measure(pair: &mut HubPair<'_>, events: usize, catalogues: &[PathB
     let results = console::measure_filled(&StepReporter::silent(), pair.runtime, &pair.network, events, 1)?;
     let mut figures = Vec::new();
     for timing in results.analysis.into_iter().chain(results.pages) {
-        figures.push(Figure::new(timing.name, timing.median_ms, " ms").beside(timing.limit_ms, "at most"));
-        let ranked = |ms| Figure::new("  ranked", ms, " ms").beside(timing.median_ms, "unranked");
+        figures.push(Figure::new(timing.name, timing.median_ms, " ms").with_reference(timing.limit_ms, "at most"));
+        let ranked = |ms| Figure::new("  ranked", ms, " ms").with_reference(timing.median_ms, "unranked");
         figures.extend(timing.ranked_ms.map(ranked));
     }
     Ok(figures)

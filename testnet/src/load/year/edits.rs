@@ -20,20 +20,21 @@ const VERSIONS: usize = 5;
 const WRITTEN_BYTES: &str = "cresset_store_written_bytes_total";
 
 pub(super) fn measure(pair: &mut HubPair<'_>, attributes: usize) -> Result<Vec<Figure>> {
-    publish(pair, events::event(UNRELATED, 1, None))?;
-    let small = operations(pair, SMALL, SMALL_ATTRIBUTES)?;
-    let large = operations(pair, LARGE, attributes)?;
-    let compared = large.into_iter().zip(small).map(|(large, small)| large.beside(small.value, "with 50 attributes"));
+    publish(pair, events::build_event(UNRELATED, 1, None))?;
+    let small = measure_operations(pair, SMALL, SMALL_ATTRIBUTES)?;
+    let large = measure_operations(pair, LARGE, attributes)?;
+    let compared =
+        large.into_iter().zip(small).map(|(large, small)| large.with_reference(small.value, "with 50 attributes"));
     let mut figures = Vec::from_iter(compared);
 
-    let plain_kb = publish(pair, events::event(PLAIN, attributes, None))?;
+    let plain_kb = publish(pair, events::build_event(PLAIN, attributes, None))?;
     // A field that the hub does not know stays at home.
     let event =
-        events::event(REDACTED, attributes, None).replacen(r#""comment""#, r#""ticket":"internal","comment""#, 1);
+        events::build_event(REDACTED, attributes, None).replacen(r#""comment""#, r#""ticket":"internal","comment""#, 1);
     let redacted_kb = publish(pair, event)?;
     let view = format!("events/view/{}", events::uuid(REDACTED));
     ensure!(!pair.get(RECIPIENT, &view)?.contains("ticket"), "the unknown field was not withheld");
-    figures.push(Figure::new("sent with one withheld field", redacted_kb, " kB").beside(plain_kb, "with none"));
+    figures.push(Figure::new("sent with one withheld field", redacted_kb, " kB").with_reference(plain_kb, "with none"));
     Ok(figures)
 }
 
@@ -41,18 +42,18 @@ pub(super) fn measure(pair: &mut HubPair<'_>, attributes: usize) -> Result<Vec<F
 fn publish(pair: &mut HubPair<'_>, event: String) -> Result<f64> {
     let sent_before = pair.sent_kb()?;
     pair.deliver(1, |pair| pair.runtime.block_on(pair.clients[PUBLISHER].push(event)))?;
-    pair.settle()?;
+    pair.wait_for_extracts()?;
     Ok(pair.sent_kb()? - sent_before)
 }
 
 /// Publishes an event with `attributes` attributes, and measures edits, new versions, searches and sightings on it.
-fn operations(pair: &mut HubPair<'_>, event: usize, attributes: usize) -> Result<Vec<Figure>> {
-    publish(pair, events::event(event, attributes, None))?;
+fn measure_operations(pair: &mut HubPair<'_>, event: usize, attributes: usize) -> Result<Vec<Figure>> {
+    publish(pair, events::build_event(event, attributes, None))?;
     let first_edit_ms = time_ms(|| pair.add_attribute(event, attributes))?;
     let edit_ms = median_ms(|round| pair.add_attribute(event, attributes + 1 + round))?;
-    let unrelated_ms = median_ms(|_| pair.look_up(PUBLISHER, &events::value(UNRELATED)))?;
+    let unrelated_ms = median_ms(|_| pair.check_value_is_found(PUBLISHER, &events::first_attribute_value(UNRELATED)))?;
     pair.deliver(1, |pair| pair.publish_draft(event))?;
-    pair.settle()?;
+    pair.wait_for_extracts()?;
 
     // What a version with one more attribute costs on the wire and at the recipient.
     let mut sent = Vec::new();
@@ -62,14 +63,14 @@ fn operations(pair: &mut HubPair<'_>, event: usize, attributes: usize) -> Result
         let sent_before = pair.sent_kb()?;
         let stored_before = pair.metric(RECIPIENT, WRITTEN_BYTES)?;
         pair.deliver(1, |pair| pair.publish_draft(event))?;
-        pair.settle()?;
+        pair.wait_for_extracts()?;
         sent.push(pair.sent_kb()? - sent_before);
         stored.push((pair.metric(RECIPIENT, WRITTEN_BYTES)? - stored_before) / 1e3);
     }
 
     // Each request is for another part of the event, so that no cache of the last one helps.
     let value = |step: usize| events::attribute_value(event, step * attributes / (2 * ROUNDS));
-    let search_ms = median_ms(|round| pair.look_up(RECIPIENT, &value(2 * round)))?;
+    let search_ms = median_ms(|round| pair.check_value_is_found(RECIPIENT, &value(2 * round)))?;
     let sighting = |round| pair.post(RECIPIENT, "sightings/add", json!({ "value": value(2 * round + 1) }).to_string());
 
     Ok(vec![

@@ -67,7 +67,7 @@ pub(super) fn measure(
             }
 
             let topology = Topology::create(directory, 2, OFFICERS)?;
-            founding::found(&StepReporter::silent(), programs, &topology, None)?;
+            founding::found_consortium(&StepReporter::silent(), programs, &topology, None)?;
             topology.hubs.iter().try_for_each(|site| site.add_console().map(drop))?;
             run_stages(&topology, group, *divisor)?;
         }
@@ -99,7 +99,7 @@ fn run_stage(
         YearStage::Console => format!("The console at {events} events"),
     };
 
-    let figures = story.step(&title, || match stage {
+    let figures = story.run_step(&title, || match stage {
         YearStage::Feed => feed::measure(pair, values, options.editions.into()),
         YearStage::Telemetry => telemetry::measure(pair, telemetry),
         YearStage::Pool => pool::measure(pair, events),

@@ -41,7 +41,7 @@ impl<'a> HubPair<'a> {
         network.wait_until_connected()?;
         // Resumed hubs still have the account of the earlier run.
         let account = format!("misp-{}.example", jiff::Timestamp::now().as_second());
-        let client = |hub| Client::with(&network.hub(hub), &account, "--kind organisation --publishes");
+        let client = |hub| Client::create_account(&network.hub(hub), &account, "--kind organisation --publishes");
         let clients = [client(PUBLISHER)?, client(RECIPIENT)?];
         Ok(Self { runtime, network, clients })
     }
@@ -55,7 +55,7 @@ impl<'a> HubPair<'a> {
     }
 
     /// Searches for a value that exactly one attribute has.
-    pub(super) fn look_up(&self, hub: usize, value: &str) -> Result<()> {
+    pub(super) fn check_value_is_found(&self, hub: usize, value: &str) -> Result<()> {
         let response = self.post(hub, "attributes/restSearch", json!({ "value": value }).to_string())?;
         let found = response["response"]["Attribute"].as_array().map_or(0, Vec::len);
         ensure!(found == 1, "the search for {value} found {found} attributes instead of one");
@@ -74,22 +74,22 @@ impl<'a> HubPair<'a> {
     }
 
     pub(super) fn metric(&self, hub: usize, name: &str) -> Result<f64> {
-        figures::metric(self.network.hub(hub).site, name)
+        figures::read_metric(self.network.hub(hub).site, name)
     }
 
     /// Runs `publish`, and waits until the recipient has stored that many more objects.
     pub(super) fn deliver<T>(&mut self, objects: usize, publish: impl FnOnce(&Self) -> Result<T>) -> Result<()> {
         let before = figures::objects_received(self.network.hub(RECIPIENT).site)?.unwrap_or(0);
         publish(self)?;
-        self.network.wait(RECIPIENT, "the published objects", DEADLINE, |hub| {
+        self.network.wait_for(RECIPIENT, "the published objects", DEADLINE, |hub| {
             Ok((figures::objects_received(hub.site)? >= Some(before + objects as u64)).then_some(()))
         })
     }
 
     /// Waits until both hubs have stored their extracts, which are part of an object's cost.
-    pub(super) fn settle(&mut self) -> Result<()> {
+    pub(super) fn wait_for_extracts(&mut self) -> Result<()> {
         for hub in [PUBLISHER, RECIPIENT] {
-            self.network.wait(hub, "the extracts", DEADLINE, |hub| {
+            self.network.wait_for(hub, "the extracts", DEADLINE, |hub| {
                 Ok((figures::extract_lag(hub.site)?.unwrap_or(0) == 0).then_some(()))
             })?;
         }
@@ -116,12 +116,12 @@ impl<'a> HubPair<'a> {
 
     /// Megabytes in each data directory. A restart first empties the write-ahead log, whose size has a fixed maximum.
     pub(super) fn disk_mb(&mut self) -> Result<[f64; 2]> {
-        self.settle()?;
+        self.wait_for_extracts()?;
         let mut sizes = [0.0; 2];
         for (hub, size) in sizes.iter_mut().enumerate() {
             self.restart(hub)?;
             self.network.stop(hub)?;
-            *size = disk::size(&self.network.hub(hub).site.data())? as f64 / 1e6;
+            *size = disk::size(&self.network.hub(hub).site.data_directory())? as f64 / 1e6;
             self.network.restart(hub)?;
             self.network.wait_until_connected()?;
         }

@@ -17,14 +17,14 @@ const COLD_POLLERS: usize = 4;
 /// Times the block list polls of `count` constituents after a restart, and how much they slow down a search.
 pub(super) fn measure(pair: &mut HubPair<'_>, count: usize) -> Result<Vec<Figure>> {
     ensure!(count >= ROUNDS, "the benchmark needs {} pollers or more", 10 * ROUNDS);
-    pair.deliver(1, |pair| pair.runtime.block_on(pair.clients[PUBLISHER].push(events::event(EVENT, 1, None))))?;
+    pair.deliver(1, |pair| pair.runtime.block_on(pair.clients[PUBLISHER].push(events::build_event(EVENT, 1, None))))?;
     let keys = constituents::import(pair.network.hub(RECIPIENT), count)?;
     let pollers = Vec::from_iter(keys.into_iter().map(|key| pair.clients[RECIPIENT].with_key(key)));
-    pair.settle()?;
+    pair.wait_for_extracts()?;
     pair.restart(RECIPIENT)?;
 
     let runtime = pair.runtime;
-    let look_up = || pair.look_up(RECIPIENT, &events::value(EVENT));
+    let look_up = || pair.check_value_is_found(RECIPIENT, &events::first_attribute_value(EVENT));
     let alone_ms = median_ms(|_| look_up())?;
 
     // Keep searching for as long as the first polls are under way.
@@ -49,9 +49,9 @@ pub(super) fn measure(pair: &mut HubPair<'_>, count: usize) -> Result<Vec<Figure
 
     Ok(vec![
         Figure::new("first poll after a start", median(cold_polls) / 1e3, " s"),
-        Figure::new("look-up beside four first polls, mean", beside_ms, " ms").beside(alone_ms, "alone"),
-        Figure::new("a poll, when all poll in turn", all_ms, " ms").beside(few_ms, "when 11 do"),
-        Figure::new("peak memory", pair.peak_mib(RECIPIENT)?, " MiB").beside(few_mib, "when 11 poll"),
+        Figure::new("look-up beside four first polls, mean", beside_ms, " ms").with_reference(alone_ms, "alone"),
+        Figure::new("a poll, when all poll in turn", all_ms, " ms").with_reference(few_ms, "when 11 do"),
+        Figure::new("peak memory", pair.peak_mib(RECIPIENT)?, " MiB").with_reference(few_mib, "when 11 poll"),
     ])
 }
 

@@ -33,7 +33,7 @@ pub(super) fn measure(pair: &mut HubPair<'_>, count: usize) -> Result<Vec<Figure
 
     let reports = count.div_ceil(EVENTS_PER_REPORT);
     pair.deliver(reports, |pair| {
-        let report = |rank| count_bytes(events::event(rank, report_attributes(rank, reports), Some("PAP:GREEN")));
+        let report = |rank| count_bytes(events::build_event(rank, report_attributes(rank, reports), Some("PAP:GREEN")));
         for rank in 0..reports {
             std::thread::sleep(PAUSE);
             pair.runtime.block_on(pair.clients[PUBLISHER].push(report(rank)))?;
@@ -49,13 +49,13 @@ pub(super) fn measure(pair: &mut HubPair<'_>, count: usize) -> Result<Vec<Figure
 
     // The rest of the pool comes from machines.
     telemetry::send(pair, telemetry::BATCH_EVENTS)?;
-    let automated = events::publish(site, reports..count, |number| count_bytes(events::reported(number, 1)));
+    let automated = events::publish(site, reports..count, |number| count_bytes(events::build_related_event(number, 1)));
     pair.deliver(count - reports, |pair| pair.runtime.block_on(automated))?;
-    pair.settle()?;
+    pair.wait_for_extracts()?;
 
     let json_mb = json_bytes.get() as f64 / 1e6;
     let mut figures =
-        vec![Figure::new("sent between the hubs", pair.sent_kb()? / 1e3, " MB").beside(json_mb, "of JSON")];
+        vec![Figure::new("sent between the hubs", pair.sent_kb()? / 1e3, " MB").with_reference(json_mb, "of JSON")];
     for (hub, role) in ROLES.iter().enumerate() {
         figures.push(Figure::new(format!("processor time, {role}"), (pair.cpu_ms(hub)? - cpu_before[hub]) / 1e3, " s"));
         figures.push(Figure::new(format!("peak memory, {role}"), pair.peak_mib(hub)?, " MiB"));
@@ -63,8 +63,10 @@ pub(super) fn measure(pair: &mut HubPair<'_>, count: usize) -> Result<Vec<Figure
 
     let disk = pair.disk_mb()?;
     for (hub, role) in ROLES.iter().enumerate() {
-        figures
-            .push(Figure::new(format!("disk, {role}"), disk[hub] - disk_before[hub], " MB").beside(json_mb, "of JSON"));
+        figures.push(
+            Figure::new(format!("disk, {role}"), disk[hub] - disk_before[hub], " MB")
+                .with_reference(json_mb, "of JSON"),
+        );
     }
     Ok(figures)
 }
@@ -78,5 +80,6 @@ fn republish(pair: &HubPair<'_>, event: usize, edit: usize) -> Result<()> {
     std::thread::sleep(PAUSE);
     pair.add_attribute(event, ATTRIBUTES_MAX + edit)?;
     pair.publish_draft(event)?;
-    pair.post(RECIPIENT, "sightings/add", json!({ "value": events::value(event) }).to_string()).map(drop)
+    pair.post(RECIPIENT, "sightings/add", json!({ "value": events::first_attribute_value(event) }).to_string())
+        .map(drop)
 }

@@ -26,7 +26,7 @@ impl Figure {
         Self { name: name.into(), value, unit, reference: None }
     }
 
-    pub(super) fn beside(self, reference: f64, description: &'static str) -> Self {
+    pub(super) fn with_reference(self, reference: f64, description: &'static str) -> Self {
         Self { reference: Some((reference, description)), ..self }
     }
 }

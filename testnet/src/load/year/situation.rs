@@ -51,9 +51,11 @@ pub(super) fn measure(pair: &mut HubPair<'_>) -> Result<Vec<Figure>> {
 
     Ok(vec![
         Figure::new("start, until the first search", start_ms / 1e3, " s"),
-        Figure::new("start, until the situation page", after_start_ms / 1e3, " s").beside(PAGE_S_MAX, "at most"),
-        Figure::new("change of policy, until the page", after_policy_ms / 1e3, " s").beside(PAGE_S_MAX, "at most"),
-        Figure::new("peak memory for both", peak_mib, " MiB").beside(MEMORY_MIB_MAX, "at most"),
+        Figure::new("start, until the situation page", after_start_ms / 1e3, " s")
+            .with_reference(PAGE_S_MAX, "at most"),
+        Figure::new("change of policy, until the page", after_policy_ms / 1e3, " s")
+            .with_reference(PAGE_S_MAX, "at most"),
+        Figure::new("peak memory for both", peak_mib, " MiB").with_reference(MEMORY_MIB_MAX, "at most"),
         Figure::new("first report", report_ms / 1e3, " s"),
     ])
 }

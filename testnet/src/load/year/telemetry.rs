@@ -22,7 +22,7 @@ pub(super) fn measure(pair: &mut HubPair<'_>, events: usize) -> Result<Vec<Figur
     let after = pair.disk_mb()?;
     let figure = |(hub, role): (usize, &str)| {
         let per_million = (after[hub] - before[hub]) * 1e6 / events as f64;
-        Figure::new(format!("disk for each million, {role}"), per_million, " MB").beside(DISK_MB_MAX, "at most")
+        Figure::new(format!("disk for each million, {role}"), per_million, " MB").with_reference(DISK_MB_MAX, "at most")
     };
     Ok(ROLES.into_iter().enumerate().map(figure).collect())
 }
@@ -31,8 +31,11 @@ pub(super) fn measure(pair: &mut HubPair<'_>, events: usize) -> Result<Vec<Figur
 pub(super) fn send(pair: &mut HubPair<'_>, events: usize) -> Result<()> {
     pair.deliver(events / BATCH_EVENTS, |pair| {
         for first in (0..events).step_by(REQUEST_EVENTS) {
-            let receipt =
-                pair.post(PUBLISHER, "intelmq/events", (first..first + REQUEST_EVENTS).map(line).collect())?;
+            let receipt = pair.post(
+                PUBLISHER,
+                "intelmq/events",
+                (first..first + REQUEST_EVENTS).map(build_event_line).collect(),
+            )?;
             ensure!(receipt["accepted"] == REQUEST_EVENTS, "not all events were accepted: {receipt}");
         }
         Ok(())
@@ -40,9 +43,9 @@ pub(super) fn send(pair: &mut HubPair<'_>, events: usize) -> Result<()> {
 }
 
 /// An event whose source and time are random, because consecutive ones would compress better than real data.
-fn line(number: usize) -> String {
+fn build_event_line(number: usize) -> String {
     let random = Sha256::digest(number.to_be_bytes());
-    let mut event = intelmq::event(number);
+    let mut event = intelmq::build_event(number);
     event["source.ip"] = Ipv4Addr::new(45 + random[0] % 50, random[1], random[2], random[3]).to_string().into();
     event["source.port"] = u16::from_be_bytes([random[4], random[5]]).into();
     event["source.asn"] = u16::from_be_bytes([random[6], random[7] | 1]).into();

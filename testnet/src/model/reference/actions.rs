@@ -69,7 +69,7 @@ impl ObjectState {
             markers: BTreeMap::new(),
             current: version.clone(),
             last_file: version.clone(),
-            sent: version.time,
+            sent_at: version.time,
             is_withdrawn: false,
             holders: BTreeSet::new(),
             is_record_lost: false,
@@ -101,7 +101,7 @@ impl ObjectState {
             Action::EditWithRed => {
                 require(self.object.format != Format::List && self.object.channel != Channel::Api)?;
                 // A hub that loses or refuses this version cannot tell the new value from a raised one.
-                self.release_dependants();
+                self.make_dependants_optional();
                 self.edit(Label::Red, situation)
             }
             Action::Share => self.share(first, situation),
@@ -109,8 +109,8 @@ impl ObjectState {
             // The remaining actions need an object that is not withdrawn.
             _ if self.is_withdrawn => None,
             Action::AddRecipient => self.add_recipient(situation),
-            Action::Note => self.write(Content::Note, Some(first), situation).map(Operation::Note),
-            Action::Comment => self.write(Content::Comment, Some(first), situation).map(Operation::Comment),
+            Action::Note => self.write_text(Content::Note, Some(first), situation).map(Operation::Note),
+            Action::Comment => self.write_text(Content::Comment, Some(first), situation).map(Operation::Comment),
             Action::CaseEntry => self.add_to_case(first, situation),
             Action::FalsePositive => self.report_false_positive(first, situation),
             Action::WithdrawError => self.withdraw("error"),
@@ -152,25 +152,26 @@ impl ObjectState {
     /// Makes a version the current one, and decides which hubs must get it.
     fn deliver(&mut self, version: Version, situation: &Situation) {
         // A report without the label of a comment leaves it out (`docs/guides/console.md`).
-        if version.strictest_at(self.object.partner) < self.current.strictest_at(self.object.partner) {
-            self.release_texts(Content::Comment);
+        if version.strictest_label_at(self.object.partner) < self.current.strictest_label_at(self.object.partner) {
+            self.make_texts_optional(Content::Comment);
         }
 
         // LU is the recipient that is disturbed. The policy that it then adopts admits nothing above TLP:GREEN.
-        let is_filtered = version.strictest_at(Member::Lu) > Some(Label::Green);
+        let is_filtered = version.strictest_label_at(Member::Lu) > Some(Label::Green);
         let reaches_lu = match situation.disturbance {
             Some(Disturbance::Review | Disturbance::Refusal | Disturbance::Rejection) => !is_filtered,
             // Only a hub with an earlier version is sent what it has missed, and never TLP:RED.
             Some(Disturbance::BlockRecipient | Disturbance::SuspendRecipient) => {
                 self.holders.contains(&Member::Lu)
                     && !self.is_withdrawn
-                    && version.strictest_at(Member::Lu) < Some(Label::Red)
+                    && version.strictest_label_at(Member::Lu) < Some(Label::Red)
             }
             _ => true,
         };
 
         self.holders = Member::value_variants().iter().copied().collect();
-        self.holders.retain(|member| version.strictest_at(*member).is_some() && (reaches_lu || *member != Member::Lu));
+        self.holders
+            .retain(|member| version.strictest_label_at(*member).is_some() && (reaches_lu || *member != Member::Lu));
         self.admission = match situation.disturbance {
             Some(Disturbance::Review) if is_filtered => Admission::Held,
             Some(Disturbance::Refusal | Disturbance::Rejection) if is_filtered => Admission::Refused,
@@ -178,7 +179,7 @@ impl ObjectState {
         };
 
         self.current = version;
-        self.sent = situation.now;
+        self.sent_at = situation.now;
         self.is_withdrawn = false;
     }
 
@@ -234,10 +235,10 @@ impl ObjectState {
         let mut version = self.next_version(situation);
 
         match action {
-            Action::RaiseObject => version.raise(version.label.stricter()?),
-            Action::RaiseToRed if version.label != Label::Red => version.raise(Label::Red),
+            Action::RaiseObject => version.raise_label(version.label.next_stricter()?),
+            Action::RaiseToRed if version.label != Label::Red => version.raise_label(Label::Red),
             Action::RaiseValue if format != Format::List => {
-                let label = version.values[&first].label.stricter()?;
+                let label = version.values[&first].label.next_stricter()?;
                 version.values.insert(first, Indicator { label, modified: version.time });
             }
             Action::FewerRecipients if !version.only && channel != Channel::Api => {
@@ -260,7 +261,7 @@ impl ObjectState {
         require(channel != Channel::Api || version.labels().all(|label| label < Label::Red))?;
 
         if action != Action::RemoveValue {
-            self.release_dependants();
+            self.make_dependants_optional();
         }
 
         // The console's editor makes only these changes, and needs the origin's copy and its record of the
@@ -274,14 +275,14 @@ impl ObjectState {
     }
 
     /// After a restriction, texts about the object and reports on its values need not stay.
-    fn release_dependants(&mut self) {
+    fn make_dependants_optional(&mut self) {
         for text in self.texts.values_mut().filter(|text| text.quoted.is_some()) {
             text.holders.clear();
         }
         self.false_positives.values_mut().for_each(|report| *report = FalsePositive::Uncertain);
     }
 
-    fn release_texts(&mut self, content: Content) {
+    fn make_texts_optional(&mut self, content: Content) {
         for (_, text) in self.texts.iter_mut().filter(|(marker, _)| self.markers[marker].0 == content) {
             text.holders.clear();
         }
@@ -290,7 +291,7 @@ impl ObjectState {
     fn withdraw(&mut self, class: &'static str) -> Option<Operation> {
         require(!self.holders.is_empty())?;
         self.is_withdrawn = true;
-        self.release_dependants();
+        self.make_dependants_optional();
         Some(Operation::Withdraw { class })
     }
 
@@ -301,7 +302,7 @@ impl ObjectState {
         version.values.remove(&value);
         self.deliver(version, situation);
         self.erased.insert((Member::At, value));
-        self.release_dependants();
+        self.make_dependants_optional();
         Some(Operation::Erase(Member::At, value))
     }
 
@@ -314,9 +315,9 @@ impl ObjectState {
 
     fn erase_from_case(&mut self, situation: &Situation) -> Option<Operation> {
         let name = self.case_name?;
-        require(situation.hears_origin(Member::Lu) && self.erased.insert((Member::At, name)))?;
+        require(situation.can_hear_origin(Member::Lu) && self.erased.insert((Member::At, name)))?;
         // Other hubs are not told the name, so all entries go. The plan says so (`docs/guides/personal-data.md`).
-        self.release_texts(Content::CaseEntry);
+        self.make_texts_optional(Content::CaseEntry);
         Some(Operation::Erase(Member::At, name))
     }
 
@@ -339,7 +340,7 @@ impl ObjectState {
         self.shared.values.extend(values);
 
         self.shared.holders = [member].into();
-        if situation.hears_origin(Member::Lu) {
+        if situation.can_hear_origin(Member::Lu) {
             self.shared.holders.extend(Member::value_variants());
         }
         Some(Operation::Share(self.shared.values.clone()))
@@ -348,38 +349,38 @@ impl ObjectState {
     fn can_read(&self, member: Member, value: Marker, ceiling: Label, situation: &Situation) -> bool {
         let reader =
             Reader { member, ceiling, may_read_embargoed: true, is_for_detection: false, finds_leftovers: false };
-        let is_up_to_date = situation.hears_origin(member) || self.sent < situation.since;
+        let is_up_to_date = situation.can_hear_origin(member) || self.sent_at < situation.since;
         situation.is_active(member)
             && is_up_to_date
             && !self.erased.contains(&(member, value))
-            && self.in_object(value, reader, situation) == Visibility::Must
+            && self.visibility_in_object(value, reader, situation) == Visibility::Must
     }
 
-    fn write(&mut self, content: Content, quoted: Option<Marker>, situation: &Situation) -> Option<String> {
+    fn write_text(&mut self, content: Content, quoted: Option<Marker>, situation: &Situation) -> Option<String> {
         let author = self.object.partner;
-        let label = self.current.strictest_at(author)?;
-        require(label < Label::Red && situation.hears_origin(author))?;
+        let label = self.current.strictest_label_at(author)?;
+        require(label < Label::Red && situation.can_hear_origin(author))?;
         require(quoted.is_none_or(|value| self.can_read(author, value, Label::Amber, situation)))?;
 
         let holders = if content == Content::Comment { [author].into() } else { [author, Member::At].into() };
         if content == Content::Comment {
             // An entry of the draft has one comment.
-            self.release_texts(Content::Comment);
+            self.make_texts_optional(Content::Comment);
         }
         let marker = self.new_marker(content, situation.now);
-        self.texts.insert(marker, Text { quoted, label, written: situation.now, holders });
-        Some(marker.text(quoted))
+        self.texts.insert(marker, Text { quoted, label, written_at: situation.now, holders });
+        Some(marker.to_remark(quoted))
     }
 
     fn add_to_case(&mut self, first: Marker, situation: &Situation) -> Option<Operation> {
-        let text = self.write(Content::CaseEntry, Some(first), situation)?;
+        let text = self.write_text(Content::CaseEntry, Some(first), situation)?;
         if self.case_name.is_some() {
             return Some(Operation::CaseEntry { text, new_case: None });
         }
 
         let name = self.new_marker(Content::CaseName, situation.now);
         self.case_name = Some(name);
-        let plain_text = self.write(Content::CaseEntry, None, situation)?;
+        let plain_text = self.write_text(Content::CaseEntry, None, situation)?;
         Some(Operation::CaseEntry { text, new_case: Some((name, plain_text)) })
     }
 }

@@ -51,7 +51,7 @@ impl Model {
     }
 
     /// Returns whether the disturbance is possible.
-    pub(super) fn begin(&mut self, disturbance: Disturbance) -> bool {
+    pub(super) fn begin_disturbance(&mut self, disturbance: Disturbance) -> bool {
         if disturbance == Disturbance::LateMember && std::mem::replace(&mut self.situation.has_late_member, true) {
             return false;
         }
@@ -65,13 +65,14 @@ impl Model {
     }
 
     /// Ends the disturbance, and returns it.
-    pub(super) fn end(&mut self) -> Option<Disturbance> {
+    pub(super) fn end_disturbance(&mut self) -> Option<Disturbance> {
         let disturbance = self.situation.disturbance.take()?;
         for state in self.objects.values_mut() {
             if disturbance.is_restore() {
-                restore(state, disturbance.member(), self.situation.since);
+                apply_restore(state, disturbance.member(), self.situation.since);
             }
-            state.is_record_lost |= disturbance == Disturbance::RestoreOriginEarly && state.sent > self.situation.since;
+            state.is_record_lost |=
+                disturbance == Disturbance::RestoreOriginEarly && state.sent_at > self.situation.since;
 
             // What went only to named hubs is no history (`docs/guides/history.md`).
             if disturbance == Disturbance::LateMember
@@ -97,11 +98,11 @@ fn needs_release_by_origin(action: Action) -> bool {
 ///
 /// Shared objects come back from the other hubs. TLP:RED, unshared parts and drafts since the backup may be lost,
 /// but no restriction is (`docs/guides/recovery.md`).
-fn restore(state: &mut ObjectState, member: Member, backup_time: i64) {
+fn apply_restore(state: &mut ObjectState, member: Member, backup_time: i64) {
     let version = &state.current;
-    let strictest = version.strictest_at(member);
-    let was_shared_whole = [Member::Lu, Member::Ee].iter().any(|other| version.strictest_at(*other) == strictest);
-    if state.sent > backup_time && (strictest == Some(Label::Red) || !was_shared_whole) {
+    let strictest = version.strictest_label_at(member);
+    let was_shared_whole = [Member::Lu, Member::Ee].iter().any(|other| version.strictest_label_at(*other) == strictest);
+    if state.sent_at > backup_time && (strictest == Some(Label::Red) || !was_shared_whole) {
         state.holders.remove(&member);
         if member == Member::At {
             // The late member gets its history from the origin.
@@ -118,7 +119,7 @@ fn restore(state: &mut ObjectState, member: Member, backup_time: i64) {
     }
 
     for (marker, text) in &mut state.texts {
-        if text.written > backup_time && state.markers[marker].0 == Content::Comment {
+        if text.written_at > backup_time && state.markers[marker].0 == Content::Comment {
             text.holders.clear();
         }
     }

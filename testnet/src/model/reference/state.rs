@@ -27,7 +27,7 @@ impl Situation {
     }
 
     /// Whether a hub can know what the origin has done.
-    pub(super) fn hears_origin(&self, member: Member) -> bool {
+    pub(super) fn can_hear_origin(&self, member: Member) -> bool {
         let is_blocked = matches!(self.disturbance, Some(Disturbance::BlockOrigin | Disturbance::BlockRecipient));
         self.is_active(member) && !(is_blocked && member == Member::Lu)
     }
@@ -49,7 +49,7 @@ pub(super) struct Text {
     pub(super) quoted: Option<Marker>,
     /// The strictest label of the object at that time.
     pub(super) label: Label,
-    pub(super) written: i64,
+    pub(super) written_at: i64,
     /// The hubs that must serve it.
     pub(super) holders: BTreeSet<Member>,
 }
@@ -87,7 +87,7 @@ pub(in crate::model) struct ObjectState {
     /// The last version that was sent as a file. The console and an erasure make later ones.
     pub(super) last_file: Version,
     /// When a version was last sent.
-    pub(super) sent: i64,
+    pub(super) sent_at: i64,
     pub(in crate::model) is_withdrawn: bool,
     /// The hubs that must serve their part of the current version. Others may, if it is meant for them.
     pub(in crate::model) holders: BTreeSet<Member>,

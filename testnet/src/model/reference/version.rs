@@ -15,7 +15,7 @@ pub(in crate::model) enum Label {
 }
 
 impl Label {
-    pub(super) fn stricter(self) -> Option<Self> {
+    pub(super) fn next_stricter(self) -> Option<Self> {
         match self {
             Self::Green => Some(Self::Amber),
             Self::Amber => Some(Self::Red),
@@ -64,16 +64,16 @@ impl Version {
     }
 
     /// Whether a part with this label is meant for a hub, apart from an embargo.
-    pub(super) fn reaches(&self, member: Member, label: Label) -> bool {
+    pub(super) fn is_meant_for(&self, member: Member, label: Label) -> bool {
         member == Member::At || self.to.contains(&member) || (label == Label::Green && !self.only)
     }
 
     /// The strictest label that a hub is given.
-    pub(super) fn strictest_at(&self, member: Member) -> Option<Label> {
+    pub(super) fn strictest_label_at(&self, member: Member) -> Option<Label> {
         if self.embargo_until.is_some() && member != Member::At {
             return None;
         }
-        self.labels().filter(|label| self.reaches(member, *label)).max()
+        self.labels().filter(|label| self.is_meant_for(member, *label)).max()
     }
 
     pub(super) fn has_expired(&self, now: i64) -> bool {
@@ -87,10 +87,10 @@ impl Version {
         }
 
         let label = label.max(self.label);
-        label <= reader.ceiling && self.reaches(reader.member, label) && !self.has_expired(now)
+        label <= reader.ceiling && self.is_meant_for(reader.member, label) && !self.has_expired(now)
     }
 
-    pub(super) fn raise(&mut self, label: Label) {
+    pub(super) fn raise_label(&mut self, label: Label) {
         self.label = label;
         for value in self.values.values_mut().filter(|value| value.label < label) {
             *value = Indicator { label, modified: self.time };

@@ -14,14 +14,19 @@ pub(in crate::model) enum Visibility {
 }
 
 impl Visibility {
-    fn allowed(is_promised: bool) -> Self {
+    fn from_promise(is_promised: bool) -> Self {
         if is_promised { Self::Must } else { Self::May }
     }
 }
 
 impl ObjectState {
     /// Decides whether `reader` must, may or must not see a marker of this object.
-    pub(in crate::model) fn visibility(&self, marker: Marker, reader: Reader, situation: &Situation) -> Visibility {
+    pub(in crate::model) fn expected_visibility(
+        &self,
+        marker: Marker,
+        reader: Reader,
+        situation: &Situation,
+    ) -> Visibility {
         if self.erased.contains(&(reader.member, marker)) {
             return Visibility::MustNot;
         }
@@ -30,7 +35,7 @@ impl ObjectState {
 
         // A hub that is cut off may be out of date, but must not have new values from an origin that it has
         // blocked.
-        if !situation.hears_origin(reader.member) {
+        if !situation.can_hear_origin(reader.member) {
             let is_from_blocked_hub = situation.disturbance == Some(Disturbance::BlockOrigin)
                 && created_at > situation.since
                 && content == Content::Value
@@ -39,19 +44,19 @@ impl ObjectState {
         }
 
         match content {
-            Content::Value => self.of_value(marker, reader, situation),
+            Content::Value => self.value_visibility(marker, reader, situation),
             Content::CaseName if self.erased.contains(&(Member::At, marker)) => Visibility::MustNot,
             Content::CaseName => Visibility::May,
             Content::Note | Content::CaseEntry | Content::Comment => {
-                self.of_text(&self.texts[&marker], reader, situation)
+                self.text_visibility(&self.texts[&marker], reader, situation)
             }
         }
     }
 
-    fn of_value(&self, marker: Marker, reader: Reader, situation: &Situation) -> Visibility {
-        let mut visibility = self.in_object(marker, reader, situation);
+    fn value_visibility(&self, marker: Marker, reader: Reader, situation: &Situation) -> Visibility {
+        let mut visibility = self.visibility_in_object(marker, reader, situation);
         if self.shared.values.contains(&marker) {
-            visibility = visibility.max(Visibility::allowed(self.shared.holders.contains(&reader.member)));
+            visibility = visibility.max(Visibility::from_promise(self.shared.holders.contains(&reader.member)));
         }
         if reader.finds_leftovers && self.has_leftover(marker, reader, situation) {
             visibility = visibility.max(Visibility::May);
@@ -72,7 +77,7 @@ impl ObjectState {
 
     fn has_leftover(&self, marker: Marker, reader: Reader, situation: &Situation) -> bool {
         let mut quotes = self.texts.values().filter(|text| text.quoted == Some(marker));
-        if quotes.any(|text| self.of_text(text, reader, situation) != Visibility::MustNot) {
+        if quotes.any(|text| self.text_visibility(text, reader, situation) != Visibility::MustNot) {
             return true;
         }
 
@@ -82,18 +87,18 @@ impl ObjectState {
     }
 
     /// A later version replaces the earlier ones everywhere (`docs/reference/publishing.md`).
-    pub(super) fn in_object(&self, marker: Marker, reader: Reader, situation: &Situation) -> Visibility {
+    pub(super) fn visibility_in_object(&self, marker: Marker, reader: Reader, situation: &Situation) -> Visibility {
         let Some(value) = self.current.values.get(&marker) else { return Visibility::MustNot };
         if self.is_withdrawn || !self.current.allows(reader, value.label, situation.now) {
             return Visibility::MustNot;
         }
-        Visibility::allowed(self.holders.contains(&reader.member))
+        Visibility::from_promise(self.holders.contains(&reader.member))
     }
 
     /// A text follows its object, and the value that it quotes (`docs/guides/cases.md`).
-    fn of_text(&self, text: &Text, reader: Reader, situation: &Situation) -> Visibility {
+    fn text_visibility(&self, text: &Text, reader: Reader, situation: &Situation) -> Visibility {
         // Its author withdraws it, once that hub knows.
-        if !situation.hears_origin(self.object.partner) {
+        if !situation.can_hear_origin(self.object.partner) {
             return Visibility::May;
         }
 
@@ -105,6 +110,6 @@ impl ObjectState {
                 return Visibility::MustNot;
             }
         }
-        Visibility::allowed(text.holders.contains(&reader.member) && text.label <= reader.ceiling)
+        Visibility::from_promise(text.holders.contains(&reader.member) && text.label <= reader.ceiling)
     }
 }

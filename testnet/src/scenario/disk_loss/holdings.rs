@@ -34,7 +34,7 @@ pub(super) struct HubStateSnapshot {
     /// Own and received, TLP:GREEN and TLP:RED.
     objects: Vec<String>,
     draft: String,
-    seen: Vec<Value>,
+    state: Vec<Value>,
 }
 
 impl HubStateSnapshot {
@@ -47,7 +47,7 @@ impl HubStateSnapshot {
                 let name = format!("{label} for {country}");
                 let (uuid, file) = write_tagged_event(directory, &name, json!([{ "name": label }]))?;
                 network.hub(from).publish(&file, &["--to", country, "--lane", "urgent"])?;
-                network.wait(to, label, DEADLINE, |hub| Ok(hub.show(&uuid)?.map(drop)))?;
+                network.wait_for(to, label, DEADLINE, |hub| Ok(hub.show(&uuid)?.map(drop)))?;
                 objects.push(uuid);
             }
         }
@@ -56,40 +56,40 @@ impl HubStateSnapshot {
         adopt_policy(hub, directory)?;
         let contacts = directory.join("contacts.toml");
         std::fs::write(&contacts, CONTACTS)?;
-        hub.run(&["contacts", "state", text(&contacts)?], &[0])?;
+        hub.run(&["contacts", "state", path_to_str(&contacts)?], &[0])?;
 
         // One event that waits for its label, and one that waits for its delay to end.
         let (_, unlabelled) = write_tagged_event(directory, "unlabelled", json!([]))?;
-        hub.run(&["publish", text(&unlabelled)?], &[NOTHING_RELEASED])?;
+        hub.run(&["publish", path_to_str(&unlabelled)?], &[NOTHING_RELEASED])?;
         let (_, delayed) = fixture::write_small(directory, "on hold")?;
-        hub.run(&["publish", text(&delayed)?, "--hold", "24h"], &[PENDING])?;
+        hub.run(&["publish", path_to_str(&delayed)?, "--hold", "24h"], &[PENDING])?;
 
         // An API account, and a draft that it owns.
-        let client = Client::of(&hub)?;
+        let client = Client::create_default_account(&hub)?;
         let runtime = Runtime::new()?;
         let (draft, mut event) = fixture::small("draft");
         event["Event"]["published"] = json!(false);
         runtime.block_on(client.post("events/add", event.to_string()))?;
 
-        let mut holdings = Self { client, runtime, objects, draft, seen: Vec::new() };
-        holdings.seen = holdings.look(hub)?;
+        let mut holdings = Self { client, runtime, objects, draft, state: Vec::new() };
+        holdings.state = holdings.read_state(hub)?;
         Ok(holdings)
     }
 
     /// Checks that the state is unchanged, and that the delayed publish now needs an operator, since it may have been cancelled
     /// after the backup.
-    pub(super) fn check(&self, hub: Hub<'_>) -> Result<()> {
-        for (before, now) in self.seen.iter().zip(self.look(hub)?) {
+    pub(super) fn check_unchanged(&self, hub: Hub<'_>) -> Result<()> {
+        for (before, now) in self.state.iter().zip(self.read_state(hub)?) {
             ensure!(*before == now, "before the loss: {before}\nnow: {now}");
         }
-        let waiting = ask(hub, &["publish", "waiting"], 0)?;
+        let waiting = run_json(hub, &["publish", "waiting"], 0)?;
         ensure!(waiting["holds"][0]["refused"].is_string(), "the publish on hold is lost or will go out: {waiting}");
-        let status = ask(hub, &["status"], 0)?;
+        let status = run_json(hub, &["status"], 0)?;
         ensure!(status["unreadable_objects"] == 0 && status["unreadable_documents"] == 0, "status says {status}");
         Ok(())
     }
 
-    fn look(&self, hub: Hub<'_>) -> Result<Vec<Value>> {
+    fn read_state(&self, hub: Hub<'_>) -> Result<Vec<Value>> {
         let mut state = Vec::new();
         for uuid in &self.objects {
             state.push(hub.show(uuid)?.with_context(|| format!("the event {uuid} is missing"))?.native);
@@ -97,12 +97,12 @@ impl HubStateSnapshot {
         state.push(serde_json::from_slice(
             &self.runtime.block_on(self.client.get(&format!("events/view/{}", self.draft)))?,
         )?);
-        let case = ask(hub, &["review", "list"], 0)?["cases"][0]["id"].to_string();
-        state.push(ask(hub, &["review", "show", &case], 0)?);
-        state.push(ask(hub, &["account", "list"], 0)?);
+        let case = run_json(hub, &["review", "list"], 0)?["cases"][0]["id"].to_string();
+        state.push(run_json(hub, &["review", "show", &case], 0)?);
+        state.push(run_json(hub, &["account", "list"], 0)?);
         // Without `waiting`, which counts deliveries under way.
-        state.push(ask(hub, &["contacts"], 0)?["hubs"].take());
-        state.push(ask(hub, &["policy", "show"], 0)?);
+        state.push(run_json(hub, &["contacts"], 0)?["hubs"].take());
+        state.push(run_json(hub, &["policy", "show"], 0)?);
         Ok(state)
     }
 }
@@ -121,15 +121,15 @@ fn write_tagged_event(directory: &Path, name: &str, tags: Value) -> Result<(Stri
 pub(super) fn adopt_policy(hub: Hub<'_>, directory: &Path) -> Result<()> {
     let file = directory.join("national.cedar");
     std::fs::write(&file, POLICY)?;
-    hub.run(&["policy", "adopt", text(&file)?, "--reason", "exercise"], &[0]).map(drop)
+    hub.run(&["policy", "adopt", path_to_str(&file)?, "--reason", "exercise"], &[0]).map(drop)
 }
 
 /// The JSON response of a command that must end with this exit code.
-pub(super) fn ask(hub: Hub<'_>, arguments: &[&str], code: i32) -> Result<Value> {
+pub(super) fn run_json(hub: Hub<'_>, arguments: &[&str], code: i32) -> Result<Value> {
     let output = hub.run(&[&["--json"], arguments].concat(), &[code])?;
     serde_json::from_slice(&output.stdout).context("invalid JSON")
 }
 
-pub(super) fn text(path: &Path) -> Result<&str> {
+pub(super) fn path_to_str(path: &Path) -> Result<&str> {
     path.to_str().context("the path is not UTF-8")
 }

@@ -54,8 +54,8 @@ impl DemoSummary {
             ("signing", signing),
             ("logs", format!("{} entries in three logs, {} objects", self.leaves, self.objects)),
             ("audit", format!("{} as exported, {} with one bit flipped", self.verdict, self.flipped_verdict)),
-            ("total", format!("{:.0} s; nothing is left running", story.seconds())),
+            ("total", format!("{:.0} s; nothing is left running", story.elapsed_seconds())),
         ];
-        story.table(&rows.map(|(label, text)| vec![label.to_owned(), text]));
+        story.print_table(&rows.map(|(label, text)| vec![label.to_owned(), text]));
     }
 }

@@ -17,16 +17,16 @@ const RETURN_FORMATS: [&str; 5] = ["json", "csv", "text", "suricata", "stix2"];
 /// Documents that are followed from the routes of the API's description.
 const VISITS_MAX: usize = 500;
 
-pub(super) fn check(story: &StepReporter, network: &Network<'_>, uuids: &[String]) -> Result<()> {
+pub(super) fn check_no_leak(story: &StepReporter, network: &Network<'_>, uuids: &[String]) -> Result<()> {
     // Positive control: the search must find the canary at the publisher.
-    let (at_publisher, _) = search(network.hub(PUBLISHER), uuids)?;
+    let (at_publisher, _) = search_for_canary(network.hub(PUBLISHER), uuids)?;
     let shown = at_publisher.iter().filter(|place| place.starts_with("show ")).count();
     ensure!(shown == uuids.len(), "only {shown} samples show it at their own hub");
     ensure!(at_publisher.iter().any(|place| place.starts_with("events/view/")), "no route has it at the publisher");
 
-    let (leaks, request_count) = search(network.hub(RECIPIENT), uuids)?;
+    let (leaks, request_count) = search_for_canary(network.hub(RECIPIENT), uuids)?;
     ensure!(leaks.is_empty(), "the other hub has the TLP:RED word in {leaks:?}");
-    story.say(&format!(
+    story.print_text(&format!(
         "A cleared person finds it in {} answers at the publisher, and in none of {request_count} at the other hub.",
         at_publisher.len()
     ));
@@ -34,7 +34,7 @@ pub(super) fn check(story: &StepReporter, network: &Network<'_>, uuids: &[String
 }
 
 /// Returns the requests whose response contains the canary, and the total number of requests.
-fn search(hub: Hub<'_>, uuids: &[String]) -> Result<(Vec<String>, usize)> {
+fn search_for_canary(hub: Hub<'_>, uuids: &[String]) -> Result<(Vec<String>, usize)> {
     let mut answers = Vec::new();
     let others = ["list", "held", "review list", "log AT --limit 200", "search *.example"].map(str::to_owned);
     for command in uuids.iter().map(|uuid| format!("show {uuid}")).chain(others) {
@@ -43,7 +43,7 @@ fn search(hub: Hub<'_>, uuids: &[String]) -> Result<(Vec<String>, usize)> {
         answers.push((command.clone(), String::from_utf8_lossy(&output.stdout).into_owned()));
     }
 
-    let client = Client::with(&hub, "canary@hub.example", "--kind person --cleared")?;
+    let client = Client::create_account(&hub, "canary@hub.example", "--kind person --cleared")?;
     answers.extend(tokio::runtime::Runtime::new()?.block_on(crawl(&client, uuids))?);
 
     let request_count = answers.len();
@@ -70,7 +70,7 @@ async fn crawl(client: &Client, uuids: &[String]) -> Result<Vec<(String, String)
         // A failed or throttled request could hide a leak.
         ensure!(!status.is_server_error() && status.as_u16() != 429, "{target}: {status}");
 
-        targets.extend(links(&target, &text));
+        targets.extend(extract_links(&target, &text));
         responses.push((target, text));
     }
 
@@ -96,7 +96,7 @@ async fn fetch_parameterless_routes(client: &Client) -> Result<Vec<String>> {
 }
 
 /// Paths on this hub that a response names.
-fn links(target: &str, text: &str) -> Vec<String> {
+fn extract_links(target: &str, text: &str) -> Vec<String> {
     let document: Value = serde_json::from_str(text).unwrap_or_default();
     let mut paths = Vec::new();
 

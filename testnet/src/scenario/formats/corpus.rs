@@ -9,7 +9,7 @@ use serde_json::Value;
 use tokio::runtime::Runtime;
 
 use super::publishing::{File, Report};
-use super::{Object, PUBLISHER, RECIPIENT, arrives, publish};
+use super::{Object, PUBLISHER, RECIPIENT, publish, wait_for_delivery};
 use crate::control::ControlConnection;
 use crate::network::Network;
 use crate::story::StepReporter;
@@ -45,7 +45,7 @@ const REPLACED: &str = "replaced by a later version in the corpus";
 
 /// Publishes the corpus of each format, and checks that every file arrives unchanged or stays behind for a known
 /// reason.
-pub(super) fn cross(story: &StepReporter, network: &mut Network<'_>) -> Result<()> {
+pub(super) fn check_delivery(story: &StepReporter, network: &mut Network<'_>) -> Result<()> {
     let corpus = std::env::var_os("CRESSET_TEST_DATA").map(PathBuf::from).unwrap_or_default().join("corpus");
     let runtime = Runtime::new()?;
     let mut rows = Vec::new();
@@ -53,7 +53,7 @@ pub(super) fn cross(story: &StepReporter, network: &mut Network<'_>) -> Result<(
 
     for (format, folders) in SETS {
         if !folders.iter().all(|folder| corpus.join(folder).is_dir()) {
-            crate::skip::skip("scenario formats", &format!("the corpus of {format}"), "data")?;
+            crate::skip::report_skipped("scenario formats", &format!("the corpus of {format}"), "data")?;
             continue;
         }
 
@@ -64,7 +64,7 @@ pub(super) fn cross(story: &StepReporter, network: &mut Network<'_>) -> Result<(
         // Naming the hub releases unlabelled files as they are; `--label` would write into them.
         let report = publish(network.hub(PUBLISHER), &files, &format!("--to {}", network.hub(RECIPIENT).site.country))?;
         ensure!(report.files.len() == files.len(), "{} of {} files are in the report", report.files.len(), files.len());
-        arrives(network, &report)?;
+        wait_for_delivery(network, &report)?;
 
         // The report lists the objects in the order of their files.
         let mut outcomes = BTreeMap::<&str, usize>::new();
@@ -85,7 +85,7 @@ pub(super) fn cross(story: &StepReporter, network: &mut Network<'_>) -> Result<(
         }
     }
 
-    story.table(&rows);
+    story.print_table(&rows);
     ensure!(faults.is_empty(), "{}", faults.join("\n"));
     Ok(())
 }
@@ -101,7 +101,7 @@ fn check_file(
 ) -> Result<&'static str> {
     let refusal = objects.first().and_then(|object| object.refused.as_ref());
     if let Some(error) = file.error.as_ref().or(refusal) {
-        return listed(&REFUSALS, error);
+        return find_known_reason(&REFUSALS, error);
     }
 
     let object = match objects {
@@ -115,27 +115,30 @@ fn check_file(
         return Ok(REPLACED);
     }
 
-    runtime.block_on(compare(network, format, &file.path, object))
+    runtime.block_on(check_copy(network, format, &file.path, object))
 }
 
-fn listed(reasons: &[(&str, &'static str)], message: &str) -> Result<&'static str> {
+fn find_known_reason(reasons: &[(&str, &'static str)], message: &str) -> Result<&'static str> {
     let reason = reasons.iter().find(|(phrase, _)| message.contains(phrase));
     reason.map(|(_, meaning)| *meaning).with_context(|| format!("a reason that is not listed: {message}"))
 }
 
 /// Compares a file with the other hub's copy. If units are held, the publisher's copy must be equal, and the other hub have the rest.
-async fn compare(network: &Network<'_>, format: &str, path: &Path, object: &Object) -> Result<&'static str> {
+async fn check_copy(network: &Network<'_>, format: &str, path: &Path, object: &Object) -> Result<&'static str> {
     let held_units = object.hubs.iter().flat_map(|hub| &hub.held).filter(|held| held.rule != "container-held");
-    let reasons = held_units.map(|held| listed(&HOLDS, &held.rule)).collect::<Result<Vec<_>>>()?;
+    let reasons = held_units.map(|held| find_known_reason(&HOLDS, &held.rule)).collect::<Result<Vec<_>>>()?;
     let outcome = reasons.first().copied().unwrap_or(EQUAL);
-    if object.released() == 0 {
+    if object.released_unit_count() == 0 {
         ensure!(outcome != EQUAL, "nothing of it is released");
         return Ok(outcome);
     }
 
     let target = format!("/v1/objects/{}?wait_s=60&version={}", object.uuid, object.version);
     let mut copy: Value = ControlConnection::connect(network.hub(RECIPIENT).site).await?.get(&target).await?;
-    ensure!(copy["units"].as_array().map(Vec::len) == Some(object.released()), "its units are not those released");
+    ensure!(
+        copy["units"].as_array().map(Vec::len) == Some(object.released_unit_count()),
+        "its units are not those released"
+    );
     if outcome != EQUAL {
         copy = ControlConnection::connect(network.hub(PUBLISHER).site).await?.get(&target).await?;
     }
@@ -146,8 +149,8 @@ async fn compare(network: &Network<'_>, format: &str, path: &Path, object: &Obje
     let is_equal = match format {
         "sigma" | "yara" => native["text"] == text,
         "csaf" => parse_file()? == [native.clone()],
-        "stix" => members(parse_file()?, "objects") == members(vec![native.clone()], "objects"),
-        "intelmq" => members(parse_file()?, "events") == members(vec![native.clone()], "events"),
+        "stix" => extract_members(parse_file()?, "objects") == extract_members(vec![native.clone()], "objects"),
+        "intelmq" => extract_members(parse_file()?, "events") == extract_members(vec![native.clone()], "events"),
         other => bail!("unknown format {other}"),
     };
     ensure!(is_equal, "it comes out changed");
@@ -155,7 +158,7 @@ async fn compare(network: &Network<'_>, format: &str, path: &Path, object: &Obje
 }
 
 /// Extracts objects or events from their bundle, batch or list, because a hub generates its own wrapper.
-fn members(documents: Vec<Value>, key: &str) -> Vec<Value> {
+fn extract_members(documents: Vec<Value>, key: &str) -> Vec<Value> {
     let unwrap_document =
         |document: Value| document.get(key).unwrap_or(&document).as_array().cloned().unwrap_or_else(|| vec![document]);
     documents.into_iter().flat_map(unwrap_document).collect()

@@ -67,7 +67,7 @@ pub(super) struct File {
 
 impl Object {
     /// The units that each other hub gets.
-    pub(super) fn released(&self) -> usize {
+    pub(super) fn released_unit_count(&self) -> usize {
         if self.refused.is_some() {
             return 0;
         }
@@ -86,8 +86,8 @@ pub(super) fn publish(hub: Hub<'_>, files: &[PathBuf], options: &str) -> Result<
 }
 
 /// Waits until the other hub has all that was released to it.
-pub(super) fn arrives(network: &mut Network<'_>, report: &Report) -> Result<()> {
+pub(super) fn wait_for_delivery(network: &mut Network<'_>, report: &Report) -> Result<()> {
     network.wait_until_equal()?;
-    let Some(last) = report.objects.iter().rfind(|object| object.released() > 0) else { return Ok(()) };
-    network.wait(RECIPIENT, "the last object", ARRIVAL_DEADLINE, |hub| Ok(hub.show(&last.uuid)?.map(drop)))
+    let Some(last) = report.objects.iter().rfind(|object| object.released_unit_count() > 0) else { return Ok(()) };
+    network.wait_for(RECIPIENT, "the last object", ARRIVAL_DEADLINE, |hub| Ok(hub.show(&last.uuid)?.map(drop)))
 }

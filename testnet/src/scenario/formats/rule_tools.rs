@@ -17,7 +17,12 @@ const SCRIPT: &str = include_str!("../../../clients/rule_sets_load.py");
 /// Each set, with the name that the script knows it by.
 const SETS: [(&str, &str); 3] = [("yara", "set.yar"), ("yara?externals=true", "externals.yar"), ("sigma", "set.yml")];
 
-pub(super) fn load(story: &StepReporter, network: &Network<'_>, python: &OsStr, directory: &Path) -> Result<()> {
+pub(super) fn check_rule_sets_load(
+    story: &StepReporter,
+    network: &Network<'_>,
+    python: &OsStr,
+    directory: &Path,
+) -> Result<()> {
     let hub = network.hub(RECIPIENT);
     let folder = directory.join("rule-sets");
     std::fs::create_dir(&folder)?;
@@ -28,13 +33,13 @@ pub(super) fn load(story: &StepReporter, network: &Network<'_>, python: &OsStr, 
     }
     publish(hub, &files, "")?;
 
-    let client = Client::with(&hub, "soc@hub.example", "--kind organisation")?;
+    let client = Client::create_account(&hub, "soc@hub.example", "--kind organisation")?;
     let runtime = tokio::runtime::Runtime::new()?;
     for (target, name) in SETS {
         std::fs::write(folder.join(name), runtime.block_on(client.get(&format!("feeds/rules/{target}")))?)?;
     }
 
     let output = crate::process::run(Command::new(python).args(["-c", SCRIPT]).current_dir(&folder), &[0])?;
-    story.say(String::from_utf8_lossy(&output.stdout).trim());
+    story.print_text(String::from_utf8_lossy(&output.stdout).trim());
     Ok(())
 }

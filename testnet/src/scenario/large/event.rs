@@ -38,25 +38,25 @@ impl LargeEventCase {
         fixture::uuid_of(self.name())
     }
 
-    pub(super) fn document(self, size: usize) -> String {
+    pub(super) fn build_document(self, size: usize) -> String {
         let (_, mut event) = fixture::small(self.name());
         // A title that names a stricter label would hold the whole event for review.
         event["Event"]["info"] = json!("Large event (fictional)");
         event["Event"]["Attribute"] = json!([]);
-        let attributes: Vec<String> = (0..size).map(|n| self.attribute(n).to_string()).collect();
+        let attributes: Vec<String> = (0..size).map(|n| self.build_attribute(n).to_string()).collect();
         event.to_string().replacen(r#""Attribute":[]"#, &format!(r#""Attribute":[{}]"#, attributes.join(",")), 1)
     }
 
     /// Checks that the response has exactly the releasable attributes, unchanged. Returns their number.
-    pub(super) fn compare(self, size: usize, response: &[u8]) -> Result<usize> {
+    pub(super) fn check_response(self, size: usize, response: &[u8]) -> Result<usize> {
         let response: LargeEventResponse<'_> = serde_json::from_slice(response)?;
-        let mut missing: BTreeSet<usize> = (0..size).filter(|n| !self.keeps(*n)).collect();
+        let mut missing: BTreeSet<usize> = (0..size).filter(|n| !self.is_withheld(*n)).collect();
         for text in &response.event.attribute {
             let received: Value = serde_json::from_str(text.get())?;
             let n = received["comment"].as_str().and_then(|comment| comment.strip_prefix("sample ")?.parse().ok());
             let n = n.filter(|n| missing.remove(n)).with_context(|| format!("unexpected attribute: {received}"))?;
 
-            let sent = self.attribute(n);
+            let sent = self.build_attribute(n);
             let mut fields =
                 sent.as_object().into_iter().flatten().filter(|(key, _)| !LOCAL_FIELDS.contains(&key.as_str()));
             ensure!(fields.all(|(key, value)| received.get(key) == Some(value)), "{sent} came out as {received}");
@@ -66,12 +66,12 @@ impl LargeEventCase {
         Ok(response.event.attribute.len())
     }
 
-    fn keeps(self, n: usize) -> bool {
+    fn is_withheld(self, n: usize) -> bool {
         self == Self::Redacted && n.is_multiple_of(KEPT_ONE_IN)
     }
 
     /// With the 19 fields that a MISP 2.5 server writes.
-    fn attribute(self, n: usize) -> Value {
+    fn build_attribute(self, n: usize) -> Value {
         let uuid = fixture::uuid_of(&format!("{}/{n}", self.name()));
         let mut attribute = json!({
             "id": n.to_string(), "event_id": "4711", "object_id": "0", "object_relation": null, "uuid": uuid,
@@ -79,7 +79,7 @@ impl LargeEventCase {
             "comment": format!("sample {n}"), "to_ids": true, "timestamp": "1790000000", "distribution": "5", "sharing_group_id": "0",
             "deleted": false, "disable_correlation": false, "first_seen": null, "last_seen": null, "Galaxy": [], "ShadowAttribute": [],
         });
-        if self.keeps(n) {
+        if self.is_withheld(n) {
             let label = if n.is_multiple_of(2 * KEPT_ONE_IN) { "tlp:red" } else { "tlp:purple" };
             attribute["Tag"] = json!([{ "name": label }]);
         }

@@ -41,7 +41,7 @@ pub(super) struct Indicator {
 }
 
 impl Indicator {
-    fn read(pattern: &str) -> Option<Self> {
+    fn from_stix_pattern(pattern: &str) -> Option<Self> {
         let (kind, rest) = PATTERNS.iter().find_map(|(kind, start)| Some((*kind, pattern.strip_prefix(start)?)))?;
         let plain = rest.strip_suffix("']")?;
 
@@ -53,7 +53,7 @@ impl Indicator {
             Kind::Address => plain.parse::<Ipv4Addr>().is_ok_and(|address| !address.is_private()),
             Kind::Hash => plain.len() == 64 && plain.chars().all(is_simple),
             Kind::Url => {
-                let (host, path) = host_and_path(plain)?;
+                let (host, path) = split_url(plain)?;
                 is_name(host) && !path.is_empty() && path.chars().all(|c| c == '/' || is_simple(c))
             }
         };
@@ -62,7 +62,7 @@ impl Indicator {
     }
 
     /// One of three spellings.
-    pub(super) fn spelt(&self, variant: usize) -> String {
+    pub(super) fn spell(&self, variant: usize) -> String {
         let plain = &self.plain;
         match (self.kind, variant % 3) {
             (Kind::Hash, 1) | (Kind::Domain, 2) => plain.to_uppercase(),
@@ -79,34 +79,34 @@ impl Indicator {
 
     /// The host of a URL, which a holder offers too.
     pub(super) fn host(&self) -> Option<&str> {
-        host_and_path(&self.plain).map(|(host, _)| host)
+        split_url(&self.plain).map(|(host, _)| host)
     }
 }
 
-fn host_and_path(url: &str) -> Option<(&str, &str)> {
+fn split_url(url: &str) -> Option<(&str, &str)> {
     url.strip_prefix("http://").or_else(|| url.strip_prefix("https://"))?.split_once('/')
 }
 
 /// Distinct values of all kinds: from a vendor's reports if the corpus is there.
-pub(super) fn collect() -> Result<Vec<Indicator>> {
+pub(super) fn load_indicators() -> Result<Vec<Indicator>> {
     let folder = std::env::var_os("CRESSET_TEST_DATA").map(PathBuf::from).unwrap_or_default().join(PLAYBOOKS);
     if !folder.is_dir() {
-        skip::skip("matching real indicators", &format!("the test data `{PLAYBOOKS}`"), "data")?;
-        return Ok((0..PER_KIND).flat_map(invented).collect());
+        skip::report_skipped("matching real indicators", &format!("the test data `{PLAYBOOKS}`"), "data")?;
+        return Ok((0..PER_KIND).flat_map(generate_indicators).collect());
     }
 
     let mut all = BTreeSet::new();
     for file in files_under(&folder).iter().filter(|file| file.extension().is_some_and(|it| it == "json")) {
         let bundle: Value = serde_json::from_slice(&std::fs::read(file)?)?;
         let objects = bundle["objects"].as_array().into_iter().flatten();
-        all.extend(objects.filter_map(|object| Indicator::read(object["pattern"].as_str()?)));
+        all.extend(objects.filter_map(|object| Indicator::from_stix_pattern(object["pattern"].as_str()?)));
     }
 
     let of_kind = |kind: Kind| all.iter().filter(move |it| it.kind == kind).take(PER_KIND).cloned();
     Ok(PATTERNS.iter().flat_map(|(kind, _)| of_kind(*kind)).collect())
 }
 
-fn invented(n: usize) -> [Indicator; 3] {
+fn generate_indicators(n: usize) -> [Indicator; 3] {
     let hash = data_encoding::HEXLOWER.encode(&Sha256::digest(n.to_be_bytes()));
     let (kind, plain) = match n % 2 {
         0 => (Kind::Address, format!("198.51.100.{n}")),

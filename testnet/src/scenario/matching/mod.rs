@@ -41,48 +41,50 @@ struct MatchingScenario<'a> {
 
 pub(crate) fn run(directory: &Path) -> Result<()> {
     let programs = Programs::with_keys_in_files()?;
-    let topology = consortium::lay_out(directory, "hubs", &["AT", "LU", "EE", "FR"])?;
+    let topology = consortium::create_topology(directory, "hubs", &["AT", "LU", "EE", "FR"])?;
     let story = StepReporter::new();
     println!("Private matching: Austria asks, Luxembourg and Estonia hold values, and France lacks the role.");
-    let hubs = story.step("Create a consortium", || Consortium::start("hubs", &programs, &topology))?;
+    let hubs = story.run_step("Create a consortium", || Consortium::start("hubs", &programs, &topology))?;
 
-    let mut scenario = MatchingScenario { story: &story, directory, hubs, indicators: indicators::collect()? };
-    let object = story.step("Two hubs consent, and offer values", || scenario.offer())?;
-    let query = story.step("The results equal a plain intersection", || scenario.intersect())?;
-    story.step("The holders learn none of the queried values", || scenario.search_holders(&query))?;
-    story.step("Austria reveals a value", || scenario.reveal(&object))?;
-    story.step("A withdrawn value stops matching", || scenario.withdraw(&object))?;
-    story.step("Estonia is away, and then approves each query", || scenario.approve())?;
-    story.step("A quota outlasts a crash", || scenario.exhaust_quota())?;
-    story.step("The auditor sees who asked whom, and no value", || scenario.audit(&query))?;
+    let mut scenario = MatchingScenario { story: &story, directory, hubs, indicators: indicators::load_indicators()? };
+    let object = story.run_step("Two hubs consent, and offer values", || scenario.offer_values())?;
+    let query = story.run_step("The results equal a plain intersection", || scenario.check_intersection())?;
+    story.run_step("The holders learn none of the queried values", || scenario.check_holders_learn_nothing(&query))?;
+    story.run_step("Austria reveals a value", || scenario.check_reveal(&object))?;
+    story.run_step("A withdrawn value stops matching", || scenario.check_withdrawn_value(&object))?;
+    story.run_step("Estonia is away, and then approves each query", || scenario.check_delayed_answers())?;
+    story.run_step("A quota outlasts a crash", || scenario.check_quota_survives_crash())?;
+    story.run_step("The auditor sees who asked whom, and no value", || scenario.check_audit(&query))?;
     scenario.hubs.network.stop_all()
 }
 
 impl MatchingScenario<'_> {
-    fn ask(&self, asker: usize, arguments: &[&str]) -> Result<Query> {
-        matching::query(self.hubs.hub(asker), &[&["ask"], arguments].concat())
+    fn send_query(&self, asker: usize, arguments: &[&str]) -> Result<Query> {
+        matching::run_query(self.hubs.hub(asker), &[&["ask"], arguments].concat())
     }
 
-    fn held_by(&self, step: usize) -> impl Iterator<Item = &Indicator> {
+    fn indicators_by_stride(&self, step: usize) -> impl Iterator<Item = &Indicator> {
         self.indicators.iter().step_by(step)
     }
 
     /// Returns the UUID of the object with [`HELD`].
-    fn offer(&mut self) -> Result<String> {
+    fn offer_values(&mut self) -> Result<String> {
         matching::give_roles(&mut self.hubs, FRANCE)?;
         self.hubs.hub(LUXEMBOURG).site.append_config("[matching]\nper_day_for = { EE = 16 }")?;
         self.hubs.hub(ESTONIA).site.append_config("[matching]")?;
-        let object = matching::hold(self.hubs.hub(ESTONIA), &self.directory.join("port.txt"), &[HELD.to_owned()])?;
+        let object =
+            matching::publish_matchable(self.hubs.hub(ESTONIA), &self.directory.join("port.txt"), &[HELD.to_owned()])?;
 
         for (variant, (holder, stride)) in HOLDERS.into_iter().enumerate() {
             let hub = self.hubs.hub(holder);
-            let values = Vec::from_iter(self.held_by(stride).map(|indicator| indicator.spelt(variant)));
-            matching::hold(hub, &self.directory.join(format!("seen-{}.txt", hub.site.country)), &values)?;
+            let values = Vec::from_iter(self.indicators_by_stride(stride).map(|indicator| indicator.spell(variant)));
+            matching::publish_matchable(hub, &self.directory.join(format!("seen-{}.txt", hub.site.country)), &values)?;
             self.hubs.reconfigure(holder)?;
-            let offered = matching::refresh(&mut self.hubs.network, holder, AUSTRIA)?;
+            let offered = matching::refresh_offer(&mut self.hubs.network, holder, AUSTRIA)?;
             let name = &hub.site.name;
             let count = values.len();
-            self.story.say(&format!("{name} publishes {count} values, and offers {offered} with the hosts of URLs."));
+            self.story
+                .print_text(&format!("{name} publishes {count} values, and offers {offered} with the hosts of URLs."));
         }
 
         let refused = self.hubs.hub(FRANCE).command(&["match", "ask", HELD]).output()?;
@@ -92,14 +94,14 @@ impl MatchingScenario<'_> {
     }
 
     /// Queries all indicators from Austria, and checks that each matches at exactly the hubs that hold it.
-    fn intersect(&self) -> Result<Query> {
+    fn check_intersection(&self) -> Result<Query> {
         let file = self.directory.join("asked.txt");
         // Vary the spelling at a different period than the holders, to cover every combination.
-        let spellings = Vec::from_iter(self.indicators.iter().enumerate().map(|(n, indicator)| indicator.spelt(n / 6)));
+        let spellings = Vec::from_iter(self.indicators.iter().enumerate().map(|(n, indicator)| indicator.spell(n / 6)));
         std::fs::write(&file, spellings.join("\n"))?;
 
-        let query = self.ask(AUSTRIA, &["--file", &file.to_string_lossy(), "--reason", REASON, WAIT])?;
-        let query = query.expect("match", "EE match, LU match")?;
+        let query = self.send_query(AUSTRIA, &["--file", &file.to_string_lossy(), "--reason", REASON, WAIT])?;
+        let query = query.check_outcome("match", "EE match, LU match")?;
         ensure!(query.values.len() == spellings.len(), "{} values became {}", spellings.len(), query.values.len());
 
         for ((indicator, spelling), result) in self.indicators.iter().zip(&spellings).zip(&query.values) {
@@ -114,7 +116,7 @@ impl MatchingScenario<'_> {
             Vec::from_iter(query.hubs.iter().map(|answer| format!("{} at {}", answer.matches, answer.hub.country)));
         let count = spellings.len();
         let counts = counts.join(", ");
-        self.story.say(&format!("Of {count} values in three spellings: {counts}, and {nowhere} at neither."));
+        self.story.print_text(&format!("Of {count} values in three spellings: {counts}, and {nowhere} at neither."));
         Ok(query)
     }
 
@@ -122,7 +124,10 @@ impl MatchingScenario<'_> {
     fn find_holders(&self, value: &str) -> BTreeSet<&str> {
         let mut countries = BTreeSet::new();
         for (holder, stride) in HOLDERS {
-            if self.held_by(stride).any(|indicator| indicator.plain == value || indicator.host() == Some(value)) {
+            if self
+                .indicators_by_stride(stride)
+                .any(|indicator| indicator.plain == value || indicator.host() == Some(value))
+            {
                 countries.insert(self.hubs.hub(holder).site.country.as_str());
             }
         }
@@ -131,9 +136,9 @@ impl MatchingScenario<'_> {
 
     /// Checks that no other hub can find a queried value or the query's reason, on its disk or in the query that it
     /// decrypts.
-    fn search_holders(&self, query: &Query) -> Result<()> {
+    fn check_holders_learn_nothing(&self, query: &Query) -> Result<()> {
         let needles = self.directory.join("needles.txt");
-        let spellings = self.indicators.iter().flat_map(|indicator| [0, 1, 2].map(|variant| indicator.spelt(variant)));
+        let spellings = self.indicators.iter().flat_map(|indicator| [0, 1, 2].map(|variant| indicator.spell(variant)));
         std::fs::write(&needles, Vec::from_iter(spellings.chain([REASON.to_owned()])).join("\n"))?;
 
         // Positive controls: both searches must find the values on the asker's side.
@@ -142,14 +147,17 @@ impl MatchingScenario<'_> {
             "the search finds nothing at all"
         );
         let unheld = query.values.iter().find(|value| value.hubs.is_empty()).context("every value is held")?;
-        ensure!(places_of(self.hubs.hub(AUSTRIA), &unheld.value)? > 0, "`subject find` misses the asker's own query");
+        ensure!(
+            count_occurrences(self.hubs.hub(AUSTRIA), &unheld.value)? > 0,
+            "`subject find` misses the asker's own query"
+        );
 
         let mut elements = BTreeSet::new();
         for hub in self.hubs.network.hubs().skip(1) {
             let name = &hub.site.name;
             let files = find_files_with_any(&needles, &hub.site.directory)?;
             ensure!(files.is_empty(), "{name} has an asked value in {files}");
-            ensure!(places_of(hub, &unheld.value)? == 0, "`subject find` finds an asked value at {name}");
+            ensure!(count_occurrences(hub, &unheld.value)? == 0, "`subject find` finds an asked value at {name}");
 
             // The query as the hub decrypts it.
             let stored = hub.show(&query.id)?.map(|shown| shown.native);
@@ -157,7 +165,7 @@ impl MatchingScenario<'_> {
             let Some(stored) = stored else { continue };
 
             let known = self.directory.join(format!("known-{}.txt", hub.site.country));
-            std::fs::write(&known, stored.to_string() + &hub.text(&["match", "list"])?)?;
+            std::fs::write(&known, stored.to_string() + &hub.run_text(&["match", "list"])?)?;
             ensure!(
                 find_files_with_any(&needles, &known)?.is_empty(),
                 "{name} can read an asked value: {}",
@@ -167,7 +175,7 @@ impl MatchingScenario<'_> {
         }
 
         ensure!(elements.len() == 1_024, "the query has {} different elements", elements.len());
-        self.story.say(
+        self.story.print_text(
             "No spelling of any value, and not the reason, is in a file or the service log of another hub. The query that the \
              holders decrypt has 1,024 blinded elements, and France did not get it.",
         );
@@ -176,80 +184,83 @@ impl MatchingScenario<'_> {
 
     /// Reveals one of two queried values to Estonia, and checks that Estonia learns only that one, and Luxembourg
     /// does not.
-    fn reveal(&mut self, object: &str) -> Result<()> {
-        let query = self.ask(AUSTRIA, &["QUIET-relay[.]example.org", UNHELD, WAIT])?;
-        let query = query.expect("match", "EE match, LU no-match")?;
+    fn check_reveal(&mut self, object: &str) -> Result<()> {
+        let query = self.send_query(AUSTRIA, &["QUIET-relay[.]example.org", UNHELD, WAIT])?;
+        let query = query.check_outcome("match", "EE match, LU no-match")?;
 
         let austria = self.hubs.hub(AUSTRIA);
         let estonia = self.hubs.hub(ESTONIA);
-        self.story.quote(&austria.text(&["match", "show", &query.id])?);
-        ensure!(!estonia.text(&["match", "list"])?.contains(HELD), "Estonia sees the value before it is revealed");
+        self.story.print_quoted(&austria.run_text(&["match", "show", &query.id])?);
+        ensure!(!estonia.run_text(&["match", "list"])?.contains(HELD), "Estonia sees the value before it is revealed");
 
         austria.run(&["match", "reveal", &query.id, HELD, "--to", "EE", "--text", "Since when?"], &[0])?;
-        self.hubs.network.wait(ESTONIA, "the revealed value", DEADLINE, |hub| {
-            let list: Value = hub.ask(&["match", "list"])?;
+        self.hubs.network.wait_for(ESTONIA, "the revealed value", DEADLINE, |hub| {
+            let list: Value = hub.run_json(&["match", "list"])?;
             let revealed = &list["revealed"][0];
             let holding = &revealed["holding"];
             let is_shown = holding["value"] == HELD && holding["objects"][0]["uuid"] == object;
             ensure!(is_shown && revealed["from"]["country"] == "AT", "its inbox has {revealed}");
             Ok(Some(()))
         })?;
-        self.story.quote(&estonia.text(&["match", "list"])?);
+        self.story.print_quoted(&estonia.run_text(&["match", "list"])?);
 
         self.hubs.network.wait_until_equal()?;
-        ensure!(places_of(estonia, UNHELD)? == 0, "Estonia has the other value too");
-        ensure!(places_of(self.hubs.hub(LUXEMBOURG), HELD)? == 0, "Luxembourg has the revealed value");
+        ensure!(count_occurrences(estonia, UNHELD)? == 0, "Estonia has the other value too");
+        ensure!(count_occurrences(self.hubs.hub(LUXEMBOURG), HELD)? == 0, "Luxembourg has the revealed value");
         Ok(())
     }
 
-    fn withdraw(&mut self, object: &str) -> Result<()> {
+    fn check_withdrawn_value(&mut self, object: &str) -> Result<()> {
         withdrawal::withdraw(self.hubs.hub(ESTONIA), object, "error", "a false positive")?;
-        matching::refresh(&mut self.hubs.network, ESTONIA, AUSTRIA)?;
-        self.ask(AUSTRIA, &[HELD, WAIT])?.expect("no-match", "EE no-match, LU no-match")?;
-        self.story.say("After `cresset match refresh`, no hub has it, although Estonia keeps what Austria revealed.");
+        matching::refresh_offer(&mut self.hubs.network, ESTONIA, AUSTRIA)?;
+        self.send_query(AUSTRIA, &[HELD, WAIT])?.check_outcome("no-match", "EE no-match, LU no-match")?;
+        self.story
+            .print_text("After `cresset match refresh`, no hub has it, although Estonia keeps what Austria revealed.");
         Ok(())
     }
 
     /// Checks that a result stays unknown while Estonia is stopped, or while its operator has not decided on the
     /// query.
-    fn approve(&mut self) -> Result<()> {
+    fn check_delayed_answers(&mut self) -> Result<()> {
         let austria = self.hubs.hub(AUSTRIA);
         let estonia = self.hubs.hub(ESTONIA);
         // A value of Estonia alone.
         let value = self.indicators[3].plain.clone();
-        let wait_for_result = |query: &Query| matching::query(austria, &["show", &query.id, WAIT]);
+        let wait_for_result = |query: &Query| matching::run_query(austria, &["show", &query.id, WAIT]);
 
         self.hubs.network.stop(ESTONIA)?;
-        let query = self.ask(AUSTRIA, &[&value, "--wait=0"])?;
+        let query = self.send_query(AUSTRIA, &[&value, "--wait=0"])?;
         eventually("Luxembourg's answer", DEADLINE, || {
-            matching::query(austria, &["show", &query.id])?.expect("unknown", "EE waiting, LU no-match").map(Some)
+            matching::run_query(austria, &["show", &query.id])?
+                .check_outcome("unknown", "EE waiting, LU no-match")
+                .map(Some)
         })?;
         self.hubs.network.restart(ESTONIA)?;
-        wait_for_result(&query)?.expect("match", "EE match, LU no-match")?;
-        self.story.say("While Estonia is stopped the result is unknown; it answers when it returns.");
+        wait_for_result(&query)?.check_outcome("match", "EE match, LU no-match")?;
+        self.story.print_text("While Estonia is stopped the result is unknown; it answers when it returns.");
 
         // From here on, Estonia's operator decides on each query.
         estonia.site.append_config("answer = \"ask\"")?;
         self.hubs.reconfigure(ESTONIA)?;
-        matching::refresh(&mut self.hubs.network, ESTONIA, AUSTRIA)?;
+        matching::refresh_offer(&mut self.hubs.network, ESTONIA, AUSTRIA)?;
 
         for (decision, verdict, answers) in
             [("approve", "match", "EE match"), ("refuse", "unknown", "EE refused declined")]
         {
-            let query = self.ask(AUSTRIA, &[&value, "--to=EE", "--wait=0"])?;
-            self.hubs.network.wait(ESTONIA, "the query", DEADLINE, |hub| {
-                let first = hub.ask::<Value>(&["match", "list"])?["received"][0].clone();
+            let query = self.send_query(AUSTRIA, &[&value, "--to=EE", "--wait=0"])?;
+            self.hubs.network.wait_for(ESTONIA, "the query", DEADLINE, |hub| {
+                let first = hub.run_json::<Value>(&["match", "list"])?["received"][0].clone();
                 Ok((first["id"] == query.id && first["state"] == "waiting").then_some(()))
             })?;
-            matching::query(austria, &["show", &query.id])?.expect("unknown", "EE waiting")?;
+            matching::run_query(austria, &["show", &query.id])?.check_outcome("unknown", "EE waiting")?;
 
-            self.story.quote(&estonia.text(&["match", decision, &query.id])?);
-            wait_for_result(&query)?.expect(verdict, answers)?;
+            self.story.print_quoted(&estonia.run_text(&["match", decision, &query.id])?);
+            wait_for_result(&query)?.check_outcome(verdict, answers)?;
         }
         Ok(())
     }
 
-    fn exhaust_quota(&mut self) -> Result<()> {
+    fn check_quota_survives_crash(&mut self) -> Result<()> {
         // Quotas begin anew at midnight.
         const MARGIN: Duration = Duration::from_secs(120);
         eventually("the next day", 2 * MARGIN, || {
@@ -259,26 +270,27 @@ impl MatchingScenario<'_> {
 
         let value = self.indicators[0].plain.clone();
         let question = [value.as_str(), "--to=LU", WAIT];
-        self.ask(ESTONIA, &question)?.expect("match", "LU match")?;
-        self.ask(ESTONIA, &question)?.expect("unknown", "LU refused quota")?;
+        self.send_query(ESTONIA, &question)?.check_outcome("match", "LU match")?;
+        self.send_query(ESTONIA, &question)?.check_outcome("unknown", "LU refused quota")?;
 
         self.hubs.network.kill(LUXEMBOURG)?;
         self.hubs.network.restart(LUXEMBOURG)?;
-        self.ask(ESTONIA, &question)?.expect("unknown", "LU refused quota")?;
-        self.ask(AUSTRIA, &question)?.expect("match", "LU match")?;
-        self.story
-            .say("Luxembourg answers Estonia once, and refuses before and after `kill -9`. It still answers Austria.");
+        self.send_query(ESTONIA, &question)?.check_outcome("unknown", "LU refused quota")?;
+        self.send_query(AUSTRIA, &question)?.check_outcome("match", "LU match")?;
+        self.story.print_text(
+            "Luxembourg answers Estonia once, and refuses before and after `kill -9`. It still answers Austria.",
+        );
         Ok(())
     }
 
     /// Checks that the auditor sees who queried whom and how often, but no value and no reason.
-    fn audit(&mut self, query: &Query) -> Result<()> {
+    fn check_audit(&mut self, query: &Query) -> Result<()> {
         let bundles = self.hubs.export("bundles")?;
-        let verdict = self.hubs.verify(&bundles, &[])?.verdict;
+        let verdict = self.hubs.check_bundles(&bundles, &[])?.verdict;
 
-        let ask = |question: &[&str]| audit::ask(self.hubs.programs, &bundles, &self.hubs.id, question);
+        let ask = |question: &[&str]| audit::run_query(self.hubs.programs, &bundles, &self.hubs.id, question);
         let listed = ask(&["matches", "--json"])?;
-        let queries = audit::rows(&listed, &["message", "asker", "holder", "size", "object"])?;
+        let queries = audit::extract_rows(&listed, &["message", "asker", "holder", "size", "object"])?;
         for holder in ["LU", "EE"] {
             ensure!(
                 queries.contains(&format!("query AT {holder} 1024 {}", query.id)),
@@ -286,7 +298,7 @@ impl MatchingScenario<'_> {
             );
         }
 
-        let messages = audit::rows(&listed, &["message", "asker", "holder"])?;
+        let messages = audit::extract_rows(&listed, &["message", "asker", "holder"])?;
         let count = |message: &str| messages.iter().filter(|listed| *listed == message).count();
         let counts = ["query EE LU", "answer EE LU", "refusal EE LU", "refusal AT EE"].map(count);
         ensure!(counts == [3, 1, 2, 1], "unexpected output: {messages:?}");
@@ -294,8 +306,8 @@ impl MatchingScenario<'_> {
         let mut values = self.indicators.iter().map(|indicator| indicator.plain.as_str()).chain([HELD, UNHELD, REASON]);
         ensure!(!values.any(|value| listed.contains(value)), "the auditor sees a value");
 
-        self.story.quote(audit::without_evidence(&ask(&["matches", "--daily"])?));
-        self.story.say(&format!("The bundles are {verdict}."));
+        self.story.print_quoted(audit::strip_evidence(&ask(&["matches", "--daily"])?));
+        self.story.print_text(&format!("The bundles are {verdict}."));
         Ok(())
     }
 }
@@ -309,7 +321,7 @@ fn find_files_with_any(needles: &Path, path: &Path) -> Result<String> {
 }
 
 /// Counts the objects and queue items in which `cresset subject find` finds a value.
-fn places_of(hub: Hub<'_>, value: &str) -> Result<usize> {
+fn count_occurrences(hub: Hub<'_>, value: &str) -> Result<usize> {
     let output = hub.run(&["--json", "subject", "find", value], &[0, NOT_FOUND])?;
     let report: Value = serde_json::from_slice(&output.stdout)?;
     ["objects", "items"].iter().map(|list| report[list].as_array().map(Vec::len).context("no such list")).sum()

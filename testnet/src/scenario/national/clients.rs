@@ -36,7 +36,7 @@ pub(super) struct PythonClientRunner<'a> {
 impl PythonClientRunner<'_> {
     /// Runs a script with `plan` as its input, after adding the hub's URL and certificate.
     pub(super) fn run<T: DeserializeOwned>(&self, (name, program): (&str, &str), mut plan: Value) -> Result<T> {
-        (plan["url"], plan["ca"]) = national_side(&self.hub);
+        (plan["url"], plan["ca"]) = api_url_and_certificate(&self.hub);
         let file = self.directory.join(name);
         let plan_file = self.directory.join(format!("{name}.json"));
         std::fs::write(&file, program)?;
@@ -47,9 +47,9 @@ impl PythonClientRunner<'_> {
 }
 
 /// The URL of a hub's national API, and the certificate to pin.
-pub(super) fn national_side(hub: &Hub<'_>) -> (Value, Value) {
+pub(super) fn api_url_and_certificate(hub: &Hub<'_>) -> (Value, Value) {
     let port = hub.site.national_port;
-    let certificate = hub.site.data().join("national/certificate.pem");
+    let certificate = hub.site.data_directory().join("national/certificate.pem");
     (json!(format!("https://127.0.0.1:{port}")), json!(certificate))
 }
 
@@ -64,7 +64,7 @@ pub(super) struct TestAccountCredentials {
 }
 
 /// Adds an account, and returns its description for the client script.
-pub(super) fn account(hub: &Hub<'_>, name: &str, options: &str, sees: &[&str]) -> Result<Value> {
+pub(super) fn add_reader_account(hub: &Hub<'_>, name: &str, options: &str, sees: &[&str]) -> Result<Value> {
     let added = add_account(hub, name, options)?;
 
     let sees_secret = sees.contains(&"strict");
@@ -88,10 +88,10 @@ pub(super) fn account(hub: &Hub<'_>, name: &str, options: &str, sees: &[&str]) -
 }
 
 pub(super) fn add_account(hub: &Hub<'_>, name: &str, options: &str) -> Result<TestAccountCredentials> {
-    add_account_of(hub, ORGANISATION, name, options)
+    add_account_in_organisation(hub, ORGANISATION, name, options)
 }
 
-pub(super) fn add_account_of(
+pub(super) fn add_account_in_organisation(
     hub: &Hub<'_>,
     organisation: &str,
     name: &str,
@@ -104,6 +104,6 @@ pub(super) fn add_account_of(
 }
 
 /// Records a skipped check, or fails if `CRESSET_REQUIRE` lists the requirement.
-pub(super) fn skipped(what: &str, requirement: &str) -> Result<()> {
-    crate::skip::skip("scenario national", what, requirement)
+pub(super) fn skip_check(what: &str, requirement: &str) -> Result<()> {
+    crate::skip::report_skipped("scenario national", what, requirement)
 }

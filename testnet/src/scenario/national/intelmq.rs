@@ -4,7 +4,7 @@ use anyhow::{Result, ensure};
 use serde::Deserialize;
 use serde_json::json;
 
-use super::{Events, PythonClientRunner, add_account, add_account_of, national_side};
+use super::{Events, PythonClientRunner, add_account, add_account_in_organisation, api_url_and_certificate};
 use crate::fixture;
 use crate::hub::Hub;
 use crate::story::StepReporter;
@@ -13,23 +13,23 @@ const COLLECTS: (&str, &str) = ("intelmq_collects.py", include_str!("../../../cl
 const EXCHANGES: (&str, &str) = ("intelmq_exchanges.py", include_str!("../../../clients/intelmq_exchanges.py"));
 
 /// Sends at the client's hub and collects at the other, which has published the event of all layers.
-pub(super) fn exchange(story: &StepReporter, client: &PythonClientRunner<'_>, other_hub: &Hub<'_>) -> Result<()> {
+pub(super) fn check_exchange(story: &StepReporter, client: &PythonClientRunner<'_>, other_hub: &Hub<'_>) -> Result<()> {
     let sender = add_account(&client.hub, "output@hub.example", "--kind organisation --publishes")?;
     let collector = add_account(other_hub, "collector@other.example", "--kind organisation --read-only")?;
-    let (url, ca) = national_side(other_hub);
+    let (url, ca) = api_url_and_certificate(other_hub);
     let other = json!({ "url": url, "ca": ca, "key": collector.key, "country": other_hub.site.country });
     let plan = json!({ "key": sender.key, "other": other, "value": fixture::layer_value("green") });
     let output: CollectorScriptOutput = client.run(EXCHANGES, plan)?;
-    story.say(&format!(
+    story.print_text(&format!(
         "{} of 5 events arrived, each once: two attackers, and a victim of that country.",
         output.collected
     ));
     Ok(())
 }
 
-pub(super) fn collect(story: &StepReporter, client: &PythonClientRunner<'_>, events: &Events) -> Result<()> {
+pub(super) fn check_collector(story: &StepReporter, client: &PythonClientRunner<'_>, events: &Events) -> Result<()> {
     let collector = add_account(&client.hub, "intelmq@hub.example", "--kind organisation")?;
-    let other = add_account_of(&client.hub, "Grid SOC", "soc@grid.example", "--kind constituent")?;
+    let other = add_account_in_organisation(&client.hub, "Grid SOC", "soc@grid.example", "--kind constituent")?;
     let plan = json!({
         "key": collector.key,
         "other_key": other.key,
@@ -38,7 +38,7 @@ pub(super) fn collect(story: &StepReporter, client: &PythonClientRunner<'_>, eve
     });
     let output: CollectorScriptOutput = client.run(COLLECTS, plan)?;
     ensure!(output.collected == 1, "{} events were collected", output.collected);
-    story.say("It found what an analyst had tagged for it, and tagged it as done. Nobody else sees these tags.");
+    story.print_text("It found what an analyst had tagged for it, and tagged it as done. Nobody else sees these tags.");
     Ok(())
 }
 

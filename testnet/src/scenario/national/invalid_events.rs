@@ -4,7 +4,7 @@ use anyhow::Result;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::{PythonClientRunner, add_account, national_side};
+use super::{PythonClientRunner, add_account, api_url_and_certificate};
 use crate::hub::Hub;
 use crate::story::StepReporter;
 
@@ -16,15 +16,19 @@ struct InvalidEventsScriptOutput {
 }
 
 /// Publishes at the client's hub, and searches at the other.
-pub(super) fn load(story: &StepReporter, client: &PythonClientRunner<'_>, elsewhere: &Hub<'_>) -> Result<()> {
+pub(super) fn check_invalid_events_load(
+    story: &StepReporter,
+    client: &PythonClientRunner<'_>,
+    elsewhere: &Hub<'_>,
+) -> Result<()> {
     let account = |hub: &Hub<'_>, options: &str| -> Result<Value> {
-        let (url, ca) = national_side(hub);
+        let (url, ca) = api_url_and_certificate(hub);
         let added = add_account(hub, "odd-events.example", options)?;
         Ok(json!({ "url": url, "ca": ca, "key": added.key }))
     };
     let writer = account(&client.hub, "--kind organisation --publishes")?;
     let reader = account(elsewhere, "--kind organisation")?;
     let InvalidEventsScriptOutput { loaded } = client.run(PROGRAM, json!({ "writer": writer, "reader": reader }))?;
-    story.say(&format!("PyMISP loaded {loaded} results."));
+    story.print_text(&format!("PyMISP loaded {loaded} results."));
     Ok(())
 }

@@ -6,7 +6,7 @@ use anyhow::{Result, ensure};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::{PythonClientRunner, add_account, national_side, skipped};
+use super::{PythonClientRunner, add_account, api_url_and_certificate, skip_check};
 use crate::hub::Hub;
 use crate::story::StepReporter;
 
@@ -23,14 +23,18 @@ struct RoundTripScriptOutput {
 }
 
 /// The script does the comparison, and lists each allowed difference with its reason.
-pub(super) fn compare(story: &StepReporter, client: &PythonClientRunner<'_>, elsewhere: &Hub<'_>) -> Result<()> {
+pub(super) fn check_round_trip(
+    story: &StepReporter,
+    client: &PythonClientRunner<'_>,
+    elsewhere: &Hub<'_>,
+) -> Result<()> {
     let corpus = std::env::var_os("CRESSET_TEST_DATA").map(PathBuf::from).unwrap_or_default().join(CORPUS);
     if !corpus.is_dir() {
-        return skipped("the shared corpus", "data");
+        return skip_check("the shared corpus", "data");
     }
 
     let server = |hub: &Hub<'_>, options: &str| -> Result<Value> {
-        let (url, ca) = national_side(hub);
+        let (url, ca) = api_url_and_certificate(hub);
         let added = add_account(hub, "round-trip.example", options)?;
         Ok(json!({ "url": url, "ca": ca, "key": added.key }))
     };
@@ -40,6 +44,6 @@ pub(super) fn compare(story: &StepReporter, client: &PythonClientRunner<'_>, els
     let RoundTripScriptOutput { events, values } =
         client.run(PROGRAM, json!({ "corpus": corpus, "writer": writer, "reader": reader }))?;
     ensure!(events == EVENTS, "{events} events came through, and the corpus has {EVENTS}");
-    story.say(&format!("{events} events with {values} values came out as they went in."));
+    story.print_text(&format!("{events} events with {values} values came out as they went in."));
     Ok(())
 }

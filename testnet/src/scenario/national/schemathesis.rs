@@ -11,7 +11,7 @@ use tokio::runtime::Runtime;
 
 use crate::hub::Hub;
 use crate::misp::client::Client;
-use crate::process::output_within;
+use crate::process::capture_output_within;
 use crate::story::StepReporter;
 
 /// No server errors, and every response conforms to the description.
@@ -50,14 +50,14 @@ ast.parse = locked_parse
 
 /// Runs Schemathesis against the hub as each kind of account, and fails unless it passes with enough generated
 /// calls.
-pub(super) fn call(story: &StepReporter, python: &Path, hub: &Hub<'_>, directory: &Path) -> Result<()> {
+pub(super) fn run_schemathesis(story: &StepReporter, python: &Path, hub: &Hub<'_>, directory: &Path) -> Result<()> {
     let runtime = Runtime::new()?;
     let report_file = directory.join("described.json");
     std::fs::write(directory.join("hooks.py"), HOOKS)?;
 
     let mut cases = 0;
     for (name, options, phases) in CALLERS {
-        let client = Client::with(hub, name, options)?;
+        let client = Client::create_account(hub, name, options)?;
 
         // The routes that can revoke the caller's key get a run of their own, after the others.
         for filter in ["--exclude-path-regex", "--include-path-regex"] {
@@ -68,7 +68,7 @@ pub(super) fn call(story: &StepReporter, python: &Path, hub: &Hub<'_>, directory
 
             let mut command = build_command(python, hub, &client, filter, phases, &report_file);
             command.current_dir(directory).env("SCHEMATHESIS_HOOKS", "hooks");
-            let output = output_within(&mut command, RUN_DEADLINE).context("cannot run Schemathesis")?;
+            let output = capture_output_within(&mut command, RUN_DEADLINE).context("cannot run Schemathesis")?;
             ensure!(
                 output.status.success(),
                 "Schemathesis failed with the key of {name}:\n{}{}",
@@ -77,12 +77,12 @@ pub(super) fn call(story: &StepReporter, python: &Path, hub: &Hub<'_>, directory
             );
 
             let report: Value = serde_json::from_slice(&std::fs::read(&report_file)?)?;
-            cases += count(&report).context("the report does not say how many calls there were")?;
+            cases += count_cases(&report).context("the report does not say how many calls there were")?;
         }
     }
 
     ensure!(cases >= CASES_MIN, "only {cases} calls");
-    story.say(&format!("{cases} calls: no failure of the server, and every answer as described."));
+    story.print_text(&format!("{cases} calls: no failure of the server, and every answer as described."));
     Ok(())
 }
 
@@ -99,6 +99,6 @@ fn build_command(python: &Path, hub: &Hub<'_>, client: &Client, filter: &str, ph
     command
 }
 
-fn count(report: &Value) -> Option<u64> {
+fn count_cases(report: &Value) -> Option<u64> {
     report.pointer("/test_cases/generated")?.as_u64()
 }

@@ -8,8 +8,8 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::{
-    ARRIVAL_DEADLINE, GROUP, ORGANISATION, PythonClientRunner, TestAccountCredentials, add_account, national_side,
-    skipped,
+    ARRIVAL_DEADLINE, GROUP, ORGANISATION, PythonClientRunner, TestAccountCredentials, add_account,
+    api_url_and_certificate, skip_check,
 };
 use crate::eventually::eventually;
 use crate::fixture;
@@ -46,12 +46,17 @@ struct SightingScriptOutput {
 
 /// Reports sightings of `event` with PyMISP, checks that they reach its `owner`, and loads the exported rules in
 /// Suricata.
-pub(super) fn tell(story: &StepReporter, client: &PythonClientRunner<'_>, owner: &Hub<'_>, event: &str) -> Result<()> {
-    publish_detected(client)?;
+pub(super) fn check_sightings_and_rules(
+    story: &StepReporter,
+    client: &PythonClientRunner<'_>,
+    owner: &Hub<'_>,
+    event: &str,
+) -> Result<()> {
+    publish_network_indicators(client)?;
 
     let analyst = add_account(&client.hub, "sensors@hub.example", "--kind organisation")?;
     let outsider = add_outsider(&client.hub)?;
-    let (url, ca) = national_side(owner);
+    let (url, ca) = api_url_and_certificate(owner);
     let reader = add_account(owner, "sensors@other.example", "--kind person")?;
 
     // The script checks who sees the sightings, and saves the hub's rules in this file.
@@ -72,7 +77,7 @@ pub(super) fn tell(story: &StepReporter, client: &PythonClientRunner<'_>, owner:
             "rules": rules,
         }),
     )?;
-    story.say(&format!(
+    story.print_text(&format!(
         "The sightings reached the event's owner in {:.0} s, and no unauthorised account.",
         output.seconds
     ));
@@ -88,7 +93,7 @@ fn add_outsider(hub: &Hub<'_>) -> Result<TestAccountCredentials> {
     serde_json::from_slice(&output.stdout).context("no key for the outsider")
 }
 
-fn publish_detected(client: &PythonClientRunner<'_>) -> Result<()> {
+fn publish_network_indicators(client: &PythonClientRunner<'_>) -> Result<()> {
     let (uuid, mut event) = fixture::small("detected");
     event["Event"]["Tag"] = json!([{ "name": "tlp:clear" }, { "name": "PAP:CLEAR" }]);
     let attribute = |(number, (type_name, value)): (usize, &(&str, &str))| {
@@ -111,11 +116,11 @@ fn check_rules(story: &StepReporter, rules: &Path, directory: &Path) -> Result<(
     ensure!(count == RULES, "{count} rules instead of {RULES}:\n{text}");
 
     if Command::new(SURICATA).arg("-V").output().is_err() {
-        return skipped("Suricata (Debian package `suricata`)", SURICATA);
+        return skip_check("Suricata (Debian package `suricata`)", SURICATA);
     }
     let mut test = Command::new(SURICATA);
     test.args(["-T", "--init-errors-fatal", "-l"]).arg(directory).arg("-S").arg(rules);
     run_program(&mut test, &[0]).context("Suricata rejects the rules")?;
-    story.say(&format!("Suricata accepts all {count} rules."));
+    story.print_text(&format!("Suricata accepts all {count} rules."));
     Ok(())
 }

@@ -6,7 +6,7 @@ use anyhow::{Result, ensure};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::{Events, PythonClientRunner, account, skipped};
+use super::{Events, PythonClientRunner, add_reader_account, skip_check};
 use crate::fixture;
 use crate::story::StepReporter;
 
@@ -21,13 +21,13 @@ const READERS: [(&str, &str, &[&str]); 3] = [
     ("stix@shop.example", "--kind constituent", &["clear", "green"]),
 ];
 
-pub(super) fn read(story: &StepReporter, client: &PythonClientRunner<'_>, events: &Events) -> Result<()> {
+pub(super) fn check_stix_bundles(story: &StepReporter, client: &PythonClientRunner<'_>, events: &Events) -> Result<()> {
     let schemas = std::env::var_os("CRESSET_TEST_DATA").map(PathBuf::from).unwrap_or_default().join(SCHEMAS);
     if !schemas.is_dir() {
-        return skipped("the schemas of STIX 2.1", "data");
+        return skip_check("the schemas of STIX 2.1", "data");
     }
 
-    let accounts = READERS.iter().map(|(name, options, sees)| account(&client.hub, name, options, sees));
+    let accounts = READERS.iter().map(|(name, options, sees)| add_reader_account(&client.hub, name, options, sees));
     let plan = json!({
         "accounts": accounts.collect::<Result<Vec<Value>>>()?,
         "event": events.layered,
@@ -37,8 +37,9 @@ pub(super) fn read(story: &StepReporter, client: &PythonClientRunner<'_>, events
 
     let StixScriptOutput { accounts, objects } = client.run(READS, plan)?;
     ensure!(accounts == READERS.len() && objects > 0, "{accounts} accounts read {objects} objects");
-    story
-        .say(&format!("{accounts} accounts, {objects} objects of everything at the hub: valid, complete, and marked."));
+    story.print_text(&format!(
+        "{accounts} accounts, {objects} objects of everything at the hub: valid, complete, and marked."
+    ));
     Ok(())
 }
 

@@ -7,8 +7,8 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::{
-    ARRIVAL_DEADLINE, PythonClientRunner, ReplayScriptOutput, TestAccountCredentials, add_account, national_side,
-    skipped,
+    ARRIVAL_DEADLINE, PythonClientRunner, ReplayScriptOutput, TestAccountCredentials, add_account,
+    api_url_and_certificate, skip_check,
 };
 use crate::eventually::eventually;
 use crate::hub::Hub;
@@ -37,27 +37,31 @@ struct Contribution {
     organisation: String,
 }
 
-pub(super) fn tell(story: &StepReporter, client: &PythonClientRunner<'_>, elsewhere: &Hub<'_>) -> Result<()> {
+pub(super) fn check_writes(story: &StepReporter, client: &PythonClientRunner<'_>, elsewhere: &Hub<'_>) -> Result<()> {
     let constituent = add_constituent(&client.hub)?;
-    work(client, elsewhere, &constituent)?;
-    story.say(
+    check_event_editing(client, elsewhere, &constituent)?;
+    story.print_text(
         "Draft, changes of single elements, publish, next version, unpublish and delete: each as PyMISP expects it.",
     );
-    contribute(client, elsewhere, &constituent)?;
-    story.say("A constituent's event waited for an operator, who published it.");
-    push(story, client)
+    check_contribution(client, elsewhere, &constituent)?;
+    story.print_text("A constituent's event waited for an operator, who published it.");
+    replay_server_push(story, client)
 }
 
-fn work(client: &PythonClientRunner<'_>, elsewhere: &Hub<'_>, stranger: &TestAccountCredentials) -> Result<()> {
+fn check_event_editing(
+    client: &PythonClientRunner<'_>,
+    elsewhere: &Hub<'_>,
+    stranger: &TestAccountCredentials,
+) -> Result<()> {
     let writer = add_account(&client.hub, "writer@hub.example", "--kind person --publishes")?;
     let remote_reader = add_account(elsewhere, "writer@other.example", "--kind person")?;
-    let (url, ca) = national_side(elsewhere);
+    let (url, ca) = api_url_and_certificate(elsewhere);
     let reader = json!({ "url": url, "ca": ca, "key": remote_reader.key, "country": elsewhere.site.country });
     let plan = json!({ "does": "works", "key": writer.key, "stranger_key": stranger.key, "reader": reader });
     client.run::<WriteScriptOutput>(WRITES, plan).map(drop)
 }
 
-fn contribute(
+fn check_contribution(
     client: &PythonClientRunner<'_>,
     elsewhere: &Hub<'_>,
     constituent: &TestAccountCredentials,
@@ -78,15 +82,15 @@ fn contribute(
     client.run::<WriteScriptOutput>(WRITES, plan("hears", json!(event))).map(drop)
 }
 
-fn push(story: &StepReporter, client: &PythonClientRunner<'_>) -> Result<()> {
+fn replay_server_push(story: &StepReporter, client: &PythonClientRunner<'_>) -> Result<()> {
     let folder = std::env::var_os("CRESSET_TEST_DATA").map(PathBuf::from).unwrap_or_default();
     let transcript = folder.join(TRANSCRIPT);
     if !transcript.is_file() {
-        return skipped("the recorded transcripts", "data");
+        return skip_check("the recorded transcripts", "data");
     }
     let server = add_account(&client.hub, "push@hub.example", "--kind organisation --publishes")?;
     let done: ReplayScriptOutput = client.run(PUSHES, json!({ "key": server.key, "transcript": transcript }))?;
-    story.say(&format!(
+    story.print_text(&format!(
         "Replayed {} push calls of a real MISP 2.5: all responses have the expected structure.",
         done.repeated
     ));

@@ -24,9 +24,9 @@ impl RenewalScenario<'_> {
         token::create(self.programs, &new_token, TOKEN_LABEL)?;
 
         // Both tokens are attached: the old one as `[former_keys]`, the new one as `[keys]`.
-        let old_config = std::fs::read_to_string(site.config())?;
+        let old_config = std::fs::read_to_string(site.config_file())?;
         let keys = format!("\n[keys]\n{}", keystore_toml(&new_token, &self.programs.softtoken, TOKEN_LABEL));
-        self.restart_with(
+        self.restart_with_config(
             network,
             &[&site.directory, &new_token],
             &(old_config.replace("[keys]", "[former_keys]") + &keys),
@@ -34,32 +34,32 @@ impl RenewalScenario<'_> {
 
         // Each rotation creates its key on the new token, while clients publish.
         let clients = Clients::start(runtime.handle(), site, "new-token", Box::new(|| 0));
-        more_objects(&clients)?;
-        let in_use = said(&network.hub(AUSTRIA), IN_USE)?;
+        wait_for_more_objects(&clients)?;
+        let in_use = count_in_log(&network.hub(AUSTRIA), IN_USE)?;
         for (kind, end_message) in [LOG_KEYS, AUTHENTICATION, ("tls", NEW_CERTIFICATE)] {
-            self.change(network, kind, end_message)?;
+            self.rotate_keys(network, kind, end_message)?;
         }
         self.drop_old_tls_key(network, in_use + 1)?;
 
-        network.wait(AUSTRIA, "the old token to be free", CHANGE_DEADLINE, |hub| {
+        network.wait_for(AUSTRIA, "the old token to be free", CHANGE_DEADLINE, |hub| {
             let doctor = hub.run(&["doctor"], &[0, 1])?;
             Ok((doctor.status.success() && String::from_utf8_lossy(&doctor.stdout).contains(NOT_NEEDED)).then_some(()))
         })?;
-        more_objects(&clients)?;
-        let observations = undisturbed(story, clients.end(runtime.handle())?)?;
+        wait_for_more_objects(&clients)?;
+        let observations = check_uninterrupted(story, clients.stop(runtime.handle())?)?;
 
         // Cut the old token's section out of the configuration.
         let (head, rest) = old_config.split_once("[keys]").context("a configuration without keys")?;
         let rest = rest.split_once("\n[").map_or("", |(_, rest)| rest);
-        self.restart_with(network, &[&new_token], &format!("{head}[{rest}{keys}"))?;
-        story.say("Without the old token the hub starts, connects and signs.");
+        self.restart_with_config(network, &[&new_token], &format!("{head}[{rest}{keys}"))?;
+        story.print_text("Without the old token the hub starts, connects and signs.");
         Ok(observations)
     }
 
-    fn restart_with(&self, network: &mut Network<'_>, tokens: &[&Path], config: &str) -> Result<()> {
+    fn restart_with_config(&self, network: &mut Network<'_>, tokens: &[&Path], config: &str) -> Result<()> {
         let site = &self.topology.hubs[AUSTRIA];
         network.stop(AUSTRIA)?;
-        std::fs::write(site.config(), config)?;
+        std::fs::write(site.config_file(), config)?;
         token::write_configuration(&token::configuration_file(&site.directory), tokens)?;
         network.restart(AUSTRIA)?;
         network.wait_until_connected()

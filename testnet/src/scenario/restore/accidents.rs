@@ -23,7 +23,7 @@ pub(super) struct RestoreScenario<'s, 'n, 'a> {
     pub(super) network: &'n mut Network<'a>,
     random: SeededRandom,
     /// Counter for unique names of events, backups and node copies.
-    names: usize,
+    name_counter: usize,
 }
 
 impl<'s, 'n, 'a> RestoreScenario<'s, 'n, 'a> {
@@ -34,55 +34,55 @@ impl<'s, 'n, 'a> RestoreScenario<'s, 'n, 'a> {
         network: &'n mut Network<'a>,
         random: SeededRandom,
     ) -> Self {
-        Self { story, programs, topology, network, random, names: 0 }
+        Self { story, programs, topology, network, random, name_counter: 0 }
     }
 
     /// Applies a failure to randomly chosen hubs.
-    pub(super) fn each(
+    pub(super) fn apply_to_random_hubs(
         &mut self,
         title: &str,
         rounds: usize,
         accident: fn(&mut Self, usize) -> Result<String>,
     ) -> Result<()> {
         let hubs = self.topology.hubs.len() as u64;
-        let victims: Vec<usize> = (0..rounds).map(|_| self.random.below(hubs) as usize).collect();
-        self.to(&victims, title, accident)
+        let victims: Vec<usize> = (0..rounds).map(|_| self.random.next_below(hubs) as usize).collect();
+        self.apply_to_hubs(&victims, title, accident)
     }
 
     /// Applies a failure to each of `victims` in turn.
-    pub(super) fn to(
+    pub(super) fn apply_to_hubs(
         &mut self,
         victims: &[usize],
         title: &str,
         mut accident: impl FnMut(&mut Self, usize) -> Result<String>,
     ) -> Result<()> {
         let story = self.story;
-        story.step(title, || {
+        story.run_step(title, || {
             for (round, &victim) in (1..).zip(victims) {
                 let summary = accident(self, victim)?;
-                story.table(&[vec![format!("{round:>3}"), self.topology.hubs[victim].name.clone(), summary]]);
+                story.print_table(&[vec![format!("{round:>3}"), self.topology.hubs[victim].name.clone(), summary]]);
             }
             Ok(())
         })
     }
 
     /// Only `db/` comes from the backup, as the guide says.
-    pub(super) fn old_database(&mut self, victim: usize) -> Result<String> {
-        self.old(victim, |backup, data| disk::restore(&backup.join("db"), &data.join("db")))
+    pub(super) fn restore_old_database(&mut self, victim: usize) -> Result<String> {
+        self.restore_from_backup(victim, |backup, data| disk::restore(&backup.join("db"), &data.join("db")))
     }
 
     /// Restores the fence together with the database, so that only a peer can detect the rollback.
-    pub(super) fn old_directory(&mut self, victim: usize) -> Result<String> {
-        self.old(victim, disk::restore)
+    pub(super) fn restore_old_directory(&mut self, victim: usize) -> Result<String> {
+        self.restore_from_backup(victim, disk::restore)
     }
 
-    fn old(&mut self, victim: usize, restore: impl Fn(&Path, &Path) -> Result<()>) -> Result<String> {
+    fn restore_from_backup(&mut self, victim: usize, restore: impl Fn(&Path, &Path) -> Result<()>) -> Result<String> {
         let backup = self.backup(victim)?;
         let before = self.publish(victim)?;
         self.network.wait_until_equal()?;
 
         self.network.kill(victim)?;
-        restore(&backup.join("data"), &self.topology.hubs[victim].data())?;
+        restore(&backup.join("data"), &self.topology.hubs[victim].data_directory())?;
         disk::remove(&backup)?;
 
         let began = Instant::now();
@@ -90,7 +90,7 @@ impl<'s, 'n, 'a> RestoreScenario<'s, 'n, 'a> {
         self.network.wait_until_connected()?;
         let downtime = began.elapsed();
 
-        self.check(victim, &before)?;
+        self.check_nothing_lost(victim, &before)?;
         Ok(format!(
             "recovered {} newer leaves; signing again after {:.1} s",
             before.leaf_hashes().len(),
@@ -98,19 +98,19 @@ impl<'s, 'n, 'a> RestoreScenario<'s, 'n, 'a> {
         ))
     }
 
-    pub(super) fn everybody(&mut self, victim: usize) -> Result<String> {
+    pub(super) fn crash_all_hubs(&mut self, victim: usize) -> Result<String> {
         let before = self.publish(victim)?;
         let began = Instant::now();
         self.network.crash_all()?;
         self.network.wait_until_connected()?;
         let downtime = began.elapsed();
-        self.check(victim, &before)?;
+        self.check_nothing_lost(victim, &before)?;
         Ok(format!("published last; all sign again after {:.1} s", downtime.as_secs_f64()))
     }
 
     /// Stops a hub, copies its directory with keys and data, starts it again.
     pub(super) fn backup(&mut self, victim: usize) -> Result<PathBuf> {
-        let backup = self.topology.root.join(self.name("backup"));
+        let backup = self.topology.root.join(self.next_unique_name("backup"));
         self.network.stop(victim)?;
         disk::copy(&self.topology.hubs[victim].directory, &backup)?;
         self.network.restart(victim)?;
@@ -119,21 +119,21 @@ impl<'s, 'n, 'a> RestoreScenario<'s, 'n, 'a> {
     }
 
     pub(super) fn publish(&mut self, victim: usize) -> Result<AcknowledgedPublishes> {
-        let name = self.name("accident");
+        let name = self.next_unique_name("accident");
         publish(self.network, victim, &self.topology.root, &name)
     }
 
     /// The hub publishes again, everybody holds the same logs, and nothing acknowledged before is lost.
-    pub(super) fn check(&mut self, victim: usize, before: &AcknowledgedPublishes) -> Result<()> {
+    pub(super) fn check_nothing_lost(&mut self, victim: usize, before: &AcknowledgedPublishes) -> Result<()> {
         let after = self.publish(victim)?;
         self.network.wait_until_equal()?;
         crash::check_promises(self.network, victim, before)?;
         crash::check_promises(self.network, victim, &after)
     }
 
-    pub(super) fn name(&mut self, prefix: &str) -> String {
-        self.names += 1;
-        format!("{prefix}-{}", self.names)
+    pub(super) fn next_unique_name(&mut self, prefix: &str) -> String {
+        self.name_counter += 1;
+        format!("{prefix}-{}", self.name_counter)
     }
 }
 

@@ -14,8 +14,8 @@ use crate::topology::Topology;
 const HEARTBEAT_DEADLINE: Duration = Duration::from_secs(60);
 
 pub(super) fn run(story: &StepReporter, programs: &Programs, topology: &Topology, rounds: usize) -> Result<()> {
-    founding::found(story, programs, topology, None)?;
-    story.step("A hub that is alone crashes", || {
+    founding::found_consortium(story, programs, topology, None)?;
+    story.run_step("A hub that is alone crashes", || {
         let mut network = Network::start(programs, topology, DaemonLifetime::Story)?;
         network.wait_until_connected()?;
 
@@ -25,14 +25,14 @@ pub(super) fn run(story: &StepReporter, programs: &Programs, topology: &Topology
             network.kill(0)?;
             network.restart(0)?;
 
-            network.wait(0, "the log to go on", HEARTBEAT_DEADLINE, |hub| {
+            network.wait_for(0, "the log to go on", HEARTBEAT_DEADLINE, |hub| {
                 let signed = hub.status()?.signed_size;
                 Ok((signed > before.len() as u64).then_some(()))
             })?;
             ensure!(hub.leaves(&hub.site.country)?.starts_with(&before), "the log has other leaves than before");
         }
 
-        story.say(&format!("{rounds} times: the log is as it was, and goes on."));
+        story.print_text(&format!("{rounds} times: the log is as it was, and goes on."));
         network.stop_all()
     })
 }

@@ -28,34 +28,34 @@ pub(super) fn run(
     rounds: usize,
 ) -> Result<()> {
     let name = &topology.hubs[VICTIM].name;
-    story.step("A log forks, and goes on in its next generation", || {
-        story.say(&format!(
+    story.run_step("A log forks, and goes on in its next generation", || {
+        story.print_text(&format!(
             "{name} is restored from a backup, fence included, while no other hub is reachable: the one thing that the guide \
              forbids. It signs on, and publishes. Then the others are back."
         ));
 
         for round in 1..=rounds as u64 {
-            let orphaned = fork(topology, network, round)?;
-            let recovery = fork_recovery::by_next_generation(programs, topology, network, consortium, VICTIM, round + 1)?;
+            let orphaned = fork_log(topology, network, round)?;
+            let recovery = fork_recovery::start_next_generation(programs, topology, network, consortium, VICTIM, round + 1)?;
             wait_until_everywhere(network, &orphaned)?;
 
             // The new generation must survive the loss of the data directory too.
             let after = publish(network, VICTIM, &topology.root, &format!("after-fork-{round}"))?;
             crash::check_promises(network, VICTIM, &after)?;
-            lose_everything(topology, network)?;
+            delete_data_and_recover(topology, network)?;
             crash::check_promises(network, VICTIM, &after)?;
 
             // Publishing recreates the fence, without which an isolated hub never signs.
             publish(network, VICTIM, &topology.root, &format!("after-loss-{round}"))?;
 
-            story.table(&[vec![
+            story.print_table(&[vec![
                 format!("{round:>3}"),
                 name.clone(),
                 format!(
                     "continues as {} after {:.0} s; objects from the forked branch are republished, and a lost directory is \
                      recovered",
                     recovery.origin,
-                    recovery.took.as_secs_f64()
+                    recovery.duration.as_secs_f64()
                 ),
             ]]);
         }
@@ -67,25 +67,26 @@ fn wait_until_everywhere(network: &mut Network<'_>, orphaned: &crash::Acknowledg
     let hub_count = network.hubs().count();
     for object in &orphaned.objects {
         for n in 0..hub_count {
-            network.wait(n, "what was published on the fork", DEADLINE, |hub| Ok(hub.show(&object.uuid)?.map(drop)))?;
+            network
+                .wait_for(n, "what was published on the fork", DEADLINE, |hub| Ok(hub.show(&object.uuid)?.map(drop)))?;
         }
     }
     Ok(())
 }
 
 /// Recovers with the original recovery file and welcome bundle, which know only the first log generation.
-fn lose_everything(topology: &Topology, network: &mut Network<'_>) -> Result<()> {
+fn delete_data_and_recover(topology: &Topology, network: &mut Network<'_>) -> Result<()> {
     network.wait_until_equal()?;
     network.kill(VICTIM)?;
-    disk::remove(&topology.hubs[VICTIM].data())?;
+    disk::remove(&topology.hubs[VICTIM].data_directory())?;
     network.hub(VICTIM).recover()?;
     network.restart(VICTIM)?;
     network.wait_until_connected()
 }
 
 /// Forks the log. Returns the objects published on the branch that no peer has.
-fn fork(topology: &Topology, network: &mut Network<'_>, round: u64) -> Result<crash::AcknowledgedPublishes> {
-    let data = topology.hubs[VICTIM].data();
+fn fork_log(topology: &Topology, network: &mut Network<'_>, round: u64) -> Result<crash::AcknowledgedPublishes> {
+    let data = topology.hubs[VICTIM].data_directory();
     let backup = topology.root.join(format!("backup-fork-{round}"));
     network.stop(VICTIM)?;
     disk::copy(&data, &backup)?;
@@ -100,11 +101,12 @@ fn fork(topology: &Topology, network: &mut Network<'_>, round: u64) -> Result<cr
     network.stop_all()?;
     disk::restore(&backup, &data)?;
     network.restart(VICTIM)?;
-    network.wait(VICTIM, "a lonely hub to sign", DEADLINE, |hub| Ok((hub.status()?.gate == "open").then_some(())))?;
+    network
+        .wait_for(VICTIM, "a lonely hub to sign", DEADLINE, |hub| Ok((hub.status()?.gate == "open").then_some(())))?;
     let orphaned = publish(network, VICTIM, &topology.root, &format!("on-fork-{round}"))?;
 
     (0..topology.hubs.len()).filter(|n| *n != VICTIM).try_for_each(|n| network.restart(n))?;
-    network.wait(VICTIM, "the contradiction to be noticed", DEADLINE, |hub| {
+    network.wait_for(VICTIM, "the contradiction to be noticed", DEADLINE, |hub| {
         ensure!(hub.status()?.gate != "open", "it still signs");
         Ok(Some(()))
     })?;

@@ -23,11 +23,11 @@ impl RestoreScenario<'_, '_, '_> {
     /// A hub publishes, and the clock skips to the next ten-minute slot: after it all its private openings are at other hubs.
     pub(super) fn wait_for_backup(&mut self, victim: usize, clock: &ShiftedClock) -> Result<BackedUpPublishes> {
         let story = self.story;
-        story.step("Ten minutes later, other hubs have a backup of the private openings", || {
+        story.run_step("Ten minutes later, other hubs have a backup of the private openings", || {
             let objects = self.publish(victim)?;
             let leaves = self.network.hub(victim).status()?.size;
             clock.skip_a_slot()?;
-            self.network.wait(victim, "the opening backup", BACKUP_DEADLINE, |hub| {
+            self.network.wait_for(victim, "the opening backup", BACKUP_DEADLINE, |hub| {
                 let status = hub.status()?;
                 let done = status.backed_up;
                 let waiting = status.outbox;
@@ -40,12 +40,16 @@ impl RestoreScenario<'_, '_, '_> {
 
     /// Deletes a hub's data directory, recovers it, and checks that no acknowledged object is lost. Returns a line
     /// for the report.
-    pub(super) fn deleted(&mut self, victim: usize, backed_up: &BackedUpPublishes) -> Result<String> {
+    pub(super) fn check_recovery_of_deleted_directory(
+        &mut self,
+        victim: usize,
+        backed_up: &BackedUpPublishes,
+    ) -> Result<String> {
         let before = self.publish(victim)?;
         self.network.wait_until_equal()?;
 
         self.network.kill(victim)?;
-        disk::remove(&self.topology.hubs[victim].data())?;
+        disk::remove(&self.topology.hubs[victim].data_directory())?;
         let began = Instant::now();
         let recovered = self.network.hub(victim).recover()?;
         let elapsed = began.elapsed();
@@ -58,7 +62,7 @@ impl RestoreScenario<'_, '_, '_> {
 
         self.network.restart(victim)?;
         self.network.wait_until_connected()?;
-        self.check(victim, &before)?;
+        self.check_nothing_lost(victim, &before)?;
         crash::check_promises(self.network, victim, &backed_up.objects)?;
 
         Ok(format!(

@@ -65,21 +65,21 @@ pub(crate) fn run(directory: &Path, rounds: usize, seed: u64, only: &[RestoreSce
 
     let parts: Vec<RestoreScenarioPart> = RestoreScenarioPart::OF_THREE_HUBS.into_iter().filter(wanted).collect();
     if !parts.is_empty() {
-        three_hubs(&story, &programs, &create(3)?, &parts, rounds, seed)?;
+        run_with_three_hubs(&story, &programs, &create(3)?, &parts, rounds, seed)?;
     }
     if wanted(&RestoreScenarioPart::TwoHubs) {
-        two_hubs(&story, &programs, &create(2)?, rounds, seed)?;
+        run_with_two_hubs(&story, &programs, &create(2)?, rounds, seed)?;
     }
     if wanted(&RestoreScenarioPart::OneHub) {
         alone::run(&story, &programs, &create(1)?, rounds)?;
     }
 
-    story.say(&format!("All of it took {:.0} s.", story.seconds()));
+    story.print_text(&format!("All of it took {:.0} s.", story.elapsed_seconds()));
     Ok(())
 }
 
 /// Founds a consortium of three hubs, and applies each failure in `parts` to it `rounds` times.
-fn three_hubs(
+fn run_with_three_hubs(
     story: &StepReporter,
     programs: &Programs,
     topology: &Topology,
@@ -88,29 +88,37 @@ fn three_hubs(
     seed: u64,
 ) -> Result<()> {
     let mut programs = programs.clone();
-    let clock = ShiftedClock::early_in_a_slot(&topology.root)?;
+    let clock = ShiftedClock::create_early_in_slot(&topology.root)?;
     programs.clock = Some(clock.clone());
     let programs = &programs;
 
-    let founded = founding::found(story, programs, topology, None)?;
+    let founded = founding::found_consortium(story, programs, topology, None)?;
     let mut network = Network::start(programs, topology, DaemonLifetime::Story)?;
     network.wait_until_connected()?;
 
     let mut scenario = RestoreScenario::new(story, programs, topology, &mut network, SeededRandom::new(seed));
     for part in parts {
         match part {
-            RestoreScenarioPart::Database => scenario.each(OLD_DATABASE, rounds, RestoreScenario::old_database)?,
-            RestoreScenarioPart::Directory => scenario.each(OLD_DIRECTORY, rounds, RestoreScenario::old_directory)?,
-            RestoreScenarioPart::SecondNode => {
-                scenario.each("A second node has the same keys", rounds, RestoreScenario::second_node)?
+            RestoreScenarioPart::Database => {
+                scenario.apply_to_random_hubs(OLD_DATABASE, rounds, RestoreScenario::restore_old_database)?
             }
-            RestoreScenarioPart::Everybody => scenario.each(EVERYBODY, rounds, RestoreScenario::everybody)?,
+            RestoreScenarioPart::Directory => {
+                scenario.apply_to_random_hubs(OLD_DIRECTORY, rounds, RestoreScenario::restore_old_directory)?
+            }
+            RestoreScenarioPart::SecondNode => scenario.apply_to_random_hubs(
+                "A second node has the same keys",
+                rounds,
+                RestoreScenario::check_second_node_takeover,
+            )?,
+            RestoreScenarioPart::Everybody => {
+                scenario.apply_to_random_hubs(EVERYBODY, rounds, RestoreScenario::crash_all_hubs)?
+            }
             RestoreScenarioPart::Deleted => {
                 // Always the same victim: a hub that loses its disk also loses the backups that it keeps for others.
                 let victims = vec![LOSER; rounds];
                 let backed_up = scenario.wait_for_backup(LOSER, &clock)?;
-                scenario.to(&victims, "A data directory is deleted", |scenario, victim| {
-                    scenario.deleted(victim, &backed_up)
+                scenario.apply_to_hubs(&victims, "A data directory is deleted", |scenario, victim| {
+                    scenario.check_recovery_of_deleted_directory(victim, &backed_up)
                 })?;
             }
             RestoreScenarioPart::Fork | RestoreScenarioPart::TwoHubs | RestoreScenarioPart::OneHub => {}
@@ -118,24 +126,30 @@ fn three_hubs(
     }
 
     // The fork comes after this check, because it signs two roots for one size on purpose.
-    one_root_per_size(story, &network, topology)?;
+    check_one_root_per_size(story, &network, topology)?;
     if parts.contains(&RestoreScenarioPart::Fork) {
         fork::run(story, programs, topology, &mut network, &founded.consortium, rounds)?;
     }
     network.stop_all()
 }
 
-fn two_hubs(story: &StepReporter, programs: &Programs, topology: &Topology, rounds: usize, seed: u64) -> Result<()> {
-    founding::found(story, programs, topology, None)?;
+fn run_with_two_hubs(
+    story: &StepReporter,
+    programs: &Programs,
+    topology: &Topology,
+    rounds: usize,
+    seed: u64,
+) -> Result<()> {
+    founding::found_consortium(story, programs, topology, None)?;
     let mut network = Network::start(programs, topology, DaemonLifetime::Story)?;
     network.wait_until_connected()?;
 
     let mut scenario = RestoreScenario::new(story, programs, topology, &mut network, SeededRandom::new(seed));
-    scenario.each(OLD_DATABASE, rounds, RestoreScenario::old_database)?;
-    scenario.each(OLD_DIRECTORY, rounds, RestoreScenario::old_directory)?;
-    scenario.each(EVERYBODY, rounds, RestoreScenario::everybody)?;
+    scenario.apply_to_random_hubs(OLD_DATABASE, rounds, RestoreScenario::restore_old_database)?;
+    scenario.apply_to_random_hubs(OLD_DIRECTORY, rounds, RestoreScenario::restore_old_directory)?;
+    scenario.apply_to_random_hubs(EVERYBODY, rounds, RestoreScenario::crash_all_hubs)?;
 
-    one_root_per_size(story, &network, topology)?;
+    check_one_root_per_size(story, &network, topology)?;
     network.stop_all()
 }
 
@@ -143,8 +157,8 @@ const OLD_DATABASE: &str = "Yesterday's database is restored; the fence is today
 const OLD_DIRECTORY: &str = "The whole directory of yesterday is restored, fence included";
 const EVERYBODY: &str = "All hubs crash at once";
 
-fn one_root_per_size(story: &StepReporter, network: &Network<'_>, topology: &Topology) -> Result<()> {
-    story.step("Compare every signed head", || {
+fn check_one_root_per_size(story: &StepReporter, network: &Network<'_>, topology: &Topology) -> Result<()> {
+    story.run_step("Compare every signed head", || {
         let mut bundles = Vec::new();
         for hub in network.hubs() {
             let bundle = topology.root.join(format!("bundle-{}", hub.site.country.to_lowercase()));
@@ -156,7 +170,7 @@ fn one_root_per_size(story: &StepReporter, network: &Network<'_>, topology: &Top
         if let Some(((origin, size), found)) = roots.iter().find(|(_, found)| found.len() > 1) {
             bail!("{origin} has {} roots for size {size}", found.len());
         }
-        story.say(&format!("{} signed heads of {} logs: one root for every size.", roots.len(), bundles.len()));
+        story.print_text(&format!("{} signed heads of {} logs: one root for every size.", roots.len(), bundles.len()));
         Ok(())
     })
 }

@@ -19,13 +19,13 @@ const NOTICED: &str = "another node is connected with this hub's keys";
 impl RestoreScenario<'_, '_, '_> {
     /// Starts a copy of a running hub, and checks that it signs only once the first node is killed. Returns a line
     /// for the report.
-    pub(super) fn second_node(&mut self, victim: usize) -> Result<String> {
+    pub(super) fn check_second_node_takeover(&mut self, victim: usize) -> Result<String> {
         let backup = self.backup(victim)?;
         let mut published = self.publish(victim)?;
         self.network.wait_until_equal()?;
 
         // While both run, the second node must wait, and the first must go on publishing.
-        let site = self.twin(victim, &backup)?;
+        let site = self.create_twin(victim, &backup)?;
         let topology = Topology { hubs: vec![site], ..self.topology.clone() };
         let began = Instant::now();
         let mut second = Network::start(self.programs, &topology, DaemonLifetime::Story)?;
@@ -37,7 +37,7 @@ impl RestoreScenario<'_, '_, '_> {
         let began = Instant::now();
         wait_for_gate(&mut second, |gate| gate == "open")?;
         let time_to_take_over = began.elapsed();
-        let name = self.name("second");
+        let name = self.next_unique_name("second");
         published.objects.extend(publish(&second, 0, &self.topology.root, &name)?.objects);
         second.stop_all()?;
         disk::remove(&topology.hubs[0].directory)?;
@@ -45,7 +45,7 @@ impl RestoreScenario<'_, '_, '_> {
         // The first node returns, and must have what the second published.
         self.network.restart(victim)?;
         self.network.wait_until_connected()?;
-        self.check(victim, &published)?;
+        self.check_nothing_lost(victim, &published)?;
         Ok(format!(
             "the second knew after {:.1} s that it must not sign, and went on {:.1} s after the first was killed",
             time_to_notice.as_secs_f64(),
@@ -54,8 +54,8 @@ impl RestoreScenario<'_, '_, '_> {
     }
 
     /// Creates a copy of the hub from a backup, on different ports.
-    fn twin(&mut self, victim: usize, backup: &Path) -> Result<HubSite> {
-        let twin = self.topology.hubs[victim].twin(self.topology.root.join(self.name("twin")))?;
+    fn create_twin(&mut self, victim: usize, backup: &Path) -> Result<HubSite> {
+        let twin = self.topology.hubs[victim].duplicate_in(self.topology.root.join(self.next_unique_name("twin")))?;
         std::fs::rename(backup, &twin.directory)?;
         token::write_configuration(&token::configuration_file(&twin.directory), &[&twin.directory])?;
         twin.write_config(&self.programs.softtoken)?;
@@ -64,7 +64,7 @@ impl RestoreScenario<'_, '_, '_> {
 }
 
 fn wait_for_gate(second: &mut Network<'_>, is_expected: impl Fn(&str) -> bool) -> Result<()> {
-    second.wait(0, "the second node to find its place", DEADLINE, |hub| {
+    second.wait_for(0, "the second node to find its place", DEADLINE, |hub| {
         let gate = hub.status()?.gate;
         ensure!(is_expected(&gate), "unexpected output: {gate}");
         Ok(Some(()))

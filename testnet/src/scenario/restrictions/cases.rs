@@ -33,7 +33,7 @@ pub(super) struct RestrictionCase {
     /// A JSON pointer into the output of a setup command.
     pub(super) id: Option<&'static str>,
     /// Runs after the backup.
-    pub(super) order: String,
+    pub(super) command: String,
     pub(super) probe: Probe,
     /// The largest loss that the restriction survives. After a larger one, `restore` must name the command.
     pub(super) survives: Option<DataLossExtent>,
@@ -44,46 +44,46 @@ impl RestrictionCase {
         Self {
             setup: Vec::new(),
             id: None,
-            order: order.to_owned(),
+            command: order.to_owned(),
             probe,
             survives: Some(DataLossExtent::DataDirectory),
         }
     }
 
-    fn after(mut self, line: &str) -> Self {
+    fn with_setup(mut self, line: &str) -> Self {
         self.setup.push(line.to_owned());
         self
     }
 
     fn with_id(self, line: &str, pointer: &'static str) -> Self {
-        Self { id: Some(pointer), ..self.after(line) }
+        Self { id: Some(pointer), ..self.with_setup(line) }
     }
 
-    fn of_sample(self, name: &str) -> Self {
+    fn with_published_sample(self, name: &str) -> Self {
         self.with_id(&format!("publish {name}.json"), "/objects/0/uuid")
     }
 
-    fn of_account(self, name: &str) -> Self {
+    fn with_account_id(self, name: &str) -> Self {
         self.with_id(&format!("account list --search {name}"), "/accounts/0/id")
     }
 
-    fn survives(self, loss: DataLossExtent) -> Self {
+    fn expect_to_survive(self, loss: DataLossExtent) -> Self {
         Self { survives: Some(loss), ..self }
     }
 
     /// Marks a decision that a restore may safely undo: nothing is served, and the operator is asked again.
-    fn check_asked_again(self) -> Self {
+    fn allow_undo_by_restore(self) -> Self {
         Self { survives: None, ..self }
     }
 }
 
 /// Restrictions that leave the hub connected to its peers.
-pub(super) fn connected() -> Vec<RestrictionCase> {
-    [block_lists(), objects(), accounts(), decisions()].concat()
+pub(super) fn connected_cases() -> Vec<RestrictionCase> {
+    [block_list_cases(), object_cases(), account_cases(), decision_cases()].concat()
 }
 
 /// Restrictions that isolate the hub, so that only the journal can restore them.
-pub(super) fn isolating() -> Vec<RestrictionCase> {
+pub(super) fn isolating_cases() -> Vec<RestrictionCase> {
     vec![
         RestrictionCase::new("peer block EE --reason test", Prints("status", "peer unblock EE")),
         RestrictionCase::new("crl import issuing.crl", Prints("--json peers", "\"connected\"")),
@@ -97,14 +97,15 @@ pub(super) fn isolating() -> Vec<RestrictionCase> {
 }
 
 /// An officer's suspension, which the other hubs pass back.
-pub(super) fn suspension() -> Vec<RestrictionCase> {
-    vec![RestrictionCase::new("roster import suspension", Prints("peers", "suspended")).survives(Everything)]
+pub(super) fn suspension_cases() -> Vec<RestrictionCase> {
+    vec![RestrictionCase::new("roster import suspension", Prints("peers", "suspended")).expect_to_survive(Everything)]
 }
 
 /// The cases of commands that withdraw, erase, hold or restrict objects.
-fn objects() -> Vec<RestrictionCase> {
+fn object_cases() -> Vec<RestrictionCase> {
     let withdraw = |sample, class: &str| {
-        RestrictionCase::new(&format!("withdraw $ID --class {class} --reason test"), Serves(sample)).of_sample(sample)
+        RestrictionCase::new(&format!("withdraw $ID --class {class} --reason test"), Serves(sample))
+            .with_published_sample(sample)
     };
 
     // These are in the hub's log, which its peers hold too, so they survive any loss.
@@ -114,11 +115,12 @@ fn objects() -> Vec<RestrictionCase> {
         withdraw("unshared-source", "source-protection"),
         withdraw("unshared-legal", "legal-order"),
         withdraw("shared", "error"),
-        RestrictionCase::new("publish tightened-2.json", Serves("tightened")).of_sample("tightened"),
-        RestrictionCase::new("publish kept-2.json", Serves("kept")).after("publish kept.json --matchable"),
-        RestrictionCase::new("subject erase erased.example --reason test --yes", Serves("erased")).of_sample("erased"),
+        RestrictionCase::new("publish tightened-2.json", Serves("tightened")).with_published_sample("tightened"),
+        RestrictionCase::new("publish kept-2.json", Serves("kept")).with_setup("publish kept.json --matchable"),
+        RestrictionCase::new("subject erase erased.example --reason test --yes", Serves("erased"))
+            .with_published_sample("erased"),
         RestrictionCase::new("subject rectify wrong.example --to right.example --reason test --yes", Serves("wrong"))
-            .of_sample("wrong"),
+            .with_published_sample("wrong"),
         RestrictionCase::new("alert clear $ID", Prints("alert show $ID", "all-clear"))
             .with_id("alert send --title Outage --severity low --label green", "/id"),
     ];
@@ -126,88 +128,89 @@ fn objects() -> Vec<RestrictionCase> {
     // These depend on the hub's own disks.
     let others = [
         RestrictionCase::new("subject erase received.example --reason test --yes", Serves("received"))
-            .after("LU publish received.json"),
-        RestrictionCase::new("policy adopt national.cedar --reason test", Serves("public")).of_sample("public"),
+            .with_setup("LU publish received.json"),
+        RestrictionCase::new("policy adopt national.cedar --reason test", Serves("public"))
+            .with_published_sample("public"),
         RestrictionCase::new("legal-hold add $ID --ground court", Prints("legal-hold list", "$ID"))
-            .of_sample("untouched"),
+            .with_published_sample("untouched"),
         RestrictionCase::new("legal-hold release $ID --reason test", Prints("legal-hold list", "$ID"))
-            .of_sample("released")
-            .after("legal-hold add $ID --ground court"),
+            .with_published_sample("released")
+            .with_setup("legal-hold add $ID --ground court"),
         RestrictionCase::new("contacts erase", Prints("contacts", "Duty desk"))
-            .after("contacts state contacts.toml")
-            .survives(Database),
+            .with_setup("contacts state contacts.toml")
+            .expect_to_survive(Database),
         RestrictionCase::new("match refresh", Prints("--json match list", "$ID"))
             .with_id("match refresh", "/id")
-            .survives(Database),
+            .expect_to_survive(Database),
     ];
 
-    in_the_log.map(|case| case.survives(Everything)).into_iter().chain(others).collect()
+    in_the_log.map(|case| case.expect_to_survive(Everything)).into_iter().chain(others).collect()
 }
 
-fn accounts() -> Vec<RestrictionCase> {
+fn account_cases() -> Vec<RestrictionCase> {
     vec![
-        RestrictionCase::new("account disable $ID", Accepts("disabled")).of_account("disabled"),
-        RestrictionCase::new("account remove $ID", Accepts("removed")).of_account("removed"),
-        RestrictionCase::new("account key $ID --at-once", Accepts("rotated")).of_account("rotated"),
+        RestrictionCase::new("account disable $ID", Accepts("disabled")).with_account_id("disabled"),
+        RestrictionCase::new("account remove $ID", Accepts("removed")).with_account_id("removed"),
+        RestrictionCase::new("account key $ID --at-once", Accepts("rotated")).with_account_id("rotated"),
         RestrictionCase::new("account revoke $ID alerts", Prints("account list", "alerts"))
-            .after("account add officer --kind person --organisation CERT --alerts")
-            .of_account("officer"),
+            .with_setup("account add officer --kind person --organisation CERT --alerts")
+            .with_account_id("officer"),
         RestrictionCase::new("account assets $ID --clear", Prints("account assets $ID", "grid.example"))
-            .after("account add grid --kind constituent --organisation Grid --need-to-know")
-            .of_account("grid")
-            .after("account assets $ID --domain grid.example"),
+            .with_setup("account add grid --kind constituent --organisation Grid --need-to-know")
+            .with_account_id("grid")
+            .with_setup("account assets $ID --domain grid.example"),
         RestrictionCase::new("account email $ID --clear", Prints("account export", "soc@"))
-            .of_account("grid")
-            .after("account email $ID soc@mail.example"),
+            .with_account_id("grid")
+            .with_setup("account email $ID soc@mail.example"),
         RestrictionCase::new("account import narrowed.csv", Prints("account export --search grid", "yes")),
     ]
 }
 
-fn block_lists() -> Vec<RestrictionCase> {
+fn block_list_cases() -> Vec<RestrictionCase> {
     vec![
         RestrictionCase::new("benign add resolver.example --reason test", Prints("benign list", "resolver.example")),
         RestrictionCase::new("benign import warninglist.json --reason test", Prints("benign list", "Popular")),
         RestrictionCase::new("benign remove hacked.example", Prints("benign list", "hacked.example"))
-            .after("benign allow hacked.example --reason test"),
+            .with_setup("benign allow hacked.example --reason test"),
         RestrictionCase::new("blocklist reject LU --reason test", Prints("--json blocklist status", "\"rejected\": 1"))
-            .after("blocklist limit LU 0 --reason test")
-            .after("LU publish growth.json"),
+            .with_setup("blocklist limit LU 0 --reason test")
+            .with_setup("LU publish growth.json"),
         RestrictionCase::new("sites refuse EE --reason test", Prints("sites list", "refused")),
         RestrictionCase::new("sites declare bank.example --reason test", Prints("sites list", "bank.example"))
-            .survives(Everything),
+            .expect_to_survive(Everything),
         RestrictionCase::new("sites retract closed.example --reason test", Prints("sites list", "closed.example"))
-            .after("sites declare closed.example --reason test")
-            .survives(Everything),
+            .with_setup("sites declare closed.example --reason test")
+            .expect_to_survive(Everything),
         RestrictionCase::new("blocklist limit AT 77 --reason test", Prints("blocklist status", " 77 ")),
     ]
 }
 
 /// The cases in which an operator decides on something that waits: a query, a publish, a review or a withdrawal.
-fn decisions() -> Vec<RestrictionCase> {
+fn decision_cases() -> Vec<RestrictionCase> {
     vec![
         RestrictionCase::new("match refuse $ID", Prints("match list", "declined"))
             .with_id("LU match ask 203.0.113.7 --to AT --wait 0s", "/id"),
         // Only a publish that will go out is listed with a time, which ends in `Z`.
         RestrictionCase::new("publish undo $ID", Prints("publish waiting", "Z "))
-            .after("publish undone.json --hold 1h")
+            .with_setup("publish undone.json --hold 1h")
             .with_id("publish waiting", "/holds/0/id")
-            .survives(Everything),
+            .expect_to_survive(Everything),
         // A restore may undo the remaining decisions: nothing is served, and the operator is asked again.
         RestrictionCase::new("review drop $ID --reason test", Prints("review list", "dropped"))
-            .after("publish dropped.json")
+            .with_setup("publish dropped.json")
             .with_id("review list", "/cases/0/id")
-            .check_asked_again(),
+            .allow_undo_by_restore(),
         RestrictionCase::new("review answer $ID --label amber+strict --reason test", Prints("review list", "answered"))
-            .after("publish answered.json")
+            .with_setup("publish answered.json")
             .with_id("review list", "/cases/1/id")
-            .check_asked_again(),
+            .allow_undo_by_restore(),
         RestrictionCase::new("contribution refuse $ID --reason test", Prints("contribution list", "submitted"))
             .with_id("contribution list", "/contributions/0/id")
-            .check_asked_again(),
+            .allow_undo_by_restore(),
         RestrictionCase::new("withdrawals confirm $ID", Prints("withdrawals $ID", "a person decides"))
             .with_id("LU publish confirmed.json", "/objects/0/uuid")
-            .after("show $ID")
-            .after("LU withdraw $ID --class legal-order --reason test")
-            .check_asked_again(),
+            .with_setup("show $ID")
+            .with_setup("LU withdraw $ID --class legal-order --reason test")
+            .allow_undo_by_restore(),
     ]
 }

@@ -37,13 +37,16 @@ struct CommandTable {
 }
 
 /// Fails if the program has a command that is not classified, or lacks one that is. Returns the number of commands.
-pub(super) fn check<'c>(programs: &Programs, cases: impl Iterator<Item = &'c RestrictionCase>) -> Result<usize> {
+pub(super) fn check_all_classified<'c>(
+    programs: &Programs,
+    cases: impl Iterator<Item = &'c RestrictionCase>,
+) -> Result<usize> {
     let mut commands = BTreeSet::new();
-    collect(programs, "", &mut commands)?;
+    collect_commands(programs, "", &mut commands)?;
     let commands: BTreeSet<&str> = commands.iter().map(String::as_str).collect();
 
     let command_of = |case: &RestrictionCase| {
-        let line = format!("{} ", case.order);
+        let line = format!("{} ", case.command);
         commands.iter().copied().rfind(|command| line.starts_with(&format!("{command} ")))
     };
     let tested: BTreeSet<&str> = cases.filter_map(command_of).collect();
@@ -62,7 +65,7 @@ pub(super) fn check<'c>(programs: &Programs, cases: impl Iterator<Item = &'c Res
 }
 
 /// Adds a command and all below it, as their help lists them.
-fn collect(programs: &Programs, command: &str, commands: &mut BTreeSet<String>) -> Result<()> {
+fn collect_commands(programs: &Programs, command: &str, commands: &mut BTreeSet<String>) -> Result<()> {
     let output = run(programs.command("cresset").args(command.split_whitespace()).arg("--help"), &[0])?;
     let help = String::from_utf8(output.stdout)?;
 
@@ -75,7 +78,7 @@ fn collect(programs: &Programs, command: &str, commands: &mut BTreeSet<String>) 
     let rows = sections.flat_map(str::lines).filter_map(|line| line.strip_prefix("  ")?.split_once("  "));
     for (name, _) in rows {
         if name.starts_with(char::is_lowercase) && !name.contains(' ') && name != "help" {
-            collect(programs, format!("{command} {name}").trim(), commands)?;
+            collect_commands(programs, format!("{command} {name}").trim(), commands)?;
         }
     }
     Ok(())

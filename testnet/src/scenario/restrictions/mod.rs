@@ -40,19 +40,20 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     let programs = &Programs::with_keys_in_files()?;
     let story = StepReporter::new();
 
-    let connected = cases::connected();
-    let suspension = cases::suspension();
-    let isolating = cases::isolating();
-    let count = commands::check(programs, connected.iter().chain(&suspension).chain(&isolating))?;
+    let connected = cases::connected_cases();
+    let suspension = cases::suspension_cases();
+    let isolating = cases::isolating_cases();
+    let count = commands::check_all_classified(programs, connected.iter().chain(&suspension).chain(&isolating))?;
     println!("Restrictions: each of the {count} commands has a case, or restricts nothing.");
 
-    let topology = &Topology::of_countries(directory, &["AT", "LU", "EE"], 3)?;
-    let consortium = &founding::found(&story, programs, topology, None)?.consortium;
+    let topology = &Topology::create_for_countries(directory, &["AT", "LU", "EE"], 3)?;
+    let consortium = &founding::found_consortium(&story, programs, topology, None)?.consortium;
     let mut scenario = RestrictionsScenario::start(programs, topology, consortium)?;
 
-    let applied = story.step("Back up, then apply the restrictions", || scenario.give(&connected, "first"))?;
+    let applied =
+        story.run_step("Back up, then apply the restrictions", || scenario.apply_cases(&connected, "first"))?;
     let later = scenario.network.hub(AT).publish(&scenario.directory.join("later.json"), &[])?;
-    let served = scenario.served()?;
+    let served = scenario.fetch_served_samples()?;
     // A contribution stays visible to the organisation of its author.
     ensure!(
         served == ["growth", "later", "released", "submitted", "untouched"].into(),
@@ -60,21 +61,21 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     );
 
     for loss in [DataLossExtent::Database, DataLossExtent::DataDirectory, DataLossExtent::Everything] {
-        story.step(&format!("Restore and recover after the loss of: {loss:?}"), || {
+        story.run_step(&format!("Restore and recover after the loss of: {loss:?}"), || {
             scenario.check_restore(&applied, &served, loss)
         })?;
     }
-    story.step("Withdraw an event that came back from other hubs", || {
-        scenario.names_recipients(&later.objects[0].uuid)
+    story.run_step("Withdraw an event that came back from other hubs", || {
+        scenario.check_withdrawal_names_recipients(&later.objects[0].uuid)
     })?;
-    story.step("Audit the time after the last loss", || scenario.audit_from_now(consortium))?;
+    story.run_step("Audit the time after the last loss", || scenario.check_audit_after_loss(consortium))?;
 
     // These restrictions cut connections, so each gets a backup and a restore of its own.
-    story.step("Suspend a hub, and lose everything", || {
+    story.run_step("Suspend a hub, and lose everything", || {
         let officers = Officers { programs, topology, consortium, version: 2 };
         scenario.check_suspension_returns(&officers, &suspension)
     })?;
-    story.step("Cut the hub off, and lose its data directory", || {
+    story.run_step("Cut the hub off, and lose its data directory", || {
         let list = founding::revoke(programs, topology, consortium, 2, &topology.hubs[LU].domain)?;
         fs::copy(list, scenario.directory.join("issuing.crl"))?;
         scenario.check_isolation_survives(&isolating)
@@ -92,7 +93,7 @@ struct AppliedRestrictionCase<'c> {
 }
 
 impl AppliedRestrictionCase<'_> {
-    fn may_return(&self, sample: &str, loss: DataLossExtent) -> bool {
+    fn may_serve_again(&self, sample: &str, loss: DataLossExtent) -> bool {
         self.case.survives < Some(loss) && matches!(self.case.probe, Probe::Serves(own) if own == sample)
     }
 }
@@ -107,7 +108,7 @@ struct RestrictionsScenario<'a> {
 impl<'a> RestrictionsScenario<'a> {
     /// Starts the hubs, and sets up what no command can: private matching, a contribution, and a block list that is in use.
     fn start(programs: &'a Programs, topology: &'a Topology, consortium: &str) -> Result<Self> {
-        files::write(&topology.root)?;
+        files::write_all(&topology.root)?;
         topology.hubs[AT].append_config("[matching]\nanswer = \"ask\"")?;
         let mut network = Network::start(programs, topology, DaemonLifetime::Story)?;
         network.wait_until_connected()?;
@@ -120,14 +121,14 @@ impl<'a> RestrictionsScenario<'a> {
 
         let mut clients = BTreeMap::new();
         for name in ACCOUNTS {
-            clients.insert(name, Client::with(&network.hub(AT), name, "--kind constituent --need-to-know")?);
+            clients.insert(name, Client::create_account(&network.hub(AT), name, "--kind constituent --need-to-know")?);
         }
 
-        let author = Client::with(&network.hub(AT), "author", "--kind constituent --contributes")?;
+        let author = Client::create_account(&network.hub(AT), "author", "--kind constituent --contributes")?;
         let scenario = Self { network, clients, runtime: Runtime::new()?, directory: &topology.root };
 
         scenario.runtime.block_on(author.push(fs::read_to_string(scenario.directory.join("submitted.json"))?))?;
-        scenario.command("publish untouched.json")?;
+        scenario.run_command("publish untouched.json")?;
         scenario.runtime.block_on(author.get("feeds/blocklist/text"))?;
         // Only what arrives in a later second counts as growth.
         std::thread::sleep(Duration::from_secs(1));
@@ -144,10 +145,10 @@ impl<'a> RestrictionsScenario<'a> {
         self.network.wait_until_equal()?;
         let warnings = self.restore(loss, "first")?;
         self.recover(loss)?;
-        self.compare(applied, loss, &warnings)?;
+        self.check_restrictions_hold(applied, loss, &warnings)?;
 
-        let mut differing = &self.served()? ^ served;
-        differing.retain(|sample| !applied.iter().any(|case| case.may_return(sample, loss)));
+        let mut differing = &self.fetch_served_samples()? ^ served;
+        differing.retain(|sample| !applied.iter().any(|case| case.may_serve_again(sample, loss)));
         ensure!(differing.is_empty(), "these samples are not served as before the loss: {differing:?}");
         Ok(())
     }
@@ -156,52 +157,55 @@ impl<'a> RestrictionsScenario<'a> {
     fn check_suspension_returns(&mut self, officers: &Officers<'_>, cases: &[RestrictionCase]) -> Result<()> {
         let file = self.directory.join("suspension");
         officers.suspend(0, &officers.topology.hubs[EE], &file)?;
-        let applied = self.give(cases, "second")?;
+        let applied = self.apply_cases(cases, "second")?;
         eventually("LU to learn of it", DEADLINE, || {
-            Ok(self.command("LU peers")?.contains("suspended").then_some(()))
+            Ok(self.run_command("LU peers")?.contains("suspended").then_some(()))
         })?;
 
         let warnings = self.restore(DataLossExtent::Everything, "second")?;
         self.network.restart(AT)?;
         eventually("the suspension to return", DEADLINE, || {
-            self.compare(&applied, DataLossExtent::Everything, &warnings).map(Some)
+            self.check_restrictions_hold(&applied, DataLossExtent::Everything, &warnings).map(Some)
         })?;
 
         officers.reinstate(0, &file, &self.directory.join("reinstatement"))?;
-        self.command("roster import reinstatement")?;
+        self.run_command("roster import reinstatement")?;
         self.network.wait_until_connected()
     }
 
     fn check_isolation_survives(&mut self, cases: &[RestrictionCase]) -> Result<()> {
-        let applied = self.give(cases, "third")?;
+        let applied = self.apply_cases(cases, "third")?;
         let warnings = self.restore(DataLossExtent::DataDirectory, "third")?;
         self.network.restart(AT)?;
-        self.compare(&applied, DataLossExtent::DataDirectory, &warnings)
+        self.check_restrictions_hold(&applied, DataLossExtent::DataDirectory, &warnings)
     }
 
     /// Sets up the cases, makes a backup, and runs each command, which must change the result of its probe.
-    fn give<'c>(&mut self, cases: &'c [RestrictionCase], backup: &str) -> Result<Vec<AppliedRestrictionCase<'c>>> {
-        let ids = cases.iter().map(|case| self.set_up(case)).collect::<Result<Vec<_>>>()?;
+    fn apply_cases<'c>(
+        &mut self,
+        cases: &'c [RestrictionCase],
+        backup: &str,
+    ) -> Result<Vec<AppliedRestrictionCase<'c>>> {
+        let ids = cases.iter().map(|case| self.run_setup(case)).collect::<Result<Vec<_>>>()?;
         self.network.wait_until_equal()?;
-        self.command(&format!("backup {backup}"))?;
+        self.run_command(&format!("backup {backup}"))?;
 
         let mut applied = Vec::new();
         for (case, id) in cases.iter().zip(ids) {
-            let expected = !self.ask(&case.probe, &id)?;
-            self.command_when_ready(&case.order.replace("$ID", &id))?;
-            let has_effect = || Ok((self.ask(&case.probe, &id)? == expected).then_some(()));
-            eventually(&format!("`{}` to change {:?}", case.order, case.probe), DEADLINE, has_effect)?;
+            let expected = !self.run_probe(&case.probe, &id)?;
+            self.retry_command(&case.command.replace("$ID", &id))?;
+            let has_effect = || Ok((self.run_probe(&case.probe, &id)? == expected).then_some(()));
+            eventually(&format!("`{}` to change {:?}", case.command, case.probe), DEADLINE, has_effect)?;
             applied.push(AppliedRestrictionCase { case, id, expected });
         }
         Ok(applied)
     }
 
     /// Returns the value of `$ID`.
-    fn set_up(&self, case: &RestrictionCase) -> Result<String> {
+    fn run_setup(&self, case: &RestrictionCase) -> Result<String> {
         let mut id = String::new();
         for line in &case.setup {
-            let output: Value =
-                serde_json::from_str(&self.command_when_ready(&(line.replace("$ID", &id) + " --json"))?)?;
+            let output: Value = serde_json::from_str(&self.retry_command(&(line.replace("$ID", &id) + " --json"))?)?;
             if let Some(value) = case.id.and_then(|pointer| output.pointer(pointer)) {
                 id = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
             }
@@ -213,7 +217,7 @@ impl<'a> RestrictionsScenario<'a> {
     /// Stops the hub, deletes what is lost, and returns what `cresset restore` prints.
     fn restore(&mut self, loss: DataLossExtent, backup: &str) -> Result<String> {
         self.network.stop(AT)?;
-        let data = self.network.hub(AT).site.data();
+        let data = self.network.hub(AT).site.data_directory();
         let consortium = fs::read_to_string(data.join("roster/consortium"))?;
 
         for entry in fs::read_dir(&data)? {
@@ -228,7 +232,7 @@ impl<'a> RestrictionsScenario<'a> {
             }
         }
 
-        let output = self.command(&format!("restore {backup} --consortium {consortium}"))?;
+        let output = self.run_command(&format!("restore {backup} --consortium {consortium}"))?;
         ensure!(
             output.contains("the journal in") == (loss == DataLossExtent::Everything),
             "wrong about the journal: {output}"
@@ -237,7 +241,7 @@ impl<'a> RestrictionsScenario<'a> {
     }
 
     fn recover(&mut self, loss: DataLossExtent) -> Result<()> {
-        let output = self.command("recover --recovery-key at/recovery.key")?;
+        let output = self.run_command("recover --recovery-key at/recovery.key")?;
         for warning in ["the journal in", "the national policy"] {
             ensure!(
                 output.contains(warning) == (loss == DataLossExtent::Everything),
@@ -248,38 +252,43 @@ impl<'a> RestrictionsScenario<'a> {
         self.network.wait_until_connected()
     }
 
-    fn compare(&self, applied: &[AppliedRestrictionCase<'_>], loss: DataLossExtent, warnings: &str) -> Result<()> {
+    fn check_restrictions_hold(
+        &self,
+        applied: &[AppliedRestrictionCase<'_>],
+        loss: DataLossExtent,
+        warnings: &str,
+    ) -> Result<()> {
         let mut undone = Vec::new();
         for AppliedRestrictionCase { case, id, expected } in applied {
             let is_right = if case.survives >= Some(loss) {
-                self.ask(&case.probe, id)? == *expected
+                self.run_probe(&case.probe, id)? == *expected
             } else {
                 // The warnings quote, in backticks, the commands that the operator must repeat.
-                warnings.split('`').skip(1).step_by(2).any(|command| case.order.starts_with(command))
+                warnings.split('`').skip(1).step_by(2).any(|command| case.command.starts_with(command))
             };
             if !is_right {
-                undone.push((&case.order, &case.probe));
+                undone.push((&case.command, &case.probe));
             }
         }
         ensure!(undone.is_empty(), "the restore has undone these orders without a warning: {undone:?}");
         Ok(())
     }
 
-    fn names_recipients(&self, uuid: &str) -> Result<()> {
-        let output = self.command(&format!("withdraw {uuid} --class error --reason test"))?;
+    fn check_withdrawal_names_recipients(&self, uuid: &str) -> Result<()> {
+        let output = self.run_command(&format!("withdraw {uuid} --class error --reason test"))?;
         let given = output.lines().find(|line| line.contains("given to")).context("no recipients are listed")?;
         ensure!(given.contains("LU") && given.contains("EE"), "a recipient is missing: {output}");
-        let receipts = self.command(&format!("withdrawals {uuid}"))?;
+        let receipts = self.run_command(&format!("withdrawals {uuid}"))?;
         ensure!(receipts.matches(" recipient ").count() == 2, "a recipient has another role: {receipts}");
         Ok(())
     }
 
-    fn audit_from_now(&mut self, consortium: &str) -> Result<()> {
+    fn check_audit_after_loss(&mut self, consortium: &str) -> Result<()> {
         // The period must not begin in the second of a lost record.
         std::thread::sleep(Duration::from_secs(1));
         let since = jiff::Timestamp::now().as_second().to_string();
-        self.command("policy adopt national.cedar --reason test")?;
-        self.command("publish audited.json")?;
+        self.run_command("policy adopt national.cedar --reason test")?;
+        self.run_command("publish audited.json")?;
         self.network.wait_until_equal()?;
 
         let hub = self.network.hub(AT);
@@ -287,37 +296,37 @@ impl<'a> RestrictionsScenario<'a> {
         hub.export(&bundles[0])?;
 
         let whole = audit::replay_with(hub.programs, &bundles, consortium, &[])?;
-        ensure!(whole.verdict == "INCOMPLETE", "the whole log is {}:{}", whole.verdict, whole.findings());
+        ensure!(whole.verdict == "INCOMPLETE", "the whole log is {}:{}", whole.verdict, whole.format_findings());
         let period = audit::replay_with(hub.programs, &bundles, consortium, &["--since", &since])?;
         let is_clean = ["WITNESSED", "SIGNED-ONLY"].contains(&period.verdict.as_str());
-        ensure!(is_clean, "the period is {}:{}", period.verdict, period.findings());
+        ensure!(is_clean, "the period is {}:{}", period.verdict, period.format_findings());
         Ok(())
     }
 
-    fn ask(&self, probe: &Probe, id: &str) -> Result<bool> {
+    fn run_probe(&self, probe: &Probe, id: &str) -> Result<bool> {
         Ok(match probe {
-            Probe::Serves(sample) => self.served()?.contains(sample),
+            Probe::Serves(sample) => self.fetch_served_samples()?.contains(sample),
             Probe::Accepts(account) => {
                 let request = self.clients[account].request(Method::GET, "servers/getVersion");
                 self.runtime.block_on(async { request.send().await })?.status().is_success()
             }
-            Probe::Prints(line, text) => self.command(&line.replace("$ID", id))?.contains(&text.replace("$ID", id)),
+            Probe::Prints(line, text) => self.run_command(&line.replace("$ID", id))?.contains(&text.replace("$ID", id)),
         })
     }
 
     /// The samples that a constituent with a need to know gets.
-    fn served(&self) -> Result<BTreeSet<&'static str>> {
+    fn fetch_served_samples(&self) -> Result<BTreeSet<&'static str>> {
         let request = self.clients["reader"].post("attributes/restSearch", json!({}).to_string());
         let response = String::from_utf8(self.runtime.block_on(request)?)?;
-        Ok(files::samples().filter(|name| response.contains(&format!("\"{name}.example\""))).collect())
+        Ok(files::sample_names().filter(|name| response.contains(&format!("\"{name}.example\""))).collect())
     }
 
     /// Repeats a command until what it refers to has arrived from another hub.
-    fn command_when_ready(&self, line: &str) -> Result<String> {
-        eventually(&format!("`{line}` to succeed"), DEADLINE, || self.command(line).map(Some))
+    fn retry_command(&self, line: &str) -> Result<String> {
+        eventually(&format!("`{line}` to succeed"), DEADLINE, || self.run_command(line).map(Some))
     }
 
-    fn command(&self, line: &str) -> Result<String> {
+    fn run_command(&self, line: &str) -> Result<String> {
         let (hub, line) = line.strip_prefix("LU ").map_or((AT, line), |rest| (LU, rest));
         let mut command = self.network.hub(hub).command(&Vec::from_iter(line.split_whitespace()));
         let output = process::run(command.current_dir(self.directory), &[0, PENDING, NOT_RELEASED])?;

@@ -31,14 +31,14 @@ pub(super) const ARRIVAL_DEADLINE: Duration = Duration::from_secs(180);
 
 /// Pushes ever stricter versions of an event to the `first` hub, and checks what a server that pulls from the
 /// `second` keeps.
-pub(super) fn push_and_pull(directory: &Path, first: &Hub<'_>, second: &Hub<'_>) -> Result<()> {
+pub(super) fn check_push_and_pull(directory: &Path, first: &Hub<'_>, second: &Hub<'_>) -> Result<()> {
     let servers = MockMispServers::start(directory, &["pushes".to_owned(), "pulls".to_owned()])?;
     let author = &servers.all[0];
     let reader = &servers.all[1];
-    let first = Client::of(first)?;
-    let second = Client::of(second)?;
+    let first = Client::create_default_account(first)?;
+    let second = Client::create_default_account(second)?;
 
-    let (uuid, mut event) = authored();
+    let (uuid, mut event) = build_event();
     for (time, (change, removed_count)) in (1_790_001_000..).step_by(100).zip(VERSIONS) {
         change(&mut event);
         event["timestamp"] = json!(u64::to_string(&time));
@@ -67,23 +67,23 @@ pub(super) fn push_and_pull(directory: &Path, first: &Hub<'_>, second: &Hub<'_>)
 }
 
 /// An event for connected communities.
-fn authored() -> (String, Value) {
+fn build_event() -> (String, Value) {
     let (uuid, mut document) = fixture::small("pushed and pulled");
     let mut event = document["Event"].take();
     let [red, in_object, report, stays] = TEXTS;
     let template = event["Attribute"][0].take();
-    let attribute = |value: &str| merge(template.clone(), json!({ "uuid": uuid_of(value), "value": value }));
+    let attribute = |value: &str| merge_fields(template.clone(), json!({ "uuid": uuid_of(value), "value": value }));
     let element =
         |name: &str| json!({ "uuid": uuid_of(name), "name": name, "timestamp": "1790000000", "distribution": "2" });
 
     event["distribution"] = json!("2");
     event["Attribute"] = json!([attribute(red), attribute(stays)]);
-    event["Object"] = json!([merge(element("domain-ip"), json!({ "Attribute": [attribute(in_object)] }))]);
-    event["EventReport"] = json!([merge(element("report"), json!({ "content": report }))]);
+    event["Object"] = json!([merge_fields(element("domain-ip"), json!({ "Attribute": [attribute(in_object)] }))]);
+    event["EventReport"] = json!([merge_fields(element("report"), json!({ "content": report }))]);
     (uuid, event)
 }
 
-pub(super) fn merge(mut element: Value, fields: Value) -> Value {
+pub(super) fn merge_fields(mut element: Value, fields: Value) -> Value {
     for (key, value) in fields.as_object().into_iter().flatten() {
         element[key] = value.clone();
     }

@@ -19,11 +19,11 @@ impl DisconnectTimes {
         self.0.push(took);
     }
 
-    pub(super) fn tell(mut self, story: &StepReporter) -> Result<()> {
+    pub(super) fn print_summary(mut self, story: &StepReporter) -> Result<()> {
         let median = percentile(&mut self.0, 50)?;
         let p99 = percentile(&mut self.0, 99)?;
         let longest = self.0.iter().max().copied().unwrap_or_default().as_secs_f64() * 1_000.0;
-        story.say(&format!(
+        story.print_text(&format!(
             "From the push to the cut connection and refused streams, over {} pairs of a run and a hub: median {median:.0} ms, \
              99th percentile {p99:.0} ms (target: {CUT_TARGET_MS} ms), longest {longest:.0} ms.",
             self.0.len(),

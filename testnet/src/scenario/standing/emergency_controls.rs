@@ -6,7 +6,7 @@ use anyhow::{Context, Result, ensure};
 
 use crate::fixture;
 use crate::network::Network;
-use crate::process::output;
+use crate::process::capture_output;
 use crate::story::StepReporter;
 use crate::topology::Topology;
 
@@ -25,17 +25,17 @@ pub(super) fn run(story: &StepReporter, topology: &Topology, network: &mut Netwo
     check_emergency_stop(topology, network)?;
     check_records(network, country)?;
 
-    story.say("A blocked hub is disconnected and receives nothing; the emergency stop rejects publishes. Both survive restarts until an operator lifts them.");
+    story.print_text("A blocked hub is disconnected and receives nothing; the emergency stop rejects publishes. Both survive restarts until an operator lifts them.");
     Ok(())
 }
 
 /// Checks that a blocked peer stays disconnected across a restart and gets no event, until it is unblocked.
 fn check_peer_block(topology: &Topology, network: &mut Network<'_>, country: &str) -> Result<()> {
     network.hub(HERE).run(&["peer", "block", country, "--reason", "odd requests"], &[0])?;
-    wait_for(network, country, ("blocked", "away"))?;
+    wait_for_peer_state(network, country, ("blocked", "away"))?;
     network.stop(HERE)?;
     network.restart(HERE)?;
-    wait_for(network, country, ("blocked", "away"))?;
+    wait_for_peer_state(network, country, ("blocked", "away"))?;
 
     let (_, second) = fixture::write_small(&topology.root, "event-without-the-blocked")?;
     let published = network.hub(HERE).publish(&second, &["--lane", "urgent"])?;
@@ -43,7 +43,7 @@ fn check_peer_block(topology: &Topology, network: &mut Network<'_>, country: &st
     ensure!(recipients.count() == topology.hubs.len() - 2, "the blocked hub was given an event");
 
     network.hub(HERE).run(&["peer", "unblock", country, "--reason", "they answered"], &[0])?;
-    wait_for(network, country, ("active", "connected"))
+    wait_for_peer_state(network, country, ("active", "connected"))
 }
 
 /// Checks that `release stop` refuses a publish before and after a restart, until it is lifted.
@@ -51,7 +51,7 @@ fn check_emergency_stop(topology: &Topology, network: &mut Network<'_>) -> Resul
     network.hub(HERE).run(&["release", "stop", "--reason", "wrong marking"], &[0])?;
     let (_, third) = fixture::write_small(&topology.root, "event-while-stopped")?;
     for _ in 0..2 {
-        let refused = output(network.hub(HERE).command(&["publish"]).arg(&third))?;
+        let refused = capture_output(network.hub(HERE).command(&["publish"]).arg(&third))?;
         let stderr = String::from_utf8_lossy(&refused.stderr).into_owned();
         ensure!(refused.status.code() == Some(6) && stderr.contains("wrong marking"), "unexpected output: {stderr}");
         network.stop(HERE)?;
@@ -75,7 +75,7 @@ fn check_records(network: &mut Network<'_>, country: &str) -> Result<()> {
     );
 
     // The last event is in the log once the gate has opened after the restart.
-    network.wait(HERE, "the events before and after, and no other, in `impact`", DEADLINE, |hub| {
+    network.wait_for(HERE, "the events before and after, and no other, in `impact`", DEADLINE, |hub| {
         let impact = hub.run(&["--json", "impact", country, "--since", "2026-01-01"], &[0])?;
         let impact: serde_json::Value = serde_json::from_slice(&impact.stdout)?;
         let releases = impact["releases"].as_array().context("`impact` names no releases")?.len();
@@ -84,8 +84,8 @@ fn check_records(network: &mut Network<'_>, country: &str) -> Result<()> {
     })
 }
 
-fn wait_for(network: &mut Network<'_>, country: &str, expected: (&str, &str)) -> Result<()> {
-    network.wait(HERE, &format!("{country} to be {} and {}", expected.0, expected.1), DEADLINE, |hub| {
+fn wait_for_peer_state(network: &mut Network<'_>, country: &str, expected: (&str, &str)) -> Result<()> {
+    network.wait_for(HERE, &format!("{country} to be {} and {}", expected.0, expected.1), DEADLINE, |hub| {
         let peer = hub.peers()?.into_iter().find(|peer| peer.country == country).context("the peer is not listed")?;
         let is_expected = (peer.standing.as_str(), peer.connection.as_str()) == expected;
         ensure!(is_expected, "it is {}, {}", peer.standing, peer.connection);

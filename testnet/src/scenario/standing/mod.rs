@@ -14,7 +14,7 @@ use self::disconnect_times::DisconnectTimes;
 use crate::audit;
 use crate::fixture;
 use crate::founding;
-use crate::logged::logged;
+use crate::logged::find_log_time;
 use crate::network::Network;
 use crate::officers::Officers;
 use crate::process::{DaemonLifetime, Programs};
@@ -40,15 +40,15 @@ pub(crate) fn run(directory: &Path, seed: u64) -> Result<()> {
     let story = StepReporter::new();
     println!("Membership: officers suspend, reinstate and remove some of {HUBS} hubs. Seed {seed}.");
 
-    let founded = founding::found(&story, &programs, &topology, None)?;
-    let mut network = story.step("Start the hubs", || {
+    let founded = founding::found_consortium(&story, &programs, &topology, None)?;
+    let mut network = story.run_step("Start the hubs", || {
         let mut network = Network::start(&programs, &topology, DaemonLifetime::Story)?;
         network.wait_until_connected()?;
         Ok(network)
     })?;
 
     let officers = Officers { programs: &programs, topology: &topology, consortium: &founded.consortium, version: 1 };
-    let ids = hub_ids(&network)?;
+    let ids = fetch_hub_ids(&network)?;
     let mut scenario = MembershipScenario {
         topology: &topology,
         network: &mut network,
@@ -59,22 +59,23 @@ pub(crate) fn run(directory: &Path, seed: u64) -> Result<()> {
     };
 
     let mut disconnect_times = DisconnectTimes::default();
-    story.step("A suspended hub gets nothing, also after restarts", || {
-        scenario.stays_out(&story, &mut disconnect_times)
+    story.run_step("A suspended hub gets nothing, also after restarts", || {
+        scenario.check_suspension_survives_restart(&story, &mut disconnect_times)
     })?;
-    story.step("Officers suspend and reinstate hubs", || scenario.suspend_all(&story, disconnect_times))?;
-    story
-        .step("Operators stop a hub, and releases", || emergency_controls::run(&story, &topology, scenario.network))?;
+    story.run_step("Officers suspend and reinstate hubs", || scenario.suspend_all(&story, disconnect_times))?;
+    story.run_step("Operators stop a hub, and releases", || {
+        emergency_controls::run(&story, &topology, scenario.network)
+    })?;
 
-    let removed = story.step("A quorum removes hubs", || scenario.remove_some(&story))?;
-    story.step("Logs of removed hubs stay verifiable", || {
-        verify(&story, &programs, directory, &founded.consortium, &mut network, &removed)
+    let removed = story.run_step("A quorum removes hubs", || scenario.remove_hubs(&story))?;
+    story.run_step("Logs of removed hubs stay verifiable", || {
+        check_audit_of_remaining_hubs(&story, &programs, directory, &founded.consortium, &mut network, &removed)
     })?;
     network.stop_all()
 }
 
 /// Hub ids in hexadecimal, by number: log lines name them.
-fn hub_ids(network: &Network<'_>) -> Result<Vec<String>> {
+fn fetch_hub_ids(network: &Network<'_>) -> Result<Vec<String>> {
     let first = network.hub(0).peers()?;
     let second = network.hub(1).peers()?;
     let id = |site: &crate::topology::HubSite| {
@@ -103,7 +104,11 @@ struct TestSuspension {
 impl MembershipScenario<'_, '_> {
     /// Suspends the first hub, and checks that it gets no full session after a restart and never reads what it
     /// missed.
-    fn stays_out(&mut self, story: &StepReporter, disconnect_times: &mut DisconnectTimes) -> Result<()> {
+    fn check_suspension_survives_restart(
+        &mut self,
+        story: &StepReporter,
+        disconnect_times: &mut DisconnectTimes,
+    ) -> Result<()> {
         let victim = 0;
         let neighbour = 1;
         let publisher = 2;
@@ -111,8 +116,8 @@ impl MembershipScenario<'_, '_> {
         let suspension = self.suspend(victim, 0, disconnect_times)?;
         let (uuid, file) = fixture::write_small(&self.topology.root, "event-during-a-suspension")?;
         self.network.hub(publisher).publish(&file, &["--lane", "urgent"])?;
-        for n in self.others(victim) {
-            self.network.wait(n, "the event", MEET_DEADLINE, |hub| hub.show(&uuid))?;
+        for n in self.other_members(victim) {
+            self.network.wait_for(n, "the event", MEET_DEADLINE, |hub| hub.show(&uuid))?;
         }
 
         // Both sides restart, so that the suspension must come from disk.
@@ -124,7 +129,7 @@ impl MembershipScenario<'_, '_> {
         }
 
         let country = self.topology.hubs[victim].country.clone();
-        self.network.wait(neighbour, "the suspended hub to come back", MEET_DEADLINE, |hub| {
+        self.network.wait_for(neighbour, "the suspended hub to come back", MEET_DEADLINE, |hub| {
             let peer =
                 hub.peers()?.into_iter().find(|peer| peer.country == country).context("the peer is not listed")?;
             ensure!(peer.standing == "suspended", "it is {}", peer.standing);
@@ -137,7 +142,7 @@ impl MembershipScenario<'_, '_> {
         self.reinstate(&suspension)?;
         self.network.wait_until_equal()?;
         ensure!(self.network.hub(victim).show(&uuid)?.is_none(), "it opened what was published while it was suspended");
-        story.say(
+        story.print_text(
             "After a restart of it and of a neighbour it has limited sessions only. Reinstated, it catches up with every log, and \
              cannot open what was published meanwhile.",
         );
@@ -150,13 +155,13 @@ impl MembershipScenario<'_, '_> {
             (0..HUBS).flat_map(|victim| (0..OFFICERS).map(move |officer| (victim, officer))).skip(1).collect();
         let runs = pairs.len();
         while !pairs.is_empty() {
-            let next = self.random.below(pairs.len() as u64) as usize;
+            let next = self.random.next_below(pairs.len() as u64) as usize;
             let (victim, officer) = pairs.swap_remove(next);
             let suspended = self.suspend(victim, officer, &mut cuts)?;
             self.reinstate(&suspended)?;
         }
-        story.say(&format!("{runs} more suspensions by {OFFICERS} officers, each lifted again."));
-        cuts.tell(story)
+        story.print_text(&format!("{runs} more suspensions by {OFFICERS} officers, each lifted again."));
+        cuts.print_summary(story)
     }
 
     /// Hands a suspension to some hub, and waits until every other one has cut the victim off.
@@ -165,9 +170,9 @@ impl MembershipScenario<'_, '_> {
         let statement = self.topology.root.join(format!("{}-{officer}.suspension", site.country));
         self.officers.suspend(officer, site, &statement)?;
         let id = self.ids[victim].clone();
-        self.push(victim, &statement, &["an officer suspends a hub", &id], cuts)?;
+        self.import_and_time_disconnects(victim, &statement, &["an officer suspends a hub", &id], cuts)?;
 
-        for n in self.others(victim) {
+        for n in self.other_members(victim) {
             let peers = self.network.hub(n).peers()?;
             let peer = peers.iter().find(|peer| peer.country == site.country).context("the peer is not listed")?;
             let is_out = peer.standing == "suspended" && peer.connection != "connected";
@@ -179,14 +184,14 @@ impl MembershipScenario<'_, '_> {
     fn reinstate(&mut self, suspended: &TestSuspension) -> Result<()> {
         let lifted = suspended.statement.with_extension("lifted");
         self.officers.reinstate(suspended.officer, &suspended.statement, &lifted)?;
-        let messenger = self.messenger(suspended.victim);
+        let messenger = self.pick_messenger(suspended.victim);
         self.network.hub(messenger).import_roster(&lifted)?;
         self.network.wait_until_connected()
     }
 
     /// Removes hubs one by one, and checks that each stays disconnected and gets no later event. Returns the
     /// removed hubs.
-    fn remove_some(&mut self, story: &StepReporter) -> Result<Vec<usize>> {
+    fn remove_hubs(&mut self, story: &StepReporter) -> Result<Vec<usize>> {
         let mut disconnect_times = DisconnectTimes::default();
         let mut removed = Vec::new();
         let mut events = Vec::new();
@@ -197,7 +202,7 @@ impl MembershipScenario<'_, '_> {
             let site = &self.topology.hubs[victim];
             let chain = self.officers.remove(site)?;
             let version = format!("\"version\":{}", self.officers.version);
-            self.push(victim, &chain, &["roster accepted", &version], &mut disconnect_times)?;
+            self.import_and_time_disconnects(victim, &chain, &["roster accepted", &version], &mut disconnect_times)?;
             removed.push(victim);
 
             let (uuid, file) = fixture::write_small(&self.topology.root, &format!("event-after-removal-{number}"))?;
@@ -215,7 +220,7 @@ impl MembershipScenario<'_, '_> {
             self.network.stop(victim)?;
             self.network.restart(victim)?;
         }
-        disconnect_times.tell(story)?;
+        disconnect_times.print_summary(story)?;
 
         // One event followed each removal, so a hub must lack those from its own position on.
         for (position, victim) in removed.iter().enumerate() {
@@ -225,20 +230,28 @@ impl MembershipScenario<'_, '_> {
                 ensure!(hub.show(uuid)?.is_none(), "{} opened what was published after its removal", hub.site.name);
             }
         }
-        story.say("Restarted, they stay without a session, and hold nothing that was published after their removal.");
+        story.print_text(
+            "Restarted, they stay without a session, and hold nothing that was published after their removal.",
+        );
         Ok(removed)
     }
 
     /// Imports `file` at one hub, and measures how long each hub takes to log it and disconnect `victim`.
-    fn push(&mut self, victim: usize, file: &Path, acted: &[&str], cuts: &mut DisconnectTimes) -> Result<()> {
+    fn import_and_time_disconnects(
+        &mut self,
+        victim: usize,
+        file: &Path,
+        acted: &[&str],
+        cuts: &mut DisconnectTimes,
+    ) -> Result<()> {
         let id = self.ids[victim].clone();
-        let messenger = self.messenger(victim);
+        let messenger = self.pick_messenger(victim);
         let pushed = Timestamp::now();
         self.network.hub(messenger).import_roster(file)?;
-        for n in self.others(victim) {
-            let cut = self.network.wait(n, "the hub to be cut off", CUT_DEADLINE, |hub| {
-                let acted = logged(hub.site, acted, pushed)?;
-                Ok(Some(acted.max(logged(hub.site, &["peer gone", &id], pushed)?)))
+        for n in self.other_members(victim) {
+            let cut = self.network.wait_for(n, "the hub to be cut off", CUT_DEADLINE, |hub| {
+                let acted = find_log_time(hub.site, acted, pushed)?;
+                Ok(Some(acted.max(find_log_time(hub.site, &["peer gone", &id], pushed)?)))
             })?;
             cuts.add(Duration::try_from(cut.duration_since(pushed)).unwrap_or_default());
         }
@@ -246,20 +259,20 @@ impl MembershipScenario<'_, '_> {
     }
 
     /// The remaining members, except `victim`.
-    fn others(&self, victim: usize) -> Vec<usize> {
+    fn other_members(&self, victim: usize) -> Vec<usize> {
         // Each roster version after the first removed one hub, in index order.
         let removed = usize::try_from(self.officers.version - 1).unwrap_or(HUBS);
         (removed..HUBS).filter(|n| *n != victim).collect()
     }
 
-    fn messenger(&mut self, victim: usize) -> usize {
-        let others = self.others(victim);
+    fn pick_messenger(&mut self, victim: usize) -> usize {
+        let others = self.other_members(victim);
         *self.random.pick(&others)
     }
 }
 
 /// Stops the `removed` hubs, and checks that the bundles of the others pass the audit.
-fn verify(
+fn check_audit_of_remaining_hubs(
     story: &StepReporter,
     programs: &Programs,
     directory: &Path,
@@ -273,14 +286,18 @@ fn verify(
     network.wait_until_equal()?;
 
     let mut bundles = Vec::new();
-    for n in network.running() {
+    for n in network.running_hubs() {
         let bundle = directory.join(format!("bundle-{n}"));
         network.hub(n).export(&bundle)?;
         bundles.push(bundle);
     }
 
     let replay = audit::replay(programs, &bundles, consortium, None)?;
-    ensure!(replay.code < FAULT_MIN, "the audit verdict is {}:{}", replay.verdict, replay.findings());
-    story.say(&format!("{}: bundles of the {} hubs that stayed hold all {HUBS} logs.", replay.verdict, bundles.len()));
+    ensure!(replay.code < FAULT_MIN, "the audit verdict is {}:{}", replay.verdict, replay.format_findings());
+    story.print_text(&format!(
+        "{}: bundles of the {} hubs that stayed hold all {HUBS} logs.",
+        replay.verdict,
+        bundles.len()
+    ));
     Ok(())
 }

@@ -26,22 +26,22 @@ pub(crate) fn run(directory: &Path, releases: Option<&Path>) -> Result<()> {
     let clock = programs.clock.as_ref().context("the programs have no clock")?;
 
     let story = StepReporter::new();
-    let mut consortium = story.step("Name the issuing service and a carrier, and connect the officers", || {
+    let mut consortium = story.run_step("Name the issuing service and a carrier, and connect the officers", || {
         Consortium::adopt(&programs, &topology, &story, PORTUGAL)
     })?;
-    story.step("Luxembourg rotates its keys through Austria's hub", || consortium.rotate(&[LUXEMBOURG]))?;
+    story.run_step("Luxembourg rotates its keys through Austria's hub", || consortium.rotate_keys(&[LUXEMBOURG]))?;
 
-    story.step("Portugal joins, and gets history", || {
+    story.run_step("Portugal joins, and gets history", || {
         let (uuid, file) = fixture::write_small(directory, "before Portugal")?;
         consortium.network.hub(LUXEMBOURG).publish(&file, &[])?;
-        consortium.network.wait(AUSTRIA, "the event", DEADLINE, |hub| hub.show(&uuid))?;
-        consortium.join(PORTUGAL)?;
-        consortium.network.wait(PORTUGAL, "the earlier event", DEADLINE, |hub| hub.show(&uuid)).map(drop)
+        consortium.network.wait_for(AUSTRIA, "the event", DEADLINE, |hub| hub.show(&uuid))?;
+        consortium.admit_hub(PORTUGAL)?;
+        consortium.network.wait_for(PORTUGAL, "the earlier event", DEADLINE, |hub| hub.show(&uuid)).map(drop)
     })?;
 
-    story.step("A new root, under which all certificates renew", || {
+    story.run_step("A new root, under which all certificates renew", || {
         consortium.replace_root()?;
-        let hubs = consortium.network.running();
+        let hubs = consortium.network.running_hubs();
 
         // After 70 days every certificate is due for renewal.
         consortium.expect_certificates(&hubs, |_| clock.set_to(clock.now()? + 70 * DAY_SECONDS))?;
@@ -49,13 +49,13 @@ pub(crate) fn run(directory: &Path, releases: Option<&Path>) -> Result<()> {
         consortium.network.wait_until_connected()
     })?;
 
-    story.step("The audit, from the first leaf", || {
+    story.run_step("The audit, from the first leaf", || {
         let until = clock.now()?.cast_unsigned();
         clock.skip_a_slot()?;
         let bundles = directory.join("new-bundles");
         let partner = directory.join(PARTNER_ROSTER);
         audit::wait_until_witnessed(&programs, &consortium.network, &bundles, &consortium.id, until, Some(&partner))?;
-        story.say("WITNESSED.");
+        story.print_text("WITNESSED.");
         Ok(())
     })?;
 

@@ -53,7 +53,7 @@ impl<'a> Consortium<'a> {
         let roles = [first.role, second.role, third.role];
         let plan = format!("name = \"Ten years\"\nofficers = {roles:?}\ndesk = \"127.0.0.1:{desk_port}@{NETWORK}\"\n");
         fs::write(first.directory.join("plan.toml"), plan)?;
-        work.pki(first, "init plan.toml --role officer-1 --key-files")?;
+        work.run_pki(first, "init plan.toml --role officer-1 --key-files")?;
 
         // Each further key holder starts from the packet of the one before.
         for pair in [first, second, third, &issuing, &root].windows(2) {
@@ -63,9 +63,9 @@ impl<'a> Consortium<'a> {
 
         // The others hear the id by telephone.
         let id = fs::read_to_string(third.directory.join("consortium.id"))?.trim().to_owned();
-        work.pki_with(&issuing, "continue", &third.packet(), &format!("--consortium {id}"))?;
+        work.run_pki_with_file(&issuing, "continue", &third.packet(), &format!("--consortium {id}"))?;
 
-        let network = Network::stopped(programs, topology, DaemonLifetime::Story);
+        let network = Network::new_stopped(programs, topology, DaemonLifetime::Story);
         let mut consortium = Self {
             id,
             network,
@@ -104,7 +104,7 @@ impl<'a> Consortium<'a> {
             let person = Person::new(role, topology.root.join(directory))?;
             fs::copy(person.directory.join("keyholder.toml"), person.directory.join("holder.toml"))?;
             let options = format!("../ceremony/root.pem ../ceremony/issuing.pem --role {role} --consortium {id}");
-            work.pki_with(&person, "init", &roster, &options)?;
+            work.run_pki_with_file(&person, "init", &roster, &options)?;
             Ok(person)
         };
         let officer = |role: &'static str| person(role, role);
@@ -112,7 +112,7 @@ impl<'a> Consortium<'a> {
         let issuing = person("issuing", "issuing-authority")?;
         let root = person("root", "root-authority")?;
 
-        let network = Network::stopped(programs, topology, DaemonLifetime::Story);
+        let network = Network::new_stopped(programs, topology, DaemonLifetime::Story);
         let mut consortium = Self {
             id,
             network,
@@ -135,7 +135,7 @@ impl<'a> Consortium<'a> {
         consortium.network.wait_until_connected()?;
 
         for officer in &consortium.officers {
-            consortium.connect(officer, officer.role)?;
+            consortium.connect_officer(officer, officer.role)?;
         }
 
         consortium.finish_task("Set up working directories, the issuing service and accounts", 12, 11)?;
@@ -150,8 +150,8 @@ impl<'a> Consortium<'a> {
 
         // Only now may the hub dial: the archived roster has the ports of another machine.
         let site = &self.topology.hubs[n];
-        let config = fs::read_to_string(site.config())?;
-        fs::write(site.config(), config.replace(&format!("{:?}", site.network), &format!("{NETWORK:?}")))?;
+        let config = fs::read_to_string(site.config_file())?;
+        fs::write(site.config_file(), config.replace(&format!("{:?}", site.network), &format!("{NETWORK:?}")))?;
         self.network.restart(n)
     }
 
@@ -161,70 +161,70 @@ impl<'a> Consortium<'a> {
         let mut requests = String::new();
         let mut evidence = "--evidence".to_owned();
         for n in 0..count {
-            let (request, act) = self.request(n)?;
-            requests += &format!(" {}", self.work.hand_over(&request, &third.directory)?);
+            let (request, act) = self.request_enrolment(n)?;
+            requests += &format!(" {}", self.work.deliver_file(&request, &third.directory)?);
             evidence += &format!(" {act}");
         }
 
         // The packet goes round the officers to the issuing CA, and from there to each hub.
-        self.work.pki(third, &format!("continue {requests} {evidence}"))?;
-        self.work.pki_with(first, "continue", &third.packet(), &evidence)?;
+        self.work.run_pki(third, &format!("continue {requests} {evidence}"))?;
+        self.work.run_pki_with_file(first, "continue", &third.packet(), &evidence)?;
         self.work.pass_packet(&[first, second, &self.issuing])?;
         for n in 0..count {
             let hub = self.network.hub(n);
-            let packet = self.work.hand_over(&self.issuing.packet(), &hub.site.directory)?;
-            self.work.operator(hub, &format!("enrol finish {packet}"))?;
+            let packet = self.work.deliver_file(&self.issuing.packet(), &hub.site.directory)?;
+            self.work.run_as_operator(hub, &format!("enrol finish {packet}"))?;
             self.network.restart(n)?;
         }
 
         self.wait_for_next_roster()?;
         self.finish_task("Admit the first hubs", 2 * count + 4, 2 * count + 3)?;
-        self.officers.iter().try_for_each(|officer| self.connect(officer, officer.role))?;
+        self.officers.iter().try_for_each(|officer| self.connect_officer(officer, officer.role))?;
         self.finish_task("Connect the officers to a hub", 6, 6)
     }
 
     /// Admits hub `n` to the running consortium, and checks its recovery key.
-    pub(super) fn join(&mut self, n: usize) -> Result<()> {
-        let (request, act) = self.request(n)?;
+    pub(super) fn admit_hub(&mut self, n: usize) -> Result<()> {
+        let (request, act) = self.request_enrolment(n)?;
         let [first, second, _] = &self.officers;
-        self.work.pki_with(first, "continue", &request, &format!("--evidence {act}"))?;
-        self.work.pki(second, &format!("continue --evidence {act}"))?;
-        self.work.pki(first, "continue")?;
+        self.work.run_pki_with_file(first, "continue", &request, &format!("--evidence {act}"))?;
+        self.work.run_pki(second, &format!("continue --evidence {act}"))?;
+        self.work.run_pki(first, "continue")?;
         self.wait_for_next_roster()?;
 
         // The issuing service certifies only hubs that its roster lists.
         let accepted = format!("roster accepted version={}\n", self.roster_version);
         let log = self.issuing.directory.join("desk.log");
-        self.network.wait(AUSTRIA, "the issuing service to get the roster", DEADLINE, |_| {
+        self.network.wait_for(AUSTRIA, "the issuing service to get the roster", DEADLINE, |_| {
             Ok(fs::read_to_string(&log)?.contains(&accepted).then_some(()))
         })?;
 
         let hub = self.network.hub(n);
-        let report = self.work.operator(hub, &format!("enrol finish --desk 127.0.0.1:{}", self.desk_port))?;
+        let report = self.work.run_as_operator(hub, &format!("enrol finish --desk 127.0.0.1:{}", self.desk_port))?;
         self.network.restart(n)?;
         self.network.wait_until_connected()?;
         self.finish_task("Join", 5, 1)?;
 
         // The hub must accept its own recovery key, and reject that of another hub.
         let [own, foreign] = [n, AUSTRIA].map(|owner| self.topology.hubs[owner].directory.join("recovery.key"));
-        let checked: Value = hub.ask(&["enrol", "check-recovery-key", &own.to_string_lossy()])?;
+        let checked: Value = hub.run_json(&["enrol", "check-recovery-key", &own.to_string_lossy()])?;
         let fingerprint = checked["fingerprint"].as_str().context("the recovery key has no fingerprint")?;
         ensure!(String::from_utf8(report)?.contains(fingerprint), "`enrol finish` does not name the recovery key");
         hub.run(&["enrol", "check-recovery-key", &foreign.to_string_lossy()], &[9]).map(drop)
     }
 
     /// Changes every key of these hubs in one roster version.
-    pub(super) fn rotate(&mut self, hubs: &[usize]) -> Result<()> {
+    pub(super) fn rotate_keys(&mut self, hubs: &[usize]) -> Result<()> {
         self.expect_certificates(hubs, |this| {
             let renew = this.renew_command();
             for &n in hubs {
-                this.work.operator(this.network.hub(n), &renew)?;
+                this.work.run_as_operator(this.network.hub(n), &renew)?;
             }
-            this.network.wait(AUSTRIA, "the requests to reach the officers' hub", DEADLINE, |hub| {
-                let proposals: Value = hub.ask(&["proposals"])?;
+            this.network.wait_for(AUSTRIA, "the requests to reach the officers' hub", DEADLINE, |hub| {
+                let proposals: Value = hub.run_json(&["proposals"])?;
                 Ok((proposals["waiting"].to_string().matches("New keys of").count() >= hubs.len()).then_some(()))
             })?;
-            this.sign()
+            this.sign_pending_changes()
         })?;
         let countries: Vec<_> = hubs.iter().map(|n| self.topology.hubs[*n].country.as_str()).collect();
         self.finish_task(&format!("Rotate all keys of {}", countries.join(", ")), hubs.len() + 2, 0)
@@ -232,23 +232,23 @@ impl<'a> Consortium<'a> {
 
     /// Rotates the keys of hub `n` with the officers and the issuing service offline, so that the roster reaches
     /// the hubs only through `enrol finish`.
-    pub(super) fn rotate_by_file(&mut self, n: usize) -> Result<()> {
-        let address = self.officers_hub();
+    pub(super) fn rotate_keys_by_file(&mut self, n: usize) -> Result<()> {
+        let address = self.officers_hub_url();
         self.stop_desk()?;
         for officer in &self.officers[..2] {
-            self.work.pki(officer, &format!("connect {address} --forget"))?;
+            self.work.run_pki(officer, &format!("connect {address} --forget"))?;
         }
         self.finish_task("Disconnect two officers", 2, 0)?;
 
         self.expect_certificates(&[n], |this| {
             let hub = this.network.hub(n);
             let [first, second, _] = &this.officers;
-            this.work.operator(hub, &format!("{} -o hub.renewal", this.renew_command()))?;
+            this.work.run_as_operator(hub, &format!("{} -o hub.renewal", this.renew_command()))?;
             // Only the last signer has the newest roster.
-            this.work.pki_with(second, "continue", &hub.site.directory.join("hub.renewal"), "")?;
+            this.work.run_pki_with_file(second, "continue", &hub.site.directory.join("hub.renewal"), "")?;
             this.work.pass_packet(&[second, first, &this.issuing])?;
-            let packet = this.work.hand_over(&this.issuing.packet(), &hub.site.directory)?;
-            this.work.operator(hub, &format!("enrol finish {packet}"))?;
+            let packet = this.work.deliver_file(&this.issuing.packet(), &hub.site.directory)?;
+            this.work.run_as_operator(hub, &format!("enrol finish {packet}"))?;
             this.wait_for_next_roster()
         })?;
         self.finish_task("Rotate a hub's keys by file", 5, 4)?;
@@ -259,8 +259,8 @@ impl<'a> Consortium<'a> {
     }
 
     /// Two officers sign whatever waits.
-    pub(super) fn sign(&mut self) -> Result<()> {
-        self.officers[..2].iter().try_for_each(|officer| self.work.pki(officer, "continue"))?;
+    pub(super) fn sign_pending_changes(&mut self) -> Result<()> {
+        self.officers[..2].iter().try_for_each(|officer| self.work.run_pki(officer, "continue"))?;
         self.wait_for_next_roster()
     }
 
@@ -268,12 +268,12 @@ impl<'a> Consortium<'a> {
     pub(super) fn replace_officer(&mut self) -> Result<()> {
         let successor = Person::new("officer-2", self.topology.root.join("officer-2-successor"))?;
         let [first, _, third] = &self.officers;
-        self.work.pki(first, "continue")?;
+        self.work.run_pki(first, "continue")?;
         self.work.init(&successor, &first.packet(), &format!("--consortium {}", self.id))?;
         self.work.pass_packet(&[&successor, first])?;
-        self.work.pki(third, "continue")?;
+        self.work.run_pki(third, "continue")?;
         self.wait_for_next_roster()?;
-        self.connect(&successor, "successor")?;
+        self.connect_officer(&successor, "successor")?;
         self.officers[1] = successor;
         self.finish_task("Replace an officer", 6, 4)
     }
@@ -281,7 +281,7 @@ impl<'a> Consortium<'a> {
     pub(super) fn renew_issuing_ca(&mut self) -> Result<()> {
         let file = self.issuing.directory.join("exchange/issuing.pem");
         let before = fs::read(&file)?;
-        self.work.pki(&self.issuing, "continue")?;
+        self.work.run_pki(&self.issuing, "continue")?;
         self.work.pass_packet(&[&self.issuing, &self.root, &self.issuing])?;
         ensure!(fs::read(&file)? != before, "the issuing CA has no new certificate");
         self.finish_task("Renew the issuing CA", 3, 2)
@@ -292,13 +292,13 @@ impl<'a> Consortium<'a> {
         let file = self.issuing.directory.join("exchange/root.pem");
         let before = fs::read(&file)?;
         let [first, second, _] = &self.officers;
-        self.work.pki(&self.issuing, "continue")?;
+        self.work.run_pki(&self.issuing, "continue")?;
         self.work.init(&successor, &self.issuing.packet(), &format!("--consortium {}", self.id))?;
         self.work.pass_packet(&[&successor, &self.root, first])?;
-        self.work.pki(second, "continue")?;
+        self.work.run_pki(second, "continue")?;
         self.root = successor;
         self.wait_for_next_roster()?;
-        self.network.wait(AUSTRIA, "the issuing service to use the new root", DEADLINE, |_| {
+        self.network.wait_for(AUSTRIA, "the issuing service to use the new root", DEADLINE, |_| {
             Ok((fs::read(&file)? != before).then_some(()))
         })?;
         self.finish_task("Replace the root", 5, 3)
@@ -324,22 +324,22 @@ impl<'a> Consortium<'a> {
         hubs: &[usize],
         cause: impl FnOnce(&mut Self) -> Result<()>,
     ) -> Result<()> {
-        let count = |hub: Hub<'_>| fs::read_to_string(hub.site.log()).map(|log| log.matches(IN_USE).count());
+        let count = |hub: Hub<'_>| fs::read_to_string(hub.site.log_file()).map(|log| log.matches(IN_USE).count());
         let before = hubs.iter().map(|n| count(self.network.hub(*n))).collect::<Result<Vec<_>, _>>()?;
         cause(self)?;
         for (&n, before) in hubs.iter().zip(before) {
-            self.network.wait(n, "a new certificate", DEADLINE, |hub| Ok((count(hub)? > before).then_some(())))?;
+            self.network.wait_for(n, "a new certificate", DEADLINE, |hub| Ok((count(hub)? > before).then_some(())))?;
         }
         Ok(())
     }
 
     pub(super) fn finish_task(&self, task: &str, commands_max: usize, files_max: usize) -> Result<()> {
-        self.story.say(&self.work.finish_task(task, commands_max, files_max)?);
+        self.story.print_text(&self.work.finish_task(task, commands_max, files_max)?);
         Ok(())
     }
 
     /// Creates a hub on an empty token. Returns its request, and the name of the act, which officers get from the Member State.
-    fn request(&self, n: usize) -> Result<(PathBuf, String)> {
+    fn request_enrolment(&self, n: usize) -> Result<(PathBuf, String)> {
         let hub = self.network.hub(n);
         let site = hub.site;
         token::write_configuration(&token::configuration_file(&site.directory), &[site.directory.as_path()])?;
@@ -359,7 +359,7 @@ impl<'a> Consortium<'a> {
              --so-pin-file so.pin --recovery-key-out recovery.key -o {country}.request",
             self.id, site.domain, site.port
         );
-        self.work.operator(hub, &line)?;
+        self.work.run_as_operator(hub, &line)?;
         Ok((site.directory.join(format!("{country}.request")), act))
     }
 
@@ -367,31 +367,32 @@ impl<'a> Consortium<'a> {
         format!("renew --keys log,encryption,tls,authentication --recovery-out recovery-{}.key", self.roster_version)
     }
 
-    fn connect(&self, officer: &Person, account: &str) -> Result<()> {
+    fn connect_officer(&self, officer: &Person, account: &str) -> Result<()> {
         let hub = self.network.hub(AUSTRIA);
         let line = format!("--json account add {account} --kind officer --organisation Consortium");
-        let added: Value = serde_json::from_slice(&self.work.operator(hub, &line)?)?;
+        let added: Value = serde_json::from_slice(&self.work.run_as_operator(hub, &line)?)?;
         let key = hub.site.directory.join("account.key");
         fs::write(&key, added["key"].as_str().context("`account add` printed no key")?)?;
-        self.work.hand_over(&key, &officer.directory)?;
+        self.work.deliver_file(&key, &officer.directory)?;
         self.use_account(officer)
     }
 
     fn use_account(&self, officer: &Person) -> Result<()> {
-        let certificate = self.work.hand_over(&self.topology.hubs[AUSTRIA].certificate(), &officer.directory)?;
-        self.work.pki(officer, &format!("connect {} --key-file account.key --ca {certificate}", self.officers_hub()))
+        let certificate = self.work.deliver_file(&self.topology.hubs[AUSTRIA].certificate(), &officer.directory)?;
+        self.work
+            .run_pki(officer, &format!("connect {} --key-file account.key --ca {certificate}", self.officers_hub_url()))
     }
 
-    fn officers_hub(&self) -> String {
+    fn officers_hub_url(&self) -> String {
         format!("https://127.0.0.1:{}", self.topology.hubs[AUSTRIA].national_port)
     }
 
     fn wait_for_next_roster(&mut self) -> Result<()> {
         self.roster_version += 1;
         let version = self.roster_version;
-        for n in self.network.running() {
-            self.network.wait(n, &format!("roster version {version}"), DEADLINE, |hub| {
-                Ok((hub.ask::<Value>(&["status"])?["roster_version"] == version).then_some(()))
+        for n in self.network.running_hubs() {
+            self.network.wait_for(n, &format!("roster version {version}"), DEADLINE, |hub| {
+                Ok((hub.run_json::<Value>(&["status"])?["roster_version"] == version).then_some(()))
             })?;
         }
         self.network.wait_until_connected()

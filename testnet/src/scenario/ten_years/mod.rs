@@ -33,7 +33,7 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
     programs.clock = Some(clock.clone());
     let story = StepReporter::new();
 
-    let consortium = story.step("Found the consortium", || {
+    let consortium = story.run_step("Found the consortium", || {
         let mut consortium = Consortium::found(&programs, &topology, &story)?;
         consortium.admit_first_hubs(FIRST_HUBS)?;
         Ok(consortium)
@@ -41,43 +41,45 @@ pub(crate) fn run(directory: &Path) -> Result<()> {
 
     // `finish_year(n)` lets `n` quarters pass, shares events and rotates all keys.
     let mut timeline = Timeline { consortium, clock, day: 0, events: Vec::new() };
-    story.step("Year 1: certificates renew, and each hub rotates its keys", || timeline.first_year())?;
-    story.step("Year 2: France joins", || timeline.late_member())?;
-    story.step("Year 3: an officer is replaced", || {
+    story.run_step("Year 1: certificates renew, and each hub rotates its keys", || timeline.run_first_year())?;
+    story.run_step("Year 2: France joins", || timeline.admit_late_member())?;
+    story.run_step("Year 3: an officer is replaced", || {
         timeline.consortium.replace_officer()?;
         timeline.finish_year(4)
     })?;
-    story.step("Year 4: 120 days without the issuing service", || timeline.desk_outage())?;
-    story.step("Year 5: the issuing CA gets a new certificate", || {
-        timeline.pass_quarters(2)?;
+    story.run_step("Year 4: 120 days without the issuing service", || timeline.simulate_desk_outage())?;
+    story.run_step("Year 5: the issuing CA gets a new certificate", || {
+        timeline.advance_quarters(2)?;
         timeline.consortium.renew_issuing_ca()?;
         timeline.finish_year(2)
     })?;
-    story.step("Year 6", || timeline.finish_year(4))?;
-    story.step("Year 7: Estonia is away for half a year, and misses a new root", || timeline.absence())?;
-    story.step("Year 8", || timeline.finish_year(4))?;
-    story.step("Year 9: the officers let the roster expire", || timeline.expired_roster())?;
-    story.step("Year 10", || {
+    story.run_step("Year 6", || timeline.finish_year(4))?;
+    story.run_step("Year 7: Estonia is away for half a year, and misses a new root", || {
+        timeline.simulate_long_absence()
+    })?;
+    story.run_step("Year 8", || timeline.finish_year(4))?;
+    story.run_step("Year 9: the officers let the roster expire", || timeline.simulate_expired_roster())?;
+    story.run_step("Year 10", || {
         timeline.finish_year(4)?;
-        timeline.pass_quarters((TEN_YEARS - timeline.day) / QUARTER + 1)?;
-        timeline.share()
+        timeline.advance_quarters((TEN_YEARS - timeline.day) / QUARTER + 1)?;
+        timeline.share_events()
     })?;
 
-    story.step("Nothing is lost", || {
+    story.run_step("Nothing is lost", || {
         timeline.wait_for_events()?;
-        story.say(&format!(
+        story.print_text(&format!(
             "On day {}, every hub has its share of all {} events.",
             timeline.day,
             timeline.events.len()
         ));
         Ok(())
     })?;
-    story.step("The audit", || {
+    story.run_step("The audit", || {
         let until = timeline.clock.now()?.cast_unsigned();
         timeline.clock.skip_a_slot()?;
         let Consortium { network, id, .. } = &timeline.consortium;
         audit::wait_until_witnessed(&programs, network, &directory.join("bundles"), id, until, None)?;
-        story.say("WITNESSED.");
+        story.print_text("WITNESSED.");
         Ok(())
     })?;
 
@@ -98,46 +100,46 @@ struct PublishedEvent {
 }
 
 impl Timeline<'_> {
-    fn first_year(&mut self) -> Result<()> {
-        self.share()?;
-        self.pass_quarters(2)?;
-        self.share()?;
-        self.pass_quarters(2)?;
+    fn run_first_year(&mut self) -> Result<()> {
+        self.share_events()?;
+        self.advance_quarters(2)?;
+        self.share_events()?;
+        self.advance_quarters(2)?;
         self.consortium.finish_task("Renew all certificates four times", 0, 0)?;
-        self.consortium.rotate(&[AUSTRIA])?;
-        self.consortium.rotate(&[LUXEMBOURG])?;
-        self.consortium.rotate_by_file(ESTONIA)
+        self.consortium.rotate_keys(&[AUSTRIA])?;
+        self.consortium.rotate_keys(&[LUXEMBOURG])?;
+        self.consortium.rotate_keys_by_file(ESTONIA)
     }
 
-    fn late_member(&mut self) -> Result<()> {
+    fn admit_late_member(&mut self) -> Result<()> {
         self.events.iter_mut().for_each(|event| event.is_for_france = false);
-        self.share()?;
-        self.pass_quarters(1)?;
-        self.consortium.join(FRANCE)?;
+        self.share_events()?;
+        self.advance_quarters(1)?;
+        self.consortium.admit_hub(FRANCE)?;
         self.wait_for_events()?;
         self.finish_year(3)
     }
 
-    fn desk_outage(&mut self) -> Result<()> {
+    fn simulate_desk_outage(&mut self) -> Result<()> {
         self.consortium.stop_desk()?;
         self.expire_certificates(120, "cannot connect")?;
-        let hubs = self.consortium.network.running();
+        let hubs = self.consortium.network.running_hubs();
         self.consortium.expect_certificates(&hubs, Consortium::start_desk)?;
         self.consortium.finish_task("Start the issuing service, which renews the expired certificates", 1, 0)?;
-        self.share()?;
-        self.pass(60)?;
+        self.share_events()?;
+        self.advance_days(60)?;
         self.finish_year(2)
     }
 
-    fn absence(&mut self) -> Result<()> {
+    fn simulate_long_absence(&mut self) -> Result<()> {
         self.consortium.network.stop(ESTONIA)?;
-        self.pass(61)?;
+        self.advance_days(61)?;
         self.consortium.replace_root()?;
         // After two rotations, Estonia's roster lists none of the TLS keys that its peers have.
         for _ in 0..2 {
-            self.pass(61)?;
-            self.share()?;
-            self.consortium.rotate(&[AUSTRIA, LUXEMBOURG, FRANCE])?;
+            self.advance_days(61)?;
+            self.share_events()?;
+            self.consortium.rotate_keys(&[AUSTRIA, LUXEMBOURG, FRANCE])?;
         }
         self.consortium.expect_certificates(&[ESTONIA], |consortium| consortium.network.restart(ESTONIA))?;
         self.consortium.network.wait_until_connected()?;
@@ -146,11 +148,11 @@ impl Timeline<'_> {
         self.finish_year(2)
     }
 
-    fn expired_roster(&mut self) -> Result<()> {
-        self.pass_quarters(4)?;
+    fn simulate_expired_roster(&mut self) -> Result<()> {
+        self.advance_quarters(4)?;
         self.expire_certificates(91, "the roster has expired")?;
-        let hubs = self.consortium.network.running();
-        self.consortium.expect_certificates(&hubs, Consortium::sign)?;
+        let hubs = self.consortium.network.running_hubs();
+        self.consortium.expect_certificates(&hubs, Consortium::sign_pending_changes)?;
         self.consortium.finish_task("Renew the expired roster and certificates", 2, 0)?;
         self.finish_year(0)
     }
@@ -158,15 +160,15 @@ impl Timeline<'_> {
     /// Restarts the hubs after `days` without renewal. Each must be cut off, and tell its operator why.
     fn expire_certificates(&mut self, days: i64, cause: &str) -> Result<()> {
         let network = &mut self.consortium.network;
-        let hubs = network.running();
+        let hubs = network.running_hubs();
         network.stop_all()?;
         self.day += days;
         self.clock.set_ahead(self.day)?;
         network.start_all()?;
 
         for n in hubs {
-            network.wait(n, &format!("the warning `{cause}`"), DEADLINE, |hub| {
-                let status: Value = hub.ask(&["status"])?;
+            network.wait_for(n, &format!("the warning `{cause}`"), DEADLINE, |hub| {
+                let status: Value = hub.run_json(&["status"])?;
                 let mut warnings = status["warnings"].as_array().into_iter().flatten().filter_map(Value::as_str);
                 let has_warning =
                     warnings.any(|warning| warning.contains("issuing service") && warning.contains(cause));
@@ -178,27 +180,27 @@ impl Timeline<'_> {
     }
 
     fn finish_year(&mut self, quarters: i64) -> Result<()> {
-        self.pass_quarters(quarters)?;
-        self.share()?;
-        let hubs = self.consortium.network.running();
-        self.consortium.rotate(&hubs)
+        self.advance_quarters(quarters)?;
+        self.share_events()?;
+        let hubs = self.consortium.network.running_hubs();
+        self.consortium.rotate_keys(&hubs)
     }
 
-    fn pass_quarters(&mut self, quarters: i64) -> Result<()> {
-        (0..quarters).try_for_each(|_| self.pass(QUARTER))
+    fn advance_quarters(&mut self, quarters: i64) -> Result<()> {
+        (0..quarters).try_for_each(|_| self.advance_days(QUARTER))
     }
 
     /// Moves the clock so far that every running hub must renew its certificate.
-    fn pass(&mut self, days: i64) -> Result<()> {
+    fn advance_days(&mut self, days: i64) -> Result<()> {
         self.day += days;
-        let hubs = self.consortium.network.running();
+        let hubs = self.consortium.network.running_hubs();
         self.consortium.expect_certificates(&hubs, |_| self.clock.set_ahead(self.day))
     }
 
     /// Every running hub publishes an event, and receives those of the others.
-    fn share(&mut self) -> Result<()> {
+    fn share_events(&mut self) -> Result<()> {
         self.consortium.network.wait_until_connected()?;
-        for n in self.consortium.network.running() {
+        for n in self.consortium.network.running_hubs() {
             let hub = self.consortium.network.hub(n);
             let (uuid, file) = fixture::write_small(&hub.site.directory, &format!("event-{}", self.events.len()))?;
             hub.publish(&file, &[])?;
@@ -209,10 +211,10 @@ impl Timeline<'_> {
 
     /// Waits until each running hub serves exactly the events that are meant for it.
     fn wait_for_events(&mut self) -> Result<()> {
-        for n in self.consortium.network.running() {
+        for n in self.consortium.network.running_hubs() {
             let events = self.events.iter().filter(|event| n != FRANCE || event.is_for_france);
             let expected: BTreeSet<String> = events.map(|event| event.uuid.clone()).collect();
-            self.consortium.network.wait(n, "the events", DEADLINE, |hub| {
+            self.consortium.network.wait_for(n, "the events", DEADLINE, |hub| {
                 let held: BTreeSet<String> = hub.list()?.into_iter().map(|object| object.uuid).collect();
                 ensure!(held == expected, "missing: {:?}; unexpected: {:?}", &expected - &held, &held - &expected);
                 Ok(Some(()))

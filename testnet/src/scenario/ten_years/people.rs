@@ -50,35 +50,35 @@ impl<'a> Work<'a> {
     }
 
     /// Runs `cresset-pki` as a person who confirms every question.
-    pub(super) fn pki(&self, person: &Person, line: &str) -> Result<()> {
+    pub(super) fn run_pki(&self, person: &Person, line: &str) -> Result<()> {
         let mut command = self.programs.command("cresset-pki");
         command.stdin(File::open(&self.confirmations)?);
         self.execute(command, &person.directory, line).map(drop)
     }
 
     /// Hands a person a file, which they give to `cresset-pki VERB FILE OPTIONS`.
-    pub(super) fn pki_with(&self, person: &Person, verb: &str, file: &Path, options: &str) -> Result<()> {
-        let name = self.hand_over(file, &person.directory)?;
-        self.pki(person, &format!("{verb} {name} {options}"))
+    pub(super) fn run_pki_with_file(&self, person: &Person, verb: &str, file: &Path, options: &str) -> Result<()> {
+        let name = self.deliver_file(file, &person.directory)?;
+        self.run_pki(person, &format!("{verb} {name} {options}"))
     }
 
     /// Sets up a person's working directory from a packet.
     pub(super) fn init(&self, person: &Person, packet: &Path, options: &str) -> Result<()> {
-        self.pki_with(person, "init", packet, &format!("--role {} --key-files {options}", person.role))
+        self.run_pki_with_file(person, "init", packet, &format!("--role {} --key-files {options}", person.role))
     }
 
     /// Each person after the first continues with the packet of the one before.
     pub(super) fn pass_packet(&self, people: &[&Person]) -> Result<()> {
-        people.windows(2).try_for_each(|pair| self.pki_with(pair[1], "continue", &pair[0].packet(), ""))
+        people.windows(2).try_for_each(|pair| self.run_pki_with_file(pair[1], "continue", &pair[0].packet(), ""))
     }
 
     /// Runs `cresset` as a hub's operator, and returns its output.
-    pub(super) fn operator(&self, hub: Hub<'_>, line: &str) -> Result<Vec<u8>> {
+    pub(super) fn run_as_operator(&self, hub: Hub<'_>, line: &str) -> Result<Vec<u8>> {
         self.execute(hub.command(&[]), &hub.site.directory, line)
     }
 
     /// Copies a file to somebody else's directory, and returns its name.
-    pub(super) fn hand_over(&self, file: &Path, directory: &Path) -> Result<String> {
+    pub(super) fn deliver_file(&self, file: &Path, directory: &Path) -> Result<String> {
         self.files.set(self.files.get() + 1);
         let name = file.file_name().context("the file has no name")?;
         fs::copy(file, directory.join(name)).with_context(|| format!("cannot hand over `{}`", file.display()))?;

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 
-use super::{GROUP, TransfersScenario, carry_until};
+use super::{GROUP, TransfersScenario, deliver_until};
 use crate::answers::SearchCommandJson;
 use crate::consortium::{BRIDGE, Consortium, DEADLINE, MEMBER};
 use crate::eventually::eventually;
@@ -54,25 +54,25 @@ struct Event {
 }
 
 impl Event {
-    fn value(&self, layer: &str) -> String {
+    fn layer_value(&self, layer: &str) -> String {
         format!("{layer}-of-{}.canary.example.org", self.owner.to_lowercase())
     }
 
     /// The layers whose values are in a text.
-    fn layers_in(&self, text: &str) -> String {
+    fn find_layers_in_text(&self, text: &str) -> String {
         let layers = LAYERS.iter().map(|(layer, _)| *layer);
-        Vec::from_iter(layers.filter(|layer| text.contains(&self.value(layer)))).join(" ")
+        Vec::from_iter(layers.filter(|layer| text.contains(&self.layer_value(layer)))).join(" ")
     }
 
     /// The layers that a hub shows its operator. Searches must agree.
-    fn layers_at(&self, hub: Hub<'_>) -> Result<String> {
+    fn find_layers_at_hub(&self, hub: Hub<'_>) -> Result<String> {
         let mut answers = Vec::new();
         for command in [&["show", &self.uuid][..], &["list"], &["held"], &["review", "list"]] {
             answers.extend(hub.run(&[&["--json"], command].concat(), &[0, NOT_FOUND])?.stdout);
         }
-        let shown = self.layers_in(&String::from_utf8_lossy(&answers));
+        let shown = self.find_layers_in_text(&String::from_utf8_lossy(&answers));
 
-        let values = LAYERS.map(|(layer, _)| self.value(layer));
+        let values = LAYERS.map(|(layer, _)| self.layer_value(layer));
         let search = Vec::from_iter(["--json", "search"].into_iter().chain(values.iter().map(String::as_str)));
         let found: SearchCommandJson = serde_json::from_slice(&hub.run(&search, &[0, NOT_FOUND])?.stdout)?;
         let hits = LAYERS.iter().zip(&found.values).filter(|(_, value)| !value.objects.is_empty());
@@ -85,7 +85,7 @@ impl Event {
 impl TransfersScenario<'_> {
     /// Publishes two events under three national policies, and checks which of their layers each hub gets, and from
     /// whom.
-    pub(super) fn cross(&mut self) -> Result<Events> {
+    pub(super) fn check_events_cross(&mut self) -> Result<Events> {
         let austria = self.west.hub(MEMBER);
         let luxembourg = self.west.hub(BRIDGE);
         let rules = [
@@ -104,7 +104,7 @@ impl TransfersScenario<'_> {
         let mut rows = vec![["event of", "at", "has"].map(str::to_owned).to_vec()];
         rows.extend(self.check_layers(&events.member, MEMBER)?);
         rows.extend(self.check_layers(&events.bridge, BRIDGE)?);
-        self.story.table(&rows);
+        self.story.print_table(&rows);
 
         self.check_origins(&events)?;
         Ok(events)
@@ -113,8 +113,8 @@ impl TransfersScenario<'_> {
     /// Delivers an event of the west's hub `owner` on both routes, and checks its layers at each hub. Returns rows for a table.
     fn check_layers(&mut self, event: &Event, owner: usize) -> Result<Vec<Vec<String>>> {
         let find_event = |hub: Hub<'_>| hub.show(&event.uuid);
-        carry_until(&self.bridge, (&mut self.north.network, MEMBER), "the event", find_event)?;
-        carry_until(&self.air_gap, (&mut self.inside.network, MEMBER), "the event", find_event)?;
+        deliver_until(&self.bridge, (&mut self.north.network, MEMBER), "the event", find_event)?;
+        deliver_until(&self.air_gap, (&mut self.inside.network, MEMBER), "the event", find_event)?;
 
         // The two senders are a positive control: they must have the layers that may not cross.
         let expectations: [(&Consortium<'_>, usize, &str); 5] = [
@@ -129,7 +129,7 @@ impl TransfersScenario<'_> {
         for (side, n, expected) in expectations {
             let place = format!("{} in {}", side.hub(n).site.country, side.name);
             let layers = eventually(&format!("the event of {} at {place}", event.owner), DEADLINE, || {
-                let layers = event.layers_at(side.hub(n))?;
+                let layers = event.find_layers_at_hub(side.hub(n))?;
                 ensure!(layers == expected, "it has `{layers}`, and not `{expected}`");
                 Ok(Some(layers))
             })?;
@@ -146,9 +146,9 @@ impl TransfersScenario<'_> {
             (&events.bridge, &self.inside, "LU in west, through AT; origin verified"),
         ];
         for (event, side, origin) in origins {
-            let output = side.hub(MEMBER).text(&["show", &event.uuid])?;
+            let output = side.hub(MEMBER).run_text(&["show", &event.uuid])?;
             ensure!(output.contains(origin), "`cresset show` does not say `{origin}`:\n{output}");
-            self.story.say(&format!("`cresset show` in {}: from {origin}", side.name));
+            self.story.print_text(&format!("`cresset show` in {}: from {origin}", side.name));
         }
         Ok(())
     }
@@ -160,7 +160,7 @@ impl TransfersScenario<'_> {
         let attribute = |(layer, tag): (&str, &str)| {
             let (kind, category) =
                 if layer == "victim" { ("target-machine", "Targeting data") } else { ("domain", "Network activity") };
-            let value = event.value(layer);
+            let value = event.layer_value(layer);
             json!({
                 "uuid": fixture::uuid_of(&value), "type": kind, "category": category, "value": value,
                 "Tag": [{ "name": tag }],
@@ -174,30 +174,32 @@ impl TransfersScenario<'_> {
         Ok(event)
     }
 
-    pub(super) fn withdraw(&mut self, events: &Events) -> Result<()> {
+    pub(super) fn check_withdrawal_crosses(&mut self, events: &Events) -> Result<()> {
         let uuid = &events.member.uuid;
         withdrawal::withdraw(self.west.hub(MEMBER), uuid, "personal-data", "it names a customer")?;
         for (spool, side) in [(&self.bridge, &mut self.north), (&self.air_gap, &mut self.inside)] {
             let is_gone = |hub: Hub<'_>| Ok(hub.show(uuid)?.is_none().then_some(()));
-            carry_until(spool, (&mut side.network, MEMBER), "the withdrawal", is_gone)?;
-            side.drops(uuid)?;
+            deliver_until(spool, (&mut side.network, MEMBER), "the withdrawal", is_gone)?;
+            side.wait_for_withdrawal(uuid)?;
             for hub in side.network.hubs() {
-                ensure!(events.member.layers_at(hub)?.is_empty(), "{} still has values of it", hub.site.name);
+                ensure!(events.member.find_layers_at_hub(hub)?.is_empty(), "{} still has values of it", hub.site.name);
                 ensure!(hub.show(&events.bridge.uuid)?.is_some(), "{} has lost the other event", hub.site.name);
             }
         }
-        self.story.say("Austria withdraws its event. No hub of the north or behind the air gap shows or finds it.");
+        self.story
+            .print_text("Austria withdraws its event. No hub of the north or behind the air gap shows or finds it.");
         Ok(())
     }
 
     /// Checks that the north's auditor can verify where the events came from, and follow one across the bridge.
-    pub(super) fn audit(&mut self, events: &Events) -> Result<()> {
+    pub(super) fn check_audit(&mut self, events: &Events) -> Result<()> {
         let west = self.west.export("bundles")?;
         let north = self.north.export("bundles")?;
-        self.west.verify(&west, &[])?;
+        self.west.check_bundles(&west, &[])?;
 
         // The west's roster alone is enough to verify the origins.
-        let replay = self.north.verify(&north, &[&format!("--partner-roster={}", self.west.roster().display())])?;
+        let replay =
+            self.north.check_bundles(&north, &[&format!("--partner-roster={}", self.west.roster().display())])?;
         let report = &replay.section("transfers")[0];
         ensure!(report["objects_arrived"] == 2 && report["origins_verified"] == 2, "the report says {report}");
 
@@ -221,18 +223,18 @@ impl TransfersScenario<'_> {
         let options = Vec::from_iter(west.iter().map(|bundle| format!("--partner-bundle={}", bundle.display())));
         let mut arguments = question.to_vec();
         arguments.extend(options.iter().map(String::as_str));
-        audit::ask(self.north.programs, north, &self.north.id, &arguments)
+        audit::run_query(self.north.programs, north, &self.north.id, &arguments)
     }
 
     /// Checks that the auditors of both sides list the event and its withdrawal.
     fn check_transfer_lists(&self, north: &[PathBuf], west: &[PathBuf], uuid: &str) -> Result<()> {
         let imports = self.ask_joint_audit(north, west, &["transfers", "--json"])?;
-        let arrived = audit::rows(&imports, &["direction", "object", "origin", "proof", "class"])?;
+        let arrived = audit::extract_rows(&imports, &["direction", "object", "origin", "proof", "class"])?;
         let expected = format!("arrived {uuid} AT verified personal-data");
         ensure!(arrived.len() == 2 && arrived.contains(&expected), "`transfers` lists {arrived:?}");
 
-        let exports = audit::ask(self.west.programs, west, &self.west.id, &["transfers", "--json"])?;
-        let left = audit::rows(&exports, &["direction", "hub", "partner", "item", "object"])?;
+        let exports = audit::run_query(self.west.programs, west, &self.west.id, &["transfers", "--json"])?;
+        let left = audit::extract_rows(&exports, &["direction", "hub", "partner", "item", "object"])?;
         for item in ["object", "withdrawal"] {
             ensure!(left.contains(&format!("left LU north {item} {uuid}")), "in the west, `transfers` lists {left:?}");
         }
@@ -242,7 +244,7 @@ impl TransfersScenario<'_> {
     /// Checks that the event's journey has its steps in both consortia, and prints it.
     fn check_journey(&self, north: &[PathBuf], west: &[PathBuf], uuid: &str) -> Result<()> {
         let ask = |question: &[&str]| self.ask_joint_audit(north, west, question);
-        let steps = audit::rows(&ask(&["journey", uuid, "--json"])?, &["hub", "step"])?;
+        let steps = audit::extract_rows(&ask(&["journey", uuid, "--json"])?, &["hub", "step"])?;
         let expected = [
             "west/AT decided",
             "west/LU transferred",
@@ -253,20 +255,20 @@ impl TransfersScenario<'_> {
         ];
         ensure!(expected.iter().all(|step| steps.iter().any(|shown| shown == step)), "`journey` shows {steps:?}");
 
-        self.story.quote(audit::without_evidence(&ask(&["transfers"])?));
+        self.story.print_quoted(audit::strip_evidence(&ask(&["transfers"])?));
         let journey = ask(&["journey", uuid])?;
         for partner in [self.north.name, self.bridge_tap.name] {
             ensure!(journey.contains(&format!("LU transferred it to `{partner}`")), "it omits {partner}:\n{journey}");
         }
-        self.story.quote(audit::without_evidence(&journey));
+        self.story.print_quoted(audit::strip_evidence(&journey));
         Ok(())
     }
 
-    pub(super) fn search_files(&self, events: &Events) -> Result<()> {
+    pub(super) fn check_transfer_files(&self, events: &Events) -> Result<()> {
         for (tap, expected) in [(&self.bridge_tap, IN_BRIDGE_FILES), (&self.air_gap_tap, BEHIND_THE_AIR_GAP)] {
-            let plaintexts = tap.plaintexts()?;
+            let plaintexts = tap.decrypt_files()?;
             for event in [&events.member, &events.bridge] {
-                let layers = event.layers_in(&plaintexts.concat());
+                let layers = event.find_layers_in_text(&plaintexts.concat());
                 ensure!(
                     layers == expected,
                     "the files of `{}` have `{layers}` of {}, not `{expected}`",
@@ -274,7 +276,11 @@ impl TransfersScenario<'_> {
                     event.owner
                 );
             }
-            self.story.say(&format!("{} decrypted files of `{}` have only: {expected}.", plaintexts.len(), tap.name));
+            self.story.print_text(&format!(
+                "{} decrypted files of `{}` have only: {expected}.",
+                plaintexts.len(),
+                tap.name
+            ));
         }
         Ok(())
     }

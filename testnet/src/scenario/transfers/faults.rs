@@ -7,7 +7,7 @@ use cresset_sim::SeededRandom;
 use serde_json::{Value, json};
 
 use super::spool::{FileInTransit, Spool};
-use super::{TransfersScenario, carry_until};
+use super::{TransfersScenario, deliver_until};
 use crate::consortium::{self, BRIDGE, DEADLINE, MEMBER};
 use crate::eventually::eventually;
 use crate::hub::Hub;
@@ -71,12 +71,12 @@ impl TransfersScenario<'_> {
     /// resend repairs them.
     pub(super) fn inject_delivery_faults(&mut self, seed: u64) -> Result<()> {
         let FaultyDeliveries { file_count, lost, repeated, late } = self.send_changes_with_faults(seed)?;
-        let lost_numbers = numbers(&lost)?;
-        let repeated_numbers = numbers(&repeated)?;
-        let late_numbers = numbers(&late)?;
+        let lost_numbers = parse_file_numbers(&lost)?;
+        let repeated_numbers = parse_file_numbers(&repeated)?;
+        let late_numbers = parse_file_numbers(&late)?;
         let has_enough_faults = lost_numbers.len() >= 3 && repeated_numbers.len() >= 3 && late_numbers.len() >= 3;
         ensure!(file_count >= CHANGES && has_enough_faults, "only {file_count} files");
-        self.story.say(&format!(
+        self.story.print_text(&format!(
             "Of {file_count} files, {lost_numbers:?} are lost, {repeated_numbers:?} come twice and {late_numbers:?} late."
         ));
 
@@ -86,16 +86,16 @@ impl TransfersScenario<'_> {
             self.bridge.deliver(file)?;
         }
         self.wait_for_gaps(&lost_numbers)?;
-        self.story.quote(&self.north.hub(BRIDGE).text(&["transfer", "status"])?);
-        let expected = holdings(self.west.hub(MEMBER))?;
-        ensure!(holdings(self.north.hub(BRIDGE))? != expected, "the lost files made no difference");
+        self.story.print_quoted(&self.north.hub(BRIDGE).run_text(&["transfer", "status"])?);
+        let expected = list_served_versions(self.west.hub(MEMBER))?;
+        ensure!(list_served_versions(self.north.hub(BRIDGE))? != expected, "the lost files made no difference");
 
         // The receiver's status has the command that the sender must run.
-        let status = consortium::incoming(self.north.hub(BRIDGE), self.west.name)?;
+        let status = consortium::incoming_status(self.north.hub(BRIDGE), self.west.name)?;
         let command = status["missing"][0]["resend"].as_str().context("the status names no command")?;
         self.west.hub(BRIDGE).run(&Vec::from_iter(command.split(' ').skip(1)), &[0])?;
-        carry_until(&self.bridge, (&mut self.north.network, BRIDGE), "the resend", |hub| {
-            Ok(gaps(hub)?.is_empty().then_some(()))
+        deliver_until(&self.bridge, (&mut self.north.network, BRIDGE), "the resend", |hub| {
+            Ok(list_missing_files(hub)?.is_empty().then_some(()))
         })?;
 
         // Deliver the lost files late. They must not restore old or withdrawn versions.
@@ -111,22 +111,25 @@ impl TransfersScenario<'_> {
     /// Checks that the receiving hubs serve the `expected` versions, and that their content has crossed the bridge unchanged.
     fn check_all_sides_serve(&mut self, expected: &ServedObjectVersions) -> Result<()> {
         let check_versions = |hub: Hub<'_>| {
-            let served = holdings(hub)?;
+            let served = list_served_versions(hub)?;
             ensure!(served == *expected, "it serves {served:?}, and Austria {expected:?}");
             Ok(Some(()))
         };
-        carry_until(&self.bridge, (&mut self.north.network, BRIDGE), "Austria's objects", check_versions)?;
-        carry_until(&self.bridge, (&mut self.north.network, MEMBER), "Austria's objects", check_versions)?;
-        carry_until(&self.air_gap, (&mut self.inside.network, MEMBER), "Austria's objects", check_versions)?;
+        deliver_until(&self.bridge, (&mut self.north.network, BRIDGE), "Austria's objects", check_versions)?;
+        deliver_until(&self.bridge, (&mut self.north.network, MEMBER), "Austria's objects", check_versions)?;
+        deliver_until(&self.air_gap, (&mut self.inside.network, MEMBER), "Austria's objects", check_versions)?;
 
-        for uuid in (0..CHANGES).map(|n| event(n, n).0).filter(|uuid| expected.contains_key(uuid)) {
+        for uuid in (0..CHANGES).map(|n| build_event(n, n).0).filter(|uuid| expected.contains_key(uuid)) {
             let content = |hub: Hub<'_>| hub.show(&uuid).map(|shown| shown.map(|shown| shown.native));
             let sent = content(self.west.hub(BRIDGE))?;
             let arrived = content(self.north.hub(MEMBER))?;
             ensure!(sent == arrived, "{sent:?} has arrived as {arrived:?}");
         }
 
-        self.story.say(&format!("After the resend, all sides serve the same {} objects and versions.", expected.len()));
+        self.story.print_text(&format!(
+            "After the resend, all sides serve the same {} objects and versions.",
+            expected.len()
+        ));
         Ok(())
     }
 
@@ -137,7 +140,7 @@ impl TransfersScenario<'_> {
         let [kill_sender_at, kill_receiver_at] = KILLS;
         let mut changeable = Vec::new();
         let mut deliveries = FaultyDeliveries::default();
-        let mut item_count = items_sent(self.west.hub(BRIDGE))?;
+        let mut item_count = count_items_sent(self.west.hub(BRIDGE))?;
 
         for n in 0..CHANGES {
             let fault = faults.get(&n).copied();
@@ -151,20 +154,25 @@ impl TransfersScenario<'_> {
                 }
                 Change::Revise => self.publish_version(*random.pick(&changeable), n)?,
                 Change::Withdraw => {
-                    let object = changeable.swap_remove(random.below(changeable.len() as u64) as usize);
-                    withdrawal::withdraw(self.west.hub(MEMBER), &event(object, n).0, "error", "a false positive")?;
+                    let object = changeable.swap_remove(random.next_below(changeable.len() as u64) as usize);
+                    withdrawal::withdraw(
+                        self.west.hub(MEMBER),
+                        &build_event(object, n).0,
+                        "error",
+                        "a false positive",
+                    )?;
                 }
             }
 
             if n == kill_sender_at {
-                self.west.arrives(BRIDGE, &event(n, n).0)?;
+                self.west.wait_for_object(BRIDGE, &build_event(n, n).0)?;
                 self.west.network.kill(BRIDGE)?;
                 self.west.network.restart(BRIDGE)?;
             }
 
             // Waiting here gives each change a file of its own.
-            item_count = self.west.network.wait(BRIDGE, "the next file", DEADLINE, |hub| {
-                let new_count = items_sent(hub)?;
+            item_count = self.west.network.wait_for(BRIDGE, "the next file", DEADLINE, |hub| {
+                let new_count = count_items_sent(hub)?;
                 Ok((new_count > item_count).then_some(new_count))
             })?;
             self.deliver_with_fault(fault, &mut deliveries)?;
@@ -179,7 +187,7 @@ impl TransfersScenario<'_> {
 
     /// Takes the bridge's new files, and delivers or keeps them as `fault` requires.
     fn deliver_with_fault(&self, fault: Option<FileDeliveryFault>, deliveries: &mut FaultyDeliveries) -> Result<()> {
-        for file in self.bridge.collect()? {
+        for file in self.bridge.take_finished_files()? {
             deliveries.file_count += 1;
             match fault {
                 None => self.bridge.deliver(&file)?,
@@ -196,36 +204,41 @@ impl TransfersScenario<'_> {
 
     fn publish_version(&self, object: usize, change: usize) -> Result<()> {
         let file = self.directory.join("change.json");
-        std::fs::write(&file, event(object, change).1.to_string())?;
+        std::fs::write(&file, build_event(object, change).1.to_string())?;
         self.west.hub(MEMBER).publish(&file, &["--lane", "urgent"]).map(drop)
     }
 
     /// Waits until the north's bridge has read all that was delivered, and misses exactly these files.
     fn wait_for_gaps(&mut self, expected: &BTreeSet<u64>) -> Result<()> {
-        self.north.network.wait(BRIDGE, "the gaps", DEADLINE, |hub| {
+        self.north.network.wait_for(BRIDGE, "the gaps", DEADLINE, |hub| {
             if !self.bridge.is_drained()? {
                 return Ok(None);
             }
-            let shown = gaps(hub)?;
+            let shown = list_missing_files(hub)?;
             ensure!(shown == *expected, "it misses {shown:?}, and not {expected:?}");
             Ok(Some(()))
         })
     }
 
     /// Checks that bad files are set aside. Uses the isolated hub, whose clock can jump without affecting a peer.
-    pub(super) fn set_aside(&mut self, clock: Option<&ShiftedClock>) -> Result<()> {
-        let Some(clock) = clock else { return skip::skip("setting files aside", "a C compiler", "cc") };
+    pub(super) fn check_bad_files_are_set_aside(&mut self, clock: Option<&ShiftedClock>) -> Result<()> {
+        let Some(clock) = clock else { return skip::report_skipped("setting files aside", "a C compiler", "cc") };
         let hub = self.inside.hub(MEMBER);
-        let uuid = event(CHANGES, CHANGES).0;
+        let uuid = build_event(CHANGES, CHANGES).0;
         let state = || -> Result<_> {
-            let status = consortium::incoming(hub, "west")?;
-            Ok((holdings(hub)?, status["totals"].clone(), status["last_file"].clone(), status["missing"].clone()))
+            let status = consortium::incoming_status(hub, "west")?;
+            Ok((
+                list_served_versions(hub)?,
+                status["totals"].clone(),
+                status["last_file"].clone(),
+                status["missing"].clone(),
+            ))
         };
 
         // One event makes a file on each route. The bridge's file is foreign to the isolated hub.
         self.inside
             .network
-            .wait(MEMBER, "the last import", DEADLINE, |_| Ok(self.air_gap.is_drained()?.then_some(())))?;
+            .wait_for(MEMBER, "the last import", DEADLINE, |_| Ok(self.air_gap.is_drained()?.then_some(())))?;
         self.publish_version(CHANGES, CHANGES)?;
         let sound = wait_for_files(&self.air_gap);
         let foreign = wait_for_files(&self.bridge);
@@ -242,27 +255,27 @@ impl TransfersScenario<'_> {
         let [invalid_patience_s, truncated_patience_s] = PATIENCE_S;
         self.wait_until_set_aside(clock, invalid_patience_s, &bad_files[..2])?;
         self.wait_until_set_aside(clock, truncated_patience_s, &bad_files)?;
-        self.story.quote(&hub.text(&["transfer", "status"])?);
+        self.story.print_quoted(&hub.run_text(&["transfer", "status"])?);
         let after = state()?;
         ensure!(after == before, "they changed {before:?} to {after:?}");
 
         for file in &sound {
             self.air_gap.deliver(file)?;
         }
-        carry_until(&self.air_gap, (&mut self.inside.network, MEMBER), "the sound file", |hub| hub.show(&uuid))?;
-        self.story.say("They have no effect, and a valid file is imported afterwards.");
+        deliver_until(&self.air_gap, (&mut self.inside.network, MEMBER), "the sound file", |hub| hub.show(&uuid))?;
+        self.story.print_text("They have no effect, and a valid file is imported afterwards.");
         Ok(())
     }
 
     /// Advances the isolated hub's clock by `seconds`, and waits until it has set aside exactly the `expected` files.
     fn wait_until_set_aside(&mut self, clock: &ShiftedClock, seconds: i64, expected: &[BadFile]) -> Result<()> {
-        self.inside.network.wait(MEMBER, "the files to be read", DEADLINE, |hub| {
-            Ok((consortium::incoming(hub, "west")?["target"]["backlog"] != 0).then_some(()))
+        self.inside.network.wait_for(MEMBER, "the files to be read", DEADLINE, |hub| {
+            Ok((consortium::incoming_status(hub, "west")?["target"]["backlog"] != 0).then_some(()))
         })?;
 
         clock.set_to(clock.now()? + seconds)?;
-        self.inside.network.wait(MEMBER, "files to be set aside", DEADLINE, |hub| {
-            let status = consortium::incoming(hub, "west")?;
+        self.inside.network.wait_for(MEMBER, "files to be set aside", DEADLINE, |hub| {
+            let status = consortium::incoming_status(hub, "west")?;
             let entries = status["set_aside"].as_array().context("no list of files")?;
             let has_all = expected.iter().all(|file| file.is_listed_in(entries));
             ensure!(entries.len() == expected.len() && has_all, "these are: {entries:?}");
@@ -273,7 +286,7 @@ impl TransfersScenario<'_> {
 
 fn wait_for_files(spool: &Spool) -> Result<Vec<FileInTransit>> {
     eventually("a file", DEADLINE, || {
-        let files = spool.collect()?;
+        let files = spool.take_finished_files()?;
         Ok((!files.is_empty()).then_some(files))
     })
 }
@@ -302,14 +315,14 @@ fn choose_faults(random: &mut SeededRandom) -> BTreeMap<usize, FileDeliveryFault
         let mut free =
             Vec::from_iter((0..CHANGES - 1).filter(|n| CYCLE[n % CYCLE.len()] == change && !KILLS.contains(n)));
         for fault in [FileDeliveryFault::Lost, FileDeliveryFault::Repeated, FileDeliveryFault::Late] {
-            faults.insert(free.swap_remove(random.below(free.len() as u64) as usize), fault);
+            faults.insert(free.swap_remove(random.next_below(free.len() as u64) as usize), fault);
         }
     }
     faults
 }
 
 /// The UUID and content of event `object` after `change`.
-fn event(object: usize, change: usize) -> (String, Value) {
+fn build_event(object: usize, change: usize) -> (String, Value) {
     let (uuid, mut event) = fixture::small(&format!("astray {object}"));
     let time = json!((1_790_000_000 + change).to_string());
     event["Event"]["timestamp"] = time.clone();
@@ -318,23 +331,23 @@ fn event(object: usize, change: usize) -> (String, Value) {
     (uuid, event)
 }
 
-fn numbers(parcels: &[FileInTransit]) -> Result<BTreeSet<u64>> {
+fn parse_file_numbers(parcels: &[FileInTransit]) -> Result<BTreeSet<u64>> {
     parcels.iter().map(FileInTransit::number).collect()
 }
 
 /// Objects and withdrawals that the west's bridge has written into files.
-fn items_sent(bridge: Hub<'_>) -> Result<u64> {
-    let status = consortium::outgoing(bridge, "north")?;
+fn count_items_sent(bridge: Hub<'_>) -> Result<u64> {
+    let status = consortium::outgoing_status(bridge, "north")?;
     ["sent", "withdrawn"].iter().map(|count| status[count].as_u64().context("the status has no count")).sum()
 }
 
 /// The numbers of the files that a hub misses.
-fn gaps(hub: Hub<'_>) -> Result<BTreeSet<u64>> {
-    let status = consortium::incoming(hub, "west")?;
+fn list_missing_files(hub: Hub<'_>) -> Result<BTreeSet<u64>> {
+    let status = consortium::incoming_status(hub, "west")?;
     let gaps: Option<Vec<(u64, u64)>> = serde_json::from_value(status["missing"][0]["gaps"].clone())?;
     Ok(gaps.into_iter().flatten().flat_map(|(first, last)| first..=last).collect())
 }
 
-fn holdings(hub: Hub<'_>) -> Result<ServedObjectVersions> {
+fn list_served_versions(hub: Hub<'_>) -> Result<ServedObjectVersions> {
     Ok(hub.list()?.into_iter().map(|object| (object.uuid, object.version)).collect())
 }

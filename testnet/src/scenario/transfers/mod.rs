@@ -42,9 +42,9 @@ struct TransfersScenario<'a> {
 /// hit.
 pub(crate) fn run(directory: &Path, seed: u64) -> Result<()> {
     let programs = Programs::with_keys_in_files()?;
-    let west = consortium::lay_out(directory, "west", &["AT", "LU"])?;
-    let north = consortium::lay_out(directory, "north", &["FI", "SE"])?;
-    let inside = consortium::lay_out(directory, "inside", &["AT"])?;
+    let west = consortium::create_topology(directory, "west", &["AT", "LU"])?;
+    let north = consortium::create_topology(directory, "north", &["FI", "SE"])?;
+    let inside = consortium::create_topology(directory, "inside", &["AT"])?;
 
     // The isolated hub has no peers, so its clock can jump past timeouts.
     let mut isolated = programs.clone();
@@ -53,7 +53,7 @@ pub(crate) fn run(directory: &Path, seed: u64) -> Result<()> {
     let story = StepReporter::new();
     println!("Transfers: from the west (AT, bridge LU) to the north (FI, bridge SE), and from AT over an air gap.");
 
-    let (west, north, inside) = story.step("Create two consortia, and one of a single isolated hub", || {
+    let (west, north, inside) = story.run_step("Create two consortia, and one of a single isolated hub", || {
         Ok((
             Consortium::start("west", &programs, &west)?,
             Consortium::start("north", &programs, &north)?,
@@ -66,21 +66,23 @@ pub(crate) fn run(directory: &Path, seed: u64) -> Result<()> {
         west,
         north,
         inside,
-        bridge: Spool::below(directory, "bridge"),
-        air_gap: Spool::below(directory, "air-gap"),
+        bridge: Spool::new(directory, "bridge"),
+        air_gap: Spool::new(directory, "air-gap"),
         bridge_tap: InspectingReceiver::create(directory, "bridge-tap")?,
         air_gap_tap: InspectingReceiver::create(directory, "air-gap-tap")?,
     };
 
-    story.step("List the partners, and set up the transfers", || scenario.connect())?;
-    let events = story.step("Two events cross, redacted by both policies", || scenario.cross())?;
-    story.step("The withdrawal of one crosses", || scenario.withdraw(&events))?;
-    story.step("The far auditor verifies the origin", || scenario.audit(&events))?;
-    story.step("Files are lost, repeated and late, and both bridges are killed", || {
+    story.run_step("List the partners, and set up the transfers", || scenario.connect())?;
+    let events = story.run_step("Two events cross, redacted by both policies", || scenario.check_events_cross())?;
+    story.run_step("The withdrawal of one crosses", || scenario.check_withdrawal_crosses(&events))?;
+    story.run_step("The far auditor verifies the origin", || scenario.check_audit(&events))?;
+    story.run_step("Files are lost, repeated and late, and both bridges are killed", || {
         scenario.inject_delivery_faults(seed)
     })?;
-    story.step("A damaged, a truncated and a foreign file", || scenario.set_aside(isolated.clock.as_ref()))?;
-    story.step("No file has what must not cross", || scenario.search_files(&events))?;
+    story.run_step("A damaged, a truncated and a foreign file", || {
+        scenario.check_bad_files_are_set_aside(isolated.clock.as_ref())
+    })?;
+    story.run_step("No file has what must not cross", || scenario.check_transfer_files(&events))?;
 
     [scenario.west, scenario.north, scenario.inside].iter_mut().try_for_each(|side| side.network.stop_all())
 }
@@ -91,28 +93,28 @@ impl TransfersScenario<'_> {
     fn connect(&mut self) -> Result<()> {
         let Self { west, north, inside, .. } = self;
         west.change_roster(&[format!("--group={GROUP}=AT,LU")])?;
-        west.appoint_bridge(&[(north.name, &north.id), (self.bridge_tap.name, &self.bridge_tap.consortium())])?;
+        west.appoint_bridge(&[(north.name, &north.id), (self.bridge_tap.name, &self.bridge_tap.consortium_id())])?;
         north.appoint_bridge(&[(west.name, &west.id)])?;
-        inside.change_roster(&inside.partner((west.name, &west.id), MEMBER, "amber+strict")?)?;
+        inside.change_roster(&inside.partner_options((west.name, &west.id), MEMBER, "amber+strict")?)?;
 
         // The bridge: from Luxembourg to the north.
         let sender = west.hub(BRIDGE);
-        let key = consortium::receive_from(north.hub(BRIDGE), west.name, &self.bridge.to)?;
-        consortium::send_to(sender, north.name, BRIDGE_ACCOUNT, &key, &self.bridge.from)?;
+        let key = consortium::configure_incoming_transfer(north.hub(BRIDGE), west.name, &self.bridge.to)?;
+        consortium::configure_outgoing_transfer(sender, north.name, BRIDGE_ACCOUNT, &key, &self.bridge.from)?;
         self.bridge_tap.attach(sender, BRIDGE_ACCOUNT)?;
 
         // The air gap: from Austria to the isolated hub, with what one constituent account may read.
         let sender = west.hub(MEMBER);
-        let key = consortium::receive_from(inside.hub(MEMBER), west.name, &self.air_gap.to)?;
+        let key = consortium::configure_incoming_transfer(inside.hub(MEMBER), west.name, &self.air_gap.to)?;
         consortium::add_account(sender, ISOLATED_ACCOUNT, "--kind constituent --need-to-know")?;
-        consortium::send_to(sender, inside.name, ISOLATED_ACCOUNT, &key, &self.air_gap.from)?;
+        consortium::configure_outgoing_transfer(sender, inside.name, ISOLATED_ACCOUNT, &key, &self.air_gap.from)?;
         self.air_gap_tap.attach(sender, ISOLATED_ACCOUNT)?;
 
         west.reconfigure(MEMBER)?;
         west.reconfigure(BRIDGE)?;
         north.reconfigure(BRIDGE)?;
         inside.reconfigure(MEMBER)?;
-        self.story.say(
+        self.story.print_text(
             "The bridge's ceiling is TLP:GREEN; the air gap's account may read TLP:AMBER. Each transfer has a duplicate \
              with the same settings, whose files the scenario can decrypt.",
         );
@@ -121,15 +123,15 @@ impl TransfersScenario<'_> {
 }
 
 /// Keeps delivering a spool's files until `probe` returns a value.
-fn carry_until<T>(
+fn deliver_until<T>(
     spool: &Spool,
     (network, n): (&mut Network<'_>, usize),
     what: &str,
     mut probe: impl FnMut(Hub<'_>) -> Result<Option<T>>,
 ) -> Result<T> {
     const PAUSE: Duration = Duration::from_millis(150);
-    network.wait(n, what, DEADLINE, |hub| {
-        spool.carry()?;
+    network.wait_for(n, what, DEADLINE, |hub| {
+        spool.deliver_all()?;
         // Poll slowly: each check starts processes that compete with the hubs for CPU.
         std::thread::sleep(PAUSE);
         probe(hub)

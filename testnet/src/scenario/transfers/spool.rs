@@ -26,18 +26,18 @@ impl FileInTransit {
 }
 
 impl Spool {
-    pub(super) fn below(directory: &Path, name: &str) -> Self {
+    pub(super) fn new(directory: &Path, name: &str) -> Self {
         Self { from: directory.join(format!("{name}-out")), to: directory.join(format!("{name}-in")) }
     }
 
     /// Takes the files that the sender has finished.
-    pub(super) fn collect(&self) -> Result<Vec<FileInTransit>> {
+    pub(super) fn take_finished_files(&self) -> Result<Vec<FileInTransit>> {
         let take = |name: String| {
             let bytes = std::fs::read(self.from.join(&name))?;
             std::fs::remove_file(self.from.join(&name))?;
             Ok(FileInTransit { name, bytes })
         };
-        finished_in(&self.from)?.into_iter().map(take).collect()
+        list_transfer_files(&self.from)?.into_iter().map(take).collect()
     }
 
     pub(super) fn deliver(&self, parcel: &FileInTransit) -> Result<()> {
@@ -46,18 +46,18 @@ impl Spool {
         Ok(std::fs::rename(partial, self.to.join(&parcel.name))?)
     }
 
-    pub(super) fn carry(&self) -> Result<()> {
-        self.collect()?.iter().try_for_each(|parcel| self.deliver(parcel))
+    pub(super) fn deliver_all(&self) -> Result<()> {
+        self.take_finished_files()?.iter().try_for_each(|parcel| self.deliver(parcel))
     }
 
     /// Whether the receiver has imported or set aside all that was delivered.
     pub(super) fn is_drained(&self) -> Result<bool> {
-        Ok(finished_in(&self.to)?.is_empty())
+        Ok(list_transfer_files(&self.to)?.is_empty())
     }
 }
 
 /// The names of the transfer files in a directory, by number.
-pub(super) fn finished_in(directory: &Path) -> Result<Vec<String>> {
+pub(super) fn list_transfer_files(directory: &Path) -> Result<Vec<String>> {
     let mut names = Vec::new();
     for entry in std::fs::read_dir(directory)? {
         names.extend(entry?.file_name().into_string().ok().filter(|name| is_file_name(name)));

@@ -9,7 +9,7 @@ use cresset_crypto::{EncryptionKeyPair, random_bytes};
 use cresset_federation::{DecryptingReader, ReceiverKeyPair, ReceivingHub};
 use cresset_protocol::ids::{ConsortiumId, HubId};
 
-use super::spool::finished_in;
+use super::spool::list_transfer_files;
 use crate::consortium;
 use crate::hub::Hub;
 
@@ -27,25 +27,25 @@ impl InspectingReceiver {
     }
 
     /// The id by which a roster lists it.
-    pub(super) fn consortium(&self) -> String {
+    pub(super) fn consortium_id(&self) -> String {
         self.key.receiver.consortium.to_string()
     }
 
     /// Configures a hub to send it what an account may read.
     pub(super) fn attach(&self, sender: Hub<'_>, account: &str) -> Result<()> {
         let key = self.directory.with_extension("key");
-        std::fs::write(&key, self.key.public().to_text())?;
-        consortium::send_to(sender, self.name, account, &key, &self.directory)
+        std::fs::write(&key, self.key.public_key().to_text())?;
+        consortium::configure_outgoing_transfer(sender, self.name, account, &key, &self.directory)
     }
 
     /// The plaintext of every file so far.
-    pub(super) fn plaintexts(&self) -> Result<Vec<String>> {
+    pub(super) fn decrypt_files(&self) -> Result<Vec<String>> {
         let decrypt = |name: &String| -> Result<String> {
             let mut plaintext = Vec::new();
             DecryptingReader::open(File::open(self.directory.join(name))?, &self.key)?.read_to_end(&mut plaintext)?;
             Ok(String::from_utf8_lossy(&plaintext).into_owned())
         };
-        let names = finished_in(&self.directory)?;
+        let names = list_transfer_files(&self.directory)?;
         names.iter().map(|name| decrypt(name).with_context(|| format!("cannot decrypt `{name}`"))).collect()
     }
 }

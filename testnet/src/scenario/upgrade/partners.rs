@@ -20,11 +20,16 @@ const VALUE: &str = "quiet-relay.example.org";
 /// matching.
 ///
 /// There is a hub for each of `old`, or a single one with the current programs.
-pub(super) fn keep_working(story: &StepReporter, current: &Programs, old: &[Programs], directory: &Path) -> Result<()> {
+pub(super) fn check_old_hubs_keep_working(
+    story: &StepReporter,
+    current: &Programs,
+    old: &[Programs],
+    directory: &Path,
+) -> Result<()> {
     let old = if old.is_empty() { std::slice::from_ref(current) } else { old };
     let countries = Vec::from_iter(COUNTRIES.iter().take(FIRST_OLD + old.len()).map(|(country, _)| *country));
-    let west_topology = consortium::lay_out(directory, "west", &countries)?;
-    let north_topology = consortium::lay_out(directory, "north", &["FI", "SE"])?;
+    let west_topology = consortium::create_topology(directory, "west", &countries)?;
+    let north_topology = consortium::create_topology(directory, "north", &["FI", "SE"])?;
 
     // The first of the old releases founds the west; then each hub gets its own programs.
     let mut west = Consortium::start("west", &old[0], &west_topology)?;
@@ -42,10 +47,10 @@ pub(super) fn keep_working(story: &StepReporter, current: &Programs, old: &[Prog
     let (imported, file) = fixture::write_small(directory, "from the north")?;
     north.hub(MEMBER).publish(&file, &[])?;
     for (n, country) in countries.iter().enumerate().skip(FIRST_OLD) {
-        west.arrives(n, &imported)?;
+        west.wait_for_object(n, &imported)?;
         let (uuid, file) = fixture::write_small(directory, &format!("from {country}"))?;
         west.hub(n).publish(&file, &[])?;
-        north.arrives(MEMBER, &uuid)?;
+        north.wait_for_object(MEMBER, &uuid)?;
     }
 
     check_match_leaves_old_hubs_unchanged(&mut west, &countries, directory)?;
@@ -54,13 +59,13 @@ pub(super) fn keep_working(story: &StepReporter, current: &Programs, old: &[Prog
     for n in 0..countries.len() {
         // Release 0.1.0 has no such command, and ignores every withdrawal.
         if west.hub(n).run(&["withdraw", "--help"], &[0, 2])?.status.success() {
-            west.drops_at(n, &imported)?;
+            west.wait_for_withdrawal_at(n, &imported)?;
         }
     }
 
     let bundles = west.export("bundles")?;
-    west.verify(&bundles, &[&format!("--partner-roster={}", north.roster().display())])?;
-    story.say(&format!(
+    west.check_bundles(&bundles, &[&format!("--partner-roster={}", north.roster().display())])?;
+    story.print_text(&format!(
         "{}: each accepts the roster, receives an imported event, publishes across the bridge, and sees nothing of a match \
          between two other hubs. Those that support withdrawals apply the partner's. All bundles verify.",
         countries[FIRST_OLD..].join(", ")
@@ -76,8 +81,8 @@ fn set_up_bridge_and_matching(west: &mut Consortium<'_>, north: &mut Consortium<
     // The north publishes seed trees, which the bridge must convert for wire version 1.
     west.change_roster(&["--roles=AT=matching", "--roles=LU=bridge,matching", "--wire-version=1"].map(str::to_owned))?;
 
-    consortium::link(west, north)?;
-    consortium::link(north, west)?;
+    consortium::link_bridges(west, north)?;
+    consortium::link_bridges(north, west)?;
     west.hub(BRIDGE).site.append_config("[matching]")?;
     west.reconfigure(BRIDGE)?;
     north.reconfigure(BRIDGE)
@@ -90,21 +95,21 @@ fn check_match_leaves_old_hubs_unchanged(
 ) -> Result<()> {
     let old_hubs = FIRST_OLD..countries.len();
     west.network.wait_until_equal()?;
-    let before = old_hubs.clone().map(|n| what_it_has(west.hub(n))).collect::<Result<Vec<_>>>()?;
+    let before = old_hubs.clone().map(|n| fetch_holdings(west.hub(n))).collect::<Result<Vec<_>>>()?;
 
-    matching::hold(west.hub(BRIDGE), &directory.join("seen.txt"), &[VALUE.to_owned()])?;
-    matching::refresh(&mut west.network, BRIDGE, MEMBER)?;
-    matching::query(west.hub(MEMBER), &["ask", VALUE, "--wait=90s"])?.expect("match", "LU match")?;
+    matching::publish_matchable(west.hub(BRIDGE), &directory.join("seen.txt"), &[VALUE.to_owned()])?;
+    matching::refresh_offer(&mut west.network, BRIDGE, MEMBER)?;
+    matching::run_query(west.hub(MEMBER), &["ask", VALUE, "--wait=90s"])?.check_outcome("match", "LU match")?;
 
     west.network.wait_until_equal()?;
     for (n, before) in old_hubs.zip(before) {
-        let after = what_it_has(west.hub(n))?;
+        let after = fetch_holdings(west.hub(n))?;
         ensure!(after == before, "matching has changed {before:?} to {after:?} at {}", countries[n]);
     }
     Ok(())
 }
 
 /// How many objects a hub has, and what it holds back; every release answers this.
-fn what_it_has(hub: Hub<'_>) -> Result<(u64, Value)> {
-    Ok((hub.status()?.objects, hub.ask(&["held"])?))
+fn fetch_holdings(hub: Hub<'_>) -> Result<(u64, Value)> {
+    Ok((hub.status()?.objects, hub.run_json(&["held"])?))
 }

@@ -26,7 +26,7 @@ const MISSED_VALUE: &str = "missed-value";
 
 /// Unpacks a release into `root`, and checks that its hubs connect, catch up, publish and pass an audit with the
 /// `current` programs.
-pub(super) fn go_on(story: &StepReporter, current: &Programs, release: &Path, root: &Path) -> Result<()> {
+pub(super) fn check_release_data(story: &StepReporter, current: &Programs, release: &Path, root: &Path) -> Result<()> {
     let unpacked = UnpackedRelease::create(current, release, root)?;
     let missed = unpacked.variable(MISSED_VALUE).map(str::to_owned);
     let UnpackedRelease { topology, programs, .. } = unpacked;
@@ -36,15 +36,16 @@ pub(super) fn go_on(story: &StepReporter, current: &Programs, release: &Path, ro
     let stored_leaves = network.hubs().map(|hub| Ok(hub.status()?.size)).sum::<Result<u64>>()?;
 
     // The archived roster has the ports of another machine.
-    let roster = list_new_endpoints(&programs, &topology, consortium)?;
+    let roster = issue_roster_with_local_ports(&programs, &topology, consortium)?;
     network.hubs().try_for_each(|hub| hub.import_roster(&roster))?;
     network.wait_until_connected()?;
 
     if let Some(value) = missed {
-        for n in network.running() {
-            network.wait(n, &value, CATCH_UP_DEADLINE, |hub| Ok((hub.search(&value)? > 0).then_some(())))?;
+        for n in network.running_hubs() {
+            network
+                .wait_for(n, &value, CATCH_UP_DEADLINE, |hub| Ok((hub.count_search_hits(&value)? > 0).then_some(())))?;
         }
-        story.say("The update that one hub had missed is at every hub.");
+        story.print_text("The update that one hub had missed is at every hub.");
     }
 
     for n in 0..topology.hubs.len().min(PUBLISHERS_MAX) {
@@ -54,7 +55,7 @@ pub(super) fn go_on(story: &StepReporter, current: &Programs, release: &Path, ro
         crash::check_promises(&mut network, n, &AcknowledgedPublishes { objects, unanswered: 0 })?;
     }
     let names = Vec::from_iter(topology.hubs.iter().map(|site| site.name.as_str())).join(", ");
-    story.say(&format!(
+    story.print_text(&format!(
         "{names}: {stored_leaves} leaves at the start. A new roster is in force, and new events are at every hub."
     ));
 
@@ -76,9 +77,16 @@ fn check_audit(
         // Nobody is there to confirm the new leaves.
         network.hub(0).export(&bundles)?;
         let replay = audit::replay(programs, &[bundles], consortium, None)?;
-        ensure!(replay.verdict == "SIGNED-ONLY", "the audit verdict is {}:{}", replay.verdict, replay.findings());
-        story
-            .say(&format!("From the first leaf: SIGNED-ONLY, since the release kept the data of {} alone.", site.name));
+        ensure!(
+            replay.verdict == "SIGNED-ONLY",
+            "the audit verdict is {}:{}",
+            replay.verdict,
+            replay.format_findings()
+        );
+        story.print_text(&format!(
+            "From the first leaf: SIGNED-ONLY, since the release kept the data of {} alone.",
+            site.name
+        ));
         return Ok(());
     }
 
@@ -89,12 +97,12 @@ fn check_audit(
 
     let partner = Some(root.join(PARTNER_ROSTER)).filter(|file| file.exists());
     audit::wait_until_witnessed(programs, network, &bundles, consortium, until.unsigned_abs(), partner.as_deref())?;
-    story.say("From the first leaf: WITNESSED.");
+    story.print_text("From the first leaf: WITNESSED.");
     Ok(())
 }
 
 /// The archived officers sign a roster with the hubs' ports on this machine; returns its file.
-fn list_new_endpoints(programs: &Programs, topology: &Topology, consortium: &str) -> Result<PathBuf> {
+fn issue_roster_with_local_ports(programs: &Programs, topology: &Topology, consortium: &str) -> Result<PathBuf> {
     let version = newest_roster(topology)? + 1;
     let endpoints = Vec::from_iter(
         topology

@@ -8,9 +8,9 @@ use cresset_gateway::accounts::{
 use cresset_policy::ClientKind;
 use cresset_policy::input::Sector;
 use cresset_ui::text::sector_name;
-use cresset_ui::{Form, FormFields, Page, PageError, PageResult, Viewer, render_with};
+use cresset_ui::{Form, FormFields, Page, PageError, PageResult, Viewer, render_with_status};
 
-use super::present::{KEY_DAYS_DEFAULT, attempt, groups, key_days, show_key};
+use super::present::{KEY_DAYS_DEFAULT, list_group_options, parse_key_days, show_key, try_account_change};
 use super::{assets, rights};
 use crate::navigation;
 use crate::operations::user_number;
@@ -27,24 +27,25 @@ struct NewAccountPage {
     groups: Vec<(String, String)>,
 }
 
-pub(super) async fn show(viewer: Viewer, query: FormFields) -> PageResult {
+pub(super) async fn show_form(viewer: Viewer, query: FormFields) -> PageResult {
     viewer.require_operator()?;
-    let form = FormFields::default().with("kind", query.text("kind")).with("days", KEY_DAYS_DEFAULT.to_string());
-    let form = match kind(&viewer, &form)?.1 {
-        ClientKind::Person => form.with("organisation", &viewer.account.organisation.name),
+    let form =
+        FormFields::default().with_value("kind", query.text("kind")).with_value("days", KEY_DAYS_DEFAULT.to_string());
+    let form = match parse_account_kind(&viewer, &form)?.1 {
+        ClientKind::Person => form.with_value("organisation", &viewer.account.organisation.name),
         _ => form,
     };
-    page(&viewer, form)
+    render_form(&viewer, form)
 }
 
 /// Adds the account that the form describes, and shows its API key. On invalid input, shows the form again.
-pub(super) async fn submit(viewer: Viewer, Form { fields: mut form, .. }: Form) -> PageResult {
+pub(super) async fn submit_form(viewer: Viewer, Form { fields: mut form, .. }: Form) -> PageResult {
     viewer.require_operator()?;
-    let (kind, client_kind) = kind(&viewer, &form)?;
-    let rights = rights::chosen(&viewer.account, client_kind, &form)?;
+    let (kind, client_kind) = parse_account_kind(&viewer, &form)?;
+    let rights = rights::parse_chosen_rights(&viewer.account, client_kind, &form)?;
 
-    let name = form.required("name");
-    let organisation = form.required("organisation");
+    let name = form.require_text("name");
+    let organisation = form.require_text("organisation");
     // This check also catches a form that is submitted twice.
     let is_duplicate = viewer
         .context()
@@ -53,7 +54,7 @@ pub(super) async fn submit(viewer: Viewer, Form { fields: mut form, .. }: Form) 
         .all()
         .any(|account| account.name == name && account.organisation.name == organisation);
     if is_duplicate {
-        form.reject("name", "the organisation has an account of this name already");
+        form.add_error("name", "the organisation has an account of this name already");
     }
 
     let request = AccountRequest::Add {
@@ -62,12 +63,12 @@ pub(super) async fn submit(viewer: Viewer, Form { fields: mut form, .. }: Form) 
         organisation: AccountOrganisation {
             name: organisation,
             uuid: None,
-            sector: form.optional("sector"),
+            sector: form.optional_text("sector"),
             public_body: form.has("public_body", "yes"),
         },
         cleared: rights.contains("cleared"),
         need_to_know: rights.contains("need-to-know"),
-        groups: form.all("groups"),
+        groups: form.get_all("groups"),
         certificate: None,
         // An operator could approve their own release with an account that publishes.
         publishes: false,
@@ -75,33 +76,33 @@ pub(super) async fn submit(viewer: Viewer, Form { fields: mut form, .. }: Form) 
         administers: rights.contains("administers"),
         alerts: false,
         assistant: form.has("assistant", "yes"),
-        subject: form.optional("subject"),
+        subject: form.optional_text("subject"),
         read_only: form.has("read_only", "yes"),
-        days: key_days(&mut form),
+        days: parse_key_days(&mut form),
     };
-    let email = assets::email(&mut form);
-    let assets = assets::read(&mut form);
+    let email = assets::parse_email(&mut form);
+    let assets = assets::parse_assets(&mut form);
 
     let user = user_number(&viewer.account.id);
-    match attempt(&viewer, &mut form, move |admin| add(admin, user, request, email, assets)).await? {
+    match try_account_change(&viewer, &mut form, move |admin| add_account(admin, user, request, email, assets)).await? {
         Some(added) => show_key(&viewer, added, client_kind == ClientKind::Person),
-        None => page(&viewer, form),
+        None => render_form(&viewer, form),
     }
 }
 
 /// Adds the account with its email and assets, or rolls back: without assets, a constituent would see data about all victims.
-fn add(
+fn add_account(
     admin: &AccountAdmin,
     user: u32,
     request: AccountRequest,
     email: Option<String>,
     assets: AssetLists,
 ) -> Result<AccountList, AccountError> {
-    let added = admin.apply(user, request)?;
+    let added = admin.apply_request(user, request)?;
     let account = added.accounts.first().ok_or(AccountError::NotFound)?.id.clone();
 
     if let Err(error) = set_email_and_assets(admin, user, &account, email, assets) {
-        admin.apply(user, AccountRequest::Remove { account })?;
+        admin.apply_request(user, AccountRequest::Remove { account })?;
         return Err(error);
     }
     Ok(added)
@@ -115,7 +116,7 @@ fn set_email_and_assets(
     assets: AssetLists,
 ) -> Result<(), AccountError> {
     if email.is_some() {
-        admin.apply(user, AccountRequest::Email { account: account.to_owned(), email })?;
+        admin.apply_request(user, AccountRequest::Email { account: account.to_owned(), email })?;
     }
     if assets != AssetLists::default() {
         admin.change_assets(user, &AssetRequest { order: AssetChange::Add, account: account.to_owned(), assets })?;
@@ -123,28 +124,28 @@ fn set_email_and_assets(
     Ok(())
 }
 
-fn kind(viewer: &Viewer, form: &FormFields) -> Result<(AccountKind, ClientKind), PageError> {
+fn parse_account_kind(viewer: &Viewer, form: &FormFields) -> Result<(AccountKind, ClientKind), PageError> {
     match form.text("kind") {
         "" | "constituent" => Ok((AccountKind::Constituent, ClientKind::Constituent)),
         "organisation" => Ok((AccountKind::Organisation, ClientKind::Organisation)),
         "person" if viewer.account.handles_alerts() => Ok((AccountKind::Person, ClientKind::Person)),
         "person" => Err(PageError::forbidden("A new person has the alert role, which your account lacks.")),
         _ => Err(PageError::forbidden("The console adds constituents, systems and people.")
-            .hint("Add an auditor with `cresset account add --kind auditor`.")),
+            .with_hint("Add an auditor with `cresset account add --kind auditor`.")),
     }
 }
 
-fn page(viewer: &Viewer, form: FormFields) -> PageResult {
-    let kind = kind(viewer, &form)?.1;
+fn render_form(viewer: &Viewer, form: FormFields) -> PageResult {
+    let kind = parse_account_kind(viewer, &form)?.1;
     let sectors = Sector::NAMES.iter().map(|name| ((*name).to_owned(), sector_name(name)));
     let page = NewAccountPage {
-        page: viewer.page(navigation::ACCOUNTS, "Add an account"),
+        page: viewer.new_page(navigation::ACCOUNTS, "Add an account"),
         is_constituent: kind == ClientKind::Constituent,
         is_person: kind == ClientKind::Person,
-        rights: rights::options(&viewer.account, kind),
+        rights: rights::list_grantable_rights(&viewer.account, kind),
         sectors: std::iter::once((String::new(), "None".to_owned())).chain(sectors).collect(),
-        groups: groups(viewer),
+        groups: list_group_options(viewer),
         form,
     };
-    render_with(page.form.status(), &page)
+    render_with_status(page.form.status(), &page)
 }

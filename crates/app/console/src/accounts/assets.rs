@@ -10,28 +10,30 @@ use cresset_ui::{FormFields, PageError, Viewer};
 const FAULTS_MAX: usize = 10;
 
 /// Parses the asset fields, and adds each error to the form with its line number.
-pub(super) fn read(form: &mut FormFields) -> AssetLists {
+pub(super) fn parse_assets(form: &mut FormFields) -> AssetLists {
     AssetLists {
-        networks: list(form, "networks", AssetKind::Network),
-        domains: list(form, "domains", AssetKind::Domain),
-        products: list(form, "products", AssetKind::Product),
+        networks: parse_asset_field(form, "networks", AssetKind::Network),
+        domains: parse_asset_field(form, "domains", AssetKind::Domain),
+        products: parse_asset_field(form, "products", AssetKind::Product),
     }
 }
 
 /// Says what each product matches among the advisories that the viewer may see.
-pub(super) async fn preview(viewer: &Viewer, products: Vec<String>) -> Result<Vec<ProductPreview>, PageError> {
+pub(super) async fn preview_products(viewer: &Viewer, products: Vec<String>) -> Result<Vec<ProductPreview>, PageError> {
     if products.is_empty() {
         return Ok(Vec::new());
     }
     let concerns = ConcernService::new(viewer.context());
-    viewer.read(move |reader| Ok(concerns.preview(reader, &products)?)).await
+    viewer.read(move |reader| Ok(concerns.preview_products(reader, &products)?)).await
 }
 
-pub(super) fn email(form: &mut FormFields) -> Option<String> {
-    form.parse("email", |text| Mailbox::read(text).map(|mailbox| mailbox.to_string()).ok_or("enter one e-mail address"))
+pub(super) fn parse_email(form: &mut FormFields) -> Option<String> {
+    form.parse_field("email", |text| {
+        Mailbox::read(text).map(|mailbox| mailbox.to_string()).ok_or("enter one e-mail address")
+    })
 }
 
-fn list(form: &mut FormFields, name: &str, kind: AssetKind) -> Vec<String> {
+fn parse_asset_field(form: &mut FormFields, name: &str, kind: AssetKind) -> Vec<String> {
     let mut entries = Vec::new();
     let mut faults = Vec::new();
     for (number, line) in (1usize..).zip(form.raw(name).lines()) {
@@ -43,6 +45,6 @@ fn list(form: &mut FormFields, name: &str, kind: AssetKind) -> Vec<String> {
             break;
         }
     }
-    faults.into_iter().for_each(|fault| form.reject(name, fault));
+    faults.into_iter().for_each(|fault| form.add_error(name, fault));
     entries
 }

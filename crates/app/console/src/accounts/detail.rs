@@ -13,9 +13,9 @@ use cresset_hub::access::AccountId;
 use cresset_hub::error::ServiceError;
 use cresset_policy::ClientKind;
 use cresset_ui::text::sector_name;
-use cresset_ui::{Form, FormFields, Page, PageError, PageResult, Viewer, render_with};
+use cresset_ui::{Form, FormFields, Page, PageError, PageResult, Viewer, render_with_status};
 
-use super::present::{AccountRow, KEY_DAYS_DEFAULT, attempt, groups, key_days, show_key};
+use super::present::{AccountRow, KEY_DAYS_DEFAULT, list_group_options, parse_key_days, show_key, try_account_change};
 use super::{assets, rights};
 use crate::navigation;
 use crate::operations::user_number;
@@ -40,16 +40,16 @@ struct DetailPage {
     previews: Vec<ProductPreview>,
 }
 
-pub(super) async fn show(viewer: Viewer, Path(id): Path<String>, query: FormFields) -> PageResult {
-    let account = find(&viewer, &id)?;
+pub(super) async fn show_account(viewer: Viewer, Path(id): Path<String>, query: FormFields) -> PageResult {
+    let account = find_account(&viewer, &id)?;
     // The check opens advisories, so it runs only on request.
     let checked = if query.has("products", "yes") { account.assets.as_deref() } else { None };
-    let previews = assets::preview(&viewer, AssetLists::of(checked).products).await?;
-    page(&viewer, account, FormFields::default(), query.has("saved", "yes"), previews)
+    let previews = assets::preview_products(&viewer, AssetLists::from_assets(checked).products).await?;
+    render_account(&viewer, account, FormFields::default(), query.has("saved", "yes"), previews)
 }
 
-pub(super) async fn act(viewer: Viewer, Path(id): Path<String>, Form { fields, .. }: Form) -> PageResult {
-    change(&viewer, &id, fields).await
+pub(super) async fn handle_action(viewer: Viewer, Path(id): Path<String>, Form { fields, .. }: Form) -> PageResult {
+    change_account(&viewer, &id, fields).await
 }
 
 /// Handles the legacy route `/connections/alert-role`.
@@ -58,10 +58,10 @@ pub(super) async fn set_alert_role(viewer: Viewer, Form { fields, .. }: Form) ->
         return Err(PageError::bad_request("Choose whether to grant or revoke the role."));
     }
     let id = fields.text("account").to_owned();
-    change(&viewer, &id, fields).await
+    change_account(&viewer, &id, fields).await
 }
 
-fn find(viewer: &Viewer, id: &str) -> Result<Arc<Account>, PageError> {
+fn find_account(viewer: &Viewer, id: &str) -> Result<Arc<Account>, PageError> {
     viewer.require_operator()?;
     let accounts = viewer.context().accounts.snapshot();
     AccountId::parse(id).and_then(|id| accounts.get(&id).cloned()).ok_or_else(PageError::not_found)
@@ -70,11 +70,11 @@ fn find(viewer: &Viewer, id: &str) -> Result<Arc<Account>, PageError> {
 /// Carries out the form's `action` on an account, if the operator is allowed to.
 ///
 /// Responds with the new API key if one was made, with the form if it has errors, and otherwise with a redirect.
-async fn change(viewer: &Viewer, id: &str, mut form: FormFields) -> PageResult {
-    let target = find(viewer, id)?;
+async fn change_account(viewer: &Viewer, id: &str, mut form: FormFields) -> PageResult {
+    let target = find_account(viewer, id)?;
     let user = user_number(&viewer.account.id);
     let action = form.text("action").to_owned();
-    authorise(&viewer.account, &target, &action)?;
+    authorise_action(&viewer.account, &target, &action)?;
 
     // Most actions become an `AccountRequest`. Assets and rights have calls of their own, and are changed at once.
     let account = target.id.to_string();
@@ -84,15 +84,15 @@ async fn change(viewer: &Viewer, id: &str, mut form: FormFields) -> PageResult {
         "revoke" => Some(AccountRequest::Revoke { account, role }),
         "disable" => Some(AccountRequest::Disable { account }),
         "enable" => Some(AccountRequest::Enable { account }),
-        "email" => Some(AccountRequest::Email { account, email: assets::email(&mut form) }),
+        "email" => Some(AccountRequest::Email { account, email: assets::parse_email(&mut form) }),
         "key" => {
             let at_once = form.has("at_once", "yes");
             let read_only = form.has("read_only", "yes");
-            Some(AccountRequest::Key { account, days: key_days(&mut form), at_once, read_only })
+            Some(AccountRequest::Key { account, days: parse_key_days(&mut form), at_once, read_only })
         }
         "assets" => {
-            let request = asset_request(&target, &mut form);
-            attempt(viewer, &mut form, move |admin| admin.change_assets(user, &request)).await?;
+            let request = parse_asset_request(&target, &mut form);
+            try_account_change(viewer, &mut form, move |admin| admin.change_assets(user, &request)).await?;
             None
         }
         "rights" => {
@@ -103,13 +103,14 @@ async fn change(viewer: &Viewer, id: &str, mut form: FormFields) -> PageResult {
     };
 
     if let Some(request) = request
-        && let Some(changed) = attempt(viewer, &mut form, move |admin| admin.apply(user, request)).await?
+        && let Some(changed) =
+            try_account_change(viewer, &mut form, move |admin| admin.apply_request(user, request)).await?
         && changed.key.is_some()
     {
         return show_key(viewer, changed, false);
     }
     if !form.is_valid() {
-        return page(viewer, target, form, false, Vec::new());
+        return render_account(viewer, target, form, false, Vec::new());
     }
 
     // After a change of assets, the page also shows which advisories the products match.
@@ -117,12 +118,12 @@ async fn change(viewer: &Viewer, id: &str, mut form: FormFields) -> PageResult {
     Ok(Redirect::to(&format!("/accounts/{}?saved=yes{preview_query}", target.id)).into_response())
 }
 
-fn authorise(operator: &Account, account: &Account, action: &str) -> Result<(), PageError> {
+fn authorise_action(operator: &Account, account: &Account, action: &str) -> Result<(), PageError> {
     let (is_allowed, refusal) = match action {
         "grant" | "revoke" => (operator.handles_alerts(), "Your account does not have the alert role."),
         "disable" => (rights::may_disable(operator, account), "You cannot disable your own account or an auditor's."),
         _ => {
-            if let Some(reason) = rights::obstacle(operator, account) {
+            if let Some(reason) = rights::find_refusal_reason(operator, account) {
                 return Err(PageError::forbidden(reason));
             }
             let is_allowed = action != "key" || rights::may_give_key(operator, account);
@@ -131,17 +132,17 @@ fn authorise(operator: &Account, account: &Account, action: &str) -> Result<(), 
     };
 
     if !is_allowed {
-        return Err(PageError::forbidden(refusal).hint("Use `cresset account` instead."));
+        return Err(PageError::forbidden(refusal).with_hint("Use `cresset account` instead."));
     }
     Ok(())
 }
 
 /// Parses the asset fields. Removing the last asset needs a confirmation, because victim data is then no longer filtered.
-fn asset_request(account: &Account, form: &mut FormFields) -> AssetRequest {
-    let assets = assets::read(form);
+fn parse_asset_request(account: &Account, form: &mut FormFields) -> AssetRequest {
+    let assets = assets::parse_assets(form);
     let is_empty = assets == AssetLists::default();
     if is_empty && form.is_valid() && account.assets.is_some() && !form.has("clear", "yes") {
-        form.reject("clear", "without assets, the organisation sees all permitted victim data; tick to confirm");
+        form.add_error("clear", "without assets, the organisation sees all permitted victim data; tick to confirm");
     }
     let order = if is_empty { AssetChange::Clear } else { AssetChange::Replace };
     AssetRequest { order, account: account.id.to_string(), assets }
@@ -149,8 +150,8 @@ fn asset_request(account: &Account, form: &mut FormFields) -> AssetRequest {
 
 /// Updates the permissions and groups that the form offered, and leaves the others unchanged.
 async fn set_rights(viewer: &Viewer, account: &Account, form: &FormFields) -> Result<(), PageError> {
-    let offered = rights::options(&viewer.account, account.kind);
-    let chosen = rights::chosen(&viewer.account, account.kind, form)?;
+    let offered = rights::list_grantable_rights(&viewer.account, account.kind);
+    let chosen = rights::parse_chosen_rights(&viewer.account, account.kind, form)?;
 
     // The form offers sharing groups only for constituents.
     let membership = viewer.context().hub.membership();
@@ -162,7 +163,7 @@ async fn set_rights(viewer: &Viewer, account: &Account, form: &FormFields) -> Re
     chosen_groups.retain(|id| form.has("groups", *id));
 
     let change = move |account: &mut Account| {
-        for (name, flag) in rights::flags(account) {
+        for (name, flag) in rights::permission_flags_mut(account) {
             if offered.iter().any(|(right, _)| *right == name) {
                 *flag = chosen.contains(name);
             }
@@ -173,42 +174,42 @@ async fn set_rights(viewer: &Viewer, account: &Account, form: &FormFields) -> Re
 
     let accounts = viewer.context().accounts.clone();
     let id = account.id;
-    viewer.blocking(move || Ok(accounts.change(&id, change).map_err(ServiceError::from)?)).await?;
+    viewer.run_blocking_for_page(move || Ok(accounts.change(&id, change).map_err(ServiceError::from)?)).await?;
     tracing::info!(account = %id, uid = user_number(&viewer.account.id), "the rights of an account were changed");
     Ok(())
 }
 
 /// Appends the stored values to the submitted ones. A field shows its first value, so a rejected form keeps the user's input.
 fn with_stored_values(submitted: FormFields, account: &Account) -> FormFields {
-    let AssetLists { networks, domains, products } = AssetLists::of(account.assets.as_deref());
-    let mut form = submitted.with("networks", networks.join("\n")).with("domains", domains.join("\n"));
-    form = form.with("products", products.join("\n")).with("days", KEY_DAYS_DEFAULT.to_string());
-    form = form.with("email", account.email.clone().unwrap_or_default());
+    let AssetLists { networks, domains, products } = AssetLists::from_assets(account.assets.as_deref());
+    let mut form = submitted.with_value("networks", networks.join("\n")).with_value("domains", domains.join("\n"));
+    form = form.with_value("products", products.join("\n")).with_value("days", KEY_DAYS_DEFAULT.to_string());
+    form = form.with_value("email", account.email.clone().unwrap_or_default());
 
     let mut copy = account.clone();
-    for (right, is_held) in rights::flags(&mut copy) {
+    for (right, is_held) in rights::permission_flags_mut(&mut copy) {
         if *is_held {
-            form = form.with("rights", right);
+            form = form.with_value("rights", right);
         }
     }
 
     // Preselect read-only, so that a new key does not accidentally get more permissions than the old one.
     if !form.has("action", "key") && account.keys.last().is_some_and(|key| key.scope == KeyScope::Read) {
-        form = form.with("read_only", "yes");
+        form = form.with_value("read_only", "yes");
     }
-    account.groups.iter().fold(form, |form, group| form.with("groups", group.to_string()))
+    account.groups.iter().fold(form, |form, group| form.with_value("groups", group.to_string()))
 }
 
 /// Renders an account's page, with the controls that the viewer may use. `submitted` is the input of a rejected
 /// form.
-fn page(
+fn render_account(
     viewer: &Viewer,
     account: Arc<Account>,
     submitted: FormFields,
     is_saved: bool,
     previews: Vec<ProductPreview>,
 ) -> PageResult {
-    let page = viewer.page(navigation::ACCOUNTS, &account.name);
+    let page = viewer.new_page(navigation::ACCOUNTS, &account.name);
     let operator = &viewer.account;
     let is_person = account.kind == ClientKind::Person;
 
@@ -217,15 +218,15 @@ fn page(
         sector: account.organisation.sector.map(|sector| sector_name(sector.name())),
         user: if is_person { Some(user_number(&account.id)) } else { None },
         form: with_stored_values(submitted, &account),
-        obstacle: rights::obstacle(operator, &account),
+        obstacle: rights::find_refusal_reason(operator, &account),
         may_give_key: rights::may_give_key(operator, &account),
         may_disable: rights::may_disable(operator, &account),
-        rights: rights::options(operator, account.kind),
-        groups: if account.is_constituent() { groups(viewer) } else { Vec::new() },
+        rights: rights::list_grantable_rights(operator, account.kind),
+        groups: if account.is_constituent() { list_group_options(viewer) } else { Vec::new() },
         is_saved,
         previews,
         account,
         page,
     };
-    render_with(template.form.status(), &template)
+    render_with_status(template.form.status(), &template)
 }

@@ -9,14 +9,14 @@ use cresset_constituents::ProductPreview;
 use cresset_gateway::accounts::{Account, AccountAdmin, AccountError, Accounts, ImportOptions, ImportReport};
 use cresset_hub::access::AccountId;
 use cresset_ui::{
-    CSV, Form, FormFields, Page, PageError, PageResult, Upload, Viewer, file_response, render, render_with,
+    CSV, Form, FormFields, Page, PageError, PageResult, Upload, Viewer, file_response, render, render_with_status,
 };
 use zeroize::Zeroizing;
 
 use super::assets;
 use super::cache::OperatorCache;
-use super::present::{KEY_DAYS_DEFAULT, attempt, key_days};
-use super::rights::obstacle;
+use super::present::{KEY_DAYS_DEFAULT, parse_key_days, try_account_change};
+use super::rights::find_refusal_reason;
 use crate::navigation;
 use crate::operations::user_number;
 
@@ -49,79 +49,93 @@ struct DryRunPage {
     ticket: String,
 }
 
-pub(super) async fn show(State(pending): State<Arc<PendingImports>>, viewer: Viewer, query: FormFields) -> PageResult {
+pub(super) async fn show_form(
+    State(pending): State<Arc<PendingImports>>,
+    viewer: Viewer,
+    query: FormFields,
+) -> PageResult {
     viewer.require_operator()?;
     let count = |name: &str| query.text(name).parse::<u64>().ok();
-    let form = FormFields::default().with("days", KEY_DAYS_DEFAULT.to_string());
-    page(&pending, &viewer, form, count("created").zip(count("updated")))
+    let form = FormFields::default().with_value("days", KEY_DAYS_DEFAULT.to_string());
+    render_form(&pending, &viewer, form, count("created").zip(count("updated")))
 }
 
-pub(super) async fn submit(State(pending): State<Arc<PendingImports>>, viewer: Viewer, form: Form) -> PageResult {
+pub(super) async fn submit_form(State(pending): State<Arc<PendingImports>>, viewer: Viewer, form: Form) -> PageResult {
     let Form { fields, files } = form;
     viewer.require_operator()?;
     match fields.text("action") {
-        "import" => import(&pending, &viewer, fields).await,
+        "import" => confirm_import(&pending, &viewer, fields).await,
         "keys" => {
             let keys = pending.keys.take(&viewer.account.id, fields.text("ticket")).ok_or_else(|| {
                 PageError::bad_request("The keys were already downloaded, or the download expired after an hour.")
-                    .hint("Import the file again, with new keys for the accounts that exist.")
+                    .with_hint("Import the file again, with new keys for the accounts that exist.")
             })?;
             Ok(file_response("account-keys.csv", CSV, keys.as_str().to_owned()))
         }
-        _ => dry_run(&pending, &viewer, fields, files).await,
+        _ => show_dry_run(&pending, &viewer, fields, files).await,
     }
 }
 
 /// Shows what importing the uploaded file would change, and keeps the file until the operator confirms.
-async fn dry_run(pending: &PendingImports, viewer: &Viewer, mut form: FormFields, files: Vec<Upload>) -> PageResult {
+async fn show_dry_run(
+    pending: &PendingImports,
+    viewer: &Viewer,
+    mut form: FormFields,
+    files: Vec<Upload>,
+) -> PageResult {
     // These are the options of the real import, which are kept with the file. The check sets `dry_run` on a copy.
     let options = ImportOptions {
         dry_run: false,
-        days: key_days(&mut form),
+        days: parse_key_days(&mut form),
         read_only: form.has("read_only", "yes"),
         new_keys: form.has("new_keys", "yes"),
         ignore_columns: form.text("ignore_columns").to_owned(),
     };
     let file = files.into_iter().next().map(|file| file.bytes).unwrap_or_default();
     if file.is_empty() {
-        form.reject("file", "choose a CSV file that is not empty");
+        form.add_error("file", "choose a CSV file that is not empty");
     }
 
     let operator = viewer.account.clone();
     let accounts = viewer.context().accounts.clone();
     let check = move |admin: &AccountAdmin| -> Result<_, AccountError> {
-        let report = authorised_dry_run(admin, &accounts, &operator, &file, &options)?;
+        let report = authorise_import(admin, &accounts, &operator, &file, &options)?;
         Ok((report, file, options))
     };
-    let Some((mut report, file, options)) = attempt(viewer, &mut form, check).await? else {
-        return page(pending, viewer, form, None);
+    let Some((mut report, file, options)) = try_account_change(viewer, &mut form, check).await? else {
+        return render_form(pending, viewer, form, None);
     };
 
     report.accounts.truncate(LISTED_MAX);
-    let previews = assets::preview(viewer, std::mem::take(&mut report.products)).await?;
+    let previews = assets::preview_products(viewer, std::mem::take(&mut report.products)).await?;
     let ticket = pending.files.put(viewer.account.id, (file, options));
-    render(&DryRunPage { page: viewer.page(navigation::ACCOUNTS, "Dry run of the import"), report, previews, ticket })
+    render(&DryRunPage {
+        page: viewer.new_page(navigation::ACCOUNTS, "Dry run of the import"),
+        report,
+        previews,
+        ticket,
+    })
 }
 
 /// Imports the file of a confirmed dry run, and keeps the new API keys for one download.
-async fn import(pending: &Arc<PendingImports>, viewer: &Viewer, mut form: FormFields) -> PageResult {
+async fn confirm_import(pending: &Arc<PendingImports>, viewer: &Viewer, mut form: FormFields) -> PageResult {
     let operator = viewer.account.clone();
     let accounts = viewer.context().accounts.clone();
 
     // An operator has one slot for keys, so a second import would overwrite keys that cannot be shown again.
     if pending.keys.ticket(&operator.id).is_some() {
-        form.reject("", "Download the keys of your last import first.");
-        return page(pending, viewer, form, None);
+        form.add_error("", "Download the keys of your last import first.");
+        return render_form(pending, viewer, form, None);
     }
     let (file, options) = pending.files.take(&operator.id, form.text("ticket")).ok_or_else(|| {
-        PageError::bad_request("This dry run was already confirmed, or has expired.").hint("Check the file again.")
+        PageError::bad_request("This dry run was already confirmed, or has expired.").with_hint("Check the file again.")
     })?;
 
     let shared = pending.clone();
     // Store the keys from the blocking thread, which keeps running if the browser disconnects.
     let apply = move |admin: &AccountAdmin| -> Result<_, AccountError> {
         // Check again, because accounts may have changed since the dry run.
-        authorised_dry_run(admin, &accounts, &operator, &file, &options)?;
+        authorise_import(admin, &accounts, &operator, &file, &options)?;
         let mut report = admin.import(user_number(&operator.id), file, &options)?;
         if report.keys > 0 {
             shared.keys.put(operator.id, Zeroizing::new(report.take_keys()));
@@ -129,14 +143,14 @@ async fn import(pending: &Arc<PendingImports>, viewer: &Viewer, mut form: FormFi
         Ok(format!("/accounts/import?created={}&updated={}", report.created, report.updated))
     };
 
-    match attempt(viewer, &mut form, apply).await? {
+    match try_account_change(viewer, &mut form, apply).await? {
         Some(result_path) => Ok(Redirect::to(&result_path).into_response()),
-        None => page(pending, viewer, form, None),
+        None => render_form(pending, viewer, form, None),
     }
 }
 
 /// Does a dry run, and fails if the import would change an account that the operator may not manage.
-fn authorised_dry_run(
+fn authorise_import(
     admin: &AccountAdmin,
     accounts: &Accounts,
     operator: &Account,
@@ -150,7 +164,7 @@ fn authorised_dry_run(
     for row in &report.accounts {
         if let Some(id) = row.id.as_deref().and_then(AccountId::parse)
             && let Some(account) = index.get(&id)
-            && let Some(reason) = obstacle(operator, account)
+            && let Some(reason) = find_refusal_reason(operator, account)
         {
             return Err(AccountError::Invalid(format!("line {}: {reason}", row.line)));
         }
@@ -158,8 +172,8 @@ fn authorised_dry_run(
     Ok(report)
 }
 
-fn page(pending: &PendingImports, viewer: &Viewer, form: FormFields, done: Option<(u64, u64)>) -> PageResult {
-    let page = viewer.page(navigation::ACCOUNTS, "Import constituents");
+fn render_form(pending: &PendingImports, viewer: &Viewer, form: FormFields, done: Option<(u64, u64)>) -> PageResult {
+    let page = viewer.new_page(navigation::ACCOUNTS, "Import constituents");
     let keys = pending.keys.ticket(&viewer.account.id);
-    render_with(form.status(), &ImportPage { page, form, done, keys })
+    render_with_status(form.status(), &ImportPage { page, form, done, keys })
 }

@@ -5,7 +5,7 @@ use cresset_gateway::accounts::{AccountKind, AccountQuery};
 use cresset_hub::access::AccountId;
 use cresset_ui::{CSV, Form, FormFields, Page, PageResult, Viewer, file_response, render};
 
-use super::present::{AccountRow, KEY_WARN_DAYS, admin};
+use super::present::{AccountRow, KEY_WARN_DAYS, new_account_admin};
 use crate::navigation;
 
 const ACCOUNTS_PER_PAGE: usize = 50;
@@ -41,33 +41,33 @@ impl ListPage {
     }
 }
 
-pub(super) async fn show(viewer: Viewer) -> PageResult {
-    list(viewer, FormFields::default()).await
+pub(super) async fn show_accounts(viewer: Viewer) -> PageResult {
+    render_list(viewer, FormFields::default()).await
 }
 
-pub(super) async fn search(viewer: Viewer, Form { fields, .. }: Form) -> PageResult {
-    list(viewer, fields).await
+pub(super) async fn search_accounts(viewer: Viewer, Form { fields, .. }: Form) -> PageResult {
+    render_list(viewer, fields).await
 }
 
-pub(super) async fn export(viewer: Viewer, Form { fields, .. }: Form) -> PageResult {
+pub(super) async fn export_constituents(viewer: Viewer, Form { fields, .. }: Form) -> PageResult {
     viewer.require_operator()?;
-    let admin = admin(&viewer);
-    let table = viewer.blocking(move || Ok(admin.export(fields.optional("search")))).await?;
+    let admin = new_account_admin(&viewer);
+    let table = viewer.run_blocking_for_page(move || Ok(admin.export(fields.optional_text("search")))).await?;
     Ok(file_response("constituents.csv", CSV, table))
 }
 
 /// Renders one page of the accounts that match the form. Only operators see any accounts.
-async fn list(viewer: Viewer, form: FormFields) -> PageResult {
-    let page = viewer.page(navigation::ACCOUNTS, "Accounts");
+async fn render_list(viewer: Viewer, form: FormFields) -> PageResult {
+    let page = viewer.new_page(navigation::ACCOUNTS, "Accounts");
     let mut template = ListPage { page, form, filters: FILTERS, accounts: Vec::new(), offset: 0, total: 0 };
     if !viewer.may_act() {
         return render(&template);
     }
 
-    let admin = admin(&viewer);
+    let admin = new_account_admin(&viewer);
     let query = parse_query(&template.form);
     template.offset = query.offset;
-    let matches = viewer.blocking(move || Ok(admin.find(&query))).await?;
+    let matches = viewer.run_blocking_for_page(move || Ok(admin.find(&query))).await?;
 
     let index = viewer.context().accounts.snapshot();
     let now = template.page.now;
@@ -80,7 +80,7 @@ async fn list(viewer: Viewer, form: FormFields) -> PageResult {
 fn parse_query(form: &FormFields) -> AccountQuery {
     let filter = form.text("filter");
     AccountQuery {
-        search: form.optional("search"),
+        search: form.optional_text("search"),
         kind: serde_json::from_value::<AccountKind>(filter.into()).ok(),
         expiring_days: (filter == "expiring").then_some(KEY_WARN_DAYS),
         offset: form.text("offset").parse().unwrap_or(0),

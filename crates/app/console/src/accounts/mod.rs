@@ -18,11 +18,11 @@ use axum::routing::{get, post};
 
 pub(crate) fn routes() -> Router {
     Router::new()
-        .route("/accounts", get(list::show).post(list::search))
-        .route("/accounts/export", post(list::export))
-        .route("/accounts/new", get(add::show).post(add::submit))
-        .route("/accounts/import", get(import::show).post(import::submit))
-        .route("/accounts/{id}", get(detail::show).post(detail::act))
+        .route("/accounts", get(list::show_accounts).post(list::search_accounts))
+        .route("/accounts/export", post(list::export_constituents))
+        .route("/accounts/new", get(add::show_form).post(add::submit_form))
+        .route("/accounts/import", get(import::show_form).post(import::submit_form))
+        .route("/accounts/{id}", get(detail::show_account).post(detail::handle_action))
         .route("/connections/alert-role", post(detail::set_alert_role))
         .with_state(Arc::<import::PendingImports>::default())
 }

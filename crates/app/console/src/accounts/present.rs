@@ -88,12 +88,12 @@ fn format_rights(account: &Account) -> String {
     held.join(", ")
 }
 
-pub(super) fn admin(viewer: &Viewer) -> AccountAdmin {
+pub(super) fn new_account_admin(viewer: &Viewer) -> AccountAdmin {
     AccountAdmin::new(viewer.context().accounts.clone(), viewer.context().hub.clone())
 }
 
 /// Runs a change on a blocking thread. On invalid input, adds the error to the form and returns `None`.
-pub(super) async fn attempt<T: Send + 'static>(
+pub(super) async fn try_account_change<T: Send + 'static>(
     viewer: &Viewer,
     form: &mut FormFields,
     change: impl FnOnce(&AccountAdmin) -> Result<T, AccountError> + Send + 'static,
@@ -102,11 +102,11 @@ pub(super) async fn attempt<T: Send + 'static>(
         return Ok(None);
     }
 
-    let admin = admin(viewer);
-    match viewer.blocking(move || Ok(change(&admin))).await? {
+    let admin = new_account_admin(viewer);
+    match viewer.run_blocking_for_page(move || Ok(change(&admin))).await? {
         Ok(outcome) => Ok(Some(outcome)),
         Err(error @ (AccountError::Invalid(_) | AccountError::UnknownGroup(_))) => {
-            error.to_string().lines().for_each(|line| form.reject("", text::sentence(line.trim())));
+            error.to_string().lines().for_each(|line| form.add_error("", text::sentence(line.trim())));
             Ok(None)
         }
         Err(error) => Err(ServiceError::from(error).into()),
@@ -114,12 +114,13 @@ pub(super) async fn attempt<T: Send + 'static>(
 }
 
 /// The field `days`: the lifetime of a new key.
-pub(super) fn key_days(form: &mut FormFields) -> u64 {
-    form.parse("days", |days| days.parse::<u64>().map_err(|_| "enter a number of days")).unwrap_or(KEY_DAYS_DEFAULT)
+pub(super) fn parse_key_days(form: &mut FormFields) -> u64 {
+    form.parse_field("days", |days| days.parse::<u64>().map_err(|_| "enter a number of days"))
+        .unwrap_or(KEY_DAYS_DEFAULT)
 }
 
 /// The hub's sharing groups, by id and name.
-pub(super) fn groups(viewer: &Viewer) -> Vec<(String, String)> {
+pub(super) fn list_group_options(viewer: &Viewer) -> Vec<(String, String)> {
     let membership = viewer.context().hub.membership();
     membership.groups.values().map(|group| (group.id.to_string(), group.name.clone())).collect()
 }
@@ -127,6 +128,6 @@ pub(super) fn groups(viewer: &Viewer) -> Vec<(String, String)> {
 /// Renders a new API key. No other page ever shows the key.
 pub(super) fn show_key(viewer: &Viewer, changed: AccountList, is_person: bool) -> PageResult {
     let (account, key) = changed.accounts.into_iter().next().zip(changed.key).ok_or_else(PageError::not_found)?;
-    let page = viewer.page(navigation::ACCOUNTS, format!("API key of {}", account.name));
+    let page = viewer.new_page(navigation::ACCOUNTS, format!("API key of {}", account.name));
     render(&KeyPage { page, id: account.id, key, is_person })
 }

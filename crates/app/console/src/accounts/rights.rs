@@ -11,7 +11,7 @@ use cresset_ui::{FormFields, PageError};
 
 /// Returns why the operator cannot add, enable or change the account, if there is a reason. Staff see TLP:AMBER and every sharing
 /// group, so they may always grant access to both.
-pub(super) fn obstacle(operator: &Account, account: &Account) -> Option<&'static str> {
+pub(super) fn find_refusal_reason(operator: &Account, account: &Account) -> Option<&'static str> {
     if account.publishes {
         Some("An account that can publish can also approve releases, so it is managed only on the command line.")
     } else if account.officer {
@@ -29,7 +29,7 @@ pub(super) fn obstacle(operator: &Account, account: &Account) -> Option<&'static
 
 /// Whether the operator may create an API key for the account. Never for a person: the operator could impersonate that colleague.
 pub(super) fn may_give_key(operator: &Account, account: &Account) -> bool {
-    obstacle(operator, account).is_none() && account.kind != ClientKind::Person
+    find_refusal_reason(operator, account).is_none() && account.kind != ClientKind::Person
 }
 
 /// A compromised account must be disabled quickly, so an operator may disable any account except their own and auditors'.
@@ -38,7 +38,7 @@ pub(super) fn may_disable(operator: &Account, account: &Account) -> bool {
 }
 
 /// The permissions that the operator may grant to this kind of account, as `(form value, label)`.
-pub(super) fn options(operator: &Account, kind: ClientKind) -> Vec<(&'static str, &'static str)> {
+pub(super) fn list_grantable_rights(operator: &Account, kind: ClientKind) -> Vec<(&'static str, &'static str)> {
     let is_constituent = kind == ClientKind::Constituent;
     let all = [
         (is_constituent, ("need-to-know", "Need to know: reads TLP:AMBER")),
@@ -50,21 +50,21 @@ pub(super) fn options(operator: &Account, kind: ClientKind) -> Vec<(&'static str
 }
 
 /// Returns the permissions selected in the form. Fails if one of them was not offered.
-pub(super) fn chosen(
+pub(super) fn parse_chosen_rights(
     operator: &Account,
     kind: ClientKind,
     form: &FormFields,
 ) -> Result<BTreeSet<&'static str>, PageError> {
-    let offered = options(operator, kind);
+    let offered = list_grantable_rights(operator, kind);
     let find = |name: &String| {
         let right = offered.iter().map(|(right, _)| *right).find(|right| right == name);
         right.ok_or_else(|| PageError::forbidden(format!("You cannot grant `{name}` to this account.")))
     };
-    form.all("rights").iter().map(find).collect()
+    form.get_all("rights").iter().map(find).collect()
 }
 
-/// Maps each permission in [`options`] to its flag in the account.
-pub(super) fn flags(account: &mut Account) -> [(&'static str, &mut bool); 4] {
+/// Maps each permission in [`list_grantable_rights`] to its flag in the account.
+pub(super) fn permission_flags_mut(account: &mut Account) -> [(&'static str, &mut bool); 4] {
     [
         ("need-to-know", &mut account.need_to_know),
         ("cleared", &mut account.cleared),

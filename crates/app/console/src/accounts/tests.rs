@@ -49,7 +49,7 @@ async fn a_constituent_is_added_with_its_assets_and_then_changed() {
     let again = operator.post("/accounts/new", &form("198.51.100.0/24")).await;
     assert!(again.text().contains("of this name already"));
     let grid = || named(&hub, "<grid>").unwrap();
-    assert_eq!(AssetLists::of(grid().assets.as_deref()).networks, ["198.51.100.0/24"]);
+    assert_eq!(AssetLists::from_assets(grid().assets.as_deref()).networks, ["198.51.100.0/24"]);
     assert_eq!((grid().need_to_know, grid().email.as_deref()), (true, Some("soc@grid.example")));
     let path = format!("/accounts/{}", grid().id);
     let page = operator.get(&path).await.text();
@@ -60,7 +60,7 @@ async fn a_constituent_is_added_with_its_assets_and_then_changed() {
     assert_eq!(operator.post(&path, &[("action", "assets")]).await.status, StatusCode::UNPROCESSABLE_ENTITY);
     operator.post(&path, &[("action", "assets"), ("domains", "grid.example")]).await;
     let domains = vec!["grid.example".to_owned()];
-    assert_eq!(AssetLists::of(grid().assets.as_deref()), AssetLists { domains, ..AssetLists::default() });
+    assert_eq!(AssetLists::from_assets(grid().assets.as_deref()), AssetLists { domains, ..AssetLists::default() });
     operator.post(&path, &[("action", "rights"), ("rights", "contributes")]).await;
     assert_eq!((grid().need_to_know, grid().contributes), (false, true));
     assert_ne!(between(&operator.post(&path, &[("action", "key")]).await, r#"<pre id="key">"#, '<'), key);

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use askama::Template;
 use axum::extract::{Path, State};
 use cresset_alerts::{AlertAuthor, AlertEntry, AlertForm, AlertService, UpdateForm};
-use cresset_ui::{Form, FormFields, Page, PageError, PageResult, Viewer, object_id, render_with};
+use cresset_ui::{Form, FormFields, Page, PageError, PageResult, Viewer, parse_object_id, render_with_status};
 
-use super::forms::{self, Alerts, SelectOptions, finish, prose, reject, words};
+use super::forms::{self, Alerts, SelectOptions, add_form_error, read_text_area, respond_after_send, split_field};
 use super::present::ShowAlert;
 use crate::navigation;
 
@@ -28,79 +28,97 @@ struct UpdatePage {
     form: FormFields,
 }
 
-pub(super) async fn new(viewer: Viewer, query: FormFields) -> PageResult {
+pub(super) async fn show_new_alert_form(viewer: Viewer, query: FormFields) -> PageResult {
     viewer.require_operator()?;
     // Putting the alert's id in the form makes submission idempotent, so a double click sends one alert.
-    let form =
-        FormFields::default().with("id", uuid::Uuid::new_v4().to_string()).with("related", query.text("related"));
-    new_page(&viewer, form)
+    let form = FormFields::default()
+        .with_value("id", uuid::Uuid::new_v4().to_string())
+        .with_value("related", query.text("related"));
+    render_new_alert_form(&viewer, form)
 }
 
 /// Sends the alert that an operator has written. If it is refused, shows the form again with the reasons.
-pub(super) async fn send(State(alerts): Alerts, viewer: Viewer, Form { mut fields, .. }: Form) -> PageResult {
+pub(super) async fn send_alert(State(alerts): Alerts, viewer: Viewer, Form { mut fields, .. }: Form) -> PageResult {
     viewer.require_operator()?;
 
     let text = |name| fields.text(name).to_owned();
     let alert = AlertForm {
         id: text("id"),
         title: text("title"),
-        description: prose(&fields, "description"),
+        description: read_text_area(&fields, "description"),
         severity: text("severity"),
         kind: text("kind"),
         label: text("label"),
-        sectors: fields.all("sectors"),
-        countries: words(&fields, "countries"),
+        sectors: fields.get_all("sectors"),
+        countries: split_field(&fields, "countries"),
         aware_at: text("aware_at"),
         acknowledge_by: text("acknowledge_by"),
-        related: words(&fields, "related"),
+        related: split_field(&fields, "related"),
         exercise: fields.has("exercise", "yes"),
-        to: fields.all("to"),
-        groups: fields.all("groups"),
+        to: fields.get_all("to"),
+        groups: fields.get_all("groups"),
         sensor: None,
     };
 
-    let author = AlertAuthor::in_console(&viewer.account);
+    let author = AlertAuthor::from_console_account(&viewer.account);
     match alerts.send(&author, alert).await {
-        Ok(sent) => finish(&viewer, sent.clone(), format!("/alerts/{}", sent.id)),
+        Ok(sent) => respond_after_send(&viewer, sent.clone(), format!("/alerts/{}", sent.id)),
         Err(error) => {
-            reject(&mut fields, error)?;
-            new_page(&viewer, fields)
+            add_form_error(&mut fields, error)?;
+            render_new_alert_form(&viewer, fields)
         }
     }
 }
 
-pub(super) async fn edit(State(alerts): Alerts, viewer: Viewer, Path(id): Path<String>) -> PageResult {
-    let entry = own_entry(&alerts, &viewer, &id).await?;
-    let form = current_values(&entry);
-    update_page(&viewer, entry, form)
+pub(super) async fn show_update_form(State(alerts): Alerts, viewer: Viewer, Path(id): Path<String>) -> PageResult {
+    let entry = load_own_alert(&alerts, &viewer, &id).await?;
+    let form = prefill_update_form(&entry);
+    render_update_form(&viewer, entry, form)
 }
 
-pub(super) async fn update(State(alerts): Alerts, viewer: Viewer, Path(id): Path<String>, form: Form) -> PageResult {
+pub(super) async fn update_alert(
+    State(alerts): Alerts,
+    viewer: Viewer,
+    Path(id): Path<String>,
+    form: Form,
+) -> PageResult {
     let mut fields = form.fields;
-    let entry = own_entry(&alerts, &viewer, &id).await?;
+    let entry = load_own_alert(&alerts, &viewer, &id).await?;
     let update = UpdateForm {
-        note: prose(&fields, "note"),
+        note: read_text_area(&fields, "note"),
         title: fields.text("title").to_owned(),
-        description: prose(&fields, "description"),
+        description: read_text_area(&fields, "description"),
         severity: fields.text("severity").to_owned(),
-        sectors: fields.all("sectors"),
-        countries: words(&fields, "countries"),
-        related: words(&fields, "related"),
+        sectors: fields.get_all("sectors"),
+        countries: split_field(&fields, "countries"),
+        related: split_field(&fields, "related"),
         acknowledge_by: fields.text("acknowledge_by").to_owned(),
         ..UpdateForm::default()
     };
 
-    match alerts.update(&AlertAuthor::in_console(&viewer.account), object_id(&id)?, update).await {
-        Ok(sent) => finish(&viewer, sent, entry.path()),
-        Err(error) => reject(&mut fields, error).and_then(|()| update_page(&viewer, entry, fields)),
+    match alerts.update(&AlertAuthor::from_console_account(&viewer.account), parse_object_id(&id)?, update).await {
+        Ok(sent) => respond_after_send(&viewer, sent, entry.path()),
+        Err(error) => add_form_error(&mut fields, error).and_then(|()| render_update_form(&viewer, entry, fields)),
     }
 }
 
-pub(super) async fn clear(State(alerts): Alerts, viewer: Viewer, Path(id): Path<String>, form: Form) -> PageResult {
+pub(super) async fn send_all_clear(
+    State(alerts): Alerts,
+    viewer: Viewer,
+    Path(id): Path<String>,
+    form: Form,
+) -> PageResult {
     let fields = form.fields;
-    let entry = own_entry(&alerts, &viewer, &id).await?;
-    match alerts.clear(&AlertAuthor::in_console(&viewer.account), object_id(&id)?, prose(&fields, "reason")).await {
-        Ok(sent) => finish(&viewer, sent, entry.path()),
+    let entry = load_own_alert(&alerts, &viewer, &id).await?;
+    match alerts
+        .send_all_clear(
+            &AlertAuthor::from_console_account(&viewer.account),
+            parse_object_id(&id)?,
+            read_text_area(&fields, "reason"),
+        )
+        .await
+    {
+        Ok(sent) => respond_after_send(&viewer, sent, entry.path()),
         Err(mut error) => {
             // The service calls the field `note`, and this form calls it `reason`.
             if let cresset_alerts::AlertError::Invalid(invalid) = &mut error {
@@ -108,39 +126,45 @@ pub(super) async fn clear(State(alerts): Alerts, viewer: Viewer, Path(id): Path<
                     fault.field = "reason".into();
                 }
             }
-            let mut form = current_values(&entry).with("reason", fields.raw("reason"));
-            reject(&mut form, error)?;
-            update_page(&viewer, entry, form)
+            let mut form = prefill_update_form(&entry).with_value("reason", fields.raw("reason"));
+            add_form_error(&mut form, error)?;
+            render_update_form(&viewer, entry, form)
         }
     }
 }
 
-async fn own_entry(alerts: &Arc<AlertService>, viewer: &Viewer, id: &str) -> Result<AlertEntry, PageError> {
+async fn load_own_alert(alerts: &Arc<AlertService>, viewer: &Viewer, id: &str) -> Result<AlertEntry, PageError> {
     viewer.require_operator()?;
-    let id = object_id(id)?;
+    let id = parse_object_id(id)?;
     let alerts = alerts.clone();
     let entry =
-        viewer.read(move |reader| alerts.entry(&reader.with_red(), &id)?.ok_or_else(PageError::not_found)).await?;
+        viewer.read(move |reader| alerts.find_entry(&reader.with_red(), &id)?.ok_or_else(PageError::not_found)).await?;
     if entry.own { Ok(entry) } else { Err(PageError::forbidden("Only the hub that sent an alert can change it.")) }
 }
 
 /// Prefills the update form. For TLP:RED the fields stay empty, and an empty field keeps its current value.
-fn current_values(entry: &AlertEntry) -> FormFields {
+fn prefill_update_form(entry: &AlertEntry) -> FormFields {
     let Some(alert) = &entry.alert else { return FormFields::default() };
     let form = FormFields::default()
-        .with("title", &alert.title)
-        .with("description", &alert.description)
-        .with("severity", alert.severity.name())
-        .with("countries", alert.countries.join(", "));
-    alert.sectors.iter().fold(form, |form, sector| form.with("sectors", sector))
+        .with_value("title", &alert.title)
+        .with_value("description", &alert.description)
+        .with_value("severity", alert.severity.name())
+        .with_value("countries", alert.countries.join(", "));
+    alert.sectors.iter().fold(form, |form, sector| form.with_value("sectors", sector))
 }
 
-fn new_page(viewer: &Viewer, form: FormFields) -> PageResult {
-    let page = viewer.page(navigation::ALERTS, "Send an alert");
+fn render_new_alert_form(viewer: &Viewer, form: FormFields) -> PageResult {
+    let page = viewer.new_page(navigation::ALERTS, "Send an alert");
     let hub = &viewer.context().hub;
-    render_with(form.status(), &NewAlertPage { page, form, hubs: forms::hubs(hub), groups: forms::groups(hub) })
+    render_with_status(
+        form.status(),
+        &NewAlertPage { page, form, hubs: forms::list_hub_options(hub), groups: forms::list_group_options(hub) },
+    )
 }
 
-fn update_page(viewer: &Viewer, entry: AlertEntry, form: FormFields) -> PageResult {
-    render_with(form.status(), &UpdatePage { page: viewer.page(navigation::ALERTS, "Update an alert"), entry, form })
+fn render_update_form(viewer: &Viewer, entry: AlertEntry, form: FormFields) -> PageResult {
+    render_with_status(
+        form.status(),
+        &UpdatePage { page: viewer.new_page(navigation::ALERTS, "Update an alert"), entry, form },
+    )
 }

@@ -7,9 +7,9 @@ use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Redirect};
 use cresset_alerts::{AlertAuthor, AlertDetail, AlertEntry, AlertService, SensorReport};
 use cresset_attachments::pages::AttachmentRow;
-use cresset_ui::{EuropeMap, Form, Page, PageError, PageResult, Viewer, object_id, render, text};
+use cresset_ui::{EuropeMap, Form, Page, PageError, PageResult, Viewer, parse_object_id, render, text};
 
-use super::forms::{Alerts, page_error};
+use super::forms::{Alerts, to_page_error};
 use super::present::{self, ShowAlert, ShowMessage};
 use crate::attachments::{self, AttachmentsExtension};
 use crate::navigation;
@@ -29,65 +29,73 @@ struct DetailPage {
     attached: Vec<AttachmentRow>,
 }
 
-pub(super) async fn show(
+pub(super) async fn show_alert(
     State(alerts): Alerts,
     files: AttachmentsExtension,
     viewer: Viewer,
     Path(id): Path<String>,
 ) -> PageResult {
-    let id = object_id(&id)?;
+    let id = parse_object_id(&id)?;
     let service = alerts.clone();
-    let entry =
-        viewer.read(move |reader| service.entry(&reader.with_red(), &id)?.ok_or_else(PageError::not_found)).await?;
+    let entry = viewer
+        .read(move |reader| service.find_entry(&reader.with_red(), &id)?.ok_or_else(PageError::not_found))
+        .await?;
     if entry.alert.is_none() {
-        let page = viewer.page(navigation::ALERTS, entry.title());
+        let page = viewer.new_page(navigation::ALERTS, entry.title());
         return render(&DetailPage { page, entry, detail: None, map: None, related: Vec::new(), attached: Vec::new() });
     }
-    opened(alerts, files, &viewer, &entry.id).await
+    render_opened_alert(alerts, files, &viewer, &entry.id).await
 }
 
 /// Shows a TLP:RED alert. The read is logged, so it requires a CSRF-protected form.
-pub(super) async fn open(
+pub(super) async fn open_red_alert(
     State(alerts): Alerts,
     files: AttachmentsExtension,
     viewer: Viewer,
     Path(id): Path<String>,
     _: Form,
 ) -> PageResult {
-    opened(alerts, files, &viewer, &id).await
+    render_opened_alert(alerts, files, &viewer, &id).await
 }
 
-pub(super) async fn acknowledge(
+pub(super) async fn acknowledge_alert(
     State(alerts): Alerts,
     viewer: Viewer,
     Path(id): Path<String>,
     Form { fields, .. }: Form,
 ) -> PageResult {
     viewer.require_operator()?;
-    let entry =
-        alerts.acknowledge(&AlertAuthor::in_console(&viewer.account), object_id(&id)?).await.map_err(page_error)?;
+    let entry = alerts
+        .acknowledge(&AlertAuthor::from_console_account(&viewer.account), parse_object_id(&id)?)
+        .await
+        .map_err(to_page_error)?;
     let next = if fields.has("from", "inbox") { "/inbox".to_owned() } else { entry.path() };
     Ok(Redirect::to(&next).into_response())
 }
 
-async fn opened(alerts: Arc<AlertService>, files: AttachmentsExtension, viewer: &Viewer, id: &str) -> PageResult {
-    let id = object_id(id)?;
-    let mut page = viewer.page(navigation::ALERTS, "");
+async fn render_opened_alert(
+    alerts: Arc<AlertService>,
+    files: AttachmentsExtension,
+    viewer: &Viewer,
+    id: &str,
+) -> PageResult {
+    let id = parse_object_id(id)?;
+    let mut page = viewer.new_page(navigation::ALERTS, "");
 
     let reading = viewer.read(move |reader| {
-        let detail = alerts.show(&reader.with_red(), &id)?.ok_or_else(PageError::not_found)?;
+        let detail = alerts.read_detail(&reader.with_red(), &id)?.ok_or_else(PageError::not_found)?;
         let ids = detail.entry.alert.iter().flat_map(|alert| &alert.related);
         let mut related = Vec::new();
         for related_id in ids {
-            related.extend(present::reference(reader, related_id)?);
+            related.extend(present::resolve_reference(reader, related_id)?);
         }
-        let attached = attachments::about(&files, reader, &detail.entry.id, ATTACHED_MAX)?;
+        let attached = attachments::list_attachments_about(&files, reader, &detail.entry.id, ATTACHED_MAX)?;
         Ok((detail, related, attached))
     });
     let (detail, related, attached) = reading.await?;
 
     let mut map = EuropeMap::new("Map of Europe with the reported position");
-    let map = present::draw_sensor(&mut map, &detail.entry).then(|| map.zoomed());
+    let map = present::draw_sensor(&mut map, &detail.entry).then(|| map.zoom_to_last_point());
     detail.entry.title().clone_into(&mut page.title);
     render(&DetailPage { page, entry: detail.entry.clone(), detail: Some(detail), map, related, attached })
 }

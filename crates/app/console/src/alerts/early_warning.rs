@@ -5,9 +5,9 @@ use std::sync::Arc;
 use askama::Template;
 use axum::extract::{Path, State};
 use cresset_alerts::{AlertAuthor, AlertService, EarlyWarningDraft, EarlyWarningForm};
-use cresset_ui::{Form, FormFields, Page, PageResult, Viewer, object_id, render_with, text};
+use cresset_ui::{Form, FormFields, Page, PageResult, Viewer, parse_object_id, render_with_status, text};
 
-use super::forms::{Alerts, finish, page_error, prose, reject};
+use super::forms::{Alerts, add_form_error, read_text_area, respond_after_send, to_page_error};
 use crate::navigation;
 
 #[derive(Template)]
@@ -19,38 +19,49 @@ struct DraftPage {
     form: FormFields,
 }
 
-pub(super) async fn prepare(State(alerts): Alerts, viewer: Viewer, Path(id): Path<String>) -> PageResult {
+pub(super) async fn show_draft(State(alerts): Alerts, viewer: Viewer, Path(id): Path<String>) -> PageResult {
     viewer.require_operator()?;
-    draft_page(&alerts, &viewer, id, None).await
+    render_draft(&alerts, &viewer, id, None).await
 }
 
-pub(super) async fn send(State(alerts): Alerts, viewer: Viewer, Path(id): Path<String>, form: Form) -> PageResult {
+pub(super) async fn send_early_warning(
+    State(alerts): Alerts,
+    viewer: Viewer,
+    Path(id): Path<String>,
+    form: Form,
+) -> PageResult {
     let mut fields = form.fields;
     viewer.require_operator()?;
-    let description = prose(&fields, "description");
-    let note = prose(&fields, "note");
+    let description = read_text_area(&fields, "description");
+    let note = read_text_area(&fields, "note");
     let warning = EarlyWarningForm { title: fields.text("title").to_owned(), description, note };
-    match alerts.send_early_warning(&AlertAuthor::in_console(&viewer.account), object_id(&id)?, warning).await {
-        Ok(sent) => finish(&viewer, sent.clone(), format!("/alerts/{}", sent.id)),
+    match alerts
+        .send_early_warning(&AlertAuthor::from_console_account(&viewer.account), parse_object_id(&id)?, warning)
+        .await
+    {
+        Ok(sent) => respond_after_send(&viewer, sent.clone(), format!("/alerts/{}", sent.id)),
         Err(error) => {
-            reject(&mut fields, error)?;
-            draft_page(&alerts, &viewer, id, Some(fields)).await
+            add_form_error(&mut fields, error)?;
+            render_draft(&alerts, &viewer, id, Some(fields)).await
         }
     }
 }
 
-async fn draft_page(
+async fn render_draft(
     alerts: &Arc<AlertService>,
     viewer: &Viewer,
     alert: String,
     submitted: Option<FormFields>,
 ) -> PageResult {
-    let author = AlertAuthor::in_console(&viewer.account);
-    let id = object_id(&alert)?;
-    let draft = alerts.prepare_early_warning(&author, id, EarlyWarningForm::default()).await.map_err(page_error)?;
-    let prepared =
-        || FormFields::default().with("title", &draft.warning.title).with("description", &draft.warning.description);
+    let author = AlertAuthor::from_console_account(&viewer.account);
+    let id = parse_object_id(&alert)?;
+    let draft = alerts.prepare_early_warning(&author, id, EarlyWarningForm::default()).await.map_err(to_page_error)?;
+    let prepared = || {
+        FormFields::default()
+            .with_value("title", &draft.warning.title)
+            .with_value("description", &draft.warning.description)
+    };
     let form = submitted.unwrap_or_else(prepared);
-    let page = viewer.page(navigation::ALERTS, "Early warning");
-    render_with(form.status(), &DraftPage { page, alert, draft, form })
+    let page = viewer.new_page(navigation::ALERTS, "Early warning");
+    render_with_status(form.status(), &DraftPage { page, alert, draft, form })
 }

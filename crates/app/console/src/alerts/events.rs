@@ -35,10 +35,10 @@ struct AlertCountWatcher {
     viewer: Viewer,
     since: u64,
     changes: watch::Receiver<()>,
-    told: Option<AlertCountEvent>,
+    last_sent: Option<AlertCountEvent>,
 }
 
-pub(super) async fn stream(
+pub(super) async fn stream_alert_counts(
     State((alerts, closing)): State<(Arc<AlertService>, CancellationToken)>,
     viewer: Viewer,
     query: FormFields,
@@ -46,9 +46,9 @@ pub(super) async fn stream(
     let since = query.text("since").parse().unwrap_or_else(|_| viewer.context().hub.now().0);
     let mut changes = alerts.subscribe();
     changes.mark_changed();
-    let watcher = AlertCountWatcher { alerts, viewer, since, changes, told: None };
+    let watcher = AlertCountWatcher { alerts, viewer, since, changes, last_sent: None };
     let events = futures::stream::unfold((watcher, closing), |(mut watcher, closing)| async move {
-        let notice = closing.run_until_cancelled(watcher.next()).await??;
+        let notice = closing.run_until_cancelled(watcher.wait_for_change()).await??;
         let event = Event::default().event("alerts").retry(RETRY).json_data(notice).ok()?;
         Some((Ok::<_, Infallible>(event), (watcher, closing)))
     });
@@ -58,35 +58,35 @@ pub(super) async fn stream(
 
 impl AlertCountWatcher {
     /// Waits until the counts change, so that an alert hidden from the viewer sends no event. `None` ends the stream.
-    async fn next(&mut self) -> Option<AlertCountEvent> {
+    async fn wait_for_change(&mut self) -> Option<AlertCountEvent> {
         loop {
             let changed = tokio::time::timeout(SESSION_CHECK, self.changes.changed()).await;
 
             // The stream ends with the session.
-            self.viewer = self.viewer.refreshed().await.ok()??;
+            self.viewer = self.viewer.reload().await.ok()??;
             let Ok(changed) = changed else { continue };
             changed.ok()?;
 
-            let notice = self.count().await.ok()?;
-            if self.told.replace(notice.clone()).as_ref() != Some(&notice) {
+            let notice = self.count_alerts().await.ok()?;
+            if self.last_sent.replace(notice.clone()).as_ref() != Some(&notice) {
                 return Some(notice);
             }
             tokio::time::sleep(GATHER_PAUSE).await;
         }
     }
 
-    async fn count(&self) -> Result<AlertCountEvent, PageError> {
-        let author = AlertAuthor::in_console(&self.viewer.account);
+    async fn count_alerts(&self) -> Result<AlertCountEvent, PageError> {
+        let author = AlertAuthor::from_console_account(&self.viewer.account);
         let since = self.since;
         // Skip the semaphore that limits concurrent reads, so that an alert does not wait behind exports.
-        let counting = self.alerts.blocking(move |alerts| {
+        let counting = self.alerts.run_blocking_with_service(move |alerts| {
             let reader = &alerts.reader(&author);
             let recent = AlertFilter { open: false, since: Some(since), limit: COUNTED_MAX };
             // An alert is no longer new if it was acknowledged after its latest version arrived.
             let is_new = |entry: &&AlertEntry| !entry.own && entry.acknowledged.is_none_or(|at| at < entry.stored);
             let new_alerts = alerts.list(reader, &recent)?.iter().filter(is_new).count();
-            let new_messages = alerts.messages(reader, &recent)?.iter().filter(|message| !message.own).count();
-            let escalations = alerts.escalations(reader)?;
+            let new_messages = alerts.list_messages(reader, &recent)?.iter().filter(|message| !message.own).count();
+            let escalations = alerts.list_escalations(reader)?;
             let overdue = escalations.iter().filter(|late| late.entry.acknowledge_by >= Some(since)).count();
             Ok::<_, PageError>((new_alerts + new_messages, overdue))
         });

@@ -30,8 +30,8 @@ struct AlertSentPage {
 }
 
 /// Redirects to `next`, or first shows the warnings if there are any.
-pub(super) fn finish(viewer: &Viewer, mut sent: AlertSendResult, next: String) -> PageResult {
-    sent.warnings = [queued::describe(&sent.queued), sent.warnings].concat();
+pub(super) fn respond_after_send(viewer: &Viewer, mut sent: AlertSendResult, next: String) -> PageResult {
+    sent.warnings = [queued::describe_recipients(&sent.queued), sent.warnings].concat();
     if sent.warnings.is_empty() {
         return Ok(Redirect::to(&next).into_response());
     }
@@ -40,23 +40,25 @@ pub(super) fn finish(viewer: &Viewer, mut sent: AlertSendResult, next: String) -
         all if all == sent.recipients.len() => "Queued",
         _ => "Partly sent",
     };
-    render(&AlertSentPage { page: viewer.page(navigation::ALERTS, title), sent, next })
+    render(&AlertSentPage { page: viewer.new_page(navigation::ALERTS, title), sent, next })
 }
 
 /// Adds an error to the form, so that the form can be shown again with the user's input.
-pub(crate) fn reject(form: &mut FormFields, error: AlertError) -> Result<(), PageError> {
+pub(crate) fn add_form_error(form: &mut FormFields, error: AlertError) -> Result<(), PageError> {
     match error {
-        AlertError::Invalid(invalid) => invalid.0.into_iter().for_each(|fault| form.reject(&fault.field, fault.reason)),
+        AlertError::Invalid(invalid) => {
+            invalid.0.into_iter().for_each(|fault| form.add_error(&fault.field, fault.reason))
+        }
         AlertError::Service(error) if error.kind != ErrorKind::NotFound => {
             let PageError { message, hint, .. } = error.into();
-            form.reject("", text::sentence(message) + &hint.map(|hint| format!(" ({hint})")).unwrap_or_default());
+            form.add_error("", text::sentence(message) + &hint.map(|hint| format!(" ({hint})")).unwrap_or_default());
         }
-        other => return Err(page_error(other)),
+        other => return Err(to_page_error(other)),
     }
     Ok(())
 }
 
-pub(super) fn page_error(error: AlertError) -> PageError {
+pub(super) fn to_page_error(error: AlertError) -> PageError {
     match error {
         AlertError::Invalid(invalid) => PageError::bad_request(invalid.to_string()),
         AlertError::Forbidden(reason) => PageError::forbidden(reason),
@@ -66,13 +68,13 @@ pub(super) fn page_error(error: AlertError) -> PageError {
 }
 
 /// Splits a field at commas, semicolons and whitespace.
-pub(super) fn words(form: &FormFields, name: &str) -> Vec<String> {
+pub(super) fn split_field(form: &FormFields, name: &str) -> Vec<String> {
     let separators = [',', ';', ' ', '\n', '\r', '\t'];
     form.text(name).split(separators).filter(|word| !word.is_empty()).map(str::to_owned).collect()
 }
 
 /// Returns a text area's content, with CR LF normalised to LF.
-pub(crate) fn prose(form: &FormFields, name: &str) -> String {
+pub(crate) fn read_text_area(form: &FormFields, name: &str) -> String {
     form.text(name).replace("\r\n", "\n")
 }
 
@@ -108,10 +110,13 @@ pub(super) fn deadline_options(default: &str) -> SelectOptions {
     periods.into_iter().map(|(value, text)| (value.to_owned(), text.to_owned())).collect()
 }
 
-pub(crate) fn hubs(hub: &HubInfo) -> SelectOptions {
-    crate::hubs::options(hub, hub.membership().roster.hubs().iter().filter(|other| other.status.in_standing()))
+pub(crate) fn list_hub_options(hub: &HubInfo) -> SelectOptions {
+    crate::hubs::list_recipient_options(
+        hub,
+        hub.membership().roster.hubs().iter().filter(|other| other.status.in_standing()),
+    )
 }
 
-pub(super) fn groups(hub: &HubInfo) -> SelectOptions {
+pub(super) fn list_group_options(hub: &HubInfo) -> SelectOptions {
     hub.membership().groups.values().map(|group| (group.name.clone(), group.name.clone())).collect()
 }

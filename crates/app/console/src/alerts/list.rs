@@ -20,8 +20,8 @@ struct ListPage {
     is_cut: bool,
 }
 
-pub(super) async fn show(State(alerts): Alerts, viewer: Viewer, query: FormFields) -> PageResult {
-    let page = viewer.page(navigation::ALERTS, "Alerts");
+pub(super) async fn show_alerts(State(alerts): Alerts, viewer: Viewer, query: FormFields) -> PageResult {
+    let page = viewer.new_page(navigation::ALERTS, "Alerts");
     let open = !query.has("show", "all");
     let filter = AlertFilter { open, since: None, limit: ROWS_MAX + 1 };
     let mut entries = viewer.read(move |reader| Ok(alerts.list(&reader.with_red(), &filter)?)).await?;

@@ -20,18 +20,18 @@ use tokio_util::sync::CancellationToken;
 
 /// Cancelling `closing` ends the event streams.
 pub(crate) fn routes(alerts: Arc<AlertService>, closing: CancellationToken) -> Router {
-    let events = Router::new().route("/events", get(events::stream)).with_state((alerts.clone(), closing));
+    let events = Router::new().route("/events", get(events::stream_alert_counts)).with_state((alerts.clone(), closing));
     Router::new()
-        .route("/alerts", get(list::show))
-        .route("/alerts/new", get(compose::new).post(compose::send))
-        .route("/alerts/requests", get(requests::list))
-        .route("/alerts/requests/new", get(requests::new).post(requests::send))
-        .route("/alerts/requests/{id}", get(requests::thread).post(requests::answer))
-        .route("/alerts/{id}", get(detail::show).post(detail::open))
-        .route("/alerts/{id}/acknowledge", post(detail::acknowledge))
-        .route("/alerts/{id}/update", get(compose::edit).post(compose::update))
-        .route("/alerts/{id}/clear", post(compose::clear))
-        .route("/alerts/{id}/early-warning", get(early_warning::prepare).post(early_warning::send))
+        .route("/alerts", get(list::show_alerts))
+        .route("/alerts/new", get(compose::show_new_alert_form).post(compose::send_alert))
+        .route("/alerts/requests", get(requests::show_requests))
+        .route("/alerts/requests/new", get(requests::show_request_form).post(requests::send_request))
+        .route("/alerts/requests/{id}", get(requests::show_thread).post(requests::send_answer))
+        .route("/alerts/{id}", get(detail::show_alert).post(detail::open_red_alert))
+        .route("/alerts/{id}/acknowledge", post(detail::acknowledge_alert))
+        .route("/alerts/{id}/update", get(compose::show_update_form).post(compose::update_alert))
+        .route("/alerts/{id}/clear", post(compose::send_all_clear))
+        .route("/alerts/{id}/early-warning", get(early_warning::show_draft).post(early_warning::send_early_warning))
         .with_state(alerts)
         .merge(events)
 }

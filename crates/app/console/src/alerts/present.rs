@@ -1,7 +1,7 @@
 //! Formats alerts and messages for display in lists.
 
 use cresset_alerts::{AlertEntry, AlertKind, MessageEntry, MessageKind, Severity};
-use cresset_api::output::abridged;
+use cresset_api::output::join_abridged;
 use cresset_gateway::GatewayContext;
 use cresset_hub::access::Reader;
 use cresset_hub::error::ServiceError;
@@ -57,7 +57,7 @@ impl ShowAlert for AlertEntry {
         let mut parts = vec![self.from.country_name()];
         if let Some(alert) = &self.alert {
             parts.push(kind_name(alert.kind));
-            parts.extend((!alert.sectors.is_empty()).then(|| abridged(alert.sectors.iter().map(sector_name), 3)));
+            parts.extend((!alert.sectors.is_empty()).then(|| join_abridged(alert.sectors.iter().map(sector_name), 3)));
         }
         parts.join(" · ")
     }
@@ -121,9 +121,9 @@ pub(crate) fn kind_name(kind: AlertKind) -> String {
 }
 
 /// Returns the URL path and title of a referenced object; `None` if it is absent or hidden. Never reads a TLP:RED title.
-pub(crate) fn reference(reader: &Reader<'_>, id: &str) -> Result<Option<(String, String)>, StoreError> {
+pub(crate) fn resolve_reference(reader: &Reader<'_>, id: &str) -> Result<Option<(String, String)>, StoreError> {
     let Ok(uuid) = ObjectUuid::parse_hyphenated(id) else { return Ok(None) };
-    let Some(handle) = reader.current(&uuid)? else { return Ok(None) };
+    let Some(handle) = reader.current_handle(&uuid)? else { return Ok(None) };
     let Some(grant) = reader.with_red().visibility(&handle)?.grant() else { return Ok(None) };
     let section = if handle.media_type() == Some(ALERT_MEDIA_TYPE) { "alerts" } else { "objects" };
     let is_red = grant.strictest_tlp() == Tlp::Red;
@@ -133,13 +133,13 @@ pub(crate) fn reference(reader: &Reader<'_>, id: &str) -> Result<Option<(String,
 
 /// After private matching, another hub may send a request that discloses the matched value. Finds this hub's objects that contain
 /// that value; `None` for any other message.
-pub(crate) fn holding(
+pub(crate) fn find_local_matches(
     context: &GatewayContext,
     reader: &Reader<'_>,
     message: &MessageEntry,
 ) -> Result<Option<LocalMatches>, ServiceError> {
     let Some(Ok(uuid)) = message.about.as_deref().map(ObjectUuid::parse_hyphenated) else { return Ok(None) };
-    cresset_matching::holding(&context.access, context.hub.id(), reader, &uuid)
+    cresset_matching::find_local_matches(&context.access, context.hub.id(), reader, &uuid)
 }
 
 /// Draws a sensor's reported geometry. Returns `false` if there is none or it is outside the map.
@@ -147,5 +147,5 @@ pub(crate) fn draw_sensor(map: &mut EuropeMap, entry: &AlertEntry) -> bool {
     let sensor = entry.alert.as_ref().and_then(|alert| alert.sensor.as_ref());
     let Some(geometry) = sensor.and_then(|sensor| sensor.geometry.as_ref()) else { return false };
     let (tone, prefix) = if entry.exercise { (StatusTone::Info, "Exercise: ") } else { (entry.tone(), "") };
-    map.geometry(geometry, tone, &format!("{prefix}{}", entry.title()))
+    map.draw_geometry(geometry, tone, &format!("{prefix}{}", entry.title()))
 }

@@ -6,9 +6,9 @@ use askama::Template;
 use axum::extract::{Path, State};
 use cresset_alerts::{AlertAuthor, AlertFilter, AlertService, MessageEntry, MessageForm, MessageKind};
 use cresset_matching::LocalMatches;
-use cresset_ui::{Form, FormFields, Page, PageError, PageResult, Viewer, object_id, render, render_with};
+use cresset_ui::{Form, FormFields, Page, PageError, PageResult, Viewer, parse_object_id, render, render_with_status};
 
-use super::forms::{self, Alerts, SelectOptions, finish, prose, reject};
+use super::forms::{self, Alerts, SelectOptions, add_form_error, read_text_area, respond_after_send};
 use super::present::{self, ShowMessage};
 use crate::navigation;
 
@@ -42,25 +42,25 @@ struct ThreadPage {
     form: FormFields,
 }
 
-pub(super) async fn list(State(alerts): Alerts, viewer: Viewer) -> PageResult {
-    let page = viewer.page(navigation::ALERTS, "Alerts");
+pub(super) async fn show_requests(State(alerts): Alerts, viewer: Viewer) -> PageResult {
+    let page = viewer.new_page(navigation::ALERTS, "Alerts");
     let filter = AlertFilter { limit: ROWS_MAX, ..AlertFilter::default() };
     render(&ListPage {
         page,
-        messages: viewer.read(move |reader| Ok(alerts.messages(&reader.with_red(), &filter)?)).await?,
+        messages: viewer.read(move |reader| Ok(alerts.list_messages(&reader.with_red(), &filter)?)).await?,
     })
 }
 
 /// Shows the form, prefilled from the query parameters `about`, `unit` and `kind`.
-pub(super) async fn new(viewer: Viewer, query: FormFields) -> PageResult {
+pub(super) async fn show_request_form(viewer: Viewer, query: FormFields) -> PageResult {
     viewer.require_operator()?;
     let kind =
         if query.has("kind", MessageKind::FalsePositive) { MessageKind::FalsePositive } else { MessageKind::Request };
-    let form = FormFields::default().with("about", query.text("about")).with("unit", query.text("unit"));
-    ask_page(&viewer, form.with("kind", kind.name()))
+    let form = FormFields::default().with_value("about", query.text("about")).with_value("unit", query.text("unit"));
+    render_request_form(&viewer, form.with_value("kind", kind.name()))
 }
 
-pub(super) async fn send(State(alerts): Alerts, viewer: Viewer, Form { mut fields, .. }: Form) -> PageResult {
+pub(super) async fn send_request(State(alerts): Alerts, viewer: Viewer, Form { mut fields, .. }: Form) -> PageResult {
     viewer.require_operator()?;
     let [kind, about, unit, label] = ["kind", "about", "unit", "label"].map(|name| fields.text(name).to_owned());
     let message = MessageForm {
@@ -68,67 +68,72 @@ pub(super) async fn send(State(alerts): Alerts, viewer: Viewer, Form { mut field
         about,
         unit,
         label,
-        text: prose(&fields, "text"),
-        to: fields.all("to"),
+        text: read_text_area(&fields, "text"),
+        to: fields.get_all("to"),
         all_holders: false,
     };
 
-    match alerts.send_message(&AlertAuthor::in_console(&viewer.account), message).await {
-        Ok(sent) => finish(&viewer, sent.clone(), format!("/alerts/requests/{}", sent.id)),
-        Err(error) => reject(&mut fields, error).and_then(|()| ask_page(&viewer, fields)),
+    match alerts.send_message(&AlertAuthor::from_console_account(&viewer.account), message).await {
+        Ok(sent) => respond_after_send(&viewer, sent.clone(), format!("/alerts/requests/{}", sent.id)),
+        Err(error) => add_form_error(&mut fields, error).and_then(|()| render_request_form(&viewer, fields)),
     }
 }
 
-pub(super) async fn thread(State(alerts): Alerts, viewer: Viewer, Path(id): Path<String>) -> PageResult {
-    thread_page(alerts, &viewer, &id, FormFields::default()).await
+pub(super) async fn show_thread(State(alerts): Alerts, viewer: Viewer, Path(id): Path<String>) -> PageResult {
+    render_thread(alerts, &viewer, &id, FormFields::default()).await
 }
 
-pub(super) async fn answer(State(alerts): Alerts, viewer: Viewer, Path(id): Path<String>, form: Form) -> PageResult {
+pub(super) async fn send_answer(
+    State(alerts): Alerts,
+    viewer: Viewer,
+    Path(id): Path<String>,
+    form: Form,
+) -> PageResult {
     let mut fields = form.fields;
     viewer.require_operator()?;
 
     let kind = MessageKind::Answer.to_string();
-    let about = object_id(&id)?.hyphenated();
-    let text = prose(&fields, "text");
+    let about = parse_object_id(&id)?.hyphenated();
+    let text = read_text_area(&fields, "text");
     let label = fields.text("label").to_owned();
-    let to = fields.all("to");
+    let to = fields.get_all("to");
     let all_holders = fields.has("all_holders", "yes");
     let message = MessageForm { kind, about: about.clone(), text, label, to, unit: String::new(), all_holders };
 
-    match alerts.send_message(&AlertAuthor::in_console(&viewer.account), message).await {
-        Ok(sent) => finish(&viewer, sent, format!("/alerts/requests/{about}")),
+    match alerts.send_message(&AlertAuthor::from_console_account(&viewer.account), message).await {
+        Ok(sent) => respond_after_send(&viewer, sent, format!("/alerts/requests/{about}")),
         Err(error) => {
-            reject(&mut fields, error)?;
-            thread_page(alerts, &viewer, &id, fields).await
+            add_form_error(&mut fields, error)?;
+            render_thread(alerts, &viewer, &id, fields).await
         }
     }
 }
 
-fn ask_page(viewer: &Viewer, form: FormFields) -> PageResult {
+fn render_request_form(viewer: &Viewer, form: FormFields) -> PageResult {
     let title = if form.has("kind", MessageKind::FalsePositive) { "Report a false positive" } else { "Ask other hubs" };
-    let page = viewer.page(navigation::ALERTS, title);
-    let hubs = forms::hubs(&viewer.context().hub);
-    render_with(form.status(), &NewRequestPage { page, form, hubs })
+    let page = viewer.new_page(navigation::ALERTS, title);
+    let hubs = forms::list_hub_options(&viewer.context().hub);
+    render_with_status(form.status(), &NewRequestPage { page, form, hubs })
 }
 
-async fn thread_page(alerts: Arc<AlertService>, viewer: &Viewer, id: &str, form: FormFields) -> PageResult {
-    let id = object_id(id)?;
-    let mut page = viewer.page(navigation::ALERTS, "");
+async fn render_thread(alerts: Arc<AlertService>, viewer: &Viewer, id: &str, form: FormFields) -> PageResult {
+    let id = parse_object_id(id)?;
+    let mut page = viewer.new_page(navigation::ALERTS, "");
     let context = viewer.context().clone();
 
     let read = viewer.read(move |reader| {
-        let messages = alerts.thread(&reader.with_red(), &id)?;
+        let messages = alerts.read_thread(&reader.with_red(), &id)?;
         let first = messages.iter().find(|message| message.id == id.hyphenated()).cloned();
         let first = first.ok_or_else(PageError::not_found)?;
         let subject = match &first.about {
-            Some(about) => present::reference(reader, about)?,
+            Some(about) => present::resolve_reference(reader, about)?,
             None => None,
         };
-        let holding = present::holding(&context, reader, &first)?;
+        let holding = present::find_local_matches(&context, reader, &first)?;
         Ok((first, messages, subject, holding))
     });
     let (first, messages, subject, holding) = read.await?;
 
     page.title = format!("{} from {}", first.kind_name(), first.from.country_name());
-    render_with(form.status(), &ThreadPage { page, first, messages, subject, holding, form })
+    render_with_status(form.status(), &ThreadPage { page, first, messages, subject, holding, form })
 }

@@ -2,7 +2,7 @@
 
 use askama::Template;
 use cresset_alerts::Message;
-use cresset_alerts::cases::{NoteList, annotated_object, has_red_notes, is_case, notes};
+use cresset_alerts::cases::{NoteList, find_annotated_object, has_red_notes, is_case, list_object_notes};
 use cresset_gateway::HubInfo;
 use cresset_hub::access::{AuthorisedView, Reader};
 use cresset_interop::misp::MISP_MEDIA_TYPE;
@@ -34,10 +34,10 @@ impl NotesCard {
     pub(crate) fn new(viewer: &Viewer, reader: &Reader<'_>, object: &AuthorisedView) -> Result<Self, PageError> {
         let hub = &viewer.context().hub;
         let id = object.handle().object.uuid;
-        let list = notes(hub, reader, &id)?;
+        let list = list_object_notes(hub, reader, &id)?;
         let is_content = !object.handle().is_reference() && !is_annotation_event(&id);
         Ok(Self {
-            page: viewer.page(navigation::CASES, ""),
+            page: viewer.new_page(navigation::CASES, ""),
             about: id.hyphenated(),
             list: list.unwrap_or(NoteList { notes: Vec::new(), more: false }),
             has_closed_red: has_red_notes(reader, &id)?,
@@ -60,7 +60,7 @@ pub(crate) fn is_correctable(hub: &HubInfo, object: &AuthorisedView) -> bool {
 }
 
 /// The path of the page on which a case, a note or a message is read; `None` for other objects.
-pub(crate) fn own_page(reader: &Reader<'_>, object: &AuthorisedView) -> Result<Option<String>, PageError> {
+pub(crate) fn find_dedicated_page(reader: &Reader<'_>, object: &AuthorisedView) -> Result<Option<String>, PageError> {
     let id = object.handle().object.uuid;
     // Those pages show no values, and any hub can give an event such a UUID.
     if object.view().units().of_kind(UnitKind::Attribute).next().is_some() {
@@ -73,5 +73,5 @@ pub(crate) fn own_page(reader: &Reader<'_>, object: &AuthorisedView) -> Result<O
         return Ok(Some(format!("/alerts/requests/{}", id.hyphenated())));
     }
     let section = |about| if is_case(&about) { "cases" } else { "notes" };
-    Ok(annotated_object(reader, object)?.map(|about| format!("/{}/{}", section(about), about.hyphenated())))
+    Ok(find_annotated_object(reader, object)?.map(|about| format!("/{}/{}", section(about), about.hyphenated())))
 }

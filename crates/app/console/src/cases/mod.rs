@@ -11,12 +11,12 @@ use axum::Router;
 use axum::routing::get;
 use cresset_alerts::AlertService;
 
-pub(crate) use card::{NotesCard, is_correctable, own_page};
+pub(crate) use card::{NotesCard, find_dedicated_page, is_correctable};
 
 pub(crate) fn routes(alerts: Arc<AlertService>) -> Router {
     Router::new()
-        .route("/cases", get(pages::list))
-        .route("/cases/{id}", get(pages::case).post(pages::open_case))
-        .route("/notes/{id}", get(pages::notes).post(pages::open_notes))
+        .route("/cases", get(pages::show_cases))
+        .route("/cases/{id}", get(pages::show_case).post(pages::open_case))
+        .route("/notes/{id}", get(pages::show_notes).post(pages::open_notes))
         .with_state(alerts)
 }

@@ -11,10 +11,10 @@ use cresset_gateway::limits::pad_latency;
 use cresset_hub::access::Reader;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::Tlp;
-use cresset_ui::{Form, FormFields, Page, PageError, PageResult, Viewer, object_id, render};
+use cresset_ui::{Form, FormFields, Page, PageError, PageResult, Viewer, parse_object_id, render};
 use tokio::time::Instant;
 
-use crate::alerts::present::reference;
+use crate::alerts::present::resolve_reference;
 use crate::navigation;
 
 const ROWS_MAX: usize = 200;
@@ -56,34 +56,40 @@ struct NotesPage {
     has_closed_red: bool,
 }
 
-pub(super) async fn list(State(alerts): Alerts, viewer: Viewer, query: FormFields) -> PageResult {
+pub(super) async fn show_cases(State(alerts): Alerts, viewer: Viewer, query: FormFields) -> PageResult {
     let shows_closed = query.has("show", "all");
     let filter = CaseFilter { open: !shows_closed, limit: ROWS_MAX };
-    let list = viewer.read(move |reader| Ok(alerts.cases(&reader.with_red(), &filter)?)).await?;
-    render(&ListPage { page: viewer.page(navigation::CASES, "Cases"), list, shows_closed })
+    let list = viewer.read(move |reader| Ok(alerts.list_cases(&reader.with_red(), &filter)?)).await?;
+    render(&ListPage { page: viewer.new_page(navigation::CASES, "Cases"), list, shows_closed })
 }
 
-pub(super) async fn case(State(alerts): Alerts, viewer: Viewer, Path(id): Path<String>) -> PageResult {
-    show(alerts, viewer, &id, RedContent::Closed, draw_case).await
+pub(super) async fn show_case(State(alerts): Alerts, viewer: Viewer, Path(id): Path<String>) -> PageResult {
+    read_and_render(alerts, viewer, &id, RedContent::Closed, render_case).await
 }
 
 pub(super) async fn open_case(State(alerts): Alerts, viewer: Viewer, Path(id): Path<String>, _: Form) -> PageResult {
-    show(alerts, viewer, &id, RedContent::Opened, draw_case).await
+    read_and_render(alerts, viewer, &id, RedContent::Opened, render_case).await
 }
 
-pub(super) async fn notes(State(alerts): Alerts, viewer: Viewer, Path(id): Path<String>) -> PageResult {
-    show(alerts, viewer, &id, RedContent::Closed, draw_notes).await
+pub(super) async fn show_notes(State(alerts): Alerts, viewer: Viewer, Path(id): Path<String>) -> PageResult {
+    read_and_render(alerts, viewer, &id, RedContent::Closed, render_notes).await
 }
 
 pub(super) async fn open_notes(State(alerts): Alerts, viewer: Viewer, Path(id): Path<String>, _: Form) -> PageResult {
-    show(alerts, viewer, &id, RedContent::Opened, draw_notes).await
+    read_and_render(alerts, viewer, &id, RedContent::Opened, render_notes).await
 }
 
 type Draw = fn(&AlertService, &Viewer, &Reader<'_>, &ObjectUuid, RedContent) -> PageResult;
 
-async fn show(alerts: Arc<AlertService>, viewer: Viewer, id: &str, red: RedContent, draw: Draw) -> PageResult {
+async fn read_and_render(
+    alerts: Arc<AlertService>,
+    viewer: Viewer,
+    id: &str,
+    red: RedContent,
+    draw: Draw,
+) -> PageResult {
     let started = Instant::now();
-    let id = object_id(id)?;
+    let id = parse_object_id(id)?;
     let person = viewer.clone();
     let page = viewer.read(move |reader| draw(&alerts, &person, reader, &id, red)).await;
     if page.is_err() {
@@ -94,23 +100,23 @@ async fn show(alerts: Arc<AlertService>, viewer: Viewer, id: &str, red: RedConte
 }
 
 /// Renders a case. Its TLP:RED content is only announced, unless `red` says that the viewer has opened it.
-fn draw_case(
+fn render_case(
     alerts: &AlertService,
     viewer: &Viewer,
     reader: &Reader<'_>,
     id: &ObjectUuid,
     red: RedContent,
 ) -> PageResult {
-    let tlp = label(reader, id)?.ok_or_else(PageError::not_found)?;
+    let tlp = find_strictest_tlp(reader, id)?.ok_or_else(PageError::not_found)?;
     if !is_case(id) {
         return Err(PageError::not_found());
     }
-    let detail = alerts.case(&red.reader(reader), id)?;
+    let detail = alerts.read_case(&red.select_reader(reader), id)?;
 
     // TLP:RED can be in the case itself, in its notes, or in the notes on one of its objects.
     let mut has_red = tlp == Tlp::Red || has_red_notes(reader, id)?;
-    for object in detail.iter().flat_map(objects) {
-        has_red = has_red || has_red_notes(reader, &object_id(&object.id)?)?;
+    for object in detail.iter().flat_map(list_linked_objects) {
+        has_red = has_red || has_red_notes(reader, &parse_object_id(&object.id)?)?;
     }
     let has_closed_red = has_red && red == RedContent::Closed;
     if detail.is_none() && !has_closed_red {
@@ -121,11 +127,11 @@ fn draw_case(
         Some(detail) => detail.case.title.as_str(),
         None => "Opens on request",
     };
-    let page = viewer.page(navigation::CASES, title);
+    let page = viewer.new_page(navigation::CASES, title);
     render(&CasePage { page, about: id.hyphenated(), detail, has_closed_red })
 }
 
-fn draw_notes(
+fn render_notes(
     alerts: &AlertService,
     viewer: &Viewer,
     reader: &Reader<'_>,
@@ -133,32 +139,33 @@ fn draw_notes(
     red: RedContent,
 ) -> PageResult {
     let about = id.hyphenated();
-    let subject = reference(reader, &about)?.ok_or_else(PageError::not_found)?;
-    let list = alerts.notes(&red.reader(reader), id)?.unwrap_or(NoteList { notes: Vec::new(), more: false });
+    let subject = resolve_reference(reader, &about)?.ok_or_else(PageError::not_found)?;
+    let list =
+        alerts.list_notes(&red.select_reader(reader), id)?.unwrap_or(NoteList { notes: Vec::new(), more: false });
     let has_closed_red = red == RedContent::Closed && has_red_notes(reader, id)?;
-    render(&NotesPage { page: viewer.page(navigation::CASES, "Notes"), about, subject, list, has_closed_red })
+    render(&NotesPage { page: viewer.new_page(navigation::CASES, "Notes"), about, subject, list, has_closed_red })
 }
 
-fn label(reader: &Reader<'_>, id: &ObjectUuid) -> Result<Option<Tlp>, PageError> {
-    let Some(handle) = reader.current(id)? else { return Ok(None) };
+fn find_strictest_tlp(reader: &Reader<'_>, id: &ObjectUuid) -> Result<Option<Tlp>, PageError> {
+    let Some(handle) = reader.current_handle(id)? else { return Ok(None) };
     Ok(reader.with_red().visibility(&handle)?.grant().map(|grant| grant.strictest_tlp()))
 }
 
 /// The objects of a case, each once.
-fn objects(detail: &CaseDetail) -> Vec<&LinkedObject> {
+fn list_linked_objects(detail: &CaseDetail) -> Vec<&LinkedObject> {
     let mut seen = BTreeSet::new();
     detail.timeline.iter().filter_map(|entry| entry.object.as_ref()).filter(|object| seen.insert(&object.id)).collect()
 }
 
 impl RedContent {
-    fn reader<'a>(self, reader: &Reader<'a>) -> Reader<'a> {
+    fn select_reader<'a>(self, reader: &Reader<'a>) -> Reader<'a> {
         if self == Self::Opened { reader.with_red() } else { reader.clone() }
     }
 }
 
 impl CasePage {
     fn objects(&self) -> Vec<&LinkedObject> {
-        self.detail.iter().flat_map(objects).collect()
+        self.detail.iter().flat_map(list_linked_objects).collect()
     }
 
     /// The countries of the hubs that have written something.

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use axum::http::StatusCode;
 use cresset_alerts::cases::{CaseForm, NoteForm, PublishDraft};
 use cresset_alerts::{AlertAuthor, AlertService, MessageForm};
-use cresset_analysis::lookup::{LookupRequest, look_up};
-use cresset_analysis::profile::{ProfileRequest, profile};
+use cresset_analysis::lookup::{LookupRequest, look_up_values};
+use cresset_analysis::profile::{ProfileRequest, build_profile};
 use cresset_gateway::accounts::AccountKind;
 use cresset_gateway::fixture::{TestGateway, TestPermission};
 use cresset_ui::fixture::{Browser, account};
@@ -44,7 +44,7 @@ async fn a_red_addition_opens_on_request_and_is_absent_for_others() {
         assert!(page.text().contains("Nothing has been added") && !page.text().contains("TLP:RED"));
     }
     let cleared = browser(&hub, &[TestPermission::Cleared]);
-    let reads = || hub.context.access.records(0, 1_000).unwrap().len();
+    let reads = || hub.context.access.read_access_log(0, 1_000).unwrap().len();
     let logged = reads();
     let closed = cleared.get(&path).await.text();
     assert!(closed.contains("Open TLP:RED") && !closed.contains("The source"));
@@ -74,7 +74,7 @@ async fn a_value_is_known_from_an_answer_but_not_from_a_request() {
     for (value, objects) in [("relay.bad.example", 1), ("lure.bad.example", 0)] {
         let list = LookupRequest { values: vec![value.into()], ..LookupRequest::default() };
         let one = ProfileRequest { value: Some(value.into()), ..ProfileRequest::default() };
-        assert_eq!(look_up(&hub.context, &reader, &list).unwrap().values[0].objects, objects, "{value}");
-        assert_eq!(profile(&hub.context, &reader, &one).unwrap().objects.len(), objects, "{value}");
+        assert_eq!(look_up_values(&hub.context, &reader, &list).unwrap().values[0].objects, objects, "{value}");
+        assert_eq!(build_profile(&hub.context, &reader, &one).unwrap().objects.len(), objects, "{value}");
     }
 }

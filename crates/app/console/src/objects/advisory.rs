@@ -6,7 +6,7 @@ use cresset_ui::StatusTone;
 use cresset_ui::text::label;
 use serde_json::Value;
 
-use super::outline::{CollapsibleText, shortened};
+use super::outline::{CollapsibleText, shorten_to_line};
 
 /// Maximum number of notes and references per advisory, and of remediations per vulnerability.
 const ITEMS_MAX: usize = 8;
@@ -70,15 +70,15 @@ impl Advisory {
     /// Parses CSAF 2.0 and 2.1. Missing fields stay empty.
     pub(super) fn new(document: &Value) -> Self {
         let mut tree = ProductTree::default();
-        tree.add(document.get("product_tree").unwrap_or(&Value::Null));
+        tree.collect_products(document.get("product_tree").unwrap_or(&Value::Null));
 
         let mut references = Vec::new();
-        for reference in list(document, "/document/references").iter().take(ITEMS_MAX) {
+        for reference in read_array(document, "/document/references").iter().take(ITEMS_MAX) {
             references.push((read_name(reference, "/summary"), read_name(reference, "/url")));
         }
 
         let mut vulnerabilities: Vec<Vulnerability> =
-            list(document, "/vulnerabilities").iter().map(|item| Vulnerability::new(item, &tree)).collect();
+            read_array(document, "/vulnerabilities").iter().map(|item| Vulnerability::new(item, &tree)).collect();
         // The highest score comes first, and a vulnerability without a score last.
         vulnerabilities.sort_by(|a, b| b.cvss.unwrap_or(-1.0).total_cmp(&a.cvss.unwrap_or(-1.0)));
 
@@ -86,7 +86,7 @@ impl Advisory {
     }
 
     fn parse_facts(document: &Value) -> Vec<(&'static str, String)> {
-        let day = |pointer: &str| text(document, pointer).chars().take(10).collect::<String>();
+        let day = |pointer: &str| read_string(document, pointer).chars().take(10).collect::<String>();
         let facts = [
             ("Advisory", read_name(document, "/document/tracking/id")),
             ("Severity", label(read_name(document, "/document/aggregate_severity/text"))),
@@ -99,11 +99,14 @@ impl Advisory {
 
     /// Returns the notes other than disclaimers, with summaries first.
     fn parse_notes(document: &Value) -> Vec<CollapsibleText> {
-        let mut notes: Vec<&Value> = list(document, "/document/notes").iter().collect();
-        notes.retain(|note| text(note, "/category") != "legal_disclaimer");
-        notes.sort_by_key(|note| text(note, "/category") != "summary");
+        let mut notes: Vec<&Value> = read_array(document, "/document/notes").iter().collect();
+        notes.retain(|note| read_string(note, "/category") != "legal_disclaimer");
+        notes.sort_by_key(|note| read_string(note, "/category") != "summary");
         notes.truncate(ITEMS_MAX);
-        notes.into_iter().map(|note| CollapsibleText::new(text(note, "/title"), text(note, "/text"))).collect()
+        notes
+            .into_iter()
+            .map(|note| CollapsibleText::new(read_string(note, "/title"), read_string(note, "/text")))
+            .collect()
     }
 
     pub(super) fn memory_bytes(&self) -> usize {
@@ -126,26 +129,26 @@ impl Vulnerability {
     fn new(item: &Value, tree: &ProductTree<'_>) -> Self {
         let mut statuses = Vec::new();
         for (name, tone, keys) in STATUSES {
-            let product_ids = keys.iter().flat_map(|key| list(item, &format!("/product_status/{key}")));
-            let products = tree.products(product_ids);
+            let product_ids = keys.iter().flat_map(|key| read_array(item, &format!("/product_status/{key}")));
+            let products = tree.resolve_names(product_ids);
             if products.total > 0 {
                 statuses.push((name, tone, products));
             }
         }
 
         // The vendor's fixes come first, so that they are the last to be cut from a long list.
-        let mut remediations: Vec<&Value> = list(item, "/remediations").iter().collect();
-        remediations.sort_by_key(|entry| text(entry, "/category") != "vendor_fix");
+        let mut remediations: Vec<&Value> = read_array(item, "/remediations").iter().collect();
+        remediations.sort_by_key(|entry| read_string(entry, "/category") != "vendor_fix");
         let remediations_omitted = remediations.len().saturating_sub(ITEMS_MAX);
         remediations.truncate(ITEMS_MAX);
 
-        let cve = text(item, "/cve");
+        let cve = read_string(item, "/cve");
         Self {
-            cve: if cve.is_empty() { None } else { Some(shortened(cve, NAME_CHARS_MAX)) },
-            title: shortened(Self::find_title(item, cve), NAME_CHARS_MAX),
-            summary: shortened(Self::find_summary(item), PARAGRAPH_CHARS_MAX),
+            cve: if cve.is_empty() { None } else { Some(shorten_to_line(cve, NAME_CHARS_MAX)) },
+            title: shorten_to_line(Self::find_title(item, cve), NAME_CHARS_MAX),
+            summary: shorten_to_line(Self::find_summary(item), PARAGRAPH_CHARS_MAX),
             cvss: Self::find_highest_score(item),
-            is_stated_exploited: !list(item, "/first_known_exploitation_dates").is_empty(),
+            is_stated_exploited: !read_array(item, "/first_known_exploitation_dates").is_empty(),
             statuses,
             remediations_omitted,
             remediations: remediations.into_iter().map(|entry| Remediation::new(entry, tree)).collect(),
@@ -154,7 +157,7 @@ impl Vulnerability {
 
     /// Returns the title, or else the name of the weakness. Empty if it would only repeat the CVE ID.
     fn find_title<'v>(item: &'v Value, cve: &str) -> &'v str {
-        let titles = ["/title", "/cwe/name", "/cwes/0/name"].map(|pointer| text(item, pointer));
+        let titles = ["/title", "/cwe/name", "/cwes/0/name"].map(|pointer| read_string(item, pointer));
         match titles.into_iter().find(|title| !title.is_empty()) {
             Some(title) if title != cve => title,
             _ => "",
@@ -163,8 +166,10 @@ impl Vulnerability {
 
     fn find_summary(item: &Value) -> &str {
         for category in ["summary", "description", "details"] {
-            if let Some(note) = list(item, "/notes").iter().find(|note| text(note, "/category") == category) {
-                return text(note, "/text");
+            if let Some(note) =
+                read_array(item, "/notes").iter().find(|note| read_string(note, "/category") == category)
+            {
+                return read_string(note, "/text");
             }
         }
         ""
@@ -172,8 +177,8 @@ impl Vulnerability {
 
     /// Returns the highest CVSS base score. CSAF 2.0 has them in `scores`, and 2.1 in `metrics`.
     fn find_highest_score(item: &Value) -> Option<f64> {
-        let metrics = list(item, "/metrics").iter().filter_map(|metric| metric.get("content"));
-        let scores = list(item, "/scores").iter().chain(metrics).filter_map(|score| {
+        let metrics = read_array(item, "/metrics").iter().filter_map(|metric| metric.get("content"));
+        let scores = read_array(item, "/scores").iter().chain(metrics).filter_map(|score| {
             let newest_first = ["/cvss_v4/baseScore", "/cvss_v3/baseScore", "/cvss_v2/baseScore"];
             newest_first.into_iter().find_map(|pointer| score.pointer(pointer)?.as_f64())
         });
@@ -195,12 +200,12 @@ impl Vulnerability {
 
 impl Remediation {
     fn new(entry: &Value, tree: &ProductTree<'_>) -> Self {
-        let groups = list(entry, "/group_ids").iter().filter_map(|id| tree.groups.get(id.as_str()?).copied());
+        let groups = read_array(entry, "/group_ids").iter().filter_map(|id| tree.groups.get(id.as_str()?).copied());
         Self {
             kind: label(read_name(entry, "/category")),
-            details: shortened(text(entry, "/details"), PARAGRAPH_CHARS_MAX),
+            details: shorten_to_line(read_string(entry, "/details"), PARAGRAPH_CHARS_MAX),
             url: read_name(entry, "/url"),
-            products: tree.products(list(entry, "/product_ids").iter().chain(groups.flatten())),
+            products: tree.resolve_names(read_array(entry, "/product_ids").iter().chain(groups.flatten())),
         }
     }
 }
@@ -213,37 +218,37 @@ impl ProductNameList {
 
 impl<'d> ProductTree<'d> {
     /// Collects the products and groups below `node`. Recursion is bounded by the JSON parser's depth limit.
-    fn add(&mut self, node: &'d Value) {
+    fn collect_products(&mut self, node: &'d Value) {
         match node {
-            Value::Array(members) => members.iter().for_each(|member| self.add(member)),
+            Value::Array(members) => members.iter().for_each(|member| self.collect_products(member)),
             Value::Object(members) => {
                 let id = |key: &str| members.get(key).and_then(Value::as_str);
                 self.names.extend(id("product_id").zip(id("name")));
-                self.groups.extend(id("group_id").map(|group| (group, list(node, "/product_ids"))));
-                members.values().for_each(|member| self.add(member));
+                self.groups.extend(id("group_id").map(|group| (group, read_array(node, "/product_ids"))));
+                members.values().for_each(|member| self.collect_products(member));
             }
             _ => {}
         }
     }
 
-    fn products<'i>(&self, ids: impl Iterator<Item = &'i Value>) -> ProductNameList {
+    fn resolve_names<'i>(&self, ids: impl Iterator<Item = &'i Value>) -> ProductNameList {
         let ids = ids.filter_map(Value::as_str);
         let names: BTreeSet<&str> = ids.map(|id| self.names.get(id).copied().unwrap_or(id)).collect();
-        let shown = names.iter().take(PRODUCTS_MAX).map(|name| shortened(name, NAME_CHARS_MAX));
+        let shown = names.iter().take(PRODUCTS_MAX).map(|name| shorten_to_line(name, NAME_CHARS_MAX));
         ProductNameList { names: shown.collect(), total: names.len() }
     }
 }
 
 /// Reads a name or URL, cut to the length that the page shows.
 fn read_name(value: &Value, pointer: &str) -> String {
-    shortened(text(value, pointer), NAME_CHARS_MAX)
+    shorten_to_line(read_string(value, pointer), NAME_CHARS_MAX)
 }
 
-fn text<'v>(value: &'v Value, pointer: &str) -> &'v str {
+fn read_string<'v>(value: &'v Value, pointer: &str) -> &'v str {
     value.pointer(pointer).and_then(Value::as_str).unwrap_or_default()
 }
 
-fn list<'v>(value: &'v Value, pointer: &str) -> &'v [Value] {
+fn read_array<'v>(value: &'v Value, pointer: &str) -> &'v [Value] {
     value.pointer(pointer).and_then(Value::as_array).map(Vec::as_slice).unwrap_or_default()
 }
 

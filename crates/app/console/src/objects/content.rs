@@ -78,7 +78,7 @@ impl Memo for ObjectOverview {
 }
 
 impl ObjectPageKind {
-    pub(super) fn of(media_type: &str) -> (Self, &'static str) {
+    pub(super) fn from_media_type(media_type: &str) -> (Self, &'static str) {
         match media_type {
             MISP_MEDIA_TYPE => (Self::Report, "MISP event"),
             STIX_MEDIA_TYPE => (Self::Report, "STIX report"),
@@ -96,7 +96,7 @@ impl ObjectPageKind {
         matches!(self, Self::Report | Self::Advisory | Self::Events)
     }
 
-    fn lists(self, unit: &Unit) -> bool {
+    fn is_unit_listed(self, unit: &Unit) -> bool {
         match self {
             Self::Report => unit.kind == UnitKind::Attribute,
             Self::Events => unit.kind == UnitKind::Attribute && unit.uuid.is_some(),
@@ -108,13 +108,13 @@ impl ObjectPageKind {
 
 impl ObjectOverview {
     fn new(context: &GatewayContext, object: &AuthorisedView, kind: ObjectPageKind) -> Self {
-        let schema = units::schema(context, object);
+        let schema = units::find_schema(context, object);
         let view = object.view();
         let document =
             if kind == ObjectPageKind::Advisory { context.access.formats().rebuild(view).ok() } else { None };
         let document = document.and_then(|bytes| serde_json::from_slice::<serde_json::Value>(&bytes).ok());
         Self {
-            outline: ObjectPageOutline::new(schema, view.units(), |unit| kind.lists(unit)),
+            outline: ObjectPageOutline::new(schema, view.units(), |unit| kind.is_unit_listed(unit)),
             advisory: document.as_ref().map(Advisory::new),
             has_indicators: indicators(schema, view).next().is_some(),
         }
@@ -142,7 +142,7 @@ impl ObjectOverview {
             ObjectPageKind::Rules => (listed_count, RULES_PER_PAGE),
             ObjectPageKind::Other => return Pager::new(&request.fields, unit_count, request.opens_red),
         };
-        Pager::of(&request.fields, total, per_page, request.opens_red)
+        Pager::with_page_size(&request.fields, total, per_page, request.opens_red)
     }
 
     /// Returns one page of the advisory's vulnerabilities. Exploited ones come first, regardless of severity.
@@ -176,7 +176,7 @@ impl PagedObjectContent {
         request: &ObjectRequest,
     ) -> Result<Self, PageError> {
         let context = viewer.context();
-        let (kind, _) = ObjectPageKind::of(&object.view().share().media_type);
+        let (kind, _) = ObjectPageKind::from_media_type(&object.view().share().media_type);
         let all_units = object.view().units();
         let overview = reader.memoise(object.grant(), || ObjectOverview::new(context, object, kind));
 
@@ -199,13 +199,13 @@ impl PagedObjectContent {
 
         // Fill only the list that this layout shows.
         match kind {
-            ObjectPageKind::Report => content.indicators = rows::rows(context, reader, object, positions)?,
+            ObjectPageKind::Report => content.indicators = rows::build_scored_rows(context, reader, object, positions)?,
             ObjectPageKind::Events => {
-                content.indicators = rows::rows(context, reader, object, positions)?;
+                content.indicators = rows::build_scored_rows(context, reader, object, positions)?;
                 rows::add_events(context, object, &mut content.indicators);
             }
             ObjectPageKind::Advisory => {
-                let catalogue = request.exploited.catalogue()?;
+                let catalogue = request.exploited.load_catalogue()?;
                 content.vulnerabilities = overview.list_vulnerabilities(&catalogue, context.hub.now(), range);
             }
             ObjectPageKind::Rules => {
@@ -213,7 +213,7 @@ impl PagedObjectContent {
                     all_units.at(positions.iter().copied()).map(|unit| DetectionRuleView::new(&unit)).collect()
             }
             ObjectPageKind::File => {}
-            ObjectPageKind::Other => content.parts = units::rows(context, object, range),
+            ObjectPageKind::Other => content.parts = units::build_rows_in_range(context, object, range),
         }
         Ok(content)
     }
@@ -230,8 +230,8 @@ impl PagedObjectContent {
 impl ExploitationNote {
     fn new(catalogue: &VulnerabilityCatalogue, vulnerability: &Vulnerability, now: UnixSeconds) -> Self {
         let cve = vulnerability.cve.as_deref().and_then(CveId::read);
-        let listed = cve.as_ref().and_then(|cve| catalogue.lookup(cve).known());
-        let words = match (listed, catalogue.warning(now)) {
+        let listed = cve.as_ref().and_then(|cve| catalogue.lookup(cve).vulnerability());
+        let words = match (listed, catalogue.coverage_warning(now)) {
             (Some(listed), _) => {
                 let lists = Vec::from_iter(listed.sources.iter().map(|source| source.label())).join(" and ");
                 let ransomware = if listed.known_ransomware_use { " Ransomware uses it." } else { "" };

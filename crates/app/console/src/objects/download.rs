@@ -1,14 +1,14 @@
 //! Downloads the part of an object that the viewer may see.
 
 use axum::extract::Path;
-use cresset_control::objects::convert::converted;
+use cresset_control::objects::convert::convert_view;
 use cresset_gateway::limits::pad_latency;
 use cresset_hub::access::AuthorisedView;
 use cresset_interop::files::{FileKind, file_of};
 use cresset_interop::misp::MISP_MEDIA_TYPE;
 use cresset_interop::stix::STIX_MEDIA_TYPE;
 use cresset_interop::{Formats, short_name};
-use cresset_ui::{FormFields, PageError, PageResult, Viewer, file_response, object_id};
+use cresset_ui::{FormFields, PageError, PageResult, Viewer, file_response, parse_object_id};
 use tokio::time::Instant;
 
 /// Conversion targets as `(media type, query value, display name)`.
@@ -18,18 +18,18 @@ const FILES: [(FileKind, &str, Option<&str>); 3] =
     [(FileKind::Yara, "yar", Some("//")), (FileKind::Sigma, "yml", Some("#")), (FileKind::File, "bin", None)];
 
 /// The other formats to which an object with indicators can be converted, as `(query value, display name)`.
-pub(super) fn conversions(media_type: &str) -> Vec<(&'static str, &'static str)> {
+pub(super) fn list_conversions(media_type: &str) -> Vec<(&'static str, &'static str)> {
     CONVERSIONS.into_iter().filter(|(known, ..)| *known != media_type).map(|(_, name, label)| (name, label)).collect()
 }
 
 /// TLP:RED is never exported.
-pub(super) async fn download(viewer: Viewer, Path(uuid): Path<String>, request: FormFields) -> PageResult {
+pub(super) async fn download_object(viewer: Viewer, Path(uuid): Path<String>, request: FormFields) -> PageResult {
     let started = Instant::now();
-    let id = object_id(&uuid)?;
+    let id = parse_object_id(&uuid)?;
     let context = viewer.context().clone();
     let read = viewer.read(move |reader| {
         let Some(object) = reader.get(&id)? else { return Ok(None) };
-        file(context.access.formats(), object, request.text("as")).map(Some)
+        export_file(context.access.formats(), object, request.text("as")).map(Some)
     });
     let Some((name, content)) = read.await? else {
         pad_latency(started).await;
@@ -40,7 +40,7 @@ pub(super) async fn download(viewer: Viewer, Path(uuid): Path<String>, request: 
 }
 
 /// Returns the file name, prefixed with the strictest TLP, and the content. An empty `format` keeps the object's format.
-fn file(formats: &Formats, object: AuthorisedView, format: &str) -> Result<(String, Vec<u8>), PageError> {
+fn export_file(formats: &Formats, object: AuthorisedView, format: &str) -> Result<(String, Vec<u8>), PageError> {
     let tlp = object.grant().strictest_tlp();
     let stored = object.handle().stored;
     let media_type = object.view().share().media_type.clone();
@@ -50,7 +50,7 @@ fn file(formats: &Formats, object: AuthorisedView, format: &str) -> Result<(Stri
     let own_format = CONVERSIONS.into_iter().find(|(known, ..)| *known == media_type).map(|(_, name, _)| name);
     let target_format = if format.is_empty() { own_format } else { Some(format) };
     if let Some(format) = target_format {
-        let conversion = converted(formats, object.into_view(), stored, format)?;
+        let conversion = convert_view(formats, object.into_view(), stored, format)?;
         return Ok((format!("{stem}.{format}.json"), conversion.native.to_string().into_bytes()));
     }
 

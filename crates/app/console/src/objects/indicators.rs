@@ -11,7 +11,7 @@ use cresset_protocol::object::cti::{PathStep, Unit, UnitKind};
 use cresset_provenance::StoreError;
 use cresset_ui::text::label;
 
-use super::outline::{field, shortened};
+use super::outline::{read_field_text, shorten_to_line};
 use super::units::{self, UnitRow};
 
 /// Maximum number of units of one IntelMQ event to scan for additional values.
@@ -40,40 +40,40 @@ pub(super) struct IntelMqEventDetails {
 /// Builds rows for the units at `positions`, and scores those that are indicators for detection.
 ///
 /// `positions` must be in ascending order.
-pub(super) fn rows(
+pub(super) fn build_scored_rows(
     context: &GatewayContext,
     reader: &Reader<'_>,
     object: &AuthorisedView,
     positions: &[usize],
 ) -> Result<Vec<IndicatorRow>, StoreError> {
     let mut rows = Vec::new();
-    for unit in units::at(context, object, positions) {
+    for unit in units::build_rows_at(context, object, positions) {
         rows.push(IndicatorRow { unit, score: None, verdict: String::new(), is_reported: false, event: None });
     }
     let mut rows_by_uuid: BTreeMap<_, _> = rows.iter_mut().filter_map(|row| Some((row.unit.uuid?, row))).collect();
 
     // A unit is at most one indicator, so the rest of a large object need not be read.
     let page_end = positions.last().map_or(0, |position| position + 1);
-    let on_page: Vec<Indicator> = indicators(units::schema(context, object), object.view())
+    let on_page: Vec<Indicator> = indicators(units::find_schema(context, object), object.view())
         .take(page_end)
         .filter(|indicator| indicator.to_detect && rows_by_uuid.contains_key(&indicator.uuid))
         .collect();
 
     let false_positives = context.sightings.false_positives()?;
     let assessor = IndicatorAssessor::new(reader, &context.sightings)?.with_scores();
-    let decisions = assessor.decide_each(Some(object.handle()), &on_page)?;
+    let decisions = assessor.assess_indicators(Some(object.handle()), &on_page)?;
 
     for (indicator, decision) in on_page.iter().zip(decisions) {
         let Some(row) = rows_by_uuid.get_mut(&indicator.uuid) else { continue };
-        row.is_reported = !false_positives.sightings_of(reader, indicator).is_empty();
-        if !decision.is_fit() {
+        row.is_reported = !false_positives.find_excluding_sightings(reader, indicator).is_empty();
+        if !decision.is_fit_for_detection() {
             row.verdict = format!("Not for detection: {decision}");
             continue;
         }
 
         row.score = Some(decision.score);
         if decision.assessment.hubs > 1 {
-            row.verdict = format!("Reported by {}", decision.assessment.reporters());
+            row.verdict = format!("Reported by {}", decision.assessment.describe_reporters());
         }
     }
     Ok(rows)
@@ -83,7 +83,7 @@ pub(super) fn rows(
 pub(super) fn add_events(context: &GatewayContext, object: &AuthorisedView, rows: &mut [IndicatorRow]) {
     let (Some(first), Some(last)) = (rows.first(), rows.last()) else { return };
     let range = first.unit.position..last.unit.position + EVENT_UNITS_MAX;
-    let schema = units::schema(context, object);
+    let schema = units::find_schema(context, object);
     let mut rows: BTreeMap<[u8; 16], _> = rows.iter_mut().filter_map(|row| Some((row.unit.uuid?.0, row))).collect();
 
     for unit in object.view().units().at(range) {
@@ -91,7 +91,7 @@ pub(super) fn add_events(context: &GatewayContext, object: &AuthorisedView, rows
         let Some(row) = rows.get_mut(id) else { continue };
         if unit.uuid.is_some() {
             row.event = Some(IntelMqEventDetails::new(&unit));
-            row.unit.remarks = IntelMqEventDetails::remarks(&unit);
+            row.unit.remarks = IntelMqEventDetails::format_remarks(&unit);
         } else if let Some(event) = &mut row.event
             && unit.kind == UnitKind::Attribute
             // A victim's address could be mistaken for the attacker's here, so only the full unit list shows it.
@@ -104,16 +104,18 @@ pub(super) fn add_events(context: &GatewayContext, object: &AuthorisedView, rows
 
 impl IntelMqEventDetails {
     fn new(unit: &Unit) -> Self {
-        let time = short(unit, "time.source").or_else(|| short(unit, "time.observation")).unwrap_or_default();
+        let time = read_short_field(unit, "time.source")
+            .or_else(|| read_short_field(unit, "time.observation"))
+            .unwrap_or_default();
         Self {
             time: time.replacen('T', " ", 1).replace("+00:00", " UTC").replace('Z', " UTC"),
-            classification: label(short(unit, "classification.type").unwrap_or_else(|| "event".to_owned())),
-            malware: short(unit, "malware.name"),
+            classification: label(read_short_field(unit, "classification.type").unwrap_or_else(|| "event".to_owned())),
+            malware: read_short_field(unit, "malware.name"),
             values: Vec::new(),
         }
     }
 
-    fn remarks(unit: &Unit) -> Vec<String> {
+    fn format_remarks(unit: &Unit) -> Vec<String> {
         let fields = [
             ("", "classification.identifier"),
             ("port ", "source.port"),
@@ -123,10 +125,13 @@ impl IntelMqEventDetails {
             ("", "event_description.text"),
             ("", "comment"),
         ];
-        fields.into_iter().filter_map(|(prefix, key)| Some(format!("{prefix}{}", short(unit, key)?))).collect()
+        fields
+            .into_iter()
+            .filter_map(|(prefix, key)| Some(format!("{prefix}{}", read_short_field(unit, key)?)))
+            .collect()
     }
 }
 
-fn short(unit: &Unit, key: &str) -> Option<String> {
-    field(unit, key).map(|text| shortened(&text, FIELD_CHARS_MAX))
+fn read_short_field(unit: &Unit, key: &str) -> Option<String> {
+    read_field_text(unit, key).map(|text| shorten_to_line(&text, FIELD_CHARS_MAX))
 }

@@ -26,9 +26,9 @@ use cresset_gateway::GatewayContext;
 
 pub(crate) fn routes(context: &GatewayContext) -> Router {
     Router::new()
-        .route("/objects/{uuid}", get(object::show).post(object::open_red))
-        .route("/objects/{uuid}/parts", get(object::parts).post(object::red_parts))
-        .route("/objects/{uuid}/download", get(download::download))
-        .route("/objects/{uuid}/sightings", post(sightings::report))
+        .route("/objects/{uuid}", get(object::show_object).post(object::open_red_object))
+        .route("/objects/{uuid}/parts", get(object::show_parts).post(object::open_red_parts))
+        .route("/objects/{uuid}/download", get(download::download_object))
+        .route("/objects/{uuid}/sightings", post(sightings::report_sighting))
         .with_state(Arc::new(ExploitedListStore::new(context)))
 }

@@ -24,10 +24,10 @@ impl TitledObject {
     /// Returns `None` if the object is absent, hidden or destroyed. Never reads TLP:RED content.
     pub(super) fn new(reader: &Reader<'_>, id: &ObjectUuid) -> Result<Option<Self>, StoreError> {
         let Some(handle) = reader.versions(id)?.pop() else { return Ok(None) };
-        let Some(grant) = reader.superseded_grant(&handle)? else { return Ok(None) };
+        let Some(grant) = reader.decide_uncached(&handle)? else { return Ok(None) };
         let tlp = grant.strictest_tlp();
         let reader_without_red = reader.for_related_objects();
-        let title_grant = if tlp == Tlp::Red { reader_without_red.superseded_grant(&handle)? } else { Some(grant) };
+        let title_grant = if tlp == Tlp::Red { reader_without_red.decide_uncached(&handle)? } else { Some(grant) };
         let title = match &title_grant {
             Some(title_grant) => reader_without_red
                 .describe(&handle, title_grant)?
@@ -43,7 +43,7 @@ impl TitledObject {
 }
 
 /// The country of the hub that published an object, unless policy withholds it.
-pub(super) fn origin(hub: &HubInfo, handle: &ObjectHandle, grant: &ReadGrant) -> String {
+pub(super) fn format_origin(hub: &HubInfo, handle: &ObjectHandle, grant: &ReadGrant) -> String {
     let snapshot = hub.membership();
     match snapshot.roster.hub(&handle.origin) {
         Some(origin) if !grant.is_anonymous() => country(origin.country),

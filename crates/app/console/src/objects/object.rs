@@ -14,21 +14,21 @@ use cresset_hub::catalog::source_name;
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::anchoring::AnchoringLevel;
 use cresset_hub::publish::queued;
-use cresset_hub::text::{UNDATED, day, days};
+use cresset_hub::text::{UNDATED, format_day_range, format_utc_day};
 use cresset_interop::alert::ALERT_MEDIA_TYPE;
 use cresset_interop::attachment::ATTACHMENT_MEDIA_TYPE;
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use cresset_protocol::object::marking::Tlp;
-use cresset_ui::{Form, FormFields, Page, PageError, PageResult, StatusTone, Viewer, object_id, render};
+use cresset_ui::{Form, FormFields, Page, PageError, PageResult, StatusTone, Viewer, parse_object_id, render};
 use tokio::time::Instant;
 
 use super::content::{ObjectPageKind, ObjectRequest, PagedObjectContent};
-use super::download::conversions;
-use super::naming::{CLOSED, TitledObject, origin};
+use super::download::list_conversions;
+use super::naming::{CLOSED, TitledObject, format_origin};
 use super::outline::TopicNameList;
 use super::sightings::{ObjectSightingCounts, SightingRowCounts};
 use super::units::{self, UnitRow};
-use crate::cases::{NotesCard, own_page};
+use crate::cases::{NotesCard, find_dedicated_page};
 
 const VERSIONS_MAX: usize = 20;
 
@@ -80,26 +80,47 @@ struct ObjectPageDetails {
 
 type ExploitedState = State<Arc<ExploitedListStore>>;
 
-pub(super) async fn show(state: ExploitedState, viewer: Viewer, id: Path<String>, fields: FormFields) -> PageResult {
-    page(viewer, &id, ObjectRequest { exploited: state.0, fields, as_parts: false, opens_red: false }).await
+pub(super) async fn show_object(
+    state: ExploitedState,
+    viewer: Viewer,
+    id: Path<String>,
+    fields: FormFields,
+) -> PageResult {
+    serve_object_page(viewer, &id, ObjectRequest { exploited: state.0, fields, as_parts: false, opens_red: false })
+        .await
 }
 
 /// Opening TLP:RED requires a POST, so that a link or prefetch cannot cause a logged read.
-pub(super) async fn open_red(state: ExploitedState, viewer: Viewer, id: Path<String>, form: Form) -> PageResult {
-    page(viewer, &id, ObjectRequest { exploited: state.0, fields: form.fields, as_parts: false, opens_red: true }).await
+pub(super) async fn open_red_object(state: ExploitedState, viewer: Viewer, id: Path<String>, form: Form) -> PageResult {
+    serve_object_page(
+        viewer,
+        &id,
+        ObjectRequest { exploited: state.0, fields: form.fields, as_parts: false, opens_red: true },
+    )
+    .await
 }
 
-pub(super) async fn parts(state: ExploitedState, viewer: Viewer, id: Path<String>, fields: FormFields) -> PageResult {
-    page(viewer, &id, ObjectRequest { exploited: state.0, fields, as_parts: true, opens_red: false }).await
+pub(super) async fn show_parts(
+    state: ExploitedState,
+    viewer: Viewer,
+    id: Path<String>,
+    fields: FormFields,
+) -> PageResult {
+    serve_object_page(viewer, &id, ObjectRequest { exploited: state.0, fields, as_parts: true, opens_red: false }).await
 }
 
-pub(super) async fn red_parts(state: ExploitedState, viewer: Viewer, id: Path<String>, form: Form) -> PageResult {
-    page(viewer, &id, ObjectRequest { exploited: state.0, fields: form.fields, as_parts: true, opens_red: true }).await
+pub(super) async fn open_red_parts(state: ExploitedState, viewer: Viewer, id: Path<String>, form: Form) -> PageResult {
+    serve_object_page(
+        viewer,
+        &id,
+        ObjectRequest { exploited: state.0, fields: form.fields, as_parts: true, opens_red: true },
+    )
+    .await
 }
 
-async fn page(viewer: Viewer, uuid: &str, request: ObjectRequest) -> PageResult {
+async fn serve_object_page(viewer: Viewer, uuid: &str, request: ObjectRequest) -> PageResult {
     let started = Instant::now();
-    let id = object_id(uuid)?;
+    let id = parse_object_id(uuid)?;
     let person = viewer.clone();
     let read = viewer.read(move |reader| render_object(&person, reader, &id, request));
     let Some(response) = read.await? else {
@@ -117,7 +138,7 @@ fn render_object(
     id: &ObjectUuid,
     mut request: ObjectRequest,
 ) -> Result<Option<Response>, PageError> {
-    let Some(handle) = reader.current(id)? else { return Ok(None) };
+    let Some(handle) = reader.current_handle(id)? else { return Ok(None) };
     let red_reader = reader.with_red();
     let Some(grant) = red_reader.visibility(&handle)?.grant() else { return Ok(None) };
     let has_red = grant.strictest_tlp() == Tlp::Red;
@@ -143,7 +164,7 @@ fn render_object(
         if !as_parts {
             // Cases, notes and messages have their own pages too, but are recognised only once they are open.
             if !request.opens_red
-                && let Some(path) = own_page(reader, &object)?
+                && let Some(path) = find_dedicated_page(reader, &object)?
             {
                 return Ok(Some(Redirect::to(&path).into_response()));
             }
@@ -158,7 +179,7 @@ fn render_object(
         None if has_closed_red => CLOSED,
         None => return Ok(None),
     };
-    let page = viewer.page(SEARCH, title);
+    let page = viewer.new_page(SEARCH, title);
     render(&ObjectPage { page, uuid: id.hyphenated(), as_parts, has_closed_red, details, related, notes }).map(Some)
 }
 
@@ -184,51 +205,51 @@ impl ObjectPageDetails {
         let leaf = locate_leaf(context, object);
         let versions = list_visible_versions(reader, &handle.object.uuid)?;
         let mut inputs = Vec::new();
-        for input in reader.inputs(handle)? {
+        for input in reader.visible_inputs(handle)? {
             inputs.extend(TitledObject::new(reader, &input.object.uuid)?);
         }
 
-        let schema = units::schema(context, object);
+        let schema = units::find_schema(context, object);
         let media_type = object.view().share().media_type.as_str();
-        let (kind, what) = ObjectPageKind::of(media_type);
+        let (kind, what) = ObjectPageKind::from_media_type(media_type);
         let content = PagedObjectContent::new(viewer, reader, object, request)?;
         let times = object.times(schema);
 
-        let witnessed = context.access.anchoring(handle)?;
-        let transferred = reader.transferred(object)?;
+        let witnessed = context.access.anchoring_summary(handle)?;
+        let transferred = reader.find_transfer_origin(object)?;
         let is_local = handle.origin == context.hub.id();
 
         // A direct delivery reveals that the object has TLP:RED parts, and who gets them.
         let deliveries = if is_local && grant.strictest_tlp() == Tlp::Red {
-            context.publisher.still_queued(&handle.object.uuid).map_err(ServiceError::from)?
+            context.publisher.find_unacknowledged_recipients(&handle.object.uuid).map_err(ServiceError::from)?
         } else {
             Vec::new()
         };
 
         Ok(Self {
-            title: units::heading(context, object),
+            title: units::format_heading(context, object),
             what,
             may_concern_constituents: kind.may_concern_constituents(),
             tlp: grant.strictest_tlp(),
-            limits: units::object_limits(context, object),
-            conversions: if content.overview.has_indicators { conversions(media_type) } else { Vec::new() },
+            limits: units::describe_object_limits(context, object),
+            conversions: if content.overview.has_indicators { list_conversions(media_type) } else { Vec::new() },
             content,
-            observed: times.observed.map(|(first, last)| days(first, last)),
-            reported: day(times.reported) + if times.is_undated { UNDATED } else { "" },
+            observed: times.observed.map(|(first, last)| format_day_range(first, last)),
+            reported: format_utc_day(times.reported) + if times.is_undated { UNDATED } else { "" },
             creator: source_name(schema, object.view().units()),
             origin: match transferred {
                 Some(source) => source.to_string(),
-                None => origin(&context.hub, handle, grant),
+                None => format_origin(&context.hub, handle, grant),
             },
             stored: handle.stored,
             is_local,
-            queued: queued::describe(&deliveries),
+            queued: queued::describe_recipients(&deliveries),
             is_imported: object.view().share().origin_proof.is_some(),
             leaf,
-            anchoring: anchoring(witnessed.level),
+            anchoring: describe_anchoring(witnessed.level),
             witnesses: witnessed.confirmed_by,
             versions,
-            sightings: ObjectSightingCounts::new(context, context.sightings.visible(reader, handle)?),
+            sightings: ObjectSightingCounts::new(context, context.sightings.list_visible(reader, handle)?),
             inputs,
         })
     }
@@ -260,14 +281,14 @@ fn locate_leaf(context: &GatewayContext, object: &AuthorisedView) -> Option<(Str
 fn list_visible_versions(reader: &Reader<'_>, id: &ObjectUuid) -> Result<Vec<ObjectHandle>, PageError> {
     let mut versions = Vec::new();
     for version in reader.versions(id)?.into_iter().rev() {
-        if versions.len() < VERSIONS_MAX && !version.is_withdrawn && reader.superseded_grant(&version)?.is_some() {
+        if versions.len() < VERSIONS_MAX && !version.is_withdrawn && reader.decide_uncached(&version)?.is_some() {
             versions.push(version);
         }
     }
     Ok(versions)
 }
 
-fn anchoring(level: AnchoringLevel) -> (StatusTone, String) {
+fn describe_anchoring(level: AnchoringLevel) -> (StatusTone, String) {
     match level {
         AnchoringLevel::Confirmed | AnchoringLevel::Signed => (StatusTone::Info, "Signed by its hub".to_owned()),
         AnchoringLevel::Pending => (StatusTone::Idle, "Not signed yet".to_owned()),

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cresset_hub::text::clean;
+use cresset_hub::text::escape_untrusted;
 use cresset_interop::fields::{is_converter_tag, text};
 use cresset_interop::json::keys;
 use cresset_interop::passage::PassageKind;
@@ -85,7 +85,7 @@ impl ObjectPageOutline {
             }
             names.add_unit(schema, &unit);
 
-            if let Some((rank, mut prose)) = description(&unit) {
+            if let Some((rank, mut prose)) = find_description(&unit) {
                 if unit.marking.tlp != object_tlp {
                     prose.tlp = Some(unit.marking.tlp);
                 }
@@ -146,7 +146,7 @@ impl NameCollector {
 }
 
 /// Returns the text of a unit's field. Skips STIX external references, whose fields do not describe the unit.
-pub(super) fn field(unit: &Unit, key: &str) -> Option<String> {
+pub(super) fn read_field_text(unit: &Unit, key: &str) -> Option<String> {
     let mut fields = unit.attributes.iter().filter(|field| field.coarser_of().is_none());
     let found = fields.find(|field| {
         let mut path = keys(field).rev();
@@ -163,21 +163,21 @@ fn is_listed_tag(tag: &str) -> bool {
 }
 
 /// Returns the unit's description and its rank in [`DESCRIBING`].
-fn description(unit: &Unit) -> Option<(usize, CollapsibleText)> {
+fn find_description(unit: &Unit) -> Option<(usize, CollapsibleText)> {
     let (rank, (_, key)) = DESCRIBING.into_iter().enumerate().find(|(_, (name, _))| unit.type_name == *name)?;
-    let body = field(unit, key)?;
-    Some((rank, CollapsibleText::new(&field(unit, "name").unwrap_or_default(), &body)))
+    let body = read_field_text(unit, key)?;
+    Some((rank, CollapsibleText::new(&read_field_text(unit, "name").unwrap_or_default(), &body)))
 }
 
 impl CollapsibleText {
     pub(super) fn new(heading: &str, text: &str) -> Self {
-        let (truncated, is_cut) = lines(text.trim(), TEXT_CHARS_MAX);
+        let (truncated, is_cut) = truncate_lines(text.trim(), TEXT_CHARS_MAX);
         let end = match truncated.char_indices().nth(LEAD_CHARS_MAX) {
             Some((at, _)) => truncated.get(..at).and_then(|lead| lead.rfind('\n').or(lead.rfind(' '))).unwrap_or(at),
             None => truncated.len(),
         };
         let (lead, rest) = truncated.split_at(end);
-        let heading = shortened(heading, LEAD_CHARS_MAX);
+        let heading = shorten_to_line(heading, LEAD_CHARS_MAX);
         Self { heading, lead: lead.trim_end().to_owned(), rest: rest.trim_start().to_owned(), is_cut, tlp: None }
     }
 
@@ -187,14 +187,14 @@ impl CollapsibleText {
 }
 
 /// Truncates a text, keeping line breaks and indentation. Also returns whether anything was cut.
-pub(super) fn lines(text: &str, chars_max: usize) -> (String, bool) {
+pub(super) fn truncate_lines(text: &str, chars_max: usize) -> (String, bool) {
     let truncated: String = text.chars().take(chars_max).collect();
-    let lines: Vec<String> = truncated.lines().map(|line| clean(&line.replace('\t', "    "))).collect();
+    let lines: Vec<String> = truncated.lines().map(|line| escape_untrusted(&line.replace('\t', "    "))).collect();
     (lines.join("\n"), truncated.len() < text.len())
 }
 
-pub(super) fn shortened(text: &str, chars_max: usize) -> String {
-    let (truncated, is_cut) = lines(text.trim(), chars_max);
+pub(super) fn shorten_to_line(text: &str, chars_max: usize) -> String {
+    let (truncated, is_cut) = truncate_lines(text.trim(), chars_max);
     truncated.replace('\n', " ") + if is_cut { "…" } else { "" }
 }
 

@@ -43,9 +43,9 @@ async fn a_value_has_a_page_that_hidden_objects_do_not_change_and_takes_a_sighti
     publish(&hub, 2, "Second wave", "tlp:green").await;
     // Another process of the hub makes the same links.
     let pivots = ConsoleSite::new(&hub.context, None, Layout::default()).pivots;
-    let path = pivots.url(&Pivot::Value("lure[.]example".into()));
+    let path = pivots.encode_url(&Pivot::Value("lure[.]example".into()));
     let page = operator.get(&path).await.text();
-    let actor = pivots.url(&Pivot::Topic("actor:<b>Heron".into()));
+    let actor = pivots.encode_url(&Pivot::Topic("actor:<b>Heron".into()));
     for part in ["Active indicator", "Grid SOC", "First wave", "host1[.]example", "Report a sighting", actor.as_str()] {
         assert!(page.contains(part), "no {part} in {page}");
     }

@@ -12,7 +12,7 @@ use cresset_interop::sightings::{Sighting, SightingKind};
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use cresset_protocol::object::cti::UnitKind;
 use cresset_ui::text::country;
-use cresset_ui::{Form, PageError, PageResult, Viewer, object_id};
+use cresset_ui::{Form, PageError, PageResult, Viewer, parse_object_id};
 
 const SOURCE: &str = "console";
 
@@ -78,15 +78,15 @@ fn is_own_false_positive(entry: &VisibleSighting) -> bool {
 }
 
 /// Reports an indicator as seen or as a false positive, or takes a false positive back. Then returns to its row.
-pub(super) async fn report(viewer: Viewer, Path(uuid): Path<String>, Form { fields, .. }: Form) -> PageResult {
+pub(super) async fn report_sighting(viewer: Viewer, Path(uuid): Path<String>, Form { fields, .. }: Form) -> PageResult {
     viewer.require_operator()?;
 
     // The name of the pressed button is the action, and its value is the indicator's UUID.
-    let pressed = ACTIONS.into_iter().find_map(|(name, action)| Some((action, fields.optional(name)?)));
+    let pressed = ACTIONS.into_iter().find_map(|(name, action)| Some((action, fields.optional_text(name)?)));
     let (action, attribute) =
         pressed.ok_or_else(|| PageError::bad_request("The form does not specify an indicator."))?;
-    let event = object_id(&uuid)?;
-    let attribute = object_id(&attribute)?;
+    let event = parse_object_id(&uuid)?;
+    let attribute = parse_object_id(&attribute)?;
 
     let context = viewer.context().clone();
     let opens_red = fields.has("open", "yes");
@@ -105,7 +105,7 @@ pub(super) async fn report(viewer: Viewer, Path(uuid): Path<String>, Form { fiel
                 let uuid = ObjectUuid(uuid::Uuid::new_v4().into_bytes());
                 let seen = context.hub.now();
                 let sighting = Sighting { uuid, event, attribute, seen, kind };
-                context.sightings.report(reader.principal(), vec![(sighting, SOURCE.to_owned())])?;
+                context.sightings.store_reported(reader.principal(), vec![(sighting, SOURCE.to_owned())])?;
             }
             SightingFormAction::UndoFalsePositive => remove_false_positives(&context, reader, &object, attribute)?,
         }
@@ -128,7 +128,7 @@ fn remove_false_positives(
     let sightings = &context.sightings;
     let principal = reader.principal();
 
-    for entry in sightings.visible(reader, object.handle())? {
+    for entry in sightings.list_visible(reader, object.handle())? {
         let sighting = entry.reported.sighting;
         if is_own_false_positive(&entry) && sighting.attribute == attribute {
             sightings.remove_own(principal, &sighting.uuid, |uuid| *uuid == sighting.uuid)?;
@@ -136,9 +136,9 @@ fn remove_false_positives(
     }
 
     // The value may have been reported in another object, which may no longer have it.
-    let schema = super::units::schema(context, object);
+    let schema = super::units::find_schema(context, object);
     for indicator in indicators(schema, object.view()).filter(|indicator| indicator.uuid == attribute) {
-        for sighting in sightings.false_positives()?.sightings_of(reader, &indicator) {
+        for sighting in sightings.false_positives()?.find_excluding_sightings(reader, &indicator) {
             sightings.remove_own(principal, &sighting, |uuid| *uuid == sighting)?;
         }
     }

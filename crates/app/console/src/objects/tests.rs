@@ -5,7 +5,7 @@ use cresset_analysis::exploited::ExploitedListStore;
 use cresset_gateway::accounts::AccountKind;
 use cresset_gateway::fixture::{TestGateway, TestPermission};
 use cresset_hub::publish::request::PublishQuery;
-use cresset_test_support::{data, files_under};
+use cresset_test_support::{files_under, find_test_data};
 use cresset_ui::fixture::{Browser, account};
 use serde_json::json;
 
@@ -139,7 +139,7 @@ async fn rules_events_and_alerts_read_as_what_they_are() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn real_files_give_readable_pages_and_downloads() {
-    let Some(corpus) = data("corpus") else { return };
+    let Some(corpus) = find_test_data("corpus") else { return };
     let hub = TestGateway::start().await;
     let analyst = browser(&hub, &[]);
     let sigma = files_under(&corpus.join("sigma/rules/windows/process_access")).remove(0);

@@ -5,7 +5,7 @@ use std::ops::Range;
 use cresset_gateway::GatewayContext;
 use cresset_hub::access::AuthorisedView;
 use cresset_hub::catalog::title;
-use cresset_hub::text::{clean, mark_exercise};
+use cresset_hub::text::{escape_untrusted, mark_exercise};
 use cresset_interop::fields::text;
 use cresset_interop::observable::values_in;
 use cresset_policy::render::kind_name;
@@ -45,40 +45,44 @@ pub(crate) struct UnitRow {
     pub(crate) limits: Vec<String>,
 }
 
-pub(crate) fn rows(context: &GatewayContext, object: &AuthorisedView, range: Range<usize>) -> Vec<UnitRow> {
-    at(context, object, &Vec::from_iter(range.start..range.end.min(object.view().units().len())))
+pub(crate) fn build_rows_in_range(
+    context: &GatewayContext,
+    object: &AuthorisedView,
+    range: Range<usize>,
+) -> Vec<UnitRow> {
+    build_rows_at(context, object, &Vec::from_iter(range.start..range.end.min(object.view().units().len())))
 }
 
 /// Builds rows for the units at `positions`, which must be in ascending order.
-pub(super) fn at(context: &GatewayContext, object: &AuthorisedView, positions: &[usize]) -> Vec<UnitRow> {
-    let schema = schema(context, object);
+pub(super) fn build_rows_at(context: &GatewayContext, object: &AuthorisedView, positions: &[usize]) -> Vec<UnitRow> {
+    let schema = find_schema(context, object);
     let units = object.view().units();
-    let general = object_limits(context, object);
+    let general = describe_object_limits(context, object);
     let row = |position: usize, unit: &Unit| {
-        let mut limits = limits(context, &unit.marking);
+        let mut limits = describe_limits(context, &unit.marking);
         limits.retain(|limit| !general.contains(limit));
         UnitRow { limits, ..UnitRow::new(schema, position, unit) }
     };
     positions.iter().zip(units.at(positions.iter().copied())).map(|(position, unit)| row(*position, &unit)).collect()
 }
 
-pub(crate) fn heading(context: &GatewayContext, object: &AuthorisedView) -> String {
-    let title = title(schema(context, object), object.view().units());
+pub(crate) fn format_heading(context: &GatewayContext, object: &AuthorisedView) -> String {
+    let title = title(find_schema(context, object), object.view().units());
     mark_exercise(if title.is_empty() { UNTITLED } else { &title }, object.grant().shows_exercise())
 }
 
-pub(crate) fn schema<'c>(context: &'c GatewayContext, object: &AuthorisedView) -> &'c dyn Schema {
+pub(crate) fn find_schema<'c>(context: &'c GatewayContext, object: &AuthorisedView) -> &'c dyn Schema {
     context.access.formats().schema(&object.view().share().media_type)
 }
 
 /// The whole object's handling restrictions other than TLP.
-pub(crate) fn object_limits(context: &GatewayContext, object: &AuthorisedView) -> Vec<String> {
+pub(crate) fn describe_object_limits(context: &GatewayContext, object: &AuthorisedView) -> Vec<String> {
     let container = object.view().units().of_kind(UnitKind::Container).next();
-    container.map(|unit| limits(context, &unit.marking)).unwrap_or_default()
+    container.map(|unit| describe_limits(context, &unit.marking)).unwrap_or_default()
 }
 
 /// Describes each handling restriction of a marking other than its TLP, such as "only to DE, FR".
-fn limits(context: &GatewayContext, marking: &Marking) -> Vec<String> {
+fn describe_limits(context: &GatewayContext, marking: &Marking) -> Vec<String> {
     let mut limits = Vec::new();
 
     // What the content is, and what may be done with it.
@@ -141,7 +145,7 @@ impl UnitRow {
         let mut row = Self {
             position,
             uuid: unit.uuid,
-            label: clean(label),
+            label: escape_untrusted(label),
             value: values_in(schema, unit).next().filter(is_indicator),
             texts: Vec::new(),
             remarks: Vec::new(),
@@ -155,7 +159,7 @@ impl UnitRow {
         // All fields share one budget, so that a huge unit cannot flood the page.
         let mut chars_left = UNIT_CHARS_MAX;
         for field in &unit.attributes {
-            row.add(schema.roles(unit, field), field, &mut chars_left);
+            row.add_field(schema.roles(unit, field), field, &mut chars_left);
         }
         row
     }
@@ -163,7 +167,7 @@ impl UnitRow {
     /// Adds a field's text to the row, in the place that its roles and length call for.
     ///
     /// Takes at most `chars_left` characters, and subtracts those that it took.
-    fn add(&mut self, roles: FieldRoles, field: &Attribute, chars_left: &mut usize) {
+    fn add_field(&mut self, roles: FieldRoles, field: &Attribute, chars_left: &mut usize) {
         // The indicator itself already has its own cell.
         let Some(text) = text(field) else { return };
         if text.is_empty() || self.value.as_deref() == Some(&text) {
@@ -195,9 +199,9 @@ impl UnitRow {
 
         match length {
             0 => {}
-            1..=LINE_CHARS_MAX if roles.has(main_roles) => self.texts.push(clean(&excerpt)),
-            1..=LINE_CHARS_MAX => self.remarks.push(clean(&excerpt)),
-            _ => self.folded.push(excerpt.lines().map(clean).collect::<Vec<_>>().join("\n")),
+            1..=LINE_CHARS_MAX if roles.has(main_roles) => self.texts.push(escape_untrusted(&excerpt)),
+            1..=LINE_CHARS_MAX => self.remarks.push(escape_untrusted(&excerpt)),
+            _ => self.folded.push(excerpt.lines().map(escape_untrusted).collect::<Vec<_>>().join("\n")),
         }
     }
 }

@@ -16,10 +16,12 @@ use cresset_hub::error::ErrorKind;
 use cresset_hub::withdrawal::parse_class;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_ui::text::{counted, sentence, utc};
-use cresset_ui::{Form, FormFields, Page, PageError, PageResult, Pager, StatusTone, Viewer, object_id, render_with};
+use cresset_ui::{
+    Form, FormFields, Page, PageError, PageResult, Pager, StatusTone, Viewer, parse_object_id, render_with_status,
+};
 
 use super::naming::TitledObject;
-use super::withdrawn::to_unblock;
+use super::withdrawn::list_indicators_to_unblock;
 use crate::navigation;
 use crate::operations::{OperatorServices, WithdrawalList, WithdrawalRegister};
 
@@ -80,30 +82,33 @@ struct PeerWithdrawalPage {
 
 pub(crate) fn routes(operations: &OperatorServices) -> Router {
     Router::new()
-        .route("/withdrawals", get(start).post(withdraw))
-        .route("/withdrawals/{uuid}", get(show).post(destroy))
+        .route("/withdrawals", get(show_list_or_confirmation).post(withdraw_object))
+        .route("/withdrawals/{uuid}", get(show_withdrawal).post(destroy_copy))
         .with_state(operations.withdrawals.clone())
 }
 
 /// Shows the list of withdrawals, or the confirmation form if the request specifies an object.
-async fn start(State(register): RegisterState, viewer: Viewer, mut form: FormFields) -> PageResult {
+async fn show_list_or_confirmation(State(register): RegisterState, viewer: Viewer, mut form: FormFields) -> PageResult {
     let person = viewer.clone();
     let rendering = viewer.read(move |reader| {
-        if let Some(object) = form.parse("object", uuid)
+        if let Some(object) = form.parse_field("object", parse_uuid)
             && person.may_act()
         {
             // A hub can withdraw only what it has published itself.
             let own_hub = person.context().hub.id();
-            if let Some(named) = name(&register, reader, &object)?
+            if let Some(named) = find_titled_object(&register, reader, &object)?
                 && named.handle.origin == own_hub
             {
                 let derived = list_derived_objects(&register, reader, &object)?;
-                let page = person.page(navigation::WITHDRAWALS, "Withdraw this object?");
-                return render_with(form.status(), &ConfirmPage { page, form, classes: &CLASSES, named, derived });
+                let page = person.new_page(navigation::WITHDRAWALS, "Withdraw this object?");
+                return render_with_status(
+                    form.status(),
+                    &ConfirmPage { page, form, classes: &CLASSES, named, derived },
+                );
             }
 
             if form.error("object").is_none() {
-                form.reject("object", "This hub has published no such object that your account may see.");
+                form.add_error("object", "This hub has published no such object that your account may see.");
             }
         }
 
@@ -120,7 +125,7 @@ fn list_derived_objects(
 ) -> Result<Vec<TitledObject>, PageError> {
     let mut derived = Vec::new();
     for id in register.derived_objects(object)? {
-        derived.extend(name(register, reader, &id)?);
+        derived.extend(find_titled_object(register, reader, &id)?);
     }
     Ok(derived)
 }
@@ -132,22 +137,22 @@ fn render_list(register: &WithdrawalRegister, viewer: &Viewer, reader: &Reader<'
 
     let mut names = BTreeMap::new();
     for object in own.chain(received) {
-        if let Some(named) = name(register, reader, &object_id(object)?)? {
+        if let Some(named) = find_titled_object(register, reader, &parse_object_id(object)?)? {
             names.insert(object.clone(), named);
         }
     }
 
-    let page = viewer.page(navigation::WITHDRAWALS, "Withdrawals");
-    render_with(form.status(), &ListPage { page, form, list, names })
+    let page = viewer.new_page(navigation::WITHDRAWALS, "Withdrawals");
+    render_with_status(form.status(), &ListPage { page, form, list, names })
 }
 
-async fn withdraw(state: RegisterState, viewer: Viewer, Form { fields: mut form, .. }: Form) -> PageResult {
+async fn withdraw_object(state: RegisterState, viewer: Viewer, Form { fields: mut form, .. }: Form) -> PageResult {
     viewer.require_operator()?;
     // An invalid UUID is reported when the form is shown again.
-    let object = uuid(&form.required("object")).ok();
-    form.required("class");
-    let class = form.parse("class", parse_class);
-    let reason = form.reason();
+    let object = parse_uuid(&form.require_text("object")).ok();
+    form.require_text("class");
+    let class = form.parse_field("class", parse_class);
+    let reason = form.require_reason();
 
     if let (Some(object), Some(class)) = (object, class)
         && form.is_valid()
@@ -155,68 +160,71 @@ async fn withdraw(state: RegisterState, viewer: Viewer, Form { fields: mut form,
         let register = state.0.clone();
         match viewer.read(move |reader| Ok(register.withdraw(reader, &object, class, &reason))).await? {
             Ok(()) => return Ok(Redirect::to(&format!("/withdrawals/{}", object.hyphenated())).into_response()),
-            Err(error) if error.kind == ErrorKind::NotFound => form.reject("object", error),
-            Err(error) => form.refuse("", error)?,
+            Err(error) if error.kind == ErrorKind::NotFound => form.add_error("object", error),
+            Err(error) => form.add_service_error("", error)?,
         }
     }
-    start(state, viewer, form).await
+    show_list_or_confirmation(state, viewer, form).await
 }
 
 /// Shows one withdrawal: the recipients' receipts if it is this hub's own, or else the indicators to unblock.
-async fn show(
+async fn show_withdrawal(
     State(register): RegisterState,
     viewer: Viewer,
     Path(object): Path<String>,
     form: FormFields,
 ) -> PageResult {
-    let object = object_id(&object)?;
+    let object = parse_object_id(&object)?;
     let person = viewer.clone();
 
     let rendering = viewer.read(move |reader| {
-        let named = name(&register, reader, &object)?;
-        let page = person.page(navigation::WITHDRAWALS, named.as_ref().map_or(DESTROYED, |named| &named.title));
+        let named = find_titled_object(&register, reader, &object)?;
+        let page = person.new_page(navigation::WITHDRAWALS, named.as_ref().map_or(DESTROYED, |named| &named.title));
 
-        if let Some(withdrawal) = register.own(reader, &object)? {
-            return render_with(form.status(), &ReceiptsPage { page, form, withdrawal, unseen: &UNSEEN_CHANNELS });
+        if let Some(withdrawal) = register.find_own(reader, &object)? {
+            return render_with_status(
+                form.status(),
+                &ReceiptsPage { page, form, withdrawal, unseen: &UNSEEN_CHANNELS },
+            );
         }
 
-        let withdrawal = register.received(reader, &object)?.ok_or_else(PageError::not_found)?;
+        let withdrawal = register.find_received(reader, &object)?.ok_or_else(PageError::not_found)?;
         // A copy under legal hold may contain erased data, so its indicators are not shown.
         let is_held = withdrawal.here.state == CopyState::Held;
         let indicators = match &named {
-            Some(named) if !is_held => to_unblock(person.context(), reader, &named.handle)?,
+            Some(named) if !is_held => list_indicators_to_unblock(person.context(), reader, &named.handle)?,
             _ => Vec::new(),
         };
 
         let pager = Pager::new(&form, indicators.len(), false);
         let values = indicators.get(pager.range()).unwrap_or_default().to_vec();
-        render_with(form.status(), &PeerWithdrawalPage { page, form, withdrawal, named, values, pager })
+        render_with_status(form.status(), &PeerWithdrawalPage { page, form, withdrawal, named, values, pager })
     });
     rendering.await
 }
 
-async fn destroy(state: RegisterState, viewer: Viewer, path: Path<String>, form: Form) -> PageResult {
+async fn destroy_copy(state: RegisterState, viewer: Viewer, path: Path<String>, form: Form) -> PageResult {
     let mut form = form.fields;
     viewer.require_operator()?;
-    let object = object_id(&path.0)?;
-    let reason = form.optional("reason").is_some().then(|| form.reason());
+    let object = parse_object_id(&path.0)?;
+    let reason = form.optional_text("reason").is_some().then(|| form.require_reason());
     if !form.has("confirm", "yes") {
-        form.reject("confirm", "Tick the box to destroy the copy.");
+        form.add_error("confirm", "Tick the box to destroy the copy.");
     }
 
     if form.is_valid() {
         let register = state.0.clone();
-        match viewer.read(move |reader| Ok(register.destroy(reader, &object, reason))).await? {
+        match viewer.read(move |reader| Ok(register.destroy_copy(reader, &object, reason))).await? {
             // Redirect to the list: the object's page may be gone, along with the data that decides who may see it.
             Ok(()) => return Ok(Redirect::to("/withdrawals?done=destroyed").into_response()),
-            Err(error) => form.refuse("", error)?,
+            Err(error) => form.add_service_error("", error)?,
         }
     }
-    show(state, viewer, path, form).await
+    show_withdrawal(state, viewer, path, form).await
 }
 
 /// Looks up an object's title. A withdrawn copy under legal hold gets a placeholder, because its title may contain erased data.
-fn name(
+fn find_titled_object(
     register: &WithdrawalRegister,
     reader: &Reader<'_>,
     id: &ObjectUuid,
@@ -234,7 +242,7 @@ impl ListPage {
     }
 }
 
-fn uuid(text: &str) -> Result<ObjectUuid, &'static str> {
+fn parse_uuid(text: &str) -> Result<ObjectUuid, &'static str> {
     ObjectUuid::parse_hyphenated(&text.to_lowercase()).map_err(|_| "Invalid UUID. Each object's page shows its UUID.")
 }
 

@@ -17,10 +17,10 @@ struct ConnectionsPage {
     shows_backlog: bool,
 }
 
-pub(super) async fn show(State(operations): Operations, viewer: Viewer) -> PageResult {
-    let mut connections = viewer.blocking(move || Ok(operations.monitor.connections())).await?;
+pub(super) async fn show_connections(State(operations): Operations, viewer: Viewer) -> PageResult {
+    let mut connections = viewer.run_blocking_for_page(move || Ok(operations.monitor.list_connections())).await?;
     connections.sort_by_key(|connection| connection.error.is_none());
-    let page = viewer.page(navigation::CONNECTIONS, "Connections");
+    let page = viewer.new_page(navigation::CONNECTIONS, "Connections");
     render(&ConnectionsPage { page, connections, shows_backlog: viewer.account.cleared })
 }
 

@@ -21,16 +21,16 @@ struct ConsortiumPage {
 }
 
 /// Shows every hub of the roster with its status, on a map and in a table.
-pub(super) async fn show(State(operations): Operations, viewer: Viewer) -> PageResult {
+pub(super) async fn show_consortium(State(operations): Operations, viewer: Viewer) -> PageResult {
     // Only operators see the progress of history transfers, whose counts include objects that a viewer may not read.
     let history = if viewer.may_act() {
         let service = operations.history.clone();
-        viewer.blocking(move || Ok(service.progress()?)).await?
+        viewer.run_blocking_for_page(move || Ok(service.progress()?)).await?
     } else {
         HistoryProgress::default()
     };
 
-    let mut members = viewer.blocking(move || Ok(operations.monitor.members()?)).await?;
+    let mut members = viewer.run_blocking_for_page(move || Ok(operations.monitor.list_members()?)).await?;
     // The worst status is drawn last, so it colours a country that has several hubs. The table lists it first.
     members.sort_by_key(|member| member.verdict);
     let map = draw_status_map(&members);
@@ -42,13 +42,17 @@ pub(super) async fn show(State(operations): Operations, viewer: Viewer) -> PageR
     let lead =
         format!("{}, roster version {}. {connected} of {others} connected.", roster.body().name, roster.version());
 
-    render(&ConsortiumPage { page: viewer.page(navigation::CONSORTIUM, "Consortium"), lead, map, members, history })
+    render(&ConsortiumPage { page: viewer.new_page(navigation::CONSORTIUM, "Consortium"), lead, map, members, history })
 }
 
 fn draw_status_map(members: &[MemberHubRow]) -> EuropeMap {
     let mut map = EuropeMap::new("The hubs by status. The table has the same facts.");
     for member in members {
-        map.shade(&member.country, CountryShade::Tone(member.tone()), format!("{}: {}", member.domain, member.status));
+        map.shade_country(
+            &member.country,
+            CountryShade::Tone(member.tone()),
+            format!("{}: {}", member.domain, member.status),
+        );
     }
 
     let legend = [
@@ -58,7 +62,7 @@ fn draw_status_map(members: &[MemberHubRow]) -> EuropeMap {
         (StatusTone::Bad, "Excluded"),
     ];
     for (tone, meaning) in legend {
-        map.legend(CountryShade::Tone(tone), meaning);
+        map.add_legend_entry(CountryShade::Tone(tone), meaning);
     }
     map
 }

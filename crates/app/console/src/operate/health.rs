@@ -17,8 +17,8 @@ struct HealthPage {
     checks: Vec<HealthCheck>,
 }
 
-pub(super) async fn show(State(operations): Operations, viewer: Viewer) -> PageResult {
-    let mut checks = viewer.blocking(move || Ok(operations.monitor.health()?)).await?;
+pub(super) async fn show_health(State(operations): Operations, viewer: Viewer) -> PageResult {
+    let mut checks = viewer.run_blocking_for_page(move || Ok(operations.monitor.run_health_checks()?)).await?;
     checks.sort_by_key(|check| std::cmp::Reverse(check.verdict));
     let verdict = checks.first().map_or(HealthLevel::Ok, |check| check.verdict);
     let count = checks.iter().filter(|check| check.verdict == verdict).count();
@@ -27,7 +27,7 @@ pub(super) async fn show(State(operations): Operations, viewer: Viewer) -> PageR
         HealthLevel::Warning => format!("This hub works, with {}", counted(count, "warning")),
         HealthLevel::Fault => format!("This hub has {}", counted(count, "fault")),
     };
-    render(&HealthPage { page: viewer.page(navigation::HEALTH, "Health"), verdict, headline, checks })
+    render(&HealthPage { page: viewer.new_page(navigation::HEALTH, "Health"), verdict, headline, checks })
 }
 
 impl HealthCheck {

@@ -7,7 +7,7 @@ use cresset_hub::log::anchoring::AnchoringLevel;
 use cresset_protocol::membership::roster::HubEntry;
 use cresset_ui::text::{country, sentence};
 use cresset_ui::{
-    FormFields, Page, PageError, PageResult, Role, StatusTone, Viewer, file_response, render, render_with,
+    FormFields, Page, PageError, PageResult, Role, StatusTone, Viewer, file_response, render, render_with_status,
 };
 
 use crate::navigation;
@@ -41,37 +41,40 @@ struct AccessPage {
 }
 
 /// Shows one page of a provenance log, newest leaf first, and the leaf that the form searches for, if any.
-pub(super) async fn show(State(operations): Operations, viewer: Viewer, mut form: FormFields) -> PageResult {
-    let origin = form.optional("origin");
-    let index_or_hash = form.optional("leaf");
+pub(super) async fn show_log(State(operations): Operations, viewer: Viewer, mut form: FormFields) -> PageResult {
+    let origin = form.optional_text("origin");
+    let index_or_hash = form.optional_text("leaf");
     let before = form.text("before").parse().ok();
 
     let read = move || {
         let logs = operations.logs;
         let origin = origin.as_deref();
-        let confirmation = logs.confirmation(origin)?.explanation();
-        let (log, leaves) = logs.summary(origin, before, LEAVES)?;
-        let search_result = index_or_hash.map(|index_or_hash| logs.leaf(origin, &index_or_hash));
+        let confirmation = logs.load_confirmation(origin)?.explanation();
+        let (log, leaves) = logs.list_leaves(origin, before, LEAVES)?;
+        let search_result = index_or_hash.map(|index_or_hash| logs.find_leaf(origin, &index_or_hash));
         Ok((log, leaves, confirmation, search_result))
     };
-    let (log, leaves, confirmation, search_result) = viewer.blocking(read).await?;
+    let (log, leaves, confirmation, search_result) = viewer.run_blocking_for_page(read).await?;
 
     // A search that finds nothing is an error of its form field, and the log is still shown.
     let mut found = None;
     match search_result {
-        Some(Ok(None)) => form.reject("leaf", "This log has no such leaf."),
+        Some(Ok(None)) => form.add_error("leaf", "This log has no such leaf."),
         Some(Ok(leaf)) => found = leaf,
-        Some(Err(error)) => form.refuse("leaf", error)?,
+        Some(Err(error)) => form.add_service_error("leaf", error)?,
         None => {}
     }
 
     let roster = viewer.context().hub.membership().roster.clone();
     let logs = list_log_options(roster.hubs());
     let older = leaves.last().map(|leaf| leaf.entry.index).filter(|index| *index > 0);
-    let form = form.with("origin", &log.origin);
-    let page = viewer.page(navigation::LOG, "Log");
+    let form = form.with_value("origin", &log.origin);
+    let page = viewer.new_page(navigation::LOG, "Log");
     let consortium = roster.consortium().to_string();
-    render_with(form.status(), &LogPage { page, form, logs, consortium, log, leaves, confirmation, found, older })
+    render_with_status(
+        form.status(),
+        &LogPage { page, form, logs, consortium, log, leaves, confirmation, found, older },
+    )
 }
 
 /// Lists the logs of all hubs as `(origin, label)`, sorted by label.
@@ -86,20 +89,25 @@ fn list_log_options(hubs: &[HubEntry]) -> Vec<(String, String)> {
     options
 }
 
-pub(super) async fn proof(State(operations): Operations, viewer: Viewer, query: FormFields) -> PageResult {
+pub(super) async fn download_proof(State(operations): Operations, viewer: Viewer, query: FormFields) -> PageResult {
     let index: u64 = query.text("leaf").parse().map_err(|_| PageError::bad_request("Invalid leaf index."))?;
-    let proof = viewer.blocking(move || Ok(operations.logs.proof(query.optional("origin").as_deref(), index)?)).await?;
+    let proof = viewer
+        .run_blocking_for_page(move || {
+            Ok(operations.logs.prove_inclusion(query.optional_text("origin").as_deref(), index)?)
+        })
+        .await?;
     Ok(file_response(&format!("leaf-{index}.tlog-proof"), "text/plain; charset=utf-8", proof))
 }
 
-pub(super) async fn accesses(State(operations): Operations, viewer: Viewer, query: FormFields) -> PageResult {
+pub(super) async fn show_access_log(State(operations): Operations, viewer: Viewer, query: FormFields) -> PageResult {
     // The access log reveals reads of objects that other roles may not see.
     if viewer.role != Role::Auditor {
         return Err(PageError::forbidden("The access log is for auditors."));
     }
     let before = query.text("before").parse().ok();
-    let (entries, older) = viewer.blocking(move || Ok(operations.logs.accesses(before, ACCESSES)?)).await?;
-    render(&AccessPage { page: viewer.page(navigation::LOG, "Access log"), entries, older })
+    let (entries, older) =
+        viewer.run_blocking_for_page(move || Ok(operations.logs.list_accesses(before, ACCESSES)?)).await?;
+    render(&AccessPage { page: viewer.new_page(navigation::LOG, "Access log"), entries, older })
 }
 
 impl Leaf {

@@ -15,14 +15,14 @@ use crate::operations::{HealthLevel, OperatorServices};
 
 pub(crate) fn routes(operations: &OperatorServices) -> Router {
     Router::new()
-        .route("/consortium", get(consortium::show))
-        .route("/health", get(health::show))
-        .route("/connections", get(connections::show))
-        .route("/sites", get(sites::show))
-        .route("/policy", get(policy::show))
-        .route("/log", get(log::show))
-        .route("/log/proof", get(log::proof))
-        .route("/log/access", get(log::accesses))
+        .route("/consortium", get(consortium::show_consortium))
+        .route("/health", get(health::show_health))
+        .route("/connections", get(connections::show_connections))
+        .route("/sites", get(sites::show_sites))
+        .route("/policy", get(policy::show_policy))
+        .route("/log", get(log::show_log))
+        .route("/log/proof", get(log::download_proof))
+        .route("/log/access", get(log::show_access_log))
         .with_state(operations.clone())
 }
 

@@ -15,9 +15,9 @@ struct SitesPage {
     hubs: Vec<HubSites>,
 }
 
-pub(super) async fn show(State(operations): Operations, viewer: Viewer) -> PageResult {
-    let hubs = viewer.blocking(move || Ok(operations.sites.list(None))).await?;
-    render(&SitesPage { page: viewer.page(navigation::SITES, "Declared sites"), hubs })
+pub(super) async fn show_sites(State(operations): Operations, viewer: Viewer) -> PageResult {
+    let hubs = viewer.run_blocking_for_page(move || Ok(operations.sites.list(None))).await?;
+    render(&SitesPage { page: viewer.new_page(navigation::SITES, "Declared sites"), hubs })
 }
 
 impl SitesPage {

@@ -47,7 +47,7 @@ impl Memo for PendingObjectSummary {
 
 impl PendingDocumentReader {
     /// Creates a handle for an object of queue item `id`, which must be below 2^56.
-    pub(super) fn object(
+    pub(super) fn create_handle(
         &self,
         (kind, id): (PendingKind, u64),
         (uuid, version): (ObjectUuid, ObjectVersion),
@@ -56,16 +56,16 @@ impl PendingDocumentReader {
     ) -> UnpublishedObject {
         // Put the queue kind in the top byte, so that ids cannot collide with those of other queues or of drafts.
         let number = (kind as u64 + 1) << 56 | id;
-        UnpublishedObject { handle: self.access.draft(uuid, version, number, since), author }
+        UnpublishedObject { handle: self.access.draft_handle(uuid, version, number, since), author }
     }
 
     /// Parses the first object of a document. Returns `None` on a parse error, which only the command line reports.
-    pub(super) fn parse(&self, media_type: Option<&str>, document: &[u8]) -> Option<VerifiedView> {
+    pub(super) fn parse_first_object(&self, media_type: Option<&str>, document: &[u8]) -> Option<VerifiedView> {
         self.publisher.draft_views(media_type, document).ok()?.into_iter().next()
     }
 
     /// Summarises an object; `None` unless the reader may see all of it. The result is cached unless it contains TLP:RED.
-    pub(super) fn line(
+    pub(super) fn summarise_object(
         &self,
         reader: &Reader<'_>,
         object: &UnpublishedObject,
@@ -85,7 +85,7 @@ impl PendingDocumentReader {
         }
 
         // Something is hidden. Only the author, or a reader with clearance for TLP:RED, may still see all of it.
-        let is_author = object.is_by(reader);
+        let is_author = object.is_authored_by(reader);
         if !reader.principal().client.cleared && !is_author {
             return Ok(None);
         }
@@ -111,33 +111,33 @@ impl UnpublishedObject {
         reader: &Reader<'_>,
         whole: VerifiedView,
     ) -> Result<Option<AuthorisedView>, ServiceError> {
-        let authorised = reader.with_red().as_author(self.is_by(reader)).open_draft(&self.handle, whole)?;
+        let authorised = reader.with_red().as_author(self.is_authored_by(reader)).open_draft(&self.handle, whole)?;
         Ok(authorised.filter(|authorised| authorised.grant().shows_all()))
     }
 
-    fn is_by(&self, reader: &Reader<'_>) -> bool {
-        self.author == Some(user(reader))
+    fn is_authored_by(&self, reader: &Reader<'_>) -> bool {
+        self.author == Some(reader_user_number(reader))
     }
 }
 
 /// The numeric user id that identifies the reader's account in the record of operator actions.
-pub(super) fn user(reader: &Reader<'_>) -> u32 {
+pub(super) fn reader_user_number(reader: &Reader<'_>) -> u32 {
     user_number(&reader.principal().account)
 }
 
-pub(super) fn caller(reader: &Reader<'_>) -> Caller {
-    Caller { uid: Some(user(reader)) }
+pub(super) fn to_caller(reader: &Reader<'_>) -> Caller {
+    Caller { uid: Some(reader_user_number(reader)) }
 }
 
 /// Returns the name of the account with this user number, or `user N` if there is none.
-pub(super) fn user_name(accounts: &Accounts, user: u32) -> String {
+pub(super) fn find_user_name(accounts: &Accounts, user: u32) -> String {
     let accounts = accounts.snapshot();
     let account = accounts.all().find(|account| user_number(&account.id) == user);
     account.map_or_else(|| format!("user {user}"), |account| account.name.clone())
 }
 
 /// The error for both missing and hidden items, so that callers cannot tell them apart.
-pub(super) fn absent() -> ServiceError {
+pub(super) fn not_found_error() -> ServiceError {
     ServiceError::not_found_text("no such pending item, or your account may not see it")
         .hint("somebody may have decided on it already")
 }

@@ -8,7 +8,7 @@ use cresset_policy::plan::file::PlanFile;
 use cresset_protocol::object::view::VerifiedView;
 use data_encoding::BASE64;
 
-use super::documents::{PendingDocumentReader, block_on, user_name};
+use super::documents::{PendingDocumentReader, block_on, find_user_name};
 use super::pending::{PendingObject, PendingPlan, PlanInput, PlanOrigin};
 use super::release::ReleaseOptions;
 
@@ -38,7 +38,7 @@ pub(super) fn plan_release(
     let file = file.ok_or_else(|| ServiceError::internal("the dry run returned no plan"))?;
     let plan = publisher.read_plan(&file)?;
 
-    let maker_name = user_name(&documents.accounts, maker);
+    let maker_name = find_user_name(&documents.accounts, maker);
     let has_effect = response.objects.iter().any(PublishedObject::has_effect);
     let affected = response.objects.iter().map(|object| object.affected.clone()).collect();
 
@@ -52,17 +52,7 @@ pub(super) fn plan_release(
         objects.push(PendingObject { view, not_released, warnings });
     }
 
-    Ok(PendingPlan {
-        id: derive_plan_id(&plan),
-        plan,
-        file,
-        maker,
-        input,
-        terms: options,
-        objects,
-        affected,
-        has_effect,
-    })
+    Ok(PendingPlan { id: derive_plan_id(&plan), plan, file, maker, input, options, objects, affected, has_effect })
 }
 
 /// Parses a document as a publish would, and refuses more objects than a person can review.
@@ -73,9 +63,9 @@ fn parse_objects(
     query: &PublishQuery,
 ) -> Result<Vec<VerifiedView>, ServiceError> {
     let publisher = &documents.publisher;
-    let options = submit::options(query.label.as_deref(), query.distribution.as_deref())?;
-    let parameters = publisher.order(query)?;
-    let (native, _) = block_on(publisher.take_in(document.to_vec(), options, Some(maker), parameters))?;
+    let options = submit::parse_intake_options(query.label.as_deref(), query.distribution.as_deref())?;
+    let parameters = publisher.resolve_parameters(query)?;
+    let (native, _) = block_on(publisher.run_intake(document.to_vec(), options, Some(maker), parameters))?;
 
     let views = publisher.draft_views(query.media_type.as_deref(), &native)?;
     if views.len() > OBJECTS_MAX {
@@ -109,7 +99,7 @@ fn derive_plan_id(plan: &PlanFile) -> u64 {
 /// Lists what an operator should know before releasing an object. `name` is shown in place of the user number `maker`.
 fn collect_warnings(object: &PublishedObject, maker: u32, name: &str) -> Vec<String> {
     let mut warnings = object.warnings.clone();
-    warnings.extend(queued::describe(&object.queued).iter().map(|text| format!("it would be {text}")));
+    warnings.extend(queued::describe_recipients(&object.queued).iter().map(|text| format!("it would be {text}")));
     warnings.extend(object.overridden.as_ref().map(|text| text.replace(&format!("user {maker}"), name)));
 
     warnings.extend(object.quality.lacks.iter().map(|lack| format!("it lacks {}: {}", lack.what, lack.advice)));
@@ -124,6 +114,6 @@ fn collect_warnings(object: &PublishedObject, maker: u32, name: &str) -> Vec<Str
         let hubs = object.superseded_at.join(", ");
         warnings.push(format!("{hubs} will stop serving the earlier versions, even without this one"));
     }
-    warnings.extend(object.earlier.iter().map(|earlier| earlier.summary(object)));
+    warnings.extend(object.earlier.iter().map(|earlier| earlier.format_summary(object)));
     warnings
 }

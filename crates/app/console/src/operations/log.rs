@@ -41,36 +41,39 @@ pub(crate) struct LogReader {
 
 impl LogReader {
     /// Returns a log's checkpoint and up to `limit` leaves before index `before` (default: the end), newest first.
-    pub(crate) fn summary(
+    pub(crate) fn list_leaves(
         &self,
         origin: Option<&str>,
         before: Option<u64>,
         limit: u64,
     ) -> Result<(LogEntriesResponse, Vec<Leaf>), ServiceError> {
-        let log = self.logs.log_or_own(origin)?;
+        let log = self.logs.resolve_log_or_own(origin)?;
         let end = before.unwrap_or(u64::MAX).min(self.log.logs().log_size(&log)?.0);
-        let mut response = self.logs.stretch(&log, Some(end.saturating_sub(limit)), limit.min(end))?;
+        let mut response = self.logs.read_entries(&log, Some(end.saturating_sub(limit)), limit.min(end))?;
 
         let confirmations = self.log.logs().confirmations(&self.log.membership.snapshot(), &log)?;
         let leaves = std::mem::take(&mut response.leaves).into_iter().rev().map(|entry| Leaf {
             level: confirmations.client_level(LeafIndex(entry.index)),
-            confirmed_by: confirmations.states(LeafIndex(entry.index)).map(|country| country.to_string()).collect(),
-            needed: confirmations.majority().unwrap_or(1),
+            confirmed_by: confirmations
+                .confirming_states(LeafIndex(entry.index))
+                .map(|country| country.to_string())
+                .collect(),
+            needed: confirmations.majority_threshold().unwrap_or(1),
             entry,
         });
         Ok((response, leaves.collect()))
     }
 
     /// Reports how much of a log other Member States have witnessed, as an audit export would show it now.
-    pub(crate) fn confirmation(&self, origin: Option<&str>) -> Result<LogConfirmation, ServiceError> {
-        let log = self.logs.log_or_own(origin)?;
+    pub(crate) fn load_confirmation(&self, origin: Option<&str>) -> Result<LogConfirmation, ServiceError> {
+        let log = self.logs.resolve_log_or_own(origin)?;
         let size = self.log.logs().log_size(&log)?.0;
-        Ok(ConfirmationSnapshot::of(&self.log, &log)?.extent(size, None)?)
+        Ok(ConfirmationSnapshot::load(&self.log, &log)?.compute_confirmation(size, None)?)
     }
 
     /// The leaf at a decimal index or with a hexadecimal hash.
-    pub(crate) fn leaf(&self, origin: Option<&str>, index_or_hash: &str) -> Result<Option<Leaf>, ServiceError> {
-        let log = self.logs.log_or_own(origin)?;
+    pub(crate) fn find_leaf(&self, origin: Option<&str>, index_or_hash: &str) -> Result<Option<Leaf>, ServiceError> {
+        let log = self.logs.resolve_log_or_own(origin)?;
         let index = match (index_or_hash.to_lowercase().parse::<NodeHash>(), index_or_hash.parse::<u64>()) {
             (Ok(hash), _) => self.log.logs().index_of(&log, &hash)?.map(|index| index.0),
             (_, Ok(index)) => Some(index),
@@ -79,23 +82,23 @@ impl LogReader {
 
         let size = self.log.logs().log_size(&log)?.0;
         let Some(index) = index.filter(|index| *index < size) else { return Ok(None) };
-        Ok(self.summary(origin, Some(index + 1), 1)?.1.pop())
+        Ok(self.list_leaves(origin, Some(index + 1), 1)?.1.pop())
     }
 
     /// The inclusion proof of a leaf (C2SP tlog-proof).
-    pub(crate) fn proof(&self, origin: Option<&str>, index: u64) -> Result<String, ServiceError> {
-        Ok(self.logs.proof(ProofQuery { index, origin: origin.map(str::to_owned) })?.proof)
+    pub(crate) fn prove_inclusion(&self, origin: Option<&str>, index: u64) -> Result<String, ServiceError> {
+        Ok(self.logs.build_inclusion_proof(ProofQuery { index, origin: origin.map(str::to_owned) })?.proof)
     }
 
     /// Returns up to `limit` access log entries before `before` (default: the end), newest first, and the next page's cursor.
-    pub(crate) fn accesses(
+    pub(crate) fn list_accesses(
         &self,
         before: Option<u64>,
         limit: u64,
     ) -> Result<(Vec<AccessEntry>, Option<u64>), ServiceError> {
-        let end = before.unwrap_or(u64::MAX).min(self.access_log_end()?);
+        let end = before.unwrap_or(u64::MAX).min(self.find_access_log_end()?);
         let start = end.saturating_sub(limit);
-        let rows = self.access.records(start, usize::try_from(limit).unwrap_or_default())?;
+        let rows = self.access.read_access_log(start, usize::try_from(limit).unwrap_or_default())?;
 
         let entries = rows.into_iter().rev().filter(|(number, _)| *number < end).filter_map(|(number, record)| {
             let record = record?;
@@ -104,17 +107,17 @@ impl LogReader {
             Some(AccessEntry { number, at, account: record.account, action: record.action, object })
         });
 
-        let has_earlier = self.access.records(0, 1)?.first().is_some_and(|(first, _)| *first < start);
+        let has_earlier = self.access.read_access_log(0, 1)?.first().is_some_and(|(first, _)| *first < start);
         Ok((entries.collect(), has_earlier.then_some(start)))
     }
 
     /// Finds the end of the access log by binary search, because the store can only read it forwards.
-    fn access_log_end(&self) -> Result<u64, ServiceError> {
+    fn find_access_log_end(&self) -> Result<u64, ServiceError> {
         let mut low = 0;
         let mut high = 1 << 48;
         while low < high {
             let middle = low + (high - low) / 2;
-            match self.access.records(middle, 1)?.first() {
+            match self.access.read_access_log(middle, 1)?.first() {
                 Some((number, _)) => low = number + 1,
                 None => high = middle,
             }

@@ -76,7 +76,7 @@ impl OperatorServices {
         pending: Arc<PendingPlans>,
     ) -> Self {
         // Warm the cache, which is quick because start-up has just read the log. On error, the page retries and reports it.
-        let _ = control.policies.changes();
+        let _ = control.policies.list_changes();
 
         // The decision queues and the release planner share their readers of unpublished documents and plans.
         let documents = PendingDocumentReader {
@@ -107,7 +107,7 @@ impl OperatorServices {
             withdrawals: Arc::new(WithdrawalRegister {
                 accounts: context.accounts.clone(),
                 hub: services.log.me,
-                recalls: control.recalls.clone(),
+                recalls: control.withdrawals.clone(),
                 withdrawals: services.withdrawals.clone(),
             }),
             monitor: Arc::new(NodeMonitor {
@@ -134,6 +134,6 @@ impl OperatorServices {
 impl ReportPlanner for OperatorServices {
     fn plan(&self, reader: &Reader<'_>, document: Vec<u8>, report: Report) -> Result<String, ServiceError> {
         let source = DocumentSource::Derived { document, inputs: report.inputs };
-        Ok(PendingKind::Plan.path(self.releases.prepare(reader, source, ReleaseOptions::default())?))
+        Ok(PendingKind::Plan.path(self.releases.create_plan(reader, source, ReleaseOptions::default())?))
     }
 }

@@ -28,19 +28,19 @@ pub(crate) struct NodeMonitor {
 }
 
 impl NodeMonitor {
-    pub(crate) fn health(&self) -> Result<Vec<HealthCheck>, ServiceError> {
-        let mut checks = health::of_hub(&self.lifecycle, &self.disk, &self.status);
-        checks.extend(health::of_block_lists(&self.block_lists)?);
-        checks.extend(self.connections().into_iter().filter_map(health::of_connection));
+    pub(crate) fn run_health_checks(&self) -> Result<Vec<HealthCheck>, ServiceError> {
+        let mut checks = health::check_hub(&self.lifecycle, &self.disk, &self.status);
+        checks.extend(health::check_block_lists(&self.block_lists)?);
+        checks.extend(self.list_connections().into_iter().filter_map(health::check_connection));
         Ok(checks)
     }
 
     /// Lists every hub of the roster with its connection state and duty contacts, sorted by country.
-    pub(crate) fn members(&self) -> Result<Vec<MemberHubRow>, ServiceError> {
+    pub(crate) fn list_members(&self) -> Result<Vec<MemberHubRow>, ServiceError> {
         let snapshot = self.log.membership.snapshot();
         let logs = self.log.logs();
-        let peers = self.status.peers().peers;
-        let contact_cards = self.contacts.contacts()?.hubs;
+        let peers = self.status.list_peers().peers;
+        let contact_cards = self.contacts.list_contacts()?.hubs;
         let observations = logs.observations(&self.log.id)?;
         let own_head = logs.head(&self.log.id)?;
 
@@ -49,7 +49,7 @@ impl NodeMonitor {
             // The only hub that is not among the peers is this one.
             let peer = peers.iter().find(|peer| peer.domain == hub.domain);
             let (verdict, status) = match peer {
-                Some(peer) => status_of(peer),
+                Some(peer) => classify_peer(peer),
                 None => (HealthLevel::Ok, "this hub"),
             };
 
@@ -66,7 +66,7 @@ impl NodeMonitor {
                 is_local: hub.id == self.log.me,
                 verdict,
                 status: status.to_owned(),
-                cause: peer.and_then(checks::path),
+                cause: peer.and_then(checks::describe_connection_problem),
                 lag: peer.map_or(0, |peer| peer.lag),
                 last_checkpoint: match peer {
                     Some(peer) => peer.head_time.map(UnixSeconds),
@@ -81,12 +81,12 @@ impl NodeMonitor {
         Ok(members)
     }
 
-    pub(crate) fn connections(&self) -> Vec<TargetStatus> {
-        self.status.targets.all()
+    pub(crate) fn list_connections(&self) -> Vec<TargetStatus> {
+        self.status.targets.list_statuses()
     }
 }
 
-fn status_of(peer: &PeerResponse) -> (HealthLevel, &str) {
+fn classify_peer(peer: &PeerResponse) -> (HealthLevel, &str) {
     match (peer.standing, peer.connection, peer.log) {
         (_, _, Some(MirroredLogStatus::Frozen(_))) => (HealthLevel::Fault, "log forked"),
         (PeerStatus::Active, PeerConnectionState::Connected, Some(MirroredLogStatus::Stale)) => {

@@ -32,7 +32,7 @@ pub(crate) struct PendingPlan {
     /// The user number of the plan's creator.
     pub(crate) maker: u32,
     pub(crate) input: PlanInput,
-    pub(crate) terms: ReleaseOptions,
+    pub(crate) options: ReleaseOptions,
     pub(crate) objects: Vec<PendingObject>,
     /// For each entry of `objects`, the stored objects that it changes.
     pub(crate) affected: Vec<Vec<AffectedObject>>,
@@ -78,7 +78,7 @@ impl PlanInput {
 }
 
 impl PendingPlan {
-    pub(crate) fn expires(&self) -> UnixSeconds {
+    pub(crate) fn expires_at(&self) -> UnixSeconds {
         UnixSeconds(self.plan.made.0.saturating_add(LIFE_S))
     }
 }
@@ -89,13 +89,13 @@ impl PendingPlans {
         let bytes: usize = plans.iter().chain([&plan]).map(|plan| plan.input.document.len()).sum();
         if plans.len() >= PLANS_MAX || bytes > BYTES_MAX {
             let message = format!("the console keeps at most {PLANS_MAX} plans or {} MiB", BYTES_MAX >> 20);
-            return Err(ServiceError::not_yet(message).hint("release or discard one, or use `cresset publish`"));
+            return Err(ServiceError::retryable_error(message).hint("release or discard one, or use `cresset publish`"));
         }
         plans.push(plan);
         Ok(())
     }
 
-    pub(crate) fn all(&self) -> Vec<Arc<PendingPlan>> {
+    pub(crate) fn list(&self) -> Vec<Arc<PendingPlan>> {
         self.0.lock().clone()
     }
 
@@ -111,7 +111,7 @@ impl GatewayData for PendingPlans {
     }
 
     fn search(&self, needle: &SubjectValueMatcher, visit: SubjectItemVisitor<'_>) -> Result<(), ServiceError> {
-        for plan in self.all() {
+        for plan in self.list() {
             if needle.is_in_document(&plan.input.document) && visit(SubjectDataItem::new("plan", plan.id, None))? {
                 self.remove(plan.id);
             }

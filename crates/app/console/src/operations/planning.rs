@@ -11,18 +11,20 @@ use cresset_hub::log::two_person::SignInMethod;
 use cresset_hub::publish::request::PublishQuery;
 use cresset_hub::publish::response::{AffectedObject, PublishResponse};
 use cresset_hub::review::ReviewQueueCase;
-use cresset_hub::text::time;
+use cresset_hub::text::format_utc_time;
 use cresset_interop::feed::refuse_feed_header;
 use cresset_policy::Engine;
 use cresset_policy::plan::file::PlanFile;
 use cresset_policy::release::ReleaseAudit;
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 
-use super::documents::{PendingDocumentReader, absent, block_on, caller, user, user_name, user_number};
+use super::documents::{
+    PendingDocumentReader, block_on, find_user_name, not_found_error, reader_user_number, to_caller, user_number,
+};
 use super::dry_run::plan_release;
 use super::pending::{PendingPlan, PlanInput, PlanOrigin};
 use super::plans::PendingPlanReader;
-use super::policy::outcomes;
+use super::policy::explain_decisions;
 use super::queue::DecisionQueues;
 use super::queue_types::PendingKind;
 use super::release::{DocumentSource, HubPlan, PlanSignOff, PlannedObject, ReleaseOptions, ReleasePlanView};
@@ -40,21 +42,22 @@ pub(crate) struct ConsoleReleasePlanner {
 
 impl ConsoleReleasePlanner {
     /// Makes a dry run and keeps its plan; returns the plan's number.
-    pub(crate) fn prepare(
+    pub(crate) fn create_plan(
         &self,
         reader: &Reader<'_>,
         source: DocumentSource,
         options: ReleaseOptions,
     ) -> Result<u64, ServiceError> {
         let replaced = if let DocumentSource::Plan(id) = source { Some(id) } else { None };
-        let plan = plan_release(&self.documents, user(reader), self.input(reader, source)?, options)?;
+        let plan =
+            plan_release(&self.documents, reader_user_number(reader), self.load_input(reader, source)?, options)?;
         self.check_replaces_nothing_hidden(reader, &plan.plan)?;
-        if self.plans.summary(reader, &plan)?.is_none() {
+        if self.plans.summarise_plan(reader, &plan)?.is_none() {
             return Err(ServiceError::usage("with these options your account may not see all of the document"));
         }
 
         let id = plan.id;
-        self.plans.current()?;
+        self.plans.prune_and_list()?;
         self.plans.pending.add(Arc::new(plan))?;
         if let Some(replaced) = replaced {
             self.plans.pending.remove(replaced);
@@ -64,30 +67,30 @@ impl ConsoleReleasePlanner {
 
     /// Whether the reader has supplied the document of a plan.
     pub(crate) fn is_author(&self, reader: &Reader<'_>, id: u64) -> bool {
-        let own = PlanOrigin::Upload(user(reader));
-        self.plans.pending.all().iter().any(|plan| plan.id == id && plan.input.origin == own)
+        let own = PlanOrigin::Upload(reader_user_number(reader));
+        self.plans.pending.list().iter().any(|plan| plan.id == id && plan.input.origin == own)
     }
 
     /// Opens a plan for its page: what each hub would receive, and who has approved it.
     ///
     /// Returns `None` unless the reader may see every object in full.
-    pub(crate) fn plan(&self, reader: &Reader<'_>, id: u64) -> Result<Option<ReleasePlanView>, ServiceError> {
-        let Some(plan) = self.plans.find(reader, id)? else { return Ok(None) };
-        let engine = self.documents.publisher.policy().current();
+    pub(crate) fn open_plan(&self, reader: &Reader<'_>, id: u64) -> Result<Option<ReleasePlanView>, ServiceError> {
+        let Some(plan) = self.plans.find_visible(reader, id)? else { return Ok(None) };
+        let engine = self.documents.publisher.policy().current_engine();
 
         let mut objects = Vec::new();
         let mut second_person = Vec::new();
         let mut is_author_only = false;
         for ((object, planned), affected) in plan.objects.iter().zip(&plan.plan.objects).zip(&plan.affected) {
-            let unpublished = self.plans.object(&plan, &object.view);
+            let unpublished = self.plans.create_handle(&plan, &object.view);
             let Some(view) = unpublished.open(reader, object.view.clone())? else { return Ok(None) };
 
             // An author always sees their own upload. Find out whether policy alone would allow that too.
             let policy_grant = reader.with_red().draft_grant(view.handle(), &object.view);
             is_author_only |= !policy_grant.is_some_and(|grant| grant.shows_all());
 
-            let warnings = [visible_changes(reader, affected)?, object.warnings.clone()].concat();
-            let hubs = self.hubs(&engine, &planned.table);
+            let warnings = [describe_visible_changes(reader, affected)?, object.warnings.clone()].concat();
+            let hubs = self.explain_recipients(&engine, &planned.table);
             objects.push(PlannedObject { view, hubs, not_released: object.not_released.clone(), warnings });
             second_person.extend(planned.table.second_person_rules(&engine).iter().map(|rule| rule.words.clone()));
         }
@@ -95,16 +98,16 @@ impl ConsoleReleasePlanner {
         second_person.dedup();
 
         // The approval service knows who has approved, and whether the plan can still be executed.
-        let (query, body) = request(&plan);
-        let state = self.approvals.plan(&query, &body)?;
-        let sign_off = |user, at| PlanSignOff { user, name: user_name(&self.documents.accounts, user), at };
+        let (query, body) = encode_plan_request(&plan);
+        let state = self.approvals.inspect_plan(&query, &body)?;
+        let sign_off = |user, at| PlanSignOff { user, name: find_user_name(&self.documents.accounts, user), at };
 
         Ok(Some(ReleasePlanView {
             digest: state.digest,
             made: sign_off(plan.maker, plan.plan.made),
-            terms: plan.terms.clone(),
+            options: plan.options.clone(),
             is_contribution: matches!(plan.input.origin, PlanOrigin::Contribution(_)),
-            expires: plan.expires(),
+            expires: plan.expires_at(),
             second_person,
             is_author_only,
             approvals: state
@@ -114,7 +117,7 @@ impl ConsoleReleasePlanner {
                 .collect(),
             outdated: state.outdated,
             has_effect: plan.has_effect,
-            asks_about_text: self.asks_about_text(&plan),
+            asks_about_text: self.needs_text_confirmation(&plan),
             layout: plan.input.layout.clone(),
             objects,
         }))
@@ -127,13 +130,15 @@ impl ConsoleReleasePlanner {
         id: u64,
         digest: &str,
     ) -> Result<(), ServiceError> {
-        let plan = self.confirmed(reader, id, digest)?;
-        if plan.maker == user(reader) || plan.input.origin == PlanOrigin::Upload(user(reader)) {
+        let plan = self.find_confirmed_plan(reader, id, digest)?;
+        if plan.maker == reader_user_number(reader)
+            || plan.input.origin == PlanOrigin::Upload(reader_user_number(reader))
+        {
             return Err(ServiceError::usage("you cannot approve your own plan")
                 .hint("a second person signs in and approves it"));
         }
-        let (query, body) = request(&plan);
-        self.approvals.approve_as(user(reader), method, query, &body).map(drop)
+        let (query, body) = encode_plan_request(&plan);
+        self.approvals.approve_as(reader_user_number(reader), method, query, &body).map(drop)
     }
 
     /// Executes exactly the plan with this digest, or fails without releasing anything.
@@ -145,8 +150,8 @@ impl ConsoleReleasePlanner {
         digest: &str,
         is_text_read: bool,
     ) -> Result<PublishResponse, ServiceError> {
-        let plan = self.confirmed(reader, id, digest)?;
-        if self.asks_about_text(&plan) && !is_text_read {
+        let plan = self.find_confirmed_plan(reader, id, digest)?;
+        if self.needs_text_confirmation(&plan) && !is_text_read {
             return Err(ServiceError::usage("the list has text that the hub does not understand")
                 .hint("read it and confirm that it allows this release, or discard the plan"));
         }
@@ -155,9 +160,9 @@ impl ConsoleReleasePlanner {
 
         // Remove the plan first, so that a double click releases it only once.
         if !self.plans.pending.remove(id) {
-            return Err(absent());
+            return Err(not_found_error());
         }
-        let result = self.execute(reader, &plan);
+        let result = self.execute_plan(reader, &plan);
         if result.is_err() {
             // Put the plan back, so that the operator can try again.
             self.plans.pending.add(plan)?;
@@ -165,14 +170,14 @@ impl ConsoleReleasePlanner {
         result
     }
 
-    fn asks_about_text(&self, plan: &PendingPlan) -> bool {
+    fn needs_text_confirmation(&self, plan: &PendingPlan) -> bool {
         matches!(self.documents.publisher.unread_text(), None | Some(UnreadTextAction::Ask))
             && plan.input.layout.as_ref().is_some_and(|layout| !layout.unread.is_empty())
     }
 
     /// Loads the document to plan, with its publish options. A queued item is loaded only if the reader may see it.
-    fn input(&self, reader: &Reader<'_>, source: DocumentSource) -> Result<PlanInput, ServiceError> {
-        let upload = PlanOrigin::Upload(user(reader));
+    fn load_input(&self, reader: &Reader<'_>, source: DocumentSource) -> Result<PlanInput, ServiceError> {
+        let upload = PlanOrigin::Upload(reader_user_number(reader));
 
         match source {
             DocumentSource::File(content, mut query) => {
@@ -192,22 +197,22 @@ impl ConsoleReleasePlanner {
             DocumentSource::Written { document, query, layout } => {
                 Ok(PlanInput { layout, ..PlanInput::new(upload, document, *query) })
             }
-            DocumentSource::Review { id, role, signs } => self.review_input(reader, id, role, signs),
+            DocumentSource::Review { id, role, signs } => self.load_review_input(reader, id, role, signs),
             DocumentSource::Contribution(id) => {
                 self.queues.require_visible(reader, PendingKind::Contribution, id)?;
-                let (summary, document) = self.queues.submissions.document(&self.documents.accounts, id)?;
+                let (summary, document) = self.queues.submissions.load_document(&self.documents.accounts, id)?;
                 let query = PublishQuery { media_type: summary.media_type, ..PublishQuery::default() };
                 Ok(PlanInput::new(PlanOrigin::Contribution(id), document, query))
             }
             DocumentSource::Plan(id) => {
-                let plan = self.plans.find(reader, id)?.ok_or_else(absent)?;
+                let plan = self.plans.find_visible(reader, id)?.ok_or_else(not_found_error)?;
                 Ok(plan.input.clone())
             }
         }
     }
 
     /// Returns a review case's document with the operator's answer applied, and its original publish options.
-    fn review_input(
+    fn load_review_input(
         &self,
         reader: &Reader<'_>,
         id: u64,
@@ -216,12 +221,12 @@ impl ConsoleReleasePlanner {
     ) -> Result<PlanInput, ServiceError> {
         self.queues.require_visible(reader, PendingKind::Review, id)?;
         let reviews = &self.queues.reviews;
-        let (number, ReviewQueueCase::Own(case)) = reviews.find_case(id)? else { return Err(absent()) };
+        let (number, ReviewQueueCase::Own(case)) = reviews.find_case(id)? else { return Err(not_found_error()) };
 
         let mut notes = Vec::new();
         let document = if role.is_some() || signs.is_some() {
             let answer = build_review_answer(id, role, signs);
-            let response = block_on(reviews.answer_case(caller(reader), answer))?;
+            let response = block_on(reviews.answer_case(to_caller(reader), answer))?;
 
             // The answer changes only this copy, so tell the operator what to correct in the source system.
             let change = response.at_the_source;
@@ -230,25 +235,25 @@ impl ConsoleReleasePlanner {
             }
             response.document.unwrap_or_default().into_bytes()
         } else {
-            reviews.document(number)?
+            reviews.load_document(number)?
         };
 
         let query = PublishQuery {
             media_type: case.order.media_type.clone(),
             only: case.order.addressing.only,
-            destroy_by: case.order.destroy_by.map(|limit| time(limit.0)),
+            destroy_by: case.order.destroy_by.map(|limit| format_utc_time(limit.0)),
             retention: case.order.retain_s.map(|seconds| format!("{seconds}s")),
             derived_from: case.order.derived_from.as_deref().cloned(),
             ..PublishQuery::default()
         };
-        let may_widen = case.asks_distribution();
+        let may_widen = case.has_distribution_question();
         Ok(PlanInput { origin: PlanOrigin::Review(id), document, query, may_widen, notes, layout: None })
     }
 
     /// A new version replaces the whole stored object, so the publisher must be allowed to see all of that object.
     fn check_replaces_nothing_hidden(&self, reader: &Reader<'_>, plan: &PlanFile) -> Result<(), ServiceError> {
         for object in &plan.objects {
-            let Some(stored) = reader.current(&object.table.object)? else { continue };
+            let Some(stored) = reader.current_handle(&object.table.object)? else { continue };
             if !matches!(reader.with_red().visibility(&stored)?, Visibility::Visible(grant) if grant.shows_all()) {
                 let uuid = object.table.object.hyphenated();
                 return Err(ServiceError::usage(format!("your account cannot release an object with the UUID {uuid}"))
@@ -271,7 +276,7 @@ impl ConsoleReleasePlanner {
         // Every approver must still have an enabled account. Otherwise one person could approve, remove the account, and
         // add another with the same certificate or subject.
         let is_current = |user| accounts.all().any(|account| account.is_enabled() && user_number(&account.id) == user);
-        if publisher.approvals(&plan.digest())?.iter().all(|approval| is_current(approval.by.user)) {
+        if publisher.load_approvals(&plan.digest())?.iter().all(|approval| is_current(approval.by.user)) {
             return Ok(());
         }
         Err(ServiceError::usage("the account that approved this plan was disabled or removed")
@@ -279,8 +284,13 @@ impl ConsoleReleasePlanner {
     }
 
     /// Returns the plan if it matches the digest that the person confirmed and its review case, if any, is still open.
-    fn confirmed(&self, reader: &Reader<'_>, id: u64, digest: &str) -> Result<Arc<PendingPlan>, ServiceError> {
-        let plan = self.plans.find(reader, id)?.ok_or_else(absent)?;
+    fn find_confirmed_plan(
+        &self,
+        reader: &Reader<'_>,
+        id: u64,
+        digest: &str,
+    ) -> Result<Arc<PendingPlan>, ServiceError> {
+        let plan = self.plans.find_visible(reader, id)?.ok_or_else(not_found_error)?;
         if plan.plan.digest().to_string() != digest {
             return Err(
                 ServiceError::usage("the confirmed digest does not match this plan").hint("read the plan again")
@@ -294,26 +304,26 @@ impl ConsoleReleasePlanner {
         Ok(plan)
     }
 
-    fn execute(&self, reader: &Reader<'_>, plan: &PendingPlan) -> Result<PublishResponse, ServiceError> {
+    fn execute_plan(&self, reader: &Reader<'_>, plan: &PendingPlan) -> Result<PublishResponse, ServiceError> {
         if let PlanOrigin::Contribution(id) = plan.input.origin {
-            return block_on(self.queues.submissions.publish_planned(caller(reader), id, plan.file.clone()));
+            return block_on(self.queues.submissions.publish_planned(to_caller(reader), id, plan.file.clone()));
         }
 
-        let (PlanQuery { plan_bytes, .. }, body) = request(plan);
+        let (PlanQuery { plan_bytes, .. }, body) = encode_plan_request(plan);
         // Releasing a plan confirms the withdrawals in it, if the person was shown them all.
         let affected = plan.affected.concat();
         let confirm_withdrawals = affected.iter().any(|object| object.needs_confirmation)
-            && visible_changes(reader, &affected)?.len() == affected.len();
+            && describe_visible_changes(reader, &affected)?.len() == affected.len();
         let query =
-            PublishQuery { plan_bytes, hold_s: plan.terms.hold_s, confirm_withdrawals, ..PublishQuery::default() };
-        block_on(self.documents.publisher.publish(Some(user(reader)), body, query))
+            PublishQuery { plan_bytes, hold_s: plan.options.hold_s, confirm_withdrawals, ..PublishQuery::default() };
+        block_on(self.documents.publisher.publish(Some(reader_user_number(reader)), body, query))
     }
 
-    fn hubs(&self, engine: &Engine, table: &ReleaseAudit) -> Vec<HubPlan> {
+    fn explain_recipients(&self, engine: &Engine, table: &ReleaseAudit) -> Vec<HubPlan> {
         let snapshot = self.documents.publisher.membership().snapshot();
         let hubs = table.recipients.iter().enumerate().filter_map(|(at, recipient)| {
             let hub = snapshot.roster.hub(&recipient.hub)?;
-            let outcomes = outcomes(engine, table, at);
+            let outcomes = explain_decisions(engine, table, at);
             Some(HubPlan { country: hub.country.to_string(), domain: hub.domain.clone(), outcomes })
         });
         let mut hubs: Vec<HubPlan> = hubs.collect();
@@ -342,13 +352,13 @@ fn build_review_answer(id: u64, role: Option<String>, signs: Option<String>) -> 
 }
 
 /// Encodes a plan and its document as a control API request.
-fn request(plan: &PendingPlan) -> (PlanQuery, Vec<u8>) {
+fn encode_plan_request(plan: &PendingPlan) -> (PlanQuery, Vec<u8>) {
     let query = PlanQuery { plan_bytes: Some(plan.file.len() as u64), reason: REASON.to_owned() };
     (query, [plan.file.as_slice(), &plan.input.document].concat())
 }
 
 /// Describes how the release changes other stored objects, omitting those hidden from the reader.
-fn visible_changes(reader: &Reader<'_>, affected: &[AffectedObject]) -> Result<Vec<String>, ServiceError> {
+fn describe_visible_changes(reader: &Reader<'_>, affected: &[AffectedObject]) -> Result<Vec<String>, ServiceError> {
     let mut sentences = Vec::new();
     for object in affected {
         let mut visible_part = object.clone();
@@ -359,7 +369,7 @@ fn visible_changes(reader: &Reader<'_>, affected: &[AffectedObject]) -> Result<V
             }
         }
         if is_object_visible(reader, &object.uuid)? {
-            sentences.push(visible_part.summary());
+            sentences.push(visible_part.format_summary());
         }
     }
     Ok(sentences)
@@ -367,6 +377,6 @@ fn visible_changes(reader: &Reader<'_>, affected: &[AffectedObject]) -> Result<V
 
 fn is_object_visible(reader: &Reader<'_>, uuid: &str) -> Result<bool, ServiceError> {
     let uuid = ObjectUuid::parse_hyphenated(uuid).map_err(ServiceError::internal)?;
-    let Some(stored) = reader.current(&uuid)? else { return Ok(false) };
+    let Some(stored) = reader.current_handle(&uuid)? else { return Ok(false) };
     Ok(matches!(reader.with_red().visibility(&stored)?, Visibility::Visible(_)))
 }

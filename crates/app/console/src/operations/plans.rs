@@ -7,7 +7,7 @@ use cresset_hub::error::ServiceError;
 use cresset_hub::withdrawal::Withdrawals;
 use cresset_protocol::object::view::VerifiedView;
 
-use super::documents::{PendingDocumentReader, UnpublishedObject, user_name};
+use super::documents::{PendingDocumentReader, UnpublishedObject, find_user_name};
 use super::pending::{PendingPlan, PendingPlans, PlanOrigin};
 use super::queue_types::{PendingKind, PendingSummary};
 
@@ -20,38 +20,38 @@ pub(super) struct PendingPlanReader {
 
 impl PendingPlanReader {
     /// Returns the pending plans, after dropping those that have expired or contain an object that has since been withdrawn.
-    pub(super) fn current(&self) -> Result<Vec<Arc<PendingPlan>>, ServiceError> {
+    pub(super) fn prune_and_list(&self) -> Result<Vec<Arc<PendingPlan>>, ServiceError> {
         let now = self.documents.publisher.log().now();
-        for plan in self.pending.all() {
-            let mut is_stale = plan.expires() <= now;
+        for plan in self.pending.list() {
+            let mut is_stale = plan.expires_at() <= now;
             for object in &plan.plan.objects {
                 is_stale |= self
                     .withdrawals
-                    .recall(&object.table.object)?
+                    .find_record(&object.table.object)?
                     .is_some_and(|withdrawal| withdrawal.at >= plan.plan.made);
             }
             if is_stale {
                 self.pending.remove(plan.id);
             }
         }
-        Ok(self.pending.all())
+        Ok(self.pending.list())
     }
 
-    pub(super) fn find(&self, reader: &Reader<'_>, id: u64) -> Result<Option<Arc<PendingPlan>>, ServiceError> {
-        let Some(plan) = self.current()?.into_iter().find(|plan| plan.id == id) else { return Ok(None) };
-        Ok(self.summary(reader, &plan)?.map(|_| plan))
+    pub(super) fn find_visible(&self, reader: &Reader<'_>, id: u64) -> Result<Option<Arc<PendingPlan>>, ServiceError> {
+        let Some(plan) = self.prune_and_list()?.into_iter().find(|plan| plan.id == id) else { return Ok(None) };
+        Ok(self.summarise_plan(reader, &plan)?.map(|_| plan))
     }
 
     /// Summarises a plan; `None` unless the reader may see every object in full.
-    pub(super) fn summary(
+    pub(super) fn summarise_plan(
         &self,
         reader: &Reader<'_>,
         plan: &PendingPlan,
     ) -> Result<Option<PendingSummary>, ServiceError> {
         let mut summaries = Vec::new();
         for object in &plan.objects {
-            let unpublished = self.object(plan, &object.view);
-            match self.documents.line(reader, &unpublished, || Some(object.view.clone()))? {
+            let unpublished = self.create_handle(plan, &object.view);
+            match self.documents.summarise_object(reader, &unpublished, || Some(object.view.clone()))? {
                 Some(summary) => summaries.push(summary),
                 None => return Ok(None),
             }
@@ -62,7 +62,7 @@ impl PendingPlanReader {
         let tlp = summaries.iter().map(|summary| summary.tlp).max().unwrap_or(first.tlp);
 
         let needs_second_person = plan.plan.objects.iter().any(|object| object.table.needs_second_person());
-        let approvals = self.documents.publisher.approvals(&plan.plan.digest())?;
+        let approvals = self.documents.publisher.load_approvals(&plan.plan.digest())?;
         let reason = if !needs_second_person {
             "not released yet"
         } else if approvals.is_empty() {
@@ -76,19 +76,19 @@ impl PendingPlanReader {
             id: plan.id,
             title: first.title.clone(),
             tlp,
-            source: user_name(&self.documents.accounts, plan.maker),
+            source: find_user_name(&self.documents.accounts, plan.maker),
             reason: reason.to_owned(),
             since: plan.plan.made,
-            due: Some(plan.expires()),
+            due: Some(plan.expires_at()),
         }))
     }
 
-    pub(super) fn object(&self, plan: &PendingPlan, view: &VerifiedView) -> UnpublishedObject {
+    pub(super) fn create_handle(&self, plan: &PendingPlan, view: &VerifiedView) -> UnpublishedObject {
         let author = match plan.input.origin {
             PlanOrigin::Upload(user) => Some(user),
             PlanOrigin::Review(_) | PlanOrigin::Contribution(_) => None,
         };
         let object = (view.share().uuid, view.share().version);
-        self.documents.object((PendingKind::Plan, plan.id), object, plan.plan.made, author)
+        self.documents.create_handle((PendingKind::Plan, plan.id), object, plan.plan.made, author)
     }
 }

@@ -52,31 +52,31 @@ pub(crate) struct PolicyReader {
 }
 
 impl PolicyReader {
-    pub(crate) fn in_force(&self) -> Result<PolicyInForce, ServiceError> {
-        let engine = self.publisher.policy().current();
+    pub(crate) fn load_active_policy(&self) -> Result<PolicyInForce, ServiceError> {
+        let engine = self.publisher.policy().current_engine();
         Ok(PolicyInForce {
-            bundles: self.policies.policy()?.bundles.into_iter().map(|text| text.bundle).collect(),
+            bundles: self.policies.active_policy()?.bundles.into_iter().map(|text| text.bundle).collect(),
             rules: engine.rules().cloned().collect(),
             fault: self.publisher.policy().fault().map(|fault| fault.problem().one_line()),
-            history: self.policies.changes()?.into_iter().rev().collect(),
+            history: self.policies.list_changes()?.into_iter().rev().collect(),
         })
     }
 
     /// Previews, for each TLP, whether the hub with this domain would receive an indicator.
-    pub(crate) fn preview(&self, domain: &str) -> Result<Vec<TlpReleasePreview>, ServiceError> {
+    pub(crate) fn preview_releases(&self, domain: &str) -> Result<Vec<TlpReleasePreview>, ServiceError> {
         let snapshot = self.publisher.membership().snapshot();
         let hub = snapshot.roster.find(domain).map_err(ServiceError::usage)?.id;
         let mut named = PublishParameters::default();
         named.addressing.to.insert(hub);
         let preview = |tlp| {
-            let unaddressed = self.try_out(tlp, &PublishParameters::default(), &hub)?;
-            Ok(TlpReleasePreview { tlp, unaddressed, addressed: self.try_out(tlp, &named, &hub)? })
+            let unaddressed = self.plan_sample_event(tlp, &PublishParameters::default(), &hub)?;
+            Ok(TlpReleasePreview { tlp, unaddressed, addressed: self.plan_sample_event(tlp, &named, &hub)? })
         };
         Tlp::ALL.into_iter().map(preview).collect()
     }
 
     /// Does a dry run of a sample event. It uses a file hash, which is never personal data.
-    fn try_out(
+    fn plan_sample_event(
         &self,
         tlp: Tlp,
         parameters: &PublishParameters,
@@ -90,21 +90,21 @@ impl PolicyReader {
                 "distribution": "5", "value": "ab".repeat(32),
             }],
         }});
-        let planned = publish::plan(&self.publisher, event.to_string().as_bytes(), parameters)?;
+        let planned = publish::parse_and_plan(&self.publisher, event.to_string().as_bytes(), parameters)?;
 
         let outcome = planned.first().and_then(|planned| {
             let plan = &planned.plan;
-            let engine = self.publisher.policy().current();
+            let engine = self.publisher.policy().current_engine();
             let at = plan.audit.recipients.iter().position(|recipient| recipient.hub == *hub)?;
             let unit = u32::try_from(plan.units.iter().position(|unit| unit.kind == UnitKind::Attribute)?).ok()?;
-            outcomes(&engine, &plan.audit, at).into_iter().find(|outcome| outcome.units.contains(&unit))
+            explain_decisions(&engine, &plan.audit, at).into_iter().find(|outcome| outcome.units.contains(&unit))
         });
         outcome.ok_or_else(|| ServiceError::usage("choose a hub other than this one"))
     }
 }
 
 /// Explains the decisions in `table` for the recipient at this index.
-pub(super) fn outcomes(engine: &Engine, table: &ReleaseAudit, recipient: usize) -> Vec<UnitGroupDecision> {
+pub(super) fn explain_decisions(engine: &Engine, table: &ReleaseAudit, recipient: usize) -> Vec<UnitGroupDecision> {
     let change =
         |duty: &Obligation| if *duty == Obligation::SecondPerson { "needs a second person" } else { duty.done() };
     let decisions = explain(engine, table, recipient).into_iter().map(|decision| UnitGroupDecision {

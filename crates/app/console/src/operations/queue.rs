@@ -17,7 +17,9 @@ use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
 use cresset_protocol::object::view::VerifiedView;
 use cresset_provenance::queues::QueueNumber;
 
-use super::documents::{CLOSED_TITLE, PendingDocumentReader, UnpublishedObject, absent, caller, user_name};
+use super::documents::{
+    CLOSED_TITLE, PendingDocumentReader, UnpublishedObject, find_user_name, not_found_error, to_caller,
+};
 use super::pending::PendingPlan;
 use super::plans::PendingPlanReader;
 use super::queue_types::{OpenQuestionKind, PendingDetails, PendingKind, PendingSummary, QueueDecision};
@@ -38,7 +40,7 @@ struct QueueItem {
     id: u64,
     since: UnixSeconds,
     due: Option<UnixSeconds>,
-    entry: QueuePayload,
+    payload: QueuePayload,
 }
 
 enum QueuePayload {
@@ -51,39 +53,39 @@ enum QueuePayload {
 
 impl DecisionQueues {
     /// Returns the first `limit` visible items by deadline, then those without one, oldest first. Never reads TLP:RED.
-    pub(crate) fn waiting(&self, reader: &Reader<'_>, limit: usize) -> Result<Vec<PendingSummary>, ServiceError> {
-        let mut items = self.items(&PendingKind::ALL)?;
+    pub(crate) fn list_pending(&self, reader: &Reader<'_>, limit: usize) -> Result<Vec<PendingSummary>, ServiceError> {
+        let mut items = self.load_items(&PendingKind::ALL)?;
         items.sort_by_key(|item| (item.due.is_none(), item.due, item.since));
         let items = items.iter().take_while(|_| !reader.is_cancelled());
-        items.filter_map(|item| self.line(reader, item).transpose()).take(limit).collect()
+        items.filter_map(|item| self.summarise_item(reader, item).transpose()).take(limit).collect()
     }
 
     /// Summarises one item; `None` if it is absent or hidden. Never reads TLP:RED.
-    pub(crate) fn summary(
+    pub(crate) fn find_summary(
         &self,
         reader: &Reader<'_>,
         kind: PendingKind,
         id: u64,
     ) -> Result<Option<PendingSummary>, ServiceError> {
-        let Some(item) = self.item(kind, id)? else { return Ok(None) };
-        self.line(reader, &item)
+        let Some(item) = self.find_item(kind, id)? else { return Ok(None) };
+        self.summarise_item(reader, &item)
     }
 
     /// Fails, with the same error, if an item is absent or hidden from the reader.
     pub(super) fn require_visible(&self, reader: &Reader<'_>, kind: PendingKind, id: u64) -> Result<(), ServiceError> {
-        self.summary(reader, kind, id)?.ok_or_else(absent)?;
+        self.find_summary(reader, kind, id)?.ok_or_else(not_found_error)?;
         Ok(())
     }
 
     /// Opens one item other than a plan; `None` if it is absent or hidden.
-    pub(crate) fn case(
+    pub(crate) fn open_item(
         &self,
         reader: &Reader<'_>,
         kind: PendingKind,
         id: u64,
     ) -> Result<Option<PendingDetails>, ServiceError> {
-        let Some(item) = self.item(kind, id)? else { return Ok(None) };
-        let Some(summary) = self.line(reader, &item)? else { return Ok(None) };
+        let Some(item) = self.find_item(kind, id)? else { return Ok(None) };
+        let Some(summary) = self.summarise_item(reader, &item)? else { return Ok(None) };
         let view = self.open_content(reader, &item)?;
 
         // Each kind of item adds its own details. An obstacle is a reason why it cannot be admitted or released.
@@ -91,14 +93,14 @@ impl DecisionQueues {
         let mut options = ReleaseOptions::default();
         let mut replaces = Vec::new();
         let mut obstacle = None;
-        match &item.entry {
+        match &item.payload {
             QueuePayload::Received(case) => obstacle = case.reason.remedy().map(str::to_owned),
             QueuePayload::Review(case) => {
-                questions = self.questions(id, case)?;
-                options = self.terms(case);
+                questions = self.find_open_questions(id, case)?;
+                options = self.recover_release_options(case);
             }
             QueuePayload::Contribution(contribution) => {
-                let replaced = self.submissions.replaced(&self.documents.accounts, id)?;
+                let replaced = self.submissions.find_replaced_objects(&self.documents.accounts, id)?;
                 if contribution.taken || replaced.iter().any(|object| object.foreign) {
                     let reason = "somebody else publishes an object with its UUID, or with one of its STIX ids";
                     obstacle = Some(reason.to_owned());
@@ -110,24 +112,24 @@ impl DecisionQueues {
         }
 
         let Some(view) = view else { return Ok(None) };
-        Ok(Some(PendingDetails { summary, view, questions, terms: options, obstacle, replaces }))
+        Ok(Some(PendingDetails { summary, view, questions, options, obstacle, replaces }))
     }
 
     /// Opens the first object of an item under the reader's policy. Reads of TLP:RED are logged.
     fn open_content(&self, reader: &Reader<'_>, item: &QueueItem) -> Result<Option<AuthorisedView>, ServiceError> {
-        if let QueuePayload::Received(case) = &item.entry {
-            let Some(handle) = self.reviews.handle(case)? else { return Ok(None) };
+        if let QueuePayload::Received(case) = &item.payload {
+            let Some(handle) = self.reviews.find_object_handle(case)? else { return Ok(None) };
             return Ok(reader.with_red().open(&handle)?);
         }
 
-        match (self.object(item), self.load(item)) {
+        match (self.create_handle(item), self.load_content(item)) {
             (Some(object), Some(whole)) => object.open(reader, whole),
             _ => Ok(None),
         }
     }
 
     /// Admits or rejects a queued item that the reader may see, and records the decision with its reason.
-    pub(crate) fn decide(
+    pub(crate) fn apply_decision(
         &self,
         reader: &Reader<'_>,
         kind: PendingKind,
@@ -137,7 +139,7 @@ impl DecisionQueues {
     ) -> Result<(), ServiceError> {
         self.require_visible(reader, kind, id)?;
 
-        let caller = caller(reader);
+        let caller = to_caller(reader);
         let reason = reason.to_owned();
         match (kind, decision) {
             (PendingKind::Received, QueueDecision::Admit) => {
@@ -155,25 +157,25 @@ impl DecisionQueues {
             }
             (PendingKind::Plan, QueueDecision::Reject) => {
                 let existed = self.plans.pending.remove(id);
-                if existed { Ok(()) } else { Err(absent()) }
+                if existed { Ok(()) } else { Err(not_found_error()) }
             }
             (PendingKind::Hold, QueueDecision::Reject) => {
-                self.holds.undo(caller, CancelPublishRequest { id, reason }).map(drop)
+                self.holds.cancel_publish(caller, CancelPublishRequest { id, reason }).map(drop)
             }
         }
     }
 
     /// Loads the items of the queues in `kinds`, without applying any reader's policy.
-    fn items(&self, kinds: &[PendingKind]) -> Result<Vec<QueueItem>, ServiceError> {
+    fn load_items(&self, kinds: &[PendingKind]) -> Result<Vec<QueueItem>, ServiceError> {
         let publisher = &self.documents.publisher;
         let mut items = Vec::new();
-        let mut add = |kind, id, since, due, entry| items.push(QueueItem { kind, id, since, due, entry });
+        let mut add = |kind, id, since, due, entry| items.push(QueueItem { kind, id, since, due, payload: entry });
 
         // Received and own review cases share one queue, so asking for either kind returns both.
         if kinds.contains(&PendingKind::Received) || kinds.contains(&PendingKind::Review) {
-            for (number, case) in review::cases(publisher.review())? {
-                let since = case.since();
-                let due = Some(review::due(publisher.review(), &case));
+            for (number, case) in review::load_cases(publisher.review())? {
+                let since = case.opened_at();
+                let due = Some(review::case_deadline(publisher.review(), &case));
                 let (kind, entry) = match case {
                     review::ReviewQueueCase::Received(case) => (PendingKind::Received, QueuePayload::Received(case)),
                     review::ReviewQueueCase::Own(case) => (PendingKind::Review, QueuePayload::Review(case)),
@@ -183,15 +185,15 @@ impl DecisionQueues {
         }
 
         if kinds.contains(&PendingKind::Contribution) {
-            for contribution in self.submissions.contributions(&self.documents.accounts)?.contributions {
+            for contribution in self.submissions.list_contributions(&self.documents.accounts)?.contributions {
                 let since = UnixSeconds(contribution.since);
                 add(PendingKind::Contribution, contribution.id, since, None, QueuePayload::Contribution(contribution));
             }
         }
 
         if kinds.contains(&PendingKind::Plan) {
-            for plan in self.plans.current()? {
-                add(PendingKind::Plan, plan.id, plan.plan.made, Some(plan.expires()), QueuePayload::Plan(plan));
+            for plan in self.plans.prune_and_list()? {
+                add(PendingKind::Plan, plan.id, plan.plan.made, Some(plan.expires_at()), QueuePayload::Plan(plan));
             }
         }
 
@@ -203,15 +205,15 @@ impl DecisionQueues {
         Ok(items)
     }
 
-    fn item(&self, kind: PendingKind, id: u64) -> Result<Option<QueueItem>, ServiceError> {
-        Ok(self.items(&[kind])?.into_iter().find(|item| item.kind == kind && item.id == id))
+    fn find_item(&self, kind: PendingKind, id: u64) -> Result<Option<QueueItem>, ServiceError> {
+        Ok(self.load_items(&[kind])?.into_iter().find(|item| item.kind == kind && item.id == id))
     }
 
     /// Summarises a queue item for a list: its title, where it came from and why it waits. `None` if it is hidden.
-    fn line(&self, reader: &Reader<'_>, item: &QueueItem) -> Result<Option<PendingSummary>, ServiceError> {
-        let (source, reason) = match &item.entry {
-            QueuePayload::Received(case) => return self.received_line(reader, item, case),
-            QueuePayload::Plan(plan) => return self.plans.summary(reader, plan),
+    fn summarise_item(&self, reader: &Reader<'_>, item: &QueueItem) -> Result<Option<PendingSummary>, ServiceError> {
+        let (source, reason) = match &item.payload {
+            QueuePayload::Received(case) => return self.summarise_received_case(reader, item, case),
+            QueuePayload::Plan(plan) => return self.plans.summarise_plan(reader, plan),
             QueuePayload::Review(case) => {
                 let questions: Vec<&str> = case.questions.iter().map(|question| question.words.as_str()).collect();
                 (case.source.clone(), questions.join("; "))
@@ -221,14 +223,16 @@ impl DecisionQueues {
             }
             QueuePayload::Hold(held) => {
                 let publisher =
-                    held.publisher.map(|user| user_name(&self.documents.accounts, user)).unwrap_or_default();
+                    held.publisher.map(|user| find_user_name(&self.documents.accounts, user)).unwrap_or_default();
                 let reason = if held.refused.is_some() { "could not be sent" } else { "will be sent unless cancelled" };
                 (publisher, reason.to_owned())
             }
         };
 
-        let Some(object) = self.object(item) else { return Ok(None) };
-        let Some(content) = self.documents.line(reader, &object, || self.load(item))? else { return Ok(None) };
+        let Some(object) = self.create_handle(item) else { return Ok(None) };
+        let Some(content) = self.documents.summarise_object(reader, &object, || self.load_content(item))? else {
+            return Ok(None);
+        };
 
         // A review case's source comes from its document, so hide it along with a TLP:RED title.
         let source = if content.title == CLOSED_TITLE { String::new() } else { source };
@@ -237,17 +241,17 @@ impl DecisionQueues {
     }
 
     /// Summarises another hub's object that is held for review; `None` if the reader may see none of it.
-    fn received_line(
+    fn summarise_received_case(
         &self,
         reader: &Reader<'_>,
         item: &QueueItem,
         case: &ReceivedCase,
     ) -> Result<Option<PendingSummary>, ServiceError> {
-        let Some(handle) = self.reviews.handle(case)? else { return Ok(None) };
-        let Some(grant) = reader.with_red().superseded_grant(&handle)? else { return Ok(None) };
+        let Some(handle) = self.reviews.find_object_handle(case)? else { return Ok(None) };
+        let Some(grant) = reader.with_red().decide_uncached(&handle)? else { return Ok(None) };
 
         // Read the title without TLP:RED access, so that listing an item never causes a logged read.
-        let title = match reader.superseded_grant(&handle)? {
+        let title = match reader.decide_uncached(&handle)? {
             Some(title_grant) => reader.describe(&handle, &title_grant)?.title.unwrap_or_default().to_owned(),
             None => CLOSED_TITLE.to_owned(),
         };
@@ -265,8 +269,8 @@ impl DecisionQueues {
     }
 
     /// Identifies the first object of the item's unpublished document. Plans and other hubs' objects are read differently: `None`.
-    fn object(&self, item: &QueueItem) -> Option<UnpublishedObject> {
-        let (object, author) = match &item.entry {
+    fn create_handle(&self, item: &QueueItem) -> Option<UnpublishedObject> {
+        let (object, author) = match &item.payload {
             QueuePayload::Review(case) => ((case.uuid, case.version), None),
             QueuePayload::Contribution(contribution) => {
                 ((ObjectUuid::parse_hyphenated(&contribution.event).ok()?, ObjectVersion(contribution.version)), None)
@@ -274,42 +278,43 @@ impl DecisionQueues {
             QueuePayload::Hold(held) => (*held.objects.first()?, held.publisher),
             QueuePayload::Received(_) | QueuePayload::Plan(_) => return None,
         };
-        Some(self.documents.object((item.kind, item.id), object, item.since, author))
+        Some(self.documents.create_handle((item.kind, item.id), object, item.since, author))
     }
 
     /// Loads an item's content. Ignores errors, so that one damaged document does not break the list; the health page reports
     /// damage.
-    fn load(&self, item: &QueueItem) -> Option<VerifiedView> {
+    fn load_content(&self, item: &QueueItem) -> Option<VerifiedView> {
         let number = QueueNumber(item.id);
-        let (media_type, document) = match &item.entry {
-            QueuePayload::Review(case) => (case.order.media_type.clone(), self.reviews.document(number).ok()?),
-            QueuePayload::Contribution(contribution) => {
-                (contribution.media_type.clone(), self.submissions.document(&self.documents.accounts, item.id).ok()?.1)
-            }
+        let (media_type, document) = match &item.payload {
+            QueuePayload::Review(case) => (case.order.media_type.clone(), self.reviews.load_document(number).ok()?),
+            QueuePayload::Contribution(contribution) => (
+                contribution.media_type.clone(),
+                self.submissions.load_document(&self.documents.accounts, item.id).ok()?.1,
+            ),
             QueuePayload::Hold(_) => {
-                let (plan, document) = hold::planned(&self.documents.publisher, number).ok()??;
+                let (plan, document) = hold::load_plan_and_document(&self.documents.publisher, number).ok()??;
                 (plan.media_type, document)
             }
             QueuePayload::Received(_) | QueuePayload::Plan(_) => return None,
         };
-        self.documents.parse(media_type.as_deref(), &document)
+        self.documents.parse_first_object(media_type.as_deref(), &document)
     }
 
-    fn questions(&self, id: u64, case: &LocalReviewCase) -> Result<Vec<OpenQuestionKind>, ServiceError> {
+    fn find_open_questions(&self, id: u64, case: &LocalReviewCase) -> Result<Vec<OpenQuestionKind>, ServiceError> {
         let publisher = &self.documents.publisher;
-        let format = publisher.format(case.order.media_type.as_deref());
-        let parsed = read_with_warnings(publisher, format, &self.reviews.document(QueueNumber(id))?)?;
+        let format = publisher.find_format(case.order.media_type.as_deref());
+        let parsed = read_with_warnings(publisher, format, &self.reviews.load_document(QueueNumber(id))?)?;
         let object = &parsed.object;
         let open = [
             (OpenQuestionKind::Label, object.units.markings().any(|marking| marking.tlp_is_default)),
             (OpenQuestionKind::Role, !case.units_of_unknown_role(object).is_empty()),
-            (OpenQuestionKind::Signs, !cresset_hub::review::open_signs(&parsed).is_empty()),
-            (OpenQuestionKind::Distribution, case.asks_distribution()),
+            (OpenQuestionKind::Signs, !cresset_hub::review::unresolved_signs(&parsed).is_empty()),
+            (OpenQuestionKind::Distribution, case.has_distribution_question()),
         ];
         Ok(open.into_iter().filter_map(|(question, is_open)| is_open.then_some(question)).collect())
     }
 
-    fn terms(&self, case: &LocalReviewCase) -> ReleaseOptions {
+    fn recover_release_options(&self, case: &LocalReviewCase) -> ReleaseOptions {
         let snapshot = self.documents.publisher.membership().snapshot();
         let addressing = &case.order.addressing;
         ReleaseOptions {

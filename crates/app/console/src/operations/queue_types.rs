@@ -69,7 +69,7 @@ pub(crate) struct PendingDetails {
     /// The questions that a reviewer must answer before the item can be released.
     pub(crate) questions: Vec<OpenQuestionKind>,
     /// The original recipients and options.
-    pub(crate) terms: ReleaseOptions,
+    pub(crate) options: ReleaseOptions,
     /// Why the item cannot be admitted or released at all.
     pub(crate) obstacle: Option<String>,
     /// The UUIDs and STIX ids in a contribution whose stored versions it would replace.

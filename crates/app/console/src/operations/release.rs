@@ -62,7 +62,7 @@ pub(crate) struct ReleasePlanView {
     pub(crate) digest: String,
     /// Who created the plan, and when.
     pub(crate) made: PlanSignOff,
-    pub(crate) terms: ReleaseOptions,
+    pub(crate) options: ReleaseOptions,
     /// Whether the document is a contribution, for which the operator can choose only the recipients.
     pub(crate) is_contribution: bool,
     pub(crate) expires: UnixSeconds,
@@ -125,7 +125,7 @@ impl UnitGroupDecision {
     }
 
     /// The deciding rule's id and its clause in the consortium agreement.
-    pub(crate) fn source(&self) -> String {
+    pub(crate) fn cite_rule(&self) -> String {
         let Some(rule) = &self.rule else { return String::new() };
         rule.clause.iter().fold(rule.id.clone(), |id, clause| format!("{id}, clause {clause}"))
     }

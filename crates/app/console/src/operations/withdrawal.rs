@@ -12,7 +12,7 @@ use cresset_hub::error::ServiceError;
 use cresset_hub::withdrawal::{self, Class, WithdrawalRecord, class_name};
 use cresset_protocol::ids::{HubId, ObjectUuid};
 
-use super::documents::{caller, user, user_name};
+use super::documents::{find_user_name, reader_user_number, to_caller};
 
 /// Withdrawals, the newest first.
 #[derive(Clone, Debug, Default)]
@@ -41,7 +41,7 @@ impl WithdrawalRegister {
         // `superseded_grant` also accepts an object that is already withdrawn, whose withdrawal can be raised to a
         // stricter class.
         let is_own_and_visible = match reader.versions(object)?.pop() {
-            Some(newest) if newest.origin == self.hub => reader.with_red().superseded_grant(&newest)?.is_some(),
+            Some(newest) if newest.origin == self.hub => reader.with_red().decide_uncached(&newest)?.is_some(),
             _ => false,
         };
         if !is_own_and_visible {
@@ -58,7 +58,7 @@ impl WithdrawalRegister {
             now: false,
             dry_run: false,
         };
-        self.recalls.withdraw(caller(reader), request).map(drop)
+        self.recalls.withdraw(to_caller(reader), request).map(drop)
     }
 
     /// The objects that would be withdrawn with one, including hidden ones.
@@ -67,9 +67,9 @@ impl WithdrawalRegister {
     }
 
     pub(crate) fn list(&self, reader: &Reader<'_>, limit: usize) -> Result<WithdrawalList, ServiceError> {
-        let mut recalls = self.withdrawals.recalls()?;
+        let mut recalls = self.withdrawals.list_records()?;
         recalls.sort_by_key(|recall| std::cmp::Reverse(recall.at));
-        let own = recalls.iter().filter_map(|recall| self.shown(reader, recall).transpose());
+        let own = recalls.iter().filter_map(|recall| self.describe_if_visible(reader, recall).transpose());
         let mut list = WithdrawalList { own: own.take(limit).collect::<Result<_, _>>()?, received: Vec::new() };
 
         let mut cases = self.withdrawals.cases()?;
@@ -81,29 +81,33 @@ impl WithdrawalRegister {
             }
             let name = object.uuid.hyphenated();
             if list.received.iter().all(|known| known.object != name) {
-                list.received.extend(self.received(reader, &object.uuid)?);
+                list.received.extend(self.find_received(reader, &object.uuid)?);
             }
         }
         Ok(list)
     }
 
     /// This hub's withdrawal of one object; `None` if there is none, or the reader could not see the object.
-    pub(crate) fn own(&self, reader: &Reader<'_>, object: &ObjectUuid) -> Result<Option<OwnWithdrawal>, ServiceError> {
-        let Some(recall) = self.withdrawals.recall(object)? else { return Ok(None) };
-        self.shown(reader, &recall)
+    pub(crate) fn find_own(
+        &self,
+        reader: &Reader<'_>,
+        object: &ObjectUuid,
+    ) -> Result<Option<OwnWithdrawal>, ServiceError> {
+        let Some(recall) = self.withdrawals.find_record(object)? else { return Ok(None) };
+        self.describe_if_visible(reader, &recall)
     }
 
     /// Another hub's withdrawal of one object; `None` if there is none, or the reader could not see the object.
-    pub(crate) fn received(
+    pub(crate) fn find_received(
         &self,
         reader: &Reader<'_>,
         object: &ObjectUuid,
     ) -> Result<Option<ReceivedWithdrawal>, ServiceError> {
-        if !self.could_see(reader, object)? {
+        if !self.was_visible_to(reader, object)? {
             return Ok(None);
         }
         let cases = self.withdrawals.cases_of(object)?.into_iter().filter(|case| case.origin != self.hub);
-        Ok(self.recalls.received(cases)?.pop())
+        Ok(self.recalls.merge_cases_by_object(cases)?.pop())
     }
 
     pub(crate) fn is_held(&self, object: &ObjectUuid) -> Result<bool, ServiceError> {
@@ -111,15 +115,15 @@ impl WithdrawalRegister {
     }
 
     /// Destroys this hub's copy of a withdrawn object that the reader could see.
-    pub(crate) fn destroy(
+    pub(crate) fn destroy_copy(
         &self,
         reader: &Reader<'_>,
         object: &ObjectUuid,
         reason: Option<String>,
     ) -> Result<(), ServiceError> {
-        let copy = match self.own(reader, object)? {
+        let copy = match self.find_own(reader, object)? {
             Some(own) => own.here,
-            None => self.received(reader, object)?.map(|received| received.here),
+            None => self.find_received(reader, object)?.map(|received| received.here),
         };
         let copy = copy.ok_or_else(|| ServiceError::not_found_text("this hub has no such withdrawn copy"))?;
         if copy.state == CopyState::Held {
@@ -128,24 +132,28 @@ impl WithdrawalRegister {
         }
 
         let request = ConfirmDestructionRequest { object: Some(object.hyphenated()), from: None, reason };
-        self.recalls.confirm(caller(reader), request).map(drop)
+        self.recalls.confirm_destruction(to_caller(reader), request).map(drop)
     }
 
-    fn shown(&self, reader: &Reader<'_>, recall: &WithdrawalRecord) -> Result<Option<OwnWithdrawal>, ServiceError> {
+    fn describe_if_visible(
+        &self,
+        reader: &Reader<'_>,
+        recall: &WithdrawalRecord,
+    ) -> Result<Option<OwnWithdrawal>, ServiceError> {
         let by = recall.by.strip_prefix("user ").and_then(|number| number.parse().ok());
-        if by != Some(user(reader)) && !self.could_see(reader, &recall.uuid)? {
+        if by != Some(reader_user_number(reader)) && !self.was_visible_to(reader, &recall.uuid)? {
             return Ok(None);
         }
-        let own = self.recalls.own(recall)?;
-        let by = by.map_or(own.by, |user| user_name(&self.accounts, user));
+        let own = self.recalls.describe_own_withdrawal(recall)?;
+        let by = by.map_or(own.by, |user| find_user_name(&self.accounts, user));
         Ok(Some(OwnWithdrawal { by, ..own }))
     }
 
     /// Whether policy allowed the reader to see the newest version. A destroyed object has no marking left to check, so it requires
     /// TLP:RED clearance.
-    fn could_see(&self, reader: &Reader<'_>, object: &ObjectUuid) -> Result<bool, ServiceError> {
+    fn was_visible_to(&self, reader: &Reader<'_>, object: &ObjectUuid) -> Result<bool, ServiceError> {
         let Some(newest) = reader.versions(object)?.pop() else { return Ok(false) };
-        if reader.with_red().superseded_grant(&newest)?.is_some() {
+        if reader.with_red().decide_uncached(&newest)?.is_some() {
             return Ok(true);
         }
         let cases = self.withdrawals.cases_of(object)?;

@@ -1,9 +1,9 @@
 //! The decision page for a review case, a contribution or a delayed publish.
 
 use askama::Template;
-use cresset_api::output::abridged;
+use cresset_api::output::join_abridged;
 use cresset_protocol::object::marking::Tlp;
-use cresset_ui::{FormFields, Page, PageResult, Pager, Viewer, render_with};
+use cresset_ui::{FormFields, Page, PageResult, Pager, Viewer, render_with_status};
 
 use super::options_form::{self, ReleaseFormChoices};
 use crate::navigation;
@@ -40,14 +40,14 @@ struct CasePage {
 }
 
 /// Renders a queued item's content, with the form on which an operator decides about it.
-pub(super) fn draw(viewer: &Viewer, case: PendingDetails, form: FormFields) -> PageResult {
-    let PendingDetails { summary: item, view, questions, terms: options, obstacle, replaces } = case;
+pub(super) fn render_case(viewer: &Viewer, case: PendingDetails, form: FormFields) -> PageResult {
+    let PendingDetails { summary: item, view, questions, options, obstacle, replaces } = case;
     let context = viewer.context();
     let pager = Pager::new(&form, view.view().units().len(), item.tlp == Tlp::Red);
 
     // The form asks only what is still open. For a contribution, its author has decided all but the recipients.
     let choices = match item.kind {
-        PendingKind::Contribution => ReleaseFormChoices::of_contribution(&context.hub),
+        PendingKind::Contribution => ReleaseFormChoices::for_contribution(&context.hub),
         _ => ReleaseFormChoices {
             has_label: questions.contains(&OpenQuestionKind::Label),
             has_distribution: questions.contains(&OpenQuestionKind::Distribution),
@@ -56,23 +56,23 @@ pub(super) fn draw(viewer: &Viewer, case: PendingDetails, form: FormFields) -> P
     };
 
     let page = CasePage {
-        page: viewer.page(navigation::RELEASE, units::heading(context, &view)),
-        form: options_form::fill_in(form, &options),
+        page: viewer.new_page(navigation::RELEASE, units::format_heading(context, &view)),
+        form: options_form::prefill_form(form, &options),
         item,
         obstacle,
         replaces,
-        units: units::rows(context, &view, pager.range()),
+        units: units::build_rows_in_range(context, &view, pager.range()),
         pager,
         choices,
         roles: if questions.contains(&OpenQuestionKind::Role) { &ROLES } else { &[] },
         signs: if questions.contains(&OpenQuestionKind::Signs) { &SIGNS } else { &[] },
     };
-    render_with(page.form.status(), &page)
+    render_with_status(page.form.status(), &page)
 }
 
 impl CasePage {
     fn format_replaced_ids(&self) -> String {
-        abridged(&self.replaces, REPLACED_MAX)
+        join_abridged(&self.replaces, REPLACED_MAX)
     }
 
     fn is_in_queue(&self, slug: &str) -> bool {

@@ -8,7 +8,7 @@ use cresset_hub::error::ServiceError;
 use cresset_hub::log::two_person::SignInMethod;
 use cresset_hub::publish::response::PublishedObject;
 use cresset_protocol::object::marking::Tlp;
-use cresset_ui::{Form, FormFields, Page, PageError, PageResult, Viewer, render, render_with};
+use cresset_ui::{Form, FormFields, Page, PageError, PageResult, Viewer, render, render_with_status};
 
 use super::{case, options_form, plan};
 use crate::navigation;
@@ -47,32 +47,38 @@ enum ActionResult {
     Released(Vec<PublishedObject>),
 }
 
-pub(super) async fn show(
+pub(super) async fn show_item(
     State(operations): Operations,
     viewer: Viewer,
     address: PendingItemPath,
     query: FormFields,
 ) -> PageResult {
     // Ignore every parameter except the page number: a link must neither open TLP:RED nor fill in recipients.
-    page(operations, viewer, item(&address)?, FormFields::default().with("page", query.text("page"))).await
+    render_item(
+        operations,
+        viewer,
+        parse_item_path(&address)?,
+        FormFields::default().with_value("page", query.text("page")),
+    )
+    .await
 }
 
 /// Carries out the action that an operator has chosen for a pending item. If it is refused, shows the item again.
-pub(super) async fn act(
+pub(super) async fn handle_action(
     State(operations): Operations,
     viewer: Viewer,
     address: PendingItemPath,
     Form { fields: mut form, .. }: Form,
 ) -> PageResult {
-    let (kind, id) = item(&address)?;
+    let (kind, id) = parse_item_path(&address)?;
 
     // A form without an action only opens TLP:RED or turns the page, which needs no operator.
-    if form.optional("action").is_none() {
-        return page(operations, viewer, (kind, id), form).await;
+    if form.optional_text("action").is_none() {
+        return render_item(operations, viewer, (kind, id), form).await;
     }
 
     viewer.require_operator()?;
-    let action = PendingItemAction::read(&mut form, kind, id)?;
+    let action = PendingItemAction::from_form(&mut form, kind, id)?;
     if form.is_valid() {
         let operations = operations.clone();
         let method = viewer.method;
@@ -80,23 +86,23 @@ pub(super) async fn act(
         match result {
             Ok(ActionResult::Redirect(path)) => return Ok(Redirect::to(&path).into_response()),
             Ok(ActionResult::Released(objects)) => {
-                let page = viewer.page(navigation::RELEASE, ReleasedPage::title(&objects));
+                let page = viewer.new_page(navigation::RELEASE, ReleasedPage::choose_title(&objects));
                 return render(&ReleasedPage { page, objects });
             }
-            Err(error) => form.refuse("", error)?,
+            Err(error) => form.add_service_error("", error)?,
         }
     }
 
-    page(operations, viewer, (kind, id), form).await
+    render_item(operations, viewer, (kind, id), form).await
 }
 
-fn item(Path((queue, id)): &PendingItemPath) -> Result<(PendingKind, u64), PageError> {
+fn parse_item_path(Path((queue, id)): &PendingItemPath) -> Result<(PendingKind, u64), PageError> {
     let kind = PendingKind::ALL.into_iter().find(|kind| kind.name() == queue);
     kind.zip(id.parse().ok()).ok_or_else(PageError::not_found)
 }
 
 /// Renders a pending item. If it has TLP:RED content, first asks whether to open it, because that read is logged.
-async fn page(
+async fn render_item(
     operations: OperatorServices,
     viewer: Viewer,
     (kind, id): (PendingKind, u64),
@@ -104,51 +110,54 @@ async fn page(
 ) -> PageResult {
     let person = viewer.clone();
     let render_page = move |reader: &Reader<'_>| {
-        let summary = operations.queue.summary(reader, kind, id)?.ok_or_else(PageError::not_found)?;
+        let summary = operations.queue.find_summary(reader, kind, id)?.ok_or_else(PageError::not_found)?;
         let is_red = summary.tlp == Tlp::Red;
 
         // Skip the TLP:RED prompt for the uploader, who already knows the content.
         let is_author = kind == PendingKind::Plan && operations.releases.is_author(reader, id);
         if is_red && !is_author && !form.has("open", "yes") {
-            let page = person.page(navigation::RELEASE, summary.title);
-            return render_with(form.status(), &TlpRedPromptPage { page, form });
+            let page = person.new_page(navigation::RELEASE, summary.title);
+            return render_with_status(form.status(), &TlpRedPromptPage { page, form });
         }
 
         if kind == PendingKind::Plan {
-            let plan = operations.releases.plan(reader, id)?.ok_or_else(PageError::not_found)?;
-            return plan::draw(&person, plan, form, is_red);
+            let plan = operations.releases.open_plan(reader, id)?.ok_or_else(PageError::not_found)?;
+            return plan::render_plan(&person, plan, form, is_red);
         }
-        let details = operations.queue.case(reader, kind, id)?.ok_or_else(PageError::not_found)?;
-        case::draw(&person, details, form)
+        let details = operations.queue.open_item(reader, kind, id)?.ok_or_else(PageError::not_found)?;
+        case::render_case(&person, details, form)
     };
     viewer.read(render_page).await
 }
 
 /// Reads the digest with which a person confirms the plan that they have read. Its absence is an error in the form.
 fn read_confirmed_digest(form: &mut FormFields) -> String {
-    form.optional("digest").unwrap_or_else(|| {
-        form.reject("digest", "Confirm that you have read this plan.");
+    form.optional_text("digest").unwrap_or_else(|| {
+        form.add_error("digest", "Confirm that you have read this plan.");
         String::new()
     })
 }
 
 impl PendingItemAction {
     /// Parses the requested action, and adds any field errors to the form.
-    fn read(form: &mut FormFields, kind: PendingKind, id: u64) -> Result<Self, PageError> {
+    fn from_form(form: &mut FormFields, kind: PendingKind, id: u64) -> Result<Self, PageError> {
         let action = form.text("action").to_owned();
         Ok(match (action.as_str(), kind) {
-            ("admit", PendingKind::Received) => Self::Decide(QueueDecision::Admit, form.reason()),
+            ("admit", PendingKind::Received) => Self::Decide(QueueDecision::Admit, form.require_reason()),
             ("reject", PendingKind::Plan | PendingKind::Hold) => Self::Decide(QueueDecision::Reject, String::new()),
-            ("reject", _) => Self::Decide(QueueDecision::Reject, form.reason()),
+            ("reject", _) => Self::Decide(QueueDecision::Reject, form.require_reason()),
 
             ("plan", PendingKind::Review) => {
-                let source = DocumentSource::Review { id, role: form.optional("role"), signs: form.optional("signs") };
-                Self::Plan(source, options_form::read(form))
+                let source =
+                    DocumentSource::Review { id, role: form.optional_text("role"), signs: form.optional_text("signs") };
+                Self::Plan(source, options_form::parse_release_options(form))
             }
             ("plan", PendingKind::Contribution) => {
-                Self::Plan(DocumentSource::Contribution(id), options_form::read(form))
+                Self::Plan(DocumentSource::Contribution(id), options_form::parse_release_options(form))
             }
-            ("plan", PendingKind::Plan) => Self::Plan(DocumentSource::Plan(id), options_form::read(form)),
+            ("plan", PendingKind::Plan) => {
+                Self::Plan(DocumentSource::Plan(id), options_form::parse_release_options(form))
+            }
 
             ("approve", PendingKind::Plan) => Self::Approve(read_confirmed_digest(form)),
             ("release", PendingKind::Plan) => {
@@ -171,12 +180,12 @@ impl PendingItemAction {
 
         Ok(match self {
             Self::Decide(decision, reason) => {
-                queue.decide(reader, kind, id, decision, &reason)?;
+                queue.apply_decision(reader, kind, id, decision, &reason)?;
                 let done = if decision == QueueDecision::Admit { "admitted" } else { kind.name() };
                 ActionResult::Redirect(format!("/release?done={done}"))
             }
             Self::Plan(source, options) => {
-                let plan_id = releases.prepare(reader, source, options)?;
+                let plan_id = releases.create_plan(reader, source, options)?;
                 ActionResult::Redirect(PendingKind::Plan.path(plan_id))
             }
             Self::Approve(digest) => {
@@ -196,7 +205,7 @@ impl PendingItemAction {
 }
 
 impl ReleasedPage {
-    fn title(objects: &[PublishedObject]) -> &'static str {
+    fn choose_title(objects: &[PublishedObject]) -> &'static str {
         if objects.iter().any(|object| object.release.is_some() && object.not_released.is_none()) {
             "Released"
         } else if objects.iter().any(|object| object.release.is_some()) {
@@ -211,7 +220,7 @@ impl ReleasedPage {
         if object.release.is_none() {
             return Vec::new();
         }
-        object.earlier.iter().map(|earlier| earlier.summary(object)).collect()
+        object.earlier.iter().map(|earlier| earlier.format_summary(object)).collect()
     }
 
     fn refusal_reason(object: &PublishedObject) -> Option<&str> {

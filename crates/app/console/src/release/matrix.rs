@@ -56,12 +56,12 @@ impl PlanMatrix {
 
         // Reasons and recipients come from the whole plan, so that they are the same on every page.
         for hub in objects.iter().flat_map(|object| &object.hubs) {
-            for reason in hub.outcomes.iter().map(PlanMatrixReason::of) {
+            for reason in hub.outcomes.iter().map(PlanMatrixReason::from_decision) {
                 if !matrix.reasons.contains(&reason) {
                     matrix.reasons.push(reason);
                 }
             }
-            if released(hub) > 0 {
+            if count_released_units(hub) > 0 {
                 matrix.recipients.push(country(&hub.country));
             }
         }
@@ -74,37 +74,37 @@ impl PlanMatrix {
             let unit_count = object.view.view().units().len();
             let part = range.start.saturating_sub(offset)..range.end.saturating_sub(offset).min(unit_count);
             if !part.is_empty() {
-                matrix.sections.push(matrix.section(context, object, part));
+                matrix.sections.push(matrix.build_section(context, object, part));
             }
             offset += unit_count;
         }
         matrix
     }
 
-    fn section(&self, context: &GatewayContext, object: &PlannedObject, part: Range<usize>) -> PlanMatrixSection {
+    fn build_section(&self, context: &GatewayContext, object: &PlannedObject, part: Range<usize>) -> PlanMatrixSection {
         let column = |hub: &HubPlan| PlanMatrixColumn {
             country: hub.country.clone(),
             domain: hub.domain.clone(),
-            released: released(hub),
+            released: count_released_units(hub),
         };
         let row = |unit: UnitRow| {
-            let cells = object.hubs.iter().map(|hub| self.cell(hub, unit.position)).collect();
+            let cells = object.hubs.iter().map(|hub| self.build_cell(hub, unit.position)).collect();
             (unit, cells)
         };
         PlanMatrixSection {
-            title: units::heading(context, &object.view),
+            title: units::format_heading(context, &object.view),
             units: object.view.view().units().len(),
             columns: object.hubs.iter().map(column).collect(),
-            rows: units::rows(context, &object.view, part).into_iter().map(row).collect(),
+            rows: units::build_rows_in_range(context, &object.view, part).into_iter().map(row).collect(),
             not_released: object.not_released.clone(),
             warnings: object.warnings.clone(),
         }
     }
 
-    fn cell(&self, hub: &HubPlan, position: usize) -> PlanMatrixCell {
+    fn build_cell(&self, hub: &HubPlan, position: usize) -> PlanMatrixCell {
         let position = u32::try_from(position).unwrap_or(u32::MAX);
         let outcome = hub.outcomes.iter().find(|outcome| outcome.units.binary_search(&position).is_ok());
-        let reason = outcome.map(PlanMatrixReason::of);
+        let reason = outcome.map(PlanMatrixReason::from_decision);
         let number = self.reasons.iter().position(|known| Some(known) == reason.as_ref());
         PlanMatrixCell {
             is_released: reason.as_ref().is_some_and(|reason| reason.is_released),
@@ -114,14 +114,19 @@ impl PlanMatrix {
     }
 }
 
-fn released(hub: &HubPlan) -> usize {
+fn count_released_units(hub: &HubPlan) -> usize {
     hub.outcomes.iter().filter(|outcome| outcome.is_released).map(|outcome| outcome.units.len()).sum()
 }
 
 impl PlanMatrixReason {
-    fn of(outcome: &UnitGroupDecision) -> Self {
+    fn from_decision(outcome: &UnitGroupDecision) -> Self {
         let words = outcome.describe_rule();
-        Self { is_released: outcome.is_released, words, source: outcome.source(), changes: outcome.changes.join(", ") }
+        Self {
+            is_released: outcome.is_released,
+            words,
+            source: outcome.cite_rule(),
+            changes: outcome.changes.join(", "),
+        }
     }
 
     pub(super) fn class(&self) -> &'static str {

@@ -14,7 +14,7 @@ use crate::operations::OperatorServices;
 
 pub(crate) fn routes(operations: &OperatorServices) -> Router {
     Router::new()
-        .route("/release", get(start::show).post(start::dry_run))
-        .route("/release/{queue}/{id}", get(item::show).post(item::act))
+        .route("/release", get(start::show_start_page).post(start::plan_upload))
+        .route("/release/{queue}/{id}", get(item::show_item).post(item::handle_action))
         .with_state(operations.clone())
 }

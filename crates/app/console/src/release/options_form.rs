@@ -30,35 +30,35 @@ impl ReleaseFormChoices {
     /// Offers all form fields.
     pub(super) fn new(hub: &HubInfo) -> Self {
         let snapshot = hub.membership();
-        let hubs = crate::hubs::options(hub, snapshot.roster.active_hubs());
+        let hubs = crate::hubs::list_recipient_options(hub, snapshot.roster.active_hubs());
         let groups = snapshot.groups.values().map(|group| (group.id.to_string(), group.name.clone())).collect();
         Self { hubs, groups, labels: &LABELS, holds: &HOLDS, has_label: true, has_distribution: true, has_hold: true }
     }
 
     /// Offers only the recipients, because a contribution's author decides everything else.
-    pub(super) fn of_contribution(hub: &HubInfo) -> Self {
+    pub(super) fn for_contribution(hub: &HubInfo) -> Self {
         Self { has_label: false, has_distribution: false, has_hold: false, ..Self::new(hub) }
     }
 }
 
 /// Parses the release options, and adds any field errors to the form.
-pub(super) fn read(form: &mut FormFields) -> ReleaseOptions {
+pub(super) fn parse_release_options(form: &mut FormFields) -> ReleaseOptions {
     let known = |text: &str, options: &[(&str, &str)]| {
         let is_offered = options.iter().any(|(value, _)| *value == text);
         is_offered.then(|| text.to_owned()).ok_or("Choose an option from the list.")
     };
     ReleaseOptions {
-        to: form.all("to"),
-        groups: form.all("group"),
-        label: form.parse("label", |text| known(text, &LABELS)),
+        to: form.get_all("to"),
+        groups: form.get_all("group"),
+        label: form.parse_field("label", |text| known(text, &LABELS)),
         widens_distribution: form.has("widen", "yes"),
         is_urgent: form.has("urgent", "yes"),
-        hold_s: form.parse("hold", |text| known(text, &HOLDS)).and_then(|seconds| seconds.parse().ok()),
+        hold_s: form.parse_field("hold", |text| known(text, &HOLDS)).and_then(|seconds| seconds.parse().ok()),
     }
 }
 
 /// Prefills the form with `options`, unless the user has just submitted these fields.
-pub(super) fn fill_in(form: FormFields, options: &ReleaseOptions) -> FormFields {
+pub(super) fn prefill_form(form: FormFields, options: &ReleaseOptions) -> FormFields {
     if form.has("action", "plan") {
         return form;
     }
@@ -69,5 +69,5 @@ pub(super) fn fill_in(form: FormFields, options: &ReleaseOptions) -> FormFields 
         .chain(options.hold_s.map(|seconds| ("hold", seconds.to_string())))
         .chain(flag("widen", options.widens_distribution))
         .chain(flag("urgent", options.is_urgent));
-    values.fold(form, |form, (name, value)| form.with(name, value))
+    values.fold(form, |form, (name, value)| form.with_value(name, value))
 }

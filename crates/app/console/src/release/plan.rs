@@ -1,7 +1,7 @@
 //! The page on which a release plan (the result of a dry run) is read, approved and confirmed.
 
 use askama::Template;
-use cresset_ui::{FormFields, Page, PageResult, Pager, Viewer, render_with};
+use cresset_ui::{FormFields, Page, PageResult, Pager, Viewer, render_with_status};
 
 use super::matrix::PlanMatrix;
 use super::options_form::{self, ReleaseFormChoices};
@@ -24,7 +24,7 @@ struct PlanPage {
 }
 
 /// Renders a release plan, with the buttons to approve or release it if the viewer may.
-pub(super) fn draw(viewer: &Viewer, plan: ReleasePlanView, form: FormFields, is_red: bool) -> PageResult {
+pub(super) fn render_plan(viewer: &Viewer, plan: ReleasePlanView, form: FormFields, is_red: bool) -> PageResult {
     let context = viewer.context();
     let unit_count = plan.objects.iter().map(|object| object.view.view().units().len()).sum();
     let pager = Pager::new(&form, unit_count, is_red);
@@ -33,18 +33,18 @@ pub(super) fn draw(viewer: &Viewer, plan: ReleasePlanView, form: FormFields, is_
     // Under the two-person rule, only some sign-in methods count, and somebody else must have approved.
     let user = user_number(&viewer.account.id);
     let needs_two_people = !plan.second_person.is_empty();
-    let needs_sign_in = needs_two_people && !context.publisher.policy().second_person.counts(viewer.method);
+    let needs_sign_in = needs_two_people && !context.publisher.policy().second_person.accepts_method(viewer.method);
     let needs_other_approver = needs_two_people && plan.approvals.iter().all(|approval| approval.user == user);
     let may_decide = viewer.may_act() && !needs_sign_in && plan.outdated.is_none() && plan.has_effect;
 
     let choices = if plan.is_contribution {
-        ReleaseFormChoices::of_contribution(&context.hub)
+        ReleaseFormChoices::for_contribution(&context.hub)
     } else {
         ReleaseFormChoices::new(&context.hub)
     };
     let page = PlanPage {
-        page: viewer.page(navigation::RELEASE, "Dry run"),
-        form: options_form::fill_in(form, &plan.terms),
+        page: viewer.new_page(navigation::RELEASE, "Dry run"),
+        form: options_form::prefill_form(form, &plan.options),
         matrix,
         pager,
         choices,
@@ -53,5 +53,5 @@ pub(super) fn draw(viewer: &Viewer, plan: ReleasePlanView, form: FormFields, is_
         may_release: may_decide && !needs_other_approver,
         plan,
     };
-    render_with(page.form.status(), &page)
+    render_with_status(page.form.status(), &page)
 }

@@ -4,7 +4,7 @@ use askama::Template;
 use axum::extract::State;
 use axum::response::{IntoResponse, Redirect};
 use cresset_hub::publish::request::PublishQuery;
-use cresset_ui::{Form, FormFields, Page, PageResult, Upload, Viewer, render_with};
+use cresset_ui::{Form, FormFields, Page, PageResult, Upload, Viewer, render_with_status};
 
 use super::options_form::{self, ReleaseFormChoices};
 use crate::navigation;
@@ -26,8 +26,8 @@ struct StartPage {
     done: Option<&'static str>,
 }
 
-pub(super) async fn show(State(operations): Operations, viewer: Viewer, form: FormFields) -> PageResult {
-    let mut waiting = viewer.read(move |reader| Ok(operations.queue.waiting(reader, LISTED + 1)?)).await?;
+pub(super) async fn show_start_page(State(operations): Operations, viewer: Viewer, form: FormFields) -> PageResult {
+    let mut waiting = viewer.read(move |reader| Ok(operations.queue.list_pending(reader, LISTED + 1)?)).await?;
     let has_more = waiting.len() > LISTED;
     waiting.truncate(LISTED);
     let done = match form.text("done") {
@@ -38,16 +38,16 @@ pub(super) async fn show(State(operations): Operations, viewer: Viewer, form: Fo
         "holds" => Some("The release is undone."),
         _ => None,
     };
-    let page = viewer.page(navigation::RELEASE, "Release");
+    let page = viewer.new_page(navigation::RELEASE, "Release");
     let choices = ReleaseFormChoices::new(&viewer.context().hub);
-    render_with(form.status(), &StartPage { page, form, choices, waiting, has_more, done })
+    render_with_status(form.status(), &StartPage { page, form, choices, waiting, has_more, done })
 }
 
 /// Makes a release plan from an uploaded or pasted document, and leads to it. On an error, shows the form again.
-pub(super) async fn dry_run(state: Operations, viewer: Viewer, submitted: Form) -> PageResult {
+pub(super) async fn plan_upload(state: Operations, viewer: Viewer, submitted: Form) -> PageResult {
     viewer.require_operator()?;
     let Form { fields: mut form, mut files } = submitted;
-    let options = options_form::read(&mut form);
+    let options = options_form::parse_release_options(&mut form);
     let document = read_document(&mut form, files.pop());
 
     if let Some(SubmittedDocument { field, content }) = document
@@ -55,13 +55,13 @@ pub(super) async fn dry_run(state: Operations, viewer: Viewer, submitted: Form) 
     {
         let source = DocumentSource::File(content, Box::new(read_import_options(&form)));
         let releases = state.releases.clone();
-        match viewer.read(move |reader| Ok(releases.prepare(reader, source, options))).await? {
+        match viewer.read(move |reader| Ok(releases.create_plan(reader, source, options))).await? {
             Ok(id) => return Ok(Redirect::to(&PendingKind::Plan.path(id)).into_response()),
-            Err(error) => form.refuse(field, error)?,
+            Err(error) => form.add_service_error(field, error)?,
         }
     }
 
-    show(state, viewer, form).await
+    show_start_page(state, viewer, form).await
 }
 
 struct SubmittedDocument {
@@ -72,22 +72,22 @@ struct SubmittedDocument {
 
 /// Takes the uploaded file or the pasted text. Adds an error to the form unless there is exactly one, of allowed size.
 fn read_document(form: &mut FormFields, file: Option<Upload>) -> Option<SubmittedDocument> {
-    let document = match (file, form.optional("text")) {
+    let document = match (file, form.optional_text("text")) {
         (Some(file), None) => SubmittedDocument { field: "file", content: file.bytes },
         (None, Some(text)) => SubmittedDocument { field: "text", content: text.into_bytes() },
         (Some(_), Some(_)) => {
-            form.reject("file", "Choose a file or paste one, not both.");
+            form.add_error("file", "Choose a file or paste one, not both.");
             return None;
         }
         (None, None) => {
-            form.reject("file", "Choose a file, or paste one.");
+            form.add_error("file", "Choose a file, or paste one.");
             return None;
         }
     };
 
     if document.content.len() > FILE_BYTES_MAX {
         let reason = format!("Release files above {} MiB with `cresset publish`.", FILE_BYTES_MAX >> 20);
-        form.reject(document.field, reason);
+        form.add_error(document.field, reason);
         return None;
     }
     Some(document)
@@ -99,10 +99,10 @@ fn read_import_options(form: &FormFields) -> PublishQuery {
     let is_plain_file = not_inspected || form.has("unchanged", "yes");
     PublishQuery {
         format: is_plain_file.then(|| "file".to_owned()),
-        title: form.optional("title"),
-        encoding: form.optional("encoding"),
-        columns: form.optional("columns"),
-        seen: form.optional("seen"),
+        title: form.optional_text("title"),
+        encoding: form.optional_text("encoding"),
+        columns: form.optional_text("columns"),
+        seen: form.optional_text("seen"),
         not_inspected,
         ..PublishQuery::default()
     }

@@ -12,18 +12,18 @@ const LISTED_MAX: usize = 20;
 
 /// Issues a one-time sign-in link. This call blocks.
 pub(crate) fn issue(site: &ConsoleSite, url: &str, request: &LinkRequest) -> Result<SignInLink, ServiceError> {
-    let account = find(&site.context.accounts.snapshot(), request.account.as_deref())?;
+    let account = find_sign_in_account(&site.context.accounts.snapshot(), request.account.as_deref())?;
     let expires = site.context.hub.now().0.saturating_add(SecretPurpose::Link.lifetime_s());
-    let code = site.sessions.issue(SecretPurpose::Link, &account.id, SignInMethod::Link)?;
+    let code = site.sessions.issue_secret(SecretPurpose::Link, &account.id, SignInMethod::Link)?;
     let url = format!("{url}/signin/link?code={}", code.reveal());
     Ok(SignInLink { url, account: account.id.to_string(), name: account.name.clone(), expires })
 }
 
-fn find(accounts: &AccountIndex, wanted: Option<&str>) -> Result<Arc<Account>, ServiceError> {
+fn find_sign_in_account(accounts: &AccountIndex, wanted: Option<&str>) -> Result<Arc<Account>, ServiceError> {
     let is_wanted = |account: &&Arc<Account>| {
         wanted.is_none_or(|wanted| account.id.to_string() == wanted || account.name.eq_ignore_ascii_case(wanted))
     };
-    let people = accounts.all().filter(|account| account.is_enabled() && Role::of(account).is_some());
+    let people = accounts.all().filter(|account| account.is_enabled() && Role::from_account(account).is_some());
 
     match people.filter(is_wanted).collect::<Vec<_>>().as_slice() {
         [account] => Ok(Arc::clone(account)),

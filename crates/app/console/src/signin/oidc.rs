@@ -80,7 +80,7 @@ impl OidcProvider {
 
     /// Where the browser goes to sign in.
     pub(super) async fn authorization_url(&self, attempt: &SessionSecret, callback: &str) -> Result<String, String> {
-        let mut url = self.endpoints().await?.authorization.clone();
+        let mut url = self.get_or_discover_endpoints().await?.authorization.clone();
         let challenge = BASE64URL_NOPAD.encode(&Sha256::digest(attempt.derive("verifier")));
         url.query_pairs_mut().extend_pairs([
             ("response_type", "code"),
@@ -96,11 +96,17 @@ impl OidcProvider {
     }
 
     /// Exchanges the authorization code for an ID token, and returns the token's subject.
-    pub(super) async fn subject(&self, attempt: &SessionSecret, callback: &str, code: &str) -> Result<String, String> {
-        let OidcEndpoints { token: token_endpoint, verifier, wants_secret_in_body, .. } = self.endpoints().await?;
+    pub(super) async fn redeem_code(
+        &self,
+        attempt: &SessionSecret,
+        callback: &str,
+        code: &str,
+    ) -> Result<String, String> {
+        let OidcEndpoints { token: token_endpoint, verifier, wants_secret_in_body, .. } =
+            self.get_or_discover_endpoints().await?;
         let secret = self.client_secret.as_ref().map(|secret| secret.as_str());
         let (authorization, client_fields) =
-            client_authentication(&self.settings.client_id, secret, *wants_secret_in_body);
+            encode_client_credentials(&self.settings.client_id, secret, *wants_secret_in_body);
 
         // The PKCE verifier proves that the code was issued for this sign-in attempt.
         let body = Serializer::new(String::new())
@@ -128,14 +134,14 @@ impl OidcProvider {
         })?;
 
         // The verifier awaits this future only if it needs claims that the ID token lacks.
-        let user_info = self.user_info(tokens.access_token.as_deref());
-        let subject = verifier.signed_in_subject(&tokens.id_token, &attempt.derive("nonce"), user_info).await;
+        let user_info = self.fetch_user_info(tokens.access_token.as_deref());
+        let subject = verifier.verify_id_token(&tokens.id_token, &attempt.derive("nonce"), user_info).await;
         subject.map_err(|reason| format!("the ID token was rejected: {reason}"))
     }
 
     /// Fetches the user's claims (OpenID Connect Core 1.0 section 5.3).
-    async fn user_info(&self, access_token: Option<&str>) -> Result<Map<String, Value>, String> {
-        let client = self.endpoints().await?.user_info.as_ref().map_err(String::clone)?;
+    async fn fetch_user_info(&self, access_token: Option<&str>) -> Result<Map<String, Value>, String> {
+        let client = self.get_or_discover_endpoints().await?.user_info.as_ref().map_err(String::clone)?;
         let access_token = access_token.ok_or("the token endpoint returned no access token")?;
         let request = client.get().bearer_auth(access_token).timeout(ANSWER_TIMEOUT);
         let response = client.send(request, ANSWER_BYTES_MAX).await.map_err(|error| error.to_string())?;
@@ -146,12 +152,12 @@ impl OidcProvider {
             .map_err(|_| "the response is not a JSON object: turn off signed UserInfo responses".to_owned())
     }
 
-    async fn endpoints(&self) -> Result<&OidcEndpoints, String> {
-        self.endpoints.get_or_try_init(|| self.discover()).await
+    async fn get_or_discover_endpoints(&self) -> Result<&OidcEndpoints, String> {
+        self.endpoints.get_or_try_init(|| self.discover_endpoints()).await
     }
 
     /// Fetches the provider's OpenID configuration, at most once in each [`DISCOVERY_PAUSE`].
-    async fn discover(&self) -> Result<OidcEndpoints, String> {
+    async fn discover_endpoints(&self) -> Result<OidcEndpoints, String> {
         let mut last_attempt = self.last_discovery.lock().await;
         if last_attempt.is_some_and(|last_attempt| last_attempt.elapsed() < DISCOVERY_PAUSE) {
             return Err("OpenID discovery failed a moment ago; try again shortly".to_owned());
@@ -212,7 +218,7 @@ impl OidcProvider {
 }
 
 /// The `Authorization` header or the form fields that identify the client, never both (RFC 6749 section 2.3).
-fn client_authentication<'a>(
+fn encode_client_credentials<'a>(
     id: &'a str,
     secret: Option<&'a str>,
     wants_secret_in_body: bool,
@@ -230,13 +236,13 @@ fn client_authentication<'a>(
 
 #[cfg(test)]
 mod tests {
-    use super::client_authentication;
+    use super::encode_client_credentials;
 
     #[test]
     fn the_client_is_named_in_one_place() {
-        assert_eq!(client_authentication("a", Some("b/"), false), (Some("Basic YTpiJTJG".to_owned()), vec![]));
+        assert_eq!(encode_client_credentials("a", Some("b/"), false), (Some("Basic YTpiJTJG".to_owned()), vec![]));
         let form = vec![("client_id", "a"), ("client_secret", "b/")];
-        assert_eq!(client_authentication("a", Some("b/"), true), (None, form));
-        assert_eq!(client_authentication("a", None, false), (None, vec![("client_id", "a")]));
+        assert_eq!(encode_client_credentials("a", Some("b/"), true), (None, form));
+        assert_eq!(encode_client_credentials("a", None, false), (None, vec![("client_id", "a")]));
     }
 }

@@ -13,7 +13,7 @@ use axum_server::tls::TlsInfo;
 use cresset_gateway::accounts::Account;
 use cresset_hub::log::two_person::SignInMethod;
 use cresset_ui::{
-    ConsoleSite, FormFields, PageError, PageResult, Role, SecretPurpose, SessionSecret, render, render_with,
+    ConsoleSite, FormFields, PageError, PageResult, Role, SecretPurpose, SessionSecret, render, render_with_status,
 };
 use data_encoding::BASE64URL_NOPAD;
 
@@ -47,105 +47,116 @@ struct SignInPage<'a> {
 
 pub(crate) fn routes(state: Arc<SignInState>) -> Router {
     Router::new()
-        .route("/signin", get(choose))
-        .route("/signin/link", get(confirm_link).post(by_link))
-        .route("/signin/certificate", post(by_certificate))
-        .route("/signin/oidc", get(to_provider))
-        .route("/signin/callback", get(from_provider))
+        .route("/signin", get(show_sign_in_methods))
+        .route("/signin/link", get(confirm_link).post(sign_in_by_link))
+        .route("/signin/certificate", post(sign_in_by_certificate))
+        .route("/signin/oidc", get(redirect_to_provider))
+        .route("/signin/callback", get(handle_provider_callback))
         .layer(DefaultBodyLimit::max(FORM_BYTES_MAX))
         .with_state(state)
 }
 
-async fn choose(State(state): State<Arc<SignInState>>, extensions: Extensions, query: FormFields) -> PageResult {
-    let certificate = state.certificate_holder(&extensions).map(|account| account.name.clone());
-    render(&SignInPage { next: local_path(query.text("next")), certificate, ..state.page() })
+async fn show_sign_in_methods(
+    State(state): State<Arc<SignInState>>,
+    extensions: Extensions,
+    query: FormFields,
+) -> PageResult {
+    let certificate = state.find_certificate_holder(&extensions).map(|account| account.name.clone());
+    render(&SignInPage { next: sanitise_return_path(query.text("next")), certificate, ..state.default_page() })
 }
 
 /// Asks for confirmation without redeeming the link, because chat clients and mail filters prefetch links.
 async fn confirm_link(State(state): State<Arc<SignInState>>, query: FormFields) -> PageResult {
-    let Some(link) = SessionSecret::parse(query.text("code")) else { return state.refuse(USED_LINK) };
+    let Some(link) = SessionSecret::parse(query.text("code")) else { return state.render_refusal(USED_LINK) };
     let site = state.site.clone();
-    match cresset_tasks::spawn_blocking(move || site.sessions.account(SecretPurpose::Link, &link)).await?? {
+    match cresset_tasks::spawn_blocking(move || site.sessions.find_account(SecretPurpose::Link, &link)).await?? {
         Some((account, _)) => {
-            render(&SignInPage { link: Some((query.text("code"), account.name.clone())), ..state.page() })
+            render(&SignInPage { link: Some((query.text("code"), account.name.clone())), ..state.default_page() })
         }
-        None => state.refuse(USED_LINK),
+        None => state.render_refusal(USED_LINK),
     }
 }
 
-async fn by_link(State(state): State<Arc<SignInState>>, headers: HeaderMap, body: Bytes) -> PageResult {
-    let form = state.form(&headers, &body)?;
-    let Some(link) = SessionSecret::parse(form.text("code")) else { return state.refuse(USED_LINK) };
+async fn sign_in_by_link(State(state): State<Arc<SignInState>>, headers: HeaderMap, body: Bytes) -> PageResult {
+    let form = state.parse_same_origin_form(&headers, &body)?;
+    let Some(link) = SessionSecret::parse(form.text("code")) else { return state.render_refusal(USED_LINK) };
     let site = state.site.clone();
-    match cresset_tasks::spawn_blocking(move || site.sessions.redeem(&link)).await?? {
-        Some(account) => state.admit(account, SignInMethod::Link, "/").await,
-        None => state.refuse(USED_LINK),
+    match cresset_tasks::spawn_blocking(move || site.sessions.redeem_link(&link)).await?? {
+        Some(account) => state.start_session(account, SignInMethod::Link, "/").await,
+        None => state.render_refusal(USED_LINK),
     }
 }
 
-async fn by_certificate(
+async fn sign_in_by_certificate(
     State(state): State<Arc<SignInState>>,
     extensions: Extensions,
     headers: HeaderMap,
     body: Bytes,
 ) -> PageResult {
-    let form = state.form(&headers, &body)?;
-    match state.certificate_holder(&extensions) {
-        Some(account) => state.admit(account, SignInMethod::Certificate, form.text("next")).await,
-        None => state.refuse("Your browser did not present a certificate that belongs to an account here."),
+    let form = state.parse_same_origin_form(&headers, &body)?;
+    match state.find_certificate_holder(&extensions) {
+        Some(account) => state.start_session(account, SignInMethod::Certificate, form.text("next")).await,
+        None => state.render_refusal("Your browser did not present a certificate that belongs to an account here."),
     }
 }
 
-async fn to_provider(State(state): State<Arc<SignInState>>, query: FormFields) -> PageResult {
+async fn redirect_to_provider(State(state): State<Arc<SignInState>>, query: FormFields) -> PageResult {
     let provider = state.provider.as_ref().ok_or_else(PageError::not_found)?;
     let attempt = SessionSecret::generate()?;
-    let next = BASE64URL_NOPAD.encode(local_path(query.text("next")).as_bytes());
+    let next = BASE64URL_NOPAD.encode(sanitise_return_path(query.text("next")).as_bytes());
     let cookie = state.site.set_cookie("signin", &format!("{}.{next}", attempt.reveal()));
-    match provider.authorization_url(&attempt, &state.callback()).await {
+    match provider.authorization_url(&attempt, &state.callback_url()).await {
         Ok(url) => Ok(([cookie], Redirect::to(&url)).into_response()),
-        Err(reason) => state.provider_failed(&reason),
+        Err(reason) => state.report_provider_failure(&reason),
     }
 }
 
 /// Completes single sign-on when the identity provider sends the browser back with an authorization code.
-async fn from_provider(State(state): State<Arc<SignInState>>, headers: HeaderMap, query: FormFields) -> PageResult {
+async fn handle_provider_callback(
+    State(state): State<Arc<SignInState>>,
+    headers: HeaderMap,
+    query: FormFields,
+) -> PageResult {
     let provider = state.provider.as_ref().ok_or_else(PageError::not_found)?;
 
     // The cookie holds this attempt's secret and the return path. The `state` parameter must derive from that secret.
-    let cookie = state.site.cookie(&headers, "signin").unwrap_or_default();
+    let cookie = state.site.read_cookie(&headers, "signin").unwrap_or_default();
     let (secret, next) = cookie.split_once('.').unwrap_or_default();
     let attempt = match SessionSecret::parse(secret) {
-        Some(attempt) if attempt.derives("state", query.text("state")) => attempt,
-        _ => return state.refuse("This sign-in was not started in this browser. Try again."),
+        Some(attempt) if attempt.verify_derived("state", query.text("state")) => attempt,
+        _ => return state.render_refusal("This sign-in was not started in this browser. Try again."),
     };
 
-    let Some(code) = query.optional("code") else { return state.refuse("The identity provider did not sign you in.") };
-    let subject = match provider.subject(&attempt, &state.callback(), &code).await {
+    let Some(code) = query.optional_text("code") else {
+        return state.render_refusal("The identity provider did not sign you in.");
+    };
+    let subject = match provider.redeem_code(&attempt, &state.callback_url(), &code).await {
         Ok(subject) => subject,
-        Err(reason) => return state.provider_failed(&reason),
+        Err(reason) => return state.report_provider_failure(&reason),
     };
 
-    let Some(account) = state.site.context.accounts.snapshot().by_subject(&subject).cloned() else {
-        return state
-            .refuse(&format!("No enabled account has your subject, {subject}. Ask the hub's operator for one."));
+    let Some(account) = state.site.context.accounts.snapshot().find_by_subject(&subject).cloned() else {
+        return state.render_refusal(&format!(
+            "No enabled account has your subject, {subject}. Ask the hub's operator for one."
+        ));
     };
     let next = BASE64URL_NOPAD.decode(next.as_bytes()).unwrap_or_default();
-    state.admit(account, SignInMethod::Oidc, str::from_utf8(&next).unwrap_or_default()).await
+    state.start_session(account, SignInMethod::Oidc, str::from_utf8(&next).unwrap_or_default()).await
 }
 
 impl SignInState {
-    fn page<'a>(&self) -> SignInPage<'a> {
+    fn default_page<'a>(&self) -> SignInPage<'a> {
         let hub = self.site.context.hub.name();
         let assets_version = self.site.layout.assets_version.clone();
         SignInPage { assets_version, hub, has_provider: self.provider.is_some(), next: "/", ..SignInPage::default() }
     }
 
-    fn callback(&self) -> String {
+    fn callback_url(&self) -> String {
         format!("{}/signin/callback", self.url)
     }
 
     /// Checks the origin to prevent login CSRF. There is no session yet, and so no CSRF token.
-    fn form(&self, headers: &HeaderMap, body: &[u8]) -> Result<FormFields, PageError> {
+    fn parse_same_origin_form(&self, headers: &HeaderMap, body: &[u8]) -> Result<FormFields, PageError> {
         if !self.site.is_same_origin(headers) {
             return Err(PageError::forbidden(
                 "The form was not sent from this console. Behind a proxy, set `url` in [console].",
@@ -154,38 +165,39 @@ impl SignInState {
         Ok(FormFields::decode(body))
     }
 
-    fn certificate_holder(&self, extensions: &Extensions) -> Option<Arc<Account>> {
+    fn find_certificate_holder(&self, extensions: &Extensions) -> Option<Arc<Account>> {
         let certificate = extensions.get::<Arc<TlsInfo>>()?.peer_certificates.first()?;
-        self.site.context.accounts.snapshot().by_client_certificate(certificate).cloned()
+        self.site.context.accounts.snapshot().find_by_client_certificate(certificate).cloned()
     }
 
-    async fn admit(&self, account: Arc<Account>, method: SignInMethod, next: &str) -> PageResult {
-        if Role::of(&account).is_none() {
-            return self.refuse("The console is for people of the hub's own organisation and for auditors.");
+    async fn start_session(&self, account: Arc<Account>, method: SignInMethod, next: &str) -> PageResult {
+        if Role::from_account(&account).is_none() {
+            return self.render_refusal("The console is for people of the hub's own organisation and for auditors.");
         }
 
         let site = self.site.clone();
         let id = account.id;
         let session =
-            cresset_tasks::spawn_blocking(move || site.sessions.issue(SecretPurpose::Session, &id, method)).await??;
+            cresset_tasks::spawn_blocking(move || site.sessions.issue_secret(SecretPurpose::Session, &id, method))
+                .await??;
         tracing::info!(target: "cresset::access", account = %id, method = method.name(), "signed in to the console");
         let cookies = [self.site.set_cookie("session", &session.reveal()), self.site.set_cookie("signin", "")];
-        Ok((AppendHeaders(cookies), Redirect::to(local_path(next))).into_response())
+        Ok((AppendHeaders(cookies), Redirect::to(sanitise_return_path(next))).into_response())
     }
 
-    fn refuse(&self, problem: &str) -> PageResult {
-        render_with(StatusCode::FORBIDDEN, &SignInPage { problem: Some(problem), ..self.page() })
+    fn render_refusal(&self, problem: &str) -> PageResult {
+        render_with_status(StatusCode::FORBIDDEN, &SignInPage { problem: Some(problem), ..self.default_page() })
     }
 
-    fn provider_failed(&self, reason: &str) -> PageResult {
+    fn report_provider_failure(&self, reason: &str) -> PageResult {
         tracing::warn!(reason, "single sign-on with the identity provider failed");
         let problem = "Single sign-on failed. The hub's operator can find the reason in its log.";
-        render_with(StatusCode::BAD_GATEWAY, &SignInPage { problem: Some(problem), ..self.page() })
+        render_with_status(StatusCode::BAD_GATEWAY, &SignInPage { problem: Some(problem), ..self.default_page() })
     }
 }
 
 /// Returns `next` if it is a local path, and `/` otherwise, to prevent open redirects.
-pub(super) fn local_path(next: &str) -> &str {
+pub(super) fn sanitise_return_path(next: &str) -> &str {
     let is_plain = next.len() <= NEXT_BYTES_MAX && next.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'\\');
     if is_plain && next.starts_with('/') && !next.starts_with("//") { next } else { "/" }
 }

@@ -9,7 +9,7 @@ use cresset_gateway::fixture::{TestGateway, TestPermission, TestResponse};
 use cresset_protocol::ids::UnixSeconds;
 use cresset_ui::fixture::{Browser, account};
 
-use super::routes::local_path;
+use super::routes::sanitise_return_path;
 use crate::{Console, ConsoleConfig, fixture};
 
 fn console(hub: &TestGateway) -> (Console, Router) {
@@ -30,9 +30,9 @@ async fn a_link_signs_in_once_and_survives_a_preview() {
     let hub = TestGateway::start().await;
     let (console, router) = console(&hub);
     hub.account(AccountKind::Organisation, &[]);
-    assert!(console.link(&LinkRequest::default()).unwrap_err().hint.unwrap().contains("--kind person"));
+    assert!(console.issue_sign_in_link(&LinkRequest::default()).unwrap_err().hint.unwrap().contains("--kind person"));
     account(&hub, AccountKind::Person, &[]);
-    let url = console.link(&LinkRequest::default()).unwrap().url;
+    let url = console.issue_sign_in_link(&LinkRequest::default()).unwrap().url;
     let path = url.strip_prefix("http://127.0.0.1:1").unwrap();
     let code = url.split_once('=').unwrap().1;
     assert!(hub.files_containing(code).is_empty());
@@ -102,8 +102,8 @@ async fn a_form_needs_its_token_and_our_origin() {
 
 #[test]
 fn signing_in_leads_to_no_other_site() {
-    assert_eq!(local_path("/alerts?show=all"), "/alerts?show=all");
+    assert_eq!(sanitise_return_path("/alerts?show=all"), "/alerts?show=all");
     for next in ["", "https://other.example", "//other.example", "/\\other.example", "/\t/other.example"] {
-        assert_eq!(local_path(next), "/");
+        assert_eq!(sanitise_return_path(next), "/");
     }
 }

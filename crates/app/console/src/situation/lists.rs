@@ -8,7 +8,7 @@ use cresset_alerts::{AlertEntry, AlertFilter, AlertService, LIMIT_MAX};
 use cresset_protocol::ids::SECONDS_PER_DAY;
 use cresset_protocol::object::marking::Tlp;
 use cresset_report::activity::{ActivityTracker, HISTORY_DAYS};
-use cresset_report::{ActivitySelection, ListedObject, OBJECTS_PATH, PAGE_SIZE, ReportObjectPage, open_warnings};
+use cresset_report::{ActivitySelection, ListedObject, OBJECTS_PATH, PAGE_SIZE, ReportObjectPage, list_open_warnings};
 use cresset_ui::text::{self, format_title, source};
 use cresset_ui::{FormFields, Page, PageError, PageResult, Viewer, render};
 
@@ -70,39 +70,39 @@ struct RecentChangesPage {
     objects: Option<(PagedObjectList, PagedObjectList)>,
 }
 
-pub(super) fn url(selection: &ActivitySelection) -> String {
-    format!("{OBJECTS_PATH}?{}", selection.query())
+pub(super) fn selection_url(selection: &ActivitySelection) -> String {
+    format!("{OBJECTS_PATH}?{}", selection.to_query_string())
 }
 
 /// The countries on which the map shows an alert: the affected ones, or else the sender's.
-pub(super) fn affected(entry: &AlertEntry) -> &[String] {
+pub(super) fn affected_countries(entry: &AlertEntry) -> &[String] {
     let named = entry.alert.as_ref().map_or(&[][..], |alert| &alert.countries);
     if named.is_empty() { std::slice::from_ref(&entry.from.country) } else { named }
 }
 
-pub(super) async fn objects(
+pub(super) async fn show_objects(
     State((_, activity)): SituationState,
     viewer: Viewer,
     RawQuery(query): RawQuery,
 ) -> PageResult {
     let query = query.unwrap_or_default();
     let selection = ActivitySelection::parse(&query)?;
-    let number = page_number(&FormFields::decode(query.as_bytes()), "page");
-    let conditions = [vec![selection.period()], selection.conditions()].concat().join(" · ");
-    let page =
-        viewer.page(navigation::SITUATION, if selection.is_withdrawn { "Withdrawn objects" } else { "Objects shared" });
-    let prefix = format!("{}&page=", url(&selection));
-    let objects = list(&activity, &viewer, [(selection, prefix, number)]).await?.pop();
+    let number = parse_page_number(&FormFields::decode(query.as_bytes()), "page");
+    let conditions = [vec![selection.describe_period()], selection.describe_filters()].concat().join(" · ");
+    let page = viewer
+        .new_page(navigation::SITUATION, if selection.is_withdrawn { "Withdrawn objects" } else { "Objects shared" });
+    let prefix = format!("{}&page=", selection_url(&selection));
+    let objects = load_object_pages(&activity, &viewer, [(selection, prefix, number)]).await?.pop();
     render(&ObjectsPage { page, conditions, objects })
 }
 
-pub(super) async fn warnings(State((alerts, _)): SituationState, viewer: Viewer, query: FormFields) -> PageResult {
-    let mut entries = viewer.read(move |reader| Ok(open_warnings(&alerts, reader)?)).await?;
+pub(super) async fn show_warnings(State((alerts, _)): SituationState, viewer: Viewer, query: FormFields) -> PageResult {
+    let mut entries = viewer.read(move |reader| Ok(list_open_warnings(&alerts, reader)?)).await?;
 
     let is_code = |code: &String| code.len() == 2 && code.bytes().all(|byte| byte.is_ascii_uppercase());
-    let (title, condition) = match query.optional("country") {
+    let (title, condition) = match query.optional_text("country") {
         Some(code) if is_code(&code) => {
-            entries.retain(|entry| affected(entry).contains(&code));
+            entries.retain(|entry| affected_countries(entry).contains(&code));
             (format!("Open warnings for {}", text::country(&code)), format!("country={code}&"))
         }
         Some(_) => return Err(PageError::bad_request("A country is two capital letters, such as EE.")),
@@ -114,16 +114,24 @@ pub(super) async fn warnings(State((alerts, _)): SituationState, viewer: Viewer,
     };
 
     entries.retain(|entry| !entry.exercise);
-    let warnings =
-        PagedAlertList::page(entries, format!("{WARNINGS_PATH}?{condition}page="), page_number(&query, "page"));
-    render(&WarningsPage { page: viewer.page(navigation::SITUATION, title), warnings })
+    let warnings = PagedAlertList::select_page(
+        entries,
+        format!("{WARNINGS_PATH}?{condition}page="),
+        parse_page_number(&query, "page"),
+    );
+    render(&WarningsPage { page: viewer.new_page(navigation::SITUATION, title), warnings })
 }
 
 /// Shows the alerts, objects and withdrawals since the viewer's last visit, or of the last 24 hours.
-pub(super) async fn new(State((alerts, activity)): SituationState, viewer: Viewer, query: FormFields) -> PageResult {
+pub(super) async fn show_recent_changes(
+    State((alerts, activity)): SituationState,
+    viewer: Viewer,
+    query: FormFields,
+) -> PageResult {
     let is_day = query.has("hours", 24);
-    let last_visit = note_visit(&viewer).await?;
-    let page = viewer.page(navigation::SITUATION, if is_day { "The last 24 hours" } else { "Since your last visit" });
+    let last_visit = record_visit(&viewer).await?;
+    let page =
+        viewer.new_page(navigation::SITUATION, if is_day { "The last 24 hours" } else { "Since your last visit" });
 
     // The period cannot reach back further than the history that is kept.
     let requested_start = match last_visit {
@@ -142,12 +150,13 @@ pub(super) async fn new(State((alerts, activity)): SituationState, viewer: Viewe
     entries.sort_by_key(|entry| {
         (entry.exercise, entry.cleared, entry.tlp != Tlp::Red, std::cmp::Reverse(entry.severity()))
     });
-    let warnings = PagedAlertList::page(entries, link_prefix("warnings"), page_number(&query, "warnings"));
+    let warnings = PagedAlertList::select_page(entries, link_prefix("warnings"), parse_page_number(&query, "warnings"));
 
     let arrived = ActivitySelection::default().arrived_during(since..u64::MAX);
-    let selections = [(arrived.withdrawn(), "withdrawn"), (arrived, "page")];
-    let selections = selections.map(|(selection, name)| (selection, link_prefix(name), page_number(&query, name)));
-    let mut lists = list(&activity, &viewer, selections).await?;
+    let selections = [(arrived.select_withdrawn(), "withdrawn"), (arrived, "page")];
+    let selections =
+        selections.map(|(selection, name)| (selection, link_prefix(name), parse_page_number(&query, name)));
+    let mut lists = load_object_pages(&activity, &viewer, selections).await?;
     let arrivals = lists.pop();
     let withdrawals = lists.pop();
     let objects = arrivals.zip(withdrawals);
@@ -158,24 +167,24 @@ pub(super) async fn new(State((alerts, activity)): SituationState, viewer: Viewe
 }
 
 /// Records this visit, and returns when the viewer's previous visit ended.
-pub(super) async fn note_visit(viewer: &Viewer) -> Result<Option<u64>, PageError> {
+pub(super) async fn record_visit(viewer: &Viewer) -> Result<Option<u64>, PageError> {
     let context = viewer.context().clone();
     let account = viewer.account.id;
-    viewer.blocking(move || Ok(visits::note(&context, &account)?)).await
+    viewer.run_blocking_for_page(move || Ok(visits::record_request(&context, &account)?)).await
 }
 
 /// Returns one page per selection, or nothing while the statistics are first being computed.
-async fn list<const N: usize>(
+async fn load_object_pages<const N: usize>(
     activity: &ActivityTracker,
     viewer: &Viewer,
     wanted: [(ActivitySelection, String, usize); N],
 ) -> Result<Vec<PagedObjectList>, PageError> {
-    let Some(counted) = activity.counted(viewer.account.principal()).await? else { return Ok(Vec::new()) };
+    let Some(counted) = activity.detailed_snapshot(viewer.account.principal()).await? else { return Ok(Vec::new()) };
     let context = viewer.context().clone();
     let reading = viewer.read(move |reader| {
         let mut lists = Vec::new();
         for (selection, prefix, page) in wanted {
-            let listing = ReportObjectPage::of(&context, reader, &counted, &selection, page)?;
+            let listing = ReportObjectPage::load(&context, reader, &counted, &selection, page)?;
             let paging = Paging { prefix, page, total: listing.total };
             lists.push(PagedObjectList { listing, paging, is_withdrawn: selection.is_withdrawn });
         }
@@ -184,7 +193,7 @@ async fn list<const N: usize>(
     reading.await
 }
 
-fn page_number(query: &FormFields, name: &str) -> usize {
+fn parse_page_number(query: &FormFields, name: &str) -> usize {
     query.text(name).parse().unwrap_or(1usize).max(1)
 }
 
@@ -203,7 +212,7 @@ impl Paging {
 }
 
 impl PagedAlertList {
-    fn page(all: Vec<AlertEntry>, prefix: String, page: usize) -> Self {
+    fn select_page(all: Vec<AlertEntry>, prefix: String, page: usize) -> Self {
         let paging = Paging { prefix, page, total: all.len() };
         Self { entries: all.into_iter().skip((page - 1).saturating_mul(PAGE_SIZE)).take(PAGE_SIZE).collect(), paging }
     }
@@ -221,10 +230,13 @@ impl ShowListed for ListedObject {
     }
 
     fn summary(&self) -> String {
-        let parts =
-            [text::through(self.imported_from.as_deref(), source(self.country.as_deref())), format_title(&self.format)];
+        let parts = [
+            text::format_origin_via_hub(self.imported_from.as_deref(), source(self.country.as_deref())),
+            format_title(&self.format),
+        ];
         let is_older = self.withdrawal.is_none() && self.reported / SECONDS_PER_DAY < self.time / SECONDS_PER_DAY;
-        let reported = is_older.then(|| format!("Reported {}", text::date(self.reported / SECONDS_PER_DAY)));
+        let reported =
+            is_older.then(|| format!("Reported {}", text::format_day_number(self.reported / SECONDS_PER_DAY)));
         parts.into_iter().chain(reported).chain(self.withdrawal.iter().map(text::label)).collect::<Vec<_>>().join(" · ")
     }
 }

@@ -17,10 +17,10 @@ use cresset_alerts::{AlertEntry, AlertFilter, AlertService};
 use cresset_hub::access::Reader;
 use cresset_protocol::object::marking::Tlp;
 use cresset_report::activity::ActivityTracker;
-use cresset_report::{OBJECTS_PATH, open_warnings};
+use cresset_report::{OBJECTS_PATH, list_open_warnings};
 use cresset_ui::{CountryShade, EuropeMap, FormFields, Page, PageError, PageResult, StatusTone, Viewer, render, text};
 
-use self::lists::{NEW_PATH, SituationState, WARNINGS_PATH, affected, note_visit, url};
+use self::lists::{NEW_PATH, SituationState, WARNINGS_PATH, affected_countries, record_visit, selection_url};
 use self::trends::Trends;
 use crate::alerts::present::{self, ShowAlert};
 use crate::{attachments, navigation};
@@ -50,35 +50,36 @@ struct SituationPage {
 
 pub(crate) fn routes(alerts: Arc<AlertService>, activity: Arc<ActivityTracker>) -> Router {
     Router::new()
-        .route("/", get(show))
-        .route(OBJECTS_PATH, get(lists::objects))
-        .route(WARNINGS_PATH, get(lists::warnings))
-        .route(NEW_PATH, get(lists::new))
+        .route("/", get(show_situation))
+        .route(OBJECTS_PATH, get(lists::show_objects))
+        .route(WARNINGS_PATH, get(lists::show_warnings))
+        .route(NEW_PATH, get(lists::show_recent_changes))
         .with_state((alerts, activity))
 }
 
 /// Shows the open alerts, and the sharing activity of the chosen period.
-async fn show(
+async fn show_situation(
     State((alerts, activity)): SituationState,
     files: attachments::AttachmentsExtension,
     viewer: Viewer,
     query: FormFields,
 ) -> PageResult {
-    let page = viewer.page(navigation::SITUATION, "Situation");
+    let page = viewer.new_page(navigation::SITUATION, "Situation");
     let hub = &viewer.context().hub;
     let days = PERIODS.into_iter().find(|days| query.has("days", days)).unwrap_or(DEFAULT_PERIOD);
 
     let reading = viewer.read(move |reader| OpenAlerts::load(&alerts, &files, reader));
-    let (open, counts, visit) = tokio::join!(reading, activity.daily(viewer.account.principal()), note_visit(&viewer));
+    let (open, counts, visit) =
+        tokio::join!(reading, activity.daily_snapshot(viewer.account.principal()), record_visit(&viewer));
     let OpenAlerts { warnings, attached, red_count } = open?;
     visit?;
-    let trends = counts?.map(|counts| Trends::of(&counts.days, hub, page.now, days));
+    let trends = counts?.map(|counts| Trends::compute(&counts.days, hub, page.now, days));
 
     // The page can be printed, so it bears the strictest TLP of anything on it.
     let labels = warnings.iter().map(|entry| entry.tlp).chain(trends.as_ref().map(|trends| trends.marking));
     let marking = labels.max().unwrap_or(Tlp::Clear);
 
-    let map = map(&warnings, &attached, trends.as_ref());
+    let map = draw_situation_map(&warnings, &attached, trends.as_ref());
     render(&SituationPage { page, days, marking, warnings, closed: red_count, map, trends })
 }
 
@@ -102,11 +103,11 @@ impl OpenAlerts {
             red_count = alerts.list(&reader.with_red(), &filter)?.iter().filter(|entry| entry.tlp == Tlp::Red).count();
         }
 
-        let warnings = open_warnings(alerts, reader)?;
+        let warnings = list_open_warnings(alerts, reader)?;
         let mut attached = BTreeSet::new();
         for entry in warnings.iter().take(DRAWN_MAX) {
             let has_sensor = entry.alert.as_ref().is_some_and(|alert| alert.sensor.is_some());
-            if has_sensor && !attachments::about(files, reader, &entry.id, 1)?.is_empty() {
+            if has_sensor && !attachments::list_attachments_about(files, reader, &entry.id, 1)?.is_empty() {
                 attached.insert(entry.id.clone());
             }
         }
@@ -116,7 +117,7 @@ impl OpenAlerts {
 
 /// Draws sharing activity, warnings and sensor reports. `attached` contains the ids of alerts that have
 /// attachments.
-fn map(warnings: &[AlertEntry], attached: &BTreeSet<String>, trends: Option<&Trends>) -> EuropeMap {
+fn draw_situation_map(warnings: &[AlertEntry], attached: &BTreeSet<String>, trends: Option<&Trends>) -> EuropeMap {
     let mut map = EuropeMap::new(
         "Map of Europe: objects shared by each hub, open warnings by affected country, and sensor reports",
     );
@@ -138,9 +139,9 @@ fn map(warnings: &[AlertEntry], attached: &BTreeSet<String>, trends: Option<&Tre
 fn shade_countries(map: &mut EuropeMap, trends: &Trends) {
     let highest = trends.by_country.values().map(|(objects, _)| *objects).max().unwrap_or(0);
     for (code, (objects, selection)) in &trends.by_country {
-        map.link(code, url(selection));
+        map.link_country(code, selection_url(selection));
         let title = format!("{}: {} shared", text::country(code), text::counted(objects, "object"));
-        map.shade(code, CountryShade::of(*objects, highest), title);
+        map.shade_country(code, CountryShade::from_value(*objects, highest), title);
     }
 
     for level in 1..=4u8 {
@@ -148,7 +149,7 @@ fn shade_countries(map: &mut EuropeMap, trends: &Trends) {
         let up_to = highest * u64::from(level) / 4;
         if up_to > above {
             let limit = if level == 4 { text::counted(up_to, "object") } else { text::number(up_to) };
-            map.legend(CountryShade::Level(level), format!("≤ {limit}"));
+            map.add_legend_entry(CountryShade::Level(level), format!("≤ {limit}"));
         }
     }
 }
@@ -157,7 +158,7 @@ fn shade_countries(map: &mut EuropeMap, trends: &Trends) {
 fn add_warning_badges(map: &mut EuropeMap, warnings: &[AlertEntry]) {
     let mut badges = BTreeMap::<&str, (usize, StatusTone)>::new();
     for entry in warnings.iter().filter(|entry| !entry.exercise) {
-        for code in affected(entry) {
+        for code in affected_countries(entry) {
             let (count, tone) = badges.entry(code).or_insert((0, StatusTone::Idle));
             *count += 1;
             *tone = entry.tone().max(*tone);
@@ -166,7 +167,7 @@ fn add_warning_badges(map: &mut EuropeMap, warnings: &[AlertEntry]) {
 
     for (code, (count, tone)) in badges {
         let title = format!("{}: {}", text::country(code), text::counted(count, "open warning"));
-        map.badge(code, count, tone, title, format!("{WARNINGS_PATH}?country={code}"));
+        map.add_badge(code, count, tone, title, format!("{WARNINGS_PATH}?country={code}"));
     }
 }
 

@@ -23,8 +23,8 @@ async fn publish(hub: &TestGateway, number: u8, title: &str, tags: &[&str]) {
 async fn sign_in(hub: &TestGateway, id: &AccountId) -> Browser {
     let services = fixture::services(&hub.context);
     let principal = hub.context.accounts.snapshot().get(id).unwrap().principal();
-    while services.reports.activity.daily(principal.clone()).await.unwrap().is_none() {}
-    services.reports.activity.counted_within(principal, Duration::from_secs(600)).await.unwrap().unwrap();
+    while services.reports.activity.daily_snapshot(principal.clone()).await.unwrap().is_none() {}
+    services.reports.activity.await_detailed_snapshot(principal, Duration::from_secs(600)).await.unwrap().unwrap();
     let console = Console::new(&hub.context, &ConsoleConfig::default(), services).unwrap();
     Browser::signed_in(console.router(), &hub.context, id)
 }

@@ -11,7 +11,7 @@ use cresset_report::{ActivitySelection, Burst, Bursts, LinkedCount};
 use cresset_ui::text::{self, format_title, sector_name, source};
 use cresset_ui::{BarChartTable, ColumnChart, Sparkline};
 
-use super::lists::url;
+use super::lists::selection_url;
 
 /// Maximum number of rows in a ranking. The last row sums up the remainder.
 const ROWS_MAX: usize = 7;
@@ -50,10 +50,10 @@ struct PeriodCountPair {
 
 impl Trends {
     /// Computes the trends of the last `days` days, including today.
-    pub(super) fn of(history: &[DailyCount], hub: &HubInfo, now: u64, days: u64) -> Self {
+    pub(super) fn compute(history: &[DailyCount], hub: &HubInfo, now: u64, days: u64) -> Self {
         let today = now / SECONDS_PER_DAY;
         let first = (today + 1).saturating_sub(days);
-        let hubs = HubCountries::of(hub);
+        let hubs = HubCountries::from_roster(hub);
 
         // Figures are compared with the period before, so the counts cover both.
         let both_periods = first.saturating_sub(days)..first + days;
@@ -71,14 +71,19 @@ impl Trends {
         let marking = displayed.map(|count| count.tlp).max().unwrap_or(Tlp::Clear);
 
         Self {
-            older: all.older().figure(late_arrivals.map(|count| count.objects).sum()),
+            older: all.select_late_arrivals().to_linked_count(late_arrivals.map(|count| count.objects).sum()),
             marking,
-            objects: period.total(|count| count.objects, &all),
-            indicators: period.total(|count| count.indicators, &all.with_indicators()),
-            by_day: period.by_format(),
+            objects: period.compute_total(|count| count.objects, &all),
+            indicators: period.compute_total(|count| count.indicators, &all.with_indicators()),
+            by_day: period.build_format_chart(),
             by_country: period.count_by_country(&hubs),
-            hubs: period.ranking("Hub", |count| [hubs.get(count.hub)], source, |codes| all.of_countries(codes)),
-            sectors: period.ranking("Sector", |count| count.sectors.iter(), sector_name, |names| all.of_sectors(names)),
+            hubs: period.build_ranking("Hub", |count| [hubs.get(count.hub)], source, |codes| all.with_countries(codes)),
+            sectors: period.build_ranking(
+                "Sector",
+                |count| count.sectors.iter(),
+                sector_name,
+                |names| all.with_sectors(names),
+            ),
             bursts,
         }
     }
@@ -109,7 +114,7 @@ struct TrendPeriod<'a> {
 }
 
 impl TrendPeriod<'_> {
-    fn daily(&self, value: impl Fn(&DailyCount) -> u64) -> Vec<u64> {
+    fn sum_by_day(&self, value: impl Fn(&DailyCount) -> u64) -> Vec<u64> {
         let mut daily = vec![0; self.days as usize];
         for count in self.counts {
             if let Some(sum) = count.day.checked_sub(self.first).and_then(|day| daily.get_mut(day as usize)) {
@@ -119,15 +124,18 @@ impl TrendPeriod<'_> {
         daily
     }
 
-    fn total(&self, value: fn(&DailyCount) -> u64, selection: &ActivitySelection) -> PeriodTotal {
-        let daily = self.daily(value);
+    fn compute_total(&self, value: fn(&DailyCount) -> u64, selection: &ActivitySelection) -> PeriodTotal {
+        let daily = self.sum_by_day(value);
         let before = self.counts.iter().filter(|count| count.day < self.first);
         let before = before.map(|count| value(count)).sum();
-        PeriodTotal { now: daily.iter().sum(), before, trend: Sparkline::new(&daily), link: url(selection) }
+        PeriodTotal { now: daily.iter().sum(), before, trend: Sparkline::new(&daily), link: selection_url(selection) }
     }
 
     /// Counts objects per key, in descending order. Omits keys without objects in the current period.
-    fn sums<K: Ord, I: IntoIterator<Item = K>>(&self, keys: impl Fn(&DailyCount) -> I) -> Vec<(K, PeriodCountPair)> {
+    fn count_by_key<K: Ord, I: IntoIterator<Item = K>>(
+        &self,
+        keys: impl Fn(&DailyCount) -> I,
+    ) -> Vec<(K, PeriodCountPair)> {
         let mut all = BTreeMap::<K, PeriodCountPair>::new();
         for count in self.counts {
             for key in keys(count) {
@@ -148,32 +156,34 @@ impl TrendPeriod<'_> {
     /// Counts the objects of each country that is named, with the selection that lists them.
     fn count_by_country(&self, hubs: &HubCountries) -> BTreeMap<String, (u64, ActivitySelection)> {
         let mut by_country = BTreeMap::new();
-        for (code, sums) in self.sums(|count| [hubs.get(count.hub)]) {
+        for (code, sums) in self.count_by_key(|count| [hubs.get(count.hub)]) {
             if let Some(code) = code {
-                by_country.insert(code.to_owned(), (sums.current, self.all.of_countries([Some(code)])));
+                by_country.insert(code.to_owned(), (sums.current, self.all.with_countries([Some(code)])));
             }
         }
         by_country
     }
 
-    fn by_format(&self) -> ColumnChart {
-        let mut named: Vec<&str> = self.sums(|count| [count.format]).into_iter().map(|(name, _)| name).collect();
+    fn build_format_chart(&self) -> ColumnChart {
+        let mut named: Vec<&str> =
+            self.count_by_key(|count| [count.format]).into_iter().map(|(name, _)| name).collect();
         let rest = named.split_off(if named.len() > SERIES_MAX { SERIES_MAX - 1 } else { named.len() });
 
         let days = self.first..self.first + self.days;
         let labels = days.clone().map(|day| text::formatted(day * SECONDS_PER_DAY, "%-d %b"));
-        let links = days.map(|day| url(&self.all.reported_during(day * SECONDS_PER_DAY..(day + 1) * SECONDS_PER_DAY)));
+        let links = days
+            .map(|day| selection_url(&self.all.reported_during(day * SECONDS_PER_DAY..(day + 1) * SECONDS_PER_DAY)));
 
         let series = named.into_iter().map(|name| (format_title(name), vec![name]));
         let series = series.chain((!rest.is_empty()).then(|| ("Other".to_owned(), rest)));
-        let chart = ColumnChart::new("Objects shared each day, by format", labels).linked(links);
+        let chart = ColumnChart::new("Objects shared each day, by format", labels).with_links(links);
         series.fold(chart, |chart, (title, names)| {
-            let values = self.daily(|count| if names.contains(&count.format) { count.objects } else { 0 });
-            chart.series(title, values).narrowed(format!("&format={}", names.join(",")))
+            let values = self.sum_by_day(|count| if names.contains(&count.format) { count.objects } else { 0 });
+            chart.with_series(title, values).with_link_suffix(format!("&format={}", names.join(",")))
         })
     }
 
-    fn ranking<K: Ord + Copy, I: IntoIterator<Item = K>>(
+    fn build_ranking<K: Ord + Copy, I: IntoIterator<Item = K>>(
         &self,
         heading: &str,
         keys: impl Fn(&DailyCount) -> I,
@@ -181,17 +191,22 @@ impl TrendPeriod<'_> {
         select: impl Fn(Vec<K>) -> ActivitySelection,
     ) -> BarChartTable {
         let mut bars = BarChartTable::new(heading, "Objects");
-        let mut rows = self.sums(&keys);
+        let mut rows = self.count_by_key(&keys);
         let rest = rows.split_off(if rows.len() > ROWS_MAX { ROWS_MAX - 1 } else { rows.len() });
         let rest: Vec<K> = rest.into_iter().map(|(key, _)| key).collect();
         for (key, sums) in rows {
-            bars.push_linked(name(key), sums.current, Some(sums.previous), url(&select(vec![key])));
+            bars.push_linked(name(key), sums.current, Some(sums.previous), selection_url(&select(vec![key])));
         }
 
         // In the "others" row, count an object once even if it matches several keys, as the linked list does.
-        let others = self.sums(|count| keys(count).into_iter().any(|key| rest.contains(&key)).then_some(()));
+        let others = self.count_by_key(|count| keys(count).into_iter().any(|key| rest.contains(&key)).then_some(()));
         if let Some(((), sums)) = others.first() {
-            bars.push_linked(format!("{} others", rest.len()), sums.current, Some(sums.previous), url(&select(rest)));
+            bars.push_linked(
+                format!("{} others", rest.len()),
+                sums.current,
+                Some(sums.previous),
+                selection_url(&select(rest)),
+            );
         }
         bars
     }

@@ -1,11 +1,11 @@
 //! Loads one of this hub's events as the base of its next version.
 
-use cresset_alerts::cases::{HUBS_TAG_PREFIX, hubs_tag, is_case};
+use cresset_alerts::cases::{HUBS_TAG_PREFIX, format_hubs_tag, is_case};
 use cresset_gateway::{GatewayContext, HubInfo};
 use cresset_hub::access::Reader;
 use cresset_hub::error::ServiceError;
 use cresset_hub::publish::request::PublishQuery;
-use cresset_hub::text::time;
+use cresset_hub::text::format_utc_time;
 use cresset_interop::matching::MATCHABLE_PURPOSE;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::Tlp;
@@ -33,7 +33,7 @@ impl StoredEvent {
         let version = object.handle().object.version;
 
         // The editor starts from the publisher's own copy, which must be the version that the reader was allowed to see.
-        let Some((local_version, Some(view))) = context.publisher.local_version(id)? else {
+        let Some((local_version, Some(view))) = context.publisher.open_local_version(id)? else {
             return Err(not_correctable_error());
         };
         if !is_correctable(&context.hub, &object) || local_version != version {
@@ -46,14 +46,14 @@ impl StoredEvent {
         let event = document.get_mut("Event").map(Value::take).unwrap_or(document);
 
         // The document does not say to whom it was released, so take that from the last publish.
-        let addressing = context.publisher.last_order(id)?.addressing;
+        let addressing = context.publisher.load_last_parameters(id)?.addressing;
         let snapshot = context.hub.membership();
         let hubs = addressing.to.iter().filter_map(|hub| Some(snapshot.roster.hub(hub)?.domain.clone()));
         let query = PublishQuery {
             to: Some(Vec::from_iter(hubs).join(",")),
             group: Some(Vec::from_iter(addressing.groups.iter().map(ToString::to_string)).join(",")),
             only: addressing.only,
-            destroy_by: marking.destroy_by.map(|limit| time(limit.0)),
+            destroy_by: marking.destroy_by.map(|limit| format_utc_time(limit.0)),
             matchable: marking.purposes.contains(MATCHABLE_PURPOSE),
             ..PublishQuery::default()
         };
@@ -61,28 +61,29 @@ impl StoredEvent {
     }
 
     /// Fills the editor's form. The hubs of a case are shown as choices instead of as a tag.
-    pub(super) fn fill_in(&self, form: FormFields) -> FormFields {
+    pub(super) fn prefill_form(&self, form: FormFields) -> FormFields {
         let mut tags = tag_names(&self.event);
         tags.retain(|tag| !(self.is_case && tag.starts_with(HUBS_TAG_PREFIX)));
         let hubs = self.query.to.iter().flat_map(|list| list.split_terminator(','));
-        let form = hubs.fold(form, |form, hub| form.with("to", hub)).with("version", self.version.to_string());
-        EventHeader::fill_in(form, &self.event, tags, self.tlp)
+        let form =
+            hubs.fold(form, |form, hub| form.with_value("to", hub)).with_value("version", self.version.to_string());
+        EventHeader::prefill_form(form, &self.event, tags, self.tlp)
     }
 
     /// Addresses a case to the form's hubs, and returns the tag that keeps it among them.
     pub(super) fn set_participants(&mut self, hub: &HubInfo, form: &mut FormFields) -> String {
-        let domains = form.all("to");
+        let domains = form.get_all("to");
         if domains.is_empty() {
-            form.reject("to", "Name at least one other hub.");
+            form.add_error("to", "Name at least one other hub.");
         }
         let snapshot = hub.membership();
         let named = snapshot.roster.hubs().iter().filter(|other| domains.contains(&other.domain));
         self.query.to = Some(domains.join(","));
-        hubs_tag(&named.map(|other| other.id).chain([hub.id()]).collect())
+        format_hubs_tag(&named.map(|other| other.id).chain([hub.id()]).collect())
     }
 }
 
 fn not_correctable_error() -> PageError {
     PageError::bad_request("This object cannot be corrected here.")
-        .hint("The editor takes this hub's own MISP events, if you may see all of them. Release a corrected file.")
+        .with_hint("The editor takes this hub's own MISP events, if you may see all of them. Release a corrected file.")
 }

@@ -5,13 +5,13 @@ use axum::extract::State;
 use cresset_alerts::cases::{PublishDraft, is_case};
 use cresset_hub::publish::request::PublishQuery;
 use cresset_ui::text::formatted;
-use cresset_ui::{Form, FormFields, Page, PageError, PageResult, Viewer, object_id, render_with};
+use cresset_ui::{Form, FormFields, Page, PageError, PageResult, Viewer, parse_object_id, render_with_status};
 use serde_json::{Map, Value, json};
 
 use super::correction::StoredEvent;
-use super::event::{AttributeRow, EventHeader, PROGRESS, ROWS_MAX, append};
+use super::event::{AttributeRow, EventHeader, PROGRESS, ROWS_MAX, append_to_list};
 use super::paste::PastedText;
-use super::plan::dry_run;
+use super::plan::plan_draft;
 use crate::alerts::forms::{self, SelectOptions};
 use crate::navigation;
 use crate::operations::Operations;
@@ -32,17 +32,17 @@ struct EditorPage {
     progress: &'static [(&'static str, &'static str)],
 }
 
-pub(super) async fn new(viewer: Viewer) -> PageResult {
+pub(super) async fn show_empty_editor(viewer: Viewer) -> PageResult {
     viewer.require_operator()?;
     let today = formatted(viewer.context().hub.now().0, "%Y-%m-%d");
-    draw(&viewer, FormFields::default().with("date", today), Vec::new(), None)
+    render_editor(&viewer, FormFields::default().with_value("date", today), Vec::new(), None)
 }
 
 /// Handles the editor's form: makes a release plan if asked to and all is valid, and otherwise shows the editor
 /// again.
 ///
 /// A correction also starts here, because opening TLP:RED requires a POST.
-pub(super) async fn submit(State(operations): Operations, viewer: Viewer, form: Form) -> PageResult {
+pub(super) async fn submit_editor(State(operations): Operations, viewer: Viewer, form: Form) -> PageResult {
     viewer.require_operator()?;
     let mut form = form.fields;
     let now = viewer.context().hub.now().0;
@@ -51,26 +51,26 @@ pub(super) async fn submit(State(operations): Operations, viewer: Viewer, form: 
     let mut rows = Vec::new();
     if let Some(stored) = &stored {
         // The form has no version yet when a correction starts.
-        if form.optional("version").is_none() {
-            form = stored.fill_in(form);
+        if form.optional_text("version").is_none() {
+            form = stored.prefill_form(form);
         }
-        rows = AttributeRow::all(&stored.event, &form);
+        rows = AttributeRow::list_from_event(&stored.event, &form);
     }
 
-    let pasted = match PastedText::read(&viewer, &form).await {
+    let pasted = match PastedText::from_form(&viewer, &form).await {
         Ok(pasted) => pasted,
         Err(error) => {
-            form.refuse("text", error)?;
+            form.add_service_error("text", error)?;
             None
         }
     };
     // A pasted text is planned only after the person has been shown the values that were found in it.
     let is_unseen = pasted.as_ref().is_some_and(|pasted| !form.has("digest", &pasted.digest));
     if !form.has("action", "plan") || is_unseen {
-        return draw(&viewer, form, rows, pasted);
+        return render_editor(&viewer, form, rows, pasted);
     }
 
-    let mut header = EventHeader::read(&mut form);
+    let mut header = EventHeader::from_form(&mut form);
     if let Some(case) = &mut stored
         && case.is_case
     {
@@ -80,22 +80,22 @@ pub(super) async fn submit(State(operations): Operations, viewer: Viewer, form: 
 
     if form.is_valid() {
         let draft = match stored {
-            Some(stored) => correction(stored, &header, &rows, pasted.as_ref(), now),
-            None => first_version(header, &form.all("to"), pasted.as_ref(), now),
+            Some(stored) => draft_correction(stored, &header, &rows, pasted.as_ref(), now),
+            None => draft_first_version(header, &form.get_all("to"), pasted.as_ref(), now),
         };
         let layout = pasted.as_ref().and_then(|pasted| pasted.layout.clone());
-        match viewer.read(move |reader| Ok(dry_run(&operations, reader, draft, layout))).await? {
+        match viewer.read(move |reader| Ok(plan_draft(&operations, reader, draft, layout))).await? {
             Ok(response) => return Ok(response),
-            Err(error) => form.refuse("", error)?,
+            Err(error) => form.add_service_error("", error)?,
         }
     }
-    draw(&viewer, form, rows, pasted)
+    render_editor(&viewer, form, rows, pasted)
 }
 
 /// Loads the event that the field `correct` names; `None` if a new event is being written.
 async fn load_event_to_correct(viewer: &Viewer, form: &FormFields) -> Result<Option<StoredEvent>, PageError> {
-    let Some(id) = form.optional("correct") else { return Ok(None) };
-    let id = object_id(&id)?;
+    let Some(id) = form.optional_text("correct") else { return Ok(None) };
+    let id = parse_object_id(&id)?;
     let context = viewer.context().clone();
     viewer.read(move |reader| StoredEvent::load(&context, reader, &id)).await.map(Some)
 }
@@ -108,32 +108,32 @@ fn validate_edits(
     pasted: Option<&PastedText>,
 ) {
     if stored.is_some_and(|stored| !form.has("version", stored.version)) {
-        form.reject(
+        form.add_error(
             "",
             "The event has changed since you opened it. Copy what you typed, and start again from its page.",
         );
     }
     if rows.iter().any(|row| row.value.is_empty() && !row.is_removed) {
-        form.reject("", "A value is empty. Fill it in, or tick Remove.");
+        form.add_error("", "A value is empty. Fill it in, or tick Remove.");
     }
     if pasted.is_some_and(|pasted| !pasted.values.iter().any(|value| value.is_picked)) {
-        form.reject("text", "Pick at least one of its values, or remove the text.");
+        form.add_error("text", "Pick at least one of its values, or remove the text.");
     }
 }
 
 /// The labels of the text cover the whole event, whose description may quote it.
-fn first_version(mut header: EventHeader, to: &[String], pasted: Option<&PastedText>, now: u64) -> PublishDraft {
+fn draft_first_version(mut header: EventHeader, to: &[String], pasted: Option<&PastedText>, now: u64) -> PublishDraft {
     let mut event = Map::new();
     event.insert("uuid".into(), uuid::Uuid::new_v4().to_string().into());
     header.tags.extend(pasted.iter().flat_map(|pasted| pasted.tags.clone()));
-    header.apply(&mut event, now);
-    append(&mut event, "Attribute", pasted.into_iter().flat_map(PastedText::attributes));
-    draft(event, PublishQuery { to: Some(to.join(",")), ..PublishQuery::default() })
+    header.apply_to_event(&mut event, now);
+    append_to_list(&mut event, "Attribute", pasted.into_iter().flat_map(PastedText::to_attributes));
+    encode_draft(event, PublishQuery { to: Some(to.join(",")), ..PublishQuery::default() })
 }
 
 /// Drafts the next version of a stored MISP event from the editor's fields, and appends the values of a pasted
 /// text.
-fn correction(
+fn draft_correction(
     stored: StoredEvent,
     header: &EventHeader,
     rows: &[AttributeRow],
@@ -144,40 +144,40 @@ fn correction(
     // Without a timestamp, the hub assigns the next version number itself.
     event.retain(|key, _| !["timestamp", "publish_timestamp", "attribute_count"].contains(&key.as_str()));
 
-    header.apply(&mut event, now);
+    header.apply_to_event(&mut event, now);
     AttributeRow::apply_all(rows, &mut event, now);
 
     // The labels of the text go on its values, not on the event, so that what was shared before stays shared.
     if let Some(pasted) = pasted {
-        let labelled = pasted.attributes().map(|mut attribute| {
+        let labelled = pasted.to_attributes().map(|mut attribute| {
             if let Some(fields) = attribute.as_object_mut() {
                 // A UUID that is derived from the value could be that of an attribute which the event has already.
                 fields.insert("uuid".into(), uuid::Uuid::new_v4().to_string().into());
-                append(fields, "Tag", pasted.tags.iter().map(|name| json!({ "name": name })));
+                append_to_list(fields, "Tag", pasted.tags.iter().map(|name| json!({ "name": name })));
             }
             attribute
         });
-        append(&mut event, "Attribute", labelled);
+        append_to_list(&mut event, "Attribute", labelled);
     }
 
-    draft(event, stored.query)
+    encode_draft(event, stored.query)
 }
 
-fn draft(mut event: Map<String, Value>, query: PublishQuery) -> PublishDraft {
+fn encode_draft(mut event: Map<String, Value>, query: PublishQuery) -> PublishDraft {
     event.insert("published".into(), true.into());
     PublishDraft { document: json!({ "Event": event }).to_string().into_bytes(), query }
 }
 
-fn draw(viewer: &Viewer, form: FormFields, rows: Vec<AttributeRow>, pasted: Option<PastedText>) -> PageResult {
-    let corrected = form.optional("correct");
-    let is_case = corrected.as_deref().map(object_id).transpose()?.is_some_and(|id| is_case(&id));
+fn render_editor(viewer: &Viewer, form: FormFields, rows: Vec<AttributeRow>, pasted: Option<PastedText>) -> PageResult {
+    let corrected = form.optional_text("correct");
+    let is_case = corrected.as_deref().map(parse_object_id).transpose()?.is_some_and(|id| is_case(&id));
     let page = match &corrected {
-        Some(_) if is_case => viewer.page(navigation::CASES, "Correct or close a case"),
-        Some(_) => viewer.page(navigation::RELEASE, "Correct an event"),
-        None => viewer.page(navigation::RELEASE, "Write an event"),
+        Some(_) if is_case => viewer.new_page(navigation::CASES, "Correct or close a case"),
+        Some(_) => viewer.new_page(navigation::RELEASE, "Correct an event"),
+        None => viewer.new_page(navigation::RELEASE, "Write an event"),
     };
-    let hubs = forms::hubs(&viewer.context().hub);
+    let hubs = forms::list_hub_options(&viewer.context().hub);
     let is_cut = rows.len() == ROWS_MAX;
     let editor = EditorPage { page, form, corrected, is_case, rows, is_cut, pasted, hubs, progress: &PROGRESS };
-    render_with(editor.form.status(), &editor)
+    render_with_status(editor.form.status(), &editor)
 }

@@ -8,7 +8,7 @@ use cresset_protocol::object::marking::Tlp;
 use cresset_ui::FormFields;
 use serde_json::{Map, Value, json};
 
-use crate::alerts::forms::prose;
+use crate::alerts::forms::read_text_area;
 
 /// Maximum number of values that the editor lists, of an event and of a pasted text each.
 pub(super) const ROWS_MAX: usize = 500;
@@ -38,25 +38,25 @@ pub(super) struct AttributeRow {
 
 impl EventHeader {
     /// Reads an event's title, date, label, description and tags from the form, and adds any field errors to it.
-    pub(super) fn read(form: &mut FormFields) -> Self {
-        let title = form.required("title");
-        let description = prose(form, "description");
+    pub(super) fn from_form(form: &mut FormFields) -> Self {
+        let title = form.require_text("title");
+        let description = read_text_area(form, "description");
         for (name, text, max) in [("title", &title, TITLE_CHARS_MAX), ("description", &description, TEXT_CHARS_MAX)] {
             // What was imported may be longer, and must stay correctable.
-            if text.chars().count() > max && form.optional("correct").is_none() {
-                form.reject(name, format!("Shorten it to {max} characters."));
+            if text.chars().count() > max && form.optional_text("correct").is_none() {
+                form.add_error(name, format!("Shorten it to {max} characters."));
             }
         }
 
-        let date = form.parse("date", parse_date);
-        let tlp = tlp_of(&format!("tlp:{}", form.text("label")));
+        let date = form.parse_field("date", parse_date);
+        let tlp = parse_tlp_tag(&format!("tlp:{}", form.text("label")));
         if tlp.is_none() {
-            form.reject("label", "Choose a label.");
+            form.add_error("label", "Choose a label.");
         }
 
         let tags = read_tags(form);
         if tags.len() > TAGS_MAX {
-            form.reject("tags", format!("Give at most {TAGS_MAX} tags."));
+            form.add_error("tags", format!("Give at most {TAGS_MAX} tags."));
         }
 
         let progress = match PROGRESS.iter().find(|(level, _)| form.has("progress", level)) {
@@ -68,19 +68,22 @@ impl EventHeader {
     }
 
     /// Fills the form with a stored event, which is marked `tlp`, and those of its tags that can be edited.
-    pub(super) fn fill_in(form: FormFields, event: &Value, mut tags: Vec<String>, tlp: Tlp) -> FormFields {
-        let description = members(event, "EventReport").find(|report| is_description(report));
-        tags.retain(|name| tlp_of(name).is_none());
-        form.with("title", text_at(event, "info"))
-            .with("date", text_at(event, "date"))
-            .with("label", tag_of(tlp).trim_start_matches("tlp:"))
-            .with("progress", event.get("analysis").map(|level| level.to_string().replace('"', "")).unwrap_or_default())
-            .with("description", description.map_or("", |report| text_at(report, "content")))
-            .with("tags", tags.join("\n"))
+    pub(super) fn prefill_form(form: FormFields, event: &Value, mut tags: Vec<String>, tlp: Tlp) -> FormFields {
+        let description = iter_undeleted(event, "EventReport").find(|report| is_description(report));
+        tags.retain(|name| parse_tlp_tag(name).is_none());
+        form.with_value("title", read_string(event, "info"))
+            .with_value("date", read_string(event, "date"))
+            .with_value("label", format_tlp_tag(tlp).trim_start_matches("tlp:"))
+            .with_value(
+                "progress",
+                event.get("analysis").map(|level| level.to_string().replace('"', "")).unwrap_or_default(),
+            )
+            .with_value("description", description.map_or("", |report| read_string(report, "content")))
+            .with_value("tags", tags.join("\n"))
     }
 
     /// Writes the fields to an event.
-    pub(super) fn apply(&self, event: &mut Map<String, Value>, now: u64) {
+    pub(super) fn apply_to_event(&self, event: &mut Map<String, Value>, now: u64) {
         event.insert("info".into(), self.title.clone().into());
         event.insert("analysis".into(), self.progress.clone().into());
         if let Some(date) = &self.date {
@@ -92,13 +95,13 @@ impl EventHeader {
 
     /// Replaces the event's tags. Of several TLP tags only the strictest is kept.
     fn write_tags(&self, event: &mut Map<String, Value>) {
-        let tlp = self.tags.iter().filter_map(|name| tlp_of(name)).fold(self.tlp, Tlp::max);
-        let others = self.tags.iter().filter(|name| tlp_of(name).is_none()).cloned();
+        let tlp = self.tags.iter().filter_map(|name| parse_tlp_tag(name)).fold(self.tlp, Tlp::max);
+        let others = self.tags.iter().filter(|name| parse_tlp_tag(name).is_none()).cloned();
 
         // A tag that the event already has keeps its other fields.
         let earlier = take_list(event, "Tag");
         let mut tags: Vec<Value> = Vec::new();
-        for name in std::iter::once(tag_of(tlp)).chain(others) {
+        for name in std::iter::once(format_tlp_tag(tlp)).chain(others) {
             if tags.iter().all(|tag| tag_name(tag) != name) {
                 let known = earlier.iter().find(|tag| tag_name(tag) == name).cloned();
                 tags.push(known.unwrap_or_else(|| json!({ "name": name })));
@@ -114,11 +117,11 @@ impl EventHeader {
             Some(at) if self.description.is_empty() => drop(reports.remove(at)),
             Some(at) => {
                 if let Some(report) = reports.get_mut(at)
-                    && text_at(report, "content").replace("\r\n", "\n").trim() != self.description
+                    && read_string(report, "content").replace("\r\n", "\n").trim() != self.description
                     && let Some(report) = report.as_object_mut()
                 {
                     report.insert("content".into(), self.description.clone().into());
-                    touch(report, now);
+                    advance_timestamp(report, now);
                 }
             }
             None if self.description.is_empty() => {}
@@ -147,7 +150,7 @@ fn read_tags(form: &FormFields) -> Vec<String> {
             tags.push(format!("misp-galaxy:threat-actor=\"{name}\""));
         }
     }
-    for name in form.all("sectors") {
+    for name in form.get_all("sectors") {
         tags.push(format!("misp-galaxy:sector=\"{name}\""));
     }
     tags
@@ -155,22 +158,27 @@ fn read_tags(form: &FormFields) -> Vec<String> {
 
 impl AttributeRow {
     /// The first attributes of an event and of its objects, with the form's changes.
-    pub(super) fn all(event: &Value, form: &FormFields) -> Vec<Self> {
-        let nested = members(event, "Object").flat_map(|object| members(object, "Attribute"));
-        let attributes =
-            members(event, "Attribute").chain(nested).filter(|attribute| !text_at(attribute, "uuid").is_empty());
+    pub(super) fn list_from_event(event: &Value, form: &FormFields) -> Vec<Self> {
+        let nested = iter_undeleted(event, "Object").flat_map(|object| iter_undeleted(object, "Attribute"));
+        let attributes = iter_undeleted(event, "Attribute")
+            .chain(nested)
+            .filter(|attribute| !read_string(attribute, "uuid").is_empty());
         attributes.take(ROWS_MAX).map(|attribute| Self::new(attribute, form)).collect()
     }
 
     /// Takes the values from the form if it has this row, and otherwise from the stored attribute.
     fn new(attribute: &Value, form: &FormFields) -> Self {
-        let uuid = text_at(attribute, "uuid").to_owned();
+        let uuid = read_string(attribute, "uuid").to_owned();
         let is_sent = form.has("row", &uuid);
         let text = |key: &str| {
-            if is_sent { form.text(&format!("{key}-{uuid}")).to_owned() } else { one_line(text_at(attribute, key)) }
+            if is_sent {
+                form.text(&format!("{key}-{uuid}")).to_owned()
+            } else {
+                strip_line_breaks(read_string(attribute, key))
+            }
         };
         Self {
-            kind: text_at(attribute, "type").to_owned(),
+            kind: read_string(attribute, "type").to_owned(),
             value: text("value"),
             comment: text("comment"),
             is_detected: if is_sent { form.has("detect", &uuid) } else { is_for_detection(attribute) },
@@ -181,30 +189,30 @@ impl AttributeRow {
 
     /// Writes rows to the attributes of an event or object, and of its objects. Returns whether any has changed.
     pub(super) fn apply_all(rows: &[Self], parent: &mut Map<String, Value>, now: u64) -> bool {
-        let row_of = |attribute: &Value| rows.iter().find(|row| row.uuid == text_at(attribute, "uuid"));
+        let row_of = |attribute: &Value| rows.iter().find(|row| row.uuid == read_string(attribute, "uuid"));
         let mut is_changed = false;
         if let Some(attributes) = parent.get_mut("Attribute").and_then(Value::as_array_mut) {
             let before = attributes.len();
             attributes.retain(|attribute| !row_of(attribute).is_some_and(|row| row.is_removed));
             is_changed = attributes.len() < before;
             for attribute in attributes {
-                is_changed |= row_of(attribute).is_some_and(|row| row.apply(attribute, now));
+                is_changed |= row_of(attribute).is_some_and(|row| row.apply_to_attribute(attribute, now));
             }
         }
 
         let objects = parent.get_mut("Object").and_then(Value::as_array_mut).into_iter().flatten();
         for object in objects.filter_map(Value::as_object_mut) {
             if Self::apply_all(rows, object, now) {
-                touch(object, now);
+                advance_timestamp(object, now);
             }
         }
         is_changed
     }
 
-    fn apply(&self, attribute: &mut Value, now: u64) -> bool {
+    fn apply_to_attribute(&self, attribute: &mut Value, now: u64) -> bool {
         let mut changes = Vec::new();
         for (key, text) in [("value", &self.value), ("comment", &self.comment)] {
-            if *text != one_line(text_at(attribute, key)) {
+            if *text != strip_line_breaks(read_string(attribute, key)) {
                 changes.push((key.to_owned(), Value::from(text.as_str())));
             }
         }
@@ -219,16 +227,16 @@ impl AttributeRow {
         // These repeat the parts of the former value.
         fields.retain(|key, _| key != "value1" && key != "value2");
         fields.extend(changes);
-        touch(fields, now);
+        advance_timestamp(fields, now);
         true
     }
 }
 
-pub(super) fn members<'v>(parent: &'v Value, key: &str) -> impl Iterator<Item = &'v Value> + use<'v> {
+pub(super) fn iter_undeleted<'v>(parent: &'v Value, key: &str) -> impl Iterator<Item = &'v Value> + use<'v> {
     parent.get(key).and_then(Value::as_array).into_iter().flatten().filter(|member| !is_set(member, "deleted"))
 }
 
-pub(super) fn text_at<'v>(element: &'v Value, key: &str) -> &'v str {
+pub(super) fn read_string<'v>(element: &'v Value, key: &str) -> &'v str {
     element.get(key).and_then(Value::as_str).unwrap_or_default()
 }
 
@@ -237,11 +245,11 @@ pub(super) fn is_set(element: &Value, key: &str) -> bool {
 }
 
 pub(super) fn tag_names(element: &Value) -> Vec<String> {
-    members(element, "Tag").map(|tag| tag_name(tag).to_owned()).collect()
+    iter_undeleted(element, "Tag").map(|tag| tag_name(tag).to_owned()).collect()
 }
 
 /// Appends to a list of an element, which need not exist yet.
-pub(super) fn append(element: &mut Map<String, Value>, key: &str, added: impl IntoIterator<Item = Value>) {
+pub(super) fn append_to_list(element: &mut Map<String, Value>, key: &str, added: impl IntoIterator<Item = Value>) {
     let mut list = take_list(element, key);
     list.extend(added);
     element.extend((!list.is_empty()).then(|| (key.to_owned(), list.into())));
@@ -260,18 +268,18 @@ fn tag_name(tag: &Value) -> &str {
     tag.get("name").unwrap_or(tag).as_str().unwrap_or_default().trim()
 }
 
-fn tag_of(tlp: Tlp) -> String {
+fn format_tlp_tag(tlp: Tlp) -> String {
     tlp.label().to_lowercase()
 }
 
 /// Parses a TLP tag. Other spellings, such as a bare `green`, are ordinary tags.
-fn tlp_of(tag: &str) -> Option<Tlp> {
+fn parse_tlp_tag(tag: &str) -> Option<Tlp> {
     let tag = tag.to_lowercase().replace("white", "clear");
-    Tlp::ALL.into_iter().find(|tlp| tag_of(*tlp) == tag)
+    Tlp::ALL.into_iter().find(|tlp| format_tlp_tag(*tlp) == tag)
 }
 
 fn is_description(report: &Value) -> bool {
-    text_at(report, "name") == DESCRIPTION_REPORT && !is_set(report, "deleted")
+    read_string(report, "name") == DESCRIPTION_REPORT && !is_set(report, "deleted")
 }
 
 fn is_for_detection(attribute: &Value) -> bool {
@@ -279,12 +287,12 @@ fn is_for_detection(attribute: &Value) -> bool {
 }
 
 /// A text as a browser returns it from a one-line field.
-fn one_line(text: &str) -> String {
+fn strip_line_breaks(text: &str) -> String {
     text.replace(['\r', '\n'], "").trim().to_owned()
 }
 
 /// MISP accepts a changed element only if it is newer.
-fn touch(element: &mut Map<String, Value>, now: u64) {
+fn advance_timestamp(element: &mut Map<String, Value>, now: u64) {
     let before = element.get("timestamp").and_then(|time| time.to_string().replace('"', "").parse::<u64>().ok());
     element.insert("timestamp".into(), before.map_or(now, |time| now.max(time.saturating_add(1))).to_string().into());
 }
@@ -307,10 +315,10 @@ mod tests {
 
     fn edited(change: impl FnOnce(FormFields) -> FormFields) -> Value {
         let mut event = stored();
-        let mut form = EventHeader::fill_in(change(FormFields::default()), &event, tag_names(&event), Tlp::Clear);
-        let rows = AttributeRow::all(&event, &form);
+        let mut form = EventHeader::prefill_form(change(FormFields::default()), &event, tag_names(&event), Tlp::Clear);
+        let rows = AttributeRow::list_from_event(&event, &form);
         let fields = event.as_object_mut().unwrap();
-        EventHeader::read(&mut form).apply(fields, 100);
+        EventHeader::from_form(&mut form).apply_to_event(fields, 100);
         AttributeRow::apply_all(&rows, fields, 100);
         assert!(form.is_valid(), "{:?}", form.errors());
         event
@@ -319,8 +327,8 @@ mod tests {
     #[test]
     fn a_correction_changes_only_what_was_edited() {
         let event = edited(|form| {
-            let form = form.with("row", "a").with("value-a", "lure.example").with("remove", "c");
-            form.with("row", "b").with("value-b", "twolines").with("actors", "Grey Heron")
+            let form = form.with_value("row", "a").with_value("value-a", "lure.example").with_value("remove", "c");
+            form.with_value("row", "b").with_value("value-b", "twolines").with_value("actors", "Grey Heron")
         });
         let corrected =
             json!({ "uuid": "a", "type": "domain", "value": "lure.example", "to_ids": false, "timestamp": "901" });
@@ -332,6 +340,6 @@ mod tests {
 
     #[test]
     fn the_strictest_label_is_kept() {
-        assert_eq!(tag_names(&edited(|form| form.with("tags", "TLP:AMBER\ntlp:green"))), ["tlp:amber"]);
+        assert_eq!(tag_names(&edited(|form| form.with_value("tags", "TLP:AMBER\ntlp:green"))), ["tlp:amber"]);
     }
 }

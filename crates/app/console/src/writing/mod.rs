@@ -16,10 +16,12 @@ use cresset_alerts::AlertService;
 use crate::operations::OperatorServices;
 
 pub(crate) fn routes(alerts: Arc<AlertService>, operations: &OperatorServices) -> Router {
-    let editor = Router::new().route("/write", get(editor::new).post(editor::submit)).with_state(operations.clone());
+    let editor = Router::new()
+        .route("/write", get(editor::show_empty_editor).post(editor::submit_editor))
+        .with_state(operations.clone());
     Router::new()
-        .route("/cases/new", get(notes::new_case).post(notes::open_case))
-        .route("/notes/new", get(notes::new_note).post(notes::add_note))
+        .route("/cases/new", get(notes::show_case_form).post(notes::submit_case))
+        .route("/notes/new", get(notes::show_note_form).post(notes::submit_note))
         .with_state((alerts, operations.clone()))
         .merge(editor)
 }

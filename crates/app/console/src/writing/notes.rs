@@ -8,11 +8,11 @@ use cresset_alerts::cases::{CaseFilter, CaseForm, NoteForm, is_case};
 use cresset_alerts::{AlertError, AlertService};
 use cresset_hub::text::mark_exercise;
 use cresset_protocol::ids::ObjectUuid;
-use cresset_ui::{Form, FormFields, Page, PageError, PageResult, Viewer, render_with};
+use cresset_ui::{Form, FormFields, Page, PageError, PageResult, Viewer, render_with_status};
 
-use super::plan::dry_run;
-use crate::alerts::forms::{self, SelectOptions, prose, reject};
-use crate::alerts::present::reference;
+use super::plan::plan_draft;
+use crate::alerts::forms::{self, SelectOptions, add_form_error, read_text_area};
+use crate::alerts::present::resolve_reference;
 use crate::navigation;
 use crate::operations::OperatorServices;
 
@@ -39,70 +39,71 @@ struct NotePage {
     is_addition: bool,
 }
 
-pub(super) async fn new_case(viewer: Viewer) -> PageResult {
+pub(super) async fn show_case_form(viewer: Viewer) -> PageResult {
     viewer.require_operator()?;
-    case_page(&viewer, FormFields::default())
+    render_case_form(&viewer, FormFields::default())
 }
 
-pub(super) async fn open_case(State((alerts, operations)): Services, viewer: Viewer, form: Form) -> PageResult {
+pub(super) async fn submit_case(State((alerts, operations)): Services, viewer: Viewer, form: Form) -> PageResult {
     viewer.require_operator()?;
     let mut fields = form.fields;
     let case = CaseForm {
         title: fields.text("title").to_owned(),
-        description: prose(&fields, "description"),
+        description: read_text_area(&fields, "description"),
         label: fields.text("label").to_owned(),
-        to: fields.all("to"),
+        to: fields.get_all("to"),
         exercise: fields.has("exercise", "yes"),
     };
     let planned = viewer.read(move |reader| {
         let draft = alerts.draft_case(&case);
-        Ok(draft.and_then(|draft| dry_run(&operations, reader, draft, None).map_err(AlertError::from)))
+        Ok(draft.and_then(|draft| plan_draft(&operations, reader, draft, None).map_err(AlertError::from)))
     });
-    planned.await?.or_else(|error| reject(&mut fields, error).and_then(|()| case_page(&viewer, fields)))
+    planned.await?.or_else(|error| add_form_error(&mut fields, error).and_then(|()| render_case_form(&viewer, fields)))
 }
 
 /// Shows the form for a note on `about`, or for adding `object` to a case.
-pub(super) async fn new_note(State((alerts, _)): Services, viewer: Viewer, query: FormFields) -> PageResult {
+pub(super) async fn show_note_form(State((alerts, _)): Services, viewer: Viewer, query: FormFields) -> PageResult {
     viewer.require_operator()?;
-    let form = FormFields::default().with("about", query.text("about")).with("object", query.text("object"));
-    note_page(alerts, &viewer, form).await
+    let form =
+        FormFields::default().with_value("about", query.text("about")).with_value("object", query.text("object"));
+    render_note_form(alerts, &viewer, form).await
 }
 
-pub(super) async fn add_note(State((alerts, operations)): Services, viewer: Viewer, form: Form) -> PageResult {
+pub(super) async fn submit_note(State((alerts, operations)): Services, viewer: Viewer, form: Form) -> PageResult {
     viewer.require_operator()?;
     let mut fields = form.fields;
     if !fields.has("action", "change") {
         let [about, label, replaces] = ["about", "label", "replaces"].map(|name| fields.text(name).to_owned());
         // People copy an object's address from the browser.
         let object = fields.text("object").rsplit('/').next().unwrap_or_default().to_owned();
-        let note = NoteForm { about, text: prose(&fields, "text"), object, label, replaces };
+        let note = NoteForm { about, text: read_text_area(&fields, "text"), object, label, replaces };
         let alerts = alerts.clone();
         let planned = viewer.read(move |reader| {
             let draft = alerts.draft_note(&reader.with_red(), &note);
-            Ok(draft.and_then(|draft| dry_run(&operations, reader, draft, None).map_err(AlertError::from)))
+            Ok(draft.and_then(|draft| plan_draft(&operations, reader, draft, None).map_err(AlertError::from)))
         });
         match planned.await? {
             Ok(response) => return Ok(response),
-            Err(error) => reject(&mut fields, error)?,
+            Err(error) => add_form_error(&mut fields, error)?,
         }
     }
-    note_page(alerts, &viewer, fields).await
+    render_note_form(alerts, &viewer, fields).await
 }
 
-fn case_page(viewer: &Viewer, form: FormFields) -> PageResult {
-    let page = viewer.page(navigation::CASES, "Open a case");
-    render_with(form.status(), &NewCasePage { page, form, hubs: forms::hubs(&viewer.context().hub) })
+fn render_case_form(viewer: &Viewer, form: FormFields) -> PageResult {
+    let page = viewer.new_page(navigation::CASES, "Open a case");
+    render_with_status(form.status(), &NewCasePage { page, form, hubs: forms::list_hub_options(&viewer.context().hub) })
 }
 
 /// Renders the form for a note on the object or case `about`, or for adding `object` to a case.
-async fn note_page(alerts: Arc<AlertService>, viewer: &Viewer, form: FormFields) -> PageResult {
+async fn render_note_form(alerts: Arc<AlertService>, viewer: &Viewer, form: FormFields) -> PageResult {
     let about = form.text("about").to_owned();
     let object = form.text("object").to_owned();
     let is_addition = about.is_empty() || ObjectUuid::parse_hyphenated(&about).is_ok_and(|id| is_case(&id));
 
     let read = viewer.read(move |reader| {
-        let subject = reference(reader, &about)?;
-        let added = reference(reader, &object)?;
+        let subject = resolve_reference(reader, &about)?;
+        let added = resolve_reference(reader, &object)?;
         if subject.is_some() {
             return Ok((subject, added, Vec::new()));
         }
@@ -112,7 +113,7 @@ async fn note_page(alerts: Arc<AlertService>, viewer: &Viewer, form: FormFields)
 
         // Only the object is known, so the person chooses one of the open cases.
         let filter = CaseFilter { open: true, ..CaseFilter::default() };
-        let cases = alerts.cases(&reader.with_red(), &filter)?.cases;
+        let cases = alerts.list_cases(&reader.with_red(), &filter)?.cases;
         Ok((subject, added, cases))
     });
     let (subject, added, cases) = read.await?;
@@ -121,11 +122,11 @@ async fn note_page(alerts: Arc<AlertService>, viewer: &Viewer, form: FormFields)
         let title = mark_exercise(if case.title.is_empty() { &case.id } else { &case.title }, case.exercise);
         (case.id, format!("{title} ({})", case.tlp))
     });
-    let title = match (form.optional("replaces"), is_addition) {
+    let title = match (form.optional_text("replaces"), is_addition) {
         (Some(_), _) => "Change a note",
         (None, true) => "Add to a case",
         (None, false) => "Add a note",
     };
-    let page = viewer.page(navigation::CASES, title);
-    render_with(form.status(), &NotePage { page, form, subject, added, cases: cases.collect(), is_addition })
+    let page = viewer.new_page(navigation::CASES, title);
+    render_with_status(form.status(), &NotePage { page, form, subject, added, cases: cases.collect(), is_addition })
 }

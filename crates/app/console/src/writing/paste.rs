@@ -12,7 +12,7 @@ use data_encoding::HEXLOWER;
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 
-use super::event::{ROWS_MAX, is_set, members, tag_names, text_at};
+use super::event::{ROWS_MAX, is_set, iter_undeleted, read_string, tag_names};
 
 const TEXT_BYTES_MAX: usize = 1 << 20;
 
@@ -42,31 +42,31 @@ struct ImportedText {
 
 impl PastedText {
     /// Finds the indicators in the form's field `text`, and which of them are picked; `None` if the field is empty.
-    pub(super) async fn read(viewer: &Viewer, form: &FormFields) -> Result<Option<Self>, ServiceError> {
-        let Some(text) = form.optional("text") else { return Ok(None) };
+    pub(super) async fn from_form(viewer: &Viewer, form: &FormFields) -> Result<Option<Self>, ServiceError> {
+        let Some(text) = form.optional_text("text") else { return Ok(None) };
         if text.len() > TEXT_BYTES_MAX {
-            return Err(too_much(&format!("{} MiB", TEXT_BYTES_MAX >> 20)));
+            return Err(too_large_error(&format!("{} MiB", TEXT_BYTES_MAX >> 20)));
         }
         let digest = HEXLOWER.encode(&Sha256::digest(text.as_bytes()));
 
         // Import the text as a list. That skips values within sentences, so import again with those on their own lines.
-        let first_import = ImportedText::of(viewer, text.clone()).await;
-        let (extended, doubtful) = with_sentence_values(&text, first_import.as_ref().ok());
+        let first_import = ImportedText::import(viewer, text.clone()).await;
+        let (extended, doubtful) = extract_sentence_values(&text, first_import.as_ref().ok());
         let ImportedText { event, notes, layout } = match extended {
-            Some(extended) => ImportedText::of(viewer, extended).await?,
+            Some(extended) => ImportedText::import(viewer, extended).await?,
             None if indicators(&text).next().is_none() => first_import.map_err(|_| no_indicator_error())?,
             None => first_import?,
         };
-        if members(&event, "Attribute").count() > ROWS_MAX {
-            return Err(too_much(&format!("{ROWS_MAX} values")));
+        if iter_undeleted(&event, "Attribute").count() > ROWS_MAX {
+            return Err(too_large_error(&format!("{ROWS_MAX} values")));
         }
 
         // The form's ticks count only if they were made for this very text. Otherwise the hub proposes values.
         let has_choices = form.has("digest", &digest);
         let mut values = Vec::new();
-        for (number, attribute) in members(&event, "Attribute").enumerate() {
-            let is_for_detection = is_set(attribute, "to_ids") && !doubtful.contains(text_at(attribute, "value"));
-            let is_proposed = is_for_detection || text_at(attribute, "type") == "vulnerability";
+        for (number, attribute) in iter_undeleted(&event, "Attribute").enumerate() {
+            let is_for_detection = is_set(attribute, "to_ids") && !doubtful.contains(read_string(attribute, "value"));
+            let is_proposed = is_for_detection || read_string(attribute, "type") == "vulnerability";
             values.push(FoundValue {
                 attribute: attribute.clone(),
                 is_picked: if has_choices { form.has("pick", number) } else { is_proposed },
@@ -78,7 +78,7 @@ impl PastedText {
 
     /// The attributes for the event. A victim that is not picked stays in it for this hub alone: policy can withhold its name from
     /// comments and the description only if it knows the name.
-    pub(super) fn attributes(&self) -> impl Iterator<Item = Value> {
+    pub(super) fn to_attributes(&self) -> impl Iterator<Item = Value> {
         self.values.iter().filter(|found| found.is_picked || found.is_victim()).map(|found| {
             let mut attribute = found.attribute.clone();
             if let Some(fields) = attribute.as_object_mut() {
@@ -98,15 +98,15 @@ impl PastedText {
 
 impl FoundValue {
     pub(super) fn kind(&self) -> &str {
-        text_at(&self.attribute, "type")
+        read_string(&self.attribute, "type")
     }
 
     pub(super) fn value(&self) -> &str {
-        text_at(&self.attribute, "value")
+        read_string(&self.attribute, "value")
     }
 
     pub(super) fn comment(&self) -> &str {
-        text_at(&self.attribute, "comment")
+        read_string(&self.attribute, "comment")
     }
 
     pub(super) fn tags(&self) -> Vec<String> {
@@ -119,7 +119,7 @@ impl FoundValue {
 }
 
 impl ImportedText {
-    async fn of(viewer: &Viewer, text: String) -> Result<Self, ServiceError> {
+    async fn import(viewer: &Viewer, text: String) -> Result<Self, ServiceError> {
         let publisher = &viewer.context().publisher;
         let mut query = PublishQuery {
             format: Some("list".to_owned()),
@@ -137,14 +137,14 @@ impl ImportedText {
 /// The importer leaves the values in sentences alone, because nobody checks a list. Here a person does, so each is repeated on a line
 /// below its sentence, where the same labels and headings apply. Returns that text, unless there is no such value, and the values that
 /// are neither defanged nor a hash: a sentence names harmless hosts too.
-fn with_sentence_values(text: &str, listed: Option<&ImportedText>) -> (Option<String>, BTreeSet<String>) {
+fn extract_sentence_values(text: &str, listed: Option<&ImportedText>) -> (Option<String>, BTreeSet<String>) {
     let mut doubtful = BTreeSet::new();
     if listed.and_then(|imported| imported.layout.as_ref()).is_some_and(|layout| !layout.columns.is_empty()) {
         return (None, doubtful);
     }
 
-    let attributes = listed.into_iter().flat_map(|imported| members(&imported.event, "Attribute"));
-    let mut known = BTreeSet::from_iter(attributes.map(|attribute| text_at(attribute, "value").to_lowercase()));
+    let attributes = listed.into_iter().flat_map(|imported| iter_undeleted(&imported.event, "Attribute"));
+    let mut known = BTreeSet::from_iter(attributes.map(|attribute| read_string(attribute, "value").to_lowercase()));
     let before = known.len();
 
     let mut extended = String::new();
@@ -161,7 +161,7 @@ fn with_sentence_values(text: &str, listed: Option<&ImportedText>) -> (Option<St
     ((known.len() > before).then_some(extended), doubtful)
 }
 
-fn too_much(limit: &str) -> ServiceError {
+fn too_large_error(limit: &str) -> ServiceError {
     ServiceError::usage(format!("the text has more than {limit}")).hint("paste a part, or release it as a file")
 }
 

@@ -9,7 +9,7 @@ use cresset_interop::ListLayout;
 use crate::operations::{DocumentSource, OperatorServices, PendingKind, ReleaseOptions};
 
 /// Makes the dry run, and leads to its plan. `layout` says how a pasted text was read.
-pub(super) fn dry_run(
+pub(super) fn plan_draft(
     operations: &OperatorServices,
     reader: &Reader<'_>,
     PublishDraft { document, mut query }: PublishDraft,
@@ -20,6 +20,6 @@ pub(super) fn dry_run(
     let options =
         ReleaseOptions { to: names(query.to.take()), groups: names(query.group.take()), ..Default::default() };
     let source = DocumentSource::Written { document, query: Box::new(query), layout };
-    let id = operations.releases.prepare(reader, source, options)?;
+    let id = operations.releases.create_plan(reader, source, options)?;
     Ok(Redirect::to(&PendingKind::Plan.path(id)).into_response())
 }

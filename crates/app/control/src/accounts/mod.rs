@@ -10,7 +10,7 @@ use axum::extract::State;
 use axum::routing::{get, post};
 use axum::{Json, Router};
 use cresset_api::caller::Caller;
-use cresset_api::http::{ApiResult, Params, REQUEST_BYTES_MAX, blocking, read, read_json};
+use cresset_api::http::{ApiResult, Params, REQUEST_BYTES_MAX, read, read_json, run_blocking};
 use cresset_gateway::accounts::{
     AccountAdmin, AccountList, AccountQuery, AssetRequest, IMPORT_BYTES_MAX, ImportOptions, ImportReport,
     OrganisationAssets,
@@ -40,42 +40,49 @@ pub struct ExportQuery {
 
 pub(crate) fn routes(admin: Arc<AccountAdmin>) -> Router {
     Router::new()
-        .route("/v1/accounts", get(list).post(order))
-        .route("/v1/accounts/assets", get(assets).post(change_assets))
-        .route("/v1/accounts/import", post(import))
-        .route("/v1/accounts/export", get(export))
+        .route("/v1/accounts", get(handle_list).post(handle_change))
+        .route("/v1/accounts/assets", get(handle_get_assets).post(handle_change_assets))
+        .route("/v1/accounts/import", post(handle_import))
+        .route("/v1/accounts/export", get(handle_export))
         .with_state(admin)
 }
 
-async fn list(State(admin): AccountAdminState, Params(query): Params<AccountQuery>) -> ApiResult<AccountList> {
-    Ok(Json(blocking(move || Ok(admin.find(&query))).await?))
+async fn handle_list(State(admin): AccountAdminState, Params(query): Params<AccountQuery>) -> ApiResult<AccountList> {
+    Ok(Json(run_blocking(move || Ok(admin.find(&query))).await?))
 }
 
-async fn order(State(admin): AccountAdminState, caller: Caller, body: Body) -> ApiResult<AccountList> {
+async fn handle_change(State(admin): AccountAdminState, caller: Caller, body: Body) -> ApiResult<AccountList> {
     let request = read_json(body, REQUEST_BYTES_MAX).await?;
-    Ok(Json(blocking(move || Ok(admin.apply(caller.person()?, request)?)).await?))
+    Ok(Json(run_blocking(move || Ok(admin.apply_request(caller.require_uid()?, request)?)).await?))
 }
 
-async fn assets(State(admin): AccountAdminState, Params(query): Params<AssetsQuery>) -> ApiResult<OrganisationAssets> {
+async fn handle_get_assets(
+    State(admin): AccountAdminState,
+    Params(query): Params<AssetsQuery>,
+) -> ApiResult<OrganisationAssets> {
     Ok(Json(admin.assets(&query.account)?))
 }
 
-async fn change_assets(State(admin): AccountAdminState, caller: Caller, body: Body) -> ApiResult<OrganisationAssets> {
+async fn handle_change_assets(
+    State(admin): AccountAdminState,
+    caller: Caller,
+    body: Body,
+) -> ApiResult<OrganisationAssets> {
     let request: AssetRequest = read_json(body, ASSETS_BYTES_MAX).await?;
-    Ok(Json(blocking(move || Ok(admin.change_assets(caller.person()?, &request)?)).await?))
+    Ok(Json(run_blocking(move || Ok(admin.change_assets(caller.require_uid()?, &request)?)).await?))
 }
 
-async fn import(
+async fn handle_import(
     State(admin): AccountAdminState,
     caller: Caller,
     Params(options): Params<ImportOptions>,
     body: Body,
 ) -> ApiResult<ImportReport> {
-    let uid = caller.person()?;
+    let uid = caller.require_uid()?;
     let file = read(body, IMPORT_BYTES_MAX).await?;
-    Ok(Json(blocking(move || Ok(admin.import(uid, file, &options)?)).await?))
+    Ok(Json(run_blocking(move || Ok(admin.import(uid, file, &options)?)).await?))
 }
 
-async fn export(State(admin): AccountAdminState, Params(query): Params<ExportQuery>) -> ApiResult<AccountTable> {
-    Ok(Json(blocking(move || Ok(AccountTable { csv: admin.export(query.search) })).await?))
+async fn handle_export(State(admin): AccountAdminState, Params(query): Params<ExportQuery>) -> ApiResult<AccountTable> {
+    Ok(Json(run_blocking(move || Ok(AccountTable { csv: admin.export(query.search) })).await?))
 }

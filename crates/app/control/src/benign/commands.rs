@@ -5,12 +5,12 @@ use std::path::{Path, PathBuf};
 use clap::{Args, Subcommand};
 use cresset_api::client::{ClientError, ControlClient, QueryStringBuilder};
 use cresset_api::error::ErrorCode;
-use cresset_api::output::warnings;
+use cresset_api::output::format_warning_lines;
 use cresset_api::{CommandError, CommandResult, ExitCode, Output, Table, files};
 use cresset_hub::benign::{BenignEntry, BenignEntryKind};
 use cresset_hub::duration;
 use cresset_hub::review::quality::list_files;
-use cresset_hub::text::{clean, time};
+use cresset_hub::text::{escape_untrusted, format_utc_time};
 use cresset_interop::warninglist::LIST_BYTES_MAX;
 
 use super::types::{BenignChange, BenignRequest, BenignResponse};
@@ -71,8 +71,8 @@ pub fn run(client: &ControlClient, command: &BenignCommand, output: Output) -> C
         BenignCommand::Add { values, terms } => (BenignChange::Add, values, &terms.reason, terms.expires),
         BenignCommand::Allow { values, terms } => (BenignChange::Allow, values, &terms.reason, terms.expires),
         BenignCommand::Remove { values, reason } => (BenignChange::Remove, values, reason, None),
-        BenignCommand::Import { paths, terms } => return import(client, paths, terms, output),
-        BenignCommand::List => return output.finish(&client.get(ROUTE)?, in_force),
+        BenignCommand::Import { paths, terms } => return import_lists(client, paths, terms, output),
+        BenignCommand::List => return output.print_success(&client.get(ROUTE)?, render_active_entries),
     };
     let request = BenignRequest { order, values: values.clone(), reason: reason.clone(), expires_in_s };
     let answer: BenignResponse = client.post(ROUTE, &request)?;
@@ -81,16 +81,22 @@ pub fn run(client: &ControlClient, command: &BenignCommand, output: Output) -> C
         BenignChange::Allow => "Allowed in block lists and detection streams:",
         BenignChange::Remove => "Removed:",
     };
-    output.finish(&answer, |answer| format!("{heading}\n{}", table(&answer.entries)))
+    output.print_success(&answer, |answer| format!("{heading}\n{}", render_entry_table(&answer.entries)))
 }
 
 /// Imports each list by itself, so that an invalid one does not stop the others.
-fn import(client: &ControlClient, paths: &[PathBuf], options: &BenignEntryArguments, output: Output) -> CommandResult {
+fn import_lists(
+    client: &ControlClient,
+    paths: &[PathBuf],
+    options: &BenignEntryArguments,
+    output: Output,
+) -> CommandResult {
     let lists = find_list_files(paths)?;
 
     let mut answer = BenignResponse::default();
     let mut exit_code = ExitCode::Ok;
-    let query = QueryStringBuilder::of("reason", Some(&options.reason)).with("expires_in_s", options.expires);
+    let query = QueryStringBuilder::from_parameter("reason", Some(&options.reason))
+        .with_parameter("expires_in_s", options.expires);
     let import_one = |path: &Path| -> Result<BenignResponse, CommandError> {
         Ok(client.upload("/v1/benign/lists", query.clone(), files::read(path, LIST_BYTES_MAX)?)?)
     };
@@ -109,7 +115,9 @@ fn import(client: &ControlClient, paths: &[PathBuf], options: &BenignEntryArgume
         }
     }
 
-    output.print(&answer, |answer| format!("Imported:\n{}{}", table(&answer.entries), warnings(&answer.warnings)));
+    output.print(&answer, |answer| {
+        format!("Imported:\n{}{}", render_entry_table(&answer.entries), format_warning_lines(&answer.warnings))
+    });
     Ok(exit_code)
 }
 
@@ -122,10 +130,10 @@ fn find_list_files(paths: &[PathBuf]) -> Result<Vec<PathBuf>, CommandError> {
             continue;
         }
 
-        let files = list_files(path).map_err(|source| CommandError::file(path, source))?;
+        let files = list_files(path).map_err(|source| CommandError::file_error(path, source))?;
         if files.is_empty() {
             let source = std::io::Error::new(std::io::ErrorKind::NotFound, "no NAME.json or NAME/list.json found");
-            return Err(CommandError::file(path, source));
+            return Err(CommandError::file_error(path, source));
         }
         lists.extend(files);
     }
@@ -139,19 +147,19 @@ fn is_fault_of_list(error: &CommandError) -> bool {
     }
 }
 
-fn in_force(answer: &BenignResponse) -> String {
+fn render_active_entries(answer: &BenignResponse) -> String {
     let mut text = match answer.entries.is_empty() {
         true => "No benign values were added. The built-in ones and the consortium's own names apply.\n".to_owned(),
-        false => table(&answer.entries),
+        false => render_entry_table(&answer.entries),
     };
     for name in &answer.configured_lists {
-        text.push_str(&format!("From [publish] warninglists: {}\n", clean(name)));
+        text.push_str(&format!("From [publish] warninglists: {}\n", escape_untrusted(name)));
     }
     text
 }
 
-fn table(entries: &[BenignEntry]) -> String {
-    let mut table = Table::headed(0, &["value", "kind", "expires", "by", "reason"]);
+fn render_entry_table(entries: &[BenignEntry]) -> String {
+    let mut table = Table::with_heading(0, &["value", "kind", "expires", "by", "reason"]);
     for entry in entries {
         let kind = match entry.kind {
             BenignEntryKind::Benign => "benign",
@@ -159,8 +167,8 @@ fn table(entries: &[BenignEntry]) -> String {
             BenignEntryKind::WarningList => "warning list",
             BenignEntryKind::Refused => "refused sites",
         };
-        let expires = entry.expires.map_or_else(|| "never".to_owned(), time);
-        table.row([&entry.value, kind, &expires, &entry.by, &entry.reason]);
+        let expires = entry.expires.map_or_else(|| "never".to_owned(), format_utc_time);
+        table.add_row([&entry.value, kind, &expires, &entry.by, &entry.reason]);
     }
     table.render()
 }

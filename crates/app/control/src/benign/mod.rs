@@ -11,8 +11,8 @@ use axum::routing::{get, post};
 use axum::{Json, Router};
 use cresset_api::caller::Caller;
 use cresset_api::http::{ApiResult, Params, UploadLimiter, read, read_json};
-use cresset_api::orders::{OperatorActionLog, reason_of};
-use cresset_api::output::abridged;
+use cresset_api::orders::{OperatorActionLog, validate_operator_reason};
+use cresset_api::output::join_abridged;
 use cresset_hub::benign::{BenignEntry, BenignEntryOptions, BenignValueService};
 use cresset_hub::error::ServiceError;
 use cresset_interop::warninglist::LIST_BYTES_MAX;
@@ -39,54 +39,62 @@ pub struct ImportQuery {
 pub struct BenignValues {
     pub(super) benign: Arc<BenignValueService>,
     pub(super) uploads: UploadLimiter,
-    pub(super) orders: OperatorActionLog,
+    pub(super) action_log: OperatorActionLog,
 }
 
 pub(crate) fn routes(benign: BenignValues) -> Router {
-    Router::new().route("/v1/benign", get(list).post(change)).route("/v1/benign/lists", post(import)).with_state(benign)
+    Router::new()
+        .route("/v1/benign", get(handle_list).post(handle_change))
+        .route("/v1/benign/lists", post(handle_import))
+        .with_state(benign)
 }
 
-async fn list(State(control): State<BenignValues>) -> Json<BenignResponse> {
+async fn handle_list(State(control): State<BenignValues>) -> Json<BenignResponse> {
     let configured_lists = control.benign.configured_lists().iter().map(|list| list.name.clone()).collect();
     Json(BenignResponse { entries: control.benign.entries(), configured_lists, warnings: Vec::new() })
 }
 
-async fn change(State(control): State<BenignValues>, caller: Caller, body: Body) -> ApiResult<BenignResponse> {
+async fn handle_change(State(control): State<BenignValues>, caller: Caller, body: Body) -> ApiResult<BenignResponse> {
     let request: BenignRequest = read_json(body, ORDER_BYTES_MAX).await?;
-    Ok(Json(block_in_place(|| control.change(caller, request))?))
+    Ok(Json(block_in_place(|| control.apply_change(caller, request))?))
 }
 
-async fn import(
+async fn handle_import(
     State(control): State<BenignValues>,
     caller: Caller,
     Params(query): Params<ImportQuery>,
     body: Body,
 ) -> ApiResult<BenignResponse> {
-    let _permit = control.uploads.permit()?;
+    let _permit = control.uploads.try_acquire()?;
     let json = read(body, LIST_BYTES_MAX).await?;
-    Ok(Json(block_in_place(|| control.import(caller, json, query))?))
+    Ok(Json(block_in_place(|| control.import_list(caller, json, query))?))
 }
 
 impl BenignValues {
     /// Applies a change and records the operator who made it. Blocks the thread.
-    pub fn change(&self, caller: Caller, request: BenignRequest) -> Result<BenignResponse, ServiceError> {
+    pub fn apply_change(&self, caller: Caller, request: BenignRequest) -> Result<BenignResponse, ServiceError> {
         if request.values.is_empty() {
             return Err(ServiceError::usage("the request contains no values"));
         }
-        let (uid, options) = terms(caller, request.reason, request.expires_in_s)?;
+        let (uid, options) = build_entry_options(caller, request.reason, request.expires_in_s)?;
         let (verb, entries) = match request.order {
             BenignChange::Add => ("mark as benign", self.benign.add(&request.values, false, &options)?),
             BenignChange::Allow => ("allow in block lists", self.benign.add(&request.values, true, &options)?),
             BenignChange::Remove => ("remove from the guard", self.benign.remove(&request.values)?),
         };
-        self.record(verb, &entries, uid, options);
+        self.record_action(verb, &entries, uid, options);
         Ok(BenignResponse { entries, ..BenignResponse::default() })
     }
 
     /// Imports a warning list and records the operator who did so. Blocks the thread.
-    pub fn import(&self, caller: Caller, json: Vec<u8>, query: ImportQuery) -> Result<BenignResponse, ServiceError> {
-        let (uid, options) = terms(caller, query.reason, query.expires_in_s)?;
-        let (entry, list) = self.benign.import(json, &options)?;
+    pub fn import_list(
+        &self,
+        caller: Caller,
+        json: Vec<u8>,
+        query: ImportQuery,
+    ) -> Result<BenignResponse, ServiceError> {
+        let (uid, options) = build_entry_options(caller, query.reason, query.expires_in_s)?;
+        let (entry, list) = self.benign.import_warning_list(json, &options)?;
         let mut answer = BenignResponse { entries: vec![entry], ..BenignResponse::default() };
         if list.unusable > 0 {
             answer.warnings.push(format!("`{}`: {} of {} entries cannot be used", list.name, list.unusable, list.len));
@@ -99,21 +107,21 @@ impl BenignValues {
         {
             answer.warnings.push(format!("`{}`: the newer version in [publish] warninglists applies", list.name));
         }
-        self.record("import a warning list", &answer.entries, uid, options);
+        self.record_action("import a warning list", &answer.entries, uid, options);
         Ok(answer)
     }
 
-    fn record(&self, verb: &str, entries: &[BenignEntry], uid: u32, options: BenignEntryOptions) {
-        let values = abridged(entries.iter().map(|entry| &entry.value), RECORDED_VALUES_MAX);
-        self.orders.note(uid, format!("{verb}: {values}"), options.reason);
+    fn record_action(&self, verb: &str, entries: &[BenignEntry], uid: u32, options: BenignEntryOptions) {
+        let values = join_abridged(entries.iter().map(|entry| &entry.value), RECORDED_VALUES_MAX);
+        self.action_log.record_action(uid, format!("{verb}: {values}"), options.reason);
     }
 }
 
-pub(crate) fn terms(
+pub(crate) fn build_entry_options(
     caller: Caller,
     reason: String,
     lifetime_s: Option<u64>,
 ) -> Result<(u32, BenignEntryOptions), ServiceError> {
-    let uid = caller.person()?;
-    Ok((uid, BenignEntryOptions { by: format!("user {uid}"), reason: reason_of(reason)?, lifetime_s }))
+    let uid = caller.require_uid()?;
+    Ok((uid, BenignEntryOptions { by: format!("user {uid}"), reason: validate_operator_reason(reason)?, lifetime_s }))
 }

@@ -3,7 +3,7 @@
 use clap::Subcommand;
 use cresset_api::client::ControlClient;
 use cresset_api::{CommandResult, Output};
-use cresset_hub::text::{clean, time};
+use cresset_hub::text::{escape_untrusted, format_utc_time};
 
 use super::types::{LinkRequest, SignInLink};
 
@@ -18,8 +18,12 @@ pub enum ConsoleCommand {
 
 pub fn run(client: &ControlClient, ConsoleCommand::Link { account }: &ConsoleCommand, output: Output) -> CommandResult {
     let link: SignInLink = client.post("/v1/console/link", &LinkRequest { account: account.clone() })?;
-    output.finish(&link, |link| {
-        eprintln!("This link signs {} in, once, until {}:", clean(&link.name), time(link.expires));
+    output.print_success(&link, |link| {
+        eprintln!(
+            "This link signs {} in, once, until {}:",
+            escape_untrusted(&link.name),
+            format_utc_time(link.expires)
+        );
         format!("{}\n", link.url)
     })
 }

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use clap::{Args, Subcommand};
 use cresset_api::client::{ControlClient, QueryStringBuilder};
 use cresset_api::{CommandError, CommandResult, Output, Table, files};
-use cresset_hub::text::{clean, time};
+use cresset_hub::text::{escape_untrusted, format_utc_time};
 use cresset_protocol::limits::CONTACTS_BYTES_MAX;
 use serde::Deserialize;
 
@@ -49,37 +49,38 @@ pub fn run(client: &ControlClient, arguments: &ContactsArguments, output: Output
     let answer: ContactsResponse = match &arguments.command {
         None => client.get("/v1/contacts")?,
         Some(ContactsCommand::State { file }) => {
-            client.post("/v1/contacts", &ContactsRequest::State { contacts: read(file)? })?
+            client.post("/v1/contacts", &ContactsRequest::State { contacts: read_contacts_file(file)? })?
         }
         Some(ContactsCommand::Renew) => client.post("/v1/contacts", &ContactsRequest::Renew)?,
         Some(ContactsCommand::Erase) => client.post("/v1/contacts", &ContactsRequest::Erase)?,
-        Some(ContactsCommand::Copy { to, out }) => return copy(client, to, out, output),
+        Some(ContactsCommand::Copy { to, out }) => return export_for_associate(client, to, out, output),
     };
-    output.finish(&answer, text)
+    output.print_success(&answer, render_contacts)
 }
 
-fn read(path: &Path) -> Result<Vec<ContactEntry>, CommandError> {
+fn read_contacts_file(path: &Path) -> Result<Vec<ContactEntry>, CommandError> {
     let text = files::read(path, CONTACTS_BYTES_MAX)?;
     let file: Result<ContactsFile, _> = toml::from_str(&String::from_utf8_lossy(&text));
     let file = file.map_err(|source| CommandError::Contacts { path: path.to_owned(), source: Box::new(source) })?;
     Ok(file.contact)
 }
 
-fn copy(client: &ControlClient, to: &str, out: &Path, output: Output) -> CommandResult {
-    let answer: ContactCopyResponse = client.get_with("/v1/contacts/copy", QueryStringBuilder::of("to", Some(to)))?;
+fn export_for_associate(client: &ControlClient, to: &str, out: &Path, output: Output) -> CommandResult {
+    let answer: ContactCopyResponse =
+        client.get_with_query("/v1/contacts/copy", QueryStringBuilder::from_parameter("to", Some(to)))?;
     files::write_hex(out, &answer.file)?;
-    output.finish(&answer, |answer| {
+    output.print_success(&answer, |answer| {
         format!(
             "Contacts of {} hubs, encrypted to `{}`, are in {}. The recipient opens them with `cresset-pki associate open`.\n",
             answer.hubs,
-            clean(&answer.to),
+            escape_untrusted(&answer.to),
             out.display()
         )
     })
 }
 
-fn text(answer: &ContactsResponse) -> String {
-    let mut text: String = answer.hubs.iter().map(hub).collect();
+fn render_contacts(answer: &ContactsResponse) -> String {
+    let mut text: String = answer.hubs.iter().map(render_hub_contacts).collect();
     if answer.hubs.is_empty() {
         text.push_str("No hub has published contacts.\n");
     }
@@ -89,11 +90,17 @@ fn text(answer: &ContactsResponse) -> String {
     text
 }
 
-fn hub(hub: &HubContacts) -> String {
+fn render_hub_contacts(hub: &HubContacts) -> String {
     let mut table = Table::new(2);
     for ContactEntry { role, name, phones, emails, hours, languages } in &hub.contacts {
         let reached = [phones.as_slice(), emails].concat().join(", ");
-        table.row([role, name, hours, &languages.join(" "), &reached]);
+        table.add_row([role, name, hours, &languages.join(" "), &reached]);
     }
-    format!("{} {}, confirmed {}\n{}", hub.country, clean(&hub.domain), time(hub.confirmed), table.render())
+    format!(
+        "{} {}, confirmed {}\n{}",
+        hub.country,
+        escape_untrusted(&hub.domain),
+        format_utc_time(hub.confirmed),
+        table.render()
+    )
 }

@@ -39,17 +39,17 @@ type RouteState = State<ContactService>;
 
 pub(crate) fn routes(contacts: ContactService) -> Router {
     Router::new()
-        .route("/v1/contacts", get(list).post(order))
-        .route("/v1/contacts/copy", get(copy))
+        .route("/v1/contacts", get(handle_list).post(handle_change))
+        .route("/v1/contacts/copy", get(handle_encrypted_copy))
         .with_state(contacts)
 }
 
-async fn list(State(control): RouteState) -> ApiResult<ContactsResponse> {
-    Ok(Json(control.contacts()?))
+async fn handle_list(State(control): RouteState) -> ApiResult<ContactsResponse> {
+    Ok(Json(control.list_contacts()?))
 }
 
 /// Replaces, confirms or erases this hub's contacts, and sends the result to the other hubs.
-async fn order(State(control): RouteState, body: Body) -> ApiResult<ContactsResponse> {
+async fn handle_change(State(control): RouteState, body: Body) -> ApiResult<ContactsResponse> {
     let body = read(body, CONTACTS_BYTES_MAX).await?;
     // Discard the parser's error, which may quote the personal data in the request.
     let request: ContactsRequest =
@@ -62,7 +62,7 @@ async fn order(State(control): RouteState, body: Body) -> ApiResult<ContactsResp
                 .into());
         }
         ContactsRequest::State { contacts } => contacts.into_iter().map(Contact::from).collect(),
-        ContactsRequest::Renew => match control.own_card()? {
+        ContactsRequest::Renew => match control.load_own_card()? {
             Some(card) if !card.contacts.is_empty() => card.contacts,
             _ => return Err(ServiceError::not_found_text("this hub has not set any contacts").hint(STATE).into()),
         },
@@ -71,12 +71,15 @@ async fn order(State(control): RouteState, body: Body) -> ApiResult<ContactsResp
 
     let card = ContactCard { confirmed: control.log.now(), contacts };
     card.check().map_err(ServiceError::usage)?;
-    contacts::state(&control.sync, &card.to_bytes())?;
-    Ok(Json(control.contacts()?))
+    contacts::set_own_card(&control.sync, &card.to_bytes())?;
+    Ok(Json(control.list_contacts()?))
 }
 
 /// Encrypts all contacts for an associate member, if its role may read them.
-async fn copy(State(control): RouteState, Params(query): Params<ContactCopyQuery>) -> ApiResult<ContactCopyResponse> {
+async fn handle_encrypted_copy(
+    State(control): RouteState,
+    Params(query): Params<ContactCopyQuery>,
+) -> ApiResult<ContactCopyResponse> {
     let ContactCopyQuery { to } = query;
     let snapshot = control.log.membership.snapshot();
     let Some(associate) = snapshot.associates.iter().find(|associate| associate.name == to) else {
@@ -108,7 +111,7 @@ const CONFIRM_SECONDS: u64 = 180 * SECONDS_PER_DAY;
 
 impl ContactService {
     /// The contacts of all hubs, sorted by country.
-    pub fn contacts(&self) -> Result<ContactsResponse, ServiceError> {
+    pub fn list_contacts(&self) -> Result<ContactsResponse, ServiceError> {
         let roster = self.log.membership.snapshot().roster.clone();
         let mut hubs = Vec::new();
         for stored in self.store.contacts()? {
@@ -121,11 +124,11 @@ impl ContactService {
             }
         }
         hubs.sort_by(|a, b| (&a.country, &a.domain).cmp(&(&b.country, &b.domain)));
-        Ok(ContactsResponse { hubs, waiting: contacts::waiting(&self.sync)? })
+        Ok(ContactsResponse { hubs, waiting: contacts::count_pending_recipients(&self.sync)? })
     }
 
     pub(super) fn contacts_warning(&self, now: UnixSeconds) -> Option<String> {
-        match self.own_card() {
+        match self.load_own_card() {
             Ok(Some(card)) if card.contacts.is_empty() => None,
             Ok(Some(card)) if now.0.saturating_sub(card.confirmed.0) < CONFIRM_SECONDS => None,
             Ok(Some(_)) => {
@@ -136,7 +139,7 @@ impl ContactService {
         }
     }
 
-    fn own_card(&self) -> Result<Option<ContactCard>, ServiceError> {
+    fn load_own_card(&self) -> Result<Option<ContactCard>, ServiceError> {
         let stored = self.store.contacts()?;
         stored.iter().find(|stored| stored.hub == self.log.me).map(parse_card).transpose()
     }

@@ -51,23 +51,23 @@ pub enum ContributionCommand {
 /// Runs a `cresset contribution` subcommand and prints its result.
 pub fn run(client: &ControlClient, command: &ContributionCommand, output: Output) -> CommandResult {
     match command {
-        ContributionCommand::List => output.finish(&client.get("/v1/contributions")?, text::list),
+        ContributionCommand::List => output.print_success(&client.get("/v1/contributions")?, text::render_list),
         ContributionCommand::Show { id, out } => {
             let answer: ContributionResponse = client.get(&format!("/v1/contributions/{id}"))?;
             if let Some(path) = out {
                 files::write_private(path, answer.native.as_bytes())?;
             }
-            output.finish(&answer, text::one)
+            output.print_success(&answer, text::render_contribution)
         }
         ContributionCommand::Publish { id, group, to, dry_run } => {
             let request = PublishContribution { id: *id, group: group.clone(), to: to.clone(), dry_run: *dry_run };
             let answer: PublishResponse = client.post("/v1/contributions/publish", &request)?;
-            output.print(&answer, publish::text);
+            output.print(&answer, publish::format_publish_response);
             Ok(if *dry_run { ExitCode::Ok } else { cresset_api::output::publish::exit_code(&answer) })
         }
         ContributionCommand::Refuse { id, reason } => {
             let request = RefuseContribution { id: *id, reason: reason.clone() };
-            output.finish(&client.post("/v1/contributions/refuse", &request)?, text::refused)
+            output.print_success(&client.post("/v1/contributions/refuse", &request)?, text::render_refusal)
         }
     }
 }

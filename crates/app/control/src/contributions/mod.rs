@@ -13,7 +13,7 @@ use axum::routing::{get, post};
 use axum::{Json, Router};
 use cresset_api::caller::Caller;
 use cresset_api::http::{ApiResult, REQUEST_BYTES_MAX, read_json};
-use cresset_api::orders::{OperatorActionLog, reason_of};
+use cresset_api::orders::{OperatorActionLog, validate_operator_reason};
 use cresset_gateway::accounts::Accounts;
 use cresset_gateway::submissions::{Submission, SubmissionQueue};
 use cresset_hub::catalog::ownership::Owner;
@@ -21,7 +21,7 @@ use cresset_hub::error::ServiceError;
 use cresset_hub::log::LocalLog;
 use cresset_hub::publish::request::PublishQuery;
 use cresset_hub::publish::response::PublishResponse;
-use cresset_hub::publish::{Publisher, read_one};
+use cresset_hub::publish::{Publisher, read_single_object};
 use cresset_misp::contributions::{
     ContributionList, ContributionSummary, Contributions, PublishContribution, RefuseContribution,
 };
@@ -29,8 +29,8 @@ use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::queues::QueueNumber;
 
 use self::types::{ContributedUnit, ContributionResponse, ReplacedObject};
-use crate::objects::label;
-use crate::review::cases::value;
+use crate::objects::label_unit;
+use crate::review::cases::format_unit_value;
 
 /// Lists, publishes and rejects contributions.
 #[derive(Clone)]
@@ -41,71 +41,77 @@ pub struct ContributionService {
     pub(super) contributions: Arc<Contributions>,
     /// The queue of contributions in other formats. Ids are unique across both queues.
     pub(super) submissions: Arc<SubmissionQueue>,
-    pub(super) orders: OperatorActionLog,
+    pub(super) action_log: OperatorActionLog,
 }
 
 type RouteState = State<(ContributionService, Arc<Accounts>)>;
 
 pub(crate) fn routes(submissions: ContributionService, accounts: Arc<Accounts>) -> Router {
     Router::new()
-        .route("/v1/contributions", get(list))
-        .route("/v1/contributions/{id}", get(show))
-        .route("/v1/contributions/publish", post(publish))
-        .route("/v1/contributions/refuse", post(refuse))
+        .route("/v1/contributions", get(handle_list))
+        .route("/v1/contributions/{id}", get(handle_show))
+        .route("/v1/contributions/publish", post(handle_publish))
+        .route("/v1/contributions/refuse", post(handle_refuse))
         .with_state((submissions, accounts))
 }
 
-async fn list(State((control, accounts)): RouteState) -> ApiResult<ContributionList> {
-    Ok(Json(control.contributions(&accounts)?))
+async fn handle_list(State((control, accounts)): RouteState) -> ApiResult<ContributionList> {
+    Ok(Json(control.list_contributions(&accounts)?))
 }
 
-async fn show(State((control, accounts)): RouteState, Path(id): Path<u64>) -> ApiResult<ContributionResponse> {
-    Ok(Json(cresset_tasks::block_in_place(|| control.contribution(&accounts, id))?))
+async fn handle_show(State((control, accounts)): RouteState, Path(id): Path<u64>) -> ApiResult<ContributionResponse> {
+    Ok(Json(cresset_tasks::block_in_place(|| control.load_contribution(&accounts, id))?))
 }
 
-async fn publish(State((control, _)): RouteState, caller: Caller, body: Body) -> ApiResult<PublishResponse> {
+async fn handle_publish(State((control, _)): RouteState, caller: Caller, body: Body) -> ApiResult<PublishResponse> {
     Ok(Json(control.publish_contribution(caller, read_json(body, REQUEST_BYTES_MAX).await?).await?))
 }
 
-async fn refuse(State((control, accounts)): RouteState, caller: Caller, body: Body) -> ApiResult<ContributionSummary> {
+async fn handle_refuse(
+    State((control, accounts)): RouteState,
+    caller: Caller,
+    body: Body,
+) -> ApiResult<ContributionSummary> {
     let request = read_json(body, REQUEST_BYTES_MAX).await?;
     Ok(Json(cresset_tasks::block_in_place(|| control.refuse_contribution(&accounts, caller, request))?))
 }
 
 impl ContributionService {
     /// Lists the pending contributions, oldest first.
-    pub fn contributions(&self, accounts: &Accounts) -> Result<ContributionList, ServiceError> {
-        let mut list = self.contributions.waiting(accounts)?;
-        for (number, submission) in self.submissions.waiting()? {
-            list.contributions.push(self.summary(accounts, number, submission)?);
+    pub fn list_contributions(&self, accounts: &Accounts) -> Result<ContributionList, ServiceError> {
+        let mut list = self.contributions.summarise_submitted(accounts)?;
+        for (number, submission) in self.submissions.list_pending()? {
+            list.contributions.push(self.summarise_submission(accounts, number, submission)?);
         }
         list.contributions.sort_by_key(|one| (one.since, one.id));
         Ok(list)
     }
 
     /// Returns a contribution with its document and units.
-    pub fn contribution(&self, accounts: &Accounts, id: u64) -> Result<ContributionResponse, ServiceError> {
-        let (mut summary, native) = self.document(accounts, id)?;
-        let replaces = self.replaced_by(accounts, &summary, &native)?;
+    pub fn load_contribution(&self, accounts: &Accounts, id: u64) -> Result<ContributionResponse, ServiceError> {
+        let (mut summary, native) = self.load_document(accounts, id)?;
+        let replaces = self.find_objects_replaced_by(accounts, &summary, &native)?;
         summary.taken |= replaces.iter().any(|replaced| replaced.foreign);
-        let format = self.publisher.format(summary.media_type.as_deref());
-        let object = read_one(&self.publisher, format, &native)?;
+        let format = self.publisher.find_format(summary.media_type.as_deref());
+        let object = read_single_object(&self.publisher, format, &native)?;
         let units = object.units.iter().enumerate();
-        let units =
-            units.map(|(at, unit)| ContributedUnit { unit: label(at, &unit), value: value(format.schema(), &unit) });
+        let units = units.map(|(at, unit)| ContributedUnit {
+            unit: label_unit(at, &unit),
+            value: format_unit_value(format.schema(), &unit),
+        });
         let native = String::from_utf8(native).map_err(ServiceError::integrity)?;
         Ok(ContributionResponse { summary, units: units.collect(), native, replaces })
     }
 
     /// The stored objects that publishing the contribution would replace.
-    pub fn replaced(&self, accounts: &Accounts, id: u64) -> Result<Vec<ReplacedObject>, ServiceError> {
-        let (summary, native) = self.document(accounts, id)?;
-        self.replaced_by(accounts, &summary, &native)
+    pub fn find_replaced_objects(&self, accounts: &Accounts, id: u64) -> Result<Vec<ReplacedObject>, ServiceError> {
+        let (summary, native) = self.load_document(accounts, id)?;
+        self.find_objects_replaced_by(accounts, &summary, &native)
     }
 
     /// Lists the stored objects that the document `native` would replace, each with its owner's name and whether it
     /// belongs to someone other than the contributor.
-    fn replaced_by(
+    fn find_objects_replaced_by(
         &self,
         accounts: &Accounts,
         summary: &ContributionSummary,
@@ -120,7 +126,7 @@ impl ContributionService {
             accounts.all().map(|account| (account.organisation.uuid, &account.organisation.name)).collect();
 
         let mut replaced = Vec::new();
-        for content in self.publisher.replaced_by(summary.media_type.as_deref(), native)? {
+        for content in self.publisher.find_replaced_content(summary.media_type.as_deref(), native)? {
             let owner = match content.owner {
                 Owner::Operator => "this hub's operators".to_owned(),
                 Owner::Hub(id) => match membership.roster.hub(&id) {
@@ -144,10 +150,12 @@ impl ContributionService {
     }
 
     /// Returns a contribution with its unparsed document.
-    pub fn document(&self, accounts: &Accounts, id: u64) -> Result<(ContributionSummary, Vec<u8>), ServiceError> {
+    pub fn load_document(&self, accounts: &Accounts, id: u64) -> Result<(ContributionSummary, Vec<u8>), ServiceError> {
         let number = QueueNumber(id);
         Ok(match self.submissions.get(number)? {
-            Some(submission) => (self.summary(accounts, number, submission)?, self.submissions.document(number)?),
+            Some(submission) => {
+                (self.summarise_submission(accounts, number, submission)?, self.submissions.document(number)?)
+            }
             None => self.contributions.inspect(accounts, id)?,
         })
     }
@@ -165,7 +173,7 @@ impl ContributionService {
         } else {
             self.contributions.publish(caller.uid, id, query, Vec::new()).await?
         };
-        self.note_published(caller, id, accepted);
+        self.record_publication(caller, id, accepted);
         Ok(report)
     }
 
@@ -181,7 +189,7 @@ impl ContributionService {
         } else {
             self.contributions.publish_planned(caller.uid, id, plan).await?
         };
-        self.note_published(caller, id, accepted);
+        self.record_publication(caller, id, accepted);
         Ok(report)
     }
 
@@ -192,21 +200,21 @@ impl ContributionService {
         caller: Caller,
         request: RefuseContribution,
     ) -> Result<ContributionSummary, ServiceError> {
-        let uid = caller.person()?;
-        let reason = reason_of(request.reason)?;
+        let uid = caller.require_uid()?;
+        let reason = validate_operator_reason(request.reason)?;
         let number = QueueNumber(request.id);
         let refused = match self.submissions.get(number)? {
             Some(submission) => {
                 self.submissions.refuse(number)?;
-                self.summary(accounts, number, submission)?
+                self.summarise_submission(accounts, number, submission)?
             }
             None => self.contributions.refuse(accounts, request.id, reason.clone())?,
         };
-        self.orders.note(uid, format!("refuse contribution {} ({})", refused.id, refused.event), reason);
+        self.action_log.record_action(uid, format!("refuse contribution {} ({})", refused.id, refused.event), reason);
         Ok(refused)
     }
 
-    fn summary(
+    fn summarise_submission(
         &self,
         accounts: &Accounts,
         number: QueueNumber,
@@ -221,15 +229,19 @@ impl ContributionService {
             account: account.map_or_else(|| submission.account.to_string(), |account| account.name.clone()),
             organisation: account.map(|account| account.organisation.name.clone()).unwrap_or_default(),
             since: submission.since.0,
-            taken: self.submissions.is_taken(number, &submission)?,
+            taken: self.submissions.is_owned_by_others(number, &submission)?,
             title: submission.title,
             media_type: Some(submission.media_type),
         })
     }
 
-    fn note_published(&self, caller: Caller, id: u64, accepted: Option<ObjectUuid>) {
+    fn record_publication(&self, caller: Caller, id: u64, accepted: Option<ObjectUuid>) {
         if let Some((uid, event)) = caller.uid.zip(accepted) {
-            self.orders.note(uid, format!("publish contribution {id} ({})", event.hyphenated()), String::new());
+            self.action_log.record_action(
+                uid,
+                format!("publish contribution {id} ({})", event.hyphenated()),
+                String::new(),
+            );
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Text output of `cresset contribution`.
 
 use cresset_api::Table;
-use cresset_hub::text::{clean, time};
+use cresset_hub::text::{escape_untrusted, format_utc_time};
 use cresset_misp::contributions::{ContributionList, ContributionSummary};
 
 use super::types::ContributionResponse;
@@ -9,42 +9,42 @@ use super::types::ContributionResponse;
 const REPLACED_MAX: usize = 20;
 
 /// Renders the pending contributions.
-pub fn list(answer: &ContributionList) -> String {
+pub fn render_list(answer: &ContributionList) -> String {
     if answer.contributions.is_empty() {
         return "No contributions are pending.\n".to_owned();
     }
-    let mut table = Table::headed(0, &["id", "since", "organisation", "account", "event"]);
+    let mut table = Table::with_heading(0, &["id", "since", "organisation", "account", "event"]);
     for line in &answer.contributions {
         let title = if line.taken { format!("{} (UUID taken)", line.title) } else { line.title.clone() };
-        table.row([&line.id.to_string(), &time(line.since), &line.organisation, &line.account, &title]);
+        table.add_row([&line.id.to_string(), &format_utc_time(line.since), &line.organisation, &line.account, &title]);
     }
     format!("{}\n`cresset contribution show ID` shows the details.\n", table.render())
 }
 
 /// Renders a contribution's content and the possible next steps.
-pub fn one(answer: &ContributionResponse) -> String {
+pub fn render_contribution(answer: &ContributionResponse) -> String {
     let ContributionSummary { id, event, version, title, account, organisation, since, taken, media_type } =
         &answer.summary;
 
     let mut facts = Table::new(0);
-    facts.row(["event", &format!("{event} version {version}")]);
-    facts.row(["title", title]);
-    facts.row(["from", &format!("{account}, {organisation}")]);
-    facts.row(["since", &time(*since)]);
+    facts.add_row(["event", &format!("{event} version {version}")]);
+    facts.add_row(["title", title]);
+    facts.add_row(["from", &format!("{account}, {organisation}")]);
+    facts.add_row(["since", &format_utc_time(*since)]);
 
     for replaced in answer.replaces.iter().take(REPLACED_MAX) {
-        facts.row(["replaces", &format!("{} of {}", replaced.id, replaced.owner)]);
+        facts.add_row(["replaces", &format!("{} of {}", replaced.id, replaced.owner)]);
     }
     if answer.replaces.len() > REPLACED_MAX {
-        facts.row(["", &format!("and {} more; --json lists all", answer.replaces.len() - REPLACED_MAX)]);
+        facts.add_row(["", &format!("and {} more; --json lists all", answer.replaces.len() - REPLACED_MAX)]);
     }
     if *taken {
-        facts.row(["UUID", "already used by another owner's object: reject this contribution. Do not mention that object to the author, who may not be allowed to see it"]);
+        facts.add_row(["UUID", "already used by another owner's object: reject this contribution. Do not mention that object to the author, who may not be allowed to see it"]);
     }
 
-    let mut units = Table::headed(0, &["unit", "tlp", "what", "value"]);
+    let mut units = Table::with_heading(0, &["unit", "tlp", "what", "value"]);
     for contributed in &answer.units {
-        units.row([
+        units.add_row([
             &format!("#{}", contributed.unit.position),
             &contributed.unit.tlp,
             &contributed.unit.label,
@@ -64,9 +64,9 @@ pub fn one(answer: &ContributionResponse) -> String {
     )
 }
 
-pub(crate) fn refused(line: &ContributionSummary) -> String {
-    let event = clean(&line.event);
-    let account = clean(&line.account);
+pub(crate) fn render_refusal(line: &ContributionSummary) -> String {
+    let event = escape_untrusted(&line.event);
+    let account = escape_untrusted(&line.account);
     match line.media_type {
         None => format!("{event}: refused. {account} can read the reason.\n"),
         Some(_) => {

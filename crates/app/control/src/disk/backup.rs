@@ -20,7 +20,7 @@ const FOLDERS: [&str; 3] = ["roster", "keys", "national"];
 const LAST_BACKUP: &str = "last-backup";
 
 /// When the last complete backup was made.
-pub fn last_time(store: &Store) -> Option<u64> {
+pub fn last_backup_time(store: &Store) -> Option<u64> {
     let text = match store.is_postgres() {
         true => store.cursors.cursor(LAST_BACKUP).ok()??,
         false => std::fs::read(store.path().with_file_name(LAST_BACKUP)).ok()?,
@@ -28,7 +28,7 @@ pub fn last_time(store: &Store) -> Option<u64> {
     str::from_utf8(&text).ok()?.trim().parse().ok()
 }
 
-fn set_last_time(store: &Store, time: UnixSeconds) -> std::io::Result<()> {
+fn set_last_backup_time(store: &Store, time: UnixSeconds) -> std::io::Result<()> {
     let text = format!("{}\n", time.0);
     match store.is_postgres() {
         true => store.cursors.set_cursor(LAST_BACKUP, text.as_bytes()).map_err(std::io::Error::other),
@@ -44,13 +44,13 @@ pub fn back_up(
     directory: &Path,
     now: UnixSeconds,
 ) -> Result<BackupResponse, StoreError> {
-    let name = name_at(now);
+    let name = format_backup_name(now);
     let paths = FOLDERS.map(|folder| (folder, store.path().with_file_name(folder)));
     let mut folders: Vec<(&str, &Path)> = paths.iter().map(|(folder, path)| (*folder, path.as_path())).collect();
     folders.extend(data_dir.software_keys().folders());
 
     // A store that rejects writes must still be backed up. If the error matters, copying the attachments reports it again.
-    let _ = cresset_attachments::backup::remember(store, directory);
+    let _ = cresset_attachments::backup::register_directory(store, directory);
     let BackupOutcome { manifest, new_bytes } = store.back_up(directory, &name, &folders, now)?;
     let attachment_copy = cresset_attachments::backup::back_up(store, attachments, directory);
 
@@ -59,7 +59,7 @@ pub fn back_up(
         warnings
             .push("erase/kek is missing: no object in this backup can be read; keep the earlier backups".to_owned());
     } else if attachment_copy.is_ok()
-        && let Err(error) = set_last_time(store, now)
+        && let Err(error) = set_last_backup_time(store, now)
     {
         warnings.push(format!("the backup is complete, but its time cannot be recorded for monitoring: {error}"));
     }
@@ -72,7 +72,7 @@ pub fn back_up(
         warnings.push(format!("restoring an earlier backup may undo later operator actions: {error}"));
     }
 
-    if let Some(loss) = unreadable::summary(store.unreadable()) {
+    if let Some(loss) = unreadable::format_summary(store.unreadable()) {
         warnings.push(format!("{loss}, in this backup too; keep the earlier backups"));
     }
     for path in other_key_copies(directory, &name)? {
@@ -84,7 +84,7 @@ pub fn back_up(
 
     // Report an attachment error only now, so that the list of erased values is backed up even if attachments do not fit.
     let attachment_copy = attachment_copy?;
-    let response = answer(directory, &name, &manifest, new_bytes + attachment_copy.new_bytes);
+    let response = build_backup_response(directory, &name, &manifest, new_bytes + attachment_copy.new_bytes);
     Ok(BackupResponse {
         warnings,
         files: response.files + attachment_copy.files,
@@ -95,7 +95,7 @@ pub fn back_up(
 
 /// If the journal of operator actions is lost, lists what to repeat. Call it before the hub starts and creates a new journal.
 pub fn journal_warning(fence_dir: &Path) -> Option<String> {
-    (!journal::has_survived(fence_dir)).then(|| {
+    (!journal::is_live_and_intact(fence_dir)).then(|| {
         format!(
             "the journal in {} is missing or incomplete, so operator actions after the newest backup may be undone. \
              Withdrawals, rosters and suspensions come back if another hub has received them. Repeat every other change made \
@@ -157,7 +157,12 @@ pub fn restore_warnings(restored: &RestoreOutcome, data_dir: &Path) -> Vec<Strin
 }
 
 /// Builds the API response for a backup.
-pub fn answer(directory: &Path, name: &str, manifest: &BackupManifest, new_bytes: u64) -> BackupResponse {
+pub fn build_backup_response(
+    directory: &Path,
+    name: &str,
+    manifest: &BackupManifest,
+    new_bytes: u64,
+) -> BackupResponse {
     BackupResponse {
         directory: directory.display().to_string(),
         name: name.to_owned(),
@@ -171,7 +176,7 @@ pub fn answer(directory: &Path, name: &str, manifest: &BackupManifest, new_bytes
 }
 
 /// Returns a backup name that sorts chronologically.
-fn name_at(now: UnixSeconds) -> String {
+fn format_backup_name(now: UnixSeconds) -> String {
     let time = i64::try_from(now.0).ok().and_then(|seconds| jiff::Timestamp::from_second(seconds).ok());
     time.map_or_else(|| format!("{:020}", now.0), |time| time.strftime("%Y-%m-%dT%H%M%SZ").to_string())
 }

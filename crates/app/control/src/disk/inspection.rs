@@ -25,9 +25,13 @@ pub struct StoreCheckScope<'a> {
 
 impl StoreCheckScope<'_> {
     /// Checks an open store.
-    pub fn look(self, store: &Store, progress: &(dyn Fn(FsckProgress<'_>) + Sync)) -> Result<FsckReport, StoreError> {
+    pub fn check_store(
+        self,
+        store: &Store,
+        progress: &(dyn Fn(FsckProgress<'_>) + Sync),
+    ) -> Result<FsckReport, StoreError> {
         let is_signed = |log: &LogId, head: &StoredHead| self.is_signed(log, head);
-        store.fsck(&self.plan(&is_signed, progress))
+        store.fsck(&self.fsck_options(&is_signed, progress))
     }
 
     /// Repairs a database that no process has open.
@@ -39,19 +43,19 @@ impl StoreCheckScope<'_> {
     ) -> Result<(Store, RepairOutcome), StoreError> {
         let is_signed = |log: &LogId, head: &StoredHead| self.is_signed(log, head);
         let (store, repair) =
-            Store::repair_with(path, &StoreOptions::default(), &self.plan(&is_signed, progress), Some(keys))?;
+            Store::repair_with(path, &StoreOptions::default(), &self.fsck_options(&is_signed, progress), Some(keys))?;
         if repair.lost_something() {
             let leaves = match store.logs.log_size(&self.own) {
                 // The first leaf was lost, so the log must be recovered as a whole.
                 Err(StoreError::UnknownLog { .. }) => 0,
                 size => size?.0,
             };
-            own_envelopes::note(&store, 0..leaves)?;
+            own_envelopes::add_pending_leaves(&store, 0..leaves)?;
         }
         Ok((store, repair))
     }
 
-    fn plan<'p>(
+    fn fsck_options<'p>(
         self,
         is_signed: &'p (dyn Fn(&LogId, &StoredHead) -> bool + Sync),
         progress: &'p (dyn Fn(FsckProgress<'_>) + Sync),
@@ -68,14 +72,14 @@ impl StoreCheckScope<'_> {
 }
 
 /// Builds the API response for a store check.
-pub fn answer(store: &Store, report: &FsckReport) -> FsckResponse {
+pub fn build_fsck_response(store: &Store, report: &FsckReport) -> FsckResponse {
     FsckResponse {
         leaves: report.leaves,
         heads: report.heads,
         openings: report.openings,
         envelopes: report.envelopes,
         objects: report.objects,
-        findings: report.findings.iter().map(|finding| finding_answer(store, finding)).collect(),
+        findings: report.findings.iter().map(|finding| describe_finding(store, finding)).collect(),
         unreadable_objects: store.unreadable().objects,
         not_decrypted: None,
         repair: None,
@@ -83,7 +87,7 @@ pub fn answer(store: &Store, report: &FsckReport) -> FsckResponse {
 }
 
 /// Builds the API response for a repair, including the remaining findings.
-pub fn repair_answer(store: &Store, repair: &RepairOutcome, discarded: u64) -> FsckResponse {
+pub fn build_repair_response(store: &Store, repair: &RepairOutcome, discarded: u64) -> FsckResponse {
     let corrected = repair.corrected.iter().map(|byte| format!("{}:{}", byte.file, byte.offset));
     let done = RepairResponse {
         corrected: corrected.collect(),
@@ -92,10 +96,10 @@ pub fn repair_answer(store: &Store, repair: &RepairOutcome, discarded: u64) -> F
         set_aside: repair.set_aside.as_ref().map(|path| path.display().to_string()),
         discarded,
     };
-    FsckResponse { repair: Some(done), ..answer(store, &repair.left) }
+    FsckResponse { repair: Some(done), ..build_fsck_response(store, &repair.left) }
 }
 
-fn finding_answer(store: &Store, finding: &StoreFinding) -> FsckFinding {
+fn describe_finding(store: &Store, finding: &StoreFinding) -> FsckFinding {
     FsckFinding {
         log: finding.log.map(|log| store.logs.log(&log).map_or_else(|_| log.to_string(), |record| record.origin)),
         part: finding.part.to_string(),

@@ -12,7 +12,7 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::routing::{get, post};
 use axum::{Json, Router};
-use cresset_api::http::{ApiResult, REQUEST_BYTES_MAX, absolute, blocking, read_json};
+use cresset_api::http::{ApiResult, REQUEST_BYTES_MAX, read_json, require_absolute_path, run_blocking};
 use cresset_attachments::AttachmentService;
 use cresset_hub::catalog::unreadable;
 use cresset_hub::log::LocalLog;
@@ -20,7 +20,7 @@ use cresset_provenance::unreadable::UnreadableCounts;
 use cresset_provenance::{StorageProblem, Store};
 use parking_lot::Mutex;
 
-use self::inspection::{StoreCheckScope, answer, attachment_finding};
+use self::inspection::{StoreCheckScope, attachment_finding, build_fsck_response};
 use self::types::{BackupRequest, BackupResponse, DiskState, FsckResponse, FsckState};
 
 /// Checks and backs up the store.
@@ -34,15 +34,18 @@ pub struct StoreMaintenance {
 }
 
 pub(crate) fn routes(disk: StoreMaintenance) -> Router {
-    Router::new().route("/v1/fsck", get(state).post(begin)).route("/v1/backup", post(backup)).with_state(disk)
+    Router::new()
+        .route("/v1/fsck", get(handle_fsck_state).post(handle_start_fsck))
+        .route("/v1/backup", post(handle_backup))
+        .with_state(disk)
 }
 
-async fn state(State(control): State<StoreMaintenance>) -> Json<FsckState> {
+async fn handle_fsck_state(State(control): State<StoreMaintenance>) -> Json<FsckState> {
     Json(control.inspection.lock().clone())
 }
 
 /// Starts a store check in the background, unless one is running.
-async fn begin(State(control): State<StoreMaintenance>) -> Json<FsckState> {
+async fn handle_start_fsck(State(control): State<StoreMaintenance>) -> Json<FsckState> {
     let mut state = control.inspection.lock();
     if !state.running {
         *state = FsckState { running: true, ..FsckState::default() };
@@ -61,17 +64,18 @@ async fn begin(State(control): State<StoreMaintenance>) -> Json<FsckState> {
     Json(state.clone())
 }
 
-async fn backup(State(control): State<StoreMaintenance>, body: Body) -> ApiResult<BackupResponse> {
+async fn handle_backup(State(control): State<StoreMaintenance>, body: Body) -> ApiResult<BackupResponse> {
     let StoreMaintenance { store, log, attachments, .. } = control;
     let request: BackupRequest = read_json(body, REQUEST_BYTES_MAX).await?;
-    let directory = absolute(&request.directory)?;
-    let task =
-        blocking(move || Ok(backup::back_up(&store, &log.data_dir, attachments.directory(), &directory, log.now())?));
+    let directory = require_absolute_path(&request.directory)?;
+    let task = run_blocking(move || {
+        Ok(backup::back_up(&store, &log.data_dir, attachments.directory(), &directory, log.now())?)
+    });
     Ok(Json(task.await?))
 }
 
 /// The message and remedy for missing files of this hub's attachments.
-pub fn missing_attachments(count: u64) -> Option<(String, &'static str)> {
+pub fn describe_missing_attachments(count: u64) -> Option<(String, &'static str)> {
     let remedy = "`cresset log fsck` names them; copy their files back from attachments/ in a backup directory";
     (count > 0).then(|| (format!("the content of {count} own attachment(s) is missing"), remedy))
 }
@@ -85,7 +89,7 @@ impl StoreMaintenance {
     fn run_fsck(&self) -> Result<FsckResponse, String> {
         let directory = self.log.membership.snapshot().directory.clone();
         let scope = StoreCheckScope { directory: &directory, own: self.log.id };
-        let result = scope.look(&self.store, &|progress| {
+        let result = scope.check_store(&self.store, &|progress| {
             let mut state = self.inspection.lock();
             progress.part.clone_into(&mut state.part);
             state.done = progress.done;
@@ -94,7 +98,7 @@ impl StoreMaintenance {
         let report = result.map_err(|error| error.to_string())?;
 
         *self.inspection.lock() = FsckState { running: true, part: "attachments".to_owned(), ..FsckState::default() };
-        let mut response = answer(&self.store, &report);
+        let mut response = build_fsck_response(&self.store, &report);
         match self.attachments.verify() {
             Ok(damaged) => response.findings.extend(damaged.into_iter().map(attachment_finding)),
             Err(error) if response.findings.is_empty() => return Err(error.to_string()),
@@ -111,11 +115,11 @@ impl StoreMaintenance {
 
     /// When the last backup was made, in POSIX seconds.
     pub fn last_backup(&self) -> Option<u64> {
-        backup::last_time(&self.store)
+        backup::last_backup_time(&self.store)
     }
 
     /// The state of the disk, with a remedy if it has a problem.
-    pub fn disk(&self) -> DiskState {
+    pub fn disk_state(&self) -> DiskState {
         let gaps = self.store.logs.gaps().map_or(0, |gaps| gaps.len());
         DiskState::Faulty(match self.store.trouble() {
             Some(StorageProblem::Full) => {
@@ -136,16 +140,16 @@ impl StoreMaintenance {
     }
 
     /// Counts the stored items that cannot be read.
-    pub fn unreadable(&self) -> UnreadableCounts {
+    pub fn count_unreadable(&self) -> UnreadableCounts {
         self.store.unreadable()
     }
 
     pub(super) fn unreadable_warning(&self) -> Option<String> {
-        unreadable::summary(self.unreadable()).map(|summary| format!("{summary}: {}", unreadable::REMEDY))
+        unreadable::format_summary(self.count_unreadable()).map(|summary| format!("{summary}: {}", unreadable::REMEDY))
     }
 
     /// The disk's problem as a metric label.
-    pub(super) fn disk_trouble(&self) -> Option<&'static str> {
+    pub(super) fn disk_problem_label(&self) -> Option<&'static str> {
         self.store.trouble().map(|trouble| match trouble {
             StorageProblem::Full => "full",
             StorageProblem::Damaged { .. } => "damaged",

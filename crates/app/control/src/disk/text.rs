@@ -1,14 +1,14 @@
 //! Text output of store checks, backups and restores.
 
 use cresset_api::Table;
-use cresset_api::output::{bytes, warnings};
-use cresset_hub::text::clean;
+use cresset_api::output::{format_byte_size, format_warning_lines};
+use cresset_hub::text::escape_untrusted;
 
 use super::types::{ATTACHMENT_PART, BackupResponse, FsckFinding, FsckResponse, RepairResponse};
 
 /// Renders the result of a store check or repair.
-pub fn fsck(answer: &FsckResponse) -> String {
-    let mut text = answer.repair.as_ref().map(repair).unwrap_or_default();
+pub fn render_fsck(answer: &FsckResponse) -> String {
+    let mut text = answer.repair.as_ref().map(render_repair).unwrap_or_default();
     text.push_str(&format!(
         "Checked {} leaves, {} signed heads, {} openings, {} envelopes, {} objects.\n",
         answer.leaves, answer.heads, answer.openings, answer.envelopes, answer.objects
@@ -16,7 +16,7 @@ pub fn fsck(answer: &FsckResponse) -> String {
     if let Some(reason) = &answer.not_decrypted {
         text.push_str(&format!(
             "Payloads were not decrypted, so a wrong data key would go undetected: {}\n",
-            clean(reason)
+            escape_untrusted(reason)
         ));
     }
 
@@ -25,10 +25,10 @@ pub fn fsck(answer: &FsckResponse) -> String {
         return text;
     }
 
-    let mut table = Table::headed(0, &["log", "part", "leaves", "is", "remedy"]);
+    let mut table = Table::with_heading(0, &["log", "part", "leaves", "is", "remedy"]);
     for finding in &answer.findings {
         let log = finding.log.as_deref().unwrap_or("all");
-        table.row([log, &finding.part, &range(finding), &finding.fault, &finding.remedy]);
+        table.add_row([log, &finding.part, &format_leaf_range(finding), &finding.fault, &finding.remedy]);
     }
     text.push_str(&table.render());
 
@@ -52,7 +52,7 @@ pub fn fsck(answer: &FsckResponse) -> String {
     text
 }
 
-fn repair(repair: &RepairResponse) -> String {
+fn render_repair(repair: &RepairResponse) -> String {
     let mut text = format!(
         "Corrected {} bytes, dropped {} unreadable ranges, then found {} problems.\n",
         repair.corrected.len(),
@@ -63,12 +63,12 @@ fn repair(repair: &RepairResponse) -> String {
         text.push_str(&format!("Discarded {} unreadable objects and documents.\n", repair.discarded));
     }
     if let Some(path) = &repair.set_aside {
-        text.push_str(&format!("The damaged database is in {}; delete it when all is well.\n", clean(path)));
+        text.push_str(&format!("The damaged database is in {}; delete it when all is well.\n", escape_untrusted(path)));
     }
     text
 }
 
-fn range(finding: &FsckFinding) -> String {
+fn format_leaf_range(finding: &FsckFinding) -> String {
     match (finding.first, finding.end) {
         (Some(first), Some(end)) if end > first + 1 => format!("{first} to {}", end - 1),
         (Some(first), _) => first.to_string(),
@@ -77,22 +77,22 @@ fn range(finding: &FsckFinding) -> String {
 }
 
 /// Renders the result of a backup.
-pub fn backup(answer: &BackupResponse) -> String {
+pub fn render_backup(answer: &BackupResponse) -> String {
     format!(
         "Backed up {} leaves of the own log and everything else: {} files, {}, of which {} are new, in {}/{}\n\
          Keep the whole directory on another disk or machine. To restore it you also need the token and the configuration.\n{}",
         answer.signed_size,
         answer.files,
-        bytes(answer.bytes),
-        bytes(answer.new_bytes),
-        clean(&answer.directory),
-        clean(&answer.name),
-        warnings(&answer.warnings)
+        format_byte_size(answer.bytes),
+        format_byte_size(answer.new_bytes),
+        escape_untrusted(&answer.directory),
+        escape_untrusted(&answer.name),
+        format_warning_lines(&answer.warnings)
     )
 }
 
 /// Renders the result of a restore, with the next steps.
-pub fn restored(answer: &BackupResponse, fenced: bool) -> String {
+pub fn render_restore(answer: &BackupResponse, fenced: bool) -> String {
     let fence = if fenced {
         "The anti-rollback fence on this machine is newer than the backup, so the node knows that it was restored"
     } else {
@@ -106,8 +106,8 @@ pub fn restored(answer: &BackupResponse, fenced: bool) -> String {
          details.\nThese are as old as the backup:\n{rolled_back}{}",
         answer.files,
         answer.signed_size,
-        clean(&answer.directory),
-        clean(&answer.name),
-        warnings(&answer.warnings)
+        escape_untrusted(&answer.directory),
+        escape_untrusted(&answer.name),
+        format_warning_lines(&answer.warnings)
     )
 }

@@ -16,7 +16,7 @@ const MANIFEST: &str = "manifest.json";
 
 /// Returns the JSON files directly in a directory or, if there are none, all rule files below it. Lists and other files are
 /// included only if `--format` asks for them, because any directory may contain private notes.
-pub(crate) fn files_in(folder: &Path, format: Option<&str>) -> Result<Vec<PathBuf>, CommandError> {
+pub(crate) fn list_publishable_files(folder: &Path, format: Option<&str>) -> Result<Vec<PathBuf>, CommandError> {
     let choices: &[(&[&str], bool)] = match format.map(str::to_lowercase).as_deref() {
         None => &[(JSON, false), (RULES, true)],
         Some("sigma") => &[(&[".yml", ".yaml"], true)],
@@ -26,24 +26,24 @@ pub(crate) fn files_in(folder: &Path, format: Option<&str>) -> Result<Vec<PathBu
         Some(_) => &[(JSON, false)],
     };
     for (endings, with_subfolders) in choices {
-        let files = walk(folder, endings, *with_subfolders)?;
+        let files = find_files_by_ending(folder, endings, *with_subfolders)?;
         if !files.is_empty() {
             return Ok(files);
         }
     }
     let hint = "name the folder that has the *.json, *.jsonl or *.ndjson files, or the Sigma or YARA rules; for a folder of \
                 lists add `--format list`";
-    Err(CommandError::input(folder, "it has no files to publish", hint))
+    Err(CommandError::input_error(folder, "it has no files to publish", hint))
 }
 
 /// Lists the files in `root` whose names have one of `endings`, sorted by path. Skips hidden files and a feed's
 /// manifest.
-fn walk(root: &Path, endings: &[&str], with_subfolders: bool) -> Result<Vec<PathBuf>, CommandError> {
+fn find_files_by_ending(root: &Path, endings: &[&str], with_subfolders: bool) -> Result<Vec<PathBuf>, CommandError> {
     let mut folders = vec![root.to_owned()];
     let mut files = Vec::new();
 
     while let Some(folder) = folders.pop() {
-        let read_error = |source| CommandError::file(&folder, source);
+        let read_error = |source| CommandError::file_error(&folder, source);
         for entry in fs::read_dir(&folder).map_err(read_error)? {
             let entry = entry.map_err(read_error)?;
             let name = entry.file_name().to_string_lossy().to_lowercase();
@@ -61,7 +61,7 @@ fn walk(root: &Path, endings: &[&str], with_subfolders: bool) -> Result<Vec<Path
 
             if files.len() > FILES_MAX {
                 let cause = format!("it has more than {FILES_MAX} files");
-                return Err(CommandError::input(root, cause, "publish it in parts"));
+                return Err(CommandError::input_error(root, cause, "publish it in parts"));
             }
         }
     }

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
 use clap::Args;
-use cresset_api::files::{self, refused};
+use cresset_api::files::{self, file_intake_error};
 use cresset_api::{CommandError, inputs};
 use cresset_hub::inputs::DerivationInputs;
 use cresset_hub::publish::file::{UNREAD_TEXT_HELD, apply_date, import_with_options};
@@ -57,7 +57,7 @@ pub struct FileOptions {
 }
 
 /// Validates an option as a `T`, but keeps the original text for use in suggested commands.
-fn validated<T: FromStr<Err = IntakeError>>(text: &str) -> Result<String, String> {
+fn validate_option<T: FromStr<Err = IntakeError>>(text: &str) -> Result<String, String> {
     text.parse::<T>().map(|_| text.to_owned()).map_err(|error| format!("{error}; {}", error.hint))
 }
 
@@ -121,9 +121,9 @@ impl ValidatedFiles {
                 Err(_) => {}
             }
 
-            match imported.and_then(|imported| checked(&path, imported)) {
+            match imported.and_then(|imported| validate_document(&path, imported)) {
                 Ok(mut document) => {
-                    document.inputs = inputs::beside(&path)?;
+                    document.inputs = inputs::read_sidecar(&path)?;
                     total_bytes += document.bytes;
 
                     // To bound memory, later files are read again before they are sent. A pipe cannot be read twice.
@@ -133,7 +133,7 @@ impl ValidatedFiles {
                     }
                     result.files.push(document);
                 }
-                Err(error) => result.failed.push(refused(&path, &error)),
+                Err(error) => result.failed.push(file_intake_error(&path, &error)),
             }
 
             if has_misp && !result.failed.is_empty() {
@@ -157,7 +157,8 @@ impl ValidatedFiles {
         if let Some(name) = &self.options.feed {
             list.feed = Some(FeedOptions::parse(name, self.options.pap.as_deref())?);
         }
-        let (mut imported, mut layout) = import_with_options(&self.formats, file, about(&self.options, path), &list)?;
+        let (mut imported, mut layout) =
+            import_with_options(&self.formats, file, build_import_options(&self.options, path), &list)?;
         if self.options.not_inspected {
             imported.document = accept_uninspected(&imported.document)?;
         }
@@ -171,7 +172,7 @@ impl ValidatedFiles {
     }
 
     /// Holds every list that contains unrecognised text for review.
-    pub(crate) fn hold_unread(&mut self) {
+    pub(crate) fn hold_lists_with_unread_text(&mut self) {
         for document in self.files.iter_mut().filter(|document| document.has_unread_text()) {
             document.is_held = true;
             document.notes.push(UNREAD_TEXT_HELD.to_owned());
@@ -179,23 +180,25 @@ impl ValidatedFiles {
     }
 
     /// Returns all files as one batch, because a plan covers exactly one request.
-    pub(crate) fn one_batch(&mut self) -> Result<Range<usize>, CommandError> {
+    pub(crate) fn require_single_batch(&mut self) -> Result<Range<usize>, CommandError> {
         if !self.failed.is_empty() {
             return Err(self.failed.remove(0));
         }
         let cause = "it cannot be in one plan with the other files";
-        match self.files.iter().zip(self.files.iter().skip(1)).find(|(one, next)| !joins(one, next)) {
-            Some((_, other)) => Err(CommandError::input(&other.path, cause, "make a separate plan for this file")),
+        match self.files.iter().zip(self.files.iter().skip(1)).find(|(one, next)| !can_share_batch(one, next)) {
+            Some((_, other)) => {
+                Err(CommandError::input_error(&other.path, cause, "make a separate plan for this file"))
+            }
             None => Ok(0..self.files.len()),
         }
     }
 
-    pub(crate) fn batches(&self) -> Vec<Range<usize>> {
+    pub(crate) fn split_into_batches(&self) -> Vec<Range<usize>> {
         let mut batches = Vec::<Range<usize>>::new();
         let mut bytes = 0;
         for (at, document) in self.files.iter().enumerate() {
             bytes += document.bytes;
-            let joins_file = |first: usize| self.files.get(first).is_some_and(|first| joins(first, document));
+            let joins_file = |first: usize| self.files.get(first).is_some_and(|first| can_share_batch(first, document));
             match batches.last_mut() {
                 Some(batch) if bytes <= BATCH_BYTES && joins_file(batch.start) => batch.end += 1,
                 _ => {
@@ -208,7 +211,7 @@ impl ValidatedFiles {
     }
 
     /// Appends the files of a batch to `body`, as a sequence of JSON texts.
-    pub fn body(&self, mut body: Vec<u8>, batch: Range<usize>) -> Result<Vec<u8>, CommandError> {
+    pub fn append_batch(&self, mut body: Vec<u8>, batch: Range<usize>) -> Result<Vec<u8>, CommandError> {
         let start = body.len();
         for document in self.files.get(batch).unwrap_or_default() {
             let path = &document.path;
@@ -217,7 +220,7 @@ impl ValidatedFiles {
             }
             if body.len() - start + document.bytes > DOCUMENT_BYTES_MAX {
                 let cause = format!("with this file the plan would cover more than {DOCUMENT_BYTES_MAX} bytes");
-                return Err(CommandError::input(path, cause, "plan fewer files at a time"));
+                return Err(CommandError::input_error(path, cause, "plan fewer files at a time"));
             }
 
             let text = match &document.text {
@@ -225,18 +228,18 @@ impl ValidatedFiles {
                 None => {
                     // The file was not kept in memory after it was validated.
                     let imported = self.import(files::read(path, DOCUMENT_BYTES_MAX)?, path);
-                    let (imported, layout) = imported.map_err(|error| refused(path, &error))?;
+                    let (imported, layout) = imported.map_err(|error| file_intake_error(path, &error))?;
                     // The user's decision applies only to the content that was first read.
                     if layout != document.layout {
                         let cause = "it changed while it was being published";
-                        return Err(CommandError::input(path, cause, "publish it again"));
+                        return Err(CommandError::input_error(path, cause, "publish it again"));
                     }
                     Cow::Owned(imported.document)
                 }
             };
 
             if document.is_held {
-                body.extend(hold_list(&text).map_err(|error| refused(path, &error))?);
+                body.extend(hold_list(&text).map_err(|error| file_intake_error(path, &error))?);
             } else {
                 body.extend_from_slice(&text);
             }
@@ -264,33 +267,33 @@ fn expand_paths(paths: &[PathBuf], options: &FileOptions) -> Result<Vec<PathBuf>
     let mut files = Vec::new();
     for path in paths {
         if path.is_dir() {
-            files.extend(folder::files_in(path, options.format.as_deref())?);
+            files.extend(folder::list_publishable_files(path, options.format.as_deref())?);
         } else {
             files.push(path.clone());
         }
     }
-    inputs::leave_out_lists(&mut files);
+    inputs::exclude_sidecars(&mut files);
 
     if options.feed.is_some()
         && let Some(second) = files.get(1)
     {
         let hint = "join the files, or use a feed for each";
-        return Err(CommandError::input(second, "an edition of a feed is one file", hint));
+        return Err(CommandError::input_error(second, "an edition of a feed is one file", hint));
     }
     Ok(files)
 }
 
-fn joins(one: &ValidatedFile, other: &ValidatedFile) -> bool {
+fn can_share_batch(one: &ValidatedFile, other: &ValidatedFile) -> bool {
     one.takes_sequence && one.media_type == other.media_type && one.inputs == other.inputs
 }
 
-fn about<'a>(options: &'a FileOptions, path: &'a Path) -> FileImportOptions<'a> {
+fn build_import_options<'a>(options: &'a FileOptions, path: &'a Path) -> FileImportOptions<'a> {
     let file_name = path.file_name().and_then(|name| name.to_str()).filter(|name| *name != "-");
     FileImportOptions { format: options.format.as_deref(), title: options.title.as_deref(), file_name }
 }
 
 /// Validates a document in the same way as the hub will.
-fn checked(path: &Path, (imported, layout): DocumentWithLayout<'_>) -> Result<ValidatedFile, IntakeError> {
+fn validate_document(path: &Path, (imported, layout): DocumentWithLayout<'_>) -> Result<ValidatedFile, IntakeError> {
     let media_type = imported.stated_media_type();
     let format = imported.format;
 
@@ -356,7 +359,10 @@ mod tests {
         let documents = check(&feed, None).unwrap();
         assert_eq!(names(&documents), [("a.jsonl", 2), ("b.JSON", 1)]);
         assert_eq!(
-            (documents.batches().len(), misp::intake::check(&documents.body(Vec::new(), 0..2).unwrap())),
+            (
+                documents.split_into_batches().len(),
+                misp::intake::check(&documents.append_batch(Vec::new(), 0..2).unwrap())
+            ),
             (1, Ok(3))
         );
     }
@@ -393,10 +399,10 @@ mod tests {
         ]);
         let mut documents = check(&rules, None).unwrap();
         assert_eq!(
-            (names(&documents), documents.batches()),
+            (names(&documents), documents.split_into_batches()),
             (vec![("b.yml", 1), ("a.yar", 1), ("d.yar", 1)], vec![0..1, 1..3])
         );
-        let error = documents.one_batch().unwrap_err().to_string();
+        let error = documents.require_single_batch().unwrap_err().to_string();
         assert!(error.ends_with("c.yar`: invalid YARA: syntax error (line 2, column 1)"), "{error}");
         assert_eq!(names(&check(&rules, Some("list")).unwrap()), [("e.txt", 1)]);
     }
@@ -415,7 +421,7 @@ mod tests {
                 FileOptions { format: Some(format.to_owned()), not_inspected: true, ..FileOptions::default() };
             ValidatedFiles::check(&[files.path().to_owned()], &options)
         };
-        let body = check("file").unwrap().body(Vec::new(), 0..1).unwrap();
+        let body = check("file").unwrap().append_batch(Vec::new(), 0..1).unwrap();
         assert!(String::from_utf8(body).unwrap().contains(r#""not_inspected":true"#));
         assert!(check("yara").err().unwrap().to_string().contains("shared unchanged"));
     }
@@ -426,7 +432,7 @@ mod tests {
         let event = "{\"info\":\"a\"}";
         let events = folder(&[("a.json", event), ("a.json.inputs", input), ("b.json", event), ("c.json", event)]);
         let documents = check(&events, None).unwrap();
-        assert_eq!(documents.batches(), [0..1, 1..3]);
+        assert_eq!(documents.split_into_batches(), [0..1, 1..3]);
         assert_eq!((documents.inputs(0).unwrap().to_string(), documents.inputs(1)), (input.to_owned(), None));
         assert_eq!(check(&events, Some("file")).unwrap().files.len(), 3);
 
@@ -441,6 +447,6 @@ mod tests {
         let files = [1, BATCH_BYTES - 1, 1, 3 * BATCH_BYTES, 1, 1].map(document).into();
         let documents =
             ValidatedFiles { formats: Formats::default(), options: FileOptions::default(), files, failed: Vec::new() };
-        assert_eq!(documents.batches(), [0..2, 2..3, 3..4, 4..6]);
+        assert_eq!(documents.split_into_batches(), [0..2, 2..3, 3..4, 4..6]);
     }
 }

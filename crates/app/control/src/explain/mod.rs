@@ -31,39 +31,39 @@ pub struct PolicyExplainer {
 
 pub(crate) fn routes(explainer: PolicyExplainer) -> Router {
     Router::new()
-        .route("/v1/explain", get(explain).post(explain_document))
-        .route("/v1/why-not", get(why_not).post(why_not_document))
+        .route("/v1/explain", get(handle_explain).post(handle_explain_document))
+        .route("/v1/why-not", get(handle_why_not).post(handle_why_not_document))
         .with_state(explainer)
 }
 
-async fn explain(
+async fn handle_explain(
     State(control): State<PolicyExplainer>,
     Params(query): Params<ExplainQuery>,
 ) -> ApiResult<ExplainResponse> {
     Ok(Json(control.explain(query, None).await?))
 }
 
-async fn explain_document(
+async fn handle_explain_document(
     State(control): State<PolicyExplainer>,
     Params(query): Params<ExplainQuery>,
     body: Body,
 ) -> ApiResult<ExplainResponse> {
-    let _permit = control.uploads.permit()?;
+    let _permit = control.uploads.try_acquire()?;
     Ok(Json(control.explain(query, Some(read(body, DOCUMENT_BYTES_MAX).await?)).await?))
 }
 
-async fn why_not(
+async fn handle_why_not(
     State(control): State<PolicyExplainer>,
     Params(query): Params<ExplainQuery>,
 ) -> ApiResult<ExplainResponse> {
-    Ok(Json(control.why_not(query, None).await?))
+    Ok(Json(control.suggest_changes(query, None).await?))
 }
 
-async fn why_not_document(
+async fn handle_why_not_document(
     State(control): State<PolicyExplainer>,
     Params(query): Params<ExplainQuery>,
     body: Body,
 ) -> ApiResult<ExplainResponse> {
-    let _permit = control.uploads.permit()?;
-    Ok(Json(control.why_not(query, Some(read(body, DOCUMENT_BYTES_MAX).await?)).await?))
+    let _permit = control.uploads.try_acquire()?;
+    Ok(Json(control.suggest_changes(query, Some(read(body, DOCUMENT_BYTES_MAX).await?)).await?))
 }

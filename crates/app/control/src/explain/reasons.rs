@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use cresset_api::http::blocking;
+use cresset_api::http::run_blocking;
 use cresset_hub::error::ServiceError;
 use cresset_hub::membership::MembershipSnapshot;
 use cresset_hub::order::PublishParameters;
@@ -13,7 +13,7 @@ use cresset_hub::publish::history::{PublishedVersion, ReleaseRecord};
 use cresset_hub::publish::intake::{self, IntakeOptions};
 use cresset_hub::publish::response::UnitLabel;
 use cresset_hub::publish::{self, PlannedPublish};
-use cresset_hub::text::time;
+use cresset_hub::text::format_utc_time;
 use cresset_policy::explain::{DecisionExplanation, RuleExplanation, explain};
 use cresset_policy::release::ReleaseAudit;
 use cresset_policy::why_not::{SuggestedChange, SuggestionBudget, why_not};
@@ -24,59 +24,66 @@ use cresset_protocol::object::units::Units;
 
 use super::PolicyExplainer;
 use super::types::{ExplainQuery, ExplainResponse, ExplainedObject, ExplainedRule, ExplainedUnits};
-use crate::objects::label;
+use crate::objects::label_unit;
 
 impl PolicyExplainer {
     /// Explains which units a hub received from an object, or would receive from a document.
     pub async fn explain(&self, query: ExplainQuery, file: Option<Vec<u8>>) -> Result<ExplainResponse, ServiceError> {
-        let subject = self.subject(&query, file)?;
-        let recipient = self.recipient(&query.hub)?;
-        blocking(move || {
+        let subject = self.resolve_target(&query, file)?;
+        let recipient = self.resolve_recipient(&query.hub)?;
+        run_blocking(move || {
             let objects = match subject {
                 ExplainTarget::Published(uuid) => {
-                    vec![recipient.explain_published(&PublishedVersion::find(&recipient.control.publisher, &uuid)?)?]
+                    vec![recipient.explain_published(&PublishedVersion::find(&recipient.explainer.publisher, &uuid)?)?]
                 }
                 ExplainTarget::Document(file, parameters) => {
-                    let planned = recipient.control.plan_file(file, &parameters)?;
+                    let planned = recipient.explainer.plan_file(file, &parameters)?;
                     planned.iter().map(|planned| recipient.explain_planned(planned)).collect::<Result<_, _>>()?
                 }
             };
-            Ok(recipient.answer(objects))
+            Ok(recipient.build_response(objects))
         })
         .await
     }
 
     /// Finds changes that would let a hub receive the withheld units, under the current roster and policy.
-    pub async fn why_not(&self, query: ExplainQuery, file: Option<Vec<u8>>) -> Result<ExplainResponse, ServiceError> {
-        let subject = self.subject(&query, file)?;
-        let recipient = self.recipient(&query.hub)?;
+    pub async fn suggest_changes(
+        &self,
+        query: ExplainQuery,
+        file: Option<Vec<u8>>,
+    ) -> Result<ExplainResponse, ServiceError> {
+        let subject = self.resolve_target(&query, file)?;
+        let recipient = self.resolve_recipient(&query.hub)?;
 
-        blocking(move || {
+        run_blocking(move || {
             let (planned, received) = match subject {
                 ExplainTarget::Published(uuid) => {
-                    let published = PublishedVersion::find(&recipient.control.publisher, &uuid)?;
-                    let (parsed, parameters) = published.again()?;
-                    let decided = recipient.decided(&published);
-                    let received = decided.iter().flat_map(|(release, at)| release.given(*at));
+                    let published = PublishedVersion::find(&recipient.explainer.publisher, &uuid)?;
+                    let (parsed, parameters) = published.to_object_and_parameters()?;
+                    let decided = recipient.find_releases_with_decision(&published);
+                    let received = decided.iter().flat_map(|(release, at)| release.released_units(*at));
                     (
-                        publish::plan_as_marked(&recipient.control.publisher, parsed, &parameters)?,
+                        publish::plan_as_marked(&recipient.explainer.publisher, parsed, &parameters)?,
                         Some(received.collect()),
                     )
                 }
-                ExplainTarget::Document(file, parameters) => (recipient.control.plan_file(file, &parameters)?, None),
+                ExplainTarget::Document(file, parameters) => (recipient.explainer.plan_file(file, &parameters)?, None),
             };
 
             let mut budget = SuggestionBudget::default();
-            let objects = planned.iter().map(|planned| recipient.ways(planned, received.as_ref(), &mut budget));
-            let answer = recipient.answer(objects.collect::<Result<_, _>>()?);
+            let objects =
+                planned.iter().map(|planned| recipient.explain_withheld_units(planned, received.as_ref(), &mut budget));
+            let answer = recipient.build_response(objects.collect::<Result<_, _>>()?);
             Ok(ExplainResponse { cut_short: budget.are_used_up(), ..answer })
         })
         .await
     }
 
-    fn subject(&self, query: &ExplainQuery, document: Option<Vec<u8>>) -> Result<ExplainTarget, ServiceError> {
+    fn resolve_target(&self, query: &ExplainQuery, document: Option<Vec<u8>>) -> Result<ExplainTarget, ServiceError> {
         match (document, &query.object) {
-            (Some(native), None) => Ok(ExplainTarget::Document(native, self.publisher.order(&query.addressing())?)),
+            (Some(native), None) => {
+                Ok(ExplainTarget::Document(native, self.publisher.resolve_parameters(&query.to_publish_query())?))
+            }
             (None, Some(uuid)) if !query.is_addressed() => {
                 let uuid = ObjectUuid::parse_hyphenated(uuid);
                 uuid.map(ExplainTarget::Published).map_err(|_| ServiceError::usage("`object` must be a UUID"))
@@ -89,19 +96,19 @@ impl PolicyExplainer {
     }
 
     fn plan_file(&self, file: Vec<u8>, parameters: &PublishParameters) -> Result<Vec<PlannedPublish>, ServiceError> {
-        let format = self.publisher.format(parameters.media_type.as_deref());
-        let (native, _) = intake::take_in(&self.publisher, format, file, IntakeOptions::default(), None)?;
-        Ok(publish::plan(&self.publisher, &native, parameters)?)
+        let format = self.publisher.find_format(parameters.media_type.as_deref());
+        let (native, _) = intake::prepare_document(&self.publisher, format, file, IntakeOptions::default(), None)?;
+        Ok(publish::parse_and_plan(&self.publisher, &native, parameters)?)
     }
 
-    fn recipient(&self, text: &str) -> Result<ExplainedRecipient, ServiceError> {
+    fn resolve_recipient(&self, text: &str) -> Result<ExplainedRecipient, ServiceError> {
         let control = self.clone();
         let snapshot = self.log.membership.snapshot();
         let hub = snapshot.roster.find(text).map_err(ServiceError::not_found_text)?.clone();
         if hub.id == control.log.me {
             return Err(ServiceError::usage("you named the local hub; name another hub"));
         }
-        Ok(ExplainedRecipient { control, snapshot, hub })
+        Ok(ExplainedRecipient { explainer: control, snapshot, hub })
     }
 }
 
@@ -112,13 +119,13 @@ enum ExplainTarget {
 }
 
 struct ExplainedRecipient {
-    control: PolicyExplainer,
+    explainer: PolicyExplainer,
     snapshot: Arc<MembershipSnapshot>,
     hub: HubEntry,
 }
 
 impl ExplainedRecipient {
-    fn answer(&self, objects: Vec<ExplainedObject>) -> ExplainResponse {
+    fn build_response(&self, objects: Vec<ExplainedObject>) -> ExplainResponse {
         let country = self.hub.country.to_string();
         ExplainResponse { country, domain: self.hub.domain.clone(), objects, cut_short: false }
     }
@@ -126,8 +133,8 @@ impl ExplainedRecipient {
     /// Explains each unit by the newest release that sent it to the hub, or else by the newest release. A later publish never
     /// revokes a unit.
     fn explain_published(&self, published: &PublishedVersion) -> Result<ExplainedObject, ServiceError> {
-        let decided = self.decided(published);
-        let labels = labels(&published.units);
+        let decided = self.find_releases_with_decision(published);
+        let labels = label_units(&published.units);
         let Some(&(newest, newest_at)) = decided.first() else {
             return Err(ServiceError::not_found("a release decision for that hub, which was not a member then,"));
         };
@@ -135,20 +142,20 @@ impl ExplainedRecipient {
         let mut unexplained: BTreeSet<u32> = (0u32..).zip(&labels).map(|(unit, _)| unit).collect();
         let mut answers = Vec::new();
         for (release, at) in &decided {
-            let given = release.given(*at);
+            let given = release.released_units(*at);
             answers.extend(self.explain_units(release, *at, &(&unexplained & &given), &labels)?);
             unexplained = &unexplained - &given;
         }
         answers.extend(self.explain_units(newest, newest_at, &unexplained, &labels)?);
-        Ok(ExplainedObject { published: true, ..object(&newest.table, &labels, answers) })
+        Ok(ExplainedObject { published: true, ..build_explained_object(&newest.table, &labels, answers) })
     }
 
     /// The releases that contain a decision for this hub, each with the hub's index among the recipients.
-    fn decided<'a>(&self, published: &'a PublishedVersion) -> Vec<(&'a ReleaseRecord, usize)> {
-        published.releases.iter().filter_map(|release| Some((release, self.place(&release.table)?))).collect()
+    fn find_releases_with_decision<'a>(&self, published: &'a PublishedVersion) -> Vec<(&'a ReleaseRecord, usize)> {
+        published.releases.iter().filter_map(|release| Some((release, self.recipient_index(&release.table)?))).collect()
     }
 
-    fn place(&self, table: &ReleaseAudit) -> Option<usize> {
+    fn recipient_index(&self, table: &ReleaseAudit) -> Option<usize> {
         table.recipients.iter().position(|recipient| recipient.hub == self.hub.id)
     }
 
@@ -162,34 +169,40 @@ impl ExplainedRecipient {
         if units.is_empty() {
             return Ok(Vec::new());
         }
-        let mut explained = explain(&*engine_of(&self.control, &release.table)?, &release.table, at);
+        let mut explained = explain(&*load_deciding_engine(&self.explainer, &release.table)?, &release.table, at);
         explained.iter_mut().for_each(|one| one.units.retain(|unit| units.contains(unit)));
         let explained = explained.into_iter().filter(|one| !one.units.is_empty());
-        Ok(explained.map(|one| ExplainedUnits { decided_at: Some(release.at.0), ..answer(one, labels) }).collect())
+        Ok(explained
+            .map(|one| ExplainedUnits { decided_at: Some(release.at.0), ..to_explained_units(one, labels) })
+            .collect())
     }
 
     fn explain_planned(&self, planned: &PlannedPublish) -> Result<ExplainedObject, ServiceError> {
         let table = &planned.plan.audit;
-        let labels = labels(&planned.parsed.object.units);
-        let at = self.place(table).ok_or_else(|| ServiceError::not_found("that hub"))?;
-        let explained = explain(&*engine_of(&self.control, table)?, table, at);
-        Ok(object(table, &labels, explained.into_iter().map(|one| answer(one, &labels)).collect()))
+        let labels = label_units(&planned.parsed.object.units);
+        let at = self.recipient_index(table).ok_or_else(|| ServiceError::not_found("that hub"))?;
+        let explained = explain(&*load_deciding_engine(&self.explainer, table)?, table, at);
+        Ok(build_explained_object(
+            table,
+            &labels,
+            explained.into_iter().map(|one| to_explained_units(one, &labels)).collect(),
+        ))
     }
 
     /// Lists the units that the hub does not get, each with the alternative sets of changes that would release it.
     ///
     /// `received` holds the units that the hub already has of a published object. It is `None` for an unpublished
     /// document.
-    fn ways(
+    fn explain_withheld_units(
         &self,
         planned: &PlannedPublish,
         received: Option<&BTreeSet<u32>>,
         budget: &mut SuggestionBudget,
     ) -> Result<ExplainedObject, ServiceError> {
         let table = &planned.plan.audit;
-        let labels = labels(&planned.parsed.object.units);
-        let recipient_index = self.place(table).ok_or_else(|| ServiceError::not_found("that hub"))?;
-        let engine = engine_of(&self.control, table)?;
+        let labels = label_units(&planned.parsed.object.units);
+        let recipient_index = self.recipient_index(table).ok_or_else(|| ServiceError::not_found("that hub"))?;
+        let engine = load_deciding_engine(&self.explainer, table)?;
         let suggestions = why_not(&engine, table, recipient_index, &self.snapshot.groups_of(&self.hub), budget);
 
         let mut answers = Vec::new();
@@ -203,7 +216,7 @@ impl ExplainedRecipient {
                     .iter()
                     .filter(|suggestion| suggestion.units == decision.units)
                     .flat_map(|suggestion| &suggestion.ways)
-                    .map(|changes| changes.iter().map(|change| self.words(change)).collect())
+                    .map(|changes| changes.iter().map(|change| self.describe_change(change)).collect())
                     .collect(),
             };
 
@@ -211,27 +224,29 @@ impl ExplainedRecipient {
                 decision.units.retain(|unit| !received.contains(unit));
             }
             if !decision.units.is_empty() {
-                answers.push(ExplainedUnits { released: false, ways, ..answer(decision, &labels) });
+                answers.push(ExplainedUnits { released: false, ways, ..to_explained_units(decision, &labels) });
             }
         }
 
-        Ok(ExplainedObject { published: received.is_some(), ..object(table, &labels, answers) })
+        Ok(ExplainedObject { published: received.is_some(), ..build_explained_object(table, &labels, answers) })
     }
 
     /// Describes a suggested change, to complete the sentence "the hub would get this if ...".
-    fn words(&self, change: &SuggestedChange) -> String {
+    fn describe_change(&self, change: &SuggestedChange) -> String {
         let country = self.hub.country;
         match change {
             SuggestedChange::NameHub => format!("you publish it with --to {country}"),
-            SuggestedChange::AddressGroup(group) => format!("you publish it with --group {}", self.group(group)),
+            SuggestedChange::AddressGroup(group) => format!("you publish it with --group {}", self.group_name(group)),
             SuggestedChange::WithoutOnly => "you publish it without --only".to_owned(),
-            SuggestedChange::Wait(until) => format!("you publish it again after {}", time(until.0)),
+            SuggestedChange::Wait(until) => format!("you publish it again after {}", format_utc_time(until.0)),
             SuggestedChange::WholeExercise => "the whole object is marked as an exercise".to_owned(),
             SuggestedChange::AttackersIdentifier => "it is marked as the attacker's identifier".to_owned(),
             SuggestedChange::CorrectLabel => "its TLP label is corrected".to_owned(),
             SuggestedChange::AllowCountry(country) => format!("its marking allows {country}"),
             SuggestedChange::AllowHub => "its marking allows this hub".to_owned(),
-            SuggestedChange::JoinGroup(group) => format!("{country} is in the sharing group {}", self.group(group)),
+            SuggestedChange::JoinGroup(group) => {
+                format!("{country} is in the sharing group {}", self.group_name(group))
+            }
             SuggestedChange::LiftGroups => "its marking is not limited to sharing groups".to_owned(),
             SuggestedChange::KeepLonger => "its marking lets it be kept longer".to_owned(),
             SuggestedChange::Relabel(Reverse(label)) => format!("its owner marks it {label}"),
@@ -239,20 +254,20 @@ impl ExplainedRecipient {
         }
     }
 
-    fn group(&self, id: &GroupId) -> String {
+    fn group_name(&self, id: &GroupId) -> String {
         self.snapshot.groups.get(id).map_or_else(|| id.to_string(), |group| group.name.clone())
     }
 }
 
 /// The engine that made a decision: the current engine, or one rebuilt from the stored policy bundles.
-fn engine_of(control: &PolicyExplainer, table: &ReleaseAudit) -> Result<Arc<Engine>, ServiceError> {
-    let in_force = control.policy.current();
+fn load_deciding_engine(control: &PolicyExplainer, table: &ReleaseAudit) -> Result<Arc<Engine>, ServiceError> {
+    let in_force = control.policy.current_engine();
     if in_force.bundles() == table.bundles {
         return Ok(in_force);
     }
     let bundle = |digest| {
         let missing = || ServiceError::not_found("the policy that it was decided under");
-        policy::stored(&control.store, digest)?.ok_or_else(missing)
+        policy::load_stored_bundle(&control.store, digest)?.ok_or_else(missing)
     };
     let bundles: Vec<PolicyBundle> = table.bundles.iter().map(bundle).collect::<Result<_, ServiceError>>()?;
     Engine::with_bundles(&bundles).map(Arc::new).map_err(|_| {
@@ -261,12 +276,16 @@ fn engine_of(control: &PolicyExplainer, table: &ReleaseAudit) -> Result<Arc<Engi
     })
 }
 
-fn labels(units: &Units) -> Vec<UnitLabel> {
-    units.iter().enumerate().map(|(at, unit)| label(at, &unit)).collect()
+fn label_units(units: &Units) -> Vec<UnitLabel> {
+    units.iter().enumerate().map(|(at, unit)| label_unit(at, &unit)).collect()
 }
 
 /// Builds the explanation of an object, with `published` unset. `answers` covers all units, or only the withheld ones.
-fn object(table: &ReleaseAudit, labels: &[UnitLabel], mut answers: Vec<ExplainedUnits>) -> ExplainedObject {
+fn build_explained_object(
+    table: &ReleaseAudit,
+    labels: &[UnitLabel],
+    mut answers: Vec<ExplainedUnits>,
+) -> ExplainedObject {
     answers.sort_by_key(|answer| answer.units.first().map(|unit| unit.position));
     let held: usize = answers.iter().filter(|answer| !answer.released).map(|answer| answer.units.len()).sum();
     ExplainedObject {
@@ -279,18 +298,18 @@ fn object(table: &ReleaseAudit, labels: &[UnitLabel], mut answers: Vec<Explained
     }
 }
 
-fn answer(explained: DecisionExplanation, labels: &[UnitLabel]) -> ExplainedUnits {
+fn to_explained_units(explained: DecisionExplanation, labels: &[UnitLabel]) -> ExplainedUnits {
     ExplainedUnits {
         units: explained.units.iter().filter_map(|at| labels.get(*at as usize).cloned()).collect(),
         released: explained.outcome == Outcome::Permit,
         decided_at: None,
-        reasons: explained.reasons.into_iter().map(rule).collect(),
+        reasons: explained.reasons.into_iter().map(to_explained_rule).collect(),
         obligations: explained.obligations.iter().map(|obligation| obligation.name().to_owned()).collect(),
         ways: Vec::new(),
     }
 }
 
-fn rule(RuleExplanation { rule, inputs }: RuleExplanation) -> ExplainedRule {
+fn to_explained_rule(RuleExplanation { rule, inputs }: RuleExplanation) -> ExplainedRule {
     ExplainedRule {
         id: rule.id.clone(),
         words: rule.words.clone(),

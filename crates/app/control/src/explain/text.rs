@@ -3,19 +3,24 @@
 use std::collections::BTreeMap;
 
 use cresset_api::Table;
-use cresset_api::output::publish::{alike, short_tlp};
-use cresset_api::output::table::ranges;
-use cresset_hub::text::{clean, time};
+use cresset_api::output::publish::{group_in_order, normalise_tlp_label};
+use cresset_api::output::table::format_position_ranges;
+use cresset_hub::text::{escape_untrusted, format_utc_time};
 use serde_json::Value;
 
 use super::types::{ExplainResponse, ExplainedObject, ExplainedRule, ExplainedUnits};
 
 /// Renders each decision with its rule and decisive inputs.
-pub fn reasons(answer: &ExplainResponse) -> String {
+pub fn render_decisions(answer: &ExplainResponse) -> String {
     let objects = answer.objects.iter().map(|object| {
-        let mut text = heading(answer, object);
+        let mut text = render_heading(answer, object);
         for one in &object.answers {
-            text += &format!("\n  {}  {}\n{}", if one.released { "goes" } else { "held" }, units(one), why(one));
+            text += &format!(
+                "\n  {}  {}\n{}",
+                if one.released { "goes" } else { "held" },
+                describe_units(one),
+                render_reasons(one)
+            );
         }
         text
     });
@@ -23,12 +28,12 @@ pub fn reasons(answer: &ExplainResponse) -> String {
 }
 
 /// Renders the withheld units, and the changes that would release them.
-pub(crate) fn ways(answer: &ExplainResponse) -> String {
+pub(crate) fn render_suggestions(answer: &ExplainResponse) -> String {
     let mut sections = Vec::new();
     for object in &answer.objects {
-        let mut section = heading(answer, object);
+        let mut section = render_heading(answer, object);
         for withheld in object.answers.iter().filter(|group| !group.released) {
-            section.push_str(&format!("\n  held  {}\n", units(withheld)));
+            section.push_str(&format!("\n  held  {}\n", describe_units(withheld)));
             section.push_str(&render_ways_to_release(withheld));
         }
         sections.push(section);
@@ -47,63 +52,65 @@ pub(crate) fn ways(answer: &ExplainResponse) -> String {
 fn render_ways_to_release(withheld: &ExplainedUnits) -> String {
     let mut table = Table::new(8);
     for (number, changes) in withheld.ways.iter().enumerate() {
-        table.row([if number == 0 { "goes if" } else { "or if" }, &changes.join(", and ")]);
+        table.add_row([if number == 0 { "goes if" } else { "or if" }, &changes.join(", and ")]);
     }
     if withheld.ways.is_empty()
         && let Some(rule) = withheld.reasons.first()
     {
-        table.row(["stays", &format!("{}: {}", rule.id, rule.words)]);
+        table.add_row(["stays", &format!("{}: {}", rule.id, rule.words)]);
     }
     table.render()
 }
 
-fn heading(answer: &ExplainResponse, object: &ExplainedObject) -> String {
+fn render_heading(answer: &ExplainResponse, object: &ExplainedObject) -> String {
     let verb = if object.published { "got" } else { "would get" };
-    let hub = format!("{} {}", clean(&answer.country), clean(&answer.domain));
-    let uuid = clean(&object.uuid);
+    let hub = format!("{} {}", escape_untrusted(&answer.country), escape_untrusted(&answer.domain));
+    let uuid = escape_untrusted(&object.uuid);
     let version = object.version;
     format!("{hub} {verb} {} of {} units of {uuid} version {version}\n", object.released, object.units)
 }
 
 /// Describes a group of units, as in `#0 container event, #1-3 attribute ip-dst; TLP:GREEN`.
-fn units(group: &ExplainedUnits) -> String {
-    let by_label = alike(group.units.iter().map(|unit| (unit.label.as_str(), unit.position)));
-    let labels: Vec<String> =
-        by_label.iter().map(|(label, positions)| format!("{} {}", ranges(positions), clean(label))).collect();
-    let tlp = group.units.first().map(|unit| short_tlp(&unit.tlp)).unwrap_or_default();
+fn describe_units(group: &ExplainedUnits) -> String {
+    let by_label = group_in_order(group.units.iter().map(|unit| (unit.label.as_str(), unit.position)));
+    let labels: Vec<String> = by_label
+        .iter()
+        .map(|(label, positions)| format!("{} {}", format_position_ranges(positions), escape_untrusted(label)))
+        .collect();
+    let tlp = group.units.first().map(|unit| normalise_tlp_label(&unit.tlp)).unwrap_or_default();
     format!("{}; {tlp}", labels.join(", "))
 }
 
 /// Renders the deciding rule in full, and the other matching rules by id.
-fn why(decision: &ExplainedUnits) -> String {
+fn render_reasons(decision: &ExplainedUnits) -> String {
     let mut table = Table::new(8);
 
     // The deciding rule comes first.
     let mut reasons = decision.reasons.iter();
     if let Some(rule) = reasons.next() {
         let clause = rule.clause.as_ref().map(|clause| format!(", clause {clause}")).unwrap_or_default();
-        table.row(["rule", &format!("{} ({}{clause}): {}", rule.id, rule.layer, rule.words)]);
+        table.add_row(["rule", &format!("{} ({}{clause}): {}", rule.id, rule.layer, rule.words)]);
         if !rule.inputs.is_empty() {
-            table.row(["because", &inputs(&rule.inputs)]);
+            table.add_row(["because", &format_inputs(&rule.inputs)]);
         }
     }
     if let Some(at) = decision.decided_at {
-        table.row(["decided", &time(at)]);
+        table.add_row(["decided", &format_utc_time(at)]);
     }
 
     let other_rules: Vec<&str> = reasons.map(|rule: &ExplainedRule| rule.id.as_str()).collect();
     if !other_rules.is_empty() {
-        table.row(["also", &other_rules.join(", ")]);
+        table.add_row(["also", &other_rules.join(", ")]);
     }
     if !decision.obligations.is_empty() {
-        table.row(["after", &decision.obligations.join(", ")]);
+        table.add_row(["after", &decision.obligations.join(", ")]);
     }
 
     table.render()
 }
 
 /// Formats inputs in the syntax of `cresset policy test` cases.
-pub(crate) fn inputs(inputs: &BTreeMap<String, Value>) -> String {
+pub(crate) fn format_inputs(inputs: &BTreeMap<String, Value>) -> String {
     let one = |(name, value): (&String, &Value)| match value {
         Value::Null => format!("no {name}"),
         value => format!("{name} = {value}"),

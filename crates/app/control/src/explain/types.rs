@@ -31,7 +31,7 @@ pub struct ExplainQuery {
 
 impl ExplainQuery {
     /// How the document would be addressed.
-    pub fn addressing(&self) -> PublishQuery {
+    pub fn to_publish_query(&self) -> PublishQuery {
         let media_type = self.media_type.clone();
         let group = self.group.clone();
         let to = self.to.clone();

@@ -7,7 +7,7 @@ use cresset_api::client::{ClientError, ControlClient};
 use cresset_api::{CommandResult, Output, files};
 use cresset_cli::period;
 use cresset_hub::duration;
-use cresset_hub::text::span;
+use cresset_hub::text::format_time_span;
 use cresset_protocol::ids::UnixSeconds;
 
 use super::text;
@@ -58,7 +58,7 @@ pub fn run(client: &ControlClient, arguments: &ExportArguments, output: Output) 
 
     let titles = if arguments.red_titles { TitleSelection::WithRed } else { TitleSelection::WithoutRed };
     let request = ExportRequest {
-        directory: files::absolute(directory)?.to_string_lossy().into_owned(),
+        directory: files::to_absolute_path(directory)?.to_string_lossy().into_owned(),
         generation: arguments.generation,
         archive: directory.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("tar")),
         since: arguments.since.map(|time| time.0),
@@ -69,9 +69,10 @@ pub fn run(client: &ControlClient, arguments: &ExportArguments, output: Output) 
     };
 
     if !output.json
-        && let Some(wait) = wait_s.map(span)
+        && let Some(wait) = wait_s.map(format_time_span)
     {
         eprintln!("If the newest leaves are not confirmed yet, this waits up to {wait}. `--wait 0` skips the wait.");
     }
-    output.finish(&client.post("/v1/export", &request).map_err(ClientError::with_write_hint)?, text::export)
+    output
+        .print_success(&client.post("/v1/export", &request).map_err(ClientError::with_write_hint)?, text::render_export)
 }

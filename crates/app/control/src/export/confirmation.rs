@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use cresset_hub::log::LocalLog;
 use cresset_hub::log::anchoring::LogConfirmations;
-use cresset_hub::text::time;
+use cresset_hub::text::format_utc_time;
 use cresset_protocol::ids::{LeafIndex, LogId, UnixSeconds};
 use cresset_protocol::log::kinds::RecordKind;
 use cresset_protocol::log::leaf::{Leaf, LeafKind};
@@ -30,7 +30,7 @@ pub struct LogConfirmation {
 
 impl LogConfirmation {
     /// The confirmations that a leaf needs.
-    pub fn needed(&self) -> usize {
+    pub fn required_confirmations(&self) -> usize {
         self.majority.unwrap_or(1)
     }
 
@@ -54,7 +54,7 @@ impl LogConfirmation {
             ),
         };
 
-        let until = self.confirmed_until.map(time);
+        let until = self.confirmed_until.map(format_utc_time);
         let extent = match (self.confirmed_size.checked_sub(1), &until) {
             (Some(last), Some(until)) => {
                 format!("The log is confirmed up to leaf {last}, and for everything logged until {until}.")
@@ -87,14 +87,14 @@ pub struct ConfirmationSnapshot<'l> {
 
 impl<'l> ConfirmationSnapshot<'l> {
     /// Reads the confirmations that this hub currently knows.
-    pub fn of(local: &'l LocalLog, log: &LogId) -> Result<Self, StoreError> {
+    pub fn load(local: &'l LocalLog, log: &LogId) -> Result<Self, StoreError> {
         let confirmations = local.logs().confirmations(&local.membership.snapshot(), log)?;
         Ok(Self { local, log: *log, confirmations })
     }
 
     /// Computes how far the first `size` leaves are confirmed. Leaves dated after `until` need no confirmation.
-    pub fn extent(&self, size: u64, until: Option<UnixSeconds>) -> Result<LogConfirmation, StoreError> {
-        let majority = self.confirmations.majority();
+    pub fn compute_confirmation(&self, size: u64, until: Option<UnixSeconds>) -> Result<LogConfirmation, StoreError> {
+        let majority = self.confirmations.majority_threshold();
         let confirmed_size = self.confirmations.size_confirmed_by(majority.unwrap_or(1)).min(size);
 
         // Include the last confirmed leaf, whose time is needed if no leaf follows it.
@@ -137,7 +137,7 @@ impl<'l> ConfirmationSnapshot<'l> {
             confirmed_size,
             confirmed_until,
             first_unconfirmed,
-            missing: first_unconfirmed.map(|index| self.missing(LeafIndex(index))).unwrap_or_default(),
+            missing: first_unconfirmed.map(|index| self.list_unconfirming_states(LeafIndex(index))).unwrap_or_default(),
         })
     }
 
@@ -152,11 +152,11 @@ impl<'l> ConfirmationSnapshot<'l> {
     }
 
     /// The other Member States that have not confirmed a leaf.
-    fn missing(&self, index: LeafIndex) -> Vec<String> {
+    fn list_unconfirming_states(&self, index: LeafIndex) -> Vec<String> {
         let snapshot = self.local.membership.snapshot();
-        let mut states: BTreeSet<_> = snapshot.active().iter().map(|hub| hub.country).collect();
+        let mut states: BTreeSet<_> = snapshot.active_hubs().iter().map(|hub| hub.country).collect();
         let owner = snapshot.roster.hub_by_log(&self.log).map(|hub| hub.country);
-        for country in self.confirmations.states(index).chain(owner) {
+        for country in self.confirmations.confirming_states(index).chain(owner) {
             states.remove(&country);
         }
         states.iter().map(ToString::to_string).collect()

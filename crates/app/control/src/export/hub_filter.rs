@@ -20,7 +20,7 @@ pub(super) struct HubRecordFilter<'s> {
     store: &'s Store,
     log: LogId,
     hubs: BTreeSet<HubId>,
-    their_logs: BTreeSet<LogId>,
+    hub_logs: BTreeSet<LogId>,
     releases: BTreeSet<Commitment>,
     views: BTreeSet<LeafIndex>,
     transferred: BTreeSet<ObjectUuid>,
@@ -32,7 +32,7 @@ impl<'s> HubRecordFilter<'s> {
             store,
             log,
             hubs: hubs.iter().map(|hub| hub.id).collect(),
-            their_logs: hubs.iter().flat_map(|hub| &hub.logs).map(|log| log.id).collect(),
+            hub_logs: hubs.iter().flat_map(|hub| &hub.logs).map(|log| log.id).collect(),
             releases: BTreeSet::new(),
             views: BTreeSet::new(),
             transferred: BTreeSet::new(),
@@ -43,12 +43,18 @@ impl<'s> HubRecordFilter<'s> {
     /// concern any hub.
     ///
     /// Call this in log order: a record is also included if it refers to an earlier one that was.
-    pub(super) fn concerns(&mut self, index: LeafIndex, leaf: &Leaf, opening: &Opening) -> Result<bool, StoreError> {
+    pub(super) fn concerns_hubs(
+        &mut self,
+        index: LeafIndex,
+        leaf: &Leaf,
+        opening: &Opening,
+    ) -> Result<bool, StoreError> {
         let audit = self.store.logs.audit_part(&self.log, index)?.map(|part| part.audit).unwrap_or_default();
 
         let is_included = match RecordKind::of_share(&opening.share) {
             Some(RecordKind::Release) => {
-                let is_to_hubs = ReleaseAudit::from_bytes(&audit).is_ok_and(|table| self.gets_something(&table));
+                let is_to_hubs =
+                    ReleaseAudit::from_bytes(&audit).is_ok_and(|table| self.releases_units_to_hubs(&table));
                 if is_to_hubs {
                     self.releases.insert(leaf.commitment);
                 }
@@ -69,14 +75,15 @@ impl<'s> HubRecordFilter<'s> {
             }
             Some(RecordKind::Slot) => {
                 let Ok(slot) = SlotAudit::decode(&audit) else { return Ok(false) };
-                slot.statements.iter().any(|statement| self.their_logs.contains(&statement.target().log))
+                slot.statements.iter().any(|statement| self.hub_logs.contains(&statement.target().log))
             }
             Some(RecordKind::Fetch) => {
                 FetchShare::decode(&opening.share).is_ok_and(|fetch| self.hubs.contains(&fetch.hub))
             }
             Some(RecordKind::Transfer) => {
                 let Ok(share) = TransferShare::decode(&opening.share) else { return Ok(false) };
-                TransferAudit::open(&audit, &share).is_ok_and(|record| self.passes_on(&record.items))
+                TransferAudit::decode_and_verify(&audit, &share)
+                    .is_ok_and(|record| self.transfer_concerns_hubs(&record.items))
             }
             _ => false,
         };
@@ -84,13 +91,11 @@ impl<'s> HubRecordFilter<'s> {
     }
 
     /// Whether a Transfer record lists an object of the given hubs, or withdraws one that an earlier record listed.
-    fn passes_on(&mut self, items: &[TransferItem]) -> bool {
+    fn transfer_concerns_hubs(&mut self, items: &[TransferItem]) -> bool {
         let mut is_included = false;
         for item in items {
             match item {
-                TransferItem::Object(view)
-                    if view.origin.is_some_and(|origin| self.their_logs.contains(&origin.log)) =>
-                {
+                TransferItem::Object(view) if view.origin.is_some_and(|origin| self.hub_logs.contains(&origin.log)) => {
                     self.transferred.insert(view.uuid);
                     is_included = true;
                 }
@@ -101,7 +106,7 @@ impl<'s> HubRecordFilter<'s> {
         is_included
     }
 
-    fn gets_something(&self, table: &ReleaseAudit) -> bool {
+    fn releases_units_to_hubs(&self, table: &ReleaseAudit) -> bool {
         let mut recipients = table.recipients.iter().enumerate();
         recipients.any(|(at, recipient)| self.hubs.contains(&recipient.hub) && !table.released_classes(at).is_empty())
     }

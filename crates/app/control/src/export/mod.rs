@@ -23,7 +23,7 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::routing::post;
 use axum::{Json, Router};
-use cresset_api::http::{ApiResult, REQUEST_BYTES_MAX, absolute, blocking, read_json};
+use cresset_api::http::{ApiResult, REQUEST_BYTES_MAX, read_json, require_absolute_path, run_blocking};
 use cresset_hub::access::{AccessService, DefaultPap};
 use cresset_hub::catalog::Catalog;
 use cresset_hub::error::ServiceError;
@@ -60,7 +60,7 @@ struct ValidatedExport {
     path: PathBuf,
     period: Period,
     hubs: Vec<HubEntry>,
-    own: LogId,
+    own_log: LogId,
 }
 
 impl ValidatedExport {
@@ -71,10 +71,10 @@ impl ValidatedExport {
 }
 
 pub(crate) fn routes(service: AuditExportService) -> Router {
-    Router::new().route("/v1/export", post(export)).with_state(service)
+    Router::new().route("/v1/export", post(handle_export)).with_state(service)
 }
 
-async fn export(State(control): State<AuditExportService>, body: Body) -> ApiResult<ExportResponse> {
+async fn handle_export(State(control): State<AuditExportService>, body: Body) -> ApiResult<ExportResponse> {
     Ok(Json(control.export(read_json(body, REQUEST_BYTES_MAX).await?).await?))
 }
 
@@ -83,25 +83,25 @@ impl AuditExportService {
     pub async fn export(&self, request: ExportRequest) -> Result<ExportResponse, ServiceError> {
         let control = self.clone();
         let request_copy = request.clone();
-        let resolved = blocking(move || control.resolve(&request_copy)).await?;
+        let resolved = run_blocking(move || control.validate_request(&request_copy)).await?;
 
         // Skip the wait if the export will fail anyway because its directory is not empty.
         let is_occupied = std::fs::read_dir(&resolved.path).is_ok_and(|mut entries| entries.next().is_some());
-        let is_current_log = resolved.own == self.lifecycle.log.id;
+        let is_current_log = resolved.own_log == self.lifecycle.log.id;
         if is_current_log
             && !is_occupied
             && let Some(seconds) = request.wait_s
         {
-            wait::until_confirmed(&self.lifecycle, resolved.period.until, Duration::from_secs(seconds)).await?;
+            wait::wait_until_confirmed(&self.lifecycle, resolved.period.until, Duration::from_secs(seconds)).await?;
         }
 
         let control = self.clone();
-        blocking(move || control.write(request, resolved)).await
+        run_blocking(move || control.write_bundle(request, resolved)).await
     }
 
-    fn resolve(&self, request: &ExportRequest) -> Result<ValidatedExport, ServiceError> {
-        let path = absolute(&request.directory)?;
-        destination(&path, request.archive)?;
+    fn validate_request(&self, request: &ExportRequest) -> Result<ValidatedExport, ServiceError> {
+        let path = require_absolute_path(&request.directory)?;
+        resolve_destination(&path, request.archive)?;
         if request.wait_s.is_some_and(|seconds| seconds > WAIT_S_MAX) {
             let error = ServiceError::usage(format!("an export waits for at most {WAIT_S_MAX} seconds"));
             return Err(error.hint("hubs that are connected confirm within two minutes"));
@@ -110,16 +110,18 @@ impl AuditExportService {
         if period.since.zip(period.until).is_some_and(|(since, until)| since > until) {
             return Err(ServiceError::usage("the period ends before it begins").hint("swap --since and --until"));
         }
-        let hubs = self.counterparts(&request.hubs)?;
-        let own = request.generation.map_or(Ok(self.lifecycle.log.id), |generation| self.own_generation(generation))?;
-        Ok(ValidatedExport { path, period, hubs, own })
+        let hubs = self.resolve_hub_filter(&request.hubs)?;
+        let own = request
+            .generation
+            .map_or(Ok(self.lifecycle.log.id), |generation| self.find_own_log_of_generation(generation))?;
+        Ok(ValidatedExport { path, period, hubs, own_log: own })
     }
 
     /// Writes an audit bundle: the logs, the selected private records, and then the files that the manifest does
     /// not list. Blocks the thread.
-    fn write(&self, request: ExportRequest, export: ValidatedExport) -> Result<ExportResponse, ServiceError> {
+    fn write_bundle(&self, request: ExportRequest, export: ValidatedExport) -> Result<ExportResponse, ServiceError> {
         let log = &self.lifecycle.log;
-        let destination = destination(&export.path, request.archive)?;
+        let destination = resolve_destination(&export.path, request.archive)?;
 
         let mut warnings = Vec::new();
         if !request.archive && has_compressed_extension(&export.path) {
@@ -129,20 +131,20 @@ impl AuditExportService {
             warnings.push(format!("the latest receipts are not in the bundle: {error}"));
         }
 
-        let scope = self.scope(export.own, export.is_unfiltered())?;
+        let scope = self.build_scope(export.own_log, export.is_unfiltered())?;
         // Read before the bundle's log sizes are fixed, so that the bundle contains every confirmation counted here.
-        let confirmations = ConfirmationSnapshot::of(log, &export.own)?;
+        let confirmations = ConfirmationSnapshot::load(log, &export.own_log)?;
         let (mut bundle, released) = self.write_records(destination, &scope, &request, &export)?;
-        timestamps::export(&self.store, &mut bundle)?;
+        timestamps::add_to_bundle(&self.store, &mut bundle)?;
 
         let confirmation = match bundle.logs().iter().find(|listed| listed.own) {
-            Some(own_log) => Some(confirmations.extent(own_log.size.0, export.period.until)?),
+            Some(own_log) => Some(confirmations.compute_confirmation(own_log.size.0, export.period.until)?),
             None => None,
         };
 
         let mut title_count = None;
         if let Some(selection) = request.titles {
-            let file = self.titles(&released, selection)?;
+            let file = self.read_titles(&released, selection)?;
             bundle.add_unlisted(titles::PATH, file.text.as_bytes())?;
             if file.is_full {
                 warnings.push("the bundle has no room for all titles; export a shorter period".to_owned());
@@ -152,7 +154,7 @@ impl AuditExportService {
 
         // cresset-audit 0.1.0 rejects a directory with an unlisted file, so full directory bundles keep the old layout.
         let mut signed = false;
-        let partner_files = partners::files(&self.lifecycle, &self.catalog)?;
+        let partner_files = partners::collect_roster_files(&self.lifecycle, &self.catalog)?;
         if request.archive || !export.is_unfiltered() {
             for (path, chain) in &partner_files {
                 bundle.add_unlisted(path, chain)?;
@@ -173,7 +175,7 @@ impl AuditExportService {
                 confirmation: confirmation.as_ref(),
                 titles: request.titles,
             };
-            bundle.add_unlisted(readme::PATH, readme.text().as_bytes())?;
+            bundle.add_unlisted(readme::PATH, readme.render().as_bytes())?;
         }
 
         let manifest = bundle.finish()?;
@@ -192,12 +194,12 @@ impl AuditExportService {
         request: &ExportRequest,
         export: &ValidatedExport,
     ) -> Result<(UnfinishedBundle, BTreeSet<ObjectUuid>), ServiceError> {
-        let mut hub_filter = HubRecordFilter::new(&self.store, export.own, &export.hubs);
+        let mut hub_filter = HubRecordFilter::new(&self.store, export.own_log, &export.hubs);
         let mut released = BTreeSet::new();
         let selection = RecordSelection {
             period: export.period,
             filter: &mut |index, leaf, opening| {
-                let is_included = export.hubs.is_empty() || hub_filter.concerns(index, leaf, opening)?;
+                let is_included = export.hubs.is_empty() || hub_filter.concerns_hubs(index, leaf, opening)?;
                 if is_included
                     && request.titles.is_some()
                     && let Ok(release) = ReleaseShare::decode(&opening.share)
@@ -229,7 +231,7 @@ impl AuditExportService {
             hubs: export.hubs.iter().map(|hub| hub.id).collect(),
         };
 
-        match audit_bundle::sign(&self.lifecycle, &statement, created) {
+        match audit_bundle::sign_export(&self.lifecycle, &statement, created) {
             Ok(signature) => {
                 bundle.add_unlisted(SIGNATURE_PATH, &signature.to_bytes())?;
                 Ok(true)
@@ -242,16 +244,16 @@ impl AuditExportService {
     }
 
     /// Reads the objects' titles through a temporary cache, so that no title stays in memory after its object is erased.
-    fn titles(&self, objects: &BTreeSet<ObjectUuid>, wanted: TitleSelection) -> Result<TitlesFile, ServiceError> {
+    fn read_titles(&self, objects: &BTreeSet<ObjectUuid>, wanted: TitleSelection) -> Result<TitlesFile, ServiceError> {
         let LifecycleService { log, publisher, .. } = &*self.lifecycle;
         let sources = publisher.detectors().sources.clone();
         let access =
             AccessService::new(log.clone(), self.policy.clone(), self.catalog.clone(), sources, DefaultPap::default());
-        Ok(TitlesFile::of(&access, objects, wanted)?)
+        Ok(TitlesFile::collect(&access, objects, wanted)?)
     }
 
     /// Selects the audit bundle's content. Backups kept for other hubs cannot be filtered, so only a full bundle has them.
-    fn scope(&self, own: LogId, is_whole: bool) -> Result<BundleScope, ServiceError> {
+    fn build_scope(&self, own: LogId, is_whole: bool) -> Result<BundleScope, ServiceError> {
         let LifecycleService { membership, log, .. } = &*self.lifecycle;
         let has_auditor =
             membership.snapshot().associates.iter().any(|member| member.role.may_read(AssociateDataKind::Openings));
@@ -269,7 +271,7 @@ impl AuditExportService {
     }
 
     /// Resolves the `--hub` filter. Naming this hub itself gives an empty list (no filter), because every record concerns it.
-    fn counterparts(&self, names: &[String]) -> Result<Vec<HubEntry>, ServiceError> {
+    fn resolve_hub_filter(&self, names: &[String]) -> Result<Vec<HubEntry>, ServiceError> {
         let snapshot = self.lifecycle.membership.snapshot();
         let hubs: Result<Vec<_>, _> = names.iter().map(|name| snapshot.roster.find(name).cloned()).collect();
         let mut hubs = hubs.map_err(|error| ServiceError::usage(error).hint("`cresset peers` lists the hubs"))?;
@@ -278,7 +280,7 @@ impl AuditExportService {
         Ok(if hubs.iter().any(|hub| hub.id == self.lifecycle.me) { Vec::new() } else { hubs })
     }
 
-    fn own_generation(&self, generation: u32) -> Result<LogId, ServiceError> {
+    fn find_own_log_of_generation(&self, generation: u32) -> Result<LogId, ServiceError> {
         let logs = self.store.logs.logs()?.into_iter();
         let manifests = logs.filter_map(|log| Some((log.id, LogManifest::decode(&log.manifest).ok()?.into_value())));
         let mut own = manifests.filter(|(_, manifest)| manifest.hub == self.lifecycle.me);
@@ -289,7 +291,7 @@ impl AuditExportService {
     }
 }
 
-fn destination(path: &Path, is_archive: bool) -> Result<BundleDestination<'_>, ServiceError> {
+fn resolve_destination(path: &Path, is_archive: bool) -> Result<BundleDestination<'_>, ServiceError> {
     if is_archive && path.symlink_metadata().is_ok() {
         return Err(ServiceError::usage(format!("`{}` exists already", path.display())).hint("choose another name"));
     }

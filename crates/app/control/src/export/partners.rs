@@ -12,10 +12,13 @@ pub(super) const LEFT_OUT: &str = "a directory does not hold the partners' roste
                                    an archive, choose a name that ends in .tar";
 
 /// The path and content of one file for each partner that any roster version assigns to this hub.
-pub(super) fn files(lifecycle: &LifecycleService, catalog: &Catalog) -> Result<Vec<(String, Vec<u8>)>, StoreError> {
+pub(super) fn collect_roster_files(
+    lifecycle: &LifecycleService,
+    catalog: &Catalog,
+) -> Result<Vec<(String, Vec<u8>)>, StoreError> {
     let mut entries = BTreeMap::new();
     for (_, roster) in lifecycle.membership.all_rosters() {
-        let partners = Partners::of(&roster.body).unwrap_or_default();
+        let partners = Partners::from_roster_body(&roster.body).unwrap_or_default();
         let own = partners.all().iter().filter(|partner| partner.hub == lifecycle.me);
         entries.extend(own.map(|partner| (partner.consortium, partner.clone())));
     }

@@ -1,6 +1,6 @@
 //! The README of a bundle archive, for an auditor who has never seen one.
 
-use cresset_hub::text::time;
+use cresset_hub::text::format_utc_time;
 use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::log::bundle_signature::Period;
 use cresset_protocol::membership::roster::HubEntry;
@@ -23,7 +23,7 @@ pub(super) struct BundleReadme<'r> {
 
 impl BundleReadme<'_> {
     /// Renders the README: what the bundle holds, and the commands that verify it.
-    pub(super) fn text(&self) -> String {
+    pub(super) fn render(&self) -> String {
         let Self { file_name, exporter, .. } = self;
 
         let filters = self.list_filters();
@@ -68,7 +68,7 @@ List what was given to whom:
 Add other hubs' bundles to the same command to see their receipts. `cresset-audit --help` lists more
 questions. This README is not signed; rely on what cresset-audit prints.
 ",
-            created = time(self.created.0),
+            created = format_utc_time(self.created.0),
             signed = if self.is_signed { "signed" } else { "NOT signed" },
         )
     }
@@ -77,10 +77,10 @@ questions. This README is not signed; rely on what cresset-audit prints.
     fn list_filters(&self) -> Vec<(&'static str, String)> {
         let mut filters = Vec::new();
         if let Some(since) = self.period.since {
-            filters.push(("since", time(since.0)));
+            filters.push(("since", format_utc_time(since.0)));
         }
         if let Some(until) = self.period.until {
-            filters.push(("until", time(until.0)));
+            filters.push(("until", format_utc_time(until.0)));
         }
         filters.extend(self.hubs.iter().map(|hub| ("concerning", hub.domain.clone())));
         filters

@@ -81,7 +81,7 @@ impl ScheduledExport {
     /// Creates the connector, without starting it.
     pub fn new(service: AuditExportService, config: AuditExportConfig, data_dir: &Path) -> Self {
         let hub = HubInfo::new(&service.lifecycle.log);
-        let schedule = ConnectorSchedule::every(config.every.max(1));
+        let schedule = ConnectorSchedule::from_interval_s(config.every.max(1));
         let handle = ConnectorHandle::new(&hub, "audit_export", "directory", ConnectorDirection::Push, schedule);
         Self { service, config, position_file: data_dir.join(POSITION_FILE), handle, has_started: false }
     }
@@ -93,7 +93,7 @@ impl ScheduledExport {
         let directory = &self.config.directory;
         let prefix = format!("{}_", lifecycle.log.origin.domain());
 
-        let used_bytes = self.delete_expired(&prefix).map_err(|error| cannot_write(directory, &error))?;
+        let used_bytes = self.delete_expired(&prefix).map_err(|error| write_error(directory, &error))?;
         let used_mib = used_bytes >> 20;
         if used_mib >= self.config.max_mib.map_or(DEFAULT_MAX_MIB, NonZeroU64::get) {
             let error = ServiceError::usage(format!("the bundles in `{}` take {used_mib} MiB", directory.display()));
@@ -109,7 +109,7 @@ impl ScheduledExport {
         }
 
         // The auditor has the older rosters from earlier bundles.
-        let mut scope = self.service.scope(lifecycle.log.id, false)?;
+        let mut scope = self.service.build_scope(lifecycle.log.id, false)?;
         let roster = scope.rosters.last().map_or(0, |(version, _)| version.0);
         scope.rosters.retain(|(version, _)| version.0 >= previous.roster.min(roster));
         scope.suspensions.clear();
@@ -121,7 +121,7 @@ impl ScheduledExport {
 
         let statement =
             ExportStatement { manifest: bundle.digest(), log: scope.own, period: Period::default(), hubs: Vec::new() };
-        let signature = audit_bundle::sign(lifecycle, &statement, scope.created).map_err(|error| {
+        let signature = audit_bundle::sign_export(lifecycle, &statement, scope.created).map_err(|error| {
             ServiceError::usage(format!("cannot sign the bundle: {error}")).hint("run `cresset doctor`")
         })?;
         bundle.add_unlisted(SIGNATURE_PATH, &signature.to_bytes())?;
@@ -130,7 +130,7 @@ impl ScheduledExport {
         let sizes = sizes.iter().map(|(log, size)| (log.to_string(), *size)).collect();
         let position =
             ExportPosition { directory: directory.clone(), bundles: previous.bundles.saturating_add(1), roster, sizes };
-        self.save(&position).map_err(|error| cannot_write(&self.position_file, &error))?;
+        self.save_position(&position).map_err(|error| write_error(&self.position_file, &error))?;
         Ok(if is_complete { StepProgress::Idle } else { StepProgress::More })
     }
 
@@ -141,7 +141,7 @@ impl ScheduledExport {
         if position.directory == self.config.directory { Some(position) } else { None }
     }
 
-    fn save(&self, position: &ExportPosition) -> io::Result<()> {
+    fn save_position(&self, position: &ExportPosition) -> io::Result<()> {
         // A position that outlived its bundle in a power cut would leave the auditor with a gap.
         fs::File::open(&self.config.directory)?.sync_all()?;
         let temporary = self.position_file.with_extension("new");
@@ -158,7 +158,7 @@ impl ScheduledExport {
         for entry in fs::read_dir(&self.config.directory)? {
             let entry = entry?;
             let name = entry.file_name().to_string_lossy().into_owned();
-            let Some(created) = creation_time(&name, prefix) else { continue };
+            let Some(created) = parse_creation_time(&name, prefix) else { continue };
             if created < oldest || name.ends_with(".partial") {
                 fs::remove_file(entry.path())?;
             } else {
@@ -171,7 +171,7 @@ impl ScheduledExport {
 }
 
 /// The time in the name of a scheduled bundle; `None` for any other file.
-fn creation_time(name: &str, prefix: &str) -> Option<u64> {
+fn parse_creation_time(name: &str, prefix: &str) -> Option<u64> {
     let (stem, suffix) = name.strip_prefix(prefix)?.split_once(".tar")?;
     let (time, number) = stem.split_once('_')?;
     let is_ours =
@@ -179,7 +179,7 @@ fn creation_time(name: &str, prefix: &str) -> Option<u64> {
     if is_ours { time.parse().ok() } else { None }
 }
 
-fn cannot_write(path: &Path, error: &io::Error) -> ServiceError {
+fn write_error(path: &Path, error: &io::Error) -> ServiceError {
     ServiceError::usage(format!("cannot write `{}`: {error}", path.display()))
         .hint("check the free space and the permissions, and under systemd `ReadWritePaths`")
 }

@@ -28,20 +28,20 @@ pub(super) struct TitlesFile {
 impl TitlesFile {
     /// Reads the current titles with the permissions of a person in the hub's organisation. Withdrawn, erased and embargoed objects
     /// are skipped. TLP:RED reads are recorded in the access log.
-    pub(super) fn of(
+    pub(super) fn collect(
         access: &AccessService,
         objects: &BTreeSet<ObjectUuid>,
         selection: TitleSelection,
     ) -> Result<Self, StoreError> {
         let client = Client { cleared: selection == TitleSelection::WithRed, ..Client::new(ClientKind::Person) };
-        let output = OutputTarget::outside(ExportSurface::Misp, CarriedMarkings::Exercise);
+        let output = OutputTarget::for_third_party(ExportSurface::Misp, CarriedMarkings::Exercise);
         let request = Arc::new(());
         let reader = access.reader(internal_principal("export --titles", client), output, Arc::downgrade(&request));
         let reader = if selection == TitleSelection::WithRed { reader.with_red() } else { reader };
 
         let mut file = Self::default();
         for object in objects {
-            let Some(handle) = reader.current(object)? else { continue };
+            let Some(handle) = reader.current_handle(object)? else { continue };
             let Some(grant) = reader.visibility(&handle)?.grant() else { continue };
             let Some(title) = reader.describe(&handle, &grant)?.title.filter(|title| !title.is_empty()) else {
                 continue;

@@ -14,7 +14,7 @@ const PAUSE: Duration = Duration::from_millis(500);
 
 /// Waits until the currently signed leaves are confirmed, too few hubs are connected to confirm them, or the timeout expires. Later
 /// leaves are ignored, or a busy hub would never finish.
-pub(super) async fn until_confirmed(
+pub(super) async fn wait_until_confirmed(
     lifecycle: &LifecycleService,
     until: Option<UnixSeconds>,
     max_wait: Duration,
@@ -22,8 +22,8 @@ pub(super) async fn until_confirmed(
     let log = &lifecycle.log;
     let deadline = Instant::now() + max_wait;
     let size = log.writer.status().signed.map_or(0, |head| head.size.0);
-    while Instant::now() < deadline && !log.leaving.is_ordered() {
-        let extent = block_in_place(|| ConfirmationSnapshot::of(log, &log.id)?.extent(size, until))?;
+    while Instant::now() < deadline && !log.leaving.is_requested() {
+        let extent = block_in_place(|| ConfirmationSnapshot::load(log, &log.id)?.compute_confirmation(size, until))?;
         if !is_worth_waiting(&extent, &connected_states(lifecycle)) {
             break;
         }
@@ -41,7 +41,7 @@ fn connected_states(lifecycle: &LifecycleService) -> Vec<String> {
 /// Whether a confirmation is missing, and the connected Member States can supply it.
 fn is_worth_waiting(extent: &LogConfirmation, connected: &[String]) -> bool {
     let away = extent.missing.iter().filter(|state| !connected.contains(state)).count();
-    extent.first_unconfirmed.is_some() && extent.of.saturating_sub(away) >= extent.needed()
+    extent.first_unconfirmed.is_some() && extent.of.saturating_sub(away) >= extent.required_confirmations()
 }
 
 #[cfg(test)]

@@ -34,7 +34,7 @@ enum HistoryCommand {
 
 pub fn run(client: &ControlClient, arguments: &HistoryArguments, output: Output) -> CommandResult {
     let (progress, result): (HistoryProgress, &str) = match &arguments.command {
-        None => return output.finish(&client.get("/v1/history")?, text::progress),
+        None => return output.print_success(&client.get("/v1/history")?, text::render_progress),
         Some(HistoryCommand::Approve { group, reason }) => {
             let request = HistoryApprovalRequest { group: group.clone(), reason: reason.clone() };
             (client.post("/v1/history/approve", &request)?, "Approved")
@@ -43,5 +43,5 @@ pub fn run(client: &ControlClient, arguments: &HistoryArguments, output: Output)
             (client.post("/v1/history/retry", &HistoryRetryRequest { reason: reason.clone() })?, "Started")
         }
     };
-    output.finish(&progress, |_| format!("{result}. `cresset history` shows the progress.\n"))
+    output.print_success(&progress, |_| format!("{result}. `cresset history` shows the progress.\n"))
 }

@@ -4,7 +4,7 @@ use clap::Args;
 use cresset_api::client::{ControlClient, QueryStringBuilder};
 use cresset_api::{CommandError, CommandResult, Output, Table};
 use cresset_cli::period;
-use cresset_hub::text::time;
+use cresset_hub::text::format_utc_time;
 use cresset_protocol::ids::UnixSeconds;
 
 use super::types::ImpactResponse;
@@ -22,33 +22,42 @@ pub struct ImpactArguments {
 }
 
 pub fn run(client: &ControlClient, arguments: &ImpactArguments, output: Output) -> CommandResult {
-    output.finish(&ask(client, arguments)?, text)
+    output.print_success(&fetch_impact(client, arguments)?, render_impact)
 }
 
 /// Fetches what was released to a hub since a given time.
-pub fn ask(client: &ControlClient, arguments: &ImpactArguments) -> Result<ImpactResponse, CommandError> {
-    let query = QueryStringBuilder::of("hub", Some(&arguments.hub)).with("since", arguments.since.map(|time| time.0));
-    Ok(client.get_with("/v1/impact", query)?)
+pub fn fetch_impact(client: &ControlClient, arguments: &ImpactArguments) -> Result<ImpactResponse, CommandError> {
+    let query = QueryStringBuilder::from_parameter("hub", Some(&arguments.hub))
+        .with_parameter("since", arguments.since.map(|time| time.0));
+    Ok(client.get_with_query("/v1/impact", query)?)
 }
 
 /// Renders what was released to a hub: the totals by marking, the newest releases, and what the list may lack.
-fn text(answer: &ImpactResponse) -> String {
+fn render_impact(answer: &ImpactResponse) -> String {
     let name = format!("{} {}", answer.country, answer.domain);
-    let since = time(answer.since);
+    let since = format_utc_time(answer.since);
 
     let text = if answer.releases.is_empty() {
         format!("No release to {name} since {since} is on record here.\n")
     } else {
-        let mut classes = Table::headed(0, &["marking", "personal data of", "units", "releases"]);
+        let mut classes = Table::with_heading(0, &["marking", "personal data of", "units", "releases"]);
         for class in &answer.classes {
-            classes.row([&class.tlp, &class.personal, &class.units.to_string(), &class.releases.to_string()]);
+            classes.add_row([&class.tlp, &class.personal, &class.units.to_string(), &class.releases.to_string()]);
         }
 
-        let mut releases = Table::headed(0, &["when", "object", "version", "units", "strictest", "personal data of"]);
+        let mut releases =
+            Table::with_heading(0, &["when", "object", "version", "units", "strictest", "personal data of"]);
         for release in answer.releases.iter().rev().take(RELEASES_SHOWN) {
             let version = release.version.to_string();
             let units = release.units.to_string();
-            releases.row([&time(release.at), &release.uuid, &version, &units, &release.tlp, &release.personal]);
+            releases.add_row([
+                &format_utc_time(release.at),
+                &release.uuid,
+                &version,
+                &units,
+                &release.tlp,
+                &release.personal,
+            ]);
         }
 
         format!(
@@ -59,10 +68,10 @@ fn text(answer: &ImpactResponse) -> String {
         )
     };
 
-    format!("{text}{}Ask the other hubs what they released to it.\n", gaps(answer))
+    format!("{text}{}Ask the other hubs what they released to it.\n", render_caveats(answer))
 }
 
-pub(crate) fn gaps(answer: &ImpactResponse) -> String {
+pub(crate) fn render_caveats(answer: &ImpactResponse) -> String {
     let mut text = String::new();
     if answer.waiting > 0 {
         text.push_str(&format!(

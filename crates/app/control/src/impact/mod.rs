@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use axum::extract::State;
 use axum::routing::get;
 use axum::{Json, Router};
-use cresset_api::http::{ApiResult, Params, blocking};
+use cresset_api::http::{ApiResult, Params, run_blocking};
 use cresset_hub::error::ServiceError;
 use cresset_policy::release::ReleaseAudit;
 use cresset_protocol::ids::{HubId, LeafIndex, UnixSeconds};
@@ -23,12 +23,15 @@ use crate::limits::COUNTED_MAX;
 use crate::log::LogQueryService;
 
 pub(crate) fn routes(logs: LogQueryService) -> Router {
-    Router::new().route("/v1/impact", get(impact)).with_state(logs)
+    Router::new().route("/v1/impact", get(handle_impact)).with_state(logs)
 }
 
 /// Reports what this hub has released to another since a given time, from the records in every generation of its
 /// log.
-async fn impact(State(logs): State<LogQueryService>, Params(query): Params<ImpactQuery>) -> ApiResult<ImpactResponse> {
+async fn handle_impact(
+    State(logs): State<LogQueryService>,
+    Params(query): Params<ImpactQuery>,
+) -> ApiResult<ImpactResponse> {
     let LogQueryService { log: local, store } = logs;
     let snapshot = local.membership.snapshot();
     let hub = snapshot.roster.find(&query.hub).map_err(ServiceError::not_found_text)?.clone();
@@ -36,10 +39,10 @@ async fn impact(State(logs): State<LogQueryService>, Params(query): Params<Impac
     let since = UnixSeconds(query.since);
     let hub_id = hub.id;
 
-    let (impact, waiting) = blocking(move || {
+    let (impact, waiting) = run_blocking(move || {
         let mut impact = ImpactTotals::default();
         for log in &own_logs {
-            impact.read(&store, log, &hub_id, since)?;
+            impact.add_releases_from_log(&store, log, &hub_id, since)?;
         }
         let waiting = store.queues.deliveries_to(&hub_id, COUNTED_MAX)?.len() as u64;
         Ok((impact, waiting))
@@ -49,7 +52,7 @@ async fn impact(State(logs): State<LogQueryService>, Params(query): Params<Impac
     // Reversed, so that the strictest class comes first.
     let classes = impact.classes.into_iter().rev().map(|((tlp, role), (units, releases))| ImpactClass {
         tlp: tlp.to_string(),
-        personal: personal(role).to_owned(),
+        personal: personal_data_label(role).to_owned(),
         units,
         releases,
     });
@@ -79,7 +82,13 @@ struct ImpactTotals {
 
 impl ImpactTotals {
     /// Reads the RELEASE records of one log generation. Missing records are counted, because they could have released anything.
-    fn read(&mut self, store: &Store, log: &LogEntry, hub: &HubId, since: UnixSeconds) -> Result<(), StoreError> {
+    fn add_releases_from_log(
+        &mut self,
+        store: &Store,
+        log: &LogEntry,
+        hub: &HubId,
+        since: UnixSeconds,
+    ) -> Result<(), StoreError> {
         let size = match store.logs.log_size(&log.id) {
             Err(StoreError::UnknownLog { .. }) => {
                 self.unreadable += 1;
@@ -108,7 +117,7 @@ impl ImpactTotals {
                     _ => None,
                 };
                 match table {
-                    Some(table) => self.count(&table, hub, entry.leaf.time, &log.origin, index),
+                    Some(table) => self.add_release(&table, hub, entry.leaf.time, &log.origin, index),
                     None => self.unreadable += 1,
                 }
             }
@@ -117,7 +126,7 @@ impl ImpactTotals {
     }
 
     /// Adds the units that one release gave to `hub` to the totals. A release that gave it nothing is not listed.
-    fn count(&mut self, table: &ReleaseAudit, hub: &HubId, time: UnixSeconds, origin: &str, index: LeafIndex) {
+    fn add_release(&mut self, table: &ReleaseAudit, hub: &HubId, time: UnixSeconds, origin: &str, index: LeafIndex) {
         let Some(recipient) = table.recipients.iter().position(|recipient| recipient.hub == *hub) else { return };
         let released = table.released_classes(recipient);
 
@@ -145,7 +154,7 @@ impl ImpactTotals {
             units: units_by_class.values().sum(),
             markings,
             tlp: tlp.to_string(),
-            personal: personal(role).to_owned(),
+            personal: personal_data_label(role).to_owned(),
         });
 
         for (class, units) in units_by_class {
@@ -156,7 +165,7 @@ impl ImpactTotals {
     }
 }
 
-fn personal(role: IdentifierRole) -> &'static str {
+fn personal_data_label(role: IdentifierRole) -> &'static str {
     match role {
         IdentifierRole::Attacker => "none",
         IdentifierRole::Unknown => "unknown",

@@ -6,7 +6,7 @@ use std::time::Duration;
 use clap::Args;
 use cresset_api::client::{ClientError, ControlClient};
 use cresset_api::{CommandResult, Output, Table, files};
-use cresset_hub::text::clean;
+use cresset_hub::text::escape_untrusted;
 
 use super::types::{LeavingRequest, LeavingResponse, RetainedObject};
 
@@ -32,7 +32,7 @@ pub struct LeaveArguments {
     pub(crate) out: Option<PathBuf>,
 }
 
-fn hold(text: &str) -> Result<RetainedObject, &'static str> {
+fn parse_hold(text: &str) -> Result<RetainedObject, &'static str> {
     let (object, ground) = text.split_once('=').ok_or("expected UUID=GROUND")?;
     Ok(RetainedObject { object: object.to_owned(), ground: ground.to_owned() })
 }
@@ -42,7 +42,7 @@ pub fn run(client: &ControlClient, arguments: &LeaveArguments, output: Output) -
         Some(domain) if !arguments.dry_run => domain,
         _ => {
             let answer: LeavingResponse = client.get("/v1/leaving")?;
-            return output.finish(&answer, |answer| plan(answer, &arguments.hold));
+            return output.print_success(&answer, |answer| render_dry_run(answer, &arguments.hold));
         }
     };
 
@@ -51,21 +51,21 @@ pub fn run(client: &ControlClient, arguments: &LeaveArguments, output: Output) -
         reason: arguments.reason.clone().unwrap_or_default(),
         holds: arguments.hold.clone(),
     };
-    let answer = follow(client, &request)?;
+    let answer = leave_and_wait(client, &request)?;
     if let (Some(closed), Some(out)) = (&answer.closed, &arguments.out) {
         files::write_hex(out, &closed.departure)?;
     }
-    output.finish(&answer, |answer| farewell(answer, arguments))
+    output.print_success(&answer, |answer| render_departure(answer, arguments))
 }
 
 /// Sends the request and waits for completion. If interrupted, the hub carries on, and the same command resumes waiting.
-fn follow(client: &ControlClient, request: &LeavingRequest) -> Result<LeavingResponse, ClientError> {
+fn leave_and_wait(client: &ControlClient, request: &LeavingRequest) -> Result<LeavingResponse, ClientError> {
     let mut answer: LeavingResponse = client.post("/v1/leaving", request)?;
     let mut last_progress = String::new();
     while answer.closed.is_none() {
         let left: u64 = answer.objects.iter().map(|held| held.objects).sum();
         let progress = match &answer.trouble {
-            Some(trouble) => format!("waiting: {}", clean(trouble)),
+            Some(trouble) => format!("waiting: {}", escape_untrusted(trouble)),
             None => format!("destroying other hubs' data: {left} objects, {} envelopes", answer.envelopes),
         };
         if progress != last_progress {
@@ -79,31 +79,31 @@ fn follow(client: &ControlClient, request: &LeavingRequest) -> Result<LeavingRes
 }
 
 /// Renders what leaving the consortium would destroy and keep or, if it has begun, who requested it.
-fn plan(answer: &LeavingResponse, holds: &[RetainedObject]) -> String {
+fn render_dry_run(answer: &LeavingResponse, holds: &[RetainedObject]) -> String {
     if let Some(decision) = &answer.ordered {
         let state = if answer.closed.is_some() { "has left" } else { "is leaving" };
         return format!(
             "{} {state}, as requested by user {}: {}\n",
             answer.domain,
             decision.uid,
-            clean(&decision.reason)
+            escape_untrusted(&decision.reason)
         );
     }
 
     let mut table = Table::new(2);
     for held in &answer.objects {
-        table.row([&held.objects.to_string(), &format!("objects of {}", held.hub)]);
+        table.add_row([&held.objects.to_string(), &format!("objects of {}", held.hub)]);
     }
-    table.row([&answer.envelopes.to_string(), "encrypted envelopes that it keeps for others to fetch"]);
-    table.row([&answer.backups.to_string(), "encrypted backups that it keeps for other hubs"]);
-    table.row([&answer.contacts.to_string(), "contact lists of other hubs"]);
-    table.row([&answer.audience_keys.to_string(), "group decryption keys received from other hubs"]);
-    table.row([&answer.encryption_keys.to_string(), "of its own keys for decrypting what other hubs send"]);
+    table.add_row([&answer.envelopes.to_string(), "encrypted envelopes that it keeps for others to fetch"]);
+    table.add_row([&answer.backups.to_string(), "encrypted backups that it keeps for other hubs"]);
+    table.add_row([&answer.contacts.to_string(), "contact lists of other hubs"]);
+    table.add_row([&answer.audience_keys.to_string(), "group decryption keys received from other hubs"]);
+    table.add_row([&answer.encryption_keys.to_string(), "of its own keys for decrypting what other hubs send"]);
 
     let retained: String = if holds.is_empty() {
         "  nothing: use --hold for objects that you are legally required to keep\n".to_owned()
     } else {
-        holds.iter().map(|hold| format!("  {} stays: {}\n", hold.object, clean(&hold.ground))).collect()
+        holds.iter().map(|hold| format!("  {} stays: {}\n", hold.object, escape_untrusted(&hold.ground))).collect()
     };
 
     let waiting = match answer.deliveries {
@@ -124,7 +124,7 @@ fn plan(answer: &LeavingResponse, holds: &[RetainedObject]) -> String {
     )
 }
 
-fn farewell(answer: &LeavingResponse, arguments: &LeaveArguments) -> String {
+fn render_departure(answer: &LeavingResponse, arguments: &LeaveArguments) -> String {
     let file = arguments.out.as_ref().map_or("the file that --out writes".to_owned(), |out| out.display().to_string());
     let last = answer.closed.as_ref().map_or(0, |closed| closed.index);
     let kept = match answer.holds.len() {

@@ -10,11 +10,11 @@ use axum::extract::State;
 use axum::routing::get;
 use axum::{Json, Router};
 use cresset_api::caller::Caller;
-use cresset_api::http::{ApiResult, blocking, read_json};
-use cresset_api::orders::{OperatorActionLog, OperatorActionRecord, reason_of, word};
+use cresset_api::http::{ApiResult, read_json, run_blocking};
+use cresset_api::orders::{OperatorActionLog, OperatorActionRecord, to_operator_attribution, validate_operator_reason};
 use cresset_hub::error::ServiceError;
 use cresset_hub::lifecycle::LifecycleService;
-use cresset_hub::lifecycle::leaving::{closed_at, own_logs};
+use cresset_hub::lifecycle::leaving::{find_signed_close_leaf, own_logs};
 use cresset_hub::log::LocalLog;
 use cresset_hub::log::status::{self, LogStatus};
 use cresset_hub::state::data_dir::LEGAL_HOLDS_MAX;
@@ -38,48 +38,54 @@ pub struct DepartureService {
     pub(super) store: Arc<Store>,
     pub(super) log: Arc<LocalLog>,
     pub(super) lifecycle: Arc<LifecycleService>,
-    pub(super) orders: OperatorActionLog,
+    pub(super) action_log: OperatorActionLog,
     pub(super) logs: LogQueryService,
 }
 
 pub(crate) fn routes(service: DepartureService) -> Router {
-    Router::new().route("/v1/leaving", get(how_far).post(leave)).with_state(service)
+    Router::new().route("/v1/leaving", get(handle_progress).post(handle_leave)).with_state(service)
 }
 
-async fn how_far(State(control): State<DepartureService>) -> ApiResult<LeavingResponse> {
-    Ok(Json(control.leaving().await?))
+async fn handle_progress(State(control): State<DepartureService>) -> ApiResult<LeavingResponse> {
+    Ok(Json(control.report_progress().await?))
 }
 
 /// Starts leaving the consortium. Idempotent.
-async fn leave(State(control): State<DepartureService>, caller: Caller, body: Body) -> ApiResult<LeavingResponse> {
+async fn handle_leave(
+    State(control): State<DepartureService>,
+    caller: Caller,
+    body: Body,
+) -> ApiResult<LeavingResponse> {
     let request: LeavingRequest = read_json(body, ORDER_BYTES_MAX).await?;
     let uid = caller.uid.ok_or_else(|| ServiceError::usage("cannot determine the caller's user id"))?;
-    if control.log.leaving.is_ordered() {
-        return Ok(Json(control.leaving().await?));
+    if control.log.leaving.is_requested() {
+        return Ok(Json(control.report_progress().await?));
     }
 
     let domain = control.log.origin.domain();
     if request.confirm != domain {
         return Err(ServiceError::usage(format!("--confirm must be `{domain}`, not `{}`", request.confirm)).into());
     }
-    control.can_leave()?;
-    let reason = reason_of(request.reason)?;
-    let holds = control.legal_holds(request.holds)?;
+    control.check_can_leave()?;
+    let reason = validate_operator_reason(request.reason)?;
+    let holds = control.validate_legal_holds(request.holds)?;
 
     let order = OperatorDecision { uid, at: control.log.now(), reason };
-    control.orders.record(OperatorActionRecord { order: "leave the consortium".to_owned(), by: word(&order) });
+    control
+        .action_log
+        .record(OperatorActionRecord { order: "leave the consortium".to_owned(), by: to_operator_attribution(&order) });
     let leaving = LeaveDecision { order, holds };
-    control.log.data_dir.set_leaving(&leaving).map_err(ServiceError::internal)?;
+    control.log.data_dir.set_leave_decision(&leaving).map_err(ServiceError::internal)?;
     control.log.leaving.begin(leaving);
-    Ok(Json(control.leaving().await?))
+    Ok(Json(control.report_progress().await?))
 }
 
 impl DepartureService {
     /// Leaving must be announced to the other hubs, so this hub must be able to sign and must not be suspended.
-    fn can_leave(&self) -> Result<(), ServiceError> {
-        let writes = self.log.state.standing() == LogStatus::Writer && self.log.writer.status().gate_open;
+    fn check_can_leave(&self) -> Result<(), ServiceError> {
+        let writes = self.log.state.status() == LogStatus::Writer && self.log.writer.status().gate_open;
         if !writes {
-            let why = status::signing(&self.log);
+            let why = status::current_signing_status(&self.log);
             return Err(ServiceError::usage(format!("this hub cannot end its log now; it is {why}"))
                 .hint("if this persists, ask the officers to remove the hub"));
         }
@@ -90,7 +96,7 @@ impl DepartureService {
         Ok(())
     }
 
-    fn legal_holds(&self, holds: Vec<RetainedObject>) -> Result<Vec<LegalHold>, ServiceError> {
+    fn validate_legal_holds(&self, holds: Vec<RetainedObject>) -> Result<Vec<LegalHold>, ServiceError> {
         if holds.len() > LEGAL_HOLDS_MAX {
             return Err(ServiceError::usage(format!("at most {LEGAL_HOLDS_MAX} objects can be kept")));
         }
@@ -101,16 +107,16 @@ impl DepartureService {
             if !versions.iter().any(|record| record.origin != self.log.me && record.data_key.is_some()) {
                 return Err(ServiceError::not_found(&format!("an object `{}` of another hub", hold.object)));
             }
-            Ok(LegalHold { object, ground: reason_of(hold.ground)? })
+            Ok(LegalHold { object, ground: validate_operator_reason(hold.ground)? })
         });
         checked.collect()
     }
 
     /// Reports the progress of leaving, and how much data of other hubs is still stored.
-    pub async fn leaving(&self) -> Result<LeavingResponse, ServiceError> {
+    pub async fn report_progress(&self) -> Result<LeavingResponse, ServiceError> {
         let control = self.clone();
         let held =
-            blocking(move || Ok(control.store.foreign_holdings(&control.log.me, &own_logs(&control.lifecycle))?))
+            run_blocking(move || Ok(control.store.foreign_holdings(&control.log.me, &own_logs(&control.lifecycle))?))
                 .await?;
 
         let roster = self.log.membership.snapshot().roster.clone();
@@ -121,19 +127,19 @@ impl DepartureService {
         }
 
         // Legal holds and a closing leaf exist only once an operator has decided to leave.
-        let leaving = self.log.leaving.order();
+        let leaving = self.log.leaving.leave_decision();
         let mut holds = Vec::new();
         let mut closing_leaf = None;
         if let Some(decision) = &leaving {
             for hold in &decision.holds {
                 holds.push(RetainedObject { object: hold.object.hyphenated(), ground: hold.ground.clone() });
             }
-            closing_leaf = closed_at(&self.lifecycle)?;
+            closing_leaf = find_signed_close_leaf(&self.lifecycle)?;
         }
 
         Ok(LeavingResponse {
             domain: self.log.origin.domain().to_owned(),
-            ordered: leaving.as_ref().map(|leaving| word(&leaving.order)),
+            ordered: leaving.as_ref().map(|leaving| to_operator_attribution(&leaving.order)),
             objects,
             holds,
             envelopes: held.envelopes,
@@ -142,17 +148,17 @@ impl DepartureService {
             audience_keys: held.audience_keys,
             encryption_keys: self.log.membership.encryption_keys().len() as u64,
             deliveries: self.store.queues.delivery_count(COUNTED_MAX)?,
-            trouble: self.log.leaving.trouble(),
-            closed: closing_leaf.map(|index| self.closed(index)).transpose()?,
+            trouble: self.log.leaving.last_error(),
+            closed: closing_leaf.map(|index| self.prove_log_closed(index)).transpose()?,
         })
     }
 
-    fn closed(&self, index: LeafIndex) -> Result<ClosedLog, ServiceError> {
-        let (opening, proof) = self.logs.proven(index)?;
+    fn prove_log_closed(&self, index: LeafIndex) -> Result<ClosedLog, ServiceError> {
+        let (opening, proof) = self.logs.load_opening_with_proof(index)?;
         let departure = Departure { log: self.log.id, opening, proof };
         Ok(ClosedLog {
             index: index.0,
-            confirmed_by: self.logs.anchoring(&self.log.id, index)?.confirmed_by,
+            confirmed_by: self.logs.load_anchoring(&self.log.id, index)?.confirmed_by,
             departure: HEXLOWER.encode(&codec::encode(&departure)),
         })
     }

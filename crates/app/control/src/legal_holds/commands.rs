@@ -3,7 +3,7 @@
 use clap::Subcommand;
 use cresset_api::client::ControlClient;
 use cresset_api::{CommandResult, Output, Table};
-use cresset_hub::text::time;
+use cresset_hub::text::format_utc_time;
 
 use super::types::{LegalHoldRequest, LegalHoldsResponse};
 
@@ -22,16 +22,16 @@ pub fn run(client: &ControlClient, command: &LegalHoldCommand, output: Output) -
         LegalHoldCommand::Order(order) => client.post(ROUTE, order)?,
         LegalHoldCommand::List => client.get(ROUTE)?,
     };
-    output.finish(&answer, |answer| match command {
+    output.print_success(&answer, |answer| match command {
         LegalHoldCommand::Order(LegalHoldRequest::Add { .. }) => {
-            format!("{}\nMake a backup now: an older one does not have this hold.", text(answer))
+            format!("{}\nMake a backup now: an older one does not have this hold.", render_holds(answer))
         }
-        _ => text(answer),
+        _ => render_holds(answer),
     })
 }
 
-fn text(answer: &LegalHoldsResponse) -> String {
-    let mut table = Table::headed(0, &["object", "held since", "ground"]);
-    answer.holds.iter().for_each(|hold| table.row([&hold.object, &time(hold.since), &hold.ground]));
+fn render_holds(answer: &LegalHoldsResponse) -> String {
+    let mut table = Table::with_heading(0, &["object", "held since", "ground"]);
+    answer.holds.iter().for_each(|hold| table.add_row([&hold.object, &format_utc_time(hold.since), &hold.ground]));
     if answer.holds.is_empty() { "No object has a legal hold.".to_owned() } else { table.render() }
 }

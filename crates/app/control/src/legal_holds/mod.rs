@@ -9,7 +9,7 @@ use axum::routing::get;
 use axum::{Json, Router};
 use cresset_api::caller::Caller;
 use cresset_api::http::{ApiResult, REQUEST_BYTES_MAX, read_json};
-use cresset_api::orders::reason_of;
+use cresset_api::orders::validate_operator_reason;
 use cresset_hub::error::ServiceError;
 use cresset_tasks::block_in_place;
 
@@ -17,19 +17,23 @@ use self::types::{LegalHoldRequest, LegalHoldResponse, LegalHoldsResponse};
 use crate::withdrawals::{WithdrawalService, parse_uuid};
 
 pub(crate) fn routes(recalls: WithdrawalService) -> Router {
-    Router::new().route("/v1/legal-holds", get(list).post(order)).with_state(recalls)
+    Router::new().route("/v1/legal-holds", get(handle_list).post(handle_change)).with_state(recalls)
 }
 
-async fn list(State(control): State<WithdrawalService>) -> ApiResult<LegalHoldsResponse> {
-    Ok(Json(block_in_place(|| in_force(&control))?))
+async fn handle_list(State(control): State<WithdrawalService>) -> ApiResult<LegalHoldsResponse> {
+    Ok(Json(block_in_place(|| list_active_holds(&control))?))
 }
 
-async fn order(State(control): State<WithdrawalService>, caller: Caller, body: Body) -> ApiResult<LegalHoldsResponse> {
+async fn handle_change(
+    State(control): State<WithdrawalService>,
+    caller: Caller,
+    body: Body,
+) -> ApiResult<LegalHoldsResponse> {
     let request = read_json(body, REQUEST_BYTES_MAX).await?;
-    Ok(Json(block_in_place(|| carry_out(&control, caller, request))?))
+    Ok(Json(block_in_place(|| apply_request(&control, caller, request))?))
 }
 
-fn in_force(control: &WithdrawalService) -> Result<LegalHoldsResponse, ServiceError> {
+fn list_active_holds(control: &WithdrawalService) -> Result<LegalHoldsResponse, ServiceError> {
     let holds = control.withdrawals.legal_holds()?.into_iter();
     let holds = holds.map(|hold| LegalHoldResponse {
         object: hold.uuid.hyphenated(),
@@ -39,23 +43,23 @@ fn in_force(control: &WithdrawalService) -> Result<LegalHoldsResponse, ServiceEr
     Ok(LegalHoldsResponse { holds: holds.collect() })
 }
 
-fn carry_out(
+fn apply_request(
     control: &WithdrawalService,
     caller: Caller,
     request: LegalHoldRequest,
 ) -> Result<LegalHoldsResponse, ServiceError> {
-    let uid = caller.person()?;
+    let uid = caller.require_uid()?;
     let (action, reason) = match request {
         LegalHoldRequest::Add { object, ground } => {
             let hold = control.withdrawals.place_hold(parse_uuid(&object)?, &ground)?;
             (format!("place a legal hold on {}", hold.uuid.hyphenated()), hold.ground)
         }
         LegalHoldRequest::Release { object, reason } => {
-            let reason = reason_of(reason)?;
+            let reason = validate_operator_reason(reason)?;
             let hold = control.withdrawals.release_hold(&parse_uuid(&object)?)?;
             (format!("release the legal hold on {}", hold.uuid.hyphenated()), reason)
         }
     };
-    control.orders.note(uid, action, reason);
-    in_force(control)
+    control.action_log.record_action(uid, action, reason);
+    list_active_holds(control)
 }

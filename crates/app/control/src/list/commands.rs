@@ -6,7 +6,7 @@ use clap::Args;
 use cresset_api::client::{ControlClient, QueryStringBuilder};
 use cresset_api::{CommandError, CommandResult, ExitCode, Output};
 use cresset_cli::period;
-use cresset_hub::text::{clean, mark_exercise, time};
+use cresset_hub::text::{escape_untrusted, format_utc_time, mark_exercise};
 use jiff::Timestamp;
 
 use super::types::{LIMIT, LIMIT_MAX, ListResponse, ListedObject, ObjectChange, parse_tlps};
@@ -45,18 +45,19 @@ pub struct ListArguments {
 
 pub fn run(client: &ControlClient, arguments: &ListArguments, output: Output) -> CommandResult {
     if arguments.follow {
-        return follow(client, arguments, output);
+        return follow_changes(client, arguments, output);
     }
-    let page: ListResponse = client.get_with(ROUTE, arguments.query().with("cursor", arguments.cursor.as_ref()))?;
-    output.finish(&page, |page| text(page, arguments))
+    let page: ListResponse =
+        client.get_with_query(ROUTE, arguments.to_query().with_parameter("cursor", arguments.cursor.as_ref()))?;
+    output.print_success(&page, |page| render_page(page, arguments))
 }
 
 /// Prints the newest objects, and then each change as it happens, until the output is closed.
-fn follow(client: &ControlClient, arguments: &ListArguments, output: Output) -> CommandResult {
+fn follow_changes(client: &ControlClient, arguments: &ListArguments, output: Output) -> CommandResult {
     let (mut objects, mut after) = match &arguments.cursor {
         Some(cursor) => (Vec::new(), cursor.clone()),
         None => {
-            let page: ListResponse = client.get_with(ROUTE, arguments.query())?;
+            let page: ListResponse = client.get_with_query(ROUTE, arguments.to_query())?;
             if page.next.is_some() {
                 eprintln!("Older objects are left out; `cresset list` pages through them.");
             }
@@ -66,12 +67,14 @@ fn follow(client: &ControlClient, arguments: &ListArguments, output: Output) -> 
         }
     };
 
-    let mut lines = if output.json { String::new() } else { heading() };
+    let mut lines = if output.json { String::new() } else { render_heading() };
     // The first request does not wait, so that an invalid cursor fails before anything is printed.
     let mut wait_s = 0;
     loop {
-        let page: ListResponse =
-            client.get_with(ROUTE, arguments.query().with("after", Some(&after)).with("wait_s", Some(wait_s)))?;
+        let page: ListResponse = client.get_with_query(
+            ROUTE,
+            arguments.to_query().with_parameter("after", Some(&after)).with_parameter("wait_s", Some(wait_s)),
+        )?;
         objects.extend(page.objects);
 
         for object in objects.drain(..) {
@@ -79,7 +82,7 @@ fn follow(client: &ControlClient, arguments: &ListArguments, output: Output) -> 
                 lines += &serde_json::to_string(&object).map_err(CommandError::Json)?;
                 lines += "\n";
             } else {
-                lines += &row(&object);
+                lines += &render_row(&object);
             }
         }
 
@@ -96,9 +99,9 @@ fn follow(client: &ControlClient, arguments: &ListArguments, output: Output) -> 
 }
 
 impl ListArguments {
-    fn query(&self) -> QueryStringBuilder {
-        let query = QueryStringBuilder::of("since", self.since).with("limit", Some(self.limit));
-        self.filters().into_iter().fold(query, |query, (name, value)| query.with(name, value))
+    fn to_query(&self) -> QueryStringBuilder {
+        let query = QueryStringBuilder::from_parameter("since", self.since).with_parameter("limit", Some(self.limit));
+        self.filters().into_iter().fold(query, |query, (name, value)| query.with_parameter(name, value))
     }
 
     fn filters(&self) -> [(&'static str, Option<&String>); 4] {
@@ -107,28 +110,31 @@ impl ListArguments {
     }
 }
 
-fn since(text: &str) -> Result<u64, String> {
-    period::start(text).map(|time| time.0)
+fn parse_since(text: &str) -> Result<u64, String> {
+    period::parse_start(text).map(|time| time.0)
 }
 
-fn tlps(text: &str) -> Result<String, String> {
+fn validate_tlps(text: &str) -> Result<String, String> {
     parse_tlps(text).map(|_| text.to_owned())
 }
 
-fn text(page: &ListResponse, arguments: &ListArguments) -> String {
+fn render_page(page: &ListResponse, arguments: &ListArguments) -> String {
     let mut text = match page.objects.as_slice() {
-        [] => nothing(arguments),
-        objects => heading() + &objects.iter().map(row).collect::<String>(),
+        [] => render_empty_page(arguments),
+        objects => render_heading() + &objects.iter().map(render_row).collect::<String>(),
     };
     if let Some(cursor) = &page.next {
-        text += &format!("\nFor older objects, repeat the command with --cursor {}\n", clean(cursor));
+        text += &format!("\nFor older objects, repeat the command with --cursor {}\n", escape_untrusted(cursor));
     }
     text
 }
 
-fn nothing(arguments: &ListArguments) -> String {
-    let given = arguments.filters().into_iter().filter_map(|(name, value)| Some(format!("--{name} {}", clean(value?))));
-    let since = arguments.since.map(|since| format!("--since {}", time(since)));
+fn render_empty_page(arguments: &ListArguments) -> String {
+    let given = arguments
+        .filters()
+        .into_iter()
+        .filter_map(|(name, value)| Some(format!("--{name} {}", escape_untrusted(value?))));
+    let since = arguments.since.map(|since| format!("--since {}", format_utc_time(since)));
     let filters = since.into_iter().chain(given).collect::<Vec<_>>().join(" ");
     let held = "Objects that wait for review are not listed here: see `cresset held`.";
     match (&arguments.cursor, filters.is_empty()) {
@@ -141,13 +147,13 @@ fn nothing(arguments: &ListArguments) -> String {
     }
 }
 
-pub(crate) fn heading() -> String {
-    columns(["STORED (UTC)", "FROM", "TLP", "OBJECT", "TITLE"])
+pub(crate) fn render_heading() -> String {
+    align_columns(["STORED (UTC)", "FROM", "TLP", "OBJECT", "TITLE"])
 }
 
 /// One line for each object, however long its title, so that `grep` and `--follow` work on lines.
-fn row(object: &ListedObject) -> String {
-    let stored = minute(object.stored_at);
+fn render_row(object: &ListedObject) -> String {
+    let stored = format_to_minute(object.stored_at);
     let title = match (object.change, object.title.as_deref()) {
         (ObjectChange::Withdrawn, _) => "(withdrawn)".to_owned(),
         (ObjectChange::Erased, _) => "(erased)".to_owned(),
@@ -157,12 +163,13 @@ fn row(object: &ListedObject) -> String {
         (ObjectChange::Stored, Some(title)) => format!("{title} ({})", object.format),
     };
     let from = if object.own { "self" } else { &object.country };
-    let (from, title) = marked(from, object.imported_from.as_deref(), &mark_exercise(&title, object.exercise));
-    columns([&stored, &from, object.tlp.strip_prefix("TLP:").unwrap_or(&object.tlp), &object.uuid, &title])
+    let (from, title) =
+        mark_imported_cells(from, object.imported_from.as_deref(), &mark_exercise(&title, object.exercise));
+    align_columns([&stored, &from, object.tlp.strip_prefix("TLP:").unwrap_or(&object.tlp), &object.uuid, &title])
 }
 
 /// The FROM and TITLE cells. An imported object's origin is too wide for FROM, which gets a `*`, so it prefixes the title.
-pub(crate) fn marked(from: &str, imported_from: Option<&str>, title: &str) -> (String, String) {
+pub(crate) fn mark_imported_cells(from: &str, imported_from: Option<&str>, title: &str) -> (String, String) {
     match imported_from {
         Some(origin) => (format!("{from}*"), format!("[from {origin}] {title}")),
         None => (from.to_owned(), title.to_owned()),
@@ -170,14 +177,14 @@ pub(crate) fn marked(from: &str, imported_from: Option<&str>, title: &str) -> (S
 }
 
 /// POSIX seconds to the minute, in UTC.
-pub(crate) fn minute(seconds: u64) -> String {
+pub(crate) fn format_to_minute(seconds: u64) -> String {
     let time = i64::try_from(seconds).ok().and_then(|seconds| Timestamp::from_second(seconds).ok());
     time.unwrap_or_default().strftime("%Y-%m-%d %H:%M").to_string()
 }
 
 /// Column widths are fixed, because `--follow` cannot measure future rows.
-pub(crate) fn columns(cells: [&str; 5]) -> String {
-    let [stored, from, tlp, uuid, title] = cells.map(clean);
+pub(crate) fn align_columns(cells: [&str; 5]) -> String {
+    let [stored, from, tlp, uuid, title] = cells.map(escape_untrusted);
     format!("{stored:<16}  {from:<4}  {tlp:<12}  {uuid:<36}  {title}\n")
 }
 
@@ -215,7 +222,7 @@ STORED (UTC)      FROM  TLP           OBJECT                                TITL
 
 For older objects, repeat the command with --cursor abc
 ";
-        assert_eq!(text(&page(json!([object]), Some("abc")), &parse(&[]).unwrap()), expected);
+        assert_eq!(render_page(&page(json!([object]), Some("abc")), &parse(&[]).unwrap()), expected);
     }
 
     #[test]
@@ -226,14 +233,14 @@ For older objects, repeat the command with --cursor abc
             "media_type": "m", "stored_at": 1_790_000_000, "units": 4, "title": "Beacons", "source": "", "tags": [],
         });
         assert_eq!(
-            row(&serde_json::from_value(object).unwrap()),
+            render_row(&serde_json::from_value(object).unwrap()),
             "2026-09-21 14:13  LU*   GREEN         5f1c2d8e-0d3c-4a3d-9f5e-1f0a2b3c4d5e  [from FI in north] Beacons\n"
         );
     }
 
     #[test]
     fn an_empty_list_says_why_and_what_to_try() {
-        let empty = |arguments: &[&str]| text(&page(json!([]), None), &parse(arguments).unwrap());
+        let empty = |arguments: &[&str]| render_page(&page(json!([]), None), &parse(arguments).unwrap());
         assert!(empty(&[]).contains("`cresset publish FILE`"));
         let filtered = empty(&["--tlp", "red", "--since", "2026-12-01"]);
         assert!(filtered.starts_with("No object matches --since 2026-12-01T00:00:00Z --tlp red.\n"), "{filtered}");
@@ -241,9 +248,9 @@ For older objects, repeat the command with --cursor abc
 
     #[test]
     fn since_takes_durations_and_dates_and_errors_name_what_is_expected() {
-        let [day, week] = ["24h", "7d"].map(|text| since(text).unwrap());
+        let [day, week] = ["24h", "7d"].map(|text| parse_since(text).unwrap());
         assert_eq!((day + 30 - week) / 3_600, 6 * 24);
-        assert_eq!(since("2026-09-21T14:13:20Z"), Ok(1_790_000_000));
+        assert_eq!(parse_since("2026-09-21T14:13:20Z"), Ok(1_790_000_000));
         assert!(parse(&["--since", "yesterday"]).unwrap_err().contains("expected a duration (24h, 7d)"));
         assert!(parse(&["--tlp", "purple"]).unwrap_err().contains("amber+strict"));
         assert!(parse(&["--limit", "0"]).is_err());

@@ -70,23 +70,26 @@ enum OriginFilter {
 }
 
 pub(crate) fn routes(service: ObjectListService) -> Router {
-    Router::new().route("/v1/objects", get(objects)).with_state(service)
+    Router::new().route("/v1/objects", get(handle_list)).with_state(service)
 }
 
-async fn objects(State(list): State<ObjectListService>, Params(query): Params<ListQuery>) -> ApiResult<ListResponse> {
-    Ok(Json(list.page(query).await?))
+async fn handle_list(
+    State(list): State<ObjectListService>,
+    Params(query): Params<ListQuery>,
+) -> ApiResult<ListResponse> {
+    Ok(Json(list.load_page(query).await?))
 }
 
 impl ObjectListService {
     /// Returns a page of older objects or, if the query has `after`, of newer changes, for which it waits up to
     /// `wait_s`.
-    async fn page(&self, query: ListQuery) -> Result<ListResponse, ServiceError> {
-        let filter = self.filter(&query)?;
+    async fn load_page(&self, query: ListQuery) -> Result<ListResponse, ServiceError> {
+        let filter = self.parse_filter(&query)?;
         let mut after = match (&query.cursor, &query.after, query.wait_s) {
-            (None, Some(after), _) => self.cursor(after)?,
+            (None, Some(after), _) => self.parse_cursor(after)?,
             (cursor, None, None) => {
-                let cursor = cursor.as_deref().map(|text| self.cursor(text)).transpose()?;
-                return cresset_tasks::block_in_place(|| self.older(&filter, cursor));
+                let cursor = cursor.as_deref().map(|text| self.parse_cursor(text)).transpose()?;
+                return cresset_tasks::block_in_place(|| self.list_older(&filter, cursor));
             }
             _ => {
                 return Err(ServiceError::usage(
@@ -98,7 +101,7 @@ impl ObjectListService {
         let deadline = tokio::time::Instant::now() + Duration::from_secs(query.wait_s.unwrap_or(0).min(WAIT_S_MAX));
         let mut changes = self.catalog.subscribe();
         loop {
-            let page = cresset_tasks::block_in_place(|| self.newer(&filter, &mut after))?;
+            let page = cresset_tasks::block_in_place(|| self.list_newer(&filter, &mut after))?;
             if !page.objects.is_empty() || tokio::time::Instant::now() >= deadline {
                 return Ok(page);
             }
@@ -112,23 +115,23 @@ impl ObjectListService {
     }
 
     /// Lists current versions backwards from a cursor, or from the newest.
-    fn older(&self, filter: &ObjectListFilter, from: Option<Cursor>) -> Result<ListResponse, ServiceError> {
+    fn list_older(&self, filter: &ObjectListFilter, from: Option<Cursor>) -> Result<ListResponse, ServiceError> {
         let head = self.catalog.head()?;
         let oldest = self.catalog.cursor_at(UnixSeconds(filter.since))?;
         // With a tag filter, these are the objects that may have the tag and have not been listed yet.
-        let mut candidates = self.tagged(filter)?;
+        let mut candidates = self.find_tag_candidates(filter)?;
 
         let mut objects = Vec::new();
         let mut position = from.unwrap_or(head);
         let mut next = None;
         'pages: while !candidates.as_ref().is_some_and(BTreeSet::is_empty) {
-            let page = self.catalog.feed(position, FEED_PAGE).backwards().next_page()?;
+            let page = self.catalog.feed(position, FEED_PAGE).newest_first().next_page()?;
             for change in page.items.iter().filter(|change| change.kind == ChangeKind::Stored) {
                 let uuid = &change.record.object.uuid;
                 if candidates.as_ref().is_some_and(|candidates| !candidates.contains(uuid)) {
                     continue;
                 }
-                let Some(object) = self.listed(filter, change)? else { continue };
+                let Some(object) = self.describe_change(filter, change)? else { continue };
 
                 // The first object that does not fit is where the next response begins.
                 if objects.len() == filter.limit {
@@ -153,13 +156,13 @@ impl ObjectListService {
     }
 
     /// Lists the changes after a cursor, and advances the cursor.
-    fn newer(&self, filter: &ObjectListFilter, after: &mut Cursor) -> Result<ListResponse, ServiceError> {
+    fn list_newer(&self, filter: &ObjectListFilter, after: &mut Cursor) -> Result<ListResponse, ServiceError> {
         let mut objects = Vec::new();
         let mut more = true;
         while more && objects.len() < filter.limit {
             let page = self.catalog.feed(*after, FEED_PAGE.min(filter.limit - objects.len())).next_page()?;
             for change in &page.items {
-                objects.extend(self.listed(filter, change)?);
+                objects.extend(self.describe_change(filter, change)?);
             }
             *after = page.next;
             more = page.more;
@@ -170,7 +173,11 @@ impl ObjectListService {
 
     /// Converts a change in the catalog to a list entry. Returns `None` if the filter rejects the change, or a
     /// later change supersedes it.
-    fn listed(&self, filter: &ObjectListFilter, change: &Change) -> Result<Option<ListedObject>, ServiceError> {
+    fn describe_change(
+        &self,
+        filter: &ObjectListFilter,
+        change: &Change,
+    ) -> Result<Option<ListedObject>, ServiceError> {
         let record = &change.record;
         let tlp = codec::decode::<Marking>(&record.marking, SHARE_BYTES_MAX).ok().map(|marking| marking.tlp);
         if !filter.accepts(record, &self.catalog) {
@@ -235,7 +242,7 @@ impl ObjectListService {
             own: record.origin == self.catalog.me && !self.catalog.is_imported(&record.object.uuid)?,
             country: origin.map(|hub| hub.country.to_string()).unwrap_or_default(),
             domain: origin.map(|hub| hub.domain.clone()).unwrap_or_default(),
-            imported_from: self.catalog.imported_from(&snapshot, record)?,
+            imported_from: self.catalog.import_origin_label(&snapshot, record)?,
             tlp: tlp.map(|tlp| tlp.to_string()).unwrap_or_default(),
             format: short_name(&record.format).to_owned(),
             media_type: record.format.clone(),
@@ -257,9 +264,9 @@ impl ObjectListService {
     }
 
     /// The objects that may have the filter's tag; `None` for any.
-    fn tagged(&self, filter: &ObjectListFilter) -> Result<Option<BTreeSet<ObjectUuid>>, ServiceError> {
+    fn find_tag_candidates(&self, filter: &ObjectListFilter) -> Result<Option<BTreeSet<ObjectUuid>>, ServiceError> {
         let Some(tag) = &filter.tag else { return Ok(None) };
-        Ok(self.catalog.candidates_each(&[SearchTerm::Tag(tag.clone())])?.pop().flatten())
+        Ok(self.catalog.find_candidates_per_term(&[SearchTerm::Tag(tag.clone())])?.pop().flatten())
     }
 
     /// Looks a tag up in the index, for an object whose summary does not list all of its tags.
@@ -270,22 +277,22 @@ impl ObjectListService {
         Ok(self.catalog.scan(&query).next().transpose()?.is_some())
     }
 
-    fn filter(&self, query: &ListQuery) -> Result<ObjectListFilter, ServiceError> {
+    fn parse_filter(&self, query: &ListQuery) -> Result<ObjectListFilter, ServiceError> {
         let limit = query.limit.unwrap_or(LIMIT);
         if !(1..=LIMIT_MAX).contains(&limit) {
             return Err(ServiceError::usage(format!("invalid limit {limit}: expected 1 to {LIMIT_MAX}")));
         }
         Ok(ObjectListFilter {
             since: query.since.unwrap_or(0),
-            origins: query.from.as_deref().map(|name| self.origins(name)).transpose()?,
+            origins: query.from.as_deref().map(|name| self.resolve_origins(name)).transpose()?,
             tlps: query.tlp.as_deref().map(parse_tlps).transpose().map_err(ServiceError::usage)?,
             tag: query.tag.as_ref().map(|tag| tag.trim().to_lowercase()),
-            media_type: query.format.as_deref().map(|name| self.media_type(name)).transpose()?,
+            media_type: query.format.as_deref().map(|name| self.resolve_media_type(name)).transpose()?,
             limit,
         })
     }
 
-    fn origins(&self, name: &str) -> Result<OriginFilter, ServiceError> {
+    fn resolve_origins(&self, name: &str) -> Result<OriginFilter, ServiceError> {
         let snapshot = self.membership.snapshot();
         let hubs = &snapshot.roster.body().hubs;
         let is_named = |texts: [String; 3]| texts.iter().any(|text| text.eq_ignore_ascii_case(name));
@@ -304,7 +311,7 @@ impl ObjectListService {
         }
     }
 
-    fn media_type(&self, name: &str) -> Result<String, ServiceError> {
+    fn resolve_media_type(&self, name: &str) -> Result<String, ServiceError> {
         let is_named =
             |media_type: &&str| [*media_type, short_name(media_type)].iter().any(|it| it.eq_ignore_ascii_case(name));
         match self.catalog.formats.media_types().find(is_named) {
@@ -319,7 +326,7 @@ impl ObjectListService {
         }
     }
 
-    fn cursor(&self, text: &str) -> Result<Cursor, ServiceError> {
+    fn parse_cursor(&self, text: &str) -> Result<Cursor, ServiceError> {
         self.catalog.decode_cursor(text)?.ok_or_else(|| {
             let error =
                 ServiceError::usage("invalid cursor: it is incomplete, another hub's, or from before a restore");

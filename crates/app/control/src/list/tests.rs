@@ -19,7 +19,7 @@ async fn publish(node: &TestNode, number: u8, version: u64, tags: &[&str]) {
 }
 
 async fn page(node: &TestNode, query: Value) -> Result<ListResponse, ServiceError> {
-    node.control.list.page(serde_json::from_value(query).unwrap()).await
+    node.control.list.load_page(serde_json::from_value(query).unwrap()).await
 }
 
 fn titles(page: &ListResponse) -> Vec<&str> {

@@ -34,11 +34,11 @@ pub enum LogCommand {
     Prove(ProveArguments),
 }
 
-pub fn log(client: &ControlClient, arguments: &LogArguments, output: Output) -> CommandResult {
-    let query = QueryStringBuilder::of("origin", arguments.origin.as_ref())
-        .with("from", arguments.from)
-        .with("limit", arguments.limit);
-    output.finish(&client.get_with("/v1/log", query)?, text::log)
+pub fn show_log(client: &ControlClient, arguments: &LogArguments, output: Output) -> CommandResult {
+    let query = QueryStringBuilder::from_parameter("origin", arguments.origin.as_ref())
+        .with_parameter("from", arguments.from)
+        .with_parameter("limit", arguments.limit);
+    output.print_success(&client.get_with_query("/v1/log", query)?, text::render_log)
 }
 
 #[derive(Debug, Args)]

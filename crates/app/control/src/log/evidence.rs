@@ -19,9 +19,9 @@ pub struct EvidenceArguments {
 
 pub fn run(client: &ControlClient, arguments: &EvidenceArguments, output: Output) -> CommandResult {
     let answer: EvidenceResponse = client.get("/v1/evidence")?;
-    output.print(&answer, text::evidence);
+    output.print(&answer, text::render_evidence);
     if let Some(directory) = &arguments.write {
-        std::fs::create_dir_all(directory).map_err(|source| CommandError::file(directory, source))?;
+        std::fs::create_dir_all(directory).map_err(|source| CommandError::file_error(directory, source))?;
         for item in &answer.evidence {
             let path = directory.join(file_name(item));
             let bytes = BASE64.decode(item.file.as_bytes()).unwrap_or_default();

@@ -12,7 +12,7 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::routing::{get, post};
 use axum::{Json, Router};
-use cresset_api::http::{ApiResult, Params, REQUEST_BYTES_MAX, absolute, blocking, read_json};
+use cresset_api::http::{ApiResult, Params, REQUEST_BYTES_MAX, read_json, require_absolute_path, run_blocking};
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::LocalLog;
 use cresset_hub::log::anchoring::LogConfirmations;
@@ -47,19 +47,26 @@ pub struct LogQueryService {
 
 pub(crate) fn routes(logs: LogQueryService) -> Router {
     Router::new()
-        .route("/v1/log", get(log))
-        .route("/v1/evidence", get(evidence))
-        .route("/v1/tiles", post(tiles))
-        .route("/v1/proof", get(proof))
+        .route("/v1/log", get(handle_entries))
+        .route("/v1/evidence", get(handle_evidence))
+        .route("/v1/tiles", post(handle_export_tiles))
+        .route("/v1/proof", get(handle_proof))
         .with_state(logs)
 }
 
-async fn log(State(control): State<LogQueryService>, Params(query): Params<LogQuery>) -> ApiResult<LogEntriesResponse> {
+async fn handle_entries(
+    State(control): State<LogQueryService>,
+    Params(query): Params<LogQuery>,
+) -> ApiResult<LogEntriesResponse> {
     let LogQuery { origin, from, limit } = query;
-    Ok(Json(control.stretch(&control.log_or_own(origin.as_deref())?, from, limit.unwrap_or(LOG_LEAVES))?))
+    Ok(Json(control.read_entries(
+        &control.resolve_log_or_own(origin.as_deref())?,
+        from,
+        limit.unwrap_or(LOG_LEAVES),
+    )?))
 }
 
-async fn evidence(State(control): State<LogQueryService>) -> ApiResult<EvidenceResponse> {
+async fn handle_evidence(State(control): State<LogQueryService>) -> ApiResult<EvidenceResponse> {
     let directory = control.log.membership.snapshot().directory.clone();
     let mut evidence = Vec::new();
     for (log, _, bytes) in control.store.logs.all_evidence()? {
@@ -77,12 +84,12 @@ async fn evidence(State(control): State<LogQueryService>) -> ApiResult<EvidenceR
 }
 
 /// Writes a log in the layout of C2SP tlog-tiles.
-async fn tiles(State(control): State<LogQueryService>, body: Body) -> ApiResult<TilesResponse> {
+async fn handle_export_tiles(State(control): State<LogQueryService>, body: Body) -> ApiResult<TilesResponse> {
     let request: TilesRequest = read_json(body, REQUEST_BYTES_MAX).await?;
-    let directory = absolute(&request.directory)?;
-    let log = control.log_or_own(request.origin.as_deref())?;
+    let directory = require_absolute_path(&request.directory)?;
+    let log = control.resolve_log_or_own(request.origin.as_deref())?;
     let store = control.store.clone();
-    let export = blocking(move || Ok(store.write_tiles(&log, &directory)?)).await?;
+    let export = run_blocking(move || Ok(store.write_tiles(&log, &directory)?)).await?;
     Ok(Json(TilesResponse {
         directory: request.directory,
         origin: control.store.logs.log(&log)?.origin,
@@ -92,13 +99,16 @@ async fn tiles(State(control): State<LogQueryService>, body: Body) -> ApiResult<
     }))
 }
 
-async fn proof(State(control): State<LogQueryService>, Params(query): Params<ProofQuery>) -> ApiResult<ProofResponse> {
-    Ok(Json(control.proof(query)?))
+async fn handle_proof(
+    State(control): State<LogQueryService>,
+    Params(query): Params<ProofQuery>,
+) -> ApiResult<ProofResponse> {
+    Ok(Json(control.build_inclusion_proof(query)?))
 }
 
 impl LogQueryService {
     /// Reads up to `limit` leaves of a log, starting at `from`. Without `from`, reads the last ones.
-    pub fn stretch(&self, log: &LogId, from: Option<u64>, limit: u64) -> Result<LogEntriesResponse, ServiceError> {
+    pub fn read_entries(&self, log: &LogId, from: Option<u64>, limit: u64) -> Result<LogEntriesResponse, ServiceError> {
         let record = self.store.logs.log(log)?;
         let frontier = self.store.logs.frontier(log)?;
 
@@ -124,7 +134,7 @@ impl LogQueryService {
         Ok(LogEntriesResponse { origin: record.origin, log_id: log.to_string(), size, root, note, leaves })
     }
 
-    pub(super) fn position(&self, log: &LogId, index: LeafIndex) -> LeafPosition {
+    pub(super) fn leaf_position(&self, log: &LogId, index: LeafIndex) -> LeafPosition {
         let head = self.store.logs.head(log).ok().flatten().filter(|head| head.head.size.0 > index.0);
         LeafPosition {
             state: if head.is_some() { LeafState::Signed } else { LeafState::Pending },
@@ -136,10 +146,10 @@ impl LogQueryService {
     }
 
     /// Finds the other Member States that have witnessed a leaf, by recording a checkpoint that covers it in their own logs.
-    pub(super) fn anchoring(&self, log: &LogId, index: LeafIndex) -> Result<Anchoring, ServiceError> {
-        let log = LogConfirmations::of(&self.store, &self.log.membership.snapshot(), log)?;
+    pub(super) fn load_anchoring(&self, log: &LogId, index: LeafIndex) -> Result<Anchoring, ServiceError> {
+        let log = LogConfirmations::load(&self.store, &self.log.membership.snapshot(), log)?;
 
-        let confirmed_by = log.states(index).map(|country| country.to_string()).collect();
+        let confirmed_by = log.confirming_states(index).map(|country| country.to_string()).collect();
         Ok(Anchoring { level: log.client_level(index), confirmed_by, of: log.others })
     }
 
@@ -159,7 +169,7 @@ impl LogQueryService {
         Some(if kind == LeafKind::Private { format!("{record:?}") } else { format!("{record:?}, opening held") })
     }
 
-    pub fn log_or_own(&self, text: Option<&str>) -> Result<LogId, ServiceError> {
+    pub fn resolve_log_or_own(&self, text: Option<&str>) -> Result<LogId, ServiceError> {
         let Some(text) = text else { return Ok(self.log.id) };
         let snapshot = self.log.membership.snapshot();
         if let Some((_, log)) = snapshot.roster.log_by_origin(text) {
@@ -170,8 +180,8 @@ impl LogQueryService {
     }
 
     /// Builds a leaf's inclusion proof against the newest signed checkpoint that covers it.
-    pub fn proof(&self, query: ProofQuery) -> Result<ProofResponse, ServiceError> {
-        let log = self.log_or_own(query.origin.as_deref())?;
+    pub fn build_inclusion_proof(&self, query: ProofQuery) -> Result<ProofResponse, ServiceError> {
+        let log = self.resolve_log_or_own(query.origin.as_deref())?;
         let store = &self.store;
         let index = LeafIndex(query.index);
         let tree = store.logs.tree(&log)?;
@@ -187,8 +197,8 @@ impl LogQueryService {
     }
 
     /// Returns the record behind a leaf of this hub's log (its opening), and the leaf's inclusion proof.
-    pub(super) fn proven(&self, index: LeafIndex) -> Result<(Opening, String), ServiceError> {
-        let proof = self.proof(ProofQuery { index: index.0, origin: None })?.proof;
+    pub(super) fn load_opening_with_proof(&self, index: LeafIndex) -> Result<(Opening, String), ServiceError> {
+        let proof = self.build_inclusion_proof(ProofQuery { index: index.0, origin: None })?.proof;
         let opening = self.store.logs.entry(&self.log.id, index)?.opening;
         Ok((opening.ok_or_else(|| ServiceError::internal("the leaf's commitment opening is missing"))?, proof))
     }

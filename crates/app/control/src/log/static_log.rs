@@ -31,14 +31,17 @@ pub struct ProveArguments {
     pub(crate) out: Option<PathBuf>,
 }
 
-pub fn export(client: &ControlClient, arguments: &ExportTilesArguments, output: Output) -> CommandResult {
-    let directory = files::absolute(&arguments.directory)?;
+pub fn export_tiles(client: &ControlClient, arguments: &ExportTilesArguments, output: Output) -> CommandResult {
+    let directory = files::to_absolute_path(&arguments.directory)?;
     let request = TilesRequest { directory: directory.to_string_lossy().into_owned(), origin: arguments.log.clone() };
-    output.finish(&client.post("/v1/tiles", &request).map_err(ClientError::with_write_hint)?, text::tiles)
+    output.print_success(
+        &client.post("/v1/tiles", &request).map_err(ClientError::with_write_hint)?,
+        text::render_tile_export,
+    )
 }
 
-pub fn prove(client: &ControlClient, arguments: &ProveArguments) -> CommandResult {
-    let proof = proof(client, arguments.log.as_deref(), arguments.index)?;
+pub fn write_proof(client: &ControlClient, arguments: &ProveArguments) -> CommandResult {
+    let proof = fetch_proof(client, arguments.log.as_deref(), arguments.index)?;
     match &arguments.out {
         Some(file) => files::write(file, proof.as_bytes())?,
         // Ignore a closed pipe.
@@ -47,8 +50,8 @@ pub fn prove(client: &ControlClient, arguments: &ProveArguments) -> CommandResul
     Ok(ExitCode::Ok)
 }
 
-pub(crate) fn proof(client: &ControlClient, log: Option<&str>, index: u64) -> Result<String, CommandError> {
-    let query = QueryStringBuilder::of("index", Some(index)).with("origin", log);
-    let answer: ProofResponse = client.get_with("/v1/proof", query)?;
+pub(crate) fn fetch_proof(client: &ControlClient, log: Option<&str>, index: u64) -> Result<String, CommandError> {
+    let query = QueryStringBuilder::from_parameter("index", Some(index)).with_parameter("origin", log);
+    let answer: ProofResponse = client.get_with_query("/v1/proof", query)?;
     Ok(answer.proof)
 }

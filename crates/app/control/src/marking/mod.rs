@@ -9,7 +9,7 @@ use cresset_api::{CommandResult, Output, files};
 use cresset_hub::publish::intake::DOCUMENT_BYTES_MAX;
 use cresset_interop::labels::read_labels;
 
-use self::text::{MarkingResponse, text};
+use self::text::{MarkingResponse, render_markings};
 
 #[derive(Debug, Args)]
 pub struct MarkingArguments {
@@ -21,5 +21,5 @@ pub fn run(arguments: &MarkingArguments, output: Output) -> CommandResult {
     let bytes = files::read(&arguments.file, DOCUMENT_BYTES_MAX)?;
     let bytes = cresset_api::files::decode(&arguments.file, bytes)?;
     let documents = read_labels(&bytes)?;
-    output.finish(&MarkingResponse::new(&documents), text)
+    output.print_success(&MarkingResponse::new(&documents), render_markings)
 }

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use cresset_api::Table;
-use cresset_api::output::abridged;
-use cresset_hub::text::{clean, time};
+use cresset_api::output::join_abridged;
+use cresset_hub::text::{escape_untrusted, format_utc_time};
 use cresset_interop::labels::{MarkedDocument, MarkedElement};
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::{HeldReason, IdentifierRole, Marking};
@@ -72,7 +72,7 @@ impl MarkingView {
         Self {
             tlp: marking.tlp.label(),
             pap: marking.pap.label(),
-            words: words(marking),
+            words: describe_marking(marking),
             is_default: marking.tlp_is_default,
             held: marking.held.map(reason_code),
             sharing_groups: marking.groups.as_ref().map(|groups| groups.iter().map(uuid).collect()),
@@ -81,15 +81,15 @@ impl MarkingView {
 }
 
 /// Renders the markings, grouping elements with equal markings.
-pub fn text(answer: &MarkingResponse) -> String {
-    answer.documents.iter().map(document).collect::<Vec<_>>().join("\n")
+pub fn render_markings(answer: &MarkingResponse) -> String {
+    answer.documents.iter().map(render_document).collect::<Vec<_>>().join("\n")
 }
 
 /// Renders a document's own marking, its elements grouped by marking, and its first warnings.
-fn document(document: &DocumentView) -> String {
+fn render_document(document: &DocumentView) -> String {
     let unmarked = "no marking of its own, each member is marked separately";
     let own = document.marking.as_ref().map_or(unmarked, |own| own.words.as_str());
-    let mut out = format!("{} {}: {}\n", document.format, clean(&document.name), clean(own));
+    let mut out = format!("{} {}: {}\n", document.format, escape_untrusted(&document.name), escape_untrusted(own));
 
     let mut names_by_marking: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for element in &document.elements {
@@ -100,16 +100,16 @@ fn document(document: &DocumentView) -> String {
     for (description, names) in &names_by_marking {
         let is_own = document.marking.as_ref().is_some_and(|own| own.words == *description);
         let description = if is_own { "the same" } else { *description };
-        table.row([&names.len().to_string(), &format!("{description}: {}", abridged(names, NAMES_MAX))]);
+        table.add_row([&names.len().to_string(), &format!("{description}: {}", join_abridged(names, NAMES_MAX))]);
     }
     out.push_str(&table.render());
 
     let mut warnings = Table::new(2);
     for warning in document.warnings.iter().take(LINES_MAX) {
-        warnings.row(["!", warning]);
+        warnings.add_row(["!", warning]);
     }
     if document.warnings.len() > LINES_MAX {
-        warnings.row(["!", &format!("{} more, see --json", document.warnings.len() - LINES_MAX)]);
+        warnings.add_row(["!", &format!("{} more, see --json", document.warnings.len() - LINES_MAX)]);
     }
     out + &warnings.render()
 }
@@ -120,9 +120,9 @@ const LINES_MAX: usize = 20;
 const NAMES_MAX: usize = 4;
 
 /// Describes a marking in one line, omitting default values.
-fn words(marking: &Marking) -> String {
+fn describe_marking(marking: &Marking) -> String {
     let tlp = match marking.held {
-        Some(reason) => format!("{}, held for review: {}", marking.tlp, reason_words(reason)),
+        Some(reason) => format!("{}, held for review: {}", marking.tlp, describe_held_reason(reason)),
         None if marking.tlp_is_default => format!("{} by default, nobody stated a label", marking.tlp),
         None => marking.tlp.to_string(),
     };
@@ -151,10 +151,10 @@ fn words(marking: &Marking) -> String {
         parts.push("exercise".to_owned());
     }
     if let Some(embargo_end) = marking.not_before {
-        parts.push(format!("not before {}", time(embargo_end.0)));
+        parts.push(format!("not before {}", format_utc_time(embargo_end.0)));
     }
     if let Some(deadline) = marking.destroy_by {
-        parts.push(format!("destroy by {}", time(deadline.0)));
+        parts.push(format!("destroy by {}", format_utc_time(deadline.0)));
     }
     parts.extend(marking.licences.iter().map(|licence| format!("terms: {licence}")));
 
@@ -170,7 +170,7 @@ fn reason_code(reason: HeldReason) -> &'static str {
     }
 }
 
-fn reason_words(reason: HeldReason) -> &'static str {
+fn describe_held_reason(reason: HeldReason) -> &'static str {
     match reason {
         HeldReason::UnknownLabel => "an unknown label",
         HeldReason::LookAlikeLabel => "text that resembles a label",
@@ -186,7 +186,7 @@ mod tests {
     use super::*;
 
     fn shown(document: serde_json::Value) -> String {
-        text(&MarkingResponse::new(&read_labels(document.to_string().as_bytes()).unwrap()))
+        render_markings(&MarkingResponse::new(&read_labels(document.to_string().as_bytes()).unwrap()))
     }
 
     #[test]

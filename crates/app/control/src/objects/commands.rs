@@ -6,7 +6,7 @@ use clap::Args;
 use cresset_api::client::{ControlClient, QueryStringBuilder, percent_encode};
 use cresset_api::{CommandError, CommandResult, ExitCode, Output, files};
 use cresset_hub::log::anchoring::AnchoringLevel;
-use cresset_hub::text::clean;
+use cresset_hub::text::escape_untrusted;
 
 use super::text;
 use super::types::{Conversion, ObjectResponse};
@@ -32,14 +32,15 @@ pub struct ShowArguments {
 
 /// Prints an object, and writes its proof, content or conversion if asked. The exit code reports a failed inclusion
 /// check.
-pub fn show(client: &ControlClient, arguments: &ShowArguments, output: Output) -> CommandResult {
+pub fn show_object(client: &ControlClient, arguments: &ShowArguments, output: Output) -> CommandResult {
     let path = format!("/v1/objects/{}", percent_encode(&arguments.uuid));
-    let answer: ObjectResponse = client.get_with(&path, QueryStringBuilder::of("wait_s", arguments.wait))?;
+    let answer: ObjectResponse =
+        client.get_with_query(&path, QueryStringBuilder::from_parameter("wait_s", arguments.wait))?;
 
     if let Some(file) = &arguments.proof {
         let leaf = &answer.summary.leaf;
         let index = leaf.index.ok_or(CommandError::Unsigned)?;
-        files::write(file, static_log::proof(client, Some(&leaf.origin), index)?.as_bytes())?;
+        files::write(file, static_log::fetch_proof(client, Some(&leaf.origin), index)?.as_bytes())?;
     }
 
     // A leaf that is not signed yet has no inclusion proof, which is no sign of damage.
@@ -53,25 +54,26 @@ pub fn show(client: &ControlClient, arguments: &ShowArguments, output: Output) -
     }
 
     if let Some(path) = &arguments.out {
-        let content = match answer.file() {
+        let content = match answer.extract_wrapped_file() {
             Some(file) => file,
             None => serde_json::to_vec_pretty(&answer.native).map_err(CommandError::Json)?,
         };
         if content.is_empty() {
             let hint = "its publisher has not released the content to this hub";
-            return Err(CommandError::input(path, "nothing to write: the content is withheld", hint));
+            return Err(CommandError::input_error(path, "nothing to write: the content is withheld", hint));
         }
         files::write_private(path, &content)?;
     }
 
-    output.print(&answer, text::object);
+    output.print(&answer, text::render_object);
     Ok(exit_code)
 }
 
 /// Writes a converted object to `file` or to standard output, and reports what the conversion lost.
 fn write_conversion(conversion: &Conversion, file: Option<&Path>, output: Output) -> Result<(), CommandError> {
     let document = serde_json::to_string_pretty(&conversion.native).map_err(CommandError::Json)?;
-    let losses: String = conversion.losses.iter().map(|loss| format!("not converted: {}\n", clean(loss))).collect();
+    let losses: String =
+        conversion.losses.iter().map(|loss| format!("not converted: {}\n", escape_untrusted(loss))).collect();
 
     if let Some(file) = file {
         files::write_private(file, document.as_bytes())?;

@@ -22,30 +22,33 @@ use super::types::Conversion;
 type RouteState = State<Arc<Catalog>>;
 
 pub(crate) fn routes(catalog: Arc<Catalog>) -> Router {
-    Router::new().route("/v1/objects/{uuid}/as/{format}", get(object)).with_state(catalog)
+    Router::new().route("/v1/objects/{uuid}/as/{format}", get(handle_convert)).with_state(catalog)
 }
 
-async fn object(State(catalog): RouteState, Path((uuid, format)): Path<(String, String)>) -> ApiResult<Conversion> {
-    Ok(Json(cresset_tasks::block_in_place(|| convert(&catalog, &uuid, &format))?))
+async fn handle_convert(
+    State(catalog): RouteState,
+    Path((uuid, format)): Path<(String, String)>,
+) -> ApiResult<Conversion> {
+    Ok(Json(cresset_tasks::block_in_place(|| convert_stored_object(&catalog, &uuid, &format))?))
 }
 
-fn convert(catalog: &Catalog, uuid: &str, format: &str) -> Result<Conversion, ServiceError> {
+fn convert_stored_object(catalog: &Catalog, uuid: &str, format: &str) -> Result<Conversion, ServiceError> {
     let uuid = ObjectUuid::parse_hyphenated(uuid).map_err(|_| ServiceError::usage("invalid UUID"))?;
     let record = catalog.current(&uuid)?.live().ok_or_else(|| ServiceError::not_found("the object"))?;
     let view = stored_view::open(catalog, &record.object)?.ok_or_else(|| ServiceError::not_found("the object"))?;
-    converted(&catalog.formats, view, record.stored, format)
+    convert_view(&catalog.formats, view, record.stored, format)
 }
 
 /// Converts a view to `stix` or `misp`. `stored` is the time at which this hub stored the object.
-pub fn converted(
+pub fn convert_view(
     formats: &Formats,
     view: VerifiedView,
     stored: UnixSeconds,
     format: &str,
 ) -> Result<Conversion, ServiceError> {
     let converted = match format {
-        "stix" => bundle(formats, &view),
-        "misp" => event(formats, view, stored),
+        "stix" => to_stix_bundle(formats, &view),
+        "misp" => to_misp_event(formats, view, stored),
         _ => return Err(ServiceError::usage("objects convert to `stix` and `misp` only")),
     };
     let converted = converted.map_err(ServiceError::internal)?;
@@ -56,7 +59,7 @@ pub fn converted(
 /// The converted document and what it could not express; `None` if there is nothing to convert.
 type ConversionResult = Result<Option<(Value, Vec<Loss>)>, RebuildError>;
 
-fn bundle(formats: &Formats, view: &VerifiedView) -> ConversionResult {
+fn to_stix_bundle(formats: &Formats, view: &VerifiedView) -> ConversionResult {
     let StixObjects { objects, losses } = to_stix(formats, view)?;
     let versions: BTreeSet<&str> = objects.iter().map(|object| object.spec_version).collect();
     let values = objects.iter().map(|object| serde_json::from_str::<Value>(&object.json));
@@ -71,7 +74,7 @@ fn bundle(formats: &Formats, view: &VerifiedView) -> ConversionResult {
     Ok((!objects.is_empty()).then_some((bundle, losses)))
 }
 
-fn event(formats: &Formats, view: VerifiedView, published: UnixSeconds) -> ConversionResult {
+fn to_misp_event(formats: &Formats, view: VerifiedView, published: UnixSeconds) -> ConversionResult {
     let converted = match view.share().media_type == MISP_MEDIA_TYPE {
         true => Some(MispEvent { losses: formats.get(MISP_MEDIA_TYPE)?.losses(&view), view }),
         false => to_misp(formats, &view)?,

@@ -40,20 +40,20 @@ pub struct ObjectQueryService {
 }
 
 pub(crate) fn routes(objects: ObjectQueryService) -> Router {
-    Router::new().route("/v1/objects/{uuid}", get(object)).with_state(objects)
+    Router::new().route("/v1/objects/{uuid}", get(handle_show)).with_state(objects)
 }
 
-async fn object(
+async fn handle_show(
     State(control): State<ObjectQueryService>,
     Path(uuid): Path<String>,
     Params(query): Params<ObjectQuery>,
 ) -> ApiResult<ObjectResponse> {
-    Ok(Json(control.object(&uuid, query).await?))
+    Ok(Json(control.load_object(&uuid, query).await?))
 }
 
 impl ObjectQueryService {
     /// Returns the newest stored version of an object with its proof, optionally waiting for it to arrive.
-    pub async fn object(&self, uuid: &str, query: ObjectQuery) -> Result<ObjectResponse, ServiceError> {
+    pub async fn load_object(&self, uuid: &str, query: ObjectQuery) -> Result<ObjectResponse, ServiceError> {
         let uuid = ObjectUuid::parse_hyphenated(uuid).map_err(|_| ServiceError::usage("invalid UUID"))?;
         let version = ObjectVersion(query.version.unwrap_or(0));
         let max_wait = Duration::from_secs(query.wait_s.unwrap_or(0).min(WAIT_S_MAX));
@@ -62,7 +62,7 @@ impl ObjectQueryService {
         let mut changes = self.catalog.subscribe();
         let arrival = tokio::time::timeout(max_wait, async {
             loop {
-                match self.newest(&uuid, version) {
+                match self.find_newest_record(&uuid, version) {
                     Err(error) if error.kind == ErrorKind::NotFound && changes.changed().await.is_ok() => {}
                     outcome => return outcome,
                 }
@@ -70,39 +70,43 @@ impl ObjectQueryService {
         });
         let record = match arrival.await {
             Ok(outcome) => outcome?,
-            Err(_timeout) => self.newest(&uuid, version)?,
+            Err(_timeout) => self.find_newest_record(&uuid, version)?,
         };
 
         let view =
             stored_view::open(&self.catalog, &record.object)?.ok_or_else(|| ServiceError::not_found("the object"))?;
         let document = self.catalog.formats.rebuild(&view).map_err(ServiceError::internal)?;
         let native = serde_json::from_slice(&document).map_err(ServiceError::internal)?;
-        let units = view.units().iter().enumerate().map(|(position, unit)| label(position, &unit)).collect();
+        let units = view.units().iter().enumerate().map(|(position, unit)| label_unit(position, &unit)).collect();
 
-        let inputs = self.catalog.inputs(record.origin, &record.object)?.into_iter();
+        let inputs = self.catalog.load_inputs(record.origin, &record.object)?.into_iter();
         let inputs = inputs.map(|(uuid, version)| ObjectInput { uuid: uuid.hyphenated(), version: version.0 });
         let snapshot = self.log.membership.snapshot();
 
         Ok(ObjectResponse {
-            summary: self.summary(&record),
+            summary: self.summarise_record(&record),
             units,
             native,
-            anchoring: self.logs.anchoring(&record.object.log, record.object.index)?,
+            anchoring: self.logs.load_anchoring(&record.object.log, record.object.index)?,
             included: self.logs.is_included(&record.object.log, record.object.index)?,
-            queued: if record.origin == self.log.me { self.publisher.still_queued(&uuid)? } else { Vec::new() },
+            queued: if record.origin == self.log.me {
+                self.publisher.find_unacknowledged_recipients(&uuid)?
+            } else {
+                Vec::new()
+            },
             derived_from: inputs.collect(),
-            transferred: self.catalog.transferred(&snapshot.roster, &record.origin, view.share())?,
+            transferred: self.catalog.find_transfer_origin(&snapshot.roster, &record.origin, view.share())?,
         })
     }
 
-    fn newest(&self, uuid: &ObjectUuid, version: ObjectVersion) -> Result<ObjectRecord, ServiceError> {
+    fn find_newest_record(&self, uuid: &ObjectUuid, version: ObjectVersion) -> Result<ObjectRecord, ServiceError> {
         self.catalog.current(uuid)?.live().filter(|record| record.object.version >= version).ok_or_else(|| {
             ServiceError::not_found("the object")
                 .hint("`cresset list` shows the stored objects; `cresset search VALUE` finds objects by indicator")
         })
     }
 
-    pub(super) fn summary(&self, record: &ObjectRecord) -> ObjectSummary {
+    pub(super) fn summarise_record(&self, record: &ObjectRecord) -> ObjectSummary {
         let snapshot = self.log.membership.snapshot();
         let owner = snapshot.roster.hub(&record.origin);
         let marking: Option<Marking> = codec::decode(&record.marking, cresset_protocol::limits::SHARE_BYTES_MAX).ok();
@@ -115,12 +119,12 @@ impl ObjectQueryService {
             tlp: marking.map(|marking| marking.tlp.to_string()).unwrap_or_default(),
             media_type: record.format.clone(),
             stored_at: record.stored.0,
-            leaf: self.logs.position(&record.object.log, record.object.index),
+            leaf: self.logs.leaf_position(&record.object.log, record.object.index),
         }
     }
 }
 
-pub(super) fn label(position: usize, unit: &Unit) -> UnitLabel {
+pub(super) fn label_unit(position: usize, unit: &Unit) -> UnitLabel {
     let kind = cresset_policy::render::kind_name(unit.kind);
     UnitLabel { position, label: format!("{kind} {}", unit.type_name).into(), tlp: unit.marking.tlp.to_string().into() }
 }

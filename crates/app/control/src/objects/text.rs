@@ -1,23 +1,23 @@
 //! An object as text.
 
 use cresset_api::Table;
-use cresset_api::output::publish::leaf;
+use cresset_api::output::publish::format_leaf_position;
 use cresset_hub::publish::queued;
-use cresset_hub::text::{clean, time};
+use cresset_hub::text::{escape_untrusted, format_utc_time};
 
 use super::types::ObjectResponse;
-use crate::log::text::anchoring;
+use crate::log::text::describe_anchoring;
 
 const INPUTS_SHOWN_MAX: usize = 64;
 
 /// Renders an object: its metadata, units and original document.
-pub fn object(answer: &ObjectResponse) -> String {
-    let file = answer.file();
+pub fn render_object(answer: &ObjectResponse) -> String {
+    let file = answer.extract_wrapped_file();
     let facts = render_metadata(answer, file.as_deref());
 
-    let mut units = Table::headed(0, &["unit", "tlp", "what"]);
+    let mut units = Table::with_heading(0, &["unit", "tlp", "what"]);
     for unit in &answer.units {
-        units.row([&format!("#{}", unit.position), &unit.tlp, &unit.label]);
+        units.add_row([&format!("#{}", unit.position), &unit.tlp, &unit.label]);
     }
 
     let content = match file.map(String::from_utf8) {
@@ -27,7 +27,7 @@ pub fn object(answer: &ObjectResponse) -> String {
         Some(_) => "A binary file; `--out FILE` saves it.".to_owned(),
     };
     // JSON already escapes control characters; `clean` also exposes bidirectional overrides.
-    let lines: Vec<String> = content.lines().map(clean).collect();
+    let lines: Vec<String> = content.lines().map(escape_untrusted).collect();
     format!("{facts}\n{}\n{}\n", units.render(), lines.join("\n"))
 }
 
@@ -35,36 +35,39 @@ pub fn object(answer: &ObjectResponse) -> String {
 fn render_metadata(answer: &ObjectResponse, file: Option<&[u8]>) -> String {
     let summary = &answer.summary;
     let mut facts = Table::new(0);
-    facts.row(["object", &format!("{} version {}", summary.uuid, summary.version)]);
+    facts.add_row(["object", &format!("{} version {}", summary.uuid, summary.version)]);
     match &answer.transferred {
-        Some(origin) => facts.row(["from", &origin.to_string()]),
-        None => facts.row(["from", &format!("{} ({})", summary.country, summary.origin)]),
+        Some(origin) => facts.add_row(["from", &origin.to_string()]),
+        None => facts.add_row(["from", &format!("{} ({})", summary.country, summary.origin)]),
     }
-    facts.row(["format", &summary.media_type]);
+    facts.add_row(["format", &summary.media_type]);
     if file.is_some()
         && let Some(title) = answer.native.get("title").and_then(serde_json::Value::as_str)
     {
-        facts.row(["title", title]);
+        facts.add_row(["title", title]);
     }
-    facts.row(["strictest", &summary.tlp]);
-    facts.row(["stored", &time(summary.stored_at)]);
-    for text in queued::describe(&answer.queued) {
-        facts.row(["delivery", &format!("NOT DELIVERED: {text}")]);
+    facts.add_row(["strictest", &summary.tlp]);
+    facts.add_row(["stored", &format_utc_time(summary.stored_at)]);
+    for text in queued::describe_recipients(&answer.queued) {
+        facts.add_row(["delivery", &format!("NOT DELIVERED: {text}")]);
     }
 
-    facts.row(["leaf", &format!("{}, {}", leaf(&summary.leaf), anchoring(&answer.anchoring))]);
+    facts.add_row([
+        "leaf",
+        &format!("{}, {}", format_leaf_position(&summary.leaf), describe_anchoring(&answer.anchoring)),
+    ]);
     if !answer.anchoring.confirmed_by.is_empty() {
-        facts.row(["", "this confirms the log entry, not that they have the object"]);
+        facts.add_row(["", "this confirms the log entry, not that they have the object"]);
     }
     let included = if answer.included { "verified just now" } else { "NOT VERIFIED" };
-    facts.row(["inclusion", included]);
+    facts.add_row(["inclusion", included]);
 
     for (position, input) in answer.derived_from.iter().take(INPUTS_SHOWN_MAX).enumerate() {
         let label = if position == 0 { "derived from" } else { "" };
-        facts.row([label, &format!("{} version {}", input.uuid, input.version)]);
+        facts.add_row([label, &format!("{} version {}", input.uuid, input.version)]);
     }
     if answer.derived_from.len() > INPUTS_SHOWN_MAX {
-        facts.row(["", &format!("and {} more; --json lists all", answer.derived_from.len() - INPUTS_SHOWN_MAX)]);
+        facts.add_row(["", &format!("and {} more; --json lists all", answer.derived_from.len() - INPUTS_SHOWN_MAX)]);
     }
 
     facts.render()

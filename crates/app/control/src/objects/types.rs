@@ -86,7 +86,7 @@ pub struct ObjectInput {
 
 impl ObjectResponse {
     /// The rule file or signed file that the document wraps; empty if it is withheld.
-    pub fn file(&self) -> Option<Vec<u8>> {
+    pub fn extract_wrapped_file(&self) -> Option<Vec<u8>> {
         Formats::default().get(&self.summary.media_type).ok()?.file_in(&self.native)
     }
 }

@@ -4,7 +4,7 @@ use clap::{Args, Subcommand};
 use cresset_api::client::ControlClient;
 use cresset_api::orders::{EmergencyStopRequest, EmergencyStopResponse, OperatorActionList, OperatorAttribution};
 use cresset_api::{CommandResult, Output, Table};
-use cresset_hub::text::{clean, time};
+use cresset_hub::text::{escape_untrusted, format_utc_time};
 
 #[derive(Debug, Subcommand)]
 pub enum PeerCommand {
@@ -38,7 +38,7 @@ pub struct ReleaseSwitchArguments {
     pub(crate) reason: String,
 }
 
-pub fn peer(client: &ControlClient, command: &PeerCommand, output: Output) -> CommandResult {
+pub fn run_peer_command(client: &ControlClient, command: &PeerCommand, output: Output) -> CommandResult {
     let request = match command {
         PeerCommand::Block(arguments) => {
             EmergencyStopRequest::Block { hub: arguments.hub.clone(), reason: arguments.reason.clone() }
@@ -47,32 +47,32 @@ pub fn peer(client: &ControlClient, command: &PeerCommand, output: Output) -> Co
             EmergencyStopRequest::Unblock { hub: arguments.hub.clone(), reason: arguments.reason.clone() }
         }
     };
-    output.finish(&client.post("/v1/brake", &request)?, text)
+    output.print_success(&client.post("/v1/brake", &request)?, render_emergency_stop)
 }
 
-pub fn release(client: &ControlClient, command: &ReleaseCommand, output: Output) -> CommandResult {
+pub fn run_release_command(client: &ControlClient, command: &ReleaseCommand, output: Output) -> CommandResult {
     let request = match command {
         ReleaseCommand::Stop(arguments) => EmergencyStopRequest::Stop { reason: arguments.reason.clone() },
         ReleaseCommand::Start(arguments) => EmergencyStopRequest::Start { reason: arguments.reason.clone() },
     };
-    output.finish(&client.post("/v1/brake", &request)?, text)
+    output.print_success(&client.post("/v1/brake", &request)?, render_emergency_stop)
 }
 
-pub fn orders(client: &ControlClient, output: Output) -> CommandResult {
+pub fn list_operator_actions(client: &ControlClient, output: Output) -> CommandResult {
     let answer: OperatorActionList = client.get("/v1/orders")?;
-    output.finish(&answer, |answer| {
-        let mut table = Table::headed(0, &["when", "user", "order", "why"]);
+    output.print_success(&answer, |answer| {
+        let mut table = Table::with_heading(0, &["when", "user", "order", "why"]);
         for record in &answer.orders {
             let OperatorAttribution { uid, reason, at } = &record.by;
-            table.row([&time(*at), &uid.to_string(), &record.order, reason]);
+            table.add_row([&format_utc_time(*at), &uid.to_string(), &record.order, reason]);
         }
         table.render()
     })
 }
 
-fn text(answer: &EmergencyStopResponse) -> String {
+fn render_emergency_stop(answer: &EmergencyStopResponse) -> String {
     let by = |action: &OperatorAttribution| {
-        format!("user {} since {}: {}", action.uid, time(action.at), clean(&action.reason))
+        format!("user {} since {}: {}", action.uid, format_utc_time(action.at), escape_untrusted(&action.reason))
     };
     let blocked =
         answer.blocked.iter().map(|hub| format!("{} {} is blocked by {}\n", hub.country, hub.domain, by(&hub.by)));
@@ -84,6 +84,6 @@ fn text(answer: &EmergencyStopResponse) -> String {
         }
         None => text.push_str("Releases continue.\n"),
     }
-    text.extend(answer.missed.iter().map(|missed| format!("{}.\n", clean(&missed.to_string()))));
+    text.extend(answer.missed.iter().map(|missed| format!("{}.\n", escape_untrusted(&missed.to_string()))));
     text
 }

@@ -13,13 +13,20 @@ use cresset_api::orders::{EmergencyStopResponse, OperatorActionList, OperatorAct
 type RouteState = State<OperatorActionLog>;
 
 pub(crate) fn routes(service: OperatorActionLog) -> Router {
-    Router::new().route("/v1/brake", post(brake)).route("/v1/orders", get(orders)).with_state(service)
+    Router::new()
+        .route("/v1/brake", post(handle_emergency_stop))
+        .route("/v1/orders", get(handle_list_actions))
+        .with_state(service)
 }
 
-async fn brake(State(control): RouteState, caller: Caller, body: Body) -> ApiResult<EmergencyStopResponse> {
-    Ok(Json(control.brake(caller, read_json(body, REQUEST_BYTES_MAX).await?)?))
+async fn handle_emergency_stop(
+    State(control): RouteState,
+    caller: Caller,
+    body: Body,
+) -> ApiResult<EmergencyStopResponse> {
+    Ok(Json(control.apply_emergency_request(caller, read_json(body, REQUEST_BYTES_MAX).await?)?))
 }
 
-async fn orders(State(control): RouteState) -> ApiResult<OperatorActionList> {
-    Ok(Json(control.orders()?))
+async fn handle_list_actions(State(control): RouteState) -> ApiResult<OperatorActionList> {
+    Ok(Json(control.list_actions()?))
 }

@@ -45,11 +45,14 @@ pub fn run(client: &ControlClient, command: &PlanCommand, output: Output) -> Com
     };
     // The body is the plan followed by the documents, and `plan_bytes` says where the plan ends.
     let mut body = files::read(plan, PLAN_FILE_BYTES_MAX)?;
-    let query = QueryStringBuilder::of("plan_bytes", (!documents.is_empty()).then_some(body.len()));
+    let query = QueryStringBuilder::from_parameter("plan_bytes", (!documents.is_empty()).then_some(body.len()));
     if !documents.is_empty() {
         let mut documents = ValidatedFiles::check(documents, options)?;
-        let all = documents.one_batch()?;
-        body = documents.body(body, all)?;
+        let all = documents.require_single_batch()?;
+        body = documents.append_batch(body, all)?;
     }
-    output.finish(&client.upload(route, query.with("reason", reason), body)?, plans::plan)
+    output.print_success(
+        &client.upload(route, query.with_parameter("reason", reason), body)?,
+        plans::format_plan_response,
+    )
 }

@@ -13,31 +13,34 @@ use cresset_hub::publish::intake::DOCUMENT_BYTES_MAX;
 use cresset_policy::plan::file::PLAN_FILE_BYTES_MAX;
 
 pub(crate) fn routes(plans: PlanApprovalService, uploads: UploadLimiter) -> Router {
-    Router::new().route("/v1/plans", post(look)).route("/v1/plans/approve", post(approve)).with_state((plans, uploads))
+    Router::new()
+        .route("/v1/plans", post(handle_show))
+        .route("/v1/plans/approve", post(handle_approve))
+        .with_state((plans, uploads))
 }
 
-async fn look(
+async fn handle_show(
     State((plans, uploads)): State<(PlanApprovalService, UploadLimiter)>,
     Params(query): Params<PlanQuery>,
     body: Body,
 ) -> ApiResult<PlanResponse> {
-    let _permit = uploads.permit()?;
-    let body = read(body, bytes_max(&query)).await?;
-    Ok(Json(cresset_tasks::block_in_place(|| plans.plan(&query, &body))?))
+    let _permit = uploads.try_acquire()?;
+    let body = read(body, max_body_bytes(&query)).await?;
+    Ok(Json(cresset_tasks::block_in_place(|| plans.inspect_plan(&query, &body))?))
 }
 
-async fn approve(
+async fn handle_approve(
     State((plans, uploads)): State<(PlanApprovalService, UploadLimiter)>,
     caller: Caller,
     Params(query): Params<PlanQuery>,
     body: Body,
 ) -> ApiResult<PlanResponse> {
-    let _permit = uploads.permit()?;
-    let body = read(body, bytes_max(&query)).await?;
+    let _permit = uploads.try_acquire()?;
+    let body = read(body, max_body_bytes(&query)).await?;
     Ok(Json(cresset_tasks::block_in_place(|| plans.approve_plan(caller, query, &body))?))
 }
 
-fn bytes_max(query: &PlanQuery) -> usize {
+fn max_body_bytes(query: &PlanQuery) -> usize {
     let document = if query.plan_bytes.is_some() { DOCUMENT_BYTES_MAX } else { 0 };
     document.saturating_add(PLAN_FILE_BYTES_MAX)
 }

@@ -11,8 +11,8 @@ use axum::extract::State;
 use axum::routing::{get, post};
 use axum::{Json, Router};
 use cresset_api::caller::Caller;
-use cresset_api::http::{ApiResult, REQUEST_BYTES_MAX, blocking, read_json};
-use cresset_api::orders::{OperatorActionLog, OperatorActionRecord, OperatorAttribution, reason_of};
+use cresset_api::http::{ApiResult, REQUEST_BYTES_MAX, read_json, run_blocking};
+use cresset_api::orders::{OperatorActionLog, OperatorActionRecord, OperatorAttribution, validate_operator_reason};
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::LocalLog;
 use cresset_hub::log::two_person::OperatorApproval;
@@ -40,25 +40,25 @@ pub struct PolicyAdminService {
     pub(super) store: Arc<Store>,
     pub(super) log: Arc<LocalLog>,
     pub(super) policy: Arc<PolicyService>,
-    pub(super) orders: OperatorActionLog,
+    pub(super) action_log: OperatorActionLog,
     pub(super) history: Arc<Mutex<Option<PolicyChangeCache>>>,
 }
 
 pub(crate) fn routes(policies: PolicyAdminService) -> Router {
     Router::new()
-        .route("/v1/policy", get(in_force).post(adopt))
-        .route("/v1/policy/history", get(history))
-        .route("/v1/policy/rollback", post(roll_back))
+        .route("/v1/policy", get(handle_active_policy).post(handle_adopt))
+        .route("/v1/policy/history", get(handle_history))
+        .route("/v1/policy/rollback", post(handle_rollback))
         .with_state(policies)
 }
 
-async fn in_force(State(control): State<PolicyAdminService>) -> ApiResult<PolicyResponse> {
-    Ok(Json(control.policy()?))
+async fn handle_active_policy(State(control): State<PolicyAdminService>) -> ApiResult<PolicyResponse> {
+    Ok(Json(control.active_policy()?))
 }
 
-async fn history(State(control): State<PolicyAdminService>) -> ApiResult<PolicyHistoryResponse> {
-    let orders = control.orders.orders()?.orders;
-    let mut changes = blocking(move || control.changes()).await?;
+async fn handle_history(State(control): State<PolicyAdminService>) -> ApiResult<PolicyHistoryResponse> {
+    let orders = control.action_log.list_actions()?.orders;
+    let mut changes = run_blocking(move || control.list_changes()).await?;
     for change in &mut changes {
         let order = orders.iter().find(|record| record.by.at == change.at && record.order.starts_with(ORDER));
         change.by = order.map(|record| record.by.clone());
@@ -66,13 +66,21 @@ async fn history(State(control): State<PolicyAdminService>) -> ApiResult<PolicyH
     Ok(Json(PolicyHistoryResponse { changes }))
 }
 
-async fn adopt(State(control): State<PolicyAdminService>, caller: Caller, body: Body) -> ApiResult<PolicyResponse> {
+async fn handle_adopt(
+    State(control): State<PolicyAdminService>,
+    caller: Caller,
+    body: Body,
+) -> ApiResult<PolicyResponse> {
     // Allow for JSON escaping.
     let request = read_json(body, 2 * BUNDLE_BYTES_MAX).await?;
     Ok(Json(control.adopt_policy(caller, request).await?))
 }
 
-async fn roll_back(State(control): State<PolicyAdminService>, caller: Caller, body: Body) -> ApiResult<PolicyResponse> {
+async fn handle_rollback(
+    State(control): State<PolicyAdminService>,
+    caller: Caller,
+    body: Body,
+) -> ApiResult<PolicyResponse> {
     Ok(Json(control.roll_back_policy(caller, read_json(body, REQUEST_BYTES_MAX).await?).await?))
 }
 
@@ -81,27 +89,27 @@ const ORDER: &str = "policy: ";
 
 impl PolicyAdminService {
     /// Returns the active policy.
-    pub fn policy(&self) -> Result<PolicyResponse, ServiceError> {
-        let engine = self.policy.current();
-        let bundles = engine.bundles().iter().map(|digest| describe(self, digest)).collect::<Result<_, _>>()?;
+    pub fn active_policy(&self) -> Result<PolicyResponse, ServiceError> {
+        let engine = self.policy.current_engine();
+        let bundles = engine.bundles().iter().map(|digest| describe_bundle(self, digest)).collect::<Result<_, _>>()?;
         let fault = self.policy.fault().map(|fault| fault.to_string());
         Ok(PolicyResponse { engine: ENGINE_VERSION.to_owned(), bundles, fault, second_word_until: None })
     }
 
     /// Lists the policy changes, oldest first, without their operators. Blocks the thread.
-    pub fn changes(&self) -> Result<Vec<PolicyChange>, ServiceError> {
-        let engine = self.policy.current();
+    pub fn list_changes(&self) -> Result<Vec<PolicyChange>, ServiceError> {
+        let engine = self.policy.current_engine();
         let mut cache = self.history.lock();
         let is_current = |(cached_engine, changes): &PolicyChangeCache| {
             Arc::ptr_eq(cached_engine, &engine)
                 && changes.last().is_some_and(|last| last.index.is_some() && last.bundles == engine.bundles())
         };
         if !cache.as_ref().is_some_and(is_current) {
-            *cache = Some((engine, policy::history::changes(&self.store, &self.log.id)?));
+            *cache = Some((engine, policy::history::load_changes(&self.store, &self.log.id)?));
         }
 
         let changes = cache.iter().flat_map(|(_, changes)| changes).map(|change| {
-            let names = change.bundles.iter().map(|digest| Ok(describe(self, digest)?.bundle));
+            let names = change.bundles.iter().map(|digest| Ok(describe_bundle(self, digest)?.bundle));
             let bundles = names.collect::<Result<_, ServiceError>>()?;
             Ok(PolicyChange { index: change.index.map(|index| index.0), at: change.at.0, bundles, by: None })
         });
@@ -114,17 +122,20 @@ impl PolicyAdminService {
         caller: Caller,
         request: AdoptPolicyRequest,
     ) -> Result<PolicyResponse, ServiceError> {
-        let by = self.word(caller, request.reason)?;
+        let by = self.attribute_to_caller(caller, request.reason)?;
         let control = self.clone();
-        let approval = said(&by);
+        let approval = to_approval(&by);
         let proposal =
             NationalPolicyProposal { name: request.name, version: request.version, policies: request.policies };
-        let adopted = match blocking(move || Ok(national::adopt(&control.policy, &proposal, &approval)?)).await? {
-            PolicyChangeOutcome::Done(adopted) => adopted,
-            PolicyChangeOutcome::SecondWord(until) => return self.first_word("adopt another policy", by, until),
-        };
-        self.orders.record(OperatorActionRecord { order: format!("{ORDER}adopt {}", full_name(&adopted)), by });
-        self.policy()
+        let adopted =
+            match run_blocking(move || Ok(national::adopt_bundle(&control.policy, &proposal, &approval)?)).await? {
+                PolicyChangeOutcome::Done(adopted) => adopted,
+                PolicyChangeOutcome::SecondWord(until) => {
+                    return self.record_first_approval("adopt another policy", by, until);
+                }
+            };
+        self.action_log.record(OperatorActionRecord { order: format!("{ORDER}adopt {}", full_name(&adopted)), by });
+        self.active_policy()
     }
 
     /// Restores the previous national policy bundle.
@@ -133,45 +144,45 @@ impl PolicyAdminService {
         caller: Caller,
         request: RollbackRequest,
     ) -> Result<PolicyResponse, ServiceError> {
-        let by = self.word(caller, request.reason)?;
+        let by = self.attribute_to_caller(caller, request.reason)?;
         let control = self.clone();
-        let approval = said(&by);
-        let before = match blocking(move || Ok(national::roll_back(&control.policy, &approval)?)).await? {
+        let approval = to_approval(&by);
+        let before = match run_blocking(move || Ok(national::roll_back(&control.policy, &approval)?)).await? {
             PolicyChangeOutcome::Done(before) => before,
             PolicyChangeOutcome::SecondWord(until) => {
-                return self.first_word("go back to the policy before", by, until);
+                return self.record_first_approval("go back to the policy before", by, until);
             }
         };
         let before = before.map_or_else(|| "none".to_owned(), |before| full_name(&before));
-        self.orders.record(OperatorActionRecord { order: format!("{ORDER}go back to {before}"), by });
-        self.policy()
+        self.action_log.record(OperatorActionRecord { order: format!("{ORDER}go back to {before}"), by });
+        self.active_policy()
     }
 
     /// Stores a consortium policy bundle, and activates it if the roster refers to it.
     pub(super) async fn import_policy(&self, bundle: PolicyBundle) -> Result<ImportedPolicy, ServiceError> {
-        let digest = policy::import(&self.policy, &bundle)?;
+        let digest = policy::import_bundle(&self.policy, &bundle)?;
         let agreed = self.log.membership.snapshot().roster.body().policy == Some(digest);
         if agreed {
             let control = self.clone();
-            blocking(move || Ok(policy::settle(&control.policy)?)).await?;
+            run_blocking(move || Ok(policy::apply_required_policy(&control.policy)?)).await?;
         }
         Ok(ImportedPolicy { name: bundle.name, version: bundle.version, digest: digest.to_string(), agreed })
     }
 
     /// Records the first of two required approvals. The active policy does not change yet.
-    fn first_word(
+    fn record_first_approval(
         &self,
         what: &str,
         by: OperatorAttribution,
         until: UnixSeconds,
     ) -> Result<PolicyResponse, ServiceError> {
-        self.orders.record(OperatorActionRecord { order: format!("first of two words: {what}"), by });
-        Ok(PolicyResponse { second_word_until: Some(until.0), ..self.policy()? })
+        self.action_log.record(OperatorActionRecord { order: format!("first of two words: {what}"), by });
+        Ok(PolicyResponse { second_word_until: Some(until.0), ..self.active_policy()? })
     }
 
-    fn word(&self, caller: Caller, reason: String) -> Result<OperatorAttribution, ServiceError> {
-        let uid = caller.person()?;
-        Ok(OperatorAttribution { uid, reason: reason_of(reason)?, at: self.log.now().0 })
+    fn attribute_to_caller(&self, caller: Caller, reason: String) -> Result<OperatorAttribution, ServiceError> {
+        let uid = caller.require_uid()?;
+        Ok(OperatorAttribution { uid, reason: validate_operator_reason(reason)?, at: self.log.now().0 })
     }
 }
 
@@ -179,13 +190,13 @@ fn full_name(bundle: &PolicyBundle) -> String {
     format!("{} version {} ({})", bundle.name, bundle.version, bundle.digest())
 }
 
-fn said(by: &OperatorAttribution) -> OperatorApproval {
+fn to_approval(by: &OperatorAttribution) -> OperatorApproval {
     OperatorApproval { uid: by.uid, about: String::new(), reason: by.reason.clone(), at: UnixSeconds(by.at) }
 }
 
 /// The name and text of a bundle, or only its digest if it is no longer stored.
-fn describe(control: &PolicyAdminService, digest: &PolicyDigest) -> Result<BundleText, ServiceError> {
-    let bundle = policy::stored(&control.store, digest)?;
+fn describe_bundle(control: &PolicyAdminService, digest: &PolicyDigest) -> Result<BundleText, ServiceError> {
+    let bundle = policy::load_stored_bundle(&control.store, digest)?;
     let title = bundle.as_ref().map(|it| BundleTitle { layer: it.layer, name: it.name.clone(), version: it.version });
     let policies = bundle.map(|bundle| bundle.policies).unwrap_or_default();
     Ok(BundleText { bundle: BundleName { digest: digest.to_string(), title }, policies })

@@ -1,51 +1,56 @@
 //! Text output of `cresset policy show` and `history`.
 
 use cresset_api::Table;
-use cresset_hub::text::{clean, time};
+use cresset_hub::text::{escape_untrusted, format_utc_time};
 use cresset_policy::Layer;
 
 use super::types::{BundleName, BundleText, PolicyHistoryResponse, PolicyResponse};
 
-pub(crate) fn in_force(answer: &PolicyResponse) -> String {
-    let mut table = Table::headed(0, &["layer", "bundle", "version", "digest"]);
+pub(crate) fn render_active_policy(answer: &PolicyResponse) -> String {
+    let mut table = Table::with_heading(0, &["layer", "bundle", "version", "digest"]);
     for BundleText { bundle, .. } in &answer.bundles {
         match &bundle.title {
-            Some(title) => table.row([title.layer.name(), &title.name, &title.version.to_string(), &bundle.digest]),
-            None => table.row(["?", "no longer stored", "", &bundle.digest]),
+            Some(title) => table.add_row([title.layer.name(), &title.name, &title.version.to_string(), &bundle.digest]),
+            None => table.add_row(["?", "no longer stored", "", &bundle.digest]),
         }
     }
     let fault = answer.fault.as_ref().map(|fault| {
-        let lines: Vec<String> = fault.lines().map(clean).collect();
+        let lines: Vec<String> = fault.lines().map(escape_untrusted).collect();
         format!("\nNothing is released: {}\n", lines.join("\n"))
     });
     let waits = answer.second_word_until.map(|until| {
         format!(
             "\nRecorded, and not carried out yet: the active rules require a second person's approval.\nA second user must \
              run the same command before {}.\n",
-            time(until)
+            format_utc_time(until)
         )
     });
     table.render() + &fault.unwrap_or_default() + &waits.unwrap_or_default()
 }
 
 /// The rules of one layer.
-pub fn text(bundle: &BundleText) -> String {
-    bundle.policies.lines().map(|line| clean(&line.replace('\t', "    ")) + "\n").collect()
+pub fn render_rules(bundle: &BundleText) -> String {
+    bundle.policies.lines().map(|line| escape_untrusted(&line.replace('\t', "    ")) + "\n").collect()
 }
 
-pub(crate) fn history(answer: &PolicyHistoryResponse) -> String {
-    let mut table = Table::headed(0, &["from leaf", "since", "above the baseline", "who and why"]);
+pub(crate) fn render_history(answer: &PolicyHistoryResponse) -> String {
+    let mut table = Table::with_heading(0, &["from leaf", "since", "above the baseline", "who and why"]);
     for change in &answer.changes {
         let from = change.index.map_or_else(|| "pending".to_owned(), |index| format!("#{index}"));
-        let above: Vec<String> = change.bundles.iter().skip(1).map(name).collect();
+        let above: Vec<String> = change.bundles.iter().skip(1).map(format_bundle_name).collect();
         let above = if above.is_empty() { "nothing".to_owned() } else { above.join(", ") };
         let by = change.by.as_ref().map(|by| format!("user {}: {}", by.uid, by.reason));
-        table.row([&from, &time(change.at), &above, by.as_deref().unwrap_or("a roster or software update")]);
+        table.add_row([
+            &from,
+            &format_utc_time(change.at),
+            &above,
+            by.as_deref().unwrap_or("a roster or software update"),
+        ]);
     }
     table.render()
 }
 
-fn name(bundle: &BundleName) -> String {
+fn format_bundle_name(bundle: &BundleName) -> String {
     match &bundle.title {
         Some(title) if title.layer == Layer::Consortium => format!("{} {} (consortium)", title.name, title.version),
         Some(title) => format!("{} {}", title.name, title.version),
@@ -69,7 +74,7 @@ mod tests {
         let by = OperatorAttribution { uid: 7, reason: "the law changed".to_owned(), at: 9 };
         let first = PolicyChange { index: Some(2), at: 3, bundles: bundles[..1].to_vec(), by: None };
         let second = PolicyChange { index: None, at: 9, bundles, by: Some(by) };
-        let text = history(&PolicyHistoryResponse { changes: vec![first, second] });
+        let text = render_history(&PolicyHistoryResponse { changes: vec![first, second] });
         let lines: Vec<&str> = text.lines().collect();
         assert!(lines[1].starts_with("#2 ") && lines[1].contains("nothing"), "{text}");
         assert!(lines[2].contains("law 2 (consortium), law 2") && text.contains("user 7: the law changed"), "{text}");

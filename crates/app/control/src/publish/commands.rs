@@ -7,7 +7,7 @@ use clap::{Args, Subcommand, ValueEnum};
 use cresset_api::arguments::LaneArgument;
 use cresset_api::client::{ClientError, ControlClient, QueryStringBuilder};
 use cresset_api::error::ErrorCode;
-use cresset_api::output::publish::{FileOutcome, exit_code, progress};
+use cresset_api::output::publish::{FileOutcome, exit_code, progress_exit_code};
 use cresset_api::{CommandError, CommandResult, ExitCode, Output, files, inputs, output};
 use cresset_hub::config::UnreadTextAction;
 use cresset_hub::duration;
@@ -120,17 +120,19 @@ pub fn run(
     output: Output,
 ) -> CommandResult {
     match &arguments.command {
-        Some(PublishCommand::Waiting) => output.finish(&client.get("/v1/holds")?, text::holds),
-        Some(PublishCommand::Undo(request)) => output.finish(&client.post("/v1/holds/undo", request)?, text::undone),
+        Some(PublishCommand::Waiting) => output.print_success(&client.get("/v1/holds")?, text::render_holds),
+        Some(PublishCommand::Undo(request)) => {
+            output.print_success(&client.post("/v1/holds/undo", request)?, text::render_cancellation)
+        }
         Some(PublishCommand::Confirm(request)) => {
-            output.finish(&client.post("/v1/publish/confirm", request)?, text::confirmed)
+            output.print_success(&client.post("/v1/publish/confirm", request)?, text::render_confirmed_withdrawals)
         }
         Some(PublishCommand::Reassess(request)) => {
             let result: Reassessment = client.post("/v1/publish/reassess", request)?;
-            output.print(&result, text::reassessed);
+            output.print(&result, text::render_reassessment);
             Ok(if result.failed.is_empty() { ExitCode::Ok } else { ExitCode::Failure })
         }
-        None => publish(client, arguments, configured, output),
+        None => publish_files(client, arguments, configured, output),
     }
 }
 
@@ -148,7 +150,7 @@ struct PublishCommandReport {
 }
 
 /// Validates the files, sends them to the hub in batches, and prints the combined result.
-fn publish(
+fn publish_files(
     client: &ControlClient,
     arguments: &PublishArguments,
     configured: Option<UnreadTextAction>,
@@ -160,19 +162,19 @@ fn publish(
 
     // A plan covers exactly one request, so all files must then fit in one batch.
     let is_one_plan = plan.is_some() || arguments.plan_out.is_some();
-    let batches = if is_one_plan { vec![documents.one_batch()?] } else { documents.batches() };
+    let batches = if is_one_plan { vec![documents.require_single_batch()?] } else { documents.split_into_batches() };
     let is_all_or_nothing = is_one_plan || documents.files.iter().any(|document| document.is_misp());
 
-    let inputs = inputs::of_arguments(&arguments.derived_from)?;
+    let inputs = inputs::parse_derived_from(&arguments.derived_from)?;
     if unread::must_hold(&documents.files, arguments.unread_text.or(configured), arguments.dry_run) {
-        documents.hold_unread();
+        documents.hold_lists_with_unread_text();
     }
 
     let sender = BatchSender { client, arguments, documents: &documents, plan, policies, inputs, is_all_or_nothing };
     let mut report = PublishCommandReport {
         answer: PublishResponse { objects: Vec::new(), plan: None, hold: None },
         further_holds: Vec::new(),
-        files: documents.failed.iter().map(FileOutcome::failed).collect(),
+        files: documents.failed.iter().map(FileOutcome::from_error).collect(),
     };
     let outcome = match sender.send_batches(batches, &mut report) {
         Err(error) if report.answer.objects.is_empty() => return Err(error),
@@ -195,34 +197,34 @@ fn publish(
     }
     match exit_code(&report.answer) {
         // With `--matchable`, storing the objects without releasing them is a success.
-        ExitCode::NothingReleased if arguments.matchable => Ok(progress(&report.answer)),
+        ExitCode::NothingReleased if arguments.matchable => Ok(progress_exit_code(&report.answer)),
         code => Ok(code),
     }
 }
 
 impl PublishCommandReport {
     fn render(&self) -> String {
-        let mut text = output::publish::with_files(&self.answer, &self.files);
-        text.extend(self.further_holds.iter().map(output::publish::on_hold));
+        let mut text = output::publish::format_response_with_files(&self.answer, &self.files);
+        text.extend(self.further_holds.iter().map(output::publish::format_hold_notice));
         text
     }
 
     /// Merges the hub's response to one batch into the report.
-    fn add(&mut self, mut answer: PublishResponse, sender: &BatchSender<'_>, batch: Range<usize>) {
+    fn add_batch(&mut self, mut answer: PublishResponse, sender: &BatchSender<'_>, batch: Range<usize>) {
         // The response lists the objects in the order of the files.
         let mut objects = answer.objects.iter_mut();
         for document in sender.documents.files.get(batch).unwrap_or_default() {
             let mut uuids = Vec::new();
             for object in objects.by_ref().take(document.objects) {
                 if let Some(command) = object.not_released.as_mut().and_then(|why| why.command.as_mut()) {
-                    *command = completed(command, sender.arguments, &document.path);
+                    *command = complete_suggested_command(command, sender.arguments, &document.path);
                 }
                 object.warnings.extend(document.notes.iter().cloned());
                 uuids.push(object.uuid.clone());
             }
 
             let layout = if sender.arguments.dry_run { document.layout.clone() } else { None };
-            self.files.push(FileOutcome::read(&document.path, document.format, uuids, layout));
+            self.files.push(FileOutcome::from_success(&document.path, document.format, uuids, layout));
         }
 
         self.answer.objects.extend(answer.objects);
@@ -259,7 +261,7 @@ impl BatchSender<'_> {
         // The hub validates only one request atomically, so validate all batches with a dry run first.
         if self.is_all_or_nothing && batches.len() > 1 && !dry_run {
             for batch in &batches {
-                self.send_all(batch.clone(), true)?;
+                self.send_or_name_rejected_file(batch.clone(), true)?;
             }
         }
 
@@ -270,16 +272,16 @@ impl BatchSender<'_> {
         batches.reverse();
         while let Some(batch) = batches.pop() {
             let result = if self.is_all_or_nothing {
-                self.send_all(batch.clone(), dry_run)
+                self.send_or_name_rejected_file(batch.clone(), dry_run)
             } else {
                 self.send(batch.clone(), dry_run)
             };
 
             match result {
-                Ok(answer) => report.add(answer, self, batch),
+                Ok(answer) => report.add_batch(answer, self, batch),
                 Err(error) if !can_skip_files || !self.is_fault_of_a_file(&error) => return Err(error),
                 Err(error) if batch.len() == 1 => {
-                    report.files.push(FileOutcome::failed(&self.of_file(batch.start, error)))
+                    report.files.push(FileOutcome::from_error(&self.attribute_error_to_file(batch.start, error)))
                 }
                 // Bisect to find the rejected files, and publish the others.
                 Err(_) => {
@@ -293,86 +295,86 @@ impl BatchSender<'_> {
 
     fn send(&self, batch: Range<usize>, dry_run: bool) -> Result<PublishResponse, CommandError> {
         let front = self.policies.as_ref().map(|policies| policies.text().into()).or_else(|| self.plan.clone());
-        let inputs = self.inputs_of(batch.start).map(String::from);
+        let inputs = self.collect_derivation_inputs(batch.start).map(String::from);
         let query = self
-            .query(dry_run)
-            .with("derived_from_bytes", inputs.as_ref().map(String::len))
-            .with("media_type", self.documents.media_type(batch.start))
-            .with("hold_s", self.arguments.hold)
-            .with("policy_bytes", self.policies.as_ref().map(|policies| policies.text().len()))
-            .with("plan_out", Some(self.arguments.plan_out.is_some()))
-            .with("plan_bytes", self.plan.as_ref().map(Vec::len));
+            .build_query(dry_run)
+            .with_parameter("derived_from_bytes", inputs.as_ref().map(String::len))
+            .with_parameter("media_type", self.documents.media_type(batch.start))
+            .with_parameter("hold_s", self.arguments.hold)
+            .with_parameter("policy_bytes", self.policies.as_ref().map(|policies| policies.text().len()))
+            .with_parameter("plan_out", Some(self.arguments.plan_out.is_some()))
+            .with_parameter("plan_bytes", self.plan.as_ref().map(Vec::len));
         let front = [inputs.unwrap_or_default().into_bytes(), front.unwrap_or_default()].concat();
-        let body = self.documents.body(front, batch)?;
+        let body = self.documents.append_batch(front, batch)?;
         let sent = self.client.upload("/v1/publish", query, body).map_err(CommandError::from);
-        sent.inspect_err(|_| self.policies.iter().for_each(|source| check::point_out(self.client, source)))
+        sent.inspect_err(|_| self.policies.iter().for_each(|source| check::print_policy_errors(self.client, source)))
     }
 
     /// The source objects that the batch starting with `file` is derived from. A plan file already contains them.
-    fn inputs_of(&self, file: usize) -> Option<DerivationInputs> {
+    fn collect_derivation_inputs(&self, file: usize) -> Option<DerivationInputs> {
         let own = if self.plan.is_none() { self.documents.inputs(file) } else { None };
         inputs::union(self.inputs.iter().chain(own).cloned())
     }
 
     /// Like [`Self::send`], but on error tries the files individually to name the first rejected one.
-    fn send_all(&self, batch: Range<usize>, dry_run: bool) -> Result<PublishResponse, CommandError> {
+    fn send_or_name_rejected_file(&self, batch: Range<usize>, dry_run: bool) -> Result<PublishResponse, CommandError> {
         let error = match self.send(batch.clone(), dry_run) {
             Ok(answer) => return Ok(answer),
             Err(error) => error,
         };
 
         if batch.len() == 1 && self.documents.inputs(batch.start).is_some() && self.is_fault_of_a_file(&error) {
-            return Err(self.of_file(batch.start, error));
+            return Err(self.attribute_error_to_file(batch.start, error));
         }
 
         if batch.len() > 1 && self.is_fault_of_a_file(&error) {
             for file in batch {
-                let Ok(body) = self.documents.body(Vec::new(), file..file + 1) else { continue };
-                let result = self.try_out(body, self.documents.media_type(file));
+                let Ok(body) = self.documents.append_batch(Vec::new(), file..file + 1) else { continue };
+                let result = self.send_dry_run(body, self.documents.media_type(file));
                 if let Err(refusal @ CommandError::Client(ClientError::Refused(_))) = result {
-                    return Err(self.of_file(file, refusal));
+                    return Err(self.attribute_error_to_file(file, refusal));
                 }
             }
         }
         Err(error)
     }
 
-    fn try_out(&self, body: Vec<u8>, media_type: Option<&str>) -> Result<PublishResponse, CommandError> {
-        Ok(self.client.upload("/v1/publish", self.query(true).with("media_type", media_type), body)?)
+    fn send_dry_run(&self, body: Vec<u8>, media_type: Option<&str>) -> Result<PublishResponse, CommandError> {
+        Ok(self.client.upload("/v1/publish", self.build_query(true).with_parameter("media_type", media_type), body)?)
     }
 
     fn is_fault_of_a_file(&self, error: &CommandError) -> bool {
         let is_refusal =
             matches!(error, CommandError::Client(ClientError::Refused(refusal)) if refusal.code == ErrorCode::Refused);
-        is_refusal && self.try_out(PROBE.to_vec(), None).is_ok()
+        is_refusal && self.send_dry_run(PROBE.to_vec(), None).is_ok()
     }
 
     /// Attributes a rejection by the hub to one file.
-    fn of_file(&self, file: usize, error: CommandError) -> CommandError {
+    fn attribute_error_to_file(&self, file: usize, error: CommandError) -> CommandError {
         let CommandError::Client(ClientError::Refused(refusal)) = error else { return error };
         CommandError::Input { path: self.documents.path(file).to_owned(), cause: refusal.error, hint: refusal.hint }
     }
 
-    fn query(&self, dry_run: bool) -> QueryStringBuilder {
+    fn build_query(&self, dry_run: bool) -> QueryStringBuilder {
         let arguments = self.arguments;
-        QueryStringBuilder::of("group", arguments.group.as_ref())
-            .with("to", arguments.to.as_ref())
-            .with("only", Some(arguments.only))
-            .with("label", arguments.label.as_ref())
-            .with("distribution", arguments.distribution.as_ref())
-            .with("destroy_by", arguments.destroy_by.as_ref())
-            .with("retention", arguments.retention.as_ref())
-            .with("matchable", arguments.matchable.then_some(true))
-            .with("lane", arguments.lane.to_possible_value().map(|lane| lane.get_name().to_owned()))
-            .with("confirm_withdrawals", arguments.confirm_withdrawals.then_some(true))
-            .with("max_drop", arguments.max_drop)
-            .with("confirm_edition", arguments.confirm_edition.then_some(true))
-            .with("dry_run", Some(dry_run))
+        QueryStringBuilder::from_parameter("group", arguments.group.as_ref())
+            .with_parameter("to", arguments.to.as_ref())
+            .with_parameter("only", Some(arguments.only))
+            .with_parameter("label", arguments.label.as_ref())
+            .with_parameter("distribution", arguments.distribution.as_ref())
+            .with_parameter("destroy_by", arguments.destroy_by.as_ref())
+            .with_parameter("retention", arguments.retention.as_ref())
+            .with_parameter("matchable", arguments.matchable.then_some(true))
+            .with_parameter("lane", arguments.lane.to_possible_value().map(|lane| lane.get_name().to_owned()))
+            .with_parameter("confirm_withdrawals", arguments.confirm_withdrawals.then_some(true))
+            .with_parameter("max_drop", arguments.max_drop)
+            .with_parameter("confirm_edition", arguments.confirm_edition.then_some(true))
+            .with_parameter("dry_run", Some(dry_run))
     }
 }
 
 /// Adds the file name and the user's options to a command that the hub suggests.
-fn completed(suggested: &str, arguments: &PublishArguments, path: &Path) -> String {
+fn complete_suggested_command(suggested: &str, arguments: &PublishArguments, path: &Path) -> String {
     let FileOptions { format, title, encoding, feed, pap, columns, seen, .. } = &arguments.options;
     let file_options =
         [("--format", format), ("--title", title), ("--encoding", encoding), ("--feed", feed), ("--pap", pap)];
@@ -380,17 +382,17 @@ fn completed(suggested: &str, arguments: &PublishArguments, path: &Path) -> Stri
     let mut parts = Vec::new();
     for (option, value) in file_options {
         if let Some(value) = value {
-            parts.push(format!("{option} {}", quoted(value)));
+            parts.push(format!("{option} {}", quote_for_shell(value)));
         }
     }
-    parts.extend(columns.iter().map(|column| format!("--column {}", quoted(column))));
-    parts.extend(seen.iter().map(|date| format!("--seen {}", quoted(date))));
+    parts.extend(columns.iter().map(|column| format!("--column {}", quote_for_shell(column))));
+    parts.extend(seen.iter().map(|date| format!("--seen {}", quote_for_shell(date))));
 
     if suggested.starts_with("cresset publish ") {
         parts.extend(format_publish_options(suggested, arguments));
     }
 
-    parts.push(quoted(&path.to_string_lossy()));
+    parts.push(quote_for_shell(&path.to_string_lossy()));
     suggested.replacen("FILE", &parts.join(" "), 1)
 }
 
@@ -414,12 +416,12 @@ fn format_publish_options(suggested: &str, arguments: &PublishArguments) -> Vec<
         if let Some(value) = value
             && !suggested.contains(option)
         {
-            options.push(format!("{option} {}", quoted(value)));
+            options.push(format!("{option} {}", quote_for_shell(value)));
         }
     }
 
     for input in &arguments.derived_from {
-        options.push(format!("--derived-from {}", quoted(input)));
+        options.push(format!("--derived-from {}", quote_for_shell(input)));
     }
     if arguments.only {
         options.push("--only".to_owned());
@@ -433,7 +435,7 @@ fn format_publish_options(suggested: &str, arguments: &PublishArguments) -> Vec<
     options
 }
 
-fn quoted(word: &str) -> String {
+fn quote_for_shell(word: &str) -> String {
     let is_plain = word.chars().all(|c| c.is_alphanumeric() || "-_./+,:=@".contains(c));
     if is_plain { word.to_owned() } else { format!("'{}'", word.replace('\'', r"'\''")) }
 }

@@ -8,9 +8,9 @@ use axum::routing::{get, post};
 use axum::{Json, Router};
 use cresset_api::caller::Caller;
 use cresset_api::http::{ApiResult, REQUEST_BYTES_MAX, read_json};
-use cresset_api::orders::{OperatorActionLog, reason_of};
+use cresset_api::orders::{OperatorActionLog, validate_operator_reason};
 use cresset_hub::error::ServiceError;
-use cresset_hub::publish::report::hold_answer;
+use cresset_hub::publish::report::describe_held_publish;
 use cresset_hub::publish::response::HoldResponse;
 use cresset_hub::publish::{Publisher, hold};
 use cresset_provenance::queues::QueueNumber;
@@ -21,19 +21,23 @@ use super::types::{CancelPublishRequest, HeldPublishList};
 #[derive(Clone)]
 pub struct HeldPublishService {
     pub(crate) publisher: Arc<Publisher>,
-    pub(crate) orders: OperatorActionLog,
+    pub(crate) action_log: OperatorActionLog,
 }
 
 pub(crate) fn routes(service: HeldPublishService) -> Router {
-    Router::new().route("/v1/holds", get(holds)).route("/v1/holds/undo", post(undo)).with_state(service)
+    Router::new().route("/v1/holds", get(handle_list)).route("/v1/holds/undo", post(handle_cancel)).with_state(service)
 }
 
-async fn holds(State(control): State<HeldPublishService>) -> ApiResult<HeldPublishList> {
-    Ok(Json(control.holds()?))
+async fn handle_list(State(control): State<HeldPublishService>) -> ApiResult<HeldPublishList> {
+    Ok(Json(control.list_holds()?))
 }
 
-async fn undo(State(control): State<HeldPublishService>, caller: Caller, body: Body) -> ApiResult<HoldResponse> {
-    Ok(Json(control.undo(caller, read_json(body, REQUEST_BYTES_MAX).await?)?))
+async fn handle_cancel(
+    State(control): State<HeldPublishService>,
+    caller: Caller,
+    body: Body,
+) -> ApiResult<HoldResponse> {
+    Ok(Json(control.cancel_publish(caller, read_json(body, REQUEST_BYTES_MAX).await?)?))
 }
 
 /// Maximum number of objects listed in the record of an operator action.
@@ -41,22 +45,23 @@ const OBJECTS_NAMED: usize = 3;
 
 impl HeldPublishService {
     /// Lists the delayed publishes.
-    pub fn holds(&self) -> Result<HeldPublishList, ServiceError> {
+    pub fn list_holds(&self) -> Result<HeldPublishList, ServiceError> {
         let holds = hold::list(&self.publisher)?;
-        let holds = holds.iter().map(|(number, held)| hold_answer(&self.publisher, *number, held)).collect();
+        let holds = holds.iter().map(|(number, held)| describe_held_publish(&self.publisher, *number, held)).collect();
         Ok(HeldPublishList { holds })
     }
 
     /// Cancels a held publish.
-    pub fn undo(&self, caller: Caller, request: CancelPublishRequest) -> Result<HoldResponse, ServiceError> {
-        let uid = caller.person()?;
-        let reason = if request.reason.trim().is_empty() { String::new() } else { reason_of(request.reason)? };
+    pub fn cancel_publish(&self, caller: Caller, request: CancelPublishRequest) -> Result<HoldResponse, ServiceError> {
+        let uid = caller.require_uid()?;
+        let reason =
+            if request.reason.trim().is_empty() { String::new() } else { validate_operator_reason(request.reason)? };
         let number = QueueNumber(request.id);
-        let held = hold::undo(&self.publisher, number)?;
-        let answer = hold_answer(&self.publisher, number, &held);
+        let held = hold::cancel(&self.publisher, number)?;
+        let answer = describe_held_publish(&self.publisher, number, &held);
         let objects: Vec<&str> = answer.objects.iter().map(|object| object.uuid.as_str()).take(OBJECTS_NAMED).collect();
         let action = format!("take back publish {} ({})", request.id, objects.join(", "));
-        self.orders.note(uid, action, reason);
+        self.action_log.record_action(uid, action, reason);
         Ok(answer)
     }
 

@@ -36,26 +36,26 @@ pub struct PublishService {
     pub(super) publisher: Arc<Publisher>,
     pub(super) uploads: UploadLimiter,
     pub(super) withdrawals: Arc<Withdrawals>,
-    pub(super) orders: OperatorActionLog,
+    pub(super) action_log: OperatorActionLog,
 }
 
 type RouteState = State<PublishService>;
 
 pub(crate) fn routes(publishing: PublishService) -> Router {
     Router::new()
-        .route("/v1/publish", post(publish))
-        .route("/v1/publish/confirm", post(confirm))
-        .route("/v1/publish/reassess", post(reassess))
+        .route("/v1/publish", post(handle_publish))
+        .route("/v1/publish/confirm", post(handle_confirm_withdrawals))
+        .route("/v1/publish/reassess", post(handle_reassess))
         .with_state(publishing)
 }
 
-async fn publish(
+async fn handle_publish(
     State(control): RouteState,
     caller: Caller,
     Params(query): Params<PublishQuery>,
     body: Body,
 ) -> ApiResult<PublishResponse> {
-    let _permit = control.uploads.permit()?;
+    let _permit = control.uploads.try_acquire()?;
     let plan_bytes_max = if query.plan_bytes.is_some() { PLAN_FILE_BYTES_MAX } else { 0 };
     let policy_bytes_max = if query.policy_bytes.is_some() { SOURCE_BYTES_MAX } else { 0 };
     let list_bytes_max = if query.derived_from_bytes.is_some() { INPUT_LIST_BYTES_MAX } else { 0 };
@@ -64,22 +64,27 @@ async fn publish(
 }
 
 /// Confirms the withdrawals that are pending because a single publish caused many of them.
-async fn confirm(State(control): RouteState, caller: Caller, body: Body) -> ApiResult<ConfirmWithdrawalsResponse> {
+async fn handle_confirm_withdrawals(
+    State(control): RouteState,
+    caller: Caller,
+    body: Body,
+) -> ApiResult<ConfirmWithdrawalsResponse> {
     let ConfirmWithdrawalsRequest { dry_run } = read_json(body, REQUEST_BYTES_MAX).await?;
-    let uid = caller.person()?;
+    let uid = caller.require_uid()?;
     let withdrawals = &control.withdrawals;
-    let objects = block_in_place(|| if dry_run { withdrawals.unconfirmed() } else { withdrawals.confirm_too_wide() })?;
+    let objects =
+        block_in_place(|| if dry_run { withdrawals.list_unconfirmed() } else { withdrawals.confirm_too_wide() })?;
     if !dry_run && !objects.is_empty() {
         let action = format!("confirm the withdrawal of earlier versions of {} objects", objects.len());
-        block_in_place(|| control.orders.note(uid, action, String::new()));
+        block_in_place(|| control.action_log.record_action(uid, action, String::new()));
     }
     Ok(Json(ConfirmWithdrawalsResponse { dry_run, objects: objects.iter().map(ObjectUuid::hyphenated).collect() }))
 }
 
 /// Republishes STIX documents that were restricted because of another stored object, if that restriction no longer applies.
-async fn reassess(State(control): RouteState, caller: Caller, body: Body) -> ApiResult<Reassessment> {
+async fn handle_reassess(State(control): RouteState, caller: Caller, body: Body) -> ApiResult<Reassessment> {
     let ReassessRequest { objects, all, dry_run } = read_json(body, REQUEST_BYTES_MAX).await?;
-    let uid = caller.person()?;
+    let uid = caller.require_uid()?;
     if all != objects.is_empty() {
         return Err(ServiceError::usage("give either `objects` or `all`").into());
     }
@@ -87,9 +92,9 @@ async fn reassess(State(control): RouteState, caller: Caller, body: Body) -> Api
     let result = block_in_place(|| {
         if !dry_run {
             let named = if all { "all STIX objects".to_owned() } else { format!("{} STIX objects", uuids.len()) };
-            control.orders.note(uid, format!("reassess {named}"), String::new());
+            control.action_log.record_action(uid, format!("reassess {named}"), String::new());
         }
-        control.publisher.reassess(uid, (!all).then_some(uuids), dry_run)
+        control.publisher.reassess_markings(uid, (!all).then_some(uuids), dry_run)
     });
     Ok(Json(result?))
 }

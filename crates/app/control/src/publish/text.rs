@@ -1,64 +1,72 @@
 //! Text output of `cresset publish waiting`, `undo`, `confirm` and `reassess`.
 
 use cresset_api::Table;
-use cresset_api::output::affected::list;
-use cresset_api::output::{abridged, counted};
+use cresset_api::output::affected::format_affected_objects;
+use cresset_api::output::{join_abridged, pluralise_count};
 use cresset_hub::publish::response::{HeldObject, HoldResponse, Reassessment};
-use cresset_hub::text::{clean, time};
+use cresset_hub::text::{escape_untrusted, format_utc_time};
 
 use super::types::{ConfirmWithdrawalsResponse, HeldPublishList};
 
-pub(crate) fn holds(answer: &HeldPublishList) -> String {
+pub(crate) fn render_holds(answer: &HeldPublishList) -> String {
     if answer.holds.is_empty() {
         return "Nothing is on hold.\n".to_owned();
     }
-    let mut table = Table::headed(0, &["id", "goes out", "by user", "object", "to"]);
+    let mut table = Table::with_heading(0, &["id", "goes out", "by user", "object", "to"]);
     for hold in &answer.holds {
-        let due = if hold.refused.is_some() { "NOT SENT".to_owned() } else { time(hold.due) };
+        let due = if hold.refused.is_some() { "NOT SENT".to_owned() } else { format_utc_time(hold.due) };
         let id = hold.id.to_string();
         let by = hold.by.map(|uid| uid.to_string()).unwrap_or_default();
-        table.row([&id, &due, &by, &abridged(hold.objects.iter().map(name), 1), &hold.recipients.join(" ")]);
+        table.add_row([
+            &id,
+            &due,
+            &by,
+            &join_abridged(hold.objects.iter().map(format_object_version), 1),
+            &hold.recipients.join(" "),
+        ]);
     }
     let refused = answer.holds.iter().filter_map(|hold| Some((hold.id, hold.refused.as_ref()?)));
     let refused = refused.map(|(id, reason)| {
-        let reason = clean(&reason.replace('\n', "; "));
+        let reason = escape_untrusted(&reason.replace('\n', "; "));
         format!("\n{id} did not go out: {reason}\nPublish the document again, then run `cresset publish undo {id}`.\n")
     });
     format!("{}{}", table.render(), refused.collect::<String>())
 }
 
-pub(crate) fn undone(answer: &HoldResponse) -> String {
+pub(crate) fn render_cancellation(answer: &HoldResponse) -> String {
     let names = |out: bool| -> String {
         let objects = answer.objects.iter().filter(|object| object.out == out);
-        objects.map(name).collect::<Vec<_>>().join(", ")
+        objects.map(format_object_version).collect::<Vec<_>>().join(", ")
     };
     let lines = [("Cancelled before it was sent", names(false)), ("Already sent, so not cancelled", names(true))];
     lines.iter().filter(|(_, names)| !names.is_empty()).map(|(what, names)| format!("{what}: {names}.\n")).collect()
 }
 
-fn name(object: &HeldObject) -> String {
-    format!("{} version {}", clean(&object.uuid), object.version)
+fn format_object_version(object: &HeldObject) -> String {
+    format!("{} version {}", escape_untrusted(&object.uuid), object.version)
 }
 
-pub(crate) fn confirmed(response: &ConfirmWithdrawalsResponse) -> String {
+pub(crate) fn render_confirmed_withdrawals(response: &ConfirmWithdrawalsResponse) -> String {
     if response.objects.is_empty() {
         return "No withdrawal waits for a confirmation.".to_owned();
     }
     let verb = if response.dry_run { "would be" } else { "are" };
-    let count = counted(response.objects.len(), "object");
+    let count = pluralise_count(response.objects.len(), "object");
     format!("Earlier versions of {count} {verb} withdrawn:\n  {}", response.objects.join("\n  "))
 }
 
-pub(crate) fn reassessed(result: &Reassessment) -> String {
-    let failed = result.failed.iter().map(|(uuid, cause)| format!("  {uuid}: NOT PUBLISHED: {}\n", clean(cause)));
+pub(crate) fn render_reassessment(result: &Reassessment) -> String {
+    let failed =
+        result.failed.iter().map(|(uuid, cause)| format!("  {uuid}: NOT PUBLISHED: {}\n", escape_untrusted(cause)));
     let verb = if result.dry_run { "would be published again" } else { "published again" };
-    let total = format!("{} examined, {} {verb}.", counted(result.examined, "STIX file"), result.affected.len());
-    [list(&result.affected), failed.collect(), total].concat()
+    let total =
+        format!("{} examined, {} {verb}.", pluralise_count(result.examined, "STIX file"), result.affected.len());
+    [format_affected_objects(&result.affected), failed.collect(), total].concat()
 }
 
 #[cfg(test)]
 mod tests {
-    use cresset_api::output::publish::on_hold;
+    use cresset_api::output::publish::format_hold_notice;
 
     use super::*;
 
@@ -77,9 +85,10 @@ mod tests {
 
     #[test]
     fn what_is_on_hold_says_when_it_goes_and_how_to_take_it_back() {
-        let text = on_hold(&hold(None));
+        let text = format_hold_notice(&hold(None));
         assert!(text.contains("in 5 min") && text.contains("`cresset publish undo 7`"), "{text}");
-        let list = holds(&HeldPublishList { holds: vec![hold(None), hold(Some("the policy changed\nhint: again"))] });
+        let list =
+            render_holds(&HeldPublishList { holds: vec![hold(None), hold(Some("the policy changed\nhint: again"))] });
         for part in [
             "2026-09-21T14:18:20Z",
             "5f1c2d8e version 3 and 1 more",
@@ -93,8 +102,8 @@ mod tests {
 
     #[test]
     fn nobody_is_told_that_something_came_back_which_is_out() {
-        let text = undone(&hold(Some("the log refused the first object")));
+        let text = render_cancellation(&hold(Some("the log refused the first object")));
         assert!(text.contains("Cancelled before it was sent: 5f1c2d8e version 3.\nAlready sent"), "{text}");
-        assert!(!undone(&hold(None)).contains("Already sent"));
+        assert!(!render_cancellation(&hold(None)).contains("Already sent"));
     }
 }

@@ -3,31 +3,31 @@
 use std::io::{self, BufRead, IsTerminal, Write};
 
 use cresset_hub::config::UnreadTextAction;
-use cresset_hub::text::clean;
+use cresset_hub::text::escape_untrusted;
 
 use crate::documents::ValidatedFile;
 
 /// Whether to hold lists with unrecognised text for review. A dry run only warns, and never prompts.
 pub(crate) fn must_hold(files: &[ValidatedFile], mode: Option<UnreadTextAction>, dry_run: bool) -> bool {
     let is_terminal = io::stdin().is_terminal() && io::stderr().is_terminal();
-    let agrees = || dry_run || ask(files, &mut io::stdin().lock(), &mut io::stderr()).unwrap_or(false);
-    files.iter().any(ValidatedFile::has_unread_text) && decide(mode, is_terminal, agrees)
+    let agrees = || dry_run || prompt_to_publish(files, &mut io::stdin().lock(), &mut io::stderr()).unwrap_or(false);
+    files.iter().any(ValidatedFile::has_unread_text) && decide_whether_to_hold(mode, is_terminal, agrees)
 }
 
-fn decide(mode: Option<UnreadTextAction>, is_terminal: bool, agrees: impl FnOnce() -> bool) -> bool {
+fn decide_whether_to_hold(mode: Option<UnreadTextAction>, is_terminal: bool, agrees: impl FnOnce() -> bool) -> bool {
     match mode {
         None | Some(UnreadTextAction::Ask) if is_terminal => !agrees(),
         mode => mode.is_some_and(UnreadTextAction::holds_unattended),
     }
 }
 
-fn ask(files: &[ValidatedFile], input: &mut dyn BufRead, output: &mut dyn Write) -> io::Result<bool> {
+fn prompt_to_publish(files: &[ValidatedFile], input: &mut dyn BufRead, output: &mut dyn Write) -> io::Result<bool> {
     writeln!(output, "The hub does not understand this text. It is not shared, but it may restrict the values.")?;
     for file in files.iter().filter(|file| file.has_unread_text()) {
         let Some(layout) = &file.layout else { continue };
-        writeln!(output, "\n{}", clean(&file.path.to_string_lossy()))?;
+        writeln!(output, "\n{}", escape_untrusted(&file.path.to_string_lossy()))?;
         for line in &layout.unread {
-            writeln!(output, "  {}: {}", clean(&line.place), line.text)?;
+            writeln!(output, "  {}: {}", escape_untrusted(&line.place), line.text)?;
         }
         if layout.unread_omitted > 0 {
             writeln!(output, "  and {} more lines: read them in the file", layout.unread_omitted)?;
@@ -48,9 +48,12 @@ mod tests {
     #[test]
     fn only_a_terminal_is_asked_and_a_script_is_warned_by_default() {
         let modes = [None, Some(UnreadTextAction::Ask), Some(UnreadTextAction::Hold), Some(UnreadTextAction::Warn)];
-        assert_eq!(modes.map(|mode| decide(mode, false, || panic!("asked"))), [false, true, true, false]);
-        assert_eq!(modes.map(|mode| decide(mode, true, || true)), [false, false, true, false]);
-        assert_eq!(modes.map(|mode| decide(mode, true, || false)), [true, true, true, false]);
+        assert_eq!(
+            modes.map(|mode| decide_whether_to_hold(mode, false, || panic!("asked"))),
+            [false, true, true, false]
+        );
+        assert_eq!(modes.map(|mode| decide_whether_to_hold(mode, true, || true)), [false, false, true, false]);
+        assert_eq!(modes.map(|mode| decide_whether_to_hold(mode, true, || false)), [true, true, true, false]);
     }
 
     #[test]
@@ -66,13 +69,13 @@ mod tests {
         let mut documents = ValidatedFiles::check(&paths, &FileOptions::default()).unwrap();
         for (answer, agrees) in [("Y\n", true), ("\n", false), ("", false), ("maybe\n", false)] {
             let mut shown = Vec::new();
-            assert_eq!(ask(&documents.files, &mut answer.as_bytes(), &mut shown).unwrap(), agrees);
+            assert_eq!(prompt_to_publish(&documents.files, &mut answer.as_bytes(), &mut shown).unwrap(), agrees);
             let shown = String::from_utf8(shown).unwrap();
             assert_eq!(lists.map(|(_, line)| shown.contains(line)), [true, true, false]);
             assert_eq!(shown.matches("[y/N]").count(), 1);
         }
-        documents.hold_unread();
-        let body = |at: usize| String::from_utf8(documents.body(Vec::new(), at..at + 1).unwrap()).unwrap();
+        documents.hold_lists_with_unread_text();
+        let body = |at: usize| String::from_utf8(documents.append_batch(Vec::new(), at..at + 1).unwrap()).unwrap();
         assert_eq!([0, 1, 2].map(|at| body(at).contains("tlp:unreadable")), [true, true, false]);
     }
 }

@@ -6,7 +6,7 @@ use clap::{Args, Subcommand};
 use cresset_api::client::ControlClient;
 use cresset_api::orders::GateResponse;
 use cresset_api::{CommandResult, ExitCode, Output, Table, files};
-use cresset_hub::text::{clean, time};
+use cresset_hub::text::{escape_untrusted, format_utc_time};
 
 use super::types::{GateRequest, GenerationReason, GenerationRequest, GenerationResponse};
 
@@ -16,19 +16,24 @@ pub enum GateCommand {
     Open(GateRequest),
 }
 
-pub fn open(client: &ControlClient, request: &GateRequest, output: Output) -> CommandResult {
+pub fn open_gate(client: &ControlClient, request: &GateRequest, output: Output) -> CommandResult {
     let answer: GateResponse = client.post("/v1/gate", request)?;
-    output.print(&answer, gate_text);
+    output.print(&answer, render_gate);
     Ok(if answer.open { ExitCode::Ok } else { ExitCode::Pending })
 }
 
-fn gate_text(answer: &GateResponse) -> String {
-    let approvals =
-        answer.words.iter().map(|approval| format!("  user {}: {}\n", approval.uid, clean(&approval.reason)));
+fn render_gate(answer: &GateResponse) -> String {
+    let approvals = answer
+        .words
+        .iter()
+        .map(|approval| format!("  user {}: {}\n", approval.uid, escape_untrusted(&approval.reason)));
     let approvals: String = approvals.collect();
     match answer.until {
         Some(until) => {
-            format!("Recorded:\n{approvals}A second user must also run `cresset gate open` before {}.\n", time(until))
+            format!(
+                "Recorded:\n{approvals}A second user must also run `cresset gate open` before {}.\n",
+                format_utc_time(until)
+            )
         }
         None => format!("The gate is open; the hub signs from now on. Recorded:\n{approvals}"),
     }
@@ -44,20 +49,27 @@ pub struct NextGenerationArguments {
     pub(crate) out: PathBuf,
 }
 
-pub fn next(client: &ControlClient, arguments: &NextGenerationArguments, output: Output) -> CommandResult {
+pub fn request_next_generation(
+    client: &ControlClient,
+    arguments: &NextGenerationArguments,
+    output: Output,
+) -> CommandResult {
     let request = GenerationRequest { reason: arguments.reason };
     let answer: GenerationResponse = client.post("/v1/generation", &request)?;
     files::write_hex(&arguments.out, &answer.request)?;
-    output.finish(&answer, |answer| text(answer, arguments))
+    output.print_success(&answer, |answer| render_generation_request(answer, arguments))
 }
 
-fn text(answer: &GenerationResponse, arguments: &NextGenerationArguments) -> String {
+fn render_generation_request(answer: &GenerationResponse, arguments: &NextGenerationArguments) -> String {
     let mut table = Table::new(0);
-    table.row(["request", &arguments.out.display().to_string()]);
-    table.row(["new log", &format!("{} ({})", answer.origin, answer.log_id)]);
-    table.row(["continues", &format!("{} at size {}", answer.continues, answer.size)]);
+    table.add_row(["request", &arguments.out.display().to_string()]);
+    table.add_row(["new log", &format!("{} ({})", answer.origin, answer.log_id)]);
+    table.add_row(["continues", &format!("{} at size {}", answer.continues, answer.size)]);
     if answer.dropped > 0 {
-        table.row(["dropped", &format!("{} leaves; their objects are published again in the new log", answer.dropped)]);
+        table.add_row([
+            "dropped",
+            &format!("{} leaves; their objects are published again in the new log", answer.dropped),
+        ]);
     }
     format!(
         "{}\nNext: send it to the officers, who list it with `cresset-pki roster next --generation FILE`. This hub resumes \

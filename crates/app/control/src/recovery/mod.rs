@@ -11,7 +11,7 @@ use axum::routing::post;
 use axum::{Json, Router};
 use cresset_api::caller::Caller;
 use cresset_api::http::{ApiResult, REQUEST_BYTES_MAX, read_json};
-use cresset_api::orders::{GateResponse, OperatorAttribution, reason_of};
+use cresset_api::orders::{GateResponse, OperatorAttribution, validate_operator_reason};
 use cresset_hub::error::ServiceError;
 use cresset_hub::lifecycle::{LifecycleService, succession};
 use cresset_hub::log::status::{self, LogStatus};
@@ -24,32 +24,34 @@ use crate::log::LogQueryService;
 
 pub(crate) fn routes(logs: LogQueryService, lifecycle: Arc<LifecycleService>) -> Router {
     Router::new()
-        .route("/v1/gate", post(gate))
+        .route("/v1/gate", post(handle_open_gate))
         .with_state(logs)
-        .route("/v1/generation", post(generation))
+        .route("/v1/generation", post(handle_next_generation))
         .with_state(lifecycle)
 }
 
 /// Records one operator's approval to override the start-up check. Signing starts after two approvals.
-async fn gate(State(logs): State<LogQueryService>, caller: Caller, body: Body) -> ApiResult<GateResponse> {
+async fn handle_open_gate(State(logs): State<LogQueryService>, caller: Caller, body: Body) -> ApiResult<GateResponse> {
     let LogQueryService { log, store } = logs;
     let request: GateRequest = read_json(body, REQUEST_BYTES_MAX).await?;
-    let uid = caller.person()?;
+    let uid = caller.require_uid()?;
 
-    let can_open = matches!(log.state.standing(), LogStatus::Writer | LogStatus::Unaccounted { .. });
+    let can_open = matches!(log.state.status(), LogStatus::Writer | LogStatus::Unaccounted { .. });
     if !can_open || log.writer.status().halted {
-        return Err(
-            ServiceError::usage(format!("signing now would fork this log; it is {}", status::signing(&log))).into()
-        );
+        return Err(ServiceError::usage(format!(
+            "signing now would fork this log; it is {}",
+            status::current_signing_status(&log)
+        ))
+        .into());
     }
     if log.writer.status().gate_open {
         return Err(ServiceError::usage("the hub is already signing, so no override is needed").into());
     }
 
-    let reason = reason_of(request.reason)?;
+    let reason = validate_operator_reason(request.reason)?;
     let approval = OperatorApproval { uid, about: String::new(), reason, at: log.now() };
     let current = to_attribution(&approval);
-    let answer = match log.state.operators.say(approval) {
+    let answer = match log.state.gate_approvals.record_approval(approval) {
         TwoPersonOutcome::First { until } => GateResponse { open: false, words: vec![current], until: Some(until.0) },
         TwoPersonOutcome::Both { first } => {
             GateResponse { open: true, words: vec![to_attribution(&first), current], until: None }
@@ -70,7 +72,10 @@ fn to_attribution(approval: &OperatorApproval) -> OperatorAttribution {
     OperatorAttribution { uid: approval.uid, reason: approval.reason.clone(), at: approval.at.0 }
 }
 
-async fn generation(State(lifecycle): State<Arc<LifecycleService>>, body: Body) -> ApiResult<GenerationResponse> {
+async fn handle_next_generation(
+    State(lifecycle): State<Arc<LifecycleService>>,
+    body: Body,
+) -> ApiResult<GenerationResponse> {
     let request: GenerationRequest = read_json(body, REQUEST_BYTES_MAX).await?;
     let reason = match request.reason {
         GenerationReason::Lost => EndReason::Lost,
@@ -78,7 +83,9 @@ async fn generation(State(lifecycle): State<Arc<LifecycleService>>, body: Body) 
         GenerationReason::KeyCompromise => EndReason::KeyCompromise,
         GenerationReason::Planned => EndReason::Planned,
     };
-    let next = succession::request(&lifecycle, &*lifecycle.keys, reason).await.map_err(ServiceError::internal)?;
+    let next = succession::request_next_generation(&lifecycle, &*lifecycle.keys, reason)
+        .await
+        .map_err(ServiceError::internal)?;
     Ok(Json(GenerationResponse {
         origin: next.manifest.value().origin.to_string(),
         log_id: LogManifest::log_id(&next.manifest).to_string(),

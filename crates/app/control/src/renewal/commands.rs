@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use clap::{Args, Subcommand};
 use cresset_api::client::{ControlClient, QueryStringBuilder};
 use cresset_api::{CommandError, CommandResult, Output, Table, files};
-use cresset_hub::text::time;
+use cresset_hub::text::format_utc_time;
 use cresset_protocol::limits::REVOCATION_LIST_BYTES_MAX;
 use data_encoding::HEXLOWER;
 use serde::de::IgnoredAny;
@@ -57,14 +57,14 @@ pub fn run(client: &ControlClient, arguments: &RenewArguments, output: Output) -
         let request = HEXLOWER.decode(answer.request.as_bytes()).map_err(|_| CommandError::BadAnswer)?;
         client.upload::<IgnoredAny>("/v1/proposals/renewal", QueryStringBuilder::default(), request)?;
     }
-    output.finish(&answer, |answer| text(answer, &renewal, arguments))
+    output.print_success(&answer, |answer| render_renewal(answer, &renewal, arguments))
 }
 
 /// `cresset crl import`.
-pub fn import_list(client: &ControlClient, file: &Path, output: Output) -> CommandResult {
+pub fn import_revocation_list(client: &ControlClient, file: &Path, output: Output) -> CommandResult {
     let bytes = files::read(file, REVOCATION_LIST_BYTES_MAX)?;
     let answer: RevocationResponse = client.upload("/v1/crl", QueryStringBuilder::default(), bytes)?;
-    output.finish(&answer, |answer| {
+    output.print_success(&answer, |answer| {
         let RevocationResponse { entries, counting, roster, next_update } = answer;
         let overruled = match entries.saturating_sub(*counting) {
             0 => String::new(),
@@ -72,19 +72,22 @@ pub fn import_list(client: &ControlClient, file: &Path, output: Output) -> Comma
                 "{overruled} revocations do not apply: the officers signed roster version {roster}, or an earlier one, after them.\n"
             ),
         };
-        let due = time(*next_update);
+        let due = format_utc_time(*next_update);
         format!("The list names {entries} certificates; {counting} of them are refused except for roster updates. The next list is due {due}.\n{overruled}")
     })
 }
 
 /// Renders which keys a renewal changes, and what the operator must do next.
-fn text(answer: &KeyRenewalResponse, request: &KeyRenewalRequest, arguments: &RenewArguments) -> String {
+fn render_renewal(answer: &KeyRenewalResponse, request: &KeyRenewalRequest, arguments: &RenewArguments) -> String {
     let mut table = Table::new(0);
     let file = arguments.out.as_ref().map(|path| path.display().to_string());
-    table.row(["request", file.as_deref().unwrap_or("waits at the hubs for 14 days; see `cresset proposals`")]);
-    table.row(["digest", &answer.digest]);
+    table.add_row(["request", file.as_deref().unwrap_or("waits at the hubs for 14 days; see `cresset proposals`")]);
+    table.add_row(["digest", &answer.digest]);
 
-    table.row(["log keys", if answer.log_keys { "new; in use from the time that the officers set" } else { "stay" }]);
+    table.add_row([
+        "log keys",
+        if answer.log_keys { "new; in use from the time that the officers set" } else { "stay" },
+    ]);
     let periods = match answer.encryption_periods.as_slice() {
         [] => "none: the roster already lists keys for a year".to_owned(),
         [first, .., last] => format!("{first} to {last}"),
@@ -92,20 +95,20 @@ fn text(answer: &KeyRenewalResponse, request: &KeyRenewalRequest, arguments: &Re
     };
     let wants_periods = request.keys.contains(&KeyKind::Encryption);
     let encryption = if wants_periods { format!("periods {periods}") } else { "stay".to_owned() };
-    table.row(["encryption keys", &encryption]);
-    table.row(["TLS key", if answer.tls_key { "new; used once its certificate is installed" } else { "stays" }]);
+    table.add_row(["encryption keys", &encryption]);
+    table.add_row(["TLS key", if answer.tls_key { "new; used once its certificate is installed" } else { "stays" }]);
     let authentication = if answer.authentication_key { "new; in use as soon as it is listed" } else { "stays" };
-    table.row(["authentication key", authentication]);
+    table.add_row(["authentication key", authentication]);
 
     // The supplement is the encrypted copy of the new keys.
     if answer.supplement.is_some()
         && let Some(path) = &arguments.recovery_out
     {
-        table.row(["for recovery", &format!("{}: keep it with the recovery file", path.display())]);
+        table.add_row(["for recovery", &format!("{}: keep it with the recovery file", path.display())]);
     }
     let has_new_keys = answer.log_keys || answer.tls_key || answer.authentication_key;
     if has_new_keys && answer.supplement.is_some() && arguments.recovery_out.is_none() {
-        table.row([
+        table.add_row([
             "warning",
             "new ML-DSA keys are on this disk only: run `cresset backup` now, or repeat this with --recovery-out",
         ]);

@@ -9,11 +9,11 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::routing::post;
 use axum::{Json, Router};
-use cresset_api::http::{ApiResult, REQUEST_BYTES_MAX, blocking, read, read_json};
+use cresset_api::http::{ApiResult, REQUEST_BYTES_MAX, read, read_json, run_blocking};
 use cresset_hub::error::ServiceError;
 use cresset_hub::lifecycle::LifecycleService;
 use cresset_hub::lifecycle::enrol::finish::{self, WelcomeReport};
-use cresset_hub::lifecycle::renewal::request::{RenewalOptions, make};
+use cresset_hub::lifecycle::renewal::request::{RenewalOptions, prepare_renewal};
 use cresset_hub::log::LocalLog;
 use cresset_hub::membership::revocation;
 use cresset_protocol::limits::REVOCATION_LIST_BYTES_MAX;
@@ -24,32 +24,32 @@ use self::types::{KeyKind, KeyRenewalRequest, KeyRenewalResponse, RevocationResp
 
 pub(crate) fn routes(log: Arc<LocalLog>, lifecycle: Arc<LifecycleService>) -> Router {
     Router::new()
-        .route("/v1/crl", post(revocation_list))
+        .route("/v1/crl", post(handle_import_crl))
         .with_state(log)
-        .route("/v1/welcome", post(welcome))
-        .route("/v1/renewal", post(renewal))
+        .route("/v1/welcome", post(handle_welcome))
+        .route("/v1/renewal", post(handle_renewal))
         .with_state(lifecycle)
 }
 
-async fn revocation_list(State(log): State<Arc<LocalLog>>, body: Body) -> ApiResult<RevocationResponse> {
+async fn handle_import_crl(State(log): State<Arc<LocalLog>>, body: Body) -> ApiResult<RevocationResponse> {
     let list = read(body, REVOCATION_LIST_BYTES_MAX).await?;
-    let work = move || revocation::take_in(&log.membership, &list, log.now()).map_err(ServiceError::integrity);
-    let imported = blocking(work).await?;
+    let work = move || revocation::import_list(&log.membership, &list, log.now()).map_err(ServiceError::integrity);
+    let imported = run_blocking(work).await?;
     Ok(Json(RevocationResponse {
         entries: imported.list.entries.len(),
-        counting: imported.counting,
+        counting: imported.entries_in_force,
         roster: imported.roster.0,
         next_update: imported.list.next_update.0,
     }))
 }
 
-async fn welcome(State(lifecycle): State<Arc<LifecycleService>>, body: Body) -> ApiResult<WelcomeReport> {
+async fn handle_welcome(State(lifecycle): State<Arc<LifecycleService>>, body: Body) -> ApiResult<WelcomeReport> {
     let bundle = read(body, PACKET_BYTES_MAX).await?;
-    Ok(Json(blocking(move || finish::adopt(&lifecycle, &bundle)).await?))
+    Ok(Json(run_blocking(move || finish::adopt_welcome(&lifecycle, &bundle)).await?))
 }
 
 /// Generates new keys, and the request that asks the officers to add them to the roster.
-async fn renewal(State(lifecycle): State<Arc<LifecycleService>>, body: Body) -> ApiResult<KeyRenewalResponse> {
+async fn handle_renewal(State(lifecycle): State<Arc<LifecycleService>>, body: Body) -> ApiResult<KeyRenewalResponse> {
     let request: KeyRenewalRequest = read_json(body, REQUEST_BYTES_MAX).await?;
     let wants = |kind: KeyKind| request.keys.contains(&kind);
     let options = RenewalOptions {
@@ -60,7 +60,7 @@ async fn renewal(State(lifecycle): State<Arc<LifecycleService>>, body: Body) -> 
         at_once: request.at_once,
     };
 
-    let prepared = blocking(move || make(&lifecycle, &options).map_err(ServiceError::internal)).await?;
+    let prepared = run_blocking(move || prepare_renewal(&lifecycle, &options).map_err(ServiceError::internal)).await?;
     Ok(Json(KeyRenewalResponse {
         log_keys: prepared.log_keys,
         tls_key: prepared.tls_key,

@@ -1,11 +1,11 @@
 //! Answering the questions of a review case.
 
 use cresset_api::caller::Caller;
-use cresset_api::orders::reason_of;
+use cresset_api::orders::validate_operator_reason;
 use cresset_hub::error::ServiceError;
 use cresset_hub::order::PublishParameters;
 use cresset_hub::publish::intake::IntakeOptions;
-use cresset_hub::publish::submit::{PublishMode, ReleaseRequest, options};
+use cresset_hub::publish::submit::{PublishMode, ReleaseRequest, parse_intake_options};
 use cresset_hub::publish::{self, MarkingAnswers, PublishError};
 use cresset_hub::review::{self, AppliedAnswer, LocalReviewCase, ReviewQueueCase, ReviewerAnswer};
 use cresset_interop::{CorrectedDocument, Format};
@@ -23,16 +23,16 @@ impl ReviewService {
         caller: Caller,
         request: ReviewAnswerRequest,
     ) -> Result<AnsweredCase, ServiceError> {
-        let uid = caller.person()?;
-        let reason = reason_of(request.reason.clone())?;
-        let options = options(request.label.as_deref(), request.distribution.as_deref())?;
-        let answer = answer_of(&request, options)?;
+        let uid = caller.require_uid()?;
+        let reason = validate_operator_reason(request.reason.clone())?;
+        let options = parse_intake_options(request.label.as_deref(), request.distribution.as_deref())?;
+        let answer = parse_answer(&request, options)?;
 
         let (number, case) = self.find_case(request.id)?;
         let own = require_answerable_case(&case, options, request.id)?;
 
-        let native = self.document(number)?;
-        let format = self.publisher.format(own.order.media_type.as_deref());
+        let native = self.load_document(number)?;
+        let format = self.publisher.find_format(own.order.media_type.as_deref());
         let (applied, markings) = self.apply_answer(format, own, native, answer.as_ref())?;
         let AppliedAnswer { corrected, version, remembered } = applied;
         let at_the_source = describe_source_corrections(corrected.at_the_source, options);
@@ -40,7 +40,7 @@ impl ReviewService {
         // The answer has already applied the label.
         let without_label = IntakeOptions { label: None, ..options };
         let (native, parameters) =
-            self.publisher.take_in(corrected.native, without_label, caller.uid, own.order.clone()).await?;
+            self.publisher.run_intake(corrected.native, without_label, caller.uid, own.order.clone()).await?;
         let remember_answers = || match &remembered {
             Some((_, new_answers)) => new_answers.save(&self.store, &own.uuid),
             None => Ok(()),
@@ -49,19 +49,19 @@ impl ReviewService {
         // The reviewer may ask for the corrected document instead of a publish.
         if request.document {
             remember_answers()?;
-            self.record_case(uid, reason, &said(&request), &case);
+            self.record_review_action(uid, reason, &describe_answer(&request), &case);
             let document = String::from_utf8(native).map_err(ServiceError::internal)?;
             return Ok(AnsweredCase { at_the_source, document: Some(document), published: None });
         }
 
         let mode =
-            PublishMode::Order(with_overrides(format, parameters, own, (&native, version), options, &request, uid)?);
+            PublishMode::Order(add_overrides(format, parameters, own, (&native, version), options, &request, uid)?);
         let release = ReleaseRequest {
             native: native.into(),
-            terms: mode,
+            mode,
             publisher: caller.uid,
             hold_s: None,
-            keep_at_home: false,
+            store_unreleased: false,
         };
 
         remember_answers()?;
@@ -77,7 +77,7 @@ impl ReviewService {
                 return Err(error);
             }
         };
-        self.record_case(uid, reason, &said(&request), &case);
+        self.record_review_action(uid, reason, &describe_answer(&request), &case);
 
         // Other objects may be waiting for an answer about the same markings.
         let publisher = self.publisher.clone();
@@ -103,8 +103,8 @@ impl ReviewService {
         };
 
         let parsed = publish::read_with_warnings(&self.publisher, format, &native)?;
-        let applied = review::answer(&self.review, format, case, (&native, &parsed), answer)?;
-        let markings = MarkingAnswers::of(&applied.corrected.native, &parsed.warnings);
+        let applied = review::apply_answer(&self.review, format, case, (&native, &parsed), answer)?;
+        let markings = MarkingAnswers::from_correction(&applied.corrected.native, &parsed.warnings);
         Ok((applied, markings))
     }
 }
@@ -119,7 +119,7 @@ fn require_answerable_case(
         return Err(ServiceError::usage("that is another hub's object; only its owner can correct it")
             .hint("use `cresset review release` or `cresset review drop`"));
     };
-    if options.distribution.is_some() && !own.asks_distribution() {
+    if options.distribution.is_some() && !own.has_distribution_question() {
         return Err(ServiceError::usage(
             "--distribution applies only to an operator's own file that is held because of its distribution",
         )
@@ -141,7 +141,7 @@ fn describe_source_corrections(correction: String, options: IntakeOptions) -> St
 }
 
 /// Adds all manual overrides to the release record: those of this answer and those of the original publish.
-fn with_overrides(
+fn add_overrides(
     format: &dyn Format,
     mut parameters: PublishParameters,
     case: &LocalReviewCase,
@@ -179,7 +179,7 @@ fn with_overrides(
 }
 
 /// Validates the reviewer's answer: a label, a role or a false alarm. Returns `None` if only the distribution changes.
-fn answer_of(request: &ReviewAnswerRequest, options: IntakeOptions) -> Result<Option<ReviewerAnswer>, ServiceError> {
+fn parse_answer(request: &ReviewAnswerRequest, options: IntakeOptions) -> Result<Option<ReviewerAnswer>, ServiceError> {
     match (options.label, &request.role) {
         (None, None) if request.false_alarm => Ok(Some(ReviewerAnswer::FalseAlarm)),
         _ if request.false_alarm => Err(ServiceError::usage("a false alarm cannot be combined with a label or a role")),
@@ -198,7 +198,7 @@ fn answer_of(request: &ReviewAnswerRequest, options: IntakeOptions) -> Result<Op
     }
 }
 
-fn said(request: &ReviewAnswerRequest) -> String {
+fn describe_answer(request: &ReviewAnswerRequest) -> String {
     let mut parts = Vec::new();
     if let Some(label) = &request.label {
         parts.push(format!("label {label} for"));

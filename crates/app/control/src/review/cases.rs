@@ -1,12 +1,12 @@
 //! Listing review cases, and releasing or dropping them.
 
 use cresset_api::caller::Caller;
-use cresset_api::orders::reason_of;
+use cresset_api::orders::validate_operator_reason;
 use cresset_hub::access::ObjectHandle;
 use cresset_hub::catalog::stored_view;
 use cresset_hub::error::ServiceError;
-use cresset_hub::ingest::{contradiction, format_error, refusal};
-use cresset_hub::review::{self, LocalReviewCase, ReceivedCase, ReviewQueueCase, by_source};
+use cresset_hub::ingest::{find_contradiction, find_format_fault, find_refusal_reason};
+use cresset_hub::review::{self, LocalReviewCase, ReceivedCase, ReviewQueueCase, summarise_by_source};
 use cresset_hub::{publish, sightings};
 use cresset_interop::attachment::without_key;
 use cresset_interop::intake::StatedLabel;
@@ -25,7 +25,7 @@ use super::ReviewService;
 use super::types::{
     CaseSummary, CaseUnit, HeldContentResponse, ReviewCaseResponse, ReviewDecisionRequest, ReviewListResponse,
 };
-use crate::objects::label;
+use crate::objects::label_unit;
 
 struct ReviewCaseDetails {
     native: Vec<u8>,
@@ -35,46 +35,52 @@ struct ReviewCaseDetails {
 
 impl ReviewService {
     /// Lists all review cases.
-    pub fn review(&self) -> Result<ReviewListResponse, ServiceError> {
-        let cases = review::cases(&self.review)?;
-        Ok(ReviewListResponse { cases: cases.iter().map(|(number, case)| self.case_summary(*number, case)).collect() })
+    pub fn list_cases(&self) -> Result<ReviewListResponse, ServiceError> {
+        let cases = review::load_cases(&self.review)?;
+        Ok(ReviewListResponse {
+            cases: cases.iter().map(|(number, case)| self.summarise_case(*number, case)).collect(),
+        })
     }
 
     /// One case with its document.
-    pub fn case(&self, id: u64) -> Result<ReviewCaseResponse, ServiceError> {
+    pub fn load_case(&self, id: u64) -> Result<ReviewCaseResponse, ServiceError> {
         let (number, case) = self.find_case(id)?;
         let ReviewCaseDetails { native, units, advice } = match &case {
             ReviewQueueCase::Received(received) => self.received_details(id, received)?,
             ReviewQueueCase::Own(own) => {
-                let native = self.document(number)?;
-                let format = self.publisher.format(own.order.media_type.as_deref());
+                let native = self.load_document(number)?;
+                let format = self.publisher.find_format(own.order.media_type.as_deref());
                 let parsed = publish::read_with_warnings(&self.publisher, format, &native)?;
                 ReviewCaseDetails {
-                    units: asked_units(format.schema(), own, &parsed.object),
-                    advice: own_advice(format, id, own, &parsed, &native),
+                    units: list_questioned_units(format.schema(), own, &parsed.object),
+                    advice: suggest_actions_for_own_case(format, id, own, &parsed, &native),
                     native,
                 }
             }
         };
         let native = serde_json::from_slice(&native).map_err(ServiceError::internal)?;
-        Ok(ReviewCaseResponse { summary: self.case_summary(number, &case), units, native, advice })
+        Ok(ReviewCaseResponse { summary: self.summarise_case(number, &case), units, native, advice })
     }
 
     /// Releases or drops a review case, and records the operator who decided.
     pub fn decide_case(&self, caller: Caller, request: ReviewDecisionRequest) -> Result<CaseSummary, ServiceError> {
-        let uid = caller.person()?;
+        let uid = caller.require_uid()?;
         let (id, reason, decision) = match request {
-            ReviewDecisionRequest::Release { id, reason } => (id, reason_of(reason)?, HeldObjectDecision::Admit),
-            ReviewDecisionRequest::Drop { id, reason } => (id, reason_of(reason)?, HeldObjectDecision::Drop),
+            ReviewDecisionRequest::Release { id, reason } => {
+                (id, validate_operator_reason(reason)?, HeldObjectDecision::Admit)
+            }
+            ReviewDecisionRequest::Drop { id, reason } => {
+                (id, validate_operator_reason(reason)?, HeldObjectDecision::Drop)
+            }
         };
 
         // The lock prevents a concurrent decision, and the arrival of another version of the object.
-        let _intake_guard = self.ingest.intake.lock();
+        let _intake_guard = self.ingest.ingest_lock.lock();
         let (number, case) = self.find_case(id)?;
         match (&case, decision) {
-            (ReviewQueueCase::Received(received), decision) => self.rule_on(number, received, decision)?,
+            (ReviewQueueCase::Received(received), decision) => self.decide_received_case(number, received, decision)?,
             (ReviewQueueCase::Own(own), HeldObjectDecision::Drop) => {
-                review::settle(&self.review, &own.uuid, own.version)?;
+                review::mark_reviewed(&self.review, &own.uuid, own.version)?;
                 self.store.queues.remove(Queue::Review, &[number])?;
             }
             (ReviewQueueCase::Own(_), HeldObjectDecision::Admit) => {
@@ -86,19 +92,19 @@ impl ReviewService {
         }
 
         let verb = if decision == HeldObjectDecision::Admit { "release" } else { "drop" };
-        self.record_case(uid, reason, verb, &case);
-        Ok(self.case_summary(number, &case))
+        self.record_review_action(uid, reason, verb, &case);
+        Ok(self.summarise_case(number, &case))
     }
 
     /// Summarises, by source, the content that is held for a missing or unclear label.
-    pub fn held(&self) -> Result<HeldContentResponse, ServiceError> {
-        let cases = review::cases(&self.review)?.into_iter();
+    pub fn summarise_held_content(&self) -> Result<HeldContentResponse, ServiceError> {
+        let cases = review::load_cases(&self.review)?.into_iter();
         let own = cases.filter_map(|(_, case)| if let ReviewQueueCase::Own(own) = case { Some(own) } else { None });
-        Ok(HeldContentResponse { sources: by_source(&Vec::from_iter(own)) })
+        Ok(HeldContentResponse { sources: summarise_by_source(&Vec::from_iter(own)) })
     }
 
     pub(crate) fn review_warning(&self) -> Option<String> {
-        match review::waiting(&self.review) {
+        match review::count_backlog(&self.review) {
             Ok(review::ReviewBacklog { overdue: 0, .. }) => None,
             Ok(review::ReviewBacklog { overdue, received, own, .. }) => Some(format!(
                 "{overdue} of {} review items are overdue; `cresset review list` shows them",
@@ -109,8 +115,8 @@ impl ReviewService {
     }
 
     /// Counts the received objects that were not admitted, by reason. Zero counts are omitted.
-    pub fn not_taken(&self) -> std::collections::BTreeMap<String, u64> {
-        let counts = self.ingest.not_taken.by_code().into_iter().filter(|(_, count)| *count > 0);
+    pub fn count_not_admitted(&self) -> std::collections::BTreeMap<String, u64> {
+        let counts = self.ingest.not_accepted.counts_by_code().into_iter().filter(|(_, count)| *count > 0);
         counts.map(|(code, count)| (code.to_owned(), count)).collect()
     }
 
@@ -124,17 +130,17 @@ impl ReviewService {
     }
 
     /// Looks up the object that is held for review, so that the caller can open it through a `Reader`, which applies policy.
-    pub fn handle(&self, case: &ReceivedCase) -> Result<Option<ObjectHandle>, ServiceError> {
+    pub fn find_object_handle(&self, case: &ReceivedCase) -> Result<Option<ObjectHandle>, ServiceError> {
         Ok(self.store.objects.object(&case.object)?.map(ObjectHandle::from))
     }
 
-    pub fn document(&self, number: QueueNumber) -> Result<Vec<u8>, ServiceError> {
+    pub fn load_document(&self, number: QueueNumber) -> Result<Vec<u8>, ServiceError> {
         let document = self.store.queues.document(Queue::Review, number)?;
         document.map(|document| document.to_vec()).ok_or_else(|| ServiceError::not_found("its document"))
     }
 
     /// Admits or drops another hub's object that is held for review.
-    fn rule_on(
+    fn decide_received_case(
         &self,
         number: QueueNumber,
         case: &ReceivedCase,
@@ -142,7 +148,7 @@ impl ReviewService {
     ) -> Result<(), ServiceError> {
         if decision == HeldObjectDecision::Admit {
             self.check_release(case)?;
-            self.take_sightings(case)?;
+            self.record_sightings(case)?;
         }
 
         // The receipt tells the object's owner of the outcome, and is stored together with the decision.
@@ -163,9 +169,9 @@ impl ReviewService {
     }
 
     /// Records an object's sightings, which take effect when the object is admitted.
-    fn take_sightings(&self, case: &ReceivedCase) -> Result<(), ServiceError> {
+    fn record_sightings(&self, case: &ReceivedCase) -> Result<(), ServiceError> {
         let record = self.store.objects.object(&case.object)?.ok_or_else(|| ServiceError::not_found("the object"))?;
-        let reported = sightings::received(record.origin, self.log.now(), &self.stored(case)?);
+        let reported = sightings::extract_received(record.origin, self.log.now(), &self.open_stored_view(case)?);
         Ok(sightings::add(&self.store, &reported).map(drop)?)
     }
 
@@ -178,31 +184,33 @@ impl ReviewService {
 
         // Since the object was held, another hub may have published the same UUID, or its owner different content for this version.
         let record = self.store.objects.object(&case.object)?.ok_or_else(|| ServiceError::not_found("the object"))?;
-        if let Some((reason, cause)) = contradiction(&self.ingest, record.origin, &case.object, record.object_root)? {
+        if let Some((reason, cause)) =
+            find_contradiction(&self.ingest, record.origin, &case.object, record.object_root)?
+        {
             return Err(ServiceError::usage(format!("it cannot be released any more: {cause}"))
                 .hint(format!("{}; `cresset review drop` removes it", reason.remedy().unwrap_or_default())));
         }
 
         // The policy or the sender's status may also have changed, or a date in the marking may have passed.
-        let view = self.stored(case)?;
+        let view = self.open_stored_view(case)?;
         let leaf = self.store.logs.entry(&case.object.log, case.object.index)?.leaf;
-        if let Some(cause) = refusal(&self.ingest, record.origin, &leaf, &view) {
+        if let Some(cause) = find_refusal_reason(&self.ingest, record.origin, &leaf, &view) {
             return Err(ServiceError::usage(format!("the policy in force refuses it: {cause}"))
                 .hint("`cresset review drop` removes it"));
         }
 
-        if let Some(fault) = format_error(&self.catalog.formats, &view) {
+        if let Some(fault) = find_format_fault(&self.catalog.formats, &view) {
             return Err(ServiceError::usage(fault).hint("upgrade Cresset on this hub first"));
         }
         Ok(())
     }
 
-    fn stored(&self, case: &ReceivedCase) -> Result<VerifiedView, ServiceError> {
+    fn open_stored_view(&self, case: &ReceivedCase) -> Result<VerifiedView, ServiceError> {
         stored_view::open(&self.catalog, &case.object)?.ok_or_else(|| ServiceError::not_found("the object"))
     }
 
     fn received_details(&self, id: u64, case: &ReceivedCase) -> Result<ReviewCaseDetails, ServiceError> {
-        let view = self.stored(case)?;
+        let view = self.open_stored_view(case)?;
         let schema = self.catalog.formats.schema(&view.share().media_type);
         let mut advice = match case.reason.remedy() {
             Some(remedy) => vec![remedy.to_owned()],
@@ -215,14 +223,14 @@ impl ReviewService {
     }
 
     /// Builds the entry of a review case in the list: its object, its source, why it is held, and when it is due.
-    fn case_summary(&self, number: QueueNumber, case: &ReviewQueueCase) -> CaseSummary {
-        let due = review::due(&self.review, case);
+    fn summarise_case(&self, number: QueueNumber, case: &ReviewQueueCase) -> CaseSummary {
+        let due = review::case_deadline(&self.review, case);
         let (uuid, version) = case.object();
         let mut summary = CaseSummary {
             id: number.0,
             uuid: uuid.hyphenated(),
             version: version.0,
-            since: case.since().0,
+            since: case.opened_at().0,
             due: due.0,
             overdue: due <= self.log.now(),
             ..CaseSummary::default()
@@ -264,18 +272,18 @@ impl ReviewService {
         summary
     }
 
-    pub(crate) fn record_case(&self, uid: u32, reason: String, verb: &str, case: &ReviewQueueCase) {
+    pub(crate) fn record_review_action(&self, uid: u32, reason: String, verb: &str, case: &ReviewQueueCase) {
         let (uuid, version) = case.object();
         let action = format!("review: {verb} {} version {version}", uuid.hyphenated());
-        self.orders.note(uid, action, reason);
+        self.action_log.record_action(uid, action, reason);
     }
 }
 
-fn asked_units(schema: &dyn Schema, own: &LocalReviewCase, object: &CtiObject) -> Vec<CaseUnit> {
+fn list_questioned_units(schema: &dyn Schema, own: &LocalReviewCase, object: &CtiObject) -> Vec<CaseUnit> {
     let asked = own.questions.iter().flat_map(|question| {
         object.units.numbered(&question.units).map(|(position, unit)| CaseUnit {
-            unit: label(position as usize, &unit),
-            value: value(schema, &unit),
+            unit: label_unit(position as usize, &unit),
+            value: format_unit_value(schema, &unit),
             rule: question.rule.clone(),
         })
     });
@@ -283,7 +291,7 @@ fn asked_units(schema: &dyn Schema, own: &LocalReviewCase, object: &CtiObject) -
 }
 
 /// Lists the commands with which a reviewer can resolve case `id`, which holds one of this hub's own objects.
-fn own_advice(
+fn suggest_actions_for_own_case(
     format: &dyn Format,
     id: u64,
     own: &LocalReviewCase,
@@ -295,14 +303,14 @@ fn own_advice(
     let lacks_clear_label = |unit: &Unit| unit.marking.tlp_is_default || unit.marking.held.is_some();
 
     let mut advice = Vec::new();
-    if own.asks_distribution() {
+    if own.has_distribution_question() {
         let events = format.summarise(native).unwrap_or_default();
         let has_label = events.iter().all(|event| matches!(event.label, StatedLabel::Tag(_)));
         let label = if has_label { "" } else { " --label green" };
         advice.push(format!(
             "`cresset review answer {id}{label} --distribution connected --reason ...` allows sharing it"
         ));
-    } else if !review::open_signs(parsed).is_empty() {
+    } else if !review::unresolved_signs(parsed).is_empty() {
         // A sign is text in the document that looks like a restriction.
         let signs = parsed.warnings.iter().filter(|warning| matches!(warning, Warning::Sign { is_held: true, .. }));
         advice.extend(signs.map(ToString::to_string));
@@ -324,7 +332,7 @@ fn own_advice(
 }
 
 /// A unit's value for display, with all other text in the unit that a reviewer's answer would also apply to.
-pub fn value(schema: &dyn Schema, unit: &Unit) -> String {
+pub fn format_unit_value(schema: &dyn Schema, unit: &Unit) -> String {
     let shown = FieldRoles::VALUE | FieldRoles::TITLE | FieldRoles::LABEL | FieldRoles::PROSE | FieldRoles::DESCRIPTION;
     // A reviewer must also see fields that have no known role.
     let is_shown = |field: &Attribute| {
@@ -337,12 +345,16 @@ pub fn value(schema: &dyn Schema, unit: &Unit) -> String {
     texts.filter(|text| !text.is_empty()).collect::<Vec<_>>().join(" | ")
 }
 
-/// Lists the units of another hub's object. An attachment's decryption key is removed first, because [`value`] would print it.
+/// Lists the units of another hub's object. An attachment's decryption key is removed first, because [`format_unit_value`] would print it.
 fn received_units(schema: &dyn Schema, view: VerifiedView, rule: &str) -> Vec<CaseUnit> {
     let view = without_key(view);
     let units = view.units().iter().enumerate();
     units
-        .map(|(at, unit)| CaseUnit { unit: label(at, &unit), value: value(schema, &unit), rule: rule.to_owned() })
+        .map(|(at, unit)| CaseUnit {
+            unit: label_unit(at, &unit),
+            value: format_unit_value(schema, &unit),
+            rule: rule.to_owned(),
+        })
         .collect()
 }
 

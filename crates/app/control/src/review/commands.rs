@@ -36,9 +36,11 @@ pub struct ReviewAnswerArguments {
 
 pub fn run(client: &ControlClient, command: &ReviewCommand, output: Output) -> CommandResult {
     let (request, consequence) = match command {
-        ReviewCommand::List => return output.finish(&client.get("/v1/review")?, text::list),
-        ReviewCommand::Show { id } => return output.finish(&client.get(&format!("/v1/review/{id}"))?, text::case),
-        ReviewCommand::Answer(arguments) => return answer(client, arguments, output),
+        ReviewCommand::List => return output.print_success(&client.get("/v1/review")?, text::render_list),
+        ReviewCommand::Show { id } => {
+            return output.print_success(&client.get(&format!("/v1/review/{id}"))?, text::render_case);
+        }
+        ReviewCommand::Answer(arguments) => return answer_case(client, arguments, output),
         ReviewCommand::Order(request @ ReviewDecisionRequest::Release { .. }) => {
             (request, "It is served from now on, and its owner is told.")
         }
@@ -47,20 +49,20 @@ pub fn run(client: &ControlClient, command: &ReviewCommand, output: Output) -> C
         }
     };
     let case: CaseSummary = client.post("/v1/review", request)?;
-    output.finish(&case, |case| text::decided(case, consequence))
+    output.print_success(&case, |case| text::render_decision(case, consequence))
 }
 
-pub fn held(client: &ControlClient, output: Output) -> CommandResult {
-    output.finish(&client.get("/v1/held")?, text::held)
+pub fn show_held_content(client: &ControlClient, output: Output) -> CommandResult {
+    output.print_success(&client.get("/v1/held")?, text::render_held_content)
 }
 
-fn answer(client: &ControlClient, arguments: &ReviewAnswerArguments, output: Output) -> CommandResult {
+fn answer_case(client: &ControlClient, arguments: &ReviewAnswerArguments, output: Output) -> CommandResult {
     let request = ReviewAnswerRequest { document: arguments.out.is_some(), ..arguments.request.clone() };
     let answer: AnsweredCase = client.post("/v1/review/answer", &request)?;
     if let Some(path) = &arguments.out {
         let document = answer.document.as_ref().ok_or(CommandError::BadAnswer)?;
         files::write_private(path, document.as_bytes())?;
     }
-    output.print(&answer, text::answered);
+    output.print(&answer, text::render_answered_case);
     Ok(answer.published.as_ref().map_or(ExitCode::Ok, cresset_api::output::publish::exit_code))
 }

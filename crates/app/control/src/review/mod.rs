@@ -33,35 +33,35 @@ pub struct ReviewService {
     pub(super) review: Arc<ReviewQueue>,
     pub(super) publisher: Arc<Publisher>,
     pub(super) ingest: Arc<IngestService>,
-    pub(super) orders: OperatorActionLog,
+    pub(super) action_log: OperatorActionLog,
 }
 
 pub(crate) fn routes(reviews: ReviewService) -> Router {
     Router::new()
-        .route("/v1/review", get(list).post(order))
-        .route("/v1/review/{id}", get(show))
-        .route("/v1/review/answer", post(answer))
-        .route("/v1/held", get(held))
+        .route("/v1/review", get(handle_list).post(handle_decision))
+        .route("/v1/review/{id}", get(handle_show))
+        .route("/v1/review/answer", post(handle_answer))
+        .route("/v1/held", get(handle_held_content))
         .with_state(reviews)
 }
 
-async fn list(State(control): State<ReviewService>) -> ApiResult<ReviewListResponse> {
-    Ok(Json(control.review()?))
+async fn handle_list(State(control): State<ReviewService>) -> ApiResult<ReviewListResponse> {
+    Ok(Json(control.list_cases()?))
 }
 
-async fn show(State(control): State<ReviewService>, Path(id): Path<u64>) -> ApiResult<ReviewCaseResponse> {
-    Ok(Json(control.case(id)?))
+async fn handle_show(State(control): State<ReviewService>, Path(id): Path<u64>) -> ApiResult<ReviewCaseResponse> {
+    Ok(Json(control.load_case(id)?))
 }
 
-async fn order(State(control): State<ReviewService>, caller: Caller, body: Body) -> ApiResult<CaseSummary> {
+async fn handle_decision(State(control): State<ReviewService>, caller: Caller, body: Body) -> ApiResult<CaseSummary> {
     let request = read_json(body, REQUEST_BYTES_MAX).await?;
     Ok(Json(cresset_tasks::block_in_place(|| control.decide_case(caller, request))?))
 }
 
-async fn answer(State(control): State<ReviewService>, caller: Caller, body: Body) -> ApiResult<AnsweredCase> {
+async fn handle_answer(State(control): State<ReviewService>, caller: Caller, body: Body) -> ApiResult<AnsweredCase> {
     Ok(Json(control.answer_case(caller, read_json(body, REQUEST_BYTES_MAX).await?).await?))
 }
 
-async fn held(State(control): State<ReviewService>) -> ApiResult<HeldContentResponse> {
-    Ok(Json(control.held()?))
+async fn handle_held_content(State(control): State<ReviewService>) -> ApiResult<HeldContentResponse> {
+    Ok(Json(control.summarise_held_content()?))
 }

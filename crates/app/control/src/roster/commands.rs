@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use clap::{Args, Subcommand};
 use cresset_api::client::{ControlClient, QueryStringBuilder};
 use cresset_api::{CommandResult, ExitCode, Output, files};
-use cresset_hub::text::time;
+use cresset_hub::text::format_utc_time;
 use cresset_protocol::limits::ROSTER_BYTES_MAX;
 
 use super::text;
@@ -24,7 +24,7 @@ pub enum RosterCommand {
 
 pub fn import(client: &ControlClient, file: &Path, output: Output) -> CommandResult {
     let bytes = files::read(file, cresset_protocol::limits::ROSTER_CHAIN_BYTES_MAX)?;
-    output.finish(&client.upload("/v1/roster", QueryStringBuilder::default(), bytes)?, text::roster)
+    output.print_success(&client.upload("/v1/roster", QueryStringBuilder::default(), bytes)?, text::render_import)
 }
 
 #[derive(Debug, Args)]
@@ -41,9 +41,9 @@ pub struct RosterConsentArguments {
 
 /// Submits this user's approval of a rescue roster. Once two users have approved, writes the proof for the
 /// officers.
-pub fn consent(client: &ControlClient, arguments: &RosterConsentArguments, output: Output) -> CommandResult {
+pub fn consent_to_roster(client: &ControlClient, arguments: &RosterConsentArguments, output: Output) -> CommandResult {
     let body = files::read(&arguments.body, ROSTER_BYTES_MAX)?;
-    let query = QueryStringBuilder::of("digest", Some(&arguments.digest));
+    let query = QueryStringBuilder::from_parameter("digest", Some(&arguments.digest));
     let answer: ConsentResponse = client.upload("/v1/roster/consent", query, body)?;
 
     let Some(logged) = &answer.logged else {
@@ -52,7 +52,7 @@ pub fn consent(client: &ControlClient, arguments: &RosterConsentArguments, outpu
     };
 
     files::write_hex(&arguments.out, &logged.consent)?;
-    output.finish(&answer, |answer| {
+    output.print_success(&answer, |answer| {
         format!(
             "This hub agrees to roster version {} without the old quorum (leaf {}).\nSend {} to the new officers; more than half of the \
              active hubs and the root key have to agree.\n",
@@ -65,7 +65,7 @@ pub fn consent(client: &ControlClient, arguments: &RosterConsentArguments, outpu
 
 fn render_first_approval(answer: &ConsentResponse) -> String {
     let users = answer.users.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
-    let deadline = answer.until.map(|until| format!(" before {}", time(until))).unwrap_or_default();
+    let deadline = answer.until.map(|until| format!(" before {}", format_utc_time(until))).unwrap_or_default();
     format!(
         "Recorded: user {users} agrees to roster version {}.\nA second user must run the same command{deadline}.\n",
         answer.version

@@ -5,7 +5,7 @@ use axum::extract::State;
 use axum::routing::post;
 use axum::{Json, Router};
 use cresset_api::caller::Caller;
-use cresset_api::http::{ApiResult, Params, blocking, read};
+use cresset_api::http::{ApiResult, Params, read, run_blocking};
 use cresset_api::orders::{OperatorActionRecord, OperatorAttribution};
 use cresset_crypto::Verifier;
 use cresset_hub::error::ServiceError;
@@ -29,11 +29,11 @@ use super::types::{ConsentQuery, ConsentResponse, LoggedConsent};
 use crate::log::LogQueryService;
 
 pub(crate) fn routes(logs: LogQueryService) -> Router {
-    Router::new().route("/v1/roster/consent", post(consent)).with_state(logs)
+    Router::new().route("/v1/roster/consent", post(handle_consent)).with_state(logs)
 }
 
 /// Logs this hub's consent to a roster once two operators have approved it, and returns the proof for the officers. Idempotent.
-async fn consent(
+async fn handle_consent(
     State(logs): State<LogQueryService>,
     caller: Caller,
     Params(query): Params<ConsentQuery>,
@@ -41,10 +41,10 @@ async fn consent(
 ) -> ApiResult<ConsentResponse> {
     let log = &logs.log;
     let body = read(body, ROSTER_BYTES_MAX).await?;
-    let uid = caller.person()?;
-    let (version, successor) = check(log, &query.digest, &body)?;
+    let uid = caller.require_uid()?;
+    let (version, successor) = validate_proposed_roster(log, &query.digest, &body)?;
 
-    let answer = say(log, uid, version, successor);
+    let answer = record_approval(log, uid, version, successor);
     let by = OperatorAttribution { uid, reason: format!("digest {successor}"), at: log.now().0 };
     let action = format!("agree to roster version {version} without the old quorum");
     let record = serde_json::to_vec(&OperatorActionRecord { order: action, by }).map_err(ServiceError::internal)?;
@@ -56,10 +56,10 @@ async fn consent(
     }
 
     let local = log.clone();
-    let index = blocking(move || agree(&local, successor)).await?;
+    let index = run_blocking(move || append_consent_leaf(&local, successor)).await?;
 
     // Verify the proof before it is handed to the officers.
-    let (opening, proof) = logs.proven(index)?;
+    let (opening, proof) = logs.load_opening_with_proof(index)?;
     let consent = Consent { log: log.id, opening, proof };
     let current_roster = log.membership.snapshot().roster.clone();
     consent.agrees_to(&current_roster, &successor, &Verifier).map_err(|error| {
@@ -71,7 +71,11 @@ async fn consent(
     Ok(Json(ConsentResponse { logged: Some(logged), ..answer }))
 }
 
-fn check(log: &LocalLog, digest: &str, body: &[u8]) -> Result<(RosterVersion, RosterDigest), ServiceError> {
+fn validate_proposed_roster(
+    log: &LocalLog,
+    digest: &str,
+    body: &[u8],
+) -> Result<(RosterVersion, RosterDigest), ServiceError> {
     let current_roster = log.membership.snapshot().roster.clone();
     if !current_roster.is_active(&log.me) {
         let message =
@@ -90,16 +94,16 @@ fn check(log: &LocalLog, digest: &str, body: &[u8]) -> Result<(RosterVersion, Ro
 }
 
 /// Records one operator's approval. Both approvals must be for the same roster digest.
-fn say(log: &LocalLog, uid: u32, version: RosterVersion, successor: RosterDigest) -> ConsentResponse {
+fn record_approval(log: &LocalLog, uid: u32, version: RosterVersion, successor: RosterDigest) -> ConsentResponse {
     let approval = OperatorApproval { uid, about: successor.to_string(), reason: String::new(), at: log.now() };
-    let (users, until) = match log.state.consenting.say(approval) {
+    let (users, until) = match log.state.roster_approvals.record_approval(approval) {
         TwoPersonOutcome::First { until } => (vec![uid], Some(until.0)),
         TwoPersonOutcome::Both { first } => (vec![first.uid, uid], None),
     };
     ConsentResponse { version: version.0, digest: successor.to_string(), users, until, logged: None }
 }
 
-fn agree(log: &LocalLog, successor: RosterDigest) -> Result<LeafIndex, ServiceError> {
+fn append_consent_leaf(log: &LocalLog, successor: RosterDigest) -> Result<LeafIndex, ServiceError> {
     let before = log.membership.snapshot().roster.clone();
     let share = PublicShare::Roster(RosterShare {
         kind: KindTag,
@@ -109,7 +113,7 @@ fn agree(log: &LocalLog, successor: RosterDigest) -> Result<LeafIndex, ServiceEr
         successor: Some(successor),
     });
     let maker = LeafMaker { consortium: &log.consortium, log: &log.id, time: log.now(), urgent: false };
-    let leaf = maker.public(&share, Binding([0; 32])).map_err(ServiceError::internal)?;
+    let leaf = maker.build_public_leaf(&share, Binding([0; 32])).map_err(ServiceError::internal)?;
     let key = PublishKey(domain::LOG.digest(&[b"consent", log.id.as_bytes(), successor.as_bytes()]));
     match log.writer.append_and_wait(vec![NewLeaf { publish_key: Some(key), ..leaf }], Lane::Urgent) {
         AppendResponse::Signed { first, .. } | AppendResponse::Repeated { first: Some(first) } => Ok(first),

@@ -33,11 +33,11 @@ pub struct RosterImportService {
 }
 
 pub(crate) fn routes(rosters: RosterImportService) -> Router {
-    Router::new().route("/v1/roster", post(roster)).with_state(rosters)
+    Router::new().route("/v1/roster", post(handle_import)).with_state(rosters)
 }
 
-async fn roster(State(control): State<RosterImportService>, body: Body) -> ApiResult<RosterImportResponse> {
-    let _permit = control.uploads.permit()?;
+async fn handle_import(State(control): State<RosterImportService>, body: Body) -> ApiResult<RosterImportResponse> {
+    let _permit = control.uploads.try_acquire()?;
     let bytes = read(body, ROSTER_CHAIN_BYTES_MAX).await?;
     Ok(Json(control.adopt_roster(bytes).await?))
 }
@@ -88,7 +88,7 @@ impl RosterImportService {
         let snapshot = membership.snapshot();
         Ok(RosterImportResponse {
             version: snapshot.roster.version().0,
-            hubs: snapshot.active().len(),
+            hubs: snapshot.active_hubs().len(),
             suspended: list_suspended_hubs(&snapshot),
             policy,
         })

@@ -8,7 +8,7 @@ use axum::extract::State;
 use axum::routing::post;
 use axum::{Json, Router};
 use cresset_api::http::{ApiResult, read_json};
-use cresset_api::reading::{account_named, internal_principal};
+use cresset_api::reading::{find_account_principal, internal_principal};
 use cresset_feeds::{BlockLists, ListingStatus};
 use cresset_gateway::GatewayContext;
 use cresset_hub::access::{CarriedMarkings, ObjectHandle, OutputTarget, Reader};
@@ -38,10 +38,10 @@ pub struct BlockListExplainer {
 }
 
 pub(crate) fn routes(listing: BlockListExplainer) -> Router {
-    Router::new().route("/v1/search/explain", post(explain)).with_state(listing)
+    Router::new().route("/v1/search/explain", post(handle_explain)).with_state(listing)
 }
 
-async fn explain(State(control): State<BlockListExplainer>, body: Body) -> ApiResult<BlockListExplainResponse> {
+async fn handle_explain(State(control): State<BlockListExplainer>, body: Body) -> ApiResult<BlockListExplainResponse> {
     let request: BlockListExplainRequest = read_json(body, ORDER_BYTES_MAX).await?;
     Ok(Json(cresset_tasks::block_in_place(|| control.explain(request))?))
 }
@@ -72,15 +72,15 @@ impl BlockListExplainer {
 
         let system = Client { need_to_know: true, ..Client::new(ClientKind::Organisation) };
         let principal = match &request.account {
-            Some(name) => account_named(&self.context, name)?,
+            Some(name) => find_account_principal(&self.context, name)?,
             None => internal_principal("search --explain", system),
         };
         let found = self.search.search(ValueSearchRequest { values: request.values, limit: request.limit })?.values;
-        let guard = self.context.publisher.benign().guard();
+        let guard = self.context.publisher.benign().current_guard();
 
         // Read with the same permissions as the account's block lists.
         let request_lifetime = Arc::new(());
-        let output = OutputTarget::machine(ExportSurface::BlockList, CarriedMarkings::None);
+        let output = OutputTarget::for_machine(ExportSurface::BlockList, CarriedMarkings::None);
         let reader = self.context.access.reader(principal, output, Arc::downgrade(&request_lifetime));
         let assessor =
             IndicatorAssessor::new(&reader, &self.context.sightings)?.with_scores().with_min_score(request.min_score);
@@ -102,16 +102,17 @@ impl BlockListExplainer {
         }
 
         for ((country, uuid), indices) in by_object {
-            let Some(object) = self.examine(&reader, uuid)? else { continue };
+            let Some(object) = self.examine_object(&reader, uuid)? else { continue };
             for index in indices {
                 let Some(explanation) = explanations.get_mut(index) else { continue };
                 let sought = SearchValue::read(&explanation.value);
                 let exact_value = parse_value(&explanation.value).ok();
 
-                let matching = object.indicators.iter().flat_map(|indicator| narrowed(indicator, &sought));
+                let matching =
+                    object.indicators.iter().flat_map(|indicator| split_by_matching_value(indicator, &sought));
                 for (value, indicator) in matching.take(REPORTS_PER_OBJECT_MAX) {
                     let ListingVerdict { listed, score, reason } =
-                        self.verdict(&assessor, &object, &value, indicator)?;
+                        self.decide_listing(&assessor, &object, &value, indicator)?;
                     // A listed part of the value, such as one address of a network, does not list all of it.
                     explanation.listed |= listed && exact_value.as_ref().is_some_and(|exact| covers(&value, exact));
 
@@ -125,9 +126,9 @@ impl BlockListExplainer {
         Ok(BlockListExplainResponse { explanations })
     }
 
-    fn examine(&self, reader: &Reader<'_>, uuid: &str) -> Result<Option<ExaminedObject>, ServiceError> {
+    fn examine_object(&self, reader: &Reader<'_>, uuid: &str) -> Result<Option<ExaminedObject>, ServiceError> {
         let Ok(uuid) = ObjectUuid::parse_hyphenated(uuid) else { return Ok(None) };
-        let Some(handle) = reader.current(&uuid)? else { return Ok(None) };
+        let Some(handle) = reader.current_handle(&uuid)? else { return Ok(None) };
         let Some(whole) = self.search.catalog.open_if_readable(&handle.object)? else { return Ok(None) };
         let schema = self.search.catalog.formats.schema(&whole.share().media_type);
         let served = |reader: &Reader<'_>| -> Result<HashSet<ObjectUuid>, ServiceError> {
@@ -143,7 +144,7 @@ impl BlockListExplainer {
     }
 
     /// Whether an indicator with one value is listed, its score, and why.
-    fn verdict(
+    fn decide_listing(
         &self,
         assessor: &IndicatorAssessor<'_>,
         object: &ExaminedObject,
@@ -153,12 +154,12 @@ impl BlockListExplainer {
         let uuid = indicator.uuid;
         let tlp = indicator.marking.tlp;
         let pap = indicator.marking.pap;
-        let decision = assessor.decide_each(Some(&object.handle), &[indicator])?.pop();
+        let decision = assessor.assess_indicators(Some(&object.handle), &[indicator])?.pop();
         let decision = decision.ok_or_else(|| ServiceError::internal("an indicator has no decision"))?;
 
         let is_served = object.served.contains(&uuid);
         let score = if is_served { Some(decision.score) } else { None };
-        if !decision.is_fit() {
+        if !decision.is_fit_for_detection() {
             return Ok(ListingVerdict { listed: false, score, reason: decision.to_string() });
         }
 
@@ -174,7 +175,7 @@ impl BlockListExplainer {
             return Ok(ListingVerdict { listed: false, score, reason });
         }
 
-        let obstacle = match self.block_lists.standing(&object.handle.object.uuid, &value.to_string())? {
+        let obstacle = match self.block_lists.listing_status(&object.handle.object.uuid, &value.to_string())? {
             ListingStatus::Listed => return Ok(ListingVerdict { listed: true, score, reason: decision.to_string() }),
             ListingStatus::Waiting(_) => "it waits for an operator, because its source grew suddenly",
             ListingStatus::Rejected => "an operator rejected it as part of a sudden growth of its source",
@@ -194,7 +195,7 @@ fn covers(listed: &Observable, value: &Observable) -> bool {
 
 /// Splits an indicator into one indicator per matching value, because block lists judge each half of `domain|ip` separately and
 /// ignore ports.
-fn narrowed(indicator: &Indicator, sought: &SearchValue) -> Vec<(Observable, Indicator)> {
+fn split_by_matching_value(indicator: &Indicator, sought: &SearchValue) -> Vec<(Observable, Indicator)> {
     let is_sought = |value: &Observable| sought.accepts(value) || value.parts().iter().any(|part| sought.accepts(part));
     let mut values: Vec<Observable> = Vec::new();
     for value in indicator.observables.iter().filter(|value| is_checked(value) && is_sought(value)) {

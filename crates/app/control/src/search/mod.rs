@@ -30,7 +30,7 @@ use self::types::{
     ValueSearchResults,
 };
 use crate::disk::StoreMaintenance;
-use crate::objects::{ObjectQueryService, label};
+use crate::objects::{ObjectQueryService, label_unit};
 
 /// Maximum request size; enough for a thousand long URLs.
 pub(super) const ORDER_BYTES_MAX: usize = 4 << 20;
@@ -47,20 +47,23 @@ pub struct ValueSearchService {
 type RouteState = State<ValueSearchService>;
 
 pub(crate) fn routes(service: ValueSearchService) -> Router {
-    Router::new().route("/v1/search", get(one).post(many)).with_state(service)
+    Router::new().route("/v1/search", get(handle_search_one).post(handle_search_many)).with_state(service)
 }
 
-async fn one(State(control): RouteState, Params(query): Params<SearchQuery>) -> ApiResult<SearchResponse> {
+async fn handle_search_one(
+    State(control): RouteState,
+    Params(query): Params<SearchQuery>,
+) -> ApiResult<SearchResponse> {
     search(&control, ValueSearchRequest { values: vec![query.q], limit: query.limit })
 }
 
-async fn many(State(control): RouteState, body: Body) -> ApiResult<SearchResponse> {
+async fn handle_search_many(State(control): RouteState, body: Body) -> ApiResult<SearchResponse> {
     search(&control, read_json(body, ORDER_BYTES_MAX).await?)
 }
 
 fn search(control: &ValueSearchService, request: ValueSearchRequest) -> ApiResult<SearchResponse> {
     let found = control.search(request)?;
-    Ok(Json(SearchResponse { found, unreadable_objects: control.disk.unreadable().objects }))
+    Ok(Json(SearchResponse { found, unreadable_objects: control.disk.count_unreadable().objects }))
 }
 
 /// The default and maximum number of objects per value.
@@ -86,11 +89,11 @@ impl ValueSearchService {
         if request.values.iter().any(|value| value.trim().is_empty()) {
             return Err(ServiceError::usage("cannot search for an empty value"));
         }
-        cresset_tasks::block_in_place(|| self.look_for(request))
+        cresset_tasks::block_in_place(|| self.find_values(request))
     }
 
     /// Finds the newest objects that contain each value, and the hubs that reported it. Blocks the thread.
-    fn look_for(&self, request: ValueSearchRequest) -> Result<ValueSearchResults, ServiceError> {
+    fn find_values(&self, request: ValueSearchRequest) -> Result<ValueSearchResults, ServiceError> {
         let limit = request.limit.unwrap_or(OBJECTS).min(OBJECTS_MAX);
         let sought: Vec<SearchValue> = request.values.iter().map(|value| SearchValue::read(value)).collect();
         let terms: Vec<Vec<SearchTerm>> = sought.iter().map(|sought| vec![SearchTerm::Value(sought.clone())]).collect();
@@ -123,7 +126,7 @@ impl ValueSearchService {
             let reported_by = reporting_hubs(&objects);
             // Telling copies apart opens whole objects, which a search for many values must avoid.
             let is_compared = terms.len() == 1 && reported_by.len() > 1;
-            let sources = if is_compared { self.sources(non_exercise_records)? } else { None };
+            let sources = if is_compared { self.count_independent_sources(non_exercise_records)? } else { None };
             values.push(ValueSearchResult { value, kind, objects, reported_by, sources, more });
         }
 
@@ -143,7 +146,7 @@ impl ValueSearchService {
         let schema = self.catalog.formats.schema(&record.format);
         let is_message = record.format == MESSAGE_MEDIA_TYPE;
         let title = if is_message { MESSAGE_TITLE.to_owned() } else { title(schema, part.view.units()) };
-        let units_by_value = found_units(schema, &part, matcher);
+        let units_by_value = find_matching_units(schema, &part, matcher);
 
         let exercise = if part.positions.is_some() {
             // Only some units were opened, so the summary must answer for the whole object.
@@ -167,10 +170,10 @@ impl ValueSearchService {
         record: &ObjectRecord,
         content: ContentMatch,
     ) -> Result<FoundObject, ServiceError> {
-        let anchoring = self.objects.logs.anchoring(&record.object.log, record.object.index)?;
-        let summary = self.objects.summary(record);
-        let imported_from = self.catalog.imported_from(snapshot, record)?;
-        let times = ObjectTimes::new(self.catalog.dates(record)?, record.stored.0);
+        let anchoring = self.objects.logs.load_anchoring(&record.object.log, record.object.index)?;
+        let summary = self.objects.summarise_record(record);
+        let imported_from = self.catalog.import_origin_label(snapshot, record)?;
+        let times = ObjectTimes::new(self.catalog.load_stated_dates(record)?, record.stored.0);
 
         Ok(FoundObject {
             summary,
@@ -187,14 +190,14 @@ impl ValueSearchService {
     }
 
     /// The number of independent sources of some objects; `None` if they are too large to compare.
-    fn sources(&self, records: Vec<ObjectRecord>) -> Result<Option<usize>, ServiceError> {
+    fn count_independent_sources(&self, records: Vec<ObjectRecord>) -> Result<Option<usize>, ServiceError> {
         if records.iter().map(|record| record.units).sum::<u64>() > COMPARED_UNITS_MAX {
             return Ok(None);
         }
         let log = self.objects.log.clone();
         let access =
             AccessService::new(log, self.policy.clone(), self.catalog.clone(), Default::default(), Default::default());
-        Ok(Some(access.sources_of_records(records)?.sources()))
+        Ok(Some(access.sources_of_records(records)?.count_sources()))
     }
 }
 
@@ -206,7 +209,11 @@ fn reporting_hubs(objects: &[FoundObject]) -> Vec<String> {
 }
 
 /// For each searched value, the first units of an object that contain it.
-fn found_units(schema: &dyn Schema, part: &PartialView, matcher: &TermMatcher<'_>) -> BTreeMap<usize, Vec<FoundUnit>> {
+fn find_matching_units(
+    schema: &dyn Schema,
+    part: &PartialView,
+    matcher: &TermMatcher<'_>,
+) -> BTreeMap<usize, Vec<FoundUnit>> {
     let mut found = BTreeMap::<usize, Vec<FoundUnit>>::new();
     for (index, unit) in part.view.units().iter().enumerate() {
         let stated = values_in(schema, &unit).map(|value| (of_typed_value(schema.value_type(&unit), &value), value));
@@ -217,10 +224,10 @@ fn found_units(schema: &dyn Schema, part: &PartialView, matcher: &TermMatcher<'_
         values.extend(mentioned.into_iter().map(|mention| (BTreeSet::from([mention.clone()]), mention.to_string())));
 
         for (observables, value) in values {
-            for number in matcher.of_observables(observables) {
+            for number in matcher.match_observables(observables) {
                 let units = found.entry(number).or_default();
                 if units.len() < UNITS_MAX {
-                    units.push(FoundUnit { unit: label(part.position(index), &unit), value: value.clone() });
+                    units.push(FoundUnit { unit: label_unit(part.position(index), &unit), value: value.clone() });
                 }
             }
         }

@@ -4,7 +4,7 @@ use clap::{Args, Subcommand};
 use cresset_api::client::{ControlClient, QueryStringBuilder};
 use cresset_api::{CommandResult, Output, Table};
 use cresset_hub::benign::HubSites;
-use cresset_hub::text::{clean, time};
+use cresset_hub::text::{escape_untrusted, format_utc_time};
 
 use super::types::{SitesAction, SitesRequest, SitesResponse};
 
@@ -56,11 +56,14 @@ pub fn run(client: &ControlClient, command: &SitesCommand, output: Output) -> Co
         SitesCommand::Refuse(peer) => (SitesAction::Refuse, Some(&peer.hub), &peer.sites, &peer.reason),
         SitesCommand::Accept(peer) => (SitesAction::Accept, Some(&peer.hub), &peer.sites, &peer.reason),
         SitesCommand::List { hub } => {
-            return output.finish(&client.get_with(ROUTE, QueryStringBuilder::of("hub", hub.as_ref()))?, render);
+            return output.print_success(
+                &client.get_with_query(ROUTE, QueryStringBuilder::from_parameter("hub", hub.as_ref()))?,
+                render,
+            );
         }
     };
     let request = SitesRequest { order: action, hub: hub.cloned(), sites: sites.clone(), reason: reason.clone() };
-    output.finish(&client.post(ROUTE, &request)?, render)
+    output.print_success(&client.post(ROUTE, &request)?, render)
 }
 
 fn render(response: &SitesResponse) -> String {
@@ -79,18 +82,23 @@ fn render(response: &SitesResponse) -> String {
 fn render_hub(hub: &HubSites) -> String {
     let mut text = format!("{} {}: {}\n", hub.country, hub.hub, hub.status.label());
     if let Some((object, stored)) = hub.object.as_ref().zip(hub.stored) {
-        text.push_str(&format!("  Declaration {object}, stored {}\n", time(stored)));
+        text.push_str(&format!("  Declaration {object}, stored {}\n", format_utc_time(stored)));
     }
     let mut table = Table::new(4);
-    hub.guarded.iter().for_each(|site| table.row([site, "guarded"]));
-    hub.not_guarded.iter().for_each(|site| table.row([site, "ignored"]));
+    hub.guarded.iter().for_each(|site| table.add_row([site, "guarded"]));
+    hub.not_guarded.iter().for_each(|site| table.add_row([site, "ignored"]));
     text.push_str(&table.render());
     if hub.invalid > 0 {
         text.push_str(&format!("  Values that are ignored because they break a rule or limit: {}\n", hub.invalid));
     }
     for refusal in &hub.refusals {
         let site = refusal.site.as_deref().unwrap_or("all sites");
-        text += &format!("  Refused {site} ({}, {}): {}\n", refusal.by, time(refusal.at), clean(&refusal.reason));
+        text += &format!(
+            "  Refused {site} ({}, {}): {}\n",
+            refusal.by,
+            format_utc_time(refusal.at),
+            escape_untrusted(&refusal.reason)
+        );
     }
     text
 }

@@ -12,7 +12,7 @@ use axum::{Json, Router};
 use cresset_api::caller::Caller;
 use cresset_api::http::{ApiResult, Params, read_json};
 use cresset_api::orders::OperatorActionLog;
-use cresset_api::output::abridged;
+use cresset_api::output::join_abridged;
 use cresset_hub::benign::{BenignValueService, HubSites};
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::LocalLog;
@@ -21,7 +21,7 @@ use cresset_protocol::membership::roster::HubEntry;
 use cresset_tasks::block_in_place;
 
 use self::types::{SitesAction, SitesQuery, SitesRequest, SitesResponse};
-use crate::benign::{ORDER_BYTES_MAX, RECORDED_VALUES_MAX, terms};
+use crate::benign::{ORDER_BYTES_MAX, RECORDED_VALUES_MAX, build_entry_options};
 
 /// Manages the sites that hubs declare as benign.
 #[derive(Clone)]
@@ -29,21 +29,24 @@ pub struct DeclaredSites {
     pub(super) log: Arc<LocalLog>,
     pub(super) sites: Arc<SiteDeclarationService>,
     pub(super) benign: Arc<BenignValueService>,
-    pub(super) orders: OperatorActionLog,
+    pub(super) action_log: OperatorActionLog,
 }
 
 pub(crate) fn routes(sites: DeclaredSites) -> Router {
-    Router::new().route("/v1/sites", get(list).post(change)).with_state(sites)
+    Router::new().route("/v1/sites", get(handle_list).post(handle_change)).with_state(sites)
 }
 
-async fn list(State(control): State<DeclaredSites>, Params(query): Params<SitesQuery>) -> ApiResult<SitesResponse> {
-    let hub = query.hub.map(|hub| control.find(&hub)).transpose()?;
+async fn handle_list(
+    State(control): State<DeclaredSites>,
+    Params(query): Params<SitesQuery>,
+) -> ApiResult<SitesResponse> {
+    let hub = query.hub.map(|hub| control.find_hub(&hub)).transpose()?;
     Ok(Json(SitesResponse { hubs: block_in_place(|| control.list(hub.as_ref())), recipients: None }))
 }
 
-async fn change(State(control): State<DeclaredSites>, caller: Caller, body: Body) -> ApiResult<SitesResponse> {
+async fn handle_change(State(control): State<DeclaredSites>, caller: Caller, body: Body) -> ApiResult<SitesResponse> {
     let request: SitesRequest = read_json(body, ORDER_BYTES_MAX).await?;
-    Ok(Json(block_in_place(|| control.change(caller, request))?))
+    Ok(Json(block_in_place(|| control.apply_change(caller, request))?))
 }
 
 impl DeclaredSites {
@@ -55,10 +58,10 @@ impl DeclaredSites {
     }
 
     /// Applies a request and records the operator who made it. Blocks the thread.
-    pub fn change(&self, caller: Caller, request: SitesRequest) -> Result<SitesResponse, ServiceError> {
+    pub fn apply_change(&self, caller: Caller, request: SitesRequest) -> Result<SitesResponse, ServiceError> {
         let SitesRequest { order: action, hub, sites, reason } = request;
-        let (uid, options) = terms(caller, reason, None)?;
-        let hub = self.find(&hub.unwrap_or_else(|| self.log.me.to_string()))?;
+        let (uid, options) = build_entry_options(caller, reason, None)?;
+        let hub = self.find_hub(&hub.unwrap_or_else(|| self.log.me.to_string()))?;
 
         let is_own_hub = hub.id == self.log.me;
         let (verb, recipients) = match action {
@@ -81,12 +84,12 @@ impl DeclaredSites {
             }
         };
 
-        let site_list = if sites.is_empty() { "all".to_owned() } else { abridged(&sites, RECORDED_VALUES_MAX) };
-        self.orders.note(uid, format!("{verb} sites of {}: {site_list}", hub.domain), options.reason);
+        let site_list = if sites.is_empty() { "all".to_owned() } else { join_abridged(&sites, RECORDED_VALUES_MAX) };
+        self.action_log.record_action(uid, format!("{verb} sites of {}: {site_list}", hub.domain), options.reason);
         Ok(SitesResponse { hubs: self.list(Some(&hub)), recipients })
     }
 
-    fn find(&self, hub: &str) -> Result<HubEntry, ServiceError> {
+    fn find_hub(&self, hub: &str) -> Result<HubEntry, ServiceError> {
         self.log.membership.snapshot().roster.find(hub).cloned().map_err(ServiceError::not_found_text)
     }
 }

@@ -1,9 +1,9 @@
 //! Judges deadlines, connections, clocks and deliveries, for `status`, `peers`, `doctor`, the service log and the console.
 
-use cresset_api::output::counted;
+use cresset_api::output::pluralise_count;
 use cresset_cli::deadlines::{Deadline, DeadlineLevel};
 use cresset_hub::publish::queued::{self, QueueReason};
-use cresset_hub::text::{span, time};
+use cresset_hub::text::{format_time_span, format_utc_time};
 use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::limits::CLOCK_SKEW_SECONDS_MAX;
 pub use cresset_token::{TokenCheck as Finding, TokenCheckStatus as Verdict};
@@ -17,32 +17,32 @@ pub const SET_CLOCK: &str = "set the clock of this machine, and synchronise it w
 const CALL: &str = "if it lasts, call that hub (`cresset contacts`)";
 
 /// A finding with its remedy; `None` if all is well.
-pub(super) fn warning(finding: &Finding) -> Option<String> {
+pub(super) fn format_warning(finding: &Finding) -> Option<String> {
     finding.remedy.map(|remedy| format!("{}; {remedy}", finding.finding))
 }
 
 /// Judges a deadline.
-pub fn deadline(deadline: &Deadline, now: UnixSeconds) -> Finding {
+pub fn check_deadline(deadline: &Deadline, now: UnixSeconds) -> Finding {
     let name = deadline.kind.name();
     match deadline.level(now) {
-        DeadlineLevel::Ok => Finding::ok(name, deadline.finding(now)),
-        DeadlineLevel::Due => Finding::warn(name, deadline.finding(now), deadline.kind.remedy()),
-        DeadlineLevel::Failed => Finding::fail(name, deadline.finding(now), deadline.kind.remedy()),
+        DeadlineLevel::Ok => Finding::ok(name, deadline.describe_expiry(now)),
+        DeadlineLevel::Due => Finding::warn(name, deadline.describe_expiry(now), deadline.kind.remedy()),
+        DeadlineLevel::Failed => Finding::fail(name, deadline.describe_expiry(now), deadline.kind.remedy()),
     }
 }
 
 /// Names each active hub that is not connected, with the cause. Fails once the attempts to reach all of them have failed.
-pub fn connections(peers: &[PeerResponse]) -> Vec<Finding> {
+pub fn check_connections(peers: &[PeerResponse]) -> Vec<Finding> {
     const CHECK: &str = "other hubs";
     let active: Vec<&PeerResponse> = peers.iter().filter(|peer| peer.standing == PeerStatus::Active).collect();
     let mut findings = Vec::new();
     let is_unreachable =
-        |peer: &&PeerResponse| peer.connection == PeerConnectionState::Away && failed_dial(peer).is_some();
+        |peer: &&PeerResponse| peer.connection == PeerConnectionState::Away && describe_failed_dial(peer).is_some();
     if !active.is_empty() && active.iter().all(is_unreachable) {
         let remedy = "nothing is sent or received: check this hub's firewall, proxy, certificate and clock";
         findings.push(Finding::fail(CHECK, "no other hub is connected", remedy));
     }
-    findings.extend(active.iter().filter_map(|peer| Some(Finding::warn(CHECK, absence(peer)?, CALL))));
+    findings.extend(active.iter().filter_map(|peer| Some(Finding::warn(CHECK, describe_absence(peer)?, CALL))));
     if findings.is_empty() {
         findings.push(Finding::ok(CHECK, format!("{0} of {0} connected", active.len())));
     }
@@ -50,21 +50,21 @@ pub fn connections(peers: &[PeerResponse]) -> Vec<Finding> {
 }
 
 /// Says that an active hub has no full session, and why.
-pub(super) fn absence(peer: &PeerResponse) -> Option<String> {
+pub(super) fn describe_absence(peer: &PeerResponse) -> Option<String> {
     if peer.connection == PeerConnectionState::Connected {
         return None;
     }
 
-    let cause = path(peer)?;
+    let cause = describe_connection_problem(peer)?;
     Some(format!("{} {} is not connected: {cause}", peer.country, peer.domain))
 }
 
 /// Why an active hub has no full, direct session; `None` if it has one.
-pub fn path(peer: &PeerResponse) -> Option<String> {
+pub fn describe_connection_problem(peer: &PeerResponse) -> Option<String> {
     if peer.standing != PeerStatus::Active {
         return None;
     }
-    Some(match (peer.connection, failed_dial(peer)) {
+    Some(match (peer.connection, describe_failed_dial(peer)) {
         (PeerConnectionState::Connected, None) => format!("connected through {}", peer.carrier.as_ref()?),
         (PeerConnectionState::Connected, Some(dial)) => format!("connected through {}; {dial}", peer.carrier.as_ref()?),
         (PeerConnectionState::Limited, _) => {
@@ -74,31 +74,34 @@ pub fn path(peer: &PeerResponse) -> Option<String> {
     })
 }
 
-fn failed_dial(peer: &PeerResponse) -> Option<String> {
+fn describe_failed_dial(peer: &PeerResponse) -> Option<String> {
     let dial = peer.last_dial.as_ref()?;
-    Some(format!("{}, last tried {}: {}", dial.address, time(dial.time), dial.failure.as_ref()?))
+    Some(format!("{}, last tried {}: {}", dial.address, format_utc_time(dial.time), dial.failure.as_ref()?))
 }
 
 /// Compares the clocks. One is called wrong only if a majority of the hubs agree on another time.
-pub fn clock(peers: &[PeerResponse], now: UnixSeconds) -> Finding {
+pub fn check_clocks(peers: &[PeerResponse], now: UnixSeconds) -> Finding {
     const CHECK: &str = "clock";
 
     let connected = Vec::from_iter(peers.iter().filter(|peer| peer.connection == PeerConnectionState::Connected));
     let mut offsets = Vec::new();
     let mut deviations = Vec::new();
     for peer in &connected {
-        let Some(offset_s) = offset(peer, now) else { continue };
+        let Some(offset_s) = estimate_clock_offset(peer, now) else { continue };
         offsets.push(offset_s);
         if offset_s.unsigned_abs() > CLOCK_TOLERANCE_S {
-            deviations.push(format!("the clock of {} is {}", peer.country, difference(offset_s)));
+            deviations.push(format!("the clock of {} is {}", peer.country, format_clock_offset(offset_s)));
         }
     }
 
     if offsets.is_empty() {
-        return Finding::ok(CHECK, format!("{}; no other hub to compare with", time(now.0)));
+        return Finding::ok(CHECK, format!("{}; no other hub to compare with", format_utc_time(now.0)));
     }
     if deviations.is_empty() {
-        return Finding::ok(CHECK, format!("{}, agrees with {}", time(now.0), counted(offsets.len(), "other hub")));
+        return Finding::ok(
+            CHECK,
+            format!("{}, agrees with {}", format_utc_time(now.0), pluralise_count(offsets.len(), "other hub")),
+        );
     }
 
     // This hub votes too. Offsets are measured from its clock, so its own is 0.
@@ -114,7 +117,7 @@ pub fn clock(peers: &[PeerResponse], now: UnixSeconds) -> Finding {
         return Finding::warn(CHECK, format!("{deviations}; without a majority, either clock may be wrong"), remedy);
     };
 
-    let own_offset = difference(common.saturating_neg());
+    let own_offset = format_clock_offset(common.saturating_neg());
     let text = format!("this hub's clock is {own_offset}; most other hubs agree with each other");
     if common.unsigned_abs() > CLOCK_SKEW_SECONDS_MAX {
         Finding::fail(CHECK, text, SET_CLOCK)
@@ -130,26 +133,26 @@ fn has_majority(candidate: i64, offsets: &[i64], voters: usize) -> bool {
 }
 
 /// Hubs before 0.4.0 do not tell their time, but a checkpoint from the future shows that their clock is ahead.
-fn offset(peer: &PeerResponse, now: UnixSeconds) -> Option<i64> {
+fn estimate_clock_offset(peer: &PeerResponse, now: UnixSeconds) -> Option<i64> {
     let ahead = peer.head_time.map(|head| head.saturating_sub(now.0)).filter(|ahead| *ahead > CLOCK_SKEW_SECONDS_MAX);
     peer.clock_offset_s.or_else(|| i64::try_from(ahead?).ok())
 }
 
 /// An offset, to the nearest minute.
-fn difference(offset: i64) -> String {
-    format!("{} {}", span(offset.unsigned_abs() + 30), if offset > 0 { "ahead" } else { "behind" })
+fn format_clock_offset(offset: i64) -> String {
+    format!("{} {}", format_time_span(offset.unsigned_abs() + 30), if offset > 0 { "ahead" } else { "behind" })
 }
 
 /// Warns of direct deliveries that make no progress.
-pub fn deliveries(waiting: &QueuedObjects) -> Option<Finding> {
+pub fn check_deliveries(waiting: &QueuedObjects) -> Option<Finding> {
     let remedy = match waiting.to.reason {
         QueueReason::Sending => return None,
         QueueReason::NotAccepted => CALL,
         _ => "delivery resumes with the connection; if it is urgent, call that hub (`cresset contacts`)",
     };
-    let state = queued::describe(std::slice::from_ref(&waiting.to)).concat();
+    let state = queued::describe_recipients(std::slice::from_ref(&waiting.to)).concat();
     let more = if waiting.count > waiting.objects.len() { ", ..." } else { "" };
-    let text = format!("{} {state}: {}{more}", counted(waiting.count, "object"), waiting.objects.join(", "));
+    let text = format!("{} {state}: {}{more}", pluralise_count(waiting.count, "object"), waiting.objects.join(", "));
     Some(Finding::warn("outbox", text, remedy))
 }
 
@@ -177,14 +180,15 @@ mod tests {
 
     #[test]
     fn only_a_hub_that_reaches_nobody_fails() {
-        let verdicts = |peers: &[PeerResponse]| Vec::from_iter(connections(peers).into_iter().map(|one| one.verdict));
+        let verdicts =
+            |peers: &[PeerResponse]| Vec::from_iter(check_connections(peers).into_iter().map(|one| one.verdict));
         assert_eq!(verdicts(&[away("EE"), away("LU")]), [Verdict::Fail, Verdict::Warn, Verdict::Warn]);
         assert_eq!(verdicts(&[peer("EE", None), away("LU")]), [Verdict::Warn]);
         let left = PeerResponse { standing: PeerStatus::Left, ..away("LU") };
         let inbound = PeerResponse { connection: PeerConnectionState::Connected, ..away("EE") };
         assert_eq!(verdicts(&[left, inbound]), [Verdict::Ok]);
         assert_eq!(
-            absence(&away("LU")).unwrap(),
+            describe_absence(&away("LU")).unwrap(),
             "LU hub.example is not connected: hub.example:7443, last tried 2026-09-21T14:13:20Z: refused"
         );
     }
@@ -201,7 +205,7 @@ mod tests {
             ([peer("EE", Some(-1_200)), away("LU")], Verdict::Warn, "either clock may be wrong"),
             ([peer("EE", Some(i64::MIN)), peer("LU", Some(i64::MAX))], Verdict::Warn, "either clock may be wrong"),
         ] {
-            let found = clock(&peers, NOW);
+            let found = check_clocks(&peers, NOW);
             assert!(found.verdict == verdict && found.finding.contains(text), "{found:?}");
         }
     }

@@ -5,10 +5,10 @@ use cresset_api::{CommandResult, Output};
 
 use super::text;
 
-pub fn peers(client: &ControlClient, output: Output) -> CommandResult {
-    output.finish(&client.get("/v1/peers")?, text::peers)
+pub fn show_peers(client: &ControlClient, output: Output) -> CommandResult {
+    output.print_success(&client.get("/v1/peers")?, text::render_peers)
 }
 
-pub fn status(client: &ControlClient, output: Output) -> CommandResult {
-    output.finish(&client.get("/v1/status")?, text::status)
+pub fn show_status(client: &ControlClient, output: Output) -> CommandResult {
+    output.print_success(&client.get("/v1/status")?, text::render_status)
 }

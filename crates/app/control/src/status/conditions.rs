@@ -7,7 +7,7 @@ use cresset_cli::deadlines::{Deadline, DeadlineKind};
 use cresset_gateway::accounts::Accounts;
 use cresset_hub::access::AccountId;
 use cresset_hub::error::ServiceError;
-use cresset_hub::text::time;
+use cresset_hub::text::format_utc_time;
 use cresset_notify::{ConditionSource, HubCondition, NotificationTopic};
 use cresset_protocol::ids::{SECONDS_PER_DAY, UnixSeconds};
 
@@ -31,9 +31,9 @@ pub struct HubConditions {
 impl ConditionSource for HubConditions {
     fn current(&self, topic: NotificationTopic) -> Result<Vec<HubCondition>, ServiceError> {
         Ok(match topic {
-            NotificationTopic::Reviews => Vec::from_iter(self.reviews()?),
-            NotificationTopic::Expiry => self.expiries(),
-            NotificationTopic::Peers => self.peers(),
+            NotificationTopic::Reviews => Vec::from_iter(self.overdue_review_condition()?),
+            NotificationTopic::Expiry => self.collect_expiry_conditions(),
+            NotificationTopic::Peers => self.collect_peer_conditions(),
             _ => Vec::new(),
         })
     }
@@ -41,8 +41,8 @@ impl ConditionSource for HubConditions {
 
 impl HubConditions {
     /// A reminder for each day on which reviews are overdue.
-    fn reviews(&self) -> Result<Option<HubCondition>, ServiceError> {
-        let overdue = cresset_hub::review::waiting(&self.status.review)?.overdue;
+    fn overdue_review_condition(&self) -> Result<Option<HubCondition>, ServiceError> {
+        let overdue = cresset_hub::review::count_backlog(&self.status.review)?.overdue;
         let text = format!("Overdue review items: {overdue}. Run: cresset review list");
         Ok((overdue > 0).then(|| HubCondition {
             key: (self.status.log.now().0 / SECONDS_PER_DAY).to_string(),
@@ -51,23 +51,27 @@ impl HubConditions {
         }))
     }
 
-    fn expiries(&self) -> Vec<HubCondition> {
+    fn collect_expiry_conditions(&self) -> Vec<HubCondition> {
         let now = self.status.log.now();
-        let mut all = Vec::from_iter(self.status.deadlines().iter().map(|deadline| reminder(deadline, now)));
+        let mut all =
+            Vec::from_iter(self.status.collect_deadlines().iter().map(|deadline| deadline_reminder(deadline, now)));
         let mut by_end = BTreeMap::<UnixSeconds, Vec<AccountId>>::new();
         for account in self.accounts.snapshot().all().filter(|account| account.is_enabled()) {
             if let Some(end) = account.keys.iter().map(|key| key.expires).max() {
                 by_end.entry(end).or_default().push(account.id);
             }
         }
-        all.extend(by_end.iter().flat_map(|(end, accounts)| key_expiries(accounts, *end, now)));
+        all.extend(by_end.iter().flat_map(|(end, accounts)| key_expiry_reminders(accounts, *end, now)));
         all.into_iter().flatten().collect()
     }
 
-    fn peers(&self) -> Vec<HubCondition> {
-        let peers = self.status.peers();
+    fn collect_peer_conditions(&self) -> Vec<HubCondition> {
+        let peers = self.status.list_peers();
         let away = peers.peers.iter().filter_map(|peer| {
-            Some((peer.hub.clone(), format!("{}. For its duty officer, run: cresset contacts", checks::absence(peer)?)))
+            Some((
+                peer.hub.clone(),
+                format!("{}. For its duty officer, run: cresset contacts", checks::describe_absence(peer)?),
+            ))
         });
         let clock = peers.clock_warning.clone().map(|text| ("clock".to_owned(), text));
         away.chain(clock).map(|(key, text)| HubCondition { key, text, after_s: AWAY_S }).collect()
@@ -75,27 +79,28 @@ impl HubConditions {
 }
 
 /// The condition for a deadline that is due. Its key differs for each reminder, so that each is sent.
-fn reminder(deadline: &Deadline, now: UnixSeconds) -> Option<HubCondition> {
-    let key = format!("{}/{}/{}", deadline.what(), deadline.at, deadline.reminder(now)?);
+fn deadline_reminder(deadline: &Deadline, now: UnixSeconds) -> Option<HubCondition> {
+    let key = format!("{}/{}/{}", deadline.describe_subject(), deadline.at, deadline.reminder_number(now)?);
     let after_s = if deadline.kind == DeadlineKind::IssuingService { AWAY_S } else { 0 };
     Some(HubCondition { key, text: deadline.warning(now)?, after_s })
 }
 
-fn key_expiries(accounts: &[AccountId], end: UnixSeconds, now: UnixSeconds) -> Vec<Option<HubCondition>> {
+fn key_expiry_reminders(accounts: &[AccountId], end: UnixSeconds, now: UnixSeconds) -> Vec<Option<HubCondition>> {
     if accounts.len() > KEYS_NAMED_MAX {
-        return vec![expiry("A batch of API keys", end, now, "Run: cresset account list --expiring 21")];
+        return vec![expiry_reminder("A batch of API keys", end, now, "Run: cresset account list --expiring 21")];
     }
     let of_account = |id: &AccountId| {
-        expiry(&format!("The API key of account {id}"), end, now, &format!("Run: cresset account key {id}"))
+        expiry_reminder(&format!("The API key of account {id}"), end, now, &format!("Run: cresset account key {id}"))
     };
     accounts.iter().map(of_account).collect()
 }
 
 /// The condition for the expiry of API keys. Its key differs for each reminder day, so that each reminder is sent.
-fn expiry(what: &str, end: UnixSeconds, now: UnixSeconds, remedy: &str) -> Option<HubCondition> {
+fn expiry_reminder(what: &str, end: UnixSeconds, now: UnixSeconds, remedy: &str) -> Option<HubCondition> {
     let left = end.0.saturating_sub(now.0);
     let days = REMINDER_DAYS.into_iter().find(|days| left <= days * SECONDS_PER_DAY)?;
-    let text = format!("{what} {} {}. {remedy}", if left == 0 { "expired at" } else { "expires at" }, time(end.0));
+    let text =
+        format!("{what} {} {}. {remedy}", if left == 0 { "expired at" } else { "expires at" }, format_utc_time(end.0));
     let is_recent = now.0.saturating_sub(end.0) < EXPIRED_S_MAX;
     is_recent.then(|| HubCondition { key: format!("{what}/{}/{days}", end.0), text, after_s: 0 })
 }
@@ -112,7 +117,12 @@ mod tests {
     #[test]
     fn the_expiry_of_an_api_key_is_reported_four_times() {
         let at = |day: u64| {
-            expiry("The key", UnixSeconds(100 * SECONDS_PER_DAY), UnixSeconds(day * SECONDS_PER_DAY), "Renew it.")
+            expiry_reminder(
+                "The key",
+                UnixSeconds(100 * SECONDS_PER_DAY),
+                UnixSeconds(day * SECONDS_PER_DAY),
+                "Renew it.",
+            )
         };
         let keys: BTreeSet<String> = (0..200).filter_map(at).map(|condition| condition.key).collect();
         assert_eq!(keys.len(), 4);
@@ -124,7 +134,7 @@ mod tests {
     fn the_keys_of_an_import_get_one_reminder() {
         let accounts = [0; 50].map(|_| AccountId::generate().unwrap());
         let count = |accounts: &[AccountId]| {
-            key_expiries(accounts, UnixSeconds(SECONDS_PER_DAY), UnixSeconds(0)).iter().flatten().count()
+            key_expiry_reminders(accounts, UnixSeconds(SECONDS_PER_DAY), UnixSeconds(0)).iter().flatten().count()
         };
         assert_eq!((count(&accounts[..2]), count(&accounts[..])), (2, 1));
     }
@@ -135,9 +145,9 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let status = hub.control.status.clone();
         let accounts = Arc::new(Accounts::open(directory.path()).unwrap());
-        let left = certificate::expires(&status.lifecycle).0 - status.log.now().0;
+        let left = certificate::expiry_time(&status.lifecycle).0 - status.log.now().0;
         let conditions = HubConditions { status, accounts };
-        let texts = |topic| Vec::from_iter(conditions.current(topic).unwrap().into_iter().map(|one| one.text));
+        let texts = |topic| Vec::from_iter(conditions.list_conditions(topic).unwrap().into_iter().map(|one| one.text));
         let countries: BTreeSet<String> =
             texts(NotificationTopic::Peers).iter().map(|text| text[..2].to_owned()).collect();
         assert_eq!(Vec::from_iter(countries), ["EE", "LU"]);

@@ -12,11 +12,11 @@ use cresset_protocol::ids::{HubId, UnixSeconds};
 use cresset_protocol::membership::RosterChain;
 
 /// The deadlines in the roster and the data directory. Those of other members are left to them and the officers.
-pub fn stored(home: &DataDir, chain: &RosterChain, me: &HubId, now: UnixSeconds) -> Vec<Deadline> {
+pub fn collect_stored_deadlines(home: &DataDir, chain: &RosterChain, me: &HubId, now: UnixSeconds) -> Vec<Deadline> {
     let roster = chain.effective();
     let own = roster.hub(me);
-    let mut all = vec![Deadline::of_roster(roster.body())];
-    all.extend(own.into_iter().flat_map(Deadline::of_hub));
+    let mut all = vec![Deadline::from_roster(roster.body())];
+    all.extend(own.into_iter().flat_map(Deadline::list_for_hub));
     all.extend(revocation::next_update(home, now).map(|at| Deadline::new(DeadlineKind::RevocationList, "", at)));
 
     let Ok(files) = home.certificates() else { return all };
@@ -26,15 +26,15 @@ pub fn stored(home: &DataDir, chain: &RosterChain, me: &HubId, now: UnixSeconds)
     let issuing = replaced.map(|current| &current.issuing).or(files.chain.get(1));
 
     let domain = own.map_or("this hub", |hub| hub.domain.as_str());
-    all.extend(files.chain.first().and_then(|leaf| of_certificate(DeadlineKind::Certificate, domain, leaf)));
-    all.extend(issuing.and_then(|issuing| of_certificate(DeadlineKind::IssuingCa, "", issuing)));
-    all.extend(of_certificate(DeadlineKind::Root, "", root));
+    all.extend(files.chain.first().and_then(|leaf| certificate_deadline(DeadlineKind::Certificate, domain, leaf)));
+    all.extend(issuing.and_then(|issuing| certificate_deadline(DeadlineKind::IssuingCa, "", issuing)));
+    all.extend(certificate_deadline(DeadlineKind::Root, "", root));
     all
 }
 
 /// The expiry of a DER certificate; `None` if it is invalid.
-pub fn of_certificate(kind: DeadlineKind, subject: &str, der: &[u8]) -> Option<Deadline> {
-    CertificateValidity::read(der).map(|life| Deadline::new(kind, subject, life.until).issued_at(life.from))
+pub fn certificate_deadline(kind: DeadlineKind, subject: &str, der: &[u8]) -> Option<Deadline> {
+    CertificateValidity::from_der(der).map(|life| Deadline::new(kind, subject, life.until).with_issue_date(life.from))
 }
 
 /// The certificates that the HTTPS listeners present; `None` for a listener without TLS.
@@ -51,7 +51,7 @@ impl HttpsCertificates {
         let mut all = Vec::new();
         for (section, presented) in [("[national]", &self.national), ("[console]", &self.console)] {
             if let Some(Some(certificate)) = presented.get() {
-                all.extend(of_certificate(DeadlineKind::HttpsCertificate, section, &certificate.leaf()));
+                all.extend(certificate_deadline(DeadlineKind::HttpsCertificate, section, &certificate.leaf()));
             }
         }
         all
@@ -59,15 +59,15 @@ impl HttpsCertificates {
 }
 
 /// The stored deadlines, corrected by what only the running hub knows.
-pub(super) fn running(lifecycle: &LifecycleService) -> Vec<Deadline> {
+pub(super) fn collect_current_deadlines(lifecycle: &LifecycleService) -> Vec<Deadline> {
     let log = &lifecycle.log;
-    let mut all = stored(&log.data_dir, &log.membership.chain(), &log.me, log.now());
+    let mut all = collect_stored_deadlines(&log.data_dir, &log.membership.chain(), &log.me, log.now());
     // The hub keeps its old certificate if it cannot use the one on disk.
-    let in_use = certificate::expires(lifecycle);
+    let in_use = certificate::expiry_time(lifecycle);
     if let Some(own) = all.iter_mut().find(|one| one.kind == DeadlineKind::Certificate && one.at != in_use.0) {
         *own = Deadline::new(own.kind, &own.subject, in_use);
     }
-    if let Some(desk) = lifecycle.renewal.desk().filter(|desk| desk.error.is_some()) {
+    if let Some(desk) = lifecycle.renewal.last_desk_probe().filter(|desk| desk.error.is_some()) {
         let deadline = Deadline::new(DeadlineKind::IssuingService, &desk.address, in_use);
         all.push(Deadline { cause: desk.error, ..deadline });
     }

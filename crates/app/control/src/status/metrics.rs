@@ -30,7 +30,7 @@ pub struct HubMetricsSnapshot {
     /// Per other hub: domain, connected, mirrored leaves.
     pub peers: Vec<(String, bool, u64)>,
     /// The status of each other hub's log.
-    pub standings: Vec<(String, MirroredLogStatus)>,
+    pub log_statuses: Vec<(String, MirroredLogStatus)>,
     /// Leaves accepted and not yet signed.
     pub writer_outstanding: u64,
     /// Direct deliveries waiting.
@@ -99,7 +99,7 @@ pub struct HubMetricsSnapshot {
 
 impl StatusService {
     /// Collects the current metrics.
-    pub fn figures(&self) -> HubMetricsSnapshot {
+    pub fn collect_metrics(&self) -> HubMetricsSnapshot {
         let writer = self.log.writer.status();
         let replication = self.replication.borrow().clone();
         let connected: BTreeSet<HubId> = self.sync.network.peers().iter().map(|peer| peer.hub).collect();
@@ -112,7 +112,7 @@ impl StatusService {
             if let Some(log) = hub.current_log() {
                 mirrored_leaves = self.store.logs.log_size(&log.id).map_or(0, |size| size.0);
                 let head_time = self.store.logs.head(&log.id).ok().flatten().map(|head| head.timestamp);
-                statuses.push((hub.domain.clone(), evidence::standing(&self.log, &log.id, head_time)));
+                statuses.push((hub.domain.clone(), evidence::mirrored_log_status(&self.log, &log.id, head_time)));
             }
             peers.push((hub.domain.clone(), connected.contains(&hub.id), mirrored_leaves));
         }
@@ -124,56 +124,56 @@ impl StatusService {
             sign_us: self.sign_us.load(Ordering::Relaxed),
             lag: replication.lag,
             peers,
-            standings: statuses,
+            log_statuses: statuses,
             writer_outstanding: writer.outstanding as u64,
             outbox: self.store.queues.delivery_count(COUNTED_MAX).unwrap_or(0),
             envelopes_missing: replication.envelopes_missing,
-            deferred: self.deferred(),
+            deferred: self.count_deferred_objects(),
             patches_waiting: self.stalled_patches().len() as u64,
             received: self.ingest.received.load(Ordering::Relaxed),
             store: self.store.counts(),
             envelope_bytes: self.store.envelopes.bytes(),
             json_parsed_bytes: cresset_interop::json::bytes_parsed(),
-            not_taken: self.ingest.not_taken.by_code(),
-            review: cresset_hub::review::waiting(&self.review).unwrap_or_default(),
+            not_taken: self.ingest.not_accepted.counts_by_code(),
+            review: cresset_hub::review::count_backlog(&self.review).unwrap_or_default(),
             holds: self.store.queues.count(Queue::Hold, COUNTED_MAX).map_or(0, |count| count as u64),
-            blocklist_waiting: self.block_lists.waiting().iter().map(|source| source.waiting as u64).sum(),
-            withdrawals: self.recalls.attention().unwrap_or_default(),
+            blocklist_waiting: self.block_lists.waiting_sources().iter().map(|source| source.waiting as u64).sum(),
+            withdrawals: self.withdrawals.count_backlog().unwrap_or_default(),
             refused: replication.refused,
-            disk_trouble: self.disk.disk_trouble(),
+            disk_trouble: self.disk.disk_problem_label(),
             extract_lag: self.catalog.extract_lag().unwrap_or_default(),
-            unreadable: self.disk.unreadable(),
-            attachments: self.disk.attachments.figures(),
+            unreadable: self.disk.count_unreadable(),
+            attachments: self.disk.attachments.collect_metrics(),
             gaps: self.store.logs.gaps().map_or(0, |gaps| gaps.len() as u64),
-            certificate_expires: certificate::expires(&self.lifecycle).0,
+            certificate_expires: certificate::expiry_time(&self.lifecycle).0,
             barred: snapshot.barred.keys().filter_map(|hub| Some(snapshot.roster.hub(hub)?.domain.clone())).collect(),
             stopped: snapshot.stopped.is_some(),
             roster_expires: snapshot.roster.body().expires.0,
             deadlines: self
-                .deadlines()
+                .collect_deadlines()
                 .into_iter()
                 .map(|deadline| (deadline.level(self.log.now()), deadline))
                 .collect(),
-            last_backup: backup::last_time(&self.store).unwrap_or(0),
+            last_backup: backup::last_backup_time(&self.store).unwrap_or(0),
             erasure_incomplete: self.lease.as_ref().is_some_and(|lease| lease.scrub_failure().is_some()),
             last_time_stamp: self.timestamps.last.load(Ordering::Relaxed),
             time_stamps_failing: self.timestamps.failing.load(Ordering::Relaxed),
-            targets: self.targets.all(),
+            targets: self.targets.list_statuses(),
             transfers: self.transfers.status(),
-            ready: self.not_ready().is_empty(),
+            ready: self.list_readiness_problems().is_empty(),
         }
     }
 
     /// Why the hub cannot publish; empty if it can. The texts are fixed, because the endpoint is unauthenticated.
-    pub fn not_ready(&self) -> Vec<&'static str> {
+    pub fn list_readiness_problems(&self) -> Vec<&'static str> {
         let now = self.log.now();
-        let is_signing = log_status::signing(&self.log) == SigningStatus::Open;
+        let is_signing = log_status::current_signing_status(&self.log) == SigningStatus::Open;
         let faults = [
             (!is_signing, "the log is not open for signing; see `cresset status`"),
             (self.lifecycle.keys.trouble().is_some(), "the token does not answer"),
-            (self.disk.disk_trouble().is_some(), "the disk is full, damaged or refuses writes"),
+            (self.disk.disk_problem_label().is_some(), "the disk is full, damaged or refuses writes"),
             (self.log.membership.snapshot().roster.validity(now) == RosterValidity::Expired, "the roster has expired"),
-            (certificate::expires(&self.lifecycle) <= now, "the certificate has expired"),
+            (certificate::expiry_time(&self.lifecycle) <= now, "the certificate has expired"),
         ];
         faults.into_iter().filter_map(|(applies, reason)| applies.then_some(reason)).collect()
     }

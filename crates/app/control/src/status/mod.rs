@@ -53,7 +53,7 @@ use self::types::{
     CappedCount, LastDial, PeerConnectionState, PeerResponse, PeerStatus, PeersResponse, QueuedObjects, StatusResponse,
 };
 use crate::contacts::ContactService;
-use crate::disk::{StoreMaintenance, missing_attachments};
+use crate::disk::{StoreMaintenance, describe_missing_attachments};
 use crate::limits::COUNTED_MAX;
 use crate::publish::holds::HeldPublishService;
 use crate::review::ReviewService;
@@ -91,25 +91,25 @@ pub struct StatusService {
     pub(super) reviews: ReviewService,
     pub(super) contacts: ContactService,
     pub(super) holds: HeldPublishService,
-    pub(super) recalls: WithdrawalService,
+    pub(super) withdrawals: WithdrawalService,
 }
 
 pub(crate) fn routes(service: StatusService) -> Router {
-    Router::new().route("/v1/status", get(status)).route("/v1/peers", get(peers)).with_state(service)
+    Router::new().route("/v1/status", get(handle_status)).route("/v1/peers", get(handle_peers)).with_state(service)
 }
 
-async fn status(State(control): State<StatusService>) -> ApiResult<StatusResponse> {
-    Ok(Json(control.status().await?))
+async fn handle_status(State(control): State<StatusService>) -> ApiResult<StatusResponse> {
+    Ok(Json(control.collect_status().await?))
 }
 
-async fn peers(State(control): State<StatusService>) -> ApiResult<PeersResponse> {
-    Ok(Json(control.peers()))
+async fn handle_peers(State(control): State<StatusService>) -> ApiResult<PeersResponse> {
+    Ok(Json(control.list_peers()))
 }
 
 impl StatusService {
     /// Reports on every other hub of the roster: its membership, its connection, and how much of its log is
     /// mirrored here.
-    pub fn peers(&self) -> PeersResponse {
+    pub fn list_peers(&self) -> PeersResponse {
         let snapshot = self.log.membership.snapshot();
         let connected = self.sync.network.peers();
 
@@ -124,7 +124,7 @@ impl StatusService {
             peers.push(self.describe_peer(&snapshot, hub, connection));
         }
 
-        let clock_warning = checks::warning(&checks::clock(&peers, self.log.now()));
+        let clock_warning = checks::format_warning(&checks::check_clocks(&peers, self.log.now()));
         PeersResponse { peers, clock_warning }
     }
 
@@ -145,7 +145,7 @@ impl StatusService {
                 lag = checkpoint.head.size.0.saturating_sub(mirrored);
                 head_time = Some(checkpoint.timestamp);
             }
-            log_status = Some(evidence::standing(&self.log, &log.id, head_time));
+            log_status = Some(evidence::mirrored_log_status(&self.log, &log.id, head_time));
         }
 
         let dial = self.sync.network.last_dial(&hub.id);
@@ -156,7 +156,7 @@ impl StatusService {
             country: hub.country.to_string(),
             domain: hub.domain.clone(),
             hub: hub.id.to_string(),
-            standing: membership(snapshot, hub),
+            standing: membership_status(snapshot, hub),
             connection,
             mirrored,
             lag,
@@ -171,15 +171,15 @@ impl StatusService {
     }
 
     /// The dates by which somebody must act, earliest first. Every warning about an expiry comes from this list.
-    pub fn deadlines(&self) -> Vec<Deadline> {
-        let mut all = deadlines::running(&self.lifecycle);
+    pub fn collect_deadlines(&self) -> Vec<Deadline> {
+        let mut all = deadlines::collect_current_deadlines(&self.lifecycle);
         all.extend(self.https_certificates.deadlines());
         all.sort_by_key(|deadline| deadline.at);
         all
     }
 
-    fn queued(&self) -> Result<Vec<QueuedObjects>, ServiceError> {
-        let waiting = self.publisher.waiting_deliveries()?.into_iter().map(|(to, objects)| {
+    fn list_queued_objects(&self) -> Result<Vec<QueuedObjects>, ServiceError> {
+        let waiting = self.publisher.list_waiting_deliveries()?.into_iter().map(|(to, objects)| {
             let named = objects.iter().take(QUEUED_NAMED_MAX).map(|object| object.hyphenated());
             QueuedObjects { to, count: objects.len(), objects: named.collect() }
         });
@@ -187,20 +187,20 @@ impl StatusService {
     }
 
     /// Collects this hub's status from all of its services: membership, log, queues and warnings.
-    pub async fn status(&self) -> Result<StatusResponse, ServiceError> {
+    pub async fn collect_status(&self) -> Result<StatusResponse, ServiceError> {
         let snapshot = self.log.membership.snapshot();
         let own = snapshot.roster.hub(&self.log.me).ok_or_else(|| ServiceError::internal("not in the roster"))?;
         let writer = self.log.writer.status();
         let replication = self.replication.borrow().clone();
         let now = self.log.now();
         let peers = self.sync.network.peers().iter().filter(|peer| !peer.limited).count();
-        let reviews = cresset_hub::review::waiting(&self.review)?;
+        let reviews = cresset_hub::review::count_backlog(&self.review)?;
 
         // Counting stops at a limit, to keep the status cheap. `lower_bounds` names the counts that reached it.
         let objects = self.store.objects.object_count(COUNTED_MAX)?;
         let outbox = self.store.queues.delivery_count(COUNTED_MAX)?;
         let holds = self.store.queues.count(Queue::Hold, COUNTED_MAX)? as u64;
-        let deferred = self.deferred();
+        let deferred = self.count_deferred_objects();
         let counts = [
             (CappedCount::Objects, objects),
             (CappedCount::Outbox, outbox),
@@ -208,16 +208,16 @@ impl StatusService {
             (CappedCount::Deferred, deferred),
         ];
 
-        let queued = self.queued()?;
+        let queued = self.list_queued_objects()?;
         let missed = self.missed.report();
-        let deadlines = self.deadlines();
+        let deadlines = self.collect_deadlines();
         let token_only_groups =
             snapshot.groups.values().filter(|group| group.demand == Some(CustodyRequirement::OnToken));
 
         Ok(StatusResponse {
             hub: format!("{} {}", own.country, own.domain),
             consortium: snapshot.roster.body().name.clone(),
-            history: self.history.progress()?.recent(now),
+            history: self.history.progress()?.retain_recent(now),
             consortium_id: self.log.consortium.to_string(),
             roster_version: snapshot.roster.version().0,
             roster_expires: snapshot.roster.body().expires.0,
@@ -226,55 +226,55 @@ impl StatusService {
             origin: self.log.origin.to_string(),
             size: self.store.logs.log_size(&self.log.id)?.0,
             signed_size: writer.signed.map_or(0, |head| head.size.0),
-            gate: cresset_hub::log::status::signing(&self.log),
-            backed_up: opening_backup::backed_up(&self.log)?.0,
+            gate: cresset_hub::log::status::current_signing_status(&self.log),
+            backed_up: opening_backup::backed_up_size(&self.log)?.0,
             peers,
             objects,
-            lower_bounds: lower_bounds(counts),
-            unreadable_objects: self.disk.unreadable().objects,
-            unreadable_documents: self.disk.unreadable().documents,
+            lower_bounds: find_counts_at_limit(counts),
+            unreadable_objects: self.disk.count_unreadable().objects,
+            unreadable_documents: self.disk.count_unreadable().documents,
             extract_lag: self.catalog.extract_lag()?,
-            missing_attachments: self.disk.attachments.missing(),
+            missing_attachments: self.disk.attachments.missing_file_count(),
             lag: replication.lag,
             envelopes_missing: replication.envelopes_missing,
             outbox,
             review: reviews.received + reviews.own,
             review_overdue: reviews.overdue,
             holds,
-            contributions: (self.contributions.submitted()?.len() + self.submissions.waiting()?.len()) as u64,
-            not_taken: self.reviews.not_taken(),
+            contributions: (self.contributions.list_submitted()?.len() + self.submissions.list_pending()?.len()) as u64,
+            not_taken: self.reviews.count_not_admitted(),
             pq: self.lifecycle.keys.pq_custody().into(),
             groups: snapshot.groups.values().map(|group| group.name.clone()).collect(),
             groups_refusing_software_keys: token_only_groups.map(|group| group.name.clone()).collect(),
-            targets: self.targets.all(),
-            warnings: self.warnings(now, &deadlines, &queued, missed.as_deref()),
+            targets: self.targets.list_statuses(),
+            warnings: self.collect_all_warnings(now, &deadlines, &queued, missed.as_deref()),
             missed: missed.unwrap_or_default(),
             queued,
             deadlines,
-            disk: self.disk.disk(),
+            disk: self.disk.disk_state(),
             database: self.lease.as_ref().map(describe_lease),
             uptime_s: now.0.saturating_sub(self.started.0),
         })
     }
 
     /// All warnings, most severe first.
-    fn warnings(
+    fn collect_all_warnings(
         &self,
         now: UnixSeconds,
         deadlines: &[Deadline],
         queued: &[QueuedObjects],
         missed: Result<&[MissedUpdates], &ServiceError>,
     ) -> Vec<String> {
-        let peers = self.peers();
-        let mut findings = checks::connections(&peers.peers);
-        findings.extend(queued.iter().filter_map(checks::deliveries));
+        let peers = self.list_peers();
+        let mut findings = checks::check_connections(&peers.peers);
+        findings.extend(queued.iter().filter_map(checks::check_deliveries));
 
         // These are for operators only: the console checks them separately, or must not show them.
         let mut operator_warnings: Vec<String> =
             deadlines.iter().filter_map(|deadline| deadline.warning(now)).collect();
         operator_warnings.extend(peers.clock_warning);
-        operator_warnings.extend(findings.iter().filter_map(checks::warning));
-        operator_warnings.extend(self.targets.all().iter().filter_map(targets::warning));
+        operator_warnings.extend(findings.iter().filter_map(checks::format_warning));
+        operator_warnings.extend(self.targets.list_statuses().iter().filter_map(targets::failure_warning));
         match missed {
             Ok(missed) => operator_warnings.extend(missed.iter().map(ToString::to_string)),
             Err(error) => {
@@ -283,29 +283,29 @@ impl StatusService {
         }
 
         operator_warnings.extend(self.holds.hold_warning());
-        operator_warnings.extend(self.recalls.warnings());
+        operator_warnings.extend(self.withdrawals.warnings());
         operator_warnings.extend(self.block_lists.warnings());
         operator_warnings.extend(self.reviews.review_warning());
 
-        self.warnings_with(now, Some(operator_warnings))
+        self.collect_warnings(now, Some(operator_warnings))
     }
 
     /// The warnings for the console. Omits the token, deadlines and peers, which it checks separately, and counts of waiting items,
     /// which the viewer may not be allowed to see.
-    pub fn faults(&self, now: UnixSeconds) -> Vec<String> {
-        self.warnings_with(now, None)
+    pub fn collect_console_warnings(&self, now: UnixSeconds) -> Vec<String> {
+        self.collect_warnings(now, None)
     }
 
     /// Collects the hub's warnings, most severe first. `operator_warnings` are placed among them; the console
     /// passes `None`, which also omits problems of the token.
-    fn warnings_with(&self, now: UnixSeconds, operator_warnings: Option<Vec<String>>) -> Vec<String> {
+    fn collect_warnings(&self, now: UnixSeconds, operator_warnings: Option<Vec<String>>) -> Vec<String> {
         let snapshot = self.log.membership.snapshot();
 
         let mut warnings = self.collect_storage_warnings();
-        warnings.extend(orders::warnings(&snapshot, &self.log.me));
+        warnings.extend(orders::list_restriction_warnings(&snapshot, &self.log.me));
         for hub in snapshot.roster.hubs() {
             let Some(log) = hub.current_log() else { continue };
-            if let MirroredLogStatus::Frozen(_) = evidence::standing(&self.log, &log.id, None) {
+            if let MirroredLogStatus::Frozen(_) = evidence::mirrored_log_status(&self.log, &log.id, None) {
                 let origin = &log.origin;
                 warnings.push(format!("{origin} signed two histories and is frozen; `cresset evidence` has the proof"));
             }
@@ -331,7 +331,7 @@ impl StatusService {
             warnings.push(refusal.message);
         }
 
-        let foreign = self.lifecycle.renewal.foreign();
+        let foreign = self.lifecycle.renewal.roster_mismatches();
         if !foreign.is_empty() {
             warnings.push(format!(
                 "the roster's entry for this hub has values that are not this hub's: {}; if nobody here asked for them, call the officers",
@@ -362,7 +362,7 @@ impl StatusService {
     /// Warnings about data that is lost, and about erased data that is still on disk.
     fn collect_storage_warnings(&self) -> Vec<String> {
         let mut warnings = Vec::from_iter(self.disk.unreadable_warning());
-        if let Some((finding, remedy)) = missing_attachments(self.disk.attachments.missing()) {
+        if let Some((finding, remedy)) = describe_missing_attachments(self.disk.attachments.missing_file_count()) {
             warnings.push(format!("{finding}: {remedy}"));
         }
         if let Some(cause) = self.lease.as_ref().and_then(Lease::scrub_failure) {
@@ -377,7 +377,7 @@ fn describe_lease(lease: &Lease) -> String {
 }
 
 /// A hub's membership status, including a local block.
-fn membership(snapshot: &MembershipSnapshot, hub: &HubEntry) -> PeerStatus {
+fn membership_status(snapshot: &MembershipSnapshot, hub: &HubEntry) -> PeerStatus {
     if hub.status == HubStatus::Active && matches!(snapshot.barred.get(&hub.id), Some(HubBlockReason::Blocked(_))) {
         return PeerStatus::Blocked;
     }
@@ -389,7 +389,7 @@ fn membership(snapshot: &MembershipSnapshot, hub: &HubEntry) -> PeerStatus {
     }
 }
 
-fn lower_bounds(counts: impl IntoIterator<Item = (CappedCount, u64)>) -> Vec<CappedCount> {
+fn find_counts_at_limit(counts: impl IntoIterator<Item = (CappedCount, u64)>) -> Vec<CappedCount> {
     counts.into_iter().filter(|(_, count)| *count >= COUNTED_MAX as u64).map(|(field, _)| field).collect()
 }
 
@@ -400,8 +400,11 @@ mod tests {
     #[test]
     fn a_count_at_the_limit_is_a_lower_bound() {
         let limit = COUNTED_MAX as u64;
-        let bounds =
-            lower_bounds([(CappedCount::Objects, limit), (CappedCount::Outbox, limit - 1), (CappedCount::Holds, 0)]);
+        let bounds = find_counts_at_limit([
+            (CappedCount::Objects, limit),
+            (CappedCount::Outbox, limit - 1),
+            (CappedCount::Holds, 0),
+        ]);
         assert_eq!(serde_json::json!(bounds), serde_json::json!(["objects"]));
     }
 }

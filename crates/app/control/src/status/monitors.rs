@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Weak};
 
-use cresset_feeds::control::{GROWTH_REMEDY, growth_finding};
+use cresset_feeds::control::{GROWTH_REMEDY, format_growth_warning};
 use cresset_feeds::{BlockLists, SourceStatus};
 use cresset_transfer::{TransferService, TransferStatus};
 use parking_lot::Mutex;
@@ -16,12 +16,15 @@ impl BlockListMonitor {
         *self.0.lock() = Arc::downgrade(lists);
     }
 
-    pub fn waiting(&self) -> Vec<SourceStatus> {
-        self.0.lock().upgrade().map(|lists| lists.waiting()).unwrap_or_default()
+    pub fn waiting_sources(&self) -> Vec<SourceStatus> {
+        self.0.lock().upgrade().map(|lists| lists.waiting_sources()).unwrap_or_default()
     }
 
     pub(crate) fn warnings(&self) -> Vec<String> {
-        self.waiting().iter().map(|source| format!("{}; {GROWTH_REMEDY}", growth_finding(source))).collect()
+        self.waiting_sources()
+            .iter()
+            .map(|source| format!("{}; {GROWTH_REMEDY}", format_growth_warning(source)))
+            .collect()
     }
 }
 

@@ -11,13 +11,13 @@ use super::checks::{self, Verdict};
 const PERIOD: Duration = Duration::from_secs(30);
 
 /// Logs each warning when it appears or changes, and daily while it lasts. Never returns.
-pub async fn run(status: StatusService) {
+pub async fn log_warnings_periodically(status: StatusService) {
     let mut logged = BTreeSet::new();
     loop {
         let now = status.log.now();
         let findings = cresset_tasks::block_in_place(|| {
-            let mut findings = vec![checks::clock(&status.peers().peers, now)];
-            findings.extend(status.deadlines().iter().map(|deadline| checks::deadline(deadline, now)));
+            let mut findings = vec![checks::check_clocks(&status.list_peers().peers, now)];
+            findings.extend(status.collect_deadlines().iter().map(|deadline| checks::check_deadline(deadline, now)));
             findings
         });
 
@@ -25,7 +25,7 @@ pub async fn run(status: StatusService) {
         let day = now.0 / SECONDS_PER_DAY;
         let mut current = BTreeSet::new();
         for finding in &findings {
-            if let Some(text) = checks::warning(finding) {
+            if let Some(text) = checks::format_warning(finding) {
                 current.insert((day, finding.verdict == Verdict::Fail, text));
             }
         }

@@ -1,8 +1,8 @@
 //! The status of this hub and its peers as text.
 
 use cresset_api::Table;
-use cresset_api::output::target::target;
-use cresset_hub::text::{span, time};
+use cresset_api::output::target::format_connector_health;
+use cresset_hub::text::{format_time_span, format_utc_time};
 
 use super::checks;
 use super::types::{CappedCount, PeersResponse, PqKeyStorage, StatusResponse, WireVersions};
@@ -10,14 +10,16 @@ use crate::disk::types::DiskState;
 use crate::history;
 
 /// Renders the output of `cresset peers`.
-pub fn peers(answer: &PeersResponse) -> String {
-    let mut table =
-        Table::headed(0, &["hub", "domain", "standing", "session", "mirrored", "lag", "pq", "log", "head", "wire"]);
+pub fn render_peers(answer: &PeersResponse) -> String {
+    let mut table = Table::with_heading(
+        0,
+        &["hub", "domain", "standing", "session", "mirrored", "lag", "pq", "log", "head", "wire"],
+    );
     for peer in &answer.peers {
-        let head = peer.head_time.map_or_else(|| "never seen".to_owned(), time);
+        let head = peer.head_time.map_or_else(|| "never seen".to_owned(), format_utc_time);
         let mirrored = peer.mirrored.to_string();
         let lag = peer.lag.to_string();
-        table.row([
+        table.add_row([
             &peer.country,
             &peer.domain,
             peer.standing.name(),
@@ -34,12 +36,12 @@ pub fn peers(answer: &PeersResponse) -> String {
     // Problems are too long for a cell, and follow the table.
     let mut notes = Table::new(0);
     for peer in &answer.peers {
-        if let Some(problem) = checks::path(peer) {
-            notes.row([&peer.country, &problem]);
+        if let Some(problem) = checks::describe_connection_problem(peer) {
+            notes.add_row([&peer.country, &problem]);
         }
     }
     if let Some(warning) = &answer.clock_warning {
-        notes.row(["clock", warning]);
+        notes.add_row(["clock", warning]);
     }
 
     let notes = notes.render();
@@ -47,36 +49,39 @@ pub fn peers(answer: &PeersResponse) -> String {
 }
 
 /// Renders the output of `cresset status`.
-pub fn status(answer: &StatusResponse) -> String {
+pub fn render_status(answer: &StatusResponse) -> String {
     let mut table = Table::new(0);
-    table.row(["hub", &answer.hub]);
-    table.row(["consortium", &format!("{} ({})", answer.consortium, answer.consortium_id)]);
-    table.row(["roster", &format!("version {}, until {}", answer.roster_version, time(answer.roster_expires))]);
-    table.row(["wire version", &wire_version(&answer.wire_version)]);
-    table.row(["groups", &format_groups(answer)]);
+    table.add_row(["hub", &answer.hub]);
+    table.add_row(["consortium", &format!("{} ({})", answer.consortium, answer.consortium_id)]);
+    table.add_row([
+        "roster",
+        &format!("version {}, until {}", answer.roster_version, format_utc_time(answer.roster_expires)),
+    ]);
+    table.add_row(["wire version", &describe_wire_versions(&answer.wire_version)]);
+    table.add_row(["groups", &format_groups(answer)]);
 
-    table.row(["log", &format!("{}: {} leaves, {} signed", answer.origin, answer.size, answer.signed_size)]);
-    table.row(["signing", &answer.gate.to_string()]);
+    table.add_row(["log", &format!("{}: {} leaves, {} signed", answer.origin, answer.size, answer.signed_size)]);
+    table.add_row(["signing", &answer.gate.to_string()]);
     if let Some(database) = &answer.database {
-        table.row(["database", database]);
+        table.add_row(["database", database]);
     }
-    table.row(["openings", &format!("backed up to leaf {}", answer.backed_up)]);
+    table.add_row(["openings", &format!("backed up to leaf {}", answer.backed_up)]);
     let custody = if answer.pq == PqKeyStorage::Token { "on the token" } else { "on disk, wrapped by the token" };
-    table.row(["post-quantum keys", custody]);
-    table.row(["peers", &format!("{} connected, {} leaves behind", answer.peers, answer.lag)]);
+    table.add_row(["post-quantum keys", custody]);
+    table.add_row(["peers", &format!("{} connected, {} leaves behind", answer.peers, answer.lag)]);
 
     add_workload_rows(&mut table, answer);
-    for line in &history::text::lines(&answer.history) {
-        table.row(["history", line]);
+    for line in &history::text::format_progress_lines(&answer.history) {
+        table.add_row(["history", line]);
     }
     for connector in &answer.targets {
-        table.row([&format!("{} {}", connector.kind, connector.name), &target(connector)]);
+        table.add_row([&format!("{} {}", connector.kind, connector.name), &format_connector_health(connector)]);
     }
 
-    table.row(["disk", if let DiskState::Faulty(fault) = &answer.disk { fault } else { "works" }]);
-    table.row(["up", &span(answer.uptime_s)]);
+    table.add_row(["disk", if let DiskState::Faulty(fault) = &answer.disk { fault } else { "works" }]);
+    table.add_row(["up", &format_time_span(answer.uptime_s)]);
     for warning in &answer.warnings {
-        table.row(["warning", warning]);
+        table.add_row(["warning", warning]);
     }
     table.render()
 }
@@ -87,12 +92,12 @@ fn add_workload_rows(table: &mut Table, answer: &StatusResponse) {
     if answer.unreadable_objects > 0 {
         objects += &format!(", {} UNREADABLE", answer.unreadable_objects);
     }
-    table.row(["objects", &objects]);
+    table.add_row(["objects", &objects]);
 
     // A hub in normal operation is always a few changes behind.
     if answer.extract_lag > 100 {
         let lag = format!("{} changes to go; lists and reports are complete, but slower", answer.extract_lag);
-        table.row(["warming up", &lag]);
+        table.add_row(["warming up", &lag]);
     }
 
     let waiting = format!(
@@ -101,15 +106,15 @@ fn add_workload_rows(table: &mut Table, answer: &StatusResponse) {
         format_count(answer, CappedCount::Outbox, answer.outbox),
         format_count(answer, CappedCount::Holds, answer.holds)
     );
-    table.row(["waiting", &waiting]);
-    table.row(["for review", &format!("{}, {} of them overdue", answer.review, answer.review_overdue)]);
+    table.add_row(["waiting", &waiting]);
+    table.add_row(["for review", &format!("{}, {} of them overdue", answer.review, answer.review_overdue)]);
 
     if answer.contributions > 0 {
-        table.row(["contributions", &format!("{} wait: `cresset contribution list`", answer.contributions)]);
+        table.add_row(["contributions", &format!("{} wait: `cresset contribution list`", answer.contributions)]);
     }
     if !answer.not_taken.is_empty() {
         let reasons: Vec<String> = answer.not_taken.iter().map(|(code, count)| format!("{count} {code}")).collect();
-        table.row(["not taken", &format!("{} since the start", reasons.join(", "))]);
+        table.add_row(["not taken", &format!("{} since the start", reasons.join(", "))]);
     }
 }
 
@@ -136,7 +141,7 @@ fn format_count(answer: &StatusResponse, field: CappedCount, count: u64) -> Stri
     }
 }
 
-fn wire_version(versions: &WireVersions) -> String {
+fn describe_wire_versions(versions: &WireVersions) -> String {
     let WireVersions { in_force, supported, not_ready } = versions;
     match (in_force < supported, not_ready.is_empty()) {
         (false, _) => in_force.to_string(),

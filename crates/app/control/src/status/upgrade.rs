@@ -17,7 +17,7 @@ impl StatusService {
     }
 
     /// Counts received objects that only a newer Cresset version can read. Database errors are reported elsewhere.
-    pub fn deferred(&self) -> u64 {
+    pub fn count_deferred_objects(&self) -> u64 {
         self.store.queues.deferred_count(COUNTED_MAX).unwrap_or(0)
     }
 
@@ -41,7 +41,7 @@ impl StatusService {
             }
         }
 
-        let deferred = self.deferred();
+        let deferred = self.count_deferred_objects();
         if deferred > 0 {
             warnings.push(format!(
                 "objects of other hubs that this version cannot read: {deferred}; upgrade Cresset, which tries them again"

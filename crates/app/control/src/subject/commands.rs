@@ -83,15 +83,21 @@ struct SubjectChangeReport {
 pub fn run(client: &ControlClient, command: &SubjectCommand, output: Output) -> CommandResult {
     match command {
         SubjectCommand::Find(value) => {
-            output.finish(&find(client, &value.read(), &RemainderAction::Withdraw)?, text::findings)
+            output.print_success(&find_value(client, &value.read(), &RemainderAction::Withdraw)?, text::render_findings)
         }
-        SubjectCommand::Erase { change, republish: false } => erase(client, change, &RemainderAction::Withdraw, output),
-        SubjectCommand::Erase { change, republish: true } => erase(client, change, &RemainderAction::Republish, output),
-        SubjectCommand::Rectify { change, to } => erase(client, change, &RemainderAction::Replace(to.clone()), output),
+        SubjectCommand::Erase { change, republish: false } => {
+            erase_or_rectify(client, change, &RemainderAction::Withdraw, output)
+        }
+        SubjectCommand::Erase { change, republish: true } => {
+            erase_or_rectify(client, change, &RemainderAction::Republish, output)
+        }
+        SubjectCommand::Rectify { change, to } => {
+            erase_or_rectify(client, change, &RemainderAction::Replace(to.clone()), output)
+        }
         SubjectCommand::Allow { value, reason } => {
             let request = SubjectAllowRequest { value: value.read(), reason: reason.clone() };
             let record: OperatorActionRecord = client.post("/v1/subject/allow", &request)?;
-            output.finish(&record, |_| "The value can be published and received again.".to_owned())
+            output.print_success(&record, |_| "The value can be published and received again.".to_owned())
         }
     }
 }
@@ -107,16 +113,20 @@ fn read_line() -> String {
     io::stdin().lock().lines().next().and_then(Result::ok).unwrap_or_default()
 }
 
-fn progress(what: &'static str) -> ProgressBar {
+fn new_progress_bar(what: &'static str) -> ProgressBar {
     let style = ProgressStyle::with_template("{msg} {wide_bar} {pos}/{len}");
     ProgressBar::new(0).with_style(style.unwrap_or_else(|_| ProgressStyle::default_bar())).with_message(what)
 }
 
 /// Searches the hub for a value. Each request covers a part of the store, so this repeats them and adds up the
 /// results.
-fn find(client: &ControlClient, value: &str, rest: &RemainderAction) -> Result<SubjectSearchResults, CommandError> {
+fn find_value(
+    client: &ControlClient,
+    value: &str,
+    rest: &RemainderAction,
+) -> Result<SubjectSearchResults, CommandError> {
     let mut results = SubjectSearchResults::default();
-    let bar = progress("searching");
+    let bar = new_progress_bar("searching");
 
     loop {
         let request = SubjectFindRequest { value: value.to_owned(), rest: rest.clone(), from: results.next.take() };
@@ -141,17 +151,17 @@ fn find(client: &ControlClient, value: &str, rest: &RemainderAction) -> Result<S
 }
 
 /// Finds a value, prints the plan, and once the user confirms it, erases or corrects the value as `rest` says.
-fn erase(
+fn erase_or_rectify(
     client: &ControlClient,
     change: &SubjectChangeArguments,
     rest: &RemainderAction,
     output: Output,
 ) -> CommandResult {
     let value = change.value.read();
-    let found = find(client, &value, rest)?;
+    let found = find_value(client, &value, rest)?;
 
     // Print the plan first: after the erasure, the recipients of the value can no longer be determined.
-    let plan = format!("{}{}", text::findings(&found), text::plan(&found, rest));
+    let plan = format!("{}{}", text::render_findings(&found), text::render_plan(&found, rest));
     if output.json {
         eprint!("{plan}")
     } else {
@@ -187,7 +197,7 @@ fn erase(
         || report.objects.iter().any(|object| object.obstacle.is_some());
     let has_failed = is_correction && has_obstacle;
 
-    let summary = if has_work { text::erasure(&report) } else { "Nothing was changed.".to_owned() };
+    let summary = if has_work { text::render_erasure(&report) } else { "Nothing was changed.".to_owned() };
     output.print(&SubjectChangeReport { found, done: Some(report) }, |_| summary);
     Ok(if has_failed { ExitCode::Failure } else { ExitCode::Ok })
 }
@@ -199,7 +209,7 @@ fn send_erase_requests(
     items: &[SubjectDataItem],
     objects: &[&String],
 ) -> Result<ErasureReport, CommandError> {
-    let bar = progress("erasing");
+    let bar = new_progress_bar("erasing");
     bar.set_length(objects.len() as u64);
 
     let mut requests = Vec::new();
@@ -214,7 +224,10 @@ fn send_erase_requests(
     for request in requests {
         // What was erased before an error cannot be found again, so print it now.
         let step: ErasureReport = client.post("/v1/subject/erase", &request).inspect_err(|_| {
-            eprintln!("{}Keep the list above, and run the command again for the remainder.", text::erasure(&report));
+            eprintln!(
+                "{}Keep the list above, and run the command again for the remainder.",
+                text::render_erasure(&report)
+            );
         })?;
 
         bar.inc(step.objects.len() as u64);

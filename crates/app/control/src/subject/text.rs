@@ -4,13 +4,13 @@ use cresset_api::Table;
 use cresset_hub::subject::{
     ErasedObject, ErasureReport, RemainderAction, SubjectDataItem, SubjectObjectMatch, SubjectSearchResults,
 };
-use cresset_hub::text::clean;
+use cresset_hub::text::escape_untrusted;
 
 const DERIVED_WARNING: &str = "warning: every hub's notes, case entries and other derived objects go too, even those without \
                                the value, because other hubs are not told it; their authors can add them again\n";
 
 /// Renders where the value was found, and who received it.
-pub fn findings(found: &SubjectSearchResults) -> String {
+pub fn render_findings(found: &SubjectSearchResults) -> String {
     let objects = found.objects.len();
     let items = found.items.len();
     let mut text =
@@ -22,7 +22,7 @@ pub fn findings(found: &SubjectSearchResults) -> String {
     text.extend(found.objects.iter().map(render_object_match));
     if items > 0 {
         text.push_str("\nOther items:\n");
-        text.extend(found.items.iter().map(|entry| format!("  {}\n", item(entry))));
+        text.extend(found.items.iter().map(|entry| format!("  {}\n", describe_item(entry))));
     }
 
     if !found.kept.is_empty() {
@@ -36,23 +36,23 @@ pub fn findings(found: &SubjectSearchResults) -> String {
 
 fn render_object_match(object: &SubjectObjectMatch) -> String {
     let state = if object.served { "being served" } else { "not served" };
-    let hubs = if object.own { list(&object.hubs) } else { "ask its owner".to_owned() };
+    let hubs = if object.own { join_or_none(&object.hubs) } else { "ask its owner".to_owned() };
     let accounts = object.accounts.iter().map(|account| format!("{} ({})", account.name, account.how));
 
     let mut table = Table::new(2);
-    table.row(["from", if object.own { "this hub" } else { &object.origin }]);
-    table.row(["versions", &format!("{} ({state})", list(&object.versions))]);
-    table.row(["found in", &list(&object.places)]);
-    table.row(["sent to hubs", &hubs]);
-    table.row(["accounts", &list(accounts)]);
+    table.add_row(["from", if object.own { "this hub" } else { &object.origin }]);
+    table.add_row(["versions", &format!("{} ({state})", join_or_none(&object.versions))]);
+    table.add_row(["found in", &join_or_none(&object.places)]);
+    table.add_row(["sent to hubs", &hubs]);
+    table.add_row(["accounts", &join_or_none(accounts)]);
     if let Some(ground) = &object.legal_hold {
-        table.row(["legal hold", ground]);
+        table.add_row(["legal hold", ground]);
     }
-    format!("\n{}  {}\n{}", object.uuid, clean(&object.format), table.render())
+    format!("\n{}  {}\n{}", object.uuid, escape_untrusted(&object.format), table.render())
 }
 
 /// Renders what `erase` or `rectify` is about to do with each object and item. Empty if nothing was found.
-pub fn plan(found: &SubjectSearchResults, rest: &RemainderAction) -> String {
+pub fn render_plan(found: &SubjectSearchResults, rest: &RemainderAction) -> String {
     if found.objects.is_empty() && found.items.is_empty() {
         return String::new();
     }
@@ -60,7 +60,7 @@ pub fn plan(found: &SubjectSearchResults, rest: &RemainderAction) -> String {
     let mut table = Table::new(2);
     let mut has_derived = false;
     for object in &found.objects {
-        table.row([&object.uuid, &action(object, rest)]);
+        table.add_row([&object.uuid, &describe_planned_action(object, rest)]);
 
         // An object that cannot be corrected is not withdrawn, so its derived objects stay.
         if matches!(rest, RemainderAction::Replace(_)) && object.obstacle.is_some() {
@@ -68,7 +68,7 @@ pub fn plan(found: &SubjectSearchResults, rest: &RemainderAction) -> String {
         }
 
         for derived in &object.derived {
-            table.row([derived, &format!("withdraw and destroy: it is derived from {}", object.uuid)]);
+            table.add_row([derived, &format!("withdraw and destroy: it is derived from {}", object.uuid)]);
             has_derived = true;
         }
     }
@@ -80,14 +80,14 @@ pub fn plan(found: &SubjectSearchResults, rest: &RemainderAction) -> String {
             _ if item.keeps_rest => "take the value out; the rest stays queued",
             _ => "delete it as a whole",
         };
-        table.row([&format!("{} {}", item.kind, clean(&item.id)), action]);
+        table.add_row([&format!("{} {}", item.kind, escape_untrusted(&item.id)), action]);
     }
 
     let warning = if has_derived { DERIVED_WARNING } else { "" };
     format!("\nPlan:\n{}{warning}\n", table.render())
 }
 
-fn action(object: &SubjectObjectMatch, rest: &RemainderAction) -> String {
+fn describe_planned_action(object: &SubjectObjectMatch, rest: &RemainderAction) -> String {
     let destroy = if object.legal_hold.is_some() { "stop serving (legal hold)" } else { "destroy" };
     let newest = object.versions.last().copied().unwrap_or_default();
     let withdraw = format!("withdraw from all hubs and {destroy} all versions up to {newest}");
@@ -107,15 +107,15 @@ fn action(object: &SubjectObjectMatch, rest: &RemainderAction) -> String {
 }
 
 /// Renders the result of an erasure or rectification.
-pub fn erasure(report: &ErasureReport) -> String {
+pub fn render_erasure(report: &ErasureReport) -> String {
     let mut table = Table::new(2);
     for object in &report.objects {
-        table.row([&object.uuid, &describe_erasure_steps(object)]);
+        table.add_row([&object.uuid, &describe_erasure_steps(object)]);
     }
     let mut text = format!("Done:\n{}", table.render());
 
     for entry in &report.items {
-        let name = item(entry);
+        let name = describe_item(entry);
         if !entry.keeps_rest {
             text += &format!("  deleted {name}\n");
         } else if entry.object.is_none() {
@@ -125,7 +125,7 @@ pub fn erasure(report: &ErasureReport) -> String {
         }
     }
     for entry in &report.held_items {
-        text += &format!("  a legal hold keeps {}\n", item(entry));
+        text += &format!("  a legal hold keeps {}\n", describe_item(entry));
     }
 
     if report.objects.iter().any(|object| object.withdrawn) {
@@ -136,12 +136,12 @@ pub fn erasure(report: &ErasureReport) -> String {
 
 /// Lists, in one line, what an erasure did to an object.
 fn describe_erasure_steps(object: &ErasedObject) -> String {
-    let mut steps = Vec::from_iter(republished(object));
+    let mut steps = Vec::from_iter(describe_republication(object));
     if object.awaits_review {
         steps.push("parts wait in `cresset review list`".to_owned());
     }
     if !object.redacted.is_empty() {
-        steps.push(format!("value taken out of {}, the rest stays", list(&object.redacted)));
+        steps.push(format!("value taken out of {}, the rest stays", join_or_none(&object.redacted)));
     }
     if let Some(obstacle) = &object.obstacle {
         steps.push(format!("not published again: {obstacle}"));
@@ -151,7 +151,7 @@ fn describe_erasure_steps(object: &ErasedObject) -> String {
         steps.push("withdrawn".to_owned());
     }
     if !object.destroyed.is_empty() {
-        steps.push(format!("destroyed {}", list(&object.destroyed)));
+        steps.push(format!("destroyed {}", join_or_none(&object.destroyed)));
     }
     if let Some(ground) = &object.legal_hold {
         steps.push(format!("kept, not served: {ground}"));
@@ -160,22 +160,22 @@ fn describe_erasure_steps(object: &ErasedObject) -> String {
     if steps.is_empty() { "no longer has the value".to_owned() } else { steps.join("; ") }
 }
 
-fn republished(object: &ErasedObject) -> Option<String> {
+fn describe_republication(object: &ErasedObject) -> Option<String> {
     let (uuid, version) = object.republished.as_ref()?;
     let name = if *uuid == object.uuid { format!("version {version}") } else { uuid.clone() };
     Some(match &object.not_released {
-        _ if !object.shared_with.is_empty() => format!("published as {name} to {}", list(&object.shared_with)),
+        _ if !object.shared_with.is_empty() => format!("published as {name} to {}", join_or_none(&object.shared_with)),
         Some(reason) => format!("kept as {name} at this hub only: {reason}"),
         None => format!("kept as {name} at this hub only"),
     })
 }
 
-fn item(item: &SubjectDataItem) -> String {
+fn describe_item(item: &SubjectDataItem) -> String {
     let object = item.object.as_ref().map(|uuid| format!(" on {uuid}")).unwrap_or_default();
-    format!("{} {}{object}", item.kind, clean(&item.id))
+    format!("{} {}{object}", item.kind, escape_untrusted(&item.id))
 }
 
-fn list(members: impl IntoIterator<Item = impl ToString>) -> String {
+fn join_or_none(members: impl IntoIterator<Item = impl ToString>) -> String {
     let members: Vec<String> = members.into_iter().map(|member| member.to_string()).collect();
     if members.is_empty() { "none".to_owned() } else { members.join(", ") }
 }

@@ -9,7 +9,7 @@ use cresset_hub::publish::{self, hold};
 use cresset_policy::{Overrides, ReleaseAudit};
 use cresset_protocol::ids::{LeafIndex, ObjectUuid, ObjectVersion};
 use cresset_protocol::object::marking::Tlp;
-use cresset_test_support::{data, files_under};
+use cresset_test_support::{files_under, find_test_data};
 use data_encoding::BASE64;
 use serde_json::{Value, json};
 
@@ -91,8 +91,8 @@ async fn a_file_that_was_stored_without_normalisation_can_be_published_again() {
     let file = event(5, "tlp:green", 3);
     let order = PublishParameters::default();
     cresset_tasks::block_in_place(|| {
-        let plans = publish::plan(&hub.status.publisher, &file, &order).unwrap();
-        publish::execute(&hub.status.publisher, plans, &order)
+        let plans = publish::parse_and_plan(&hub.status.publisher, &file, &order).unwrap();
+        publish::execute_plans(&hub.status.publisher, plans, &order)
     });
     assert_eq!(state(&publish(hub, file, "").await), "repeated");
 }
@@ -109,7 +109,7 @@ async fn a_scripts_event_gets_uuid_version_and_category_once() {
     assert!(first.version == hub.status.log.now().0 && first.hubs.iter().all(|hub| hub.held.is_empty()), "{first:?}");
     let query = ObjectQuery { wait_s: None, version: None };
     assert_eq!(
-        hub.objects.object(&first.uuid, query).await.unwrap().native["Attribute"][0]["category"],
+        hub.objects.load_object(&first.uuid, query).await.unwrap().native["Attribute"][0]["category"],
         "Network activity"
     );
     alone.pass(60);
@@ -126,7 +126,7 @@ async fn a_list_is_read_in_the_stated_code_page() {
     for (encoding, comment) in [("1250", "Pagină"), ("1252", "Paginã")] {
         let published = publish(&alone.control, list.to_vec(), &format!("--label green --encoding {encoding}")).await;
         let query = ObjectQuery { wait_s: None, version: None };
-        let shown = alone.control.objects.object(&published.uuid, query).await.unwrap();
+        let shown = alone.control.objects.load_object(&published.uuid, query).await.unwrap();
         assert_eq!(shown.native["Event"]["Attribute"][0]["comment"], comment);
     }
 }
@@ -155,7 +155,8 @@ async fn overrides_are_recorded_and_weaken_no_label() {
     assert!(released.hubs.iter().all(|hub| hub.held.iter().any(|held| held.rule == "red-not-named")), "{released:?}");
     assert_eq!(state(&publish(hub, event(10, "osint", 0), "--label green --distribution all").await), "repeated");
     assert!(
-        !is_released(&publish(hub, event(10, "osint", 0), "").await) && hub.reviews.review().unwrap().cases.is_empty()
+        !is_released(&publish(hub, event(10, "osint", 0), "").await)
+            && hub.reviews.list_cases().unwrap().cases.is_empty()
     );
 
     // The operator corrects the label: that is the next version.
@@ -192,7 +193,7 @@ async fn overrides_hold_through_plan_approval_and_hold_window() {
             .is_some()
     );
     alone.pass(60);
-    cresset_tasks::block_in_place(|| hold::pass(&hub.status.publisher)).unwrap();
+    cresset_tasks::block_in_place(|| hold::release_due(&hub.status.publisher)).unwrap();
     let stored = hub.status.log.store().objects.object_versions(&ObjectUuid::parse_hyphenated(EVENT).unwrap());
     let record = record_at(hub, stored.unwrap()[0].object.index.0);
     let overrides = Overrides::of_record(&record).unwrap();
@@ -206,14 +207,15 @@ async fn what_its_distribution_holds_waits_in_review() {
     let alone = TestNode::start(|_| ()).await;
     let hub = &alone.control;
     hub.publishing.publish(Caller { uid: None }, event(10, "tlp:clear", 0), options("")).await.unwrap();
-    assert!(hub.reviews.review().unwrap().cases.is_empty(), "a connector's events are not the operator's own");
+    assert!(hub.reviews.list_cases().unwrap().cases.is_empty(), "a connector's events are not the operator's own");
 
     let why = publish(hub, event(10, "tlp:clear", 0), "").await.not_released.unwrap();
     assert_eq!(why.reason, "its MISP distribution is 0 (your organisation only)");
     assert_eq!(why.command.unwrap(), "cresset publish --distribution connected FILE");
-    let case = hub.reviews.review().unwrap().cases.remove(0);
+    let case = hub.reviews.list_cases().unwrap().cases.remove(0);
     assert!(
-        case.reason == "misp-distribution" && hub.reviews.case(case.id).unwrap().advice[0].contains("--distribution")
+        case.reason == "misp-distribution"
+            && hub.reviews.load_case(case.id).unwrap().advice[0].contains("--distribution")
     );
     let reason = "our own report".to_owned();
     let distribution = Some("all".to_owned());
@@ -228,7 +230,7 @@ async fn what_its_distribution_holds_waits_in_review() {
         document: false,
     };
     let published = hub.reviews.answer_case(ALICE, answer).await.unwrap().published.unwrap().objects.remove(0);
-    assert!(is_released(&published) && hub.reviews.review().unwrap().cases.is_empty());
+    assert!(is_released(&published) && hub.reviews.list_cases().unwrap().cases.is_empty());
     assert_eq!(recorded(hub, &published).unwrap().distribution, Some((0, 3)));
 }
 
@@ -246,7 +248,7 @@ async fn the_suggested_command_releases_it() {
         }
     }
     let unreadable = publish(hub, event(1, "tlp:purple", 3), "").await.not_released.unwrap().command.unwrap();
-    let id = hub.reviews.review().unwrap().cases[0].id;
+    let id = hub.reviews.list_cases().unwrap().cases[0].id;
     assert_eq!(unreadable, format!("cresset review answer {id} --label COLOUR --reason TEXT"));
 }
 
@@ -255,7 +257,7 @@ async fn the_control_api_recognises_a_file_and_names_what_it_leaves_out() {
     let alone = TestNode::start(|_| ()).await;
     let hub = &alone.control;
     let shown =
-        async |object: &PublishedObject| hub.objects.object(&object.uuid, ObjectQuery::default()).await.unwrap();
+        async |object: &PublishedObject| hub.objects.load_object(&object.uuid, ObjectQuery::default()).await.unwrap();
     let list = publish(hub, b"evil[.]example\nask Bob\n".to_vec(), "--label green --title Wave").await;
     assert!(is_released(&list) && list.warnings.iter().any(|it| it.starts_with("line 2 ")), "{:?}", list.warnings);
     assert_eq!(shown(&list).await.native["Event"]["info"], "Wave");
@@ -263,7 +265,7 @@ async fn the_control_api_recognises_a_file_and_names_what_it_leaves_out() {
     // The rule is held until a reviewer states whose e-mail address it contains.
     let rule = b"rule a { strings: $a = \"bob.smith@evil.example\" condition: $a }";
     let held = publish(hub, rule.to_vec(), "--label green").await;
-    assert_eq!((held.unclear.len(), shown(&held).await.file()), (1, Some(rule.to_vec())));
+    assert_eq!((held.unclear.len(), shown(&held).await.extract_wrapped_file()), (1, Some(rule.to_vec())));
     let answered = [b"// cresset:identifier=\"attacker\"\n", &rule[..]].concat();
     let released = publish(hub, answered, "--label green").await;
     assert!(released.uuid == held.uuid && released.version > held.version && released.unclear.is_empty());
@@ -274,7 +276,7 @@ async fn the_control_api_recognises_a_file_and_names_what_it_leaves_out() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_public_misp_file_publishes_or_says_why_not_and_what_to_do() {
-    let Some(corpus) = data("corpus/misp") else { return };
+    let Some(corpus) = find_test_data("corpus/misp") else { return };
     let files = files_under(&corpus);
     let alone = TestNode::start(|_| ()).await;
     let hub = &alone.control;

@@ -80,7 +80,7 @@ async fn a_plan_is_executed_exactly_or_not_at_all() {
     let alone = TestNode::start(|_| ()).await;
     let hub = &alone.control;
     let (plan, digest) = plan_for_lu(hub).await;
-    let shown = hub.plans.plan(&PlanQuery::default(), &plan).unwrap();
+    let shown = hub.plans.inspect_plan(&PlanQuery::default(), &plan).unwrap();
     assert_eq!((shown.digest, shown.approved_by.len(), shown.fits, shown.outdated), (digest, 0, false, None));
     assert_eq!(reached(&shown.objects[0]), ["LU"]);
 
@@ -90,7 +90,7 @@ async fn a_plan_is_executed_exactly_or_not_at_all() {
     let done = execute(hub, &plan, green(1)).await.unwrap();
     assert_eq!((reached(&done.objects[0]), released(hub)), (vec!["LU"], vec![1]));
     alone.pass(7 * 86_400);
-    assert!(hub.plans.plan(&PlanQuery::default(), &plan).unwrap_err().message.contains("last 7 days"));
+    assert!(hub.plans.inspect_plan(&PlanQuery::default(), &plan).unwrap_err().message.contains("last 7 days"));
 }
 
 /// Plan files are unsigned, so anybody can change their date.
@@ -118,8 +118,12 @@ async fn who_approved_stands_in_the_record() {
     for _ in 0..2 {
         assert!(approve(hub, BOB, &plan, &green(1)).unwrap().fits);
     }
-    assert_eq!(hub.plans.plan(&PlanQuery::default(), &plan).unwrap().approved_by.len(), 1, "one person is one word");
-    let orders = hub.orders.orders().unwrap().orders;
+    assert_eq!(
+        hub.plans.inspect_plan(&PlanQuery::default(), &plan).unwrap().approved_by.len(),
+        1,
+        "one person is one word"
+    );
+    let orders = hub.action_log.list_actions().unwrap().orders;
     assert!(orders.iter().any(|order| order.by.uid == 1_002 && order.order.starts_with("approve plan")));
 
     let published = execute(hub, &plan, green(1)).await.unwrap();
@@ -196,7 +200,7 @@ async fn a_hub_that_is_kept_out_since_ends_a_plan() {
     let hub = &alone.control;
     let (plan, _) = plan_for_lu(hub).await;
     let block = EmergencyStopRequest::Block { hub: "EE".into(), reason: "odd requests".into() };
-    hub.orders.brake(BOB, block).unwrap();
+    hub.action_log.apply_emergency_request(BOB, block).unwrap();
     let refused = execute(hub, &plan, green(1)).await.unwrap_err();
     assert!(refused.message.contains("EE") && released(hub).is_empty(), "{refused}");
 }
@@ -207,21 +211,26 @@ async fn a_publish_on_hold_is_taken_back_or_goes_out_after_a_restart() {
     let hub = &alone.control;
     let first = hub.publishing.publish(ALICE, green(1), PublishQuery::default()).await.unwrap().hold.unwrap();
     assert_eq!((first.due - first.since, first.by, released(hub)), (300, Some(1_001), vec![]));
-    hub.holds.undo(BOB, CancelPublishRequest { id: first.id, reason: "wrong file".into() }).unwrap();
-    assert!(hub.holds.undo(BOB, CancelPublishRequest { id: first.id, reason: String::new() }).is_err());
+    hub.holds.cancel_publish(BOB, CancelPublishRequest { id: first.id, reason: "wrong file".into() }).unwrap();
+    assert!(hub.holds.cancel_publish(BOB, CancelPublishRequest { id: first.id, reason: String::new() }).is_err());
     assert!(
-        hub.orders.orders().unwrap().orders.iter().any(|order| order.by.uid == 1_002 && order.order.contains(EVENT))
+        hub.action_log
+            .list_actions()
+            .unwrap()
+            .orders
+            .iter()
+            .any(|order| order.by.uid == 1_002 && order.order.contains(EVENT))
     );
 
     let second = hub.publishing.publish(ALICE, green(2), PublishQuery::default()).await.unwrap().hold.unwrap();
     assert_ne!(first.id, second.id);
     let alone = alone.restart().await;
     let hub = &alone.control;
-    cresset_tasks::block_in_place(|| hold::pass(&hub.status.publisher)).unwrap();
-    assert_eq!((released(hub), hub.holds.holds().unwrap().holds.len()), (vec![], 1));
+    cresset_tasks::block_in_place(|| hold::release_due(&hub.status.publisher)).unwrap();
+    assert_eq!((released(hub), hub.holds.list_holds().unwrap().holds.len()), (vec![], 1));
     alone.pass(300);
-    cresset_tasks::block_in_place(|| hold::pass(&hub.status.publisher)).unwrap();
-    assert_eq!((released(hub), hub.holds.holds().unwrap().holds.len()), (vec![2], 0));
+    cresset_tasks::block_in_place(|| hold::release_due(&hub.status.publisher)).unwrap();
+    assert_eq!((released(hub), hub.holds.list_holds().unwrap().holds.len()), (vec![2], 0));
     // An alert does not wait.
     let urgent = PublishQuery { lane: Lane::Urgent, ..PublishQuery::default() };
     hub.publishing.publish(ALICE, green(3), urgent).await.unwrap();
@@ -234,16 +243,20 @@ async fn what_changed_during_the_hold_keeps_everything_and_says_so() {
     let hub = &alone.control;
     let held = PublishQuery { hold_s: Some(60), ..PublishQuery::default() };
     hub.publishing.publish(ALICE, green(1), held).await.unwrap();
-    hub.orders.brake(BOB, EmergencyStopRequest::Block { hub: "EE".into(), reason: "odd requests".into() }).unwrap();
+    hub.action_log
+        .apply_emergency_request(BOB, EmergencyStopRequest::Block { hub: "EE".into(), reason: "odd requests".into() })
+        .unwrap();
     alone.pass(60);
-    cresset_tasks::block_in_place(|| hold::pass(&hub.status.publisher)).unwrap();
-    let held = hub.holds.holds().unwrap().holds.remove(0);
+    cresset_tasks::block_in_place(|| hold::release_due(&hub.status.publisher)).unwrap();
+    let held = hub.holds.list_holds().unwrap().holds.remove(0);
     let reason = held.refused.unwrap();
     assert!(reason.contains("EE") && released(hub).is_empty(), "{reason}");
     assert!(hub.holds.hold_warning().is_some_and(|warning| warning.contains("did not go out")));
     // The publish stays rejected after the change is reverted, so that it is not unexpectedly sent later.
-    hub.orders.brake(BOB, EmergencyStopRequest::Unblock { hub: "EE".into(), reason: "cleared up".into() }).unwrap();
-    cresset_tasks::block_in_place(|| hold::pass(&hub.status.publisher)).unwrap();
+    hub.action_log
+        .apply_emergency_request(BOB, EmergencyStopRequest::Unblock { hub: "EE".into(), reason: "cleared up".into() })
+        .unwrap();
+    cresset_tasks::block_in_place(|| hold::release_due(&hub.status.publisher)).unwrap();
     assert!(released(hub).is_empty());
 }
 
@@ -255,8 +268,8 @@ async fn a_publish_on_hold_does_not_go_out_hours_late() {
     let held = PublishQuery { hold_s: Some(60), ..PublishQuery::default() };
     hub.publishing.publish(ALICE, green(1), held).await.unwrap();
     alone.pass(60 + 3_601);
-    cresset_tasks::block_in_place(|| hold::pass(&hub.status.publisher)).unwrap();
-    let held = hub.holds.holds().unwrap().holds.remove(0);
+    cresset_tasks::block_in_place(|| hold::release_due(&hub.status.publisher)).unwrap();
+    let held = hub.holds.list_holds().unwrap().holds.remove(0);
     assert!(held.refused.unwrap().contains("more than an hour ago") && released(hub).is_empty());
 }
 
@@ -267,15 +280,15 @@ async fn an_unlabelled_object_waits_until_somebody_labels_it() {
     let native = event(1, "", "Network activity");
     let answer = publish(hub, native.clone()).await;
     assert!(!answer.objects[0].unclear.is_empty() && released(hub).is_empty());
-    let case = hub.reviews.review().unwrap().cases.remove(0);
+    let case = hub.reviews.list_cases().unwrap().cases.remove(0);
     assert_eq!((case.kind.as_str(), case.source.as_str(), case.overdue), ("own", "CSIRT Utopia", false));
-    let held = hub.reviews.held().unwrap().sources.remove(0);
+    let held = hub.reviews.summarise_held_content().unwrap().sources.remove(0);
     assert!(held.request.contains(EVENT) && held.rules[0].rule == "unlabelled-not-addressed", "{held:?}");
 
     // Publishing the same event again does not reset the review deadline.
     alone.pass(86_400);
     publish(hub, native.clone()).await;
-    let again = hub.reviews.review().unwrap().cases;
+    let again = hub.reviews.list_cases().unwrap().cases;
     assert_eq!((again.len(), again[0].since, again[0].overdue), (1, case.since, true));
     assert!(hub.reviews.review_warning().unwrap().contains("are overdue"));
 
@@ -294,10 +307,10 @@ async fn an_unlabelled_object_waits_until_somebody_labels_it() {
     assert!(corrected.document.unwrap().contains("tlp:green") && released(hub).is_empty());
     let answered = hub.reviews.answer_case(BOB, ask("green", false)).await.unwrap();
     assert_eq!(answered.at_the_source, "add the tag `tlp:green` to the event");
-    assert_eq!((released(hub), hub.reviews.review().unwrap().cases.len()), (vec![2], 0));
+    assert_eq!((released(hub), hub.reviews.list_cases().unwrap().cases.len()), (vec![2], 0));
     // The source resends the unlabelled version: it is neither released nor held again.
     publish(hub, native).await;
-    assert_eq!((released(hub), hub.reviews.review().unwrap().cases.len()), (vec![2], 0));
+    assert_eq!((released(hub), hub.reviews.list_cases().unwrap().cases.len()), (vec![2], 0));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -306,8 +319,8 @@ async fn an_identifier_of_an_unknown_role_waits_until_somebody_says_whose_it_is(
     let hub = &alone.control;
     let answer = publish(hub, event(1, r#"{"name":"tlp:green"}"#, "Other")).await;
     assert!(answer.objects[0].hubs.iter().all(|hub| !hub.released.is_empty() && !hub.held.is_empty()));
-    let id = hub.reviews.review().unwrap().cases[0].id;
-    let shown = hub.reviews.case(id).unwrap();
+    let id = hub.reviews.list_cases().unwrap().cases[0].id;
+    let shown = hub.reviews.load_case(id).unwrap();
     assert!(
         shown.units.iter().any(|unit| unit.value == "192.0.2.1") && shown.advice[0].contains("--role"),
         "{shown:?}"
@@ -324,7 +337,7 @@ async fn an_identifier_of_an_unknown_role_waits_until_somebody_says_whose_it_is(
     };
     let published = hub.reviews.answer_case(ALICE, answer).await.unwrap().published.unwrap();
     assert!(published.objects[0].hubs.iter().all(|hub| hub.held.is_empty()), "{published:?}");
-    assert_eq!((released(hub), hub.reviews.review().unwrap().cases.len()), (vec![1, 2], 0));
+    assert_eq!((released(hub), hub.reviews.list_cases().unwrap().cases.len()), (vec![1, 2], 0));
 }
 
 /// One person alone could otherwise lift the rule, publish, and put it back.
@@ -405,7 +418,7 @@ fn hold_same(hub: &ControlServices, n: u8, uuid: u8, reason: NotAcceptedReason) 
         ..ProcessedLeaf::nothing(log, LeafIndex(0))
     };
     hub.status.log.store().receive(vec![reception]).unwrap();
-    hub.reviews.review().unwrap().cases.last().unwrap().id
+    hub.reviews.list_cases().unwrap().cases.last().unwrap().id
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -426,9 +439,9 @@ async fn a_person_releases_what_is_a_matter_of_judgement_and_drops_the_rest() {
         "why is recorded"
     );
     hub.reviews.decide_case(BOB, ReviewDecisionRequest::Drop { id: owner, reason: "not theirs".into() }).unwrap();
-    assert_eq!((standing(2), hub.reviews.review().unwrap().cases.len()), (ObjectStatus::Dropped, 0));
+    assert_eq!((standing(2), hub.reviews.list_cases().unwrap().cases.len()), (ObjectStatus::Dropped, 0));
     assert_eq!(hub.status.log.store().queues.statements(99).unwrap().len(), before + 2, "both owners are told");
-    let orders = hub.orders.orders().unwrap().orders;
+    let orders = hub.action_log.list_actions().unwrap().orders;
     assert!(orders.iter().any(|order| order.by.reason == "not theirs" && order.order.starts_with("review: drop")));
 }
 
@@ -461,10 +474,10 @@ async fn no_hub_fills_the_review_queue_of_another() {
         }
     };
     hub.status.log.store().receive((2..CASES_PER_LOG_MAX as u64).map(case).collect()).unwrap();
-    assert_eq!(review::received_by_log(&hub.status.review).unwrap()[&log], CASES_PER_LOG_MAX - 1);
+    assert_eq!(review::count_held_by_log(&hub.status.review).unwrap()[&log], CASES_PER_LOG_MAX - 1);
     let mut intake = cresset_hub::ingest::IngestBatch::new(&hub.status.ingest);
-    assert!(intake.has_room(&log).unwrap() && !intake.has_room(&log).unwrap());
-    assert!(intake.has_room(&LogId([2; 32])).unwrap());
+    assert!(intake.reserve_review_slot(&log).unwrap() && !intake.reserve_review_slot(&log).unwrap());
+    assert!(intake.reserve_review_slot(&LogId([2; 32])).unwrap());
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -485,7 +498,7 @@ async fn one_answer_settles_a_stix_marking_for_every_document() {
         assert!(reached(&publish(number).await).is_empty());
     }
     let answer = ReviewAnswerRequest {
-        id: hub.reviews.review().unwrap().cases[0].id,
+        id: hub.reviews.list_cases().unwrap().cases[0].id,
         reason: "asked them".into(),
         label: Some("green".into()),
         distribution: None,
@@ -495,6 +508,6 @@ async fn one_answer_settles_a_stix_marking_for_every_document() {
         document: false,
     };
     let answered = hub.reviews.answer_case(BOB, answer).await.unwrap().published.unwrap();
-    assert_eq!((reached(&answered.objects[0]).len(), hub.reviews.review().unwrap().cases.len()), (2, 0));
+    assert_eq!((reached(&answered.objects[0]).len(), hub.reviews.list_cases().unwrap().cases.len()), (2, 0));
     assert_eq!(reached(&publish(3).await).len(), 2);
 }

@@ -14,7 +14,7 @@ use crate::tests::intake::{ALICE, EVENT, event, options, publish};
 
 /// Version and container TLP of what the own hub serves.
 async fn served(hub: &ControlServices) -> (u64, String) {
-    let answer = hub.objects.object(EVENT, ObjectQuery { wait_s: None, version: None }).await.unwrap();
+    let answer = hub.objects.load_object(EVENT, ObjectQuery { wait_s: None, version: None }).await.unwrap();
     (answer.summary.version, answer.units[0].tlp.to_string())
 }
 
@@ -91,15 +91,19 @@ async fn a_hub_that_cannot_be_told_is_named_and_told_later() {
     let alone = TestNode::start(|_| ()).await;
     let hub = &alone.control;
     publish(hub, event(100, "tlp:amber", 3), "--to EE").await;
-    hub.orders.brake(ALICE, EmergencyStopRequest::Block { hub: "EE".into(), reason: "odd requests".into() }).unwrap();
+    hub.action_log
+        .apply_emergency_request(ALICE, EmergencyStopRequest::Block { hub: "EE".into(), reason: "odd requests".into() })
+        .unwrap();
     assert_eq!(earlier(&publish(hub, event(200, "tlp:red", 3), "").await), [(100, "EE".into(), false)]);
     assert_eq!((served(hub).await.0, releases(hub).len()), (200, 2));
-    let status = hub.status.status().await.unwrap();
+    let status = hub.status.collect_status().await.unwrap();
     assert_eq!(status.missed[0].objects, [EVENT]);
     assert!(status.warnings.iter().any(|warning| warning.contains("has missed updates of 1 object")));
 
     let unblock = EmergencyStopRequest::Unblock { hub: "EE".into(), reason: "explained".into() };
-    assert!(hub.orders.brake(ALICE, unblock).unwrap().missed[0].to_string().contains("now sends"));
+    assert!(
+        hub.action_log.apply_emergency_request(ALICE, unblock).unwrap().missed[0].to_string().contains("now sends")
+    );
     assert_eq!(earlier(&publish(hub, event(200, "tlp:red", 3), "").await), [(100, "EE".into(), true)]);
     assert_eq!(releases(hub)[2..], [(199, Tlp::Amber, 1, 1)]);
 }
@@ -120,7 +124,7 @@ async fn a_version_on_hold_does_not_overtake_a_red_one() {
     publish(hub, event(100, "tlp:green", 3), "--hold 60").await;
     publish(hub, event(200, "tlp:red", 3), "").await;
     alone.pass(60);
-    cresset_tasks::block_in_place(|| hold::pass(&hub.status.publisher)).unwrap();
+    cresset_tasks::block_in_place(|| hold::release_due(&hub.status.publisher)).unwrap();
     assert!(releases(hub).iter().all(|(.., hubs)| *hubs == 0) && served(hub).await.0 == 200);
 }
 

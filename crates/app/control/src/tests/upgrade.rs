@@ -19,12 +19,12 @@ async fn a_hub_says_when_the_roster_demands_a_wire_version_that_it_does_not_spea
         hub.signed_roster(&file)
     };
     assert!(hub.control.rosters.adopt_roster(roster(4)).await.unwrap_err().message.contains("upgrade Cresset"));
-    let status = hub.control.status.status().await.unwrap();
+    let status = hub.control.status.collect_status().await.unwrap();
     assert!(status.warnings.iter().any(|warning| warning.contains("raises the wire version to 4")));
     assert_eq!((status.wire_version.in_force, status.wire_version.not_ready.len()), (1, 2));
 
     hub.control.rosters.adopt_roster(roster(3)).await.unwrap();
-    let status = hub.control.status.status().await.unwrap();
+    let status = hub.control.status.collect_status().await.unwrap();
     assert_eq!(status.wire_version.in_force, 3);
     assert!(!status.warnings.iter().any(|warning| warning.contains("wire version")));
 }
@@ -34,6 +34,6 @@ async fn status_counts_the_objects_that_wait_for_an_upgrade() {
     let hub = TestNode::start(|_| ()).await;
     let log = &hub.services.log;
     (0..2).for_each(|index| log.store().queues.defer(&log.id, LeafIndex(index), DeferredRetry::Inbox).unwrap());
-    let status = hub.control.status.status().await.unwrap();
+    let status = hub.control.status.collect_status().await.unwrap();
     assert!(status.deferred == 2 && status.warnings.iter().any(|warning| warning.contains("cannot read: 2")));
 }

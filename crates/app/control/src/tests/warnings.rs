@@ -1,6 +1,6 @@
 //! What a hub without connections says about its releases and deadlines.
 
-use cresset_api::output::publish::object as publish_text;
+use cresset_api::output::publish::format_published_object as publish_text;
 
 use super::intake::{EVENT, event, publish};
 use crate::fixture::TestNode;
@@ -20,9 +20,10 @@ async fn a_release_to_an_absent_hub_is_reported_as_queued() {
         hub.services.store.queues.put_delivery(&filler).unwrap();
     }
     let hub = hub.restart().await;
-    let shown = objects::text::object(&hub.control.objects.object(EVENT, Default::default()).await.unwrap());
+    let shown =
+        objects::text::render_object(&hub.control.objects.load_object(EVENT, Default::default()).await.unwrap());
     assert!(shown.contains(&format!("NOT DELIVERED: {QUEUED}")), "{shown}");
-    let warnings = hub.control.status.status().await.unwrap().warnings.join("\n");
+    let warnings = hub.control.status.collect_status().await.unwrap().warnings.join("\n");
     assert!(warnings.contains(&format!("1 object {QUEUED}: {EVENT}")), "{warnings}");
     assert!(warnings.contains("EE ee.hub.example is not connected"), "{warnings}");
 
@@ -30,28 +31,28 @@ async fn a_release_to_an_absent_hub_is_reported_as_queued() {
     for (number, delivery) in queues.deliveries(1_000).unwrap() {
         queues.finish_delivery(&delivery.to, number).unwrap();
     }
-    assert!(hub.control.objects.object(EVENT, Default::default()).await.unwrap().queued.is_empty());
+    assert!(hub.control.objects.load_object(EVENT, Default::default()).await.unwrap().queued.is_empty());
 
     // The recipient may have lost its copy since, so the same file is delivered again.
     assert_eq!(publish(&hub.control, event(1_700_000_000, "tlp:red", 3), "--to LU --hold 0").await.queued.len(), 1);
     for (number, delivery) in queues.deliveries(1_000).unwrap() {
         queues.finish_delivery(&delivery.to, number).unwrap();
     }
-    assert!(hub.control.objects.object(EVENT, Default::default()).await.unwrap().queued.is_empty());
+    assert!(hub.control.objects.load_object(EVENT, Default::default()).await.unwrap().queued.is_empty());
 
     // A new entry is found after the earlier ones were examined.
     publish(&hub.control, event(1_700_000_100, "tlp:red", 3), "--to LU --hold 0").await;
-    assert_eq!(hub.control.objects.object(EVENT, Default::default()).await.unwrap().queued.len(), 1);
+    assert_eq!(hub.control.objects.load_object(EVENT, Default::default()).await.unwrap().queued.len(), 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn status_warns_before_and_after_the_roster_expires() {
     let hub = TestNode::start(|_| ()).await;
     let status = &hub.control.status;
-    let left = status.status().await.unwrap().roster_expires - status.log.now().0;
+    let left = status.collect_status().await.unwrap().roster_expires - status.log.now().0;
     for (seconds, text) in [(left - 3_600, "the roster expires on"), (20 * 86_400, "the roster expired on")] {
         hub.pass(seconds);
-        let warnings = status.status().await.unwrap().warnings;
+        let warnings = status.collect_status().await.unwrap().warnings;
         assert!(warnings.iter().any(|warning| warning.starts_with(text)), "{warnings:?}");
     }
 }

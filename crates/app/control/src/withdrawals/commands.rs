@@ -32,25 +32,31 @@ enum WithdrawalsCommand {
 
 pub fn withdraw(client: &ControlClient, request: &WithdrawRequest, output: Output) -> CommandResult {
     let answer: WithdrawResponse = client.post("/v1/withdraw", request)?;
-    output.print(&answer, text::withdrawn);
+    output.print(&answer, text::render_withdrawal);
     Ok(if answer.signed || answer.dry_run { ExitCode::Ok } else { ExitCode::Pending })
 }
 
-pub fn list(client: &ControlClient, arguments: &WithdrawalsArguments, output: Output) -> CommandResult {
+pub fn run_withdrawals_command(
+    client: &ControlClient,
+    arguments: &WithdrawalsArguments,
+    output: Output,
+) -> CommandResult {
     match &arguments.command {
         Some(WithdrawalsCommand::Confirm(request)) => {
-            output.finish(&client.post("/v1/withdrawals/confirm", request)?, text::confirmed)
+            output.print_success(&client.post("/v1/withdrawals/confirm", request)?, text::render_confirmed_destruction)
         }
         Some(WithdrawalsCommand::Allow(request)) => {
             let record: OperatorActionRecord = client.post("/v1/withdrawals/allow", request)?;
-            output.finish(&record, |_| {
+            output.print_success(&record, |_| {
                 format!("The content of {} can be published again, as a new version.", request.object)
             })
         }
         None => {
-            let query = QueryStringBuilder::of("object", arguments.uuid.as_ref()).with("limit", arguments.limit);
-            let answer: WithdrawalsResponse = client.get_with("/v1/withdrawals", query)?;
-            output.finish(&answer, if arguments.uuid.is_some() { text::one } else { text::list })
+            let query = QueryStringBuilder::from_parameter("object", arguments.uuid.as_ref())
+                .with_parameter("limit", arguments.limit);
+            let answer: WithdrawalsResponse = client.get_with_query("/v1/withdrawals", query)?;
+            output
+                .print_success(&answer, if arguments.uuid.is_some() { text::render_details } else { text::render_list })
         }
     }
 }

@@ -13,7 +13,7 @@ use axum::routing::{get, post};
 use axum::{Json, Router};
 use cresset_api::caller::Caller;
 use cresset_api::http::{ApiResult, Params, REQUEST_BYTES_MAX, read_json};
-use cresset_api::orders::{OperatorActionLog, OperatorActionRecord, reason_of};
+use cresset_api::orders::{OperatorActionLog, OperatorActionRecord, validate_operator_reason};
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::LocalLog;
 use cresset_hub::sync::{Replicator, withdrawals};
@@ -58,57 +58,57 @@ pub struct WithdrawalService {
     pub(super) log: Arc<LocalLog>,
     pub(super) withdrawals: Arc<Withdrawals>,
     pub(super) sync: Arc<Replicator>,
-    pub(super) orders: OperatorActionLog,
+    pub(super) action_log: OperatorActionLog,
 }
 
 type RouteState = State<WithdrawalService>;
 
 pub(crate) fn routes(recalls: WithdrawalService, misp: Arc<MispGateway>) -> Router {
     Router::new()
-        .route("/v1/withdrawals", get(list))
+        .route("/v1/withdrawals", get(handle_list))
         .with_state((recalls.clone(), misp))
-        .route("/v1/withdraw", post(withdraw))
-        .route("/v1/withdrawals/confirm", post(confirm))
-        .route("/v1/withdrawals/allow", post(allow))
+        .route("/v1/withdraw", post(handle_withdraw))
+        .route("/v1/withdrawals/confirm", post(handle_confirm))
+        .route("/v1/withdrawals/allow", post(handle_allow))
         .with_state(recalls)
 }
 
-async fn withdraw(State(control): RouteState, caller: Caller, body: Body) -> ApiResult<WithdrawResponse> {
+async fn handle_withdraw(State(control): RouteState, caller: Caller, body: Body) -> ApiResult<WithdrawResponse> {
     let request = read_json(body, REQUEST_BYTES_MAX).await?;
     Ok(Json(block_in_place(|| control.withdraw(caller, request))?))
 }
 
-async fn list(
+async fn handle_list(
     State((control, misp)): State<(WithdrawalService, Arc<MispGateway>)>,
     Params(query): Params<WithdrawalListQuery>,
 ) -> ApiResult<WithdrawalsResponse> {
     let object = query.object.as_deref().map(parse_uuid).transpose()?;
     let mut answer = control.list(object, query.limit.unwrap_or(LISTED).min(LISTED_MAX)).await?;
     for object in answer.own.iter().map(|own| &own.object).chain(answer.received.iter().map(|one| &one.object)) {
-        answer.misp_servers.extend(block_in_place(|| misp.copies(&parse_uuid(object)?))?);
+        answer.misp_servers.extend(block_in_place(|| misp.list_server_copies(&parse_uuid(object)?))?);
     }
     Ok(Json(answer))
 }
 
-async fn confirm(State(control): RouteState, caller: Caller, body: Body) -> ApiResult<WithdrawalsResponse> {
+async fn handle_confirm(State(control): RouteState, caller: Caller, body: Body) -> ApiResult<WithdrawalsResponse> {
     let request = read_json(body, REQUEST_BYTES_MAX).await?;
-    Ok(Json(block_in_place(|| control.confirm(caller, request))?))
+    Ok(Json(block_in_place(|| control.confirm_destruction(caller, request))?))
 }
 
 /// Removes a withdrawn object from the suppression list, and records the operator.
-async fn allow(State(control): RouteState, caller: Caller, body: Body) -> ApiResult<OperatorActionRecord> {
+async fn handle_allow(State(control): RouteState, caller: Caller, body: Body) -> ApiResult<OperatorActionRecord> {
     let request: AllowContentRequest = read_json(body, REQUEST_BYTES_MAX).await?;
-    let uid = caller.person()?;
+    let uid = caller.require_uid()?;
     let uuid = parse_uuid(&request.object)?;
-    let reason = reason_of(request.reason)?;
-    if !block_in_place(|| control.withdrawals.allow(&uuid))? {
+    let reason = validate_operator_reason(request.reason)?;
+    if !block_in_place(|| control.withdrawals.allow_republishing(&uuid))? {
         let message = format!("this hub has no record of withdrawn content of object {}", uuid.hyphenated());
         return Err(ServiceError::not_found_text(message)
             .hint("give the UUID from the error message of the rejected publish")
             .into());
     }
     let action = format!("allow the content of {} again", uuid.hyphenated());
-    Ok(Json(block_in_place(|| control.orders.note(uid, action, reason))))
+    Ok(Json(block_in_place(|| control.action_log.record_action(uid, action, reason))))
 }
 
 pub(super) fn parse_uuid(text: &str) -> Result<ObjectUuid, ServiceError> {
@@ -120,10 +120,10 @@ impl WithdrawalService {
     /// Withdraws one of this hub's objects and records the operator, or in a dry run only reports what that would
     /// affect.
     pub fn withdraw(&self, caller: Caller, request: WithdrawRequest) -> Result<WithdrawResponse, ServiceError> {
-        let uid = caller.person()?;
+        let uid = caller.require_uid()?;
         let uuid = parse_uuid(&request.object)?;
         let class = parse_class(&request.class).map_err(ServiceError::usage)?;
-        let reason = reason_of(request.reason)?;
+        let reason = validate_operator_reason(request.reason)?;
         let by = format!("user {uid}");
 
         // List these first: they are withdrawn together with the object.
@@ -134,9 +134,13 @@ impl WithdrawalService {
         } else {
             let outcome =
                 self.withdrawals.withdraw(&LocalWithdrawalRequest { uuid, class, reason: reason.clone(), by })?;
-            self.orders.note(uid, format!("withdraw {} ({})", uuid.hyphenated(), class_name(class)), reason);
+            self.action_log.record_action(
+                uid,
+                format!("withdraw {} ({})", uuid.hyphenated(), class_name(class)),
+                reason,
+            );
             if request.now {
-                self.withdrawals.confirm(DestructionScope::Object(uuid))?;
+                self.withdrawals.confirm_destruction(DestructionScope::Object(uuid))?;
             }
             outcome
         };
@@ -151,28 +155,28 @@ impl WithdrawalService {
             object: uuid.hyphenated(),
             class: class_name(effective_class).to_owned(),
             versions: outcome.versions,
-            recipients: outcome.hubs.iter().map(|hub| self.name(hub).0).collect(),
-            undelivered: self.withdrawals.undelivered(&uuid)?,
+            recipients: outcome.hubs.iter().map(|hub| self.country_and_domain(hub).0).collect(),
+            undelivered: self.withdrawals.list_unnotified_recipients(&uuid)?,
             recipients_incomplete: outcome.may_lack_hubs,
             derived: derived.iter().map(ObjectUuid::hyphenated).collect(),
             repeated: outcome.is_repeated,
             signed: outcome.is_signed,
             dry_run: request.dry_run,
-            here: self.own_copy(&uuid)?,
+            here: self.own_copy_status(&uuid)?,
         })
     }
 
     /// Lists withdrawals, after fetching current receipts from the other hubs.
     pub async fn list(&self, object: Option<ObjectUuid>, limit: usize) -> Result<WithdrawalsResponse, ServiceError> {
         let (mut records, cases) = block_in_place(|| match &object {
-            Some(uuid) => Ok((Vec::from_iter(self.withdrawals.recall(uuid)?), self.withdrawals.cases_of(uuid)?)),
-            None => Ok::<_, ServiceError>((self.withdrawals.recalls()?, self.withdrawals.cases()?)),
+            Some(uuid) => Ok((Vec::from_iter(self.withdrawals.find_record(uuid)?), self.withdrawals.cases_of(uuid)?)),
+            None => Ok::<_, ServiceError>((self.withdrawals.list_records()?, self.withdrawals.cases()?)),
         })?;
         if let Some(uuid) = object
             && records.is_empty()
             && cases.is_empty()
         {
-            return Err(not_withdrawn(&uuid));
+            return Err(not_withdrawn_error(&uuid));
         }
 
         // Overdue ones come first, then the newest.
@@ -180,30 +184,30 @@ impl WithdrawalService {
         let omitted = records.len().saturating_sub(limit);
         records.truncate(limit);
 
-        withdrawals::refresh(&self.sync, &records).await;
+        withdrawals::refresh_receipts(&self.sync, &records).await;
         block_in_place(|| {
             // Read the records again, now with the receipts that were just fetched.
             let mut own = Vec::new();
             for record in &records {
-                if let Some(current) = self.withdrawals.recall(&record.uuid)? {
-                    own.push(self.own(&current)?);
+                if let Some(current) = self.withdrawals.find_record(&record.uuid)? {
+                    own.push(self.describe_own_withdrawal(&current)?);
                 }
             }
             let foreign = cases.into_iter().filter(|case| case.origin != self.log.me);
-            Ok(WithdrawalsResponse::new(own, omitted, self.received(foreign)?, limit))
+            Ok(WithdrawalsResponse::new(own, omitted, self.merge_cases_by_object(foreign)?, limit))
         })
     }
 
     /// Confirms the destruction of this hub's copy of one withdrawn object, or of all that one hub withdrew, and
     /// records the operator.
-    pub fn confirm(
+    pub fn confirm_destruction(
         &self,
         caller: Caller,
         request: ConfirmDestructionRequest,
     ) -> Result<WithdrawalsResponse, ServiceError> {
-        let uid = caller.person()?;
+        let uid = caller.require_uid()?;
         let reason = match request.reason {
-            Some(reason) => reason_of(reason)?,
+            Some(reason) => validate_operator_reason(reason)?,
             None => String::new(),
         };
 
@@ -220,26 +224,26 @@ impl WithdrawalService {
             _ => return Err(ServiceError::usage("name either one object or one hub")),
         };
 
-        let cases = self.withdrawals.confirm(selection)?;
+        let cases = self.withdrawals.confirm_destruction(selection)?;
         if cases.is_empty()
             && let DestructionScope::Object(uuid) = selection
         {
-            return Err(not_withdrawn(&uuid));
+            return Err(not_withdrawn_error(&uuid));
         }
 
-        self.orders.note(uid, format!("confirm the destruction of {name}"), reason);
-        Ok(WithdrawalsResponse::new(Vec::new(), 0, self.received(cases.into_iter())?, LISTED_MAX))
+        self.action_log.record_action(uid, format!("confirm the destruction of {name}"), reason);
+        Ok(WithdrawalsResponse::new(Vec::new(), 0, self.merge_cases_by_object(cases.into_iter())?, LISTED_MAX))
     }
 
-    pub(super) fn attention(&self) -> Result<WithdrawalBacklog, ServiceError> {
-        let open = self.received(self.withdrawals.open_cases()?.into_iter())?;
-        let overdue = self.withdrawals.pending_recalls()?.iter().filter(|recall| self.is_overdue(recall)).count();
+    pub(super) fn count_backlog(&self) -> Result<WithdrawalBacklog, ServiceError> {
+        let open = self.merge_cases_by_object(self.withdrawals.open_cases()?.into_iter())?;
+        let overdue = self.withdrawals.list_pending_records()?.iter().filter(|recall| self.is_overdue(recall)).count();
         let awaiting = open.iter().filter(|withdrawal| withdrawal.here.awaits_person()).count();
         Ok(WithdrawalBacklog { awaiting_confirmation: awaiting as u64, overdue: overdue as u64 })
     }
 
     pub(super) fn warnings(&self) -> Vec<String> {
-        let WithdrawalBacklog { awaiting_confirmation, overdue } = match self.attention() {
+        let WithdrawalBacklog { awaiting_confirmation, overdue } = match self.count_backlog() {
             Ok(attention) => attention,
             Err(error) => return vec![error.to_string()],
         };
@@ -248,7 +252,7 @@ impl WithdrawalService {
             (overdue, "own withdrawals that a recipient has not honoured in time"),
         ];
         let warnings = warnings.into_iter().filter(|(count, _)| *count > 0);
-        let unconfirmed = match self.withdrawals.unconfirmed().map(|objects| objects.len()) {
+        let unconfirmed = match self.withdrawals.list_unconfirmed().map(|objects| objects.len()) {
             Ok(0) => None,
             Ok(count) => Some(format!("own withdrawals that wait for `cresset publish confirm`: {count}")),
             Err(error) => Some(error.to_string()),
@@ -258,12 +262,12 @@ impl WithdrawalService {
 
     fn is_overdue(&self, recall: &WithdrawalRecord) -> bool {
         let snapshot = self.log.membership.snapshot();
-        snapshot.active().iter().any(|hub| recall.is_overdue_at(&hub.id, self.log.now()))
+        snapshot.active_hubs().iter().any(|hub| recall.is_overdue_at(&hub.id, self.log.now()))
     }
 
     /// Describes one of this hub's withdrawals, with the receipt of each other hub that received the object or may
     /// relay it.
-    pub fn own(&self, withdrawal: &WithdrawalRecord) -> Result<OwnWithdrawal, ServiceError> {
+    pub fn describe_own_withdrawal(&self, withdrawal: &WithdrawalRecord) -> Result<OwnWithdrawal, ServiceError> {
         let snapshot = self.log.membership.snapshot();
         let peers = self.sync.network.peers();
 
@@ -280,8 +284,8 @@ impl WithdrawalService {
                 domain: hub.domain.clone(),
                 recipient: is_recipient,
                 connected: peers.iter().any(|peer| peer.hub == hub.id),
-                copy: CopyStatus::of(withdrawal.outcome(&hub.id, self.log.now())),
-                undelivered: withdrawal.exclusion(&snapshot, hub),
+                copy: CopyStatus::from_compliance(withdrawal.compliance_status(&hub.id, self.log.now())),
+                undelivered: withdrawal.undelivered_reason(&snapshot, hub),
                 reported: withdrawal.reports.get(&hub.id).map(|report| report.at.0),
             });
         }
@@ -294,21 +298,21 @@ impl WithdrawalService {
             reason: withdrawal.reason.clone(),
             by: withdrawal.by.clone(),
             at: withdrawal.at.0,
-            versions: withdrawal.versions(),
-            here: self.own_copy(&withdrawal.uuid)?,
+            versions: withdrawal.version_count(),
+            here: self.own_copy_status(&withdrawal.uuid)?,
             hubs,
             recipients_incomplete: withdrawal.may_lack_hubs(),
         })
     }
 
     /// The state of this hub's own copy; `None` if only other hubs' copies were withdrawn.
-    fn own_copy(&self, uuid: &ObjectUuid) -> Result<Option<CopyStatus>, ServiceError> {
+    fn own_copy_status(&self, uuid: &ObjectUuid) -> Result<Option<CopyStatus>, ServiceError> {
         let own = self.withdrawals.cases_of(uuid)?.into_iter().filter(|case| case.origin == self.log.me);
-        Ok(self.received(own)?.pop().map(|withdrawal| withdrawal.here))
+        Ok(self.merge_cases_by_object(own)?.pop().map(|withdrawal| withdrawal.here))
     }
 
     /// Merges the withdrawn versions of each object into one entry, which shows the version that is furthest from destruction.
-    pub fn received(
+    pub fn merge_cases_by_object(
         &self,
         cases: impl Iterator<Item = WithdrawalCase>,
     ) -> Result<Vec<ReceivedWithdrawal>, ServiceError> {
@@ -316,7 +320,7 @@ impl WithdrawalService {
         for case in cases {
             let Some(object) = case.object else { continue };
             let key = (object.uuid, case.origin);
-            let state = self.withdrawals.state(&case)?;
+            let state = self.withdrawals.receipt_for_case(&case)?;
 
             // A greater state is further from destruction.
             if objects.get(&key).is_none_or(|(other, _)| *other < state) {
@@ -326,7 +330,7 @@ impl WithdrawalService {
 
         let mut entries = Vec::new();
         for ((uuid, origin), (state, case)) in objects {
-            let (country, domain) = self.name(&origin);
+            let (country, domain) = self.country_and_domain(&origin);
             entries.push(ReceivedWithdrawal {
                 object: uuid.hyphenated(),
                 country,
@@ -334,21 +338,21 @@ impl WithdrawalService {
                 class: class_name(case.class.0).to_owned(),
                 at: case.since.0,
                 mass: case.is_mass,
-                here: CopyStatus::of(ComplianceStatus::Reported(state)),
+                here: CopyStatus::from_compliance(ComplianceStatus::Reported(state)),
             });
         }
         Ok(entries)
     }
 
     /// Country and domain.
-    fn name(&self, hub: &HubId) -> (String, String) {
+    fn country_and_domain(&self, hub: &HubId) -> (String, String) {
         let roster = self.log.membership.snapshot().roster.clone();
         let Some(entry) = roster.hub(hub) else { return (String::new(), hub.to_string()) };
         (entry.country.to_string(), entry.domain.clone())
     }
 }
 
-fn not_withdrawn(uuid: &ObjectUuid) -> ServiceError {
+fn not_withdrawn_error(uuid: &ObjectUuid) -> ServiceError {
     ServiceError::not_found_text(format!("this hub has no record of a withdrawal of object {}", uuid.hyphenated()))
         .hint("`cresset withdrawals` lists them")
 }

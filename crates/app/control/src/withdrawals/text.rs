@@ -3,24 +3,24 @@
 use std::collections::BTreeMap;
 
 use cresset_api::Table;
-use cresset_api::output::counted;
-use cresset_hub::text::{clean, time};
+use cresset_api::output::pluralise_count;
+use cresset_hub::text::{escape_untrusted, format_utc_time};
 
 use super::types::{
     CopyState, CopyStatus, HubReceipt, OwnWithdrawal, ReceivedWithdrawal, WithdrawResponse, WithdrawalsResponse,
 };
 
 /// Renders the result of `cresset withdraw`.
-pub fn withdrawn(answer: &WithdrawResponse) -> String {
+pub fn render_withdrawal(answer: &WithdrawResponse) -> String {
     let WithdrawResponse { object, class, .. } = answer;
-    let versions = counted(answer.versions, "version");
+    let versions = pluralise_count(answer.versions, "version");
 
     let mut table = Table::new(2);
     let nobody = if answer.recipients_incomplete { "unknown" } else { "no other hub" };
     let recipients = if answer.recipients.is_empty() { nobody.to_owned() } else { answer.recipients.join(" ") };
-    table.row(["given to", &recipients]);
+    table.add_row(["given to", &recipients]);
     if answer.recipients_incomplete {
-        table.row([
+        table.add_row([
             "note",
             "a restore lost the record of its release; if it had TLP:RED parts, call the hubs that got them",
         ]);
@@ -28,17 +28,17 @@ pub fn withdrawn(answer: &WithdrawResponse) -> String {
 
     if answer.dry_run {
         for uuid in &answer.derived {
-            table.row(["derived", &format!("{uuid} would be withdrawn with it")]);
+            table.add_row(["derived", &format!("{uuid} would be withdrawn with it")]);
         }
         return format!("{object} would be withdrawn ({class}, {versions}).\n{}Nothing was changed.", table.render());
     }
 
-    table.row(["this hub", &answer.here.as_ref().map_or_else(String::new, sentence)]);
+    table.add_row(["this hub", &answer.here.as_ref().map_or_else(String::new, describe_copy)]);
     for uuid in &answer.derived {
-        table.row(["derived", &format!("{uuid} is withdrawn with it")]);
+        table.add_row(["derived", &format!("{uuid} is withdrawn with it")]);
     }
     for hub in &answer.undelivered {
-        table.row(["NOT SENT to", &hub.to_string()]);
+        table.add_row(["NOT SENT to", &hub.to_string()]);
     }
 
     let verb = if answer.repeated { "was withdrawn before" } else { "is withdrawn" };
@@ -51,16 +51,18 @@ pub fn withdrawn(answer: &WithdrawResponse) -> String {
 }
 
 /// Renders one line per withdrawal.
-pub fn list(answer: &WithdrawalsResponse) -> String {
+pub fn render_list(answer: &WithdrawalsResponse) -> String {
     let mut parts = Vec::new();
     if !answer.own.is_empty() {
-        let mut table = Table::headed(2, &["object", "class", "when", "recipients"]);
-        answer.own.iter().for_each(|own| table.row([&own.object, &own.class, &time(own.at), &summary(own)]));
+        let mut table = Table::with_heading(2, &["object", "class", "when", "recipients"]);
+        answer.own.iter().for_each(|own| {
+            table.add_row([&own.object, &own.class, &format_utc_time(own.at), &summarise_receipts(own)])
+        });
         parts.push(format!("Withdrawn by this hub\n{}", table.render()));
         parts.push("`cresset withdrawals UUID` shows each hub's receipt, and what receipts do not cover.\n".to_owned());
     }
-    parts.extend(received(&answer.received));
-    parts.extend(misp_servers(answer));
+    parts.extend(render_received(&answer.received));
+    parts.extend(render_misp_copies(answer));
     if answer.omitted > 0 {
         parts.push(format!("{} more are not listed; raise --limit.\n", answer.omitted));
     }
@@ -68,33 +70,33 @@ pub fn list(answer: &WithdrawalsResponse) -> String {
 }
 
 /// Renders one withdrawal with each hub's receipt.
-pub fn one(answer: &WithdrawalsResponse) -> String {
+pub fn render_details(answer: &WithdrawalsResponse) -> String {
     let mut sections = Vec::new();
     for own in &answer.own {
-        let by = if own.by.is_empty() { String::new() } else { format!(" by {}", clean(&own.by)) };
+        let by = if own.by.is_empty() { String::new() } else { format!(" by {}", escape_untrusted(&own.by)) };
         let unseen: String = answer.unseen_channels.iter().map(|channel| format!("  - {channel}\n")).collect();
         sections.push(format!(
             "{}  {}, {}\nWithdrawn {}{by}: {}\n\n{}\nReceipts are each hub's own statement; its auditor can check them. They do not cover:\n{unseen}",
             own.object,
             own.class,
-            counted(own.versions, "version"),
-            time(own.at),
-            clean(&own.reason),
+            pluralise_count(own.versions, "version"),
+            format_utc_time(own.at),
+            escape_untrusted(&own.reason),
             render_receipts(own),
             ));
     }
 
-    sections.extend(received(&answer.received));
-    sections.extend(misp_servers(answer));
+    sections.extend(render_received(&answer.received));
+    sections.extend(render_misp_copies(answer));
     sections.join("\n")
 }
 
 /// Renders a table of what each hub, beginning with this one, has done with its copy of a withdrawn object.
 fn render_receipts(own: &OwnWithdrawal) -> String {
-    let mut table = Table::headed(2, &["hub", "role", "state", "detail"]);
+    let mut table = Table::with_heading(2, &["hub", "role", "state", "detail"]);
     match &own.here {
-        Some(copy) => table.row(["this hub", "owner", copy.state.name(), &detail(copy)]),
-        None => table.row(["this hub", "owner", "kept", "a later version is in force"]),
+        Some(copy) => table.add_row(["this hub", "owner", copy.state.name(), &format_copy_detail(copy)]),
+        None => table.add_row(["this hub", "owner", "kept", "a later version is in force"]),
     }
 
     let non_recipient_role = if own.recipients_incomplete { "unknown" } else { "relay" };
@@ -105,32 +107,34 @@ fn render_receipts(own: &OwnWithdrawal) -> String {
         } else if !hub.connected
             && let Some(reported_at) = hub.reported
         {
-            detail(&hub.copy) + &format!("; unreachable, last heard {}", time(reported_at))
+            format_copy_detail(&hub.copy) + &format!("; unreachable, last heard {}", format_utc_time(reported_at))
         } else {
-            detail(&hub.copy)
+            format_copy_detail(&hub.copy)
         };
-        table.row([&format!("{} {}", hub.country, hub.domain), role, state(hub), &explanation]);
+        table.add_row([&format!("{} {}", hub.country, hub.domain), role, receipt_state_name(hub), &explanation]);
     }
     table.render()
 }
 
-pub(crate) fn confirmed(answer: &WithdrawalsResponse) -> String {
+pub(crate) fn render_confirmed_destruction(answer: &WithdrawalsResponse) -> String {
     let mut table = Table::new(0);
-    answer.received.iter().for_each(|withdrawal| table.row([&withdrawal.object, &sentence(&withdrawal.here)]));
+    answer.received.iter().for_each(|withdrawal| table.add_row([&withdrawal.object, &describe_copy(&withdrawal.here)]));
     if answer.received.is_empty() { "No object of that hub waits to be destroyed.".to_owned() } else { table.render() }
 }
 
-fn misp_servers(answer: &WithdrawalsResponse) -> Option<String> {
-    let mut table = Table::headed(2, &["object", "server", "state", "detail"]);
+fn render_misp_copies(answer: &WithdrawalsResponse) -> Option<String> {
+    let mut table = Table::with_heading(2, &["object", "server", "state", "detail"]);
     for copy in &answer.misp_servers {
-        table.row([&copy.object, &clean(&copy.server), &copy.state, &copy.detail]);
+        table.add_row([&copy.object, &escape_untrusted(&copy.server), &copy.state, &copy.detail]);
     }
     (!answer.misp_servers.is_empty()).then(|| format!("On this hub's MISP servers\n{}", table.render()))
 }
 
-fn received(withdrawals: &[ReceivedWithdrawal]) -> Vec<String> {
-    let mut table = Table::headed(2, &["object", "from", "class", "copy here"]);
-    withdrawals.iter().for_each(|one| table.row([&one.object, &one.country, &one.class, &sentence(&one.here)]));
+fn render_received(withdrawals: &[ReceivedWithdrawal]) -> Vec<String> {
+    let mut table = Table::with_heading(2, &["object", "from", "class", "copy here"]);
+    withdrawals
+        .iter()
+        .for_each(|one| table.add_row([&one.object, &one.country, &one.class, &describe_copy(&one.here)]));
     let mut parts =
         Vec::from_iter((!withdrawals.is_empty()).then(|| format!("Withdrawn by other hubs\n{}", table.render())));
     if let Some(mass) = withdrawals.iter().find(|one| one.mass && one.here.awaits_person()) {
@@ -147,27 +151,30 @@ fn received(withdrawals: &[ReceivedWithdrawal]) -> Vec<String> {
 }
 
 /// How many recipients are in each state.
-fn summary(own: &OwnWithdrawal) -> String {
+fn summarise_receipts(own: &OwnWithdrawal) -> String {
     let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
-    own.hubs.iter().filter(|hub| hub.recipient).for_each(|hub| *counts.entry(state(hub)).or_default() += 1);
+    own.hubs
+        .iter()
+        .filter(|hub| hub.recipient)
+        .for_each(|hub| *counts.entry(receipt_state_name(hub)).or_default() += 1);
     let counts: Vec<String> = counts.into_iter().map(|(state, count)| format!("{count} {state}")).collect();
     let nobody = if own.recipients_incomplete { "unknown" } else { "none" };
     if counts.is_empty() { nobody.to_owned() } else { counts.join(", ") }
 }
 
-fn state(hub: &HubReceipt) -> &str {
+fn receipt_state_name(hub: &HubReceipt) -> &str {
     if hub.undelivered.is_some() { "undelivered" } else { hub.copy.state.name() }
 }
 
-fn sentence(copy: &CopyStatus) -> String {
+fn describe_copy(copy: &CopyStatus) -> String {
     match copy.state {
-        CopyState::Destroyed => format!("destroyed {}", detail(copy)),
-        _ => detail(copy),
+        CopyState::Destroyed => format!("destroyed {}", format_copy_detail(copy)),
+        _ => format_copy_detail(copy),
     }
 }
 
-fn detail(copy: &CopyStatus) -> String {
-    let at = copy.destruction.map(time).unwrap_or_default();
+fn format_copy_detail(copy: &CopyStatus) -> String {
+    let at = copy.destruction.map(format_utc_time).unwrap_or_default();
     match copy.state {
         CopyState::Destroyed => at,
         CopyState::Scheduled => format!("not served; to be destroyed {at}"),

@@ -189,7 +189,7 @@ cresset_hub::states! {
 }
 
 impl CopyStatus {
-    pub fn of(outcome: ComplianceStatus) -> Self {
+    pub fn from_compliance(outcome: ComplianceStatus) -> Self {
         let (state, destruction, ground) = match outcome {
             ComplianceStatus::Reported(Receipt::NoCopy) => (CopyState::NoCopy, None, None),
             ComplianceStatus::Reported(Receipt::Destroyed(at)) => (CopyState::Destroyed, Some(at.0), None),

@@ -184,7 +184,7 @@ impl Sample {
 
     /// Acts as a dishonest origin: encrypts a modified plaintext under the same key, with nonces for `segments` segments.
     fn forge(&mut self, segments: u64, change: impl Fn(&mut [u8])) {
-        let keys = self.audience.object_key(&self.header).unwrap().envelope_keys().unwrap();
+        let keys = self.audience.object_key(&self.header).unwrap().derive_envelope_keys().unwrap();
         let cipher = |segments| SegmentCipher::new(&keys.key, self.header.prefix(), segments).unwrap();
         let mut open = cipher(self.header.terms().layout().segments());
         let mut close = cipher(segments);

@@ -6,7 +6,7 @@ use cresset_hub::access::{AuthorisedView, Reader};
 use cresset_hub::error::ServiceError;
 use cresset_hub::publish::may_quote;
 use cresset_hub::publish::request::PublishQuery;
-use cresset_hub::text::time;
+use cresset_hub::text::format_utc_time;
 use cresset_interop::alert::{FieldErrors, TEXT_CHARS_MAX, TITLE_CHARS_MAX};
 use cresset_interop::misp::server::is_annotation_event;
 use cresset_policy::MarkingClass;
@@ -16,9 +16,11 @@ use cresset_protocol::object::marking::{HandlingRules, IdentifierRole, Marking, 
 use serde_json::{Map, Value, json};
 
 use super::forms::{CaseForm, NoteForm};
-use super::identity::{ADDITION_TITLE, DESCRIPTION_REPORT, NOTE_TITLE, element_id, is_case, new_case_id, new_note_id};
-use super::labels::{hubs_tag, label_fields};
-use super::notes::entries;
+use super::identity::{
+    ADDITION_TITLE, DESCRIPTION_REPORT, NOTE_TITLE, derive_element_id, is_case, new_case_id, new_note_id,
+};
+use super::labels::{build_label_fields, format_hubs_tag};
+use super::notes::read_timeline_entries;
 use super::views::TimelineEntry;
 use crate::compose::AlertFormParser;
 use crate::error::AlertError;
@@ -64,16 +66,16 @@ impl AlertService {
         let title = form.title.trim();
         let description = form.description.trim();
 
-        parser.required("title", Some(title).filter(|title| !title.is_empty()));
+        parser.require_field("title", Some(title).filter(|title| !title.is_empty()));
         check_text(&mut parser.faults, "title", title, TITLE_CHARS_MAX);
         if title.contains(['\n', '\r']) {
             parser.faults.add("title", "must be one line");
         }
         check_text(&mut parser.faults, "description", description, TEXT_CHARS_MAX);
-        let label = parser.label(&form.label);
-        let tlp = parser.required("label", label).unwrap_or(Tlp::Red);
+        let label = parser.parse_label(&form.label);
+        let tlp = parser.require_field("label", label).unwrap_or(Tlp::Red);
 
-        let hubs = self.address(&form.to, &[], &mut parser.faults).to;
+        let hubs = self.resolve_recipients(&form.to, &[], &mut parser.faults).to;
         if hubs.is_empty() {
             parser.faults.add("to", "name at least one other hub");
         }
@@ -81,7 +83,7 @@ impl AlertService {
 
         // The hubs tag keeps the case among its participants in later releases too.
         let participants = hubs.iter().copied().chain([self.hub.id()]).collect();
-        let mut tags = vec![tlp.label().to_lowercase(), CASE_TAG.to_owned(), hubs_tag(&participants)];
+        let mut tags = vec![tlp.label().to_lowercase(), CASE_TAG.to_owned(), format_hubs_tag(&participants)];
         if form.exercise {
             tags.push("exercise:cresset".to_owned());
         }
@@ -93,13 +95,13 @@ impl AlertService {
         let event = json!({
             "uuid": new_case_id().hyphenated(),
             "info": title,
-            "date": time(self.now()).get(.."2027-01-15".len()),
+            "date": format_utc_time(self.now()).get(.."2027-01-15".len()),
             "analysis": ONGOING,
             "published": true,
             "Tag": Vec::from_iter(tags.iter().map(|name| json!({ "name": name }))),
             "EventReport": reports,
         });
-        Ok(self.addressed_draft(&event, &hubs))
+        Ok(self.build_addressed_draft(&event, &hubs))
     }
 
     /// Drafts a note, or an addition to a case. It is marked at least as strictly as each object that it names, can go only to the
@@ -107,15 +109,15 @@ impl AlertService {
     pub fn draft_note(&self, reader: &Reader<'_>, form: &NoteForm) -> Result<PublishDraft, AlertError> {
         let note = self.parse_note_form(reader, form)?;
 
-        let subject = open(reader, "about", &note.about)?;
-        let InheritedLimits { mut marking, mut holders } = self.inherited("about", &subject, note.text)?;
+        let subject = open_annotatable(reader, "about", &note.about)?;
+        let InheritedLimits { mut marking, mut holders } = self.inherit_limits("about", &subject, note.text)?;
         let mut inputs = vec![subject.handle().as_input()];
         let mut part_markings = Vec::from_iter(subject.view().units().markings().cloned());
 
         // An addition to a case also inherits the limits of the added object.
         if let Some(object) = &note.object {
-            let added = open(reader, "object", object)?;
-            let limits = self.inherited("object", &added, note.text)?;
+            let added = open_annotatable(reader, "object", object)?;
+            let limits = self.inherit_limits("object", &added, note.text)?;
             marking = marking.merge(&limits.marking);
             holders.retain(|hub| limits.holders.contains(hub));
             inputs.push(added.handle().as_input());
@@ -145,9 +147,9 @@ impl AlertService {
         }
         self.check_label_confirmed(&note, &marking, &part_markings)?;
 
-        let mut event = label_fields(&raised(&marking, label), &listed_hubs);
+        let mut event = build_label_fields(&raise_tlp(&marking, label), &listed_hubs);
         self.add_note_fields(&mut event, &note, &id, created);
-        let mut draft = self.addressed_draft(&event.into(), &recipients);
+        let mut draft = self.build_addressed_draft(&event.into(), &recipients);
         draft.query.derived_from = Some(inputs.into_iter().collect());
         Ok(draft)
     }
@@ -156,16 +158,16 @@ impl AlertService {
     fn parse_note_form<'f>(&self, reader: &Reader<'_>, form: &'f NoteForm) -> Result<ParsedNote<'f>, AlertError> {
         let mut parser = AlertFormParser::new(self.now());
         let text = form.text.trim();
-        let about = parser.uuid("about", &form.about);
-        let about = parser.required("about", about).unwrap_or(ObjectUuid([0; 16]));
-        let mut object = parser.uuid("object", &form.object);
-        let replaces = parser.uuid("replaces", &form.replaces);
-        let label = parser.label(&form.label);
+        let about = parser.parse_uuid("about", &form.about);
+        let about = parser.require_field("about", about).unwrap_or(ObjectUuid([0; 16]));
+        let mut object = parser.parse_uuid("object", &form.object);
+        let replaces = parser.parse_uuid("replaces", &form.replaces);
+        let label = parser.parse_label(&form.label);
 
         // The next version of an addition keeps its object, unless the form names another.
         let mut earlier = None;
         if let Some(id) = &replaces {
-            let entry = self.replaced(reader, &about, id)?;
+            let entry = self.find_replaced_note(reader, &about, id)?;
             if object.is_none()
                 && let Some(added) = &entry.object
             {
@@ -197,7 +199,7 @@ impl AlertService {
 
         // A new version goes no further than the note that it replaces.
         if let Some(id) = &note.replaces {
-            let earlier_recipients = self.publisher.holders(id, None)?;
+            let earlier_recipients = self.publisher.find_unit_recipients(id, None)?;
             holders.retain(|hub| earlier_recipients.contains_key(hub));
         }
 
@@ -244,7 +246,7 @@ impl AlertService {
         event.insert("published".into(), true.into());
 
         if !note.text.is_empty() {
-            let element = self.build_annotation(element_id(id, 1), &note.about, created, &[("note", note.text)]);
+            let element = self.build_annotation(derive_element_id(id, 1), &note.about, created, &[("note", note.text)]);
             event.insert("Note".into(), Value::Array(vec![element]));
         }
 
@@ -252,7 +254,7 @@ impl AlertService {
             let object = object.hyphenated();
             let link =
                 [("relationship_type", "includes"), ("related_object_type", "Event"), ("related_object_uuid", &object)];
-            let element = self.build_annotation(element_id(id, 2), &note.about, created, &link);
+            let element = self.build_annotation(derive_element_id(id, 2), &note.about, created, &link);
             event.insert("Relationship".into(), Value::Array(vec![element]));
         }
     }
@@ -261,8 +263,8 @@ impl AlertService {
     fn build_annotation(&self, id: ObjectUuid, about: &ObjectUuid, created: u64, fields: &[(&str, &str)]) -> Value {
         let id = id.hyphenated();
         let about = about.hyphenated();
-        let created = misp_time(created);
-        let modified = misp_time(self.now());
+        let created = format_misp_time(created);
+        let modified = format_misp_time(self.now());
         let common = [
             ("uuid", id.as_str()),
             ("object_uuid", &about),
@@ -273,8 +275,8 @@ impl AlertService {
         common.iter().chain(fields).copied().collect()
     }
 
-    fn addressed_draft(&self, event: &Value, hubs: &BTreeSet<HubId>) -> PublishDraft {
-        let domains = Vec::from_iter(self.names_of(hubs).into_iter().map(|hub| hub.domain));
+    fn build_addressed_draft(&self, event: &Value, hubs: &BTreeSet<HubId>) -> PublishDraft {
+        let domains = Vec::from_iter(self.sorted_hub_names(hubs).into_iter().map(|hub| hub.domain));
         let query = PublishQuery { to: Some(domains.join(",")), only: true, ..PublishQuery::default() };
         PublishDraft { document: json!({ "Event": event }).to_string().into_bytes(), query }
     }
@@ -284,17 +286,17 @@ impl AlertService {
     ///
     /// A text may quote any part of the object, so it is marked like the strictest one, and goes only to the hubs
     /// that have that.
-    fn inherited(&self, field: &str, object: &AuthorisedView, text: &str) -> Result<InheritedLimits, AlertError> {
+    fn inherit_limits(&self, field: &str, object: &AuthorisedView, text: &str) -> Result<InheritedLimits, AlertError> {
         let handle = object.handle();
         let units = object.view().units();
-        let container = units.first().ok_or_else(|| absent(field))?.marking.clone();
+        let container = units.first().ok_or_else(|| no_such_object_error(field))?.marking.clone();
         let visible_tlp = object.grant().strictest_tlp();
 
         // Each holder comes with the strictest label that it has. Only the publisher knows that exactly.
         let mut holders = if self.is_published_here(handle) {
-            self.publisher.holders(&handle.object.uuid, None)?
+            self.publisher.find_unit_recipients(&handle.object.uuid, None)?
         } else {
-            let hubs = self.publisher.fellow_holders(&handle.object.uuid).map_err(ServiceError::from)?;
+            let hubs = self.publisher.find_other_holders(&handle.object.uuid).map_err(ServiceError::from)?;
             if object.grant().is_anonymous() && hubs.len() < 2 {
                 return Err(FieldErrors::of(field, "the only recipient would be its source, which is withheld").into());
             }
@@ -307,13 +309,18 @@ impl AlertService {
         let quotable_tlp = if text.is_empty() { container.tlp } else { visible_tlp };
         let tlp = holders.values().map(|tlp| quotable_tlp.min(*tlp)).max().unwrap_or(container.tlp);
         let holders = holders.into_iter().filter(|(_, held_tlp)| *held_tlp >= tlp).map(|(hub, _)| hub).collect();
-        Ok(InheritedLimits { marking: raised(&container, tlp), holders })
+        Ok(InheritedLimits { marking: raise_tlp(&container, tlp), holders })
     }
 
     /// The note that is to be replaced. The next version keeps its time, object, label and recipients.
-    fn replaced(&self, reader: &Reader<'_>, about: &ObjectUuid, id: &ObjectUuid) -> Result<TimelineEntry, AlertError> {
+    fn find_replaced_note(
+        &self,
+        reader: &Reader<'_>,
+        about: &ObjectUuid,
+        id: &ObjectUuid,
+    ) -> Result<TimelineEntry, AlertError> {
         let earlier = match reader.get(id).map_err(ServiceError::from)? {
-            Some(note) if is_annotation_event(id) => entries(&self.hub, reader, about, &note)?,
+            Some(note) if is_annotation_event(id) => read_timeline_entries(&self.hub, reader, about, &note)?,
             _ => Vec::new(),
         };
         match earlier.into_iter().next() {
@@ -324,8 +331,8 @@ impl AlertService {
     }
 }
 
-fn open(reader: &Reader<'_>, field: &str, id: &ObjectUuid) -> Result<AuthorisedView, AlertError> {
-    let object = reader.get(id).map_err(ServiceError::from)?.ok_or_else(|| absent(field))?;
+fn open_annotatable(reader: &Reader<'_>, field: &str, id: &ObjectUuid) -> Result<AuthorisedView, AlertError> {
+    let object = reader.get(id).map_err(ServiceError::from)?.ok_or_else(|| no_such_object_error(field))?;
     if object.handle().is_reference() || is_annotation_event(id) {
         return Err(FieldErrors::of(field, "is itself a note or a message; name the object that it is about").into());
     }
@@ -336,7 +343,7 @@ fn open(reader: &Reader<'_>, field: &str, id: &ObjectUuid) -> Result<AuthorisedV
     Ok(object)
 }
 
-fn absent(field: &str) -> FieldErrors {
+fn no_such_object_error(field: &str) -> FieldErrors {
     FieldErrors::of(field, "there is no such object")
 }
 
@@ -352,7 +359,7 @@ fn is_stricter(part: &Marking, note: &Marking, now: UnixSeconds) -> bool {
     !may_quote(&note, &MarkingClass::from(part), now)
 }
 
-fn raised(marking: &Marking, tlp: Tlp) -> Marking {
+fn raise_tlp(marking: &Marking, tlp: Tlp) -> Marking {
     let floor = HandlingRules { pap: marking.pap, ..HandlingRules::new(tlp) };
     Marking::stated(floor).map_or_else(|_| Marking::new(Tlp::Red), |floor| marking.merge(&floor))
 }
@@ -367,6 +374,6 @@ fn check_text(faults: &mut FieldErrors, field: &str, text: &str, chars_max: usiz
     }
 }
 
-fn misp_time(seconds: u64) -> String {
-    time(seconds).replace('T', " ").replace('Z', "")
+fn format_misp_time(seconds: u64) -> String {
+    format_utc_time(seconds).replace('T', " ").replace('Z', "")
 }

@@ -23,12 +23,12 @@ pub fn is_case(uuid: &ObjectUuid) -> bool {
     matches!(uuid.0, [a, b, c, d, _, _, VERSION_BYTE, _, VARIANT_BYTE, ..] if [a, b, c, d] == CASE_PREFIX)
 }
 
-pub(super) fn all_cases() -> RangeInclusive<ObjectUuid> {
-    case_id([0; 16])..=case_id([u8::MAX; 16])
+pub(super) fn case_id_range() -> RangeInclusive<ObjectUuid> {
+    case_id_from_bytes([0; 16])..=case_id_from_bytes([u8::MAX; 16])
 }
 
 pub(super) fn new_case_id() -> ObjectUuid {
-    case_id(Uuid::new_v4().into_bytes())
+    case_id_from_bytes(Uuid::new_v4().into_bytes())
 }
 
 /// Each note has an annotation event of its own, so that it can be changed and withdrawn alone.
@@ -39,12 +39,12 @@ pub(super) fn new_note_id(about: &ObjectUuid) -> ObjectUuid {
 
 /// The UUID of an element in a note's event, which is the same in every version. MISP numbers elements by their first bytes, so
 /// these are the random ones.
-pub(super) fn element_id(note: &ObjectUuid, number: u8) -> ObjectUuid {
+pub(super) fn derive_element_id(note: &ObjectUuid, number: u8) -> ObjectUuid {
     let [a, b, c, d, e, f, g, h, i, j, _, l, m, n, o, p] = note.0;
     ObjectUuid([l, m, n, o, p, number, g, h, i, j, a, b, c, d, e, f])
 }
 
-fn case_id([_, _, _, _, e, f, _, h, _, j, k, l, m, n, o, p]: [u8; 16]) -> ObjectUuid {
+fn case_id_from_bytes([_, _, _, _, e, f, _, h, _, j, k, l, m, n, o, p]: [u8; 16]) -> ObjectUuid {
     let [a, b, c, d] = CASE_PREFIX;
     ObjectUuid([a, b, c, d, e, f, VERSION_BYTE, h, VARIANT_BYTE, j, k, l, m, n, o, p])
 }
@@ -57,9 +57,9 @@ mod tests {
     fn identifiers_are_valid_and_tell_cases_from_notes() {
         let case = new_case_id();
         let note = new_note_id(&case);
-        assert!(is_case(&case) && all_cases().contains(&case) && !is_case(&note));
+        assert!(is_case(&case) && case_id_range().contains(&case) && !is_case(&note));
         assert_ne!(note, new_note_id(&case));
-        for id in [case, note, element_id(&note, 1)] {
+        for id in [case, note, derive_element_id(&note, 1)] {
             let uuid = Uuid::from_bytes(id.0);
             assert_eq!((uuid.get_version_num(), uuid.get_variant()), (4, uuid::Variant::RFC4122));
         }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use cresset_hub::text::time;
+use cresset_hub::text::format_utc_time;
 use cresset_interop::matching::MATCHABLE_PURPOSE;
 use cresset_protocol::ids::{HubId, ObjectUuid};
 use cresset_protocol::object::marking::Marking;
@@ -12,13 +12,13 @@ use serde_json::{Map, Value, json};
 pub const HUBS_TAG_PREFIX: &str = "cresset:releasable-to-hubs=";
 
 /// The tag that keeps an event among `hubs`. Unlike a list of recipients, it also binds their connectors and later releases.
-pub fn hubs_tag(hubs: &BTreeSet<HubId>) -> String {
-    format!("{HUBS_TAG_PREFIX}\"{}\"", list(hubs))
+pub fn format_hubs_tag(hubs: &BTreeSet<HubId>) -> String {
+    format!("{HUBS_TAG_PREFIX}\"{}\"", join_with_commas(hubs))
 }
 
 /// The fields that give an event `marking`, and keep it among `hubs` whatever recipients are chosen later.
-pub(super) fn label_fields(marking: &Marking, hubs: &BTreeSet<HubId>) -> Map<String, Value> {
-    let mut tags = vec![marking.tlp.label().to_lowercase(), marking.pap.label().to_owned(), hubs_tag(hubs)];
+pub(super) fn build_label_fields(marking: &Marking, hubs: &BTreeSet<HubId>) -> Map<String, Value> {
+    let mut tags = vec![marking.tlp.label().to_lowercase(), marking.pap.label().to_owned(), format_hubs_tag(hubs)];
     if marking.strip_attribution {
         tags.push("tlp:ex:chr".to_owned());
     }
@@ -45,11 +45,11 @@ pub(super) fn label_fields(marking: &Marking, hubs: &BTreeSet<HubId>) -> Map<Str
 /// Writes the marking's limits on recipients, time and use as `cresset:` tags.
 fn format_condition_tags(marking: &Marking) -> Vec<String> {
     let mut conditions = vec![
-        ("releasable-to", marking.releasable_to.as_ref().map(list).unwrap_or_default()),
-        ("not-releasable-to", list(&marking.not_releasable_to)),
-        ("not-releasable-to-hubs", list(&marking.not_releasable_to_hubs)),
-        ("not-before", marking.not_before.map(|end| time(end.0)).unwrap_or_default()),
-        ("destroy-by", marking.destroy_by.map(|limit| time(limit.0)).unwrap_or_default()),
+        ("releasable-to", marking.releasable_to.as_ref().map(join_with_commas).unwrap_or_default()),
+        ("not-releasable-to", join_with_commas(&marking.not_releasable_to)),
+        ("not-releasable-to-hubs", join_with_commas(&marking.not_releasable_to_hubs)),
+        ("not-before", marking.not_before.map(|end| format_utc_time(end.0)).unwrap_or_default()),
+        ("destroy-by", marking.destroy_by.map(|limit| format_utc_time(limit.0)).unwrap_or_default()),
     ];
 
     // Consent to private matching and a copyright notice concern only the object's own content.
@@ -63,7 +63,7 @@ fn format_condition_tags(marking: &Marking) -> Vec<String> {
     conditions.iter().map(|(predicate, value)| format!("cresset:{predicate}=\"{value}\"")).collect()
 }
 
-fn list<T: ToString>(items: &BTreeSet<T>) -> String {
+fn join_with_commas<T: ToString>(items: &BTreeSet<T>) -> String {
     Vec::from_iter(items.iter().map(ToString::to_string)).join(",")
 }
 
@@ -98,7 +98,7 @@ mod tests {
             ..HandlingRules::new(Tlp::AmberStrict)
         })
         .unwrap();
-        let mut event = label_fields(&marking, &hubs);
+        let mut event = build_label_fields(&marking, &hubs);
         event.insert("uuid".into(), ObjectUuid([1; 16]).hyphenated().into());
         event.insert("info".into(), "Note".into());
         assert_eq!(MispFormat.parse(json!({ "Event": event }).to_string().as_bytes()).unwrap().marking, marking);

@@ -16,7 +16,7 @@ use serde_json::Value;
 
 use super::identity::{ADDITION_TITLE, NOTE_TITLE, is_case};
 use super::views::{LinkedObject, NoteList, TimelineEntry, TimelineEntryKind};
-use crate::service::came_by_transfer;
+use crate::service::is_from_transfer;
 use crate::views::HubName;
 
 /// Maximum number of entries about one object, and on one time line.
@@ -25,12 +25,16 @@ const ENTRIES_MAX: usize = 1_000;
 const UNITS_MAX: u64 = 10_000;
 
 /// The notes on an object; `None` if the object is absent or hidden. Reading TLP:RED is logged.
-pub fn notes(hub: &HubInfo, reader: &Reader<'_>, about: &ObjectUuid) -> Result<Option<NoteList>, ServiceError> {
-    if visible(reader, about)?.is_none() {
+pub fn list_object_notes(
+    hub: &HubInfo,
+    reader: &Reader<'_>,
+    about: &ObjectUuid,
+) -> Result<Option<NoteList>, ServiceError> {
+    if find_visible(reader, about)?.is_none() {
         return Ok(None);
     }
 
-    let mut events = annotations(reader, about)?;
+    let mut events = list_annotations(reader, about)?;
     events.sort_by_key(|event| Reverse((event.handle.stored, event.handle.object.index)));
 
     // Read the newest first, with a limit for each hub, so that one hub cannot displace the notes of the others.
@@ -41,7 +45,7 @@ pub fn notes(hub: &HubInfo, reader: &Reader<'_>, about: &ObjectUuid) -> Result<O
         if *count <= ENTRIES_MAX
             && let Some(opened) = reader.open(&event.handle)?
         {
-            let entries = entries(hub, reader, about, &opened)?;
+            let entries = read_timeline_entries(hub, reader, about, &opened)?;
             *count += entries.len();
             notes.extend(entries.into_iter().rev());
         }
@@ -54,22 +58,22 @@ pub fn notes(hub: &HubInfo, reader: &Reader<'_>, about: &ObjectUuid) -> Result<O
 
 /// Whether any of the notes on an object that the reader may see is TLP:RED. It opens no note, so no read is logged.
 pub fn has_red_notes(reader: &Reader<'_>, about: &ObjectUuid) -> Result<bool, ServiceError> {
-    Ok(annotations(&reader.with_red(), about)?.iter().any(|event| event.grant.strictest_tlp() == Tlp::Red))
+    Ok(list_annotations(&reader.with_red(), about)?.iter().any(|event| event.grant.strictest_tlp() == Tlp::Red))
 }
 
 /// The object that `note` is about. `None` if the reader may not see that object, or if `note` is not a single note or addition.
-pub fn annotated_object(reader: &Reader<'_>, note: &AuthorisedView) -> Result<Option<ObjectUuid>, ServiceError> {
+pub fn find_annotated_object(reader: &Reader<'_>, note: &AuthorisedView) -> Result<Option<ObjectUuid>, ServiceError> {
     let id = note.handle().object.uuid;
     if !is_annotation_event(&id) {
         return Ok(None);
     }
-    let Some(event) = event_of(note).filter(is_single) else { return Ok(None) };
+    let Some(event) = rebuild_event(note).filter(is_single_note) else { return Ok(None) };
 
-    let mut elements = members(&event, "Note").chain(members(&event, "Relationship"));
-    let named = elements.find_map(|element| uuid_at(element, "object_uuid"));
+    let mut elements = iter_live_elements(&event, "Note").chain(iter_live_elements(&event, "Relationship"));
+    let named = elements.find_map(|element| get_uuid(element, "object_uuid"));
     let about = named.filter(|about| !is_annotation_event(about) && annotation_events(Some(about)).contains(&id));
     let Some(about) = about else { return Ok(None) };
-    Ok(visible(reader, &about)?.map(|_| about))
+    Ok(find_visible(reader, &about)?.map(|_| about))
 }
 
 /// Sorts a time line by time, limits it to [`ENTRIES_MAX`] entries, and returns whether any were removed.
@@ -96,20 +100,20 @@ pub(super) fn keep_newest(timeline: &mut Vec<TimelineEntry>) -> bool {
 }
 
 /// The visible annotation events that may be about an object.
-pub(super) fn annotations(reader: &Reader<'_>, about: &ObjectUuid) -> Result<Vec<VisibleObject>, ServiceError> {
+pub(super) fn list_annotations(reader: &Reader<'_>, about: &ObjectUuid) -> Result<Vec<VisibleObject>, ServiceError> {
     let query = Query { uuids: annotation_events(Some(about)), ..Query::default() };
     let mut events = reader.list(&query).collect::<Result<Vec<_>, _>>()?;
     events.retain(|event| is_annotation_event(&event.handle.object.uuid));
     Ok(events)
 }
 
-pub(super) fn visible(reader: &Reader<'_>, id: &ObjectUuid) -> Result<Option<VisibleObject>, ServiceError> {
-    let Some(handle) = reader.current(id)? else { return Ok(None) };
+pub(super) fn find_visible(reader: &Reader<'_>, id: &ObjectUuid) -> Result<Option<VisibleObject>, ServiceError> {
+    let Some(handle) = reader.current_handle(id)? else { return Ok(None) };
     Ok(reader.visibility(&handle)?.grant().map(|grant| VisibleObject { handle, grant }))
 }
 
 /// The visible fields of a MISP event.
-pub(super) fn event_of(opened: &AuthorisedView) -> Option<Value> {
+pub(super) fn rebuild_event(opened: &AuthorisedView) -> Option<Value> {
     let handle = opened.handle();
     if handle.media_type() != Some(MISP_MEDIA_TYPE) || handle.units > UNITS_MAX {
         return None;
@@ -118,73 +122,78 @@ pub(super) fn event_of(opened: &AuthorisedView) -> Option<Value> {
     Some(document.get_mut("Event").map(Value::take).unwrap_or(document))
 }
 
-pub(super) fn members<'v>(event: &'v Value, key: &str) -> impl Iterator<Item = &'v Value> + use<'v> {
+pub(super) fn iter_live_elements<'v>(event: &'v Value, key: &str) -> impl Iterator<Item = &'v Value> + use<'v> {
     let all = event.get(key).and_then(Value::as_array).into_iter().flatten();
     all.filter(|member| !is_true(member.get("deleted")))
 }
 
-pub(super) fn text_at<'v>(element: &'v Value, key: &str) -> &'v str {
+pub(super) fn get_text<'v>(element: &'v Value, key: &str) -> &'v str {
     element.get(key).and_then(Value::as_str).unwrap_or_default()
 }
 
-pub(super) fn publisher(hub: &HubInfo, handle: &ObjectHandle, grant: &ReadGrant) -> HubName {
-    if grant.is_anonymous() { HubName::default() } else { HubName::of(hub, &handle.origin) }
+pub(super) fn publisher_name(hub: &HubInfo, handle: &ObjectHandle, grant: &ReadGrant) -> HubName {
+    if grant.is_anonymous() { HubName::default() } else { HubName::from_roster(hub, &handle.origin) }
 }
 
 /// The entries of one annotation event. The MISP API stores all of an organisation's annotations about an object in one event.
-pub(super) fn entries(
+pub(super) fn read_timeline_entries(
     hub: &HubInfo,
     reader: &Reader<'_>,
     about: &ObjectUuid,
     opened: &AuthorisedView,
 ) -> Result<Vec<TimelineEntry>, ServiceError> {
-    let Some(event) = event_of(opened) else { return Ok(Vec::new()) };
+    let Some(event) = rebuild_event(opened) else { return Ok(Vec::new()) };
     let handle = opened.handle();
     let grant = opened.grant();
-    let own = handle.origin == hub.id() && !came_by_transfer(opened);
+    let own = handle.origin == hub.id() && !is_from_transfer(opened);
 
     let build_entry = |element: &Value, text: &str, object: Option<LinkedObject>| TimelineEntry {
         id: handle.object.uuid.hyphenated(),
         kind: if object.is_some() { TimelineEntryKind::Object } else { TimelineEntryKind::Note },
-        from: publisher(hub, handle, grant),
+        from: publisher_name(hub, handle, grant),
         own,
-        replaceable: own && is_single(&event) && grant.shows_all(),
+        replaceable: own && is_single_note(&event) && grant.shows_all(),
         tlp: grant.strictest_tlp(),
         exercise: grant.shows_exercise(),
-        at: seconds(text_at(element, "created")).unwrap_or(u64::MAX).min(handle.stored.0),
-        changed: text_at(element, "modified") > text_at(element, "created"),
+        at: parse_misp_time(get_text(element, "created")).unwrap_or(u64::MAX).min(handle.stored.0),
+        changed: get_text(element, "modified") > get_text(element, "created"),
         text: text.to_owned(),
         object,
     };
 
-    let is_about = |element: &&Value| uuid_at(element, "object_uuid").as_ref() == Some(about);
-    let mut notes = members(&event, "Note").filter(is_about).filter(|note| !text_at(note, "note").is_empty());
+    let is_about = |element: &&Value| get_uuid(element, "object_uuid").as_ref() == Some(about);
+    let mut notes =
+        iter_live_elements(&event, "Note").filter(is_about).filter(|note| !get_text(note, "note").is_empty());
     let mut entries = Vec::new();
 
     // In a case, each relationship adds an object. If the reader may not see the object, its comment is hidden too.
     if is_case(about) {
-        for link in members(&event, "Relationship").filter(is_about).take(ENTRIES_MAX) {
-            let comment = if is_single(&event) { notes.next() } else { None };
-            let Some(object_id) = uuid_at(link, "related_object_uuid") else { continue };
-            let Some(object) = linked(hub, reader, &object_id)? else { continue };
-            let text = comment.map(|note| text_at(note, "note")).unwrap_or_default();
+        for link in iter_live_elements(&event, "Relationship").filter(is_about).take(ENTRIES_MAX) {
+            let comment = if is_single_note(&event) { notes.next() } else { None };
+            let Some(object_id) = get_uuid(link, "related_object_uuid") else { continue };
+            let Some(object) = describe_linked_object(hub, reader, &object_id)? else { continue };
+            let text = comment.map(|note| get_text(note, "note")).unwrap_or_default();
             entries.push(build_entry(link, text, Some(object)));
         }
     }
 
     for note in notes.take(ENTRIES_MAX) {
-        entries.push(build_entry(note, text_at(note, "note"), None));
+        entries.push(build_entry(note, get_text(note, "note"), None));
     }
     Ok(entries)
 }
 
 /// Whether an annotation event holds a single note or addition to a case, and not the MISP API's collection of annotations.
-fn is_single(event: &Value) -> bool {
-    [NOTE_TITLE, ADDITION_TITLE].contains(&text_at(event, "info"))
+fn is_single_note(event: &Value) -> bool {
+    [NOTE_TITLE, ADDITION_TITLE].contains(&get_text(event, "info"))
 }
 
-fn linked(hub: &HubInfo, reader: &Reader<'_>, id: &ObjectUuid) -> Result<Option<LinkedObject>, ServiceError> {
-    let Some(VisibleObject { handle, grant }) = visible(reader, id)? else { return Ok(None) };
+fn describe_linked_object(
+    hub: &HubInfo,
+    reader: &Reader<'_>,
+    id: &ObjectUuid,
+) -> Result<Option<LinkedObject>, ServiceError> {
+    let Some(VisibleObject { handle, grant }) = find_visible(reader, id)? else { return Ok(None) };
 
     // Opening TLP:RED is logged and needs an explicit request, so such an object is listed without its title.
     let reader_without_red = reader.for_related_objects();
@@ -193,7 +202,7 @@ fn linked(hub: &HubInfo, reader: &Reader<'_>, id: &ObjectUuid) -> Result<Option<
         None => String::new(),
     };
 
-    let from = publisher(hub, &handle, &grant);
+    let from = publisher_name(hub, &handle, &grant);
     Ok(Some(LinkedObject {
         id: id.hyphenated(),
         title,
@@ -203,11 +212,11 @@ fn linked(hub: &HubInfo, reader: &Reader<'_>, id: &ObjectUuid) -> Result<Option<
     }))
 }
 
-fn uuid_at(element: &Value, key: &str) -> Option<ObjectUuid> {
-    ObjectUuid::parse_hyphenated(text_at(element, key)).ok()
+fn get_uuid(element: &Value, key: &str) -> Option<ObjectUuid> {
+    ObjectUuid::parse_hyphenated(get_text(element, key)).ok()
 }
 
-fn seconds(time: &str) -> Option<u64> {
+fn parse_misp_time(time: &str) -> Option<u64> {
     time.parse::<DateTime>().ok()?.to_zoned(TimeZone::UTC).ok()?.timestamp().as_second().try_into().ok()
 }
 

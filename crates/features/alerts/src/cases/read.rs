@@ -11,8 +11,10 @@ use cresset_protocol::ids::ObjectUuid;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::identity::{DESCRIPTION_REPORT, all_cases, is_case};
-use super::notes::{annotations, event_of, keep_newest, members, notes, publisher, text_at};
+use super::identity::{DESCRIPTION_REPORT, case_id_range, is_case};
+use super::notes::{
+    get_text, iter_live_elements, keep_newest, list_annotations, list_object_notes, publisher_name, rebuild_event,
+};
 use super::views::{CaseDetail, CaseEntry, CaseList, LinkedObject, NoteList, TimelineEntry, TimelineEntryKind};
 use crate::service::AlertService;
 use crate::views::MessageEntry;
@@ -40,13 +42,13 @@ impl Default for CaseFilter {
 
 impl AlertService {
     /// Lists the cases that the reader sees, the most recently changed first. No TLP:RED is read.
-    pub fn cases(&self, reader: &Reader<'_>, filter: &CaseFilter) -> Result<CaseList, ServiceError> {
-        let query = Query { uuids: all_cases(), ..Query::default() };
+    pub fn list_cases(&self, reader: &Reader<'_>, filter: &CaseFilter) -> Result<CaseList, ServiceError> {
+        let query = Query { uuids: case_id_range(), ..Query::default() };
         let mut candidates = Vec::new();
         for case in reader.list(&query) {
             let case = case?;
             if is_case(&case.handle.object.uuid) && case.handle.media_type() == Some(MISP_MEDIA_TYPE) {
-                candidates.push((updated(reader, &case)?, case));
+                candidates.push((find_last_update(reader, &case)?, case));
             }
         }
         candidates.sort_by_key(|(updated, _)| Reverse(*updated));
@@ -56,8 +58,9 @@ impl AlertService {
         let reader_without_red = reader.for_related_objects();
         let mut cases = Vec::new();
         for (updated, case) in candidates {
-            let event = reader_without_red.open(&case.handle)?.and_then(|opened| event_of(&opened)).unwrap_or_default();
-            let entry = self.case_entry(&case, &event, updated);
+            let event =
+                reader_without_red.open(&case.handle)?.and_then(|opened| rebuild_event(&opened)).unwrap_or_default();
+            let entry = self.build_case_entry(&case, &event, updated);
             if filter.open && entry.closed {
                 continue;
             }
@@ -73,15 +76,15 @@ impl AlertService {
     }
 
     /// One case with its time line; `None` if it is absent or hidden. Reading TLP:RED is logged.
-    pub fn case(&self, reader: &Reader<'_>, id: &ObjectUuid) -> Result<Option<CaseDetail>, ServiceError> {
+    pub fn read_case(&self, reader: &Reader<'_>, id: &ObjectUuid) -> Result<Option<CaseDetail>, ServiceError> {
         if !is_case(id) {
             return Ok(None);
         }
         let Some(opened) = reader.get(id)? else { return Ok(None) };
-        let Some(event) = event_of(&opened) else { return Ok(None) };
+        let Some(event) = rebuild_event(&opened) else { return Ok(None) };
 
         // Begin with the notes, additions and messages on the case itself.
-        let Some(NoteList { notes: mut timeline, mut more }) = self.notes(reader, id)? else { return Ok(None) };
+        let Some(NoteList { notes: mut timeline, mut more }) = self.list_notes(reader, id)? else { return Ok(None) };
         let objects = Vec::from_iter(timeline.iter().filter_map(|entry| entry.object.clone()));
         timeline.extend(self.read_message_entries(reader, id, None)?);
 
@@ -95,7 +98,7 @@ impl AlertService {
 
             // A case that is added to another is only named there.
             if !is_case(&about) {
-                if let Some(list) = self.notes(reader, &about)? {
+                if let Some(list) = self.list_notes(reader, &about)? {
                     for note in list.notes {
                         timeline.push(TimelineEntry { object: Some(object.clone()), ..note });
                     }
@@ -107,10 +110,11 @@ impl AlertService {
         more |= keep_newest(&mut timeline);
 
         let case = VisibleObject { handle: opened.handle().clone(), grant: opened.grant().clone() };
-        let report = members(&event, "EventReport").find(|report| text_at(report, "name") == DESCRIPTION_REPORT);
+        let report =
+            iter_live_elements(&event, "EventReport").find(|report| get_text(report, "name") == DESCRIPTION_REPORT);
         Ok(Some(CaseDetail {
-            case: self.case_entry(&case, &event, updated(reader, &case)?),
-            description: report.map_or("", |report| text_at(report, "content")).to_owned(),
+            case: self.build_case_entry(&case, &event, find_last_update(reader, &case)?),
+            description: report.map_or("", |report| get_text(report, "content")).to_owned(),
             timeline,
             more,
         }))
@@ -123,37 +127,42 @@ impl AlertService {
         about: &ObjectUuid,
         object: Option<&LinkedObject>,
     ) -> Result<Vec<TimelineEntry>, ServiceError> {
-        let messages = self.thread(reader, about)?;
-        Ok(messages.into_iter().filter_map(|message| of_message(message, object)).collect())
+        let messages = self.read_thread(reader, about)?;
+        Ok(messages.into_iter().filter_map(|message| message_to_timeline_entry(message, object)).collect())
     }
 
     /// The notes on an object; see [`notes`].
-    pub fn notes(&self, reader: &Reader<'_>, about: &ObjectUuid) -> Result<Option<NoteList>, ServiceError> {
-        notes(&self.hub, reader, about)
+    pub fn list_notes(&self, reader: &Reader<'_>, about: &ObjectUuid) -> Result<Option<NoteList>, ServiceError> {
+        list_object_notes(&self.hub, reader, about)
     }
 
-    fn case_entry(&self, VisibleObject { handle, grant }: &VisibleObject, event: &Value, updated: u64) -> CaseEntry {
+    fn build_case_entry(
+        &self,
+        VisibleObject { handle, grant }: &VisibleObject,
+        event: &Value,
+        updated: u64,
+    ) -> CaseEntry {
         CaseEntry {
             id: handle.object.uuid.hyphenated(),
-            title: text_at(event, "info").to_owned(),
-            from: publisher(&self.hub, handle, grant),
+            title: get_text(event, "info").to_owned(),
+            from: publisher_name(&self.hub, handle, grant),
             own: self.is_published_here(handle),
             tlp: grant.strictest_tlp(),
             exercise: grant.shows_exercise(),
-            closed: text_at(event, "analysis") == COMPLETE,
+            closed: get_text(event, "analysis") == COMPLETE,
             updated,
         }
     }
 }
 
-fn updated(reader: &Reader<'_>, case: &VisibleObject) -> Result<u64, ServiceError> {
-    let additions = annotations(reader, &case.handle.object.uuid)?;
+fn find_last_update(reader: &Reader<'_>, case: &VisibleObject) -> Result<u64, ServiceError> {
+    let additions = list_annotations(reader, &case.handle.object.uuid)?;
     Ok(additions.iter().map(|addition| addition.handle.stored.0).fold(case.handle.stored.0, u64::max))
 }
 
 /// Converts a message to an entry of a time line. Returns `None` for receipts, acknowledgements and unopened
 /// messages.
-fn of_message(entry: MessageEntry, object: Option<&LinkedObject>) -> Option<TimelineEntry> {
+fn message_to_timeline_entry(entry: MessageEntry, object: Option<&LinkedObject>) -> Option<TimelineEntry> {
     let message = entry.message?;
     let kind = match entry.kind {
         MessageKind::Request => TimelineEntryKind::Request,

@@ -5,10 +5,10 @@ use cresset_api::client::{ControlClient, QueryStringBuilder, percent_encode};
 use cresset_api::output::publish;
 use cresset_api::{CommandResult, Output};
 use cresset_hub::publish::response::PublishResponse;
-use cresset_hub::text::{mark_exercise, time};
+use cresset_hub::text::{format_utc_time, mark_exercise};
 use serde::Serialize;
 
-use super::text::{country, paragraph};
+use super::text::{country_or_placeholder, format_paragraph};
 use crate::cases::{CaseDetail, CaseEntry, CaseForm, CaseList, NoteForm, NoteList, TimelineEntry};
 
 const CASES: &str = "/v1/cases";
@@ -105,10 +105,12 @@ pub struct NoteArguments {
 pub fn run_case(client: &ControlClient, command: &CaseCommand, output: Output) -> CommandResult {
     match command {
         CaseCommand::List { open, limit } => {
-            let query = QueryStringBuilder::of("open", Some(open)).with("limit", Some(limit));
-            output.finish(&client.get_with(CASES, query)?, list)
+            let query = QueryStringBuilder::from_parameter("open", Some(open)).with_parameter("limit", Some(limit));
+            output.print_success(&client.get_with_query(CASES, query)?, format_case_list)
         }
-        CaseCommand::Show { id } => output.finish(&client.get(&format!("{CASES}/{}", percent_encode(id)))?, detail),
+        CaseCommand::Show { id } => {
+            output.print_success(&client.get(&format!("{CASES}/{}", percent_encode(id)))?, format_case_detail)
+        }
         CaseCommand::Open { title, description, label, to, exercise, dry_run } => {
             let form = CaseForm {
                 title: title.clone(),
@@ -117,7 +119,7 @@ pub fn run_case(client: &ControlClient, command: &CaseCommand, output: Output) -
                 to: to.clone(),
                 exercise: *exercise,
             };
-            submit(client, &format!("{CASES}?dry_run={dry_run}"), &form, output)
+            submit_form(client, &format!("{CASES}?dry_run={dry_run}"), &form, output)
         }
         CaseCommand::Add { case, object, note } => note.submit(client, case, object.as_deref(), output),
     }
@@ -128,7 +130,7 @@ pub fn run_note(client: &ControlClient, command: &NoteCommand, output: Output) -
     match command {
         NoteCommand::List { object } => {
             let list: NoteList = client.get(&format!("{NOTES}/{}", percent_encode(object)))?;
-            output.finish(&list, |list| timeline(&list.notes, list.more.then_some(OLDER), "No notes.\n"))
+            output.print_success(&list, |list| format_timeline(&list.notes, list.more.then_some(OLDER), "No notes.\n"))
         }
         NoteCommand::Add { object, note } => note.submit(client, object, None, output),
     }
@@ -143,50 +145,65 @@ impl NoteArguments {
             label: self.label.clone().unwrap_or_default(),
             replaces: self.replaces.clone().unwrap_or_default(),
         };
-        submit(client, &format!("{NOTES}?dry_run={}", self.dry_run), &form, output)
+        submit_form(client, &format!("{NOTES}?dry_run={}", self.dry_run), &form, output)
     }
 }
 
-fn submit(client: &ControlClient, path: &str, form: &impl Serialize, output: Output) -> CommandResult {
+fn submit_form(client: &ControlClient, path: &str, form: &impl Serialize, output: Output) -> CommandResult {
     let response: PublishResponse = client.post(path, form)?;
-    output.print(&response, publish::text);
+    output.print(&response, publish::format_publish_response);
     Ok(publish::exit_code(&response))
 }
 
-fn list(list: &CaseList) -> String {
+fn format_case_list(list: &CaseList) -> String {
     if list.cases.is_empty() {
         return "No cases. `cresset case open` opens one.".to_owned();
     }
     let more = if list.more { "There are more; raise --limit.\n" } else { "" };
-    list.cases.iter().map(heading).collect::<String>() + more
+    list.cases.iter().map(format_case_heading).collect::<String>() + more
 }
 
-fn heading(case: &CaseEntry) -> String {
+fn format_case_heading(case: &CaseEntry) -> String {
     let state = if case.closed { "  closed" } else { "" };
-    let line = format!("{}  {}  from {}  {}{state}\n", case.id, time(case.updated), country(&case.from), case.tlp);
-    line + &paragraph(&mark_exercise(&case.title, case.exercise), 2)
+    let line = format!(
+        "{}  {}  from {}  {}{state}\n",
+        case.id,
+        format_utc_time(case.updated),
+        country_or_placeholder(&case.from),
+        case.tlp
+    );
+    line + &format_paragraph(&mark_exercise(&case.title, case.exercise), 2)
 }
 
-fn detail(detail: &CaseDetail) -> String {
-    let entries = timeline(&detail.timeline, detail.more.then_some(OLDER), "Nothing has been added.\n");
-    format!("{}{}\n{entries}", heading(&detail.case), paragraph(&detail.description, 2))
+fn format_case_detail(detail: &CaseDetail) -> String {
+    let entries = format_timeline(&detail.timeline, detail.more.then_some(OLDER), "Nothing has been added.\n");
+    format!("{}{}\n{entries}", format_case_heading(&detail.case), format_paragraph(&detail.description, 2))
 }
 
-fn timeline(entries: &[TimelineEntry], first_line: Option<&str>, if_empty: &str) -> String {
+fn format_timeline(entries: &[TimelineEntry], first_line: Option<&str>, if_empty: &str) -> String {
     if entries.is_empty() {
         return if_empty.to_owned();
     }
-    Vec::from_iter(first_line.map(str::to_owned).into_iter().chain(entries.iter().map(entry))).join("\n")
+    Vec::from_iter(first_line.map(str::to_owned).into_iter().chain(entries.iter().map(format_timeline_entry)))
+        .join("\n")
 }
 
-fn entry(entry: &TimelineEntry) -> String {
+fn format_timeline_entry(entry: &TimelineEntry) -> String {
     let kind = mark_exercise(entry.kind.label(), entry.exercise);
     let changed = if entry.changed { "  changed" } else { "" };
-    let mut out =
-        format!("{}  {}  {}  {kind}  {}{changed}\n", time(entry.at), country(&entry.from), entry.tlp, entry.id);
+    let mut out = format!(
+        "{}  {}  {}  {kind}  {}{changed}\n",
+        format_utc_time(entry.at),
+        country_or_placeholder(&entry.from),
+        entry.tlp,
+        entry.id
+    );
     if let Some(object) = &entry.object {
         let title = mark_exercise(&object.title, object.exercise);
-        out += &paragraph(&format!("{} ({}, {}) {title}", object.id, country(&object.from), object.tlp), 2);
+        out += &format_paragraph(
+            &format!("{} ({}, {}) {title}", object.id, country_or_placeholder(&object.from), object.tlp),
+            2,
+        );
     }
-    out + &paragraph(&entry.text, 4)
+    out + &format_paragraph(&entry.text, 4)
 }

@@ -43,45 +43,57 @@ pub const EXAMPLES: &[&str] = &[
 pub fn run(client: &ControlClient, command: &AlertCommand, output: Output) -> CommandResult {
     match command {
         AlertCommand::Send(arguments) => {
-            let sent = client.post(ALERTS, &alert_form(arguments)?)?;
-            output.finish(&sent, |sent| text::sent("Alert", sent))
+            let sent = client.post(ALERTS, &build_alert_form(arguments)?)?;
+            output.print_success(&sent, |sent| text::format_send_result("Alert", sent))
         }
         AlertCommand::List { open, limit } => {
-            let alerts = client.get_with(ALERTS, build_filter_query(*open, *limit))?;
-            output.finish(&alerts, text::list)
+            let alerts = client.get_with_query(ALERTS, build_filter_query(*open, *limit))?;
+            output.print_success(&alerts, text::format_alert_list)
         }
-        AlertCommand::Show { id } => output.finish(&client.get(&path(id, ""))?, text::detail),
-        AlertCommand::Ack { id } => output.finish(&client.post(&path(id, "/acknowledge"), &())?, text::acknowledged),
+        AlertCommand::Show { id } => output.print_success(&client.get(&alert_path(id, ""))?, text::format_alert_detail),
+        AlertCommand::Ack { id } => {
+            output.print_success(&client.post(&alert_path(id, "/acknowledge"), &())?, text::format_acknowledgement)
+        }
 
         AlertCommand::Update(arguments) => {
-            let sent = client.post(&path(&arguments.id, "/update"), &update_form(arguments)?)?;
-            output.finish(&sent, |sent| text::sent("Update of alert", sent))
+            let sent = client.post(&alert_path(&arguments.id, "/update"), &build_update_form(arguments)?)?;
+            output.print_success(&sent, |sent| text::format_send_result("Update of alert", sent))
         }
         AlertCommand::Clear { id, note } => {
-            let sent = client.post(&path(id, "/clear"), &ClearForm { note: stated(note) })?;
-            output.finish(&sent, |sent| text::sent("All-clear for alert", sent))
+            let sent = client.post(&alert_path(id, "/clear"), &ClearForm { note: text_or_empty(note) })?;
+            output.print_success(&sent, |sent| text::format_send_result("All-clear for alert", sent))
         }
 
         AlertCommand::EarlyWarning { id, send, title, description, note } => {
-            let form = EarlyWarningForm { title: stated(title), description: stated(description), note: stated(note) };
+            let form = EarlyWarningForm {
+                title: text_or_empty(title),
+                description: text_or_empty(description),
+                note: text_or_empty(note),
+            };
             if *send {
-                output.finish(&client.post(&path(id, "/early-warning"), &form)?, text::warned)
+                output.print_success(
+                    &client.post(&alert_path(id, "/early-warning"), &form)?,
+                    text::format_early_warning_result,
+                )
             } else {
-                output.finish(&client.post(&path(id, "/early-warning/draft"), &form)?, text::draft)
+                output.print_success(
+                    &client.post(&alert_path(id, "/early-warning/draft"), &form)?,
+                    text::format_early_warning_draft,
+                )
             }
         }
 
         AlertCommand::Ask { about, message } => {
-            let form = message_form(MessageKind::Request, about.as_ref(), message);
+            let form = build_message_form(MessageKind::Request, about.as_ref(), message);
             send_message(client, MessageKind::Request, &form, output)
         }
         AlertCommand::Answer { request, message, all_holders } => {
-            let mut form = message_form(MessageKind::Answer, Some(request), message);
+            let mut form = build_message_form(MessageKind::Answer, Some(request), message);
             form.all_holders = *all_holders;
             send_message(client, MessageKind::Answer, &form, output)
         }
         AlertCommand::FalsePositive { object, message } => {
-            let form = message_form(MessageKind::FalsePositive, Some(object), message);
+            let form = build_message_form(MessageKind::FalsePositive, Some(object), message);
             send_message(client, MessageKind::FalsePositive, &form, output)
         }
         AlertCommand::Messages { about, open, limit } => {
@@ -89,80 +101,85 @@ pub fn run(client: &ControlClient, command: &AlertCommand, output: Output) -> Co
                 Some(about) => (format!("{MESSAGES}/{}", percent_encode(about)), QueryStringBuilder::default()),
                 None => (MESSAGES.to_owned(), build_filter_query(*open, *limit)),
             };
-            output.finish(&client.get_with(&path, query)?, text::messages)
+            output.print_success(&client.get_with_query(&path, query)?, text::format_message_list)
         }
     }
 }
 
 fn build_filter_query(open: bool, limit: usize) -> QueryStringBuilder {
-    QueryStringBuilder::default().with("open", Some(open)).with("limit", Some(limit))
+    QueryStringBuilder::default().with_parameter("open", Some(open)).with_parameter("limit", Some(limit))
 }
 
 fn send_message(client: &ControlClient, kind: MessageKind, form: &MessageForm, output: Output) -> CommandResult {
     let sent = client.post(MESSAGES, form)?;
-    output.finish(&sent, |sent| text::sent(text::message_name(kind), sent))
+    output.print_success(&sent, |sent| text::format_send_result(text::message_name(kind), sent))
 }
 
-fn path(id: &str, action: &str) -> String {
+fn alert_path(id: &str, action: &str) -> String {
     format!("{ALERTS}/{}{action}", percent_encode(id))
 }
 
-fn stated(text: &Option<String>) -> String {
+fn text_or_empty(text: &Option<String>) -> String {
     text.clone().unwrap_or_default()
 }
 
-fn alert_form(arguments: &SendArguments) -> Result<AlertForm, CommandError> {
+fn build_alert_form(arguments: &SendArguments) -> Result<AlertForm, CommandError> {
     let details = &arguments.details;
     Ok(AlertForm {
         id: String::new(),
         title: arguments.title.clone(),
-        description: stated(&details.description),
+        description: text_or_empty(&details.description),
         severity: arguments.severity.clone(),
-        kind: stated(&details.kind),
+        kind: text_or_empty(&details.kind),
         label: arguments.label.clone(),
         sectors: details.sector.clone(),
         countries: details.country.clone(),
-        aware_at: stated(&arguments.aware_at),
-        acknowledge_by: stated(&details.acknowledge_by),
+        aware_at: text_or_empty(&arguments.aware_at),
+        acknowledge_by: text_or_empty(&details.acknowledge_by),
         related: details.related.clone(),
         exercise: arguments.exercise,
         to: arguments.to.clone(),
         groups: arguments.group.clone(),
-        sensor: sensor_form(details)?,
+        sensor: build_sensor_form(details)?,
     })
 }
 
-fn update_form(arguments: &UpdateArguments) -> Result<UpdateForm, CommandError> {
+fn build_update_form(arguments: &UpdateArguments) -> Result<UpdateForm, CommandError> {
     let details = &arguments.details;
     Ok(UpdateForm {
-        note: stated(&arguments.note),
-        title: stated(&arguments.title),
-        description: stated(&details.description),
-        severity: stated(&arguments.severity),
-        kind: stated(&details.kind),
+        note: text_or_empty(&arguments.note),
+        title: text_or_empty(&arguments.title),
+        description: text_or_empty(&details.description),
+        severity: text_or_empty(&arguments.severity),
+        kind: text_or_empty(&details.kind),
         sectors: details.sector.clone(),
         countries: details.country.clone(),
         related: details.related.clone(),
-        acknowledge_by: stated(&details.acknowledge_by),
-        sensor: sensor_form(details)?,
+        acknowledge_by: text_or_empty(&details.acknowledge_by),
+        sensor: build_sensor_form(details)?,
     })
 }
 
-fn sensor_form(details: &AlertDetailArguments) -> Result<Option<SensorForm>, CommandError> {
+fn build_sensor_form(details: &AlertDetailArguments) -> Result<Option<SensorForm>, CommandError> {
     let Some(file) = &details.geometry else { return Ok(None) };
     // Send invalid JSON as `false`, so that the hub's validation error describes the expected geometry.
     let geometry = serde_json::from_slice(&files::read(file, FORM_BYTES_MAX / 2)?).unwrap_or(Value::Bool(false));
     let imagery = details.imagery.clone();
-    Ok(Some(SensorForm { kind: stated(&details.sensor), asset: stated(&details.asset), geometry, imagery }))
+    Ok(Some(SensorForm {
+        kind: text_or_empty(&details.sensor),
+        asset: text_or_empty(&details.asset),
+        geometry,
+        imagery,
+    }))
 }
 
-fn message_form(kind: MessageKind, about: Option<&String>, arguments: &MessageArguments) -> MessageForm {
+fn build_message_form(kind: MessageKind, about: Option<&String>, arguments: &MessageArguments) -> MessageForm {
     MessageForm {
         kind: kind.name().to_owned(),
         about: about.cloned().unwrap_or_default(),
-        unit: stated(&arguments.unit),
+        unit: text_or_empty(&arguments.unit),
         text: arguments.text.clone(),
-        label: stated(&arguments.label),
+        label: text_or_empty(&arguments.label),
         to: arguments.to.clone(),
         all_holders: false,
     }

@@ -4,7 +4,7 @@ use cresset_api::Table;
 use cresset_api::output::COLUMNS;
 use cresset_api::output::table::wrap;
 use cresset_hub::publish::queued;
-use cresset_hub::text::{clean, span, time};
+use cresset_hub::text::{escape_untrusted, format_time_span, format_utc_time};
 use cresset_interop::alert::{Alert, MessageKind};
 
 use crate::control::{AlertList, MessageList};
@@ -15,111 +15,114 @@ use crate::views::{
 
 const BANNER: &str = "*** EXERCISE ***\n";
 
-pub(super) fn sent(what: &str, sent: &AlertSendResult) -> String {
-    outcome(what, sent, "sent to no other hub")
+pub(super) fn format_send_result(what: &str, sent: &AlertSendResult) -> String {
+    format_outcome(what, sent, "sent to no other hub")
 }
 
-pub(super) fn warned(sent: &AlertSendResult) -> String {
-    format!("{}Deliveries: cresset alert show {}\n", outcome("Early warning", sent, "sent"), sent.id)
+pub(super) fn format_early_warning_result(sent: &AlertSendResult) -> String {
+    format!("{}Deliveries: cresset alert show {}\n", format_outcome("Early warning", sent, "sent"), sent.id)
 }
 
-fn outcome(what: &str, sent: &AlertSendResult, without_hubs: &str) -> String {
+fn format_outcome(what: &str, sent: &AlertSendResult, without_hubs: &str) -> String {
     let mut reached = sent.recipients.clone();
     reached.retain(|hub| !sent.queued.iter().any(|queued| queued.domain == hub.domain));
     let mut clauses = Vec::from_iter(sent.recipients.is_empty().then(|| without_hubs.to_owned()));
-    clauses.extend((!reached.is_empty()).then(|| format!("sent to {}", countries(&reached))));
-    clauses.extend(queued::describe(&sent.queued));
-    format!("{what} {} {}.\n{}", sent.id, clauses.join(", and "), warnings(&sent.warnings))
+    clauses.extend((!reached.is_empty()).then(|| format!("sent to {}", format_countries(&reached))));
+    clauses.extend(queued::describe_recipients(&sent.queued));
+    format!("{what} {} {}.\n{}", sent.id, clauses.join(", and "), format_warnings(&sent.warnings))
 }
 
-pub(super) fn acknowledged(entry: &AlertEntry) -> String {
-    let at = entry.acknowledged.map(|at| format!(" at {}", time(at))).unwrap_or_default();
-    format!("Alert {} from {} acknowledged{at}.\n", entry.id, country(&entry.from))
+pub(super) fn format_acknowledgement(entry: &AlertEntry) -> String {
+    let at = entry.acknowledged.map(|at| format!(" at {}", format_utc_time(at))).unwrap_or_default();
+    format!("Alert {} from {} acknowledged{at}.\n", entry.id, country_or_placeholder(&entry.from))
 }
 
-pub(super) fn list(list: &AlertList) -> String {
+pub(super) fn format_alert_list(list: &AlertList) -> String {
     if list.alerts.is_empty() && list.escalations.is_empty() {
         return "No alerts. `cresset alert send` sends one.".to_owned();
     }
     let mut out = String::new();
     for entry in &list.alerts {
         let severity = entry.alert.as_ref().map(|alert| format!("{}  ", alert.severity)).unwrap_or_default();
-        let from = country(&entry.from);
-        let stored = time(entry.stored);
-        out += &format!("{}  {stored}  from {from}  {severity}{}  {}\n", entry.id, entry.tlp, state(entry));
-        out += &paragraph(&title(entry), 2);
+        let from = country_or_placeholder(&entry.from);
+        let stored = format_utc_time(entry.stored);
+        out += &format!("{}  {stored}  from {from}  {severity}{}  {}\n", entry.id, entry.tlp, state_label(entry));
+        out += &format_paragraph(&format_title(entry), 2);
     }
-    out + &list.escalations.iter().map(escalation).collect::<String>()
+    out + &list.escalations.iter().map(format_escalation).collect::<String>()
 }
 
 /// Formats an alert for the terminal: its facts and content, its recipients' receipts, and the messages about it.
-pub(super) fn detail(detail: &AlertDetail) -> String {
+pub(super) fn format_alert_detail(detail: &AlertDetail) -> String {
     let AlertDetail { entry, receipts, early_warnings, deliveries, messages } = detail;
 
     let mut facts = Table::new(2);
-    facts.row(["id", &format!("{}, version {}", entry.id, entry.version)]);
-    facts.row(["from", &format!("{} {}, {}", country(&entry.from), entry.from.domain, time(entry.stored))]);
-    facts.row(["state", state(entry)]);
+    facts.add_row(["id", &format!("{}, version {}", entry.id, entry.version)]);
+    facts.add_row([
+        "from",
+        &format!("{} {}, {}", country_or_placeholder(&entry.from), entry.from.domain, format_utc_time(entry.stored)),
+    ]);
+    facts.add_row(["state", state_label(entry)]);
     if let Some(at) = entry.acknowledged {
-        facts.row(["acknowledged", &time(at)]);
+        facts.add_row(["acknowledged", &format_utc_time(at)]);
     }
     for warning in early_warnings {
-        let from = country(&warning.from);
-        facts.row(["early warning", &format!("{} by {from}, {}", warning.id, time(warning.stored))]);
+        let from = country_or_placeholder(&warning.from);
+        facts.add_row(["early warning", &format!("{} by {from}, {}", warning.id, format_utc_time(warning.stored))]);
     }
     for delivery in deliveries {
-        facts.row(["delivered", &format!("{}, {}", delivery.channel, time(delivery.at))]);
+        facts.add_row(["delivered", &format!("{}, {}", delivery.channel, format_utc_time(delivery.at))]);
     }
 
     let mut out = match &entry.alert {
-        Some(alert) => content(alert, facts),
+        Some(alert) => format_alert_content(alert, facts),
         None => facts.render(),
     };
     if !receipts.is_empty() {
         out += &format_receipts(receipts);
     }
     for message_entry in messages {
-        out += &format!("\n{}", message(message_entry));
+        out += &format!("\n{}", format_message(message_entry));
     }
     out
 }
 
 /// Formats a table of the recipients, followed by whom to call at those that are overdue.
 fn format_receipts(receipts: &[AlertRecipientStatus]) -> String {
-    let mut table = Table::headed(0, &["hub", "received", "acknowledged"]);
+    let mut table = Table::with_heading(0, &["hub", "received", "acknowledged"]);
     for receipt in receipts {
-        let received = receipt.received.map_or("not yet".to_owned(), time);
+        let received = receipt.received.map_or("not yet".to_owned(), format_utc_time);
         let acknowledged = match receipt.acknowledged {
-            Some(at) => time(at),
+            Some(at) => format_utc_time(at),
             None if receipt.overdue => "OVERDUE".to_owned(),
             None => "not yet".to_owned(),
         };
-        table.row([country(&receipt.hub), &received, &acknowledged]);
+        table.add_row([country_or_placeholder(&receipt.hub), &received, &acknowledged]);
     }
 
-    let contacts: String = receipts.iter().filter(|receipt| receipt.overdue).map(call).collect();
+    let contacts: String = receipts.iter().filter(|receipt| receipt.overdue).map(format_duty_contacts).collect();
     format!("\n{}{}", table.render(), contacts)
 }
 
-pub(super) fn draft(draft: &EarlyWarningDraft) -> String {
+pub(super) fn format_early_warning_draft(draft: &EarlyWarningDraft) -> String {
     let mut facts = Table::new(2);
     let channels = draft.channels.iter().map(|name| format!("channel {name}"));
     let to: Vec<String> =
         draft.hubs.iter().map(|hub| format!("{} {}", hub.country, hub.domain)).chain(channels).collect();
-    facts.row(["to", &if to.is_empty() { "nobody".to_owned() } else { to.join(", ") }]);
-    facts.row(["since awareness", &span(draft.elapsed_s)]);
+    facts.add_row(["to", &if to.is_empty() { "nobody".to_owned() } else { to.join(", ") }]);
+    facts.add_row(["since awareness", &format_time_span(draft.elapsed_s)]);
     let next = draft.obstacle.as_ref().map_or_else(
         || "Nothing was sent. Add --send to send it.\n".to_owned(),
-        |obstacle| paragraph(&format!("It cannot be sent: {obstacle}."), 0),
+        |obstacle| format_paragraph(&format!("It cannot be sent: {obstacle}."), 0),
     );
-    format!("{}\n{}{next}", content(&draft.warning, facts), warnings(&draft.withheld))
+    format!("{}\n{}{next}", format_alert_content(&draft.warning, facts), format_warnings(&draft.withheld))
 }
 
-pub(super) fn messages(list: &MessageList) -> String {
+pub(super) fn format_message_list(list: &MessageList) -> String {
     if list.messages.is_empty() {
         return "No messages. `cresset alert ask` sends a request for information.".to_owned();
     }
-    list.messages.iter().map(message).collect::<Vec<_>>().join("\n")
+    list.messages.iter().map(format_message).collect::<Vec<_>>().join("\n")
 }
 
 pub(super) const fn message_name(kind: MessageKind) -> &'static str {
@@ -131,34 +134,35 @@ pub(super) const fn message_name(kind: MessageKind) -> &'static str {
     }
 }
 
-fn message(entry: &MessageEntry) -> String {
+fn format_message(entry: &MessageEntry) -> String {
     let exercise = if entry.message.as_ref().is_some_and(|message| message.exercise) { BANNER } else { "" };
     let name = message_name(entry.kind);
-    let from = country(&entry.from);
-    let mut out = format!("{exercise}{name} {} from {from}, {}, {}\n", entry.id, time(entry.stored), entry.tlp);
+    let from = country_or_placeholder(&entry.from);
+    let mut out =
+        format!("{exercise}{name} {} from {from}, {}, {}\n", entry.id, format_utc_time(entry.stored), entry.tlp);
     out.extend(entry.about.as_ref().map(|about| format!("  about {about}\n")));
     out.extend(
         entry
             .message
             .as_ref()
             .and_then(|content| content.unit.as_ref())
-            .map(|unit| format!("  unit {}\n", clean(unit))),
+            .map(|unit| format!("  unit {}\n", escape_untrusted(unit))),
     );
     let unopened = format!("(open it with `cresset alert messages {}`)", entry.id);
-    out + &paragraph(entry.message.as_ref().map_or(unopened.as_str(), |content| content.text.as_str()), 4)
+    out + &format_paragraph(entry.message.as_ref().map_or(unopened.as_str(), |content| content.text.as_str()), 4)
 }
 
 /// Formats an alert's heading, its non-empty fields as further rows of `facts`, and its texts.
-fn content(alert: &Alert, mut facts: Table) -> String {
+fn format_alert_content(alert: &Alert, mut facts: Table) -> String {
     let mut add_row = |name: &str, value: String| {
         if !value.is_empty() {
-            facts.row([name, &value]);
+            facts.add_row([name, &value]);
         }
     };
 
     add_row("severity", format!("{}, {}", alert.severity, alert.kind));
-    add_row("aware", alert.aware_at.map(time).unwrap_or_default());
-    add_row("acknowledge by", alert.acknowledge_by.map(time).unwrap_or_default());
+    add_row("aware", alert.aware_at.map(format_utc_time).unwrap_or_default());
+    add_row("acknowledge by", alert.acknowledge_by.map(format_utc_time).unwrap_or_default());
     add_row("sectors", alert.sectors.join(", "));
     add_row("countries", alert.countries.join(", "));
     add_row("related", alert.related.join(", "));
@@ -174,28 +178,31 @@ fn content(alert: &Alert, mut facts: Table) -> String {
     }
 
     let banner = if alert.exercise { BANNER } else { "" };
-    let heading = paragraph(&format!("{}  {}", alert.tlp, headline(alert)), 0);
+    let heading = format_paragraph(&format!("{}  {}", alert.tlp, title_or_placeholder(alert)), 0);
     let mut out = format!("{banner}{}{}", heading, facts.render());
     for (name, text) in [("Description", &alert.description), ("Note", &alert.note)] {
         if !text.is_empty() {
-            out += &format!("\n{name}\n{}", paragraph(text, 4));
+            out += &format!("\n{name}\n{}", format_paragraph(text, 4));
         }
     }
     out
 }
 
-fn escalation(Escalation { entry, missing }: &Escalation) -> String {
-    let deadline = entry.acknowledge_by.map(time).unwrap_or_default();
-    let remedy =
-        if entry.own { missing.iter().map(call).collect() } else { format!("  cresset alert ack {}\n", entry.id) };
-    format!("\nNot acknowledged by {deadline}: {}\n{}{remedy}", entry.id, paragraph(&title(entry), 2))
+fn format_escalation(Escalation { entry, missing }: &Escalation) -> String {
+    let deadline = entry.acknowledge_by.map(format_utc_time).unwrap_or_default();
+    let remedy = if entry.own {
+        missing.iter().map(format_duty_contacts).collect()
+    } else {
+        format!("  cresset alert ack {}\n", entry.id)
+    };
+    format!("\nNot acknowledged by {deadline}: {}\n{}{remedy}", entry.id, format_paragraph(&format_title(entry), 2))
 }
 
-fn call(receipt: &AlertRecipientStatus) -> String {
-    let hub = country(&receipt.hub);
+fn format_duty_contacts(receipt: &AlertRecipientStatus) -> String {
+    let hub = country_or_placeholder(&receipt.hub);
     let line = |DutyContact { role, name, phones, emails, hours }: &DutyContact| {
         let addresses = [phones.as_slice(), emails].concat().join(", ");
-        format!("  Call {hub}: {}\n", clean(&format!("{name} ({role}, {hours}) {addresses}")))
+        format!("  Call {hub}: {}\n", escape_untrusted(&format!("{name} ({role}, {hours}) {addresses}")))
     };
     if receipt.contacts.is_empty() {
         format!("  Call {hub}: it has published no duty contacts\n")
@@ -204,17 +211,17 @@ fn call(receipt: &AlertRecipientStatus) -> String {
     }
 }
 
-fn title(entry: &AlertEntry) -> String {
+fn format_title(entry: &AlertEntry) -> String {
     let marks = [(entry.exercise, "[EXERCISE] "), (entry.early_warning, "[early warning] ")];
     let marks: String = marks.into_iter().filter_map(|(has, mark)| has.then_some(mark)).collect();
-    marks + entry.alert.as_ref().map_or("(open it with `cresset alert show`)", headline)
+    marks + entry.alert.as_ref().map_or("(open it with `cresset alert show`)", title_or_placeholder)
 }
 
-fn headline(alert: &Alert) -> &str {
+fn title_or_placeholder(alert: &Alert) -> &str {
     if alert.title.is_empty() { "(title withheld)" } else { &alert.title }
 }
 
-const fn state(entry: &AlertEntry) -> &'static str {
+const fn state_label(entry: &AlertEntry) -> &'static str {
     match entry {
         AlertEntry { cleared: true, .. } => "all-clear",
         AlertEntry { overdue: true, .. } => "OVERDUE",
@@ -224,20 +231,20 @@ const fn state(entry: &AlertEntry) -> &'static str {
     }
 }
 
-pub(super) fn country(hub: &HubName) -> &str {
+pub(super) fn country_or_placeholder(hub: &HubName) -> &str {
     if hub.country.is_empty() { "--" } else { &hub.country }
 }
 
-fn countries(hubs: &[HubName]) -> String {
-    hubs.iter().map(country).collect::<Vec<_>>().join(", ")
+fn format_countries(hubs: &[HubName]) -> String {
+    hubs.iter().map(country_or_placeholder).collect::<Vec<_>>().join(", ")
 }
 
-fn warnings(warnings: &[String]) -> String {
-    warnings.iter().map(|warning| paragraph(&format!("Warning: {warning}"), 0)).collect()
+fn format_warnings(warnings: &[String]) -> String {
+    warnings.iter().map(|warning| format_paragraph(&format!("Warning: {warning}"), 0)).collect()
 }
 
 /// Wraps and indents untrusted text, so that its lines cannot be mistaken for the command's own output.
-pub(super) fn paragraph(text: &str, indent: usize) -> String {
-    let lines = text.lines().flat_map(|line| wrap(&clean(&line.replace('\t', "    ")), COLUMNS - indent));
+pub(super) fn format_paragraph(text: &str, indent: usize) -> String {
+    let lines = text.lines().flat_map(|line| wrap(&escape_untrusted(&line.replace('\t', "    ")), COLUMNS - indent));
     lines.map(|line| format!("{:indent$}{line}\n", "")).collect()
 }

@@ -45,7 +45,7 @@ impl Hub {
     }
 
     fn read(&self, case: &str) -> Option<CaseDetail> {
-        self.case(&self.reader(&operator()), &uuid(case)).unwrap()
+        self.read_case(&self.reader(&operator()), &uuid(case)).unwrap()
     }
 
     fn texts(&self, case: &str) -> Vec<String> {
@@ -133,7 +133,7 @@ async fn a_hub_learns_nothing_of_a_case_or_an_object_that_it_does_not_hold() {
     net.step();
     assert_eq!((net.lu.texts(&all), net.ee.texts(&all)), (vec!["See this".to_owned()], Vec::new()));
     assert_eq!(net.ee.read(&pair), None);
-    assert_eq!(net.ee.cases(&net.ee.reader(&operator()), &CaseFilter::default()).unwrap().cases.len(), 1);
+    assert_eq!(net.ee.list_cases(&net.ee.reader(&operator()), &CaseFilter::default()).unwrap().cases.len(), 1);
 
     let get = async |kind, rights: &[TestPermission]| {
         net.gateway.get(&net.gateway.account(kind, rights), &format!("/cases/{all}")).await
@@ -153,7 +153,7 @@ async fn a_text_is_marked_like_the_strictest_part_that_it_may_quote() {
     let event = net.at.event("Layers", ["green", "amber"], "LU").await;
     assert_eq!(net.at.add(note(&case, "", &event)).await.1, ["EE", "LU"]);
     assert_eq!(net.at.add(note(&event, "The domain is new", "")).await.1, ["LU"]);
-    let notes = net.at.notes(&net.at.reader(&operator()), &uuid(&event)).unwrap().unwrap().notes;
+    let notes = net.at.list_notes(&net.at.reader(&operator()), &uuid(&event)).unwrap().unwrap().notes;
     assert_eq!(Vec::from_iter(notes.iter().map(|note| note.tlp)), [Tlp::Amber]);
     let kept = net.at.event("Kept", ["green", "red"], "").await;
     let red = net.at.event("Red", ["red"; 2], "EE,LU").await;
@@ -197,7 +197,7 @@ async fn an_answer_for_all_holders_does_not_name_the_request() {
     assert_eq!((countries(&sent.recipients), sent.warnings.len()), (vec!["EE", "LU"], 0));
     net.step();
     let answers = |hub: &Hub| {
-        let thread = hub.thread(&hub.reader(&by), &uuid(&event)).unwrap();
+        let thread = hub.read_thread(&hub.reader(&by), &uuid(&event)).unwrap();
         Vec::from_iter(thread.into_iter().filter(|it| it.kind == MessageKind::Answer).filter_map(|it| it.about))
     };
     assert_eq!([&net.at, &net.lu, &net.ee].map(answers), [[open.id.clone()], [open.id.clone()], [event.clone()]]);

@@ -25,7 +25,7 @@ async fn a_machine_posts_a_sensor_report_once_and_gets_the_field_of_each_fault()
     let sensor = listed[0].alert.as_ref().unwrap().sensor.as_ref().unwrap();
     assert_eq!((listed.len(), sensor.geometry.as_ref().unwrap().centre()), (1, Some((25.1, 59.9))));
     assert!(sensor.imagery.is_empty(), "an internal address stays at home");
-    assert!(!block_in_place(|| net.ee.catch_up()).unwrap(), "a routine report gets no receipt");
+    assert!(!block_in_place(|| net.ee.process_pending_work()).unwrap(), "a routine report gets no receipt");
 
     report["sensor"]["geometry"] = json!({ "type": "Circle" });
     for (body, field) in
@@ -63,7 +63,7 @@ async fn accounts_get_what_their_rights_allow() {
     assert_eq!(gateway.get(&person, &format!("/alerts/{red}")).await.status, StatusCode::NOT_FOUND);
 
     // TLP:RED content is returned only on explicit request, and the read is logged.
-    let reads = || gateway.context.access.records(0, 1_000).unwrap().len();
+    let reads = || gateway.context.access.read_access_log(0, 1_000).unwrap().len();
     let before = reads();
     let listed = gateway.get(&cleared, "/alerts").await.json();
     assert!(listed.as_array().unwrap().iter().all(|entry| entry["alert"].is_null() == (entry["id"] == red)));

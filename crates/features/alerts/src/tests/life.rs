@@ -57,7 +57,7 @@ async fn an_alert_is_received_acknowledged_escalated_and_cleared() {
     assert_eq!((net.ee.listed()[0].acknowledged, net.ee.listed()[0].version), (None, 2));
     assert!(net.ee.update(&operator(), alert, update.clone()).await.is_err(), "only the sender updates");
 
-    net.at.clear(&operator(), alert, "Contained".into()).await.unwrap();
+    net.at.send_all_clear(&operator(), alert, "Contained".into()).await.unwrap();
     net.gateway.hub.pass(600);
     net.sync();
     assert!(net.lu.listed()[0].cleared && net.lu.escalated().is_empty() && net.at.escalated().is_empty());
@@ -181,5 +181,5 @@ async fn an_erased_value_does_not_return_in_an_alert_or_its_update() {
     }
     net.sync();
     assert_eq!(net.ee.listed().len(), 1);
-    net.at.clear(&operator(), alert, "Over".into()).await.unwrap();
+    net.at.send_all_clear(&operator(), alert, "Over".into()).await.unwrap();
 }

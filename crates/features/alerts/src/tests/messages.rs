@@ -42,7 +42,7 @@ async fn a_message_stays_within_the_marking_and_audience_of_its_object() {
     ];
     for (hub, unit, recipients, tlp) in cases {
         let sent = hub.send_message(&by, message("false-positive", EVENT, unit)).await.unwrap();
-        let stored = hub.thread(&hub.reader(&by), &id(&sent)).unwrap().remove(0);
+        let stored = hub.read_thread(&hub.reader(&by), &id(&sent)).unwrap().remove(0);
         assert_eq!((countries(&sent.recipients), stored.tlp), (recipients, tlp), "{unit}");
     }
     let refused = [
@@ -67,7 +67,7 @@ async fn a_request_is_open_until_it_is_answered_and_only_its_sender_gets_the_ans
     let request = net.at.send_message(&by, message("request", &alert.hyphenated(), "")).await.unwrap();
     net.sync();
     let open = |hub: &Hub| {
-        hub.messages(&hub.reader(&by), &AlertFilter { open: true, ..AlertFilter::default() }).unwrap().len()
+        hub.list_messages(&hub.reader(&by), &AlertFilter { open: true, ..AlertFilter::default() }).unwrap().len()
     };
     assert_eq!([&net.at, &net.ee, &net.lu].map(open), [0, 1, 1]);
     net.ee.send_message(&by, message("answer", &request.id, "")).await.unwrap();
@@ -93,8 +93,12 @@ async fn a_false_positive_report_takes_its_value_out_of_detection_at_the_reporti
     let fit = |hub: &Hub| -> Vec<String> {
         let reader = hub.reader(&by);
         let opened = reader.get(&ObjectUuid::parse_hyphenated(EVENT).unwrap()).unwrap().unwrap();
-        let decided = IndicatorAssessor::new(&reader, &hub.sightings).unwrap().decide(&opened).unwrap();
-        decided.into_iter().filter(|(_, decision)| decision.is_fit()).map(|(indicator, _)| indicator.value).collect()
+        let decided = IndicatorAssessor::new(&reader, &hub.sightings).unwrap().assess_view(&opened).unwrap();
+        decided
+            .into_iter()
+            .filter(|(_, decision)| decision.is_fit_for_detection())
+            .map(|(indicator, _)| indicator.value)
+            .collect()
     };
     let restricted = MessageForm { label: "amber".into(), ..message("false-positive", EVENT, GREEN) };
     for form in [message("false-positive", EVENT, ""), restricted] {

@@ -82,7 +82,7 @@ impl Net {
         let proposal =
             national::NationalPolicyProposal { name: "law".into(), version: None, policies: policies.into() };
         let by = OperatorApproval { uid: 1_001, about: String::new(), reason: "the act".into(), at: hub.log.now() };
-        block_in_place(|| national::adopt(&hub.policy, &proposal, &by)).unwrap();
+        block_in_place(|| national::adopt_bundle(&hub.policy, &proposal, &by)).unwrap();
     }
 }
 
@@ -96,16 +96,16 @@ impl Hub {
     }
 
     fn shown(&self, id: &ObjectUuid) -> AlertDetail {
-        self.show(&self.reader(&operator()), id).unwrap().unwrap()
+        self.read_detail(&self.reader(&operator()), id).unwrap().unwrap()
     }
 
     fn escalated(&self) -> Vec<Escalation> {
-        self.escalations(&self.reader(&operator())).unwrap()
+        self.list_escalations(&self.reader(&operator())).unwrap()
     }
 
     /// Does what the background task would.
     fn settle(&self) {
-        while block_in_place(|| self.catch_up()).unwrap() {}
+        while block_in_place(|| self.process_pending_work()).unwrap() {}
     }
 
     /// Returns the logged alert steps, each with whether it concerns an early warning.

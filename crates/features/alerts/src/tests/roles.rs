@@ -33,21 +33,24 @@ async fn the_role_reaches_its_own_organisation_and_an_operator_every_one() {
     let admin = AccountAdmin::new(context.accounts.clone(), context.hub.clone());
     let account = sensor_id.to_string();
     let role = AccountRole::Alerts;
-    assert!(admin.apply(1_001, AccountRequest::Grant { account: account.clone(), role }).unwrap().accounts[0].alerts);
+    assert!(
+        admin.apply_request(1_001, AccountRequest::Grant { account: account.clone(), role }).unwrap().accounts[0]
+            .alerts
+    );
     assert_eq!(net.post(&sensor, &by_command, "update").await.status, 200);
     for (key, id) in [(&sensor, &critical), (&officer, &report)] {
         assert_eq!(net.post(key, id, "clear").await.status, 403);
     }
-    admin.apply(1_001, AccountRequest::Revoke { account, role }).unwrap();
+    admin.apply_request(1_001, AccountRequest::Revoke { account, role }).unwrap();
     assert_eq!(net.post(&sensor, &by_command, "update").await.status, 403);
 
     let accounts = context.accounts.snapshot();
-    let in_console = AlertAuthor::in_console(accounts.all().find(|account| account.id != sensor_id).unwrap());
-    net.at.clear(&in_console, ObjectUuid::parse_hyphenated(&report).unwrap(), "Over".into()).await.unwrap();
+    let in_console = AlertAuthor::from_console_account(accounts.all().find(|account| account.id != sensor_id).unwrap());
+    net.at.send_all_clear(&in_console, ObjectUuid::parse_hyphenated(&report).unwrap(), "Over".into()).await.unwrap();
 
     gateway.account_of("Grid", AccountKind::Constituent, &[]);
     let account = admin.list().accounts.into_iter().find(|it| it.kind == AccountKind::Constituent).unwrap().id;
-    assert!(admin.apply(1_001, AccountRequest::Grant { account, role }).is_err());
+    assert!(admin.apply_request(1_001, AccountRequest::Grant { account, role }).is_err());
 }
 
 mod slow {

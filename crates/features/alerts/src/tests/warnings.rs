@@ -51,7 +51,7 @@ async fn a_warning_for_addresses_alone_is_stored_and_logged() {
     net.at.set_early_warning_channels(vec![EarlyWarningChannel { name: "cyclone".into(), ceiling: Tlp::Amber }]);
     let alert = net.at.alert(form("amber", &["EE"])).await;
     let sent = net.at.send_early_warning(&operator(), alert, EarlyWarningForm::default()).await.unwrap();
-    net.at.clear(&operator(), id(&sent), String::new()).await.unwrap();
+    net.at.send_all_clear(&operator(), id(&sent), String::new()).await.unwrap();
     net.sync();
     assert_eq!(
         (sent.recipients.len(), net.at.listed().len(), net.ee.listed().len(), net.lu.listed().len()),
@@ -73,7 +73,7 @@ async fn addresses_are_no_way_around_a_second_person() {
     net.adopt(FOUR_EYES);
     let refused = net.at.send_early_warning(&operator(), second, EarlyWarningForm::default()).await.unwrap_err();
     assert!(refused.to_string().contains("second person"), "{refused}");
-    let refused = net.at.clear(&operator(), id(&sent), "over".into()).await.unwrap_err();
+    let refused = net.at.send_all_clear(&operator(), id(&sent), "over".into()).await.unwrap_err();
     assert!(refused.to_string().contains("second person"), "{refused}");
 }
 

@@ -2,13 +2,13 @@
 
 use clap::{ArgGroup, Args};
 use cresset_api::client::ControlClient;
-use cresset_api::output::counted;
+use cresset_api::output::pluralise_count;
 use cresset_api::reading::AccountScopedRequest;
 use cresset_api::{CommandResult, ExitCode, Output, Table};
-use cresset_hub::text::{clean, time};
+use cresset_hub::text::{escape_untrusted, format_utc_time};
 use cresset_interop::topic::TopicKind;
 
-use super::related::{reporter, title};
+use super::related::{format_object_title, format_reporter};
 use crate::control::{LAYER_ROUTE, PROFILE_ROUTE};
 use crate::layer::LayerRequest;
 use crate::lookup::is_text;
@@ -52,13 +52,13 @@ pub fn run(client: &ControlClient, arguments: &LookupArguments, output: Output) 
     if navigator_layer {
         let request = LayerRequest { topic: topic.unwrap_or_default(), domain };
         let layer: serde_json::Value = client.post(LAYER_ROUTE, &AccountScopedRequest { account, request })?;
-        return output.finish(&layer, |layer| format!("{layer:#}"));
+        return output.print_success(&layer, |layer| format!("{layer:#}"));
     }
 
     let is_name = topic.is_some() || value.as_deref().is_some_and(is_text);
     let request = ProfileRequest { value, tag, topic, name, limit };
     let profile: SubjectProfile = client.post(PROFILE_ROUTE, &AccountScopedRequest { account, request })?;
-    output.print(&profile, text);
+    output.print(&profile, format_profile);
     if is_name && profile.verdict == ProfileVerdict::Unknown && !output.json {
         eprintln!("hint: to find a name in titles, texts and synonyms, use `cresset lookup --name WORDS`");
     }
@@ -71,19 +71,19 @@ pub fn run(client: &ControlClient, arguments: &LookupArguments, output: Output) 
 }
 
 /// Formats a profile for the terminal: the verdict first, and then the evidence in sections.
-fn text(profile: &SubjectProfile) -> String {
-    let name = clean(&profile.name);
+fn format_profile(profile: &SubjectProfile) -> String {
+    let name = escape_untrusted(&profile.name);
     let verdict = profile.verdict.label();
     let score = profile.score.map(|score| format!(", score {score}")).unwrap_or_default();
-    let explanation = format!("{} {}", clean(&profile.explanation), profile.coverage.describe());
+    let explanation = format!("{} {}", escape_untrusted(&profile.explanation), profile.coverage.describe());
 
-    let mut sections = build_reporter_table(profile).section("Reported by");
-    sections += &build_sighting_table(profile).section("Sightings");
-    sections += &build_seen_with_table(profile).section("Seen with");
-    sections += &build_object_table(profile).section("Objects");
+    let mut sections = build_reporter_table(profile).render_section("Reported by");
+    sections += &build_sighting_table(profile).render_section("Sightings");
+    sections += &build_seen_with_table(profile).render_section("Seen with");
+    sections += &build_object_table(profile).render_section("Objects");
 
-    let identity = profile.entity.as_ref().map(identity).unwrap_or_default();
-    let details = profile.entity.as_ref().map(details).unwrap_or_default();
+    let identity = profile.entity.as_ref().map(format_entity_identity).unwrap_or_default();
+    let details = profile.entity.as_ref().map(format_entity_details).unwrap_or_default();
     format!("{name} ({}): {verdict}{score}\n{}\n{identity}{sections}{details}", profile.kind, explanation.trim_end())
 }
 
@@ -91,12 +91,13 @@ fn build_reporter_table(profile: &SubjectProfile) -> Table {
     let mut table = Table::new(4);
     for tally in &profile.reporters {
         let times = if tally.first == tally.last {
-            time(tally.first)
+            format_utc_time(tally.first)
         } else {
-            format!("{} to {}", time(tally.first), time(tally.last))
+            format!("{} to {}", format_utc_time(tally.first), format_utc_time(tally.last))
         };
-        let from = reporter(tally.country.as_deref(), tally.imported_from.as_deref(), tally.organisation.as_deref());
-        table.row([&counted(tally.objects, "object"), &times, &from]);
+        let from =
+            format_reporter(tally.country.as_deref(), tally.imported_from.as_deref(), tally.organisation.as_deref());
+        table.add_row([&pluralise_count(tally.objects, "object"), &times, &from]);
     }
     table
 }
@@ -104,10 +105,11 @@ fn build_reporter_table(profile: &SubjectProfile) -> Table {
 fn build_sighting_table(profile: &SubjectProfile) -> Table {
     let mut table = Table::new(4);
     for tally in &profile.sightings {
-        let hub = if tally.this_hub { "this hub".to_owned() } else { reporter(tally.country.as_deref(), None, None) };
+        let hub =
+            if tally.this_hub { "this hub".to_owned() } else { format_reporter(tally.country.as_deref(), None, None) };
         let counts =
             format!("{} seen, {} false positive, {} expired", tally.seen, tally.false_positives, tally.expired);
-        table.row([&hub, &counts, &format!("last {}", time(tally.last))]);
+        table.add_row([&hub, &counts, &format!("last {}", format_utc_time(tally.last))]);
     }
     table
 }
@@ -124,15 +126,15 @@ fn build_seen_with_table(profile: &SubjectProfile) -> Table {
 
         let topics = Vec::from_iter(profile.seen_with_topics.iter().filter(|topic| topic.kind == kind.name()));
         for topic in topics.iter().take(TOPICS_SHOWN) {
-            table.row([&topic.kind, &format!("in {}", topic.objects), &topic.name]);
+            table.add_row([&topic.kind, &format!("in {}", topic.objects), &topic.name]);
         }
         if topics.len() > TOPICS_SHOWN {
-            table.row([kind.name(), "", &format!("and {} more; `--json` shows all", topics.len() - TOPICS_SHOWN)]);
+            table.add_row([kind.name(), "", &format!("and {} more; `--json` shows all", topics.len() - TOPICS_SHOWN)]);
         }
     }
 
     for value in &profile.seen_with_values {
-        table.row([&value.kind, &format!("in {}", value.objects), &value.name]);
+        table.add_row([&value.kind, &format!("in {}", value.objects), &value.name]);
     }
     table
 }
@@ -144,7 +146,7 @@ fn build_object_table(profile: &SubjectProfile) -> Table {
 
     let mut table = Table::new(4);
     for object in objects {
-        let mut label = title(object);
+        let mut label = format_object_title(object);
         if let Some(entity) = &profile.entity
             && let Some(spellings) = entity.spellings.get(&object.uuid)
         {
@@ -153,13 +155,13 @@ fn build_object_table(profile: &SubjectProfile) -> Table {
                 label += &format!(" (as {names})");
             }
         }
-        table.row([&object.uuid, object.tlp.label(), &object.reported(), &label]);
+        table.add_row([&object.uuid, object.tlp.label(), &object.reported(), &label]);
     }
     table
 }
 
 /// Formats what catalogues say about an entity: its ids, aliases and links to other entities.
-fn identity(entity: &EntityProfile) -> String {
+fn format_entity_identity(entity: &EntityProfile) -> String {
     // Reports under an alias that can also mean another entity are not counted, so such aliases get their own row.
     let mut own_aliases = Vec::new();
     let mut shared_aliases = Vec::new();
@@ -190,16 +192,18 @@ fn identity(entity: &EntityProfile) -> String {
     ];
     let mut table = Table::new(4);
     for (name, value) in rows.iter().filter(|(_, value)| !value.is_empty()) {
-        table.row([name, value]);
+        table.add_row([name, value]);
     }
 
     let mut candidates = Table::new(4);
     for topic in &entity.candidates {
-        candidates.row([topic]);
+        candidates.add_row([topic]);
     }
 
-    let notice = entity.notice.as_deref().map(|notice| clean(notice) + "\n").unwrap_or_default();
-    notice + &candidates.section("The name is an alias of each of these") + &table.section("What catalogues say")
+    let notice = entity.notice.as_deref().map(|notice| escape_untrusted(notice) + "\n").unwrap_or_default();
+    notice
+        + &candidates.render_section("The name is an alias of each of these")
+        + &table.render_section("What catalogues say")
 }
 
 /// Joins the names of topics that are written as `KIND:NAME`.
@@ -208,22 +212,22 @@ fn join_topic_names(topics: &[String]) -> String {
 }
 
 /// The entity's techniques, and the objects that only mention it.
-fn details(entity: &EntityProfile) -> String {
+fn format_entity_details(entity: &EntityProfile) -> String {
     let mut reported = Table::new(4);
     for entry in &entity.reported_techniques {
-        reported.row([&entry.id, &format!("in {}", entry.objects), &entry.name]);
+        reported.add_row([&entry.id, &format!("in {}", entry.objects), &entry.name]);
     }
     let mut catalogued = Table::new(4);
     for entry in &entity.catalogue_techniques {
-        catalogued.row([&entry.id, &entry.name]);
+        catalogued.add_row([&entry.id, &entry.name]);
     }
     let mut mentions = Table::new(4);
     for entry in &entity.mentioned_in {
-        mentions.row([&entry.uuid, entry.tlp.label(), &entry.reported(), &title(entry)]);
+        mentions.add_row([&entry.uuid, entry.tlp.label(), &entry.reported(), &format_object_title(entry)]);
     }
 
-    let count = counted(entity.catalogue_techniques.len(), "technique");
-    mentions.section("Only mentioned in")
-        + &reported.section("Techniques that reports state")
-        + &catalogued.section(&format!("{count} in {}", entity.uses_from.join(" and ")))
+    let count = pluralise_count(entity.catalogue_techniques.len(), "technique");
+    mentions.render_section("Only mentioned in")
+        + &reported.render_section("Techniques that reports state")
+        + &catalogued.render_section(&format!("{count} in {}", entity.uses_from.join(" and ")))
 }

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 use cresset_api::client::{ControlClient, QueryStringBuilder, percent_encode};
 use cresset_api::{CommandResult, Output, Table, files};
-use cresset_hub::text::{clean, time};
+use cresset_hub::text::{escape_untrusted, format_utc_time};
 
 use crate::reference::{AliasAction, AliasRequest, FILE_BYTES_MAX, ReferenceImportResponse, ReferenceStatus};
 
@@ -59,8 +59,11 @@ pub struct AliasArguments {
 pub fn run(client: &ControlClient, command: &ReferenceCommand, output: Output) -> CommandResult {
     let status: ReferenceStatus = match command {
         ReferenceCommand::Import { file, force } => {
-            let query = QueryStringBuilder::default().with("force", force.then_some(true));
-            return output.finish(&client.upload(ROUTE, query, files::read(file, FILE_BYTES_MAX)?)?, imported);
+            let query = QueryStringBuilder::default().with_parameter("force", force.then_some(true));
+            return output.print_success(
+                &client.upload(ROUTE, query, files::read(file, FILE_BYTES_MAX)?)?,
+                format_import_result,
+            );
         }
         ReferenceCommand::List => client.get(ROUTE)?,
         ReferenceCommand::Remove { name } => client.post(&format!("{ROUTE}/{}/remove", percent_encode(name)), &())?,
@@ -74,31 +77,36 @@ pub fn run(client: &ControlClient, command: &ReferenceCommand, output: Output) -
             client.post(&format!("{ROUTE}/aliases"), &request)?
         }
     };
-    output.finish(&status, listed)
+    output.print_success(&status, format_status)
 }
 
-fn imported(ReferenceImportResponse { catalogue, complete, added, removed }: &ReferenceImportResponse) -> String {
+fn format_import_result(
+    ReferenceImportResponse { catalogue, complete, added, removed }: &ReferenceImportResponse,
+) -> String {
     let what = if *complete { "Loaded" } else { "Merged the file into" };
-    let version =
-        catalogue.version.as_deref().map(|version| format!(", version {}", clean(version))).unwrap_or_default();
+    let version = catalogue
+        .version
+        .as_deref()
+        .map(|version| format!(", version {}", escape_untrusted(version)))
+        .unwrap_or_default();
     format!("{what} {}{version}: {} entries, {added} new, {removed} removed.\n", catalogue.name, catalogue.entries)
 }
 
-fn listed(status: &ReferenceStatus) -> String {
-    let mut catalogues = Table::headed(0, &["catalogue", "version", "entries", "changed"]);
+fn format_status(status: &ReferenceStatus) -> String {
+    let mut catalogues = Table::with_heading(0, &["catalogue", "version", "entries", "changed"]);
     for entry in &status.catalogues {
-        catalogues.row([
+        catalogues.add_row([
             &entry.name,
             entry.version.as_deref().unwrap_or("-"),
             &entry.entries.to_string(),
-            &time(entry.loaded),
+            &format_utc_time(entry.loaded),
         ]);
     }
     let mut aliases = Table::new(4);
     for entry in &status.aliases {
-        aliases.row([&entry.topic, if entry.added { "is also" } else { "is not" }, &entry.alias]);
+        aliases.add_row([&entry.topic, if entry.added { "is also" } else { "is not" }, &entry.alias]);
     }
     let none = "No catalogue is loaded. Load ATT&CK or a MISP galaxy with `cresset reference import FILE`.\n";
     let catalogues = if status.catalogues.is_empty() { none.to_owned() } else { catalogues.render() };
-    catalogues + &aliases.section("Operators' aliases")
+    catalogues + &aliases.render_section("Operators' aliases")
 }

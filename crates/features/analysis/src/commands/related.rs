@@ -2,10 +2,10 @@
 
 use clap::Args;
 use cresset_api::client::ControlClient;
-use cresset_api::output::counted;
+use cresset_api::output::pluralise_count;
 use cresset_api::reading::AccountScopedRequest;
 use cresset_api::{CommandResult, Output, Table};
-use cresset_hub::text::{clean, mark_exercise, through, time};
+use cresset_hub::text::{escape_untrusted, format_origin_via_hub, format_utc_time, mark_exercise};
 
 use crate::control::{RELATED_ROUTE, RelatedRequest};
 use crate::related::{RelatedObject, RelatedObjects};
@@ -26,60 +26,69 @@ pub fn run(client: &ControlClient, arguments: &RelatedArguments, output: Output)
     let request = RelatedRequest { uuid: arguments.uuid.clone() };
     let response: RelatedObjects =
         client.post(RELATED_ROUTE, &AccountScopedRequest { account: arguments.account.clone(), request })?;
-    output.finish(&response, text)
+    output.print_success(&response, format_related_objects)
 }
 
-fn text(response: &RelatedObjects) -> String {
+fn format_related_objects(response: &RelatedObjects) -> String {
     let count = match (response.total, response.related.len()) {
         (0, _) => "no related object".to_owned(),
         (1, _) => "1 related object".to_owned(),
         (total, shown) if shown < total => format!("the best {shown} of {total} related objects"),
         (total, _) => format!("{total} related objects"),
     };
-    let hits: String = response.related.iter().map(hit).collect();
-    format!("{}: {count}\n{hits}\n{}\n", clean(&title(&response.object)), response.coverage.describe())
+    let hits: String = response.related.iter().map(format_related_object).collect();
+    format!(
+        "{}: {count}\n{hits}\n{}\n",
+        escape_untrusted(&format_object_title(&response.object)),
+        response.coverage.describe()
+    )
 }
 
 /// Formats one related object for the terminal: what it is, when it was reported, and what it shares.
-fn hit(hit: &RelatedObject) -> String {
+fn format_related_object(hit: &RelatedObject) -> String {
     let object = &hit.object;
     let mut facts = Table::new(2);
-    facts.row(["title", &title(object)]);
-    facts.row(["object", &format!("{}  {}", object.uuid, object.tlp.label())]);
-    let from = reporter(object.country.as_deref(), object.imported_from.as_deref(), object.organisation.as_deref());
-    facts.row(["from", &from]);
+    facts.add_row(["title", &format_object_title(object)]);
+    facts.add_row(["object", &format!("{}  {}", object.uuid, object.tlp.label())]);
+    let from =
+        format_reporter(object.country.as_deref(), object.imported_from.as_deref(), object.organisation.as_deref());
+    facts.add_row(["from", &from]);
 
-    if let Some(days) = object.observed_text() {
-        facts.row(["observed", &days]);
+    if let Some(days) = object.format_observed_days() {
+        facts.add_row(["observed", &days]);
     }
-    facts.row(["reported", &object.reported()]);
-    facts.row(["here since", &time(object.stored_at)]);
+    facts.add_row(["reported", &object.reported()]);
+    facts.add_row(["here since", &format_utc_time(object.stored_at)]);
 
-    facts.row(["score", &format!("{:.2}, for {}", hit.score, hit.describe_overlap())]);
-    for (number, reason) in hit.evidence().enumerate() {
+    facts.add_row(["score", &format!("{:.2}, for {}", hit.score, hit.describe_overlap())]);
+    for (number, reason) in hit.iter_significant_reasons().enumerate() {
         let heading = if number == 0 { "shares" } else { "" };
-        facts.row([heading, &format!("{} ({}, in {} objects)", reason.name, reason.kind, reason.objects)]);
+        facts.add_row([heading, &format!("{} ({}, in {} objects)", reason.name, reason.kind, reason.objects)]);
     }
 
     // The response lists only the rarest shared values and names, and counts the rest.
-    let unlisted = (hit.shared_values + hit.shared_names).saturating_sub(hit.evidence().count());
+    let unlisted = (hit.shared_values + hit.shared_names).saturating_sub(hit.iter_significant_reasons().count());
     if unlisted > 0 {
-        facts.row(["", &format!("and {unlisted} more")]);
+        facts.add_row(["", &format!("and {unlisted} more")]);
     }
     if hit.shared_techniques > 0 {
-        facts.row(["also", &counted(hit.shared_techniques, "technique")]);
+        facts.add_row(["also", &pluralise_count(hit.shared_techniques, "technique")]);
     }
 
     format!("\n{}", facts.render())
 }
 
-pub(crate) fn title(object: &ObjectRow) -> String {
+pub(crate) fn format_object_title(object: &ObjectRow) -> String {
     mark_exercise(if object.title.is_empty() { "(no title)" } else { &object.title }, object.exercise)
 }
 
 /// Formats a reporter from its country, import origin and organisation. Policy may withhold any of them.
-pub(crate) fn reporter(country: Option<&str>, imported_from: Option<&str>, organisation: Option<&str>) -> String {
-    let country = through(imported_from, country.unwrap_or("unnamed hub"));
+pub(crate) fn format_reporter(
+    country: Option<&str>,
+    imported_from: Option<&str>,
+    organisation: Option<&str>,
+) -> String {
+    let country = format_origin_via_hub(imported_from, country.unwrap_or("unnamed hub"));
     match organisation {
         Some(organisation) if imported_from.is_some() => format!("{organisation}, {country}"),
         Some(organisation) => format!("{country}, {organisation}"),

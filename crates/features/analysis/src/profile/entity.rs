@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::mention::Mention;
-use crate::reference::{Entity, EntityAlias, ReferenceCatalogue, Tactic, written};
+use crate::reference::{Entity, EntityAlias, ReferenceCatalogue, Tactic, format_topic};
 use crate::row::ObjectRow;
 
 /// Who or what the subject is. Entities are written as `KIND:NAME`, which `topic` accepts.
@@ -70,8 +70,8 @@ impl EntityProfile {
     /// Describes `topic`. `seen_with` are the topics of its reports, under their preferred names.
     pub(super) fn new(catalogue: &ReferenceCatalogue, topic: &Topic, seen_with: &[Mention]) -> Self {
         let mut profile = Self {
-            topic: written(&catalogue.canonical(topic)),
-            notice: catalogue.notice(topic.kind),
+            topic: format_topic(&catalogue.canonical_topic(topic)),
+            notice: catalogue.missing_catalogue_notice(topic.kind),
             ..Self::default()
         };
 
@@ -90,17 +90,17 @@ impl EntityProfile {
 
         // The tactics are those of the techniques that it uses, and its own if it is a technique.
         let mut own_technique = None;
-        if let Some(entity) = catalogue.entity(topic) {
+        if let Some(entity) = catalogue.find_entity(topic) {
             profile.add_catalogue_facts(catalogue, entity);
             if entity.topic.kind == TopicKind::Technique {
                 own_technique = Some(TechniqueUse::new(catalogue, &entity.topic, 0));
             }
         }
         let techniques = Vec::from_iter(profile.techniques().chain(&own_technique));
-        profile.tactics = tactics_of(catalogue, &techniques);
+        profile.tactics = collect_tactics(catalogue, &techniques);
 
         if profile.notice.is_none() && !profile.reported_techniques.is_empty() {
-            profile.notice = catalogue.notice(TopicKind::Technique);
+            profile.notice = catalogue.missing_catalogue_notice(TopicKind::Technique);
         }
         profile
     }
@@ -113,19 +113,19 @@ impl EntityProfile {
         self.description = entity.description.clone();
         self.aliases = entity.aliases.clone();
 
-        self.parent = catalogue.parent(entity).map(|parent| written(&parent.topic));
+        self.parent = catalogue.find_parent_technique(entity).map(|parent| format_topic(&parent.topic));
         self.sub_techniques = format_entity_topics(&catalogue.sub_techniques(entity));
-        self.used_by = format_entity_topics(&catalogue.users(entity));
+        self.used_by = format_entity_topics(&catalogue.list_users(entity));
 
         self.uses_from = entity.uses_from.clone();
-        for used in catalogue.uses(entity) {
+        for used in catalogue.list_used_entities(entity) {
             if used.topic.kind == TopicKind::Technique {
                 let reported =
                     self.reported_techniques.iter().find(|technique| Some(&technique.id) == used.id.as_ref());
                 let objects = reported.map_or(0, |technique| technique.objects);
                 self.catalogue_techniques.push(TechniqueUse::new(catalogue, &used.topic, objects));
             } else {
-                self.uses.push(written(&used.topic));
+                self.uses.push(format_topic(&used.topic));
             }
         }
     }
@@ -146,7 +146,7 @@ impl EntityProfile {
 impl TechniqueUse {
     fn new(catalogue: &ReferenceCatalogue, topic: &Topic, objects: usize) -> Self {
         let (id, name) = topic.name.split_once(' ').unwrap_or((&topic.name, ""));
-        let entity = catalogue.entity(topic);
+        let entity = catalogue.find_entity(topic);
         let by_number = if id.starts_with("T0") { "ics-attack" } else { "enterprise-attack" };
         Self {
             id: id.to_owned(),
@@ -158,17 +158,17 @@ impl TechniqueUse {
     }
 
     /// Whether it belongs into this column of the matrix.
-    pub fn serves(&self, tactic: &Tactic) -> bool {
+    pub fn has_tactic(&self, tactic: &Tactic) -> bool {
         self.domain == tactic.domain && self.tactics.contains(&tactic.id)
     }
 }
 
 fn format_entity_topics(entities: &[&Entity]) -> Vec<String> {
-    entities.iter().map(|entity| written(&entity.topic)).collect()
+    entities.iter().map(|entity| format_topic(&entity.topic)).collect()
 }
 
-fn tactics_of(catalogue: &ReferenceCatalogue, techniques: &[&TechniqueUse]) -> Vec<Tactic> {
-    let is_used = |tactic: &&Tactic| techniques.iter().any(|technique| technique.serves(tactic));
+fn collect_tactics(catalogue: &ReferenceCatalogue, techniques: &[&TechniqueUse]) -> Vec<Tactic> {
+    let is_used = |tactic: &&Tactic| techniques.iter().any(|technique| technique.has_tactic(tactic));
     let mut tactics = Vec::from_iter(catalogue.tactics().iter().filter(is_used).cloned());
     // A galaxy, or a bundle without its matrix, has only the short names.
     for TechniqueUse { domain, tactics: ids, .. } in techniques {

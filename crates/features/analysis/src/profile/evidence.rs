@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashSet};
 
 use cresset_gateway::GatewayContext;
 use cresset_hub::access::{AuthorisedView, ObjectHandle, Reader, VisibleObject};
-use cresset_hub::detection::{ExclusionReason, IndicatorAssessor, IndicatorReport, ValueAssessment, assess};
+use cresset_hub::detection::{ExclusionReason, IndicatorAssessor, IndicatorReport, ValueAssessment, assess_reports};
 use cresset_hub::sightings::{SightingReporter, VisibleSighting};
 use cresset_interop::indicator::{Indicator, indicators};
 use cresset_interop::observable::{Observable, SearchValue};
@@ -32,7 +32,7 @@ pub(super) struct ProfileEvidence {
 
 impl ProfileEvidence {
     /// Adds one object's sightings and, for a value, its indicators. Objects must be added newest first.
-    pub(super) fn add(
+    pub(super) fn add_object(
         &mut self,
         context: &GatewayContext,
         reader: &Reader<'_>,
@@ -40,7 +40,7 @@ impl ProfileEvidence {
         schema: &dyn Schema,
         object: &AuthorisedView,
     ) -> Result<(), StoreError> {
-        let mut sightings = context.sightings.visible(reader, object.handle())?;
+        let mut sightings = context.sightings.list_visible(reader, object.handle())?;
 
         // For a value, only the indicators that contain it count. For a tag or topic, the whole object does.
         if let ProfileSubject::Value { sought, .. } = subject {
@@ -52,7 +52,7 @@ impl ProfileEvidence {
         }
 
         for sighting in &sightings {
-            self.count(context, sighting);
+            self.count_sighting(context, sighting);
         }
         Ok(())
     }
@@ -68,7 +68,7 @@ impl ProfileEvidence {
         matching: Vec<Indicator>,
     ) -> Result<(), StoreError> {
         let handle = object.handle();
-        let summaries = context.sightings.summaries(reader, handle)?;
+        let summaries = context.sightings.summarise_for_reader(reader, handle)?;
 
         // Only attributes take sightings.
         let mut attributes = HashSet::new();
@@ -77,11 +77,11 @@ impl ProfileEvidence {
         }
 
         for indicator in matching {
-            let covering = indicator.observables.iter().find(|value| stands_for(subject, value));
+            let covering = indicator.observables.iter().find(|value| covers_subject(subject, value));
             let Some(value) = covering.cloned() else { continue };
 
             // Do not record a sighting on an enclosing network, which would refresh the score of all its addresses.
-            let is_wider = matches!(value, Observable::Network(_)) && !subject.is(&value);
+            let is_wider = matches!(value, Observable::Network(_)) && !subject.equals_value(&value);
             if self.sighting_target.is_none() && !is_wider && attributes.contains(&indicator.uuid) {
                 self.sighting_target = Some((handle.object.uuid, indicator.uuid));
             }
@@ -89,13 +89,13 @@ impl ProfileEvidence {
                 continue;
             }
 
-            let report = IndicatorReport::of(&indicator, reader.reported_at(handle)?);
+            let report = IndicatorReport::from_indicator(&indicator, reader.reported_at(handle)?);
             let summary = summaries.get(&indicator.uuid).copied().unwrap_or_default();
             let is_new_holder = self.holders.last().is_none_or(|last| last.handle.object != handle.object);
             if is_new_holder {
                 self.holders.push(VisibleObject { handle: handle.clone(), grant: object.grant().clone() });
             }
-            self.reports.push((self.holders.len() - 1, report.with(summary)));
+            self.reports.push((self.holders.len() - 1, report.with_sightings(summary)));
 
             if self.newest.is_none() {
                 self.newest = Some((handle.clone(), Indicator { observables: vec![value], ..indicator }));
@@ -104,7 +104,11 @@ impl ProfileEvidence {
         Ok(())
     }
 
-    fn count(&mut self, context: &GatewayContext, VisibleSighting { reported, is_attributable }: &VisibleSighting) {
+    fn count_sighting(
+        &mut self,
+        context: &GatewayContext,
+        VisibleSighting { reported, is_attributable }: &VisibleSighting,
+    ) {
         let hub = match &reported.reporter {
             SightingReporter::Account { .. } => Some(context.hub.id()),
             SightingReporter::Hub { hub, is_passed_on, .. } => (*is_attributable && !is_passed_on).then_some(*hub),
@@ -128,7 +132,7 @@ impl ProfileEvidence {
 
     /// Scores the subject, or returns `None` if no object marks it for detection. If older objects were omitted (`is_partial`),
     /// their false-positive reports still count.
-    pub(super) fn assessment(
+    pub(super) fn assess_subject(
         &self,
         context: &GatewayContext,
         reader: &Reader<'_>,
@@ -136,21 +140,21 @@ impl ProfileEvidence {
     ) -> Result<Option<ValueAssessment>, StoreError> {
         let Some((handle, indicator)) = &self.newest else { return Ok(None) };
 
-        let is_reported = !context.sightings.false_positives()?.sightings_of(reader, indicator).is_empty();
+        let is_reported = !context.sightings.false_positives()?.find_excluding_sightings(reader, indicator).is_empty();
         if is_partial || is_reported {
             let detector = IndicatorAssessor::new(reader, &context.sightings)?;
-            let decision = detector.decide_each(Some(handle), std::slice::from_ref(indicator))?.pop();
+            let decision = detector.assess_indicators(Some(handle), std::slice::from_ref(indicator))?.pop();
             let is_disputed = |result: &ValueAssessment| {
-                matches!(result.exclusion(0), Some(ExclusionReason::ReportedFalsePositive(_)))
+                matches!(result.exclusion_reason(0), Some(ExclusionReason::ReportedFalsePositive(_)))
             };
             if let Some(disputed) = decision.map(|decision| decision.assessment).filter(is_disputed) {
                 return Ok(Some(disputed));
             }
         }
 
-        let groups = reader.sources(&self.holders)?;
+        let groups = reader.group_by_source(&self.holders)?;
         let reports = self.reports.iter().map(|(holder, report)| (groups.reporter(*holder), *report));
-        Ok(Some(assess(reports, context.hub.now().0)))
+        Ok(Some(assess_reports(reports, context.hub.now().0)))
     }
 }
 
@@ -161,11 +165,11 @@ fn has_value(indicator: &Indicator, sought: &SearchValue) -> bool {
 }
 
 /// Whether `value` covers the subject as it would in a block list: ports are ignored, and a network covers its addresses.
-fn stands_for(subject: &ProfileSubject, value: &Observable) -> bool {
+fn covers_subject(subject: &ProfileSubject, value: &Observable) -> bool {
     let ProfileSubject::Value { itself, .. } = subject else { return false };
     match (value, itself) {
         (Observable::Network(network), Observable::Address(address)) => network.contains(address),
         (Observable::Service(host, _), _) if Observable::from(host.clone()) == *itself => true,
-        _ => subject.is(value),
+        _ => subject.equals_value(value),
     }
 }

@@ -19,7 +19,7 @@ const LISTED_MAX: usize = 20;
 const EXAMINED_MAX: usize = 50;
 
 /// The newest objects, other than the `reports` about a topic, that have its name in a title or text.
-pub(super) fn mentions(
+pub(super) fn find_mentions(
     context: &GatewayContext,
     reader: &Reader<'_>,
     topic: &Topic,
@@ -34,13 +34,13 @@ pub(super) fn mentions(
 
     let mut rows = Vec::new();
     let mut examined = 0;
-    reader.timeline(&timeline, LISTED_MAX, |_, object| {
+    reader.visit_timeline(&timeline, LISTED_MAX, |_, object| {
         let Some(object) = object else { return Ok(ControlFlow::Continue(())) };
 
         // The index also matches descriptions that were copied from a catalogue, which do not count.
         let schema = context.access.formats().schema(&object.view().share().media_type);
-        if object.view().units().iter().any(|unit| has_own_words(schema, &unit, &phrase)) {
-            rows.push(ObjectRow::of_view(context, &object).with_origin(reader, object.handle(), object.grant())?);
+        if object.view().units().iter().any(|unit| has_phrase_in_own_text(schema, &unit, &phrase)) {
+            rows.push(ObjectRow::from_view(context, &object).with_origin(reader, object.handle(), object.grant())?);
         }
 
         examined += 1;
@@ -51,7 +51,7 @@ pub(super) fn mentions(
 }
 
 /// Whether a unit has the phrase outside a copied description.
-pub(super) fn has_own_words(schema: &dyn Schema, unit: &Unit, phrase: &Phrase) -> bool {
+pub(super) fn has_phrase_in_own_text(schema: &dyn Schema, unit: &Unit, phrase: &Phrase) -> bool {
     passages(schema, unit).iter().any(|passage| {
         NormalisedWords::of(&passage.text).contain(phrase)
             && (passage.place != PassageKind::Description || !is_background(unit))

@@ -24,7 +24,7 @@ use cresset_provenance::StoreError;
 
 pub use self::entity::{EntityProfile, TechniqueUse};
 use self::evidence::ProfileEvidence;
-use self::mentions::{has_own_words, mentions};
+use self::mentions::{find_mentions, has_phrase_in_own_text};
 pub use self::response::{DayTally, ProfileCoverage, ProfileVerdict, ReporterTally, SightingTally, SubjectProfile};
 use self::seen_with::Cooccurrences;
 pub use self::subject::ProfileRequest;
@@ -57,25 +57,25 @@ struct ProfileScan<'c> {
 }
 
 /// Builds the profile of a value, a tag or a topic from the newest objects that the reader may see. Blocks.
-pub fn profile(
+pub fn build_profile(
     context: &GatewayContext,
     reader: &Reader<'_>,
     request: &ProfileRequest,
 ) -> Result<SubjectProfile, AnalysisError> {
-    let subject = ProfileSubject::of(request)?;
+    let subject = ProfileSubject::from_request(request)?;
     let limit = request.limit.unwrap_or(LISTED);
     if limit > OBJECTS_MAX {
         return Err(QueryError::new("limit", format!("at most {OBJECTS_MAX} objects can be listed")).into());
     }
 
-    let reader = &reader.of_all_formats().unmarked();
-    let catalogue = ReferenceStore::new(context).catalogue()?;
+    let reader = &reader.with_all_formats().for_unmarked_output();
+    let catalogue = ReferenceStore::new(context).load_catalogue()?;
     let mut scan = scan_objects(context, reader, &catalogue, &subject)?;
 
-    let guard = context.publisher.benign().guard();
+    let guard = context.publisher.benign().current_guard();
     let benign_reason = find_benign_reason(&guard, reader, &subject, &scan.rows);
-    let assessment = scan.evidence.assessment(context, reader, scan.more)?;
-    let (exploited, mut summary) = exploitation(context, &subject)?;
+    let assessment = scan.evidence.assess_subject(context, reader, scan.more)?;
+    let (exploited, mut summary) = describe_exploitation(context, &subject)?;
 
     let coverage = ProfileCoverage {
         objects: scan.rows.len(),
@@ -83,20 +83,20 @@ pub fn profile(
         seen_with_objects: scan.seen_with.objects,
         incomplete: context.access.is_incomplete(),
     };
-    let reporters = reporters(&scan.rows);
-    let sources = reader.sources(&scan.covered)?;
-    summary += &reported(coverage, &reporters);
-    if sources.hubs() > 1 && sources.sources() < scan.rows.len() {
+    let reporters = tally_reporters(&scan.rows);
+    let sources = reader.group_by_source(&scan.covered)?;
+    summary += &describe_reports(coverage, &reporters);
+    if sources.count_hubs() > 1 && sources.count_sources() < scan.rows.len() {
         summary += &format!(" They come from {sources}.");
     }
     let (verdict, explanation) = decide_verdict(&subject, benign_reason, assessment, &exploited, coverage, summary);
 
     // The counts cover all scanned objects, but only `limit` of them are listed.
-    let days = days(&scan.rows);
+    let days = tally_days(&scan.rows);
     scan.rows.truncate(limit);
     scan.spellings.retain(|uuid, names| !names.is_empty() && scan.rows.iter().any(|row| row.uuid == *uuid));
 
-    let mut seen_with_topics = scan.seen_with.topics();
+    let mut seen_with_topics = scan.seen_with.list_top_topics();
     let (name, entity) = identify_subject(context, reader, &catalogue, &subject, &mut scan, &mut seen_with_topics)?;
 
     Ok(SubjectProfile {
@@ -108,12 +108,12 @@ pub fn profile(
         exploited,
         coverage,
         entity,
-        sources: sources.sources(),
+        sources: sources.count_sources(),
         reporters,
         days,
         sightings: scan.evidence.sightings(),
         seen_with_topics,
-        seen_with_values: scan.seen_with.values(&guard),
+        seen_with_values: scan.seen_with.list_top_values(&guard),
         objects: scan.rows,
         sighting_target: scan.evidence.sighting_target,
     })
@@ -126,7 +126,7 @@ fn scan_objects<'c>(
     catalogue: &'c ReferenceCatalogue,
     subject: &ProfileSubject,
 ) -> Result<ProfileScan<'c>, StoreError> {
-    let terms = subject.terms(catalogue);
+    let terms = subject.to_search_terms(catalogue);
     let topic_terms = [Vec::from_iter(terms.iter().filter(|term| !matches!(term, SearchTerm::Words(_))).cloned())];
     let topic_matcher = TermMatcher::new(&topic_terms);
 
@@ -138,14 +138,14 @@ fn scan_objects<'c>(
 
     let mut scan = ProfileScan {
         evidence: ProfileEvidence::default(),
-        seen_with: Cooccurrences::new(catalogue, subject.topic(catalogue)),
+        seen_with: Cooccurrences::new(catalogue, subject.resolve_topic(catalogue)),
         spellings: BTreeMap::new(),
         covered: Vec::new(),
         rows: Vec::new(),
         more: false,
     };
     let mut units_read = 0;
-    reader.timeline(&timeline, OBJECTS_MAX, |listed, object| {
+    reader.visit_timeline(&timeline, OBJECTS_MAX, |listed, object| {
         let Some(object) = object.filter(|object| !reader.is_catalogue(object)) else {
             return Ok(ControlFlow::Continue(()));
         };
@@ -154,9 +154,9 @@ fn scan_objects<'c>(
 
         // A name does not count if it is only in a description that was copied from a catalogue.
         if let ProfileSubject::Name(_, phrase) = subject {
-            let has_name = units
-                .iter()
-                .any(|unit| has_own_words(schema, &unit, phrase) || !topic_matcher.values_in(schema, &unit).is_empty());
+            let has_name = units.iter().any(|unit| {
+                has_phrase_in_own_text(schema, &unit, phrase) || !topic_matcher.match_unit(schema, &unit).is_empty()
+            });
             if !has_name {
                 return Ok(ControlFlow::Continue(()));
             }
@@ -167,11 +167,11 @@ fn scan_objects<'c>(
             return Ok(ControlFlow::Break(()));
         }
 
-        scan.evidence.add(context, reader, subject, schema, &object)?;
-        let names = scan.seen_with.add(subject, &matcher, schema, object.view());
+        scan.evidence.add_object(context, reader, subject, schema, &object)?;
+        let names = scan.seen_with.add_object(subject, &matcher, schema, object.view());
         scan.spellings.insert(listed.handle.object.uuid.hyphenated(), names);
         scan.covered.push(listed);
-        scan.rows.push(ObjectRow::of_view(context, &object).with_origin(reader, object.handle(), object.grant())?);
+        scan.rows.push(ObjectRow::from_view(context, &object).with_origin(reader, object.handle(), object.grant())?);
         units_read += units.len();
         Ok(ControlFlow::Continue(()))
     })?;
@@ -211,7 +211,7 @@ fn decide_verdict(
 
     // Only a value that some object marks for detection has an assessment.
     if let Some(assessment) = assessment {
-        return judged(&assessment, &summary);
+        return verdict_from_assessment(&assessment, &summary);
     }
 
     if !exploited_lists.is_empty() {
@@ -236,10 +236,10 @@ fn identify_subject(
     scan: &mut ProfileScan<'_>,
     seen_with: &mut Vec<Mention>,
 ) -> Result<(String, Option<EntityProfile>), StoreError> {
-    let topic = subject.topic(catalogue).or_else(|| take_named(subject, seen_with));
+    let topic = subject.resolve_topic(catalogue).or_else(|| take_topic_named_as_subject(subject, seen_with));
 
     // A catalogue's name goes before the spelling in the newest report, and that before the user's.
-    let name = match topic.as_ref().and_then(|topic| catalogue.entity(topic)) {
+    let name = match topic.as_ref().and_then(|topic| catalogue.find_entity(topic)) {
         Some(entity) => entity.topic.name.clone(),
         None => scan.seen_with.spelling.as_deref().unwrap_or(subject.name()).to_owned(),
     };
@@ -254,13 +254,13 @@ fn identify_subject(
 
     // If the scan has left reports out, they could not be told from mere mentions.
     if matches!(subject, ProfileSubject::Topic(_)) && kind != TopicKind::Technique && !scan.more {
-        entity.mentioned_in = mentions(context, reader, &named_topic, &scan.covered)?;
+        entity.mentioned_in = find_mentions(context, reader, &named_topic, &scan.covered)?;
     }
     Ok((name, Some(entity)))
 }
 
 /// Takes out the topic that reports know under the subject's name, although no catalogue does.
-fn take_named(subject: &ProfileSubject, seen_with: &mut Vec<Mention>) -> Option<Topic> {
+fn take_topic_named_as_subject(subject: &ProfileSubject, seen_with: &mut Vec<Mention>) -> Option<Topic> {
     let ProfileSubject::Name(name, _) = subject else { return None };
     let (position, topic) = seen_with.iter().enumerate().find_map(|(position, mention)| {
         let kind = TopicKind::named(&mention.kind).filter(|kind| NAMED_KINDS.contains(kind))?;
@@ -272,11 +272,14 @@ fn take_named(subject: &ProfileSubject, seen_with: &mut Vec<Mention>) -> Option<
 }
 
 /// Returns the lists that name the subject as exploited, and the opening sentences of the explanation.
-fn exploitation(context: &GatewayContext, subject: &ProfileSubject) -> Result<(Vec<String>, String), StoreError> {
+fn describe_exploitation(
+    context: &GatewayContext,
+    subject: &ProfileSubject,
+) -> Result<(Vec<String>, String), StoreError> {
     let Some(cve) = subject.cve().and_then(CveId::read) else { return Ok((Vec::new(), String::new())) };
-    let catalogue = ExploitedListStore::new(context).catalogue()?;
-    let Some(known) = catalogue.lookup(&cve).known() else {
-        let doubt = catalogue.warning(context.hub.now());
+    let catalogue = ExploitedListStore::new(context).load_catalogue()?;
+    let Some(known) = catalogue.lookup(&cve).vulnerability() else {
+        let doubt = catalogue.coverage_warning(context.hub.now());
         return Ok((Vec::new(), doubt.unwrap_or_else(|| "It is not listed as exploited.".to_owned()) + " "));
     };
     let sources = Vec::from_iter(known.sources.iter().map(|source| source.label().to_owned()));
@@ -285,8 +288,8 @@ fn exploitation(context: &GatewayContext, subject: &ProfileSubject) -> Result<(V
     Ok((sources, sentences))
 }
 
-fn judged(assessment: &ValueAssessment, reported: &str) -> (ProfileVerdict, String) {
-    let Some(exclusion) = assessment.exclusion(RECOMMENDED_MIN_SCORE) else {
+fn verdict_from_assessment(assessment: &ValueAssessment, reported: &str) -> (ProfileVerdict, String) {
+    let Some(exclusion) = assessment.exclusion_reason(RECOMMENDED_MIN_SCORE) else {
         return (ProfileVerdict::Active, format!("{reported} It is marked for detection."));
     };
     let verdict = match exclusion {
@@ -305,7 +308,7 @@ fn judged(assessment: &ValueAssessment, reported: &str) -> (ProfileVerdict, Stri
     (verdict, format!("{reported} It is not used for detection: {exclusion}."))
 }
 
-fn reported(coverage: ProfileCoverage, reporters: &[ReporterTally]) -> String {
+fn describe_reports(coverage: ProfileCoverage, reporters: &[ReporterTally]) -> String {
     let countries = reporters.iter().filter_map(|tally| tally.imported_from.as_deref().or(tally.country.as_deref()));
     let countries = BTreeSet::from_iter(countries);
     let from = if countries.is_empty() { "" } else { " from " };
@@ -318,7 +321,7 @@ fn reported(coverage: ProfileCoverage, reporters: &[ReporterTally]) -> String {
     }
 }
 
-fn reporters(objects: &[ObjectRow]) -> Vec<ReporterTally> {
+fn tally_reporters(objects: &[ObjectRow]) -> Vec<ReporterTally> {
     let mut tallies = BTreeMap::new();
     for ObjectRow { country, imported_from, organisation, reported_at, .. } in objects {
         let tally = tallies.entry((country, imported_from, organisation)).or_insert_with(|| ReporterTally {
@@ -338,7 +341,7 @@ fn reporters(objects: &[ObjectRow]) -> Vec<ReporterTally> {
     tallies
 }
 
-fn days(objects: &[ObjectRow]) -> Vec<DayTally> {
+fn tally_days(objects: &[ObjectRow]) -> Vec<DayTally> {
     let mut days = BTreeMap::<u64, usize>::new();
     objects
         .iter()

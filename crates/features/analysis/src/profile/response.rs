@@ -133,7 +133,7 @@ pub struct SightingTally {
 
 impl SubjectProfile {
     /// Cuts each list of topics or techniques to `length`, and returns how many entries it dropped.
-    pub fn shorten(&mut self, length: usize) -> usize {
+    pub fn truncate_lists(&mut self, length: usize) -> usize {
         fn cut<T>(list: &mut Vec<T>, length: usize) -> usize {
             list.drain(length.min(list.len())..).count()
         }

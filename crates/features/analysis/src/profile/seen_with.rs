@@ -75,7 +75,7 @@ impl<T: Ord> CooccurrenceCounts<T> {
         }
     }
 
-    fn ranked(&self) -> impl Iterator<Item = (&T, usize)> {
+    fn iter_by_frequency(&self) -> impl Iterator<Item = (&T, usize)> {
         let mut all = Vec::from_iter(&self.0);
         all.sort_by_key(|(_, (objects, smallest))| (Reverse(*objects), *smallest));
         all.into_iter().map(|(item, (objects, _))| (item, *objects))
@@ -84,7 +84,7 @@ impl<T: Ord> CooccurrenceCounts<T> {
 
 impl<'c> Cooccurrences<'c> {
     pub(super) fn new(catalogue: &'c ReferenceCatalogue, topic: Option<Topic>) -> Self {
-        let terms = topic.iter().flat_map(|topic| catalogue.stated_terms(topic));
+        let terms = topic.iter().flat_map(|topic| catalogue.build_stated_terms(topic));
         let sought = terms.filter_map(|term| if let SearchTerm::Topic(topic) = term { Some(topic) } else { None });
         Self {
             catalogue,
@@ -100,7 +100,7 @@ impl<'c> Cooccurrences<'c> {
     }
 
     /// Counts the values and topics of an object. Returns the names by which the object calls the subject.
-    pub(super) fn add(
+    pub(super) fn add_object(
         &mut self,
         subject: &ProfileSubject,
         matcher: &TermMatcher<'_>,
@@ -116,7 +116,8 @@ impl<'c> Cooccurrences<'c> {
         self.objects += 1;
 
         let contents = self.read_contents(subject, matcher, schema, view);
-        let subject_spellings = self.topic.as_ref().map(|topic| self.catalogue.spellings(topic)).unwrap_or_default();
+        let subject_spellings =
+            self.topic.as_ref().map(|topic| self.catalogue.list_spellings(topic)).unwrap_or_default();
 
         let mut subject_names = Vec::new();
         let mut other_topics = Vec::new();
@@ -129,7 +130,7 @@ impl<'c> Cooccurrences<'c> {
             // The subject does not occur together with itself, but its sub-techniques do.
             let is_subject = has_subject_uuid || subject_spellings.contains(topic);
             if !is_subject {
-                other_topics.push(self.catalogue.canonical(topic));
+                other_topics.push(self.catalogue.canonical_topic(topic));
             } else if self.spelling.is_none() {
                 self.spelling = Some(topic.name.clone());
             }
@@ -152,13 +153,13 @@ impl<'c> Cooccurrences<'c> {
         let is_batch = view.share().media_type == INTELMQ_MEDIA_TYPE;
         let mut matching_events = BTreeSet::new();
         if is_batch {
-            for unit in view.units().iter().filter(|unit| !matcher.values_in(schema, unit).is_empty()) {
+            for unit in view.units().iter().filter(|unit| !matcher.match_unit(schema, unit).is_empty()) {
                 matching_events.insert(event_in_batch(&unit).cloned());
             }
         }
         let skips_other_events = is_batch && !matching_events.contains(&None);
 
-        let entity = self.topic.as_ref().and_then(|topic| self.catalogue.entity(topic));
+        let entity = self.topic.as_ref().and_then(|topic| self.catalogue.find_entity(topic));
         let cited = citations(schema, view.units());
         let mut contents = ObjectContents::default();
         for (position, unit) in view.units().iter().enumerate() {
@@ -175,7 +176,7 @@ impl<'c> Cooccurrences<'c> {
             if contents.values.len() <= PER_OBJECT_MAX && !cited.contains(&position) {
                 for value in stated_values(schema, &unit) {
                     // Vulnerabilities are listed as topics.
-                    if !matches!(value, Observable::Vulnerability(_)) && !subject.is(&value) {
+                    if !matches!(value, Observable::Vulnerability(_)) && !subject.equals_value(&value) {
                         contents.values.insert(value);
                     }
                 }
@@ -221,18 +222,18 @@ impl<'c> Cooccurrences<'c> {
         }
     }
 
-    pub(super) fn values(&self, guard: &Guard) -> Vec<Mention> {
-        let values = self.values.ranked().filter(|(value, _)| guard.check(value).is_none()).take(VALUES_MAX);
+    pub(super) fn list_top_values(&self, guard: &Guard) -> Vec<Mention> {
+        let values = self.values.iter_by_frequency().filter(|(value, _)| guard.check(value).is_none()).take(VALUES_MAX);
         values.map(|(value, objects)| Mention::new(value.kind(), value, objects)).collect()
     }
 
-    pub(super) fn topics(&self) -> Vec<Mention> {
-        let ranked = Vec::from_iter(self.topics.ranked());
+    pub(super) fn list_top_topics(&self) -> Vec<Mention> {
+        let ranked = Vec::from_iter(self.topics.iter_by_frequency());
         let mut mentions = Vec::new();
         for kind in TopicKind::ALL {
             for &(topic, objects) in ranked.iter().filter(|(topic, _)| topic.kind == kind).take(TOPICS_MAX) {
                 let name = match self.techniques.get(topic) {
-                    Some(fullest) if self.catalogue.entity(topic).is_none() => fullest,
+                    Some(fullest) if self.catalogue.find_entity(topic).is_none() => fullest,
                     _ => &topic.name,
                 };
                 mentions.push(Mention::new(kind.name(), name, objects));

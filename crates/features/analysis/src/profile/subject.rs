@@ -43,20 +43,20 @@ pub(super) enum ProfileSubject {
 }
 
 impl ProfileSubject {
-    pub(super) fn of(request: &ProfileRequest) -> Result<Self, QueryError> {
+    pub(super) fn from_request(request: &ProfileRequest) -> Result<Self, QueryError> {
         match (&request.value, &request.tag, &request.topic, &request.name) {
-            (Some(value), None, None, None) => Ok(Self::of_value(checked("value", value)?)),
-            (None, Some(tag), None, None) => Ok(Self::Tag(checked("tag", tag)?.to_owned())),
+            (Some(value), None, None, None) => Ok(Self::from_value(trim_and_check_length("value", value)?)),
+            (None, Some(tag), None, None) => Ok(Self::Tag(trim_and_check_length("tag", tag)?.to_owned())),
             (None, None, Some(topic), None) => {
-                Topic::parse(checked("topic", topic)?).map(Self::Topic).ok_or_else(|| {
+                Topic::parse(trim_and_check_length("topic", topic)?).map(Self::Topic).ok_or_else(|| {
                     let kinds = TopicKind::ALL.map(TopicKind::name).join(", ");
                     let ids = "a technique needs its ATT&CK id, and a vulnerability its CVE id";
-                    QueryError::expected("topic", topic, format!("KIND:NAME (KIND is one of {kinds}; {ids})"))
+                    QueryError::unexpected_value("topic", topic, format!("KIND:NAME (KIND is one of {kinds}; {ids})"))
                 })
             }
             (None, None, None, Some(name)) => {
-                let name = checked("name", name)?;
-                let phrase = Phrase::of(name).ok_or_else(|| QueryError::expected("name", name, "a word"))?;
+                let name = trim_and_check_length("name", name)?;
+                let phrase = Phrase::of(name).ok_or_else(|| QueryError::unexpected_value("name", name, "a word"))?;
                 Ok(Self::Name(name.to_owned(), phrase))
             }
             _ => Err(QueryError::new("value", "give exactly one of `value`, `tag`, `topic` and `name`")),
@@ -64,7 +64,7 @@ impl ProfileSubject {
     }
 
     /// Parses a value. CVE and ATT&CK ids become topics even when submitted as values.
-    fn of_value(text: &str) -> Self {
+    fn from_value(text: &str) -> Self {
         let sought = SearchValue::read(text);
         let itself = Observable::read(text);
         let topic = match &itself {
@@ -100,14 +100,15 @@ impl ProfileSubject {
     }
 
     /// Returns the index terms, any of which matches the subject.
-    pub(super) fn terms(&self, catalogue: &ReferenceCatalogue) -> Vec<SearchTerm> {
+    pub(super) fn to_search_terms(&self, catalogue: &ReferenceCatalogue) -> Vec<SearchTerm> {
         let terms = match self {
             Self::Value { sought, .. } => vec![SearchTerm::Value(sought.clone())],
             Self::Tag(name) => vec![SearchTerm::Tag(name.clone())],
-            Self::Topic(topic) => catalogue.terms(topic),
+            Self::Topic(topic) => catalogue.build_search_terms(topic),
             Self::Name(name, phrase) => {
                 let topics = NAMED_KINDS.into_iter().filter_map(|kind| Topic::new(kind, name)).map(SearchTerm::Topic);
-                let known = catalogue.entity_named(name).map(|entity| catalogue.terms(&entity.topic));
+                let known =
+                    catalogue.find_entity_by_name(name).map(|entity| catalogue.build_search_terms(&entity.topic));
                 topics.chain(known.unwrap_or_default()).chain([SearchTerm::Words(phrase.clone())]).collect()
             }
         };
@@ -115,21 +116,21 @@ impl ProfileSubject {
     }
 
     /// The topic that the subject is, or that a catalogue knows under its name.
-    pub(super) fn topic(&self, catalogue: &ReferenceCatalogue) -> Option<Topic> {
+    pub(super) fn resolve_topic(&self, catalogue: &ReferenceCatalogue) -> Option<Topic> {
         match self {
             Self::Topic(topic) => Some(topic.clone()),
-            Self::Name(name, _) => Topic::new(catalogue.named(name).first()?.topic.kind, name),
+            Self::Name(name, _) => Topic::new(catalogue.find_entities_by_name(name).first()?.topic.kind, name),
             Self::Value { .. } | Self::Tag(_) => None,
         }
     }
 
-    pub(super) fn is(&self, value: &Observable) -> bool {
+    pub(super) fn equals_value(&self, value: &Observable) -> bool {
         let Self::Value { name, itself, .. } = self else { return false };
         value == itself || matches!(value, Observable::FileName(file) if file.eq_ignore_ascii_case(name))
     }
 }
 
-fn checked<'t>(field: &'static str, text: &'t str) -> Result<&'t str, QueryError> {
+fn trim_and_check_length<'t>(field: &'static str, text: &'t str) -> Result<&'t str, QueryError> {
     match text.trim() {
         "" => Err(QueryError::new(field, "it is empty")),
         text if text.len() > TEXT_BYTES_MAX => {

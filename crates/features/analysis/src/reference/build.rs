@@ -12,7 +12,7 @@ use cresset_interop::topic::{Topic, TopicKind};
 use cresset_protocol::ids::ObjectUuid;
 
 use super::catalogue::ReferenceCatalogue;
-use super::entity::{AliasDecision, Entity, EntityAlias, OPERATOR, Tactic, identity, identity_of};
+use super::entity::{AliasDecision, Entity, EntityAlias, OPERATOR, Tactic, name_identity_key, topic_identity_key};
 use super::source::{GALAXY_PREFIX, ReferenceRecord, ReferenceSource};
 use super::types::ReferenceSourceStatus;
 
@@ -27,7 +27,7 @@ struct CatalogueBuilder {
     by_uuid: HashMap<ObjectUuid, usize>,
 }
 
-pub(super) fn build(mut sources: Vec<ReferenceSource>, decisions: Vec<AliasDecision>) -> ReferenceCatalogue {
+pub(super) fn build_catalogue(mut sources: Vec<ReferenceSource>, decisions: Vec<AliasDecision>) -> ReferenceCatalogue {
     // The first catalogue gives an entity its name: ATT&CK, then the galaxies made from it, then the others.
     sources.sort_by_key(|source| (source.is_galaxy(), !source.name.starts_with("galaxy-mitre")));
     let mut builder = CatalogueBuilder::default();
@@ -35,11 +35,14 @@ pub(super) fn build(mut sources: Vec<ReferenceSource>, decisions: Vec<AliasDecis
     sources.iter().for_each(|source| builder.add_records(source));
     sources.iter().for_each(|source| builder.add_uses_and_tactics(source));
     for decision in &decisions {
-        builder.apply(decision);
+        builder.apply_alias_decision(decision);
     }
-    builder.settle_shared_aliases();
-    builder.note_shared_aliases();
-    ReferenceCatalogue { sources: sources.iter().map(ReferenceSourceStatus::of).collect(), ..builder.catalogue }
+    builder.resolve_shared_aliases();
+    builder.mark_shared_aliases();
+    ReferenceCatalogue {
+        sources: sources.iter().map(ReferenceSourceStatus::from_source).collect(),
+        ..builder.catalogue
+    }
 }
 
 impl CatalogueBuilder {
@@ -51,67 +54,80 @@ impl CatalogueBuilder {
         // First the records whose UUID, ATT&CK id or preferred name is known already.
         let mut unmatched = Vec::new();
         for (key, record) in current {
-            match self.same(key, record) {
-                Some(position) => self.absorb(position, key, record, source),
+            match self.find_same_entity(key, record) {
+                Some(position) => self.merge_record(position, key, record, source),
                 None => unmatched.push((key, record)),
             }
         }
 
         // The other clusters of a galaxy may still join an entity through an alias.
-        let similar = if source.is_galaxy() { self.best_matches(&unmatched, source) } else { BTreeMap::new() };
+        let similar = if source.is_galaxy() { self.match_clusters(&unmatched, source) } else { BTreeMap::new() };
         for (key, record) in unmatched {
             let mut position = similar.get(key).copied();
             if position.is_none()
                 && source.is_galaxy()
-                && let Some(name) = identity_of(record.kind, &record.name)
+                && let Some(name) = name_identity_key(record.kind, &record.name)
             {
-                position = self.attack_group(&name).filter(|group| !self.is_rejected(*group, &name));
+                position = self.find_attack_group(&name).filter(|group| !self.is_rejected(*group, &name));
             }
-            self.place(position, key, record, source);
+            self.merge_or_create_entity(position, key, record, source);
         }
 
         // Revoked records come last, so that they can join their successors.
         for (key, record) in revoked {
             let chain = std::iter::successors(source.successors.get(key), |key| source.successors.get(*key));
-            let successor = chain.take(SUCCESSORS_MAX).find_map(|key| self.with_uuid(key, record.kind));
-            self.place(self.with_uuid(key, record.kind).or(successor), key, record, source);
+            let successor = chain.take(SUCCESSORS_MAX).find_map(|key| self.find_by_uuid_and_kind(key, record.kind));
+            self.merge_or_create_entity(
+                self.find_by_uuid_and_kind(key, record.kind).or(successor),
+                key,
+                record,
+                source,
+            );
         }
     }
 
-    fn place(&mut self, position: Option<usize>, key: &str, record: &ReferenceRecord, source: &ReferenceSource) {
+    fn merge_or_create_entity(
+        &mut self,
+        position: Option<usize>,
+        key: &str,
+        record: &ReferenceRecord,
+        source: &ReferenceSource,
+    ) {
         let name = match &record.id {
             Some(id) if record.kind == TopicKind::Technique => format!("{id} {}", record.name),
             _ => record.name.clone(),
         };
         let Some(topic) = Topic::new(record.kind, &name) else { return };
-        let position = position.or(self.same(key, record)).unwrap_or_else(|| self.create(topic, record.id.clone()));
-        self.absorb(position, key, record, source);
+        let position = position
+            .or(self.find_same_entity(key, record))
+            .unwrap_or_else(|| self.create_entity(topic, record.id.clone()));
+        self.merge_record(position, key, record, source);
     }
 
-    fn create(&mut self, topic: Topic, id: Option<String>) -> usize {
+    fn create_entity(&mut self, topic: Topic, id: Option<String>) -> usize {
         let position = self.catalogue.entities.len();
-        self.catalogue.by_name.entry(identity(&topic).to_owned()).or_insert(position);
+        self.catalogue.by_name.entry(topic_identity_key(&topic).to_owned()).or_insert(position);
         self.catalogue.entities.push(Entity::new(topic, id));
         position
     }
 
-    fn with_uuid(&self, key: &str, kind: TopicKind) -> Option<usize> {
-        self.position_of(key)
+    fn find_by_uuid_and_kind(&self, key: &str, kind: TopicKind) -> Option<usize> {
+        self.find_by_uuid(key)
             .filter(|position| self.catalogue.entities.get(*position).is_some_and(|entity| entity.topic.kind == kind))
     }
 
-    fn position_of(&self, key: &str) -> Option<usize> {
+    fn find_by_uuid(&self, key: &str) -> Option<usize> {
         self.by_uuid.get(&ObjectUuid::parse_hyphenated(key).ok()?).copied()
     }
 
-    fn same(&self, key: &str, record: &ReferenceRecord) -> Option<usize> {
-        let named = |name: &str| self.catalogue.by_name.get(&identity_of(record.kind, name)?).copied();
+    fn find_same_entity(&self, key: &str, record: &ReferenceRecord) -> Option<usize> {
+        let named = |name: &str| self.catalogue.by_name.get(&name_identity_key(record.kind, name)?).copied();
         let by_name = || if record.kind == TopicKind::Technique { None } else { named(&record.name) };
-        self.with_uuid(key, record.kind).or_else(|| named(record.id.as_deref()?)).or_else(by_name)
+        self.find_by_uuid_and_kind(key, record.kind).or_else(|| named(record.id.as_deref()?)).or_else(by_name)
     }
 
     /// Pairs clusters with entities that their galaxy does not describe yet, by the number of names that they share.
-    fn best_matches(&self, clusters: &[KeyedRecord<'_>], source: &ReferenceSource) -> BTreeMap<String, usize> {
+    fn match_clusters(&self, clusters: &[KeyedRecord<'_>], source: &ReferenceSource) -> BTreeMap<String, usize> {
         let mut claims = BTreeMap::<usize, Vec<(usize, &String)>>::new();
         for (key, record) in clusters.iter().filter(|(_, record)| record.kind != TopicKind::Technique) {
             if let Some((shared_names, position)) = self.find_closest_entity(record, source) {
@@ -122,7 +138,7 @@ impl CatalogueBuilder {
         // The cluster must also be the entity's best match.
         let mut matches = BTreeMap::new();
         for (position, claimants) in claims {
-            if let Some((_, key)) = single_best(claimants) {
+            if let Some((_, key)) = find_unique_best(claimants) {
                 matches.insert(key.clone(), position);
             }
         }
@@ -133,9 +149,9 @@ impl CatalogueBuilder {
     /// or `None` for a tie.
     fn find_closest_entity(&self, cluster: &ReferenceRecord, source: &ReferenceSource) -> Option<(usize, usize)> {
         let ReferenceCatalogue { entities, by_name, by_alias, .. } = &self.catalogue;
-        let preferred = identity_of(cluster.kind, &cluster.name)?;
+        let preferred = name_identity_key(cluster.kind, &cluster.name)?;
         let mut names =
-            BTreeSet::from_iter(cluster.aliases.iter().filter_map(|alias| identity_of(cluster.kind, alias)));
+            BTreeSet::from_iter(cluster.aliases.iter().filter_map(|alias| name_identity_key(cluster.kind, alias)));
         names.insert(preferred.clone());
 
         // Sharing an alias is not enough: the preferred name of one must be a name of the other.
@@ -153,7 +169,7 @@ impl CatalogueBuilder {
             let shared_names = names.iter().filter(|name| self.entity_has_name(position, name)).count();
             scored.push((shared_names, position));
         }
-        single_best(scored)
+        find_unique_best(scored)
     }
 
     fn entity_has_name(&self, position: usize, name: &str) -> bool {
@@ -162,10 +178,10 @@ impl CatalogueBuilder {
     }
 
     /// The actor to which ATT&CK gives an alias, if it is exactly one.
-    fn attack_group(&self, key: &str) -> Option<usize> {
+    fn find_attack_group(&self, key: &str) -> Option<usize> {
         let is_from_attack = |alias: &EntityAlias| {
             alias.sources.iter().any(|source| !source.starts_with(GALAXY_PREFIX) && source != OPERATOR)
-                && identity_of(TopicKind::Actor, &alias.name).as_deref() == Some(key)
+                && name_identity_key(TopicKind::Actor, &alias.name).as_deref() == Some(key)
         };
         let mut groups = self.catalogue.by_alias.get(key)?.iter().copied().filter(|position| {
             self.catalogue.entities.get(*position).is_some_and(|entity| entity.aliases.iter().any(is_from_attack))
@@ -174,9 +190,9 @@ impl CatalogueBuilder {
         if groups.next().is_some() { None } else { Some(group) }
     }
 
-    fn settle_shared_aliases(&mut self) {
+    fn resolve_shared_aliases(&mut self) {
         let shared = self.catalogue.by_alias.iter().filter(|(_, positions)| positions.len() > 1);
-        let settled = shared.filter_map(|(key, _)| Some((key.clone(), BTreeSet::from([self.attack_group(key)?]))));
+        let settled = shared.filter_map(|(key, _)| Some((key.clone(), BTreeSet::from([self.find_attack_group(key)?]))));
         let settled = Vec::from_iter(settled);
         self.catalogue.by_alias.extend(settled);
     }
@@ -184,15 +200,15 @@ impl CatalogueBuilder {
     fn is_rejected(&self, position: usize, alias: &str) -> bool {
         self.catalogue.decisions.iter().filter(|decision| !decision.added).any(|decision| {
             Topic::parse(&decision.topic).is_some_and(|topic| {
-                identity_of(topic.kind, &decision.alias).as_deref() == Some(alias)
-                    && self.catalogue.by_name.get(identity(&topic)) == Some(&position)
+                name_identity_key(topic.kind, &decision.alias).as_deref() == Some(alias)
+                    && self.catalogue.by_name.get(topic_identity_key(&topic)) == Some(&position)
             })
         })
     }
 
     /// Merges a catalogue's record into the entity at `position`, and indexes the entity under the record's UUID
     /// and names.
-    fn absorb(&mut self, position: usize, key: &str, record: &ReferenceRecord, source: &ReferenceSource) {
+    fn merge_record(&mut self, position: usize, key: &str, record: &ReferenceRecord, source: &ReferenceSource) {
         let Some(entity) = self.catalogue.entities.get_mut(position) else { return };
         if let Ok(uuid) = ObjectUuid::parse_hyphenated(key) {
             entity.uuids.insert(uuid);
@@ -229,7 +245,7 @@ impl CatalogueBuilder {
 
     /// Lets `name` lead to the entity at `position`, unless another entity has it already.
     fn index_name(&mut self, position: usize, kind: TopicKind, name: &str) {
-        if let Some(identity) = identity_of(kind, name) {
+        if let Some(identity) = name_identity_key(kind, name) {
             self.catalogue.by_name.entry(identity).or_insert(position);
         }
     }
@@ -237,12 +253,13 @@ impl CatalogueBuilder {
     fn add_alias(&mut self, position: usize, name: &str, source: &str) -> Option<()> {
         let entity = self.catalogue.entities.get_mut(position)?;
         let kind = entity.topic.kind;
-        let key = identity_of(kind, name)
-            .filter(|key| key != identity(&entity.topic) && entity.id.as_deref() != Some(name))?;
+        let key = name_identity_key(kind, name)
+            .filter(|key| key != topic_identity_key(&entity.topic) && entity.id.as_deref() != Some(name))?;
         if self.catalogue.by_alias.entry(key.clone()).or_default().insert(position) {
             entity.aliases.push(EntityAlias { name: name.to_owned(), sources: Vec::new(), also_means: Vec::new() });
         }
-        let alias = entity.aliases.iter_mut().rfind(|alias| identity_of(kind, &alias.name).as_ref() == Some(&key))?;
+        let alias =
+            entity.aliases.iter_mut().rfind(|alias| name_identity_key(kind, &alias.name).as_ref() == Some(&key))?;
         add_once(&mut alias.sources, source);
         Some(())
     }
@@ -255,8 +272,8 @@ impl CatalogueBuilder {
             if source.successors.contains_key(user) {
                 continue;
             }
-            let used = Vec::from_iter(used_keys.iter().filter_map(|key| self.position_of(key)));
-            let Some(position) = self.position_of(user) else { continue };
+            let used = Vec::from_iter(used_keys.iter().filter_map(|key| self.find_by_uuid(key)));
+            let Some(position) = self.find_by_uuid(user) else { continue };
             let Some(entity) = self.catalogue.entities.get_mut(position) else { continue };
 
             // A galaxy's relations are mostly an older copy of ATT&CK's.
@@ -277,33 +294,34 @@ impl CatalogueBuilder {
     }
 
     /// An operator's alias goes before every catalogue's use of that name.
-    fn apply(&mut self, decision: &AliasDecision) -> Option<()> {
+    fn apply_alias_decision(&mut self, decision: &AliasDecision) -> Option<()> {
         let topic = Topic::parse(&decision.topic)?;
         let kind = topic.kind;
-        let alias = identity_of(kind, &decision.alias)?;
-        let positions = self.catalogue.positions(identity(&topic));
+        let alias = name_identity_key(kind, &decision.alias)?;
+        let positions = self.catalogue.find_positions(topic_identity_key(&topic));
         let known = if positions.len() == 1 { positions.first().copied() } else { None };
 
         if decision.added {
-            let position = known.unwrap_or_else(|| self.create(topic, None));
+            let position = known.unwrap_or_else(|| self.create_entity(topic, None));
             self.catalogue.by_name.insert(alias, position);
             return self.add_alias(position, &decision.alias, OPERATOR);
         }
 
         let position = known?;
-        let entity = self.catalogue.entities.get_mut(position).filter(|entity| identity(&entity.topic) != alias)?;
-        entity.aliases.retain(|other| identity_of(kind, &other.name).as_ref() != Some(&alias));
+        let entity =
+            self.catalogue.entities.get_mut(position).filter(|entity| topic_identity_key(&entity.topic) != alias)?;
+        entity.aliases.retain(|other| name_identity_key(kind, &other.name).as_ref() != Some(&alias));
         self.catalogue.by_name.retain(|name, named| *name != alias || *named != position);
         self.catalogue.by_alias.get_mut(&alias)?.remove(&position);
         Some(())
     }
 
-    fn note_shared_aliases(&mut self) {
+    fn mark_shared_aliases(&mut self) {
         for position in 0..self.catalogue.entities.len() {
             let catalogue = &self.catalogue;
             let Some(entity) = catalogue.entities.get(position) else { continue };
             let others = |alias: &EntityAlias| {
-                let meant = identity_of(entity.topic.kind, &alias.name).map(|key| catalogue.positions(&key));
+                let meant = name_identity_key(entity.topic.kind, &alias.name).map(|key| catalogue.find_positions(&key));
                 let others = meant.into_iter().flatten().filter(|other| *other != position);
                 Vec::from_iter(others.filter_map(|other| Some(catalogue.entities.get(other)?.topic.name.clone())))
             };
@@ -316,7 +334,7 @@ impl CatalogueBuilder {
 }
 
 /// The candidate with the highest count, unless another has the same.
-fn single_best<T>(mut candidates: Vec<(usize, T)>) -> Option<(usize, T)> {
+fn find_unique_best<T>(mut candidates: Vec<(usize, T)>) -> Option<(usize, T)> {
     candidates.sort_by_key(|(count, _)| Reverse(*count));
     let mut ranked = candidates.into_iter();
     ranked.next().filter(|best| ranked.next().is_none_or(|second| second.0 < best.0))

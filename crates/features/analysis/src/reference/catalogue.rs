@@ -8,10 +8,10 @@ use cresset_interop::observable::CveId;
 use cresset_interop::topic::{Topic, TopicKind};
 use cresset_interop::words::Phrase;
 
-use super::entity::{AliasDecision, Entity, Tactic, identity, identity_of, variants};
+use super::entity::{AliasDecision, Entity, Tactic, list_topic_variants, name_identity_key, topic_identity_key};
 use super::spelling::{
-    ALIAS_WORD_CHARS_MIN, PREFERRED_WORD_CHARS_MIN, TITLE_NAME_CHARS_MIN, in_one_word, is_distinctive, tags_of,
-    without_group,
+    ALIAS_WORD_CHARS_MIN, PREFERRED_WORD_CHARS_MIN, TITLE_NAME_CHARS_MIN, is_distinctive, join_into_one_word,
+    list_tag_spellings, strip_group_suffix,
 };
 use super::types::{ReferenceSourceStatus, ReferenceStatus};
 
@@ -40,55 +40,56 @@ pub struct ReferenceCatalogue {
 impl ReferenceCatalogue {
     /// The entities that a spelling can mean: by id or preferred name, or else by alias. None for an unknown name.
     pub fn resolve(&self, topic: &Topic) -> Vec<&Entity> {
-        self.at(self.positions(identity(topic)))
+        self.get_entities(self.find_positions(topic_identity_key(topic)))
     }
 
     /// The entity that a spelling means, unless it is unknown or ambiguous.
-    pub fn entity(&self, topic: &Topic) -> Option<&Entity> {
-        only(self.resolve(topic))
+    pub fn find_entity(&self, topic: &Topic) -> Option<&Entity> {
+        into_single_entity(self.resolve(topic))
     }
 
     /// The actors, malware or campaigns that a bare name can mean. Preferred names hide aliases, and actors come first.
-    pub fn named(&self, name: &str) -> Vec<&Entity> {
+    pub fn find_entities_by_name(&self, name: &str) -> Vec<&Entity> {
         let topics = Vec::from_iter(NAMED_KINDS.into_iter().filter_map(|kind| Topic::new(kind, name)));
-        let preferred = self.at(topics.iter().filter_map(|topic| self.by_name.get(identity(topic)).copied()));
+        let preferred =
+            self.get_entities(topics.iter().filter_map(|topic| self.by_name.get(topic_identity_key(topic)).copied()));
         if preferred.is_empty() { topics.iter().flat_map(|topic| self.resolve(topic)).collect() } else { preferred }
     }
 
     /// The preferred topic of the entity that a spelling means; the spelling itself if it is unknown or ambiguous.
-    pub fn canonical(&self, topic: &Topic) -> Topic {
-        self.entity(topic).map_or(topic, |entity| &entity.topic).clone()
+    pub fn canonical_topic(&self, topic: &Topic) -> Topic {
+        self.find_entity(topic).map_or(topic, |entity| &entity.topic).clone()
     }
 
     /// All spellings that mean the same as this one and nothing else, itself included.
-    pub fn spellings(&self, topic: &Topic) -> Vec<Topic> {
-        let names = self.entity(topic).into_iter().flat_map(Entity::own_names);
+    pub fn list_spellings(&self, topic: &Topic) -> Vec<Topic> {
+        let names = self.find_entity(topic).into_iter().flat_map(Entity::unambiguous_names);
         let topics = names.filter_map(|name| Topic::new(topic.kind, name)).chain([topic.clone()]);
-        BTreeSet::from_iter(topics.flat_map(variants)).into_iter().collect()
+        BTreeSet::from_iter(topics.flat_map(list_topic_variants)).into_iter().collect()
     }
 
-    /// The alternative terms that find the reports about a topic: those that [state it](Self::stated_terms), and for an actor those
+    /// The alternative terms that find the reports about a topic: those that [state it](Self::build_stated_terms), and for an actor those
     /// whose title or names contain a name that can hardly mean anything else.
-    pub fn terms(&self, topic: &Topic) -> Vec<SearchTerm> {
-        let mut terms = self.stated_terms(topic);
+    pub fn build_search_terms(&self, topic: &Topic) -> Vec<SearchTerm> {
+        let mut terms = self.build_stated_terms(topic);
         if topic.kind != TopicKind::Actor || CveId::read(&topic.name).is_some() {
             return terms;
         }
-        if let Some(entity) = self.entity(topic) {
-            terms.extend(self.title_names(entity).iter().map(String::as_str).filter_map(in_headline));
+        if let Some(entity) = self.find_entity(topic) {
+            terms.extend(self.list_title_names(entity).iter().map(String::as_str).filter_map(to_headline_term));
             return terms;
         }
 
         let name = topic.name.as_str();
         let whole = (name.chars().count() >= TITLE_NAME_CHARS_MIN).then_some(name);
-        let bare = without_group(name).filter(|bare| bare.chars().count() >= BARE_NAME_CHARS_MIN);
-        terms.extend(tags_of([name]).into_iter().map(SearchTerm::Tag));
-        terms.extend(whole.into_iter().chain(bare).filter_map(in_headline));
+        let bare = strip_group_suffix(name).filter(|bare| bare.chars().count() >= BARE_NAME_CHARS_MIN);
+        terms.extend(list_tag_spellings([name]).into_iter().map(SearchTerm::Tag));
+        terms.extend(whole.into_iter().chain(bare).filter_map(to_headline_term));
         terms
     }
 
     /// The names by which a title can be said to be about an actor or malware.
-    pub(super) fn title_names(&self, entity: &Entity) -> Vec<String> {
+    pub(super) fn list_title_names(&self, entity: &Entity) -> Vec<String> {
         let preferred = entity.topic.name.as_str();
         if entity.topic.kind != TopicKind::Actor {
             // The galaxies of malware have too many ordinary words to list them. So a single plain word counts only as the
@@ -96,23 +97,23 @@ impl ReferenceCatalogue {
             let word_chars_min = |name: &str| {
                 if name == preferred && entity.id.is_some() { PREFERRED_WORD_CHARS_MIN } else { usize::MAX }
             };
-            let names = entity.own_names().filter(|name| is_distinctive(name, word_chars_min(name)));
+            let names = entity.unambiguous_names().filter(|name| is_distinctive(name, word_chars_min(name)));
             return names.map(str::to_owned).collect();
         }
 
         let mut names = Vec::new();
-        for name in entity.own_names() {
-            for spelling in std::iter::once(name).chain(without_group(name)) {
+        for name in entity.unambiguous_names() {
+            for spelling in std::iter::once(name).chain(strip_group_suffix(name)) {
                 // A title with the name of malware need not be about the actor of that name.
                 if is_distinctive(spelling, ALIAS_WORD_CHARS_MIN) && !self.is_malware_name(spelling) {
                     names.push(spelling.to_owned());
-                    names.extend(in_one_word(spelling));
+                    names.extend(join_into_one_word(spelling));
                 }
             }
         }
 
         // An ordinary word names an actor only before a word such as "group".
-        let bare_name = without_group(preferred).unwrap_or(preferred);
+        let bare_name = strip_group_suffix(preferred).unwrap_or(preferred);
         if is_distinctive(bare_name, PREFERRED_WORD_CHARS_MIN) {
             names.push(bare_name.to_owned());
         } else {
@@ -125,16 +126,16 @@ impl ReferenceCatalogue {
     }
 
     fn is_malware_name(&self, name: &str) -> bool {
-        identity_of(TopicKind::Malware, name).is_some_and(|key| self.by_name.contains_key(&key))
+        name_identity_key(TopicKind::Malware, name).is_some_and(|key| self.by_name.contains_key(&key))
     }
 
     /// The alternative terms of the objects that state a topic: its spellings and UUIDs, and those of its sub-techniques.
-    pub fn stated_terms(&self, topic: &Topic) -> Vec<SearchTerm> {
-        let entity = self.entity(topic);
+    pub fn build_stated_terms(&self, topic: &Topic) -> Vec<SearchTerm> {
+        let entity = self.find_entity(topic);
         let children = entity.map(|entity| self.sub_techniques(entity)).unwrap_or_default();
-        let mut topics = BTreeSet::from_iter(self.spellings(topic));
+        let mut topics = BTreeSet::from_iter(self.list_spellings(topic));
         let assumed = assume_sub_techniques(topic, entity, &topics);
-        topics.extend(children.iter().flat_map(|child| self.spellings(&child.topic)).chain(assumed));
+        topics.extend(children.iter().flat_map(|child| self.list_spellings(&child.topic)).chain(assumed));
 
         let mut terms = Vec::from_iter(topics.into_iter().map(SearchTerm::Topic));
         for known in entity.into_iter().chain(children) {
@@ -145,22 +146,22 @@ impl ReferenceCatalogue {
         if topic.kind == TopicKind::Actor
             && let Some(entity) = entity
         {
-            terms.extend(tags_of(entity.own_names()).into_iter().map(SearchTerm::Tag));
+            terms.extend(list_tag_spellings(entity.unambiguous_names()).into_iter().map(SearchTerm::Tag));
         }
         terms
     }
 
-    /// The [terms](Self::stated_terms) of the one entity that a bare name means. Empty if it is unknown or ambiguous.
-    pub fn terms_of_name(&self, name: &str) -> Vec<SearchTerm> {
-        self.entity_named(name).map(|entity| self.stated_terms(&entity.topic)).unwrap_or_default()
+    /// The [terms](Self::build_stated_terms) of the one entity that a bare name means. Empty if it is unknown or ambiguous.
+    pub fn build_name_terms(&self, name: &str) -> Vec<SearchTerm> {
+        self.find_entity_by_name(name).map(|entity| self.build_stated_terms(&entity.topic)).unwrap_or_default()
     }
 
     /// The entity that a bare name means. An actor goes before the malware that is named after it.
-    pub fn entity_named(&self, name: &str) -> Option<&Entity> {
-        let mut found = self.named(name);
+    pub fn find_entity_by_name(&self, name: &str) -> Option<&Entity> {
+        let mut found = self.find_entities_by_name(name);
         let kind = found.first()?.topic.kind;
         found.retain(|entity| entity.topic.kind == kind);
-        only(found)
+        into_single_entity(found)
     }
 
     /// Every entity.
@@ -172,23 +173,23 @@ impl ReferenceCatalogue {
     pub fn sub_techniques(&self, parent: &Entity) -> Vec<&Entity> {
         let is_child =
             |entity: &&Entity| entity.topic.key().rsplit_once('.').is_some_and(|parts| parts.0 == parent.topic.key());
-        sorted(self.entities().filter(is_child))
+        sort_by_topic(self.entities().filter(is_child))
     }
 
     /// The technique of which this is a sub-technique.
-    pub fn parent(&self, child: &Entity) -> Option<&Entity> {
-        self.entity(&Topic::parse(child.topic.key().rsplit_once('.')?.0)?)
+    pub fn find_parent_technique(&self, child: &Entity) -> Option<&Entity> {
+        self.find_entity(&Topic::parse(child.topic.key().rsplit_once('.')?.0)?)
     }
 
     /// The techniques and software that catalogues give to an entity.
-    pub fn uses(&self, entity: &Entity) -> Vec<&Entity> {
-        sorted(self.at(entity.uses.iter().copied()))
+    pub fn list_used_entities(&self, entity: &Entity) -> Vec<&Entity> {
+        sort_by_topic(self.get_entities(entity.uses.iter().copied()))
     }
 
     /// The actors, software and campaigns that use an entity, according to catalogues.
-    pub fn users(&self, entity: &Entity) -> Vec<&Entity> {
+    pub fn list_users(&self, entity: &Entity) -> Vec<&Entity> {
         let position = self.entities.iter().position(|other| std::ptr::eq(other, entity));
-        sorted(self.entities().filter(|user| position.is_some_and(|position| user.uses.contains(&position))))
+        sort_by_topic(self.entities().filter(|user| position.is_some_and(|position| user.uses.contains(&position))))
     }
 
     /// The columns of all matrices, in their order.
@@ -202,14 +203,14 @@ impl ReferenceCatalogue {
     }
 
     /// Offers the entities that a spelling can mean, if there are several.
-    pub fn ambiguity(&self, topic: &Topic) -> Option<String> {
-        let names = Vec::from_iter(sorted(self.resolve(topic)).iter().map(|entity| entity.topic.name.as_str()));
+    pub fn describe_ambiguity(&self, topic: &Topic) -> Option<String> {
+        let names = Vec::from_iter(sort_by_topic(self.resolve(topic)).iter().map(|entity| entity.topic.name.as_str()));
         let advice = "Only objects with this very name match; search for one of those to get its reports.";
         (names.len() > 1).then(|| format!("{} can mean {}. {advice}", topic.name, names.join(" or ")))
     }
 
     /// Says how to load a catalogue, if none describes anything of this kind.
-    pub fn notice(&self, kind: TopicKind) -> Option<String> {
+    pub fn missing_catalogue_notice(&self, kind: TopicKind) -> Option<String> {
         let missing = match kind {
             _ if self.entities().any(|entity| entity.topic.kind == kind && !entity.sources.is_empty()) => return None,
             TopicKind::Technique => {
@@ -223,14 +224,14 @@ impl ReferenceCatalogue {
         Some(format!("{missing}. An operator can load ATT&CK or a MISP galaxy with `cresset reference import FILE`."))
     }
 
-    pub(super) fn positions(&self, identity: &str) -> BTreeSet<usize> {
+    pub(super) fn find_positions(&self, identity: &str) -> BTreeSet<usize> {
         match self.by_name.get(identity) {
             Some(position) => BTreeSet::from([*position]),
             None => self.by_alias.get(identity).cloned().unwrap_or_default(),
         }
     }
 
-    fn at(&self, positions: impl IntoIterator<Item = usize>) -> Vec<&Entity> {
+    fn get_entities(&self, positions: impl IntoIterator<Item = usize>) -> Vec<&Entity> {
         positions.into_iter().filter_map(|position| self.entities.get(position)).collect()
     }
 }
@@ -252,15 +253,15 @@ fn assume_sub_techniques(topic: &Topic, entity: Option<&Entity>, spellings: &BTr
 }
 
 /// The term of the objects that have a name in their title, or within another name.
-pub(super) fn in_headline(name: &str) -> Option<SearchTerm> {
+pub(super) fn to_headline_term(name: &str) -> Option<SearchTerm> {
     Phrase::of(name).map(|phrase| SearchTerm::Headline(HeadlineQuery::Words(phrase)))
 }
 
-fn only(entities: Vec<&Entity>) -> Option<&Entity> {
+fn into_single_entity(entities: Vec<&Entity>) -> Option<&Entity> {
     <[&Entity; 1]>::try_from(entities).ok().map(|[entity]| entity)
 }
 
-fn sorted<'e>(entities: impl IntoIterator<Item = &'e Entity>) -> Vec<&'e Entity> {
+fn sort_by_topic<'e>(entities: impl IntoIterator<Item = &'e Entity>) -> Vec<&'e Entity> {
     let mut entities = Vec::from_iter(entities);
     entities.sort_by(|one, other| one.topic.cmp(&other.topic));
     entities

@@ -6,7 +6,7 @@ use cresset_gateway::outbound_section;
 use cresset_protocol::ids::SECONDS_PER_DAY;
 use serde::Deserialize;
 
-use crate::source_section::{SourceLocation, check_sections, deserialize_optional_duration, interval};
+use crate::source_section::{SourceLocation, check_sections, deserialize_optional_duration, polling_interval};
 
 /// Default polling interval for URLs, in seconds. Catalogues are large and change slowly.
 const URL_EVERY_S: u64 = SECONDS_PER_DAY;
@@ -30,12 +30,12 @@ outbound_section! {
 }
 
 impl ReferenceConfig {
-    pub(super) fn location(&self) -> Result<SourceLocation<'_>, &'static str> {
-        SourceLocation::of(self.url.as_deref(), self.file.as_deref())
+    pub(super) fn parse_location(&self) -> Result<SourceLocation<'_>, &'static str> {
+        SourceLocation::parse(self.url.as_deref(), self.file.as_deref())
     }
 
     pub(super) fn interval(&self) -> u64 {
-        interval(self.every, self.file.as_deref(), URL_EVERY_S)
+        polling_interval(self.every, self.file.as_deref(), URL_EVERY_S)
     }
 }
 
@@ -43,6 +43,6 @@ impl ReferenceConfig {
 pub fn check_sources(sources: &[ReferenceConfig]) -> Result<(), String> {
     check_sections(
         "reference",
-        sources.iter().map(|source| (source.name.as_str(), source.every, source.location().err())),
+        sources.iter().map(|source| (source.name.as_str(), source.every, source.parse_location().err())),
     )
 }

@@ -7,7 +7,7 @@ use std::time::SystemTime;
 
 use axum::http::{Method, StatusCode};
 use cresset_gateway::connector::{
-    Connector, ConnectorFailure, ConnectorHandle, ConnectorSchedule, StepProgress, StepTrigger, retry_after,
+    Connector, ConnectorFailure, ConnectorHandle, ConnectorSchedule, StepProgress, StepTrigger, parse_retry_after,
 };
 use cresset_gateway::outbound::OutboundClient;
 use cresset_gateway::{ConnectorDirection, HubInfo};
@@ -36,8 +36,8 @@ pub(super) struct ReferenceConnector {
 
 impl Connector for ReferenceConnector {
     async fn step(&mut self, _: StepTrigger) -> Result<StepProgress, ConnectorFailure> {
-        match self.config.location().map_err(Problem::new)? {
-            SourceLocation::File(path) => self.loaded = Some(block_in_place(|| self.load(path))?),
+        match self.config.parse_location().map_err(Problem::new)? {
+            SourceLocation::File(path) => self.loaded = Some(block_in_place(|| self.load_file_if_changed(path))?),
             SourceLocation::Download(url) => self.download(&url).await?,
         }
         Ok(StepProgress::Idle)
@@ -46,13 +46,14 @@ impl Connector for ReferenceConnector {
 
 impl ReferenceConnector {
     pub(super) fn new(hub: &HubInfo, config: ReferenceConfig, catalogues: ReferenceStore) -> Self {
-        let schedule = ConnectorSchedule::every(config.interval()).with_retry_max(config.interval().min(RETRY_MAX_S));
+        let schedule =
+            ConnectorSchedule::from_interval_s(config.interval()).with_retry_max(config.interval().min(RETRY_MAX_S));
         let handle = ConnectorHandle::new(hub, "reference", &config.name, ConnectorDirection::Pull, schedule);
         Self { config, catalogues, handle, loaded: None }
     }
 
     /// Loads the file if it has changed. The metadata is read first, so that a concurrent change is detected on the next run.
-    fn load(&self, path: &Path) -> Result<FileSizeAndMtime, ConnectorFailure> {
+    fn load_file_if_changed(&self, path: &Path) -> Result<FileSizeAndMtime, ConnectorFailure> {
         let hint = "the hub's system user must be able to read the file";
         let unreadable = |error: io::Error| Problem::hinted(format!("cannot read `{}`: {error}", path.display()), hint);
         let metadata = path.metadata().map_err(unreadable)?;
@@ -75,7 +76,7 @@ impl ReferenceConnector {
         if response.status != StatusCode::OK {
             let hint = "check `url`; if the server blocks this machine, use a mirror or `file`";
             let problem = Problem::hinted(format!("the server returned {}", response.status), hint);
-            return Err(ConnectorFailure::new(&problem).with_retry_after(retry_after(&response.headers)));
+            return Err(ConnectorFailure::new(&problem).with_retry_after(parse_retry_after(&response.headers)));
         }
         block_in_place(|| self.catalogues.import(io::Cursor::new(response.body), false))?;
         Ok(())

@@ -7,7 +7,7 @@ use axum::extract::{Path, State};
 use axum::routing::{get, post};
 use axum::{Extension, Json, Router};
 use cresset_api::caller::Caller;
-use cresset_api::http::{ApiResult, Params, REQUEST_BYTES_MAX, blocking, read_json};
+use cresset_api::http::{ApiResult, Params, REQUEST_BYTES_MAX, read_json, run_blocking};
 use cresset_api::orders::OperatorActionLog;
 use cresset_hub::error::ServiceError;
 use cresset_tasks::block_in_place;
@@ -35,28 +35,28 @@ struct BodyReader {
 
 pub(super) fn routes(store: ReferenceStore) -> Router {
     Router::new()
-        .route("/v1/reference", get(status).post(import))
-        .route("/v1/reference/aliases", post(decide))
-        .route("/v1/reference/{name}/remove", post(remove))
+        .route("/v1/reference", get(handle_status).post(handle_import))
+        .route("/v1/reference/aliases", post(handle_alias_decision))
+        .route("/v1/reference/{name}/remove", post(handle_remove))
         .with_state(store)
 }
 
-async fn status(State(store): State<ReferenceStore>) -> ApiResult<ReferenceStatus> {
-    Ok(Json(block_in_place(|| store.catalogue()).map_err(ServiceError::from)?.status()))
+async fn handle_status(State(store): State<ReferenceStore>) -> ApiResult<ReferenceStatus> {
+    Ok(Json(block_in_place(|| store.load_catalogue()).map_err(ServiceError::from)?.status()))
 }
 
-async fn import(
+async fn handle_import(
     State(store): State<ReferenceStore>,
     Extension(action_log): Extension<OperatorActionLog>,
     caller: Caller,
     Params(ImportQuery { force }): Params<ImportQuery>,
     body: Body,
 ) -> ApiResult<ReferenceImportResponse> {
-    let uid = caller.person()?;
+    let uid = caller.require_uid()?;
     let mut file = BodyReader { chunks: body.into_data_stream(), chunk: Bytes::new() };
 
     // This task also receives the body, so it must not block while waiting for it.
-    let result = blocking(move || {
+    let result = run_blocking(move || {
         let result = store.import(&mut file, force);
         // A client that is still sending would see a closed socket in place of the refusal.
         let _ = io::copy(&mut file.take(FILE_BYTES_MAX as u64), &mut io::sink());
@@ -65,34 +65,36 @@ async fn import(
     .await?;
 
     let change = format!("{} added, {} removed{}", result.added, result.removed, if force { ", forced" } else { "" });
-    block_in_place(|| action_log.note(uid, format!("import reference data: {}", result.catalogue.name), change));
+    block_in_place(|| {
+        action_log.record_action(uid, format!("import reference data: {}", result.catalogue.name), change)
+    });
     Ok(Json(result))
 }
 
-async fn remove(
+async fn handle_remove(
     State(store): State<ReferenceStore>,
     Extension(action_log): Extension<OperatorActionLog>,
     caller: Caller,
     Path(name): Path<String>,
 ) -> ApiResult<ReferenceStatus> {
-    let uid = caller.person()?;
+    let uid = caller.require_uid()?;
     let status = block_in_place(|| store.remove(&name))?;
-    block_in_place(|| action_log.note(uid, format!("remove reference data: {name}"), "removed".to_owned()));
+    block_in_place(|| action_log.record_action(uid, format!("remove reference data: {name}"), "removed".to_owned()));
     Ok(Json(status))
 }
 
-async fn decide(
+async fn handle_alias_decision(
     State(store): State<ReferenceStore>,
     Extension(action_log): Extension<OperatorActionLog>,
     caller: Caller,
     body: Body,
 ) -> ApiResult<ReferenceStatus> {
-    let uid = caller.person()?;
+    let uid = caller.require_uid()?;
     let request: AliasRequest = read_json(body, REQUEST_BYTES_MAX).await?;
-    let status = block_in_place(|| store.decide(&request))?;
+    let status = block_in_place(|| store.record_alias_decision(&request))?;
     // The record of actions cannot be erased, so it gets no names.
     let change = format!("{} decisions in force", status.aliases.len());
-    block_in_place(|| action_log.note(uid, format!("{} an alias", request.action.name()), change));
+    block_in_place(|| action_log.record_action(uid, format!("{} an alias", request.action.name()), change));
     Ok(Json(status))
 }
 

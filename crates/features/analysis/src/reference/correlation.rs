@@ -4,10 +4,10 @@ use cresset_hub::access::{EntityTerms, SearchTerm};
 use cresset_interop::topic::{Topic, TopicKind};
 use cresset_interop::words::{NormalisedWords, Phrase, each_word};
 
-use super::catalogue::{ReferenceCatalogue, in_headline};
+use super::catalogue::{ReferenceCatalogue, to_headline_term};
 use super::entity::Entity;
 use super::generic::is_generic;
-use super::spelling::{TITLE_NAME_CHARS_MIN, is_coined, tags_of};
+use super::spelling::{TITLE_NAME_CHARS_MIN, is_coined, list_tag_spellings};
 
 /// Maximum number of words that are read of a title or tag, and of words in a name.
 const TEXT_WORDS_MAX: usize = 48;
@@ -17,7 +17,7 @@ const MALWARE_WORDS: [&str; 6] = ["backdoor", "botnet", "malware", "ransomware",
 
 impl ReferenceCatalogue {
     /// The known actors and malware that a title or plain tag names. May repeat.
-    pub(crate) fn named_in(&self, text: &str) -> Vec<Topic> {
+    pub(crate) fn find_topics_in_text(&self, text: &str) -> Vec<Topic> {
         let mut words = Vec::new();
         each_word(text, |_, range| words.push(range));
         words.truncate(TEXT_WORDS_MAX);
@@ -38,50 +38,56 @@ impl ReferenceCatalogue {
 
     /// Finds the entity called `name`, unless the name could have another meaning in `text`.
     fn find_distinctive_topic(&self, kind: TopicKind, name: &str, text: &NormalisedWords) -> Option<Topic> {
-        let entity = self.entity(&Topic::new(kind, name)?)?;
+        let entity = self.find_entity(&Topic::new(kind, name)?)?;
         let is_name = |known: &String| Phrase::of(known) == Phrase::of(name);
         let is_in_text = |known: &String| Phrase::of(known).is_some_and(|phrase| text.contain(&phrase));
 
-        let is_meant = self.title_names(entity).iter().any(is_name) || with_malware_word(entity).iter().any(is_in_text);
+        let is_meant =
+            self.list_title_names(entity).iter().any(is_name) || build_malware_phrases(entity).iter().any(is_in_text);
         if is_meant && !is_generic(name) { Some(entity.topic.clone()) } else { None }
     }
 
     /// The terms of the reports that share a name. Titles count only for names that can hardly mean anything else.
-    pub(crate) fn relating_terms(&self, topic: &Topic) -> EntityTerms {
-        let names = match self.entity(topic) {
+    pub(crate) fn build_correlation_terms(&self, topic: &Topic) -> EntityTerms {
+        let names = match self.find_entity(topic) {
             Some(entity) => {
-                let mut names = self.title_names(entity);
+                let mut names = self.list_title_names(entity);
                 if !names.contains(&entity.topic.name) {
-                    names.extend(with_malware_word(entity));
+                    names.extend(build_malware_phrases(entity));
                 }
                 names
             }
             None => Vec::from_iter(is_coined(&topic.name).then(|| topic.name.clone())),
         };
-        let mut terms = self.stated_terms(topic);
-        terms.extend(tags_of(names.iter().map(String::as_str)).into_iter().map(SearchTerm::Tag));
-        terms.extend(names.iter().map(String::as_str).filter_map(in_headline));
-        EntityTerms { topic: self.canonical(topic), terms }
+        let mut terms = self.build_stated_terms(topic);
+        terms.extend(list_tag_spellings(names.iter().map(String::as_str)).into_iter().map(SearchTerm::Tag));
+        terms.extend(names.iter().map(String::as_str).filter_map(to_headline_term));
+        EntityTerms { topic: self.canonical_topic(topic), terms }
     }
 
     /// A plain tag that no catalogue knows, if it is a coined word that the title repeats. Such a tag names the subject of the
     /// report, usually a new family of malware.
-    pub(crate) fn subject_tag(&self, tag: &str, title: &str) -> Option<Topic> {
+    pub(crate) fn parse_subject_tag(&self, tag: &str, title: &str) -> Option<Topic> {
         let is_subject = title.contains(tag) && tag.chars().all(char::is_alphanumeric) && is_coined(tag);
-        if is_subject && self.named(tag).is_empty() { Topic::new(TopicKind::Malware, tag) } else { None }
+        if is_subject && self.find_entities_by_name(tag).is_empty() {
+            Topic::new(TopicKind::Malware, tag)
+        } else {
+            None
+        }
     }
 
     /// Whether both lists have known actors, and none of the first shares a name with one of the second.
     pub(crate) fn are_different_actors(&self, one: &[Topic], other: &[Topic]) -> bool {
         let [one, other] =
             [one, other].map(|topics| Vec::from_iter(topics.iter().flat_map(|topic| self.resolve(topic))));
-        let overlaps = |one: &Entity| other.iter().any(|other| includes(one, other) || includes(other, one));
+        let overlaps =
+            |one: &Entity| other.iter().any(|other| includes_entity(one, other) || includes_entity(other, one));
         !one.is_empty() && !other.is_empty() && !one.iter().copied().any(overlaps)
     }
 }
 
 /// Such phrases as `Heron ransomware`, if the entity is malware whose name is one word.
-fn with_malware_word(entity: &Entity) -> Vec<String> {
+fn build_malware_phrases(entity: &Entity) -> Vec<String> {
     let name = entity.topic.name.as_str();
     let is_word = name.len() >= TITLE_NAME_CHARS_MIN && name.chars().all(char::is_alphabetic);
     if entity.topic.kind != TopicKind::Malware || !is_word {
@@ -91,6 +97,6 @@ fn with_malware_word(entity: &Entity) -> Vec<String> {
 }
 
 /// Whether `whole` is `part`, or has one of its names as an alias.
-fn includes(whole: &Entity, part: &Entity) -> bool {
+fn includes_entity(whole: &Entity, part: &Entity) -> bool {
     whole.topic == part.topic || whole.aliases.iter().any(|alias| alias.also_means.contains(&part.topic.name))
 }

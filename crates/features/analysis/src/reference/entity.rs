@@ -94,30 +94,30 @@ impl Entity {
     }
 
     /// Its preferred name, its ids, and the aliases that mean nothing else.
-    pub(super) fn own_names(&self) -> impl Iterator<Item = &str> {
+    pub(super) fn unambiguous_names(&self) -> impl Iterator<Item = &str> {
         let aliases = self.aliases.iter().filter(|alias| alias.also_means.is_empty()).map(|alias| &alias.name);
         std::iter::once(&self.topic.name).chain(&self.id).chain(&self.former_ids).chain(aliases).map(String::as_str)
     }
 }
 
 /// Writes a topic as `KIND:NAME`, the form that requests take.
-pub fn written(topic: &Topic) -> String {
+pub fn format_topic(topic: &Topic) -> String {
     format!("{}:{}", topic.kind.name(), topic.name)
 }
 
 /// The key under which names count as equal: a topic's key, for an actor without a trailing "Group".
-pub(super) fn identity(topic: &Topic) -> &str {
+pub(super) fn topic_identity_key(topic: &Topic) -> &str {
     let has_name = |rest: &&str| topic.kind == TopicKind::Actor && !rest.ends_with(':');
     topic.key().strip_suffix(GROUP).filter(has_name).unwrap_or(topic.key())
 }
 
-pub(super) fn identity_of(kind: TopicKind, name: &str) -> Option<String> {
-    Topic::new(kind, name).map(|topic| identity(&topic).to_owned())
+pub(super) fn name_identity_key(kind: TopicKind, name: &str) -> Option<String> {
+    Topic::new(kind, name).map(|topic| topic_identity_key(&topic).to_owned())
 }
 
-/// The topics with the [`identity`] of this one.
-pub(super) fn variants(topic: Topic) -> impl Iterator<Item = Topic> {
-    let other = match identity(&topic) {
+/// The topics with the [`topic_identity_key`] of this one.
+pub(super) fn list_topic_variants(topic: Topic) -> impl Iterator<Item = Topic> {
+    let other = match topic_identity_key(&topic) {
         _ if topic.kind != TopicKind::Actor => None,
         bare if bare == topic.key() => Topic::new(topic.kind, &format!("{} {GROUP}", topic.name)),
         bare => Topic::parse(bare),

@@ -39,14 +39,14 @@ pub(super) fn is_generic(name: &str) -> bool {
     each_word(name, |word, _| words.push(word.to_owned()));
     // A number tells unknown things apart: `Unidentified 042`.
     let has_number = name.contains(|character: char| character.is_ascii_digit());
-    let is_placeholder = !has_number && words.first().is_some_and(|word| is_in(PLACEHOLDERS, word));
+    let is_placeholder = !has_number && words.first().is_some_and(|word| contains_word(PLACEHOLDERS, word));
     let is_category = words.iter().map(|word| word.to_ascii_lowercase()).all(|word| {
         GENERIC.contains(word.as_str()) || word.strip_suffix('s').is_some_and(|singular| GENERIC.contains(singular))
     });
-    is_placeholder || is_category || name.rsplit_once('.').is_some_and(|(_, end)| is_in(FILE_EXTENSIONS, end))
+    is_placeholder || is_category || name.rsplit_once('.').is_some_and(|(_, end)| contains_word(FILE_EXTENSIONS, end))
 }
 
-fn is_in(list: &str, word: &str) -> bool {
+fn contains_word(list: &str, word: &str) -> bool {
     list.split(' ').any(|listed| listed.eq_ignore_ascii_case(word))
 }
 

@@ -1,6 +1,6 @@
 //! Reference data: who actors, malware and techniques are, by ATT&CK, MISP's galaxies and this hub's operators.
 //!
-//! The index holds what each report wrote, and [`ReferenceCatalogue::terms`] expands a name when it is asked for, so a new catalogue
+//! The index holds what each report wrote, and [`ReferenceCatalogue::build_search_terms`] expands a name when it is asked for, so a new catalogue
 //! needs no indexing. Catalogues stay at this hub and take nothing from shared objects, so no read policy applies to them.
 
 mod build;
@@ -33,7 +33,7 @@ use self::connector::ReferenceConnector;
 
 pub use self::catalogue::{NAMED_KINDS, ReferenceCatalogue};
 pub use self::config::{ReferenceConfig, check_sources};
-pub use self::entity::{AliasDecision, Entity, EntityAlias, Tactic, written};
+pub use self::entity::{AliasDecision, Entity, EntityAlias, Tactic, format_topic};
 pub use self::parse::FILE_BYTES_MAX;
 pub use self::store::ReferenceStore;
 pub(crate) use self::subjects::ReportSubjects;
@@ -42,7 +42,7 @@ pub use self::types::{AliasAction, AliasRequest, ReferenceImportResponse, Refere
 /// The control routes, and a connector for each configured file or URL.
 pub struct ReferenceGateway {
     catalogues: ReferenceStore,
-    pullers: Vec<ReferenceConnector>,
+    connectors: Vec<ReferenceConnector>,
 }
 
 impl ReferenceGateway {
@@ -51,13 +51,13 @@ impl ReferenceGateway {
         let catalogues = ReferenceStore::new(context);
         let puller =
             |source: &ReferenceConfig| ReferenceConnector::new(&context.hub, source.clone(), catalogues.clone());
-        Self { pullers: sources.iter().map(puller).collect(), catalogues }
+        Self { connectors: sources.iter().map(puller).collect(), catalogues }
     }
 }
 
 impl HubFeature for ReferenceGateway {
     fn targets(&self) -> Vec<TargetStatus> {
-        self.pullers.iter().map(|puller| puller.handle.status()).collect()
+        self.connectors.iter().map(|puller| puller.handle.status()).collect()
     }
 
     fn control_routes(self: Arc<Self>) -> Router {
@@ -65,7 +65,7 @@ impl HubFeature for ReferenceGateway {
     }
 
     fn run(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
-        let pullers: Vec<_> = self.pullers.iter().map(|puller| (puller.handle.clone(), puller.clone())).collect();
+        let pullers: Vec<_> = self.connectors.iter().map(|puller| (puller.handle.clone(), puller.clone())).collect();
         Box::pin(cresset_gateway::connector::run(pullers, stop))
     }
 }

@@ -60,12 +60,12 @@ impl ReferenceSource {
         self.name.starts_with(GALAXY_PREFIX)
     }
 
-    pub(super) fn links(&self) -> usize {
+    pub(super) fn count_links(&self) -> usize {
         self.successors.len() + self.uses.values().map(BTreeSet::len).sum::<usize>()
     }
 
     /// Keeps the later of two versions of an entry.
-    pub(super) fn add(&mut self, key: String, record: ReferenceRecord) {
+    pub(super) fn add_record(&mut self, key: String, record: ReferenceRecord) {
         if self.records.get(&key).is_none_or(|known| known.modified <= record.modified) {
             self.records.insert(key, record);
         }
@@ -73,7 +73,7 @@ impl ReferenceSource {
 
     /// Adds a partial copy of the same catalogue.
     pub(super) fn merge(&mut self, part: Self) {
-        part.records.into_iter().for_each(|(key, record)| self.add(key, record));
+        part.records.into_iter().for_each(|(key, record)| self.add_record(key, record));
         part.uses.into_iter().for_each(|(user, used)| self.uses.entry(user).or_default().extend(used));
         self.successors.extend(part.successors);
         self.tactics.extend(part.tactics);
@@ -82,7 +82,7 @@ impl ReferenceSource {
 }
 
 /// A name without the space around it; `None` if it is empty, too long or has control characters.
-pub(super) fn checked_name(text: &str) -> Option<String> {
+pub(super) fn validate_name(text: &str) -> Option<String> {
     let name = text.trim();
     (!name.is_empty() && name.len() <= NAME_BYTES_MAX && !name.contains(char::is_control)).then(|| name.to_owned())
 }
@@ -106,7 +106,7 @@ pub(super) fn is_attack_id(kind: TopicKind, text: &str) -> bool {
 }
 
 /// The beginning of a description as plain text, without ATT&CK's citations and the targets of its links.
-pub(super) fn summary(description: &str) -> String {
+pub(super) fn summarise_description(description: &str) -> String {
     let mut rest = beginning(description.trim().lines().next().unwrap_or_default(), 8 * DESCRIPTION_CHARS_MAX);
     let mut plain = String::new();
     while let Some(at) = ["(Citation:", "](http"].into_iter().filter_map(|start| rest.find(start)).min() {

@@ -34,7 +34,7 @@ pub(super) fn is_coined(name: &str) -> bool {
         && !name.contains(' ')
         && (has_inner_capital || has_digit)
         && !name.ends_with("aaS")
-        && !is_ordinary(name)
+        && !is_ordinary_word(name)
 }
 
 /// Whether a name can hardly mean anything else: it is coined, has several words, or is an unusual word of at least this length.
@@ -42,27 +42,27 @@ pub(super) fn is_distinctive(name: &str, word_chars_min: usize) -> bool {
     let chars = name.chars().count();
     is_coined(name)
         || (name.contains(' ') && chars >= TITLE_NAME_CHARS_MIN)
-        || (chars >= word_chars_min && !is_ordinary(name))
+        || (chars >= word_chars_min && !is_ordinary_word(name))
 }
 
 /// An actor's name without a trailing "Group", unless it has none or an ordinary word remains.
-pub(super) fn without_group(name: &str) -> Option<&str> {
+pub(super) fn strip_group_suffix(name: &str) -> Option<&str> {
     let (rest, last) = name.rsplit_once(' ')?;
-    (last.eq_ignore_ascii_case("group") && !is_ordinary(rest)).then_some(rest)
+    (last.eq_ignore_ascii_case("group") && !is_ordinary_word(rest)).then_some(rest)
 }
 
 /// A name of two words as one, like `GreyHeron`, unless that is short or an ordinary word.
-pub(super) fn in_one_word(name: &str) -> Option<String> {
+pub(super) fn join_into_one_word(name: &str) -> Option<String> {
     let (first, last) = name.split_once(' ').filter(|(_, last)| !last.eq_ignore_ascii_case("group"))?;
     let word = format!("{first}{last}");
     let is_plain = word.chars().all(char::is_alphabetic);
-    (is_plain && word.chars().count() >= ALIAS_WORD_CHARS_MIN && !is_ordinary(&word)).then_some(word)
+    (is_plain && word.chars().count() >= ALIAS_WORD_CHARS_MIN && !is_ordinary_word(&word)).then_some(word)
 }
 
 /// The plain tags that stand for these names, in small letters: `apt28`, `apt 28` and `apt-28`, and each also without "Group".
-pub(super) fn tags_of<'n>(names: impl IntoIterator<Item = &'n str>) -> BTreeSet<String> {
+pub(super) fn list_tag_spellings<'n>(names: impl IntoIterator<Item = &'n str>) -> BTreeSet<String> {
     let mut tags = BTreeSet::new();
-    for name in names.into_iter().flat_map(|name| std::iter::once(name).chain(without_group(name))) {
+    for name in names.into_iter().flat_map(|name| std::iter::once(name).chain(strip_group_suffix(name))) {
         let mut words = Vec::new();
         each_word(name, |word, _| words.push(word.to_owned()));
         tags.extend(["", " ", "-"].map(|separator| words.join(separator)));
@@ -71,6 +71,6 @@ pub(super) fn tags_of<'n>(names: impl IntoIterator<Item = &'n str>) -> BTreeSet<
     tags
 }
 
-fn is_ordinary(name: &str) -> bool {
+fn is_ordinary_word(name: &str) -> bool {
     ORDINARY_WORDS.split(' ').any(|word| word.eq_ignore_ascii_case(name))
 }

@@ -13,13 +13,13 @@ use cresset_provenance::StoreError;
 use parking_lot::Mutex;
 use serde::Serialize;
 
-use super::build::build;
+use super::build::build_catalogue;
 use super::catalogue::{NAMED_KINDS, ReferenceCatalogue};
-use super::entity::{AliasDecision, identity, identity_of, written};
+use super::entity::{AliasDecision, format_topic, name_identity_key, topic_identity_key};
 use super::parse::parse;
-use super::source::{LINKS_MAX, RECORDS_MAX, ReferenceSource, checked_name};
+use super::source::{LINKS_MAX, RECORDS_MAX, ReferenceSource, validate_name};
 use super::types::{AliasAction, AliasRequest, ReferenceImportResponse, ReferenceSourceStatus, ReferenceStatus};
-use crate::error::quoted;
+use crate::error::quote_input;
 
 /// Key of a random value that changes with every write. Unlike a counter, it does not repeat after a restore.
 const REVISION: &str = "revision";
@@ -49,7 +49,7 @@ impl ReferenceStore {
     }
 
     /// Returns the current catalogue. Even a cache hit reads one row, so call this once per request.
-    pub fn catalogue(&self) -> Result<Arc<ReferenceCatalogue>, StoreError> {
+    pub fn load_catalogue(&self) -> Result<Arc<ReferenceCatalogue>, StoreError> {
         let Some(revision) = self.rows.get(REVISION)? else { return Ok(Arc::default()) };
         let mut cache = CACHE.lock();
         if let Some((_, catalogue)) = cache.as_ref().filter(|(cached, _)| *cached == revision) {
@@ -58,23 +58,26 @@ impl ReferenceStore {
 
         *cache = None;
         let mut sources = Vec::new();
-        for name in self.rows.names(SOURCES)? {
-            sources.extend(self.stored(&name)?);
+        for name in self.rows.list_names(SOURCES)? {
+            sources.extend(self.load_source(&name)?);
         }
-        Ok(cache.insert((revision, Arc::new(build(sources, self.decisions()?)))).1.clone())
+        Ok(cache.insert((revision, Arc::new(build_catalogue(sources, self.load_decisions()?)))).1.clone())
     }
 
     /// Imports a file, or changes nothing. A complete catalogue replaces the loaded one of its name, and a partial one is merged
     /// into it. `force` accepts a complete one that is older or much shorter.
     pub fn import(&self, file: impl Read, force: bool) -> Result<ReferenceImportResponse, ServiceError> {
-        let file = parse(file).map_err(refused)?;
+        let file = parse(file).map_err(import_refused_error)?;
         let complete = file.is_complete;
 
         let _writing = WRITING.lock();
-        let old = self.stored(&file.name)?;
-        if old.is_none() && self.rows.names(SOURCES)?.len() >= SOURCES_MAX {
+        let old = self.load_source(&file.name)?;
+        if old.is_none() && self.rows.list_names(SOURCES)?.len() >= SOURCES_MAX {
             let problem = format!("{SOURCES_MAX} catalogues are loaded already");
-            return Err(refused(Problem::hinted(problem, "remove one with `cresset reference remove NAME`")));
+            return Err(import_refused_error(Problem::hinted(
+                problem,
+                "remove one with `cresset reference remove NAME`",
+            )));
         }
 
         let old = old.unwrap_or_else(|| ReferenceSource { name: file.name.clone(), ..ReferenceSource::default() });
@@ -83,7 +86,7 @@ impl ReferenceStore {
 
         let mut new = if complete {
             if !force {
-                check_successor(&old, &file, removed).map_err(refused)?;
+                check_successor(&old, &file, removed).map_err(import_refused_error)?;
             }
             ReferenceSource { loaded: old.loaded, ..file }
         } else {
@@ -91,54 +94,57 @@ impl ReferenceStore {
             merged.merge(file);
             merged
         };
-        if new.records.len() > RECORDS_MAX || new.links() > LINKS_MAX {
+        if new.records.len() > RECORDS_MAX || new.count_links() > LINKS_MAX {
             let problem = format!("it would have more than {RECORDS_MAX} entries or {LINKS_MAX} relationships");
-            return Err(refused(Problem::hinted(problem, "remove it with `cresset reference remove NAME` first")));
+            return Err(import_refused_error(Problem::hinted(
+                problem,
+                "remove it with `cresset reference remove NAME` first",
+            )));
         }
 
         // Importing the same file again changes nothing, not even the time of loading.
         if new != old {
             new.loaded = self.hub.now().0;
-            self.write(format!("{SOURCES}{}", new.name), Some(&new))?;
+            self.write_row(format!("{SOURCES}{}", new.name), Some(&new))?;
         }
-        let catalogue = ReferenceSourceStatus::of(&new);
+        let catalogue = ReferenceSourceStatus::from_source(&new);
 
         // Rebuild the merged catalogue now, so that no reader waits for that. Free the two large copies first.
         drop((old, new));
-        self.catalogue()?;
+        self.load_catalogue()?;
         Ok(ReferenceImportResponse { catalogue, complete, added, removed })
     }
 
     /// Removes a catalogue.
     pub fn remove(&self, name: &str) -> Result<ReferenceStatus, ServiceError> {
         let _writing = WRITING.lock();
-        if !self.rows.names(SOURCES)?.iter().any(|known| known == name) {
-            let unknown = ServiceError::not_found_text(format!("no catalogue is named {}", quoted(name)));
+        if !self.rows.list_names(SOURCES)?.iter().any(|known| known == name) {
+            let unknown = ServiceError::not_found_text(format!("no catalogue is named {}", quote_input(name)));
             return Err(unknown.hint("`cresset reference list` shows the names"));
         }
-        self.write(format!("{SOURCES}{name}"), None::<&()>)?;
-        Ok(self.catalogue()?.status())
+        self.write_row(format!("{SOURCES}{name}"), None::<&()>)?;
+        Ok(self.load_catalogue()?.status())
     }
 
     /// Adds or rejects an alias, or takes such a decision back.
-    pub fn decide(&self, request: &AliasRequest) -> Result<ReferenceStatus, ServiceError> {
+    pub fn record_alias_decision(&self, request: &AliasRequest) -> Result<ReferenceStatus, ServiceError> {
         let topic = Topic::parse(&request.topic).filter(|topic| NAMED_KINDS.contains(&topic.kind));
         let Some(topic) = topic else {
-            let reason = format!("{} is not an actor, a malware family or a campaign", quoted(&request.topic));
+            let reason = format!("{} is not an actor, a malware family or a campaign", quote_input(&request.topic));
             return Err(ServiceError::usage(reason).hint("write KIND:NAME, such as `actor:APT28`"));
         };
         let invalid_alias = || ServiceError::usage("an alias needs a letter or digit, and at most 200 bytes");
-        let alias = checked_name(&request.alias).ok_or_else(invalid_alias)?;
-        let key = identity_of(topic.kind, &alias).ok_or_else(invalid_alias)?;
+        let alias = validate_name(&request.alias).ok_or_else(invalid_alias)?;
+        let key = name_identity_key(topic.kind, &alias).ok_or_else(invalid_alias)?;
 
         let _writing = WRITING.lock();
-        let catalogue = self.catalogue()?;
+        let catalogue = self.load_catalogue()?;
         check_unambiguous(&catalogue, &topic)?;
-        let known_aliases = catalogue.entity(&topic).map(|entity| entity.aliases.as_slice()).unwrap_or_default();
-        let topic = catalogue.canonical(&topic);
-        let mut decisions = self.decisions()?;
-        if key == identity(&topic) {
-            return Err(ServiceError::usage(format!("{} is its preferred name", quoted(&alias))));
+        let known_aliases = catalogue.find_entity(&topic).map(|entity| entity.aliases.as_slice()).unwrap_or_default();
+        let topic = catalogue.canonical_topic(&topic);
+        let mut decisions = self.load_decisions()?;
+        if key == topic_identity_key(&topic) {
+            return Err(ServiceError::usage(format!("{} is its preferred name", quote_input(&alias))));
         }
 
         // Every action first takes back the earlier decisions that it replaces. A reset does nothing else.
@@ -146,8 +152,9 @@ impl ReferenceStore {
         decisions.retain(|earlier| !is_superseded(earlier, &catalogue, &topic, &key, request.action));
         let was_decided = decisions.len() < count_before;
 
-        let is_alias = known_aliases.iter().any(|known| identity_of(topic.kind, &known.name).as_ref() == Some(&key));
-        let alias_and_topic = format!("{} for {}", quoted(&alias), quoted(&topic.name));
+        let is_alias =
+            known_aliases.iter().any(|known| name_identity_key(topic.kind, &known.name).as_ref() == Some(&key));
+        let alias_and_topic = format!("{} for {}", quote_input(&alias), quote_input(&topic.name));
         match request.action {
             AliasAction::Reset if was_decided => {}
             AliasAction::Reset => {
@@ -164,26 +171,26 @@ impl ReferenceStore {
                 return Err(full.hint("put your own names into a galaxy, and import that"));
             }
             action => {
-                decisions.push(AliasDecision { topic: written(&topic), alias, added: action == AliasAction::Add })
+                decisions.push(AliasDecision { topic: format_topic(&topic), alias, added: action == AliasAction::Add })
             }
         }
 
-        self.write(ALIASES.to_owned(), Some(&decisions))?;
-        Ok(self.catalogue()?.status())
+        self.write_row(ALIASES.to_owned(), Some(&decisions))?;
+        Ok(self.load_catalogue()?.status())
     }
 
-    fn write(&self, key: String, value: Option<&impl Serialize>) -> Result<(), ServiceError> {
+    fn write_row(&self, key: String, value: Option<&impl Serialize>) -> Result<(), ServiceError> {
         let row = value.map(serde_json::to_vec).transpose().map_err(ServiceError::internal)?;
         let revision = uuid::Uuid::new_v4().as_bytes().to_vec();
         Ok(self.rows.apply([(key, row), (REVISION.to_owned(), Some(revision))])?)
     }
 
-    fn decisions(&self) -> Result<Vec<AliasDecision>, StoreError> {
+    fn load_decisions(&self) -> Result<Vec<AliasDecision>, StoreError> {
         Ok(self.rows.get_json(ALIASES)?.unwrap_or_default())
     }
 
     /// Reads a catalogue. An undecodable row is treated as a missing catalogue, which pages then report.
-    fn stored(&self, name: &str) -> Result<Option<ReferenceSource>, StoreError> {
+    fn load_source(&self, name: &str) -> Result<Option<ReferenceSource>, StoreError> {
         let Some(row) = self.rows.get(&format!("{SOURCES}{name}"))? else { return Ok(None) };
         let source = serde_json::from_slice::<ReferenceSource>(&row);
         Ok(source
@@ -199,8 +206,8 @@ fn check_unambiguous(catalogue: &ReferenceCatalogue, topic: &Topic) -> Result<()
         return Ok(());
     }
 
-    let names = Vec::from_iter(candidates.iter().map(|entity| quoted(&written(&entity.topic))));
-    let ambiguous = ServiceError::usage(format!("{} is an alias of several", quoted(&topic.name)));
+    let names = Vec::from_iter(candidates.iter().map(|entity| quote_input(&format_topic(&entity.topic))));
+    let ambiguous = ServiceError::usage(format!("{} is an alias of several", quote_input(&topic.name)));
     Err(ambiguous.hint(format!("name one of {}", names.join(", "))))
 }
 
@@ -213,12 +220,12 @@ fn is_superseded(
     action: AliasAction,
 ) -> bool {
     let Some(earlier_topic) = Topic::parse(&earlier.topic) else { return true };
-    if identity_of(earlier_topic.kind, &earlier.alias).as_deref() != Some(alias_key) {
+    if name_identity_key(earlier_topic.kind, &earlier.alias).as_deref() != Some(alias_key) {
         return false;
     }
 
     // A name that is added to one entity is taken from any other to which it was added.
-    let is_same_entity = identity(&catalogue.canonical(&earlier_topic)) == identity(topic);
+    let is_same_entity = topic_identity_key(&catalogue.canonical_topic(&earlier_topic)) == topic_identity_key(topic);
     is_same_entity || (earlier.added && action == AliasAction::Add)
 }
 
@@ -235,6 +242,6 @@ fn check_successor(old: &ReferenceSource, new: &ReferenceSource, removed: usize)
     Ok(())
 }
 
-fn refused(problem: Problem) -> ServiceError {
-    ServiceError::of(ErrorKind::Invalid, &problem.context("the catalogue was not loaded"))
+fn import_refused_error(problem: Problem) -> ServiceError {
+    ServiceError::from_diagnostic(ErrorKind::Invalid, &problem.context("the catalogue was not loaded"))
 }

@@ -31,13 +31,15 @@ impl<'c> ReportSubjects<'c> {
     pub(crate) fn new(catalogue: &'c ReferenceCatalogue, object: &ObjectNames) -> Self {
         let title = NormalisedWords::of(&object.title);
         let stated = select_specific(catalogue, object.stated.clone());
-        let subject_tags = object.tags.iter().filter_map(|tag| catalogue.subject_tag(tag, &object.title));
+        let subject_tags = object.tags.iter().filter_map(|tag| catalogue.parse_subject_tag(tag, &object.title));
         let coined = select_specific(catalogue, subject_tags.collect());
-        let tagged = select_specific(catalogue, object.tags.iter().flat_map(|tag| catalogue.named_in(tag)).collect());
+        let tagged =
+            select_specific(catalogue, object.tags.iter().flat_map(|tag| catalogue.find_topics_in_text(tag)).collect());
 
         // A title may repeat a name from the report, or have one that a catalogue knows.
-        let repeated = object.stated.iter().filter(|topic| contains(&title, topic)).chain(&coined).cloned();
-        let in_title = select_specific(catalogue, repeated.chain(catalogue.named_in(&object.title)).collect());
+        let repeated = object.stated.iter().filter(|topic| title_contains(&title, topic)).chain(&coined).cloned();
+        let in_title =
+            select_specific(catalogue, repeated.chain(catalogue.find_topics_in_text(&object.title)).collect());
 
         let mut names = Vec::<Topic>::new();
         for name in in_title.iter().chain(&stated).chain(&tagged) {
@@ -47,22 +49,24 @@ impl<'c> ReportSubjects<'c> {
         }
 
         let tags = object.tags.iter().filter_map(|tag| Topic::new(TopicKind::Malware, tag));
-        let tags = tags.map(|topic| catalogue.canonical(&topic)).collect();
+        let tags = tags.map(|topic| catalogue.canonical_topic(&topic)).collect();
         Self { catalogue, title, names, in_title, stated, tags, coined }
     }
 
     /// What to look up: first what the report is about, and actors before other names.
-    pub(crate) fn terms(&self) -> Vec<EntityTerms> {
+    pub(crate) fn to_search_terms(&self) -> Vec<EntityTerms> {
         let mut names = Vec::from_iter(&self.names);
         names.sort_by_cached_key(|name| (!self.is_about(name), name.kind != TopicKind::Actor));
-        names.into_iter().map(|name| self.catalogue.relating_terms(name)).collect()
+        names.into_iter().map(|name| self.catalogue.build_correlation_terms(name)).collect()
     }
 
     /// Compares the report with another, in which the index has found the `shared` names.
     pub(crate) fn compare(&self, other: &ObjectNames, shared: &[&Topic]) -> NameMatch {
         let other = Self::new(self.catalogue, other);
         let shares_actor = shared.iter().any(|name| name.kind == TopicKind::Actor);
-        if !shares_actor && self.catalogue.are_different_actors(&actors(&self.stated), &actors(&other.stated)) {
+        if !shares_actor
+            && self.catalogue.are_different_actors(&select_actors(&self.stated), &select_actors(&other.stated))
+        {
             NameMatch::DifferentActors
         } else if shared.iter().any(|name| self.is_about(name) && other.is_about(name)) {
             NameMatch::SameSubject
@@ -78,7 +82,7 @@ impl<'c> ReportSubjects<'c> {
 
     /// Whether a name of the report is in its title, or else has few rivals. Malware in the title hides all other.
     fn is_about(&self, name: &Topic) -> bool {
-        if self.in_title.contains(name) || contains(&self.title, name) {
+        if self.in_title.contains(name) || title_contains(&self.title, name) {
             return true;
         }
         let rivals = self.names.iter().filter(|other| other.kind == name.kind && *other != name).count();
@@ -98,14 +102,14 @@ impl<'c> ReportSubjects<'c> {
 /// Puts topics into their preferred spellings, and drops generic names and public tools, which relate no reports.
 fn select_specific(catalogue: &ReferenceCatalogue, topics: Vec<Topic>) -> Vec<Topic> {
     let is_specific = |topic: &Topic| !is_generic(&topic.name) && !is_public_tool(topic);
-    let preferred = topics.into_iter().filter(is_specific).map(|topic| catalogue.canonical(&topic));
+    let preferred = topics.into_iter().filter(is_specific).map(|topic| catalogue.canonical_topic(&topic));
     preferred.filter(is_specific).collect()
 }
 
-fn contains(title: &NormalisedWords, topic: &Topic) -> bool {
+fn title_contains(title: &NormalisedWords, topic: &Topic) -> bool {
     Phrase::of(&topic.name).is_some_and(|phrase| title.contain(&phrase))
 }
 
-fn actors(topics: &[Topic]) -> Vec<Topic> {
+fn select_actors(topics: &[Topic]) -> Vec<Topic> {
     topics.iter().filter(|topic| topic.kind == TopicKind::Actor).cloned().collect()
 }

@@ -65,7 +65,7 @@ cresset_hub::states! {
 }
 
 impl ReferenceSourceStatus {
-    pub(super) fn of(source: &ReferenceSource) -> Self {
+    pub(super) fn from_source(source: &ReferenceSource) -> Self {
         let ReferenceSource { name, version, records, loaded, .. } = source;
         Self { name: name.clone(), version: version.clone(), entries: records.len(), loaded: *loaded }
     }

@@ -32,7 +32,7 @@ pub(crate) fn routes() -> OpenApiRouter<GatewayContext> {
     responses((status = 200, description = "The saved searches.", body = SavedSearchList))
 )]
 async fn saved_searches(State(context): Context, caller: Caller) -> Reply<SavedSearchList> {
-    let searches = run(&context, caller, |saved, reader| Ok(saved.list(reader)?)).await?;
+    let searches = run_as_caller(&context, caller, |saved, reader| Ok(saved.list(reader)?)).await?;
     Ok(Json(SavedSearchList { searches }))
 }
 
@@ -46,7 +46,7 @@ async fn saved_searches(State(context): Context, caller: Caller) -> Reply<SavedS
 )]
 async fn save_search(State(context): Context, caller: Caller, body: Body) -> Reply<SavedSearch> {
     let request: SaveRequest = read_json(body, REQUEST_BYTES_MAX).await?;
-    Ok(Json(run(&context, caller, move |saved, reader| Ok(saved.save(reader, &request)?)).await?))
+    Ok(Json(run_as_caller(&context, caller, move |saved, reader| Ok(saved.save(reader, &request)?)).await?))
 }
 
 /// Marks the new hits of a saved search as read.
@@ -65,8 +65,9 @@ async fn mark_hits_read(
     body: Body,
 ) -> Reply<SavedSearch> {
     let MarkReadRequest { up_to } = read_json(body, REQUEST_BYTES_MAX).await?;
-    let marked = run(&context, caller, move |saved, reader| Ok(saved.mark_read(reader, &id, &up_to)?)).await?;
-    marked.map(Json).ok_or_else(not_found)
+    let marked =
+        run_as_caller(&context, caller, move |saved, reader| Ok(saved.mark_read(reader, &id, &up_to)?)).await?;
+    marked.map(Json).ok_or_else(not_found_error)
 }
 
 /// Deletes a saved search.
@@ -83,11 +84,12 @@ async fn delete_saved_search(
     Path(id): Path<String>,
 ) -> Result<StatusCode, HttpError> {
     let existed =
-        run(&context, caller, move |saved, reader| Ok(saved.delete(&reader.principal().account, &id)?)).await?;
-    existed.then_some(StatusCode::NO_CONTENT).ok_or_else(not_found)
+        run_as_caller(&context, caller, move |saved, reader| Ok(saved.delete(&reader.principal().account, &id)?))
+            .await?;
+    existed.then_some(StatusCode::NO_CONTENT).ok_or_else(not_found_error)
 }
 
-async fn run<T: Send + 'static>(
+async fn run_as_caller<T: Send + 'static>(
     context: &GatewayContext,
     caller: Caller,
     work: impl FnOnce(&SavedSearches, &Reader<'_>) -> Result<T, HttpError> + Send + 'static,
@@ -96,6 +98,6 @@ async fn run<T: Send + 'static>(
     padded_search(read_as(&context.access, caller, OutputTarget::INTERACTIVE, move |reader| work(&saved, reader))).await
 }
 
-fn not_found() -> HttpError {
+fn not_found_error() -> HttpError {
     HttpError::new(StatusCode::NOT_FOUND, "This account has no such saved search.")
 }

@@ -36,15 +36,15 @@ impl SavedSearches {
     /// The account's searches with their new hits, the oldest search first.
     pub fn list(&self, reader: &Reader<'_>) -> Result<Vec<SavedSearch>, StoreError> {
         self.searches
-            .all(&reader.principal().account)?
+            .load_all(&reader.principal().account)?
             .into_iter()
-            .map(|stored| self.describe(reader, stored))
+            .map(|stored| self.load_with_new_hits(reader, stored))
             .collect()
     }
 
     /// Saves a search. What it finds now is not new. If the account has saved the same conditions, that search is returned.
     pub fn save(&self, reader: &Reader<'_>, request: &SaveRequest) -> Result<SavedSearch, AnalysisError> {
-        let conditions = conditions_of(&request.search)?;
+        let conditions = extract_conditions(&request.search)?;
         if request.name.chars().count() > NAME_CHARS_MAX {
             let reason = format!("it has more than {NAME_CHARS_MAX} characters; shorten it");
             return Err(QueryError::new("name", reason).into());
@@ -58,7 +58,7 @@ impl SavedSearches {
         let given_name = request.name.trim();
         let mut stored = StoredSearch {
             id: uuid::Uuid::new_v4().to_string(),
-            name: if given_name.is_empty() { name_of(&conditions) } else { given_name.to_owned() },
+            name: if given_name.is_empty() { build_default_name(&conditions) } else { given_name.to_owned() },
             search: conditions,
             include_red,
             as_prefixes,
@@ -68,11 +68,11 @@ impl SavedSearches {
         };
 
         // Times are whole seconds, so objects that arrived earlier in this second would otherwise count as new.
-        let existing_hits = self.unread(reader, &stored, None, READ_HITS_MAX + 1)?;
+        let existing_hits = self.find_unread_hits(reader, &stored, None, READ_HITS_MAX + 1)?;
         stored.mark_read(existing_hits.into_iter().map(|(position, _)| position));
 
         let stored = self.insert(&reader.principal().account, stored)?;
-        Ok(self.describe(reader, stored)?)
+        Ok(self.load_with_new_hits(reader, stored)?)
     }
 
     /// Marks the hit at `up_to` and all older ones as read. `None` if the account has no such search.
@@ -80,28 +80,28 @@ impl SavedSearches {
         let account = &reader.principal().account;
         let Some(stored) = self.searches.get(account, id)? else { return Ok(None) };
         let last = decode_position(up_to)
-            .ok_or_else(|| QueryError::expected("up_to", up_to, "the `up_to` of the saved search"))?;
-        let older = self.unread(reader, &stored, Some(last), READ_HITS_MAX)?;
+            .ok_or_else(|| QueryError::unexpected_value("up_to", up_to, "the `up_to` of the saved search"))?;
+        let older = self.find_unread_hits(reader, &stored, Some(last), READ_HITS_MAX)?;
 
-        let writer = self.searches.writer();
+        let writer = self.searches.lock_for_writing();
         let Some(mut stored) = self.searches.get(account, id)? else { return Ok(None) };
         stored.mark_read(older.into_iter().map(|(position, _)| position).chain([last]));
         writer.put(account, &stored)?;
         drop(writer);
-        Ok(Some(self.describe(reader, stored)?))
+        Ok(Some(self.load_with_new_hits(reader, stored)?))
     }
 
     /// Deletes a search, and returns whether the account had it.
     pub fn delete(&self, account: &AccountId, id: &str) -> Result<bool, StoreError> {
-        let writer = self.searches.writer();
+        let writer = self.searches.lock_for_writing();
         let Some(stored) = self.searches.get(account, id)? else { return Ok(false) };
         writer.delete(account, &stored)?;
         Ok(true)
     }
 
     fn insert(&self, account: &AccountId, new: StoredSearch) -> Result<StoredSearch, AnalysisError> {
-        let writer = self.searches.writer();
-        let all = self.searches.all(account)?;
+        let writer = self.searches.lock_for_writing();
+        let all = self.searches.load_all(account)?;
         let count = all.len();
         if let Some(same) = all.into_iter().find(|old| old.search == new.search && old.include_red == new.include_red) {
             return Ok(same);
@@ -115,8 +115,8 @@ impl SavedSearches {
         Ok(new)
     }
 
-    fn describe(&self, reader: &Reader<'_>, stored: StoredSearch) -> Result<SavedSearch, StoreError> {
-        let (found, error) = match self.unread(reader, &stored, None, LISTED + 1) {
+    fn load_with_new_hits(&self, reader: &Reader<'_>, stored: StoredSearch) -> Result<SavedSearch, StoreError> {
+        let (found, error) = match self.find_unread_hits(reader, &stored, None, LISTED + 1) {
             Ok(found) => (found, None),
             Err(AnalysisError::Query(error)) => (Vec::new(), Some(error.to_string())),
             Err(AnalysisError::Store(error)) => return Err(error),
@@ -129,7 +129,7 @@ impl SavedSearches {
     }
 
     /// Up to `limit` new hits that are older than `after`, the latest first.
-    fn unread(
+    fn find_unread_hits(
         &self,
         reader: &Reader<'_>,
         stored: &StoredSearch,
@@ -138,14 +138,14 @@ impl SavedSearches {
     ) -> Result<Vec<(TimePosition, ObjectSearchHit)>, AnalysisError> {
         let scan = ObjectScan::new(&self.context, &search_reader(reader, stored.include_red), &stored.search)?;
         let mode = if stored.as_prefixes { MatchMode::Prefixes } else { MatchMode::Words };
-        let floor = stored.floor();
+        let floor = stored.read_up_to_position();
         let skip = stored.read.iter().map(String::as_str).filter_map(decode_position).collect();
-        let mut timeline = TimelineQuery { after, skip, ..scan.timeline(mode)? };
+        let mut timeline = TimelineQuery { after, skip, ..scan.build_timeline_query(mode)? };
         timeline.query.stored = floor.stored.0..=u64::MAX;
-        let (mut found, _) = scan.hits(mode, timeline, limit)?;
+        let (mut found, _) = scan.collect_hits(mode, timeline, limit)?;
         found.retain(|(listed, _)| listed.handle.position() > floor);
         let positions = Vec::from_iter(found.iter().map(|(listed, _)| listed.handle.position()));
-        Ok(positions.into_iter().zip(scan.with_origins(found)?).collect())
+        Ok(positions.into_iter().zip(scan.add_origins(found)?).collect())
     }
 }
 
@@ -155,7 +155,7 @@ impl GatewayData for SavedSearches {
     }
 
     fn search(&self, needle: &SubjectValueMatcher, visit: SubjectItemVisitor<'_>) -> Result<(), ServiceError> {
-        self.searches.erase(needle, visit)
+        self.searches.erase_matching(needle, visit)
     }
 }
 
@@ -164,7 +164,7 @@ fn search_reader<'a>(reader: &Reader<'a>, include_red: bool) -> Reader<'a> {
 }
 
 /// The part of a request that selects objects, whenever they arrive.
-fn conditions_of(request: &SearchRequest) -> Result<SearchRequest, QueryError> {
+fn extract_conditions(request: &SearchRequest) -> Result<SearchRequest, QueryError> {
     let conditions = SearchRequest {
         text: request.text.trim().to_owned(),
         since: None,
@@ -181,7 +181,7 @@ fn conditions_of(request: &SearchRequest) -> Result<SearchRequest, QueryError> {
     Ok(conditions)
 }
 
-fn name_of(search: &SearchRequest) -> String {
+fn build_default_name(search: &SearchRequest) -> String {
     let lists = [&search.values, &search.topics, &search.countries, &search.sectors, &search.formats, &search.tlp];
     let since = search.reported_since.iter().map(|since| format!("reported since {since}"));
     let until = search.reported_until.iter().map(|until| format!("reported until {until}"));

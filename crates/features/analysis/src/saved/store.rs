@@ -49,7 +49,7 @@ pub(super) struct StoredSearch {
 
 impl StoredSearch {
     /// The position at and before which nothing is new.
-    pub(super) fn floor(&self) -> TimePosition {
+    pub(super) fn read_up_to_position(&self) -> TimePosition {
         let saved = TimePosition { stored: UnixSeconds(self.saved_at), uuid: ObjectUuid([0; 16]) };
         self.read_through.as_deref().and_then(decode_position).map_or(saved, |through| through.max(saved))
     }
@@ -65,12 +65,12 @@ impl StoredSearch {
 
 impl SavedSearchStore {
     pub(super) fn new(context: &GatewayContext) -> Self {
-        Self(context.storage.key_values(Dataset::SavedSearches).encrypted())
+        Self(context.storage.key_values(Dataset::SavedSearches).to_encrypted())
     }
 
     /// An account's searches, the oldest first.
-    pub(super) fn all(&self, account: &AccountId) -> Result<Vec<StoredSearch>, StoreError> {
-        let rows = self.0.range(&format!("{account}/"), "", SAVED_MAX)?;
+    pub(super) fn load_all(&self, account: &AccountId) -> Result<Vec<StoredSearch>, StoreError> {
+        let rows = self.0.read_range(&format!("{account}/"), "", SAVED_MAX)?;
         let mut all =
             Vec::from_iter(rows.iter().filter_map(|(_, row)| serde_json::from_slice::<StoredSearch>(row).ok()));
         all.sort_by_key(|stored| stored.saved_at);
@@ -78,21 +78,21 @@ impl SavedSearchStore {
     }
 
     pub(super) fn get(&self, account: &AccountId, id: &str) -> Result<Option<StoredSearch>, StoreError> {
-        Ok(self.all(account)?.into_iter().find(|stored| stored.id == id))
+        Ok(self.load_all(account)?.into_iter().find(|stored| stored.id == id))
     }
 
-    pub(super) fn writer(&self) -> RowWriter<'_> {
+    pub(super) fn lock_for_writing(&self) -> RowWriter<'_> {
         RowWriter { rows: &self.0, _lock: CHANGES.lock() }
     }
 
     /// Visits the searches that have a data subject's value, and deletes those that `visit` chooses.
-    pub(super) fn erase(
+    pub(super) fn erase_matching(
         &self,
         needle: &SubjectValueMatcher,
         visit: SubjectItemVisitor<'_>,
     ) -> Result<(), ServiceError> {
-        let writer = self.writer();
-        for name in self.0.names("")? {
+        let writer = self.lock_for_writing();
+        for name in self.0.list_names("")? {
             let has_value = self.0.get(&name)?.is_some_and(|row| needle.is_in_document(&row));
             if has_value && visit(SubjectDataItem::new("saved search", &name, None))? {
                 writer.rows.apply([(name, None)])?;

@@ -68,7 +68,7 @@ impl ObjectSearchCursor {
 
     /// Decodes a cursor. Only the exact text that [`Self::encode`] writes is accepted.
     pub(super) fn decode(text: &str) -> Result<Self, QueryError> {
-        Self::parse(text).filter(|cursor| cursor.encode() == text).ok_or_else(invalid)
+        Self::parse(text).filter(|cursor| cursor.encode() == text).ok_or_else(invalid_cursor_error)
     }
 
     /// Parses the digit of the match mode, followed by a position or by the dotted fields of a ranked page.
@@ -106,6 +106,6 @@ pub(crate) fn decode_position(text: &str) -> Option<TimePosition> {
     Some(TimePosition { stored, uuid: ObjectUuid(u128::from_str_radix(uuid, 16).ok()?.to_be_bytes()) })
 }
 
-pub(super) fn invalid() -> QueryError {
+pub(super) fn invalid_cursor_error() -> QueryError {
     QueryError::new("cursor", "the cursor does not continue this search; start again without it")
 }

@@ -46,7 +46,7 @@ pub fn search(
         return Ok(page);
     }
 
-    if scan.finds_prefixes()? {
+    if scan.has_prefix_matches()? {
         return read_page(&scan, request, MatchMode::Prefixes, None);
     }
     if scan.has_left_out_catalogues() { read_page(&scan, request, MatchMode::Catalogues, None) } else { Ok(page) }
@@ -62,26 +62,30 @@ fn read_page(
     let limit = request.page_size()?;
     let is_ranked = request.sort == SearchSortOrder::Relevance && scan.has_words();
     let read_unranked = |after| match request.sort {
-        SearchSortOrder::Title => by_title(scan, mode, after, limit),
-        _ => by_arrival(scan, mode, after, limit),
+        SearchSortOrder::Title => read_page_by_title(scan, mode, after, limit),
+        _ => read_page_by_arrival(scan, mode, after, limit),
     };
 
     // A cursor is valid only for the kind of order that produced it.
     let OrderedHits { found, next, total } = match (is_ranked, start) {
-        (true, None) => Ranking::new(scan, mode)?.page(GroupStart::FIRST, None, limit)?,
-        (true, Some(PageStart::Ranked(group, below))) => Ranking::new(scan, mode)?.page(group, below, limit)?,
+        (true, None) => Ranking::new(scan, mode)?.read_page(GroupStart::FIRST, None, limit)?,
+        (true, Some(PageStart::Ranked(group, below))) => Ranking::new(scan, mode)?.read_page(group, below, limit)?,
         (false, None) => read_unranked(None)?,
         (false, Some(PageStart::After(position))) => read_unranked(Some(position))?,
-        _ => return Err(cursor::invalid().into()),
+        _ => return Err(cursor::invalid_cursor_error().into()),
     };
 
-    let catalogue = ReferenceStore::new(scan.context).catalogue()?;
+    let catalogue = ReferenceStore::new(scan.context).load_catalogue()?;
     Ok(SearchPage {
-        ambiguous: request.topics.iter().filter_map(|topic| catalogue.ambiguity(&Topic::parse(topic)?)).collect(),
+        ambiguous: request
+            .topics
+            .iter()
+            .filter_map(|topic| catalogue.describe_ambiguity(&Topic::parse(topic)?))
+            .collect(),
         as_prefixes: mode == MatchMode::Prefixes,
         only_catalogues: mode == MatchMode::Catalogues && !found.is_empty(),
         ranked_in_groups_of: if is_ranked && total.is_none() { Some(RANKED_TOGETHER) } else { None },
-        hits: scan.with_origins(found)?,
+        hits: scan.add_origins(found)?,
         next: next.map(|start| ObjectSearchCursor { mode, start }.encode()),
         total,
         indexing: scan.context.access.is_indexing(),
@@ -89,27 +93,28 @@ fn read_page(
     })
 }
 
-fn by_arrival(
+fn read_page_by_arrival(
     scan: &ObjectScan<'_, '_>,
     mode: MatchMode,
     after: Option<TimePosition>,
     limit: usize,
 ) -> Result<OrderedHits, AnalysisError> {
-    let (found, has_more) = scan.hits(mode, TimelineQuery { after, ..scan.timeline(mode)? }, limit)?;
+    let (found, has_more) =
+        scan.collect_hits(mode, TimelineQuery { after, ..scan.build_timeline_query(mode)? }, limit)?;
     let total = (after.is_none() && !has_more).then_some(found.len());
-    let next = if has_more { after_last(&found) } else { None };
+    let next = if has_more { next_page_start(&found) } else { None };
     Ok(OrderedHits { next, found, total })
 }
 
 /// Reads a page of hits sorted by title. Titles are encrypted and have no sorted index, so every page reads all
 /// hits.
-fn by_title(
+fn read_page_by_title(
     scan: &ObjectScan<'_, '_>,
     mode: MatchMode,
     after: Option<TimePosition>,
     limit: usize,
 ) -> Result<OrderedHits, AnalysisError> {
-    let (mut found, has_too_many) = scan.hits(mode, scan.timeline(mode)?, HITS_MAX)?;
+    let (mut found, has_too_many) = scan.collect_hits(mode, scan.build_timeline_query(mode)?, HITS_MAX)?;
     if has_too_many {
         let reason = format!("more than {HITS_MAX} objects match; narrow the search, or sort by time");
         return Err(QueryError::new("sort", reason).into());
@@ -121,17 +126,19 @@ fn by_title(
         (hit.object.title.is_empty(), NormalisedWords::of(&hit.object.title), listed.handle.object.uuid)
     });
     if let Some(after) = after {
-        let last =
-            found.iter().position(|(listed, _)| listed.handle.object.uuid == after.uuid).ok_or_else(cursor::invalid)?;
+        let last = found
+            .iter()
+            .position(|(listed, _)| listed.handle.object.uuid == after.uuid)
+            .ok_or_else(cursor::invalid_cursor_error)?;
         found.drain(..=last);
     }
 
     let has_more = found.len() > limit;
     found.truncate(limit);
-    let next = if has_more { after_last(&found) } else { None };
+    let next = if has_more { next_page_start(&found) } else { None };
     Ok(OrderedHits { next, found, total })
 }
 
-fn after_last(found: &[ListedHit]) -> Option<PageStart> {
+fn next_page_start(found: &[ListedHit]) -> Option<PageStart> {
     found.last().map(|(last, _)| PageStart::After(last.handle.position()))
 }

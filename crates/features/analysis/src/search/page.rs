@@ -1,11 +1,11 @@
 //! The response of a search.
 
-use cresset_hub::text::{mark_exercise, time};
+use cresset_hub::text::{format_utc_time, mark_exercise};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::snippet::Snippet;
-use crate::export::csv_row;
+use crate::export::format_csv_row;
 use crate::row::ObjectRow;
 
 /// A page of hits.
@@ -53,14 +53,14 @@ impl SearchPage {
                 .to_owned();
 
         for ObjectSearchHit { object, snippet } in &self.hits {
-            csv += &csv_row([
+            csv += &format_csv_row([
                 &object.uuid,
                 &mark_exercise(&object.title, object.exercise),
                 &object.format,
                 object.tlp.label(),
                 object.country.as_deref().unwrap_or_default(),
                 object.organisation.as_deref().unwrap_or_default(),
-                &time(object.stored_at),
+                &format_utc_time(object.stored_at),
                 &object.tags.join(" | "),
                 snippet.as_ref().map_or("", |snippet| snippet.field.as_str()),
                 &snippet.as_ref().map(Snippet::line).unwrap_or_default(),

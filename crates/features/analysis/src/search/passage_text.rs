@@ -31,7 +31,7 @@ impl<'p> PassageText<'p> {
     }
 
     /// The first of the alternative terms that the passage has.
-    pub(super) fn first_of<'t>(&self, terms: &'t [SearchTerm]) -> Option<&'t SearchTerm> {
+    pub(super) fn find_first_term<'t>(&self, terms: &'t [SearchTerm]) -> Option<&'t SearchTerm> {
         terms.iter().find(|term| match term {
             SearchTerm::Words(phrase) => {
                 self.words.get_or_init(|| NormalisedWords::of(&self.passage.text)).contain(phrase)
@@ -43,7 +43,7 @@ impl<'p> PassageText<'p> {
     }
 
     /// Locates a term that the passage has. Falls back to the whole text if its spelling cannot be found there.
-    pub(super) fn range_of(&self, term: &SearchTerm) -> Range<usize> {
+    pub(super) fn locate_term(&self, term: &SearchTerm) -> Range<usize> {
         let text: &str = &self.passage.text;
         let found = match term {
             SearchTerm::Words(phrase) => phrase.find(text),

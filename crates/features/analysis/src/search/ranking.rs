@@ -14,7 +14,7 @@ use cresset_provenance::StoreError;
 use super::cursor::{GroupStart, MatchMode, PageStart, Rank};
 use super::page::ObjectSearchHit;
 use super::scan::{ListedHit, ObjectScan};
-use super::score::score;
+use super::score::score_object;
 use super::snippet::Snippet;
 use crate::error::AnalysisError;
 use crate::row::ObjectRow;
@@ -48,13 +48,20 @@ struct RankedGroup {
 
 impl<'r, 's, 'a> Ranking<'r, 's, 'a> {
     pub(super) fn new(scan: &'r ObjectScan<'s, 'a>, mode: MatchMode) -> Result<Self, AnalysisError> {
-        let headline_terms = scan.text_terms(mode, usize::MAX).into_iter().filter_map(in_headlines).collect();
-        Ok(Self { scan, mode, timeline: scan.timeline(mode)?, headline_terms, words: scan.each_word(mode) })
+        let headline_terms =
+            scan.build_text_terms(mode, usize::MAX).into_iter().filter_map(restrict_to_headlines).collect();
+        Ok(Self {
+            scan,
+            mode,
+            timeline: scan.build_timeline_query(mode)?,
+            headline_terms,
+            words: scan.list_terms_by_word(mode),
+        })
     }
 
     /// Reads up to `limit` hits. It begins in the group at `start`, after the hit with the rank `below`, and goes
     /// on into later groups.
-    pub(super) fn page(
+    pub(super) fn read_page(
         &self,
         mut start: GroupStart,
         mut below: Option<Rank>,
@@ -62,7 +69,7 @@ impl<'r, 's, 'a> Ranking<'r, 's, 'a> {
     ) -> Result<OrderedHits, StoreError> {
         let mut page = OrderedHits::default();
         loop {
-            let RankedGroup { hits, next: next_group } = self.group(start)?;
+            let RankedGroup { hits, next: next_group } = self.read_group(start)?;
 
             // The total is known only if all hits fit into one group.
             let is_only_group = start == GroupStart::FIRST && next_group.is_none();
@@ -93,12 +100,12 @@ impl<'r, 's, 'a> Ranking<'r, 's, 'a> {
         }
     }
 
-    fn group(&self, start: GroupStart) -> Result<RankedGroup, StoreError> {
+    fn read_group(&self, start: GroupStart) -> Result<RankedGroup, StoreError> {
         let mut group = RankedGroup { hits: Vec::new(), next: None };
         if start.in_headlines && !self.headline_terms.is_empty() {
             let mut timeline = TimelineQuery { after: start.after, ..self.timeline.clone() };
             timeline.query.terms.extend(self.headline_terms.iter().cloned());
-            self.fill(&mut group, timeline, true, &[])?;
+            self.fill_group(&mut group, timeline, true, &[])?;
         }
 
         if group.next.is_none() {
@@ -106,7 +113,7 @@ impl<'r, 's, 'a> Ranking<'r, 's, 'a> {
             let skip = group.hits.iter().map(|(rank, _)| rank.position).collect();
             // Earlier groups had the other matches in headlines. The first group has them all in `skip`.
             let excluded: &[Vec<SearchTerm>] = if start == GroupStart::FIRST { &[] } else { &self.headline_terms };
-            self.fill(&mut group, TimelineQuery { after, skip, ..self.timeline.clone() }, false, excluded)?;
+            self.fill_group(&mut group, TimelineQuery { after, skip, ..self.timeline.clone() }, false, excluded)?;
         }
 
         group.hits.sort_by_key(|(rank, _)| Reverse(*rank));
@@ -115,7 +122,7 @@ impl<'r, 's, 'a> Ranking<'r, 's, 'a> {
 
     /// Scores the hits of `timeline` and adds them until the group is full. Skips those that meet all of the
     /// `excluded` conditions.
-    fn fill(
+    fn fill_group(
         &self,
         group: &mut RankedGroup,
         timeline: TimelineQuery,
@@ -129,10 +136,10 @@ impl<'r, 's, 'a> Ranking<'r, 's, 'a> {
         // An excluded match may be anywhere in the object, so its beginning alone is not enough then.
 
         let timeline = TimelineQuery { accepts_beginning: excluded.is_empty(), ..timeline };
-        self.scan.visit(self.mode, timeline, expected, |listed, opened| {
+        self.scan.visit_matches(self.mode, timeline, expected, |listed, opened| {
             let Some(opened) = opened else { return Ok(ControlFlow::Continue(())) };
             if excluded_count > 0
-                && self.scan.reader.values_of(&opened, &matcher, excluded_count).len() == excluded_count
+                && self.scan.reader.find_matching_values(&opened, &matcher, excluded_count).len() == excluded_count
             {
                 return Ok(ControlFlow::Continue(()));
             }
@@ -145,9 +152,9 @@ impl<'r, 's, 'a> Ranking<'r, 's, 'a> {
 
             let schema = context.access.formats().schema(&opened.view().share().media_type);
             let units = opened.view().units();
-            let (score, snippet) = score(schema, units, &self.words);
-            let snippet = snippet.or_else(|| Snippet::of(schema, units, &self.timeline.query.terms));
-            let object = ObjectRow::of_view(context, &opened);
+            let (score, snippet) = score_object(schema, units, &self.words);
+            let snippet = snippet.or_else(|| Snippet::from_best_match(schema, units, &self.timeline.query.terms));
+            let object = ObjectRow::from_view(context, &opened);
             let rank = Rank { in_headlines, score, reported: object.reported_at, position: listed.handle.position() };
             group.hits.push((rank, (listed, ObjectSearchHit { object, snippet })));
             Ok(ControlFlow::Continue(()))
@@ -156,7 +163,7 @@ impl<'r, 's, 'a> Ranking<'r, 's, 'a> {
 }
 
 /// Restricts alternative terms to headlines. `None` if they have no words, or a prefix, for which headlines have no index.
-fn in_headlines(terms: Vec<SearchTerm>) -> Option<Vec<SearchTerm>> {
+fn restrict_to_headlines(terms: Vec<SearchTerm>) -> Option<Vec<SearchTerm>> {
     let mut has_words = false;
     let mut restricted = Vec::new();
     for term in terms {

@@ -18,7 +18,7 @@ use utoipa::ToSchema;
 use super::text::CONDITIONS_MAX;
 use crate::error::QueryError;
 use crate::export::ResultExportFormat;
-use crate::lookup::value_terms;
+use crate::lookup::parse_value_terms;
 use crate::reference::ReferenceCatalogue;
 
 /// Default number of hits per page.
@@ -90,14 +90,14 @@ impl FromStr for SearchSortOrder {
             "oldest" => Ok(Self::Oldest),
             "title" => Ok(Self::Title),
             "relevance" => Ok(Self::Relevance),
-            _ => Err(QueryError::expected("sort", name, "relevance, newest, oldest or title")),
+            _ => Err(QueryError::unexpected_value("sort", name, "relevance, newest, oldest or title")),
         }
     }
 }
 
 impl SearchRequest {
     /// Builds the query from `terms`, which were parsed from `text`, and the request's other conditions.
-    pub(super) fn timeline(
+    pub(super) fn to_timeline_query(
         &self,
         context: &GatewayContext,
         catalogue: &ReferenceCatalogue,
@@ -105,14 +105,17 @@ impl SearchRequest {
     ) -> Result<TimelineQuery, QueryError> {
         // Every group of terms must match. Each value and topic is a group of its own, while any one sector is
         // enough.
-        terms.extend(each("values", &self.values, |value| Ok(value_terms(value).1))?);
-        terms.extend(each("topics", &self.topics, |text| topic(text).map(|topic| catalogue.terms(&topic)))?);
-        let sectors = each("sectors", &self.sectors, sector)?;
+        terms.extend(parse_entries("values", &self.values, |value| Ok(parse_value_terms(value).1))?);
+        terms.extend(parse_entries("topics", &self.topics, |text| {
+            parse_topic(text).map(|topic| catalogue.build_search_terms(&topic))
+        })?);
+        let sectors = parse_entries("sectors", &self.sectors, parse_sector)?;
         if !sectors.is_empty() {
             terms.push(sectors);
         }
 
-        let origins = each("countries", &self.countries, |country| hubs_in(context, country))?.concat();
+        let origins =
+            parse_entries("countries", &self.countries, |country| find_hubs_in_country(context, country))?.concat();
         let now = context.hub.now();
         let stored = read_range(("since", self.since.as_deref()), ("until", self.until.as_deref()), now)?;
         let reported = read_range(
@@ -124,8 +127,8 @@ impl SearchRequest {
         Ok(TimelineQuery {
             query: Query { terms, origins, stored: stored.unwrap_or(0..=u64::MAX), ..Query::default() },
             reported,
-            formats: each("formats", &self.formats, |name| media_type(context, name))?,
-            tlps: each("tlp", &self.tlp, tlp)?,
+            formats: parse_entries("formats", &self.formats, |name| parse_media_type(context, name))?,
+            tlps: parse_entries("tlp", &self.tlp, parse_tlp)?,
             direction: match self.sort {
                 SearchSortOrder::Oldest => ScanDirection::OldestFirst,
                 SearchSortOrder::Newest | SearchSortOrder::Title | SearchSortOrder::Relevance => {
@@ -140,12 +143,12 @@ impl SearchRequest {
         match self.limit {
             None => Ok(if self.export.is_some() { HITS_MAX } else { PAGE_HITS }),
             Some(limit @ 1..=HITS_MAX) => Ok(limit),
-            Some(limit) => Err(QueryError::expected("limit", &limit.to_string(), format!("1 to {HITS_MAX}"))),
+            Some(limit) => Err(QueryError::unexpected_value("limit", &limit.to_string(), format!("1 to {HITS_MAX}"))),
         }
     }
 }
 
-fn each<T>(
+fn parse_entries<T>(
     field: &'static str,
     entries: &[String],
     read: impl Fn(&str) -> Result<T, String>,
@@ -153,45 +156,46 @@ fn each<T>(
     if entries.len() > CONDITIONS_MAX {
         return Err(QueryError::new(field, format!("it has more than {CONDITIONS_MAX} entries; give fewer")));
     }
-    let one = |entry: &String| read(entry.trim()).map_err(|expected| QueryError::expected(field, entry, expected));
+    let one =
+        |entry: &String| read(entry.trim()).map_err(|expected| QueryError::unexpected_value(field, entry, expected));
     entries.iter().map(one).collect()
 }
 
-fn one_of<'n>(names: impl IntoIterator<Item = &'n str>) -> String {
+fn format_choices<'n>(names: impl IntoIterator<Item = &'n str>) -> String {
     format!("one of {}", Vec::from_iter(names).join(", "))
 }
 
-fn topic(text: &str) -> Result<Topic, String> {
+fn parse_topic(text: &str) -> Result<Topic, String> {
     Topic::parse(text).ok_or_else(|| {
-        let kinds = one_of(TopicKind::ALL.map(TopicKind::name));
+        let kinds = format_choices(TopicKind::ALL.map(TopicKind::name));
         format!("KIND:NAME, with {kinds}, and with an ATT&CK or CVE id as the name of a technique or vulnerability")
     })
 }
 
-fn sector(name: &str) -> Result<SearchTerm, String> {
+fn parse_sector(name: &str) -> Result<SearchTerm, String> {
     let known = SECTORS.into_iter().find(|known| known.eq_ignore_ascii_case(name));
-    known.map(|known| SearchTerm::Sector(known.to_owned())).ok_or_else(|| one_of(SECTORS))
+    known.map(|known| SearchTerm::Sector(known.to_owned())).ok_or_else(|| format_choices(SECTORS))
 }
 
-fn hubs_in(context: &GatewayContext, country: &str) -> Result<Vec<HubId>, String> {
+fn find_hubs_in_country(context: &GatewayContext, country: &str) -> Result<Vec<HubId>, String> {
     let snapshot = context.hub.membership();
     let hubs = snapshot.roster.hubs();
     let named = hubs.iter().filter(|hub| hub.country.as_str().eq_ignore_ascii_case(country));
     let named = Vec::from_iter(named.map(|hub| hub.id));
     if named.is_empty() {
-        return Err(one_of(BTreeSet::from_iter(hubs.iter().map(|hub| hub.country.as_str()))));
+        return Err(format_choices(BTreeSet::from_iter(hubs.iter().map(|hub| hub.country.as_str()))));
     }
     Ok(named)
 }
 
-fn media_type(context: &GatewayContext, name: &str) -> Result<String, String> {
+fn parse_media_type(context: &GatewayContext, name: &str) -> Result<String, String> {
     let searched = Vec::from_iter(context.access.formats().content_types());
     let named =
         searched.iter().find(|known| known.eq_ignore_ascii_case(name) || short_name(known).eq_ignore_ascii_case(name));
-    named.map(|known| (*known).to_owned()).ok_or_else(|| one_of(searched.iter().copied().map(short_name)))
+    named.map(|known| (*known).to_owned()).ok_or_else(|| format_choices(searched.iter().copied().map(short_name)))
 }
 
-fn tlp(name: &str) -> Result<Tlp, String> {
+fn parse_tlp(name: &str) -> Result<Tlp, String> {
     Tlp::from_user_input(name).ok_or_else(|| "clear, green, amber, amber+strict or red".to_owned())
 }
 
@@ -210,6 +214,6 @@ fn read_range(
 }
 
 fn read_period(field: &'static str, text: Option<&str>, now: UnixSeconds) -> Result<Option<Period>, QueryError> {
-    text.map(|text| Period::parse(text, now).ok_or_else(|| QueryError::expected(field, text, period::FORMS)))
+    text.map(|text| Period::parse(text, now).ok_or_else(|| QueryError::unexpected_value(field, text, period::FORMS)))
         .transpose()
 }

@@ -22,7 +22,7 @@ const BACKGROUND: u16 = 1;
 /// Adds up the best place of each word, and returns a snippet of the best place of all. Each word is a group of alternative terms.
 ///
 /// Repetition adds nothing, so that long objects do not win by their length.
-pub(super) fn score(schema: &dyn Schema, units: &Units, words: &[Vec<SearchTerm>]) -> (u16, Option<Snippet>) {
+pub(super) fn score_object(schema: &dyn Schema, units: &Units, words: &[Vec<SearchTerm>]) -> (u16, Option<Snippet>) {
     let mut best_weights = vec![0; words.len()];
     let mut snippet = None;
     let mut snippet_weight = 0;
@@ -36,12 +36,12 @@ pub(super) fn score(schema: &dyn Schema, units: &Units, words: &[Vec<SearchTerm>
                     continue;
                 }
 
-                let Some(term) = text.first_of(terms) else { continue };
-                let weight = weight(&passage, &text, term);
+                let Some(term) = text.find_first_term(terms) else { continue };
+                let weight = weigh_match(&passage, &text, term);
                 *best = weight.max(*best);
                 if weight > snippet_weight {
                     snippet_weight = weight;
-                    snippet = Some(Snippet::around(&passage, text.range_of(term)));
+                    snippet = Some(Snippet::from_match_range(&passage, text.locate_term(term)));
                 }
             }
         }
@@ -54,7 +54,7 @@ pub(super) fn score(schema: &dyn Schema, units: &Units, words: &[Vec<SearchTerm>
     (best_weights.iter().sum(), snippet)
 }
 
-fn weight(passage: &Passage<'_>, text: &PassageText<'_>, term: &SearchTerm) -> u16 {
+fn weigh_match(passage: &Passage<'_>, text: &PassageText<'_>, term: &SearchTerm) -> u16 {
     let is_part = matches!(term, SearchTerm::Headline(_));
     match passage.place {
         PassageKind::Title if is_part => PART_OF_TITLE,

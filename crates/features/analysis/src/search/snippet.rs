@@ -34,9 +34,9 @@ pub struct Snippet {
 
 impl Snippet {
     /// Builds a snippet from the visible passage that matches the most words and topics, or else from the first matching value.
-    pub(super) fn of(schema: &dyn Schema, units: &Units, groups: &[Vec<SearchTerm>]) -> Option<Self> {
-        Self::of_passage(schema, units, groups)
-            .or_else(|| Self::of_value(schema, units, &Vec::from_iter(groups.iter().flatten())))
+    pub(super) fn from_best_match(schema: &dyn Schema, units: &Units, groups: &[Vec<SearchTerm>]) -> Option<Self> {
+        Self::from_best_passage(schema, units, groups)
+            .or_else(|| Self::from_first_value(schema, units, &Vec::from_iter(groups.iter().flatten())))
     }
 
     /// Returns the whole snippet as one line.
@@ -46,7 +46,7 @@ impl Snippet {
 
     /// Builds a snippet from the passage that matches the most `groups` of terms. Stops reading once each group has
     /// matched somewhere.
-    fn of_passage(schema: &dyn Schema, units: &Units, groups: &[Vec<SearchTerm>]) -> Option<Self> {
+    fn from_best_passage(schema: &dyn Schema, units: &Units, groups: &[Vec<SearchTerm>]) -> Option<Self> {
         let groups = Vec::from_iter(groups.iter().filter(|terms| terms.iter().any(is_textual)));
         let mut best = None;
         let mut best_count = 0;
@@ -61,7 +61,7 @@ impl Snippet {
                 let text = PassageText::new(&unit, &passage);
                 let mut matched_terms = Vec::new();
                 for (number, terms) in groups.iter().enumerate() {
-                    if let Some(term) = text.first_of(terms) {
+                    if let Some(term) = text.find_first_term(terms) {
                         matched_terms.push(term);
                         matched_groups.insert(number);
                     }
@@ -70,7 +70,7 @@ impl Snippet {
                 if matched_terms.len() > best_count
                     && let Some(first) = matched_terms.first()
                 {
-                    best = Some(Self::around(&passage, text.range_of(first)));
+                    best = Some(Self::from_match_range(&passage, text.locate_term(first)));
                     best_count = matched_terms.len();
                 }
             }
@@ -78,7 +78,7 @@ impl Snippet {
         best
     }
 
-    fn of_value(schema: &dyn Schema, units: &Units, terms: &[&SearchTerm]) -> Option<Self> {
+    fn from_first_value(schema: &dyn Schema, units: &Units, terms: &[&SearchTerm]) -> Option<Self> {
         let sought =
             terms.iter().filter_map(|term| if let SearchTerm::Value(sought) = term { Some(sought) } else { None });
         let sought = Some(Vec::from_iter(sought)).filter(|sought| !sought.is_empty())?;
@@ -86,11 +86,11 @@ impl Snippet {
             let mut values = of_unit_in(schema, &unit).into_iter().chain(mentioned_in(schema, &unit));
             values.find(|value| sought.iter().any(|sought| sought.accepts(value)))
         })?;
-        let text = on_one_line(beginning(&value.to_string(), MATCH_CHARS_MAX));
+        let text = collapse_whitespace(beginning(&value.to_string(), MATCH_CHARS_MAX));
         Some(Self { field: "value".to_owned(), before: String::new(), text, after: String::new() })
     }
 
-    pub(super) fn around(passage: &Passage<'_>, range: Range<usize>) -> Self {
+    pub(super) fn from_match_range(passage: &Passage<'_>, range: Range<usize>) -> Self {
         let whole: &str = &passage.text;
         let text = beginning(whole.get(range.clone()).unwrap_or_default(), MATCH_CHARS_MAX);
         let before = whole.get(..range.start).unwrap_or_default();
@@ -102,15 +102,15 @@ impl Snippet {
         let mark = |shown: &str, all: &str| if shown.len() < all.len() { "…" } else { "" };
         Self {
             field: passage.place.name().to_owned(),
-            before: format!("{}{}", mark(shown_before, before), on_one_line(shown_before)),
-            text: on_one_line(text),
-            after: format!("{}{}", on_one_line(shown_after), mark(shown_after, after)),
+            before: format!("{}{}", mark(shown_before, before), collapse_whitespace(shown_before)),
+            text: collapse_whitespace(text),
+            after: format!("{}{}", collapse_whitespace(shown_after), mark(shown_after, after)),
         }
     }
 }
 
 /// Collapses each run of whitespace and control characters into one space.
-fn on_one_line(text: &str) -> String {
+fn collapse_whitespace(text: &str) -> String {
     let mut line = Vec::from_iter(text.chars().map(|c| if c.is_whitespace() || c.is_control() { ' ' } else { c }));
     line.dedup_by(|one, other| *one == ' ' && *other == ' ');
     String::from_iter(line)

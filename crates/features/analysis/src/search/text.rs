@@ -33,7 +33,7 @@ pub(super) enum SearchTextCondition {
 impl SearchTextCondition {
     /// Returns the terms to search for. With `part_chars`, a plain word becomes a prefix and an ending: 4 turns `ransom` into `rans*`
     /// and `*nsom`.
-    pub(super) fn terms(&self, part_chars: Option<usize>) -> Vec<SearchTerm> {
+    pub(super) fn to_search_terms(&self, part_chars: Option<usize>) -> Vec<SearchTerm> {
         let phrase = match self {
             Self::Plain(phrase) => phrase,
             Self::Fixed(terms) => return terms.clone(),
@@ -45,8 +45,8 @@ impl SearchTextCondition {
     }
 
     /// Its words, if they may be the whole name of an actor or malware.
-    pub(super) fn name(&self) -> Option<String> {
-        self.terms(None).iter().find_map(|term| match term {
+    pub(super) fn to_entity_name(&self) -> Option<String> {
+        self.to_search_terms(None).iter().find_map(|term| match term {
             SearchTerm::Words(phrase) if !phrase.is_prefix() => Some(Vec::from_iter(phrase.words()).join(" ")),
             _ => None,
         })
@@ -54,9 +54,9 @@ impl SearchTextCondition {
 }
 
 /// Parses the search text. All groups must match, and a group holds the alternatives that `OR` joins. Blank text has none.
-pub(super) fn read(text: &str) -> Result<Vec<Vec<SearchTextCondition>>, QueryError> {
+pub(super) fn parse_search_text(text: &str) -> Result<Vec<Vec<SearchTextCondition>>, QueryError> {
     let text = &*cresset_interop::observable::join_defanged(text);
-    let groups = split(text).and_then(|parts| group(&parts)).and_then(|groups| {
+    let groups = split_outside_quotes(text).and_then(|parts| parse_condition_groups(&parts)).and_then(|groups| {
         if groups.is_empty() && !text.trim().is_empty() {
             return Err((0, "the search text has no word; type letters or digits".to_owned()));
         }
@@ -69,7 +69,7 @@ pub(super) fn read(text: &str) -> Result<Vec<Vec<SearchTextCondition>>, QueryErr
 }
 
 /// Cuts the text at spaces outside quotes. Each part comes with its byte offset.
-fn split(text: &str) -> Result<Vec<(usize, &str)>, SyntaxError> {
+fn split_outside_quotes(text: &str) -> Result<Vec<(usize, &str)>, SyntaxError> {
     if text.len() > TEXT_BYTES_MAX {
         return Err((TEXT_BYTES_MAX, format!("it has more than {TEXT_BYTES_MAX} bytes; look up a list instead")));
     }
@@ -88,7 +88,7 @@ fn split(text: &str) -> Result<Vec<(usize, &str)>, SyntaxError> {
 }
 
 /// Parses the parts of a search text, each with its byte offset, into groups of conditions that `OR` joins.
-fn group(parts: &[(usize, &str)]) -> Result<Vec<Vec<SearchTextCondition>>, SyntaxError> {
+fn parse_condition_groups(parts: &[(usize, &str)]) -> Result<Vec<Vec<SearchTextCondition>>, SyntaxError> {
     let lone_or_error =
         |at: usize| (at, "`OR` needs a word on each side; put it in quotes to search for it".to_owned());
     // Without `OR`, brackets cannot change the meaning, and may belong to a value.
@@ -114,7 +114,7 @@ fn group(parts: &[(usize, &str)]) -> Result<Vec<Vec<SearchTextCondition>>, Synta
         let closes_bracket = bare.len() < without_opening.len();
         let start = at + part.len() - without_opening.len();
 
-        if let Some(condition) = condition(bare).map_err(|(offset, reason)| (start + offset, reason))? {
+        if let Some(condition) = parse_condition(bare).map_err(|(offset, reason)| (start + offset, reason))? {
             count += 1;
             if count > CONDITIONS_MAX {
                 return Err((at, format!("it has more than {CONDITIONS_MAX} words; look up a list instead")));
@@ -144,7 +144,7 @@ fn group(parts: &[(usize, &str)]) -> Result<Vec<Vec<SearchTextCondition>>, Synta
 
 /// Parses one word or quoted phrase of a search text. Returns `None` for bare punctuation and for `AND`, which is
 /// implied.
-fn condition(part: &str) -> Result<Option<SearchTextCondition>, SyntaxError> {
+fn parse_condition(part: &str) -> Result<Option<SearchTextCondition>, SyntaxError> {
     let is_excluded = part.strip_prefix('-').is_some_and(|rest| rest.starts_with(char::is_alphabetic));
     if is_excluded || part == "NOT" {
         let reason = "words cannot be excluded with `NOT` or `-`; put it in quotes to search for it";
@@ -223,13 +223,13 @@ mod tests {
             SearchTextCondition::Fixed(vec![value("*.evil.example")]),
             SearchTextCondition::Fixed(vec![value("evil.example"), words("evil example")]),
         ];
-        assert_eq!(read(text).unwrap(), expected.map(|condition| vec![condition]));
-        assert!(read(" ").unwrap().is_empty());
+        assert_eq!(parse_search_text(text).unwrap(), expected.map(|condition| vec![condition]));
+        assert!(parse_search_text(" ").unwrap().is_empty());
     }
 
     #[test]
     fn or_joins_its_neighbours() {
-        let sizes = |text: &str| Vec::from_iter(read(text).unwrap().iter().map(Vec::len));
+        let sizes = |text: &str| Vec::from_iter(parse_search_text(text).unwrap().iter().map(Vec::len));
         assert_eq!(sizes("grid heron OR \"cozy bear\" OR 192.0.2.7 lure"), [1, 3, 1]);
         assert_eq!(sizes("(heron OR egr*) AND ( stork OR crane )"), [2, 2]);
         assert_eq!(sizes("heron or \"OR\" (second wave)"), [1; 5]);
@@ -251,7 +251,7 @@ mod tests {
             ("?!", 1, "no word"),
             (many.as_str(), 5 * CONDITIONS_MAX + 1, "more than 64 words"),
         ] {
-            let error = read(text).unwrap_err();
+            let error = parse_search_text(text).unwrap_err();
             assert!(error.position == Some(position) && error.reason.contains(reason), "{text}: {error}");
         }
     }

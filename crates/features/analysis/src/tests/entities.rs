@@ -5,24 +5,26 @@ use cresset_ui::{ConsoleSite, Layout, Pivot};
 
 use super::*;
 use crate::reference::ReferenceStore;
-use crate::reference::samples::{OWL_CLUSTER, attack, bundle, entry_uuid, galaxy, object, technique};
+use crate::reference::samples::{
+    OWL_CLUSTER, build_attack_objects, build_bundle, build_galaxy, build_stix_object, build_technique, entry_uuid,
+};
 
 fn load(hub: &TestGateway) {
     let store = ReferenceStore::new(&hub.context);
-    store.import(bundle(1, &attack()).as_bytes(), false).unwrap();
-    store.import(galaxy(7).to_string().as_bytes(), false).unwrap();
+    store.import(build_bundle(1, &build_attack_objects()).as_bytes(), false).unwrap();
+    store.import(build_galaxy(7).to_string().as_bytes(), false).unwrap();
 }
 
 /// Publishes a TLP:GREEN bundle. With a title, it is a report about its objects.
 async fn publish_stix(hub: &TestGateway, number: u8, title: Option<&str>, mut objects: Vec<Value>) {
     let listed = Vec::from_iter(objects.iter().map(|object| object["id"].clone()));
     let report = json!({ "name": title, "published": "2021-05-06T00:00:00Z", "labels": ["threat-report"], "object_refs": listed });
-    objects.extend(title.map(|_| object("report", 200 + number, &report)));
+    objects.extend(title.map(|_| build_stix_object("report", 200 + number, &report)));
     for object in &mut objects {
         object["object_marking_refs"] = json!(["marking-definition--34098fce-860f-48ae-8e50-ebd3cc5e41da"]);
     }
     hub.hub.pass(2);
-    hub.publish(STIX_MEDIA_TYPE, bundle(number, &objects)).await;
+    hub.publish(STIX_MEDIA_TYPE, build_bundle(number, &objects)).await;
 }
 
 async fn publish_about(hub: &TestGateway, number: u8, galaxy: &str, name: &str) {
@@ -49,14 +51,20 @@ fn column<'v>(list: &'v Value, key: &str) -> Vec<&'v str> {
 async fn every_alias_finds_an_actors_reports_and_a_shared_alias_offers_both() {
     let (hub, key) = start().await;
     publish_about(&hub, 1, "threat-actor", "Sedge").await;
-    publish_stix(&hub, 2, Some("Playbook"), vec![object("intrusion-set", 60, &json!({ "name": "Wading Ursa" }))]).await;
+    publish_stix(
+        &hub,
+        2,
+        Some("Playbook"),
+        vec![build_stix_object("intrusion-set", 60, &json!({ "name": "Wading Ursa" }))],
+    )
+    .await;
     publish(&hub, 3, "Only tagged", &["tlp:green", "Grey Heron"], &[]).await;
     publish_about(&hub, 4, "threat-actor", "Wet Steppe").await;
     publish_about(&hub, 5, "threat-actor", "Marsh Owl Group").await;
-    let renamed = object("threat-actor", OWL_CLUSTER, &json!({ "name": "Old Owl", "labels": ["spy"] }));
+    let renamed = build_stix_object("threat-actor", OWL_CLUSTER, &json!({ "name": "Old Owl", "labels": ["spy"] }));
     publish_stix(&hub, 6, Some("Renamed since"), vec![renamed]).await;
     publish_about(&hub, 7, "threat-actor", "Heron Finance").await;
-    let claimed = object("intrusion-set", 61, &json!({ "name": "Reed Cat", "aliases": ["Lone Crane"] }));
+    let claimed = build_stix_object("intrusion-set", 61, &json!({ "name": "Reed Cat", "aliases": ["Lone Crane"] }));
     publish_stix(&hub, 8, Some("Own alias"), vec![claimed]).await;
     publish_about(&hub, 9, "threat-actor", "Crane Panda").await;
     publish(&hub, 10, "Guess", &["tlp:green"], &[attribute("guess.example", "Is it APT91?", &[])]).await;
@@ -109,7 +117,7 @@ async fn an_actor_is_found_in_titles_and_tags_however_they_spell_it_and_across_t
     ]);
     let galaxy = json!({ "type": "threat-actor", "uuid": entry_uuid(50), "version": 1, "values": clusters });
     let store = ReferenceStore::new(&hub.context);
-    store.import(bundle(1, &attack()).as_bytes(), false).unwrap();
+    store.import(build_bundle(1, &build_attack_objects()).as_bytes(), false).unwrap();
     store.import(galaxy.to_string().as_bytes(), false).unwrap();
     for (number, title, tag) in [
         (1, "OSINT - Ardeola update", "osint"),
@@ -159,8 +167,8 @@ async fn a_technique_includes_its_sub_techniques_and_former_ids() {
 async fn a_converted_attribute_names_an_actor_and_a_cve_does_not() {
     let (hub, key) = start().await;
     let converted =
-        object("x-misp-attribute", 60, &json!({ "x_misp_type": "threat-actor", "x_misp_value": "UAT9000" }));
-    let flaw = object("intrusion-set", 61, &json!({ "name": "CVE-2022-90002" }));
+        build_stix_object("x-misp-attribute", 60, &json!({ "x_misp_type": "threat-actor", "x_misp_value": "UAT9000" }));
+    let flaw = build_stix_object("intrusion-set", 61, &json!({ "name": "CVE-2022-90002" }));
     publish_stix(&hub, 1, Some("Converted"), vec![converted, flaw]).await;
     assert_eq!(found(&hub, &key, "actor:UAT9000").await, [1]);
     assert!(found(&hub, &key, "actor:CVE-2022-90002").await.is_empty());
@@ -170,10 +178,11 @@ async fn a_converted_attribute_names_an_actor_and_a_cve_does_not() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_published_catalogue_and_copied_descriptions_report_nothing() {
     let (hub, key) = start().await;
-    let actor = object("intrusion-set", 60, &json!({ "name": "APT91", "description": "Calls lure.example." }));
-    publish_stix(&hub, 1, Some("Report"), vec![actor, technique(10, "T1601", "Interpreter", "execution")]).await;
-    publish_stix(&hub, 2, None, attack()).await;
-    publish_stix(&hub, 3, None, vec![technique(40, "T1640", "Part", "execution")]).await;
+    let actor =
+        build_stix_object("intrusion-set", 60, &json!({ "name": "APT91", "description": "Calls lure.example." }));
+    publish_stix(&hub, 1, Some("Report"), vec![actor, build_technique(10, "T1601", "Interpreter", "execution")]).await;
+    publish_stix(&hub, 2, None, build_attack_objects()).await;
+    publish_stix(&hub, 3, None, vec![build_technique(40, "T1640", "Part", "execution")]).await;
 
     for request in [json!({ "topic": "actor:APT91" }), json!({ "name": "APT91" }), json!({ "value": "lure.example" })] {
         let answer = profile(&hub, &key, request).await;
@@ -191,10 +200,16 @@ async fn a_published_catalogue_and_copied_descriptions_report_nothing() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_authors_own_entries_and_advice_are_not_taken_for_a_catalogue() {
     let (hub, key) = start().await;
-    let tactic = object("x-mitre-tactic", 5, &json!({ "name": "Execution" }));
-    let advice = object("course-of-action", 62, &json!({ "name": "Block", "description": "Block 203.0.113.7." }));
-    publish_stix(&hub, 1, None, vec![tactic, object("intrusion-set", 60, &json!({ "name": "Reed Cat" })), advice])
-        .await;
+    let tactic = build_stix_object("x-mitre-tactic", 5, &json!({ "name": "Execution" }));
+    let advice =
+        build_stix_object("course-of-action", 62, &json!({ "name": "Block", "description": "Block 203.0.113.7." }));
+    publish_stix(
+        &hub,
+        1,
+        None,
+        vec![tactic, build_stix_object("intrusion-set", 60, &json!({ "name": "Reed Cat" })), advice],
+    )
+    .await;
     assert_eq!(found(&hub, &key, "actor:Reed Cat").await, [1]);
     assert_eq!(numbers(&page(&hub, &key, &json!({ "text": "203.0.113.7" })).await), [1]);
 }
@@ -209,9 +224,9 @@ async fn inheriting_a_copyright_notice_is_not_called_a_restriction() {
         let group = |offset: u8, name: &str, markings: &Value| {
             let description = format!("See docs{number}.example.");
             let fields = json!({ "name": name, "description": description, "object_marking_refs": markings });
-            object("intrusion-set", 10 * number + offset, &fields)
+            build_stix_object("intrusion-set", 10 * number + offset, &fields)
         };
-        let document = bundle(number, &[group(1, "APT91", &markings), group(2, "Reed Cat", &json!([green]))]);
+        let document = build_bundle(number, &[group(1, "APT91", &markings), group(2, "Reed Cat", &json!([green]))]);
         let warnings = hub.publish(STIX_MEDIA_TYPE, document).await.objects.remove(0).warnings;
         assert_eq!(!warnings.is_empty(), is_restricted, "{warnings:?}");
     }
@@ -263,9 +278,9 @@ async fn an_actor_has_one_page_with_a_matrix_that_exports_as_a_layer() {
 
     let browser = Browser::for_feature(&hub, Arc::new(AnalysisGateway::new(&hub.context)), &[]);
     let links = ConsoleSite::new(&hub.context, None, Layout::default()).pivots;
-    let address = links.url(&Pivot::Topic("actor:Marsh Owl".to_owned()));
+    let address = links.encode_url(&Pivot::Topic("actor:Marsh Owl".to_owned()));
     for old in [Pivot::Topic("actor:Marsh Owl Group".to_owned()), Pivot::Name("marsh owl".to_owned())] {
-        assert_eq!(browser.get(&links.url(&old)).await.header("location"), address);
+        assert_eq!(browser.get(&links.encode_url(&old)).await.header("location"), address);
     }
     let html = browser.get(&address).await.text();
     for text in ["G9002", "as Marsh Owl Group", "Initial Access", "Tactic unknown", "15 techniques in catalogues"] {

@@ -142,7 +142,7 @@ async fn a_profile_tells_who_reported_a_value_how_it_scores_and_what_it_is_seen_
     let seen = hub.context.hub.now();
     let kind = SightingKind::FalsePositive;
     let sighting = Sighting { uuid: id(21), event: id(1), attribute: id(11), seen, kind };
-    hub.context.sightings.report(&principal, vec![(sighting, String::new())]).unwrap();
+    hub.context.sightings.store_reported(&principal, vec![(sighting, String::new())]).unwrap();
     let answer = profile(&hub, &key, json!({ "value": "a.example" })).await;
     let facts = json!([answer["verdict"], answer["score"], answer["sightings"][0]["false_positives"]]);
     assert_eq!(facts, json!(["false-positive", 0, 1]));

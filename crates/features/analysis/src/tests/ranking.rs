@@ -2,7 +2,9 @@
 
 use super::*;
 use crate::reference::ReferenceStore;
-use crate::reference::samples::{OWL_CLUSTER, attack, bundle, entry_uuid, galaxy, object};
+use crate::reference::samples::{
+    OWL_CLUSTER, build_attack_objects, build_bundle, build_galaxy, build_stix_object, entry_uuid,
+};
 
 const GREEN: &str = "tlp:green";
 
@@ -32,7 +34,7 @@ async fn publish_bundle(hub: &TestGateway, number: u8, objects: &[Value]) {
         object
     };
     hub.hub.pass(2);
-    hub.publish(STIX_MEDIA_TYPE, bundle(number, &Vec::from_iter(objects.iter().map(clear)))).await;
+    hub.publish(STIX_MEDIA_TYPE, build_bundle(number, &Vec::from_iter(objects.iter().map(clear)))).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -43,7 +45,7 @@ async fn titles_and_actors_rank_before_descriptions_and_catalogues_are_the_last_
     publish(&hub, 3, "TinyOwl loader", &[GREEN], &comment("")).await;
     publish(&hub, 4, "Tagged", &[GREEN, "owl"], &comment("")).await;
     publish(&hub, 5, "Weekly notes", &[GREEN], &comment("Owl, owl and owl again")).await;
-    publish_bundle(&hub, 6, &attack()).await;
+    publish_bundle(&hub, 6, &build_attack_objects()).await;
 
     let ranked = page(&hub, &key, &json!({ "text": "owl", "sort": "relevance" })).await;
     assert_eq!(numbers(&ranked), [1, 2, 3, 4, 5]);
@@ -138,12 +140,12 @@ async fn a_topic_is_found_under_every_alias_and_with_its_sub_techniques() {
     hub.hub.pass(2);
     hub.publish(MISP_MEDIA_TYPE, renamed.to_string()).await;
     let converted = json!({ "x_misp_type": "threat-actor", "x_misp_value": "UAT9001" });
-    publish_bundle(&hub, 5, &[object("x-misp-attribute", 200, &converted)]).await;
-    publish_bundle(&hub, 6, &attack()).await;
+    publish_bundle(&hub, 5, &[build_stix_object("x-misp-attribute", 200, &converted)]).await;
+    publish_bundle(&hub, 6, &build_attack_objects()).await;
     // The catalogues come last, because they must need no new index.
     let store = ReferenceStore::new(&hub.context);
-    store.import(galaxy(1).to_string().as_bytes(), false).unwrap();
-    store.import(bundle(1, &attack()).as_bytes(), false).unwrap();
+    store.import(build_galaxy(1).to_string().as_bytes(), false).unwrap();
+    store.import(build_bundle(1, &build_attack_objects()).as_bytes(), false).unwrap();
 
     let cases: [(&str, &[u8]); 9] = [
         ("actor:APT91", &[2, 1]),
@@ -170,9 +172,9 @@ async fn the_authors_date_selects_and_breaks_ties() {
         hub.hub.pass(2);
         hub.publish(MISP_MEDIA_TYPE, dated(number, "Heron", "", date).to_string()).await;
     }
-    let named = object("campaign", 202, &json!({ "name": "Stork" }));
+    let named = build_stix_object("campaign", 202, &json!({ "name": "Stork" }));
     let fields = json!({ "name": "Stork", "published": "2018-06-01T00:00:00Z", "labels": ["threat-report"], "object_refs": [named["id"]] });
-    publish_bundle(&hub, 4, &[object("report", 201, &fields), named]).await;
+    publish_bundle(&hub, 4, &[build_stix_object("report", 201, &fields), named]).await;
     let in_2018 = page(&hub, &key, &json!({ "reported_since": "2018", "reported_until": "2018" })).await;
     let dates =
         Vec::from_iter(in_2018["hits"].as_array().unwrap().iter().map(|hit| hit["object"]["reported_at"].clone()));

@@ -6,7 +6,7 @@ use cresset_hub::subject::{GatewayData, SubjectValueMatcher};
 
 use super::*;
 use crate::reference::ReferenceStore;
-use crate::reference::samples::galaxy;
+use crate::reference::samples::build_galaxy;
 use crate::saved::SavedSearches;
 
 const SAVED: &str = "/search/saved";
@@ -35,7 +35,7 @@ async fn a_watched_actor_gives_new_hits_to_its_owner_until_they_are_read_also_af
     let (hub, _) = start().await;
     let key = hub.account(AccountKind::Person, &[]);
     let other = hub.account(AccountKind::Person, &[]);
-    ReferenceStore::new(&hub.context).import(galaxy(1).to_string().as_bytes(), false).unwrap();
+    ReferenceStore::new(&hub.context).import(build_galaxy(1).to_string().as_bytes(), false).unwrap();
     let labels = ["tlp:green", r#"misp-galaxy:threat-actor="Sedge""#];
     publish(&hub, 1, "Before", &labels, &[]).await;
     let watch = json!({ "search": { "topics": ["actor:APT91"] } });

@@ -23,7 +23,7 @@ use cresset_protocol::ids::UnixSeconds;
 use data_encoding::BASE64;
 use serde::de::IgnoredAny;
 
-use super::progress::{bar, note, note_resuming};
+use super::progress::{new_progress_bar, print_note, print_resume_note};
 use crate::control::{DropContentResponse, UploadProgress};
 use crate::upload::NewUpload;
 
@@ -103,16 +103,16 @@ fn kind_parser() -> impl TypedValueParser<Value = AttachmentKind> {
 /// Uploads a file to the hub, then publishes it or saves its release plan.
 pub(super) fn run(client: &ControlClient, arguments: &AddArguments, output: Output) -> CommandResult {
     let path = arguments.file.as_path();
-    let file_error = |source| CommandError::file(path, source);
+    let file_error = |source| CommandError::file_error(path, source);
     let file = open_regular_file(path)?;
-    let request = new_upload(arguments, &file.metadata().map_err(file_error)?)?;
+    let request = build_upload_request(arguments, &file.metadata().map_err(file_error)?)?;
     if let Some(about) = &request.description.about {
         require_object(client, about)?;
     }
 
     if arguments.dry_run {
         let response = client.post(&format!("{UPLOADS}/dry-run"), &request)?;
-        return Ok(report(&response, output));
+        return Ok(print_response(&response, output));
     }
 
     let approved_plan = match &arguments.plan {
@@ -127,20 +127,25 @@ pub(super) fn run(client: &ControlClient, arguments: &AddArguments, output: Outp
     if approved_plan.is_some() && upload.offset == 0 {
         client.post::<DropContentResponse>(&format!("{target}/cancel"), &())?;
         let hint = "give the same file and options as with --plan-out, within a day";
-        return Err(CommandError::input(path, "the hub has no upload of this file that matches the plan", hint));
+        return Err(CommandError::input_error(path, "the hub has no upload of this file that matches the plan", hint));
     }
 
-    note_resuming(output, upload.offset, upload.size);
+    print_resume_note(output, upload.offset, upload.size);
     let resume_hint =
         format!("Repeat the command within a day to resume it. `cresset attachment drop {id}` cancels the upload.");
-    let stored_bytes = send(client, path, &file, &upload).inspect_err(|_| note(output, &resume_hint))?;
+    let stored_bytes =
+        upload_content(client, path, &file, &upload).inspect_err(|_| print_note(output, &resume_hint))?;
 
     // A write during the upload could leave the hub with a mix of old and new content.
-    let has_changed =
-        stored_bytes != request.size || Some(fingerprint(&file.metadata().map_err(file_error)?)) != request.fingerprint;
+    let has_changed = stored_bytes != request.size
+        || Some(compute_fingerprint(&file.metadata().map_err(file_error)?)) != request.fingerprint;
     if has_changed {
         client.post::<DropContentResponse>(&format!("{target}/cancel"), &())?;
-        return Err(CommandError::input(path, "it changed while it was read", "add it again when it is complete"));
+        return Err(CommandError::input_error(
+            path,
+            "it changed while it was read",
+            "add it again when it is complete",
+        ));
     }
 
     match &arguments.plan_out {
@@ -150,12 +155,12 @@ pub(super) fn run(client: &ControlClient, arguments: &AddArguments, output: Outp
 }
 
 fn open_regular_file(path: &Path) -> Result<File, CommandError> {
-    let file_error = |source| CommandError::file(path, source);
+    let file_error = |source| CommandError::file_error(path, source);
 
     // Check before opening, because opening a pipe blocks until it has a writer.
     if !fs::metadata(path).map_err(file_error)?.is_file() {
         let hint = "save a stream to a file, and pack a directory with tar";
-        return Err(CommandError::input(path, "it is not a regular file", hint));
+        return Err(CommandError::input_error(path, "it is not a regular file", hint));
     }
     File::open(path).map_err(file_error)
 }
@@ -164,19 +169,19 @@ fn open_regular_file(path: &Path) -> Result<File, CommandError> {
 fn finish_upload(client: &ControlClient, id: &str, approved_plan: Option<Vec<u8>>, output: Output) -> CommandResult {
     let target = format!("{UPLOADS}/{id}");
     let body = Cursor::new(approved_plan.unwrap_or_default());
-    let response = client.send(&format!("{target}/finish"), QueryStringBuilder::default(), body);
+    let response = client.upload_stream(&format!("{target}/finish"), QueryStringBuilder::default(), body);
 
     let hint = format!("The hub keeps the upload for a day. `cresset attachment drop {id}` deletes it.");
-    Ok(report(&response.inspect_err(|_| note(output, &hint))?, output))
+    Ok(print_response(&response.inspect_err(|_| print_note(output, &hint))?, output))
 }
 
 /// Writes the release plan of the upload at `target` to `path`, and prints the result.
 fn save_plan(client: &ControlClient, target: &str, path: &Path, output: Output) -> CommandResult {
     let response: PublishResponse =
-        client.send(&format!("{target}/plan"), QueryStringBuilder::default(), io::empty())?;
+        client.upload_stream(&format!("{target}/plan"), QueryStringBuilder::default(), io::empty())?;
     let plan = response.plan.as_ref().and_then(|plan| BASE64.decode(plan.file.as_bytes()).ok());
     files::write(path, &plan.ok_or(CommandError::BadAnswer)?)?;
-    Ok(report(&response, output))
+    Ok(print_response(&response, output))
 }
 
 /// Fails if `about` does not exist, because a manifest cannot be corrected later. The upload itself reports other errors.
@@ -195,30 +200,38 @@ fn require_object(client: &ControlClient, about: &str) -> Result<(), ClientError
     }
 }
 
-fn report(answer: &PublishResponse, output: Output) -> ExitCode {
-    output.print(answer, output::publish::text);
+fn print_response(answer: &PublishResponse, output: Output) -> ExitCode {
+    output.print(answer, output::publish::format_publish_response);
     exit_code(answer)
 }
 
 /// Uploads the rest of the file, and returns the offset that the hub reached.
-fn send(client: &ControlClient, path: &Path, file: &File, upload: &UploadProgress) -> Result<u64, CommandError> {
-    let file_error = |source| CommandError::file(path, source);
+fn upload_content(
+    client: &ControlClient,
+    path: &Path,
+    file: &File,
+    upload: &UploadProgress,
+) -> Result<u64, CommandError> {
+    let file_error = |source| CommandError::file_error(path, source);
     let mut offset = upload.offset;
     let size = upload.size;
     let target = format!("{UPLOADS}/{}/content", upload.id);
-    let bar = bar("storing", offset, size);
+    let bar = new_progress_bar("storing", offset, size);
 
     while offset < size {
         let mut part = file.try_clone().map_err(file_error)?;
         part.seek(SeekFrom::Start(offset)).map_err(file_error)?;
         let part = bar.wrap_read(part.take(PART_BYTES.min(size - offset)));
 
-        let response: UploadProgress =
-            match client.send(&target, QueryStringBuilder::default().with("offset", Some(offset)), part) {
-                // The error came from reading the local file, not from the hub.
-                Err(ClientError::Http(error)) if error.is_user() => return Err(file_error(io::Error::other(error))),
-                response => response?,
-            };
+        let response: UploadProgress = match client.upload_stream(
+            &target,
+            QueryStringBuilder::default().with_parameter("offset", Some(offset)),
+            part,
+        ) {
+            // The error came from reading the local file, not from the hub.
+            Err(ClientError::Http(error)) if error.is_user() => return Err(file_error(io::Error::other(error))),
+            response => response?,
+        };
 
         // No progress means that the file has shrunk. The caller notices the missing bytes.
         if response.offset <= offset {
@@ -231,7 +244,7 @@ fn send(client: &ControlClient, path: &Path, file: &File, upload: &UploadProgres
 }
 
 /// Builds the request that starts an upload, from the command line and the file's metadata.
-fn new_upload(arguments: &AddArguments, metadata: &Metadata) -> Result<NewUpload, CommandError> {
+fn build_upload_request(arguments: &AddArguments, metadata: &Metadata) -> Result<NewUpload, CommandError> {
     let name = arguments.file.file_name().unwrap_or_default().to_string_lossy().into_owned();
     let description = AttachmentDescription {
         title: arguments.title.clone().unwrap_or_else(|| name.clone()),
@@ -241,7 +254,7 @@ fn new_upload(arguments: &AddArguments, metadata: &Metadata) -> Result<NewUpload
         about: arguments.about.as_deref().map(str::to_lowercase),
         recorded_at: arguments.recorded.map(|time| time.0),
         licence: arguments.licence.clone(),
-        geometry: arguments.geometry.as_deref().map(geometry).transpose()?,
+        geometry: arguments.geometry.as_deref().map(read_geometry).transpose()?,
     };
 
     let query = PublishQuery {
@@ -253,24 +266,24 @@ fn new_upload(arguments: &AddArguments, metadata: &Metadata) -> Result<NewUpload
         hold_s: arguments.hold,
         destroy_by: arguments.destroy_by.clone(),
         retention: arguments.retention.clone(),
-        derived_from: inputs::of_arguments(&arguments.derived_from)?,
+        derived_from: inputs::parse_derived_from(&arguments.derived_from)?,
         plan_out: arguments.plan_out.is_some() || arguments.plan.is_some(),
         ..PublishQuery::default()
     };
 
     // The fingerprint lets a repeated command resume the upload, as long as the file is unchanged.
-    let fingerprint = Some(fingerprint(metadata));
+    let fingerprint = Some(compute_fingerprint(metadata));
     Ok(NewUpload { description, size: metadata.len(), query, fingerprint, tus_metadata: None })
 }
 
 /// Identifies the file and detects writes to it from its metadata. Hashing it here as well would halve the upload speed.
-fn fingerprint(file: &Metadata) -> String {
+fn compute_fingerprint(file: &Metadata) -> String {
     let times = [file.mtime(), file.mtime_nsec(), file.ctime(), file.ctime_nsec()];
     format!("{} {} {times:?}", file.ino(), file.len())
 }
 
-fn geometry(path: &Path) -> Result<Geometry, CommandError> {
+fn read_geometry(path: &Path) -> Result<Geometry, CommandError> {
     serde_json::from_slice(&files::read(path, GEOMETRY_BYTES_MAX)?).map_err(|error| {
-        CommandError::input(path, error.to_string(), "it must hold one GeoJSON Point, LineString or Polygon")
+        CommandError::input_error(path, error.to_string(), "it must hold one GeoJSON Point, LineString or Polygon")
     })
 }

@@ -11,7 +11,7 @@ use cresset_api::{CommandError, CommandResult, Output, files};
 use cresset_policy::plan::file::PLAN_FILE_BYTES_MAX;
 use data_encoding::HEXLOWER;
 
-use super::partial_download::hash_of;
+use super::partial_download::hash_file;
 
 #[derive(Debug, Args)]
 pub struct ApproveArguments {
@@ -26,9 +26,14 @@ pub struct ApproveArguments {
 
 pub(super) fn run(client: &ControlClient, arguments: &ApproveArguments, output: Output) -> CommandResult {
     let plan = files::read(&arguments.plan, PLAN_FILE_BYTES_MAX)?;
-    let hashed = File::open(&arguments.file).and_then(|mut file| hash_of(&mut file));
-    let (hash, _) = hashed.map_err(|source| CommandError::file(&arguments.file, source))?;
+    let hashed = File::open(&arguments.file).and_then(|mut file| hash_file(&mut file));
+    let (hash, _) = hashed.map_err(|source| CommandError::file_error(&arguments.file, source))?;
     let sha256 = HEXLOWER.encode(hash.finish().as_ref());
-    let query = QueryStringBuilder::default().with("sha256", Some(sha256)).with("reason", arguments.reason.as_ref());
-    output.finish(&client.send("/v1/attachment-uploads/approve", query, Cursor::new(plan))?, plans::plan)
+    let query = QueryStringBuilder::default()
+        .with_parameter("sha256", Some(sha256))
+        .with_parameter("reason", arguments.reason.as_ref());
+    output.print_success(
+        &client.upload_stream("/v1/attachment-uploads/approve", query, Cursor::new(plan))?,
+        plans::format_plan_response,
+    )
 }

@@ -6,15 +6,15 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use cresset_api::client::{ClientError, ControlClient, percent_encode};
 use cresset_api::error::{ApiErrorBody, ErrorCode};
-use cresset_api::output::bytes;
+use cresset_api::output::format_byte_size;
 use cresset_api::{CommandError, CommandResult, Output};
 use cresset_hub::duration;
-use cresset_hub::text::clean;
+use cresset_hub::text::escape_untrusted;
 use cresset_protocol::object::marking::Tlp;
 use serde::Serialize;
 
 use super::partial_download::PartialDownload;
-use super::progress::{bar, note, note_resuming};
+use super::progress::{new_progress_bar, print_note, print_resume_note};
 use crate::https::{AttachmentSummary, ContentState};
 
 const PAUSE: Duration = Duration::from_millis(100);
@@ -54,28 +54,39 @@ pub(super) fn run(client: &ControlClient, arguments: &GetArguments, output: Outp
     {
         if !found.is_file() {
             let hint = "give --out the name of a new file";
-            return Err(CommandError::input(out, "it exists and is not a regular file", hint));
+            return Err(CommandError::input_error(out, "it exists and is not a regular file", hint));
         }
         if !arguments.force {
-            return Err(CommandError::input(out, "the file exists", "choose another name, or replace it with --force"));
+            return Err(CommandError::input_error(
+                out,
+                "the file exists",
+                "choose another name, or replace it with --force",
+            ));
         }
     }
 
     let target = format!("/v1/attachments/{}", percent_encode(&arguments.id));
-    let attachment = fetch(client, &target, arguments.wait, output)?;
+    let attachment = fetch_and_wait(client, &target, arguments.wait, output)?;
     if let Some(out) = out {
-        save(client, &target, &attachment, out, arguments, output)?;
+        save_to_file(client, &target, &attachment, out, arguments, output)?;
     }
-    output.finish(&GetAttachmentOutput { attachment, file: out.map(|out| out.display().to_string()) }, text)
+    output.print_success(
+        &GetAttachmentOutput { attachment, file: out.map(|out| out.display().to_string()) },
+        format_result,
+    )
 }
 
-fn text(result: &GetAttachmentOutput) -> String {
+fn format_result(result: &GetAttachmentOutput) -> String {
     let manifest = &result.attachment.manifest;
-    let size = bytes(manifest.size);
+    let size = format_byte_size(manifest.size);
     let tlp = manifest.tlp.label();
     match &result.file {
         Some(file) => {
-            format!("Saved {} ({size}, {tlp}). Its SHA-256 matches the manifest:\n{}", clean(file), manifest.sha256)
+            format!(
+                "Saved {} ({size}, {tlp}). Its SHA-256 matches the manifest:\n{}",
+                escape_untrusted(file),
+                manifest.sha256
+            )
         }
         None => format!("The content of {} ({size}, {tlp}) is at this hub.", manifest.id.hyphenated()),
     }
@@ -83,7 +94,7 @@ fn text(result: &GetAttachmentOutput) -> String {
 
 /// Asks the hub to fetch an attachment from its origin, and polls until it has arrived or `wait_s` seconds have
 /// passed.
-fn fetch(
+fn fetch_and_wait(
     client: &ControlClient,
     target: &str,
     wait_s: Option<u64>,
@@ -92,20 +103,24 @@ fn fetch(
     let started_at = Instant::now();
     let mut printed_problem = None;
     let mut status: AttachmentSummary = client.post(&format!("{target}/fetch"), &())?;
-    let bar = bar("fetching", status.bytes_here, status.manifest.size);
+    let bar = new_progress_bar("fetching", status.bytes_here, status.manifest.size);
 
     while status.state == ContentState::Fetching {
         if status.problem != printed_problem {
             printed_problem.clone_from(&status.problem);
             if let Some(problem) = &status.problem {
-                bar.suspend(|| note(output, &format!("The fetch is waiting: {}", clean(problem))));
+                bar.suspend(|| print_note(output, &format!("The fetch is waiting: {}", escape_untrusted(problem))));
             }
         }
 
         let time_left = Duration::from_secs(wait_s.unwrap_or(u64::MAX)).saturating_sub(started_at.elapsed());
         if time_left.is_zero() {
-            let cause = format!("the hub has fetched {} of {}", bytes(status.bytes_here), bytes(status.manifest.size));
-            return Err(failure(ErrorCode::Busy, cause, "the hub is still fetching; repeat the command later"));
+            let cause = format!(
+                "the hub has fetched {} of {}",
+                format_byte_size(status.bytes_here),
+                format_byte_size(status.manifest.size)
+            );
+            return Err(refusal_error(ErrorCode::Busy, cause, "the hub is still fetching; repeat the command later"));
         }
 
         // Each poll for TLP:RED adds an entry to the access log, so those polls slow down over time.
@@ -119,12 +134,16 @@ fn fetch(
         return Ok(status);
     }
     let cause = status.problem.unwrap_or_else(|| format!("the fetch has ended, and the content is {}", status.state));
-    Err(failure(ErrorCode::Failure, cause, status.hint.as_deref().unwrap_or("repeat the command to fetch it again")))
+    Err(refusal_error(
+        ErrorCode::Failure,
+        cause,
+        status.hint.as_deref().unwrap_or("repeat the command to fetch it again"),
+    ))
 }
 
 /// Downloads content from the hub into a partial file, and renames that to `out` if its SHA-256 matches the
 /// manifest.
-fn save(
+fn save_to_file(
     client: &ControlClient,
     target: &str,
     attachment: &AttachmentSummary,
@@ -134,8 +153,8 @@ fn save(
 ) -> Result<(), CommandError> {
     let manifest = &attachment.manifest;
     let path = out.with_file_name(format!("{}.part", manifest.id.hyphenated()));
-    let mut part = PartialDownload::open(path.clone()).map_err(|source| CommandError::file(&path, source))?;
-    note_resuming(output, part.bytes, manifest.size);
+    let mut part = PartialDownload::open(path.clone()).map_err(|source| CommandError::file_error(&path, source))?;
+    print_resume_note(output, part.bytes, manifest.size);
 
     let mut attempts = 1;
     while part.bytes < manifest.size {
@@ -143,7 +162,7 @@ fn save(
             Err(CommandError::Client(ClientError::Cut)) if attempts < ATTEMPTS => {
                 // Fetching again makes the hub replace a damaged copy, or report why the download broke off.
                 attempts += 1;
-                fetch(client, target, arguments.wait, output)?;
+                fetch_and_wait(client, target, arguments.wait, output)?;
             }
             Err(error) => return Err(error),
             Ok(()) => break,
@@ -151,25 +170,29 @@ fn save(
     }
 
     let is_intact =
-        part.finish(&manifest.sha256, out, arguments.force).map_err(|source| CommandError::file(out, source))?;
+        part.finish(&manifest.sha256, out, arguments.force).map_err(|source| CommandError::file_error(out, source))?;
     if is_intact {
         return Ok(());
     }
     let cause = "the content does not have the SHA-256 of its manifest, and was not saved".to_owned();
-    Err(failure(ErrorCode::Integrity, cause, "repeat the command; if it fails again, tell the attachment's origin"))
+    Err(refusal_error(
+        ErrorCode::Integrity,
+        cause,
+        "repeat the command; if it fails again, tell the attachment's origin",
+    ))
 }
 
 fn download(client: &ControlClient, target: &str, part: &mut PartialDownload, size: u64) -> Result<(), CommandError> {
     let from = part.bytes;
-    let bar = bar("saving", part.bytes, size);
+    let bar = new_progress_bar("saving", part.bytes, size);
     let written = client.download(&format!("{target}/content"), from, |piece| {
         bar.inc(piece.len() as u64);
         part.append(piece)
     })?;
-    written.map_err(|source| CommandError::file(&part.path, source))
+    written.map_err(|source| CommandError::file_error(&part.path, source))
 }
 
 /// Builds an error that maps to the same exit code as the hub's error `code`.
-fn failure(code: ErrorCode, error: String, hint: &str) -> CommandError {
+fn refusal_error(code: ErrorCode, error: String, hint: &str) -> CommandError {
     ClientError::Refused(ApiErrorBody { code, error, hint: Some(hint.to_owned()) }).into()
 }

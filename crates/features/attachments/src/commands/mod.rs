@@ -9,9 +9,9 @@ mod progress;
 use clap::Subcommand;
 use cresset_api::client::{ClientError, ControlClient, QueryStringBuilder, percent_encode};
 use cresset_api::error::ErrorCode;
-use cresset_api::output::bytes;
+use cresset_api::output::format_byte_size;
 use cresset_api::{CommandResult, Output};
-use cresset_hub::text::clean;
+use cresset_hub::text::escape_untrusted;
 
 use crate::control::{AttachmentList, AttachmentQuery, DropContentResponse};
 use crate::https::{AttachmentSummary, ContentState};
@@ -51,13 +51,15 @@ pub fn run(client: &ControlClient, command: &AttachmentCommand, output: Output) 
         AttachmentCommand::Approve(arguments) => approve::run(client, arguments, output),
         AttachmentCommand::List(AttachmentQuery { about, offset, limit }) => {
             let query = QueryStringBuilder::default()
-                .with("about", about.as_ref())
-                .with("offset", *offset)
-                .with("limit", *limit);
-            output.finish(&client.get_with("/v1/attachments", query)?, list)
+                .with_parameter("about", about.as_ref())
+                .with_parameter("offset", *offset)
+                .with_parameter("limit", *limit);
+            output.print_success(&client.get_with_query("/v1/attachments", query)?, format_list)
         }
         AttachmentCommand::Get(arguments) => get::run(client, arguments, output),
-        AttachmentCommand::Drop { id } => output.finish(&drop_content(client, &percent_encode(id))?, dropped),
+        AttachmentCommand::Drop { id } => {
+            output.print_success(&drop_content(client, &percent_encode(id))?, format_drop_response)
+        }
     }
 }
 
@@ -70,14 +72,14 @@ fn drop_content(client: &ControlClient, id: &str) -> Result<DropContentResponse,
     }
 }
 
-fn dropped(answer: &DropContentResponse) -> String {
+fn format_drop_response(answer: &DropContentResponse) -> String {
     match answer.dropped {
         true => format!("The content of {} is deleted at this hub.", answer.id),
         false => format!("This hub has no copy of {}.", answer.id),
     }
 }
 
-fn list(list: &AttachmentList) -> String {
+fn format_list(list: &AttachmentList) -> String {
     let mut out = String::new();
     for attachment in &list.attachments {
         out.push_str(&format_attachment(attachment));
@@ -108,16 +110,16 @@ fn format_attachment(attachment: &AttachmentSummary) -> String {
         origin.unwrap_or("a hub"),
         manifest.description.kind,
         manifest.tlp.label(),
-        bytes(manifest.size),
-        clean(&manifest.description.title),
+        format_byte_size(manifest.size),
+        escape_untrusted(&manifest.description.title),
     );
     if manifest.description.name != manifest.description.title {
-        out.push_str(&format!(" ({})", clean(&manifest.description.name)));
+        out.push_str(&format!(" ({})", escape_untrusted(&manifest.description.name)));
     }
     out.push('\n');
 
     if let Some(problem) = &attachment.problem {
-        out.push_str(&format!("  {}\n", clean(problem)));
+        out.push_str(&format!("  {}\n", escape_untrusted(problem)));
     }
     out
 }

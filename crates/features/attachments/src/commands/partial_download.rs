@@ -28,7 +28,7 @@ impl PartialDownload {
             TryLockError::WouldBlock => io::Error::other("another command is writing it"),
             TryLockError::Error(error) => error,
         })?;
-        let (hash, bytes) = hash_of(&mut file)?;
+        let (hash, bytes) = hash_file(&mut file)?;
         Ok(Self { path, bytes, file, hash })
     }
 
@@ -65,7 +65,7 @@ impl PartialDownload {
 }
 
 /// Hashes a file, and returns the unfinished SHA-256 state and the number of bytes read.
-pub(super) fn hash_of(file: &mut File) -> io::Result<(Context, u64)> {
+pub(super) fn hash_file(file: &mut File) -> io::Result<(Context, u64)> {
     let mut hash = Context::new(&SHA256);
     let mut bytes = 0;
     let mut buffer = vec![0; BUFFER_BYTES];

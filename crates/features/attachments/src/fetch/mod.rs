@@ -49,8 +49,8 @@ struct AttachmentFetchState {
 
 impl AttachmentFetchState {
     /// Records progress, and returns the time at which the fetch expires.
-    fn renew(&mut self, now: UnixSeconds) -> u64 {
-        let bytes = self.item.stored();
+    fn refresh_expiry(&mut self, now: UnixSeconds) -> u64 {
+        let bytes = self.item.stored_bytes();
         if bytes > self.reached.0 {
             self.reached = (bytes, now);
         }
@@ -61,7 +61,7 @@ impl AttachmentFetchState {
 
 pub(crate) struct FetchManager {
     context: Arc<AttachmentContext>,
-    all: Mutex<BTreeMap<ObjectUuid, AttachmentFetchState>>,
+    fetches: Mutex<BTreeMap<ObjectUuid, AttachmentFetchState>>,
     /// Held while a fetch is begun or ended, so that its file and its entry change together.
     changing: Mutex<()>,
     queued: Notify,
@@ -73,34 +73,35 @@ pub(crate) struct FetchManager {
 impl FetchManager {
     pub(crate) fn new(context: Arc<AttachmentContext>) -> Self {
         let (all, changing, queued, streams) = Default::default();
-        Self { context, all, changing, queued, streams, receiving: Semaphore::new(RECEIVING_MAX) }
+        Self { context, fetches: all, changing, queued, streams, receiving: Semaphore::new(RECEIVING_MAX) }
     }
 
     /// Begins a fetch, or continues one that has failed. It blocks.
     pub(crate) fn begin(&self, id: ObjectUuid, size: u64) -> Result<(), ServiceError> {
         let _changing = self.changing.lock();
         let item = match self.context.directory.find(&id)? {
-            Some(item) if item.kind != FileStage::Partial => return Ok(()),
-            Some(_) if self.all.lock().get(&id).is_some_and(|fetch| fetch.failed_at.is_none()) => return Ok(()),
+            Some(item) if item.stage != FileStage::Partial => return Ok(()),
+            Some(_) if self.fetches.lock().get(&id).is_some_and(|fetch| fetch.failed_at.is_none()) => return Ok(()),
             Some(item) => item,
-            None if self.all.lock().len() >= FETCHES_MAX => {
-                let error = ServiceError::not_yet(format!("{FETCHES_MAX} attachments are being fetched already"));
+            None if self.fetches.lock().len() >= FETCHES_MAX => {
+                let error =
+                    ServiceError::retryable_error(format!("{FETCHES_MAX} attachments are being fetched already"));
                 return Err(error.hint("wait for some to finish, or cancel them with `cresset attachment drop`"));
             }
-            None => self.context.reserve(id, FileStage::Partial, size)?,
+            None => self.context.reserve_file(id, FileStage::Partial, size)?,
         };
-        self.queue(item);
+        self.enqueue(item);
         Ok(())
     }
 
     /// Resumes fetches after a restart, and deletes those that failed a day ago or have stalled for a week. Blocks.
-    pub(crate) fn tidy(&self) -> Result<(), ServiceError> {
+    pub(crate) fn resume_or_expire(&self) -> Result<(), ServiceError> {
         let _changing = self.changing.lock();
         let now = self.context.log.now();
-        for item in self.context.directory.items()?.into_iter().filter(|item| item.kind == FileStage::Partial) {
-            let end = self.all.lock().get_mut(&item.id).map(|fetch| fetch.renew(now));
+        for item in self.context.directory.list_entries()?.into_iter().filter(|item| item.stage == FileStage::Partial) {
+            let end = self.fetches.lock().get_mut(&item.id).map(|fetch| fetch.refresh_expiry(now));
             match end {
-                None => self.queue(item),
+                None => self.enqueue(item),
                 Some(end) if end <= now.0 => drop(self.remove(&item.id)?),
                 Some(_) => {}
             }
@@ -115,8 +116,8 @@ impl FetchManager {
     }
 
     pub(crate) fn progress(&self, item: &FileEntry) -> ContentAvailability {
-        let all = self.all.lock();
-        let bytes = item.stored();
+        let all = self.fetches.lock();
+        let bytes = item.stored_bytes();
         match all.get(&item.id) {
             Some(AttachmentFetchState { failed_at: Some(_), problem: Some(problem), .. }) => {
                 ContentAvailability::Failed { bytes, problem: problem.clone() }
@@ -125,8 +126,8 @@ impl FetchManager {
         }
     }
 
-    pub(crate) fn counts(&self) -> (u64, u64) {
-        let all = self.all.lock();
+    pub(crate) fn count_active_and_failed(&self) -> (u64, u64) {
+        let all = self.fetches.lock();
         let failed = all.values().filter(|fetch| fetch.failed_at.is_some()).count();
         ((all.len() - failed) as u64, failed as u64)
     }
@@ -144,11 +145,11 @@ impl FetchManager {
         }
     }
 
-    fn queue(&self, item: FileEntry) {
+    fn enqueue(&self, item: FileEntry) {
         let cancel = CancellationToken::new();
-        let reached = (item.stored(), self.context.log.now());
+        let reached = (item.stored_bytes(), self.context.log.now());
         let fetch = AttachmentFetchState { item, cancel, is_started: false, problem: None, failed_at: None, reached };
-        if let Some(replaced) = self.all.lock().insert(fetch.item.id, fetch) {
+        if let Some(replaced) = self.fetches.lock().insert(fetch.item.id, fetch) {
             replaced.cancel.cancel();
         }
         self.queued.notify_one();
@@ -156,7 +157,7 @@ impl FetchManager {
 
     fn take_queued(&self) -> Vec<(FileEntry, CancellationToken)> {
         let mut queued = Vec::new();
-        for fetch in self.all.lock().values_mut().filter(|fetch| !fetch.is_started) {
+        for fetch in self.fetches.lock().values_mut().filter(|fetch| !fetch.is_started) {
             fetch.is_started = true;
             queued.push((fetch.item.clone(), fetch.cancel.clone()));
         }
@@ -164,7 +165,7 @@ impl FetchManager {
     }
 
     fn remove(&self, id: &ObjectUuid) -> Result<bool, ServiceError> {
-        if let Some(fetch) = self.all.lock().remove(id) {
+        if let Some(fetch) = self.fetches.lock().remove(id) {
             fetch.cancel.cancel();
         }
         self.context.directory.remove(id)
@@ -172,13 +173,13 @@ impl FetchManager {
 
     /// Updates a fetch's entry, unless a newer fetch has replaced it.
     fn update(&self, item: &FileEntry, change: impl FnOnce(&mut AttachmentFetchState)) {
-        if let Some(fetch) = self.all.lock().get_mut(&item.id).filter(|fetch| fetch.item.is(item)) {
+        if let Some(fetch) = self.fetches.lock().get_mut(&item.id).filter(|fetch| fetch.item.is_same_file(item)) {
             change(fetch);
         }
     }
 
     async fn fetch(self: Arc<Self>, item: FileEntry) {
-        let outcome = self.persist(&item).await;
+        let outcome = self.fetch_with_retries(&item).await;
         let object = item.id.hyphenated();
         match outcome.and_then(|()| block_in_place(|| self.complete(&item))) {
             Ok(()) => tracing::info!(object, "an attachment was fetched"),
@@ -195,22 +196,22 @@ impl FetchManager {
 
     fn complete(&self, item: &FileEntry) -> Result<(), Problem> {
         let _changing = self.changing.lock();
-        self.context.directory.complete(item).map_err(|error| error.problem())?;
-        self.all.lock().remove(&item.id);
+        self.context.directory.mark_complete(item).map_err(|error| error.problem())?;
+        self.fetches.lock().remove(&item.id);
         Ok(())
     }
 
     /// Keeps fetching until all chunks are stored or the fetch fails permanently.
-    async fn persist(&self, item: &FileEntry) -> Result<(), Problem> {
-        let stored = block_in_place(|| self.context.stored(&item.id));
+    async fn fetch_with_retries(&self, item: &FileEntry) -> Result<(), Problem> {
+        let stored = block_in_place(|| self.context.load_manifest(&item.id));
         let stored = stored.map_err(|error| ServiceError::from(error).problem())?;
         let stored = stored.ok_or_else(|| Problem::new("its manifest was withdrawn, or cannot be read"))?;
 
         let mut pause = PAUSE_MIN;
         let mut mismatches = MismatchCounter::default();
         loop {
-            let before = item.stored();
-            let interruption = match self.take_turn(item, &stored).await {
+            let before = item.stored_bytes();
+            let interruption = match self.fetch_one_turn(item, &stored).await {
                 Ok(true) => return Ok(()),
                 Ok(false) => continue,
                 Err(interruption) => interruption,
@@ -218,19 +219,20 @@ impl FetchManager {
 
             let problem = self.classify_interruption(interruption, &stored.origin, &mut mismatches)?;
             self.update(item, |fetch| fetch.problem = Some(problem));
-            pause = if item.stored() > before { PAUSE_MIN } else { pause };
+            pause = if item.stored_bytes() > before { PAUSE_MIN } else { pause };
             tokio::time::sleep(pause).await;
             pause = PAUSE_MAX.min(pause * 2);
         }
     }
 
-    async fn take_turn(&self, item: &FileEntry, stored: &StoredManifest) -> Result<bool, FetchInterruption> {
+    async fn fetch_one_turn(&self, item: &FileEntry, stored: &StoredManifest) -> Result<bool, FetchInterruption> {
         let new = || Arc::new(Semaphore::new(STREAMS_PER_HUB_MAX));
         let streams = self.streams.lock().entry(stored.origin).or_insert_with(new).clone();
         // Neither semaphore is ever closed.
         let _stream = streams.acquire().await;
         let _receiving = self.receiving.acquire().await;
-        turn::take(&self.context, item, stored, &|| self.update(item, |fetch| fetch.problem = None)).await
+        turn::fetch_missing_chunks(&self.context, item, stored, &|| self.update(item, |fetch| fetch.problem = None))
+            .await
     }
 
     /// Classifies an interruption: `Ok` means retry later, and `Err` means give up. Both carry the reason.
@@ -240,7 +242,7 @@ impl FetchManager {
         origin: &HubId,
         mismatches: &mut MismatchCounter,
     ) -> Result<Problem, Problem> {
-        let origin = self.context.name_of(origin);
+        let origin = self.context.hub_name(origin);
         match interruption {
             FetchInterruption::Mismatch(piece) => {
                 self.context.bad_chunks.fetch_add(1, Ordering::Relaxed);
@@ -251,7 +253,7 @@ impl FetchManager {
                 let message = format!("{piece_name} from {origin} does not match the manifest");
 
                 // The piece may have been damaged only once, so it gets a few more tries.
-                if mismatches.note(piece) <= RETRIES_MAX {
+                if mismatches.record(piece) <= RETRIES_MAX {
                     return Ok(Problem::new(message));
                 }
                 let hint = format!("ask the operators of {origin} to run `cresset log fsck`");
@@ -265,7 +267,7 @@ impl FetchManager {
                 let hint = "it may have been withdrawn, or this hub may be suspended or blocked there";
                 Err(Problem::hinted(format!("{origin} does not serve the attachment to this hub"), hint))
             }
-            FetchInterruption::Peer(error) => Ok(Problem::new(format!("{origin} {}", obstacle(&error)))),
+            FetchInterruption::Peer(error) => Ok(Problem::new(format!("{origin} {}", describe_request_error(&error)))),
 
             // A damaged or deleted file cannot be resumed. Other disk errors, such as a full disk, may pass.
             FetchInterruption::Disk(error)
@@ -274,13 +276,13 @@ impl FetchManager {
                 let hint = "`cresset attachment drop` deletes it; then fetch it again";
                 Err(Problem::hinted(format!("the partial file is unusable: {error}"), hint))
             }
-            FetchInterruption::Disk(error) => Ok(self.context.directory.error(error).problem()),
+            FetchInterruption::Disk(error) => Ok(self.context.directory.io_error(error).problem()),
         }
     }
 }
 
 /// Describes why an origin cannot serve. The text follows the origin's name in a message.
-fn obstacle(error: &RequestError) -> String {
+fn describe_request_error(error: &RequestError) -> String {
     match error {
         RequestError::NotConnected => "is not connected".to_owned(),
         // A hub accepts connections a moment before it serves attachments.
@@ -296,7 +298,7 @@ fn obstacle(error: &RequestError) -> String {
 struct MismatchCounter(Option<(AttachmentPiece, u32)>);
 
 impl MismatchCounter {
-    fn note(&mut self, piece: AttachmentPiece) -> u32 {
+    fn record(&mut self, piece: AttachmentPiece) -> u32 {
         let count = self.0.filter(|(last, _)| *last == piece).map_or(1, |(_, count)| count + 1);
         self.0 = Some((piece, count));
         count
@@ -322,15 +324,15 @@ mod tests {
         }
         let kept_after = |seconds| {
             hub.pass(seconds);
-            fetches.tidy().unwrap();
+            fetches.resume_or_expire().unwrap();
             ids.map(|id| FileStage::Partial.path(&context.directory.path, &id).exists())
         };
 
         assert_eq!(kept_after(STALLED_KEPT_S - 1), [true, true]);
-        context.directory.find(&ids[1]).unwrap().unwrap().set_stored(1 << 20);
+        context.directory.find(&ids[1]).unwrap().unwrap().set_stored_bytes(1 << 20);
         assert_eq!(kept_after(1), [false, true]);
         assert_eq!(kept_after(STALLED_KEPT_S - 1), [false, true]);
         assert_eq!(kept_after(1), [false, false]);
-        assert_eq!(fetches.counts(), (0, 0));
+        assert_eq!(fetches.count_active_and_failed(), (0, 0));
     }
 }

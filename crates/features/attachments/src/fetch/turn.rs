@@ -41,14 +41,14 @@ impl From<WriteError> for FetchInterruption {
 }
 
 /// Fetches missing chunks, and returns whether the file is complete. Calls `on_answer` when the first chunk arrives.
-pub(super) async fn take(
+pub(super) async fn fetch_missing_chunks(
     context: &AttachmentContext,
     item: &FileEntry,
     StoredManifest { manifest, origin, .. }: &StoredManifest,
     on_answer: &(dyn Fn() + Sync),
 ) -> Result<bool, FetchInterruption> {
     let mut stream = context.network.fetch_attachments(*origin).await?;
-    let file = block_in_place(|| context.directory.check_margin().and_then(|()| context.directory.open(item)))?;
+    let file = block_in_place(|| context.directory.check_free_space().and_then(|()| context.directory.open(item)))?;
     let layout = file.layout;
     let file = Arc::new(file);
     let object = manifest.id;
@@ -59,10 +59,10 @@ pub(super) async fn take(
 
     // The manifest's root vouches for the digests, and they vouch for each chunk, including any left by a crash.
     let digests_request = AttachmentRequest { object, chunks: None };
-    let digests = Arc::new(digests(&mut stream, &file, &digests_request, &manifest.root).await?);
+    let digests = Arc::new(load_or_fetch_digests(&mut stream, &file, &digests_request, &manifest.root).await?);
     let first_missing =
-        block_in_place(|| file.recover(|number, chunk| Ok(chunks::is_listed(&digests, number, &chunk))))?;
-    item.set_stored(layout.bytes_before(first_missing));
+        block_in_place(|| file.recover(|number, chunk| Ok(chunks::matches_digest(&digests, number, &chunk))))?;
+    item.set_stored_bytes(layout.bytes_before(first_missing));
 
     // Finish the writer even after an error, so that the next turn can resume from what has arrived.
     let mut writer = ChunkWriter::new(context.directory.clone(), item.clone(), file, first_missing);
@@ -118,7 +118,7 @@ async fn receive_chunks(
             break;
         }
 
-        context.log.urgency.stand_aside().await;
+        context.log.urgency.wait_for_urgent_work().await;
         let mut chunk = spare_buffers.lock().pop().unwrap_or_default();
         chunk.resize(missing.layout.sealed_bytes(number), 0);
         stream.read_piece(&mut chunk).await?;
@@ -130,7 +130,7 @@ async fn receive_chunks(
         let digests = missing.digests.clone();
         let spare_buffers = spare_buffers.clone();
         let verify_and_write = move |file: &ContentFile| {
-            if !chunks::is_listed(&digests, number, &chunk) {
+            if !chunks::matches_digest(&digests, number, &chunk) {
                 return Err(WriteError::BadChunk(number));
             }
             file.write_chunk(number, &chunk)?;
@@ -144,13 +144,15 @@ async fn receive_chunks(
 }
 
 /// Returns the chunk digests from the file if they match `root`, and otherwise fetches them from the origin.
-async fn digests(
+async fn load_or_fetch_digests(
     stream: &mut AttachmentStream,
     file: &ContentFile,
     request: &AttachmentRequest,
     root: &[u8; 32],
 ) -> Result<Vec<u8>, FetchInterruption> {
-    if let Some(stored) = block_in_place(|| file.digests().ok().filter(|stored| chunks::root(stored) == *root)) {
+    if let Some(stored) =
+        block_in_place(|| file.read_digests().ok().filter(|stored| chunks::compute_root(stored) == *root))
+    {
         return Ok(stored);
     }
 
@@ -158,7 +160,7 @@ async fn digests(
     let _ = stream.ask(request).await;
     let digests = stream.piece(file.layout.digests_bytes()).await?;
     block_in_place(|| {
-        if chunks::root(&digests) != *root {
+        if chunks::compute_root(&digests) != *root {
             return Err(FetchInterruption::Mismatch(AttachmentPiece::Digests));
         }
         // Discard any chunks that were verified against different digests.

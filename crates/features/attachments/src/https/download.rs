@@ -45,13 +45,13 @@ impl AttachmentDownload {
             parse_range(range.and_then(|range| range.to_str().ok()).unwrap_or_default(), content.manifest.size);
         let has_body = method == Method::GET && requested_range != RequestedRange::Unsatisfiable;
         if has_body {
-            reader.record(AccessAction::Downloaded, id)?;
+            reader.record_access(AccessAction::Downloaded, id)?;
         }
         Ok(Self { content, requested_range, has_body })
     }
 
     /// Builds the response. The body is aborted at a damaged chunk or when the attachment is withdrawn.
-    pub async fn response(self) -> Result<Response, ServiceError> {
+    pub async fn into_response(self) -> Result<Response, ServiceError> {
         let Self { content, requested_range, has_body } = self;
         let manifest = &content.manifest;
         let size = content.manifest.size;
@@ -82,7 +82,7 @@ impl AttachmentDownload {
         };
 
         let builder = builder.header(CONTENT_LENGTH, range.end - range.start);
-        let body = if has_body { body(content, range).await? } else { Body::empty() };
+        let body = if has_body { stream_body(content, range).await? } else { Body::empty() };
         builder.body(body).map_err(ServiceError::internal)
     }
 }
@@ -92,7 +92,7 @@ fn entity_tag(content: &OpenedAttachment) -> String {
 }
 
 /// Reads the first piece eagerly, so that a client that resumes an aborted download gets an error response with the cause.
-async fn body(content: OpenedAttachment, range: Range<u64>) -> Result<Body, ServiceError> {
+async fn stream_body(content: OpenedAttachment, range: Range<u64>) -> Result<Body, ServiceError> {
     let id = content.manifest.id.hyphenated();
     let mut pieces = content.read(range);
     let first = pieces.next().await.transpose()?;

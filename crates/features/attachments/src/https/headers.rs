@@ -20,28 +20,28 @@ pub(super) enum RequestedRange {
 }
 
 pub(super) fn parse_range(header: &str, size: u64) -> RequestedRange {
-    match bounds(header, size) {
+    match parse_bounds(header, size) {
         None => RequestedRange::Whole,
         Some(range) if range.is_empty() => RequestedRange::Unsatisfiable,
         Some(range) => RequestedRange::Part(range),
     }
 }
 
-fn bounds(header: &str, size: u64) -> Option<Range<u64>> {
+fn parse_bounds(header: &str, size: u64) -> Option<Range<u64>> {
     let (_, range) = header.trim().split_once('=').filter(|(unit, _)| unit.eq_ignore_ascii_case("bytes"))?;
     match range.trim().split_once('-')? {
-        ("", count) => Some(size.saturating_sub(number(count)?)..size),
-        (first, "") => Some(number(first)?..size),
+        ("", count) => Some(size.saturating_sub(parse_decimal(count)?)..size),
+        (first, "") => Some(parse_decimal(first)?..size),
         (first, last) => {
-            let first = number(first)?;
-            let last = number(last)?;
+            let first = parse_decimal(first)?;
+            let last = parse_decimal(last)?;
             (first <= last).then(|| first..last.saturating_add(1).min(size))
         }
     }
 }
 
 /// Parses a string of decimal digits, saturating at `u64::MAX`.
-pub(super) fn number(text: &str) -> Option<u64> {
+pub(super) fn parse_decimal(text: &str) -> Option<u64> {
     (!text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit())).then(|| text.parse().unwrap_or(u64::MAX))
 }
 

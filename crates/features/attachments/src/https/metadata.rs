@@ -6,7 +6,7 @@ use cresset_hub::publish::request::PublishQuery;
 use cresset_interop::attachment::{AttachmentDescription, AttachmentKind};
 use jiff::Timestamp;
 
-use super::headers::{number, parse_metadata};
+use super::headers::{parse_decimal, parse_metadata};
 use crate::upload::NewUpload;
 
 const KEYS: &str = "filename, filetype, title, kind, label, to, group, only, about, recorded, licence, geometry, destroy_by and retention";
@@ -14,7 +14,7 @@ const KEYS: &str = "filename, filetype, title, kind, label, to, group, only, abo
 const QUOTED_CHARS_MAX: usize = 40;
 
 /// Builds an upload request, or an error message for the client. Accounts cannot override the hub's delay before sending.
-pub(super) fn new_upload(header: &str, size: u64) -> Result<NewUpload, String> {
+pub(super) fn parse_upload_request(header: &str, size: u64) -> Result<NewUpload, String> {
     let mut pairs = parse_metadata(header)?;
     let only = match pairs.remove("only").as_deref() {
         None | Some("false") => false,
@@ -60,7 +60,7 @@ fn take_description(pairs: &mut BTreeMap<&str, String>) -> Result<AttachmentDesc
         return Err("Upload-Metadata needs `kind`: imagery, capture, sensor, sample or other.");
     };
     let recorded_at = match take_value(pairs, "recorded") {
-        Some(text) => Some(seconds(&text)?),
+        Some(text) => Some(parse_recorded_time(&text)?),
         None => None,
     };
     let geometry = match take_value(pairs, "geometry") {
@@ -87,7 +87,7 @@ fn take_value(pairs: &mut BTreeMap<&str, String>, key: &str) -> Option<String> {
     pairs.remove(key).filter(|value| !value.is_empty())
 }
 
-fn seconds(text: &str) -> Result<u64, &'static str> {
+fn parse_recorded_time(text: &str) -> Result<u64, &'static str> {
     let of_timestamp = || u64::try_from(text.parse::<Timestamp>().ok()?.as_second()).ok();
-    number(text).or_else(of_timestamp).ok_or("`recorded` must be a time in RFC 3339 or POSIX seconds.")
+    parse_decimal(text).or_else(of_timestamp).ok_or("`recorded` must be a time in RFC 3339 or POSIX seconds.")
 }

@@ -58,11 +58,15 @@ async fn list(
     page: Result<Query<AttachmentListParams>, QueryRejection>,
 ) -> Result<Json<Vec<AttachmentSummary>>, HttpError> {
     let Query(page) = page.map_err(|rejection| HttpError::bad_request(rejection.body_text()))?;
-    let about = page.about.as_deref().map(uuid).transpose()?;
+    let about = page.about.as_deref().map(parse_uuid).transpose()?;
     let limit = page.limit.unwrap_or(LISTED).min(LISTED_MAX);
     let selection = AttachmentSelection { about, skip: page.offset.unwrap_or(0), limit };
-    let listed = read(&routes, caller, move |attachments, reader| {
-        Ok(attachments.list(reader, selection)?.into_iter().map(|one| summary(attachments, reader, one)).collect())
+    let listed = read_as_caller(&routes, caller, move |attachments, reader| {
+        Ok(attachments
+            .list(reader, selection)?
+            .into_iter()
+            .map(|one| summarise_for_reader(attachments, reader, one))
+            .collect())
     });
     padded_search(listed).await.map(Json)
 }
@@ -76,9 +80,9 @@ async fn show(
     caller: Caller,
     Path(id): Path<String>,
 ) -> Result<Json<AttachmentSummary>, HttpError> {
-    let id = uuid(&id)?;
-    let shown = read(&routes, caller, move |attachments, reader| {
-        Ok(summary(attachments, reader, attachments.status(reader, &id)?))
+    let id = parse_uuid(&id)?;
+    let shown = read_as_caller(&routes, caller, move |attachments, reader| {
+        Ok(summarise_for_reader(attachments, reader, attachments.status(reader, &id)?))
     });
     shown.await.map(Json)
 }
@@ -103,8 +107,8 @@ async fn content(
     method: Method,
     headers: HeaderMap,
 ) -> Result<Response, HttpError> {
-    let id = uuid(&id)?;
-    let download = read(&routes, caller, move |attachments, reader| {
+    let id = parse_uuid(&id)?;
+    let download = read_as_caller(&routes, caller, move |attachments, reader| {
         match attachments.status(reader, &id)?.availability {
             ContentAvailability::Here => {}
             ContentAvailability::Withheld => {
@@ -114,16 +118,16 @@ async fn content(
             }
 
             // Requesting absent content starts its fetch, and tells the client when to retry.
-            _ => require_here(&summary(attachments, reader, attachments.fetch(reader, &id)?))?,
+            _ => require_local_content(&summarise_for_reader(attachments, reader, attachments.fetch(reader, &id)?))?,
         }
 
         Ok(AttachmentDownload::open(attachments, reader, &id, &method, &headers)?)
     });
 
-    Ok(download.await?.response().await?)
+    Ok(download.await?.into_response().await?)
 }
 
-fn require_here(summary: &AttachmentSummary) -> Result<(), HttpError> {
+fn require_local_content(summary: &AttachmentSummary) -> Result<(), HttpError> {
     if summary.state == ContentState::Here {
         return Ok(());
     }
@@ -138,13 +142,17 @@ fn require_here(summary: &AttachmentSummary) -> Result<(), HttpError> {
 }
 
 /// Builds the summary without the operator hint. Fetch problems reveal peer status, so outside organisations do not see them.
-fn summary(attachments: &AttachmentService, reader: &Reader<'_>, attachment: Attachment) -> AttachmentSummary {
-    let summary = attachments.summary(attachment);
+fn summarise_for_reader(
+    attachments: &AttachmentService,
+    reader: &Reader<'_>,
+    attachment: Attachment,
+) -> AttachmentSummary {
+    let summary = attachments.summarise(attachment);
     let problem = if reader.principal().client.kind.is_own() { summary.problem } else { None };
     AttachmentSummary { problem, hint: None, ..summary }
 }
 
-async fn read<T: Send + 'static>(
+async fn read_as_caller<T: Send + 'static>(
     routes: &AttachmentRoutes,
     caller: Caller,
     work: impl FnOnce(&AttachmentService, &Reader<'_>) -> Result<T, HttpError> + Send + 'static,
@@ -162,6 +170,6 @@ async fn read<T: Send + 'static>(
     found
 }
 
-pub(super) fn uuid(text: &str) -> Result<ObjectUuid, HttpError> {
+pub(super) fn parse_uuid(text: &str) -> Result<ObjectUuid, HttpError> {
     ObjectUuid::parse_hyphenated(&text.to_lowercase()).map_err(|_| HttpError::bad_request("The id is not a UUID."))
 }

@@ -48,7 +48,7 @@ pub struct AttachmentSummary {
 
 impl AttachmentService {
     /// Builds the summary, resolving the origin's name and flattening the state.
-    pub fn summary(&self, attachment: Attachment) -> AttachmentSummary {
+    pub fn summarise(&self, attachment: Attachment) -> AttachmentSummary {
         let Attachment { manifest, origin, stored_at, availability } = attachment;
         let (state, bytes_here, problem) = match availability {
             ContentAvailability::Here => (ContentState::Here, manifest.size, None),
@@ -59,7 +59,7 @@ impl AttachmentService {
             ContentAvailability::Missing => (ContentState::Missing, 0, None),
         };
         let (problem, hint) = problem.map_or((None, None), |problem| (Some(problem.message), problem.hint));
-        let origin = origin.map(|origin| self.context.name_of(&origin));
+        let origin = origin.map(|origin| self.context.hub_name(&origin));
         AttachmentSummary { manifest, origin, stored_at: stored_at.0, state, bytes_here, problem, hint }
     }
 }

@@ -63,7 +63,7 @@ impl Bench {
     }
 
     fn logged(&self, action: &str) -> usize {
-        let records = self.hub.context.access.records(0, 100).unwrap();
+        let records = self.hub.context.access.read_access_log(0, 100).unwrap();
         records.into_iter().filter_map(|(_, record)| record).filter(|record| record.action == action).count()
     }
 }
@@ -108,7 +108,7 @@ async fn a_read_only_key_cannot_ask_for_the_offset_of_its_accounts_upload() {
     let account = context.accounts.snapshot().all().find(|account| account.publishes).unwrap().id.to_string();
     let request = AccountRequest::Key { account, days: 1, at_once: false, read_only: true };
     let admin = AccountAdmin::new(context.accounts.clone(), context.hub.clone());
-    let read_only = admin.apply(1_001, request).unwrap().key.unwrap();
+    let read_only = admin.apply_request(1_001, request).unwrap().key.unwrap();
     let created = bench.create(&bench.key, 2, &[("label", "amber")]).await;
     let location = created.header("location");
     for method in ["HEAD", "GET"] {

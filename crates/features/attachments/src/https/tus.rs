@@ -22,9 +22,9 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use super::AttachmentRoutes;
-use super::headers::number;
-use super::metadata::new_upload;
-use super::routes::uuid;
+use super::headers::parse_decimal;
+use super::metadata::parse_upload_request;
+use super::routes::parse_uuid;
 use crate::upload::{AppendError, FinishUploadOptions, UploadStatus, Uploader};
 
 const VERSION: &str = "1.0.0";
@@ -50,7 +50,7 @@ async fn offer() -> Reply {
     let extensions = "creation,expiration,termination";
     let size = ATTACHMENT_BYTES_MAX.to_string();
     let headers = [(VERSIONS, VERSION), ("tus-extension", extensions), ("tus-max-size", size.as_str())];
-    versioned(Ok((StatusCode::NO_CONTENT, headers).into_response()))
+    add_version_header(Ok((StatusCode::NO_CONTENT, headers).into_response()))
 }
 
 /// Creates an attachment upload (tus 1.0.0).
@@ -66,7 +66,7 @@ async fn offer() -> Reply {
     )
 )]
 async fn create(State(routes): Service, caller: Caller, headers: HeaderMap) -> Reply {
-    versioned(routes.create(&caller, &headers).await)
+    add_version_header(routes.create_upload(&caller, &headers).await)
 }
 
 /// Returns the progress of an upload and, once it is published, its recipients.
@@ -77,7 +77,7 @@ async fn create(State(routes): Service, caller: Caller, headers: HeaderMap) -> R
     responses((status = 200, description = "`offset`, `size` and `state`; at the end also `recipients`, `queued` and `warnings`.", body = Object))
 )]
 async fn progress(State(routes): Service, caller: Caller, Path(id): Path<String>, request: Request) -> Reply {
-    versioned(routes.serve(caller, id, Method::GET, request).await)
+    add_version_header(routes.handle_upload_request(caller, id, Method::GET, request).await)
 }
 
 /// Adds bytes to an upload. The last byte publishes the attachment.
@@ -93,7 +93,7 @@ async fn progress(State(routes): Service, caller: Caller, Path(id): Path<String>
     )
 )]
 async fn append(State(routes): Service, caller: Caller, Path(id): Path<String>, request: Request) -> Reply {
-    versioned(routes.serve(caller, id, Method::PATCH, request).await)
+    add_version_header(routes.handle_upload_request(caller, id, Method::PATCH, request).await)
 }
 
 /// Deletes an unfinished upload.
@@ -101,7 +101,7 @@ async fn append(State(routes): Service, caller: Caller, Path(id): Path<String>, 
     responses((status = 204, description = "The upload was deleted."), (status = 412, description = "`Tus-Resumable` is not 1.0.0."))
 )]
 async fn terminate(State(routes): Service, caller: Caller, Path(id): Path<String>, request: Request) -> Reply {
-    versioned(routes.serve(caller, id, Method::DELETE, request).await)
+    add_version_header(routes.handle_upload_request(caller, id, Method::DELETE, request).await)
 }
 
 /// Runs the method named in `X-HTTP-Method-Override`, for clients that cannot send `PATCH` or `DELETE`.
@@ -109,30 +109,36 @@ async fn terminate(State(routes): Service, caller: Caller, Path(id): Path<String
     responses((status = 204, description = "The response of the named method."), (status = 412, description = "`Tus-Resumable` is not 1.0.0."))
 )]
 async fn tunnel(State(routes): Service, caller: Caller, Path(id): Path<String>, request: Request) -> Reply {
-    let method = text(request.headers(), "x-http-method-override").parse().unwrap_or(Method::POST);
-    versioned(routes.serve(caller, id, method, request).await)
+    let method = header_text(request.headers(), "x-http-method-override").parse().unwrap_or(Method::POST);
+    add_version_header(routes.handle_upload_request(caller, id, method, request).await)
 }
 
 impl AttachmentRoutes {
-    async fn create(&self, caller: &Caller, headers: &HeaderMap) -> Reply {
-        let owner = uploader(caller)?;
+    async fn create_upload(&self, caller: &Caller, headers: &HeaderMap) -> Reply {
+        let owner = authorise_uploader(caller)?;
         require_version(headers)?;
-        let size = byte_count(headers, LENGTH)?;
+        let size = parse_byte_count(headers, LENGTH)?;
         if size > ATTACHMENT_BYTES_MAX {
             let message = format!("An attachment has at most {} GiB.", ATTACHMENT_BYTES_MAX >> 30);
             return Err(HttpError::new(StatusCode::PAYLOAD_TOO_LARGE, message));
         }
-        let request = new_upload(text(headers, METADATA), size).map_err(HttpError::bad_request)?;
-        let upload = self.attachments.uploads().begin(owner, request).await.map_err(refusal)?;
+        let request = parse_upload_request(header_text(headers, METADATA), size).map_err(HttpError::bad_request)?;
+        let upload = self.attachments.uploads().begin(owner, request).await.map_err(to_http_error)?;
         let location = [(LOCATION, format!("/attachments/uploads/{}", upload.id.hyphenated()))];
-        Ok((StatusCode::CREATED, position(&upload), location).into_response())
+        Ok((StatusCode::CREATED, build_progress_headers(&upload), location).into_response())
     }
 
     /// Handles a tus request for an existing upload: `GET` and `HEAD` report its progress, `PATCH` appends to it,
     /// and `DELETE` cancels it.
-    async fn serve(self: Arc<Self>, caller: Caller, id: String, method: Method, request: Request) -> Reply {
-        let owner = uploader(&caller)?;
-        let id = uuid(&id)?;
+    async fn handle_upload_request(
+        self: Arc<Self>,
+        caller: Caller,
+        id: String,
+        method: Method,
+        request: Request,
+    ) -> Reply {
+        let owner = authorise_uploader(&caller)?;
+        let id = parse_uuid(&id)?;
         let (head, body) = request.into_parts();
 
         // Read-only keys may call every `GET` route, but this one ends a `PATCH` and can publish.
@@ -141,26 +147,26 @@ impl AttachmentRoutes {
         }
 
         if method == Method::GET || method == Method::HEAD {
-            let upload = self.attachments.uploads().resume(owner, &id).await.map_err(refusal)?;
+            let upload = self.attachments.uploads().resume(owner, &id).await.map_err(to_http_error)?;
             let (upload, publication) = Arc::clone(&self).finish_if_complete(caller, upload).await?;
 
-            let mut headers = position(&upload);
-            let metadata = self.attachments.uploads().tus_metadata(owner, &id).map_err(refusal)?;
+            let mut headers = build_progress_headers(&upload);
+            let metadata = self.attachments.uploads().tus_metadata(owner, &id).map_err(to_http_error)?;
             if let Some(text) = metadata
                 && let Ok(metadata) = HeaderValue::from_str(&text)
             {
                 headers.insert(METADATA, metadata);
             }
-            return Ok((headers, Json(outcome(&upload, publication))).into_response());
+            return Ok((headers, Json(build_progress_json(&upload, publication))).into_response());
         }
 
         require_version(&head.headers)?;
         if method == Method::PATCH {
             let upload = self.append(owner, &id, &head.headers, body).await?;
             let (upload, _) = self.finish_if_complete(caller, upload).await?;
-            Ok((StatusCode::NO_CONTENT, position(&upload)).into_response())
+            Ok((StatusCode::NO_CONTENT, build_progress_headers(&upload)).into_response())
         } else if method == Method::DELETE {
-            self.attachments.uploads().cancel(owner, &id).await.map_err(refusal)?;
+            self.attachments.uploads().cancel(owner, &id).await.map_err(to_http_error)?;
             Ok(StatusCode::NO_CONTENT.into_response())
         } else {
             Err(HttpError::bad_request("X-HTTP-Method-Override must be PATCH, HEAD or DELETE."))
@@ -175,12 +181,12 @@ impl AttachmentRoutes {
         headers: &HeaderMap,
         body: Body,
     ) -> Result<UploadStatus, HttpError> {
-        if !text(headers, CONTENT_TYPE.as_str()).eq_ignore_ascii_case(PART_MEDIA_TYPE) {
+        if !header_text(headers, CONTENT_TYPE.as_str()).eq_ignore_ascii_case(PART_MEDIA_TYPE) {
             let message = format!("Content-Type must be {PART_MEDIA_TYPE}.");
             return Err(HttpError::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, message));
         }
 
-        let offset = byte_count(headers, OFFSET)?;
+        let offset = parse_byte_count(headers, OFFSET)?;
         self.attachments.uploads().append(owner, id, offset, body.into_data_stream()).await.map_err(|error| match error
         {
             // Tell the client where to resume.
@@ -193,7 +199,7 @@ impl AttachmentRoutes {
                     format!("The body reaches beyond the Upload-Length of {size} bytes. Nothing was changed.");
                 HttpError::new(StatusCode::PAYLOAD_TOO_LARGE, message)
             }
-            AppendError::Service(error) => refusal(error),
+            AppendError::Service(error) => to_http_error(error),
         })
     }
 
@@ -210,7 +216,7 @@ impl AttachmentRoutes {
         // Check the account again: it may have lost its permissions during a request that lasted hours.
         let account = self.accounts.snapshot().get(&caller.id).filter(|account| account.is_enabled()).cloned();
         let account = account.ok_or_else(|| HttpError::forbidden("The account is disabled."))?;
-        let owner = uploader(&account)?;
+        let owner = authorise_uploader(&account)?;
 
         // Spawn a task, so that the access log is written even if the client disconnects.
         let finishing = cresset_tasks::spawn(async move {
@@ -220,7 +226,7 @@ impl AttachmentRoutes {
             let record_access = || {
                 self.access
                     .reader(account.principal(), OutputTarget::INTERACTIVE, Weak::new())
-                    .record(AccessAction::Published, &upload.id)
+                    .record_access(AccessAction::Published, &upload.id)
             };
             if !upload.is_finished
                 && let Err(error) = block_in_place(record_access)
@@ -230,13 +236,13 @@ impl AttachmentRoutes {
             Ok::<_, ServiceError>(response)
         });
 
-        let response = finishing.await.map_err(|error| HttpError::internal(&error))?.map_err(refusal)?;
+        let response = finishing.await.map_err(|error| HttpError::internal(&error))?.map_err(to_http_error)?;
         Ok((UploadStatus { is_finished: true, ..upload }, Some(response)))
     }
 }
 
 /// Requires the publish permission. Accounts whose submissions need review cannot upload: nobody can review gigabytes.
-fn uploader(account: &Account) -> Result<Uploader, HttpError> {
+fn authorise_uploader(account: &Account) -> Result<Uploader, HttpError> {
     if !(account.publishes && account.kind.is_own()) {
         let message = "Only an account of the hub's own organisation with the right to publish may upload attachments.";
         return Err(HttpError::forbidden(message));
@@ -245,23 +251,23 @@ fn uploader(account: &Account) -> Result<Uploader, HttpError> {
 }
 
 fn require_version(headers: &HeaderMap) -> Result<(), HttpError> {
-    if text(headers, RESUMABLE) == VERSION {
+    if header_text(headers, RESUMABLE) == VERSION {
         return Ok(());
     }
     let error = HttpError::new(StatusCode::PRECONDITION_FAILED, format!("Send the header Tus-Resumable: {VERSION}."));
     Err(error.with_header(HeaderName::from_static(VERSIONS), HeaderValue::from_static(VERSION)))
 }
 
-fn text<'h>(headers: &'h HeaderMap, name: &str) -> &'h str {
+fn header_text<'h>(headers: &'h HeaderMap, name: &str) -> &'h str {
     headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default()
 }
 
-fn byte_count(headers: &HeaderMap, name: &str) -> Result<u64, HttpError> {
-    number(text(headers, name))
+fn parse_byte_count(headers: &HeaderMap, name: &str) -> Result<u64, HttpError> {
+    parse_decimal(header_text(headers, name))
         .ok_or_else(|| HttpError::bad_request(format!("The header {name} must be a number of bytes.")))
 }
 
-fn position(upload: &UploadStatus) -> HeaderMap {
+fn build_progress_headers(upload: &UploadStatus) -> HeaderMap {
     let mut headers = HeaderMap::new();
     headers.insert(OFFSET, HeaderValue::from(upload.offset));
     headers.insert(LENGTH, HeaderValue::from(upload.size));
@@ -276,7 +282,7 @@ fn position(upload: &UploadStatus) -> HeaderMap {
     headers
 }
 
-fn outcome(upload: &UploadStatus, answer: Option<PublishResponse>) -> Value {
+fn build_progress_json(upload: &UploadStatus, answer: Option<PublishResponse>) -> Value {
     let id = upload.id.hyphenated();
     let UploadStatus { offset, size, .. } = *upload;
     let Some(answer) = answer else {
@@ -295,7 +301,7 @@ fn outcome(upload: &UploadStatus, answer: Option<PublishResponse>) -> Value {
 }
 
 /// Maps an upload error to HTTP. Uploaders belong to the hub's own organisation, so they may see why the hub is busy.
-fn refusal(error: ServiceError) -> HttpError {
+fn to_http_error(error: ServiceError) -> HttpError {
     match error.kind {
         ErrorKind::Busy => HttpError::new(StatusCode::SERVICE_UNAVAILABLE, error.message),
         ErrorKind::DiskFull => {
@@ -305,7 +311,7 @@ fn refusal(error: ServiceError) -> HttpError {
     }
 }
 
-fn versioned(reply: Reply) -> Reply {
+fn add_version_header(reply: Reply) -> Reply {
     let version = HeaderValue::from_static(VERSION);
     let mut response = reply.map_err(|error| error.with_header(HeaderName::from_static(RESUMABLE), version.clone()))?;
     response.headers_mut().insert(RESUMABLE, version);

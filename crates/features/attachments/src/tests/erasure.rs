@@ -64,8 +64,10 @@ async fn a_withdrawal_ends_a_fetch() {
     receiver.fetch(&receiver.reader(), &id).unwrap();
     assert!(receiver.path(FileStage::Partial, &id).exists());
     withdraw(&pair.at.services, id);
-    until("the fetch ends", || !receiver.path(FileStage::Partial, &id).exists() && receiver.figures().fetching == 0)
-        .await;
+    until("the fetch ends", || {
+        !receiver.path(FileStage::Partial, &id).exists() && receiver.collect_metrics().fetching == 0
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -85,7 +87,7 @@ async fn a_restore_brings_missing_content_back_and_destroyed_content_does_not_st
         (side.state(&kept), side.verify().unwrap()),
         (Some(ContentAvailability::Missing), vec![(kept, ContentDamage::Missing)])
     );
-    assert_eq!((side.missing(), back_up().files), (1, 2));
+    assert_eq!((side.missing_file_count(), back_up().files), (1, 2));
     backup::restore(backups.path(), side.directory()).unwrap();
     assert_eq!(side.read(&kept, 0..5).await.unwrap(), content(5));
 
@@ -93,9 +95,9 @@ async fn a_restore_brings_missing_content_back_and_destroyed_content_does_not_st
     withdraw(&hub.services, doomed);
     destroy(&hub.services, &doomed);
     assert_eq!(back_up().files, 1);
-    side.upkeep.tidy(true).unwrap();
+    side.upkeep.run_maintenance_round(true).unwrap();
     assert_eq!(cresset_test_support::files_under(side.directory()), [side.path(FileStage::Own, &kept)]);
-    assert_eq!(side.missing(), 0);
+    assert_eq!(side.missing_file_count(), 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -103,7 +105,7 @@ async fn a_directory_that_was_remembered_before_its_content_is_erased_too() {
     let hub = TestHub::start(|_| ()).await;
     let backups = tempfile::tempdir().unwrap();
     let side = Side::of(&hub);
-    backup::remember(&hub.services.store, backups.path()).unwrap();
+    backup::register_directory(&hub.services.store, backups.path()).unwrap();
     // As after a restore: a later backup has added the file, which this store does not know.
     let id = side.add(new_upload(5)).await;
     let folder = backups.path().join("attachments");
@@ -111,7 +113,7 @@ async fn a_directory_that_was_remembered_before_its_content_is_erased_too() {
     std::fs::copy(side.path(FileStage::Own, &id), FileStage::Own.path(&folder, &id)).unwrap();
     withdraw(&hub.services, id);
     destroy(&hub.services, &id);
-    side.upkeep.tidy(true).unwrap();
+    side.upkeep.run_maintenance_round(true).unwrap();
     assert!(cresset_test_support::files_under(backups.path()).is_empty());
 }
 
@@ -125,11 +127,11 @@ async fn the_content_of_a_cancelled_hold_leaves_the_backups() {
     new.query.hold_s = Some(3_600);
     let id = side.add(new).await;
     assert_eq!(backup::back_up(&hub.services.store, side.directory(), backups.path()).unwrap().files, 1);
-    cresset_hub::publish::hold::undo(publisher, publisher.held().unwrap()[0].0).unwrap();
+    cresset_hub::publish::hold::cancel(publisher, publisher.list_held().unwrap()[0].0).unwrap();
     let files = [side.path(FileStage::Own, &id), FileStage::Own.path(&backups.path().join("attachments"), &id)];
-    side.upkeep.tidy(true).unwrap();
+    side.upkeep.run_maintenance_round(true).unwrap();
     assert!(files.iter().all(|file| file.exists()));
     hub.pass(7 * 86_400);
-    side.upkeep.tidy(true).unwrap();
+    side.upkeep.run_maintenance_round(true).unwrap();
     assert!(!files.iter().any(|file| file.exists()));
 }

@@ -20,7 +20,10 @@ async fn a_fetch_waits_for_its_origin_and_goes_on_after_a_restart() {
     let origin = pair.origin();
     until("the content arrives", || receiver.state(&id) == Some(ContentAvailability::Here)).await;
     assert!(receiver.read(&id, 0..u64::MAX).await.unwrap() == bytes);
-    assert!(origin.figures().served_bytes > bytes.len() as u64 && receiver.figures().copy_bytes > bytes.len() as u64);
+    assert!(
+        origin.collect_metrics().served_bytes > bytes.len() as u64
+            && receiver.collect_metrics().copy_bytes > bytes.len() as u64
+    );
 
     // A copy that the disk has damaged gives no plaintext, and can be fetched again.
     flip(&receiver.path(FileStage::Copy, &id), 20);
@@ -42,12 +45,12 @@ async fn a_bad_chunk_is_fetched_three_more_times_and_the_chunks_before_it_stay()
     until("the fetch gives up", || matches!(receiver.state(&id), Some(ContentAvailability::Failed { .. }))).await;
     let Some(ContentAvailability::Failed { bytes, problem }) = receiver.state(&id) else { panic!("it goes on") };
     assert!(problem.message.starts_with("chunk 2 from AT at.hub.example"), "{problem}");
-    assert_eq!((bytes, receiver.figures().bad_chunks), (2 * MIB as u64, 4));
+    assert_eq!((bytes, receiver.collect_metrics().bad_chunks), (2 * MIB as u64, 4));
 
     flip(&origin.path(FileStage::Own, &id), 20);
-    let before = receiver.figures().fetched_bytes;
+    let before = receiver.collect_metrics().fetched_bytes;
     receiver.get(&id).await;
-    assert_eq!(receiver.figures().fetched_bytes - before, MIB as u64 + 28);
+    assert_eq!(receiver.collect_metrics().fetched_bytes - before, MIB as u64 + 28);
     assert!(receiver.read(&id, 0..u64::MAX).await.unwrap() == content(3 * MIB));
 }
 
@@ -63,8 +66,8 @@ async fn digests_that_do_not_match_the_root_are_refused() {
     receiver.fetch(&receiver.reader(), &id).unwrap();
     until("the fetch gives up", || matches!(receiver.state(&id), Some(ContentAvailability::Failed { bytes: 0, .. })))
         .await;
-    assert_eq!((receiver.figures().fetched_bytes, receiver.drop_copy(&receiver.reader(), &id)), (0, Ok(true)));
-    assert_eq!((receiver.state(&id), receiver.figures().failed), (Some(ContentAvailability::Absent), 0));
+    assert_eq!((receiver.collect_metrics().fetched_bytes, receiver.drop_copy(&receiver.reader(), &id)), (0, Ok(true)));
+    assert_eq!((receiver.state(&id), receiver.collect_metrics().failed), (Some(ContentAvailability::Absent), 0));
 }
 
 mod slow {
@@ -92,7 +95,7 @@ mod slow {
         until("the content arrives", || receiver.state(&red) == Some(ContentAvailability::Here)).await;
         assert_eq!(receiver.state(&sample), Some(ContentAvailability::Absent));
 
-        let reads = || receiver.access.records(0, usize::MAX).unwrap().len();
+        let reads = || receiver.access.read_access_log(0, usize::MAX).unwrap().len();
         let before = reads();
         let uncleared = receiver.reader().for_related_objects();
         assert_eq!(kind_of(receiver.status(&uncleared, &red)), Some(ErrorKind::NotFound));

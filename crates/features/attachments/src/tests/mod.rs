@@ -150,7 +150,7 @@ impl Side {
 
     /// Returns the reader of a person who is cleared for TLP:RED.
     fn reader(&self) -> Reader<'_> {
-        let account = AccountId::of_connector("a test");
+        let account = AccountId::from_connector_name("a test");
         let client = Client { cleared: true, ..Client::new(ClientKind::Person) };
         let principal = Principal { account, organisation: ObjectUuid([1; 16]), client, assets: None };
         self.access.reader(principal, OutputTarget::INTERACTIVE, Arc::downgrade(&self.request)).with_red()

@@ -41,7 +41,7 @@ async fn own_content_is_never_evicted_and_a_full_disk_only_pauses() {
     assert_eq!(kind_of(full.uploads().begin(OPERATOR, new_upload(1)).await), Some(ErrorKind::DiskFull));
     let appended = full.uploads().append(OPERATOR, &id, 0, body(b"ab")).await;
     assert_eq!(kind_of(appended.map_err(ServiceError::from)), Some(ErrorKind::DiskFull));
-    full.upkeep.tidy(true).unwrap();
+    full.upkeep.run_maintenance_round(true).unwrap();
     assert_eq!(full.state(&own), Some(ContentAvailability::Here));
     assert_eq!(side(config()).uploads().append(OPERATOR, &id, 0, body(b"ab")).await.unwrap().offset, 2);
 }

@@ -39,16 +39,16 @@ async fn only_active_hubs_that_were_given_the_key_are_served_and_each_is_logged_
     let membership = &services.log.membership;
     let now = services.log.now();
     let order = || orders::OperatorDecision { uid: 1_001, at: now, reason: "a test".into() };
-    membership.order(now, |brake| brake.releases = Some(order())).unwrap();
+    membership.update_restrictions(now, |brake| brake.releases = Some(order())).unwrap();
     assert_eq!(
         (ask(ee, id, 0).await, ask(lu, id, 0).await),
         (Err(RequestRejection::Busy), Err(RequestRejection::NotFound))
     );
     assert!(side.uploads().begin(OPERATOR, new_upload(5)).await.is_err());
-    membership.order(now, |brake| brake.releases = None).unwrap();
-    membership.order(now, |brake| brake.block(ee, order())).unwrap();
+    membership.update_restrictions(now, |brake| brake.releases = None).unwrap();
+    membership.update_restrictions(now, |brake| brake.block(ee, order())).unwrap();
     assert_eq!(ask(ee, id, 0).await, Err(RequestRejection::NotFound));
-    membership.order(now, |brake| brake.unblock(&ee)).unwrap();
+    membership.update_restrictions(now, |brake| brake.unblock(&ee)).unwrap();
     assert_eq!(ask(ee, id, 0).await, Ok(33));
 
     withdraw(services, id);
@@ -70,14 +70,14 @@ async fn content_on_hold_is_not_served_and_goes_some_time_after_the_hold_is_canc
         server.piece(hub_id(&hub.services, "EE"), id, AttachmentPiece::Digests).await,
         Err(RequestRejection::NotFound)
     );
-    side.upkeep.tidy(true).unwrap();
-    publisher.cancel_hold(publisher.held().unwrap()[0].0).unwrap();
-    side.upkeep.tidy(true).unwrap();
+    side.upkeep.run_maintenance_round(true).unwrap();
+    publisher.cancel_hold(publisher.list_held().unwrap()[0].0).unwrap();
+    side.upkeep.run_maintenance_round(true).unwrap();
     assert!(
         side.path(FileStage::Own, &id).exists(),
         "it cannot be told from content whose manifest a restore has lost"
     );
     hub.pass(7 * 86_400);
-    side.upkeep.tidy(true).unwrap();
+    side.upkeep.run_maintenance_round(true).unwrap();
     assert!(!side.path(FileStage::Own, &id).exists());
 }

@@ -111,7 +111,8 @@ async fn a_refused_append_changes_nothing_and_an_interrupted_one_keeps_what_came
 async fn slow_uploads_of_accounts_do_not_keep_an_operator_waiting() {
     let hub = TestHub::start(|_| ()).await;
     let side = Side::of(&hub);
-    let by = Uploader::Account { account: AccountId::of_connector("a sensor"), organisation: ObjectUuid([1; 16]) };
+    let by =
+        Uploader::Account { account: AccountId::from_connector_name("a sensor"), organisation: ObjectUuid([1; 16]) };
     for _ in 0..crate::upload::RECEIVING_MAX {
         let uploads = side.uploads().clone();
         let (asked, is_asked) = tokio::sync::oneshot::channel();
@@ -171,7 +172,7 @@ async fn an_upload_is_found_by_its_fingerprint_until_it_expires() {
     assert!(!side.path(FileStage::Upload, &other).exists());
     hub.pass(86_400);
     assert_eq!(kind_of(side.uploads().resume(OPERATOR, &id).await), Some(ErrorKind::NotFound));
-    side.upkeep.tidy(true).unwrap();
+    side.upkeep.run_maintenance_round(true).unwrap();
     assert!(cresset_test_support::files_under(side.directory()).is_empty());
 }
 

@@ -15,7 +15,7 @@ use serde_json::Value;
 use crate::chunks::{self, CHUNK_BYTES, ChunkCipher, ChunkLayout, ChunkPosition};
 
 fn vectors() -> Value {
-    let path = cresset_test_support::repository().join("protocol-spec/vectors/attachment.json");
+    let path = cresset_test_support::repository_root().join("protocol-spec/vectors/attachment.json");
     serde_json::from_slice(&std::fs::read(path).unwrap()).unwrap()
 }
 
@@ -31,23 +31,27 @@ fn chunks_and_roots_are_those_of_the_vectors() {
         let key = ContentKey(unhex(&case["manifest"]["key"]).try_into().unwrap());
         let size = manifest.size as usize;
         let content = Vec::from_iter(0..251u8).repeat(size / 251 + 1);
-        let cipher = ChunkCipher::new(&key, manifest.id, ChunkLayout::of(manifest.size).unwrap()).unwrap();
+        let cipher = ChunkCipher::new(&key, manifest.id, ChunkLayout::from_size(manifest.size).unwrap()).unwrap();
         let mut digests = Vec::new();
         for (number, plain) in (0u32..).zip(content[..size].chunks(CHUNK_BYTES as usize)) {
             let expected = &case["chunks"][number as usize];
-            let mut chunk = chunks::buffer();
+            let mut chunk = chunks::allocate_buffer();
             chunk.extend_from_slice(plain);
             cipher
-                .seal_with(unhex(&expected["nonce"]).try_into().unwrap(), ChunkPosition::Chunk(number), &mut chunk)
+                .seal_with_nonce(
+                    unhex(&expected["nonce"]).try_into().unwrap(),
+                    ChunkPosition::Chunk(number),
+                    &mut chunk,
+                )
                 .unwrap();
             assert!(expected["bytes"] == chunk.len() && chunk.ends_with(&unhex(&expected["tag"])));
             assert!(expected["chunk"].is_null() || unhex(&expected["chunk"]) == chunk);
-            assert_eq!(chunks::digest(number, &chunk).to_vec(), unhex(&expected["digest"]));
+            assert_eq!(chunks::hash_chunk(number, &chunk).to_vec(), unhex(&expected["digest"]));
             digests.extend(unhex(&expected["digest"]));
             assert_eq!(cipher.open(ChunkPosition::Chunk(number + 1), &mut chunk), None, "in another place");
         }
         assert_eq!(
-            (chunks::root(&digests), HEXLOWER.encode(&sha256(&[&content[..size]]))),
+            (chunks::compute_root(&digests), HEXLOWER.encode(&sha256(&[&content[..size]]))),
             (manifest.root, manifest.sha256)
         );
     }

@@ -14,7 +14,7 @@ use cresset_hub::error::ServiceError;
 use cresset_hub::publish::OwnershipClaim;
 use cresset_hub::publish::request::PublishQuery;
 use cresset_hub::publish::response::PublishResponse;
-use cresset_hub::publish::submit::options;
+use cresset_hub::publish::submit::parse_intake_options;
 use cresset_interop::attachment::{ATTACHMENT_MEDIA_TYPE, ContentKey, Manifest};
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
 use cresset_tasks::block_in_place;
@@ -72,7 +72,7 @@ impl UploadService {
 
     /// Starts an upload and reserves its disk space. Fails if it could not be released now, or if no hub would get the key.
     pub async fn begin(self: &Arc<Self>, uploader: Uploader, request: NewUpload) -> Result<UploadStatus, ServiceError> {
-        let id = block_in_place(|| self.reserve(uploader, request))?;
+        let id = block_in_place(|| self.create_or_find_upload(uploader, request))?;
         self.resume(uploader, &id).await
     }
 
@@ -80,16 +80,16 @@ impl UploadService {
     ///
     /// An upload that has all its bytes is not finished automatically: call [`Self::finish`].
     pub async fn resume(self: &Arc<Self>, uploader: Uploader, id: &ObjectUuid) -> Result<UploadStatus, ServiceError> {
-        let mut guard = self.take_turn(uploader, id).await?;
-        block_in_place(|| self.state(&mut guard))
+        let mut guard = self.lock_upload(uploader, id).await?;
+        block_in_place(|| self.read_status(&mut guard))
     }
 
     /// Returns [`NewUpload::tus_metadata`] of an unfinished upload. The metadata may name a person, and a withdrawal erases only
     /// the manifest, so it is destroyed with the upload's key.
     pub(crate) fn tus_metadata(&self, uploader: Uploader, id: &ObjectUuid) -> Result<Option<String>, ServiceError> {
         block_in_place(|| {
-            let slot = self.slot(uploader, id)?;
-            Ok(self.register.secret(&slot)?.and_then(|secret| secret.upload.tus_metadata))
+            let slot = self.find_own_slot(uploader, id)?;
+            Ok(self.register.load_secret(&slot)?.and_then(|secret| secret.upload.tus_metadata))
         })
     }
 
@@ -104,19 +104,19 @@ impl UploadService {
         body: impl Stream<Item = Result<Bytes, E>> + Send + 'static,
     ) -> Result<UploadStatus, AppendError> {
         let body: AppendBody = body.map(|piece| piece.ok()).boxed();
-        let guard = self.take_turn(uploader, id).await?;
+        let guard = self.lock_upload(uploader, id).await?;
         // In a task, so that the upload stays locked until its last write has ended.
-        cresset_tasks::spawn(self.clone().receive(uploader, guard, offset, body))
+        cresset_tasks::spawn(self.clone().receive_body(uploader, guard, offset, body))
             .await
             .map_err(ServiceError::internal)?
     }
 
     /// Plans the release of a complete upload. The response contains the plan file for a second person to approve.
     pub async fn plan(self: &Arc<Self>, uploader: Uploader, id: &ObjectUuid) -> Result<PublishResponse, ServiceError> {
-        self.with_turn(uploader, id, move |uploads, guard| {
-            let (manifest, UploadSecret { key, upload }) = uploads.manifest(guard)?;
+        self.with_locked_upload(uploader, id, move |uploads, guard| {
+            let (manifest, UploadSecret { key, upload }) = uploads.build_manifest(guard)?;
             let query = PublishQuery { dry_run: true, plan_out: true, ..upload.query };
-            uploads.context.publisher.plan_manifest(uploader.user(), &document(&manifest, key), &query)
+            uploads.context.publisher.plan_manifest(uploader.user(), &encode_manifest(&manifest, key), &query)
         })
         .await
     }
@@ -125,18 +125,18 @@ impl UploadService {
     ///
     /// `sha256` is the digest of the file that the approver reviewed.
     pub async fn document_to_approve(self: &Arc<Self>, id: &ObjectUuid, sha256: &str) -> Result<Vec<u8>, ServiceError> {
-        let slot = block_in_place(|| self.register.get(id))?.ok_or_else(gone)?;
+        let slot = block_in_place(|| self.register.get(id))?.ok_or_else(upload_not_found_error)?;
         let session = slot.session.clone().lock_owned().await;
         let uploads = self.clone();
         let mut guard = UploadGuard { slot, session, interrupt: self.stop.child_token() };
-        let reading = cresset_tasks::spawn_blocking(move || uploads.manifest(&mut guard));
+        let reading = cresset_tasks::spawn_blocking(move || uploads.build_manifest(&mut guard));
         let (manifest, UploadSecret { key, .. }) = reading.await.map_err(ServiceError::internal)??;
         if !manifest.sha256.eq_ignore_ascii_case(sha256) {
             return Err(
                 ServiceError::usage("the plan is for another file").hint("approve it with the file that was added")
             );
         }
-        Ok(document(&manifest, key))
+        Ok(encode_manifest(&manifest, key))
     }
 
     /// Publishes the manifest of a complete upload, or queues it for delayed sending. Idempotent until the upload expires.
@@ -149,12 +149,12 @@ impl UploadService {
         id: &ObjectUuid,
         finish: FinishUploadOptions,
     ) -> Result<PublishResponse, ServiceError> {
-        self.with_turn(uploader, id, move |uploads, guard| uploads.publish(uploader, guard, &finish)).await
+        self.with_locked_upload(uploader, id, move |uploads, guard| uploads.publish(uploader, guard, &finish)).await
     }
 
     /// Deletes an unfinished upload with its key.
     pub async fn cancel(self: &Arc<Self>, uploader: Uploader, id: &ObjectUuid) -> Result<(), ServiceError> {
-        self.with_turn(uploader, id, |uploads, guard| match guard.slot.entry().answer {
+        self.with_locked_upload(uploader, id, |uploads, guard| match guard.slot.entry().answer {
             Some(_) => {
                 Err(ServiceError::usage("the upload is finished")
                     .hint("use `cresset withdraw` to withdraw the attachment"))
@@ -165,9 +165,9 @@ impl UploadService {
     }
 
     /// Deletes expired uploads, and upload files orphaned by a crash. Blocks.
-    pub(crate) fn tidy(&self) -> Result<(), ServiceError> {
+    pub(crate) fn delete_expired(&self) -> Result<(), ServiceError> {
         let now = self.context.log.now();
-        for slot in self.register.all()? {
+        for slot in self.register.list_slots()? {
             if let Ok(_turn) = slot.session.try_lock()
                 && slot.entry().expires <= now.0
             {
@@ -175,7 +175,7 @@ impl UploadService {
             }
         }
         let _changing = self.changing.lock();
-        for item in self.context.directory.items()?.into_iter().filter(|item| item.kind == FileStage::Upload) {
+        for item in self.context.directory.list_entries()?.into_iter().filter(|item| item.stage == FileStage::Upload) {
             if self.register.get(&item.id)?.is_none() {
                 self.context.directory.remove(&item.id)?;
             }
@@ -187,7 +187,7 @@ impl UploadService {
     pub(crate) fn discard(&self, id: &ObjectUuid) -> Result<(), ServiceError> {
         let _changing = self.changing.lock();
         self.register.remove(id)?;
-        if self.context.directory.find(id)?.is_some_and(|item| item.kind == FileStage::Upload) {
+        if self.context.directory.find(id)?.is_some_and(|item| item.stage == FileStage::Upload) {
             self.context.directory.remove(id)?;
         }
         Ok(())
@@ -202,13 +202,13 @@ impl UploadService {
         query: &PublishQuery,
     ) -> Result<PublishResponse, ServiceError> {
         self.context.require_writer()?;
-        let manifest = manifest_of(id, request, ("e".repeat(64), [0xee; 32]))?;
-        self.context.publisher.plan_manifest(uploader.user(), &document(&manifest, [0xee; 32]), query)
+        let manifest = manifest_from_request(id, request, ("e".repeat(64), [0xee; 32]))?;
+        self.context.publisher.plan_manifest(uploader.user(), &encode_manifest(&manifest, [0xee; 32]), query)
     }
 
     /// Registers a new upload and reserves its disk space, or finds the unfinished upload that `request` repeats.
     /// Returns the upload's id.
-    fn reserve(&self, uploader: Uploader, request: NewUpload) -> Result<ObjectUuid, ServiceError> {
+    fn create_or_find_upload(&self, uploader: Uploader, request: NewUpload) -> Result<ObjectUuid, ServiceError> {
         if request.query.dry_run {
             return Err(ServiceError::usage("a dry run uploads nothing"));
         }
@@ -223,7 +223,7 @@ impl UploadService {
         self.plan_with_placeholders(uploader, id, &request, &request.query)?;
 
         let _changing = self.changing.lock();
-        let mut unfinished = self.register.all()?;
+        let mut unfinished = self.register.list_slots()?;
         unfinished.retain(|slot| slot.entry().answer.is_none() && slot.entry().expires > now.0);
         let own_slots = Vec::from_iter(unfinished.iter().filter(|slot| slot.entry().uploader == uploader_name));
         if let Some(existing_id) = self.find_resumable(&own_slots, &request)? {
@@ -233,12 +233,12 @@ impl UploadService {
         if own_slots.len() >= PER_UPLOADER_MAX || unfinished.len() >= UPLOADS_MAX {
             let message =
                 format!("at most {PER_UPLOADER_MAX} uploads of one user and {UPLOADS_MAX} in all may be unfinished");
-            return Err(ServiceError::not_yet(message).hint("finish or cancel some; they expire after a day"));
+            return Err(ServiceError::retryable_error(message).hint("finish or cancel some; they expire after a day"));
         }
 
         // Create the file first, and delete it again if its record cannot be stored.
         let secret = UploadSecret { key: random_bytes().map_err(ServiceError::internal)?, upload: request };
-        self.context.reserve(id, FileStage::Upload, secret.upload.size)?;
+        self.context.reserve_file(id, FileStage::Upload, secret.upload.size)?;
         if let Err(error) = self.register.add(id, uploader_name, &secret, now) {
             self.context.directory.remove(&id)?;
             return Err(error);
@@ -258,7 +258,8 @@ impl UploadService {
 
         let as_json = |upload: &NewUpload| serde_json::to_value(upload).ok();
         for slot in slots {
-            let is_same = self.register.secret(slot)?.is_some_and(|secret| as_json(&secret.upload) == as_json(request));
+            let is_same =
+                self.register.load_secret(slot)?.is_some_and(|secret| as_json(&secret.upload) == as_json(request));
             if is_same && self.context.directory.find(&slot.id)?.is_some() {
                 return Ok(Some(slot.id));
             }
@@ -266,64 +267,67 @@ impl UploadService {
         Ok(None)
     }
 
-    fn slot(&self, uploader: Uploader, id: &ObjectUuid) -> Result<Arc<UploadSlot>, ServiceError> {
+    fn find_own_slot(&self, uploader: Uploader, id: &ObjectUuid) -> Result<Arc<UploadSlot>, ServiceError> {
         self.context.require_writer()?;
-        self.register.get(id)?.filter(|slot| slot.entry().uploader == uploader.name()).ok_or_else(gone)
+        self.register
+            .get(id)?
+            .filter(|slot| slot.entry().uploader == uploader.name())
+            .ok_or_else(upload_not_found_error)
     }
 
-    async fn take_turn(&self, uploader: Uploader, id: &ObjectUuid) -> Result<UploadGuard, ServiceError> {
-        let find = || self.slot(uploader, id);
+    async fn lock_upload(&self, uploader: Uploader, id: &ObjectUuid) -> Result<UploadGuard, ServiceError> {
+        let find = || self.find_own_slot(uploader, id);
         let slot = block_in_place(find)?;
         let interrupt = self.stop.child_token();
         std::mem::replace(&mut *slot.interrupt.lock(), interrupt.clone()).cancel();
         let session = slot.session.clone().lock_owned().await;
         // The upload may have expired or been deleted while waiting for the lock.
         if block_in_place(find)?.entry().expires <= self.context.log.now().0 {
-            return Err(gone());
+            return Err(upload_not_found_error());
         }
         Ok(UploadGuard { slot, session, interrupt })
     }
 
     /// Locks an upload and runs blocking work on it to completion, even if the caller is dropped.
-    async fn with_turn<T: Send + 'static>(
+    async fn with_locked_upload<T: Send + 'static>(
         self: &Arc<Self>,
         uploader: Uploader,
         id: &ObjectUuid,
         work: impl FnOnce(&Self, &mut UploadGuard) -> Result<T, ServiceError> + Send + 'static,
     ) -> Result<T, ServiceError> {
         let uploads = self.clone();
-        let mut guard = self.take_turn(uploader, id).await?;
+        let mut guard = self.lock_upload(uploader, id).await?;
         cresset_tasks::spawn_blocking(move || work(&uploads, &mut guard)).await.map_err(ServiceError::internal)?
     }
 
-    fn session<'t>(&self, guard: &'t mut UploadGuard) -> Result<&'t mut UploadSession, ServiceError> {
+    fn open_session<'t>(&self, guard: &'t mut UploadGuard) -> Result<&'t mut UploadSession, ServiceError> {
         if guard.session.is_none() {
-            let secret = self.register.secret(&guard.slot)?.ok_or_else(gone)?;
+            let secret = self.register.load_secret(&guard.slot)?.ok_or_else(upload_not_found_error)?;
             let directory = &self.context.directory;
-            let item = directory.find(&guard.slot.id)?.ok_or_else(gone)?;
+            let item = directory.find(&guard.slot.id)?.ok_or_else(upload_not_found_error)?;
             let session = UploadSession::open(directory.clone(), item, &ContentKey(secret.key));
-            *guard.session = Some(session.map_err(|error| directory.error(error))?);
+            *guard.session = Some(session.map_err(|error| directory.io_error(error))?);
         }
-        guard.session.as_mut().ok_or_else(gone)
+        guard.session.as_mut().ok_or_else(upload_not_found_error)
     }
 
-    fn state(&self, guard: &mut UploadGuard) -> Result<UploadStatus, ServiceError> {
+    fn read_status(&self, guard: &mut UploadGuard) -> Result<UploadStatus, ServiceError> {
         let entry = guard.slot.entry();
         let is_finished = entry.answer.is_some();
-        let offset = if is_finished { entry.size } else { self.session(guard)?.offset() };
+        let offset = if is_finished { entry.size } else { self.open_session(guard)?.offset() };
         let expires = UnixSeconds(entry.expires);
         Ok(UploadStatus { id: guard.slot.id, size: entry.size, offset, expires, is_finished })
     }
 
     /// Stores `body` at `offset` of a locked upload, and returns the upload's new status.
-    async fn receive(
+    async fn receive_body(
         self: Arc<Self>,
         uploader: Uploader,
         mut guard: UploadGuard,
         offset: u64,
         mut body: AppendBody,
     ) -> Result<UploadStatus, AppendError> {
-        let before = block_in_place(|| self.state(&mut guard))?;
+        let before = block_in_place(|| self.read_status(&mut guard))?;
         let interrupt = guard.interrupt.clone();
         if before.offset != offset {
             return Err(AppendError::Offset(before.offset));
@@ -337,7 +341,8 @@ impl UploadService {
             };
         }
 
-        let extend_expiry = |slot: &UploadSlot| block_in_place(|| self.register.extend(slot, self.context.log.now()));
+        let extend_expiry =
+            |slot: &UploadSlot| block_in_place(|| self.register.extend_expiry(slot, self.context.log.now()));
         extend_expiry(&guard.slot)?;
 
         // Only accounts count against the limit on concurrent appends. An operator needs no permit.
@@ -346,16 +351,16 @@ impl UploadService {
             return Err(AppendError::Interrupted(offset));
         };
 
-        let appended = self.session(&mut guard)?.append(body, &interrupt).await;
+        let appended = self.open_session(&mut guard)?.append(body, &interrupt).await;
         let end = appended.map_err(|error| {
             // The next request opens the session again, from what is durable.
             *guard.session = None;
-            self.context.directory.error(error)
+            self.context.directory.io_error(error)
         })?;
 
         // Receiving may have taken hours, so extend the expiry once more.
         extend_expiry(&guard.slot)?;
-        let after = self.state(&mut guard)?;
+        let after = self.read_status(&mut guard)?;
         match end {
             UploadBodyEnd::Complete => Ok(after),
             UploadBodyEnd::Interrupted => Err(AppendError::Interrupted(after.offset)),
@@ -363,8 +368,8 @@ impl UploadService {
         }
     }
 
-    fn manifest(&self, guard: &mut UploadGuard) -> Result<(Manifest, UploadSecret), ServiceError> {
-        let UploadStatus { id, size, offset, is_finished, .. } = self.state(guard)?;
+    fn build_manifest(&self, guard: &mut UploadGuard) -> Result<(Manifest, UploadSecret), ServiceError> {
+        let UploadStatus { id, size, offset, is_finished, .. } = self.read_status(guard)?;
         if is_finished {
             return Err(ServiceError::usage("the upload is finished"));
         }
@@ -373,9 +378,12 @@ impl UploadService {
                 ServiceError::usage(format!("the upload has {offset} of {size} bytes")).hint("send the rest first")
             );
         }
-        let digests = self.session(guard)?.digests(&self.stop).map_err(|error| self.context.directory.error(error))?;
-        let secret = self.register.secret(&guard.slot)?.ok_or_else(gone)?;
-        Ok((manifest_of(id, &secret.upload, digests)?, secret))
+        let digests = self
+            .open_session(guard)?
+            .compute_digests(&self.stop)
+            .map_err(|error| self.context.directory.io_error(error))?;
+        let secret = self.register.load_secret(&guard.slot)?.ok_or_else(upload_not_found_error)?;
+        Ok((manifest_from_request(id, &secret.upload, digests)?, secret))
     }
 
     /// Publishes the manifest of a complete upload. Safe to repeat after a crash, because a second publication changes nothing.
@@ -389,7 +397,7 @@ impl UploadService {
             return Ok(response);
         }
 
-        let (manifest, UploadSecret { key, upload }) = self.manifest(guard)?;
+        let (manifest, UploadSecret { key, upload }) = self.build_manifest(guard)?;
         if options.sha256.as_ref().is_some_and(|expected| !expected.eq_ignore_ascii_case(&manifest.sha256)) {
             self.discard(&manifest.id)?;
             let error = ServiceError::integrity(
@@ -399,7 +407,7 @@ impl UploadService {
         }
 
         let publisher = &self.context.publisher;
-        let item = self.session(guard)?.item.clone();
+        let item = self.open_session(guard)?.item.clone();
 
         // An account's organisation becomes the owner of the attachment.
         let claim = match uploader {
@@ -412,24 +420,24 @@ impl UploadService {
 
         // Complete the file before publishing, because a peer may request the content as soon as it has the manifest.
         let prepare = || {
-            self.context.directory.complete(&item)?;
+            self.context.directory.mark_complete(&item)?;
             if let Some(claim) = &claim {
-                publisher.claim(claim)?;
+                publisher.claim_object(claim)?;
             }
             Ok(())
         };
-        let document = document(&manifest, key);
+        let document = encode_manifest(&manifest, key);
         let response =
             publisher.release_manifest(uploader.user(), document, &upload.query, options.plan.as_deref(), prepare)?;
 
         // The key is now in the manifest, so destroy the upload's copies of it.
-        self.register.close(&guard.slot, response.clone())?;
+        self.register.mark_finished(&guard.slot, response.clone())?;
         *guard.session = None;
         Ok(response)
     }
 }
 
-fn gone() -> ServiceError {
+fn upload_not_found_error() -> ServiceError {
     ServiceError::not_found("the upload").hint("unfinished uploads expire after a day; add the file again")
 }
 
@@ -438,8 +446,12 @@ fn new_id() -> Result<ObjectUuid, ServiceError> {
     Ok(ObjectUuid(uuid::Builder::from_random_bytes(bytes).into_uuid().into_bytes()))
 }
 
-fn manifest_of(id: ObjectUuid, new: &NewUpload, (sha256, root): (String, [u8; 32])) -> Result<Manifest, ServiceError> {
-    let tlp = options(new.query.label.as_deref(), None)?.label.ok_or_else(|| {
+fn manifest_from_request(
+    id: ObjectUuid,
+    new: &NewUpload,
+    (sha256, root): (String, [u8; 32]),
+) -> Result<Manifest, ServiceError> {
+    let tlp = parse_intake_options(new.query.label.as_deref(), None)?.label.ok_or_else(|| {
         ServiceError::usage("an attachment needs a label, because the hub does not inspect its content")
             .hint("give one of clear, green, amber, amber+strict and red")
     })?;
@@ -448,6 +460,6 @@ fn manifest_of(id: ObjectUuid, new: &NewUpload, (sha256, root): (String, [u8; 32
     Ok(manifest)
 }
 
-fn document(manifest: &Manifest, key: [u8; 32]) -> Vec<u8> {
+fn encode_manifest(manifest: &Manifest, key: [u8; 32]) -> Vec<u8> {
     manifest.document(&ContentKey(key)).to_string().into_bytes()
 }

@@ -75,7 +75,7 @@ impl UploadRegistry {
         Self { queue, slots: Mutex::default() }
     }
 
-    pub(super) fn all(&self) -> Result<Vec<Arc<UploadSlot>>, ServiceError> {
+    pub(super) fn list_slots(&self) -> Result<Vec<Arc<UploadSlot>>, ServiceError> {
         self.with_slots(|slots| Ok(slots.values().cloned().collect()))
     }
 
@@ -100,11 +100,11 @@ impl UploadRegistry {
     }
 
     /// Returns `None` if the upload has ended, even if a restore has brought its entry back.
-    pub(super) fn secret(&self, slot: &UploadSlot) -> Result<Option<UploadSecret>, ServiceError> {
+    pub(super) fn load_secret(&self, slot: &UploadSlot) -> Result<Option<UploadSecret>, ServiceError> {
         Ok(self.queue.document(slot.number)?.and_then(|document| serde_json::from_slice(&document).ok()))
     }
 
-    pub(super) fn extend(&self, slot: &UploadSlot, now: UnixSeconds) -> Result<(), ServiceError> {
+    pub(super) fn extend_expiry(&self, slot: &UploadSlot, now: UnixSeconds) -> Result<(), ServiceError> {
         let entry = UploadRecord { expires: now.0 + KEPT_S, ..slot.entry() };
         if entry.expires < slot.entry().expires + EXTENSION_MIN_S {
             return Ok(());
@@ -113,7 +113,7 @@ impl UploadRegistry {
     }
 
     /// Marks an upload as finished and destroys its copy of the key, which is now in the manifest.
-    pub(super) fn close(&self, slot: &UploadSlot, answer: PublishResponse) -> Result<(), ServiceError> {
+    pub(super) fn mark_finished(&self, slot: &UploadSlot, answer: PublishResponse) -> Result<(), ServiceError> {
         let entry = UploadRecord { answer: Some(answer), ..slot.entry() };
         self.replace(slot, entry, |entry| Ok(self.queue.close(slot.number, entry)?))
     }

@@ -103,7 +103,7 @@ impl From<AppendError> for ServiceError {
             AppendError::Service(error) => error,
             AppendError::TooLong(_) => Self::usage(error).hint("the file may have grown; add it again"),
             AppendError::Offset(_) | AppendError::Interrupted(_) => {
-                Self::not_yet(error).hint("resume the upload from that offset")
+                Self::retryable_error(error).hint("resume the upload from that offset")
             }
         }
     }

@@ -52,18 +52,18 @@ impl UploadSession {
         let cipher = Arc::new(ChunkCipher::new(key, item.id, file.layout)?);
 
         let keep = |number, mut chunk: Vec<u8>| {
-            let digest = chunks::digest(number, &chunk);
+            let digest = chunks::hash_chunk(number, &chunk);
             match cipher.open(ChunkPosition::Chunk(number), &mut chunk) {
                 Some(_) => file.write_digests(number, &digest).map(|()| true),
                 None => Ok(false),
             }
         };
-        let chunks = if item.kind.is_complete() { file.layout.count() } else { file.recover(keep)? };
+        let chunks = if item.stage.is_complete() { file.layout.count() } else { file.recover(keep)? };
 
         let tail = PartialChunkFile::load(directory.tail_path(&item.id), file.layout.bytes_before(chunks), &cipher)?;
         let hash = (chunks == 0).then(|| Hash::new(&SHA256));
         let session = Self { directory, item, file, cipher, chunks, tail, hash };
-        session.item.set_stored(session.offset());
+        session.item.set_stored_bytes(session.offset());
         Ok(session)
     }
 
@@ -77,7 +77,7 @@ impl UploadSession {
         body: AppendBody,
         interrupt: &CancellationToken,
     ) -> io::Result<UploadBodyEnd> {
-        block_in_place(|| self.directory.check_margin())?;
+        block_in_place(|| self.directory.check_free_space())?;
         let mut pipeline = UploadPipeline {
             writer: ChunkWriter::new(self.directory.clone(), self.item.clone(), self.file.clone(), self.chunks),
             cipher: self.cipher.clone(),
@@ -87,7 +87,7 @@ impl UploadSession {
         };
 
         // Wait for the writer before returning any error, because its jobs may still write to the file.
-        let received = self.receive(body, interrupt, &mut pipeline).await;
+        let received = self.receive_chunks(body, interrupt, &mut pipeline).await;
         let flushed = if received.is_ok() { pipeline.flush().await } else { Ok(()) };
         let written = pipeline.writer.finish().await.map_err(disk_error);
         let (end, partial_chunk) = received?;
@@ -98,7 +98,7 @@ impl UploadSession {
             UploadBodyEnd::TooLong => self.roll_back(chunks),
             UploadBodyEnd::Complete | UploadBodyEnd::Interrupted => self.commit(chunks, pipeline.hash, partial_chunk),
         })?;
-        self.item.set_stored(self.offset());
+        self.item.set_stored_bytes(self.offset());
         Ok(end)
     }
 
@@ -119,7 +119,7 @@ impl UploadSession {
 
     /// Reads `body` and pushes each complete chunk into `pipeline`. Returns how the body ended, and the bytes after
     /// the last complete chunk.
-    async fn receive(
+    async fn receive_chunks(
         &mut self,
         mut body: AppendBody,
         interrupt: &CancellationToken,
@@ -127,7 +127,7 @@ impl UploadSession {
     ) -> io::Result<(UploadBodyEnd, Vec<u8>)> {
         let layout = self.file.layout;
         let mut offset = self.offset();
-        let mut buffer = chunks::buffer();
+        let mut buffer = chunks::allocate_buffer();
 
         let end = loop {
             let next = interrupt.run_until_cancelled(tokio::time::timeout(IDLE_MAX, body.next())).await;
@@ -153,7 +153,10 @@ impl UploadSession {
 
                 // Store the last chunk only after the body ends, because an oversized body must be rejected.
                 if offset == chunk_end && offset < layout.size() {
-                    let chunk = self.joined(pipeline.next, std::mem::replace(&mut buffer, chunks::buffer()))?;
+                    let chunk = self.prepend_stored_tail(
+                        pipeline.next,
+                        std::mem::replace(&mut buffer, chunks::allocate_buffer()),
+                    )?;
                     pipeline.push(chunk).await?;
                 }
             }
@@ -161,14 +164,15 @@ impl UploadSession {
 
         let has_last_chunk = offset == layout.size() && pipeline.next < layout.count();
         if has_last_chunk && end != UploadBodyEnd::TooLong {
-            let chunk = self.joined(pipeline.next, std::mem::replace(&mut buffer, chunks::buffer()))?;
+            let chunk =
+                self.prepend_stored_tail(pipeline.next, std::mem::replace(&mut buffer, chunks::allocate_buffer()))?;
             pipeline.push(chunk).await?;
         }
         Ok((end, buffer))
     }
 
     /// Prepends the bytes that earlier appends stored for chunk `number`, if any.
-    fn joined(&self, number: u32, end: Vec<u8>) -> io::Result<Vec<u8>> {
+    fn prepend_stored_tail(&self, number: u32, end: Vec<u8>) -> io::Result<Vec<u8>> {
         if number != self.chunks || self.tail.bytes == 0 {
             return Ok(end);
         }
@@ -178,19 +182,19 @@ impl UploadSession {
     }
 
     /// Returns the SHA-256 and chunk root of the complete content. Blocks, and rereads the whole file after a restart.
-    pub(super) fn digests(&mut self, stop: &CancellationToken) -> io::Result<(String, [u8; 32])> {
-        let hash = self.hash.take().map_or_else(|| self.hash_again(stop), Ok)?;
+    pub(super) fn compute_digests(&mut self, stop: &CancellationToken) -> io::Result<(String, [u8; 32])> {
+        let hash = self.hash.take().map_or_else(|| self.rehash_file(stop), Ok)?;
         let sha256 = HEXLOWER.encode(self.hash.insert(hash).clone().finish().as_ref());
-        Ok((sha256, chunks::root(&self.file.digests()?)))
+        Ok((sha256, chunks::compute_root(&self.file.read_digests()?)))
     }
 
-    fn hash_again(&self, stop: &CancellationToken) -> io::Result<Hash> {
+    fn rehash_file(&self, stop: &CancellationToken) -> io::Result<Hash> {
         let mut hash = Hash::new(&SHA256);
         for number in 0..self.chunks {
             if stop.is_cancelled() {
                 return Err(io::Error::other("the hub is stopping"));
             }
-            let mut chunk = self.file.chunk(number)?;
+            let mut chunk = self.file.read_chunk(number)?;
             let damaged =
                 || io::Error::new(io::ErrorKind::InvalidData, format!("chunk {number} of an upload is damaged"));
             let content = self.cipher.open(ChunkPosition::Chunk(number), &mut chunk).ok_or_else(damaged)?;
@@ -244,7 +248,7 @@ impl UploadPipeline {
         let number = following - 1;
         let write = move |file: &ContentFile| {
             cipher.seal(ChunkPosition::Chunk(number), &mut chunk)?;
-            file.write_digests(number, &chunks::digest(number, &chunk))?;
+            file.write_digests(number, &chunks::hash_chunk(number, &chunk))?;
             file.write_chunk(number, &chunk).map_err(WriteError::Disk)
         };
         self.writer.push(write).await.map_err(disk_error)

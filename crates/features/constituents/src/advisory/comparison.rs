@@ -14,7 +14,7 @@ pub(super) struct ProductComparison<'a> {
     /// Whether the registered version is among the listed ones. Without a version, the registered product matches all.
     pub(super) is_inside: Option<bool>,
     pub(super) is_older: Option<bool>,
-    /// As in [`ProductVersionSet::nearness`].
+    /// As in [`ProductVersionSet::count_parts_shared_with_bound`].
     pub(super) nearness: Option<usize>,
 }
 
@@ -28,18 +28,19 @@ pub(super) struct NameMatch {
 }
 
 pub(super) fn match_name(product: &RegisteredProduct, listed: &ListedProduct) -> Option<NameMatch> {
-    if product.has_number(&listed.numbers, &listed.names) {
+    if product.has_order_number(&listed.numbers, &listed.names) {
         return Some(NameMatch { fit: NameFit::OrderNumber, bare_version: None, is_unsplit: false });
     }
 
     // If both sides have a package URL, compare only those: an npm and a PyPI package of the same name are different products.
     let by_package = product.is_package() && listed.names.iter().any(ListedName::is_package);
     let names = listed.names.iter().filter(|name| name.is_package() || !by_package);
-    let best = names.filter_map(|name| product.fit(name, listed.series.is_some())).max_by_key(|(fit, _)| *fit);
+    let best =
+        names.filter_map(|name| product.find_best_fit(name, listed.series.is_some())).max_by_key(|(fit, _)| *fit);
 
     // The version in the listed name may be a part of that name. That reading counts only if it fits better.
     let unsplit = listed.unsplit.as_ref().filter(|(_, first_word)| product.words().any(|word| word == first_word));
-    let unsplit = unsplit.and_then(|(name, _)| product.fit(name, false));
+    let unsplit = unsplit.and_then(|(name, _)| product.find_best_fit(name, false));
     let unsplit = unsplit.filter(|(fit, _)| Some(*fit) > best.map(|(fit, _)| fit));
 
     let (fit, version) = unsplit.or(best)?;
@@ -49,10 +50,10 @@ pub(super) fn match_name(product: &RegisteredProduct, listed: &ListedProduct) ->
 
 /// Whether the registered product is one of several models that the listed name has, like `Relay 670` in `Relay 670/650`.
 pub(super) fn is_listed_model(product: &RegisteredProduct, listed: &ListedProduct) -> bool {
-    listed.models.iter().any(|model| matches!(product.fit(model, false), Some((NameFit::Whole, _))))
+    listed.models.iter().any(|model| matches!(product.find_best_fit(model, false), Some((NameFit::Whole, _))))
 }
 
-pub(super) fn compare<'a>(
+pub(super) fn compare_product<'a>(
     product: &RegisteredProduct,
     listed: &'a ListedProduct,
     name: &NameMatch,
@@ -66,14 +67,18 @@ pub(super) fn compare<'a>(
         numbers: &listed.numbers,
         has_version: version.is_some(),
         is_bounded: *versions != all || series.is_some(),
-        is_inside: version.map_or(Some(true), |version| contains(series, versions, version)),
-        is_older: version.and_then(|version| versions.follow(version)),
-        nearness: if series.is_none() { version.and_then(|version| versions.nearness(version)) } else { None },
+        is_inside: version.map_or(Some(true), |version| contains_version(series, versions, version)),
+        is_older: version.and_then(|version| versions.is_newer_than(version)),
+        nearness: if series.is_none() {
+            version.and_then(|version| versions.count_parts_shared_with_bound(version))
+        } else {
+            None
+        },
     }
 }
 
-fn contains(series: Option<&ProductVersionSet>, versions: &ProductVersionSet, version: &str) -> Option<bool> {
-    match (series.map_or(Some(true), |series| series.contain_as_series(version)), versions.contain(version)) {
+fn contains_version(series: Option<&ProductVersionSet>, versions: &ProductVersionSet, version: &str) -> Option<bool> {
+    match (series.map_or(Some(true), |series| series.contains_as_series(version)), versions.contains(version)) {
         // In `SINAMICS V20` below 3.0, the number in the name is not on the scale of the range.
         (Some(true), Some(false)) if series.is_some() && !versions.has_major_of(version) => None,
         (Some(false), _) | (_, Some(false)) => Some(false),

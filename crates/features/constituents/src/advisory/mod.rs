@@ -12,10 +12,10 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use serde_json::Value;
 
-use self::comparison::{NameMatch, ProductComparison, compare, is_listed_model, match_name};
-use self::tree::{AdvisoryProductTree, ListedProduct, list, text};
+use self::comparison::{NameMatch, ProductComparison, compare_product, is_listed_model, match_name};
+use self::tree::{AdvisoryProductTree, ListedProduct, get_array, get_text};
 use self::verdict::{Hit, MatchUncertainty, ProductStatus, ProductVerdict, STATUSES, most_severe_verdict};
-use crate::product::{NameFit, RegisteredProduct, keys_of};
+use crate::product::{NameFit, RegisteredProduct, build_lookup_keys};
 use crate::reason::{AdvisoryFix, AssetMatchReason, AssetMatchStatus, Vulnerability};
 
 /// Maximum number of registered names whose matches an advisory remembers.
@@ -34,7 +34,7 @@ pub(crate) struct Advisory {
     unstated: AdvisoryVulnerability,
     is_exercise: bool,
     /// By [`RegisteredProduct::identity`]. Constituents register one name in many versions, and names cost most to compare.
-    remembered: Mutex<HashMap<String, NameMatches>>,
+    match_cache: Mutex<HashMap<String, NameMatches>>,
 }
 
 /// One vulnerability of an advisory. Products are referenced by their index in the product tree.
@@ -63,9 +63,10 @@ impl AdvisoryVulnerability {
             }
         }
 
-        let vendor_id = list(vulnerability, "ids").find_map(|id| text(id, "text"));
-        let id = text(vulnerability, "cve").or(vendor_id).or(text(vulnerability, "title")).map(str::to_owned);
-        let remediations = list(vulnerability, "remediations").map(|entry| Remediation::from_csaf(entry, tree, groups));
+        let vendor_id = get_array(vulnerability, "ids").find_map(|id| get_text(id, "text"));
+        let id = get_text(vulnerability, "cve").or(vendor_id).or(get_text(vulnerability, "title")).map(str::to_owned);
+        let remediations =
+            get_array(vulnerability, "remediations").map(|entry| Remediation::from_csaf(entry, tree, groups));
         Self { id, statuses, remediations: remediations.collect() }
     }
 }
@@ -74,36 +75,37 @@ impl Remediation {
     fn from_csaf(remediation: &Value, tree: &AdvisoryProductTree, groups: &GroupPositions<'_>) -> Self {
         Self {
             fix: AdvisoryFix {
-                category: text(remediation, "category").unwrap_or_default().to_owned(),
-                details: text(remediation, "details").unwrap_or_default().to_owned(),
-                url: text(remediation, "url").map(str::to_owned),
+                category: get_text(remediation, "category").unwrap_or_default().to_owned(),
+                details: get_text(remediation, "details").unwrap_or_default().to_owned(),
+                url: get_text(remediation, "url").map(str::to_owned),
             },
             products: tree.find_positions(remediation, "product_ids"),
-            groups: list(remediation, "group_ids").filter_map(|id| groups.get(&id.as_str()).copied()).collect(),
+            groups: get_array(remediation, "group_ids").filter_map(|id| groups.get(&id.as_str()).copied()).collect(),
         }
     }
 }
 
 impl Advisory {
     /// Reads the products, product groups and vulnerabilities of a CSAF document. Malformed parts are ignored.
-    pub(crate) fn read(document: &Value, is_exercise: bool) -> Self {
+    pub(crate) fn from_csaf(document: &Value, is_exercise: bool) -> Self {
         let products = document.get("product_tree").unwrap_or(&Value::Null);
-        let mut tree = AdvisoryProductTree::read(products);
-        let title = document.get("document").and_then(|head| ListedProduct::of_title(text(head, "title")?, products));
+        let mut tree = AdvisoryProductTree::from_csaf(products);
+        let title =
+            document.get("document").and_then(|head| ListedProduct::from_title(get_text(head, "title")?, products));
         if let Some(title) = &title {
-            tree.keys.extend(keys_of(&title.label));
+            tree.keys.extend(build_lookup_keys(&title.label));
         }
 
         let mut groups = Vec::new();
         let mut group_positions = GroupPositions::new();
-        for group in list(products, "product_groups") {
-            group_positions.insert(text(group, "group_id"), groups.len());
+        for group in get_array(products, "product_groups") {
+            group_positions.insert(get_text(group, "group_id"), groups.len());
             groups.push(HashSet::from_iter(tree.find_positions(group, "product_ids")));
         }
 
         let mut findings = Vec::new();
         let mut products_with_status = Vec::new();
-        for vulnerability in list(document, "vulnerabilities") {
+        for vulnerability in get_array(document, "vulnerabilities") {
             let finding = AdvisoryVulnerability::from_csaf(vulnerability, &tree, &group_positions);
             products_with_status.extend(finding.statuses.iter().map(|(product, _)| *product));
             if let Some(product_status) = vulnerability.get("product_status") {
@@ -113,13 +115,13 @@ impl Advisory {
         }
 
         // The remaining products can still match, as uncertain, through a vulnerability without an id.
-        let remaining = tree.unstated(products_with_status.into_iter());
+        let remaining = tree.find_entries_without_status(products_with_status.into_iter());
         let statuses = remaining.into_iter().map(|product| (product, ProductStatus::Nothing)).collect();
         let unstated = AdvisoryVulnerability { id: None, statuses, remediations: Vec::new() };
-        Self { tree, title, groups, findings, unstated, is_exercise, remembered: Mutex::default() }
+        Self { tree, title, groups, findings, unstated, is_exercise, match_cache: Mutex::default() }
     }
 
-    /// The look-up keys of its products, for comparing with [`RegisteredProduct::keys`] and [`RegisteredProduct::numbers`].
+    /// The look-up keys of its products, for comparing with [`RegisteredProduct::lookup_keys`] and [`RegisteredProduct::possible_order_numbers`].
     pub(crate) fn keys(&self) -> impl Iterator<Item = &str> {
         self.tree.keys.iter().map(String::as_str)
     }
@@ -130,41 +132,49 @@ impl Advisory {
     }
 
     /// Whether it names a product, in whatever version and with whatever status.
-    pub(crate) fn names(&self, product: &RegisteredProduct) -> bool {
-        !self.matches(product).is_empty() || self.by_title("", product).is_some()
+    pub(crate) fn mentions_product(&self, product: &RegisteredProduct) -> bool {
+        !self.find_name_matches(product).is_empty() || self.match_by_title("", product).is_some()
     }
 
     fn has_key(&self, product: &RegisteredProduct) -> bool {
-        product.keys().into_iter().chain(product.numbers()).any(|key| self.tree.keys.contains(&key))
+        product
+            .lookup_keys()
+            .into_iter()
+            .chain(product.possible_order_numbers())
+            .any(|key| self.tree.keys.contains(&key))
     }
 
-    fn by_title(&self, asset: &str, product: &RegisteredProduct) -> Option<AssetMatchReason> {
+    fn match_by_title(&self, asset: &str, product: &RegisteredProduct) -> Option<AssetMatchReason> {
         let title = self.title.as_ref()?;
         if !self.has_key(product) {
             return None;
         }
 
-        let comparison = compare(product, title, &match_name(product, title)?);
+        let comparison = compare_product(product, title, &match_name(product, title)?);
         if comparison.fit < NameFit::Part || comparison.is_inside == Some(false) {
             return None;
         }
 
-        let vulnerabilities = self.open_vulnerabilities();
+        let vulnerabilities = self.list_affecting_vulnerabilities();
         if vulnerabilities.is_empty() {
             return None;
         }
         let verdict = (AssetMatchStatus::Uncertain, Some(MatchUncertainty::Title));
-        Some(AssetMatchReason { vulnerabilities, ..self.reason(asset, verdict, &title.label) })
+        Some(AssetMatchReason { vulnerabilities, ..self.build_reason(asset, verdict, &title.label) })
     }
 
-    fn without_status(&self, asset: &str, compared: &[Option<ProductComparison<'_>>]) -> Option<AssetMatchReason> {
-        let (verdict, products) = self.judge(&self.unstated, compared)?;
-        let vulnerabilities = self.open_vulnerabilities();
-        Some(AssetMatchReason { vulnerabilities, ..self.reason(asset, verdict, self.first_label(&products)) })
+    fn match_without_status(
+        &self,
+        asset: &str,
+        compared: &[Option<ProductComparison<'_>>],
+    ) -> Option<AssetMatchReason> {
+        let (verdict, products) = self.assess_vulnerability(&self.unstated, compared)?;
+        let vulnerabilities = self.list_affecting_vulnerabilities();
+        Some(AssetMatchReason { vulnerabilities, ..self.build_reason(asset, verdict, self.first_label(&products)) })
     }
 
     /// The vulnerabilities that affect any of its products.
-    fn open_vulnerabilities(&self) -> Vec<Vulnerability> {
+    fn list_affecting_vulnerabilities(&self) -> Vec<Vulnerability> {
         let is_open = |finding: &&AdvisoryVulnerability| {
             finding.statuses.iter().any(|(_, status)| *status == ProductStatus::Affected)
         };
@@ -176,12 +186,12 @@ impl Advisory {
         products.first().and_then(|at| self.tree.entries.get(*at)).map_or("", |entry| &entry.label)
     }
 
-    fn reason(&self, asset: &str, (status, doubt): ProductVerdict, label: &str) -> AssetMatchReason {
+    fn build_reason(&self, asset: &str, (status, doubt): ProductVerdict, label: &str) -> AssetMatchReason {
         AssetMatchReason {
             asset: asset.to_owned(),
             status,
             value: label.to_owned(),
-            detail: doubt.map(MatchUncertainty::text).unwrap_or_default().to_owned(),
+            detail: doubt.map(MatchUncertainty::description).unwrap_or_default().to_owned(),
             time: None,
             exercise: self.is_exercise,
             vulnerabilities: Vec::new(),
@@ -190,8 +200,8 @@ impl Advisory {
     }
 
     /// The listed products that a name fits; none if the index would not lead to this advisory.
-    fn matches(&self, product: &RegisteredProduct) -> NameMatches {
-        if let Some(known) = self.remembered.lock().get(product.identity()) {
+    fn find_name_matches(&self, product: &RegisteredProduct) -> NameMatches {
+        if let Some(known) = self.match_cache.lock().get(product.identity()) {
             return known.clone();
         }
         if !self.has_key(product) {
@@ -206,7 +216,7 @@ impl Advisory {
         let has_model = |at: usize| self.tree.listed.get(at).is_some_and(|listed| is_listed_model(product, listed));
         found.retain(|(at, name)| Some(name.fit) == best || (best == Some(NameFit::Whole) && has_model(*at)));
 
-        let mut cache = self.remembered.lock();
+        let mut cache = self.match_cache.lock();
         if cache.len() >= REMEMBERED_MAX {
             cache.clear();
         }
@@ -214,10 +224,10 @@ impl Advisory {
     }
 
     /// Matches a product that is registered as `asset`, returning one match per status. The `exploited` flags are filled in later.
-    pub(crate) fn reasons(&self, asset: &str, product: &RegisteredProduct) -> Vec<AssetMatchReason> {
-        let matches = self.matches(product);
+    pub(crate) fn match_product(&self, asset: &str, product: &RegisteredProduct) -> Vec<AssetMatchReason> {
+        let matches = self.find_name_matches(product);
         if matches.is_empty() {
-            return Vec::from_iter(self.by_title(asset, product));
+            return Vec::from_iter(self.match_by_title(asset, product));
         }
 
         // Compare the versions once for each listed product, and not again for each vulnerability.
@@ -225,7 +235,7 @@ impl Advisory {
         for (position, name) in matches.iter() {
             if let (Some(comparison), Some(listed)) = (comparisons.get_mut(*position), self.tree.listed.get(*position))
             {
-                *comparison = Some(compare(product, listed, name));
+                *comparison = Some(compare_product(product, listed, name));
             }
         }
 
@@ -233,27 +243,27 @@ impl Advisory {
         let mut reasons = BTreeMap::<ProductVerdict, AssetMatchReason>::new();
         let mut seen_fixes = HashSet::new();
         for finding in &self.findings {
-            let Some((verdict, products)) = self.judge(finding, &comparisons) else { continue };
+            let Some((verdict, products)) = self.assess_vulnerability(finding, &comparisons) else { continue };
             let label = self.first_label(&products);
-            let reason = reasons.entry(verdict).or_insert_with(|| self.reason(asset, verdict, label));
+            let reason = reasons.entry(verdict).or_insert_with(|| self.build_reason(asset, verdict, label));
             if let Some(id) = &finding.id {
                 reason.vulnerabilities.push(Vulnerability { id: id.clone(), exploited: None });
             }
             for remediation in &finding.remediations {
-                if self.applies(remediation, &products) && seen_fixes.insert((verdict, &remediation.fix)) {
+                if self.is_remediation_for(remediation, &products) && seen_fixes.insert((verdict, &remediation.fix)) {
                     reason.fixes.push(remediation.fix.clone());
                 }
             }
         }
 
         if reasons.is_empty() {
-            return Vec::from_iter(self.without_status(asset, &comparisons));
+            return Vec::from_iter(self.match_without_status(asset, &comparisons));
         }
         reasons.into_values().collect()
     }
 
     /// Returns the most severe verdict for one vulnerability, and the products that cause it.
-    fn judge(
+    fn assess_vulnerability(
         &self,
         finding: &AdvisoryVulnerability,
         compared: &[Option<ProductComparison<'_>>],
@@ -270,7 +280,7 @@ impl Advisory {
         most_severe_verdict(&hits)
     }
 
-    fn applies(&self, remediation: &Remediation, products: &BTreeSet<usize>) -> bool {
+    fn is_remediation_for(&self, remediation: &Remediation, products: &BTreeSet<usize>) -> bool {
         let mut groups = remediation.groups.iter().filter_map(|at| self.groups.get(*at));
         remediation.products.iter().any(|at| products.contains(at))
             || groups.any(|group| products.iter().any(|at| group.contains(at)))

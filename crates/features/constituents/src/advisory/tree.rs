@@ -6,7 +6,8 @@ use cresset_interop::assets::Product;
 use serde_json::Value;
 
 use crate::product::{
-    ListedName, NameRole, ProductVersionSet, compact, is_version, keys_of, model_names, order_number, split_version,
+    ListedName, NameRole, ProductVersionSet, build_lookup_keys, expand_model_names, is_version, parse_order_number,
+    split_version, strip_case_and_punctuation,
 };
 
 /// Maximum depth to which product relationships are resolved, since they may be cyclic.
@@ -94,48 +95,51 @@ impl ListedProduct {
             names.push(ListedName::new(vendor, &split_version(full_name).0, NameRole::Loose));
         }
 
-        let models = model_names(name).iter().map(|model| ListedName::new(vendor, model, NameRole::Own)).collect();
-        let has_vendor = compact(name).starts_with(&compact(vendor));
+        let models =
+            expand_model_names(name).iter().map(|model| ListedName::new(vendor, model, NameRole::Own)).collect();
+        let has_vendor = strip_case_and_punctuation(name).starts_with(&strip_case_and_punctuation(vendor));
         let label = if has_vendor { name.to_owned() } else { format!("{} {name}", branch.vendor) };
         Self { label, names, models, ..Self::default() }
     }
 
     /// The products in a title that begins with the vendor, as CISA writes them. The tree may list only their parts or models.
-    pub(super) fn of_title(title: &str, tree: &Value) -> Option<Self> {
-        let vendors = list(tree, "branches").filter(|branch| text(branch, "category") == Some("vendor"));
+    pub(super) fn from_title(title: &str, tree: &Value) -> Option<Self> {
+        let vendors = get_array(tree, "branches").filter(|branch| get_text(branch, "category") == Some("vendor"));
         let begins_title = |vendor: &&str| vendor.split([' ', ',']).next() == title.split(' ').next();
-        let vendor = vendors.filter_map(|branch| text(branch, "name")).find(begins_title)?;
+        let vendor = vendors.filter_map(|branch| get_text(branch, "name")).find(begins_title)?;
         let (name, version) = split_version(title);
         let names = vec![ListedName::new(vendor, &name, NameRole::Loose)];
         Some(Self {
             label: title.to_owned(),
             names,
-            series: version.as_deref().map(ProductVersionSet::read),
+            series: version.as_deref().map(ProductVersionSet::parse),
             ..Self::default()
         })
     }
 }
 
 impl AdvisoryProductTree {
-    pub(super) fn read(tree: &Value) -> Self {
+    pub(super) fn from_csaf(tree: &Value) -> Self {
         let mut read = Self::default();
         read.add_branches(tree, BranchContext::default());
-        list(tree, "full_product_names").for_each(|product| read.add(product, BranchContext::default()));
-        let mut waiting: Vec<Relationship<'_>> =
-            list(tree, "relationships").chain(list(tree, "product_paths")).filter_map(relationship).collect();
+        get_array(tree, "full_product_names").for_each(|product| read.add_product(product, BranchContext::default()));
+        let mut waiting: Vec<Relationship<'_>> = get_array(tree, "relationships")
+            .chain(get_array(tree, "product_paths"))
+            .filter_map(parse_relationship)
+            .collect();
         for _ in 0..DEPTH_MAX {
-            waiting.retain(|(product, references)| read.relate(product, references).is_none());
+            waiting.retain(|(product, references)| read.add_related_product(product, references).is_none());
         }
         read
     }
 
     /// The positions of the known products whose ids `parent` lists under `key`.
     pub(super) fn find_positions(&self, parent: &Value, key: &str) -> Vec<usize> {
-        list(parent, key).filter_map(|id| self.by_id.get(id.as_str()?).copied()).collect()
+        get_array(parent, key).filter_map(|id| self.by_id.get(id.as_str()?).copied()).collect()
     }
 
     /// The entries that the `stated` ones do not account for.
-    pub(super) fn unstated(&self, stated: impl Iterator<Item = usize>) -> Vec<usize> {
+    pub(super) fn find_entries_without_status(&self, stated: impl Iterator<Item = usize>) -> Vec<usize> {
         // Components and platforms have their status through a relationship.
         let parts = stated.filter_map(|at| self.entries.get(at)).flat_map(|entry| &entry.parts);
         let labels: HashSet<&str> =
@@ -148,10 +152,10 @@ impl AdvisoryProductTree {
 
     /// The recursion is bounded by the JSON parser's depth limit.
     fn add_branches<'d>(&mut self, parent: &'d Value, above: BranchContext<'d>) {
-        for branch in list(parent, "branches") {
+        for branch in get_array(parent, "branches") {
             let mut here = above;
-            let name = text(branch, "name");
-            match text(branch, "category").unwrap_or_default() {
+            let name = get_text(branch, "name");
+            match get_text(branch, "category").unwrap_or_default() {
                 "vendor" => here.vendor = name.unwrap_or_default(),
                 "product_family" => here.family = name,
                 "product_name" => here.product = name,
@@ -163,28 +167,28 @@ impl AdvisoryProductTree {
                 _ => {}
             }
             if let Some(product) = branch.get("product") {
-                self.add(product, here);
+                self.add_product(product, here);
             }
             self.add_branches(branch, here);
         }
     }
 
     /// Adds a CSAF product, with the vendor, name and version that it inherits from the branches above it.
-    fn add(&mut self, product: &Value, branch: BranchContext<'_>) {
-        let full_name = text(product, "name").unwrap_or_default();
+    fn add_product(&mut self, product: &Value, branch: BranchContext<'_>) {
+        let full_name = get_text(product, "name").unwrap_or_default();
         // Without a `product_name` branch, fall back to the full name. Red Hat lists packages this way.
         let versioned_name = branch.product.unwrap_or(full_name);
         let (name, version) = split_version(versioned_name);
         let mut listed = ListedProduct::from_names(&name, full_name, branch);
         for text in [branch.vendor, branch.family.unwrap_or_default(), versioned_name, full_name] {
-            self.keys.extend(keys_of(text));
+            self.keys.extend(build_lookup_keys(text));
         }
 
         // Order numbers come from the identification helper, and from brackets in the product's own name.
         let helper = product.get("product_identification_helper").unwrap_or(&Value::Null);
-        for number in list(helper, "model_numbers").chain(list(helper, "skus")).filter_map(Value::as_str) {
-            listed.numbers.extend(order_number(number));
-            self.keys.extend(order_number(number));
+        for number in get_array(helper, "model_numbers").chain(get_array(helper, "skus")).filter_map(Value::as_str) {
+            listed.numbers.extend(parse_order_number(number));
+            self.keys.extend(parse_order_number(number));
         }
         if let Some(own_name) = listed.names.first() {
             listed.numbers.extend_from_slice(&own_name.numbers);
@@ -194,23 +198,23 @@ impl AdvisoryProductTree {
         if branch.product.is_some()
             && let Some(version) = &version
         {
-            let first_word = keys_of(version).into_iter().next().unwrap_or_default();
+            let first_word = build_lookup_keys(version).into_iter().next().unwrap_or_default();
             listed.unsplit = Some((ListedName::new(branch.vendor, versioned_name, NameRole::Own), first_word));
-            listed.series = Some(ProductVersionSet::read(version));
+            listed.series = Some(ProductVersionSet::parse(version));
         }
 
         let stated_version = branch.stated_version(full_name, version.as_deref());
         let version_in_full_name = if branch.version.is_none() { split_version(full_name).1 } else { None };
         let guessed_version = version.as_deref().or(version_in_full_name.as_deref());
-        let parts = self.list(product, listed, stated_version, guessed_version);
-        self.insert(product, parts);
+        let parts = self.add_listed_product(product, listed, stated_version, guessed_version);
+        self.insert_entry(product, parts);
     }
 
     /// Adds a product, with its CPE name and package URLs as further names. Returns its part for an entry of the
     /// tree, or none if it has no name at all.
     ///
     /// It uses the `stated` version, else one in an identifier, else `guessed`.
-    fn list(
+    fn add_listed_product(
         &mut self,
         product: &Value,
         mut listed: ListedProduct,
@@ -218,25 +222,26 @@ impl AdvisoryProductTree {
         guessed: Option<&str>,
     ) -> Vec<(usize, ComponentRelation)> {
         let helper = product.get("product_identification_helper").unwrap_or(&Value::Null);
-        let fields = ["cpe", "purl"].into_iter().filter_map(|key| helper.get(key)).chain(list(helper, "purls"));
+        let fields = ["cpe", "purl"].into_iter().filter_map(|key| helper.get(key)).chain(get_array(helper, "purls"));
         let identifiers: Vec<Product> = fields.filter_map(|text| Product::read(text.as_str()?)).collect();
 
         for identifier in &identifiers {
-            listed.names.push(ListedName::of_identifier(identifier));
-            self.keys.extend(identifier.vendor.iter().chain([&identifier.name]).flat_map(|text| keys_of(text)));
+            listed.names.push(ListedName::from_identifier(identifier));
+            self.keys
+                .extend(identifier.vendor.iter().chain([&identifier.name]).flat_map(|text| build_lookup_keys(text)));
         }
         if listed.names.is_empty() {
             return Vec::new();
         }
 
         let version = stated.or(identifiers.iter().find_map(|id| id.version.as_deref())).or(guessed);
-        listed.versions = version.map(ProductVersionSet::read);
+        listed.versions = version.map(ProductVersionSet::parse);
         self.listed.push(listed);
         vec![(self.listed.len() - 1, ComponentRelation::Itself)]
     }
 
     /// Adds a product defined by a relationship. Returns `None` if a referenced product is not known yet.
-    fn relate(&mut self, product: &Value, references: &[(&str, ComponentRelation)]) -> Option<()> {
+    fn add_related_product(&mut self, product: &Value, references: &[(&str, ComponentRelation)]) -> Option<()> {
         let mut parts = Vec::new();
         for (id, place) in references {
             let entry = self.entries.get(*self.by_id.get(*id)?)?;
@@ -245,38 +250,38 @@ impl AdvisoryProductTree {
         parts.sort_unstable();
         parts.dedup();
         parts.truncate(1 << DEPTH_MAX);
-        parts.extend(self.list(product, ListedProduct::default(), None, None));
-        self.insert(product, parts);
+        parts.extend(self.add_listed_product(product, ListedProduct::default(), None, None));
+        self.insert_entry(product, parts);
         Some(())
     }
 
-    fn insert(&mut self, product: &Value, parts: Vec<(usize, ComponentRelation)>) {
-        let Some(id) = text(product, "product_id") else { return };
+    fn insert_entry(&mut self, product: &Value, parts: Vec<(usize, ComponentRelation)>) {
+        let Some(id) = get_text(product, "product_id") else { return };
         self.by_id.insert(id.to_owned(), self.entries.len());
-        self.entries.push(ProductTreeEntry { label: text(product, "name").unwrap_or(id).to_owned(), parts });
+        self.entries.push(ProductTreeEntry { label: get_text(product, "name").unwrap_or(id).to_owned(), parts });
     }
 }
 
 /// A relationship of CSAF 2.0, or a product path of 2.1.
-fn relationship(definition: &Value) -> Option<Relationship<'_>> {
-    let relation = |step: &Value| match text(step, "category") {
+fn parse_relationship(definition: &Value) -> Option<Relationship<'_>> {
+    let relation = |step: &Value| match get_text(step, "category") {
         Some("default_component_of") => ComponentRelation::Whole,
         _ => ComponentRelation::Platform,
     };
-    let first = text(definition, "product_reference").or(text(definition, "beginning_product_reference"))?;
+    let first = get_text(definition, "product_reference").or(get_text(definition, "beginning_product_reference"))?;
     let mut references = vec![(first, ComponentRelation::Itself)];
-    references.extend(text(definition, "relates_to_product_reference").map(|id| (id, relation(definition))));
+    references.extend(get_text(definition, "relates_to_product_reference").map(|id| (id, relation(definition))));
     references.extend(
-        list(definition, "subpaths")
-            .filter_map(|subpath| Some((text(subpath, "next_product_reference")?, relation(subpath)))),
+        get_array(definition, "subpaths")
+            .filter_map(|subpath| Some((get_text(subpath, "next_product_reference")?, relation(subpath)))),
     );
     Some((definition.get("full_product_name")?, references))
 }
 
-pub(super) fn list<'d>(parent: &'d Value, key: &str) -> std::slice::Iter<'d, Value> {
+pub(super) fn get_array<'d>(parent: &'d Value, key: &str) -> std::slice::Iter<'d, Value> {
     parent.get(key).and_then(Value::as_array).map(Vec::as_slice).unwrap_or_default().iter()
 }
 
-pub(super) fn text<'d>(parent: &'d Value, key: &str) -> Option<&'d str> {
+pub(super) fn get_text<'d>(parent: &'d Value, key: &str) -> Option<&'d str> {
     parent.get(key)?.as_str()
 }

@@ -73,7 +73,7 @@ impl Hit<'_> {
 }
 
 impl MatchUncertainty {
-    pub(super) const fn text(self) -> &'static str {
+    pub(super) const fn description(self) -> &'static str {
         match self {
             Self::Model => "only some models of this name are affected, so register the order number",
             Self::Fix => "the advisory also lists a fix that this version may have",
@@ -110,11 +110,11 @@ pub(super) fn most_severe_verdict(hits: &[Hit<'_>]) -> Option<(ProductVerdict, B
             continue;
         }
 
-        let Some((mut status, mut doubt)) = verdict(hit.status, hit.relation, hit.comparison) else { continue };
+        let Some((mut status, mut doubt)) = decide_verdict(hit.status, hit.relation, hit.comparison) else { continue };
         if status == AssetMatchStatus::Affected && doubt.is_none() {
             // The doubt depends only on these two properties, and an advisory may list thousands of versions.
             let cached = contradictions.entry((hit.comparison.is_bounded, hit.comparison.nearness));
-            doubt = *cached.or_insert_with(|| contradiction(hit.comparison, &direct));
+            doubt = *cached.or_insert_with(|| find_contradiction(hit.comparison, &direct));
             if doubt.is_some() {
                 status = AssetMatchStatus::Uncertain;
             }
@@ -129,7 +129,7 @@ pub(super) fn most_severe_verdict(hits: &[Hit<'_>]) -> Option<(ProductVerdict, B
 }
 
 /// Why a product that counts as affected may not be, given the `others` that have the same name.
-fn contradiction(affected: ProductComparison<'_>, others: &[&Hit<'_>]) -> Option<MatchUncertainty> {
+fn find_contradiction(affected: ProductComparison<'_>, others: &[&Hit<'_>]) -> Option<MatchUncertainty> {
     let affected_models: HashSet<&[String]> = others
         .iter()
         .filter(|hit| hit.is_affected() && hit.comparison.is_inside == Some(true))
@@ -165,7 +165,7 @@ fn contradiction(affected: ProductComparison<'_>, others: &[&Hit<'_>]) -> Option
 
 /// Decides what the `status` of a listed product means for the registered one. Returns `None` if that is not
 /// concerned.
-fn verdict(
+fn decide_verdict(
     status: ProductStatus,
     relation: ComponentRelation,
     comparison: ProductComparison<'_>,

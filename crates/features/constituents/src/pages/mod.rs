@@ -11,10 +11,10 @@ use cresset_analysis::pages::SEARCH;
 use cresset_gateway::accounts::Account;
 use cresset_hub::access::{CarriedMarkings, OutputTarget};
 use cresset_policy::ExportSurface;
-use cresset_ui::{CSV, FormFields, Page, PageError, PageResult, Pager, Viewer, file_response, object_id, render};
+use cresset_ui::{CSV, FormFields, Page, PageError, PageResult, Pager, Viewer, file_response, parse_object_id, render};
 
 use crate::audience::{ConcernedAccount, ConcernedAccounts};
-use crate::csv::{audience_csv, items_csv};
+use crate::csv::{render_audience_csv, render_concerns_csv};
 use crate::feed::{ConcernList, ConcernSelection, ITEMS_MAX};
 use crate::item::{ObjectHead, ReasonVisibility};
 use crate::reason::{AssetMatchReason, AssetMatchStatus};
@@ -25,7 +25,7 @@ const OBJECTS_PER_PAGE: usize = 20;
 /// Maximum number of asset matches per row, and of fixes per match. The CSV export has all of them.
 const REASONS_SHOWN: usize = 5;
 const FIXES_SHOWN: usize = 3;
-const CSV_EXPORT: OutputTarget = OutputTarget::staff(ExportSurface::Csv, CarriedMarkings::Exercise);
+const CSV_EXPORT: OutputTarget = OutputTarget::for_staff(ExportSurface::Csv, CarriedMarkings::Exercise);
 
 type Service = State<Arc<ConcernService>>;
 
@@ -67,37 +67,52 @@ struct ReasonLine {
 
 pub(crate) fn routes(concerns: Arc<ConcernService>) -> Router {
     Router::new()
-        .route("/objects/{uuid}/constituents", get(of_object))
-        .route("/objects/{uuid}/constituents.csv", get(of_object_as_csv))
-        .route("/constituents/{id}", get(of_account))
-        .route("/constituents/{id}/concerns.csv", get(of_account_as_csv))
+        .route("/objects/{uuid}/constituents", get(show_audience))
+        .route("/objects/{uuid}/constituents.csv", get(download_audience))
+        .route("/constituents/{id}", get(show_account_concerns))
+        .route("/constituents/{id}/concerns.csv", get(download_account_concerns))
         .with_state(concerns)
 }
 
-async fn of_object(State(concerns): Service, viewer: Viewer, Path(id): Path<String>, query: FormFields) -> PageResult {
-    let audience = audience(concerns, &viewer, &id, OutputTarget::INTERACTIVE).await?;
+async fn show_audience(
+    State(concerns): Service,
+    viewer: Viewer,
+    Path(id): Path<String>,
+    query: FormFields,
+) -> PageResult {
+    let audience = load_audience(concerns, &viewer, &id, OutputTarget::INTERACTIVE).await?;
     let total = audience.count();
-    let excluded = audience.excluded();
-    let pager = Pager::of(&query, total, ACCOUNTS_PER_PAGE, false);
+    let excluded = audience.count_excluded();
+    let pager = Pager::with_page_size(&query, total, ACCOUNTS_PER_PAGE, false);
     let row = |mut account: ConcernedAccount| {
         let cell = ReasonsCell::new(std::mem::take(&mut account.reasons), account.readable);
         (account, cell)
     };
-    let rows = audience.constituents(pager.range()).map(row).collect();
-    let page = viewer.page(SEARCH, "Constituents concerned");
+    let rows = audience.iter_accounts(pager.range()).map(row).collect();
+    let page = viewer.new_page(SEARCH, "Constituents concerned");
     render(&AudiencePage { page, object: audience.object, total, excluded, pager, rows })
 }
 
-async fn of_object_as_csv(State(concerns): Service, viewer: Viewer, Path(id): Path<String>) -> PageResult {
-    let audience = audience(concerns, &viewer, &id, CSV_EXPORT).await?;
-    viewer.blocking(move || Ok(download("constituents", &audience.object.uuid, audience_csv(&audience)))).await
+async fn download_audience(State(concerns): Service, viewer: Viewer, Path(id): Path<String>) -> PageResult {
+    let audience = load_audience(concerns, &viewer, &id, CSV_EXPORT).await?;
+    viewer
+        .run_blocking_for_page(move || {
+            Ok(build_csv_response("constituents", &audience.object.uuid, render_audience_csv(&audience)))
+        })
+        .await
 }
 
-async fn of_account(State(concerns): Service, viewer: Viewer, Path(id): Path<String>, query: FormFields) -> PageResult {
-    let (account, found) = newest(concerns, &viewer, &id, &query, OBJECTS_PER_PAGE, OutputTarget::INTERACTIVE).await?;
+async fn show_account_concerns(
+    State(concerns): Service,
+    viewer: Viewer,
+    Path(id): Path<String>,
+    query: FormFields,
+) -> PageResult {
+    let (account, found) =
+        load_newest_concerns(concerns, &viewer, &id, &query, OBJECTS_PER_PAGE, OutputTarget::INTERACTIVE).await?;
     let cell = |reasons, readable: Option<_>| ReasonsCell::new(reasons, readable.unwrap_or(ReasonVisibility::All));
     render(&AccountPage {
-        page: viewer.page(SEARCH, format!("What concerns {}", account.organisation.name)),
+        page: viewer.new_page(SEARCH, format!("What concerns {}", account.organisation.name)),
         id: account.id.to_string(),
         assets: account.assets.as_ref().map_or(0, |assets| assets.entries().len()),
         rows: found.items.into_iter().map(|item| (item.object, cell(item.reasons, item.readable))).collect(),
@@ -106,31 +121,31 @@ async fn of_account(State(concerns): Service, viewer: Viewer, Path(id): Path<Str
     })
 }
 
-async fn of_account_as_csv(
+async fn download_account_concerns(
     State(concerns): Service,
     viewer: Viewer,
     Path(id): Path<String>,
     query: FormFields,
 ) -> PageResult {
-    let (account, found) = newest(concerns, &viewer, &id, &query, ITEMS_MAX, CSV_EXPORT).await?;
+    let (account, found) = load_newest_concerns(concerns, &viewer, &id, &query, ITEMS_MAX, CSV_EXPORT).await?;
     // The file name signals that older objects were omitted.
     let name = if found.more { "newest-concerns" } else { "concerns" };
-    Ok(download(name, &account.id.to_string(), format!("\u{feff}{}", items_csv(&found, true))))
+    Ok(build_csv_response(name, &account.id.to_string(), format!("\u{feff}{}", render_concerns_csv(&found, true))))
 }
 
-async fn audience(
+async fn load_audience(
     concerns: Arc<ConcernService>,
     viewer: &Viewer,
     id: &str,
     output: OutputTarget,
 ) -> Result<ConcernedAccounts, PageError> {
-    let id = object_id(id)?;
+    let id = parse_object_id(id)?;
     let hint = "Check the address. Withdrawn objects and TLP:RED are not compared with constituents' assets.";
-    let found = viewer.read_for(output, move |reader| Ok(concerns.audience(reader, &id)?)).await?;
-    found.ok_or_else(|| PageError::not_found().hint(hint))
+    let found = viewer.read_for_output(output, move |reader| Ok(concerns.find_audience(reader, &id)?)).await?;
+    found.ok_or_else(|| PageError::not_found().with_hint(hint))
 }
 
-async fn newest(
+async fn load_newest_concerns(
     concerns: Arc<ConcernService>,
     viewer: &Viewer,
     id: &str,
@@ -138,12 +153,17 @@ async fn newest(
     limit: usize,
     output: OutputTarget,
 ) -> Result<(Arc<Account>, ConcernList), PageError> {
-    let account = concerns.account(id).filter(|account| account.is_constituent()).ok_or_else(PageError::not_found)?;
-    let selection = ConcernSelection { since: 0, cursor: query.optional("before"), limit };
-    viewer.read_for(output, move |reader| Ok((account.clone(), concerns.newest(reader, &account, &selection)?))).await
+    let account =
+        concerns.find_account(id).filter(|account| account.is_constituent()).ok_or_else(PageError::not_found)?;
+    let selection = ConcernSelection { since: 0, cursor: query.optional_text("before"), limit };
+    viewer
+        .read_for_output(output, move |reader| {
+            Ok((account.clone(), concerns.list_newest_first(reader, &account, &selection)?))
+        })
+        .await
 }
 
-fn download(name: &str, id: &str, text: String) -> Response {
+fn build_csv_response(name: &str, id: &str, text: String) -> Response {
     file_response(&format!("{name}-{id}.csv"), CSV, text)
 }
 

@@ -54,7 +54,7 @@ async fn a_rule_against_csv_files_holds_for_these_too() {
     let proposal = national::NationalPolicyProposal { name: "law".into(), version: None, policies: rule.into() };
     let at = hub.context.hub.now();
     let by = OperatorApproval { uid: 1_001, about: String::new(), reason: "the act".into(), at };
-    cresset_tasks::block_in_place(|| national::adopt(&hub.hub.services.policy, &proposal, &by)).unwrap();
+    cresset_tasks::block_in_place(|| national::adopt_bundle(&hub.hub.services.policy, &proposal, &by)).unwrap();
     let browser = Browser::for_feature(&hub, Arc::new(ConcernService::new(&hub.context)), &[]);
     let object = "/objects/e21db18b-332f-5164-9687-cd8ae1690fa4/constituents";
     for (page, file) in [(object, format!("{object}.csv")), (own.as_str(), format!("{own}/concerns.csv"))] {

@@ -2,7 +2,7 @@
 
 use cresset_interop::assets::{Product, ProductNotation};
 
-use super::words::{Word, compact, vendor_ends, without_suffixes, words};
+use super::words::{Word, find_vendor_ends, mark_suffixes_optional, split_words, strip_case_and_punctuation};
 
 /// What follows these words is not part of the product.
 const EXCLUSIONS: [&str; 3] = ["excluding", "excl", "except"];
@@ -42,26 +42,26 @@ pub(crate) struct ListedName {
 impl ListedName {
     pub(crate) fn new(vendor: &str, product: &str, role: NameRole) -> Self {
         let vendor = vendor.replace(" and ", ",").replace(" of ", ",");
-        let vendors = vendor.split([',', '(', ')', '/']).map(words).map(|mut name| {
+        let vendors = vendor.split([',', '(', ')', '/']).map(split_words).map(|mut name| {
             name.retain(|word| word.text != "the");
             name
         });
         let is_name = |name: &Vec<Word>| name.iter().any(|word| word.text.len() > 1 && !word.is_company_word());
         let vendors: Vec<Vec<Word>> = vendors.filter(is_name).take(VENDORS_MAX).collect();
 
-        let (name, numbers) = read(product);
-        let mut name = without_suffixes(name);
-        let repeated = vendors.iter().filter_map(|vendor| vendor_end(&name, vendor)).max().unwrap_or(0);
+        let (name, numbers) = split_words_and_numbers(product);
+        let mut name = mark_suffixes_optional(name);
+        let repeated = vendors.iter().filter_map(|vendor| count_vendor_words(&name, vendor)).max().unwrap_or(0);
         name.iter_mut().take(repeated).for_each(|word| word.is_optional = true);
         Self { role, notation: ProductNotation::Name, package_type: None, vendors, words: name, numbers }
     }
 
     /// The name in a CPE name or package URL.
-    pub(crate) fn of_identifier(product: &Product) -> Self {
+    pub(crate) fn from_identifier(product: &Product) -> Self {
         let vendor = product.vendor.as_deref().unwrap_or_default();
         let mut name = Self::new(vendor, &product.name, NameRole::Own);
         if product.notation == ProductNotation::Purl {
-            name.vendors = Vec::from_iter(product.vendor.as_deref().map(words));
+            name.vendors = Vec::from_iter(product.vendor.as_deref().map(split_words));
         }
         Self { notation: product.notation, package_type: product.package_type.clone(), ..name }
     }
@@ -71,9 +71,9 @@ impl ListedName {
     }
 
     /// The series that this names, each as the words that its members have: `S7-300` and `S7-400` in `SIMATIC S7-300/400 CPU family`.
-    pub(super) fn series(&self) -> Vec<Vec<Word>> {
+    pub(super) fn list_series(&self) -> Vec<Vec<Word>> {
         let Some(first) = self.words.iter().position(Word::is_model) else { return Vec::new() };
-        if self.words.iter().any(|word| word.is_in(&["family", "series"])) {
+        if self.words.iter().any(|word| word.is_any_of(&["family", "series"])) {
             let before = first.checked_sub(1).and_then(|at| self.words.get(at));
             let with_letters = |model: &Word| {
                 let letters = if model.starts_with_digit() { before } else { None };
@@ -89,15 +89,15 @@ impl ListedName {
 }
 
 /// An order number without spaces and hyphens. `None` for a pattern, and for a text too short to identify a product.
-pub(crate) fn order_number(text: &str) -> Option<String> {
+pub(crate) fn parse_order_number(text: &str) -> Option<String> {
     let is_number = |compacted: &String| {
         compacted.len() >= ORDER_NUMBER_BYTES_MIN && compacted.contains(|c: char| c.is_ascii_digit())
     };
-    Some(compact(text)).filter(|number| is_number(number) && !text.contains(['*', '?']))
+    Some(strip_case_and_punctuation(text)).filter(|number| is_number(number) && !text.contains(['*', '?']))
 }
 
 /// One name for each model in a list with slashes: `S7-300 CPU` and `S7-400 CPU` for `S7-300/400 CPU`.
-pub(crate) fn model_names(name: &str) -> Vec<String> {
+pub(crate) fn expand_model_names(name: &str) -> Vec<String> {
     let is_list =
         |word: &&str| word.contains('/') && word.split('/').all(|part| part.contains(|c: char| c.is_ascii_digit()));
     let Some(list) = name.split(' ').find(is_list) else { return Vec::new() };
@@ -107,12 +107,12 @@ pub(crate) fn model_names(name: &str) -> Vec<String> {
 }
 
 /// The number of words with which a name repeats its vendor. Words such as `Automation` after those belong to the product.
-fn vendor_end(name: &[Word], vendor: &[Word]) -> Option<usize> {
-    vendor_ends(name, vendor).into_iter().rfind(|end| *end <= vendor.len())
+fn count_vendor_words(name: &[Word], vendor: &[Word]) -> Option<usize> {
+    find_vendor_ends(name, vendor).into_iter().rfind(|end| *end <= vendor.len())
 }
 
 /// Separates the words of a name from the order numbers in its brackets.
-fn read(product: &str) -> (Vec<Word>, Vec<String>) {
+fn split_words_and_numbers(product: &str) -> (Vec<Word>, Vec<String>) {
     let mut name = Vec::<Word>::new();
     let mut numbers = Vec::new();
 
@@ -125,15 +125,15 @@ fn read(product: &str) -> (Vec<Word>, Vec<String>) {
         }
 
         // What follows a word such as "except" is not part of the product.
-        let mut part_words = words(part);
-        if let Some(exclusion) = part_words.iter().position(|word| word.is_in(&EXCLUSIONS)) {
+        let mut part_words = split_words(part);
+        if let Some(exclusion) = part_words.iter().position(|word| word.is_any_of(&EXCLUSIONS)) {
             part_words.truncate(exclusion);
         }
 
         // A remark or an abbreviation in brackets need not be in the registered name.
         if is_bracketed
             && let Some(first) = part_words.first()
-            && (first.is_in(&REMARKS) || abbreviates(&compact(part), &name))
+            && (first.is_any_of(&REMARKS) || is_abbreviation(&strip_case_and_punctuation(part), &name))
         {
             for word in &mut part_words {
                 word.is_optional = true;
@@ -146,14 +146,14 @@ fn read(product: &str) -> (Vec<Word>, Vec<String>) {
 
 /// Reads a text in brackets as an order number, if it is long, is no list, and at least two fifths of it are digits.
 fn parse_bracketed_number(text: &str) -> Option<String> {
-    let number = order_number(text)?;
+    let number = parse_order_number(text)?;
     let digits = number.bytes().filter(u8::is_ascii_digit).count();
     let is_number = number.len() >= BRACKETED_NUMBER_BYTES_MIN && digits * 5 >= number.len() * 2 && !text.contains(',');
     if is_number { Some(number) } else { None }
 }
 
 /// Whether the letters begin with the initials of several words in a row, like `ASA` and `TIA Portal`.
-fn abbreviates(letters: &str, name: &[Word]) -> bool {
+fn is_abbreviation(letters: &str, name: &[Word]) -> bool {
     let initials: String = name.iter().filter_map(|word| word.text.chars().next()).collect();
     let start = letters.get(..3).unwrap_or(letters);
     start.len() > 1 && initials.contains(start)

@@ -5,7 +5,7 @@ mod registered;
 mod version;
 mod words;
 
-pub(crate) use self::listed::{ListedName, NameRole, model_names, order_number};
+pub(crate) use self::listed::{ListedName, NameRole, expand_model_names, parse_order_number};
 pub(crate) use self::registered::{NameFit, RegisteredProduct};
 pub(crate) use self::version::{ProductVersionSet, is_version, split_version};
-pub(crate) use self::words::{compact, keys_of};
+pub(crate) use self::words::{build_lookup_keys, strip_case_and_punctuation};

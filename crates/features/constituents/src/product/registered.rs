@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use cresset_interop::assets::{Product, ProductNotation};
 
-use super::listed::{ListedName, NameRole, order_number};
+use super::listed::{ListedName, NameRole, parse_order_number};
 use super::version::{is_revision, split_version};
-use super::words::{Word, aligns, joined, vendor_ends, without_suffixes, words};
+use super::words::{Word, can_align, find_vendor_ends, join_words, mark_suffixes_optional, split_words};
 
 /// What people call products that their vendors spell out.
 const SHORT_NAMES: [(&str, &str); 10] = [
@@ -75,7 +75,11 @@ struct Spelling {
 
 impl Spelling {
     fn new(name: &str, version: Option<&str>) -> Self {
-        Self { words: without_suffixes(words(name)), version: version.map(str::to_owned), may_be_model: false }
+        Self {
+            words: mark_suffixes_optional(split_words(name)),
+            version: version.map(str::to_owned),
+            may_be_model: false,
+        }
     }
 
     /// Reads the last word of `name` as a version, if it is a revision or a bare number. A stated `version` goes first.
@@ -91,7 +95,7 @@ impl Spelling {
 
 impl RegisteredProduct {
     /// Parses a product that is given as a plain name, a CPE name or a package URL.
-    pub(crate) fn read(text: &str) -> Option<Self> {
+    pub(crate) fn parse(text: &str) -> Option<Self> {
         let product = Product::read(text)?;
         let is_plain = product.notation == ProductNotation::Name;
         let (name, version) = match &product.version {
@@ -115,7 +119,7 @@ impl RegisteredProduct {
         let vendor = product.vendor.as_deref().unwrap_or_default();
         let package_type = product.package_type.as_deref().unwrap_or_default();
         let identity = format!("{is_plain}|{}|{package_type}|{vendor}|{name}", written.version.is_some());
-        Some(Self { vendor: words(vendor), identity, product, written, guesses })
+        Some(Self { vendor: split_words(vendor), identity, product, written, guesses })
     }
 
     /// A text that is equal for two products only if they differ in nothing but their versions.
@@ -137,46 +141,49 @@ impl RegisteredProduct {
     }
 
     /// Look-up keys, of which every advisory that names the product has one among its [`keys_of`](super::words::keys_of).
-    pub(crate) fn keys(&self) -> BTreeSet<String> {
-        self.spellings().filter(|spelling| !spelling.may_be_model).flat_map(|reading| keys(&reading.words)).collect()
+    pub(crate) fn lookup_keys(&self) -> BTreeSet<String> {
+        self.spellings()
+            .filter(|spelling| !spelling.may_be_model)
+            .flat_map(|reading| select_lookup_keys(&reading.words))
+            .collect()
     }
 
-    /// Like [`Self::keys`], for names that the registered one may continue: its first word, which tends to be the vendor.
+    /// Like [`Self::lookup_keys`], for names that the registered one may continue: its first word, which tends to be the vendor.
     pub(crate) fn leading_keys(&self) -> BTreeSet<String> {
         self.spellings()
             .flat_map(|spelling| [spelling.words.get(..1), spelling.words.get(..2)])
             .flatten()
-            .map(joined)
+            .map(join_words)
             .collect()
     }
 
     /// What may be an order number in the name, without spaces and hyphens.
-    pub(crate) fn numbers(&self) -> impl Iterator<Item = String> {
-        self.number_spans().map(|(.., number)| number)
+    pub(crate) fn possible_order_numbers(&self) -> impl Iterator<Item = String> {
+        self.find_order_number_spans().map(|(.., number)| number)
     }
 
     /// Whether this names one of the order numbers of a product, and neither another vendor nor another product.
-    pub(crate) fn has_number(&self, numbers: &[String], names: &[ListedName]) -> bool {
+    pub(crate) fn has_order_number(&self, numbers: &[String], names: &[ListedName]) -> bool {
         if numbers.is_empty() {
             return false;
         }
         let all = &self.written.words;
-        self.number_spans().filter(|(.., number)| numbers.contains(number)).any(|(start, end, number)| {
+        self.find_order_number_spans().filter(|(.., number)| numbers.contains(number)).any(|(start, end, number)| {
             let others = Vec::from_iter(all.iter().take(start).chain(all.iter().skip(end)).cloned());
             let has_vendor =
-                names.iter().flat_map(|name| &name.vendors).any(|vendor| !vendor_ends(all, vendor).is_empty());
+                names.iter().flat_map(|name| &name.vendors).any(|vendor| !find_vendor_ends(all, vendor).is_empty());
             others.is_empty()
                 || (number.len() >= UNIQUE_NUMBER_BYTES && (has_vendor || start == 0))
-                || names.iter().any(|name| self.fit_of(&others, name) >= Some(NameFit::Part))
+                || names.iter().any(|name| self.match_spelling(&others, name) >= Some(NameFit::Part))
         })
     }
 
     /// The best fit with a name, and the version that goes with it. `has_series` says that the product's name has a version.
-    pub(crate) fn fit(&self, name: &ListedName, has_series: bool) -> Option<(NameFit, Option<&str>)> {
+    pub(crate) fn find_best_fit(&self, name: &ListedName, has_series: bool) -> Option<(NameFit, Option<&str>)> {
         let best = if name.role == NameRole::Loose { NameFit::Part } else { NameFit::Whole };
-        let written = self.fit_of(&self.written.words, name).map(|fit| (fit.min(best), self.version()));
+        let written = self.match_spelling(&self.written.words, name).map(|fit| (fit.min(best), self.version()));
         let guessed = self.guesses.iter().filter_map(|guess| {
-            let fit = self.fit_of(&guess.words, name)?;
+            let fit = self.match_spelling(&guess.words, name)?;
             // `Vision 130` is no version of `Vision 230`.
             let is_plausible = !guess.may_be_model || fit == NameFit::Whole || (has_series && fit == NameFit::Part);
             is_plausible.then_some((fit.min(NameFit::Part), guess.version.as_deref()))
@@ -189,39 +196,39 @@ impl RegisteredProduct {
     }
 
     /// Each run of words between spaces that may be an order number, with its start and end.
-    fn number_spans(&self) -> impl Iterator<Item = (usize, usize, String)> {
+    fn find_order_number_spans(&self) -> impl Iterator<Item = (usize, usize, String)> {
         let all = &self.written.words;
         let is_edge = move |at: &usize| all.get(*at).is_none_or(|word| !word.is_attached);
         (0..all.len()).filter(is_edge).flat_map(move |start| {
             let ends = (start + 1..=all.len().min(start + NUMBER_WORDS_MAX)).filter(is_edge);
-            ends.filter_map(move |end| Some((start, end, order_number(&joined(all.get(start..end)?))?)))
+            ends.filter_map(move |end| Some((start, end, parse_order_number(&join_words(all.get(start..end)?))?)))
         })
     }
 
     /// Compares the words of one spelling, and the vendor, with a listed name. Returns `None` if they are different
     /// products.
-    fn fit_of(&self, registered: &[Word], name: &ListedName) -> Option<NameFit> {
+    fn match_spelling(&self, registered: &[Word], name: &ListedName) -> Option<NameFit> {
         // Two package URLs must agree in type, namespace and name.
         if self.is_package() && name.is_package() {
-            let namespace = name.vendors.first().map(|vendor| joined(vendor)).unwrap_or_default();
+            let namespace = name.vendors.first().map(|vendor| join_words(vendor)).unwrap_or_default();
             let is_same = self.product.package_type == name.package_type
-                && joined(&self.vendor) == namespace
-                && joined(registered) == joined(&name.words);
+                && join_words(&self.vendor) == namespace
+                && join_words(registered) == join_words(&name.words);
             return if is_same { Some(NameFit::Whole) } else { None };
         }
 
         let has_vendor = !self.vendor.is_empty();
         let fit = if has_vendor && name.vendors.is_empty() {
             // The listed name may begin with the vendor. Without the vendor, only an exact fit counts.
-            let with_vendor = without_suffixes([self.vendor.as_slice(), registered].concat());
-            let exact_fit = fit_words(registered, name, false).filter(|fit| *fit == NameFit::Whole);
-            fit_words(&with_vendor, name, false).max(exact_fit)
+            let with_vendor = mark_suffixes_optional([self.vendor.as_slice(), registered].concat());
+            let exact_fit = match_words(registered, name, false).filter(|fit| *fit == NameFit::Whole);
+            match_words(&with_vendor, name, false).max(exact_fit)
         } else if has_vendor && !name.vendors.iter().any(|vendor| is_same_vendor(&self.vendor, vendor)) {
             return None;
         } else {
             // The registered name may begin with the vendor.
-            let as_written = fit_words(registered, name, has_vendor);
-            as_written.max(match_after_vendor(registered, name)).max(fit_after_longer_vendor(registered, name))
+            let as_written = match_words(registered, name, has_vendor);
+            as_written.max(match_after_vendor(registered, name)).max(match_after_longer_vendor(registered, name))
         };
 
         // Identifiers are not abbreviated, so two that differ name different products.
@@ -241,8 +248,8 @@ fn expand_short_names(name: &str) -> String {
 fn is_same_vendor(registered: &[Word], listed: &[Word]) -> bool {
     let begins = |one: &[Word], other: &[Word]| {
         (0..one.len()).any(|at| {
-            one.get(at..).is_some_and(|rest| !vendor_ends(rest, other).is_empty()) && {
-                at == 0 || one.first().is_some_and(|first| first.is_in(&["org", "com", "net", "io", "github"]))
+            one.get(at..).is_some_and(|rest| !find_vendor_ends(rest, other).is_empty()) && {
+                at == 0 || one.first().is_some_and(|first| first.is_any_of(&["org", "com", "net", "io", "github"]))
             }
         })
     };
@@ -251,19 +258,19 @@ fn is_same_vendor(registered: &[Word], listed: &[Word]) -> bool {
 
 /// Compares `Acme Envoy` with the `Envoy` of `Acme`.
 fn match_after_vendor(registered: &[Word], name: &ListedName) -> Option<NameFit> {
-    let ends = name.vendors.iter().flat_map(|vendor| vendor_ends(registered, vendor));
-    ends.filter_map(|end| fit_words(registered.get(end..)?, name, true)).max()
+    let ends = name.vendors.iter().flat_map(|vendor| find_vendor_ends(registered, vendor));
+    ends.filter_map(|end| match_words(registered.get(end..)?, name, true)).max()
 }
 
 /// Compares `Acme Energy Envoy` with the `Envoy` of `Acme`. The vendors may differ, so the fit is at best partial.
-fn fit_after_longer_vendor(registered: &[Word], name: &ListedName) -> Option<NameFit> {
+fn match_after_longer_vendor(registered: &[Word], name: &ListedName) -> Option<NameFit> {
     let mut best: Option<NameFit> = None;
     for vendor in &name.vendors {
         // `Acme Medical` is not `Acme Energy`.
         let is_complete = |end: &usize| vendor.iter().skip(*end).all(Word::is_company_word);
-        for end in vendor_ends(registered, vendor).into_iter().filter(is_complete) {
+        for end in find_vendor_ends(registered, vendor).into_iter().filter(is_complete) {
             let Some([business, rest @ ..]) = registered.get(end..) else { continue };
-            if !business.is_in(&BUSINESSES) {
+            if !business.is_any_of(&BUSINESSES) {
                 continue;
             }
 
@@ -271,7 +278,7 @@ fn fit_after_longer_vendor(registered: &[Word], name: &ListedName) -> Option<Nam
             let product = rest.get(forms..).unwrap_or_default();
             // Otherwise `Acme Energy Manager` would fit every manager.
             let has_model = product.iter().any(Word::is_model);
-            best = best.max(fit_words(product, name, false).filter(|fit| has_model || *fit == NameFit::Whole));
+            best = best.max(match_words(product, name, false).filter(|fit| has_model || *fit == NameFit::Whole));
         }
     }
     best.min(Some(NameFit::Part))
@@ -279,7 +286,7 @@ fn fit_after_longer_vendor(registered: &[Word], name: &ListedName) -> Option<Nam
 
 /// Compares the words of a registered name with a listed name. `has_vendor` says that the vendors are known to
 /// agree.
-fn fit_words(registered: &[Word], name: &ListedName, has_vendor: bool) -> Option<NameFit> {
+fn match_words(registered: &[Word], name: &ListedName, has_vendor: bool) -> Option<NameFit> {
     let is_all_optional = |words: &[Word]| words.iter().all(|word| word.is_optional);
     let listed = name.words.as_slice();
 
@@ -292,7 +299,7 @@ fn fit_words(registered: &[Word], name: &ListedName, has_vendor: bool) -> Option
     if is_same_name(registered, listed) {
         return Some(NameFit::Whole);
     }
-    if is_inside(registered, listed)
+    if is_subsequence(registered, listed)
         || has_added_device_kind(registered, listed)
         || has_platform_first(registered, listed)
     {
@@ -301,11 +308,11 @@ fn fit_words(registered: &[Word], name: &ListedName, has_vendor: bool) -> Option
 
     // The registered name may be the more specific one, and so a member of the listed series.
     let is_member = match name.role {
-        NameRole::General => !is_all_optional(listed) && aligns(listed, registered, |at, _| at == listed.len()),
+        NameRole::General => !is_all_optional(listed) && can_align(listed, registered, |at, _| at == listed.len()),
         NameRole::Own | NameRole::Loose => {
             let begins_alike =
                 registered.first().is_some_and(|first| listed.iter().any(|word| word.text == first.text));
-            (has_vendor || begins_alike) && name.series().iter().any(|series| is_inside(series, registered))
+            (has_vendor || begins_alike) && name.list_series().iter().any(|series| is_subsequence(series, registered))
         }
     };
     if is_member { Some(NameFit::Series) } else { None }
@@ -313,16 +320,18 @@ fn fit_words(registered: &[Word], name: &ListedName, has_vendor: bool) -> Option
 
 /// Whether two names differ only in optional words and spacing.
 fn is_same_name(registered: &[Word], listed: &[Word]) -> bool {
-    aligns(registered, listed, |_, _| false)
+    can_align(registered, listed, |_, _| false)
 }
 
 /// Whether the registered name fits once a kind of device at its end, such as `router`, is left out.
 fn has_added_device_kind(registered: &[Word], listed: &[Word]) -> bool {
-    let Some(last) = registered.iter().rposition(|word| !word.is_optional && !word.is_in(&KINDS)) else { return false };
+    let Some(last) = registered.iter().rposition(|word| !word.is_optional && !word.is_any_of(&KINDS)) else {
+        return false;
+    };
     let Some((shorter, [.., ending])) = registered.split_at_checked(last + 1) else { return false };
 
-    let may_be_part = ending.is_in(&KINDS_OF_RANGES) || shorter.iter().any(Word::is_model);
-    is_same_name(shorter, listed) || (may_be_part && is_inside(shorter, listed))
+    let may_be_part = ending.is_any_of(&KINDS_OF_RANGES) || shorter.iter().any(Word::is_model);
+    is_same_name(shorter, listed) || (may_be_part && is_subsequence(shorter, listed))
 }
 
 /// Whether `registered` is a name such as `OPC Server for AC 800`, written as `AC 800 OPC Server`.
@@ -333,9 +342,9 @@ fn has_platform_first(registered: &[Word], listed: &[Word]) -> bool {
 }
 
 /// Whether the words occur in a longer name, in order.
-fn is_inside(sought: &[Word], name: &[Word]) -> bool {
-    aligns(sought, name, |at, skipped| match sought.get(at) {
-        Some(_) if at == 0 => !skipped.is_in(&QUALIFIERS),
+fn is_subsequence(sought: &[Word], name: &[Word]) -> bool {
+    can_align(sought, name, |at, skipped| match sought.get(at) {
+        Some(_) if at == 0 => !skipped.is_any_of(&QUALIFIERS),
         // A model number stays in one piece, but `S7-400` is in `S7-300/400`.
         Some(next) if next.is_attached && next.starts_with_digit() => skipped.is_attached,
         _ => true,
@@ -343,9 +352,9 @@ fn is_inside(sought: &[Word], name: &[Word]) -> bool {
 }
 
 /// The model numbers of a name, or else its last distinctive word, each also joined with its neighbours.
-fn keys(name: &[Word]) -> Vec<String> {
+fn select_lookup_keys(name: &[Word]) -> Vec<String> {
     let is_telling = |word: &Word| {
-        let is_common = word.is_optional || word.is_company_word() || word.is_in(&KINDS);
+        let is_common = word.is_optional || word.is_company_word() || word.is_any_of(&KINDS);
         word.text.len() >= KEY_BYTES_MIN && !word.starts_with_digit() && !is_common
     };
     // A bare number at the end may be a version, which the advisory has elsewhere.
@@ -355,5 +364,5 @@ fn keys(name: &[Word]) -> Vec<String> {
         chosen.push(name.iter().rposition(is_telling).unwrap_or(0));
     }
     let spans = chosen.into_iter().flat_map(|at| [at..at + 1, at..at + 2, at.saturating_sub(1)..at + 1]);
-    spans.filter_map(|span| name.get(span)).map(joined).collect()
+    spans.filter_map(|span| name.get(span)).map(join_words).collect()
 }

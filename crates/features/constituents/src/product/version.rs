@@ -52,16 +52,16 @@ pub(crate) struct ProductVersionSet {
 }
 
 impl VersionOperator {
-    fn split(word: &str) -> (Option<Self>, &str) {
+    fn split_prefix(word: &str) -> (Option<Self>, &str) {
         let signs = [("<=", UpTo), (">=", AtLeast), ("!=", IsNot), ("<", Below), (">", Above), ("=", Is)];
         let found = signs.into_iter().find_map(|(sign, operator)| Some((Some(operator), word.strip_prefix(sign)?)));
         found.unwrap_or((None, word))
     }
 
-    fn admits(self, version: &str, bound: &str) -> Option<bool> {
-        let order = compare(version, bound)?;
+    fn is_satisfied_by(self, version: &str, bound: &str) -> Option<bool> {
+        let order = compare_versions(version, bound)?;
         // A bound of `7.2` may mean all of 7.2.x.
-        let may_be_inside = order.is_gt() && continues(version, bound);
+        let may_be_inside = order.is_gt() && has_numeric_prefix(version, bound);
         match self {
             Self::Is | Self::UpTo if may_be_inside => None,
             Self::Below => Some(order.is_lt()),
@@ -78,13 +78,13 @@ impl ProductVersionSet {
     pub(crate) const ALL: Self = Self { constraints: Some(Vec::new()) };
 
     /// One version, a `vers` range, or a range in words such as `All versions < V2.9` or `7.2.0 through 7.2.4`.
-    pub(crate) fn read(text: &str) -> Self {
-        Self { constraints: constraints(&text.to_lowercase()) }
+    pub(crate) fn parse(text: &str) -> Self {
+        Self { constraints: parse_constraints(&text.to_lowercase()) }
     }
 
     /// Whether `version` is in the set. Returns `None` if the range is unparsable, or if the comparison is
     /// ambiguous.
-    pub(crate) fn contain(&self, version: &str) -> Option<bool> {
+    pub(crate) fn contains(&self, version: &str) -> Option<bool> {
         let constraints = self.constraints.as_ref()?;
 
         // `<7.2.8, <7.4.3` has one bound for each branch, and the nearest applies.
@@ -97,12 +97,14 @@ impl ProductVersionSet {
         let mut open_lower_bound = None;
         let mut is_allowed = Some(true);
         for (operator, bound) in constraints {
-            let is_satisfied = operator.admits(version, bound);
+            let is_satisfied = operator.is_satisfied_by(version, bound);
             match operator {
-                IsNot => is_allowed = both(is_allowed, is_satisfied),
+                IsNot => is_allowed = three_valued_and(is_allowed, is_satisfied),
                 Is => alternatives.push(is_satisfied),
                 AtLeast | Above => alternatives.extend(open_lower_bound.replace(is_satisfied)),
-                Below | UpTo => alternatives.push(both(open_lower_bound.take().unwrap_or(Some(true)), is_satisfied)),
+                Below | UpTo => {
+                    alternatives.push(three_valued_and(open_lower_bound.take().unwrap_or(Some(true)), is_satisfied))
+                }
             }
         }
         alternatives.extend(open_lower_bound);
@@ -114,35 +116,35 @@ impl ProductVersionSet {
         } else {
             Some(false)
         };
-        both(is_allowed, is_inside)
+        three_valued_and(is_allowed, is_inside)
     }
 
-    /// Like [`Self::contain`], for the version in a product's name: `V7.4` includes 7.4.1 and 7.4 SP1.
-    pub(crate) fn contain_as_series(&self, version: &str) -> Option<bool> {
+    /// Like [`Self::contains`], for the version in a product's name: `V7.4` includes 7.4.1 and 7.4 SP1.
+    pub(crate) fn contains_as_series(&self, version: &str) -> Option<bool> {
         match self.constraints.as_deref()? {
-            [(Is | UpTo, series)] if continues(version, series) => Some(true),
-            _ => self.contain(version),
+            [(Is | UpTo, series)] if has_numeric_prefix(version, series) => Some(true),
+            _ => self.contains(version),
         }
     }
 
     /// Whether a bound begins with the same number as `version`.
     pub(crate) fn has_major_of(&self, version: &str) -> bool {
-        self.constraints.iter().flatten().any(|(_, bound)| shared_parts(version, bound) > 0)
+        self.constraints.iter().flatten().any(|(_, bound)| count_shared_parts(version, bound) > 0)
     }
 
     /// For a range with only an upper bound, the number of leading parts that the bound shares with `version`.
-    pub(crate) fn nearness(&self, version: &str) -> Option<usize> {
+    pub(crate) fn count_parts_shared_with_bound(&self, version: &str) -> Option<usize> {
         match self.constraints.as_deref()? {
-            [(Below | UpTo, bound)] => Some(shared_parts(version, bound)),
+            [(Below | UpTo, bound)] => Some(count_shared_parts(version, bound)),
             _ => None,
         }
     }
 
     /// Whether `version` is older than every version in the set.
-    pub(crate) fn follow(&self, version: &str) -> Option<bool> {
+    pub(crate) fn is_newer_than(&self, version: &str) -> Option<bool> {
         match self.constraints.as_ref()?.first()? {
-            (Is | AtLeast, first) => compare(version, first).map(Ordering::is_lt),
-            (Above, last) => compare(version, last).map(Ordering::is_le),
+            (Is | AtLeast, first) => compare_versions(version, first).map(Ordering::is_lt),
+            (Above, last) => compare_versions(version, last).map(Ordering::is_le),
             _ => Some(false),
         }
     }
@@ -150,15 +152,15 @@ impl ProductVersionSet {
 
 /// Checks `version` against several upper bounds. The result is unknown if only the bound of another branch admits it.
 fn is_below_nearest_bound(bounds: &[(VersionOperator, String)], version: &str) -> Option<bool> {
-    if bounds.iter().all(|(operator, bound)| operator.admits(version, bound) == Some(false)) {
+    if bounds.iter().all(|(operator, bound)| operator.is_satisfied_by(version, bound) == Some(false)) {
         return Some(false);
     }
 
-    let (operator, nearest) = bounds.iter().max_by_key(|(_, bound)| shared_parts(version, bound))?;
-    operator.admits(version, nearest).filter(|is_inside| *is_inside)
+    let (operator, nearest) = bounds.iter().max_by_key(|(_, bound)| count_shared_parts(version, bound))?;
+    operator.is_satisfied_by(version, nearest).filter(|is_inside| *is_inside)
 }
 
-fn both(one: Option<bool>, other: Option<bool>) -> Option<bool> {
+fn three_valued_and(one: Option<bool>, other: Option<bool>) -> Option<bool> {
     if one == Some(false) || other == Some(false) { Some(false) } else { one.and(other) }
 }
 
@@ -177,7 +179,7 @@ fn normalise_range(text: &str) -> String {
 
 /// Parses a range in lower case, as `vers:` or in words, into operators and their versions. Returns `None` if it is
 /// not understood.
-fn constraints(text: &str) -> Option<Vec<(VersionOperator, String)>> {
+fn parse_constraints(text: &str) -> Option<Vec<(VersionOperator, String)>> {
     let text = text.strip_prefix("vers:").and_then(|rest| rest.split_once('/')).map_or(text, |(_, range)| range);
     let is_list = text.contains(['|', ',', ';']);
 
@@ -194,7 +196,7 @@ fn constraints(text: &str) -> Option<Vec<(VersionOperator, String)>> {
         }
 
         // An operator may stand alone, and then waits for its version.
-        let (operator, version) = VersionOperator::split(word);
+        let (operator, version) = VersionOperator::split_prefix(word);
         pending_operator = operator.or(pending_operator);
 
         // An exact version may turn out to be a bound: before `~`, which stands for "to", or before "earlier" or
@@ -205,7 +207,7 @@ fn constraints(text: &str) -> Option<Vec<(VersionOperator, String)>> {
             ("~", Some(last)) => *last = AtLeast,
             (word, Some(last)) if DOWNWARDS.contains(&word) => *last = UpTo,
             (word, Some(last)) if UPWARDS.contains(&word) => *last = AtLeast,
-            (version, last) if is_version(version) && !is_span(version) => {
+            (version, last) if is_version(version) && !may_be_range(version) => {
                 // In `8.x < 8.2`, the first version is a bound too.
                 if !is_list
                     && matches!(pending_operator, Some(Below | UpTo))
@@ -225,7 +227,7 @@ fn constraints(text: &str) -> Option<Vec<(VersionOperator, String)>> {
 
     // `vers` ranges are sorted, but hand-written ones may not be: `<2.0, >=1.0`.
     if let [(Below | UpTo, upper), (AtLeast | Above, lower)] = bounds.as_slice()
-        && compare(lower, upper) == Some(Ordering::Less)
+        && compare_versions(lower, upper) == Some(Ordering::Less)
     {
         bounds.reverse();
     }
@@ -262,7 +264,7 @@ pub(crate) fn split_version(full: &str) -> (String, Option<String>) {
 /// Finds the word with which the version in a name begins. The first word always belongs to the name.
 fn find_version_start(words: &[&str]) -> Option<usize> {
     let find = |is_start: fn(&str) -> bool| words.iter().skip(1).position(|word| is_start(&normalise_word(word)));
-    let position = find(starts_version).or_else(|| find(is_major_version))?;
+    let position = find(is_version_start).or_else(|| find(is_major_version))?;
     Some(position + 1)
 }
 
@@ -275,7 +277,7 @@ fn is_version_continuation(word: &str) -> bool {
     let word = normalise_word(word);
     let letters = word.trim_end_matches(|c: char| c.is_ascii_digit());
     let tables: [&[&str]; 5] = [&POST_RELEASES, &FILLERS, &DOWNWARDS, &UPWARDS, &["to", "through"]];
-    starts_version(&word)
+    is_version_start(&word)
         || is_major_version(&word)
         || letters.is_empty()
         || tables.iter().any(|table| table.contains(&letters))
@@ -296,25 +298,25 @@ fn normalise_word(word: &str) -> String {
 
 fn split_package(full: &str) -> (String, Option<String>) {
     let mut splits = full.match_indices(['-', ':', '@']).filter_map(|(at, _)| full.get(..at).zip(full.get(at + 1..)));
-    let Some((name, version)) = splits.find(|(_, rest)| starts_version(rest)) else { return (full.to_owned(), None) };
+    let Some((name, version)) = splits.find(|(_, rest)| is_version_start(rest)) else { return (full.to_owned(), None) };
     let built = version.rsplit_once('.').filter(|(_, last)| ARCHITECTURES.contains(last));
     (name.to_owned(), Some(built.map_or(version, |(version, _)| version).to_owned()))
 }
 
-fn starts_version(text: &str) -> bool {
+fn is_version_start(text: &str) -> bool {
     let word = text.split('-').next().unwrap_or_default();
     // IEEE 802.11 is in the names of many devices.
     let is_number = is_version(word) && word.trim_end_matches('.').contains('.') && !word.starts_with("802.");
     is_number || text.starts_with(['<', '>']) || text.starts_with("vers:")
 }
 
-fn shared_parts(version: &str, other: &str) -> usize {
-    let (Some(left), Some(right)) = (parts(version), parts(other)) else { return 0 };
+fn count_shared_parts(version: &str, other: &str) -> usize {
+    let (Some(left), Some(right)) = (split_into_parts(version), split_into_parts(other)) else { return 0 };
     left.iter().zip(&right).take_while(|(one, other)| one == other).count()
 }
 
 /// `1.0-2.0` and `20-33` may be ranges, or versions with their builds.
-fn is_span(word: &str) -> bool {
+fn may_be_range(word: &str) -> bool {
     let is_dotted = |half: &str| half.contains('.') && half.chars().all(|c| c.is_ascii_digit() || c == '.');
     let Some((from, to)) = word.split_once('-') else { return false };
     let ascends = matches!((from.parse::<u16>(), to.parse::<u16>()), (Ok(first), Ok(last)) if first < last);
@@ -327,7 +329,7 @@ pub(super) fn is_revision(word: &str) -> bool {
 }
 
 /// Splits a version into numbers and words, ignoring a leading `v` or package epoch.
-fn parts(version: &str) -> Option<Vec<VersionPart<'_>>> {
+fn split_into_parts(version: &str) -> Option<Vec<VersionPart<'_>>> {
     let version = version.split_once(':').map_or(version, |(_, rest)| rest);
     let mut rest = Some(version).filter(|version| is_version(version))?.trim_start_matches('v');
     let mut parts = Vec::new();
@@ -345,19 +347,21 @@ fn parts(version: &str) -> Option<Vec<VersionPart<'_>>> {
 }
 
 /// Whether `other` is a purely numeric prefix of `version`.
-fn continues(version: &str, other: &str) -> bool {
+fn has_numeric_prefix(version: &str, other: &str) -> bool {
     let is_numeric = |parts: &[VersionPart<'_>]| parts.iter().all(|part| matches!(part, VersionPart::Number(_)));
-    parts(version).zip(parts(other)).is_some_and(|(long, short)| long.starts_with(&short) && is_numeric(&short))
+    split_into_parts(version)
+        .zip(split_into_parts(other))
+        .is_some_and(|(long, short)| long.starts_with(&short) && is_numeric(&short))
 }
 
 /// Compares two versions part by part. Returns `None` if one is unparsable, or if their order is ambiguous.
-fn compare(version: &str, other: &str) -> Option<Ordering> {
+fn compare_versions(version: &str, other: &str) -> Option<Ordering> {
     if version == other {
         return Some(Ordering::Equal);
     }
 
-    let version_parts = parts(version)?;
-    let other_parts = parts(other)?;
+    let version_parts = split_into_parts(version)?;
+    let other_parts = split_into_parts(other)?;
     let pre_release_rank = |word: &str| PRE_RELEASES.iter().position(|known| *known == word);
 
     for at in 0..version_parts.len().max(other_parts.len()) {
@@ -370,7 +374,7 @@ fn compare(version: &str, other: &str) -> Option<Ordering> {
             (Some(VersionPart::Number(one)), Some(VersionPart::Number(other))) => one.cmp(&other),
             (Some(VersionPart::Number(one)), None) => one.cmp(&0),
             // A constituent that registered `7.2` may run any 7.2.x, so the order against `7.2.4` is unknown.
-            (None, Some(VersionPart::Number(1..))) if continues(other, version) => return None,
+            (None, Some(VersionPart::Number(1..))) if has_numeric_prefix(other, version) => return None,
             (None, Some(VersionPart::Number(other))) => 0.cmp(&other),
 
             // A pre-release comes before its release, and a service pack after it. Other words have no order.
@@ -421,7 +425,7 @@ mod tests {
         ] {
             for (versions, expected) in [(inside, Some(true)), (outside, Some(false)), (uncertain, None)] {
                 for version in versions.split_whitespace() {
-                    assert_eq!(ProductVersionSet::read(range).contain(version), expected, "{version} in {range}");
+                    assert_eq!(ProductVersionSet::parse(range).contains(version), expected, "{version} in {range}");
                 }
             }
         }

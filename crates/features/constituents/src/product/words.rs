@@ -2,7 +2,7 @@
 
 use cresset_interop::words::each_word;
 
-/// Maximum number of words compared per name. [`aligns`] needs one bit for each.
+/// Maximum number of words compared per name. [`can_align`] needs one bit for each.
 const WORDS_MAX: usize = 48;
 /// Words at the end of a name that do not distinguish products. Elsewhere they do, as in `Software Controller`.
 const SUFFIXES: [&str; 9] = ["software", "firmware", "fw", "family", "version", "versions", "all", "v", "devices"];
@@ -29,12 +29,12 @@ pub(super) struct Word {
 }
 
 impl Word {
-    pub(super) fn is_in(&self, table: &[&str]) -> bool {
+    pub(super) fn is_any_of(&self, table: &[&str]) -> bool {
         table.contains(&self.text.as_str())
     }
 
     pub(super) fn is_company_word(&self) -> bool {
-        self.is_in(&FILLERS) || self.is_in(&COMPANY_WORDS)
+        self.is_any_of(&FILLERS) || self.is_any_of(&COMPANY_WORDS)
     }
 
     pub(super) fn is_model(&self) -> bool {
@@ -50,7 +50,7 @@ impl Word {
     }
 }
 
-pub(super) fn words(text: &str) -> Vec<Word> {
+pub(super) fn split_words(text: &str) -> Vec<Word> {
     let mut found = Vec::new();
     let mut end = None;
     each_word(text, |word, source| {
@@ -64,38 +64,38 @@ pub(super) fn words(text: &str) -> Vec<Word> {
 }
 
 /// Marks the words at the end of a name that people leave out.
-pub(super) fn without_suffixes(mut name: Vec<Word>) -> Vec<Word> {
+pub(super) fn mark_suffixes_optional(mut name: Vec<Word>) -> Vec<Word> {
     name.truncate(WORDS_MAX);
-    let suffixes = name.iter_mut().skip(1).rev().take_while(|word| word.is_optional || word.is_in(&SUFFIXES));
+    let suffixes = name.iter_mut().skip(1).rev().take_while(|word| word.is_optional || word.is_any_of(&SUFFIXES));
     suffixes.for_each(|word| word.is_optional = true);
     name
 }
 
 /// A text without case, spaces and punctuation.
-pub(crate) fn compact(text: &str) -> String {
+pub(crate) fn strip_case_and_punctuation(text: &str) -> String {
     let mut letters = String::new();
     each_word(text, |word, _| letters.push_str(word));
     letters
 }
 
 /// The look-up keys of a listed text: its words, and each joined with the next.
-pub(crate) fn keys_of(text: &str) -> Vec<String> {
-    let all = words(text);
-    all.iter().map(|word| word.text.clone()).chain(all.windows(2).map(joined)).collect()
+pub(crate) fn build_lookup_keys(text: &str) -> Vec<String> {
+    let all = split_words(text);
+    all.iter().map(|word| word.text.clone()).chain(all.windows(2).map(join_words)).collect()
 }
 
-pub(super) fn joined(words: &[Word]) -> String {
+pub(super) fn join_words(words: &[Word]) -> String {
     words.iter().map(|word| word.text.as_str()).collect()
 }
 
 /// If `name` begins with `vendor`, returns each position in `name` at which the product's own words may begin.
-pub(super) fn vendor_ends(name: &[Word], vendor: &[Word]) -> Vec<usize> {
+pub(super) fn find_vendor_ends(name: &[Word], vendor: &[Word]) -> Vec<usize> {
     if name.first().and_then(Word::first_byte) != vendor.first().and_then(Word::first_byte) {
         return Vec::new();
     }
 
     // People shorten a vendor to its first words, so the product may follow any number of them.
-    let whole_vendor = joined(vendor);
+    let whole_vendor = join_words(vendor);
     let mut prefix = String::new();
     let mut ends = Vec::new();
     for (position, word) in name.iter().enumerate() {
@@ -123,7 +123,7 @@ fn is_vendor_prefix(prefix: &str, vendor: &[Word]) -> bool {
     match vendor {
         // A CPE name has the vendor in one word, as in `paloaltonetworks`.
         [only] if only.text.strip_prefix(prefix).is_some_and(|rest| COMPANY_WORDS.contains(&rest)) => true,
-        _ => (1..=vendor.len()).any(|count| vendor.get(..count).is_some_and(|first| joined(first) == prefix)),
+        _ => (1..=vendor.len()).any(|count| vendor.get(..count).is_some_and(|first| join_words(first) == prefix)),
     }
 }
 
@@ -131,7 +131,7 @@ fn is_company_form(words: &[Word]) -> bool {
     match words {
         [word] => word.is_company_word(),
         letters => {
-            letters.iter().all(|letter| letter.text.len() == 1) && COMPANY_WORDS.contains(&joined(letters).as_str())
+            letters.iter().all(|letter| letter.text.len() == 1) && COMPANY_WORDS.contains(&join_words(letters).as_str())
         }
     }
 }
@@ -139,7 +139,7 @@ fn is_company_form(words: &[Word]) -> bool {
 /// Whether all required words of `sought` occur in `name`, in order. Two words equal one that joins them, as in `PAN-OS` and `PANOS`.
 ///
 /// `may_skip` gets the position of the next sought word, and a required word of `name` that would be passed over.
-pub(super) fn aligns(sought: &[Word], name: &[Word], may_skip: impl Fn(usize, &Word) -> bool) -> bool {
+pub(super) fn can_align(sought: &[Word], name: &[Word], may_skip: impl Fn(usize, &Word) -> bool) -> bool {
     // Bit sets of the positions in `name` that can be reached after `at` sought words, and after one more.
     let mut reached = 1_u64;
     let mut reached_next = 0_u64;

@@ -68,8 +68,8 @@ async fn reasons(hub: &TestGateway, key: &str) -> Vec<String> {
 }
 
 fn audience(concerns: &ConcernService, id: &str) -> Vec<(String, ReasonVisibility)> {
-    let audience = concerns.audience(&concerns.operator(), &ObjectUuid::parse_hyphenated(id).unwrap());
-    audience.unwrap().unwrap().constituents(0..100).map(|one| (one.organisation, one.readable)).collect()
+    let audience = concerns.find_audience(&concerns.operator_reader(), &ObjectUuid::parse_hyphenated(id).unwrap());
+    audience.unwrap().unwrap().iter_accounts(0..100).map(|one| (one.organisation, one.readable)).collect()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -167,7 +167,7 @@ async fn hidden_objects_and_units_change_no_byte() {
     assert_eq!(audience(&concerns, &uuid(2)), [("Grid".to_owned(), ReasonVisibility::Nothing)]);
     assert_eq!(audience(&concerns, &uuid(4)), []);
     let red = ObjectUuid::parse_hyphenated(&uuid(3)).unwrap();
-    assert!(concerns.audience(&concerns.operator(), &red).unwrap().is_none());
+    assert!(concerns.find_audience(&concerns.operator_reader(), &red).unwrap().is_none());
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -196,9 +196,9 @@ async fn a_cursor_gets_each_object_once_and_whatever_comes_later() {
     }
     let account = account(&concerns, "Grid");
     let mut selection = crate::ConcernSelection { limit: 4, ..Default::default() };
-    let first = concerns.newest(&concerns.operator(), &account, &selection).unwrap();
+    let first = concerns.list_newest_first(&concerns.operator_reader(), &account, &selection).unwrap();
     selection.cursor = Some(first.cursor);
-    let second = concerns.newest(&concerns.operator(), &account, &selection).unwrap();
+    let second = concerns.list_newest_first(&concerns.operator_reader(), &account, &selection).unwrap();
     assert_eq!((first.items.len(), first.more, second.items.len(), second.more), (4, true, 2, false));
 }
 
@@ -223,9 +223,9 @@ mod slow {
         assert!(catalog.counters().objects_opened - before <= 2);
         for number in 0..20 {
             let account = account(&concerns, &format!("Org {number:02}"));
-            let reader = concerns.reader_of(&account);
+            let reader = concerns.account_reader(&account);
             let shown = reader.get(&ObjectUuid::parse_hyphenated(&uuid(1)).unwrap()).unwrap().unwrap();
-            let item = concerns.item(&reader, &account, shown.handle()).unwrap().unwrap();
+            let item = concerns.match_object(&reader, &account, shown.handle()).unwrap().unwrap();
             assert_eq!(Vec::from_iter(item.reasons.into_iter().map(|reason| reason.value)), [address(number)]);
             assert!(format!("{:?}", shown.view().units()).contains(&address(number)));
         }

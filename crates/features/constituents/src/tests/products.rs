@@ -62,7 +62,7 @@ async fn a_feed_gives_each_exploited_vulnerability_of_a_product_once() {
     let third = after(&second).await;
     assert_eq!(exploited(&third), ["CVE-2026-1005"]);
     assert!(exploited(&after(&third).await).is_empty());
-    let count = |cve| concerns.concerned_by_vulnerability(cve).unwrap().len();
+    let count = |cve| concerns.find_accounts_for_vulnerability(cve).unwrap().len();
     assert_eq!(["CVE-2026-1001", "CVE-2026-1002", "CVE-2026-1004", "CVE-2026-9999"].map(count), [1, 0, 0, 0]);
 }
 
@@ -94,9 +94,9 @@ async fn a_report_concerns_the_product_of_the_vulnerability_that_it_names() {
         (1, &json!("uncertain"), &json!("G5 Networks BIG-LB"))
     );
     let id = ObjectUuid::parse_hyphenated(feed["items"][0]["object"]["uuid"].as_str().unwrap()).unwrap();
-    let reader = concerns.operator();
-    assert_eq!(concerns.audience(&reader, &id).unwrap().unwrap().count(), 1);
-    assert_eq!(concerns.concerned_by(reader.get(&id).unwrap().unwrap().view()).unwrap().len(), 1);
+    let reader = concerns.operator_reader();
+    assert_eq!(concerns.find_audience(&reader, &id).unwrap().unwrap().count(), 1);
+    assert_eq!(concerns.find_accounts_for_view(reader.get(&id).unwrap().unwrap().view()).unwrap().len(), 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -116,7 +116,7 @@ async fn a_preview_counts_visible_advisories_and_suggests_near_names() {
         "Secret Valve",
     ];
     let previews = || {
-        let found = concerns.preview(&concerns.operator(), &products.map(str::to_owned)).unwrap();
+        let found = concerns.preview_products(&concerns.operator_reader(), &products.map(str::to_owned)).unwrap();
         Vec::from_iter(found.iter().map(ToString::to_string))
     };
     let expected = [

@@ -12,7 +12,7 @@ use url::Url;
 
 use super::error::FetchError::{self, Invalid};
 use super::error::Result;
-use super::locations::{AdvisoryList, Distribution, ListedAdvisory, RolieLink, resolve};
+use super::locations::{AdvisoryList, Distribution, ListedAdvisory, RolieLink, resolve_link};
 use super::report::FetchSummary;
 use super::source::RemoteProvider;
 
@@ -45,7 +45,7 @@ struct RolieContent {
 }
 
 /// Lists the files changed on or after `since`, latest first. Reports unreadable lists, and fails if no list is readable.
-pub(super) async fn read(
+pub(super) async fn list_advisories(
     source: &RemoteProvider<'_>,
     since: Option<Date>,
     report: &mut FetchSummary,
@@ -63,7 +63,11 @@ pub(super) async fn read(
     let mut listing = MergedListing::new(since);
     for list in lists {
         let faults_before = report.faults;
-        let result = if has_feeds { feed(source, &list, report).await } else { directory(source, &list, report).await };
+        let result = if has_feeds {
+            read_feed(source, &list, report).await
+        } else {
+            read_directory(source, &list, report).await
+        };
 
         // A list that is missing, or that this hub may not access, does not affect the label of any advisory.
         let is_incomplete = match &result {
@@ -131,7 +135,7 @@ impl MergedListing {
         self.has_readable_list = true;
 
         for file in files {
-            if file.time().is_some_and(|time| Some(time) < self.since) {
+            if file.updated_at().is_some_and(|time| Some(time) < self.since) {
                 continue;
             }
 
@@ -163,7 +167,7 @@ impl MergedListing {
             FetchError::Outbound(cause) => format!("{}: {cause}", list.url),
             other => other.to_string(),
         };
-        report.skip_list(&reason);
+        report.record_skipped_list(&reason);
         self.error = Some(error);
     }
 
@@ -179,7 +183,7 @@ impl MergedListing {
         for file in &mut files {
             file.is_label_in_doubt = file.label.is_some_and(|label| label < self.strictest_unread);
         }
-        files.sort_by_cached_key(|file| std::cmp::Reverse(file.time()));
+        files.sort_by_cached_key(|file| std::cmp::Reverse(file.updated_at()));
         Ok(files)
     }
 }
@@ -196,29 +200,29 @@ pub(super) fn tlp(label: &str) -> Option<Tlp> {
     Tlp::ALL.into_iter().find(|tlp| tlp.label() == label)
 }
 
-async fn feed(
+async fn read_feed(
     source: &RemoteProvider<'_>,
     list: &AdvisoryList,
     report: &mut FetchSummary,
 ) -> Result<Vec<ListedAdvisory>> {
-    let url = resolve(&source.url, &list.url)?;
-    let entries = source.json::<FeedFile>(&url, LIST_BYTES_MAX).await?.feed.entry.unwrap_or_default();
+    let url = resolve_link(&source.url, &list.url)?;
+    let entries = source.download_json::<FeedFile>(&url, LIST_BYTES_MAX).await?.feed.entry.unwrap_or_default();
 
     let listed = entries.iter().zip(1_usize..).map(|(entry, number)| {
         let entry = serde_json::from_str::<RolieEntry>(entry.get());
         let entry = entry.map_err(|_| Invalid(format!("entry {number} of {url} is not a valid ROLIE entry")))?;
         ListedAdvisory::new(&url, &entry.content.src, &entry.updated, &entry.link.unwrap_or_default(), list.label())
     });
-    Ok(valid(listed, report))
+    Ok(collect_valid_entries(listed, report))
 }
 
-async fn directory(
+async fn read_directory(
     source: &RemoteProvider<'_>,
     list: &AdvisoryList,
     report: &mut FetchSummary,
 ) -> Result<Vec<ListedAdvisory>> {
-    let url = resolve(&source.url, &format!("{}/changes.csv", list.url.trim_end_matches('/')))?;
-    let changes = source.get(&url, LIST_BYTES_MAX).await?;
+    let url = resolve_link(&source.url, &format!("{}/changes.csv", list.url.trim_end_matches('/')))?;
+    let changes = source.download(&url, LIST_BYTES_MAX).await?;
     let changes = String::from_utf8_lossy(&changes);
 
     // Some servers return an HTML page for a missing file. Its lines must not be fetched as advisories.
@@ -233,10 +237,13 @@ async fn directory(
         let [file, updated] = [fields.0, fields.1].map(|field| field.trim().trim_matches('"'));
         ListedAdvisory::new(&url, file, updated, &[], list.label())
     });
-    Ok(valid(listed, report))
+    Ok(collect_valid_entries(listed, report))
 }
 
-fn valid(entries: impl Iterator<Item = Result<ListedAdvisory>>, report: &mut FetchSummary) -> Vec<ListedAdvisory> {
+fn collect_valid_entries(
+    entries: impl Iterator<Item = Result<ListedAdvisory>>,
+    report: &mut FetchSummary,
+) -> Vec<ListedAdvisory> {
     let entries = entries.take(FILES_MAX + 1);
-    entries.filter_map(|entry| entry.inspect_err(|error| report.skip_list(&error.to_string())).ok()).collect()
+    entries.filter_map(|entry| entry.inspect_err(|error| report.record_skipped_list(&error.to_string())).ok()).collect()
 }

@@ -49,23 +49,23 @@ pub(super) struct ListedAdvisory {
 
 impl ListedAdvisory {
     pub(super) fn new(base: &Url, file: &str, updated: &str, links: &[RolieLink], label: Option<Tlp>) -> Result<Self> {
-        let url = resolve(base, file)?;
+        let url = resolve_link(base, file)?;
 
         // Without usable links, hashes and signature are expected beside the advisory.
         let linked = |rel: &'static str| links.iter().filter(move |link| link.rel == rel).map(|link| link.href.clone());
         let hashes = linked("hash").take(2).chain([".sha512", ".sha256"].map(|suffix| format!("{url}{suffix}")));
         let signature = linked("signature").next().unwrap_or_else(|| format!("{url}.asc"));
-        let hashes = hashes.map(|hash| resolve(base, &hash)).collect::<Result<_, _>>()?;
-        let signature = resolve(base, &signature)?;
+        let hashes = hashes.map(|hash| resolve_link(base, &hash)).collect::<Result<_, _>>()?;
+        let signature = resolve_link(base, &signature)?;
 
         Ok(Self { url, updated: updated.to_owned(), label, is_label_in_doubt: false, hashes, signature })
     }
 
-    pub(super) fn time(&self) -> Option<Timestamp> {
+    pub(super) fn updated_at(&self) -> Option<Timestamp> {
         self.updated.parse().ok()
     }
 }
 
-pub(super) fn resolve(base: &Url, reference: &str) -> Result<Url> {
+pub(super) fn resolve_link(base: &Url, reference: &str) -> Result<Url> {
     base.join(reference).map_err(|error| Invalid(format!("{base} has an invalid link: {error}")))
 }

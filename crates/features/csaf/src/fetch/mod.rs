@@ -54,8 +54,8 @@ impl Connector for CsafFetcher {
 
 impl CsafFetcher {
     pub(crate) fn new(context: &GatewayContext, config: SourceConfig) -> Self {
-        let state = context.storage.key_values(Dataset::CsafSources).below(&format!("{}/", config.name));
-        let schedule = ConnectorSchedule::every(config.every);
+        let state = context.storage.key_values(Dataset::CsafSources).with_prefix(&format!("{}/", config.name));
+        let schedule = ConnectorSchedule::from_interval_s(config.every);
         let handle = ConnectorHandle::new(&context.hub, "csaf", &config.name, ConnectorDirection::Pull, schedule);
         Self { config, hub: context.hub.clone(), publisher: context.publisher.clone(), state, handle }
     }
@@ -64,12 +64,13 @@ impl CsafFetcher {
     pub(crate) async fn fetch(&self) -> Result<FetchSummary, FetchError> {
         let source = RemoteProvider::open(&self.config).await?;
         let mut report = FetchSummary::new(&self.config.name);
-        let listed_files = listing::read(&source, self.config.since, &mut report).await?;
+        let listed_files = listing::list_advisories(&source, self.config.since, &mut report).await?;
         let new_files = self.select_unprocessed(listed_files, &mut report)?;
 
         let source = &source;
         let now = self.hub.now().0;
-        let downloads = new_files.into_iter().map(|file| async move { (source.verified(&file, now).await, file) });
+        let downloads =
+            new_files.into_iter().map(|file| async move { (source.download_and_verify(&file, now).await, file) });
         let mut downloads = futures::stream::iter(downloads).buffered(DOWNLOADS_MAX);
 
         let mut batch = AdvisoryBatch::default();
@@ -80,14 +81,14 @@ impl CsafFetcher {
                 if document.as_ref().is_err_and(FetchError::is_outage) { outages_in_a_row + 1 } else { 0 };
 
             match document {
-                Ok(document) => self.accept(file, document, &mut batch, &mut report).await?,
+                Ok(document) => self.add_to_batch(file, document, &mut batch, &mut report).await?,
                 Err(error) if error.is_throttled() => outcome = Err(error),
-                Err(error) => report.fail(&file.url, &error.to_string()),
+                Err(error) => report.record_failure(&file.url, &error.to_string()),
             }
 
             // Tell an unavailable file from a provider that is down, by asking for its metadata.
             if outcome.is_ok() && outages_in_a_row % OUTAGES_PER_CHECK == 1 {
-                outcome = source.get(&source.url, METADATA_BYTES_MAX).await.map(drop);
+                outcome = source.download(&source.url, METADATA_BYTES_MAX).await.map(drop);
             }
             if outcome.is_err() {
                 break;
@@ -107,7 +108,7 @@ impl CsafFetcher {
     ) -> Result<Vec<ListedAdvisory>, StoreError> {
         let mut unprocessed = Vec::new();
         for file in files {
-            let (row, mark) = record_of(&file);
+            let (row, mark) = build_processed_record(&file);
             if self.state.get(&row)? == Some(mark) {
                 report.skipped += 1;
             } else {
@@ -118,14 +119,14 @@ impl CsafFetcher {
     }
 
     /// Marks a file as processed, so that it is skipped until the provider changes it.
-    fn finish(&self, file: &ListedAdvisory) -> Result<(), StoreError> {
-        let (row, mark) = record_of(file);
+    fn mark_processed(&self, file: &ListedAdvisory) -> Result<(), StoreError> {
+        let (row, mark) = build_processed_record(file);
         self.state.set(&row, &mark)
     }
 }
 
 /// The key and value that mark a file as processed. Includes our version, since another release may accept a rejected file.
-fn record_of(file: &ListedAdvisory) -> (String, Vec<u8>) {
+fn build_processed_record(file: &ListedAdvisory) -> (String, Vec<u8>) {
     let mark =
         format!("{} {} {}", file.updated, file.label.map_or("", |label| label.label()), env!("CARGO_PKG_VERSION"));
     let row = format!("file/{}", HEXLOWER.encode(digest(&SHA256, file.url.as_str().as_bytes()).as_ref()));

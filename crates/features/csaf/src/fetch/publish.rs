@@ -69,7 +69,7 @@ enum RevisionStatus {
 
 impl CsafFetcher {
     /// Adds an advisory to the batch if it is new and this provider may change it.
-    pub(super) async fn accept(
+    pub(super) async fn add_to_batch(
         &self,
         file: ListedAdvisory,
         document: Vec<u8>,
@@ -77,15 +77,15 @@ impl CsafFetcher {
         report: &mut FetchSummary,
     ) -> Result<()> {
         // Require exactly one document, because a second would bypass the ownership check.
-        let (advisory, label) = match cresset_tasks::block_in_place(|| read_head(&document)) {
+        let (advisory, label) = match cresset_tasks::block_in_place(|| parse_metadata_and_tlp(&document)) {
             Ok(head) => head,
-            Err(reason) => return Ok(self.refuse(&file, &reason, report)?),
+            Err(reason) => return Ok(self.refuse_file(&file, &reason, report)?),
         };
 
         // An advisory without a TLP gets that of its list, which is unsafe while a stricter list may also contain
         // it.
         if label.is_none() && file.is_label_in_doubt {
-            report.fail(&file.url, "no TLP stated: deferred until the stricter TLP feeds can be read");
+            report.record_failure(&file.url, "no TLP stated: deferred until the stricter TLP feeds can be read");
             return Ok(());
         }
 
@@ -98,20 +98,20 @@ impl CsafFetcher {
             self.publish(std::mem::take(batch), report).await?;
         }
 
-        match self.claim(&advisory).map_err(|error| FetchError::Paused(error.message))? {
+        match self.claim_revision(&advisory).map_err(|error| FetchError::Paused(error.message))? {
             RevisionStatus::New => {
                 batch.label = file.label;
                 batch.bytes += document.len();
                 batch.files.insert(uuid, PendingAdvisory { file, document, revision });
             }
-            RevisionStatus::Current => self.compare(&file, uuid, &revision, report)?,
-            RevisionStatus::Other => self.skip(&file, report)?,
+            RevisionStatus::Current => self.check_unchanged(&file, uuid, &revision, report)?,
+            RevisionStatus::Other => self.skip_file(&file, report)?,
         }
         Ok(())
     }
 
     /// Detects a file that changed without a new revision. It cannot be published: a version must be identical at every hub.
-    fn compare(
+    fn check_unchanged(
         &self,
         file: &ListedAdvisory,
         uuid: ObjectUuid,
@@ -121,7 +121,7 @@ impl CsafFetcher {
         let Some(published) = self.state.get(&revision.row)? else {
             // Earlier releases recorded no digest.
             self.state.set(&revision.row, &revision.value)?;
-            return self.skip(file, report);
+            return self.skip_file(file, report);
         };
 
         // A record is the rank of the TLP, in one byte, followed by the file's digest.
@@ -131,25 +131,25 @@ impl CsafFetcher {
         if has_stricter_tlp {
             // Not marked as processed, so every run reports it until the operator withdraws it or the provider revises it.
             let remedy = format!("run `cresset withdraw {}`", uuid.hyphenated());
-            report.fail(&file.url, &format!("its TLP became stricter without a new revision: {remedy}"));
+            report.record_failure(&file.url, &format!("its TLP became stricter without a new revision: {remedy}"));
             return Ok(());
         }
         if has_same_content {
-            return self.skip(file, report);
+            return self.skip_file(file, report);
         }
 
-        report.fail(&file.url, "it changed without a new revision, so the hub keeps the earlier content");
-        self.finish(file)
+        report.record_failure(&file.url, "it changed without a new revision, so the hub keeps the earlier content");
+        self.mark_processed(file)
     }
 
     /// Claims a revision for this provider, unless it is known or has another owner. The document's publisher field is untrusted.
-    fn claim(&self, advisory: &Advisory) -> Result<RevisionStatus, ServiceError> {
+    fn claim_revision(&self, advisory: &Advisory) -> Result<RevisionStatus, ServiceError> {
         let object = advisory.uuid();
         let organisation = source_organisation(&format!("csaf/{}", self.config.name));
 
         // Release 0.2.0 recorded ownership in the fetcher's state.
         if self.state.get(&format!("object/{}", object.hyphenated()))?.is_some() {
-            self.publisher.adopt(&object, &organisation)?;
+            self.publisher.assign_to_organisation(&object, &organisation)?;
         }
         let claim =
             OwnershipClaim { organisation, object, media_type: CSAF_MEDIA_TYPE, version: Some(advisory.version) };
@@ -158,14 +158,14 @@ impl CsafFetcher {
         let newest = self.publisher.known_versions(&object)?.pop();
         let is_known = newest.as_ref().is_some_and(|known| known.version() == advisory.version);
         let is_superseded = newest.is_some_and(|known| !known.is_live_local() || known.version() > advisory.version);
-        if is_superseded || self.publisher.is_of_others(&claim)? {
+        if is_superseded || self.publisher.has_other_owner(&claim)? {
             return Ok(RevisionStatus::Other);
         }
         if is_known {
             return Ok(RevisionStatus::Current);
         }
 
-        self.publisher.claim(&claim).map(|()| RevisionStatus::New)
+        self.publisher.claim_object(&claim).map(|()| RevisionStatus::New)
     }
 
     /// Publishes a batch. An invalid advisory fails the whole request, so a rejected batch is halved until it is
@@ -176,7 +176,7 @@ impl CsafFetcher {
             let documents: Vec<&[u8]> = part.iter().map(|(_, advisory)| advisory.document.as_slice()).collect();
             let body = documents.join(&b'\n');
 
-            match self.release(body, batch.label).await {
+            match self.publish_documents(body, batch.label).await {
                 Ok(response) => {
                     for (uuid, advisory) in part {
                         self.record_result(uuid, advisory, &response, report)?;
@@ -186,7 +186,7 @@ impl CsafFetcher {
                 Err(error) if error.kind != ErrorKind::Invalid => return Err(FetchError::Paused(error.message)),
                 Err(error) => {
                     if let [(_, invalid)] = part.as_slice() {
-                        self.refuse(&invalid.file, &error.message, report)?;
+                        self.refuse_file(&invalid.file, &error.message, report)?;
                     } else {
                         let second_half = part.split_off(part.len() / 2);
                         parts.extend([second_half, part]);
@@ -209,36 +209,36 @@ impl CsafFetcher {
         let object = response.objects.iter().find(|object| object.uuid == uuid.hyphenated());
         if let Some(reason) = object.and_then(|object| object.refused.as_ref()) {
             // The rejection may be temporary, so the file is retried in the next run.
-            report.refuse(&advisory.file.url, reason);
+            report.record_refusal(&advisory.file.url, reason);
             return Ok(());
         }
 
         report.published += 1;
         self.state.set(&advisory.revision.row, &advisory.revision.value)?;
-        self.finish(&advisory.file)
+        self.mark_processed(&advisory.file)
     }
 
     /// Publishes advisories. `label` applies to those that state no TLP.
-    async fn release(&self, documents: Vec<u8>, label: Option<Tlp>) -> Result<PublishResponse, ServiceError> {
+    async fn publish_documents(&self, documents: Vec<u8>, label: Option<Tlp>) -> Result<PublishResponse, ServiceError> {
         let parameters =
             PublishParameters { media_type: Some(CSAF_MEDIA_TYPE.to_owned()), ..PublishParameters::default() };
         let options = IntakeOptions { label, ..IntakeOptions::default() };
-        let (native, parameters) = self.publisher.take_in(documents, options, None, parameters).await?;
+        let (native, parameters) = self.publisher.run_intake(documents, options, None, parameters).await?;
         self.publisher.release(unattended_release(native, parameters)).await
     }
 
-    fn refuse(&self, file: &ListedAdvisory, reason: &str, report: &mut FetchSummary) -> Result<(), StoreError> {
-        report.refuse(&file.url, reason);
-        self.finish(file)
+    fn refuse_file(&self, file: &ListedAdvisory, reason: &str, report: &mut FetchSummary) -> Result<(), StoreError> {
+        report.record_refusal(&file.url, reason);
+        self.mark_processed(file)
     }
 
-    fn skip(&self, file: &ListedAdvisory, report: &mut FetchSummary) -> Result<(), StoreError> {
+    fn skip_file(&self, file: &ListedAdvisory, report: &mut FetchSummary) -> Result<(), StoreError> {
         report.skipped += 1;
-        self.finish(file)
+        self.mark_processed(file)
     }
 }
 
-fn read_head(document: &[u8]) -> Result<(Advisory, Option<Tlp>), String> {
+fn parse_metadata_and_tlp(document: &[u8]) -> Result<(Advisory, Option<Tlp>), String> {
     let parsed = json::parse_large(document).map_err(|error| error.to_string())?;
     let advisory = Advisory::read(&parsed).map_err(|error| error.to_string())?;
     let label = ["document", "distribution", "tlp", "label"].into_iter().try_fold(&parsed, |value, key| value.get(key));

@@ -19,7 +19,7 @@ pub(crate) struct FetchSummary {
     pub(crate) failed: usize,
     /// Failed files, plus unreadable lists and list entries.
     pub(super) faults: usize,
-    named: Vec<String>,
+    listed_faults: Vec<String>,
 }
 
 impl FetchSummary {
@@ -28,43 +28,44 @@ impl FetchSummary {
     }
 
     /// Records an advisory that could not be imported.
-    pub(super) fn fail(&mut self, url: &Url, reason: &str) {
+    pub(super) fn record_failure(&mut self, url: &Url, reason: &str) {
         self.failed += 1;
-        if self.note(&format!("{url}: {reason}")) {
+        if self.record_fault(&format!("{url}: {reason}")) {
             tracing::warn!(provider = self.provider, %url, reason, "an advisory was not imported");
         }
     }
 
     /// Records an advisory that the hub refused. The reason stays out of the status because it may quote the
     /// advisory.
-    pub(super) fn refuse(&mut self, url: &Url, reason: &str) {
+    pub(super) fn record_refusal(&mut self, url: &Url, reason: &str) {
         self.failed += 1;
-        if self.note(&format!("{url}: the hub does not accept it")) {
+        if self.record_fault(&format!("{url}: the hub does not accept it")) {
             tracing::warn!(provider = self.provider, %url, reason, "an advisory was not imported");
         }
     }
 
     /// Records a skipped list or list entry.
-    pub(super) fn skip_list(&mut self, reason: &str) {
-        if self.note(reason) {
+    pub(super) fn record_skipped_list(&mut self, reason: &str) {
+        if self.record_fault(reason) {
             tracing::warn!(provider = self.provider, reason, "a list of advisories was not read in full");
         }
     }
 
     pub(crate) fn problem(&self) -> Option<Problem> {
-        let rest = match self.faults - self.named.len() {
+        let rest = match self.faults - self.listed_faults.len() {
             0 => String::new(),
             more => format!("; and {more} more"),
         };
-        let message = format!("not imported: {}{rest}", self.named.join("; "));
+        let message = format!("not imported: {}{rest}", self.listed_faults.join("; "));
         (self.faults > 0).then(|| Problem::hinted(message, "the rest was fetched; the hub's log has the details"))
     }
 
     /// Records an error, and returns whether it should be logged.
-    fn note(&mut self, fault: &str) -> bool {
+    fn record_fault(&mut self, fault: &str) -> bool {
         self.faults += 1;
-        if self.named.len() < NAMED_MAX {
-            self.named.push(fault.chars().take_while(|letter| !letter.is_control()).take(FAULT_CHARS_MAX).collect());
+        if self.listed_faults.len() < NAMED_MAX {
+            self.listed_faults
+                .push(fault.chars().take_while(|letter| !letter.is_control()).take(FAULT_CHARS_MAX).collect());
         }
         self.faults <= LOGGED_MAX
     }

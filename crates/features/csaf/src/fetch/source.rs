@@ -6,7 +6,7 @@ use std::path::Path;
 use aws_lc_rs::digest::{SHA256, SHA512, digest};
 use axum::http::header::AUTHORIZATION;
 use axum::http::{HeaderValue, Method};
-use cresset_gateway::connector::retry_after;
+use cresset_gateway::connector::parse_retry_after;
 use cresset_gateway::outbound::{EgressSettings, OutboundClient, OutboundError};
 use cresset_interop::csaf::DOCUMENT_BYTES_MAX;
 use data_encoding::HEXLOWER_PERMISSIVE;
@@ -17,7 +17,7 @@ use url::{Origin, Url};
 
 use super::error::FetchError::{self, Invalid};
 use super::error::Result;
-use super::locations::{Distribution, ListedAdvisory, resolve};
+use super::locations::{Distribution, ListedAdvisory, resolve_link};
 use crate::config::SourceConfig;
 use crate::openpgp::{self, Certificate};
 
@@ -61,7 +61,7 @@ impl<'a> RemoteProvider<'a> {
     pub(super) async fn open(config: &'a SourceConfig) -> Result<Self> {
         // A URL without a path names a server, which keeps its metadata at the well-known location.
         let is_server = config.url.path() == "/";
-        let url = resolve(&config.url, if is_server { ".well-known/csaf/provider-metadata.json" } else { "" })?;
+        let url = resolve_link(&config.url, if is_server { ".well-known/csaf/provider-metadata.json" } else { "" })?;
         let authorization = match &config.key_file {
             Some(path) => Some(read_authorization(path)?),
             None => None,
@@ -76,13 +76,13 @@ impl<'a> RemoteProvider<'a> {
             url,
             distributions: Vec::new(),
         };
-        let metadata: ProviderMetadata = source.json(&source.url, METADATA_BYTES_MAX).await?;
+        let metadata: ProviderMetadata = source.download_json(&source.url, METADATA_BYTES_MAX).await?;
         source.distributions = metadata.distributions;
 
         // One usable key is enough. If there is none, the last error explains why.
         let mut cause = "its metadata lists none".to_owned();
         for key in metadata.public_openpgp_keys.iter().take(KEYS_MAX) {
-            match source.certificates_of(key).await {
+            match source.fetch_certificates(key).await {
                 Ok(certificates) => source.certificates.extend(certificates.into_iter().take(KEYS_MAX)),
                 Err(error) if error.is_throttled() => return Err(error),
                 Err(error) => {
@@ -98,9 +98,9 @@ impl<'a> RemoteProvider<'a> {
         Ok(source)
     }
 
-    async fn certificates_of(&self, key: &ListedKey) -> Result<Vec<Certificate>> {
-        let url = resolve(&self.url, &key.url)?;
-        let file = self.get(&url, METADATA_BYTES_MAX).await?;
+    async fn fetch_certificates(&self, key: &ListedKey) -> Result<Vec<Certificate>> {
+        let url = resolve_link(&self.url, &key.url)?;
+        let file = self.download(&url, METADATA_BYTES_MAX).await?;
         let mut certificates = Certificate::read_all(&file).map_err(|error| Invalid(format!("{url}: {error}")))?;
 
         let pinned = &self.config.fingerprints;
@@ -115,19 +115,19 @@ impl<'a> RemoteProvider<'a> {
         Ok(certificates)
     }
 
-    pub(super) async fn verified(&self, file: &ListedAdvisory, now: u64) -> Result<Vec<u8>> {
-        let document = self.get(&file.url, DOCUMENT_BYTES_MAX).await?;
+    pub(super) async fn download_and_verify(&self, file: &ListedAdvisory, now: u64) -> Result<Vec<u8>> {
+        let document = self.download(&file.url, DOCUMENT_BYTES_MAX).await?;
         let check_may_lack = |what: &str| match self.config.allow_unsigned {
             true => Ok(()),
             false => Err(Invalid(format!("it has no {what}; set `allow_unsigned = true` to accept such advisories"))),
         };
 
-        match self.first_of(&file.hashes).await? {
+        match self.download_first_existing(&file.hashes).await? {
             Some(checksum) => check_hash(&document, &checksum)?,
             None => check_may_lack("hash")?,
         }
 
-        match self.first_of(std::slice::from_ref(&file.signature)).await? {
+        match self.download_first_existing(std::slice::from_ref(&file.signature)).await? {
             Some(signature) => {
                 openpgp::verify(&document, &signature, &self.certificates, now)
                     .map_err(|error| Invalid(error.to_string()))?;
@@ -137,9 +137,9 @@ impl<'a> RemoteProvider<'a> {
         Ok(document)
     }
 
-    async fn first_of(&self, urls: &[Url]) -> Result<Option<Vec<u8>>> {
+    async fn download_first_existing(&self, urls: &[Url]) -> Result<Option<Vec<u8>>> {
         for url in urls {
-            match self.get(url, SIGNATURE_BYTES_MAX).await {
+            match self.download(url, SIGNATURE_BYTES_MAX).await {
                 // Object stores return 403 for a missing file.
                 Err(FetchError::Status { status: 403 | 404, .. }) => {}
                 file => return file.map(Some),
@@ -148,14 +148,14 @@ impl<'a> RemoteProvider<'a> {
         Ok(None)
     }
 
-    pub(super) async fn json<T: DeserializeOwned>(&self, url: &Url, bytes_max: usize) -> Result<T> {
-        serde_json::from_slice(&self.get(url, bytes_max).await?).map_err(|error| {
+    pub(super) async fn download_json<T: DeserializeOwned>(&self, url: &Url, bytes_max: usize) -> Result<T> {
+        serde_json::from_slice(&self.download(url, bytes_max).await?).map_err(|error| {
             Invalid(format!("{url} is not valid CSAF JSON (line {}, column {})", error.line(), error.column()))
         })
     }
 
     /// Downloads a file, following redirects. The API key and client certificate are sent only to the configured server.
-    pub(super) async fn get(&self, url: &Url, bytes_max: usize) -> Result<Vec<u8>> {
+    pub(super) async fn download(&self, url: &Url, bytes_max: usize) -> Result<Vec<u8>> {
         let configured_origin = self.url.origin();
         let mut target = url.clone();
         let mut is_from_home = false;
@@ -170,7 +170,7 @@ impl<'a> RemoteProvider<'a> {
                 return Err(Invalid(format!("{} does not answer", target.origin().ascii_serialization())));
             }
 
-            let server = self.server(target.origin(), is_from_home)?;
+            let server = self.get_or_create_client(target.origin(), is_from_home)?;
             let path = target.path().trim_start_matches('/');
             let mut request = server.request_with_query(Method::GET, path, target.query());
             if target.origin() == configured_origin
@@ -184,17 +184,17 @@ impl<'a> RemoteProvider<'a> {
             self.misses.lock().insert(target.origin(), if is_unanswered { misses + 1 } else { 0 });
 
             let response = response?;
-            match (response.status.as_u16(), response.redirect()) {
+            match (response.status.as_u16(), response.redirect_target()) {
                 (200, _) => return Ok(response.body),
                 (_, Some(location)) if !location.is_empty() => {
-                    let next = resolve(&target, location)?;
+                    let next = resolve_link(&target, location)?;
                     // Only redirects by the configured server extend its `networks` and `ca` settings to another origin.
                     is_from_home =
                         target.origin() == configured_origin || (is_from_home && next.origin() == target.origin());
                     target = next;
                 }
                 (status, _) => {
-                    let retry_after = retry_after(&response.headers);
+                    let retry_after = parse_retry_after(&response.headers);
                     return Err(FetchError::Status { url: url.to_string(), status, retry_after });
                 }
             }
@@ -205,7 +205,7 @@ impl<'a> RemoteProvider<'a> {
 
     /// Returns a client for `origin`. Third-party servers must be public, unless the configured server redirected to them
     /// (`is_from_home`), in which case the operator's `networks` and `ca` also apply.
-    fn server(&self, origin: Origin, is_from_home: bool) -> Result<OutboundClient> {
+    fn get_or_create_client(&self, origin: Origin, is_from_home: bool) -> Result<OutboundClient> {
         let mut servers = self.servers.lock();
         if let Some(server) = servers.get(&(origin.clone(), is_from_home)) {
             return Ok(server.clone());

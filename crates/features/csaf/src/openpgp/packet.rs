@@ -24,82 +24,82 @@ impl<'a> PacketReader<'a> {
         self.0.split_off(..length).ok_or(Malformed)
     }
 
-    pub(super) fn byte(&mut self) -> Result<u8, PgpError> {
+    pub(super) fn read_byte(&mut self) -> Result<u8, PgpError> {
         self.0.split_off_first().copied().ok_or(Malformed)
     }
 
     /// A big-endian number of up to four bytes.
-    pub(super) fn number(&mut self, bytes: usize) -> Result<usize, PgpError> {
+    pub(super) fn read_number(&mut self, bytes: usize) -> Result<usize, PgpError> {
         Ok(self.take(bytes)?.iter().fold(0, |number, byte| number << 8 | usize::from(*byte)))
     }
 
     /// Reads length-prefixed bytes.
-    pub(super) fn counted(&mut self, length_bytes: usize) -> Result<&'a [u8], PgpError> {
-        let length = self.number(length_bytes)?;
+    pub(super) fn read_length_prefixed(&mut self, length_bytes: usize) -> Result<&'a [u8], PgpError> {
+        let length = self.read_number(length_bytes)?;
         self.take(length)
     }
 
     /// A multiprecision integer.
-    pub(super) fn integer(&mut self) -> Result<&'a [u8], PgpError> {
-        let bits = self.number(2)?;
+    pub(super) fn read_integer(&mut self) -> Result<&'a [u8], PgpError> {
+        let bits = self.read_number(2)?;
         self.take(bits.div_ceil(8))
     }
 
     /// The body of a subpacket, or of a packet in the current format. Keys and signatures never have partial lengths.
-    pub(super) fn body(&mut self) -> Result<&'a [u8], PgpError> {
-        let length = match usize::from(self.byte()?) {
+    pub(super) fn read_body(&mut self) -> Result<&'a [u8], PgpError> {
+        let length = match usize::from(self.read_byte()?) {
             short @ ..192 => short,
-            255 => self.number(4)?,
-            high => ((high - 192) << 8) + self.number(1)? + 192,
+            255 => self.read_number(4)?,
+            high => ((high - 192) << 8) + self.read_number(1)? + 192,
         };
         self.take(length)
     }
 }
 
 /// The types and bodies of the packets in binary data.
-pub(super) fn packets(bytes: &[u8]) -> Result<Vec<(u8, &[u8])>, PgpError> {
+pub(super) fn parse_packets(bytes: &[u8]) -> Result<Vec<(u8, &[u8])>, PgpError> {
     let mut fields = PacketReader(bytes);
     let mut packets = Vec::new();
-    while let Ok(header) = fields.byte() {
+    while let Ok(header) = fields.read_byte() {
         // The two top bits tell the current header format (3) from the legacy one (2).
         packets.push(match (header >> 6, header & 3) {
-            (3, _) => (header & 0x3f, fields.body()?),
-            (2, size @ ..3) => (header >> 2 & 0xf, fields.counted(1 << size)?),
+            (3, _) => (header & 0x3f, fields.read_body()?),
+            (2, size @ ..3) => (header >> 2 & 0xf, fields.read_length_prefixed(1 << size)?),
             _ => return Err(Malformed),
         });
     }
     Ok(packets)
 }
 
-pub(super) fn packet(kind: u8, body: &[u8]) -> Vec<u8> {
+pub(super) fn encode_packet(kind: u8, body: &[u8]) -> Vec<u8> {
     match u8::try_from(body.len()) {
         Ok(short @ ..192) => [&[0xc0 | kind, short][..], body].concat(),
         _ => [&[0xc0 | kind, 255][..], &(body.len() as u32).to_be_bytes(), body].concat(),
     }
 }
 
-pub(super) fn integer(bytes: &[u8]) -> Vec<u8> {
+pub(super) fn encode_integer(bytes: &[u8]) -> Vec<u8> {
     let bytes: Vec<u8> = bytes.iter().copied().skip_while(|byte| *byte == 0).collect();
     let bits = bytes.first().map_or(0, |first| bytes.len() * 8 - first.leading_zeros() as usize);
     [&(bits as u16).to_be_bytes()[..], &bytes].concat()
 }
 
 /// Encodes a key for hashing in signatures and fingerprints.
-pub(super) fn hashed_key(body: &[u8]) -> Vec<u8> {
+pub(super) fn encode_key_for_hashing(body: &[u8]) -> Vec<u8> {
     [&[0x99][..], &(body.len() as u16).to_be_bytes(), body].concat()
 }
 
-pub(super) fn hashed_user(user: &[u8]) -> Vec<u8> {
+pub(super) fn encode_user_for_hashing(user: &[u8]) -> Vec<u8> {
     [&[0xb4][..], &(user.len() as u32).to_be_bytes(), user].concat()
 }
 
 /// Builds the signed message: the data, the signature's hashed fields, and their length.
-pub(super) fn message(data: &[u8], hashed: &[u8]) -> Vec<u8> {
+pub(super) fn build_signed_message(data: &[u8], hashed: &[u8]) -> Vec<u8> {
     [data, hashed, &[4, 0xff], &(hashed.len() as u32).to_be_bytes()].concat()
 }
 
 pub(super) fn fingerprint(key: &[u8]) -> Vec<u8> {
-    digest(&SHA1_FOR_LEGACY_USE_ONLY, &hashed_key(key)).as_ref().to_vec()
+    digest(&SHA1_FOR_LEGACY_USE_ONLY, &encode_key_for_hashing(key)).as_ref().to_vec()
 }
 
 pub(super) fn fingerprint_text(key: &[u8]) -> String {

@@ -24,7 +24,7 @@ impl SigningKey {
     /// Derives the key from a seed. The creation time `created` is part of its fingerprint.
     pub(crate) fn from_seed(seed: &[u8; 32], created: u32) -> Result<Self, PgpError> {
         let pair = Ed25519KeyPair::from_seed_unchecked(seed).map_err(|_| PgpError::Malformed)?;
-        let point = packet::integer(&[&[0x40][..], pair.public_key().as_ref()].concat());
+        let point = packet::encode_integer(&[&[0x40][..], pair.public_key().as_ref()].concat());
         let public =
             [&[4][..], &created.to_be_bytes(), &[EDDSA, ED25519_OID.len() as u8], ED25519_OID, &point].concat();
         Ok(Self { pair, created, public })
@@ -35,36 +35,43 @@ impl SigningKey {
     }
 
     /// The armored public key with a self-certified user ID.
-    pub(crate) fn certificate(&self, user: &str) -> String {
-        let certified = [packet::hashed_key(&self.public), packet::hashed_user(user.as_bytes())].concat();
+    pub(crate) fn export_certificate(&self, user: &str) -> String {
+        let certified =
+            [packet::encode_key_for_hashing(&self.public), packet::encode_user_for_hashing(user.as_bytes())].concat();
         let flags = [2, KEY_FLAGS, MAY_CERTIFY | MAY_SIGN];
         let packets = [
-            packet::packet(PUBLIC_KEY, &self.public),
-            packet::packet(USER_ID, user.as_bytes()),
-            self.signature(POSITIVE_CERTIFICATION, &certified, self.created, &flags),
+            packet::encode_packet(PUBLIC_KEY, &self.public),
+            packet::encode_packet(USER_ID, user.as_bytes()),
+            self.build_signature_packet(POSITIVE_CERTIFICATION, &certified, self.created, &flags),
         ];
         packet::armor("PUBLIC KEY BLOCK", &packets.concat())
     }
 
     /// An armored detached signature, dated `time` or, if that is earlier, the key's creation.
     pub(crate) fn sign(&self, document: &[u8], time: u32) -> String {
-        packet::armor("SIGNATURE", &self.signature(BINARY_DOCUMENT, document, time.max(self.created), &[]))
+        packet::armor("SIGNATURE", &self.build_signature_packet(BINARY_DOCUMENT, document, time.max(self.created), &[]))
     }
 
-    fn signature(&self, kind: u8, data: &[u8], time: u32, extra_subpackets: &[u8]) -> Vec<u8> {
+    fn build_signature_packet(&self, kind: u8, data: &[u8], time: u32, extra_subpackets: &[u8]) -> Vec<u8> {
         let fingerprint = packet::fingerprint(&self.public);
         let subpackets =
             [&[5, CREATED][..], &time.to_be_bytes(), &[22, ISSUER_FINGERPRINT, 4], &fingerprint, extra_subpackets]
                 .concat();
         let hashed = [&[4, kind, EDDSA, SHA_512][..], &(subpackets.len() as u16).to_be_bytes(), &subpackets].concat();
 
-        let hash = digest(&SHA512, &packet::message(data, &hashed));
+        let hash = digest(&SHA512, &packet::build_signed_message(data, &hashed));
         let signature = self.pair.sign(hash.as_ref());
         let (r, s) = signature.as_ref().split_at(32);
 
         // The issuer's key ID is the last eight bytes of the fingerprint.
         let unhashed = [&[0, 10, 9, ISSUER][..], fingerprint.split_at(12).1].concat();
-        let body = [&hashed[..], &unhashed, hash.as_ref().split_at(2).0, &packet::integer(r), &packet::integer(s)];
-        packet::packet(SIGNATURE, &body.concat())
+        let body = [
+            &hashed[..],
+            &unhashed,
+            hash.as_ref().split_at(2).0,
+            &packet::encode_integer(r),
+            &packet::encode_integer(s),
+        ];
+        packet::encode_packet(SIGNATURE, &body.concat())
     }
 }

@@ -52,7 +52,7 @@ impl Drop for Gpg {
 fn gpg_verifies_our_key_and_signatures() {
     let Some(gpg) = Gpg::new() else { return };
     let key = SigningKey::from_seed(&[7; 32], 1_700_000_000).unwrap();
-    gpg.write("key.asc", key.certificate("CSAF provider hub.example"));
+    gpg.write("key.asc", key.export_certificate("CSAF provider hub.example"));
     gpg.write("document.asc", key.sign(DOCUMENT, 0));
     gpg.run("--import key.asc");
     let status = String::from_utf8(gpg.run("--status-fd 1 --verify document.asc document")).unwrap();
@@ -87,10 +87,11 @@ fn a_subkey_signs_only_while_it_is_bound_to_a_valid_key() {
     assert_eq!(verdict(&gpg.certificates("provider")), Ok(()));
 
     let exported = packet::dearmor(&gpg.run("--export provider")).unwrap();
-    let other = SigningKey::from_seed(&[7; 32], 1).unwrap().certificate("other");
+    let other = SigningKey::from_seed(&[7; 32], 1).unwrap().export_certificate("other");
     let mut grafted = packet::dearmor(other.as_bytes()).unwrap();
-    let subkey = packet::packets(&exported).unwrap().into_iter().skip_while(|(kind, _)| *kind != packet::PUBLIC_SUBKEY);
-    grafted.extend(subkey.flat_map(|(kind, body)| packet::packet(kind, body)));
+    let subkey =
+        packet::parse_packets(&exported).unwrap().into_iter().skip_while(|(kind, _)| *kind != packet::PUBLIC_SUBKEY);
+    grafted.extend(subkey.flat_map(|(kind, body)| packet::encode_packet(kind, body)));
     assert_eq!(verdict(&Certificate::read_all(&grafted).unwrap()), Err(PgpError::Mismatch));
 
     for (day, lifetime, expected) in [(2, "1d", Err(PgpError::Mismatch)), (3, "30d", Ok(()))] {
@@ -106,7 +107,7 @@ fn a_subkey_signs_only_while_it_is_bound_to_a_valid_key() {
 #[test]
 fn damaged_keys_and_signatures_never_verify_another_document() {
     let key = SigningKey::from_seed(&[7; 32], 1).unwrap();
-    let certificate = packet::dearmor(key.certificate("provider").as_bytes()).unwrap();
+    let certificate = packet::dearmor(key.export_certificate("provider").as_bytes()).unwrap();
     let certificates = Certificate::read_all(&certificate).unwrap();
     // Integers lose their leading zeros in one signature of 128.
     for time in 0..400 {

@@ -49,7 +49,7 @@ pub(crate) struct Certificate {
     /// The primary key's fingerprint in upper-case hex.
     pub(crate) fingerprint: String,
     /// The body of each key, with the time at which it expires.
-    signing: Vec<(Vec<u8>, usize)>,
+    signing_keys: Vec<(Vec<u8>, usize)>,
 }
 
 /// A primary key or subkey, with its binding signature and revocation status.
@@ -72,7 +72,7 @@ impl Certificate {
     /// Reads the certificates of a key file, armored or not.
     pub(crate) fn read_all(file: &[u8]) -> Result<Vec<Self>, PgpError> {
         let bytes = packet::dearmor(file)?;
-        let packets = packet::packets(&bytes)?;
+        let packets = packet::parse_packets(&bytes)?;
         if packets.iter().filter(|(kind, _)| *kind == SIGNATURE).count() > KEY_SIGNATURES_MAX {
             return Err(Malformed);
         }
@@ -89,9 +89,9 @@ impl Certificate {
         let mut subject = Vec::new();
         for &(kind, packet) in rest {
             match kind {
-                USER_ID => subject = packet::hashed_user(packet),
+                USER_ID => subject = packet::encode_user_for_hashing(packet),
                 PUBLIC_SUBKEY => {
-                    subject = packet::hashed_key(packet);
+                    subject = packet::encode_key_for_hashing(packet);
                     subkeys.push(ComponentKey { body: packet, binding: None, is_revoked: false });
                 }
                 SIGNATURE => {
@@ -104,59 +104,63 @@ impl Certificate {
                     };
 
                     // Anybody can append signatures to a certificate, so only those of the primary key count.
-                    let signed_data = [&packet::hashed_key(body), signed_subject].concat();
+                    let signed_data = [&packet::encode_key_for_hashing(body), signed_subject].concat();
                     if signature.check(body, &signed_data).is_ok() {
-                        component.note(signature);
+                        component.apply_self_signature(signature);
                     }
                 }
                 _ => {}
             }
         }
 
-        Ok(Self { fingerprint: packet::fingerprint_text(body), signing: select_signing_keys(&primary, &subkeys) })
+        Ok(Self { fingerprint: packet::fingerprint_text(body), signing_keys: select_signing_keys(&primary, &subkeys) })
     }
 }
 
 /// Returns the body and expiry of the keys that may sign, newest first. No subkey outlives the primary key.
 fn select_signing_keys(primary: &ComponentKey<'_>, subkeys: &[ComponentKey<'_>]) -> Vec<(Vec<u8>, usize)> {
-    let primary_expiry = primary.end().unwrap_or(0);
+    let primary_expiry = primary.expires_at().unwrap_or(0);
     subkeys
         .iter()
         .rev()
         .chain([primary])
         .filter(|key| key.may_sign())
-        .filter_map(|key| Some((key.body.to_vec(), key.end()?.min(primary_expiry))))
+        .filter_map(|key| Some((key.body.to_vec(), key.expires_at()?.min(primary_expiry))))
         .take(SIGNING_KEYS_MAX)
         .collect()
 }
 
 impl<'a> ComponentKey<'a> {
-    fn note(&mut self, signature: Signature<'a>) {
+    fn apply_self_signature(&mut self, signature: Signature<'a>) {
         if matches!(signature.kind, KEY_REVOCATION | SUBKEY_REVOCATION) {
             self.is_revoked = true;
-        } else if self.binding.as_ref().is_none_or(|known| known.number(CREATED) <= signature.number(CREATED)) {
+        } else if self
+            .binding
+            .as_ref()
+            .is_none_or(|known| known.read_numeric_subpacket(CREATED) <= signature.read_numeric_subpacket(CREATED))
+        {
             self.binding = Some(signature);
         }
     }
 
     /// The key's expiry time; `None` if it is revoked or has no binding signature.
-    fn end(&self) -> Option<usize> {
+    fn expires_at(&self) -> Option<usize> {
         if self.is_revoked {
             return None;
         }
 
         let binding = self.binding.as_ref()?;
-        let created = PacketReader(self.body.get(1..)?).number(4).ok()?;
-        Some(end_of(created, binding.number(KEY_LIFETIME)))
+        let created = PacketReader(self.body.get(1..)?).read_number(4).ok()?;
+        Some(compute_expiry(created, binding.read_numeric_subpacket(KEY_LIFETIME)))
     }
 
     fn may_sign(&self) -> bool {
-        let flags = self.binding.as_ref().and_then(|binding| binding.subpacket(KEY_FLAGS));
+        let flags = self.binding.as_ref().and_then(|binding| binding.find_subpacket(KEY_FLAGS));
         flags.is_none_or(|flags| flags.first().is_some_and(|flags| flags & MAY_SIGN != 0))
     }
 }
 
-fn end_of(start: usize, lifetime: Option<usize>) -> usize {
+fn compute_expiry(start: usize, lifetime: Option<usize>) -> usize {
     lifetime.filter(|seconds| *seconds > 0).map_or(usize::MAX, |seconds| start.saturating_add(seconds))
 }
 
@@ -165,26 +169,26 @@ impl<'a> Signature<'a> {
         let mut fields = PacketReader(body);
         let &[4, kind, _, hash] = fields.take(4)? else { return Err(Unsupported) };
 
-        let mut area = PacketReader(fields.counted(2)?);
+        let mut area = PacketReader(fields.read_length_prefixed(2)?);
         let mut subpackets = Vec::new();
         let hashed = body.split_at(body.len() - fields.0.len()).0;
         while !area.0.is_empty() {
-            let (kind, content) = area.body()?.split_first().ok_or(Malformed)?;
+            let (kind, content) = area.read_body()?.split_first().ok_or(Malformed)?;
             subpackets.push((kind & 0x7f, content));
         }
 
         // Skip the unhashed subpackets and the hash prefix, which are not authenticated.
-        fields.counted(2)?;
+        fields.read_length_prefixed(2)?;
         fields.take(2)?;
         Ok(Self { kind, hash, hashed, subpackets, values: fields.0 })
     }
 
-    fn subpacket(&self, wanted: u8) -> Option<&'a [u8]> {
+    fn find_subpacket(&self, wanted: u8) -> Option<&'a [u8]> {
         self.subpackets.iter().rev().find(|(kind, _)| *kind == wanted).map(|(_, content)| *content)
     }
 
-    fn number(&self, kind: u8) -> Option<usize> {
-        PacketReader(self.subpacket(kind)?).number(4).ok()
+    fn read_numeric_subpacket(&self, kind: u8) -> Option<usize> {
+        PacketReader(self.find_subpacket(kind)?).read_number(4).ok()
     }
 
     /// Verifies the signature over `data`. `key` is the body of a key packet.
@@ -193,7 +197,7 @@ impl<'a> Signature<'a> {
         // Version, four bytes of creation time, algorithm.
         let &[4, _, _, _, _, algorithm] = key.take(6)? else { return Err(Unsupported) };
 
-        let message = packet::message(data, self.hashed);
+        let message = packet::build_signed_message(data, self.hashed);
         match algorithm {
             RSA | RSA_SIGN_ONLY => self.verify_rsa(key, &message),
             _ => self.verify_elliptic_curve(algorithm, key, &message),
@@ -210,16 +214,16 @@ impl<'a> Signature<'a> {
             _ => return Err(Unsupported),
         };
 
-        let n = key.integer()?;
-        let e = key.integer()?;
-        let value = padded(PacketReader(self.values).integer()?, n.len())?;
+        let n = key.read_integer()?;
+        let e = key.read_integer()?;
+        let value = pad_with_leading_zeros(PacketReader(self.values).read_integer()?, n.len())?;
         RsaPublicKeyComponents { n, e }.verify(parameters, message, &value).map_err(|_| Mismatch)
     }
 
     /// Verifies an Ed25519 or ECDSA signature. `key` is positioned at the curve's OID.
     fn verify_elliptic_curve(&self, algorithm: u8, mut key: PacketReader<'_>, message: &[u8]) -> Result<(), PgpError> {
-        let curve = key.counted(1).map_err(|_| Unsupported)?;
-        let point = key.integer().map_err(|_| Unsupported)?;
+        let curve = key.read_length_prefixed(1).map_err(|_| Unsupported)?;
+        let point = key.read_integer().map_err(|_| Unsupported)?;
 
         let result = match (algorithm, curve, self.hash) {
             (EDDSA, ED25519_OID, SHA_256 | SHA_384 | SHA_512) => {
@@ -249,44 +253,44 @@ impl<'a> Signature<'a> {
     /// Concatenates the signature's two integers, each padded to `width` bytes.
     fn to_fixed_width(&self, width: usize) -> Result<Vec<u8>, PgpError> {
         let mut values = PacketReader(self.values);
-        let r = padded(values.integer()?, width)?;
-        let s = padded(values.integer()?, width)?;
+        let r = pad_with_leading_zeros(values.read_integer()?, width)?;
+        let s = pad_with_leading_zeros(values.read_integer()?, width)?;
         Ok([r, s].concat())
     }
 }
 
-fn padded(integer: &[u8], length: usize) -> Result<Vec<u8>, PgpError> {
+fn pad_with_leading_zeros(integer: &[u8], length: usize) -> Result<Vec<u8>, PgpError> {
     Ok([&vec![0; length.checked_sub(integer.len()).ok_or(Mismatch)?][..], integer].concat())
 }
 
 /// Checks that a detached signature was made over a document by one of the certificates, before that key expired.
 pub(crate) fn verify(document: &[u8], file: &[u8], certificates: &[Certificate], now: u64) -> Result<(), PgpError> {
     let bytes = packet::dearmor(file)?;
-    let all_packets = packet::packets(&bytes)?;
+    let all_packets = packet::parse_packets(&bytes)?;
     let signature_packets = all_packets.iter().filter(|(kind, _)| *kind == SIGNATURE);
 
     let mut error = Mismatch;
     for (_, body) in signature_packets.take(DOCUMENT_SIGNATURES_MAX) {
         let signature = Signature::read(body)?;
-        let created = signature.number(CREATED).ok_or(Malformed)?;
+        let created = signature.read_numeric_subpacket(CREATED).ok_or(Malformed)?;
 
         // SHA-1 is accepted only in self-signatures of old keys, where the owner alone chooses the signed text.
         if signature.hash == SHA_1 {
             return Err(Unsupported);
         }
-        let is_expired = end_of(created, signature.number(SIGNATURE_LIFETIME)) as u64 <= now;
+        let is_expired = compute_expiry(created, signature.read_numeric_subpacket(SIGNATURE_LIFETIME)) as u64 <= now;
         if is_expired {
             continue;
         }
 
         let signed_data = match signature.kind {
             BINARY_DOCUMENT => Cow::Borrowed(document),
-            TEXT_DOCUMENT => Cow::Owned(with_crlf(document)),
+            TEXT_DOCUMENT => Cow::Owned(convert_to_crlf(document)),
             _ => continue,
         };
 
         // Try each key that was valid at the time of signing. One match is enough.
-        let keys = certificates.iter().flat_map(|certificate| &certificate.signing);
+        let keys = certificates.iter().flat_map(|certificate| &certificate.signing_keys);
         for (key, _) in keys.filter(|(_, expiry)| created < *expiry) {
             match signature.check(key, &signed_data) {
                 Ok(()) => return Ok(()),
@@ -300,7 +304,7 @@ pub(crate) fn verify(document: &[u8], file: &[u8], certificates: &[Certificate],
 }
 
 /// Converts line endings to CRLF, as text-mode signatures require.
-fn with_crlf(text: &[u8]) -> Vec<u8> {
+fn convert_to_crlf(text: &[u8]) -> Vec<u8> {
     let lines: Vec<_> =
         text.split(|byte| *byte == b'\n').map(|line| line.strip_suffix(b"\r").unwrap_or(line)).collect();
     lines.join(&b"\r\n"[..])

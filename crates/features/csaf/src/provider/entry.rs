@@ -13,7 +13,7 @@ use cresset_protocol::object::marking::Tlp;
 use cresset_provenance::StoreError;
 use data_encoding::HEXLOWER;
 
-use super::key::backdated;
+use super::key::to_backdated_timestamp;
 use crate::openpgp::SigningKey;
 
 /// The directories, each with the label of its feed. CSAF 2.0 has no AMBER+STRICT, and TLP:RED is never exported.
@@ -66,19 +66,19 @@ pub(super) struct AdvisoryCatalogue<'a> {
 
 impl AdvisoryCatalogue<'_> {
     /// All advisories, the latest change first.
-    pub(super) fn all(&self) -> Result<Vec<AdvisoryEntry>, StoreError> {
-        let mut entries = self.named(self.reader.scan(&Query::default()))?;
+    pub(super) fn list_all(&self) -> Result<Vec<AdvisoryEntry>, StoreError> {
+        let mut entries = self.assign_paths(self.reader.scan(&Query::default()))?;
         entries.sort_by_key(|entry| Reverse(entry.signed.advisory.updated));
         Ok(entries)
     }
 
     /// The advisories that match at least one term of each group, latest change first.
-    pub(super) fn matching(&self, terms: Vec<Vec<SearchTerm>>) -> Result<Vec<AdvisoryEntry>, StoreError> {
+    pub(super) fn list_matching(&self, terms: Vec<Vec<SearchTerm>>) -> Result<Vec<AdvisoryEntry>, StoreError> {
         let mut entries = Vec::new();
         for listed in self.reader.list(&Query { terms, ..Query::default() }) {
             let handle = listed?.handle;
-            let Some(signed) = self.signed(&handle)? else { continue };
-            let namesakes = self.namesakes(&file_name(&signed.advisory.id))?;
+            let Some(signed) = self.get_or_sign(&handle)? else { continue };
+            let namesakes = self.find_by_file_name(&file_name(&signed.advisory.id))?;
             entries.extend(namesakes.into_iter().find(|entry| entry.handle.object == handle.object));
         }
         entries.sort_by_key(|entry| Reverse(entry.signed.advisory.updated));
@@ -92,7 +92,7 @@ impl AdvisoryCatalogue<'_> {
             name.rsplit_once('_').filter(|(_, suffix)| suffix.len() == UUID_CHARS).map(|(name, _)| name);
         for name in [name].into_iter().chain(without_suffix) {
             let is_wanted = |entry: &AdvisoryEntry| entry.path == path && entry.directory() == Some(directory);
-            if let Some(entry) = self.namesakes(name)?.into_iter().find(is_wanted) {
+            if let Some(entry) = self.find_by_file_name(name)?.into_iter().find(is_wanted) {
                 return Ok(Some(entry));
             }
         }
@@ -100,21 +100,21 @@ impl AdvisoryCatalogue<'_> {
     }
 
     /// The document of an entry; `None` if it has since been removed.
-    pub(super) fn document(&self, entry: &AdvisoryEntry) -> Result<Option<Vec<u8>>, StoreError> {
+    pub(super) fn load_document(&self, entry: &AdvisoryEntry) -> Result<Option<Vec<u8>>, StoreError> {
         Ok(self.reader.open(&entry.handle)?.and_then(|view| CsafFormat.rebuild(view.view()).ok()))
     }
 
     /// All advisories whose ID maps to this file name. May include false positives.
-    fn namesakes(&self, name: &str) -> Result<Vec<AdvisoryEntry>, StoreError> {
+    fn find_by_file_name(&self, name: &str) -> Result<Vec<AdvisoryEntry>, StoreError> {
         // If the ID is withheld, the object's UUID is used instead.
         let terms =
             [file_uuid(name)].into_iter().chain(ObjectUuid::parse_hyphenated(name)).map(SearchTerm::Element).collect();
-        self.named(self.reader.scan(&Query { terms: vec![terms], ..Query::default() }))
+        self.assign_paths(self.reader.scan(&Query { terms: vec![terms], ..Query::default() }))
     }
 
     /// Assigns file names. IDs are only unique per publisher, so on a collision this hub's advisory wins and others get a UUID
     /// suffix.
-    fn named(
+    fn assign_paths(
         &self,
         handles: impl Iterator<Item = Result<ObjectHandle, StoreError>>,
     ) -> Result<Vec<AdvisoryEntry>, StoreError> {
@@ -124,7 +124,7 @@ impl AdvisoryCatalogue<'_> {
         let mut entries = Vec::new();
         let mut taken = HashSet::new();
         for handle in handles {
-            let Some(signed) = self.signed(&handle)? else { continue };
+            let Some(signed) = self.get_or_sign(&handle)? else { continue };
             let stem = format!("{}/{}", signed.advisory.year, file_name(&signed.advisory.id));
             let is_free = taken.insert((signed.tlp, stem.clone()));
             let suffix = if is_free { String::new() } else { format!("_{}", handle.object.uuid.hyphenated()) };
@@ -133,8 +133,8 @@ impl AdvisoryCatalogue<'_> {
         Ok(entries)
     }
 
-    fn signed(&self, handle: &ObjectHandle) -> Result<Option<Arc<SignedAdvisory>>, StoreError> {
-        let signed = self.reader.derive(handle, |view| self.sign(&view))?;
+    fn get_or_sign(&self, handle: &ObjectHandle) -> Result<Option<Arc<SignedAdvisory>>, StoreError> {
+        let signed = self.reader.derive_cached(handle, |view| self.sign(&view))?;
         Ok(signed.filter(|signed| signed.tlp <= self.ceiling))
     }
 
@@ -154,7 +154,7 @@ impl AdvisoryCatalogue<'_> {
             tlp: authorised.view().units().markings().map(|marking| marking.tlp).max()?,
             sha256: HEXLOWER.encode(digest(&SHA256, &document).as_ref()),
             sha512: HEXLOWER.encode(digest(&SHA512, &document).as_ref()),
-            signature: self.key.sign(&document, backdated(authorised.handle().stored.0)),
+            signature: self.key.sign(&document, to_backdated_timestamp(authorised.handle().stored.0)),
         })
     }
 }

@@ -15,13 +15,13 @@ const ROW_BYTES: usize = 4 + 32;
 const CLOCK_SKEW_SECONDS: u64 = 600;
 
 /// Converts to an OpenPGP timestamp, backdated to allow for clock skew.
-pub(super) fn backdated(seconds: u64) -> u32 {
+pub(super) fn to_backdated_timestamp(seconds: u64) -> u32 {
     seconds.saturating_sub(CLOCK_SKEW_SECONDS).try_into().unwrap_or(u32::MAX)
 }
 
 impl CsafProvider {
     /// Loads or generates the signing key. Blocks.
-    pub(super) fn key(&self) -> Result<Arc<SigningKey>, HttpError> {
+    pub(super) fn load_or_generate_key(&self) -> Result<Arc<SigningKey>, HttpError> {
         let mut cached = self.key.lock();
         if let Some(key) = &*cached {
             return Ok(key.clone());
@@ -41,7 +41,7 @@ impl CsafProvider {
     fn generate_key(&self) -> Result<Zeroizing<Vec<u8>>, HttpError> {
         let mut row = Zeroizing::new(vec![0; ROW_BYTES]);
         let (created, seed) = row.split_at_mut(4);
-        created.copy_from_slice(&backdated(self.hub.now().0).to_be_bytes());
+        created.copy_from_slice(&to_backdated_timestamp(self.hub.now().0).to_be_bytes());
         aws_lc_rs::rand::fill(seed).map_err(|error| HttpError::internal(&error))?;
         self.secrets.set(ROW, &row)?;
         tracing::info!("generated a new OpenPGP key for the CSAF provider");

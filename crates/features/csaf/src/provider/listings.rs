@@ -13,7 +13,7 @@ pub(super) const KEY: &str = "openpgp.asc";
 
 const SECURITY_TXT_DAYS: u64 = 30;
 
-fn time(seconds: u64) -> Timestamp {
+fn to_timestamp(seconds: u64) -> Timestamp {
     i64::try_from(seconds).ok().and_then(|seconds| Timestamp::from_second(seconds).ok()).unwrap_or_default()
 }
 
@@ -23,7 +23,7 @@ pub(super) fn feed_name(directory: &str) -> String {
 
 impl CsafProvider {
     /// Builds the provider metadata. Omits feeds above `ceiling`, because downloaders stop at the first feed they may not access.
-    pub(super) fn metadata(&self, base: &str, fingerprint: &str, ceiling: Tlp) -> Value {
+    pub(super) fn build_metadata(&self, base: &str, fingerprint: &str, ceiling: Tlp) -> Value {
         let directories = DIRECTORIES.iter().filter(|(_, tlp, _)| *tlp <= ceiling);
 
         // Each directory is offered in two ways: as a ROLIE feed, and as a plain directory.
@@ -40,7 +40,7 @@ impl CsafProvider {
         json!({
             "canonical_url": format!("{base}/{METADATA}"),
             "distributions": distributions,
-            "last_updated": time(self.started.0).to_string(),
+            "last_updated": to_timestamp(self.started.0).to_string(),
             "list_on_CSAF_aggregators": false,
             "metadata_version": "2.0",
             "mirror_on_CSAF_aggregators": false,
@@ -55,14 +55,14 @@ impl CsafProvider {
         })
     }
 
-    pub(super) fn security_txt(&self, base: &str) -> String {
-        let expires = time((self.hub.now().0 / SECONDS_PER_DAY + SECURITY_TXT_DAYS) * SECONDS_PER_DAY);
+    pub(super) fn render_security_txt(&self, base: &str) -> String {
+        let expires = to_timestamp((self.hub.now().0 / SECONDS_PER_DAY + SECURITY_TXT_DAYS) * SECONDS_PER_DAY);
         format!("Contact: {}\nExpires: {expires}\nCSAF: {base}/{METADATA}\n", self.contact())
     }
 }
 
 /// Builds a ROLIE feed (RFC 8322) at `path`. `entries` must be sorted with the latest change first.
-pub(super) fn feed(base: &str, path: &str, title: &str, entries: &[AdvisoryEntry]) -> Value {
+pub(super) fn build_feed(base: &str, path: &str, title: &str, entries: &[AdvisoryEntry]) -> Value {
     json!({ "feed": {
         "id": path.rsplit('/').next().map(|name| name.trim_end_matches(".json")),
         "title": title,
@@ -90,12 +90,12 @@ fn build_feed_entry(base: &str, entry: &AdvisoryEntry) -> Option<Value> {
     }))
 }
 
-pub(super) fn index(entries: &[AdvisoryEntry]) -> String {
+pub(super) fn render_index(entries: &[AdvisoryEntry]) -> String {
     let mut lines: Vec<_> = entries.iter().map(|entry| format!("{}\n", entry.path)).collect();
     lines.sort_unstable();
     lines.concat()
 }
 
-pub(super) fn changes(entries: &[AdvisoryEntry]) -> String {
+pub(super) fn render_changes_csv(entries: &[AdvisoryEntry]) -> String {
     entries.iter().map(|entry| format!("\"{}\",\"{}\"\n", entry.path, entry.signed.advisory.updated)).collect()
 }

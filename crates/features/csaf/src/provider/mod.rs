@@ -34,7 +34,7 @@ impl CsafProvider {
             hub: context.hub.clone(),
             started: context.hub.now(),
             access: context.access.clone(),
-            secrets: context.storage.key_values(Dataset::CsafKey).encrypted(),
+            secrets: context.storage.key_values(Dataset::CsafKey).to_encrypted(),
             key: Mutex::default(),
         }
     }

@@ -33,12 +33,12 @@ const WELL_KNOWN: &str = "/.well-known/csaf";
 type ProviderState = State<Arc<CsafProvider>>;
 type ProviderResult = Result<Response, HttpError>;
 
-pub(crate) fn for_accounts(is_public: bool) -> OpenApiRouter<Arc<CsafProvider>> {
+pub(crate) fn build_authenticated_routes(is_public: bool) -> OpenApiRouter<Arc<CsafProvider>> {
     let routes = OpenApiRouter::new().routes(routes!(search)).routes(routes!(protected));
     if is_public { routes } else { routes.routes(routes!(well_known)).routes(routes!(security_txt)) }
 }
 
-pub(crate) fn for_anybody(is_public: bool) -> OpenApiRouter<Arc<CsafProvider>> {
+pub(crate) fn build_public_routes(is_public: bool) -> OpenApiRouter<Arc<CsafProvider>> {
     let routes = OpenApiRouter::new();
     if is_public { routes.routes(routes!(public)).routes(routes!(public_security_txt)) } else { routes }
 }
@@ -85,9 +85,10 @@ async fn search(
 
     let terms: Vec<_> =
         [cve, product].iter().flatten().map(|text| vec![SearchTerm::Value(SearchValue::read(text))]).collect();
-    let response = read(provider, Some(caller), move |_, catalogue| {
-        let entries = if terms.is_empty() { catalogue.all()? } else { catalogue.matching(terms)? };
-        Ok(Json(listings::feed(&format!("{origin}{PROTECTED}"), "advisories", "Advisories", &entries)).into_response())
+    let response = run_with_catalogue(provider, Some(caller), move |_, catalogue| {
+        let entries = if terms.is_empty() { catalogue.list_all()? } else { catalogue.list_matching(terms)? };
+        Ok(Json(listings::build_feed(&format!("{origin}{PROTECTED}"), "advisories", "Advisories", &entries))
+            .into_response())
     });
     padded_search(response).await
 }
@@ -105,7 +106,7 @@ async fn protected(
     LinkOrigin(origin): LinkOrigin,
     Path(file): Path<String>,
 ) -> ProviderResult {
-    serve(provider, Some(caller), format!("{origin}{PROTECTED}"), file).await
+    serve_file(provider, Some(caller), format!("{origin}{PROTECTED}"), file).await
 }
 
 /// The same files as under `/csaf/`.
@@ -120,7 +121,7 @@ async fn well_known(
     LinkOrigin(origin): LinkOrigin,
     Path(file): Path<String>,
 ) -> ProviderResult {
-    serve(provider, Some(caller), format!("{origin}{WELL_KNOWN}"), file).await
+    serve_file(provider, Some(caller), format!("{origin}{WELL_KNOWN}"), file).await
 }
 
 /// The files of the CSAF provider for TLP:CLEAR.
@@ -128,7 +129,7 @@ async fn well_known(
     params(("file" = String, Path, description = "The path of the file.")),
     responses((status = 200, description = "The file."), (status = 404, description = "No such file.")))]
 async fn public(provider: ProviderState, LinkOrigin(origin): LinkOrigin, Path(file): Path<String>) -> ProviderResult {
-    serve(provider, None, format!("{origin}{WELL_KNOWN}"), file).await
+    serve_file(provider, None, format!("{origin}{WELL_KNOWN}"), file).await
 }
 
 /// The security contact, and where the CSAF provider is.
@@ -136,7 +137,7 @@ async fn public(provider: ProviderState, LinkOrigin(origin): LinkOrigin, Path(fi
 /// With `public = true` in `[csaf_provider]`, this route needs no account.
 #[utoipa::path(get, path = "/.well-known/security.txt", tag = "CSAF", responses((status = 200, description = "RFC 9116.")))]
 async fn security_txt(State(provider): ProviderState, LinkOrigin(origin): LinkOrigin) -> String {
-    provider.security_txt(&format!("{origin}{WELL_KNOWN}"))
+    provider.render_security_txt(&format!("{origin}{WELL_KNOWN}"))
 }
 
 /// The security contact, and where the CSAF provider is.
@@ -146,9 +147,14 @@ async fn public_security_txt(provider: ProviderState, origin: LinkOrigin) -> Str
     security_txt(provider, origin).await
 }
 
-async fn serve(State(provider): ProviderState, caller: Option<Caller>, base: String, path: String) -> ProviderResult {
+async fn serve_file(
+    State(provider): ProviderState,
+    caller: Option<Caller>,
+    base: String,
+    path: String,
+) -> ProviderResult {
     let started = Instant::now();
-    let response = read(provider, caller, move |provider, catalogue| {
+    let response = run_with_catalogue(provider, caller, move |provider, catalogue| {
         let file = render_file(provider, catalogue, &base, &path)?;
         file.ok_or_else(|| HttpError::new(StatusCode::NOT_FOUND, "The CSAF provider has no such file."))
     });
@@ -160,7 +166,7 @@ async fn serve(State(provider): ProviderState, caller: Option<Caller>, base: Str
 }
 
 /// Runs `work` on a blocking thread, with the permissions of `caller` or of the public.
-async fn read(
+async fn run_with_catalogue(
     provider: Arc<CsafProvider>,
     caller: Option<Caller>,
     work: impl FnOnce(&CsafProvider, &AdvisoryCatalogue<'_>) -> ProviderResult + Send + 'static,
@@ -168,12 +174,16 @@ async fn read(
     let access = provider.access.clone();
     let ceiling = if caller.is_some() { Tlp::AmberStrict } else { Tlp::Clear };
     let work = move |reader: &Reader<'_>| {
-        let reader = reader.clone().of_format(CSAF_MEDIA_TYPE);
-        work(&provider, &AdvisoryCatalogue { reader, key: provider.key()?, hub: provider.hub.id(), ceiling })
+        let reader = reader.clone().restrict_to_format(CSAF_MEDIA_TYPE);
+        work(
+            &provider,
+            &AdvisoryCatalogue { reader, key: provider.load_or_generate_key()?, hub: provider.hub.id(), ceiling },
+        )
     };
 
     let mut response =
-        read_as(&access, caller, OutputTarget::machine(ExportSurface::Csaf, CarriedMarkings::Exercise), work).await?;
+        read_as(&access, caller, OutputTarget::for_machine(ExportSurface::Csaf, CarriedMarkings::Exercise), work)
+            .await?;
     // Proxies must not keep serving a withdrawn advisory.
     response.headers_mut().insert(header::CACHE_CONTROL, header::HeaderValue::from_static("no-store"));
     Ok(response)
@@ -196,13 +206,13 @@ fn render_file(
 
     let response = if file == "index.txt" {
         let entries = list_directory(catalogue, tlp)?;
-        listings::index(&entries).into_response()
+        listings::render_index(&entries).into_response()
     } else if file == "changes.csv" {
         let entries = list_directory(catalogue, tlp)?;
-        build_response("text/csv", listings::changes(&entries).into())
+        build_response("text/csv", listings::render_changes_csv(&entries).into())
     } else if file == listings::feed_name(directory) {
         let entries = list_directory(catalogue, tlp)?;
-        Json(listings::feed(base, path, &format!("{tlp} advisories"), &entries)).into_response()
+        Json(listings::build_feed(base, path, &format!("{tlp} advisories"), &entries)).into_response()
     } else {
         return render_advisory_file(catalogue, directory, file);
     };
@@ -218,10 +228,10 @@ fn render_root_file(
 ) -> Option<Response> {
     match path {
         listings::METADATA => {
-            Some(Json(provider.metadata(base, &catalogue.key.fingerprint(), catalogue.ceiling)).into_response())
+            Some(Json(provider.build_metadata(base, &catalogue.key.fingerprint(), catalogue.ceiling)).into_response())
         }
         listings::KEY => {
-            let certificate = catalogue.key.certificate(&format!("CSAF provider {}", provider.domain()));
+            let certificate = catalogue.key.export_certificate(&format!("CSAF provider {}", provider.domain()));
             Some(build_response("application/pgp-keys", certificate.into()))
         }
         _ => None,
@@ -239,7 +249,7 @@ fn render_advisory_file(
 
     let checksum = |hash: &str| format!("{hash}  {}\n", advisory.rsplit('/').next().unwrap_or_default());
     Ok(match suffix {
-        "" => catalogue.document(&entry)?.map(|document| build_response("application/json", document)),
+        "" => catalogue.load_document(&entry)?.map(|document| build_response("application/json", document)),
         ".sha256" => Some(checksum(&entry.signed.sha256).into_response()),
         ".sha512" => Some(checksum(&entry.signed.sha512).into_response()),
         ".asc" => Some(build_response("application/pgp-signature", entry.signed.signature.clone().into())),
@@ -248,7 +258,7 @@ fn render_advisory_file(
 }
 
 fn list_directory(catalogue: &AdvisoryCatalogue<'_>, tlp: Tlp) -> Result<Vec<AdvisoryEntry>, HttpError> {
-    Ok(catalogue.all()?.into_iter().filter(|entry| entry.signed.tlp == tlp).collect())
+    Ok(catalogue.list_all()?.into_iter().filter(|entry| entry.signed.tlp == tlp).collect())
 }
 
 fn build_response(media_type: &'static str, body: Vec<u8>) -> Response {

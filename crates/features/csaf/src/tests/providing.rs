@@ -35,8 +35,12 @@ fn ids(feed: &Value) -> Vec<&str> {
 /// Every advisory that another hub holds, as a person cleared for TLP:RED reads it.
 fn held_by(peer: &GatewayContext) -> String {
     let client = Client { cleared: true, ..Client::new(ClientKind::Person) };
-    let principal =
-        Principal { account: AccountId::of_connector("test"), organisation: ObjectUuid([1; 16]), client, assets: None };
+    let principal = Principal {
+        account: AccountId::from_connector_name("test"),
+        organisation: ObjectUuid([1; 16]),
+        client,
+        assets: None,
+    };
     let request = Arc::new(());
     let reader = peer.access.reader(principal, OutputTarget::INTERACTIVE, Arc::downgrade(&request)).with_red();
     let shown = reader.scan(&Query::default()).filter_map(|handle| reader.open(&handle.unwrap()).unwrap());

@@ -56,7 +56,7 @@ impl Vendor {
         }));
         let vendor = Self { server, files, requests, key: SigningKey::from_seed(&[7; 32], 1).unwrap() };
         vendor.list_key("key.asc");
-        vendor.put("key.asc", vendor.key.certificate("vendor"));
+        vendor.put("key.asc", vendor.key.export_certificate("vendor"));
         vendor
     }
 

@@ -33,7 +33,7 @@ pub(super) struct ViewCacheKey {
 }
 
 impl ViewCacheKey {
-    pub(super) fn of(reader: &Reader<'_>) -> Self {
+    pub(super) fn from_reader(reader: &Reader<'_>) -> Self {
         let principal = reader.principal();
         Self { client: principal.client.clone(), has_assets: principal.assets.is_some(), surface: reader.surface() }
     }
@@ -63,16 +63,16 @@ pub(super) struct BlockListCache {
 impl Default for BlockListCache {
     fn default() -> Self {
         Self {
-            views: lru(VIEWS_MAX, VIEWS_MAX, |_| 1),
-            pap_findings: lru(LISTS_MAX, LISTS_MAX, |_| 1),
-            lists: lru(LISTS_MAX, LIST_BYTES_MAX, |list: &Arc<MergedBlockList>| list.bytes()),
+            views: build_lru_cache(VIEWS_MAX, VIEWS_MAX, |_| 1),
+            pap_findings: build_lru_cache(LISTS_MAX, LISTS_MAX, |_| 1),
+            lists: build_lru_cache(LISTS_MAX, LIST_BYTES_MAX, |list: &Arc<MergedBlockList>| list.memory_bytes()),
         }
     }
 }
 
 /// Builds an LRU cache. Weights are clamped: the minimum bounds the entry count, and the maximum admits an oversized entry, which
 /// is the most expensive to rebuild.
-fn lru<K, V>(entries_max: usize, size_max: usize, size: fn(&V) -> usize) -> moka::sync::Cache<K, V>
+fn build_lru_cache<K, V>(entries_max: usize, size_max: usize, size: fn(&V) -> usize) -> moka::sync::Cache<K, V>
 where
     K: Eq + Hash + Send + Sync + 'static,
     V: Clone + Send + Sync + 'static,
@@ -86,7 +86,7 @@ where
 }
 
 impl BlockListCache {
-    pub(super) fn view(&self, rights: &ViewCacheKey) -> Arc<SharedView> {
+    pub(super) fn get_or_create_view(&self, rights: &ViewCacheKey) -> Arc<SharedView> {
         self.views.get_with_by_ref(rights, Arc::default)
     }
 
@@ -97,7 +97,12 @@ impl BlockListCache {
     }
 
     /// Returns the cached list if it is still valid at `now`, and otherwise builds one with `make`.
-    pub(super) fn list(&self, key: ListKey, now: u64, make: impl FnOnce() -> MergedBlockList) -> Arc<MergedBlockList> {
+    pub(super) fn get_or_build_list(
+        &self,
+        key: ListKey,
+        now: u64,
+        make: impl FnOnce() -> MergedBlockList,
+    ) -> Arc<MergedBlockList> {
         if let Some(cached) = self.lists.get(&key)
             && cached.valid.contains(&now)
         {
@@ -122,10 +127,10 @@ impl BlockListCache {
     }
 
     /// Removes these objects' values from memory, including from views and lists that are never requested again.
-    pub(super) fn forget(&self, objects: &BTreeSet<ObjectUuid>) {
+    pub(super) fn evict_objects(&self, objects: &BTreeSet<ObjectUuid>) {
         for (_, shared) in &self.views {
             let mut view = shared.view.lock();
-            objects.iter().for_each(|object| view.forget(object));
+            objects.iter().for_each(|object| view.evict_object(object));
         }
 
         let affected = self.lists.iter().filter(|(_, list)| list.objects().any(|object| objects.contains(object)));

@@ -35,7 +35,7 @@ pub(super) struct SourceDecisions {
 }
 
 impl GrowthDecisions {
-    pub(super) fn of(&self, hub: &HubId) -> SourceDecisions {
+    pub(super) fn for_source(&self, hub: &HubId) -> SourceDecisions {
         let source = self.sources.get(&hub.to_string()).cloned().unwrap_or_default();
         SourceDecisions { accepted_until: source.accepted_until.max(self.in_use_since.unwrap_or(u64::MAX)), ..source }
     }
@@ -46,7 +46,7 @@ impl GrowthDecisions {
 }
 
 impl SourceDecisions {
-    pub(super) fn rejects(&self, object: &ObjectUuid, stored: u64) -> bool {
+    pub(super) fn is_rejected(&self, object: &ObjectUuid, stored: u64) -> bool {
         let covers = |(after, until): &(u64, u64)| *after < stored && stored <= *until;
         !self.rejected.is_empty() && self.rejected.get(&object.hyphenated()).is_some_and(|all| all.iter().any(covers))
     }
@@ -60,12 +60,12 @@ pub(super) struct GrowthDecisionStore {
     values: KeyValueStore,
     /// The last value that was read, as stored and parsed.
     cached: Mutex<(Vec<u8>, Arc<GrowthDecisions>)>,
-    writing: Mutex<()>,
+    write_lock: Mutex<()>,
 }
 
 impl GrowthDecisionStore {
     pub(super) fn new(values: KeyValueStore) -> Self {
-        Self { values, cached: Mutex::default(), writing: Mutex::default() }
+        Self { values, cached: Mutex::default(), write_lock: Mutex::default() }
     }
 
     /// Reads the database on every call, because a gateway process is not notified of changes.
@@ -81,8 +81,8 @@ impl GrowthDecisionStore {
         Ok(cached.1.clone())
     }
 
-    pub(super) fn change(&self, change: impl FnOnce(&mut GrowthDecisions)) -> Result<(), ServiceError> {
-        let _writing = self.writing.lock();
+    pub(super) fn update(&self, change: impl FnOnce(&mut GrowthDecisions)) -> Result<(), ServiceError> {
+        let _writing = self.write_lock.lock();
         let mut decisions = Arc::unwrap_or_clone(self.read()?);
         change(&mut decisions);
         decisions.revision += 1;

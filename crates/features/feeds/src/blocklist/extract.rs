@@ -46,9 +46,9 @@ impl Extract for BlockListExtract {
         let indicators = located_indicators(formats.schema(&share.media_type), view);
         for (unit, enclosing, indicator) in indicators.filter(|(_, _, indicator)| indicator.to_detect) {
             let tlp = listed_tlp(&indicator);
-            let times = StatedTimes::of(&indicator, in_seconds(share.version.0));
+            let times = StatedTimes::from_indicator(&indicator, in_seconds(share.version.0));
             for BlockListValue { text, pattern, form } in values(&indicator) {
-                rows.depends(unit, enclosing);
+                rows.declare_dependencies(unit, enclosing);
                 rows.push(
                     unit,
                     &ExtractedValue { indicator: indicator.uuid, text, pattern, form: form.to_bytes(), tlp, times },

@@ -24,18 +24,18 @@ pub(super) struct BlockListFilter {
 
 impl BlockListFilter {
     /// Whether a row is relevant. For Suricata, a row that yields no rule still counts towards its value's score.
-    pub(super) fn concerns(&self, form: BlockListForm) -> bool {
+    pub(super) fn is_relevant(&self, form: BlockListForm) -> bool {
         (self.kinds.is_empty() || self.kinds.iter().any(|wanted| wanted == form.kind()))
             && (self.syntax == BlockListSyntax::Suricata || form.variant(self.syntax).is_some())
     }
 
     /// Whether a relevant row may become an entry.
-    pub(super) fn admits(&self, form: BlockListForm, tlp: Tlp) -> bool {
+    pub(super) fn can_list(&self, form: BlockListForm, tlp: Tlp) -> bool {
         tlp <= self.tlp && form.variant(self.syntax).is_some()
     }
 
     /// The earliest storage time that the list covers.
-    pub(super) fn since(&self, now: u64) -> u64 {
+    pub(super) fn earliest_time(&self, now: u64) -> u64 {
         self.span_s.map_or(0, |span| now.saturating_sub(span))
     }
 
@@ -43,15 +43,15 @@ impl BlockListFilter {
         !self.keeps_scheme && row.form.kind() == "url"
     }
 
-    pub(super) fn text<'a>(&self, table: &'a BlockValueTable, row: &BlockValueRow) -> &'a str {
+    pub(super) fn entry_text<'a>(&self, table: &'a BlockValueTable, row: &BlockValueRow) -> &'a str {
         if self.strips_scheme(row) { without_scheme(table.text(row)) } else { table.text(row) }
     }
 
-    pub(super) fn key<'a>(&self, table: &'a BlockValueTable, row: &BlockValueRow) -> ValueKey<'a> {
-        (self.text(table, row), row.form.kind())
+    pub(super) fn value_key<'a>(&self, table: &'a BlockValueTable, row: &BlockValueRow) -> ValueKey<'a> {
+        (self.entry_text(table, row), row.form.kind())
     }
 
-    pub(super) fn write(&self, table: &BlockValueTable, row: &BlockValueRow, lines: &mut String) {
-        self.syntax.write(row.form, self.text(table, row), table.pattern(row), lines);
+    pub(super) fn write_entry(&self, table: &BlockValueTable, row: &BlockValueRow, lines: &mut String) {
+        self.syntax.write(row.form, self.entry_text(table, row), table.pattern(row), lines);
     }
 }

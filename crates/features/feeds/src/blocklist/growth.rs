@@ -30,10 +30,10 @@ pub(super) fn apply_growth_limit(
     let mut accepted = Vec::<&BlockListObject>::new();
     let mut undecided = Vec::<&mut BlockListObject>::new();
     for object in objects {
-        object.standing = ListingStatus::Listed;
-        if decisions.rejects(&object.table.object.uuid, object.stored) {
+        object.listing_status = ListingStatus::Listed;
+        if decisions.is_rejected(&object.table.object.uuid, object.stored) {
             find_base(object)?;
-            object.standing = ListingStatus::Rejected;
+            object.listing_status = ListingStatus::Rejected;
         } else if object.stored <= decisions.accepted_until {
             accepted.push(object);
         } else if object.listable_count() > 0 {
@@ -51,27 +51,31 @@ pub(super) fn apply_growth_limit(
     for object in &mut undecided {
         find_base(object)?;
     }
-    undecided.sort_by_key(|object| object.arrival());
+    undecided.sort_by_key(|object| object.queue_position());
 
     let unrejected = accepted.iter().copied().chain(undecided.iter().map(|object| &**object));
-    let daily_limit = limit(unrejected, decisions);
-    let statuses = admit(&accepted, &undecided, daily_limit);
+    let daily_limit = compute_daily_limit(unrejected, decisions);
+    let statuses = admit_within_limit(&accepted, &undecided, daily_limit);
     for (object, status) in undecided.into_iter().zip(statuses) {
-        object.standing = status;
+        object.listing_status = status;
     }
     Ok(())
 }
 
 /// Returns how many new values a source may add within the window. Duplicate values count once.
-pub(super) fn limit<'a>(parts: impl Iterator<Item = &'a BlockListObject>, source: &SourceDecisions) -> usize {
+pub(super) fn compute_daily_limit<'a>(
+    parts: impl Iterator<Item = &'a BlockListObject>,
+    source: &SourceDecisions,
+) -> usize {
     if let Some(limit) = source.limit {
         return limit;
     }
 
     let mut values = HashSet::<&str>::new();
     for part in parts {
-        let is_accepted = part.stored <= source.accepted_until && part.standing != ListingStatus::Rejected;
-        let rows = part.listable().filter(|(row, is_in_base)| row.tlp <= Tlp::Green && (is_accepted || *is_in_base));
+        let is_accepted = part.stored <= source.accepted_until && part.listing_status != ListingStatus::Rejected;
+        let rows =
+            part.listable_rows().filter(|(row, is_in_base)| row.tlp <= Tlp::Green && (is_accepted || *is_in_base));
         values.extend(rows.map(|(row, _)| part.table.text(row)));
     }
     GROWTH_LIMIT_MIN.max(values.len() / GROWTH_LIMIT_DIVISOR)
@@ -79,9 +83,13 @@ pub(super) fn limit<'a>(parts: impl Iterator<Item = &'a BlockListObject>, source
 
 /// Admits objects, oldest first, whose new values fit within the window's limit. A waiting object uses none of the limit, so a
 /// small urgent event can overtake a large import.
-fn admit(accepted: &[&BlockListObject], undecided: &[&mut BlockListObject], limit: usize) -> Vec<ListingStatus> {
+fn admit_within_limit(
+    accepted: &[&BlockListObject],
+    undecided: &[&mut BlockListObject],
+    limit: usize,
+) -> Vec<ListingStatus> {
     // A value is new only if no accepted object has it.
-    let mut new_values: HashSet<&str> = undecided.iter().flat_map(|object| object.added()).collect();
+    let mut new_values: HashSet<&str> = undecided.iter().flat_map(|object| object.added_values()).collect();
     for object in accepted {
         for row in &object.table.rows {
             new_values.remove(object.table.text(row));
@@ -93,7 +101,7 @@ fn admit(accepted: &[&BlockListObject], undecided: &[&mut BlockListObject], limi
     let mut used = 0;
     let mut statuses = Vec::with_capacity(undecided.len());
     for object in undecided {
-        let (arrived, _) = object.arrival();
+        let (arrived, _) = object.queue_position();
         while let Some(&(time, count)) = window.front()
             && time + GROWTH_WINDOW_S <= arrived
         {
@@ -101,7 +109,7 @@ fn admit(accepted: &[&BlockListObject], undecided: &[&mut BlockListObject], limi
             window.pop_front();
         }
 
-        let mut added: Vec<&str> = object.added().filter(|text| new_values.contains(text)).collect();
+        let mut added: Vec<&str> = object.added_values().filter(|text| new_values.contains(text)).collect();
         added.dedup();
         // Values that replace those which a feed has dropped are not growth.
         let replaceable = object.base.as_ref().map_or(0, |base| base.replaceable);

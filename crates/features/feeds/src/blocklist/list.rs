@@ -12,7 +12,7 @@ use cresset_protocol::ids::ObjectUuid;
 
 use super::filter::{BlockListFilter, ValueKey};
 use super::object::BlockListObject;
-use super::table::{BlockValueRow, BlockValueTable, Prefix, prefix};
+use super::table::{BlockValueRow, BlockValueTable, Prefix, to_sort_prefix};
 use super::verdict::{Candidate, OutcomeCounts, Rank, Verdict};
 
 /// Scores fall with time, so a ranked list is sorted again after this many seconds.
@@ -67,12 +67,12 @@ impl MergedBlockList {
         let value_at = |position: TableRowRef| {
             let part = *parts.get(position.table as usize)?;
             let row = part.table.rows.get(position.row as usize)?;
-            Some(filter.key(&part.table, row))
+            Some(filter.value_key(&part.table, row))
         };
 
         // Bring all reports of a value together. Each table is already sorted, and the stable sort merges such runs
         // efficiently.
-        let mut sorted = positions(&parts, filter);
+        let mut sorted = collect_relevant_rows(&parts, filter);
         sorted.sort_by(|a, b| a.prefix.cmp(&b.prefix).then_with(|| value_at(a.position).cmp(&value_at(b.position))));
         let is_same_value =
             |a: &PrefixedRow, b: &PrefixedRow| a.prefix == b.prefix && value_at(a.position) == value_at(b.position);
@@ -103,7 +103,7 @@ impl MergedBlockList {
             // The verdict leaves in `candidates` only the reports that become entries.
             candidates.clear();
             candidates.extend(reports.iter().filter_map(|report| report.position.to_candidate(&parts)));
-            let verdict = Verdict::of(&mut candidates, filter, guard, grouper, now);
+            let verdict = Verdict::decide(&mut candidates, filter, guard, grouper, now);
             list.counts.add(verdict.outcome);
             list.valid.end = list.valid.end.min(verdict.until);
 
@@ -139,12 +139,12 @@ impl MergedBlockList {
     }
 
     /// The entries of a value with this rank. If there are none, the empty range at which they would be.
-    pub(super) fn entries_of(&self, rank: Rank, key: ValueKey<'_>) -> Range<usize> {
+    pub(super) fn find_entry_range(&self, rank: Rank, key: ValueKey<'_>) -> Range<usize> {
         let start = self.ranks.partition_point(|other| *other < rank);
         let end = if self.filter.is_ranked { self.ranks.partition_point(|other| *other <= rank) } else { self.len() };
         let tied = self.entries.get(start..end).unwrap_or_default();
 
-        let key_at = |position: &TableRowRef| self.row(*position).map(|(table, row)| self.filter.key(table, row));
+        let key_at = |position: &TableRowRef| self.row(*position).map(|(table, row)| self.filter.value_key(table, row));
         let before = tied.partition_point(|other| key_at(other) < Some(key));
         start + before..start + tied.partition_point(|other| key_at(other) <= Some(key))
     }
@@ -154,7 +154,7 @@ impl MergedBlockList {
     }
 
     /// Memory used by the list, excluding the shared tables.
-    pub(super) fn bytes(&self) -> usize {
+    pub(super) fn memory_bytes(&self) -> usize {
         size_of_val(self.entries.as_slice()) + size_of_val(self.ranks.as_slice()) + size_of_val(self.tables.as_slice())
     }
 
@@ -162,11 +162,11 @@ impl MergedBlockList {
         self.tables.iter().map(|table| &table.object.uuid)
     }
 
-    pub(super) fn write(&self, entries: Range<usize>, lines: &mut String) {
+    pub(super) fn write_entries(&self, entries: Range<usize>, lines: &mut String) {
         for positions in self.entries.get(entries).unwrap_or_default().chunks(PREFETCH_ROWS) {
             self.prefetch(positions);
             for (table, row) in self.rows(positions) {
-                self.filter.write(table, row, lines);
+                self.filter.write_entry(table, row, lines);
             }
         }
     }
@@ -200,7 +200,7 @@ impl BlockListHasher {
         let syntax = filter.syntax;
         let pattern = if syntax == BlockListSyntax::Suricata { table.pattern(row) } else { "" };
         // 0xFF is a safe separator, because it never occurs in UTF-8.
-        for field in [filter.text(table, row), pattern] {
+        for field in [filter.entry_text(table, row), pattern] {
             self.block.extend_from_slice(field.as_bytes());
             self.block.push(u8::MAX);
         }
@@ -216,13 +216,13 @@ impl BlockListHasher {
     }
 }
 
-fn positions(parts: &[&BlockListObject], filter: &BlockListFilter) -> Vec<PrefixedRow> {
+fn collect_relevant_rows(parts: &[&BlockListObject], filter: &BlockListFilter) -> Vec<PrefixedRow> {
     let mut all = Vec::with_capacity(parts.iter().map(|part| part.table.rows.len()).sum());
     for (part, table) in parts.iter().zip(0_u32..) {
-        let rows = part.table.rows.iter().zip(0_u32..).filter(|(row, _)| filter.concerns(row.form));
+        let rows = part.table.rows.iter().zip(0_u32..).filter(|(row, _)| filter.is_relevant(row.form));
         for (content, row) in rows {
-            let text = filter.text(&part.table, content);
-            all.push(PrefixedRow { prefix: prefix(text), position: TableRowRef { table, row } });
+            let text = filter.entry_text(&part.table, content);
+            all.push(PrefixedRow { prefix: to_sort_prefix(text), position: TableRowRef { table, row } });
         }
     }
     all

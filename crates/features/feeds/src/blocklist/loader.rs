@@ -36,14 +36,14 @@ pub(super) struct ViewRefreshInputs<'a> {
 impl ViewRefreshInputs<'_> {
     pub(super) fn check_cancelled(&self) -> Result<(), ServiceError> {
         if self.reader.is_cancelled() {
-            return Err(ServiceError::not_yet("the request for a block list was cancelled"));
+            return Err(ServiceError::retryable_error("the request for a block list was cancelled"));
         }
         Ok(())
     }
 
     /// Applies sightings to an object's rows. Returns the object as every organisation sees it, and the rows that
     /// single organisations dispute.
-    pub(super) fn part(
+    pub(super) fn load_object(
         &self,
         handle: &ObjectHandle,
         table: Arc<BlockValueTable>,
@@ -52,22 +52,22 @@ impl ViewRefreshInputs<'_> {
         let mut disputed = DisputedRows::new();
 
         if !table.rows.is_empty() {
-            let summaries = self.context.sightings.summaries_for_all(self.reader, handle)?;
+            let summaries = self.context.sightings.summarise_for_all_organisations(self.reader, handle)?;
             let has_sightings = !summaries.is_empty() || !self.false_positives.is_empty();
             let rows = if has_sightings { &*table.rows } else { &[] };
 
             for (row_index, row) in rows.iter().enumerate() {
                 let mut sightings = summaries.get(&row.indicator).cloned().unwrap_or_default();
-                self.false_positives.add_to(&mut sightings, self.reader, table.text(row));
+                self.false_positives.add_to_sightings(&mut sightings, self.reader, table.text(row));
 
                 // To save memory, keep only the reports that sightings have changed.
-                let report = row.report.with(sightings.common);
+                let report = row.report.with_sightings(sightings.common);
                 if report != row.report {
                     sighted.push((row_index, report));
                 }
 
                 for organisation in sightings.disputing_organisations() {
-                    let own_report = row.report.with(sightings.for_organisation(organisation));
+                    let own_report = row.report.with_sightings(sightings.for_organisation(organisation));
                     disputed.entry(*organisation).or_default().insert(row_index, own_report);
                 }
             }
@@ -79,14 +79,17 @@ impl ViewRefreshInputs<'_> {
             origin: handle.origin,
             stored: handle.stored.0,
             sighted: sighted.into(),
-            standing: ListingStatus::Listed,
+            listing_status: ListingStatus::Listed,
             base: None,
         };
         Ok((object, disputed))
     }
 
     /// Applies the guard and the growth limits.
-    pub(super) fn settle(&self, parts: &mut BTreeMap<ObjectUuid, BlockListObject>) -> Result<(), StoreError> {
+    pub(super) fn apply_guard_and_limits(
+        &self,
+        parts: &mut BTreeMap<ObjectUuid, BlockListObject>,
+    ) -> Result<(), StoreError> {
         let mut by_source = BTreeMap::<HubId, Vec<&mut BlockListObject>>::new();
         for part in parts.values_mut() {
             part.benign = part.table.benign_rows(&self.guard);
@@ -94,14 +97,18 @@ impl ViewRefreshInputs<'_> {
         }
 
         for (hub, parts) in by_source {
-            let source = self.decisions.of(&hub);
-            growth::apply_growth_limit(parts, &source, |part| self.find_base(part, &source))?;
+            let source = self.decisions.for_source(&hub);
+            growth::apply_growth_limit(parts, &source, |part| self.load_last_accepted_version(part, &source))?;
         }
         Ok(())
     }
 
     /// Sets `part.base` to the object's last accepted version, against which its growth is measured.
-    fn find_base(&self, part: &mut BlockListObject, source: &SourceDecisions) -> Result<(), StoreError> {
+    fn load_last_accepted_version(
+        &self,
+        part: &mut BlockListObject,
+        source: &SourceDecisions,
+    ) -> Result<(), StoreError> {
         let uuid = part.table.object.uuid;
         let revision = self.decisions.revision;
         if part.base.as_ref().is_some_and(|base| base.revision == revision) {
@@ -110,9 +117,9 @@ impl ViewRefreshInputs<'_> {
 
         let is_accepted = |version: &ObjectHandle| {
             let stored = version.stored.0;
-            stored <= source.accepted_until && !source.rejects(&uuid, stored)
+            stored <= source.accepted_until && !source.is_rejected(&uuid, stored)
         };
-        let versions = self.versions_in_good_standing(&uuid)?;
+        let versions = self.list_unwithdrawn_versions(&uuid)?;
         let arrival = self.find_arrival(part, &versions, source)?;
         let accepted = versions.into_iter().rfind(is_accepted);
         let version = accepted.as_ref().map(|handle| handle.object);
@@ -136,7 +143,7 @@ impl ViewRefreshInputs<'_> {
         source: &SourceDecisions,
     ) -> Result<(u64, u64), StoreError> {
         for version in versions {
-            if version.stored.0 > source.accepted_until && self.reader.superseded_grant(version)?.is_some() {
+            if version.stored.0 > source.accepted_until && self.reader.decide_uncached(version)?.is_some() {
                 return Ok((version.stored.0, version.object.index.0));
             }
         }
@@ -149,17 +156,17 @@ impl ViewRefreshInputs<'_> {
         current: &BlockValueTable,
         accepted: &ObjectHandle,
     ) -> Result<(Box<[bool]>, usize), StoreError> {
-        let Some(extracted) = self.reader.extract::<BlockListExtract>(accepted)? else {
+        let Some(extracted) = self.reader.read_extract::<BlockListExtract>(accepted)? else {
             return Ok((Box::default(), 0));
         };
 
         let accepted_values: HashSet<&str> = extracted.rows.iter().map(|value| value.text.as_str()).collect();
         let has_row = current.rows.iter().map(|row| accepted_values.contains(current.text(row))).collect();
-        Ok((has_row, self.replaceable(&extracted, current)))
+        Ok((has_row, self.count_replaceable_values(&extracted, current)))
     }
 
     /// The versions that nobody has withdrawn or destroyed. The values of one that was only superseded do not count as growth again.
-    fn versions_in_good_standing(&self, uuid: &ObjectUuid) -> Result<Vec<ObjectHandle>, StoreError> {
+    fn list_unwithdrawn_versions(&self, uuid: &ObjectUuid) -> Result<Vec<ObjectHandle>, StoreError> {
         let mut versions = Vec::new();
         for version in self.reader.versions(uuid)? {
             if !version.is_withdrawn || self.reader.is_superseded(&version)? {
@@ -171,7 +178,7 @@ impl ViewRefreshInputs<'_> {
 
     /// How many distinct values of a feed's accepted edition the current one has dropped. Benign ones never counted, so they make no
     /// room either.
-    fn replaceable(&self, accepted: &Extracted<ExtractedValue>, current: &BlockValueTable) -> usize {
+    fn count_replaceable_values(&self, accepted: &Extracted<ExtractedValue>, current: &BlockValueTable) -> usize {
         if !accepted.grant.is_edition() {
             return 0;
         }

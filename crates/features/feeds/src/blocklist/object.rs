@@ -41,24 +41,24 @@ pub(super) struct BlockListObject {
     pub(super) stored: u64,
     /// The index of each table row that has sightings, ascending, with the indicator's report including those sightings.
     pub(super) sighted: Box<[(usize, IndicatorReport)]>,
-    pub(super) standing: ListingStatus,
+    pub(super) listing_status: ListingStatus,
     /// The last accepted version. `None` until it is needed to count the values that the current version adds.
     pub(super) base: Option<LastAcceptedVersion>,
 }
 
 impl BlockListObject {
-    pub(super) fn report(&self, at: usize, row: &BlockValueRow) -> IndicatorReport {
+    pub(super) fn row_report(&self, at: usize, row: &BlockValueRow) -> IndicatorReport {
         let found = self.sighted.binary_search_by_key(&at, |(at, _)| *at).ok();
         found.and_then(|found| self.sighted.get(found)).map_or(row.report, |(_, report)| *report)
     }
 
     /// The object's place in the queue for its hub's daily limit. An edit keeps the place, so later objects do not move up.
-    pub(super) fn arrival(&self) -> (u64, u64) {
+    pub(super) fn queue_position(&self) -> (u64, u64) {
         self.base.as_ref().map_or((self.stored, self.table.object.index.0), |base| base.arrival)
     }
 
-    pub(super) fn standing_of(&self, at: usize) -> ListingStatus {
-        if self.is_in_base(at) { ListingStatus::Listed } else { self.standing }
+    pub(super) fn row_status(&self, at: usize) -> ListingStatus {
+        if self.is_in_base(at) { ListingStatus::Listed } else { self.listing_status }
     }
 
     /// The number of rows that are not benign.
@@ -67,22 +67,22 @@ impl BlockListObject {
     }
 
     /// The rows that are not benign, each with whether the last accepted version has its value too.
-    pub(super) fn listable(&self) -> impl Iterator<Item = (&BlockValueRow, bool)> {
+    pub(super) fn listable_rows(&self) -> impl Iterator<Item = (&BlockValueRow, bool)> {
         let rows = self.table.rows.iter().enumerate().filter(|(at, _)| !self.benign.contains(*at));
         rows.map(|(at, row)| (row, self.is_in_base(at)))
     }
 
     /// The values that the last accepted version lacks, sorted.
-    pub(super) fn added(&self) -> impl Iterator<Item = &str> {
-        self.listable().filter(|(_, is_in_base)| !is_in_base).map(|(row, _)| self.table.text(row))
+    pub(super) fn added_values(&self) -> impl Iterator<Item = &str> {
+        self.listable_rows().filter(|(_, is_in_base)| !is_in_base).map(|(row, _)| self.table.text(row))
     }
 
     pub(super) fn hash_content(&self, state: &mut impl Hasher) {
         let base = match &self.base {
-            Some(base) if self.standing != ListingStatus::Listed => base.version,
+            Some(base) if self.listing_status != ListingStatus::Listed => base.version,
             _ => None,
         };
-        (self.table.id, &self.sighted, self.standing, base).hash(state);
+        (self.table.id, &self.sighted, self.listing_status, base).hash(state);
     }
 
     fn is_in_base(&self, at: usize) -> bool {

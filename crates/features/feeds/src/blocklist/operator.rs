@@ -36,23 +36,24 @@ impl BlockLists {
     /// Returns the current status of all sources.
     pub fn status(&self) -> Result<BlockListStatus, ServiceError> {
         let request = Arc::new(());
-        let sources =
-            self.with_own_view(Arc::downgrade(&request), |view| self.sources(view, true))?.unwrap_or_default();
+        let sources = self
+            .with_own_view(Arc::downgrade(&request), |view| self.summarise_sources(view, true))?
+            .unwrap_or_default();
         let withheld_by_pap = sources.iter().all(|source| source.values == 0) && self.pap_withholds_newest()?;
         Ok(BlockListStatus { in_use_since: self.decisions.read()?.in_use_since, withheld_by_pap, sources })
     }
 
     /// Returns the sources that had waiting values at the last check, which runs soon after each change. Does not block.
-    pub fn waiting(&self) -> Vec<SourceStatus> {
+    pub fn waiting_sources(&self) -> Vec<SourceStatus> {
         self.waiting.lock().clone()
     }
 
     /// Returns whether the growth limit keeps an object's `value` (in canonical form) out of the hub's own block lists.
-    pub fn standing(&self, object: &ObjectUuid, value: &str) -> Result<ListingStatus, ServiceError> {
+    pub fn listing_status(&self, object: &ObjectUuid, value: &str) -> Result<ListingStatus, ServiceError> {
         let request = Arc::new(());
         let find = |view: &BlockListView| {
             let part = view.parts.get(object)?;
-            Some(part.standing_of(part.table.find(value)?))
+            Some(part.row_status(part.table.find(value)?))
         };
         Ok(self.with_own_view(Arc::downgrade(&request), find)?.flatten().unwrap_or(ListingStatus::Listed))
     }
@@ -60,12 +61,12 @@ impl BlockLists {
     /// Whether the newest objects have indicators, and PAP keeps all of them out of the block lists.
     pub fn pap_withholds_newest(&self) -> Result<bool, ServiceError> {
         let request = Arc::new(());
-        let guard = self.context.publisher.benign().guard();
+        let guard = self.context.publisher.benign().current_guard();
         let reader = self.own_reader(Arc::downgrade(&request));
         let probe = PapExclusionCheck { guard: &guard, filter: None };
 
         let mut is_withheld = false;
-        for listed in reader.without_pap().newest(PAP_SAMPLE)? {
+        for listed in reader.without_pap().list_newest(PAP_SAMPLE)? {
             if probe.has_values(&reader, &listed.handle)? {
                 return Ok(false);
             }
@@ -75,7 +76,7 @@ impl BlockLists {
     }
 
     /// Applies and stores an operator's decision. Returns the source's domain and the number of values accepted or rejected.
-    pub fn order(&self, source: &str, action: GrowthAction) -> Result<(String, usize), ServiceError> {
+    pub fn apply_decision(&self, source: &str, action: GrowthAction) -> Result<(String, usize), ServiceError> {
         let membership = self.context.hub.membership();
         let now = self.now();
         let request = Arc::new(());
@@ -83,7 +84,7 @@ impl BlockLists {
 
         let summarise_hub = |view: &BlockListView| {
             let parts: Vec<&BlockListObject> = view.parts.values().filter(|part| part.origin == hub.id).collect();
-            (summarise(&parts), list_waiting_versions(&parts))
+            (summarise_source(&parts), list_waiting_versions(&parts))
         };
         let (before, waiting) = self.with_own_view(Arc::downgrade(&request), summarise_hub)?.unwrap_or_default();
         if action == GrowthAction::Reject && waiting.is_empty() {
@@ -91,10 +92,10 @@ impl BlockLists {
             return Err(error.hint("to keep a listed value out, run `cresset benign add`"));
         }
 
-        self.decisions.change(|decisions| record_action(decisions, &hub.id, action, &waiting, now))?;
+        self.decisions.update(|decisions| record_action(decisions, &hub.id, action, &waiting, now))?;
 
         // Update the list of waiting sources now, without waiting for the next background check.
-        self.with_own_view(Arc::downgrade(&request), |view| self.sources(view, false))?;
+        self.with_own_view(Arc::downgrade(&request), |view| self.summarise_sources(view, false))?;
 
         let values = match action {
             GrowthAction::Accept | GrowthAction::Reject => before.waiting,
@@ -109,20 +110,20 @@ impl BlockLists {
         let follower = self.context.access.follower("blocklists");
         let forget = |removals: &[RemovedVersion]| -> Result<(), ServiceError> {
             let objects: BTreeSet<ObjectUuid> = removals.iter().map(|removal| removal.uuid).collect();
-            self.cache.forget(&objects);
+            self.cache.evict_objects(&objects);
             let mut view = self.own_view.lock();
-            objects.iter().for_each(|object| view.forget(object));
+            objects.iter().for_each(|object| view.evict_object(object));
             Ok(())
         };
 
-        let watching = cresset_tasks::spawn(self.clone().watch(stop.clone()));
-        stop.run_until_cancelled(follower.removals(forget)).await;
+        let watching = cresset_tasks::spawn(self.clone().monitor_growth(stop.clone()));
+        stop.run_until_cancelled(follower.follow_removals(forget)).await;
         let _ = watching.await;
     }
 
     /// Checks the growth of all sources after each change to the store, until `stop` is cancelled.
-    async fn watch(self: Arc<Self>, stop: CancellationToken) {
-        let mut commits = self.context.access.commits();
+    async fn monitor_growth(self: Arc<Self>, stop: CancellationToken) {
+        let mut commits = self.context.access.subscribe_to_commits();
         loop {
             // The check goes on only while `request` is alive.
             let lists = self.clone();
@@ -130,7 +131,7 @@ impl BlockLists {
             let began = Instant::now();
             let weak_request = Arc::downgrade(&request);
             let mut check_task =
-                cresset_tasks::spawn_blocking(move || ReadLane::Bulk.run(|| lists.check(weak_request)));
+                cresset_tasks::spawn_blocking(move || ReadLane::Bulk.run(|| lists.check_growth(weak_request)));
 
             let outcome = stop.run_until_cancelled(&mut check_task).await;
             match outcome {
@@ -158,29 +159,31 @@ impl BlockLists {
 
     /// Preloads new objects. Also records versions older than the growth window as accepted, so that they are not held back later
     /// when the source's older objects are removed.
-    pub(super) fn check(&self, request: Weak<()>) -> Result<(), ServiceError> {
+    pub(super) fn check_growth(&self, request: Weak<()>) -> Result<(), ServiceError> {
         let now = self.now();
         let decisions = self.decisions.read()?;
         self.cache.free_evicted();
         let cutoff = now.saturating_sub(GROWTH_WINDOW_S) / ACCEPT_STEP_S * ACCEPT_STEP_S;
 
         let is_due = |hub: &HubId, parts: &[&BlockListObject]| {
-            let accepted_until = decisions.of(hub).accepted_until;
-            parts.iter().all(|part| !matches!(part.standing, ListingStatus::Waiting(_)))
+            let accepted_until = decisions.for_source(hub).accepted_until;
+            parts.iter().all(|part| !matches!(part.listing_status, ListingStatus::Waiting(_)))
                 && accepted_until < cutoff
                 && parts.iter().any(|part| accepted_until < part.stored)
         };
 
         let due = self.with_own_view(request, |view| {
-            self.sources(view, false);
-            Vec::from_iter(by_source(view).into_iter().filter(|(hub, parts)| is_due(hub, parts)).map(|(hub, _)| hub))
+            self.summarise_sources(view, false);
+            Vec::from_iter(
+                group_by_source(view).into_iter().filter(|(hub, parts)| is_due(hub, parts)).map(|(hub, _)| hub),
+            )
         })?;
         let due = due.unwrap_or_default();
         if due.is_empty() {
             return Ok(());
         }
 
-        self.decisions.change(|decisions| due.iter().for_each(|hub| decisions.source_mut(hub).accept_until(cutoff)))
+        self.decisions.update(|decisions| due.iter().for_each(|hub| decisions.source_mut(hub).accept_until(cutoff)))
     }
 
     /// Calls `read` on the refreshed view of the hub's own organisation. Returns `None` if the lists are unused, to save memory.
@@ -193,26 +196,26 @@ impl BlockLists {
             return Ok(None);
         }
         let mut view = self.own_view.lock();
-        view.refresh(&self.inputs(&self.own_reader(request))?)?;
+        view.refresh(&self.load_refresh_inputs(&self.own_reader(request))?)?;
         Ok(Some(read(&view)))
     }
 
     pub(super) fn own_reader(&self, request: Weak<()>) -> Reader<'_> {
         let principal = internal_principal("block lists", Client::ORGANISATION);
-        let output = OutputTarget::machine(ExportSurface::BlockList, CarriedMarkings::None);
+        let output = OutputTarget::for_machine(ExportSurface::BlockList, CarriedMarkings::None);
         self.context.access.reader(principal, output, request)
     }
 
-    /// Summarises each source and updates [`Self::waiting`]. Computing a limit scans all values, so without `all_limits` it is left
+    /// Summarises each source and updates [`Self::waiting_sources`]. Computing a limit scans all values, so without `all_limits` it is left
     /// at 0 for sources with nothing waiting.
-    fn sources(&self, view: &BlockListView, all_limits: bool) -> Vec<SourceStatus> {
+    fn summarise_sources(&self, view: &BlockListView, all_limits: bool) -> Vec<SourceStatus> {
         let membership = self.context.hub.membership();
         let mut sources = Vec::new();
-        for (hub, parts) in by_source(view) {
-            let mut status = summarise(&parts);
+        for (hub, parts) in group_by_source(view) {
+            let mut status = summarise_source(&parts);
             status.source = membership.roster.hub(&hub).map_or_else(|| hub.to_string(), |entry| entry.domain.clone());
             if all_limits || status.waiting > 0 {
-                status.limit = growth::limit(parts.into_iter(), &view.decisions.of(&hub));
+                status.limit = growth::compute_daily_limit(parts.into_iter(), &view.decisions.for_source(&hub));
             }
             sources.push(status);
         }
@@ -236,7 +239,7 @@ impl BlockLists {
 
 /// Returns the UUID and storage time of each object that awaits a decision.
 fn list_waiting_versions(parts: &[&BlockListObject]) -> Vec<(ObjectUuid, u64)> {
-    let waiting = parts.iter().filter(|part| matches!(part.standing, ListingStatus::Waiting(_)));
+    let waiting = parts.iter().filter(|part| matches!(part.listing_status, ListingStatus::Waiting(_)));
     waiting.map(|part| (part.table.object.uuid, part.stored)).collect()
 }
 
@@ -248,7 +251,7 @@ fn record_action(
     waiting: &[(ObjectUuid, u64)],
     now: u64,
 ) {
-    let accepted_until = decisions.of(hub).accepted_until;
+    let accepted_until = decisions.for_source(hub).accepted_until;
     let source = decisions.source_mut(hub);
 
     match action {
@@ -268,7 +271,7 @@ fn record_action(
     }
 }
 
-fn by_source(view: &BlockListView) -> BTreeMap<HubId, Vec<&BlockListObject>> {
+fn group_by_source(view: &BlockListView) -> BTreeMap<HubId, Vec<&BlockListObject>> {
     let mut all = BTreeMap::<HubId, Vec<&BlockListObject>>::new();
     for part in view.parts.values().filter(|part| part.listable_count() > 0) {
         all.entry(part.origin).or_default().push(part);
@@ -277,12 +280,12 @@ fn by_source(view: &BlockListView) -> BTreeMap<HubId, Vec<&BlockListObject>> {
 }
 
 /// Counts a source's values. The caller sets `source` and `limit`.
-fn summarise(parts: &[&BlockListObject]) -> SourceStatus {
+fn summarise_source(parts: &[&BlockListObject]) -> SourceStatus {
     let mut status = SourceStatus::default();
     for part in parts {
-        let withheld = if part.standing == ListingStatus::Listed { 0 } else { part.added().count() };
+        let withheld = if part.listing_status == ListingStatus::Listed { 0 } else { part.added_values().count() };
         status.values += part.listable_count() - withheld;
-        match part.standing {
+        match part.listing_status {
             ListingStatus::Listed => {}
             ListingStatus::Rejected => status.rejected += withheld,
             ListingStatus::Waiting(values) => {

@@ -26,7 +26,7 @@ pub(super) struct PapExclusionCheck<'a> {
 
 impl PapExclusionCheck<'_> {
     /// Looks for a recent withheld object that was stored at or after `since`. If `earlier` still holds, only changes are searched.
-    pub(super) fn search(
+    pub(super) fn search_withheld(
         &self,
         reader: &Reader<'_>,
         since: u64,
@@ -34,7 +34,7 @@ impl PapExclusionCheck<'_> {
     ) -> Result<PapFinding, StoreError> {
         let guard_generation = self.guard.generation();
         let earlier = earlier.filter(|finding| finding.guard_generation == guard_generation);
-        let (checkpoint, changed) = reader.changed_since(earlier.as_ref().map(|finding| &finding.checkpoint))?;
+        let (checkpoint, changed) = reader.find_changes_since(earlier.as_ref().map(|finding| &finding.checkpoint))?;
 
         let withheld = match (changed, earlier.and_then(|finding| finding.withheld)) {
             // The object that was found last time still qualifies.
@@ -44,21 +44,21 @@ impl PapExclusionCheck<'_> {
 
             // Nothing was withheld last time, so only a changed object can be now.
             (Some(changed), None) => {
-                let handles = changed.iter().filter_map(|uuid| reader.current(uuid).transpose());
-                self.first_withheld(reader, since, handles)?
+                let handles = changed.iter().filter_map(|uuid| reader.current_handle(uuid).transpose());
+                self.find_first_withheld(reader, since, handles)?
             }
 
             // There is no usable earlier result.
             _ => {
-                let newest = reader.without_pap().newest(SEARCHED_MAX)?;
-                self.first_withheld(reader, since, newest.into_iter().map(|object| Ok(object.handle)))?
+                let newest = reader.without_pap().list_newest(SEARCHED_MAX)?;
+                self.find_first_withheld(reader, since, newest.into_iter().map(|object| Ok(object.handle)))?
             }
         };
 
         Ok(PapFinding { withheld, checkpoint, guard_generation })
     }
 
-    fn first_withheld(
+    fn find_first_withheld(
         &self,
         reader: &Reader<'_>,
         since: u64,
@@ -86,9 +86,9 @@ impl PapExclusionCheck<'_> {
     pub(super) fn has_values(&self, reader: &Reader<'_>, handle: &ObjectHandle) -> Result<bool, StoreError> {
         let matches = |value: &ExtractedValue| {
             let form = value.form();
-            self.filter.is_none_or(|filter| filter.concerns(form) && filter.admits(form, value.tlp))
+            self.filter.is_none_or(|filter| filter.is_relevant(form) && filter.can_list(form, value.tlp))
                 && !form.is_benign(&value.text, self.guard)
         };
-        Ok(reader.extract::<BlockListExtract>(handle)?.is_some_and(|extracted| extracted.rows.iter().any(matches)))
+        Ok(reader.read_extract::<BlockListExtract>(handle)?.is_some_and(|extracted| extracted.rows.iter().any(matches)))
     }
 }

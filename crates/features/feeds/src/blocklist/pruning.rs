@@ -16,7 +16,7 @@ const PAUSE: Duration = Duration::from_secs(2);
 impl BlockLists {
     /// Prunes each feed after a start, and whenever it has a new edition. Runs until it is dropped.
     pub(crate) async fn prune_feeds(self: Arc<Self>) {
-        let mut commits = self.context.access.commits();
+        let mut commits = self.context.access.subscribe_to_commits();
         let mut done = HashSet::new();
         loop {
             tokio::time::sleep(PAUSE).await;
@@ -40,10 +40,10 @@ impl BlockLists {
     }
 
     fn prune_feed(&self, feed: &ObjectUuid, origin: &HubId) -> Result<(), ServiceError> {
-        let source = self.decisions.read()?.of(origin);
+        let source = self.decisions.read()?.for_source(origin);
         self.context.withdrawals.prune_editions(feed, |stored| {
             let accepted =
-                stored.iter().rposition(|time| time.0 <= source.accepted_until && !source.rejects(feed, time.0));
+                stored.iter().rposition(|time| time.0 <= source.accepted_until && !source.is_rejected(feed, time.0));
             // This one takes over once it is a day old.
             let next = stored.iter().position(|time| time.0 > source.accepted_until);
             accepted.into_iter().chain(next).collect()

@@ -29,7 +29,7 @@ impl ValueTableRegistry {
     pub(super) fn get(&self, reader: &Reader<'_>, handle: &ObjectHandle) -> Result<VisibleTable, StoreError> {
         let Some(grant) = reader.visibility(handle)?.grant() else { return Ok(None) };
         let digest = grant.digest();
-        let find_loaded = || find(self.tables.lock().get(&handle.object)?, digest);
+        let find_loaded = || find_table_for_grant(self.tables.lock().get(&handle.object)?, digest);
 
         let must_load_large = handle.units > BATCHED_UNITS_MAX && find_loaded().is_none();
         let _loading = if must_load_large { Some(self.loading_large.lock()) } else { None };
@@ -37,7 +37,7 @@ impl ValueTableRegistry {
         // Another request may have loaded the table while this one waited for the lock.
         match find_loaded() {
             Some(table) => Ok(Some(table)),
-            None => self.register(reader, handle, reader.extract::<BlockListExtract>(handle)?),
+            None => self.register(reader, handle, reader.read_extract::<BlockListExtract>(handle)?),
         }
     }
 
@@ -53,7 +53,7 @@ impl ValueTableRegistry {
         };
         let (batch, others): (Vec<_>, Vec<_>) = handles.into_iter().partition(is_batched);
 
-        for (handle, extracted) in batch.iter().zip(reader.extracts::<BlockListExtract>(&batch)?) {
+        for (handle, extracted) in batch.iter().zip(reader.read_extracts::<BlockListExtract>(&batch)?) {
             visit(handle, self.register(reader, handle, extracted?)?)?;
         }
         for handle in others.iter().take_while(|_| !reader.is_cancelled()) {
@@ -82,7 +82,7 @@ impl ValueTableRegistry {
         }
 
         let variants = tables.entry(handle.object).or_default();
-        if let Some(earlier) = find(variants, table.grant_digest) {
+        if let Some(earlier) = find_table_for_grant(variants, table.grant_digest) {
             return Ok(Some(earlier));
         }
 
@@ -92,6 +92,6 @@ impl ValueTableRegistry {
     }
 }
 
-fn find(variants: &[Weak<BlockValueTable>], grant_digest: u64) -> VisibleTable {
+fn find_table_for_grant(variants: &[Weak<BlockValueTable>], grant_digest: u64) -> VisibleTable {
     variants.iter().filter_map(Weak::upgrade).find(|table| table.grant_digest == grant_digest)
 }

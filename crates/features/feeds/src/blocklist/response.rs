@@ -37,7 +37,7 @@ impl BlockListResponse<'_> {
     /// Builds the HTTP response: 304 if the client already has this list, and otherwise the list, streamed if it is
     /// long.
     pub(super) fn respond(self) -> Response {
-        let notices = self.notices();
+        let notices = self.build_notices();
         let list = self.list;
         let mut comments = String::new();
         if self.has_comments {
@@ -57,20 +57,20 @@ impl BlockListResponse<'_> {
         }
 
         // Serial numbers wrap around (RFC 1982).
-        let mut text = list.syntax().heading(list.counts.strictest(), self.now as u32) + &comments;
+        let mut text = list.syntax().heading(list.counts.strictest_label(), self.now as u32) + &comments;
         if list.len < STREAMED_ENTRIES_MIN {
-            list.write(0, list.len, &mut text);
+            list.write_entries(0, list.len, &mut text);
             return (headers, pap_header, notice, text).into_response();
         }
 
-        let memory = LazyBodyMarker(list.bytes() + CHUNKS_BYTES);
-        let mut response = (headers, pap_header, notice, streamed(text, Arc::new(list))).into_response();
+        let memory = LazyBodyMarker(list.memory_bytes() + CHUNKS_BYTES);
+        let mut response = (headers, pap_header, notice, stream_body(text, Arc::new(list))).into_response();
         response.extensions_mut().insert(memory);
         response
     }
 
     /// Explains why the list is empty or incomplete. Counts only visible values, and names no source, which may be anonymous.
-    fn notices(&self) -> Vec<String> {
+    fn build_notices(&self) -> Vec<String> {
         let counts = &self.list.counts;
         let mut notices = Vec::new();
         let waiting = counts.get(Outcome::Waiting);
@@ -116,7 +116,7 @@ fn build_headers(list: &ServedBlockList, etag: &str) -> [(HeaderName, String); 8
         (HeaderName::from_static("x-skipped-elements-count"), skipped.to_string()),
         (HeaderName::from_static("x-waiting-count"), list.counts.get(Outcome::Waiting).to_string()),
         (HeaderName::from_static("x-truncated-count"), list.truncated.to_string()),
-        (HeaderName::from_static("x-tlp"), list.counts.strictest().to_string()),
+        (HeaderName::from_static("x-tlp"), list.counts.strictest_label().to_string()),
     ]
 }
 
@@ -126,12 +126,12 @@ fn push_count_notice(notices: &mut Vec<String>, count: usize, reason: &str) {
     }
 }
 
-fn streamed(mut start: String, list: Arc<ServedBlockList>) -> Body {
+fn stream_body(mut start: String, list: Arc<ServedBlockList>) -> Body {
     let chunks = stream::iter((0..list.len).step_by(CHUNK_ENTRIES)).map(move |first| {
         let list = list.clone();
         let mut lines = std::mem::take(&mut start);
         cresset_tasks::spawn_blocking(move || {
-            list.write(first, CHUNK_ENTRIES, &mut lines);
+            list.write_entries(first, CHUNK_ENTRIES, &mut lines);
             Bytes::from(lines)
         })
     });

@@ -65,15 +65,15 @@ impl ServedBlockList {
 
         // Judge each disputed value again, and collect the entries that differ from the shared list.
         let mut replacements = BTreeMap::<(Rank, ValueKey<'_>), Vec<String>>::new();
-        for (key, mut reports) in affected_values(view, organisation, filter) {
+        for (key, mut reports) in collect_disputed_values(view, organisation, filter) {
             // Use the time at which the list was built, to find the value under the rank that it had then.
-            let before = Verdict::of(&mut reports.shared, filter, guard, grouper, shared.valid.start);
-            let after = Verdict::of(&mut reports.own, filter, guard, grouper, now);
+            let before = Verdict::decide(&mut reports.shared, filter, guard, grouper, shared.valid.start);
+            let after = Verdict::decide(&mut reports.own, filter, guard, grouper, now);
             counts.remove(before.outcome);
             counts.add(after.outcome);
 
-            let entries = rendered(&reports.own, filter);
-            if before.rank != after.rank || entries != rendered(&reports.shared, filter) {
+            let entries = render_entries(&reports.own, filter);
+            if before.rank != after.rank || entries != render_entries(&reports.shared, filter) {
                 // Remove the value from its old place, and put its entries at the new one.
                 replacements.insert((before.rank, key), Vec::new());
                 replacements.insert((after.rank, key), entries);
@@ -84,7 +84,7 @@ impl ServedBlockList {
         let mut segments = Vec::new();
         let mut next = 0;
         for ((rank, key), entries) in replacements {
-            let replaced = shared.entries_of(rank, key);
+            let replaced = shared.find_entry_range(rank, key);
             segments.push(Segment::Shared(next..replaced.start));
             segments.extend(entries.into_iter().map(Segment::Own));
             next = replaced.end;
@@ -94,7 +94,7 @@ impl ServedBlockList {
         Self { len: segments.iter().map(Segment::len).sum(), truncated: 0, shared, segments, counts }
     }
 
-    pub(super) fn limited_to(self, limit: usize) -> Self {
+    pub(super) fn truncate(self, limit: usize) -> Self {
         Self { len: self.len.min(limit), truncated: self.len.saturating_sub(limit), ..self }
     }
 
@@ -103,15 +103,15 @@ impl ServedBlockList {
     }
 
     /// Memory that the list keeps in use, excluding the shared tables.
-    pub(super) fn bytes(&self) -> usize {
-        self.shared.bytes() + size_of_val(self.segments.as_slice())
+    pub(super) fn memory_bytes(&self) -> usize {
+        self.shared.memory_bytes() + size_of_val(self.segments.as_slice())
     }
 
     /// A digest that changes with the entries and the label.
     pub(super) fn digest(&self) -> [u8; 32] {
         // Hash the software version too, because another release may format the same entries differently.
         let mut layout =
-            format!("{} {:?} {} {}", env!("CARGO_PKG_VERSION"), self.syntax(), self.counts.strictest(), self.len);
+            format!("{} {:?} {} {}", env!("CARGO_PKG_VERSION"), self.syntax(), self.counts.strictest_label(), self.len);
         for segment in &self.segments {
             match segment {
                 Segment::Shared(range) => layout.push_str(&format!(" {range:?}\n")),
@@ -122,7 +122,7 @@ impl ServedBlockList {
     }
 
     /// Appends the lines of up to `count` entries, starting at entry `first`.
-    pub(super) fn write(&self, first: usize, count: usize, lines: &mut String) {
+    pub(super) fn write_entries(&self, first: usize, count: usize, lines: &mut String) {
         let end = self.len.min(first + count);
         let mut offset = 0;
         for segment in &self.segments {
@@ -130,7 +130,7 @@ impl ServedBlockList {
             let to = end.saturating_sub(offset).min(segment.len());
             match segment {
                 _ if from >= to => {}
-                Segment::Shared(range) => self.shared.write(range.start + from..range.start + to, lines),
+                Segment::Shared(range) => self.shared.write_entries(range.start + from..range.start + to, lines),
                 Segment::Own(entry) => lines.push_str(entry),
             }
             offset += segment.len();
@@ -139,7 +139,7 @@ impl ServedBlockList {
 }
 
 /// The values that an organisation's overlay touches, with their reports for everybody and for that organisation.
-fn affected_values<'a>(
+fn collect_disputed_values<'a>(
     view: &'a BlockListView,
     organisation: &ObjectUuid,
     filter: &BlockListFilter,
@@ -187,16 +187,16 @@ fn find_candidate<'a>(view: &'a BlockListView, object: &ObjectUuid, row_index: u
 
 /// Returns the key of a candidate's value, or `None` if the filter ignores such values.
 fn relevant_key<'a>(candidate: &Candidate<'a, usize>, filter: &BlockListFilter) -> Option<ValueKey<'a>> {
-    if !filter.concerns(candidate.row.form) {
+    if !filter.is_relevant(candidate.row.form) {
         return None;
     }
-    Some(filter.key(&candidate.part.table, candidate.row))
+    Some(filter.value_key(&candidate.part.table, candidate.row))
 }
 
-fn rendered(entries: &[Candidate<'_, usize>], filter: &BlockListFilter) -> Vec<String> {
+fn render_entries(entries: &[Candidate<'_, usize>], filter: &BlockListFilter) -> Vec<String> {
     let render = |entry: &Candidate<'_, usize>| {
         let mut lines = String::new();
-        filter.write(&entry.part.table, entry.row, &mut lines);
+        filter.write_entry(&entry.part.table, entry.row, &mut lines);
         lines
     };
     entries.iter().map(render).collect()

@@ -7,7 +7,7 @@ use cresset_gateway::{GatewayContext, HttpError};
 use cresset_hub::access::{OutputTarget, Principal, Reader};
 use cresset_hub::datasets::Dataset;
 use cresset_hub::error::ServiceError;
-use cresset_hub::text::time;
+use cresset_hub::text::format_utc_time;
 use parking_lot::Mutex;
 use tokio::sync::OwnedMutexGuard;
 
@@ -50,28 +50,33 @@ impl BlockLists {
     }
 
     /// Waits until the earlier requests with the same rights are served.
-    pub(super) async fn queue(&self, principal: Principal, output: OutputTarget) -> OwnedMutexGuard<()> {
-        let rights = ViewCacheKey::of(&self.context.access.reader(principal, output, Weak::new()).for_equal_rights());
-        let queue = self.cache.view(&rights).queue.clone();
+    pub(super) async fn wait_in_queue(&self, principal: Principal, output: OutputTarget) -> OwnedMutexGuard<()> {
+        let rights =
+            ViewCacheKey::from_reader(&self.context.access.reader(principal, output, Weak::new()).for_equal_rights());
+        let queue = self.cache.get_or_create_view(&rights).queue.clone();
         queue.lock_owned().await
     }
 
-    pub(super) fn list(&self, reader: &Reader<'_>, filter: &BlockListFilter) -> Result<ServedBlockList, HttpError> {
+    pub(super) fn build_list(
+        &self,
+        reader: &Reader<'_>,
+        filter: &BlockListFilter,
+    ) -> Result<ServedBlockList, HttpError> {
         let mut reader = reader.clone();
         loop {
-            let rights = ViewCacheKey::of(&reader.for_equal_rights());
-            let shared = self.cache.view(&rights);
+            let rights = ViewCacheKey::from_reader(&reader.for_equal_rights());
+            let shared = self.cache.get_or_create_view(&rights);
             let mut view = shared.view.lock();
             // After waiting for the lock, the reader could revert the view to an older policy. A newer one may need another view.
-            reader = reader.refreshed();
-            if ViewCacheKey::of(&reader.for_equal_rights()) == rights {
-                return self.list_from(&mut view, &reader, filter);
+            reader = reader.with_current_policy();
+            if ViewCacheKey::from_reader(&reader.for_equal_rights()) == rights {
+                return self.build_list_from_view(&mut view, &reader, filter);
             }
         }
     }
 
     /// Refreshes `view`, and builds from it the block list for the reader's organisation.
-    fn list_from(
+    fn build_list_from_view(
         &self,
         view: &mut BlockListView,
         reader: &Reader<'_>,
@@ -80,7 +85,7 @@ impl BlockLists {
         // All accounts with the same rights share the view, so it must not depend on this account.
         let shared_reader = reader.for_equal_rights();
         let client = &shared_reader.principal().client;
-        let inputs = self.inputs(&shared_reader)?;
+        let inputs = self.load_refresh_inputs(&shared_reader)?;
         let guard = inputs.guard.clone();
 
         let previous_digest = view.digest;
@@ -91,10 +96,10 @@ impl BlockLists {
 
         // A full view drops its oldest objects. Refuse a list that would silently lack them.
         let now = self.now();
-        if filter.since(now) < view.complete_since {
+        if filter.earliest_time(now) < view.complete_since {
             let message = format!(
                 "The hub has more than {VALUES_MAX} values to block. Set `last` to a period that starts no earlier than {}.",
-                time(view.complete_since)
+                format_utc_time(view.complete_since)
             );
             return Err(HttpError::new(StatusCode::PAYLOAD_TOO_LARGE, message));
         }
@@ -103,7 +108,7 @@ impl BlockLists {
         let key = ListKey { client: client.clone(), view_digest: view.digest, filter: filter.clone() };
         let mut grouper = shared_reader.source_grouper();
         let merge = || MergedBlockList::new(view.parts.values(), filter, &guard, &mut grouper, now);
-        let shared_list = self.cache.list(key, now, merge);
+        let shared_list = self.cache.get_or_build_list(key, now, merge);
         let list = ServedBlockList::new(shared_list, view, &reader.principal().organisation, &guard, &mut grouper, now);
 
         if list.len > 0 {
@@ -119,10 +124,11 @@ impl BlockLists {
         filter: &BlockListFilter,
     ) -> Result<bool, ServiceError> {
         let reader = reader.for_equal_rights();
-        let key = (ViewCacheKey::of(&reader), filter.clone());
-        let guard = self.context.publisher.benign().guard();
+        let key = (ViewCacheKey::from_reader(&reader), filter.clone());
+        let guard = self.context.publisher.benign().current_guard();
         let check = PapExclusionCheck { guard: &guard, filter: Some(filter) };
-        let finding = check.search(&reader, filter.since(self.now()), self.cache.pap_findings.get(&key))?;
+        let finding =
+            check.search_withheld(&reader, filter.earliest_time(self.now()), self.cache.pap_findings.get(&key))?;
         let is_withheld = finding.withheld.is_some();
         if !reader.is_cancelled() {
             self.cache.pap_findings.insert(key, finding);
@@ -130,8 +136,11 @@ impl BlockLists {
         Ok(is_withheld)
     }
 
-    pub(super) fn inputs<'a>(&'a self, reader: &'a Reader<'a>) -> Result<ViewRefreshInputs<'a>, ServiceError> {
-        let guard = self.context.publisher.benign().guard();
+    pub(super) fn load_refresh_inputs<'a>(
+        &'a self,
+        reader: &'a Reader<'a>,
+    ) -> Result<ViewRefreshInputs<'a>, ServiceError> {
+        let guard = self.context.publisher.benign().current_guard();
         let decisions = self.decisions.read()?;
         let false_positives = self.context.sightings.false_positives()?;
         Ok(ViewRefreshInputs {
@@ -153,7 +162,7 @@ impl BlockLists {
     fn mark_in_use(&self, now: u64) -> Result<(), ServiceError> {
         if self.decisions.read()?.in_use_since.is_none()
             && let Err(error) =
-                self.decisions.change(|decisions| decisions.in_use_since = decisions.in_use_since.or(Some(now)))
+                self.decisions.update(|decisions| decisions.in_use_since = decisions.in_use_since.or(Some(now)))
         {
             tracing::debug!(%error, "cannot record that block lists are in use");
         }

@@ -63,7 +63,7 @@ impl BlockValueTable {
     /// Builds the sorted table of an object's extracted values. Its indicators age from `reported` at the latest.
     pub(super) fn new(handle: &ObjectHandle, extracted: Extracted<ExtractedValue>, reported: UnixSeconds) -> Self {
         let object = handle.object;
-        let mut values: Vec<_> = extracted.rows.iter().map(|value| (prefix(&value.text), value)).collect();
+        let mut values: Vec<_> = extracted.rows.iter().map(|value| (to_sort_prefix(&value.text), value)).collect();
         values.sort_unstable_by(|one, other| one.0.cmp(&other.0).then_with(|| one.1.text.cmp(&other.1.text)));
 
         // Store all texts in one string, and only their offsets in the rows.
@@ -78,7 +78,7 @@ impl BlockValueTable {
 
             texts.push_str(&value.text);
             texts.push_str(&value.pattern);
-            let report = value.times.report(version_time, reported);
+            let report = value.times.to_report(version_time, reported);
             rows.push(BlockValueRow {
                 start,
                 text_len,
@@ -131,7 +131,7 @@ impl BlockValueTable {
 /// The first 16 bytes of a value, which settle most comparisons without reading its text.
 pub(super) type Prefix = (u64, u64);
 
-pub(super) fn prefix(text: &str) -> Prefix {
+pub(super) fn to_sort_prefix(text: &str) -> Prefix {
     let mut bytes = [0_u8; 16];
     bytes.iter_mut().zip(text.bytes()).for_each(|(to, from)| *to = from);
     let number = u128::from_be_bytes(bytes);

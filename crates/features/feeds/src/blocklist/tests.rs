@@ -13,7 +13,7 @@ use cresset_hub::benign::BenignEntryOptions;
 use cresset_hub::log::two_person::OperatorApproval;
 use cresset_hub::policy::national;
 use cresset_hub::publish::request::PublishQuery;
-use cresset_hub::text::time;
+use cresset_hub::text::format_utc_time;
 use cresset_hub::withdrawal::{Class, LocalWithdrawalRequest};
 use cresset_interop::intelmq::INTELMQ_MEDIA_TYPE;
 use cresset_interop::misp::MISP_MEDIA_TYPE;
@@ -126,7 +126,7 @@ async fn withdrawn_and_expired_indicators_leave_a_cached_list() {
     let now = hub.context.hub.now().0;
     let indicator = json!({
         "type": "indicator", "spec_version": "2.1", "id": "indicator--0b1c2d3e-0000-4000-8000-000000000002",
-        "created": created, "modified": created, "valid_from": created, "valid_until": time(now + 3_600),
+        "created": created, "modified": created, "valid_from": created, "valid_until": format_utc_time(now + 3_600),
         "pattern_type": "stix", "pattern": "[domain-name:value = 'b.example']", "labels": ["tlp:green", "PAP:GREEN"],
     });
     hub.publish(STIX_MEDIA_TYPE, indicator.to_string()).await;
@@ -199,12 +199,12 @@ async fn a_false_positive_leaves_a_cached_list_whoever_else_reports_it() {
     hub.publish(MISP_MEDIA_TYPE, event_of(1, 1, &[wrong, attribute("domain", "a.example")], GREEN)).await;
     hub.publish(MISP_MEDIA_TYPE, event(2, 1, "wrong.example", GREEN)).await;
     assert_eq!(hub.get(&key, TEXT).await.text(), "a.example\nwrong.example\n");
-    let account = AccountId::of_connector("a sensor");
+    let account = AccountId::from_connector_name("a sensor");
     let seen = UnixSeconds(hub.context.hub.now().0);
     let reporter = Principal { account, organisation: uuid(200), client: Client::ORGANISATION, assets: None };
     let sighting =
         Sighting { uuid: uuid(101), event: uuid(1), attribute: uuid(100), seen, kind: SightingKind::FalsePositive };
-    hub.context.sightings.report(&reporter, vec![(sighting, String::new())]).unwrap();
+    hub.context.sightings.store_reported(&reporter, vec![(sighting, String::new())]).unwrap();
     assert_eq!(hub.get(&key, TEXT).await.text(), "a.example\n");
 }
 
@@ -223,7 +223,7 @@ async fn a_cached_list_is_not_served_beyond_the_label_of_a_new_version() {
 async fn a_cached_list_follows_embargoes_and_the_policy() {
     let (hub, key) = start().await;
     let constituent = hub.account_of("Grid", AccountKind::Constituent, &[]);
-    let embargo = format!("cresset:not-before=\"{}\"", time(hub.context.hub.now().0 + 3_600));
+    let embargo = format!("cresset:not-before=\"{}\"", format_utc_time(hub.context.hub.now().0 + 3_600));
     let mut later = attribute("domain", "b.example");
     later["Tag"] = json!([{ "name": embargo }]);
     hub.publish(MISP_MEDIA_TYPE, event_of(1, 1, &[attribute("domain", "a.example"), later], GREEN)).await;
@@ -235,7 +235,7 @@ async fn a_cached_list_follows_embargoes_and_the_policy() {
         forbid (principal, action == Action::"export", resource) when { !principal.own };"#;
     let proposal = national::NationalPolicyProposal { name: "law".into(), version: None, policies: policies.into() };
     let by = OperatorApproval { uid: 1_001, about: String::new(), reason: "the act".into(), at: hub.context.hub.now() };
-    cresset_tasks::block_in_place(|| national::adopt(&hub.hub.services.policy, &proposal, &by)).unwrap();
+    cresset_tasks::block_in_place(|| national::adopt_bundle(&hub.hub.services.policy, &proposal, &by)).unwrap();
     assert_eq!(both().await, ["a.example\nb.example\n", ""]);
 }
 
@@ -277,7 +277,9 @@ async fn a_cancelled_pass_over_all_objects_continues_and_misses_no_change() {
     let mut view = super::view::BlockListView::default();
     let request = Arc::new(());
     let refresh = |view: &mut super::view::BlockListView, request| {
-        cresset_tasks::block_in_place(|| view.refresh(&lists.inputs(&lists.own_reader(request)).unwrap()).is_ok())
+        cresset_tasks::block_in_place(|| {
+            view.refresh(&lists.load_refresh_inputs(&lists.own_reader(request)).unwrap()).is_ok()
+        })
     };
     assert!(refresh(&mut view, Arc::downgrade(&request)));
     // As if a pass had stopped before the fourth object. The missing second one shows that it does not begin again.
@@ -300,12 +302,12 @@ async fn a_false_positive_outlives_its_attribute_for_those_who_could_see_that() 
     hub.publish(MISP_MEDIA_TYPE, event(2, 1, "wrong.example", GREEN)).await;
     assert_eq!(both().await, ["wrong.example\n"; 2]);
 
-    let account = AccountId::of_connector("a sensor");
+    let account = AccountId::from_connector_name("a sensor");
     let reporter = Principal { account, organisation: uuid(200), client: Client::ORGANISATION, assets: None };
     let seen = hub.context.hub.now();
     let sighting =
         Sighting { uuid: uuid(101), event: uuid(1), attribute: uuid(100), seen, kind: SightingKind::FalsePositive };
-    hub.context.sightings.report(&reporter, vec![(sighting, String::new())]).unwrap();
+    hub.context.sightings.store_reported(&reporter, vec![(sighting, String::new())]).unwrap();
     withdraw(&hub, 1);
     assert_eq!(both().await, ["", "wrong.example\n"]);
 

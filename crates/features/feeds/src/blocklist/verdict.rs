@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use cresset_hub::access::SourceGrouper;
-use cresset_hub::detection::{ExclusionReason, IndicatorReport, assess};
+use cresset_hub::detection::{ExclusionReason, IndicatorReport, assess_reports};
 use cresset_interop::benign::Guard;
 use cresset_interop::blocklist::BlockListSyntax;
 use cresset_protocol::object::marking::Tlp;
@@ -50,7 +50,7 @@ impl OutcomeCounts {
     }
 
     /// The strictest label of the listed values.
-    pub(super) fn strictest(&self) -> Tlp {
+    pub(super) fn strictest_label(&self) -> Tlp {
         let labels = self.0.iter().filter_map(|(outcome, count)| match outcome {
             Outcome::Listed(tlp) if *count > 0 => Some(*tlp),
             _ => None,
@@ -66,7 +66,7 @@ pub(super) struct Candidate<'a, S> {
     pub(super) part: &'a BlockListObject,
     pub(super) row: &'a BlockValueRow,
     pub(super) report: IndicatorReport,
-    standing: ListingStatus,
+    listing_status: ListingStatus,
     is_benign: bool,
 }
 
@@ -77,8 +77,8 @@ impl<'a, S> Candidate<'a, S> {
             source,
             part,
             row,
-            report: part.report(at, row),
-            standing: part.standing_of(at),
+            report: part.row_report(at, row),
+            listing_status: part.row_status(at),
             is_benign: part.benign.contains(at),
         })
     }
@@ -97,7 +97,7 @@ pub(super) struct Verdict {
 
 impl Verdict {
     /// Decides on one value, and leaves in `candidates` those that become entries.
-    pub(super) fn of<S>(
+    pub(super) fn decide<S>(
         candidates: &mut Vec<Candidate<'_, S>>,
         filter: &BlockListFilter,
         guard: &Guard,
@@ -105,36 +105,37 @@ impl Verdict {
         now: u64,
     ) -> Self {
         // Assess the value from the reports that the growth limit does not hold back.
-        let released = candidates.iter().filter(|candidate| candidate.standing == ListingStatus::Listed);
+        let released = candidates.iter().filter(|candidate| candidate.listing_status == ListingStatus::Listed);
         // Sources affect only the score, and one report is one source.
         let assessment = if candidates.len() > 1 && (filter.min_score > 0 || filter.is_ranked) {
             let sources: Vec<_> = released.clone().map(|candidate| &candidate.part.table.source).collect();
-            let groups = grouper.group(&sources);
-            assess(groups.reporters.iter().copied().zip(released.map(|candidate| candidate.report)), now)
+            let groups = grouper.group_by_source(&sources);
+            assess_reports(groups.reporters.iter().copied().zip(released.map(|candidate| candidate.report)), now)
         } else {
-            assess(released.map(|candidate| (None, candidate.report)), now)
+            assess_reports(released.map(|candidate| (None, candidate.report)), now)
         };
 
-        if let Some(outcome) = screen(candidates, filter, guard) {
+        if let Some(outcome) = find_static_exclusion(candidates, filter, guard) {
             candidates.clear();
             return Self { outcome, rank: Rank::default(), until: u64::MAX };
         }
 
         // The remaining checks depend on the time, so the verdict records when it may change.
-        candidates.retain(|candidate| candidate.standing == ListingStatus::Listed && candidate.report.is_valid(now));
-        let until = assessment.changes_at(filter.min_score).unwrap_or(u64::MAX);
+        candidates
+            .retain(|candidate| candidate.listing_status == ListingStatus::Listed && candidate.report.is_valid(now));
+        let until = assessment.next_change_time(filter.min_score).unwrap_or(u64::MAX);
         let recent_until = match filter.span_s {
             Some(span) => assessment.recent.saturating_add(span).saturating_add(1),
             None => u64::MAX,
         };
 
         let strictest_label = candidates.iter().map(|candidate| candidate.row.tlp).max();
-        let outcome = match (assessment.exclusion(filter.min_score), strictest_label) {
+        let outcome = match (assessment.exclusion_reason(filter.min_score), strictest_label) {
             (Some(ExclusionReason::LowScore { .. }), _) => Outcome::LowScore,
             (Some(_), _) | (None, None) => Outcome::Invalid,
             (None, Some(_)) if recent_until <= now => Outcome::NotRecent,
             (None, Some(tlp)) => {
-                keep_entries(candidates, filter.syntax);
+                deduplicate_entries(candidates, filter.syntax);
                 let seen = u32::try_from(assessment.seen).unwrap_or(u32::MAX);
                 let rank = if filter.is_ranked { Reverse((assessment.score(), seen)) } else { Rank::default() };
                 return Self { outcome: Outcome::Listed(tlp), rank, until: until.min(recent_until) };
@@ -147,29 +148,34 @@ impl Verdict {
 }
 
 /// Applies the checks that do not depend on the time. Returns an outcome if they exclude the value.
-fn screen<S>(candidates: &mut Vec<Candidate<'_, S>>, filter: &BlockListFilter, guard: &Guard) -> Option<Outcome> {
-    candidates.retain(|candidate| filter.admits(candidate.row.form, candidate.row.tlp));
+fn find_static_exclusion<S>(
+    candidates: &mut Vec<Candidate<'_, S>>,
+    filter: &BlockListFilter,
+    guard: &Guard,
+) -> Option<Outcome> {
+    candidates.retain(|candidate| filter.can_list(candidate.row.form, candidate.row.tlp));
     if candidates.is_empty() {
         return Some(Outcome::Unwanted);
     }
 
     candidates.retain(|candidate| !candidate.is_benign);
     let Some(first) = candidates.first() else { return Some(Outcome::Benign) };
-    if filter.strips_scheme(first.row) && schemeless::is_unsafe(filter.text(&first.part.table, first.row), guard) {
+    if filter.strips_scheme(first.row) && schemeless::is_unsafe(filter.entry_text(&first.part.table, first.row), guard)
+    {
         return Some(Outcome::UnsafeWithoutScheme);
     }
 
-    if candidates.iter().all(|candidate| candidate.standing == ListingStatus::Rejected) {
+    if candidates.iter().all(|candidate| candidate.listing_status == ListingStatus::Rejected) {
         return Some(Outcome::Rejected);
     }
-    if candidates.iter().all(|candidate| candidate.standing != ListingStatus::Listed) {
+    if candidates.iter().all(|candidate| candidate.listing_status != ListingStatus::Listed) {
         return Some(Outcome::Waiting);
     }
     None
 }
 
 /// Keeps one report for each distinct set of Suricata rules, or else the one whose lines cover the others.
-fn keep_entries<S>(candidates: &mut Vec<Candidate<'_, S>>, syntax: BlockListSyntax) {
+fn deduplicate_entries<S>(candidates: &mut Vec<Candidate<'_, S>>, syntax: BlockListSyntax) {
     if syntax == BlockListSyntax::Suricata {
         candidates.sort_unstable_by_key(|candidate| (candidate.row.form.variant(syntax), candidate.pattern()));
         candidates.dedup_by_key(|candidate| (candidate.row.form.variant(syntax), candidate.pattern()));

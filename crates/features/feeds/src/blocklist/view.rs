@@ -52,7 +52,7 @@ pub(super) struct BlockListView {
     /// Objects that have changed or were forgotten, and must be loaded again.
     stale: BTreeSet<ObjectUuid>,
     /// Whether anything has changed since the guard and the growth limits were applied.
-    is_unsettled: bool,
+    needs_recompute: bool,
     weight: usize,
 }
 
@@ -63,17 +63,17 @@ impl BlockListView {
 
         // The fields now hold all remaining work. If this request is cancelled, the next one continues it.
         while let Some(first) = self.unread_from {
-            self.unread_from = self.read_from(inputs, first)?;
+            self.unread_from = self.load_next_range(inputs, first)?;
         }
 
         let stale = self.stale.clone();
-        let handles = stale.iter().filter_map(|uuid| inputs.reader.current(uuid).transpose());
-        self.is_unsettled |= self.reload(inputs, handles, stale.clone())?;
+        let handles = stale.iter().filter_map(|uuid| inputs.reader.current_handle(uuid).transpose());
+        self.needs_recompute |= self.reload(inputs, handles, stale.clone())?;
         self.stale.clear();
 
-        if self.is_unsettled {
-            self.settle(inputs)?;
-            self.is_unsettled = false;
+        if self.needs_recompute {
+            self.recompute_statuses(inputs)?;
+            self.needs_recompute = false;
         }
         Ok(())
     }
@@ -82,16 +82,16 @@ impl BlockListView {
     fn mark_stale_objects(&mut self, inputs: &ViewRefreshInputs<'_>) -> Result<(), ServiceError> {
         let ViewRefreshInputs { reader, guard, decisions, false_positives, .. } = inputs;
         if let Some(before) = &self.false_positives {
-            self.stale.append(&mut inputs.context.sightings.objects_affected(before, false_positives)?);
+            self.stale.append(&mut inputs.context.sightings.find_affected_objects(before, false_positives)?);
         }
         self.false_positives = Some(false_positives.clone());
 
-        let (checkpoint, changed) = reader.changed_since(self.checkpoint.take().as_ref())?;
+        let (checkpoint, changed) = reader.find_changes_since(self.checkpoint.take().as_ref())?;
         // If the view is full, a withdrawal can make room for objects that did not fit, which only a full pass finds.
-        let is_gone = |uuid: &ObjectUuid| !matches!(reader.current(uuid), Ok(Some(_)));
+        let is_gone = |uuid: &ObjectUuid| !matches!(reader.current_handle(uuid), Ok(Some(_)));
         let changed = changed.filter(|changed| self.complete_since == 0 || !changed.iter().any(is_gone));
 
-        self.is_unsettled |= !self.stale.is_empty()
+        self.needs_recompute |= !self.stale.is_empty()
             || self.decisions.revision != decisions.revision
             || self.guard_generation != guard.generation();
 
@@ -102,7 +102,7 @@ impl BlockListView {
             self.stale.clear();
             self.complete_since = 0;
             self.unread_from = Some(ObjectUuid([0; 16]));
-            self.is_unsettled = true;
+            self.needs_recompute = true;
         }
 
         self.checkpoint = Some(checkpoint);
@@ -110,7 +110,7 @@ impl BlockListView {
     }
 
     /// Takes one step of a pass over all objects. Returns where the next begins.
-    fn read_from(
+    fn load_next_range(
         &mut self,
         inputs: &ViewRefreshInputs<'_>,
         first: ObjectUuid,
@@ -128,7 +128,7 @@ impl BlockListView {
     }
 
     /// Drops an object's values from memory. The next refresh reloads the object if it still exists.
-    pub(super) fn forget(&mut self, object: &ObjectUuid) {
+    pub(super) fn evict_object(&mut self, object: &ObjectUuid) {
         if self.remove(object).is_some() {
             self.stale.insert(*object);
         }
@@ -180,10 +180,10 @@ impl BlockListView {
         let old = self.remove(uuid);
         let Some(table) = table else { return Ok(old.is_some()) };
 
-        let (mut new, disputed) = inputs.part(handle, table)?;
+        let (mut new, disputed) = inputs.load_object(handle, table)?;
         self.overlays.set_disputes(uuid, disputed);
         new.base = old.filter(|old| old.table.id == new.table.id).and_then(|old| old.base);
-        self.weight += weight(&new);
+        self.weight += memory_weight(&new);
         self.parts.insert(*uuid, new);
 
         if self.weight > VALUES_MAX {
@@ -195,7 +195,7 @@ impl BlockListView {
     fn remove(&mut self, uuid: &ObjectUuid) -> Option<BlockListObject> {
         let part = self.parts.remove(uuid)?;
         self.overlays.set_disputes(uuid, DisputedRows::new());
-        self.weight -= weight(&part);
+        self.weight -= memory_weight(&part);
         Some(part)
     }
 
@@ -212,8 +212,8 @@ impl BlockListView {
     }
 
     /// Reapplies the guard and the growth limits and recomputes the view's digest.
-    fn settle(&mut self, inputs: &ViewRefreshInputs<'_>) -> Result<(), StoreError> {
-        inputs.settle(&mut self.parts)?;
+    fn recompute_statuses(&mut self, inputs: &ViewRefreshInputs<'_>) -> Result<(), StoreError> {
+        inputs.apply_guard_and_limits(&mut self.parts)?;
         self.guard_generation = inputs.guard.generation();
 
         let mut hasher = HASHER.build_hasher();
@@ -228,6 +228,6 @@ impl BlockListView {
     }
 }
 
-fn weight(part: &BlockListObject) -> usize {
+fn memory_weight(part: &BlockListObject) -> usize {
     OBJECT_WEIGHT + part.table.rows.len()
 }

@@ -8,7 +8,7 @@ use axum::http::header::AUTHORIZATION;
 use cresset_gateway::outbound_section;
 use cresset_hub::config::UnreadTextAction;
 use cresset_hub::publish::request::PublishQuery;
-use cresset_hub::publish::submit::options;
+use cresset_hub::publish::submit::parse_intake_options;
 use cresset_interop::ListOptions;
 use cresset_interop::feed::FeedOptions;
 use serde::Deserialize;
@@ -76,12 +76,12 @@ impl ListSourceConfig {
     }
 
     fn check(&self) -> Result<(), String> {
-        self.location()?;
+        self.parse_url()?;
         self.key_header()?;
         FeedOptions::parse(&self.name, self.pap.as_deref()).map_err(|error| error.cause)?;
         ListOptions::parse(self.columns.iter().map(String::as_str), self.encoding.as_deref())
             .map_err(|error| error.cause)?;
-        options(self.label.as_deref(), None).map_err(|error| error.message)?;
+        parse_intake_options(self.label.as_deref(), None).map_err(|error| error.message)?;
 
         if self.max_drop > Some(100) {
             return Err("invalid `max_drop`: expected 0 to 100 per cent".to_owned());
@@ -94,7 +94,7 @@ impl ListSourceConfig {
         Ok(())
     }
 
-    pub(super) fn location(&self) -> Result<Url, &'static str> {
+    pub(super) fn parse_url(&self) -> Result<Url, &'static str> {
         let url = Url::parse(&self.url).ok().filter(|url| url.scheme() == "https" && !url.authority().contains('@'));
         url.ok_or("invalid `url`: expected https://HOST/PATH, without a user name")
     }
@@ -104,7 +104,7 @@ impl ListSourceConfig {
         name.parse().map_err(|_| "invalid `key_header`: expected the name of an HTTP header")
     }
 
-    pub(super) fn query(&self) -> PublishQuery {
+    pub(super) fn to_publish_query(&self) -> PublishQuery {
         PublishQuery {
             feed: Some(self.name.clone()),
             title: self.title.clone(),

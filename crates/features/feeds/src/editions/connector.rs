@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::http::header::{ETAG, IF_MODIFIED_SINCE, IF_NONE_MATCH, LAST_MODIFIED};
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode};
 use cresset_gateway::connector::{
-    Connector, ConnectorFailure, ConnectorHandle, ConnectorSchedule, StepProgress, StepTrigger, retry_after,
+    Connector, ConnectorFailure, ConnectorHandle, ConnectorSchedule, StepProgress, StepTrigger, parse_retry_after,
 };
 use cresset_gateway::outbound::{OutboundClient, OutboundResponse, read_secret};
 use cresset_gateway::{ConnectorDirection, GatewayContext, HubInfo};
@@ -37,8 +37,8 @@ impl Connector for ListConnector {
     async fn step(&mut self, _: StepTrigger) -> Result<StepProgress, ConnectorFailure> {
         // Public servers limit downloads, so do not spend one on an edition that cannot go out.
         self.publisher.check_ready().map_err(|reason| Problem::new(format!("the hub cannot publish: {reason}")))?;
-        let query = self.config.query();
-        let retain_s = self.publisher.order(&query)?.retain_s;
+        let query = self.config.to_publish_query();
+        let retain_s = self.publisher.resolve_parameters(&query)?.retain_s;
 
         let now = self.hub.now().0;
         if now >= self.conditions_expire {
@@ -72,7 +72,7 @@ impl Connector for ListConnector {
 
 impl ListConnector {
     pub(crate) fn new(context: &GatewayContext, config: ListSourceConfig) -> Self {
-        let schedule = ConnectorSchedule::every(config.every).with_retry_max(config.every.min(RETRY_MAX_S));
+        let schedule = ConnectorSchedule::from_interval_s(config.every).with_retry_max(config.every.min(RETRY_MAX_S));
         Self {
             handle: ConnectorHandle::new(&context.hub, "list", &config.name, ConnectorDirection::Pull, schedule),
             config,
@@ -85,7 +85,7 @@ impl ListConnector {
 
     /// Returns `None` if the list has not changed. The key and the certificates are read each time, to pick up renewed ones.
     async fn download(&self) -> Result<Option<OutboundResponse>, ConnectorFailure> {
-        let url = self.config.location().map_err(Problem::new)?;
+        let url = self.config.parse_url().map_err(Problem::new)?;
         let remote = OutboundClient::new(&url.origin().ascii_serialization(), &self.config.egress())?;
         let mut headers = self.conditions.clone();
 
@@ -103,7 +103,7 @@ impl ListConnector {
             StatusCode::NOT_MODIFIED if !self.conditions.is_empty() => Ok(None),
             status => {
                 let problem = Problem::hinted(format!("the server returned {status}"), "check `url` and `key_file`");
-                Err(ConnectorFailure::new(&problem).with_retry_after(retry_after(&response.headers)))
+                Err(ConnectorFailure::new(&problem).with_retry_after(parse_retry_after(&response.headers)))
             }
         }
     }

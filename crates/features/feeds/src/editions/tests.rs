@@ -136,9 +136,9 @@ async fn an_edition_is_on_hold_once_and_a_later_one_overtakes_it() {
     for _ in 0..2 {
         bench.send(list(0..10), PublishQuery { hold_s: Some(600), ..query() }).await.unwrap();
     }
-    assert_eq!(bench.hub.context.publisher.held().unwrap().len(), 1);
+    assert_eq!(bench.hub.context.publisher.list_held().unwrap().len(), 1);
     bench.publish(1..11).await;
-    assert!(bench.hub.context.publisher.held().unwrap().is_empty());
+    assert!(bench.hub.context.publisher.list_held().unwrap().is_empty());
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -168,7 +168,7 @@ async fn another_hub_blocks_exactly_the_last_edition_and_stores_few() {
     let lists = feeds.block_lists.clone();
     let features: [Arc<dyn HubFeature>; 1] = [feeds];
     let router = cresset_gateway::router(&context, None, &features);
-    lists.order("AT", GrowthAction::Limit(Some(3))).unwrap();
+    lists.apply_decision("AT", GrowthAction::Limit(Some(3))).unwrap();
 
     // Each step is an edition and what is then blocked. The churn is far beyond the limit, but only the last edition grows.
     let churn = (0..16).map(|edition| 2 * edition..2 * edition + 40).map(|numbers| (numbers.clone(), numbers));

@@ -135,7 +135,7 @@ async fn publish(
     if !is_dry_run && !unchanged {
         let uuid = ObjectUuid::parse_hyphenated(&object.uuid).map_err(|error| HttpError::internal(&error))?;
         let reader = context.access.reader(caller.principal(), OUTPUT, Weak::new());
-        cresset_tasks::block_in_place(|| reader.record(AccessAction::Published, &uuid))?;
+        cresset_tasks::block_in_place(|| reader.record_access(AccessAction::Published, &uuid))?;
     }
 
     let reason = object.not_released.map(|unreleased| unreleased.reason);

@@ -126,7 +126,7 @@ async fn a_small_file_whose_wildcards_exceed_the_limit_is_left_out_and_named() {
 fn the_largest_origin_loses_its_largest_files() {
     let kept = |files: &[(u8, u8, usize)]| {
         let files = files.iter().map(|(origin, file, bytes)| (HubId([*origin; 16]), [*file; 32], *bytes));
-        fitting(files.collect(), 100).iter().map(|digest| digest[0]).collect::<Vec<u8>>()
+        select_fitting_files(files.collect(), 100).iter().map(|digest| digest[0]).collect::<Vec<u8>>()
     };
     assert_eq!(kept(&[(1, 1, 90), (2, 2, 10)]), [1, 2]);
     assert_eq!(kept(&[(1, 1, 80), (1, 2, 10), (2, 3, 30)]), [2, 3]);

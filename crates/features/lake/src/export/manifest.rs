@@ -46,7 +46,7 @@ pub(super) fn file_path(table: Table, number: u64) -> String {
 }
 
 /// Parses a path produced by [`file_path`]. Returns `None` for other files, which are never modified.
-pub(super) fn part_number(table: Table, path: &str) -> Option<u64> {
+pub(super) fn parse_part_number(table: Table, path: &str) -> Option<u64> {
     let number = path.rsplit_once('-')?.1.strip_suffix(".parquet")?.parse().ok()?;
     (file_path(table, number) == path).then_some(number)
 }

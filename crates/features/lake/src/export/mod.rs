@@ -57,7 +57,7 @@ pub(crate) struct LakeExporter<'a> {
     /// The account's name or id.
     pub(crate) account: &'a str,
     pub(crate) content: LakeContent,
-    pub(crate) origin: ExportTrigger<'a>,
+    pub(crate) trigger: ExportTrigger<'a>,
     pub(crate) stop: &'a CancellationToken,
     /// Capacity of a lake part, in units such as attributes.
     pub(crate) part_weight: u64,
@@ -87,27 +87,28 @@ impl LakeExporter<'_> {
             Err(error) => return Err(error),
         };
         let manifest_bytes = self.target.get(MANIFEST)?;
-        let (manifest, account_lookup) = self.claim(manifest_bytes.as_deref())?;
+        let (manifest, account_lookup) = self.claim_lake(manifest_bytes.as_deref())?;
 
         // A lake that can no longer be updated is emptied, so that queries see no stale rows.
         if has_versioning {
-            self.empty(manifest, manifest_bytes)?;
+            self.clear_tables(manifest, manifest_bytes)?;
             return Err(LakeError::Versioned);
         }
         let account = match account_lookup {
             Ok(account) => account,
             Err(error) => {
-                self.empty(manifest, manifest_bytes)?;
+                self.clear_tables(manifest, manifest_bytes)?;
                 return Err(error);
             }
         };
 
         let request = Arc::new(());
-        let reader = self.reader(&account, &request);
+        let reader = self.create_reader(&account, &request);
 
         // A changed manifest means that the lake was emptied, restored or remounted.
-        cached = cached.filter(|(state, _)| state.stored == manifest_bytes && state.account == manifest.account);
-        let (checkpoint, changed) = reader.changed_since(cached.as_ref().map(|(_, checkpoint)| checkpoint))?;
+        cached =
+            cached.filter(|(state, _)| state.manifest_bytes == manifest_bytes && state.account == manifest.account);
+        let (checkpoint, changed) = reader.find_changes_since(cached.as_ref().map(|(_, checkpoint)| checkpoint))?;
         if changed.is_none() {
             // Any object may have changed.
             cached = None;
@@ -117,7 +118,7 @@ impl LakeExporter<'_> {
             Some((state, _)) => state,
             None => LakeState::load(self.target, &self.context.access, manifest)?,
         };
-        state.stored = manifest_bytes;
+        state.manifest_bytes = manifest_bytes;
         state.files_written = 0;
 
         let scanner = FeedScanner { context: self.context, reader: &reader };
@@ -130,7 +131,7 @@ impl LakeExporter<'_> {
     }
 
     /// Checks who owns the lake. Returns the manifest updated with this hub and account, and the result of the account lookup.
-    fn claim(&self, stored: Option<&[u8]>) -> Result<(Manifest, Result<Arc<Account>, LakeError>), LakeError> {
+    fn claim_lake(&self, stored: Option<&[u8]>) -> Result<(Manifest, Result<Arc<Account>, LakeError>), LakeError> {
         let mut manifest: Manifest = stored.and_then(|bytes| serde_json::from_slice(bytes).ok()).unwrap_or_default();
         let hub = self.context.hub.id().to_string();
         if !manifest.hub.is_empty() && manifest.hub != hub {
@@ -140,8 +141,8 @@ impl LakeExporter<'_> {
         let account = self.resolve_lake_account(manifest.account.clone())?;
         let is_other = |account: &Account| manifest.account.as_ref().is_some_and(|id| *id != account.id.to_string());
         let account = match account {
-            Err(error) if self.origin == ExportTrigger::Command => return Err(error.into()),
-            Ok(account) if self.origin == ExportTrigger::Command && is_other(&account) => {
+            Err(error) if self.trigger == ExportTrigger::Command => return Err(error.into()),
+            Ok(account) if self.trigger == ExportTrigger::Command && is_other(&account) => {
                 return Err(LakeError::Foreign("the lake of another account"));
             }
             account => account,
@@ -158,7 +159,7 @@ impl LakeExporter<'_> {
     fn resolve_lake_account(&self, owner: Option<String>) -> Result<Result<Arc<Account>, AccountPinError>, LakeError> {
         let accounts = self.context.accounts.snapshot();
         let mut pin = AccountPin { setting: String::new(), id: owner };
-        let ExportTrigger::Configuration(lake) = self.origin else { return Ok(pin.resolve(&accounts, self.account)) };
+        let ExportTrigger::Configuration(lake) = self.trigger else { return Ok(pin.resolve(&accounts, self.account)) };
 
         let pins = self.context.storage.key_values(Dataset::LakeAccounts);
         let stored = pins.get(lake)?.and_then(|bytes| String::from_utf8(bytes).ok()).unwrap_or_default();
@@ -175,20 +176,20 @@ impl LakeExporter<'_> {
     }
 
     /// Removes all rows from the lake's tables.
-    fn empty(&self, manifest: Manifest, stored: Option<Vec<u8>>) -> Result<(), LakeError> {
+    fn clear_tables(&self, manifest: Manifest, stored: Option<Vec<u8>>) -> Result<(), LakeError> {
         let mut state = LakeState::load(self.target, &self.context.access, Manifest { parts: Vec::new(), ..manifest })?;
         state.retain_files(self.target, |_| false)?;
         if stored.is_none() {
             return Ok(());
         }
-        state.stored = stored;
-        state.save(self.target, &self.context.access)?;
+        state.manifest_bytes = stored;
+        state.save_manifest(self.target, &self.context.access)?;
         state.create_tables(self.target)
     }
 
     /// Policy treats the lake like a CSV export, so TLP:RED is excluded for every account.
-    fn reader(&self, account: &Account, request: &Arc<()>) -> Reader<'_> {
-        let output = OutputTarget::machine(ExportSurface::Csv, CarriedMarkings::All);
+    fn create_reader(&self, account: &Account, request: &Arc<()>) -> Reader<'_> {
+        let output = OutputTarget::for_machine(ExportSurface::Csv, CarriedMarkings::All);
         let reader = self.context.access.reader(account.principal(), output, Arc::downgrade(request));
         if self.content == LakeContent::Training { reader.for_training() } else { reader }
     }
@@ -204,15 +205,15 @@ impl LakeUpdateRun<'_> {
 
         let changed_hashes: Option<Vec<u32>> = changed.map(|objects| objects.iter().map(short_hash).collect());
         for part in &mut state.parts {
-            if changed_hashes.as_ref().is_none_or(|hashes| part.holds_any(hashes)) {
-                self.scan(part, u64::MAX)?;
+            if changed_hashes.as_ref().is_none_or(|hashes| part.may_contain_any(hashes)) {
+                self.scan_part(part, u64::MAX)?;
             }
         }
         self.append_parts(state, head)?;
 
         // Merging leaves files without a part. They are deleted before writing, so that no row exists twice.
-        state.parts = plan::merge(std::mem::take(&mut state.parts), self.exporter.part_weight);
-        let result = state.retain_files(target, |_| true).and_then(|()| self.write(state));
+        state.parts = plan::merge_small_parts(std::mem::take(&mut state.parts), self.exporter.part_weight);
+        let result = state.retain_files(target, |_| true).and_then(|()| self.write_outdated_parts(state));
 
         if let Err(error) = &result
             && !matches!(error, LakeError::Interrupted | LakeError::Outdated)
@@ -234,20 +235,20 @@ impl LakeUpdateRun<'_> {
             number += 1;
             let written = ManifestPart { number, objects: Some(0), sightings: Some(0), ..ManifestPart::default() };
             let mut part = LakePart::new(after, head, written);
-            self.scan(&mut part, self.exporter.part_weight)?;
+            self.scan_part(&mut part, self.exporter.part_weight)?;
             after = part.until;
             state.parts.push(part);
         }
         Ok(())
     }
 
-    fn scan(&self, part: &mut LakePart, weight_max: u64) -> Result<(), LakeError> {
-        let _permit = self.permit()?;
+    fn scan_part(&self, part: &mut LakePart, weight_max: u64) -> Result<(), LakeError> {
+        let _permit = self.acquire_read_permit()?;
         Ok(part.scan(&self.scanner, weight_max)?)
     }
 
     /// Replaces the files of every part that is out of date, in feed order.
-    fn write(&self, state: &mut LakeState) -> Result<(), LakeError> {
+    fn write_outdated_parts(&self, state: &mut LakeState) -> Result<(), LakeError> {
         let LakeExporter { context, logs, target, stop, .. } = *self.exporter;
 
         // First remove the outdated fingerprints from the manifest: after a crash, such a file may have the old or
@@ -259,38 +260,39 @@ impl LakeUpdateRun<'_> {
             let scope = if part.written.objects.is_some() { RenderScope::Sightings } else { RenderScope::All };
             pending.push((position, scope, part.after, part.until));
         }
-        state.save(target, &context.access)?;
+        state.save_manifest(target, &context.access)?;
         state.create_tables(target)?;
 
         let mut last_saved = Instant::now();
         for (position, scope, after, until) in pending {
             // The read permit, which limits concurrent reads, is released before writing, because the target may be slow.
-            let permit = self.permit()?;
+            let permit = self.acquire_read_permit()?;
             let members = self.scanner.scan(after, until, u64::MAX)?.members;
             let rendered = ParquetRenderer { scanner: &self.scanner, logs, scope, stop }.render(&members)?;
             drop((permit, members));
-            state.replace(target, position, scope, rendered)?;
+            state.replace_part_files(target, position, scope, rendered)?;
 
             // Save the progress now and then, so that an interrupted export can resume.
             if last_saved.elapsed() >= SAVE_INTERVAL {
-                state.save(target, &context.access)?;
+                state.save_manifest(target, &context.access)?;
                 last_saved = Instant::now();
             }
         }
 
-        state.save(target, &context.access)
+        state.save_manifest(target, &context.access)
     }
 
     /// Waits for a permit to read one part. Fails if the update was cancelled, or if the policy or account changed.
-    fn permit(&self) -> Result<OwnedSemaphorePermit, LakeError> {
+    fn acquire_read_permit(&self) -> Result<OwnedSemaphorePermit, LakeError> {
         let LakeExporter { context, stop, .. } = *self.exporter;
-        let permit = Handle::current().block_on(stop.run_until_cancelled(context.access.permit_in(ReadLane::Bulk)));
+        let permit =
+            Handle::current().block_on(stop.run_until_cancelled(context.access.acquire_permit(ReadLane::Bulk)));
         let permit = permit.and_then(Result::ok).ok_or(LakeError::Interrupted)?;
 
         let account = context.accounts.snapshot().get(&self.account.id).filter(|account| account.is_enabled()).cloned();
         let Some(account) = account else { return Err(LakeError::Outdated) };
-        let current = self.exporter.reader(&account, &Arc::new(())).checkpoint()?;
-        if !current.has_basis_of(self.checkpoint) {
+        let current = self.exporter.create_reader(&account, &Arc::new(())).take_checkpoint()?;
+        if !current.has_same_basis(self.checkpoint) {
             return Err(LakeError::Outdated);
         }
         Ok(permit)

@@ -36,7 +36,9 @@ impl LakePart {
 
         self.objects = 0;
         self.sightings = 0;
-        let sightings = threads::map(&scanned.members, |it| scanner.sightings(it).map(|(_, fingerprint)| fingerprint));
+        let sightings = threads::map_in_parallel(&scanned.members, |it| {
+            scanner.load_sightings(it).map(|(_, fingerprint)| fingerprint)
+        });
         for (member, sightings) in scanned.members.iter().zip(sightings) {
             self.objects = self.objects.wrapping_add(member.fingerprint);
             self.sightings = self.sightings.wrapping_add(sightings?);
@@ -49,7 +51,7 @@ impl LakePart {
     }
 
     /// Whether the part may contain an object with one of these [`short_hash`]es.
-    pub(super) fn holds_any(&self, hashes: &[u32]) -> bool {
+    pub(super) fn may_contain_any(&self, hashes: &[u32]) -> bool {
         hashes.iter().any(|hash| self.hashes.binary_search(hash).is_ok())
     }
 
@@ -58,7 +60,7 @@ impl LakePart {
     }
 
     /// Merges the next part into this one. Only one part's files are kept; they need no rewrite if the other part was empty.
-    fn absorb(&mut self, next: Self) {
+    fn merge_with_next(&mut self, next: Self) {
         if self.hashes.is_empty() {
             self.written = next.written;
             self.is_stale = next.is_stale;
@@ -74,12 +76,12 @@ impl LakePart {
 }
 
 /// Merges adjacent parts that fit into one, so that small files do not accumulate.
-pub(super) fn merge(parts: Vec<LakePart>, part_weight: u64) -> Vec<LakePart> {
+pub(super) fn merge_small_parts(parts: Vec<LakePart>, part_weight: u64) -> Vec<LakePart> {
     let mut merged: Vec<LakePart> = Vec::new();
     for part in parts {
         match merged.last_mut() {
             Some(last) if last.weight + part.weight <= part_weight || last.weight.min(part.weight) == 0 => {
-                last.absorb(part)
+                last.merge_with_next(part)
             }
             _ => merged.push(part),
         }

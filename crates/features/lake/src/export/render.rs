@@ -49,27 +49,27 @@ impl ParquetRenderer<'_> {
         let files = PartFiles::default();
         let next = AtomicUsize::new(0);
         let work = || -> Result<Fingerprints, LakeError> {
-            let mut batch = files.batch();
+            let mut batch = files.start_batch();
             let mut sums = Fingerprints::default();
             while let Some(member) = members.get(next.fetch_add(1, Ordering::Relaxed)) {
-                sums = add(sums, self.add_member(&mut batch, member)?);
+                sums = add_fingerprints(sums, self.add_object_rows(&mut batch, member)?);
             }
             batch.finish()?;
             Ok(sums)
         };
 
-        let sums = threads::run(members.len(), work).into_iter().collect::<Result<Vec<_>, _>>()?;
-        let Fingerprints { objects, sightings } = sums.into_iter().fold(Fingerprints::default(), add);
+        let sums = threads::run_in_parallel(members.len(), work).into_iter().collect::<Result<Vec<_>, _>>()?;
+        let Fingerprints { objects, sightings } = sums.into_iter().fold(Fingerprints::default(), add_fingerprints);
         Ok(RenderedPart { files: files.finish()?, objects, sightings })
     }
 
     /// Decrypts one object and adds its rows to `batch`. Returns the fingerprints of the rows that were added.
-    fn add_member(&self, batch: &mut RowBatch<'_>, member: &LakeObject) -> Result<Fingerprints, LakeError> {
+    fn add_object_rows(&self, batch: &mut RowBatch<'_>, member: &LakeObject) -> Result<Fingerprints, LakeError> {
         if self.stop.is_cancelled() {
             return Err(LakeError::Interrupted);
         }
 
-        let (sightings, sightings_fingerprint) = self.scanner.sightings(member)?;
+        let (sightings, sightings_fingerprint) = self.scanner.load_sightings(member)?;
         if self.scope == RenderScope::Sightings && sightings.is_empty() {
             return Ok(Fingerprints::default());
         }
@@ -80,8 +80,9 @@ impl ParquetRenderer<'_> {
             _ => return Ok(Fingerprints::default()),
         };
 
-        let current = self.version(&member.current)?;
-        let earlier = member.earlier.iter().map(|version| self.version(version)).collect::<Result<Vec<_>, _>>()?;
+        let current = self.load_provenance(&member.current)?;
+        let earlier =
+            member.earlier.iter().map(|version| self.load_provenance(version)).collect::<Result<Vec<_>, _>>()?;
         let mut builder =
             ObjectRowBuilder::new(self.scanner.context.access.formats(), opened.view(), &current, &earlier);
         if self.scope == RenderScope::All {
@@ -117,7 +118,7 @@ impl ParquetRenderer<'_> {
         Ok(object.add_sightings(batch, sightings)?)
     }
 
-    fn version(&self, visible: &LakeVersion) -> Result<VersionProvenance, StoreError> {
+    fn load_provenance(&self, visible: &LakeVersion) -> Result<VersionProvenance, StoreError> {
         let object = visible.handle.object;
         let membership = self.scanner.context.hub.membership();
         let mut version = VersionProvenance { number: object.version, stored: visible.handle.stored, leaf: None };
@@ -139,7 +140,7 @@ impl ParquetRenderer<'_> {
     }
 }
 
-fn add(one: Fingerprints, other: Fingerprints) -> Fingerprints {
+fn add_fingerprints(one: Fingerprints, other: Fingerprints) -> Fingerprints {
     Fingerprints {
         objects: one.objects.wrapping_add(other.objects),
         sightings: one.sightings.wrapping_add(other.sightings),

@@ -56,12 +56,12 @@ impl FeedScanner<'_> {
         'feed: while scanned.until < until {
             let page = self.context.access.feed(scanned.until, FEED_PAGE).next_page()?;
             let page_end = if page.more { page.next.min(until) } else { until };
-            let mut rows: Vec<_> = page.into_stored().take_while(|(cursor, _)| *cursor <= until).collect();
-            let is_truncated = cut(&mut rows, weight_max.saturating_sub(scanned.weight));
+            let mut rows: Vec<_> = page.into_stored_versions().take_while(|(cursor, _)| *cursor <= until).collect();
+            let is_truncated = truncate_to_capacity(&mut rows, weight_max.saturating_sub(scanned.weight));
 
             let uuids: Vec<_> = rows.iter().map(|(_, stored)| stored.object.uuid).collect();
             let _prefetch = self.context.access.prefetch(&uuids);
-            let results = threads::map(&rows, |(_, stored)| self.examine(stored));
+            let results = threads::map_in_parallel(&rows, |(_, stored)| self.load_current_object(stored));
 
             for ((cursor, stored), result) in rows.iter().zip(results) {
                 scanned.until = *cursor;
@@ -84,12 +84,12 @@ impl FeedScanner<'_> {
             }
         }
 
-        self.drop_repaired(&mut scanned)?;
+        self.drop_repaired_duplicates(&mut scanned)?;
         Ok(scanned)
     }
 
-    pub(super) fn sightings(&self, member: &LakeObject) -> Result<(Vec<VisibleSighting>, u64), StoreError> {
-        let sightings = self.context.sightings.visible(self.reader, &member.current.handle)?;
+    pub(super) fn load_sightings(&self, member: &LakeObject) -> Result<(Vec<VisibleSighting>, u64), StoreError> {
+        let sightings = self.context.sightings.list_visible(self.reader, &member.current.handle)?;
         let facts: Vec<_> =
             sightings.iter().map(|visible| (visible.reported.sighting.uuid, visible.is_attributable)).collect();
         let fingerprint = if facts.is_empty() { 0 } else { fingerprint(&codec::encode(&facts)) };
@@ -97,14 +97,14 @@ impl FeedScanner<'_> {
     }
 
     /// Returns the weight of an object's current version, and the object if it is visible. Other versions give `None`.
-    fn examine(&self, handle: &ObjectHandle) -> Result<Option<(u64, Option<LakeObject>)>, StoreError> {
-        let Some(earlier) = self.earlier_versions(handle)? else { return Ok(None) };
+    fn load_current_object(&self, handle: &ObjectHandle) -> Result<Option<(u64, Option<LakeObject>)>, StoreError> {
+        let Some(earlier) = self.load_earlier_versions(handle)? else { return Ok(None) };
         let weight = handle.units + OBJECT_WEIGHT + earlier.len() as u64;
-        Ok(Some((weight, self.member(handle.clone(), earlier)?)))
+        Ok(Some((weight, self.build_visible_object(handle.clone(), earlier)?)))
     }
 
     /// Returns the versions before `handle`, or `None` if `handle` is withdrawn, superseded or only a reference.
-    fn earlier_versions(&self, handle: &ObjectHandle) -> Result<Option<Vec<ObjectHandle>>, StoreError> {
+    fn load_earlier_versions(&self, handle: &ObjectHandle) -> Result<Option<Vec<ObjectHandle>>, StoreError> {
         if handle.is_withdrawn || handle.is_reference() {
             return Ok(None);
         }
@@ -119,11 +119,15 @@ impl FeedScanner<'_> {
         Ok(Some(versions))
     }
 
-    fn member(&self, handle: ObjectHandle, versions: Vec<ObjectHandle>) -> Result<Option<LakeObject>, StoreError> {
-        let Some(current) = self.visible(handle)? else { return Ok(None) };
+    fn build_visible_object(
+        &self,
+        handle: ObjectHandle,
+        versions: Vec<ObjectHandle>,
+    ) -> Result<Option<LakeObject>, StoreError> {
+        let Some(current) = self.authorise_version(handle)? else { return Ok(None) };
         let mut earlier = Vec::new();
         for version in versions {
-            let Some(mut version) = self.visible(version)? else { continue };
+            let Some(mut version) = self.authorise_version(version)? else { continue };
             // If the current version is anonymous, the log entry of an earlier version would reveal which hub published it.
             version.is_anonymous |= current.is_anonymous;
             earlier.push(version);
@@ -142,13 +146,13 @@ impl FeedScanner<'_> {
     }
 
     /// Returns the version if policy lets the account see it. Bypasses the decision cache, which a full scan would flood.
-    fn visible(&self, handle: ObjectHandle) -> Result<Option<LakeVersion>, StoreError> {
-        let grant = self.reader.superseded_grant(&handle)?;
+    fn authorise_version(&self, handle: ObjectHandle) -> Result<Option<LakeVersion>, StoreError> {
+        let grant = self.reader.decide_uncached(&handle)?;
         Ok(grant.map(|grant| LakeVersion { handle, is_anonymous: grant.is_anonymous(), grant: grant.digest() }))
     }
 
     /// A repaired version appears twice in the change feed. Keeps it only in the range of the later entry.
-    fn drop_repaired(&self, scanned: &mut ScannedRange) -> Result<(), StoreError> {
+    fn drop_repaired_duplicates(&self, scanned: &mut ScannedRange) -> Result<(), StoreError> {
         while let Some(latest) = scanned.members.iter().map(|member| member.current.handle.stored).max()
             && self.context.access.cursor_at(latest)? >= scanned.until
         {
@@ -159,7 +163,7 @@ impl FeedScanner<'_> {
 }
 
 /// Truncates `rows` once they can fill the part, to avoid examining the rest twice. Returns whether any were dropped.
-fn cut(rows: &mut Vec<(Cursor, ObjectHandle)>, mut room: u64) -> bool {
+fn truncate_to_capacity(rows: &mut Vec<(Cursor, ObjectHandle)>, mut room: u64) -> bool {
     let fills = |(_, stored): &(Cursor, ObjectHandle)| {
         room = room.saturating_sub(stored.units + OBJECT_WEIGHT);
         room == 0

@@ -6,11 +6,11 @@ use cresset_hub::access::AccessService;
 use cresset_provenance::catalog::Cursor;
 use serde::{Deserialize, Serialize};
 
-use super::manifest::{EMPTY, FORMAT, MANIFEST, Manifest, ManifestPart, file_path, part_number};
+use super::manifest::{EMPTY, FORMAT, MANIFEST, Manifest, ManifestPart, file_path, parse_part_number};
 use super::plan::LakePart;
 use super::render::{RenderScope, RenderedPart};
 use crate::error::LakeError;
-use crate::tables::{Table, empty_file};
+use crate::tables::{Table, encode_empty_file};
 use crate::target::LakeTarget;
 
 /// The result of updating a lake.
@@ -27,7 +27,7 @@ pub(super) struct LakeState {
     pub(super) account: Option<String>,
     pub(super) parts: Vec<LakePart>,
     files: BTreeSet<(Table, u64)>,
-    pub(super) stored: Option<Vec<u8>>,
+    pub(super) manifest_bytes: Option<Vec<u8>>,
     pub(super) files_written: u64,
 }
 
@@ -37,7 +37,7 @@ impl LakeState {
         let mut files = BTreeSet::new();
         for table in Table::ALL {
             for path in target.list(table.name())? {
-                if let Some(number) = part_number(table, &path) {
+                if let Some(number) = parse_part_number(table, &path) {
                     files.insert((table, number));
                 }
             }
@@ -54,7 +54,7 @@ impl LakeState {
             Vec::new()
         };
 
-        Ok(Self { hub: manifest.hub, account: manifest.account, parts, files, stored: None, files_written: 0 })
+        Ok(Self { hub: manifest.hub, account: manifest.account, parts, files, manifest_bytes: None, files_written: 0 })
     }
 
     /// Turns the manifest's entries into parts, up to the first one that is invalid or out of order.
@@ -90,7 +90,7 @@ impl LakeState {
     }
 
     /// Writes the manifest if it has changed.
-    pub(super) fn save(&mut self, target: &dyn LakeTarget, access: &AccessService) -> Result<(), LakeError> {
+    pub(super) fn save_manifest(&mut self, target: &dyn LakeTarget, access: &AccessService) -> Result<(), LakeError> {
         let mut parts = Vec::new();
         for part in &mut self.parts {
             part.written.until = access.encode_cursor(part.until)?;
@@ -98,9 +98,9 @@ impl LakeState {
         }
         let manifest = Manifest { format: FORMAT, hub: self.hub.clone(), account: self.account.clone(), parts };
         let bytes = serde_json::to_vec(&manifest).unwrap_or_default();
-        if self.stored.as_ref() != Some(&bytes) {
+        if self.manifest_bytes.as_ref() != Some(&bytes) {
             target.put(MANIFEST, bytes.clone())?;
-            self.stored = Some(bytes);
+            self.manifest_bytes = Some(bytes);
         }
         Ok(())
     }
@@ -114,20 +114,20 @@ impl LakeState {
     ) -> Result<(), LakeError> {
         let kept: BTreeSet<u64> = self.parts.iter().filter(|part| keep(part)).map(|part| part.written.number).collect();
         let others = self.files.iter().filter(|(_, number)| *number != EMPTY && !kept.contains(number));
-        others.copied().collect::<Vec<_>>().into_iter().try_for_each(|file| self.delete(target, file))
+        others.copied().collect::<Vec<_>>().into_iter().try_for_each(|file| self.delete_file(target, file))
     }
 
     pub(super) fn create_tables(&mut self, target: &dyn LakeTarget) -> Result<(), LakeError> {
         for table in Table::ALL {
             if !self.files.contains(&(table, EMPTY)) {
-                self.put(target, (table, EMPTY), empty_file(table)?)?;
+                self.write_file(target, (table, EMPTY), encode_empty_file(table)?)?;
             }
         }
         Ok(())
     }
 
     /// Replaces the files of the part at `position` with `rendered`, and updates its manifest entry in memory.
-    pub(super) fn replace(
+    pub(super) fn replace_part_files(
         &mut self,
         target: &dyn LakeTarget,
         position: usize,
@@ -139,10 +139,10 @@ impl LakeState {
         // A table without rows has no file.
         for table in Table::ALL.into_iter().filter(|table| scope == RenderScope::All || *table == Table::Sightings) {
             if let Some((content, rows)) = rendered.files.remove(&table) {
-                self.put(target, (table, written.number), content)?;
+                self.write_file(target, (table, written.number), content)?;
                 written.rows.insert(table, rows);
             } else {
-                self.delete(target, (table, written.number))?;
+                self.delete_file(target, (table, written.number))?;
                 written.rows.remove(&table);
             }
         }
@@ -171,14 +171,14 @@ impl LakeState {
         LakeSummary { rows, files_written: self.files_written }
     }
 
-    fn put(&mut self, target: &dyn LakeTarget, file: (Table, u64), content: Vec<u8>) -> Result<(), LakeError> {
+    fn write_file(&mut self, target: &dyn LakeTarget, file: (Table, u64), content: Vec<u8>) -> Result<(), LakeError> {
         // Record the file first, because a failed request may still have created it.
         self.files.insert(file);
         self.files_written += 1;
         target.put(&file_path(file.0, file.1), content)
     }
 
-    fn delete(&mut self, target: &dyn LakeTarget, file: (Table, u64)) -> Result<(), LakeError> {
+    fn delete_file(&mut self, target: &dyn LakeTarget, file: (Table, u64)) -> Result<(), LakeError> {
         if self.files.contains(&file) {
             target.delete(&file_path(file.0, file.1))?;
             self.files.remove(&file);

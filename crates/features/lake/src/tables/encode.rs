@@ -59,12 +59,12 @@ struct ColumnValues {
 }
 
 /// Encodes a file without rows. Query engines reject a table that has no files.
-pub(crate) fn empty_file(table: Table) -> Result<Vec<u8>> {
-    writer(table)?.into_inner()
+pub(crate) fn encode_empty_file(table: Table) -> Result<Vec<u8>> {
+    create_writer(table)?.into_inner()
 }
 
 impl PartFiles {
-    pub(crate) fn batch(&self) -> RowBatch<'_> {
+    pub(crate) fn start_batch(&self) -> RowBatch<'_> {
         RowBatch { files: self, groups: BTreeMap::new() }
     }
 
@@ -73,11 +73,11 @@ impl PartFiles {
         files.map(|(table, (writer, rows))| Ok((table, (writer.into_inner()?, rows)))).collect()
     }
 
-    fn add(&self, table: Table, group: RowGroupBuffer) -> Result<()> {
+    fn write_row_group(&self, table: Table, group: RowGroupBuffer) -> Result<()> {
         let mut files = self.0.lock();
         let (writer, rows) = match files.entry(table) {
             Entry::Occupied(file) => file.into_mut(),
-            Entry::Vacant(place) => place.insert((writer(table)?, 0)),
+            Entry::Vacant(place) => place.insert((create_writer(table)?, 0)),
         };
 
         let mut output = writer.next_row_group()?;
@@ -105,11 +105,11 @@ impl RowBatch<'_> {
         if group.rows < GROUP_ROWS && group.text.len() < GROUP_BYTES {
             return Ok(());
         }
-        self.groups.remove(&table).map_or(Ok(()), |group| self.files.add(table, group))
+        self.groups.remove(&table).map_or(Ok(()), |group| self.files.write_row_group(table, group))
     }
 
     pub(crate) fn finish(self) -> Result<()> {
-        self.groups.into_iter().try_for_each(|(table, group)| self.files.add(table, group))
+        self.groups.into_iter().try_for_each(|(table, group)| self.files.write_row_group(table, group))
     }
 }
 
@@ -162,7 +162,7 @@ impl ColumnValues {
     }
 }
 
-fn writer(table: Table) -> Result<Writer> {
+fn create_writer(table: Table) -> Result<Writer> {
     let mut properties = WriterProperties::builder()
         .set_compression(Compression::SNAPPY)
         .set_statistics_enabled(EnabledStatistics::None)

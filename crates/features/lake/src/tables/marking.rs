@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use cresset_hub::text::time;
+use cresset_hub::text::format_utc_time;
 use cresset_protocol::object::marking::{IdentifierRole, Marking};
 
 /// Returns a JSON array of tags. Hubs do not parse the tags for sharing groups and classifications, and hold an object with such a
 /// tag for review.
-pub(super) fn tags(marking: &Marking) -> String {
+pub(super) fn encode_as_tags(marking: &Marking) -> String {
     let mut tags = vec![marking.tlp.label().to_lowercase(), marking.pap.label().to_owned()];
     if marking.strip_attribution {
         tags.push("tlp:ex:chr".to_owned());
@@ -22,13 +22,16 @@ pub(super) fn tags(marking: &Marking) -> String {
 
     // An empty list of recipients allows nobody and gets a tag. An empty list of exclusions means nothing.
     let restrictions = [
-        ("releasable-to", marking.releasable_to.as_ref().map(list)),
-        ("not-releasable-to", Some(list(&marking.not_releasable_to)).filter(|text| !text.is_empty())),
-        ("releasable-to-hubs", marking.releasable_to_hubs.as_ref().map(list)),
-        ("not-releasable-to-hubs", Some(list(&marking.not_releasable_to_hubs)).filter(|text| !text.is_empty())),
-        ("sharing-groups", marking.groups.as_ref().map(list)),
-        ("not-before", marking.not_before.map(|at| time(at.0))),
-        ("destroy-by", marking.destroy_by.map(|at| time(at.0))),
+        ("releasable-to", marking.releasable_to.as_ref().map(join_with_commas)),
+        ("not-releasable-to", Some(join_with_commas(&marking.not_releasable_to)).filter(|text| !text.is_empty())),
+        ("releasable-to-hubs", marking.releasable_to_hubs.as_ref().map(join_with_commas)),
+        (
+            "not-releasable-to-hubs",
+            Some(join_with_commas(&marking.not_releasable_to_hubs)).filter(|text| !text.is_empty()),
+        ),
+        ("sharing-groups", marking.groups.as_ref().map(join_with_commas)),
+        ("not-before", marking.not_before.map(|at| format_utc_time(at.0))),
+        ("destroy-by", marking.destroy_by.map(|at| format_utc_time(at.0))),
     ];
     for (predicate, value) in restrictions {
         if let Some(value) = value {
@@ -53,7 +56,7 @@ fn format_tag(predicate: &str, value: &str) -> String {
     format!("cresset:{predicate}=\"{value}\"")
 }
 
-fn list(items: &BTreeSet<impl ToString>) -> String {
+fn join_with_commas(items: &BTreeSet<impl ToString>) -> String {
     items.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
 }
 
@@ -69,7 +72,7 @@ mod tests {
 
     /// Converts a marking to tags, and parses them back from an event.
     fn read_back(handling: HandlingRules) -> Marking {
-        let tags: Vec<String> = serde_json::from_str(&tags(&Marking::stated(handling).unwrap())).unwrap();
+        let tags: Vec<String> = serde_json::from_str(&encode_as_tags(&Marking::stated(handling).unwrap())).unwrap();
         let tags: Value = tags.iter().map(|name| json!({ "name": name })).collect();
         let uuid = "0b1c2d3e-0000-4000-8000-000000000001";
         let event = json!({ "Event": { "uuid": uuid, "timestamp": "1790000000", "info": "x", "Tag": tags } });

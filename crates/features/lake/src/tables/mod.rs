@@ -5,6 +5,6 @@ mod marking;
 mod rows;
 mod schema;
 
-pub(crate) use encode::{PartFiles, RowBatch, empty_file};
+pub(crate) use encode::{PartFiles, RowBatch, encode_empty_file};
 pub(crate) use rows::{LeafProvenance, ObjectRowBuilder, VersionProvenance};
 pub(crate) use schema::Table;

@@ -53,7 +53,7 @@ pub(crate) struct ObjectRowBuilder<'a> {
     /// Oldest first.
     earlier: &'a [VersionProvenance],
     /// The marking of the object as a whole, which applies to every row.
-    outer: Marking,
+    object_marking: Marking,
     /// For each unit's marking, caches its merge with the object's marking, and the resulting tags.
     markings: BTreeMap<Marking, (Marking, String)>,
 }
@@ -73,7 +73,15 @@ impl<'a> ObjectRowBuilder<'a> {
     ) -> Self {
         let container = view.units().of_kind(UnitKind::Container).next();
         let outer = container.map_or_else(|| view.share().marking.clone(), |unit| unit.marking.clone());
-        Self { formats, view, uuid: view.share().uuid.hyphenated(), current, earlier, outer, markings: BTreeMap::new() }
+        Self {
+            formats,
+            view,
+            uuid: view.share().uuid.hyphenated(),
+            current,
+            earlier,
+            object_marking: outer,
+            markings: BTreeMap::new(),
+        }
     }
 
     /// Adds the object's rows to every table except `sightings`.
@@ -112,15 +120,16 @@ impl<'a> ObjectRowBuilder<'a> {
             };
             let uuid = sighting.uuid.hyphenated();
             let attribute = sighting.attribute.hyphenated();
-            let cells = [text(&uuid), text(&attribute), text(kind), Time(Some(sighting.seen.0)), Text(reporter)];
-            self.push(batch, Table::Sightings, (self.current, visible.reported.stored.0), &marking, &cells)?;
+            let cells =
+                [text_cell(&uuid), text_cell(&attribute), text_cell(kind), Time(Some(sighting.seen.0)), Text(reporter)];
+            self.push_row(batch, Table::Sightings, (self.current, visible.reported.stored.0), &marking, &cells)?;
         }
         Ok(())
     }
 
     /// Adds the object's row to the table `objects`. The row gets the strictest marking of the title, creator and tags in it.
     fn add_summary(&mut self, batch: &mut RowBatch<'_>) -> Result<()> {
-        let mut marking = self.outer.clone();
+        let mut marking = self.object_marking.clone();
         let header_kinds = [UnitKind::Container, UnitKind::Other];
         let title = self.collect_texts(&header_kinds, FieldRoles::TITLE, 1, &mut marking).pop();
         let creator = self.collect_texts(&header_kinds, FieldRoles::CREATOR_NAME, 1, &mut marking).pop();
@@ -128,9 +137,10 @@ impl<'a> ObjectRowBuilder<'a> {
         let tags = Value::from(labels).to_string();
 
         let media_type = &self.view.share().media_type;
-        let cells = [text(short_name(media_type)), Text(title.as_deref()), Text(creator.as_deref()), text(&tags)];
+        let cells =
+            [text_cell(short_name(media_type)), Text(title.as_deref()), Text(creator.as_deref()), text_cell(&tags)];
         let first = self.earlier.first().unwrap_or(self.current);
-        self.push(batch, Table::Objects, (self.current, first.shared_at()), &marking, &cells)
+        self.push_row(batch, Table::Objects, (self.current, first.shared_at()), &marking, &cells)
     }
 
     /// Returns up to `limit` texts with this role, and tightens `marking` by that of each unit that supplies one.
@@ -142,18 +152,18 @@ impl<'a> ObjectRowBuilder<'a> {
         for unit in kinds.iter().flat_map(|kind| units.of_kind(*kind)) {
             for value in texts(schema, &unit, role).take(limit - found.len()) {
                 *marking = marking.merge(&unit.marking);
-                found.push(cut(&value).to_owned());
+                found.push(truncate_value(&value).to_owned());
             }
         }
         found
     }
 
     fn add_provenance(&mut self, batch: &mut RowBatch<'_>) -> Result<()> {
-        let marking = self.outer.clone();
+        let marking = self.object_marking.clone();
         for version in self.earlier.iter().chain([self.current]) {
             let hash = Text(version.leaf.as_ref().map(|leaf| leaf.hash.as_str()));
             let cells = [Flag(version.number == self.current.number), Time(Some(version.stored.0)), hash];
-            self.push(batch, Table::Provenance, (version, version.shared_at()), &marking, &cells)?;
+            self.push_row(batch, Table::Provenance, (version, version.shared_at()), &marking, &cells)?;
         }
         Ok(())
     }
@@ -180,10 +190,10 @@ impl<'a> ObjectRowBuilder<'a> {
                 let observable = indicator.observables.get(row);
                 let canonical = observable.map(ToString::to_string);
                 let cells = [
-                    text(&uuid),
-                    text(&indicator.type_name),
-                    text(cut(&indicator.value)),
-                    Text(canonical.as_deref().map(cut)),
+                    text_cell(&uuid),
+                    text_cell(&indicator.type_name),
+                    text_cell(truncate_value(&indicator.value)),
+                    Text(canonical.as_deref().map(truncate_value)),
                     Text(observable.map(|observable| observable.kind())),
                     Flag(indicator.to_detect),
                     Time(indicator.first_seen),
@@ -191,7 +201,7 @@ impl<'a> ObjectRowBuilder<'a> {
                     Time(Some(indicator.modified)),
                     Time(indicator.valid_until),
                 ];
-                self.push(batch, Table::Observables, (self.current, shared_at), &indicator.marking, &cells)?;
+                self.push_row(batch, Table::Observables, (self.current, shared_at), &indicator.marking, &cells)?;
             }
         }
 
@@ -203,12 +213,14 @@ impl<'a> ObjectRowBuilder<'a> {
         let schema = self.formats.schema(&self.view.share().media_type);
         let mut named = BTreeSet::new();
         for unit in self.view.units().iter() {
-            named.extend(topics(schema, &unit).into_iter().map(|topic| (topic, unit.marking.merge(&self.outer))));
+            named.extend(
+                topics(schema, &unit).into_iter().map(|topic| (topic, unit.marking.merge(&self.object_marking))),
+            );
         }
         let shared_at = self.earlier.first().unwrap_or(self.current).shared_at();
         for (topic, marking) in &named {
-            let cells = [text(topic.kind.name()), text(topic.key()), text(&topic.name)];
-            self.push(batch, Table::Topics, (self.current, shared_at), marking, &cells)?;
+            let cells = [text_cell(topic.kind.name()), text_cell(topic.key()), text_cell(&topic.name)];
+            self.push_row(batch, Table::Topics, (self.current, shared_at), marking, &cells)?;
         }
         Ok(())
     }
@@ -253,10 +265,10 @@ impl<'a> ObjectRowBuilder<'a> {
             Text(string("source.url")),
             Text(string("source.geolocation.cc")),
             Integer(event.get("source.asn").and_then(Value::as_u64)),
-            text(&json),
+            text_cell(&json),
         ];
 
-        self.push(batch, Table::IntelmqEvents, (self.current, self.current.shared_at()), &member.marking, &cells)
+        self.push_row(batch, Table::IntelmqEvents, (self.current, self.current.shared_at()), &member.marking, &cells)
     }
 
     fn add_alert(&mut self, batch: &mut RowBatch<'_>) -> Result<()> {
@@ -267,22 +279,23 @@ impl<'a> ObjectRowBuilder<'a> {
             return Ok(());
         };
 
-        let marking = self.view.units().markings().fold(self.outer.clone(), |strictest, one| strictest.merge(one));
+        let marking =
+            self.view.units().markings().fold(self.object_marking.clone(), |strictest, one| strictest.merge(one));
         let cells = [
-            text(alert.kind.name()),
-            text(alert.severity.name()),
-            text(&alert.title),
+            text_cell(alert.kind.name()),
+            text_cell(alert.severity.name()),
+            text_cell(&alert.title),
             Flag(alert.cleared),
             Flag(alert.exercise),
             Time(alert.aware_at),
-            text(&document),
+            text_cell(&document),
         ];
         let first = self.earlier.first().unwrap_or(self.current);
-        self.push(batch, Table::Alerts, (self.current, first.shared_at()), &marking, &cells)
+        self.push_row(batch, Table::Alerts, (self.current, first.shared_at()), &marking, &cells)
     }
 
     /// Adds a row: the common columns, then the table's own.
-    fn push(
+    fn push_row(
         &mut self,
         batch: &mut RowBatch<'_>,
         table: Table,
@@ -293,33 +306,33 @@ impl<'a> ObjectRowBuilder<'a> {
         // The object's marking applies to every row. Most rows share a marking, so the merge and its tags are
         // cached.
         let (marking, tags) = self.markings.entry(marking.clone()).or_insert_with(|| {
-            let merged = marking.merge(&self.outer);
-            let tags = marking::tags(&merged);
+            let merged = marking.merge(&self.object_marking);
+            let tags = marking::encode_as_tags(&merged);
             (merged, tags)
         });
 
         let leaf = version.leaf.as_ref();
         let common_cells = [
-            text(&self.uuid),
+            text_cell(&self.uuid),
             Integer(Some(version.number.0)),
             Text(leaf.map(|leaf| leaf.hub.as_str())),
             Text(leaf.map(|leaf| leaf.country.as_str())),
             Text(leaf.map(|leaf| leaf.log.as_str())),
             Integer(leaf.map(|leaf| leaf.index)),
             Time(Some(shared_at)),
-            text(marking.tlp.label()),
-            text(marking.pap.label()),
-            text(tags),
+            text_cell(marking.tlp.label()),
+            text_cell(marking.pap.label()),
+            text_cell(tags),
         ];
 
         batch.push(table, common_cells.iter().chain(table_cells).copied())
     }
 }
 
-fn text(text: &str) -> Cell<'_> {
+fn text_cell(text: &str) -> Cell<'_> {
     Text(Some(text))
 }
 
-fn cut(text: &str) -> &str {
+fn truncate_value(text: &str) -> &str {
     text.get(..text.floor_char_boundary(VALUE_BYTES_MAX)).unwrap_or_default()
 }

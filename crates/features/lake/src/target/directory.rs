@@ -20,7 +20,7 @@ impl LakeTarget for Directory {
         let path = self.0.join(path);
         let mut content = Vec::new();
         let read = File::open(&path).and_then(|file| file.take(READ_BYTES_MAX as u64).read_to_end(&mut content));
-        Ok(if_present(read).map_err(LakeError::file(&path))?.map(|_| content))
+        Ok(ignore_not_found(read).map_err(LakeError::file_error(&path))?.map(|_| content))
     }
 
     fn put(&self, path: &str, content: Vec<u8>) -> Result<(), LakeError> {
@@ -29,22 +29,23 @@ impl LakeTarget for Directory {
         let folder = path.parent().unwrap_or(&self.0);
         let write = || {
             create_folder(folder)?;
-            if_present(fs::remove_file(&unfinished))?;
+            ignore_not_found(fs::remove_file(&unfinished))?;
             let mut file = File::options().write(true).create_new(true).mode(FILE_MODE).open(&unfinished)?;
             // The service's umask would lock the group out. Some network file systems have no modes.
             let _ = file.set_permissions(Permissions::from_mode(FILE_MODE));
             file.write_all(&content)?;
             file.sync_all()?;
             fs::rename(&unfinished, &path)?;
-            sync(folder)
+            sync_folder(folder)
         };
-        write().inspect_err(|_| drop(fs::remove_file(&unfinished))).map_err(LakeError::file(&path))
+        write().inspect_err(|_| drop(fs::remove_file(&unfinished))).map_err(LakeError::file_error(&path))
     }
 
     fn delete(&self, path: &str) -> Result<(), LakeError> {
         let path = self.0.join(path);
         let folder = path.parent().unwrap_or(&self.0);
-        if_present(fs::remove_file(&path).and_then(|()| sync(folder))).map_err(LakeError::file(&path))?;
+        ignore_not_found(fs::remove_file(&path).and_then(|()| sync_folder(folder)))
+            .map_err(LakeError::file_error(&path))?;
         // As in a bucket, remove the directory with its last file.
         let _ = fs::remove_dir(folder);
         Ok(())
@@ -59,9 +60,11 @@ impl LakeTarget for Directory {
         let mut folders = vec![folder.to_owned()];
         while let Some(folder) = folders.pop() {
             let path = self.0.join(&folder);
-            let Some(entries) = if_present(fs::read_dir(&path)).map_err(LakeError::file(&path))? else { continue };
+            let Some(entries) = ignore_not_found(fs::read_dir(&path)).map_err(LakeError::file_error(&path))? else {
+                continue;
+            };
             for entry in entries {
-                let entry = entry.map_err(LakeError::file(&path))?;
+                let entry = entry.map_err(LakeError::file_error(&path))?;
                 let list = if entry.file_type().is_ok_and(|kind| kind.is_dir()) { &mut folders } else { &mut files };
                 list.push(format!("{folder}/{}", entry.file_name().to_string_lossy()));
             }
@@ -84,14 +87,14 @@ fn create_folder(folder: &Path) -> io::Result<()> {
     }
     // Keeps an inherited set-group-id bit.
     let _ = fs::set_permissions(folder, Permissions::from_mode(folder.metadata()?.permissions().mode() | FOLDER_MODE));
-    sync(parent)
+    sync_folder(parent)
 }
 
-fn sync(folder: &Path) -> io::Result<()> {
+fn sync_folder(folder: &Path) -> io::Result<()> {
     File::open(folder)?.sync_all()
 }
 
-fn if_present<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+fn ignore_not_found<T>(result: io::Result<T>) -> io::Result<Option<T>> {
     match result {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
         result => result.map(Some),

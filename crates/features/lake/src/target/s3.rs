@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 
 use axum::body::Bytes;
 use axum::http::Method;
-use cresset_gateway::connector::retry_after;
+use cresset_gateway::connector::parse_retry_after;
 use cresset_gateway::outbound::{EgressSettings, OutboundClient, OutboundError, OutboundResponse, read_secret};
 use rusty_s3::Credentials;
 use rusty_s3::actions::ListObjectsV2;
@@ -63,25 +63,25 @@ impl Bucket {
 
 impl LakeTarget for Bucket {
     fn get(&self, path: &str) -> Result<Option<Vec<u8>>, LakeError> {
-        match self.request(Verb::Get, &self.key(path), &[], Bytes::new(), READ_BYTES_MAX) {
+        match self.send_request(Verb::Get, &self.object_key(path), &[], Bytes::new(), READ_BYTES_MAX) {
             Err(LakeError::S3 { status: 404, code, .. }) if code == "NoSuchKey" => Ok(None),
             body => body.map(Some),
         }
     }
 
     fn put(&self, path: &str, content: Vec<u8>) -> Result<(), LakeError> {
-        self.request(Verb::Put, &self.key(path), &[], content.into(), RESPONSE_BYTES_MAX).map(drop)
+        self.send_request(Verb::Put, &self.object_key(path), &[], content.into(), RESPONSE_BYTES_MAX).map(drop)
     }
 
     fn delete(&self, path: &str) -> Result<(), LakeError> {
-        match self.request(Verb::Delete, &self.key(path), &[], Bytes::new(), RESPONSE_BYTES_MAX) {
+        match self.send_request(Verb::Delete, &self.object_key(path), &[], Bytes::new(), RESPONSE_BYTES_MAX) {
             Err(LakeError::S3 { status: 404, code, .. }) if code == "NoSuchKey" => Ok(()),
             body => body.map(drop),
         }
     }
 
     fn list(&self, folder: &str) -> Result<Vec<String>, LakeError> {
-        let prefix = self.key(folder) + "/";
+        let prefix = self.object_key(folder) + "/";
         let mut paths = Vec::new();
         let mut token = None::<String>;
 
@@ -89,7 +89,7 @@ impl LakeTarget for Bucket {
         for _ in 0..LISTED_MAX / 100 {
             let continuation = token.as_deref().map(|token| ("continuation-token", token));
             let query: Vec<_> = continuation.into_iter().chain([("list-type", "2"), ("prefix", &*prefix)]).collect();
-            let page = ListObjectsV2::parse_response(&self.ask_bucket(&query)?).map_err(|_| LakeError::NotS3)?;
+            let page = ListObjectsV2::parse_response(&self.query_bucket(&query)?).map_err(|_| LakeError::NotS3)?;
             paths
                 .extend(page.contents.iter().filter_map(|file| file.key.strip_prefix(&self.prefix)).map(str::to_owned));
             token = page.next_continuation_token;
@@ -104,8 +104,8 @@ impl LakeTarget for Bucket {
 
     /// A bucket that never had versioning reports no status. With suspended versioning it still keeps old versions.
     fn check_unversioned(&self) -> Result<(), LakeError> {
-        let settings = self.ask_bucket(&[("versioning", "")])?;
-        match element(&settings, "Status") {
+        let settings = self.query_bucket(&[("versioning", "")])?;
+        match find_xml_element(&settings, "Status") {
             _ if !settings.contains("<VersioningConfiguration") => Err(LakeError::NotS3),
             Some("Enabled" | "Suspended") => Err(LakeError::Versioned),
             _ => Ok(()),
@@ -114,18 +114,18 @@ impl LakeTarget for Bucket {
 }
 
 impl Bucket {
-    fn key(&self, path: &str) -> String {
+    fn object_key(&self, path: &str) -> String {
         format!("{}{path}", self.prefix)
     }
 
-    fn ask_bucket(&self, query: &[(&str, &str)]) -> Result<String, LakeError> {
-        let body = self.request(Verb::Get, "", query, Bytes::new(), RESPONSE_BYTES_MAX)?;
+    fn query_bucket(&self, query: &[(&str, &str)]) -> Result<String, LakeError> {
+        let body = self.send_request(Verb::Get, "", query, Bytes::new(), RESPONSE_BYTES_MAX)?;
         String::from_utf8(body).map_err(|_| LakeError::NotS3)
     }
 
     /// Sends a signed request and returns the response body. Retries after a server error. `query` must be sorted
     /// by name.
-    fn request(
+    fn send_request(
         &self,
         verb: Verb,
         key: &str,
@@ -138,17 +138,18 @@ impl Bucket {
         let send = async {
             let mut pauses = RETRY_PAUSES.into_iter();
             loop {
-                let signed = self.sign(verb, key, query);
-                let request = self.remote.request_with_query(method(verb), key, signed.query()).body(body.clone());
+                let signed = self.sign_url(verb, key, query);
+                let request =
+                    self.remote.request_with_query(to_http_method(verb), key, signed.query()).body(body.clone());
                 let response = self.remote.send(request.timeout(timeout), bytes_max).await?;
 
                 // If `Retry-After` exceeds our delay, fail and let the connector runner wait.
-                let requested_pause = retry_after(&response.headers).unwrap_or_default();
+                let requested_pause = parse_retry_after(&response.headers).unwrap_or_default();
                 match pauses.next() {
                     Some(pause) if response.status.is_server_error() && requested_pause <= pause => {
                         tokio::time::sleep(pause).await
                     }
-                    _ => return body_of(verb, response),
+                    _ => return into_body_or_error(verb, response),
                 }
             }
         };
@@ -156,7 +157,7 @@ impl Bucket {
         Handle::current().block_on(self.stop.run_until_cancelled(send)).unwrap_or(Err(LakeError::Interrupted))
     }
 
-    fn sign(&self, verb: Verb, key: &str, query: &[(&str, &str)]) -> Url {
+    fn sign_url(&self, verb: Verb, key: &str, query: &[(&str, &str)]) -> Url {
         let mut url = self.url.clone();
         url.set_path(&format!("{}/{key}", self.url.path().trim_end_matches('/')));
         let id = self.credentials.key();
@@ -169,7 +170,7 @@ impl Bucket {
 
 type Verb = rusty_s3::Method;
 
-fn method(verb: Verb) -> Method {
+fn to_http_method(verb: Verb) -> Method {
     match verb {
         Verb::Head => Method::HEAD,
         Verb::Get => Method::GET,
@@ -180,20 +181,20 @@ fn method(verb: Verb) -> Method {
 }
 
 /// Returns the body, or an error with only the S3 error code, because the message may echo the signed request.
-fn body_of(verb: Verb, response: OutboundResponse) -> Result<Vec<u8>, LakeError> {
+fn into_body_or_error(verb: Verb, response: OutboundResponse) -> Result<Vec<u8>, LakeError> {
     if response.status.is_success() {
         return Ok(response.body);
     }
     let text = String::from_utf8_lossy(&response.body);
-    let code = element(&text, "Code").unwrap_or_default().chars().filter(char::is_ascii_alphanumeric);
+    let code = find_xml_element(&text, "Code").unwrap_or_default().chars().filter(char::is_ascii_alphanumeric);
     Err(LakeError::S3 {
         method: verb.to_str(),
         status: response.status.as_u16(),
         code: code.take(CODE_CHARS_MAX).collect(),
-        retry_after: retry_after(&response.headers),
+        retry_after: parse_retry_after(&response.headers),
     })
 }
 
-fn element<'x>(xml: &'x str, name: &str) -> Option<&'x str> {
+fn find_xml_element<'x>(xml: &'x str, name: &str) -> Option<&'x str> {
     Some(xml.split_once(&format!("<{name}>"))?.1.split_once('<')?.0.trim())
 }

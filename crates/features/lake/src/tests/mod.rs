@@ -99,7 +99,7 @@ impl Fixture {
             reason: "the act".into(),
             at: self.hub.context.hub.now(),
         };
-        block_in_place(|| national::adopt(&self.hub.hub.services.policy, &proposal, &by)).unwrap();
+        block_in_place(|| national::adopt_bundle(&self.hub.hub.services.policy, &proposal, &by)).unwrap();
     }
 
     fn rows(&self, table: &str) -> Vec<Row> {
@@ -128,7 +128,7 @@ fn try_update(job: &LakeJob) -> Result<(), LakeError> {
 
 /// Runs an update whose result is recorded in the lake's health status.
 async fn update_now(job: &LakeJob) -> Result<(), ConnectorFailure> {
-    job.handle.run_now(async { try_update(job).map_err(|error| error.failure()) }).await
+    job.handle.run_now(async { try_update(job).map_err(|error| error.to_connector_failure()) }).await
 }
 
 fn files(folder: &Path) -> Vec<PathBuf> {

@@ -104,7 +104,7 @@ async fn a_sighting_rewrites_only_its_table_and_goes_with_its_event() {
     let seen = UnixSeconds(1_780_000_100);
     let kind = SightingKind::FalsePositive;
     let sighting = Sighting { uuid: uuid(8), event: uuid(1), attribute: uuid(9), seen, kind };
-    fixture.hub.context.sightings.report(&principal, vec![(sighting, "sensor".to_owned())]).unwrap();
+    fixture.hub.context.sightings.store_reported(&principal, vec![(sighting, "sensor".to_owned())]).unwrap();
     assert_eq!(update(&job), 1);
     let row = &fixture.rows("sightings")[0];
     assert_eq!([&row["kind"], &row["seen_at"], &row["tlp"]], ["false-positive", "1780000100", "TLP:AMBER"]);

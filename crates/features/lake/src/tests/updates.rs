@@ -1,7 +1,7 @@
 //! Tests that the files track changes at the hub.
 
 use cresset_hub::datasets::Dataset;
-use cresset_hub::text::time;
+use cresset_hub::text::format_utc_time;
 
 use super::*;
 use crate::{ExportRequest, LakeService};
@@ -36,7 +36,7 @@ async fn expiry_policy_and_a_disabled_account_reach_the_files() {
     let job = fixture.job();
     let context = &fixture.hub.context;
     let attribute = |value: &str| json!([{ "type": "domain", "value": value }]);
-    let expiry = format!("cresset:destroy-by=\"{}\"", time(context.hub.now().0 + 3_600));
+    let expiry = format!("cresset:destroy-by=\"{}\"", format_utc_time(context.hub.now().0 + 3_600));
     fixture.publish_event(1, 0, &["tlp:green", &expiry], attribute("expires.example")).await;
     fixture.publish_event(2, 0, &["tlp:amber"], attribute("amber.example")).await;
     fixture.publish_event(3, 0, &["tlp:green"], attribute("green.example")).await;

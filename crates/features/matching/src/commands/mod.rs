@@ -112,21 +112,25 @@ fn execute(client: &ControlClient, command: &MatchCommand, output: Output) -> Co
     match command {
         MatchCommand::Ask(arguments) => run_ask(client, arguments, output),
         MatchCommand::Show { id, wait } => {
-            let parameters = QueryStringBuilder::default().with("wait_s", Some(*wait));
-            let query = client.get_with(&path(id, ""), parameters)?;
-            Ok(results(&query, output))
+            let parameters = QueryStringBuilder::default().with_parameter("wait_s", Some(*wait));
+            let query = client.get_with_query(&path(id, ""), parameters)?;
+            Ok(print_results(&query, output))
         }
         MatchCommand::Reveal { id, value, to, text: question } => {
             let form = RevealForm { value: value.clone(), to: to.clone(), text: question.clone().unwrap_or_default() };
-            output.finish(&client.post(&path(id, "/reveal"), &form)?, text::revealed)
+            output.print_success(&client.post(&path(id, "/reveal"), &form)?, text::format_revealed_value)
         }
         MatchCommand::List { limit } => {
-            let parameters = QueryStringBuilder::default().with("limit", *limit);
-            output.finish(&client.get_with(ROUTE, parameters)?, text::overview)
+            let parameters = QueryStringBuilder::default().with_parameter("limit", *limit);
+            output.print_success(&client.get_with_query(ROUTE, parameters)?, text::format_overview)
         }
-        MatchCommand::Approve { id } => output.finish(&client.post(&path(id, "/approve"), &())?, text::decided),
-        MatchCommand::Refuse { id } => output.finish(&client.post(&path(id, "/refuse"), &())?, text::decided),
-        MatchCommand::Refresh => output.finish(&client.post(&path("offer", ""), &())?, text::offer),
+        MatchCommand::Approve { id } => {
+            output.print_success(&client.post(&path(id, "/approve"), &())?, text::format_decision)
+        }
+        MatchCommand::Refuse { id } => {
+            output.print_success(&client.post(&path(id, "/refuse"), &())?, text::format_decision)
+        }
+        MatchCommand::Refresh => output.print_success(&client.post(&path("offer", ""), &())?, text::format_own_offer),
     }
 }
 
@@ -139,12 +143,13 @@ fn run_ask(client: &ControlClient, arguments: &AskArguments, output: Output) -> 
     }
 
     let query = client.post(&format!("{ROUTE}?wait_s={wait}"), &form)?;
-    Ok(results(&query, output))
+    Ok(print_results(&query, output))
 }
 
 /// Reads and validates a file's lines. Validating here makes line numbers in errors refer to the file.
 fn read_values(file: &Path) -> Result<Vec<String>, CommandError> {
-    let unreadable = |error: IntakeError| CommandError::input(file, error.to_string(), "save the list as text or CSV");
+    let unreadable =
+        |error: IntakeError| CommandError::input_error(file, error.to_string(), "save the list as text or CSV");
     // This rejects workbooks, because only their first sheet would be queried.
     let text = decode(files::read(file, LIST_BYTES_MAX)?, LIST_BYTES_MAX).map_err(unreadable)?;
     let mut lines = Vec::new();
@@ -152,12 +157,12 @@ fn read_values(file: &Path) -> Result<Vec<String>, CommandError> {
         lines.resize(row.line - 1, String::new());
         lines.extend(row.cells);
     }
-    check_values(&lines).map_err(|error| CommandError::input(file, error.to_string(), error.hint()))?;
+    check_values(&lines).map_err(|error| CommandError::input_error(file, error.to_string(), error.hint()))?;
     Ok(lines)
 }
 
-fn results(query: &QueryView, output: Output) -> ExitCode {
-    output.print(query, text::query);
+fn print_results(query: &QueryView, output: Output) -> ExitCode {
+    output.print(query, text::format_query);
     match query.verdict {
         Verdict::Match => ExitCode::Ok,
         Verdict::NoMatch => ExitCode::NotFound,

@@ -2,8 +2,8 @@
 
 use cresset_alerts::HubName;
 use cresset_api::Table;
-use cresset_api::output::counted;
-use cresset_hub::text::{clean, span, time};
+use cresset_api::output::pluralise_count;
+use cresset_hub::text::{escape_untrusted, format_time_span, format_utc_time};
 
 use crate::views::{
     HolderState, HolderView, IncomingReveal, MatchingOverview, OfferMetadata, OwnOffer, QueryView, ReceivedQuery,
@@ -16,24 +16,32 @@ const VALUES_LISTED_MAX: usize = 32;
 const PLAIN_TEXT: &str = "text";
 
 /// Formats the results of a query: the verdict, then the result for each hub and each value.
-pub(super) fn query(query: &QueryView) -> String {
-    let reason = if query.reason.is_empty() { String::new() } else { format!(": {}", clean(&query.reason)) };
-    let verdict = words(query.verdict.name());
-    let count = counted(query.values.len(), "value");
-    let mut out = format!("Query {}: {verdict}\n  {count}, asked at {}{reason}\n", query.id, time(query.at));
+pub(super) fn format_query(query: &QueryView) -> String {
+    let reason = if query.reason.is_empty() { String::new() } else { format!(": {}", escape_untrusted(&query.reason)) };
+    let verdict = hyphens_to_spaces(query.verdict.name());
+    let count = pluralise_count(query.values.len(), "value");
+    let mut out = format!("Query {}: {verdict}\n  {count}, asked at {}{reason}\n", query.id, format_utc_time(query.at));
 
     let mut hubs = Table::new(4);
     for holder in &query.hubs {
-        hubs.row([name(&holder.hub), &words(holder.state.name()), &format_remarks(holder, query.at)]);
+        hubs.add_row([
+            short_hub_name(&holder.hub),
+            &hyphens_to_spaces(holder.state.name()),
+            &format_remarks(holder, query.at),
+        ]);
     }
-    out += &hubs.section("Hubs");
+    out += &hubs.render_section("Hubs");
     out += &format_values(query);
 
     let mut reveals = Table::new(4);
     for reveal in &query.revealed {
-        reveals.row([name(&reveal.to), reveal.request.as_deref().unwrap_or("no request was sent"), &reveal.value]);
+        reveals.add_row([
+            short_hub_name(&reveal.to),
+            reveal.request.as_deref().unwrap_or("no request was sent"),
+            &reveal.value,
+        ]);
     }
-    out += &reveals.section("Revealed");
+    out += &reveals.render_section("Revealed");
 
     if query.hubs.iter().any(|holder| holder.state == HolderState::Waiting) {
         out += &format!("\nFor later answers: cresset match show {}\n", query.id);
@@ -44,12 +52,12 @@ pub(super) fn query(query: &QueryView) -> String {
 fn format_remarks(holder: &HolderView, queried_at: u64) -> String {
     let mut remarks = Vec::new();
     if holder.matches > 0 {
-        remarks.push(counted(holder.matches, "value"));
+        remarks.push(pluralise_count(holder.matches, "value"));
     }
     remarks.extend(holder.detail.clone());
     match holder.offer_at {
         Some(at) if at > queried_at => remarks.push("offer made after the query".to_owned()),
-        Some(at) => remarks.push(format!("offer made {} before the query", span(queried_at - at))),
+        Some(at) => remarks.push(format!("offer made {} before the query", format_time_span(queried_at - at))),
         None => {}
     }
     remarks.join("; ")
@@ -63,30 +71,35 @@ fn format_values(query: &QueryView) -> String {
             unlisted += 1;
             continue;
         }
-        let result =
-            if value.hubs.is_empty() { words(value.verdict.name()) } else { format!("at {}", names(&value.hubs)) };
-        table.row([&result, &value.kind, &value.value]);
+        let result = if value.hubs.is_empty() {
+            hyphens_to_spaces(value.verdict.name())
+        } else {
+            format!("at {}", join_hub_names(&value.hubs))
+        };
+        table.add_row([&result, &value.kind, &value.value]);
     }
 
-    let mut out = table.section("Values");
+    let mut out = table.render_section("Values");
     if unlisted > 0 {
-        out += &format!("    No hub has reported the other {}; --json lists all.\n", counted(unlisted, "value"));
+        out +=
+            &format!("    No hub has reported the other {}; --json lists all.\n", pluralise_count(unlisted, "value"));
     }
     out
 }
 
-pub(super) fn revealed(revealed: &RevealedValue) -> String {
-    let value = clean(&revealed.value);
-    let hub = name(&revealed.to);
+pub(super) fn format_revealed_value(revealed: &RevealedValue) -> String {
+    let value = escape_untrusted(&revealed.value);
+    let hub = short_hub_name(&revealed.to);
     let request = revealed.request.as_deref();
     format!("{value} is revealed to {hub}.\nFor its answer: cresset alert messages {}\n", request.unwrap_or_default())
 }
 
-pub(super) fn offer(offer: &OwnOffer) -> String {
-    let values = counted(offer.values, "value");
-    let mut out = format!("Offer of {}: {values}, sent to {}.\n", time(offer.at), names(&offer.recipients));
+pub(super) fn format_own_offer(offer: &OwnOffer) -> String {
+    let values = pluralise_count(offer.values, "value");
+    let mut out =
+        format!("Offer of {}: {values}, sent to {}.\n", format_utc_time(offer.at), join_hub_names(&offer.recipients));
     if offer.held_back > 0 {
-        out += &format!("Held back for their markings: {}.\n", counted(offer.held_back, "indicator"));
+        out += &format!("Held back for their markings: {}.\n", pluralise_count(offer.held_back, "indicator"));
     }
     if offer.is_cut {
         out += "warning: the offer is full, so older values are left out\n";
@@ -94,15 +107,15 @@ pub(super) fn offer(offer: &OwnOffer) -> String {
     out
 }
 
-pub(super) fn decided(query: &ReceivedQuery) -> String {
-    format!("Query {} of {}: {}\n", query.id, name(&query.from), state(query))
+pub(super) fn format_decision(query: &ReceivedQuery) -> String {
+    format!("Query {} of {}: {}\n", query.id, short_hub_name(&query.from), format_state(query))
 }
 
 /// Formats the output of `cresset match list`: this hub's offer, then one section for each list.
-pub(super) fn overview(overview: &MatchingOverview) -> String {
+pub(super) fn format_overview(overview: &MatchingOverview) -> String {
     let mut out = match &overview.offer {
         _ if !overview.takes_part => "This hub does not take part: it lacks the roster role `matching`.\n".to_owned(),
-        Some(own) => offer(own),
+        Some(own) => format_own_offer(own),
         None if overview.offers => {
             "This hub has no offer at the moment; `cresset status` shows any failure.\n".to_owned()
         }
@@ -111,26 +124,32 @@ pub(super) fn overview(overview: &MatchingOverview) -> String {
 
     let mut hubs = Table::new(4);
     for peer in &overview.hubs {
-        hubs.row([name(&peer.hub), &format_peer_offer(peer.offer)]);
+        hubs.add_row([short_hub_name(&peer.hub), &format_peer_offer(peer.offer)]);
     }
-    out += &hubs.section("Other hubs");
+    out += &hubs.render_section("Other hubs");
 
     let mut queries = Table::new(4);
     for query in &overview.queries {
-        let count = counted(query.values, "value");
-        let verdict = words(query.verdict.name());
-        queries.row([&query.id, &time(query.at), &count, &verdict, &query.reason]);
+        let count = pluralise_count(query.values, "value");
+        let verdict = hyphens_to_spaces(query.verdict.name());
+        queries.add_row([&query.id, &format_utc_time(query.at), &count, &verdict, &query.reason]);
     }
-    out += &queries.section("Your queries");
+    out += &queries.render_section("Your queries");
 
     let mut received = Table::new(4);
     for query in &overview.received {
-        received.row([&query.id, &time(query.at), name(&query.from), &format!("up to {}", query.size), &state(query)]);
+        received.add_row([
+            &query.id,
+            &format_utc_time(query.at),
+            short_hub_name(&query.from),
+            &format!("up to {}", query.size),
+            &format_state(query),
+        ]);
     }
-    out += &received.section("Queries of other hubs");
+    out += &received.render_section("Queries of other hubs");
 
     for reveal in &overview.revealed {
-        out += &revealed_here(reveal);
+        out += &format_incoming_reveal(reveal);
     }
     out
 }
@@ -138,24 +157,28 @@ pub(super) fn overview(overview: &MatchingOverview) -> String {
 fn format_peer_offer(offer: Option<OfferMetadata>) -> String {
     let Some(offer) = offer else { return "no offer".to_owned() };
     let approval = if offer.needs_approval { ", each query after approval" } else { "" };
-    let created = time(offer.at);
+    let created = format_utc_time(offer.at);
     format!("offer of {created}, up to {} values; answers {} a day{approval}", offer.size, offer.per_day)
 }
 
-fn revealed_here(revealed: &IncomingReveal) -> String {
+fn format_incoming_reveal(revealed: &IncomingReveal) -> String {
     let mut table = Table::new(4);
-    table.row(["asks", &revealed.text]);
+    table.add_row(["asks", &revealed.text]);
     for object in &revealed.holding.objects {
-        table.row(["you have", &format!("{}  {}", object.uuid, object.title)]);
+        table.add_row(["you have", &format!("{}  {}", object.uuid, object.title)]);
     }
     if revealed.holding.more {
-        table.row(["you have", "more objects; find them with `cresset search`"]);
+        table.add_row(["you have", "more objects; find them with `cresset search`"]);
     }
-    table.row(["to reply", &format!("cresset alert answer {} --text TEXT", revealed.request)]);
-    table.section(&format!("{} has revealed {}", name(&revealed.from), clean(&revealed.holding.value)))
+    table.add_row(["to reply", &format!("cresset alert answer {} --text TEXT", revealed.request)]);
+    table.render_section(&format!(
+        "{} has revealed {}",
+        short_hub_name(&revealed.from),
+        escape_untrusted(&revealed.holding.value)
+    ))
 }
 
-fn state(query: &ReceivedQuery) -> String {
+fn format_state(query: &ReceivedQuery) -> String {
     let state = if query.state == ReceivedState::Waiting { "waits for approval" } else { query.state.name() };
     let mut out = state.to_owned();
     if let Some(detail) = &query.detail {
@@ -164,17 +187,17 @@ fn state(query: &ReceivedQuery) -> String {
     if let Some(by) = &query.by {
         out += &format!(", by {by}");
     }
-    clean(&out)
+    escape_untrusted(&out)
 }
 
-fn words(name: &str) -> String {
+fn hyphens_to_spaces(name: &str) -> String {
     name.replace('-', " ")
 }
 
-fn name(hub: &HubName) -> &str {
+fn short_hub_name(hub: &HubName) -> &str {
     if hub.country.is_empty() { &hub.domain } else { &hub.country }
 }
 
-fn names(hubs: &[HubName]) -> String {
-    Vec::from_iter(hubs.iter().map(name)).join(", ")
+fn join_hub_names(hubs: &[HubName]) -> String {
+    Vec::from_iter(hubs.iter().map(short_hub_name)).join(", ")
 }

@@ -15,7 +15,7 @@ use cresset_gateway::{NavEntry, NavGroup};
 use cresset_hub::error::{ErrorKind, ServiceError};
 use cresset_protocol::diagnostic::Diagnostic;
 use cresset_protocol::ids::ObjectUuid;
-use cresset_ui::{Form, FormFields, Page, PageError, PageResult, Viewer, object_id, render_with, text};
+use cresset_ui::{Form, FormFields, Page, PageError, PageResult, Viewer, parse_object_id, render_with_status, text};
 
 use crate::service::MatchingService;
 use crate::views::{
@@ -57,93 +57,98 @@ trait StatusBadge {
 
 pub(crate) fn routes(matching: Arc<MatchingService>) -> Router {
     Router::new()
-        .route("/matching", get(overview).post(ask))
-        .route("/matching/{id}", get(query).post(reveal))
-        .route("/matching/{id}/decision", post(decide))
+        .route("/matching", get(handle_overview).post(handle_ask))
+        .route("/matching/{id}", get(handle_show_query).post(handle_reveal))
+        .route("/matching/{id}/decision", post(handle_decision))
         .with_state(matching)
 }
 
-async fn overview(State(matching): Service, viewer: Viewer) -> PageResult {
-    overview_page(matching, &viewer, FormFields::default()).await
+async fn handle_overview(State(matching): Service, viewer: Viewer) -> PageResult {
+    render_overview_page(matching, &viewer, FormFields::default()).await
 }
 
-async fn ask(State(matching): Service, viewer: Viewer, Form { mut fields, .. }: Form) -> PageResult {
+async fn handle_ask(State(matching): Service, viewer: Viewer, Form { mut fields, .. }: Form) -> PageResult {
     viewer.require_operator()?;
     let values = fields.raw("values").lines().map(str::to_owned).collect();
-    let form = MatchQueryForm { values, reason: fields.text("reason").to_owned(), to: fields.all("to") };
-    match matching.ask(viewer.account.name.clone(), form).await {
+    let form = MatchQueryForm { values, reason: fields.text("reason").to_owned(), to: fields.get_all("to") };
+    match matching.submit_query(viewer.account.name.clone(), form).await {
         Ok(id) => {
-            matching.show(id, WAIT_S).await?;
+            matching.wait_for_results(id, WAIT_S).await?;
             Ok(Redirect::to(&format!("/matching/{}", id.hyphenated())).into_response())
         }
         Err(error) => {
-            reject(&mut fields, error)?;
-            overview_page(matching, &viewer, fields).await
+            show_error_in_form(&mut fields, error)?;
+            render_overview_page(matching, &viewer, fields).await
         }
     }
 }
 
-async fn query(State(matching): Service, viewer: Viewer, Path(id): Path<String>) -> PageResult {
+async fn handle_show_query(State(matching): Service, viewer: Viewer, Path(id): Path<String>) -> PageResult {
     viewer.require_operator()?;
-    let id = object_id(&id)?;
-    query_page(&matching, &viewer, id, FormFields::default()).await
+    let id = parse_object_id(&id)?;
+    render_query_page(&matching, &viewer, id, FormFields::default()).await
 }
 
 /// Handles the form that reveals a matched value to a hub. Shows the form again if the user can correct the error.
-async fn reveal(
+async fn handle_reveal(
     State(matching): Service,
     viewer: Viewer,
     Path(id): Path<String>,
     Form { mut fields, .. }: Form,
 ) -> PageResult {
     viewer.require_operator()?;
-    let id = object_id(&id)?;
+    let id = parse_object_id(&id)?;
 
     // The chosen option is the hub's domain, a space, and the value.
     let Some((to, value)) = fields.text("match").split_once(' ') else {
-        fields.reject("match", "Choose a value and a hub.");
-        return query_page(&matching, &viewer, id, fields).await;
+        fields.add_error("match", "Choose a value and a hub.");
+        return render_query_page(&matching, &viewer, id, fields).await;
     };
 
     let form =
         RevealForm { value: value.to_owned(), to: to.to_owned(), text: fields.text("text").replace("\r\n", "\n") };
-    match matching.reveal(&AlertAuthor::in_console(&viewer.account), id, form).await {
+    match matching.reveal_value(&AlertAuthor::from_console_account(&viewer.account), id, form).await {
         Ok(_) => Ok(Redirect::to(&format!("/matching/{}", id.hyphenated())).into_response()),
         Err(error) => {
-            reject(&mut fields, error)?;
-            query_page(&matching, &viewer, id, fields).await
+            show_error_in_form(&mut fields, error)?;
+            render_query_page(&matching, &viewer, id, fields).await
         }
     }
 }
 
-async fn decide(
+async fn handle_decision(
     State(matching): Service,
     viewer: Viewer,
     Path(id): Path<String>,
     Form { fields, .. }: Form,
 ) -> PageResult {
     viewer.require_operator()?;
-    let id = object_id(&id)?;
+    let id = parse_object_id(&id)?;
     let approves = fields.has("decision", "approve");
     if !approves && !fields.has("decision", "refuse") {
         return Err(PageError::bad_request("Choose whether to approve or to refuse."));
     }
-    matching.decide(viewer.account.name.clone(), id, approves).await?;
+    matching.decide_query(viewer.account.name.clone(), id, approves).await?;
     Ok(Redirect::to("/matching").into_response())
 }
 
-async fn overview_page(matching: Arc<MatchingService>, viewer: &Viewer, form: FormFields) -> PageResult {
-    let mut overview = viewer.read(move |reader| Ok(matching.overview(reader, ROWS_MAX)?)).await?;
+async fn render_overview_page(matching: Arc<MatchingService>, viewer: &Viewer, form: FormFields) -> PageResult {
+    let mut overview = viewer.read(move |reader| Ok(matching.build_overview(reader, ROWS_MAX)?)).await?;
     if !viewer.may_act() {
         overview.queries.clear();
     }
     let hubs = overview.hubs.iter().map(|peer| (peer.hub.domain.clone(), peer.hub.country_name())).collect();
-    let page = viewer.page(MATCHING, "Private matching");
-    render_with(form.status(), &OverviewPage { page, overview, form, hubs })
+    let page = viewer.new_page(MATCHING, "Private matching");
+    render_with_status(form.status(), &OverviewPage { page, overview, form, hubs })
 }
 
-async fn query_page(matching: &Arc<MatchingService>, viewer: &Viewer, id: ObjectUuid, form: FormFields) -> PageResult {
-    let mut query = matching.show(id, 0).await?;
+async fn render_query_page(
+    matching: &Arc<MatchingService>,
+    viewer: &Viewer,
+    id: ObjectUuid,
+    form: FormFields,
+) -> PageResult {
+    let mut query = matching.wait_for_results(id, 0).await?;
     query.values.sort_by_key(|value| value.verdict != Verdict::Match);
 
     let mut choices = vec![(String::new(), "Choose a match".to_owned())];
@@ -154,16 +159,16 @@ async fn query_page(matching: &Arc<MatchingService>, viewer: &Viewer, id: Object
         }
     }
 
-    let page = viewer.page(MATCHING, format!("Query for {}", text::counted(query.values.len(), "value")));
-    render_with(form.status(), &QueryPage { page, query, form, choices })
+    let page = viewer.new_page(MATCHING, format!("Query for {}", text::counted(query.values.len(), "value")));
+    render_with_status(form.status(), &QueryPage { page, query, form, choices })
 }
 
 /// Shows correctable and temporary errors above the form, and returns all others.
-fn reject(form: &mut FormFields, error: ServiceError) -> Result<(), PageError> {
+fn show_error_in_form(form: &mut FormFields, error: ServiceError) -> Result<(), PageError> {
     if !matches!(error.kind, ErrorKind::Invalid | ErrorKind::Busy) {
         return Err(error.into());
     }
-    form.reject("", text::sentence(error.problem().one_line()));
+    form.add_error("", text::sentence(error.problem().one_line()));
     Ok(())
 }
 

@@ -104,7 +104,7 @@ impl Net {
     /// Makes values matchable at AT, and offers them.
     async fn hold(&self, values: &[&str]) -> ObjectUuid {
         let id = self.publish(values.iter().map(|value| attribute("other", value, &[])).collect(), true).await;
-        self.at.refresh().await.unwrap();
+        self.at.refresh_offer().await.unwrap();
         id
     }
 
@@ -128,13 +128,16 @@ impl Net {
     /// EE sends a query.
     async fn send(&self, values: &[&str]) -> ObjectUuid {
         let values = values.iter().map(|value| (*value).to_owned()).collect();
-        self.ee.ask("anna".into(), MatchQueryForm { values, reason: "case 4711".into(), to: Vec::new() }).await.unwrap()
+        self.ee
+            .submit_query("anna".into(), MatchQueryForm { values, reason: "case 4711".into(), to: Vec::new() })
+            .await
+            .unwrap()
     }
 
     /// Delivers all messages and returns the query's result at EE.
     async fn result(&self, id: ObjectUuid) -> QueryView {
         self.settle();
-        self.ee.show(id, 0).await.unwrap()
+        self.ee.wait_for_results(id, 0).await.unwrap()
     }
 
     async fn ask(&self, values: &[&str]) -> QueryView {
@@ -155,11 +158,11 @@ impl Hub {
 
     /// Sends an arbitrary message, bypassing the service's checks.
     fn send_to(&self, other: &Self, id: ObjectUuid, body: MatchBody) {
-        block_in_place(|| self.release(self.plan(id, body, [other.hub.id()].into())?)).unwrap();
+        block_in_place(|| self.release(self.plan_message(id, body, [other.hub.id()].into())?)).unwrap();
     }
 
     fn listed(&self) -> MatchingOverview {
-        block_in_place(|| self.overview(&self.reader(AlertAuthor::operator().principal()), 100)).unwrap()
+        block_in_place(|| self.build_overview(&self.reader(AlertAuthor::operator().principal()), 100)).unwrap()
     }
 }
 

@@ -39,7 +39,7 @@ async fn an_offer_holds_only_what_may_be_offered() {
     let query = PublishQuery { to: Some("AT".into()), matchable: true, ..PublishQuery::default() };
     net.lu.publisher.publish(None, foreign.into_bytes(), query).await.unwrap();
     net.sync();
-    assert_eq!(net.at.refresh().await.unwrap().values, 1);
+    assert_eq!(net.at.refresh_offer().await.unwrap().values, 1);
     let asked = Vec::from_iter(names.iter().map(String::as_str).chain(["shared.example", "foreign.example"]));
     assert_eq!(matched(&net.ask(&asked).await), ["host8.example"]);
 }
@@ -72,10 +72,10 @@ async fn beyond_the_limit_the_newest_values_are_taken() {
     net.gateway.hub.pass(1);
     net.hold(&["new.example"]).await;
     let reader = net.at.offer_reader(None).unwrap();
-    let key = OprfKey::of_seed(&[1; 32]);
-    let sources = net.at.sources(&reader, &mut net.at.offering.lock()).unwrap();
-    let tagged = net.at.tags((&reader, &sources), &key, &[net.ee.hub.id()].into(), 1).unwrap();
-    assert_eq!((tagged.tags, tagged.is_cut), (vec![crate::values::tag(&key, "domain:example.new")], true));
+    let key = OprfKey::from_seed(&[1; 32]);
+    let sources = net.at.list_offer_sources(&reader, &mut net.at.offering.lock()).unwrap();
+    let tagged = net.at.compute_offer_tags((&reader, &sources), &key, &[net.ee.hub.id()].into(), 1).unwrap();
+    assert_eq!((tagged.tags, tagged.is_cut), (vec![crate::values::compute_tag(&key, "domain:example.new")], true));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -83,7 +83,7 @@ async fn the_key_is_destroyed_when_no_offer_can_be_made() {
     let mut net = Net::holding(&["held.example"]).await;
     let config = MatchingConfig { account: Some("nobody".into()), ..MatchingConfig::default() };
     net.at = Hub::new(&net.gateway.context, Some(config));
-    assert!(net.at.refresh().await.unwrap_err().message.contains("`nobody`"));
+    assert!(net.at.refresh_offer().await.unwrap_err().message.contains("`nobody`"));
     assert_eq!(net.at.secrets.count(), 0);
 }
 
@@ -112,7 +112,7 @@ async fn the_marking_of_an_event_holds_for_its_values() {
         }});
         let query = PublishQuery { matchable: true, ..PublishQuery::default() };
         net.gateway.publish_with(event.to_string(), query).await.unwrap();
-        assert_eq!(net.at.refresh().await.unwrap().values, 1, "{tag}");
+        assert_eq!(net.at.refresh_offer().await.unwrap().values, 1, "{tag}");
     }
 }
 
@@ -131,6 +131,6 @@ async fn a_message_about_a_matchable_object_is_no_source() {
     let text = "Seen it?".to_owned();
     let form = MessageForm { kind, about, text, ..MessageForm::default() };
     net.at.alerts.send_message(&AlertAuthor::operator(), form).await.unwrap();
-    let sources = net.at.sources(&net.at.offer_reader(None).unwrap(), &mut net.at.offering.lock()).unwrap();
+    let sources = net.at.list_offer_sources(&net.at.offer_reader(None).unwrap(), &mut net.at.offering.lock()).unwrap();
     assert_eq!(Vec::from_iter(sources.iter().map(|source| source.handle.object.uuid)), [id]);
 }

@@ -14,7 +14,7 @@ async fn values_match_in_any_spelling_and_by_their_parts() {
     let net = Net::start(MatchingConfig::default()).await;
     let held = [("url", "https://Evil.example/a"), ("filename", "C:\\Temp\\Loader.exe"), ("ip-dst", "203.0.113.7")];
     net.publish(held.iter().map(|(kind, value)| attribute(kind, value, &[])).collect(), true).await;
-    net.at.refresh().await.unwrap();
+    net.at.refresh_offer().await.unwrap();
     let asked = ["hxxps://evil[.]example:443/a", "EVIL.example", "loader.EXE", "203.0.113[.]7", "203.0.113.8"];
     let view = net.ask(&asked).await;
     assert_eq!(matched(&view), ["https://evil.example/a", "evil.example", "loader.exe", "203.0.113.7"]);
@@ -27,7 +27,7 @@ async fn values_match_in_any_spelling_and_by_their_parts() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn results_equal_a_plain_intersection_of_real_indicators() {
-    let Some(folder) = cresset_test_support::data("corpus/stix/unit42-playbooks") else { return };
+    let Some(folder) = cresset_test_support::find_test_data("corpus/stix/unit42-playbooks") else { return };
     let mut all = BTreeSet::new();
     for file in cresset_test_support::files_under(&folder) {
         let bundle: Value = serde_json::from_slice(&std::fs::read(file).unwrap()).unwrap();
@@ -61,12 +61,12 @@ async fn results_equal_a_plain_intersection_of_real_indicators() {
 async fn a_holder_gets_neither_value_nor_reason_and_no_reader_sees_a_message() {
     let net = Net::holding(&["held.example"]).await;
     assert_eq!(net.ask(&["canary-of-the-asker.example"]).await.verdict, Verdict::NoMatch);
-    let messages = net.at.messages();
+    let messages = net.at.message_reader();
     let handles = Vec::from_iter(messages.scan(&Query::default()).map(Result::unwrap));
     assert_eq!(handles.len(), 3);
     let everything = net.at.reader(AlertAuthor::operator().principal());
     for handle in &handles {
-        let text = String::from_utf8(net.at.open(handle).unwrap().unwrap().to_json()).unwrap();
+        let text = String::from_utf8(net.at.open_message(handle).unwrap().unwrap().to_json()).unwrap();
         assert!(["canary", "case", "anna", "held"].iter().all(|word| !text.contains(word)));
         assert!(everything.as_author(true).open(handle).unwrap().is_none());
     }
@@ -74,17 +74,17 @@ async fn a_holder_gets_neither_value_nor_reason_and_no_reader_sees_a_message() {
     assert!(
         net.gateway.files_containing("canary-of").is_empty() && net.gateway.files_containing("case 4711").is_empty()
     );
-    assert_eq!(net.lu.messages().scan(&Query::default()).count(), 0, "a hub without the role gets nothing");
+    assert_eq!(net.lu.message_reader().scan(&Query::default()).count(), 0, "a hub without the role gets nothing");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_change_of_key_before_or_after_the_answer_changes_no_result() {
     let net = Net::holding(&["held.example"]).await;
     let id = net.send(&["held.example"]).await;
-    net.at.refresh().await.unwrap();
+    net.at.refresh_offer().await.unwrap();
     net.sync();
     net.at.work();
-    net.at.refresh().await.unwrap();
+    net.at.refresh_offer().await.unwrap();
     assert_eq!(net.result(id).await.verdict, Verdict::Match);
     assert_eq!(net.at.secrets.count(), 1, "only the newest key is kept");
 }
@@ -94,16 +94,16 @@ async fn silence_is_unknown_and_secrets_are_destroyed_on_time() {
     let net = Net::holding(&["held.example"]).await;
     net.sync();
     let id = net.send(&["other.example"]).await;
-    let waiting = net.ee.show(id, 0).await.unwrap();
+    let waiting = net.ee.wait_for_results(id, 0).await.unwrap();
     assert_eq!(summary(&waiting), (Verdict::Unknown, HolderState::Waiting, None));
     assert_eq!((waiting.hubs[0].offer_at, net.ee.secrets.count()), (Some(net.at.now()), 2));
     net.gateway.hub.pass(LIFETIME_S);
     [&net.at, &net.ee].into_iter().for_each(Hub::work);
-    assert_eq!(summary(&net.ee.show(id, 0).await.unwrap()), (Verdict::Unknown, HolderState::Unknown, None));
+    assert_eq!(summary(&net.ee.wait_for_results(id, 0).await.unwrap()), (Verdict::Unknown, HolderState::Unknown, None));
     assert_eq!((net.at.secrets.count(), net.ee.secrets.count()), (0, 1));
     net.gateway.hub.pass(KEPT_S - LIFETIME_S);
     net.ee.work();
-    assert!(net.ee.show(id, 0).await.is_err() && net.ee.secrets.count() == 0);
+    assert!(net.ee.wait_for_results(id, 0).await.is_err() && net.ee.secrets.count() == 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -112,7 +112,7 @@ async fn erasing_a_data_subject_destroys_the_query() {
     let erased = net.send(&["jane.doe@mail.example"]).await;
     let kept = net.send(&["other.example"]).await;
     net.ee.search(&SubjectValueMatcher::new("Jane.Doe@mail.example").unwrap(), &mut |_| Ok(true)).unwrap();
-    assert!(net.ee.show(erased, 0).await.is_err() && net.ee.show(kept, 0).await.is_ok());
+    assert!(net.ee.wait_for_results(erased, 0).await.is_err() && net.ee.wait_for_results(kept, 0).await.is_ok());
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -123,8 +123,8 @@ async fn a_revealed_value_reaches_one_hub_with_that_hubs_objects() {
     net.settle();
     let operator = AlertAuthor::operator();
     let form = |value: &str| RevealForm { value: value.into(), to: "AT".into(), text: "Since when?".into() };
-    assert!(net.ee.reveal(&operator, id, form("other.example")).await.is_err());
-    let first = net.ee.reveal(&operator, id, form("HELD[.]example")).await.unwrap();
+    assert!(net.ee.reveal_value(&operator, id, form("other.example")).await.is_err());
+    let first = net.ee.reveal_value(&operator, id, form("HELD[.]example")).await.unwrap();
     net.sync();
     let revealed = net.at.listed().revealed;
     let IncomingReveal { request, text, holding, .. } = &revealed[0];
@@ -134,5 +134,5 @@ async fn a_revealed_value_reaches_one_hub_with_that_hubs_objects() {
     );
     assert_eq!(Vec::from_iter(holding.objects.iter().map(|object| object.uuid.clone())), [own.hyphenated()]);
     assert_eq!(net.lu.reader(operator.principal()).list(&Query::default()).count(), 0);
-    assert_eq!(net.ee.reveal(&operator, id, form("held.example")).await.unwrap().object, first.object);
+    assert_eq!(net.ee.reveal_value(&operator, id, form("held.example")).await.unwrap().object, first.object);
 }

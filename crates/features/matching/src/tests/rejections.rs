@@ -8,7 +8,7 @@ use cresset_protocol::ids::SECONDS_PER_DAY;
 use super::*;
 use crate::oprf::Blind;
 use crate::records::ReceivedQueryRecord;
-use crate::values::blinded;
+use crate::values::blind_value;
 
 const REFUSED_FOR_QUOTA: (Verdict, HolderState, Option<&str>) = (Verdict::Unknown, HolderState::Refused, Some("quota"));
 
@@ -20,10 +20,10 @@ async fn a_person_approves_or_declines_within_the_quota() {
     let declined = net.send(&["held.example"]).await;
     assert_eq!(summary(&net.result(approved).await), (Verdict::Unknown, HolderState::Waiting, None));
     assert_eq!(summary(&net.ask(&["held.example"]).await), REFUSED_FOR_QUOTA);
-    assert_eq!(net.at.waiting().unwrap().len(), 2);
-    assert_eq!(net.at.decide("bert".into(), approved, true).await.unwrap().state, ReceivedState::Answered);
-    assert_eq!(net.at.decide("bert".into(), declined, false).await.unwrap().state, ReceivedState::Refused);
-    assert!(net.at.decide("bert".into(), declined, true).await.is_err());
+    assert_eq!(net.at.list_pending_approvals().unwrap().len(), 2);
+    assert_eq!(net.at.decide_query("bert".into(), approved, true).await.unwrap().state, ReceivedState::Answered);
+    assert_eq!(net.at.decide_query("bert".into(), declined, false).await.unwrap().state, ReceivedState::Refused);
+    assert!(net.at.decide_query("bert".into(), declined, true).await.is_err());
     assert_eq!(net.result(approved).await.verdict, Verdict::Match);
     assert_eq!(summary(&net.result(declined).await), (Verdict::Unknown, HolderState::Refused, Some("declined")));
 }
@@ -62,7 +62,7 @@ async fn an_invalid_query_is_refused_and_one_from_a_hub_without_the_role_ignored
 async fn a_faulty_answer_or_a_missing_offer_is_no_result() {
     let net = Net::holding(&["held.example"]).await;
     let offer = ObjectUuid::parse_hyphenated(&net.at.listed().offer.unwrap().id).unwrap();
-    let valid = blinded(&Blind::of_seed(&[1; 32], 0), "");
+    let valid = blind_value(&Blind::from_seed(&[1; 32], 0), "");
     let with_identity_at =
         |position: usize| Vec::from_iter((0..16).map(|at| if at == position { [0; 32] } else { valid }));
     for (offer, elements, state) in [
@@ -75,7 +75,7 @@ async fn a_faulty_answer_or_a_missing_offer_is_no_result() {
         net.at.send_to(&net.ee, *answer_ids(&query).end(), MatchBody::Answer { query, offer, elements });
         net.sync();
         net.ee.work();
-        assert_eq!(summary(&net.ee.show(query, 0).await.unwrap()), (Verdict::Unknown, state, None));
+        assert_eq!(summary(&net.ee.wait_for_results(query, 0).await.unwrap()), (Verdict::Unknown, state, None));
     }
 }
 
@@ -87,7 +87,7 @@ async fn national_policy_can_forbid_answers() {
     let hub = &net.gateway.hub.services;
     let proposal = national::NationalPolicyProposal { name: "law".into(), version: None, policies: policies.into() };
     let by = OperatorApproval { uid: 1_001, about: String::new(), reason: "the act".into(), at: hub.log.now() };
-    block_in_place(|| national::adopt(&hub.policy, &proposal, &by)).unwrap();
+    block_in_place(|| national::adopt_bundle(&hub.policy, &proposal, &by)).unwrap();
     assert_eq!(net.ask(&["held.example"]).await.verdict, Verdict::Unknown);
     let query = net.at.listed().received.remove(0);
     assert!(query.state == ReceivedState::Unanswered && query.detail.unwrap().contains("we answer nobody"));
@@ -104,14 +104,14 @@ mod slow {
         for _ in 0..2 {
             assert_eq!(net.ask(&["held.example"]).await.verdict, Verdict::Match);
             // Simulate a crash after the answer was sent but before that was recorded.
-            for query in net.at.records.all::<ReceivedQueryRecord>("").unwrap() {
+            for query in net.at.records.load_with_prefix::<ReceivedQueryRecord>("").unwrap() {
                 net.at.records.put(&ReceivedQueryRecord { is_closed: false, ..query }).unwrap();
             }
             net = net.restart_holder().await;
         }
         assert_eq!(summary(&net.ask(&["held.example"]).await), REFUSED_FOR_QUOTA);
         net.gateway.hub.pass(SECONDS_PER_DAY);
-        net.at.refresh().await.unwrap();
+        net.at.refresh_offer().await.unwrap();
         assert_eq!(net.ask(&["held.example"]).await.verdict, Verdict::Match);
     }
 }

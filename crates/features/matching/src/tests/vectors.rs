@@ -15,7 +15,7 @@ fn array<const N: usize>(hex: &Value) -> [u8; N] {
 }
 
 fn vectors() -> (Value, OprfKey, Blind) {
-    let path = cresset_test_support::repository().join("protocol-spec/vectors/matching.json");
+    let path = cresset_test_support::repository_root().join("protocol-spec/vectors/matching.json");
     let all: Value = serde_json::from_slice(&std::fs::read(path).unwrap()).unwrap();
     let key = OprfKey::derive(&array(&all["seed"]), Input::new(&bytes(&all["key_info"])).unwrap());
     let blind = Blind::from_bytes(array(&all["blind"])).unwrap();
@@ -52,9 +52,9 @@ fn every_spelling_of_a_value_has_its_key_and_tag() {
         let key = case["key"].as_str().unwrap();
         let tag = u64::from_be_bytes(array(&case["tag"]));
         assert_eq!(keys, [key]);
-        assert_eq!(values::tag(&secret, key), tag);
-        assert_eq!(values::blinded(&blind, key), array::<32>(&case["blinded_element"]));
-        assert_eq!(values::answered_tag(&blind, key, &array(&case["evaluation_element"])), Some(tag));
+        assert_eq!(values::compute_tag(&secret, key), tag);
+        assert_eq!(values::blind_value(&blind, key), array::<32>(&case["blinded_element"]));
+        assert_eq!(values::unblind_tag(&blind, key, &array(&case["evaluation_element"])), Some(tag));
     }
 }
 

@@ -12,12 +12,12 @@ use cresset_policy::ClientKind;
 use cresset_protocol::ids::ObjectVersion;
 
 use super::editing::{PendingVersion, random_uuid};
-use super::error::{ApiError, Result, forbidden};
-use super::saving::{NOT_SAVED, respond, run_to_completion, save};
+use super::error::{ApiError, Result, forbidden_error};
+use super::saving::{NOT_SAVED, respond_with_saved_event, run_to_completion, save_version};
 use super::upload::Upload;
 use super::{Api, ApiState, schemas};
 use crate::contributions::{ContributionEntry, ContributionStatus};
-use crate::organisations::organisation_of;
+use crate::organisations::account_organisation;
 use crate::reader::EventReader;
 
 /// Events up to this size release their upload permit early, so that many can be batched under one signature of the hub's log.
@@ -42,22 +42,22 @@ pub(super) async fn event(State(api): Api, upload: Upload) -> Result<Response> {
             _permit = None;
         }
 
-        let pending = import(&api, &writer, body).await?;
-        let saved = save(&api, &writer, pending).await?;
-        respond(&api, &writer, saved, is_brief).await
+        let pending = prepare_new_event(&api, &writer, body).await?;
+        let saved = save_version(&api, &writer, pending).await?;
+        respond_with_saved_event(&api, &writer, saved, is_brief).await
     };
     run_to_completion(work).await
 }
 
 /// Parses a new event, checks that `writer` may use its UUID, and returns it locked and ready to save.
-async fn import(api: &Arc<ApiState>, writer: &Caller, body: Vec<u8>) -> Result<PendingVersion> {
+async fn prepare_new_event(api: &Arc<ApiState>, writer: &Caller, body: Vec<u8>) -> Result<PendingVersion> {
     let now = api.hub.now();
     let spare_uuid = random_uuid();
     let state = api.clone();
 
     let work = move |reader: &EventReader<'_>| {
         let account = reader.account;
-        let organisation = organisation_of(account);
+        let organisation = account_organisation(account);
 
         // Only an organisation's account may name another creator.
         let creator = match account.kind {
@@ -73,16 +73,16 @@ async fn import(api: &Arc<ApiState>, writer: &Caller, body: Vec<u8>) -> Result<P
             return Err(ApiError::bad_request("UUIDs of this form are reserved for notes and proposals: use another."));
         }
         if is_converted_copy(&uuid, &document) {
-            return Err(forbidden(CONVERTED));
+            return Err(forbidden_error(CONVERTED));
         }
 
-        let _lock = state.contributions.try_lock(uuid).ok_or_else(|| forbidden(NOT_SAVED))?;
-        if reader.with_other_formats().current(EventName::Uuid(uuid))?.is_some() {
+        let _lock = state.contributions.try_lock(uuid).ok_or_else(|| forbidden_error(NOT_SAVED))?;
+        if reader.with_other_formats().open_draft_or_published(EventName::Uuid(uuid))?.is_some() {
             return Err(ApiError::event_exists(&uuid));
         }
 
         // Accept the UUID even if another organisation's hidden event has it: an error would reveal that event.
-        let previous = match reader.own_contribution(EventName::Uuid(uuid))? {
+        let previous = match reader.find_own_contribution(EventName::Uuid(uuid))? {
             Some(entry) => check_uuid_reuse(reader, entry, version)?,
             None => None,
         };
@@ -98,7 +98,7 @@ async fn import(api: &Arc<ApiState>, writer: &Caller, body: Vec<u8>) -> Result<P
             title,
             is_published,
             document,
-            before: previous,
+            previous,
             authors: vec![account.id],
             source_version: None,
             _lock,
@@ -122,11 +122,11 @@ fn check_uuid_reuse(
 
     // Never overwrite a colleague's event that is hidden from the caller.
     if previous.state != ContributionStatus::Published {
-        return Err(forbidden(NOT_SAVED));
+        return Err(forbidden_error(NOT_SAVED));
     }
     let Some(withdrawn) = withdrawn else {
-        if contributions.is_taken(&previous.event)? {
-            return Err(forbidden(NOT_SAVED));
+        if contributions.is_uuid_taken(&previous.event)? {
+            return Err(forbidden_error(NOT_SAVED));
         }
         return Ok(None);
     };
@@ -134,7 +134,7 @@ fn check_uuid_reuse(
     // Reject the withdrawn version, which a MISP server would otherwise push again automatically.
     if version <= withdrawn {
         let is_submitter = previous.account == reader.account.id;
-        return Err(forbidden(if is_submitter { WITHDRAWN } else { NOT_SAVED }));
+        return Err(forbidden_error(if is_submitter { WITHDRAWN } else { NOT_SAVED }));
     }
 
     previous.replaces = Some(withdrawn);

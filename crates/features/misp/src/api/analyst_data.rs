@@ -15,14 +15,14 @@ use serde_json::{Value, json};
 
 use super::annotating::AnnotationEdit;
 use super::editing::{PendingVersion, random_uuid};
-use super::error::{ApiError, Result, forbidden};
+use super::error::{ApiError, Result, forbidden_error};
 use super::params::MispParams;
 use super::read::RESPONSE_BYTES_MAX;
-use super::saving::{run_to_completion, success, write};
+use super::saving::{prepare_and_save, run_to_completion, success_response};
 use super::upload::Upload;
 use super::{Api, ApiState, JsonResult, params, schemas};
-use crate::ids::uuid_in;
-use crate::organisations::organisation_of;
+use crate::ids::parse_json_uuid;
+use crate::organisations::account_organisation;
 use crate::reader::{EventReader, ListingScope};
 
 /// The element kinds that analyst data can refer to, besides other analyst data.
@@ -47,12 +47,12 @@ type AnalystDataVersions = BTreeMap<String, BTreeMap<String, String>>;
 pub(super) async fn versions(State(api): Api, caller: Caller, params: MispParams) -> Result<Json<AnalystDataVersions>> {
     let rules = params.fields.get("orgc_name").cloned().unwrap_or_default();
     let work = move |reader: &EventReader<'_>| {
-        let rules = params::one_or_many(&rules).iter().filter_map(Value::as_str);
+        let rules = params::as_value_list(&rules).iter().filter_map(Value::as_str);
         let (refused, wanted): (Vec<&str>, Vec<&str>) = rules.partition(|rule| rule.starts_with('!'));
 
         let mut versions = AnalystDataVersions::new();
-        let reader = reader.passed_on();
-        reader.each_annotation(ListingScope::Published, &|kind, _| kind.is_analyst_data(), &mut |annotation| {
+        let reader = reader.for_redistribution();
+        reader.for_each_annotation(ListingScope::Published, &|kind, _| kind.is_analyst_data(), &mut |annotation| {
             let names = ["name", "uuid"]
                 .map(|key| annotation.fields.get("Orgc").and_then(|creator| creator.get(key)?.as_str()));
             let is_creator = |rule: &&str| names.contains(&Some(rule.strip_prefix('!').unwrap_or(rule)));
@@ -77,22 +77,22 @@ pub(super) async fn versions(State(api): Api, caller: Caller, params: MispParams
     responses((status = 200, description = "The items, each wrapped in an object with its type as the key.", body = [Value]))
 )]
 pub(super) async fn index(State(api): Api, caller: Caller, params: MispParams) -> Result<Json<Vec<Value>>> {
-    let kind = kind_of(&params.subject)?;
-    let uuids = params.fields.get("uuid").map(params::one_or_many);
-    let uuids = uuids.map(|all| all.iter().filter_map(|uuid| uuid_in(Some(uuid))).collect::<HashSet<_>>());
+    let kind = parse_kind(&params.subject)?;
+    let uuids = params.fields.get("uuid").map(params::as_value_list);
+    let uuids = uuids.map(|all| all.iter().filter_map(|uuid| parse_json_uuid(Some(uuid))).collect::<HashSet<_>>());
     let work = move |reader: &EventReader<'_>| {
         let is_wanted =
             |found, uuid: &ObjectUuid| found == kind && uuids.as_ref().is_none_or(|uuids| uuids.contains(uuid));
 
         let mut lines = Vec::new();
         let mut bytes = 0;
-        reader.passed_on().each_annotation(ListingScope::Published, &is_wanted, &mut |annotation| {
+        reader.for_redistribution().for_each_annotation(ListingScope::Published, &is_wanted, &mut |annotation| {
             let line = json!({ kind.key(): annotation.into_portable() });
             bytes += line.to_string().len();
             lines.push(line);
             if bytes > RESPONSE_BYTES_MAX { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         })?;
-        if bytes > RESPONSE_BYTES_MAX { Err(ApiError::too_long()) } else { Ok(lines) }
+        if bytes > RESPONSE_BYTES_MAX { Err(ApiError::response_too_long()) } else { Ok(lines) }
     };
 
     api.read(&caller, work).await.map(Json)
@@ -107,8 +107,8 @@ pub(super) async fn index(State(api): Api, caller: Caller, params: MispParams) -
     responses((status = 200, description = "The item, with its type as the key.", body = Value))
 )]
 pub(super) async fn view(State(api): Api, caller: Caller, params: MispParams) -> JsonResult {
-    let name = EventName::parse(&params.subject).ok_or_else(none)?;
-    shown(api, caller, name).await
+    let name = EventName::parse(&params.subject).ok_or_else(not_found_error)?;
+    respond_with_annotation(api, caller, name).await
 }
 
 /// Selects the offered items that a server should push: absent or hidden items, and newer versions of the organisation's own.
@@ -128,7 +128,7 @@ pub(super) async fn wanted(State(api): Api, upload: Upload) -> Result<Json<Analy
         let organisation = reader.account.organisation.uuid;
 
         // Strike from the offer what the hub does not need.
-        reader.each_annotation(ListingScope::AsAuthor, &|kind, _| kind.is_analyst_data(), &mut |known| {
+        reader.for_each_annotation(ListingScope::AsAuthor, &|kind, _| kind.is_analyst_data(), &mut |known| {
             let uuid = known.own.uuid.hyphenated();
             if let Some(offers) = offered.get_mut(known.own.kind.key())
                 && let Some(offered_time) = offers.get(&uuid)
@@ -179,11 +179,11 @@ pub(super) async fn push(State(api): Api, OriginalUri(uri): OriginalUri, upload:
             ElementKind::ANALYST_DATA.into_iter().find_map(|kind| Some((kind, body.get(kind.key())?.as_object()?)));
         let (kind, fields) =
             wrapped.ok_or_else(|| ApiError::bad_request("The body has no `Note`, `Opinion` or `Relationship`."))?;
-        let subject_type = subject_kind(fields.get("object_type").and_then(Value::as_str))?;
-        let subject = uuid_in(fields.get("object_uuid")).ok_or_else(no_subject)?;
+        let subject_type = parse_subject_kind(fields.get("object_type").and_then(Value::as_str))?;
+        let subject = parse_json_uuid(fields.get("object_uuid")).ok_or_else(no_subject_error)?;
 
-        store_all(&api, &upload, kind, fields.clone(), (subject_type, subject), true).await?;
-        Ok(success(uri.path(), "Analyst Data imported."))
+        save_with_replies(&api, &upload, kind, fields.clone(), (subject_type, subject), true).await?;
+        Ok(success_response(uri.path(), "Analyst Data imported."))
     };
     run_to_completion(work).await
 }
@@ -207,11 +207,12 @@ pub(super) async fn add(
     upload: Upload,
 ) -> JsonResult {
     let work = async move {
-        let kind = kind_of(&kind)?;
-        let subject_type = subject_kind(Some(&subject_type))?;
-        let subject = ObjectUuid::parse_hyphenated(&subject).map_err(|_| no_subject())?;
-        let uuid = store_all(&api, &upload, kind, upload.fields(kind)?, (subject_type, subject), false).await?;
-        shown(api, upload.writer, EventName::Uuid(uuid)).await
+        let kind = parse_kind(&kind)?;
+        let subject_type = parse_subject_kind(Some(&subject_type))?;
+        let subject = ObjectUuid::parse_hyphenated(&subject).map_err(|_| no_subject_error())?;
+        let uuid =
+            save_with_replies(&api, &upload, kind, upload.parse_fields(kind)?, (subject_type, subject), false).await?;
+        respond_with_annotation(api, upload.writer, EventName::Uuid(uuid)).await
     };
     run_to_completion(work).await
 }
@@ -227,13 +228,13 @@ pub(super) async fn add(
 )]
 pub(super) async fn edit(State(api): Api, upload: Upload) -> JsonResult {
     let work = async move {
-        let name = EventName::parse(&upload.subject).ok_or_else(none)?;
-        let known = api.read(&upload.writer, move |reader| find(reader, name)).await?;
-        let mut given = upload.fields(known.own.kind)?;
+        let name = EventName::parse(&upload.subject).ok_or_else(not_found_error)?;
+        let known = api.read(&upload.writer, move |reader| find_annotation(reader, name)).await?;
+        let mut given = upload.parse_fields(known.own.kind)?;
         given.insert("uuid".into(), known.own.uuid.hyphenated().into());
-        let subject_type = subject_kind(known.fields.get("object_type").and_then(Value::as_str))?;
-        store_all(&api, &upload, known.own.kind, given, (subject_type, known.subject), false).await?;
-        shown(api, upload.writer, name).await
+        let subject_type = parse_subject_kind(known.fields.get("object_type").and_then(Value::as_str))?;
+        save_with_replies(&api, &upload, known.own.kind, given, (subject_type, known.subject), false).await?;
+        respond_with_annotation(api, upload.writer, name).await
     };
     run_to_completion(work).await
 }
@@ -248,15 +249,15 @@ pub(super) async fn edit(State(api): Api, upload: Upload) -> JsonResult {
 )]
 pub(super) async fn delete(State(api): Api, OriginalUri(uri): OriginalUri, upload: Upload) -> JsonResult {
     let work = async move {
-        let name = EventName::parse(&upload.subject).ok_or_else(none)?;
+        let name = EventName::parse(&upload.subject).ok_or_else(not_found_error)?;
         let remove = move |reader: &EventReader<'_>| {
-            let known = find(reader, name)?;
-            let mut annotating = own(reader, &known)?;
+            let known = find_annotation(reader, name)?;
+            let mut annotating = begin_own_annotation_edit(reader, &known)?;
             annotating.revision.remove(known.own.kind, known.own.uuid);
             Ok((annotating.finish(false)?, known.own.kind))
         };
-        let kind = write(&api, &upload.writer, remove).await?;
-        Ok(success(uri.path(), &format!("{} deleted.", kind.key())))
+        let kind = prepare_and_save(&api, &upload.writer, remove).await?;
+        Ok(success_response(uri.path(), &format!("{} deleted.", kind.key())))
     };
     run_to_completion(work).await
 }
@@ -270,7 +271,7 @@ struct AnalystItem {
 }
 
 /// Saves an item and then each reply that is nested in it. Returns the item's UUID.
-async fn store_all(
+async fn save_with_replies(
     api: &Arc<ApiState>,
     upload: &Upload,
     kind: ElementKind,
@@ -279,10 +280,12 @@ async fn store_all(
     is_push: bool,
 ) -> Result<ObjectUuid> {
     let items = flatten_replies(AnalystItem { kind, fields, subject }, is_push)?;
-    let root_uuid = items.first().and_then(|root| uuid_in(root.fields.get("uuid"))).ok_or_else(none)?;
+    let root_uuid =
+        items.first().and_then(|root| parse_json_uuid(root.fields.get("uuid"))).ok_or_else(not_found_error)?;
 
     for item in items {
-        write(api, &upload.writer, move |reader| Ok((store(reader, &item, is_push)?, ()))).await?;
+        prepare_and_save(api, &upload.writer, move |reader| Ok((prepare_item_version(reader, &item, is_push)?, ())))
+            .await?;
     }
     Ok(root_uuid)
 }
@@ -294,7 +297,7 @@ fn flatten_replies(root: AnalystItem, is_push: bool) -> Result<Vec<AnalystItem>>
 
     while let Some(parent) = items.get_mut(next) {
         // The parent needs a UUID now, so that its replies can refer to it.
-        let uuid = uuid_in(parent.fields.get("uuid")).unwrap_or_else(random_uuid);
+        let uuid = parse_json_uuid(parent.fields.get("uuid")).unwrap_or_else(random_uuid);
         parent.fields.insert("uuid".into(), uuid.hyphenated().into());
         let subject = (parent.kind, uuid);
 
@@ -319,20 +322,20 @@ fn flatten_replies(root: AnalystItem, is_push: bool) -> Result<Vec<AnalystItem>>
 }
 
 /// Builds the event version that adds `item`, or updates it if it exists. Returns `None` if nothing changes.
-fn store(reader: &EventReader<'_>, item: &AnalystItem, is_push: bool) -> Result<Option<PendingVersion>> {
+fn prepare_item_version(reader: &EventReader<'_>, item: &AnalystItem, is_push: bool) -> Result<Option<PendingVersion>> {
     let AnalystItem { kind, subject, .. } = *item;
-    let organisation = organisation_of(reader.account);
+    let organisation = account_organisation(reader.account);
     let now = reader.now();
     let annotator = Annotator { organisation: &organisation, is_server: is_push, now };
     let parse_item = || NewAnnotation::analyst_data(kind, &item.fields, subject, annotator, random_uuid());
 
-    let existing = match uuid_in(item.fields.get("uuid")) {
-        Some(uuid) => reader.annotation(&|found| found == kind, EventName::Uuid(uuid))?,
+    let existing = match parse_json_uuid(item.fields.get("uuid")) {
+        Some(uuid) => reader.find_annotation(&|found| found == kind, EventName::Uuid(uuid))?,
         None => None,
     };
     let Some(existing) = existing else {
         let new = parse_item()?;
-        let annotated = target(reader, subject)?;
+        let annotated = find_target(reader, subject)?;
         let mut edit = AnnotationEdit::begin(reader, EventName::Uuid(annotated.event))?;
         edit.add(&annotated, new);
         return edit.finish(is_push);
@@ -349,8 +352,8 @@ fn store(reader: &EventReader<'_>, item: &AnalystItem, is_push: bool) -> Result<
         existing.edited(&item.fields, now)
     };
 
-    let mut edit = own(reader, &existing)?;
-    let annotated = target(reader, (subject.0, existing.subject))?;
+    let mut edit = begin_own_annotation_edit(reader, &existing)?;
+    let annotated = find_target(reader, (subject.0, existing.subject))?;
 
     // A note cannot move to another element. If it is stored in a separate event, it must stay as restricted as its element.
     fields.retain(|key, _| !["object_uuid", "object_type"].contains(&key.as_str()));
@@ -363,11 +366,12 @@ fn store(reader: &EventReader<'_>, item: &AnalystItem, is_push: bool) -> Result<
 }
 
 /// Finds the element that analyst data refers to, if it is visible to the caller.
-fn target(reader: &EventReader<'_>, (kind, uuid): (ElementKind, ObjectUuid)) -> Result<AnnotationTarget> {
-    let locate = |listing| reader.locate(listing, kind, EventName::Uuid(uuid)).map(|found| found?.target());
+fn find_target(reader: &EventReader<'_>, (kind, uuid): (ElementKind, ObjectUuid)) -> Result<AnnotationTarget> {
+    let locate =
+        |listing| reader.locate_element(listing, kind, EventName::Uuid(uuid)).map(|found| found?.annotation_target());
     let target = match kind {
         _ if kind.is_analyst_data() => {
-            reader.annotation(&|found| found == kind, EventName::Uuid(uuid))?.map(|found| found.own)
+            reader.find_annotation(&|found| found == kind, EventName::Uuid(uuid))?.map(|found| found.own)
         }
         // A cluster can be in many events. Prefer the organisation's own, where the note is shared most widely.
         ElementKind::Cluster => match locate(ListingScope::Own)? {
@@ -376,44 +380,47 @@ fn target(reader: &EventReader<'_>, (kind, uuid): (ElementKind, ObjectUuid)) -> 
         },
         _ => locate(ListingScope::AsAuthor)?,
     };
-    target.ok_or_else(no_subject)
+    target.ok_or_else(no_subject_error)
 }
 
-fn own<'r, 'a>(reader: &'r EventReader<'a>, known: &Annotation) -> Result<AnnotationEdit<'r, 'a>> {
+fn begin_own_annotation_edit<'r, 'a>(
+    reader: &'r EventReader<'a>,
+    known: &Annotation,
+) -> Result<AnnotationEdit<'r, 'a>> {
     let annotating = AnnotationEdit::begin(reader, EventName::Uuid(known.own.event))?;
-    match annotating.holds(known) {
+    match annotating.contains_annotation(known) {
         true => Ok(annotating),
-        false => Err(forbidden("Only the organisation that submitted this analyst data may change it.")),
+        false => Err(forbidden_error("Only the organisation that submitted this analyst data may change it.")),
     }
 }
 
-fn find(reader: &EventReader<'_>, name: EventName) -> Result<Annotation> {
-    reader.annotation(&ElementKind::is_analyst_data, name)?.ok_or_else(none)
+fn find_annotation(reader: &EventReader<'_>, name: EventName) -> Result<Annotation> {
+    reader.find_annotation(&ElementKind::is_analyst_data, name)?.ok_or_else(not_found_error)
 }
 
-async fn shown(api: Arc<ApiState>, caller: Caller, name: EventName) -> JsonResult {
-    let found = api.look_up(&caller, move |reader| find(reader, name)).await?;
+async fn respond_with_annotation(api: Arc<ApiState>, caller: Caller, name: EventName) -> JsonResult {
+    let found = api.read_padded(&caller, move |reader| find_annotation(reader, name)).await?;
     Ok(Json(json!({ found.own.kind.key(): found.fields })))
 }
 
-fn kind_of(name: &str) -> Result<ElementKind> {
+fn parse_kind(name: &str) -> Result<ElementKind> {
     let kind = ElementKind::ANALYST_DATA.into_iter().find(|kind| kind.key() == name);
     kind.ok_or_else(|| ApiError::bad_request("Invalid type: expected `Note`, `Opinion` or `Relationship`."))
 }
 
-fn subject_kind(name: Option<&str>) -> Result<ElementKind> {
+fn parse_subject_kind(name: Option<&str>) -> Result<ElementKind> {
     let kind = SUBJECTS.into_iter().chain(ElementKind::ANALYST_DATA).find(|kind| Some(kind.key()) == name);
     kind.ok_or_else(|| {
-        forbidden(
+        forbidden_error(
             "This server accepts analyst data only on events, attributes, objects, reports, custom clusters and analyst data.",
         )
     })
 }
 
-fn none() -> ApiError {
+fn not_found_error() -> ApiError {
     ApiError::not_found("Invalid analyst data.")
 }
 
-fn no_subject() -> ApiError {
+fn no_subject_error() -> ApiError {
     ApiError::not_found("The annotated element was not found. Send its event first.")
 }

@@ -10,7 +10,7 @@ use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
 use super::editing::{PendingVersion, begin_edit, lock_event};
 use super::error::{ApiError, Result};
 use crate::contributions::{Contribution, ContributionStatus};
-use crate::organisations::organisation_of;
+use crate::organisations::account_organisation;
 use crate::reader::{EventReader, ListingScope};
 
 /// Pending changes to the annotations of the caller's organisation on one event.
@@ -24,10 +24,11 @@ pub(super) struct AnnotationEdit<'r, 'a> {
 impl<'r, 'a> AnnotationEdit<'r, 'a> {
     /// Begins to annotate an event that the caller sees.
     pub(super) fn begin(reader: &'r EventReader<'a>, event: EventName) -> Result<Self> {
-        let own = reader.locate(ListingScope::Own, ElementKind::Event, event)?;
+        let own = reader.locate_element(ListingScope::Own, ElementKind::Event, event)?;
         let is_own = own.is_some();
-        let found = if is_own { own } else { reader.locate(ListingScope::AsAuthor, ElementKind::Event, event)? };
-        let event = found.and_then(|found| found.target()).ok_or_else(ApiError::event_not_found)?;
+        let found =
+            if is_own { own } else { reader.locate_element(ListingScope::AsAuthor, ElementKind::Event, event)? };
+        let event = found.and_then(|found| found.annotation_target()).ok_or_else(ApiError::event_not_found)?;
 
         let hub = ObjectUuid(reader.events.hub.id().0);
         let organisation = &reader.account.organisation.uuid;
@@ -40,7 +41,7 @@ impl<'r, 'a> AnnotationEdit<'r, 'a> {
     }
 
     /// Whether the annotation is stored in the document being edited.
-    pub(super) fn holds(&self, annotation: &Annotation) -> bool {
+    pub(super) fn contains_annotation(&self, annotation: &Annotation) -> bool {
         annotation.own.holder == self.holder
     }
 
@@ -72,7 +73,7 @@ impl<'r, 'a> AnnotationEdit<'r, 'a> {
         }
 
         // The annotations go into the organisation's annotation event. Amend it, unless it was withdrawn.
-        let stored = reader.own_contribution(name)?;
+        let stored = reader.find_own_contribution(name)?;
         let replaces = match &stored {
             Some(entry) if entry.contribution.state == ContributionStatus::Published => {
                 reader.contributions().withdrawn_version(entry)?
@@ -91,20 +92,21 @@ impl<'r, 'a> AnnotationEdit<'r, 'a> {
         if let Some(withdrawn) = replaces {
             now = UnixSeconds(now.0.max(withdrawn.0.saturating_add(1)));
         }
-        if reader.own_contribution(name)? != stored {
+        if reader.find_own_contribution(name)? != stored {
             // Another account of the organisation has just created the annotation event, so retry.
             drop(lock);
             return self.finish(is_push);
         }
 
-        let (title, empty_document) = new_annotation_event(&self.holder, &self.event, &organisation_of(account), now);
+        let (title, empty_document) =
+            new_annotation_event(&self.holder, &self.event, &account_organisation(account), now);
         Ok(Some(PendingVersion {
             event: self.holder,
             version: ObjectVersion(now.0),
             title,
             is_published: true,
             document: self.revision.apply(&empty_document)?,
-            before: stored.map(|entry| Contribution { replaces, ..entry.contribution }),
+            previous: stored.map(|entry| Contribution { replaces, ..entry.contribution }),
             authors: vec![account.id],
             source_version: None,
             _lock: lock,

@@ -11,19 +11,19 @@ use crate::reader::EventReader;
 
 pub(super) struct AppendedElements {
     /// A part of the event with the new elements, as the caller sees it.
-    pub(super) shown: Option<ServedEvent>,
+    pub(super) visible_part: Option<ServedEvent>,
 }
 
 /// Saves an addition in the event's draft. If it returns `None`, nothing has changed: the caller then merges the addition into the
 /// whole event, which also produces every refusal.
-pub(super) fn append(
+pub(super) fn append_as_patch(
     reader: &EventReader<'_>,
     name: EventName,
     addition: &ElementAddition,
     duplicate: Option<&[Vec<SearchTerm>]>,
 ) -> Result<Option<AppendedElements>> {
     let contributions = reader.contributions();
-    let Some(unlocked_entry) = reader.own_contribution(name)? else { return Ok(None) };
+    let Some(unlocked_entry) = reader.find_own_contribution(name)? else { return Ok(None) };
     let Contribution { event, organisation, .. } = unlocked_entry.contribution;
 
     // Load the entry again under the lock, because another request may have changed it.
@@ -38,12 +38,12 @@ pub(super) fn append(
 
     // A version is a timestamp, which must be later than the last released one.
     let now = reader.now();
-    let version = match contributions.last_released(&entry)? {
+    let version = match contributions.last_released_version(&entry)? {
         Some(released) => ObjectVersion(now.0.max(released.0.saturating_add(1))),
         None => ObjectVersion(now.0),
     };
-    let Some(patch) = contributions.patch(&entry, addition, duplicate, version)? else { return Ok(None) };
-    let Some(saw_all) = reader.saw_all_by_part(&entry, &patch.part)? else { return Ok(None) };
+    let Some(patch) = contributions.prepare_patch(&entry, addition, duplicate, version)? else { return Ok(None) };
+    let Some(saw_all) = reader.has_full_view_by_part(&entry, &patch.part)? else { return Ok(None) };
 
     // Attaching a custom cluster takes a full merge.
     let mut clusters = Revision::default();
@@ -68,5 +68,7 @@ pub(super) fn append(
     let (saved, part) = contributions.save_patch(contribution, patch)?;
     tracing::info!(%account, event = %event.hyphenated(), state = "draft", "saved an event");
 
-    Ok(Some(AppendedElements { shown: reader.draft_part(&saved, part)?.and_then(|event| event.whole()) }))
+    Ok(Some(AppendedElements {
+        visible_part: reader.open_draft_part(&saved, part)?.and_then(|event| event.join_portions()),
+    }))
 }

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 const TABLE: &str = include_str!("attribute_types.txt");
 
 /// Builds the `result` of MISP's `describeTypes` from the embedded table of attribute types.
-pub(super) fn describe() -> Value {
+pub(super) fn describe_attribute_types() -> Value {
     let mut defaults: BTreeMap<&str, Value> = BTreeMap::new();
     let mut by_category: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
 
@@ -41,7 +41,7 @@ mod tests {
 
     #[test]
     fn every_type_is_allowed_in_its_default_category() {
-        let result = describe();
+        let result = describe_attribute_types();
         let types = result["types"].as_array().unwrap();
         assert_eq!((types.len(), result["categories"].as_array().unwrap().len()), (194, 16));
         for name in types {

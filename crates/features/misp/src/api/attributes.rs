@@ -10,7 +10,7 @@ use cresset_interop::misp::server::{
 };
 use serde_json::{Value, json};
 
-use super::elements::{ElementChange, attributes_of};
+use super::elements::{ElementChange, live_attributes};
 use super::error::{ApiError, Result};
 use super::params::MispParams;
 use super::saving::run_to_completion;
@@ -44,7 +44,7 @@ pub(super) async fn view(State(api): Api, caller: Caller, params: MispParams) ->
 )]
 pub(super) async fn add(State(api): Api, upload: Upload) -> JsonResult {
     let work = async move { elements::add_members(&api, upload, ATTRIBUTE, None, |_| Ok(())).await };
-    Ok(elements::added(ATTRIBUTE, run_to_completion(work).await?))
+    Ok(elements::addition_response(ATTRIBUTE, run_to_completion(work).await?))
 }
 
 /// Changes an attribute.
@@ -57,11 +57,11 @@ pub(super) async fn add(State(api): Api, upload: Upload) -> JsonResult {
     responses((status = 200, description = "The updated attribute.", body = Value))
 )]
 pub(super) async fn edit(State(api): Api, mut upload: Upload) -> JsonResult {
-    let name = upload.name()?;
+    let name = upload.parse_subject()?;
     let body = std::mem::take(&mut upload.body);
     let make = move |attribute: &Element<'_>| Ok(ElementChange::Merge(attribute.change(ElementEdit::Fields(&body))?));
     let work = async move { elements::edit(&api, &upload.writer, &[ATTRIBUTE], name, make).await };
-    Ok(run_to_completion(work).await?.document())
+    Ok(run_to_completion(work).await?.to_response())
 }
 
 /// Soft-deletes an attribute; with `hard`, removes it from an event that was never published.
@@ -86,9 +86,9 @@ pub(super) async fn delete(State(api): Api, upload: Upload) -> JsonResult {
     responses((status = 200, description = "The restored attribute.", body = Value))
 )]
 pub(super) async fn restore(State(api): Api, upload: Upload) -> JsonResult {
-    let make = |attribute: &Element<'_>| ElementChange::fields(attribute, &json!({ "deleted": false }));
-    let work = async move { elements::edit(&api, &upload.writer, &[ATTRIBUTE], upload.name()?, make).await };
-    Ok(run_to_completion(work).await?.document())
+    let make = |attribute: &Element<'_>| ElementChange::from_fields(attribute, &json!({ "deleted": false }));
+    let work = async move { elements::edit(&api, &upload.writer, &[ATTRIBUTE], upload.parse_subject()?, make).await };
+    Ok(run_to_completion(work).await?.to_response())
 }
 
 /// Extracts indicators from a text and adds the new ones to an event. With `returnMetaAttributes`, only lists them.
@@ -101,24 +101,24 @@ pub(super) async fn restore(State(api): Api, upload: Upload) -> JsonResult {
     responses((status = 200, description = "The new attributes.", body = [Value]))
 )]
 pub(super) async fn import_text(State(api): Api, upload: Upload) -> Result<Json<Vec<Value>>> {
-    let name = upload.name()?;
-    let params = upload.fields(ATTRIBUTE)?;
+    let name = upload.parse_subject()?;
+    let params = upload.parse_fields(ATTRIBUTE)?;
 
     if is_true(params.get("returnMetaAttributes")) {
         let list = move |reader: &EventReader<'_>| {
-            reader.current(name)?.ok_or_else(ApiError::event_not_found)?;
-            Ok(found_in(&params)?.iter().map(described).collect())
+            reader.open_draft_or_published(name)?.ok_or_else(ApiError::event_not_found)?;
+            Ok(extract_indicators(&params)?.iter().map(indicator_to_json).collect())
         };
-        return api.look_up(&upload.writer, list).await.map(Json);
+        return api.read_padded(&upload.writer, list).await.map(Json);
     }
 
     let publisher = api.publisher.clone();
     let new_attributes = move |_: &EventReader<'_>, event: &ServedEvent| {
         let existing = types_and_values(event);
-        let guard = publisher.benign().guard();
+        let guard = publisher.benign().current_guard();
 
         let mut attributes = Vec::new();
-        for indicator in found_in(&params)? {
+        for indicator in extract_indicators(&params)? {
             let warnings = guard.warning_lists().find(indicator.type_name, &indicator.value);
             let is_on_warning_list = !warnings.is_empty();
             if !existing.contains(&(indicator.type_name, indicator.value.as_str())) {
@@ -137,7 +137,7 @@ pub(super) async fn import_text(State(api): Api, upload: Upload) -> Result<Json<
 
 /// Returns the type and value of each of the event's attributes that is not deleted.
 fn types_and_values(event: &ServedEvent) -> HashSet<(&str, &str)> {
-    attributes_of(event.fields())
+    live_attributes(event.fields())
         .filter_map(|attribute| Some((attribute.get("type")?.as_str()?, attribute.get("value")?.as_str()?)))
         .collect()
 }
@@ -166,7 +166,7 @@ fn build_attribute(indicator: Indicator, params: &Fields, is_on_warning_list: bo
     Some(fields)
 }
 
-fn found_in(params: &Fields) -> Result<Vec<Indicator>> {
+fn extract_indicators(params: &Fields) -> Result<Vec<Indicator>> {
     let text =
         params.get("value").and_then(Value::as_str).ok_or_else(|| ApiError::bad_request("Put the text in `value`."))?;
     let found: Vec<Indicator> = indicators(text).take(INDICATORS_MAX + 1).collect();
@@ -175,7 +175,7 @@ fn found_in(params: &Fields) -> Result<Vec<Indicator>> {
 }
 
 /// An indicator as MISP lists it before an import.
-fn described(indicator: &Indicator) -> Value {
+fn indicator_to_json(indicator: &Indicator) -> Value {
     let types = std::iter::once(&indicator.type_name).chain(indicator.alternatives);
     json!({
         "value": indicator.value,

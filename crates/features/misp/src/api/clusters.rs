@@ -15,13 +15,13 @@ use cresset_protocol::ids::ObjectUuid;
 use serde_json::{Value, json};
 
 use super::editing::begin_edit;
-use super::error::{ApiError, Result, forbidden};
+use super::error::{ApiError, Result, forbidden_error};
 use super::params::MispParams;
 use super::read::RESPONSE_BYTES_MAX;
-use super::saving::{run_to_completion, success, write};
+use super::saving::{prepare_and_save, run_to_completion, success_response};
 use super::upload::{Upload, is_misp_server};
 use super::{Api, ApiState, JsonResult, params, schemas};
-use crate::organisations::organisation_of;
+use crate::organisations::account_organisation;
 use crate::reader::{EventReader, EventView, ListingScope};
 
 /// Filters that compare a field of the cluster with one value or a list of them.
@@ -43,20 +43,24 @@ pub(super) async fn push(State(api): Api, OriginalUri(uri): OriginalUri, upload:
     let work = async move {
         let writer = &upload.writer;
         let pushed = params::parse::<Vec<Value>>(&upload.body)?;
-        let parse_cluster = |cluster| CustomCluster::pushed(cluster, &organisation_of(writer), upload.is_server);
+        let parse_cluster = |cluster| CustomCluster::pushed(cluster, &account_organisation(writer), upload.is_server);
         let clusters: Result<Vec<CustomCluster>, _> = pushed.iter().map(parse_cluster).collect();
-        let clusters = clusters.map_err(|error| forbidden(format!("Could not import galaxy clusters: {error}.")))?;
+        let clusters =
+            clusters.map_err(|error| forbidden_error(format!("Could not import galaxy clusters: {error}.")))?;
 
         let mut imported = 0;
         for cluster in clusters.into_iter().map(Arc::new) {
-            if api.events.clusters.keep(writer, cluster.clone()) {
+            if api.events.clusters.insert_if_newer(writer, cluster.clone()) {
                 update_related_events(&api, writer, &cluster).await?;
                 imported += 1;
             }
         }
 
         let ignored = pushed.len() - imported;
-        Ok(success(uri.path(), &format!("Galaxy clusters imported. {imported} imported, {ignored} ignored, 0 failed.")))
+        Ok(success_response(
+            uri.path(),
+            &format!("Galaxy clusters imported. {imported} imported, {ignored} ignored, 0 failed."),
+        ))
     };
     run_to_completion(work).await
 }
@@ -64,7 +68,7 @@ pub(super) async fn push(State(api): Api, OriginalUri(uri): OriginalUri, upload:
 /// Updates the events that are tagged with `cluster`, or with a cluster that relates to it.
 async fn update_related_events(api: &Arc<ApiState>, writer: &Caller, cluster: &CustomCluster) -> Result<()> {
     let mut tags = vec![cluster.tag.clone()];
-    for other in api.events.clusters.of(writer) {
+    for other in api.events.clusters.list_pushed_by(writer) {
         if other.relates_to(&cluster.uuid) {
             tags.push(other.tag.clone());
         }
@@ -73,7 +77,7 @@ async fn update_related_events(api: &Arc<ApiState>, writer: &Caller, cluster: &C
     for tag in tags {
         if let Err(error) = update_events(api, writer, tag).await {
             // Otherwise the server's next push of this cluster would be ignored.
-            api.events.clusters.forget(writer, &cluster.tag);
+            api.events.clusters.remove(writer, &cluster.tag);
             return Err(error);
         }
     }
@@ -84,14 +88,18 @@ async fn update_related_events(api: &Arc<ApiState>, writer: &Caller, cluster: &C
 async fn update_events(api: &Arc<ApiState>, writer: &Caller, tag: String) -> Result<()> {
     let tagged = api.read(writer, move |reader| {
         let mut events = Vec::new();
-        reader.each_listed(ListingScope::Own, &reader.query(&IndexSelection::with_tag(&tag))?, &mut |listed| {
-            let Some(line) = listed.line()? else { return Ok(ControlFlow::Continue(())) };
-            let mut tags = line.event_tags().chain(line.attribute_tags().keys().cloned());
-            if tags.any(|(name, _)| name == tag) {
-                events.push(*listed.uuid());
-            }
-            Ok(ControlFlow::Continue(()))
-        })?;
+        reader.for_each_listed_event(
+            ListingScope::Own,
+            &reader.build_query(&IndexSelection::with_tag(&tag))?,
+            &mut |listed| {
+                let Some(line) = listed.index_entry()? else { return Ok(ControlFlow::Continue(())) };
+                let mut tags = line.event_tags().chain(line.attribute_tags().keys().cloned());
+                if tags.any(|(name, _)| name == tag) {
+                    events.push(*listed.uuid());
+                }
+                Ok(ControlFlow::Continue(()))
+            },
+        )?;
         Ok(events)
     });
 
@@ -99,7 +107,7 @@ async fn update_events(api: &Arc<ApiState>, writer: &Caller, tag: String) -> Res
         let amend = move |reader: &EventReader<'_>| {
             Ok((begin_edit(reader, EventName::Uuid(event))?.amend(reader.events, Revision::default())?, ()))
         };
-        write(api, writer, amend).await?;
+        prepare_and_save(api, writer, amend).await?;
     }
     Ok(())
 }
@@ -115,7 +123,7 @@ async fn update_events(api: &Arc<ApiState>, writer: &Caller, tag: String) -> Res
 pub(super) async fn search(State(api): Api, caller: Caller, headers: HeaderMap, params: MispParams) -> JsonResult {
     let params = params.fields;
     check_search_parameters(&params)?;
-    let page = super::read::page(&params)?;
+    let page = super::read::parse_page(&params)?;
     let filter = ClusterFilter::from_params(&params);
     let is_minimal = is_true(params.get("minimal"));
     let is_server = is_server(&caller, &headers);
@@ -123,8 +131,8 @@ pub(super) async fn search(State(api): Api, caller: Caller, headers: HeaderMap, 
     let is_before_push = is_minimal && params.contains_key("uuid") && caller.may_write() && is_misp_server(&headers);
 
     let work = move |reader: &EventReader<'_>| {
-        let reader = &if is_server { reader.passed_on() } else { reader.clone() };
-        let matching = gather(reader, filter.events.as_deref(), &|_| true)?
+        let reader = &if is_server { reader.for_redistribution() } else { reader.clone() };
+        let matching = collect_clusters(reader, filter.events.as_deref(), &|_| true)?
             .into_values()
             .map(|cluster| (cluster.to_fields(), cluster))
             .filter(|(fields, _)| filter.matches(fields));
@@ -177,8 +185,13 @@ impl ClusterFilter {
         let is_off = |key: &str| params.get(key).is_some_and(|flag| !is_true(Some(flag)));
         Self {
             excludes_all: is_off("custom") || is_off("published") || is_true(params.get("default")),
-            fields: FIELD_FILTERS.into_iter().filter_map(|key| Some((key, texts(params.get(key)?)))).collect(),
-            events: params.get("eventid").map(|ids| texts(ids).iter().filter_map(|id| EventName::parse(id)).collect()),
+            fields: FIELD_FILTERS
+                .into_iter()
+                .filter_map(|key| Some((key, to_lowercase_strings(params.get(key)?))))
+                .collect(),
+            events: params
+                .get("eventid")
+                .map(|ids| to_lowercase_strings(ids).iter().filter_map(|id| EventName::parse(id)).collect()),
         }
     }
 
@@ -188,7 +201,7 @@ impl ClusterFilter {
         }
 
         self.fields.iter().all(|(key, accepted)| {
-            let values = texts(cluster.get(*key).unwrap_or(&Value::Null));
+            let values = to_lowercase_strings(cluster.get(*key).unwrap_or(&Value::Null));
             values.iter().any(|value| accepted.contains(value))
         })
     }
@@ -205,10 +218,10 @@ impl ClusterFilter {
 pub(super) async fn view(State(api): Api, caller: Caller, headers: HeaderMap, params: MispParams) -> JsonResult {
     let is_server = is_server(&caller, &headers);
     let work = move |reader: &EventReader<'_>| {
-        let reader = &if is_server { reader.passed_on() } else { reader.clone() };
-        Ok(find(reader, &params.subject)?.to_fields())
+        let reader = &if is_server { reader.for_redistribution() } else { reader.clone() };
+        Ok(find_cluster(reader, &params.subject)?.to_fields())
     };
-    let mut fields = api.look_up(&caller, work).await?;
+    let mut fields = api.read_padded(&caller, work).await?;
     if is_server {
         // When MISP updates a cluster it stores this id unchanged, which would detach the cluster from its galaxy.
         fields.remove("galaxy_id");
@@ -220,10 +233,10 @@ fn is_server(caller: &Caller, headers: &HeaderMap) -> bool {
     is_misp_server(headers) || caller.kind == ClientKind::Organisation
 }
 
-fn find(reader: &EventReader<'_>, name: &str) -> Result<CustomCluster> {
+fn find_cluster(reader: &EventReader<'_>, name: &str) -> Result<CustomCluster> {
     let not_found = || ApiError::not_found("Invalid galaxy cluster");
     let name = EventName::parse(name).ok_or_else(not_found)?;
-    gather(reader, None, &|uuid| name.is_of(uuid))?.into_values().next().ok_or_else(not_found)
+    collect_clusters(reader, None, &|uuid| name.is_of(uuid))?.into_values().next().ok_or_else(not_found)
 }
 
 /// The best copy of each cluster seen so far.
@@ -239,7 +252,7 @@ impl ClusterCollector {
         // Of two visible copies of one version, the one with the wider distribution wins.
         let rank = |cluster: &CustomCluster| (cluster.version, cluster.distribution());
 
-        for cluster in event.readable().flat_map(|portion| portion.custom_clusters(is_wanted)) {
+        for cluster in event.readable_portions().flat_map(|portion| portion.custom_clusters(is_wanted)) {
             match self.clusters.entry(cluster.uuid) {
                 Entry::Vacant(slot) => self.bytes += slot.insert(cluster).bytes,
                 Entry::Occupied(mut known) if rank(known.get()) < rank(&cluster) => drop(known.insert(cluster)),
@@ -254,7 +267,7 @@ impl ClusterCollector {
 }
 
 /// Collects the clusters of `events` or, if `None`, of all published events plus the clusters that the caller has pushed.
-fn gather(
+fn collect_clusters(
     reader: &EventReader<'_>,
     events: Option<&[EventName]>,
     is_wanted: &dyn Fn(&ObjectUuid) -> bool,
@@ -263,29 +276,31 @@ fn gather(
     match events {
         Some(events) => {
             for name in events {
-                let Some(event) = reader.event(*name)? else { continue };
+                let Some(event) = reader.open_published(*name)? else { continue };
                 if collector.add_event(&event, is_wanted).is_break() {
                     break;
                 }
             }
         }
-        None => reader.index(&IndexSelection::with_kinds([ElementKind::Cluster]), &mut |handle, line| {
-            // Load an event only if its index entry lists a wanted cluster.
-            let has_wanted = line.has_element(&|kind, uuid| kind == ElementKind::Cluster && is_wanted(uuid));
-            if has_wanted && let Some(event) = reader.content(handle)? {
-                return Ok(collector.add_event(&event, is_wanted));
-            }
-            Ok(ControlFlow::Continue(()))
-        })?,
+        None => {
+            reader.for_each_index_entry(&IndexSelection::with_kinds([ElementKind::Cluster]), &mut |handle, line| {
+                // Load an event only if its index entry lists a wanted cluster.
+                let has_wanted = line.has_element(&|kind, uuid| kind == ElementKind::Cluster && is_wanted(uuid));
+                if has_wanted && let Some(event) = reader.load_content(handle)? {
+                    return Ok(collector.add_event(&event, is_wanted));
+                }
+                Ok(ControlFlow::Continue(()))
+            })?
+        }
     }
 
     let ClusterCollector { mut clusters, bytes } = collector;
     if bytes > RESPONSE_BYTES_MAX {
-        return Err(ApiError::too_long());
+        return Err(ApiError::response_too_long());
     }
 
     if events.is_none() {
-        for pushed in reader.events.clusters.of(reader.account) {
+        for pushed in reader.events.clusters.list_pushed_by(reader.account) {
             let is_newest = clusters.get(&pushed.uuid).is_none_or(|known| known.version < pushed.version);
             if is_wanted(&pushed.uuid) && is_newest {
                 clusters.insert(pushed.uuid, CustomCluster::clone(&pushed));
@@ -296,7 +311,7 @@ fn gather(
 }
 
 /// One value or a list of them, in lower case.
-fn texts(value: &Value) -> Vec<String> {
+fn to_lowercase_strings(value: &Value) -> Vec<String> {
     match value {
         Value::Array(values) => values.iter().flat_map(texts).collect(),
         Value::String(text) => vec![text.to_lowercase()],

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 use super::editing::{PendingVersion, begin_edit_in_portions, lock_own_event};
 use super::error::{ApiError, Result};
-use super::saving::{SavedEvent, blocking, respond, run_to_completion, save};
+use super::saving::{SavedEvent, respond_with_saved_event, run_blocking_with_state, run_to_completion, save_version};
 use super::upload::Upload;
 use super::{Api, ApiState, JsonResult, schemas};
 use crate::contributions::{Contribution, ContributionStatus};
@@ -36,15 +36,15 @@ const WITHDRAWN: &str =
 )]
 pub(super) async fn event(State(api): Api, mut upload: Upload) -> Result<Response> {
     let work = async move {
-        let name = upload.name()?;
+        let name = upload.parse_subject()?;
         let is_push = upload.is_push;
         let change = std::mem::take(&mut upload.body);
         let merge = move |reader: &EventReader<'_>| {
             begin_edit_in_portions(reader, name)?.merge(reader.events, change, is_push, Revision::default())
         };
         let pending = api.read(&upload.writer, merge).await?;
-        let saved = save(&api, &upload.writer, pending).await?;
-        respond(&api, &upload.writer, saved, upload.is_brief).await
+        let saved = save_version(&api, &upload.writer, pending).await?;
+        respond_with_saved_event(&api, &upload.writer, saved, upload.is_brief).await
     };
     run_to_completion(work).await
 }
@@ -72,13 +72,17 @@ pub(super) async fn event_in_place(api: Api, upload: Upload) -> Result<Response>
 )]
 pub(super) async fn publish(State(api): Api, OriginalUri(uri): OriginalUri, upload: Upload) -> JsonResult {
     let work = async move {
-        let name = upload.name()?;
+        let name = upload.parse_subject()?;
         let (event, pending) = api.read(&upload.writer, move |reader| prepare_publication(reader, name)).await?;
         let Some(pending) = pending else {
-            return Ok(success(uri.path(), api.events.ids.number_of(&event), "Event published already"));
+            return Ok(success_response(
+                uri.path(),
+                api.events.ids.get_or_assign_id(&event),
+                "Event published already",
+            ));
         };
 
-        let SavedEvent { event, state, release, .. } = save(&api, &upload.writer, pending).await?;
+        let SavedEvent { event, state, release, .. } = save_version(&api, &upload.writer, pending).await?;
         let warning = release.as_ref().and_then(|release| release.get("warning")?.as_str());
         let message = match state {
             ContributionStatus::Submitted => "Event submitted: an operator of this hub will publish or reject it",
@@ -86,7 +90,7 @@ pub(super) async fn publish(State(api): Api, OriginalUri(uri): OriginalUri, uplo
             _ => warning.unwrap_or("Event published without alerts"),
         };
 
-        let Json(mut response) = success(uri.path(), api.events.ids.number_of(&event), message);
+        let Json(mut response) = success_response(uri.path(), api.events.ids.get_or_assign_id(&event), message);
         if let (Some(release), Some(fields)) = (release, response.as_object_mut()) {
             fields.insert("Release".to_owned(), release);
         }
@@ -99,7 +103,7 @@ pub(super) async fn publish(State(api): Api, OriginalUri(uri): OriginalUri, uplo
 /// Returns an event's UUID, and the version to publish unless the event is already published or on hold.
 fn prepare_publication(reader: &EventReader<'_>, name: EventName) -> Result<(ObjectUuid, Option<PendingVersion>)> {
     // The caller must see the event, but needs none of its elements.
-    let edit = begin_edit_in_portions(&reader.matching(Vec::new()), name)?;
+    let edit = begin_edit_in_portions(&reader.with_element_filter(Vec::new()), name)?;
     let event = edit.entry.contribution.event;
 
     match edit.entry.contribution.state {
@@ -128,23 +132,23 @@ pub(super) async fn alert(api: Api, uri: OriginalUri, upload: Upload) -> JsonRes
 )]
 pub(super) async fn unpublish(State(api): Api, OriginalUri(uri): OriginalUri, upload: Upload) -> JsonResult {
     let work = async move {
-        let name = upload.name()?;
+        let name = upload.parse_subject()?;
         let draft = move |reader: &EventReader<'_>| {
-            let edit = begin_edit_in_portions(reader, name)?.after_tombstone();
+            let edit = begin_edit_in_portions(reader, name)?.reserve_tombstone_version();
             let is_live = reader.contributions().is_live(&edit.entry)?;
             Ok((edit.merge(reader.events, b"{}".to_vec(), false, Revision::default())?, is_live))
         };
         let (pending, is_live) = api.read(&upload.writer, draft).await?;
 
         // Save the draft first, because it cannot be based on a withdrawn version.
-        let event = save(&api, &upload.writer, pending).await?.event;
+        let event = save_version(&api, &upload.writer, pending).await?.event;
 
         let mut text = "Event unpublished: it is a draft now.".to_owned();
         if is_live {
             withdraw(&api, &upload.writer, event, "unpublished by its organisation").await?;
             text = format!("{text} {WITHDRAWN}");
         }
-        Ok(success(uri.path(), api.events.ids.number_of(&event), &text))
+        Ok(success_response(uri.path(), api.events.ids.get_or_assign_id(&event), &text))
     };
     run_to_completion(work).await
 }
@@ -157,7 +161,7 @@ pub(super) async fn unpublish(State(api): Api, OriginalUri(uri): OriginalUri, up
 )]
 pub(super) async fn delete(State(api): Api, OriginalUri(uri): OriginalUri, upload: Upload) -> JsonResult {
     let work = async move {
-        let name = upload.name()?;
+        let name = upload.parse_subject()?;
         let (event, deletion) = api.read(&upload.writer, move |reader| delete_draft(reader, name)).await?;
 
         let message = match deletion {
@@ -168,7 +172,7 @@ pub(super) async fn delete(State(api): Api, OriginalUri(uri): OriginalUri, uploa
                 format!("Event deleted. {WITHDRAWN}")
             }
         };
-        Ok(success(uri.path(), api.events.ids.number_of(&event), &message))
+        Ok(success_response(uri.path(), api.events.ids.get_or_assign_id(&event), &message))
     };
     run_to_completion(work).await
 }
@@ -186,14 +190,14 @@ enum DraftDeletion {
 /// Deletes the unpublished version of an event of the caller's organisation, if there is one.
 fn delete_draft(reader: &EventReader<'_>, name: EventName) -> Result<(ObjectUuid, DraftDeletion)> {
     let contributions = reader.contributions();
-    let (locked, _, _lock) = lock_own_event(&reader.matching(Vec::new()), name)?;
+    let (locked, _, _lock) = lock_own_event(&reader.with_element_filter(Vec::new()), name)?;
     let event = locked.contribution.event;
     if locked.contribution.state == ContributionStatus::OnHold {
         contributions.cancel_hold(&locked.contribution)?;
     }
 
     // Reload the entry, because the event's hold window (its publishing delay) may just have ended.
-    let entry = reader.own_contribution(EventName::Uuid(event))?.ok_or_else(ApiError::event_not_found)?;
+    let entry = reader.find_own_contribution(EventName::Uuid(event))?.ok_or_else(ApiError::event_not_found)?;
     if entry.contribution.state == ContributionStatus::Published {
         return Ok((event, DraftDeletion::NoDraft));
     }
@@ -210,13 +214,13 @@ fn delete_draft(reader: &EventReader<'_>, name: EventName) -> Result<(ObjectUuid
     // Go back to the published version, and to its authors if the draft has recorded them.
     let draft = entry.contribution;
     let authors = if draft.published == Some(version) { draft.published_authors.clone() } else { None };
-    contributions.queue.close(Contribution { version, authors, source_version: None, ..draft })?;
+    contributions.queue.mark_published(Contribution { version, authors, source_version: None, ..draft })?;
     Ok((event, DraftDeletion::NextVersion))
 }
 
 async fn withdraw(api: &Arc<ApiState>, caller: &Caller, uuid: ObjectUuid, reason: &str) -> Result<()> {
-    let request = caller.withdrawal(uuid, Class::Error, reason);
-    blocking(api, move |api| Ok(api.events.withdrawals.withdraw(&request).map(drop)?)).await
+    let request = caller.build_withdrawal_request(uuid, Class::Error, reason);
+    run_blocking_with_state(api, move |api| Ok(api.events.withdrawals.withdraw(&request).map(drop)?)).await
 }
 
 /// Alias of `/events/delete/{event}`.
@@ -231,7 +235,7 @@ pub(super) async fn delete_in_place(api: Api, uri: OriginalUri, upload: Upload) 
     delete(api, uri, upload).await
 }
 
-fn success(path: &str, id: u64, text: &str) -> Json<Value> {
+fn success_response(path: &str, id: u64, text: &str) -> Json<Value> {
     let id = id.to_string();
     Json(json!({ "saved": true, "success": true, "name": text, "message": text, "url": path, "id": id }))
 }

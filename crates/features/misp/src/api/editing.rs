@@ -12,7 +12,7 @@ use cresset_interop::misp::server::{
 };
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
 
-use super::error::{ApiError, Result, forbidden};
+use super::error::{ApiError, Result, forbidden_error};
 use crate::contributions::{Contribution, ContributionEntry, ContributionStatus, EventLock};
 use crate::reader::{EventReader, EventView, MispEventService, OVERTAKEN};
 
@@ -26,10 +26,10 @@ pub(super) struct EventEdit<S = ServedEvent> {
     /// The event's whole document, not filtered by policy.
     document: PackedEvent,
     /// The caller's view of the event, either loaded whole or read in portions.
-    pub(super) shown: S,
+    pub(super) view: S,
     pub(super) now: UnixSeconds,
     /// The newest version that is published or on hold.
-    after: Option<ObjectVersion>,
+    last_released: Option<ObjectVersion>,
     /// The editing account, and whether it can see the whole event.
     editor: (AccountId, bool),
     /// The event's authors before the change.
@@ -45,7 +45,7 @@ pub(super) struct PendingVersion {
     pub(super) is_published: bool,
     pub(super) document: Vec<u8>,
     /// The organisation's stored contribution for this event, before the change.
-    pub(super) before: Option<Contribution>,
+    pub(super) previous: Option<Contribution>,
     /// See [`Contribution::authors`].
     pub(super) authors: Vec<AccountId>,
     /// See [`Contribution::source_version`].
@@ -56,8 +56,8 @@ pub(super) struct PendingVersion {
 
 /// Locks and loads an event of the caller's organisation.
 pub(super) fn begin_edit(reader: &EventReader<'_>, name: EventName) -> Result<EventEdit> {
-    let (edit, shown) = begin_edit_in_portions(reader, name)?.replace_shown(());
-    Ok(edit.replace_shown(shown.whole().ok_or_else(ApiError::event_not_found)?).0)
+    let (edit, shown) = begin_edit_in_portions(reader, name)?.replace_view(());
+    Ok(edit.replace_view(shown.join_portions().ok_or_else(ApiError::event_not_found)?).0)
 }
 
 /// Like `begin_edit`, for callers that do not inspect the event. Avoids loading a large event into memory at once.
@@ -65,21 +65,21 @@ pub(super) fn begin_edit_in_portions(reader: &EventReader<'_>, name: EventName) 
     let contributions = reader.contributions();
     let (entry, shown, lock) = lock_own_event(reader, name)?;
     if reader.is_overtaken(&entry)? {
-        return Err(forbidden(OVERTAKEN));
+        return Err(forbidden_error(OVERTAKEN));
     }
 
     let document = if entry.contribution.state == ContributionStatus::Published {
-        let native = contributions.published_by(&entry)?.ok_or_else(ApiError::event_not_found)?.native;
-        native.ok_or_else(|| forbidden("This hub has only a part of this event: change it at its source."))?
+        let native = contributions.load_own_published(&entry)?.ok_or_else(ApiError::event_not_found)?.native;
+        native.ok_or_else(|| forbidden_error("This hub has only a part of this event: change it at its source."))?
     } else {
-        PackedEvent::from(contributions.document(&entry)?.ok_or_else(|| forbidden(UNREADABLE))?)
+        PackedEvent::from(contributions.load_document(&entry)?.ok_or_else(|| forbidden_error(UNREADABLE))?)
     };
 
     let on_hold = (entry.contribution.state == ContributionStatus::OnHold).then_some(entry.contribution.version);
-    let after = contributions.last_released(&entry)?.max(on_hold);
-    let editor = (reader.account.id, reader.saw_all(&entry)?);
+    let after = contributions.last_released_version(&entry)?.max(on_hold);
+    let editor = (reader.account.id, reader.has_full_view(&entry)?);
     let authors = earlier_authors(&entry.contribution, after);
-    Ok(EventEdit { entry, document, shown, now: reader.now(), after, editor, authors, lock })
+    Ok(EventEdit { entry, document, view: shown, now: reader.now(), last_released: after, editor, authors, lock })
 }
 
 /// Locks a visible event of the caller's organisation. It may be an overtaken or unreadable draft, which can only be deleted.
@@ -89,18 +89,23 @@ pub(super) fn lock_own_event(
 ) -> Result<(ContributionEntry, EventView, EventLock)> {
     reader.restore_contribution(name)?;
 
-    let Some(known) = reader.own_contribution(name)? else {
-        return Err(if reader.event(name)?.is_some() { forbidden(NOT_THEIRS) } else { ApiError::event_not_found() });
+    let Some(known) = reader.find_own_contribution(name)? else {
+        return Err(if reader.open_published(name)?.is_some() {
+            forbidden_error(NOT_THEIRS)
+        } else {
+            ApiError::event_not_found()
+        });
     };
 
     let lock = lock_event(reader, known.contribution.event)?;
-    let entry =
-        reader.own_contribution(EventName::Uuid(known.contribution.event))?.ok_or_else(ApiError::event_not_found)?;
+    let entry = reader
+        .find_own_contribution(EventName::Uuid(known.contribution.event))?
+        .ok_or_else(ApiError::event_not_found)?;
 
     let shown = match entry.contribution.state {
         ContributionStatus::Published if reader.contributions().published_version(&entry)?.is_none() => None,
-        ContributionStatus::Published => reader.own_published(&entry)?,
-        _ => reader.draft(&entry)?,
+        ContributionStatus::Published => reader.open_own_published(&entry)?,
+        _ => reader.open_draft(&entry)?,
     };
     Ok((entry, shown.ok_or_else(ApiError::event_not_found)?, lock))
 }
@@ -114,7 +119,7 @@ fn earlier_authors(contribution: &Contribution, last_released: Option<ObjectVers
 /// Locks an event for editing, or fails at once if somebody else holds the lock.
 pub(super) fn lock_event(reader: &EventReader<'_>, event: ObjectUuid) -> Result<EventLock> {
     let lock = reader.contributions().try_lock(event);
-    lock.ok_or_else(|| forbidden("Somebody is changing this event at the moment: try again."))
+    lock.ok_or_else(|| forbidden_error("Somebody is changing this event at the moment: try again."))
 }
 
 impl EventEdit<EventView> {
@@ -127,7 +132,7 @@ impl EventEdit<EventView> {
         mut revision: Revision,
     ) -> Result<PendingVersion> {
         // Keep the stored event and the caller's view of it packed, to save memory during the merge.
-        let (mut edit, view) = self.replace_shown(());
+        let (mut edit, view) = self.replace_view(());
         edit.document = edit.document.pack()?;
         let visible_event = PackedServedEvent::of(view.portions().map(|portion| portion.map(Cow::into_owned)));
         let visible_event = visible_event.ok().flatten().ok_or_else(ApiError::event_not_found)?;
@@ -149,7 +154,7 @@ impl EventEdit<EventView> {
         }
 
         let base = as_last_pushed.as_ref().unwrap_or(&edit.document);
-        let context = MergeContext { now: edit.now, after: edit.after, spare: random_uuid() };
+        let context = MergeContext { now: edit.now, after: edit.last_released, spare: random_uuid() };
         let merged = merge_packed(base, change, &visible_event, is_push, context);
         drop(visible_event);
         let mut merged = merged.map_err(merge_error)?;
@@ -164,7 +169,7 @@ impl EventEdit<EventView> {
 
 fn merge_error(error: MergeError) -> ApiError {
     match error {
-        MergeError::NotNewer => forbidden(error.to_string()),
+        MergeError::NotNewer => forbidden_error(error.to_string()),
         MergeError::Unreadable(error) => error.into(),
         other => ApiError::bad_request(other.to_string()),
     }
@@ -173,25 +178,25 @@ fn merge_error(error: MergeError) -> ApiError {
 impl EventEdit {
     /// Merges a client's change into a fully loaded event.
     pub(super) fn merge(self, events: &MispEventService, change: &[u8], revision: Revision) -> Result<PendingVersion> {
-        let (edit, shown) = self.replace_shown(());
-        edit.replace_shown(EventView::from(shown)).0.merge(events, change.to_vec(), false, revision)
+        let (edit, shown) = self.replace_view(());
+        edit.replace_view(EventView::from(shown)).0.merge(events, change.to_vec(), false, revision)
     }
 }
 
 impl<S> EventEdit<S> {
     /// Whether any version of the event has been published or is on hold.
-    pub(super) fn is_out(&self) -> bool {
-        self.after.is_some()
+    pub(super) fn is_released(&self) -> bool {
+        self.last_released.is_some()
     }
 
     /// Skips a version number for the tombstone (empty version) of a withdrawal: a server that has it accepts only later ones.
-    pub(super) fn after_tombstone(self) -> Self {
-        Self { after: self.after.map(|after| ObjectVersion(after.0.saturating_add(1))), ..self }
+    pub(super) fn reserve_tombstone_version(self) -> Self {
+        Self { last_released: self.last_released.map(|after| ObjectVersion(after.0.saturating_add(1))), ..self }
     }
 
-    fn replace_shown<T>(self, new_view: T) -> (EventEdit<T>, S) {
-        let Self { entry, document, shown, now, after, editor, authors, lock } = self;
-        (EventEdit { entry, document, shown: new_view, now, after, editor, authors, lock }, shown)
+    fn replace_view<T>(self, new_view: T) -> (EventEdit<T>, S) {
+        let Self { entry, document, view: shown, now, last_released: after, editor, authors, lock } = self;
+        (EventEdit { entry, document, view: new_view, now, last_released: after, editor, authors, lock }, shown)
     }
 
     /// Adds elements that arrive separately from their event, such as clusters. A draft stays a draft; otherwise the result is
@@ -205,7 +210,7 @@ impl<S> EventEdit<S> {
 
         let Contribution { version, source_version, ref title, ref state, .. } = self.entry.contribution;
         let source_version = source_version.unwrap_or(version);
-        let version = self.after.map_or(version, |after| version.max(ObjectVersion(after.0.saturating_add(1))));
+        let version = self.last_released.map_or(version, |after| version.max(ObjectVersion(after.0.saturating_add(1))));
         revision.set_version(version);
 
         let is_published = !matches!(state, ContributionStatus::Draft | ContributionStatus::Refused(_));
@@ -218,7 +223,17 @@ impl<S> EventEdit<S> {
         let Contribution { event, version, title, source_version, .. } = entry.contribution.clone();
         let before = Some(entry.contribution);
         let document = document.document().into_owned();
-        PendingVersion { event, version, title, is_published: true, document, before, authors, source_version, _lock }
+        PendingVersion {
+            event,
+            version,
+            title,
+            is_published: true,
+            document,
+            previous: before,
+            authors,
+            source_version,
+            _lock,
+        }
     }
 
     fn attach_clusters(&self, events: &MispEventService, document: &[u8], revision: &mut Revision) -> Result<()> {
@@ -233,14 +248,24 @@ impl<S> EventEdit<S> {
         revision: &Revision,
         source_version: Option<ObjectVersion>,
     ) -> Result<PendingVersion> {
-        let Self { entry, document: old, shown, editor, authors, lock: _lock, .. } = self;
+        let Self { entry, document: old, view: shown, editor, authors, lock: _lock, .. } = self;
         drop(shown);
         let MergedEvent { version, title, is_published, document } = merged;
         let document = if revision.is_empty() { document } else { revision.apply(&document)? };
-        let authors = events.contributions.authors_after(&authors, editor, &old, &document);
+        let authors = events.contributions.authors_after_edit(&authors, editor, &old, &document);
         let event = entry.contribution.event;
         let before = Some(entry.contribution);
-        Ok(PendingVersion { event, version, title, is_published, document, before, authors, source_version, _lock })
+        Ok(PendingVersion {
+            event,
+            version,
+            title,
+            is_published,
+            document,
+            previous: before,
+            authors,
+            source_version,
+            _lock,
+        })
     }
 }
 

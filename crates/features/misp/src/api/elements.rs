@@ -12,11 +12,11 @@ use cresset_interop::misp::server::{
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use serde_json::{Value, json};
 
-use super::appending::append;
+use super::appending::append_as_patch;
 use super::editing::{NOT_THEIRS, begin_edit, random_uuid};
-use super::error::{ApiError, Result, forbidden};
-use super::params::members;
-use super::saving::{save, show};
+use super::error::{ApiError, Result, forbidden_error};
+use super::params::list_items;
+use super::saving::{load_saved_event, save_version};
 use super::upload::Upload;
 use super::{ApiState, JsonResult};
 use crate::reader::{EventReader, ListingScope};
@@ -34,7 +34,7 @@ pub(super) enum ElementChange {
 }
 
 impl ElementChange {
-    pub(super) fn fields(element: &Element<'_>, fields: &Value) -> Result<Self> {
+    pub(super) fn from_fields(element: &Element<'_>, fields: &Value) -> Result<Self> {
         Ok(Self::Merge(element.change(ElementEdit::Fields(fields.to_string().as_bytes()))?))
     }
 }
@@ -47,18 +47,20 @@ pub(super) struct EditedElement {
 }
 
 impl EditedElement {
-    pub(super) fn document(&self) -> Json<Value> {
-        Json(json!({ self.kind.key(): shown(self.event.as_ref(), self.kind, &self.uuid) }))
+    pub(super) fn to_response(&self) -> Json<Value> {
+        Json(json!({ self.kind.key(): element_to_json(self.event.as_ref(), self.kind, &self.uuid) }))
     }
 }
 
 /// Returns one visible element, with its kind as the key.
 pub(super) async fn view(api: Arc<ApiState>, caller: Caller, kind: ElementKind, name: &str) -> JsonResult {
-    let name = EventName::parse(name).ok_or_else(|| none(kind))?;
+    let name = EventName::parse(name).ok_or_else(|| not_found_error(kind))?;
     let work = move |reader: &EventReader<'_>| {
-        let found =
-            reader.with_other_formats().locate(ListingScope::AsAuthor, kind, name)?.ok_or_else(|| none(kind))?;
-        let mut fields = found.element().ok_or_else(|| none(kind))?.fields.clone();
+        let found = reader
+            .with_other_formats()
+            .locate_element(ListingScope::AsAuthor, kind, name)?
+            .ok_or_else(|| not_found_error(kind))?;
+        let mut fields = found.element().ok_or_else(|| not_found_error(kind))?.fields.clone();
         fields.insert("event_uuid".into(), found.event.uuid().hyphenated().into());
         // Put the exercise flag outside the element, so that a client that edits the element does not send it back.
         Ok(match reader.shows_exercise(found.event.uuid())? {
@@ -66,7 +68,7 @@ pub(super) async fn view(api: Arc<ApiState>, caller: Caller, kind: ElementKind, 
             false => json!({ kind.key(): fields }),
         })
     };
-    api.look_up(&caller, work).await.map(Json)
+    api.read_padded(&caller, work).await.map(Json)
 }
 
 /// Like [`add`] for the attributes or objects of the request, but saves them as a patch if possible. `check` gets the whole event, and runs
@@ -78,7 +80,7 @@ pub(super) async fn add_members(
     duplicate: Option<Vec<Vec<SearchTerm>>>,
     check: impl FnOnce(&ServedEvent) -> Result<()> + Send + 'static,
 ) -> Result<Vec<Value>> {
-    let name = upload.name()?;
+    let name = upload.parse_subject()?;
     let body = std::mem::take(&mut upload.body);
 
     // Try a patch first, which does not load the whole event.
@@ -88,8 +90,8 @@ pub(super) async fn add_members(
             let Ok(addition) = ElementAddition::of_kind(&body, kind, random_uuid(), reader.now()) else {
                 return Ok(None);
             };
-            let appended = append(reader, name, &addition, duplicate.as_deref())?;
-            Ok(appended.map(|appended| all_shown(appended.shown.as_ref(), kind, &addition.uuids)))
+            let appended = append_as_patch(reader, name, &addition, duplicate.as_deref())?;
+            Ok(appended.map(|appended| elements_to_json(appended.visible_part.as_ref(), kind, &addition.uuids)))
         };
         if let Some(added) = api.read(&upload.writer, work).await? {
             return Ok(added);
@@ -107,10 +109,10 @@ pub(super) async fn add(
     kind: ElementKind,
     build_elements: impl FnOnce(&EventReader<'_>, &ServedEvent) -> Result<Option<Vec<u8>>> + Send + 'static,
 ) -> Result<Vec<Value>> {
-    let name = upload.name()?;
+    let name = upload.parse_subject()?;
     let work = move |reader: &EventReader<'_>| {
         let edit = begin_edit(reader, name)?;
-        let Some(new) = build_elements(reader, &edit.shown)? else { return Ok(None) };
+        let Some(new) = build_elements(reader, &edit.view)? else { return Ok(None) };
         let ElementAddition { uuids, change } = ElementAddition::of_kind(&new, kind, random_uuid(), edit.now)?;
         Ok(Some((edit.merge(reader.events, &change, Revision::default())?, uuids)))
     };
@@ -118,19 +120,22 @@ pub(super) async fn add(
     let Some((pending, uuids)) = api.read(&upload.writer, work).await? else {
         return Ok(Vec::new());
     };
-    let event = show(api, &upload.writer, &save(api, &upload.writer, pending).await?).await?;
-    Ok(all_shown(event.as_ref(), kind, &uuids))
+    let event = load_saved_event(api, &upload.writer, &save_version(api, &upload.writer, pending).await?).await?;
+    Ok(elements_to_json(event.as_ref(), kind, &uuids))
 }
 
-/// [`shown`] for many elements.
-fn all_shown(event: Option<&ServedEvent>, kind: ElementKind, uuids: &[ObjectUuid]) -> Vec<Value> {
+/// [`element_to_json`] for many elements.
+fn elements_to_json(event: Option<&ServedEvent>, kind: ElementKind, uuids: &[ObjectUuid]) -> Vec<Value> {
     let all = event.into_iter().flat_map(|event| event.elements(&|found, _| found == kind));
     let all: HashMap<ObjectUuid, &Fields> = all.filter_map(|one| Some((one.uuid()?, one.fields))).collect();
-    uuids.iter().map(|uuid| all.get(uuid).map_or_else(|| unseen(uuid), |fields| json!(fields))).collect()
+    uuids
+        .iter()
+        .map(|uuid| all.get(uuid).map_or_else(|| hidden_element_placeholder(uuid), |fields| json!(fields)))
+        .collect()
 }
 
 /// MISP's response to an addition: one element, or a list.
-pub(super) fn added(kind: ElementKind, mut elements: Vec<Value>) -> Json<Value> {
+pub(super) fn addition_response(kind: ElementKind, mut elements: Vec<Value>) -> Json<Value> {
     Json(json!({ kind.key(): if elements.len() == 1 { elements.remove(0) } else { Value::Array(elements) } }))
 }
 
@@ -146,25 +151,25 @@ pub(super) async fn edit(
         let Some((event, kind, uuid)) = locate_element(reader, ListingScope::Own, kinds, name)? else {
             // Admit that the element exists only if the caller can see it anyway.
             let is_visible = locate_element(reader, ListingScope::Published, kinds, name)?.is_some();
-            return Err(if is_visible { forbidden(NOT_THEIRS) } else { ApiError::event_not_found() });
+            return Err(if is_visible { forbidden_error(NOT_THEIRS) } else { ApiError::event_not_found() });
         };
 
         let mut event_edit = begin_edit(reader, EventName::Uuid(event))?;
-        let element = event_edit.shown.find(kind, EventName::Uuid(uuid)).ok_or_else(ApiError::event_not_found)?;
+        let element = event_edit.view.find(kind, EventName::Uuid(uuid)).ok_or_else(ApiError::event_not_found)?;
 
         let mut revision = Revision::default();
         let change = match build_change(&element)? {
             ElementChange::Merge(change) => change,
             ElementChange::Local(change) => {
                 // A draft keeps its timestamp, which is its version.
-                if !event_edit.is_out() {
+                if !event_edit.is_released() {
                     event_edit.now = UnixSeconds(event_edit.entry.contribution.version.0);
                 }
                 change
             }
 
             // Once an event is released, others must learn of a deletion, so it can only be a soft one.
-            ElementChange::Delete { is_hard: true } if !event_edit.is_out() => {
+            ElementChange::Delete { is_hard: true } if !event_edit.is_released() => {
                 revision.remove(kind, uuid);
                 b"{}".to_vec()
             }
@@ -174,8 +179,8 @@ pub(super) async fn edit(
     };
 
     let (pending, kind, uuid) = api.read(writer, work).await?;
-    let saved = save(api, writer, pending).await?;
-    Ok(EditedElement { event: show(api, writer, &saved).await?, kind, uuid })
+    let saved = save_version(api, writer, pending).await?;
+    Ok(EditedElement { event: load_saved_event(api, writer, &saved).await?, kind, uuid })
 }
 
 /// Finds an element of the first of `kinds` that has `name`. Returns its event, its kind and its UUID.
@@ -186,7 +191,7 @@ fn locate_element(
     name: EventName,
 ) -> Result<Option<(ObjectUuid, ElementKind, ObjectUuid)>> {
     for kind in kinds {
-        if let Some(found) = reader.locate(scope, *kind, name)? {
+        if let Some(found) = reader.locate_element(scope, *kind, name)? {
             return Ok(Some((*found.event.uuid(), found.kind, found.uuid)));
         }
     }
@@ -195,7 +200,7 @@ fn locate_element(
 
 /// Builds the change that marks an element as deleted, along with its attributes if it is an object.
 fn build_soft_deletion(element: &Element<'_>, kind: ElementKind) -> Result<Vec<u8>> {
-    let attributes = deleted_attributes(element.fields, &|_| true);
+    let attributes = build_attribute_deletions(element.fields, &|_| true);
     let fields = if kind == ElementKind::Object && !attributes.is_empty() {
         json!({ "deleted": true, "Attribute": attributes })
     } else {
@@ -210,31 +215,31 @@ pub(super) async fn delete(
     kinds: &'static [ElementKind],
 ) -> Result<EditedElement> {
     let is_hard = upload.asks_for_hard_delete();
-    edit(api, &upload.writer, kinds, upload.name()?, move |_| Ok(ElementChange::Delete { is_hard })).await
+    edit(api, &upload.writer, kinds, upload.parse_subject()?, move |_| Ok(ElementChange::Delete { is_hard })).await
 }
 
 /// Builds deletions for the object's attributes whose UUID satisfies `is_gone`.
-pub(super) fn deleted_attributes(object: &Fields, is_gone: &dyn Fn(&str) -> bool) -> Vec<Value> {
-    let uuids = attributes_of(object).filter_map(|attribute| attribute.get("uuid")?.as_str());
+pub(super) fn build_attribute_deletions(object: &Fields, is_gone: &dyn Fn(&str) -> bool) -> Vec<Value> {
+    let uuids = live_attributes(object).filter_map(|attribute| attribute.get("uuid")?.as_str());
     uuids.filter(|uuid| is_gone(uuid)).map(|uuid| json!({ "uuid": uuid, "deleted": true })).collect()
 }
 
 /// The attributes of an object or event that are not deleted.
-pub(super) fn attributes_of(parent: &Fields) -> impl Iterator<Item = &Fields> {
-    members(parent, "Attribute").filter_map(Value::as_object).filter(|attribute| !is_true(attribute.get("deleted")))
+pub(super) fn live_attributes(parent: &Fields) -> impl Iterator<Item = &Fields> {
+    list_items(parent, "Attribute").filter_map(Value::as_object).filter(|attribute| !is_true(attribute.get("deleted")))
 }
 
 /// Returns an element of a just-edited event as JSON, or a placeholder if it is hidden from the caller.
-pub(super) fn shown(event: Option<&ServedEvent>, kind: ElementKind, uuid: &ObjectUuid) -> Value {
+pub(super) fn element_to_json(event: Option<&ServedEvent>, kind: ElementKind, uuid: &ObjectUuid) -> Value {
     let element = event.and_then(|event| event.find(kind, EventName::Uuid(*uuid)));
-    element.map_or_else(|| unseen(uuid), |element| json!(element.fields))
+    element.map_or_else(|| hidden_element_placeholder(uuid), |element| json!(element.fields))
 }
 
 /// Placeholder for an element that the caller added to a colleague's event, with a label stricter than the caller may read.
-fn unseen(uuid: &ObjectUuid) -> Value {
+fn hidden_element_placeholder(uuid: &ObjectUuid) -> Value {
     json!({ "uuid": uuid.hyphenated() })
 }
 
-fn none(kind: ElementKind) -> ApiError {
+fn not_found_error(kind: ElementKind) -> ApiError {
     ApiError::not_found(format!("Invalid {}", kind.key()))
 }

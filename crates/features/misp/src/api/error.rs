@@ -51,10 +51,10 @@ impl ApiError {
     }
 
     pub(super) fn read_only_account() -> Self {
-        forbidden("This account is read-only. The hub's operator can allow it to contribute or publish.")
+        forbidden_error("This account is read-only. The hub's operator can allow it to contribute or publish.")
     }
 
-    pub(super) fn too_long() -> Self {
+    pub(super) fn response_too_long() -> Self {
         Self::new(StatusCode::PAYLOAD_TOO_LARGE, "The response is too long. Request pages with `limit` and `page`.")
     }
 
@@ -79,7 +79,7 @@ impl From<HttpError> for ApiError {
     }
 }
 
-pub(super) fn forbidden(message: impl Into<String>) -> ApiError {
+pub(super) fn forbidden_error(message: impl Into<String>) -> ApiError {
     ApiError(HttpError::forbidden(message))
 }
 

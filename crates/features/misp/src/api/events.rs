@@ -17,10 +17,10 @@ use serde_json::Value;
 use tokio::time::Instant;
 
 use super::error::{ApiError, Result};
-use super::index::{EventIndexPage, IndexRequest, conditional, known_etags};
+use super::index::{EventIndexPage, IndexRequest, conditional_response, etag_matcher};
 use super::params::MispParams;
 use super::read::pad_not_found;
-use super::streaming::stream;
+use super::streaming::stream_response;
 use super::{Api, ApiState, schemas};
 use crate::reader::{EventReader, EventView, ListingScope, VisibleDrafts};
 
@@ -54,16 +54,16 @@ pub(super) async fn index(State(api): Api, caller: Caller, headers: HeaderMap, p
             (false, true) => reader.clone(),
             (false, false) => reader.with_other_formats(),
         };
-        let drafts = if with_drafts { reader.drafts()? } else { VisibleDrafts::default() };
+        let drafts = if with_drafts { reader.list_drafts()? } else { VisibleDrafts::default() };
 
         // The ETag is cached only if the result depends on the store alone. Drafts and relative times such as `7d`
         // can change the result without a change to the store.
         let is_stable = drafts.lines.is_empty() && drafts.overtaken.is_empty() && !request.criteria.asks_for_times();
         let cache_key = if is_stable { Some(format!("index {}", Value::Object(params.fields))) } else { None };
-        reader.tagged(cache_key.as_deref(), known_etags(headers), || request.build(reader, &drafts))
+        reader.build_list_with_etag(cache_key.as_deref(), etag_matcher(headers), || request.build_page(reader, &drafts))
     });
 
-    Ok(conditional(page_with_etag.await?, |EventIndexPage { body, count }| {
+    Ok(conditional_response(page_with_etag.await?, |EventIndexPage { body, count }| {
         ([(CONTENT_TYPE, "application/json; charset=UTF-8".to_owned()), (RESULT_COUNT, count.to_string())], body)
     }))
 }
@@ -82,7 +82,7 @@ pub(super) async fn view(State(api): Api, caller: Caller, params: MispParams) ->
     let started = Instant::now();
     let options = ViewOptions::from_params(&params.fields);
     if options.is_pull && options.with_deleted && !options.with_sightings && !options.is_metadata {
-        return super::pull::event(api, caller, ExportSurface::Misp, name).await;
+        return super::pull::stream_pulled_event(api, caller, ExportSurface::Misp, name).await;
     }
 
     let find = move |reader: &EventReader<'_>| {
@@ -90,7 +90,7 @@ pub(super) async fn view(State(api): Api, caller: Caller, params: MispParams) ->
         let change = move |portion: &mut ServedEvent| options.apply(portion, &mut sightings);
         Ok(Some((event, change)))
     };
-    pad_not_found(started, document(api, caller, Fields::new(), find).await).await
+    pad_not_found(started, stream_event(api, caller, Fields::new(), find).await).await
 }
 
 /// What a request for one event asks to include.
@@ -130,17 +130,17 @@ impl ViewOptions {
         name: EventName,
     ) -> Result<Option<(EventView, SightingsByAttribute)>> {
         let event = if self.is_pull {
-            reader.for_pull().event(name)?
+            reader.for_pull().open_published(name)?
         } else {
-            reader.with_other_formats().with_related(self.with_related).current(name)?
+            reader.with_other_formats().with_related(self.with_related).open_draft_or_published(name)?
         };
         let Some(mut event) = event else { return Ok(None) };
-        let sightings = if self.with_sightings { reader.current_sightings(&event)? } else { Vec::new() };
+        let sightings = if self.with_sightings { reader.load_sightings_with_draft(&event)? } else { Vec::new() };
 
         // Add other organisations' notes and proposals, except for servers (which pull them separately) and
         // streamed events.
         if !self.is_pull && matches!(event, EventView::Small(_)) {
-            let annotations = reader.annotations_of_others(ListingScope::AsAuthor, &event)?;
+            let annotations = reader.load_external_annotations(ListingScope::AsAuthor, &event)?;
             if let EventView::Small(event) = &mut event {
                 event.add_annotations(annotations);
             }
@@ -180,35 +180,35 @@ pub(super) async fn view_in_place(api: Api, caller: Caller, params: MispParams) 
 
 /// Responds with one event, streamed if it is large. `find` returns the event and a change to apply to each portion; `extra_fields` has the
 /// fields next to `Event`.
-pub(super) async fn document<C: FnMut(&mut ServedEvent)>(
+pub(super) async fn stream_event<C: FnMut(&mut ServedEvent)>(
     api: Arc<ApiState>,
     caller: Caller,
     extra_fields: Fields,
     find: impl FnOnce(&EventReader<'_>) -> Result<Option<(EventView, C)>> + Send + 'static,
 ) -> Result<Response> {
-    stream(api, caller, OutputTarget::INTERACTIVE, move |reader, out| {
+    stream_response(api, caller, OutputTarget::INTERACTIVE, move |reader, out| {
         let (event, change) = find(reader)?.ok_or_else(ApiError::event_not_found)?;
-        write(&event, change, &extra_fields, out)
+        write_event_json(&event, change, &extra_fields, out)
     })
     .await
 }
 
-pub(super) fn write(
+pub(super) fn write_event_json(
     event: &EventView,
     mut change: impl FnMut(&mut ServedEvent),
     extra_fields: &Fields,
     out: &mut dyn Write,
 ) -> Result<()> {
-    let mut document = DocumentWriter::new(out).map_err(write_failed)?;
+    let mut document = DocumentWriter::new(out).map_err(write_error)?;
     for portion in event.portions() {
         let mut portion = portion.map_err(|_| ApiError::event_not_found())?.into_owned();
         change(&mut portion);
-        document.add(portion).map_err(write_failed)?;
+        document.add(portion).map_err(write_error)?;
     }
-    document.finish(extra_fields).map_err(write_failed)
+    document.finish(extra_fields).map_err(write_error)
 }
 
 /// The error for a failed response write. The client has disconnected, so it never sees this error.
-pub(super) fn write_failed(_: io::Error) -> ApiError {
+pub(super) fn write_error(_: io::Error) -> ApiError {
     ApiError::interrupted()
 }

@@ -16,8 +16,8 @@ use cresset_protocol::ids::ObjectUuid;
 use serde_json::{Value, json};
 
 use super::error::{ApiError, Result};
-use super::index::{conditional, known_etags};
-use super::params::members;
+use super::index::{conditional_response, etag_matcher};
+use super::params::list_items;
 use super::read::RESPONSE_BYTES_MAX;
 use super::{Api, pull, schemas};
 use crate::reader::EventReader;
@@ -33,29 +33,32 @@ use crate::reader::EventReader;
     )
 )]
 pub(super) async fn manifest(State(api): Api, caller: Caller, headers: HeaderMap) -> Result<Response> {
-    let tagged =
-        api.events.read(caller, OutputTarget::outside(ExportSurface::Feed, CarriedMarkings::Exercise), |reader| {
+    let tagged = api.events.read(
+        caller,
+        OutputTarget::for_third_party(ExportSurface::Feed, CarriedMarkings::Exercise),
+        |reader| {
             let reader = &reader.for_pull();
-            reader.tagged(Some("manifest"), known_etags(headers), || build_manifest(reader))
-        });
+            reader.build_list_with_etag(Some("manifest"), etag_matcher(headers), || build_manifest(reader))
+        },
+    );
     let tagged = tagged.await.ok_or_else(ApiError::interrupted)??;
-    Ok(conditional(tagged, |body| ([(CONTENT_TYPE, "application/json")], body)))
+    Ok(conditional_response(tagged, |body| ([(CONTENT_TYPE, "application/json")], body)))
 }
 
 /// Lists visible events by UUID, then tombstones. Writes text directly, since JSON values would need ten times the memory.
 fn build_manifest(reader: &EventReader<'_>) -> Result<String> {
     let mut body = "{".to_owned();
-    let mut retired = reader.retired_after_fetch()?;
-    let fetches = reader.fetches()?;
+    let mut retired = reader.fetched_events_with_tombstone()?;
+    let fetches = reader.load_last_fetches()?;
 
     let mut append_entry = |uuid: &ObjectUuid, event: &Fields| {
         let separator = if body.len() > 1 { "," } else { "" };
-        let line = line(event, reader.listed_timestamp(&fetches, uuid)?);
+        let line = build_manifest_entry(event, reader.listed_timestamp(&fetches, uuid)?);
         body.push_str(&format!("{separator}\"{}\":{line}", portable_uuid(uuid).hyphenated()));
-        if body.len() > RESPONSE_BYTES_MAX { Err(ApiError::too_long()) } else { Ok(()) }
+        if body.len() > RESPONSE_BYTES_MAX { Err(ApiError::response_too_long()) } else { Ok(()) }
     };
 
-    reader.index_lines::<ApiError>(&Query::default(), |handle, entry| {
+    reader.scan_index_entries::<ApiError>(&Query::default(), |handle, entry| {
         match entry {
             Some(entry) => append_entry(&handle.object.uuid, entry.fields())?,
             None if reader.was_visible(handle)? => retired.extend([handle.object.uuid]),
@@ -66,7 +69,7 @@ fn build_manifest(reader: &EventReader<'_>) -> Result<String> {
 
     // A tombstone makes the subscriber empty its copy of an event that is withdrawn or now hidden.
     for event in retired {
-        if let Some(tombstone) = reader.tombstone(&event)? {
+        if let Some(tombstone) = reader.build_tombstone(&event)? {
             append_entry(&event, tombstone.fields())?;
         }
     }
@@ -85,16 +88,16 @@ pub(super) async fn event(State(api): Api, caller: Caller, Path(file): Path<Stri
     // Numeric ids are for the API only.
     let name = file.strip_suffix(".json").and_then(EventName::parse).filter(|name| matches!(name, EventName::Uuid(_)));
     let name = name.ok_or_else(ApiError::event_not_found)?;
-    pull::event(api, caller, ExportSurface::Feed, name).await
+    pull::stream_pulled_event(api, caller, ExportSurface::Feed, name).await
 }
 
 /// An event's entry in the manifest, which has JSON numbers where MISP usually has strings. `timestamp` overrides the event's.
-fn line(event: &Fields, timestamp: Option<u64>) -> Value {
+fn build_manifest_entry(event: &Fields, timestamp: Option<u64>) -> Value {
     let field = |key: &str| event.get(key).cloned().unwrap_or_default();
     let number = |key: &str| event.get(key).and_then(|value| value.as_str()?.parse::<u64>().ok()).unwrap_or_default();
     let creator = event.get("Orgc").map(|creator| json!({ "name": creator.get("name"), "uuid": creator.get("uuid") }));
     let tag = |tag: &Value| json!({ "name": tag.get("name"), "colour": tag.get("colour"), "local": false, "relationship_type": "" });
-    let tags = members(event, "Tag").filter(|tag| !is_unexported(tag)).map(tag).collect::<Vec<_>>();
+    let tags = list_items(event, "Tag").filter(|tag| !is_unexported(tag)).map(tag).collect::<Vec<_>>();
 
     json!({
         "Orgc": creator,
@@ -124,6 +127,6 @@ mod tests {
             "Tag": [{ "colour": "#ffffff", "local": false, "name": "tlp:clear", "relationship_type": "" }],
             "info": "feed event 0", "date": "2026-11-21", "analysis": 2, "threat_level_id": 3, "timestamp": 1_795_300_000,
         });
-        assert_eq!(line(event.as_object().unwrap(), None), expected);
+        assert_eq!(build_manifest_entry(event.as_object().unwrap(), None), expected);
     }
 }

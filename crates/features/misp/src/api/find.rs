@@ -17,7 +17,7 @@ use utoipa::ToSchema;
 
 use super::Api;
 use super::error::{ApiError, Result};
-use super::params::{MispParams, strings};
+use super::params::{MispParams, parse_string_list};
 use crate::reader::{EventReader, EventView};
 
 const VALUES_MAX: usize = 1_000;
@@ -94,14 +94,15 @@ struct MatchingAttribute {
     responses((status = 200, description = "The matching events for each value.", body = FindValuesResponse))
 )]
 pub(super) async fn find(State(api): Api, caller: Caller, params: MispParams) -> Result<Json<FindValuesResponse>> {
-    let values = values(&params.fields)?;
+    let values = parse_values(&params.fields)?;
     let started = Instant::now();
     let response = api.read(&caller, move |reader| {
         let sought: Vec<SearchValue> = values.iter().map(|value| SearchValue::read(value)).collect();
         let terms: Vec<Vec<SearchTerm>> = sought.iter().map(|sought| vec![SearchTerm::Value(sought.clone())]).collect();
 
-        let all = reader.with_other_formats().unmarked();
-        let found = all.find(&terms, EVENTS_MAX, |handle, event, matcher| holders(reader, handle, event, matcher))?;
+        let all = reader.with_other_formats().for_unmarked_output();
+        let found =
+            all.find_values(&terms, EVENTS_MAX, |handle, event, matcher| match_event(reader, handle, event, matcher))?;
 
         let results = values.into_iter().zip(sought).zip(found).map(|((value, sought), found)| FindValuesResult {
             value,
@@ -118,8 +119,8 @@ pub(super) async fn find(State(api): Api, caller: Caller, params: MispParams) ->
     response.map(Json)
 }
 
-fn values(fields: &Fields) -> Result<Vec<String>> {
-    let values = fields.get("value").and_then(strings);
+fn parse_values(fields: &Fields) -> Result<Vec<String>> {
+    let values = fields.get("value").and_then(parse_string_list);
     let values = values.filter(|values| values.iter().all(|value| !value.trim().is_empty()));
     let values =
         values.ok_or_else(|| ApiError::bad_request("`value` must be a non-empty string or a list of such strings."))?;
@@ -130,7 +131,7 @@ fn values(fields: &Fields) -> Result<Vec<String>> {
 }
 
 /// Returns one match per searched value in the event, with the matching attributes. Skips deleted attributes.
-fn holders(
+fn match_event(
     reader: &EventReader<'_>,
     handle: &ObjectHandle,
     event: &EventView,
@@ -141,7 +142,7 @@ fn holders(
     // The event's summary is built at the first match, and copied for each value.
     let mut summary = None;
 
-    for portion in event.readable() {
+    for portion in event.readable_portions() {
         for (_, attribute) in portion.attributes() {
             if is_true(attribute.get("deleted")) {
                 continue;
@@ -156,8 +157,8 @@ fn holders(
             let mentioned = in_text(field("comment")).chain(in_text(if is_text { value } else { "" }));
             let observables = of_value(type_name, value).into_iter().chain(mentioned);
 
-            for position in matcher.of_observables(observables) {
-                let summary = summary.get_or_insert_with(|| holder(reader, handle, &portion));
+            for position in matcher.match_observables(observables) {
+                let summary = summary.get_or_insert_with(|| summarise_event(reader, handle, &portion));
                 let attributes = &mut matches.entry(position).or_insert_with(|| summary.clone()).attributes;
                 if attributes.len() < ATTRIBUTES_MAX {
                     let uuid = field("uuid").into();
@@ -170,13 +171,13 @@ fn holders(
     matches.into_iter().collect()
 }
 
-fn holder(reader: &EventReader<'_>, handle: &ObjectHandle, event: &ServedEvent) -> MatchingEvent {
+fn summarise_event(reader: &EventReader<'_>, handle: &ObjectHandle, event: &ServedEvent) -> MatchingEvent {
     /// Maximum length of a name in a result. Bounded, because an event is repeated for each matching value.
     const NAME_CHARS_MAX: usize = 256;
     let text = |value: Option<&Value>| {
         value.and_then(Value::as_str).unwrap_or_default().chars().take(NAME_CHARS_MAX).collect()
     };
-    let anchoring = reader.anchoring(handle).ok();
+    let anchoring = reader.anchoring_summary(handle).ok();
     MatchingEvent {
         uuid: handle.object.uuid.hyphenated(),
         title: text(event.fields().get("info")),

@@ -29,7 +29,7 @@ pub(super) async fn index(State(api): Api, caller: Caller, params: MispParams) -
         let mut texts = ["name", "namespace", "type", "description", "uuid"].into_iter().filter_map(text);
         sought.is_empty() || texts.any(|text| text.to_lowercase().contains(&sought))
     };
-    let galaxies = gather(api, caller, Galaxies::default()).await?;
+    let galaxies = collect_galaxies(api, caller, Galaxies::default()).await?;
     Ok(Json(galaxies.into_documents().filter(is_sought).collect()))
 }
 
@@ -44,22 +44,22 @@ pub(super) async fn index(State(api): Api, caller: Caller, params: MispParams) -
 pub(super) async fn view(State(api): Api, caller: Caller, Path(name): Path<String>) -> JsonResult {
     let not_found = || ApiError::not_found("Invalid galaxy.");
     let name = EventName::parse(name.strip_suffix(".json").unwrap_or(&name)).ok_or_else(not_found)?;
-    let mut found = gather(api, caller, Galaxies::only(name)).await?.into_documents();
+    let mut found = collect_galaxies(api, caller, Galaxies::only(name)).await?.into_documents();
     found.next().map(Json).ok_or_else(not_found)
 }
 
-async fn gather(api: Arc<ApiState>, caller: Caller, mut galaxies: Galaxies) -> Result<Galaxies> {
+async fn collect_galaxies(api: Arc<ApiState>, caller: Caller, mut galaxies: Galaxies) -> Result<Galaxies> {
     let gathered = api.read_bulk(&caller, move |reader| {
-        reader.index(&IndexSelection::default(), &mut |handle, entry| {
+        reader.for_each_index_entry(&IndexSelection::default(), &mut |handle, entry| {
             if entry.has_galaxies()
-                && let Some(event) = reader.content(handle)?
+                && let Some(event) = reader.load_content(handle)?
             {
-                event.readable().for_each(|portion| galaxies.add(&portion));
+                event.readable_portions().for_each(|portion| galaxies.add(&portion));
             }
             let is_too_long = galaxies.len() > RESPONSE_BYTES_MAX;
             Ok(if is_too_long { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
         })?;
-        if galaxies.len() > RESPONSE_BYTES_MAX { Err(ApiError::too_long()) } else { Ok(galaxies) }
+        if galaxies.len() > RESPONSE_BYTES_MAX { Err(ApiError::response_too_long()) } else { Ok(galaxies) }
     });
     gathered.await
 }

@@ -68,9 +68,9 @@ impl AsRef<str> for EventIndexPage {
 
 impl IndexRequest {
     /// Builds a page of the index. The default order is drafts, then published events by UUID, then tombstones.
-    pub(super) fn build(&self, reader: &EventReader<'_>, drafts: &VisibleDrafts) -> Result<EventIndexPage> {
+    pub(super) fn build_page(&self, reader: &EventReader<'_>, drafts: &VisibleDrafts) -> Result<EventIndexPage> {
         let index = EventIndexPage { body: "[".to_owned(), count: 0 };
-        let fetches = if self.is_pull { reader.fetches()? } else { LastFetches::default() };
+        let fetches = if self.is_pull { reader.load_last_fetches()? } else { LastFetches::default() };
         let mut builder = EventIndexBuilder {
             reader,
             request: self,
@@ -83,9 +83,9 @@ impl IndexRequest {
         };
 
         for line in drafts.lines.values().filter(|line| self.matches_entry(line)) {
-            builder.add(IndexRow::Line(line))?;
+            builder.add_row(IndexRow::Line(line))?;
         }
-        for handles in reader.scan_batches(&reader.query_for(&self.criteria)?) {
+        for handles in reader.scan_batches(&reader.build_search_query(&self.criteria)?) {
             builder.add_batch(handles?)?;
         }
         builder.add_tombstones()?;
@@ -108,8 +108,9 @@ impl EventIndexBuilder<'_> {
         handles.retain(|handle| is_pull || self.is_candidate(handle));
 
         if !is_pull && self.needs_lines(handles.len()) {
-            let _ = reader
-                .batch_lines(&handles, |handle, line| self.add_published(handle, line).map(ControlFlow::Continue))?;
+            let _ = reader.visit_index_batch(&handles, |handle, line| {
+                self.add_published(handle, line).map(ControlFlow::Continue)
+            })?;
         } else {
             for handle in &handles {
                 self.add_published(handle, None)?;
@@ -134,7 +135,7 @@ impl EventIndexBuilder<'_> {
 
         self.last_line = line.map(|line| (handle.object.uuid, line));
         if is_visible && self.is_requested(handle)? {
-            self.add(IndexRow::Published(handle))?;
+            self.add_row(IndexRow::Published(handle))?;
         }
         Ok(())
     }
@@ -143,15 +144,15 @@ impl EventIndexBuilder<'_> {
     fn add_tombstones(&mut self) -> Result<()> {
         // The scan has no withdrawn events, and may have skipped hidden ones.
         if self.request.is_pull {
-            self.retired.extend(self.reader.retired_after_fetch()?);
+            self.retired.extend(self.reader.fetched_events_with_tombstone()?);
         }
 
         for event in std::mem::take(&mut self.retired) {
-            let Some(tombstone) = self.reader.tombstone(&event)? else { continue };
+            let Some(tombstone) = self.reader.build_tombstone(&event)? else { continue };
             let line = IndexEntry::from(&tombstone);
             // A server empties its copy only if the event is listed, so list fetched events regardless of its pull rules.
             if self.request.matches_entry(&line) || self.reader.has_fetched(&event)? {
-                self.add(IndexRow::Line(&line))?;
+                self.add_row(IndexRow::Line(&line))?;
             }
         }
         Ok(())
@@ -181,23 +182,23 @@ impl EventIndexBuilder<'_> {
             let Some(line) = self.take_line(handle)?.filter(|line| criteria.may_hold(line)) else { return Ok(false) };
             self.last_line = Some((handle.object.uuid, line));
         }
-        let is_found = |event: &EventView| event.readable().any(|portion| criteria.accept_event(&portion));
-        Ok(!criteria.asks_for_content() || self.reader.content(handle)?.is_some_and(|event| is_found(&event)))
+        let is_found = |event: &EventView| event.readable_portions().any(|portion| criteria.accept_event(&portion));
+        Ok(!criteria.asks_for_content() || self.reader.load_content(handle)?.is_some_and(|event| is_found(&event)))
     }
 
     fn take_line(&mut self, handle: &ObjectHandle) -> Result<Option<IndexEntry>> {
         match self.last_line.take().filter(|(uuid, _)| *uuid == handle.object.uuid) {
             Some((_, line)) => Ok(Some(line)),
-            None => Ok(self.reader.index_line(handle)?),
+            None => Ok(self.reader.load_index_entry(handle)?),
         }
     }
 
     /// Counts a matching row, and either writes it or buffers it for sorting.
-    fn add(&mut self, row: IndexRow<'_>) -> Result<()> {
+    fn add_row(&mut self, row: IndexRow<'_>) -> Result<()> {
         let SearchCriteria { order, page, .. } = &self.request.criteria;
         let Some(order) = order else {
             // Without sorting, a row is written at once if it falls on the requested page.
-            if !page.holds(self.index.count) || self.write(row)? {
+            if !page.holds(self.index.count) || self.write_row(row)? {
                 self.index.count += 1;
             }
             return Ok(());
@@ -223,19 +224,19 @@ impl EventIndexBuilder<'_> {
         if self.sorted.len() > page.skipped().saturating_add(page.taken()) {
             self.sorted.pop_last();
         }
-        if self.sorted.len() > SORTED_MAX { Err(ApiError::too_long()) } else { Ok(()) }
+        if self.sorted.len() > SORTED_MAX { Err(ApiError::response_too_long()) } else { Ok(()) }
     }
 
     fn finish(mut self) -> Result<EventIndexPage> {
         for row in std::mem::take(&mut self.sorted).into_values().skip(self.request.criteria.page.skipped()) {
             match row {
                 BufferedIndexRow::Published(event) => {
-                    if let Some(handle) = self.reader.handle(&event)? {
-                        self.write(IndexRow::Published(&handle))?;
+                    if let Some(handle) = self.reader.current_handle(&event)? {
+                        self.write_row(IndexRow::Published(&handle))?;
                     }
                 }
                 BufferedIndexRow::Line(line) => {
-                    self.write(IndexRow::Line(&line))?;
+                    self.write_row(IndexRow::Line(&line))?;
                 }
             }
         }
@@ -244,12 +245,12 @@ impl EventIndexBuilder<'_> {
     }
 
     /// Appends a row. Returns `false` if the event has no index entry.
-    fn write(&mut self, row: IndexRow<'_>) -> Result<bool> {
+    fn write_row(&mut self, row: IndexRow<'_>) -> Result<bool> {
         let (line, last_sighting) = match row {
             IndexRow::Line(line) => (Cow::Borrowed(line), None),
             IndexRow::Published(handle) => {
                 let line = match self.request.is_minimal {
-                    true => self.reader.minimal_line(handle)?,
+                    true => self.reader.minimal_index_entry(handle)?,
                     false => self.take_line(handle)?,
                 };
                 let Some(mut line) = line else { return Ok(false) };
@@ -282,19 +283,22 @@ impl EventIndexBuilder<'_> {
         let separator = if body.len() > 1 { "," } else { "" };
         body.push_str(separator);
         body.push_str(&json.to_string());
-        if body.len() > RESPONSE_BYTES_MAX { Err(ApiError::too_long()) } else { Ok(true) }
+        if body.len() > RESPONSE_BYTES_MAX { Err(ApiError::response_too_long()) } else { Ok(true) }
     }
 }
 
 /// Returns a predicate that checks whether an entity tag is in the request's `If-None-Match`.
-pub(super) fn known_etags(headers: HeaderMap) -> impl Fn(&str) -> bool + Send {
+pub(super) fn etag_matcher(headers: HeaderMap) -> impl Fn(&str) -> bool + Send {
     move |etag| {
         headers.get_all(IF_NONE_MATCH).iter().any(|value| value.to_str().is_ok_and(|known| known.contains(etag)))
     }
 }
 
 /// A list with its entity tag, or 304 if the client has it.
-pub(super) fn conditional<T, R: IntoResponse>(tagged: ListWithEtag<T>, respond: impl FnOnce(T) -> R) -> Response {
+pub(super) fn conditional_response<T, R: IntoResponse>(
+    tagged: ListWithEtag<T>,
+    respond: impl FnOnce(T) -> R,
+) -> Response {
     // MISP names the content type in a 304 too.
     let unchanged = || (StatusCode::NOT_MODIFIED, [(CONTENT_TYPE, "application/json; charset=UTF-8")]).into_response();
     let response = tagged.list.map_or_else(unchanged, |list| respond(list).into_response());

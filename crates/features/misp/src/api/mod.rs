@@ -46,11 +46,11 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use self::error::JsonResult;
-use self::paths::{also_at, named};
+use self::paths::{with_named_parameters, with_path_alias};
 use self::state::Api;
 
 pub(crate) use proposals::import_proposals;
-pub(crate) use release::{reasons, recipients};
+pub(crate) use release::{format_withholding_reasons, recipient_countries};
 pub(crate) use state::ApiState;
 
 /// All routes. Clients put parameters into the path (`/events/view/7/deleted:1`), so most routes have a wildcard tail.
@@ -67,16 +67,16 @@ pub(crate) fn routes() -> OpenApiRouter<Arc<ApiState>> {
 
     // Whole events.
     router = router
-        .routes(also_at("/events", named(routes!(events::index))))
-        .routes(named(routes!(events::view)))
+        .routes(with_path_alias("/events", with_named_parameters(routes!(events::index))))
+        .routes(with_named_parameters(routes!(events::view)))
         .routes(routes!(feed::manifest))
         .routes(routes!(feed::event))
-        .routes(named(routes!(add::event)))
-        .routes(named(routes!(edit::event)))
-        .routes(named(routes!(edit::publish)))
+        .routes(with_named_parameters(routes!(add::event)))
+        .routes(with_named_parameters(routes!(edit::event)))
+        .routes(with_named_parameters(routes!(edit::publish)))
         .routes(routes!(edit::alert))
-        .routes(named(routes!(edit::unpublish)))
-        .routes(named(routes!(edit::delete)))
+        .routes(with_named_parameters(routes!(edit::unpublish)))
+        .routes(with_named_parameters(routes!(edit::delete)))
         .routes(routes!(push::wanted))
         .routes(routes!(push::takes_reports))
         .routes(routes!(events::view_in_place))
@@ -86,35 +86,35 @@ pub(crate) fn routes() -> OpenApiRouter<Arc<ApiState>> {
     // Single elements of an event.
     router = router
         .routes(routes!(attributes::view))
-        .routes(named(routes!(attributes::add)))
-        .routes(named(routes!(attributes::edit)))
-        .routes(named(routes!(attributes::delete)))
+        .routes(with_named_parameters(routes!(attributes::add)))
+        .routes(with_named_parameters(routes!(attributes::edit)))
+        .routes(with_named_parameters(routes!(attributes::delete)))
         .routes(routes!(attributes::restore))
-        .routes(named(routes!(attributes::import_text)))
+        .routes(with_named_parameters(routes!(attributes::import_text)))
         .routes(routes!(objects::view))
-        .routes(named(routes!(objects::add)))
+        .routes(with_named_parameters(routes!(objects::add)))
         .routes(routes!(objects::edit))
-        .routes(named(routes!(objects::delete)))
+        .routes(with_named_parameters(routes!(objects::delete)))
         .routes(routes!(objects::add_reference))
-        .routes(named(routes!(objects::delete_reference)))
-        .routes(named(routes!(reports::index)))
+        .routes(with_named_parameters(routes!(objects::delete_reference)))
+        .routes(with_named_parameters(routes!(reports::index)))
         .routes(routes!(reports::view))
         .routes(routes!(reports::add))
         .routes(routes!(reports::edit))
-        .routes(named(routes!(reports::delete)));
+        .routes(with_named_parameters(routes!(reports::delete)));
 
     // Annotations.
     router = router
         .routes(routes!(analyst_data::versions))
-        .routes(named(routes!(analyst_data::index)))
+        .routes(with_named_parameters(routes!(analyst_data::index)))
         .routes(routes!(analyst_data::view))
         .routes(routes!(analyst_data::wanted))
         .routes(routes!(analyst_data::push))
         .routes(routes!(analyst_data::add))
         .routes(routes!(analyst_data::edit))
         .routes(routes!(analyst_data::delete))
-        .routes(named(routes!(proposals::index)))
-        .routes(named(routes!(proposals::index_of_clients)))
+        .routes(with_named_parameters(routes!(proposals::index)))
+        .routes(with_named_parameters(routes!(proposals::index_of_clients)))
         .routes(routes!(proposals::view))
         .routes(routes!(proposals::push))
         .routes(routes!(proposals::add))
@@ -133,13 +133,13 @@ pub(crate) fn routes() -> OpenApiRouter<Arc<ApiState>> {
 
     // Searches and exports.
     router = router
-        .routes(also_at("/events/restSearch.json", named(routes!(search::events))))
-        .routes(also_at("/attributes/restSearch.json", named(routes!(search::attributes))))
-        .routes(also_at("/objects/restSearch.json", named(routes!(search::objects))))
-        .routes(named(routes!(search::download::text)))
-        .routes(named(routes!(search::download::csv)))
-        .routes(named(routes!(search::download::rules)))
-        .routes(named(routes!(search::download::stix)))
+        .routes(with_path_alias("/events/restSearch.json", with_named_parameters(routes!(search::events))))
+        .routes(with_path_alias("/attributes/restSearch.json", with_named_parameters(routes!(search::attributes))))
+        .routes(with_path_alias("/objects/restSearch.json", with_named_parameters(routes!(search::objects))))
+        .routes(with_named_parameters(routes!(search::download::text)))
+        .routes(with_named_parameters(routes!(search::download::csv)))
+        .routes(with_named_parameters(routes!(search::download::rules)))
+        .routes(with_named_parameters(routes!(search::download::stix)))
         .routes(routes!(find::find))
         .routes(routes!(warninglists::index))
         .routes(routes!(warninglists::check));
@@ -161,17 +161,17 @@ pub(crate) fn routes() -> OpenApiRouter<Arc<ApiState>> {
         .routes(routes!(empty_lists::servers))
         .routes(routes!(empty_lists::feeds))
         .routes(routes!(empty_lists::object_templates))
-        .routes(also_at("/tags", routes!(tags::index)))
+        .routes(with_path_alias("/tags", routes!(tags::index)))
         .routes(routes!(tags::search))
         .routes(routes!(tags::add))
         .routes(routes!(tags::filtering_rules))
         .routes(routes!(session::organisation))
-        .routes(also_at("/galaxies", named(routes!(galaxies::index))))
+        .routes(with_path_alias("/galaxies", with_named_parameters(routes!(galaxies::index))))
         .routes(routes!(galaxies::view))
-        .routes(also_at("/taxonomies", routes!(taxonomies::index)))
+        .routes(with_path_alias("/taxonomies", routes!(taxonomies::index)))
         .routes(routes!(taxonomies::view))
-        .routes(also_at("/sharing_groups", routes!(sharing_groups::index)))
+        .routes(with_path_alias("/sharing_groups", routes!(sharing_groups::index)))
         .routes(routes!(sharing_groups::index_of_clients))
         .routes(routes!(sharing_groups::view))
-        .routes(also_at("/organisations", named(routes!(session::organisations))))
+        .routes(with_path_alias("/organisations", with_named_parameters(routes!(session::organisations))))
 }

@@ -11,10 +11,10 @@ use cresset_protocol::ids::ObjectUuid;
 use serde_json::{Value, json};
 
 use super::editing::random_uuid;
-use super::elements::{ElementChange, attributes_of, deleted_attributes};
-use super::error::{ApiError, forbidden};
+use super::elements::{ElementChange, build_attribute_deletions, live_attributes};
+use super::error::{ApiError, forbidden_error};
 use super::params::MispParams;
-use super::saving::{run_to_completion, success};
+use super::saving::{run_to_completion, success_response};
 use super::upload::Upload;
 use super::{Api, JsonResult, elements, schemas};
 
@@ -30,7 +30,7 @@ const REFERENCE: ElementKind = ElementKind::Reference;
     responses((status = 200, description = "The object.", body = Value))
 )]
 pub(super) async fn view(State(api): Api, caller: Caller, params: MispParams) -> JsonResult {
-    elements::view(api, caller, OBJECT, &params.subject).await.map(without_deleted)
+    elements::view(api, caller, OBJECT, &params.subject).await.map(remove_deleted_members)
 }
 
 /// Adds an object with its attributes to an event. With `breakOnDuplicate`, fails if the event has an object with the same values.
@@ -44,14 +44,14 @@ pub(super) async fn view(State(api): Api, caller: Caller, params: MispParams) ->
 )]
 pub(super) async fn add(State(api): Api, upload: Upload) -> JsonResult {
     let is_in_path = upload.has_parameter("breakOnDuplicate:1");
-    let unique = upload.fields(OBJECT).ok().filter(|new| is_in_path || is_true(new.get("breakOnDuplicate")));
-    let duplicate = unique.as_ref().map(value_terms);
+    let unique = upload.parse_fields(OBJECT).ok().filter(|new| is_in_path || is_true(new.get("breakOnDuplicate")));
+    let duplicate = unique.as_ref().map(duplicate_search_terms);
 
     let check = move |event: &ServedEvent| {
-        let Some(new) = unique.as_ref().map(content) else { return Ok(()) };
-        let existing = event.objects().find(|object| !is_true(object.get("deleted")) && content(object) == new);
+        let Some(new) = unique.as_ref().map(duplicate_key) else { return Ok(()) };
+        let existing = event.objects().find(|object| !is_true(object.get("deleted")) && duplicate_key(object) == new);
         match existing.and_then(|object| object.get("uuid")?.as_str()) {
-            Some(uuid) => Err(forbidden(format!(
+            Some(uuid) => Err(forbidden_error(format!(
                 "Duplicate object found (UUID {uuid}). Since breakOnDuplicate is set the object will not be added."
             ))),
             None => Ok(()),
@@ -59,7 +59,7 @@ pub(super) async fn add(State(api): Api, upload: Upload) -> JsonResult {
     };
 
     let work = async move { elements::add_members(&api, upload, OBJECT, duplicate, check).await };
-    Ok(elements::added(OBJECT, run_to_completion(work).await?))
+    Ok(elements::addition_response(OBJECT, run_to_completion(work).await?))
 }
 
 /// Edits an object. If the request lists attributes, omitted attributes are deleted, as in MISP.
@@ -72,23 +72,23 @@ pub(super) async fn add(State(api): Api, upload: Upload) -> JsonResult {
     responses((status = 200, description = "The updated object.", body = Value))
 )]
 pub(super) async fn edit(State(api): Api, upload: Upload) -> JsonResult {
-    let name = upload.name()?;
-    let mut fields = upload.fields(OBJECT)?;
+    let name = upload.parse_subject()?;
+    let mut fields = upload.parse_fields(OBJECT)?;
     let build_change = move |object: &Element<'_>| {
         // The object's timestamp must advance when its attributes change, or pulling servers skip them.
         fields.remove("timestamp");
         if let Some(Value::Array(sent)) = fields.get_mut("Attribute").filter(|sent| **sent != json!([])) {
             let uuids: HashSet<String> =
                 sent.iter().filter_map(|attribute| Some(attribute.get("uuid")?.as_str()?.to_lowercase())).collect();
-            sent.extend(deleted_attributes(object.fields, &|uuid| !uuids.contains(uuid)));
+            sent.extend(build_attribute_deletions(object.fields, &|uuid| !uuids.contains(uuid)));
         }
-        ElementChange::fields(object, &fields.into())
+        ElementChange::from_fields(object, &fields.into())
     };
 
     let changed =
         run_to_completion(async move { elements::edit(&api, &upload.writer, &[OBJECT], name, build_change).await })
             .await?;
-    Ok(without_deleted(changed.document()))
+    Ok(remove_deleted_members(changed.to_response()))
 }
 
 /// Soft-deletes an object and its attributes; with `hard`, removes it from an event that was never published.
@@ -101,7 +101,7 @@ pub(super) async fn edit(State(api): Api, upload: Upload) -> JsonResult {
 )]
 pub(super) async fn delete(State(api): Api, OriginalUri(uri): OriginalUri, upload: Upload) -> JsonResult {
     run_to_completion(async move { elements::delete(&api, &upload, &[OBJECT]).await }).await?;
-    Ok(success(uri.path(), "Object deleted"))
+    Ok(success_response(uri.path(), "Object deleted"))
 }
 
 /// Adds a reference from an object to another element.
@@ -113,7 +113,7 @@ pub(super) async fn delete(State(api): Api, OriginalUri(uri): OriginalUri, uploa
     responses((status = 200, description = "The new reference.", body = Value))
 )]
 pub(super) async fn add_reference(State(api): Api, upload: Upload) -> JsonResult {
-    let mut fields = upload.fields(REFERENCE)?;
+    let mut fields = upload.parse_fields(REFERENCE)?;
     let uuid_at = |key: &str| ObjectUuid::parse_hyphenated(fields.get(key)?.as_str()?).ok();
     let (Some(object), Some(_)) = (uuid_at("object_uuid"), uuid_at("referenced_uuid")) else {
         return Err(ApiError::bad_request("A reference needs `object_uuid` and `referenced_uuid`."));
@@ -122,11 +122,12 @@ pub(super) async fn add_reference(State(api): Api, upload: Upload) -> JsonResult
     let uuid = uuid_at("uuid").unwrap_or_else(random_uuid);
     fields.insert("uuid".into(), uuid.hyphenated().into());
 
-    let build_change = move |object: &Element<'_>| ElementChange::fields(object, &json!({ REFERENCE.key(): [fields] }));
+    let build_change =
+        move |object: &Element<'_>| ElementChange::from_fields(object, &json!({ REFERENCE.key(): [fields] }));
     let work =
         async move { elements::edit(&api, &upload.writer, &[OBJECT], EventName::Uuid(object), build_change).await };
     let changed = run_to_completion(work).await?;
-    Ok(Json(json!({ REFERENCE.key(): elements::shown(changed.event.as_ref(), REFERENCE, &uuid) })))
+    Ok(Json(json!({ REFERENCE.key(): elements::element_to_json(changed.event.as_ref(), REFERENCE, &uuid) })))
 }
 
 /// Soft-deletes a reference; with `hard`, removes it from an event that was never published.
@@ -139,28 +140,28 @@ pub(super) async fn add_reference(State(api): Api, upload: Upload) -> JsonResult
 )]
 pub(super) async fn delete_reference(State(api): Api, OriginalUri(uri): OriginalUri, upload: Upload) -> JsonResult {
     run_to_completion(async move { elements::delete(&api, &upload, &[REFERENCE]).await }).await?;
-    Ok(success(uri.path(), "ObjectReference deleted"))
+    Ok(success_response(uri.path(), "ObjectReference deleted"))
 }
 
 /// The key for detecting duplicate objects: the name and the attribute values.
-fn content(object: &Fields) -> (Option<&Value>, BTreeSet<[String; 3]>) {
+fn duplicate_key(object: &Fields) -> (Option<&Value>, BTreeSet<[String; 3]>) {
     let text = |value: Option<&Value>| match value {
         Some(Value::String(text)) => text.clone(),
         Some(other) => other.to_string(),
         None => String::new(),
     };
-    let values =
-        attributes_of(object).map(|attribute| ["object_relation", "type", "value"].map(|key| text(attribute.get(key))));
+    let values = live_attributes(object)
+        .map(|attribute| ["object_relation", "type", "value"].map(|key| text(attribute.get(key))));
     (object.get("name"), values.collect())
 }
 
 /// The terms that every duplicate of an object has, each as a group of its own.
-fn value_terms(object: &Fields) -> Vec<Vec<SearchTerm>> {
-    let values = attributes_of(object).filter_map(|attribute| attribute.get("value")?.as_str()).map(str::trim);
+fn duplicate_search_terms(object: &Fields) -> Vec<Vec<SearchTerm>> {
+    let values = live_attributes(object).filter_map(|attribute| attribute.get("value")?.as_str()).map(str::trim);
     values.filter(|value| !value.is_empty()).map(|value| vec![SearchTerm::Exact(value.to_lowercase())]).collect()
 }
 
-fn without_deleted(Json(mut document): Json<Value>) -> Json<Value> {
+fn remove_deleted_members(Json(mut document): Json<Value>) -> Json<Value> {
     for list in ["/Object/Attribute", "/Object/ObjectReference"] {
         if let Some(Value::Array(members)) = document.pointer_mut(list) {
             members.retain(|member| !is_true(member.get("deleted")));

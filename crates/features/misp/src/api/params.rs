@@ -34,12 +34,12 @@ impl<S: Send + Sync> FromRequest<S> for MispParams {
         let (mut parts, body) = request.into_parts();
         let mut params = Self { subject: String::new(), fields: Fields::new(), positional: Vec::new() };
 
-        let path = parts.extract::<RawPathParams>().await.map_err(|_| unreadable("path"))?;
+        let path = parts.extract::<RawPathParams>().await.map_err(|_| unreadable_error("path"))?;
         for (name, value) in &path {
             match name {
                 "named" => {
                     // The router has decoded `value`, so cut the undecoded tail out of the URI.
-                    let route = parts.extensions.get::<MatchedPath>().ok_or_else(|| unreadable("path"))?.as_str();
+                    let route = parts.extensions.get::<MatchedPath>().ok_or_else(|| unreadable_error("path"))?.as_str();
                     let prefix_segments = route.matches('/').count();
                     let raw_tail =
                         parts.uri.path().splitn(prefix_segments + 1, '/').nth(prefix_segments).unwrap_or_default();
@@ -49,10 +49,11 @@ impl<S: Send + Sync> FromRequest<S> for MispParams {
             }
         }
 
-        let query: Query<Vec<(String, String)>> = parts.extract().await.map_err(|_| unreadable("query string"))?;
+        let query: Query<Vec<(String, String)>> =
+            parts.extract().await.map_err(|_| unreadable_error("query string"))?;
         query.0.into_iter().for_each(|(name, value)| params.add(&name, value));
 
-        let body = body_fields(&read_body(body, BODY_BYTES_MAX).await?)?;
+        let body = parse_body_fields(&read_body(body, BODY_BYTES_MAX).await?)?;
         params.fields.extend(body);
         Ok(params)
     }
@@ -96,39 +97,39 @@ impl MispParams {
     }
 }
 
-pub(super) fn one_or_many(value: &Value) -> &[Value] {
+pub(super) fn as_value_list(value: &Value) -> &[Value] {
     value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice)
 }
 
 /// A text or a list of texts; `None` for anything else.
-pub(super) fn strings(value: &Value) -> Option<Vec<String>> {
-    one_or_many(value).iter().map(|value| value.as_str().map(str::to_owned)).collect()
+pub(super) fn parse_string_list(value: &Value) -> Option<Vec<String>> {
+    as_value_list(value).iter().map(|value| value.as_str().map(str::to_owned)).collect()
 }
 
 /// The items of one of an element's lists, such as `Attribute` or `Tag`.
-pub(super) fn members<'f>(element: &'f Fields, list: &str) -> impl Iterator<Item = &'f Value> + use<'f> {
+pub(super) fn list_items<'f>(element: &'f Fields, list: &str) -> impl Iterator<Item = &'f Value> + use<'f> {
     element.get(list).and_then(Value::as_array).into_iter().flatten()
 }
 
-pub(super) fn pick(fields: &Fields, names: &[&str]) -> Fields {
+pub(super) fn pick_fields(fields: &Fields, names: &[&str]) -> Fields {
     names.iter().filter_map(|name| Some(((*name).to_owned(), fields.get(*name)?.clone()))).collect()
 }
 
 /// Parses JSON, unless it has so many values that its tree would exhaust memory.
 pub(super) fn parse<T: DeserializeOwned>(text: &[u8]) -> Result<T> {
-    if values(text) > VALUES_MAX {
+    if count_json_values(text) > VALUES_MAX {
         let message = format!("The body has more than {VALUES_MAX} JSON values: split it into several requests.");
         return Err(ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, message));
     }
-    serde_json::from_slice(text).map_err(|_| unreadable("body"))
+    serde_json::from_slice(text).map_err(|_| unreadable_error("body"))
 }
 
 /// An upper bound on the values in a JSON text: each but the first follows one of these characters outside a string.
-fn values(json: &[u8]) -> usize {
+fn count_json_values(json: &[u8]) -> usize {
     1 + marks(json).filter(|mark| matches!(mark, b',' | b'[' | b'{')).count()
 }
 
-fn body_fields(body: &[u8]) -> Result<Fields> {
+fn parse_body_fields(body: &[u8]) -> Result<Fields> {
     if body.trim_ascii().is_empty() {
         return Ok(Fields::new());
     }
@@ -136,16 +137,16 @@ fn body_fields(body: &[u8]) -> Result<Fields> {
         // Older clients wrap the parameters.
         Value::Object(mut fields) => match fields.remove("request") {
             Some(Value::Object(request)) => Ok(request),
-            Some(_) => Err(unreadable("body")),
+            Some(_) => Err(unreadable_error("body")),
             None => Ok(fields),
         },
         // PHP writes an empty object like this.
         Value::Array(list) if list.is_empty() => Ok(Fields::new()),
-        _ => Err(unreadable("body")),
+        _ => Err(unreadable_error("body")),
     }
 }
 
-fn unreadable(part: &str) -> ApiError {
+fn unreadable_error(part: &str) -> ApiError {
     ApiError::bad_request(format!("The {part} of the request cannot be read."))
 }
 
@@ -182,7 +183,7 @@ mod tests {
     #[test]
     fn a_body_must_be_a_json_object() {
         for body in ["{", "[1]", "7", r#"{"request": 7}"#] {
-            assert!(body_fields(body.as_bytes()).is_err(), "{body}");
+            assert!(parse_body_fields(body.as_bytes()).is_err(), "{body}");
         }
     }
 
@@ -194,7 +195,7 @@ mod tests {
         }
         // Characters inside strings do not count.
         let text = r#""[[{{,,\",,"#.to_owned() + &",".repeat(VALUES_MAX) + "\"";
-        assert_eq!(values(list(&text, 3).as_bytes()), 4);
+        assert_eq!(count_json_values(list(&text, 3).as_bytes()), 4);
         assert!(parse::<Vec<String>>(list(&text, 3).as_bytes()).is_ok());
     }
 }

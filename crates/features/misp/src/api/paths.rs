@@ -12,7 +12,7 @@ use super::ApiState;
 type Route = UtoipaMethodRouter<Arc<ApiState>>;
 
 /// Makes a route also accept path parameters in MISP's form `/name:value/name:value`.
-pub(super) fn named((schemas, mut paths, router): Route) -> Route {
+pub(super) fn with_named_parameters((schemas, mut paths, router): Route) -> Route {
     let tail = ParameterBuilder::new()
         .name("named")
         .parameter_in(ParameterIn::Path)
@@ -32,7 +32,7 @@ pub(super) fn named((schemas, mut paths, router): Route) -> Route {
     (schemas, paths, router)
 }
 
-pub(super) fn also_at(path: &str, (schemas, mut paths, router): Route) -> Route {
+pub(super) fn with_path_alias(path: &str, (schemas, mut paths, router): Route) -> Route {
     // The plain path sorts before its wildcard variant.
     if let Some(item) = paths.paths.values().next().cloned() {
         paths.paths.insert(path.to_owned(), item);

@@ -17,14 +17,14 @@ use serde_json::{Value, json};
 
 use super::annotating::AnnotationEdit;
 use super::editing::{NOT_THEIRS, PendingVersion, begin_edit, random_uuid};
-use super::error::{ApiError, Result, forbidden};
+use super::error::{ApiError, Result, forbidden_error};
 use super::params::MispParams;
 use super::read::RESPONSE_BYTES_MAX;
-use super::saving::{run_to_completion, success, write};
+use super::saving::{prepare_and_save, run_to_completion, success_response};
 use super::upload::Upload;
 use super::{Api, ApiState, JsonResult, params, schemas};
-use crate::ids::uuid_in;
-use crate::organisations::organisation_of;
+use crate::ids::parse_json_uuid;
+use crate::organisations::account_organisation;
 use crate::reader::{EventReader, EventView, ListingScope};
 
 const PROPOSAL: ElementKind = ElementKind::Proposal;
@@ -42,27 +42,27 @@ pub(super) async fn index(
 
     let work = move |reader: &EventReader<'_>| {
         let is_pull = list.is_pull();
-        let reader = &if is_pull { reader.passed_on() } else { reader.clone() };
+        let reader = &if is_pull { reader.for_redistribution() } else { reader.clone() };
         let is_proposal = |kind, _: &ObjectUuid| kind == PROPOSAL;
         let mut add = |proposal| list.add(proposal);
 
         match event {
             Some(name) => {
-                let event = reader.current(name)?.ok_or_else(ApiError::event_not_found)?;
-                for annotation in reader.annotations(ListingScope::AsAuthor, &event)? {
+                let event = reader.open_draft_or_published(name)?.ok_or_else(ApiError::event_not_found)?;
+                for annotation in reader.load_annotations(ListingScope::AsAuthor, &event)? {
                     if annotation.own.kind == PROPOSAL && add(annotation).is_break() {
                         break;
                     }
                 }
             }
             // Pulling servers get only published proposals.
-            None if is_pull => reader.each_annotation(ListingScope::Published, &is_proposal, &mut add)?,
-            None => reader.unmarked().each_annotation(ListingScope::AsAuthor, &is_proposal, &mut add)?,
+            None if is_pull => reader.for_each_annotation(ListingScope::Published, &is_proposal, &mut add)?,
+            None => reader.for_unmarked_output().for_each_annotation(ListingScope::AsAuthor, &is_proposal, &mut add)?,
         }
 
-        if list.bytes > RESPONSE_BYTES_MAX { Err(ApiError::too_long()) } else { Ok(list.items) }
+        if list.bytes > RESPONSE_BYTES_MAX { Err(ApiError::response_too_long()) } else { Ok(list.items) }
     };
-    api.look_up(&caller, work).await.map(Json)
+    api.read_padded(&caller, work).await.map(Json)
 }
 
 /// Reads an event's UUID or number from the first path segment that is not a `name:value` parameter.
@@ -88,10 +88,10 @@ struct ProposalList {
 
 impl ProposalList {
     fn from_params(fields: &Fields) -> Result<Self> {
-        let deleted = fields.get("deleted").map(params::one_or_many);
+        let deleted = fields.get("deleted").map(params::as_value_list);
         Ok(Self {
-            page: super::read::page(fields)?,
-            since: fields.get("timestamp").map(|time| number(Some(time))),
+            page: super::read::parse_page(fields)?,
+            since: fields.get("timestamp").map(|time| parse_number_or_zero(Some(time))),
             deleted_states: deleted.map(|states| states.iter().map(|state| is_true(Some(state))).collect()),
             items: Vec::new(),
             count: 0,
@@ -106,7 +106,7 @@ impl ProposalList {
 
     /// Adds a proposal if it matches and falls on the page. Breaks once the list is too long for a response.
     fn add(&mut self, proposal: Annotation) -> ControlFlow<()> {
-        let is_recent = self.since.is_none_or(|since| number(proposal.fields.get("timestamp")) >= since);
+        let is_recent = self.since.is_none_or(|since| parse_number_or_zero(proposal.fields.get("timestamp")) >= since);
         let has_state = self.deleted_states.as_ref().is_none_or(|states| states.contains(&proposal.is_deleted()));
 
         if is_recent && has_state {
@@ -143,7 +143,7 @@ pub(super) async fn index_of_clients(
     responses((status = 200, description = "Wrapped in `ShadowAttribute`.", body = Value))
 )]
 pub(super) async fn view(State(api): Api, caller: Caller, params: MispParams) -> JsonResult {
-    let found = api.look_up(&caller, move |reader| find(reader, &params.subject)).await?;
+    let found = api.read_padded(&caller, move |reader| find_open_proposal(reader, &params.subject)).await?;
     Ok(Json(json!({ PROPOSAL.key(): found.fields })))
 }
 
@@ -158,9 +158,10 @@ pub(super) async fn view(State(api): Api, caller: Caller, params: MispParams) ->
 )]
 pub(super) async fn push(State(api): Api, upload: Upload) -> JsonResult {
     let work = async move {
-        let name = upload.name()?;
+        let name = upload.parse_subject()?;
         let pushed = params::parse::<Vec<Fields>>(&upload.body)?;
-        let (stored, failed) = write(&api, &upload.writer, move |reader| import(reader, name, &pushed)).await?;
+        let (stored, failed) =
+            prepare_and_save(&api, &upload.writer, move |reader| merge_pushed_proposals(reader, name, &pushed)).await?;
         let message = match (stored, failed) {
             (0, 0) => "Nothing to update.".to_owned(),
             (_, 0) => format!("{stored} Proposal(s) added."),
@@ -183,7 +184,9 @@ pub(crate) async fn import_proposals(
     event: ObjectUuid,
     proposals: Vec<Fields>,
 ) -> Result<(), String> {
-    let imported = write(api, caller, move |reader| import(reader, EventName::Uuid(event), &proposals)).await;
+    let imported =
+        prepare_and_save(api, caller, move |reader| merge_pushed_proposals(reader, EventName::Uuid(event), &proposals))
+            .await;
     let Err(error) = imported else { return Ok(()) };
     tracing::warn!(event = %event.hyphenated(), "cannot share a MISP server's proposals on an event");
     error.transient_error_message().map_or(Ok(()), Err)
@@ -191,19 +194,19 @@ pub(crate) async fn import_proposals(
 
 /// Merges the proposals that a server has pushed for one event. Returns the version to save, and the numbers of
 /// stored and failed proposals.
-fn import(
+fn merge_pushed_proposals(
     reader: &EventReader<'_>,
     name: EventName,
     pushed: &[Fields],
 ) -> Result<(Option<PendingVersion>, (usize, usize))> {
     let mut edit = AnnotationEdit::begin(reader, name)?;
-    let event = reader.current(name)?.ok_or_else(ApiError::event_not_found)?;
-    let annotations = reader.annotations(ListingScope::AsAuthor, &event)?;
+    let event = reader.open_draft_or_published(name)?.ok_or_else(ApiError::event_not_found)?;
+    let annotations = reader.load_annotations(ListingScope::AsAuthor, &event)?;
     let existing: HashMap<ObjectUuid, &Annotation> =
         annotations.iter().map(|annotation| (annotation.own.uuid, annotation)).collect();
     let attributes = find_changed_attributes(&event, pushed);
 
-    let organisation = organisation_of(reader.account);
+    let organisation = account_organisation(reader.account);
     let whole_event = edit.event.clone();
     let annotator = Annotator { organisation: &organisation, is_server: true, now: reader.now() };
 
@@ -229,7 +232,9 @@ fn import(
 
         match existing.get(&proposal.uuid) {
             Some(known) if !proposal.is_newer_than(known) => continue,
-            Some(known) if edit.holds(known) => edit.revision.update(PROPOSAL, proposal.uuid, proposal.fields),
+            Some(known) if edit.contains_annotation(known) => {
+                edit.revision.update(PROPOSAL, proposal.uuid, proposal.fields)
+            }
             // Only the event's owner may close another organisation's proposal.
             Some(_) if !edit.owns_event() => continue,
             _ => edit.add(target, proposal),
@@ -242,10 +247,10 @@ fn import(
 
 /// Returns the attribute that a pushed proposal would change, or `None` if it proposes a new one.
 fn changed_attribute_uuid(proposal: &Fields) -> Option<ObjectUuid> {
-    if number(proposal.get("old_id")) == 0 {
+    if parse_number_or_zero(proposal.get("old_id")) == 0 {
         return None;
     }
-    uuid_in(proposal.get("uuid"))
+    parse_json_uuid(proposal.get("uuid"))
 }
 
 /// Finds the visible attributes of `event` that any of `proposals` would change.
@@ -253,7 +258,7 @@ fn find_changed_attributes(event: &EventView, proposals: &[Fields]) -> HashMap<O
     let uuids: HashSet<ObjectUuid> = proposals.iter().filter_map(changed_attribute_uuid).collect();
 
     let mut attributes = HashMap::new();
-    for portion in event.readable() {
+    for portion in event.readable_portions() {
         for element in portion.elements(&|kind, uuid| kind == ElementKind::Attribute && uuids.contains(uuid)) {
             let target = portion.target(&element);
             attributes.insert(target.uuid, (target, element.fields.clone()));
@@ -272,8 +277,8 @@ fn find_changed_attributes(event: &EventView, proposals: &[Fields]) -> HashMap<O
     responses((status = 200, description = "Wrapped in `ShadowAttribute`.", body = Value))
 )]
 pub(super) async fn add(State(api): Api, upload: Upload) -> JsonResult {
-    let given = upload.fields(PROPOSAL)?;
-    Ok(Json(json!({ PROPOSAL.key(): run_to_completion(propose(api, upload, ElementKind::Event, given)).await? })))
+    let given = upload.parse_fields(PROPOSAL)?;
+    Ok(Json(json!({ PROPOSAL.key(): run_to_completion(save_proposal(api, upload, ElementKind::Event, given)).await? })))
 }
 
 /// Proposes to change an attribute.
@@ -286,8 +291,10 @@ pub(super) async fn add(State(api): Api, upload: Upload) -> JsonResult {
     responses((status = 200, description = "Wrapped in `ShadowAttribute`.", body = Value))
 )]
 pub(super) async fn edit(State(api): Api, upload: Upload) -> JsonResult {
-    let given = upload.fields(PROPOSAL)?;
-    Ok(Json(json!({ PROPOSAL.key(): run_to_completion(propose(api, upload, ElementKind::Attribute, given)).await? })))
+    let given = upload.parse_fields(PROPOSAL)?;
+    Ok(Json(
+        json!({ PROPOSAL.key(): run_to_completion(save_proposal(api, upload, ElementKind::Attribute, given)).await? }),
+    ))
 }
 
 /// Proposes to delete an attribute.
@@ -300,19 +307,24 @@ pub(super) async fn edit(State(api): Api, upload: Upload) -> JsonResult {
 )]
 pub(super) async fn delete(State(api): Api, OriginalUri(uri): OriginalUri, upload: Upload) -> JsonResult {
     let given = Fields::from_iter([("proposal_to_delete".to_owned(), true.into())]);
-    run_to_completion(propose(api, upload, ElementKind::Attribute, given)).await?;
-    Ok(success(uri.path(), "The proposal to delete the attribute has been saved"))
+    run_to_completion(save_proposal(api, upload, ElementKind::Attribute, given)).await?;
+    Ok(success_response(uri.path(), "The proposal to delete the attribute has been saved"))
 }
 
 /// Stores a proposal about the event or attribute that the path names; returns it as it is served.
-async fn propose(api: Arc<ApiState>, upload: Upload, kind: ElementKind, request_fields: Fields) -> Result<Fields> {
-    let name = upload.name()?;
+async fn save_proposal(
+    api: Arc<ApiState>,
+    upload: Upload,
+    kind: ElementKind,
+    request_fields: Fields,
+) -> Result<Fields> {
+    let name = upload.parse_subject()?;
     let store = move |reader: &EventReader<'_>| {
-        let found = reader.locate(ListingScope::AsAuthor, kind, name)?.ok_or_else(ApiError::event_not_found)?;
+        let found = reader.locate_element(ListingScope::AsAuthor, kind, name)?.ok_or_else(ApiError::event_not_found)?;
         let element = found.element().ok_or_else(ApiError::event_not_found)?;
         let target = found.event.target(&element);
 
-        let organisation = organisation_of(reader.account);
+        let organisation = account_organisation(reader.account);
         let annotator = Annotator { organisation: &organisation, is_server: false, now: reader.now() };
         let attribute = if kind == ElementKind::Attribute { Some(element.fields) } else { None };
         let proposal = NewAnnotation::proposal(&request_fields, attribute, annotator, random_uuid())?;
@@ -321,22 +333,22 @@ async fn propose(api: Arc<ApiState>, upload: Upload, kind: ElementKind, request_
         let uuid = proposal.uuid;
         let fields = proposal.fields.clone();
         // Repeating a discarded proposal reopens it.
-        edit.revision.update(PROPOSAL, uuid, pick_state(&fields));
+        edit.revision.update(PROPOSAL, uuid, pick_state_fields(&fields));
         edit.add(&target, proposal);
         Ok((edit.finish(false)?, (uuid, fields)))
     };
-    let (uuid, submitted) = write(&api, &upload.writer, store).await?;
+    let (uuid, submitted) = prepare_and_save(&api, &upload.writer, store).await?;
 
     // If the saved proposal is not visible to the caller, echo what was submitted.
     let reload =
-        move |reader: &EventReader<'_>| Ok(reader.annotation(&|kind| kind == PROPOSAL, EventName::Uuid(uuid))?);
+        move |reader: &EventReader<'_>| Ok(reader.find_annotation(&|kind| kind == PROPOSAL, EventName::Uuid(uuid))?);
     match api.read(&upload.writer, reload).await? {
         Some(saved) => Ok(saved.fields),
         None => Ok(submitted),
     }
 }
 
-fn pick_state(proposal: &Fields) -> Fields {
+fn pick_state_fields(proposal: &Fields) -> Fields {
     let state = proposal.iter().filter(|(key, _)| ["timestamp", "deleted"].contains(&key.as_str()));
     state.map(|(key, value)| (key.clone(), value.clone())).collect()
 }
@@ -350,8 +362,8 @@ fn pick_state(proposal: &Fields) -> Fields {
     responses((status = 200, description = "The proposal was applied to the draft.", body = schemas::MispSuccessResponse))
 )]
 pub(super) async fn accept(State(api): Api, OriginalUri(uri): OriginalUri, upload: Upload) -> JsonResult {
-    run_to_completion(close(api, upload, Resolution::Accept)).await?;
-    Ok(success(uri.path(), "Proposed change accepted."))
+    run_to_completion(close_proposal(api, upload, Resolution::Accept)).await?;
+    Ok(success_response(uri.path(), "Proposed change accepted."))
 }
 
 /// Closes a proposal without applying it. Allowed for its author and the event's owner.
@@ -363,8 +375,8 @@ pub(super) async fn accept(State(api): Api, OriginalUri(uri): OriginalUri, uploa
     responses((status = 200, description = "The proposal was closed.", body = schemas::MispSuccessResponse))
 )]
 pub(super) async fn discard(State(api): Api, OriginalUri(uri): OriginalUri, upload: Upload) -> JsonResult {
-    run_to_completion(close(api, upload, Resolution::Discard)).await?;
-    Ok(success(uri.path(), "Proposal discarded."))
+    run_to_completion(close_proposal(api, upload, Resolution::Discard)).await?;
+    Ok(success_response(uri.path(), "Proposal discarded."))
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -374,24 +386,24 @@ enum Resolution {
 }
 
 /// Closes the proposal that the path names. An accepted proposal is also applied to a draft of its event.
-async fn close(api: Arc<ApiState>, upload: Upload, resolution: Resolution) -> Result<()> {
+async fn close_proposal(api: Arc<ApiState>, upload: Upload, resolution: Resolution) -> Result<()> {
     let name = upload.subject.clone();
     let work = move |reader: &EventReader<'_>| {
-        let proposal = find(reader, &name)?;
+        let proposal = find_open_proposal(reader, &name)?;
         let now = reader.now();
         let mut annotations = AnnotationEdit::begin(reader, EventName::Uuid(proposal.own.event))?;
 
         // The event's owner may accept or discard a proposal. Its author may only discard it.
-        let is_own_proposal = annotations.holds(&proposal);
+        let is_own_proposal = annotations.contains_annotation(&proposal);
         let is_allowed = annotations.owns_event() || (is_own_proposal && resolution == Resolution::Discard);
         if !is_allowed {
-            return Err(forbidden(NOT_THEIRS));
+            return Err(forbidden_error(NOT_THEIRS));
         }
 
         // Another organisation's proposal cannot be edited, so a closed copy supersedes it.
         let closed = proposal.closed(now);
         if is_own_proposal {
-            annotations.revision.update(PROPOSAL, closed.uuid, pick_state(&closed.fields));
+            annotations.revision.update(PROPOSAL, closed.uuid, pick_state_fields(&closed.fields));
         } else {
             annotations.add(&proposal.own, closed);
         }
@@ -400,15 +412,15 @@ async fn close(api: Arc<ApiState>, upload: Upload, resolution: Resolution) -> Re
         }
 
         let edit = begin_edit(reader, EventName::Uuid(proposal.own.event))?;
-        let change = build_proposed_change(&proposal, &edit.shown, now)?;
+        let change = build_proposed_change(&proposal, &edit.view, now)?;
         Ok((Some(edit.merge(reader.events, &change, annotations.revision)?), ()))
     };
-    write(&api, &upload.writer, work).await
+    prepare_and_save(&api, &upload.writer, work).await
 }
 
 /// Builds the change to `event` that accepting `proposal` makes.
 fn build_proposed_change(proposal: &Annotation, event: &ServedEvent, now: UnixSeconds) -> Result<Vec<u8>> {
-    let element = event.element(EventName::Uuid(proposal.subject)).ok_or_else(none)?;
+    let element = event.element(EventName::Uuid(proposal.subject)).ok_or_else(not_found_error)?;
 
     // The accepted content must stay as restricted as the proposal was.
     let mut fields = proposal.proposed();
@@ -423,7 +435,7 @@ fn build_proposed_change(proposal: &Annotation, event: &ServedEvent, now: UnixSe
     }
     let name = fields.get("uuid").and_then(Value::as_str).and_then(EventName::parse);
     if name.is_some_and(|name| event.element(name).is_some()) {
-        return Err(forbidden("The event has an element with the UUID of this proposal."));
+        return Err(forbidden_error("The event has an element with the UUID of this proposal."));
     }
 
     let attribute = json!(fields).to_string();
@@ -431,12 +443,12 @@ fn build_proposed_change(proposal: &Annotation, event: &ServedEvent, now: UnixSe
 }
 
 /// Finds an open proposal by number or UUID. A proposal to change an attribute has that attribute's UUID.
-fn find(reader: &EventReader<'_>, name: &str) -> Result<Annotation> {
-    let name = EventName::parse(name).ok_or_else(none)?;
+fn find_open_proposal(reader: &EventReader<'_>, name: &str) -> Result<Annotation> {
+    let name = EventName::parse(name).ok_or_else(not_found_error)?;
     let mut found = None;
     let is_candidate =
         |kind, identity: &ObjectUuid| kind == PROPOSAL && (matches!(name, EventName::Uuid(_)) || name.is_of(identity));
-    reader.each_annotation(ListingScope::AsAuthor, &is_candidate, &mut |proposal| {
+    reader.for_each_annotation(ListingScope::AsAuthor, &is_candidate, &mut |proposal| {
         let uuid = proposal.fields.get("uuid").and_then(Value::as_str).and_then(EventName::parse);
         if proposal.is_deleted() || !(name.is_of(&proposal.own.uuid) || uuid == Some(name)) {
             return ControlFlow::Continue(());
@@ -444,14 +456,14 @@ fn find(reader: &EventReader<'_>, name: &str) -> Result<Annotation> {
         found = Some(proposal);
         ControlFlow::Break(())
     })?;
-    found.ok_or_else(none)
+    found.ok_or_else(not_found_error)
 }
 
 /// A number that MISP writes as a string or as a number; 0 for anything else.
-fn number(value: Option<&Value>) -> u64 {
+fn parse_number_or_zero(value: Option<&Value>) -> u64 {
     value.and_then(|value| value.as_u64().or_else(|| value.as_str()?.parse().ok())).unwrap_or(0)
 }
 
-fn none() -> ApiError {
+fn not_found_error() -> ApiError {
     ApiError::not_found("Invalid proposal.")
 }

@@ -13,19 +13,20 @@ use tokio::time::Instant;
 use super::ApiState;
 use super::error::{ApiError, Result};
 use super::read::pad_not_found;
-use super::streaming::stream;
+use super::streaming::stream_response;
 use crate::reader::EventReader;
 
 /// Responds with one event for a MISP server that pulls or reads the feed.
-pub(super) async fn event(
+pub(super) async fn stream_pulled_event(
     api: Arc<ApiState>,
     caller: Caller,
     surface: ExportSurface,
     name: EventName,
 ) -> Result<Response> {
     let started = Instant::now();
-    let output = OutputTarget::outside(surface, CarriedMarkings::Exercise);
-    let response = stream(api, caller, output, move |reader, out| write_pulled_event(reader, surface, name, out));
+    let output = OutputTarget::for_third_party(surface, CarriedMarkings::Exercise);
+    let response =
+        stream_response(api, caller, output, move |reader, out| write_pulled_event(reader, surface, name, out));
     pad_not_found(started, response.await).await
 }
 
@@ -36,10 +37,10 @@ fn write_pulled_event(
     name: EventName,
     out: &mut dyn io::Write,
 ) -> Result<()> {
-    let pulled = reader.for_pull().pulled(name)?.ok_or_else(ApiError::event_not_found)?;
+    let pulled = reader.for_pull().serve_pull(name)?.ok_or_else(ApiError::event_not_found)?;
 
     // A pull, unlike a feed, skips an event that has no live content. A closing notice gives it some.
-    let mut needs_notice = surface == ExportSurface::Misp && pulled.is_over();
+    let mut needs_notice = surface == ExportSurface::Misp && pulled.is_fully_deleted();
     let portions = pulled.portions().map(|portion| {
         let mut portion = portion.ok_or(io::ErrorKind::InvalidData)?;
         if needs_notice {

@@ -73,7 +73,7 @@ fn select_wanted_events(reader: &EventReader<'_>, offers: Vec<PushOffer>) -> Res
             break;
         }
         // A server that has pulled the event offers it under the mapped UUID.
-        if all_formats.sees(&reader.events.stored_uuid(event)?)? {
+        if all_formats.can_see(&reader.events.resolve_stored_uuid(event)?)? {
             visible.insert(*event);
         }
     }

@@ -8,7 +8,7 @@ use tokio::time::Instant;
 
 use super::ApiState;
 use super::error::{ApiError, Result};
-use super::params::pick;
+use super::params::pick_fields;
 use crate::reader::EventReader;
 
 /// Maximum response size, excluding streamed large events. Clients must paginate beyond it.
@@ -35,7 +35,7 @@ impl ApiState {
     }
 
     /// Like `read`, but pads the latency of a not-found result, so that hidden and absent events look alike.
-    pub(super) async fn look_up<T: Send + 'static>(
+    pub(super) async fn read_padded<T: Send + 'static>(
         &self,
         caller: &Caller,
         work: impl FnOnce(&EventReader<'_>) -> Result<T> + Send + 'static,
@@ -53,6 +53,6 @@ pub(super) async fn pad_not_found<T>(started: Instant, result: Result<T>) -> Res
     result
 }
 
-pub(super) fn page(params: &Fields) -> Result<Page> {
-    Ok(SearchCriteria::read(&pick(params, &["limit", "page"]), RestSearchScope::Events, 0)?.page)
+pub(super) fn parse_page(params: &Fields) -> Result<Page> {
+    Ok(SearchCriteria::read(&pick_fields(params, &["limit", "page"]), RestSearchScope::Events, 0)?.page)
 }

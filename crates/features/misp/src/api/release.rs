@@ -6,19 +6,19 @@ use cresset_hub::publish::response::{PublishResponse, PublishedObject};
 use cresset_hub::review::quality::report::QualityFindings;
 use serde_json::{Value, json};
 
-use super::error::{Result, forbidden};
+use super::error::{Result, forbidden_error};
 
 /// Lists the recipients and counts withheld elements by reason. Adds a `warning` if no other hub receives the event.
-pub(super) fn release(report: &PublishResponse) -> Result<Value> {
-    let refusal = |reason: &str| forbidden(format!("Event not published: {reason}."));
+pub(super) fn build_release_section(report: &PublishResponse) -> Result<Value> {
+    let refusal = |reason: &str| forbidden_error(format!("Event not published: {reason}."));
     let Some(object) = report.objects.first() else { return Err(refusal("it is empty")) };
     if let Some(reason) = &object.refused {
         return Err(refusal(reason.lines().next().unwrap_or_default()));
     }
 
-    let recipients = recipients(object);
+    let recipients = recipient_countries(object);
     if object.release.is_none() && recipients.is_empty() && report.hold.is_none() {
-        return Err(refusal(&reasons(object)));
+        return Err(refusal(&format_withholding_reasons(object)));
     }
 
     let held = count_withheld_units(object);
@@ -26,10 +26,10 @@ pub(super) fn release(report: &PublishResponse) -> Result<Value> {
     let mut release = json!({ "to": recipients, "queued": object.queued, "held": held, "goes_out": goes_out });
     if let Some(fields) = release.as_object_mut() {
         if !object.quality.is_empty() {
-            fields.insert("advice".to_owned(), advice(&object.quality).into());
+            fields.insert("advice".to_owned(), format_quality_advice(&object.quality).into());
         }
         if recipients.is_empty() {
-            fields.insert("warning".to_owned(), warning(object).into());
+            fields.insert("warning".to_owned(), format_local_only_warning(object).into());
         }
     }
     Ok(release)
@@ -44,15 +44,15 @@ fn count_withheld_units(object: &PublishedObject) -> BTreeMap<&str, usize> {
     units_by_reason.into_iter().map(|(reason, units)| (reason, units.len())).collect()
 }
 
-fn warning(object: &PublishedObject) -> String {
+fn format_local_only_warning(object: &PublishedObject) -> String {
     let earlier = object.earlier.iter().map(|earlier| {
         let outcome = if earlier.notified { "were told that it is superseded" } else { "still serve it" };
         format!(" {} got version {} under {} and {outcome}.", earlier.hubs.join(", "), earlier.version, earlier.tlp)
     });
-    format!("Published at this hub only: {}.{}", reasons(object), earlier.collect::<String>())
+    format!("Published at this hub only: {}.{}", format_withholding_reasons(object), earlier.collect::<String>())
 }
 
-fn advice(quality: &QualityFindings) -> Vec<String> {
+fn format_quality_advice(quality: &QualityFindings) -> Vec<String> {
     let listed = quality
         .listed
         .iter()
@@ -66,12 +66,12 @@ fn advice(quality: &QualityFindings) -> Vec<String> {
 }
 
 /// The countries whose hubs receive at least one part of the event.
-pub(crate) fn recipients(object: &PublishedObject) -> BTreeSet<&str> {
+pub(crate) fn recipient_countries(object: &PublishedObject) -> BTreeSet<&str> {
     object.hubs.iter().filter(|hub| !hub.released.is_empty()).map(|hub| hub.country.as_str()).collect()
 }
 
 /// The reasons why the event's top-level fields, and with them all its content, are withheld from other hubs.
-pub(crate) fn reasons(object: &PublishedObject) -> String {
+pub(crate) fn format_withholding_reasons(object: &PublishedObject) -> String {
     let of_event = object.hubs.iter().flat_map(|hub| hub.held.iter()).filter(|held| held.unit.position == 0);
     let text: BTreeSet<&str> = of_event.map(|held| held.words.as_str()).collect();
     if text.is_empty() {

@@ -12,7 +12,7 @@ use super::elements::ElementChange;
 use super::error::{ApiError, Result};
 use super::params::MispParams;
 use super::read::RESPONSE_BYTES_MAX;
-use super::saving::{run_to_completion, success};
+use super::saving::{run_to_completion, success_response};
 use super::upload::Upload;
 use super::{Api, JsonResult, elements, schemas};
 use crate::reader::{EventReader, EventView, ListingScope};
@@ -32,12 +32,12 @@ pub(super) async fn index(State(api): Api, caller: Caller, params: MispParams) -
         let mut bytes = 0;
 
         if let Some(name) = event {
-            let event = reader.current(name)?.ok_or_else(ApiError::event_not_found)?;
+            let event = reader.open_draft_or_published(name)?.ok_or_else(ApiError::event_not_found)?;
             bytes += append_reports(&event, &mut reports);
         } else {
             // The index narrows the scan to the events that have reports.
-            let query = reader.query(&IndexSelection::with_kinds([REPORT]))?;
-            reader.unmarked().each_listed(ListingScope::WithDrafts, &query, &mut |listed| {
+            let query = reader.build_query(&IndexSelection::with_kinds([REPORT]))?;
+            reader.for_unmarked_output().for_each_listed_event(ListingScope::WithDrafts, &query, &mut |listed| {
                 if let Some(event) = listed.open()? {
                     bytes += append_reports(&event, &mut reports);
                 }
@@ -45,15 +45,15 @@ pub(super) async fn index(State(api): Api, caller: Caller, params: MispParams) -
             })?;
         }
 
-        if bytes > RESPONSE_BYTES_MAX { Err(ApiError::too_long()) } else { Ok(reports) }
+        if bytes > RESPONSE_BYTES_MAX { Err(ApiError::response_too_long()) } else { Ok(reports) }
     };
-    api.look_up(&caller, work).await.map(Json)
+    api.read_padded(&caller, work).await.map(Json)
 }
 
 /// Appends the event's reports that are not deleted. Returns their size as JSON, in bytes.
 fn append_reports(event: &EventView, reports: &mut Vec<Value>) -> usize {
     let mut bytes = 0;
-    for portion in event.readable() {
+    for portion in event.readable_portions() {
         for report in portion.elements(&|kind, _| kind == REPORT) {
             if !is_true(report.fields.get("deleted")) {
                 let item = json!({ REPORT.key(): report.fields });
@@ -89,7 +89,7 @@ pub(super) async fn view(State(api): Api, caller: Caller, params: MispParams) ->
 pub(super) async fn add(State(api): Api, mut upload: Upload) -> JsonResult {
     let body = std::mem::take(&mut upload.body);
     let work = async move { elements::add(&api, &upload, REPORT, move |_, _| Ok(Some(body))).await };
-    Ok(elements::added(REPORT, run_to_completion(work).await?))
+    Ok(elements::addition_response(REPORT, run_to_completion(work).await?))
 }
 
 /// Changes a report.
@@ -102,13 +102,13 @@ pub(super) async fn add(State(api): Api, mut upload: Upload) -> JsonResult {
     responses((status = 200, description = "The updated report.", body = Value))
 )]
 pub(super) async fn edit(State(api): Api, upload: Upload) -> JsonResult {
-    let name = upload.name()?;
-    let mut given = upload.fields(REPORT)?;
+    let name = upload.parse_subject()?;
+    let mut given = upload.parse_fields(REPORT)?;
     // Ignore the timestamp, since clients echo the old one.
     given.remove("timestamp");
-    let make = move |report: &Element<'_>| ElementChange::fields(report, &given.into());
+    let make = move |report: &Element<'_>| ElementChange::from_fields(report, &given.into());
     let work = async move { elements::edit(&api, &upload.writer, &[REPORT], name, make).await };
-    Ok(run_to_completion(work).await?.document())
+    Ok(run_to_completion(work).await?.to_response())
 }
 
 /// Soft-deletes a report; with `hard`, removes it from an event that was never published.
@@ -123,5 +123,5 @@ pub(super) async fn delete(State(api): Api, OriginalUri(uri): OriginalUri, uploa
     let changed = run_to_completion(async move { elements::delete(&api, &upload, &[REPORT]).await }).await?;
     let remains = changed.event.is_some_and(|event| event.find(REPORT, EventName::Uuid(changed.uuid)).is_some());
     let how = if remains { "soft" } else { "hard" };
-    Ok(success(uri.path(), &format!("Event Report {} {how} deleted", changed.uuid.hyphenated())))
+    Ok(success_response(uri.path(), &format!("Event Report {} {how} deleted", changed.uuid.hyphenated())))
 }

@@ -15,10 +15,10 @@ use tokio::time::Instant;
 
 use super::ApiState;
 use super::editing::PendingVersion;
-use super::error::{ApiError, Result, forbidden};
-use super::events::document;
+use super::error::{ApiError, Result, forbidden_error};
+use super::events::stream_event;
 use super::read::pad_not_found;
-use super::release::release;
+use super::release::build_release_section;
 use crate::contributions::{Contribution, ContributionEntry, ContributionStatus};
 use crate::reader::{EventReader, EventView};
 
@@ -41,7 +41,7 @@ pub(super) async fn run_to_completion<T: Send + 'static>(
     pad_not_found(started, cresset_tasks::spawn(work).await.map_err(|_| ApiError::interrupted())?).await
 }
 
-pub(super) async fn blocking<T: Send + 'static>(
+pub(super) async fn run_blocking_with_state<T: Send + 'static>(
     api: &Arc<ApiState>,
     work: impl FnOnce(&ApiState) -> Result<T> + Send + 'static,
 ) -> Result<T> {
@@ -50,14 +50,14 @@ pub(super) async fn blocking<T: Send + 'static>(
 }
 
 /// Saves the version that `make` returns, if any, and passes on its other result.
-pub(super) async fn write<T: Send + 'static>(
+pub(super) async fn prepare_and_save<T: Send + 'static>(
     api: &Arc<ApiState>,
     caller: &Caller,
     make: impl FnOnce(&EventReader<'_>) -> Result<(Option<PendingVersion>, T)> + Send + 'static,
 ) -> Result<T> {
     let (pending, outcome) = api.read(caller, make).await?;
     if let Some(pending) = pending {
-        save(api, caller, pending).await?;
+        save_version(api, caller, pending).await?;
     }
     Ok(outcome)
 }
@@ -66,39 +66,40 @@ pub(super) async fn write<T: Send + 'static>(
 ///
 /// An event whose UUID somebody else has published also goes to review. That event may be hidden from the caller, who learns only that an
 /// operator decides.
-pub(super) async fn save(api: &Arc<ApiState>, caller: &Caller, pending: PendingVersion) -> Result<SavedEvent> {
+pub(super) async fn save_version(api: &Arc<ApiState>, caller: &Caller, pending: PendingVersion) -> Result<SavedEvent> {
     let event = pending.event;
     let organisation = caller.organisation.uuid;
-    let is_of_others = move |api: &ApiState| Ok(api.contributions.is_of_others(&event, &organisation)?);
+    let is_of_others = move |api: &ApiState| Ok(api.contributions.is_owned_by_others(&event, &organisation)?);
     let was_addressed = move |api: &ApiState| Ok(api.publisher.was_addressed(&event)?);
-    let may_publish = pending.is_published && caller.publishes && !blocking(api, is_of_others).await?;
+    let may_publish = pending.is_published && caller.publishes && !run_blocking_with_state(api, is_of_others).await?;
     if !may_publish {
-        return keep(api, caller.clone(), pending).await;
+        return save_unpublished(api, caller.clone(), pending).await;
     }
 
     // Adding a note or cluster must not release an event that awaits review, nor replace recipients that an
     // operator chose.
     let is_amended = pending.source_version.is_some();
-    let awaits_review = pending.before.as_ref().is_some_and(|previous| previous.state == ContributionStatus::Submitted);
-    if is_amended && (awaits_review || blocking(api, was_addressed).await?) {
-        return keep(api, caller.clone(), pending).await;
+    let awaits_review =
+        pending.previous.as_ref().is_some_and(|previous| previous.state == ContributionStatus::Submitted);
+    if is_amended && (awaits_review || run_blocking_with_state(api, was_addressed).await?) {
+        return save_unpublished(api, caller.clone(), pending).await;
     }
 
     publish_now(api, caller, pending).await
 }
 
-async fn keep(api: &Arc<ApiState>, caller: Caller, pending: PendingVersion) -> Result<SavedEvent> {
+async fn save_unpublished(api: &Arc<ApiState>, caller: Caller, pending: PendingVersion) -> Result<SavedEvent> {
     let state = if pending.is_published { ContributionStatus::Submitted } else { ContributionStatus::Draft };
     let work = move |api: &ApiState| {
         // Reject documents that could never be published.
-        let marked = api.publisher.parse_one(&pending.document).map_err(ServiceError::from)?;
+        let marked = api.publisher.parse_single_object(&pending.document).map_err(ServiceError::from)?;
         cancel_hold(api, &pending)?;
-        let contribution = contribution(api, &caller, &pending, state.clone());
+        let contribution = build_contribution(api, &caller, &pending, state.clone());
         api.contributions.save(contribution, pending.document, Some(marked))?;
         tracing::info!(account = %caller.id, event = %pending.event.hyphenated(), state = state.name(), "saved an event");
         Ok(SavedEvent { event: pending.event, title: pending.title, state, release: None })
     };
-    blocking(api, work).await
+    run_blocking_with_state(api, work).await
 }
 
 /// Publishes a version without review, and records it as the contribution of the caller's organisation.
@@ -107,24 +108,24 @@ async fn publish_now(api: &Arc<ApiState>, caller: &Caller, mut pending: PendingV
     let document = PublishDocument::from(std::mem::take(&mut pending.document));
 
     // Claim the event for the organisation first. If publishing fails, the claim is reverted.
-    let claimed = contribution(api, caller, &pending, ContributionStatus::Published);
+    let claimed = build_contribution(api, caller, &pending, ContributionStatus::Published);
     let claim = move |api: &ApiState| {
         cancel_hold(api, &pending)?;
         let previous = api.contributions.claim(&claimed)?;
         Ok((pending, claimed, previous))
     };
-    let (pending, claimed, previous) = blocking(api, claim).await?;
+    let (pending, claimed, previous) = run_blocking_with_state(api, claim).await?;
 
     let published = api.publisher.publish_from_gateway(document.clone()).await;
-    let published = published.map_err(ApiError::from).and_then(|report| Ok((release(&report)?, report)));
+    let published = published.map_err(ApiError::from).and_then(|report| Ok((build_release_section(&report)?, report)));
     let (release, report) = match published {
         Ok(published) => published,
-        Err(error) => return Err(disclaim(api, claimed, previous, error).await),
+        Err(error) => return Err(revert_claim(api, claimed, previous, error).await),
     };
     let state = if report.hold.is_some() { ContributionStatus::OnHold } else { ContributionStatus::Published };
     tracing::info!(account = %caller.id, event = %pending.event.hyphenated(), "published an account's event");
 
-    let contribution = contribution(api, caller, &pending, state.clone());
+    let contribution = build_contribution(api, caller, &pending, state.clone());
     let contributions = api.contributions.clone();
     let event = pending.event;
     let is_on_hold = state == ContributionStatus::OnHold;
@@ -134,7 +135,7 @@ async fn publish_now(api: &Arc<ApiState>, caller: &Caller, mut pending: PendingV
         tracing::error!(event = %event.hyphenated(), %error, "cannot record the release; the published event will not be editable");
     }
 
-    let logged = api.read(caller, move |reader| Ok(reader.record(AccessAction::Published, &event)?));
+    let logged = api.read(caller, move |reader| Ok(reader.log_access(AccessAction::Published, &event)?));
     if logged.await.is_err() {
         tracing::error!("cannot write to the access log");
     }
@@ -144,7 +145,7 @@ async fn publish_now(api: &Arc<ApiState>, caller: &Caller, mut pending: PendingV
 
 /// If the previous version is waiting for its hold window to end, cancels it, so that only the corrected version is sent.
 fn cancel_hold(api: &ApiState, pending: &PendingVersion) -> Result<()> {
-    if let Some(previous) = &pending.before
+    if let Some(previous) = &pending.previous
         && previous.state == ContributionStatus::OnHold
     {
         api.contributions.cancel_hold(previous)?;
@@ -153,25 +154,30 @@ fn cancel_hold(api: &ApiState, pending: &PendingVersion) -> Result<()> {
 }
 
 /// Reverts the ownership claim on an event after a failed publish; returns the error for the caller.
-async fn disclaim(
+async fn revert_claim(
     api: &Arc<ApiState>,
     claimed: Contribution,
     before: Option<ContributionEntry>,
     error: ApiError,
 ) -> ApiError {
     let disclaim = move |api: &ApiState| {
-        api.contributions.disclaim(&claimed, before)?;
-        Ok(api.contributions.is_of_others(&claimed.event, &claimed.organisation)?)
+        api.contributions.revert_claim(&claimed, before)?;
+        Ok(api.contributions.is_owned_by_others(&claimed.event, &claimed.organisation)?)
     };
-    match blocking(api, disclaim).await {
+    match run_blocking_with_state(api, disclaim).await {
         Ok(false) => error,
         // Another hub has just published it, and the error might name the owner of a hidden event.
-        Ok(true) => forbidden(NOT_SAVED),
+        Ok(true) => forbidden_error(NOT_SAVED),
         Err(error) => error,
     }
 }
 
-fn contribution(api: &ApiState, caller: &Caller, pending: &PendingVersion, state: ContributionStatus) -> Contribution {
+fn build_contribution(
+    api: &ApiState,
+    caller: &Caller,
+    pending: &PendingVersion,
+    state: ContributionStatus,
+) -> Contribution {
     Contribution {
         event: pending.event,
         version: pending.version,
@@ -181,23 +187,28 @@ fn contribution(api: &ApiState, caller: &Caller, pending: &PendingVersion, state
         bytes: 0,
         since: api.hub.now(),
         state,
-        published: pending.before.as_ref().and_then(|before| before.published),
+        published: pending.previous.as_ref().and_then(|before| before.published),
         authors: Some(pending.authors.clone()),
         source_version: pending.source_version,
-        published_authors: pending.before.as_ref().and_then(|before| before.published_authors.clone()),
-        replaces: pending.before.as_ref().and_then(|before| before.replaces),
+        published_authors: pending.previous.as_ref().and_then(|before| before.published_authors.clone()),
+        replaces: pending.previous.as_ref().and_then(|before| before.replaces),
         layout: None,
     }
 }
 
 /// What the caller sees of an event that was saved.
-pub(super) async fn show(api: &Arc<ApiState>, caller: &Caller, saved: &SavedEvent) -> Result<Option<ServedEvent>> {
+pub(super) async fn load_saved_event(
+    api: &Arc<ApiState>,
+    caller: &Caller,
+    saved: &SavedEvent,
+) -> Result<Option<ServedEvent>> {
     let name = EventName::Uuid(saved.event);
-    api.read(caller, move |reader| Ok(reader.current(name)?.and_then(|event| event.whole()))).await
+    api.read(caller, move |reader| Ok(reader.open_draft_or_published(name)?.and_then(|event| event.join_portions())))
+        .await
 }
 
 /// The response to saving a whole event: the event as the caller now sees it, and who gets it.
-pub(super) async fn respond(
+pub(super) async fn respond_with_saved_event(
     api: &Arc<ApiState>,
     caller: &Caller,
     saved: SavedEvent,
@@ -210,8 +221,11 @@ pub(super) async fn respond(
                 portion.retain_outline();
             }
         };
-        let event =
-            if is_brief { reader.brief().current(name)?.map(EventView::brief) } else { reader.current(name)? };
+        let event = if is_brief {
+            reader.for_brief_response().open_draft_or_published(name)?.map(EventView::into_brief)
+        } else {
+            reader.open_draft_or_published(name)?
+        };
         Ok(event.map(|event| (event, change)))
     };
 
@@ -220,11 +234,11 @@ pub(super) async fn respond(
         release.insert("Release".to_owned(), section);
     }
 
-    match document(api.clone(), caller.clone(), release.clone(), find).await {
+    match stream_event(api.clone(), caller.clone(), release.clone(), find).await {
         Err(error) if error.is_not_found() => {
             // The event is not in the log yet, so return a minimal response.
             let event = json!({
-                "id": api.events.ids.number_of(&saved.event).to_string(),
+                "id": api.events.ids.get_or_assign_id(&saved.event).to_string(),
                 "uuid": saved.event.hyphenated(),
                 "info": saved.title,
                 "published": false,
@@ -237,6 +251,6 @@ pub(super) async fn respond(
     }
 }
 
-pub(super) fn success(path: &str, message: &str) -> Json<Value> {
+pub(super) fn success_response(path: &str, message: &str) -> Json<Value> {
     Json(json!({ "saved": true, "success": true, "name": message, "message": message, "url": path }))
 }

@@ -31,12 +31,12 @@ use self::detection::DetectionResultFilter;
 use self::output_options::{ReturnFormat, SearchOutputOptions};
 use self::results::{PagePosition, RestSearchPage};
 use super::error::{ApiError, Result};
-use super::events::{write, write_failed};
+use super::events::{write_error, write_event_json};
 use super::params::MispParams;
-use super::streaming::{ResponseWriter, stream};
+use super::streaming::{ResponseWriter, stream_response};
 use super::{Api, schemas};
 use crate::contributions::ContributionError;
-use crate::organisations::host;
+use crate::organisations::host_organisation;
 use crate::reader::{EventReader, EventView, ListedEvent, ListingScope, RelatedEvents};
 
 /// Searches events.
@@ -76,13 +76,13 @@ pub(super) async fn objects(api: Api, caller: Caller, params: MispParams) -> Res
 }
 
 async fn rest_search(api: Api, caller: Caller, params: MispParams, scope: RestSearchScope) -> Result<Response> {
-    search(api, caller, url::parameters(params, url::positions(scope))?, scope).await
+    search(api, caller, url::collect_parameters(params, url::positional_names(scope))?, scope).await
 }
 
 /// Runs a search as `caller`, and streams the results in the requested format.
 async fn search(State(api): Api, caller: Caller, params: Fields, scope: RestSearchScope) -> Result<Response> {
     let criteria = SearchCriteria::read(&params, scope, api.hub.now().0)?;
-    let options = SearchOutputOptions::of(&params, scope)?;
+    let options = SearchOutputOptions::from_params(&params, scope)?;
     let criteria = if options.format.is_for_detection() { criteria.for_detection() } else { criteria };
     if options.format == ReturnFormat::Suricata && !criteria.admits_indicators() {
         let message =
@@ -95,28 +95,28 @@ async fn search(State(api): Api, caller: Caller, params: Fields, scope: RestSear
     let is_lookup = is_value_lookup(&criteria);
     let lane = if is_lookup { ReadLane::Lookup } else { ReadLane::Bulk };
 
-    let response = stream(api, caller, options.output().in_lane(lane), move |reader, out| {
+    let response = stream_response(api, caller, options.output_target().in_lane(lane), move |reader, out| {
         let reader = reader.with_other_formats();
-        let reader = &if options.has_single_elements() { reader.for_attributes(&criteria)? } else { reader };
-        let query = reader.query_for(&criteria)?;
-        let guard = publisher.benign().guard();
+        let reader = &if options.has_single_elements() { reader.for_attribute_search(&criteria)? } else { reader };
+        let query = reader.build_search_query(&criteria)?;
+        let guard = publisher.benign().current_guard();
         let detection = DetectionResultFilter::new(reader, &criteria, &options)?;
         let search = RestSearch {
             reader,
             query: &query,
             criteria: &criteria,
-            form: &options,
-            lists: guard.warning_lists(),
-            screen: detection.as_ref(),
+            options: &options,
+            warning_lists: guard.warning_lists(),
+            detection_filter: detection.as_ref(),
         };
 
         let page = search.run()?;
 
         // Say so if a block list is empty only because PAP labels forbid acting on the matches.
         let is_emptied_by_pap = options.format.is_for_detection() && page.is_empty() && search.is_limited_by_pap()?;
-        out.headers = options.headers(page.count, page.skipped, is_emptied_by_pap);
-        search.write(page, out)?;
-        out.write_all(options.ending(is_emptied_by_pap).as_bytes()).map_err(write_failed)
+        out.headers = options.response_headers(page.count, page.skipped, is_emptied_by_pap);
+        search.write_response(page, out)?;
+        out.write_all(options.body_suffix(is_emptied_by_pap).as_bytes()).map_err(write_error)
     });
     let response = response.await;
 
@@ -140,15 +140,15 @@ struct RestSearch<'r, 'a> {
     /// Selects the published events that may match.
     query: &'r Query,
     criteria: &'r SearchCriteria,
-    form: &'r SearchOutputOptions,
-    lists: &'r WarningLists,
-    screen: Option<&'r DetectionResultFilter<'r>>,
+    options: &'r SearchOutputOptions,
+    warning_lists: &'r WarningLists,
+    detection_filter: Option<&'r DetectionResultFilter<'r>>,
 }
 
 impl RestSearch<'_, '_> {
     /// Collects the requested page of results.
     fn run(&self) -> Result<RestSearchPage> {
-        let Self { reader, criteria, form, .. } = *self;
+        let Self { reader, criteria, options: form, .. } = *self;
         if form.format == ReturnFormat::Text && criteria.is_plain() && !form.without_listed {
             return self.list_values();
         }
@@ -162,7 +162,7 @@ impl RestSearch<'_, '_> {
         let is_selective = !self.query.terms.is_empty() && event_order.is_none();
 
         let mut visit = |listed: &ListedEvent<'_, '_>| -> Result<ControlFlow<()>, ContributionError> {
-            match listed.published() {
+            match listed.published_handle() {
                 Some(handle) if !accept(handle) => return Ok(ControlFlow::Continue(())),
                 Some(_) if is_selective => return self.fill_page(self.open_if_matching(listed)?, &mut page),
                 _ => {}
@@ -182,20 +182,20 @@ impl RestSearch<'_, '_> {
         if opens_every_event {
             // One extra result shows that the page is full.
             let expected = criteria.page.skipped().saturating_add(criteria.page.taken()).saturating_add(1);
-            reader.each_to_open(self.listing(), self.query, accept, expected, &mut visit)?;
+            reader.for_each_prefetched_event(self.listing_scope(), self.query, accept, expected, &mut visit)?;
         } else {
-            reader.each_listed(self.listing(), self.query, &mut visit)?;
+            reader.for_each_listed_event(self.listing_scope(), self.query, &mut visit)?;
         }
 
         to_sort.sort_unstable();
         for (_, uuid) in to_sort {
-            if self.fill_page(reader.listed(self.listing(), uuid)?, &mut page)?.is_break() {
+            if self.fill_page(reader.open_listed_event(self.listing_scope(), uuid)?, &mut page)?.is_break() {
                 break;
             }
         }
 
         if page.is_too_long() {
-            return Err(ApiError::too_long());
+            return Err(ApiError::response_too_long());
         }
         page.finish_sorting();
         Ok(page)
@@ -205,7 +205,7 @@ impl RestSearch<'_, '_> {
     fn open_if_matching(&self, listed: &ListedEvent<'_, '_>) -> Result<Option<EventView>, ContributionError> {
         let Some(event) = listed.open()? else { return Ok(None) };
         if self.criteria.asks_for_event_fields()
-            && !event.index_line().is_some_and(|line| self.criteria.may_hold(&line))
+            && !event.to_index_entry().is_some_and(|line| self.criteria.may_hold(&line))
         {
             return Ok(None);
         }
@@ -214,10 +214,10 @@ impl RestSearch<'_, '_> {
 
     /// Whether an event may match, judging by its index entry. That of a published event is read only if needed.
     fn entry_may_match(&self, listed: &ListedEvent<'_, '_>) -> Result<bool, ContributionError> {
-        if listed.published().is_some() && !self.criteria.asks_for_event_fields() {
+        if listed.published_handle().is_some() && !self.criteria.asks_for_event_fields() {
             return Ok(true);
         }
-        Ok(listed.line()?.is_some_and(|line| self.criteria.may_hold(&line)))
+        Ok(listed.index_entry()?.is_some_and(|line| self.criteria.may_hold(&line)))
     }
 
     /// Adds the matches of an event, if there is one. Breaks once the page is full or too long.
@@ -227,7 +227,7 @@ impl RestSearch<'_, '_> {
         page: &mut RestSearchPage,
     ) -> Result<ControlFlow<()>, ContributionError> {
         let has_room = match event {
-            Some(event) => self.look_into(&event, page)?,
+            Some(event) => self.add_matches(&event, page)?,
             None => true,
         };
         Ok(if has_room && !page.is_too_long() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) })
@@ -235,7 +235,7 @@ impl RestSearch<'_, '_> {
 
     /// Runs a plain search for a list of values, which renders only the events that need it.
     fn list_values(&self) -> Result<RestSearchPage> {
-        let Self { reader, criteria, form, .. } = *self;
+        let Self { reader, criteria, options: form, .. } = *self;
         let mut page = RestSearchPage::new(criteria, form.format);
 
         for handle in reader.scan(self.query) {
@@ -244,19 +244,19 @@ impl RestSearch<'_, '_> {
                 continue;
             }
             if criteria.asks_for_event_fields()
-                && !reader.index_line(handle)?.is_some_and(|line| criteria.may_hold(&line))
+                && !reader.load_index_entry(handle)?.is_some_and(|line| criteria.may_hold(&line))
             {
                 continue;
             }
 
             // Reading the indicators directly is much cheaper than rendering the event, but not always possible.
-            let has_room = if let Some(mut indicators) = reader.plain_matches(handle, criteria)? {
-                if let Some(filter) = self.screen {
+            let has_room = if let Some(mut indicators) = reader.find_plain_matches(handle, criteria)? {
+                if let Some(filter) = self.detection_filter {
                     filter.retain(handle, &mut indicators)?;
                 }
-                page.add(matches::lines(indicators))
-            } else if let Some(event) = reader.content(handle)? {
-                self.look_into(&event, &mut page)?
+                page.add(matches::render_block_list(indicators))
+            } else if let Some(event) = reader.load_content(handle)? {
+                self.add_matches(&event, &mut page)?
             } else {
                 true
             };
@@ -265,12 +265,12 @@ impl RestSearch<'_, '_> {
             }
         }
 
-        if page.is_too_long() { Err(ApiError::too_long()) } else { Ok(page) }
+        if page.is_too_long() { Err(ApiError::response_too_long()) } else { Ok(page) }
     }
 
     /// Analysts find their organisation's drafts, as in MISP. Exports to other tools have published events only.
-    fn listing(&self) -> ListingScope {
-        let is_for_people = matches!(self.form.format, ReturnFormat::Json | ReturnFormat::Csv);
+    fn listing_scope(&self) -> ListingScope {
+        let is_for_people = matches!(self.options.format, ReturnFormat::Json | ReturnFormat::Csv);
         let with_drafts = is_for_people && !self.criteria.asks_for_published();
         if with_drafts { ListingScope::WithDrafts } else { ListingScope::Published }
     }
@@ -285,10 +285,10 @@ impl RestSearch<'_, '_> {
     }
 
     /// Adds an event's matches to the results; returns whether the page has room for more.
-    fn look_into(&self, event: &EventView, page: &mut RestSearchPage) -> Result<bool, ContributionError> {
-        let Self { criteria, form, .. } = *self;
+    fn add_matches(&self, event: &EventView, page: &mut RestSearchPage) -> Result<bool, ContributionError> {
+        let Self { criteria, options: form, .. } = *self;
         if form.scope == RestSearchScope::Events {
-            if !self.is_found(event)? {
+            if !self.matches_after_filtering(event)? {
                 return Ok(true);
             }
 
@@ -298,13 +298,13 @@ impl RestSearch<'_, '_> {
             }
         }
 
-        let mut sightings = self.sightings(event)?;
-        for portion in event.readable() {
-            let mut portion = self.screened(portion)?;
+        let mut sightings = self.load_sightings(event)?;
+        for portion in event.readable_portions() {
+            let mut portion = self.filter_portion(portion)?;
             if form.with_sightings {
                 portion.to_mut().add_sightings(&mut sightings);
             }
-            if !page.add(matches::find(&portion, criteria, form, self.lists)) || page.is_too_long() {
+            if !page.add(matches::find_and_render(&portion, criteria, form, self.warning_lists)) || page.is_too_long() {
                 return Ok(false);
             }
         }
@@ -312,9 +312,9 @@ impl RestSearch<'_, '_> {
     }
 
     /// Whether an event still matches after the detection and warning-list filters.
-    fn is_found(&self, event: &EventView) -> Result<bool, StoreError> {
-        for portion in event.readable().filter(|portion| self.criteria.accept_event(portion)) {
-            if self.criteria.accept_event(&*self.screened(portion)?) {
+    fn matches_after_filtering(&self, event: &EventView) -> Result<bool, StoreError> {
+        for portion in event.readable_portions().filter(|portion| self.criteria.accept_event(portion)) {
+            if self.criteria.accept_event(&*self.filter_portion(portion)?) {
                 return Ok(true);
             }
         }
@@ -327,12 +327,12 @@ impl RestSearch<'_, '_> {
             (PagePosition::Before, _) => Ok(true),
             (PagePosition::After, _) => Ok(false),
             (PagePosition::On, EventView::Large(_)) => {
-                page.large.push((std::mem::take(&mut page.text), *event.uuid()));
+                page.large_events.push((std::mem::take(&mut page.text), *event.uuid()));
                 Ok(true)
             }
             // Writing to memory cannot fail.
             (PagePosition::On, EventView::Small(_)) => {
-                Ok(self.write_event(event, self.sightings(event)?, &mut page.shared, &mut page.text)?.is_ok())
+                Ok(self.write_event(event, self.load_sightings(event)?, &mut page.shared, &mut page.text)?.is_ok())
             }
         }
     }
@@ -345,13 +345,13 @@ impl RestSearch<'_, '_> {
         shared: &mut SharedStixObjects,
         out: &mut dyn Write,
     ) -> Result<Result<()>, StoreError> {
-        let with_related = self.form.with_related && self.form.format == ReturnFormat::Json;
-        let mut related = if with_related { self.reader.related(event)? } else { RelatedEvents::default() };
+        let with_related = self.options.with_related && self.options.format == ReturnFormat::Json;
+        let mut related = if with_related { self.reader.find_related(event)? } else { RelatedEvents::default() };
 
         let mut store_error = None;
         let change = |portion: &mut ServedEvent| {
             // This callback cannot fail. So that nothing unfiltered is written, empty the portion and fail afterwards.
-            if let Some(filter) = self.screen
+            if let Some(filter) = self.detection_filter
                 && let Err(error) = filter.apply(portion)
             {
                 portion.retain(|_| false);
@@ -359,20 +359,20 @@ impl RestSearch<'_, '_> {
             }
 
             portion.add_sightings(&mut sightings);
-            if self.form.without_listed {
-                self.leave_out_listed(portion);
+            if self.options.without_listed {
+                self.remove_warning_listed(portion);
             }
             related.add_to(portion);
             self.criteria.narrow(portion);
             if self.criteria.metadata {
                 portion.retain_metadata();
             }
-            self.form.detail.element(portion.fields_mut(), self.lists);
+            self.options.detail.apply_to_element(portion.fields_mut(), self.warning_lists);
         };
 
-        let written = match self.form.format {
+        let written = match self.options.format {
             ReturnFormat::Stix => write_stix(event, change, shared, out),
-            _ => write(event, change, &Fields::new(), out),
+            _ => write_event_json(event, change, &Fields::new(), out),
         };
         match store_error {
             Some(error) => Err(error),
@@ -380,44 +380,48 @@ impl RestSearch<'_, '_> {
         }
     }
 
-    fn write(&self, mut page: RestSearchPage, out: &mut ResponseWriter) -> Result<()> {
-        if self.form.format != ReturnFormat::Stix {
+    fn write_response(&self, mut page: RestSearchPage, out: &mut ResponseWriter) -> Result<()> {
+        if self.options.format != ReturnFormat::Stix {
             return self.write_results(&mut page, out);
         }
         let mut bundle = BundleWriter::new(out);
         self.write_results(&mut page, &mut bundle)?;
-        bundle.finish(page.shared, &host(&self.reader.events.hub)).map_err(write_failed)
+        bundle.finish(page.shared, &host_organisation(&self.reader.events.hub)).map_err(write_error)
     }
 
     fn write_results(&self, page: &mut RestSearchPage, out: &mut dyn Write) -> Result<()> {
-        out.write_all(self.form.beginning().as_bytes()).map_err(write_failed)?;
-        for (before, uuid) in &page.large {
-            out.write_all(before).map_err(write_failed)?;
+        out.write_all(self.options.body_prefix().as_bytes()).map_err(write_error)?;
+        for (before, uuid) in &page.large_events {
+            out.write_all(before).map_err(write_error)?;
             // For a slow client this runs much later, so reread the event under the current policy. If it is gone, the response
             // fails.
-            let event = self.reader.refreshed().listed(self.listing(), *uuid)?.ok_or_else(ApiError::interrupted)?;
-            self.write_event(&event, self.sightings(&event)?, &mut page.shared, out)??;
+            let event = self
+                .reader
+                .with_current_policy()
+                .open_listed_event(self.listing_scope(), *uuid)?
+                .ok_or_else(ApiError::interrupted)?;
+            self.write_event(&event, self.load_sightings(&event)?, &mut page.shared, out)??;
         }
-        out.write_all(&page.text).map_err(write_failed)
+        out.write_all(&page.text).map_err(write_error)
     }
 
-    fn sightings(&self, event: &EventView) -> Result<SightingsByAttribute, ContributionError> {
-        let seen = if self.form.with_sightings { self.reader.current_sightings(event)? } else { Vec::new() };
+    fn load_sightings(&self, event: &EventView) -> Result<SightingsByAttribute, ContributionError> {
+        let seen = if self.options.with_sightings { self.reader.load_sightings_with_draft(event)? } else { Vec::new() };
         Ok(seen.into_iter().collect())
     }
 
-    fn screened<'e>(&self, mut portion: Cow<'e, ServedEvent>) -> Result<Cow<'e, ServedEvent>, StoreError> {
-        if self.form.without_listed {
-            self.leave_out_listed(portion.to_mut());
+    fn filter_portion<'e>(&self, mut portion: Cow<'e, ServedEvent>) -> Result<Cow<'e, ServedEvent>, StoreError> {
+        if self.options.without_listed {
+            self.remove_warning_listed(portion.to_mut());
         }
-        match self.screen {
-            Some(screen) => screen.applied(portion),
+        match self.detection_filter {
+            Some(screen) => screen.apply_copy_on_write(portion),
             None => Ok(portion),
         }
     }
 
-    fn leave_out_listed(&self, portion: &mut ServedEvent) {
-        portion.retain(|element| detail::warnings(element, self.lists).is_empty());
+    fn remove_warning_listed(&self, portion: &mut ServedEvent) {
+        portion.retain(|element| detail::find_warnings(element, self.warning_lists).is_empty());
     }
 }
 
@@ -430,7 +434,7 @@ fn write_stix(
 ) -> Result<()> {
     let mut separator = "";
     let mut write =
-        |object: &Value| write!(out, "{}{object}", std::mem::replace(&mut separator, ",")).map_err(write_failed);
+        |object: &Value| write!(out, "{}{object}", std::mem::replace(&mut separator, ",")).map_err(write_error);
 
     let mut converter = EventConverter::default();
     let mut metadata = None;

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use super::error::ApiError;
 use super::params::MispParams;
 use super::{Api, JsonResult, attribute_types, schemas};
-use crate::organisations::{host, organisation_of};
+use crate::organisations::{account_organisation, host_organisation};
 
 /// The MISP version that this API mimics: servers of another minor version do not push.
 const MISP_VERSION: &str = "2.5.1";
@@ -30,7 +30,7 @@ pub(super) async fn version(State(api): Api, account: Caller) -> Json<Value> {
         "perm_galaxy_editor": account.may_write(),
         // Servers pull analyst data only where they find this set.
         "perm_analyst_data": true,
-        "uuid": host(&api.hub).uuid.hyphenated(),
+        "uuid": host_organisation(&api.hub).uuid.hyphenated(),
         "request_encoding": ["gzip"],
         "filter_sightings": true,
     }))
@@ -45,7 +45,7 @@ pub(super) async fn client_version() -> Json<Value> {
 /// The attribute types and categories of MISP, with the defaults of each type.
 #[utoipa::path(get, path = "/attributes/describeTypes.json", tag = "Server", responses((status = 200, description = "The types, in `result`.", body = Value)))]
 pub(super) async fn types() -> Json<Value> {
-    Json(json!({ "result": attribute_types::describe() }))
+    Json(json!({ "result": attribute_types::describe_attribute_types() }))
 }
 
 /// Echoes a text, for a server's connection test.
@@ -72,23 +72,23 @@ pub(super) async fn user(account: Caller, Path(user): Path<String>) -> JsonResul
     if params != "me" && params != id {
         return Err(ApiError::not_found("Invalid user"));
     }
-    Ok(Json(user_line(&account)))
+    Ok(Json(user_to_json(&account)))
 }
 
 /// Lists the caller's own account only. Administrators manage others at `/accounts`.
 #[utoipa::path(get, path = "/admin/users/index", tag = "Accounts", responses((status = 200, description = "The caller.", body = [schemas::Account])))]
 pub(super) async fn users(account: Caller) -> Json<Vec<Value>> {
-    Json(vec![user_line(&account)])
+    Json(vec![user_to_json(&account)])
 }
 
 /// The caller's role.
 #[utoipa::path(get, path = "/roles/index", tag = "Accounts", responses((status = 200, description = "The role.", body = [schemas::RoleListItem])))]
 pub(super) async fn roles(account: Caller) -> Json<Value> {
-    Json(json!([{ "Role": role(&account) }]))
+    Json(json!([{ "Role": role_to_json(&account) }]))
 }
 
-fn user_line(account: &Account) -> Value {
-    let organisation = organisation_of(account);
+fn user_to_json(account: &Account) -> Value {
+    let organisation = account_organisation(account);
     json!({
         "User": {
             "id": user_number(account),
@@ -101,14 +101,14 @@ fn user_line(account: &Account) -> Value {
             "contactalert": false,
             "date_created": account.created.to_string(),
         },
-        "Role": role(account),
+        "Role": role_to_json(account),
         "UserSetting": {},
-        "Organisation": organisation_line(&organisation),
+        "Organisation": organisation_to_json(&organisation),
     })
 }
 
 /// Describes an account's permissions as a MISP role.
-fn role(account: &Account) -> Value {
+fn role_to_json(account: &Account) -> Value {
     let name = match (account.publishes, account.contributes) {
         (true, _) => "Publisher",
         (false, true) => "Contributor",
@@ -137,10 +137,10 @@ fn role(account: &Account) -> Value {
 /// The hub's organisation and the caller's.
 #[utoipa::path(get, path = "/organisations/index", tag = "Accounts", responses((status = 200, description = "Organisations.", body = [schemas::OrganisationListItem])))]
 pub(super) async fn organisations(State(api): Api, account: Caller) -> Json<Value> {
-    let own = organisation_of(&account);
-    let host = host(&api.hub);
+    let own = account_organisation(&account);
+    let host = host_organisation(&api.hub);
     let others = (own.uuid != host.uuid).then_some(own);
-    Json([host].into_iter().chain(others).map(|it| json!({ "Organisation": organisation_line(&it) })).collect())
+    Json([host].into_iter().chain(others).map(|it| json!({ "Organisation": organisation_to_json(&it) })).collect())
 }
 
 /// Returns the hub's or the caller's organisation.
@@ -153,13 +153,13 @@ pub(super) async fn organisations(State(api): Api, account: Caller) -> Json<Valu
 )]
 pub(super) async fn organisation(State(api): Api, account: Caller, params: MispParams) -> JsonResult {
     let name = EventName::parse(&params.subject);
-    let known = [organisation_of(&account), host(&api.hub)];
+    let known = [account_organisation(&account), host_organisation(&api.hub)];
     let found = known.into_iter().find(|known| name.is_some_and(|name| name.is_of(&known.uuid)));
     let found = found.ok_or_else(|| ApiError::not_found("Invalid organisation"))?;
-    Ok(Json(json!({ "Organisation": organisation_line(&found) })))
+    Ok(Json(json!({ "Organisation": organisation_to_json(&found) })))
 }
 
-fn organisation_line(organisation: &Organisation) -> Value {
+fn organisation_to_json(organisation: &Organisation) -> Value {
     json!({
         "id": number_of(&organisation.uuid).to_string(),
         "name": organisation.name,

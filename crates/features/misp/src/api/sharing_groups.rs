@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 use super::error::ApiError;
 use super::{Api, ApiState, JsonResult, schemas};
-use crate::organisations::{host, organisation_of};
+use crate::organisations::{account_organisation, host_organisation};
 
 /// Sharing groups whose content reaches the caller.
 #[utoipa::path(
@@ -23,7 +23,8 @@ use crate::organisations::{host, organisation_of};
     responses((status = 200, description = "Sharing groups.", body = schemas::ResultListResponse))
 )]
 pub(super) async fn index(State(api): Api, account: Caller) -> Json<Value> {
-    let groups: Vec<Value> = groups(&api, &account).values().map(|group| line(&api, &account, group)).collect();
+    let groups: Vec<Value> =
+        visible_groups(&api, &account).values().map(|group| group_to_json(&api, &account, group)).collect();
     Json(json!({ "response": groups }))
 }
 
@@ -47,30 +48,30 @@ pub(super) async fn index_of_clients(api: Api, caller: Caller) -> Json<Value> {
     responses((status = 200, description = "The sharing group.", body = Value))
 )]
 pub(super) async fn view(State(api): Api, account: Caller, Path(name): Path<String>) -> JsonResult {
-    let groups = groups(&api, &account);
+    let groups = visible_groups(&api, &account);
     let name = EventName::parse(name.strip_suffix(".json").unwrap_or(&name));
-    let group = name.and_then(|name| groups.values().find(|group| name.is_of(&uuid_of(group))));
+    let group = name.and_then(|name| groups.values().find(|group| name.is_of(&portable_group_uuid(group))));
     let group = group.ok_or_else(|| ApiError::not_found("Invalid sharing group."))?;
-    Ok(Json(line(&api, &account, group)))
+    Ok(Json(group_to_json(&api, &account, group)))
 }
 
 /// The sharing groups visible to an account: all of the hub's for its own organisation, else only the account's.
-fn groups(api: &ApiState, account: &Account) -> BTreeMap<ObjectUuid, GroupDocument> {
+fn visible_groups(api: &ApiState, account: &Account) -> BTreeMap<ObjectUuid, GroupDocument> {
     let snapshot = api.hub.membership();
     let known = snapshot.groups.values().filter(|group| account.kind.is_own() || account.groups.contains(&group.id));
-    known.map(|group| (uuid_of(group), group.clone())).collect()
+    known.map(|group| (portable_group_uuid(group), group.clone())).collect()
 }
 
 /// Maps the group id to a valid UUID. MISP rejects most ids of older groups, which are not version 4 UUIDs.
-fn uuid_of(group: &GroupDocument) -> ObjectUuid {
+fn portable_group_uuid(group: &GroupDocument) -> ObjectUuid {
     portable_uuid(&ObjectUuid(group.id.0))
 }
 
 /// A sharing group in MISP's format. Lists only this hub and the caller's organisation as members, to keep the others secret.
-fn line(api: &ApiState, account: &Account, group: &GroupDocument) -> Value {
-    let host = host(&api.hub);
-    let uuid = uuid_of(group);
-    let own = organisation_of(account);
+fn group_to_json(api: &ApiState, account: &Account, group: &GroupDocument) -> Value {
+    let host = host_organisation(&api.hub);
+    let uuid = portable_group_uuid(group);
+    let own = account_organisation(account);
 
     let mut members = vec![member_to_json(&host)];
     if own.uuid != host.uuid {

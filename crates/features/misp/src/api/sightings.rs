@@ -21,7 +21,7 @@ use tokio::time::Instant;
 use super::error::{ApiError, Result};
 use super::params::MispParams;
 use super::read::RESPONSE_BYTES_MAX;
-use super::saving::success;
+use super::saving::success_response;
 use super::{Api, ApiState, JsonResult, schemas};
 use crate::reader::{EventReader, EventView, SightingReporterScope};
 
@@ -46,10 +46,10 @@ pub(super) async fn add(State(api): Api, caller: Caller, params: MispParams) -> 
     let added = api.read(&caller, move |reader| {
         let reader = reader.with_other_formats();
         let attributes = match &report.subject {
-            SightingReportSubject::Attribute(name) => reader.attribute(*name)?.into_iter().collect(),
-            SightingReportSubject::Values(values) => reader.attributes_with(values)?,
+            SightingReportSubject::Attribute(name) => reader.find_attribute(*name)?.into_iter().collect(),
+            SightingReportSubject::Values(values) => reader.find_attributes_by_value(values)?,
         };
-        Ok(reader.report(&attributes, &report)?)
+        Ok(reader.report_sightings(&attributes, &report)?)
     });
 
     match added.await?.last() {
@@ -86,7 +86,7 @@ pub(super) async fn delete(State(api): Api, caller: Caller, params: MispParams) 
     let none = || ApiError::not_found("Invalid sighting.");
     let name = EventName::parse(&params.subject).ok_or_else(none)?;
     api.read(&caller, move |reader| reader.remove_sighting(name)?.then_some(()).ok_or_else(none)).await?;
-    Ok(success(&format!("/sightings/delete/{}", params.subject), "Sighting successfully deleted."))
+    Ok(success_response(&format!("/sightings/delete/{}", params.subject), "Sighting successfully deleted."))
 }
 
 /// Sightings of one event or attribute.
@@ -98,12 +98,12 @@ pub(super) async fn delete(State(api): Api, caller: Caller, params: MispParams) 
     responses((status = 200, description = "The sightings, newest first.", body = [schemas::SightingListItem]))
 )]
 pub(super) async fn list(State(api): Api, caller: Caller, params: MispParams) -> JsonResult {
-    let criteria = without_time_limit(&api, params.fields.clone())?;
+    let criteria = parse_criteria_without_time_limit(&api, params.fields.clone())?;
     if criteria.subjects.is_none() {
         return Err(ApiError::bad_request("Specify the event or attribute in `id`."));
     }
     let context = params.fields.get("context").and_then(Value::as_str).unwrap_or("attribute");
-    listed(&api, caller, criteria, SightingScope::of(context)?).await
+    list_sightings(&api, caller, criteria, SightingScope::parse(context)?).await
 }
 
 /// Sightings of everything that the caller sees.
@@ -114,7 +114,7 @@ pub(super) async fn list(State(api): Api, caller: Caller, params: MispParams) ->
     responses((status = 200, description = "The sightings, newest first.", body = [schemas::SightingListItem]))
 )]
 pub(super) async fn index(State(api): Api, caller: Caller, params: MispParams) -> JsonResult {
-    listed(&api, caller, without_time_limit(&api, params.fields)?, SightingScope::Anything).await
+    list_sightings(&api, caller, parse_criteria_without_time_limit(&api, params.fields)?, SightingScope::Anything).await
 }
 
 /// Searches sightings.
@@ -127,8 +127,8 @@ pub(super) async fn index(State(api): Api, caller: Caller, params: MispParams) -
 )]
 pub(super) async fn search(api: Api, caller: Caller, params: MispParams) -> Result<Response> {
     let context = params.fields.get("context").and_then(Value::as_str);
-    let context = context.map_or(Ok(SightingScope::Anything), SightingScope::of)?;
-    search_in(api, caller, params, context).await
+    let context = context.map_or(Ok(SightingScope::Anything), SightingScope::parse)?;
+    search_in_scope(api, caller, params, context).await
 }
 
 /// Searches the sightings of given events or attributes. Used by servers that pull.
@@ -141,12 +141,17 @@ pub(super) async fn search(api: Api, caller: Caller, params: MispParams) -> Resu
     responses((status = 200, description = "Sightings of the last 30 days, unless `last` or `from` says otherwise.", body = schemas::ResultListResponse))
 )]
 pub(super) async fn search_context(api: Api, caller: Caller, params: MispParams) -> Result<Response> {
-    let context = SightingScope::of(&params.subject)?;
-    search_in(api, caller, params, context).await
+    let context = SightingScope::parse(&params.subject)?;
+    search_in_scope(api, caller, params, context).await
 }
 
 /// Validates a search for sightings, runs it, and responds in the form of MISP's `restSearch`.
-async fn search_in(State(api): Api, caller: Caller, params: MispParams, context: SightingScope) -> Result<Response> {
+async fn search_in_scope(
+    State(api): Api,
+    caller: Caller,
+    params: MispParams,
+    context: SightingScope,
+) -> Result<Response> {
     let criteria = SightingCriteria::read(&params.fields, api.hub.now().0)?;
     SightingCriteria::refuse_unknown(&params.fields)?;
     if context == SightingScope::Anything && criteria.subjects.is_some() {
@@ -158,7 +163,7 @@ async fn search_in(State(api): Api, caller: Caller, params: MispParams, context:
 
     // Sent by servers that pull, which get no drafts.
     let is_pull = params.fields.contains_key("includeUuid");
-    let found = find(api.clone(), caller, criteria, context, is_pull).await?;
+    let found = find_sightings(api.clone(), caller, criteria, context, is_pull).await?;
     let count = found.len();
 
     let lines: Vec<Value> = found.into_iter().map(|sighting| sighting.into_search_result(&api, is_pull)).collect();
@@ -173,7 +178,7 @@ enum SightingScope {
 }
 
 impl SightingScope {
-    fn of(text: &str) -> Result<Self> {
+    fn parse(text: &str) -> Result<Self> {
         match text {
             "event" => Ok(Self::Event),
             "attribute" => Ok(Self::Attribute),
@@ -191,18 +196,26 @@ struct SightingWithContext {
     event: Option<Value>,
 }
 
-fn without_time_limit(api: &ApiState, mut fields: serde_json::Map<String, Value>) -> Result<SightingCriteria> {
+fn parse_criteria_without_time_limit(
+    api: &ApiState,
+    mut fields: serde_json::Map<String, Value>,
+) -> Result<SightingCriteria> {
     fields.insert("last".to_owned(), 0.into());
     Ok(SightingCriteria::read(&fields, api.hub.now().0)?)
 }
 
-async fn listed(api: &Arc<ApiState>, caller: Caller, criteria: SightingCriteria, context: SightingScope) -> JsonResult {
-    let found = find(api.clone(), caller, criteria, context, false).await?;
+async fn list_sightings(
+    api: &Arc<ApiState>,
+    caller: Caller,
+    criteria: SightingCriteria,
+    context: SightingScope,
+) -> JsonResult {
+    let found = find_sightings(api.clone(), caller, criteria, context, false).await?;
     Ok(Json(found.iter().map(|found| found.sighting.listed_numbered(api.events.ids.numbering())).collect()))
 }
 
 /// Returns the requested page of matching sightings, newest first.
-async fn find(
+async fn find_sightings(
     api: Arc<ApiState>,
     caller: Caller,
     criteria: SightingCriteria,
@@ -212,9 +225,9 @@ async fn find(
     let started = Instant::now();
     let found = api.read(&caller, move |reader| {
         let reader = &match criteria.subjects {
-            _ if is_pull => reader.passed_on(),
+            _ if is_pull => reader.for_redistribution(),
             Some(_) => reader.with_other_formats(),
-            None => reader.with_other_formats().unmarked(),
+            None => reader.with_other_formats().for_unmarked_output(),
         };
         let collector = SightingCollector { reader, criteria: &criteria, is_pull, sightings: Vec::new(), bytes: 0 };
         let mut found = collector.collect(context)?;
@@ -253,9 +266,9 @@ impl SightingCollector<'_, '_> {
             }
             (SightingScope::Attribute, Some(attributes)) => {
                 for name in attributes {
-                    let Some(location) = reader.attribute(*name)? else { continue };
+                    let Some(location) = reader.find_attribute(*name)? else { continue };
                     // Load only the part of the event that has the attribute.
-                    let narrowed = reader.matching(vec![SearchTerm::Element(location.attribute)]);
+                    let narrowed = reader.with_element_filter(vec![SearchTerm::Element(location.attribute)]);
                     self.add_event(&narrowed, EventName::Uuid(location.event), Some(location.attribute))?;
                 }
             }
@@ -276,31 +289,38 @@ impl SightingCollector<'_, '_> {
         name: EventName,
         attribute: Option<ObjectUuid>,
     ) -> Result<()> {
-        let event = if self.is_pull { event_reader.event(name)? } else { event_reader.current(name)? };
+        let event = if self.is_pull {
+            event_reader.open_published(name)?
+        } else {
+            event_reader.open_draft_or_published(name)?
+        };
         let Some(event) = event else { return Ok(()) };
 
-        let mut sightings =
-            if self.is_pull { self.reader.sightings(event.uuid())? } else { self.reader.current_sightings(&event)? };
+        let mut sightings = if self.is_pull {
+            self.reader.load_sightings(event.uuid())?
+        } else {
+            self.reader.load_sightings_with_draft(&event)?
+        };
         if let Some(attribute) = attribute {
             sightings.retain(|served| served.sighting.attribute == attribute);
         }
         sightings.retain(|served| self.criteria.accept(served));
 
-        for sighting in about(sightings, &event, self.criteria) {
-            self.bytes += sighting.bytes();
+        for sighting in join_with_context(sightings, &event, self.criteria) {
+            self.bytes += sighting.estimated_bytes();
             self.sightings.push(sighting);
             if self.bytes > RESPONSE_BYTES_MAX {
-                return Err(ApiError::too_long());
+                return Err(ApiError::response_too_long());
             }
         }
 
         // If the client has disconnected, any error will do to stop the search.
-        if self.reader.is_cancelled() { Err(ApiError::too_long()) } else { Ok(()) }
+        if self.reader.is_cancelled() { Err(ApiError::response_too_long()) } else { Ok(()) }
     }
 }
 
 /// Joins one event's sightings with the requested attribute and event data.
-fn about(
+fn join_with_context(
     sightings: Vec<ServedSighting>,
     event: &EventView,
     criteria: &SightingCriteria,
@@ -312,7 +332,7 @@ fn about(
 
     // Most events have no sightings, and need not be read.
     if !sightings.is_empty() {
-        for portion in event.readable() {
+        for portion in event.readable_portions() {
             for (_, fields) in portion.attributes() {
                 let Some(uuid) = fields.get("uuid").and_then(Value::as_str) else { continue };
                 if !sighted.contains(uuid) {
@@ -341,7 +361,7 @@ fn about(
 }
 
 impl SightingWithContext {
-    fn bytes(&self) -> usize {
+    fn estimated_bytes(&self) -> usize {
         let length = |value: &Option<Value>| value.as_ref().map_or(0, |value| value.to_string().len());
         LINE_BYTES + self.value.as_str().map_or(0, str::len) + length(&self.attribute) + length(&self.event)
     }
@@ -380,8 +400,8 @@ pub(super) async fn known(
     let unreadable = |_| ApiError::bad_request("The body is not a list of UUIDs.");
     let offered: Vec<String> =
         serde_json::from_slice(&read_body(body, OFFERED_BYTES_MAX).await?).map_err(unreadable)?;
-    let known = of_event(api, caller, &event, move |reader, event| {
-        let here = reader.sightings(event.uuid())?.into_iter().map(|seen| seen.sighting.uuid.hyphenated());
+    let known = read_visible_event(api, caller, &event, move |reader, event| {
+        let here = reader.load_sightings(event.uuid())?.into_iter().map(|seen| seen.sighting.uuid.hyphenated());
         let here: HashSet<String> = here.collect();
         Ok(offered.into_iter().filter(|uuid| here.contains(&uuid.to_ascii_lowercase())).collect())
     });
@@ -400,7 +420,7 @@ pub(super) async fn known(
 pub(super) async fn take(State(api): Api, caller: Caller, Path(event): Path<String>, body: Body) -> JsonResult {
     let now = api.hub.now().0;
     let body = read_body(body, PUSHED_BYTES_MAX).await?;
-    let taken = of_event(api, caller, &event, move |reader, event| {
+    let taken = read_visible_event(api, caller, &event, move |reader, event| {
         let seen = pushed_sightings(*event.uuid(), &body, now);
         let seen = seen.map_err(|_| ApiError::bad_request("The body is not a list of sightings."))?;
         Ok(reader.import_sightings(event, seen, SightingReporterScope::Any)?)
@@ -411,12 +431,15 @@ pub(super) async fn take(State(api): Api, caller: Caller, Path(event): Path<Stri
     }))
 }
 
-async fn of_event<T: Send + 'static>(
+async fn read_visible_event<T: Send + 'static>(
     api: Arc<ApiState>,
     caller: Caller,
     event: &str,
     work: impl FnOnce(&EventReader<'_>, &EventView) -> Result<T> + Send + 'static,
 ) -> Result<T> {
     let name = EventName::parse(event).ok_or_else(ApiError::event_not_found)?;
-    api.look_up(&caller, move |reader| work(reader, &reader.event(name)?.ok_or_else(ApiError::event_not_found)?)).await
+    api.read_padded(&caller, move |reader| {
+        work(reader, &reader.open_published(name)?.ok_or_else(ApiError::event_not_found)?)
+    })
+    .await
 }

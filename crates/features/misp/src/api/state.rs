@@ -23,5 +23,5 @@ pub(crate) struct ApiState {
     /// Limits the number of uploads held in memory.
     pub(crate) uploads: Arc<Semaphore>,
     /// Limits concurrent uploads per organisation, so that a slow sender delays only its own organisation.
-    pub(crate) arriving: KeyedSemaphore<ObjectUuid>,
+    pub(crate) transfers: KeyedSemaphore<ObjectUuid>,
 }

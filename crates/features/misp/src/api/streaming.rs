@@ -8,7 +8,7 @@ use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderMap, HeaderValue};
 use axum::response::Response;
 use cresset_gateway::Caller;
-use cresset_gateway::body::{CHUNK_BYTES, Chunk, StreamingBodyMarker, chunked};
+use cresset_gateway::body::{CHUNK_BYTES, Chunk, StreamingBodyMarker, body_from_chunks};
 use cresset_hub::access::OutputTarget;
 use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
 
@@ -23,7 +23,7 @@ const BUFFERED_BYTES_MAX: usize = 8 << 20;
 pub(super) struct ResponseWriter {
     /// Must be set before the first byte is sent.
     pub(super) headers: HeaderMap,
-    written: Vec<u8>,
+    buffer: Vec<u8>,
     connection: ResponseWriterState,
     request: Weak<()>,
 }
@@ -40,20 +40,20 @@ enum ResponseWriterState {
 
 /// Reads on a blocking thread, as this caller and for this output, and streams what `work` writes. An error becomes the response while
 /// nothing is sent; after that the body fails, which the client notices.
-pub(super) async fn stream(
+pub(super) async fn stream_response(
     api: Arc<ApiState>,
     caller: Caller,
     output: OutputTarget,
     work: impl FnOnce(&EventReader<'_>, &mut ResponseWriter) -> Result<()> + Send + 'static,
 ) -> Result<Response> {
-    let permit = api.events.permit(output).await.ok_or_else(ApiError::interrupted)?;
+    let permit = api.events.acquire_permit(output).await.ok_or_else(ApiError::interrupted)?;
 
     // Dropped with this future or with the body, when the client disconnects or times out.
     let request = Arc::new(());
     let (response_sender, response_receiver) = oneshot::channel();
     let mut writer = ResponseWriter {
         headers: HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static("application/json"))]),
-        written: Vec::new(),
+        buffer: Vec::new(),
         connection: ResponseWriterState::Buffering { begin: response_sender, _permit: permit },
         request: Arc::downgrade(&request),
     };
@@ -64,7 +64,7 @@ pub(super) async fn stream(
         // This fails only if the client has disconnected, or if an error comes after the first byte.
         let _ = match outcome {
             Ok(()) => writer.finish(),
-            Err(error) => writer.begin(Err(error)),
+            Err(error) => writer.begin_response(Err(error)),
         };
     });
 
@@ -73,13 +73,13 @@ pub(super) async fn stream(
 }
 
 impl ResponseWriter {
-    fn begin(&mut self, mut response: Result<Response>) -> io::Result<()> {
+    fn begin_response(&mut self, mut response: Result<Response>) -> io::Result<()> {
         if let Ok(response) = &mut response {
             *response.headers_mut() = std::mem::take(&mut self.headers);
         }
         match std::mem::replace(&mut self.connection, ResponseWriterState::Gone) {
-            ResponseWriterState::Buffering { begin, .. } => begin.send(response).map_err(|_| disconnected()),
-            _ => Err(disconnected()),
+            ResponseWriterState::Buffering { begin, .. } => begin.send(response).map_err(|_| disconnected_error()),
+            _ => Err(disconnected_error()),
         }
     }
 
@@ -88,26 +88,26 @@ impl ResponseWriter {
     }
 
     fn send(&self, chunk: Chunk) -> io::Result<()> {
-        let ResponseWriterState::Sending(chunks) = &self.connection else { return Err(disconnected()) };
-        chunks.blocking_send(chunk).map_err(|_| disconnected())
+        let ResponseWriterState::Sending(chunks) = &self.connection else { return Err(disconnected_error()) };
+        chunks.blocking_send(chunk).map_err(|_| disconnected_error())
     }
 
     fn send_buffered(&mut self) -> io::Result<()> {
         if self.is_buffering() {
             let (chunks, receiver) = mpsc::channel(1);
-            let mut response = Response::new(chunked(receiver, self.request.upgrade()));
+            let mut response = Response::new(body_from_chunks(receiver, self.request.upgrade()));
             response.extensions_mut().insert(StreamingBodyMarker);
-            self.begin(Ok(response))?;
+            self.begin_response(Ok(response))?;
             self.connection = ResponseWriterState::Sending(chunks);
         }
-        let written = std::mem::take(&mut self.written);
+        let written = std::mem::take(&mut self.buffer);
         written.chunks(CHUNK_BYTES).try_for_each(|chunk| self.send(Some(Bytes::copy_from_slice(chunk))))
     }
 
     fn finish(&mut self) -> io::Result<()> {
         if self.is_buffering() {
-            let body = Body::from(std::mem::take(&mut self.written));
-            return self.begin(Ok(Response::new(body)));
+            let body = Body::from(std::mem::take(&mut self.buffer));
+            return self.begin_response(Ok(Response::new(body)));
         }
         self.send_buffered()?;
         self.send(None)
@@ -118,9 +118,9 @@ impl Write for ResponseWriter {
     fn write(&mut self, text: &[u8]) -> io::Result<usize> {
         // One chunk at a time, so that a long text is not copied whole.
         let text = text.get(..CHUNK_BYTES).unwrap_or(text);
-        self.written.extend_from_slice(text);
+        self.buffer.extend_from_slice(text);
         let room = if self.is_buffering() { BUFFERED_BYTES_MAX } else { CHUNK_BYTES };
-        if self.written.len() > room {
+        if self.buffer.len() > room {
             self.send_buffered()?;
         }
         Ok(text.len())
@@ -131,6 +131,6 @@ impl Write for ResponseWriter {
     }
 }
 
-fn disconnected() -> io::Error {
+fn disconnected_error() -> io::Error {
     io::ErrorKind::BrokenPipe.into()
 }

@@ -10,9 +10,9 @@ use cresset_interop::misp::server::{Element, ElementEdit, ElementKind, EventName
 use cresset_protocol::ids::ObjectUuid;
 use serde_json::Value;
 
-use super::elements::{EditedElement, ElementChange, edit, shown};
+use super::elements::{EditedElement, ElementChange, edit, element_to_json};
 use super::error::{ApiError, Result};
-use super::saving::{run_to_completion, success};
+use super::saving::{run_to_completion, success_response};
 use super::{Api, ApiState, JsonResult, params, schemas};
 use crate::local_tags::LocalTagsError;
 use crate::reader::{EventReader, ListingScope};
@@ -35,8 +35,8 @@ pub(super) async fn attach_tag(State(api): Api, OriginalUri(uri): OriginalUri, r
         let name = tag.clone();
         let attach_local =
             move |api: &ApiState, organisation, event| api.events.local_tags.attach(organisation, event, &name);
-        if on_event_of_others(&api, &caller, element, attach_local).await?.is_some() {
-            return Ok(success(uri.path(), &format!("Local tag {tag} successfully attached.")));
+        if change_local_tags(&api, &caller, element, attach_local).await?.is_some() {
+            return Ok(success_response(uri.path(), &format!("Local tag {tag} successfully attached.")));
         }
 
         let name = tag.clone();
@@ -44,9 +44,12 @@ pub(super) async fn attach_tag(State(api): Api, OriginalUri(uri): OriginalUri, r
             let change = element.change(ElementEdit::Tag { name: &name, is_local })?;
             Ok(if is_local { ElementChange::Local(change) } else { ElementChange::Merge(change) })
         };
-        let changed = edit(&api, writer(&caller)?, &TAGGABLE, element, attach).await?;
+        let changed = edit(&api, require_write_access(&caller)?, &TAGGABLE, element, attach).await?;
         let scope = if is_local { "Local" } else { "Global" };
-        Ok(success(uri.path(), &format!("{scope} tag {tag} successfully attached to {}.", described(&changed))))
+        Ok(success_response(
+            uri.path(),
+            &format!("{scope} tag {tag} successfully attached to {}.", format_element_name(&changed)),
+        ))
     };
     run_to_completion(work).await
 }
@@ -66,15 +69,15 @@ pub(super) async fn remove_tag(State(api): Api, OriginalUri(uri): OriginalUri, r
         let name = tag.clone();
         let remove_local =
             move |api: &ApiState, organisation, event| api.events.local_tags.remove(organisation, event, &name);
-        match on_event_of_others(&api, &caller, element, remove_local).await? {
-            Some(true) => return Ok(success(uri.path(), &format!("Tag {tag} successfully removed."))),
+        match change_local_tags(&api, &caller, element, remove_local).await? {
+            Some(true) => return Ok(success_response(uri.path(), &format!("Tag {tag} successfully removed."))),
             Some(false) => return Err(ApiError::bad_request("Your organisation has not attached this tag.")),
             None => {}
         }
 
         let name = tag.clone();
         let remove = move |element: &Element<'_>| Ok(ElementChange::Merge(element.change(ElementEdit::Untag(&name))?));
-        let changed = edit(&api, writer(&caller)?, &TAGGABLE, element, remove).await?;
+        let changed = edit(&api, require_write_access(&caller)?, &TAGGABLE, element, remove).await?;
 
         // A label that is derived from the marking is still served after the edit.
         let element = changed.event.as_ref().and_then(|event| event.find(changed.kind, EventName::Uuid(changed.uuid)));
@@ -83,13 +86,16 @@ pub(super) async fn remove_tag(State(api): Api, OriginalUri(uri): OriginalUri, r
                 "This label is derived from the event's marking and cannot be removed. Attach another label instead.",
             ));
         }
-        Ok(success(uri.path(), &format!("Tag {tag} successfully removed from {}.", described(&changed))))
+        Ok(success_response(
+            uri.path(),
+            &format!("Tag {tag} successfully removed from {}.", format_element_name(&changed)),
+        ))
     };
     run_to_completion(work).await
 }
 
 /// Changes the local tags on another organisation's visible event. For any other target, does nothing and returns `None`.
-async fn on_event_of_others<T: Send + 'static>(
+async fn change_local_tags<T: Send + 'static>(
     api: &Arc<ApiState>,
     caller: &Caller,
     name: EventName,
@@ -98,17 +104,17 @@ async fn on_event_of_others<T: Send + 'static>(
     let shared = api.clone();
     let organisation = caller.organisation.uuid;
     let work = move |reader: &EventReader<'_>| {
-        if reader.locate(ListingScope::Own, ElementKind::Event, name)?.is_some() {
+        if reader.locate_element(ListingScope::Own, ElementKind::Event, name)?.is_some() {
             return Ok(None);
         }
-        let Some(event) = reader.event(name)? else { return Ok(None) };
+        let Some(event) = reader.open_published(name)? else { return Ok(None) };
         Ok(Some(write(&shared, organisation, *event.uuid())?))
     };
     api.read(caller, work).await
 }
 
 /// Only accounts that may write can change an event's own tags.
-fn writer(caller: &Caller) -> Result<&Caller> {
+fn require_write_access(caller: &Caller) -> Result<&Caller> {
     if caller.may_write() { Ok(caller) } else { Err(ApiError::read_only_account()) }
 }
 
@@ -134,8 +140,8 @@ impl FromRequest<Arc<ApiState>> for TaggingRequest {
 }
 
 /// An element as MISP names it: `Attribute(7)`.
-fn described(changed: &EditedElement) -> String {
-    let shown = shown(changed.event.as_ref(), changed.kind, &changed.uuid);
+fn format_element_name(changed: &EditedElement) -> String {
+    let shown = element_to_json(changed.event.as_ref(), changed.kind, &changed.uuid);
     let name = ["id", "uuid"].into_iter().find_map(|key| shown.get(key)?.as_str());
     format!("{}({})", changed.kind.key(), name.unwrap_or_default())
 }

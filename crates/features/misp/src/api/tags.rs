@@ -23,8 +23,8 @@ pub(super) struct TagUsage {
 /// Tags in use on anything visible.
 #[utoipa::path(get, path = "/tags/index", tag = "Tags", responses((status = 200, description = "Tags with their usage counts.", body = schemas::TagListResponse)))]
 pub(super) async fn index(State(api): Api, caller: Caller) -> JsonResult {
-    let tags = visible(api, caller).await?;
-    Ok(Json(json!({ "Tag": tags.iter().map(line).collect::<Vec<Value>>() })))
+    let tags = count_visible_tags(api, caller).await?;
+    Ok(Json(json!({ "Tag": tags.iter().map(tag_to_json).collect::<Vec<Value>>() })))
 }
 
 /// Searches tags by name; `%` is a wildcard.
@@ -37,9 +37,9 @@ pub(super) async fn index(State(api): Api, caller: Caller) -> JsonResult {
 )]
 pub(super) async fn search(State(api): Api, caller: Caller, params: MispParams) -> Result<Json<Vec<Value>>> {
     let sought = TagCriteria::read(&params.fields)?;
-    let tags = visible(api, caller).await?;
+    let tags = count_visible_tags(api, caller).await?;
     let found = tags.iter().filter(|((name, _), _)| sought.accept(name));
-    Ok(Json(found.map(|tag| json!({ "Tag": line(tag) })).collect()))
+    Ok(Json(found.map(|tag| json!({ "Tag": tag_to_json(tag) })).collect()))
 }
 
 /// Returns a tag as it will be served. Any name can be attached without being added first.
@@ -66,7 +66,7 @@ pub(super) async fn add(params: MispParams) -> JsonResult {
     }
 
     let name = text("name").ok_or_else(|| ApiError::bad_request("Name the tag in `name`."))?;
-    Ok(Json(json!({ "Tag": line((&(name, text("colour").unwrap_or_default()), &TagUsage::default())) })))
+    Ok(Json(json!({ "Tag": tag_to_json((&(name, text("colour").unwrap_or_default()), &TagUsage::default())) })))
 }
 
 /// The tags and organisations that a server's administrator can choose from for pull rules.
@@ -75,7 +75,7 @@ pub(super) async fn filtering_rules(State(api): Api, caller: Caller) -> JsonResu
     let names = api.read_bulk(&caller, |reader| {
         let mut organisations = BTreeSet::new();
         let mut tags = BTreeSet::new();
-        reader.index(&IndexSelection::default(), &mut |_, entry| {
+        reader.for_each_index_entry(&IndexSelection::default(), &mut |_, entry| {
             let creator = entry.fields().get("Orgc").and_then(|creator| creator.get("name")?.as_str());
             organisations.extend(creator.map(str::to_owned));
             tags.extend(entry.event_tags().chain(entry.attribute_tags().keys().cloned()).map(|(name, _)| name));
@@ -87,10 +87,13 @@ pub(super) async fn filtering_rules(State(api): Api, caller: Caller) -> JsonResu
 }
 
 /// Name and colour of each visible tag, with its uses.
-pub(super) async fn visible(api: Arc<ApiState>, caller: Caller) -> Result<BTreeMap<(String, String), TagUsage>> {
+pub(super) async fn count_visible_tags(
+    api: Arc<ApiState>,
+    caller: Caller,
+) -> Result<BTreeMap<(String, String), TagUsage>> {
     let tags = api.read_bulk(&caller, |reader| {
         let mut tags = BTreeMap::<(String, String), TagUsage>::new();
-        reader.index(&IndexSelection::default(), &mut |_, entry| {
+        reader.for_each_index_entry(&IndexSelection::default(), &mut |_, entry| {
             entry.event_tags().for_each(|tag| tags.entry(tag).or_default().events += 1);
             for (tag, count) in entry.attribute_tags() {
                 tags.entry(tag.clone()).or_default().attributes += count;
@@ -102,7 +105,7 @@ pub(super) async fn visible(api: Arc<ApiState>, caller: Caller) -> Result<BTreeM
     tags.await
 }
 
-fn line(((name, colour), uses): (&(String, String), &TagUsage)) -> Value {
+fn tag_to_json(((name, colour), uses): (&(String, String), &TagUsage)) -> Value {
     json!({
         "id": number_of_name(name).to_string(),
         "name": name,

@@ -9,7 +9,7 @@ use cresset_gateway::Caller;
 use serde_json::Value;
 
 use super::error::{ApiError, Result};
-use super::tags::visible;
+use super::tags::count_visible_tags;
 use super::{Api, ApiState, JsonResult};
 
 /// Every taxonomy that this hub knows.
@@ -20,7 +20,7 @@ use super::{Api, ApiState, JsonResult};
     responses((status = 200, description = "The taxonomies, each with the number of its tags in visible use.", body = [Value]))
 )]
 pub(super) async fn index(State(api): Api, caller: Caller) -> Result<Json<Vec<Value>>> {
-    let used = used(&api, caller).await?;
+    let used = used_tag_names(&api, caller).await?;
     Ok(Json(api.taxonomies.iter().map(|taxonomy| taxonomy.line(|tag| used.contains(tag))).collect()))
 }
 
@@ -36,14 +36,14 @@ pub(super) async fn view(State(api): Api, caller: Caller, Path(name): Path<Strin
     let name = name.strip_suffix(".json").unwrap_or(&name);
     let found = api.taxonomies.iter().find(|one| one.namespace() == name || one.number().to_string() == name);
     let taxonomy = found.ok_or_else(|| ApiError::not_found("Taxonomy not found."))?;
-    let used = used(&api, caller).await?;
+    let used = used_tag_names(&api, caller).await?;
     Ok(Json(taxonomy.view(|tag| used.contains(tag))))
 }
 
 /// Names of all tags that the caller sees somewhere.
-async fn used(api: &Arc<ApiState>, caller: Caller) -> Result<BTreeSet<String>> {
+async fn used_tag_names(api: &Arc<ApiState>, caller: Caller) -> Result<BTreeSet<String>> {
     if api.taxonomies.is_empty() {
         return Ok(BTreeSet::new());
     }
-    Ok(visible(api.clone(), caller).await?.into_keys().map(|(name, _)| name).collect())
+    Ok(count_visible_tags(api.clone(), caller).await?.into_keys().map(|(name, _)| name).collect())
 }

@@ -17,7 +17,7 @@ use serde_json::Value;
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::error::{ApiError, Result};
-use super::saving::blocking;
+use super::saving::run_blocking_with_state;
 use super::{ApiState, params};
 
 /// Largest event after decompression: 250,000 attributes as MISP servers write them.
@@ -67,7 +67,7 @@ impl FromRequest<Arc<ApiState>> for Upload {
         let is_brief = parameters.iter().any(|parameter| parameter == METADATA_ONLY);
 
         // One transfer at a time for each organisation, so that its slow clients leave a permit for others.
-        let transfer_permit = api.arriving.of(writer.organisation.uuid).acquire_owned().await;
+        let transfer_permit = api.transfers.get_or_create(writer.organisation.uuid).acquire_owned().await;
         let permit = api.uploads.clone().acquire_owned().await.ok();
         let body = read_body(body, DOCUMENT_BYTES_MAX).await?;
         drop(transfer_permit);
@@ -84,7 +84,7 @@ impl FromRequest<Arc<ApiState>> for Upload {
             resolve_groups(&mut body, &api.publisher.group_ids());
             Ok((is_push, body))
         };
-        let (is_push, body) = blocking(api, prepare).await?;
+        let (is_push, body) = run_blocking_with_state(api, prepare).await?;
 
         Ok(Self { writer, subject, is_brief, is_push, is_server, parameters, body, _permit: permit })
     }
@@ -92,7 +92,7 @@ impl FromRequest<Arc<ApiState>> for Upload {
 
 impl Upload {
     /// The UUID or numeric id in the path.
-    pub(super) fn name(&self) -> Result<EventName> {
+    pub(super) fn parse_subject(&self) -> Result<EventName> {
         EventName::parse(&self.subject).ok_or_else(ApiError::event_not_found)
     }
 
@@ -101,7 +101,7 @@ impl Upload {
     }
 
     /// The fields of the one element in the body, which may be wrapped in its kind.
-    pub(super) fn fields(&self, kind: ElementKind) -> Result<Fields> {
+    pub(super) fn parse_fields(&self, kind: ElementKind) -> Result<Fields> {
         let mut fields: Fields = params::parse(&self.body)?;
         match fields.get_mut(kind.key()) {
             Some(Value::Object(inner)) => Ok(std::mem::take(inner)),

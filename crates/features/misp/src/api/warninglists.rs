@@ -24,11 +24,12 @@ const VALUES_MAX: usize = 5_000;
     responses((status = 200, description = "The lists, without their entries.", body = schemas::WarningLists))
 )]
 pub(super) async fn index(State(api): Api, _: Caller) -> Json<Value> {
-    let lists: Vec<Value> = api.publisher.benign().guard().warning_lists().iter().map(line).collect();
+    let lists: Vec<Value> =
+        api.publisher.benign().current_guard().warning_lists().iter().map(warning_list_to_json).collect();
     Json(json!({ "Warninglists": lists }))
 }
 
-fn line(list: &WarningList) -> Value {
+fn warning_list_to_json(list: &WarningList) -> Value {
     let types: Vec<&str> = list.types.iter().map(String::as_str).collect();
     json!({ "Warninglist": {
         "id": number_of_name(&list.name).to_string(),
@@ -54,10 +55,10 @@ fn line(list: &WarningList) -> Value {
     responses((status = 200, description = "The matching lists by value; an empty array if nothing matches.", body = Value))
 )]
 pub(super) async fn check(State(api): Api, caller: Caller, body: Body) -> JsonResult {
-    let values = values(&read_body(body, BODY_BYTES_MAX).await?)?;
+    let values = parse_values(&read_body(body, BODY_BYTES_MAX).await?)?;
     let publisher = api.publisher.clone();
     let found = api.read(&caller, move |_| {
-        let guard = publisher.benign().guard();
+        let guard = publisher.benign().current_guard();
         let lists = guard.warning_lists();
 
         let hits = |value: String| {
@@ -75,7 +76,7 @@ pub(super) async fn check(State(api): Api, caller: Caller, body: Body) -> JsonRe
     Ok(Json(if found.is_empty() { json!([]) } else { Value::Object(found) }))
 }
 
-fn values(body: &[u8]) -> Result<Vec<String>> {
-    let values = params::strings(&params::parse::<Value>(body)?).filter(|values| values.len() <= VALUES_MAX);
+fn parse_values(body: &[u8]) -> Result<Vec<String>> {
+    let values = params::parse_string_list(&params::parse::<Value>(body)?).filter(|values| values.len() <= VALUES_MAX);
     values.ok_or_else(|| ApiError::bad_request(format!("Send a list of at most {VALUES_MAX} strings.")))
 }

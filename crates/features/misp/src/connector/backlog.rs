@@ -14,7 +14,7 @@ const CARRIED_MAX: usize = 100_000;
 
 pub(super) struct PushCandidates {
     /// Events that policy allows the server to see.
-    pub(super) shown: BTreeMap<ObjectUuid, EventFingerprint>,
+    pub(super) visible: BTreeMap<ObjectUuid, EventFingerprint>,
     /// Pushed events that policy now hides and that have not been retracted.
     pub(super) hidden: Vec<ObjectUuid>,
     checkpoint: ReadCheckpoint,
@@ -23,7 +23,7 @@ pub(super) struct PushCandidates {
 
 impl PushCandidates {
     /// Collects changed and unfinished events. Without `has_offers`, only previously pushed events are considered.
-    pub(super) async fn take(connector: &MispConnector, state: &mut SyncState, has_offers: bool) -> Result<Self> {
+    pub(super) async fn collect(connector: &MispConnector, state: &mut SyncState, has_offers: bool) -> Result<Self> {
         // A backlog that covers only pushed events is of no use to a round that also offers new ones.
         let backlog = state.backlog.take().filter(|backlog| backlog.has_offers || !has_offers);
         let pushed = if has_offers {
@@ -39,7 +39,7 @@ impl PushCandidates {
                 (Some(changed), Some(backlog)) => Some(&changed | &backlog.unfinished),
                 _ => pushed,
             };
-            Ok((checkpoint, reader.fingerprints(events.as_ref())?, events))
+            Ok((checkpoint, reader.compute_fingerprints(events.as_ref())?, events))
         });
         let (checkpoint, shown, events) = read.await?;
 
@@ -51,12 +51,15 @@ impl PushCandidates {
                 hidden.push(*event);
             }
         }
-        Ok(Self { hidden, shown, checkpoint, has_offers })
+        Ok(Self { hidden, visible: shown, checkpoint, has_offers })
     }
 
     /// The events that the next round must examine again: all hidden ones, and visible ones that satisfy `needs_work`.
-    pub(super) fn backlog(&self, needs_work: impl Fn(&ObjectUuid, &EventFingerprint) -> bool) -> Option<PushBacklog> {
-        let shown = self.shown.iter().filter(|(event, fingerprint)| needs_work(event, fingerprint));
+    pub(super) fn build_backlog(
+        &self,
+        needs_work: impl Fn(&ObjectUuid, &EventFingerprint) -> bool,
+    ) -> Option<PushBacklog> {
+        let shown = self.visible.iter().filter(|(event, fingerprint)| needs_work(event, fingerprint));
         let unfinished = shown.map(|(event, _)| event).chain(&self.hidden).copied();
         let unfinished: BTreeSet<_> = unfinished.take(CARRIED_MAX + 1).collect();
         let checkpoint = self.checkpoint.clone();

@@ -17,7 +17,7 @@ const CLUSTERS_MAX: usize = 200;
 type FetchedClusters = BTreeMap<ObjectUuid, Option<Arc<CustomCluster>>>;
 
 /// Embeds the event's tagged custom clusters and their related clusters in its document. `creator` is the default creator.
-pub(super) async fn attach(
+pub(super) async fn fetch_and_attach(
     server: &MispServerClient,
     mut document: Vec<u8>,
     creator: &Organisation,
@@ -38,7 +38,7 @@ pub(super) async fn attach(
         }
 
         for uuid in missing {
-            let cluster = server.cluster(&uuid).await?;
+            let cluster = server.fetch_cluster(&uuid).await?;
             let cluster = cluster.and_then(|cluster| CustomCluster::pushed(&cluster, creator, false).ok());
             fetched.insert(uuid, cluster.filter(|cluster| cluster.uuid == uuid).map(Arc::new));
         }

@@ -17,11 +17,11 @@ const MARKED_MAX: usize = 1_000;
 
 /// Whether the server may lack some of an event's custom clusters, analyst data or proposals.
 pub(super) fn is_due(entry: &SyncEntry, fingerprint: &EventFingerprint) -> bool {
-    entry.outcome.is_on_both_sides() && entry.marks().context != digest(entry, fingerprint)
+    entry.outcome.is_on_both_sides() && entry.progress().context != context_digest(entry, fingerprint)
 }
 
 /// A digest of the context to push. For an event that came from the server, it covers only annotations by others.
-fn digest(entry: &SyncEntry, fingerprint: &EventFingerprint) -> u64 {
+fn context_digest(entry: &SyncEntry, fingerprint: &EventFingerprint) -> u64 {
     match entry.outcome.is_from_server() {
         true => fingerprint.annotations,
         false => fingerprint.annotations ^ fingerprint.view ^ fingerprint.version,
@@ -41,11 +41,11 @@ pub(super) async fn push(
 
     for (&event, fingerprint) in visible {
         let Some(entry) = state.get(&event).filter(|entry| is_due(entry, fingerprint)) else { continue };
-        let progress = SyncProgress { context: digest(entry, fingerprint), ..entry.marks() };
+        let progress = SyncProgress { context: context_digest(entry, fingerprint), ..entry.progress() };
 
         // An event that came from the server needs only what others have added to it.
         let with_own = !entry.outcome.is_from_server();
-        let context = connector.read(move |reader| Ok(reader.context(&event, with_own))).await??;
+        let context = connector.read(move |reader| Ok(reader.load_event_context(&event, with_own))).await??;
         let is_empty = context.clusters.is_empty() && context.annotations.is_empty();
 
         match push_event_context(server, capabilities, &event, context).await {
@@ -58,11 +58,11 @@ pub(super) async fn push(
 
         // Save progress after each real push. Events without context are saved in batches.
         if !is_empty || unsaved_progress.len() >= MARKED_MAX {
-            state.mark_events(std::mem::take(&mut unsaved_progress))?;
+            state.record_progress(std::mem::take(&mut unsaved_progress))?;
         }
     }
 
-    Ok(state.mark_events(unsaved_progress)?)
+    Ok(state.record_progress(unsaved_progress)?)
 }
 
 /// Pushes one event's clusters, analyst data and proposals, as far as the API key is permitted to.
@@ -77,7 +77,7 @@ async fn push_event_context(
         for cluster in clusters.into_iter().rev() {
             let mut fields = cluster.to_fields();
             lower_distribution(&mut fields);
-            offer(server, event, "galaxies/pushCluster", None, json!([{ "GalaxyCluster": fields }])).await?;
+            push_item(server, event, "galaxies/pushCluster", None, json!([{ "GalaxyCluster": fields }])).await?;
         }
     }
 
@@ -87,9 +87,9 @@ async fn push_event_context(
         push_analyst_data(server, event, analyst_data).await?;
     }
 
-    let proposals = proposals::missing(server, event, proposals).await?;
+    let proposals = proposals::select_for_push(server, event, proposals).await?;
     if !proposals.is_empty() {
-        offer(server, event, "events/pushProposals", Some(event), Value::from(proposals)).await?;
+        push_item(server, event, "events/pushProposals", Some(event), Value::from(proposals)).await?;
     }
     Ok(())
 }
@@ -100,26 +100,26 @@ async fn push_analyst_data(server: &MispServerClient, event: &ObjectUuid, items:
     for item in &items {
         offered.entry(item.own.kind.key()).or_default().insert(item.own.uuid.hyphenated(), item.modified().into());
     }
-    let wanted = server.wanted_analyst_data(&json!(offered)).await?;
+    let wanted = server.query_wanted_analyst_data(&json!(offered)).await?;
 
     for item in items.into_iter().filter(|item| wanted.contains(&item.own.uuid)) {
         let kind = item.own.kind;
         let mut fields = item.into_portable();
         lower_distribution(&mut fields);
-        offer(server, event, "analyst_data/pushAnalystData", None, json!({ kind.key(): fields })).await?;
+        push_item(server, event, "analyst_data/pushAnalystData", None, json!({ kind.key(): fields })).await?;
     }
     Ok(())
 }
 
 /// Pushes one item and only logs a rejection, since a server rejects items that it created itself or has blocklisted.
-async fn offer(
+async fn push_item(
     server: &MispServerClient,
     event: &ObjectUuid,
     route: &'static str,
     in_path: Option<&ObjectUuid>,
     body: Value,
 ) -> Result<()> {
-    if let Some(reason) = server.refusal(server.push(route, in_path, &body).await).await? {
+    if let Some(reason) = server.check_for_refusal(server.push(route, in_path, &body).await).await? {
         tracing::warn!(event = %event.hyphenated(), reason, "a MISP server rejected a cluster, note or proposal");
     }
     Ok(())

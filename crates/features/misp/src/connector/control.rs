@@ -26,7 +26,7 @@ use super::{
     SyncReport, SyncState, pull, push, sync_links,
 };
 use crate::api::ApiState;
-use crate::organisations::host;
+use crate::organisations::host_organisation;
 use crate::reader::EventReader;
 
 const EVENTS_SHOWN_MAX: usize = 1_000;
@@ -44,7 +44,7 @@ impl MispConnectorSet {
         let mut followers = JoinSet::new();
         let mut rounds = Vec::new();
         for connector in self.0.values() {
-            followers.spawn_boxed(connector.clone().follow());
+            followers.spawn_boxed(connector.clone().follow_removals());
             rounds.push((connector.handle.clone(), ScheduledSync(connector.clone())));
         }
         runner::run(rounds, stop).await;
@@ -70,12 +70,12 @@ impl MispConnectorSet {
 impl MispConnector {
     pub(crate) fn new(config: ConnectorConfig, context: &GatewayContext, api: &Arc<ApiState>) -> Self {
         let hub = context.hub.clone();
-        let host = host(&hub);
+        let host = host_organisation(&hub);
         let organisation = Organisation { uuid: host.uuid, name: host.name, sector: None, public_body: true };
-        let account = Arc::new(Account { publishes: config.pull, ..Account::of_connector(&config.id, organisation) });
+        let account = Arc::new(Account { publishes: config.pull, ..Account::for_connector(&config.id, organisation) });
         Self {
-            handle: rounds::handle(&hub, &config),
-            stored: SyncState::location(&context.storage, &config.id),
+            handle: rounds::create_handle(&hub, &config),
+            state_store: SyncState::store_for_connector(&context.storage, &config.id),
             follower: context.access.follower(&format!("misp/{}", config.id)),
             config,
             hub,
@@ -85,7 +85,7 @@ impl MispConnector {
             storage: context.storage.clone(),
             account,
             state: Mutex::default(),
-            last: parking_lot::Mutex::default(),
+            last_report: parking_lot::Mutex::default(),
         }
     }
 
@@ -117,7 +117,7 @@ impl MispConnector {
         processed.truncate(EVENTS_SHOWN_MAX);
 
         let retry_after = error.as_ref().and_then(ConnectorError::retry_after);
-        let (error, hint) = split_hint(error.as_ref());
+        let (error, hint) = split_message_and_hint(error.as_ref());
         let report = SyncReport {
             direction: if direction == SyncDirection::Pull { "pull" } else { "push" }.to_owned(),
             finished: self.hub.now().0,
@@ -129,46 +129,46 @@ impl MispConnector {
             retry_after,
         };
 
-        *self.last.lock() = Some(report.clone());
+        *self.last_report.lock() = Some(report.clone());
         report
     }
 
     /// The outcomes of all events, and the last run.
     pub fn status(&self) -> Result<ConnectorStatus, StoreError> {
         // Read from the store: a first run takes long, and locks the copy in memory.
-        let state = SyncState::open(self.stored.clone(), &self.config.id)?;
-        let outcomes = state.outcomes();
-        let mut events = state.noteworthy();
+        let state = SyncState::open(self.state_store.clone(), &self.config.id)?;
+        let outcomes = state.count_outcomes();
+        let mut events = state.events_needing_attention();
         events.truncate(EVENTS_SHOWN_MAX);
-        Ok(ConnectorStatus { server: self.info(), outcomes, events, last: self.last.lock().clone() })
+        Ok(ConnectorStatus { server: self.info(), outcomes, events, last: self.last_report.lock().clone() })
     }
 
     /// Checks the connection, the key's permissions and the server's onward links.
-    pub async fn test(&self) -> ConnectionTest {
-        let found = self.probe().await;
-        let (error, hint) = split_hint(found.as_ref().err());
+    pub async fn test_connection(&self) -> ConnectionTest {
+        let found = self.probe_source().await;
+        let (error, hint) = split_message_and_hint(found.as_ref().err());
         let (version, warnings) = found.unwrap_or_default();
         ConnectionTest { server: self.info(), version, warnings, error, hint }
     }
 
     /// Contacts the server or feed. Returns a description of it, and warnings about its setup.
-    async fn probe(&self) -> Result<(String, Vec<String>)> {
+    async fn probe_source(&self) -> Result<(String, Vec<String>)> {
         let server = match PullSource::connect(&self.config)? {
             PullSource::Server(server) => server,
             PullSource::Feed(feed) => {
-                let events = feed.index(None).await?.map_or(0, |index| index.events.len());
+                let events = feed.fetch_index(None).await?.map_or(0, |index| index.events.len());
                 return Ok((format!("a feed of {events} events"), Vec::new()));
             }
         };
 
-        let capabilities = server.version().await?;
+        let capabilities = server.fetch_capabilities().await?;
         let mut warnings = Vec::new();
         if self.config.push {
             warnings.extend(check_push_permissions(&server, &capabilities).await);
         }
 
         // A pull publishes only the events of local or configured organisations.
-        match server.local_organisations().await {
+        match server.fetch_local_organisations().await {
             Ok(organisations) if organisations.is_empty() && self.config.organisations.is_empty() => {
                 warnings.push("the server has no local organisation, so none of its events is published".to_owned());
             }
@@ -178,7 +178,7 @@ impl MispConnector {
             }
         }
 
-        warnings.extend(sync_links::warnings(&server).await);
+        warnings.extend(sync_links::check_links(&server).await);
         Ok((format!("MISP {}", capabilities.version), warnings))
     }
 
@@ -190,7 +190,7 @@ impl MispConnector {
         let formats = self.config.formats.as_slice().into();
         let work = move |reader: &EventReader<'_>| work(&reader.for_server(formats));
         let caller = Caller::new(self.account.clone(), None);
-        let output = OutputTarget::outside(ExportSurface::Misp, access::CarriedMarkings::Exercise);
+        let output = OutputTarget::for_third_party(ExportSurface::Misp, access::CarriedMarkings::Exercise);
         Ok(self.events.read(caller, output, work).await.ok_or(ConnectorError::Stopped)??)
     }
 
@@ -206,7 +206,7 @@ impl MispConnector {
     pub(super) fn open_state<'b>(&self, guard: &'b mut Option<SyncState>) -> Result<&'b mut SyncState, StoreError> {
         match guard {
             Some(state) => Ok(state),
-            None => Ok(guard.insert(SyncState::open(self.stored.clone(), &self.config.id)?)),
+            None => Ok(guard.insert(SyncState::open(self.state_store.clone(), &self.config.id)?)),
         }
     }
 }
@@ -235,6 +235,6 @@ async fn check_push_permissions(server: &MispServerClient, capabilities: &MispSe
     warnings
 }
 
-pub(super) fn split_hint(error: Option<&ConnectorError>) -> (Option<String>, Option<String>) {
+pub(super) fn split_message_and_hint(error: Option<&ConnectorError>) -> (Option<String>, Option<String>) {
     error.map(Diagnostic::problem).map_or((None, None), |problem| (Some(problem.message), problem.hint))
 }

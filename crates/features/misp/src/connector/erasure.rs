@@ -12,7 +12,7 @@ use super::{MispConnector, MispSourceKind, SyncEntry, SyncState};
 
 impl MispConnector {
     /// Follows the change feed until the future is dropped.
-    pub(super) async fn follow(self: Arc<Self>) {
+    pub(super) async fn follow_removals(self: Arc<Self>) {
         let handle = |removals: &[RemovedVersion]| {
             let erased = removals.iter().filter(|removal| removal.is_erased && removal.live_since.is_none());
             self.clear_details(&erased.map(|removal| removal.uuid).collect::<Vec<_>>())?;
@@ -21,19 +21,19 @@ impl MispConnector {
             }
             Ok(())
         };
-        self.follower.removals(handle).await;
+        self.follower.follow_removals(handle).await;
     }
 
     /// Visits the events whose stored sync details contain a value from a data subject request.
-    pub(crate) fn search(
+    pub(crate) fn search_subject_data(
         &self,
         needle: &SubjectValueMatcher,
         visit: SubjectItemVisitor<'_>,
     ) -> Result<(), ServiceError> {
         // Read from the store: a run locks the copy in memory.
-        let state = SyncState::open(self.stored.clone(), &self.config.id)?;
+        let state = SyncState::open(self.state_store.clone(), &self.config.id)?;
         let mut chosen = Vec::new();
-        for (event, _) in state.entries().filter(|(_, entry)| needle.is_in(&entry.detail)) {
+        for (event, _) in state.entries().filter(|(_, entry)| needle.is_in_text(&entry.detail)) {
             let item = SubjectDataItem::new("status of connector", &self.config.name, Some(event));
             if visit(item)? {
                 chosen.push(*event);
@@ -45,12 +45,12 @@ impl MispConnector {
     /// Returns this connector's server as a recipient, if the event was pushed to it.
     pub(crate) fn as_recipient(&self, event: &ObjectUuid) -> Result<Option<SubjectDataRecipient>, ServiceError> {
         let recipient = || SubjectDataRecipient { name: self.config.name.clone(), how: "pushed".to_owned() };
-        Ok(self.pushed_entry(event)?.filter(|entry| entry.marks().was_pushed).map(|_| recipient()))
+        Ok(self.pushed_entry(event)?.filter(|entry| entry.progress().was_pushed).map(|_| recipient()))
     }
 
     /// The sync entry, without details, of an event that the server may have received from this hub.
     pub(crate) fn pushed_entry(&self, event: &ObjectUuid) -> Result<Option<SyncEntry>, StoreError> {
-        Ok(SyncState::stored_entry(&self.stored, event)?.filter(SyncEntry::may_be_stored))
+        Ok(SyncState::load_entry(&self.state_store, event)?.filter(SyncEntry::may_be_stored))
     }
 
     fn clear_details(&self, events: &[ObjectUuid]) -> Result<(), ServiceError> {
@@ -59,12 +59,13 @@ impl MispConnector {
         }
 
         let mut guard = self.state.try_lock().map_err(|_| {
-            ServiceError::not_yet(format!("`{}` is synchronising", self.config.name)).hint("try again in a moment")
+            ServiceError::retryable_error(format!("`{}` is synchronising", self.config.name))
+                .hint("try again in a moment")
         })?;
         self.open_state(&mut guard)?.clear_details(events)?;
 
         let uuids: Vec<String> = events.iter().map(ObjectUuid::hyphenated).collect();
-        for event in self.last.lock().iter_mut().flat_map(|run| &mut run.events) {
+        for event in self.last_report.lock().iter_mut().flat_map(|run| &mut run.events) {
             if uuids.contains(&event.uuid) {
                 event.detail.clear();
             }

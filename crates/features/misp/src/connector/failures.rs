@@ -7,18 +7,18 @@ const FAILURES_MAX: usize = 3;
 /// Counts consecutive failures, so that one bad event is skipped but a server that is down is not sent thousands of requests.
 #[derive(Debug, Default)]
 pub(super) struct FailureCounter {
-    in_a_row: usize,
+    consecutive: usize,
 }
 
 impl FailureCounter {
     pub(super) fn record_success(&mut self) {
-        self.in_a_row = 0;
+        self.consecutive = 0;
     }
 
     /// Returns the error when the threshold is reached, or when the server asks for a pause.
     pub(super) fn record_failure(&mut self, error: ConnectorError) -> Result<()> {
-        self.in_a_row += 1;
-        if self.in_a_row >= FAILURES_MAX || error.retry_after().is_some() { Err(error) } else { Ok(()) }
+        self.consecutive += 1;
+        if self.consecutive >= FAILURES_MAX || error.retry_after().is_some() { Err(error) } else { Ok(()) }
     }
 }
 

@@ -9,8 +9,8 @@ use serde_json::value::RawValue;
 
 use super::json_members::read_members;
 use super::server::{
-    EVENT_BYTES_MAX, INDEX_BYTES_MAX, RemoteEventIndex, RemoteIndexEntry, if_found, number, read_index, read_key,
-    unless_known,
+    EVENT_BYTES_MAX, INDEX_BYTES_MAX, RemoteEventIndex, RemoteIndexEntry, body_if_found, parse_number, read_index,
+    read_key, with_if_none_match,
 };
 use super::{ConnectorConfig, ConnectorError, Result};
 
@@ -27,10 +27,10 @@ impl MispFeedClient {
     }
 
     /// Lists the feed's events; `None` if the manifest still has the `known` entity tag.
-    pub(super) async fn index(&self, known: Option<&str>) -> Result<Option<RemoteEventIndex>> {
+    pub(super) async fn fetch_index(&self, known: Option<&str>) -> Result<Option<RemoteEventIndex>> {
         const WHAT: &str = "manifest.json";
         read_index(WHAT, self.fetch(WHAT, known, INDEX_BYTES_MAX).await?, |body| {
-            let lines = read_members(WHAT, body, |uuid, line: &RawValue| Some(listed(uuid, line)))?;
+            let lines = read_members(WHAT, body, |uuid, line: &RawValue| Some(parse_manifest_entry(uuid, line)))?;
             let events: Vec<RemoteIndexEntry> = lines.iter().flatten().copied().collect();
             // Invalid entries are skipped, but a document with no valid entry is not a manifest (it may be an error message).
             if events.is_empty() && !lines.is_empty() { Err(ConnectorError::Unreadable(WHAT)) } else { Ok(events) }
@@ -38,8 +38,11 @@ impl MispFeedClient {
     }
 
     /// One event; `None` if its file is missing.
-    pub(super) async fn event(&self, uuid: &ObjectUuid) -> Result<Option<Vec<u8>>> {
-        if_found("an event's file", self.fetch(&format!("{}.json", uuid.hyphenated()), None, EVENT_BYTES_MAX).await?)
+    pub(super) async fn fetch_event(&self, uuid: &ObjectUuid) -> Result<Option<Vec<u8>>> {
+        body_if_found(
+            "an event's file",
+            self.fetch(&format!("{}.json", uuid.hyphenated()), None, EVENT_BYTES_MAX).await?,
+        )
     }
 
     async fn fetch(&self, path: &str, known: Option<&str>, bytes_max: usize) -> Result<OutboundResponse> {
@@ -47,15 +50,15 @@ impl MispFeedClient {
         if let Some(key) = &self.key {
             request = request.header(AUTHORIZATION, key.clone());
         }
-        Ok(self.remote.send(unless_known(request, known), bytes_max).await?)
+        Ok(self.remote.send(with_if_none_match(request, known), bytes_max).await?)
     }
 }
 
-fn listed(uuid: &str, line: &RawValue) -> Option<RemoteIndexEntry> {
+fn parse_manifest_entry(uuid: &str, line: &RawValue) -> Option<RemoteIndexEntry> {
     // Anything but a UUID is skipped: it would become part of a path.
     let uuid = ObjectUuid::parse_hyphenated(uuid).ok()?;
     let line: FeedManifestEntry<'_> = serde_json::from_str(line.get()).ok()?;
-    Some(RemoteIndexEntry { uuid, saved: number(line.timestamp)?, creator: None, sighted: 0 })
+    Some(RemoteIndexEntry { uuid, timestamp: parse_number(line.timestamp)?, creator: None, last_sighting: 0 })
 }
 
 #[derive(Deserialize)]

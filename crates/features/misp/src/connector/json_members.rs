@@ -36,16 +36,16 @@ impl<'b, T: Deserialize<'b>, K, F: FnMut(&str, T) -> Option<K>> Visitor<'b> for 
     }
 
     fn visit_seq<A: SeqAccess<'b>>(mut self, mut list: A) -> Result<Self::Value, A::Error> {
-        collect(|| Ok(list.next_element::<T>()?.map(|member| (self.keep)("", member))))
+        collect_members(|| Ok(list.next_element::<T>()?.map(|member| (self.keep)("", member))))
     }
 
     fn visit_map<A: MapAccess<'b>>(mut self, mut object: A) -> Result<Self::Value, A::Error> {
-        collect(|| Ok(object.next_entry::<String, T>()?.map(|(name, member)| (self.keep)(&name, member))))
+        collect_members(|| Ok(object.next_entry::<String, T>()?.map(|(name, member)| (self.keep)(&name, member))))
     }
 }
 
 /// Collects the members that are kept. `next` returns `None` at the end, and `Some(None)` for a member to skip.
-fn collect<K, E: Error>(mut next: impl FnMut() -> Result<Option<Option<K>>, E>) -> Result<Vec<K>, E> {
+fn collect_members<K, E: Error>(mut next: impl FnMut() -> Result<Option<Option<K>>, E>) -> Result<Vec<K>, E> {
     let mut kept = Vec::new();
     for _ in 0..=MEMBERS_MAX {
         let Some(member) = next()? else { return Ok(kept) };

@@ -17,17 +17,18 @@ use super::failures::FailureCounter;
 use super::server::{MispServerClient, RemoteIndexEntry};
 use super::source::PullSource;
 use super::{ConnectorError, MispConnector, Result, SyncEntry, SyncOutcome, SyncState};
-use crate::organisations::host;
+use crate::organisations::host_organisation;
 
 /// Maximum events checked per run. If more are missing, the API key has probably lost access to them.
 const CHECKS_MAX: usize = 1_000;
 /// One run withdraws at most 1 % of the server's events, clamped to this range.
 const WITHDRAWALS_MAX: RangeInclusive<usize> = 10..=100;
 
-pub(super) fn record(state: &mut SyncState, listed: &[RemoteIndexEntry]) -> Result<()> {
+pub(super) fn record_unlisted(state: &mut SyncState, listed: &[RemoteIndexEntry]) -> Result<()> {
     let listed: BTreeSet<&ObjectUuid> = listed.iter().map(|event| &event.uuid).collect();
-    let missing =
-        state.entries().filter(|(event, entry)| entry.is_theirs && entry.outcome.is_out() && !listed.contains(event));
+    let missing = state
+        .entries()
+        .filter(|(event, entry)| entry.is_theirs && entry.outcome.is_published_and_listed() && !listed.contains(event));
     let missing =
         missing.map(|(event, entry)| (*event, SyncEntry { outcome: SyncOutcome::Unlisted, ..entry.clone() })).collect();
     state.record(missing)?;
@@ -35,13 +36,18 @@ pub(super) fn record(state: &mut SyncState, listed: &[RemoteIndexEntry]) -> Resu
 }
 
 /// Queries the server about each missing event, and withdraws those that were deleted or unpublished.
-pub(super) async fn check(connector: &MispConnector, source: &PullSource, state: &mut SyncState) -> Result<()> {
+pub(super) async fn check_unlisted(
+    connector: &MispConnector,
+    source: &PullSource,
+    state: &mut SyncState,
+) -> Result<()> {
     let PullSource::Server(server) = source else { return Ok(()) };
     let waiting = record_withdrawn(connector, state)?;
     let gone = find_removed_events(server, state).await?;
 
     // A mass loss is more likely a fault than an intent, so it is left to an operator.
-    let listed = state.entries().filter(|(_, entry)| entry.is_theirs && entry.outcome.is_out()).count();
+    let listed =
+        state.entries().filter(|(_, entry)| entry.is_theirs && entry.outcome.is_published_and_listed()).count();
     let is_mass_loss = is_mass_loss(gone.len(), listed, waiting);
     if is_mass_loss {
         let server = &connector.config.name;
@@ -71,8 +77,8 @@ async fn find_removed_events(server: &MispServerClient, state: &mut SyncState) -
     let mut removed = Vec::new();
     let mut failures = FailureCounter::default();
 
-    for (event, entry) in state.with(&[SyncOutcome::Unlisted]).into_iter().take(CHECKS_MAX) {
-        match fate(server, &event, &entry).await {
+    for (event, entry) in state.entries_with_outcome(&[SyncOutcome::Unlisted]).into_iter().take(CHECKS_MAX) {
+        match classify_unlisted_event(server, &event, &entry).await {
             Ok(SyncOutcome::Unlisted) if entry.is_edited => {}
             Ok(SyncOutcome::Unlisted) => {
                 state.record(vec![(event, SyncEntry { is_edited: true, ..entry })])?;
@@ -89,8 +95,12 @@ async fn find_removed_events(server: &MispServerClient, state: &mut SyncState) -
     Ok(removed)
 }
 
-async fn fate(server: &MispServerClient, event: &ObjectUuid, entry: &SyncEntry) -> Result<SyncOutcome> {
-    Ok(match server.has(event).await? {
+async fn classify_unlisted_event(
+    server: &MispServerClient,
+    event: &ObjectUuid,
+    entry: &SyncEntry,
+) -> Result<SyncOutcome> {
+    Ok(match server.has_event(event).await? {
         false => SyncOutcome::Deleted,
         true if !entry.is_edited && server.is_unpublished(event, entry.version).await? => SyncOutcome::Unpublished,
         true => SyncOutcome::Unlisted,
@@ -109,9 +119,9 @@ fn is_mass_loss(gone: usize, listed: usize, waiting: usize) -> bool {
 fn record_withdrawn(connector: &MispConnector, state: &mut SyncState) -> Result<usize> {
     let mut withdrawn = Vec::new();
     let mut waiting = 0;
-    for (event, entry) in state.with(&[SyncOutcome::Deleted, SyncOutcome::Unpublished]) {
+    for (event, entry) in state.entries_with_outcome(&[SyncOutcome::Deleted, SyncOutcome::Unpublished]) {
         match connector.publisher.known_versions(&event)?.last() {
-            Some(newest) if !newest.is_live_local() => withdrawn.push((event, entry.withdrawn())),
+            Some(newest) if !newest.is_live_local() => withdrawn.push((event, entry.into_withdrawn())),
             _ => waiting += 1,
         }
     }
@@ -122,13 +132,13 @@ fn record_withdrawn(connector: &MispConnector, state: &mut SyncState) -> Result<
 /// Withdraws an event with class `error`, so that recipients keep a hidden copy and nothing is lost.
 async fn withdraw(connector: &MispConnector, event: ObjectUuid, entry: SyncEntry) -> Result<SyncEntry> {
     let detail = format!("{} on the server", entry.outcome.name());
-    let request = connector.order(event, &detail);
+    let request = connector.withdrawal_request(event, &detail);
     let publisher = connector.publisher.clone();
     let withdrawals = connector.events.withdrawals.clone();
 
     let work = move || {
         for (number, _) in
-            publisher.held()?.iter().filter(|(_, held)| held.objects.iter().all(|object| object.0 == event))
+            publisher.list_held()?.iter().filter(|(_, held)| held.objects.iter().all(|object| object.0 == event))
         {
             publisher.cancel_hold(*number)?;
         }
@@ -146,7 +156,7 @@ async fn withdraw(connector: &MispConnector, event: ObjectUuid, entry: SyncEntry
 }
 
 /// Describes what happens to the `earlier` versions at other hubs when a new version has no recipients.
-pub(super) fn kept_elsewhere(
+pub(super) fn describe_earlier_versions(
     connector: &MispConnector,
     event: &ObjectUuid,
     earlier: &[EarlierVersion],
@@ -161,7 +171,7 @@ pub(super) fn kept_elsewhere(
 }
 
 impl MispConnector {
-    fn order(&self, uuid: ObjectUuid, reason: &str) -> LocalWithdrawalRequest {
+    fn withdrawal_request(&self, uuid: ObjectUuid, reason: &str) -> LocalWithdrawalRequest {
         let by = format!("connector {}", self.config.name);
         LocalWithdrawalRequest { uuid, class: Class::Error, reason: reason.to_owned(), by }
     }
@@ -186,12 +196,12 @@ impl MispConnector {
         let _lock =
             contributions.try_lock(uuid).ok_or_else(|| ServiceError::usage("somebody is changing this event"))?;
         let incomplete = || ServiceError::not_found_text("this hub does not have the complete event");
-        let published = contributions.published(&uuid)?.ok_or_else(incomplete)?;
+        let published = contributions.load_published(&uuid)?.ok_or_else(incomplete)?;
         let version = published.version;
         let document = published.native.ok_or_else(incomplete)?;
 
         let emptied = forget_all(&document, now).map_err(ServiceError::integrity)?;
-        let last_version = Contribution::read(emptied, Creator::IfUnnamed(&host(&self.hub)), uuid, now)
+        let last_version = Contribution::read(emptied, Creator::IfUnnamed(&host_organisation(&self.hub)), uuid, now)
             .map_err(ServiceError::integrity)?;
 
         // Skip the hold window (the publishing delay), because the withdrawal below would cancel a delayed publish.
@@ -199,9 +209,9 @@ impl MispConnector {
         let report = self.publisher.publish(None, last_version.document, without_hold).await?;
 
         if report.objects.iter().all(|object| object.refused.is_none()) {
-            let request = self.order(uuid, "deleted or restricted on the server");
+            let request = self.withdrawal_request(uuid, "deleted or restricted on the server");
             cresset_tasks::block_in_place(|| self.events.withdrawals.withdraw_up_to(&request, version))?;
-            state.record(vec![(uuid, SyncEntry { may_return: true, ..entry.withdrawn() })])?;
+            state.record(vec![(uuid, SyncEntry { may_return: true, ..entry.into_withdrawn() })])?;
             // Keep it out of the next run's report.
             state.take_changed();
         }

@@ -63,7 +63,7 @@ pub struct MispConnector {
     /// Used to store proposals and to share the API's upload limit.
     api: Arc<ApiState>,
     storage: GatewayStorage,
-    stored: KeyValueStore,
+    state_store: KeyValueStore,
     follower: Follower,
     handle: ConnectorHandle,
     /// The account under which policy filters pushed events: a system of the hub's own organisation.
@@ -71,7 +71,7 @@ pub struct MispConnector {
     /// Loaded on first use, and locked during a run.
     state: Mutex<Option<SyncState>>,
     /// The last run since the hub started.
-    last: parking_lot::Mutex<Option<SyncReport>>,
+    last_report: parking_lot::Mutex<Option<SyncReport>>,
 }
 
 /// The direction of a sync run.
@@ -86,6 +86,6 @@ pub enum SyncDirection {
 }
 
 /// The message of an error, which is stored with an event.
-fn reason(error: &ConnectorError) -> String {
+fn error_message(error: &ConnectorError) -> String {
     error.problem().message
 }

@@ -85,7 +85,7 @@ impl SyncOutcome {
     }
 
     /// Whether the event was pulled and published, and was still in the server's last index.
-    pub(super) const fn is_out(self) -> bool {
+    pub(super) const fn is_published_and_listed(self) -> bool {
         matches!(self, Published | OnHold | Unchanged)
     }
 
@@ -99,7 +99,7 @@ impl SyncOutcome {
         matches!(self, Published | Unchanged | NotOurs | Pushed | Incomplete | Known)
     }
 
-    pub(super) const fn is_noteworthy(self) -> bool {
+    pub(super) const fn needs_attention(self) -> bool {
         matches!(
             self,
             Waiting

@@ -6,12 +6,12 @@ use cresset_gateway::Caller;
 use cresset_interop::misp::server::{Annotation, Fields, is_true};
 use cresset_protocol::ids::{ObjectUuid, SECONDS_PER_DAY};
 
-use super::server::{MispServerClient, PROPOSALS_PAGE, text};
+use super::server::{MispServerClient, PROPOSALS_PAGE, field_to_string};
 use super::source::PullSource;
 use super::sync_state::PullCursor;
 use super::{ConnectorError, MispConnector, Result, SyncOutcome, SyncState};
 use crate::api::import_proposals;
-use crate::ids::uuid_in;
+use crate::ids::parse_json_uuid;
 
 /// How far a first run looks back: as far as MISP's own pull.
 const FIRST_RUN_S: u64 = 90 * SECONDS_PER_DAY;
@@ -23,13 +23,13 @@ const PAGES_MAX: usize = 20;
 pub(super) async fn pull(connector: &MispConnector, source: &PullSource, state: &mut SyncState) -> Result<()> {
     let PullSource::Server(server) = source else { return Ok(()) };
     let now = connector.hub.now().0;
-    let since = state.mark().proposals_since.unwrap_or(now.saturating_sub(FIRST_RUN_S));
+    let since = state.cursor().proposals_since.unwrap_or(now.saturating_sub(FIRST_RUN_S));
     let ProposalListing { proposals: listed, is_cut_short } = fetch_proposals_since(server, since).await?;
-    let Some(newest) = listed.iter().filter_map(timestamp).max() else { return Ok(()) };
+    let Some(newest) = listed.iter().filter_map(parse_timestamp).max() else { return Ok(()) };
 
-    let mut creators = source.local_creators(&connector.config).await?.unwrap_or_default();
+    let mut creators = source.fetch_local_creators(&connector.config).await?.unwrap_or_default();
     // The server attributes proposals pushed by this hub to the sync user's organisation, so do not pull those back.
-    creators.remove(&server.own_organisation().await?.1);
+    creators.remove(&server.fetch_own_organisation().await?.1);
     let by_event = group_by_event(connector, listed, &creators)?;
 
     // Where the next run resumes. A list that was cut short may end in the middle of a second.
@@ -44,14 +44,14 @@ pub(super) async fn pull(connector: &MispConnector, source: &PullSource, state: 
             }
             // Keep the cursor before these proposals until their event has been published.
             Some(SyncOutcome::Waiting | SyncOutcome::OnHold) => {
-                let oldest = proposals.iter().filter_map(timestamp).min().unwrap_or(cursor);
+                let oldest = proposals.iter().filter_map(parse_timestamp).min().unwrap_or(cursor);
                 cursor = cursor.min(oldest.saturating_sub(1).max(now.saturating_sub(FIRST_RUN_S)));
             }
             _ => {}
         }
     }
 
-    Ok(state.set_mark(PullCursor { proposals_since: Some(cursor.max(since)), ..state.mark().clone() })?)
+    Ok(state.set_cursor(PullCursor { proposals_since: Some(cursor.max(since)), ..state.cursor().clone() })?)
 }
 
 struct ProposalListing {
@@ -65,7 +65,7 @@ async fn fetch_proposals_since(server: &MispServerClient, since: u64) -> Result<
     let mut proposals = Vec::new();
     for page in 1..=PAGES_MAX {
         let filter = format!("all:1/timestamp:{since}/sort:timestamp/limit:{PROPOSALS_PAGE}/page:{page}");
-        let batch = server.proposals(&filter).await?;
+        let batch = server.fetch_proposals(&filter).await?;
         let is_last_page = batch.len() < PROPOSALS_PAGE;
         proposals.extend(batch);
         if is_last_page {
@@ -83,17 +83,17 @@ fn group_by_event(
 ) -> Result<BTreeMap<ObjectUuid, Vec<Fields>>> {
     let mut by_event = BTreeMap::<ObjectUuid, Vec<Fields>>::new();
     for proposal in proposals {
-        let creator = uuid_in(proposal.get("Org").and_then(|organisation| organisation.get("uuid")));
+        let creator = parse_json_uuid(proposal.get("Org").and_then(|organisation| organisation.get("uuid")));
         let is_local = creator.is_some_and(|creator| creators.contains(&creator));
-        if is_local && let Some(event) = uuid_in(proposal.get("event_uuid")) {
-            by_event.entry(connector.events.stored_uuid(&event)?).or_default().push(proposal);
+        if is_local && let Some(event) = parse_json_uuid(proposal.get("event_uuid")) {
+            by_event.entry(connector.events.resolve_stored_uuid(&event)?).or_default().push(proposal);
         }
     }
     Ok(by_event)
 }
 
 /// The proposals that the server lacks, or still has open although they are closed, in the format of `events/pushProposals`.
-pub(super) async fn missing(
+pub(super) async fn select_for_push(
     server: &MispServerClient,
     event: &ObjectUuid,
     proposals: Vec<Annotation>,
@@ -103,9 +103,10 @@ pub(super) async fn missing(
     }
 
     // Servers store some values in lower case.
-    let identity = |proposal: &Fields| ["uuid", "type", "value"].map(|key| text(proposal, key).to_lowercase());
+    let identity =
+        |proposal: &Fields| ["uuid", "type", "value"].map(|key| field_to_string(proposal, key).to_lowercase());
     let mut closed_on_server = HashMap::new();
-    for remote in server.proposals(&super::server::name(event)).await? {
+    for remote in server.fetch_proposals(&super::server::format_remote_uuid(event)).await? {
         closed_on_server.insert(identity(&remote), is_true(remote.get("deleted")));
     }
 
@@ -123,7 +124,7 @@ pub(super) async fn missing(
 
     if !missing.is_empty() {
         // MISP stores these ids unchanged and cannot resolve an organisation by name.
-        let (organisation, _) = server.own_organisation().await?;
+        let (organisation, _) = server.fetch_own_organisation().await?;
         for proposal in &mut missing {
             proposal.extend(["org_id", "event_org_id"].map(|key| (key.to_owned(), organisation.clone().into())));
         }
@@ -131,6 +132,6 @@ pub(super) async fn missing(
     Ok(missing)
 }
 
-fn timestamp(proposal: &Fields) -> Option<u64> {
-    text(proposal, "timestamp").parse().ok()
+fn parse_timestamp(proposal: &Fields) -> Option<u64> {
+    field_to_string(proposal, "timestamp").parse().ok()
 }

@@ -25,12 +25,12 @@ use super::server::RemoteIndexEntry;
 use super::source::PullSource;
 use super::sync_state::PullCursor;
 use super::{
-    ConnectorError, MispConnector, MispSourceKind, Result, SyncEntry, SyncOutcome, SyncState, clusters, missing,
-    proposals, reason, sightings,
+    ConnectorError, MispConnector, MispSourceKind, Result, SyncEntry, SyncOutcome, SyncState, clusters, error_message,
+    missing, proposals, sightings,
 };
-use crate::api::{reasons, recipients};
-use crate::contributions::claim_of;
-use crate::organisations::host;
+use crate::api::{format_withholding_reasons, recipient_countries};
+use crate::contributions::ownership_claim;
+use crate::organisations::host_organisation;
 
 type OutcomeWithReason = (SyncOutcome, String);
 
@@ -46,12 +46,12 @@ pub(super) async fn run(connector: &MispConnector, state: &mut SyncState) -> Res
     // An event fetched while this hub cannot publish would be recorded as permanently rejected.
     connector.publisher.check_ready().map_err(ConnectorError::Paused)?;
     let source = PullSource::connect(&connector.config)?;
-    list(connector, &source, state).await?;
+    record_index_changes(connector, &source, state).await?;
     state.is_listed = true;
 
     let mut stages = StageErrors::default();
     stages.record(process_waiting(connector, &source, state).await)?;
-    stages.record(missing::check(connector, &source, state).await)?;
+    stages.record(missing::check_unlisted(connector, &source, state).await)?;
     stages.record(sightings::pull(connector, &source, state).await)?;
     stages.record(proposals::pull(connector, &source, state).await)?;
     stages.finish()
@@ -59,10 +59,10 @@ pub(super) async fn run(connector: &MispConnector, state: &mut SyncState) -> Res
 
 /// Fetches and publishes each event that is waiting, and records its outcome. Stops after repeated failures.
 async fn process_waiting(connector: &MispConnector, source: &PullSource, state: &mut SyncState) -> Result<()> {
-    let mut due = state.with(&[SyncOutcome::Waiting]);
+    let mut due = state.entries_with_outcome(&[SyncOutcome::Waiting]);
     if connector.config.kind == MispSourceKind::Feed {
         // A web server may serve a feed's manifest before an event's file is complete, so try those again.
-        let incomplete = state.with(&[SyncOutcome::Gone, SyncOutcome::Unreadable]).into_iter();
+        let incomplete = state.entries_with_outcome(&[SyncOutcome::Gone, SyncOutcome::Unreadable]).into_iter();
         due.extend(incomplete.filter(|(_, entry)| entry.failures < FEED_ATTEMPTS_MAX));
         // Events that always fail end the stage, so they must come last.
         due.sort_by_key(|(_, entry)| entry.failures);
@@ -70,11 +70,12 @@ async fn process_waiting(connector: &MispConnector, source: &PullSource, state: 
 
     let mut failures = FailureCounter::default();
     for (event, waiting) in due {
-        match process(connector, source, state, &event, &waiting).await {
+        match pull_event(connector, source, state, &event, &waiting).await {
             Ok((outcome, detail)) => {
                 // After a restore, only the hub's register knows what this connector published since the backup.
                 let is_recovered = outcome == SyncOutcome::Unchanged
-                    && connector.publisher.owner(&event)? == Some(Owner::Organisation(organisation(connector)));
+                    && connector.publisher.find_owner(&event)?
+                        == Some(Owner::Organisation(owner_organisation(connector)));
                 let is_theirs = waiting.is_theirs
                     || is_recovered
                     || matches!(outcome, SyncOutcome::Published | SyncOutcome::OnHold);
@@ -87,7 +88,7 @@ async fn process_waiting(connector: &MispConnector, source: &PullSource, state: 
             Err(error) => {
                 // Reread the entry: the attempt may have recorded the server as the event's owner.
                 let current = state.get(&event).cloned().unwrap_or(waiting);
-                state.record(vec![(event, current.failed(SyncOutcome::Waiting, reason(&error)))])?;
+                state.record(vec![(event, current.into_failed(SyncOutcome::Waiting, error_message(&error)))])?;
                 failures.record_failure(error)?;
             }
         }
@@ -96,23 +97,23 @@ async fn process_waiting(connector: &MispConnector, source: &PullSource, state: 
 }
 
 /// Records which events are new or changed.
-async fn list(connector: &MispConnector, source: &PullSource, state: &mut SyncState) -> Result<()> {
-    let basis = basis(connector);
-    let is_same_basis = state.mark().basis == basis;
+async fn record_index_changes(connector: &MispConnector, source: &PullSource, state: &mut SyncState) -> Result<()> {
+    let basis = rules_digest(connector);
+    let is_same_basis = state.cursor().basis == basis;
     if !is_same_basis {
         // Retry events that were not shared: under other rules, or with another version of this program, they may be.
-        let unshared = state.with(&UNSHARED).into_iter();
-        state.record(unshared.map(|(event, entry)| (event, waiting(entry.version, Some(&entry)))).collect())?;
+        let unshared = state.entries_with_outcome(&UNSHARED).into_iter();
+        state.record(unshared.map(|(event, entry)| (event, waiting_entry(entry.version, Some(&entry)))).collect())?;
     }
     retry_expired_holds(connector, state)?;
     record_ended_holds(connector, state)?;
 
     // Under changed rules the index must be read again, even if it is the same.
-    let known_etag = if is_same_basis { state.mark().etag.clone() } else { None };
-    let Some(mut index) = source.index(known_etag.as_deref()).await? else { return Ok(()) };
+    let known_etag = if is_same_basis { state.cursor().etag.clone() } else { None };
+    let Some(mut index) = source.fetch_index(known_etag.as_deref()).await? else { return Ok(()) };
     restore_pushed_uuids(&mut index.events, state);
 
-    let local_creators = source.local_creators(&connector.config).await?;
+    let local_creators = source.fetch_local_creators(&connector.config).await?;
     let mut new_entries = Vec::new();
     for event in &index.events {
         let is_local = match &local_creators {
@@ -120,19 +121,19 @@ async fn list(connector: &MispConnector, source: &PullSource, state: &mut SyncSt
             None => true,
         };
         if is_local && is_new(event, state) {
-            new_entries.push((event.uuid, waiting(event.saved, state.get(&event.uuid))));
+            new_entries.push((event.uuid, waiting_entry(event.timestamp, state.get(&event.uuid))));
         }
     }
     state.left_out = state.record(new_entries)?;
 
     if connector.config.kind == MispSourceKind::Server {
-        missing::record(state, &index.events)?;
+        missing::record_unlisted(state, &index.events)?;
         sightings::record_listed(state, &index.events)?;
     }
 
     // Drop the entity tag if some events did not fit into the state, so that the next run lists them again.
     let etag = if state.left_out == 0 { index.etag } else { None };
-    state.set_mark(PullCursor { etag, basis, ..state.mark().clone() })?;
+    state.set_cursor(PullCursor { etag, basis, ..state.cursor().clone() })?;
     Ok(())
 }
 
@@ -152,33 +153,34 @@ fn restore_pushed_uuids(listed: &mut [RemoteIndexEntry], state: &SyncState) {
 /// Requeues events whose hold expired during a long outage and is no longer released automatically. Holds that an operator
 /// cancelled are not retried.
 fn retry_expired_holds(connector: &MispConnector, state: &mut SyncState) -> Result<()> {
-    let on_hold: BTreeMap<ObjectUuid, SyncEntry> = state.with(&[SyncOutcome::OnHold]).into_iter().collect();
+    let on_hold: BTreeMap<ObjectUuid, SyncEntry> =
+        state.entries_with_outcome(&[SyncOutcome::OnHold]).into_iter().collect();
     if on_hold.is_empty() {
         return Ok(());
     }
 
-    let holds = connector.publisher.held().map_err(|error| ConnectorError::Paused(error.to_string()))?;
+    let holds = connector.publisher.list_held().map_err(|error| ConnectorError::Paused(error.to_string()))?;
     for (number, held) in holds.into_iter().filter(|(_, held)| held.refused.is_some()) {
         let &[(event, version)] = held.objects.as_slice() else { continue };
         let Some(entry) = on_hold.get(&event) else { continue };
         // If it cannot be cancelled now, the next run tries again.
         if entry.version == version.0 && connector.publisher.cancel_hold(number).is_ok() {
-            state.record(vec![(event, waiting(entry.version, Some(entry)))])?;
+            state.record(vec![(event, waiting_entry(entry.version, Some(entry)))])?;
         }
     }
     Ok(())
 }
 
 fn record_ended_holds(connector: &MispConnector, state: &mut SyncState) -> Result<()> {
-    for (event, entry) in state.with(&[SyncOutcome::OnHold]) {
-        if matches!(settled(connector, &event, &entry)?, Some((SyncOutcome::Unchanged, _))) {
+    for (event, entry) in state.entries_with_outcome(&[SyncOutcome::OnHold]) {
+        if matches!(decide_without_fetching(connector, &event, &entry)?, Some((SyncOutcome::Unchanged, _))) {
             state.record(vec![(event, SyncEntry { outcome: SyncOutcome::Published, ..entry })])?;
         }
     }
     Ok(())
 }
 
-fn waiting(version: u64, before: Option<&SyncEntry>) -> SyncEntry {
+fn waiting_entry(version: u64, before: Option<&SyncEntry>) -> SyncEntry {
     let is_theirs = before.is_some_and(|before| before.is_theirs);
     let may_return = before.is_some_and(|before| before.may_return);
     SyncEntry { is_theirs, may_return, ..SyncEntry::new(version, SyncOutcome::Waiting, "") }
@@ -187,13 +189,13 @@ fn waiting(version: u64, before: Option<&SyncEntry>) -> SyncEntry {
 /// Whether a version has not been processed yet. An event that was offered to the server is never published for it.
 fn is_new(event: &RemoteIndexEntry, state: &SyncState) -> bool {
     state.get(&event.uuid).is_none_or(|entry| {
-        !entry.outcome.was_offered() && (entry.version != event.saved || entry.outcome.is_missing())
+        !entry.outcome.was_offered() && (entry.version != event.timestamp || entry.outcome.is_missing())
     })
 }
 
 /// A digest of the inputs other than the event that can cause a rejection: policy, membership, settings and program version.
-fn basis(connector: &MispConnector) -> String {
-    let rules = connector.publisher.release_rules();
+fn rules_digest(connector: &MispConnector) -> String {
+    let rules = connector.publisher.release_rule_fingerprints();
     let mut pieces: Vec<&[u8]> = vec![env!("CARGO_PKG_VERSION").as_bytes()];
     pieces.extend(rules.iter().map(Vec::as_slice));
     pieces.extend(connector.config.organisations.iter().map(|organisation| organisation.0.as_slice()));
@@ -202,14 +204,14 @@ fn basis(connector: &MispConnector) -> String {
 
 /// Downloads, checks and publishes one event. After an error at the server or this hub, the event is retried in the
 /// next run.
-async fn process(
+async fn pull_event(
     connector: &MispConnector,
     source: &PullSource,
     state: &mut SyncState,
     event: &ObjectUuid,
     waiting: &SyncEntry,
 ) -> Result<OutcomeWithReason> {
-    if let Some(resolution) = settled(connector, event, waiting)? {
+    if let Some(resolution) = decide_without_fetching(connector, event, waiting)? {
         return Ok(resolution);
     }
 
@@ -228,20 +230,20 @@ async fn process(
             return Ok((SyncOutcome::Gone, "it is not published any more".to_owned()));
         }
         Ok(contribution) => contribution,
-        Err(error) if error.is_passing() => return Err(ConnectorError::Paused(error.to_string())),
+        Err(error) if error.is_transient() => return Err(ConnectorError::Paused(error.to_string())),
         Err(error) => return Ok((SyncOutcome::Unreadable, ServiceError::from(error).message)),
     };
 
     let _lock = connector.events.contributions.try_lock(*event).ok_or(ConnectorError::Changing)?;
     // An account may have submitted it during the download.
-    if let Some(resolution) = settled(connector, event, waiting)? {
+    if let Some(resolution) = decide_without_fetching(connector, event, waiting)? {
         return Ok(resolution);
     }
 
     // Record ownership before publishing. Otherwise, after a crash, the next version would seem to change another owner's event.
     state.record(vec![(*event, SyncEntry { is_theirs: true, ..waiting.clone() })])?;
-    let claim = claim_of(*event, organisation(connector), Some(contribution.version));
-    connector.publisher.claim(&claim).map_err(|error| ConnectorError::Paused(error.message))?;
+    let claim = ownership_claim(*event, owner_organisation(connector), Some(contribution.version));
+    connector.publisher.claim_object(&claim).map_err(|error| ConnectorError::Paused(error.message))?;
 
     publish_event(connector, contribution, waiting).await
 }
@@ -254,7 +256,7 @@ async fn download_event(
 ) -> Result<ControlFlow<OutcomeWithReason, Vec<u8>>> {
     let skip = |outcome, reason: &str| Ok(ControlFlow::Break((outcome, reason.to_owned())));
 
-    let document = match source.event(event).await {
+    let document = match source.fetch_event(event).await {
         Ok(Some(document)) => document,
         Ok(None) => return skip(SyncOutcome::Gone, "the event is listed, but this API key cannot fetch it"),
         Err(ConnectorError::Outbound(error @ OutboundError::TooLarge(_))) => {
@@ -268,7 +270,9 @@ async fn download_event(
 
     // A server's event has only the tags of its custom clusters.
     let document = match source {
-        PullSource::Server(server) => clusters::attach(server, document, &host(&connector.hub)).await?,
+        PullSource::Server(server) => {
+            clusters::fetch_and_attach(server, document, &host_organisation(&connector.hub)).await?
+        }
         PullSource::Feed(_) => document,
     };
     Ok(ControlFlow::Continue(document))
@@ -280,7 +284,7 @@ async fn parse_event(
     event: ObjectUuid,
     document: Vec<u8>,
 ) -> Result<Result<Contribution, PublishError>> {
-    let default_creator = host(&connector.hub);
+    let default_creator = host_organisation(&connector.hub);
     let now = connector.hub.now();
     let publisher = connector.publisher.clone();
 
@@ -303,7 +307,7 @@ async fn publish_event(
     let mut document = contribution.document;
 
     // An event that returns after a withdrawal needs a later version than the one that MISP reuses.
-    if let Some(version) = returning_version(connector, event, waiting)?
+    if let Some(version) = min_republish_version(connector, event, waiting)?
         && version > contribution.version
     {
         let mut revision = Revision::default();
@@ -314,7 +318,7 @@ async fn publish_event(
     // Publish without an operator's Unix user id, because a MISP server cannot give approvals.
     let published = connector.publisher.publish(None, document, PublishQuery::default()).await;
     let (outcome, mut detail) = match &published {
-        Ok(report) => resolution(report),
+        Ok(report) => outcome_from_report(report),
         Err(error) if error.kind == ErrorKind::Invalid => (SyncOutcome::Refused, error.problem().message),
         Err(error) => return Err(ConnectorError::Paused(error.message.clone())),
     };
@@ -323,17 +327,21 @@ async fn publish_event(
     if outcome == SyncOutcome::Refused && waiting.is_theirs {
         let object = published.as_ref().ok().and_then(|report| report.objects.first());
         let earlier = object.map(|object| object.earlier.as_slice()).unwrap_or_default();
-        detail = missing::kept_elsewhere(connector, event, earlier, &detail);
+        detail = missing::describe_earlier_versions(connector, event, earlier, &detail);
     }
     Ok((outcome, detail))
 }
 
 /// Determines the outcome without fetching the event, if its owner or its published versions already decide it.
-fn settled(connector: &MispConnector, event: &ObjectUuid, waiting: &SyncEntry) -> Result<Option<OutcomeWithReason>> {
-    let claim = claim_of(connector.events.stored_uuid(event)?, organisation(connector), None);
+fn decide_without_fetching(
+    connector: &MispConnector,
+    event: &ObjectUuid,
+    waiting: &SyncEntry,
+) -> Result<Option<OutcomeWithReason>> {
+    let claim = ownership_claim(connector.events.resolve_stored_uuid(event)?, owner_organisation(connector), None);
     if waiting.is_theirs {
         // Releases up to 0.2.0 recorded ownership only in the connector's state.
-        connector.publisher.adopt(&claim.object, &claim.organisation)?;
+        connector.publisher.assign_to_organisation(&claim.object, &claim.organisation)?;
     }
 
     let versions = connector.publisher.known_versions(&claim.object)?;
@@ -344,7 +352,7 @@ fn settled(connector: &MispConnector, event: &ObjectUuid, waiting: &SyncEntry) -
     }
 
     // The server has republished an event that this connector withdrew, so it must be fetched.
-    if returning_version(connector, event, waiting)?.is_some() {
+    if min_republish_version(connector, event, waiting)?.is_some() {
         return Ok(None);
     }
 
@@ -359,20 +367,20 @@ fn settled(connector: &MispConnector, event: &ObjectUuid, waiting: &SyncEntry) -
         }
     }
 
-    if connector.events.contributions.is_of_others(&claim.object, &claim.organisation)? {
+    if connector.events.contributions.is_owned_by_others(&claim.object, &claim.organisation)? {
         return Ok(Some((SyncOutcome::NotOurs, "somebody else published it through this hub and owns it".to_owned())));
     }
     Ok(None)
 }
 
 /// The owner of the events that a connector publishes.
-fn organisation(connector: &MispConnector) -> ObjectUuid {
+fn owner_organisation(connector: &MispConnector) -> ObjectUuid {
     source_organisation(&format!("misp/{}", connector.config.id))
 }
 
 /// The lowest version for republishing an event that the connector withdrew. MISP reuses the old timestamp, and the next number
 /// belongs to the tombstone. `None` if the event was not withdrawn, or an operator has since chosen a stricter withdrawal class.
-fn returning_version(
+fn min_republish_version(
     connector: &MispConnector,
     event: &ObjectUuid,
     waiting: &SyncEntry,
@@ -385,14 +393,14 @@ fn returning_version(
 }
 
 /// Converts a publish result to an outcome, with the recipients or the reason for having none.
-fn resolution(report: &PublishResponse) -> OutcomeWithReason {
+fn outcome_from_report(report: &PublishResponse) -> OutcomeWithReason {
     let Some(object) = report.objects.first() else { return (SyncOutcome::Refused, "it is empty".to_owned()) };
     if let Some(reason) = &object.refused {
         return (SyncOutcome::Refused, reason.lines().next().unwrap_or_default().to_owned());
     }
-    let recipients = recipients(object);
+    let recipients = recipient_countries(object);
     if recipients.is_empty() {
-        return (SyncOutcome::Refused, reasons(object));
+        return (SyncOutcome::Refused, format_withholding_reasons(object));
     }
     let outcome = if report.hold.is_some() { SyncOutcome::OnHold } else { SyncOutcome::Published };
     (outcome, format!("to {}", recipients.into_iter().collect::<Vec<_>>().join(", ")))

@@ -15,11 +15,11 @@ use super::failures::{FailureCounter, StageErrors};
 use super::remote_copy::RemoteCopy;
 use super::server::MispServerClient;
 use super::sync_state::SyncProgress;
-use super::update::{DeletionMode, complete, save_after};
+use super::update::{DeletionMode, add_retractions, raise_timestamp_above};
 use super::verify::MissingOnServer;
 use super::{
     ConnectorError, MispConnector, MispSourceKind, Result, SyncDirection, SyncEntry, SyncOutcome, SyncState, context,
-    reason, retraction, sightings,
+    error_message, retraction, sightings,
 };
 use crate::reader::{EventFingerprint, EventReader};
 
@@ -43,16 +43,16 @@ pub(super) async fn run(
         return Ok(());
     }
 
-    let candidates = PushCandidates::take(connector, state, is_full_push).await?;
+    let candidates = PushCandidates::collect(connector, state, is_full_push).await?;
     // Save the backlog first, so that anything that fails or is deferred in this round is retried in the next.
-    state.backlog = candidates.backlog(|event, fingerprint| match state.get(event) {
-        Some(entry) if is_full_push || entry.marks().was_pushed => !is_settled(entry, fingerprint),
+    state.backlog = candidates.build_backlog(|event, fingerprint| match state.get(event) {
+        Some(entry) if is_full_push || entry.progress().was_pushed => !is_up_to_date(entry, fingerprint),
         _ => is_full_push,
     });
 
-    let PushCandidates { shown: visible, hidden, .. } = candidates;
-    let retractions = retraction::closed(connector, state, hidden).await?;
-    let DueEvents { updates, mut offers } = due(connector, state, &visible, retries);
+    let PushCandidates { visible, hidden, .. } = candidates;
+    let retractions = retraction::select_and_record(connector, state, hidden).await?;
+    let DueEvents { updates, mut offers } = select_due_events(connector, state, &visible, retries);
     if !is_full_push {
         offers.clear();
     }
@@ -63,7 +63,7 @@ pub(super) async fn run(
     }
 
     let server = MispServerClient::connect(&connector.config)?;
-    let capabilities = server.version().await?;
+    let capabilities = server.fetch_capabilities().await?;
     if !capabilities.can_sync {
         // Without the sync permission, the server would record the sync user's organisation as each event's creator.
         return Err(ConnectorError::NoSync);
@@ -73,7 +73,7 @@ pub(super) async fn run(
     let mut stages = StageErrors::default();
     stages.record(retraction::run(connector, &server, state, retractions).await)?;
     stages.record(push_all(connector, &server, state, updates, &mut FailureCounter::default()).await)?;
-    stages.record(offer(connector, &server, state, &offers).await)?;
+    stages.record(offer_events(connector, &server, state, &offers).await)?;
     if is_full_push && capabilities.can_push_sightings {
         stages.record(sightings::push(connector, &server, state, &visible).await)?;
     }
@@ -86,11 +86,11 @@ pub(super) async fn run(
 fn has_sightings_or_context_to_push(state: &SyncState, visible: &BTreeMap<ObjectUuid, EventFingerprint>) -> bool {
     let lacks_context =
         |(event, fingerprint)| state.get(event).is_some_and(|entry| context::is_due(entry, fingerprint));
-    sightings::news(state, visible).next().is_some() || visible.iter().any(lacks_context)
+    sightings::events_with_new_sightings(state, visible).next().is_some() || visible.iter().any(lacks_context)
 }
 
 /// Offers events to the server in batches, and pushes those that it asks for.
-async fn offer(
+async fn offer_events(
     connector: &MispConnector,
     server: &MispServerClient,
     state: &mut SyncState,
@@ -100,7 +100,7 @@ async fn offer(
     for offered in offers.chunks(OFFERED_MAX) {
         let names: Vec<(ObjectUuid, u64)> =
             offered.iter().map(|(event, fingerprint)| (*event, in_seconds(fingerprint.version))).collect();
-        let wanted = server.wanted(&names).await?;
+        let wanted = server.query_wanted_events(&names).await?;
         let (wanted, known): (Vec<_>, Vec<_>) = offered.iter().copied().partition(|(event, _)| wanted.contains(event));
 
         let known = known
@@ -126,12 +126,12 @@ fn is_outdated(entry: &SyncEntry, fingerprint: &EventFingerprint, retries: bool)
     entry.version < fingerprint.version
         || matches!(entry.outcome, SyncOutcome::Failed | SyncOutcome::StillThere | SyncOutcome::Retracted)
         || (retries && entry.outcome == SyncOutcome::Incomplete)
-        || (matches!(entry.outcome, SyncOutcome::Pushed | SyncOutcome::Declined) && !entry.marks().is_verified)
+        || (matches!(entry.outcome, SyncOutcome::Pushed | SyncOutcome::Declined) && !entry.progress().is_verified)
 }
 
 /// Whether a visible event needs no further work until it changes.
-fn is_settled(entry: &SyncEntry, fingerprint: &EventFingerprint) -> bool {
-    let marks = entry.marks();
+fn is_up_to_date(entry: &SyncEntry, fingerprint: &EventFingerprint) -> bool {
+    let marks = entry.progress();
     let is_due = is_outdated(entry, fingerprint, true) || (marks.was_pushed && marks.view != fingerprint.view);
     (entry.outcome.is_from_server() || !is_due)
         && [0, marks.pushed_sightings_digest].contains(&fingerprint.sightings)
@@ -139,7 +139,7 @@ fn is_settled(entry: &SyncEntry, fingerprint: &EventFingerprint) -> bool {
 }
 
 /// Events whose copy on the server has to be checked, and events that it may lack. The server's own events are never pushed.
-fn due(
+fn select_due_events(
     connector: &MispConnector,
     state: &SyncState,
     visible: &BTreeMap<ObjectUuid, EventFingerprint>,
@@ -158,7 +158,7 @@ fn due(
             continue;
         }
 
-        let progress = entry.marks();
+        let progress = entry.progress();
         let needs_push = is_outdated(entry, fingerprint, retries);
         if progress.was_pushed {
             // Policy can change what the server may see of an event, without a new version.
@@ -172,7 +172,7 @@ fn due(
     }
 
     // Repeated failures end a stage, so events that keep failing go last.
-    let failures = |(event, _): &VisibleEvent| state.get(event).map_or(0, |entry| entry.marks().failed_updates);
+    let failures = |(event, _): &VisibleEvent| state.get(event).map_or(0, |entry| entry.progress().failed_updates);
     updates.sort_by_key(failures);
     offers.sort_by_key(failures);
     DueEvents { updates, offers }
@@ -189,7 +189,7 @@ async fn push_all(
     for (event, fingerprint) in events {
         let version = fingerprint.version;
         let previous = state.get(&event).cloned();
-        let mut progress = previous.as_ref().map(SyncEntry::marks).unwrap_or_default();
+        let mut progress = previous.as_ref().map(SyncEntry::progress).unwrap_or_default();
         let was_pushed = progress.was_pushed;
         progress.was_pushed = true;
 
@@ -227,7 +227,7 @@ async fn push_all(
             }
             Err(error) => {
                 let failed = failed_push_entry(previous, version, &error);
-                state.record(vec![(event, SyncEntry { marks: Some(progress.missed_again()), ..failed })])?;
+                state.record(vec![(event, SyncEntry { marks: Some(progress.with_failed_update()), ..failed })])?;
                 failures.record_failure(error)?;
             }
         }
@@ -238,12 +238,12 @@ async fn push_all(
 
 /// The entry for a push that has failed. The count of failures starts again with each version.
 fn failed_push_entry(previous: Option<SyncEntry>, version: u64, error: &ConnectorError) -> SyncEntry {
-    let detail = reason(error);
+    let detail = error_message(error);
     match previous {
         // Keep `StillThere` until the server confirms the removal.
         Some(previous) if previous.outcome == SyncOutcome::StillThere => SyncEntry { detail, ..previous },
-        Some(previous) if previous.version == version => previous.failed(SyncOutcome::Failed, detail),
-        _ => SyncEntry::new(version, SyncOutcome::Failed, "").failed(SyncOutcome::Failed, detail),
+        Some(previous) if previous.version == version => previous.into_failed(SyncOutcome::Failed, detail),
+        _ => SyncEntry::new(version, SyncOutcome::Failed, "").into_failed(SyncOutcome::Failed, detail),
     }
 }
 
@@ -280,7 +280,7 @@ impl EventPush<'_> {
 
         // Some MISP versions ignore a deletion that also empties the element, so fall back to a bare one.
         for deletion in [DeletionMode::Emptied, DeletionMode::Bare] {
-            let Some(remote) = self.server.copy(&self.event).await? else {
+            let Some(remote) = self.server.fetch_remote_copy(&self.event).await? else {
                 return self.add_to_server(state, progress).await;
             };
 
@@ -296,7 +296,7 @@ impl EventPush<'_> {
         }
 
         let first_attempt = SyncEntry::new(self.version, SyncOutcome::StillThere, "");
-        Ok(Some(retraction::still_there(self.previous.unwrap_or(&first_attempt), self.version, undeleted)))
+        Ok(Some(retraction::ignored_deletion_entry(self.previous.unwrap_or(&first_attempt), self.version, undeleted)))
     }
 
     /// Creates the event on a server that does not have it. Returns `None` if there is nothing to push.
@@ -313,7 +313,7 @@ impl EventPush<'_> {
         }
 
         let serialised = connector.read(move |reader| {
-            let Some(body) = text(reader, event)? else { return Ok(None) };
+            let Some(body) = serialise_event(reader, event)? else { return Ok(None) };
             Ok(Some((RemoteCopy::read("events/add", &body), body)))
         });
         let Some((expected, body)) = serialised.await? else { return Ok(None) };
@@ -321,22 +321,22 @@ impl EventPush<'_> {
 
         // Recorded first: the server may store it even if the response is lost.
         progress.was_added = true;
-        state.mark_events(vec![(event, *progress)])?;
-        if let Some(reason) = server.refusal(server.add(body).await).await? {
+        state.record_progress(vec![(event, *progress)])?;
+        if let Some(reason) = server.check_for_refusal(server.add_event(body).await).await? {
             // MISP also answers with an error if it fails after it has stored the event.
-            progress.was_added = server.has(&event).await?;
+            progress.was_added = server.has_event(&event).await?;
             let outcome = if progress.was_added { SyncOutcome::Incomplete } else { SyncOutcome::Declined };
             return Ok(Some(SyncEntry::new(version, outcome, reason)));
         }
 
-        let stored = server.copy(&event).await?;
-        Ok(Some(verified(version, &expected, stored.as_ref())))
+        let stored = server.fetch_remote_copy(&event).await?;
+        Ok(Some(verify_push(version, &expected, stored.as_ref())))
     }
 
     /// Brings `remote`, the server's copy, in line with what the server may see now.
     async fn update_on_server(&self, remote: RemoteCopy, deletion: DeletionMode) -> Result<UpdateAttempt> {
         let Self { connector, server, event, version, previous } = *self;
-        let Some(mut body) = connector.read(move |reader| document(reader, event)).await? else {
+        let Some(mut body) = connector.read(move |reader| load_document(reader, event)).await? else {
             return Ok(UpdateAttempt::Hidden);
         };
         let known = connector.read(move |reader| reader.known_elements(&event)).await?;
@@ -344,8 +344,9 @@ impl EventPush<'_> {
             return Ok(UpdateAttempt::Hidden);
         };
 
-        let is_stored = MissingOnServer::of(&RemoteCopy::of_pushed(fields)?, &remote).detail().is_none();
-        let update = complete(fields, &remote, &known, deletion);
+        let is_stored =
+            MissingOnServer::from_comparison(&RemoteCopy::from_outgoing_event(fields)?, &remote).describe().is_none();
+        let update = add_retractions(fields, &remote, &known, deletion);
         let is_current = is_stored && !update.differs;
         let has_removals = !update.removed.is_empty();
         let is_removed = |element: &ObjectUuid| update.removed.contains(element);
@@ -354,21 +355,22 @@ impl EventPush<'_> {
         if is_current && !has_removals {
             return Ok(UpdateAttempt::Finished(SyncEntry::new(version, SyncOutcome::Pushed, "")));
         }
-        let is_backing_off = previous.is_some_and(|entry| entry.version == version && retraction::is_to_wait(entry));
+        let is_backing_off =
+            previous.is_some_and(|entry| entry.version == version && retraction::is_backing_off(entry));
         if is_current || (is_backing_off && has_removals) {
-            return Ok(UpdateAttempt::Skipped { remaining: remote.count_living(&is_removed) });
+            return Ok(UpdateAttempt::Skipped { remaining: remote.count_undeleted(&is_removed) });
         }
 
         // Proposals would keep a removed value. Deleting them changes the server's copy, and ours must be newer.
         if let Some(changed) = retraction::remove_proposals(server, &event, &remote, &is_removed).await? {
-            save_after(fields, changed.saved);
+            raise_timestamp_above(fields, changed.saved);
         }
-        let expected = RemoteCopy::of_pushed(fields)?;
+        let expected = RemoteCopy::from_outgoing_event(fields)?;
         drop(remote);
 
-        if let Some(reason) = server.refusal(server.edit(&event, &body).await).await? {
+        if let Some(reason) = server.check_for_refusal(server.edit_event(&event, &body).await).await? {
             let entry = if has_removals {
-                retraction::refused(version, &reason)
+                retraction::refused_deletion_entry(version, &reason)
             } else {
                 SyncEntry::new(version, SyncOutcome::Declined, reason)
             };
@@ -377,38 +379,38 @@ impl EventPush<'_> {
         drop(body);
 
         // MISP reports success even if it ignores a part of the update, so read the event back.
-        let stored = server.copy(&event).await?;
-        let remaining = stored.as_ref().map_or(0, |stored| stored.count_living(&is_removed));
+        let stored = server.fetch_remote_copy(&event).await?;
+        let remaining = stored.as_ref().map_or(0, |stored| stored.count_undeleted(&is_removed));
         if remaining > 0 {
             return Ok(UpdateAttempt::DeletionsIgnored { remaining });
         }
-        Ok(UpdateAttempt::Finished(verified(version, &expected, stored.as_ref())))
+        Ok(UpdateAttempt::Finished(verify_push(version, &expected, stored.as_ref())))
     }
 }
 
 /// The outcome of an accepted push, determined by reading back the server's copy.
-fn verified(version: u64, pushed: &RemoteCopy, remote: Option<&RemoteCopy>) -> SyncEntry {
+fn verify_push(version: u64, pushed: &RemoteCopy, remote: Option<&RemoteCopy>) -> SyncEntry {
     let absent = || Some("the server accepted the event, but does not have it: see the server's audit log".to_owned());
-    match remote.map_or_else(absent, |remote| MissingOnServer::of(pushed, remote).detail()) {
+    match remote.map_or_else(absent, |remote| MissingOnServer::from_comparison(pushed, remote).describe()) {
         Some(detail) => SyncEntry::new(version, SyncOutcome::Incomplete, detail),
         None => SyncEntry::new(version, SyncOutcome::Pushed, ""),
     }
 }
 
 /// The parts of an event that the server is allowed to have, for comparison with its copy.
-fn document(reader: &EventReader<'_>, event: ObjectUuid) -> Result<Option<Value>, StoreError> {
-    let whole = reader.for_push(&event)?.and_then(|event| event.whole());
-    Ok(whole.map(|event| for_server(event).into_document()))
+fn load_document(reader: &EventReader<'_>, event: ObjectUuid) -> Result<Option<Value>, StoreError> {
+    let whole = reader.open_for_push(&event)?.and_then(|event| event.join_portions());
+    Ok(whole.map(|event| into_server_form(event).into_document()))
 }
 
 /// Serialises the parts of an event that the server is allowed to have, portion by portion.
-fn text(reader: &EventReader<'_>, event: ObjectUuid) -> Result<Option<Vec<u8>>, StoreError> {
+fn serialise_event(reader: &EventReader<'_>, event: ObjectUuid) -> Result<Option<Vec<u8>>, StoreError> {
     // The text stays compressed until the decoded event is dropped.
-    let text = reader.for_push(&event)?.and_then(|event| {
+    let text = reader.open_for_push(&event)?.and_then(|event| {
         let mut text = EventText::default();
         let mut document = DocumentWriter::new(&mut text).ok()?;
         for portion in event.portions() {
-            document.add(for_server(portion.ok()?.into_owned())).ok()?;
+            document.add(into_server_form(portion.ok()?.into_owned())).ok()?;
         }
         document.finish(&Fields::new()).ok()?;
         Some(text)
@@ -422,7 +424,7 @@ struct EventText(CompressedBuffer);
 
 impl Write for EventText {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        if self.0.written() + bytes.len() > OBJECT_BYTES_MAX as usize {
+        if self.0.uncompressed_len() + bytes.len() > OBJECT_BYTES_MAX as usize {
             return Err(io::ErrorKind::FileTooLarge.into());
         }
         self.0.write(bytes)
@@ -434,7 +436,7 @@ impl Write for EventText {
 }
 
 /// Converts an event to the form in which a pulling server would store it.
-fn for_server(mut event: ServedEvent) -> ServedEvent {
+fn into_server_form(mut event: ServedEvent) -> ServedEvent {
     event.prepare_for_server();
     lower_distribution(event.fields_mut());
     // MISP accepts updates from another server for locked events only.

@@ -78,7 +78,7 @@ pub(super) struct EventWrapper<T> {
 impl RemoteCopy {
     /// Parses the response to `events/view`.
     pub(super) fn read(what: &'static str, body: &[u8]) -> Result<Self> {
-        if members(body) > MEMBERS_MAX {
+        if count_array_members(body) > MEMBERS_MAX {
             return Err(ConnectorError::Unreadable(what));
         }
         let event = serde_json::from_slice::<EventWrapper<Self>>(body).ok().map(|response| response.event);
@@ -87,7 +87,7 @@ impl RemoteCopy {
     }
 
     /// Reads an event that this hub is about to push.
-    pub(super) fn of_pushed(event: &serde_json::Map<String, Value>) -> Result<Self> {
+    pub(super) fn from_outgoing_event(event: &serde_json::Map<String, Value>) -> Result<Self> {
         Self::deserialize(event).map_err(|_| ConnectorError::Unreadable("events/edit"))
     }
 
@@ -96,7 +96,7 @@ impl RemoteCopy {
         self.tags.iter().any(|tag| tag == name || tag.trim().to_lowercase() == name.trim().to_lowercase())
     }
 
-    pub(super) fn list(&self, name: &str) -> &[Self] {
+    pub(super) fn elements_in_list(&self, name: &str) -> &[Self] {
         match name {
             "Attribute" => &self.attributes,
             "Object" => &self.objects,
@@ -111,7 +111,7 @@ impl RemoteCopy {
     }
 
     /// Counts the undeleted descendants whose UUID satisfies `fits`. Notes on a deleted element count as deleted.
-    pub(super) fn count_living(&self, fits: &impl Fn(&ObjectUuid) -> bool) -> usize {
+    pub(super) fn count_undeleted(&self, fits: &impl Fn(&ObjectUuid) -> bool) -> usize {
         let is_living = |element: &Self| !element.is_deleted && element.uuid.as_ref().is_some_and(fits);
         let notes = self.notes.iter().filter(|note| !self.is_deleted && is_living(note)).count();
         let inside = [&self.attributes, &self.objects, &self.reports].into_iter().flatten();
@@ -120,7 +120,7 @@ impl RemoteCopy {
 }
 
 /// Counts the objects and arrays that are members of arrays.
-fn members(json: &[u8]) -> usize {
+fn count_array_members(json: &[u8]) -> usize {
     let mut before = 0;
     marks(json)
         .filter(|mark| matches!((std::mem::replace(&mut before, *mark), mark), (b'[' | b',', b'[' | b'{')))
@@ -128,7 +128,7 @@ fn members(json: &[u8]) -> usize {
 }
 
 /// Drops duplicates, and elements without a UUID, which cannot be addressed.
-fn distinct(mut elements: Vec<RemoteCopy>) -> Vec<RemoteCopy> {
+fn deduplicate_by_uuid(mut elements: Vec<RemoteCopy>) -> Vec<RemoteCopy> {
     let mut seen = BTreeSet::new();
     elements.retain(|element| element.uuid.is_some_and(|uuid| seen.insert(uuid)));
     elements
@@ -241,10 +241,10 @@ impl From<RawRemoteElement> for RemoteCopy {
         let lists = RemoteChildren {
             proposals: open_proposals.filter_map(|proposal| proposal.id.0.parse().ok()).collect(),
             tags: tags.collect(),
-            attributes: distinct(raw.attributes),
-            objects: distinct(raw.objects),
-            reports: distinct(raw.reports),
-            references: distinct(raw.references),
+            attributes: deduplicate_by_uuid(raw.attributes),
+            objects: deduplicate_by_uuid(raw.objects),
+            reports: deduplicate_by_uuid(raw.reports),
+            references: deduplicate_by_uuid(raw.references),
             notes: [raw.notes, raw.opinions, raw.relationships].into_iter().flatten().collect(),
         };
 
@@ -333,14 +333,14 @@ mod tests {
                 { "uuid": UUID.replace("0b", "1b"), "deleted": yes, "value": "deleted", "Note": [{ "uuid": UUID }] },
             ]});
             let remote = read(&event);
-            let [living, gone] = remote.list("Attribute") else { panic!("{remote:?}") };
+            let [living, gone] = remote.elements_in_list("Attribute") else { panic!("{remote:?}") };
             assert_eq!((remote.saved, living.saved, living.tags.as_slice()), (7, 9, ["y".to_owned()].as_slice()));
             assert_eq!((living.is_deleted, gone.is_deleted, gone.is_emptied), (false, true, true));
             assert_eq!(
                 living.content_hash,
                 hash_fields(json!({ "value": "a.example", "comment": "" }).as_object().unwrap())
             );
-            assert_eq!((remote.count_living(&|_| true), remote.count_living(&|_| false)), (2, 0));
+            assert_eq!((remote.count_undeleted(&|_| true), remote.count_undeleted(&|_| false)), (2, 0));
         }
     }
 
@@ -353,7 +353,7 @@ mod tests {
                 .is_ok()
         );
         let twins = RemoteCopy::read("x", with(format!(r#"{{"uuid":"{UUID}"}},"#).repeat(9)).as_bytes()).unwrap();
-        assert_eq!(twins.list("Attribute").len(), 1);
+        assert_eq!(twins.elements_in_list("Attribute").len(), 1);
     }
 
     #[test]

@@ -12,8 +12,8 @@ use super::failures::FailureCounter;
 use super::remote_copy::{RemoteCopy, hash_content};
 use super::server::MispServerClient;
 use super::sync_state::SyncProgress;
-use super::update::{DeletionMode, emptied};
-use super::{MispConnector, Result, SyncEntry, SyncOutcome, SyncState, reason};
+use super::update::{DeletionMode, build_emptied_event};
+use super::{MispConnector, Result, SyncEntry, SyncOutcome, SyncState, error_message};
 use crate::reader::KnownElements;
 
 /// Whether retractions may be sent now. A transient policy error, or the erasure of a departing hub, must not trigger them.
@@ -22,7 +22,7 @@ pub(super) fn retractions_allowed(connector: &MispConnector) -> bool {
 }
 
 /// Selects the pushed and now `hidden` events that must be retracted, with the reason for each.
-pub(super) async fn closed(
+pub(super) async fn select_and_record(
     connector: &MispConnector,
     state: &mut SyncState,
     hidden: Vec<ObjectUuid>,
@@ -34,7 +34,7 @@ pub(super) async fn closed(
     let lookup = connector.read(move |reader| {
         let mut retractions = Vec::new();
         for event in hidden {
-            if let Some(unavailability) = reader.unavailable(&event)? {
+            if let Some(unavailability) = reader.unavailability_reason(&event)? {
                 retractions.push((event, unavailability));
             }
         }
@@ -50,7 +50,7 @@ pub(super) async fn closed(
         {
             let mut pending =
                 SyncEntry::new(entry.version, SyncOutcome::StillThere, "the server's copy must be removed");
-            pending.marks = Some(SyncProgress { was_pushed: true, context: 0, ..entry.marks() });
+            pending.marks = Some(SyncProgress { was_pushed: true, context: 0, ..entry.progress() });
             entries.push((*event, pending));
         }
     }
@@ -69,7 +69,7 @@ pub(super) async fn run(
     let mut failures = FailureCounter::default();
 
     // Events that keep failing go last, so that they do not block the others.
-    events.sort_by_key(|(event, _)| state.get(event).map(|entry| entry.marks().failed_updates));
+    events.sort_by_key(|(event, _)| state.get(event).map(|entry| entry.progress().failed_updates));
     for (event, unavailability) in events {
         let Some(previous) = state.get(&event).cloned() else { continue };
         let known = match unavailability {
@@ -84,8 +84,8 @@ pub(super) async fn run(
                 failures.record_success();
             }
             Err(error) => {
-                let marks = Some(previous.marks().missed_again());
-                state.record(vec![(event, SyncEntry { detail: reason(&error), marks, ..previous })])?;
+                let marks = Some(previous.progress().with_failed_update());
+                state.record(vec![(event, SyncEntry { detail: error_message(&error), marks, ..previous })])?;
                 failures.record_failure(error)?;
             }
         }
@@ -102,49 +102,52 @@ async fn retract(
     previous: &SyncEntry,
 ) -> Result<SyncEntry> {
     let retracted = || Ok(SyncEntry::new(previous.version, SyncOutcome::Retracted, ""));
-    let was_added = previous.marks().was_added;
-    if known.is_none() && was_added && server.has(event).await? {
+    let was_added = previous.progress().was_added;
+    if known.is_none() && was_added && server.has_event(event).await? {
         // Delete first, because reading the copy can fail. The read then confirms the deletion.
-        server.refusal(server.delete(event).await).await?;
+        server.check_for_refusal(server.delete_event(event).await).await?;
     }
-    let Some(mut remote) = server.copy(event).await? else { return retracted() };
+    let Some(mut remote) = server.fetch_remote_copy(event).await? else { return retracted() };
 
     // This hub did not create the server's event, which may be an unrelated one with the same UUID.
     if !was_added {
-        return Ok(refused(previous.version, "the event must be removed, unless another source also sent it"));
+        return Ok(refused_deletion_entry(
+            previous.version,
+            "the event must be removed, unless another source also sent it",
+        ));
     }
 
     let must_remove = &|element: &ObjectUuid| known.is_none_or(|known| known.contains(element));
-    if !is_to_wait(previous) {
+    if !is_backing_off(previous) {
         // Also discard proposals for new attributes. MISP only hides discarded proposals.
         for proposal in &remote.proposals {
-            server.refusal(server.discard_proposal(*proposal).await).await?;
+            server.check_for_refusal(server.discard_proposal(*proposal).await).await?;
         }
         remote = remove_proposals(server, event, &remote, must_remove).await?.unwrap_or(remote);
     }
 
     // Some MISP versions ignore a deletion that also empties the element, so fall back to a bare one.
     for deletion in [DeletionMode::Emptied, DeletionMode::Bare] {
-        if is_empty(&remote, must_remove) || is_to_wait(previous) {
+        if is_empty(&remote, must_remove) || is_backing_off(previous) {
             break;
         }
 
-        let emptied = emptied(event, &remote, must_remove, deletion);
-        if let Some(reason) = server.refusal(server.edit(event, &emptied).await).await? {
-            return Ok(refused(previous.version, &reason));
+        let emptied = build_emptied_event(event, &remote, must_remove, deletion);
+        if let Some(reason) = server.check_for_refusal(server.edit_event(event, &emptied).await).await? {
+            return Ok(refused_deletion_entry(previous.version, &reason));
         }
-        match server.copy(event).await? {
+        match server.fetch_remote_copy(event).await? {
             None => return retracted(),
             Some(updated) => remote = updated,
         }
     }
 
     // Anything left that may have come from this hub is reported to the operator.
-    let may_be_ours = &|element: &ObjectUuid| known.is_none_or(|known| known.may_hold(element));
+    let may_be_ours = &|element: &ObjectUuid| known.is_none_or(|known| known.may_contain(element));
     if is_empty(&remote, may_be_ours) {
         return retracted();
     }
-    Ok(still_there(previous, previous.version, remote.count_living(may_be_ours)))
+    Ok(ignored_deletion_entry(previous, previous.version, remote.count_undeleted(may_be_ours)))
 }
 
 /// Hard-deletes retracted attributes that have proposals, because proposals repeat the value and survive a soft delete. If any were
@@ -158,24 +161,24 @@ pub(super) async fn remove_proposals(
     let quoted = remote.all_attributes().filter(|attribute| !attribute.proposals.is_empty());
     let quoted: Vec<ObjectUuid> = quoted.filter_map(|attribute| attribute.uuid).filter(must_remove).collect();
     for attribute in &quoted {
-        server.refusal(server.delete_attribute(attribute).await).await?;
+        server.check_for_refusal(server.delete_attribute(attribute).await).await?;
     }
-    if quoted.is_empty() { Ok(None) } else { server.copy(event).await }
+    if quoted.is_empty() { Ok(None) } else { server.fetch_remote_copy(event).await }
 }
 
 /// Whether the title and all elements to be retracted are emptied.
 fn is_empty(remote: &RemoteCopy, must_remove: &impl Fn(&ObjectUuid) -> bool) -> bool {
     remote.content_hash == hash_content(|name| (name == "info").then_some(DELETED))
-        && remote.count_living(must_remove) == 0
+        && remote.count_undeleted(must_remove) == 0
 }
 
 /// Whether to skip resending a deletion. Each attempt alerts the server's users, so it is repeated after 1, 2, 4, 8... rounds.
-pub(super) fn is_to_wait(before: &SyncEntry) -> bool {
+pub(super) fn is_backing_off(before: &SyncEntry) -> bool {
     before.outcome == SyncOutcome::StillThere && before.failures > 1 && !before.failures.is_power_of_two()
 }
 
 /// The entry for a deletion that the server accepted but did not apply.
-pub(super) fn still_there(before: &SyncEntry, version: u64, count: usize) -> SyncEntry {
+pub(super) fn ignored_deletion_entry(before: &SyncEntry, version: u64, count: usize) -> SyncEntry {
     let detail = match count {
         // Only the title is left.
         0 => "delete the event on the server by hand".to_owned(),
@@ -187,6 +190,6 @@ pub(super) fn still_there(before: &SyncEntry, version: u64, count: usize) -> Syn
 }
 
 /// The entry for a retraction that the server rejected.
-pub(super) fn refused(version: u64, reason: &str) -> SyncEntry {
+pub(super) fn refused_deletion_entry(version: u64, reason: &str) -> SyncEntry {
     SyncEntry::new(version, SyncOutcome::StillThere, format!("delete it on the server by hand: {reason}"))
 }

@@ -16,7 +16,7 @@ use super::{
 
 pub(super) struct ScheduledSync(pub(super) Arc<MispConnector>);
 
-pub(super) fn handle(hub: &HubInfo, config: &ConnectorConfig) -> ConnectorHandle {
+pub(super) fn create_handle(hub: &HubInfo, config: &ConnectorConfig) -> ConnectorHandle {
     let kind = if config.kind == MispSourceKind::Feed { "feed" } else { "misp" };
     let flow = match (config.pull, config.push) {
         (true, true) => Flow::Both,
@@ -24,21 +24,21 @@ pub(super) fn handle(hub: &HubInfo, config: &ConnectorConfig) -> ConnectorHandle
         (false, true) => Flow::Push,
         (false, false) => Flow::Off,
     };
-    ConnectorHandle::new(hub, kind, &config.name, flow, ConnectorSchedule::every(config.every))
+    ConnectorHandle::new(hub, kind, &config.name, flow, ConnectorSchedule::from_interval_s(config.every))
 }
 
 impl runner::Connector for ScheduledSync {
     async fn step(&mut self, trigger: StepTrigger) -> Result<StepProgress, ConnectorFailure> {
         if trigger == StepTrigger::Schedule {
-            return self.0.round().await.map(|()| StepProgress::Idle);
+            return self.0.run_round().await.map(|()| StepProgress::Idle);
         }
         // Woken by a withdrawal. The run may never contact the server, so success says nothing about its health.
-        let last = self.0.last.lock().clone();
+        let last = self.0.last_report.lock().clone();
         let run = self.0.scheduled_sync(SyncDirection::Update).await;
         if run.events.is_empty() && run.error.is_none() {
-            *self.0.last.lock() = last;
+            *self.0.last_report.lock() = last;
         }
-        run.outcome().map(|()| StepProgress::Postponed(Duration::MAX))
+        run.to_result().map(|()| StepProgress::Postponed(Duration::MAX))
     }
 }
 
@@ -54,7 +54,7 @@ impl MispConnector {
         let mut report = SyncReport::default();
         let command = async {
             report = self.run_sync(direction, true).await;
-            report.outcome()?;
+            report.to_result()?;
             // An idle push has not contacted the server, so it does not clear an earlier failure.
             let is_idle = !is_pull && report.events.is_empty() && report.sightings == 0;
             match self.handle.failure() {
@@ -74,9 +74,9 @@ impl MispConnector {
     }
 
     /// Runs one scheduled round: a pull and then a push, as far as each is configured.
-    async fn round(&self) -> Result<(), ConnectorFailure> {
+    async fn run_round(&self) -> Result<(), ConnectorFailure> {
         let pull_report = if self.config.pull { Some(self.scheduled_sync(SyncDirection::Pull).await) } else { None };
-        let pull_result = pull_report.as_ref().map_or(Ok(()), SyncReport::outcome);
+        let pull_result = pull_report.as_ref().map_or(Ok(()), SyncReport::to_result);
         let must_pause = pull_report.as_ref().is_some_and(|report| report.retry_after.is_some());
         if self.config.kind == MispSourceKind::Feed || must_pause {
             return pull_result;
@@ -90,14 +90,14 @@ impl MispConnector {
         let was_idle_update = !pushes && push_report.events.is_empty() && push_report.error.is_none();
         if pull_result.is_err() || was_idle_update {
             // Keep the pull's report for `status`, because it is more informative than the push's.
-            *self.last.lock() = pull_report;
+            *self.last_report.lock() = pull_report;
         }
         pull_result.map_err(|failure| failure.with_retry_after(push_report.retry_after))?;
-        push_report.outcome()?;
+        push_report.to_result()?;
 
         if pushes && !self.config.pull {
             // Otherwise a server that is down would go unnoticed until there is something to push.
-            let ping = async { MispServerClient::connect(&self.config)?.version().await };
+            let ping = async { MispServerClient::connect(&self.config)?.fetch_capabilities().await };
             ping.await.map_err(|error| ConnectorFailure::new(&error).with_retry_after(error.retry_after()))?;
         }
         Ok(())
@@ -136,7 +136,7 @@ impl MispConnector {
 }
 
 impl SyncReport {
-    fn outcome(&self) -> Result<(), ConnectorFailure> {
+    fn to_result(&self) -> Result<(), ConnectorFailure> {
         let Some(error) = &self.error else { return Ok(()) };
         Err(ConnectorFailure::from(Problem { message: error.clone(), hint: self.hint.clone() })
             .with_retry_after(self.retry_after))

@@ -21,13 +21,13 @@ use crate::reader::{EventFingerprint, SightingReporterScope};
 const BATCH_MAX: usize = 1_000;
 
 /// The events with sightings to push.
-pub(super) fn news<'b>(
+pub(super) fn events_with_new_sightings<'b>(
     state: &'b SyncState,
     shown: &'b BTreeMap<ObjectUuid, EventFingerprint>,
 ) -> impl Iterator<Item = (ObjectUuid, SyncProgress)> + 'b {
     let known = state.entries().filter(|(_, entry)| entry.outcome.is_on_both_sides());
     known.filter_map(|(event, entry)| {
-        let marks = entry.marks();
+        let marks = entry.progress();
         let pushed_sightings_digest = shown.get(event)?.sightings;
         (pushed_sightings_digest != 0 && pushed_sightings_digest != marks.pushed_sightings_digest)
             .then_some((*event, SyncProgress { pushed_sightings_digest, ..marks }))
@@ -41,19 +41,19 @@ pub(super) async fn push(
     state: &mut SyncState,
     visible: &BTreeMap<ObjectUuid, EventFingerprint>,
 ) -> Result<()> {
-    let due = Vec::from_iter(news(state, visible));
+    let due = Vec::from_iter(events_with_new_sightings(state, visible));
     let mut failures = FailureCounter::default();
 
     for (event, progress) in due {
-        let sightings = connector.read(move |reader| match reader.event(EventName::Uuid(event))? {
-            Some(event) => reader.sightings_for_others(event.uuid()),
+        let sightings = connector.read(move |reader| match reader.open_published(EventName::Uuid(event))? {
+            Some(event) => reader.anonymised_sightings(event.uuid()),
             None => Ok(Vec::new()),
         });
 
         match push_event_sightings(server, &event, sightings.await?).await {
             Ok(count) => {
                 state.sightings += count;
-                state.mark_events(vec![(event, progress)])?;
+                state.record_progress(vec![(event, progress)])?;
                 failures.record_success();
             }
             Err(error) => failures.record_failure(error)?,
@@ -71,7 +71,7 @@ async fn push_event_sightings(
     let mut pushed = 0;
     for batch in sightings.chunks(BATCH_MAX) {
         let uuids: Vec<String> = batch.iter().map(|served| served.sighting.uuid.hyphenated()).collect();
-        let known = match server.known_sightings(event, &uuids).await {
+        let known = match server.query_known_sightings(event, &uuids).await {
             Ok(known) => known,
             // The event is gone there, or hidden from this key.
             Err(ConnectorError::Refused { status: 403..=405, .. }) => return Ok(pushed),
@@ -89,7 +89,7 @@ async fn push_event_sightings(
 
         let count = missing.len();
         let response = server.push("sightings/bulkSaveSightings", Some(event), &missing.into()).await;
-        if let Some(reason) = server.refusal(response).await? {
+        if let Some(reason) = server.check_for_refusal(response).await? {
             tracing::warn!(event = %event.hyphenated(), reason, "a MISP server rejected sightings");
             return Ok(pushed);
         }
@@ -102,11 +102,12 @@ async fn push_event_sightings(
 /// Records the time of each event's last sighting, as the server's index has it.
 pub(super) fn record_listed(state: &mut SyncState, listed: &[RemoteIndexEntry]) -> Result<()> {
     let marks = listed.iter().filter_map(|event| {
-        let marks = state.get(&event.uuid)?.marks();
-        (marks.listed != event.sighted).then_some((event.uuid, SyncProgress { listed: event.sighted, ..marks }))
+        let marks = state.get(&event.uuid)?.progress();
+        (marks.listed != event.last_sighting)
+            .then_some((event.uuid, SyncProgress { listed: event.last_sighting, ..marks }))
     });
     let marks = marks.collect();
-    Ok(state.mark_events(marks)?)
+    Ok(state.record_progress(marks)?)
 }
 
 /// Imports the server's sightings, as if it had pushed them.
@@ -116,7 +117,7 @@ pub(super) async fn pull(connector: &MispConnector, source: &PullSource, state: 
     // An event is due if the server's index shows another time for its last sighting than at the last pull.
     let mut due = Vec::new();
     for (event, entry) in state.entries() {
-        let progress = entry.marks();
+        let progress = entry.progress();
         if entry.outcome.is_on_both_sides() && progress.listed != progress.sightings_pulled_until {
             due.push((*event, progress));
         }
@@ -125,11 +126,14 @@ pub(super) async fn pull(connector: &MispConnector, source: &PullSource, state: 
         return Ok(());
     }
 
-    let local_creators = source.local_creators(&connector.config).await?.unwrap_or_default();
+    let local_creators = source.fetch_local_creators(&connector.config).await?.unwrap_or_default();
     let mut failures = FailureCounter::default();
     for (event, progress) in due {
         let now = connector.hub.now().0;
-        let response = server.sightings(&event).await.and_then(|body| read(event, &body, &local_creators, now));
+        let response = server
+            .fetch_sightings(&event)
+            .await
+            .and_then(|body| parse_local_sightings(event, &body, &local_creators, now));
         let sightings = match response {
             Ok(sightings) => sightings,
             // A retry would fail in the same way, and block other events.
@@ -148,20 +152,20 @@ pub(super) async fn pull(connector: &MispConnector, source: &PullSource, state: 
         };
 
         if !sightings.is_empty() {
-            let added = connector.read(move |reader| match reader.event(EventName::Uuid(event))? {
+            let added = connector.read(move |reader| match reader.open_published(EventName::Uuid(event))? {
                 Some(event) => reader.import_sightings(&event, sightings, SightingReporterScope::Local),
                 None => Ok(0),
             });
             state.sightings += added.await?;
         }
-        state.mark_events(vec![(event, SyncProgress { sightings_pulled_until: progress.listed, ..progress })])?;
+        state.record_progress(vec![(event, SyncProgress { sightings_pulled_until: progress.listed, ..progress })])?;
         failures.record_success();
     }
     Ok(())
 }
 
 /// Keeps the sightings of the server's local organisations, and anonymous ones. Others arrive through their own hubs.
-fn read(
+fn parse_local_sightings(
     event: ObjectUuid,
     response: &[u8],
     local_creators: &BTreeSet<ObjectUuid>,
@@ -227,7 +231,7 @@ mod tests {
         };
         let of = |number: u8| json!({ "id": "1", "uuid": uuid(number).hyphenated(), "name": "x" });
         let response = json!({ "response": [line(1, of(9)), line(2, of(8)), line(3, json!(null))] }).to_string();
-        let read = |response: &str| read(uuid(0), response.as_bytes(), &[uuid(9)].into(), 10);
+        let read = |response: &str| parse_local_sightings(uuid(0), response.as_bytes(), &[uuid(9)].into(), 10);
         let seen: Vec<ObjectUuid> = read(&response).unwrap().into_iter().map(|(sighting, _)| sighting.uuid).collect();
         assert_eq!(seen, [uuid(1), uuid(3)]);
         assert!(["", "[]", "{}", r#"{"response":[{}]}"#].iter().all(|response| read(response).is_err()));

@@ -22,25 +22,25 @@ impl PullSource {
     }
 
     /// The published events; `None` if the index still has the `known` entity tag.
-    pub(super) async fn index(&self, known: Option<&str>) -> Result<Option<RemoteEventIndex>> {
+    pub(super) async fn fetch_index(&self, known: Option<&str>) -> Result<Option<RemoteEventIndex>> {
         match self {
-            Self::Server(server) => server.index(known).await,
-            Self::Feed(feed) => feed.index(known).await,
+            Self::Server(server) => server.fetch_index(known).await,
+            Self::Feed(feed) => feed.fetch_index(known).await,
         }
     }
 
-    pub(super) async fn event(&self, uuid: &ObjectUuid) -> Result<Option<Vec<u8>>> {
+    pub(super) async fn fetch_event(&self, uuid: &ObjectUuid) -> Result<Option<Vec<u8>>> {
         match self {
-            Self::Server(server) => server.event(uuid).await,
-            Self::Feed(feed) => feed.event(uuid).await,
+            Self::Server(server) => server.fetch_event(uuid).await,
+            Self::Feed(feed) => feed.fetch_event(uuid).await,
         }
     }
 
     /// Organisations whose events this hub publishes; `None` for all of them.
-    pub(super) async fn local_creators(&self, config: &ConnectorConfig) -> Result<Option<BTreeSet<ObjectUuid>>> {
+    pub(super) async fn fetch_local_creators(&self, config: &ConnectorConfig) -> Result<Option<BTreeSet<ObjectUuid>>> {
         let Self::Server(server) = self else { return Ok(None) };
         let named: BTreeSet<ObjectUuid> = config.organisations.iter().copied().collect();
-        match server.local_organisations().await {
+        match server.fetch_local_organisations().await {
             Ok(local) => Ok(Some(local.into_iter().chain(named).collect())),
             // Some servers deny this listing. Transient errors must still fail, or local events would be skipped unnoticed.
             Err(ConnectorError::Refused { status: 400..=405, .. }) if !named.is_empty() => Ok(Some(named)),

@@ -96,7 +96,7 @@ pub struct SyncProgress {
 }
 
 impl SyncProgress {
-    pub(super) fn missed_again(self) -> Self {
+    pub(super) fn with_failed_update(self) -> Self {
         Self { failed_updates: self.failed_updates.saturating_add(1), ..self }
     }
 }
@@ -111,14 +111,14 @@ impl SyncEntry {
         Self { version, outcome, detail: detail.into(), ..Self::default() }
     }
 
-    pub(super) fn marks(&self) -> SyncProgress {
+    pub(super) fn progress(&self) -> SyncProgress {
         let was_pushed = self.outcome == SyncOutcome::Pushed;
         self.marks.unwrap_or_else(|| SyncProgress { was_pushed, ..SyncProgress::default() })
     }
 
     /// Whether the server may have stored any version from this hub. MISP can store an event and still answer with an error.
     pub(super) fn may_be_stored(&self) -> bool {
-        self.marks().was_pushed || self.outcome == SyncOutcome::Declined
+        self.progress().was_pushed || self.outcome == SyncOutcome::Declined
     }
 
     /// Whether the server may still have the event from this hub.
@@ -126,12 +126,12 @@ impl SyncEntry {
         self.may_be_stored() && self.outcome.was_offered() && self.outcome != SyncOutcome::Retracted
     }
 
-    pub(super) fn withdrawn(self) -> Self {
+    pub(super) fn into_withdrawn(self) -> Self {
         Self { outcome: SyncOutcome::Withdrawn, detail: String::new(), ..self }
     }
 
     /// Records a failed attempt, to be retried.
-    pub(super) fn failed(self, outcome: SyncOutcome, why: String) -> Self {
+    pub(super) fn into_failed(self, outcome: SyncOutcome, why: String) -> Self {
         Self { outcome, detail: why, failures: self.failures.saturating_add(1), ..self }
     }
 }
@@ -157,7 +157,7 @@ pub struct SyncState {
     stored: KeyValueStore,
     /// Indexed by the last byte of the UUID.
     shards: Vec<Shard>,
-    mark: PullCursor,
+    cursor: PullCursor,
     /// Events with a new outcome since the last report.
     changed: BTreeSet<ObjectUuid>,
     pub(super) sightings: usize,
@@ -170,8 +170,8 @@ pub struct SyncState {
 
 impl SyncState {
     /// Where the state of the connector with this id is stored.
-    pub fn location(storage: &GatewayStorage, id: &str) -> KeyValueStore {
-        storage.key_values(Dataset::MispConnectors).below(id)
+    pub fn store_for_connector(storage: &GatewayStorage, id: &str) -> KeyValueStore {
+        storage.key_values(Dataset::MispConnectors).with_prefix(id)
     }
 
     /// Loads the state. A damaged shard starts empty.
@@ -201,7 +201,7 @@ impl SyncState {
         let state = Self {
             stored,
             shards,
-            mark: cursor.unwrap_or_default(),
+            cursor: cursor.unwrap_or_default(),
             changed: BTreeSet::new(),
             sightings: 0,
             backlog: None,
@@ -214,20 +214,20 @@ impl SyncState {
         Ok(state)
     }
 
-    pub(super) fn mark(&self) -> &PullCursor {
-        &self.mark
+    pub(super) fn cursor(&self) -> &PullCursor {
+        &self.cursor
     }
 
-    pub(super) fn set_mark(&mut self, mark: PullCursor) -> Result<(), StoreError> {
-        if mark != self.mark {
+    pub(super) fn set_cursor(&mut self, mark: PullCursor) -> Result<(), StoreError> {
+        if mark != self.cursor {
             self.stored.set("", &codec::encode(&mark))?;
-            self.mark = mark;
+            self.cursor = mark;
         }
         Ok(())
     }
 
     pub(super) fn get(&self, event: &ObjectUuid) -> Option<&SyncEntry> {
-        self.shards.get(shard_of(event))?.get(event)
+        self.shards.get(shard_index(event))?.get(event)
     }
 
     /// Records outcomes, and returns the number of events that did not fit.
@@ -235,7 +235,7 @@ impl SyncState {
         let mut touched = BTreeSet::new();
         let mut left_out = 0;
         for (event, mut entry) in events {
-            let number = shard_of(&event);
+            let number = shard_index(&event);
             let Some(shard) = self.shards.get_mut(number) else { continue };
             if shard.len() >= SHARD_EVENTS_MAX && !shard.contains_key(&event) {
                 left_out += 1;
@@ -243,9 +243,9 @@ impl SyncState {
             }
 
             entry.detail.truncate(entry.detail.floor_char_boundary(DETAIL_BYTES_MAX));
-            entry.marks = entry
-                .marks
-                .or_else(|| shard.get(&event).map(SyncEntry::marks).filter(|marks| *marks != SyncProgress::default()));
+            entry.marks = entry.marks.or_else(|| {
+                shard.get(&event).map(SyncEntry::progress).filter(|marks| *marks != SyncProgress::default())
+            });
             shard.insert(event, entry);
             touched.insert(number);
             self.changed.insert(event);
@@ -256,10 +256,10 @@ impl SyncState {
     }
 
     /// Records sync progress without changing outcomes.
-    pub(super) fn mark_events(&mut self, events: Vec<(ObjectUuid, SyncProgress)>) -> Result<(), StoreError> {
+    pub(super) fn record_progress(&mut self, events: Vec<(ObjectUuid, SyncProgress)>) -> Result<(), StoreError> {
         let mut touched = BTreeSet::new();
         for (event, marks) in events {
-            let number = shard_of(&event);
+            let number = shard_index(&event);
             let entry = self.shards.get_mut(number).and_then(|shard| shard.get_mut(&event));
             if let Some(entry) = entry.filter(|entry| entry.marks != Some(marks)) {
                 entry.marks = Some(marks);
@@ -272,17 +272,17 @@ impl SyncState {
     pub(super) fn clear_details(&mut self, events: &[ObjectUuid]) -> Result<(), StoreError> {
         let mut touched = BTreeSet::new();
         for event in events {
-            let entry = self.shards.get_mut(shard_of(event)).and_then(|shard| shard.get_mut(event));
+            let entry = self.shards.get_mut(shard_index(event)).and_then(|shard| shard.get_mut(event));
             if entry.is_some_and(|entry| !std::mem::take(&mut entry.detail).is_empty()) {
-                touched.insert(shard_of(event));
+                touched.insert(shard_index(event));
             }
         }
         self.save(&touched)
     }
 
     /// One event without its details, and without loading the other shards.
-    pub(super) fn stored_entry(stored: &KeyValueStore, event: &ObjectUuid) -> Result<Option<SyncEntry>, StoreError> {
-        let shard = stored.get(&shard_name(shard_of(event)))?.unwrap_or_default();
+    pub(super) fn load_entry(stored: &KeyValueStore, event: &ObjectUuid) -> Result<Option<SyncEntry>, StoreError> {
+        let shard = stored.get(&shard_name(shard_index(event)))?.unwrap_or_default();
         let entries: Vec<(ObjectUuid, SyncEntry)> = codec::decode(&shard, SHARD_BYTES_MAX).unwrap_or_default();
         Ok(entries.into_iter().find(|(uuid, _)| uuid == event).map(|(_, entry)| entry))
     }
@@ -293,7 +293,7 @@ impl SyncState {
             let Some(shard) = self.shards.get(*number) else { continue };
             let details = shard.iter().map(|(event, entry)| (event, &entry.detail));
             let details: Vec<_> = details.filter(|(_, detail)| !detail.is_empty()).collect();
-            self.stored.encrypted().set(&shard_name(*number), &codec::encode(&details))?;
+            self.stored.to_encrypted().set(&shard_name(*number), &codec::encode(&details))?;
             let entries: Vec<_> =
                 shard.iter().map(|(event, entry)| (event, SyncEntry { detail: String::new(), ..*entry })).collect();
             self.stored.set(&shard_name(*number), &codec::encode(&entries))?;
@@ -302,7 +302,7 @@ impl SyncState {
     }
 
     /// Events with one of these outcomes, those with the fewest failures first.
-    pub(super) fn with(&self, outcomes: &[SyncOutcome]) -> Vec<(ObjectUuid, SyncEntry)> {
+    pub(super) fn entries_with_outcome(&self, outcomes: &[SyncOutcome]) -> Vec<(ObjectUuid, SyncEntry)> {
         let found = self.entries().filter(|(_, entry)| outcomes.contains(&entry.outcome));
         let mut found: Vec<_> = found.map(|(event, entry)| (*event, entry.clone())).collect();
         found.sort_by_key(|(_, entry)| entry.failures);
@@ -315,14 +315,14 @@ impl SyncState {
         changed.iter().filter_map(|event| Some(event_outcome(event, self.get(event)?))).collect()
     }
 
-    pub(super) fn outcomes(&self) -> BTreeMap<String, usize> {
+    pub(super) fn count_outcomes(&self) -> BTreeMap<String, usize> {
         let mut counts = BTreeMap::new();
         self.entries().for_each(|(_, entry)| *counts.entry(entry.outcome.name().to_owned()).or_default() += 1);
         counts
     }
 
-    pub(super) fn noteworthy(&self) -> Vec<EventOutcome> {
-        let entries = self.entries().filter(|(_, entry)| entry.outcome.is_noteworthy());
+    pub(super) fn events_needing_attention(&self) -> Vec<EventOutcome> {
+        let entries = self.entries().filter(|(_, entry)| entry.outcome.needs_attention());
         entries.map(|(event, entry)| event_outcome(event, entry)).collect()
     }
 
@@ -333,7 +333,7 @@ impl SyncState {
 
 /// Fills in the details of a shard's entries, which are stored separately and encrypted.
 fn load_details(stored: &KeyValueStore, number: usize, shard: &mut Shard) -> Result<(), StoreError> {
-    let Some(bytes) = stored.encrypted().get(&shard_name(number))? else { return Ok(()) };
+    let Some(bytes) = stored.to_encrypted().get(&shard_name(number))? else { return Ok(()) };
     let details: Vec<(ObjectUuid, String)> = codec::decode(&bytes, SHARD_BYTES_MAX).unwrap_or_default();
     for (event, detail) in details {
         shard.entry(event).and_modify(|entry| entry.detail = detail);
@@ -341,7 +341,7 @@ fn load_details(stored: &KeyValueStore, number: usize, shard: &mut Shard) -> Res
     Ok(())
 }
 
-fn shard_of(event: &ObjectUuid) -> usize {
+fn shard_index(event: &ObjectUuid) -> usize {
     event.0.last().copied().map_or(0, usize::from)
 }
 
@@ -367,7 +367,7 @@ mod tests {
     }
 
     fn open(storage: &GatewayStorage, id: &str) -> SyncState {
-        SyncState::open(SyncState::location(storage, id), id).unwrap()
+        SyncState::open(SyncState::store_for_connector(storage, id), id).unwrap()
     }
 
     fn entry(outcome: SyncOutcome, detail: &str) -> SyncEntry {
@@ -379,16 +379,16 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let storage = storage(&folder);
         let event = ObjectUuid([1; 16]);
-        let stored = SyncState::location(&storage, "national");
-        let shard = shard_name(shard_of(&event));
+        let stored = SyncState::store_for_connector(&storage, "national");
+        let shard = shard_name(shard_index(&event));
         // As earlier releases stored it.
         stored.set(&shard, &codec::encode(&vec![(event, entry(SyncOutcome::Pushed, "canary"))])).unwrap();
         drop(open(&storage, "national"));
         assert!(!stored.get(&shard).unwrap().unwrap().windows(6).any(|bytes| bytes == b"canary"));
         assert_eq!(open(&storage, "national").get(&event).unwrap().detail, "canary");
 
-        stored.encrypted().set(&shard, b"").unwrap();
-        assert!(open(&storage, "national").get(&event).unwrap().marks().was_pushed);
+        stored.to_encrypted().set(&shard, b"").unwrap();
+        assert!(open(&storage, "national").get(&event).unwrap().progress().was_pushed);
     }
 
     #[test]
@@ -400,16 +400,16 @@ mod tests {
         let two = ObjectUuid([2; 16]);
         let long = "ü".repeat(DETAIL_BYTES_MAX);
         state.record(vec![(one, entry(SyncOutcome::Refused, &long)), (two, entry(SyncOutcome::Waiting, ""))]).unwrap();
-        state.set_mark(PullCursor { etag: Some("x".into()), basis: "y".into(), proposals_since: Some(5) }).unwrap();
+        state.set_cursor(PullCursor { etag: Some("x".into()), basis: "y".into(), proposals_since: Some(5) }).unwrap();
         assert_eq!((state.take_changed().len(), state.take_changed().len()), (2, 0));
 
         let again = open(&storage, "national");
         assert_eq!(
-            (again.mark(), again.with(&[SyncOutcome::Waiting])),
-            (state.mark(), vec![(two, entry(SyncOutcome::Waiting, ""))])
+            (again.cursor(), again.entries_with_outcome(&[SyncOutcome::Waiting])),
+            (state.cursor(), vec![(two, entry(SyncOutcome::Waiting, ""))])
         );
         assert_eq!(again.get(&one).unwrap().detail.len(), DETAIL_BYTES_MAX);
-        assert_eq!(open(&storage, "other").outcomes().len(), 0);
+        assert_eq!(open(&storage, "other").count_outcomes().len(), 0);
     }
 
     /// A server that invents events cannot fill this hub's disk.
@@ -435,8 +435,8 @@ mod tests {
         let mut state = open(&storage, "x");
         let [one, two] = [1, 2].map(|n| ObjectUuid([n; 16]));
         let waiting = entry(SyncOutcome::Waiting, "");
-        let failed = waiting.clone().failed(SyncOutcome::Waiting, "no answer".to_owned());
+        let failed = waiting.clone().into_failed(SyncOutcome::Waiting, "no answer".to_owned());
         state.record(vec![(one, failed.clone()), (two, waiting.clone())]).unwrap();
-        assert_eq!(state.with(&[SyncOutcome::Waiting]), [(two, waiting), (one, failed)]);
+        assert_eq!(state.entries_with_outcome(&[SyncOutcome::Waiting]), [(two, waiting), (one, failed)]);
     }
 }

@@ -32,26 +32,26 @@ pub(super) struct UpdateSummary {
 }
 
 /// Adds retractions to an outgoing event. Only `known` elements are retracted; elements added on the server are kept.
-pub(super) fn complete(
+pub(super) fn add_retractions(
     event: &mut Fields,
     remote: &RemoteCopy,
     known: &KnownElements,
     deletion: DeletionMode,
 ) -> UpdateSummary {
     let mut shown = BTreeSet::new();
-    collect(event, &mut shown);
-    let mut builder = UpdateBuilder { known, shown, deletion, removed: BTreeSet::new() };
-    let differs = builder.compare(event, remote, UNLABELLED)
+    collect_uuids(event, &mut shown);
+    let mut builder = UpdateBuilder { known, current: shown, deletion, removed: BTreeSet::new() };
+    let differs = builder.reconcile_element(event, remote, UNLABELLED)
         || hash_fields(event) != remote.content_hash
         || lacks_tags(event, remote);
     // Otherwise the server rejects the update as not newer.
-    save_after(event, remote.saved);
+    raise_timestamp_above(event, remote.saved);
     unstamp_deleted_objects(event);
     UpdateSummary { removed: builder.removed, differs }
 }
 
 /// Builds a version in which all elements that satisfy `must_remove` are deleted.
-pub(super) fn emptied(
+pub(super) fn build_emptied_event(
     event: &ObjectUuid,
     remote: &RemoteCopy,
     must_remove: &impl Fn(&ObjectUuid) -> bool,
@@ -72,11 +72,11 @@ pub(super) fn emptied(
 
     for list in DELETABLE {
         let mut deletions = Vec::<Value>::new();
-        for element in remote.list(list) {
+        for element in remote.elements_in_list(list) {
             let is_selected = element.uuid.as_ref().is_some_and(must_remove);
             // An element that is already empty need not be sent again.
-            if is_selected && (has_content(element, must_remove) || element.count_living(must_remove) > 0) {
-                deletions.push(deleted(list, element, must_remove, deletion).into());
+            if is_selected && (has_content(element, must_remove) || element.count_undeleted(must_remove) > 0) {
+                deletions.push(build_deletion(list, element, must_remove, deletion).into());
             }
         }
         fields.insert(list.to_owned(), deletions.into());
@@ -89,27 +89,27 @@ pub(super) fn emptied(
 struct UpdateBuilder<'a> {
     known: &'a KnownElements,
     /// Elements that the event has now.
-    shown: BTreeSet<ObjectUuid>,
+    current: BTreeSet<ObjectUuid>,
     deletion: DeletionMode,
     removed: BTreeSet<ObjectUuid>,
 }
 
 impl UpdateBuilder<'_> {
     /// Adds retractions to an element and its children; returns whether the server's copy differs.
-    fn compare(&mut self, element: &mut Fields, remote: &RemoteCopy, inherited: EffectiveLabels) -> bool {
-        let labels = inherited.within(tags(element));
+    fn reconcile_element(&mut self, element: &mut Fields, remote: &RemoteCopy, inherited: EffectiveLabels) -> bool {
+        let labels = inherited.apply_tags(tag_names(element));
         let mut differs = drop_tags(element, remote, labels, self.known);
 
         // Notes can only be deleted by hand. Listing them here gets them reported as still there.
         let notes = remote.notes.iter().filter(|note| !note.is_deleted).filter_map(|note| note.uuid);
-        let notes: Vec<ObjectUuid> = notes.filter(|note| self.is_to_go(note)).collect();
+        let notes: Vec<ObjectUuid> = notes.filter(|note| self.must_remove(note)).collect();
         self.removed.extend(notes);
         differs |= lacks_notes(element, remote);
 
         for list in DELETABLE {
-            let members = remote.list(list);
+            let members = remote.elements_in_list(list);
             if !members.is_empty() || element.contains_key(list) {
-                differs |= self.compare_list(element, list, members, labels);
+                differs |= self.reconcile_list(element, list, members, labels);
             }
         }
         differs
@@ -117,7 +117,7 @@ impl UpdateBuilder<'_> {
 
     /// Compares one list of an outgoing element, such as `Attribute`, with the server's. Changed members get a
     /// later timestamp, and retractions are appended. Returns whether the server's list differs.
-    fn compare_list(
+    fn reconcile_list(
         &mut self,
         element: &mut Fields,
         list: &str,
@@ -138,12 +138,12 @@ impl UpdateBuilder<'_> {
             if let Some(Value::Object(member)) = member {
                 matched += 1;
                 differs |= self.reconcile_member(list, member, remote, inherited);
-            } else if self.is_to_go(&uuid) && has_content(remote, &|child| self.is_to_go(child)) {
+            } else if self.must_remove(&uuid) && has_content(remote, &|child| self.must_remove(child)) {
                 // Retract even if the element is already deleted on the server, because a soft delete keeps the value.
-                members.push(deleted(list, remote, &|child| self.is_to_go(child), self.deletion).into());
+                members.push(build_deletion(list, remote, &|child| self.must_remove(child), self.deletion).into());
                 self.record_removal(remote);
                 differs = true;
-            } else if !remote.is_deleted && self.known.has_gaps && !self.shown.contains(&uuid) {
+            } else if !remote.is_deleted && self.known.has_gaps && !self.current.contains(&uuid) {
                 // The element may come from an erased version or have been added on the server. Report it for a manual check.
                 self.removed.insert(uuid);
             }
@@ -161,7 +161,7 @@ impl UpdateBuilder<'_> {
         remote: &RemoteCopy,
         inherited: EffectiveLabels,
     ) -> bool {
-        let has_changed = self.compare(member, remote, inherited)
+        let has_changed = self.reconcile_element(member, remote, inherited)
             || differs_from_remote(member, remote)
             || (list == "Attribute" && !remote.is_deleted && lacks_tags(member, remote));
 
@@ -169,37 +169,37 @@ impl UpdateBuilder<'_> {
             if remote.has_file && member.get("value").is_some_and(|value| value == DELETED) {
                 empty_file(member);
             }
-            save_after(member, remote.saved);
+            raise_timestamp_above(member, remote.saved);
         }
         has_changed
     }
 
     /// Records a retracted element and its attributes, so that their deletion can be verified.
     fn record_removal(&mut self, remote: &RemoteCopy) {
-        for element in std::iter::once(remote).chain(remote.list("Attribute")) {
+        for element in std::iter::once(remote).chain(remote.elements_in_list("Attribute")) {
             if !element.is_deleted
                 && let Some(uuid) = element.uuid
-                && self.is_to_go(&uuid)
+                && self.must_remove(&uuid)
             {
                 self.removed.insert(uuid);
             }
         }
     }
 
-    fn is_to_go(&self, element: &ObjectUuid) -> bool {
-        self.known.contains(element) && !self.shown.contains(element)
+    fn must_remove(&self, element: &ObjectUuid) -> bool {
+        self.known.contains(element) && !self.current.contains(element)
     }
 }
 
 /// Whether an element, or one of its attributes to be retracted, still has content.
 fn has_content(remote: &RemoteCopy, must_remove: &dyn Fn(&ObjectUuid) -> bool) -> bool {
     let is_left = |attribute: &RemoteCopy| !attribute.is_emptied && attribute.uuid.as_ref().is_some_and(must_remove);
-    !remote.is_emptied || remote.list("Attribute").iter().any(is_left)
+    !remote.is_emptied || remote.elements_in_list("Attribute").iter().any(is_left)
 }
 
 /// Whether the server lacks one of the element's tags, for example because it dropped the tag in an earlier push.
 fn lacks_tags(element: &Fields, remote: &RemoteCopy) -> bool {
-    tags(element).any(|tag| !remote.has_tag(tag))
+    tag_names(element).any(|tag| !remote.has_tag(tag))
 }
 
 /// Whether the server lacks a note on the element. MISP only imports notes from elements that are newer than its copy.
@@ -220,7 +220,7 @@ fn differs_from_remote(element: &Fields, remote: &RemoteCopy) -> bool {
 }
 
 /// The retraction of an element and its attributes.
-fn deleted(
+fn build_deletion(
     list: &str,
     remote: &RemoteCopy,
     must_remove: &dyn Fn(&ObjectUuid) -> bool,
@@ -238,9 +238,10 @@ fn deleted(
     element.insert("distribution".into(), OWN_ORGANISATION.into());
     element.insert("timestamp".into(), remote.saved.saturating_add(1).to_string().into());
 
-    let attributes = remote.list("Attribute").iter().filter(|remote| remote.uuid.as_ref().is_some_and(must_remove));
+    let attributes =
+        remote.elements_in_list("Attribute").iter().filter(|remote| remote.uuid.as_ref().is_some_and(must_remove));
     let attributes: Vec<Value> =
-        attributes.map(|remote| deleted("Attribute", remote, must_remove, deletion).into()).collect();
+        attributes.map(|remote| build_deletion("Attribute", remote, must_remove, deletion).into()).collect();
     if !attributes.is_empty() {
         element.insert("Attribute".into(), attributes.into());
     }
@@ -248,27 +249,27 @@ fn deleted(
 }
 
 /// Gives an element a later timestamp than it has on the server.
-pub(super) fn save_after(element: &mut Fields, saved: u64) {
+pub(super) fn raise_timestamp_above(element: &mut Fields, saved: u64) {
     let own = element.get("timestamp").and_then(|time| time.as_u64().or_else(|| time.as_str()?.parse().ok()));
     if own.unwrap_or_default() <= saved {
         element.insert("timestamp".into(), saved.saturating_add(1).to_string().into());
     }
 }
 
-fn collect(element: &Fields, found: &mut BTreeSet<ObjectUuid>) {
+fn collect_uuids(element: &Fields, found: &mut BTreeSet<ObjectUuid>) {
     for member in element.values().filter_map(Value::as_array).flatten() {
         found.extend(uuid_of(member));
         if let Some(member) = member.as_object() {
-            collect(member, found);
+            collect_uuids(member, found);
         }
     }
 }
 
 fn uuid_of(element: &Value) -> Option<ObjectUuid> {
-    crate::ids::uuid_in(element.get("uuid"))
+    crate::ids::parse_json_uuid(element.get("uuid"))
 }
 
-fn tags(element: &Fields) -> impl Iterator<Item = &str> {
+fn tag_names(element: &Fields) -> impl Iterator<Item = &str> {
     element.get("Tag").and_then(Value::as_array).into_iter().flatten().filter_map(|tag| tag.get("name")?.as_str())
 }
 
@@ -276,7 +277,7 @@ fn tags(element: &Fields) -> impl Iterator<Item = &str> {
 /// the weaker.
 fn drop_tags(element: &mut Fields, remote: &RemoteCopy, strictness: EffectiveLabels, known: &KnownElements) -> bool {
     let was_pushed = |tag: &str| remote.uuid.is_some_and(|uuid| known.tags.contains(&(uuid, tag.to_lowercase())));
-    let is_current = |tag: &str| tags(element).any(|own| own.trim().to_lowercase() == tag.trim().to_lowercase());
+    let is_current = |tag: &str| tag_names(element).any(|own| own.trim().to_lowercase() == tag.trim().to_lowercase());
     let must_remove = |tag: &&String| (strictness.is_stricter_than(tag) || was_pushed(tag)) && !is_current(tag);
     let deletions: Vec<Value> =
         remote.tags.iter().filter(must_remove).map(|tag| json!({ "name": tag, "deleted": true })).collect();
@@ -306,22 +307,23 @@ const UNLABELLED: EffectiveLabels = EffectiveLabels { tlp: 0, pap: 2 };
 
 impl EffectiveLabels {
     /// The labels within an element that has these tags. Its own PAP replaces the inherited one; TLP can only get stricter.
-    fn within<'t>(self, tags: impl Iterator<Item = &'t str>) -> Self {
+    fn apply_tags<'t>(self, tags: impl Iterator<Item = &'t str>) -> Self {
         let mut tlp = self.tlp;
         let mut pap = None;
         for tag in tags {
-            tlp = tlp.max(place(&TLP, tag).unwrap_or_default());
-            pap = pap.max(place(&PAP, tag));
+            tlp = tlp.max(label_rank(&TLP, tag).unwrap_or_default());
+            pap = pap.max(label_rank(&PAP, tag));
         }
         Self { tlp, pap: pap.unwrap_or(self.pap) }
     }
 
     fn is_stricter_than(self, tag: &str) -> bool {
-        place(&TLP, tag).is_some_and(|tlp| tlp < self.tlp) || place(&PAP, tag).is_some_and(|pap| pap < self.pap)
+        label_rank(&TLP, tag).is_some_and(|tlp| tlp < self.tlp)
+            || label_rank(&PAP, tag).is_some_and(|pap| pap < self.pap)
     }
 }
 
-fn place(labels: &[&[&str]], tag: &str) -> Option<usize> {
+fn label_rank(labels: &[&[&str]], tag: &str) -> Option<usize> {
     labels.iter().position(|names| names.iter().any(|name| name.eq_ignore_ascii_case(tag)))
 }
 
@@ -350,7 +352,7 @@ mod tests {
         let Value::Object(mut event) = ours else { panic!() };
         let known =
             KnownElements { elements: known.iter().map(|number| uuid(*number)).collect(), ..KnownElements::default() };
-        let update = complete(&mut event, &remote, &known, DeletionMode::Emptied);
+        let update = add_retractions(&mut event, &remote, &known, DeletionMode::Emptied);
         (event.into(), update)
     }
 
@@ -458,7 +460,7 @@ mod tests {
             json!([object(2, 5, json!([attribute(3, 5, "secret.example", "x")]))]),
         );
         let remote = RemoteCopy::read("x", json!({ "Event": theirs }).to_string().as_bytes()).unwrap();
-        let gone = emptied(&uuid(0), &remote, &|element| *element != uuid(9), DeletionMode::Emptied);
+        let gone = build_emptied_event(&uuid(0), &remote, &|element| *element != uuid(9), DeletionMode::Emptied);
         assert_eq!(gone["Event"]["Attribute"].as_array().unwrap().len(), 1);
         assert!(!gone.to_string().contains("secret"), "{gone}");
         let event = &gone["Event"];

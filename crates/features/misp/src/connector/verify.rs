@@ -7,7 +7,7 @@ use cresset_interop::misp::server::DELETABLE;
 use cresset_protocol::ids::ObjectUuid;
 
 use super::remote_copy::RemoteCopy;
-use super::server::quote;
+use super::server::sanitise_remote_text;
 
 #[derive(Debug, Default)]
 pub(super) struct MissingOnServer {
@@ -19,7 +19,7 @@ pub(super) struct MissingOnServer {
 }
 
 impl MissingOnServer {
-    pub(super) fn of(pushed: &RemoteCopy, remote: &RemoteCopy) -> Self {
+    pub(super) fn from_comparison(pushed: &RemoteCopy, remote: &RemoteCopy) -> Self {
         let mut missing = Self::default();
         if remote.saved < pushed.saved {
             missing.add_element(pushed);
@@ -29,9 +29,12 @@ impl MissingOnServer {
     }
 
     /// Describes the missing parts for the operator; `None` if nothing is missing.
-    pub(super) fn detail(&self) -> Option<String> {
+    pub(super) fn describe(&self) -> Option<String> {
         let tag = self.tag.as_ref().map(|tag| {
-            format!("the server dropped the tag `{}`: give the hub's user the role `Sync user`", quote(tag))
+            format!(
+                "the server dropped the tag `{}`: give the hub's user the role `Sync user`",
+                sanitise_remote_text(tag)
+            )
         });
         let elements = self.first_element.map(|first| {
             let count = self.elements;
@@ -54,8 +57,9 @@ impl MissingOnServer {
         self.add_absent_elements(&pushed.notes, &remote.notes);
 
         for list in DELETABLE {
-            let stored: HashMap<_, _> = remote.list(list).iter().map(|element| (element.uuid, element)).collect();
-            for element in pushed.list(list).iter().filter(|element| !element.is_deleted) {
+            let stored: HashMap<_, _> =
+                remote.elements_in_list(list).iter().map(|element| (element.uuid, element)).collect();
+            for element in pushed.elements_in_list(list).iter().filter(|element| !element.is_deleted) {
                 match stored.get(&element.uuid) {
                     // A user of the server has deleted the element.
                     Some(stored) if stored.is_deleted && !stored.is_emptied => {}
@@ -98,11 +102,12 @@ mod tests {
         let uuid = |number: u8| ObjectUuid([number; 16]).hyphenated();
         let event = |references: Value, notes: Value| {
             let object = json!({ "uuid": uuid(2), "ObjectReference": references, "Note": notes });
-            RemoteCopy::of_pushed(json!({ "uuid": uuid(1), "Object": [object] }).as_object().unwrap()).unwrap()
+            RemoteCopy::from_outgoing_event(json!({ "uuid": uuid(1), "Object": [object] }).as_object().unwrap())
+                .unwrap()
         };
         let pushed = event(json!([{ "uuid": uuid(3), "Attribute": { "value": "a" } }]), json!([{ "uuid": uuid(4) }]));
-        assert_eq!(MissingOnServer::of(&pushed, &pushed).detail(), None);
-        let detail = MissingOnServer::of(&pushed, &event(json!([]), Value::Null)).detail().unwrap();
+        assert_eq!(MissingOnServer::from_comparison(&pushed, &pushed).describe(), None);
+        let detail = MissingOnServer::from_comparison(&pushed, &event(json!([]), Value::Null)).describe().unwrap();
         assert!(detail.contains("2 element(s)") && detail.contains(&uuid(3)), "{detail}");
     }
 }

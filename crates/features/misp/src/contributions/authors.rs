@@ -17,7 +17,7 @@ const AUTHORS_MAX: usize = 16;
 impl Contributions {
     /// The authors after a change by `editor`, who is one of them if `saw_all`. Earlier authors stay unless the change adds restricted
     /// content that they have not seen.
-    pub(crate) fn authors_after(
+    pub(crate) fn authors_after_edit(
         &self,
         earlier: &[AccountId],
         (editor, saw_all): (AccountId, bool),
@@ -27,8 +27,8 @@ impl Contributions {
         let mut authors: Vec<AccountId> = earlier.iter().copied().filter(|author| *author != editor).collect();
         if !authors.is_empty() {
             let hasher = RandomState::new();
-            let before = self.restricted_units(&before.document(), &hasher);
-            let after = self.restricted_units(after, &hasher);
+            let before = self.hash_restricted_units(&before.document(), &hasher);
+            let after = self.hash_restricted_units(after, &hasher);
             match (before, after) {
                 (Some(before), Some(after)) if after.is_subset(&before) => {}
                 _ => authors.clear(),
@@ -42,8 +42,8 @@ impl Contributions {
     }
 
     /// Hashes of the event's parts that are TLP:RED or marked differently from the event.
-    fn restricted_units(&self, document: &[u8], hasher: &RandomState) -> Option<HashSet<u64>> {
-        let units = self.publisher.parse_one(document).ok()?.units;
+    fn hash_restricted_units(&self, document: &[u8], hasher: &RandomState) -> Option<HashSet<u64>> {
+        let units = self.publisher.parse_single_object(document).ok()?.units;
         let event = units.of_kind(UnitKind::Container).next()?.marking.clone();
         let restricted = units.iter().filter(|unit| unit.marking.tlp == Tlp::Red || unit.marking != event);
         let hashes = restricted.map(|unit| {

@@ -79,7 +79,7 @@ pub struct DraftLayout {
 
 impl DraftLayout {
     /// The queue number of the only chunk that can have this position.
-    pub(super) fn chunk_of(&self, position: u32) -> Option<u64> {
+    pub(super) fn find_chunk(&self, position: u32) -> Option<u64> {
         let after = self.chunks.partition_point(|(first, _)| *first <= position);
         self.chunks.get(after.checked_sub(1)?).map(|(_, number)| *number)
     }
@@ -165,7 +165,7 @@ impl Contribution {
     }
 
     /// The queue numbers of the draft's chunks and index.
-    pub(super) fn parts(&self) -> BTreeSet<QueueNumber> {
+    pub(super) fn part_numbers(&self) -> BTreeSet<QueueNumber> {
         let Some(layout) = &self.layout else { return BTreeSet::new() };
         layout.chunks.iter().map(|(_, number)| *number).chain(layout.index).map(QueueNumber).collect()
     }

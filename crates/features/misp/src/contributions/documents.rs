@@ -35,7 +35,7 @@ impl Contributions {
         let contribution = Contribution { bytes: document.len() as u64, layout: None, ..contribution };
         let divided = marked.and_then(|marked| {
             let profile = self.publisher.draft_profile(&marked.units)?;
-            Some(DraftHead::of_event(SplitEvent::of(&document)?, marked.units, &profile))
+            Some(DraftHead::from_event(SplitEvent::of(&document)?, marked.units, &profile))
         });
         let Some((head, chunks)) = divided else {
             return self.queue.save(contribution, NewDocument { head: document, chunks: Vec::new(), index: None });
@@ -54,7 +54,8 @@ impl Contributions {
     ) -> Result<ContributionEntry> {
         let mut index = None;
         if !chunks.is_empty() {
-            let stored = layout.index.map_or(Ok(Some(DraftTerms::default())), |number| self.queue.decoded(number))?;
+            let stored =
+                layout.index.map_or(Ok(Some(DraftTerms::default())), |number| self.queue.load_decoded(number))?;
             let mut terms = stored.ok_or(StoreError::Inconsistent { what: "index of a draft" })?;
             terms.merge(&take(&mut head.terms));
             index = Some(codec::encode(&terms));
@@ -64,16 +65,19 @@ impl Contributions {
     }
 
     /// The unfiltered document of an entry; `None` if it has none, or if any part of it is destroyed or lost.
-    pub(crate) fn document(&self, entry: &ContributionEntry) -> Result<Option<Vec<u8>>, StoreError> {
-        let (document, is_complete) = self.readable_document(entry)?;
+    pub(crate) fn load_document(&self, entry: &ContributionEntry) -> Result<Option<Vec<u8>>, StoreError> {
+        let (document, is_complete) = self.load_readable_document(entry)?;
         Ok(if is_complete { document } else { None })
     }
 
     /// As much of an entry's document as can be read, and whether that is all of it.
-    pub(crate) fn readable_document(&self, entry: &ContributionEntry) -> Result<(Option<Vec<u8>>, bool), StoreError> {
-        let Some(layout) = &entry.contribution.layout else { return Ok((self.queue.document(entry)?, true)) };
-        let head = self.queue.decoded::<DraftHead>(entry.number.0)?;
-        let base = match self.base(entry, layout)? {
+    pub(crate) fn load_readable_document(
+        &self,
+        entry: &ContributionEntry,
+    ) -> Result<(Option<Vec<u8>>, bool), StoreError> {
+        let Some(layout) = &entry.contribution.layout else { return Ok((self.queue.load_document(entry)?, true)) };
+        let head = self.queue.load_decoded::<DraftHead>(entry.number.0)?;
+        let base = match self.find_base_version(entry, layout)? {
             Some(base) => base.open()?,
             None => None,
         };
@@ -81,30 +85,30 @@ impl Contributions {
 
         let mut elements = Vec::new();
         for (_, number) in &layout.chunks {
-            let chunk = self.queue.decoded::<Vec<DraftElement>>(*number)?;
+            let chunk = self.queue.load_decoded::<Vec<DraftElement>>(*number)?;
             is_complete &= chunk.is_some();
             elements.extend(chunk.into_iter().flatten());
         }
 
         let mut head = head.unwrap_or_else(DraftHead::empty);
         elements.append(&mut head.recent);
-        Ok((assemble(&head, base, &elements, &[]), is_complete))
+        Ok((assemble_document(&head, base, &elements, &[]), is_complete))
     }
 
     /// Whether a draft may have a term from each group.
     pub(crate) fn may_match(&self, entry: &ContributionEntry, groups: &[Vec<SearchTerm>]) -> Result<bool, StoreError> {
-        entry.contribution.layout.as_ref().map_or(Ok(true), |layout| self.may_match_in(entry, layout, groups))
+        entry.contribution.layout.as_ref().map_or(Ok(true), |layout| self.may_match_layout(entry, layout, groups))
     }
 
-    pub(super) fn may_match_in(
+    pub(super) fn may_match_layout(
         &self,
         entry: &ContributionEntry,
         layout: &DraftLayout,
         groups: &[Vec<SearchTerm>],
     ) -> Result<bool, StoreError> {
         for terms in groups {
-            if self.positions(entry, terms)?.is_some_and(|positions| positions.is_empty())
-                && !self.base(entry, layout)?.map_or(Ok(false), |base| base.may_have(terms))?
+            if self.find_positions(entry, terms)?.is_some_and(|positions| positions.is_empty())
+                && !self.find_base_version(entry, layout)?.map_or(Ok(false), |base| base.may_contain_any(terms))?
             {
                 return Ok(false);
             }
@@ -114,7 +118,7 @@ impl Contributions {
 
     /// Loads a part of a draft, with at least the elements that have any of the terms. Returns `None` if the draft
     /// must be read whole.
-    pub(crate) fn part(
+    pub(crate) fn load_part(
         &self,
         entry: &ContributionEntry,
         terms: &[SearchTerm],
@@ -123,23 +127,23 @@ impl Contributions {
         if !terms.iter().all(|term| selects_elements(term, event)) {
             return Ok(None);
         }
-        let Some(positions) = self.positions(entry, terms)? else { return Ok(None) };
-        let Some(mut head) = self.queue.decoded::<DraftHead>(entry.number.0)? else { return Ok(None) };
+        let Some(positions) = self.find_positions(entry, terms)? else { return Ok(None) };
+        let Some(mut head) = self.queue.load_decoded::<DraftHead>(entry.number.0)? else { return Ok(None) };
 
         // The newest elements are in the head. Older ones are in chunks, of which only the relevant ones are read.
         let chunked_below = head.recent.first().map_or(NO_POSITION, |first| first.position);
         let chunks: BTreeSet<u64> =
-            positions.range(..chunked_below).filter_map(|position| layout.chunk_of(*position)).collect();
+            positions.range(..chunked_below).filter_map(|position| layout.find_chunk(*position)).collect();
 
         let is_selected = |element: &DraftElement| positions.contains(&element.position);
         let mut elements = Vec::from_iter(take(&mut head.recent).into_iter().filter(is_selected));
         for number in chunks {
-            let Some(chunk) = self.queue.decoded::<Vec<DraftElement>>(number)? else { return Ok(None) };
+            let Some(chunk) = self.queue.load_decoded::<Vec<DraftElement>>(number)? else { return Ok(None) };
             elements.extend(chunk.into_iter().filter(is_selected));
         }
 
         // A draft may only add to a published version, whose matching elements then belong to the part too.
-        let base = match self.base(entry, layout)? {
+        let base = match self.find_base_version(entry, layout)? {
             Some(base) => base.open_part(terms)?,
             None => None,
         };
@@ -147,40 +151,46 @@ impl Contributions {
             return Ok(None);
         }
 
-        Ok(assemble(&head, base, &elements, &[]).and_then(|document| self.mark_part(&head, &document)))
+        Ok(assemble_document(&head, base, &elements, &[]).and_then(|document| self.mark_part(&head, &document)))
     }
 
     /// Marks the document of a part. `None` if the result could differ from marking the whole draft.
     pub(super) fn mark_part(&self, head: &DraftHead, document: &[u8]) -> Option<DraftPart> {
         let whole: DraftProfile = minicbor::decode(&head.profile).ok()?;
         let view = self.publisher.draft_view(document).ok()?;
-        let profile = whole.with_part(self.publisher.draft_profile(view.units())?)?;
+        let profile = whole.merge_part(self.publisher.draft_profile(view.units())?)?;
         Some(DraftPart { view, profile })
     }
 
-    pub(super) fn base(
+    pub(super) fn find_base_version(
         &self,
         entry: &ContributionEntry,
         layout: &DraftLayout,
     ) -> Result<Option<DraftBase<'_>>, StoreError> {
-        layout.base.map_or(Ok(None), |version| self.publisher.draft_base(&entry.contribution.event, version))
+        layout.base.map_or(Ok(None), |version| self.publisher.find_draft_base(&entry.contribution.event, version))
     }
 
     /// The positions of the draft's own elements that may have any of the terms; `None` if its terms cannot be read.
-    fn positions(&self, entry: &ContributionEntry, terms: &[SearchTerm]) -> Result<Option<BTreeSet<u32>>, StoreError> {
+    fn find_positions(
+        &self,
+        entry: &ContributionEntry,
+        terms: &[SearchTerm],
+    ) -> Result<Option<BTreeSet<u32>>, StoreError> {
         let Some(layout) = &entry.contribution.layout else { return Ok(Some(BTreeSet::new())) };
-        let Some(recent) = self.queue.terms(entry.number.0, |head: DraftHead| head.terms)? else { return Ok(None) };
-        let mut positions = recent.positions(terms);
+        let Some(recent) = self.queue.load_terms(entry.number.0, |head: DraftHead| head.terms)? else {
+            return Ok(None);
+        };
+        let mut positions = recent.find_positions(terms);
         if let Some(number) = layout.index {
-            let Some(index) = self.queue.terms(number, |index: DraftTerms| index)? else { return Ok(None) };
-            positions.append(&mut index.positions(terms));
+            let Some(index) = self.queue.load_terms(number, |index: DraftTerms| index)? else { return Ok(None) };
+            positions.append(&mut index.find_positions(terms));
         }
         Ok(Some(positions))
     }
 }
 
 /// Builds a document with the elements of the base, then the head's context and `stored` by position, then `new`.
-pub(super) fn assemble(
+pub(super) fn assemble_document(
     head: &DraftHead,
     base: Option<VerifiedView>,
     stored: &[DraftElement],

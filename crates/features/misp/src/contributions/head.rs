@@ -69,9 +69,9 @@ impl DraftElement {
 
 impl DraftHead {
     /// Divides a whole event, whose marked units are `units`.
-    pub(super) fn of_event(event: SplitEvent<'_>, units: Units, profile: &DraftProfile) -> (Self, Vec<NewChunk>) {
+    pub(super) fn from_event(event: SplitEvent<'_>, units: Units, profile: &DraftProfile) -> (Self, Vec<NewChunk>) {
         let mut head = Self { outline: event.outline, profile: codec::encode(profile), ..Self::default() };
-        let mut context = head.index(&event.members, &units, Some(NO_POSITION));
+        let mut context = head.index_units(&event.members, &units, Some(NO_POSITION));
         drop(units);
 
         let mut seen = HashSet::new();
@@ -86,20 +86,20 @@ impl DraftHead {
     }
 
     /// An empty patch of a published version with this many units.
-    pub(super) fn of_base(units: u64, profile: &DraftProfile) -> Self {
+    pub(super) fn from_base(units: u64, profile: &DraftProfile) -> Self {
         let fields = units.saturating_mul(FIELDS_PER_UNIT);
         Self { profile: codec::encode(profile), fields, ..Self::empty() }
     }
 
     /// Appends members, whose marked units are among `units`. `None` if one of them can restrict other elements.
     pub(super) fn append(&mut self, members: &[EventMember<'_>], units: &Units) -> Option<Vec<NewChunk>> {
-        let restricted = self.index(members, units, None);
+        let restricted = self.index_units(members, units, None);
         let is_plain = restricted.is_empty() && !members.iter().any(|member| member.names_target);
         is_plain.then(|| self.push(members, &restricted))
     }
 
     /// Indexes the units of new members, and other units only if `default_position` gives them a position. Returns the restricted members.
-    fn index(
+    fn index_units(
         &mut self,
         members: &[EventMember<'_>],
         units: &Units,

@@ -61,12 +61,12 @@ impl Contributions {
         let versions = self.publisher.known_versions(&event)?;
         if versions.iter().any(|known| known.is_live_local() && known.version() >= awaited) {
             let closed = Contribution { version: awaited, ..entry.contribution.clone() };
-            return self.queue.close_if_unchanged(&entry, closed);
+            return self.queue.mark_published_if_unchanged(&entry, closed);
         }
 
         // Neither published nor on hold any more: the hold was cancelled.
         if *state == ContributionStatus::OnHold
-            && !self.holds()?.iter().any(|(_, held)| held.objects.contains(&(event, version)))
+            && !self.list_holds()?.iter().any(|(_, held)| held.objects.contains(&(event, version)))
         {
             return self.queue.set_status(&entry, ContributionStatus::Draft, self.hub.now());
         }
@@ -77,27 +77,27 @@ impl Contributions {
     /// published version, or is removed if there is none.
     pub(crate) fn refresh_with_document(&self, entry: ContributionEntry) -> Result<Option<ContributionEntry>> {
         let Some(entry) = self.refresh(entry)? else { return Ok(None) };
-        if entry.contribution.state == ContributionStatus::Published || self.queue.document(&entry)?.is_some() {
+        if entry.contribution.state == ContributionStatus::Published || self.queue.load_document(&entry)?.is_some() {
             return Ok(Some(entry));
         }
         match self.published_version(&entry)? {
             Some(version) => {
                 let closed = Contribution { version, ..entry.contribution.clone() };
-                self.queue.close_if_unchanged(&entry, closed)
+                self.queue.mark_published_if_unchanged(&entry, closed)
             }
             None => self.queue.remove(&entry),
         }
     }
 
     /// Whether anybody has published this UUID, regardless of visibility.
-    pub(crate) fn is_taken(&self, event: &ObjectUuid) -> Result<bool, StoreError> {
+    pub(crate) fn is_uuid_taken(&self, event: &ObjectUuid) -> Result<bool, StoreError> {
         Ok(!self.publisher.known_versions(event)?.is_empty())
     }
 
     /// Cancels an event's delayed publish before an edit, so that the uncorrected version is not sent.
     pub(crate) fn cancel_hold(&self, on_hold: &Contribution) -> Result<()> {
         let object = (on_hold.event, on_hold.version);
-        for (number, held) in self.holds()?.into_iter().filter(|(_, held)| held.objects.contains(&object)) {
+        for (number, held) in self.list_holds()?.into_iter().filter(|(_, held)| held.objects.contains(&object)) {
             if held.objects.len() > 1 {
                 return Err(ContributionError::HeldWithOthers);
             }
@@ -119,11 +119,11 @@ impl Contributions {
         document: &PublishDocument,
     ) -> Result<ContributionEntry> {
         if !is_on_hold {
-            return self.queue.close(contribution);
+            return self.queue.mark_published(contribution);
         }
         let held = Contribution { state: ContributionStatus::OnHold, ..contribution };
         let document = Arc::unwrap_or_clone(document.bytes());
-        let marked = self.publisher.parse_one(&document).ok();
+        let marked = self.publisher.parse_single_object(&document).ok();
         self.save(held, document, marked)
     }
 
@@ -132,26 +132,26 @@ impl Contributions {
         if entry.contribution.published.is_none() {
             return Ok(None);
         }
-        Ok(self.publisher.live_local(&entry.contribution.event)?.map(|live| live.version()))
+        Ok(self.publisher.find_live_local_version(&entry.contribution.event)?.map(|live| live.version()))
     }
 
     /// The newest version that others may have: the published one, or the tombstone (empty version) of its withdrawal.
-    pub(crate) fn last_released(&self, entry: &ContributionEntry) -> Result<Option<ObjectVersion>> {
+    pub(crate) fn last_released_version(&self, entry: &ContributionEntry) -> Result<Option<ObjectVersion>> {
         match self.published_version(entry)? {
             Some(version) => Ok(Some(version)),
             None => Ok(self.withdrawn_version(entry)?.map(|version| ObjectVersion(version.0.saturating_add(1)))),
         }
     }
 
-    /// Like [`Self::published`], but only if the entry's own organisation published the event.
-    pub(crate) fn published_by(
+    /// Like [`Self::load_published`], but only if the entry's own organisation published the event.
+    pub(crate) fn load_own_published(
         &self,
         entry: &ContributionEntry,
     ) -> Result<Option<PublishedDocument<PackedEvent>>, StoreError> {
         if entry.contribution.published.is_none() {
             return Ok(None);
         }
-        Ok(self.publisher.local_version(&entry.contribution.event)?.map(|(version, view)| PublishedDocument {
+        Ok(self.publisher.open_local_version(&entry.contribution.event)?.map(|(version, view)| PublishedDocument {
             version,
             native: view.and_then(|view| PackedEvent::of_view(&view).ok()),
         }))
@@ -159,22 +159,22 @@ impl Contributions {
 
     /// The newest version of an event that this hub published, unless it is withdrawn. It is unfiltered: the base of the next version,
     /// never to be served.
-    pub fn published(&self, event: &ObjectUuid) -> Result<Option<PublishedDocument>, StoreError> {
-        Ok(self.publisher.local_version(event)?.map(|(version, view)| PublishedDocument {
+    pub fn load_published(&self, event: &ObjectUuid) -> Result<Option<PublishedDocument>, StoreError> {
+        Ok(self.publisher.open_local_version(event)?.map(|(version, view)| PublishedDocument {
             version,
             native: view.and_then(|view| MispFormat.rebuild(&view).ok()),
         }))
     }
 
     /// The entry's whole document, marked as if it were released now, so that policy filters drafts like published events.
-    pub(crate) fn view(&self, entry: &ContributionEntry) -> Result<Option<VerifiedView>, StoreError> {
-        let Some(document) = self.document(entry)? else { return Ok(None) };
+    pub(crate) fn load_draft_view(&self, entry: &ContributionEntry) -> Result<Option<VerifiedView>, StoreError> {
+        let Some(document) = self.load_document(entry)? else { return Ok(None) };
         let event = entry.contribution.event.hyphenated();
         let warn = |error: &_| tracing::warn!(%event, %error, "hiding a draft that can no longer be parsed");
         Ok(self.publisher.draft_view(&document).inspect_err(warn).ok())
     }
 
-    fn holds(&self) -> Result<Vec<(QueueNumber, HeldPublish)>> {
-        self.publisher.held().map_err(|error| ContributionError::Hold(error.to_string()))
+    fn list_holds(&self) -> Result<Vec<(QueueNumber, HeldPublish)>> {
+        self.publisher.list_held().map_err(|error| ContributionError::Hold(error.to_string()))
     }
 }

@@ -25,6 +25,6 @@ pub(crate) use documents::DraftPart;
 pub use lifecycle::{Contributions, PublishedDocument};
 pub(crate) use lock::EventLock;
 pub use lookup::DraftLookup;
-pub(crate) use owners::claim_of;
+pub(crate) use owners::ownership_claim;
 pub use queue::ContributionQueue;
 pub use review::{ContributionList, ContributionSummary, PublishContribution, RefuseContribution};

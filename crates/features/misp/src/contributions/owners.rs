@@ -13,7 +13,7 @@ use super::{Contribution, ContributionEntry, ContributionError, ContributionStat
 /// Key of the flag that is set once the owners of earlier events have been migrated to the owner register.
 const REGISTERED: &str = "owners-registered";
 
-pub(crate) fn claim_of(
+pub(crate) fn ownership_claim(
     event: ObjectUuid,
     organisation: ObjectUuid,
     version: Option<ObjectVersion>,
@@ -23,8 +23,8 @@ pub(crate) fn claim_of(
 
 impl Contributions {
     /// Whether an event is another hub's, or was or is about to be published through this hub by somebody other than `organisation`.
-    pub(crate) fn is_of_others(&self, event: &ObjectUuid, organisation: &ObjectUuid) -> Result<bool> {
-        let is_of_others = self.publisher.is_of_others(&claim_of(*event, *organisation, None));
+    pub(crate) fn is_owned_by_others(&self, event: &ObjectUuid, organisation: &ObjectUuid) -> Result<bool> {
+        let is_of_others = self.publisher.has_other_owner(&ownership_claim(*event, *organisation, None));
         is_of_others.map_err(|error| ContributionError::Hold(error.to_string()))
     }
 
@@ -35,25 +35,25 @@ impl Contributions {
         organisation: &ObjectUuid,
     ) -> Result<Option<ObjectVersion>> {
         if self.queue.find(event, organisation)?.is_some()
-            || self.publisher.owner(event)? != Some(Owner::Organisation(*organisation))
+            || self.publisher.find_owner(event)? != Some(Owner::Organisation(*organisation))
         {
             return Ok(None);
         }
 
-        let live = self.publisher.live_local(event)?;
+        let live = self.publisher.find_live_local_version(event)?;
         Ok(live.filter(|live| live.media_type() == MISP_MEDIA_TYPE).map(|live| live.version()))
     }
 
-    /// Registers the owner of an event that is about to be published. Returns the previous entry, for [`Self::disclaim`].
+    /// Registers the owner of an event that is about to be published. Returns the previous entry, for [`Self::revert_claim`].
     pub fn claim(&self, new: &Contribution) -> Result<Option<ContributionEntry>, ServiceError> {
-        self.publisher.claim(&claim_of(new.event, new.organisation, Some(new.version)))?;
+        self.publisher.claim_object(&ownership_claim(new.event, new.organisation, Some(new.version)))?;
         Ok(self.queue.claim(new)?)
     }
 
     /// Reverts an ownership claim if the event was not published after all.
-    pub fn disclaim(&self, claimed: &Contribution, before: Option<ContributionEntry>) -> Result<(), ServiceError> {
-        self.queue.disclaim(claimed, before)?;
-        self.publisher.disclaim(&claim_of(claimed.event, claimed.organisation, None))
+    pub fn revert_claim(&self, claimed: &Contribution, before: Option<ContributionEntry>) -> Result<(), ServiceError> {
+        self.queue.revert_claim(claimed, before)?;
+        self.publisher.remove_claim(&ownership_claim(claimed.event, claimed.organisation, None))
     }
 
     /// Migrates event owners from this queue, where releases up to 0.2.0 stored them, to the register.
@@ -68,10 +68,10 @@ impl Contributions {
             let known = self.publisher.known_versions(&event)?;
             let is_on_hold = state == ContributionStatus::OnHold;
             if is_on_hold || known.iter().any(|known| Some(known.version()) == published) {
-                self.publisher.adopt(&event, &organisation)?;
+                self.publisher.assign_to_organisation(&event, &organisation)?;
             }
-            if is_on_hold && !self.is_of_others(&event, &organisation)? {
-                self.publisher.claim(&claim_of(event, organisation, published))?;
+            if is_on_hold && !self.is_owned_by_others(&event, &organisation)? {
+                self.publisher.claim_object(&ownership_claim(event, organisation, published))?;
             }
         }
 

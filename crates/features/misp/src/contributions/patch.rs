@@ -11,7 +11,7 @@ use cresset_protocol::limits::ATTRIBUTES_MAX;
 use cresset_protocol::object::view::VerifiedView;
 
 use super::contribution::DraftLayout;
-use super::documents::{DraftPart, assemble};
+use super::documents::{DraftPart, assemble_document};
 use super::head::{DraftHead, NewChunk};
 use super::{Contribution, ContributionEntry, ContributionStatus, Contributions, Result};
 
@@ -36,27 +36,27 @@ impl Contributions {
     ///
     /// `None` if it needs the whole event: it is invalid, changes restrictions, reuses a UUID, or the event may have a term from each
     /// group of `duplicate`.
-    pub(crate) fn patch(
+    pub(crate) fn prepare_patch(
         &self,
         entry: &ContributionEntry,
         addition: &ElementAddition,
         duplicate: Option<&[Vec<SearchTerm>]>,
         version: ObjectVersion,
     ) -> Result<Option<DraftPatch>> {
-        let Some((layout, mut head)) = self.patch_target(entry)? else { return Ok(None) };
+        let Some((layout, mut head)) = self.load_patch_target(entry)? else { return Ok(None) };
 
         let uuids = Vec::from_iter(addition.uuids.iter().copied().map(SearchTerm::Element));
-        if self.may_match_in(entry, &layout, &[uuids])? {
+        if self.may_match_layout(entry, &layout, &[uuids])? {
             return Ok(None);
         }
         if let Some(groups) = duplicate
-            && self.may_match_in(entry, &layout, groups)?
+            && self.may_match_layout(entry, &layout, groups)?
         {
             return Ok(None);
         }
 
         // Of the published version, only what every part contains is needed, so search it for no terms.
-        let base = match self.base(entry, &layout)? {
+        let base = match self.find_base_version(entry, &layout)? {
             Some(base) => base.open_part(&[])?,
             None => None,
         };
@@ -79,21 +79,21 @@ impl Contributions {
     }
 
     /// The entry's draft, or an empty one on top of its published version.
-    fn patch_target(&self, entry: &ContributionEntry) -> Result<Option<(DraftLayout, DraftHead)>> {
+    fn load_patch_target(&self, entry: &ContributionEntry) -> Result<Option<(DraftLayout, DraftHead)>> {
         if let Some(layout) = &entry.contribution.layout {
-            return Ok(self.queue.decoded::<DraftHead>(entry.number.0)?.map(|head| (layout.clone(), head)));
+            return Ok(self.queue.load_decoded::<DraftHead>(entry.number.0)?.map(|head| (layout.clone(), head)));
         }
         if entry.contribution.state != ContributionStatus::Published {
             return Ok(None);
         }
 
         let layout = DraftLayout { base: self.published_version(entry)?, ..DraftLayout::default() };
-        let Some(base) = self.base(entry, &layout)? else { return Ok(None) };
+        let Some(base) = self.find_base_version(entry, &layout)? else { return Ok(None) };
         // A reference may already name a new element as the target of an attack.
-        if base.may_have(&[SearchTerm::Type(ElementKind::Reference.key().to_owned())])? {
+        if base.may_contain_any(&[SearchTerm::Type(ElementKind::Reference.key().to_owned())])? {
             return Ok(None);
         }
-        Ok(base.profile()?.map(|profile| (layout, DraftHead::of_base(base.units(), &profile))))
+        Ok(base.profile()?.map(|profile| (layout, DraftHead::from_base(base.unit_count(), &profile))))
     }
 
     /// Computes the markings of the new elements and appends them to `head`. Returns `None` if the addition needs
@@ -108,7 +108,7 @@ impl Contributions {
         // Mark a small event that has only the head's context and the new elements.
         let change = SplitEvent::of(&addition.change)?;
         let new_members = Vec::from_iter(change.members.iter().map(|member| (member.list, member.text)));
-        let assembled = assemble(&head, base, &[], &new_members)?;
+        let assembled = assemble_document(&head, base, &[], &new_members)?;
         let document = intake::normalise(assembled, None).ok()?.document;
         let part = self.mark_part(&head, &document)?;
 

@@ -54,7 +54,7 @@ pub struct ContributionQueue {
 impl ContributionQueue {
     /// The entries are read on first use.
     pub fn new(stored: DocumentQueue) -> Self {
-        let weigh = |_: &u64, terms: &Arc<DraftTerms>| u32::try_from(terms.bytes()).unwrap_or(u32::MAX);
+        let weigh = |_: &u64, terms: &Arc<DraftTerms>| u32::try_from(terms.byte_len()).unwrap_or(u32::MAX);
         let terms = Cache::builder().max_capacity(TERMS_CACHED_BYTES_MAX).weigher(weigh).build();
         Self { stored, index: parking_lot::Mutex::default(), terms }
     }
@@ -70,13 +70,13 @@ impl ContributionQueue {
     }
 
     /// The entries of all organisations for an event.
-    pub fn about(&self, event: &ObjectUuid) -> Result<Vec<ContributionEntry>> {
+    pub fn entries_for_event(&self, event: &ObjectUuid) -> Result<Vec<ContributionEntry>> {
         let all = (*event, ObjectUuid([0; 16]))..=(*event, ObjectUuid([u8::MAX; 16]));
         self.with_index(|index| Ok(index.range(all).map(|(_, entry)| entry.clone()).collect()))
     }
 
     /// The entries that may be annotation events for `event`. Can include false positives.
-    pub(crate) fn about_annotations(&self, event: &ObjectUuid) -> Result<Vec<ContributionEntry>> {
+    pub(crate) fn annotation_entries_for_event(&self, event: &ObjectUuid) -> Result<Vec<ContributionEntry>> {
         let (first, last) = annotation_events(Some(event)).into_inner();
         let all = (first, ObjectUuid([0; 16]))..=(last, ObjectUuid([u8::MAX; 16]));
         self.with_index(|index| Ok(index.range(all).map(|(_, entry)| entry.clone()).collect()))
@@ -88,18 +88,18 @@ impl ContributionQueue {
     }
 
     /// An entry's own document, which may be only a head; `None` if it has none, or if its key is destroyed or lost.
-    pub(super) fn document(&self, entry: &ContributionEntry) -> Result<Option<Vec<u8>>, StoreError> {
+    pub(super) fn load_document(&self, entry: &ContributionEntry) -> Result<Option<Vec<u8>>, StoreError> {
         self.stored.document(entry.number)
     }
 
     /// A head, chunk or index; `None` if it is destroyed or lost.
-    pub(super) fn decoded<T: for<'b> Decode<'b, ()>>(&self, number: u64) -> Result<Option<T>, StoreError> {
+    pub(super) fn load_decoded<T: for<'b> Decode<'b, ()>>(&self, number: u64) -> Result<Option<T>, StoreError> {
         let Some(bytes) = self.stored.document(QueueNumber(number))? else { return Ok(None) };
         minicbor::decode(&bytes).map(Some).map_err(|_| StoreError::Inconsistent { what: "draft" })
     }
 
     /// The terms that `extract` takes from a head or index.
-    pub(super) fn terms<T: for<'b> Decode<'b, ()>>(
+    pub(super) fn load_terms<T: for<'b> Decode<'b, ()>>(
         &self,
         number: u64,
         extract: impl FnOnce(T) -> DraftTerms,
@@ -107,7 +107,7 @@ impl ContributionQueue {
         if let Some(cached) = self.terms.get(&number) {
             return Ok(Some(cached));
         }
-        let terms = self.decoded::<T>(number)?.map(extract).map(Arc::new);
+        let terms = self.load_decoded::<T>(number)?.map(extract).map(Arc::new);
         Ok(terms.inspect(|terms| self.terms.insert(number, Arc::clone(terms))))
     }
 
@@ -117,9 +117,9 @@ impl ContributionQueue {
         self.with_index(|index| {
             check_quota(index, &contribution)?;
             let entry = self.push(contribution, document)?;
-            if let Some(before) = index.insert(key(&entry.contribution), entry.clone()) {
+            if let Some(before) = index.insert(index_key(&entry.contribution), entry.clone()) {
                 // A crash before this removal leaves both entries; the newer one is used when loading.
-                let unused = &before.contribution.parts() - &entry.contribution.parts();
+                let unused = &before.contribution.part_numbers() - &entry.contribution.part_numbers();
                 self.destroy(unused.into_iter().chain([before.number]))?;
             }
             Ok(entry)
@@ -151,63 +151,63 @@ impl ContributionQueue {
         state: ContributionStatus,
         now: UnixSeconds,
     ) -> Result<Option<ContributionEntry>> {
-        self.if_unchanged(copy, |index| {
+        self.update_if_unchanged(copy, |index| {
             let contribution = Contribution { state, since: now, ..copy.contribution.clone() };
             self.update(index, ContributionEntry { number: copy.number, contribution }).map(Some)
         })
     }
 
-    /// Like [`Self::close`], but only if the entry still equals `copy`.
-    pub(super) fn close_if_unchanged(
+    /// Like [`Self::mark_published`], but only if the entry still equals `copy`.
+    pub(super) fn mark_published_if_unchanged(
         &self,
         copy: &ContributionEntry,
         closed: Contribution,
     ) -> Result<Option<ContributionEntry>> {
-        self.if_unchanged(copy, |index| self.close_in(index, closed).map(Some))
+        self.update_if_unchanged(copy, |index| self.mark_published_in_index(index, closed).map(Some))
     }
 
     /// Destroys an entry with its document.
     pub(crate) fn remove(&self, copy: &ContributionEntry) -> Result<Option<ContributionEntry>> {
-        self.if_unchanged(copy, |index| {
-            self.destroy(copy.contribution.parts().into_iter().chain([copy.number]))?;
-            index.remove(&key(&copy.contribution));
+        self.update_if_unchanged(copy, |index| {
+            self.destroy(copy.contribution.part_numbers().into_iter().chain([copy.number]))?;
+            index.remove(&index_key(&copy.contribution));
             Ok(None)
         })
     }
 
     /// Records that an event is published, and destroys its document.
-    pub(crate) fn close(&self, contribution: Contribution) -> Result<ContributionEntry> {
-        self.with_index(|index| self.close_in(index, contribution))
+    pub(crate) fn mark_published(&self, contribution: Contribution) -> Result<ContributionEntry> {
+        self.with_index(|index| self.mark_published_in_index(index, contribution))
     }
 
-    /// Records the owner before an event is published, in case of a crash. Returns the previous entry, for [`Self::disclaim`].
+    /// Records the owner before an event is published, in case of a crash. Returns the previous entry, for [`Self::revert_claim`].
     pub(super) fn claim(&self, new: &Contribution) -> Result<Option<ContributionEntry>> {
         self.with_index(|index| {
-            let before = index.get(&key(new)).cloned();
+            let before = index.get(&index_key(new)).cloned();
             match &before {
                 Some(ContributionEntry { number, contribution }) => {
                     let contribution = Contribution { published: Some(new.version), ..contribution.clone() };
                     self.update(index, ContributionEntry { number: *number, contribution })?
                 }
-                None => self.close_in(index, new.clone())?,
+                None => self.mark_published_in_index(index, new.clone())?,
             };
             Ok(before)
         })
     }
 
-    pub(super) fn disclaim(&self, claimed: &Contribution, before: Option<ContributionEntry>) -> Result<()> {
+    pub(super) fn revert_claim(&self, claimed: &Contribution, before: Option<ContributionEntry>) -> Result<()> {
         self.with_index(|index| match before {
             Some(before) => self.update(index, before).map(drop),
-            None => Ok(self.stored.remove(index.remove(&key(claimed)).map(|claim| claim.number).as_slice())?),
+            None => Ok(self.stored.remove(index.remove(&index_key(claimed)).map(|claim| claim.number).as_slice())?),
         })
     }
 
-    fn if_unchanged(
+    fn update_if_unchanged(
         &self,
         copy: &ContributionEntry,
         change: impl FnOnce(&mut ContributionIndex) -> Result<Option<ContributionEntry>>,
     ) -> Result<Option<ContributionEntry>> {
-        self.with_index(|index| match index.get(&key(&copy.contribution)) {
+        self.with_index(|index| match index.get(&index_key(&copy.contribution)) {
             Some(current) if current == copy => change(index),
             current => Ok(current.cloned()),
         })
@@ -239,14 +239,14 @@ impl ContributionQueue {
 
             match codec::decode::<Contribution>(&bytes, ENTRY_BYTES_MAX) {
                 Ok(contribution) => {
-                    let replaced = index.insert(key(&contribution), ContributionEntry { number, contribution });
+                    let replaced = index.insert(index_key(&contribution), ContributionEntry { number, contribution });
                     outdated.extend(replaced.map(|replaced| replaced.number));
                 }
                 Err(error) => tracing::error!(number = number.0, %error, "a contribution cannot be read"),
             }
         }
 
-        for part in index.values().flat_map(|entry| entry.contribution.parts()) {
+        for part in index.values().flat_map(|entry| entry.contribution.part_numbers()) {
             outdated.remove(&part);
         }
 
@@ -261,12 +261,16 @@ impl ContributionQueue {
 
     fn update(&self, index: &mut ContributionIndex, entry: ContributionEntry) -> Result<ContributionEntry> {
         self.stored.update(entry.number, &codec::encode(&entry.contribution))?;
-        index.insert(key(&entry.contribution), entry.clone());
+        index.insert(index_key(&entry.contribution), entry.clone());
         Ok(entry)
     }
 
     /// Stores `contribution` as published, and destroys the documents of its draft.
-    fn close_in(&self, index: &mut ContributionIndex, contribution: Contribution) -> Result<ContributionEntry> {
+    fn mark_published_in_index(
+        &self,
+        index: &mut ContributionIndex,
+        contribution: Contribution,
+    ) -> Result<ContributionEntry> {
         let contribution = Contribution {
             bytes: 0,
             layout: None,
@@ -277,29 +281,29 @@ impl ContributionQueue {
         };
 
         let bytes = codec::encode(&contribution);
-        let number = match index.get(&key(&contribution)) {
+        let number = match index.get(&index_key(&contribution)) {
             Some(previous) => {
                 self.stored.close(previous.number, &bytes)?;
                 self.terms.invalidate(&previous.number.0);
-                self.destroy(previous.contribution.parts())?;
+                self.destroy(previous.contribution.part_numbers())?;
                 previous.number
             }
             None => self.stored.push_entry(&bytes)?,
         };
         let entry = ContributionEntry { number, contribution };
-        index.insert(key(&entry.contribution), entry.clone());
+        index.insert(index_key(&entry.contribution), entry.clone());
 
         // Evict the oldest published entries once there are too many.
         while index.len() > ENTRIES_MAX {
             let Some(oldest) = least_recently_changed(index).cloned() else { break };
             self.stored.remove(&[oldest.number])?;
-            index.remove(&key(&oldest.contribution));
+            index.remove(&index_key(&oldest.contribution));
         }
         Ok(entry)
     }
 }
 
-fn key(contribution: &Contribution) -> (ObjectUuid, ObjectUuid) {
+fn index_key(contribution: &Contribution) -> (ObjectUuid, ObjectUuid) {
     (contribution.event, contribution.organisation)
 }
 
@@ -309,7 +313,7 @@ fn check_quota(index: &ContributionIndex, new: &Contribution) -> Result<()> {
         return Ok(());
     }
 
-    let others = index.values().map(|entry| &entry.contribution).filter(|other| key(other) != key(new));
+    let others = index.values().map(|entry| &entry.contribution).filter(|other| index_key(other) != index_key(new));
     let open: Vec<&Contribution> = others.filter(|other| other.state != ContributionStatus::Published).collect();
     if open.iter().filter(|other| other.account == new.account).count() >= OPEN_PER_ACCOUNT_MAX {
         return Err(ContributionError::Full("this account has 1000 drafts and contributions"));
@@ -365,7 +369,7 @@ mod tests {
     }
 
     fn entry(number: u64, contribution: Contribution) -> ((ObjectUuid, ObjectUuid), ContributionEntry) {
-        (key(&contribution), ContributionEntry { number: QueueNumber(number), contribution })
+        (index_key(&contribution), ContributionEntry { number: QueueNumber(number), contribution })
     }
 
     #[test]

@@ -17,7 +17,7 @@ impl Contributions {
     pub(crate) fn withdrawn_version(&self, entry: &ContributionEntry) -> Result<Option<ObjectVersion>> {
         let Contribution { event, organisation, published, .. } = &entry.contribution;
         let Some(newest) = self.publisher.known_versions(event)?.pop() else { return Ok(None) };
-        if newest.is_live_local() || published.is_none() || self.is_of_others(event, organisation)? {
+        if newest.is_live_local() || published.is_none() || self.is_owned_by_others(event, organisation)? {
             return Ok(None);
         }
         Ok(Some(newest.version()))
@@ -32,7 +32,7 @@ impl Contributions {
         let Some(version) = open.published else { return self.queue.remove(entry).map(drop) };
         let authors = open.published_authors.clone().or_else(|| open.authors.clone());
         let closed = Contribution { version, title: String::new(), authors, source_version: None, ..open.clone() };
-        self.queue.close(closed).map(drop)
+        self.queue.mark_published(closed).map(drop)
     }
 
     /// Discards the drafts and titles that are copies of a removed version. Returns the entries as they were.
@@ -55,10 +55,10 @@ impl Contributions {
     /// Gives an entry another document and a new number, unless it has changed meanwhile.
     pub(crate) fn replace_document(&self, entry: &ContributionEntry, document: Vec<u8>) -> Result<(), ServiceError> {
         let event = entry.contribution.event;
-        let busy = || ServiceError::not_yet("somebody is changing this event");
+        let busy = || ServiceError::retryable_error("somebody is changing this event");
         let _lock = self.try_lock(event).ok_or_else(busy)?;
-        let current = self.queue.about(&event)?.into_iter().find(|current| current.number == entry.number);
-        let marked = self.publisher.parse_one(&document).ok();
+        let current = self.queue.entries_for_event(&event)?.into_iter().find(|current| current.number == entry.number);
+        let marked = self.publisher.parse_single_object(&document).ok();
         self.save(current.ok_or_else(busy)?.contribution, document, marked)?;
         Ok(())
     }
@@ -68,11 +68,12 @@ impl Contributions {
         event: &ObjectUuid,
         is_chosen: impl Fn(&ContributionEntry) -> bool,
     ) -> Result<Vec<ContributionEntry>, ServiceError> {
-        if !self.queue.about(event)?.iter().any(&is_chosen) {
+        if !self.queue.entries_for_event(event)?.iter().any(&is_chosen) {
             return Ok(Vec::new());
         }
-        let _lock = self.try_lock(*event).ok_or_else(|| ServiceError::not_yet("somebody is changing this event"))?;
-        let mut entries = self.queue.about(event)?;
+        let _lock =
+            self.try_lock(*event).ok_or_else(|| ServiceError::retryable_error("somebody is changing this event"))?;
+        let mut entries = self.queue.entries_for_event(event)?;
         entries.retain(is_chosen);
         entries.iter().try_for_each(|entry| self.discard(entry))?;
         Ok(entries)

@@ -70,7 +70,7 @@ pub struct RefuseContribution {
 
 impl Contributions {
     /// The entries that wait for an operator.
-    pub fn submitted(&self) -> Result<Vec<ContributionEntry>> {
+    pub fn list_submitted(&self) -> Result<Vec<ContributionEntry>> {
         let mut submitted = Vec::new();
         for entry in self.queue.list(|one| one.state == ContributionStatus::Submitted)? {
             submitted
@@ -80,17 +80,17 @@ impl Contributions {
     }
 
     /// Summaries of the submitted contributions, oldest first.
-    pub fn waiting(&self, accounts: &Accounts) -> Result<ContributionList> {
-        let mut waiting = self.submitted()?;
+    pub fn summarise_submitted(&self, accounts: &Accounts) -> Result<ContributionList> {
+        let mut waiting = self.list_submitted()?;
         waiting.sort_by_key(|entry| (entry.contribution.since, entry.number));
-        let contributions = waiting.iter().map(|entry| self.summary(accounts, entry)).collect::<Result<_, _>>()?;
+        let contributions = waiting.iter().map(|entry| self.summarise(accounts, entry)).collect::<Result<_, _>>()?;
         Ok(ContributionList { contributions })
     }
 
     /// One submitted contribution with its document.
     pub fn inspect(&self, accounts: &Accounts, id: u64) -> Result<(ContributionSummary, Vec<u8>), ServiceError> {
-        let entry = self.submission(id)?;
-        Ok((self.summary(accounts, &entry)?, self.submitted_document(&entry)?))
+        let entry = self.find_submission(id)?;
+        Ok((self.summarise(accounts, &entry)?, self.submitted_document(&entry)?))
     }
 
     /// Like [`Self::publish`], but follows a saved release plan exactly and uses that plan's approvals.
@@ -113,7 +113,7 @@ impl Contributions {
         query: PublishQuery,
         plan: Vec<u8>,
     ) -> Result<(PublishResponse, Option<ObjectUuid>), ServiceError> {
-        let (entry, _lock) = self.locked_submission(id)?;
+        let (entry, _lock) = self.lock_submission(id)?;
         let document = self.submitted_document(&entry)?;
         let contribution = entry.contribution;
         if query.dry_run {
@@ -121,7 +121,7 @@ impl Contributions {
         }
 
         let event = contribution.event;
-        if self.is_of_others(&event, &contribution.organisation)? {
+        if self.is_owned_by_others(&event, &contribution.organisation)? {
             return Err(ServiceError::usage("somebody else publishes this event already").hint(format!(
                 "`cresset contribution refuse {id}`; the other event may be hidden from the author, so do not mention it"
             )));
@@ -137,7 +137,7 @@ impl Contributions {
         let is_stored =
             report.as_ref().is_ok_and(|report| report.objects.iter().any(|object| object.release.is_some()));
         if !is_on_hold && !is_stored {
-            self.disclaim(&contribution, previous)?;
+            self.revert_claim(&contribution, previous)?;
             return Ok((report?, None));
         }
 
@@ -150,32 +150,33 @@ impl Contributions {
 
     /// Rejects a submission. The reason is shown to its author.
     pub fn refuse(&self, accounts: &Accounts, id: u64, reason: String) -> Result<ContributionSummary, ServiceError> {
-        let (entry, _lock) = self.locked_submission(id)?;
-        let summary = self.summary(accounts, &entry)?;
+        let (entry, _lock) = self.lock_submission(id)?;
+        let summary = self.summarise(accounts, &entry)?;
         self.queue.set_status(&entry, ContributionStatus::Refused(reason), self.hub.now())?;
         Ok(summary)
     }
 
-    fn submission(&self, id: u64) -> Result<ContributionEntry, ServiceError> {
-        self.submitted()?.into_iter().find(|entry| entry.number.0 == id).ok_or_else(|| {
+    fn find_submission(&self, id: u64) -> Result<ContributionEntry, ServiceError> {
+        self.list_submitted()?.into_iter().find(|entry| entry.number.0 == id).ok_or_else(|| {
             ServiceError::not_found_text(format!("no pending contribution {id}"))
                 .hint("`cresset contribution list` shows the pending ones; a contribution gets a new number when it is edited")
         })
     }
 
-    fn locked_submission(&self, id: u64) -> Result<(ContributionEntry, EventLock), ServiceError> {
-        let lock = self.try_lock(self.submission(id)?.contribution.event).ok_or_else(|| {
-            ServiceError::not_yet("the author is editing it").hint("look at `cresset contribution list` in a moment")
+    fn lock_submission(&self, id: u64) -> Result<(ContributionEntry, EventLock), ServiceError> {
+        let lock = self.try_lock(self.find_submission(id)?.contribution.event).ok_or_else(|| {
+            ServiceError::retryable_error("the author is editing it")
+                .hint("look at `cresset contribution list` in a moment")
         })?;
         // Look it up again under the lock, since an edit in the meantime changes the id.
-        Ok((self.submission(id)?, lock))
+        Ok((self.find_submission(id)?, lock))
     }
 
     fn submitted_document(&self, entry: &ContributionEntry) -> Result<Vec<u8>, ServiceError> {
-        self.document(entry)?.ok_or_else(|| ServiceError::not_found("the contribution's document"))
+        self.load_document(entry)?.ok_or_else(|| ServiceError::not_found("the contribution's document"))
     }
 
-    fn summary(&self, accounts: &Accounts, entry: &ContributionEntry) -> Result<ContributionSummary> {
+    fn summarise(&self, accounts: &Accounts, entry: &ContributionEntry) -> Result<ContributionSummary> {
         let Contribution { event, version, title, organisation, account, since, .. } = &entry.contribution;
         let accounts = accounts.snapshot();
         let known = accounts.get(account);
@@ -187,7 +188,7 @@ impl Contributions {
             account: known.map_or_else(|| account.to_string(), |known| known.name.clone()),
             organisation: known.map(|known| known.organisation.name.clone()).unwrap_or_default(),
             since: since.0,
-            taken: self.is_of_others(event, organisation)?,
+            taken: self.is_owned_by_others(event, organisation)?,
             media_type: None,
         })
     }

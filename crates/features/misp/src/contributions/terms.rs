@@ -35,7 +35,7 @@ pub(super) struct DraftTermCollector {
 }
 
 impl DraftTerms {
-    pub(super) fn bytes(&self) -> usize {
+    pub(super) fn byte_len(&self) -> usize {
         self.0.len()
     }
 
@@ -55,16 +55,16 @@ impl DraftTerms {
     }
 
     /// The positions of the elements that may have any of the terms. A term that is not indexed yields [`NO_POSITION`].
-    pub(super) fn positions(&self, terms: &[SearchTerm]) -> BTreeSet<u32> {
+    pub(super) fn find_positions(&self, terms: &[SearchTerm]) -> BTreeSet<u32> {
         let mut positions = BTreeSet::new();
         for term in terms {
-            let Some(ranges) = hashes_of(term) else {
+            let Some(ranges) = hash_ranges(term) else {
                 positions.insert(NO_POSITION);
                 continue;
             };
             for range in ranges {
-                let first = self.postings().partition_point(|posting| decode(posting).0 < *range.start());
-                let found = self.postings().iter().skip(first).map(decode);
+                let first = self.postings().partition_point(|posting| decode_posting(posting).0 < *range.start());
+                let found = self.postings().iter().skip(first).map(decode_posting);
                 positions.extend(found.take_while(|(hash, _)| range.contains(hash)).map(|(_, position)| position));
             }
         }
@@ -129,9 +129,9 @@ pub(super) fn selects_elements(term: &SearchTerm, event: &ObjectUuid) -> bool {
 }
 
 /// A draft that has the term has a hash in one of these ranges. `None` if the term is not indexed.
-fn hashes_of(term: &SearchTerm) -> Option<Vec<RangeInclusive<u64>>> {
+fn hash_ranges(term: &SearchTerm) -> Option<Vec<RangeInclusive<u64>>> {
     let exactly = |hash: u64| hash..=hash;
-    let with_prefix = |hash: u64| nested(hash, 0)..=nested(hash, u64::MAX);
+    let with_prefix = |hash: u64| combine_hashes(hash, 0)..=combine_hashes(hash, u64::MAX);
 
     Some(match term {
         SearchTerm::Exact(text) => readings(text).map(|value| exactly(value_hash(&value))).collect(),
@@ -152,7 +152,7 @@ fn hashes_of(term: &SearchTerm) -> Option<Vec<RangeInclusive<u64>>> {
     })
 }
 
-fn decode(posting: &[u8; POSTING_BYTES]) -> (u64, u32) {
+fn decode_posting(posting: &[u8; POSTING_BYTES]) -> (u64, u32) {
     let [hash @ .., a, b, c, d] = *posting;
     (u64::from_be_bytes(hash), u32::from_be_bytes([a, b, c, d]))
 }
@@ -168,15 +168,15 @@ fn name_hash(kind: &str, name: &str) -> u64 {
 fn element_hash(uuid: &ObjectUuid) -> u64 {
     // A legacy numeric id names the first six bytes.
     let [a, b, c, d, e, f, ..] = uuid.0;
-    nested(hash("element", &[a, b, c, d, e, f]), hash("element", &uuid.0))
+    combine_hashes(hash("element", &[a, b, c, d, e, f]), hash("element", &uuid.0))
 }
 
 fn word_hash(word: &str) -> u64 {
-    nested(hash("word", beginning(word, WORD_PREFIX_CHARS).as_bytes()), hash("word", word.as_bytes()))
+    combine_hashes(hash("word", beginning(word, WORD_PREFIX_CHARS).as_bytes()), hash("word", word.as_bytes()))
 }
 
 /// Combines two hashes so that all terms with the same prefix form one range.
-fn nested(prefix: u64, whole: u64) -> u64 {
+fn combine_hashes(prefix: u64, whole: u64) -> u64 {
     (prefix & (u64::MAX << 32)) | (whole >> 32)
 }
 

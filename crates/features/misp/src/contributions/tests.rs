@@ -84,7 +84,7 @@ impl Hub {
     }
 
     fn entry(&self) -> ContributionEntry {
-        self.contributions.queue.about(&ObjectUuid::parse_hyphenated(EVENT).unwrap()).unwrap().remove(0)
+        self.contributions.queue.entries_for_event(&ObjectUuid::parse_hyphenated(EVENT).unwrap()).unwrap().remove(0)
     }
 
     fn layout(&self) -> DraftLayout {
@@ -106,7 +106,7 @@ async fn additions_keep_the_stored_chunks_and_searches_read_only_their_matches()
     hub.contributions.queue.unload();
     assert_eq!((hub.layout().chunks[0], hub.layout().chunks.len(), hub.rows()), (first, 2, 4));
     for number in [0, SIZE, 2 * SIZE - 1] {
-        let part = hub.contributions.part(&hub.entry(), &[SearchTerm::Exact(value(number))]).unwrap().unwrap();
+        let part = hub.contributions.load_part(&hub.entry(), &[SearchTerm::Exact(value(number))]).unwrap().unwrap();
         assert_eq!(part.view.units().len(), 3, "the event, its tag and one attribute");
         assert_eq!(hub.found(number).await, 1);
     }
@@ -146,7 +146,7 @@ async fn a_draft_of_a_published_event_stores_only_its_additions() {
     let again = hub.hub.post(&hub.author, &unique, "application/json", object.to_string()).await;
     assert_eq!(again.status, StatusCode::FORBIDDEN);
     assert!(hub.layout().base.is_some() && hub.entry().contribution.bytes < 1_000);
-    assert!(hub.contributions.part(&hub.entry(), &[SearchTerm::Exact(value(5))]).unwrap().is_some());
+    assert!(hub.contributions.load_part(&hub.entry(), &[SearchTerm::Exact(value(5))]).unwrap().is_some());
     assert_eq!((hub.found(5).await, hub.found(SIZE).await), (1, 1));
     hub.change("events/publish", json!({})).await;
     hub.assert_values(SIZE + 1).await;
@@ -165,7 +165,7 @@ async fn a_draft_of_a_published_event_stores_only_its_additions() {
 #[tokio::test(flavor = "multi_thread")]
 async fn erasure_destroys_the_chunks_and_index_that_had_the_value() {
     let hub = Hub::with_event(false).await;
-    let parts = hub.entry().contribution.parts();
+    let parts = hub.entry().contribution.part_numbers();
     let subjects = hub.hub.context.subjects.with_gateways(vec![hub.misp.clone()]);
     let rest = RemainderAction::Republish;
     let find = SubjectFindRequest { value: value(3), rest: rest.clone(), from: None };
@@ -181,7 +181,7 @@ async fn erasure_destroys_the_chunks_and_index_that_had_the_value() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_draft_that_is_stored_whole_is_searched_and_its_next_edit_divides_it() {
     let hub = Hub::with_event(false).await;
-    let document = hub.contributions.document(&hub.entry()).unwrap().unwrap();
+    let document = hub.contributions.load_document(&hub.entry()).unwrap().unwrap();
     hub.contributions.save(hub.entry().contribution, document, None).unwrap();
     assert_eq!((hub.rows(), hub.found(3).await), (1, 1));
     hub.change("attributes/add", attribute(SIZE)).await;
@@ -192,7 +192,7 @@ async fn a_draft_that_is_stored_whole_is_searched_and_its_next_edit_divides_it()
     let entry = hub.entry();
     let stored = hub.hub.context.storage.contributions();
     stored.remove(&[entry.number]).unwrap();
-    assert!(ContributionQueue::new(stored).about(&entry.contribution.event).unwrap().is_empty());
+    assert!(ContributionQueue::new(stored).entries_for_event(&entry.contribution.event).unwrap().is_empty());
     assert_eq!(hub.rows(), 0);
 }
 
@@ -200,7 +200,7 @@ async fn a_draft_that_is_stored_whole_is_searched_and_its_next_edit_divides_it()
 async fn a_draft_with_an_unreadable_part_stays_until_it_is_deleted() {
     let hub = Hub::with_event(false).await;
     let entry = hub.entry();
-    hub.hub.context.storage.contributions().remove(&[entry.contribution.parts().pop_first().unwrap()]).unwrap();
+    hub.hub.context.storage.contributions().remove(&[entry.contribution.part_numbers().pop_first().unwrap()]).unwrap();
     for route in ["edit", "publish"] {
         let refused = hub.hub.post(&hub.author, &format!("/events/{route}/{EVENT}"), "application/json", "{}").await;
         assert!(refused.text().contains("cannot be read"), "{}", refused.text());

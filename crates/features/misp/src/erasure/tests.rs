@@ -93,14 +93,14 @@ impl Hub {
     /// Pulls the one event as a MISP server does, by MISP's own rules.
     async fn pull(&self, key: &str, held: &mut Option<Value>) -> String {
         let index = self.done(key, "/events/index", json!({ "minimal": 1, "published": 1 })).await;
-        let is_newer = |line: &&Value| held.as_ref().is_none_or(|held| misp::saved(held) < misp::saved(line));
+        let is_newer = |line: &&Value| held.as_ref().is_none_or(|held| misp::saved_at(held) < misp::saved_at(line));
         if let Some(line) = index.as_array().unwrap().iter().find(is_newer) {
             let target =
                 format!("/events/view/{}/deleted[]:0/deleted[]:1/excludeLocalTags:1", line["uuid"].as_str().unwrap());
-            let event = misp::pulled(self.hub.get(key, &target).await.json()["Event"].take()).unwrap();
+            let event = misp::prepare_pulled_event(self.hub.get(key, &target).await.json()["Event"].take()).unwrap();
             match held {
-                Some(held) => assert!(misp::edit(held, &event, Role::Sync)),
-                None => *held = Some(misp::add(event, Role::Sync).unwrap()),
+                Some(held) => assert!(misp::apply_edit(held, &event, Role::Sync)),
+                None => *held = Some(misp::add_event(event, Role::Sync).unwrap()),
             }
         }
         // A server keeps the tags of a withdrawn version.
@@ -229,13 +229,13 @@ async fn nothing_of_a_destroyed_event_is_left() {
     }
     assert!(hub.view(reader, 10).await.is_some());
     assert_eq!(hub.done(writer, "/withdrawals", order("personal-data")).await["hubs"].as_array().unwrap().len(), 2);
-    block_in_place(|| hub.hub.context.withdrawals.confirm(DestructionScope::Object(id(10)))).unwrap();
+    block_in_place(|| hub.hub.context.withdrawals.confirm_destruction(DestructionScope::Object(id(10)))).unwrap();
 
     let is_gone = |found: SubjectSearchResults| found.objects.is_empty() && found.items.is_empty();
     until(|| is_gone(find(&subjects, &RemainderAction::Withdraw)) && hub.hub.files_containing("Canary").is_empty())
         .await;
     assert!(!hub.responses().await.contains("Canary"));
-    assert!(review::cases(&hub.hub.hub.services.review).unwrap().is_empty());
+    assert!(review::load_cases(&hub.hub.hub.services.review).unwrap().is_empty());
     // The server's tombstones are built from the stored outline.
     let emptied = hub.pull(reader, &mut held).await;
     assert!(!emptied.contains("example.org") && !emptied.contains(CANARY), "{emptied}");
@@ -275,7 +275,7 @@ async fn a_subject_is_erased_and_the_rest_is_published_again() {
 
     let done = erase(&subjects, RemainderAction::Republish);
     assert_eq!(done.objects[0].republished, Some((uuid(10), FIRST + 2)));
-    assert!(hub.hub.context.publisher.held().unwrap().is_empty());
+    assert!(hub.hub.context.publisher.list_held().unwrap().is_empty());
     let found = find(&subjects, &RemainderAction::Withdraw);
     assert!(found.objects.is_empty() && found.items.is_empty(), "{found:?}");
     assert!(hub.view(&hub.writer, 20).await.unwrap().contains("Canaryson"));

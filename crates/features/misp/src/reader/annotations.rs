@@ -18,18 +18,18 @@ const REPLY_DEPTH_MAX: usize = 16;
 
 impl EventReader<'_> {
     /// Visits the annotations, across all events, whose kind and UUID satisfy `is_wanted`.
-    pub(crate) fn each_annotation(
+    pub(crate) fn for_each_annotation(
         &self,
         listing: ListingScope,
         is_wanted: &dyn Fn(ElementKind, &ObjectUuid) -> bool,
         visit: &mut dyn FnMut(Annotation) -> ControlFlow<()>,
     ) -> Result<()> {
         let kinds = ElementKind::ANALYST_DATA.into_iter().chain([ElementKind::Proposal]);
-        self.each_selected_annotation(listing, &IndexSelection::with_kinds(kinds), is_wanted, visit)
+        self.for_each_selected_annotation(listing, &IndexSelection::with_kinds(kinds), is_wanted, visit)
     }
 
     /// Visits the annotations that satisfy `is_wanted`, searching only the events that match `selection`.
-    fn each_selected_annotation(
+    fn for_each_selected_annotation(
         &self,
         listing: ListingScope,
         selection: &IndexSelection,
@@ -41,10 +41,10 @@ impl EventReader<'_> {
         // First find the annotated events from the index. An annotation is stored either in its event or in a
         // separate annotation event, and each kind needs its own scan.
         let mut events = BTreeSet::new();
-        let query = self.query(selection)?;
+        let query = self.build_query(selection)?;
         for query in [query.clone(), Query { uuids: annotation_events(None), ..query }] {
-            self.for_event(query.uuids.start()).each_listed(listing, &query, &mut |listed| {
-                if let Some(line) = listed.line()?.filter(|line| line.has_element(&is_wanted)) {
+            self.for_event(query.uuids.start()).for_each_listed_event(listing, &query, &mut |listed| {
+                if let Some(line) = listed.index_entry()?.filter(|line| line.has_element(&is_wanted)) {
                     events.insert(line.annotated_event().unwrap_or(*listed.uuid()));
                 }
                 Ok(ControlFlow::Continue(()))
@@ -53,9 +53,13 @@ impl EventReader<'_> {
 
         // Then read the annotations through their events, so that those on hidden elements stay hidden.
         for name in events.into_iter().map(EventName::Uuid) {
-            let event = if listing == ListingScope::Published { self.event(name)? } else { self.current(name)? };
+            let event = if listing == ListingScope::Published {
+                self.open_published(name)?
+            } else {
+                self.open_draft_or_published(name)?
+            };
             let Some(event) = event else { continue };
-            for annotation in self.annotations(listing, &event)? {
+            for annotation in self.load_annotations(listing, &event)? {
                 if is_wanted(annotation.own.kind, &annotation.own.uuid) && visit(annotation).is_break() {
                     return Ok(());
                 }
@@ -65,7 +69,7 @@ impl EventReader<'_> {
     }
 
     /// The first annotation with this UUID or id whose kind `is_kind` accepts.
-    pub(crate) fn annotation(
+    pub(crate) fn find_annotation(
         &self,
         is_kind: &dyn Fn(ElementKind) -> bool,
         name: EventName,
@@ -81,32 +85,36 @@ impl EventReader<'_> {
             // A proposal's identity is derived from its content, and annotations have no registered ids.
             EventName::Uuid(_) if !is_kind(ElementKind::Proposal) => {
                 let selection = IndexSelection::any_of([IndexFeature::Element(name)]);
-                self.each_selected_annotation(ListingScope::AsAuthor, &selection, &is_wanted, &mut keep)?;
+                self.for_each_selected_annotation(ListingScope::AsAuthor, &selection, &is_wanted, &mut keep)?;
             }
-            _ => self.each_annotation(ListingScope::AsAuthor, &is_wanted, &mut keep)?,
+            _ => self.for_each_annotation(ListingScope::AsAuthor, &is_wanted, &mut keep)?,
         }
         Ok(found)
     }
 
     /// All annotations of an event, each once.
-    pub(crate) fn annotations(&self, listing: ListingScope, event: &EventView) -> Result<Vec<Annotation>> {
+    pub(crate) fn load_annotations(&self, listing: ListingScope, event: &EventView) -> Result<Vec<Annotation>> {
         let mut seen = HashSet::new();
-        let own = event.readable().flat_map(|portion| portion.annotations());
+        let own = event.readable_portions().flat_map(|portion| portion.annotations());
         let mut all: Vec<Annotation> = own.filter(|one| seen.insert(one.own.uuid)).collect();
-        all.extend(self.annotations_of_others(listing, event)?);
+        all.extend(self.load_external_annotations(listing, event)?);
         Ok(all)
     }
 
     /// Annotations stored outside the event. If the event has one with the same UUID, the owner's annotation wins.
-    pub(crate) fn annotations_of_others(&self, listing: ListingScope, event: &EventView) -> Result<Vec<Annotation>> {
+    pub(crate) fn load_external_annotations(
+        &self,
+        listing: ListingScope,
+        event: &EventView,
+    ) -> Result<Vec<Annotation>> {
         let query = Query { uuids: annotation_events(Some(event.uuid())), ..Query::default() };
         let mut candidates = Vec::new();
-        self.for_event(query.uuids.start()).each_listed(listing, &query, &mut |listed| {
-            let annotated_event = listed.line()?.and_then(|line| line.annotated_event());
+        self.for_event(query.uuids.start()).for_each_listed_event(listing, &query, &mut |listed| {
+            let annotated_event = listed.index_entry()?.and_then(|line| line.annotated_event());
             if annotated_event == Some(*event.uuid())
                 && let Some(holder) = listed.open()?
             {
-                candidates.extend(holder.readable().flat_map(|portion| portion.annotations()));
+                candidates.extend(holder.readable_portions().flat_map(|portion| portion.annotations()));
             }
             Ok(ControlFlow::Continue(()))
         })?;
@@ -115,7 +123,7 @@ impl EventReader<'_> {
         }
 
         let mut visible = HashSet::new();
-        for portion in event.readable() {
+        for portion in event.readable_portions() {
             visible.extend(portion.elements(&|_, _| true).iter().filter_map(|element| element.identity()));
         }
 

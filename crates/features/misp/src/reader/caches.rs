@@ -50,32 +50,36 @@ pub(super) type ServedCopyId = (u64, u64);
 pub(super) struct OutlineStore {
     pub(super) stored: KeyValueStore,
     /// Held while outlines are added or removed.
-    pub(super) writing: parking_lot::Mutex<()>,
+    pub(super) write_lock: parking_lot::Mutex<()>,
 }
 
 impl OutlineStore {
     pub(super) fn new(stored: KeyValueStore) -> Self {
-        Self { stored, writing: parking_lot::Mutex::default() }
+        Self { stored, write_lock: parking_lot::Mutex::default() }
     }
 
-    pub(super) fn copies(&self, row: &str) -> Result<Vec<ServedCopyId>, StoreError> {
+    pub(super) fn load_copy_ids(&self, row: &str) -> Result<Vec<ServedCopyId>, StoreError> {
         let bytes = self.stored.get(row)?.unwrap_or_default();
         let pairs = bytes.as_chunks::<8>().0.as_chunks::<2>().0.iter();
         Ok(pairs.map(|[version, digest]| (u64::from_be_bytes(*version), u64::from_be_bytes(*digest))).collect())
     }
 
     /// Removes the outlines in `unused` that no account still holds.
-    pub(super) fn release(&self, event: &ObjectUuid, mut unused: BTreeSet<ServedCopyId>) -> Result<(), StoreError> {
+    pub(super) fn remove_unused(
+        &self,
+        event: &ObjectUuid,
+        mut unused: BTreeSet<ServedCopyId>,
+    ) -> Result<(), StoreError> {
         let accounts = format!("{}/account/", event.hyphenated());
-        for account in self.stored.names(&accounts)? {
-            for copy in self.copies(&format!("{accounts}{account}"))? {
+        for account in self.stored.list_names(&accounts)? {
+            for copy in self.load_copy_ids(&format!("{accounts}{account}"))? {
                 unused.remove(&copy);
             }
         }
-        self.stored.apply(unused.iter().map(|copy| (copy_row(event, copy), None)))
+        self.stored.apply(unused.iter().map(|copy| (outline_key(event, copy), None)))
     }
 }
 
-pub(super) fn copy_row(event: &ObjectUuid, (version, digest): &ServedCopyId) -> String {
+pub(super) fn outline_key(event: &ObjectUuid, (version, digest): &ServedCopyId) -> String {
     format!("{}/copy/{version}-{digest:x}", event.hyphenated())
 }

@@ -22,13 +22,13 @@ pub(super) fn is_converted(handle: &ObjectHandle) -> bool {
 impl EventReader<'_> {
     /// A reader that also serves objects of other formats with a visible indicator. Not for requests that change an event.
     pub(crate) fn with_other_formats(&self) -> Self {
-        Self { objects: self.objects.of_all_formats(), ..self.clone() }
+        Self { objects: self.objects.with_all_formats(), ..self.clone() }
     }
 
     /// A reader for a MISP server: MISP events and objects of `formats`, excluding embargoed units.
     pub(crate) fn for_server(&self, formats: Arc<[EventFormat]>) -> Self {
         // Read every format, so that served objects are still retracted after the operator has removed their format.
-        Self { server_formats: Some(formats), ..self.passed_on().with_other_formats() }
+        Self { server_formats: Some(formats), ..self.for_redistribution().with_other_formats() }
     }
 
     /// Like `for_server`, with the formats configured for pulling servers and the feed.
@@ -48,7 +48,7 @@ impl EventReader<'_> {
     }
 
     fn has_indicators(&self, handle: &ObjectHandle) -> Result<bool, StoreError> {
-        Ok(self.objects.extract::<IndexExtract>(handle)?.is_some_and(|entry| !entry.rows.is_empty()))
+        Ok(self.objects.read_extract::<IndexExtract>(handle)?.is_some_and(|entry| !entry.rows.is_empty()))
     }
 
     pub(super) fn render_converted(&self, authorised: &AuthorisedView) -> Option<EventView> {

@@ -38,7 +38,7 @@ pub(crate) struct VisibleDrafts {
 
 impl EventReader<'_> {
     /// The contribution of the account's organisation to an event, visible or not.
-    pub(crate) fn own_contribution(&self, name: EventName) -> Result<Option<ContributionEntry>> {
+    pub(crate) fn find_own_contribution(&self, name: EventName) -> Result<Option<ContributionEntry>> {
         let contributions = self.contributions();
         let name = self.events.ids.resolve(name)?;
         let entry = match name {
@@ -53,10 +53,10 @@ impl EventReader<'_> {
     }
 
     /// All drafts of the account's organisation.
-    pub(crate) fn drafts(&self) -> Result<VisibleDrafts> {
+    pub(crate) fn list_drafts(&self) -> Result<VisibleDrafts> {
         let mut drafts = VisibleDrafts::default();
-        for entry in self.open_contributions(&ALL_OBJECTS)? {
-            let Some(line) = self.draft_line(&entry)? else { continue };
+        for entry in self.list_unpublished_contributions(&ALL_OBJECTS)? {
+            let Some(line) = self.draft_index_entry(&entry)? else { continue };
             if self.is_overtaken(&entry)? {
                 drafts.overtaken.insert(entry.contribution.event, overtaken_status(&entry));
             } else {
@@ -68,12 +68,12 @@ impl EventReader<'_> {
 
     /// The source server's version of each of `events` that the account's organisation owns.
     pub(crate) fn own_versions(&self, events: &BTreeSet<ObjectUuid>) -> Result<HashMap<ObjectUuid, u64>> {
-        let drafts = self.drafts()?.lines;
+        let drafts = self.list_drafts()?.lines;
         let mut own = HashMap::new();
         for entry in self.contributions().queue.list(|one| self.is_own(one) && events.contains(&one.event))? {
             let Contribution { event, version, source_version, .. } = entry.contribution;
             // The version of a colleague's hidden event is hidden, too.
-            if (drafts.contains_key(&event) || self.is_author(&entry) || self.sees(&event)?)
+            if (drafts.contains_key(&event) || self.is_author(&entry) || self.can_see(&event)?)
                 && !self.is_overtaken(&entry)?
             {
                 own.insert(event, source_version.unwrap_or(version).0);
@@ -100,7 +100,7 @@ impl EventReader<'_> {
         let Some(_lock) = self.contributions().try_lock(event) else { return Ok(()) };
         let Some(version) = self.version_without_entry(&event)? else { return Ok(()) };
 
-        self.contributions().queue.close(Contribution {
+        self.contributions().queue.mark_published(Contribution {
             event,
             version,
             title: String::new(),
@@ -121,44 +121,47 @@ impl EventReader<'_> {
 
     fn version_without_entry(&self, event: &ObjectUuid) -> Result<Option<ObjectVersion>> {
         match self.contributions().version_without_entry(event, &self.account.organisation.uuid)? {
-            Some(version) if self.sees(event)? => Ok(Some(version)),
+            Some(version) if self.can_see(event)? => Ok(Some(version)),
             _ => Ok(None),
         }
     }
 
     /// The visible part of a draft. The account that changed it last gets its status even if policy hides all of it.
-    pub(crate) fn draft(&self, entry: &ContributionEntry) -> Result<Option<EventView>, StoreError> {
-        if let Some(terms) = &self.sought
-            && let Some(part) = self.contributions().part(entry, terms)?
+    pub(crate) fn open_draft(&self, entry: &ContributionEntry) -> Result<Option<EventView>, StoreError> {
+        if let Some(terms) = &self.element_filter
+            && let Some(part) = self.contributions().load_part(entry, terms)?
         {
-            return self.draft_part(entry, part);
+            return self.open_draft_part(entry, part);
         }
 
-        let authorised = match self.contributions().view(entry)? {
-            Some(whole) => self.for_document(entry).objects.open_draft(&self.draft_handle(entry), whole)?,
+        let authorised = match self.contributions().load_draft_view(entry)? {
+            Some(whole) => {
+                self.with_author_access_to_draft(entry).objects.open_draft(&self.draft_handle(entry), whole)?
+            }
             None => None,
         };
-        Ok(self.with_status(entry, authorised.and_then(|authorised| self.render(authorised))))
+        Ok(self.attach_draft_status(entry, authorised.and_then(|authorised| self.render(authorised))))
     }
 
-    /// Like [`Self::draft`], for only some of its elements.
-    pub(crate) fn draft_part(
+    /// Like [`Self::open_draft`], for only some of its elements.
+    pub(crate) fn open_draft_part(
         &self,
         entry: &ContributionEntry,
         part: DraftPart,
     ) -> Result<Option<EventView>, StoreError> {
         let handle = self.draft_handle(entry);
-        let authorised = self.for_document(entry).objects.open_draft_part(&handle, &part.profile, part.view)?;
+        let authorised =
+            self.with_author_access_to_draft(entry).objects.open_draft_part(&handle, &part.profile, part.view)?;
         let event = authorised.and_then(|authorised| {
             self.events.ids.register_part(authorised.view());
             self.render_unregistered(authorised)
         });
-        Ok(self.with_status(entry, event))
+        Ok(self.attach_draft_status(entry, event))
     }
 
-    fn with_status(&self, entry: &ContributionEntry, event: Option<EventView>) -> Option<EventView> {
+    fn attach_draft_status(&self, entry: &ContributionEntry, event: Option<EventView>) -> Option<EventView> {
         let event = event.map(|event| event.into_draft(entry.contribution.status_json()));
-        event.or_else(|| self.undisclosed(entry).map(EventView::from))
+        event.or_else(|| self.hidden_draft_placeholder(entry).map(EventView::from))
     }
 
     /// Whether a draft can affect a search: it may have a term from each group, or it hides a published version that may.
@@ -179,36 +182,36 @@ impl EventReader<'_> {
     }
 
     /// An event as the account works with it: its organisation's draft if there is one, else the published version.
-    pub(crate) fn current(&self, name: EventName) -> Result<Option<EventView>> {
-        let entry = match self.own_contribution(name)? {
+    pub(crate) fn open_draft_or_published(&self, name: EventName) -> Result<Option<EventView>> {
+        let entry = match self.find_own_contribution(name)? {
             Some(entry) if entry.contribution.state == ContributionStatus::Published => {
-                return Ok(self.own_published(&entry)?);
+                return Ok(self.open_own_published(&entry)?);
             }
             Some(entry) => entry,
-            None => return Ok(self.event(name)?),
+            None => return Ok(self.open_published(name)?),
         };
 
-        let draft = self.draft(&entry)?;
+        let draft = self.open_draft(&entry)?;
         if draft.is_some() && !self.is_overtaken(&entry)? {
             return Ok(draft);
         }
         // A hidden draft does not hide the published version.
-        Ok(match (self.event(EventName::Uuid(entry.contribution.event))?, draft) {
-            (Some(event), Some(draft)) => Some(event.in_place_of(&draft, overtaken_status(&entry))),
+        Ok(match (self.open_published(EventName::Uuid(entry.contribution.event))?, draft) {
+            (Some(event), Some(draft)) => Some(event.with_displaced_draft(&draft, overtaken_status(&entry))),
             (event, draft) => event.or(draft),
         })
     }
 
     /// The published version of an event of the account's organisation.
-    pub(crate) fn own_published(&self, entry: &ContributionEntry) -> Result<Option<EventView>, StoreError> {
-        let handle = self.handle(&entry.contribution.event)?;
-        handle.map_or(Ok(None), |handle| self.for_version(entry, &handle).content(&handle))
+    pub(crate) fn open_own_published(&self, entry: &ContributionEntry) -> Result<Option<EventView>, StoreError> {
+        let handle = self.current_handle(&entry.contribution.event)?;
+        handle.map_or(Ok(None), |handle| self.with_author_access_to_version(entry, &handle).load_content(&handle))
     }
 
     /// Whether the account saw the whole contribution. Access through a TLP:RED clearance does not count, as it can be revoked.
-    pub(crate) fn saw_all(&self, entry: &ContributionEntry) -> Result<bool, StoreError> {
+    pub(crate) fn has_full_view(&self, entry: &ContributionEntry) -> Result<bool, StoreError> {
         let grant = match entry.contribution.state {
-            ContributionStatus::Published => match self.handle(&entry.contribution.event)? {
+            ContributionStatus::Published => match self.current_handle(&entry.contribution.event)? {
                 Some(handle) if self.is_author_of_version(entry, &handle) => return Ok(true),
                 Some(handle) => self.objects.visibility(&handle)?.grant(),
                 None => None,
@@ -216,21 +219,21 @@ impl EventReader<'_> {
             _ if self.is_author(entry) => return Ok(true),
             _ => self
                 .contributions()
-                .view(entry)?
+                .load_draft_view(entry)?
                 .and_then(|view| self.objects.draft_grant(&self.draft_handle(entry), &view)),
         };
         Ok(grant.is_some_and(|grant| grant.is_unrestricted()))
     }
 
-    /// Like [`Self::saw_all`], without reading more than `part`. `None` if the account does not see the event.
-    pub(crate) fn saw_all_by_part(
+    /// Like [`Self::has_full_view`], without reading more than `part`. `None` if the account does not see the event.
+    pub(crate) fn has_full_view_by_part(
         &self,
         entry: &ContributionEntry,
         part: &DraftPart,
     ) -> Result<Option<bool>, StoreError> {
         if entry.contribution.state == ContributionStatus::Published || self.is_author(entry) {
-            let saw_all = self.saw_all(entry)?;
-            return Ok((saw_all || self.sees(&entry.contribution.event)?).then_some(saw_all));
+            let saw_all = self.has_full_view(entry)?;
+            return Ok((saw_all || self.can_see(&entry.contribution.event)?).then_some(saw_all));
         }
         let grant = self.objects.draft_part_grant(&self.draft_handle(entry), &part.profile, &part.view);
         Ok(grant.map(|grant| grant.is_unrestricted()))
@@ -242,11 +245,14 @@ impl EventReader<'_> {
         // If the organisation has published it, or is about to, the published event is its own.
         let is_unpublished =
             published.is_none() && !matches!(state, ContributionStatus::OnHold | ContributionStatus::Published);
-        Ok(is_unpublished && self.sees(event)?)
+        Ok(is_unpublished && self.can_see(event)?)
     }
 
     /// The organisation's entries that have a document, in the order in which they were saved.
-    pub(super) fn open_contributions(&self, range: &RangeInclusive<ObjectUuid>) -> Result<Vec<ContributionEntry>> {
+    pub(super) fn list_unpublished_contributions(
+        &self,
+        range: &RangeInclusive<ObjectUuid>,
+    ) -> Result<Vec<ContributionEntry>> {
         let contributions = self.contributions();
         let mut open = Vec::new();
         let is_open = |one: &Contribution| one.state != ContributionStatus::Published;
@@ -257,28 +263,30 @@ impl EventReader<'_> {
         Ok(open)
     }
 
-    pub(super) fn draft_line(&self, entry: &ContributionEntry) -> Result<Option<IndexEntry>, StoreError> {
-        let load = || self.contributions().view(entry);
-        let make = |authorised: AuthorisedView| Some(DraftIndexEntry(self.render(authorised)?.index_line()?.pack()));
-        let line = self.for_document(entry).objects.derive_from_draft(&self.draft_handle(entry), load, make)?;
+    pub(super) fn draft_index_entry(&self, entry: &ContributionEntry) -> Result<Option<IndexEntry>, StoreError> {
+        let load = || self.contributions().load_draft_view(entry);
+        let make =
+            |authorised: AuthorisedView| Some(DraftIndexEntry(self.render(authorised)?.to_index_entry()?.pack()));
+        let line =
+            self.with_author_access_to_draft(entry).objects.derive_from_draft(&self.draft_handle(entry), load, make)?;
         Ok(match line.and_then(|line| line.0.unpack()) {
             Some(line) => Some(line.to_draft(entry.contribution.status_json())),
-            None => self.undisclosed(entry).as_ref().map(IndexEntry::from),
+            None => self.hidden_draft_placeholder(entry).as_ref().map(IndexEntry::from),
         })
     }
 
     pub(super) fn draft_handle(&self, entry: &ContributionEntry) -> ObjectHandle {
         let Contribution { event, version, since, .. } = entry.contribution;
-        self.events.access.draft(event, version, entry.number.0, since)
+        self.events.access.draft_handle(event, version, entry.number.0, since)
     }
 
     /// A reader that gives authors full access. Use it only for this stored version of the contribution.
-    pub(super) fn for_version(&self, entry: &ContributionEntry, handle: &ObjectHandle) -> Self {
+    pub(super) fn with_author_access_to_version(&self, entry: &ContributionEntry, handle: &ObjectHandle) -> Self {
         Self { objects: self.objects.as_author(self.is_author_of_version(entry, handle)), ..self.clone() }
     }
 
-    /// Like [`Self::for_version`], for the contribution's unpublished document.
-    fn for_document(&self, entry: &ContributionEntry) -> Self {
+    /// Like [`Self::with_author_access_to_version`], for the contribution's unpublished document.
+    fn with_author_access_to_draft(&self, entry: &ContributionEntry) -> Self {
         Self { objects: self.objects.as_author(self.is_author(entry)), ..self.clone() }
     }
 
@@ -295,12 +303,12 @@ impl EventReader<'_> {
     }
 
     fn is_own(&self, contribution: &Contribution) -> bool {
-        contribution.organisation == self.account.organisation.uuid && self.covers(&contribution.event)
+        contribution.organisation == self.account.organisation.uuid && self.is_in_scope(&contribution.event)
     }
 
-    fn undisclosed(&self, entry: &ContributionEntry) -> Option<ServedEvent> {
+    fn hidden_draft_placeholder(&self, entry: &ContributionEntry) -> Option<ServedEvent> {
         let Contribution { event, version, account, .. } = entry.contribution;
-        let stub = || ServedEvent::undisclosed(event, version).with_id(self.events.ids.number_of(&event));
+        let stub = || ServedEvent::undisclosed(event, version).with_id(self.events.ids.get_or_assign_id(&event));
         (account == self.account.id).then(|| stub().into_draft(entry.contribution.status_json()))
     }
 }

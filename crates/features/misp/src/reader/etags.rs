@@ -25,7 +25,7 @@ impl EventReader<'_> {
     /// Builds a list, unless `is_known` accepts its entity tag.
     ///
     /// `request` is the cache key. Pass `None` if the list depends on more than published events, sightings and local tags.
-    pub(crate) fn tagged<T: AsRef<str>, E: From<StoreError>>(
+    pub(crate) fn build_list_with_etag<T: AsRef<str>, E: From<StoreError>>(
         &self,
         request: Option<&str>,
         is_known: impl Fn(&str) -> bool,
@@ -33,16 +33,17 @@ impl EventReader<'_> {
     ) -> Result<ListWithEtag<T>, E> {
         let cache = &self.events.etags.0;
         // A MISP server's lists also depend on what it has fetched.
-        let fetches = if self.server_formats.is_some() { self.fetch_mark()? } else { Vec::new() };
+        let fetches = if self.server_formats.is_some() { self.last_fetch_token()? } else { Vec::new() };
         let key = request.map(|request| (self.account.id, domain::NATIVE.digest(&[request.as_bytes(), &fetches])));
         let cached = key
             .and_then(|key| cache.get(&key))
             .filter(|cached| is_known(&cached.etag) && cached.local_tags == self.local_tags);
 
         // The client's list is still good if nothing that it can see has changed since the tag was cached.
-        let (checkpoint, changed) = self.objects.changed_since(cached.as_ref().map(|cached| &cached.checkpoint))?;
+        let (checkpoint, changed) =
+            self.objects.find_changes_since(cached.as_ref().map(|cached| &cached.checkpoint))?;
         let result = match (cached, changed) {
-            (Some(cached), Some(changed)) if !self.may_notice(&changed)? => {
+            (Some(cached), Some(changed)) if !self.may_affect_lists(&changed)? => {
                 ListWithEtag { etag: cached.etag, list: None }
             }
             _ => {
@@ -63,8 +64,8 @@ impl EventReader<'_> {
     }
 
     /// Whether changes to these events can affect a list. A hidden event without earlier versions cannot.
-    fn may_notice(&self, changed: &BTreeSet<ObjectUuid>) -> Result<bool, StoreError> {
-        for event in changed.iter().filter(|event| self.covers(event)) {
+    fn may_affect_lists(&self, changed: &BTreeSet<ObjectUuid>) -> Result<bool, StoreError> {
+        for event in changed.iter().filter(|event| self.is_in_scope(event)) {
             match self.objects.versions(event)?.as_slice() {
                 [] => {}
                 [only] if !only.is_withdrawn && matches!(self.visibility(only)?, Visibility::Hidden) => {}

@@ -35,9 +35,9 @@ pub struct MispEventService {
     pub(crate) ids: NumericIds,
     pub(crate) clusters: PushedClusters,
     /// The versions that each account has pulled.
-    pub(super) pulled: KeyValueStore,
+    pub(super) pulled_versions: KeyValueStore,
     /// What each account got with its last fetch of each event.
-    pub(super) served: KeyValueStore,
+    pub(super) last_fetches: KeyValueStore,
     /// The other formats that are served as events to pulling servers.
     pub(crate) pull_formats: parking_lot::RwLock<Arc<[EventFormat]>>,
     pub(super) outlines: OutlineStore,
@@ -54,7 +54,7 @@ pub struct EventReader<'a> {
     pub(super) objects: Reader<'a>,
     pub(super) local_tags: Arc<OrganisationTags>,
     /// Whether to read annotation events (containers for notes and proposals) instead of ordinary ones: see [`Self::for_event`].
-    pub(super) of_annotations: bool,
+    pub(super) reads_annotation_events: bool,
     /// When reading for a MISP server, the other formats that it receives as events.
     pub(super) server_formats: Option<Arc<[EventFormat]>>,
     /// Whether the response omits attributes and objects.
@@ -62,7 +62,7 @@ pub struct EventReader<'a> {
     /// Whether to add `RelatedEvent` when a published event is opened.
     pub(super) adds_related: bool,
     /// If set, an opened event may lack the elements that have none of these terms.
-    pub(super) sought: Option<Arc<[SearchTerm]>>,
+    pub(super) element_filter: Option<Arc<[SearchTerm]>>,
 }
 
 impl MispEventService {
@@ -78,8 +78,8 @@ impl MispEventService {
             local_tags,
             ids: NumericIds::new(storage.ids()),
             clusters: PushedClusters::default(),
-            pulled: storage.key_values(Dataset::MispPulls),
-            served: storage.key_values(Dataset::MispTimestamps),
+            pulled_versions: storage.key_values(Dataset::MispPulls),
+            last_fetches: storage.key_values(Dataset::MispTimestamps),
             pull_formats: parking_lot::RwLock::default(),
             outlines: OutlineStore::new(storage.key_values(Dataset::MispOutlines)),
             withdrawals,
@@ -95,7 +95,7 @@ impl MispEventService {
         output: OutputTarget,
         work: impl FnOnce(&EventReader<'_>) -> T + Send + 'static,
     ) -> Option<T> {
-        let permit = self.permit(output).await?;
+        let permit = self.acquire_permit(output).await?;
         let request = Arc::new(());
         let events = self.clone();
         let waiting = Arc::downgrade(&request);
@@ -107,11 +107,11 @@ impl MispEventService {
     }
 
     /// Waits for a reader permit in the output's lane.
-    pub(crate) async fn permit(&self, output: OutputTarget) -> Option<OwnedSemaphorePermit> {
-        self.access.permit_in(output.lane()).await.ok()
+    pub(crate) async fn acquire_permit(&self, output: OutputTarget) -> Option<OwnedSemaphorePermit> {
+        self.access.acquire_permit(output.lane()).await.ok()
     }
 
-    /// A reader whose scans stop when `request` is dropped. Hold a [permit](Self::permit) while using it.
+    /// A reader whose scans stop when `request` is dropped. Hold a [permit](Self::acquire_permit) while using it.
     ///
     /// The API has no step that opens TLP:RED, so each request of a cleared person asks for it.
     pub(crate) fn reader<'a>(
@@ -123,18 +123,22 @@ impl MispEventService {
         EventReader {
             events: self,
             account,
-            objects: self.access.reader(account.principal(), output, request).with_red().of_format(MISP_MEDIA_TYPE),
-            local_tags: self.local_tags.of(&account.organisation.uuid),
-            of_annotations: false,
+            objects: self
+                .access
+                .reader(account.principal(), output, request)
+                .with_red()
+                .restrict_to_format(MISP_MEDIA_TYPE),
+            local_tags: self.local_tags.for_organisation(&account.organisation.uuid),
+            reads_annotation_events: false,
             server_formats: None,
             is_brief: false,
             adds_related: false,
-            sought: None,
+            element_filter: None,
         }
     }
 
     /// Maps a UUID known to MISP servers back to the stored one. They differ only if MISP would reject the stored UUID.
-    pub(crate) fn stored_uuid(&self, uuid: &ObjectUuid) -> Result<ObjectUuid, StoreError> {
+    pub(crate) fn resolve_stored_uuid(&self, uuid: &ObjectUuid) -> Result<ObjectUuid, StoreError> {
         /// Maximum records searched that share the UUID prefix.
         const SAME_PREFIX_MAX: usize = 4_096;
 
@@ -160,9 +164,9 @@ impl MispEventService {
 
 impl<'a> EventReader<'a> {
     /// A copy of this reader that uses the current policy.
-    pub(crate) fn refreshed(&self) -> Self {
-        let local_tags = self.events.local_tags.of(&self.account.organisation.uuid);
-        Self { objects: self.objects.refreshed(), local_tags, ..self.clone() }
+    pub(crate) fn with_current_policy(&self) -> Self {
+        let local_tags = self.events.local_tags.for_organisation(&self.account.organisation.uuid);
+        Self { objects: self.objects.with_current_policy(), local_tags, ..self.clone() }
     }
 
     /// A reader that ignores PAP; see [`Reader::without_pap`]. Its results must not be served.
@@ -171,35 +175,35 @@ impl<'a> EventReader<'a> {
     }
 
     /// A copy of this reader for a MISP server, which redistributes what it receives.
-    pub(crate) fn passed_on(&self) -> Self {
-        Self { objects: self.objects.passed_on(), ..self.clone() }
+    pub(crate) fn for_redistribution(&self) -> Self {
+        Self { objects: self.objects.for_forwarding(), ..self.clone() }
     }
 
-    /// A copy of this reader for output rows that lack their event's tags; see [`Reader::unmarked`].
-    pub(crate) fn unmarked(&self) -> Self {
-        Self { objects: self.objects.unmarked(), ..self.clone() }
+    /// A copy of this reader for output rows that lack their event's tags; see [`Reader::for_unmarked_output`].
+    pub(crate) fn for_unmarked_output(&self) -> Self {
+        Self { objects: self.objects.for_unmarked_output(), ..self.clone() }
     }
 
     /// Whether the published version of an event, of any format, shows exercise data.
     pub(crate) fn shows_exercise(&self, event: &ObjectUuid) -> Result<bool, StoreError> {
-        let objects = self.objects.of_all_formats();
-        let Some(handle) = objects.current(event)? else { return Ok(false) };
+        let objects = self.objects.with_all_formats();
+        let Some(handle) = objects.current_handle(event)? else { return Ok(false) };
         Ok(objects.visibility(&handle)?.grant().is_some_and(|grant| grant.shows_exercise()))
     }
 
     /// A reader of annotation events if `event` is an annotation event, otherwise of ordinary events.
     pub(crate) fn for_event(&self, event: &ObjectUuid) -> Self {
-        Self { of_annotations: is_annotation_event(event), ..self.clone() }
+        Self { reads_annotation_events: is_annotation_event(event), ..self.clone() }
     }
 
     /// A reader for responses without attributes or objects. It does not register their numeric ids.
-    pub(crate) fn brief(&self) -> Self {
+    pub(crate) fn for_brief_response(&self) -> Self {
         Self { is_brief: true, ..self.clone() }
     }
 
     /// A reader for results that are single elements; see [`Reader::open_matching`]. Its events have a wrong `attribute_count`.
-    pub(crate) fn matching(&self, any_of: Vec<SearchTerm>) -> Self {
-        Self { sought: Some(any_of.into()), ..self.clone() }
+    pub(crate) fn with_element_filter(&self, any_of: Vec<SearchTerm>) -> Self {
+        Self { element_filter: Some(any_of.into()), ..self.clone() }
     }
 
     pub(crate) fn contributions(&self) -> &'a Contributions {
@@ -215,12 +219,12 @@ impl<'a> EventReader<'a> {
     }
 
     /// Writes what the account did to the access log.
-    pub(crate) fn record(&self, action: AccessAction, event: &ObjectUuid) -> Result<(), StoreError> {
-        self.objects.record(action, event)
+    pub(crate) fn log_access(&self, action: AccessAction, event: &ObjectUuid) -> Result<(), StoreError> {
+        self.objects.record_access(action, event)
     }
 
     /// Whether the event is of the kind (annotation or ordinary) that this reader handles.
-    pub(super) fn covers(&self, event: &ObjectUuid) -> bool {
-        is_annotation_event(event) == self.of_annotations
+    pub(super) fn is_in_scope(&self, event: &ObjectUuid) -> bool {
+        is_annotation_event(event) == self.reads_annotation_events
     }
 }

@@ -14,7 +14,7 @@ use cresset_provenance::objects::ObjectRef;
 use super::converted::is_converted;
 use super::timestamps::LastFetch;
 use super::{EventReader, EventView, MispEventService};
-use crate::organisations::host;
+use crate::organisations::host_organisation;
 
 /// Maximum units of earlier versions replayed per response: ten versions of the largest event, or thousands of a typical one.
 const REPLAYED_UNITS_MAX: u64 = 4_000_000;
@@ -38,7 +38,7 @@ pub(crate) struct PulledEvent {
 impl PulledEvent {
     /// The event in portions (subsets of its elements), converted for a MISP server.
     pub(crate) fn portions(&self) -> impl Iterator<Item = Option<ServedEvent>> {
-        prepared(&self.event, self.has_groups, self.is_feed).map(|portion| {
+        portions_for_server(&self.event, self.has_groups, self.is_feed).map(|portion| {
             let mut portion = portion?;
             portion.fields_mut().insert("timestamp".into(), self.timestamp.to_string().into());
             Some(portion)
@@ -46,16 +46,20 @@ impl PulledEvent {
     }
 
     /// Whether all of the event's elements are deleted or removed.
-    pub(crate) fn is_over(&self) -> bool {
+    pub(crate) fn is_fully_deleted(&self) -> bool {
         match self.history.has_removals() {
-            true => !self.event.readable().any(|portion| portion.has_live_content()),
-            false => ServedEvent::is_over(self.event.readable()),
+            true => !self.event.readable_portions().any(|portion| portion.has_live_content()),
+            false => ServedEvent::is_over(self.event.readable_portions()),
         }
     }
 }
 
 /// Converts an event, piece by piece, to the form that MISP servers accept. Yields `None` for a piece that cannot be rebuilt.
-fn prepared(event: &EventView, has_groups: bool, is_feed: bool) -> impl Iterator<Item = Option<ServedEvent>> {
+fn portions_for_server(
+    event: &EventView,
+    has_groups: bool,
+    is_feed: bool,
+) -> impl Iterator<Item = Option<ServedEvent>> {
     event.portions().map(move |portion| {
         let mut portion = portion.ok()?.into_owned();
         if is_feed {
@@ -72,12 +76,12 @@ fn prepared(event: &EventView, has_groups: bool, is_feed: bool) -> impl Iterator
 impl EventReader<'_> {
     /// Prepares an event for a server that pulls or reads the feed, and records the fetch. Returns `None` if the
     /// account could see no version of it.
-    pub(crate) fn pulled(&self, name: EventName) -> Result<Option<PulledEvent>, StoreError> {
+    pub(crate) fn serve_pull(&self, name: EventName) -> Result<Option<PulledEvent>, StoreError> {
         let Some(uuid) = self.resolve_pulled_event(name)? else { return Ok(None) };
         let mut versions = self.objects.versions(&uuid)?;
         let Some(newest) = versions.last().cloned() else { return Ok(None) };
         let is_feed = self.objects.surface() == ExportSurface::Feed;
-        let fetched = self.fetched(&uuid)?;
+        let fetched = self.fetched_versions(&uuid)?;
 
         // Without a grant the server gets an empty placeholder, but only if it could see the event before.
         let grant = if newest.is_withdrawn {
@@ -96,23 +100,24 @@ impl EventReader<'_> {
         // Replay the earlier versions, to find the elements that the server must delete.
         versions.retain(|handle| newest.is_withdrawn || handle.object != newest.object);
         // Omit tag tombstones for a withdrawn event, because they would repeat the tag names.
-        let mut history = self.replay(&uuid, &versions, &fetched, !newest.is_withdrawn)?;
+        let mut history = self.replay_versions(&uuid, &versions, &fetched, !newest.is_withdrawn)?;
 
         let event = match grant {
-            Some(_) => self.content(&newest)?,
-            None => Some(self.stand_in(&newest).into()),
+            Some(_) => self.load_content(&newest)?,
+            None => Some(self.empty_placeholder(&newest).into()),
         };
         let Some(event) = event else { return Ok(None) };
-        let has_groups = grant.as_ref().is_some_and(|grant| self.gets_groups(&newest, grant));
-        let portions = || prepared(&event, has_groups, is_feed).flatten();
+        let has_groups = grant.as_ref().is_some_and(|grant| self.may_see_sharing_groups(&newest, grant));
+        let portions = || portions_for_server(&event, has_groups, is_feed).flatten();
         if !versions.is_empty() && !newest.is_withdrawn {
             history.add(served_version(&newest), false, portions());
         }
 
         // The server ignores whatever is not newer than its copy, so choose timestamps by its last fetch.
         let previous = self.previous_fetch(&uuid, &fetched)?;
-        let state = self.state(&newest, grant.as_ref())?;
-        let mut served = LastFetch::next(previous, state, self.now().0, |version| history.restricts_after(version));
+        let state = self.compute_served_state(&newest, grant.as_ref())?;
+        let mut served =
+            LastFetch::compute_next(previous, state, self.now().0, |version| history.restricts_after(version));
         if self.has_view_changed(previous, &versions)? {
             // Other rights turn other elements of the fetched version into deletions, which the server was never sent.
             served.repeated = None;
@@ -132,31 +137,31 @@ impl EventReader<'_> {
             self.record_outline(&newest, grant, || EventOutline::of(portions()));
         }
 
-        let sightings = if is_feed && grant.is_some() { self.sightings_for_others(&uuid)? } else { Vec::new() };
+        let sightings = if is_feed && grant.is_some() { self.anonymised_sightings(&uuid)? } else { Vec::new() };
         Ok(Some(PulledEvent { event, has_groups, is_feed, timestamp: served.timestamp, history, sightings }))
     }
 
     /// The stored UUID of the event that a server names, unless that is out of this reader's scope.
     fn resolve_pulled_event(&self, name: EventName) -> Result<Option<ObjectUuid>, StoreError> {
         let uuid = match name {
-            EventName::Uuid(uuid) => Some(self.events.stored_uuid(&uuid)?),
-            EventName::Number(_) => self.event(name)?.map(|event| *event.uuid()),
+            EventName::Uuid(uuid) => Some(self.events.resolve_stored_uuid(&uuid)?),
+            EventName::Number(_) => self.open_published(name)?.map(|event| *event.uuid()),
         };
-        Ok(uuid.filter(|uuid| self.covers(uuid)))
+        Ok(uuid.filter(|uuid| self.is_in_scope(uuid)))
     }
 
     /// The visible part of an event that a connector is about to push. Records which elements it contains.
-    pub(crate) fn for_push(&self, event: &ObjectUuid) -> Result<Option<EventView>, StoreError> {
-        let Some(handle) = self.handle(event)? else { return Ok(None) };
-        let Some((grant, event)) = self.visibility(&handle)?.grant().zip(self.content(&handle)?) else {
+    pub(crate) fn open_for_push(&self, event: &ObjectUuid) -> Result<Option<EventView>, StoreError> {
+        let Some(handle) = self.current_handle(event)? else { return Ok(None) };
+        let Some((grant, event)) = self.visibility(&handle)?.grant().zip(self.load_content(&handle)?) else {
             return Ok(None);
         };
-        self.record_outline(&handle, &grant, || EventOutline::of(prepared(&event, false, false).flatten()));
+        self.record_outline(&handle, &grant, || EventOutline::of(portions_for_server(&event, false, false).flatten()));
         Ok(Some(event))
     }
 
     /// Builds the history of what the account could see in these versions. A withdrawal counts as a further, empty version.
-    fn replay(
+    fn replay_versions(
         &self,
         event: &ObjectUuid,
         versions: &[ObjectHandle],
@@ -166,21 +171,21 @@ impl EventReader<'_> {
         let mut history = EventHistory::default();
         let is_feed = self.objects.surface() == ExportSurface::Feed;
         let has_withdrawn = versions.iter().any(|handle| handle.is_withdrawn);
-        let outlines = if has_withdrawn { self.outlines(event)? } else { Vec::new() };
+        let outlines = if has_withdrawn { self.load_outlines(event)? } else { Vec::new() };
         let find_outline = |version| outlines.iter().find(|(outlined, _)| *outlined == version);
 
         // A feed has thousands of pruned editions, so replay only those that this server may hold. An old edition
         // that escaped pruning is no exception: without its successors, its deletions would look new each time.
-        let last_pruned = if has_withdrawn { self.objects.last_pruned(event)? } else { None };
+        let last_pruned = if has_withdrawn { self.objects.last_pruned_version(event)? } else { None };
         let is_pruned = |version| Some(version) <= last_pruned;
         let mut relevant = versions.to_vec();
         relevant.retain(|handle| !is_pruned(handle.object.version) || find_outline(handle.object.version).is_some());
 
-        let mut remaining = replayed(&relevant).iter().peekable();
+        let mut remaining = limit_to_replay_budget(&relevant).iter().peekable();
         while let Some(handle) = remaining.next() {
             let version = handle.object.version;
             let was_fetched = fetched.contains(&version);
-            let timestamp = ObjectVersion(in_seconds(first_sent_in(version, fetched).0));
+            let timestamp = ObjectVersion(in_seconds(first_sent_version(version, fetched).0));
 
             if handle.is_withdrawn
                 && let Some((_, outline)) = find_outline(version)
@@ -189,8 +194,9 @@ impl EventReader<'_> {
                 history.add_outline(timestamp, outline);
             } else if was_fetched || !is_converted(handle) {
                 // A converted attribute's UUID could confirm a guess of its value, so send deletions only for fetched versions.
-                let earlier = self.earlier(handle)?;
-                let portions = earlier.iter().flat_map(|(event, has_groups)| prepared(event, *has_groups, is_feed));
+                let earlier = self.open_superseded(handle)?;
+                let portions =
+                    earlier.iter().flat_map(|(event, has_groups)| portions_for_server(event, *has_groups, is_feed));
                 history.add(timestamp, with_tags && was_fetched && !handle.is_withdrawn, portions.flatten());
             }
 
@@ -205,28 +211,29 @@ impl EventReader<'_> {
     }
 
     /// An empty placeholder for an event that is no longer visible to the account, or that it fetched before a withdrawal.
-    pub(crate) fn tombstone(&self, event: &ObjectUuid) -> Result<Option<ServedEvent>, StoreError> {
-        let Some(handle) = self.handle(event)? else {
-            let is_held = self.covers(event) && self.has_fetched(event)?;
+    pub(crate) fn build_tombstone(&self, event: &ObjectUuid) -> Result<Option<ServedEvent>, StoreError> {
+        let Some(handle) = self.current_handle(event)? else {
+            let is_held = self.is_in_scope(event) && self.has_fetched(event)?;
             let withdrawn = if is_held { self.objects.versions(event)?.pop() } else { None };
-            return Ok(withdrawn.filter(|handle| handle.is_withdrawn).map(|handle| self.stand_in(&handle)));
+            return Ok(withdrawn.filter(|handle| handle.is_withdrawn).map(|handle| self.empty_placeholder(&handle)));
         };
         let is_retired = matches!(self.visibility(&handle)?, Visibility::Hidden) && self.was_visible(&handle)?;
-        Ok(is_retired.then(|| self.stand_in(&handle)))
+        Ok(is_retired.then(|| self.empty_placeholder(&handle)))
     }
 
-    /// The events with a [tombstone](Self::tombstone) that the account has fetched. After the first call only changed events are read.
-    pub(crate) fn retired_after_fetch(&self) -> Result<BTreeSet<ObjectUuid>, StoreError> {
+    /// The events with a [tombstone](Self::build_tombstone) that the account has fetched. After the first call only changed events are read.
+    pub(crate) fn fetched_events_with_tombstone(&self) -> Result<BTreeSet<ObjectUuid>, StoreError> {
         let cache = &self.events.retired.0;
         let account = self.account.id;
         let cached = cache.get(&account);
-        let (checkpoint, changed) = self.objects.changed_since(cached.as_ref().map(|(checkpoint, _)| checkpoint))?;
+        let (checkpoint, changed) =
+            self.objects.find_changes_since(cached.as_ref().map(|(checkpoint, _)| checkpoint))?;
 
         let candidates = match (cached, changed) {
             (Some((_, retired)), Some(changed)) => &retired | &changed,
             // Without a usable cache, check every event that the account has ever fetched.
             _ => {
-                let fetched = self.events.pulled.names(&format!("{account}/"))?;
+                let fetched = self.events.pulled_versions.list_names(&format!("{account}/"))?;
                 fetched.iter().filter_map(|event| ObjectUuid::parse_hyphenated(event).ok()).collect()
             }
         };
@@ -234,7 +241,7 @@ impl EventReader<'_> {
         let mut retired = BTreeSet::new();
         // Finish even if the request is cancelled, so that the next request can use the cached result.
         for event in candidates {
-            if self.tombstone(&event)?.is_some() && self.has_fetched(&event)? {
+            if self.build_tombstone(&event)?.is_some() && self.has_fetched(&event)? {
                 retired.insert(event);
             }
         }
@@ -244,11 +251,11 @@ impl EventReader<'_> {
     }
 
     pub(crate) fn has_fetched(&self, event: &ObjectUuid) -> Result<bool, StoreError> {
-        Ok(!self.fetched(event)?.is_empty())
+        Ok(!self.fetched_versions(event)?.is_empty())
     }
 
-    fn stand_in(&self, handle: &ObjectHandle) -> ServedEvent {
-        let host = host(&self.events.hub);
+    fn empty_placeholder(&self, handle: &ObjectHandle) -> ServedEvent {
+        let host = host_organisation(&self.events.hub);
         let context = ServerContext { host: &host, creator: &host, published: handle.stored };
         ServedEvent::retired(handle.object.uuid, served_version(handle), context)
     }
@@ -256,14 +263,17 @@ impl EventReader<'_> {
     /// Whether the account can see a version before this one.
     pub(crate) fn was_visible(&self, newest: &ObjectHandle) -> Result<bool, StoreError> {
         if is_converted(newest) {
-            return Ok(self.fetched(&newest.object.uuid)?.iter().any(|version| *version < newest.object.version));
+            return Ok(self
+                .fetched_versions(&newest.object.uuid)?
+                .iter()
+                .any(|version| *version < newest.object.version));
         }
         let mut versions = self.objects.versions(&newest.object.uuid)?;
         versions.retain(|handle| handle.object.version < newest.object.version);
-        for handle in replayed(&versions).iter().rev() {
+        for handle in limit_to_replay_budget(&versions).iter().rev() {
             // Visibility cannot be evaluated for an erased version, so use the fetch record.
-            if self.objects.superseded_grant(handle)?.is_some()
-                || (handle.is_withdrawn && self.fetched(&handle.object.uuid)?.contains(&handle.object.version))
+            if self.objects.decide_uncached(handle)?.is_some()
+                || (handle.is_withdrawn && self.fetched_versions(&handle.object.uuid)?.contains(&handle.object.version))
             {
                 return Ok(true);
             }
@@ -272,9 +282,9 @@ impl EventReader<'_> {
     }
 
     /// The visible part of a superseded version, and whether it comes with sharing groups.
-    fn earlier(&self, handle: &ObjectHandle) -> Result<Option<(EventView, bool)>, StoreError> {
+    fn open_superseded(&self, handle: &ObjectHandle) -> Result<Option<(EventView, bool)>, StoreError> {
         Ok(self.objects.open_superseded(handle)?.and_then(|authorised| {
-            let has_groups = self.gets_groups(handle, authorised.grant());
+            let has_groups = self.may_see_sharing_groups(handle, authorised.grant());
             Some((self.render_unregistered(authorised)?, has_groups))
         }))
     }
@@ -283,15 +293,15 @@ impl EventReader<'_> {
     /// chooses the distribution.
     ///
     /// MISP overwrites a group of the same UUID from the description, so only events from a group member may include it.
-    fn gets_groups(&self, handle: &ObjectHandle, grant: &ReadGrant) -> bool {
+    fn may_see_sharing_groups(&self, handle: &ObjectHandle, grant: &ReadGrant) -> bool {
         self.account.kind.is_own()
             && self.objects.surface() == ExportSurface::Misp
             && !grant.is_anonymous()
             && self.objects.is_from_group_member(handle, grant)
     }
 
-    fn fetched(&self, event: &ObjectUuid) -> Result<Vec<ObjectVersion>, StoreError> {
-        let bytes = self.events.pulled.get(&fetched_key(&self.account.id, event))?.unwrap_or_default();
+    fn fetched_versions(&self, event: &ObjectUuid) -> Result<Vec<ObjectVersion>, StoreError> {
+        let bytes = self.events.pulled_versions.get(&fetched_key(&self.account.id, event))?.unwrap_or_default();
         Ok(bytes.as_chunks().0.iter().map(|version| ObjectVersion(u64::from_be_bytes(*version))).collect())
     }
 
@@ -302,8 +312,8 @@ impl EventReader<'_> {
         fetched.push(object.version);
         let kept = fetched.iter().skip(fetched.len().saturating_sub(FETCHED_MAX));
         let bytes: Vec<u8> = kept.flat_map(|version| version.0.to_be_bytes()).collect();
-        if let Err(error) = self.events.pulled.set(&fetched_key(&self.account.id, &object.uuid), &bytes)
-            && !self.events.pulled.is_read_only()
+        if let Err(error) = self.events.pulled_versions.set(&fetched_key(&self.account.id, &object.uuid), &bytes)
+            && !self.events.pulled_versions.is_read_only()
         {
             // A full disk must not stop reads.
             tracing::warn!(%error, "cannot record a pull: tags that are removed from this version will stay on the server");
@@ -313,15 +323,15 @@ impl EventReader<'_> {
 
 impl MispEventService {
     /// The names of the accounts whose MISP server has pulled an event.
-    pub(crate) fn pulled_by(&self, event: &ObjectUuid) -> Result<Vec<String>, StoreError> {
+    pub(crate) fn accounts_that_pulled(&self, event: &ObjectUuid) -> Result<Vec<String>, StoreError> {
         let accounts = self.accounts.snapshot();
         let mut names = Vec::new();
         let mut from = String::new();
         // Few accounts ever pull, so seek from one account's rows to the next instead of checking every account.
-        while let Some((row, _)) = self.pulled.range("", &from, 1)?.pop() {
+        while let Some((row, _)) = self.pulled_versions.read_range("", &from, 1)?.pop() {
             let id = row.split('/').next().unwrap_or_default();
             if let Some(account) = AccountId::parse(id).and_then(|id| accounts.get(&id)) {
-                names.extend(self.pulled.get(&fetched_key(&account.id, event))?.map(|_| account.name.clone()));
+                names.extend(self.pulled_versions.get(&fetched_key(&account.id, event))?.map(|_| account.name.clone()));
             }
             // `0` sorts directly after `/`.
             from = format!("{id}0");
@@ -336,7 +346,7 @@ fn fetched_key(account: &AccountId, event: &ObjectUuid) -> String {
 
 /// The version in which a server was first sent the changes of `version`, which it may have skipped between two fetches. Dating
 /// deletions by it keeps their timestamps the same after a skipped edition is pruned.
-fn first_sent_in(version: ObjectVersion, fetched: &[ObjectVersion]) -> ObjectVersion {
+fn first_sent_version(version: ObjectVersion, fetched: &[ObjectVersion]) -> ObjectVersion {
     if !fetched.iter().any(|earlier| *earlier < version) {
         return version;
     }
@@ -349,7 +359,7 @@ fn served_version(handle: &ObjectHandle) -> ObjectVersion {
 }
 
 /// The newest of these versions, up to [`REPLAYED_UNITS_MAX`].
-fn replayed(versions: &[ObjectHandle]) -> &[ObjectHandle] {
+fn limit_to_replay_budget(versions: &[ObjectHandle]) -> &[ObjectHandle] {
     let mut units = 0;
     let too_old = versions.iter().rposition(|handle| {
         units += handle.units;

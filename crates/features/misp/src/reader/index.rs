@@ -13,7 +13,7 @@ use cresset_provenance::StoreError;
 
 use super::EventReader;
 use super::view::log_rebuild_error;
-use crate::organisations::{host, member};
+use crate::organisations::{host_organisation, member_organisation};
 
 /// Events whose entries are read together.
 const BATCH: usize = 256;
@@ -45,31 +45,31 @@ impl Extract for IndexExtract {
 
 impl<'a> EventReader<'a> {
     /// Visits the index entry of each visible event that may match `selection`, in UUID order.
-    pub(crate) fn index(
+    pub(crate) fn for_each_index_entry(
         &self,
         selection: &IndexSelection,
         visit: &mut dyn FnMut(&ObjectHandle, IndexEntry) -> ScanStep,
     ) -> Result<(), StoreError> {
-        self.index_lines(&self.query(selection)?, |handle, line| {
+        self.scan_index_entries(&self.build_query(selection)?, |handle, line| {
             line.map_or(Ok(ControlFlow::Continue(())), |line| visit(handle, line))
         })
     }
 
-    /// Visits each event that may match a query with its [`Self::index_line`], in UUID order.
-    pub(crate) fn index_lines<E: From<StoreError>>(
+    /// Visits each event that may match a query with its [`Self::load_index_entry`], in UUID order.
+    pub(crate) fn scan_index_entries<E: From<StoreError>>(
         &self,
         query: &Query,
         mut visit: impl FnMut(&ObjectHandle, Option<IndexEntry>) -> Result<ControlFlow<()>, E>,
     ) -> Result<(), E> {
         for handles in self.scan_batches(query) {
-            if self.batch_lines::<E>(&handles?, &mut visit)?.is_break() {
+            if self.visit_index_batch::<E>(&handles?, &mut visit)?.is_break() {
                 break;
             }
         }
         Ok(())
     }
 
-    /// [`Self::scan`] in batches for [`Self::batch_lines`].
+    /// [`Self::scan`] in batches for [`Self::visit_index_batch`].
     pub(crate) fn scan_batches(
         &self,
         query: &Query,
@@ -81,15 +81,15 @@ impl<'a> EventReader<'a> {
         })
     }
 
-    /// Visits each of some events with its [`Self::index_line`], with a few reads of the store for all.
-    pub(crate) fn batch_lines<E: From<StoreError>>(
+    /// Visits each of some events with its [`Self::load_index_entry`], with a few reads of the store for all.
+    pub(crate) fn visit_index_batch<E: From<StoreError>>(
         &self,
         handles: &[ObjectHandle],
         mut visit: impl FnMut(&ObjectHandle, Option<IndexEntry>) -> Result<ControlFlow<()>, E>,
     ) -> Result<ControlFlow<()>, E> {
         self.events.ids.register(&Vec::from_iter(handles.iter().map(|handle| handle.object.uuid)));
-        for (handle, found) in handles.iter().zip(self.objects.extracts::<IndexExtract>(handles)?) {
-            let line = found?.and_then(|found| self.line_of(handle, found));
+        for (handle, found) in handles.iter().zip(self.objects.read_extracts::<IndexExtract>(handles)?) {
+            let line = found?.and_then(|found| self.build_index_entry(handle, found));
             if visit(handle, line)?.is_break() {
                 return Ok(ControlFlow::Break(()));
             }
@@ -98,21 +98,22 @@ impl<'a> EventReader<'a> {
     }
 
     /// The event's entry in `/events/index`, with local tags; `None` if the event is hidden or unreadable.
-    pub(crate) fn index_line(&self, handle: &ObjectHandle) -> Result<Option<IndexEntry>, StoreError> {
-        let Some(found) = self.objects.extract::<IndexExtract>(handle)? else { return Ok(None) };
+    pub(crate) fn load_index_entry(&self, handle: &ObjectHandle) -> Result<Option<IndexEntry>, StoreError> {
+        let Some(found) = self.objects.read_extract::<IndexExtract>(handle)? else { return Ok(None) };
         self.events.ids.register(&[handle.object.uuid]);
-        Ok(self.line_of(handle, found))
+        Ok(self.build_index_entry(handle, found))
     }
 
     /// The event's numeric id must be registered.
-    fn line_of(&self, handle: &ObjectHandle, found: Extracted<IndexPart>) -> Option<IndexEntry> {
+    fn build_index_entry(&self, handle: &ObjectHandle, found: Extracted<IndexPart>) -> Option<IndexEntry> {
         if !self.serves_format(handle) {
             return None;
         }
 
         let uuid = &handle.object.uuid;
-        let host = host(&self.events.hub);
-        let creator = if found.grant.is_anonymous() { None } else { member(&self.events.hub, &handle.origin) };
+        let host = host_organisation(&self.events.hub);
+        let creator =
+            if found.grant.is_anonymous() { None } else { member_organisation(&self.events.hub, &handle.origin) };
         let context =
             ServerContext { host: &host, creator: creator.as_ref().unwrap_or(&host), published: handle.stored };
 

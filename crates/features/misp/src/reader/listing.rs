@@ -52,28 +52,28 @@ impl ListedEvent<'_, '_> {
     pub(crate) fn open(&self) -> Result<Option<EventView>, StoreError> {
         match (self.content.take(), self.draft) {
             (Some(event), _) => Ok(Some(event)),
-            (None, Some((entry, _))) => self.reader.draft(entry),
-            (None, None) => self.reader.content(self.handle),
+            (None, Some((entry, _))) => self.reader.open_draft(entry),
+            (None, None) => self.reader.load_content(self.handle),
         }
     }
 
     /// The published version's handle; `None` if this is a draft.
-    pub(crate) fn published(&self) -> Option<&ObjectHandle> {
+    pub(crate) fn published_handle(&self) -> Option<&ObjectHandle> {
         self.draft.is_none().then_some(self.handle)
     }
 
-    pub(crate) fn line(&self) -> Result<Option<IndexEntry>, StoreError> {
-        self.draft.map_or_else(|| self.reader.index_line(self.handle), |(_, line)| Ok(Some(line.clone())))
+    pub(crate) fn index_entry(&self) -> Result<Option<IndexEntry>, StoreError> {
+        self.draft.map_or_else(|| self.reader.load_index_entry(self.handle), |(_, line)| Ok(Some(line.clone())))
     }
 
     /// The event's sort key, for an order based on event fields.
     pub(crate) fn sort_key(&self, order: &ResultOrder) -> Result<Option<SortKey>, StoreError> {
         match self
-            .published()
+            .published_handle()
             .and_then(|handle| order.key_of_published(&handle.object.uuid, handle.object.version, handle.stored))
         {
             Some(key) => Ok(self.reader.visibility(self.handle)?.grant().map(|_| key)),
-            None => Ok(self.line()?.map(|line| order.key(line.fields(), line.fields()))),
+            None => Ok(self.index_entry()?.map(|line| order.key(line.fields(), line.fields()))),
         }
     }
 }
@@ -83,12 +83,12 @@ impl LocatedElement {
         self.event.find(self.kind, EventName::Uuid(self.uuid))
     }
 
-    pub(crate) fn target(&self) -> Option<AnnotationTarget> {
+    pub(crate) fn annotation_target(&self) -> Option<AnnotationTarget> {
         Some(self.event.target(&self.element()?))
     }
 
-    fn of(event: &EventView, kind: ElementKind, name: EventName) -> Option<Self> {
-        event.readable().find_map(|portion| {
+    fn find_in_event(event: &EventView, kind: ElementKind, name: EventName) -> Option<Self> {
+        event.readable_portions().find_map(|portion| {
             let uuid = portion.find(kind, name)?.uuid()?;
             Some(Self { event: portion.into_owned(), kind, uuid })
         })
@@ -97,7 +97,7 @@ impl LocatedElement {
 
 impl<'a> EventReader<'a> {
     /// Visits the drafts that may match the query, in the order in which they were saved, then the published events that may.
-    pub(crate) fn each_listed(
+    pub(crate) fn for_each_listed_event(
         &self,
         listing: ListingScope,
         query: &Query,
@@ -137,14 +137,16 @@ impl<'a> EventReader<'a> {
         }
 
         match self.contributions().queue.find(&handle.object.uuid, &self.account.organisation.uuid)? {
-            Some(entry) if entry.contribution.published.is_some() => Ok(Some(self.for_version(&entry, handle))),
+            Some(entry) if entry.contribution.published.is_some() => {
+                Ok(Some(self.with_author_access_to_version(&entry, handle)))
+            }
             _ => Ok(None),
         }
     }
 
-    /// Like [`Self::each_listed`], but prefetches about `expected` events. Skips published events that `accept` rejects, and gives
+    /// Like [`Self::for_each_listed_event`], but prefetches about `expected` events. Skips published events that `accept` rejects, and gives
     /// authors no extra access to published events.
-    pub(crate) fn each_to_open(
+    pub(crate) fn for_each_prefetched_event(
         &self,
         listing: ListingScope,
         query: &Query,
@@ -170,7 +172,7 @@ impl<'a> EventReader<'a> {
         let mut drafted = BTreeSet::new();
         let mut is_done = false;
         if listing != ListingScope::Published {
-            self.each_draft(query, &mut |listed| {
+            self.for_each_draft(query, &mut |listed| {
                 drafted.insert(*listed.uuid());
                 visit(listed).inspect(|next| is_done = next.is_break())
             })?;
@@ -178,25 +180,25 @@ impl<'a> EventReader<'a> {
         Ok((!is_done).then_some(drafted))
     }
 
-    pub(crate) fn listed(&self, listing: ListingScope, event: ObjectUuid) -> Result<Option<EventView>> {
+    pub(crate) fn open_listed_event(&self, listing: ListingScope, event: ObjectUuid) -> Result<Option<EventView>> {
         let mut found = None;
-        self.each_listed(listing, &Query { uuids: event..=event, ..Query::default() }, &mut |listed| {
+        self.for_each_listed_event(listing, &Query { uuids: event..=event, ..Query::default() }, &mut |listed| {
             found = listed.open()?;
             Ok(ControlFlow::Break(()))
         })?;
         Ok(found)
     }
 
-    pub(super) fn each_draft(&self, query: &Query, visit: ListingVisitor<'_, 'a>) -> Result<()> {
-        for entry in self.open_contributions(&query.uuids)? {
+    pub(super) fn for_each_draft(&self, query: &Query, visit: ListingVisitor<'_, 'a>) -> Result<()> {
+        for entry in self.list_unpublished_contributions(&query.uuids)? {
             if !self.is_candidate(&entry, &query.terms)? {
                 continue;
             }
 
             // The cached index entry needs the whole draft, so a search for single elements makes one from its part.
-            let (line, content) = match self.sought {
-                Some(_) => self.draft(&entry)?.map_or((None, None), |event| (event.index_line(), Some(event))),
-                None => (self.draft_line(&entry)?, None),
+            let (line, content) = match self.element_filter {
+                Some(_) => self.open_draft(&entry)?.map_or((None, None), |event| (event.to_index_entry(), Some(event))),
+                None => (self.draft_index_entry(&entry)?, None),
             };
             let Some(line) = line else { continue };
 
@@ -211,7 +213,7 @@ impl<'a> EventReader<'a> {
     }
 
     /// Finds an element by its own UUID or numeric id, which is how clients name it.
-    pub(crate) fn locate(
+    pub(crate) fn locate_element(
         &self,
         listing: ListingScope,
         kind: ElementKind,
@@ -227,20 +229,21 @@ impl<'a> EventReader<'a> {
             ElementKind::Attribute => IndexSelection::any_of([IndexFeature::Element(name)]),
             _ => IndexSelection::with_element(name),
         };
-        let query = self.query(&selection)?;
-        let reader = if selection.is_everything() { self.clone() } else { self.matching(query.terms.concat()) };
+        let query = self.build_query(&selection)?;
+        let reader =
+            if selection.is_everything() { self.clone() } else { self.with_element_filter(query.terms.concat()) };
 
         let is_wanted = |other, uuid: &ObjectUuid| other == kind && name.is_of(uuid);
         let mut found = None;
-        reader.each_listed(listing, &query, &mut |listed| {
+        reader.for_each_listed_event(listing, &query, &mut |listed| {
             // Opening is costly, so check the event's index entry first, unless the search index has selected it.
             // Index entries do not list attributes.
-            let is_selected = listed.published().is_some() && !selection.is_everything();
+            let is_selected = listed.published_handle().is_some() && !selection.is_everything();
             let may_contain = is_selected
                 || kind == ElementKind::Attribute
-                || listed.line()?.is_some_and(|line| line.has_element(&is_wanted));
+                || listed.index_entry()?.is_some_and(|line| line.has_element(&is_wanted));
             if may_contain {
-                found = listed.open()?.and_then(|event| LocatedElement::of(&event, kind, name));
+                found = listed.open()?.and_then(|event| LocatedElement::find_in_event(&event, kind, name));
             }
             Ok(if found.is_some() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
         })?;
@@ -249,7 +252,7 @@ impl<'a> EventReader<'a> {
 
     /// Finds an event, as an element of itself.
     fn locate_event(&self, listing: ListingScope, name: EventName) -> Result<Option<LocatedElement>> {
-        let is_own = match self.own_contribution(name)? {
+        let is_own = match self.find_own_contribution(name)? {
             Some(entry) => !self.is_overtaken(&entry)?,
             None => false,
         };
@@ -257,7 +260,7 @@ impl<'a> EventReader<'a> {
             return Ok(None);
         }
 
-        let Some(event) = self.current(name)? else { return Ok(None) };
-        Ok(LocatedElement::of(&event, ElementKind::Event, EventName::Uuid(*event.uuid())))
+        let Some(event) = self.open_draft_or_published(name)? else { return Ok(None) };
+        Ok(LocatedElement::find_in_event(&event, ElementKind::Event, EventName::Uuid(*event.uuid())))
     }
 }

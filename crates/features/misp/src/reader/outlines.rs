@@ -10,7 +10,7 @@ use cresset_policy::ExportSurface;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_provenance::StoreError;
 
-use super::caches::{ServedCopyId, copy_row};
+use super::caches::{ServedCopyId, outline_key};
 use super::{EventReader, MispEventService};
 
 /// How many earlier versions keep their outlines for one account. A pull can fail, so the server may still hold one of those.
@@ -18,12 +18,13 @@ const EARLIER_OUTLINES_MAX: usize = 4;
 
 impl MispEventService {
     /// The names of the accounts whose server has fetched an event, each with the newest version served to it.
-    pub(crate) fn holders(&self, event: &ObjectUuid) -> Result<Vec<(String, ObjectVersion)>, StoreError> {
-        let ids = BTreeSet::from_iter(self.outlines.stored.names(&format!("{}/account/", event.hyphenated()))?);
+    pub(crate) fn accounts_with_copy(&self, event: &ObjectUuid) -> Result<Vec<(String, ObjectVersion)>, StoreError> {
+        let ids = BTreeSet::from_iter(self.outlines.stored.list_names(&format!("{}/account/", event.hyphenated()))?);
         let accounts = self.accounts.snapshot();
         let mut holders = Vec::new();
         for account in ids.iter().filter_map(|id| accounts.get(&AccountId::parse(id)?)) {
-            let version = self.last_served(&account.id, event)?.iter().map(|served| served.state.version).min();
+            let version =
+                self.last_fetches_of_event(&account.id, event)?.iter().map(|served| served.state.version).min();
             holders.push((account.name.clone(), ObjectVersion(version.unwrap_or_default())));
         }
         Ok(holders)
@@ -56,40 +57,40 @@ impl EventReader<'_> {
         outline: impl FnOnce() -> EventOutline,
     ) -> Result<(), StoreError> {
         let outlines = &self.events.outlines;
-        let row = self.account_row(event);
-        if outlines.copies(&row)?.contains(&copy) {
+        let row = self.account_copies_key(event);
+        if outlines.load_copy_ids(&row)?.contains(&copy) {
             return Ok(());
         }
 
         // Accounts with the same view share one outline. Build it before taking the lock.
-        let is_stored = outlines.stored.get(&copy_row(event, &copy))?.is_some();
+        let is_stored = outlines.stored.get(&outline_key(event, &copy))?.is_some();
         let new_outline = if is_stored { None } else { Some(outline()) };
 
         // Keep the outlines of the latest few versions, and of withdrawn ones.
         let withdrawn = self.withdrawn_versions(event)?;
-        let held_versions = BTreeSet::from_iter(outlines.copies(&row)?.into_iter().map(|(version, _)| version));
+        let held_versions = BTreeSet::from_iter(outlines.load_copy_ids(&row)?.into_iter().map(|(version, _)| version));
         let newest_outdated = held_versions.into_iter().nth_back(EARLIER_OUTLINES_MAX);
         let is_needed = |(version, _): &ServedCopyId| {
             *version == copy.0 || Some(*version) > newest_outdated || withdrawn.contains(version)
         };
 
-        let _writing = outlines.writing.lock();
+        let _writing = outlines.write_lock.lock();
         if let Some(outline) = new_outline {
-            outlines.stored.set(&copy_row(event, &copy), outline.as_bytes())?;
+            outlines.stored.set(&outline_key(event, &copy), outline.as_bytes())?;
         }
 
         let (needed, unused): (BTreeSet<ServedCopyId>, _) =
-            outlines.copies(&row)?.into_iter().chain([copy]).partition(is_needed);
+            outlines.load_copy_ids(&row)?.into_iter().chain([copy]).partition(is_needed);
         let numbers = needed.into_iter().flat_map(|(version, digest)| [version, digest]);
         outlines.stored.set(&row, &numbers.flat_map(u64::to_be_bytes).collect::<Vec<u8>>())?;
 
-        if unused.is_empty() { Ok(()) } else { outlines.release(event, unused) }
+        if unused.is_empty() { Ok(()) } else { outlines.remove_unused(event, unused) }
     }
 
     /// An event's withdrawn versions. Pruned and expired ones look withdrawn too, but are left out: a feed has thousands.
     fn withdrawn_versions(&self, event: &ObjectUuid) -> Result<BTreeSet<u64>, StoreError> {
         let versions = self.objects.versions(event)?;
-        let last_pruned = self.objects.last_pruned(event)?;
+        let last_pruned = self.objects.last_pruned_version(event)?;
         let withdrawn = versions.iter().filter(|handle| {
             handle.is_withdrawn && Some(handle.object.version) > last_pruned && !handle.has_expired(self.now())
         });
@@ -97,11 +98,11 @@ impl EventReader<'_> {
     }
 
     /// The outlines (element UUIDs and timestamps) of each version of an event that the account's server received.
-    pub(super) fn outlines(&self, event: &ObjectUuid) -> Result<Vec<(ObjectVersion, EventOutline)>, StoreError> {
+    pub(super) fn load_outlines(&self, event: &ObjectUuid) -> Result<Vec<(ObjectVersion, EventOutline)>, StoreError> {
         let outlines = &self.events.outlines;
         let mut found = Vec::<(ObjectVersion, Vec<u8>)>::new();
-        for copy in outlines.copies(&self.account_row(event))? {
-            let Some(bytes) = outlines.stored.get(&copy_row(event, &copy))? else { continue };
+        for copy in outlines.load_copy_ids(&self.account_copies_key(event))? {
+            let Some(bytes) = outlines.stored.get(&outline_key(event, &copy))? else { continue };
             match found.last_mut().filter(|(version, _)| version.0 == copy.0) {
                 Some((_, same_version)) => same_version.extend(bytes),
                 None => found.push((ObjectVersion(copy.0), bytes)),
@@ -110,7 +111,7 @@ impl EventReader<'_> {
         Ok(found.into_iter().map(|(version, bytes)| (version, EventOutline::from_bytes(bytes))).collect())
     }
 
-    fn account_row(&self, event: &ObjectUuid) -> String {
+    fn account_copies_key(&self, event: &ObjectUuid) -> String {
         format!("{}/account/{}", event.hyphenated(), self.account.id)
     }
 }

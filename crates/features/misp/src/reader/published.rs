@@ -16,15 +16,17 @@ use cresset_provenance::StoreError;
 use super::converted::is_converted;
 use super::view::log_rebuild_error;
 use super::{EventReader, EventView, MispEventService};
-use crate::organisations::{host, member};
+use crate::organisations::{host_organisation, member_organisation};
 
 impl<'a> EventReader<'a> {
     /// One event; `None` if it is absent or hidden.
-    pub(crate) fn event(&self, name: EventName) -> Result<Option<EventView>, StoreError> {
+    pub(crate) fn open_published(&self, name: EventName) -> Result<Option<EventView>, StoreError> {
         let number = match self.events.ids.resolve(name)? {
             EventName::Uuid(uuid) => {
-                let Some(handle) = self.handle(&self.events.stored_uuid(&uuid)?)? else { return Ok(None) };
-                return self.content(&handle);
+                let Some(handle) = self.current_handle(&self.events.resolve_stored_uuid(&uuid)?)? else {
+                    return Ok(None);
+                };
+                return self.load_content(&handle);
             }
             EventName::Number(number) => number,
         };
@@ -36,7 +38,7 @@ impl<'a> EventReader<'a> {
         for handle in self.scan(&Query { uuids: first..=last, ..Query::default() }) {
             let handle = handle?;
             if name.is_of(&handle.object.uuid)
-                && let Some(event) = self.content(&handle)?
+                && let Some(event) = self.load_content(&handle)?
             {
                 return Ok(Some(event));
             }
@@ -53,18 +55,18 @@ impl<'a> EventReader<'a> {
     }
 
     /// Whether an event is published and visible.
-    pub(crate) fn sees(&self, event: &ObjectUuid) -> Result<bool, StoreError> {
-        let Some(handle) = self.handle(event)? else { return Ok(false) };
+    pub(crate) fn can_see(&self, event: &ObjectUuid) -> Result<bool, StoreError> {
+        let Some(handle) = self.current_handle(event)? else { return Ok(false) };
         Ok(self.visibility(&handle)?.grant().is_some())
     }
 
     /// The visible content of an event, with the local tags of the account's organisation.
-    pub(crate) fn content(&self, handle: &ObjectHandle) -> Result<Option<EventView>, StoreError> {
+    pub(crate) fn load_content(&self, handle: &ObjectHandle) -> Result<Option<EventView>, StoreError> {
         if !self.is_event(handle)? {
             return Ok(None);
         }
         let Some(authorised) = self.open(handle)? else { return Ok(None) };
-        let related = if self.adds_related { Some(self.related_to(&authorised)?) } else { None };
+        let related = if self.adds_related { Some(self.find_related_to_view(&authorised)?) } else { None };
 
         let mut event = self.render(authorised);
         if let (Some(EventView::Small(event)), Some(mut related)) = (&mut event, related) {
@@ -74,7 +76,7 @@ impl<'a> EventReader<'a> {
     }
 
     fn open(&self, handle: &ObjectHandle) -> Result<Option<AuthorisedView>, StoreError> {
-        match &self.sought {
+        match &self.element_filter {
             // A conversion draws on the whole object, and the event's own UUID selects all its attributes.
             Some(terms) if !is_converted(handle) && !terms.contains(&SearchTerm::Element(handle.object.uuid)) => {
                 self.objects.open_matching(handle, terms)
@@ -83,8 +85,8 @@ impl<'a> EventReader<'a> {
         }
     }
 
-    /// The visible attributes that match a [plain](SearchCriteria::is_plain) search. `None` if that takes the event's [content](Self::content).
-    pub(crate) fn plain_matches(
+    /// The visible attributes that match a [plain](SearchCriteria::is_plain) search. `None` if that takes the event's [content](Self::load_content).
+    pub(crate) fn find_plain_matches(
         &self,
         handle: &ObjectHandle,
         criteria: &SearchCriteria,
@@ -95,22 +97,22 @@ impl<'a> EventReader<'a> {
         Ok(self.objects.open(handle)?.map_or(Some(Vec::new()), |shown| plain_matches(criteria, shown.view())))
     }
 
-    pub(crate) fn anchoring(&self, handle: &ObjectHandle) -> Result<AnchoringSummary, StoreError> {
-        self.events.access.anchoring(handle)
+    pub(crate) fn anchoring_summary(&self, handle: &ObjectHandle) -> Result<AnchoringSummary, StoreError> {
+        self.events.access.anchoring_summary(handle)
     }
 
-    /// [`Reader::find_with`](cresset_hub::access::Reader::find_with) on events as they are served.
-    pub(crate) fn find<T>(
+    /// [`Reader::find_with_matcher`](cresset_hub::access::Reader::find_with) on events as they are served.
+    pub(crate) fn find_values<T>(
         &self,
         values: &[Vec<SearchTerm>],
         limit: usize,
         match_event: impl Fn(&ObjectHandle, &EventView, &TermMatcher<'_>) -> Vec<(usize, T)>,
     ) -> Result<Vec<ValueMatches<T>>, StoreError> {
-        self.objects.find_with(values, limit, |authorised, matcher| {
+        self.objects.find_with_matcher(values, limit, |authorised, matcher| {
             let handle = authorised.handle().clone();
-            let is_served = self.covers(&handle.object.uuid) && self.is_event(&handle)?;
+            let is_served = self.is_in_scope(&handle.object.uuid) && self.is_event(&handle)?;
             let event = match is_served {
-                true if authorised.is_partial() && is_converted(&handle) => self.content(&handle)?,
+                true if authorised.is_partial() && is_converted(&handle) => self.load_content(&handle)?,
                 true => self.render(authorised),
                 false => None,
             };
@@ -119,14 +121,14 @@ impl<'a> EventReader<'a> {
     }
 
     /// The current version of an event, visible or not.
-    pub(crate) fn handle(&self, event: &ObjectUuid) -> Result<Option<ObjectHandle>, StoreError> {
-        if self.covers(event) { self.objects.current(event) } else { Ok(None) }
+    pub(crate) fn current_handle(&self, event: &ObjectUuid) -> Result<Option<ObjectHandle>, StoreError> {
+        if self.is_in_scope(event) { self.objects.current_handle(event) } else { Ok(None) }
     }
 
     /// The current version of each event that may match a query, visible or not, in the order of their UUIDs.
     pub(crate) fn scan(&self, query: &Query) -> impl Iterator<Item = Result<ObjectHandle, StoreError>> + use<'_, 'a> {
         let mut query = query.clone();
-        if self.of_annotations {
+        if self.reads_annotation_events {
             let requested = query.uuids;
             let all = annotation_events(None);
             query.uuids = *requested.start().max(all.start())..=*requested.end().min(all.end());
@@ -134,19 +136,19 @@ impl<'a> EventReader<'a> {
         if self.server_formats.as_ref().is_some_and(|formats| formats.is_empty()) {
             query.format = Some(MISP_MEDIA_TYPE.to_owned());
         }
-        let is_covered = |handle: &ObjectHandle| self.covers(&handle.object.uuid) && self.serves_format(handle);
+        let is_covered = |handle: &ObjectHandle| self.is_in_scope(&handle.object.uuid) && self.serves_format(handle);
         self.objects.scan(&query).filter(move |handle| handle.as_ref().map_or(true, is_covered))
     }
 
     /// An index entry sufficient for [`IndexEntry::minimal`]. Reads the extract only if the summary does not determine the creator.
-    pub(crate) fn minimal_line(&self, handle: &ObjectHandle) -> Result<Option<IndexEntry>, StoreError> {
+    pub(crate) fn minimal_index_entry(&self, handle: &ObjectHandle) -> Result<Option<IndexEntry>, StoreError> {
         if is_converted(handle) {
-            return self.index_line(handle);
+            return self.load_index_entry(handle);
         }
 
         let Some(grant) = self.visibility(handle)?.grant() else { return Ok(None) };
         let creator = match self.objects.describe(handle, &grant)?.creator {
-            Some(("", None)) => member(&self.events.hub, &handle.origin).map(|hub| hub.uuid),
+            Some(("", None)) => member_organisation(&self.events.hub, &handle.origin).map(|hub| hub.uuid),
             // Skip names such as `42`: the summary does not say if that was a string, and a JSON number is not a valid name.
             Some((name, Some(uuid))) if !name.is_empty() && name.parse::<f64>().is_err() => {
                 ObjectUuid::parse_hyphenated(uuid).ok().map(|uuid| portable_uuid(&uuid))
@@ -154,9 +156,9 @@ impl<'a> EventReader<'a> {
             _ => None,
         };
 
-        let Some(creator) = creator else { return self.index_line(handle) };
+        let Some(creator) = creator else { return self.load_index_entry(handle) };
         let event = &handle.object.uuid;
-        Ok(Some(IndexEntry::outline(event, self.events.ids.number_of(event), handle.object.version, &creator)))
+        Ok(Some(IndexEntry::outline(event, self.events.ids.get_or_assign_id(event), handle.object.version, &creator)))
     }
 
     pub(super) fn render(&self, authorised: AuthorisedView) -> Option<EventView> {
@@ -192,13 +194,13 @@ impl<'a> EventReader<'a> {
     ) -> Option<EventView> {
         let MispEventService { hub, ids, .. } = self.events;
         let ObjectHandle { object, origin, stored, .. } = *handle;
-        let host = host(hub);
-        let creator = if is_anonymous { None } else { member(hub, &origin) };
+        let host = host_organisation(hub);
+        let creator = if is_anonymous { None } else { member_organisation(hub, &origin) };
         let context = ServerContext { host: &host, creator: creator.as_ref().unwrap_or(&host), published: stored };
 
         let portions = EventPortions::new(view, context);
         let portions = portions.map(|event| event.with_numbering(ids.numbering().clone()));
-        portions.and_then(EventView::of).map_err(|error| log_rebuild_error(&object.uuid, error)).ok()
+        portions.and_then(EventView::from_portions).map_err(|error| log_rebuild_error(&object.uuid, error)).ok()
     }
 
     pub(super) fn local_tags_of(&self, event: &ObjectUuid) -> impl Iterator<Item = &str> {

@@ -9,7 +9,7 @@ use super::EventReader;
 
 impl EventReader<'_> {
     /// Builds a query that returns at least every published event whose visible parts match `selection`.
-    pub(crate) fn query(&self, selection: &IndexSelection) -> Result<Query, StoreError> {
+    pub(crate) fn build_query(&self, selection: &IndexSelection) -> Result<Query, StoreError> {
         // An event must have at least one term of each group.
         let mut terms = Vec::new();
         for features in &selection.required {
@@ -35,9 +35,9 @@ impl EventReader<'_> {
         })
     }
 
-    /// Like [`Self::query`], for all filters of a search. Text filters use the word index.
-    pub(crate) fn query_for(&self, criteria: &SearchCriteria) -> Result<Query, StoreError> {
-        let mut query = self.query(&criteria.selection())?;
+    /// Like [`Self::build_query`], for all filters of a search. Text filters use the word index.
+    pub(crate) fn build_search_query(&self, criteria: &SearchCriteria) -> Result<Query, StoreError> {
+        let mut query = self.build_query(&criteria.selection())?;
         for phrases in criteria.required_words() {
             // Local tags are not indexed, so add their events by UUID.
             let is_wanted = |tag: &String| phrases.iter().any(|phrase| NormalisedWords::of(tag).contain(phrase));
@@ -49,11 +49,11 @@ impl EventReader<'_> {
     }
 
     /// A reader that needs to open only the elements with the values or UUIDs that a search names.
-    pub(crate) fn for_attributes(&self, criteria: &SearchCriteria) -> Result<Self, StoreError> {
+    pub(crate) fn for_attribute_search(&self, criteria: &SearchCriteria) -> Result<Self, StoreError> {
         let Some(features) = criteria.attribute_features() else { return Ok(self.clone()) };
         let mut terms = Vec::new();
         features.iter().try_for_each(|feature| self.add_terms(feature, &mut terms))?;
-        Ok(self.matching(terms))
+        Ok(self.with_element_filter(terms))
     }
 
     fn add_terms(&self, feature: &IndexFeature, terms: &mut Vec<SearchTerm>) -> Result<(), StoreError> {
@@ -64,14 +64,14 @@ impl EventReader<'_> {
             IndexFeature::Type(name) => terms.push(SearchTerm::Type(name.clone())),
             // A number is a registered id, a legacy id, or both.
             IndexFeature::Element(name) => {
-                terms.extend([*name, self.events.ids.resolve(*name)?].into_iter().filter_map(element))
+                terms.extend([*name, self.events.ids.resolve(*name)?].into_iter().filter_map(element_search_term))
             }
         }
         Ok(())
     }
 }
 
-fn element(name: EventName) -> Option<SearchTerm> {
+fn element_search_term(name: EventName) -> Option<SearchTerm> {
     match name {
         EventName::Uuid(uuid) => Some(SearchTerm::Element(uuid)),
         EventName::Number(number) => first_uuid(number)?.0.first_chunk().copied().map(SearchTerm::ElementPrefix),

@@ -58,7 +58,7 @@ impl EventReader<'_> {
         scope(|scope| {
             let mut running = VecDeque::new();
             let mut batch = batches.next_batch(0)?;
-            let mut events = self.render_small(&batch)?;
+            let mut events = self.render_small_events(&batch)?;
             let mut is_first = true;
 
             loop {
@@ -71,7 +71,7 @@ impl EventReader<'_> {
                         break;
                     }
                     let copy = next.clone();
-                    let worker = Builder::new().spawn_scoped(scope, move || self.render_small(&copy));
+                    let worker = Builder::new().spawn_scoped(scope, move || self.render_small_events(&copy));
                     running.push_back((next, worker));
                 }
                 if batch.is_empty() && running.is_empty() {
@@ -90,7 +90,7 @@ impl EventReader<'_> {
                         let rendered = match worker {
                             Ok(thread) => thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?,
                             // The thread could not be started, so do its work here.
-                            Err(_) => self.render_small(&next)?,
+                            Err(_) => self.render_small_events(&next)?,
                         };
                         (next, rendered)
                     }
@@ -100,10 +100,10 @@ impl EventReader<'_> {
         })
     }
 
-    /// The content of those events that [`cresset_hub::access::Reader::open_small`] opens. Their numeric ids are registered together.
-    fn render_small(&self, handles: &[ObjectHandle]) -> Result<Vec<Option<EventView>>, StoreError> {
+    /// The content of those events that [`cresset_hub::access::Reader::open_small_objects`] opens. Their numeric ids are registered together.
+    fn render_small_events(&self, handles: &[ObjectHandle]) -> Result<Vec<Option<EventView>>, StoreError> {
         let native: Vec<ObjectHandle> = handles.iter().filter(|handle| !is_converted(handle)).cloned().collect();
-        let opened = self.objects.open_small(&native)?;
+        let opened = self.objects.open_small_objects(&native)?;
         let are_registered = self.events.ids.register_events(opened.iter().flatten().map(|it| it.view()));
 
         let mut opened = opened.into_iter();

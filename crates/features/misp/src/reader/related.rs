@@ -37,28 +37,28 @@ impl EventReader<'_> {
     }
 
     /// Finds the events related to an already rendered event's published version. Large events, written in portions, get none.
-    pub(crate) fn related(&self, event: &EventView) -> Result<RelatedEvents, StoreError> {
+    pub(crate) fn find_related(&self, event: &EventView) -> Result<RelatedEvents, StoreError> {
         let reader = self.with_other_formats();
-        let handle = if matches!(event, EventView::Small(_)) { reader.handle(event.uuid())? } else { None };
+        let handle = if matches!(event, EventView::Small(_)) { reader.current_handle(event.uuid())? } else { None };
         // Exclude TLP:RED, so that reopening the event does not add a second access log entry.
         let shown = handle.map_or(Ok(None), |handle| reader.objects.for_related_objects().open(&handle))?;
-        shown.map_or_else(|| Ok(RelatedEvents::default()), |shown| self.related_to(&shown))
+        shown.map_or_else(|| Ok(RelatedEvents::default()), |shown| self.find_related_to_view(&shown))
     }
 
-    pub(super) fn related_to(&self, shown: &AuthorisedView) -> Result<RelatedEvents, StoreError> {
+    pub(super) fn find_related_to_view(&self, shown: &AuthorisedView) -> Result<RelatedEvents, StoreError> {
         let mut related = RelatedEvents::default();
         if shown.view().units().len() > UNITS_MAX {
             return Ok(related);
         }
 
         // Authorship of this event must not grant extra access to related events.
-        let objects = self.objects.of_all_formats().for_related_objects();
+        let objects = self.objects.with_all_formats().for_related_objects();
         let reader = Self { objects, adds_related: false, ..self.clone() };
 
         // As in MISP, only values correlate.
-        for hit in reader.objects.related(shown, &self.events.benign.guard())?.hits {
+        for hit in reader.objects.find_related(shown, &self.events.benign.current_guard())?.hits {
             let handle = &hit.object.handle;
-            let line = if reader.covers(&handle.object.uuid) { reader.index_line(handle)? } else { None };
+            let line = if reader.is_in_scope(&handle.object.uuid) { reader.load_index_entry(handle)? } else { None };
             let Some(line) = line else { continue };
             let fields = FIELDS.iter().filter_map(|key| Some(((*key).to_owned(), line.fields().get(*key)?.clone())));
             related.0.push(json!({ "Event": Map::from_iter(fields) }));

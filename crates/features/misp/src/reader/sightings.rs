@@ -18,8 +18,8 @@ use serde_json::Value;
 use super::converted::is_converted;
 use super::{EventReader, EventView, ListingScope};
 use crate::contributions::Result;
-use crate::ids::{lowest_uuid, uuid_in};
-use crate::organisations::{host, hub_uuid, member};
+use crate::ids::{lowest_uuid, parse_json_uuid};
+use crate::organisations::{host_organisation, hub_uuid, member_organisation};
 
 /// Maximum attributes sighted per reported value.
 const ATTRIBUTES_MAX: usize = 1_000;
@@ -41,36 +41,36 @@ pub(crate) enum SightingReporterScope {
 
 impl EventReader<'_> {
     /// A detector that decides which indicators are fit for detection, based on everything visible to the account.
-    pub(crate) fn detector(&self) -> Result<IndicatorAssessor<'_>, StoreError> {
+    pub(crate) fn indicator_assessor(&self) -> Result<IndicatorAssessor<'_>, StoreError> {
         IndicatorAssessor::new(&self.objects, &self.events.sightings)
     }
 
     /// The published version of an event, unless it is hidden.
     pub(crate) fn visible_handle(&self, event: &ObjectUuid) -> Result<Option<ObjectHandle>, StoreError> {
-        let Some(handle) = self.handle(event)? else { return Ok(None) };
+        let Some(handle) = self.current_handle(event)? else { return Ok(None) };
         Ok(self.objects.visibility(&handle)?.grant().map(|_| handle))
     }
 
-    pub(crate) fn sightings(&self, event: &ObjectUuid) -> Result<Vec<ServedSighting>, StoreError> {
-        let Some(handle) = self.handle(event)? else { return Ok(Vec::new()) };
-        Ok(self.serve(self.events.sightings.visible(&self.objects, &handle)?))
+    pub(crate) fn load_sightings(&self, event: &ObjectUuid) -> Result<Vec<ServedSighting>, StoreError> {
+        let Some(handle) = self.current_handle(event)? else { return Ok(Vec::new()) };
+        Ok(self.to_served_sightings(self.events.sightings.list_visible(&self.objects, &handle)?))
     }
 
-    /// Like [`Self::sightings`], plus those that the account's organisation reported on attributes of its draft.
-    pub(crate) fn current_sightings(&self, event: &EventView) -> Result<Vec<ServedSighting>> {
-        let mut served = self.sightings(event.uuid())?;
+    /// Like [`Self::load_sightings`], plus those that the account's organisation reported on attributes of its draft.
+    pub(crate) fn load_sightings_with_draft(&self, event: &EventView) -> Result<Vec<ServedSighting>> {
+        let mut served = self.load_sightings(event.uuid())?;
         if self.contributions().queue.find(event.uuid(), &self.account.organisation.uuid)?.is_none() {
             return Ok(served);
         }
 
         // Add only the organisation's own sightings. Others may refer to a hidden event with the same UUID.
         let known: HashSet<ObjectUuid> = served.iter().map(|served| served.sighting.uuid).collect();
-        let mut own = self.events.sightings.own(self.objects.principal(), event.uuid())?;
+        let mut own = self.events.sightings.list_own(self.objects.principal(), event.uuid())?;
         own.retain(|one| !known.contains(&one.sighting.uuid));
         if !own.is_empty() {
             let attributes = attribute_uuids(event);
             own.retain(|one| attributes.contains(&one.sighting.attribute));
-            served.extend(self.serve(own.into_iter().map(Into::into).collect()));
+            served.extend(self.to_served_sightings(own.into_iter().map(Into::into).collect()));
         }
         Ok(served)
     }
@@ -78,28 +78,29 @@ impl EventReader<'_> {
     /// The events that have sightings, including hidden ones. Events with a draft come first, as in every list.
     pub(crate) fn sighted_events(&self) -> Result<Vec<ObjectUuid>> {
         let mut sighted = BTreeSet::from_iter(self.events.sightings.sighted_objects()?);
-        let drafts = self.open_contributions(&ALL_OBJECTS)?.into_iter().map(|entry| entry.contribution.event);
+        let drafts =
+            self.list_unpublished_contributions(&ALL_OBJECTS)?.into_iter().map(|entry| entry.contribution.event);
         let drafts: Vec<_> = drafts.filter(|event| sighted.remove(event)).collect();
         Ok(drafts.into_iter().chain(sighted).collect())
     }
 
     /// When the last visible sighting of an event arrived.
     pub(crate) fn last_sighting(&self, handle: &ObjectHandle) -> Result<Option<UnixSeconds>, StoreError> {
-        Ok(self.events.sightings.visible(&self.objects, handle)?.iter().map(|one| one.reported.stored).max())
+        Ok(self.events.sightings.list_visible(&self.objects, handle)?.iter().map(|one| one.reported.stored).max())
     }
 
     /// An event's sightings, anonymised for a shared server: no sources, and only hubs as reporters.
-    pub(crate) fn sightings_for_others(&self, event: &ObjectUuid) -> Result<Vec<ServedSighting>, StoreError> {
-        if self.handle(event)?.as_ref().is_some_and(is_converted) {
+    pub(crate) fn anonymised_sightings(&self, event: &ObjectUuid) -> Result<Vec<ServedSighting>, StoreError> {
+        if self.current_handle(event)?.as_ref().is_some_and(is_converted) {
             // A converted event's attributes have different UUIDs on servers.
             return Ok(Vec::new());
         }
 
-        let host = host(&self.events.hub);
+        let host = host_organisation(&self.events.hub);
         let snapshot = self.events.hub.membership();
         let hubs: HashSet<ObjectUuid> = snapshot.roster.body().hubs.iter().map(|hub| hub_uuid(&hub.id)).collect();
 
-        let mut seen = self.sightings(event)?;
+        let mut seen = self.load_sightings(event)?;
         for sighting in &mut seen {
             sighting.source.clear();
             if !hubs.contains(&sighting.reporter.uuid) {
@@ -114,34 +115,34 @@ impl EventReader<'_> {
         let number = |one: &VisibleSighting| {
             one.reported.sighting.uuid.0.last_chunk().map_or(0, |last| u64::from_be_bytes(*last))
         };
-        Ok(self.events.sightings.visible(&self.objects, handle)?.iter().map(number).fold(0, |all, one| all ^ one))
+        Ok(self.events.sightings.list_visible(&self.objects, handle)?.iter().map(number).fold(0, |all, one| all ^ one))
     }
 
     /// A visible attribute by its UUID or numeric id.
-    pub(crate) fn attribute(&self, name: EventName) -> Result<Option<AttributeRef>> {
-        let found = self.locate(ListingScope::AsAuthor, ElementKind::Attribute, name)?;
+    pub(crate) fn find_attribute(&self, name: EventName) -> Result<Option<AttributeRef>> {
+        let found = self.locate_element(ListingScope::AsAuthor, ElementKind::Attribute, name)?;
         Ok(found.map(|found| AttributeRef { event: *found.event.uuid(), attribute: found.uuid }))
     }
 
     /// Visible attributes that have one of these values, alone or as half of a composite value.
-    pub(crate) fn attributes_with(&self, values: &[String]) -> Result<Vec<AttributeRef>> {
+    pub(crate) fn find_attributes_by_value(&self, values: &[String]) -> Result<Vec<AttributeRef>> {
         // A value may be stored in any of its spellings, so search for each.
         let mut matches = AttributesByValue::new();
         for spelling in values.iter().flat_map(|value| spellings("", value)) {
             matches.insert(spelling.to_lowercase(), BTreeSet::new());
         }
         let terms = Vec::from_iter(matches.keys().cloned().map(SearchTerm::Exact));
-        let reader = self.matching(terms.clone());
+        let reader = self.with_element_filter(terms.clone());
         let query = Query { terms: vec![terms], ..Query::default() };
 
-        reader.each_draft(&query, &mut |draft| {
+        reader.for_each_draft(&query, &mut |draft| {
             if let Some(event) = draft.open()? {
                 add_matching_attributes(&event, &mut matches);
             }
             Ok(ControlFlow::Continue(()))
         })?;
         for handle in self.scan(&query) {
-            if let Some(event) = reader.content(&handle?)? {
+            if let Some(event) = reader.load_content(&handle?)? {
                 add_matching_attributes(&event, &mut matches);
             }
         }
@@ -155,7 +156,7 @@ impl EventReader<'_> {
     }
 
     /// Adds a sighting of each attribute; returns those that were added.
-    pub(crate) fn report(
+    pub(crate) fn report_sightings(
         &self,
         attributes: &[AttributeRef],
         report: &SightingReport,
@@ -164,9 +165,11 @@ impl EventReader<'_> {
             let uuid = ObjectUuid(uuid::Uuid::new_v4().into_bytes());
             (Sighting { uuid, event, attribute, seen: report.seen, kind: report.kind }, report.source.clone())
         };
-        let added =
-            self.events.sightings.report(self.objects.principal(), attributes.iter().map(sighting).collect())?;
-        Ok(self.serve(added.into_iter().map(Into::into).collect()))
+        let added = self
+            .events
+            .sightings
+            .store_reported(self.objects.principal(), attributes.iter().map(sighting).collect())?;
+        Ok(self.to_served_sightings(added.into_iter().map(Into::into).collect()))
     }
 
     /// Adds sightings that a server passes on, if their attributes are visible in this event; returns how many are new.
@@ -176,7 +179,7 @@ impl EventReader<'_> {
         mut pushed: Vec<(Sighting, String)>,
         reporters: SightingReporterScope,
     ) -> Result<usize, StoreError> {
-        if self.handle(event.uuid())?.as_ref().is_some_and(is_converted) {
+        if self.current_handle(event.uuid())?.as_ref().is_some_and(is_converted) {
             // A converted event's attribute UUIDs exist only on servers.
             return Ok(0);
         }
@@ -191,8 +194,8 @@ impl EventReader<'_> {
         });
 
         let added = match reporters {
-            SightingReporterScope::Local => self.events.sightings.report(self.objects.principal(), pushed)?,
-            SightingReporterScope::Any => self.events.sightings.relay(self.objects.principal(), pushed)?,
+            SightingReporterScope::Local => self.events.sightings.store_reported(self.objects.principal(), pushed)?,
+            SightingReporterScope::Any => self.events.sightings.store_relayed(self.objects.principal(), pushed)?,
         };
         self.events.ids.register(&added.iter().map(|reported| reported.sighting.uuid).collect::<Vec<_>>());
         Ok(added.len())
@@ -206,15 +209,15 @@ impl EventReader<'_> {
     }
 
     /// Assigns ids and reporters to sightings. An undisclosed reporter is replaced by this hub.
-    fn serve(&self, visible: Vec<VisibleSighting>) -> Vec<ServedSighting> {
+    fn to_served_sightings(&self, visible: Vec<VisibleSighting>) -> Vec<ServedSighting> {
         self.events.ids.register(&visible.iter().map(|one| one.reported.sighting.uuid).collect::<Vec<_>>());
-        let host = host(&self.events.hub);
+        let host = host_organisation(&self.events.hub);
         let mut names = HashMap::new();
 
         let serve = |VisibleSighting { reported, is_attributable }| {
             let (reporter, source) = match reported.reporter {
                 SightingReporter::Hub { hub, is_passed_on: false, .. } if is_attributable => {
-                    (member(&self.events.hub, &hub), String::new())
+                    (member_organisation(&self.events.hub, &hub), String::new())
                 }
                 SightingReporter::Hub { .. } => (None, String::new()),
                 SightingReporter::Account { organisation: uuid, source, .. } => {
@@ -239,7 +242,7 @@ impl EventReader<'_> {
         }
 
         let accounts = self.events.accounts.snapshot();
-        let known = accounts.of_organisation(*organisation).next();
+        let known = accounts.organisation_accounts(*organisation).next();
         known.map(|account| account.organisation.name.clone())
     }
 }
@@ -249,13 +252,13 @@ type AttributesByValue = HashMap<String, BTreeSet<AttributeRef>>;
 
 /// Adds each attribute of `event` to the searched values that it has, up to [`ATTRIBUTES_MAX`] for each value.
 fn add_matching_attributes(event: &EventView, matches: &mut AttributesByValue) {
-    for portion in event.readable() {
+    for portion in event.readable_portions() {
         for (_, fields) in portion.attributes() {
             let text = |key: &str| fields.get(key).and_then(Value::as_str).unwrap_or_default();
             for spelling in spellings(text("type"), text("value")) {
                 if let Some(attributes) = matches.get_mut(&spelling.to_lowercase())
                     && attributes.len() < ATTRIBUTES_MAX
-                    && let Some(attribute) = uuid_in(fields.get("uuid"))
+                    && let Some(attribute) = parse_json_uuid(fields.get("uuid"))
                 {
                     attributes.insert(AttributeRef { event: *portion.uuid(), attribute });
                 }
@@ -265,6 +268,6 @@ fn add_matching_attributes(event: &EventView, matches: &mut AttributesByValue) {
 }
 
 fn attribute_uuids(event: &EventView) -> BTreeSet<ObjectUuid> {
-    let uuid = |(_, attribute): (Option<&Fields>, &Fields)| uuid_in(attribute.get("uuid"));
-    event.readable().flat_map(|portion| Vec::from_iter(portion.attributes().filter_map(uuid))).collect()
+    let uuid = |(_, attribute): (Option<&Fields>, &Fields)| parse_json_uuid(attribute.get("uuid"));
+    event.readable_portions().flat_map(|portion| Vec::from_iter(portion.attributes().filter_map(uuid))).collect()
 }

@@ -54,14 +54,14 @@ impl KnownElements {
     }
 
     /// Whether a server may have an element from this hub.
-    pub(crate) fn may_hold(&self, element: &ObjectUuid) -> bool {
+    pub(crate) fn may_contain(&self, element: &ObjectUuid) -> bool {
         self.has_gaps || self.contains(element)
     }
 }
 
 impl EventReader<'_> {
     /// The fingerprint of each visible event among `events`, or among all.
-    pub(crate) fn fingerprints(
+    pub(crate) fn compute_fingerprints(
         &self,
         events: Option<&BTreeSet<ObjectUuid>>,
     ) -> Result<BTreeMap<ObjectUuid, EventFingerprint>, StoreError> {
@@ -76,7 +76,7 @@ impl EventReader<'_> {
         };
 
         for event in events {
-            if let Some(handle) = self.handle(event)? {
+            if let Some(handle) = self.current_handle(event)? {
                 self.add_fingerprint(&handle, &mut fingerprints)?;
             }
         }
@@ -125,21 +125,25 @@ impl EventReader<'_> {
 
     /// The event that a visible annotation event refers to, and the account's read permission for the annotation event.
     fn annotated_event(&self, handle: &ObjectHandle) -> Result<Option<(ObjectUuid, ReadGrant)>, StoreError> {
-        let about = self.index_line(handle)?.and_then(|line| line.annotated_event());
+        let about = self.load_index_entry(handle)?.and_then(|line| line.annotated_event());
         Ok(about.zip(self.visibility(handle)?.grant()))
     }
 
     /// An event's custom clusters, notes and proposals. Unless `with_own`, only those added by other organisations.
-    pub(crate) fn context(&self, event: &ObjectUuid, with_own: bool) -> Result<EventContext, ContributionError> {
-        let handle = self.handle(event)?.filter(|handle| !is_converted(handle));
-        let Some(event) = handle.map_or(Ok(None), |handle| self.content(&handle))? else {
+    pub(crate) fn load_event_context(
+        &self,
+        event: &ObjectUuid,
+        with_own: bool,
+    ) -> Result<EventContext, ContributionError> {
+        let handle = self.current_handle(event)?.filter(|handle| !is_converted(handle));
+        let Some(event) = handle.map_or(Ok(None), |handle| self.load_content(&handle))? else {
             return Ok(EventContext::default());
         };
 
         let mut context = EventContext::default();
         let mut seen = BTreeSet::new();
         if with_own {
-            for portion in event.readable() {
+            for portion in event.readable_portions() {
                 let mut portion = portion.into_owned();
                 portion.leave_out_own_notes();
                 let clusters = portion.custom_clusters(&|_| true).into_iter();
@@ -149,20 +153,20 @@ impl EventReader<'_> {
             }
         }
 
-        context.annotations.extend(self.annotations_of_others(ListingScope::Published, &event)?);
+        context.annotations.extend(self.load_external_annotations(ListingScope::Published, &event)?);
         Ok(context)
     }
 
-    /// See [`Reader::changed_since`](cresset_hub::access::Reader::changed_since). A new note or proposal changes the event that it is about.
+    /// See [`Reader::find_changes_since`](cresset_hub::access::Reader::changed_since). A new note or proposal changes the event that it is about.
     pub(crate) fn changed_since(
         &self,
         earlier: Option<&ReadCheckpoint>,
     ) -> Result<(ReadCheckpoint, Option<BTreeSet<ObjectUuid>>), StoreError> {
-        let (checkpoint, mut changed) = self.objects.changed_since(earlier)?;
+        let (checkpoint, mut changed) = self.objects.find_changes_since(earlier)?;
         let holders: Vec<ObjectUuid> = changed.iter().flatten().copied().filter(is_annotation_event).collect();
         for holder in holders {
             let reader = self.for_event(&holder);
-            if let Some(handle) = reader.handle(&holder)?
+            if let Some(handle) = reader.current_handle(&holder)?
                 && let Some((event, _)) = reader.annotated_event(&handle)?
                 && let Some(changed) = &mut changed
             {
@@ -172,11 +176,11 @@ impl EventReader<'_> {
         Ok((checkpoint, changed))
     }
 
-    /// See [`Reader::unavailable`](cresset_hub::access::Reader::unavailable). An event that was withdrawn as an error or has expired is
+    /// See [`Reader::unavailability_reason`](cresset_hub::access::Reader::unavailable). An event that was withdrawn as an error or has expired is
     /// often published again, so it counts as temporarily unavailable.
-    pub(crate) fn unavailable(&self, event: &ObjectUuid) -> Result<Option<Unavailability>, StoreError> {
-        let reason = self.objects.unavailable(event)?;
-        if let (None, Some(handle)) = (reason, self.handle(event)?) {
+    pub(crate) fn unavailability_reason(&self, event: &ObjectUuid) -> Result<Option<Unavailability>, StoreError> {
+        let reason = self.objects.unavailability_reason(event)?;
+        if let (None, Some(handle)) = (reason, self.current_handle(event)?) {
             // Policy shows it, but it has no indicator left, or its format is not served any more.
             return Ok(matches!(self.visibility(&handle)?, Visibility::Hidden).then_some(Unavailability::Temporarily));
         }
@@ -201,7 +205,7 @@ impl EventReader<'_> {
         let tags = tags.into_iter().map(|(owner, tag)| (portable_uuid(&owner), tag)).collect();
         let mut elements: BTreeSet<ObjectUuid> = units.iter().map(portable_uuid).collect();
         if has_gaps {
-            self.outlines(event)?.iter().for_each(|(_, outline)| elements.extend(outline.uuids()));
+            self.load_outlines(event)?.iter().for_each(|(_, outline)| elements.extend(outline.uuids()));
         }
         Ok(KnownElements { elements, tags, has_gaps, converted: None })
     }

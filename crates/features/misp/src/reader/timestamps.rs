@@ -57,23 +57,23 @@ pub(super) struct LastFetch {
 pub(crate) struct LastFetches(HashMap<ObjectUuid, LastFetch>);
 
 impl LastFetch {
-    fn first(state: ServedState) -> Self {
+    fn from_first_fetch(state: ServedState) -> Self {
         Self { state, timestamp: in_seconds(state.version), restamp: None, repeated: None }
     }
 
-    fn of_version(version: u64) -> Self {
-        Self::first(ServedState { version, view: Some(UNKNOWN_VIEW), sightings: 0 })
+    fn from_version(version: u64) -> Self {
+        Self::from_first_fetch(ServedState { version, view: Some(UNKNOWN_VIEW), sightings: 0 })
     }
 
     /// Chooses the timestamps with which to serve `state` to a server whose last fetch was `previous`.
     /// `restricts_after` reports whether any version after the given one retracts something.
-    pub(super) fn next(
+    pub(super) fn compute_next(
         previous: Option<Self>,
         state: ServedState,
         now: u64,
         restricts_after: impl FnOnce(ObjectVersion) -> bool,
     ) -> Self {
-        let Some(previous) = previous else { return Self::first(state) };
+        let Some(previous) = previous else { return Self::from_first_fetch(state) };
         let old_state = previous.state;
         let min_timestamp = previous.timestamp.saturating_add(1);
 
@@ -123,7 +123,7 @@ impl LastFetches {
     ) -> Result<(), StoreError> {
         let mut from = String::new();
         loop {
-            let rows = table.range(prefix, &from, PAGE)?;
+            let rows = table.read_range(prefix, &from, PAGE)?;
             for (event, bytes) in &rows {
                 if let Ok(event) = ObjectUuid::parse_hyphenated(event)
                     && let Some(fetch) = decode_row(bytes)
@@ -142,13 +142,13 @@ impl LastFetches {
 
 impl EventReader<'_> {
     /// Loads the account's last fetch of every event.
-    pub(crate) fn fetches(&self) -> Result<LastFetches, StoreError> {
+    pub(crate) fn load_last_fetches(&self) -> Result<LastFetches, StoreError> {
         let mut fetches = LastFetches::default();
 
         // Release 0.2.0 recorded only the pulled versions. A full record, where there is one, replaces them.
-        let from_last_version = |bytes: &[u8]| Some(LastFetch::of_version(u64::from_be_bytes(*bytes.last_chunk()?)));
-        fetches.load_rows(&self.events.pulled, &format!("{}/", self.account.id), from_last_version)?;
-        fetches.load_rows(&self.events.served, &self.served_prefix(), decode)?;
+        let from_last_version = |bytes: &[u8]| Some(LastFetch::from_version(u64::from_be_bytes(*bytes.last_chunk()?)));
+        fetches.load_rows(&self.events.pulled_versions, &format!("{}/", self.account.id), from_last_version)?;
+        fetches.load_rows(&self.events.last_fetches, &self.account_key_prefix(), decode_last_fetch)?;
         Ok(fetches)
     }
 
@@ -162,21 +162,25 @@ impl EventReader<'_> {
         let Some(previous) = fetches.0.get(event) else { return Ok(None) };
         let Some(newest) = self.objects.versions(event)?.pop() else { return Ok(None) };
         let grant = if newest.is_withdrawn { None } else { self.visibility(&newest)?.grant() };
-        let state = self.state(&newest, grant.as_ref())?;
-        Ok(Some(LastFetch::next(Some(*previous), state, self.now().0, |_| true).timestamp))
+        let state = self.compute_served_state(&newest, grant.as_ref())?;
+        Ok(Some(LastFetch::compute_next(Some(*previous), state, self.now().0, |_| true).timestamp))
     }
 
     /// The latest timestamp with which an event was served to the account.
     pub(crate) fn served_timestamp(&self, event: &ObjectUuid) -> Result<Option<u64>, StoreError> {
-        Ok(self.events.last_served(&self.account.id, event)?.iter().map(|served| served.timestamp).max())
+        Ok(self.events.last_fetches_of_event(&self.account.id, event)?.iter().map(|served| served.timestamp).max())
     }
 
     /// A token that changes whenever a fetch changes the timestamps in the account's event lists.
-    pub(super) fn fetch_mark(&self) -> Result<Vec<u8>, StoreError> {
-        Ok(self.events.served.get(&self.served_prefix())?.unwrap_or_default())
+    pub(super) fn last_fetch_token(&self) -> Result<Vec<u8>, StoreError> {
+        Ok(self.events.last_fetches.get(&self.account_key_prefix())?.unwrap_or_default())
     }
 
-    pub(super) fn state(&self, newest: &ObjectHandle, grant: Option<&ReadGrant>) -> Result<ServedState, StoreError> {
+    pub(super) fn compute_served_state(
+        &self,
+        newest: &ObjectHandle,
+        grant: Option<&ReadGrant>,
+    ) -> Result<ServedState, StoreError> {
         let has_sightings = grant.is_some() && self.objects.surface() == ExportSurface::Feed;
         Ok(ServedState {
             version: newest.object.version.0.saturating_add(newest.is_withdrawn.into()),
@@ -194,7 +198,7 @@ impl EventReader<'_> {
         let Some(LastFetch { state, .. }) = previous else { return Ok(false) };
         let fetched = superseded.iter().find(|handle| !handle.is_withdrawn && handle.object.version.0 == state.version);
         let Some(fetched) = fetched else { return Ok(false) };
-        Ok(self.objects.superseded_grant(fetched)?.as_ref().map(ReadGrant::digest) != state.view)
+        Ok(self.objects.decide_uncached(fetched)?.as_ref().map(ReadGrant::digest) != state.view)
     }
 
     /// The account's last fetch of an event. Falls back to the `fetched` versions if there is no record.
@@ -203,18 +207,18 @@ impl EventReader<'_> {
         event: &ObjectUuid,
         fetched: &[ObjectVersion],
     ) -> Result<Option<LastFetch>, StoreError> {
-        let row = self.events.served.get(&(self.served_prefix() + &event.hyphenated()))?;
-        Ok(row.as_deref().and_then(decode).or_else(|| Some(LastFetch::of_version(fetched.last()?.0))))
+        let row = self.events.last_fetches.get(&(self.account_key_prefix() + &event.hyphenated()))?;
+        Ok(row.as_deref().and_then(decode_last_fetch).or_else(|| Some(LastFetch::from_version(fetched.last()?.0))))
     }
 
     pub(super) fn record_served(&self, event: &ObjectUuid, previous: Option<LastFetch>, served: LastFetch) {
         if previous == Some(served) {
             return;
         }
-        let table = &self.events.served;
+        let table = &self.events.last_fetches;
         let row = codec::encode(&served);
-        let mark = previous.map(|_| (self.served_prefix(), Some([&event.0[..], &row].concat())));
-        let rows = [(self.served_prefix() + &event.hyphenated(), Some(row))].into_iter().chain(mark);
+        let mark = previous.map(|_| (self.account_key_prefix(), Some([&event.0[..], &row].concat())));
+        let rows = [(self.account_key_prefix() + &event.hyphenated(), Some(row))].into_iter().chain(mark);
         if let Err(error) = table.apply(rows)
             && !table.is_read_only()
         {
@@ -223,28 +227,32 @@ impl EventReader<'_> {
         }
     }
 
-    fn served_prefix(&self) -> String {
-        prefix(&self.account.id, self.objects.surface())
+    fn account_key_prefix(&self) -> String {
+        key_prefix(&self.account.id, self.objects.surface())
     }
 }
 
 impl MispEventService {
     /// An account's last pull of an event, and its last read of it from the feed.
-    pub(super) fn last_served(&self, account: &AccountId, event: &ObjectUuid) -> Result<Vec<LastFetch>, StoreError> {
+    pub(super) fn last_fetches_of_event(
+        &self,
+        account: &AccountId,
+        event: &ObjectUuid,
+    ) -> Result<Vec<LastFetch>, StoreError> {
         let mut found = Vec::new();
         for surface in [ExportSurface::Misp, ExportSurface::Feed] {
-            let row = self.served.get(&(prefix(account, surface) + &event.hyphenated()))?;
-            found.extend(row.as_deref().and_then(decode));
+            let row = self.last_fetches.get(&(key_prefix(account, surface) + &event.hyphenated()))?;
+            found.extend(row.as_deref().and_then(decode_last_fetch));
         }
         Ok(found)
     }
 }
 
-fn prefix(account: &AccountId, surface: ExportSurface) -> String {
+fn key_prefix(account: &AccountId, surface: ExportSurface) -> String {
     format!("{account}/{}/", if surface == ExportSurface::Feed { "feed" } else { "pull" })
 }
 
-fn decode(row: &[u8]) -> Option<LastFetch> {
+fn decode_last_fetch(row: &[u8]) -> Option<LastFetch> {
     codec::decode(row, ROW_BYTES_MAX).ok()
 }
 
@@ -260,12 +268,12 @@ mod tests {
 
     #[test]
     fn deletions_are_repeated_with_the_timestamp_of_the_fetch_before() {
-        let fetch = |previous, version, now| LastFetch::next(previous, state(version, Some(7)), now, |_| true);
+        let fetch = |previous, version, now| LastFetch::compute_next(previous, state(version, Some(7)), now, |_| true);
         let second = fetch(Some(fetch(None, 10, 15)), 20, 25);
         let third = fetch(Some(second), 30, 35);
         assert_eq!((second.repeated, third.restamp, third.repeated), (Some(0), Some((20, 35)), Some(25)));
-        assert_eq!((fetch(Some(third), 30, 45), decode(&codec::encode(&third))), (third, Some(third)));
-        assert_eq!(LastFetch::next(Some(third), state(30, Some(8)), 45, |_| false).repeated, None);
+        assert_eq!((fetch(Some(third), 30, 45), decode_last_fetch(&codec::encode(&third))), (third, Some(third)));
+        assert_eq!(LastFetch::compute_next(Some(third), state(30, Some(8)), 45, |_| false).repeated, None);
 
         let microseconds = 1_700_000_000_000_001;
         assert_eq!(fetch(Some(fetch(None, microseconds, NOW)), microseconds + 1, NOW).repeated, None);
@@ -273,9 +281,9 @@ mod tests {
 
     #[test]
     fn only_what_takes_something_back_overrides_the_servers_copy() {
-        let first = LastFetch::next(None, state(10, Some(7)), NOW, |_| true);
+        let first = LastFetch::compute_next(None, state(10, Some(7)), NOW, |_| true);
         let next = |previous, state, restricts| {
-            let served = LastFetch::next(Some(previous), state, NOW, |_| restricts);
+            let served = LastFetch::compute_next(Some(previous), state, NOW, |_| restricts);
             (served.timestamp, served.restamp)
         };
         assert_eq!(next(first, first.state, true), (10, None));
@@ -283,12 +291,15 @@ mod tests {
         assert_eq!(next(first, state(20, Some(7)), false), (20, None));
         assert_eq!(next(first, state(20, Some(7)), true), (NOW, Some((10, NOW))));
         assert_eq!(next(first, state(10, Some(8)), false), (NOW, Some((0, NOW))));
-        assert_eq!(next(LastFetch::of_version(10), first.state, true), (10, None));
+        assert_eq!(next(LastFetch::from_version(10), first.state, true), (10, None));
 
-        let emptied = LastFetch::next(Some(first), state(11, None), NOW, |_| false);
-        assert_eq!(LastFetch::next(Some(emptied), emptied.state, NOW + 9, |_| true), emptied);
+        let emptied = LastFetch::compute_next(Some(first), state(11, None), NOW, |_| false);
+        assert_eq!(LastFetch::compute_next(Some(emptied), emptied.state, NOW + 9, |_| true), emptied);
         assert_eq!(next(emptied, state(12, Some(7)), false), (NOW + 1, Some((0, NOW + 1))));
-        assert_eq!(decode(&codec::encode(&emptied)), Some(emptied));
-        assert_eq!(decode(&codec::encode(&LastFetch::first(state(5, None)))), Some(LastFetch::first(state(5, None))));
+        assert_eq!(decode_last_fetch(&codec::encode(&emptied)), Some(emptied));
+        assert_eq!(
+            decode_last_fetch(&codec::encode(&LastFetch::from_first_fetch(state(5, None)))),
+            Some(LastFetch::from_first_fetch(state(5, None)))
+        );
     }
 }

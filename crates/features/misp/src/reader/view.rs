@@ -21,14 +21,15 @@ pub(crate) struct LargeEventView {
     local_tags: Vec<String>,
     status: Option<Value>,
     /// The organisation's own draft with the same UUID, which this event displaced, and the draft's status.
-    own: Option<(ServedEvent, Value)>,
+    displaced_draft: Option<(ServedEvent, Value)>,
     is_brief: bool,
 }
 
 impl EventView {
-    pub(super) fn of(portions: EventPortions) -> Result<Self, RebuildError> {
+    pub(super) fn from_portions(portions: EventPortions) -> Result<Self, RebuildError> {
         let only = if portions.is_one() { portions.iter().next().transpose()? } else { None };
-        let large = LargeEventView { portions, local_tags: Vec::new(), status: None, own: None, is_brief: false };
+        let large =
+            LargeEventView { portions, local_tags: Vec::new(), status: None, displaced_draft: None, is_brief: false };
         Ok(only.map_or_else(|| Self::Large(Box::new(large)), Self::from))
     }
 
@@ -41,7 +42,7 @@ impl EventView {
     }
 
     /// Reduces a large event to its top-level fields, which avoids rebuilding its elements.
-    pub(crate) fn brief(self) -> Self {
+    pub(crate) fn into_brief(self) -> Self {
         match self {
             Self::Large(event) => Self::Large(Box::new(LargeEventView { is_brief: true, ..*event })),
             small @ Self::Small(_) => small,
@@ -57,16 +58,18 @@ impl EventView {
     }
 
     /// Attaches the organisation's draft that this event displaced by using its UUID.
-    pub(crate) fn in_place_of(self, own: &Self, status: Value) -> Self {
+    pub(crate) fn with_displaced_draft(self, own: &Self, status: Value) -> Self {
         let are_small = matches!((&self, own), (Self::Small(_), Self::Small(_)));
-        let Some(mut own) = own.readable().next().map(Cow::into_owned) else { return self };
+        let Some(mut own) = own.readable_portions().next().map(Cow::into_owned) else { return self };
         if !are_small {
             // Keep the draft small, because it is attached to every portion.
             own.retain_metadata();
         }
         match self {
             Self::Small(event) => event.in_place_of(own, status).into(),
-            Self::Large(event) => Self::Large(Box::new(LargeEventView { own: Some((own, status)), ..*event })),
+            Self::Large(event) => {
+                Self::Large(Box::new(LargeEventView { displaced_draft: Some((own, status)), ..*event }))
+            }
         }
     }
 
@@ -81,22 +84,22 @@ impl EventView {
     pub(crate) fn portions(&self) -> impl Iterator<Item = Result<Cow<'_, ServedEvent>, RebuildError>> {
         let (small, large) = match self {
             Self::Small(event) => (Some(Ok(Cow::Borrowed(event.as_ref()))), None),
-            Self::Large(event) => (None, Some(event.rebuilt())),
+            Self::Large(event) => (None, Some(event.rebuild_portions())),
         };
         small.into_iter().chain(large.into_iter().flatten())
     }
 
     /// Like `portions`, but stops at the first portion that cannot be rebuilt.
-    pub(crate) fn readable(&self) -> impl Iterator<Item = Cow<'_, ServedEvent>> {
+    pub(crate) fn readable_portions(&self) -> impl Iterator<Item = Cow<'_, ServedEvent>> {
         self.portions().map_while(Result::ok)
     }
 
     /// Joins all portions, which needs a lot of memory for a large event.
-    pub(crate) fn whole(&self) -> Option<ServedEvent> {
+    pub(crate) fn join_portions(&self) -> Option<ServedEvent> {
         ServedEvent::joined(self.portions().map(|portion| portion.map(Cow::into_owned))).ok().flatten()
     }
 
-    pub(crate) fn index_line(&self) -> Option<IndexEntry> {
+    pub(crate) fn to_index_entry(&self) -> Option<IndexEntry> {
         IndexEntry::of(self.portions()).ok()
     }
 }
@@ -108,13 +111,13 @@ impl From<ServedEvent> for EventView {
 }
 
 impl LargeEventView {
-    fn rebuilt(&self) -> impl Iterator<Item = Result<Cow<'_, ServedEvent>, RebuildError>> {
+    fn rebuild_portions(&self) -> impl Iterator<Item = Result<Cow<'_, ServedEvent>, RebuildError>> {
         let metadata = self.is_brief.then(|| self.portions.metadata());
         let all = (!self.is_brief).then(|| self.portions.iter());
         metadata.into_iter().chain(all.into_iter().flatten()).map(|portion| {
             let mut portion = portion.map_err(|error| log_rebuild_error(self.portions.uuid(), error))?;
             portion.add_local_tags(self.local_tags.iter().map(String::as_str));
-            if let Some((own, status)) = &self.own {
+            if let Some((own, status)) = &self.displaced_draft {
                 portion = portion.in_place_of(own.clone(), status.clone());
             }
             Ok(Cow::Owned(match &self.status {

@@ -6,10 +6,10 @@ use cresset_hub::access::{AccountId, ObjectHandle};
 use cresset_hub::error::ServiceError;
 use cresset_protocol::ids::ObjectUuid;
 
-use super::feed::{FeedPage, PendingEmbargo, forget};
+use super::feed::{FeedPage, PendingEmbargo, delete_topic_state};
 use crate::channel::Channel;
 use crate::config::NotificationTopic;
-use crate::outbox::{OutboxItem, StateRow, row};
+use crate::outbox::{OutboxItem, StateRow, encode_state_row};
 
 const POSITION: &str = "position/concerns";
 const LAST_ROUND: &str = "state/concerns";
@@ -26,7 +26,7 @@ const BACKLOG_MAX: u64 = 200_000;
 
 struct DigestRound<'a> {
     channel: &'a Channel,
-    only: Option<AccountId>,
+    only_account: Option<AccountId>,
     /// The UUIDs of objects, and the CVE ids of exploited vulnerabilities.
     digests: BTreeMap<AccountId, BTreeSet<String>>,
     pairs: usize,
@@ -34,24 +34,25 @@ struct DigestRound<'a> {
 }
 
 /// Collects the changes since the last round, once the digest interval has passed. Returns whether more changes remain.
-pub(super) fn collect(channel: &Channel) -> Result<bool, ServiceError> {
+pub(super) fn collect_digests(channel: &Channel) -> Result<bool, ServiceError> {
     let config = &channel.config;
     let outbox = &channel.outbox;
     let now = channel.sources.hub.now().0;
-    if !config.wants(NotificationTopic::Concerns) {
-        forget(channel, EXPLOITED)?;
-        return forget(channel, POSITION);
+    if !config.is_subscribed_to(NotificationTopic::Concerns) {
+        delete_topic_state(channel, EXPLOITED)?;
+        return delete_topic_state(channel, POSITION);
     }
 
-    let is_early = outbox.state::<u64>(LAST_ROUND)?.is_some_and(|last| now.abs_diff(last) < config.digest_s());
+    let is_early =
+        outbox.load_state::<u64>(LAST_ROUND)?.is_some_and(|last| now.abs_diff(last) < config.digest_interval_s());
     if is_early || outbox.backlog() >= BACKLOG_MAX {
         return Ok(false);
     }
 
-    let embargoed_before: BTreeMap<String, PendingEmbargo<String>> = outbox.state(EMBARGOED)?.unwrap_or_default();
+    let embargoed_before: BTreeMap<String, PendingEmbargo<String>> = outbox.load_state(EMBARGOED)?.unwrap_or_default();
     let mut round = DigestRound {
         channel,
-        only: resolve_configured_account(channel)?,
+        only_account: resolve_configured_account(channel)?,
         digests: BTreeMap::new(),
         pairs: 0,
         embargoed: embargoed_before.clone(),
@@ -63,11 +64,11 @@ pub(super) fn collect(channel: &Channel) -> Result<bool, ServiceError> {
 
     // The next interval starts only when the feed is exhausted, so a round that hit its limits continues at once.
     let mut state = Vec::from_iter(exploited_position);
-    if !items.is_empty() && !page.more {
-        state.push(row(LAST_ROUND, &now));
+    if !items.is_empty() && !page.has_more {
+        state.push(encode_state_row(LAST_ROUND, &now));
     }
     if round.embargoed != embargoed_before {
-        state.push(row(EMBARGOED, &round.embargoed));
+        state.push(encode_state_row(EMBARGOED, &round.embargoed));
     }
     page.commit(items, state)
 }
@@ -75,7 +76,7 @@ pub(super) fn collect(channel: &Channel) -> Result<bool, ServiceError> {
 /// Returns the one constituent that the channel serves, or `None` if it serves all.
 fn resolve_configured_account(channel: &Channel) -> Result<Option<AccountId>, ServiceError> {
     let Some(id) = channel.config.account.as_deref() else { return Ok(None) };
-    match channel.sources.concerns.account(id) {
+    match channel.sources.concerns.find_account(id) {
         Some(account) => Ok(Some(account.id)),
         None => Err(ServiceError::usage(format!("`account`: there is no account `{id}`"))),
     }
@@ -104,7 +105,7 @@ impl<'a> DigestRound<'a> {
             for handle in &page.stored {
                 self.add_version(handle, BTreeSet::new())?;
             }
-            if number == PAGES_MAX || self.pairs >= PAIRS_MAX || !page.turn()? {
+            if number == PAGES_MAX || self.pairs >= PAIRS_MAX || !page.advance_to_next_page()? {
                 break;
             }
         }
@@ -113,10 +114,10 @@ impl<'a> DigestRound<'a> {
 
     /// Adds the CVEs that were newly listed as exploited. Returns the position to store, if it has moved.
     fn add_exploited_vulnerabilities(&mut self) -> Result<Option<StateRow>, ServiceError> {
-        let position = self.channel.outbox.state::<u64>(EXPLOITED)?;
-        let news = self.channel.sources.concerns.exploited_news(position)?;
+        let position = self.channel.outbox.load_state::<u64>(EXPLOITED)?;
+        let news = self.channel.sources.concerns.find_newly_exploited(position)?;
         for (id, cves) in news.accounts {
-            if self.only.is_none_or(|only| only == id) && self.has_address(&id) {
+            if self.only_account.is_none_or(|only| only == id) && self.has_address(&id) {
                 self.digests.entry(id).or_default().extend(cves);
             }
         }
@@ -124,7 +125,7 @@ impl<'a> DigestRound<'a> {
         if position == Some(news.position) {
             return Ok(None);
         }
-        Ok(Some(row(EXPLOITED, &news.position)))
+        Ok(Some(encode_state_row(EXPLOITED, &news.position)))
     }
 
     fn to_outbox_items(&self, now: u64) -> Vec<OutboxItem> {
@@ -138,7 +139,7 @@ impl<'a> DigestRound<'a> {
     }
 
     fn has_address(&self, id: &AccountId) -> bool {
-        self.only.is_some()
+        self.only_account.is_some()
             || self.channel.sources.concerns.accounts().get(id).is_some_and(|account| account.email.is_some())
     }
 
@@ -146,7 +147,7 @@ impl<'a> DigestRound<'a> {
     fn add_version(&mut self, handle: &ObjectHandle, mut notified: BTreeSet<String>) -> Result<(), ServiceError> {
         let sources = &self.channel.sources;
         let uuid = handle.object.uuid;
-        let concerned = sources.concerns.accounts_to_notify(handle, self.only)?;
+        let concerned = sources.concerns.find_accounts_to_notify(handle, self.only_account)?;
         for id in concerned {
             if self.has_address(&id) && notified.insert(id.to_string()) {
                 self.digests.entry(id).or_default().insert(uuid.hyphenated());

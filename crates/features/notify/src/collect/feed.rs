@@ -8,7 +8,7 @@ use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 
 use crate::channel::Channel;
-use crate::outbox::{OutboxItem, StateRow, row};
+use crate::outbox::{OutboxItem, StateRow, encode_state_row};
 
 const PAGE: usize = 2_048;
 
@@ -26,7 +26,7 @@ pub(super) struct FeedPage<'a> {
     /// The position after this page, if it differs from the stored position.
     next: Option<String>,
     feed: Feed<'a, ChangePage>,
-    pub(super) more: bool,
+    pub(super) has_more: bool,
     /// The versions that were stored, hidden ones included.
     pub(super) stored: Vec<ObjectHandle>,
 }
@@ -35,7 +35,7 @@ impl<'a> FeedPage<'a> {
     /// Reads the page after the stored position `name`. A new position starts where the channel was opened, to skip history.
     pub(super) fn read(channel: &'a Channel, name: &'static str) -> Result<Self, ServiceError> {
         let access = &channel.sources.access;
-        let position = match channel.outbox.state::<String>(name)? {
+        let position = match channel.outbox.load_state::<String>(name)? {
             Some(text) => access.decode_cursor(&text)?,
             None => None,
         };
@@ -43,35 +43,35 @@ impl<'a> FeedPage<'a> {
         let mut feed = access.feed(position.unwrap_or(channel.opened_at), PAGE);
         let page = feed.next_page()?;
         let next = if position == Some(page.next) { None } else { Some(access.encode_cursor(page.next)?) };
-        Ok(Self { channel, name, next, feed, more: page.more, stored: news(channel, page)? })
+        Ok(Self { channel, name, next, feed, has_more: page.more, stored: select_new_versions(channel, page)? })
     }
 
     /// Goes on to the next page, if there is one. [`Self::commit`] then moves past both.
-    pub(super) fn turn(&mut self) -> Result<bool, ServiceError> {
+    pub(super) fn advance_to_next_page(&mut self) -> Result<bool, ServiceError> {
         let Some(page) = self.feed.next().transpose()? else { return Ok(false) };
         self.next = Some(self.channel.sources.access.encode_cursor(page.next)?);
-        self.more = page.more;
-        self.stored = news(self.channel, page)?;
+        self.has_more = page.more;
+        self.stored = select_new_versions(self.channel, page)?;
         Ok(true)
     }
 
     /// Atomically queues `items` and advances the position past this page. Returns whether the feed has more.
     pub(super) fn commit(self, items: Vec<OutboxItem>, mut state: Vec<StateRow>) -> Result<bool, ServiceError> {
         if !items.is_empty() || !state.is_empty() {
-            state.extend(self.next.map(|next| row(self.name, &next)));
+            state.extend(self.next.map(|next| encode_state_row(self.name, &next)));
             self.channel.outbox.push(items, state)?;
         } else if let Some(next) = self.next {
             self.channel.outbox.set_state(self.name, &next)?;
         }
-        Ok(self.more)
+        Ok(self.has_more)
     }
 }
 
 /// The stored versions of a page, without the history that this hub gets as a new member.
-fn news(channel: &Channel, page: ChangePage) -> Result<Vec<ObjectHandle>, ServiceError> {
+fn select_new_versions(channel: &Channel, page: ChangePage) -> Result<Vec<ObjectHandle>, ServiceError> {
     let mut handles = Vec::new();
-    for (_, handle) in page.into_stored() {
-        if channel.sources.access.first_released(&handle)?.is_none() {
+    for (_, handle) in page.into_stored_versions() {
+        if channel.sources.access.first_release_time(&handle)?.is_none() {
             handles.push(handle);
         }
     }
@@ -79,8 +79,8 @@ fn news(channel: &Channel, page: ChangePage) -> Result<Vec<ObjectHandle>, Servic
 }
 
 /// Deletes an unsubscribed topic's state, so that resubscribing does not report the events in between.
-pub(super) fn forget(channel: &Channel, name: &str) -> Result<bool, ServiceError> {
-    if channel.outbox.state::<IgnoredAny>(name)?.is_some() {
+pub(super) fn delete_topic_state(channel: &Channel, name: &str) -> Result<bool, ServiceError> {
+    if channel.outbox.load_state::<IgnoredAny>(name)?.is_some() {
         channel.outbox.push(Vec::new(), vec![(name.to_owned(), None)])?;
     }
     Ok(false)

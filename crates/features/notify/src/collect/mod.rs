@@ -24,7 +24,7 @@ const FEED_PERIOD: Duration = Duration::from_secs(1);
 const ERROR_PAUSE: Duration = Duration::from_secs(10);
 
 /// Runs the collectors of a channel until `stop` is cancelled, or until one panics, which stops the node.
-pub(crate) async fn run(slot: &ChannelSlot, stop: &CancellationToken) {
+pub(crate) async fn run_collectors(slot: &ChannelSlot, stop: &CancellationToken) {
     while run_until_replaced(slot.current(), stop).await {}
 }
 
@@ -33,12 +33,12 @@ pub(crate) async fn run(slot: &ChannelSlot, stop: &CancellationToken) {
 /// state.
 async fn run_until_replaced(channel: Arc<Channel>, stop: &CancellationToken) -> bool {
     let mut tasks = JoinSet::new();
-    tasks.spawn_boxed(arrivals(channel.clone()));
-    tasks.spawn_boxed(follow(channel.clone(), watched::collect));
-    tasks.spawn_boxed(follow(channel.clone(), concerns::collect));
-    tasks.spawn_boxed(overdue(channel.clone()));
+    tasks.spawn_boxed(watch_arrivals(channel.clone()));
+    tasks.spawn_boxed(poll_change_feed(channel.clone(), watched::collect_watched_objects));
+    tasks.spawn_boxed(poll_change_feed(channel.clone(), concerns::collect_digests));
+    tasks.spawn_boxed(poll_overdue_alerts(channel.clone()));
     for topic in [NotificationTopic::Reviews, NotificationTopic::Expiry, NotificationTopic::Peers] {
-        tasks.spawn_boxed(conditions(channel.clone(), topic));
+        tasks.spawn_boxed(poll_conditions(channel.clone(), topic));
     }
 
     // Only a failed task ends this: the tasks of topics without a subscription return at once.
@@ -61,11 +61,11 @@ async fn run_until_replaced(channel: Arc<Channel>, stop: &CancellationToken) -> 
 }
 
 /// Collects alerts, early warnings and requests as soon as they are stored.
-async fn arrivals(channel: Arc<Channel>) {
+async fn watch_arrivals(channel: Arc<Channel>) {
     let mut changes = channel.sources.alerts.subscribe();
     loop {
         changes.mark_unchanged();
-        if !step(&channel, arrivals::collect).await {
+        if !run_collector_step(&channel, arrivals::collect_arrivals).await {
             // The watch cannot close, because its sender lives as long as the notification channel.
             let _ = timeout(FEED_PERIOD, changes.changed()).await;
         }
@@ -73,34 +73,34 @@ async fn arrivals(channel: Arc<Channel>) {
 }
 
 /// Runs a collector that polls the change feed.
-async fn follow(channel: Arc<Channel>, collect: fn(&Channel) -> Result<bool, ServiceError>) {
+async fn poll_change_feed(channel: Arc<Channel>, collect: fn(&Channel) -> Result<bool, ServiceError>) {
     loop {
-        if !step(&channel, collect).await {
+        if !run_collector_step(&channel, collect).await {
             sleep(FEED_PERIOD).await;
         }
     }
 }
 
-async fn overdue(channel: Arc<Channel>) {
+async fn poll_overdue_alerts(channel: Arc<Channel>) {
     let mut changes = channel.sources.alerts.subscribe();
-    while channel.config.wants(NotificationTopic::Overdue) {
+    while channel.config.is_subscribed_to(NotificationTopic::Overdue) {
         changes.mark_unchanged();
-        step(&channel, |channel| states::overdue(channel).map(|()| false)).await;
+        run_collector_step(&channel, |channel| states::collect_overdue_alerts(channel).map(|()| false)).await;
         // Each check scans all alerts, so coalesce bursts of changes.
         sleep(FEED_PERIOD).await;
         let _ = timeout(channel.sources.state_period, changes.changed()).await;
     }
 }
 
-async fn conditions(channel: Arc<Channel>, topic: NotificationTopic) {
-    while channel.config.wants(topic) {
-        step(&channel, |channel| states::conditions(channel, topic).map(|()| false)).await;
+async fn poll_conditions(channel: Arc<Channel>, topic: NotificationTopic) {
+    while channel.config.is_subscribed_to(topic) {
+        run_collector_step(&channel, |channel| states::collect_conditions(channel, topic).map(|()| false)).await;
         sleep(channel.sources.state_period).await;
     }
 }
 
 /// Runs one step and returns whether to continue immediately. A failed step changes nothing, so it is safe to retry.
-async fn step(channel: &Channel, collect: impl Fn(&Channel) -> Result<bool, ServiceError>) -> bool {
+async fn run_collector_step(channel: &Channel, collect: impl Fn(&Channel) -> Result<bool, ServiceError>) -> bool {
     if channel.replaced.is_cancelled() {
         return false;
     }

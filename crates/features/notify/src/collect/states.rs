@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::channel::Channel;
 use crate::config::NotificationTopic;
-use crate::outbox::{OutboxItem, row};
+use crate::outbox::{OutboxItem, encode_state_row};
 
 /// State key of the alerts whose acknowledgement deadline has passed, each with that deadline.
 const OVERDUE: &str = "state/overdue";
@@ -18,12 +18,12 @@ struct ConditionState {
     is_reported: bool,
 }
 
-pub(super) fn overdue(channel: &Channel) -> Result<(), ServiceError> {
-    let mut escalations = channel.sources.alerts.escalations(&channel.sources.listing_reader())?;
-    escalations.retain(|one| one.entry.alert.as_ref().is_none_or(|alert| channel.config.selects(alert)));
+pub(super) fn collect_overdue_alerts(channel: &Channel) -> Result<(), ServiceError> {
+    let mut escalations = channel.sources.alerts.list_escalations(&channel.sources.listing_reader())?;
+    escalations.retain(|one| one.entry.alert.as_ref().is_none_or(|alert| channel.config.matches_alert(alert)));
     let current: BTreeSet<_> = escalations.into_iter().map(|one| (one.entry.acknowledge_by, one.entry.id)).collect();
 
-    let before: Option<BTreeSet<(Option<u64>, String)>> = channel.outbox.state(OVERDUE)?;
+    let before: Option<BTreeSet<(Option<u64>, String)>> = channel.outbox.load_state(OVERDUE)?;
     if before.as_ref() == Some(&current) {
         return Ok(());
     }
@@ -34,18 +34,18 @@ pub(super) fn overdue(channel: &Channel) -> Result<(), ServiceError> {
         None => one.0 >= Some(channel.opened_s),
     });
     let items = new.map(|(_, id)| OutboxItem::Overdue { id: id.clone() }).collect();
-    channel.outbox.push(items, vec![row(OVERDUE, &current)])
+    channel.outbox.push(items, vec![encode_state_row(OVERDUE, &current)])
 }
 
 /// Combines conditions that become due together, so that a network outage causes one mail and not one per peer.
-pub(super) fn conditions(channel: &Channel, topic: NotificationTopic) -> Result<(), ServiceError> {
+pub(super) fn collect_conditions(channel: &Channel, topic: NotificationTopic) -> Result<(), ServiceError> {
     let name = format!("state/{topic}");
     let now = channel.sources.hub.now().0;
-    let before: BTreeMap<String, ConditionState> = channel.outbox.state(&name)?.unwrap_or_default();
+    let before: BTreeMap<String, ConditionState> = channel.outbox.load_state(&name)?.unwrap_or_default();
 
     let mut after = BTreeMap::new();
     let mut keys = Vec::new();
-    for condition in channel.sources.conditions.current(topic)? {
+    for condition in channel.sources.conditions.list_conditions(topic)? {
         let mut progress =
             before.get(&condition.key).copied().unwrap_or(ConditionState { since: now, is_reported: false });
         if !progress.is_reported && now.saturating_sub(progress.since) >= condition.after_s {
@@ -59,5 +59,5 @@ pub(super) fn conditions(channel: &Channel, topic: NotificationTopic) -> Result<
         return Ok(());
     }
     let item = (!keys.is_empty()).then_some(OutboxItem::Conditions { topic, keys });
-    channel.outbox.push(item.into_iter().collect(), vec![row(name, &after)])
+    channel.outbox.push(item.into_iter().collect(), vec![encode_state_row(name, &after)])
 }

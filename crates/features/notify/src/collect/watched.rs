@@ -6,10 +6,10 @@ use cresset_hub::access::{ObjectHandle, Reader};
 use cresset_hub::error::ServiceError;
 use cresset_protocol::ids::ObjectUuid;
 
-use super::feed::{FeedPage, PendingEmbargo, forget};
+use super::feed::{FeedPage, PendingEmbargo, delete_topic_state};
 use crate::channel::Channel;
 use crate::config::NotificationTopic;
-use crate::outbox::{OutboxItem, row};
+use crate::outbox::{OutboxItem, encode_state_row};
 use crate::sources::ChannelSources;
 
 const POSITION: &str = "position/watch";
@@ -22,10 +22,10 @@ const BACKLOG_MAX: u64 = 10_000;
 
 /// Queues notices for the objects in one page of the change feed that contain a watched value. Returns whether
 /// there are more pages.
-pub(super) fn collect(channel: &Channel) -> Result<bool, ServiceError> {
-    if !channel.config.wants(NotificationTopic::Watch) {
-        forget(channel, EMBARGOED)?;
-        return forget(channel, POSITION);
+pub(super) fn collect_watched_objects(channel: &Channel) -> Result<bool, ServiceError> {
+    if !channel.config.is_subscribed_to(NotificationTopic::Watch) {
+        delete_topic_state(channel, EMBARGOED)?;
+        return delete_topic_state(channel, POSITION);
     }
 
     // Pause while the outbox is full. The feed position stays, so nothing is lost.
@@ -36,7 +36,7 @@ pub(super) fn collect(channel: &Channel) -> Result<bool, ServiceError> {
     let sources = &channel.sources;
     let page = FeedPage::read(channel, POSITION)?;
     let embargoed_before: BTreeMap<String, PendingEmbargo<usize>> =
-        channel.outbox.state(EMBARGOED)?.unwrap_or_default();
+        channel.outbox.load_state(EMBARGOED)?.unwrap_or_default();
     let mut embargoed = embargoed_before.clone();
     let mut handles = select_candidates(sources, &page.stored)?;
 
@@ -45,7 +45,7 @@ pub(super) fn collect(channel: &Channel) -> Result<bool, ServiceError> {
     let now = sources.hub.now().0;
     for (id, _) in embargoed_before.iter().filter(|(_, embargo)| embargo.ends <= now) {
         if let Ok(uuid) = ObjectUuid::parse_hyphenated(id)
-            && let Some(handle) = reader.current(&uuid)?
+            && let Some(handle) = reader.current_handle(&uuid)?
         {
             handles.push(handle);
         } else {
@@ -64,7 +64,7 @@ pub(super) fn collect(channel: &Channel) -> Result<bool, ServiceError> {
     let items = objects.chunks(OBJECTS_PER_NOTICE).map(|chunk| OutboxItem::Watched { objects: chunk.to_vec() });
     let mut state = Vec::new();
     if embargoed != embargoed_before {
-        state.push(row(EMBARGOED, &embargoed));
+        state.push(encode_state_row(EMBARGOED, &embargoed));
     }
     page.commit(items.collect(), state)
 }
@@ -76,7 +76,7 @@ fn select_candidates(sources: &ChannelSources, stored: &[ObjectHandle]) -> Resul
     }
 
     // One set of objects for each term. `None` means that any object may match it.
-    let mut candidates = sources.access.candidates_each(&sources.terms.concat())?;
+    let mut candidates = sources.access.find_candidates_per_term(&sources.terms.concat())?;
     candidates.retain(|ids| ids.as_ref().is_none_or(|ids| !ids.is_empty()));
     let is_candidate = |handle: &&ObjectHandle| {
         candidates.iter().any(|ids| ids.as_ref().is_none_or(|ids| ids.contains(&handle.object.uuid)))
@@ -126,5 +126,5 @@ fn find_watched_in_version(
     handle: &ObjectHandle,
 ) -> Result<BTreeSet<usize>, ServiceError> {
     let object = reader.open_superseded(handle)?;
-    Ok(object.map(|object| sources.watched_positions(&object)).unwrap_or_default())
+    Ok(object.map(|object| sources.find_watched_positions(&object)).unwrap_or_default())
 }

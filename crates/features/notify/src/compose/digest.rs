@@ -8,7 +8,7 @@ use cresset_protocol::object::marking::Tlp;
 use serde_json::json;
 
 use crate::config::{ChannelConfig, NotificationTopic};
-use crate::notice::{Notice, inert};
+use crate::notice::{Notice, sanitise_text};
 use crate::sources::ChannelSources;
 
 /// Limits per object in the message text. The constituent's feed has the full lists.
@@ -18,18 +18,20 @@ const FIXES_MAX: usize = 5;
 const AGE_MAX_S: u64 = 7 * SECONDS_PER_DAY;
 
 /// Composes a digest of what the account may see. An object with a visible part above the TLP ceiling is listed by id only.
-pub(super) fn digest(
+pub(super) fn compose_digest(
     config: &ChannelConfig,
     sources: &ChannelSources,
     id: &str,
     objects: &[String],
     since: u64,
 ) -> Result<Option<Notice>, ServiceError> {
-    let Some(account) = sources.concerns.account(id).filter(|account| account.is_enabled()) else { return Ok(None) };
+    let Some(account) = sources.concerns.find_account(id).filter(|account| account.is_enabled()) else {
+        return Ok(None);
+    };
 
     // The configuration may have changed while the digest waited, and the destination with it.
     let to = match &config.account {
-        _ if !config.wants(NotificationTopic::Concerns) => return Ok(None),
+        _ if !config.is_subscribed_to(NotificationTopic::Concerns) => return Ok(None),
         Some(only) if only == id => None,
         None if account.email.is_some() => account.email.clone(),
         _ => return Ok(None),
@@ -40,7 +42,7 @@ pub(super) fn digest(
     }
 
     let items = load_items(sources, &account, objects)?;
-    let exploited = sources.concerns.exploited_among(&account, objects)?;
+    let exploited = sources.concerns.list_exploited_by_cve(&account, objects)?;
     let carried: Vec<&ConcernItem> = items.iter().filter(|item| item.object.label() <= config.ceiling).collect();
 
     // The notice gets the strictest label of what it carries or, if it carries nothing, of what it withholds.
@@ -60,11 +62,12 @@ pub(super) fn digest(
     notice.to = to;
     notice.set_title(&account.organisation.name);
 
-    let mut entries: Vec<String> = items.iter().map(|item| lines(item, config.ceiling)).collect();
-    entries.extend(exploited.iter().map(|vulnerability| inert(&vulnerability.reason.to_string())));
-    notice.list(&entries);
-    notice
-        .say("Full details are on the hub at /feeds/mine/page, and machine-readable at /feeds/mine. Use your API key.");
+    let mut entries: Vec<String> = items.iter().map(|item| format_item(item, config.ceiling)).collect();
+    entries.extend(exploited.iter().map(|vulnerability| sanitise_text(&vulnerability.reason.to_string())));
+    notice.add_list(&entries);
+    notice.add_paragraph(
+        "Full details are on the hub at /feeds/mine/page, and machine-readable at /feeds/mine. Use your API key.",
+    );
 
     if !notice.is_withheld {
         notice.content = json!({ "account": id, "items": carried, "exploited": exploited });
@@ -78,11 +81,11 @@ fn load_items(
     account: &Account,
     objects: &[String],
 ) -> Result<Vec<ConcernItem>, ServiceError> {
-    let reader = sources.concerns.reader_of(account);
+    let reader = sources.concerns.account_reader(account);
     let mut items = Vec::new();
     for uuid in objects.iter().filter_map(|uuid| ObjectUuid::parse_hyphenated(uuid).ok()) {
-        if let Some(handle) = reader.current(&uuid)? {
-            items.extend(sources.concerns.item(&reader, account, &handle)?);
+        if let Some(handle) = reader.current_handle(&uuid)? {
+            items.extend(sources.concerns.match_object(&reader, account, &handle)?);
         }
     }
     items.sort_by_key(|item| item.object.stored);
@@ -97,18 +100,18 @@ fn format_heading(reports: usize) -> String {
     }
 }
 
-fn lines(ConcernItem { object, reasons, .. }: &ConcernItem, ceiling: Tlp) -> String {
+fn format_item(ConcernItem { object, reasons, .. }: &ConcernItem, ceiling: Tlp) -> String {
     let exercise = if reasons.iter().all(|reason| reason.exercise) { ", EXERCISE" } else { "" };
     let name = format!("{} ({}{exercise})", object.uuid, object.tlp);
     if object.label() > ceiling {
         return format!("{name}: this channel does not carry its content");
     }
 
-    let mut lines = vec![format!("{name}: {}", inert(&object.title))];
+    let mut lines = vec![format!("{name}: {}", sanitise_text(&object.title))];
     for reason in reasons.iter().take(REASONS_MAX) {
-        lines.push(inert(&reason.to_string()));
+        lines.push(sanitise_text(&reason.to_string()));
         let fixes = reason.fixes.iter().take(FIXES_MAX).map(|fix| fix.to_string().replace(['\r', '\n', '\t'], " "));
-        lines.extend(fixes.map(|fix| format!("  {}", inert(&fix))));
+        lines.extend(fixes.map(|fix| format!("  {}", sanitise_text(&fix))));
         if reason.fixes.len() > FIXES_MAX {
             lines.push(format!("  and {} more", reason.fixes.len() - FIXES_MAX));
         }

@@ -6,7 +6,7 @@ mod watched;
 
 use cresset_alerts::{MessageEntry, MessageKind};
 use cresset_hub::error::ServiceError;
-use cresset_hub::text::clean;
+use cresset_hub::text::escape_untrusted;
 use cresset_protocol::object::marking::Tlp;
 use serde_json::json;
 
@@ -17,7 +17,7 @@ use crate::sources::ChannelSources;
 
 /// Reads what an outbox item refers to, and composes its notice. Returns `None` if that has since been withdrawn,
 /// hidden, superseded or resolved.
-pub(crate) fn compose(
+pub(crate) fn compose_notice(
     config: &ChannelConfig,
     sources: &ChannelSources,
     item: &OutboxItem,
@@ -27,40 +27,42 @@ pub(crate) fn compose(
     match item {
         OutboxItem::Alert { id, version } => {
             // Skip a superseded version of the alert, because the newer one has its own outbox item.
-            let entry = sources.alert(id)?.filter(|entry| entry.version == *version);
-            Ok(entry.map(|entry| alert::arrived(config, &hub, &entry)))
+            let entry = sources.load_alert(id)?.filter(|entry| entry.version == *version);
+            Ok(entry.map(|entry| alert::compose_alert_notice(config, &hub, &entry)))
         }
         OutboxItem::Overdue { id } => {
-            let escalations = sources.alerts.escalations(&sources.listing_reader())?;
+            let escalations = sources.alerts.list_escalations(&sources.listing_reader())?;
             let escalation = escalations.iter().find(|escalation| escalation.entry.id == *id);
-            Ok(escalation.map(|escalation| alert::overdue(config, &hub, escalation)))
+            Ok(escalation.map(|escalation| alert::compose_overdue_notice(config, &hub, escalation)))
         }
         OutboxItem::Message { id, stored } => {
-            let Some(entry) = sources.message(id, *stored)? else { return Ok(None) };
-            Ok(Some(message(config, &hub, &entry)))
+            let Some(entry) = sources.load_message(id, *stored)? else { return Ok(None) };
+            Ok(Some(compose_message_notice(config, &hub, &entry)))
         }
-        OutboxItem::Watched { objects } => watched::matches(config, sources, objects),
-        OutboxItem::Digest { account, objects, since } => digest::digest(config, sources, account, objects, *since),
+        OutboxItem::Watched { objects } => watched::compose_watch_notice(config, sources, objects),
+        OutboxItem::Digest { account, objects, since } => {
+            digest::compose_digest(config, sources, account, objects, *since)
+        }
         OutboxItem::Conditions { topic, keys } => {
             // Report only the queued conditions that still hold.
             let mut texts = Vec::new();
-            for condition in sources.conditions.current(*topic)? {
+            for condition in sources.conditions.list_conditions(*topic)? {
                 if keys.contains(&condition.key) {
-                    texts.push(clean(&condition.text));
+                    texts.push(escape_untrusted(&condition.text));
                 }
             }
             if texts.is_empty() {
                 return Ok(None);
             }
 
-            Ok(Some(conditions(config, &hub, *topic, &texts)))
+            Ok(Some(compose_conditions_notice(config, &hub, *topic, &texts)))
         }
     }
 }
 
 /// Composes the notice for another hub's request, answer or report. Its text is left out above the channel's TLP
 /// ceiling.
-fn message(config: &ChannelConfig, hub: &str, entry: &MessageEntry) -> Notice {
+fn compose_message_notice(config: &ChannelConfig, hub: &str, entry: &MessageEntry) -> Notice {
     let kind = match entry.kind {
         MessageKind::Answer => "Answer",
         MessageKind::FalsePositive => "False-positive report",
@@ -72,20 +74,20 @@ fn message(config: &ChannelConfig, hub: &str, entry: &MessageEntry) -> Notice {
 
     match &entry.message {
         Some(message) if entry.tlp <= config.ceiling => {
-            notice.heading = format!("{kind} from {}", alert::country(&entry.from));
-            notice.fact("About", entry.about.as_deref().unwrap_or_default());
-            notice.fact("Unit", message.unit.as_deref().unwrap_or_default());
-            notice.quote(&message.text);
+            notice.heading = format!("{kind} from {}", alert::country_or_placeholder(&entry.from));
+            notice.add_field("About", entry.about.as_deref().unwrap_or_default());
+            notice.add_field("Unit", message.unit.as_deref().unwrap_or_default());
+            notice.add_quotation(&message.text);
             notice.content = json!({ "from": entry.from, "message": message });
         }
-        _ => notice.withhold(),
+        _ => notice.mark_content_withheld(),
     }
 
-    notice.say(format!("Read it in the console, or with: cresset alert messages {}", entry.id));
+    notice.add_paragraph(format!("Read it in the console, or with: cresset alert messages {}", entry.id));
     notice
 }
 
-fn conditions(config: &ChannelConfig, hub: &str, topic: NotificationTopic, texts: &[String]) -> Notice {
+fn compose_conditions_notice(config: &ChannelConfig, hub: &str, topic: NotificationTopic, texts: &[String]) -> Notice {
     let heading = match topic {
         NotificationTopic::Reviews => "Reviews are overdue",
         NotificationTopic::Expiry => "Keys or certificates expire soon",
@@ -94,11 +96,11 @@ fn conditions(config: &ChannelConfig, hub: &str, topic: NotificationTopic, texts
 
     let mut notice = Notice::new(hub, topic, Tlp::Green, heading);
     if notice.tlp <= config.ceiling {
-        notice.list(texts);
+        notice.add_list(texts);
         notice.content = json!({ "conditions": texts });
     } else {
-        notice.withhold();
-        notice.say("See the console, or: cresset status");
+        notice.mark_content_withheld();
+        notice.add_paragraph("See the console, or: cresset status");
     }
     notice
 }

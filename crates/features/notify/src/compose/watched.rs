@@ -6,11 +6,11 @@ use cresset_protocol::object::marking::Tlp;
 use serde_json::json;
 
 use crate::config::{ChannelConfig, NotificationTopic};
-use crate::notice::{Notice, inert};
+use crate::notice::{Notice, sanitise_text};
 use crate::sources::ChannelSources;
 
 /// Composes one notice for several objects. An object with a visible part above the channel's TLP ceiling is listed by id only.
-pub(super) fn matches(
+pub(super) fn compose_watch_notice(
     config: &ChannelConfig,
     sources: &ChannelSources,
     ids: &[String],
@@ -25,7 +25,7 @@ pub(super) fn matches(
         // The object may have been withdrawn, hidden or changed since it was queued.
         let Ok(uuid) = ObjectUuid::parse_hyphenated(id) else { continue };
         let Some(object) = reader.get(&uuid)? else { continue };
-        let values = Vec::from_iter(sources.watched_in(&object));
+        let values = Vec::from_iter(sources.find_watched_values(&object));
         if values.is_empty() {
             continue;
         }
@@ -41,7 +41,11 @@ pub(super) fn matches(
             continue;
         }
         let title = reader.describe(object.handle(), object.grant())?.title.unwrap_or_default();
-        lines.push(format!("{object_line}: {}\n    matches {}", inert(title), inert(&values.join(", "))));
+        lines.push(format!(
+            "{object_line}: {}\n    matches {}",
+            sanitise_text(title),
+            sanitise_text(&values.join(", "))
+        ));
         let entry = json!({ "id": id, "tlp": tlp.label(), "exercise": is_exercise, "title": title, "watched": values });
         content.push(entry);
     }
@@ -59,8 +63,8 @@ pub(super) fn matches(
     let mut notice = Notice::new(&sources.hub.name(), NotificationTopic::Watch, notice_tlp, heading);
     notice.is_exercise = are_exercises;
     notice.is_withheld = carried_tlp.is_none();
-    notice.list(&lines);
-    notice.say("Read it in the console, or with: cresset show UUID");
+    notice.add_list(&lines);
+    notice.add_paragraph("Read it in the console, or with: cresset show UUID");
     if !notice.is_withheld {
         notice.content = json!({ "objects": content });
     }

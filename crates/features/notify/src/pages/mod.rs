@@ -12,7 +12,7 @@ use cresset_alerts::{SECTORS, Severity};
 use cresset_gateway::{NavEntry, NavGroup};
 use cresset_hub::access::AccountId;
 use cresset_ui::text::{self, sector_name};
-use cresset_ui::{Form, FormFields, Page, PageError, PageResult, StatusTone, Viewer, render, render_with};
+use cresset_ui::{Form, FormFields, Page, PageError, PageResult, StatusTone, Viewer, render, render_with_status};
 
 use crate::channel::ChannelStatus;
 use crate::config::NotificationTopic;
@@ -60,17 +60,22 @@ type Service = State<Arc<Notifier>>;
 
 pub(crate) fn routes(notifier: Arc<Notifier>) -> Router {
     Router::new()
-        .route("/subscriptions", get(list))
-        .route("/subscriptions/{name}", get(show).post(act))
+        .route("/subscriptions", get(handle_list))
+        .route("/subscriptions/{name}", get(handle_show).post(handle_action))
         .with_state(notifier)
 }
 
-async fn list(State(notifier): Service, viewer: Viewer) -> PageResult {
+async fn handle_list(State(notifier): Service, viewer: Viewer) -> PageResult {
     let channels = notifier.status().into_iter().map(|status| ChannelRow::new(status, &viewer)).collect();
-    render(&ListPage { page: viewer.page(SUBSCRIPTIONS, "Subscriptions"), channels })
+    render(&ListPage { page: viewer.new_page(SUBSCRIPTIONS, "Subscriptions"), channels })
 }
 
-async fn show(State(notifier): Service, viewer: Viewer, Path(name): Path<String>, query: FormFields) -> PageResult {
+async fn handle_show(
+    State(notifier): Service,
+    viewer: Viewer,
+    Path(name): Path<String>,
+    query: FormFields,
+) -> PageResult {
     let done = match query.text("done") {
         "save" => "The subscription is saved, and applies from now on.",
         "reset" => "The subscription of the configuration file applies again.",
@@ -82,22 +87,22 @@ async fn show(State(notifier): Service, viewer: Viewer, Path(name): Path<String>
 
 /// Handles a channel's form: saves or resets the subscription, or sends a test message. Shows the form again after
 /// an error.
-async fn act(State(notifier): Service, viewer: Viewer, Path(name): Path<String>, form: Form) -> PageResult {
+async fn handle_action(State(notifier): Service, viewer: Viewer, Path(name): Path<String>, form: Form) -> PageResult {
     let mut fields = form.fields;
     viewer.require_operator()?;
     let mut page = ChannelPage::new(&notifier, &viewer, &name)?;
 
     let action = fields.text("action").to_owned();
     let new_subscription = match action.as_str() {
-        "save" => Some(read(&mut fields)),
+        "save" => Some(parse_subscription(&mut fields)),
         "reset" => None,
         "test" => {
-            let status = notifier.test(&name).await?;
-            let Some(error) = status.target.error.clone() else { return finish(&name, &action) };
+            let status = notifier.send_test_message(&name).await?;
+            let Some(error) = status.target.error.clone() else { return redirect_with_confirmation(&name, &action) };
 
-            page.form.reject("", format!("The test message was not accepted: {error}"));
+            page.form.add_error("", format!("The test message was not accepted: {error}"));
             page.channel = ChannelRow::new(status, &viewer);
-            return render_with(page.form.status(), &page);
+            return render_with_status(page.form.status(), &page);
         }
         _ => return Err(PageError::bad_request("Choose whether to save, reset or test the subscription.")),
     };
@@ -107,33 +112,33 @@ async fn act(State(notifier): Service, viewer: Viewer, Path(name): Path<String>,
         let channel = name.clone();
         let change = move || match new_subscription {
             Some(subscription) => Ok(notifier.subscribe(&channel, subscription, &operator)),
-            None => Ok(notifier.reset(&channel, &operator)),
+            None => Ok(notifier.reset_subscription(&channel, &operator)),
         };
-        match viewer.blocking(change).await? {
-            Ok(()) => return finish(&name, &action),
-            Err(SubscribeError::Invalid(error)) => fields.reject(error.key, &error.reason),
+        match viewer.run_blocking_for_page(change).await? {
+            Ok(()) => return redirect_with_confirmation(&name, &action),
+            Err(SubscribeError::Invalid(error)) => fields.add_error(error.key, &error.reason),
             Err(SubscribeError::Service(error)) => return Err(error.into()),
         }
     }
 
-    render_with(fields.status(), &ChannelPage { form: fields, ..page })
+    render_with_status(fields.status(), &ChannelPage { form: fields, ..page })
 }
 
 /// `name` is a validated channel name, so it needs no escaping.
-fn finish(name: &str, action: &str) -> PageResult {
+fn redirect_with_confirmation(name: &str, action: &str) -> PageResult {
     Ok(Redirect::to(&format!("/subscriptions/{name}?done={action}")).into_response())
 }
 
 /// Form fields are named after the configuration keys. The `watch` topic is implied by a non-empty watch list.
-fn read(form: &mut FormFields) -> Subscription {
+fn parse_subscription(form: &mut FormFields) -> Subscription {
     let mut topics = BTreeSet::new();
-    for name in form.all("subscribe") {
+    for name in form.get_all("subscribe") {
         match serde_json::from_value::<NotificationTopic>(name.as_str().into()) {
             Ok(topic) => topics.extend([topic]),
-            Err(_) => form.reject("subscribe", format!("unknown topic `{name}`")),
+            Err(_) => form.add_error("subscribe", format!("unknown topic `{name}`")),
         }
     }
-    let severity = form.parse("severity", |name| Severity::from_name(name).ok_or("unknown severity"));
+    let severity = form.parse_field("severity", |name| Severity::from_name(name).ok_or("unknown severity"));
 
     let mut seen = BTreeSet::new();
     let values = form.text("watch").lines().map(str::trim).filter(|line| !line.is_empty() && seen.insert(*line));
@@ -141,14 +146,14 @@ fn read(form: &mut FormFields) -> Subscription {
     if !watch.is_empty() {
         topics.insert(NotificationTopic::Watch);
     }
-    Subscription { topics, severity, sectors: form.all("sectors"), watch }
+    Subscription { topics, severity, sectors: form.get_all("sectors"), watch }
 }
 
-fn filled(subscription: &Subscription) -> FormFields {
-    let form = FormFields::default().with("watch", subscription.watch.join("\n"));
-    let form = subscription.severity.iter().fold(form, |form, severity| form.with("severity", severity.name()));
-    let form = subscription.topics.iter().fold(form, |form, topic| form.with("subscribe", topic.to_string()));
-    subscription.sectors.iter().fold(form, |form, sector| form.with("sectors", sector))
+fn to_form_fields(subscription: &Subscription) -> FormFields {
+    let form = FormFields::default().with_value("watch", subscription.watch.join("\n"));
+    let form = subscription.severity.iter().fold(form, |form, severity| form.with_value("severity", severity.name()));
+    let form = subscription.topics.iter().fold(form, |form, topic| form.with_value("subscribe", topic.to_string()));
+    subscription.sectors.iter().fold(form, |form, sector| form.with_value("sectors", sector))
 }
 
 fn topic_name(topic: NotificationTopic) -> String {
@@ -172,10 +177,10 @@ impl ChannelPage {
         let severities = Severity::ALL.iter().map(|severity| (severity.to_string(), text::label(severity)));
 
         Ok(Self {
-            page: viewer.page(SUBSCRIPTIONS, name),
+            page: viewer.new_page(SUBSCRIPTIONS, name),
             channel,
             is_adjustable: subscription.is_adjustable(),
-            form: filled(&subscription),
+            form: to_form_fields(&subscription),
             watch: subscription.watch,
             done: "",
             topics: topics.map(|topic| (topic.to_string(), topic_name(topic))).collect(),

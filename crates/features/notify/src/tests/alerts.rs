@@ -17,8 +17,8 @@ async fn content_above_the_ceiling_is_left_out() {
     assert!(text(&bodies[0]).contains("Scans from evil[.]example"));
     assert!(text(&bodies[2]).starts_with("**[TLP:RED] Alert**"), "{}", bodies[2]);
     assert!(bodies[1..].iter().all(|body| !body.to_string().contains("canary") && !body.to_string().contains("high")));
-    let channel = cresset_hub::access::AccountId::of_connector("notify/chat").to_string();
-    let accesses = hub.context.access.records(0, 100).unwrap();
+    let channel = cresset_hub::access::AccountId::from_connector_name("notify/chat").to_string();
+    let accesses = hub.context.access.read_access_log(0, 100).unwrap();
     assert!(
         accesses.iter().flat_map(|(_, record)| record).all(|record| record.account != channel),
         "it opened TLP:RED"
@@ -38,7 +38,7 @@ async fn filters_choose_alerts_and_a_reported_one_is_followed_to_its_end() {
     let milder = UpdateForm { severity: "low".into(), note: "contained".into(), ..UpdateForm::default() };
     running.alerts.update(&AlertAuthor::operator(), id, milder).await.unwrap();
     receiver.accepted(2).await;
-    running.alerts.clear(&AlertAuthor::operator(), id, "over".into()).await.unwrap();
+    running.alerts.send_all_clear(&AlertAuthor::operator(), id, "over".into()).await.unwrap();
     let bodies = receiver.accepted(3).await;
     assert_eq!(titles(&bodies), ["grid"; 3]);
     assert!(text(&bodies[1]).contains("Update from AT") && text(&bodies[1]).contains("> contained"));
@@ -133,10 +133,10 @@ async fn an_outside_address_gets_early_warnings_only_and_delivery_is_recorded() 
         conditions: running.conditions.clone(),
         state_period: super::STATE_PERIOD,
     };
-    let sources = factory.channel(&parse(&csirts.channel("inside", "")).unwrap()[0]);
+    let sources = factory.create_sources(&parse(&csirts.channel("inside", "")).unwrap()[0]);
     let uuid = ObjectUuid::parse_hyphenated(&warning.id).unwrap();
     let channels = eventually(|| {
-        let shown = cresset_tasks::block_in_place(|| running.alerts.show(&sources.reader(), &uuid)).unwrap()?;
+        let shown = cresset_tasks::block_in_place(|| running.alerts.read_detail(&sources.reader(), &uuid)).unwrap()?;
         (!shown.deliveries.is_empty()).then(|| Vec::from_iter(shown.deliveries.into_iter().map(|one| one.channel)))
     });
     assert_eq!(channels.await, ["csirts"]);

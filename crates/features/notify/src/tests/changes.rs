@@ -22,7 +22,7 @@ async fn a_change_applies_at_once_survives_a_restart_and_can_be_undone() {
     let hub = TestGateway::start().await;
     let receiver = Receiver::start();
     let settings = receiver.channel("chat", "subscribe = ['peers']");
-    let by = AccountId::of_connector("anna");
+    let by = AccountId::from_connector_name("anna");
     let running = Running::start(&hub.context, &settings);
     running.send(critical("before")).await;
     let wanted = Subscription { severity: Some(Severity::Critical), ..of(&[NotificationTopic::Alerts]) };
@@ -38,7 +38,7 @@ async fn a_change_applies_at_once_survives_a_restart_and_can_be_undone() {
     assert_eq!(running.notifier.status().remove(0).changed.unwrap().account, by.to_string());
     running.send(critical("restarted")).await;
     assert_eq!(titles(&receiver.accepted(2).await), ["after", "restarted"]);
-    running.notifier.reset("chat", &by).unwrap();
+    running.notifier.reset_subscription("chat", &by).unwrap();
     running.stop().await;
 
     let running = Running::start(&hub.context, &settings);
@@ -51,7 +51,7 @@ async fn a_change_applies_at_once_survives_a_restart_and_can_be_undone() {
 async fn a_change_is_checked_as_the_configuration_is_and_never_leads_outside() {
     let hub = TestGateway::start().await;
     let receiver = Receiver::start();
-    let by = AccountId::of_connector("anna");
+    let by = AccountId::from_connector_name("anna");
     let outside = |name| receiver.channel(name, "subscribe = ['early-warning']");
     let running = Running::start(&hub.context, &(receiver.channel("chat", "") + &outside("network")));
     let before = running.notifier.subscription("chat").unwrap();
@@ -83,7 +83,7 @@ async fn tags_and_topics_can_be_watched_and_are_stored_encrypted() {
     let watch =
         ["actor:sand worm", "tag:Ransomware", "technique:T1486", "malware:Unreported"].map(str::to_owned).into();
     let wanted = Subscription { watch, ..of(&[NotificationTopic::Watch]) };
-    running.notifier.subscribe("chat", wanted, &AccountId::of_connector("anna")).unwrap();
+    running.notifier.subscribe("chat", wanted, &AccountId::from_connector_name("anna")).unwrap();
     let tags =
         ["tlp:green", "ransomware", r#"misp-galaxy:threat-actor="Sandworm""#].map(|name| json!({ "name": name }));
     let event = json!({ "Event": {
@@ -107,7 +107,7 @@ async fn an_erased_value_is_no_longer_watched() {
         watch: vec!["kim@post.example".into(), "kept.example".into()],
         ..of(&[NotificationTopic::Watch])
     };
-    running.notifier.subscribe("chat", wanted, &AccountId::of_connector("anna")).unwrap();
+    running.notifier.subscribe("chat", wanted, &AccountId::from_connector_name("anna")).unwrap();
     let erase = |value| {
         running.notifier.search(&SubjectValueMatcher::new(value).unwrap(), &mut |_| Ok(true)).unwrap();
         running.notifier.subscription("chat").unwrap()

@@ -84,7 +84,7 @@ async fn only_a_newly_listed_vulnerability_of_a_product_is_news() {
     let running = Running::start(&hub.context, &settings);
     publish(&hub, (1, 0), "green", &["vpn.grid.example"]).await;
     receiver.accepted(1).await;
-    let today = cresset_analysis::exploited::Day::of(hub.context.hub.now()).to_string();
+    let today = cresset_analysis::exploited::Day::from_unix_seconds(hub.context.hub.now()).to_string();
     let entry =
         |cve: &str, day: &str| json!({ "cveID": cve, "vendorProject": "Acme", "product": "WallOS", "dateAdded": day });
     let entries = [entry("CVE-2020-1000", "2021-11-03"), entry("CVE-2026-1001", &today)];
@@ -134,7 +134,7 @@ async fn digests_wait_during_an_emergency_stop() {
     let membership = &hub.hub.services.log.membership;
     let at = hub.context.hub.now();
     let set_stop = |order: Option<OperatorDecision>| {
-        cresset_tasks::block_in_place(|| membership.order(at, |brake| brake.releases = order)).unwrap();
+        cresset_tasks::block_in_place(|| membership.update_restrictions(at, |brake| brake.releases = order)).unwrap();
     };
     receiver.respond(503);
     let running = Running::start(&hub.context, &settings);

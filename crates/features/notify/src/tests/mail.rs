@@ -83,7 +83,7 @@ async fn nothing_is_sent_without_tls_trust_and_the_password() {
     let settings: String = channels.iter().map(|(name, keys, _)| channel(name, keys, "'duty@cert.example'")).collect();
     let running = Running::start(&hub.context, &settings);
     for (name, _, expected) in channels {
-        let error = running.notifier.test(name).await.unwrap().target.error;
+        let error = running.notifier.send_test_message(name).await.unwrap().target.error;
         assert_eq!(error.is_some(), expected.is_some(), "{name}: {error:?}");
         let text = error.unwrap_or_default().to_string();
         assert!(text.contains(expected.unwrap_or_default()), "{name}: {text}");
@@ -120,9 +120,9 @@ async fn a_self_signed_server_is_pinned_and_gets_the_client_certificate() {
         ];
         let settings: String = channels.iter().map(|(name, keys)| channel(name, keys, "'duty@cert.example'")).collect();
         let running = Running::start(&hub.context, &settings);
-        assert_eq!(running.notifier.test("pinned").await.unwrap().target.error, None, "{security}");
-        assert!(running.notifier.test("anonymous").await.unwrap().target.error.is_some(), "{security}");
-        let error = running.notifier.test("other").await.unwrap().target.error.unwrap().to_string();
+        assert_eq!(running.notifier.send_test_message("pinned").await.unwrap().target.error, None, "{security}");
+        assert!(running.notifier.send_test_message("anonymous").await.unwrap().target.error.is_some(), "{security}");
+        let error = running.notifier.send_test_message("other").await.unwrap().target.error.unwrap().to_string();
         assert!(error.contains("invalid peer certificate") && error.contains("`ca`"), "{error}");
         assert_eq!(server.messages().len(), 1);
         running.stop().await;

@@ -94,7 +94,8 @@ async fn a_notice_waits_for_the_end_of_an_embargo_across_a_restart() {
     let receiver = Receiver::start();
     let settings = receiver.channel("chat", "subscribe = ['watch']\nwatch = ['early.example', 'late.example']");
     let running = Running::start(&hub.context, &settings);
-    let embargo = format!("cresset:not-before=\"{}\"", cresset_hub::text::time(hub.context.hub.now().0 + 3_600));
+    let embargo =
+        format!("cresset:not-before=\"{}\"", cresset_hub::text::format_utc_time(hub.context.hub.now().0 + 3_600));
     let publish = async |number: u8, open: &str, embargoed: &str| {
         let uuid = |part: u8| format!("5f1c2d8e-0d3c-4a3d-9f5e-1f0a2b3c4d{number}{part}");
         let event = json!({ "Event": {

@@ -16,7 +16,7 @@ fn open(settings: &str) -> Transport {
 }
 
 async fn send(transport: &Transport) -> Result<(), String> {
-    let notice = Notice::test("AT hub.at.example", "duty");
+    let notice = Notice::new_test_notice("AT hub.at.example", "duty");
     transport.send("duty@cert.example", "d1", &notice).await.map_err(|error| error.to_string())
 }
 

@@ -44,7 +44,7 @@ impl Diagnostic for DeliveryError {
 }
 
 impl DeliveryError {
-    pub(crate) fn for_runner(self) -> connector::ConnectorFailure {
+    pub(crate) fn into_connector_failure(self) -> connector::ConnectorFailure {
         let retry_after = if let Self::Throttled(_, pause) = &self { Some(RETRY_AFTER_MAX.min(*pause)) } else { None };
         connector::ConnectorFailure::new(&self).with_retry_after(retry_after)
     }
@@ -56,8 +56,9 @@ mod tests {
 
     #[test]
     fn retry_after_is_passed_on_up_to_five_minutes() {
-        let pause =
-            |seconds| DeliveryError::Throttled("busy".into(), Duration::from_secs(seconds)).for_runner().retry_after;
+        let pause = |seconds| {
+            DeliveryError::Throttled("busy".into(), Duration::from_secs(seconds)).into_connector_failure().retry_after
+        };
         assert_eq!((pause(7), pause(86_400)), (Some(Duration::from_secs(7)), Some(RETRY_AFTER_MAX)));
     }
 }

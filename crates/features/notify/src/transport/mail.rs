@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cresset_gateway::outbound::{EgressSettings, OutboundError, read_secret};
-use cresset_hub::text::clean;
+use cresset_hub::text::escape_untrusted;
 use lettre::address::Envelope;
 use lettre::message::Mailbox;
 use lettre::message::header::{ContentType, HeaderName, HeaderValue};
@@ -47,32 +47,37 @@ enum Login {
 type SaslLogin = (&'static [Mechanism], Credentials);
 
 impl Login {
-    fn of(config: &ChannelConfig) -> Result<Option<Self>, ConfigError> {
+    fn from_config(config: &ChannelConfig) -> Result<Option<Self>, ConfigError> {
         let (Some(user), Some(file)) = (config.user.clone(), &config.key_file) else { return Ok(None) };
-        let secret = read_secret(file).map_err(|error| config.error("key_file", error))?;
+        let secret = read_secret(file).map_err(|error| config.setting_error("key_file", error))?;
         Ok(Some(match &config.token_url {
             Some(url) => Self::Token(user, Box::new(TokenSource::open(config, url, &secret)?)),
             None => Self::Password(Credentials::new(user, secret.to_string())),
         }))
     }
 
-    async fn sasl(&self) -> Result<SaslLogin, DeliveryError> {
+    async fn obtain_sasl_credentials(&self) -> Result<SaslLogin, DeliveryError> {
         const TOKEN_MECHANISMS: &[Mechanism] = &[Mechanism::Xoauth2];
         Ok(match self {
             Self::Password(credentials) => (DEFAULT_MECHANISMS, credentials.clone()),
-            Self::Token(user, source) => (TOKEN_MECHANISMS, Credentials::new(user.clone(), source.token().await?)),
+            Self::Token(user, source) => {
+                (TOKEN_MECHANISMS, Credentials::new(user.clone(), source.get_or_fetch_token().await?))
+            }
         })
     }
 }
 
 impl Mailer {
     pub(super) fn open(config: &ChannelConfig, route: MailRoute) -> Result<Self, ConfigError> {
-        let login = Login::of(config)?;
+        let login = Login::from_config(config)?;
         let egress = config.egress();
-        let tls = (route.security != SmtpSecurity::None).then(|| tls(&egress, &route.host)).transpose();
+        let tls =
+            (route.security != SmtpSecurity::None).then(|| build_tls_parameters(&egress, &route.host)).transpose();
         let tls = tls.map_err(|error| match error {
-            OutboundError::Identity(..) | OutboundError::IncompleteIdentity => config.unusable("certificate", &error),
-            _ => config.unusable("ca", &error),
+            OutboundError::Identity(..) | OutboundError::IncompleteIdentity => {
+                config.unusable_setting_error("certificate", &error)
+            }
+            _ => config.unusable_setting_error("ca", &error),
         })?;
         Ok(Self { route, egress, tls, login })
     }
@@ -96,11 +101,11 @@ impl Mailer {
             addresses.retain(|address| address.ip().is_loopback());
         }
 
-        let Some(message) = self.message(recipient, delivery, notice) else {
+        let Some(message) = self.build_message(recipient, delivery, notice) else {
             return Err(Rejected(format!("cannot compose a mail to {recipient}")));
         };
         let login = match &self.login {
-            Some(login) => Some(login.sasl().await?),
+            Some(login) => Some(login.obtain_sasl_credentials().await?),
             None => None,
         };
 
@@ -110,8 +115,13 @@ impl Mailer {
         let session = cresset_tasks::spawn_blocking(move || {
             let mut connection = mailer.connect(&addresses, login)?;
             connection.send(message.envelope(), &message.formatted()).map_err(|error| match error.status() {
-                Some(_) => Rejected(format!("the mail server rejects mail to {recipient}: {}", quote(&error))),
-                None => Unavailable(format!("the connection to the mail server was interrupted: {}", quote(&error))),
+                Some(_) => {
+                    Rejected(format!("the mail server rejects mail to {recipient}: {}", format_smtp_error(&error)))
+                }
+                None => Unavailable(format!(
+                    "the connection to the mail server was interrupted: {}",
+                    format_smtp_error(&error)
+                )),
             })?;
             // The server has accepted the mail, so its reply to QUIT does not matter.
             connection.abort();
@@ -122,7 +132,7 @@ impl Mailer {
         outcome.map_err(|error| Unavailable(error.to_string()))?
     }
 
-    fn message(&self, recipient: &str, delivery: &str, notice: &Notice) -> Option<Message> {
+    fn build_message(&self, recipient: &str, delivery: &str, notice: &Notice) -> Option<Message> {
         let MailRoute { from, to, .. } = &self.route;
         let envelope = Envelope::new(Some(from.email.clone()), vec![recipient.parse::<Address>().ok()?]).ok()?;
 
@@ -137,7 +147,7 @@ impl Mailer {
             .raw_header(HeaderValue::new(HeaderName::new_from_ascii_str("MIME-Version"), "1.0".to_owned()))
             .raw_header(automatic);
 
-        let body = format!("{}\n\n{}\n\n-- \nCresset at {}\n", notice.headline(), notice.body(), notice.hub);
+        let body = format!("{}\n\n{}\n\n-- \nCresset at {}\n", notice.headline(), notice.render_body(), notice.hub);
         let to = match &notice.to {
             Some(own) => vec![Mailbox::new(None, own.parse().ok()?)],
             None => to.clone(),
@@ -150,7 +160,7 @@ impl Mailer {
     fn connect(&self, addresses: &[SocketAddr], login: Option<SaslLogin>) -> Result<SmtpConnection, DeliveryError> {
         let Self { route, egress, tls, .. } = self;
         let step_error = |step: &str, error: SmtpError| {
-            Unavailable(format!("{step} {}:{} failed: {}", route.host, route.port, quote(&error)))
+            Unavailable(format!("{step} {}:{} failed: {}", route.host, route.port, format_smtp_error(&error)))
         };
 
         let hello = ClientId::Domain(route.from.email.domain().to_owned());
@@ -178,7 +188,7 @@ impl Mailer {
 
 /// lettre does not support a custom verifier, and its own rejects self-signed certificates. It therefore checks only the handshake
 /// signature, and [`Mailer::connect`] authenticates the server before the password or a message is sent.
-fn tls(egress: &EgressSettings, host: &str) -> Result<TlsParameters, OutboundError> {
+fn build_tls_parameters(egress: &EgressSettings, host: &str) -> Result<TlsParameters, OutboundError> {
     // Reports unusable files before the first mail.
     egress.tls_config()?;
     let mut builder = TlsParameters::builder(host.to_owned())
@@ -187,19 +197,19 @@ fn tls(egress: &EgressSettings, host: &str) -> Result<TlsParameters, OutboundErr
         .dangerous_accept_invalid_hostnames(true);
     if let (Some(certificate), Some(key)) = (&egress.certificate, &egress.key) {
         let unusable = || OutboundError::Identity(certificate.clone(), key.clone());
-        builder = builder.identify_with(identity(certificate, key).ok_or_else(unusable)?);
+        builder = builder.identify_with(load_client_identity(certificate, key).ok_or_else(unusable)?);
     }
-    builder.build_rustls().map_err(|error| OutboundError::Connection(quote(&error)))
+    builder.build_rustls().map_err(|error| OutboundError::Connection(format_smtp_error(&error)))
 }
 
 /// Despite its name, lettre 0.11's `from_pem` takes the first argument as one certificate in DER, so no intermediates are sent.
-fn identity(certificate: &Path, key: &Path) -> Option<Identity> {
+fn load_client_identity(certificate: &Path, key: &Path) -> Option<Identity> {
     Identity::from_pem(&CertificateDer::from_pem_file(certificate).ok()?, &std::fs::read(key).ok()?).ok()
 }
 
 /// Formats the underlying cause without lettre's error category.
-fn quote(error: &SmtpError) -> String {
+fn format_smtp_error(error: &SmtpError) -> String {
     let cause = std::error::Error::source(error).map_or_else(|| error.to_string(), ToString::to_string);
     let code = error.status().map(|code| format!("{code} ")).unwrap_or_default();
-    code + &clean(&cause.chars().take(QUOTE_CHARS_MAX).collect::<String>())
+    code + &escape_untrusted(&cause.chars().take(QUOTE_CHARS_MAX).collect::<String>())
 }

@@ -27,7 +27,7 @@ pub fn check_files(configs: &[ChannelConfig]) -> Result<(), ConfigError> {
 
 impl Transport {
     pub(crate) fn open(config: &ChannelConfig) -> Result<Self, ConfigError> {
-        match config.destination()? {
+        match config.parse_destination()? {
             Destination::Mail(route) => Mailer::open(config, route).map(Arc::new).map(Self::Mail),
             Destination::Webhook(url) => Webhook::open(config, &url).map(Box::new).map(Self::Webhook),
         }

@@ -30,10 +30,11 @@ impl TokenSource {
     /// Validates the settings. Nothing is sent yet.
     pub(super) fn open(config: &ChannelConfig, url: &str, secret: &str) -> Result<Self, ConfigError> {
         let remote = OutboundClient::with_plain_loopback(url, &config.egress()).map_err(|error| match error {
-            OutboundError::Address(_) => {
-                config.error("token_url", "expected a URL like https://login.example/token, without user, `?` or `#`")
-            }
-            error => config.unusable("token_url", &error),
+            OutboundError::Address(_) => config.setting_error(
+                "token_url",
+                "expected a URL like https://login.example/token, without user, `?` or `#`",
+            ),
+            error => config.unusable_setting_error("token_url", &error),
         })?;
         let mut form = vec![("grant_type", "client_credentials".to_owned()), ("client_secret", secret.to_owned())];
         form.extend(config.client_id.clone().map(|id| ("client_id", id)));
@@ -41,7 +42,7 @@ impl TokenSource {
         Ok(Self { remote, form, current: Mutex::default() })
     }
 
-    pub(super) async fn token(&self) -> Result<String, DeliveryError> {
+    pub(super) async fn get_or_fetch_token(&self) -> Result<String, DeliveryError> {
         let now = Instant::now();
         let current = self.current.lock().clone();
         if let Some((token, _)) = current.filter(|(_, renewal)| now < *renewal) {
@@ -49,14 +50,14 @@ impl TokenSource {
         }
 
         let failed = |reason: String| DeliveryError::Unavailable(format!("`token_url` gives no token: {reason}"));
-        let (token, lifetime_s) = self.fetch().await.map_err(failed)?;
+        let (token, lifetime_s) = self.fetch_token().await.map_err(failed)?;
         let renewal = now + Duration::from_secs(lifetime_s.min(LIFETIME_MAX_S).saturating_sub(RENEWAL_MARGIN_S));
         *self.current.lock() = Some((token.clone(), renewal));
         Ok(token)
     }
 
     /// Returns a new token with its lifetime in seconds, which is 0 if the server states none.
-    async fn fetch(&self) -> Result<(String, u64), String> {
+    async fn fetch_token(&self) -> Result<(String, u64), String> {
         let request = self.remote.post().timeout(TIMEOUT).header("accept", "application/json").form(&self.form);
         let response = self.remote.send(request, RESPONSE_BYTES_MAX).await;
         let response = response.map_err(|error| error.problem().one_line())?;

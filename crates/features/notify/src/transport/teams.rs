@@ -10,11 +10,11 @@ const LINES_MAX: usize = 80;
 
 /// Builds a Teams message with the notice as an Adaptive Card. Uses text runs only, because a `TextBlock` would
 /// render Markdown.
-pub(super) fn message(notice: &Notice) -> Value {
-    let headline = json!({ "type": "TextRun", "text": plain(&notice.headline()), "weight": "Bolder" });
+pub(super) fn build_card_message(notice: &Notice) -> Value {
+    let headline = json!({ "type": "TextRun", "text": neutralise_markup(&notice.headline()), "weight": "Bolder" });
     let mut blocks = vec![json!({ "type": "RichTextBlock", "inlines": [headline] })];
 
-    let body = plain(&notice.short_body(TEXT_CHARS_MAX, LINES_MAX));
+    let body = neutralise_markup(&notice.render_truncated_body(TEXT_CHARS_MAX, LINES_MAX));
     for paragraph in body.split("\n\n") {
         // Each line gets its own block, because clients differ in how they show a line break within a run.
         for (number, line) in paragraph.lines().enumerate() {
@@ -41,7 +41,7 @@ pub(super) fn message(notice: &Notice) -> Value {
 }
 
 /// Breaks up mentions (`<at>`), date functions (`{{DATE()}}`), and links in case a client renders Markdown after all.
-fn plain(text: &str) -> String {
+fn neutralise_markup(text: &str) -> String {
     text.replace('<', "‹").replace("{{", "｛｛").replace("](", "] (")
 }
 
@@ -51,9 +51,9 @@ mod tests {
 
     #[test]
     fn foreign_text_forms_no_link_or_mention() {
-        let mut notice = Notice::test("AT hub.at.example", "chat");
+        let mut notice = Notice::new_test_notice("AT hub.at.example", "chat");
         notice.set_title("<at>All</at> [click](https://evil.example) {{DATE(2026-01-01T00:00:00Z)}}");
-        let message = message(&notice);
+        let message = build_card_message(&notice);
         let blocks = message["attachments"][0]["content"]["body"].as_array().unwrap();
         assert!(blocks.iter().all(|block| block["type"] == "RichTextBlock"));
         assert_eq!(
@@ -65,9 +65,9 @@ mod tests {
     #[test]
     fn a_long_notice_is_cut_to_the_size_that_teams_accepts() {
         for line in ["x".to_owned(), "𝄞".repeat(42), "𝄞".repeat(5_000)] {
-            let mut notice = Notice::test("AT hub.at.example", "chat");
-            notice.quote(&format!("{line}\n").repeat(200));
-            let text = message(&notice).to_string();
+            let mut notice = Notice::new_test_notice("AT hub.at.example", "chat");
+            notice.add_quotation(&format!("{line}\n").repeat(200));
+            let text = build_card_message(&notice).to_string();
             assert!(text.len() < 28_000 && text.contains("The console has the rest."), "{}", text.len());
         }
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use aws_lc_rs::hmac;
 use axum::http::{Method, StatusCode};
-use cresset_gateway::connector::retry_after;
+use cresset_gateway::connector::parse_retry_after;
 use cresset_gateway::outbound::{OutboundClient, OutboundError, read_secret};
 use data_encoding::{BASE64, BASE64_NOPAD};
 use serde_json::{Value, json};
@@ -36,10 +36,12 @@ impl Webhook {
         // Errors quote the server's address, so the secret path is kept out of it.
         let remote = OutboundClient::with_plain_loopback(&url.origin().ascii_serialization(), &config.egress());
         let remote = remote.map_err(|error| match error {
-            OutboundError::Authority(_) | OutboundError::NoAuthorities => config.unusable("ca", &error),
-            OutboundError::Identity(..) | OutboundError::IncompleteIdentity => config.unusable("certificate", &error),
-            OutboundError::Proxy(_) => config.unusable("proxy", &error),
-            _ => config.unusable("url", &error),
+            OutboundError::Authority(_) | OutboundError::NoAuthorities => config.unusable_setting_error("ca", &error),
+            OutboundError::Identity(..) | OutboundError::IncompleteIdentity => {
+                config.unusable_setting_error("certificate", &error)
+            }
+            OutboundError::Proxy(_) => config.unusable_setting_error("proxy", &error),
+            _ => config.unusable_setting_error("url", &error),
         })?;
 
         let key = config.key_file.as_deref().map(|file| read_key(config, file)).transpose()?;
@@ -52,8 +54,8 @@ impl Webhook {
     /// receiver can drop repeats.
     pub(super) async fn send(&self, delivery: &str, notice: &Notice) -> Result<(), DeliveryError> {
         let body = match self.format {
-            WebhookFormat::Json => body(notice).to_string(),
-            WebhookFormat::Teams => teams::message(notice).to_string(),
+            WebhookFormat::Json => build_json_body(notice).to_string(),
+            WebhookFormat::Teams => teams::build_card_message(notice).to_string(),
         };
 
         let now = jiff::Timestamp::now().as_second();
@@ -65,13 +67,13 @@ impl Webhook {
             .header("webhook-id", delivery)
             .header("webhook-timestamp", now);
         if let Some(key) = &self.key {
-            request = request.header("webhook-signature", signature(key, delivery, now, &body));
+            request = request.header("webhook-signature", sign_payload(key, delivery, now, &body));
         }
 
         // Only the status counts. A failure to read the body would repeat a notice that has arrived.
         let response = self.remote.send_ignoring_body(request.body(body)).await?;
         // Do not quote the redirect target, which usually contains the secret path.
-        if response.redirect().is_some() {
+        if response.redirect_target().is_some() {
             return Err(Unavailable("the webhook redirects; put its real address in `url`".to_owned()));
         }
 
@@ -85,7 +87,7 @@ impl Webhook {
             | StatusCode::UNPROCESSABLE_ENTITY => Err(Rejected(format!("the webhook rejects a message with {status}"))),
             _ => {
                 let reason = format!("the webhook responds with {status}");
-                Err(match retry_after(&response.headers) {
+                Err(match parse_retry_after(&response.headers) {
                     Some(pause) => Throttled(reason, pause),
                     None => Unavailable(reason),
                 })
@@ -95,16 +97,16 @@ impl Webhook {
 }
 
 fn read_key(config: &ChannelConfig, file: &Path) -> Result<hmac::Key, ConfigError> {
-    let secret = read_secret(file).map_err(|error| config.error("key_file", error))?;
+    let secret = read_secret(file).map_err(|error| config.setting_error("key_file", error))?;
     let too_short = format!(
         "the key needs {KEY_BYTES_MIN} bytes or more, in base64 after `whsec_`; generate one with `{KEY_COMMAND}`"
     );
-    key(&secret).ok_or_else(|| config.error("key_file", too_short))
+    parse_signing_key(&secret).ok_or_else(|| config.setting_error("key_file", too_short))
 }
 
 /// A `whsec_` secret is base64-decoded, as in Standard Webhooks libraries. Any other secret is used as raw bytes. Only one
 /// signature is sent, because receivers may compare the whole header.
-fn key(secret: &str) -> Option<hmac::Key> {
+fn parse_signing_key(secret: &str) -> Option<hmac::Key> {
     let bytes = match secret.strip_prefix("whsec_") {
         Some(encoded) => BASE64_NOPAD.decode(encoded.trim_end_matches('=').as_bytes()).ok()?,
         None => secret.as_bytes().to_vec(),
@@ -112,15 +114,15 @@ fn key(secret: &str) -> Option<hmac::Key> {
     (bytes.len() >= KEY_BYTES_MIN).then(|| hmac::Key::new(hmac::HMAC_SHA256, &bytes))
 }
 
-fn signature(key: &hmac::Key, delivery: &str, time: i64, body: &str) -> String {
+fn sign_payload(key: &hmac::Key, delivery: &str, time: i64, body: &str) -> String {
     format!("v1,{}", BASE64.encode(hmac::sign(key, format!("{delivery}.{time}.{body}").as_bytes()).as_ref()))
 }
 
 /// `text` is for people, and `cresset` for programs.
-fn body(notice: &Notice) -> Value {
+fn build_json_body(notice: &Notice) -> Value {
     // A code block disables Markdown, links and mentions, so replace backticks that could close it. Also replace `<`, because Slack
     // expands `<!channel>` and `<url|text>` even in code blocks.
-    let text = notice.short_body(TEXT_CHARS_MAX, usize::MAX).replace('`', "'").replace('<', "‹");
+    let text = notice.render_truncated_body(TEXT_CHARS_MAX, usize::MAX).replace('`', "'").replace('<', "‹");
     json!({
         "text": format!("**{}**\n```\n{text}\n```", notice.headline()),
         "cresset": {
@@ -144,17 +146,19 @@ mod tests {
     fn the_signature_covers_id_time_and_body() {
         let expected = "v1,yZoSjS6EYQL4kdAQ4jIc+SdC3asSOJ3Ikc2eXbtlEvc=";
         for secret in ["0123456789abcdef", "whsec_MDEyMzQ1Njc4OWFiY2RlZg==", "whsec_MDEyMzQ1Njc4OWFiY2RlZg"] {
-            assert_eq!(signature(&key(secret).unwrap(), "d1", 1_800_000_000, "{}"), expected);
+            assert_eq!(sign_payload(&parse_signing_key(secret).unwrap(), "d1", 1_800_000_000, "{}"), expected);
         }
-        assert!(key("short").is_none() && key("whsec_not base64, but long enough").is_none());
+        assert!(
+            parse_signing_key("short").is_none() && parse_signing_key("whsec_not base64, but long enough").is_none()
+        );
     }
 
     #[test]
     fn foreign_text_stays_inside_one_code_block() {
-        let mut notice = Notice::test("AT hub.at.example", "chat");
+        let mut notice = Notice::new_test_notice("AT hub.at.example", "chat");
         notice.set_title("``` @channel <!here> [click](https://evil.example)");
-        notice.quote(&"```\n# Heading @all\n".repeat(1_000));
-        let body = body(&notice);
+        notice.add_quotation(&"```\n# Heading @all\n".repeat(1_000));
+        let body = build_json_body(&notice);
         let (head, block) = body["text"].as_str().unwrap().split_once("\n```\n").unwrap();
         assert_eq!(head, "**[TLP:CLEAR] Test notification**");
         let block = block.strip_suffix("\n```").unwrap();

@@ -21,7 +21,7 @@ pub(super) struct Arrival<'a> {
 }
 
 impl<'a> Arrival<'a> {
-    pub(super) fn scanned(object: &ScannedObject<'a>) -> Self {
+    pub(super) fn from_scanned(object: &ScannedObject<'a>) -> Self {
         Self {
             uuid: object.uuid,
             stamp: (object.version, object.grant_digest),
@@ -31,7 +31,7 @@ impl<'a> Arrival<'a> {
         }
     }
 
-    pub(super) fn of(handle: &'a ObjectHandle, grant: &ReadGrant, time: UnixSeconds) -> Self {
+    pub(super) fn from_handle(handle: &'a ObjectHandle, grant: &ReadGrant, time: UnixSeconds) -> Self {
         Self {
             uuid: handle.object.uuid,
             stamp: (handle.object.version, grant.digest()),
@@ -50,7 +50,7 @@ impl<'a> Arrival<'a> {
 }
 
 /// An object's newest version, even if it is withdrawn or hidden, and when its first visible version was reported.
-pub(super) fn newest(
+pub(super) fn find_newest_version(
     reader: &Reader<'_>,
     uuid: &ObjectUuid,
 ) -> Result<Option<(ObjectHandle, UnixSeconds)>, ServiceError> {
@@ -58,7 +58,7 @@ pub(super) fn newest(
     let Some(newest) = versions.pop().filter(|newest| !newest.is_reference()) else { return Ok(None) };
     let mut time = reader.reported_at(&newest)?;
     for earlier in versions.iter().take(VERSIONS_MAX) {
-        if reader.superseded_grant(earlier)?.is_some() {
+        if reader.decide_uncached(earlier)?.is_some() {
             time = reader.reported_at(earlier)?;
             break;
         }

@@ -73,7 +73,7 @@ pub struct HubCountries(BTreeMap<HubId, String>);
 impl ActivitySnapshot {
     /// Builds a snapshot from the statistics of all counted objects: sorts them by arrival, groups them into
     /// classes and indexes their terms.
-    pub(super) fn of<'f>(
+    pub(super) fn build<'f>(
         objects: impl Iterator<Item = &'f Arc<ObjectStats>>,
         sampling: u32,
         at: UnixSeconds,
@@ -81,7 +81,7 @@ impl ActivitySnapshot {
     ) -> Self {
         let mut objects: Vec<Arc<ObjectStats>> = objects.cloned().collect();
         objects.sort_by_cached_key(|stats| stats.time);
-        let participation = Participation::of(&objects, sampling, at.0 / SECONDS_PER_DAY);
+        let participation = Participation::compute(&objects, sampling, at.0 / SECONDS_PER_DAY);
 
         let mut class_numbers = BTreeMap::new();
         let mut classes = Vec::new();
@@ -91,7 +91,7 @@ impl ActivitySnapshot {
         let mut withdrawn = Vec::new();
         for stats in &objects {
             // Objects of one class pass the same filters, so the first one stands for all of them.
-            let class = *class_numbers.entry(stats.class()).or_insert_with(|| {
+            let class = *class_numbers.entry(stats.class_key()).or_insert_with(|| {
                 classes.push(stats.clone());
                 classes.len() - 1
             });
@@ -102,22 +102,24 @@ impl ActivitySnapshot {
                 continue;
             }
 
-            *sizes.entry((days_of(stats.reported, stats.time), class)).or_default() += 1;
+            *sizes.entry((report_and_arrival_days(stats.reported, stats.time), class)).or_default() += 1;
             term_count += stats.terms.len();
             live.push(entry);
         }
         withdrawn.sort_by_key(|entry| entry.stats.withdrawn);
 
         let hub_of = |object: u32| class_of(&live, &classes, object).and_then(|class| class.source.hub);
-        let postings = Postings::of(live.iter().map(|entry| &entry.stats), term_count, hub_of);
+        let postings = Postings::build(live.iter().map(|entry| &entry.stats), term_count, hub_of);
         Self { at, participation, live, withdrawn, classes, sizes, postings, checkpoint }
     }
 
     /// Returns the daily counts before `end_day`, restricted to what `audience` may see, if given.
-    pub(crate) fn daily(&self, audience: Option<ReportAudience>, end_day: u64, now: u64) -> Vec<DailyCount> {
+    pub(crate) fn count_by_day(&self, audience: Option<ReportAudience>, end_day: u64, now: u64) -> Vec<DailyCount> {
         let mut days = BTreeMap::new();
-        for ((day, arrived), class, objects) in self.classes_on(0..end_day, audience, now) {
-            let Some(VisibleTotals { tlp, pap, sectors, indicators }) = class.seen(audience, now) else { continue };
+        for ((day, arrived), class, objects) in self.classes_reported_in(0..end_day, audience, now) {
+            let Some(VisibleTotals { tlp, pap, sectors, indicators }) = class.sum_visible_parts(audience, now) else {
+                continue;
+            };
             let hub = class.source.hub;
             let format = class.format;
             let empty = DailyCount { day, arrived, hub, format, tlp, pap, sectors, objects: 0, indicators: 0 };
@@ -129,7 +131,7 @@ impl ActivitySnapshot {
     }
 
     /// Returns (days of report and arrival, class, object count) for the live objects that were reported within `days`.
-    pub(crate) fn classes_on(
+    pub(crate) fn classes_reported_in(
         &self,
         days: Range<u64>,
         audience: Option<ReportAudience>,
@@ -137,7 +139,7 @@ impl ActivitySnapshot {
     ) -> impl Iterator<Item = ((u64, u64), &ObjectStats, u64)> {
         self.sizes.iter().filter_map(move |(&((day, arrived), class), &objects)| {
             let class = &**self.classes.get(class)?;
-            let day = if class.shows_date(audience, now) { day } else { arrived };
+            let day = if class.is_date_visible(audience, now) { day } else { arrived };
             days.contains(&day).then_some(((day, arrived), class, objects))
         })
     }
@@ -147,7 +149,7 @@ impl ActivitySnapshot {
     }
 
     /// Returns the sorted indices, within `places`, of the objects in `postings` whose mention of the term `audience` may see.
-    pub(crate) fn holders(
+    pub(crate) fn find_mentioning_objects(
         &self,
         postings: &[Posting],
         places: &Range<usize>,
@@ -156,7 +158,7 @@ impl ActivitySnapshot {
     ) -> Vec<u32> {
         let is_visible = |posting: &&Posting| {
             places.contains(&(posting.object as usize))
-                && self.class_of(posting.object).is_some_and(|class| class.shows(posting.term, audience, now))
+                && self.class_of(posting.object).is_some_and(|class| class.is_term_visible(posting.term, audience, now))
         };
         let mut objects = Vec::from_iter(postings.iter().filter(is_visible).map(|posting| posting.object));
         objects.dedup();
@@ -164,18 +166,18 @@ impl ActivitySnapshot {
     }
 
     /// The index range of the live objects that arrived within `span`.
-    pub(crate) fn arrived(&self, span: &Range<u64>) -> Range<usize> {
-        within(&self.live, span, |stats| stats.time.0)
+    pub(crate) fn range_arrived_in(&self, span: &Range<u64>) -> Range<usize> {
+        find_range_within(&self.live, span, |stats| stats.time.0)
     }
 
-    pub(crate) fn withdrawn_in(&self, span: &Range<u64>) -> Range<usize> {
-        within(&self.withdrawn, span, |stats| stats.withdrawn.map_or(0, |time| time.0))
+    pub(crate) fn range_withdrawn_in(&self, span: &Range<u64>) -> Range<usize> {
+        find_range_within(&self.withdrawn, span, |stats| stats.withdrawn.map_or(0, |time| time.0))
     }
 }
 
 impl HubCountries {
     /// Builds the map from the current roster.
-    pub fn of(hub: &HubInfo) -> Self {
+    pub fn from_roster(hub: &HubInfo) -> Self {
         Self(hub.membership().roster.hubs().iter().map(|hub| (hub.id, hub.country.to_string())).collect())
     }
 
@@ -186,7 +188,7 @@ impl HubCountries {
 }
 
 /// The days on which an object was reported and arrived. All reports from before the counted history share day 0.
-pub(super) fn days_of(reported: UnixSeconds, arrival: UnixSeconds) -> (u64, u64) {
+pub(super) fn report_and_arrival_days(reported: UnixSeconds, arrival: UnixSeconds) -> (u64, u64) {
     let day = reported.0 / SECONDS_PER_DAY;
     let arrived = arrival.0 / SECONDS_PER_DAY;
     (if day + HISTORY_DAYS < arrived { 0 } else { day }, arrived)
@@ -196,7 +198,7 @@ fn class_of<'c>(live: &[CountedObject], classes: &'c [Arc<ObjectStats>], object:
     classes.get(live.get(object as usize)?.class).map(Arc::as_ref)
 }
 
-fn within(entries: &[CountedObject], span: &Range<u64>, time: impl Fn(&ObjectStats) -> u64) -> Range<usize> {
+fn find_range_within(entries: &[CountedObject], span: &Range<u64>, time: impl Fn(&ObjectStats) -> u64) -> Range<usize> {
     let position = |limit: u64| entries.partition_point(|entry| time(&entry.stats) < limit);
     position(span.start)..position(span.end)
 }

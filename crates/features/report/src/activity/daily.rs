@@ -10,9 +10,9 @@ use cresset_interop::sector::Sectors;
 use cresset_protocol::ids::{HubId, ObjectUuid, SECONDS_PER_DAY, UnixSeconds};
 use cresset_protocol::object::marking::{Pap, Tlp};
 
-use super::arrival::{Arrival, newest};
-use super::counts::{DailyCount, HISTORY_DAYS, days_of};
-use super::extract::{ActivityExtract, ActivityRow, reported};
+use super::arrival::{Arrival, find_newest_version};
+use super::counts::{DailyCount, HISTORY_DAYS, report_and_arrival_days};
+use super::extract::{ActivityExtract, ActivityRow, find_report_time};
 use super::viewers::Tally;
 
 /// What the objects of a [`DailyCount`] share.
@@ -53,7 +53,7 @@ impl Tally for DailyTally {
     /// reader was cancelled.
     fn update(&mut self, reader: &Reader<'_>, context: &GatewayContext) -> Result<Option<DailySnapshot>, ServiceError> {
         // Take the checkpoint, so that a failure forces a full reread.
-        let (checkpoint, changed) = reader.changed_since(self.checkpoint.take().as_ref())?;
+        let (checkpoint, changed) = reader.find_changes_since(self.checkpoint.take().as_ref())?;
         let first_day = (context.hub.now().0 / SECONDS_PER_DAY).saturating_sub(HISTORY_DAYS);
         let since = UnixSeconds(first_day * SECONDS_PER_DAY);
         let formats = context.access.formats();
@@ -95,8 +95,8 @@ impl DailyTally {
         let mut scanned = std::mem::take(self).scanned;
         scanned.clear();
         let rest = reader.scan_extracts::<ActivityExtract>(since, |object, rows| {
-            let added = self.add(&Arrival::scanned(object), &rows, formats);
-            scanned.extend(added.map(|added| (key_of(&object.uuid), added)));
+            let added = self.add(&Arrival::from_scanned(object), &rows, formats);
+            scanned.extend(added.map(|added| (to_uuid_key(&object.uuid), added)));
         })?;
         scanned.sort_unstable_by_key(|(key, _)| *key);
         self.scanned = scanned;
@@ -111,17 +111,17 @@ impl DailyTally {
         since: UnixSeconds,
         formats: &Formats,
     ) -> Result<(), ServiceError> {
-        self.subtract(key_of(uuid));
+        self.subtract(to_uuid_key(uuid));
 
         let mut added = None;
-        if let Some((handle, time)) = newest(reader, uuid)?
+        if let Some((handle, time)) = find_newest_version(reader, uuid)?
             && !handle.is_withdrawn
             && time >= since
-            && let Some(extract) = reader.extract::<ActivityExtract>(&handle)?
+            && let Some(extract) = reader.read_extract::<ActivityExtract>(&handle)?
         {
-            added = self.add(&Arrival::of(&handle, &extract.grant, time), &extract.rows, formats);
+            added = self.add(&Arrival::from_handle(&handle, &extract.grant, time), &extract.rows, formats);
         }
-        self.changed.insert(key_of(uuid), added);
+        self.changed.insert(to_uuid_key(uuid), added);
         Ok(())
     }
 
@@ -147,7 +147,7 @@ impl DailyTally {
         }
 
         // Find the count that this object belongs to, or start a new one.
-        let (day, arrived) = days_of(reported(rows, arrival.time).0, arrival.time);
+        let (day, arrived) = report_and_arrival_days(find_report_time(rows, arrival.time).0, arrival.time);
         let tlp = label.tlp;
         let position = *self.positions.entry((day, arrived, hub, format, tlp, pap, sectors)).or_insert_with(|| {
             self.counts.push(DailyCount { day, arrived, hub, format, tlp, pap, sectors, objects: 0, indicators: 0 });
@@ -172,6 +172,6 @@ impl DailyTally {
     }
 }
 
-fn key_of(uuid: &ObjectUuid) -> UuidKey {
+fn to_uuid_key(uuid: &ObjectUuid) -> UuidKey {
     uuid::Uuid::from_bytes(uuid.0).as_u64_pair()
 }

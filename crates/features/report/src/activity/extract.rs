@@ -56,7 +56,7 @@ pub(crate) enum ActivityRow {
 }
 
 /// When an object was reported, and the widest label under which that is stated. Without a date, it is the time of arrival.
-pub(super) fn reported(rows: &[ActivityRow], arrival: UnixSeconds) -> (UnixSeconds, Option<ReportMarking>) {
+pub(super) fn find_report_time(rows: &[ActivityRow], arrival: UnixSeconds) -> (UnixSeconds, Option<ReportMarking>) {
     let stated = rows.iter().filter_map(|row| match row {
         ActivityRow::Dates(label, dates) => Some((*label, *dates)),
         _ => None,
@@ -107,13 +107,13 @@ impl Extract for ActivityExtract {
         }
         if is_catalogue(view.units()) {
             // A reader who sees only some units decides anew.
-            return rows.depends(container_number, 0..view.units().len());
+            return rows.declare_dependencies(container_number, 0..view.units().len());
         }
 
         // An alert is parsed as a whole, so its rows depend on every unit.
         let mut alert = None::<Alert>;
         if media_type == ALERT_MEDIA_TYPE {
-            rows.depends(container_number, 0..view.units().len());
+            rows.declare_dependencies(container_number, 0..view.units().len());
             alert = formats.rebuild(view).ok().and_then(|document| serde_json::from_slice(&document).ok());
         }
         if alert.as_ref().is_some_and(|alert| alert.kind == AlertKind::EarlyWarning) {
@@ -121,9 +121,9 @@ impl Extract for ActivityExtract {
         }
 
         // The container comes first, because the first row gives the label of the whole object.
-        add_unit(schema, container_number, &container, rows);
+        add_unit_rows(schema, container_number, &container, rows);
         for (number, unit) in units().filter(|(number, _)| *number != container_number) {
-            add_unit(schema, number, &unit, rows);
+            add_unit_rows(schema, number, &unit, rows);
         }
         if let Some(Alert { description, aware_at, .. }) = alert {
             rows.push(container_number, &ActivityRow::Alert { has_description: !description.is_empty(), aware_at });
@@ -133,10 +133,10 @@ impl Extract for ActivityExtract {
 }
 
 impl IndicatorRow {
-    fn of(indicator: Indicator) -> Self {
+    fn from_indicator(indicator: Indicator) -> Self {
         let values = indicator.observables.iter().map(|value| (hash(value), is_compared(&indicator, value)));
         Self {
-            label: ReportMarking::of(&indicator.marking),
+            label: ReportMarking::from_marking(&indicator.marking),
             has_comment: indicator.comment.is_some(),
             first_seen: indicator.first_seen,
             values: values.collect(),
@@ -148,7 +148,7 @@ impl IndicatorRow {
 fn add_indicator_rows(schema: &dyn Schema, view: &VerifiedView, rows: &mut RowWriter<'_, ActivityRow>) {
     let cited_units = citations(schema, view.units());
     for (number, enclosing, indicator) in located_indicators(schema, view) {
-        let mut row = IndicatorRow::of(indicator);
+        let mut row = IndicatorRow::from_indicator(indicator);
 
         // Citing the same source does not relate two objects.
         if cited_units.contains(&number) {
@@ -157,14 +157,14 @@ fn add_indicator_rows(schema: &dyn Schema, view: &VerifiedView, rows: &mut RowWr
             }
         }
 
-        rows.depends(number, enclosing);
+        rows.declare_dependencies(number, enclosing);
         rows.push(number, &ActivityRow::Indicator(row));
     }
 }
 
 /// Writes the rows for unit `number`: its label and sectors, dates and topics, and any report tag or creator.
-fn add_unit(schema: &dyn Schema, number: usize, unit: &Unit, rows: &mut RowWriter<'_, ActivityRow>) {
-    let label = ReportMarking::of(&unit.marking);
+fn add_unit_rows(schema: &dyn Schema, number: usize, unit: &Unit, rows: &mut RowWriter<'_, ActivityRow>) {
+    let label = ReportMarking::from_marking(&unit.marking);
     let mut sectors = Sectors::default();
     sectors.add_unit(schema, unit);
     rows.push_distinct(number, &ActivityRow::Part(label, sectors.to_bits()));
@@ -174,7 +174,7 @@ fn add_unit(schema: &dyn Schema, number: usize, unit: &Unit, rows: &mut RowWrite
         rows.push_distinct(number, &ActivityRow::Dates(label, dates));
     }
 
-    for key in topics(schema, unit).iter().filter_map(ActivityTermKey::of_topic) {
+    for key in topics(schema, unit).iter().filter_map(ActivityTermKey::from_topic) {
         rows.push_distinct(number, &ActivityRow::Topic(label, key.0));
     }
 

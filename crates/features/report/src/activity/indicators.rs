@@ -76,7 +76,7 @@ pub struct DelayPercentiles {
 
 #[derive(Default)]
 struct MetricsAccumulator<'f> {
-    indicators: ParticipationMetrics,
+    metrics: ParticipationMetrics,
     values: HashSet<u64>,
     to_release: Vec<u32>,
     to_warning: Vec<u32>,
@@ -86,7 +86,7 @@ struct MetricsAccumulator<'f> {
 
 impl Participation {
     /// Computes the metrics from `objects`, sorted by time. Objects before the first week only mark their values as known.
-    pub(super) fn of(objects: &[Arc<ObjectStats>], sampling: u32, today: u64) -> Self {
+    pub(super) fn compute(objects: &[Arc<ObjectStats>], sampling: u32, today: u64) -> Self {
         let mut known_values = HashSet::new();
         let mut hubs = BTreeMap::<_, MetricsAccumulator<'_>>::new();
         let mut contributors = BTreeMap::<_, MetricsAccumulator<'_>>::new();
@@ -140,13 +140,13 @@ impl ParticipationMetrics {
 impl<'f> MetricsAccumulator<'f> {
     /// Adds an object that arrived in `week`, and was the first to contain `first_reported` of its values.
     fn add(&mut self, stats: &'f ObjectStats, week: usize, first_reported: u64) {
-        let sums = &mut self.indicators;
+        let sums = &mut self.metrics;
         if stats.withdrawn.is_some() {
             sums.withdrawn += 1;
             return;
         }
 
-        let totals = stats.whole();
+        let totals = stats.sum_all_parts();
         sums.objects += 1;
         sums.first_reported += first_reported;
         if let Some(objects) = sums.weeks.get_mut(week) {
@@ -180,19 +180,19 @@ impl<'f> MetricsAccumulator<'f> {
     fn finish(self, sampling: u32) -> ParticipationMetrics {
         ParticipationMetrics {
             values: (self.values.len() as u64) << sampling,
-            first_reported: self.indicators.first_reported << sampling,
-            to_release: DelayPercentiles::of(self.to_release),
-            to_warning: DelayPercentiles::of(self.to_warning),
+            first_reported: self.metrics.first_reported << sampling,
+            to_release: DelayPercentiles::from_delays(self.to_release),
+            to_warning: DelayPercentiles::from_delays(self.to_warning),
             contributors: self.contributors.len() as u64,
             consumers: self.consumers.len() as u64,
-            ..self.indicators
+            ..self.metrics
         }
     }
 }
 
 impl DelayPercentiles {
     /// Uses the nearest-rank method.
-    fn of(mut delays: Vec<u32>) -> Option<Self> {
+    fn from_delays(mut delays: Vec<u32>) -> Option<Self> {
         delays.sort_unstable();
         let percentile = |percent: usize| delays.get((delays.len() * percent).div_ceil(100).checked_sub(1)?).copied();
         Some(Self { median: percentile(50)?, p95: percentile(95)?, count: delays.len() as u64 })

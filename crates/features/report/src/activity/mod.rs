@@ -45,22 +45,22 @@ impl ActivityTracker {
     }
 
     /// Returns the principal's daily counts, or `None` until the first count under the current policy has finished.
-    pub async fn daily(&self, principal: Principal) -> Result<Option<Arc<DailySnapshot>>, ServiceError> {
-        self.daily.counted(principal).await
+    pub async fn daily_snapshot(&self, principal: Principal) -> Result<Option<Arc<DailySnapshot>>, ServiceError> {
+        self.daily.latest_snapshot(principal).await
     }
 
-    /// Like [`Self::daily`], with the details that reports, lists and participation need.
-    pub async fn counted(&self, principal: Principal) -> Result<Option<Arc<ActivitySnapshot>>, ServiceError> {
-        self.detailed.counted(principal).await
+    /// Like [`Self::daily_snapshot`], with the details that reports, lists and participation need.
+    pub async fn detailed_snapshot(&self, principal: Principal) -> Result<Option<Arc<ActivitySnapshot>>, ServiceError> {
+        self.detailed.latest_snapshot(principal).await
     }
 
-    /// Like [`Self::counted`], but waits up to `wait` for a free slot and for recent changes to be counted.
-    pub async fn counted_within(
+    /// Like [`Self::detailed_snapshot`], but waits up to `wait` for a free slot and for recent changes to be counted.
+    pub async fn await_detailed_snapshot(
         &self,
         principal: Principal,
         wait: Duration,
     ) -> Result<Option<Arc<ActivitySnapshot>>, ServiceError> {
-        self.detailed.counted_within(principal, wait).await
+        self.detailed.await_snapshot(principal, wait).await
     }
 
     /// Keeps the tallies that were asked for up to date. Runs until it is dropped.
@@ -69,8 +69,8 @@ impl ActivityTracker {
     }
 
     /// Keeps daily counts ready for every personal account, so that the first console page has data. Runs until dropped.
-    pub async fn prepare_for_people(&self) {
-        self.daily.prepare_for_people().await;
+    pub async fn precount_personal_accounts(&self) {
+        self.daily.precount_personal_accounts().await;
     }
 
     /// Pauses counting for a principal until the returned guard is dropped.

@@ -11,7 +11,7 @@ use cresset_protocol::ids::{HubId, ObjectUuid, ObjectVersion, UnixSeconds};
 use cresset_protocol::object::marking::{Pap, Tlp};
 
 use super::arrival::Arrival;
-use super::extract::{ActivityRow, IndicatorRow, reported};
+use super::extract::{ActivityRow, IndicatorRow, find_report_time};
 use super::term::{ActivityTermKey, ObjectTerm, TermKeyKind, hash};
 use crate::audience::{ReportAudience, ReportMarking};
 
@@ -86,7 +86,7 @@ pub(super) enum SharingDelay {
 
 impl ObjectStats {
     /// Computes an object's statistics. Returns `None` if it only refers to another object, as an early warning does to its alert.
-    pub(super) fn of(
+    pub(super) fn from_rows(
         arrival: &Arrival<'_>,
         rows: Vec<ActivityRow>,
         formats: &Formats,
@@ -94,20 +94,20 @@ impl ObjectStats {
         sampling: u32,
     ) -> Option<Self> {
         let (label, hub) = arrival.label_and_hub(&rows)?;
-        let (reported, dated_by) = reported(&rows, arrival.time);
+        let (reported, dated_by) = find_report_time(&rows, arrival.time);
 
         let mut totals = RowTotals::default();
         for row in rows {
             totals.add_row(row, lists);
         }
-        let dated_part = match dated_by.and_then(|label| part_of(&mut totals.parts, label)) {
+        let dated_part = match dated_by.and_then(|label| find_or_add_part(&mut totals.parts, label)) {
             Some((number, _)) => number,
             None => 0,
         };
         let delay = totals.compute_delay(arrival.time);
 
         // A situation report quotes other objects, whose terms must not count twice.
-        let terms = if totals.is_report { Box::default() } else { distinct(totals.terms) };
+        let terms = if totals.is_report { Box::default() } else { sort_and_dedup(totals.terms) };
 
         let mut stats = Self {
             uuid: arrival.uuid,
@@ -123,56 +123,66 @@ impl ObjectStats {
             terms,
             lacks_terms: false,
             went_to_all: None,
-            values: distinct(totals.values),
+            values: sort_and_dedup(totals.values),
             consumers: Box::default(),
             listed: totals.listed,
             has_context: totals.has_context,
             withdrawn: None,
             delay,
         };
-        stats.sample(sampling);
+        stats.sample_values(sampling);
         Some(stats)
     }
 
     /// A grouping key. Objects with the same hub, format, labels and totals pass the same filters, so one check covers them all.
-    pub(super) fn class(&self) -> impl Ord {
+    pub(super) fn class_key(&self) -> impl Ord {
         (self.source.hub, self.format, self.tlp, self.went_to_all, self.lacks_terms, self.dated_part, &*self.parts)
     }
 
     /// Totals for all parts that the viewer sees.
-    pub(super) fn whole(&self) -> VisibleTotals {
-        VisibleTotals { tlp: self.tlp, ..sum(self.parts.iter(), u64::MAX) }
+    pub(super) fn sum_all_parts(&self) -> VisibleTotals {
+        VisibleTotals { tlp: self.tlp, ..sum_parts(self.parts.iter(), u64::MAX) }
     }
 
     /// Totals for the parts that `audience` (by default the viewer) may see, or `None` if it may not see the object.
-    pub(crate) fn seen(&self, audience: Option<ReportAudience>, now: u64) -> Option<VisibleTotals> {
-        let Some(audience) = audience else { return Some(self.whole()) };
-        let parts = self.parts.iter().filter(|part| audience.admits(&part.label, now));
-        self.is_for(audience, now).then(|| sum(parts, now))
+    pub(crate) fn sum_visible_parts(&self, audience: Option<ReportAudience>, now: u64) -> Option<VisibleTotals> {
+        let Some(audience) = audience else { return Some(self.sum_all_parts()) };
+        let parts = self.parts.iter().filter(|part| audience.may_use(&part.label, now));
+        self.is_visible_to(audience, now).then(|| sum_parts(parts, now))
     }
 
-    pub(crate) fn shows(&self, term: ObjectTerm, audience: Option<ReportAudience>, now: u64) -> bool {
-        audience.is_none_or(|audience| self.is_for(audience, now) && self.admits(term.part(), audience, now))
+    pub(crate) fn is_term_visible(&self, term: ObjectTerm, audience: Option<ReportAudience>, now: u64) -> bool {
+        audience.is_none_or(|audience| {
+            self.is_visible_to(audience, now) && self.is_part_visible(term.part(), audience, now)
+        })
     }
 
     /// The keys of the terms that `audience` may see, in ascending order. Keys may repeat.
-    pub(crate) fn keys(&self, audience: Option<ReportAudience>, now: u64) -> impl Iterator<Item = ActivityTermKey> {
-        self.terms.iter().filter(move |term| self.shows(**term, audience, now)).map(|term| term.key())
+    pub(crate) fn visible_keys(
+        &self,
+        audience: Option<ReportAudience>,
+        now: u64,
+    ) -> impl Iterator<Item = ActivityTermKey> {
+        self.terms.iter().filter(move |term| self.is_term_visible(**term, audience, now)).map(|term| term.key())
     }
 
     /// The keys of the actors, malware, campaigns and vulnerabilities that `audience` may see.
-    pub(crate) fn subjects(&self, audience: ReportAudience, now: u64) -> impl Iterator<Item = ActivityTermKey> {
+    pub(crate) fn visible_subject_keys(
+        &self,
+        audience: ReportAudience,
+        now: u64,
+    ) -> impl Iterator<Item = ActivityTermKey> {
         let subjects = self.terms.iter().rev().take_while(|term| term.key().kind() != TermKeyKind::Value);
-        subjects.filter(move |term| self.shows(**term, Some(audience), now)).map(|term| term.key())
+        subjects.filter(move |term| self.is_term_visible(**term, Some(audience), now)).map(|term| term.key())
     }
 
     /// Whether `audience` may see the author's date. If not, the object counts at its arrival.
-    pub(crate) fn shows_date(&self, audience: Option<ReportAudience>, now: u64) -> bool {
-        audience.is_none_or(|audience| self.admits(self.dated_part.into(), audience, now))
+    pub(crate) fn is_date_visible(&self, audience: Option<ReportAudience>, now: u64) -> bool {
+        audience.is_none_or(|audience| self.is_part_visible(self.dated_part.into(), audience, now))
     }
 
     /// Keeps one in 2^`sampling` values, chosen consistently across objects. Returns how many remain.
-    pub(super) fn sample(&mut self, sampling: u32) -> usize {
+    pub(super) fn sample_values(&mut self, sampling: u32) -> usize {
         self.values = self.values.iter().copied().filter(|value| value.trailing_zeros() >= sampling).collect();
         self.values.len()
     }
@@ -184,16 +194,16 @@ impl ObjectStats {
             SightingReporter::Account { organisation, .. } => (origin != this_hub).then(|| hash(organisation)),
             SightingReporter::Hub { hub, is_passed_on, .. } => (hub != origin || *is_passed_on).then(|| hash(hub)),
         });
-        self.consumers = distinct(consumers.collect());
+        self.consumers = sort_and_dedup(consumers.collect());
     }
 
-    fn is_for(&self, audience: ReportAudience, now: u64) -> bool {
+    fn is_visible_to(&self, audience: ReportAudience, now: u64) -> bool {
         let is_common = self.went_to_all == Some(true) && self.source.hub.is_some();
-        self.admits(0, audience, now) && (is_common || !audience.is_shared)
+        self.is_part_visible(0, audience, now) && (is_common || !audience.is_shared)
     }
 
-    fn admits(&self, part: usize, audience: ReportAudience, now: u64) -> bool {
-        self.parts.get(part).is_some_and(|part| audience.admits(&part.label, now))
+    fn is_part_visible(&self, part: usize, audience: ReportAudience, now: u64) -> bool {
+        self.parts.get(part).is_some_and(|part| audience.may_use(&part.label, now))
     }
 }
 
@@ -218,7 +228,7 @@ impl RowTotals {
     fn add_row(&mut self, row: ActivityRow, lists: &WarningLists) {
         match row {
             ActivityRow::Part(label, sector_bits) => {
-                let Some((_, part)) = part_of(&mut self.parts, label) else { return };
+                let Some((_, part)) = find_or_add_part(&mut self.parts, label) else { return };
                 part.sectors = part.sectors.union(Sectors::from_bits(sector_bits));
                 self.has_context |= sector_bits != 0;
             }
@@ -227,7 +237,7 @@ impl RowTotals {
                 self.contributor.get_or_insert(name);
             }
             ActivityRow::Topic(label, key) => {
-                let Some((number, _)) = part_of(&mut self.parts, label) else { return };
+                let Some((number, _)) = find_or_add_part(&mut self.parts, label) else { return };
                 self.terms.push(ObjectTerm::new(ActivityTermKey(key), number));
             }
             ActivityRow::Indicator(indicator) => self.add_indicator(indicator, lists),
@@ -241,11 +251,11 @@ impl RowTotals {
     }
 
     fn add_indicator(&mut self, indicator: IndicatorRow, lists: &WarningLists) {
-        let Some((number, part)) = part_of(&mut self.parts, indicator.label) else { return };
+        let Some((number, part)) = find_or_add_part(&mut self.parts, indicator.label) else { return };
         for (value, is_compared) in indicator.values {
             self.values.push(value);
             if is_compared {
-                self.terms.push(ObjectTerm::new(ActivityTermKey::of_value(value), number));
+                self.terms.push(ObjectTerm::new(ActivityTermKey::from_value_hash(value), number));
             }
         }
 
@@ -269,7 +279,7 @@ impl RowTotals {
 }
 
 /// Finds or adds the part for a marking, with its index. Units beyond 256 distinct labels are not counted.
-fn part_of(parts: &mut Vec<LabelTotals>, label: ReportMarking) -> Option<(u8, &mut LabelTotals)> {
+fn find_or_add_part(parts: &mut Vec<LabelTotals>, label: ReportMarking) -> Option<(u8, &mut LabelTotals)> {
     let position = parts.iter().position(|part| part.label == label).unwrap_or(parts.len());
     let number = u8::try_from(position).ok()?;
     if position == parts.len() {
@@ -278,7 +288,7 @@ fn part_of(parts: &mut Vec<LabelTotals>, label: ReportMarking) -> Option<(u8, &m
     Some((number, parts.get_mut(position)?))
 }
 
-fn sum<'p>(parts: impl Iterator<Item = &'p LabelTotals>, now: u64) -> VisibleTotals {
+fn sum_parts<'p>(parts: impl Iterator<Item = &'p LabelTotals>, now: u64) -> VisibleTotals {
     let nothing = VisibleTotals { tlp: Tlp::Clear, pap: Pap::Clear, sectors: Sectors::default(), indicators: 0 };
     parts.fold(nothing, |sum, part| VisibleTotals {
         tlp: sum.tlp.max(part.label.tlp_at(now)),
@@ -288,7 +298,7 @@ fn sum<'p>(parts: impl Iterator<Item = &'p LabelTotals>, now: u64) -> VisibleTot
     })
 }
 
-fn distinct<T: Ord>(mut items: Vec<T>) -> Box<[T]> {
+fn sort_and_dedup<T: Ord>(mut items: Vec<T>) -> Box<[T]> {
     items.sort_unstable();
     items.dedup();
     items.into()

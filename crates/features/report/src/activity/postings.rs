@@ -22,7 +22,7 @@ pub(crate) struct Postings(Vec<Posting>);
 
 impl Postings {
     /// Indexes the terms of `objects`, given in arrival order. `hub_of` maps an object's index to its hub.
-    pub(super) fn of<'f, H: PartialEq>(
+    pub(super) fn build<'f, H: PartialEq>(
         objects: impl Iterator<Item = &'f Arc<ObjectStats>> + Clone,
         term_count: usize,
         hub_of: impl Fn(u32) -> H,
@@ -43,7 +43,7 @@ impl Postings {
 
             // A value is indexed only if several hubs mention it. Other terms always are, because another hub may
             // know an actor by another name.
-            for group in by_key(&candidates) {
+            for group in group_by_key(&candidates) {
                 let Some((first, others)) = group.split_first() else { continue };
                 let is_value = first.term.key().kind() == TermKeyKind::Value;
                 if !is_value || others.iter().any(|other| hub_of(other.object) != hub_of(first.object)) {
@@ -57,18 +57,18 @@ impl Postings {
         Self(indexed)
     }
 
-    pub(crate) fn by_key(&self) -> impl Iterator<Item = &[Posting]> {
-        by_key(&self.0)
+    pub(crate) fn group_by_key(&self) -> impl Iterator<Item = &[Posting]> {
+        group_by_key(&self.0)
     }
 
     /// Returns the postings of `key`, or `None` if the key is not indexed. Objects may still contain such a key.
-    pub(crate) fn of_key(&self, key: ActivityTermKey) -> Option<&[Posting]> {
+    pub(crate) fn get(&self, key: ActivityTermKey) -> Option<&[Posting]> {
         let start = self.0.partition_point(|posting| posting.term.key() < key);
         let end = self.0.partition_point(|posting| posting.term.key() <= key);
         self.0.get(start..end).filter(|postings| !postings.is_empty())
     }
 }
 
-fn by_key(sorted: &[Posting]) -> impl Iterator<Item = &[Posting]> {
+fn group_by_key(sorted: &[Posting]) -> impl Iterator<Item = &[Posting]> {
     sorted.chunk_by(|one, other| one.term.key() == other.term.key())
 }

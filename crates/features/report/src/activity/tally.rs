@@ -10,11 +10,11 @@ use cresset_interop::warninglist::WarningLists;
 use cresset_protocol::ids::{ObjectUuid, SECONDS_PER_DAY, UnixSeconds};
 use cresset_protocol::object::marking::Tlp;
 
-use super::arrival::{Arrival, newest};
+use super::arrival::{Arrival, find_newest_version};
 use super::counts::{ActivitySnapshot, HISTORY_DAYS};
 use super::extract::{ActivityExtract, ActivityRow};
 use super::object_stats::{ObjectAttribution, ObjectStats};
-use super::term::{ActivityTermKey, ObjectTerm, TermKeyKind, hash, repeated};
+use super::term::{ActivityTermKey, ObjectTerm, TermKeyKind, find_repeated_keys, hash};
 use super::viewers::Tally;
 
 /// Maximum number of value hashes in a tally (16 MB). Beyond it, values are sampled and their counts become estimates.
@@ -25,7 +25,7 @@ const TERMS_MAX: usize = 16 << 20;
 #[derive(Default)]
 pub(super) struct ActivityTally {
     /// Per-object statistics, in `Arc`s so that finished snapshots can share them.
-    facts: BTreeMap<ObjectUuid, Arc<ObjectStats>>,
+    objects: BTreeMap<ObjectUuid, Arc<ObjectStats>>,
     /// Interned, because a million objects have only a few hundred sources.
     sources: HashSet<Arc<ObjectAttribution>>,
     /// Objects that may or may not have gone to all hubs, as our copy of their hub's log lags behind. Every update rereads them.
@@ -67,13 +67,13 @@ impl Tally for ActivityTally {
     ) -> Result<Option<ActivitySnapshot>, ServiceError> {
         // Take the state, so that a failure forces a full reread.
         let (last_checkpoint, last_day) = self.state.take().unzip();
-        let (checkpoint, changed) = reader.changed_since(last_checkpoint.as_ref())?;
+        let (checkpoint, changed) = reader.find_changes_since(last_checkpoint.as_ref())?;
 
         let now = context.hub.now();
         let today = now.0 / SECONDS_PER_DAY;
         let since = UnixSeconds(today.saturating_sub(HISTORY_DAYS) * SECONDS_PER_DAY);
-        let has_new_basis = !last_checkpoint.is_some_and(|last| last.has_basis_of(&checkpoint));
-        let guard = context.publisher.benign().guard();
+        let has_new_basis = !last_checkpoint.is_some_and(|last| last.has_same_basis(&checkpoint));
+        let guard = context.publisher.benign().current_guard();
         let round = TallyUpdate { reader, context, lists: guard.warning_lists(), since, has_new_basis };
 
         // A new day moves the counted period. Without a list of changes, everything is read again.
@@ -87,7 +87,7 @@ impl Tally for ActivityTally {
             if reader.is_cancelled() {
                 return Ok(None);
             }
-            needs_snapshot |= self.read(&round, uuid)?;
+            needs_snapshot |= self.reread_object(&round, uuid)?;
         }
 
         self.state = Some((checkpoint.clone(), today));
@@ -96,10 +96,10 @@ impl Tally for ActivityTally {
         }
 
         // Drop the objects that have left the period, and the sources that nothing refers to any more.
-        self.facts.retain(|_, stats| stats.withdrawn.unwrap_or(stats.time) >= since);
-        self.measure();
+        self.objects.retain(|_, stats| stats.withdrawn.unwrap_or(stats.time) >= since);
+        self.recount_values_and_terms();
         self.sources.retain(|source| Arc::strong_count(source) > 1);
-        Ok(Some(ActivitySnapshot::of(self.facts.values(), self.sampling, now, checkpoint)))
+        Ok(Some(ActivitySnapshot::build(self.objects.values(), self.sampling, now, checkpoint)))
     }
 
     fn checkpoint(snapshot: &ActivitySnapshot) -> &ReadCheckpoint {
@@ -112,12 +112,12 @@ impl ActivityTally {
     fn scan(&mut self, round: &TallyUpdate<'_>) -> Result<BTreeSet<ObjectUuid>, ServiceError> {
         let mut scanned = Vec::new();
         let rest = round.reader.scan_extracts::<ActivityExtract>(round.since, |object, rows| {
-            let arrival = Arrival::scanned(object);
+            let arrival = Arrival::from_scanned(object);
 
             // Reuse the statistics of an unchanged object, unless they include sightings, which may be outdated.
             let reusable =
                 self.remove(&object.uuid).filter(|old| old.stamp == arrival.stamp && old.consumers.is_empty());
-            let Some(mut stats) = reusable.or_else(|| self.new_fact(round, &arrival, rows).map(Arc::new)) else {
+            let Some(mut stats) = reusable.or_else(|| self.compute_stats(round, &arrival, rows).map(Arc::new)) else {
                 return;
             };
 
@@ -136,22 +136,22 @@ impl ActivityTally {
         let mut rest = BTreeSet::from_iter(rest);
         rest.extend(round.context.sightings.sighted_objects()?.into_iter().filter(was_scanned));
         // The feed dates a withdrawal by the last arrival before it, which may be before the period.
-        rest.extend(self.facts.values().filter(|stats| stats.withdrawn.is_some()).map(|stats| stats.uuid));
+        rest.extend(self.objects.values().filter(|stats| stats.withdrawn.is_some()).map(|stats| stats.uuid));
 
-        self.facts.retain(|uuid, _| was_scanned(uuid) || rest.contains(uuid));
-        self.measure();
+        self.objects.retain(|uuid, _| was_scanned(uuid) || rest.contains(uuid));
+        self.recount_values_and_terms();
         Ok(rest)
     }
 
     /// Rereads one object and returns whether the tally changed.
-    fn read(&mut self, round: &TallyUpdate<'_>, uuid: ObjectUuid) -> Result<bool, ServiceError> {
+    fn reread_object(&mut self, round: &TallyUpdate<'_>, uuid: ObjectUuid) -> Result<bool, ServiceError> {
         let TallyUpdate { reader, context, .. } = round;
 
         // Remove the object first. If it no longer counts, that removal is the only change.
         let previous = self.remove(&uuid);
         let was_counted = previous.is_some();
-        let Some((handle, time)) = newest(reader, &uuid)? else { return Ok(was_counted) };
-        let Some(grant) = reader.superseded_grant(&handle)? else { return Ok(was_counted) };
+        let Some((handle, time)) = find_newest_version(reader, &uuid)? else { return Ok(was_counted) };
+        let Some(grant) = reader.decide_uncached(&handle)? else { return Ok(was_counted) };
         let withdrawn = withdrawn_at(context, &handle)?;
         if withdrawn.unwrap_or(time) < round.since {
             return Ok(was_counted);
@@ -162,9 +162,9 @@ impl ActivityTally {
         let mut stats = match previous.as_deref().filter(|stats| stats.stamp == stamp) {
             Some(unchanged) => unchanged.clone(),
             None => {
-                let Some(extract) = reader.extract::<ActivityExtract>(&handle)? else { return Ok(was_counted) };
-                let arrival = Arrival::of(&handle, &extract.grant, time);
-                let Some(stats) = self.new_fact(round, &arrival, extract.rows) else { return Ok(was_counted) };
+                let Some(extract) = reader.read_extract::<ActivityExtract>(&handle)? else { return Ok(was_counted) };
+                let arrival = Arrival::from_handle(&handle, &extract.grant, time);
+                let Some(stats) = self.compute_stats(round, &arrival, extract.rows) else { return Ok(was_counted) };
                 stats
             }
         };
@@ -172,11 +172,11 @@ impl ActivityTally {
         // Withdrawal, sightings and recipients can change without a new version.
         stats.withdrawn = withdrawn;
         if !handle.is_withdrawn {
-            stats.set_sightings(&context.sightings.visible(reader, &handle)?, &handle.origin, &context.hub.id());
+            stats.set_sightings(&context.sightings.list_visible(reader, &handle)?, &handle.origin, &context.hub.id());
         }
         if stats.went_to_all.is_none() || round.has_new_basis {
             stats.went_to_all =
-                if stats.tlp > Tlp::Green { Some(false) } else { reader.went_to_all(&handle, &grant)? };
+                if stats.tlp > Tlp::Green { Some(false) } else { reader.was_released_to_all(&handle, &grant)? };
             if stats.went_to_all.is_none() {
                 self.unsettled.insert(uuid);
             }
@@ -191,13 +191,14 @@ impl ActivityTally {
         Ok(is_changed)
     }
 
-    fn new_fact(
+    fn compute_stats(
         &mut self,
         round: &TallyUpdate<'_>,
         arrival: &Arrival<'_>,
         rows: Vec<ActivityRow>,
     ) -> Option<ObjectStats> {
-        let mut stats = ObjectStats::of(arrival, rows, round.context.access.formats(), round.lists, self.sampling)?;
+        let mut stats =
+            ObjectStats::from_rows(arrival, rows, round.context.access.formats(), round.lists, self.sampling)?;
         match self.sources.get(&stats.source) {
             Some(known) => stats.source = known.clone(),
             None => {
@@ -207,13 +208,13 @@ impl ActivityTally {
         Some(stats)
     }
 
-    fn measure(&mut self) {
-        self.values = self.facts.values().map(|stats| stats.values.len()).sum();
-        self.terms = self.facts.values().map(|stats| stats.terms.len()).sum();
+    fn recount_values_and_terms(&mut self) {
+        self.values = self.objects.values().map(|stats| stats.values.len()).sum();
+        self.terms = self.objects.values().map(|stats| stats.terms.len()).sum();
     }
 
     fn remove(&mut self, uuid: &ObjectUuid) -> Option<Arc<ObjectStats>> {
-        let stats = self.facts.remove(uuid)?;
+        let stats = self.objects.remove(uuid)?;
         self.values -= stats.values.len();
         self.terms -= stats.terms.len();
         Some(stats)
@@ -222,22 +223,23 @@ impl ActivityTally {
     fn insert(&mut self, stats: Arc<ObjectStats>) {
         self.values += stats.values.len();
         self.terms += stats.terms.len();
-        self.facts.insert(stats.uuid, stats);
+        self.objects.insert(stats.uuid, stats);
         while self.values > VALUES_MAX {
             self.sampling += 1;
-            self.values = self.facts.values_mut().map(|stats| Arc::make_mut(stats).sample(self.sampling)).sum();
+            self.values =
+                self.objects.values_mut().map(|stats| Arc::make_mut(stats).sample_values(self.sampling)).sum();
         }
         if self.terms > TERMS_MAX {
-            self.shed_terms(TERMS_MAX / 4 * 3);
+            self.drop_oldest_terms(TERMS_MAX / 4 * 3);
         }
     }
 
     /// Drops terms of the oldest objects until `target` remain: first the values that only one hub has reported, then any.
-    pub(super) fn shed_terms(&mut self, target: usize) {
+    pub(super) fn drop_oldest_terms(&mut self, target: usize) {
         let shared_keys = self.find_keys_of_several_hubs();
         let is_important =
             |term: &ObjectTerm| term.key().kind() != TermKeyKind::Value || shared_keys.contains(&term.key());
-        let mut oldest_first: Vec<_> = self.facts.values_mut().collect();
+        let mut oldest_first: Vec<_> = self.objects.values_mut().collect();
         oldest_first.sort_by_cached_key(|stats| stats.time);
 
         for keeps_important in [true, false] {
@@ -264,8 +266,8 @@ impl ActivityTally {
     }
 
     fn find_keys_of_several_hubs(&self) -> HashSet<ActivityTermKey> {
-        repeated(|| {
-            self.facts.values().flat_map(|stats| {
+        find_repeated_keys(|| {
+            self.objects.values().flat_map(|stats| {
                 let hub = hash(&stats.source.hub) as u32;
                 stats.terms.iter().map(move |term| (term.key(), hub))
             })

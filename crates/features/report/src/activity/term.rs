@@ -31,27 +31,27 @@ pub(crate) struct ObjectTerm(u64);
 
 impl ActivityTermKey {
     /// Keys for the values that [are compared](is_compared).
-    pub(crate) fn of_indicator(indicator: &Indicator) -> impl Iterator<Item = (Self, &Observable)> {
+    pub(crate) fn from_indicator(indicator: &Indicator) -> impl Iterator<Item = (Self, &Observable)> {
         let values = indicator.observables.iter().filter(|value| is_compared(indicator, value));
-        values.map(|value| (Self::of_value(hash(value)), value))
+        values.map(|value| (Self::from_value_hash(hash(value)), value))
     }
 
-    pub(super) fn of_value(hash: u64) -> Self {
+    pub(super) fn from_value_hash(hash: u64) -> Self {
         Self::new(TermKeyKind::Value, hash)
     }
 
     /// Returns the topic's key, or `None` for techniques and products, which unrelated campaigns also share.
-    pub(crate) fn of_topic(topic: &Topic) -> Option<Self> {
+    pub(crate) fn from_topic(topic: &Topic) -> Option<Self> {
         match topic.kind {
             TopicKind::Actor | TopicKind::Malware | TopicKind::Campaign => {
                 Some(Self::new(TermKeyKind::Topic, hash(topic)))
             }
-            TopicKind::Vulnerability => Self::of_cve(&topic.name),
+            TopicKind::Vulnerability => Self::from_cve(&topic.name),
             TopicKind::Technique | TopicKind::Product => None,
         }
     }
 
-    pub(crate) fn of_cve(id: &str) -> Option<Self> {
+    pub(crate) fn from_cve(id: &str) -> Option<Self> {
         let (year, number) = id.strip_prefix("CVE-")?.split_once('-')?;
         let year = year.parse::<u64>().ok()?;
         let number = number.parse::<u64>().ok()?;
@@ -67,7 +67,7 @@ impl ActivityTermKey {
         }
     }
 
-    pub(crate) fn cve(self) -> String {
+    pub(crate) fn to_cve_id(self) -> String {
         let bits = self.0 & ((1 << KIND_SHIFT) - 1);
         format!("CVE-{}-{:04}", bits >> CVE_NUMBER_BITS, bits & ((1 << CVE_NUMBER_BITS) - 1))
     }
@@ -92,7 +92,9 @@ impl ObjectTerm {
 }
 
 /// Returns the keys that are paired with more than one distinct number. `pairs` is called once per pass.
-pub(super) fn repeated<I: Iterator<Item = (ActivityTermKey, u32)>>(pairs: impl Fn() -> I) -> HashSet<ActivityTermKey> {
+pub(super) fn find_repeated_keys<I: Iterator<Item = (ActivityTermKey, u32)>>(
+    pairs: impl Fn() -> I,
+) -> HashSet<ActivityTermKey> {
     let mut keys = HashSet::new();
     let mut sorted = Vec::new();
     for pass in 0..PASSES {
@@ -125,13 +127,17 @@ mod tests {
     #[test]
     fn keys_match_the_links_in_reports_of_0_3_0() {
         let topic = Topic::parse("actor:Cozy Bear").unwrap();
-        assert_eq!(ActivityTermKey::of_topic(&topic), Some(ActivityTermKey(19_850_153_556_882_479)));
+        assert_eq!(ActivityTermKey::from_topic(&topic), Some(ActivityTermKey(19_850_153_556_882_479)));
         for (value, key) in [
             ("evil.example.org", 1_711_047_055_516_463),
             ("192.0.2.1", 13_306_405_668_168_957),
             ("https://example.org/a", 6_813_594_930_284_331),
         ] {
-            assert_eq!(ActivityTermKey::of_value(hash(&Observable::read(value))), ActivityTermKey(key), "{value}");
+            assert_eq!(
+                ActivityTermKey::from_value_hash(hash(&Observable::read(value))),
+                ActivityTermKey(key),
+                "{value}"
+            );
         }
     }
 }

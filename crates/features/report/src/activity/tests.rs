@@ -37,13 +37,13 @@ impl Bench {
     }
 
     async fn counted(&self) -> Arc<ActivitySnapshot> {
-        let counted = self.activity.counted_within(self.viewer.clone(), WAIT).await.unwrap().unwrap();
-        assert_eq!(self.days().await, counted.daily(None, u64::MAX, counted.at.0));
+        let counted = self.activity.await_detailed_snapshot(self.viewer.clone(), WAIT).await.unwrap().unwrap();
+        assert_eq!(self.days().await, counted.count_by_day(None, u64::MAX, counted.at.0));
         counted
     }
 
     async fn days(&self) -> Vec<DailyCount> {
-        self.activity.daily.counted_within(self.viewer.clone(), WAIT).await.unwrap().unwrap().days.clone()
+        self.activity.daily.await_snapshot(self.viewer.clone(), WAIT).await.unwrap().unwrap().days.clone()
     }
 
     async fn contributor(&self, name: &str) -> ParticipationMetrics {
@@ -68,7 +68,7 @@ async fn a_value_is_reported_first_once_and_passes_on_with_a_withdrawal() {
     bench.publish(1, "Grid", &["tlp:green", "misp-galaxy:sector=\"Electric\""], vec![seen, domain("two")]).await;
     bench.hub.hub.pass(8 * SECONDS_PER_DAY);
     bench.publish(2, "Hospital", &["tlp:clear"], vec![domain("TWO"), domain("three")]).await;
-    let extractors = [Extractor::of::<extract::ActivityExtract>()];
+    let extractors = [Extractor::new::<extract::ActivityExtract>()];
     cresset_tasks::block_in_place(|| bench.hub.context.access.update_extracts(&extractors)).unwrap();
 
     let grid = bench.contributor("Grid").await;
@@ -109,7 +109,7 @@ async fn red_and_exercises_count_for_nothing_even_for_the_cleared() {
     assert_eq!(counted.participation.contributors.len(), 1);
     let grid = bench.contributor("Grid").await;
     assert_eq!((grid.values, grid.first_reported), (1, 1));
-    assert!(bench.hub.context.access.records(0, 10).unwrap().is_empty(), "no read of TLP:RED is logged");
+    assert!(bench.hub.context.access.read_access_log(0, 10).unwrap().is_empty(), "no read of TLP:RED is logged");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -127,12 +127,12 @@ async fn a_full_tally_keeps_the_values_that_several_hubs_report() {
     let reader = peer.access.reader(bench.viewer.clone(), OUTPUT, Arc::downgrade(&alive));
     let counted = cresset_tasks::block_in_place(|| {
         tally.update(&reader, &peer).unwrap();
-        tally.shed_terms(2);
+        tally.drop_oldest_terms(2);
         bench.hub.hub.pass(SECONDS_PER_DAY);
-        tally.update(&reader.refreshed(), &peer).unwrap().unwrap()
+        tally.update(&reader.with_current_policy(), &peer).unwrap().unwrap()
     });
     let facts = Vec::from_iter(counted.live.iter().map(|entry| &entry.stats));
-    let keys: Vec<Vec<_>> = facts.iter().map(|stats| stats.keys(None, 0).collect()).collect();
+    let keys: Vec<Vec<_>> = facts.iter().map(|stats| stats.visible_keys(None, 0).collect()).collect();
     assert!(keys[0].len() == 1 && keys[0] == keys[1] && facts.iter().all(|stats| stats.lacks_terms), "{keys:?}");
 }
 
@@ -152,7 +152,7 @@ async fn counts_from_extracts_equal_counts_from_objects_under_each_policy() {
             results.push((bench.days().await, facts, participation.hubs.clone(), participation.contributors.clone()));
         }
         rounds.push(results);
-        let extractors = [Extractor::of::<extract::ActivityExtract>()];
+        let extractors = [Extractor::new::<extract::ActivityExtract>()];
         cresset_tasks::block_in_place(|| bench.hub.context.access.update_extracts(&extractors)).unwrap();
     }
     assert_eq!(rounds[0], rounds[1]);

@@ -11,7 +11,7 @@ use cresset_protocol::ids::SECONDS_PER_DAY;
 use parking_lot::Mutex;
 
 /// The kind of output that policy is asked to allow for counts and reports.
-pub(crate) const OUTPUT: OutputTarget = OutputTarget::staff(ExportSurface::Misp, CarriedMarkings::None);
+pub(crate) const OUTPUT: OutputTarget = OutputTarget::for_staff(ExportSurface::Misp, CarriedMarkings::None);
 /// How long a page waits for the changes since the last count.
 const UPDATE_WAIT: Duration = Duration::from_millis(120);
 /// How long a page waits if it has no count to show.
@@ -66,22 +66,22 @@ impl<T: Tally> ViewerTallies<T> {
     }
 
     /// Returns the principal's latest snapshot, or `None` until the first count under the current policy has finished.
-    pub(super) async fn counted(&self, principal: Principal) -> Result<Option<Arc<T::Snapshot>>, ServiceError> {
-        match self.counted_within(principal.clone(), UPDATE_WAIT).await? {
-            None => self.counted_within(principal, FIRST_COUNT_WAIT).await,
+    pub(super) async fn latest_snapshot(&self, principal: Principal) -> Result<Option<Arc<T::Snapshot>>, ServiceError> {
+        match self.await_snapshot(principal.clone(), UPDATE_WAIT).await? {
+            None => self.await_snapshot(principal, FIRST_COUNT_WAIT).await,
             latest => Ok(latest),
         }
     }
 
-    /// Like [`Self::counted`], but waits up to `wait` for a free slot and for recent changes to be counted.
-    pub(super) async fn counted_within(
+    /// Like [`Self::latest_snapshot`], but waits up to `wait` for a free slot and for recent changes to be counted.
+    pub(super) async fn await_snapshot(
         &self,
         principal: Principal,
         wait: Duration,
     ) -> Result<Option<Arc<T::Snapshot>>, ServiceError> {
         let deadline = tokio::time::Instant::now() + wait;
         let viewer = loop {
-            match self.viewer(principal.clone()) {
+            match self.find_or_create_tally(principal.clone()) {
                 Some(viewer) => break viewer,
                 None if tokio::time::Instant::now() >= deadline => return Ok(None),
                 None => tokio::time::sleep(ROOM_PAUSE).await,
@@ -97,8 +97,8 @@ impl<T: Tally> ViewerTallies<T> {
         let Some((latest, _)) = latest.filter(|(_, confirmed_at)| confirmed_at.elapsed() < AGE_MAX) else {
             return Ok(None);
         };
-        let checkpoint = self.read(viewer, |reader, _| Ok(reader.checkpoint()?)).await?;
-        Ok(checkpoint.has_basis_of(T::checkpoint(&latest)).then_some(latest))
+        let checkpoint = self.read_as_viewer(viewer, |reader, _| Ok(reader.take_checkpoint()?)).await?;
+        Ok(checkpoint.has_same_basis(T::checkpoint(&latest)).then_some(latest))
     }
 
     /// Keeps the tallies that were asked for up to date. Runs until it is dropped.
@@ -117,12 +117,12 @@ impl<T: Tally> ViewerTallies<T> {
     }
 
     /// Keeps a tally ready for every personal account, so that the first console page has data. Runs until dropped.
-    pub(super) async fn prepare_for_people(&self) {
+    pub(super) async fn precount_personal_accounts(&self) {
         loop {
             let accounts = self.context.accounts.snapshot();
             for person in accounts.all().filter(|account| account.kind == ClientKind::Person && account.is_enabled()) {
                 if self.viewers.lock().len() < VIEWERS_MAX {
-                    self.viewer(person.principal());
+                    self.find_or_create_tally(person.principal());
                 }
             }
             tokio::time::sleep(PAUSE_MIN).await;
@@ -132,16 +132,16 @@ impl<T: Tally> ViewerTallies<T> {
     /// Pauses counting for a principal until the returned guard is dropped.
     #[cfg(test)]
     pub(super) async fn pause(&self, principal: Principal) -> tokio::sync::OwnedMutexGuard<T> {
-        self.viewer(principal).unwrap().tally.clone().lock_owned().await
+        self.find_or_create_tally(principal).unwrap().tally.clone().lock_owned().await
     }
 
     /// Finds or creates the principal's tally. Returns `None` if all tally slots are currently in use.
-    fn viewer(&self, principal: Principal) -> Option<Arc<ViewerTally<T>>> {
+    fn find_or_create_tally(&self, principal: Principal) -> Option<Arc<ViewerTally<T>>> {
         // Viewers that policy treats alike share a tally, unless their access depends on their own assets.
         let client = Client { cleared: false, ..principal.client };
         let needs_own_tally = client.kind == ClientKind::Constituent || principal.assets.is_some();
         let key = (client.clone(), needs_own_tally.then_some(principal.account));
-        let principal = Principal { account: AccountId::of_connector("console"), client, ..principal };
+        let principal = Principal { account: AccountId::from_connector_name("console"), client, ..principal };
 
         let mut viewers = self.viewers.lock();
         let viewer = match viewers.iter().position(|(viewer, _)| viewer.key == key) {
@@ -184,7 +184,7 @@ impl<T: Tally> ViewerTallies<T> {
     /// Once started, the update continues even if this future is dropped.
     async fn update(&self, viewer: Arc<ViewerTally<T>>) -> Result<(), ServiceError> {
         let mut tally = viewer.tally.clone().lock_owned().await;
-        self.read(viewer.clone(), move |reader, context| {
+        self.read_as_viewer(viewer.clone(), move |reader, context| {
             let snapshot = tally.update(reader, context)?.map(Arc::new);
             let mut latest = viewer.latest.lock();
             let snapshot = snapshot.or_else(|| latest.take().map(|(unchanged, _)| unchanged));
@@ -194,7 +194,7 @@ impl<T: Tally> ViewerTallies<T> {
         .await
     }
 
-    async fn read<R: Send + 'static>(
+    async fn read_as_viewer<R: Send + 'static>(
         &self,
         viewer: Arc<ViewerTally<T>>,
         work: impl FnOnce(&Reader<'_>, &GatewayContext) -> Result<R, ServiceError> + Send + 'static,

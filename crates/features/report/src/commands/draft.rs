@@ -6,7 +6,7 @@ use clap::{ArgGroup, Args, Subcommand};
 use cresset_api::client::ControlClient;
 use cresset_api::{CommandError, CommandResult, Output, Table};
 
-use super::request::{ReportScope, once_counted, read_text};
+use super::request::{ReportScope, post_when_counted, read_text};
 use crate::control::{ControlDraftRequest, DRAFT_ROUTE};
 use crate::draft::{DraftChange, DraftView, EntryChange, EntryState, TextChange};
 use crate::entries::cleaned_lines;
@@ -70,16 +70,16 @@ pub(super) struct WriteArguments {
 /// Sends the subcommand's change to the hub, and prints the resulting draft.
 pub(super) fn run(client: &ControlClient, command: &DraftCommand, output: Output) -> CommandResult {
     let scope = command.scope();
-    let change = DraftChange { report: scope.request(), ..command.to_change()? };
+    let change = DraftChange { report: scope.to_request(), ..command.to_change()? };
     let request = ControlDraftRequest { account: scope.account.clone(), change };
 
     let lists_all = matches!(command, DraftCommand::Draft(_));
-    output.finish(&once_counted(client, DRAFT_ROUTE, &request)?, |draft: &DraftView| {
-        let listed = if lists_all { entries(draft, EntryState::Listed, "Other entries") } else { String::new() };
+    output.print_success(&post_when_counted(client, DRAFT_ROUTE, &request)?, |draft: &DraftView| {
+        let listed = if lists_all { format_entries(draft, EntryState::Listed, "Other entries") } else { String::new() };
         let warnings: String = draft.warnings.iter().map(|warning| format!("\n{warning}")).collect();
         format!(
             "{}{listed}{warnings}\nfor the report, run `cresset report --draft --out week.html`\n",
-            decisions(draft)
+            format_decisions(draft)
         )
     })
 }
@@ -134,25 +134,25 @@ impl WriteArguments {
     }
 }
 
-fn decisions(draft: &DraftView) -> String {
+fn format_decisions(draft: &DraftView) -> String {
     let mut out = format!("Draft of the situation report; its texts are {}\n", draft.label);
     for (title, text) in
         [("Key points", &draft.key_points), ("What to do", &draft.actions), ("Assessment", &draft.assessment)]
     {
         let mut table = Table::new(4);
-        cleaned_lines(text).iter().for_each(|line| table.row([line]));
-        out += &table.section(title);
+        cleaned_lines(text).iter().for_each(|line| table.add_row([line]));
+        out += &table.render_section(title);
     }
-    out + &entries(draft, EntryState::Pinned, "Pinned") + &entries(draft, EntryState::Dropped, "Dropped")
+    out + &format_entries(draft, EntryState::Pinned, "Pinned") + &format_entries(draft, EntryState::Dropped, "Dropped")
 }
 
-fn entries(draft: &DraftView, state: EntryState, title: &str) -> String {
+fn format_entries(draft: &DraftView, state: EntryState, title: &str) -> String {
     let mut table = Table::new(4);
     for entry in draft.entries.iter().filter(|entry| entry.state == state) {
-        table.row([&entry.id, &entry.headline]);
+        table.add_row([&entry.id, &entry.headline]);
         if let Some(comment) = &entry.comment {
-            table.row(["", &format!("comment: {}", comment.replace('\n', " "))]);
+            table.add_row(["", &format!("comment: {}", comment.replace('\n', " "))]);
         }
     }
-    table.section(title)
+    table.render_section(title)
 }

@@ -13,11 +13,11 @@ use cresset_api::output::{self, publish};
 use cresset_api::{CommandError, CommandResult, Output, Table, files, inputs};
 use cresset_hub::duration;
 use cresset_hub::publish::response::PublishResponse;
-use cresset_hub::text::{through, time};
+use cresset_hub::text::{format_origin_via_hub, format_utc_time};
 use serde::Serialize;
 
 use self::draft::DraftCommand;
-use self::request::{ReportScope, once_counted, read_text};
+use self::request::{ReportScope, post_when_counted, read_text};
 use crate::control::{ControlReportRequest, OBJECTS_ROUTE, REPORT_ROUTE, ReportObjectsRequest};
 use crate::listing::ReportObjectPage;
 use crate::model::{LabelOrigin, Report};
@@ -105,7 +105,7 @@ pub fn run(client: &ControlClient, arguments: &ReportArguments, output: Output) 
     let account = arguments.scope.account.clone();
     if let Some(query) = arguments.objects.clone() {
         let request = ReportObjectsRequest { account, query, page: arguments.page.unwrap_or(1) };
-        return output.finish(&once_counted(client, OBJECTS_ROUTE, &request)?, listing);
+        return output.print_success(&post_when_counted(client, OBJECTS_ROUTE, &request)?, format_object_page);
     }
 
     let assessment = match &arguments.assessment {
@@ -117,52 +117,52 @@ pub fn run(client: &ControlClient, arguments: &ReportArguments, output: Output) 
         assessment,
         label: arguments.label.clone(),
         draft: arguments.draft,
-        ..arguments.scope.request()
+        ..arguments.scope.to_request()
     };
-    let report: Report = once_counted(client, REPORT_ROUTE, &ControlReportRequest { account, report: request })?;
+    let report: Report = post_when_counted(client, REPORT_ROUTE, &ControlReportRequest { account, report: request })?;
 
     if let Some(path) = &arguments.out {
-        files::write_private(path, report.html().map_err(|_| CommandError::BadAnswer)?.as_bytes())?;
+        files::write_private(path, report.render_html().map_err(|_| CommandError::BadAnswer)?.as_bytes())?;
     }
     if let Some(path) = &arguments.event_out {
         // Write the input list first, so that the event never exists without it.
-        files::write_private(&inputs::list_of(path), report.inputs.to_string().as_bytes())?;
-        files::write_private(path, &event(&report)?)?;
+        files::write_private(&inputs::sidecar_path(path), report.inputs.to_string().as_bytes())?;
+        files::write_private(path, &encode_event(&report)?)?;
     }
 
-    let published = if arguments.publish { Some(share(client, arguments, &report)?) } else { None };
+    let published = if arguments.publish { Some(publish_report(client, arguments, &report)?) } else { None };
     let result = ReportOutput { report, published };
-    let exit_code = output.finish(&result, |result| text(result, arguments))?;
+    let exit_code = output.print_success(&result, |result| format_report(result, arguments))?;
     match &result.published {
         Some(response) => Ok(publish::exit_code(response)),
         None => Ok(exit_code),
     }
 }
 
-fn event(report: &Report) -> Result<Vec<u8>, CommandError> {
+fn encode_event(report: &Report) -> Result<Vec<u8>, CommandError> {
     let now = SystemTime::UNIX_EPOCH.elapsed().map_or(0, |elapsed| elapsed.as_secs());
-    report.event(now).ok_or(CommandError::BadAnswer)
+    report.to_misp_event(now).ok_or(CommandError::BadAnswer)
 }
 
-fn share(
+fn publish_report(
     client: &ControlClient,
     arguments: &ReportArguments,
     report: &Report,
 ) -> Result<PublishResponse, CommandError> {
     let inputs = report.inputs.to_string();
     let query = QueryStringBuilder::default()
-        .with("derived_from_bytes", Some(inputs.len()))
-        .with("group", arguments.group.as_ref())
-        .with("to", arguments.to.as_ref())
-        .with("only", Some(arguments.only))
-        .with("hold_s", arguments.hold)
-        .with("dry_run", Some(arguments.dry_run));
-    Ok(client.upload("/v1/publish", query, [inputs.into_bytes(), event(report)?].concat())?)
+        .with_parameter("derived_from_bytes", Some(inputs.len()))
+        .with_parameter("group", arguments.group.as_ref())
+        .with_parameter("to", arguments.to.as_ref())
+        .with_parameter("only", Some(arguments.only))
+        .with_parameter("hold_s", arguments.hold)
+        .with_parameter("dry_run", Some(arguments.dry_run));
+    Ok(client.upload("/v1/publish", query, [inputs.into_bytes(), encode_event(report)?].concat())?)
 }
 
 /// Formats the report's first page for a terminal, followed by the files that were written and the result of
 /// publishing.
-fn text(ReportOutput { report, published }: &ReportOutput, arguments: &ReportArguments) -> String {
+fn format_report(ReportOutput { report, published }: &ReportOutput, arguments: &ReportArguments) -> String {
     let mut lines = vec![format!("{}  {}", report.title(), report.tlp)];
 
     let key_points = Vec::from_iter(report.key_points.iter().map(format_key_point));
@@ -189,7 +189,7 @@ fn text(ReportOutput { report, published }: &ReportOutput, arguments: &ReportArg
         lines.push("for the whole report, add --out week.html or --json".to_owned());
     }
 
-    let publication = published.as_ref().map(output::publish::text).unwrap_or_default();
+    let publication = published.as_ref().map(output::publish::format_publish_response).unwrap_or_default();
     format!("{}\n{publication}", lines.join("\n"))
 }
 
@@ -201,9 +201,9 @@ fn push_section(lines: &mut Vec<String>, title: &str, items: &[String]) {
 
     let mut table = Table::new(4);
     for item in items {
-        table.row(["-", item]);
+        table.add_row(["-", item]);
     }
-    lines.push(table.section(title).trim_end().to_owned());
+    lines.push(table.render_section(title).trim_end().to_owned());
 }
 
 fn format_key_point(point: &KeyPoint) -> String {
@@ -240,14 +240,14 @@ fn explain_label(origin: &LabelOrigin) -> Vec<String> {
     items
 }
 
-fn listing(listing: &ReportObjectPage) -> String {
-    let mut table = Table::headed(0, &["uuid", "time", "from", "label", "title"]);
+fn format_object_page(listing: &ReportObjectPage) -> String {
+    let mut table = Table::with_heading(0, &["uuid", "time", "from", "label", "title"]);
     for object in &listing.objects {
         let country = object.country.as_deref().unwrap_or("-");
         let title = object.title.as_deref().unwrap_or("-");
-        let from = through(object.imported_from.as_deref(), country);
-        table.row([&object.uuid, &time(object.time), &from, object.tlp.label(), title]);
+        let from = format_origin_via_hub(object.imported_from.as_deref(), country);
+        table.add_row([&object.uuid, &format_utc_time(object.time), &from, object.tlp.label(), title]);
     }
-    let total = output::counted(listing.total, "object");
+    let total = output::pluralise_count(listing.total, "object");
     format!("{}{total}, page {} of {}\n", table.render(), listing.page, listing.pages)
 }

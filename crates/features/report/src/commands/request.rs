@@ -33,7 +33,7 @@ pub(super) struct ReportScope {
 }
 
 impl ReportScope {
-    pub(super) fn request(&self) -> ReportRequest {
+    pub(super) fn to_request(&self) -> ReportRequest {
         ReportRequest {
             days: self.days,
             until: self.until.clone(),
@@ -44,7 +44,7 @@ impl ReportScope {
 }
 
 /// Retries until the hub has finished counting, which can take minutes the first time on a large hub.
-pub(super) fn once_counted<T: DeserializeOwned>(
+pub(super) fn post_when_counted<T: DeserializeOwned>(
     client: &ControlClient,
     route: &str,
     request: &impl Serialize,
@@ -65,6 +65,6 @@ pub(super) fn once_counted<T: DeserializeOwned>(
 
 pub(super) fn read_text(path: &Path) -> Result<String, CommandError> {
     let text = String::from_utf8(decode(path, files::read(path, ASSESSMENT_BYTES_MAX)?)?).ok();
-    let invalid = || CommandError::input(path, "it is not plain text", "save it as a text file in UTF-8");
+    let invalid = || CommandError::input_error(path, "it is not plain text", "save it as a text file in UTF-8");
     text.filter(|text| !text.contains('\0')).ok_or_else(invalid)
 }

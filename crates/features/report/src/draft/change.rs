@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::content::{Draft, EntryBasis, EntryChoice, EntryState};
-use crate::request::{ASSESSMENT_BYTES_MAX, ReportRequest, plain_text, report_tlp};
+use crate::request::{ASSESSMENT_BYTES_MAX, ReportRequest, normalise_text, report_tlp};
 
 /// The longest comment, list of key points or list of actions: some two pages.
 const TEXT_BYTES_MAX: usize = 8 << 10;
@@ -70,13 +70,13 @@ impl TextChange {
         let old = &draft.texts;
         let mut texts = old.clone();
         if let Some(text) = &self.key_points {
-            texts.key_points = checked("the list of key points", text, TEXT_BYTES_MAX)?;
+            texts.key_points = validate_text("the list of key points", text, TEXT_BYTES_MAX)?;
         }
         if let Some(text) = &self.actions {
-            texts.actions = checked("the list of actions", text, TEXT_BYTES_MAX)?;
+            texts.actions = validate_text("the list of actions", text, TEXT_BYTES_MAX)?;
         }
         if let Some(text) = &self.assessment {
-            texts.assessment = checked("the assessment", text, ASSESSMENT_BYTES_MAX)?;
+            texts.assessment = validate_text("the assessment", text, ASSESSMENT_BYTES_MAX)?;
         }
         if let Some(label) = &self.label {
             texts.label = report_tlp(label)?;
@@ -84,7 +84,7 @@ impl TextChange {
 
         // A label that is written in a text raises the label of all texts.
         for text in [&texts.key_points, &texts.actions, &texts.assessment] {
-            texts.label = texts.label.max(stated_label(text)?);
+            texts.label = texts.label.max(find_stated_label(text)?);
         }
 
         // Saving the same texts overwrites nothing, so an outdated revision does not matter then.
@@ -104,7 +104,7 @@ impl TextChange {
 
 impl EntryChange {
     /// Brings the id and the comment into their stored form.
-    pub(crate) fn checked(&self) -> Result<Self, ServiceError> {
+    pub(crate) fn normalise(&self) -> Result<Self, ServiceError> {
         let id = self.id.trim();
         if id.is_empty() || id.len() > ENTRY_BYTES_MAX || !id.bytes().all(|byte| byte.is_ascii_graphic()) {
             return Err(ServiceError::usage("that is not the id of an entry").hint("`cresset report draft` lists them"));
@@ -116,12 +116,16 @@ impl EntryChange {
             id: CveId::read(id).map_or_else(|| id.to_lowercase(), |cve| cve.to_string()),
             state: self.state.or(self.position.map(|_| EntryState::Pinned)),
             position: self.position,
-            comment: self.comment.as_deref().map(|text| checked("the comment", text, TEXT_BYTES_MAX)).transpose()?,
+            comment: self
+                .comment
+                .as_deref()
+                .map(|text| validate_text("the comment", text, TEXT_BYTES_MAX))
+                .transpose()?,
         })
     }
 
     /// Whether it only takes something back, which is possible also for an entry that the report no longer has.
-    pub(crate) fn only_removes(&self) -> bool {
+    pub(crate) fn is_removal_only(&self) -> bool {
         self.state.is_none_or(|state| state == EntryState::Listed) && self.comment.as_deref().is_none_or(str::is_empty)
     }
 
@@ -146,7 +150,7 @@ impl EntryChange {
         choice.state = self.state.unwrap_or(choice.state);
         if let Some(comment) = &self.comment {
             // Whoever later widens the draft's label may not see this comment, so it keeps the present one.
-            choice.label = stated_label(comment)?.max(draft.texts.label);
+            choice.label = find_stated_label(comment)?.max(draft.texts.label);
             choice.comment = comment.clone();
         }
 
@@ -160,7 +164,7 @@ impl EntryChange {
             let next_pin = pins.iter().filter(|id| **id != self.id).nth(position.saturating_sub(1));
             new_index = draft.choices.iter().position(|choice| Some(&choice.entry) == next_pin);
         }
-        if !choice.is_void() {
+        if !choice.has_no_effect() {
             draft.choices.insert(new_index.unwrap_or(draft.choices.len()), choice);
         }
 
@@ -172,15 +176,15 @@ impl EntryChange {
     }
 }
 
-fn checked(name: &str, text: &str, bytes_max: usize) -> Result<String, ServiceError> {
+fn validate_text(name: &str, text: &str, bytes_max: usize) -> Result<String, ServiceError> {
     if text.len() > bytes_max {
         return Err(ServiceError::usage(format!("{name} is longer than {bytes_max} bytes")).hint("shorten it"));
     }
-    Ok(plain_text(text))
+    Ok(normalise_text(text))
 }
 
 /// Readers rely on the report's label, so a label that a text states counts.
-fn stated_label(text: &str) -> Result<Tlp, ServiceError> {
+fn find_stated_label(text: &str) -> Result<Tlp, ServiceError> {
     match signs::in_text(text).tlp {
         Some(Tlp::Red) => Err(ServiceError::usage("the text is marked TLP:RED, which no report may contain")
             .hint("send it as an alert to named recipients")),

@@ -88,18 +88,18 @@ impl EntryChoice {
         Self { entry: entry.to_owned(), state: EntryState::Listed, comment: String::new(), label: Tlp::Clear, basis }
     }
 
-    pub(super) fn is_void(&self) -> bool {
+    pub(super) fn has_no_effect(&self) -> bool {
         self.state == EntryState::Listed && self.comment.is_empty()
     }
 }
 
 impl Draft {
-    pub(crate) fn choice(&self, entry: &str) -> Option<&EntryChoice> {
+    pub(crate) fn find_choice(&self, entry: &str) -> Option<&EntryChoice> {
         self.choices.iter().find(|choice| choice.entry == entry)
     }
 
-    pub(crate) fn state(&self, entry: &str) -> EntryState {
-        self.choice(entry).map_or(EntryState::Listed, |choice| choice.state)
+    pub(crate) fn entry_state(&self, entry: &str) -> EntryState {
+        self.find_choice(entry).map_or(EntryState::Listed, |choice| choice.state)
     }
 
     /// The pinned entries, in order.
@@ -108,19 +108,20 @@ impl Draft {
     }
 
     /// Removes each line that has a value, and returns whether there was one.
-    pub(super) fn erase(&mut self, needle: &SubjectValueMatcher) -> bool {
+    pub(super) fn erase_matching_lines(&mut self, needle: &SubjectValueMatcher) -> bool {
         let DraftTexts { key_points, actions, assessment, .. } = &mut self.texts;
         let comments = self.choices.iter_mut().map(|choice| &mut choice.comment);
         let mut is_found = false;
-        for text in [key_points, actions, assessment].into_iter().chain(comments).filter(|text| needle.is_in(text)) {
-            let rest = Vec::from_iter(text.lines().filter(|line| !needle.is_in(line))).join("\n");
+        for text in [key_points, actions, assessment].into_iter().chain(comments).filter(|text| needle.is_in_text(text))
+        {
+            let rest = Vec::from_iter(text.lines().filter(|line| !needle.is_in_text(line))).join("\n");
             // The value may span lines.
-            *text = if needle.is_in(&rest) { String::new() } else { rest.trim().to_owned() };
+            *text = if needle.is_in_text(&rest) { String::new() } else { rest.trim().to_owned() };
             is_found = true;
         }
         // A page that is still open must not save the value again.
         self.revision += u64::from(is_found);
-        self.choices.retain(|choice| !choice.is_void());
+        self.choices.retain(|choice| !choice.has_no_effect());
         is_found
     }
 }

@@ -31,7 +31,7 @@ impl DraftStore {
 
     /// The draft, without what rests on objects that are gone.
     pub(crate) fn load(&self) -> Result<Draft, ServiceError> {
-        let mut draft = self.stored()?;
+        let mut draft = self.read_stored()?;
         self.forget_withdrawn(&mut draft)?;
         Ok(draft)
     }
@@ -42,19 +42,19 @@ impl DraftStore {
         change: impl FnOnce(&mut Draft) -> Result<(), ServiceError>,
     ) -> Result<(), ServiceError> {
         let mut needs_purge = self.writing.lock();
-        let stored = self.stored()?;
+        let stored = self.read_stored()?;
         let mut draft = stored.clone();
         *needs_purge |= self.forget_withdrawn(&mut draft)?;
         change(&mut draft)?;
         if draft != stored {
             let row = serde_json::to_vec(&draft).map_err(ServiceError::internal)?;
-            self.context.storage.key_values(Dataset::ReportDraft).encrypted().set(ROW, &row)?;
+            self.context.storage.key_values(Dataset::ReportDraft).to_encrypted().set(ROW, &row)?;
         }
         Ok(())
     }
 
     /// Destroys the comments on objects that are gone, and stores the restrictions that the others have inherited.
-    pub(crate) fn sweep(&self) -> Result<(), ServiceError> {
+    pub(crate) fn purge_withdrawn(&self) -> Result<(), ServiceError> {
         self.update(|_| Ok(()))?;
         if std::mem::take(&mut *self.writing.lock()) {
             self.context.storage.purge().inspect_err(|_| *self.writing.lock() = true)?;
@@ -67,18 +67,18 @@ impl DraftStore {
         needle: &SubjectValueMatcher,
         visit: SubjectItemVisitor<'_>,
     ) -> Result<(), ServiceError> {
-        let item = SubjectDataItem::new("draft of", "the situation report", None).keeping_rest(true);
-        if self.stored()?.erase(needle) && visit(item)? {
+        let item = SubjectDataItem::new("draft of", "the situation report", None).with_rest_kept(true);
+        if self.read_stored()?.erase_matching_lines(needle) && visit(item)? {
             self.update(|draft| {
-                draft.erase(needle);
+                draft.erase_matching_lines(needle);
                 Ok(())
             })?;
         }
         Ok(())
     }
 
-    fn stored(&self) -> Result<Draft, ServiceError> {
-        Ok(self.context.storage.key_values(Dataset::ReportDraft).encrypted().get_json(ROW)?.unwrap_or_default())
+    fn read_stored(&self) -> Result<Draft, ServiceError> {
+        Ok(self.context.storage.key_values(Dataset::ReportDraft).to_encrypted().get_json(ROW)?.unwrap_or_default())
     }
 
     fn inherit_markings(&self, draft: &mut Draft) -> Result<(), ServiceError> {
@@ -108,7 +108,7 @@ impl DraftStore {
         for mut choice in std::mem::take(&mut draft.choices) {
             let objects = std::mem::take(&mut choice.basis.objects.0);
             for object in &objects {
-                let status = status(&reader, object, now)?;
+                let status = find_version_status(&reader, object, now)?;
                 if status != VersionStatus::Withdrawn {
                     choice.basis.objects.0.insert(*object);
                 }
@@ -122,7 +122,7 @@ impl DraftStore {
             }
 
             let are_all_withdrawn = !objects.is_empty() && choice.basis.objects.0.is_empty();
-            if !choice.is_void() && !are_all_withdrawn {
+            if !choice.has_no_effect() && !are_all_withdrawn {
                 draft.choices.push(choice);
             }
         }
@@ -132,7 +132,11 @@ impl DraftStore {
 }
 
 /// What has become of the version that a choice rests on, whoever may see it. An object that is gone counts as withdrawn.
-fn status(reader: &Reader<'_>, object: &DerivationInput, now: UnixSeconds) -> Result<VersionStatus, ServiceError> {
+fn find_version_status(
+    reader: &Reader<'_>,
+    object: &DerivationInput,
+    now: UnixSeconds,
+) -> Result<VersionStatus, ServiceError> {
     let versions = reader.versions(&object.uuid)?;
     let Some(newest) = versions.last() else { return Ok(VersionStatus::Withdrawn) };
     let exists = matches!(reader.status(newest)?, VersionStatus::Kept | VersionStatus::Superseded);

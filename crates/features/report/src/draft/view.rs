@@ -48,7 +48,7 @@ pub struct ReportEntry {
 
 impl ReportEntry {
     /// The detail, and whom the entry concerns.
-    pub(crate) fn described(&self) -> String {
+    pub(crate) fn format_detail(&self) -> String {
         match self.constituents {
             0 => self.detail.clone(),
             count => format!("{} · Concerns {}", self.detail, text::counted(count, "constituent")),

@@ -11,13 +11,13 @@ pub(super) const HUBS: &str = "hubs";
 /// The fields that select the period and the audience.
 pub(super) const SCOPE: [&str; 3] = ["days", "until", "audience"];
 
-pub(super) fn request(form: &mut FormFields) -> ReportRequest {
+pub(super) fn parse_request(form: &mut FormFields) -> ReportRequest {
     let choose = |days: &str| days.parse::<u64>().map_err(|_| "Choose an option from the list.");
-    let days = if form.error("days").is_some() { None } else { form.parse("days", choose) };
-    let audience = audience(form);
+    let days = if form.error("days").is_some() { None } else { form.parse_field("days", choose) };
+    let audience = read_audience(form);
     ReportRequest {
         days: days.unwrap_or(ReportRequest::default().days),
-        until: form.optional("until"),
+        until: form.optional_text("until"),
         shared: audience.as_deref() == Some(HUBS),
         max_tlp: audience.filter(|audience| audience != HUBS),
         draft: true,
@@ -26,28 +26,28 @@ pub(super) fn request(form: &mut FormFields) -> ReportRequest {
 }
 
 /// The button that leaves out what raises the label overrides the list.
-pub(super) fn audience(form: &FormFields) -> Option<String> {
-    form.optional("leave_out").or_else(|| form.optional("audience"))
+pub(super) fn read_audience(form: &FormFields) -> Option<String> {
+    form.optional_text("leave_out").or_else(|| form.optional_text("audience"))
 }
 
-pub(super) fn change(form: &mut FormFields) -> DraftChange {
-    let report = request(form);
+pub(super) fn parse_draft_change(form: &mut FormFields) -> DraftChange {
+    let report = parse_request(form);
     if form.has("action", "clear") {
         return DraftChange { report, clear: true, ..DraftChange::default() };
     }
-    let text = |name: &str| form.all(name).pop();
+    let text = |name: &str| form.get_all(name).pop();
     let texts = TextChange {
         key_points: text("key_points"),
         actions: text("actions"),
         assessment: text("assessment"),
-        label: form.optional("label"),
+        label: form.optional_text("label"),
         revision: form.text("revision").parse().ok(),
     };
-    DraftChange { report, clear: false, texts: Some(texts), entry: entry(form) }
+    DraftChange { report, clear: false, texts: Some(texts), entry: parse_entry_change(form) }
 }
 
 /// Fills the text fields that were not submitted from the stored draft.
-pub(super) fn filled(form: FormFields, draft: &DraftView) -> FormFields {
+pub(super) fn fill_from_draft(form: FormFields, draft: &DraftView) -> FormFields {
     let stored = [
         ("key_points", draft.key_points.clone()),
         ("actions", draft.actions.clone()),
@@ -55,13 +55,14 @@ pub(super) fn filled(form: FormFields, draft: &DraftView) -> FormFields {
         ("label", tlp_name(draft.label)),
         ("revision", draft.revision.to_string()),
     ];
-    stored
-        .into_iter()
-        .fold(form, |form, (name, value)| if form.all(name).is_empty() { form.with(name, value) } else { form })
+    stored.into_iter().fold(
+        form,
+        |form, (name, value)| if form.get_all(name).is_empty() { form.with_value(name, value) } else { form },
+    )
 }
 
-fn entry(form: &FormFields) -> Option<EntryChange> {
-    if let Some(id) = form.optional("comment") {
+fn parse_entry_change(form: &FormFields) -> Option<EntryChange> {
+    if let Some(id) = form.optional_text("comment") {
         let comment = Some(form.raw(&format!("comment:{id}")).to_owned());
         return Some(EntryChange { id, comment, ..EntryChange::default() });
     }
@@ -75,6 +76,6 @@ fn entry(form: &FormFields) -> Option<EntryChange> {
         ("object", EntryState::Pinned),
     ];
     let pressed =
-        |(name, state)| Some(EntryChange { id: form.optional(name)?, state: Some(state), ..Default::default() });
+        |(name, state)| Some(EntryChange { id: form.optional_text(name)?, state: Some(state), ..Default::default() });
     buttons.into_iter().find_map(pressed)
 }

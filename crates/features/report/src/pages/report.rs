@@ -12,7 +12,7 @@ use cresset_gateway::{NavEntry, NavGroup};
 use cresset_hub::access::Reader;
 use cresset_hub::error::{ErrorKind, ServiceError};
 use cresset_protocol::object::marking::Tlp;
-use cresset_ui::{Form, FormFields, Page, PageError, PageResult, Viewer, file_response, render_with, text};
+use cresset_ui::{Form, FormFields, Page, PageError, PageResult, Viewer, file_response, render_with_status, text};
 use url::form_urlencoded;
 
 use super::editing::{self, HUBS, SCOPE};
@@ -71,17 +71,27 @@ struct ShownReport {
 }
 
 pub(crate) fn routes(reports: Arc<ReportService>) -> Router {
-    Router::new().route("/report", get(show).post(act)).with_state(reports)
+    Router::new().route("/report", get(handle_show).post(handle_submit)).with_state(reports)
 }
 
-async fn show(State(reports): Service, planner: Option<Planner>, viewer: Viewer, query: FormFields) -> PageResult {
+async fn handle_show(
+    State(reports): Service,
+    planner: Option<Planner>,
+    viewer: Viewer,
+    query: FormFields,
+) -> PageResult {
     // Accept only these parameters, so that a crafted link cannot prefill a text.
-    let form = SCOPE.into_iter().fold(FormFields::default(), |form, name| form.with(name, query.text(name)));
-    draw(&reports, planner.is_some(), &viewer, form).await
+    let form = SCOPE.into_iter().fold(FormFields::default(), |form, name| form.with_value(name, query.text(name)));
+    render_page(&reports, planner.is_some(), &viewer, form).await
 }
 
 /// Saves the form's changes to the draft, then downloads or shares the report if that button was pressed.
-async fn act(State(reports): Service, planner: Option<Planner>, viewer: Viewer, submitted: Form) -> PageResult {
+async fn handle_submit(
+    State(reports): Service,
+    planner: Option<Planner>,
+    viewer: Viewer,
+    submitted: Form,
+) -> PageResult {
     let mut form = submitted.fields;
     let can_release = planner.is_some();
 
@@ -93,25 +103,25 @@ async fn act(State(reports): Service, planner: Option<Planner>, viewer: Viewer, 
     }
 
     // Every button saves the texts first, so that nothing that was typed is lost.
-    let change = editing::change(&mut form);
+    let change = editing::parse_draft_change(&mut form);
     if form.is_valid()
         && let Err(error) = reports.change_draft(viewer.account.principal(), &change).await
     {
-        form.refuse("", error)?;
+        form.add_service_error("", error)?;
     }
     if !form.is_valid() {
-        return draw(&reports, can_release, &viewer, form).await;
+        return render_page(&reports, can_release, &viewer, form).await;
     }
     if !is_shared && !form.has("action", "download") {
-        return Ok(Redirect::to(&address(&form, change.entry.as_ref())).into_response());
+        return Ok(Redirect::to(&build_page_url(&form, change.entry.as_ref())).into_response());
     }
 
     let request = ReportRequest { shared: is_shared || change.report.shared, ..change.report };
-    let plan_path = match reports.report(viewer.account.principal(), &request, COUNT_WAIT).await {
-        Ok(report) if is_shared => share(planner.ok_or_else(PageError::not_found)?, &viewer, report).await?,
+    let plan_path = match reports.build_report(viewer.account.principal(), &request, COUNT_WAIT).await {
+        Ok(report) if is_shared => plan_release(planner.ok_or_else(PageError::not_found)?, &viewer, report).await?,
         Ok(report) => {
             let name = format!("situation-report-{}.html", report.last_day);
-            return Ok(file_response(&name, "text/html; charset=utf-8", report.html()?));
+            return Ok(file_response(&name, "text/html; charset=utf-8", report.render_html()?));
         }
         Err(error) => Err(error),
     };
@@ -119,15 +129,18 @@ async fn act(State(reports): Service, planner: Option<Planner>, viewer: Viewer, 
     // Sharing continues on the page of its release plan. An error is shown on the form.
     match plan_path {
         Ok(path) => return Ok(Redirect::to(&path).into_response()),
-        Err(error) => form.refuse("", error)?,
+        Err(error) => form.add_service_error("", error)?,
     }
-    draw(&reports, can_release, &viewer, form).await
+    render_page(&reports, can_release, &viewer, form).await
 }
 
 /// The page with the form's period and audience, scrolled to the entry that was changed.
-fn address(form: &FormFields, entry: Option<&EntryChange>) -> String {
-    let scope =
-        [("days", form.optional("days")), ("until", form.optional("until")), ("audience", editing::audience(form))];
+fn build_page_url(form: &FormFields, entry: Option<&EntryChange>) -> String {
+    let scope = [
+        ("days", form.optional_text("days")),
+        ("until", form.optional_text("until")),
+        ("audience", editing::read_audience(form)),
+    ];
     let pairs = scope.into_iter().filter_map(|(name, value)| Some((name, value?)));
     let query = form_urlencoded::Serializer::new(String::new()).extend_pairs(pairs).finish();
     let anchor = entry
@@ -137,20 +150,29 @@ fn address(form: &FormFields, entry: Option<&EntryChange>) -> String {
 }
 
 /// Plans the report's release to other hubs. A person then reviews and confirms the plan, as for any release.
-async fn share(planner: Planner, viewer: &Viewer, report: Report) -> Result<Result<String, ServiceError>, PageError> {
-    let document = report.event(viewer.context().hub.now().0).ok_or_else(PageError::not_found)?;
+async fn plan_release(
+    planner: Planner,
+    viewer: &Viewer,
+    report: Report,
+) -> Result<Result<String, ServiceError>, PageError> {
+    let document = report.to_misp_event(viewer.context().hub.now().0).ok_or_else(PageError::not_found)?;
     viewer.read(move |reader| Ok(planner.plan(reader, document, report))).await
 }
 
 /// Renders the form, and the report for the period and audience that it selects.
-async fn draw(reports: &Arc<ReportService>, can_release: bool, viewer: &Viewer, mut form: FormFields) -> PageResult {
+async fn render_page(
+    reports: &Arc<ReportService>,
+    can_release: bool,
+    viewer: &Viewer,
+    mut form: FormFields,
+) -> PageResult {
     let mut shown = None;
-    let request = editing::request(&mut form);
+    let request = editing::parse_request(&mut form);
     let has_form_errors = !form.is_valid();
 
-    match reports.composed(Author::Staff, viewer.account.principal(), &request, None, PAGE_WAIT).await {
+    match reports.compose_with_draft(Author::Staff, viewer.account.principal(), &request, None, PAGE_WAIT).await {
         Ok(ComposedReport { report, draft, .. }) => {
-            form = editing::filled(form, &draft);
+            form = editing::fill_from_draft(form, &draft);
             shown = Some(ShownReport {
                 tlp: report.tlp,
                 period: format!("{} to {}", report.first_day, report.last_day),
@@ -163,11 +185,11 @@ async fn draw(reports: &Arc<ReportService>, can_release: bool, viewer: &Viewer, 
 
         // Show the page without a report while the hub is still counting, or if the form already has an error.
         Err(error) if error.kind == ErrorKind::Busy || has_form_errors => {}
-        Err(error) => form.refuse("", error)?,
+        Err(error) => form.add_service_error("", error)?,
     }
 
     let page = ReportPage {
-        page: viewer.page(REPORT, "Situation report"),
+        page: viewer.new_page(REPORT, "Situation report"),
         form,
         periods: &PERIODS,
         audiences: &AUDIENCES,
@@ -176,12 +198,12 @@ async fn draw(reports: &Arc<ReportService>, can_release: bool, viewer: &Viewer, 
         may_clear: viewer.may_act(),
         shown,
     };
-    render_with(page.form.status(), &page)
+    render_with_status(page.form.status(), &page)
 }
 
 impl ReportPage {
     /// Empty fields in place of texts that are not loaded would delete these.
     fn has_texts(&self) -> bool {
-        !self.form.all("assessment").is_empty()
+        !self.form.get_all("assessment").is_empty()
     }
 }

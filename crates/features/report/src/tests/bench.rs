@@ -42,14 +42,14 @@ impl Bench {
     }
 
     pub(super) async fn report(&self, request: ReportRequest) -> Report {
-        self.reports.report(self.reader.clone(), &request, WAIT).await.unwrap()
+        self.reports.build_report(self.reader.clone(), &request, WAIT).await.unwrap()
     }
 
     /// Returns the report in all output formats.
     pub(super) async fn bytes(&self, request: ReportRequest) -> String {
         let report = self.report(request).await;
-        let event = String::from_utf8(report.event(1).unwrap_or_default()).unwrap();
-        format!("{}\n{}\n{event}", json!(report), report.html().unwrap())
+        let event = String::from_utf8(report.to_misp_event(1).unwrap_or_default()).unwrap();
+        format!("{}\n{}\n{event}", json!(report), report.render_html().unwrap())
     }
 
     pub(super) async fn listed(&self, figure: &LinkedCount) -> Vec<String> {

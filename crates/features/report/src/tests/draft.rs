@@ -26,7 +26,7 @@ fn id(number: u8) -> String {
 }
 
 async fn edit(bench: &Bench, change: Value) -> Result<DraftView, ServiceError> {
-    bench.reports.edit(bench.reader.clone(), &serde_json::from_value(change).unwrap()).await
+    bench.reports.change_and_view_draft(bench.reader.clone(), &serde_json::from_value(change).unwrap()).await
 }
 
 async fn decide(bench: &Bench, entry: Value) -> DraftView {
@@ -38,7 +38,7 @@ async fn key_points(bench: &Bench) -> Vec<String> {
 }
 
 fn stored(bench: &Bench) -> String {
-    let row = bench.hub.context.storage.key_values(Dataset::ReportDraft).encrypted().get("draft").unwrap();
+    let row = bench.hub.context.storage.key_values(Dataset::ReportDraft).to_encrypted().get("draft").unwrap();
     String::from_utf8(row.unwrap()).unwrap()
 }
 
@@ -134,7 +134,7 @@ async fn a_comment_follows_a_value_that_is_raised_and_ignores_one_that_is_added(
     publish(vec![domain("a", &[])]).await;
     assert!(!shows("green").await, "removing the value does not lift its restriction");
 
-    cresset_tasks::block_in_place(|| bench.reports.draft.sweep()).unwrap();
+    cresset_tasks::block_in_place(|| bench.reports.draft.purge_withdrawn()).unwrap();
     for _ in 0..32 {
         publish(vec![domain("a", &[])]).await;
     }
@@ -144,7 +144,10 @@ async fn a_comment_follows_a_value_that_is_raised_and_ignores_one_that_is_added(
 #[tokio::test(flavor = "multi_thread")]
 async fn a_comment_keeps_its_label_and_waits_for_an_embargo() {
     let bench = Bench::start().await;
-    let embargo = format!("cresset:not-before=\"{}\"", text::date(bench.hub.context.hub.now().0 / SECONDS_PER_DAY + 2));
+    let embargo = format!(
+        "cresset:not-before=\"{}\"",
+        text::format_day_number(bench.hub.context.hub.now().0 / SECONDS_PER_DAY + 2)
+    );
     bench.publish(1, "Grid", &["tlp:clear"], vec![domain("a", &[]), domain("soon", &[&embargo])]).await;
     decide(&bench, json!({ "id": id(1), "comment": "It names a second host." })).await;
     let shows = async |request| bench.bytes(drafted(request)).await.contains("second host");
@@ -167,7 +170,7 @@ async fn a_draft_keeps_nothing_that_was_withdrawn_or_erased() {
 
     bench.withdraw(1, Class::SourceProtection);
     assert!(!bench.bytes(drafted(ReportRequest::default())).await.contains("quoted"));
-    cresset_tasks::block_in_place(|| bench.reports.draft.sweep()).unwrap();
+    cresset_tasks::block_in_place(|| bench.reports.draft.purge_withdrawn()).unwrap();
     assert!(!stored(&bench).contains("quoted") && !stored(&bench).contains(&id(1)), "{}", stored(&bench));
 
     let needle = SubjectValueMatcher::new("jo@port.example").unwrap();

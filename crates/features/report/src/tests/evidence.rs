@@ -16,7 +16,7 @@ async fn publish_dated(bench: &Bench, number: u8, title: &str, days_ago: u64) {
     let context = &bench.hub.context;
     let document = event(context, number, title, &["tlp:clear", ENERGY], vec![vulnerability("CVE-2020-1001")]);
     let mut document: Value = serde_json::from_slice(&document).unwrap();
-    document["Event"]["date"] = text::date(context.hub.now().0 / SECONDS_PER_DAY - days_ago).into();
+    document["Event"]["date"] = text::format_day_number(context.hub.now().0 / SECONDS_PER_DAY - days_ago).into();
     publish(context, document.to_string().into_bytes(), to_luxembourg()).await;
 }
 
@@ -59,7 +59,7 @@ async fn an_import_of_old_reports_is_one_line_and_no_burst() {
     assert!(bench.listed(&report.objects.figure).await.is_empty());
 
     // A report that arrives late belongs to the week of its date.
-    let until = Some(text::date(bench.hub.context.hub.now().0 / SECONDS_PER_DAY - 7));
+    let until = Some(text::format_day_number(bench.hub.context.hub.now().0 / SECONDS_PER_DAY - 7));
     let earlier = bench.report(ReportRequest { until, ..ReportRequest::default() }).await;
     assert_eq!(bench.listed(&earlier.vulnerabilities.unwrap().entries[0].spread.objects).await, ["Last week"]);
     assert_eq!(earlier.older.count, 0);
@@ -112,7 +112,7 @@ async fn a_copy_at_another_hub_is_one_source_and_an_own_report_is_another() {
     let everybody = || PublishQuery { hold_s: Some(0), ..PublishQuery::default() };
     publish(&peer, event(&peer, 2, "Copy", &["tlp:clear", ACTOR], values()), everybody()).await;
     let reports = reports(&peer);
-    let report = async || reports.report(bench.reader.clone(), &ReportRequest::default(), WAIT).await.unwrap();
+    let report = async || reports.build_report(bench.reader.clone(), &ReportRequest::default(), WAIT).await.unwrap();
     let copied = report().await;
     assert_eq!((copied.objects.figure.count, copied.campaigns.total, copied.overlaps.total), (2, 0, 0));
 
@@ -133,7 +133,7 @@ async fn an_actor_crosses_borders_under_two_names() {
     publish(&peer, there, PublishQuery { hold_s: Some(0), ..PublishQuery::default() }).await;
     let reports = reports(&peer);
     let campaigns =
-        async || reports.report(bench.reader.clone(), &ReportRequest::default(), WAIT).await.unwrap().campaigns;
+        async || reports.build_report(bench.reader.clone(), &ReportRequest::default(), WAIT).await.unwrap().campaigns;
     assert_eq!(campaigns().await.total, 0);
 
     let cluster =
@@ -143,5 +143,5 @@ async fn an_actor_crosses_borders_under_two_names() {
     let campaign = campaigns().await.entries.remove(0);
     assert_eq!((&*campaign.name, campaign.spread.independent_sources), ("Grey Heron", 2));
     let selection = ActivitySelection::parse(&campaign.spread.objects.query).unwrap();
-    assert_eq!(reports.objects(bench.reader.clone(), selection, 1, WAIT).await.unwrap().total, 2);
+    assert_eq!(reports.list_objects(bench.reader.clone(), selection, 1, WAIT).await.unwrap().total, 2);
 }

@@ -32,7 +32,7 @@ async fn each_figure_leads_to_its_objects_and_titles_stay_text() {
     assert_eq!(bench.listed(&report.sources[0].figure).await.len(), 2);
     assert_eq!(bench.listed(&report.daily[6].figure).await.len(), 2);
     assert_eq!(bench.listed(&report.withdrawn).await, ["<b>Wrong</b>"]);
-    let html = report.html().unwrap();
+    let html = report.render_html().unwrap();
     assert!(html.contains("&#60;b&#62;Wrong") && !html.contains("<script"), "{html}");
     assert!(html.contains("too little history") && html.contains("has no catalogue"), "{html}");
 
@@ -80,7 +80,7 @@ async fn what_an_audience_may_not_have_changes_no_byte() {
     bench.publish(1, "Grid", &["tlp:green", ENERGY], [hidden(), stricter.to_vec()].concat()).await;
     let report = bench.report(shared()).await;
     assert_eq!((report.tlp, report.objects.figure.count, report.indicators.figure.count), (Tlp::Green, 1, 1));
-    assert!(bench.hub.context.access.records(0, 10).unwrap().is_empty(), "no read of TLP:RED is logged");
+    assert!(bench.hub.context.access.read_access_log(0, 10).unwrap().is_empty(), "no read of TLP:RED is logged");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -101,28 +101,28 @@ async fn campaigns_and_values_cross_borders_and_the_report_is_shared_as_derived_
     let reports = reports(&peer);
     let request = ReportRequest { assessment: "Watch the grid.".into(), ..shared() };
     // The peer has the objects, but not yet the log that shows who else received them.
-    assert_eq!(reports.report(bench.reader.clone(), &request, WAIT).await.unwrap().objects.figure.count, 1);
+    assert_eq!(reports.build_report(bench.reader.clone(), &request, WAIT).await.unwrap().objects.figure.count, 1);
     cresset_tasks::block_in_place(|| {
         let origin = bench.hub.context.publisher.log();
         let entries = origin.store().logs.entries(&origin.id, 0..u64::MAX).unwrap();
         peer.publisher.log().store().logs.commit_mirror(&origin.id, LeafIndex(0), &entries, None, &[]).unwrap();
     });
-    let report = reports.report(bench.reader.clone(), &request, WAIT).await.unwrap();
+    let report = reports.build_report(bench.reader.clone(), &request, WAIT).await.unwrap();
     assert_eq!((report.campaigns.total, report.overlaps.total), (1, 1), "{report:?}");
     assert_eq!(report.campaigns.entries[0].spread.countries, ["AT", "LU"]);
     let overlap = &report.overlaps.entries[0];
     assert_eq!(overlap.values.entries, ["a.ferry-login.net", "b.ferry-login.net"]);
     let selection = ActivitySelection::parse(&overlap.spread.objects.query).unwrap();
-    assert_eq!(reports.objects(bench.reader.clone(), selection, 1, WAIT).await.unwrap().total, 2);
+    assert_eq!(reports.list_objects(bench.reader.clone(), selection, 1, WAIT).await.unwrap().total, 2);
     assert_eq!(report.inputs.0.iter().map(|input| input.uuid).collect::<Vec<_>>(), [uuid(1), uuid(3)]);
 
-    let document = report.event(peer.hub.now().0).unwrap();
+    let document = report.to_misp_event(peer.hub.now().0).unwrap();
     assert!(String::from_utf8_lossy(&document).contains(r"There \\[x\\](y)"));
     let query = PublishQuery { derived_from: Some(report.inputs.clone()), ..everybody() };
     let answer = peer.publisher.publish(Some(1_001), document, query).await.unwrap();
     let hubs = &answer.objects[0].hubs;
     assert!(hubs.len() == 2 && hubs.iter().all(|hub| !hub.released.is_empty() && hub.held.is_empty()), "{hubs:?}");
-    let again = reports.report(bench.reader.clone(), &request, WAIT).await.unwrap();
+    let again = reports.build_report(bench.reader.clone(), &request, WAIT).await.unwrap();
     assert_eq!((again.campaigns.entries[0].spread.objects.count, again.inputs), (2, report.inputs));
 }
 
@@ -148,7 +148,7 @@ async fn a_count_under_way_is_no_empty_report() {
     let bench = Bench::start().await;
     let _counting = bench.reports.activity.pause(bench.reader.clone()).await;
     let error =
-        bench.reports.report(bench.reader.clone(), &ReportRequest::default(), Duration::ZERO).await.unwrap_err();
+        bench.reports.build_report(bench.reader.clone(), &ReportRequest::default(), Duration::ZERO).await.unwrap_err();
     assert_eq!(error.kind, ErrorKind::Busy);
 }
 
@@ -160,7 +160,7 @@ async fn what_policy_kept_from_other_hubs_is_not_in_a_shared_report() {
     let proposal = national::NationalPolicyProposal { name: "law".into(), version: None, policies: rule.into() };
     let at = bench.hub.context.hub.now();
     let by = OperatorApproval { uid: 1_001, about: String::new(), reason: "the licence".into(), at };
-    cresset_tasks::block_in_place(|| national::adopt(&bench.hub.hub.services.policy, &proposal, &by)).unwrap();
+    cresset_tasks::block_in_place(|| national::adopt_bundle(&bench.hub.hub.services.policy, &proposal, &by)).unwrap();
     bench.publish(1, "Open", &["tlp:green"], vec![domain("a", &[])]).await;
     let licensed = domain("c", &["cresset:licence=\"internal-use\"", ENERGY]);
     bench.publish(2, "Partly licensed", &["tlp:green"], vec![domain("b", &[]), licensed]).await;

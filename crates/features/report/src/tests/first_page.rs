@@ -62,7 +62,7 @@ async fn many_key_points_do_not_push_the_actions_off_the_first_page() {
         comment: None,
     };
     report.key_points = (1..=20).map(point).collect();
-    let html = report.html().unwrap();
+    let html = report.render_html().unwrap();
     let places =
         ["Point 1.", "Who is affected", "What to do", "Point 20.", "In brief"].map(|text| html.find(text).unwrap());
     assert!(places.is_sorted(), "{places:?}");
@@ -80,7 +80,7 @@ async fn the_report_names_what_raises_its_label_and_how_to_leave_it_out() {
     let [part] = origin.parts.as_slice() else { panic!("{origin:?}") };
     assert_eq!((report.tlp, &*part.examples[0].title, part.is_limited), (Tlp::AmberStrict, "Partly national", true));
     assert_eq!(bench.listed(part.objects.as_ref().unwrap()).await, ["Partly national"]);
-    assert!(report.html().unwrap().contains("comes from objects of the period (1)"));
+    assert!(report.render_html().unwrap().contains("comes from objects of the period (1)"));
     let wider = bench.report(up_to(origin.left_out_by.as_ref().unwrap())).await;
     assert_eq!((wider.tlp, wider.objects.figure.count), (Tlp::Clear, 2));
 

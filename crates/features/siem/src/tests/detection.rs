@@ -1,6 +1,6 @@
 //! Tests that the index follows changes caused by time, sightings and other objects.
 
-use cresset_hub::text::time;
+use cresset_hub::text::format_utc_time;
 use cresset_interop::sightings::{Sighting, SightingKind};
 use cresset_interop::stix::STIX_MEDIA_TYPE;
 use cresset_protocol::ids::SECONDS_PER_DAY;
@@ -33,15 +33,16 @@ fn report(hub: &TestGateway, number: u8, kind: SightingKind) {
     let own = ObjectUuid(u128::from(seen.0).to_be_bytes());
     let sighting = Sighting { uuid: own, event: id(number), attribute: id(number + 100), seen, kind };
     let principal = hub.context.accounts.snapshot().all().next().unwrap().principal();
-    let stored =
-        cresset_tasks::block_in_place(|| hub.context.sightings.report(&principal, vec![(sighting, String::new())]));
+    let stored = cresset_tasks::block_in_place(|| {
+        hub.context.sightings.store_reported(&principal, vec![(sighting, String::new())])
+    });
     assert_eq!(stored.unwrap().len(), 1);
 }
 
 /// The values that the threat query and filters of Elastic's indicator-match rules select.
 fn matched_by_elastic(server: &MockSearch, now: u64) -> Vec<String> {
     let engine = server.engine.lock();
-    let oldest = time(now - 30 * SECONDS_PER_DAY);
+    let oldest = format_utc_time(now - 30 * SECONDS_PER_DAY);
     let is_selected = |document: &&Value| {
         let event = &document["event"];
         document["@timestamp"].as_str().unwrap() >= oldest.as_str()
@@ -56,7 +57,7 @@ fn matched_by_elastic(server: &MockSearch, now: u64) -> Vec<String> {
 async fn elastic_rules_find_an_indicator_for_as_long_as_it_is_valid() {
     let (hub, server, mut driven) = start().await;
     let mut ending = stix_indicator(1, "valid.example");
-    ending["valid_until"] = json!(time(hub.context.hub.now().0 + 40 * SECONDS_PER_DAY));
+    ending["valid_until"] = json!(format_utc_time(hub.context.hub.now().0 + 40 * SECONDS_PER_DAY));
     hub.publish(STIX_MEDIA_TYPE, ending.to_string()).await;
     for (days, is_found, sent) in [(0, true, 1), (2, true, 1), (29, true, 2), (2, true, 2), (8, false, 3)] {
         hub.hub.pass(days * SECONDS_PER_DAY);
@@ -72,7 +73,7 @@ async fn an_indicator_is_sent_when_it_becomes_valid_and_a_benign_one_never() {
     publish(&hub, event(1, 1, &["google.com", "co.uk", "evil.example"], &OPEN)).await;
     for (number, domain, wait) in [(2, "soon.example", 3_600), (3, "later.example", 5 * SECONDS_PER_DAY)] {
         let mut indicator = stix_indicator(number, domain);
-        indicator["valid_from"] = json!(time(hub.context.hub.now().0 + wait));
+        indicator["valid_from"] = json!(format_utc_time(hub.context.hub.now().0 + wait));
         hub.publish(STIX_MEDIA_TYPE, indicator.to_string()).await;
     }
     for (wait, expected) in [
@@ -112,7 +113,7 @@ async fn a_false_positive_report_removes_the_value_from_every_object_until_it_is
     let principal = hub.context.accounts.snapshot().all().next().unwrap().principal();
     let store = &hub.hub.services.store;
     for object in store.sightings.sighted_events().unwrap() {
-        for reported in cresset_hub::sightings::of_event(store, &object).unwrap() {
+        for reported in cresset_hub::sightings::load_for_event(store, &object).unwrap() {
             let sighting = reported.sighting.uuid;
             assert!(hub.context.sightings.remove_own(&principal, &sighting, |uuid| *uuid == sighting).unwrap());
         }

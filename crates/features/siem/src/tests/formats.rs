@@ -26,7 +26,7 @@ fn records(type_name: &str, value: &str, comment: Option<&str>) -> Vec<SiemRecor
         ..indicators(&MispSchema, &view).next().unwrap()
     };
     let provider = "AT hub.at.example".into();
-    let contents = SiemIndicator::of(&indicator, Tlp::AmberStrict, Some(&provider));
+    let contents = SiemIndicator::from_indicator(&indicator, Tlp::AmberStrict, Some(&provider));
     contents.zip(0..).map(|(content, slot)| SiemRecord { object, slot, content: Some(content) }).collect()
 }
 
@@ -48,7 +48,7 @@ fn a_document_has_the_fields_of_ecs() {
             "first_seen": "2026-05-28T20:26:40Z",
         }},
     });
-    assert_eq!(ecs::document(&record, STAMP), expected);
+    assert_eq!(ecs::build_document(&record, STAMP), expected);
 }
 
 #[test]
@@ -69,7 +69,7 @@ fn each_kind_of_value_is_in_its_field() {
         ("AS", "AS64500", "/threat/indicator/as/number", json!(64500)),
     ] {
         let records = records(type_name, value, None);
-        let document = ecs::document(&records[0], STAMP);
+        let document = ecs::build_document(&records[0], STAMP);
         assert_eq!((records.len(), document.pointer(field).unwrap_or(&Value::Null)), (1, &expected), "{value}");
     }
 }
@@ -85,7 +85,7 @@ fn text_cannot_become_cef_syntax() {
          cs3Label=type cs3=url cs4Label=tlp cs4=TLP:AMBER+STRICT cs5Label=provider cs5=AT hub.at.example \
          request=http://evil.example/?a\\=b start=1780000000000 msg=x|y\\\\ act\\=withdrawal\\r\\nCEF:0| "
     );
-    assert_eq!(cef::line(&record, STAMP, 8_096).unwrap(), expected);
+    assert_eq!(cef::format_line(&record, STAMP, 8_096).unwrap(), expected);
     let withdrawal = format!("{header}|withdrawal|Indicator withdrawn|1|rt=1790000000000 act=withdrawal {common}");
-    assert_eq!(cef::line(&record.withdrawn(), STAMP, 8_096).unwrap(), withdrawal);
+    assert_eq!(cef::format_line(&record.to_withdrawal(), STAMP, 8_096).unwrap(), withdrawal);
 }

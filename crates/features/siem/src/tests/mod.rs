@@ -66,7 +66,7 @@ struct SteppedStream {
 impl SteppedStream {
     fn new(hub: &TestGateway, config: &SiemConfig) -> Self {
         let gateway = SiemGateway::new(&hub.context, std::slice::from_ref(config));
-        let (handle, stream) = gateway.streams().remove(0);
+        let (handle, stream) = gateway.create_streams().remove(0);
         Self { gateway, handle, stream }
     }
 
@@ -76,8 +76,8 @@ impl SteppedStream {
 
     /// Records the outcome as the runner does.
     async fn step(&mut self) -> Result<bool, SiemError> {
-        let outcome = self.stream.advance().await;
-        let recorded = outcome.as_ref().map(drop).map_err(SiemError::for_runner);
+        let outcome = self.stream.sync_next_page().await;
+        let recorded = outcome.as_ref().map(drop).map_err(SiemError::to_connector_failure);
         let _ = self.handle.run_now(std::future::ready(recorded)).await;
         outcome
     }

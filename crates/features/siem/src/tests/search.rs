@@ -4,7 +4,7 @@ use cresset_hub::log::two_person::OperatorApproval;
 use cresset_hub::policy::national;
 use cresset_hub::publish::request::PublishQuery;
 use cresset_hub::subject::GatewayData;
-use cresset_hub::text::time;
+use cresset_hub::text::format_utc_time;
 use cresset_interop::stix::STIX_MEDIA_TYPE;
 use cresset_protocol::object::marking::Tlp;
 use tokio_util::sync::CancellationToken;
@@ -81,7 +81,7 @@ async fn an_unconfirmed_delivery_is_withdrawn_and_purged_too() {
     publish(&hub, event(1, 1, &["erased.example"], &OPEN)).await;
     driven.settle().await.unwrap_err();
     assert_eq!(server.values(), ["erased.example"]);
-    let rows = || hub.context.storage.key_values(Dataset::SiemLedgers).range("", "", 10).unwrap();
+    let rows = || hub.context.storage.key_values(Dataset::SiemLedgers).read_range("", "", 10).unwrap();
     assert!(rows().len() == 2 && rows().iter().all(|(_, row)| !String::from_utf8_lossy(row).contains("erased")));
 
     withdraw(&hub, 1, Class::PersonalData);
@@ -106,7 +106,7 @@ async fn a_stricter_policy_and_a_disabled_account_withdraw_indicators() {
         forbid (principal, action == Action::"export", resource) when { resource.tlp == "AMBER" };"#;
     let proposal = national::NationalPolicyProposal { name: "law".into(), version: None, policies: policies.into() };
     let by = OperatorApproval { uid: 1_001, about: String::new(), reason: "a test".into(), at: hub.context.hub.now() };
-    cresset_tasks::block_in_place(|| national::adopt(&hub.hub.services.policy, &proposal, &by)).unwrap();
+    cresset_tasks::block_in_place(|| national::adopt_bundle(&hub.hub.services.policy, &proposal, &by)).unwrap();
     driven.settle().await.unwrap();
     assert_eq!(server.values(), ["green.example"]);
 
@@ -130,11 +130,12 @@ async fn expiry_and_retention_withdraw_indicators() {
     let now = hub.context.hub.now().0;
     let indicator = json!({
         "type": "indicator", "spec_version": "2.1", "id": format!("indicator--{}", uuid(1)), "labels": OPEN,
-        "created": created, "modified": created, "valid_from": created, "valid_until": time(now + 3_600),
+        "created": created, "modified": created, "valid_from": created, "valid_until": format_utc_time(now + 3_600),
         "pattern_type": "stix", "pattern": "[domain-name:value = 'expires.example']",
     });
     hub.publish(STIX_MEDIA_TYPE, indicator.to_string()).await;
-    let query = PublishQuery { destroy_by: Some(time(now + 7_200)), hold_s: Some(0), ..PublishQuery::default() };
+    let query =
+        PublishQuery { destroy_by: Some(format_utc_time(now + 7_200)), hold_s: Some(0), ..PublishQuery::default() };
     hub.publish_with(event(2, 1, &["retained.example"], &OPEN).to_string(), query).await.unwrap();
     for expected in [&["expires.example", "retained.example"][..], &["retained.example"], &[]] {
         driven.settle().await.unwrap();
@@ -151,10 +152,10 @@ async fn more_objects_than_one_page_are_swept() {
     let entry = crate::ledger::ObjectDeliveryState { slots: 1, ..Default::default() };
     let entries = (0..1_100_u128).map(|number| (ObjectUuid((u128::MAX - number).to_be_bytes()), Some(entry.clone())));
     let ledger = crate::ledger::StreamLedger::new(&hub.context.storage, "soc");
-    ledger.write(&ledger.progress().unwrap(), entries).unwrap();
+    ledger.write(&ledger.load_progress().unwrap(), entries).unwrap();
     SteppedStream::new(&hub, &server.config()).settle().await.unwrap();
     assert_eq!(server.engine.lock().documents.len(), 1_100);
-    assert!(ledger.objects(&ObjectUuid([0; 16]), 1).unwrap().is_empty());
+    assert!(ledger.list_objects(&ObjectUuid([0; 16]), 1).unwrap().is_empty());
 }
 
 #[tokio::test]

@@ -7,7 +7,7 @@ use cresset_gateway::{BaseUrl, Caller, HttpError};
 use serde_json::{Value, json};
 
 use super::Server;
-use super::media::{TaxiiErrorResponses, TaxiiRequest, respond};
+use super::media::{TaxiiErrorResponses, TaxiiRequest, json_response};
 use crate::TAXII_MEDIA_TYPE;
 use crate::read::Collection;
 use crate::write::ENVELOPE_BYTES_MAX;
@@ -22,7 +22,7 @@ pub(super) async fn server(State(server): Server, _: TaxiiRequest, base_url: Bas
     // Not every client resolves a relative URL.
     let root = base_url.join(API_ROOT);
     let title = format!("Cresset hub {}", server.hub.name());
-    respond(StatusCode::OK, &json!({ "title": title, "default": root, "api_roots": [root] }))
+    json_response(StatusCode::OK, &json!({ "title": title, "default": root, "api_roots": [root] }))
 }
 
 /// The API root and its size limit.
@@ -32,7 +32,7 @@ pub(super) async fn server(State(server): Server, _: TaxiiRequest, base_url: Bas
 pub(super) async fn api_root(_: TaxiiRequest) -> Response {
     let title = "Shared threat intelligence";
     let root = json!({ "title": title, "versions": [TAXII_MEDIA_TYPE], "max_content_length": ENVELOPE_BYTES_MAX });
-    respond(StatusCode::OK, &root)
+    json_response(StatusCode::OK, &root)
 }
 
 /// Lists the collections: one with all visible objects, one per TLP ceiling, and one per sharing group.
@@ -40,9 +40,9 @@ pub(super) async fn api_root(_: TaxiiRequest) -> Response {
     (status = 200, description = "The collections resource.", content_type = TAXII_MEDIA_TYPE, body = Value), TaxiiErrorResponses,
 ))]
 pub(super) async fn collections(State(server): Server, TaxiiRequest { caller, .. }: TaxiiRequest) -> Response {
-    let all = Collection::of(&caller, &server.hub);
-    let collections: Vec<Value> = all.iter().map(|collection| resource(collection, &caller)).collect();
-    respond(StatusCode::OK, &json!({ "collections": collections }))
+    let all = Collection::list_for_account(&caller, &server.hub);
+    let collections: Vec<Value> = all.iter().map(|collection| collection_to_json(collection, &caller)).collect();
+    json_response(StatusCode::OK, &json!({ "collections": collections }))
 }
 
 /// One collection.
@@ -54,10 +54,13 @@ pub(super) async fn collections(State(server): Server, TaxiiRequest { caller, ..
     responses((status = 200, description = "The collection resource.", content_type = TAXII_MEDIA_TYPE, body = Value), TaxiiErrorResponses),
 )]
 pub(super) async fn collection(State(server): Server, request: TaxiiRequest) -> Result<Response, HttpError> {
-    Ok(respond(StatusCode::OK, &resource(&server.collection(&request.caller, &request.collection)?, &request.caller)))
+    Ok(json_response(
+        StatusCode::OK,
+        &collection_to_json(&server.find_collection(&request.caller, &request.collection)?, &request.caller),
+    ))
 }
 
-fn resource(collection: &Collection, caller: &Caller) -> Value {
+fn collection_to_json(collection: &Collection, caller: &Caller) -> Value {
     json!({
         "id": collection.id.to_string(),
         "title": collection.title,

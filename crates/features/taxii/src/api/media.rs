@@ -78,19 +78,20 @@ impl<S: Send + Sync> FromRequestParts<S> for TaxiiRequest {
 fn accepts_taxii(headers: &HeaderMap) -> bool {
     let ranges = headers.get_all(ACCEPT).iter().flat_map(|value| value.to_str().unwrap_or("-").split(','));
     let mut ranges = ranges.filter(|range| !range.trim().is_empty()).peekable();
-    ranges.peek().is_none() || ranges.any(|range| is_one_of(range, &[TAXII, STIX, JSON, "application/*", "*/*"]))
+    ranges.peek().is_none()
+        || ranges.any(|range| matches_media_type(range, &[TAXII, STIX, JSON, "application/*", "*/*"]))
 }
 
 pub(super) fn check_content_type(headers: &HeaderMap) -> Result<(), HttpError> {
     let stated = headers.get(CONTENT_TYPE).and_then(|value| value.to_str().ok());
-    if stated.is_some_and(|stated| is_one_of(stated, &[TAXII, STIX, JSON])) {
+    if stated.is_some_and(|stated| matches_media_type(stated, &[TAXII, STIX, JSON])) {
         return Ok(());
     }
     Err(HttpError::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, format!("`Content-Type` must be `{TAXII_MEDIA_TYPE}`.")))
 }
 
 /// Whether a media range has one of these types, no other version than 2.1 (or 2.0 of STIX), and a weight above zero.
-fn is_one_of(range: &str, types: &[&str]) -> bool {
+fn matches_media_type(range: &str, types: &[&str]) -> bool {
     let mut parts = range.split(';').map(str::trim);
     let media_type = parts.next().unwrap_or_default();
     let versions: &[&str] = if STIX.eq_ignore_ascii_case(media_type) { &["2.0", "2.1"] } else { &["2.1"] };
@@ -102,14 +103,14 @@ fn is_one_of(range: &str, types: &[&str]) -> bool {
         })
 }
 
-pub(super) fn respond(status: StatusCode, resource: &impl Serialize) -> Response {
+pub(super) fn json_response(status: StatusCode, resource: &impl Serialize) -> Response {
     match serde_json::to_string(resource) {
-        Ok(json) => respond_with(status, json),
+        Ok(json) => raw_json_response(status, json),
         Err(error) => HttpError::internal(&error).into_response(),
     }
 }
 
-pub(super) fn respond_with(status: StatusCode, json: String) -> Response {
+pub(super) fn raw_json_response(status: StatusCode, json: String) -> Response {
     (status, [(CONTENT_TYPE, TAXII_MEDIA_TYPE)], json).into_response()
 }
 
@@ -120,7 +121,8 @@ fn render_error(error: &HttpError) -> Response {
     };
 
     let title = status.canonical_reason().unwrap_or("Error");
-    let mut response = respond(status, &ErrorMessage { title, description, http_status: status.as_str().to_owned() });
+    let mut response =
+        json_response(status, &ErrorMessage { title, description, http_status: status.as_str().to_owned() });
     if error.is_unauthenticated() {
         response.headers_mut().insert(WWW_AUTHENTICATE, HeaderValue::from_static(r#"Basic realm="TAXII""#));
     }

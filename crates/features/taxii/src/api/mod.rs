@@ -13,7 +13,7 @@ use utoipa_axum::routes;
 
 pub(crate) use media::ERROR_FORMAT;
 pub(crate) use state::TaxiiServerState;
-use state::{Server, not_found};
+use state::{Server, not_found_error};
 
 /// The specification ends every path with a slash. Some clients omit it, so each route has an undocumented alias without it.
 pub(crate) fn routes() -> OpenApiRouter<Arc<TaxiiServerState>> {

@@ -11,8 +11,8 @@ use serde_json::{Value, json};
 use tokio::time::Instant;
 use utoipa::IntoParams;
 
-use super::media::{TaxiiErrorResponses, TaxiiRequest, respond_with};
-use super::{Server, TaxiiServerState, not_found};
+use super::media::{TaxiiErrorResponses, TaxiiRequest, raw_json_response};
+use super::{Server, TaxiiServerState, not_found_error};
 use crate::read::{CollectionPage, PagedObject, TaxiiFilter, VersionFilter};
 use crate::time::UnixMicros;
 use crate::{ADDED_FIRST, ADDED_LAST, TAXII_MEDIA_TYPE};
@@ -86,7 +86,7 @@ struct ObjectMatchParams {
     responses((status = 200, description = "An envelope.", content_type = TAXII_MEDIA_TYPE, body = Value), TaxiiErrorResponses),
 )]
 pub(super) async fn list(State(server): Server, request: TaxiiRequest) -> Result<Response, HttpError> {
-    search(&server, request, envelope).await
+    search_collection(&server, request, render_envelope).await
 }
 
 /// Lists the id, version and `date_added` of the collection's objects.
@@ -104,7 +104,7 @@ pub(super) async fn manifest(State(server): Server, request: TaxiiRequest) -> Re
         let media_type = format!("application/stix+json;version={}", found.object.spec_version);
         json!({ "id": id, "date_added": added, "version": found.version(), "media_type": media_type }).to_string()
     };
-    search(&server, request, move |page| respond(&page, "objects", page.objects().map(record))).await
+    search_collection(&server, request, move |page| render_page(&page, "objects", page.objects().map(record))).await
 }
 
 /// One object.
@@ -117,7 +117,7 @@ pub(super) async fn manifest(State(server): Server, request: TaxiiRequest) -> Re
 )]
 pub(super) async fn one(State(server): Server, request: TaxiiRequest) -> Result<Response, HttpError> {
     let filter = TaxiiFilter::parse(request.query.as_deref(), VersionFilter::last())?;
-    look_up(&server, request, filter, envelope).await
+    find_object(&server, request, filter, render_envelope).await
 }
 
 /// The versions of an object.
@@ -134,40 +134,40 @@ pub(super) async fn versions(State(server): Server, request: TaxiiRequest) -> Re
     let render = |page: CollectionPage| {
         let mut seen = HashSet::new();
         let versions = page.objects().map(|found| found.version()).filter(|version| seen.insert(version.clone()));
-        respond(&page, "versions", versions.map(|version| Value::from(version).to_string()))
+        render_page(&page, "versions", versions.map(|version| Value::from(version).to_string()))
     };
-    look_up(&server, request, filter, render).await
+    find_object(&server, request, filter, render).await
 }
 
-async fn search(
+async fn search_collection(
     server: &TaxiiServerState,
     request: TaxiiRequest,
     render: impl FnOnce(CollectionPage) -> Response + Send + 'static,
 ) -> Result<Response, HttpError> {
     let started = Instant::now();
-    let collection = server.collection(&request.caller, &request.collection)?;
+    let collection = server.find_collection(&request.caller, &request.collection)?;
     let filter = TaxiiFilter::parse(request.query.as_deref(), VersionFilter::last())?;
-    let response = server.read(request.caller, collection, filter, render).await;
+    let response = server.read_page(request.caller, collection, filter, render).await;
     pad_search(started).await;
     response
 }
 
 /// Looks up one object. If it exists but does not match the filter, the result is an empty page rather than 404.
-async fn look_up(
+async fn find_object(
     server: &TaxiiServerState,
     request: TaxiiRequest,
     filter: TaxiiFilter,
     render: impl FnOnce(CollectionPage) -> Response + Send + 'static,
 ) -> Result<Response, HttpError> {
     let started = Instant::now();
-    let collection = server.collection(&request.caller, &request.collection)?;
+    let collection = server.find_collection(&request.caller, &request.collection)?;
     let filter = TaxiiFilter { ids: [request.id.clone()].into(), ..filter };
 
     let render = |page: CollectionPage| (page.is_empty(), render(page));
-    let (is_empty, response) = server.read(request.caller.clone(), collection, filter, render).await?;
+    let (is_empty, response) = server.read_page(request.caller.clone(), collection, filter, render).await?;
     if is_empty && !server.has_object(&request).await? {
         pad_latency(started).await;
-        return Err(not_found("object"));
+        return Err(not_found_error("object"));
     }
     Ok(response)
 }
@@ -177,19 +177,19 @@ impl TaxiiServerState {
     pub(super) async fn has_object(&self, request: &TaxiiRequest) -> Result<bool, HttpError> {
         let any = TaxiiFilter::parse(None, VersionFilter::all())?;
         let filter = TaxiiFilter { ids: [request.id.clone()].into(), limit: 1, ..any };
-        let collection = self.collection(&request.caller, &request.collection)?;
-        self.read(request.caller.clone(), collection, filter, |page| !page.is_empty()).await
+        let collection = self.find_collection(&request.caller, &request.collection)?;
+        self.read_page(request.caller.clone(), collection, filter, |page| !page.is_empty()).await
     }
 }
 
-fn envelope(page: CollectionPage) -> Response {
-    respond(&page, "objects", page.objects().map(|found| &found.object.json))
+fn render_envelope(page: CollectionPage) -> Response {
+    render_page(&page, "objects", page.objects().map(|found| &found.object.json))
 }
 
 /// Renders a page with its JSON `items` under `key`. Omits the key if there are none, since TAXII forbids empty lists.
-fn respond(page: &CollectionPage, key: &str, items: impl Iterator<Item = impl AsRef<str>>) -> Response {
+fn render_page(page: &CollectionPage, key: &str, items: impl Iterator<Item = impl AsRef<str>>) -> Response {
     let mut json = match page.next {
-        Some(next) => format!(r#"{{"more":true,"next":"{}""#, next.key()),
+        Some(next) => format!(r#"{{"more":true,"next":"{}""#, next.to_key()),
         None => r#"{"more":false"#.to_owned(),
     };
     let opening = format!(r#","{key}":["#);
@@ -199,7 +199,7 @@ fn respond(page: &CollectionPage, key: &str, items: impl Iterator<Item = impl As
     }
     json.push_str(if page.is_empty() { "}" } else { "]}" });
 
-    let mut response = respond_with(StatusCode::OK, json);
+    let mut response = raw_json_response(StatusCode::OK, json);
     let added = |found: Option<PagedObject<'_>>| found.map(|found| found.added).or(page.next);
     let header = |time: UnixMicros| HeaderValue::try_from(time.to_string()).ok();
     for (name, time) in [(ADDED_FIRST, added(page.objects().next())), (ADDED_LAST, added(page.objects().next_back()))] {

@@ -19,50 +19,52 @@ const UPLOADS_MAX: usize = 2;
 
 pub(crate) struct TaxiiServerState {
     pub(super) hub: HubInfo,
-    pub(crate) library: Arc<StixRepository>,
+    pub(crate) repository: Arc<StixRepository>,
     pub(super) writer: Arc<TaxiiWriter>,
     pub(crate) statuses: TaxiiStatusStore,
     pub(super) uploads: Arc<Semaphore>,
     /// One transfer at a time for each organisation, so that its slow clients leave a permit for others.
-    pub(super) arriving: KeyedSemaphore<ObjectUuid>,
+    pub(super) transfers: KeyedSemaphore<ObjectUuid>,
 }
 
 impl TaxiiServerState {
     pub(crate) fn new(context: &GatewayContext, library: Arc<StixRepository>, writer: Arc<TaxiiWriter>) -> Self {
         Self {
             hub: context.hub.clone(),
-            library,
+            repository: library,
             writer,
             statuses: TaxiiStatusStore::new(context),
             uploads: Arc::new(Semaphore::new(UPLOADS_MAX)),
-            arriving: KeyedSemaphore::new(1),
+            transfers: KeyedSemaphore::new(1),
         }
     }
 
-    pub(super) fn collection(&self, caller: &Caller, name: &str) -> Result<Collection, HttpError> {
-        let found = Collection::of(caller, &self.hub).into_iter().find(|collection| collection.is_named(name));
-        found.ok_or_else(|| not_found("collection"))
+    pub(super) fn find_collection(&self, caller: &Caller, name: &str) -> Result<Collection, HttpError> {
+        let found =
+            Collection::list_for_account(caller, &self.hub).into_iter().find(|collection| collection.is_named(name));
+        found.ok_or_else(|| not_found_error("collection"))
     }
 
     /// Reads a page and renders it with `render` on a blocking thread. Prefetches the next pages' documents in the background.
-    pub(super) async fn read<T: Send + 'static>(
+    pub(super) async fn read_page<T: Send + 'static>(
         &self,
         caller: Caller,
         collection: Collection,
         filter: TaxiiFilter,
         render: impl FnOnce(CollectionPage) -> T + Send + 'static,
     ) -> Result<T, HttpError> {
-        let library = self.library.clone();
+        let library = self.repository.clone();
         let account = caller.clone();
 
-        read_as(&self.library.access, caller, OUTPUT, move |reader| {
-            let page = StixReadSession::new(&library, reader)?.page(&collection, &filter)?;
+        read_as(&self.repository.access, caller, OUTPUT, move |reader| {
+            let page = StixReadSession::new(&library, reader)?.build_page(&collection, &filter)?;
 
-            for &slot in &page.ahead {
+            for &slot in &page.to_prefetch {
                 let library = library.clone();
                 let access = library.access.clone();
                 let account = account.clone();
-                let prefetch = move |reader: &Reader<'_>| Ok(StixReadSession::new(&library, reader)?.read_ahead(slot)?);
+                let prefetch =
+                    move |reader: &Reader<'_>| Ok(StixReadSession::new(&library, reader)?.prefetch_document(slot)?);
                 // Errors are ignored here, and surface when a page reaches that document.
                 cresset_tasks::spawn(async move { read_as(&access, account, OUTPUT, prefetch).await });
             }
@@ -73,6 +75,6 @@ impl TaxiiServerState {
     }
 }
 
-pub(super) fn not_found(what: &str) -> HttpError {
+pub(super) fn not_found_error(what: &str) -> HttpError {
     HttpError::new(StatusCode::NOT_FOUND, format!("The {what} does not exist, or is not visible to this account."))
 }

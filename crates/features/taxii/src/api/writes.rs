@@ -10,9 +10,9 @@ use cresset_gateway::limits::pad_latency;
 use cresset_hub::error::{ErrorKind, ServiceError};
 use tokio::time::Instant;
 
-use super::media::{TaxiiErrorResponses, TaxiiRequest, check_content_type, respond, respond_with};
+use super::media::{TaxiiErrorResponses, TaxiiRequest, check_content_type, json_response, raw_json_response};
 use super::objects::{CollectionPathParams, ObjectPathParams, VersionMatchParams};
-use super::{Server, TaxiiServerState, not_found};
+use super::{Server, TaxiiServerState, not_found_error};
 use crate::TAXII_MEDIA_TYPE;
 use crate::read::{TaxiiFilter, VersionFilter};
 use crate::write::{ENVELOPE_BYTES_MAX, Envelope, StatusResource};
@@ -38,13 +38,13 @@ pub(super) async fn add(
     check_content_type(&headers)?;
 
     // An organisation sends one envelope at a time, so that its slow clients cannot take all memory permits.
-    let transfer_permit = server.arriving.of(request.caller.organisation.uuid).acquire_owned().await;
+    let transfer_permit = server.transfers.get_or_create(request.caller.organisation.uuid).acquire_owned().await;
     let memory_permit = server.uploads.clone().acquire_owned().await;
     let body = read_body(body, ENVELOPE_BYTES_MAX).await?;
     drop(transfer_permit);
 
     let caller = request.caller;
-    blocking(move || {
+    run_write_to_completion(move || {
         // Hold the permit until the write ends, even if the client disconnects.
         let _permit = memory_permit;
         let envelope = Envelope::parse(&body)?;
@@ -52,8 +52,8 @@ pub(super) async fn add(
             return Err(HttpError::bad_request("invalid envelope: it has no `objects`"));
         }
 
-        let receipt = server.writer.add(&caller, &envelope, None)?;
-        Ok(respond(StatusCode::ACCEPTED, &server.statuses.create(caller.id, receipt)?))
+        let receipt = server.writer.add_envelope(&caller, &envelope, None)?;
+        Ok(json_response(StatusCode::ACCEPTED, &server.statuses.create(caller.id, receipt)?))
     })
     .await
 }
@@ -67,9 +67,9 @@ pub(super) async fn add(
     responses((status = 200, description = "The status resource.", content_type = TAXII_MEDIA_TYPE, body = StatusResource), TaxiiErrorResponses),
 )]
 pub(super) async fn status(State(server): Server, request: TaxiiRequest) -> Result<Response, HttpError> {
-    blocking(move || {
+    run_write_to_completion(move || {
         let status = request.id.parse().map_or(Ok(None), |id| server.statuses.get(request.caller.id, id))?;
-        Ok(respond(StatusCode::OK, &status.ok_or_else(|| not_found("status"))?))
+        Ok(json_response(StatusCode::OK, &status.ok_or_else(|| not_found_error("status"))?))
     })
     .await
 }
@@ -95,27 +95,27 @@ pub(super) async fn delete(State(server): Server, request: TaxiiRequest) -> Resu
         ErrorKind::Invalid => HttpError::new(StatusCode::CONFLICT, error.message),
         _ => error.into(),
     };
-    if blocking(move || shared.writer.delete(&caller, &filter).map_err(conflict)).await? {
-        return Ok(respond_with(StatusCode::OK, "{}".to_owned()));
+    if run_write_to_completion(move || shared.writer.delete(&caller, &filter).map_err(conflict)).await? {
+        return Ok(raw_json_response(StatusCode::OK, "{}".to_owned()));
     }
 
     let error = match server.has_object(&request).await? {
         true => HttpError::forbidden("This account's organisation has not added that version over TAXII."),
-        false => not_found("object"),
+        false => not_found_error("object"),
     };
     pad_latency(started).await;
     Err(error)
 }
 
 /// Runs a write on a blocking thread, and finishes it even if the client disconnects.
-async fn blocking<T: Send + 'static>(
+async fn run_write_to_completion<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, HttpError> + Send + 'static,
 ) -> Result<T, HttpError> {
     cresset_tasks::spawn_blocking(work).await.map_err(|error| HttpError::internal(&error))?
 }
 
 fn check_writable(server: &TaxiiServerState, request: &TaxiiRequest) -> Result<(), HttpError> {
-    if server.collection(&request.caller, &request.collection)?.is_writable_by(&request.caller) {
+    if server.find_collection(&request.caller, &request.collection)?.is_writable_by(&request.caller) {
         return Ok(());
     }
     Err(HttpError::forbidden(match request.caller.may_write() {

@@ -30,7 +30,7 @@ outbound_section! {
 }
 
 fn deserialize_label<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Tlp>, D::Error> {
-    let options = cresset_hub::publish::submit::options(Some(&String::deserialize(deserializer)?), None);
+    let options = cresset_hub::publish::submit::parse_intake_options(Some(&String::deserialize(deserializer)?), None);
     options.map(|options| options.label).map_err(serde::de::Error::custom)
 }
 

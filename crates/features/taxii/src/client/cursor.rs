@@ -59,7 +59,7 @@ pub(super) struct PollCursor {
 
 impl PollCursor {
     /// Continues at a position that [`Self::position`] gave.
-    pub(super) fn at(added_after: Option<&str>, resume: Option<&PollResumePoint>) -> Self {
+    pub(super) fn from_position(added_after: Option<&str>, resume: Option<&PollResumePoint>) -> Self {
         Self {
             after: added_after.and_then(|time| time.parse().ok()),
             next: resume.map(|resume| resume.next.clone()),

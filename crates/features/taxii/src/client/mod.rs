@@ -28,7 +28,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::write::{AddObjectsResult, Envelope, TaxiiWriter};
 use cursor::PollCursor;
-use remote::{PollError, PollErrorKind, RemoteCollection, quote};
+use remote::{PollError, PollErrorKind, RemoteCollection, sanitise_remote_text};
 
 pub use config::SourceConfig;
 pub use cursor::PollResumePoint;
@@ -93,20 +93,20 @@ pub struct PollState {
 }
 
 impl PollState {
-    fn pass(&self) -> PollCursor {
-        PollCursor::at(self.added_after.as_deref(), self.resume.as_ref())
+    fn to_cursor(&self) -> PollCursor {
+        PollCursor::from_position(self.added_after.as_deref(), self.resume.as_ref())
     }
 
-    fn count(&mut self, receipt: &AddObjectsResult) {
+    fn record_result(&mut self, receipt: &AddObjectsResult) {
         self.added += receipt.added.len();
         self.known += receipt.known.len();
         self.rejected += receipt.failures.len();
         let named = receipt.failures.iter().map(|one| format!("{}: {}", one.id, one.message.as_deref().unwrap_or("")));
-        self.note(named);
+        self.record_rejections(named);
     }
 
-    fn note(&mut self, lines: impl Iterator<Item = String>) {
-        self.rejections.extend(lines.map(|line| quote(&line)));
+    fn record_rejections(&mut self, lines: impl Iterator<Item = String>) {
+        self.rejections.extend(lines.map(|line| sanitise_remote_text(&line)));
         self.rejections.drain(..self.rejections.len().saturating_sub(REJECTIONS_MAX));
     }
 }
@@ -137,13 +137,13 @@ impl Connector for ScheduledPoller {
 
 impl Poller {
     pub(crate) fn new(config: SourceConfig, context: &GatewayContext, writer: Arc<TaxiiWriter>) -> Self {
-        let schedule = ConnectorSchedule::every(config.every);
+        let schedule = ConnectorSchedule::from_interval_s(config.every);
         let poller = Self {
             handle: ConnectorHandle::new(&context.hub, "taxii", &config.name, ConnectorDirection::Pull, schedule),
             config,
             hub: context.hub.clone(),
             writer,
-            states: context.storage.key_values(Dataset::TaxiiSources).encrypted(),
+            states: context.storage.key_values(Dataset::TaxiiSources).to_encrypted(),
             publisher: context.publisher.clone(),
             interrupted: Mutex::default(),
         };
@@ -195,21 +195,21 @@ impl Poller {
             interrupted = None;
         }
 
-        let mut cursor = interrupted.unwrap_or_else(|| state.pass());
+        let mut cursor = interrupted.unwrap_or_else(|| state.to_cursor());
         if cursor.next.is_some() && self.hub.now().0.saturating_sub(cursor.received) > NEXT_AGE_MAX_S {
             state.resume = None;
-            cursor = state.pass();
+            cursor = state.to_cursor();
         }
 
         self.handle.set_problem(None);
-        let outcome = self.take_pages(&mut state, cursor).await.map_err(|error| error.failure);
+        let outcome = self.import_pages(&mut state, cursor).await.map_err(|error| error.failure);
         state.error = outcome.as_ref().err().map(|failure| failure.problem.clone());
         state.polled = Some(self.hub.now().0);
         self.save(&state).map(|()| outcome)
     }
 
     /// Fetches and publishes the pages from `cursor` on. After a failure, decides where the next poll continues.
-    async fn take_pages(&self, state: &mut PollState, mut cursor: PollCursor) -> Result<(), PollError> {
+    async fn import_pages(&self, state: &mut PollState, mut cursor: PollCursor) -> Result<(), PollError> {
         let is_resumed = cursor.next.is_some();
         let mut pages_received = 0;
         let mut outcome = self.fetch_pages(state, &mut cursor, &mut pages_received).await;
@@ -218,13 +218,13 @@ impl Poller {
         let is_rejected = outcome.as_ref().is_err_and(|error| error.cause == PollErrorKind::Rejected);
         if is_resumed && pages_received == 0 && is_rejected {
             state.resume = None;
-            cursor = state.pass();
+            cursor = state.to_cursor();
             outcome = self.fetch_pages(state, &mut cursor, &mut pages_received).await;
         }
 
         let Err(error) = outcome else {
             state.failing_since = None;
-            return self.store(state, &mut cursor).await;
+            return self.store_batch(state, &mut cursor).await;
         };
 
         let now = self.hub.now().0;
@@ -233,7 +233,7 @@ impl Poller {
             error.cause != PollErrorKind::Throttled && now >= failing_since.saturating_add(INCOMPLETE_WAIT_S);
         // A STIX report on a missing page may give the received objects a stricter TLP, so publish them only after a long wait.
         if is_overdue && pages_received > 0 {
-            self.store(state, &mut cursor).await?;
+            self.store_batch(state, &mut cursor).await?;
         }
 
         // Keep the cursor, with its unpublished pages, only if it is safe to repeat the failed request.
@@ -262,10 +262,10 @@ impl Poller {
     ) -> Result<(), PollError> {
         let remote = RemoteCollection::new(&self.config)?;
         while *pages_received < PAGES_MAX {
-            let page = remote.page(cursor.after, cursor.next.as_deref()).await?;
+            let page = remote.fetch_page(cursor.after, cursor.next.as_deref()).await?;
             *pages_received += 1;
             if !cursor.batch.has_room_for(&page) {
-                self.store(state, cursor).await?;
+                self.store_batch(state, cursor).await?;
             }
 
             let has_more = cursor.advance(page).map_err(|fault| PollErrorKind::PositionLost.error(fault))?;
@@ -279,7 +279,7 @@ impl Poller {
                     "objects added at {time:.6} may be missing: they fill a page, and the server sends no `next`"
                 );
                 self.handle.set_problem(Some(Problem::new(&warning)));
-                state.note([warning].into_iter());
+                state.record_rejections([warning].into_iter());
             }
         }
 
@@ -287,7 +287,7 @@ impl Poller {
     }
 
     /// Stores the batch's objects as one document, then saves the polling position.
-    async fn store(&self, state: &mut PollState, cursor: &mut PollCursor) -> Result<(), PollError> {
+    async fn store_batch(&self, state: &mut PollState, cursor: &mut PollCursor) -> Result<(), PollError> {
         let pages = std::mem::take(&mut cursor.batch).pages;
         if pages.is_empty() {
             return Ok(());
@@ -296,20 +296,21 @@ impl Poller {
         let writer = self.writer.clone();
         let account = self.account();
         let label = self.config.label;
-        let task = cresset_tasks::spawn_blocking(move || writer.add(&account, &merge_pages(&pages)?, label));
+        let task = cresset_tasks::spawn_blocking(move || writer.add_envelope(&account, &merge_pages(&pages)?, label));
         let outcome = task.await.map_err(|_| PollErrorKind::PositionLost.error("the poll was interrupted"))?;
-        let receipt = outcome.map_err(|error| PollErrorKind::PositionLost.error(quote(&error.message)))?;
+        let receipt =
+            outcome.map_err(|error| PollErrorKind::PositionLost.error(sanitise_remote_text(&error.message)))?;
 
-        state.count(&receipt);
+        state.record_result(&receipt);
         (state.added_after, state.resume) = cursor.position();
-        self.save(state).map_err(|error| PollErrorKind::PositionLost.of(&error))
+        self.save(state).map_err(|error| PollErrorKind::PositionLost.wrap_error(&error))
     }
 
     /// The account that publishes polled objects. Each source has its own, so that it cannot withdraw other sources' objects.
     fn account(&self) -> Account {
         let name = format!("taxii/{}", self.config.name);
         let organisation = Organisation { public_body: true, ..Organisation::new(source_organisation(&name), &name) };
-        Account { publishes: true, ..Account::of_connector(&name, organisation) }
+        Account { publishes: true, ..Account::for_connector(&name, organisation) }
     }
 
     fn save(&self, state: &PollState) -> Result<(), StoreError> {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use axum::http::header::{ACCEPT, AUTHORIZATION};
 use axum::http::{HeaderValue, Method, StatusCode};
-use cresset_gateway::connector::{ConnectorFailure, retry_after};
+use cresset_gateway::connector::{ConnectorFailure, parse_retry_after};
 use cresset_gateway::outbound::{OutboundClient, OutboundResponse};
 use cresset_protocol::diagnostic::{Diagnostic, Problem};
 use cresset_tasks::block_in_place;
@@ -46,7 +46,7 @@ impl PollErrorKind {
     }
 
     /// As [`Self::error`], with the hint of `error`.
-    pub(super) fn of(self, error: &impl Diagnostic) -> PollError {
+    pub(super) fn wrap_error(self, error: &impl Diagnostic) -> PollError {
         PollError { cause: self, failure: ConnectorFailure::new(error) }
     }
 }
@@ -69,7 +69,8 @@ pub(super) struct RemotePage {
 impl RemotePage {
     fn parse(OutboundResponse { status, headers, body }: OutboundResponse) -> Result<Self, PollError> {
         let body = if status == StatusCode::NO_CONTENT { b"{}".to_vec() } else { body };
-        let envelope = Envelope::parse(&body).map_err(|error| PollErrorKind::Rejected.error(quote(&error.message)))?;
+        let envelope = Envelope::parse(&body)
+            .map_err(|error| PollErrorKind::Rejected.error(sanitise_remote_text(&error.message)))?;
         let objects = envelope.objects.len();
         let more = envelope.more;
         let next = envelope.next.filter(|next| !next.is_empty());
@@ -99,14 +100,18 @@ impl RemoteCollection {
         let url = config.url.trim_end_matches('/').trim_end_matches("/objects");
         Ok(Self {
             remote: OutboundClient::new(url, &config.egress())
-                .map_err(|error| PollErrorKind::Unavailable.of(&error))?,
-            authorization: authorization(config).map_err(|error| PollErrorKind::Unavailable.error(error))?,
+                .map_err(|error| PollErrorKind::Unavailable.wrap_error(&error))?,
+            authorization: load_authorization(config).map_err(|error| PollErrorKind::Unavailable.error(error))?,
         })
     }
 
     /// Fetches one page. If the server asks for a short pause, waits and tries again, up to `WAITS_MAX` times.
-    pub(super) async fn page(&self, after: Option<Timestamp>, next: Option<&str>) -> Result<RemotePage, PollError> {
-        let query = query(after, next);
+    pub(super) async fn fetch_page(
+        &self,
+        after: Option<Timestamp>,
+        next: Option<&str>,
+    ) -> Result<RemotePage, PollError> {
+        let query = build_query(after, next);
         let mut waits = 0;
         loop {
             let mut request = self.remote.request_with_query(Method::GET, "objects/", Some(&query));
@@ -115,12 +120,12 @@ impl RemoteCollection {
             }
 
             let response = self.remote.send(request.header(ACCEPT, TAXII_MEDIA_TYPE), ENVELOPE_BYTES_MAX).await;
-            let response = response.map_err(|error| PollErrorKind::Unavailable.of(&error))?;
+            let response = response.map_err(|error| PollErrorKind::Unavailable.wrap_error(&error))?;
             if response.status.is_success() {
                 return block_in_place(|| RemotePage::parse(response));
             }
 
-            let error = error_of(&response);
+            let error = response_error(&response);
             let may_retry = error.cause == PollErrorKind::Throttled && waits < WAITS_MAX;
             match error.failure.retry_after {
                 Some(pause) if may_retry && pause <= WAIT_MAX => tokio::time::sleep(pause).await,
@@ -131,14 +136,14 @@ impl RemoteCollection {
     }
 }
 
-fn query(after: Option<Timestamp>, next: Option<&str>) -> String {
+fn build_query(after: Option<Timestamp>, next: Option<&str>) -> String {
     let after = after.map(|time| format!("{time:.6}"));
     let parameters = [("limit", Some(LIMIT.to_string())), ("added_after", after), ("next", next.map(str::to_owned))];
     let parameters = parameters.into_iter().filter_map(|(name, value)| Some((name, value?)));
     url::form_urlencoded::Serializer::new(String::new()).extend_pairs(parameters).finish()
 }
 
-fn authorization(config: &SourceConfig) -> Result<Option<HeaderValue>, String> {
+fn load_authorization(config: &SourceConfig) -> Result<Option<HeaderValue>, String> {
     let path = match (&config.key_file, &config.user) {
         (Some(path), _) => path,
         (None, Some(_)) => return Err("`user` needs a `key_file` with its password".to_owned()),
@@ -162,13 +167,13 @@ fn authorization(config: &SourceConfig) -> Result<Option<HeaderValue>, String> {
 }
 
 /// Turns a server's error response into a poll error, with a hint for the operator.
-fn error_of(response: &OutboundResponse) -> PollError {
+fn response_error(response: &OutboundResponse) -> PollError {
     // Quote the TAXII error message, if there is one within the first 64 KiB.
     let body = response.body.get(..1 << 16).unwrap_or(&response.body);
     let error = serde_json::from_slice::<Value>(body).unwrap_or_default();
     let description = ["description", "title"].iter().find_map(|key| error.get(key)?.as_str());
     let text = match description {
-        Some(description) => format!(": {}", quote(description)),
+        Some(description) => format!(": {}", sanitise_remote_text(description)),
         None => String::new(),
     };
 
@@ -184,7 +189,7 @@ fn error_of(response: &OutboundResponse) -> PollError {
         _ => None,
     };
 
-    let pause = retry_after(&response.headers);
+    let pause = parse_retry_after(&response.headers);
     let cause = match response.status.as_u16() {
         429 => PollErrorKind::Throttled,
         503 if pause.is_some() => PollErrorKind::Throttled,
@@ -198,6 +203,6 @@ fn error_of(response: &OutboundResponse) -> PollError {
 }
 
 /// A server's text, short and on one line.
-pub(super) fn quote(text: &str) -> String {
+pub(super) fn sanitise_remote_text(text: &str) -> String {
     text.chars().filter(|letter| !letter.is_control()).take(QUOTE_CHARS_MAX).collect()
 }

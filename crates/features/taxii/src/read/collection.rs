@@ -27,7 +27,7 @@ pub(crate) struct Collection {
 
 impl Collection {
     /// The collections visible to an account. A constituent sees only those of its own sharing groups.
-    pub(crate) fn of(account: &Account, hub: &HubInfo) -> Vec<Self> {
+    pub(crate) fn list_for_account(account: &Account, hub: &HubInfo) -> Vec<Self> {
         let id = |alias: &str| Uuid::new_v5(&NAMESPACE, alias.as_bytes());
         let new = |alias: String, title: String, scope| Self { id: id(&alias), alias, title, scope };
         let all = new("all".to_owned(), "Everything".to_owned(), CollectionScope::All);

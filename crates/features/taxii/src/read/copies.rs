@@ -13,7 +13,7 @@ use cresset_provenance::StoreError;
 
 use super::StixRepository;
 use super::collection::Collection;
-use super::document::{ServedStixObject, StixDocumentView, term_of, uuid_of};
+use super::document::{ServedStixObject, StixDocumentView, parse_stix_uuid, to_search_term};
 use super::filter::VersionFilter;
 use super::timeline::TimelineSlot;
 
@@ -50,28 +50,32 @@ pub(crate) struct StixReadSession<'a> {
 impl<'a> StixReadSession<'a> {
     /// Updates the timeline first, so that the session sees everything stored so far.
     pub(crate) fn new(library: &'a StixRepository, reader: &'a Reader<'a>) -> Result<Self, StoreError> {
-        library.timeline.catch_up()?;
-        let seniority = library.publisher.seniority();
+        library.timeline.process_all_changes()?;
+        let seniority = library.publisher.ownership_resolver();
         let owners = HashMap::new();
         Ok(Self { library, reader, seniority, owners, known: HashMap::new(), open: HashMap::new(), open_bytes: 0 })
     }
 
     /// Looks up the document of a timeline slot; `None` if the reader may not see it, or if it has a newer version by now.
-    pub(super) fn holder(&self, slot: TimelineSlot) -> Result<Option<VisibleDocument>, StoreError> {
-        let current = self.reader.current(&slot.document)?;
+    pub(super) fn find_visible_document(&self, slot: TimelineSlot) -> Result<Option<VisibleDocument>, StoreError> {
+        let current = self.reader.current_handle(&slot.document)?;
         let Some(handle) = current.filter(|handle| handle.object.version == slot.version) else { return Ok(None) };
         Ok(self.reader.visibility(&handle)?.grant().map(|_| VisibleDocument { slot, handle }))
     }
 
     /// The visible objects of a document; `None` if it is unreadable.
-    pub(crate) fn open(&mut self, holder: &VisibleDocument) -> Result<Option<Arc<StixDocumentView>>, StoreError> {
+    pub(crate) fn open_document(
+        &mut self,
+        holder: &VisibleDocument,
+    ) -> Result<Option<Arc<StixDocumentView>>, StoreError> {
         if let Some(document) = self.open.get(&holder.slot.document) {
             return Ok(Some(document.clone()));
         }
 
-        let _opening = self.library.opening.enter([holder.slot.document].into());
-        let document =
-            self.reader.derive(&holder.handle, |shown| StixDocumentView::of(&self.library.formats, shown.view()))?;
+        let _opening = self.library.opening.lock([holder.slot.document].into());
+        let document = self
+            .reader
+            .derive_cached(&holder.handle, |shown| StixDocumentView::from_view(&self.library.formats, shown.view()))?;
         if let Some(document) = &document {
             if self.open_bytes > OPEN_BYTES_MAX {
                 self.open.clear();
@@ -84,9 +88,9 @@ impl<'a> StixReadSession<'a> {
     }
 
     /// Opens a document into the hub's cache, for a page that the client has yet to ask for.
-    pub(crate) fn read_ahead(&mut self, slot: TimelineSlot) -> Result<(), StoreError> {
-        match self.holder(slot)? {
-            Some(holder) if self.should_prefetch(&holder)? => self.open(&holder).map(drop),
+    pub(crate) fn prefetch_document(&mut self, slot: TimelineSlot) -> Result<(), StoreError> {
+        match self.find_visible_document(slot)? {
+            Some(holder) if self.should_prefetch(&holder)? => self.open_document(&holder).map(drop),
             _ => Ok(()),
         }
     }
@@ -103,37 +107,40 @@ impl<'a> StixReadSession<'a> {
     }
 
     /// For each id, the visible documents that may have it; none if there are more than [`HOLDERS_MAX`].
-    pub(crate) fn holders_each<'i>(
+    pub(crate) fn find_documents_for_ids<'i>(
         &mut self,
         ids: impl Iterator<Item = &'i str>,
     ) -> Result<Vec<VisibleDocuments>, StoreError> {
-        let terms: Vec<SearchTerm> = ids.map(term_of).collect();
+        let terms: Vec<SearchTerm> = ids.map(to_search_term).collect();
         let mut all = Vec::with_capacity(terms.len());
-        for documents in self.library.access.candidates_each(&terms)? {
+        for documents in self.library.access.find_candidates_per_term(&terms)? {
             let candidates = documents.filter(|found| found.len() <= HOLDERS_MAX).unwrap_or_default();
-            all.push(self.visible(candidates)?);
+            all.push(self.filter_visible(candidates)?);
         }
         Ok(all)
     }
 
     /// The visible documents of any format that may have an id, however many there are.
-    pub(super) fn holders(&mut self, id: &str) -> Result<VisibleDocuments, StoreError> {
-        let Some(uuid) = uuid_of(id) else { return Ok(VisibleDocuments::new()) };
+    pub(super) fn find_documents_with_id(&mut self, id: &str) -> Result<VisibleDocuments, StoreError> {
+        let Some(uuid) = parse_stix_uuid(id) else { return Ok(VisibleDocuments::new()) };
         let query = Query { terms: vec![vec![SearchTerm::Element(uuid)]], ..Query::default() };
         let indexed = self.reader.scan(&query).map(|handle| handle.map(|handle| handle.object.uuid));
         let mut documents = indexed.collect::<Result<Vec<_>, _>>()?;
 
         let hint = self.library.hints.get(&self.library.hint_key(self.reader.principal().account, id));
         documents.extend(hint.filter(|document| !documents.contains(document)));
-        self.visible(documents)
+        self.filter_visible(documents)
     }
 
-    fn visible(&mut self, documents: impl IntoIterator<Item = ObjectUuid>) -> Result<VisibleDocuments, StoreError> {
+    fn filter_visible(
+        &mut self,
+        documents: impl IntoIterator<Item = ObjectUuid>,
+    ) -> Result<VisibleDocuments, StoreError> {
         let mut holders = VisibleDocuments::new();
         for document in documents {
             if !self.known.contains_key(&document) {
-                let holder = match self.library.timeline.slot(&document)? {
-                    Some(slot) => self.holder(slot)?,
+                let holder = match self.library.timeline.load_slot(&document)? {
+                    Some(slot) => self.find_visible_document(slot)?,
                     None => None,
                 };
                 self.known.insert(document, holder.map(Rc::new));
@@ -156,9 +163,9 @@ impl<'a> StixReadSession<'a> {
         collection: &Collection,
     ) -> Result<bool, StoreError> {
         let Some(object) = document.objects.get(position) else { return Ok(false) };
-        let added = holder.slot.added(position);
-        let version = object.time.unwrap_or_else(|| added.timestamp());
-        let Some(rivals) = self.rivals(holder, object, others)? else { return Ok(false) };
+        let added = holder.slot.date_added(position);
+        let version = object.time.unwrap_or_else(|| added.to_timestamp());
+        let Some(rivals) = self.find_competing_documents(holder, object, others)? else { return Ok(false) };
 
         // To bound the cost, compare only with the newest rivals, and with the oldest if the first version is requested.
         let mut compared = vec![holder];
@@ -171,17 +178,17 @@ impl<'a> StixReadSession<'a> {
         let mut has_newer = false;
         for other in compared {
             let is_holder = std::ptr::eq(other, holder);
-            let opened = if is_holder { Some(document.clone()) } else { self.open(other)? };
+            let opened = if is_holder { Some(document.clone()) } else { self.open_document(other)? };
             if let Some(opened) = &opened {
                 let is_relevant =
                     |(_, copy): &(usize, &ServedStixObject)| is_holder || collection.includes(&copy.marking);
 
                 // Of several copies of the same version, only one is served.
-                let same_version = opened.with_version(&object.id, object.time).next_back().filter(is_relevant);
+                let same_version = opened.find_copies(&object.id, object.time).next_back().filter(is_relevant);
                 if let Some((copy_position, copy)) = same_version {
                     // A copy inside a stricter report inherits that report's marking, so it does not supersede this copy.
                     let is_stricter = !is_holder && copy.marking.tlp > object.marking.tlp;
-                    let is_later = other.slot.added(copy_position) > added && !is_stricter;
+                    let is_later = other.slot.date_added(copy_position) > added && !is_stricter;
                     let is_wider =
                         copy.marking.tlp < object.marking.tlp && content_hash(&copy.json) == content_hash(&object.json);
                     if is_later || is_wider {
@@ -189,13 +196,13 @@ impl<'a> StixReadSession<'a> {
                     }
                 }
 
-                let oldest = opened.with_id(&object.id).next().filter(is_relevant);
-                let newest = opened.with_id(&object.id).next_back().filter(is_relevant);
+                let oldest = opened.find_versions(&object.id).next().filter(is_relevant);
+                let newest = opened.find_versions(&object.id).next_back().filter(is_relevant);
                 has_older |= oldest.is_some_and(|(_, oldest)| oldest.time < object.time);
                 has_newer |= newest.is_some_and(|(_, newest)| newest.time > object.time);
             }
 
-            if !versions.select(version, has_older, has_newer) {
+            if !versions.matches(version, has_older, has_newer) {
                 return Ok(false);
             }
         }

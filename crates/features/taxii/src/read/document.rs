@@ -31,13 +31,13 @@ impl ServedStixObject {
     }
 }
 
-pub(crate) fn uuid_of(id: &str) -> Option<ObjectUuid> {
+pub(crate) fn parse_stix_uuid(id: &str) -> Option<ObjectUuid> {
     ObjectUuid::parse_hyphenated(id.rsplit_once("--")?.1).ok()
 }
 
 /// The index term for finding documents that contain a STIX id.
-pub(crate) fn term_of(id: &str) -> SearchTerm {
-    SearchTerm::Element(uuid_of(id).unwrap_or(ObjectUuid([0; 16])))
+pub(crate) fn to_search_term(id: &str) -> SearchTerm {
+    SearchTerm::Element(parse_stix_uuid(id).unwrap_or(ObjectUuid([0; 16])))
 }
 
 /// The STIX objects that one reader sees in a document. The hub caches them until the document is withdrawn.
@@ -50,14 +50,14 @@ pub(crate) struct StixDocumentView {
 
 impl StixDocumentView {
     /// Converts the visible part of a document to STIX. Logs an error and returns `None` if that fails.
-    pub(crate) fn of(formats: &Formats, view: &VerifiedView) -> Option<Self> {
+    pub(crate) fn from_view(formats: &Formats, view: &VerifiedView) -> Option<Self> {
         let uuid = view.share().uuid;
         let warn = |error: &_| tracing::warn!(object = %uuid.hyphenated(), %error, "cannot convert an object to STIX");
         let converted = to_stix(formats, view).inspect_err(warn).ok()?.objects;
 
         let indexed: HashSet<ObjectUuid> = view.units().iter().filter_map(|unit| unit.uuid).chain([uuid]).collect();
         let object = |StixObject { id, spec_version, version, marking, json, .. }| ServedStixObject {
-            is_derived: uuid_of(&id).is_none_or(|uuid| !indexed.contains(&uuid)),
+            is_derived: parse_stix_uuid(&id).is_none_or(|uuid| !indexed.contains(&uuid)),
             time: version.as_deref().and_then(|version| version.parse().ok()),
             id: id.into(),
             spec_version,
@@ -76,28 +76,34 @@ impl StixDocumentView {
     }
 
     /// The versions of an object with their positions, oldest first.
-    pub(crate) fn with_id<'d>(&'d self, id: &'d str) -> impl DoubleEndedIterator<Item = (usize, &'d ServedStixObject)> {
-        self.at(self.range(|object| str::cmp(&object.id, id)))
+    pub(crate) fn find_versions<'d>(
+        &'d self,
+        id: &'d str,
+    ) -> impl DoubleEndedIterator<Item = (usize, &'d ServedStixObject)> {
+        self.objects_at(self.find_positions(|object| str::cmp(&object.id, id)))
     }
 
     /// The copies of one version, in document order.
-    pub(crate) fn with_version<'d>(
+    pub(crate) fn find_copies<'d>(
         &'d self,
         id: &'d str,
         time: Option<Timestamp>,
     ) -> impl DoubleEndedIterator<Item = (usize, &'d ServedStixObject)> {
-        self.at(self.range(|object| (&*object.id, object.time).cmp(&(id, time))))
+        self.objects_at(self.find_positions(|object| (&*object.id, object.time).cmp(&(id, time))))
     }
 
     /// The positions of the objects that compare as equal.
-    fn range(&self, compare: impl Fn(&ServedStixObject) -> Ordering) -> &[usize] {
+    fn find_positions(&self, compare: impl Fn(&ServedStixObject) -> Ordering) -> &[usize] {
         let end = |order: Ordering| {
             self.by_id.partition_point(|at| self.objects.get(*at).is_some_and(|object| compare(object) <= order))
         };
         self.by_id.get(end(Ordering::Less)..end(Ordering::Equal)).unwrap_or_default()
     }
 
-    fn at<'d>(&'d self, positions: &'d [usize]) -> impl DoubleEndedIterator<Item = (usize, &'d ServedStixObject)> {
+    fn objects_at<'d>(
+        &'d self,
+        positions: &'d [usize],
+    ) -> impl DoubleEndedIterator<Item = (usize, &'d ServedStixObject)> {
         positions.iter().filter_map(|position| Some((*position, self.objects.get(*position)?)))
     }
 }

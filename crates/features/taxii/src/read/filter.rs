@@ -6,7 +6,7 @@ use cresset_gateway::HttpError;
 use jiff::Timestamp;
 
 use super::document::ServedStixObject;
-use super::properties::{PropertyFilters, timestamp};
+use super::properties::{PropertyFilters, parse_timestamp};
 use crate::time::UnixMicros;
 
 /// Objects in a page, unless the client asks for another number.
@@ -34,7 +34,7 @@ impl VersionFilter {
     }
 
     /// Whether a version is asked for, given what other versions there are.
-    pub(crate) fn select(&self, version: Timestamp, has_older: bool, has_newer: bool) -> bool {
+    pub(crate) fn matches(&self, version: Timestamp, has_older: bool, has_newer: bool) -> bool {
         self.all || self.exact.contains(&version) || (self.first && !has_older) || (self.last && !has_newer)
     }
 
@@ -45,7 +45,7 @@ impl VersionFilter {
                 "all" => versions.all = true,
                 "first" => versions.first = true,
                 "last" => versions.last = true,
-                time => drop(versions.exact.insert(timestamp("match[version]", time)?)),
+                time => drop(versions.exact.insert(parse_timestamp("match[version]", time)?)),
             }
         }
         Ok(versions)
@@ -81,7 +81,7 @@ impl TaxiiFilter {
             match &*name {
                 // Clients send empty parameters for what they do not use.
                 _ if value.is_empty() => {}
-                "added_after" => after = after.max(timestamp("added_after", &value)?.into()),
+                "added_after" => after = after.max(parse_timestamp("added_after", &value)?.into()),
                 "next" => after = after.max(parse_next(&value)?),
                 "limit" => limit = parse_limit(&value)?,
                 "match[id]" => ids.extend(values),
@@ -111,7 +111,7 @@ impl TaxiiFilter {
         has(&self.ids, &object.id)
             && has(&self.types, object.type_name())
             && has(&self.spec_versions, object.spec_version)
-            && self.properties.accept(object)
+            && self.properties.matches(object)
     }
 }
 

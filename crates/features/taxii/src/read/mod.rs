@@ -21,13 +21,13 @@ use cresset_protocol::ids::ObjectUuid;
 
 pub(crate) use collection::Collection;
 pub(crate) use copies::StixReadSession;
-pub(crate) use document::{ServedStixObject, StixDocumentView, term_of, uuid_of};
+pub(crate) use document::{ServedStixObject, StixDocumentView, parse_stix_uuid, to_search_term};
 pub(crate) use filter::{TaxiiFilter, VersionFilter};
 pub(crate) use page::{CollectionPage, PagedObject};
 use timeline::Timeline;
 
 /// The channel for which policy filters everything that is read over TAXII.
-pub(crate) const OUTPUT: OutputTarget = OutputTarget::machine(ExportSurface::Taxii, CarriedMarkings::Exercise);
+pub(crate) const OUTPUT: OutputTarget = OutputTarget::for_machine(ExportSurface::Taxii, CarriedMarkings::Exercise);
 const HINTS_MAX: u64 = 200_000;
 
 /// State shared by all TAXII reads.

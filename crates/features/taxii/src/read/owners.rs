@@ -6,12 +6,12 @@ use cresset_hub::catalog::ownership::{Owner, content_hash, is_owned};
 use cresset_provenance::StoreError;
 
 use super::copies::{COMPARED_MAX, StixReadSession, VisibleDocument, VisibleDocuments};
-use super::document::{ServedStixObject, uuid_of};
+use super::document::{ServedStixObject, parse_stix_uuid};
 
 impl StixReadSession<'_> {
     /// The other documents whose versions of `object` compete with this one, newest first. Returns `None` if this version must not
     /// be served, because somebody else owns the id and has published no identical copy.
-    pub(super) fn rivals(
+    pub(super) fn find_competing_documents(
         &mut self,
         holder: &VisibleDocument,
         object: &ServedStixObject,
@@ -22,25 +22,31 @@ impl StixReadSession<'_> {
         let publisher = if others.is_empty() { None } else { self.seniority.owner(&holder.slot.document)? };
         let Some(publisher) = publisher else { return Ok(Some(others)) };
 
-        let owner = if is_owned(&object.id, object.time) { self.owner_of(&object.id, holders)? } else { None };
-        let Some(owner) = owner else { return Ok(Some(self.partition(others, |author| author == publisher)?.0)) };
+        let owner = if is_owned(&object.id, object.time) { self.find_owner(&object.id, holders)? } else { None };
+        let Some(owner) = owner else {
+            return Ok(Some(self.partition_by_owner(others, |author| author == publisher)?.0));
+        };
 
-        let (entitled, _) = self.partition(others, |author| author.may_change(owner))?;
+        let (entitled, _) = self.partition_by_owner(others, |author| author.may_change(owner))?;
         let is_served = publisher.may_change(owner) || self.has_copy(&entitled, object)?;
         Ok(if is_served { Some(entitled) } else { None })
     }
 
     /// Moves the id owner's documents to the front, so that others cannot crowd them out of a truncated list.
-    pub(super) fn owners_first(&mut self, id: &str, holders: VisibleDocuments) -> Result<VisibleDocuments, StoreError> {
-        let Some(owner) = self.owner_of(id, &holders)? else { return Ok(holders) };
-        let (entitled, others) = self.partition(holders, |by| by.may_change(owner))?;
+    pub(super) fn sort_owner_first(
+        &mut self,
+        id: &str,
+        holders: VisibleDocuments,
+    ) -> Result<VisibleDocuments, StoreError> {
+        let Some(owner) = self.find_owner(id, &holders)? else { return Ok(holders) };
+        let (entitled, others) = self.partition_by_owner(holders, |by| by.may_change(owner))?;
         Ok([entitled, others].concat())
     }
 
     /// Whether the reader sees an id in a document of this owner.
-    pub(crate) fn sees_copy_of(&mut self, id: &str, owner: Owner) -> Result<bool, StoreError> {
-        let holders = self.holders(id)?;
-        for holder in self.partition(holders, |by| by == owner)?.0.iter().take(COMPARED_MAX) {
+    pub(crate) fn can_see_copy(&mut self, id: &str, owner: Owner) -> Result<bool, StoreError> {
+        let holders = self.find_documents_with_id(id)?;
+        for holder in self.partition_by_owner(holders, |by| by == owner)?.0.iter().take(COMPARED_MAX) {
             if self.has_id(holder, id)? {
                 return Ok(true);
             }
@@ -50,17 +56,17 @@ impl StixReadSession<'_> {
 
     /// Finds the owner of a STIX id: the most senior publisher among `holders`, the documents that have the id.
     /// Returns `None` unless there are several.
-    fn owner_of(&mut self, id: &str, holders: &[Rc<VisibleDocument>]) -> Result<Option<Owner>, StoreError> {
+    fn find_owner(&mut self, id: &str, holders: &[Rc<VisibleDocument>]) -> Result<Option<Owner>, StoreError> {
         if holders.len() <= 1 {
             return Ok(None);
         }
-        let Some(element) = uuid_of(id) else { return Ok(None) };
+        let Some(element) = parse_stix_uuid(id) else { return Ok(None) };
         if let Some(known) = self.owners.get(id) {
             return Ok(*known);
         }
 
         let documents: Vec<_> = holders.iter().rev().map(|holder| holder.slot.document).collect();
-        let ranked = self.seniority.rank(&element, &documents)?;
+        let ranked = self.seniority.rank_by_seniority(&element, &documents)?;
         let is_contested =
             ranked.iter().any(|(_, publisher)| ranked.first().is_some_and(|(_, first)| first != publisher));
 
@@ -79,7 +85,7 @@ impl StixReadSession<'_> {
         Ok(owner)
     }
 
-    fn partition(
+    fn partition_by_owner(
         &mut self,
         holders: VisibleDocuments,
         accepts: impl Fn(Owner) -> bool,
@@ -96,7 +102,7 @@ impl StixReadSession<'_> {
     }
 
     fn has_id(&mut self, holder: &VisibleDocument, id: &str) -> Result<bool, StoreError> {
-        Ok(self.open(holder)?.is_some_and(|document| document.with_id(id).next().is_some()))
+        Ok(self.open_document(holder)?.is_some_and(|document| document.find_versions(id).next().is_some()))
     }
 
     fn has_copy(&mut self, holders: &[Rc<VisibleDocument>], object: &ServedStixObject) -> Result<bool, StoreError> {
@@ -104,8 +110,8 @@ impl StixReadSession<'_> {
             copy.json == object.json || content_hash(&copy.json) == content_hash(&object.json)
         };
         for holder in holders.iter().take(COMPARED_MAX) {
-            let Some(document) = self.open(holder)? else { continue };
-            if document.with_version(&object.id, object.time).take(COMPARED_MAX).any(is_same) {
+            let Some(document) = self.open_document(holder)? else { continue };
+            if document.find_copies(&object.id, object.time).take(COMPARED_MAX).any(is_same) {
                 return Ok(true);
             }
         }

@@ -46,8 +46,8 @@ pub(crate) struct CollectionPage {
     objects: Vec<(Arc<StixDocumentView>, usize, UnixMicros)>,
     /// The cursor for the next page, if any. It is always the `date_added` of an object visible to the reader.
     pub(crate) next: Option<UnixMicros>,
-    /// Documents that the next pages will need, for [`StixReadSession::read_ahead`].
-    pub(crate) ahead: Vec<TimelineSlot>,
+    /// Documents that the next pages will need, for [`StixReadSession::prefetch_document`].
+    pub(crate) to_prefetch: Vec<TimelineSlot>,
     /// Hashes of the objects' JSON, for deduplication: documents repeat marking definitions and identities.
     texts: HashSet<u64>,
     bytes: usize,
@@ -95,17 +95,21 @@ struct PageBuilder<'s> {
 
 impl StixReadSession<'_> {
     /// Builds a page. Its cost depends on the page size and the objects filtered out, not on the objects before the cursor.
-    pub(crate) fn page(&mut self, collection: &Collection, filter: &TaxiiFilter) -> Result<CollectionPage, StoreError> {
+    pub(crate) fn build_page(
+        &mut self,
+        collection: &Collection,
+        filter: &TaxiiFilter,
+    ) -> Result<CollectionPage, StoreError> {
         let page = CollectionPage::default();
         let mut search = PageBuilder { collection, filter, by_id: HashMap::new(), page, began: Instant::now() };
-        if filter.ids.is_empty() { self.walk_timeline(&mut search) } else { self.look_up_ids(&mut search) }?;
+        if filter.ids.is_empty() { self.walk_timeline(&mut search) } else { self.add_requested_ids(&mut search) }?;
         Ok(search.page)
     }
 
     fn walk_timeline(&mut self, search: &mut PageBuilder<'_>) -> Result<(), StoreError> {
         let mut after = search.filter.after;
         loop {
-            let slots = self.library.timeline.after(after)?;
+            let slots = self.library.timeline.load_slots_after(after)?;
             let Some(last) = slots.last() else { return Ok(()) };
             if self.reader.is_cancelled() {
                 return Ok(());
@@ -113,44 +117,44 @@ impl StixReadSession<'_> {
 
             after = last.last;
             for (number, slot) in slots.iter().enumerate() {
-                let Some(holder) = self.holder(*slot)? else { continue };
+                let Some(holder) = self.find_visible_document(*slot)? else { continue };
                 if self.may_have_types(&holder, search.filter)? {
                     self.add_document(&holder, search)?;
                 }
                 if search.page.next.is_some() {
-                    return self.note_ahead(slots.get(number + 1..).unwrap_or_default(), search);
+                    return self.plan_prefetch(slots.get(number + 1..).unwrap_or_default(), search);
                 }
             }
         }
     }
 
-    fn note_ahead(&self, following: &[TimelineSlot], search: &mut PageBuilder<'_>) -> Result<(), StoreError> {
+    fn plan_prefetch(&self, following: &[TimelineSlot], search: &mut PageBuilder<'_>) -> Result<(), StoreError> {
         let count = if search.filter.limit >= READ_AHEAD_LIMIT_MIN { READ_AHEAD_DOCUMENTS } else { 0 };
         for slot in following.iter().take(count) {
-            let Some(holder) = self.holder(*slot)? else { continue };
+            let Some(holder) = self.find_visible_document(*slot)? else { continue };
             if self.should_prefetch(&holder)? && self.may_have_types(&holder, search.filter)? {
-                search.page.ahead.push(*slot);
+                search.page.to_prefetch.push(*slot);
             }
         }
         Ok(())
     }
 
-    fn look_up_ids(&mut self, search: &mut PageBuilder<'_>) -> Result<(), StoreError> {
+    fn add_requested_ids(&mut self, search: &mut PageBuilder<'_>) -> Result<(), StoreError> {
         let TaxiiFilter { ids, versions, after, .. } = search.filter;
         let is_history = versions.all || versions.first || !versions.exact.is_empty();
         let mut by_date = BTreeMap::new();
         for id in ids {
-            let holders = self.holders(id)?;
-            let mut holders = self.owners_first(id, holders)?;
+            let holders = self.find_documents_with_id(id)?;
+            let mut holders = self.sort_owner_first(id, holders)?;
             holders.truncate(HOLDERS_MAX);
             if !is_history {
-                holders = self.newest_in(search.collection, id, holders)?;
+                holders = self.select_newest_documents(search.collection, id, holders)?;
             }
             by_date.extend(holders.iter().map(|holder| (holder.slot.last, holder.clone())));
             search.by_id.insert(id, holders);
         }
 
-        for (_, holder) in by_date.range(after.plus(1)..) {
+        for (_, holder) in by_date.range(after.saturating_add(1)..) {
             if search.page.next.is_none() {
                 self.add_document(holder, search)?;
             }
@@ -159,7 +163,7 @@ impl StixReadSession<'_> {
     }
 
     /// The first `COMPARED_MAX` documents that have a copy of `id` in the collection.
-    fn newest_in(
+    fn select_newest_documents(
         &mut self,
         collection: &Collection,
         id: &str,
@@ -168,8 +172,8 @@ impl StixReadSession<'_> {
         let mut selected = VisibleDocuments::new();
         for holder in holders {
             if selected.len() < COMPARED_MAX
-                && let Some(document) = self.open(&holder)?
-                && document.with_id(id).any(|(_, copy)| collection.includes(&copy.marking))
+                && let Some(document) = self.open_document(&holder)?
+                && document.find_versions(id).any(|(_, copy)| collection.includes(&copy.marking))
             {
                 selected.push(holder);
             }
@@ -190,7 +194,7 @@ impl StixReadSession<'_> {
 
     /// Remembers the generated ids in a served object (its own and its references), so that the account can look them up.
     fn remember_ids(&self, object: &ServedStixObject, document: &StixDocumentView, uuid: ObjectUuid) {
-        let named = object.json.split('"').filter(|text| text.contains("--")).flat_map(|id| document.with_id(id));
+        let named = object.json.split('"').filter(|text| text.contains("--")).flat_map(|id| document.find_versions(id));
         for (_, derived) in named.filter(|(_, object)| object.is_derived) {
             self.library.hints.insert(self.library.hint_key(self.reader.principal().account, &derived.id), uuid);
         }
@@ -199,7 +203,7 @@ impl StixReadSession<'_> {
     /// Adds a document's matching objects to the page, until the page is full.
     fn add_document(&mut self, holder: &VisibleDocument, builder: &mut PageBuilder<'_>) -> Result<(), StoreError> {
         let PageBuilder { collection, filter, by_id, page, began } = builder;
-        let Some(document) = self.open(holder)? else { return Ok(()) };
+        let Some(document) = self.open_document(holder)? else { return Ok(()) };
 
         let slot = holder.slot;
         let start = holder.slot.position_after(filter.after);
@@ -227,7 +231,7 @@ impl StixReadSession<'_> {
                 let documents = batch_documents.get(index).or_else(|| by_id.get(&*object.id));
                 let others = documents.map(Vec::as_slice).unwrap_or_default();
                 let is_added = self.is_selected(holder, &document, position, others, &filter.versions, collection)?
-                    && page.push(&document, position, slot.added(position), filter.limit);
+                    && page.push(&document, position, slot.date_added(position), filter.limit);
                 if !is_added {
                     continue;
                 }
@@ -240,12 +244,12 @@ impl StixReadSession<'_> {
         }
 
         if has_red_object {
-            self.reader.record(AccessAction::Read, &slot.document)?;
+            self.reader.record_access(AccessAction::Read, &slot.document)?;
         }
 
         // If the search has taken too long, end the page here and let the client ask for the rest.
         if page.next.is_none() && start < document.objects.len() && began.elapsed() > PAGE_TIME_MAX {
-            page.next = Some(slot.added(document.objects.len() - 1));
+            page.next = Some(slot.date_added(document.objects.len() - 1));
         }
         Ok(())
     }
@@ -256,7 +260,7 @@ impl StixReadSession<'_> {
         batch: &[(usize, &ServedStixObject)],
         slot: TimelineSlot,
     ) -> Result<Vec<VisibleDocuments>, StoreError> {
-        let mut documents = self.holders_each(batch.iter().map(|(_, object)| &*object.id))?;
+        let mut documents = self.find_documents_for_ids(batch.iter().map(|(_, object)| &*object.id))?;
 
         // Converted documents are not compared with each other: many events share a galaxy cluster, and each would be converted.
         if !slot.is_stix {

@@ -115,7 +115,7 @@ impl PropertyFilters {
     /// Adds `match[field]=list`. An unknown field is ignored, as the specification allows and clients of 0.2.0 expect.
     pub(super) fn add(&mut self, field: &str, list: &str) -> Result<(), HttpError> {
         let name = format!("match[{}]", field.chars().take(QUOTE_CHARS_MAX).collect::<String>());
-        let Some((property, comparison)) = condition(field) else { return Ok(()) };
+        let Some((property, comparison)) = parse_condition(field) else { return Ok(()) };
         let wanted = self.conditions.entry((property, comparison)).or_default();
         for text in list.split(',').map(str::trim).filter(|text| !text.is_empty()) {
             wanted.insert(property.parse(&name, text)?);
@@ -129,7 +129,7 @@ impl PropertyFilters {
         Ok(())
     }
 
-    pub(super) fn accept(&self, object: &ServedStixObject) -> bool {
+    pub(super) fn matches(&self, object: &ServedStixObject) -> bool {
         let mut json = None;
         self.conditions.iter().all(|((property, comparison), wanted)| {
             let meets = |found: &Operand| match comparison {
@@ -142,12 +142,12 @@ impl PropertyFilters {
                 return !object.type_name().ends_with("-definition") && meets(&Operand::Tlp(object.marking.tlp));
             }
             let json = json.get_or_insert_with(|| serde_json::from_str::<Value>(&object.json).unwrap_or_default());
-            property.operands(json).iter().any(meets)
+            property.extract_operands(json).iter().any(meets)
         })
     }
 }
 
-fn condition(field: &str) -> Option<(MatchProperty, Comparison)> {
+fn parse_condition(field: &str) -> Option<(MatchProperty, Comparison)> {
     let (name, comparison) = match field.rsplit_once('-') {
         Some((name, "gte")) => (name, Comparison::AtLeast),
         Some((name, "lte")) => (name, Comparison::AtMost),
@@ -173,7 +173,7 @@ impl MatchProperty {
         match self {
             Self::TopLevel(_) | Self::Nested(_) | Self::References => Ok(Operand::Text(lower)),
             Self::Integer(_) => text.parse().map(Operand::Integer).map_err(|_| invalid("an integer")),
-            Self::Time(_) => timestamp(name, text).map(Operand::Time),
+            Self::Time(_) => parse_timestamp(name, text).map(Operand::Time),
             Self::Revoked => lower.parse().map(Operand::Flag).map_err(|_| invalid("true or false")),
             Self::Tlp => {
                 let tlp = Tlp::from_user_input(&lower);
@@ -182,11 +182,11 @@ impl MatchProperty {
         }
     }
 
-    fn operands(self, object: &Value) -> Vec<Operand> {
+    fn extract_operands(self, object: &Value) -> Vec<Operand> {
         match self {
-            Self::TopLevel(name) => object.get(name).into_iter().flat_map(texts).collect(),
-            Self::Nested(name) => nested_texts(object, |key| key.eq_ignore_ascii_case(name)),
-            Self::References => nested_texts(object, |key| key.ends_with("_ref") || key.ends_with("_refs")),
+            Self::TopLevel(name) => object.get(name).into_iter().flat_map(to_text_operands).collect(),
+            Self::Nested(name) => collect_nested_texts(object, |key| key.eq_ignore_ascii_case(name)),
+            Self::References => collect_nested_texts(object, |key| key.ends_with("_ref") || key.ends_with("_refs")),
             Self::Integer(name) => Vec::from_iter(object.get(name).and_then(Value::as_i64).map(Operand::Integer)),
             Self::Time(name) => {
                 let time = object.get(name).and_then(Value::as_str).and_then(|time| time.parse::<Timestamp>().ok());
@@ -201,20 +201,20 @@ impl MatchProperty {
 }
 
 /// A string, or the strings of a list.
-fn texts(value: &Value) -> Vec<Operand> {
+fn to_text_operands(value: &Value) -> Vec<Operand> {
     let values = value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice);
     values.iter().filter_map(Value::as_str).map(|text| Operand::Text(text.to_lowercase())).collect()
 }
 
 /// The strings of the wanted properties at any depth.
-fn nested_texts(object: &Value, is_wanted: impl Fn(&str) -> bool) -> Vec<Operand> {
+fn collect_nested_texts(object: &Value, is_wanted: impl Fn(&str) -> bool) -> Vec<Operand> {
     let mut found = Vec::new();
     let mut unread = vec![object];
     while let Some(value) = unread.pop() {
         unread.extend(value.as_array().into_iter().flatten());
         for (key, member) in value.as_object().into_iter().flatten() {
             if is_wanted(key) {
-                found.extend(texts(member));
+                found.extend(to_text_operands(member));
             }
             unread.push(member);
         }
@@ -222,7 +222,7 @@ fn nested_texts(object: &Value, is_wanted: impl Fn(&str) -> bool) -> Vec<Operand
     found
 }
 
-pub(super) fn timestamp(name: &str, text: &str) -> Result<Timestamp, HttpError> {
+pub(super) fn parse_timestamp(name: &str, text: &str) -> Result<Timestamp, HttpError> {
     // The `+` of an offset arrives as a space if the client did not encode it.
     text.replace(' ', "+").parse().map_err(|_| {
         HttpError::bad_request(format!("Invalid `{name}`: expected a timestamp such as 2026-03-01T12:00:00.000Z."))

@@ -58,13 +58,13 @@ pub(crate) struct TimelineSlot {
 impl TimelineSlot {
     /// The `date_added` of the object at a position among those that a reader sees. Should a conversion yield more objects than there is
     /// room for, the rest share the last microsecond.
-    pub(super) fn added(&self, position: usize) -> UnixMicros {
-        self.first.plus(position as u64).min(self.last)
+    pub(super) fn date_added(&self, position: usize) -> UnixMicros {
+        self.first.saturating_add(position as u64).min(self.last)
     }
 
     /// The first position that may have been added after a time.
     pub(super) fn position_after(&self, time: UnixMicros) -> usize {
-        usize::try_from(time.plus(1).0.saturating_sub(self.first.0)).unwrap_or(usize::MAX)
+        usize::try_from(time.saturating_add(1).0.saturating_sub(self.first.0)).unwrap_or(usize::MAX)
     }
 }
 
@@ -101,9 +101,9 @@ impl Timeline {
     }
 
     /// Processes all pending changes.
-    pub(super) fn catch_up(&self) -> Result<(), StoreError> {
+    pub(super) fn process_all_changes(&self) -> Result<(), StoreError> {
         loop {
-            match self.advance() {
+            match self.process_next_changes() {
                 Ok(true) => {}
                 // A read-only gateway process forwards to the writer or, without one, serves the slots assigned so far.
                 Err(_) if self.rows.is_read_only() => return Ok(()),
@@ -113,26 +113,26 @@ impl Timeline {
     }
 
     /// Processes one page of changes. Returns `true` if there are more.
-    pub(crate) fn advance(&self) -> Result<bool, StoreError> {
+    pub(crate) fn process_next_changes(&self) -> Result<bool, StoreError> {
         let _writing = self.writing.lock();
-        let mut position: TimelinePosition = self.row(POSITION)?.unwrap_or_default();
+        let mut position: TimelinePosition = self.load_row(POSITION)?.unwrap_or_default();
         let page = self.access.resume_feed(&position.cursor, CHANGES_PAGE)?.next_page()?;
         let cursor = self.access.encode_cursor(page.next)?;
         let changed = page.objects();
 
         let mut writes = TimelineWrites::new();
-        let released = self.ended_embargoes(&mut writes)?;
+        let released = self.take_ended_embargoes(&mut writes)?;
         if cursor == position.cursor && writes.is_empty() {
             return Ok(false);
         }
 
         // Load the rows of all changed documents in advance.
-        let slots = self.rows.prefetch(changed.iter().map(by_document));
+        let slots = self.rows.prefetch(changed.iter().map(document_key));
         let mut seen = BTreeSet::new();
         let _prefetch = slots.and(self.access.prefetch(&changed));
 
         for document in released.iter().chain(&changed).filter(|document| seen.insert(**document)) {
-            self.place(document, released.contains(document), &mut position.end, &mut writes)?;
+            self.assign_slot(document, released.contains(document), &mut position.end, &mut writes)?;
         }
 
         // The new position is stored together with the slots.
@@ -143,12 +143,12 @@ impl Timeline {
     }
 
     /// Documents whose embargo has ended. They get a new slot, or polling clients would never see the released objects.
-    fn ended_embargoes(&self, changes: &mut TimelineWrites) -> Result<BTreeSet<ObjectUuid>, StoreError> {
+    fn take_ended_embargoes(&self, changes: &mut TimelineWrites) -> Result<BTreeSet<ObjectUuid>, StoreError> {
         let mut documents = BTreeSet::new();
         let end = format!("{:016x}", self.hub.now().0.saturating_add(1));
         // Usually nothing is due, which the first row shows.
-        let is_due = self.rows.range(EMBARGOES, "", 1)?.iter().any(|(name, _)| *name < end);
-        let rows = if is_due { self.rows.range(EMBARGOES, "", CHANGES_PAGE)? } else { Vec::new() };
+        let is_due = self.rows.read_range(EMBARGOES, "", 1)?.iter().any(|(name, _)| *name < end);
+        let rows = if is_due { self.rows.read_range(EMBARGOES, "", CHANGES_PAGE)? } else { Vec::new() };
         for (name, document) in rows.into_iter().take_while(|(name, _)| *name < end) {
             changes.push((format!("{EMBARGOES}{name}"), None));
             documents.extend(document.try_into().map(ObjectUuid));
@@ -157,14 +157,14 @@ impl Timeline {
     }
 
     /// Assigns the newest slot to a document that is new or whose embargo ended (`is_released`); removes a withdrawn one.
-    fn place(
+    fn assign_slot(
         &self,
         document: &ObjectUuid,
         is_released: bool,
         end: &mut UnixMicros,
         writes: &mut TimelineWrites,
     ) -> Result<(), StoreError> {
-        let old_slot = self.slot(document)?;
+        let old_slot = self.load_slot(document)?;
         let live = self.access.live_version(document)?;
         let slot_entry = old_slot.map(|slot| (slot.version, slot.leaf));
         let live_entry = live.as_ref().map(|live| (live.handle.object.version, live.handle.object.index));
@@ -177,7 +177,7 @@ impl Timeline {
             && let Some(slot) = old_slot
             && let Some(live) = &live
             && slot.version < live.handle.object.version
-            && self.access.added_with(&live.handle)? <= slot.version
+            && self.access.first_version_with_content(&live.handle)? <= slot.version
         {
             let object = live.handle.object;
             write_slot(document, &TimelineSlot { version: object.version, leaf: object.index, ..slot }, writes);
@@ -189,11 +189,11 @@ impl Timeline {
             writes.push((date_key(&slot), None));
         }
         let Some(live) = live else {
-            writes.push((by_document(document), None));
+            writes.push((document_key(document), None));
             return Ok(());
         };
 
-        let new_slot = self.slot_after(*end, &live);
+        let new_slot = self.allocate_slot(*end, &live);
         *end = new_slot.last;
         write_slot(document, &new_slot, writes);
 
@@ -204,27 +204,31 @@ impl Timeline {
         Ok(())
     }
 
-    fn slot_after(&self, end: UnixMicros, live: &LiveVersion) -> TimelineSlot {
+    fn allocate_slot(&self, end: UnixMicros, live: &LiveVersion) -> TimelineSlot {
         let object = live.handle.object;
         let is_stix = live.media_type == STIX_MEDIA_TYPE;
         let objects = live.handle.units.saturating_mul(if is_stix { 1 } else { CONVERTED_PER_UNIT });
         // Random gaps keep the distance between two dates from revealing the number of hidden objects between them.
         let [before, after] = [0, 1].map(|side| self.random.hash_one((end.0, side)));
-        let first = end.max(UnixMicros::now()).plus(1 + before % GAP_MICROS);
-        let last = first.plus(objects).plus(SPARE_MICROS + after % objects.max(1));
+        let first = end.max(UnixMicros::now()).saturating_add(1 + before % GAP_MICROS);
+        let last = first.saturating_add(objects).saturating_add(SPARE_MICROS + after % objects.max(1));
         TimelineSlot { document: object.uuid, version: object.version, leaf: object.index, first, last, is_stix }
     }
 
-    pub(super) fn slot(&self, document: &ObjectUuid) -> Result<Option<TimelineSlot>, StoreError> {
-        self.row(&by_document(document))
+    pub(super) fn load_slot(&self, document: &ObjectUuid) -> Result<Option<TimelineSlot>, StoreError> {
+        self.load_row(&document_key(document))
     }
 
     /// The first slots that end after a time.
-    pub(super) fn after(&self, time: UnixMicros) -> Result<Vec<TimelineSlot>, StoreError> {
-        self.rows.range(BY_DATE, &time.plus(1).key(), SLOTS_PAGE)?.iter().map(|(_, row)| decode(row)).collect()
+    pub(super) fn load_slots_after(&self, time: UnixMicros) -> Result<Vec<TimelineSlot>, StoreError> {
+        self.rows
+            .read_range(BY_DATE, &time.saturating_add(1).to_key(), SLOTS_PAGE)?
+            .iter()
+            .map(|(_, row)| decode(row))
+            .collect()
     }
 
-    fn row<T: Encode<()> + for<'b> Decode<'b, ()>>(&self, name: &str) -> Result<Option<T>, StoreError> {
+    fn load_row<T: Encode<()> + for<'b> Decode<'b, ()>>(&self, name: &str) -> Result<Option<T>, StoreError> {
         self.rows.get(name)?.as_deref().map(decode).transpose()
     }
 }
@@ -233,14 +237,14 @@ impl Timeline {
 fn write_slot(document: &ObjectUuid, slot: &TimelineSlot, writes: &mut TimelineWrites) {
     let row = codec::encode(slot);
     writes.push((date_key(slot), Some(row.clone())));
-    writes.push((by_document(document), Some(row)));
+    writes.push((document_key(document), Some(row)));
 }
 
 fn date_key(slot: &TimelineSlot) -> String {
-    format!("{BY_DATE}{}", slot.last.key())
+    format!("{BY_DATE}{}", slot.last.to_key())
 }
 
-fn by_document(document: &ObjectUuid) -> String {
+fn document_key(document: &ObjectUuid) -> String {
     format!("{BY_DOCUMENT}{}", document.hyphenated())
 }
 

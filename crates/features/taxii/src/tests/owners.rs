@@ -47,7 +47,7 @@ impl Bench {
     /// Why the oldest submission cannot be published.
     async fn approval_error(&self) -> String {
         let submissions = &self.hub.context.submissions;
-        let (number, _) = submissions.waiting().unwrap().remove(0);
+        let (number, _) = submissions.list_pending().unwrap().remove(0);
         submissions.publish(Some(1_001), number, PublishQuery::default()).await.unwrap_err().message
     }
 }
@@ -115,8 +115,9 @@ async fn a_hidden_object_is_neither_revealed_nor_replaced() {
     for (key, number) in [(key, 1), (key, 5), (&bench.sensor(), 2)] {
         assert_eq!(bench.add_as(key, &[revoked(number, 9)]).await["pending_count"], 1, "{number}");
     }
-    let waiting = submissions.waiting().unwrap();
-    let taken: Vec<bool> = waiting.iter().map(|(number, one)| submissions.is_taken(*number, one).unwrap()).collect();
+    let waiting = submissions.list_pending().unwrap();
+    let taken: Vec<bool> =
+        waiting.iter().map(|(number, one)| submissions.is_owned_by_others(*number, one).unwrap()).collect();
     assert_eq!(taken, [true, false, true]);
     assert!(bench.approval_error().await.contains(&id(1)));
 }
@@ -128,7 +129,8 @@ async fn an_approval_looks_at_what_was_published_since_the_submission() {
     bench.add(&green([1])).await;
     assert!(bench.approval_error().await.contains("somebody else publishes"));
     let publisher = &bench.hub.context.publisher;
-    let replaced = publisher.replaced_by(Some(STIX_MEDIA_TYPE), &bundle(1, &[revoked(1, 9), revoked(2, 9)])).unwrap();
+    let replaced =
+        publisher.find_replaced_content(Some(STIX_MEDIA_TYPE), &bundle(1, &[revoked(1, 9), revoked(2, 9)])).unwrap();
     assert!(matches!(&replaced[..], [one] if one.id == id(1) && matches!(one.owner, Owner::Organisation(_))));
     assert_eq!(bench.served(1).await, green([1]));
 }

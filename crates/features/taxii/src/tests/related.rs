@@ -69,11 +69,11 @@ async fn a_revocation_takes_the_value_out_and_serves_nothing_else_again() {
     let principal = context.accounts.snapshot().all().find(|account| account.publishes).unwrap().principal();
     let reader: Reader<'_> = context.access.reader(
         principal,
-        OutputTarget::machine(ExportSurface::Taxii, CarriedMarkings::Exercise),
+        OutputTarget::for_machine(ExportSurface::Taxii, CarriedMarkings::Exercise),
         Arc::downgrade(&request),
     );
     let stream =
-        |cursor: Option<&str>| Vec::from_iter(reader.stored_after(cursor).unwrap().unwrap().map(Result::unwrap));
+        |cursor: Option<&str>| Vec::from_iter(reader.list_stored_after(cursor).unwrap().unwrap().map(Result::unwrap));
     let (cursor, _) = stream(None).pop().unwrap();
 
     let mut revoked = version(1, 2, GREEN);
@@ -85,7 +85,7 @@ async fn a_revocation_takes_the_value_out_and_serves_nothing_else_again() {
 
     let batch =
         cresset_protocol::ids::ObjectUuid::parse_hyphenated(status["x_cresset_object"].as_str().unwrap()).unwrap();
-    let view = context.publisher.local_version(&batch).unwrap().unwrap().1.unwrap();
+    let view = context.publisher.open_local_version(&batch).unwrap().unwrap().1.unwrap();
     assert_eq!(view.units().iter().filter(|unit| unit.type_name == "domain").count(), 3);
 }
 

@@ -19,7 +19,7 @@ async fn a_deleted_object_is_refused_alone_until_an_operator_allows_it() {
     assert_eq!(bench.indicators(&bench.reader, "").await, ids([2, 3]));
 
     let document = ObjectUuid::parse_hyphenated(&document).unwrap();
-    assert!(block_in_place(|| bench.hub.context.withdrawals.allow(&document)).unwrap());
+    assert!(block_in_place(|| bench.hub.context.withdrawals.allow_republishing(&document)).unwrap());
     bench.add(&green([1])).await;
     assert_eq!(bench.indicators(&bench.reader, "").await, ids([2, 3, 1]));
 }

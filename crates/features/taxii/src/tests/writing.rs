@@ -15,7 +15,7 @@ impl Bench {
     /// Publishes everything that waits for an operator.
     pub(super) async fn approve(&self) {
         let submissions = &self.hub.context.submissions;
-        for (number, _) in submissions.waiting().unwrap() {
+        for (number, _) in submissions.list_pending().unwrap() {
             submissions.publish(Some(1_001), number, PublishQuery::default()).await.unwrap();
         }
     }
@@ -38,7 +38,7 @@ async fn an_invalid_object_fails_alone_and_the_rest_survives_a_restart() {
     assert_eq!(bench.status(&bench.writer, &status).await.json(), status);
     assert_eq!(bench.status(&bench.reader, &status).await.status, 404);
     bench.hub.hub.pass(8 * 86_400);
-    crate::write::TaxiiStatusStore::new(&bench.hub.context).expire().unwrap();
+    crate::write::TaxiiStatusStore::new(&bench.hub.context).remove_expired().unwrap();
     assert_eq!(bench.status(&bench.writer, &status).await.status, 404);
 }
 
@@ -95,7 +95,7 @@ async fn a_constituent_publishes_nothing_without_an_operator() {
 
     let bench = bench.restart().await;
     let submissions = &bench.hub.context.submissions;
-    submissions.refuse(submissions.waiting().unwrap()[0].0).unwrap();
+    submissions.refuse(submissions.list_pending().unwrap()[0].0).unwrap();
     bench.approve().await;
     assert_eq!(column(&bench.status(key, &refused).await.json()["failures"], "id"), ids([9]));
     assert_eq!(column(&bench.status(key, &approved).await.json()["successes"], "id"), ids(1..3));
@@ -172,7 +172,7 @@ async fn a_known_report_restricts_a_new_object_in_it() {
     bench.add(std::slice::from_ref(&report)).await;
     let status = bench.add(&[report, unmarked(1)]).await;
     let document = ObjectUuid::parse_hyphenated(status["x_cresset_object"].as_str().unwrap()).unwrap();
-    let view = bench.hub.context.publisher.local_version(&document).unwrap().unwrap().1.unwrap();
+    let view = bench.hub.context.publisher.open_local_version(&document).unwrap().unwrap().1.unwrap();
     assert!(view.units().iter().all(|unit| !unit.marking.tlp_is_default));
 }
 

@@ -12,10 +12,10 @@ use cresset_provenance::StoreError;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::context::with_context;
+use super::context::select_new_with_context;
 use super::envelope::{Envelope, EnvelopeValidation, ObjectStatusDetail, PostedObject};
 use super::{BundleReleaseMode, DocumentOwnerRecord, DraftBundle, IntakeSteps, Result, TaxiiWriter};
-use crate::read::{OUTPUT, StixReadSession, term_of};
+use crate::read::{OUTPUT, StixReadSession, to_search_term};
 use crate::time::UnixMicros;
 
 /// Maximum documents searched, newest first, for an identical copy of an object.
@@ -49,7 +49,7 @@ enum PostedStatus {
 impl TaxiiWriter {
     /// Publishes an envelope's new objects, or submits them for review if the account may not publish. `label` applies to objects
     /// without a TLP. On error, nothing is stored.
-    pub(crate) fn add(
+    pub(crate) fn add_envelope(
         &self,
         account: &Account,
         envelope: &Envelope<'_>,
@@ -62,7 +62,7 @@ impl TaxiiWriter {
         // Each check moves the objects that it refuses to `failures`, and the others go on.
         let (objects, failures) = envelope.validate(&requested);
         let mut validation = EnvelopeValidation { objects, failures, label };
-        self.note_new_ids(&mut validation.objects)?;
+        self.flag_new_ids(&mut validation.objects)?;
         self.refuse_withdrawn(&reader, &mut validation)?;
         let needs_review = self.refuse_foreign(account, &reader, &mut validation)?;
 
@@ -77,7 +77,7 @@ impl TaxiiWriter {
         // If the rest is still invalid as a whole, every object fails with that reason.
         let receipt = match attempt {
             Err(error) if error.kind == ErrorKind::Invalid => {
-                validation.refuse(|_| Some(&error.message));
+                validation.refuse_matching(|_| Some(&error.message));
                 AddObjectsResult::default()
             }
             attempt => attempt?,
@@ -86,9 +86,9 @@ impl TaxiiWriter {
     }
 
     /// Flags the ids that are not in the index. Most ids are new, and need no lookup of copies or owners.
-    fn note_new_ids(&self, objects: &mut [PostedObject<'_>]) -> Result<(), StoreError> {
-        let terms = Vec::from_iter(objects.iter().map(|object| term_of(&object.detail.id)));
-        for (object, documents) in objects.iter_mut().zip(self.library.access.candidates_each(&terms)?) {
+    fn flag_new_ids(&self, objects: &mut [PostedObject<'_>]) -> Result<(), StoreError> {
+        let terms = Vec::from_iter(objects.iter().map(|object| to_search_term(&object.detail.id)));
+        for (object, documents) in objects.iter_mut().zip(self.library.access.find_candidates_per_term(&terms)?) {
             object.may_be_stored = documents.is_none_or(|documents| !documents.is_empty());
         }
         Ok(())
@@ -97,8 +97,8 @@ impl TaxiiWriter {
     /// Parses each object separately, because only the format's parser finds some errors and it stops at the first.
     pub(super) fn refuse_invalid(&self, admission: &mut EnvelopeValidation<'_>) {
         let label = admission.label;
-        admission.refuse(|object| {
-            let parsed = self.draft(&[object.json], label).and_then(|draft| self.parse(&draft));
+        admission.refuse_matching(|object| {
+            let parsed = self.build_trial_draft(&[object.json], label).and_then(|draft| self.parse_draft(&draft));
             parsed.err().filter(|error| error.kind == ErrorKind::Invalid).map(|fault| fault.message)
         });
     }
@@ -107,7 +107,7 @@ impl TaxiiWriter {
     fn refuse_withdrawn(&self, reader: &Reader<'_>, admission: &mut EnvelopeValidation<'_>) -> Result<()> {
         let mut causes = HashMap::new();
         let mut suspects = Vec::new();
-        for (object, cause) in admission.objects.iter().zip(self.suppressed(&admission.objects)?) {
+        for (object, cause) in admission.objects.iter().zip(self.find_suppression_causes(&admission.objects)?) {
             let Some(cause) = cause else { continue };
             causes.insert(object.json, cause);
             suspects.push(object.clone());
@@ -116,7 +116,7 @@ impl TaxiiWriter {
             return Ok(());
         }
 
-        let unknown: BTreeSet<&str> = self.unknown(reader, &suspects, true)?.into_iter().collect();
+        let unknown: BTreeSet<&str> = self.select_unknown_objects(reader, &suspects, true)?.into_iter().collect();
         causes.retain(|json, _| unknown.contains(json));
         self.refuse_with_dependents(admission, |object| causes.get(object.json).map(String::as_str))
     }
@@ -130,7 +130,7 @@ impl TaxiiWriter {
     ) -> Result<AddObjectsResult> {
         let objects = admission.objects.as_slice();
         let label = admission.label;
-        let statuses = self.compare(reader, objects, label.is_some())?;
+        let statuses = self.compare_with_stored(reader, objects, label.is_some())?;
 
         let mut added = Vec::new();
         let mut known = Vec::new();
@@ -152,14 +152,14 @@ impl TaxiiWriter {
         // The document repeats the known objects on which the markings of the new ones depend.
         let is_new: Vec<bool> = statuses.iter().map(|status| *status != PostedStatus::Known).collect();
         let intake = if label.is_some() { IntakeSteps::Full(label) } else { IntakeSteps::Numbering };
-        let draft = self.draft_of(&account.organisation.uuid, &with_context(objects, &is_new), intake)?;
+        let draft = self.build_draft(&account.organisation.uuid, &select_new_with_context(objects, &is_new), intake)?;
 
         let owner = DocumentOwnerRecord { organisation: account.organisation.uuid, account: account.id };
         let release = if account.publishes { BundleReleaseMode::AfterHold } else { BundleReleaseMode::AfterReview };
-        let unreleased_reason = self.store(account, owner, &draft, release)?;
+        let unreleased_reason = self.publish_or_submit(account, owner, &draft, release)?;
         tracing::info!(account = %account.id, object = %draft.uuid.hyphenated(), objects = added.len(), "added STIX objects");
 
-        let warning = self.finish(account, reader, &draft, &changed, &added);
+        let warning = self.log_and_withdraw_superseded(account, reader, &draft, &changed, &added);
         let note = warning.or(unreleased_reason.map(|reason| format!("Published at this hub only: {reason}.")));
 
         let document = Some(draft.uuid.hyphenated());
@@ -167,7 +167,7 @@ impl TaxiiWriter {
     }
 
     /// Logs the new document, and withdraws the versions that it restricts. It is stored already, so an error becomes a warning.
-    fn finish(
+    fn log_and_withdraw_superseded(
         &self,
         author: &Account,
         reader: &Reader<'_>,
@@ -175,8 +175,8 @@ impl TaxiiWriter {
         changed: &BTreeSet<&str>,
         added: &[ObjectStatusDetail],
     ) -> Option<String> {
-        let record = |document: &ObjectUuid| match reader.current(document)? {
-            Some(_) => reader.record(AccessAction::Published, document),
+        let record = |document: &ObjectUuid| match reader.current_handle(document)? {
+            Some(_) => reader.record_access(AccessAction::Published, document),
             None => Ok(()),
         };
         if let Err(error) = record(&draft.uuid) {
@@ -184,26 +184,26 @@ impl TaxiiWriter {
         }
 
         let added = added.iter().map(|detail| detail.id.as_str()).collect();
-        let error = self.restrict(author, reader, draft, changed, &added).err()?;
+        let error = self.withdraw_superseded(author, reader, draft, changed, &added).err()?;
         tracing::warn!(account = %author.id, kind = ?error.kind, "an earlier version of a STIX object cannot be withdrawn");
         let cause = if error.kind == ErrorKind::Invalid { &error.message } else { "delete it" };
         Some(format!("An earlier version may still be served: {cause}."))
     }
 
     /// The JSON of the objects that the account cannot already read.
-    pub(super) fn unknown<'e>(
+    pub(super) fn select_unknown_objects<'e>(
         &self,
         reader: &Reader<'_>,
         objects: &[PostedObject<'e>],
         is_labelled: bool,
     ) -> Result<Vec<&'e str>, StoreError> {
-        let novelty = objects.iter().zip(self.compare(reader, objects, is_labelled)?);
+        let novelty = objects.iter().zip(self.compare_with_stored(reader, objects, is_labelled)?);
         Ok(novelty.filter(|(_, novelty)| *novelty != PostedStatus::Known).map(|(object, _)| object.json).collect())
     }
 
     /// Returns for each posted object whether it is new, changes an object that the reader sees, or is identical to
     /// one.
-    fn compare(
+    fn compare_with_stored(
         &self,
         reader: &Reader<'_>,
         objects: &[PostedObject<'_>],
@@ -213,7 +213,8 @@ impl TaxiiWriter {
 
         // Look up all ids at once. The result has no entries for the objects that cannot be stored.
         let stored = objects.iter().filter(|object| object.may_be_stored);
-        let mut documents_by_object = session.holders_each(stored.map(|object| object.detail.id.as_str()))?.into_iter();
+        let mut documents_by_object =
+            session.find_documents_for_ids(stored.map(|object| object.detail.id.as_str()))?.into_iter();
 
         let mut statuses = Vec::with_capacity(objects.len());
         for object in objects {
@@ -222,17 +223,19 @@ impl TaxiiWriter {
 
             let mut status = PostedStatus::New;
             for holder in holders.iter().take(COMPARED_MAX) {
-                let Some(document) = session.open(holder)? else { continue };
+                let Some(document) = session.open_document(holder)? else { continue };
                 let ObjectStatusDetail { id, version, .. } = &object.detail;
                 // An observable has no version, whatever it states.
-                let copies = document.with_version(id, version.parse().ok()).chain(document.with_version(id, None));
+                let copies = document.find_copies(id, version.parse().ok()).chain(document.find_copies(id, None));
                 let mut copies = copies.take(COPIES_MAX).map(|(_, copy)| copy);
-                if copies.any(|copy| is_same(object.json, &copy.json, is_labelled || copy.marking.tlp_is_default)) {
+                if copies
+                    .any(|copy| is_same_object(object.json, &copy.json, is_labelled || copy.marking.tlp_is_default))
+                {
                     status = PostedStatus::Known;
                     break;
                 }
 
-                if document.with_id(id).next().is_some() {
+                if document.find_versions(id).next().is_some() {
                     status = PostedStatus::Changed;
                 }
             }
@@ -252,7 +255,7 @@ pub(super) fn is_invalid<T>(result: &Result<T>) -> bool {
 }
 
 /// Whether two JSON texts are the same object, ignoring a marking that the hub added to the stored one.
-fn is_same(posted: &str, stored: &str, is_labelled: bool) -> bool {
+fn is_same_object(posted: &str, stored: &str, is_labelled: bool) -> bool {
     const MARKINGS: &str = "object_marking_refs";
     if posted == stored {
         return true;

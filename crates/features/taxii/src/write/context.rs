@@ -8,7 +8,7 @@ use super::envelope::PostedObject;
 
 /// The new objects, plus the known objects that restrict them and everything these refer to. A marking depends on definitions,
 /// relationship endpoints, containers and victims.
-pub(super) fn with_context<'e>(objects: &[PostedObject<'e>], is_new: &[bool]) -> Vec<&'e str> {
+pub(super) fn select_new_with_context<'e>(objects: &[PostedObject<'e>], is_new: &[bool]) -> Vec<&'e str> {
     // Select the new objects. Index the known ones by their own id, and by the ids that they restrict.
     let mut known = HashMap::<&str, Vec<usize>>::new();
     let mut selected = BTreeSet::new();
@@ -18,7 +18,7 @@ pub(super) fn with_context<'e>(objects: &[PostedObject<'e>], is_new: &[bool]) ->
             selected.insert(position);
         } else {
             known.entry(&object.detail.id).or_default().push(position);
-            for id in restricted_by(object.json) {
+            for id in extract_restricted_ids(object.json) {
                 restrictors.entry(id).or_default().push(position);
             }
         }
@@ -62,7 +62,7 @@ fn normalise_json(json: &str) -> String {
 }
 
 /// The ids that an object contains, or names as a victim.
-fn restricted_by(json: &str) -> Vec<String> {
+fn extract_restricted_ids(json: &str) -> Vec<String> {
     #[derive(serde::Deserialize)]
     struct References {
         #[serde(default)]

@@ -16,13 +16,13 @@ use jiff::Timestamp;
 use super::envelope::Envelope;
 use super::pending::PendingLocation;
 use super::{BundleReleaseMode, DocumentOwnerRecord, DraftBundle, IntakeSteps, Result, TaxiiWriter};
-use crate::read::{OUTPUT, ServedStixObject, StixDocumentView, TaxiiFilter, uuid_of};
+use crate::read::{OUTPUT, ServedStixObject, StixDocumentView, TaxiiFilter, parse_stix_uuid};
 
 /// A document of the caller's organisation, as far as the caller sees it.
 struct OwnedStixDocument {
     uuid: ObjectUuid,
     owner: DocumentOwnerRecord,
-    shown: Arc<StixDocumentView>,
+    visible: Arc<StixDocumentView>,
     /// The document's queue and content, if it is not published yet.
     pending: Option<(PendingLocation, DraftBundle)>,
 }
@@ -38,13 +38,13 @@ struct Successors<'a> {
 
 impl Successors<'_> {
     fn restricts_any(&self, earlier: &OwnedStixDocument) -> bool {
-        earlier.shown.objects.iter().any(|old| self.restricts(earlier, old))
+        earlier.visible.objects.iter().any(|old| self.restricts(earlier, old))
     }
 
     /// Whether `old`, an object of `earlier`, now has a stricter TLP.
     fn restricts(&self, earlier: &OwnedStixDocument, old: &ServedStixObject) -> bool {
         self.has_successor(old, |old, new| new.marking.tlp > old.marking.tlp)
-            && !uuid_of(&old.id).is_some_and(|id| self.unaffected.contains(&(earlier.uuid, id)))
+            && !parse_stix_uuid(&old.id).is_some_and(|id| self.unaffected.contains(&(earlier.uuid, id)))
     }
 
     fn corrects(&self, old: &ServedStixObject) -> bool {
@@ -53,7 +53,7 @@ impl Successors<'_> {
 
     fn has_successor(&self, old: &ServedStixObject, test: fn(&ServedStixObject, &ServedStixObject) -> bool) -> bool {
         self.ids.contains(&*old.id)
-            && self.document.with_id(&old.id).any(|(_, new)| new.time >= old.time && test(old, new))
+            && self.document.find_versions(&old.id).any(|(_, new)| new.time >= old.time && test(old, new))
     }
 }
 
@@ -71,21 +71,27 @@ impl TaxiiWriter {
         let reader = self.library.access.reader(account.principal(), OUTPUT, Arc::downgrade(&request));
         let _deleting = self.deleting.lock();
         let ids = filter.ids.iter().map(String::as_str).collect();
-        let own = self.own_documents(account, &reader, &ids, &ids)?;
+        let own = self.find_own_documents(account, &reader, &ids, &ids)?;
 
-        let objects = own.iter().flat_map(|own| &own.shown.objects);
+        let objects = own.iter().flat_map(|own| &own.visible.objects);
         let times: BTreeSet<_> = objects.filter(|object| filter.accepts(object)).map(|object| object.time).collect();
         let is_deleted = |object: &ServedStixObject| {
             let has_older = times.first() != Some(&object.time);
             let has_newer = times.last() != Some(&object.time);
-            filter.accepts(object) && object.time.is_none_or(|time| filter.versions.select(time, has_older, has_newer))
+            filter.accepts(object) && object.time.is_none_or(|time| filter.versions.matches(time, has_older, has_newer))
         };
-        self.remove(account, &own, |_, object| is_deleted(object), Class::Error, "an object was deleted over TAXII")
+        self.remove_objects(
+            account,
+            &own,
+            |_, object| is_deleted(object),
+            Class::Error,
+            "an object was deleted over TAXII",
+        )
     }
 
     /// Withdraws the organisation's earlier versions of objects that a new document marks with a stricter TLP, revokes or corrects.
     /// The hub does this itself for published documents, so this only matters while either document is pending.
-    pub(super) fn restrict(
+    pub(super) fn withdraw_superseded(
         &self,
         account: &Account,
         reader: &Reader<'_>,
@@ -98,16 +104,18 @@ impl TaxiiWriter {
         let changed = if is_pending { changed } else { &no_ids };
 
         // Most additions affect no earlier version, so avoid taking the lock.
-        if changed.is_empty() && self.pending(account, added)?.iter().all(|(_, draft)| draft.uuid == new.uuid) {
+        if changed.is_empty()
+            && self.find_pending_documents(account, added)?.iter().all(|(_, draft)| draft.uuid == new.uuid)
+        {
             return Ok(());
         }
 
-        let marked = self.preview(new, &[])?;
+        let marked = self.preview_markings(new, &[])?;
         let _deleting = self.deleting.lock();
-        let mut earlier = self.own_documents(account, reader, changed, added)?;
+        let mut earlier = self.find_own_documents(account, reader, changed, added)?;
         earlier.retain(|document| document.uuid != new.uuid);
         let successors =
-            Successors { document: &marked, ids: added, unaffected: self.unaffected_copies(new, &earlier)? };
+            Successors { document: &marked, ids: added, unaffected: self.find_unaffected_copies(new, &earlier)? };
 
         // A stricter TLP is the graver reason, so it decides the class of all withdrawals.
         let has_stricter_tlp = earlier.iter().any(|document| successors.restricts_any(document));
@@ -120,17 +128,17 @@ impl TaxiiWriter {
         let is_superseded = |document: &OwnedStixDocument, old: &ServedStixObject| {
             successors.restricts(document, old) || successors.corrects(old)
         };
-        self.remove(account, &earlier, is_superseded, class, reason)?;
+        self.remove_objects(account, &earlier, is_superseded, class, reason)?;
         Ok(())
     }
 
     /// The (document, id) pairs of earlier copies that keep their marking, because the new copy's marking is only inherited.
-    fn unaffected_copies(
+    fn find_unaffected_copies(
         &self,
         new: &DraftBundle,
         earlier: &[OwnedStixDocument],
     ) -> Result<BTreeSet<(ObjectUuid, ObjectUuid)>> {
-        let units = self.parse(new)?.units;
+        let units = self.parse_draft(new)?.units;
         let local = Graph::of(&units).with_label_of(&new.native).local_ids(&units);
         let mut copies = BTreeSet::new();
         if local.is_empty() {
@@ -138,22 +146,22 @@ impl TaxiiWriter {
         }
 
         for own in earlier {
-            let Some(view) = self.whole(own)? else { continue };
+            let Some(view) = self.load_unfiltered_view(own)? else { continue };
             copies.extend(Graph::of(view.units()).independent_ids().intersection(&local).map(|id| (own.uuid, *id)));
         }
         Ok(copies)
     }
 
     /// The unfiltered document. Must never be served.
-    fn whole(&self, own: &OwnedStixDocument) -> Result<Option<VerifiedView>> {
+    fn load_unfiltered_view(&self, own: &OwnedStixDocument) -> Result<Option<VerifiedView>> {
         match &own.pending {
-            Some((_, draft)) => self.view(draft, &[]).map(Some),
-            None => Ok(self.publisher.served_view(&own.uuid)?),
+            Some((_, draft)) => self.build_draft_view(draft, &[]).map(Some),
+            None => Ok(self.publisher.open_served_view(&own.uuid)?),
         }
     }
 
     /// The caller's published documents that contain an id in `published_ids`, and pending documents with an id in `pending_ids`.
-    fn own_documents(
+    fn find_own_documents(
         &self,
         account: &Account,
         reader: &Reader<'_>,
@@ -161,10 +169,15 @@ impl TaxiiWriter {
         pending_ids: &BTreeSet<&str>,
     ) -> Result<Vec<OwnedStixDocument>> {
         let mut documents = Vec::new();
-        for (queue, draft) in self.pending(account, pending_ids)? {
+        for (queue, draft) in self.find_pending_documents(account, pending_ids)? {
             let owner = DocumentOwnerRecord { organisation: account.organisation.uuid, account: account.id };
-            let shown = Arc::new(self.preview(&draft, &[])?);
-            documents.push(OwnedStixDocument { uuid: draft.uuid, owner, shown, pending: Some((queue, draft)) });
+            let shown = Arc::new(self.preview_markings(&draft, &[])?);
+            documents.push(OwnedStixDocument {
+                uuid: draft.uuid,
+                owner,
+                visible: shown,
+                pending: Some((queue, draft)),
+            });
         }
 
         if published_ids.is_empty() {
@@ -172,21 +185,21 @@ impl TaxiiWriter {
         }
 
         // Search this hub's STIX documents, and keep those that the account's organisation has added.
-        let terms = vec![published_ids.iter().copied().filter_map(uuid_of).map(SearchTerm::Element).collect()];
+        let terms = vec![published_ids.iter().copied().filter_map(parse_stix_uuid).map(SearchTerm::Element).collect()];
         let format = Some(STIX_MEDIA_TYPE.to_owned());
         let origins = vec![self.publisher.me()];
         for handle in reader.scan(&Query { format, origins, terms, ..Query::default() }) {
             let handle = handle?;
             let formats = &self.library.formats;
             let uuid = handle.object.uuid;
-            let Some(owner) = self.own_record(account, &uuid)? else { continue };
+            let Some(owner) = self.find_own_record(account, &uuid)? else { continue };
 
             // The account that added a document sees all of it, whatever its markings.
             let author = reader.as_author(owner.account == account.id);
             if let Some(shown) =
-                author.derive(&handle, |authorised| StixDocumentView::of(formats, authorised.view()))?
+                author.derive_cached(&handle, |authorised| StixDocumentView::from_view(formats, authorised.view()))?
             {
-                documents.push(OwnedStixDocument { uuid, owner, shown, pending: None });
+                documents.push(OwnedStixDocument { uuid, owner, visible: shown, pending: None });
             }
         }
 
@@ -194,7 +207,7 @@ impl TaxiiWriter {
     }
 
     /// Removes the selected objects, after checking that this is possible for all documents. Returns `false` if none is selected.
-    fn remove(
+    fn remove_objects(
         &self,
         account: &Account,
         documents: &[OwnedStixDocument],
@@ -206,7 +219,7 @@ impl TaxiiWriter {
         let mut affected = Vec::new();
         for document in documents {
             let selected =
-                document.shown.objects.iter().filter(|object| !object.is_derived && is_selected(document, object));
+                document.visible.objects.iter().filter(|object| !object.is_derived && is_selected(document, object));
             let versions: BTreeSet<_> = selected.map(|object| (&*object.id, object.version.as_deref())).collect();
             if !versions.is_empty() {
                 affected.push((document, versions));
@@ -217,7 +230,7 @@ impl TaxiiWriter {
         let withdrawn: Vec<_> = affected.iter().map(|(document, _)| document.uuid).collect();
         let mut planned = Vec::new();
         for (document, versions) in affected {
-            planned.push((document, self.remainder(document, &versions, &withdrawn)?));
+            planned.push((document, self.build_remainder(document, &versions, &withdrawn)?));
         }
 
         // Store each remainder before its original goes, so that a failure loses no object.
@@ -231,13 +244,13 @@ impl TaxiiWriter {
                     Some((PendingLocation::Hold(_), _)) if account.publishes => BundleReleaseMode::AfterHold,
                     _ => BundleReleaseMode::AfterReview,
                 };
-                self.store(account, document.owner, remainder, release)?;
+                self.publish_or_submit(account, document.owner, remainder, release)?;
             }
 
             if let Some((queue, _)) = document.pending {
-                self.cancel(queue)?;
+                self.cancel_pending(queue)?;
             } else {
-                self.withdrawals.withdraw(&account.withdrawal(document.uuid, class, reason))?;
+                self.withdrawals.withdraw(&account.build_withdrawal_request(document.uuid, class, reason))?;
             }
         }
 
@@ -245,14 +258,14 @@ impl TaxiiWriter {
     }
 
     /// The document without the `removed` versions; `None` if nothing is left. `withdrawn` lists all affected documents.
-    fn remainder(
+    fn build_remainder(
         &self,
         document: &OwnedStixDocument,
         removed: &BTreeSet<(&str, Option<&str>)>,
         withdrawn: &[ObjectUuid],
     ) -> Result<Option<DraftBundle>> {
         let unreadable = || ServiceError::integrity(format!("object `{}` cannot be read", document.uuid.hyphenated()));
-        let view = self.whole(document)?.ok_or_else(unreadable)?;
+        let view = self.load_unfiltered_view(document)?.ok_or_else(unreadable)?;
         let native = self.library.formats.rebuild(&view).map_err(|_| unreadable())?;
 
         let objects = Envelope::parse(&native)?.objects.into_iter().map(|object| object.get());
@@ -261,12 +274,12 @@ impl TaxiiWriter {
             return Ok(None);
         }
 
-        let draft = self.draft_of(&document.owner.organisation, &remaining, IntakeSteps::Full(None))?;
+        let draft = self.build_draft(&document.owner.organisation, &remaining, IntakeSteps::Full(None))?;
 
         // Check that no marking gets weaker: relationships inherit from their endpoints, and markings need their definitions.
-        let before = StixDocumentView::of(&self.library.formats, &view).ok_or_else(unreadable)?;
-        self.claim(document.owner.organisation, &draft)?;
-        let after = self.preview(&draft, withdrawn)?;
+        let before = StixDocumentView::from_view(&self.library.formats, &view).ok_or_else(unreadable)?;
+        self.claim_ownership(document.owner.organisation, &draft)?;
+        let after = self.preview_markings(&draft, withdrawn)?;
         check_markings_kept(document, &before, &after)?;
 
         Ok(Some(draft))
@@ -280,11 +293,15 @@ fn check_markings_kept(
     after: &StixDocumentView,
 ) -> Result<()> {
     for object in after.objects.iter().filter(|object| !object.is_derived) {
-        let mut earlier = before.with_id(&object.id).filter(|(_, earlier)| earlier.version == object.version);
+        let mut earlier = before.find_versions(&object.id).filter(|(_, earlier)| earlier.version == object.version);
         let is_weaker = earlier.any(|(_, earlier)| earlier.marking.merge(&object.marking) != object.marking);
         if is_weaker {
             // Do not reveal the id of an object that the caller may not see.
-            let name = if document.shown.with_id(&object.id).next().is_some() { &*object.id } else { "another object" };
+            let name = if document.visible.find_versions(&object.id).next().is_some() {
+                &*object.id
+            } else {
+                "another object"
+            };
             return Err(ServiceError::usage(format!(
                 "{name} takes its marking from the object to be deleted: delete the dependent object first"
             )));

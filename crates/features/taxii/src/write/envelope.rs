@@ -27,8 +27,8 @@ pub(crate) struct ObjectStatusDetail {
 }
 
 impl ObjectStatusDetail {
-    pub(super) fn saying(self, message: &str) -> Self {
-        Self { message: Some(shortened(message)), ..self }
+    pub(super) fn with_message(self, message: &str) -> Self {
+        Self { message: Some(truncate_detail(message)), ..self }
     }
 }
 
@@ -51,10 +51,10 @@ pub(super) struct EnvelopeValidation<'e> {
 
 impl<'e> EnvelopeValidation<'e> {
     /// Moves the objects for which `cause` returns a reason to `failures`.
-    pub(super) fn refuse<C: AsRef<str>>(&mut self, cause: impl Fn(&PostedObject<'e>) -> Option<C>) {
+    pub(super) fn refuse_matching<C: AsRef<str>>(&mut self, cause: impl Fn(&PostedObject<'e>) -> Option<C>) {
         self.objects.retain(|object| {
             let Some(cause) = cause(object) else { return true };
-            self.failures.push(object.detail.clone().saying(cause.as_ref()));
+            self.failures.push(object.detail.clone().with_message(cause.as_ref()));
             false
         });
     }
@@ -87,14 +87,14 @@ impl<'e> Envelope<'e> {
         let mut failures = Vec::new();
         for (position, raw) in self.objects.iter().enumerate() {
             let parsed = json::parse(raw.get().as_bytes());
-            let text = |key| Some(shortened(&parsed.as_ref().ok()?.get(key)?.text()?));
+            let text = |key| Some(truncate_detail(&parsed.as_ref().ok()?.get(key)?.text()?));
             let version = text("modified").or_else(|| text("created")).unwrap_or_else(|| now.to_owned());
             let detail = ObjectStatusDetail { id: text("id").unwrap_or_default(), version, message: None };
 
             let checked = parsed.as_ref().map_err(ToString::to_string);
             match checked.and_then(|object| stix::validate(object).map_err(|invalid| invalid.to_string())) {
                 Ok(()) => valid.push(PostedObject { detail, json: raw.get(), may_be_stored: true }),
-                Err(cause) => failures.push(detail.saying(&format!("objects[{position}]: {cause}"))),
+                Err(cause) => failures.push(detail.with_message(&format!("objects[{position}]: {cause}"))),
             }
         }
         (valid, failures)
@@ -151,6 +151,6 @@ fn deserialize_objects<'de: 'e, 'e, D: serde::Deserializer<'de>>(
     deserializer.deserialize_any(ObjectListVisitor)
 }
 
-fn shortened(text: &str) -> String {
+fn truncate_detail(text: &str) -> String {
     text.chars().take(DETAIL_CHARS_MAX).collect()
 }

@@ -20,7 +20,7 @@ use cresset_hub::access::AccountId;
 use cresset_hub::datasets::Dataset;
 use cresset_hub::error::{ErrorKind, ServiceError};
 use cresset_hub::order::PublishParameters;
-use cresset_hub::publish::intake::{IntakeOptions, prepare_validated_bundle, take_in};
+use cresset_hub::publish::intake::{IntakeOptions, prepare_document, prepare_validated_bundle};
 use cresset_hub::publish::response::PublishedObject;
 use cresset_hub::publish::{OwnershipClaim, Publisher};
 use cresset_hub::withdrawal::Withdrawals;
@@ -66,7 +66,7 @@ struct DocumentOwnerRecord {
 struct DraftBundle {
     uuid: ObjectUuid,
     native: Arc<Vec<u8>>,
-    order: PublishParameters,
+    parameters: PublishParameters,
     objects: usize,
 }
 
@@ -113,43 +113,43 @@ impl TaxiiWriter {
             submissions: context.submissions.clone(),
             withdrawals: context.withdrawals.clone(),
             owners: context.storage.key_values(Dataset::TaxiiOwners),
-            contents: context.storage.key_values(Dataset::TaxiiContents).encrypted(),
+            contents: context.storage.key_values(Dataset::TaxiiContents).to_encrypted(),
             destroyed: OnceLock::new(),
             deleting: Mutex::default(),
         }
     }
 
-    fn owner(&self, document: &ObjectUuid) -> Result<Option<DocumentOwnerRecord>, StoreError> {
+    fn load_owner(&self, document: &ObjectUuid) -> Result<Option<DocumentOwnerRecord>, StoreError> {
         Ok(self.owners.get(&document.hyphenated())?.and_then(|row| codec::decode(&row, OWNER_BYTES_MAX).ok()))
     }
 
     /// The document's owner, if it is the account's organisation. If a restore lost the record, a UUID that this hub derived for
     /// the organisation proves ownership.
-    fn own_record(&self, by: &Account, document: &ObjectUuid) -> Result<Option<DocumentOwnerRecord>, StoreError> {
+    fn find_own_record(&self, by: &Account, document: &ObjectUuid) -> Result<Option<DocumentOwnerRecord>, StoreError> {
         let organisation = by.organisation.uuid;
         // The adding account is unknown after a restore, so nobody gets author access.
-        let restored = || DocumentOwnerRecord { organisation, account: AccountId::of_connector("") };
+        let restored = || DocumentOwnerRecord { organisation, account: AccountId::from_connector_name("") };
         let minted = || self.publisher.was_minted_for(document, &organisation).then(restored);
-        Ok(self.owner(document)?.or_else(minted).filter(|owner| owner.organisation == organisation))
+        Ok(self.load_owner(document)?.or_else(minted).filter(|owner| owner.organisation == organisation))
     }
 
     /// Bundles validated objects in order to parse them or compute their markings. The bundle is never stored.
-    fn draft(&self, objects: &[&str], label: Option<Tlp>) -> Result<DraftBundle> {
+    fn build_trial_draft(&self, objects: &[&str], label: Option<Tlp>) -> Result<DraftBundle> {
         let intake = if label.is_some() { IntakeSteps::Full(label) } else { IntakeSteps::None };
-        self.draft_of(&ObjectUuid([0; 16]), objects, intake)
+        self.build_draft(&ObjectUuid([0; 16]), objects, intake)
     }
 
     /// Builds a bundle with a random id. A content-derived id would let recipients of a part confirm guesses about the rest.
-    fn draft_of(&self, organisation: &ObjectUuid, objects: &[&str], intake: IntakeSteps) -> Result<DraftBundle> {
+    fn build_draft(&self, organisation: &ObjectUuid, objects: &[&str], intake: IntakeSteps) -> Result<DraftBundle> {
         let id = uuid::Uuid::from_bytes(self.publisher.mint_uuid(organisation).0);
         let bundle = format!(r#"{{"type":"bundle","id":"bundle--{id}","objects":[{}]}}"#, objects.join(","));
         let uuid = ObjectUuid(id.into_bytes());
 
-        let format = self.publisher.format(Some(STIX_MEDIA_TYPE));
+        let format = self.publisher.find_format(Some(STIX_MEDIA_TYPE));
         let (native, amendments) = match intake {
             IntakeSteps::Full(label) => {
                 let options = IntakeOptions { label, ..IntakeOptions::default() };
-                take_in(&self.publisher, format, bundle.into_bytes(), options, None)?
+                prepare_document(&self.publisher, format, bundle.into_bytes(), options, None)?
             }
             IntakeSteps::Numbering => (prepare_validated_bundle(&self.publisher, uuid, &bundle)?, Default::default()),
             IntakeSteps::None => (bundle.into_bytes(), Default::default()),
@@ -157,15 +157,15 @@ impl TaxiiWriter {
 
         let media_type = Some(STIX_MEDIA_TYPE.to_owned());
         let order = PublishParameters { media_type, amendments, ..PublishParameters::default() };
-        Ok(DraftBundle { uuid, native: Arc::new(native), order, objects: objects.len() })
+        Ok(DraftBundle { uuid, native: Arc::new(native), parameters: order, objects: objects.len() })
     }
 
-    fn parse(&self, draft: &DraftBundle) -> Result<CtiObject> {
+    fn parse_draft(&self, draft: &DraftBundle) -> Result<CtiObject> {
         Ok(self.publisher.parse_stix(&draft.native, &[])?)
     }
 
     /// A draft as it would be published after the documents in `without` are withdrawn; never to be served.
-    fn view(&self, draft: &DraftBundle, without: &[ObjectUuid]) -> Result<VerifiedView> {
+    fn build_draft_view(&self, draft: &DraftBundle, without: &[ObjectUuid]) -> Result<VerifiedView> {
         // This Merkle tree is never stored, so its seed need not be secret.
         let seed = AttributeSeed::new([0; 32]);
         let view = VerifiedView::of_own(self.publisher.parse_stix(&draft.native, without)?, Suite::Hybrid2026, seed);
@@ -173,18 +173,18 @@ impl TaxiiWriter {
     }
 
     /// The objects of a draft with the markings that they would be published under; never to be served.
-    fn preview(&self, draft: &DraftBundle, without: &[ObjectUuid]) -> Result<StixDocumentView> {
-        let document = StixDocumentView::of(&self.library.formats, &self.view(draft, without)?);
+    fn preview_markings(&self, draft: &DraftBundle, without: &[ObjectUuid]) -> Result<StixDocumentView> {
+        let document = StixDocumentView::from_view(&self.library.formats, &self.build_draft_view(draft, without)?);
         document.ok_or_else(|| ServiceError::internal("a STIX bundle cannot be rebuilt"))
     }
 
-    fn claim(&self, organisation: ObjectUuid, draft: &DraftBundle) -> Result<()> {
+    fn claim_ownership(&self, organisation: ObjectUuid, draft: &DraftBundle) -> Result<()> {
         let claim = OwnershipClaim { organisation, object: draft.uuid, media_type: STIX_MEDIA_TYPE, version: None };
-        self.publisher.claim(&claim)
+        self.publisher.claim_object(&claim)
     }
 
     /// Publishes a draft, or submits it for review if it needs approval. Returns the reason if no other hub receives it.
-    fn store(
+    fn publish_or_submit(
         &self,
         account: &Account,
         owner: DocumentOwnerRecord,
@@ -193,10 +193,10 @@ impl TaxiiWriter {
     ) -> Result<Option<String>> {
         // Record the owner first, so that a crash cannot leave a document without one.
         self.owners.set(&draft.uuid.hyphenated(), &codec::encode(&owner))?;
-        self.claim(owner.organisation, draft)?;
+        self.claim_ownership(owner.organisation, draft)?;
 
         if release != BundleReleaseMode::AfterReview {
-            let mut request = unattended_release(draft.native.clone(), draft.order.clone());
+            let mut request = unattended_release(draft.native.clone(), draft.parameters.clone());
             request.hold_s = if release == BundleReleaseMode::AtOnce { Some(0) } else { None };
             match Handle::current().block_on(self.publisher.release(request)) {
                 Ok(response) => return Ok(response.objects.into_iter().find_map(reason_for_author)),
@@ -207,7 +207,7 @@ impl TaxiiWriter {
             }
         }
 
-        let version = self.parse(draft)?.version;
+        let version = self.parse_draft(draft)?.version;
         let title = format!("{} STIX objects over TAXII", draft.objects);
         let submission = NewSubmission { media_type: STIX_MEDIA_TYPE, object: draft.uuid, version, title };
         self.submissions.submit(account, submission, draft.native.to_vec())?;

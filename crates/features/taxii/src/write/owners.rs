@@ -29,8 +29,9 @@ impl TaxiiWriter {
         // Find the stored objects of other owners that the envelope would replace. Identical copies replace
         // nothing.
         let stored = Vec::from_iter(validation.objects.iter().filter(|object| object.may_be_stored).cloned());
-        let unknown = self.unknown(reader, &stored, validation.label.is_some())?;
-        let replaced = self.publisher.replaced_stix(unknown, Some(Owner::Organisation(account.organisation.uuid)))?;
+        let unknown = self.select_unknown_objects(reader, &stored, validation.label.is_some())?;
+        let replaced =
+            self.publisher.find_replaced_stix(unknown, Some(Owner::Organisation(account.organisation.uuid)))?;
 
         let mut session = StixReadSession::new(&self.library, reader)?;
         let mut foreign_ids = BTreeSet::new();
@@ -40,12 +41,12 @@ impl TaxiiWriter {
             if conflict.owner == Owner::Operator
                 && self.publisher.was_minted_for(&conflict.object, &account.organisation.uuid)
             {
-                self.publisher.adopt(&conflict.object, &account.organisation.uuid)?;
+                self.publisher.assign_to_organisation(&conflict.object, &account.organisation.uuid)?;
                 continue;
             }
 
             // Only operators see a poll's results, so a rejection reveals nothing.
-            if account.is_connector() || session.sees_copy_of(&conflict.id, conflict.owner)? {
+            if account.is_connector() || session.can_see_copy(&conflict.id, conflict.owner)? {
                 foreign_ids.insert(conflict.id);
             } else {
                 replaces_hidden |= conflict.is_superseded;
@@ -66,16 +67,16 @@ impl TaxiiWriter {
     ) -> Result<()> {
         let refused = admission.objects.iter().filter_map(&cause).count();
         let is_partly_refused = refused > 0 && refused < admission.objects.len();
-        let mut before = if is_partly_refused { Some(self.marked(admission)) } else { None };
+        let mut before = if is_partly_refused { Some(self.compute_markings(admission)) } else { None };
         if before.as_ref().is_some_and(is_invalid) {
             self.refuse_invalid(admission);
-            before = Some(self.marked(admission));
+            before = Some(self.compute_markings(admission));
         }
 
-        admission.refuse(cause);
+        admission.refuse_matching(cause);
         let Some(before) = before else { return Ok(()) };
         match before.and_then(|before| self.refuse_dependents(&before, admission)) {
-            Err(error) if error.kind == ErrorKind::Invalid => admission.refuse(|_| Some(&error.message)),
+            Err(error) if error.kind == ErrorKind::Invalid => admission.refuse_matching(|_| Some(&error.message)),
             result => result?,
         }
         Ok(())
@@ -88,27 +89,28 @@ impl TaxiiWriter {
                 return Ok(());
             }
 
-            let after = self.marked(admission)?;
+            let after = self.compute_markings(admission)?;
             let weaker = after.objects.iter().filter(|object| {
-                let mut earlier = before.with_id(&object.id).filter(|(_, earlier)| earlier.version == object.version);
+                let mut earlier =
+                    before.find_versions(&object.id).filter(|(_, earlier)| earlier.version == object.version);
                 !is_definition(&object.id)
                     && earlier.any(|(_, copy)| !object.marking.at_least_as_strict_as(&copy.marking))
             });
             let weaker: BTreeSet<&str> = weaker.map(|object| &*object.id).collect();
 
             let count = admission.objects.len();
-            admission.refuse(|object| weaker.contains(object.detail.id.as_str()).then_some(DEPENDENT));
+            admission.refuse_matching(|object| weaker.contains(object.detail.id.as_str()).then_some(DEPENDENT));
             if admission.objects.len() == count {
                 return Ok(());
             }
         }
 
-        admission.refuse(|_| Some(DEPENDENT));
+        admission.refuse_matching(|_| Some(DEPENDENT));
         Ok(())
     }
 
-    fn marked(&self, admission: &EnvelopeValidation<'_>) -> Result<StixDocumentView> {
+    fn compute_markings(&self, admission: &EnvelopeValidation<'_>) -> Result<StixDocumentView> {
         let texts: Vec<&str> = admission.objects.iter().map(|object| object.json).collect();
-        self.preview(&self.draft(&texts, admission.label)?, &[])
+        self.preview_markings(&self.build_trial_draft(&texts, admission.label)?, &[])
     }
 }

@@ -18,7 +18,7 @@ pub(super) enum PendingLocation {
 
 impl TaxiiWriter {
     /// The account's pending documents that mention any of `ids`.
-    pub(super) fn pending(
+    pub(super) fn find_pending_documents(
         &self,
         account: &Account,
         ids: &BTreeSet<&str>,
@@ -27,31 +27,31 @@ impl TaxiiWriter {
         let held = held.filter_map(|(number, held)| Some((PendingLocation::Hold(number), held.objects.first()?.0)));
         let reviewed = self
             .submissions
-            .waiting()?
+            .list_pending()?
             .into_iter()
             .map(|(number, submission)| (PendingLocation::Review(number), submission.object));
 
         let mut found = Vec::new();
         for (queue, uuid) in held.chain(reviewed) {
-            if self.owner(&uuid)?.is_none_or(|owner| owner.account != account.id) {
+            if self.load_owner(&uuid)?.is_none_or(|owner| owner.account != account.id) {
                 continue;
             }
 
             let native = match queue {
-                PendingLocation::Hold(number) => hold::document(&self.publisher, number)?.unwrap_or_default(),
+                PendingLocation::Hold(number) => hold::load_document(&self.publisher, number)?.unwrap_or_default(),
                 PendingLocation::Review(number) => self.submissions.document(number)?,
             };
             if String::from_utf8_lossy(&native).split('"').any(|text| ids.contains(text)) {
                 let order = PublishParameters::default();
-                found.push((queue, DraftBundle { uuid, native: Arc::new(native), order, objects: 0 }));
+                found.push((queue, DraftBundle { uuid, native: Arc::new(native), parameters: order, objects: 0 }));
             }
         }
         Ok(found)
     }
 
-    pub(super) fn cancel(&self, queue: PendingLocation) -> Result<()> {
+    pub(super) fn cancel_pending(&self, queue: PendingLocation) -> Result<()> {
         match queue {
-            PendingLocation::Hold(number) => Ok(hold::undo(&self.publisher, number).map(drop)?),
+            PendingLocation::Hold(number) => Ok(hold::cancel(&self.publisher, number).map(drop)?),
             PendingLocation::Review(number) => self.submissions.refuse(number),
         }
     }

@@ -64,7 +64,7 @@ pub(crate) struct TaxiiStatusStore {
 
 impl TaxiiStatusStore {
     pub(crate) fn new(context: &GatewayContext) -> Self {
-        Self { context: context.clone(), rows: context.storage.key_values(Dataset::TaxiiStatuses).encrypted() }
+        Self { context: context.clone(), rows: context.storage.key_values(Dataset::TaxiiStatuses).to_encrypted() }
     }
 
     pub(crate) fn create(&self, account: AccountId, receipt: AddObjectsResult) -> Result<StatusResource> {
@@ -76,18 +76,21 @@ impl TaxiiStatusStore {
             (format!("{EXPIRY}{expires:016x}/{name}"), Some(Vec::new())),
             (format!("{RECEIPTS}{name}"), Some(row)),
         ])?;
-        self.status(id, receipt)
+        self.build_status(id, receipt)
     }
 
     pub(crate) fn get(&self, account: AccountId, id: Uuid) -> Result<Option<StatusResource>> {
-        self.rows.get_json(&format!("{RECEIPTS}{account}/{id}"))?.map(|receipt| self.status(id, receipt)).transpose()
+        self.rows
+            .get_json(&format!("{RECEIPTS}{account}/{id}"))?
+            .map(|receipt| self.build_status(id, receipt))
+            .transpose()
     }
 
     /// Removes one batch of expired statuses.
-    pub(crate) fn expire(&self) -> Result<(), StoreError> {
+    pub(crate) fn remove_expired(&self) -> Result<(), StoreError> {
         let now = format!("{:016x}", self.context.hub.now().0);
         let mut changes = Vec::new();
-        for (row, _) in self.rows.range(EXPIRY, "", EXPIRY_PAGE)?.into_iter().take_while(|(row, _)| *row < now) {
+        for (row, _) in self.rows.read_range(EXPIRY, "", EXPIRY_PAGE)?.into_iter().take_while(|(row, _)| *row < now) {
             changes.extend(row.split_once('/').map(|(_, name)| (format!("{RECEIPTS}{name}"), None)));
             changes.push((format!("{EXPIRY}{row}"), None));
         }
@@ -95,7 +98,7 @@ impl TaxiiStatusStore {
     }
 
     /// Builds the status of a request from its stored receipt.
-    fn status(&self, id: Uuid, receipt: AddObjectsResult) -> Result<StatusResource> {
+    fn build_status(&self, id: Uuid, receipt: AddObjectsResult) -> Result<StatusResource> {
         let AddObjectsResult { requested, document, added, known: mut successes, mut failures, note } = receipt;
         let mut pendings = Vec::new();
 
@@ -131,11 +134,11 @@ impl TaxiiStatusStore {
 
     /// Checks the queues in the order in which a document moves through them, so that a concurrent move is not missed.
     fn find_document_state(&self, uuid: ObjectUuid) -> Result<DocumentState> {
-        if self.context.submissions.waiting()?.iter().any(|(_, submission)| submission.object == uuid) {
+        if self.context.submissions.list_pending()?.iter().any(|(_, submission)| submission.object == uuid) {
             return Ok(DocumentState::InReview);
         }
 
-        let held = self.context.publisher.held().map_err(ServiceError::internal)?;
+        let held = self.context.publisher.list_held().map_err(ServiceError::internal)?;
         let is_held = held.iter().flat_map(|(_, held)| &held.objects).any(|(object, _)| *object == uuid);
         if !self.context.publisher.known_versions(&uuid)?.is_empty() {
             return Ok(DocumentState::Published);

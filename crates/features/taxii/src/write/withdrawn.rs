@@ -15,9 +15,12 @@ const DESTROYED: &str = "this version was withdrawn; send one with a later `modi
 
 impl TaxiiWriter {
     /// For each object, why it must not be published again.
-    pub(super) fn suppressed(&self, objects: &[PostedObject<'_>]) -> Result<Vec<Option<String>>, StoreError> {
-        let mut screening = self.publisher.suppressions().screening()?;
-        let destroyed = self.destroyed_before()?;
+    pub(super) fn find_suppression_causes(
+        &self,
+        objects: &[PostedObject<'_>],
+    ) -> Result<Vec<Option<String>>, StoreError> {
+        let mut screening = self.publisher.suppressions().start_screening()?;
+        let destroyed = self.load_legacy_fingerprints()?;
         let cause = |object: &PostedObject<'_>| {
             // Never suppress definition objects, because every producer uses the same ones.
             if is_definition(&object.detail.id) {
@@ -30,13 +33,13 @@ impl TaxiiWriter {
             let Some(screening) = screening.as_mut() else { return Ok(None) };
             // An invalid object fails later, with its own message.
             let Ok(part) = StixFormat.parse(object.json.as_bytes()) else { return Ok(None) };
-            Ok(screening.check_part(&part)?.map(|cause| cause.with_remedy()))
+            Ok(screening.check_part(&part)?.map(|cause| cause.format_with_remedy()))
         };
         objects.iter().map(cause).collect()
     }
 
     /// Fingerprints that release 0.2.0 recorded for documents since destroyed, which the suppression list cannot read.
-    fn destroyed_before(&self) -> Result<&HashSet<StixVersionHash>, StoreError> {
+    fn load_legacy_fingerprints(&self) -> Result<&HashSet<StixVersionHash>, StoreError> {
         if let Some(known) = self.destroyed.get() {
             return Ok(known);
         }

@@ -71,17 +71,17 @@ enum AddObjectOutcome {
 
 impl ExportCollector<'_, '_> {
     /// Processes pending work, most urgent first. `sweeps` requests a full scan, unless one is running.
-    pub(super) fn gather(mut self, sweeps: bool) -> Result<CollectedFile, ServiceError> {
-        let mut positions = self.positions(sweeps)?;
+    pub(super) fn collect_file(mut self, sweeps: bool) -> Result<CollectedFile, ServiceError> {
+        let mut positions = self.load_feed_positions(sweeps)?;
         let access = self.access;
-        let removals = access.resume_feed(&positions.removals, REMOVALS_PAGE)?.removals();
-        let mut is_complete = self.follow(removals, &mut positions.removals)?
-            && self.follow(access.resume_feed(&positions.changes, PAGE)?, &mut positions.changes)?
-            && self.resend()?
+        let removals = access.resume_feed(&positions.removals, REMOVALS_PAGE)?.only_removals();
+        let mut is_complete = self.follow_feed(removals, &mut positions.removals)?
+            && self.follow_feed(access.resume_feed(&positions.changes, PAGE)?, &mut positions.changes)?
+            && self.process_resend()?
             && self.examine_due()?;
 
         if is_complete && let Some(cursor) = &mut positions.sweep {
-            is_complete = self.follow(access.resume_feed(cursor, PAGE)?, cursor)?;
+            is_complete = self.follow_feed(access.resume_feed(cursor, PAGE)?, cursor)?;
             if is_complete {
                 positions.sweep = None;
                 positions.swept = self.now;
@@ -93,7 +93,7 @@ impl ExportCollector<'_, '_> {
     }
 
     /// Where to continue in the change feed. A new transfer starts at the end, and finds older objects by a lower-priority scan.
-    fn positions(&self, sweeps: bool) -> Result<FeedPositions, StoreError> {
+    fn load_feed_positions(&self, sweeps: bool) -> Result<FeedPositions, StoreError> {
         let mut positions = match self.ledger.state.positions.clone() {
             Some(positions) => positions,
             None => {
@@ -104,7 +104,7 @@ impl ExportCollector<'_, '_> {
 
         let interval = if self.reader.is_volatile() { VOLATILE_SWEEP_EVERY_S } else { SWEEP_EVERY_S };
         let is_due = positions.sweep.is_none() && (sweeps || self.now.0.abs_diff(positions.swept.0) >= interval);
-        let basis = sha256(&[&self.reader.basis()?, &self.membership.roster.digest().0]);
+        let basis = sha256(&[&self.reader.decision_inputs_digest()?, &self.membership.roster.digest().0]);
         if is_due || basis != positions.basis {
             positions.sweep = Some(String::new());
             positions.swept = self.now;
@@ -114,7 +114,7 @@ impl ExportCollector<'_, '_> {
     }
 
     /// Advances a position in the feed, page by page. Returns whether it reached the end.
-    fn follow(&mut self, feed: Feed<'_, ChangePage>, cursor: &mut String) -> Result<bool, ServiceError> {
+    fn follow_feed(&mut self, feed: Feed<'_, ChangePage>, cursor: &mut String) -> Result<bool, ServiceError> {
         for page in feed {
             let page = page?;
             if !self.examine_all(&page.objects())? {
@@ -130,9 +130,9 @@ impl ExportCollector<'_, '_> {
 
     /// Processes the newest resend first, since it may replace a file that just failed. No cursor is needed, because examined
     /// objects are removed from the file index. Returns whether all resends are done.
-    fn resend(&mut self) -> Result<bool, ServiceError> {
+    fn process_resend(&mut self) -> Result<bool, ServiceError> {
         let Some(files) = self.ledger.state.resends.last().copied() else { return Ok(true) };
-        let objects = self.ledger.named_in(files, ITEMS_MAX)?;
+        let objects = self.ledger.list_objects_in_files(files, ITEMS_MAX)?;
         if self.examine_all(&objects)? && objects.len() < ITEMS_MAX {
             self.gathered.fills = Some(files);
         }
@@ -140,7 +140,7 @@ impl ExportCollector<'_, '_> {
     }
 
     fn examine_due(&mut self) -> Result<bool, ServiceError> {
-        let objects = if self.is_paused { Vec::new() } else { self.ledger.due(self.now, ITEMS_MAX)? };
+        let objects = if self.is_paused { Vec::new() } else { self.ledger.list_due_objects(self.now, ITEMS_MAX)? };
         Ok(self.examine_all(&objects)? && objects.len() < ITEMS_MAX)
     }
 
@@ -151,7 +151,7 @@ impl ExportCollector<'_, '_> {
             for uuid in objects {
                 let items = self.gathered.objects + self.gathered.withdrawals;
                 let is_closed = items >= ITEMS_MAX || (items > 0 && self.started.elapsed() >= GATHER_MAX);
-                if is_closed || !self.examine(uuid)? {
+                if is_closed || !self.examine_object(uuid)? {
                     return Ok(false);
                 }
             }
@@ -161,19 +161,19 @@ impl ExportCollector<'_, '_> {
 
     /// Adds an object's pending withdrawals and permitted content to the file. Returns `false` if some of that must
     /// wait for the next file.
-    fn examine(&mut self, uuid: &ObjectUuid) -> Result<bool, ServiceError> {
-        let old = self.ledger.entry(uuid)?;
-        let file_number = self.number();
+    fn examine_object(&mut self, uuid: &ObjectUuid) -> Result<bool, ServiceError> {
+        let old = self.ledger.load_entry(uuid)?;
+        let file_number = self.next_file_number();
 
         // After a restore, the receiver may hold a version that the ledger has no record of.
         let mut delivered = old.delivered.clone();
         if let Some(lost) = self.ledger.state.lost
-            && let Some(version) = self.reader.possibly_delivered(uuid, &delivered, lost.published_until())?
+            && let Some(version) = self.reader.find_possibly_delivered(uuid, &delivered, lost.published_until())?
         {
             delivered.add(version);
         }
 
-        let examined = self.reader.examine(uuid, &delivered)?;
+        let examined = self.reader.assess_object(uuid, &delivered)?;
         let mut withdrawals = Vec::new();
         for &(version, class) in &examined.withdrawals {
             withdrawals.push(SentWithdrawal::new(version, class, file_number, self.now));
@@ -181,24 +181,24 @@ impl ExportCollector<'_, '_> {
 
         // The receiver applies a file's withdrawals before its objects, so a file can carry only one state per object.
         if old.file == Some(file_number) {
-            let has_new_content = examined.offer.as_ref().is_some_and(|offer| old.lacks(&offer.disclosure));
-            let has_new_withdrawal = withdrawals.iter().any(|withdrawal| !old.knows(withdrawal));
+            let has_new_content = examined.offer.as_ref().is_some_and(|offer| old.needs_view(&offer.disclosure));
+            let has_new_withdrawal = withdrawals.iter().any(|withdrawal| !old.has_covering_withdrawal(withdrawal));
             return Ok(!has_new_content && !has_new_withdrawal);
         }
 
-        let mut entry = ExportEntry { delivered, due: examined.again_at, ..old.clone() };
+        let mut entry = ExportEntry { delivered, due: examined.reassess_at, ..old.clone() };
         self.resend_if_lost(uuid, &old, &mut entry)?;
         for withdrawal in withdrawals {
-            if !entry.knows(&withdrawal) {
-                self.withdraw(uuid, &mut entry, withdrawal)?;
+            if !entry.has_covering_withdrawal(&withdrawal) {
+                self.add_withdrawal(uuid, &mut entry, withdrawal)?;
             }
         }
 
         let has_room = match examined.offer {
-            Some(offer) if entry.lacks(&offer.disclosure) => self.offer(uuid, &mut entry, offer)?,
+            Some(offer) if entry.needs_view(&offer.disclosure) => self.send_or_postpone(uuid, &mut entry, offer)?,
             _ => true,
         };
-        self.ledger.replace(uuid, &old, &entry);
+        self.ledger.replace_entry(uuid, &old, &entry);
         Ok(has_room)
     }
 
@@ -218,14 +218,18 @@ impl ExportCollector<'_, '_> {
         entry.file = None;
         entry.is_lost = true;
         for withdrawal in old.withdrawals.iter().filter(|withdrawal| withdrawal.file >= lost.first) {
-            self.withdraw(uuid, entry, SentWithdrawal { file: self.number(), is_overtaken: false, ..*withdrawal })?;
+            self.add_withdrawal(
+                uuid,
+                entry,
+                SentWithdrawal { file: self.next_file_number(), is_overtaken: false, ..*withdrawal },
+            )?;
         }
         Ok(())
     }
 
     /// Tries to add the receiver's view of an object to the file, and records the outcome in its ledger `entry`.
     /// Returns `false` if the file is full.
-    fn offer(
+    fn send_or_postpone(
         &mut self,
         uuid: &ObjectUuid,
         entry: &mut ExportEntry,
@@ -240,7 +244,7 @@ impl ExportCollector<'_, '_> {
         let receiver_version = entry.delivered.live.as_ref().map(|live| live.version);
         let receiver_has_older = receiver_version.is_some_and(|version| version < offer.disclosure.version);
         let outcome = if self.membership.admits_from(&offer.handle.origin) {
-            self.add(&offer)?
+            self.add_object(&offer)?
         } else if receiver_has_older {
             AddObjectOutcome::Withheld
         } else {
@@ -249,7 +253,7 @@ impl ExportCollector<'_, '_> {
         };
 
         match outcome {
-            AddObjectOutcome::Sent => entry.deliver(offer.disclosure, self.number()),
+            AddObjectOutcome::Sent => entry.record_delivery(offer.disclosure, self.next_file_number()),
             AddObjectOutcome::NotYet => {
                 let retry_at = self.reader.retry_at(&offer.handle);
                 entry.due = Some(entry.due.unwrap_or(retry_at).min(retry_at));
@@ -262,7 +266,11 @@ impl ExportCollector<'_, '_> {
             AddObjectOutcome::Withheld => {
                 if let Some(version) = receiver_version {
                     let class = if receiver_has_older { Class::SourceProtection } else { Class::Error };
-                    self.withdraw(uuid, entry, SentWithdrawal::new(version, class, self.number(), self.now))?;
+                    self.add_withdrawal(
+                        uuid,
+                        entry,
+                        SentWithdrawal::new(version, class, self.next_file_number(), self.now),
+                    )?;
                 }
             }
         }
@@ -271,7 +279,7 @@ impl ExportCollector<'_, '_> {
 
     /// Opens the receiver's view of an object and adds it to the file, with the proof that its origin has logged
     /// it.
-    fn add(&mut self, offer: &TransferOffer) -> Result<AddObjectOutcome, ServiceError> {
+    fn add_object(&mut self, offer: &TransferOffer) -> Result<AddObjectOutcome, ServiceError> {
         let VerifiableView { share, mut payload, publication, .. } = match self.reader.open(offer)? {
             OpenOfferOutcome::View(view) => *view,
             OpenOfferOutcome::Withheld => return Ok(AddObjectOutcome::Withheld),
@@ -281,7 +289,7 @@ impl ExportCollector<'_, '_> {
         // The proof needs a signed checkpoint that covers the origin's record, and there may be none yet.
         let mut origin_proof = None;
         if let Some(published) = publication {
-            origin_proof = self.checkpoints.cover(published.log, published.index, published.opening)?;
+            origin_proof = self.checkpoints.prove_leaf(published.log, published.index, published.opening)?;
             if origin_proof.is_none() {
                 return Ok(AddObjectOutcome::NotYet);
             }
@@ -314,7 +322,7 @@ impl ExportCollector<'_, '_> {
         }
     }
 
-    fn withdraw(
+    fn add_withdrawal(
         &mut self,
         uuid: &ObjectUuid,
         entry: &mut ExportEntry,
@@ -323,11 +331,11 @@ impl ExportCollector<'_, '_> {
         let item = Withdrawal::new(*uuid, withdrawal.version, withdrawal.class.0);
         self.gathered.draft.add_withdrawal(item).map_err(ServiceError::internal)?;
         self.gathered.withdrawals += 1;
-        entry.withdraw(withdrawal);
+        entry.record_withdrawal(withdrawal);
         Ok(())
     }
 
-    fn number(&self) -> u64 {
+    fn next_file_number(&self) -> u64 {
         self.ledger.state.number + 1
     }
 }

@@ -42,7 +42,7 @@ pub struct ConfigError {
 pub fn check_config(sections: &[ExportConfig]) -> Result<(), ConfigError> {
     for (position, section) in sections.iter().enumerate() {
         let invalid = |problem: Problem| ConfigError { name: section.name.clone(), problem: problem.one_line() };
-        section.check(sections.get(..position).unwrap_or_default()).map_err(invalid)?;
+        section.validate(sections.get(..position).unwrap_or_default()).map_err(invalid)?;
     }
     Ok(())
 }
@@ -59,7 +59,7 @@ impl ExportConfig {
     }
 
     /// Validates the settings, including conflicts with `earlier` sections, and returns the receiver's key.
-    pub(super) fn check(&self, earlier: &[Self]) -> Result<ReceiverKey, Problem> {
+    pub(super) fn validate(&self, earlier: &[Self]) -> Result<ReceiverKey, Problem> {
         let is_plain = self.name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte));
         let problems = [
             (self.name.is_empty() || !is_plain, "`name` must consist of letters, digits, `.`, `_` and `-`"),
@@ -71,8 +71,8 @@ impl ExportConfig {
             return Err(Problem::new(problem));
         }
 
-        let key = self.key()?;
-        match earlier.iter().find(|other| other.key().is_ok_and(|other_key| other_key.receiver == key.receiver)) {
+        let key = self.read_key()?;
+        match earlier.iter().find(|other| other.read_key().is_ok_and(|other_key| other_key.receiver == key.receiver)) {
             None => Ok(key),
             Some(other) => Err(Problem::hinted(
                 format!("its `key_file` is for the same receiving hub as transfer `{}`", other.name),
@@ -82,7 +82,7 @@ impl ExportConfig {
     }
 
     /// Reads the receiver's key.
-    pub fn key(&self) -> Result<ReceiverKey, Problem> {
+    pub fn read_key(&self) -> Result<ReceiverKey, Problem> {
         let invalid = |cause: String| {
             let message = format!("`key_file` `{}`: {cause}", self.key_file.display());
             Problem::hinted(message, "use the file that `cresset transfer key --out` writes at the receiver")

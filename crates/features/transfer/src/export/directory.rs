@@ -26,24 +26,24 @@ pub(super) struct PartialTransferFile {
 
 impl ExportDirectory<'_> {
     /// Checks that the directory exists. It is never created, because it may be on an unmounted file system.
-    pub(super) fn check(&self) -> Result<(), Problem> {
-        let is_directory = fs::metadata(self.path).map_err(|error| self.problem(&error))?.is_dir();
-        if is_directory { Ok(()) } else { Err(self.problem(&io::ErrorKind::NotADirectory.into())) }
+    pub(super) fn check_exists(&self) -> Result<(), Problem> {
+        let is_directory = fs::metadata(self.path).map_err(|error| self.describe_write_error(&error))?.is_dir();
+        if is_directory { Ok(()) } else { Err(self.describe_write_error(&io::ErrorKind::NotADirectory.into())) }
     }
 
-    pub(super) fn has(&self, number: u64) -> bool {
+    pub(super) fn has_file(&self, number: u64) -> bool {
         self.path.join(file_name(&self.sender, &self.receiver, number)).exists()
     }
 
     /// Removes a partial file left by a crash.
-    pub(super) fn discard(&self, number: u64) {
+    pub(super) fn discard_partial_file(&self, number: u64) {
         // Failure is harmless, because receivers ignore the hidden name.
         let _ = fs::remove_file(self.partial_path(number));
     }
 
     /// Creates and preallocates a file, so that a full disk is detected before a file number is used and records are logged.
-    pub(super) fn reserve(&self, number: u64, bytes: u64) -> io::Result<PartialTransferFile> {
-        self.discard(number);
+    pub(super) fn preallocate_file(&self, number: u64, bytes: u64) -> io::Result<PartialTransferFile> {
+        self.discard_partial_file(number);
         let path = self.partial_path(number);
         let file = File::options().write(true).create_new(true).mode(FILE_MODE).open(&path)?;
         let mut partial =
@@ -55,7 +55,7 @@ impl ExportDirectory<'_> {
         Ok(partial)
     }
 
-    pub(super) fn problem(&self, error: &io::Error) -> Problem {
+    pub(super) fn describe_write_error(&self, error: &io::Error) -> Problem {
         let hint = match error.kind() {
             io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => {
                 "check the program that collects the files; no data is lost meanwhile"

@@ -57,11 +57,11 @@ impl SentWithdrawal {
 
 impl ExportEntry {
     /// Whether an earlier withdrawal that is still in effect subsumes this one.
-    pub(super) fn knows(&self, withdrawal: &SentWithdrawal) -> bool {
+    pub(super) fn has_covering_withdrawal(&self, withdrawal: &SentWithdrawal) -> bool {
         self.withdrawals.iter().any(|known| !known.is_overtaken && known.covers(withdrawal))
     }
 
-    pub(super) fn withdraw(&mut self, withdrawal: SentWithdrawal) {
+    pub(super) fn record_withdrawal(&mut self, withdrawal: SentWithdrawal) {
         self.withdrawals.retain(|known| !withdrawal.covers(known));
         self.withdrawals.push(withdrawal);
         self.delivered.live.take_if(|live| live.version <= withdrawal.version);
@@ -69,7 +69,7 @@ impl ExportEntry {
     }
 
     /// Whether the receiver lacks this view (the disclosed parts of one object version) and would accept it.
-    pub(super) fn lacks(&self, view: &TransferDisclosure) -> bool {
+    pub(super) fn needs_view(&self, view: &TransferDisclosure) -> bool {
         // After a withdrawal for personal data or by legal order, the receiver never accepts any part of that version again.
         let bars = |known: &SentWithdrawal| {
             known.version >= view.version && matches!(known.class.0, Class::PersonalData | Class::LegalOrder)
@@ -78,7 +78,7 @@ impl ExportEntry {
         self.delivered.live.as_ref().is_none_or(is_new) && !self.withdrawals.iter().any(bars)
     }
 
-    pub(super) fn deliver(&mut self, view: TransferDisclosure, file: u64) {
+    pub(super) fn record_delivery(&mut self, view: TransferDisclosure, file: u64) {
         for known in &mut self.withdrawals {
             known.is_overtaken |= known.version >= view.version;
         }

@@ -31,7 +31,7 @@ use super::notices::TransferNotices;
 use super::permissions::{ExportPermissions, PermissionInputs};
 use super::recovery;
 use super::status::ExportStatus;
-use crate::import::partner_members;
+use crate::import::load_partner_members;
 
 /// The section of the configuration, and the `kind` in status and metrics.
 pub const KIND: &str = "transfer_out";
@@ -77,8 +77,8 @@ pub(super) struct ExportConnector(pub(super) Arc<ExportJob>);
 
 impl Connector for ExportConnector {
     async fn step(&mut self, _: StepTrigger) -> Result<StepProgress, ConnectorFailure> {
-        let permit = self.0.context.access.permit_in(ReadLane::Bulk).await.map_err(Problem::new)?;
-        block_in_place(|| self.0.step(permit))
+        let permit = self.0.context.access.acquire_permit(ReadLane::Bulk).await.map_err(Problem::new)?;
+        block_in_place(|| self.0.run_step(permit))
     }
 }
 
@@ -98,7 +98,7 @@ impl ExportJob {
         config: &ExportConfig,
         earlier: &[ExportConfig],
     ) -> Self {
-        let schedule = ConnectorSchedule::every(POLL_S).with_retry_max(RETRY_MAX_S);
+        let schedule = ConnectorSchedule::from_interval_s(POLL_S).with_retry_max(RETRY_MAX_S);
         let account = config.account.clone();
         let directory = config.directory.display().to_string();
         Self {
@@ -118,13 +118,16 @@ impl ExportJob {
 
     /// Whether any version of the object was ever sent. Blocking.
     pub(super) fn has_sent(&self, uuid: &ObjectUuid) -> Result<bool, StoreError> {
-        let Ok(key) = self.config.key() else { return Ok(false) };
-        Ok(!ExportLedger::open(&self.context.storage, &key.receiver)?.entry(uuid)?.delivered.is_empty())
+        let Ok(key) = self.config.read_key() else { return Ok(false) };
+        Ok(!ExportLedger::open(&self.context.storage, &key.receiver)?.load_entry(uuid)?.delivered.is_empty())
     }
 
     /// Stores a resend request. Blocking.
-    pub(super) fn resend(&self, from: u64) -> Result<(), ServiceError> {
-        let key = self.config.check(&self.earlier).map_err(|problem| ServiceError::of(ErrorKind::Invalid, &problem))?;
+    pub(super) fn schedule_resend(&self, from: u64) -> Result<(), ServiceError> {
+        let key = self
+            .config
+            .validate(&self.earlier)
+            .map_err(|problem| ServiceError::from_diagnostic(ErrorKind::Invalid, &problem))?;
         let mut memory = self.memory.lock();
         let mut ledger = ExportLedger::open(&self.context.storage, &key.receiver)?;
 
@@ -136,21 +139,21 @@ impl ExportJob {
                 .hint("`cresset transfer status` at the receiver shows the numbers that it lacks"));
         }
 
-        ledger.state.resend(from);
+        ledger.state.schedule_resend(from);
         ledger.commit()?;
         memory.refused = None;
-        self.show(&ledger.state);
+        self.update_status(&ledger.state);
         self.handle.wake();
         Ok(())
     }
 
     /// Runs one step, holding `permit` while objects are read. Blocking.
-    pub(super) fn step<P>(&self, permit: P) -> Result<StepProgress, ConnectorFailure> {
+    pub(super) fn run_step<P>(&self, permit: P) -> Result<StepProgress, ConnectorFailure> {
         let mut memory = self.memory.lock();
-        let key = self.config.check(&self.earlier)?;
+        let key = self.config.validate(&self.earlier)?;
         let open = || ExportLedger::open(&self.context.storage, &key.receiver);
         let mut ledger = open()?;
-        let outcome = self.advance(&mut memory, &key, &mut ledger, permit);
+        let outcome = self.export_next_file(&mut memory, &key, &mut ledger, permit);
 
         let mut state = ledger.state;
         let mut backlog = 0;
@@ -160,13 +163,13 @@ impl ExportJob {
             backlog = self.context.access.resume_feed(cursor, BACKLOG_MAX)?.next_page()?.objects().len();
         }
         self.handle.set_backlog(backlog as u64);
-        self.show(&state);
+        self.update_status(&state);
         outcome
     }
 
     /// Collects the pending objects and withdrawals, and writes at most one file. `permit` is held while objects
     /// are read.
-    fn advance<P>(
+    fn export_next_file<P>(
         &self,
         memory: &mut TransientExportState,
         key: &ReceiverKey,
@@ -180,17 +183,17 @@ impl ExportJob {
         // must not be sent before the roster is.
         let membership = log.membership.snapshot();
         let (chain, permissions) = self.load_permissions(key, &mut ledger.state)?;
-        self.show_terms(&permissions, memory);
+        self.update_permission_status(&permissions, memory);
 
         let directory = ExportDirectory { path: &self.config.directory, sender: log.me, receiver: key.receiver };
-        directory.check()?;
+        directory.check_exists()?;
         if !self.is_log_ready(memory)? {
             return Ok(StepProgress::Postponed(Duration::from_secs(POLL_S)));
         }
 
         // A restore may have rolled the ledger back, and a file number must never be used twice.
         if !memory.is_recovered {
-            memory.is_recovered = recovery::advance(ledger, log, &directory)?;
+            memory.is_recovered = recovery::replay_next_page(ledger, log, &directory)?;
             return Ok(StepProgress::More);
         }
 
@@ -198,9 +201,10 @@ impl ExportJob {
         let request = Arc::new(());
         let mut checkpoints = CoveringCheckpoints::new(log);
         let now = log.now();
-        let target = OutputTarget::outside(ExportSurface::Feed, CarriedMarkings::All);
-        let reader =
-            access.reader(permissions.principal, target, Arc::downgrade(&request)).across(permissions.boundary);
+        let target = OutputTarget::for_third_party(ExportSurface::Feed, CarriedMarkings::All);
+        let reader = access
+            .reader(permissions.principal, target, Arc::downgrade(&request))
+            .into_transfer_reader(permissions.boundary);
 
         let mut gathered = CollectedFile::default();
         let rosters = add_rosters(&mut gathered, &chain, ledger.state.rosters, now).map_err(Problem::new)?;
@@ -216,7 +220,7 @@ impl ExportJob {
             started: Instant::now(),
             gathered,
         };
-        let gathered = collector.gather(!memory.has_swept)?;
+        let gathered = collector.collect_file(!memory.has_swept)?;
         drop(permit);
 
         let progress = if gathered.is_complete { StepProgress::Idle } else { StepProgress::More };
@@ -234,8 +238,8 @@ impl ExportJob {
         key: &ReceiverKey,
         state: &mut ExportState,
     ) -> Result<(RosterChain, ExportPermissions), ConnectorFailure> {
-        let members = partner_members(&self.context.storage, key.receiver.consortium)?;
-        let receiver_suspension = members.suspension(&key.receiver.hub, self.log.now());
+        let members = load_partner_members(&self.context.storage, key.receiver.consortium)?;
+        let receiver_suspension = members.exclusion_reason(&key.receiver.hub, self.log.now());
         let chain = self.log.membership.chain();
         let accounts = self.context.accounts.snapshot();
 
@@ -247,7 +251,7 @@ impl ExportJob {
             accounts: &accounts,
             receiver_suspension,
         };
-        let permissions = inputs.terms(state)?;
+        let permissions = inputs.resolve_permissions(state)?;
         Ok((chain, permissions))
     }
 
@@ -289,16 +293,16 @@ impl ExportJob {
         }
 
         // Repeat the notices whenever the rosters are repeated, for a receiver that may have missed files.
-        memory.notices.add_to(&mut file.gathered.draft, has_rosters);
+        memory.notices.add_to_draft(&mut file.gathered.draft, has_rosters);
         ledger.state.rosters = Some(rosters);
-        self.write(file, ledger, memory)?;
+        self.write_file(file, ledger, memory)?;
         memory.notices.are_unsent = false;
         Ok(())
     }
 
     /// Writes one file. The ledger is first committed as if the file had been written and lost. After any failure, the number is
     /// therefore not reused, the file's objects can be withdrawn, and the next file replaces it. The caller commits the success.
-    fn write(
+    fn write_file(
         &self,
         file: OutgoingFile<'_>,
         ledger: &mut ExportLedger,
@@ -309,27 +313,29 @@ impl ExportJob {
         let number = ledger.state.number + 1;
         let time = self.log.now();
 
-        draft.repeat_withdrawals(ledger.repeats(time)?);
+        draft.repeat_withdrawals(ledger.select_withdrawals_to_repeat(time)?);
         let header = TransferHeader { to: key, link, roster: &chain.effective(), number, time, fills };
         let closed = draft.close(&header).map_err(Problem::new)?;
 
         // Reserve the disk space before the number is used. Padding adds less than an eighth.
         let reserved_bytes = bytes + bytes / 8 + FILE_OVERHEAD_BYTES;
-        let partial = directory.reserve(number, reserved_bytes).map_err(|error| directory.problem(&error))?;
+        let partial = directory
+            .preallocate_file(number, reserved_bytes)
+            .map_err(|error| directory.describe_write_error(&error))?;
 
         // Commit the state for a lost file, and keep the state for success aside.
         ledger.state.number = number;
         ledger.state.accounted = number;
         let mut on_success = ledger.state.clone();
-        ledger.state.resend(number);
+        ledger.state.schedule_resend(number);
         ledger.commit()?;
 
         // The file contains proofs that it was logged, so its records come first.
-        let records = checkpoints.log(closed.records()).inspect_err(|_| {
+        let records = checkpoints.append_transfer_records(closed.records()).inspect_err(|_| {
             memory.unsigned = self.log.logs().log_size(&self.log.id).unwrap_or_default();
         })?;
         self.encrypt(&closed, &records, &checkpoints, &on_success, &partial).map_err(|error| match error {
-            DraftError::Write(error) => directory.problem(&error),
+            DraftError::Write(error) => directory.describe_write_error(&error),
             error => Problem::new(error),
         })?;
 
@@ -339,7 +345,7 @@ impl ExportJob {
         {
             return Err(Problem::new(format!("file {number} was not written: {reason}")).into());
         }
-        let length = partial.finish().map_err(|error| directory.problem(&error))?;
+        let length = partial.finish().map_err(|error| directory.describe_write_error(&error))?;
 
         on_success.resends.retain(|files| Some(*files) != fills);
         on_success.written = Some((number, time));
@@ -375,7 +381,7 @@ impl ExportJob {
         closed.write(records, &Vec::from_iter(logs), BufWriter::new(&partial.file))
     }
 
-    fn show_terms(&self, permissions: &ExportPermissions, memory: &TransientExportState) {
+    fn update_permission_status(&self, permissions: &ExportPermissions, memory: &TransientExportState) {
         self.handle.set_problem(permissions.problem.clone().or_else(|| memory.refused.clone()));
         let mut status = self.status.lock();
         let configured = || self.config.partner.clone().unwrap_or_else(|| self.config.name.clone());
@@ -386,7 +392,7 @@ impl ExportJob {
         status.paused.clone_from(&permissions.paused);
     }
 
-    fn show(&self, state: &ExportState) {
+    fn update_status(&self, state: &ExportState) {
         let mut status = self.status.lock();
         let totals = state.totals;
         status.last_file = state.written.map(|(number, _)| number);

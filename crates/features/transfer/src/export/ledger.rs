@@ -145,7 +145,7 @@ impl ExportTotals {
 
 impl ExportState {
     /// Schedules a resend of all files from `first` onwards.
-    pub(super) fn resend(&mut self, mut first: u64) {
+    pub(super) fn schedule_resend(&mut self, mut first: u64) {
         while let Some(earlier) = self.resends.pop_if(|earlier| earlier.last + 1 >= first) {
             first = first.min(earlier.first);
         }
@@ -175,8 +175,9 @@ pub(super) struct ExportLedger {
 impl ExportLedger {
     /// The ledger is keyed by receiver, so renaming a section does not reset the file numbers that the receiver tracks.
     pub(super) fn open(storage: &GatewayStorage, receiver: &ReceivingHub) -> Result<Self, StoreError> {
-        let rows =
-            storage.key_values(Dataset::TransferExports).below(&format!("{}/{}/", receiver.consortium, receiver.hub));
+        let rows = storage
+            .key_values(Dataset::TransferExports)
+            .with_prefix(&format!("{}/{}/", receiver.consortium, receiver.hub));
         let state: ExportState = rows.get(STATE)?.as_deref().map(decode).transpose()?.unwrap_or_default();
         Ok(Self { rows, stored: state.clone(), state, changes: BTreeMap::new() })
     }
@@ -195,19 +196,19 @@ impl ExportLedger {
         self.rows.prefetch(objects.iter().map(|uuid| format!("{OBJECT}{uuid}")))
     }
 
-    pub(super) fn entry(&self, uuid: &ObjectUuid) -> Result<ExportEntry, StoreError> {
+    pub(super) fn load_entry(&self, uuid: &ObjectUuid) -> Result<ExportEntry, StoreError> {
         let name = format!("{OBJECT}{uuid}");
         let bytes = self.changes.get(&name).cloned().map_or_else(|| self.rows.get(&name), Ok)?;
         Ok(bytes.as_deref().map(decode).transpose()?.unwrap_or_default())
     }
 
-    pub(super) fn replace(&mut self, uuid: &ObjectUuid, old: &ExportEntry, new: &ExportEntry) {
+    pub(super) fn replace_entry(&mut self, uuid: &ObjectUuid, old: &ExportEntry, new: &ExportEntry) {
         if old == new {
             return;
         }
 
-        let before = index_rows(uuid, old);
-        let mut after = index_rows(uuid, new);
+        let before = build_index_rows(uuid, old);
+        let mut after = build_index_rows(uuid, new);
         for name in before.into_keys() {
             if after.remove(&name).is_none() {
                 self.changes.insert(name, None);
@@ -222,19 +223,24 @@ impl ExportLedger {
     }
 
     /// Returns up to `limit` objects whose last file is in `files`. Ignores uncommitted changes.
-    pub(super) fn named_in(&self, files: FileNumberRange, limit: usize) -> Result<Vec<ObjectUuid>, StoreError> {
-        self.indexed(BY_FILE, files.first, files.last, limit)
+    pub(super) fn list_objects_in_files(
+        &self,
+        files: FileNumberRange,
+        limit: usize,
+    ) -> Result<Vec<ObjectUuid>, StoreError> {
+        self.scan_index(BY_FILE, files.first, files.last, limit)
     }
 
     /// Returns up to `limit` objects that are due. Ignores uncommitted changes.
-    pub(super) fn due(&self, now: UnixSeconds, limit: usize) -> Result<Vec<ObjectUuid>, StoreError> {
-        self.indexed(BY_DUE_TIME, 0, now.0, limit)
+    pub(super) fn list_due_objects(&self, now: UnixSeconds, limit: usize) -> Result<Vec<ObjectUuid>, StoreError> {
+        self.scan_index(BY_DUE_TIME, 0, now.0, limit)
     }
 
-    fn indexed(&self, index: &str, first: u64, last: u64, limit: usize) -> Result<Vec<ObjectUuid>, StoreError> {
+    fn scan_index(&self, index: &str, first: u64, last: u64, limit: usize) -> Result<Vec<ObjectUuid>, StoreError> {
         let read = |limit| {
-            let rows = self.rows.range(index, &format!("{first:016x}"), limit)?;
-            let named = rows.iter().filter_map(|(name, _)| parse(name)).take_while(|(number, _)| *number <= last);
+            let rows = self.rows.read_range(index, &format!("{first:016x}"), limit)?;
+            let named =
+                rows.iter().filter_map(|(name, _)| parse_index_key(name)).take_while(|(number, _)| *number <= last);
             Ok::<Vec<_>, StoreError>(named.map(|(_, uuid)| uuid).collect())
         };
         // The range is usually empty, so probe with one row to avoid reading rows beyond it.
@@ -242,15 +248,15 @@ impl ExportLedger {
     }
 
     /// Returns the earlier withdrawals to repeat in the next file, and deletes expired ones as it finds them.
-    pub(super) fn repeats(&mut self, now: UnixSeconds) -> Result<Vec<Withdrawal>, StoreError> {
+    pub(super) fn select_withdrawals_to_repeat(&mut self, now: UnixSeconds) -> Result<Vec<Withdrawal>, StoreError> {
         // The newest withdrawals are in every file. Reading one row more shows whether there are older ones.
-        let mut rows = self.rows.range(REPEATED, "", REPEATS + 1)?;
+        let mut rows = self.rows.read_range(REPEATED, "", REPEATS + 1)?;
         if rows.len() > REPEATS
             && let Some((first_older, _)) = rows.pop()
         {
             // Older ones take turns: continue where the last file stopped, and start again after the oldest.
             let start = self.state.repeat_from.as_str().max(first_older.as_str());
-            let mut older = self.rows.range(REPEATED, start, REPEATS + 1)?;
+            let mut older = self.rows.read_range(REPEATED, start, REPEATS + 1)?;
             let next = if older.len() > REPEATS { older.pop() } else { None };
             self.state.repeat_from = next.map(|(name, _)| name).unwrap_or_default();
             rows.append(&mut older);
@@ -259,7 +265,8 @@ impl ExportLedger {
         let mut repeats = Vec::new();
         for (name, value) in rows {
             // The row's name holds the complement of the time, so that the newest sort first.
-            let has_expired = parse(&name).is_none_or(|(time, _)| now.0.saturating_sub(!time) > REPEAT_SECONDS);
+            let has_expired =
+                parse_index_key(&name).is_none_or(|(time, _)| now.0.saturating_sub(!time) > REPEAT_SECONDS);
             let name = format!("{REPEATED}{name}");
             if has_expired {
                 self.changes.insert(name, None);
@@ -271,7 +278,7 @@ impl ExportLedger {
     }
 }
 
-fn index_rows(uuid: &ObjectUuid, entry: &ExportEntry) -> BTreeMap<String, Vec<u8>> {
+fn build_index_rows(uuid: &ObjectUuid, entry: &ExportEntry) -> BTreeMap<String, Vec<u8>> {
     let name = |index: &str, number: u64| format!("{index}{number:016x}/{uuid}");
     let mut rows = BTreeMap::new();
     rows.extend(entry.file.map(|file| (name(BY_FILE, file), Vec::new())));
@@ -283,7 +290,7 @@ fn index_rows(uuid: &ObjectUuid, entry: &ExportEntry) -> BTreeMap<String, Vec<u8
     rows
 }
 
-fn parse(name: &str) -> Option<(u64, ObjectUuid)> {
+fn parse_index_key(name: &str) -> Option<(u64, ObjectUuid)> {
     let mut parts = name.split('/');
     Some((u64::from_str_radix(parts.next()?, 16).ok()?, ObjectUuid::from_hex(parts.next()?).ok()?))
 }

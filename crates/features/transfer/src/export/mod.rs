@@ -57,7 +57,7 @@ impl TransferExporter {
             ServiceError::not_found_text(format!("no [[transfer_out]] has the name `{}`", name.escape_debug()))
                 .hint("`cresset transfer status` lists them")
         })?;
-        job.resend(from)?;
+        job.schedule_resend(from)?;
         Ok(job.status())
     }
 }

@@ -50,7 +50,7 @@ impl TransferNotices {
         {
             let since = UnixSeconds(lost.from.0.saturating_sub(WITHDRAWAL_DELAY_S));
             let blind = withdrawals.blind_withdrawals(since, lost.published_until(), |copy| {
-                Ok(ledger.entry(&copy.uuid)?.delivered.includes(copy.version))
+                Ok(ledger.load_entry(&copy.uuid)?.delivered.includes(copy.version))
             })?;
             self.are_unsent |= blind != self.blind;
             self.blind = blind;
@@ -60,7 +60,7 @@ impl TransferNotices {
     }
 
     /// Adds the notices to a file. Blind withdrawals can be numerous, so unchanged ones are added only if `repeats_all` is set.
-    pub(super) fn add_to(&self, draft: &mut TransferDraft, repeats_all: bool) {
+    pub(super) fn add_to_draft(&self, draft: &mut TransferDraft, repeats_all: bool) {
         draft.set_suspensions(&self.suspensions);
         if self.are_unsent || repeats_all {
             draft.set_blind_withdrawals(&self.blind);

@@ -6,7 +6,7 @@ use cresset_gateway::accounts::AccountIndex;
 use cresset_gateway::connector::{AccountPin, AccountPinError};
 use cresset_hub::access::{AccountId, Principal, TransferBoundary};
 use cresset_hub::log::LocalLog;
-use cresset_hub::text::time;
+use cresset_hub::text::format_utc_time;
 use cresset_policy::{Client, ClientKind};
 use cresset_protocol::diagnostic::{Diagnostic, Problem};
 use cresset_protocol::membership::RosterChain;
@@ -38,13 +38,13 @@ pub(super) struct PermissionInputs<'a> {
 
 impl PermissionInputs<'_> {
     /// Works out what may be sent now. If the settings became invalid, the last valid ones still let withdrawals be sent.
-    pub(super) fn terms(&self, state: &mut ExportState) -> Result<ExportPermissions, Problem> {
+    pub(super) fn resolve_permissions(&self, state: &mut ExportState) -> Result<ExportPermissions, Problem> {
         let roster = self.chain.effective();
         let hub = roster.hub(&self.log.me).ok_or_else(|| Problem::new("this hub is not in the roster"))?;
-        let link = PartnerLinkKind::of(hub);
+        let link = PartnerLinkKind::for_hub(hub);
 
         // The stored boundary changes only while the roster's entry is valid.
-        let (partner, roster_problem) = match self.partner(link, state) {
+        let (partner, roster_problem) = match self.find_partner(link, state) {
             Ok(partner) => {
                 let ceiling = partner.as_ref().map_or(link.ceiling_max(), |partner| partner.ceiling);
                 state.boundary = Some(if link == PartnerLinkKind::Bridge {
@@ -60,14 +60,14 @@ impl PermissionInputs<'_> {
             return Err(roster_problem.unwrap_or_default());
         };
 
-        let (principal, account_problem) = self.principal(state)?;
+        let (principal, account_problem) = self.resolve_principal(state)?;
         let problem = roster_problem.or(account_problem);
         let paused = self.find_pause_reason(partner.as_ref(), problem.as_ref());
 
         // Without an enabled account nothing may cross, so all that was sent gets withdrawn.
         Ok(ExportPermissions {
             boundary: if principal.is_some() { boundary } else { TransferBoundary::Closed },
-            principal: principal.unwrap_or_else(nobody),
+            principal: principal.unwrap_or_else(unprivileged_principal),
             link,
             partner: partner.map(|partner| partner.name),
             paused,
@@ -85,28 +85,28 @@ impl PermissionInputs<'_> {
             return Some(problem.message.clone());
         }
         if let Some(partner) = ended {
-            return Some(format!("the agreement ended at {}", time(partner.until.0)));
+            return Some(format!("the agreement ended at {}", format_utc_time(partner.until.0)));
         }
         self.receiver_suspension.map(str::to_owned)
     }
 
     /// Returns the partner's roster entry. Settings cannot bypass it: an entry that names this hub is required if the hub is a
     /// bridge, if the transfer used to be a bridge transfer, or if the roster lists the receiver's consortium.
-    fn partner(&self, link: PartnerLinkKind, state: &ExportState) -> Result<Option<Partner>, Problem> {
+    fn find_partner(&self, link: PartnerLinkKind, state: &ExportState) -> Result<Option<Partner>, Problem> {
         if self.receiver.consortium == self.log.consortium {
             return Err(Problem::hinted("the key belongs to a hub of this consortium", "use the receiver's key file"));
         }
 
         let hint = "the officers list partners with `cresset-pki roster next --partner`; check `partner`";
         let invalid = |error| Problem::hinted(error, hint);
-        let partners = Partners::of_chain(self.chain).map_err(invalid)?;
+        let partners = Partners::from_chain(self.chain).map_err(invalid)?;
 
         let is_needed = link == PartnerLinkKind::Bridge || matches!(state.boundary, Some(TransferBoundary::Bridge(_)));
-        let listed = partners.of_consortium(&self.receiver.consortium).map(|partner| &partner.name);
+        let listed = partners.find_by_consortium(&self.receiver.consortium).map(|partner| &partner.name);
         let name = self.config.partner.as_ref().or(is_needed.then_some(&self.config.name)).or(listed);
         let Some(name) = name else { return Ok(None) };
 
-        let partner = Partners::entry_for(self.chain, name, &self.log.me).map_err(invalid)?;
+        let partner = Partners::find_usable_entry(self.chain, name, &self.log.me).map_err(invalid)?;
         if partner.consortium != self.receiver.consortium {
             let message =
                 format!("the key belongs to consortium {}, which is not partner `{name}`", self.receiver.consortium);
@@ -116,7 +116,7 @@ impl PermissionInputs<'_> {
     }
 
     /// Resolves the account whose data is sent; `None` if it is revoked. An unknown name may be a typo, so it revokes nothing.
-    fn principal(&self, state: &mut ExportState) -> Result<(Option<Principal>, Option<Problem>), Problem> {
+    fn resolve_principal(&self, state: &mut ExportState) -> Result<(Option<Principal>, Option<Problem>), Problem> {
         let pinned = state.account.clone().map(|(setting, id)| AccountPin { setting, id: Some(id) });
         let mut pin = pinned.unwrap_or_default();
         let problem = pin.resolve(self.accounts, &self.config.account).err().as_ref().map(AccountPinError::problem);
@@ -135,6 +135,6 @@ impl PermissionInputs<'_> {
     }
 }
 
-fn nobody() -> Principal {
+fn unprivileged_principal() -> Principal {
     internal_principal("a transfer", Client::new(ClientKind::Anyone))
 }

@@ -21,7 +21,7 @@ use super::ledger::{ExportLedger, ExportState, UnrecordedPeriod};
 const PAGE: usize = 4_096;
 
 /// Replays the next page of leaves into the ledger, and returns whether it has caught up. The start-up check must have passed.
-pub(super) fn advance(
+pub(super) fn replay_next_page(
     ledger: &mut ExportLedger,
     local: &LocalLog,
     directory: &ExportDirectory<'_>,
@@ -35,7 +35,7 @@ pub(super) fn advance(
     let first_log = own_logs.first().copied().unwrap_or(local.id);
 
     let (log, from) = ledger.state.logged.unwrap_or((first_log, LeafIndex(0)));
-    let leaves_read = match read_page(ledger, local, &directory.receiver, &log, from) {
+    let leaves_read = match replay_leaves(ledger, local, &directory.receiver, &log, from) {
         Err(StoreError::UnknownLog { .. }) => 0,
         result => result?,
     };
@@ -59,22 +59,22 @@ pub(super) fn advance(
 /// Schedules a resend of any files that were written after the ledger's backup, and records that period as lost.
 fn resend_unrecorded_files(state: &mut ExportState, local: &LocalLog, directory: &ExportDirectory<'_>) {
     // A hub without peers cannot recover its log, but the files may still be in the directory.
-    while directory.has(state.number + 1) {
+    while directory.has_file(state.number + 1) {
         state.number += 1;
     }
 
     if state.accounted < state.number {
-        state.resend(state.accounted + 1);
+        state.schedule_resend(state.accounted + 1);
         let from = state.lost.map(|lost| lost.from).or(state.written.map(|(_, time)| time));
         state.lost = Some(UnrecordedPeriod { from: from.unwrap_or_default(), until: local.now() });
     }
 
-    directory.discard(state.accounted);
+    directory.discard_partial_file(state.accounted);
     state.accounted = state.number;
 }
 
 /// Replays one page of log leaves into the ledger, and returns how many were read.
-fn read_page(
+fn replay_leaves(
     ledger: &mut ExportLedger,
     local: &LocalLog,
     receiver: &ReceivingHub,
@@ -96,7 +96,7 @@ fn read_page(
         };
 
         // Replay only this receiver's files that the ledger does not know.
-        let Some(share) = transfer_share(opening) else { continue };
+        let Some(share) = decode_transfer_share(opening) else { continue };
         if share.receiver != *receiver || share.number <= ledger.state.accounted {
             continue;
         }
@@ -104,33 +104,35 @@ fn read_page(
 
         // The record's audit part lists the file's objects and withdrawals.
         let Some(part) = logs.audit_part(log, index)? else { continue };
-        let Ok(audit) = TransferAudit::open(&part.audit, &share) else { continue };
+        let Ok(audit) = TransferAudit::decode_and_verify(&part.audit, &share) else { continue };
         for item in &audit.items {
-            replay(ledger, &share, item)?;
+            replay_item(ledger, &share, item)?;
         }
     }
 
     Ok(entries.len())
 }
 
-fn transfer_share(opening: &Opening) -> Option<TransferShare> {
+fn decode_transfer_share(opening: &Opening) -> Option<TransferShare> {
     let is_transfer = RecordKind::of_share(&opening.share) == Some(RecordKind::Transfer);
     if is_transfer { TransferShare::decode(&opening.share).ok() } else { None }
 }
 
-fn replay(ledger: &mut ExportLedger, share: &TransferShare, item: &TransferItem) -> Result<(), StoreError> {
+fn replay_item(ledger: &mut ExportLedger, share: &TransferShare, item: &TransferItem) -> Result<(), StoreError> {
     let uuid = match item {
         TransferItem::Object(object) => object.uuid,
         TransferItem::Withdrawal(withdrawal) => withdrawal.uuid,
     };
-    let old = ledger.entry(&uuid)?;
+    let old = ledger.load_entry(&uuid)?;
     let mut new = old.clone();
     match item {
-        TransferItem::Object(object) => new.deliver(TransferDisclosure::unknown(object.version), share.number),
+        TransferItem::Object(object) => {
+            new.record_delivery(TransferDisclosure::placeholder(object.version), share.number)
+        }
         TransferItem::Withdrawal(sent) => {
-            new.withdraw(SentWithdrawal::new(sent.version, sent.class.0, share.number, share.time))
+            new.record_withdrawal(SentWithdrawal::new(sent.version, sent.class.0, share.number, share.time))
         }
     }
-    ledger.replace(&uuid, &old, &new);
+    ledger.replace_entry(&uuid, &old, &new);
     Ok(())
 }

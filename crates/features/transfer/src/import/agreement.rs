@@ -25,16 +25,16 @@ impl ImportAgreement {
         me: HubId,
         storage: &GatewayStorage,
     ) -> Result<Self, ServiceError> {
-        let error = match Partners::entry_for(chain, name, &me) {
+        let error = match Partners::find_usable_entry(chain, name, &me) {
             Ok(partner) => return Ok(Self { partner, is_replaced: false }),
             Err(error) => error,
         };
 
         // If the roster names another hub, this one counts as replaced only if it has imported files before.
-        let partners = Partners::of_chain(chain).unwrap_or_default();
+        let partners = Partners::from_chain(chain).unwrap_or_default();
         if matches!(error, PartnersError::OtherHub { .. })
-            && let Some(listed) = partners.named(name)
-            && !PartnerStore::new(storage, listed.consortium).state()?.senders.is_empty()
+            && let Some(listed) = partners.find_by_name(name)
+            && !PartnerStore::new(storage, listed.consortium).load_state()?.senders.is_empty()
         {
             let partner = Partner { hub: me, ..listed.clone() };
             partner.check(chain.effective().body()).map_err(|error| {

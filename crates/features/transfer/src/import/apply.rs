@@ -17,7 +17,7 @@ use super::agreement::ImportAgreement;
 use super::blind;
 use super::history::{FilePosition, ObjectImportHistory};
 use super::numbers::FileNumbering;
-use super::state::{ImportChanges, PartnerImportState, PartnerStore, SenderState, history_name, push_newest};
+use super::state::{ImportChanges, PartnerImportState, PartnerStore, SenderState, history_row_key, push_newest};
 use super::status::{SkippedObject, split_hint};
 
 const CHUNK: usize = 1_024;
@@ -27,38 +27,38 @@ const SKIPPED_MAX: usize = 100;
 pub(super) struct Importer<'a> {
     pub(super) hub: &'a HubInfo,
     pub(super) imports: &'a ImportService,
-    pub(super) entry: &'a ImportAgreement,
+    pub(super) agreement: &'a ImportAgreement,
     pub(super) amber_to: Option<&'a str>,
-    pub(super) rows: &'a PartnerStore,
+    pub(super) store: &'a PartnerStore,
 }
 
 impl Importer<'_> {
     /// Applies a file; after an error it must be kept for a retry. Its withdrawals are applied even if its objects fail.
-    pub(super) fn apply(&self, mut file: Transfer) -> Result<(), ServiceError> {
-        let mut state = self.rows.state()?;
+    pub(super) fn apply_file(&self, mut file: Transfer) -> Result<(), ServiceError> {
+        let mut state = self.store.load_state()?;
         let number = file.number;
         let sender = state.senders.entry(file.sender.hub.to_string()).or_default();
         sender.domain.clone_from(&file.sender.domain);
 
         // A hub that serves this partner again needs the files whose objects it has left out meanwhile.
-        if !self.entry.is_replaced
+        if !self.agreement.is_replaced
             && let Some(first) = sender.left_out_from.take()
         {
-            sender.numbering.reopen(first);
+            sender.numbering.mark_missing_from(first);
         }
 
-        let is_needed = sender.numbering.admit(number, file.time.0);
+        let is_needed = sender.numbering.register_file(number, file.time.0);
         let mut changes = ImportChanges::default();
         if is_needed {
-            if self.entry.is_replaced && !file.objects.is_empty() {
+            if self.agreement.is_replaced && !file.objects.is_empty() {
                 convert_objects_to_withdrawals(&mut file, sender);
             }
 
             // Files can arrive out of order, and an older one must not undo a newer one.
             let position =
                 FilePosition { sender: file.sender.hub, run: sender.numbering.run, number, time: file.time.0 };
-            changes.publications = blind::resolve(self.rows, &mut file, position)?;
-            changes.histories = self.drop_overtaken(&mut file, position, &sender.numbering)?;
+            changes.publications = blind::resolve_withdrawals(self.store, &mut file, position)?;
+            changes.histories = self.drop_superseded_items(&mut file, position, &sender.numbering)?;
         }
 
         // Even a duplicate can bring rosters and suspensions. A new file is stored as missing until its items are
@@ -66,21 +66,21 @@ impl Importer<'_> {
         self.update_members(&file)?;
         changes.chain = file.chain_changed.then_some(&file.chain);
         changes.heads = Some(&file.heads);
-        self.rows.write(&state, changes)?;
+        self.store.write(&state, changes)?;
 
         if is_needed { self.apply_items(file, state) } else { Ok(()) }
     }
 
     /// Stores which of the partner's hubs are excluded, according to the file's rosters and suspensions.
     fn update_members(&self, file: &Transfer) -> Result<(), ServiceError> {
-        let stored = self.rows.members()?;
+        let stored = self.store.load_members()?;
         let mut members = stored.clone();
         if let Err(error) = members.update(&file.chain, &file.suspensions, self.hub.now()) {
-            tracing::warn!(partner = self.entry.partner.name, %error, "cannot update the suspensions of a partner's hubs");
+            tracing::warn!(partner = self.agreement.partner.name, %error, "cannot update the suspensions of a partner's hubs");
         }
 
         if members != stored {
-            self.rows.set_members(&members)?;
+            self.store.set_members(&members)?;
         }
         Ok(())
     }
@@ -92,30 +92,32 @@ impl Importer<'_> {
         let is_temporary = |barred| matches!(barred, TransferDenial::Ended | TransferDenial::RosterExpired);
         let is_complete = !file.objects.iter().any(|object| object.barred.is_some_and(is_temporary));
 
-        let result = self.withdraw(&file.withdrawals, &mut state).and_then(|()| self.publish(&mut file, &mut state));
+        let result = self
+            .apply_withdrawals(&file.withdrawals, &mut state)
+            .and_then(|()| self.publish_objects(&mut file, &mut state));
         if result.is_err() {
             // Save the counters, because a retry would skip the completed work without counting it.
-            self.rows.write(&state, ImportChanges::default())?;
+            self.store.write(&state, ImportChanges::default())?;
             return result;
         }
 
         let number = file.number;
         let numbering = &mut state.senders.entry(file.sender.hub.to_string()).or_default().numbering;
         if is_complete {
-            numbering.fill(number..=number);
+            numbering.mark_imported(number..=number);
         }
         if let Some(fills) = file.fills {
             // This file completes a resend, which replaces earlier files.
-            numbering.fill(fills.first..=fills.last.min(number.saturating_sub(1)));
+            numbering.mark_imported(fills.first..=fills.last.min(number.saturating_sub(1)));
         }
 
         state.totals.files += 1;
         state.last_imported = Some(self.hub.now().0);
-        self.rows.write(&state, ImportChanges::default())
+        self.store.write(&state, ImportChanges::default())
     }
 
     /// Removes items that a later file has superseded, and returns the changed histories.
-    fn drop_overtaken(
+    fn drop_superseded_items(
         &self,
         file: &mut Transfer,
         position: FilePosition,
@@ -125,22 +127,23 @@ impl Importer<'_> {
 
         // A withdrawal is dropped if it changes nothing, and narrowed if a later file has sent a version again.
         for withdrawals in std::mem::take(&mut file.withdrawals).chunks(CHUNK) {
-            let _prefetch = self.rows.values.prefetch(withdrawals.iter().map(|item| history_name(&item.uuid)));
+            let _prefetch = self.store.values.prefetch(withdrawals.iter().map(|item| history_row_key(&item.uuid)));
             for withdrawal in withdrawals {
                 let record =
                     |history: &mut ObjectImportHistory| history.add_withdrawal(position, withdrawal, numbering);
-                if let Some(version) = self.change(&mut changed, withdrawal.uuid, record)? {
+                if let Some(version) = self.update_history(&mut changed, withdrawal.uuid, record)? {
                     file.withdrawals.push(Withdrawal { version, ..*withdrawal });
                 }
             }
         }
 
         // An object is dropped if a later file has replaced or withdrawn it.
-        let _prefetch = self.rows.values.prefetch(file.objects.iter().map(|object| history_name(&object.share.uuid)));
+        let _prefetch =
+            self.store.values.prefetch(file.objects.iter().map(|object| history_row_key(&object.share.uuid)));
         for object in std::mem::take(&mut file.objects) {
             let record =
                 |history: &mut ObjectImportHistory| history.add_view(position, object.share.version).then_some(());
-            if self.change(&mut changed, object.share.uuid, record)?.is_some() {
+            if self.update_history(&mut changed, object.share.uuid, record)?.is_some() {
                 file.objects.push(object);
             }
         }
@@ -149,7 +152,7 @@ impl Importer<'_> {
     }
 
     /// Applies `change` to an object's history. `change` returns `None` if it made no change.
-    fn change<T>(
+    fn update_history<T>(
         &self,
         changed: &mut BTreeMap<ObjectUuid, ObjectImportHistory>,
         uuid: ObjectUuid,
@@ -158,7 +161,7 @@ impl Importer<'_> {
         if let Some(known) = changed.get_mut(&uuid) {
             return Ok(change(known));
         }
-        let mut history = self.rows.history(&uuid)?;
+        let mut history = self.store.load_history(&uuid)?;
         let result = change(&mut history);
         if result.is_some() {
             changed.insert(uuid, history);
@@ -167,10 +170,14 @@ impl Importer<'_> {
     }
 
     /// Tries every withdrawal, even if some fail.
-    fn withdraw(&self, withdrawals: &[Withdrawal], state: &mut PartnerImportState) -> Result<(), ServiceError> {
+    fn apply_withdrawals(
+        &self,
+        withdrawals: &[Withdrawal],
+        state: &mut PartnerImportState,
+    ) -> Result<(), ServiceError> {
         let mut outcome = Ok(());
         for Withdrawal { uuid, version, class } in withdrawals {
-            match self.imports.withdraw(&self.entry.partner.consortium, uuid, *version, class.0) {
+            match self.imports.withdraw(&self.agreement.partner.consortium, uuid, *version, class.0) {
                 Ok(took_back) => state.totals.withdrawals += u64::from(took_back),
                 Err(error) => outcome = Err(error),
             }
@@ -180,28 +187,28 @@ impl Importer<'_> {
 
     /// Publishes a file's objects at this hub, and counts them in `state`. Fails, so that the file is retried, if
     /// the sender is suspended or an object cannot be imported yet.
-    fn publish(&self, file: &mut Transfer, state: &mut PartnerImportState) -> Result<(), ServiceError> {
+    fn publish_objects(&self, file: &mut Transfer, state: &mut PartnerImportState) -> Result<(), ServiceError> {
         let objects = std::mem::take(&mut file.objects);
         if objects.is_empty() {
             return Ok(());
         }
-        if let Some(suspension) = self.rows.members()?.suspension(&file.sender.hub, self.hub.now()) {
-            return Err(ServiceError::not_yet(suspension)
+        if let Some(suspension) = self.store.load_members()?.exclusion_reason(&file.sender.hub, self.hub.now()) {
+            return Err(ServiceError::retryable_error(suspension)
                 .hint("the file's objects are imported when the suspension ends; delete the file to prevent that"));
         }
 
         let amber_to = match self.amber_to {
-            Some(setting) => Some(self.group(setting)?),
+            Some(setting) => Some(self.resolve_group(setting)?),
             None => None,
         };
 
         // Other hubs need the partner's rosters to verify where the objects come from.
         if objects.iter().any(|object| object.barred.is_none()) {
-            self.imports.announce(&file.chain)?;
+            self.imports.publish_partner_rosters(&file.chain)?;
         }
 
         let source =
-            ImportSource { partner: &self.entry.partner, chain: &file.chain, sender: file.sender.hub, amber_to };
+            ImportSource { partner: &self.agreement.partner, chain: &file.chain, sender: file.sender.hub, amber_to };
         let uuids = Vec::from_iter(objects.iter().map(|object| object.share.uuid));
         let mut skipped = Vec::new();
         let mut retry_cause = None;
@@ -218,8 +225,8 @@ impl Importer<'_> {
         // Return before the skipped objects are recorded, because the retry would record them again.
         if let Some(cause) = retry_cause {
             return Err(match split_hint(&cause) {
-                (message, Some(hint)) => ServiceError::not_yet(message).hint(hint),
-                (message, None) => ServiceError::not_yet(message),
+                (message, Some(hint)) => ServiceError::retryable_error(message).hint(hint),
+                (message, None) => ServiceError::retryable_error(message),
             });
         }
         for (uuid, cause) in skipped {
@@ -229,14 +236,14 @@ impl Importer<'_> {
     }
 
     fn record_skipped(&self, state: &mut PartnerImportState, object: SkippedObject) {
-        let partner = self.entry.partner.name.as_str();
+        let partner = self.agreement.partner.name.as_str();
         let SkippedObject { uuid, file, cause } = &object;
         tracing::warn!(partner, file, uuid, cause, "skipped an object in a transfer file");
         state.totals.skipped += 1;
         push_newest(&mut state.skipped, object, SKIPPED_MAX);
     }
 
-    fn group(&self, setting: &str) -> Result<GroupId, ServiceError> {
+    fn resolve_group(&self, setting: &str) -> Result<GroupId, ServiceError> {
         let membership = self.hub.membership();
         let id = setting.parse::<GroupId>().ok();
         let mut named = membership.groups.values().filter(|group| group.name == setting || Some(group.id) == id);

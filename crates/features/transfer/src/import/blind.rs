@@ -6,13 +6,13 @@ use cresset_federation::{PublicationDigest, Transfer, Withdrawal};
 use cresset_hub::error::ServiceError;
 
 use super::history::{FilePosition, PublicationState};
-use super::state::{PartnerStore, publication_name};
+use super::state::{PartnerStore, publication_row_key};
 
 const CHUNK: usize = 1_024;
 
 /// Resolves digest-only withdrawals of known objects, and drops objects that a later file has withdrawn by digest. Returns the rows
 /// to store.
-pub(super) fn resolve(
+pub(super) fn resolve_withdrawals(
     store: &PartnerStore,
     file: &mut Transfer,
     position: FilePosition,
@@ -20,12 +20,12 @@ pub(super) fn resolve(
     let mut changed = BTreeMap::new();
 
     for withdrawals in file.blind_withdrawals.chunks(CHUNK) {
-        let _prefetch = store.values.prefetch(withdrawals.iter().map(|blind| publication_name(&blind.publication)));
+        let _prefetch = store.values.prefetch(withdrawals.iter().map(|blind| publication_row_key(&blind.publication)));
         for blind in withdrawals {
-            match store.publication(&blind.publication)? {
+            match store.load_publication(&blind.publication)? {
                 // The digest is known, so this becomes an ordinary withdrawal, unless the version was sent again.
                 Some(PublicationState::Arrived(other_file, uuid, version))
-                    if !store.history(&uuid)?.was_sent_after(other_file, version) =>
+                    if !store.load_history(&uuid)?.was_sent_after(other_file, version) =>
                 {
                     file.withdrawals.push(Withdrawal { uuid, version, class: blind.class });
                 }
@@ -39,10 +39,11 @@ pub(super) fn resolve(
     }
 
     // Keep each object and record its digest, unless a later file has already withdrawn or delivered it.
-    let _prefetch = store.values.prefetch(file.objects.iter().map(|object| publication_name(&object.publication())));
+    let _prefetch =
+        store.values.prefetch(file.objects.iter().map(|object| publication_row_key(&object.publication_digest())));
     for object in std::mem::take(&mut file.objects) {
-        let digest = object.publication();
-        match store.publication(&digest)? {
+        let digest = object.publication_digest();
+        match store.load_publication(&digest)? {
             Some(PublicationState::Withdrawn(other_file) | PublicationState::Arrived(other_file, ..))
                 if other_file.is_after(&position) => {}
             _ => {

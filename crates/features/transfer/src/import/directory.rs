@@ -30,7 +30,7 @@ pub(super) struct ImportDirectory {
 pub(super) struct FileChangeStamp([i128; 4]);
 
 impl FileChangeStamp {
-    fn of(file: &Metadata) -> Self {
+    fn from_metadata(file: &Metadata) -> Self {
         Self([file.ino().into(), file.len().into(), file.mtime().into(), file.mtime_nsec().into()])
     }
 }
@@ -91,7 +91,7 @@ impl ImportDirectory {
                 }
             } else if is_file_name(&name) {
                 listing.files += 1;
-                let stamp = FileChangeStamp::of(&metadata);
+                let stamp = FileChangeStamp::from_metadata(&metadata);
                 let mut is_due = true;
                 if let Some(mut waiting) = previously_waiting.remove(&name) {
                     waiting.restart_if_changed(stamp, now);
@@ -133,7 +133,7 @@ impl ImportDirectory {
     }
 
     /// Schedules a retry. Returns `false` if the file has been unchanged for `max_wait` seconds, or too many files are waiting.
-    pub(super) fn wait(
+    pub(super) fn schedule_retry(
         &mut self,
         name: &str,
         stamp: FileChangeStamp,
@@ -156,7 +156,7 @@ impl ImportDirectory {
     }
 
     /// Schedules an immediate retry of the files that are blocked by a problem, not merely incomplete.
-    pub(super) fn retry(&mut self) {
+    pub(super) fn retry_blocked_files(&mut self) {
         self.waiting.values_mut().filter(|waiting| waiting.problem.is_some()).for_each(|waiting| waiting.due = 0);
     }
 

@@ -35,7 +35,7 @@ impl FilePosition {
     /// Whether all files from this one up to, but excluding, `later` were imported.
     fn is_complete_until(&self, later: &Self, numbering: &FileNumbering) -> bool {
         let is_same_run = (self.sender, self.run) == (later.sender, later.run);
-        is_same_run && self.number < later.number && !numbering.lacks(self.number..=later.number - 1)
+        is_same_run && self.number < later.number && !numbering.is_any_missing(self.number..=later.number - 1)
     }
 }
 

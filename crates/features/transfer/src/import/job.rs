@@ -65,7 +65,7 @@ struct ImportWorkState {
     directory: ImportDirectory,
     chain: Option<RosterChain>,
     /// The local roster version, whether this hub may release, and whether the sender is suspended. A change retries blocked files.
-    terms: (RosterVersion, bool, bool),
+    retry_conditions: (RosterVersion, bool, bool),
 }
 
 pub(crate) struct ImportConnector {
@@ -75,7 +75,7 @@ pub(crate) struct ImportConnector {
 
 impl Connector for ImportConnector {
     async fn step(&mut self, _: StepTrigger) -> Result<StepProgress, ConnectorFailure> {
-        Ok(block_in_place(|| self.job.poll(&self.stop))?)
+        Ok(block_in_place(|| self.job.poll_directory(&self.stop))?)
     }
 }
 
@@ -87,7 +87,7 @@ impl ImportJob {
         key: &Arc<TransferKey>,
         config: &ImportConfig,
     ) -> Self {
-        let schedule = ConnectorSchedule::every(POLL_S).with_retry_max(RETRY_MAX_S);
+        let schedule = ConnectorSchedule::from_interval_s(POLL_S).with_retry_max(RETRY_MAX_S);
         let directory = ImportDirectory::new(config.directory.clone());
 
         Self {
@@ -100,7 +100,7 @@ impl ImportJob {
             key: key.clone(),
             verifier: CachingVerifier::default(),
             started: context.hub.now(),
-            work: Mutex::new(ImportWorkState { directory, chain: None, terms: Default::default() }),
+            work: Mutex::new(ImportWorkState { directory, chain: None, retry_conditions: Default::default() }),
             status: Mutex::default(),
         }
     }
@@ -112,30 +112,30 @@ impl ImportJob {
 
     /// Lists the partner's directory, and imports the files that are due. Fails while a log fork has stopped the
     /// import. Blocks.
-    pub(super) fn poll(&self, stop: &CancellationToken) -> Result<StepProgress, ServiceError> {
+    pub(super) fn poll_directory(&self, stop: &CancellationToken) -> Result<StepProgress, ServiceError> {
         let work = &mut *self.work.lock();
-        let agreement = self.entry()?;
+        let agreement = self.find_agreement()?;
         let store = PartnerStore::new(&self.storage, agreement.partner.consortium);
-        let mut state = store.state()?;
+        let mut state = store.load_state()?;
         let now = self.hub.now().0;
         let membership = self.hub.membership();
-        self.report(&store, &state, work)?;
+        self.update_status(&store, &state, work)?;
 
         // A new roster, or a change of the emergency stop or the sender's suspension, may unblock waiting files.
         let may_release = self.log.may_release().is_ok();
         let is_sender_suspended = self.status.lock().paused.is_some();
         let conditions = (membership.roster.version(), may_release, is_sender_suspended);
-        if work.terms != conditions {
-            work.terms = conditions;
-            work.directory.retry();
+        if work.retry_conditions != conditions {
+            work.retry_conditions = conditions;
+            work.directory.retry_blocked_files();
         }
 
         let listing = self.list_files(&mut work.directory, &store, &mut state, now)?;
-        self.report(&store, &state, work)?;
+        self.update_status(&store, &state, work)?;
         self.check_not_stopped(&state)?;
         if listing.due.is_empty() {
             // Report a missing key even before the first file arrives.
-            self.key.check()?;
+            self.key.check_exists()?;
             return Ok(StepProgress::Idle);
         }
 
@@ -146,17 +146,17 @@ impl ImportJob {
                 return Ok(StepProgress::Postponed(Duration::from_secs(POLL_S)));
             }
             // The roster's entry for the partner may have changed during a long import.
-            if self.entry()? != agreement {
+            if self.find_agreement()? != agreement {
                 return Ok(StepProgress::More);
             }
 
-            let has_left_backlog = self.take(work, &store, &agreement, &key, (&name, stamp))?;
+            let has_left_backlog = self.import_file(work, &store, &agreement, &key, (&name, stamp))?;
             backlog -= u64::from(has_left_backlog);
             self.handle.set_backlog(backlog);
 
             // The file may have revealed a fork.
-            let state = store.state()?;
-            self.report(&store, &state, work)?;
+            let state = store.load_state()?;
+            self.update_status(&store, &state, work)?;
             self.check_not_stopped(&state)?;
         }
 
@@ -173,7 +173,7 @@ impl ImportJob {
     ) -> Result<IncomingFiles, ServiceError> {
         let is_fresh = |refusal: &RejectedFile| refusal.time.is_some_and(|time| now.saturating_sub(time) < KEEP_S);
         let is_kept = |name: &str| state.set_aside.iter().any(|refusal| refusal.file == name && is_fresh(refusal));
-        let listing = directory.list(now, is_kept).map_err(|error| self.unusable(&error))?;
+        let listing = directory.list(now, is_kept).map_err(|error| self.directory_error(&error))?;
         self.handle.set_backlog(listing.files);
 
         if listing.set_aside.len() != state.set_aside.len() {
@@ -186,9 +186,9 @@ impl ImportJob {
     /// Resumes the import after a fork, trusting the forked log's next checkpoint. Blocking.
     pub(crate) fn resume(&self, user: u32, reason: &str) -> Result<(), ServiceError> {
         let work = self.work.lock();
-        let store = PartnerStore::new(&self.storage, self.entry()?.partner.consortium);
-        let mut state = store.state()?;
-        let mut heads = store.heads()?;
+        let store = PartnerStore::new(&self.storage, self.find_agreement()?.partner.consortium);
+        let mut state = store.load_state()?;
+        let mut heads = store.load_heads()?;
         let Some(fork) = state.forks.last_mut().filter(|fork| fork.resumed.is_none()) else {
             return Err(ServiceError::usage(format!("the import from `{}` is not stopped", self.config.partner)));
         };
@@ -198,7 +198,7 @@ impl ImportJob {
         store.write(&state, ImportChanges { heads: Some(&heads), ..ImportChanges::default() })?;
         tracing::warn!(partner = self.config.partner, user, reason, "an operator resumed an import after a fork");
 
-        self.report(&store, &state, &work)?;
+        self.update_status(&store, &state, &work)?;
         self.handle.wake();
         Ok(())
     }
@@ -206,30 +206,30 @@ impl ImportJob {
     /// Imports a partner's roster file or suspension out of band, since the affected hub may not send it. Blocking.
     pub(crate) fn import_roster(&self, bytes: &[u8]) -> Result<(), ServiceError> {
         let mut work = self.work.lock();
-        let store = PartnerStore::new(&self.storage, self.entry()?.partner.consortium);
+        let store = PartnerStore::new(&self.storage, self.find_agreement()?.partner.consortium);
         let now = self.hub.now();
 
         // A suspension is verified against the stored chain. Anything else must be a roster file that extends it.
         let suspension = SignedSuspension::from_bytes(bytes).ok();
-        let stored_chain = store.chain()?;
+        let stored_chain = store.load_chain()?;
         let chain = if suspension.is_some() {
             stored_chain.ok_or_else(|| self.invalid_roster_error(&"the partner's roster has not arrived"))?
         } else {
             self.extend_chain(stored_chain, &store.partner, bytes, now)?
         };
 
-        let mut members = store.members()?;
+        let mut members = store.load_members()?;
         members.update(&chain, suspension.as_slice(), now).map_err(|error| self.invalid_roster_error(&error))?;
         store.set_members(&members)?;
-        let state = store.state()?;
+        let state = store.load_state()?;
         store.write(&state, ImportChanges { chain: Some(&chain), ..ImportChanges::default() })?;
         tracing::info!(partner = self.config.partner, "an operator imported a partner's roster or suspension");
 
         // Files may be waiting for this roster, or for a suspension to end.
         work.chain = Some(chain);
-        work.directory.retry();
+        work.directory.retry_blocked_files();
         self.handle.wake();
-        self.report(&store, &state, &work)
+        self.update_status(&store, &state, &work)
     }
 
     /// Verifies a roster file and adds its rosters to `chain`. Without a chain, the file must hold all of `partner`'s.
@@ -257,13 +257,13 @@ impl ImportJob {
             .hint("get the partner's newest roster file from its officers, and import that before a suspension")
     }
 
-    fn entry(&self) -> Result<ImportAgreement, ServiceError> {
+    fn find_agreement(&self) -> Result<ImportAgreement, ServiceError> {
         ImportAgreement::find(&self.log.membership.chain(), &self.config.partner, self.hub.id(), &self.storage)
     }
 
     /// Verifies and applies one file. A file that fails is retried for a while, and then set aside. Returns whether
     /// it has left the backlog.
-    fn take(
+    fn import_file(
         &self,
         work: &mut ImportWorkState,
         store: &PartnerStore,
@@ -273,11 +273,11 @@ impl ImportJob {
     ) -> Result<bool, ServiceError> {
         // The partner's roster chain is cached, because loading it verifies every signature.
         if work.chain.as_ref().is_none_or(|chain| chain.founding().consortium() != store.partner) {
-            work.chain = store.chain()?;
+            work.chain = store.load_chain()?;
         }
 
         let partner = &agreement.partner;
-        let heads = store.heads()?;
+        let heads = store.load_heads()?;
         let now = self.hub.now();
         let context =
             ImportContext { partner, chain: work.chain.as_ref(), heads: &heads, now, verifier: &self.verifier };
@@ -308,7 +308,7 @@ impl ImportJob {
 
         // A file with a short wait may only be incomplete, so operators are not told about it yet.
         let reported_problem = if max_wait == KEEP_S { Some(problem.clone()) } else { None };
-        let will_retry = work.directory.wait(name, stamp, now.0, max_wait, reported_problem);
+        let will_retry = work.directory.schedule_retry(name, stamp, now.0, max_wait, reported_problem);
         if will_retry {
             return Ok(false);
         }
@@ -328,24 +328,24 @@ impl ImportJob {
         // Other files may be waiting for the new rosters.
         if transfer.chain_changed {
             work.chain = None;
-            work.directory.retry();
+            work.directory.retry_blocked_files();
         }
 
         let amber_to = self.config.amber_to.as_deref();
-        Importer { hub: &self.hub, imports: &self.imports, entry: agreement, amber_to, rows: store }.apply(transfer)?;
-        work.directory.delete(name).map_err(|error| self.unusable(&error))
+        Importer { hub: &self.hub, imports: &self.imports, agreement, amber_to, store }.apply_file(transfer)?;
+        work.directory.delete(name).map_err(|error| self.directory_error(&error))
     }
 
     /// Returns the problem with a file that failed to verify, and for how many seconds it is retried if it does not change.
     fn classify_file_error(&self, store: &PartnerStore, error: FileError) -> Result<(Problem, u64), ServiceError> {
         if matches!(error, FileError::MissingRoster(_)) {
             // The file's number is unknown until it is verified, so the gap is not reported yet.
-            let from = store.state()?.newest().map_or(1, FileNumbering::first_needed);
-            let hint = format!("ask the sender's operator to run `{}`", self.resend(from));
+            let from = store.load_state()?.newest_numbering().map_or(1, FileNumbering::first_needed);
+            let hint = format!("ask the sender's operator to run `{}`", self.format_resend_command(from));
             return Ok((Problem::hinted(error, hint), KEEP_S));
         }
 
-        let max_wait = match error.cause() {
+        let max_wait = match error.kind() {
             FileErrorKind::Incomplete => GROW_S,
             FileErrorKind::Unreadable | FileErrorKind::MissingRoster => KEEP_S,
             _ => SETTLE_S,
@@ -379,7 +379,7 @@ impl ImportJob {
         (name, to): (&str, &str),
         record: impl FnOnce(&mut PartnerImportState),
     ) -> Result<bool, ServiceError> {
-        let mut state = store.state()?;
+        let mut state = store.load_state()?;
         record(&mut state);
         store.write(&state, ImportChanges::default())?;
         // One file that cannot be renamed must not hold up the others.
@@ -396,27 +396,27 @@ impl ImportJob {
         )))
     }
 
-    fn unusable(&self, error: &io::Error) -> ServiceError {
+    fn directory_error(&self, error: &io::Error) -> ServiceError {
         ServiceError::internal(format!("the directory `{}` cannot be used: {error}", self.config.directory.display()))
             .hint("it must exist, and the hub must be allowed to read and delete its files")
     }
 
     /// Builds the resend command. It uses this hub's id, because the sender's name for the transfer is unknown here.
-    fn resend(&self, from: u64) -> String {
+    fn format_resend_command(&self, from: u64) -> String {
         format!("cresset transfer resend {} --from {from}", self.hub.id())
     }
 
     /// Rebuilds the copy of the status that operators read, and reports its most severe problem.
-    fn report(
+    fn update_status(
         &self,
         store: &PartnerStore,
         state: &PartnerImportState,
         work: &ImportWorkState,
     ) -> Result<(), ServiceError> {
         // The import is paused while the partner excludes the hub that has sent the latest file.
-        let members = store.members()?;
+        let members = store.load_members()?;
         let newest_sender = state.senders.iter().max_by_key(|(_, sender)| sender.numbering.latest);
-        let paused = newest_sender.and_then(|(hub, _)| members.suspension(&hub.parse().ok()?, self.hub.now()));
+        let paused = newest_sender.and_then(|(hub, _)| members.exclusion_reason(&hub.parse().ok()?, self.hub.now()));
 
         let mut waiting = Vec::new();
         for (file, problem) in work.directory.problems().take(LISTED_MAX) {
@@ -426,7 +426,7 @@ impl ImportJob {
 
         let silent_seconds = self.hub.now().0.saturating_sub(state.last_imported.unwrap_or(self.started.0));
         let status = ImportStatus {
-            last_file: state.newest().map(|numbering| numbering.last),
+            last_file: state.newest_numbering().map(|numbering| numbering.last),
             last_imported: state.last_imported,
             silent: self.config.warn_after > 0 && silent_seconds >= self.config.warn_after,
             totals: state.totals,
@@ -439,7 +439,7 @@ impl ImportJob {
             ..ImportStatus::default()
         };
 
-        self.handle.set_problem(status.warning());
+        self.handle.set_problem(status.most_severe_warning());
         *self.status.lock() = status;
         Ok(())
     }
@@ -448,6 +448,11 @@ impl ImportJob {
         let gaps = sender.numbering.gaps.clone();
         let (first_missing, _) = *gaps.first()?;
         let files = gaps.iter().map(|(first, last)| last - first + 1).sum();
-        Some(MissingFiles { sender: sender.domain.clone(), files, gaps, resend: self.resend(first_missing) })
+        Some(MissingFiles {
+            sender: sender.domain.clone(),
+            files,
+            gaps,
+            resend: self.format_resend_command(first_missing),
+        })
     }
 }

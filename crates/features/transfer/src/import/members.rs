@@ -41,7 +41,7 @@ struct HubExclusion {
 
 impl PartnerMembers {
     /// Returns the reason if the hub is currently excluded.
-    pub(crate) fn suspension(&self, hub: &HubId, now: UnixSeconds) -> Option<&str> {
+    pub(crate) fn exclusion_reason(&self, hub: &HubId, now: UnixSeconds) -> Option<&str> {
         let applies = |entry: &&HubExclusion| {
             entry.hub == *hub && entry.from <= now && entry.until.is_none_or(|until| now < until)
         };
@@ -82,13 +82,13 @@ impl PartnerMembers {
 
         suspensions.retain(|stored| now.0.saturating_sub(stored.body().issued.0) < SUSPENSION_INTERVAL_SECONDS);
         self.statements = suspensions.iter().map(|stored| stored.signed().clone()).collect();
-        self.exclusions = exclusions(chain, &suspensions);
+        self.exclusions = derive_exclusions(chain, &suspensions);
         outcome
     }
 }
 
 /// Lists the periods in which a partner's hubs are excluded, by its roster or by an officer's suspension.
-fn exclusions(chain: &RosterChain, suspensions: &Suspensions) -> Vec<HubExclusion> {
+fn derive_exclusions(chain: &RosterChain, suspensions: &Suspensions) -> Vec<HubExclusion> {
     let roster = chain.effective();
     let disputed = chain.taken_out_by_twins();
     let mut exclusions = Vec::new();

@@ -14,7 +14,7 @@ mod status;
 mod tests;
 
 pub(crate) use job::{ImportConnector, ImportJob};
-pub(crate) use state::partner_members;
+pub(crate) use state::load_partner_members;
 pub use status::{
     ImportProblemKind, ImportStatus, ImportTotals, MissingFiles, PartnerLogFork, RejectedFile, ResumeDecision,
     SkippedObject,

@@ -22,14 +22,14 @@ pub(super) struct FileNumbering {
 }
 
 impl FileNumbering {
-    /// Registers a file as missing until [`Self::fill`] covers its number. Returns `false` if the file is not needed.
-    pub(super) fn admit(&mut self, number: u64, time: u64) -> bool {
+    /// Registers a file as missing until [`Self::mark_imported`] covers its number. Returns `false` if the file is not needed.
+    pub(super) fn register_file(&mut self, number: u64, time: u64) -> bool {
         // The file is from before the sender last restarted its numbering.
         if time < self.began {
             return false;
         }
 
-        let is_number_imported = number <= self.last && !self.lacks(number..=number);
+        let is_number_imported = number <= self.last && !self.is_any_missing(number..=number);
         if is_number_imported {
             // A duplicate cannot be newer than every known file, so a newer time means that the sender reused the number.
             if time <= self.latest {
@@ -37,7 +37,7 @@ impl FileNumbering {
             }
 
             // Start a new run at this number, and forget the gaps above it.
-            self.fill(number..=self.last);
+            self.mark_imported(number..=self.last);
             self.run = self.run.saturating_add(1);
             self.began = time;
             self.last = number.saturating_sub(1);
@@ -57,7 +57,7 @@ impl FileNumbering {
     }
 
     /// Marks these files as no longer missing.
-    pub(super) fn fill(&mut self, numbers: RangeInclusive<u64>) {
+    pub(super) fn mark_imported(&mut self, numbers: RangeInclusive<u64>) {
         if numbers.is_empty() {
             return;
         }
@@ -79,9 +79,9 @@ impl FileNumbering {
     }
 
     /// Marks all files from `first` onwards as missing again.
-    pub(super) fn reopen(&mut self, first: u64) {
+    pub(super) fn mark_missing_from(&mut self, first: u64) {
         if first <= self.last {
-            self.fill(first..=self.last);
+            self.mark_imported(first..=self.last);
             self.gaps.push((first, self.last));
         }
     }
@@ -91,7 +91,7 @@ impl FileNumbering {
     }
 
     /// Whether one of these numbers is in a gap.
-    pub(super) fn lacks(&self, numbers: RangeInclusive<u64>) -> bool {
+    pub(super) fn is_any_missing(&self, numbers: RangeInclusive<u64>) -> bool {
         let next = self.gaps.get(self.gaps.partition_point(|(_, to)| to < numbers.start()));
         next.is_some_and(|(from, _)| from <= numbers.end())
     }
@@ -102,9 +102,9 @@ mod tests {
     use super::*;
 
     fn import(numbering: &mut FileNumbering, number: u64, time: u64) -> bool {
-        let is_needed = numbering.admit(number, time);
+        let is_needed = numbering.register_file(number, time);
         if is_needed {
-            numbering.fill(number..=number);
+            numbering.mark_imported(number..=number);
         }
         is_needed
     }
@@ -115,7 +115,7 @@ mod tests {
         assert!([3, 9, 6].into_iter().all(|number| import(&mut numbering, number, number)));
         assert_eq!(numbering.gaps, [(1, 2), (4, 5), (7, 8)]);
         assert!(!import(&mut numbering, 6, 6));
-        numbering.fill(2..=7);
+        numbering.mark_imported(2..=7);
         assert_eq!(numbering.gaps, [(1, 1), (8, 8)]);
         assert!(!import(&mut numbering, 4, 4) && import(&mut numbering, 8, 8));
         assert!(import(&mut numbering, u64::MAX, 10));
@@ -125,7 +125,7 @@ mod tests {
     #[test]
     fn a_file_stays_needed_until_it_is_imported() {
         let mut numbering = FileNumbering::default();
-        assert!(numbering.admit(1, 1) && numbering.admit(2, 2) && numbering.admit(1, 1));
+        assert!(numbering.register_file(1, 1) && numbering.register_file(2, 2) && numbering.register_file(1, 1));
         assert_eq!((numbering.gaps, numbering.run), (vec![(1, 2)], 0));
     }
 
@@ -143,6 +143,6 @@ mod tests {
         let mut numbering = FileNumbering::default();
         assert!((1..3_000).all(|half| import(&mut numbering, 2 * half, half)));
         assert_eq!(numbering.gaps.len(), GAPS_MAX);
-        assert!((1..3_000).all(|half| numbering.lacks(2 * half - 1..=2 * half - 1)));
+        assert!((1..3_000).all(|half| numbering.is_any_missing(2 * half - 1..=2 * half - 1)));
     }
 }

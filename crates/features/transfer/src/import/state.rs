@@ -39,7 +39,7 @@ pub(super) struct PartnerImportState {
 
 impl PartnerImportState {
     /// The file numbering of the most recent sender.
-    pub(super) fn newest(&self) -> Option<&FileNumbering> {
+    pub(super) fn newest_numbering(&self) -> Option<&FileNumbering> {
         self.senders.values().map(|sender| &sender.numbering).max_by_key(|numbering| numbering.latest)
     }
 }
@@ -77,27 +77,29 @@ impl PartnerStore {
     pub(super) fn new(storage: &GatewayStorage, partner: ConsortiumId) -> Self {
         Self {
             partner,
-            values: storage.key_values(Dataset::TransferImports).below(&format!("{partner}/")),
+            values: storage.key_values(Dataset::TransferImports).with_prefix(&format!("{partner}/")),
             members: storage.key_values(Dataset::TransferMembers),
         }
     }
 
-    pub(super) fn state(&self) -> Result<PartnerImportState, ServiceError> {
+    pub(super) fn load_state(&self) -> Result<PartnerImportState, ServiceError> {
         decode_or_default(self.values.get(STATE)?, |bytes| serde_json::from_slice(bytes))
     }
 
-    pub(super) fn heads(&self) -> Result<PartnerLogHeads, ServiceError> {
+    pub(super) fn load_heads(&self) -> Result<PartnerLogHeads, ServiceError> {
         decode_or_default(self.values.get(HEADS)?, PartnerLogHeads::from_bytes)
     }
 
     /// Loads and reverifies the partner's roster chain. Times are not rechecked, because they were checked on arrival.
-    pub(super) fn chain(&self) -> Result<Option<RosterChain>, ServiceError> {
+    pub(super) fn load_chain(&self) -> Result<Option<RosterChain>, ServiceError> {
         let Some(bytes) = self.values.get(CHAIN)? else { return Ok(None) };
-        let file = RosterFile::from_bytes(&bytes).map_err(damaged)?;
-        RosterChain::verify_file(&self.partner, &file, UnixSeconds(u64::MAX), &Verifier).map(Some).map_err(damaged)
+        let file = RosterFile::from_bytes(&bytes).map_err(damaged_state_error)?;
+        RosterChain::verify_file(&self.partner, &file, UnixSeconds(u64::MAX), &Verifier)
+            .map(Some)
+            .map_err(damaged_state_error)
     }
 
-    pub(super) fn members(&self) -> Result<PartnerMembers, ServiceError> {
+    pub(super) fn load_members(&self) -> Result<PartnerMembers, ServiceError> {
         decode_or_default(self.members.get(&self.partner.to_string())?, |bytes| minicbor::decode(bytes))
     }
 
@@ -105,34 +107,43 @@ impl PartnerStore {
         Ok(self.members.set(&self.partner.to_string(), &codec::encode(members))?)
     }
 
-    pub(super) fn publication(&self, digest: &PublicationDigest) -> Result<Option<PublicationState>, ServiceError> {
-        self.values.get(&publication_name(digest))?.map(|bytes| minicbor::decode(&bytes).map_err(damaged)).transpose()
+    pub(super) fn load_publication(
+        &self,
+        digest: &PublicationDigest,
+    ) -> Result<Option<PublicationState>, ServiceError> {
+        self.values
+            .get(&publication_row_key(digest))?
+            .map(|bytes| minicbor::decode(&bytes).map_err(damaged_state_error))
+            .transpose()
     }
 
-    pub(super) fn history(&self, uuid: &ObjectUuid) -> Result<ObjectImportHistory, ServiceError> {
-        decode_or_default(self.values.get(&history_name(uuid))?, |bytes| codec::decode(bytes, HISTORY_BYTES_MAX))
+    pub(super) fn load_history(&self, uuid: &ObjectUuid) -> Result<ObjectImportHistory, ServiceError> {
+        decode_or_default(self.values.get(&history_row_key(uuid))?, |bytes| codec::decode(bytes, HISTORY_BYTES_MAX))
     }
 
     pub(super) fn write(&self, state: &PartnerImportState, changes: ImportChanges<'_>) -> Result<(), ServiceError> {
         let mut rows = vec![(STATE.to_owned(), serde_json::to_vec(state).map_err(ServiceError::internal)?)];
         rows.extend(changes.heads.map(|heads| (HEADS.to_owned(), heads.to_bytes())));
         rows.extend(changes.chain.map(|chain| (CHAIN.to_owned(), chain.to_file().to_bytes())));
-        rows.extend(changes.publications.iter().map(|(digest, row)| (publication_name(digest), codec::encode(row))));
-        rows.extend(changes.histories.iter().map(|(uuid, history)| (history_name(uuid), codec::encode(history))));
+        rows.extend(changes.publications.iter().map(|(digest, row)| (publication_row_key(digest), codec::encode(row))));
+        rows.extend(changes.histories.iter().map(|(uuid, history)| (history_row_key(uuid), codec::encode(history))));
         Ok(self.values.apply(rows.into_iter().map(|(name, value)| (name, Some(value))))?)
     }
 }
 
 /// Returns the known exclusions of a partner's hubs. Empty unless this hub imports from that partner.
-pub(crate) fn partner_members(storage: &GatewayStorage, partner: ConsortiumId) -> Result<PartnerMembers, ServiceError> {
-    PartnerStore::new(storage, partner).members()
+pub(crate) fn load_partner_members(
+    storage: &GatewayStorage,
+    partner: ConsortiumId,
+) -> Result<PartnerMembers, ServiceError> {
+    PartnerStore::new(storage, partner).load_members()
 }
 
-pub(super) fn publication_name(digest: &PublicationDigest) -> String {
+pub(super) fn publication_row_key(digest: &PublicationDigest) -> String {
     format!("publication/{}", HEXLOWER.encode(&digest.0))
 }
 
-pub(super) fn history_name(uuid: &ObjectUuid) -> String {
+pub(super) fn history_row_key(uuid: &ObjectUuid) -> String {
     format!("object/{uuid}")
 }
 
@@ -140,10 +151,10 @@ fn decode_or_default<T: Default, E: std::fmt::Display>(
     row: Option<Vec<u8>>,
     decode: impl FnOnce(&[u8]) -> Result<T, E>,
 ) -> Result<T, ServiceError> {
-    row.map_or_else(|| Ok(T::default()), |bytes| decode(&bytes).map_err(damaged))
+    row.map_or_else(|| Ok(T::default()), |bytes| decode(&bytes).map_err(damaged_state_error))
 }
 
-fn damaged(error: impl std::fmt::Display) -> ServiceError {
+fn damaged_state_error(error: impl std::fmt::Display) -> ServiceError {
     ServiceError::integrity(format!("the stored state of this transfer is damaged: {error}"))
         .hint("run `cresset log fsck`, and restore a backup")
 }

@@ -1,7 +1,7 @@
 //! Status of incoming transfers. It contains no object content.
 
 use cresset_gateway::TargetStatus;
-use cresset_hub::text::time;
+use cresset_hub::text::format_utc_time;
 use cresset_protocol::diagnostic::Problem;
 use serde::{Deserialize, Serialize};
 
@@ -159,7 +159,7 @@ impl ImportProblemKind {
 
 impl ImportStatus {
     /// The fork that has stopped the import.
-    pub fn stopped_by(&self) -> Option<&PartnerLogFork> {
+    pub fn unresolved_fork(&self) -> Option<&PartnerLogFork> {
         self.forks.last().filter(|fork| fork.resumed.is_none())
     }
 
@@ -169,11 +169,11 @@ impl ImportStatus {
     }
 
     /// Whether the transfer has this kind of problem.
-    pub fn has(&self, kind: ImportProblemKind) -> bool {
+    pub fn has_problem(&self, kind: ImportProblemKind) -> bool {
         match kind {
-            ImportProblemKind::Fork => self.stopped_by().is_some(),
+            ImportProblemKind::Fork => self.unresolved_fork().is_some(),
             ImportProblemKind::Failing => {
-                self.stopped_by().is_none() && (self.target.failing_since.is_some() || !self.waiting.is_empty())
+                self.unresolved_fork().is_none() && (self.target.failing_since.is_some() || !self.waiting.is_empty())
             }
             ImportProblemKind::SetAside => !self.set_aside.is_empty(),
             ImportProblemKind::Missing => !self.missing.is_empty(),
@@ -182,7 +182,7 @@ impl ImportStatus {
     }
 
     /// The most severe problem that does not stop the import. Silence outranks rejected and missing files, which may be days old.
-    pub(super) fn warning(&self) -> Option<Problem> {
+    pub(super) fn most_severe_warning(&self) -> Option<Problem> {
         if let Some(file) = self.waiting.first() {
             return Some(file.to_problem("waits"));
         }
@@ -192,7 +192,7 @@ impl ImportStatus {
 
         if self.silent {
             let since = match self.last_imported {
-                Some(imported_at) => format!("since {}", time(imported_at)),
+                Some(imported_at) => format!("since {}", format_utc_time(imported_at)),
                 None => "yet".to_owned(),
             };
             let hint = "check the program that moves the files, and `cresset transfer status` at the sender";

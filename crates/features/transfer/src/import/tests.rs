@@ -93,7 +93,8 @@ impl Sender {
     fn on(hub: TestGateway, receiver: &Receiver) -> Self {
         hub.account(AccountKind::Organisation, &[]);
         let folder = tempfile::tempdir().unwrap();
-        fs::write(folder.path().join("inside.key"), receiver.transfers.key().unwrap().to_text()).unwrap();
+        fs::write(folder.path().join("inside.key"), receiver.transfers.get_or_generate_public_key().unwrap().to_text())
+            .unwrap();
         Self::run(hub, folder)
     }
 
@@ -184,7 +185,9 @@ impl Receiver {
     }
 
     fn try_poll(&self) -> Result<(), ServiceError> {
-        while block_in_place(|| self.transfers.imports[0].poll(&CancellationToken::new()))? == StepProgress::More {}
+        while block_in_place(|| self.transfers.imports[0].poll_directory(&CancellationToken::new()))?
+            == StepProgress::More
+        {}
         Ok(())
     }
 
@@ -219,14 +222,14 @@ impl Receiver {
         let log = &self.hub.hub.services.log;
         let roster = log.membership.snapshot().roster.clone();
         let hub = roster.hubs().iter().map(|hub| hub.id).find(|id| (*id == log.me) == is_named).unwrap();
-        list(&self.hub, Partner { hub, ..Partners::of_roster(&roster).unwrap().all()[0].clone() });
+        list(&self.hub, Partner { hub, ..Partners::from_roster(&roster).unwrap().all()[0].clone() });
     }
 
     fn stop_releases(&self, is_stopped: bool) {
         let log = &self.hub.hub.services.log;
         let order =
             is_stopped.then(|| orders::OperatorDecision { uid: 1_001, at: log.now(), reason: "a wrong label".into() });
-        log.membership.order(log.now(), |orders| orders.releases = order).unwrap();
+        log.membership.update_restrictions(log.now(), |orders| orders.releases = order).unwrap();
     }
 }
 
@@ -258,7 +261,7 @@ fn warning(status: &ImportStatus) -> String {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_object_and_its_withdrawal_cross_and_a_repeated_file_brings_nothing_back() {
     let (sender, receiver, first) = start().await;
-    let key = receiver.transfers.key().unwrap();
+    let key = receiver.transfers.get_or_generate_public_key().unwrap();
     let object = sender.publish(1).await;
     receiver.deliver(&[&first, &object]);
     assert_eq!(receiver.serves(), [1]);
@@ -270,7 +273,7 @@ async fn an_object_and_its_withdrawal_cross_and_a_repeated_file_brings_nothing_b
     let totals = status.totals;
     assert_eq!((totals.files, totals.objects, totals.withdrawals, status.last_file), (3, 1, 1, Some(3)));
     assert_eq!(warning(&status), "");
-    assert_eq!(receiver.transfers.key().unwrap(), key);
+    assert_eq!(receiver.transfers.get_or_generate_public_key().unwrap(), key);
 
     assert!(!receiver.after(1_799).silent);
     assert!(warning(&receiver.after(1)).contains("no file has arrived since"));
@@ -299,7 +302,7 @@ async fn damaged_and_foreign_files_are_set_aside_and_change_nothing() {
     {
         assert!(cause.contains(expected), "{cause}");
     }
-    assert!(status.has(ImportProblemKind::SetAside) && receiver.serves().is_empty());
+    assert!(status.has_problem(ImportProblemKind::SetAside) && receiver.serves().is_empty());
     assert_eq!((status.totals.files, status.last_file), (1, Some(1)));
 
     fs::remove_file(receiver.path("text.transfer.set-aside")).unwrap();
@@ -330,10 +333,10 @@ async fn two_histories_stop_the_import_until_an_operator_resumes_it() {
     // Simulate that the first file came from a fork of the sender's log.
     let rows = PartnerStore::new(&receiver.hub.context.storage, sender.hub.hub.services.log.consortium);
     let twin = Vec::from_iter(
-        rows.heads().unwrap().all().iter().map(|head| PartnerLogHead { root: NodeHash([9; 32]), ..*head }),
+        rows.load_heads().unwrap().all().iter().map(|head| PartnerLogHead { root: NodeHash([9; 32]), ..*head }),
     );
     let heads = PartnerLogHeads::from_bytes(&codec::encode(&twin)).unwrap();
-    let state = rows.state().unwrap();
+    let state = rows.load_state().unwrap();
     rows.write(&state, ImportChanges { heads: Some(&heads), ..ImportChanges::default() }).unwrap();
     drop(rows);
 
@@ -346,7 +349,10 @@ async fn two_histories_stop_the_import_until_an_operator_resumes_it() {
     assert!(receiver.transfers.resume("north", 1_001, " ").is_err());
     receiver.transfers.resume("north", 1_001, "they were restored").unwrap();
     let status = receiver.after(0);
-    assert_eq!((receiver.serves(), status.missing_files(), status.has(ImportProblemKind::Fork)), (vec![2], 1, false));
+    assert_eq!(
+        (receiver.serves(), status.missing_files(), status.has_problem(ImportProblemKind::Fork)),
+        (vec![2], 1, false)
+    );
     assert_eq!(names(&receiver.folder), [status.forks[0].file.as_str()]);
     assert!(receiver.transfers.resume("north", 1_001, "again").is_err());
 }
@@ -377,7 +383,7 @@ async fn an_imported_alert_is_another_hubs() {
     receiver.deliver(&[&first, &sender.take(|status| status.sent == 1).await]);
 
     let alerts = Arc::new(AlertService::new(&receiver.hub.context));
-    let entry = alerts.entry(&alerts.reader(&by), &id).unwrap().unwrap();
+    let entry = alerts.find_entry(&alerts.reader(&by), &id).unwrap().unwrap();
     assert_eq!((entry.own, entry.acknowledged), (false, None));
     let draft = alerts.prepare_early_warning(&by, id, EarlyWarningForm::default()).await.unwrap();
     assert!(draft.obstacle.unwrap().contains("must not be passed on"));

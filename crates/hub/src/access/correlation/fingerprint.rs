@@ -66,7 +66,7 @@ impl Memo for FeatureFingerprint {
 }
 
 impl FeatureKey {
-    pub(super) fn of(feature: &ObjectFeature) -> Self {
+    pub(super) fn from_feature(feature: &ObjectFeature) -> Self {
         let kind = if let ObjectFeature::Topic(topic) = feature { Some(topic.kind) } else { None };
         Self { kind, hash: HASHER.hash_one(feature) }
     }
@@ -83,7 +83,7 @@ impl ObjectNames {
 
 impl FeatureFingerprint {
     /// Hashes the features of a view, and calls `visit` for each occurrence of one that can relate objects.
-    pub(super) fn of(
+    pub(super) fn from_view(
         schema: &dyn Schema,
         view: &VerifiedView,
         mut visit: impl FnMut(FeatureKey, ObjectFeature),
@@ -103,9 +103,9 @@ impl FeatureFingerprint {
         let is_report = !is_catalogue(view.units());
         if is_report {
             names.title = title(schema, view.units());
-            names.tags = plain_tags(schema, view);
+            names.tags = collect_plain_tags(schema, view);
             each_feature(schema, view.units(), |feature, effect| {
-                let key = FeatureKey::of(&feature);
+                let key = FeatureKey::from_feature(&feature);
 
                 // A muted object's features count towards how common they are, but relate nothing.
                 let effect = if is_muted { OccurrenceEffect::Counts } else { effect };
@@ -140,26 +140,27 @@ impl FeatureFingerprint {
     }
 
     /// The number of distinct topics of a kind, or of values, that can relate the object to others.
-    pub(super) fn count(&self, kind: Option<TopicKind>) -> usize {
+    pub(super) fn count_features(&self, kind: Option<TopicKind>) -> usize {
         self.counts.iter().find(|(counted, _)| *counted == kind).map_or(0, |(_, count)| *count)
     }
 
     /// Whether the object has a feature, and may be related by it.
-    pub(super) fn relates_by(&self, key: &FeatureKey) -> bool {
-        find(&self.keys, key).is_some_and(|effect| effect != OccurrenceEffect::Counts)
+    pub(super) fn can_relate_by(&self, key: &FeatureKey) -> bool {
+        find_by_key(&self.keys, key).is_some_and(|effect| effect != OccurrenceEffect::Counts)
     }
 
     /// Whether the object has a value only in prose, or as the host of a URL.
-    pub(super) fn has_in_passing(&self, value: &Observable) -> bool {
-        find(&self.keys, &FeatureKey::of(&ObjectFeature::Value(value.clone()))) == Some(OccurrenceEffect::Supports)
+    pub(super) fn has_only_incidentally(&self, value: &Observable) -> bool {
+        find_by_key(&self.keys, &FeatureKey::from_feature(&ObjectFeature::Value(value.clone())))
+            == Some(OccurrenceEffect::Supports)
     }
 
     /// Returns the entries of the sorted list `sought` whose keys are in this signature. Iterates over the shorter list.
-    pub(super) fn among<T: Copy>(&self, sought: &[(FeatureKey, T)]) -> Vec<(T, OccurrenceEffect)> {
+    pub(super) fn intersect_keys<T: Copy>(&self, sought: &[(FeatureKey, T)]) -> Vec<(T, OccurrenceEffect)> {
         if self.keys.len() < sought.len() {
-            self.keys.iter().filter_map(|(key, effect)| Some((find(sought, key)?, *effect))).collect()
+            self.keys.iter().filter_map(|(key, effect)| Some((find_by_key(sought, key)?, *effect))).collect()
         } else {
-            sought.iter().filter_map(|(key, entry)| Some((*entry, find(&self.keys, key)?))).collect()
+            sought.iter().filter_map(|(key, entry)| Some((*entry, find_by_key(&self.keys, key)?))).collect()
         }
     }
 }
@@ -175,7 +176,7 @@ fn count_relating_features(keys: &[(FeatureKey, OccurrenceEffect)]) -> Box<[(Opt
     counts.into()
 }
 
-fn plain_tags(schema: &dyn Schema, view: &VerifiedView) -> Vec<String> {
+fn collect_plain_tags(schema: &dyn Schema, view: &VerifiedView) -> Vec<String> {
     let mut tags = Vec::<String>::new();
     for unit in view.units().of_kind(UnitKind::Tag) {
         for text in texts(schema, &unit, FieldRoles::LABEL) {
@@ -191,6 +192,6 @@ fn plain_tags(schema: &dyn Schema, view: &VerifiedView) -> Vec<String> {
     tags
 }
 
-fn find<T: Copy>(sorted: &[(FeatureKey, T)], key: &FeatureKey) -> Option<T> {
+fn find_by_key<T: Copy>(sorted: &[(FeatureKey, T)], key: &FeatureKey) -> Option<T> {
     sorted.get(sorted.binary_search_by_key(key, |(key, _)| *key).ok()?).map(|(_, entry)| *entry)
 }

@@ -58,7 +58,7 @@ impl FeatureHolders {
 
         let catalog = &reader.access.catalog;
         let terms = Vec::from_iter(sought.iter().map(|(_, value)| SearchTerm::Exact(value.to_string())));
-        let candidates = catalog.few_candidates(&terms, COMMON_ABOVE)?;
+        let candidates = catalog.find_rare_term_candidates(&terms, COMMON_ABOVE)?;
 
         // Values with few candidates in the index: examine all their candidates together.
         let mut uuids = BTreeSet::new();
@@ -70,13 +70,13 @@ impl FeatureHolders {
                 break;
             }
             let live = catalog.store.catalog.currents(batch)?.into_iter().filter_map(|current| current.live());
-            found.examine(reader, &Vec::from_iter(live.map(ObjectHandle::from)))?;
+            found.tally_objects(reader, &Vec::from_iter(live.map(ObjectHandle::from)))?;
         }
 
         // Values with too many candidates to list: most may be hidden, so scan until the value proves to be common.
         for (number, (term, value_candidates)) in terms.into_iter().zip(&candidates).enumerate() {
-            if value_candidates.is_none() && found.missing(number) > 0 {
-                found.scan(reader, number, term)?;
+            if value_candidates.is_none() && found.count_until_common(number) > 0 {
+                found.scan_until_common(reader, number, term)?;
             }
         }
 
@@ -84,7 +84,7 @@ impl FeatureHolders {
     }
 
     /// Per feature, the number of objects that have it (including the subject) and the related holders; `None` if common.
-    pub(super) fn of_rare_features(&self) -> impl Iterator<Item = Option<(usize, &[usize])>> {
+    pub(super) fn tallies_if_rare(&self) -> impl Iterator<Item = Option<(usize, &[usize])>> {
         self.tallies
             .iter()
             .map(|tally| (tally.others < COMMON_ABOVE).then_some((tally.others + 1, tally.related.as_slice())))
@@ -95,11 +95,11 @@ impl FeatureHolders {
     }
 
     /// How many more objects must have a feature before it counts as common.
-    fn missing(&self, number: usize) -> usize {
+    fn count_until_common(&self, number: usize) -> usize {
         self.tallies.get(number).map_or(0, |tally| COMMON_ABOVE.saturating_sub(tally.others))
     }
 
-    fn scan(&mut self, reader: &Reader<'_>, number: usize, term: SearchTerm) -> Result<(), StoreError> {
+    fn scan_until_common(&mut self, reader: &Reader<'_>, number: usize, term: SearchTerm) -> Result<(), StoreError> {
         let query = Query { terms: vec![vec![term]], ..Query::default() };
         let mut batch = Vec::new();
         for handle in reader.scan(&query) {
@@ -107,24 +107,24 @@ impl FeatureHolders {
             if !self.examined.contains(&handle.object.uuid) {
                 batch.push(handle);
             }
-            if batch.len() >= self.missing(number).max(BATCH_MIN) {
-                self.examine(reader, &std::mem::take(&mut batch))?;
-                if self.missing(number) == 0 {
+            if batch.len() >= self.count_until_common(number).max(BATCH_MIN) {
+                self.tally_objects(reader, &std::mem::take(&mut batch))?;
+                if self.count_until_common(number) == 0 {
                     return Ok(());
                 }
             }
         }
-        self.examine(reader, &batch)
+        self.tally_objects(reader, &batch)
     }
 
     /// Counts the sought features in each visible object of a batch.
-    fn examine(&mut self, reader: &Reader<'_>, handles: &[ObjectHandle]) -> Result<(), StoreError> {
+    fn tally_objects(&mut self, reader: &Reader<'_>, handles: &[ObjectHandle]) -> Result<(), StoreError> {
         let fingerprint_of = |authorised: &AuthorisedView| {
             let view = authorised.view();
-            FeatureFingerprint::of(reader.access.schema_of(view), view, |_, _| ())
+            FeatureFingerprint::from_view(reader.access.schema_of(view), view, |_, _| ())
         };
 
-        for (handle, opened) in handles.iter().zip(reader.open_small(handles)?) {
+        for (handle, opened) in handles.iter().zip(reader.open_small_objects(handles)?) {
             self.examined.insert(handle.object.uuid);
             if handle.is_reference() {
                 continue;
@@ -138,7 +138,7 @@ impl FeatureHolders {
 
             // The batch skips large objects. They are slow to open, so their fingerprints are cached.
             let Some(grant) = reader.visibility(handle)?.grant() else { continue };
-            if let Some(fingerprint) = reader.derive(handle, |authorised| Some(fingerprint_of(&authorised)))? {
+            if let Some(fingerprint) = reader.derive_cached(handle, |authorised| Some(fingerprint_of(&authorised)))? {
                 self.add(VisibleObject { handle: handle.clone(), grant }, fingerprint);
             }
         }
@@ -147,7 +147,7 @@ impl FeatureHolders {
 
     fn add(&mut self, object: VisibleObject, signature: Arc<FeatureFingerprint>) {
         let mut is_related = false;
-        for (number, effect) in signature.among(&self.numbers) {
+        for (number, effect) in signature.intersect_keys(&self.numbers) {
             let Some(tally) = self.tallies.get_mut(number) else { continue };
             tally.others += 1;
             if effect != OccurrenceEffect::Counts && tally.others < COMMON_ABOVE {

@@ -102,7 +102,7 @@ impl Candidate<'_> {
     /// Adds those of the subject's topics that the object states, and returns all that the two share.
     fn collect_shared_topics<'t>(&mut self, topics: &[SubjectTopic<'t>]) -> Vec<&'t Topic> {
         for (number, topic) in topics.iter().enumerate() {
-            if topic.keys.iter().any(|key| self.holder.signature.relates_by(key)) {
+            if topic.keys.iter().any(|key| self.holder.signature.can_relate_by(key)) {
                 self.topics.push(number);
             }
         }
@@ -131,15 +131,15 @@ impl RankedCandidate<'_> {
 impl Reader<'_> {
     /// Finds objects of any format that share values with `subject`. Ignores their TLP:RED units, and relates exercises only to
     /// exercises.
-    pub fn related(&self, subject: &AuthorisedView, guard: &Guard) -> Result<Correlation, StoreError> {
-        self.related_with_names(subject, guard, |_| Vec::new(), |_, _, _| NameMatch::NotCompared)
+    pub fn find_related(&self, subject: &AuthorisedView, guard: &Guard) -> Result<Correlation, StoreError> {
+        self.find_related_with_names(subject, guard, |_| Vec::new(), |_, _, _| NameMatch::NotCompared)
     }
 
-    /// Like [`Self::related`], and also finds the objects that share names.
+    /// Like [`Self::find_related`], and also finds the objects that share names.
     ///
     /// `resolve` gets the subject's names, and returns those to look up with their aliases, each once and the most important first.
     /// `compare` gets the names of the subject and of another object, and those of the former that were found in the latter.
-    pub fn related_with_names(
+    pub fn find_related_with_names(
         &self,
         subject: &AuthorisedView,
         guard: &Guard,
@@ -149,7 +149,9 @@ impl Reader<'_> {
         // Choose the subject's values and names to look up.
         let mut selection = FeatureSelection::default();
         let schema = self.access.schema_of(subject.view());
-        let own = FeatureFingerprint::of(schema, subject.view(), |key, feature| selection.offer(key, feature, guard));
+        let own = FeatureFingerprint::from_view(schema, subject.view(), |key, feature| {
+            selection.add_if_eligible(key, feature, guard)
+        });
         let names = if own.is_muted { Vec::new() } else { resolve(&own.names) };
 
         // Without a complete index, each lookup would read every object.
@@ -157,7 +159,7 @@ impl Reader<'_> {
         let values: &[_] = if self.access.catalog.is_indexing() { &[] } else { selection.values.as_slice() };
 
         // Find the visible objects that have any of them.
-        let reader = self.of_all_formats().for_related_objects();
+        let reader = self.with_all_formats().for_related_objects();
         let by_value = FeatureHolders::find(&reader, subject.handle().object.uuid, values)?;
         let by_name = NameHolders::find(&reader, subject.handle(), if is_indexing { &[] } else { names.as_slice() })?;
 
@@ -167,7 +169,7 @@ impl Reader<'_> {
 
         // Rank each by what it shares with the subject, and drop those that share too little.
         let mut ranked = Vec::new();
-        for mut candidate in candidates(values, &by_value, &by_name) {
+        for mut candidate in merge_candidates(values, &by_value, &by_name) {
             let FeatureHolder { object, signature } = candidate.holder;
             if signature.is_muted || signature.is_exercise != own.is_exercise {
                 continue;
@@ -176,7 +178,8 @@ impl Reader<'_> {
             let mut shared = candidate.collect_shared_topics(&topics);
             let kinds = Vec::from_iter(shared.iter().map(|topic| topic.kind));
             shared.retain(|topic| topic.kind != TopicKind::Technique);
-            let days_apart = day_of(&object.handle, &object.grant).abs_diff(day_of(subject.handle(), subject.grant()));
+            let days_apart =
+                reported_day(&object.handle, &object.grant).abs_diff(reported_day(subject.handle(), subject.grant()));
             let overlap = Overlap {
                 objects: [&own, &**signature],
                 values: &candidate.values,
@@ -184,7 +187,7 @@ impl Reader<'_> {
                 names: compare(&own.names, &signature.names, &shared),
                 days_apart,
             };
-            if let Some(rank) = overlap.rank(guard) {
+            if let Some(rank) = overlap.compute_rank(guard) {
                 ranked.push(RankedCandidate { rank, days_apart, candidate });
             }
         }
@@ -194,9 +197,9 @@ impl Reader<'_> {
         Ok(Correlation {
             hits: build_hits(ranked, &topics),
             total,
-            features: own.count(None) + names.len(),
+            features: own.count_features(None) + names.len(),
             looked_up: values.len() + by_name.looked_up,
-            common: by_value.of_rare_features().filter(Option::is_none).count(),
+            common: by_value.tallies_if_rare().filter(Option::is_none).count(),
             is_cut: selection.is_cut || by_name.is_cut,
             is_indexing,
         })
@@ -232,7 +235,7 @@ fn build_hits(ranked: Vec<RankedCandidate<'_>>, topics: &[SubjectTopic<'_>]) -> 
 }
 
 /// The objects that were found by a rare value or by a name, each once.
-fn candidates<'a>(
+fn merge_candidates<'a>(
     values: &'a [(FeatureKey, Observable)],
     by_value: &'a FeatureHolders,
     by_name: &'a NameHolders,
@@ -240,7 +243,7 @@ fn candidates<'a>(
     let mut all = BTreeMap::<ObjectUuid, Candidate<'a>>::new();
     let new = |holder: &'a FeatureHolder| Candidate { holder, values: Vec::new(), topics: Vec::new() };
 
-    for ((_, value), others) in values.iter().zip(by_value.of_rare_features()) {
+    for ((_, value), others) in values.iter().zip(by_value.tallies_if_rare()) {
         let Some((objects, related)) = others else { continue };
         for holder in related.iter().filter_map(|number| by_value.get(*number)) {
             all.entry(holder.object.handle.object.uuid).or_insert_with(|| new(holder)).values.push((objects, value));
@@ -253,6 +256,6 @@ fn candidates<'a>(
     all.into_values().collect()
 }
 
-fn day_of(handle: &ObjectHandle, grant: &ReadGrant) -> u64 {
+fn reported_day(handle: &ObjectHandle, grant: &ReadGrant) -> u64 {
     ObjectTimes::new(grant.unchanged_dates(), handle.stored.0).reported / SECONDS_PER_DAY
 }

@@ -56,7 +56,7 @@ impl EntityTerms {
     /// The keys of its spellings.
     pub(super) fn keys(&self) -> Vec<FeatureKey> {
         let key = |term: &SearchTerm| match term {
-            SearchTerm::Topic(topic) => Some(FeatureKey::of(&ObjectFeature::Topic(topic.clone()))),
+            SearchTerm::Topic(topic) => Some(FeatureKey::from_feature(&ObjectFeature::Topic(topic.clone()))),
             _ => None,
         };
         self.terms.iter().filter_map(key).collect()
@@ -85,7 +85,7 @@ impl NameHolders {
                 whole_units_max: Some(u64::MAX),
                 ..TimelineQuery::default()
             };
-            reader.timeline(&timeline, OBJECTS_PER_NAME_MAX, |object, authorised| {
+            reader.visit_timeline(&timeline, OBJECTS_PER_NAME_MAX, |object, authorised| {
                 let Some(authorised) = authorised else { return Ok(ControlFlow::Continue(())) };
                 if object.handle.object.uuid == subject.object.uuid {
                     return Ok(ControlFlow::Continue(()));
@@ -96,9 +96,9 @@ impl NameHolders {
                 }
 
                 let view = authorised.view();
-                let signature = match reader.memoised(&object.grant) {
+                let signature = match reader.find_memo(&object.grant) {
                     Some(cached) => cached,
-                    None => Arc::new(FeatureFingerprint::of(reader.access.schema_of(view), view, |_, _| ())),
+                    None => Arc::new(FeatureFingerprint::from_view(reader.access.schema_of(view), view, |_, _| ())),
                 };
 
                 units_read += view.units().len();

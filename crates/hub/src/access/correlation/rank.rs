@@ -36,7 +36,7 @@ pub(super) struct Overlap<'a> {
 
 impl Overlap<'_> {
     /// The score, followed by the numbers that break ties. `None` if the objects are not related.
-    pub(super) fn rank(&self, guard: &Guard) -> Option<[f64; 4]> {
+    pub(super) fn compute_rank(&self, guard: &Guard) -> Option<[f64; 4]> {
         let total_rarity = self.values.iter().map(|(objects, _)| rarity_weight(*objects)).sum();
         let values = self.normalise_by_size(total_rarity, None).sqrt();
         let names: f64 = NAME_KINDS.iter().map(|(kind, weight)| weight * self.topic_similarity(*kind)).sum();
@@ -66,7 +66,7 @@ impl Overlap<'_> {
     /// Divides a weight by the geometric mean of the objects' numbers of topics of a kind, or of values. At most 1.
     fn normalise_by_size(&self, weight: f64, kind: Option<TopicKind>) -> f64 {
         let [subject, other] = self.objects;
-        let mean_size = (subject.count(kind) as f64 * other.count(kind) as f64).sqrt();
+        let mean_size = (subject.count_features(kind) as f64 * other.count_features(kind) as f64).sqrt();
         (weight / mean_size.max(1.0)).min(1.0)
     }
 
@@ -82,7 +82,7 @@ impl Overlap<'_> {
 
         let Some(most) = weak.values().copied().max() else { return false };
         let has_name = self.topics.iter().any(|kind| *kind != TopicKind::Technique);
-        let is_large_part = weak.values().sum::<usize>() * WEAK_ONE_IN >= self.sizes().0;
+        let is_large_part = weak.values().sum::<usize>() * WEAK_ONE_IN >= self.sorted_value_counts().0;
         most >= WEAK_INDICATORS_MIN || (self.names != NameMatch::DifferentActors && (has_name || is_large_part))
     }
 
@@ -94,7 +94,7 @@ impl Overlap<'_> {
             Observable::Url(url) => url.host().is_some_and(|host| guard.check(&Observable::from(host)).is_some()),
             _ => false,
         };
-        is_weak_kind || self.objects.iter().all(|object| object.has_in_passing(value))
+        is_weak_kind || self.objects.iter().all(|object| object.has_only_incidentally(value))
     }
 
     /// Whether both objects are about the same vulnerabilities: one that a title names, or several that are much of both.
@@ -109,7 +109,7 @@ impl Overlap<'_> {
         };
 
         let are_most = shared.len() > 1
-            && shared.len() * CONTEXT_ONE_IN >= self.sizes().0
+            && shared.len() * CONTEXT_ONE_IN >= self.sorted_value_counts().0
             && self.objects.iter().all(|object| shared.len() * 2 >= object.vulnerabilities);
         are_most || shared.into_iter().any(is_subject)
     }
@@ -118,12 +118,12 @@ impl Overlap<'_> {
     fn has_file_names(&self) -> bool {
         let is_name = |value: &Observable| matches!(value, Observable::FileName(name) if !name.contains(['/', '\\']));
         let shared = self.values.iter().filter(|(_, value)| is_name(value)).count();
-        shared > 1 && shared * CONTEXT_ONE_IN >= self.sizes().1
+        shared > 1 && shared * CONTEXT_ONE_IN >= self.sorted_value_counts().1
     }
 
     /// The numbers of values in the smaller and in the larger object.
-    fn sizes(&self) -> (usize, usize) {
-        let [one, other] = self.objects.map(|object| object.count(None));
+    fn sorted_value_counts(&self) -> (usize, usize) {
+        let [one, other] = self.objects.map(|object| object.count_features(None));
         (one.min(other), one.max(other))
     }
 }

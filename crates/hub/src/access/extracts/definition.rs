@@ -61,7 +61,7 @@ pub struct Extractor {
 
 impl Extractor {
     /// The extractor for `E`.
-    pub fn of<E: Extract>() -> Self {
+    pub fn new<E: Extract>() -> Self {
         Self {
             kind: E::KIND,
             revision: u16::from_be_bytes([COMMON_REVISION, E::REVISION]),

@@ -64,7 +64,7 @@ impl AccessService {
 
     /// Stores all missing extracts now.
     pub fn update_extracts(&self, extractors: &[Extractor]) -> Result<(), StoreError> {
-        while self.extract_step(extractors)? {}
+        while self.extract_next_changes(extractors)? {}
         Ok(())
     }
 
@@ -73,7 +73,7 @@ impl AccessService {
         let mut changes = self.catalog.subscribe();
         loop {
             let before = head()?;
-            if !block_in_place(|| self.extract_step(extractors))? {
+            if !block_in_place(|| self.extract_next_changes(extractors))? {
                 let _ = changes.changed().await;
             } else if head()?.changes_since(before) <= STEP_ARRIVALS_MAX {
                 tokio::task::yield_now().await;
@@ -101,7 +101,7 @@ impl AccessService {
     }
 
     /// Stores the extracts for the next page of the change feed, and returns whether there are more changes.
-    fn extract_step(&self, extractors: &[Extractor]) -> Result<bool, StoreError> {
+    fn extract_next_changes(&self, extractors: &[Extractor]) -> Result<bool, StoreError> {
         let follower = self.extract_follower(extractors);
         let after = follower.position()?.unwrap_or(Cursor::START);
         let mut page = self.catalog.feed(after, STEP_CHANGES).next_page()?;
@@ -133,7 +133,7 @@ impl AccessService {
         }
 
         // The write holds the commit lock, so it must not run at the pool's low priority.
-        let writes = parallel::EXTRACT.run(|| self.extract_all(newest, extractors))?;
+        let writes = parallel::EXTRACT.run(|| self.compute_missing_extracts(newest, extractors))?;
         store.catalog.replace_extracts(&writes.new, &writes.obsolete)?;
 
         // The position moves last, so that a crash repeats the step.
@@ -142,10 +142,14 @@ impl AccessService {
         Ok(page.more)
     }
 
-    fn extract_all(&self, records: Vec<ObjectRecord>, extractors: &[Extractor]) -> Result<ExtractWrites, StoreError> {
-        let pending = self.lacking_extracts(records, extractors)?;
+    fn compute_missing_extracts(
+        &self,
+        records: Vec<ObjectRecord>,
+        extractors: &[Extractor],
+    ) -> Result<ExtractWrites, StoreError> {
+        let pending = self.find_missing_extracts(records, extractors)?;
         let records = Vec::from_iter(pending.iter().map(|version| &version.record));
-        let small = self.catalog.open_small(&records, |number, summary, _| Some((number, summary)))?;
+        let small = self.catalog.open_small_versions(&records, |number, summary, _| Some((number, summary)))?;
         let mut small: HashMap<_, _> = small.into_iter().map(|((at, summary), view)| (at, (summary, view))).collect();
 
         let mut writes = ExtractWrites::default();
@@ -167,7 +171,7 @@ impl AccessService {
     }
 
     /// Finds the versions that lack a usable extract of the current revision, and the extracts that each one lacks.
-    fn lacking_extracts(
+    fn find_missing_extracts(
         &self,
         records: Vec<ObjectRecord>,
         extractors: &[Extractor],
@@ -187,7 +191,7 @@ impl AccessService {
             for &extractor in extractors {
                 let Some(id) = extractor.id(&record) else { continue };
                 let bytes = stored.next().flatten();
-                if LoadedExtract::complete(store, bytes, extractor.revision)?.is_none() {
+                if LoadedExtract::load_with_bases(store, bytes, extractor.revision)?.is_none() {
                     missing.push((extractor, id));
                 }
             }
@@ -214,7 +218,7 @@ impl AccessService {
         let view = without_key(view);
 
         // Rows are made from the whole object and tagged with their unit's marking class. Policy applies when they are read.
-        let grant = ReadGrant::everything(self.new_profile(&handle, summary)?);
+        let grant = ReadGrant::allow_all(self.new_profile(&handle, summary)?);
         let by_unit = if grant.verdict.len() == 1 {
             None
         } else {

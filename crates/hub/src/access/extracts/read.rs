@@ -46,16 +46,16 @@ struct ReadAhead {
 
 impl<'a> Reader<'a> {
     /// The rows of the visible part of a version, current or not. `None` if it is hidden or unreadable. Logs the read of TLP:RED.
-    pub fn extract<E: Extract>(&self, handle: &ObjectHandle) -> ExtractResult<E::Row> {
-        self.extract_with::<E>(handle, ReadAhead::default())
+    pub fn read_extract<E: Extract>(&self, handle: &ObjectHandle) -> ExtractResult<E::Row> {
+        self.read_extract_prefetched::<E>(handle, ReadAhead::default())
     }
 
-    /// [`Self::extract`] for each of a few hundred versions, with a few reads of the store for all small ones.
-    pub fn extracts<'r, E: Extract>(
+    /// [`Self::read_extract`] for each of a few hundred versions, with a few reads of the store for all small ones.
+    pub fn read_extracts<'r, E: Extract>(
         &'r self,
         handles: &'r [ObjectHandle],
     ) -> Result<impl Iterator<Item = ExtractResult<E::Row>> + use<'r, 'a, E>, StoreError> {
-        let extractor = Extractor::of::<E>();
+        let extractor = Extractor::new::<E>();
         let mut entries = Vec::from_iter(handles.iter().map(|handle| (handle, ReadAhead::default())));
 
         // Only small objects are read ahead, so that a batch needs little memory.
@@ -73,7 +73,7 @@ impl<'a> Reader<'a> {
         }
 
         // Load their summaries in one read. Returning `None` leaves the objects themselves unopened.
-        self.access.catalog.open_small(&records, |number, summary, _| {
+        self.access.catalog.open_small_versions(&records, |number, summary, _| {
             let (handle, ahead) = small.get_mut(number)?;
             // After an error the summary is read again, which reports it.
             ahead.profile = self.access.new_profile(handle, summary).ok();
@@ -86,16 +86,16 @@ impl<'a> Reader<'a> {
         }
 
         // Policy is asked only when the caller takes an item.
-        Ok(entries.into_iter().map(move |(handle, ahead)| self.extract_with::<E>(handle, ahead)))
+        Ok(entries.into_iter().map(move |(handle, ahead)| self.read_extract_prefetched::<E>(handle, ahead)))
     }
 
-    fn extract_with<E: Extract>(&self, handle: &ObjectHandle, ahead: ReadAhead) -> ExtractResult<E::Row> {
+    fn read_extract_prefetched<E: Extract>(&self, handle: &ObjectHandle, ahead: ReadAhead) -> ExtractResult<E::Row> {
         let profile = match self.access.cache.get(handle).or(ahead.profile) {
-            None => self.access.uncached_profile(handle)?,
+            None => self.access.load_profile_uncached(handle)?,
             known => known,
         };
         let Some(profile) = profile else { return Ok(None) };
-        let Some(grant) = self.decide(handle, profile, None)?.grant() else { return Ok(None) };
+        let Some(grant) = self.decide_visibility(handle, profile, None)?.grant() else { return Ok(None) };
         if !handle.media_type().is_some_and(E::covers) {
             return Ok(Some(Extracted { grant, rows: Vec::new() }));
         }
@@ -106,21 +106,21 @@ impl<'a> Reader<'a> {
         };
         self.record_read_if(is_red, handle)?;
 
-        let rows = match self.stored_rows::<E>(handle, &grant, ahead.extract)? {
-            None => self.rows_of_object::<E>(handle, &grant)?,
+        let rows = match self.load_stored_rows::<E>(handle, &grant, ahead.extract)? {
+            None => self.compute_rows_from_object::<E>(handle, &grant)?,
             stored => stored,
         };
         Ok(rows.map(|rows| Extracted { grant, rows }))
     }
 
-    fn stored_rows<E: Extract>(
+    fn load_stored_rows<E: Extract>(
         &self,
         handle: &ObjectHandle,
         grant: &ReadGrant,
         read_ahead: Option<ExtractBytes>,
     ) -> Result<Option<Vec<E::Row>>, StoreError> {
         let store = &self.access.log.store;
-        let extractor = Extractor::of::<E>();
+        let extractor = Extractor::new::<E>();
         let Some(id) = handle.record.as_deref().and_then(|record| extractor.id(record)) else { return Ok(None) };
         if (E::USES_ALL_UNITS && !grant.shows_all()) || store.catalog.is_unreadable(&handle.object) {
             return Ok(None);
@@ -128,27 +128,28 @@ impl<'a> Reader<'a> {
 
         let loaded = match read_ahead {
             None => LoadedExtract::read(store, id, extractor.revision)?,
-            own => LoadedExtract::complete(store, own, extractor.revision)?,
+            own => LoadedExtract::load_with_bases(store, own, extractor.revision)?,
         };
 
         let fits = |loaded: &LoadedExtract| {
-            loaded.header.is_of(&handle.object) && loaded.header.classes == classes_digest(&grant.profile.summary)
+            loaded.header.matches_version(&handle.object)
+                && loaded.header.classes == classes_digest(&grant.profile.summary)
         };
-        Ok(loaded.filter(fits).and_then(|loaded| loaded.rows.visible(grant)))
+        Ok(loaded.filter(fits).and_then(|loaded| loaded.rows.decode_visible(grant)))
     }
 
-    fn rows_of_object<E: Extract>(
+    fn compute_rows_from_object<E: Extract>(
         &self,
         handle: &ObjectHandle,
         grant: &ReadGrant,
     ) -> Result<Option<Vec<E::Row>>, StoreError> {
-        if let Some(known) = grant.memo::<RedactedRows<E>>() {
-            return Ok(known.0.all());
+        if let Some(known) = grant.find_memo::<RedactedRows<E>>() {
+            return Ok(known.0.decode_all());
         }
 
         let Some(shown) = self.open_granted(handle, grant.clone())? else { return Ok(None) };
         let encoded = encode_rows::<E>(self.access.formats(), shown.view(), None);
-        let rows = encoded.all();
+        let rows = encoded.decode_all();
         if E::USES_ALL_UNITS {
             self.memoise(grant, || RedactedRows::<E>(encoded, PhantomData));
         }

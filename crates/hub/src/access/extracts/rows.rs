@@ -30,7 +30,7 @@ impl<'a, R: Encode<()>> RowWriter<'a, R> {
         Self { by_unit, rows: EncodedRows::default(), distinct: HashSet::new(), row_type: PhantomData }
     }
 
-    /// Adds a row for the readers who see `unit`. It may draw on that unit and the top-level one; see [`Self::depends`] for others.
+    /// Adds a row for the readers who see `unit`. It may draw on that unit and the top-level one; see [`Self::declare_dependencies`] for others.
     pub fn push(&mut self, unit: usize, row: &R) {
         self.append(self.class_of(unit), &codec::encode(row));
     }
@@ -45,7 +45,7 @@ impl<'a, R: Encode<()>> RowWriter<'a, R> {
     }
 
     /// Declares that the rows of `unit` also draw on other units.
-    pub fn depends(&mut self, unit: usize, on: impl IntoIterator<Item = usize>) {
+    pub fn declare_dependencies(&mut self, unit: usize, on: impl IntoIterator<Item = usize>) {
         for other in on {
             let pair = (self.class_of(unit), self.class_of(other));
             if pair.0 != pair.1 {
@@ -71,7 +71,7 @@ impl<'a, R: Encode<()>> RowWriter<'a, R> {
 
 impl EncodedRows {
     /// The rows that a grant shows. `None` if the redacted object might have other rows, so that it has to be opened.
-    pub(super) fn visible<R: for<'b> Decode<'b, ()>>(&self, grant: &ReadGrant) -> Option<Vec<R>> {
+    pub(super) fn decode_visible<R: for<'b> Decode<'b, ()>>(&self, grant: &ReadGrant) -> Option<Vec<R>> {
         let is_shown = |class: usize| grant.verdict.get(class).is_some_and(Option::is_some);
         // Assets hide single units, which the classes do not tell apart.
         let is_exact = grant.narrowing_digest().is_none()
@@ -84,7 +84,7 @@ impl EncodedRows {
     }
 
     /// All rows. Only for those that were made from a redacted view.
-    pub(super) fn all<R: for<'b> Decode<'b, ()>>(&self) -> Option<Vec<R>> {
+    pub(super) fn decode_all<R: for<'b> Decode<'b, ()>>(&self) -> Option<Vec<R>> {
         self.decode(|_| Some(true))
     }
 
@@ -102,7 +102,7 @@ impl EncodedRows {
 }
 
 /// Splits [`EncodedRows::bytes`] into its frames.
-pub(super) fn frames(bytes: &[u8]) -> Option<Vec<&[u8]>> {
+pub(super) fn split_frames(bytes: &[u8]) -> Option<Vec<&[u8]>> {
     let mut frames = Vec::new();
     let mut decoder = Decoder::new(bytes);
     while decoder.position() < bytes.len() {

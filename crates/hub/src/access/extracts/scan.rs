@@ -39,7 +39,7 @@ pub struct ScannedObject<'a> {
     pub media_type: &'a str,
     /// As [`ReadGrant::digest`].
     pub grant_digest: u64,
-    /// As [`Reader::went_to_all`].
+    /// As [`Reader::was_released_to_all`].
     pub went_to_all: Option<bool>,
 }
 
@@ -79,7 +79,7 @@ struct ChangedObjects {
 }
 
 impl ChangedObjects {
-    fn since(access: &AccessService, since: UnixSeconds) -> Result<Self, StoreError> {
+    fn load_since(access: &AccessService, since: UnixSeconds) -> Result<Self, StoreError> {
         let catalog = &access.log.store.catalog;
         let unreadable = BTreeSet::from_iter(catalog.unreadable_versions().into_iter().map(|object| object.uuid));
         let mut uuids = Vec::new();
@@ -93,14 +93,14 @@ impl ChangedObjects {
     }
 
     /// The flag of an object to which nothing has happened since it was stored.
-    fn untouched(&mut self, uuid: &ObjectUuid) -> Option<&mut bool> {
+    fn done_flag_if_untouched(&mut self, uuid: &ObjectUuid) -> Option<&mut bool> {
         let uuid = u128::from_be_bytes(uuid.0);
         let at = self.uuids.partition_point(|other| *other < uuid);
         let is_once = self.uuids.get(at) == Some(&uuid) && self.uuids.get(at + 1) != Some(&uuid);
         self.is_done.get_mut(at).filter(|is_done| is_once && !**is_done)
     }
 
-    fn remaining(&self) -> Vec<ObjectUuid> {
+    fn remaining_uuids(&self) -> Vec<ObjectUuid> {
         let open = self.uuids.iter().zip(&self.is_done).filter(|(_, is_done)| !**is_done);
         let mut uuids = Vec::from_iter(open.map(|(uuid, _)| ObjectUuid(uuid.to_be_bytes())));
         uuids.dedup();
@@ -116,10 +116,11 @@ impl AccessService {
         profile: &ObjectProfile,
     ) -> Result<Option<DecisionGroup>, StoreError> {
         let Some(record) = handle.record.as_deref() else { return Ok(None) };
-        if profile.imported_from.is_some() || profile.redaction.is_some() || self.first_released(handle)?.is_some() {
+        if profile.imported_from.is_some() || profile.redaction.is_some() || self.first_release_time(handle)?.is_some()
+        {
             return Ok(None);
         }
-        let Some(recipients) = self.recipients(record)? else { return Ok(None) };
+        let Some(recipients) = self.load_recipients(record)? else { return Ok(None) };
 
         // Names what is left out, so that a new field of the summary separates groups. The title is not encoded.
         let summary =
@@ -140,17 +141,17 @@ impl Reader<'_> {
         since: UnixSeconds,
         mut visit: impl FnMut(&ScannedObject<'_>, Vec<E::Row>),
     ) -> Result<Vec<ObjectUuid>, StoreError> {
-        let mut changed = ChangedObjects::since(self.access, since)?;
+        let mut changed = ChangedObjects::load_since(self.access, since)?;
         let engine = &self.decider.engine;
 
         // Assets and confirmations make the decision differ within a group.
         if E::USES_ALL_UNITS || self.principal().assets.is_some() || engine.reads_anchoring() {
-            return Ok(changed.remaining());
+            return Ok(changed.remaining_uuids());
         }
 
         let store = &self.access.log.store;
         let forked = BTreeSet::from_iter(store.logs.all_evidence()?.into_iter().map(|(log, ..)| log));
-        let revision = Extractor::of::<E>().revision;
+        let revision = Extractor::new::<E>().revision;
         let mut decisions = HashMap::new();
 
         // An early return leaves the object among the remaining ones, which the caller reads one by one.
@@ -158,7 +159,7 @@ impl Reader<'_> {
             let Some(layer) = ExtractLayer::decode(bytes, revision) else { return Ok(()) };
             let header = &layer.header;
             let Some(group) = header.group else { return Ok(()) };
-            let Some(is_done) = changed.untouched(&header.uuid) else { return Ok(()) };
+            let Some(is_done) = changed.done_flag_if_untouched(&header.uuid) else { return Ok(()) };
 
             // Ask policy once for each group. If a rule reads the clock, the time of storage matters too.
             if decisions.len() >= GROUPS_MAX {
@@ -174,7 +175,9 @@ impl Reader<'_> {
             };
 
             if let GroupDecision::Visible(first) = decision {
-                let Some(rows) = layer.whole_rows().and_then(|rows| rows.visible(&first.grant)) else { return Ok(()) };
+                let Some(rows) = layer.whole_rows().and_then(|rows| rows.decode_visible(&first.grant)) else {
+                    return Ok(());
+                };
                 visit(&first.describe_member(header, id), rows);
             }
             *is_done = true;
@@ -185,7 +188,7 @@ impl Reader<'_> {
             visit_extract(id, bytes)?;
             Ok(!self.is_cancelled())
         })?;
-        Ok(changed.remaining())
+        Ok(changed.remaining_uuids())
     }
 
     /// Decides for one object. `None` if the result may not hold for its group.
@@ -195,20 +198,23 @@ impl Reader<'_> {
         id: ExtractId,
         forked: &BTreeSet<LogId>,
     ) -> Result<Option<GroupDecision>, StoreError> {
-        let matches_extract = |current: &ObjectHandle| header.is_of(&current.object) && current.stored == id.stored();
-        let Some(handle) = self.current(&header.uuid)?.filter(matches_extract) else { return Ok(None) };
-        let Some(profile) = self.access.uncached_profile(&handle)? else { return Ok(None) };
+        let matches_extract =
+            |current: &ObjectHandle| header.matches_version(&current.object) && current.stored == id.stored();
+        let Some(handle) = self.current_handle(&header.uuid)?.filter(matches_extract) else { return Ok(None) };
+        let Some(profile) = self.access.load_profile_uncached(&handle)? else { return Ok(None) };
         if forked.contains(&handle.object.log) || self.access.decision_group(&handle, &profile)? != header.group {
             return Ok(None);
         }
 
-        let Some(grant) = self.decide(&handle, profile, None)?.grant() else { return Ok(Some(GroupDecision::Hidden)) };
+        let Some(grant) = self.decide_visibility(&handle, profile, None)?.grant() else {
+            return Ok(Some(GroupDecision::Hidden));
+        };
         // Each read of TLP:RED is logged.
         if grant.strictest_tlp() == Tlp::Red {
             return Ok(None);
         }
 
-        let went_to_all = self.went_to_all(&handle, &grant)?;
+        let went_to_all = self.was_released_to_all(&handle, &grant)?;
         let first = VisibleGroup { grant_digest: grant.digest(), handle, grant, went_to_all };
         Ok(Some(GroupDecision::Visible(Box::new(first))))
     }

@@ -10,7 +10,7 @@ use cresset_provenance::objects::ObjectRef;
 use cresset_provenance::{Store, StoreError};
 use minicbor::{Decode, Decoder, Encode};
 
-use super::rows::{EncodedRows, frames};
+use super::rows::{EncodedRows, split_frames};
 use crate::catalog::CatalogSummary;
 
 /// A reader follows at most this many patches, each with one read.
@@ -72,7 +72,7 @@ pub(super) fn classes_digest(summary: &CatalogSummary) -> u64 {
 }
 
 impl ExtractHeader {
-    pub(super) fn is_of(&self, object: &ObjectRef) -> bool {
+    pub(super) fn matches_version(&self, object: &ObjectRef) -> bool {
         self.uuid == object.uuid && self.version == object.version
     }
 
@@ -93,8 +93,8 @@ impl ExtractHeader {
         }
 
         // Rows that the base has too are named by their position. Only the others are stored.
-        let new_frames = frames(&rows.bytes)?;
-        let base_frames = frames(&base.rows.bytes)?;
+        let new_frames = split_frames(&rows.bytes)?;
+        let base_frames = split_frames(&base.rows.bytes)?;
         let mut steps = Vec::new();
         let mut inserted = Vec::new();
         for step in diff(base_frames, new_frames.iter().copied()) {
@@ -144,11 +144,11 @@ impl ExtractLayer {
 impl LoadedExtract {
     /// Reads an extract. `None` if it or one of its bases is missing, erased or of another revision.
     pub(super) fn read(store: &Store, id: ExtractId, revision: u16) -> Result<Option<Self>, StoreError> {
-        Self::complete(store, store.catalog.extracts(&[id])?.pop().flatten(), revision)
+        Self::load_with_bases(store, store.catalog.extracts(&[id])?.pop().flatten(), revision)
     }
 
     /// Like [`Self::read`], if the extract's own row has been read already.
-    pub(super) fn complete(
+    pub(super) fn load_with_bases(
         store: &Store,
         own: Option<ExtractBytes>,
         revision: u16,
@@ -161,16 +161,16 @@ impl LoadedExtract {
             layers.push(layer);
             match base {
                 Some(base) => next = store.catalog.extracts(&[base])?.pop().flatten(),
-                None => return Ok(Self::of_layers(layers)),
+                None => return Ok(Self::from_layers(layers)),
             }
         }
         Ok(None)
     }
 
     /// `layers` has the newest first, and ends with a whole extract.
-    fn of_layers(layers: Vec<ExtractLayer>) -> Option<Self> {
+    fn from_layers(layers: Vec<ExtractLayer>) -> Option<Self> {
         let (whole, patches) = layers.split_last()?;
-        let patched = if patches.is_empty() { None } else { Some(apply(whole, patches)?) };
+        let patched = if patches.is_empty() { None } else { Some(apply_patches(whole, patches)?) };
         let bases = patches.iter().filter_map(|layer| Some(layer.patch.as_ref()?.base)).collect();
         let patch_bytes = patches.iter().map(|layer| layer.stored_bytes).sum();
         let ExtractLayer { header, rows, .. } = layers.into_iter().next()?;
@@ -179,10 +179,10 @@ impl LoadedExtract {
     }
 }
 
-fn apply(whole: &ExtractLayer, patches: &[ExtractLayer]) -> Option<Vec<u8>> {
-    let mut rows = frames(&whole.rows.bytes)?;
+fn apply_patches(whole: &ExtractLayer, patches: &[ExtractLayer]) -> Option<Vec<u8>> {
+    let mut rows = split_frames(&whole.rows.bytes)?;
     for layer in patches.iter().rev() {
-        let mut inserted = frames(&layer.rows.bytes)?.into_iter();
+        let mut inserted = split_frames(&layer.rows.bytes)?.into_iter();
         let mut next = Vec::with_capacity(rows.len());
         for (start, count) in &layer.patch.as_ref()?.steps {
             match start {

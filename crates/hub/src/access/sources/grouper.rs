@@ -50,7 +50,7 @@ impl SourceGrouper {
     /// Assigns each object to an independent source: that of its creator, or of an earlier object that it copies.
     ///
     /// The result does not depend on the order of the objects.
-    pub fn group(&mut self, objects: &[&ObjectSource]) -> SourceGroups {
+    pub fn group_by_source(&mut self, objects: &[&ObjectSource]) -> SourceGroups {
         if !ObjectSource::have_several_creators(objects.iter().copied()) {
             let reporters = objects.iter().map(|object| Some(Reporter { source: 0, hub: object.hub? }));
             return SourceGroups { reporters: reporters.collect() };
@@ -108,15 +108,15 @@ impl SourceGrouper {
     }
 
     fn is_derived(&self, object: &ObjectSource, from: &ObjectSource) -> bool {
-        self.inputs(object).contains(&from.object.uuid)
+        self.load_inputs(object).contains(&from.object.uuid)
     }
 
-    fn inputs<'s>(&self, object: &'s ObjectSource) -> &'s [ObjectUuid] {
+    fn load_inputs<'s>(&self, object: &'s ObjectSource) -> &'s [ObjectUuid] {
         if let Some(known) = object.inputs.get() {
             return known;
         }
         let Some(hub) = object.hub else { return &[] };
-        match self.catalog.inputs(hub, &object.object) {
+        match self.catalog.load_inputs(hub, &object.object) {
             Ok(inputs) => object.inputs.get_or_init(|| inputs.into_iter().map(|(uuid, _)| uuid).collect()).as_ref(),
             // A score that is too high by one source is better than a block list that fails.
             Err(error) => {
@@ -134,13 +134,13 @@ impl SourceGroups {
     }
 
     /// The number of independent sources. Anonymous objects alone are one source.
-    pub fn sources(&self) -> usize {
+    pub fn count_sources(&self) -> usize {
         let sources = BTreeSet::from_iter(self.reporters.iter().flatten().map(|reporter| reporter.source));
         sources.len().max(self.reporters.len().min(1))
     }
 
     /// The number of hubs that are known to hold the objects as their own.
-    pub fn hubs(&self) -> usize {
+    pub fn count_hubs(&self) -> usize {
         BTreeSet::from_iter(self.reporters.iter().flatten().map(|reporter| reporter.hub)).len()
     }
 
@@ -157,6 +157,6 @@ impl SourceGroups {
 
 impl Display for SourceGroups {
     fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
-        out.write_str(&Self::describe(self.sources(), self.hubs()))
+        out.write_str(&Self::describe(self.count_sources(), self.count_hubs()))
     }
 }

@@ -24,8 +24,8 @@ use super::service::AccessService;
 
 impl Reader<'_> {
     /// Groups visible objects into sources. They are opened only if they have several creators, and that read is not logged.
-    pub fn sources(&self, objects: &[VisibleObject]) -> Result<SourceGroups, StoreError> {
-        self.access.group(objects)
+    pub fn group_by_source(&self, objects: &[VisibleObject]) -> Result<SourceGroups, StoreError> {
+        self.access.group_by_source(objects)
     }
 
     /// A grouper for objects that this reader has returned.
@@ -40,13 +40,14 @@ impl AccessService {
         let mut objects = Vec::new();
         for handle in records.into_iter().map(ObjectHandle::from) {
             objects.extend(
-                self.profile(&handle)?.map(|profile| VisibleObject { handle, grant: ReadGrant::everything(profile) }),
+                self.load_profile(&handle)?
+                    .map(|profile| VisibleObject { handle, grant: ReadGrant::allow_all(profile) }),
             );
         }
-        self.group(&objects)
+        self.group_by_source(&objects)
     }
 
-    fn group(&self, objects: &[VisibleObject]) -> Result<SourceGroups, StoreError> {
+    fn group_by_source(&self, objects: &[VisibleObject]) -> Result<SourceGroups, StoreError> {
         let unopened =
             |visible: &VisibleObject| Arc::new(ObjectSource::new(&visible.handle, &visible.grant, None::<u8>));
         let mut sources = Vec::from_iter(objects.iter().map(unopened));
@@ -57,19 +58,19 @@ impl AccessService {
                 }
             }
         }
-        Ok(SourceGrouper::new(self).group(&Vec::from_iter(sources.iter().map(|source| &**source))))
+        Ok(SourceGrouper::new(self).group_by_source(&Vec::from_iter(sources.iter().map(|source| &**source))))
     }
 
     fn source_with_values(&self, object: &VisibleObject) -> Result<Option<Arc<ObjectSource>>, StoreError> {
         let VisibleObject { handle, grant } = object;
-        if let Some(known) = grant.memo() {
+        if let Some(known) = grant.find_memo() {
             return Ok(Some(known));
         }
 
-        let Some(whole) = self.verified(handle)? else { return Ok(None) };
+        let Some(whole) = self.open_unredacted(handle)? else { return Ok(None) };
         let schema = self.schema_of(&whole);
         let Some(view) = grant.redact(whole, schema) else { return Ok(None) };
-        let source = Arc::new(ObjectSource::of_indicators(handle, grant, indicators(schema, &view)));
+        let source = Arc::new(ObjectSource::from_indicators(handle, grant, indicators(schema, &view)));
 
         // A small object that was read in a batch is not in the cache, and is cheap to read again.
         if self.cache.get(handle).is_some_and(|cached| Arc::ptr_eq(&cached, &grant.profile)) {

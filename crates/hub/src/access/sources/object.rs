@@ -49,20 +49,20 @@ impl ObjectSource {
     /// Describes a visible object. Objects that are grouped together need `values` of the same type.
     pub fn new(handle: &ObjectHandle, grant: &ReadGrant, values: impl IntoIterator<Item = impl Hash>) -> Self {
         let times = ObjectTimes::new(grant.unchanged_dates(), handle.stored.0);
-        let [id, name] = creator(grant).map(|text| text.map(|text| HASHER.hash_one(text)));
+        let [id, name] = visible_creator(grant).map(|text| text.map(|text| HASHER.hash_one(text)));
         let either = id.or(name).unwrap_or_else(|| HASHER.hash_one(handle.origin.as_bytes()));
         Self {
             object: handle.object,
             hub: (!grant.is_anonymous()).then_some(handle.origin),
             creator: [either, name.unwrap_or(either)],
             precedence: (times.reported / SECONDS_PER_DAY, times.received),
-            values: hashes(values),
+            values: sorted_hashes(values),
             inputs: OnceLock::new(),
         }
     }
 
     /// Describes a visible object by its indicators.
-    pub fn of_indicators(
+    pub fn from_indicators(
         handle: &ObjectHandle,
         grant: &ReadGrant,
         indicators: impl Iterator<Item = Indicator>,
@@ -95,7 +95,7 @@ impl ObjectSource {
     }
 }
 
-pub(super) fn hashes(values: impl IntoIterator<Item = impl Hash>) -> Box<[u32]> {
+pub(super) fn sorted_hashes(values: impl IntoIterator<Item = impl Hash>) -> Box<[u32]> {
     let mut hashes = Vec::from_iter(values.into_iter().map(|value| HASHER.hash_one(value) as u32));
     hashes.sort_unstable();
     hashes.dedup();
@@ -103,7 +103,7 @@ pub(super) fn hashes(values: impl IntoIterator<Item = impl Hash>) -> Box<[u32]> 
 }
 
 /// The id and the name of the creator in lower case, as far as the grant shows them.
-fn creator(grant: &ReadGrant) -> [Option<String>; 2] {
+fn visible_creator(grant: &ReadGrant) -> [Option<String>; 2] {
     let summary = &grant.profile.summary;
     let is_shown = match &summary.authorship {
         Some(authorship) => authorship.creator_classes.iter().all(|class| grant.shows_attribution(*class)),

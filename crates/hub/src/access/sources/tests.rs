@@ -4,7 +4,7 @@ use std::sync::OnceLock;
 use cresset_protocol::ids::{HubId, LeafIndex, ObjectUuid, ObjectVersion};
 use cresset_provenance::objects::ObjectRef;
 
-use super::object::hashes;
+use super::object::sorted_hashes;
 use super::*;
 use crate::startup::HubServices;
 use crate::startup::fixture::TestHub;
@@ -25,7 +25,7 @@ async fn copies_count_as_their_original_and_own_reports_as_their_creator() {
         hub: (*hub > 0).then_some(HubId([*hub; 16])),
         creator: [*creator; 2],
         precedence: (day.into(), 0),
-        values: hashes(values.clone()),
+        values: sorted_hashes(values.clone()),
         inputs: OnceLock::from(Box::from_iter(input.map(|day| ObjectUuid([day; 16])))),
     };
     let cases: [(&[Case], &str); 11] = [
@@ -46,7 +46,7 @@ async fn copies_count_as_their_original_and_own_reports_as_their_creator() {
     for (objects, expected) in cases {
         let sources = Vec::from_iter((0..).zip(objects).map(source));
         for order in [Vec::from_iter(&sources), Vec::from_iter(sources.iter().rev())] {
-            assert_eq!(SourceGrouper::new(&access).group(&order).to_string(), expected, "{objects:?}");
+            assert_eq!(SourceGrouper::new(&access).group_by_source(&order).to_string(), expected, "{objects:?}");
         }
     }
 }

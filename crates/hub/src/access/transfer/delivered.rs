@@ -44,26 +44,26 @@ pub struct DeliveredVersions {
 }
 
 impl TransferDisclosure {
-    pub(super) fn of(handle: &ObjectHandle, grant: &ReadGrant) -> Self {
+    pub(super) fn from_grant(handle: &ObjectHandle, grant: &ReadGrant) -> Self {
         let mut classes = Vec::new();
         for (class, obligations) in grant.profile.summary.classes.iter().zip(&grant.verdict) {
             let Some(obligations) = obligations else { continue };
             let bits = obligations.iter().map(|obligation: &Obligation| 1_u32 << (*obligation as u32)).sum::<u32>();
-            classes.push((short(domain::NATIVE.digest(&[&class.to_bytes()])), bits));
+            classes.push((truncate_digest(domain::NATIVE.digest(&[&class.to_bytes()])), bits));
         }
         classes.sort_unstable();
 
         Self {
             version: handle.object.version,
             classes,
-            victims: grant.narrowing_digest().map(short),
-            redaction: handle.redaction(),
+            victims: grant.narrowing_digest().map(truncate_digest),
+            redaction: handle.redaction_id(),
             units: handle.units,
         }
     }
 
     /// A placeholder for a version whose transfer is recorded only in the log. It never equals the disclosure of an offer.
-    pub fn unknown(version: ObjectVersion) -> Self {
+    pub fn placeholder(version: ObjectVersion) -> Self {
         Self { version, ..Self::default() }
     }
 
@@ -106,6 +106,6 @@ impl DeliveredVersions {
     }
 }
 
-fn short(digest: [u8; 32]) -> u64 {
+fn truncate_digest(digest: [u8; 32]) -> u64 {
     digest.first_chunk().map_or(0, |first| u64::from_be_bytes(*first))
 }

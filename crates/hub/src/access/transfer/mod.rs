@@ -44,12 +44,12 @@ pub struct TransferAssessment {
     /// For each withdrawal class, the highest delivered version to withdraw. Includes withdrawals returned by earlier calls.
     pub withdrawals: Vec<(ObjectVersion, Class)>,
     /// When the result may change without an entry in the change feed, as at the end of an embargo.
-    pub again_at: Option<UnixSeconds>,
+    pub reassess_at: Option<UnixSeconds>,
 }
 
 impl<'a> Reader<'a> {
     /// Applies the limits of a transfer boundary in addition to policy.
-    pub fn across(mut self, boundary: TransferBoundary) -> TransferReader<'a> {
+    pub fn into_transfer_reader(mut self, boundary: TransferBoundary) -> TransferReader<'a> {
         self.decider.boundary = Some(boundary);
         TransferReader { reader: self, boundary }
     }
@@ -57,26 +57,30 @@ impl<'a> Reader<'a> {
 
 impl TransferReader<'_> {
     /// Compares an object with what has already been delivered.
-    pub fn examine(&self, uuid: &ObjectUuid, delivered: &DeliveredVersions) -> Result<TransferAssessment, StoreError> {
+    pub fn assess_object(
+        &self,
+        uuid: &ObjectUuid,
+        delivered: &DeliveredVersions,
+    ) -> Result<TransferAssessment, StoreError> {
         let mut assessment = TransferAssessment::default();
         let mut is_hidden = false;
-        if let Some(handle) = self.reader.current(uuid)? {
-            let (visibility, again_at) = self.decide(&handle)?;
+        if let Some(handle) = self.reader.current_handle(uuid)? {
+            let (visibility, again_at) = self.decide_visibility(&handle)?;
             is_hidden = matches!(visibility, Visibility::Hidden);
-            assessment.again_at = again_at;
+            assessment.reassess_at = again_at;
             if let Some(grant) = visibility.grant() {
-                let disclosure = TransferDisclosure::of(&handle, &grant);
+                let disclosure = TransferDisclosure::from_grant(&handle, &grant);
                 assessment.offer = Some(TransferOffer { handle, disclosure, grant });
             }
         }
 
-        assessment.withdrawals = self.retractions(uuid, delivered, assessment.offer.as_ref(), is_hidden)?;
+        assessment.withdrawals = self.find_retractions(uuid, delivered, assessment.offer.as_ref(), is_hidden)?;
         Ok(assessment)
     }
 
     /// A digest of all inputs to transfer decisions, except the object and the time.
-    pub fn basis(&self) -> Result<[u8; 32], StoreError> {
-        let checkpoint = self.reader.checkpoint()?;
+    pub fn decision_inputs_digest(&self) -> Result<[u8; 32], StoreError> {
+        let checkpoint = self.reader.take_checkpoint()?;
         let boundary = codec::encode(&self.boundary);
         Ok(domain::NATIVE.digest(&[&checkpoint.basis, &boundary]))
     }
@@ -94,25 +98,25 @@ impl TransferReader<'_> {
     }
 
     /// Returns the visibility and when it may next change. Bypasses the cache, which an initial transfer would fill.
-    fn decide(&self, handle: &ObjectHandle) -> Result<(Visibility, Option<UnixSeconds>), StoreError> {
+    fn decide_visibility(&self, handle: &ObjectHandle) -> Result<(Visibility, Option<UnixSeconds>), StoreError> {
         let access = self.reader.access;
-        if !self.carries(handle) {
+        if !self.can_transfer_format(handle) {
             return Ok((Visibility::Hidden, None));
         }
-        let Some(profile) = access.uncached_profile(handle)? else { return Ok((Visibility::Unreadable, None)) };
+        let Some(profile) = access.load_profile_uncached(handle)? else { return Ok((Visibility::Unreadable, None)) };
 
         let now = access.log.now();
         let deadlines = profile.summary.classes.iter().flat_map(|class| [class.not_before, class.destroy_by]).flatten();
         let next_deadline = deadlines.filter(|time| *time > now).min();
 
-        let visibility = self.reader.decide(handle, profile, None)?;
+        let visibility = self.reader.decide_visibility(handle, profile, None)?;
         let is_whole = matches!(&visibility, Visibility::Visible(grant) if grant.shows_all());
         let may_widen = !is_whole && self.is_volatile() && now.0.saturating_sub(handle.stored.0) < YOUNG_S;
         Ok((visibility, next_deadline.into_iter().chain(may_widen.then(|| self.retry_at(handle))).min()))
     }
 
     /// Whether the object's format may be transferred across this boundary. Unknown formats may not.
-    fn carries(&self, handle: &ObjectHandle) -> bool {
+    fn can_transfer_format(&self, handle: &ObjectHandle) -> bool {
         let format = handle.media_type().and_then(|media_type| self.reader.access.formats().get(media_type).ok());
         match format.map(|format| format.transfer_scope()) {
             Some(TransferScope::Anywhere) => true,

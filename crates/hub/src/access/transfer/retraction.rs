@@ -21,7 +21,7 @@ const STRICTER: Class = Class::SourceProtection;
 
 impl TransferReader<'_> {
     /// The delivered versions to withdraw, by class. `is_hidden` means that the current version may not be transferred.
-    pub(super) fn retractions(
+    pub(super) fn find_retractions(
         &self,
         uuid: &ObjectUuid,
         delivered: &DeliveredVersions,
@@ -41,7 +41,7 @@ impl TransferReader<'_> {
         };
 
         // First, the delivered versions that this hub no longer serves.
-        let last_pruned = self.reader.last_pruned(uuid)?;
+        let last_pruned = self.reader.last_pruned_version(uuid)?;
         for record in &records {
             let version = record.object.version;
             if record.standing != ObjectStatus::Withdrawn || !delivered.includes(version) {
@@ -62,7 +62,7 @@ impl TransferReader<'_> {
             let is_restricted = is_withheld_now
                 && delivered.newest() == Some(version)
                 && superseded::is_hidden(&self.reader.access.log.store, record)?;
-            retract(version, if is_restricted { STRICTER } else { self.class_of(record)? });
+            retract(version, if is_restricted { STRICTER } else { self.withdrawal_class(record)? });
         }
 
         // Then the last delivered version, if the receiver may no longer have all that it got.
@@ -82,10 +82,10 @@ impl TransferReader<'_> {
     }
 
     /// The class of the owner's withdrawal or, if there is none, the class that reflects why this hub destroyed its copy.
-    fn class_of(&self, record: &ObjectRecord) -> Result<Class, StoreError> {
+    fn withdrawal_class(&self, record: &ObjectRecord) -> Result<Class, StoreError> {
         let log = &self.reader.access.log;
         let has_expired = record.retain_until.is_some_and(|time| time <= log.now());
-        let without_case = if has_expired || log.leaving.is_ordered() || superseded::is_hidden(&log.store, record)? {
+        let without_case = if has_expired || log.leaving.is_requested() || superseded::is_hidden(&log.store, record)? {
             HIDDEN
         } else {
             Class::PersonalData
@@ -118,13 +118,13 @@ impl TransferReader<'_> {
         let handle = ObjectHandle::from(record.clone());
         let grant = match offer.filter(|offer| offer.handle.object == handle.object) {
             Some(offer) => offer.grant.clone(),
-            None => match self.decide(&handle)?.0 {
+            None => match self.decide_visibility(&handle)?.0 {
                 Visibility::Visible(grant) => grant,
                 Visibility::Hidden => return Ok(Some(HIDDEN)),
                 Visibility::Unreadable => return Ok(None),
             },
         };
-        let disclosure = TransferDisclosure::of(&handle, &grant);
+        let disclosure = TransferDisclosure::from_grant(&handle, &grant);
 
         // A part of it has been erased here since.
         if disclosure.redaction.is_some() && disclosure.redaction != sent.redaction {
@@ -183,7 +183,7 @@ impl TransferReader<'_> {
         hasher: &RandomState,
         mut visit: impl FnMut(u64, bool),
     ) -> Result<(), StoreError> {
-        let Some(whole) = self.reader.access.verified(handle)? else { return Ok(()) };
+        let Some(whole) = self.reader.access.open_unredacted(handle)? else { return Ok(()) };
         grant.with_filter(&whole, self.reader.access.schema_of(&whole), |is_field_visible| {
             for (number, unit) in whole.units().iter().enumerate() {
                 let is_named = unit.uuid.is_some() || unit.kind == UnitKind::Container;

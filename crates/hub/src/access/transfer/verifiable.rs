@@ -71,10 +71,10 @@ impl TransferReader<'_> {
         let Some(stored) = access.log.store.objects.read_payload(&handle.object)? else {
             return Ok(OpenOfferOutcome::Unreadable);
         };
-        let (share, mut stream) = stored_view::split(stored)?;
+        let (share, mut stream) = stored_view::split_share_and_payload(stored)?;
 
         // A bridge never forwards imported objects, which prevents loops.
-        if !self.boundary.is_air_gap() && (share.origin_proof.is_some() || self.is_kept_here(offer)?) {
+        if !self.boundary.is_air_gap() && (share.origin_proof.is_some() || self.has_limited_release(offer)?) {
             return Ok(OpenOfferOutcome::Withheld);
         }
 
@@ -84,15 +84,15 @@ impl TransferReader<'_> {
         // Remove what the receiver may not have. The marking becomes that of the remaining units.
         let mut marking = share.marking.clone();
         if !grant.shows_all() || Some(marking.tlp) > self.boundary.ceiling() {
-            let Some(whole) = access.verified(handle)? else { return Ok(OpenOfferOutcome::Unreadable) };
-            let Some(cut) = self.cut(whole, payload, grant) else { return Ok(OpenOfferOutcome::Withheld) };
+            let Some(whole) = access.open_unredacted(handle)? else { return Ok(OpenOfferOutcome::Unreadable) };
+            let Some(cut) = self.redact_payload(whole, payload, grant) else { return Ok(OpenOfferOutcome::Withheld) };
             (payload, marking) = cut;
         }
 
         // Another hub's object travels with the log record in which that hub published it.
         let mut publication = None;
         if handle.origin != access.log.me {
-            let Some((tlp, found)) = self.publication(&share, &marking)? else {
+            let Some((tlp, found)) = self.find_origin_publication(&share, &marking)? else {
                 return Ok(OpenOfferOutcome::Unreadable);
             };
             // The origin's log record would tell the receiver that the object has a TLP:RED part.
@@ -111,7 +111,7 @@ impl TransferReader<'_> {
     }
 
     /// Whether this hub published the object and released it to no peer, or only to explicitly named hubs.
-    fn is_kept_here(&self, offer: &TransferOffer) -> Result<bool, StoreError> {
+    fn has_limited_release(&self, offer: &TransferOffer) -> Result<bool, StoreError> {
         let access = self.reader.access;
         let Some(record) = offer.handle.record.as_deref().filter(|record| record.origin == access.log.me) else {
             return Ok(false);
@@ -123,7 +123,7 @@ impl TransferReader<'_> {
     }
 
     /// Returns the redacted payload and its strictest marking. `None` if the result is not a valid document.
-    fn cut(&self, whole: VerifiedView, payload: Vec<u8>, grant: &ReadGrant) -> Option<(Vec<u8>, Marking)> {
+    fn redact_payload(&self, whole: VerifiedView, payload: Vec<u8>, grant: &ReadGrant) -> Option<(Vec<u8>, Marking)> {
         let access = self.reader.access;
         let schema = access.schema_of(&whole);
         let payload = match grant.shows_all() {
@@ -153,7 +153,7 @@ impl TransferReader<'_> {
     }
 
     /// Picks the origin's log record to send as proof: the one with the lowest TLP that is at least as strict as `marking`.
-    fn publication(
+    fn find_origin_publication(
         &self,
         stored: &PublishShare,
         marking: &Marking,
@@ -182,7 +182,7 @@ impl TransferReader<'_> {
 
     /// The newest superseded, transferable version published by `until`, if it is newer than all known deliveries. A restore may
     /// have lost the record of its delivery, and it must be withdrawn if the current version is stricter.
-    pub fn possibly_delivered(
+    pub fn find_possibly_delivered(
         &self,
         uuid: &ObjectUuid,
         delivered: &DeliveredVersions,
@@ -207,8 +207,8 @@ impl TransferReader<'_> {
 
             // It can only have been delivered if it passes the same checks as a real offer.
             let handle = ObjectHandle::from(record);
-            let Some(grant) = self.decide(&handle)?.0.grant() else { continue };
-            let offer = TransferOffer { disclosure: TransferDisclosure::of(&handle, &grant), handle, grant };
+            let Some(grant) = self.decide_visibility(&handle)?.0.grant() else { continue };
+            let offer = TransferOffer { disclosure: TransferDisclosure::from_grant(&handle, &grant), handle, grant };
             if matches!(self.open(&offer)?, OpenOfferOutcome::View(_)) {
                 return Ok(Some(offer.disclosure));
             }

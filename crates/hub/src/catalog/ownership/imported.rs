@@ -30,27 +30,27 @@ pub(crate) struct ImportRecord {
 }
 
 impl ImportRecord {
-    pub(crate) fn row(&self, uuid: &ObjectUuid) -> RowUpdate {
+    pub(crate) fn to_row(&self, uuid: &ObjectUuid) -> RowUpdate {
         (format!("{IMPORTS}{uuid}"), Some(codec::encode(self)))
     }
 }
 
 /// The row that allows or forbids importing a withdrawn copy's version again.
 pub(crate) fn returnable_row(copy: &ObjectRef, is_returnable: bool) -> RowUpdate {
-    (returnable_name(copy), is_returnable.then(Vec::new))
+    (returnable_key(copy), is_returnable.then(Vec::new))
 }
 
-fn returnable_name(copy: &ObjectRef) -> String {
+fn returnable_key(copy: &ObjectRef) -> String {
     format!("{RETURNABLE}{}/{:016x}", copy.log, copy.index.0)
 }
 
 impl Catalog {
     /// Whether this hub has imported an object, withdrawn or not. `false` for objects that another hub imported.
     pub fn is_imported(&self, uuid: &ObjectUuid) -> Result<bool, StoreError> {
-        Ok(self.import(uuid)?.is_some())
+        Ok(self.load_import_record(uuid)?.is_some())
     }
 
-    pub(crate) fn import(&self, uuid: &ObjectUuid) -> Result<Option<ImportRecord>, StoreError> {
+    pub(crate) fn load_import_record(&self, uuid: &ObjectUuid) -> Result<Option<ImportRecord>, StoreError> {
         let Some(row) = self.store.cursors.cursor(&format!("{IMPORTS}{uuid}"))? else { return Ok(None) };
         let import: ImportRecord = minicbor::decode(&row).map_err(|_| StoreError::Inconsistent { what: "import" })?;
         Ok(self.own_copies(uuid)?.iter().any(|record| record.object_root == import.root).then_some(import))
@@ -74,11 +74,11 @@ impl Catalog {
     }
 
     pub(crate) fn is_returnable(&self, copy: &ObjectRef) -> Result<bool, StoreError> {
-        Ok(self.store.cursors.cursor(&returnable_name(copy))?.is_some())
+        Ok(self.store.cursors.cursor(&returnable_key(copy))?.is_some())
     }
 
     /// Whether a version was withdrawn here, and every such withdrawal allows the partner to send it again.
-    pub(crate) fn may_return(&self, uuid: &ObjectUuid, version: ObjectVersion) -> Result<bool, StoreError> {
+    pub(crate) fn may_import_again(&self, uuid: &ObjectUuid, version: ObjectVersion) -> Result<bool, StoreError> {
         let copies = self.withdrawn_copies(uuid, version)?;
         for record in &copies {
             if !self.is_returnable(&record.object)? {

@@ -60,7 +60,7 @@ impl Catalog {
     }
 
     /// Assigns a stored object to an organisation, if the operators currently own it.
-    pub fn adopt(&self, object: &ObjectUuid, organisation: &ObjectUuid) -> Result<(), StoreError> {
+    pub fn assign_to_organisation(&self, object: &ObjectUuid, organisation: &ObjectUuid) -> Result<(), StoreError> {
         match self.owner(object)? {
             Some(Owner::Operator) => {
                 self.set_claimant(object, Some(Claimant { organisation: *organisation, version: None }))
@@ -84,7 +84,7 @@ impl Catalog {
     }
 
     pub(crate) fn claimant(&self, object: &ObjectUuid) -> Result<Option<Claimant>, StoreError> {
-        Ok(self.store.cursors.cursor(&row_name(object))?.and_then(|row| {
+        Ok(self.store.cursors.cursor(&claim_key(object))?.and_then(|row| {
             let (organisation, version) = row.split_first_chunk()?;
             let version = version.try_into().ok().map(|bytes| ObjectVersion(u64::from_be_bytes(bytes)));
             Some(Claimant { organisation: ObjectUuid(*organisation), version })
@@ -94,14 +94,14 @@ impl Catalog {
     /// Sets or removes the organisation that claims an object. Does not sync to disk; the publish that follows does.
     pub(crate) fn set_claimant(&self, object: &ObjectUuid, claimant: Option<Claimant>) -> Result<(), StoreError> {
         let Some(Claimant { organisation, version }) = claimant else {
-            return self.store.cursors.remove_cursor(&row_name(object));
+            return self.store.cursors.remove_cursor(&claim_key(object));
         };
         let mut row = organisation.0.to_vec();
         row.extend(version.into_iter().flat_map(|version| version.0.to_be_bytes()));
-        self.store.cursors.set_cursor(&row_name(object), &row)
+        self.store.cursors.set_cursor(&claim_key(object), &row)
     }
 }
 
-fn row_name(object: &ObjectUuid) -> String {
+fn claim_key(object: &ObjectUuid) -> String {
     format!("{CLAIMS}{}", object.hyphenated())
 }

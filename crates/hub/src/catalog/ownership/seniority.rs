@@ -35,12 +35,12 @@ impl<'c> OwnershipResolver<'c> {
 
     /// As [`Catalog::owner`].
     pub fn owner(&mut self, object: &ObjectUuid) -> Result<Option<Owner>, StoreError> {
-        Ok(self.history(object)?.map(|history| history.owner))
+        Ok(self.load_owned_versions(object)?.map(|history| history.owner))
     }
 
     /// Sorts `objects` by when this hub first stored `element` from their owner; ties keep their order. Withdrawn objects count
     /// too, because correcting a STIX object replaces its whole document.
-    pub fn rank(
+    pub fn rank_by_seniority(
         &mut self,
         element: &ObjectUuid,
         objects: &[ObjectUuid],
@@ -58,18 +58,22 @@ impl<'c> OwnershipResolver<'c> {
         }
 
         // An owner may have published the element earlier in another object, so ask the index for all that have it.
-        let indexed =
-            self.catalog.candidates_each(&[SearchTerm::Element(*element)])?.pop().flatten().unwrap_or_default();
+        let indexed = self
+            .catalog
+            .find_candidates_per_term(&[SearchTerm::Element(*element)])?
+            .pop()
+            .flatten()
+            .unwrap_or_default();
         let holders: BTreeSet<_> = indexed.into_iter().take(HOLDERS_MAX).chain(objects.iter().copied()).collect();
 
         for object in holders {
-            let Some(history) = self.history(&object)? else { continue };
+            let Some(history) = self.load_owned_versions(&object)? else { continue };
             let Some(earliest) = earliest_by_owner.get_mut(&history.owner) else { continue };
 
             // Finding the first version with the element opens objects. Skip it if even the oldest version is too
             // late.
             if history.versions.first().is_some_and(|first| first.stored < *earliest)
-                && let Some(stored) = self.first_stored(element, &history.versions)?
+                && let Some(stored) = self.find_first_stored_time(element, &history.versions)?
             {
                 *earliest = stored.min(*earliest);
             }
@@ -79,7 +83,7 @@ impl<'c> OwnershipResolver<'c> {
         Ok(ranked)
     }
 
-    pub(super) fn history(&mut self, object: &ObjectUuid) -> Result<Option<Rc<OwnedVersions>>, StoreError> {
+    pub(super) fn load_owned_versions(&mut self, object: &ObjectUuid) -> Result<Option<Rc<OwnedVersions>>, StoreError> {
         if let Some(known) = self.histories.get(object) {
             return Ok(known.clone());
         }
@@ -91,7 +95,7 @@ impl<'c> OwnershipResolver<'c> {
     }
 
     /// Bisects for the first version with the element, so that adding an element to an old object does not backdate the claim.
-    fn first_stored(
+    fn find_first_stored_time(
         &mut self,
         element: &ObjectUuid,
         mut versions: &[ObjectRecord],
@@ -99,12 +103,12 @@ impl<'c> OwnershipResolver<'c> {
         while let Some((earlier, later)) = versions.split_at_checked(versions.len() / 2)
             && let Some(middle) = earlier.last()
         {
-            versions = if self.has(middle, element)? { earlier } else { later };
+            versions = if self.has_element(middle, element)? { earlier } else { later };
         }
         Ok(versions.first().map(|record| record.stored))
     }
 
-    fn has(&mut self, record: &ObjectRecord, element: &ObjectUuid) -> Result<bool, StoreError> {
+    fn has_element(&mut self, record: &ObjectRecord, element: &ObjectUuid) -> Result<bool, StoreError> {
         let elements = match self.elements.entry((record.object.uuid, record.object.version)) {
             Entry::Occupied(known) => known.into_mut(),
             Entry::Vacant(unknown) => {

@@ -53,7 +53,7 @@ struct IncomingStixObject<'j> {
 }
 
 impl<'j> IncomingStixObject<'j> {
-    fn of(json: &'j str) -> Option<Self> {
+    fn parse(json: &'j str) -> Option<Self> {
         #[derive(serde::Deserialize)]
         struct StixVersionFields {
             id: String,
@@ -82,19 +82,19 @@ struct StixComparison<'c> {
 impl Catalog {
     /// The stored STIX objects, including hidden ones, of which `objects` contains a version that their owner has not published.
     /// Skips those owned by `except`.
-    pub fn replaced_stix<'j>(
+    pub fn find_replaced_stix<'j>(
         &self,
         objects: impl IntoIterator<Item = &'j str>,
         except: Option<Owner>,
     ) -> Result<Vec<ReplacedContent>, StoreError> {
-        let objects: Vec<IncomingStixObject<'_>> = objects.into_iter().filter_map(IncomingStixObject::of).collect();
+        let objects: Vec<IncomingStixObject<'_>> = objects.into_iter().filter_map(IncomingStixObject::parse).collect();
         let terms: Vec<SearchTerm> = objects.iter().map(|object| SearchTerm::Element(object.element)).collect();
         let ids = objects.iter().map(|object| object.id.as_str()).collect();
         let mut comparison =
             StixComparison { catalog: self, seniority: OwnershipResolver::new(self), ids, opened: BTreeMap::new() };
 
         let mut replaced = Vec::new();
-        for (object, candidates) in objects.iter().zip(self.candidates_each(&terms)?) {
+        for (object, candidates) in objects.iter().zip(self.find_candidates_per_term(&terms)?) {
             let holders: Vec<ObjectUuid> = match candidates {
                 Some(candidates) => candidates.into_iter().take(HOLDERS_MAX).collect(),
 
@@ -105,7 +105,7 @@ impl Catalog {
                     records.map(|record| record.map(|record| record.object.uuid)).collect::<Result<_, _>>()?
                 }
             };
-            replaced.extend(comparison.replaced(object, &holders, except)?);
+            replaced.extend(comparison.find_replaced_content(object, &holders, except)?);
         }
         Ok(replaced)
     }
@@ -116,7 +116,7 @@ impl StixComparison<'_> {
     /// contain its id.
     ///
     /// `None` if the id is unused, belongs to `except`, or its owner has already published the same content.
-    fn replaced(
+    fn find_replaced_content(
         &mut self,
         incoming: &IncomingStixObject<'_>,
         holders: &[ObjectUuid],
@@ -124,7 +124,7 @@ impl StixComparison<'_> {
     ) -> Result<Option<ReplacedContent>, StoreError> {
         let mut live: Vec<(ObjectRecord, Owner)> = Vec::new();
         for holder in holders {
-            let Some(history) = self.seniority.history(holder)? else { continue };
+            let Some(history) = self.seniority.load_owned_versions(holder)? else { continue };
             let current = history.versions.last().filter(|record| record.standing != ObjectStatus::Withdrawn);
             live.extend(current.map(|record| (record.clone(), history.owner)));
         }
@@ -134,7 +134,9 @@ impl StixComparison<'_> {
 
         // The id belongs to whoever published it first.
         live.sort_by_key(|(record, _)| (record.stored, record.origin != self.catalog.me, record.object.index));
-        let Some((object, owner)) = self.first(incoming, &live)?.filter(|(_, owner)| Some(*owner) != except) else {
+        let Some((object, owner)) =
+            self.find_earliest_holder(incoming, &live)?.filter(|(_, owner)| Some(*owner) != except)
+        else {
             return Ok(None);
         };
 
@@ -142,7 +144,7 @@ impl StixComparison<'_> {
         let hash = content_hash(incoming.json);
         let mut is_superseded = true;
         for (record, _) in live.iter().rev().filter(|(_, publisher)| publisher.may_change(owner)).take(COMPARED_MAX) {
-            let Some(versions) = self.copies(record)?.get(&incoming.id) else { continue };
+            let Some(versions) = self.load_stix_versions(record)?.get(&incoming.id) else { continue };
             for (time, stored_hash) in versions {
                 if *stored_hash == hash {
                     return Ok(None);
@@ -155,15 +157,15 @@ impl StixComparison<'_> {
     }
 
     /// The earliest live object that contains the id, and its owner.
-    fn first(
+    fn find_earliest_holder(
         &mut self,
         new: &IncomingStixObject<'_>,
         live: &[(ObjectRecord, Owner)],
     ) -> Result<Option<(ObjectUuid, Owner)>, StoreError> {
         let objects: Vec<ObjectUuid> = live.iter().map(|(record, _)| record.object.uuid).collect();
-        for (object, owner) in self.seniority.rank(&new.element, &objects)? {
+        for (object, owner) in self.seniority.rank_by_seniority(&new.element, &objects)? {
             if let Some((record, _)) = live.iter().find(|(record, _)| record.object.uuid == object)
-                && self.copies(record)?.contains_key(&new.id)
+                && self.load_stix_versions(record)?.contains_key(&new.id)
             {
                 return Ok(Some((object, owner)));
             }
@@ -171,7 +173,7 @@ impl StixComparison<'_> {
         Ok(None)
     }
 
-    fn copies(&mut self, record: &ObjectRecord) -> Result<&StixVersionsById, StoreError> {
+    fn load_stix_versions(&mut self, record: &ObjectRecord) -> Result<&StixVersionsById, StoreError> {
         let mut copies = StixVersionsById::new();
         if !self.opened.contains_key(&record.object.uuid) {
             let view = self.catalog.open_if_readable(&record.object)?;

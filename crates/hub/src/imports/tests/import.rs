@@ -27,12 +27,15 @@ async fn a_view_without_its_seed_is_cut_by_the_local_policy_and_keeps_its_root()
         assert_eq!(served(hub, 1).unwrap().share().object_root, root);
         assert_eq!(from(hub, 1), "AT in north, through AT; origin verified");
         let record = hub.catalog.current(&id(1)).unwrap().live().unwrap();
-        assert!(hub.catalog.inputs(record.origin, &record.object).unwrap().is_empty());
+        assert!(hub.catalog.load_inputs(record.origin, &record.object).unwrap().is_empty());
     }
     let record = world.hub().catalog.current(&id(1)).unwrap().live().unwrap();
     let table = release_table(&world.hub().catalog, &record).unwrap().unwrap();
     assert!(matches!(replay(&table, &BundleSet::with_baseline()), ReplayResult::Confirmed { .. }));
-    assert_eq!(world.hub().publisher.holders(&id(1), None).unwrap().get(&world.peer.log.me), Some(&Tlp::Green));
+    assert_eq!(
+        world.hub().publisher.find_unit_recipients(&id(1), None).unwrap().get(&world.peer.log.me),
+        Some(&Tlp::Green)
+    );
 
     assert_eq!(world.import(view), Unchanged);
     assert_eq!(world.hub().catalog.own_copies(&id(1)).unwrap().len(), 1);
@@ -122,11 +125,11 @@ async fn a_uuid_has_one_owner_and_nobody_here_versions_an_imported_object() {
 
     assert!(publish(hub, &local(3)).await.unwrap_err().message.contains("came by transfer"));
     assert_eq!(hub.catalog.owner(&id(3)).unwrap(), Some(Owner::Hub(hub.log.me)));
-    assert!(hub.publisher.local_version(&id(3)).unwrap().is_none());
+    assert!(hub.publisher.open_local_version(&id(3)).unwrap().is_none());
 
     publish(&world.peer, &local(3)).await.unwrap();
     replicate(&world.peer, hub);
-    let cases = review::cases(&hub.review).unwrap();
+    let cases = review::load_cases(&hub.review).unwrap();
     assert!(
         matches!(&cases[..], [(_, ReviewQueueCase::Received(case))] if case.reason == NotAcceptedReason::OtherOwner),
         "{cases:?}"

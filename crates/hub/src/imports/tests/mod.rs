@@ -95,7 +95,7 @@ fn next_roster(hub: &TestHub, link: PartnerLinkKind, partners: Vec<Partner>) -> 
 }
 
 fn served(hub: &HubServices, number: u8) -> Option<VerifiedView> {
-    hub.publisher.served_view(&id(number)).unwrap()
+    hub.publisher.open_served_view(&id(number)).unwrap()
 }
 
 /// The numbers of the hosts in the served version; `None` if there is none.
@@ -113,7 +113,7 @@ fn from(hub: &HubServices, number: u8) -> String {
     let record = hub.catalog.current(&id(number)).unwrap().live().unwrap();
     let view = served(hub, number).unwrap();
     let snapshot = hub.log.membership.snapshot();
-    hub.catalog.transferred(&snapshot.roster, &record.origin, view.share()).unwrap().unwrap().to_string()
+    hub.catalog.find_transfer_origin(&snapshot.roster, &record.origin, view.share()).unwrap().unwrap().to_string()
 }
 
 async fn publish(hub: &HubServices, event: &Value) -> Result<(), ServiceError> {
@@ -133,7 +133,7 @@ async fn until(condition: impl Fn() -> bool) {
 impl World {
     async fn new(link: PartnerLinkKind) -> Self {
         let world = Self::unannounced(link).await;
-        world.hub().imports.announce(&world.chain).unwrap();
+        world.hub().imports.publish_partner_rosters(&world.chain).unwrap();
         world
     }
 
@@ -173,13 +173,13 @@ impl World {
         let key = ReceiverKeyPair { receiver, pair: EncryptionKeyPair::generate().unwrap() };
         let mut draft = TransferDraft::default();
         views.into_iter().for_each(|(share, payload)| draft.add_object(share, payload, None).unwrap());
-        let to = key.public();
+        let to = key.public_key();
         let link = self.partner.link;
         let time = log.now();
         let closed =
             draft.close(&TransferHeader { to: &to, link, roster: &roster, number: 1, time, fills: None }).unwrap();
         let mut checkpoints = CoveringCheckpoints::new(log);
-        let records = checkpoints.log(closed.records()).unwrap();
+        let records = checkpoints.append_transfer_records(closed.records()).unwrap();
         let note = checkpoints.heads()[&log.id].note.clone();
         let tree = log.store.logs.tree(&log.id).unwrap();
         let mut file = Vec::new();
@@ -225,7 +225,7 @@ impl World {
             national::NationalPolicyProposal { name: "law".into(), version: None, policies: policies.into() };
         let by = OperatorApproval { uid: 1_001, about: String::new(), reason: "law".into(), at: self.hub().log.now() };
         assert!(matches!(
-            national::adopt(&self.hub().policy, &proposal, &by),
+            national::adopt_bundle(&self.hub().policy, &proposal, &by),
             Ok(national::PolicyChangeOutcome::Done(_))
         ));
     }

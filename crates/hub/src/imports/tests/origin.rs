@@ -26,8 +26,8 @@ fn listed(hub: &HubServices, number: u8) -> [Option<String>; 2] {
     let reader = access.reader(principal, OutputTarget::INTERACTIVE, Arc::downgrade(&request));
     let record = hub.catalog.current(&id(number)).unwrap().live().unwrap();
     let shown = reader.get(&id(number)).unwrap().unwrap();
-    let for_operator = hub.catalog.imported_from(&hub.log.membership.snapshot(), &record).unwrap();
-    [for_operator, reader.imported_from(shown.handle(), shown.grant()).unwrap()]
+    let for_operator = hub.catalog.import_origin_label(&hub.log.membership.snapshot(), &record).unwrap();
+    [for_operator, reader.import_origin_label(shown.handle(), shown.grant()).unwrap()]
 }
 
 fn named(origin: &str) -> [Option<String>; 2] {
@@ -41,7 +41,7 @@ async fn rows_name_the_origin_of_imports_only_and_only_once_it_is_verified() {
     let peer = &world.peer;
     assert_eq!(world.import(whole(&event(1, 100, AMBER, &[AMBER]))), StaysHere);
     assert_eq!(listed(hub, 1), named("another consortium (not verified)"));
-    hub.imports.announce(&world.chain).unwrap();
+    hub.imports.publish_partner_rosters(&world.chain).unwrap();
     assert_eq!(listed(hub, 1), named("AT in north"));
 
     world.import(green(2, 100));
@@ -64,7 +64,8 @@ async fn the_release_of_an_import_that_stays_here_has_its_origin_proof() {
     let record = hub.catalog.current(&id(1)).unwrap().live().unwrap();
     assert!(release_table(&hub.catalog, &record).unwrap().is_some());
     let parts = hub.log.store.logs.audit_parts(&hub.log.id, cresset_protocol::ids::LeafIndex(0), 1_000).unwrap();
-    let kept = Vec::from_iter(parts.iter().filter_map(|(_, part)| cresset_federation::kept_share(&part.audit)));
+    let kept =
+        Vec::from_iter(parts.iter().filter_map(|(_, part)| cresset_federation::extract_imported_share(&part.audit)));
     assert_eq!(kept.len(), 1);
     let share = PublishShare::from_bytes(&kept[0]).unwrap();
     assert!(share.uuid == id(1) && share.origin_proof.is_some());
@@ -77,11 +78,11 @@ async fn an_object_waits_for_the_partners_roster_which_no_reader_sees() {
     let peer = &world.peer;
     world.import(green(1, 100));
     assert_eq!(world.hosts(1), [Some(vec![1, 2]), None]);
-    assert!(review::cases(&peer.review).unwrap().is_empty());
+    assert!(review::load_cases(&peer.review).unwrap().is_empty());
     assert_eq!(from(hub, 1), "another consortium, through AT; ORIGIN NOT VERIFIED");
 
     let size = hub.log.store.logs.log_size(&hub.log.id).unwrap().0;
-    (0..2).for_each(|_| hub.imports.announce(&world.chain).unwrap());
+    (0..2).for_each(|_| hub.imports.publish_partner_rosters(&world.chain).unwrap());
     assert_eq!(replicate_since(hub, peer, size).len(), 1);
     until(|| served(peer, 1).is_some()).await;
 
@@ -92,8 +93,8 @@ async fn an_object_waits_for_the_partners_roster_which_no_reader_sees() {
     let account = AccountId::generate().unwrap();
     let principal = Principal { account, organisation: id(0), client: Client::ORGANISATION, assets: None };
     let reader = access.reader(principal, OutputTarget::INTERACTIVE, Arc::downgrade(&request));
-    assert!(reader.get(&partner_rosters::uuid(&hub.log.me, &world.partner.consortium)).unwrap().is_none());
-    let transferred = reader.transferred(&reader.get(&id(1)).unwrap().unwrap()).unwrap().unwrap();
+    assert!(reader.get(&partner_rosters::object_uuid(&hub.log.me, &world.partner.consortium)).unwrap().is_none());
+    let transferred = reader.find_transfer_origin(&reader.get(&id(1)).unwrap().unwrap()).unwrap().unwrap();
     assert_eq!((transferred.verified, transferred.country.as_deref()), (true, Some("AT")));
 }
 
@@ -124,7 +125,7 @@ async fn rules_for_readers_go_by_the_origins_country_and_not_the_importers() {
     };
     // Without the partner's roster, nothing says that the origin is Austrian too.
     assert_eq!([is_shown(1), is_shown(2)], [false, true]);
-    hub.imports.announce(&world.chain).unwrap();
+    hub.imports.publish_partner_rosters(&world.chain).unwrap();
     assert!(is_shown(1));
 
     world.import(green(3, 100));
@@ -154,7 +155,7 @@ async fn an_object_with_the_proof_of_another_is_held() {
     (object.share, object.view) = green(2, 100);
     world.take(objects);
     world.replicate();
-    let cases = review::cases(&world.peer.review).unwrap();
+    let cases = review::load_cases(&world.peer.review).unwrap();
     assert!(
         matches!(&cases[..], [(_, ReviewQueueCase::Received(case))] if case.reason == NotAcceptedReason::Origin),
         "{cases:?}"
@@ -181,7 +182,7 @@ async fn a_partners_declared_sites_do_not_count_as_the_importers() {
     use crate::benign::declaration;
 
     let world = World::new(PartnerLinkKind::AirGap).await;
-    let object = declaration::object(declaration::new_uuid(), 100, &["bad.example".to_owned()]);
+    let object = declaration::build_declaration_object(declaration::new_uuid(), 100, &["bad.example".to_owned()]);
     let tree = AttributeTree::build(&object, AttributeSeed::new([7; 32])).unwrap();
     let share = PublishShare::new(Suite::Hybrid2026, PublishedObject::new(&object, &tree), object.strictest_marking());
     world.import((share, tree.full_view().to_bytes()));

@@ -31,7 +31,7 @@ async fn a_wider_or_narrower_view_replaces_the_stored_one_also_after_that_is_des
         assert_eq!(world.hosts(1), both(hosts));
     }
     for hub in [world.hub(), &world.peer] {
-        let cases = hub.withdrawals.confirm(DestructionScope::Object(id(1))).unwrap();
+        let cases = hub.withdrawals.confirm_destruction(DestructionScope::Object(id(1))).unwrap();
         assert_eq!(cases.iter().filter(|case| case.destroyed.is_some()).count(), 2);
     }
     assert_eq!(world.hosts(1), both(&[1]));
@@ -97,10 +97,10 @@ async fn an_emergency_stop_delays_imports_and_no_withdrawal() {
     let log = &world.hub().log;
     world.import(green(1, 100));
     let stop = crate::state::orders::OperatorDecision { uid: 1_001, at: log.now(), reason: "a drill".to_owned() };
-    log.membership.order(log.now(), |orders| orders.releases = Some(stop)).unwrap();
+    log.membership.update_restrictions(log.now(), |orders| orders.releases = Some(stop)).unwrap();
     assert!(matches!(world.import(green(2, 100)), RetryLater(_)));
     assert!(world.withdraw(1, 100, Class::Error));
-    log.membership.order(log.now(), |orders| orders.releases = None).unwrap();
+    log.membership.update_restrictions(log.now(), |orders| orders.releases = None).unwrap();
     assert_eq!(world.import(green(2, 100)), Published);
 }
 

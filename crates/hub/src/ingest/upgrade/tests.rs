@@ -14,7 +14,7 @@ use minicbor::Decoder;
 
 use super::*;
 use crate::ingest::tests::published_with;
-use crate::ingest::{ArrivalRoute, IngestOutcome, ReceivedBody, ReceivedEnvelope, take};
+use crate::ingest::{ArrivalRoute, IngestOutcome, ReceivedBody, ReceivedEnvelope, receive_envelope};
 use crate::startup::fixture::TestHub;
 
 /// Adds key 99 to the map that begins at `at`.
@@ -97,7 +97,7 @@ async fn what_a_later_version_wrote_waits_visibly_and_is_kept_for_others() {
         mirror(ingest, &received);
         let index = received.index;
         let digest = received.digest();
-        assert_eq!(take(ingest, received).unwrap(), IngestOutcome::Deferred, "leaf {index}");
+        assert_eq!(receive_envelope(ingest, received).unwrap(), IngestOutcome::Deferred, "leaf {index}");
         assert!(ingest.store.envelopes.holds_envelope(&digest).unwrap() && !is_stored(ingest, index.0));
     }
     let wire = vec![0xa1, 0x02, 0x18, 0x63];
@@ -109,7 +109,7 @@ async fn what_a_later_version_wrote_waits_visibly_and_is_kept_for_others() {
 
     // A damaged object is still rejected.
     let damaged = published_with(ingest, 5, "damaged", |_, payload| payload.push(0));
-    assert_eq!(take(ingest, damaged).unwrap(), IngestOutcome::Refused);
+    assert_eq!(receive_envelope(ingest, damaged).unwrap(), IngestOutcome::Refused);
     // The same version still cannot read them.
     let hub = hub.restart().await;
     until(|| hub.services.ingest.store.queues.deferred_count(99).unwrap() == 5).await;
@@ -121,10 +121,10 @@ async fn a_deferred_object_is_admitted_by_the_first_start_that_can_read_it() {
     let ingest = &hub.services.ingest;
     until(|| ingest.store.cursors.cursor(REVISITED).unwrap().is_some()).await;
     let log = left_behind(ingest, 0, None);
-    defer(ingest, &log, LeafIndex(0), DeferredRetry::Inbox, "test").unwrap();
+    defer_until_upgrade(ingest, &log, LeafIndex(0), DeferredRetry::Inbox, "test").unwrap();
     let delivered =
         ReceivedEnvelope { arrival: ArrivalRoute::Delivered, ..published_with(ingest, 1, "delivered", new_unit_kind) };
-    assert_eq!(take(ingest, delivered).unwrap(), IngestOutcome::Deferred);
+    assert_eq!(receive_envelope(ingest, delivered).unwrap(), IngestOutcome::Deferred);
     assert_eq!((ingest.store.queues.deferred_count(9).unwrap(), is_stored(ingest, 0)), (2, false));
 
     let hub = hub.restart().await;
@@ -143,14 +143,14 @@ async fn what_an_earlier_version_could_not_read_is_tried_again_and_what_policy_r
     left_behind(ingest, 1, Some(ReceiptOutcome::RefusedInvalid));
     // One refusal is in a slot leaf by now, the next is still queued.
     block_in_place(|| {
-        crate::sync::heartbeat::HeartbeatWriter::resume(hub.services.sync.clone()).slot(ingest.log.now())
+        crate::sync::heartbeat::HeartbeatWriter::new(hub.services.sync.clone()).write_slot(ingest.log.now())
     })
     .unwrap();
     until(|| ingest.store.queues.statements(9).unwrap().is_empty() && ingest.log.writer.status().outstanding == 0)
         .await;
     left_behind(ingest, 2, Some(ReceiptOutcome::RefusedInvalid));
     left_behind(ingest, 3, None);
-    revisit(ingest).await.unwrap();
+    requeue_unread_objects(ingest).await.unwrap();
     until(|| (1..=3).all(|index| is_stored(ingest, index))).await;
     assert!(!is_stored(ingest, 0));
 }
@@ -162,6 +162,6 @@ async fn a_delivery_that_was_refused_for_good_is_due_when_its_recipient_reconnec
     let to = ingest.membership.snapshot().roster.find("EE").unwrap().id;
     let refused = Delivery { to, index: None, body: Vec::new(), attempts: 1, next_try: UnixSeconds(u64::MAX >> 1) };
     ingest.store.queues.put_delivery(&refused).unwrap();
-    crate::sync::deliver::make_due(&hub.services.sync, &to).unwrap();
+    crate::sync::deliver::reset_backoff(&hub.services.sync, &to).unwrap();
     assert!(ingest.store.queues.deliveries_to(&to, 9).unwrap()[0].1.next_try <= ingest.log.now());
 }

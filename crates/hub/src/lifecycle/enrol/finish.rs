@@ -89,10 +89,10 @@ pub fn finish(
     now: UnixSeconds,
     purpose: WelcomePurpose,
 ) -> Result<Arc<VerifiedRoster>, EnrolError> {
-    let (chain, certificates) = verify(data_dir, keys, bundle, now, purpose)?;
+    let (chain, certificates) = verify_welcome(data_dir, keys, bundle, now, purpose)?;
 
     data_dir.set_certificates(&certificates)?;
-    if matches!(data_dir.chain(now, &Verifier), Err(DataDirError::Missing { .. })) {
+    if matches!(data_dir.load_roster_chain(now, &Verifier), Err(DataDirError::Missing { .. })) {
         data_dir.begin_first_contact()?;
     }
     data_dir.set_chain(&chain)?;
@@ -100,7 +100,7 @@ pub fn finish(
 }
 
 /// Like [`finish`] for a running hub, which adopts the roster, passes it on and presents the certificate.
-pub fn adopt(lifecycle: &LifecycleService, bundle: &[u8]) -> Result<WelcomeReport, ServiceError> {
+pub fn adopt_welcome(lifecycle: &LifecycleService, bundle: &[u8]) -> Result<WelcomeReport, ServiceError> {
     let data_dir = &lifecycle.log.data_dir;
     let now = lifecycle.log.now();
     let to_service_error = |error: EnrolError| match error.hint() {
@@ -108,12 +108,12 @@ pub fn adopt(lifecycle: &LifecycleService, bundle: &[u8]) -> Result<WelcomeRepor
         None => ServiceError::integrity(error),
     };
 
-    let verified = verify(data_dir, &*lifecycle.keys, bundle, now, WelcomePurpose::Enrolment);
+    let verified = verify_welcome(data_dir, &*lifecycle.keys, bundle, now, WelcomePurpose::Enrolment);
     let (chain, certificates) = verified.map_err(to_service_error)?;
 
     // No hub releases under a roster without its policy, and peers may be able to fetch that only from this hub.
-    let policy_error = named_policy(bundle, &chain.effective())
-        .and_then(|named| policy::import(lifecycle.publisher.policy(), &named).err());
+    let policy_error = find_roster_policy(bundle, &chain.effective())
+        .and_then(|named| policy::import_bundle(lifecycle.publisher.policy(), &named).err());
     lifecycle.membership.accept(&chain.to_file().rosters, now).map_err(ServiceError::integrity)?;
     data_dir.set_certificates(&certificates)?;
     lifecycle.renewal.new_certificate.notify_one();
@@ -124,7 +124,7 @@ pub fn adopt(lifecycle: &LifecycleService, bundle: &[u8]) -> Result<WelcomeRepor
 }
 
 /// The policy bundle that the roster names, if the file is a packet that has it.
-fn named_policy(file: &[u8], roster: &VerifiedRoster) -> Option<PolicyBundle> {
+fn find_roster_policy(file: &[u8], roster: &VerifiedRoster) -> Option<PolicyBundle> {
     let digest = roster.body().policy?;
     let packet = Packet::from_bytes(file).ok()?;
     let mut bundles = packet.of_kind(PartKind::POLICY).filter_map(|bytes| PolicyBundle::from_bytes(bytes).ok());
@@ -133,7 +133,7 @@ fn named_policy(file: &[u8], roster: &VerifiedRoster) -> Option<PolicyBundle> {
 
 /// Decrypts and verifies a welcome bundle, or the packet that contains it. Returns the merged roster chain and the
 /// certificates to install, if they fit this hub's keys. Nothing is stored.
-fn verify(
+fn verify_welcome(
     data_dir: &DataDir,
     keys: &dyn KeyStore,
     bundle: &[u8],
@@ -164,7 +164,7 @@ fn verify(
 
     // The roster in force must be unexpired and list this hub as active.
     let arrived = RosterChain::verify_file(&consortium, &content.rosters, now, &Verifier)?;
-    let chain = join(data_dir, arrived, now)?;
+    let chain = merge_with_stored_chain(data_dir, arrived, now)?;
     let roster = chain.effective();
     if roster.validity(now) == RosterValidity::Expired {
         return Err(EnrolError::Expired(roster.version()));
@@ -175,7 +175,7 @@ fn verify(
     // Every listed key must be ours. In a recovery the log may differ, since it may have ended meanwhile.
     let encryption: Vec<_> = pairs.iter().map(|(_, pair)| pair.public().clone()).collect();
     let holdings = HeldKeyMaterial { keys, manifest: &manifest, encryption: &encryption };
-    let mismatches = holdings.foreign(entry, now)?;
+    let mismatches = holdings.find_mismatches(entry, now)?;
     if let Some(what) = mismatches.iter().find(|what| purpose == WelcomePurpose::Enrolment || **what != LOG) {
         return Err(EnrolError::Mismatch(what));
     }
@@ -217,15 +217,19 @@ fn decrypt_welcome(
 /// The installed certificate chain, if its leaf was issued after that of `offered`.
 fn newer_certificates(data_dir: &DataDir, offered: &[CertificateDer]) -> Option<Vec<CertificateDer>> {
     let installed = data_dir.certificates().ok()?;
-    let installed_from = CertificateValidity::read(installed.chain.first()?)?.from;
-    let offered_from = CertificateValidity::read(&offered.first()?.0)?.from;
+    let installed_from = CertificateValidity::from_der(installed.chain.first()?)?.from;
+    let offered_from = CertificateValidity::from_der(&offered.first()?.0)?.from;
     let certificates = installed.chain.into_iter().chain([installed.root]).map(CertificateDer);
     (installed_from > offered_from).then(|| certificates.collect())
 }
 
 /// Merges the chains: a hub that was enrolled before may know newer rosters than the bundle.
-fn join(data_dir: &DataDir, arrived: RosterChain, now: UnixSeconds) -> Result<RosterChain, EnrolError> {
-    let mut known = match data_dir.chain(now, &Verifier) {
+fn merge_with_stored_chain(
+    data_dir: &DataDir,
+    arrived: RosterChain,
+    now: UnixSeconds,
+) -> Result<RosterChain, EnrolError> {
+    let mut known = match data_dir.load_roster_chain(now, &Verifier) {
         Ok(known) => known,
         Err(DataDirError::Missing { .. }) => return Ok(arrived),
         Err(error) => return Err(error.into()),

@@ -19,8 +19,8 @@ use cresset_protocol::suite::Suite;
 use cresset_token::{FileConfig, FileKeyStore, KeyName, KeyStore, KeyStoreConfig};
 
 use super::EnrolError;
-use super::finish::{WelcomePurpose, WelcomeReport, adopt, finish};
-use super::request::{EnrolmentParams, designation, make};
+use super::finish::{WelcomePurpose, WelcomeReport, adopt_welcome, finish};
+use super::request::{EnrolmentParams, build_enrolment_request, designation_evidence};
 use crate::config::HubConfig;
 use crate::policy;
 use crate::startup::fixture::TestHub;
@@ -89,7 +89,7 @@ fn scene() -> EnrolmentFixture {
     data_dir.create().unwrap();
     data_dir.set_consortium(&consortium_id(&codec::encode(&founding))).unwrap();
     let keys = FileKeyStore::open(directory.path().join("hub")).unwrap();
-    let (_, request) = make(&data_dir, &keys, order(), NOW).unwrap();
+    let (_, request) = build_enrolment_request(&data_dir, &keys, order(), NOW).unwrap();
     EnrolmentFixture { data_dir, keys, authority, officer, founding, request, _directory: directory }
 }
 
@@ -99,7 +99,7 @@ fn order() -> EnrolmentParams {
         jurisdiction: Country::parse("AT").unwrap(),
         domain: DOMAIN.into(),
         endpoints: vec!["at.hub.example:7443".parse().unwrap()],
-        designation: designation(b"the act"),
+        designation: designation_evidence(b"the act"),
         recovery_key: EncryptionKeyPair::generate().unwrap().public().clone(),
     }
 }
@@ -224,16 +224,22 @@ fn a_roster_with_an_earlier_recovery_key_gives_a_warning() {
 #[test]
 fn a_second_request_uses_the_same_identity_and_keys() {
     let scene = scene();
-    let (_, again) = make(&scene.data_dir, &scene.keys, order(), LATER).unwrap();
+    let (_, again) = build_enrolment_request(&scene.data_dir, &scene.keys, order(), LATER).unwrap();
     let first = scene.request.body();
     let again = again.body();
     assert_eq!((first.hub, &first.log_manifest), (again.hub, &again.log_manifest));
     assert_eq!((&first.tls_key, &first.encryption_keys), (&again.tls_key, &again.encryption_keys));
     let other = EnrolmentParams { domain: "lu.hub.example".into(), ..order() };
-    assert!(matches!(make(&scene.data_dir, &scene.keys, other, LATER), Err(EnrolError::OtherDomain { .. })));
+    assert!(matches!(
+        build_enrolment_request(&scene.data_dir, &scene.keys, other, LATER),
+        Err(EnrolError::OtherDomain { .. })
+    ));
     scene.keys.destroy(&name("log-p384")).unwrap();
     scene.keys.generate_p384(&name("log-p384")).unwrap();
-    assert!(matches!(make(&scene.data_dir, &scene.keys, order(), LATER), Err(EnrolError::OtherLogKeys(_))));
+    assert!(matches!(
+        build_enrolment_request(&scene.data_dir, &scene.keys, order(), LATER),
+        Err(EnrolError::OtherLogKeys(_))
+    ));
 }
 
 #[test]
@@ -367,7 +373,7 @@ async fn a_running_hub_takes_only_the_named_policy_from_a_packet() {
     packet.insert(PartKind::ROSTERS, running.signed_roster(&next));
     packet.insert(PartKind::POLICY, named.to_bytes());
     packet.insert(PartKind::POLICY, other.to_bytes());
-    assert_eq!(adopt(lifecycle, &packet.to_bytes()).unwrap().roster_version, 2);
+    assert_eq!(adopt_welcome(lifecycle, &packet.to_bytes()).unwrap().roster_version, 2);
     assert!(policy::is_stored(&running.services.policy, &named.digest()).unwrap());
     assert!(!policy::is_stored(&running.services.policy, &other.digest()).unwrap());
 }

@@ -60,7 +60,7 @@ pub fn read(path: &Path) -> Result<RecoveryFile, RecoveryError> {
 }
 
 /// Adds the keys and the manifest once they exist, without changing what the file has.
-pub fn complete(
+pub fn append_missing_parts(
     path: &Path,
     encryption_keys: &[(KeyPeriod, EncryptionKeyPair)],
     manifest: &Canonical<LogManifest>,

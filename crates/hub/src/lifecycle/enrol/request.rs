@@ -15,7 +15,7 @@ use cresset_token::csr::{HubKeyNames, certificate_request, prove_possession};
 use cresset_token::{KeyName, KeyStore};
 
 use super::EnrolError;
-use crate::log::log_keys::{ml_dsa, p384};
+use crate::log::log_keys::{ensure_ml_dsa_key, ensure_p384_key};
 use crate::state::data_dir::{DataDir, DataDirError, ensure_wrapping_key};
 
 const FIRST_GENERATION: u32 = 1;
@@ -39,7 +39,7 @@ pub struct EnrolmentParams {
 }
 
 /// Generates missing keys, signs the request with each key, and validates it as an officer will.
-pub fn make(
+pub fn build_enrolment_request(
     data_dir: &DataDir,
     keys: &dyn KeyStore,
     params: EnrolmentParams,
@@ -53,7 +53,10 @@ pub fn make(
     let manifest = match data_dir.manifest() {
         Ok(manifest) => manifest,
         Err(DataDirError::Missing { .. }) => {
-            let log_keys = LogKeys { p384: p384(keys, &names.log_p384)?, ml_dsa_65: ml_dsa(keys, &names.log_ml_dsa)? };
+            let log_keys = LogKeys {
+                p384: ensure_p384_key(keys, &names.log_p384)?,
+                ml_dsa_65: ensure_ml_dsa_key(keys, &names.log_ml_dsa)?,
+            };
             let hub = HubId(random_bytes()?);
             let log = LogManifest { consortium, hub, origin, keys: log_keys, prologue: None, created: now };
             let manifest = Canonical::new(log);
@@ -65,8 +68,8 @@ pub fn make(
     check_manifest(&manifest, keys, &names, &params)?;
 
     let log = manifest.value();
-    let tls_key = p384(keys, &names.tls)?;
-    let authentication_key = ml_dsa(keys, &names.authentication)?;
+    let tls_key = ensure_p384_key(keys, &names.tls)?;
+    let authentication_key = ensure_ml_dsa_key(keys, &names.authentication)?;
     let body = EnrolmentBody {
         consortium,
         hub: log.hub,
@@ -79,7 +82,7 @@ pub fn make(
         tls_key,
         authentication_key,
         log_manifest: manifest.bytes().to_vec(),
-        encryption_keys: encryption_keys(data_dir, keys, &names.wrapping, log.created)?,
+        encryption_keys: ensure_first_encryption_key(data_dir, keys, &names.wrapping, log.created)?,
         recovery_key: params.recovery_key,
         pq: keys.pq_custody(),
         evidence: vec![params.designation],
@@ -92,14 +95,14 @@ pub fn make(
 }
 
 /// Builds the evidence for a designation act from the document's digest.
-pub fn designation(document: &[u8]) -> VettingEvidence {
+pub fn designation_evidence(document: &[u8]) -> VettingEvidence {
     let mut sha256 = [0; 32];
     sha256.copy_from_slice(digest::digest(&digest::SHA256, document).as_ref());
     VettingEvidence { kind: DESIGNATION.to_owned(), digest: sha256 }
 }
 
 /// Parses a two-letter country code, ignoring case.
-pub fn country(text: &str) -> Result<Country, EnrolError> {
+pub fn parse_country(text: &str) -> Result<Country, EnrolError> {
     let wrong = |_| EnrolError::Argument { value: text.to_owned(), what: "two-letter country code" };
     Country::parse(&text.to_ascii_uppercase()).map_err(wrong)
 }
@@ -121,7 +124,7 @@ fn check_manifest(
 }
 
 /// The key pair of the first period, valid since the log was created.
-fn encryption_keys(
+fn ensure_first_encryption_key(
     data_dir: &DataDir,
     keys: &dyn KeyStore,
     wrapping: &KeyName,
@@ -147,8 +150,8 @@ mod tests {
 
     #[test]
     fn countries_are_two_letters() {
-        assert_eq!(country("at").unwrap().as_str(), "AT");
-        assert!(matches!(country("AUT"), Err(EnrolError::Argument { .. })));
-        assert!(matches!(country(""), Err(EnrolError::Argument { .. })));
+        assert_eq!(parse_country("at").unwrap().as_str(), "AT");
+        assert!(matches!(parse_country("AUT"), Err(EnrolError::Argument { .. })));
+        assert!(matches!(parse_country(""), Err(EnrolError::Argument { .. })));
     }
 }

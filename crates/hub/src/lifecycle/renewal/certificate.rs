@@ -9,11 +9,11 @@ use cresset_protocol::ids::{RosterDigest, UnixSeconds};
 use rustls::pki_types::CertificateDer;
 
 use super::RenewalError;
-use super::connection_keys::identity;
+use super::connection_keys::build_identity;
 pub use super::validity::CertificateValidity;
-use super::validity::judge;
+use super::validity::validate_own_chain;
 use crate::lifecycle::LifecycleService;
-use crate::text::time;
+use crate::text::format_utc_time;
 
 const LOOK_PERIOD: Duration = Duration::from_secs(5);
 const PEER_LOOK_PERIOD: Duration = Duration::from_millis(500);
@@ -22,11 +22,11 @@ const PEER_WAIT: Duration = Duration::from_secs(15);
 
 /// Watches the certificate files, the roster and the clock.
 pub async fn run(lifecycle: Arc<LifecycleService>) {
-    let mut changes = lifecycle.membership.changes();
+    let mut changes = lifecycle.membership.subscribe();
     let mut presented = PresentedCertificate::default();
     loop {
         changes.borrow_and_update();
-        cresset_tasks::block_in_place(|| presented.follow(&lifecycle));
+        cresset_tasks::block_in_place(|| presented.refresh(&lifecycle));
         let period = if presented.waiting_since.is_some() { PEER_LOOK_PERIOD } else { LOOK_PERIOD };
         tokio::select! {
             changed = changes.changed() => if changed.is_err() { return },
@@ -48,8 +48,8 @@ struct PresentedCertificate {
 }
 
 impl PresentedCertificate {
-    fn follow(&mut self, lifecycle: &LifecycleService) {
-        let fault = self.take_up(lifecycle).err().map(|error| error.to_string());
+    fn refresh(&mut self, lifecycle: &LifecycleService) {
+        let fault = self.present_stored_chain(lifecycle).err().map(|error| error.to_string());
         if let Some(error) = &fault
             && fault != self.fault
         {
@@ -59,10 +59,10 @@ impl PresentedCertificate {
     }
 
     /// Presents the stored certificate chain to peers, if it, the roster or the keys have changed.
-    fn take_up(&mut self, lifecycle: &LifecycleService) -> Result<(), RenewalError> {
+    fn present_stored_chain(&mut self, lifecycle: &LifecycleService) -> Result<(), RenewalError> {
         let certificates = lifecycle.log.data_dir.certificates()?;
         let stored: Vec<_> = certificates.chain.into_iter().map(CertificateDer::from).collect();
-        let chain = if self.waits_for_peers(lifecycle, &stored) { self.chain.clone() } else { stored };
+        let chain = if self.must_wait_for_peers(lifecycle, &stored) { self.chain.clone() } else { stored };
 
         let roster = lifecycle.membership.snapshot().roster.digest();
         let seen = Some((roster, lifecycle.renewal.key_changes.load(Ordering::Relaxed)));
@@ -70,15 +70,17 @@ impl PresentedCertificate {
             return Ok(());
         }
 
-        judge(lifecycle, &chain)?;
-        lifecycle.network.present(&identity(lifecycle.me, &lifecycle.keys, chain.clone())?)?;
+        validate_own_chain(lifecycle, &chain)?;
+        lifecycle.network.present(&build_identity(lifecycle.me, &lifecycle.keys, chain.clone())?)?;
         self.seen = seen;
 
         if self.chain != chain {
-            let until =
-                chain.first().and_then(|leaf| CertificateValidity::read(leaf)).map_or(0, |validity| validity.until.0);
-            lifecycle.renewal.shown_until.store(until, Ordering::Relaxed);
-            tracing::info!(until = time(until), "the certificate is in use");
+            let until = chain
+                .first()
+                .and_then(|leaf| CertificateValidity::from_der(leaf))
+                .map_or(0, |validity| validity.until.0);
+            lifecycle.renewal.certificate_expiry.store(until, Ordering::Relaxed);
+            tracing::info!(until = format_utc_time(until), "the certificate is in use");
             self.chain = chain;
         }
         Ok(())
@@ -86,10 +88,12 @@ impl PresentedCertificate {
 
     /// Whether to keep presenting the current chain. Peers refuse a new key or root until they have the roster that lists it, and this
     /// hub may be the only one that can give them that roster.
-    fn waits_for_peers(&mut self, lifecycle: &LifecycleService, next: &[CertificateDer<'static>]) -> bool {
+    fn must_wait_for_peers(&mut self, lifecycle: &LifecycleService, next: &[CertificateDer<'static>]) -> bool {
         let key = |chain: &[CertificateDer<'static>]| spki_digest(chain.first()?).ok();
         let needs_roster = key(next) != key(&self.chain) || next.get(1) != self.chain.get(1);
-        if !needs_roster || lifecycle.membership.is_roster_known_everywhere() || judge(lifecycle, &self.chain).is_err()
+        if !needs_roster
+            || lifecycle.membership.is_roster_known_everywhere()
+            || validate_own_chain(lifecycle, &self.chain).is_err()
         {
             self.waiting_since = None;
             return false;
@@ -100,14 +104,14 @@ impl PresentedCertificate {
 }
 
 /// When the certificate in use expires, or 0 if there is none. It may be older than the one on disk.
-pub fn expires(lifecycle: &LifecycleService) -> UnixSeconds {
-    let presented_until = lifecycle.renewal.shown_until.load(Ordering::Relaxed);
+pub fn expiry_time(lifecycle: &LifecycleService) -> UnixSeconds {
+    let presented_until = lifecycle.renewal.certificate_expiry.load(Ordering::Relaxed);
     if presented_until != 0 {
         return UnixSeconds(presented_until);
     }
 
     let certificates = lifecycle.log.data_dir.certificates().ok();
-    let validity = certificates.and_then(|certificates| CertificateValidity::read(certificates.chain.first()?));
+    let validity = certificates.and_then(|certificates| CertificateValidity::from_der(certificates.chain.first()?));
     validity.map_or(UnixSeconds(0), |validity| validity.until)
 }
 

@@ -66,17 +66,17 @@ impl ConnectionKeys {
 
 fn tls_listed_since(lifecycle: &LifecycleService, key: &P384PublicKey) -> Option<RosterVersion> {
     let digest = p384_spki_digest(key);
-    lifecycle.membership.listed_since(|hub| hub.tls_keys.contains(&digest))
+    lifecycle.membership.first_version_listing(|hub| hub.tls_keys.contains(&digest))
 }
 
 /// The TLS keys in the key store.
 pub fn tls_keys(keys: &dyn KeyStore) -> Result<Vec<NamedPublicKey<P384PublicKey>>, KeyStoreError> {
-    held(&HubKeyNames::standard()?.tls, |name| keys.p384(name))
+    load_held_keys(&HubKeyNames::standard()?.tls, |name| keys.p384(name))
 }
 
 /// The authentication keys in the key store.
 pub fn authentication_keys(keys: &dyn KeyStore) -> Result<Vec<NamedPublicKey<MlDsa65PublicKey>>, KeyStoreError> {
-    held(&HubKeyNames::standard()?.authentication, |name| keys.ml_dsa_65(name))
+    load_held_keys(&HubKeyNames::standard()?.authentication, |name| keys.ml_dsa_65(name))
 }
 
 /// The name of the listed authentication key. If that is missing, the standard name, which officers will refuse.
@@ -91,7 +91,7 @@ pub(crate) fn authentication_name(lifecycle: &LifecycleService, keys: &dyn KeySt
 }
 
 /// The identity that peers see, with the certified key.
-pub fn identity(
+pub fn build_identity(
     hub: HubId,
     keys: &Arc<dyn KeyStore>,
     chain: Vec<CertificateDer<'static>>,
@@ -125,23 +125,26 @@ pub(super) fn next_tls_key(
     let keys = &*lifecycle.keys;
     let standard = HubKeyNames::standard()?.tls;
     let in_use = |(name, key): &NamedPublicKey<P384PublicKey>| *name == current.tls.0 || is_listed(key);
-    next(keys, &standard, tls_keys(keys)?, in_use, was_listed, |name| keys.generate_p384(name))
+    reuse_or_generate_key(keys, &standard, tls_keys(keys)?, in_use, was_listed, |name| keys.generate_p384(name))
 }
 
 pub(super) fn next_authentication_key(
     lifecycle: &LifecycleService,
     current: &ConnectionKeys,
 ) -> Result<NamedPublicKey<MlDsa65PublicKey>, KeyStoreError> {
-    let was_listed =
-        |key: &MlDsa65PublicKey| lifecycle.membership.listed_since(|hub| hub.authentication_key == *key).is_some();
+    let was_listed = |key: &MlDsa65PublicKey| {
+        lifecycle.membership.first_version_listing(|hub| hub.authentication_key == *key).is_some()
+    };
     let keys = &*lifecycle.keys;
     let standard = HubKeyNames::standard()?.authentication;
     let in_use = |(name, _): &NamedPublicKey<MlDsa65PublicKey>| *name == current.authentication.0;
-    next(keys, &standard, authentication_keys(keys)?, in_use, was_listed, |name| keys.generate_ml_dsa_65(name))
+    reuse_or_generate_key(keys, &standard, authentication_keys(keys)?, in_use, was_listed, |name| {
+        keys.generate_ml_dsa_65(name)
+    })
 }
 
 /// Reuses a key that no roster has listed yet, or generates one. If all three names are taken, destroys a retired key first.
-fn next<K>(
+fn reuse_or_generate_key<K>(
     keys: &dyn KeyStore,
     standard: &KeyName,
     mut held: Vec<NamedPublicKey<K>>,
@@ -153,7 +156,7 @@ fn next<K>(
         return Ok(held.swap_remove(waiting));
     }
 
-    let free = places(standard)?.into_iter().find(|place| held.iter().all(|(name, _)| name != place));
+    let free = rotation_key_names(standard)?.into_iter().find(|place| held.iter().all(|(name, _)| name != place));
     let name = match (free, held.iter().find(|key| !in_use(key))) {
         (Some(free), _) => free,
         (None, Some((former, _))) => {
@@ -168,12 +171,12 @@ fn next<K>(
     Ok((name, key))
 }
 
-fn held<K>(
+fn load_held_keys<K>(
     standard: &KeyName,
     public: impl Fn(&KeyName) -> Result<K, KeyStoreError>,
 ) -> Result<Vec<NamedPublicKey<K>>, KeyStoreError> {
     let mut held = Vec::new();
-    for name in places(standard)? {
+    for name in rotation_key_names(standard)? {
         match public(&name) {
             Ok(key) => held.push((name, key)),
             Err(KeyStoreError::NotFound { .. }) => {}
@@ -183,7 +186,7 @@ fn held<K>(
     Ok(held)
 }
 
-fn places(standard: &KeyName) -> Result<[KeyName; 3], KeyStoreError> {
+fn rotation_key_names(standard: &KeyName) -> Result<[KeyName; 3], KeyStoreError> {
     let further = |number| KeyName::new(format!("{}-{number}", standard.as_str()));
     Ok([standard.clone(), further(2)?, further(3)?])
 }
@@ -200,15 +203,15 @@ mod tests {
     fn places_take_turns() {
         let directory = tempfile::tempdir().unwrap();
         let keys = FileKeyStore::open(directory.path().join("keys")).unwrap();
-        let [first, second, third] = places(&KeyName::new("tls").unwrap()).unwrap();
+        let [first, second, third] = rotation_key_names(&KeyName::new("tls").unwrap()).unwrap();
         let listed = RefCell::new(vec![keys.generate_p384(&first).unwrap()]);
         // The last two that were listed are in use.
         let follow = || {
-            let held = held(&first, |name| keys.p384(name)).unwrap();
+            let held = load_held_keys(&first, |name| keys.p384(name)).unwrap();
             let in_use =
                 |(_, key): &NamedPublicKey<P384PublicKey>| listed.borrow().iter().rev().take(2).any(|one| one == key);
             let was_listed = |key: &P384PublicKey| listed.borrow().contains(key);
-            next(&keys, &first, held, in_use, was_listed, |name| keys.generate_p384(name)).unwrap()
+            reuse_or_generate_key(&keys, &first, held, in_use, was_listed, |name| keys.generate_p384(name)).unwrap()
         };
         for expected in [second, third, first.clone()] {
             let (name, key) = follow();

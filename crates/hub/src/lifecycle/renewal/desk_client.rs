@@ -20,8 +20,8 @@ use serde::Deserialize;
 use thiserror::Error;
 
 use crate::config::HubNetworkConfig;
-use crate::http::exchange;
-use crate::text::clean;
+use crate::http::send_single_request;
+use crate::text::escape_untrusted;
 
 /// The lifetime of a connection at the service.
 const CALL_TIMEOUT: Duration = Duration::from_secs(120);
@@ -67,57 +67,69 @@ impl DeskClient {
     }
 
     /// Fetches the welcome bundle of the hub that signed the request.
-    pub async fn welcome(&self, request: &RenewalRequest) -> Result<Vec<u8>, DeskError> {
-        self.call(Method::POST, "/v1/welcome", request.to_bytes(), ROSTER_CHAIN_BYTES_MAX).await
+    pub async fn fetch_welcome(&self, request: &RenewalRequest) -> Result<Vec<u8>, DeskError> {
+        self.send_request(Method::POST, "/v1/welcome", request.to_bytes(), ROSTER_CHAIN_BYTES_MAX).await
     }
 
     /// `None` for a service older than 0.4.0, which has only certificates and the revocation list.
-    pub(super) async fn status(&self) -> Result<Option<DeskStatus>, DeskError> {
+    pub(super) async fn fetch_status(&self) -> Result<Option<DeskStatus>, DeskError> {
         let call = tokio::time::timeout(STATUS_TIMEOUT, self.get("/v1/status", STATUS_BYTES_MAX));
         let Some(body) = call.await.map_err(|_| DeskError::Timeout)?? else { return Ok(None) };
         let status: DeskStatus = serde_json::from_slice(&body).map_err(|_| DeskError::InvalidResponse)?;
-        Ok(Some(DeskStatus { problem: status.problem.as_deref().map(printable), ..status }))
+        Ok(Some(DeskStatus { problem: status.problem.as_deref().map(sanitise_message), ..status }))
     }
 
     pub(super) async fn send_rosters(&self, rosters: Vec<SignedRoster>) -> Result<(), DeskError> {
-        self.call(Method::POST, "/v1/rosters", RosterFile { rosters }.to_bytes(), STATUS_BYTES_MAX).await.map(drop)
+        self.send_request(Method::POST, "/v1/rosters", RosterFile { rosters }.to_bytes(), STATUS_BYTES_MAX)
+            .await
+            .map(drop)
     }
 
-    pub(super) async fn rosters(
+    pub(super) async fn fetch_rosters(
         &self,
         version: RosterVersion,
         request: &RenewalRequest,
     ) -> Result<Vec<SignedRoster>, DeskError> {
         let path = format!("/v1/rosters/{}", version.0);
-        let body = self.call(Method::POST, &path, request.to_bytes(), VERSION_BYTES_MAX).await?;
+        let body = self.send_request(Method::POST, &path, request.to_bytes(), VERSION_BYTES_MAX).await?;
         Ok(RosterFile::from_bytes(&body).map_err(|_| DeskError::InvalidResponse)?.rosters)
     }
 
-    pub(super) async fn certificates(&self, request: &RenewalRequest) -> Result<Vec<CertificateDer>, DeskError> {
-        let body = self.call(Method::POST, "/v1/certificate", request.to_bytes(), CERTIFICATES_BYTES_MAX).await?;
+    pub(super) async fn request_certificates(
+        &self,
+        request: &RenewalRequest,
+    ) -> Result<Vec<CertificateDer>, DeskError> {
+        let body =
+            self.send_request(Method::POST, "/v1/certificate", request.to_bytes(), CERTIFICATES_BYTES_MAX).await?;
         codec::decode(&body, CERTIFICATES_BYTES_MAX).map_err(|_| DeskError::InvalidResponse)
     }
 
     /// `None` if a service older than 0.4.0 has no list.
-    pub(super) async fn revocation_list(&self) -> Result<Option<Vec<u8>>, DeskError> {
+    pub(super) async fn fetch_revocation_list(&self) -> Result<Option<Vec<u8>>, DeskError> {
         self.get("/v1/crl", REVOCATION_LIST_BYTES_MAX).await
     }
 
     async fn get(&self, path: &str, bytes_max: usize) -> Result<Option<Vec<u8>>, DeskError> {
-        match self.call(Method::GET, path, Vec::new(), bytes_max).await {
+        match self.send_request(Method::GET, path, Vec::new(), bytes_max).await {
             Err(DeskError::NotFound) => Ok(None),
             response => response.map(Some),
         }
     }
 
-    async fn call(&self, method: Method, path: &str, body: Vec<u8>, bytes_max: usize) -> Result<Vec<u8>, DeskError> {
+    async fn send_request(
+        &self,
+        method: Method,
+        path: &str,
+        body: Vec<u8>,
+        bytes_max: usize,
+    ) -> Result<Vec<u8>, DeskError> {
         let authority = format!("{}:{}", self.host, self.port);
         let request = Request::builder().method(method).uri(path).header(hyper::header::HOST, authority);
         let request = request.body(Full::new(Bytes::from(body))).map_err(|_| DeskError::Address)?;
 
         let stream =
             proxy::connect(self.proxy.as_ref(), &self.host, self.port).await.map_err(DeskError::Unreachable)?;
-        let response = tokio::time::timeout(CALL_TIMEOUT, exchange(stream, request, bytes_max)).await;
+        let response = tokio::time::timeout(CALL_TIMEOUT, send_single_request(stream, request, bytes_max)).await;
 
         match response.map_err(|_| DeskError::Timeout)?.map_err(DeskError::Http)? {
             None => Err(DeskError::InvalidResponse),
@@ -125,15 +137,15 @@ impl DeskClient {
             Some((StatusCode::NOT_FOUND, _)) => Err(DeskError::NotFound),
             Some((status, body)) => Err(DeskError::Rejected {
                 status: status.as_u16(),
-                message: printable(&String::from_utf8_lossy(&body)),
+                message: sanitise_message(&String::from_utf8_lossy(&body)),
             }),
         }
     }
 }
 
 /// Shortens the service's text and escapes control characters, since anybody on the path can forge it.
-fn printable(text: &str) -> String {
-    clean(&text.chars().take(MESSAGE_CHARS_MAX).collect::<String>())
+fn sanitise_message(text: &str) -> String {
+    escape_untrusted(&text.chars().take(MESSAGE_CHARS_MAX).collect::<String>())
 }
 
 /// Why a call to the issuing service failed.

@@ -12,7 +12,7 @@ use cresset_provenance::own_log::PublishKey;
 
 use super::{RenewalError, listing};
 use crate::lifecycle::LifecycleService;
-use crate::log::{is_kept, mark, set_mark};
+use crate::log::{is_append_accepted, read_progress_mark, write_progress_mark};
 use crate::membership::MembershipSnapshot;
 
 /// Stores the number of the log-key period in use. GENESIS records the first period.
@@ -20,7 +20,7 @@ const LOG_KEYS: &str = "key-epoch/log";
 /// Stores the number of the encryption-key period in use.
 const ENCRYPTION_KEY: &str = "key-epoch/encryption";
 
-pub(super) fn record(lifecycle: &LifecycleService, snapshot: &MembershipSnapshot) -> Result<(), RenewalError> {
+pub(super) fn log_key_changes(lifecycle: &LifecycleService, snapshot: &MembershipSnapshot) -> Result<(), RenewalError> {
     // Nothing is signed until the start-up check passes.
     if !lifecycle.log.writer.status().gate_open {
         return Ok(());
@@ -28,24 +28,24 @@ pub(super) fn record(lifecycle: &LifecycleService, snapshot: &MembershipSnapshot
 
     let Some((hub, log)) = snapshot.roster.log(&lifecycle.log.id) else { return Ok(()) };
     let now = lifecycle.log.now();
-    let foreign = lifecycle.renewal.foreign();
+    let foreign = lifecycle.renewal.roster_mismatches();
 
     let in_use = (0u64..).zip(&log.keys).find(|(_, period)| period.covers(now));
     if let Some((number, period)) = in_use
         && !foreign.contains(&listing::LOG)
     {
-        note(lifecycle, snapshot, now, LOG_KEYS, number, Some(period.keys.clone()), None)?;
+        append_key_epoch(lifecycle, snapshot, now, LOG_KEYS, number, Some(period.keys.clone()), None)?;
     }
     if let Some(key) = hub.encryption_key_at(now)
         && !foreign.contains(&listing::ENCRYPTION_KEY)
     {
-        note(lifecycle, snapshot, now, ENCRYPTION_KEY, key.period.0, None, Some(key.period))?;
+        append_key_epoch(lifecycle, snapshot, now, ENCRYPTION_KEY, key.period.0, None, Some(key.period))?;
     }
     Ok(())
 }
 
 /// Logs that the keys of period `number` are in use, unless the cursor `name` shows that this is logged already.
-fn note(
+fn append_key_epoch(
     lifecycle: &LifecycleService,
     snapshot: &MembershipSnapshot,
     at: UnixSeconds,
@@ -54,7 +54,7 @@ fn note(
     log_keys: Option<LogKeys>,
     encryption_period: Option<KeyPeriod>,
 ) -> Result<(), RenewalError> {
-    let last_logged = mark(&lifecycle.log, name)?;
+    let last_logged = read_progress_mark(&lifecycle.log, name)?;
     if last_logged >= number {
         return Ok(());
     }
@@ -69,17 +69,17 @@ fn note(
     });
 
     // Auditors compare the key with the leaf's time, and the next period may have begun since the key was chosen.
-    let mut maker = lifecycle.log.maker(false);
+    let mut maker = lifecycle.log.leaf_maker(false);
     maker.time = at;
-    let leaf = maker.public(&share, Binding([0; 32]))?;
+    let leaf = maker.build_public_leaf(&share, Binding([0; 32]))?;
 
     // The idempotency key prevents a duplicate leaf after a crash between leaf and mark.
     let key = PublishKey(domain::LOG.digest(&[name.as_bytes(), lifecycle.log.id.as_bytes(), &number.to_be_bytes()]));
     let outcome = lifecycle.log.writer.append_and_wait(vec![NewLeaf { publish_key: Some(key), ..leaf }], Lane::Urgent);
-    if !is_kept(&outcome) {
+    if !is_append_accepted(&outcome) {
         return Err(RenewalError::NotWritten(format!("{outcome:?}")));
     }
 
     tracing::info!(name, number, "new keys are in use");
-    Ok(set_mark(&lifecycle.log, name, number)?)
+    Ok(write_progress_mark(&lifecycle.log, name, number)?)
 }

@@ -28,19 +28,19 @@ pub(super) struct ExpiredKeyCleaner {
 }
 
 impl ExpiredKeyCleaner {
-    pub(super) fn advance(
+    pub(super) fn destroy_expired_keys(
         &mut self,
         lifecycle: &LifecycleService,
         snapshot: &MembershipSnapshot,
     ) -> Result<(), RenewalError> {
         let Some(hub) = snapshot.roster.hub(&lifecycle.me) else { return Ok(()) };
-        self.log_keys(lifecycle, snapshot, hub)?;
-        encryption_keys(lifecycle, snapshot, hub)?;
-        self.connection_keys.advance(lifecycle, snapshot, hub)
+        self.destroy_expired_log_keys(lifecycle, snapshot, hub)?;
+        destroy_expired_encryption_keys(lifecycle, snapshot, hub)?;
+        self.connection_keys.destroy_replaced_keys(lifecycle, snapshot, hub)
     }
 
     /// Destroys the signing keys of every log key period that ended before the newest checkpoint was signed.
-    fn log_keys(
+    fn destroy_expired_log_keys(
         &mut self,
         lifecycle: &LifecycleService,
         snapshot: &MembershipSnapshot,
@@ -60,7 +60,7 @@ impl ExpiredKeyCleaner {
                 // The keys are no longer needed once a checkpoint is signed after their period, in any log generation.
                 let is_over = period.until.is_some_and(|until| until <= newest.timestamp);
                 if is_over && !self.log_keys.contains(&(log.id, number)) {
-                    log_keys::destroy(&*lifecycle.keys, &log_keys::names(&origin, number)?)?;
+                    log_keys::destroy(&*lifecycle.keys, &log_keys::names_for_period(&origin, number)?)?;
                     tracing::info!(log = %log.origin, period = number, "old log keys are destroyed");
                     self.log_keys.insert((log.id, number));
                 }
@@ -71,30 +71,34 @@ impl ExpiredKeyCleaner {
     }
 }
 
-fn encryption_keys(
+fn destroy_expired_encryption_keys(
     lifecycle: &LifecycleService,
     snapshot: &MembershipSnapshot,
     hub: &HubEntry,
 ) -> Result<(), RenewalError> {
     let held = lifecycle.membership.encryption_keys();
-    if held.keys().all(|period| !is_succeeded(hub, *period, lifecycle.log.now())) {
+    if held.keys().all(|period| !has_active_successor(hub, *period, lifecycle.log.now())) {
         return Ok(());
     }
 
-    let replicated_time = followed_until(lifecycle, snapshot)?;
-    for period in held.into_keys().filter(|period| is_succeeded(hub, *period, replicated_time)) {
+    let replicated_time = all_logs_replicated_until(lifecycle, snapshot)?;
+    for period in held.into_keys().filter(|period| has_active_successor(hub, *period, replicated_time)) {
         // Grants and deliveries encrypted to this key may still be in transit.
         let name = format!("{FOLLOWED}/{period}");
         match lifecycle.store.cursors.number(&name)? {
             None => lifecycle.store.cursors.set_cursor(&name, &replicated_time.0.to_be_bytes())?,
             Some(since) if replicated_time.0.saturating_sub(since) < ENCRYPTION_KEY_OVERLAP_SECONDS => {}
-            Some(_) => destroy(lifecycle, snapshot, period)?,
+            Some(_) => destroy_encryption_key(lifecycle, snapshot, period)?,
         }
     }
     Ok(())
 }
 
-fn destroy(lifecycle: &LifecycleService, snapshot: &MembershipSnapshot, period: KeyPeriod) -> Result<(), RenewalError> {
+fn destroy_encryption_key(
+    lifecycle: &LifecycleService,
+    snapshot: &MembershipSnapshot,
+    period: KeyPeriod,
+) -> Result<(), RenewalError> {
     // Group documents may stay encrypted to this key for the life of the roster.
     let groups: Vec<_> = snapshot.groups.values().cloned().collect();
     lifecycle.log.data_dir.set_group_documents(&*lifecycle.keys, &groups)?;
@@ -105,7 +109,10 @@ fn destroy(lifecycle: &LifecycleService, snapshot: &MembershipSnapshot, period: 
 }
 
 /// The time up to which every other writing hub is replicated, by their clocks, since ours may be wrong.
-fn followed_until(lifecycle: &LifecycleService, snapshot: &MembershipSnapshot) -> Result<UnixSeconds, RenewalError> {
+fn all_logs_replicated_until(
+    lifecycle: &LifecycleService,
+    snapshot: &MembershipSnapshot,
+) -> Result<UnixSeconds, RenewalError> {
     let mut until = None;
     for (id, _) in snapshot.directory.logs().filter(|(id, log)| log.live && **id != lifecycle.log.id) {
         let head = match lifecycle.store.logs.head(id) {
@@ -122,6 +129,6 @@ fn followed_until(lifecycle: &LifecycleService, snapshot: &MembershipSnapshot) -
 }
 
 /// Whether the key's successor was in force at `at`.
-fn is_succeeded(hub: &HubEntry, period: KeyPeriod, at: UnixSeconds) -> bool {
+fn has_active_successor(hub: &HubEntry, period: KeyPeriod, at: UnixSeconds) -> bool {
     hub.encryption_keys.iter().find(|key| key.period > period).is_some_and(|next| next.active_from <= at)
 }

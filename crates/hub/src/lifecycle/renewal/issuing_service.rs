@@ -19,12 +19,12 @@ use thiserror::Error;
 use super::connection_keys::ConnectionKeys;
 use super::desk_client::{DeskClient, DeskError, DeskStatus};
 use super::desk_probe::DeskProbe;
-use super::validity::{CertificateValidity, judge};
+use super::validity::{CertificateValidity, validate_own_chain};
 use super::{RenewalError, request};
 use crate::config::{HubConfig, HubNetworkConfig};
 use crate::lifecycle::LifecycleService;
 use crate::membership::MembershipError;
-use crate::membership::portions::portions;
+use crate::membership::portions::split_into_messages;
 use crate::membership::revocation::{self, RevocationError};
 use crate::state::data_dir::DataDirError;
 
@@ -43,7 +43,7 @@ pub(crate) struct DeskSettings {
 }
 
 impl DeskSettings {
-    pub(crate) fn of(config: &HubConfig) -> Self {
+    pub(crate) fn from_config(config: &HubConfig) -> Self {
         Self { configured: config.certificate.desk.clone(), network: config.network.clone() }
     }
 
@@ -69,18 +69,18 @@ impl DeskSettings {
 
 /// Calls the service at the start, when the membership changes, daily, and after a failure until a call succeeds.
 pub(crate) async fn run(lifecycle: Arc<LifecycleService>, settings: DeskSettings) {
-    let mut changes = lifecycle.membership.changes();
+    let mut changes = lifecycle.membership.subscribe();
     let mut pause = PAUSE_MIN;
     let mut last_success = None::<UnixSeconds>;
 
     loop {
         // The wall clock counts, since it is the one by which certificates expire.
         let now = lifecycle.log.now();
-        let is_peer_missing = lifecycle.network.peers().len() + 1 < lifecycle.membership.snapshot().active().len();
+        let is_peer_missing = lifecycle.network.peers().len() + 1 < lifecycle.membership.snapshot().active_hubs().len();
         let period = if is_peer_missing { PEER_MISSING_PROBE_SECONDS } else { PROBE_SECONDS };
         let is_due = last_success.is_none_or(|at| now.0.abs_diff(at.0) >= period);
         if is_due {
-            let succeeded = probe(&lifecycle, &settings).await;
+            let succeeded = contact_service(&lifecycle, &settings).await;
             last_success = if succeeded { Some(now) } else { None };
         }
         if last_success.is_some() {
@@ -98,11 +98,11 @@ pub(crate) async fn run(lifecycle: Arc<LifecycleService>, settings: DeskSettings
 }
 
 /// Calls the service, if there is one, and records the result. Returns false after a failure.
-async fn probe(lifecycle: &LifecycleService, settings: &DeskSettings) -> bool {
+async fn contact_service(lifecycle: &LifecycleService, settings: &DeskSettings) -> bool {
     let roster = lifecycle.membership.snapshot().roster.clone();
     let listed = roster.extensions().desk();
     let address = match settings.address(listed) {
-        Some(address) if !lifecycle.log.leaving.is_ordered() => address,
+        Some(address) if !lifecycle.log.leaving.is_requested() => address,
         // Renewal is manual, or the hub is leaving.
         _ => {
             *lifecycle.renewal.desk.lock() = None;
@@ -117,7 +117,7 @@ async fn probe(lifecycle: &LifecycleService, settings: &DeskSettings) -> bool {
 
     // Only changes are logged, because a failing call is repeated at least every minute.
     let error = outcome.err().map(|error| error.to_string());
-    if lifecycle.renewal.desk().and_then(|before| before.error) != error {
+    if lifecycle.renewal.last_desk_probe().and_then(|before| before.error) != error {
         match &error {
             Some(error) => tracing::warn!(%error, desk = %address, "automatic renewal fails"),
             None => tracing::info!(desk = %address, "the issuing service works again"),
@@ -140,7 +140,7 @@ async fn synchronise(
     network: &HubNetworkConfig,
 ) -> Result<(), IssuerError> {
     let client = DeskClient::new(address, network)?;
-    let mut status = client.status().await?;
+    let mut status = client.fetch_status().await?;
 
     let mut roster_result = Ok(());
     if let Some(initial_status) = &status {
@@ -149,16 +149,16 @@ async fn synchronise(
         }
         if !has_same_rosters(lifecycle, initial_status) {
             roster_result = exchange_rosters(lifecycle, &client, RosterVersion(initial_status.roster_version)).await;
-            status = client.status().await?;
+            status = client.fetch_status().await?;
         }
     }
 
     let issuer = status.as_ref().and_then(|status| status.issuing_certificate.as_deref());
     let certificate_result = match status.as_ref().and_then(|status| status.problem.clone()) {
         Some(problem) => Err(IssuerError::NotReady(problem)),
-        None => renew(lifecycle, &client, issuer).await,
+        None => renew_certificate_if_due(lifecycle, &client, issuer).await,
     };
-    let revocation_result = fetch_list(lifecycle, &client).await;
+    let revocation_result = update_revocation_list(lifecycle, &client).await;
 
     roster_result.and(certificate_result).and(revocation_result)
 }
@@ -183,7 +183,8 @@ async fn exchange_rosters(
     let local_version = membership.newest_version();
 
     if local_version >= remote_version {
-        for portion in portions(membership.rosters_after(RosterVersion(remote_version.0.saturating_sub(1)))) {
+        for portion in split_into_messages(membership.rosters_after(RosterVersion(remote_version.0.saturating_sub(1))))
+        {
             client.send_rosters(portion).await?;
         }
     }
@@ -191,7 +192,7 @@ async fn exchange_rosters(
     if local_version <= remote_version {
         let request = block_in_place(|| request::proof_of_membership(lifecycle))?;
         for version in (local_version.0..=remote_version.0).map(RosterVersion) {
-            let rosters = client.rosters(version, &request).await?;
+            let rosters = client.fetch_rosters(version, &request).await?;
             block_in_place(|| membership.accept(&rosters, lifecycle.log.now()))?;
 
             // Without progress, a forged status could keep this loop running.
@@ -203,17 +204,21 @@ async fn exchange_rosters(
     Ok(())
 }
 
-async fn renew(lifecycle: &LifecycleService, client: &DeskClient, issuer: Option<&str>) -> Result<(), IssuerError> {
-    let Some(keys) = block_in_place(|| due(lifecycle, issuer))? else { return Ok(()) };
-    let request = block_in_place(|| request::certificate_for(lifecycle, &keys))?;
-    let certificates = client.certificates(&request).await?;
+async fn renew_certificate_if_due(
+    lifecycle: &LifecycleService,
+    client: &DeskClient,
+    issuer: Option<&str>,
+) -> Result<(), IssuerError> {
+    let Some(keys) = block_in_place(|| keys_due_for_certificate(lifecycle, issuer))? else { return Ok(()) };
+    let request = block_in_place(|| request::build_certificate_request_for_keys(lifecycle, &keys))?;
+    let certificates = client.request_certificates(&request).await?;
     let key = p384_spki_digest(&keys.next_tls.as_ref().unwrap_or(&keys.tls).1);
-    block_in_place(|| keep(lifecycle, &certificates, key))
+    block_in_place(|| install_certificates(lifecycle, &certificates, key))
 }
 
-async fn fetch_list(lifecycle: &LifecycleService, client: &DeskClient) -> Result<(), IssuerError> {
-    let Some(list) = client.revocation_list().await? else { return Ok(()) };
-    match block_in_place(|| revocation::take_in(&lifecycle.membership, &list, lifecycle.log.now())) {
+async fn update_revocation_list(lifecycle: &LifecycleService, client: &DeskClient) -> Result<(), IssuerError> {
+    let Some(list) = client.fetch_revocation_list().await? else { return Ok(()) };
+    match block_in_place(|| revocation::import_list(&lifecycle.membership, &list, lifecycle.log.now())) {
         // An operator may have imported a newer list.
         Ok(_) | Err(RevocationError::Older) => Ok(()),
         Err(error) => Err(IssuerError::List(error)),
@@ -222,7 +227,10 @@ async fn fetch_list(lifecycle: &LifecycleService, client: &DeskClient) -> Result
 
 /// The hub's keys, if a certificate is due: after two thirds of its lifetime, or at once for a new key or a new `issuer` (the
 /// digest of the issuing CA's certificate).
-fn due(lifecycle: &LifecycleService, issuer: Option<&str>) -> Result<Option<ConnectionKeys>, IssuerError> {
+fn keys_due_for_certificate(
+    lifecycle: &LifecycleService,
+    issuer: Option<&str>,
+) -> Result<Option<ConnectionKeys>, IssuerError> {
     let snapshot = lifecycle.membership.snapshot();
     let Some(hub) = snapshot.roster.hub(&lifecycle.me).filter(|hub| hub.status == HubStatus::Active) else {
         return Ok(None);
@@ -230,7 +238,7 @@ fn due(lifecycle: &LifecycleService, issuer: Option<&str>) -> Result<Option<Conn
 
     let keys = ConnectionKeys::read(lifecycle, hub)?;
     let chain = lifecycle.log.data_dir.certificates()?.chain;
-    let validity = chain.first().and_then(|leaf| CertificateValidity::read(leaf));
+    let validity = chain.first().and_then(|leaf| CertificateValidity::from_der(leaf));
     let own_issuer = chain.get(1).map(|der| HEXLOWER.encode(digest(&SHA256, der).as_ref()));
     // Look a day ahead, or the daily call could be up to a day late.
     let next_call = UnixSeconds(lifecycle.log.now().0.saturating_add(PROBE_SECONDS));
@@ -240,7 +248,7 @@ fn due(lifecycle: &LifecycleService, issuer: Option<&str>) -> Result<Option<Conn
         || issuer.is_some_and(|issuer| own_issuer.as_deref() != Some(issuer))
         || validity.is_none_or(|validity| validity.is_renewal_due(next_call));
 
-    if is_due && !lifecycle.renewal.foreign().is_empty() {
+    if is_due && !lifecycle.renewal.roster_mismatches().is_empty() {
         return Err(IssuerError::ForeignKeys);
     }
     Ok(is_due.then_some(keys))
@@ -248,22 +256,26 @@ fn due(lifecycle: &LifecycleService, issuer: Option<&str>) -> Result<Option<Conn
 
 /// Stores a new chain if peers will accept it, it is for the requested key, and it lasts as long as the current one. An attacker on
 /// the path could replay an old one.
-fn keep(lifecycle: &LifecycleService, certificates: &[CertificateDer], key: SpkiDigest) -> Result<(), IssuerError> {
+fn install_certificates(
+    lifecycle: &LifecycleService,
+    certificates: &[CertificateDer],
+    key: SpkiDigest,
+) -> Result<(), IssuerError> {
     let installed = lifecycle.log.data_dir.certificates()?.chain;
     let [leaf, issuing, root] = certificates else { return Err(IssuerError::Useless) };
     let listed_root = lifecycle.membership.snapshot().roster.body().root_certificate;
 
-    let expiry = |der: &Vec<u8>| CertificateValidity::read(der).map(|life| life.until);
+    let expiry = |der: &Vec<u8>| CertificateValidity::from_der(der).map(|life| life.until);
     // On the day of its issue, the service sends the same leaf again, also with a new certificate of the issuing CA.
     let has_newer_issuer = installed.first().and_then(expiry) == expiry(&leaf.0)
         && installed.get(1).is_some_and(|before| *before != issuing.0 && expiry(before) <= expiry(&issuing.0));
     let before = if has_newer_issuer { None } else { installed.first().map(Vec::as_slice) };
-    if digest(&SHA256, &root.0).as_ref() != listed_root.as_slice() || !follows(&leaf.0, before, key) {
+    if digest(&SHA256, &root.0).as_ref() != listed_root.as_slice() || !is_valid_successor(&leaf.0, before, key) {
         return Err(IssuerError::Useless);
     }
 
     let chain = [leaf, issuing].map(|one| rustls::pki_types::CertificateDer::from(one.0.clone()));
-    judge(lifecycle, &chain)?;
+    validate_own_chain(lifecycle, &chain)?;
     lifecycle.log.data_dir.set_certificates(certificates)?;
     lifecycle.renewal.new_certificate.notify_one();
     tracing::info!("the issuing desk gave a new certificate");
@@ -271,9 +283,9 @@ fn keep(lifecycle: &LifecycleService, certificates: &[CertificateDer], key: Spki
 }
 
 /// Whether `leaf` certifies `key`, and outlasts `before` if that certifies the same key. Both are in DER.
-fn follows(leaf: &[u8], before: Option<&[u8]>, key: SpkiDigest) -> bool {
+fn is_valid_successor(leaf: &[u8], before: Option<&[u8]>, key: SpkiDigest) -> bool {
     let is_for_key = |leaf: &[u8]| spki_digest(&leaf.into()).is_ok_and(|certified| certified == key);
-    let until = |leaf| CertificateValidity::read(leaf).map(|life| life.until);
+    let until = |leaf| CertificateValidity::from_der(leaf).map(|life| life.until);
     is_for_key(leaf) && before.is_none_or(|before| !is_for_key(before) || until(leaf) > until(before))
 }
 
@@ -333,12 +345,12 @@ mod tests {
         };
         let old = issue(2028);
         let new = issue(2029);
-        assert!(follows(&new, Some(&old), hub.key));
-        assert!(follows(&new, None, hub.key));
-        assert!(!follows(&old, Some(&new), hub.key));
-        assert!(!follows(&new, Some(&new), hub.key));
+        assert!(is_valid_successor(&new, Some(&old), hub.key));
+        assert!(is_valid_successor(&new, None, hub.key));
+        assert!(!is_valid_successor(&old, Some(&new), hub.key));
+        assert!(!is_valid_successor(&new, Some(&new), hub.key));
         // After a key change the previous certificate is irrelevant. A certificate for a key that was not requested is rejected.
-        assert!(follows(&old, Some(&other.chain[0]), hub.key));
-        assert!(!follows(&new, Some(&old), other.key));
+        assert!(is_valid_successor(&old, Some(&other.chain[0]), hub.key));
+        assert!(!is_valid_successor(&new, Some(&old), other.key));
     }
 }

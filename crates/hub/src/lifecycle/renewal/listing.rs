@@ -31,7 +31,7 @@ pub struct HeldKeyMaterial<'a> {
 
 impl HeldKeyMaterial<'_> {
     /// The current or future keys and settings in `entry` that this hub lacks. Expired keys are ignored: they may be destroyed.
-    pub fn foreign(&self, entry: &HubEntry, now: UnixSeconds) -> Result<Vec<&'static str>, KeyStoreError> {
+    pub fn find_mismatches(&self, entry: &HubEntry, now: UnixSeconds) -> Result<Vec<&'static str>, KeyStoreError> {
         let tls: Vec<_> = tls_keys(self.keys)?.iter().map(|(_, key)| p384_spki_digest(key)).collect();
         let authentication = authentication_keys(self.keys)?;
         let rules = [
@@ -40,7 +40,7 @@ impl HeldKeyMaterial<'_> {
             ("authentication key", authentication.iter().any(|(_, key)| *key == entry.authentication_key)),
             (LOG, self.holds_log(entry, now)?),
             (ENCRYPTION_KEY, self.holds_encryption_keys(entry, now)),
-            ("custody of post-quantum keys", keeps(entry.pq, self.keys)),
+            ("custody of post-quantum keys", meets_listed_custody(entry.pq, self.keys)),
         ];
         Ok(rules.into_iter().filter(|(_, holds)| !holds).map(|(what, _)| what).collect())
     }
@@ -58,7 +58,7 @@ impl HeldKeyMaterial<'_> {
             return Ok(matches_manifest);
         }
 
-        let held = log_keys::held(self.keys, listed)?;
+        let held = log_keys::find_signing_periods(self.keys, listed)?;
         let mut unexpired = listed.keys.iter().filter(|period| period.until.is_none_or(|until| now < until));
         Ok(matches_manifest && unexpired.all(|period| held.iter().any(|held| held.period == *period)))
     }
@@ -70,8 +70,8 @@ impl HeldKeyMaterial<'_> {
     }
 }
 
-/// [`HeldKeyMaterial::foreign`] for a running node, which also checks the recovery key that it was enrolled with.
-pub(super) fn foreign_to_node(
+/// [`HeldKeyMaterial::find_mismatches`] for a running node, which also checks the recovery key that it was enrolled with.
+pub(super) fn find_node_mismatches(
     lifecycle: &LifecycleService,
     snapshot: &MembershipSnapshot,
 ) -> Result<Vec<&'static str>, RenewalError> {
@@ -89,7 +89,7 @@ pub(super) fn foreign_to_node(
     let held = lifecycle.membership.encryption_keys();
     let encryption: Vec<_> = held.values().map(|pair| pair.public().clone()).collect();
     let holdings = HeldKeyMaterial { keys: &*lifecycle.keys, manifest: &manifest, encryption: &encryption };
-    let mut mismatches = holdings.foreign(entry, lifecycle.log.now())?;
+    let mut mismatches = holdings.find_mismatches(entry, lifecycle.log.now())?;
 
     let is_own_log = entry.current_log().is_some_and(|log| log.id == LogManifest::log_id(&manifest));
     if !is_own_log && !mismatches.contains(&LOG) {
@@ -106,6 +106,6 @@ pub(super) fn foreign_to_node(
 
 /// Whether post-quantum keys are protected at least as the roster says. A hub that moved them to a token keeps its old
 /// listing.
-pub(super) fn keeps(listed: PqCustody, keys: &dyn KeyStore) -> bool {
+pub(super) fn meets_listed_custody(listed: PqCustody, keys: &dyn KeyStore) -> bool {
     listed == PqCustody::Software || keys.pq_custody() == PqCustody::Token
 }

@@ -33,7 +33,7 @@ const LOOK_PERIOD: Duration = Duration::from_secs(5);
 /// Rotates keys as the roster and the clock require: starts to use new keys, logs the change, and destroys the old
 /// ones.
 pub async fn run(lifecycle: Arc<LifecycleService>) {
-    let mut changes = lifecycle.membership.changes();
+    let mut changes = lifecycle.membership.subscribe();
     let mut cleaner = expired_keys::ExpiredKeyCleaner::default();
     let mut applied_roster = None;
 
@@ -43,21 +43,21 @@ pub async fn run(lifecycle: Arc<LifecycleService>) {
             // Each roster is applied once. A failure is retried in the next round.
             let newest = Some(snapshot.roster.digest());
             if applied_roster != newest {
-                match tell(&lifecycle, &snapshot) {
+                match apply_roster_keys(&lifecycle, &snapshot) {
                     Ok(()) => applied_roster = newest,
                     Err(error) => tracing::warn!(%error, "the roster's keys cannot be compared with the token's"),
                 }
             }
 
             // A leaving hub has destroyed listed keys, and starts no new ones.
-            if lifecycle.log.leaving.is_ordered() {
+            if lifecycle.log.leaving.is_requested() {
                 return;
             }
 
-            if let Err(error) = epoch::record(&lifecycle, &snapshot) {
+            if let Err(error) = epoch::log_key_changes(&lifecycle, &snapshot) {
                 tracing::warn!(%error, "a change of keys is not logged yet");
             }
-            if let Err(error) = cleaner.advance(&lifecycle, &snapshot) {
+            if let Err(error) = cleaner.destroy_expired_keys(&lifecycle, &snapshot) {
                 tracing::warn!(%error, "old keys cannot be destroyed yet");
             }
         });
@@ -70,21 +70,24 @@ pub async fn run(lifecycle: Arc<LifecycleService>) {
 }
 
 /// Gives the writer the roster's keys, and raises an alarm about any that are not this hub's.
-fn tell(lifecycle: &LifecycleService, snapshot: &MembershipSnapshot) -> Result<(), RenewalError> {
+fn apply_roster_keys(lifecycle: &LifecycleService, snapshot: &MembershipSnapshot) -> Result<(), RenewalError> {
     if let Some((_, log)) = snapshot.roster.log(&lifecycle.log.id) {
-        lifecycle.log.writer.roster_changed(log_keys::held(&*lifecycle.keys, log)?, snapshot.active().len());
+        lifecycle
+            .log
+            .writer
+            .roster_changed(log_keys::find_signing_periods(&*lifecycle.keys, log)?, snapshot.active_hubs().len());
     }
-    if lifecycle.log.leaving.is_ordered() {
+    if lifecycle.log.leaving.is_requested() {
         return Ok(());
     }
 
-    let foreign = listing::foreign_to_node(lifecycle, snapshot)?;
+    let foreign = listing::find_node_mismatches(lifecycle, snapshot)?;
     if !foreign.is_empty() {
         tracing::error!(
             keys = foreign.join(", "),
             "the roster lists keys for this hub that it does not have; if nobody here asked for them, call the officers"
         );
     }
-    *lifecycle.renewal.foreign.lock() = foreign;
+    *lifecycle.renewal.roster_mismatches.lock() = foreign;
     Ok(())
 }

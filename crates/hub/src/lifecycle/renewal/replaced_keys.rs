@@ -21,7 +21,7 @@ pub(super) struct ReplacedKeyCleaner {
 
 impl ReplacedKeyCleaner {
     /// Destroys the TLS and authentication keys that a roster once listed for `hub`, and that are no longer needed.
-    pub(super) fn advance(
+    pub(super) fn destroy_replaced_keys(
         &mut self,
         lifecycle: &LifecycleService,
         snapshot: &MembershipSnapshot,
@@ -44,7 +44,7 @@ impl ReplacedKeyCleaner {
         // A key that was never listed belongs to a pending request, and stays.
         for (name, key) in tls_keys(&*lifecycle.keys)? {
             let key = p384_spki_digest(&key);
-            let was_listed = || lifecycle.membership.listed_since(|hub| hub.tls_keys.contains(&key)).is_some();
+            let was_listed = || lifecycle.membership.first_version_listing(|hub| hub.tls_keys.contains(&key)).is_some();
             if name != *tls_name && !hub.tls_keys.contains(&key) && was_listed() {
                 lifecycle.keys.destroy(&name)?;
                 tracing::info!(key = name.as_str(), "the former TLS key is destroyed");
@@ -52,7 +52,8 @@ impl ReplacedKeyCleaner {
         }
 
         for (name, key) in authentication_keys(&*lifecycle.keys)? {
-            let was_listed = || lifecycle.membership.listed_since(|hub| hub.authentication_key == key).is_some();
+            let was_listed =
+                || lifecycle.membership.first_version_listing(|hub| hub.authentication_key == key).is_some();
             if key == hub.authentication_key || !was_listed() {
                 continue;
             }
@@ -60,7 +61,7 @@ impl ReplacedKeyCleaner {
             // A peer with an older roster still expects the old key.
             if is_known_everywhere(lifecycle, snapshot, hub) {
                 lifecycle.keys.destroy(&name)?;
-                lifecycle.renewal.note_key_change();
+                lifecycle.renewal.record_key_change();
                 tracing::info!(key = name.as_str(), "the former authentication key is destroyed");
             } else {
                 has_keys_left = true;
@@ -74,10 +75,10 @@ impl ReplacedKeyCleaner {
 
 /// Whether every other active hub is connected and has shown a roster that lists the authentication key.
 fn is_known_everywhere(lifecycle: &LifecycleService, snapshot: &MembershipSnapshot, hub: &HubEntry) -> bool {
-    let since = lifecycle.membership.listed_since(|entry| entry.authentication_key == hub.authentication_key);
+    let since = lifecycle.membership.first_version_listing(|entry| entry.authentication_key == hub.authentication_key);
     let peers = lifecycle.network.peers();
     let knows = |other: &HubEntry| {
         peers.iter().any(|peer| peer.hub == other.id && !peer.limited && Some(peer.roster_version) >= since)
     };
-    snapshot.active().into_iter().filter(|other| other.id != lifecycle.me).all(knows)
+    snapshot.active_hubs().into_iter().filter(|other| other.id != lifecycle.me).all(knows)
 }

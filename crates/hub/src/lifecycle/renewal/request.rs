@@ -15,7 +15,7 @@ use super::RenewalError;
 use super::connection_keys::{
     ConnectionKeys, NamedPublicKey, authentication_keys, next_authentication_key, next_tls_key, tls_keys,
 };
-use super::listing::keeps;
+use super::listing::meets_listed_custody;
 use super::supplement::RecoverySupplement;
 use crate::lifecycle::LifecycleService;
 use crate::log::log_keys;
@@ -69,7 +69,7 @@ struct RenewalSigningKeys<'a> {
 
 /// Builds a request for a certificate only. It needs just the HSM token, so it works after the disk is lost. If the token has two
 /// keys of a kind, the request names both, and the roster determines which is used.
-pub fn certificate(
+pub fn build_certificate_request(
     keys: &dyn KeyStore,
     consortium: ConsortiumId,
     hub: HubId,
@@ -85,7 +85,8 @@ pub(super) fn proof_of_membership(lifecycle: &LifecycleService) -> Result<Renewa
     let current = snapshot.roster.hub(&lifecycle.me).map(|hub| &hub.authentication_key);
     // A request has room for two keys, so leave out those that were replaced.
     authentication.retain(|(_, key)| {
-        Some(key) == current || lifecycle.membership.listed_since(|hub| hub.authentication_key == *key).is_none()
+        Some(key) == current
+            || lifecycle.membership.first_version_listing(|hub| hub.authentication_key == *key).is_none()
     });
     let log = &lifecycle.log;
     Ok(sign_with_held_keys(&*lifecycle.keys, log.consortium, lifecycle.me, log.now(), &authentication)?)
@@ -105,11 +106,11 @@ fn sign_with_held_keys(
     let next_tls = all_tls.get(1);
     let next_authentication = all_authentication.get(1);
     let signers = RenewalSigningKeys { tls, authentication, log: None, next_tls, next_authentication };
-    sign(keys, consortium, hub, now, Vec::new(), &signers)
+    sign_request(keys, consortium, hub, now, Vec::new(), &signers)
 }
 
-/// [`certificate`] for a hub that has its files: for the next TLS key if one waits, else for the one in use.
-pub(super) fn certificate_for(
+/// [`build_certificate_request`] for a hub that has its files: for the next TLS key if one waits, else for the one in use.
+pub(super) fn build_certificate_request_for_keys(
     lifecycle: &LifecycleService,
     keys: &ConnectionKeys,
 ) -> Result<RenewalRequest, RenewalError> {
@@ -117,26 +118,37 @@ pub(super) fn certificate_for(
     let authentication = &keys.authentication.0;
     let next_tls = keys.next_tls.as_ref();
     let signers = RenewalSigningKeys { tls, authentication, log: None, next_tls, next_authentication: None };
-    Ok(sign(&*lifecycle.keys, lifecycle.log.consortium, lifecycle.me, lifecycle.log.now(), Vec::new(), &signers)?)
+    Ok(sign_request(
+        &*lifecycle.keys,
+        lifecycle.log.consortium,
+        lifecycle.me,
+        lifecycle.log.now(),
+        Vec::new(),
+        &signers,
+    )?)
 }
 
 /// Generates the keys and builds the request. Blocks on the HSM token.
-pub fn make(lifecycle: &LifecycleService, options: &RenewalOptions) -> Result<PreparedRenewal, RenewalError> {
-    let _guard = lifecycle.renewal.making.lock();
+pub fn prepare_renewal(
+    lifecycle: &LifecycleService,
+    options: &RenewalOptions,
+) -> Result<PreparedRenewal, RenewalError> {
+    let _guard = lifecycle.renewal.key_generation.lock();
     let snapshot = lifecycle.membership.snapshot();
     let hub = snapshot.roster.hub(&lifecycle.me).ok_or(RenewalError::NotListed)?;
-    if !keeps(hub.pq, &*lifecycle.keys) {
+    if !meets_listed_custody(hub.pq, &*lifecycle.keys) {
         return Err(RenewalError::WeakerCustody);
     }
 
     let current = ConnectionKeys::read(lifecycle, hub)?;
     let log = if options.log { next_log_keys(lifecycle, hub)? } else { None };
-    let encryption = if options.encryption { encryption_keys(lifecycle, hub, options.at_once)? } else { Vec::new() };
+    let encryption =
+        if options.encryption { ensure_future_encryption_keys(lifecycle, hub, options.at_once)? } else { Vec::new() };
     // A key that waits for its certificate stays listed, whatever else is asked for.
     let next_tls = if options.tls { Some(next_tls_key(lifecycle, &current)?) } else { current.next_tls.clone() };
     let next_authentication =
         if options.authentication { Some(next_authentication_key(lifecycle, &current)?) } else { None };
-    lifecycle.renewal.note_key_change();
+    lifecycle.renewal.record_key_change();
 
     let pairs: Vec<_> = encryption.iter().map(|(entry, pair)| (entry.period, pair.clone())).collect();
 
@@ -150,7 +162,7 @@ pub fn make(lifecycle: &LifecycleService, options: &RenewalOptions) -> Result<Pr
     };
     let entries = encryption.into_iter().map(|(key, _)| key).collect();
     let now = lifecycle.log.now();
-    let request = sign(&*lifecycle.keys, lifecycle.log.consortium, lifecycle.me, now, entries, &signers)?;
+    let request = sign_request(&*lifecycle.keys, lifecycle.log.consortium, lifecycle.me, now, entries, &signers)?;
     let supplement = seal_supplement(lifecycle, hub, &pairs)?;
 
     Ok(PreparedRenewal {
@@ -181,7 +193,7 @@ fn seal_supplement(
 }
 
 /// Builds a renewal request and signs it with each of `signers`, which proves that this hub holds those keys.
-fn sign(
+fn sign_request(
     keys: &dyn KeyStore,
     consortium: ConsortiumId,
     hub: HubId,
@@ -235,13 +247,13 @@ fn next_log_keys(
     }
 
     let Ok(origin) = Origin::parse(&log.origin) else { return Ok(None) };
-    let names = log_keys::names(&origin, log.keys.len())?;
-    let keys = log_keys::make(&*lifecycle.keys, &names)?;
+    let names = log_keys::names_for_period(&origin, log.keys.len())?;
+    let keys = log_keys::ensure_log_keys(&*lifecycle.keys, &names)?;
     Ok(Some((NextLogKeys { log: log.id, keys }, names)))
 }
 
 /// Keys for the periods that the roster lacks until a year from now.
-fn encryption_keys(
+fn ensure_future_encryption_keys(
     lifecycle: &LifecycleService,
     hub: &HubEntry,
     at_once: bool,

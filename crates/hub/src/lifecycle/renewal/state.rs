@@ -10,11 +10,11 @@ use super::desk_probe::DeskProbe;
 /// State shared by the rotation task and the control API.
 #[derive(Debug, Default)]
 pub struct RenewalState {
-    pub(super) foreign: Mutex<Vec<&'static str>>,
+    pub(super) roster_mismatches: Mutex<Vec<&'static str>>,
     /// Held while keys are generated, so that two requests do not overwrite each other's.
-    pub(super) making: Mutex<()>,
+    pub(super) key_generation: Mutex<()>,
     /// When the certificate in use expires, in POSIX seconds; 0 until it is loaded.
-    pub(super) shown_until: AtomicU64,
+    pub(super) certificate_expiry: AtomicU64,
     /// Counts changes of the connection keys, so that their users reload them.
     pub(super) key_changes: AtomicU64,
     /// Signals that the data directory has a new certificate.
@@ -24,16 +24,16 @@ pub struct RenewalState {
 
 impl RenewalState {
     /// The last call to the issuing service. `None` if renewal is manual, or the first call has not ended.
-    pub fn desk(&self) -> Option<DeskProbe> {
+    pub fn last_desk_probe(&self) -> Option<DeskProbe> {
         self.desk.lock().clone()
     }
 
     /// What the roster lists for this hub that it does not hold.
-    pub fn foreign(&self) -> Vec<&'static str> {
-        self.foreign.lock().clone()
+    pub fn roster_mismatches(&self) -> Vec<&'static str> {
+        self.roster_mismatches.lock().clone()
     }
 
-    pub(super) fn note_key_change(&self) {
+    pub(super) fn record_key_change(&self) {
         self.key_changes.fetch_add(1, Ordering::Relaxed);
     }
 }

@@ -46,13 +46,13 @@ impl RecoverySupplement {
             rows.extend_from_slice(&period.0.to_be_bytes());
             rows.extend_from_slice(&*pair.to_secret_bytes());
         }
-        let sealed = hpke_seal(recovery_key, &info(&consortium, &hub), &[], &rows)?;
+        let sealed = hpke_seal(recovery_key, &hpke_info(&consortium, &hub), &[], &rows)?;
         Ok(Self { consortium, hub, sealed, software_keys: None })
     }
 
     /// Decrypts the keys.
     pub fn open(&self, recovery: &EncryptionKeyPair) -> Result<Vec<(KeyPeriod, EncryptionKeyPair)>, HpkeError> {
-        let rows = hpke_open(recovery, &info(&self.consortium, &self.hub), &[], &self.sealed)?;
+        let rows = hpke_open(recovery, &hpke_info(&self.consortium, &self.hub), &[], &self.sealed)?;
         let mut keys = Vec::new();
         for row in rows.chunks(ROW_BYTES) {
             let (period, seed) = row.split_first_chunk::<PERIOD_BYTES>().ok_or(HpkeError::Open)?;
@@ -72,7 +72,7 @@ impl RecoverySupplement {
     }
 }
 
-fn info(consortium: &ConsortiumId, hub: &HubId) -> Vec<u8> {
+fn hpke_info(consortium: &ConsortiumId, hub: &HubId) -> Vec<u8> {
     domain::RECOVERY.message(&[consortium.as_bytes(), hub.as_bytes()])
 }
 

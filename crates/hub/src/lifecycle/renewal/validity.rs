@@ -22,7 +22,7 @@ pub struct CertificateValidity {
 
 impl CertificateValidity {
     /// Reads it from a DER certificate; `None` if that is invalid.
-    pub fn read(certificate: &[u8]) -> Option<Self> {
+    pub fn from_der(certificate: &[u8]) -> Option<Self> {
         let certificate = Certificate::from_der(certificate).ok()?;
         let validity = certificate.tbs_certificate().validity();
         let seconds = |at: x509_cert::time::Time| UnixSeconds(at.to_unix_duration().as_secs());
@@ -36,8 +36,11 @@ impl CertificateValidity {
 }
 
 /// Validates a certificate of this hub as peers will.
-pub(super) fn judge(lifecycle: &LifecycleService, chain: &[CertificateDer<'_>]) -> Result<(), RenewalError> {
+pub(super) fn validate_own_chain(
+    lifecycle: &LifecycleService,
+    chain: &[CertificateDer<'_>],
+) -> Result<(), RenewalError> {
     let (leaf, issuers) = chain.split_first().ok_or(RenewalError::KeyMissing("the certificate"))?;
     let now = UnixTime::since_unix_epoch(Duration::from_secs(lifecycle.log.now().0));
-    Ok(judge_certificate(lifecycle.membership.transport(), leaf, issuers, now)?)
+    Ok(judge_certificate(lifecycle.membership.subscribe_transport(), leaf, issuers, now)?)
 }

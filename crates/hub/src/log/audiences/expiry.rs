@@ -6,9 +6,9 @@ use cresset_provenance::StoreError;
 use crate::log::LocalLog;
 
 /// One pass over all logs. An unreadable log keeps its keys and does not block the others.
-pub fn run(local: &LocalLog) {
+pub fn destroy_expired_keys(local: &LocalLog) {
     for (log, known) in local.membership.snapshot().directory.logs() {
-        match expire(local, log, known.live) {
+        match expire_keys_of_log(local, log, known.live) {
             Ok(0) | Err(StoreError::UnknownLog { .. }) => {}
             Ok(count) => tracing::info!(log = %known.origin, count, "expired audience keys are destroyed"),
             Err(error) => tracing::warn!(log = %known.origin, %error, "cannot expire audience keys"),
@@ -16,7 +16,7 @@ pub fn run(local: &LocalLog) {
     }
 }
 
-fn expire(local: &LocalLog, log: &LogId, can_grow: bool) -> Result<usize, StoreError> {
+fn expire_keys_of_log(local: &LocalLog, log: &LogId, can_grow: bool) -> Result<usize, StoreError> {
     let now = local.now();
     let size = local.store.logs.log_size(log)?;
     // Use the owner's clock, and only if the mirror is complete: a hub that was offline still has envelopes to decrypt.
@@ -53,7 +53,7 @@ mod tests {
     /// After a round of expiry: the serial of each own key, and whether it is retired.
     fn keys(alone: &TestHub) -> Vec<(u64, bool)> {
         let local = &alone.services.log;
-        super::run(local);
+        super::destroy_expired_keys(local);
         let held = local.store.keys.audiences(&local.id).unwrap();
         held.iter().map(|(_, info)| (info.serial.0, info.destroy_after.is_some())).collect()
     }

@@ -21,7 +21,7 @@ use crate::order::PublishParameters;
 use crate::publish::hold::queue;
 use crate::publish::plan::suppressed;
 use crate::publish::release::dispatch::{self, PublishMode, ReleaseRequest};
-use crate::publish::release::report::{hold_answer, planned_answer};
+use crate::publish::release::report::{describe_held_publish, describe_planned_object};
 use crate::publish::request::PublishQuery;
 use crate::publish::response::PublishResponse;
 use crate::publish::{PlannedPublish, PublishError, Publisher, check_quality, check_second_person, derived};
@@ -43,15 +43,15 @@ impl Publisher {
         document: &[u8],
         query: &PublishQuery,
     ) -> Result<PublishResponse, ServiceError> {
-        let parameters = self.manifest_order(query)?;
-        let planned = self.plan_one(user, document, &parameters)?;
+        let parameters = self.resolve_manifest_parameters(query)?;
+        let planned = self.plan_and_screen_manifest(user, document, &parameters)?;
         if !query.dry_run {
-            self.check_release(&planned, query, query.plan_out)?;
+            self.check_manifest_release(&planned, query, query.plan_out)?;
         }
 
-        let mut object = planned_answer(self, &planned);
-        object.warnings.extend(keyless(&planned));
-        let plan = if query.plan_out { Some(submit::write_down(self, &[planned], &parameters)?) } else { None };
+        let mut object = describe_planned_object(self, &planned);
+        object.warnings.extend(describe_missing_keys(&planned));
+        let plan = if query.plan_out { Some(submit::encode_plan(self, &[planned], &parameters)?) } else { None };
         Ok(PublishResponse { objects: vec![object], plan, hold: None })
     }
 
@@ -65,48 +65,51 @@ impl Publisher {
         plan: Option<&[u8]>,
         prepare: impl FnOnce() -> Result<(), ServiceError>,
     ) -> Result<PublishResponse, ServiceError> {
-        let parameters = self.manifest_order(query)?;
-        let planned = self.plan_one(user, &document, &parameters)?;
+        let parameters = self.resolve_manifest_parameters(query)?;
+        let planned = self.plan_and_screen_manifest(user, &document, &parameters)?;
 
         // A repeated request gets the hold that the first one created.
         for (number, held) in queue::list(self)? {
             if held.refused.is_none() && held.objects.iter().any(|(uuid, _)| *uuid == planned.plan.object) {
-                let objects = vec![planned_answer(self, &planned)];
-                return Ok(PublishResponse { objects, plan: None, hold: Some(hold_answer(self, number, &held)) });
+                let objects = vec![describe_planned_object(self, &planned)];
+                return Ok(PublishResponse {
+                    objects,
+                    plan: None,
+                    hold: Some(describe_held_publish(self, number, &held)),
+                });
             }
         }
 
-        self.check_release(&planned, query, plan.is_some())?;
+        self.check_manifest_release(&planned, query, plan.is_some())?;
         let mode = match plan {
-            Some(file) => PublishMode::Plan(Box::new(self.approved(user, file)?)),
+            Some(file) => PublishMode::Plan(Box::new(self.load_approved_plan(user, file)?)),
             None => PublishMode::Order(parameters),
         };
         prepare()?;
 
         let native = document.into();
-        let request =
-            ReleaseRequest { native, terms: mode, publisher: user, hold_s: query.hold_s, keep_at_home: false };
-        let mut response = dispatch::release(self, &request)?;
+        let request = ReleaseRequest { native, mode, publisher: user, hold_s: query.hold_s, store_unreleased: false };
+        let mut response = dispatch::publish_as_service(self, &request)?;
         for object in &mut response.objects {
-            object.warnings.extend(keyless(&planned));
+            object.warnings.extend(describe_missing_keys(&planned));
         }
         Ok(response)
     }
 
     /// The hubs that received the key of a local manifest. Releases whose record is lost are ignored.
-    pub fn key_holders(&self, id: &ObjectUuid) -> Result<BTreeSet<HubId>, StoreError> {
+    pub fn find_key_holders(&self, id: &ObjectUuid) -> Result<BTreeSet<HubId>, StoreError> {
         let mut holders = BTreeSet::new();
         for record in own_versions(&self.catalog, id)?.iter().filter(|record| record.format == ATTACHMENT_MEDIA_TYPE) {
-            holders.extend(self.release_of(record)?.iter().flat_map(given_key));
-            for release in history::releases(&self.store, record)? {
-                holders.extend(self.release_of(&release)?.iter().flat_map(given_key));
+            holders.extend(self.find_release_table(record)?.iter().flat_map(find_key_recipients));
+            for release in history::load_history_releases(&self.store, record)? {
+                holders.extend(self.find_release_table(&release)?.iter().flat_map(find_key_recipients));
             }
         }
         Ok(holders)
     }
 
     /// Finds a copy's decision table. Searches backwards, as a recovered copy is stored at a view after its RELEASE leaf.
-    fn release_of(&self, record: &ObjectRecord) -> Result<Option<ReleaseAudit>, StoreError> {
+    fn find_release_table(&self, record: &ObjectRecord) -> Result<Option<ReleaseAudit>, StoreError> {
         let logs = &self.store.logs;
         let object = &record.object;
         for index in (object.index.0.saturating_sub(VIEW_DISTANCE_MAX)..=object.index.0).rev().map(LeafIndex) {
@@ -119,30 +122,33 @@ impl Publisher {
         Ok(None)
     }
 
-    fn manifest_order(&self, query: &PublishQuery) -> Result<PublishParameters, ServiceError> {
-        let parameters = self.order(query)?;
-        let pinned =
-            parameters.derived_from.as_deref().map(|inputs| derived::pin(&self.catalog, inputs)).transpose()?;
+    fn resolve_manifest_parameters(&self, query: &PublishQuery) -> Result<PublishParameters, ServiceError> {
+        let parameters = self.resolve_parameters(query)?;
+        let pinned = parameters
+            .derived_from
+            .as_deref()
+            .map(|inputs| derived::pin_input_versions(&self.catalog, inputs))
+            .transpose()?;
         let media_type = Some(ATTACHMENT_MEDIA_TYPE.to_owned());
         Ok(PublishParameters { media_type, derived_from: pinned.map(Box::new), ..parameters })
     }
 
-    fn plan_one(
+    fn plan_and_screen_manifest(
         &self,
         user: Option<u32>,
         document: &[u8],
         parameters: &PublishParameters,
     ) -> Result<PlannedPublish, ServiceError> {
-        let mut plans = crate::publish::plan(self, document, parameters)?;
-        suppressed::screen(self, &mut plans, user)?;
+        let mut plans = crate::publish::parse_and_plan(self, document, parameters)?;
+        suppressed::screen_plans(self, &mut plans, user)?;
         let planned = plans.pop().ok_or_else(|| ServiceError::internal("the manifest holds no object"))?;
-        suppressed::check(&planned)?;
+        suppressed::check_content_and_inputs(&planned)?;
         Ok(planned)
     }
 
     /// Fails unless an attachment's manifest can be released now, and at least one hub would get the key of its
     /// content.
-    fn check_release(
+    fn check_manifest_release(
         &self,
         planned: &PlannedPublish,
         query: &PublishQuery,
@@ -170,7 +176,7 @@ impl Publisher {
             return Err(ServiceError::usage(format!("no hub would get the attachment: {reason}")).hint(hint));
         }
 
-        if given_key(&planned.plan.audit).is_empty() {
+        if find_key_recipients(&planned.plan.audit).is_empty() {
             let cause = "no hub would get the key of the attachment: policy removes fields from it, and content cannot be redacted";
             return Err(
                 ServiceError::usage(cause).hint("its title or name may identify a victim; `--dry-run` shows the plan")
@@ -187,7 +193,7 @@ impl Publisher {
 
 /// The hubs that receive the content key. It is a top-level field without a role, so any redaction obligation on the top-level unit
 /// withholds it, as does `strip-attribution` on any unit.
-fn given_key(table: &ReleaseAudit) -> Vec<HubId> {
+fn find_key_recipients(table: &ReleaseAudit) -> Vec<HubId> {
     let mut hubs = Vec::new();
     for (classes, recipients) in table.groups_of_recipients() {
         let container = table.container_class().and_then(|class| classes.get(&class));
@@ -200,8 +206,8 @@ fn given_key(table: &ReleaseAudit) -> Vec<HubId> {
 }
 
 /// A warning about the hubs that get the manifest without the key.
-fn keyless(planned: &PlannedPublish) -> Option<String> {
-    let holders = given_key(&planned.plan.audit);
+fn describe_missing_keys(planned: &PlannedPublish) -> Option<String> {
+    let holders = find_key_recipients(&planned.plan.audit);
     let hubs = planned.plan.hubs.iter().filter(|hub| hub.view.is_some() && !holders.contains(&hub.hub));
     let countries = Vec::from_iter(hubs.map(|hub| hub.country.to_string())).join(", ");
     if countries.is_empty() {

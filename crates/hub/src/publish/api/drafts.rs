@@ -23,7 +23,7 @@ pub struct DraftBase<'a> {
 impl Publisher {
     /// The profile of units that [`Self::parse_one`] has marked.
     pub fn draft_profile(&self, units: &Units) -> Option<DraftProfile> {
-        let summary = CatalogSummary::of(units, self.format(None).schema())?;
+        let summary = CatalogSummary::from_units(units, self.find_format(None).schema())?;
         let marking = units.first()?.marking.clone();
         let unrestricted = DraftProfile::unrestricted_markings(&marking);
         let restricted = units.iter().map(|unit| unit.marking.clone()).filter(|own| !unrestricted.contains(own));
@@ -31,7 +31,11 @@ impl Publisher {
     }
 
     /// A version that this hub published, even if it is withdrawn or superseded; `None` once it is erased.
-    pub fn draft_base(&self, id: &ObjectUuid, version: ObjectVersion) -> Result<Option<DraftBase<'_>>, StoreError> {
+    pub fn find_draft_base(
+        &self,
+        id: &ObjectUuid,
+        version: ObjectVersion,
+    ) -> Result<Option<DraftBase<'_>>, StoreError> {
         let is_base = |record: &ObjectRecord| {
             record.origin == self.me && record.object.version == version && record.data_key.is_some()
         };
@@ -45,7 +49,7 @@ impl Publisher {
 
 impl DraftBase<'_> {
     /// Its size in units.
-    pub fn units(&self) -> u64 {
+    pub fn unit_count(&self) -> u64 {
         self.record.units
     }
 
@@ -58,7 +62,7 @@ impl DraftBase<'_> {
     }
 
     /// Whether it may have any of the terms.
-    pub fn may_have(&self, terms: &[SearchTerm]) -> Result<bool, StoreError> {
+    pub fn may_contain_any(&self, terms: &[SearchTerm]) -> Result<bool, StoreError> {
         let id = self.record.object.uuid;
         let query = Query { uuids: id..=id, terms: vec![terms.to_vec()], ..Query::default() };
         Ok(!self.is_live || self.publisher.catalog.scan(&query).next().transpose()?.is_some())

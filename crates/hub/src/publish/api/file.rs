@@ -13,7 +13,7 @@ use cresset_protocol::object::cti::{Attribute, PathStep, Unit, UnitKind};
 use cresset_protocol::object::marking::Marking;
 
 use super::feed::{FeedPublisher, suggest_feed};
-use super::submit::take_front;
+use super::submit::split_off_prefix;
 use crate::config::UnreadTextAction;
 use crate::error::ServiceError;
 use crate::inputs::DerivationInputs;
@@ -62,7 +62,7 @@ pub fn apply_date(document: &[u8], layout: Option<&mut ListLayout>, seen: &str) 
     date_list(document, seen.parse()?)
 }
 
-fn with_notes(mut response: PublishResponse, notes: Vec<String>) -> PublishResponse {
+fn add_warnings(mut response: PublishResponse, notes: Vec<String>) -> PublishResponse {
     if let Some(object) = response.objects.first_mut() {
         object.warnings.extend(notes);
     }
@@ -79,20 +79,20 @@ impl Publisher {
     ) -> Result<PublishResponse, ServiceError> {
         // Ahead of the file, the body may have a list of inputs, and then trial policies or a saved plan.
         if let Some(length) = query.derived_from_bytes.take() {
-            let list = take_front(&mut body, length)?;
+            let list = split_off_prefix(&mut body, length)?;
             let inputs = String::from_utf8_lossy(&list).parse::<DerivationInputs>().map_err(ServiceError::usage)?;
             query.derived_from.get_or_insert_default().0.extend(inputs.0);
         }
-        let prefix = take_front(&mut body, query.policy_bytes.or(query.plan_bytes).unwrap_or(0))?;
+        let prefix = split_off_prefix(&mut body, query.policy_bytes.or(query.plan_bytes).unwrap_or(0))?;
 
         let (document, mut notes) = self.import(body, &mut query).await?;
         if is_imported_edition(&document) {
             let response = self.publish_edition(FeedPublisher::Operator(user), prefix, document, query).await?;
-            return Ok(with_notes(response, notes));
+            return Ok(add_warnings(response, notes));
         }
 
         let (similar, mut document) =
-            self.blocking(move |service| Ok((suggest_feed(service, &document)?, document))).await?;
+            self.run_blocking_with_service(move |service| Ok((suggest_feed(service, &document)?, document))).await?;
         document.splice(..0, prefix);
         let response = self.publish(user, document, query).await?;
 
@@ -103,7 +103,7 @@ impl Publisher {
                 break;
             }
         }
-        Ok(with_notes(response, notes))
+        Ok(add_warnings(response, notes))
     }
 
     /// Publishes a list as the next edition of the feed that the query names.
@@ -114,7 +114,7 @@ impl Publisher {
         mut query: PublishQuery,
     ) -> Result<PublishResponse, ServiceError> {
         let (document, notes) = self.import(list, &mut query).await?;
-        Ok(with_notes(self.publish_edition(sender, Vec::new(), document, query).await?, notes))
+        Ok(add_warnings(self.publish_edition(sender, Vec::new(), document, query).await?, notes))
     }
 
     /// Converts a file to a document and sets the query's media type, unless it has one. Also returns notes on skipped parts.
@@ -133,11 +133,11 @@ impl Publisher {
         query: &mut PublishQuery,
     ) -> Result<(Vec<u8>, Vec<String>, Option<ListLayout>), ServiceError> {
         let accepts_uninspected = std::mem::take(&mut query.not_inspected);
-        let (mut document, mut notes, mut layout) = self.convert(file, query).await?;
+        let (mut document, mut notes, mut layout) = self.convert_file(file, query).await?;
 
         // Give the publisher's date to values that have none.
         if let Some(seen) = query.seen.take() {
-            let dated = self.blocking(move |_| {
+            let dated = self.run_blocking_with_service(move |_| {
                 let document = apply_date(&document, layout.as_mut(), &seen).map_err(PublishError::Intake)?;
                 Ok((document, layout))
             });
@@ -148,19 +148,23 @@ impl Publisher {
         let holds_unread_text =
             query.unread_text.take().or(self.unread_text).is_some_and(UnreadTextAction::holds_unattended);
         if holds_unread_text && layout.as_ref().is_some_and(|layout| !layout.unread.is_empty()) {
-            document = self.blocking(move |_| Ok(hold_list(&document).map_err(PublishError::Intake)?)).await?;
+            document = self
+                .run_blocking_with_service(move |_| Ok(hold_list(&document).map_err(PublishError::Intake)?))
+                .await?;
             notes.push(UNREAD_TEXT_HELD.to_owned());
         }
 
         if accepts_uninspected {
-            document = self.blocking(move |_| Ok(accept_uninspected(&document).map_err(PublishError::Intake)?)).await?;
+            document = self
+                .run_blocking_with_service(move |_| Ok(accept_uninspected(&document).map_err(PublishError::Intake)?))
+                .await?;
         }
         Ok((document, notes, layout))
     }
 
     /// Converts a file to a document, and replaces the query's import options with the resulting media type. Also
     /// returns notes on skipped parts, and the layout if the file is a list.
-    async fn convert(
+    async fn convert_file(
         self: &Arc<Self>,
         file: Vec<u8>,
         query: &mut PublishQuery,
@@ -189,7 +193,7 @@ impl Publisher {
             None => {}
         }
 
-        let imported = self.blocking(move |service| {
+        let imported = self.run_blocking_with_service(move |service| {
             let file_options =
                 FileImportOptions { format: format.as_deref(), title: title.as_deref(), file_name: None };
             let columns =

@@ -8,19 +8,19 @@ use cresset_protocol::object::marking::{Marking, Tlp};
 use crate::error::ServiceError;
 use crate::order::PublishParameters;
 use crate::publish::plan::suppressed;
-use crate::publish::release::report::outcome_answer;
+use crate::publish::release::report::describe_outcome;
 use crate::publish::versions::history::PublishedVersion;
-use crate::publish::{PlannedPublish, Publisher, execute, plan_as_marked, read_with_warnings};
+use crate::publish::{PlannedPublish, Publisher, execute_plans, plan_as_marked, read_with_warnings};
 
 impl Publisher {
     /// Plans a document of one object, with `floor` merged into the marking of every unit. It blocks.
-    pub fn plan_above(
+    pub fn plan_with_minimum_marking(
         &self,
         document: &[u8],
         floor: Option<&Marking>,
         parameters: &PublishParameters,
     ) -> Result<PlannedPublish, ServiceError> {
-        let mut parsed = read_with_warnings(self, self.format(parameters.media_type.as_deref()), document)?;
+        let mut parsed = read_with_warnings(self, self.find_format(parameters.media_type.as_deref()), document)?;
         if let Some(floor) = floor {
             let object = &mut parsed.object;
             object.marking = object.marking.merge(floor);
@@ -35,14 +35,18 @@ impl Publisher {
         self.check_may_publish()?;
         suppressed::screen_release(self, std::slice::from_mut(&mut planned), None)?;
 
-        for outcome in execute(self, vec![planned], parameters) {
-            outcome_answer(self, outcome).map_err(|(_, error)| error)?;
+        for outcome in execute_plans(self, vec![planned], parameters) {
+            describe_outcome(self, outcome).map_err(|(_, error)| error)?;
         }
         Ok(())
     }
 
     /// The recipients of `unit` (default: the top-level unit) in a local object's newest version, with the strictest TLP each got.
-    pub fn holders(&self, id: &ObjectUuid, unit: Option<&ObjectUuid>) -> Result<BTreeMap<HubId, Tlp>, ServiceError> {
+    pub fn find_unit_recipients(
+        &self,
+        id: &ObjectUuid,
+        unit: Option<&ObjectUuid>,
+    ) -> Result<BTreeMap<HubId, Tlp>, ServiceError> {
         let published = PublishedVersion::find(self, id)?;
 
         let mut labels = Vec::new();
@@ -58,7 +62,7 @@ impl Publisher {
         let mut holders = BTreeMap::new();
         for release in &published.releases {
             for (index, recipient) in release.table.recipients.iter().enumerate() {
-                let given_units = release.given(index);
+                let given_units = release.released_units(index);
                 if !given_units.contains(&unit_position) {
                     continue;
                 }
@@ -73,7 +77,7 @@ impl Publisher {
     }
 
     /// The addressing of the latest release of a local object.
-    pub fn last_order(&self, id: &ObjectUuid) -> Result<PublishParameters, ServiceError> {
-        Ok(PublishedVersion::find(self, id)?.again()?.1)
+    pub fn load_last_parameters(&self, id: &ObjectUuid) -> Result<PublishParameters, ServiceError> {
+        Ok(PublishedVersion::find(self, id)?.to_object_and_parameters()?.1)
     }
 }

@@ -16,8 +16,8 @@ use crate::log::halt::ReleaseHaltReason;
 use crate::publish::hold::queue;
 use crate::publish::hold::queue::{HeldPublish, HoldError};
 use crate::publish::intake::normalise;
-use crate::publish::intake::parsing::read;
-use crate::publish::{PublishError, Publisher, read_one};
+use crate::publish::intake::parsing::parse_and_mark;
+use crate::publish::{PublishError, Publisher, read_single_object};
 
 /// A stored version that establishes who owns an object. It discloses no content.
 pub struct KnownVersion(ObjectRecord);
@@ -48,31 +48,32 @@ impl Publisher {
     /// Returns an error with the reason if the hub cannot publish anything at the moment.
     pub fn check_ready(&self) -> Result<(), String> {
         self.first_contact.check(self.log.now()).map_err(|error| error.message)?;
-        self.log.leaving.check().map_err(|error| error.message)?;
+        self.log.leaving.check_not_leaving().map_err(|error| error.message)?;
         self.log.may_log_release().map_err(|halt| match halt {
             ReleaseHaltReason::Stopped(_) => "`cresset orders` says who stopped all releases".to_owned(),
             halt => halt.to_string(),
         })?;
-        self.policy.for_release(&self.membership.snapshot()).map(drop).map_err(|error| error.to_string())
+        self.policy.engine_for_release(&self.membership.snapshot()).map(drop).map_err(|error| error.to_string())
     }
 
     /// Whether the policy in force is the one that the roster names, and the hub is not leaving.
     pub fn is_policy_settled(&self) -> bool {
-        self.policy.for_release(&self.membership.snapshot()).is_ok() && self.log.leaving.check().is_ok()
+        self.policy.engine_for_release(&self.membership.snapshot()).is_ok()
+            && self.log.leaving.check_not_leaving().is_ok()
     }
 
     /// Identifies all inputs to a release decision except the document, so that callers can detect changes.
-    pub fn release_rules(&self) -> Vec<Vec<u8>> {
+    pub fn release_rule_fingerprints(&self) -> Vec<Vec<u8>> {
         let snapshot = self.membership.snapshot();
-        let mut rules = vec![self.checks.demands_in_words().into_bytes(), snapshot.roster.digest().0.to_vec()];
-        rules.extend(self.policy.current().bundles().iter().map(|bundle| bundle.0.to_vec()));
+        let mut rules = vec![self.checks.describe_requirements().into_bytes(), snapshot.roster.digest().0.to_vec()];
+        rules.extend(self.policy.current_engine().bundles().iter().map(|bundle| bundle.0.to_vec()));
         rules.extend(snapshot.groups.keys().map(|group| group.0.to_vec()));
         rules
     }
 
     /// [`normalise::normalise`] for a document without a media type.
     pub fn normalise(&self, document: Vec<u8>) -> Result<Vec<u8>, PublishError> {
-        normalise::normalise(self, self.format(None), document)
+        normalise::normalise(self, self.find_format(None), document)
     }
 
     /// The sharing groups that this hub knows.
@@ -81,39 +82,43 @@ impl Publisher {
     }
 
     /// Parses a document of one object without a media type, and marks it as a release would now.
-    pub fn parse_one(&self, document: &[u8]) -> Result<CtiObject, PublishError> {
-        read_one(self, self.format(None), document)
+    pub fn parse_single_object(&self, document: &[u8]) -> Result<CtiObject, PublishError> {
+        read_single_object(self, self.find_format(None), document)
     }
 
-    /// Like [`Self::parse_one`], but returns a view that a reader can filter.
+    /// Like [`Self::parse_single_object`], but returns a view that a reader can filter.
     pub fn draft_view(&self, document: &[u8]) -> Result<VerifiedView, PublishError> {
-        Ok(VerifiedView::of_own(self.parse_one(document)?, Suite::Hybrid2026, AttributeSeed::new(random_bytes()?))?)
+        Ok(VerifiedView::of_own(
+            self.parse_single_object(document)?,
+            Suite::Hybrid2026,
+            AttributeSeed::new(random_bytes()?),
+        )?)
     }
 
     /// Like [`Self::draft_view`], for each object of a document in any format.
     pub fn draft_views(&self, media_type: Option<&str>, document: &[u8]) -> Result<Vec<VerifiedView>, PublishError> {
         let view = |object| Ok(VerifiedView::of_own(object, Suite::Hybrid2026, AttributeSeed::new(random_bytes()?))?);
-        self.marked_objects(media_type, document)?.into_iter().map(view).collect()
+        self.parse_marked_objects(media_type, document)?.into_iter().map(view).collect()
     }
 
     /// The objects of a document in any format, marked as a release would now.
-    pub(crate) fn marked_objects(
+    pub(crate) fn parse_marked_objects(
         &self,
         media_type: Option<&str>,
         document: &[u8],
     ) -> Result<Vec<CtiObject>, PublishError> {
-        let objects = read(self, &self.policy.current(), self.format(media_type), document)?;
+        let objects = parse_and_mark(self, &self.policy.current_engine(), self.find_format(media_type), document)?;
         Ok(objects.into_iter().map(|parsed| parsed.object).collect())
     }
 
     /// The publishes that are on hold.
-    pub fn held(&self) -> Result<Vec<(QueueNumber, HeldPublish)>, HoldError> {
+    pub fn list_held(&self) -> Result<Vec<(QueueNumber, HeldPublish)>, HoldError> {
         queue::list(self)
     }
 
     /// Cancels a publish that is on hold.
     pub fn cancel_hold(&self, number: QueueNumber) -> Result<HeldPublish, HoldError> {
-        queue::undo(self, number)
+        queue::cancel(self, number)
     }
 
     /// The stored versions of an object, of any origin, oldest first; without those that are under review or dropped.
@@ -123,21 +128,21 @@ impl Publisher {
 
     /// Whether a version was stored without going to any other hub.
     pub fn was_kept_local(&self, version: &KnownVersion) -> Result<bool, StoreError> {
-        ownership::was_kept_at_home(&self.catalog, &version.0)
+        ownership::was_released_to_nobody(&self.catalog, &version.0)
     }
 
     /// Whether an operator named hubs or groups for the newest local version.
     pub fn was_addressed(&self, id: &ObjectUuid) -> Result<bool, StoreError> {
-        ownership::was_addressed(&self.catalog, id)
+        ownership::has_named_recipients(&self.catalog, id)
     }
 
     /// The unfiltered content of the version that is served. After a restore it may be only the part that other hubs had.
-    pub fn served_view(&self, id: &ObjectUuid) -> Result<Option<VerifiedView>, StoreError> {
+    pub fn open_served_view(&self, id: &ObjectUuid) -> Result<Option<VerifiedView>, StoreError> {
         self.catalog.current(id)?.live().map_or(Ok(None), |record| self.catalog.open_if_readable(&record.object))
     }
 
     /// The live version of a local object; `None` for imported objects.
-    pub fn live_local(&self, id: &ObjectUuid) -> Result<Option<KnownVersion>, StoreError> {
+    pub fn find_live_local_version(&self, id: &ObjectUuid) -> Result<Option<KnownVersion>, StoreError> {
         let Some(record) = self.catalog.current(id)?.live().filter(|record| record.origin == self.me) else {
             return Ok(None);
         };
@@ -146,8 +151,11 @@ impl Publisher {
 
     /// The live version of a local object, with its content if that is complete and readable; `None` for imported objects. The
     /// content is unfiltered: use it as the base of the next version, and never serve it.
-    pub fn local_version(&self, id: &ObjectUuid) -> Result<Option<(ObjectVersion, Option<VerifiedView>)>, StoreError> {
-        let Some(KnownVersion(record)) = self.live_local(id)? else { return Ok(None) };
+    pub fn open_local_version(
+        &self,
+        id: &ObjectUuid,
+    ) -> Result<Option<(ObjectVersion, Option<VerifiedView>)>, StoreError> {
+        let Some(KnownVersion(record)) = self.find_live_local_version(id)? else { return Ok(None) };
         let view = match stored_view::open(&self.catalog, &record.object) {
             Err(StoredViewError::Store(error)) if !error.is_of_one_payload() => return Err(error),
             view => view.ok().flatten(),

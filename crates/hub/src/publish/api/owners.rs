@@ -25,32 +25,32 @@ pub struct OwnershipClaim<'c> {
 
 impl Publisher {
     /// The owner of a stored object, regardless of visibility.
-    pub fn owner(&self, object: &ObjectUuid) -> Result<Option<Owner>, StoreError> {
+    pub fn find_owner(&self, object: &ObjectUuid) -> Result<Option<Owner>, StoreError> {
         self.catalog.owner(object)
     }
 
     /// Assigns a stored object to an organisation, if the operators currently own it.
-    pub fn adopt(&self, object: &ObjectUuid, organisation: &ObjectUuid) -> Result<(), StoreError> {
-        self.catalog.adopt(object, organisation)
+    pub fn assign_to_organisation(&self, object: &ObjectUuid, organisation: &ObjectUuid) -> Result<(), StoreError> {
+        self.catalog.assign_to_organisation(object, organisation)
     }
 
     /// Ranks the owners of objects that share a STIX id.
-    pub fn seniority(&self) -> OwnershipResolver<'_> {
+    pub fn ownership_resolver(&self) -> OwnershipResolver<'_> {
         OwnershipResolver::new(&self.catalog)
     }
 
-    /// See [`Catalog::replaced_stix`](crate::catalog::Catalog::replaced_stix).
-    pub fn replaced_stix<'j>(
+    /// See [`Catalog::find_replaced_stix`](crate::catalog::Catalog::replaced_stix).
+    pub fn find_replaced_stix<'j>(
         &self,
         objects: impl IntoIterator<Item = &'j str>,
         except: Option<Owner>,
     ) -> Result<Vec<ReplacedContent>, StoreError> {
-        self.catalog.replaced_stix(objects, except)
+        self.catalog.find_replaced_stix(objects, except)
     }
 
     /// Whether the object, stored or on hold, belongs to another owner. That includes objects in another format, since each format
     /// has its own gateway and roles.
-    pub fn is_of_others(&self, claim: &OwnershipClaim<'_>) -> Result<bool, HoldError> {
+    pub fn has_other_owner(&self, claim: &OwnershipClaim<'_>) -> Result<bool, HoldError> {
         let versions = accepted_versions(&self.store, &claim.object)?;
         if let Some(owner) = self.catalog.owner_of_versions(&versions)? {
             let is_other_format = versions.iter().any(|record| record.format != claim.media_type);
@@ -62,9 +62,9 @@ impl Publisher {
     }
 
     /// Records the owner of a new object before it is published, so that a crash cannot leave it without one. Fails, without naming
-    /// the owner, if the object [belongs to somebody else](Self::is_of_others).
-    pub fn claim(&self, claim: &OwnershipClaim<'_>) -> Result<(), ServiceError> {
-        if self.is_of_others(claim)? {
+    /// the owner, if the object [belongs to somebody else](Self::has_other_owner).
+    pub fn claim_object(&self, claim: &OwnershipClaim<'_>) -> Result<(), ServiceError> {
+        if self.has_other_owner(claim)? {
             return Err(ServiceError::usage("somebody else publishes this object already"));
         }
 
@@ -79,7 +79,7 @@ impl Publisher {
     }
 
     /// Removes a claim, unless the object was stored or put on hold.
-    pub fn disclaim(&self, claim: &OwnershipClaim<'_>) -> Result<(), ServiceError> {
+    pub fn remove_claim(&self, claim: &OwnershipClaim<'_>) -> Result<(), ServiceError> {
         let claimant = self.catalog.claimant(&claim.object)?;
         let is_own = claimant.is_some_and(|claimant| claimant.organisation == claim.organisation);
         if is_own && self.catalog.owner(&claim.object)?.is_none() && !self.is_on_hold(&claim.object)? {
@@ -90,7 +90,11 @@ impl Publisher {
 
     /// What a document would replace: stored objects with its UUIDs, and earlier versions of its STIX objects. For operators, because
     /// it includes what policy hides.
-    pub fn replaced_by(&self, media_type: Option<&str>, document: &[u8]) -> Result<Vec<ReplacedContent>, ServiceError> {
+    pub fn find_replaced_content(
+        &self,
+        media_type: Option<&str>,
+        document: &[u8],
+    ) -> Result<Vec<ReplacedContent>, ServiceError> {
         let mut replaced = Vec::new();
         for view in self.draft_views(media_type, document)? {
             let object = view.share().uuid;
@@ -100,8 +104,9 @@ impl Publisher {
             if view.share().media_type == STIX_MEDIA_TYPE {
                 let stix =
                     to_stix(&self.catalog.formats, &view).map_err(|error| ServiceError::usage(error.to_string()))?;
-                replaced
-                    .extend(self.catalog.replaced_stix(stix.objects.iter().map(|object| object.json.as_str()), None)?);
+                replaced.extend(
+                    self.catalog.find_replaced_stix(stix.objects.iter().map(|object| object.json.as_str()), None)?,
+                );
             }
         }
         replaced.retain(|replaced| replaced.is_superseded);
@@ -109,13 +114,21 @@ impl Publisher {
     }
 
     /// The first STIX id of somebody else that a claimed document would replace.
-    pub fn foreign_stix_id(&self, claim: &OwnershipClaim<'_>, document: &[u8]) -> Result<Option<String>, ServiceError> {
+    pub fn find_foreign_stix_id(
+        &self,
+        claim: &OwnershipClaim<'_>,
+        document: &[u8],
+    ) -> Result<Option<String>, ServiceError> {
         if claim.media_type != STIX_MEDIA_TYPE {
             return Ok(None);
         }
         let is_foreign =
             |replaced: &ReplacedContent| !Owner::Organisation(claim.organisation).may_change(replaced.owner);
-        Ok(self.replaced_by(Some(claim.media_type), document)?.into_iter().find(is_foreign).map(|content| content.id))
+        Ok(self
+            .find_replaced_content(Some(claim.media_type), document)?
+            .into_iter()
+            .find(is_foreign)
+            .map(|content| content.id))
     }
 
     fn is_on_hold(&self, object: &ObjectUuid) -> Result<bool, HoldError> {

@@ -14,9 +14,11 @@ use crate::publish::hold::conflicts::StillHeld;
 use crate::publish::intake::normalise::{self, IntakeOptions};
 use crate::publish::intake::{destroy_by, related};
 use crate::publish::plan::{planner, repeat, suppressed};
-use crate::publish::release::dispatch::{PublishCaller, forecast, keep_unreleased, release, release_for};
+use crate::publish::release::dispatch::{
+    PublishCaller, forecast_affected_objects, mark_unreleased_for_storage, publish_as_service, publish_document,
+};
 pub use crate::publish::release::dispatch::{PublishMode, ReleaseRequest};
-use crate::publish::release::report::{plan_answer, planned_answer};
+use crate::publish::release::report::{describe_plan_with_engine, describe_planned_object};
 use crate::publish::request::{Lane, PublishQuery};
 use crate::publish::response::{AffectedObject, EncodedPlanFile, PublishResponse, PublishedObject, RepublishEffect};
 use crate::publish::revise::republish;
@@ -36,7 +38,7 @@ impl Publisher {
         mut body: Vec<u8>,
         query: PublishQuery,
     ) -> Result<PublishResponse, ServiceError> {
-        let options = options(query.label.as_deref(), query.distribution.as_deref())?;
+        let options = parse_intake_options(query.label.as_deref(), query.distribution.as_deref())?;
 
         // Trial policies are not in force, so they must never decide a release.
         if let Some(length) = query.policy_bytes {
@@ -44,37 +46,39 @@ impl Publisher {
                 return Err(ServiceError::usage("trial policies can only be used in a dry run, without a plan file"));
             }
 
-            let policies = String::from_utf8(take_front(&mut body, length)?)
+            let policies = String::from_utf8(split_off_prefix(&mut body, length)?)
                 .map_err(|_| ServiceError::usage("the policies are not UTF-8 text"))?;
-            let (native, parameters) = self.take_in(body, options, user, self.order(&query)?).await?;
-            return self.try_out(policies, native, parameters).await;
+            let (native, parameters) = self.run_intake(body, options, user, self.resolve_parameters(&query)?).await?;
+            return self.dry_run_with_policy(policies, native, parameters).await;
         }
 
         // Normalise the document. A saved plan brings its own options; otherwise the query has them.
         let (native, mode) = if let Some(length) = query.plan_bytes {
             check_options_for_saved_plan(&query, options)?;
-            let plan = self.approved(user, &take_front(&mut body, length)?)?;
+            let plan = self.load_approved_plan(user, &split_off_prefix(&mut body, length)?)?;
 
             let parameters =
                 PublishParameters { media_type: plan.file.media_type.clone(), ..PublishParameters::default() };
-            let (native, _) = self.take_in(body, IntakeOptions::of_plan(&plan.file), user, parameters).await?;
+            let (native, _) = self.run_intake(body, IntakeOptions::from_plan(&plan.file), user, parameters).await?;
             (native, PublishMode::Plan(Box::new(plan)))
         } else {
-            let (native, parameters) = self.take_in(body, options, user, self.order(&query)?).await?;
+            let (native, parameters) = self.run_intake(body, options, user, self.resolve_parameters(&query)?).await?;
             if query.dry_run {
-                return self.blocking(move |service| dry_run(service, &native, &parameters, user, &query)).await;
+                return self
+                    .run_blocking_with_service(move |service| dry_run(service, &native, &parameters, user, &query))
+                    .await;
             }
             (native, PublishMode::Order(parameters))
         };
 
         let request = ReleaseRequest {
             native: native.into(),
-            terms: mode,
+            mode,
             publisher: user,
             hold_s: query.hold_s,
-            keep_at_home: false,
+            store_unreleased: false,
         };
-        self.release_for(request, PublishCaller::Operator { confirms: query.confirm_withdrawals }).await
+        self.release_and_propagate(request, PublishCaller::Operator { confirms: query.confirm_withdrawals }).await
     }
 
     /// Publishes a gateway's document unchanged, without a user or approvals. Objects without a recipient are still stored locally.
@@ -83,25 +87,25 @@ impl Publisher {
         native: PublishDocument,
     ) -> Result<PublishResponse, ServiceError> {
         let mode = PublishMode::Order(PublishParameters::default());
-        self.release(ReleaseRequest { native, terms: mode, publisher: None, hold_s: None, keep_at_home: true }).await
+        self.release(ReleaseRequest { native, mode, publisher: None, hold_s: None, store_unreleased: true }).await
     }
 
     /// Runs a file through intake, and records the resulting amendments in `parameters`.
-    pub async fn take_in(
+    pub async fn run_intake(
         self: &Arc<Self>,
         bytes: Vec<u8>,
         options: IntakeOptions,
         user: Option<u32>,
         parameters: PublishParameters,
     ) -> Result<(Vec<u8>, PublishParameters), ServiceError> {
-        self.blocking(move |service| {
-            let format = service.format(parameters.media_type.as_deref());
-            let destroy_by = destroy_by::requested(&parameters, service.log.now());
+        self.run_blocking_with_service(move |service| {
+            let format = service.find_format(parameters.media_type.as_deref());
+            let destroy_by = destroy_by::requested_time(&parameters, service.log.now());
             let options = IntakeOptions { matchable: options.matchable || parameters.matchable, destroy_by, ..options };
-            let (native, amendments) = normalise::take_in(service, format, bytes, options, user)?;
+            let (native, amendments) = normalise::prepare_document(service, format, bytes, options, user)?;
 
             let derived_from = match &parameters.derived_from {
-                Some(inputs) => Some(Box::new(derived::pin(&service.catalog, inputs)?)),
+                Some(inputs) => Some(Box::new(derived::pin_input_versions(&service.catalog, inputs)?)),
                 None => None,
             };
             Ok((native, PublishParameters { amendments, derived_from, ..parameters }))
@@ -110,16 +114,16 @@ impl Publisher {
     }
 
     /// A dry run under other national policies.
-    async fn try_out(
+    async fn dry_run_with_policy(
         self: &Arc<Self>,
         policies: String,
         native: Vec<u8>,
         parameters: PublishParameters,
     ) -> Result<PublishResponse, ServiceError> {
-        self.blocking(move |service| {
-            let engine = national::try_out(&service.policy, &policies)?;
+        self.run_blocking_with_service(move |service| {
+            let engine = national::build_dry_run_engine(&service.policy, &policies)?;
             let plans = planner::plan_document(service, &service.membership.snapshot(), &engine, &native, &parameters)?;
-            let objects = plans.iter().map(|planned| plan_answer(&engine, planned)).collect();
+            let objects = plans.iter().map(|planned| describe_plan_with_engine(&engine, planned)).collect();
             Ok(PublishResponse { objects, plan: None, hold: None })
         })
         .await
@@ -127,23 +131,23 @@ impl Publisher {
 
     /// Publishes a document now, or puts it on hold.
     pub async fn release(self: &Arc<Self>, request: ReleaseRequest) -> Result<PublishResponse, ServiceError> {
-        self.release_for(request, PublishCaller::Service).await
+        self.release_and_propagate(request, PublishCaller::Service).await
     }
 
     /// Publishes a document. If it is STIX, then updates the markings of the stored documents that depend on it.
-    async fn release_for(
+    async fn release_and_propagate(
         self: &Arc<Self>,
         request: ReleaseRequest,
         caller: PublishCaller,
     ) -> Result<PublishResponse, ServiceError> {
-        self.blocking(move |service| {
-            if !related::applies_to(request.format(service)) {
-                return release(service, &request);
+        self.run_blocking_with_service(move |service| {
+            if !related::applies_to_format(request.document_format(service)) {
+                return publish_as_service(service, &request);
             }
 
             let feed_head = service.catalog.head()?;
-            let mut response = release_for(service, &request, caller)?;
-            republish::after_release(service, feed_head, &mut response);
+            let mut response = publish_document(service, &request, caller)?;
+            republish::propagate_after_release(service, feed_head, &mut response);
             Ok(response)
         })
         .await
@@ -151,15 +155,15 @@ impl Publisher {
 
     /// Turns a query into publish parameters. Fails for an unknown hub, group or retention class, or an invalid
     /// time.
-    pub fn order(&self, query: &PublishQuery) -> Result<PublishParameters, ServiceError> {
+    pub fn resolve_parameters(&self, query: &PublishQuery) -> Result<PublishParameters, ServiceError> {
         let snapshot = self.membership.snapshot();
         let mut addressing = Addressing { only: query.only, ..Addressing::default() };
-        for text in words(&query.to) {
+        for text in split_at_commas(&query.to) {
             let hub = snapshot.roster.find(text).map_err(ServiceError::usage)?;
             addressing.to.insert(hub.id);
         }
 
-        for text in words(&query.group) {
+        for text in split_at_commas(&query.group) {
             let group = snapshot.groups.values().find(|group| group.name == text || group.id.to_string() == text);
             let Some(group) = group else {
                 return Err(ServiceError::usage(format!("this hub is in no sharing group `{text}`"))
@@ -169,7 +173,7 @@ impl Publisher {
         }
 
         let parse_time = |text| destroy_by::parse_time(text, self.log.now());
-        let parse_period = |class| destroy_by::period_of(&self.retention_classes, class);
+        let parse_period = |class| destroy_by::resolve_retention_class(&self.retention_classes, class);
         Ok(PublishParameters {
             addressing,
             urgent: query.lane == Lane::Urgent,
@@ -185,14 +189,14 @@ impl Publisher {
     /// Fails if the first roster is unconfirmed, the hub is leaving, or the disk is full (at once, and not after a timeout).
     pub(crate) fn check_may_publish(&self) -> Result<(), ServiceError> {
         self.first_contact.check(self.log.now())?;
-        self.log.leaving.check()?;
+        self.log.leaving.check_not_leaving()?;
         match self.store.trouble() {
             Some(StorageProblem::Full) => Err(StoreError::DiskFull { path: self.store.path().to_owned() }.into()),
             _ => Ok(()),
         }
     }
 
-    pub(in crate::publish) async fn blocking<T: Send + 'static>(
+    pub(in crate::publish) async fn run_blocking_with_service<T: Send + 'static>(
         self: &Arc<Self>,
         work: impl FnOnce(&Self) -> Result<T, ServiceError> + Send + 'static,
     ) -> Result<T, ServiceError> {
@@ -227,29 +231,30 @@ fn dry_run(
     user: Option<u32>,
     query: &PublishQuery,
 ) -> Result<PublishResponse, ServiceError> {
-    let mut plans = publish::plan(service, native, parameters)?;
-    suppressed::screen(service, &mut plans, user)?;
+    let mut plans = publish::parse_and_plan(service, native, parameters)?;
+    suppressed::screen_plans(service, &mut plans, user)?;
 
     // A refusal is an error for a single object, or if the plan is to be saved. Otherwise it is reported with its object.
     if query.plan_out || plans.len() == 1 {
-        plans.iter().try_for_each(suppressed::check)?;
-        plans.iter().try_for_each(|planned| repeat::check(service, planned))?;
+        plans.iter().try_for_each(suppressed::check_content_and_inputs)?;
+        plans.iter().try_for_each(|planned| repeat::check_destroy_by(service, planned))?;
     }
 
     // Work out the effects on earlier versions, and on other stored objects.
-    keep_unreleased(service, &mut plans)?;
+    mark_unreleased_for_storage(service, &mut plans)?;
     for planned in &mut plans {
-        publish::preview(service, planned, parameters)?;
+        publish::preview_supersession(service, planned, parameters)?;
     }
-    let mut forecasts = forecast(service, native, &plans, parameters, query.confirm_withdrawals)?.into_iter();
+    let mut forecasts =
+        forecast_affected_objects(service, native, &plans, parameters, query.confirm_withdrawals)?.into_iter();
 
     let mut objects = Vec::with_capacity(plans.len());
     for planned in &plans {
         objects.push(describe_dry_run(service, planned, forecasts.next().unwrap_or_default())?);
     }
-    StillHeld::find(service, &plans).warn(&mut objects);
+    StillHeld::find(service, &plans).add_warnings(&mut objects);
 
-    let plan = if query.plan_out { Some(write_down(service, &plans, parameters)?) } else { None };
+    let plan = if query.plan_out { Some(encode_plan(service, &plans, parameters)?) } else { None };
     Ok(PublishResponse { objects, plan, hold: None })
 }
 
@@ -259,36 +264,36 @@ fn describe_dry_run(
     planned: &PlannedPublish,
     mut affected: Vec<AffectedObject>,
 ) -> Result<PublishedObject, ServiceError> {
-    let own_effect = affected::describe(service, planned, RepublishEffect::Replaced)?;
+    let own_effect = affected::describe_effects(service, planned, RepublishEffect::Replaced)?;
     if !own_effect.withdrawn_from.is_empty() || !own_effect.derived.is_empty() {
         affected.insert(0, own_effect);
     }
 
-    let mut object = PublishedObject { affected, ..planned_answer(service, planned) };
-    if let Err(error) = repeat::check(service, planned) {
+    let mut object = PublishedObject { affected, ..describe_planned_object(service, planned) };
+    if let Err(error) = repeat::check_destroy_by(service, planned) {
         object.refused.get_or_insert(error.to_string());
     }
     Ok(object)
 }
 
 /// Reads `--label` and `--distribution`.
-pub fn options(label: Option<&str>, distribution: Option<&str>) -> Result<IntakeOptions, ServiceError> {
+pub fn parse_intake_options(label: Option<&str>, distribution: Option<&str>) -> Result<IntakeOptions, ServiceError> {
     let distribution = distribution.map(|name| match name.trim().to_lowercase().as_str() {
         "connected" | "2" => Ok(2),
         "all" | "3" => Ok(3),
         _ => Err(ServiceError::usage("invalid distribution: expected `connected` (2) or `all` (3)")),
     });
-    let label = label.map(colour).transpose()?;
+    let label = label.map(parse_tlp).transpose()?;
     Ok(IntakeOptions { label, distribution: distribution.transpose()?, ..IntakeOptions::default() })
 }
 
-fn colour(text: &str) -> Result<Tlp, ServiceError> {
+fn parse_tlp(text: &str) -> Result<Tlp, ServiceError> {
     Tlp::from_user_input(text)
         .ok_or_else(|| ServiceError::usage("invalid label: expected clear, green, amber, amber+strict or red"))
 }
 
 /// Splits off the bytes that precede the document.
-pub(in crate::publish) fn take_front(body: &mut Vec<u8>, length: u64) -> Result<Vec<u8>, ServiceError> {
+pub(in crate::publish) fn split_off_prefix(body: &mut Vec<u8>, length: u64) -> Result<Vec<u8>, ServiceError> {
     if length == 0 {
         // Splitting would copy the whole document.
         return Ok(Vec::new());
@@ -301,16 +306,16 @@ pub(in crate::publish) fn take_front(body: &mut Vec<u8>, length: u64) -> Result<
     Ok(std::mem::replace(body, document))
 }
 
-pub(in crate::publish) fn write_down(
+pub(in crate::publish) fn encode_plan(
     service: &Publisher,
     plans: &[PlannedPublish],
     parameters: &PublishParameters,
 ) -> Result<EncodedPlanFile, ServiceError> {
-    let file = publish::write_down(service, plans, parameters)?;
+    let file = publish::build_plan_file(service, plans, parameters)?;
     let bytes = file.to_bytes().map_err(ServiceError::usage)?;
     Ok(EncodedPlanFile { digest: file.digest().to_string(), file: BASE64.encode(&bytes) })
 }
 
-fn words(list: &Option<String>) -> impl Iterator<Item = &str> {
+fn split_at_commas(list: &Option<String>) -> impl Iterator<Item = &str> {
     list.as_deref().unwrap_or_default().split(',').map(str::trim).filter(|word| !word.is_empty())
 }

@@ -5,7 +5,7 @@ use cresset_protocol::limits::{WRITER_OUTSTANDING_MAX, WRITER_URGENT_RESERVE};
 use cresset_provenance::Prefetch;
 use cresset_provenance::log_writer::Lane;
 
-use super::leaves::{ObjectLeaves, publish_key};
+use super::leaves::{ObjectLeaves, derive_publish_key};
 use super::pipeline::AppendPipeline;
 use super::prepare::{GrantLock, KeyGrants, PrepareOutcome, prepare_append, prepare_notice};
 use crate::log::is_durable;
@@ -19,19 +19,20 @@ const BATCH_OBJECTS: usize = 256;
 const BATCH_BYTES: u64 = 4 << 20;
 
 /// Executes plans in order and waits for the writer. A refused object does not block the others.
-pub fn execute(
+pub fn execute_plans(
     service: &Publisher,
     plans: Vec<PlannedPublish>,
     parameters: &PublishParameters,
 ) -> Vec<ExecutionOutcome> {
     // Lock the objects until the log responds, so that one version cannot be published with different contents.
-    let _locks = service.under_way.enter(plans.iter().map(|planned| planned.plan.object).collect());
+    let _locks = service.under_way.lock(plans.iter().map(|planned| planned.plan.object).collect());
 
-    let lane = lane(parameters.urgent, plans.len(), service.log.writer.status().outstanding);
+    let lane = choose_lane(parameters.urgent, plans.len(), service.log.writer.status().outstanding);
     let mut pipeline = AppendPipeline::new(service, lane);
-    let batches = parallel::batches(plans.into_iter().enumerate(), BATCH_OBJECTS, BATCH_BYTES, |(_, planned)| {
-        (planned.plan.object, planned.parsed.object.units.octets())
-    });
+    let batches =
+        parallel::split_into_batches(plans.into_iter().enumerate(), BATCH_OBJECTS, BATCH_BYTES, |(_, planned)| {
+            (planned.plan.object, planned.parsed.object.units.octets())
+        });
 
     for batch in batches {
         if batch.iter().any(|(_, planned)| pipeline.pending_objects.contains(&planned.plan.object)) {
@@ -41,7 +42,7 @@ pub fn execute(
 
         // Check and encrypt in parallel. Key grants take a lock, so they are left to the sequential step below.
         let writer = pipeline.writer;
-        let _prefetch = prefetch(service, &batch);
+        let _prefetch = prefetch_batch(service, &batch);
         let prepared_batch = parallel::PUBLISH.map(batch, |(position, mut planned)| {
             let prepared = prepare_append(service, writer, &mut planned, parameters, KeyGrants::Forbidden);
             (position, planned, prepared)
@@ -73,16 +74,16 @@ pub(in crate::publish) fn execute_notices(
 }
 
 /// A single object is signed at once; objects of a feed share a signature. The capacity reserved for alerts stays free.
-fn lane(is_alert: bool, objects: usize, outstanding: usize) -> Lane {
+fn choose_lane(is_alert: bool, objects: usize, outstanding: usize) -> Lane {
     let has_room = outstanding < WRITER_OUTSTANDING_MAX - WRITER_URGENT_RESERVE;
     if is_alert || (objects == 1 && has_room) { Lane::Urgent } else { Lane::Normal }
 }
 
-fn prefetch(service: &Publisher, batch: &[(usize, PlannedPublish)]) -> Prefetch {
+fn prefetch_batch(service: &Publisher, batch: &[(usize, PlannedPublish)]) -> Prefetch {
     let plans = batch.iter().map(|(_, planned)| planned);
     let keys = plans
         .clone()
-        .flat_map(|planned| planned.plan.views.iter().map(|view| publish_key(&planned.parsed.object, view)));
+        .flat_map(|planned| planned.plan.views.iter().map(|view| derive_publish_key(&planned.parsed.object, view)));
     service
         .store
         .prefetch_publish_states(keys)
@@ -112,7 +113,7 @@ fn submit_prepared<'a>(
 
         // Do not wait here: a feed of mostly known objects must not cost a flush for each.
         Ok(PrepareOutcome::Repeated(first)) => {
-            ExecutionOutcome::Published(Box::new(SubmittedPublish::repeated(planned, first)))
+            ExecutionOutcome::Published(Box::new(SubmittedPublish::new_repeat(planned, first)))
         }
         Ok(PrepareOutcome::Nothing) => ExecutionOutcome::Unreleased(Box::new(planned)),
         Err(error) => ExecutionOutcome::Refused(Box::new(planned), error),
@@ -140,9 +141,9 @@ fn append_with_grants(
     let audiences = &pipeline.service.log.audiences;
     for key in &granted_keys {
         if is_logged {
-            audiences.settle(key);
+            audiences.mark_grant_logged(key);
         } else {
-            audiences.forget(key);
+            audiences.discard_unlogged_key(key);
         }
     }
 }
@@ -154,7 +155,10 @@ mod tests {
     #[test]
     fn single_objects_are_signed_soon_and_leave_the_room_of_alerts_free() {
         let full = WRITER_OUTSTANDING_MAX - WRITER_URGENT_RESERVE;
-        assert_eq!([lane(false, 1, 0), lane(false, 1, full - 1), lane(true, 9, full)], [Lane::Urgent; 3]);
-        assert_eq!([lane(false, 2, 0), lane(false, 1, full)], [Lane::Normal; 2]);
+        assert_eq!(
+            [choose_lane(false, 1, 0), choose_lane(false, 1, full - 1), choose_lane(true, 9, full)],
+            [Lane::Urgent; 3]
+        );
+        assert_eq!([choose_lane(false, 2, 0), choose_lane(false, 1, full)], [Lane::Normal; 2]);
     }
 }

@@ -48,7 +48,7 @@ pub(in crate::publish) fn add_to_table(
 }
 
 /// Reads what [`add_to_table`] added. `None` if the version is not derived, or was published by a release up to 0.4.0.
-pub(in crate::publish) fn of_table(table: &[u8]) -> Option<Vec<ParentRef>> {
+pub(in crate::publish) fn read_from_table(table: &[u8]) -> Option<Vec<ParentRef>> {
     #[derive(Decode)]
     #[cbor(map)]
     struct Extensions {

@@ -25,15 +25,15 @@ use cresset_provenance::objects::{NewObject, ObjectRecord, ObjectRef, ObjectStat
 use cresset_provenance::own_log::PublishKey;
 use cresset_provenance::{NewLeaf, SpooledBytes, StoreError};
 
-use super::patches::patch_for;
-use super::view_source::{OutgoingView, ViewSource, content_of};
+use super::patches::build_patch;
+use super::view_source::{OutgoingView, ViewSource, build_view_source};
 use super::{input_leaves, logged_owner};
 use crate::catalog::stored_view;
 use crate::catalog::{ObjectIdentity, ObjectIndexData};
-use crate::log::audiences::{named_keys, roster_terms};
-use crate::log::records::{LeafMaker, record};
+use crate::log::audiences::{encryption_keys_of_hubs, roster_key_context};
+use crate::log::records::{LeafMaker, build_blinded_record};
 use crate::membership::MembershipSnapshot;
-use crate::publish::derived::{parents_of_views, share_with};
+use crate::publish::derived::{encode_share_with_parents, select_parents_per_view};
 use crate::publish::limits::DELIVERY_BYTES_MAX;
 use crate::publish::supersede::notices::{SupersessionNotice, notice_key};
 use crate::publish::{PlannedPublish, PublishError, PublishedViewLeaf, Publisher};
@@ -53,7 +53,7 @@ pub(in crate::publish) struct ObjectLeaves {
 
 impl ObjectLeaves {
     /// Total size of the envelopes and local copies awaiting the append.
-    pub(in crate::publish) fn bytes(&self) -> u64 {
+    pub(in crate::publish) fn total_bytes(&self) -> u64 {
         let leaf_bytes = |leaf: &NewLeaf| {
             leaf.envelope.as_ref().map_or(0, SpooledBytes::len)
                 + leaf.object.as_ref().map_or(0, |object| object.payload.len())
@@ -64,13 +64,13 @@ impl ObjectLeaves {
     /// Discards the new audience keys after a failure. Their grants never reach the log, and must not count against the hourly limit.
     pub(in crate::publish) fn forget_granted_keys(&self, service: &Publisher) {
         for key in &self.granted {
-            service.log.audiences.forget(key);
+            service.log.audiences.discard_unlogged_key(key);
         }
     }
 }
 
 /// Builds and encrypts the leaves of one object without logging them. `has_versions` is true if the store already knows its UUID.
-pub(in crate::publish) fn make(
+pub(in crate::publish) fn build_object_leaves(
     service: &Publisher,
     snapshot: &MembershipSnapshot,
     maker: &LeafMaker<'_>,
@@ -79,7 +79,13 @@ pub(in crate::publish) fn make(
 ) -> Result<ObjectLeaves, PublishError> {
     if planned.history.is_some() {
         // The local copy of the earlier release stays the only one.
-        return leaves_of(service, snapshot, maker, planned, &content_of(service, planned, has_versions)?);
+        return build_release_and_views(
+            service,
+            snapshot,
+            maker,
+            planned,
+            &build_view_source(service, planned, has_versions)?,
+        );
     }
 
     let object = &planned.parsed.object;
@@ -96,12 +102,12 @@ pub(in crate::publish) fn make(
             None => build_index(),
         };
 
-        let source = content_of(service, planned, has_versions)?;
-        let mut append = leaves_of(service, snapshot, maker, planned, &source)?;
+        let source = build_view_source(service, planned, has_versions)?;
+        let mut append = build_release_and_views(service, snapshot, maker, planned, &source)?;
 
         // The local copy is stored together with the RELEASE leaf, which is the first.
-        let own_copy =
-            own_object(service, object, &source, finish_index).inspect_err(|_| append.forget_granted_keys(service))?;
+        let own_copy = build_local_copy(service, object, &source, finish_index)
+            .inspect_err(|_| append.forget_granted_keys(service))?;
         if let Some(release) = append.leaves.first_mut() {
             release.object = Some(own_copy);
         }
@@ -118,8 +124,8 @@ pub(in crate::publish) fn add_notice(
     append: &mut ObjectLeaves,
 ) -> Result<(), PublishError> {
     let SupersessionNotice { held, planned } = notice;
-    let source = content_of(service, planned, false)?;
-    let mut notice_leaves = leaves_of(service, snapshot, maker, planned, &source)?;
+    let source = build_view_source(service, planned, false)?;
+    let mut notice_leaves = build_release_and_views(service, snapshot, maker, planned, &source)?;
 
     let keys = notice_leaves.leaves.iter_mut().filter_map(|leaf| leaf.publish_key.as_mut());
     for (key, view) in keys.zip(&planned.plan.views) {
@@ -132,7 +138,7 @@ pub(in crate::publish) fn add_notice(
 }
 
 /// Builds the RELEASE leaf, which records the policy decision, and then the encrypted leaves of each view.
-fn leaves_of(
+fn build_release_and_views(
     service: &Publisher,
     snapshot: &MembershipSnapshot,
     maker: &LeafMaker<'_>,
@@ -140,12 +146,12 @@ fn leaves_of(
     source: &ViewSource<'_>,
 ) -> Result<ObjectLeaves, PublishError> {
     // The RELEASE leaf comes first, because every PUBLISH refers to it and a replay must see the decision before its effects.
-    let release = release_leaf(service, maker, snapshot, planned)?;
+    let release = build_release_leaf(service, maker, snapshot, planned)?;
     let strictest = planned.parsed.object.strictest_marking();
     let audit = PublishAudit { release: release.entry.leaf.commitment, strictest };
     let mut append = ObjectLeaves { leaves: vec![release], ..ObjectLeaves::default() };
 
-    let parents = parents_of_views(service, planned)?;
+    let parents = select_parents_per_view(service, planned)?;
     let builder = ViewBuilder { service, snapshot, maker, planned, source, audit, parents };
     for (number, view) in planned.plan.views.iter().enumerate() {
         if let Err(error) = builder.add_view(number, view, &mut append) {
@@ -177,19 +183,19 @@ impl ViewBuilder<'_> {
         let leaf = match view.carriage {
             DeliveryMode::Audience => {
                 let audience =
-                    service.log.audiences.key_for(&service.store, maker, snapshot, service.me, &view.hubs)?;
+                    service.log.audiences.get_or_grant_key(&service.store, maker, snapshot, service.me, &view.hubs)?;
                 if let Some(grant_leaf) = audience.grant {
                     append.granted.push(audience.key.clone());
                     append.leaves.push(grant_leaf);
                 }
-                announced_view(service, maker, view, content, &audience.key)?
+                encrypt_announced_view(service, maker, view, content, &audience.key)?
             }
-            DeliveryMode::Direct => direct_view(maker, snapshot, view, content)?,
+            DeliveryMode::Direct => encrypt_direct_view(maker, snapshot, view, content)?,
         };
 
         let bytes = leaf.envelope.as_ref().map_or(0, SpooledBytes::len);
         append.views.push(PublishedViewLeaf { view: number, position: append.leaves.len(), bytes });
-        append.leaves.push(NewLeaf { publish_key: Some(publish_key(&planned.parsed.object, view)), ..leaf });
+        append.leaves.push(NewLeaf { publish_key: Some(derive_publish_key(&planned.parsed.object, view)), ..leaf });
         Ok(())
     }
 
@@ -199,16 +205,16 @@ impl ViewBuilder<'_> {
         let object = &planned.parsed.object;
         let schema = service.catalog.formats.schema(&object.media_type);
 
-        let mut payload = source.cut(snapshot, &view.payload_filter_in(schema, object))?;
-        let patch = patch_for(service, snapshot, planned, view, &payload);
-        if let Some(smaller) = patch.or_else(|| compress(snapshot, object, view, &payload)) {
+        let mut payload = source.build_view(snapshot, &view.payload_filter_in(schema, object))?;
+        let patch = build_patch(service, snapshot, planned, view, &payload);
+        if let Some(smaller) = patch.or_else(|| compress_view(snapshot, object, view, &payload)) {
             payload = OutgoingView::Bytes(Cow::Owned(smaller));
         }
 
-        let share = source.share(object, view.marking.clone());
+        let share = source.build_share(object, view.marking.clone());
         let share = match planned.history.as_deref() {
             Some((history, _)) => history.encode_share(share),
-            None => share_with(share, self.parents.get(number)),
+            None => encode_share_with_parents(share, self.parents.get(number)),
         };
         Ok(ViewContent { share, audit: self.audit.to_bytes(), payload })
     }
@@ -216,7 +222,7 @@ impl ViewBuilder<'_> {
 
 /// Compresses an announced view of an IntelMQ batch. Other objects are sent again with each edit, which would let a contributor probe
 /// their content by the sizes of the envelopes.
-fn compress(
+fn compress_view(
     snapshot: &MembershipSnapshot,
     object: &CtiObject,
     view: &PlannedView,
@@ -242,40 +248,41 @@ struct ViewContent<'v> {
     payload: OutgoingView<'v>,
 }
 
-fn announced_view(
+fn encrypt_announced_view(
     service: &Publisher,
     maker: &LeafMaker<'_>,
     view: &PlannedView,
     content: ViewContent<'_>,
     key: &AudienceKey,
 ) -> Result<NewLeaf, PublishError> {
-    let record = record(content.share, content.audit)?;
-    let draft = maker.draft(view.relay.into(), &record.opening, &content.payload);
+    let record = build_blinded_record(content.share, content.audit)?;
+    let draft = maker.draft_envelope(view.relay.into(), &record.opening, &content.payload);
     let mut body = service.store.envelopes.spool()?;
     let header = encrypt_for_audience(&draft, key, &mut body)?;
-    Ok(maker.with_envelope(LeafKind::Publish, record, &header, body.finish()?))
+    Ok(maker.build_announced_leaf(LeafKind::Publish, record, &header, body.finish()?))
 }
 
 /// A per-recipient view with TLP:RED in it: a PRIVATE leaf, and one delivery per named hub.
-fn direct_view(
+fn encrypt_direct_view(
     maker: &LeafMaker<'_>,
     snapshot: &MembershipSnapshot,
     view: &PlannedView,
     content: ViewContent<'_>,
 ) -> Result<NewLeaf, PublishError> {
-    let record = record(content.share, content.audit)?;
-    let (period, keys) = named_keys(snapshot, &view.hubs, maker.time)?;
-    let draft = maker.draft(RelayScope::Nobody, &record.opening, &content.payload);
+    let record = build_blinded_record(content.share, content.audit)?;
+    let (period, keys) = encryption_keys_of_hubs(snapshot, &view.hubs, maker.time)?;
+    let draft = maker.draft_envelope(RelayScope::Nobody, &record.opening, &content.payload);
     let mut body = Vec::new();
-    let header = encrypt_direct(&draft, &roster_terms(snapshot, period), DirectRecipients::Named(&keys), &mut body)?;
+    let header =
+        encrypt_direct(&draft, &roster_key_context(snapshot, period), DirectRecipients::Named(&keys), &mut body)?;
     if body.len() as u64 > DELIVERY_BYTES_MAX {
         return Err(PublishError::DirectTooLarge(body.len()));
     }
-    Ok(maker.direct(record, &header, body, &view.hubs))
+    Ok(maker.build_direct_leaf(record, &header, body, &view.hubs))
 }
 
 /// Builds the private RELEASE leaf, from which an auditor can replay the policy decision of a plan.
-fn release_leaf(
+fn build_release_leaf(
     service: &Publisher,
     maker: &LeafMaker<'_>,
     snapshot: &MembershipSnapshot,
@@ -290,7 +297,7 @@ fn release_leaf(
         && plan.views.is_empty()
         && has_room
     {
-        cresset_federation::add_kept_share(&mut audit, foreign.view.share());
+        cresset_federation::append_imported_share(&mut audit, foreign.view.share());
     }
 
     // Add what a restored hub needs to rebuild its rows from the log.
@@ -312,12 +319,12 @@ fn release_leaf(
         views: u32::try_from(plan.views.len()).unwrap_or(u32::MAX),
         audit_digest: sha256(&[&audit]),
     };
-    let leaf = maker.private(record(share.to_bytes(), audit)?, Binding(random_bytes()?));
+    let leaf = maker.build_private_leaf(build_blinded_record(share.to_bytes(), audit)?, Binding(random_bytes()?));
     Ok(NewLeaf { publish_key: planned.history.as_deref().map(|(_, key)| *key), ..leaf })
 }
 
 /// Builds the complete, verifiable and indexed local copy.
-fn own_object(
+fn build_local_copy(
     service: &Publisher,
     object: &CtiObject,
     source: &ViewSource<'_>,
@@ -328,7 +335,7 @@ fn own_object(
     // A local object is stored with all its units, an imported one as the view that this hub accepted.
     let (share, full_view, units, verified) = match source {
         ViewSource::Tree(tree) => {
-            let share = source.share(object, strictest.clone());
+            let share = source.build_share(object, strictest.clone());
             let full_view = tree.full_view();
             let verified = service.catalog.proven.note_digested(&full_view, &share);
             (share, OutgoingView::View(full_view), &object.units, verified)
@@ -342,7 +349,7 @@ fn own_object(
     };
 
     let reference = ObjectRef { uuid: object.uuid, version: object.version, log: service.log.id, index: LeafIndex(0) };
-    let full_view = full_view.within_limit()?;
+    let full_view = full_view.check_size()?;
     let mut writer = service.store.objects.view_writer(&reference)?;
     stored_view::write_front(&share.to_bytes(), full_view.payload_bytes(), &mut writer)
         .map_err(StoreError::of_stream)?;
@@ -368,7 +375,7 @@ fn own_object(
 }
 
 /// The idempotency key, over object, version, units and recipients.
-pub(in crate::publish) fn publish_key(object: &CtiObject, view: &PlannedView) -> PublishKey {
+pub(in crate::publish) fn derive_publish_key(object: &CtiObject, view: &PlannedView) -> PublishKey {
     let hubs: BTreeSet<&HubId> = view.hubs.iter().collect();
     let mut bytes = object.uuid.0.to_vec();
     bytes.extend_from_slice(&object.version.0.to_be_bytes());

@@ -19,8 +19,8 @@ pub(in crate::publish) fn add_to_table(
     planned: &PlannedPublish,
     table: &mut Vec<u8>,
 ) -> Result<(), StoreError> {
-    let Some(organisation) = organisation_of(service, planned)? else { return Ok(()) };
-    let masked = mask(service, &planned.plan.object, planned.plan.version, organisation);
+    let Some(organisation) = find_owning_organisation(service, planned)? else { return Ok(()) };
+    let masked = mask_organisation(service, &planned.plan.object, planned.plan.version, organisation);
     let entry = [codec::encode(&EXTENSION_KEY), codec::encode(&masked)].concat();
     if table.len() + entry.len() > RELEASE_AUDIT_BYTES_MAX {
         return Ok(());
@@ -35,7 +35,11 @@ pub(in crate::publish) fn add_to_table(
 }
 
 /// Registers the owner that the table of a release names, if any.
-pub(in crate::publish) fn restore(service: &Publisher, release: &ObjectRef, table: &[u8]) -> Result<(), StoreError> {
+pub(in crate::publish) fn restore_from_table(
+    service: &Publisher,
+    release: &ObjectRef,
+    table: &[u8],
+) -> Result<(), StoreError> {
     #[derive(Decode)]
     #[cbor(map)]
     struct Extensions {
@@ -44,12 +48,12 @@ pub(in crate::publish) fn restore(service: &Publisher, release: &ObjectRef, tabl
     }
 
     let Ok(Extensions { owner: Some(masked) }) = minicbor::decode::<Extensions>(table) else { return Ok(()) };
-    let organisation = mask(service, &release.uuid, release.version, masked);
+    let organisation = mask_organisation(service, &release.uuid, release.version, masked);
     service.catalog.set_claimant(&release.uuid, Some(Claimant { organisation, version: None }))
 }
 
 /// The organisation that owns the object once this version is stored. The claim of a cancelled publish does not count.
-fn organisation_of(service: &Publisher, planned: &PlannedPublish) -> Result<Option<ObjectUuid>, StoreError> {
+fn find_owning_organisation(service: &Publisher, planned: &PlannedPublish) -> Result<Option<ObjectUuid>, StoreError> {
     if planned.foreign.is_some() {
         return Ok(None);
     }
@@ -62,7 +66,12 @@ fn organisation_of(service: &Publisher, planned: &PlannedPublish) -> Result<Opti
 }
 
 /// Masks or unmasks an organisation with a secret pad that differs for each version.
-fn mask(service: &Publisher, object: &ObjectUuid, version: ObjectVersion, organisation: ObjectUuid) -> ObjectUuid {
+fn mask_organisation(
+    service: &Publisher,
+    object: &ObjectUuid,
+    version: ObjectVersion,
+    organisation: ObjectUuid,
+) -> ObjectUuid {
     let input = [object.0.as_slice(), version.0.to_be_bytes().as_slice()].concat();
     let high = service.suppressions.key.digest("owner-mask/0", &input);
     let low = service.suppressions.key.digest("owner-mask/1", &input);

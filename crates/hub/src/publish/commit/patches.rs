@@ -21,7 +21,7 @@ use crate::log::erasures::version_at;
 use crate::membership::MembershipSnapshot;
 use crate::order::PublishParameters;
 use crate::publish::plan::planner::Planner;
-use crate::publish::versions::stored::stored_object;
+use crate::publish::versions::stored::rebuild_stored_object;
 use crate::publish::{PlannedPublish, PublishError, Publisher};
 
 /// Sizes of views that may be patched. A smaller one fits into an announcement. A larger one is streamed, whereas a patch needs
@@ -31,7 +31,7 @@ const PATCHED_BYTES: RangeInclusive<u64> = (16 << 10)..=(48 << 20);
 const CHAIN_SECONDS: u64 = 6 * SECONDS_PER_DAY;
 
 /// The patch to send in place of a view's payload, if one is allowed and at most half as large.
-pub(in crate::publish) fn patch_for(
+pub(in crate::publish) fn build_patch(
     service: &Publisher,
     snapshot: &MembershipSnapshot,
     planned: &PlannedPublish,
@@ -80,29 +80,29 @@ fn find_base(
     let copies = own_versions(&service.catalog, &object.uuid)?;
     let (Some(first), Some(last)) = (copies.first(), copies.last()) else { return Ok(None) };
 
-    let first_released = released_at(service, first)?;
+    let first_released = find_release_time(service, first)?;
     let period = |time: UnixSeconds| time.0.saturating_sub(first_released.0) / CHAIN_SECONDS;
     let continues_chain = last.object.log == service.log.id
         && last.object.version < object.version
-        && period(released_at(service, last)?) == period(service.log.now());
+        && period(find_release_time(service, last)?) == period(service.log.now());
     if !continues_chain {
         return Ok(None);
     }
 
     let Some(sent) = SentView::find(service, last, |view| view.hubs.iter().eq(hubs))? else { return Ok(None) };
     let base = PatchBase { version: last.object.version, index: sent.index };
-    Ok(sent.payload(service)?.map(|payload| (base, payload)))
+    Ok(sent.rebuild_payload(service)?.map(|payload| (base, payload)))
 }
 
 /// The time of a copy's leaf. The copy becomes visible just before that leaf does.
-fn released_at(service: &Publisher, copy: &ObjectRecord) -> Result<UnixSeconds, StoreError> {
+fn find_release_time(service: &Publisher, copy: &ObjectRecord) -> Result<UnixSeconds, StoreError> {
     let ObjectRef { log, index, .. } = copy.object;
     let entry = service.store.logs.entries(&log, index.0..index.0 + 1)?.pop();
     Ok(entry.map_or(copy.stored, |entry| entry.leaf.time))
 }
 
 /// The payload of the view at a leaf of this hub, if it went to `hub` and the policy in force would still release it there.
-pub(crate) fn whole_view(
+pub(crate) fn rebuild_whole_view(
     service: &Publisher,
     hub: HubId,
     log: &LogId,
@@ -112,7 +112,7 @@ pub(crate) fn whole_view(
     let is_wanted = |view: &ReleasedView| view.leaf.log == *log && view.leaf.index == index && view.hubs.contains(&hub);
     for copy in own_versions(&service.catalog, &uuid)?.iter().filter(|copy| copy.object.version == version) {
         if let Some(sent) = SentView::find(service, copy, is_wanted)? {
-            return if sent.is_still_allowed(service, hub)? { sent.payload(service) } else { Ok(None) };
+            return if sent.is_still_allowed(service, hub)? { sent.rebuild_payload(service) } else { Ok(None) };
         }
     }
     Ok(None)
@@ -141,20 +141,20 @@ impl SentView {
         }
 
         let catalog = &service.catalog;
-        let leaf = catalog.views_of(copy)?.into_iter().find(|view| !view.is_direct && is_wanted(view));
+        let leaf = catalog.views_of_copy(copy)?.into_iter().find(|view| !view.is_direct && is_wanted(view));
         let (Some(leaf), Some(table)) = (leaf, release_table(catalog, copy)?) else { return Ok(None) };
         if is_retracted(service, &leaf)? {
             return Ok(None);
         }
 
         let Some(view) = catalog.open_if_readable(&copy.object)? else { return Ok(None) };
-        let Some(object) = stored_object(service, &view, &table) else { return Ok(None) };
+        let Some(object) = rebuild_stored_object(service, &view, &table) else { return Ok(None) };
         let Some(seed) = view.seed().cloned() else { return Ok(None) };
         let plan = table.planned_views(&object)?.into_iter().find(|plan| leaf.hubs.iter().eq(&plan.hubs));
         Ok(plan.map(|plan| Self { copy: copy.object, index: leaf.leaf.index, object, seed, table, plan }))
     }
 
-    fn payload(&self, service: &Publisher) -> Result<Option<Vec<u8>>, PublishError> {
+    fn rebuild_payload(&self, service: &Publisher) -> Result<Option<Vec<u8>>, PublishError> {
         let object = &self.object;
         let keep = self.plan.payload_filter_in(service.catalog.formats.schema(&object.media_type), object);
         let is_full = object.units.iter().enumerate().all(|(number, unit)| {
@@ -171,14 +171,14 @@ impl SentView {
     /// Whether a release with the same addressing would now give `hub` at least this view.
     fn is_still_allowed(&self, service: &Publisher, hub: HubId) -> Result<bool, PublishError> {
         let snapshot = service.membership.snapshot();
-        let engine = service.policy.for_release(&snapshot)?;
+        let engine = service.policy.engine_for_release(&snapshot)?;
         let planner = Planner::new(service, &snapshot, &engine, &PublishParameters::default())?;
-        let mut parameters = PublishParameters::of(&self.table, None);
+        let mut parameters = PublishParameters::from_release_audit(&self.table, None);
         parameters.addressing.to.retain(|named| planner.recipients.iter().any(|recipient| recipient.hub == *named));
 
         let mut object = self.object.clone();
         engine.label(&mut object);
-        let current_plan = planner.plan(ParsedObject { object, warnings: Vec::new() }, &parameters)?.plan;
+        let current_plan = planner.plan_object(ParsedObject { object, warnings: Vec::new() }, &parameters)?.plan;
         let Some(view) = current_plan.views.iter().find(|view| view.hubs.contains(&hub)) else { return Ok(false) };
 
         let is_covered = |unit: &u32| {

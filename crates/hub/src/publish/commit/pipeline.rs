@@ -74,7 +74,7 @@ impl<'a> AppendPipeline<'a> {
     /// Adds an object to the next round, and submits that once it is full.
     pub(in crate::publish) fn enqueue(&mut self, position: usize, planned: PlannedPublish, append: ObjectLeaves) {
         self.queued_leaves += append.leaves.len();
-        self.queued_bytes += append.bytes();
+        self.queued_bytes += append.total_bytes();
         self.pending_objects.insert(planned.plan.object);
         self.queued.push(QueuedAppend { position, planned, append });
 
@@ -94,11 +94,11 @@ impl<'a> AppendPipeline<'a> {
         self.journal_openings();
 
         // The guard keeps a change of policy from coming between the check and the append.
-        let policy_guard = self.service.policy.turn();
+        let policy_guard = self.service.policy.lock_for_decision();
         let mut round = Vec::new();
         let mut requests = Vec::new();
         for QueuedAppend { position, planned, append } in self.queued.drain(..) {
-            if !policy_guard.allows(&planned.plan.audit.bundles) {
+            if !policy_guard.is_in_force(&planned.plan.audit.bundles) {
                 let refusal = ExecutionOutcome::Refused(Box::new(planned), PublishError::PolicyChanged);
                 self.outcomes.insert(position, refusal);
                 continue;
@@ -134,7 +134,7 @@ impl<'a> AppendPipeline<'a> {
         let mut plans = Vec::new();
         for QueuedAppend { planned, append, .. } in &mut self.queued {
             if append.leaves.iter().any(|leaf| !leaf.deliveries.is_empty()) {
-                openings.extend(append.leaves.iter().filter_map(JournaledOpening::of));
+                openings.extend(append.leaves.iter().filter_map(JournaledOpening::from_new_leaf));
                 plans.push(planned);
             }
         }
@@ -143,7 +143,7 @@ impl<'a> AppendPipeline<'a> {
         }
 
         // The version may be a restriction, so the response warns instead of failing.
-        let is_journaled = opening_journal::keep(&self.service.log, openings).unwrap_or_else(|error| {
+        let is_journaled = opening_journal::add_openings(&self.service.log, openings).unwrap_or_else(|error| {
             tracing::error!(%error, "cannot journal the openings of a direct delivery; check the disks");
             false
         });
@@ -168,7 +168,7 @@ impl<'a> AppendPipeline<'a> {
             let answer = response.recv().unwrap_or(AppendResponse::Unavailable);
 
             // The version is published by now, so the response warns instead of failing.
-            if let Err(error) = restriction::remember(self.service, &published.planned, &answer) {
+            if let Err(error) = restriction::journal_supersession(self.service, &published.planned, &answer) {
                 tracing::error!(%error, "cannot journal that a version is superseded; check the disks");
             }
 

@@ -6,7 +6,7 @@ use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
 use cresset_provenance::own_log::PublishKey;
 use parking_lot::MutexGuard;
 
-use super::leaves::{ObjectLeaves, add_notice, make, publish_key};
+use super::leaves::{ObjectLeaves, add_notice, build_object_leaves, derive_publish_key};
 use super::pipeline::WriterState;
 use super::redelivery;
 use crate::log::records::LeafMaker;
@@ -73,7 +73,7 @@ pub(in crate::publish) fn prepare_append<'a>(
     if writer == WriterState::Stuck {
         return Err(PublishError::WriterStuck);
     }
-    suppressed::check(planned)?;
+    suppressed::check_content_and_inputs(planned)?;
 
     let changes = find_log_changes(service, planned, parameters)?;
     if !changes.logs_version && changes.notices.is_empty() {
@@ -88,12 +88,12 @@ pub(in crate::publish) fn prepare_append<'a>(
 
     // Each group of hubs that shares an announced view needs an audience key.
     let audiences = &service.log.audiences;
-    let maker = service.log.maker(parameters.urgent);
+    let maker = service.log.leaf_maker(parameters.urgent);
     let notice_views = changes.notices.iter().flat_map(|notice| &notice.planned.plan.views);
     let views = planned.plan.views.iter().chain(notice_views);
     let hub_groups = views.filter(|view| view.carriage == DeliveryMode::Audience).map(|view| view.hubs.as_slice());
     if let KeyGrants::Allowed(grant_lock) = grants {
-        *grant_lock = audiences.reserve(&snapshot, service.me, maker.time, hub_groups);
+        *grant_lock = audiences.lock_for_new_grants(&snapshot, service.me, maker.time, hub_groups);
     } else if !audiences.are_in_force(&snapshot, service.me, maker.time, hub_groups) {
         return Ok(PrepareOutcome::NeedsGrant);
     }
@@ -102,7 +102,7 @@ pub(in crate::publish) fn prepare_append<'a>(
 
     // Check again, because the membership may have changed while a large object was encrypted.
     let membership_check = check_membership(service, &service.membership.snapshot(), planned);
-    if let Err(error) = membership_check.and_then(|()| derived::record(service, planned)) {
+    if let Err(error) = membership_check.and_then(|()| derived::record_inputs(service, planned)) {
         append.forget_granted_keys(service);
         return Err(error);
     }
@@ -136,19 +136,20 @@ fn find_log_changes(
         previous = find_previous_publish(service, planned)?;
     }
 
-    let supersession = notices::examine(service, planned, parameters)?;
+    let supersession = notices::plan_supersession(service, planned, parameters)?;
     planned.has_unknown_holders = supersession.has_unknown_holders;
-    planned.earlier = supersession.holders;
+    planned.earlier_holders = supersession.holders;
     if has_versions {
-        repeat::check(service, planned)?;
-        planned.remaining_holders = repeat::remaining_holders(service, planned)?;
+        repeat::check_destroy_by(service, planned)?;
+        planned.remaining_holders = repeat::find_remaining_holders(service, planned)?;
     }
 
     // Deliver only the newest version again: a restored recipient must not get an outdated one without its successor.
     let is_newest = records.iter().all(|record| record.object.version <= planned.plan.version);
-    let is_released_again = previous.is_some() && is_newest && !redelivery::repeat_plan(service, planned)?;
+    let is_released_again = previous.is_some() && is_newest && !redelivery::requeue_planned_views(service, planned)?;
 
-    let logs_version = if releases_nothing { supersession.keep } else { previous.is_none() || is_released_again };
+    let logs_version =
+        if releases_nothing { supersession.stores_version } else { previous.is_none() || is_released_again };
     Ok(LogChanges { previous, has_versions, logs_version, is_released_again, notices: supersession.notices })
 }
 
@@ -161,10 +162,10 @@ fn finish_without_append(
     match previous {
         Some(PreviousPublish { leaf }) => {
             // Record the inputs even for a repeated publish, so that a user can add ones that were omitted the first time.
-            derived::record(service, planned)?;
+            derived::record_inputs(service, planned)?;
             Ok(PrepareOutcome::Repeated(leaf))
         }
-        None if planned.keep_at_home => Ok(PrepareOutcome::Repeated(None)),
+        None if planned.store_unreleased => Ok(PrepareOutcome::Repeated(None)),
         None => Ok(PrepareOutcome::Nothing),
     }
 }
@@ -180,13 +181,13 @@ fn build_append(
     changes: &LogChanges,
 ) -> Result<ObjectLeaves, PublishError> {
     if changes.logs_version && changes.has_versions {
-        restriction::examine(service, planned)?;
+        restriction::set_superseded_views(service, planned)?;
     }
-    let supersessions = restriction::leaves_with(service, planned)?;
+    let supersessions = restriction::build_leaves_for_plan(service, planned)?;
 
     let mut append = ObjectLeaves::default();
     if changes.logs_version {
-        append = make(service, snapshot, maker, planned, changes.has_versions)?;
+        append = build_object_leaves(service, snapshot, maker, planned, changes.has_versions)?;
     }
     if changes.is_released_again
         && let Some(release) = append.leaves.first_mut()
@@ -202,7 +203,7 @@ fn build_append(
             // A failed notice must not block the version. It is retried as a missed update.
             Err(error) => {
                 tracing::warn!(%error, "holders of an earlier version cannot be notified");
-                for holders in planned.earlier.iter_mut().filter(|holders| holders.version == notice.held) {
+                for holders in planned.earlier_holders.iter_mut().filter(|holders| holders.version == notice.held) {
                     holders.notified = false;
                 }
             }
@@ -222,10 +223,10 @@ pub(in crate::publish) fn prepare_notice<'a>(
     let snapshot = service.membership.snapshot();
     check_membership(service, &snapshot, &notice.planned)?;
 
-    let maker = service.log.maker(false);
+    let maker = service.log.leaf_maker(false);
     let announced = notice.planned.plan.views.iter().filter(|view| view.carriage == DeliveryMode::Audience);
     let hub_groups = announced.map(|view| view.hubs.as_slice());
-    *grant_lock = service.log.audiences.reserve(&snapshot, service.me, maker.time, hub_groups);
+    *grant_lock = service.log.audiences.lock_for_new_grants(&snapshot, service.me, maker.time, hub_groups);
 
     let mut append = ObjectLeaves::default();
     add_notice(service, &snapshot, &maker, notice, &mut append)?;
@@ -256,14 +257,14 @@ fn check_author(service: &Publisher, planned: &PlannedPublish) -> Result<(), Pub
 /// Fails if policy requires a second person and none has approved exactly this release.
 pub(crate) fn check_second_person(service: &Publisher, planned: &PlannedPublish) -> Result<(), PublishError> {
     planned.plan.audit.check_approval().map_err(|fault| {
-        let rules = planned.plan.audit.second_person_rules(&service.policy.current());
+        let rules = planned.plan.audit.second_person_rules(&service.policy.current_engine());
         PublishError::SecondPerson { fault, rules: rules.iter().map(|rule| rule.words.clone()).collect() }
     })
 }
 
 /// Fails if the object lacks something that this hub's quality checks require.
 pub(crate) fn check_quality(service: &Publisher, planned: &PlannedPublish) -> Result<(), PublishError> {
-    match service.checks.refusal(&planned.quality) {
+    match service.checks.refusal_reason(&planned.quality) {
         Some(missing) => Err(PublishError::Incomplete(missing)),
         None => Ok(()),
     }
@@ -294,7 +295,7 @@ fn find_previous_publish(
 ) -> Result<Option<PreviousPublish>, PublishError> {
     let mut previous = None;
     for view in &planned.plan.views {
-        let key = publish_key(&planned.parsed.object, view);
+        let key = derive_publish_key(&planned.parsed.object, view);
         let Some(state) = service.store.publish_state(&key)? else { return Ok(None) };
         previous.get_or_insert(PreviousPublish { leaf: state.index });
     }

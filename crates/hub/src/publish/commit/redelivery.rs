@@ -9,19 +9,23 @@ use cresset_provenance::StoreError;
 use cresset_provenance::objects::ObjectRecord;
 use cresset_provenance::queues::Delivery;
 
-use super::leaves::publish_key;
+use super::leaves::derive_publish_key;
 use crate::log::outbox;
 use crate::publish::{PlannedPublish, Publisher};
 
 /// Queues the direct views of a plan that was executed before. Returns `false` if that takes a new release.
-pub(in crate::publish) fn repeat_plan(service: &Publisher, planned: &PlannedPublish) -> Result<bool, StoreError> {
+pub(in crate::publish) fn requeue_planned_views(
+    service: &Publisher,
+    planned: &PlannedPublish,
+) -> Result<bool, StoreError> {
     for view in planned.plan.views.iter().filter(|view| view.carriage == DeliveryMode::Direct) {
         // A view without a leaf still waits for the log, and so for its first delivery.
-        let Some((log, index)) = service.store.published_leaf(&publish_key(&planned.parsed.object, view))? else {
+        let Some((log, index)) = service.store.published_leaf(&derive_publish_key(&planned.parsed.object, view))?
+        else {
             continue;
         };
         for hub in &view.hubs {
-            if !repeat(service, &log, index, *hub)? {
+            if !requeue_delivery(service, &log, index, *hub)? {
                 return Ok(false);
             }
         }
@@ -29,15 +33,15 @@ pub(in crate::publish) fn repeat_plan(service: &Publisher, planned: &PlannedPubl
     Ok(true)
 }
 
-/// [`repeat_plan`] for the release of a local copy, and for those of its recipients that are in `hubs`.
-pub(in crate::publish) fn repeat_copy(
+/// [`requeue_planned_views`] for the release of a local copy, and for those of its recipients that are in `hubs`.
+pub(in crate::publish) fn requeue_stored_views(
     service: &Publisher,
     copy: &ObjectRecord,
     hubs: &BTreeSet<HubId>,
 ) -> Result<bool, StoreError> {
-    for view in service.catalog.views_of(copy)?.iter().filter(|view| view.is_direct) {
+    for view in service.catalog.views_of_copy(copy)?.iter().filter(|view| view.is_direct) {
         for hub in view.hubs.intersection(hubs) {
-            if !repeat(service, &view.leaf.log, view.leaf.index, *hub)? {
+            if !requeue_delivery(service, &view.leaf.log, view.leaf.index, *hub)? {
                 return Ok(false);
             }
         }
@@ -47,10 +51,10 @@ pub(in crate::publish) fn repeat_copy(
 
 /// Puts the direct view at a leaf into the outbox for a hub, unless it is there. Returns `false` if its envelope
 /// cannot be used again.
-fn repeat(service: &Publisher, log: &LogId, index: LeafIndex, recipient: HubId) -> Result<bool, StoreError> {
+fn requeue_delivery(service: &Publisher, log: &LogId, index: LeafIndex, recipient: HubId) -> Result<bool, StoreError> {
     // Held until the delivery is queued, so that concurrent repeats queue it once.
     let mut indexes = service.outbox_indexes.lock();
-    let waiting = indexes.entry(recipient).or_default().objects(&service.log, &recipient)?;
+    let waiting = indexes.entry(recipient).or_default().list_object_deliveries(&service.log, &recipient)?;
     if waiting.iter().any(|(_, delivery)| delivery.index == Some(index)) {
         return Ok(true);
     }
@@ -69,7 +73,7 @@ fn repeat(service: &Publisher, log: &LogId, index: LeafIndex, recipient: HubId) 
 
     let delivery = Delivery { to: recipient, index: Some(index), body: header, attempts: 0, next_try: now };
     let number = service.store.queues.put_delivery(&delivery)?;
-    indexes.entry(recipient).or_default().note_repeated(number);
+    indexes.entry(recipient).or_default().add_repeated_delivery(number);
     service.log.outbox.notify_one();
     Ok(true)
 }

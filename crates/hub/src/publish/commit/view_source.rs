@@ -28,16 +28,16 @@ pub(in crate::publish) enum ViewSource<'p> {
 }
 
 impl ViewSource<'_> {
-    pub(in crate::publish) fn share(&self, object: &CtiObject, marking: Marking) -> PublishShare {
+    pub(in crate::publish) fn build_share(&self, object: &CtiObject, marking: Marking) -> PublishShare {
         match self {
             Self::Tree(tree) => PublishShare::new(Suite::Hybrid2026, PublishedObject::new(object, tree), marking),
-            Self::Foreign(foreign) => foreign.share(marking),
+            Self::Foreign(foreign) => foreign.build_share(marking),
         }
     }
 
     /// Builds the view of what `keep` selects. If the roster does not allow compact views, a seed tree is replaced
     /// with explicit salts.
-    pub(in crate::publish) fn cut(
+    pub(in crate::publish) fn build_view(
         &self,
         snapshot: &MembershipSnapshot,
         keep: &dyn Fn(usize, &Unit, Option<&Attribute>) -> bool,
@@ -45,12 +45,12 @@ impl ViewSource<'_> {
         let view = match (self, snapshot.roster.body().allows_compact_views()) {
             (Self::Tree(tree), true) => OutgoingView::View(tree.view_attributes(keep)?),
             (Self::Tree(tree), false) => OutgoingView::View(tree.view_without_seed_tree(keep)?),
-            (Self::Foreign(foreign), true) => OutgoingView::Bytes(foreign.cut(keep)?),
+            (Self::Foreign(foreign), true) => OutgoingView::Bytes(foreign.redact_payload(keep)?),
             (Self::Foreign(foreign), false) => {
-                OutgoingView::Bytes(with_explicit_salts(foreign.cut(keep)?, foreign.view.share())?)
+                OutgoingView::Bytes(with_explicit_salts(foreign.redact_payload(keep)?, foreign.view.share())?)
             }
         };
-        view.within_limit()
+        view.check_size()
     }
 }
 
@@ -60,7 +60,7 @@ pub(in crate::publish) enum OutgoingView<'v> {
 }
 
 impl OutgoingView<'_> {
-    pub(in crate::publish) fn within_limit(self) -> Result<Self, PublishError> {
+    pub(in crate::publish) fn check_size(self) -> Result<Self, PublishError> {
         let bytes = self.payload_bytes();
         if bytes > OBJECT_BYTES_MAX { Err(PublishError::TooLarge(bytes)) } else { Ok(self) }
     }
@@ -84,7 +84,7 @@ impl Payload for OutgoingView<'_> {
 
 /// Builds the attribute tree from which an object's views are cut, or takes its imported view. If the object
 /// `has_versions` in the store, fails on a conflict with them.
-pub(in crate::publish) fn content_of<'p>(
+pub(in crate::publish) fn build_view_source<'p>(
     service: &Publisher,
     planned: &'p PlannedPublish,
     has_versions: bool,
@@ -100,7 +100,7 @@ pub(in crate::publish) fn content_of<'p>(
         // A version that was published before needs the same seed, or its root would change.
         let seed = match planned.seed.clone() {
             Some(seed) => seed,
-            None if has_versions => seed_of(service, object)?,
+            None if has_versions => load_or_derive_seed(service, object)?,
             None => new_seed(service, object),
         };
         let tree = AttributeTree::build(object, seed)?;
@@ -114,7 +114,7 @@ pub(in crate::publish) fn content_of<'p>(
 }
 
 /// Reuses the seed of an already published version, so that releasing it to more hubs yields the same root.
-fn seed_of(service: &Publisher, object: &CtiObject) -> Result<AttributeSeed, PublishError> {
+fn load_or_derive_seed(service: &Publisher, object: &CtiObject) -> Result<AttributeSeed, PublishError> {
     let published = service.store.catalog.object_records(&object.uuid)?;
     let is_same_version =
         |record: &&ObjectRecord| record.origin == service.me && record.object.version == object.version;

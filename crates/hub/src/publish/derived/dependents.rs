@@ -51,13 +51,17 @@ struct DiscoveredDependent {
 
 impl Publisher {
     /// The served objects, of any hub, that go when the versions of an object up to `last` are withdrawn.
-    pub fn withdrawn_with(&self, uuid: &ObjectUuid, last: ObjectVersion) -> Result<BTreeSet<ObjectUuid>, StoreError> {
-        served_closure(self, uuid, |dependent| Ok(dependent.source.version <= last))
+    pub fn find_dependents_to_withdraw(
+        &self,
+        uuid: &ObjectUuid,
+        last: ObjectVersion,
+    ) -> Result<BTreeSet<ObjectUuid>, StoreError> {
+        find_transitive_dependents(self, uuid, |dependent| Ok(dependent.source.version <= last))
     }
 }
 
 /// The served dependents of an input that `is_affected` selects, and all that are derived from those.
-pub(crate) fn served_closure(
+pub(crate) fn find_transitive_dependents(
     service: &Publisher,
     input: &ObjectUuid,
     mut is_affected: impl FnMut(&Dependent) -> Result<bool, StoreError>,
@@ -65,7 +69,7 @@ pub(crate) fn served_closure(
     let mut found = BTreeSet::new();
     let mut inputs = vec![*input];
     while let Some(uuid) = inputs.pop() {
-        for dependent in of_input(service, &uuid)? {
+        for dependent in find_direct_dependents(service, &uuid)? {
             let object = dependent.record.object;
             let served = service.catalog.current(&object.uuid)?.live();
             if served.is_none_or(|served| served.object.version != object.version) {
@@ -82,11 +86,11 @@ pub(crate) fn served_closure(
 }
 
 /// The stored versions that are derived from any version of an object, later ones first.
-pub(crate) fn of_input(service: &Publisher, input: &ObjectUuid) -> Result<Vec<Dependent>, StoreError> {
+pub(crate) fn find_direct_dependents(service: &Publisher, input: &ObjectUuid) -> Result<Vec<Dependent>, StoreError> {
     let mut dependents = Vec::new();
 
     // Those whose publisher at this hub named the input.
-    for declared in lineage::dependents(&service.store, input)? {
+    for declared in lineage::load_dependents(&service.store, input)? {
         let versions = own_versions(&service.catalog, &declared.uuid)?;
         if let Some(record) = versions.into_iter().find(|record| record.object.version == declared.version) {
             dependents.push(Dependent { record, source: declared.source, is_declared: true });
@@ -100,7 +104,7 @@ pub(crate) fn of_input(service: &Publisher, input: &ObjectUuid) -> Result<Vec<De
         let copies = service.store.catalog.object_records(&row.object.uuid)?;
         let Some(record) = copies.into_iter().find(|copy| copy.object == row.object) else { continue };
 
-        let named = parents(service, &record)?.into_iter().filter_map(|parent| parent.source);
+        let named = load_parents(service, &record)?.into_iter().filter_map(|parent| parent.source);
         for source in named.chain(row.assumed).filter(|source| source.uuid == *input) {
             dependents.push(Dependent { record: record.clone(), source, is_declared: false });
         }
@@ -111,7 +115,7 @@ pub(crate) fn of_input(service: &Publisher, input: &ObjectUuid) -> Result<Vec<De
 }
 
 /// Records the inputs of a version for which none were declared here, and returns those that are known so far.
-pub(crate) fn discover(
+pub(crate) fn record_discovered_inputs(
     service: &Publisher,
     record: &ObjectRecord,
     parents: &[Parent],
@@ -157,12 +161,12 @@ fn assume_annotated_version(
     if served.standing == ObjectStatus::Withdrawn || awaits_parent {
         return Ok(None);
     }
-    Ok(Some(LineageSource::of(served)))
+    Ok(Some(LineageSource::from_record(served)))
 }
 
 /// Reads the inputs that a stored version names, and resolves their log leaves as far as this hub has mirrored
 /// them.
-pub(crate) fn parents(service: &Publisher, record: &ObjectRecord) -> Result<Vec<Parent>, StoreError> {
+pub(crate) fn load_parents(service: &Publisher, record: &ObjectRecord) -> Result<Vec<Parent>, StoreError> {
     let store = &service.store;
     let opening = store.logs.opening(&record.object.log, record.object.index)?;
     let share = opening.and_then(|opening| PublishShare::from_bytes(&opening.share).ok());

@@ -15,7 +15,7 @@ use cresset_provenance::StoreError;
 use cresset_provenance::objects::ObjectRecord;
 
 use crate::catalog::Catalog;
-use crate::text::time;
+use crate::text::format_utc_time;
 
 /// The marking class of a version's container. If the version is unreadable, falls back to the strictest marking in its record.
 pub(crate) fn container_class(catalog: &Catalog, record: &ObjectRecord) -> Result<Option<MarkingClass>, StoreError> {
@@ -27,11 +27,16 @@ pub(crate) fn container_class(catalog: &Catalog, record: &ObjectRecord) -> Resul
 /// Whether a text with one marking may quote a part with another. It is asked when a note is written, and again for each part that
 /// a later version restricts.
 pub fn may_quote(text: &MarkingClass, part: &MarkingClass, now: UnixSeconds) -> bool {
-    part.identifier_role <= text.identifier_role.max(IdentifierRole::Attacker) && lacking(text, part, now).is_none()
+    part.identifier_role <= text.identifier_role.max(IdentifierRole::Attacker)
+        && find_missing_restriction(text, part, now).is_none()
 }
 
 /// The first restriction of an input that a derived object lacks, as the label or tag that states it.
-pub(crate) fn lacking(derived: &MarkingClass, input: &MarkingClass, now: UnixSeconds) -> Option<String> {
+pub(crate) fn find_missing_restriction(
+    derived: &MarkingClass,
+    input: &MarkingClass,
+    now: UnixSeconds,
+) -> Option<String> {
     if derived.tlp < input.tlp {
         return Some(input.tlp.to_string());
     }
@@ -51,20 +56,21 @@ pub(crate) fn lacking(derived: &MarkingClass, input: &MarkingClass, now: UnixSec
 }
 
 fn find_missing_recipient_limit(derived: &MarkingClass, input: &MarkingClass) -> Option<String> {
-    if let Some(groups) = exceeded(derived.groups.as_ref(), input.groups.as_ref()) {
+    if let Some(groups) = find_exceeded_allow_list(derived.groups.as_ref(), input.groups.as_ref()) {
         return Some(format!("the sharing group {groups}"));
     }
-    if let Some(countries) = exceeded(derived.releasable_to.as_ref(), input.releasable_to.as_ref()) {
+    if let Some(countries) = find_exceeded_allow_list(derived.releasable_to.as_ref(), input.releasable_to.as_ref()) {
         return Some(format_tag("releasable-to", &countries));
     }
-    if let Some(hubs) = exceeded(derived.releasable_to_hubs.as_ref(), input.releasable_to_hubs.as_ref()) {
+    if let Some(hubs) = find_exceeded_allow_list(derived.releasable_to_hubs.as_ref(), input.releasable_to_hubs.as_ref())
+    {
         return Some(format_tag("releasable-to-hubs", &hubs));
     }
 
-    if let Some(countries) = not_excluded(&derived.not_releasable_to, &input.not_releasable_to) {
+    if let Some(countries) = find_unmet_deny_list(&derived.not_releasable_to, &input.not_releasable_to) {
         return Some(format_tag("not-releasable-to", &countries));
     }
-    let hubs = not_excluded(&derived.not_releasable_to_hubs, &input.not_releasable_to_hubs)?;
+    let hubs = find_unmet_deny_list(&derived.not_releasable_to_hubs, &input.not_releasable_to_hubs)?;
     Some(format_tag("not-releasable-to-hubs", &hubs))
 }
 
@@ -73,12 +79,12 @@ fn find_missing_time_limit(derived: &MarkingClass, input: &MarkingClass, now: Un
         && end > now
         && derived.not_before < Some(end)
     {
-        return Some(format_tag("not-before", &time(end.0)));
+        return Some(format_tag("not-before", &format_utc_time(end.0)));
     }
     if let Some(limit) = input.destroy_by
         && derived.destroy_by.is_none_or(|own| own > limit)
     {
-        return Some(format_tag("destroy-by", &time(limit.0)));
+        return Some(format_tag("destroy-by", &format_utc_time(limit.0)));
     }
     None
 }
@@ -86,16 +92,16 @@ fn find_missing_time_limit(derived: &MarkingClass, input: &MarkingClass, now: Un
 fn find_missing_use_limit(derived: &MarkingClass, input: &MarkingClass) -> Option<String> {
     // This purpose is consent to match the input's own values, not a restriction to inherit.
     let purposes = input.purposes.iter().filter(|purpose| *purpose != MATCHABLE_PURPOSE);
-    if let Some(purpose) = missing_term(&derived.purposes, purposes) {
+    if let Some(purpose) = find_missing_term(&derived.purposes, purposes) {
         return Some(format_tag("purpose", &purpose));
     }
-    if let Some(basis) = missing_term(&derived.lawful_bases, input.lawful_bases.iter()) {
+    if let Some(basis) = find_missing_term(&derived.lawful_bases, input.lawful_bases.iter()) {
         return Some(format_tag("lawful-basis", &basis));
     }
 
     // Many advisories and bundles use a copyright notice as their licence, which a tag cannot express.
     let licences = input.licences.iter().filter(|licence| !licence.contains(char::is_whitespace));
-    let licence = missing_term(&derived.licences, licences)?;
+    let licence = find_missing_term(&derived.licences, licences)?;
     Some(format_tag("licence", &licence))
 }
 
@@ -104,21 +110,24 @@ fn format_tag(predicate: &str, value: &str) -> String {
 }
 
 /// The input's list of permitted recipients, if the derived object permits others.
-fn exceeded<T: Ord + ToString>(derived: Option<&BTreeSet<T>>, input: Option<&BTreeSet<T>>) -> Option<String> {
-    input.filter(|input| derived.is_none_or(|derived| !derived.is_subset(input))).map(list)
+fn find_exceeded_allow_list<T: Ord + ToString>(
+    derived: Option<&BTreeSet<T>>,
+    input: Option<&BTreeSet<T>>,
+) -> Option<String> {
+    input.filter(|input| derived.is_none_or(|derived| !derived.is_subset(input))).map(join_with_commas)
 }
 
 /// The input's list of excluded recipients, if the derived object does not exclude them all.
-fn not_excluded<T: Ord + ToString>(derived: &BTreeSet<T>, input: &BTreeSet<T>) -> Option<String> {
-    (!input.is_subset(derived)).then(|| list(input))
+fn find_unmet_deny_list<T: Ord + ToString>(derived: &BTreeSet<T>, input: &BTreeSet<T>) -> Option<String> {
+    (!input.is_subset(derived)).then(|| join_with_commas(input))
 }
 
 /// The first of the input's terms that `derived` lacks. Also tries lower case, to which tags are normalised.
-fn missing_term<'t>(derived: &BTreeSet<String>, mut input: impl Iterator<Item = &'t String>) -> Option<String> {
+fn find_missing_term<'t>(derived: &BTreeSet<String>, mut input: impl Iterator<Item = &'t String>) -> Option<String> {
     input.find(|term| !derived.contains(term.as_str()) && !derived.contains(&term.to_lowercase())).cloned()
 }
 
-fn list<T: ToString>(items: &BTreeSet<T>) -> String {
+fn join_with_commas<T: ToString>(items: &BTreeSet<T>) -> String {
     Vec::from_iter(items.iter().map(ToString::to_string)).join(",")
 }
 
@@ -161,10 +170,10 @@ mod tests {
             ),
         ] {
             let input = Marking::stated(handling).unwrap();
-            let found = lacking(&class(&plain), &class(&input), NOW).unwrap();
+            let found = find_missing_restriction(&class(&plain), &class(&input), NOW).unwrap();
             assert!(found.starts_with(words), "{found}");
-            assert_eq!(lacking(&class(&plain.merge(&input)), &class(&input), NOW), None);
-            assert_eq!(lacking(&class(&input), &class(&plain), NOW), None);
+            assert_eq!(find_missing_restriction(&class(&plain.merge(&input)), &class(&input), NOW), None);
+            assert_eq!(find_missing_restriction(&class(&input), &class(&plain), NOW), None);
         }
     }
 
@@ -172,6 +181,6 @@ mod tests {
     fn a_past_embargo_and_a_copyright_notice_ask_nothing() {
         let licences = ["Copyright 2027 Ferry Labs".to_owned()].into();
         let input = Marking::stated(HandlingRules { not_before: Some(NOW), licences, ..green() }).unwrap();
-        assert_eq!(lacking(&class(&Marking::new(Tlp::Green)), &class(&input), NOW), None);
+        assert_eq!(find_missing_restriction(&class(&Marking::new(Tlp::Green)), &class(&input), NOW), None);
     }
 }

@@ -22,8 +22,8 @@ use crate::catalog::{Catalog, superseded};
 use crate::inputs::{DerivationInput, DerivationInputs, INPUTS_MAX};
 
 pub use marking::may_quote;
-pub(crate) use marking::{container_class, lacking};
-pub(super) use parents::{parents_of_views, share_with};
+pub(crate) use marking::{container_class, find_missing_restriction};
+pub(super) use parents::{encode_share_with_parents, select_parents_per_view};
 pub(crate) use raised::{ALL_VERSIONS, RaisedParts};
 
 const PREFETCHED: usize = 1_024;
@@ -37,7 +37,7 @@ impl Derivation {
         }
     }
 
-    pub(super) fn check(&self) -> Result<(), PublishError> {
+    pub(super) fn check_not_refused(&self) -> Result<(), PublishError> {
         match self {
             Self::Refused(error) => Err(PublishError::Input(error.clone())),
             Self::None | Self::From(_) => Ok(()),
@@ -48,15 +48,15 @@ impl Derivation {
 impl ValidatedSources {
     /// Adds one version of an input, with the markings that a derived object must inherit from it. Fails if it is
     /// withdrawn. `versions` are all stored versions of that input, oldest first.
-    fn add(
+    fn add_source(
         &mut self,
         service: &Publisher,
         source: LineageSource,
         versions: &[ObjectRecord],
     ) -> Result<(), PublishError> {
         let catalog = &service.catalog;
-        if lineage::withdrawal_of(&catalog.store, &source)?.is_some() {
-            return Err(refusal(source.uuid, InputErrorKind::Withdrawn));
+        if lineage::load_withdrawal_reason(&catalog.store, &source)?.is_some() {
+            return Err(input_error(source.uuid, InputErrorKind::Withdrawn));
         }
 
         // The owner may have restricted the object since that version.
@@ -70,7 +70,10 @@ impl ValidatedSources {
 
         // Later versions may also restrict single parts, which the derived object could quote.
         if newer.is_some() {
-            self.raised.push((source.uuid, RaisedParts::since(catalog, &source, &ALL_VERSIONS, service.log.now())?));
+            self.raised.push((
+                source.uuid,
+                RaisedParts::from_later_versions(catalog, &source, &ALL_VERSIONS, service.log.now())?,
+            ));
         }
 
         self.sources.insert(source);
@@ -78,33 +81,35 @@ impl ValidatedSources {
     }
 
     /// Fails unless an object may be derived from these sources.
-    fn permit(&self, planned: &PlannedPublish, now: UnixSeconds) -> Result<(), PublishError> {
+    fn check_derived_object(&self, planned: &PlannedPublish, now: UnixSeconds) -> Result<(), PublishError> {
         let uuid = planned.plan.object;
         if self.sources.iter().any(|source| source.uuid == uuid) {
-            return Err(refusal(uuid, InputErrorKind::Itself));
+            return Err(input_error(uuid, InputErrorKind::Itself));
         }
 
         let container = planned.plan.units.first().map_or(&planned.parsed.object.marking, |unit| &unit.marking);
         let own = MarkingClass::from(container);
-        let raised =
-            self.raised.iter().flat_map(|(input, parts)| parts.inherited_by(own.tlp).map(move |part| (part, input)));
+        let raised = self
+            .raised
+            .iter()
+            .flat_map(|(input, parts)| parts.inherited_markings(own.tlp).map(move |part| (part, input)));
 
         // The strictest TLP first, so that one correction is enough.
         for (floor, input) in self.floors.iter().rev().chain(raised) {
-            if let Some(restriction) = lacking(&own, floor, now) {
-                return Err(refusal(*input, InputErrorKind::Stricter(restriction)));
+            if let Some(restriction) = find_missing_restriction(&own, floor, now) {
+                return Err(input_error(*input, InputErrorKind::Stricter(restriction)));
             }
         }
         Ok(())
     }
 }
 
-fn refusal(input: ObjectUuid, fault: InputErrorKind) -> PublishError {
+fn input_error(input: ObjectUuid, fault: InputErrorKind) -> PublishError {
     PublishError::Input(InputError { input: Some(input), fault })
 }
 
 /// Pins each unversioned input to its current version, so that a delayed publish does not pick up a later one.
-pub(super) fn pin(catalog: &Catalog, inputs: &DerivationInputs) -> Result<DerivationInputs, StoreError> {
+pub(super) fn pin_input_versions(catalog: &Catalog, inputs: &DerivationInputs) -> Result<DerivationInputs, StoreError> {
     let pinned = |input: &DerivationInput| -> Result<DerivationInput, StoreError> {
         let current = if input.version.is_none() { catalog.current(&input.uuid)?.live() } else { None };
         Ok(DerivationInput { uuid: input.uuid, version: current.map(|record| record.object.version).or(input.version) })
@@ -113,21 +118,21 @@ pub(super) fn pin(catalog: &Catalog, inputs: &DerivationInputs) -> Result<Deriva
 }
 
 /// Sets each plan's derivation: the named inputs or, if `named` is `None`, the inputs of the object's earlier version.
-pub(super) fn attach(
+pub(super) fn attach_inputs(
     service: &Publisher,
     plans: &mut [PlannedPublish],
     named: Option<&DerivationInputs>,
 ) -> Result<(), PublishError> {
     match named {
-        Some(inputs) => attach_named(service, plans, inputs),
+        Some(inputs) => attach_named_inputs(service, plans, inputs),
         None if lineage::is_empty(&service.store)? => Ok(()),
-        None => attach_inherited(service, plans),
+        None => attach_inherited_inputs(service, plans),
     }
 }
 
 /// Makes each plan derive from the inputs that the publisher named. Fails if an input is unknown or withdrawn, or
 /// is marked more strictly than one of the objects.
-fn attach_named(
+fn attach_named_inputs(
     service: &Publisher,
     plans: &mut [PlannedPublish],
     inputs: &DerivationInputs,
@@ -140,20 +145,20 @@ fn attach_named(
     for input in &inputs.0 {
         let versions = service.catalog.versions(&input.uuid)?;
         let used = versions.iter().rfind(|record| input.version.is_none_or(|named| named == record.object.version));
-        let used = used.ok_or_else(|| refusal(input.uuid, InputErrorKind::Unknown))?;
+        let used = used.ok_or_else(|| input_error(input.uuid, InputErrorKind::Unknown))?;
 
         // A superseded version is stored as withdrawn too, but may still be an input.
         let is_withdrawn = |record: &ObjectRecord| record.standing == ObjectStatus::Withdrawn;
         if versions.last().is_some_and(is_withdrawn)
             || (is_withdrawn(used) && !superseded::is_hidden(&service.store, used)?)
         {
-            return Err(refusal(input.uuid, InputErrorKind::Withdrawn));
+            return Err(input_error(input.uuid, InputErrorKind::Withdrawn));
         }
-        validated.add(service, LineageSource::of(used), &versions)?;
+        validated.add_source(service, LineageSource::from_record(used), &versions)?;
     }
 
     for planned in plans.iter() {
-        validated.permit(planned, service.log.now())?;
+        validated.check_derived_object(planned, service.log.now())?;
     }
 
     let sources = Arc::new(validated.sources);
@@ -163,11 +168,11 @@ fn attach_named(
     Ok(())
 }
 
-fn attach_inherited(service: &Publisher, plans: &mut [PlannedPublish]) -> Result<(), PublishError> {
+fn attach_inherited_inputs(service: &Publisher, plans: &mut [PlannedPublish]) -> Result<(), PublishError> {
     for plans in plans.chunks_mut(PREFETCHED) {
         let _prefetch = lineage::prefetch(&service.store, plans.iter().map(|planned| planned.plan.object));
         for planned in plans {
-            planned.derivation = match inherited(service, planned) {
+            planned.derivation = match validate_inherited_inputs(service, planned) {
                 Err(PublishError::Input(error)) => Derivation::Refused(InputError { input: None, ..error }),
                 derivation => derivation?,
             };
@@ -177,25 +182,26 @@ fn attach_inherited(service: &Publisher, plans: &mut [PlannedPublish]) -> Result
 }
 
 /// Checks inherited inputs. Expired or locally erased ones are allowed, since this version may be the one that removes their data.
-fn inherited(service: &Publisher, planned: &PlannedPublish) -> Result<Derivation, PublishError> {
-    let Some(sources) = lineage::inherited(&service.store, &planned.plan.object, planned.plan.version)? else {
+fn validate_inherited_inputs(service: &Publisher, planned: &PlannedPublish) -> Result<Derivation, PublishError> {
+    let Some(sources) = lineage::load_inherited_sources(&service.store, &planned.plan.object, planned.plan.version)?
+    else {
         return Ok(Derivation::None);
     };
     let mut checked = ValidatedSources::default();
     for source in sources {
-        checked.add(service, source, &service.catalog.versions(&source.uuid)?)?;
+        checked.add_source(service, source, &service.catalog.versions(&source.uuid)?)?;
     }
-    checked.permit(planned, service.log.now())?;
+    checked.check_derived_object(planned, service.log.now())?;
     Ok(Derivation::From(Arc::new(checked.sources)))
 }
 
 /// Records an object's sources before it is logged, then fails if one has been withdrawn since planning. This order ensures that a
 /// concurrent withdrawal finds the record.
-pub(super) fn record(service: &Publisher, planned: &PlannedPublish) -> Result<(), PublishError> {
+pub(super) fn record_inputs(service: &Publisher, planned: &PlannedPublish) -> Result<(), PublishError> {
     let Some(sources) = planned.derivation.sources() else { return Ok(()) };
-    lineage::record(&service.catalog, planned.plan.object, planned.plan.version, sources.clone())?;
+    lineage::store_sources(&service.catalog, planned.plan.object, planned.plan.version, sources.clone())?;
     for source in sources {
-        if lineage::withdrawal_of(&service.store, source)?.is_some() {
+        if lineage::load_withdrawal_reason(&service.store, source)?.is_some() {
             return Err(PublishError::Input(InputError { input: None, fault: InputErrorKind::Withdrawn }));
         }
     }
@@ -204,11 +210,11 @@ pub(super) fn record(service: &Publisher, planned: &PlannedPublish) -> Result<()
 
 /// Records the sources of a version put on hold, so that a later version released before it inherits them. The sources of earlier
 /// versions are kept until its release, because it may be cancelled.
-pub(super) fn record_on_hold(service: &Publisher, planned: &PlannedPublish) -> Result<(), StoreError> {
+pub(super) fn record_inputs_on_hold(service: &Publisher, planned: &PlannedPublish) -> Result<(), StoreError> {
     let Some(sources) = planned.derivation.sources().filter(|sources| !sources.is_empty()) else { return Ok(()) };
     let uuid = planned.plan.object;
     let version = planned.plan.version;
-    let mut all = lineage::inherited(&service.store, &uuid, version)?.unwrap_or_default();
+    let mut all = lineage::load_inherited_sources(&service.store, &uuid, version)?.unwrap_or_default();
     all.extend(sources.iter().copied());
-    lineage::record(&service.catalog, uuid, version, all)
+    lineage::store_sources(&service.catalog, uuid, version, all)
 }

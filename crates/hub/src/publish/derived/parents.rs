@@ -22,16 +22,16 @@ struct DeliveredLeaf {
 impl Publisher {
     /// The other hubs that are known to hold what this hub received of an object: its publisher, and those that share the key of
     /// its envelope. Hubs that were given another view, or a direct delivery, are not known.
-    pub fn fellow_holders(&self, id: &ObjectUuid) -> Result<BTreeSet<HubId>, StoreError> {
+    pub fn find_other_holders(&self, id: &ObjectUuid) -> Result<BTreeSet<HubId>, StoreError> {
         let Some(record) = self.catalog.current(id)?.live() else { return Ok(BTreeSet::new()) };
-        let mut hubs = received_leaf(self, &record)?.map_or_else(|| [record.origin].into(), |leaf| leaf.hubs);
+        let mut hubs = find_received_leaf(self, &record)?.map_or_else(|| [record.origin].into(), |leaf| leaf.hubs);
         hubs.remove(&self.me);
         Ok(hubs)
     }
 }
 
 /// The parents of each view, in plan order; empty if the object is not derived. Omitted inputs do not count towards the limit.
-pub(in crate::publish) fn parents_of_views(
+pub(in crate::publish) fn select_parents_per_view(
     service: &Publisher,
     planned: &PlannedPublish,
 ) -> Result<Vec<BTreeSet<ParentRef>>, StoreError> {
@@ -44,7 +44,7 @@ pub(in crate::publish) fn parents_of_views(
         }
 
         // Naming an input reveals that it exists, so every recipient of the view must have received it.
-        let leaves = leaves_of(service, source)?;
+        let leaves = find_delivered_leaves(service, source)?;
         for (view, view_parents) in planned.plan.views.iter().zip(&mut parents) {
             let shared = leaves.iter().find(|delivered| view.hubs.iter().all(|hub| delivered.hubs.contains(hub)));
             if let Some(delivered) = shared
@@ -58,7 +58,10 @@ pub(in crate::publish) fn parents_of_views(
 }
 
 /// Encodes the publication metadata with its parent references, or without them if a long marking leaves no room.
-pub(in crate::publish) fn share_with(mut share: PublishShare, parents: Option<&BTreeSet<ParentRef>>) -> Vec<u8> {
+pub(in crate::publish) fn encode_share_with_parents(
+    mut share: PublishShare,
+    parents: Option<&BTreeSet<ParentRef>>,
+) -> Vec<u8> {
     let plain = share.to_bytes();
     let Some(parents) = parents.filter(|parents| !parents.is_empty()) else { return plain };
     share.parents = Some(parents.iter().copied().collect());
@@ -66,18 +69,18 @@ pub(in crate::publish) fn share_with(mut share: PublishShare, parents: Option<&B
     if extended.len() <= SHARE_BYTES_MAX { extended } else { plain }
 }
 
-fn leaves_of(service: &Publisher, source: &LineageSource) -> Result<Vec<DeliveredLeaf>, StoreError> {
+fn find_delivered_leaves(service: &Publisher, source: &LineageSource) -> Result<Vec<DeliveredLeaf>, StoreError> {
     let mut leaves = Vec::new();
     for record in service.store.catalog.object_records(&source.uuid)? {
         match record.standing {
-            _ if LineageSource::of(&record) != *source => {}
+            _ if LineageSource::from_record(&record) != *source => {}
             ObjectStatus::Own => {
-                for view in service.catalog.views_of(&record)? {
+                for view in service.catalog.views_of_copy(&record)? {
                     let leaf = ParentRef { log: view.leaf.log, leaf: view.leaf.leaf };
                     leaves.push(DeliveredLeaf { leaf, hubs: view.hubs });
                 }
             }
-            ObjectStatus::Admitted => leaves.extend(received_leaf(service, &record)?),
+            ObjectStatus::Admitted => leaves.extend(find_received_leaf(service, &record)?),
             ObjectStatus::Held | ObjectStatus::Withdrawn | ObjectStatus::Dropped => {}
         }
     }
@@ -85,7 +88,7 @@ fn leaves_of(service: &Publisher, source: &LineageSource) -> Result<Vec<Delivere
 }
 
 /// The log entry of a received input, and the hubs known to have it: its publisher, and those that share its encryption key.
-fn received_leaf(service: &Publisher, record: &ObjectRecord) -> Result<Option<DeliveredLeaf>, StoreError> {
+fn find_received_leaf(service: &Publisher, record: &ObjectRecord) -> Result<Option<DeliveredLeaf>, StoreError> {
     let log = record.object.log;
     let entry = match service.store.logs.entry(&log, record.object.index) {
         Ok(entry) => entry,
@@ -99,7 +102,7 @@ fn received_leaf(service: &Publisher, record: &ObjectRecord) -> Result<Option<De
         && let Ok(header) = EnvelopeHeader::from_wire(wire, &service.log.consortium, &log)
         && let Addressing::Audience { audience } = &header.terms().addressing
     {
-        hubs.extend(audiences::members(&service.store, &log, audience)?);
+        hubs.extend(audiences::load_members(&service.store, &log, audience)?);
     }
     Ok(Some(DeliveredLeaf { leaf: ParentRef { log, leaf: entry.leaf.hash() }, hubs }))
 }

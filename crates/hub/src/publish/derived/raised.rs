@@ -48,14 +48,14 @@ struct FieldMarkings {
 
 impl RaisedParts {
     /// Compares a source with its later versions in `among`, including those that wait for review or were refused.
-    pub(crate) fn since(
+    pub(crate) fn from_later_versions(
         catalog: &Catalog,
         source: &LineageSource,
         among: &RangeInclusive<ObjectVersion>,
         now: UnixSeconds,
     ) -> Result<Self, StoreError> {
-        let copies = readable_copies(catalog, source)?;
-        let Some(base) = base_among(&copies) else { return Ok(Self { has_gaps: true, ..Self::default() }) };
+        let copies = load_readable_copies(catalog, source)?;
+        let Some(base) = select_base_copy(&copies) else { return Ok(Self { has_gaps: true, ..Self::default() }) };
 
         let mut raised = Self { has_gaps: base.object.version != source.version, ..Self::default() };
         let mut later = copies
@@ -64,7 +64,7 @@ impl RaisedParts {
             .filter(|copy| copy.object.version > base.object.version && among.contains(&copy.object.version));
         for copy in later.by_ref().take(LATER_VERSIONS_MAX) {
             let load_units = || Ok(catalog.open_if_readable(&copy.object)?.map(|view| view.units().clone()));
-            raised.compare(catalog, base, &classes_of(catalog, copy)?, load_units, now)?;
+            raised.compare_versions(catalog, base, &load_classes(catalog, copy)?, load_units, now)?;
         }
         raised.has_gaps |= later.next().is_some();
 
@@ -85,7 +85,7 @@ impl RaisedParts {
         now: UnixSeconds,
     ) -> Result<(), StoreError> {
         let mut unread = Vec::new();
-        if let Some(successor) = UnservedSuccessor::of(&catalog.store, &base.object)?
+        if let Some(successor) = UnservedSuccessor::find_for_copy(&catalog.store, &base.object)?
             && copies.iter().all(|copy| copy.object.version != successor.version)
         {
             unread.push((successor.version, MarkingClass::from(&successor.marking)));
@@ -108,33 +108,33 @@ impl RaisedParts {
     }
 
     /// Compares a source with a version that is not published yet.
-    pub(crate) fn by_draft(
+    pub(crate) fn from_draft(
         catalog: &Catalog,
         source: &LineageSource,
         draft: &CtiObject,
         now: UnixSeconds,
     ) -> Result<Self, StoreError> {
         let mut raised = Self::default();
-        let copies = readable_copies(catalog, source)?;
-        if let Some(base) = base_among(&copies) {
+        let copies = load_readable_copies(catalog, source)?;
+        if let Some(base) = select_base_copy(&copies) {
             let classes = BTreeSet::from_iter(draft.units.markings()).into_iter().map(MarkingClass::from).collect();
-            raised.compare(catalog, base, &classes, || Ok(Some(draft.units.clone())), now)?;
+            raised.compare_versions(catalog, base, &classes, || Ok(Some(draft.units.clone())), now)?;
         }
         Ok(raised)
     }
 
     /// The new markings that a text inherits if it may quote the parts up to the label `seen`.
-    pub(crate) fn inherited_by(&self, seen: Tlp) -> impl Iterator<Item = &MarkingClass> {
+    pub(crate) fn inherited_markings(&self, seen: Tlp) -> impl Iterator<Item = &MarkingClass> {
         self.markings.iter().filter(move |(_, before)| **before <= seen).map(|(after, _)| after).chain(&self.assumed)
     }
 
     /// Only the parts that a comparison has shown to be raised.
-    pub(crate) fn confirmed(&self) -> Self {
+    pub(crate) fn without_assumed(&self) -> Self {
         Self { markings: self.markings.clone(), assumed: BTreeSet::new(), has_gaps: self.has_gaps }
     }
 
     /// Whether a stored object has a unit that is more open than what it inherits.
-    pub(crate) fn restrict(
+    pub(crate) fn is_violated_by(
         &self,
         catalog: &Catalog,
         derived: &ObjectRecord,
@@ -144,19 +144,20 @@ impl RaisedParts {
             return Ok(false);
         }
 
-        let is_too_open = |text: &MarkingClass| self.inherited_by(text.tlp).any(|part| !may_quote(text, part, now));
-        let classes = classes_of(catalog, derived)?;
+        let is_too_open =
+            |text: &MarkingClass| self.inherited_markings(text.tlp).any(|part| !may_quote(text, part, now));
+        let classes = load_classes(catalog, derived)?;
         // Other hubs can read an object that is damaged here.
         Ok(classes.is_empty() || classes.iter().any(is_too_open))
     }
 
-    fn add(&mut self, before: Tlp, after: &MarkingClass) {
+    fn add_raised_marking(&mut self, before: Tlp, after: &MarkingClass) {
         let known = self.markings.entry(after.clone()).or_insert(before);
         *known = before.min(*known);
     }
 
     /// Adds the markings that a later version raises on fields of `base`.
-    fn compare(
+    fn compare_versions(
         &mut self,
         catalog: &Catalog,
         base: &ObjectRecord,
@@ -165,7 +166,7 @@ impl RaisedParts {
         now: UnixSeconds,
     ) -> Result<(), StoreError> {
         // Most objects keep one marking throughout, and need not be opened.
-        let base_classes = classes_of(catalog, base)?;
+        let base_classes = load_classes(catalog, base)?;
         self.has_gaps |= base_classes.is_empty() || later_classes.is_empty();
         if base_classes.iter().all(|before| later_classes.iter().all(|after| may_quote(before, after, now))) {
             return Ok(());
@@ -174,16 +175,17 @@ impl RaisedParts {
         // One version at a time, since either may be large.
         let hasher = RandomState::new();
         let schema = catalog.formats.schema(&base.format);
-        let before =
-            catalog.open_if_readable(&base.object)?.map(|view| FieldMarkings::of(schema, view.units(), &hasher));
-        let after = later_units()?.map(|units| FieldMarkings::of(schema, &units, &hasher));
+        let before = catalog
+            .open_if_readable(&base.object)?
+            .map(|view| FieldMarkings::from_units(schema, view.units(), &hasher));
+        let after = later_units()?.map(|units| FieldMarkings::from_units(schema, &units, &hasher));
         let (Some(before), Some(after)) = (before, after) else {
             self.has_gaps = true;
             return Ok(());
         };
 
         for hash in before.fields.keys() {
-            self.compare_field(&before.classes_at(hash), &after.classes_at(hash), now);
+            self.compare_field(&before.find_classes(hash), &after.find_classes(hash), now);
         }
         Ok(())
     }
@@ -195,14 +197,14 @@ impl RaisedParts {
                 continue;
             }
             for new in new_classes.iter().filter(|new| !old_classes.contains(new)) {
-                self.add(old.tlp, new);
+                self.add_raised_marking(old.tlp, new);
             }
         }
     }
 }
 
 impl FieldMarkings {
-    fn of(schema: &dyn Schema, units: &Units, hasher: &RandomState) -> Self {
+    fn from_units(schema: &dyn Schema, units: &Units, hasher: &RandomState) -> Self {
         let markings = Vec::from_iter(BTreeSet::from_iter(units.markings()));
         let mut fields = Vec::new();
         for unit in units.iter() {
@@ -218,13 +220,13 @@ impl FieldMarkings {
         Self { classes: markings.into_iter().map(MarkingClass::from).collect(), fields: ClassIndex::new(fields) }
     }
 
-    fn classes_at(&self, hash: u64) -> Vec<&MarkingClass> {
+    fn find_classes(&self, hash: u64) -> Vec<&MarkingClass> {
         self.fields.find_classes(hash).filter_map(|class| self.classes.get(class as usize)).collect()
     }
 }
 
 /// The copies of a source and of its later versions that are not destroyed, oldest first.
-fn readable_copies(catalog: &Catalog, source: &LineageSource) -> Result<Vec<ObjectRecord>, StoreError> {
+fn load_readable_copies(catalog: &Catalog, source: &LineageSource) -> Result<Vec<ObjectRecord>, StoreError> {
     let mut copies = catalog.store.catalog.object_records(&source.uuid)?;
     copies.retain(|copy| {
         copy.origin == source.origin && copy.object.version >= source.version && copy.data_key.is_some()
@@ -233,7 +235,7 @@ fn readable_copies(catalog: &Catalog, source: &LineageSource) -> Result<Vec<Obje
 }
 
 /// The most complete copy of the oldest version, which stands in for a source that is pruned.
-fn base_among(copies: &[ObjectRecord]) -> Option<&ObjectRecord> {
+fn select_base_copy(copies: &[ObjectRecord]) -> Option<&ObjectRecord> {
     copies.iter().min_by_key(|copy| (copy.object.version, std::cmp::Reverse(copy.units)))
 }
 
@@ -242,6 +244,6 @@ fn strictest_class(copy: &ObjectRecord) -> Option<MarkingClass> {
 }
 
 /// Empty if the copy is unreadable.
-fn classes_of(catalog: &Catalog, copy: &ObjectRecord) -> Result<BTreeSet<MarkingClass>, StoreError> {
+fn load_classes(catalog: &Catalog, copy: &ObjectRecord) -> Result<BTreeSet<MarkingClass>, StoreError> {
     Ok(catalog.summary(copy)?.into_iter().flat_map(|summary| summary.classes).collect())
 }

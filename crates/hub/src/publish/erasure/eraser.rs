@@ -61,7 +61,7 @@ impl<'a> ValueEraser<'a> {
         if !matches!(method, ErasureMethod::Replace(_)) {
             for unit in units.of_kind(UnitKind::Attribute) {
                 if let Some(value) = schema.value(&unit).filter(|value| is_derived(value))
-                    && let Some(source) = elements_around(value).next()
+                    && let Some(source) = enclosing_elements(value).next()
                 {
                     *sources.entry(source).or_insert(true) &= matcher.is_in_field(value);
                 }
@@ -73,7 +73,7 @@ impl<'a> ValueEraser<'a> {
 
     /// Decides whether a unit stays, is removed, or gets new fields without the value. The top-level unit is never
     /// removed.
-    pub(crate) fn edit(&self, unit: &Unit) -> UnitEdit {
+    pub(crate) fn plan_unit_edit(&self, unit: &Unit) -> UnitEdit {
         let matcher = self.matcher;
         let is_removable = unit.kind != UnitKind::Container;
 
@@ -123,12 +123,12 @@ impl<'a> ValueEraser<'a> {
 }
 
 /// The UUIDs of the elements that a field is in, outermost first.
-pub(crate) fn elements_around(field: &Attribute) -> impl Iterator<Item = [u8; 16]> {
+pub(crate) fn enclosing_elements(field: &Attribute) -> impl Iterator<Item = [u8; 16]> {
     field.path.iter().filter_map(|step| if let PathStep::Uuid(uuid) = step { Some(*uuid) } else { None })
 }
 
 /// Whether a value is in the object's own fields, such as its title, so that all of it is about the subject.
-pub(crate) fn is_about(units: &Units, matcher: &SubjectValueMatcher) -> bool {
+pub(crate) fn is_wholly_about_subject(units: &Units, matcher: &SubjectValueMatcher) -> bool {
     units.of_kind(UnitKind::Container).any(|unit| matcher.is_in_unit(&unit))
 }
 

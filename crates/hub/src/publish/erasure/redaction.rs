@@ -10,7 +10,7 @@ use cresset_protocol::object::view::{VerifiedView, verify};
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::{NewObject, ObjectRecord};
 
-use super::eraser::{ErasureMethod, UnitEdit, ValueEraser, elements_around, is_about};
+use super::eraser::{ErasureMethod, UnitEdit, ValueEraser, enclosing_elements, is_wholly_about_subject};
 use crate::catalog::{Catalog, stored_view};
 use crate::suppression::SubjectValueMatcher;
 
@@ -34,14 +34,14 @@ impl RedactedView {
         payload: &[u8],
         matcher: &SubjectValueMatcher,
     ) -> Option<Self> {
-        if is_about(view.units(), matcher) {
+        if is_wholly_about_subject(view.units(), matcher) {
             return None;
         }
 
         // Find the elements that go as a whole, because the fields nested in them must go too.
         let eraser =
             ValueEraser::new(formats.schema(&view.share().media_type), view.units(), matcher, ErasureMethod::Blank);
-        let is_removed = |unit: &Unit| matches!(eraser.edit(unit), UnitEdit::Remove);
+        let is_removed = |unit: &Unit| matches!(eraser.plan_unit_edit(unit), UnitEdit::Remove);
         let mut removed_elements = BTreeSet::new();
         for unit in view.units().iter() {
             let is_element = matches!(unit.kind, UnitKind::Attribute | UnitKind::Object);
@@ -57,7 +57,7 @@ impl RedactedView {
         let keep = |unit: &Unit, field: Option<&Attribute>| match field {
             None => !is_removed(unit),
             Some(field) => {
-                !matcher.is_in_field(field) && !elements_around(field).any(|uuid| removed_elements.contains(&uuid))
+                !matcher.is_in_field(field) && !enclosing_elements(field).any(|uuid| removed_elements.contains(&uuid))
             }
         };
         let payload = redact_attributes(payload, view.share(), &keep).ok()?;

@@ -18,13 +18,13 @@ impl StillHeld {
     /// A damaged hold does not stop the new publish.
     pub(in crate::publish) fn find(service: &Publisher, plans: &[PlannedPublish]) -> Self {
         let mut found = Self::default();
-        if let Err(error) = found.search(service, plans) {
+        if let Err(error) = found.search_holds(service, plans) {
             tracing::warn!(%error, "cannot compare a publish with those on hold");
         }
         found
     }
 
-    pub(in crate::publish) fn warn(&self, objects: &mut [PublishedObject]) {
+    pub(in crate::publish) fn add_warnings(&self, objects: &mut [PublishedObject]) {
         for object in objects {
             for number in self.0.get(&object.uuid).into_iter().flatten() {
                 object.warnings.push(format!(
@@ -35,7 +35,7 @@ impl StillHeld {
         }
     }
 
-    fn search(&mut self, service: &Publisher, plans: &[PlannedPublish]) -> Result<(), HoldError> {
+    fn search_holds(&mut self, service: &Publisher, plans: &[PlannedPublish]) -> Result<(), HoldError> {
         let tables = BTreeMap::from_iter(
             plans.iter().map(|planned| ((planned.plan.object, planned.plan.version), &planned.plan.audit)),
         );
@@ -45,10 +45,10 @@ impl StillHeld {
                 continue;
             }
 
-            let Some((plan, _)) = queue::planned(service, number)? else { continue };
+            let Some((plan, _)) = queue::load_plan_and_document(service, number)? else { continue };
             for table in plan.objects.iter().map(|object| &object.table) {
                 if let Some(new) = tables.get(&(table.object, table.version))
-                    && !grants(table).is_subset(&grants(new))
+                    && !list_released_classes(table).is_subset(&list_released_classes(new))
                 {
                     self.0.entry(table.object.hyphenated()).or_default().insert(number.0);
                 }
@@ -59,7 +59,7 @@ impl StillHeld {
 }
 
 /// Each hub with each marking that it gets.
-fn grants(table: &ReleaseAudit) -> BTreeSet<(HubId, &MarkingClass)> {
+fn list_released_classes(table: &ReleaseAudit) -> BTreeSet<(HubId, &MarkingClass)> {
     let mut grants = BTreeSet::new();
     for (position, recipient) in table.recipients.iter().enumerate() {
         grants.extend(released_classes(table, position).into_iter().map(|class| (recipient.hub, class)));

@@ -15,10 +15,10 @@ use cresset_provenance::objects::ObjectRecord;
 use jiff::Timestamp;
 
 use crate::catalog::{Cursor, Query};
-use crate::log::is_kept;
+use crate::log::is_append_accepted;
 use crate::order::PublishParameters;
-use crate::publish::versions::stored::stored_object;
-use crate::publish::{ExecutionOutcome, PlannedPublish, PublishError, Publisher, execute, plan_as_marked};
+use crate::publish::versions::stored::rebuild_stored_object;
+use crate::publish::{ExecutionOutcome, PlannedPublish, PublishError, Publisher, execute_plans, plan_as_marked};
 
 const PERIOD: Duration = Duration::from_secs(2);
 /// Maximum delay between an object's storage timestamp and its appearance in the catalog.
@@ -34,14 +34,14 @@ pub struct EmbargoSchedule {
 }
 
 /// If a plan releases nothing and its object awaits an embargo, marks the object to be stored locally and updates the reason.
-pub(in crate::publish) fn keep(service: &Publisher, planned: &mut PlannedPublish) {
+pub(in crate::publish) fn store_if_embargoed(service: &Publisher, planned: &mut PlannedPublish) {
     let object = &planned.parsed.object;
     let Some(end) = object.marking.not_before else { return };
-    if end <= service.log.now() || !service.format(Some(&object.media_type)).waits_for_embargo() {
+    if end <= service.log.now() || !service.find_format(Some(&object.media_type)).waits_for_embargo() {
         return;
     }
 
-    planned.keep_at_home = true;
+    planned.store_unreleased = true;
     if let Some(obstacle) = &mut planned.obstacle {
         let end = i64::try_from(end.0).ok().and_then(|end| Timestamp::from_second(end).ok()).unwrap_or(Timestamp::MAX);
         obstacle.reason =
@@ -54,7 +54,7 @@ pub(in crate::publish) fn keep(service: &Publisher, planned: &mut PlannedPublish
 pub async fn run(service: Arc<Publisher>) {
     let mut embargoes = EmbargoSchedule::default();
     loop {
-        if let Err(error) = cresset_tasks::block_in_place(|| embargoes.pass(&service)) {
+        if let Err(error) = cresset_tasks::block_in_place(|| embargoes.release_due(&service)) {
             tracing::error!(%error, "objects under embargo cannot be read");
         }
         tokio::time::sleep(PERIOD).await;
@@ -63,9 +63,9 @@ pub async fn run(service: Arc<Publisher>) {
 
 impl EmbargoSchedule {
     /// Notes what was stored since the last pass, and releases what is due.
-    pub fn pass(&mut self, service: &Publisher) -> Result<(), StoreError> {
+    pub fn release_due(&mut self, service: &Publisher) -> Result<(), StoreError> {
         let now = service.log.now();
-        self.note_stored(service, now)?;
+        self.scan_new_objects(service, now)?;
 
         let due: Vec<_> = self.ends.iter().filter(|(_, end)| **end <= now).map(|(uuid, _)| *uuid).collect();
         for uuid in &due {
@@ -73,10 +73,10 @@ impl EmbargoSchedule {
                 break;
             }
 
-            match release(service, uuid) {
+            match release_after_embargo(service, uuid) {
                 Ok(true) => {}
                 Ok(false) => continue,
-                Err(error) if error.is_passing() => continue,
+                Err(error) if error.is_transient() => continue,
                 Err(error) => {
                     tracing::error!(object = %uuid.hyphenated(), %error, "cannot release an object at the end of its embargo")
                 }
@@ -87,7 +87,7 @@ impl EmbargoSchedule {
     }
 
     /// Finds newly stored objects under embargo. Skips the scan if the change feed has not advanced.
-    fn note_stored(&mut self, service: &Publisher, now: UnixSeconds) -> Result<(), StoreError> {
+    fn scan_new_objects(&mut self, service: &Publisher, now: UnixSeconds) -> Result<(), StoreError> {
         let head = Some(service.catalog.head()?);
         if head == self.head {
             return Ok(());
@@ -95,12 +95,13 @@ impl EmbargoSchedule {
 
         let stored = self.scanned.min(now.0).saturating_sub(STORING_SECONDS_MAX)..=u64::MAX;
         let media_types = service.catalog.formats.media_types();
-        for media_type in media_types.filter(|media_type| service.format(Some(media_type)).waits_for_embargo()) {
+        for media_type in media_types.filter(|media_type| service.find_format(Some(media_type)).waits_for_embargo()) {
             let format = Some(media_type.to_owned());
             let query = Query { format, origins: vec![service.me], stored: stored.clone(), ..Query::default() };
             for record in service.catalog.scan(&query) {
                 let record = record?;
-                self.ends.extend(awaited(service, &record)?.map(|waiting| (record.object.uuid, waiting.end)));
+                self.ends
+                    .extend(load_embargoed_version(service, &record)?.map(|waiting| (record.object.uuid, waiting.end)));
             }
         }
 
@@ -117,7 +118,7 @@ struct EmbargoedVersion {
     overrides: Option<Overrides>,
 }
 
-fn awaited(service: &Publisher, record: &ObjectRecord) -> Result<Option<EmbargoedVersion>, StoreError> {
+fn load_embargoed_version(service: &Publisher, record: &ObjectRecord) -> Result<Option<EmbargoedVersion>, StoreError> {
     let summary = service.catalog.summary(record)?;
     let Some(end) = summary.and_then(|summary| summary.classes.get(summary.container)?.not_before) else {
         return Ok(None);
@@ -129,20 +130,20 @@ fn awaited(service: &Publisher, record: &ObjectRecord) -> Result<Option<Embargoe
 }
 
 /// Releases the current version with its original addressing. Returns `false` if it must be retried.
-fn release(service: &Publisher, uuid: &ObjectUuid) -> Result<bool, PublishError> {
+fn release_after_embargo(service: &Publisher, uuid: &ObjectUuid) -> Result<bool, PublishError> {
     let record = service.catalog.current(uuid)?.live().filter(|record| record.origin == service.me);
     let Some(record) = record else { return Ok(true) };
-    let Some(waiting) = awaited(service, &record)? else { return Ok(true) };
-    let Some((_, Some(view))) = service.local_version(uuid)? else { return Ok(true) };
-    let Some(object) = stored_object(service, &view, &waiting.table) else { return Ok(true) };
+    let Some(waiting) = load_embargoed_version(service, &record)? else { return Ok(true) };
+    let Some((_, Some(view))) = service.open_local_version(uuid)? else { return Ok(true) };
+    let Some(object) = rebuild_stored_object(service, &view, &waiting.table) else { return Ok(true) };
 
-    let parameters = PublishParameters::of(&waiting.table, waiting.overrides);
+    let parameters = PublishParameters::from_release_audit(&waiting.table, waiting.overrides);
     let mut plans = plan_as_marked(service, ParsedObject { object, warnings: Vec::new() }, &parameters)?;
     plans.retain(|planned| !planned.plan.releases_nothing());
     plans.iter_mut().for_each(|planned| planned.seed = view.seed().cloned());
 
-    match execute(service, plans, &parameters).into_iter().next() {
-        Some(ExecutionOutcome::Published(published)) => Ok(is_kept(&published.answer)),
+    match execute_plans(service, plans, &parameters).into_iter().next() {
+        Some(ExecutionOutcome::Published(published)) => Ok(is_append_accepted(&published.answer)),
         Some(ExecutionOutcome::Refused(_, error)) => Err(error),
         Some(ExecutionOutcome::Unreleased(_)) | None => {
             tracing::warn!(object = %uuid.hyphenated(), "an object's embargo has ended, but policy permits no recipient");

@@ -4,4 +4,4 @@ pub(super) mod conflicts;
 pub mod embargo;
 pub mod queue;
 
-pub use queue::{HeldPublish, HoldError, document, list, pass, planned, undo};
+pub use queue::{HeldPublish, HoldError, cancel, list, load_document, load_plan_and_document, release_due};

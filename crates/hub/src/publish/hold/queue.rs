@@ -19,12 +19,12 @@ use thiserror::Error;
 use zeroize::Zeroizing;
 
 use crate::error::ServiceError;
-use crate::log::is_kept;
+use crate::log::is_append_accepted;
 pub use crate::publish::HoldCoordinator;
 use crate::publish::limits::HOLDS_MAX;
-use crate::publish::plan::saved_plan::plan_held;
+use crate::publish::plan::saved_plan::replan_after_hold;
 use crate::publish::plan::suppressed;
-use crate::publish::{ApprovedPlan, ExecutionOutcome, PublishError, Publisher, execute};
+use crate::publish::{ApprovedPlan, ExecutionOutcome, PublishError, Publisher, execute_plans};
 
 /// Size limit for a queue entry, which is always smaller than its plan.
 const ENTRY_BYTES_MAX: usize = 32 << 20;
@@ -62,7 +62,7 @@ pub struct HeldPublish {
 }
 
 /// Puts a planned document on hold.
-pub fn put(
+pub fn enqueue(
     service: &Publisher,
     native: &[u8],
     plan: ApprovedPlan,
@@ -80,7 +80,10 @@ pub fn put(
     let hubs = tables().flat_map(|table| table.groups_of_recipients().into_values().flatten()).collect();
     let held = HeldPublish { objects, hubs, since, due, publisher, approvers, refused: None };
 
-    let entry = NewQueueEntry { entry: codec::encode(&held), document: pack(service, &file.to_bytes()?, native)? };
+    let entry = NewQueueEntry {
+        entry: codec::encode(&held),
+        document: pack_plan_and_document(service, &file.to_bytes()?, native)?,
+    };
     let numbers = service.store.queues.enqueue(Queue::Hold, vec![entry])?;
     service.holds.changed.notify_one();
     let number = numbers.first().copied().ok_or(StoreError::Inconsistent { what: "hold" })?;
@@ -88,12 +91,12 @@ pub fn put(
 }
 
 /// The plan's length, the plan and the document, encrypted as one.
-fn pack(service: &Publisher, plan: &[u8], native: &[u8]) -> Result<NewPayload, StoreError> {
+fn pack_plan_and_document(service: &Publisher, plan: &[u8], native: &[u8]) -> Result<NewPayload, StoreError> {
     let length = (plan.len() as u64).to_be_bytes();
     service.store.queues.new_document(Queue::Hold, &[&length, plan, native])
 }
 
-fn unpack(packed: &[u8]) -> Option<(PlanFile, &[u8])> {
+fn unpack_plan_and_document(packed: &[u8]) -> Option<(PlanFile, &[u8])> {
     let (length, rest) = packed.split_first_chunk::<8>()?;
     let (plan, native) = rest.split_at_checked(usize::try_from(u64::from_be_bytes(*length)).ok()?)?;
     Some((PlanFile::from_bytes(plan).ok()?, native))
@@ -106,22 +109,25 @@ pub fn list(service: &Publisher) -> Result<Vec<(QueueNumber, HeldPublish)>, Hold
 }
 
 /// The unfiltered document of a publish on hold; `None` if it is no longer on hold.
-pub fn document(service: &Publisher, number: QueueNumber) -> Result<Option<Vec<u8>>, StoreError> {
-    Ok(planned(service, number)?.map(|(_, document)| document))
+pub fn load_document(service: &Publisher, number: QueueNumber) -> Result<Option<Vec<u8>>, StoreError> {
+    Ok(load_plan_and_document(service, number)?.map(|(_, document)| document))
 }
 
 /// The plan and unfiltered document of a publish on hold.
-pub fn planned(service: &Publisher, number: QueueNumber) -> Result<Option<(PlanFile, Vec<u8>)>, StoreError> {
+pub fn load_plan_and_document(
+    service: &Publisher,
+    number: QueueNumber,
+) -> Result<Option<(PlanFile, Vec<u8>)>, StoreError> {
     let packed = service.store.queues.document(Queue::Hold, number)?;
-    Ok(packed.and_then(|packed| unpack(&packed).map(|(plan, document)| (plan, document.to_vec()))))
+    Ok(packed.and_then(|packed| unpack_plan_and_document(&packed).map(|(plan, document)| (plan, document.to_vec()))))
 }
 
-/// Row written on each cancellation. It is journaled, so the hub detects a restore that undid one and calls [`stop_restored`].
+/// Row written on each cancellation. It is journaled, so the hub detects a restore that undid one and calls [`stop_restored_holds`].
 const LAST_CANCELLED: &str = "hold/last-cancelled";
 
 /// Cancels a publish before it is released.
-pub fn undo(service: &Publisher, number: QueueNumber) -> Result<HeldPublish, HoldError> {
-    let Some(_release_lock) = service.holds.turn.try_lock() else { return Err(HoldError::GoingOut) };
+pub fn cancel(service: &Publisher, number: QueueNumber) -> Result<HeldPublish, HoldError> {
+    let Some(_release_lock) = service.holds.release_lock.try_lock() else { return Err(HoldError::GoingOut) };
     let entry = service.store.queues.entry(Queue::Hold, number)?.ok_or(HoldError::Gone(number.0))?;
     let held: HeldPublish = codec::decode(&entry, ENTRY_BYTES_MAX)?;
 
@@ -137,7 +143,7 @@ pub fn undo(service: &Publisher, number: QueueNumber) -> Result<HeldPublish, Hol
 }
 
 /// Cancels held publishes of withdrawn objects. One that also has other objects is marked as failed, so the operator notices.
-pub(crate) fn withhold(
+pub(crate) fn cancel_withdrawn(
     service: &Publisher,
     is_withdrawn: impl Fn(&(ObjectUuid, ObjectVersion)) -> bool,
 ) -> Result<(), HoldError> {
@@ -149,7 +155,7 @@ pub(crate) fn withhold(
         return Ok(());
     }
 
-    let _release_lock = service.holds.turn.lock();
+    let _release_lock = service.holds.release_lock.lock();
     for (number, mut held) in list_affected()? {
         if held.objects.iter().all(&is_withdrawn) {
             service.store.queues.remove(Queue::Hold, &[number])?;
@@ -162,7 +168,7 @@ pub(crate) fn withhold(
 }
 
 /// Stops held publishes that were restored from a backup, because they may have been cancelled since.
-pub(crate) fn stop_restored(store: &cresset_provenance::Store) -> Result<(), StoreError> {
+pub(crate) fn stop_restored_holds(store: &cresset_provenance::Store) -> Result<(), StoreError> {
     const REASON: &str =
         "it was restored from a backup and may have been cancelled since; publish it again if it is still wanted";
     for (number, entry) in store.queues.list(Queue::Hold, HOLDS_MAX)? {
@@ -177,7 +183,7 @@ pub(crate) fn stop_restored(store: &cresset_provenance::Store) -> Result<(), Sto
 /// Releases each publish when it is due.
 pub async fn run(service: Arc<Publisher>) {
     loop {
-        let next = cresset_tasks::block_in_place(|| pass(&service));
+        let next = cresset_tasks::block_in_place(|| release_due(&service));
         let pause = match next {
             Ok(Some(next)) => Duration::from_secs(next.0.saturating_sub(service.log.now().0)).min(SLEEP_MAX),
             Ok(None) => SLEEP_MAX,
@@ -193,19 +199,20 @@ pub async fn run(service: Arc<Publisher>) {
 }
 
 /// Releases what is due, and returns the next due time.
-pub fn pass(service: &Publisher) -> Result<Option<UnixSeconds>, HoldError> {
+pub fn release_due(service: &Publisher) -> Result<Option<UnixSeconds>, HoldError> {
     let mut next: Option<UnixSeconds> = None;
     for (number, held) in list(service)?.into_iter().filter(|(_, held)| held.refused.is_none()) {
-        let next_attempt = if held.due > service.log.now() { Some(held.due) } else { release(service, number, held)? };
+        let next_attempt =
+            if held.due > service.log.now() { Some(held.due) } else { release_held(service, number, held)? };
         next = next.into_iter().chain(next_attempt).min();
     }
     Ok(next)
 }
 
 /// Releases one publish, and returns the time of a retry if it needs one.
-fn release(service: &Publisher, number: QueueNumber, held: HeldPublish) -> Result<Option<UnixSeconds>, HoldError> {
+fn release_held(service: &Publisher, number: QueueNumber, held: HeldPublish) -> Result<Option<UnixSeconds>, HoldError> {
     // The lock keeps cancellations out from here on, but one may have come since the queue was listed.
-    let _release_lock: MutexGuard<'_, ()> = service.holds.turn.lock();
+    let _release_lock: MutexGuard<'_, ()> = service.holds.release_lock.lock();
     if service.store.queues.entry(Queue::Hold, number)?.is_none() {
         return Ok(None);
     }
@@ -250,34 +257,34 @@ fn execute_held(service: &Publisher, number: QueueNumber, held: &HeldPublish) ->
     check_may_release(service, held)?;
 
     let packed = load_packed_document(service, number)?;
-    let (file, native) =
-        unpack(&packed).ok_or_else(|| HeldReleaseError::Permanent("its plan cannot be read".to_owned()))?;
+    let (file, native) = unpack_plan_and_document(&packed)
+        .ok_or_else(|| HeldReleaseError::Permanent("its plan cannot be read".to_owned()))?;
     let approved = ApprovedPlan { file, publisher: held.publisher, approvers: held.approvers.clone() };
 
     // The roster, the policy or the suppression list may have changed during the window.
-    let (mut plans, parameters) = plan_held(service, native, &approved).map_err(fault)?;
-    suppressed::screen_release(service, &mut plans, held.publisher).map_err(fault)?;
+    let (mut plans, parameters) = replan_after_hold(service, native, &approved).map_err(classify_error)?;
+    suppressed::screen_release(service, &mut plans, held.publisher).map_err(classify_error)?;
 
     // Update review cases only at release, because a cancelled publish must not open or close any.
     let resolved_cases =
-        suppressed::open_review_cases(service, native, &plans, &parameters, held.publisher).map_err(fault)?;
+        suppressed::open_review_cases(service, native, &plans, &parameters, held.publisher).map_err(classify_error)?;
 
-    for outcome in execute(service, plans, &parameters) {
+    for outcome in execute_plans(service, plans, &parameters) {
         match outcome {
-            ExecutionOutcome::Published(published) if is_kept(&published.answer) => {}
+            ExecutionOutcome::Published(published) if is_append_accepted(&published.answer) => {}
             ExecutionOutcome::Unreleased(_) => {}
             ExecutionOutcome::Published(_) => {
                 return Err(HeldReleaseError::Transient("the log is not accepting entries at the moment".to_owned()));
             }
             ExecutionOutcome::Refused(planned, error) => {
                 tracing::warn!(object = %planned.plan.object.hyphenated(), %error, "an object in a held publish was rejected");
-                return Err(fault(error));
+                return Err(classify_error(error));
             }
         }
     }
 
     resolved_cases
-        .clear(&service.review, &BTreeSet::new())
+        .close(&service.review, &BTreeSet::new())
         .map_err(|error| HeldReleaseError::Transient(error.to_string()))
 }
 
@@ -288,7 +295,7 @@ fn check_may_release(service: &Publisher, held: &HeldPublish) -> Result<(), Held
     }
 
     service.first_contact.check(service.log.now()).map_err(|refusal| HeldReleaseError::Transient(refusal.message))?;
-    service.log.leaving.check().map_err(|refusal| HeldReleaseError::Permanent(refusal.message))
+    service.log.leaving.check_not_leaving().map_err(|refusal| HeldReleaseError::Permanent(refusal.message))
 }
 
 fn load_packed_document(service: &Publisher, number: QueueNumber) -> Result<Zeroizing<Vec<u8>>, HeldReleaseError> {
@@ -300,9 +307,9 @@ fn load_packed_document(service: &Publisher, number: QueueNumber) -> Result<Zero
     }
 }
 
-fn fault(error: PublishError) -> HeldReleaseError {
+fn classify_error(error: PublishError) -> HeldReleaseError {
     let reason = error.to_string();
-    if error.is_passing() { HeldReleaseError::Transient(reason) } else { HeldReleaseError::Permanent(reason) }
+    if error.is_transient() { HeldReleaseError::Transient(reason) } else { HeldReleaseError::Permanent(reason) }
 }
 
 /// Why the publishes on hold cannot be read or changed.
@@ -326,7 +333,7 @@ impl From<HoldError> for ServiceError {
     fn from(error: HoldError) -> Self {
         match error {
             HoldError::Store(error) => error.into(),
-            HoldError::GoingOut => Self::not_yet(error).hint("look at `cresset publish waiting` in a moment"),
+            HoldError::GoingOut => Self::retryable_error(error).hint("look at `cresset publish waiting` in a moment"),
             HoldError::Gone(_) => Self::not_found_text(error.to_string())
                 .hint("`cresset publish waiting` lists held publishes; a completed release cannot be cancelled"),
             HoldError::Codec(_) => Self::integrity(error.to_string()),

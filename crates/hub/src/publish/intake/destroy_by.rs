@@ -21,7 +21,7 @@ use crate::order::{PublishParameters, destroy_by_of};
 use crate::publish::{PublishError, Publisher};
 
 /// The seconds of a retention class: one that the configuration names, or a period such as `90d`.
-pub(in crate::publish) fn period_of(
+pub(in crate::publish) fn resolve_retention_class(
     classes: &BTreeMap<String, RetentionPeriod>,
     class: &str,
 ) -> Result<u64, PublishError> {
@@ -46,13 +46,13 @@ pub(in crate::publish) fn parse_time(text: &str, now: UnixSeconds) -> Result<Uni
 }
 
 /// The destroy-by time that the options give to a version published at `now`.
-pub(in crate::publish) fn requested(parameters: &PublishParameters, now: UnixSeconds) -> Option<UnixSeconds> {
+pub(in crate::publish) fn requested_time(parameters: &PublishParameters, now: UnixSeconds) -> Option<UnixSeconds> {
     let by_class = parameters.retain_s.map(|seconds| UnixSeconds(now.0.saturating_add(seconds)));
     by_class.into_iter().chain(parameters.destroy_by).min()
 }
 
 /// Whether a local copy that is not withdrawn would be kept beyond `time`.
-pub(in crate::publish) fn outlives(
+pub(in crate::publish) fn is_kept_beyond(
     service: &Publisher,
     copy: &ObjectRecord,
     time: UnixSeconds,
@@ -67,12 +67,12 @@ pub(in crate::publish) fn outlives(
 }
 
 /// Marks all units with the earliest destroy-by time from the request, the saved plan and the retention tags.
-pub(in crate::publish) fn apply(
+pub(in crate::publish) fn apply_to_object(
     service: &Publisher,
     object: &mut CtiObject,
     parameters: &PublishParameters,
 ) -> Result<(), PublishError> {
-    let period = tagged_period(service, object)?.into_iter().chain(parameters.retain_s).min();
+    let period = read_retention_tags(service, object)?.into_iter().chain(parameters.retain_s).min();
     let by_class = period.map(|seconds| end_of_period(service, object, seconds)).transpose()?;
     let planned = parameters.amendments.get(&(object.uuid, object.version)).and_then(|amended| amended.destroy_by);
     let destroy_by = [by_class, planned, parameters.destroy_by].into_iter().flatten().min();
@@ -86,10 +86,10 @@ pub(in crate::publish) fn apply(
     Ok(())
 }
 
-fn tagged_period(service: &Publisher, object: &CtiObject) -> Result<Option<u64>, PublishError> {
+fn read_retention_tags(service: &Publisher, object: &CtiObject) -> Result<Option<u64>, PublishError> {
     let classes = |role| -> Vec<String> {
         let tags = labels(service.catalog.formats.schema(&object.media_type), &object.units, role);
-        tags.iter().filter_map(|tag| class_in(tag)).map(str::to_owned).collect()
+        tags.iter().filter_map(|tag| parse_retention_tag(tag)).map(str::to_owned).collect()
     };
     let all = classes(FieldRoles::LABEL);
     if !all.is_empty() && classes(FieldRoles::OBJECT_LABEL).len() < all.len() {
@@ -97,12 +97,12 @@ fn tagged_period(service: &Publisher, object: &CtiObject) -> Result<Option<u64>,
         return Err(PublishError::Retention(message.to_owned()));
     }
 
-    let periods = all.iter().map(|class| period_of(&service.retention_classes, class));
+    let periods = all.iter().map(|class| resolve_retention_class(&service.retention_classes, class));
     Ok(periods.collect::<Result<Vec<_>, _>>()?.into_iter().min())
 }
 
 /// The class in `cresset:retention="CLASS"`. As in the other tags, letter case, quotes and spaces do not matter.
-fn class_in(tag: &str) -> Option<&str> {
+fn parse_retention_tag(tag: &str) -> Option<&str> {
     let (namespace, rest) = tag.split_once(':')?;
     let (predicate, class) = rest.split_once('=').unwrap_or((rest, ""));
     let is_class =

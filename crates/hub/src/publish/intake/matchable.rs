@@ -10,7 +10,7 @@ use crate::order::PublishParameters;
 use crate::publish::PublishError;
 
 /// Whether the request or its saved plan opts in to private matching.
-pub(in crate::publish) fn is_asked(object: &CtiObject, parameters: &PublishParameters) -> bool {
+pub(in crate::publish) fn is_requested(object: &CtiObject, parameters: &PublishParameters) -> bool {
     parameters.matchable
         || parameters.amendments.get(&(object.uuid, object.version)).is_some_and(|amended| amended.matchable)
 }
@@ -19,29 +19,29 @@ pub(in crate::publish) fn is_marked(object: &CtiObject) -> bool {
     object.units.markings().any(|marking| marking.purposes.contains(MATCHABLE_PURPOSE))
 }
 
-pub(in crate::publish) fn mark(object: &mut CtiObject) -> Result<(), PublishError> {
+pub(in crate::publish) fn add_purpose(object: &mut CtiObject) -> Result<(), PublishError> {
     let purposes = [MATCHABLE_PURPOSE.to_owned()].into();
     let purpose = Marking::stated(HandlingRules { purposes, pap: Pap::Clear, ..HandlingRules::new(Tlp::Clear) });
-    let purpose = purpose.map_err(invalid)?;
+    let purpose = purpose.map_err(marking_error)?;
     object.marking = object.marking.merge(&purpose);
     object.units.change(|unit| unit.marking = unit.marking.merge(&purpose));
     Ok(())
 }
 
-pub(in crate::publish) fn unmark(object: &mut CtiObject) -> Result<(), PublishError> {
+pub(in crate::publish) fn remove_purpose(object: &mut CtiObject) -> Result<(), PublishError> {
     if !is_marked(object) {
         return Ok(());
     }
-    object.marking = without(&object.marking).map_err(invalid)?;
+    object.marking = marking_without_purpose(&object.marking).map_err(marking_error)?;
     let mut outcome = Ok(());
-    object.units.change(|unit| match without(&unit.marking) {
+    object.units.change(|unit| match marking_without_purpose(&unit.marking) {
         Ok(marking) => unit.marking = marking,
         Err(error) => outcome = Err(error),
     });
-    outcome.map_err(invalid)
+    outcome.map_err(marking_error)
 }
 
-fn without(marking: &Marking) -> Result<Marking, MarkingError> {
+fn marking_without_purpose(marking: &Marking) -> Result<Marking, MarkingError> {
     Marking::stated(HandlingRules {
         releasable_to: marking.releasable_to.clone(),
         not_releasable_to: marking.not_releasable_to.clone(),
@@ -57,6 +57,6 @@ fn without(marking: &Marking) -> Result<Marking, MarkingError> {
     })
 }
 
-fn invalid(error: MarkingError) -> PublishError {
+fn marking_error(error: MarkingError) -> PublishError {
     PublishError::Parse(error.into())
 }

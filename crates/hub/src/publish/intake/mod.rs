@@ -9,4 +9,6 @@ pub(super) mod parsing;
 pub(super) mod reformatted;
 pub(super) mod related;
 
-pub use normalise::{DOCUMENT_BYTES_MAX, EDITION_RENEWAL_S, IntakeOptions, normalise, prepare_validated_bundle, take_in};
+pub use normalise::{
+    DOCUMENT_BYTES_MAX, EDITION_RENEWAL_S, IntakeOptions, normalise, prepare_document, prepare_validated_bundle,
+};

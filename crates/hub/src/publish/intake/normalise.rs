@@ -19,7 +19,7 @@ use cresset_protocol::{codec, domain};
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::ObjectRecord;
 
-use super::numbering::{numbered, numbered_key};
+use super::numbering::{assigned_version_key, load_assigned_version};
 use super::{destroy_by, related};
 use crate::catalog::ownership::own_versions;
 use crate::catalog::{VERSION_STEP, has_purpose};
@@ -48,7 +48,7 @@ pub struct IntakeOptions {
 
 impl IntakeOptions {
     /// The options that a plan was made with, as far as they had any effect.
-    pub fn of_plan(plan: &PlanFile) -> Self {
+    pub fn from_plan(plan: &PlanFile) -> Self {
         let overrides = || plan.objects.iter().filter_map(|object| object.overrides);
         Self {
             label: overrides().find_map(|overrides| overrides.label),
@@ -61,7 +61,7 @@ impl IntakeOptions {
 }
 
 /// Decodes and normalises a submitted file, applies the options, and gives every object a UUID and a version.
-pub fn take_in(
+pub fn prepare_document(
     service: &Publisher,
     format: &dyn Format,
     bytes: Vec<u8>,
@@ -71,8 +71,8 @@ pub fn take_in(
     // An operator may also approve or explain an edition, which must then be the document that a publish would plan.
     let bytes =
         if is_imported_edition(&bytes) { identify_edition(service, &bytes, None)?.edition.document } else { bytes };
-    let (mut document, mut amendments) = amend(service, format, bytes, options, user)?;
-    if related::applies_to(format) {
+    let (mut document, mut amendments) = normalise_and_amend(service, format, bytes, options, user)?;
+    if related::applies_to_format(format) {
         document = related::renumber_resent(service, document, &mut amendments, options.matchable)?;
     }
     Ok((document, amendments))
@@ -91,9 +91,9 @@ pub(in crate::publish) fn identify_edition(
     document: &[u8],
     owner: Option<ObjectUuid>,
 ) -> Result<ScreenedEdition, PublishError> {
-    let secret = secret(service)?;
-    let erased_values = service.suppressions.values();
-    let screener = service.suppressions.screening()?.map(RefCell::new);
+    let secret = load_uuid_secret(service)?;
+    let erased_values = service.suppressions.suppressed_values();
+    let screener = service.suppressions.start_screening()?.map(RefCell::new);
 
     // The parser's callback can neither fail nor mutate, so it leaves its findings in these cells.
     let withdrawn = RefCell::new(BTreeSet::new());
@@ -105,7 +105,7 @@ pub(in crate::publish) fn identify_edition(
 
         // Other hubs' erasures are known here only through their withdrawals.
         let Some(screener) = &screener else { return false };
-        match screener.borrow_mut().withdrawn_with_cell(text) {
+        match screener.borrow_mut().find_withdrawal_of_cell(text) {
             Ok(None) => return false,
             Ok(Some(object)) => {
                 withdrawn.borrow_mut().insert(object);
@@ -127,16 +127,16 @@ pub(in crate::publish) fn identify_edition(
 
 /// Normalises a document, and writes the operator's label, distribution and a version into each event that needs
 /// them. Also returns what was changed, for the audit record.
-fn amend(
+fn normalise_and_amend(
     service: &Publisher,
     format: &dyn Format,
     bytes: Vec<u8>,
     options: IntakeOptions,
     user: Option<u32>,
 ) -> Result<(Vec<u8>, EventAmendments), PublishError> {
-    let secret = secret(service)?;
-    let mut normalised = normalise_with(service, format, bytes, &secret)?;
-    if related::applies_to(format) {
+    let secret = load_uuid_secret(service)?;
+    let mut normalised = normalise_with_secret(service, format, bytes, &secret)?;
+    if related::applies_to_format(format) {
         normalised.document = related::separate_reused_ids(service, normalised.document, &secret)?;
     }
 
@@ -159,14 +159,14 @@ fn amend(
         let stated = event.timestamp.map(ObjectVersion);
         let content_digest = event.digest.unwrap_or_default();
         let version = match stated {
-            Some(stated) if is_overridden => version_with(service, &uuid, stated, &requested)?,
+            Some(stated) if is_overridden => choose_version_for_overrides(service, &uuid, stated, &requested)?,
             Some(stated) => stated,
-            None => version_of_content(service, &uuid, &secret, content_digest, &requested, options)?,
+            None => assign_version_by_content(service, &uuid, &secret, content_digest, &requested, options)?,
         };
 
         let stated_version = stated.filter(|stated| *stated != version);
         let overrides = is_overridden.then_some(Overrides { stated_version, user, ..requested });
-        let warning = unapplied(&event, options);
+        let warning = warn_of_unapplied_label(&event, options);
         amendments.insert((uuid, version), EventAmendment { overrides, warning, ..EventAmendment::default() });
         edits.push(Amendment { label, distribution: level, timestamp: Some(version.0) });
     }
@@ -174,21 +174,21 @@ fn amend(
     Ok((format.amend(normalised.document, &edits)?, amendments))
 }
 
-/// [`take_in`] without options for a STIX bundle whose UUID this hub has just made, and whose objects are validated. Nothing is parsed.
+/// [`prepare_document`] without options for a STIX bundle whose UUID this hub has just made, and whose objects are validated. Nothing is parsed.
 pub fn prepare_validated_bundle(service: &Publisher, uuid: ObjectUuid, bundle: &str) -> Result<Vec<u8>, PublishError> {
-    let secret = secret(service)?;
+    let secret = load_uuid_secret(service)?;
     cresset_interop::stix::normalise_validated(uuid, bundle, |digest| {
-        version_of_content(service, &uuid, &secret, digest, &Overrides::default(), IntakeOptions::default())
+        assign_version_by_content(service, &uuid, &secret, digest, &Overrides::default(), IntakeOptions::default())
             .map(|version| version.0)
     })
 }
 
-/// [`take_in`] for a connector, which sets versions itself.
+/// [`prepare_document`] for a connector, which sets versions itself.
 pub fn normalise(service: &Publisher, format: &dyn Format, bytes: Vec<u8>) -> Result<Vec<u8>, PublishError> {
-    Ok(normalise_with(service, format, bytes, &secret(service)?)?.document)
+    Ok(normalise_with_secret(service, format, bytes, &load_uuid_secret(service)?)?.document)
 }
 
-fn normalise_with(
+fn normalise_with_secret(
     service: &Publisher,
     format: &dyn Format,
     bytes: Vec<u8>,
@@ -197,7 +197,7 @@ fn normalise_with(
     Ok(format.normalise(decode(bytes, DOCUMENT_BYTES_MAX)?, &IntakeContext { secret, groups: &service.group_ids() })?)
 }
 
-fn unapplied(event: &IntakeSummary, options: IntakeOptions) -> Option<Warning> {
+fn warn_of_unapplied_label(event: &IntakeSummary, options: IntakeOptions) -> Option<Warning> {
     let asked = options.label.filter(|label| !event.takes_label(*label))?;
     match event.label {
         StatedLabel::Tag(stated) | StatedLabel::InText(stated) if stated != asked => {
@@ -208,7 +208,7 @@ fn unapplied(event: &IntakeSummary, options: IntakeOptions) -> Option<Warning> {
 }
 
 /// Returns the stated version, or a later one if it was already published with different overrides: versions are immutable.
-fn version_with(
+fn choose_version_for_overrides(
     service: &Publisher,
     uuid: &ObjectUuid,
     stated: ObjectVersion,
@@ -230,7 +230,7 @@ fn version_with(
 
 /// Versions an event without a timestamp by the time its content was first seen. The result is stored, so that resubmitting the
 /// file is idempotent and a saved plan still matches it.
-fn version_of_content(
+fn assign_version_by_content(
     service: &Publisher,
     uuid: &ObjectUuid,
     secret: &[u8; 32],
@@ -239,7 +239,7 @@ fn version_of_content(
     options: IntakeOptions,
 ) -> Result<ObjectVersion, PublishError> {
     let digest = domain::NATIVE.digest(&[&secret[..], &content_digest[..], &codec::encode(overrides)[..]]);
-    let last_assigned = numbered(service, uuid)?;
+    let last_assigned = load_assigned_version(service, uuid)?;
 
     let mut newest_stored = None;
     let mut is_outdated = false;
@@ -262,7 +262,7 @@ fn version_of_content(
     // Otherwise take the current time, but stay above every earlier version.
     let last = newest_stored.max(last_assigned.map(|(version, _)| version));
     let version = last.map_or(0, |last| last.saturating_add(VERSION_STEP)).max(service.log.now().0);
-    service.store.cursors.set_cursor(&numbered_key(uuid), &[&version.to_be_bytes()[..], &digest].concat())?;
+    service.store.cursors.set_cursor(&assigned_version_key(uuid), &[&version.to_be_bytes()[..], &digest].concat())?;
     Ok(ObjectVersion(version))
 }
 
@@ -271,7 +271,7 @@ fn lacks_marking(service: &Publisher, record: &ObjectRecord, options: IntakeOpti
     if options.matchable && !has_purpose(record, MATCHABLE_PURPOSE) {
         return Ok(true);
     }
-    options.destroy_by.map_or(Ok(false), |time| destroy_by::outlives(service, record, time))
+    options.destroy_by.map_or(Ok(false), |time| destroy_by::is_kept_beyond(service, record, time))
 }
 
 /// Whether a version is an edition of a feed that is old, or has used up a quarter of its retention period.
@@ -289,11 +289,11 @@ pub(in crate::publish) fn feed_key(feed: &ObjectUuid) -> String {
 }
 
 /// The secret that UUIDs are derived with. Releases up to 0.4.0 stored a random one, which stays in use.
-fn secret(service: &Publisher) -> Result<[u8; 32], PublishError> {
+fn load_uuid_secret(service: &Publisher) -> Result<[u8; 32], PublishError> {
     if let Some(secret) = service.store.cursors.cursor(SECRET_KEY)?.and_then(|row| row.try_into().ok()) {
         return Ok(secret);
     }
-    let secret = service.secrets.for_uuids();
+    let secret = service.secrets.derive_uuid_secret();
     service.store.cursors.set_cursor(SECRET_KEY, &secret)?;
     Ok(secret)
 }

@@ -11,29 +11,29 @@ pub(in crate::publish) fn is_numbered_here(
     uuid: &ObjectUuid,
     version: ObjectVersion,
 ) -> Result<bool, StoreError> {
-    Ok(numbered(service, uuid)?.is_some_and(|(numbered, _)| numbered == version.0))
+    Ok(load_assigned_version(service, uuid)?.is_some_and(|(numbered, _)| numbered == version.0))
 }
 
 /// The last version number that this hub assigned to an object, and the digest of that version's content.
-pub(in crate::publish) fn numbered(
+pub(in crate::publish) fn load_assigned_version(
     service: &Publisher,
     uuid: &ObjectUuid,
 ) -> Result<Option<(u64, Vec<u8>)>, StoreError> {
-    Ok(service.store.cursors.cursor(&numbered_key(uuid))?.and_then(|row| {
+    Ok(service.store.cursors.cursor(&assigned_version_key(uuid))?.and_then(|row| {
         let (version, digest) = row.split_first_chunk()?;
         Some((u64::from_be_bytes(*version), digest.to_vec()))
     }))
 }
 
 /// Forgets the content of the last assigned version, so that the same content gets the next one.
-pub(in crate::publish) fn retire(
+pub(in crate::publish) fn forget_content_digest(
     service: &Publisher,
     uuid: &ObjectUuid,
     last: ObjectVersion,
 ) -> Result<(), StoreError> {
-    service.store.cursors.set_cursor(&numbered_key(uuid), &last.0.to_be_bytes())
+    service.store.cursors.set_cursor(&assigned_version_key(uuid), &last.0.to_be_bytes())
 }
 
-pub(in crate::publish) fn numbered_key(uuid: &ObjectUuid) -> String {
+pub(in crate::publish) fn assigned_version_key(uuid: &ObjectUuid) -> String {
     format!("intake/version/{}", uuid.hyphenated())
 }

@@ -12,19 +12,19 @@ use crate::review::RememberedAnswers;
 /// Parses a document and marks its objects by their labels, source defaults, restriction hints in text, and the detectors.
 ///
 /// Detectors split units, so unit numbers always refer to the result of this function.
-pub(in crate::publish) fn read(
+pub(in crate::publish) fn parse_and_mark(
     service: &Publisher,
     engine: &Engine,
     format: &(dyn Format + Sync),
     native: &[u8],
 ) -> Result<Vec<ParsedObject>, PublishError> {
     // STIX documents also inherit markings from each other.
-    if related::applies_to(format) {
-        return related::read(service, engine, native, &[]);
+    if related::applies_to_format(format) {
+        return related::parse_and_mark_stix(service, engine, native, &[]);
     }
 
     let objects = format.parse_all(native).map_err(PublishError::Parse)?;
-    let with_answers = RememberedAnswers::beside(&service.store, objects)?;
+    let with_answers = RememberedAnswers::load_for_objects(&service.store, objects)?;
     let results = parallel::PUBLISH.map(with_answers, |(mut parsed, answers)| -> Result<_, PublishError> {
         marking::apply_labels(engine, format, &answers, &mut parsed)?;
         marking::apply_detectors(service, format, &answers, &mut parsed)?;
@@ -42,17 +42,21 @@ pub(in crate::publish) fn read(
 }
 
 /// Parses a single-object document and gives it the markings that it would get if published now.
-pub fn read_one(service: &Publisher, format: &(dyn Format + Sync), native: &[u8]) -> Result<CtiObject, PublishError> {
+pub fn read_single_object(
+    service: &Publisher,
+    format: &(dyn Format + Sync),
+    native: &[u8],
+) -> Result<CtiObject, PublishError> {
     Ok(read_with_warnings(service, format, native)?.object)
 }
 
-/// Like [`read_one`], and also returns the warnings.
+/// Like [`read_single_object`], and also returns the warnings.
 pub fn read_with_warnings(
     service: &Publisher,
     format: &(dyn Format + Sync),
     native: &[u8],
 ) -> Result<ParsedObject, PublishError> {
-    let mut objects = read(service, &service.policy.current(), format, native)?;
+    let mut objects = parse_and_mark(service, &service.policy.current_engine(), format, native)?;
     match (objects.pop(), objects.len()) {
         (Some(one), 0) => Ok(one),
         (one, others) => Err(PublishError::Parse(ParseError::Several(others + usize::from(one.is_some())))),

@@ -6,7 +6,7 @@ use cresset_protocol::object::units::Units;
 use super::normalise;
 use crate::catalog::ownership::own_versions;
 use crate::catalog::stored_view;
-use crate::publish::{PublishError, Publisher, read_one};
+use crate::publish::{PublishError, Publisher, read_single_object};
 
 /// Maximum units for rebuilding a stored copy for comparison, which takes many times its size in memory.
 const REBUILT_UNITS_MAX: usize = 20_000;
@@ -29,7 +29,7 @@ pub(in crate::publish) fn adopt_stored_digest(
     let is_same_when_normalised = || {
         let format = service.catalog.formats.get(&object.media_type).ok()?;
         let document = normalise::normalise(service, format, format.rebuild(&view).ok()?).ok()?;
-        Some(are_equal(&read_one(service, format, &document).ok()?.units, &object.units))
+        Some(are_equal(&read_single_object(service, format, &document).ok()?.units, &object.units))
     };
 
     let is_same = are_equal(view.units(), &object.units)

@@ -33,12 +33,12 @@ pub struct PlanApproval {
 }
 
 /// Who gave these approvals.
-pub fn approvers(approvals: &[PlanApproval]) -> BTreeSet<Approver> {
+pub fn collect_approvers(approvals: &[PlanApproval]) -> BTreeSet<Approver> {
     approvals.iter().map(|approval| approval.by).collect()
 }
 
 /// When a plan expires.
-pub const fn until(plan: &PlanFile) -> UnixSeconds {
+pub const fn plan_expiry(plan: &PlanFile) -> UnixSeconds {
     UnixSeconds(plan.made.0.saturating_add(PLAN_SECONDS_MAX))
 }
 
@@ -49,9 +49,9 @@ pub fn read_approval(row: &[u8]) -> Option<PlanApproval> {
 
 impl Publisher {
     /// Reads a plan for execution, with its approvers.
-    pub fn approved(&self, user: Option<u32>, file: &[u8]) -> Result<ApprovedPlan, ServiceError> {
+    pub fn load_approved_plan(&self, user: Option<u32>, file: &[u8]) -> Result<ApprovedPlan, ServiceError> {
         let file = self.read_plan(file)?;
-        let approvers = approvers(&self.approvals(&file.digest())?);
+        let approvers = collect_approvers(&self.load_approvals(&file.digest())?);
         Ok(ApprovedPlan { file, publisher: user, approvers })
     }
 
@@ -64,7 +64,7 @@ impl Publisher {
 
         let now = self.log.now();
         // The date is the plan's own claim; one in the future would never expire.
-        if plan.made > now || until(&plan) <= now {
+        if plan.made > now || plan_expiry(&plan) <= now {
             let days = PLAN_SECONDS_MAX / 86_400;
             return Err(ServiceError::usage(format!("the plan was not made within the last {days} days"))
                 .hint("`cresset publish FILE --dry-run --plan-out PLAN` makes a new one"));
@@ -73,10 +73,10 @@ impl Publisher {
     }
 
     /// The stored approvals of a plan.
-    pub fn approvals(&self, plan: &PlanDigest) -> Result<Vec<PlanApproval>, ServiceError> {
+    pub fn load_approvals(&self, plan: &PlanDigest) -> Result<Vec<PlanApproval>, ServiceError> {
         // Ignore approvals by Unix users if the configuration no longer allows them.
         let is_allowed = |approval: &PlanApproval| {
-            approval.by.user & CONSOLE_USER_BIT != 0 || self.policy.second_person.counts(SignInMethod::UnixUser)
+            approval.by.user & CONSOLE_USER_BIT != 0 || self.policy.second_person.accepts_method(SignInMethod::UnixUser)
         };
 
         // Damaged rows are ignored.

@@ -14,7 +14,7 @@ use crate::catalog::history;
 use crate::membership::MembershipSnapshot;
 use crate::order::PublishParameters;
 use crate::parallel;
-use crate::publish::versions::stored::stored_object;
+use crate::publish::versions::stored::rebuild_stored_object;
 use crate::publish::{PlannedPublish, PublishError, Publisher, derived};
 
 /// A local version that some hubs lack because they joined after its release.
@@ -32,40 +32,40 @@ pub(crate) fn plan_history(
     snapshot: &MembershipSnapshot,
     candidates: Vec<&HistoryCandidate>,
 ) -> Result<Vec<PlannedPublish>, PublishError> {
-    let engine = service.policy.for_release(snapshot)?;
+    let engine = service.policy.engine_for_release(snapshot)?;
     let planner = Planner::new(service, snapshot, &engine, &PublishParameters::default())?;
 
     let mut plans = Vec::with_capacity(candidates.len());
-    for planned in parallel::PUBLISH.map(candidates, |candidate| plan_one(&planner, candidate)) {
+    for planned in parallel::PUBLISH.map(candidates, |candidate| plan_candidate(&planner, candidate)) {
         match planned {
             Ok(planned) => plans.extend(planned),
-            Err(error) if error.is_passing() => return Err(error),
+            Err(error) if error.is_transient() => return Err(error),
             Err(error) => tracing::warn!(%error, "cannot plan an object as history"),
         }
     }
 
-    derived::attach(service, &mut plans, None)?;
-    suppressed::screen(service, &mut plans, None)?;
+    derived::attach_inputs(service, &mut plans, None)?;
+    suppressed::screen_plans(service, &mut plans, None)?;
     Ok(plans)
 }
 
-fn plan_one(planner: &Planner<'_>, candidate: &HistoryCandidate) -> Result<Option<PlannedPublish>, PublishError> {
+fn plan_candidate(planner: &Planner<'_>, candidate: &HistoryCandidate) -> Result<Option<PlannedPublish>, PublishError> {
     let HistoryCandidate { copy, earlier, record, hubs } = candidate;
     let service = planner.service;
     let view = service.catalog.open_if_readable(&copy.object)?;
     let Some(view) = view.filter(|view| view.share().origin_proof.is_none()) else { return Ok(None) };
-    let Some(mut object) = stored_object(service, &view, earlier) else { return Ok(None) };
+    let Some(mut object) = rebuild_stored_object(service, &view, earlier) else { return Ok(None) };
 
     // If the default label of its source has changed, the object no longer matches its root, and is refused.
     planner.engine.label(&mut object);
 
-    let mut parameters = PublishParameters::of(earlier, None);
+    let mut parameters = PublishParameters::from_release_audit(earlier, None);
     parameters.addressing.to.retain(|named| planner.recipients.iter().any(|recipient| recipient.hub == *named));
-    let mut planned = planner.plan(ParsedObject { object, warnings: Vec::new() }, &parameters)?;
+    let mut planned = planner.plan_object(ParsedObject { object, warnings: Vec::new() }, &parameters)?;
     planned.plan = planned.plan.into_history(planner.engine, earlier, &record.scope, hubs)?;
     planned.seed = view.seed().cloned();
 
-    let key = history::release_key(&copy.object, history::releases(&service.store, copy)?.len());
+    let key = history::release_key(&copy.object, history::load_history_releases(&service.store, copy)?.len());
     planned.history = Some(Box::new((*record, key)));
     Ok(Some(planned))
 }

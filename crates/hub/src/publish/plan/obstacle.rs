@@ -6,9 +6,9 @@ use cresset_interop::Warning;
 use cresset_interop::intake::{IntakeSummary, StatedLabel};
 use cresset_protocol::object::marking::Tlp;
 
-use crate::order::{PublishParameters, distribution_words};
+use crate::order::{PublishParameters, describe_misp_distribution};
 use crate::publish::{PlannedPublish, ReleaseObstacle};
-use crate::review::open_signs;
+use crate::review::unresolved_signs;
 
 /// Baseline rules that follow from the event's own label, distribution and addressing.
 const HANDLING_RULES: [&str; 7] = [
@@ -25,7 +25,7 @@ const REVIEW_COMMAND: &str = "cresset review answer ID --label COLOUR --reason T
 const WHY_NOT_COMMAND: &str = "cresset policy why-not FILE HUB";
 
 /// Explains a plan that releases nothing.
-pub(in crate::publish) fn of(
+pub(in crate::publish) fn explain_unreleased(
     planned: &PlannedPublish,
     event: &IntakeSummary,
     parameters: &PublishParameters,
@@ -72,11 +72,11 @@ fn find_general_obstacle(planned: &PlannedPublish) -> Option<ReleaseObstacle> {
         }
     }
 
-    if let Some(explanation) = policy_words(planned) {
+    if let Some(explanation) = describe_blocking_rules(planned) {
         return Some(new_obstacle(&explanation, Some(WHY_NOT_COMMAND)));
     }
 
-    if planned.parsed.object.marking.held.is_some() && !open_signs(&planned.parsed).is_empty() {
+    if planned.parsed.object.marking.held.is_some() && !unresolved_signs(&planned.parsed).is_empty() {
         let reason = "its text hints at a restriction that its label does not cover";
         return Some(new_obstacle(reason, Some(REVIEW_COMMAND)));
     }
@@ -141,7 +141,7 @@ fn explain_handling(
         _ => None,
     };
     if let Some(level) = blocking_distribution {
-        remedies.push(&distribution_words(level), "--distribution connected");
+        remedies.push(&describe_misp_distribution(level), "--distribution connected");
     } else if marking.groups.is_some() {
         let reason = "it is limited to a sharing group that has none of the recipients in it; choose another group or \
                       distribution in MISP and export it again";
@@ -157,7 +157,7 @@ fn explain_handling(
 
     // If no option would help, quote the rules that withheld it.
     if remedies.options.is_empty() {
-        return new_obstacle(&container_rules(planned).join("; "), Some(WHY_NOT_COMMAND));
+        return new_obstacle(&list_container_rules(planned).join("; "), Some(WHY_NOT_COMMAND));
     }
 
     ReleaseObstacle {
@@ -169,7 +169,7 @@ fn explain_handling(
 }
 
 /// The text of the rules, if any, that would withhold the event from every hub regardless of its label.
-fn policy_words(planned: &PlannedPublish) -> Option<String> {
+fn describe_blocking_rules(planned: &PlannedPublish) -> Option<String> {
     let mut explanations = BTreeSet::new();
     for hub in &planned.plan.hubs {
         let rules = &hub.held.first()?.rules;
@@ -178,7 +178,7 @@ fn policy_words(planned: &PlannedPublish) -> Option<String> {
     Some(Vec::from_iter(explanations).join("; "))
 }
 
-fn container_rules(planned: &PlannedPublish) -> Vec<&str> {
+fn list_container_rules(planned: &PlannedPublish) -> Vec<&str> {
     let rules = planned.plan.hubs.iter().filter_map(|hub| hub.held.first()?.rules.first());
     Vec::from_iter(rules.map(|rule| rule.words.as_str()).collect::<BTreeSet<_>>())
 }

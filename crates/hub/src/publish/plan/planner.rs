@@ -11,19 +11,19 @@ use super::obstacle;
 use crate::membership::MembershipSnapshot;
 use crate::order::PublishParameters;
 use crate::parallel;
-use crate::publish::intake::parsing::read;
+use crate::publish::intake::parsing::parse_and_mark;
 use crate::publish::intake::{destroy_by, matchable, related};
 use crate::publish::{Derivation, PlannedPublish, PublishError, Publisher, derived};
 use crate::review::quality::report::QualityFindings;
 
 /// Parses a document and plans each object in it.
-pub fn plan(
+pub fn parse_and_plan(
     service: &Publisher,
     native: &[u8],
     parameters: &PublishParameters,
 ) -> Result<Vec<PlannedPublish>, PublishError> {
     let snapshot = service.membership.snapshot();
-    let engine = service.policy.for_release(&snapshot)?;
+    let engine = service.policy.engine_for_release(&snapshot)?;
     plan_document(service, &snapshot, &engine, native, parameters)
 }
 
@@ -35,7 +35,7 @@ pub(in crate::publish) fn plan_document(
     native: &[u8],
     parameters: &PublishParameters,
 ) -> Result<Vec<PlannedPublish>, PublishError> {
-    let objects = read(service, engine, service.format(parameters.media_type.as_deref()), native)?;
+    let objects = parse_and_mark(service, engine, service.find_format(parameters.media_type.as_deref()), native)?;
     plan_objects(service, snapshot, engine, native, objects, parameters)
 }
 
@@ -48,22 +48,22 @@ pub(in crate::publish) fn plan_objects(
     mut objects: Vec<ParsedObject>,
     parameters: &PublishParameters,
 ) -> Result<Vec<PlannedPublish>, PublishError> {
-    let format = service.format(parameters.media_type.as_deref());
+    let format = service.find_format(parameters.media_type.as_deref());
 
     // These options become part of the markings, so they must be applied before policy decides.
     for parsed in &mut objects {
-        destroy_by::apply(service, &mut parsed.object, parameters)?;
+        destroy_by::apply_to_object(service, &mut parsed.object, parameters)?;
     }
-    for parsed in objects.iter_mut().filter(|parsed| matchable::is_asked(&parsed.object, parameters)) {
-        matchable::mark(&mut parsed.object)?;
+    for parsed in objects.iter_mut().filter(|parsed| matchable::is_requested(&parsed.object, parameters)) {
+        matchable::add_purpose(&mut parsed.object)?;
     }
 
-    let mut plans = plan_under(service, snapshot, engine, objects, parameters)?;
+    let mut plans = plan_with_engine(service, snapshot, engine, objects, parameters)?;
 
     let schema = format.schema();
-    let benign_values = service.benign.guard();
+    let benign_values = service.benign.current_guard();
     parallel::PUBLISH.map(plans.iter_mut().collect(), |planned: &mut PlannedPublish| {
-        planned.quality = service.checks.examine(&benign_values, schema, &planned.parsed.object, &planned.plan);
+        planned.quality = service.checks.check_object(&benign_values, schema, &planned.parsed.object, &planned.plan);
     });
 
     if plans.iter().any(|planned| planned.plan.releases_nothing()) {
@@ -72,8 +72,8 @@ pub(in crate::publish) fn plan_objects(
                 continue;
             }
 
-            let mut obstacle = obstacle::of(planned, &event, parameters);
-            let is_matchable = matchable::is_asked(&planned.parsed.object, parameters);
+            let mut obstacle = obstacle::explain_unreleased(planned, &event, parameters);
+            let is_matchable = matchable::is_requested(&planned.parsed.object, parameters);
             if is_matchable {
                 // A matchable object is meant to stay local, so do not ask a reviewer about its distribution.
                 obstacle.distribution = None;
@@ -81,7 +81,7 @@ pub(in crate::publish) fn plan_objects(
             planned.obstacle = Some(obstacle);
 
             // Store unreleased STIX documents too: they may restrict other documents, or become releasable through them.
-            planned.keep_at_home = is_matchable || related::applies_to(format);
+            planned.store_unreleased = is_matchable || related::applies_to_format(format);
         }
     }
     Ok(plans)
@@ -94,11 +94,11 @@ pub fn plan_as_marked(
     parameters: &PublishParameters,
 ) -> Result<Vec<PlannedPublish>, PublishError> {
     let snapshot = service.membership.snapshot();
-    let engine = service.policy.for_release(&snapshot)?;
-    plan_under(service, &snapshot, &engine, vec![object], parameters)
+    let engine = service.policy.engine_for_release(&snapshot)?;
+    plan_with_engine(service, &snapshot, &engine, vec![object], parameters)
 }
 
-fn plan_under(
+fn plan_with_engine(
     service: &Publisher,
     snapshot: &MembershipSnapshot,
     engine: &Engine,
@@ -106,9 +106,9 @@ fn plan_under(
     parameters: &PublishParameters,
 ) -> Result<Vec<PlannedPublish>, PublishError> {
     let planner = Planner::new(service, snapshot, engine, parameters)?;
-    let planned = parallel::PUBLISH.map(objects, |parsed| planner.plan(parsed, parameters));
+    let planned = parallel::PUBLISH.map(objects, |parsed| planner.plan_object(parsed, parameters));
     let mut plans = planned.into_iter().collect::<Result<Vec<PlannedPublish>, PublishError>>()?;
-    derived::attach(service, &mut plans, parameters.derived_from.as_deref())?;
+    derived::attach_inputs(service, &mut plans, parameters.derived_from.as_deref())?;
     Ok(plans)
 }
 
@@ -129,16 +129,16 @@ impl<'a> Planner<'a> {
     ) -> Result<Self, PublishError> {
         let own = snapshot.roster.hub(&service.me).ok_or(PublishError::NotListed)?;
         if parameters.urgent {
-            service.log.urgency.note();
+            service.log.urgency.record_urgent_work();
         }
         let lane = if parameters.urgent { Lane::Urgent } else { Lane::Normal };
         let origin = ReleaseOrigin { hub: service.me, country: own.country, now: service.log.now(), lane };
-        let recipients = recipients(snapshot, &service.me);
+        let recipients = list_possible_recipients(snapshot, &service.me);
         Ok(Self { service, engine, roster: snapshot.roster.digest(), recipients, origin })
     }
 
     /// Lets policy decide which hub gets which units of an object.
-    pub(in crate::publish) fn plan(
+    pub(in crate::publish) fn plan_object(
         &self,
         mut parsed: ParsedObject,
         parameters: &PublishParameters,
@@ -165,8 +165,8 @@ impl<'a> Planner<'a> {
             suppressed: None,
             derivation: Derivation::None,
             history: None,
-            keep_at_home: false,
-            earlier: Vec::new(),
+            store_unreleased: false,
+            earlier_holders: Vec::new(),
             has_unknown_holders: false,
             remaining_holders: BTreeSet::new(),
             superseded: None,
@@ -177,7 +177,7 @@ impl<'a> Planner<'a> {
 }
 
 /// Every hub that could be a recipient, as policy sees it.
-pub fn recipients(snapshot: &MembershipSnapshot, me: &HubId) -> Vec<Recipient> {
+pub fn list_possible_recipients(snapshot: &MembershipSnapshot, me: &HubId) -> Vec<Recipient> {
     let others = snapshot.roster.hubs().iter().filter(|hub| hub.id != *me);
     others
         .map(|hub| Recipient {

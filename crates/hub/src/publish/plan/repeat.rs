@@ -10,32 +10,32 @@ use cresset_protocol::ids::HubId;
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
 
-use crate::catalog::ownership::{Recipients, own_versions, recipients};
+use crate::catalog::ownership::{Recipients, load_recipients, own_versions};
 use crate::publish::intake::destroy_by;
 use crate::publish::{PlannedPublish, PublishError, Publisher};
 
 /// Rejects an earlier destroy-by time for a stored version, which would otherwise succeed as a repeat.
-pub(in crate::publish) fn check(service: &Publisher, planned: &PlannedPublish) -> Result<(), PublishError> {
+pub(in crate::publish) fn check_destroy_by(service: &Publisher, planned: &PlannedPublish) -> Result<(), PublishError> {
     let object = &planned.parsed.object;
     let Some(time) = object.marking.destroy_by else { return Ok(()) };
     let Some(copy) =
-        stored_versions(service, planned)?.into_iter().rfind(|record| record.object.version == object.version)
+        load_stored_versions(service, planned)?.into_iter().rfind(|record| record.object.version == object.version)
     else {
         return Ok(());
     };
 
-    if destroy_by::outlives(service, &copy, time)? {
+    if destroy_by::is_kept_beyond(service, &copy, time)? {
         return Err(PublishError::EarlierDestroyBy { uuid: object.uuid.hyphenated(), version: object.version });
     }
     Ok(())
 }
 
 /// The hubs that were given more of the current version than this plan gives them.
-pub(in crate::publish) fn remaining_holders(
+pub(in crate::publish) fn find_remaining_holders(
     service: &Publisher,
     planned: &PlannedPublish,
 ) -> Result<BTreeSet<HubId>, StoreError> {
-    let records = stored_versions(service, planned)?;
+    let records = load_stored_versions(service, planned)?;
     let copies = records.iter().rev().take_while(|copy| copy.object.version == planned.plan.version);
 
     let receiving = planned.plan.hubs.iter().filter(|hub| hub.view.is_some());
@@ -43,7 +43,7 @@ pub(in crate::publish) fn remaining_holders(
 
     let mut holders = BTreeSet::new();
     for copy in copies.filter(|copy| copy.standing == ObjectStatus::Own) {
-        let tables = match recipients(&service.catalog, copy)? {
+        let tables = match load_recipients(&service.catalog, copy)? {
             Recipients::Recorded(tables) => tables,
 
             // A restore has lost which units these hubs got, so they count only if they get nothing now.
@@ -72,7 +72,7 @@ fn count_released_units(table: &ReleaseAudit, position: usize) -> usize {
 }
 
 /// The local copies of the object, oldest first. Empty for imports and history, which have no publish options.
-fn stored_versions(service: &Publisher, planned: &PlannedPublish) -> Result<Vec<ObjectRecord>, StoreError> {
+fn load_stored_versions(service: &Publisher, planned: &PlannedPublish) -> Result<Vec<ObjectRecord>, StoreError> {
     if planned.foreign.is_some() || planned.history.is_some() {
         return Ok(Vec::new());
     }

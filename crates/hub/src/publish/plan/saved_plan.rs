@@ -7,7 +7,7 @@ use cresset_policy::Overrides;
 use cresset_policy::plan::approval::Approver;
 use cresset_policy::plan::file::{PlanFile, PlannedObject, StalePlanError};
 
-use super::planner::plan;
+use super::planner::parse_and_plan;
 use crate::inputs::DerivationInputs;
 use crate::order::PublishParameters;
 use crate::publish::intake::related;
@@ -25,7 +25,7 @@ pub struct ApprovedPlan {
 }
 
 /// Saves plans in a file that can be approved and executed later. Fails if the roster has changed since planning.
-pub(crate) fn write_down(
+pub(crate) fn build_plan_file(
     service: &Publisher,
     plans: &[PlannedPublish],
     parameters: &PublishParameters,
@@ -67,12 +67,12 @@ pub fn plan_again(
 }
 
 /// Like [`plan_again`], at the end of a hold window. A STIX document without approvals may inherit changed markings.
-pub(in crate::publish) fn plan_held(
+pub(in crate::publish) fn replan_after_hold(
     service: &Publisher,
     native: &[u8],
     approved: &ApprovedPlan,
 ) -> Result<(Vec<PlannedPublish>, PublishParameters), PublishError> {
-    let is_related = related::applies_to(service.format(approved.file.media_type.as_deref()));
+    let is_related = related::applies_to_format(service.find_format(approved.file.media_type.as_deref()));
     let markings = if is_related && approved.approvers.is_empty() { Markings::MayChange } else { Markings::AsSaved };
     replan(service, native, approved, markings)
 }
@@ -87,14 +87,14 @@ enum Markings {
 /// Recovers the parameters with which a plan was made.
 fn restore_parameters(file: &PlanFile) -> Result<PublishParameters, StalePlanError> {
     let first = file.objects.first().ok_or(StalePlanError::Document)?;
-    let mut parameters = PublishParameters::of(&first.table, first.overrides);
+    let mut parameters = PublishParameters::from_release_audit(&first.table, first.overrides);
     parameters.amendments = file
         .objects
         .iter()
         .flat_map(|object| PublishParameters::amendments_of(&object.table, object.overrides))
         .collect();
     parameters.media_type.clone_from(&file.media_type);
-    parameters.derived_from = DerivationInputs::of_plan(file).map(Box::new);
+    parameters.derived_from = DerivationInputs::from_plan(file).map(Box::new);
     Ok(parameters)
 }
 
@@ -107,14 +107,14 @@ fn replan(
 ) -> Result<(Vec<PlannedPublish>, PublishParameters), PublishError> {
     let ApprovedPlan { file, publisher, approvers } = approved;
     let parameters = restore_parameters(file)?;
-    let mut plans = plan(service, native, &parameters)?;
+    let mut plans = parse_and_plan(service, native, &parameters)?;
     if plans.len() != file.objects.len() {
         return Err(StalePlanError::Document.into());
     }
 
     let is_approved = !approvers.is_empty();
     for (saved, current) in file.objects.iter().zip(&mut plans) {
-        current.derivation.check()?;
+        current.derivation.check_not_refused()?;
 
         // A difference is tolerated only if neither the roster nor the policy can have caused it.
         let is_same_roster = current.roster == file.roster;

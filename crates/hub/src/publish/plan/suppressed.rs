@@ -17,12 +17,12 @@ use crate::suppression::{ScreeningContext, SuppressionMatch};
 pub(crate) const OUTDATED: &str = "suppression/outdated/";
 
 /// Notes in each plan whether its object is on the suppression list. `user` is the operator who publishes, if any.
-pub(in crate::publish) fn screen(
+pub(in crate::publish) fn screen_plans(
     service: &Publisher,
     plans: &mut [PlannedPublish],
     user: Option<u32>,
 ) -> Result<(), PublishError> {
-    screen_except(service, plans, user, &|_, _| Ok(false))
+    screen_with_exemptions(service, plans, user, &|_, _| Ok(false))
 }
 
 /// Says whether the content of a withdrawn version may be published again.
@@ -30,13 +30,13 @@ pub(crate) type SuppressionExemption<'a> = &'a dyn Fn(&ObjectUuid, ObjectVersion
 
 /// Records in each plan whether its object has erased or withdrawn content. An imported object may repeat the
 /// withdrawn versions that `is_exempt` accepts.
-pub(in crate::publish) fn screen_except(
+pub(in crate::publish) fn screen_with_exemptions(
     service: &Publisher,
     plans: &mut [PlannedPublish],
     user: Option<u32>,
     is_exempt: SuppressionExemption<'_>,
 ) -> Result<(), PublishError> {
-    let Some(mut screening) = service.suppressions.screening()? else { return Ok(()) };
+    let Some(mut screening) = service.suppressions.start_screening()? else { return Ok(()) };
 
     for planned in plans {
         let object = &planned.parsed.object;
@@ -51,31 +51,34 @@ pub(in crate::publish) fn screen_except(
             || Ok(has_versions && !numbering::is_numbered_here(service, &object.uuid, object.version)?);
         let is_imported = planned.foreign.is_some();
         let may_return = |uuid: &ObjectUuid, version: ObjectVersion| {
-            Ok(is_imported && (is_exempt(uuid, version)? || service.catalog.may_return(uuid, version)?))
+            Ok(is_imported && (is_exempt(uuid, version)? || service.catalog.may_import_again(uuid, version)?))
         };
 
         let by_operator = user.is_some();
         let context =
             ScreeningContext { by_operator, has_stated_version: &has_stated_version, may_return: &may_return };
-        planned.suppressed = screening.check(object, context)?;
+        planned.suppressed = screening.check_object(object, context)?;
     }
     Ok(())
 }
 
-/// [`screen`] for a release. If a rejected version has a stricter label, the served version is withdrawn to honour it.
+/// [`screen_plans`] for a release. If a rejected version has a stricter label, the served version is withdrawn to honour it.
 pub(in crate::publish) fn screen_release(
     service: &Publisher,
     plans: &mut [PlannedPublish],
     user: Option<u32>,
 ) -> Result<(), PublishError> {
-    screen(service, plans, user)?;
-    note_outdated(service, plans)
+    screen_plans(service, plans, user)?;
+    schedule_outdated_withdrawals(service, plans)
 }
 
 /// Schedules the withdrawal of served versions that are less restricted than a rejected newer one.
-pub(in crate::publish) fn note_outdated(service: &Publisher, plans: &[PlannedPublish]) -> Result<(), PublishError> {
+pub(in crate::publish) fn schedule_outdated_withdrawals(
+    service: &Publisher,
+    plans: &[PlannedPublish],
+) -> Result<(), PublishError> {
     for object in plans.iter().filter(|planned| planned.suppressed.is_some()).map(|planned| &planned.parsed.object) {
-        if let Some(served) = wider_version(service, object)? {
+        if let Some(served) = find_less_restricted_version(service, object)? {
             let name = format!("{OUTDATED}{}", object.uuid.hyphenated());
             service.store.cursors.change_cursors([(name, Some(served.to_be_bytes().to_vec()))])?;
             service.suppressions.outdated.notify_one();
@@ -84,16 +87,16 @@ pub(in crate::publish) fn note_outdated(service: &Publisher, plans: &[PlannedPub
     Ok(())
 }
 
-/// Fails if [`screen`] found suppressed content, or an input is invalid.
-pub(in crate::publish) fn check(planned: &PlannedPublish) -> Result<(), PublishError> {
-    planned.derivation.check()?;
+/// Fails if [`screen_plans`] found suppressed content, or an input is invalid.
+pub(in crate::publish) fn check_content_and_inputs(planned: &PlannedPublish) -> Result<(), PublishError> {
+    planned.derivation.check_not_refused()?;
     let Some(SuppressionMatch { cause, unit }) = &planned.suppressed else { return Ok(()) };
     let place = unit.as_ref().map(|(position, type_name)| format!(" (unit #{position}, {type_name})"));
     Err(PublishError::Suppressed { cause: *cause, place: place.unwrap_or_default() })
 }
 
 /// The served version of a local object, if `later` states a stricter TLP for any of its elements.
-fn wider_version(service: &Publisher, later: &CtiObject) -> Result<Option<u64>, StoreError> {
+fn find_less_restricted_version(service: &Publisher, later: &CtiObject) -> Result<Option<u64>, StoreError> {
     let Some(served) = service.catalog.current(&later.uuid)?.live() else { return Ok(None) };
     if served.origin != service.me || served.object.version >= later.version {
         return Ok(None);
@@ -109,7 +112,7 @@ fn wider_version(service: &Publisher, later: &CtiObject) -> Result<Option<u64>, 
         }
     }
 
-    let erased = service.suppressions.values();
+    let erased = service.suppressions.suppressed_values();
     for unit in later.units.iter() {
         let Some(uuid) = unit.uuid else { continue };
         let Some(served_tlp) = labels.get(&(uuid, unit.type_name.clone())) else { continue };
@@ -132,12 +135,13 @@ pub(in crate::publish) fn open_review_cases(
     user: Option<u32>,
 ) -> Result<review::ResolvedCases, PublishError> {
     // The queue must not keep what was erased or withdrawn.
-    let candidates = plans.iter().filter(|planned| check(planned).is_ok()).map(|planned| ReviewCandidate {
-        format: service.format(Some(&planned.parsed.object.media_type)),
-        object: &planned.parsed.object,
-        plan: &planned.plan,
-        overrides: planned.overrides,
-        distribution: planned.obstacle.as_ref().and_then(|obstacle| obstacle.distribution),
-    });
-    Ok(review::note(&service.review, native, &Vec::from_iter(candidates), parameters, user)?)
+    let candidates =
+        plans.iter().filter(|planned| check_content_and_inputs(planned).is_ok()).map(|planned| ReviewCandidate {
+            format: service.find_format(Some(&planned.parsed.object.media_type)),
+            object: &planned.parsed.object,
+            plan: &planned.plan,
+            overrides: planned.overrides,
+            distribution: planned.obstacle.as_ref().and_then(|obstacle| obstacle.distribution),
+        });
+    Ok(review::open_review_cases(&service.review, native, &Vec::from_iter(candidates), parameters, user)?)
 }

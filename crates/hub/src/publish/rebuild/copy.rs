@@ -20,27 +20,32 @@ struct Fullness {
 }
 
 /// Leaves one record at the RELEASE leaf, and none that is served at the leaves of its views.
-pub(super) fn restore(service: &Publisher, release: &LoggedRelease) -> Result<(), StoreError> {
-    keep_fullest(service, release, &release.object)?;
+pub(super) fn restore_local_copy(service: &Publisher, release: &LoggedRelease) -> Result<(), StoreError> {
+    keep_fullest_copy(service, release, &release.object)?;
 
     // The partner sends a lost import again, which a record of it would prevent.
-    let copies = release.copies(service)?;
+    let copies = release.load_own_copies(service)?;
     if release.is_import() || copies.iter().any(|copy| copy.object == release.object && !copy.is_content_lost()) {
         return Ok(());
     }
 
     // Another release of the same version may have the content.
     if copies.iter().all(|copy| copy.standing == ObjectStatus::Own)
-        && let Some(source) = fullest(service, copies.iter().filter(|copy| copy.object_root == release.root()))?
+        && let Some(source) =
+            find_fullest_copy(service, copies.iter().filter(|copy| copy.object_root == release.root()))?
     {
-        return duplicate(service, source, &release.object);
+        return duplicate_copy(service, source, &release.object);
     }
     record_loss(service, release)
 }
 
 /// Keeps at `target` the fullest of the copy there and the recovered views of a release, and removes the others.
-pub(super) fn keep_fullest(service: &Publisher, release: &LoggedRelease, target: &ObjectRef) -> Result<(), StoreError> {
-    let views = recovered_views(service, release)?;
+pub(super) fn keep_fullest_copy(
+    service: &Publisher,
+    release: &LoggedRelease,
+    target: &ObjectRef,
+) -> Result<(), StoreError> {
+    let views = find_recovered_views(service, release)?;
     if views.is_empty() {
         return Ok(());
     }
@@ -49,7 +54,7 @@ pub(super) fn keep_fullest(service: &Publisher, release: &LoggedRelease, target:
     if stored.as_ref().is_none_or(|copy| copy.standing == ObjectStatus::Own) {
         // A payload is encrypted for its log, so it cannot move to another generation.
         let movable = views.iter().filter(|view| view.standing == ObjectStatus::Own && view.object.log == target.log);
-        let Some(best) = fullest(service, stored.iter().chain(movable))? else { return Ok(()) };
+        let Some(best) = find_fullest_copy(service, stored.iter().chain(movable))? else { return Ok(()) };
 
         if best.object != *target {
             service.store.move_to_release(&best.object, target.index, service.log.now())?;
@@ -60,15 +65,15 @@ pub(super) fn keep_fullest(service: &Publisher, release: &LoggedRelease, target:
 }
 
 pub(super) fn remove_views(service: &Publisher, release: &LoggedRelease) -> Result<(), StoreError> {
-    for view in recovered_views(service, release)? {
+    for view in find_recovered_views(service, release)? {
         service.store.remove_redundant_copy(&view.object)?;
     }
     Ok(())
 }
 
 /// The copies at the leaves of a release's views. Withdrawn ones are left out: they stay where their withdrawal will destroy them.
-fn recovered_views(service: &Publisher, release: &LoggedRelease) -> Result<Vec<ObjectRecord>, StoreError> {
-    let mut copies = release.copies(service)?;
+fn find_recovered_views(service: &Publisher, release: &LoggedRelease) -> Result<Vec<ObjectRecord>, StoreError> {
+    let mut copies = release.load_own_copies(service)?;
     copies.retain(|copy| {
         copy.standing != ObjectStatus::Withdrawn && release.views.iter().any(|view| view.envelope == copy.header)
     });
@@ -76,7 +81,7 @@ fn recovered_views(service: &Publisher, release: &LoggedRelease) -> Result<Vec<O
 }
 
 /// The first of the readable copies that show most.
-fn fullest<'r>(
+fn find_fullest_copy<'r>(
     service: &Publisher,
     copies: impl Iterator<Item = &'r ObjectRecord>,
 ) -> Result<Option<&'r ObjectRecord>, StoreError> {
@@ -93,7 +98,7 @@ fn fullest<'r>(
     Ok(best)
 }
 
-fn duplicate(service: &Publisher, source: &ObjectRecord, target: &ObjectRef) -> Result<(), StoreError> {
+fn duplicate_copy(service: &Publisher, source: &ObjectRecord, target: &ObjectRef) -> Result<(), StoreError> {
     let objects = &service.store.objects;
     let view = service.catalog.open_if_readable(&source.object)?.ok_or(StoreError::PayloadLost)?;
     let bytes = objects.payload(&source.object)?.ok_or(StoreError::PayloadLost)?;

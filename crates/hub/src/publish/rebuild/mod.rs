@@ -34,7 +34,7 @@ pub(crate) enum PublishLeaf {
 
 impl PublishLeaf {
     /// The releases and views with an opening in a range, in order. Includes a release that begins before the range and reaches it.
-    pub(crate) fn all_in(service: &Publisher, log: &LogId, range: Range<u64>) -> Result<Vec<Self>, StoreError> {
+    pub(crate) fn find_in_range(service: &Publisher, log: &LogId, range: Range<u64>) -> Result<Vec<Self>, StoreError> {
         let first = range.start.saturating_sub(RELEASE_LEAVES_MAX);
         let count = usize::try_from(range.end - first).unwrap_or(usize::MAX);
 
@@ -82,7 +82,7 @@ impl PublishLeaf {
     }
 
     /// Writes the rows. The caller keeps publishes and withdrawals of the object out meanwhile.
-    pub(crate) fn rebuild(&self, service: &Publisher) -> Result<(), StoreError> {
+    pub(crate) fn rebuild_rows(&self, service: &Publisher) -> Result<(), StoreError> {
         match self {
             Self::Release(object) => match LoggedRelease::read(service, object)? {
                 Some(release) => rebuild_release(service, &release),
@@ -102,10 +102,10 @@ fn rebuild_release(service: &Publisher, release: &LoggedRelease) -> Result<(), S
         return copy::remove_views(service, release);
     }
 
-    pending::begin(&service.store, &release.object)?;
-    copy::restore(service, release)?;
-    rows::restore(service, release)?;
-    pending::finish(&service.store, &release.object)
+    pending::mark_begun(&service.store, &release.object)?;
+    copy::restore_local_copy(service, release)?;
+    rows::restore_for_release(service, release)?;
+    pending::mark_finished(&service.store, &release.object)
 }
 
 /// A history release has no copy of its own. Its key ties it to the copy of the earlier release.
@@ -115,12 +115,12 @@ fn rebuild_history(service: &Publisher, release: &LoggedRelease, record: &Histor
     copies.retain(|copy| copy.object.log == record.parent.log && copy.object.index <= record.parent.index);
     let Some(earlier) = copies.iter().rfind(|copy| copy.header.is_none()) else { return Ok(()) };
 
-    let known = history::releases(&service.store, earlier)?;
+    let known = history::load_history_releases(&service.store, earlier)?;
     if known.iter().all(|other| other.object != release.object) {
-        pending::begin(&service.store, &earlier.object)?;
+        pending::mark_begun(&service.store, &earlier.object)?;
         service.store.restore_publish_key(&history::release_key(&earlier.object, known.len()), &log, index)?;
     }
 
-    copy::keep_fullest(service, release, &earlier.object)?;
-    pending::finish(&service.store, &earlier.object)
+    copy::keep_fullest_copy(service, release, &earlier.object)?;
+    pending::mark_finished(&service.store, &earlier.object)
 }

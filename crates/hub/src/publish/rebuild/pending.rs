@@ -23,32 +23,32 @@ pub(crate) struct PendingInput {
 }
 
 /// Not synced: the first write of the copy syncs it.
-pub(super) fn begin(store: &Store, copy: &ObjectRef) -> Result<(), StoreError> {
-    store.cursors.set_cursor(&row(BEGUN, copy), &[])
+pub(super) fn mark_begun(store: &Store, copy: &ObjectRef) -> Result<(), StoreError> {
+    store.cursors.set_cursor(&row_key(BEGUN, copy), &[])
 }
 
 pub(super) fn is_begun(store: &Store, copy: &ObjectRef) -> Result<bool, StoreError> {
-    Ok(store.cursors.cursor(&row(BEGUN, copy))?.is_some())
+    Ok(store.cursors.cursor(&row_key(BEGUN, copy))?.is_some())
 }
 
 /// Hands a copy on to withdrawals, if its rebuilding was begun.
-pub(super) fn finish(store: &Store, copy: &ObjectRef) -> Result<(), StoreError> {
+pub(super) fn mark_finished(store: &Store, copy: &ObjectRef) -> Result<(), StoreError> {
     if !is_begun(store, copy)? {
         return Ok(());
     }
 
-    store.cursors.set_cursor(&row(COPIES, copy), &codec::encode(copy))?;
-    store.cursors.remove_cursor(&row(BEGUN, copy))
+    store.cursors.set_cursor(&row_key(COPIES, copy), &codec::encode(copy))?;
+    store.cursors.remove_cursor(&row_key(BEGUN, copy))
 }
 
 pub(super) fn add_inputs(store: &Store, derived: &ObjectRef, leaves: &[ParentRef]) -> Result<(), StoreError> {
-    let prefix = row(INPUTS, derived);
+    let prefix = row_key(INPUTS, derived);
     store.cursors.change_cursors(leaves.iter().map(|leaf| {
         let input = PendingInput { derived: *derived, leaf: *leaf };
         (format!("{prefix}/{}", leaf.leaf), Some(codec::encode(&input)))
     }))
 }
 
-fn row(prefix: &str, copy: &ObjectRef) -> String {
+fn row_key(prefix: &str, copy: &ObjectRef) -> String {
     format!("{prefix}{}/{}/{:016x}", copy.uuid, copy.log, copy.index.0)
 }

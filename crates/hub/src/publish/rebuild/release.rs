@@ -47,11 +47,11 @@ impl LoggedRelease {
 
     pub(super) fn is_import(&self) -> bool {
         self.shares.iter().any(|share| share.origin_proof.is_some())
-            || cresset_federation::kept_share(&self.audit).is_some()
+            || cresset_federation::extract_imported_share(&self.audit).is_some()
     }
 
     /// The copies of this version that this hub published, in any release.
-    pub(super) fn copies(&self, service: &Publisher) -> Result<Vec<ObjectRecord>, StoreError> {
+    pub(super) fn load_own_copies(&self, service: &Publisher) -> Result<Vec<ObjectRecord>, StoreError> {
         let mut copies = service.store.version_records(&self.object.uuid, self.object.version)?;
         copies.retain(|copy| copy.origin == service.me);
         Ok(copies)
@@ -65,7 +65,7 @@ impl LoggedRelease {
         }
 
         let ObjectRef { uuid, version, log, index } = self.object;
-        let mut others = self.copies(service)?;
+        let mut others = self.load_own_copies(service)?;
         if others.iter().any(|copy| copy.object == self.object) {
             return Ok(false);
         }

@@ -12,22 +12,22 @@ use super::release::LoggedRelease;
 use crate::catalog::lineage;
 use crate::catalog::ownership::own_versions;
 use crate::publish::Publisher;
-use crate::publish::commit::leaves::publish_key;
+use crate::publish::commit::leaves::derive_publish_key;
 use crate::publish::commit::{input_leaves, logged_owner};
 use crate::publish::intake::normalise::feed_key;
-use crate::publish::intake::numbering::{numbered, numbered_key};
+use crate::publish::intake::numbering::{assigned_version_key, load_assigned_version};
 use crate::publish::supersede::notices::notice_key;
-use crate::publish::versions::stored::stored_object;
+use crate::publish::versions::stored::rebuild_stored_object;
 
-pub(super) fn restore(service: &Publisher, release: &LoggedRelease) -> Result<(), StoreError> {
+pub(super) fn restore_for_release(service: &Publisher, release: &LoggedRelease) -> Result<(), StoreError> {
     let Some(copy) = service.store.objects.object(&release.object)? else { return Ok(()) };
     if release.is_import() {
         return Ok(());
     }
 
-    logged_owner::restore(service, &release.object, &release.audit)?;
+    logged_owner::restore_from_table(service, &release.object, &release.audit)?;
 
-    let inputs = input_leaves::of_table(&release.audit).or_else(|| parents(&release.shares));
+    let inputs = input_leaves::read_from_table(&release.audit).or_else(|| collect_parents(&release.shares));
     restore_inputs(service, &copy.object, inputs)?;
     restore_numbering(service, &copy)?;
     restore_publish_keys(service, release)
@@ -55,7 +55,7 @@ pub(super) fn restore_notice_keys(service: &Publisher, notice: &LoggedRelease) -
 
     for view in &notice.views {
         for copy in earlier.iter().rev() {
-            if service.catalog.views_of(copy)?.iter().any(|held| !held.hubs.is_disjoint(&view.hubs)) {
+            if service.catalog.views_of_copy(copy)?.iter().any(|held| !held.hubs.is_disjoint(&view.hubs)) {
                 let hubs = Vec::from_iter(view.hubs.iter().copied());
                 let key = notice_key(&copy.object.uuid, copy.object.version, &hubs);
                 service.store.restore_publish_key(&key, &view.leaf.log, view.leaf.index)?;
@@ -66,7 +66,7 @@ pub(super) fn restore_notice_keys(service: &Publisher, notice: &LoggedRelease) -
     Ok(())
 }
 
-fn parents(shares: &[PublishShare]) -> Option<Vec<ParentRef>> {
+fn collect_parents(shares: &[PublishShare]) -> Option<Vec<ParentRef>> {
     let parents: Vec<ParentRef> = shares.iter().filter_map(|share| share.parents.clone()).flatten().collect();
     (!parents.is_empty()).then_some(parents)
 }
@@ -75,11 +75,11 @@ fn parents(shares: &[PublishShare]) -> Option<Vec<ParentRef>> {
 fn restore_inputs(service: &Publisher, derived: &ObjectRef, leaves: Option<Vec<ParentRef>>) -> Result<(), StoreError> {
     let ObjectRef { uuid, version, .. } = *derived;
     let Some(leaves) = leaves else {
-        let Some(sources) = lineage::inherited(&service.store, &uuid, version)? else { return Ok(()) };
-        return lineage::record(&service.catalog, uuid, version, sources);
+        let Some(sources) = lineage::load_inherited_sources(&service.store, &uuid, version)? else { return Ok(()) };
+        return lineage::store_sources(&service.catalog, uuid, version, sources);
     };
 
-    lineage::record(&service.catalog, uuid, version, BTreeSet::new())?;
+    lineage::store_sources(&service.catalog, uuid, version, BTreeSet::new())?;
     pending::add_inputs(&service.store, derived, &leaves)
 }
 
@@ -93,12 +93,12 @@ fn restore_numbering(service: &Publisher, copy: &ObjectRecord) -> Result<(), Sto
         cursors.set_cursor(&feed_key(&uuid), &[])?;
     }
 
-    let is_behind = match numbered(service, &uuid)? {
+    let is_behind = match load_assigned_version(service, &uuid)? {
         Some((last, _)) => last < version.0,
         None => is_edition,
     };
     if is_behind {
-        cursors.set_cursor(&numbered_key(&uuid), &version.0.to_be_bytes())?;
+        cursors.set_cursor(&assigned_version_key(&uuid), &version.0.to_be_bytes())?;
     }
     Ok(())
 }
@@ -106,14 +106,14 @@ fn restore_numbering(service: &Publisher, copy: &ObjectRecord) -> Result<(), Sto
 /// A view gets its key only if the whole version and the envelope are back. Otherwise the same file is released again.
 fn restore_publish_keys(service: &Publisher, release: &LoggedRelease) -> Result<(), StoreError> {
     let Some(content) = service.catalog.open_if_readable(&release.object)? else { return Ok(()) };
-    let Some(object) = stored_object(service, &content, &release.table) else { return Ok(()) };
+    let Some(object) = rebuild_stored_object(service, &content, &release.table) else { return Ok(()) };
     let Ok(plans) = release.table.planned_views(&object) else { return Ok(()) };
 
     for (plan, view) in plans.iter().zip(&release.views) {
         if let Some(envelope) = &view.envelope
             && service.store.envelopes.holds_envelope(envelope)?
         {
-            service.store.restore_publish_key(&publish_key(&object, plan), &view.leaf.log, view.leaf.index)?;
+            service.store.restore_publish_key(&derive_publish_key(&object, plan), &view.leaf.log, view.leaf.index)?;
         }
     }
     Ok(())

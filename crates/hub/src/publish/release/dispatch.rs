@@ -1,4 +1,4 @@
-//! The publish path: from a normalised document to signed leaves in this hub's log. [`release_for`] is its entry.
+//! The publish path: from a normalised document to signed leaves in this hub's log. [`publish_document`] is its entry.
 //!
 //! It follows `protocol-spec/01-overview.md`, 1.6 (steps 1 to 5), and `protocol-spec/06-policy.md`, 7 to 9. The caller has run the
 //! file through intake, which gives each object a UUID and a version.
@@ -32,7 +32,7 @@ use std::sync::Arc;
 use cresset_interop::Format;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 
-use super::report::{hold_answer, outcome_answer, planned_answer};
+use super::report::{describe_held_publish, describe_outcome, describe_planned_object};
 use super::unconfirmed;
 use crate::error::ServiceError;
 use crate::membership::MembershipSnapshot;
@@ -62,13 +62,13 @@ pub struct ReleaseRequest {
     /// The normalised document.
     pub native: PublishDocument,
     /// Its recipients, or a saved plan.
-    pub terms: PublishMode,
+    pub mode: PublishMode,
     /// The Unix user who publishes, if known.
     pub publisher: Option<u32>,
     /// Hold window in seconds; the configured one if absent.
     pub hold_s: Option<u64>,
     /// Whether to store an object locally even if no other hub may receive it.
-    pub keep_at_home: bool,
+    pub store_unreleased: bool,
 }
 
 #[derive(Clone, Copy)]
@@ -81,16 +81,16 @@ pub(in crate::publish) enum PublishCaller {
 
 impl ReleaseRequest {
     /// A request without a hold window, for a version that this hub has made from a stored one.
-    pub(in crate::publish) fn revision(
+    pub(in crate::publish) fn for_revision(
         native: PublishDocument,
         parameters: PublishParameters,
         publisher: Option<u32>,
     ) -> Self {
-        Self { native, terms: PublishMode::Order(parameters), publisher, hold_s: Some(0), keep_at_home: true }
+        Self { native, mode: PublishMode::Order(parameters), publisher, hold_s: Some(0), store_unreleased: true }
     }
 
-    pub(in crate::publish) fn format<'s>(&self, service: &'s Publisher) -> &'s dyn Format {
-        service.format(match &self.terms {
+    pub(in crate::publish) fn document_format<'s>(&self, service: &'s Publisher) -> &'s dyn Format {
+        service.find_format(match &self.mode {
             PublishMode::Order(parameters) => parameters.media_type.as_deref(),
             PublishMode::Plan(approved) => approved.file.media_type.as_deref(),
         })
@@ -106,11 +106,14 @@ pub(in crate::publish) struct DocumentPlans {
 
 impl DocumentPlans {
     /// Plans each object of a request, and flags those that have erased or withdrawn content.
-    pub(in crate::publish) fn of(service: &Publisher, request: &ReleaseRequest) -> Result<Self, ServiceError> {
+    pub(in crate::publish) fn plan_request(
+        service: &Publisher,
+        request: &ReleaseRequest,
+    ) -> Result<Self, ServiceError> {
         let membership = service.membership.snapshot();
-        let (mut plans, parameters) = match &request.terms {
+        let (mut plans, parameters) = match &request.mode {
             PublishMode::Order(parameters) => {
-                (publish::plan(service, &request.native.bytes(), parameters)?, parameters.clone())
+                (publish::parse_and_plan(service, &request.native.bytes(), parameters)?, parameters.clone())
             }
             PublishMode::Plan(approved) => publish::plan_again(service, &request.native.bytes(), approved)?,
         };
@@ -121,34 +124,34 @@ impl DocumentPlans {
 }
 
 /// For each plan, the other stored objects that it changes. Empty for formats whose documents do not depend on each other.
-pub(in crate::publish) fn forecast(
+pub(in crate::publish) fn forecast_affected_objects(
     service: &Publisher,
     native: &[u8],
     plans: &[PlannedPublish],
     parameters: &PublishParameters,
     is_confirmed: bool,
 ) -> Result<Vec<Vec<AffectedObject>>, ServiceError> {
-    if !related::applies_to(service.format(parameters.media_type.as_deref())) {
+    if !related::applies_to_format(service.find_format(parameters.media_type.as_deref())) {
         return Ok(Vec::new());
     }
 
-    let mut affected = super::forecast::forecast(service, native, plans)?;
+    let mut affected = super::forecast::simulate_propagation(service, native, plans)?;
     if !is_confirmed {
-        unconfirmed::flag(&mut affected);
+        unconfirmed::flag_withdrawals(&mut affected);
     }
     Ok(affected)
 }
 
-/// [`release_for`] for a gateway, a connector or the hub itself.
-pub(in crate::publish) fn release(
+/// [`publish_document`] for a gateway, a connector or the hub itself.
+pub(in crate::publish) fn publish_as_service(
     service: &Publisher,
     request: &ReleaseRequest,
 ) -> Result<PublishResponse, ServiceError> {
-    release_for(service, request, PublishCaller::Service)
+    publish_document(service, request, PublishCaller::Service)
 }
 
 /// Publishes a normalised document now, or puts it on hold. The module comment says what each step refuses.
-pub(in crate::publish) fn release_for(
+pub(in crate::publish) fn publish_document(
     service: &Publisher,
     request: &ReleaseRequest,
     caller: PublishCaller,
@@ -157,24 +160,25 @@ pub(in crate::publish) fn release_for(
     service.check_may_publish()?;
 
     // Later STIX documents must be able to tell an object's own marking from the label that the operator added.
-    if related::applies_to(request.format(service)) {
-        related::note_self_marked(&service.store, &request.native.bytes())?;
+    if related::applies_to_format(request.document_format(service)) {
+        related::record_self_marked_objects(&service.store, &request.native.bytes())?;
     }
 
-    let is_urgent = matches!(&request.terms, PublishMode::Order(parameters) if parameters.urgent);
+    let is_urgent = matches!(&request.mode, PublishMode::Order(parameters) if parameters.urgent);
     parallel::with_urgency(is_urgent, || {
         // 2. Parse the document, and let policy decide which hub gets which units.
-        let draft = DocumentPlans::of(service, request)?;
+        let draft = DocumentPlans::plan_request(service, request)?;
 
         // 3. Find the stored objects that change, and record the withdrawals that must wait for the operator.
         let mut affected = Vec::new();
         if let PublishCaller::Operator { confirms } = caller {
-            affected = forecast(service, &request.native.bytes(), &draft.plans, &draft.parameters, confirms)?;
-            unconfirmed::note(service, &draft.plans, &affected)?;
+            affected =
+                forecast_affected_objects(service, &request.native.bytes(), &draft.plans, &draft.parameters, confirms)?;
+            unconfirmed::record_withdrawals(service, &draft.plans, &affected)?;
         }
 
         // 4. Put the plans on hold, or check, encrypt and log them now.
-        let mut response = carry_out(service, request, draft)?;
+        let mut response = hold_or_commit(service, request, draft)?;
 
         // A refused object has changed nothing, so report the forecast only for the others.
         for (object, affected) in response.objects.iter_mut().zip(affected) {
@@ -187,34 +191,34 @@ pub(in crate::publish) fn release_for(
 }
 
 /// Holds or commits a planned document, and warns of publishes of the same versions that stay on hold.
-pub(in crate::publish) fn carry_out(
+pub(in crate::publish) fn hold_or_commit(
     service: &Publisher,
     request: &ReleaseRequest,
     draft: DocumentPlans,
 ) -> Result<PublishResponse, ServiceError> {
     let still_held = StillHeld::find(service, &draft.plans);
-    let mut response = carry_out_with_retries(service, request, draft)?;
-    still_held.warn(&mut response.objects);
+    let mut response = hold_or_commit_with_retries(service, request, draft)?;
+    still_held.add_warnings(&mut response.objects);
     Ok(response)
 }
 
-fn carry_out_with_retries(
+fn hold_or_commit_with_retries(
     service: &Publisher,
     request: &ReleaseRequest,
     mut draft: DocumentPlans,
 ) -> Result<PublishResponse, ServiceError> {
     for _ in 1..ATTEMPTS {
         let membership = draft.membership.clone();
-        let result = hold_or_release(service, request, draft);
+        let result = hold_or_commit_once(service, request, draft);
         let is_same_membership = Arc::ptr_eq(&membership, &service.membership.snapshot());
-        if result.is_ok() || is_same_membership || matches!(request.terms, PublishMode::Plan(_)) {
+        if result.is_ok() || is_same_membership || matches!(request.mode, PublishMode::Plan(_)) {
             return result;
         }
 
         // The membership changed before anything was released. Redo the plan and the hold window, as the new plan may release more.
-        draft = DocumentPlans::of(service, request)?;
+        draft = DocumentPlans::plan_request(service, request)?;
     }
-    hold_or_release(service, request, draft)
+    hold_or_commit_once(service, request, draft)
 }
 
 pub(in crate::publish) fn check_hold_time(seconds: u64) -> Result<(), ServiceError> {
@@ -224,7 +228,7 @@ pub(in crate::publish) fn check_hold_time(seconds: u64) -> Result<(), ServiceErr
     Ok(())
 }
 
-fn hold_or_release(
+fn hold_or_commit_once(
     service: &Publisher,
     request: &ReleaseRequest,
     draft: DocumentPlans,
@@ -233,12 +237,12 @@ fn hold_or_release(
     let window_s = match request.hold_s {
         Some(requested) => requested,
         None if parameters.urgent => 0,
-        None => service.checks.window_s(plans.iter().map(|planned| &planned.quality)),
+        None => service.checks.hold_window_s(plans.iter().map(|planned| &planned.quality)),
     };
     check_hold_time(window_s)?;
 
     if window_s == 0 || plans.iter().all(|planned| planned.plan.releases_nothing()) {
-        return at_once(service, request, plans, &parameters);
+        return release_now(service, request, plans, &parameters);
     }
     put_on_hold(service, request, plans, &parameters, window_s)
 }
@@ -253,36 +257,36 @@ fn put_on_hold(
 ) -> Result<PublishResponse, ServiceError> {
     // The release checks these again, but only now can the publisher be told of a refusal.
     for planned in &mut plans {
-        publish::preview(service, planned, parameters)?;
-        suppressed::check(planned)?;
-        repeat::check(service, planned)?;
+        publish::preview_supersession(service, planned, parameters)?;
+        suppressed::check_content_and_inputs(planned)?;
+        repeat::check_destroy_by(service, planned)?;
         publish::check_second_person(service, planned)?;
         publish::check_quality(service, planned)?;
     }
-    let objects = plans.iter().map(|planned| planned_answer(service, planned)).collect();
+    let objects = plans.iter().map(|planned| describe_planned_object(service, planned)).collect();
 
     // Save the plan with the document, so that the release can tell whether it is out of date.
-    let saved_plan = match &request.terms {
+    let saved_plan = match &request.mode {
         PublishMode::Plan(approved) => ApprovedPlan::clone(approved),
         PublishMode::Order(_) => ApprovedPlan {
-            file: publish::write_down(service, &plans, parameters)?,
+            file: publish::build_plan_file(service, &plans, parameters)?,
             publisher: request.publisher,
             approvers: BTreeSet::new(),
         },
     };
-    let (number, held) = queue::put(service, &request.native.bytes(), saved_plan, window_s)?;
+    let (number, held) = queue::enqueue(service, &request.native.bytes(), saved_plan, window_s)?;
 
     if parameters.derived_from.is_some() {
         for planned in &plans {
-            derived::record_on_hold(service, planned)?;
+            derived::record_inputs_on_hold(service, planned)?;
         }
     }
 
-    Ok(PublishResponse { objects, plan: None, hold: Some(hold_answer(service, number, &held)) })
+    Ok(PublishResponse { objects, plan: None, hold: Some(describe_held_publish(service, number, &held)) })
 }
 
 /// Marks the versions that must be stored although they go to no hub. A dry run and a release both decide it here.
-pub(in crate::publish) fn keep_unreleased(
+pub(in crate::publish) fn mark_unreleased_for_storage(
     service: &Publisher,
     plans: &mut [PlannedPublish],
 ) -> Result<(), ServiceError> {
@@ -295,15 +299,15 @@ pub(in crate::publish) fn keep_unreleased(
     let on_hold: BTreeSet<_> = holds.into_iter().flat_map(|(_, held)| held.objects).collect();
     for planned in plans.iter_mut().filter(|planned| planned.plan.releases_nothing()) {
         let earlier = (planned.plan.object, ObjectVersion(0))..(planned.plan.object, planned.plan.version);
-        planned.keep_at_home |= on_hold.range(earlier).next().is_some();
-        publish::hold::embargo::keep(service, planned);
+        planned.store_unreleased |= on_hold.range(earlier).next().is_some();
+        publish::hold::embargo::store_if_embargoed(service, planned);
     }
     Ok(())
 }
 
 /// Executes the plans of a document without a hold window. The refusal of its only object is an error; with several
 /// objects, the response reports each refusal.
-fn at_once(
+fn release_now(
     service: &Publisher,
     request: &ReleaseRequest,
     mut plans: Vec<PlannedPublish>,
@@ -314,9 +318,9 @@ fn at_once(
         suppressed::open_review_cases(service, &request.native.bytes(), &plans, parameters, request.publisher)?;
 
     for planned in plans.iter_mut().filter(|planned| planned.plan.releases_nothing()) {
-        planned.keep_at_home |= request.keep_at_home;
+        planned.store_unreleased |= request.store_unreleased;
     }
-    keep_unreleased(service, &mut plans)?;
+    mark_unreleased_for_storage(service, &mut plans)?;
 
     // Only a retry reads the document again, so save memory while its views are encrypted.
     request.native.compress();
@@ -324,8 +328,8 @@ fn at_once(
     let is_single_object = plans.len() == 1;
     let mut objects = Vec::new();
     let mut refused = BTreeSet::new();
-    for outcome in publish::execute(service, plans, parameters) {
-        match outcome_answer(service, outcome) {
+    for outcome in publish::execute_plans(service, plans, parameters) {
+        match describe_outcome(service, outcome) {
             Ok(object) => objects.push(object),
             Err((_, error)) if is_single_object => return Err(error),
             Err((object, error)) => {
@@ -335,6 +339,6 @@ fn at_once(
         }
     }
 
-    resolved_cases.clear(&service.review, &refused)?;
+    resolved_cases.close(&service.review, &refused)?;
     Ok(PublishResponse { objects, plan: None, hold: None })
 }

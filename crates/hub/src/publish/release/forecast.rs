@@ -39,7 +39,7 @@ struct SimulatedChange {
 }
 
 /// For each document of a request, the stored ones that would be published again.
-pub(in crate::publish) fn forecast(
+pub(in crate::publish) fn simulate_propagation(
     service: &Publisher,
     native: &[u8],
     plans: &[PlannedPublish],
@@ -51,10 +51,11 @@ pub(in crate::publish) fn forecast(
     let mut contents = HashMap::new();
     let mut queue = VecDeque::new();
     for (position, (document, planned)) in documents.into_iter().zip(plans).enumerate() {
-        if suppressed::check(planned).is_ok() {
+        if suppressed::check_content_and_inputs(planned).is_ok() {
             let uuid = planned.plan.object;
-            let content = content_of(document, planned);
-            let found = dependents::of(service, ChangedDocument::Planned(uuid, &content), |_| false)?;
+            let content = open_planned_document(document, planned);
+            let found =
+                dependents::find_affected_documents(service, ChangedDocument::Planned(uuid, &content), |_| false)?;
             queue.extend(found.into_iter().map(|document| Task { document, cause: uuid, position, queued_at: 0 }));
             contents.insert(uuid, content);
         }
@@ -103,7 +104,7 @@ fn simulate_changes(
             Err(error) if !next_version::is_permanent(&error) => return Err(error),
             _ => continue,
         };
-        let content = content_of(&next.native, &next.planned);
+        let content = open_planned_document(&next.native, &next.planned);
         if let Some(before) = contents.get(&uuid)
             && graph::compare(&before.units, &content.units) == MarkingChange::None
         {
@@ -112,18 +113,21 @@ fn simulate_changes(
 
         // The document changes, so its own dependents may change too.
         clock += 1;
-        for document in dependents::of(service, ChangedDocument::Planned(uuid, &content), |_| false)? {
+        for document in
+            dependents::find_affected_documents(service, ChangedDocument::Planned(uuid, &content), |_| false)?
+        {
             queue.push_back(Task { document, cause: uuid, position, queued_at: clock });
         }
 
-        changes.insert(uuid, SimulatedChange { position, count: count + 1, description: next.describe(service)? });
+        changes
+            .insert(uuid, SimulatedChange { position, count: count + 1, description: next.describe_effects(service)? });
         lookup.add_unstored(uuid, content.clone())?;
         contents.insert(uuid, content);
     }
     Ok(changes)
 }
 
-fn content_of(document: &[u8], planned: &PlannedPublish) -> Arc<OpenedStixDocument> {
+fn open_planned_document(document: &[u8], planned: &PlannedPublish) -> Arc<OpenedStixDocument> {
     let units = planned.parsed.object.units.clone();
     Arc::new(OpenedStixDocument { graph: Graph::of(&units).with_label_of(document), units })
 }

@@ -10,12 +10,12 @@ use crate::catalog::VERSION_STEP;
 use crate::error::{ErrorKind, ServiceError};
 use crate::order::{EventAmendment, PublishParameters};
 use crate::publish::intake::related::cache::OpenedStixDocument;
-use crate::publish::intake::related::lookup::{StixLookup, is_own_stix, open};
+use crate::publish::intake::related::lookup::{StixLookup, is_own_stix, open_stored_document};
 use crate::publish::plan::planner::plan_objects;
 use crate::publish::response::{AffectedObject, RepublishEffect};
 use crate::publish::versions::affected;
 use crate::publish::versions::history::{self, PublishedVersion};
-use crate::publish::{PlannedPublish, PublishError, Publisher, plan_as_marked, preview};
+use crate::publish::{PlannedPublish, PublishError, Publisher, plan_as_marked, preview_supersession};
 use crate::review;
 
 /// A version that is planned, and not published.
@@ -43,7 +43,9 @@ impl NextVersion {
             return Ok(None);
         }
 
-        let (Some(stored), Some((_, Some(view)))) = (open(service, &record)?, service.local_version(uuid)?) else {
+        let (Some(stored), Some((_, Some(view)))) =
+            (open_stored_document(service, &record)?, service.open_local_version(uuid)?)
+        else {
             return Err(ServiceError::integrity("cannot read the stored document"));
         };
 
@@ -58,15 +60,15 @@ impl NextVersion {
         drop(view);
 
         // Mark and plan it like a new document, addressed like the stored one.
-        let parameters = next_order(service, uuid, (current, version))?;
+        let parameters = build_next_parameters(service, uuid, (current, version))?;
         let snapshot = service.membership.snapshot();
-        let engine = service.policy.for_release(&snapshot).map_err(PublishError::from)?;
-        let objects = crate::publish::intake::related::read_among(lookup, &engine, &native)?;
+        let engine = service.policy.engine_for_release(&snapshot).map_err(PublishError::from)?;
+        let objects = crate::publish::intake::related::parse_and_mark_with_lookup(lookup, &engine, &native)?;
         let planned = plan_objects(service, &snapshot, &engine, &native, objects, &parameters)?.pop();
         let planned = planned.ok_or_else(|| ServiceError::integrity("planning the document produced no result"))?;
 
         let change = graph::compare(&stored.units, &planned.parsed.object.units);
-        let is_kept = review::is_settled(&service.review, uuid, current)?;
+        let is_kept = review::is_reviewed(&service.review, uuid, current)?;
         Ok(Some(Self { native, parameters, planned, change, is_kept, stored }))
     }
 
@@ -75,7 +77,7 @@ impl NextVersion {
         self.change >= MarkingChange::Stricter || (self.change == MarkingChange::Wider && !self.is_kept)
     }
 
-    pub(crate) fn describe(&mut self, service: &Publisher) -> Result<AffectedObject, ServiceError> {
+    pub(crate) fn describe_effects(&mut self, service: &Publisher) -> Result<AffectedObject, ServiceError> {
         let is_blocked = self.planned.plan.audit.needs_second_person() || service.log.may_log_release().is_err();
         let effect = match self.change {
             MarkingChange::None | MarkingChange::Wider => RepublishEffect::Released,
@@ -86,15 +88,15 @@ impl NextVersion {
 
         let mut recalled = match effect {
             RepublishEffect::Recalled => {
-                plan_as_marked(service, self.planned.parsed.clone(), &self.parameters.to_nobody())?.pop()
+                plan_as_marked(service, self.planned.parsed.clone(), &self.parameters.without_recipients())?.pop()
             }
             _ => None,
         };
         let planned = recalled.as_mut().unwrap_or(&mut self.planned);
-        preview(service, planned, &self.parameters)?;
+        preview_supersession(service, planned, &self.parameters)?;
 
         let objects = Graph::of(&planned.parsed.object.units).changed_ids(&self.stored.graph).into_iter().collect();
-        Ok(AffectedObject { objects, ..affected::describe(service, planned, effect)? })
+        Ok(AffectedObject { objects, ..affected::describe_effects(service, planned, effect)? })
     }
 }
 
@@ -103,12 +105,12 @@ pub(crate) fn is_permanent(error: &ServiceError) -> bool {
     matches!(error.kind, ErrorKind::Invalid | ErrorKind::NotFound | ErrorKind::Integrity)
 }
 
-fn next_order(
+fn build_next_parameters(
     service: &Publisher,
     uuid: &ObjectUuid,
     (current, next): (ObjectVersion, ObjectVersion),
 ) -> Result<PublishParameters, ServiceError> {
-    let (_, mut parameters) = history::current(service, uuid)?;
+    let (_, mut parameters) = history::load_current_version(service, uuid)?;
     let before = PublishedVersion::find(service, uuid)?.releases.iter().find_map(|release| release.overrides);
     let overrides =
         before.map(|before| Overrides { stated_version: before.stated_version.or(Some(current)), ..before });

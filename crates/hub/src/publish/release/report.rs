@@ -22,15 +22,15 @@ use crate::publish::response::{
     DeliveryMethod, EarlierVersion, HeldObject, HeldUnit, HoldResponse, HubRelease, LeafPosition, LeafState,
     NotReleasedReason, PublishedObject, PublishedView, RuleDescription, UnclearUnits, UnitLabel,
 };
-use crate::publish::versions::affected::countries;
+use crate::publish::versions::affected::list_countries;
 use crate::publish::{ExecutionOutcome, PlannedPublish, SubmittedPublish};
 use crate::review;
 
 /// Describes a plan for the publisher, with the recipients that are not connected and any trouble with the journal.
-pub(crate) fn planned_answer(service: &Publisher, planned: &PlannedPublish) -> PublishedObject {
-    let mut object = plan_answer(&service.policy.current(), planned);
+pub(crate) fn describe_planned_object(service: &Publisher, planned: &PlannedPublish) -> PublishedObject {
+    let mut object = describe_plan_with_engine(&service.policy.current_engine(), planned);
     if object.refused.is_none() {
-        object.queued = service.queued(planned);
+        object.queued = service.find_disconnected_recipients(planned);
     }
 
     if planned.has_unjournaled_openings {
@@ -53,7 +53,7 @@ pub(crate) fn planned_answer(service: &Publisher, planned: &PlannedPublish) -> P
     if let Some(reason) = &mut object.not_released
         && let Some(command) = &mut reason.command
         && command.contains(" ID ")
-        && let Ok(Some(number)) = review::open_number(&service.review, &planned.plan.object)
+        && let Ok(Some(number)) = review::find_open_case_number(&service.review, &planned.plan.object)
     {
         *command = command.replace(" ID ", &format!(" {} ", number.0));
     }
@@ -62,11 +62,11 @@ pub(crate) fn planned_answer(service: &Publisher, planned: &PlannedPublish) -> P
 
 /// Describes what a plan, made with the given policy engine, gives to each hub. The fields that depend on its
 /// execution stay empty.
-pub fn plan_answer(engine: &Engine, planned: &PlannedPublish) -> PublishedObject {
+pub fn describe_plan_with_engine(engine: &Engine, planned: &PlannedPublish) -> PublishedObject {
     let plan = &planned.plan;
     let label_unit = |index: u32| match plan.units.get(index as usize) {
-        Some(unit) => label(index, unit.kind, &unit.type_name, unit.marking.tlp),
-        None => unknown(index),
+        Some(unit) => build_unit_label(index, unit.kind, &unit.type_name, unit.marking.tlp),
+        None => empty_unit_label(index),
     };
     let delivery_mode = |hub: &HubPlan| Some(plan.views.get(hub.view?)?.carriage);
 
@@ -85,19 +85,21 @@ pub fn plan_answer(engine: &Engine, planned: &PlannedPublish) -> PublishedObject
         uuid: plan.object.hyphenated(),
         version: plan.version.0,
         units: plan.units.len(),
-        hubs: hub_releases(&plan.hubs, &delivery_mode, &label_unit),
+        hubs: describe_hub_releases(&plan.hubs, &delivery_mode, &label_unit),
         queued: Vec::new(),
         views: Vec::new(),
         release: None,
-        refused: crate::publish::plan::suppressed::check(planned).err().map(|error| error.to_string()),
+        refused: crate::publish::plan::suppressed::check_content_and_inputs(planned)
+            .err()
+            .map(|error| error.to_string()),
         unclear: unclear.collect(),
-        second_person: second_person(&plan.audit, engine),
+        second_person: describe_second_person_rules(&plan.audit, engine),
         quality: planned.quality.clone(),
-        warnings: warnings(planned),
+        warnings: collect_warnings(planned),
         overridden: planned.interventions().map(|interventions| interventions.to_string()),
         not_released,
         earlier: describe_earlier_versions(planned),
-        superseded_at: superseded_at(planned),
+        superseded_at: list_countries_with_superseded_views(planned),
         affected: Vec::new(),
         inputs: planned.derivation.sources().map(BTreeSet::len).filter(|count| *count > 0),
         feed: None,
@@ -106,7 +108,7 @@ pub fn plan_answer(engine: &Engine, planned: &PlannedPublish) -> PublishedObject
 
 fn describe_earlier_versions(planned: &PlannedPublish) -> Vec<EarlierVersion> {
     let mut versions = Vec::new();
-    for holders in &planned.earlier {
+    for holders in &planned.earlier_holders {
         let hubs = planned.plan.hubs.iter().filter(|hub| holders.hubs.contains(&hub.hub));
         versions.push(EarlierVersion {
             version: holders.version.0,
@@ -118,13 +120,13 @@ fn describe_earlier_versions(planned: &PlannedPublish) -> Vec<EarlierVersion> {
     versions
 }
 
-fn superseded_at(planned: &PlannedPublish) -> Vec<String> {
+fn list_countries_with_superseded_views(planned: &PlannedPublish) -> Vec<String> {
     let Some(superseded) = &planned.superseded else { return Vec::new() };
     let hubs = planned.plan.hubs.iter().filter(|hub| superseded.was_given_to(&hub.hub));
     hubs.map(|hub| hub.country.to_string()).collect()
 }
 
-fn warnings(planned: &PlannedPublish) -> Vec<String> {
+fn collect_warnings(planned: &PlannedPublish) -> Vec<String> {
     let mut warnings = Vec::from_iter(planned.parsed.warnings.iter().map(ToString::to_string));
     if planned.has_unknown_holders {
         warnings.push(
@@ -147,8 +149,8 @@ fn warnings(planned: &PlannedPublish) -> Vec<String> {
 }
 
 /// The response for a saved plan, with the current names of rules and hubs.
-pub fn saved_plan_response(service: &Publisher, object: &PlannedObject) -> PublishedObject {
-    let engine = service.policy.current();
+pub fn describe_saved_plan(service: &Publisher, object: &PlannedObject) -> PublishedObject {
+    let engine = service.policy.current_engine();
     let snapshot = service.membership.snapshot();
     let table = &object.table;
 
@@ -156,8 +158,8 @@ pub fn saved_plan_response(service: &Publisher, object: &PlannedObject) -> Publi
     let tlps = list_unit_tlps(table);
     let names: Vec<_> = object.unit_names().collect();
     let label_unit = |index: u32| match (names.get(index as usize), tlps.get(index as usize)) {
-        (Some(name), Some(tlp)) => label(index, name.kind, &name.type_name, *tlp),
-        _ => unknown(index),
+        (Some(name), Some(tlp)) => build_unit_label(index, name.kind, &name.type_name, *tlp),
+        _ => empty_unit_label(index),
     };
     let delivery_mode = |hub: &HubPlan| infer_delivery_mode(hub, &tlps);
     let domain = |hub: &HubId| snapshot.roster.hub(hub).map(|hub| hub.domain.clone()).unwrap_or_default();
@@ -166,8 +168,8 @@ pub fn saved_plan_response(service: &Publisher, object: &PlannedObject) -> Publi
         uuid: table.object.hyphenated(),
         version: table.version.0,
         units: names.len(),
-        hubs: hub_releases(&table.hub_plans(&engine, &domain), &delivery_mode, &label_unit),
-        second_person: second_person(table, &engine),
+        hubs: describe_hub_releases(&table.hub_plans(&engine, &domain), &delivery_mode, &label_unit),
+        second_person: describe_second_person_rules(table, &engine),
         overridden: object.overrides.map(|overrides| overrides.to_string()),
         ..PublishedObject::default()
     }
@@ -185,13 +187,13 @@ fn infer_delivery_mode(hub: &HubPlan, unit_tlps: &[Tlp]) -> Option<DeliveryMode>
     Some(if *strictest == Tlp::Red { DeliveryMode::Direct } else { DeliveryMode::Audience })
 }
 
-fn second_person(table: &ReleaseAudit, engine: &Engine) -> Vec<RuleDescription> {
+fn describe_second_person_rules(table: &ReleaseAudit, engine: &Engine) -> Vec<RuleDescription> {
     let rules = table.second_person_rules(engine);
     rules.iter().map(|rule| RuleDescription { rule: rule.id.clone(), words: rule.words.clone() }).collect()
 }
 
 /// Lists the released and withheld units for each hub, and how they are delivered.
-fn hub_releases(
+fn describe_hub_releases(
     hubs: &[HubPlan],
     delivery_mode: &dyn Fn(&HubPlan) -> Option<DeliveryMode>,
     label_unit: &dyn Fn(u32) -> UnitLabel,
@@ -203,7 +205,7 @@ fn hub_releases(
             |other: &HubPlan| Arc::ptr_eq(&other.released, &hub.released) && Arc::ptr_eq(&other.held, &hub.held);
         let (released, held) = match hubs.iter().zip(&releases).find(|(other, _)| is_alike(other)) {
             Some((_, alike)) => (alike.released.clone(), alike.held.clone()),
-            None => (hub.released.iter().map(|unit| label_unit(*unit)).collect(), held_units(hub, label_unit)),
+            None => (hub.released.iter().map(|unit| label_unit(*unit)).collect(), describe_held_units(hub, label_unit)),
         };
 
         let carrier = match delivery_mode(hub) {
@@ -218,7 +220,7 @@ fn hub_releases(
     releases
 }
 
-fn held_units(hub: &HubPlan, label: &dyn Fn(u32) -> UnitLabel) -> Arc<[HeldUnit]> {
+fn describe_held_units(hub: &HubPlan, label: &dyn Fn(u32) -> UnitLabel) -> Arc<[HeldUnit]> {
     let mut texts = BTreeMap::new();
     let held = hub.held.iter().map(|held| {
         let shared = held.rules.first().map(|rule| {
@@ -230,28 +232,28 @@ fn held_units(hub: &HubPlan, label: &dyn Fn(u32) -> UnitLabel) -> Arc<[HeldUnit]
     held.collect()
 }
 
-fn label(index: u32, kind: UnitKind, type_name: &str, tlp: Tlp) -> UnitLabel {
+fn build_unit_label(index: u32, kind: UnitKind, type_name: &str, tlp: Tlp) -> UnitLabel {
     let kind = cresset_policy::render::kind_name(kind);
     UnitLabel { position: index as usize, label: format_smolstr!("{kind} {type_name}"), tlp: tlp.to_smolstr() }
 }
 
-fn unknown(index: u32) -> UnitLabel {
+fn empty_unit_label(index: u32) -> UnitLabel {
     UnitLabel { position: index as usize, label: SmolStr::default(), tlp: SmolStr::default() }
 }
 
-pub(crate) fn outcome_answer(
+pub(crate) fn describe_outcome(
     service: &Publisher,
     outcome: ExecutionOutcome,
 ) -> Result<PublishedObject, (Box<PublishedObject>, ServiceError)> {
     let (planned, error) = match outcome {
-        ExecutionOutcome::Unreleased(planned) => return Ok(planned_answer(service, &planned)),
+        ExecutionOutcome::Unreleased(planned) => return Ok(describe_planned_object(service, &planned)),
         ExecutionOutcome::Refused(planned, error) => (planned, error.into()),
-        ExecutionOutcome::Published(published) => match published_answer(service, &published) {
+        ExecutionOutcome::Published(published) => match describe_published_object(service, &published) {
             Ok(answer) => return Ok(answer),
             Err(error) => (Box::new(published.planned), error),
         },
     };
-    Err((Box::new(PublishedObject { queued: Vec::new(), ..planned_answer(service, &planned) }), error))
+    Err((Box::new(PublishedObject { queued: Vec::new(), ..describe_planned_object(service, &planned) }), error))
 }
 
 /// Where the log writer has put an append, as far as that is known.
@@ -303,7 +305,10 @@ fn describe_leaf(
 }
 
 /// Describes an object that went to the log writer, with the position of each leaf. Fails if the writer did not accept it.
-fn published_answer(service: &Publisher, published: &SubmittedPublish) -> Result<PublishedObject, ServiceError> {
+fn describe_published_object(
+    service: &Publisher,
+    published: &SubmittedPublish,
+) -> Result<PublishedObject, ServiceError> {
     let append = check_append_response(service, &published.answer)?;
 
     let snapshot = service.membership.snapshot();
@@ -311,7 +316,7 @@ fn published_answer(service: &Publisher, published: &SubmittedPublish) -> Result
     for leaf in &published.views {
         let Some(view) = published.planned.plan.views.get(leaf.view) else { continue };
         views.push(PublishedView {
-            recipients: countries(&snapshot, &view.hubs),
+            recipients: list_countries(&snapshot, &view.hubs),
             units: view.units.len(),
             bytes: leaf.bytes,
             direct: view.carriage == DeliveryMode::Direct,
@@ -320,12 +325,16 @@ fn published_answer(service: &Publisher, published: &SubmittedPublish) -> Result
     }
 
     let release = Some(describe_leaf(service, published, &append, published.release));
-    let mut object = PublishedObject { views, release, ..planned_answer(service, &published.planned) };
+    let mut object = PublishedObject { views, release, ..describe_planned_object(service, &published.planned) };
 
     if append.state == LeafState::Repeated {
         // A hub that is away now may have fetched an announced view the first time.
         let is_direct = object.views.iter().any(|view| view.direct);
-        object.queued = if is_direct { service.still_queued(&published.planned.plan.object)? } else { Vec::new() };
+        object.queued = if is_direct {
+            service.find_unacknowledged_recipients(&published.planned.plan.object)?
+        } else {
+            Vec::new()
+        };
         // Direct views have just been queued again. As in a first publish, that is no news for a connected hub.
         object.queued.retain(|hub| hub.reason != QueueReason::Sending);
     }
@@ -333,7 +342,7 @@ fn published_answer(service: &Publisher, published: &SubmittedPublish) -> Result
 }
 
 /// The response for a publish on hold.
-pub fn hold_answer(service: &Publisher, number: QueueNumber, held: &HeldPublish) -> HoldResponse {
+pub fn describe_held_publish(service: &Publisher, number: QueueNumber, held: &HeldPublish) -> HoldResponse {
     let snapshot = service.membership.snapshot();
 
     // Nothing is released before the due time.
@@ -352,7 +361,7 @@ pub fn hold_answer(service: &Publisher, number: QueueNumber, held: &HeldPublish)
         due: held.due.0,
         by: held.publisher,
         objects: objects.collect(),
-        recipients: countries(&snapshot, &held.hubs),
+        recipients: list_countries(&snapshot, &held.hubs),
         refused: held.refused.clone(),
     }
 }

@@ -27,7 +27,7 @@ pub(crate) struct UnconfirmedWithdrawal {
 }
 
 /// Flags the withdrawals of a request that need a confirmation.
-pub(in crate::publish) fn flag(affected: &mut [Vec<AffectedObject>]) {
+pub(in crate::publish) fn flag_withdrawals(affected: &mut [Vec<AffectedObject>]) {
     let withdrawn = Vec::from_iter(affected.iter_mut().flatten().filter(|object| !object.withdrawn_from.is_empty()));
     if withdrawn.len() > WITHDRAWALS_MAX {
         // Do not delay a withdrawal if some holder misses the next version, as it would keep serving the earlier one.
@@ -36,7 +36,7 @@ pub(in crate::publish) fn flag(affected: &mut [Vec<AffectedObject>]) {
 }
 
 /// Records the flagged withdrawals, and clears stale rows from earlier attempts for the others.
-pub(in crate::publish) fn note(
+pub(in crate::publish) fn record_withdrawals(
     service: &Publisher,
     plans: &[PlannedPublish],
     affected: &[Vec<AffectedObject>],
@@ -48,7 +48,7 @@ pub(in crate::publish) fn note(
             let cause = (planned.plan.object, planned.plan.version);
             let row = UnconfirmedWithdrawal { uuid, version: ObjectVersion(object.version), cause };
             // Keep an existing row, because it records which version the other hubs still hold.
-            if UnconfirmedWithdrawal::of(service, &uuid)?.is_none() {
+            if UnconfirmedWithdrawal::load(service, &uuid)?.is_none() {
                 rows.push((row_name(&uuid), object.needs_confirmation.then(|| codec::encode(&row))));
             }
         }
@@ -58,7 +58,7 @@ pub(in crate::publish) fn note(
 
 impl UnconfirmedWithdrawal {
     /// Loads an object's unconfirmed withdrawal. `None` until both its version and its cause are stored, as a publish can fail.
-    pub(crate) fn of(service: &Publisher, uuid: &ObjectUuid) -> Result<Option<Self>, StoreError> {
+    pub(crate) fn load(service: &Publisher, uuid: &ObjectUuid) -> Result<Option<Self>, StoreError> {
         let row = service.store.cursors.cursor(&row_name(uuid))?;
         let Some(row) = row.and_then(|row| minicbor::decode::<Self>(&row).ok()) else { return Ok(None) };
         for (uuid, version) in [(row.uuid, row.version), row.cause] {
@@ -80,7 +80,7 @@ impl Publisher {
         let mut objects = Vec::new();
         for name in self.store.cursors.cursor_names(ROWS)? {
             if let Ok(uuid) = ObjectUuid::parse_hyphenated(&name)
-                && UnconfirmedWithdrawal::of(self, &uuid)?.is_some()
+                && UnconfirmedWithdrawal::load(self, &uuid)?.is_some()
                 && self.catalog.current(&uuid)?.live().is_some()
             {
                 objects.push(uuid);

@@ -12,26 +12,27 @@ use crate::publish::hold::queue::HeldPublish;
 use crate::publish::intake::normalise::{self, IntakeOptions};
 use crate::publish::plan::suppressed;
 use crate::publish::release::dispatch::{self, PublishMode, ReleaseRequest};
-use crate::publish::{PublishError, Publisher, plan};
+use crate::publish::{PublishError, Publisher, parse_and_plan};
 use crate::review::LocalReviewCase;
 
 /// Puts a document on hold with the options of the publish that it replaces.
-pub(crate) fn hold(
+pub(crate) fn replace_held_document(
     service: &Publisher,
     held: &HeldPublish,
     plan: &PlanFile,
     document: Vec<u8>,
 ) -> Result<(), ServiceError> {
     let tables = || plan.objects.iter().map(|object| &object.table);
-    let parameters = tables().next().map(|table| PublishParameters::of(table, None)).unwrap_or_default();
+    let parameters =
+        tables().next().map(|table| PublishParameters::from_release_audit(table, None)).unwrap_or_default();
     let media_type = plan.media_type.clone();
     let destroy_by = tables().filter_map(destroy_by_of).min();
 
-    let format = service.format(media_type.as_deref());
-    let options = IntakeOptions::of_plan(plan);
-    let (native, amendments) = normalise::take_in(service, format, document, options, held.publisher)?;
+    let format = service.find_format(media_type.as_deref());
+    let options = IntakeOptions::from_plan(plan);
+    let (native, amendments) = normalise::prepare_document(service, format, document, options, held.publisher)?;
 
-    let derived_from = DerivationInputs::of_plan(plan).map(Box::new);
+    let derived_from = DerivationInputs::from_plan(plan).map(Box::new);
     let matchable = options.matchable;
     let parameters = PublishParameters { media_type, destroy_by, derived_from, matchable, amendments, ..parameters };
     let mode = PublishMode::Order(parameters);
@@ -39,18 +40,18 @@ pub(crate) fn hold(
     // Keep the due time, but wait at least a second: zero would release the document at once.
     let hold_s = Some(held.due.0.saturating_sub(service.log.now().0).max(1));
     let request =
-        ReleaseRequest { native: native.into(), terms: mode, publisher: held.publisher, hold_s, keep_at_home: false };
-    dispatch::release(service, &request).map(drop)
+        ReleaseRequest { native: native.into(), mode, publisher: held.publisher, hold_s, store_unreleased: false };
+    dispatch::publish_as_service(service, &request).map(drop)
 }
 
 /// Replaces a review case with one for `document`, keeping its options. Nothing is released.
-pub(crate) fn review_case(
+pub(crate) fn replace_review_case(
     service: &Publisher,
     number: QueueNumber,
     case: &LocalReviewCase,
     document: Vec<u8>,
 ) -> Result<(), PublishError> {
-    let format = service.format(case.order.media_type.as_deref());
+    let format = service.find_format(case.order.media_type.as_deref());
     let overrides = case.overrides.unwrap_or_default();
     let options = IntakeOptions {
         label: overrides.label,
@@ -59,15 +60,15 @@ pub(crate) fn review_case(
         destroy_by: None,
     };
 
-    let (native, amendments) = normalise::take_in(service, format, document, options, overrides.user)?;
+    let (native, amendments) = normalise::prepare_document(service, format, document, options, overrides.user)?;
     let parameters = PublishParameters { amendments, ..case.order.clone() };
-    let plans = plan(service, &native, &parameters)?;
+    let plans = parse_and_plan(service, &native, &parameters)?;
 
     // Distribution questions are raised only for files from an operator; the user id is irrelevant.
-    let operator = case.asks_distribution().then(|| overrides.user.unwrap_or_default());
+    let operator = case.has_distribution_question().then(|| overrides.user.unwrap_or_default());
 
     // Remove the old case after all checks, but before the new one is opened, which would otherwise count as a duplicate.
     service.store.queues.remove(Queue::Review, &[number])?;
     let resolved_cases = suppressed::open_review_cases(service, &native, &plans, &parameters, operator)?;
-    Ok(resolved_cases.clear(&service.review, &BTreeSet::new())?)
+    Ok(resolved_cases.close(&service.review, &BTreeSet::new())?)
 }

@@ -13,15 +13,15 @@ use cresset_provenance::objects::ObjectRef;
 
 use crate::catalog::Cursor;
 use crate::catalog::superseded::SupersededScope;
-use crate::log::is_kept;
+use crate::log::is_append_accepted;
 use crate::order::PublishParameters;
 use crate::publish::commit::execute::execute_notices;
 use crate::publish::plan::suppressed;
 use crate::publish::supersede::notices::{SupersessionPlan, notice_version};
 use crate::publish::supersede::outdated_hubs::HubsBehind;
-use crate::publish::versions::stored::stored_object;
+use crate::publish::versions::stored::rebuild_stored_object;
 use crate::publish::{
-    EarlierVersionHolders, ExecutionOutcome, PlannedPublish, PublishError, Publisher, execute, plan_as_marked,
+    EarlierVersionHolders, ExecutionOutcome, PlannedPublish, PublishError, Publisher, execute_plans, plan_as_marked,
 };
 
 /// Memory for versions that are released together. The one that exceeds it ends the batch.
@@ -30,7 +30,7 @@ const BATCH_BYTES: u64 = 4 << 20;
 const UPGRADE_ROW: &str = "resend/log-sizes";
 
 /// Records, once, where the publishes of releases up to 0.4.0 end. Their operators did not expect them to go out later.
-pub(crate) fn note_upgrade(service: &Publisher) -> Result<(), StoreError> {
+pub(crate) fn record_upgrade_point(service: &Publisher) -> Result<(), StoreError> {
     let store = &service.store;
     if store.is_read_only() || store.cursors.cursor(UPGRADE_ROW)?.is_some() {
         return Ok(());
@@ -56,7 +56,7 @@ pub(crate) fn send_versions(service: &Publisher, objects: &BTreeSet<ObjectUuid>)
     let mut batch = Vec::new();
     let mut bytes = 0;
     for uuid in objects {
-        match plan_version(service, uuid) {
+        match plan_missed_version(service, uuid) {
             Ok(Some(planned)) => {
                 bytes += planned.parsed.object.units.octets();
                 batch.push(planned);
@@ -66,25 +66,25 @@ pub(crate) fn send_versions(service: &Publisher, objects: &BTreeSet<ObjectUuid>)
         }
 
         if bytes >= BATCH_BYTES {
-            release(service, std::mem::take(&mut batch))?;
+            release_batch(service, std::mem::take(&mut batch))?;
             bytes = 0;
         }
     }
-    release(service, batch)
+    release_batch(service, batch)
 }
 
-fn release(service: &Publisher, mut plans: Vec<PlannedPublish>) -> Result<(), PublishError> {
-    suppressed::screen(service, &mut plans, None)?;
-    refused(execute(service, plans, &PublishParameters::default())).map(drop)
+fn release_batch(service: &Publisher, mut plans: Vec<PlannedPublish>) -> Result<(), PublishError> {
+    suppressed::screen_plans(service, &mut plans, None)?;
+    collect_refused_objects(execute_plans(service, plans, &PublishParameters::default())).map(drop)
 }
 
 /// Plans the newest version of an object again, for the hubs that missed it because they were blocked or suspended.
 /// `None` if no reachable hub is owed the version, or if releasing it needs a person.
-fn plan_version(service: &Publisher, uuid: &ObjectUuid) -> Result<Option<PlannedPublish>, PublishError> {
+fn plan_missed_version(service: &Publisher, uuid: &ObjectUuid) -> Result<Option<PlannedPublish>, PublishError> {
     let Some(behind) = HubsBehind::find(service, uuid)? else { return Ok(None) };
     let snapshot = service.membership.snapshot();
-    let engine = service.policy.for_release(&snapshot)?;
-    let left_out = behind.left_out(&engine);
+    let engine = service.policy.engine_for_release(&snapshot)?;
+    let left_out = behind.find_skipped_holders(&engine);
     if !left_out.iter().any(|hub| snapshot.may_receive(hub)) {
         return Ok(None);
     }
@@ -97,7 +97,7 @@ fn plan_version(service: &Publisher, uuid: &ObjectUuid) -> Result<Option<Planned
     }
 
     let Some(view) = service.catalog.open_if_readable(&copy)? else { return Ok(None) };
-    let Some(mut object) = stored_object(service, &view, table) else { return Ok(None) };
+    let Some(mut object) = rebuild_stored_object(service, &view, table) else { return Ok(None) };
     // If the default label of its source has changed, the object no longer matches its root, and is refused.
     engine.label(&mut object);
 
@@ -109,7 +109,7 @@ fn plan_version(service: &Publisher, uuid: &ObjectUuid) -> Result<Option<Planned
     if !behind.may_resend(&engine, &planned.plan.audit) {
         // Leave out hubs that have joined since. Earlier recipients stay, or the release would read as withheld from them.
         let hubs = snapshot.roster.hubs().iter().map(|hub| hub.id);
-        let to = hubs.filter(|hub| !behind.meant_for(&engine, hub).is_empty()).collect();
+        let to = hubs.filter(|hub| !behind.intended_classes(&engine, hub).is_empty()).collect();
         parameters.addressing = Addressing { to, only: true, ..Addressing::default() };
 
         let Some(narrower) = plan_as_marked(service, planned.parsed, &parameters)?.pop() else { return Ok(None) };
@@ -136,7 +136,7 @@ fn merge_release_parameters(
     let record = service.store.logs.audit_part(&copy.log, copy.index)?;
     let overrides = record.and_then(|record| Overrides::of_record(&record.audit));
 
-    let mut parameters = PublishParameters { urgent: false, ..PublishParameters::of(table, overrides) };
+    let mut parameters = PublishParameters { urgent: false, ..PublishParameters::from_release_audit(table, overrides) };
     for other in &behind.tables {
         parameters.addressing.to.extend(&other.named);
         parameters.addressing.groups.extend(&other.situation.addressed_groups);
@@ -148,7 +148,7 @@ fn merge_release_parameters(
 /// Tells the reachable hubs that are still behind that their version is superseded.
 pub(crate) fn send_notices(service: &Publisher, objects: &BTreeSet<ObjectUuid>) -> Result<(), PublishError> {
     // A concurrent publish could otherwise give a hub a notice and a view under one version.
-    let _locked = service.under_way.enter(objects.clone());
+    let _locked = service.under_way.lock(objects.clone());
 
     let mut notices = Vec::new();
     let mut holders = Vec::new();
@@ -158,7 +158,7 @@ pub(crate) fn send_notices(service: &Publisher, objects: &BTreeSet<ObjectUuid>) 
         notices.extend(plan.notices);
         holders.extend(plan.holders.into_iter().map(|holders| (*uuid, holders)));
     }
-    let refused = refused(execute_notices(service, notices))?;
+    let refused = collect_refused_objects(execute_notices(service, notices))?;
 
     // Hubs that got no notice learn it from this hub's log instead.
     let snapshot = service.membership.snapshot();
@@ -175,9 +175,9 @@ pub(crate) fn send_notices(service: &Publisher, objects: &BTreeSet<ObjectUuid>) 
 /// none.
 fn plan_notices(service: &Publisher, behind: &HubsBehind) -> Result<SupersessionPlan, PublishError> {
     let newest = behind.newest.object;
-    let format = service.format(Some(&behind.newest.format));
+    let format = service.find_format(Some(&behind.newest.format));
 
-    let left_out = behind.left_out(&service.policy.current());
+    let left_out = behind.find_skipped_holders(&service.policy.current_engine());
     if left_out.iter().any(|hub| service.membership.snapshot().may_receive(hub)) {
         tracing::warn!(object = %newest.uuid.hyphenated(), "a missed version is not sent unattended; publish it again");
     }
@@ -187,15 +187,19 @@ fn plan_notices(service: &Publisher, behind: &HubsBehind) -> Result<Supersession
         // A notice must not take the number of a version that these hubs may have, or that an operator may still send them.
         let needs_number = behind.tables.is_empty() || !holders.hubs.is_disjoint(&left_out);
         if needs_number && notice_version(holders.version, newest.version) == newest.version {
-            plan.leave_untold(holders);
+            plan.add_unnotified_holders(holders);
             continue;
         }
 
-        if let Err(error) =
-            plan.notify(service, format, (newest.uuid, newest.version), holders, &PublishParameters::default())
-        {
+        if let Err(error) = plan.add_notice_for_holders(
+            service,
+            format,
+            (newest.uuid, newest.version),
+            holders,
+            &PublishParameters::default(),
+        ) {
             skip_if_permanent(&newest.uuid, error)?;
-            plan.leave_untold(holders);
+            plan.add_unnotified_holders(holders);
         }
     }
     Ok(plan)
@@ -205,7 +209,7 @@ fn plan_notices(service: &Publisher, behind: &HubsBehind) -> Result<Supersession
 fn supersede_in_log(service: &Publisher, uuid: ObjectUuid, holders: &EarlierVersionHolders) -> Result<(), StoreError> {
     let empty =
         SupersededScope { uuid, here: holders.version, hubs: BTreeMap::new(), unshared: None, direct: BTreeMap::new() };
-    let mut scope = SupersededScope::decided(&service.store, &uuid)?.unwrap_or(empty);
+    let mut scope = SupersededScope::load_decided(&service.store, &uuid)?.unwrap_or(empty);
 
     scope.here = scope.here.max(holders.version);
     for hub in &holders.hubs {
@@ -219,11 +223,11 @@ fn supersede_in_log(service: &Publisher, uuid: ObjectUuid, holders: &EarlierVers
 }
 
 /// The objects that were refused for good. Fails if any is worth another attempt.
-fn refused(outcomes: Vec<ExecutionOutcome>) -> Result<BTreeSet<ObjectUuid>, PublishError> {
+fn collect_refused_objects(outcomes: Vec<ExecutionOutcome>) -> Result<BTreeSet<ObjectUuid>, PublishError> {
     let mut refused = BTreeSet::new();
     for outcome in outcomes {
         match outcome {
-            ExecutionOutcome::Published(published) if !is_kept(&published.answer) => {
+            ExecutionOutcome::Published(published) if !is_append_accepted(&published.answer) => {
                 return Err(PublishError::WriterStuck);
             }
             ExecutionOutcome::Published(_) | ExecutionOutcome::Unreleased(_) => {}
@@ -237,7 +241,7 @@ fn refused(outcomes: Vec<ExecutionOutcome>) -> Result<BTreeSet<ObjectUuid>, Publ
 }
 
 fn skip_if_permanent(uuid: &ObjectUuid, error: PublishError) -> Result<(), PublishError> {
-    if error.is_passing() {
+    if error.is_transient() {
         return Err(error);
     }
     tracing::warn!(object = %uuid.hyphenated(), %error, "cannot send a hub an update that it missed");

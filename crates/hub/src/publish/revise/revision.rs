@@ -27,7 +27,7 @@ use crate::publish::intake::normalise::{self, IntakeOptions};
 use crate::publish::intake::{numbering, related};
 use crate::publish::release::dispatch::{self, ReleaseRequest};
 use crate::publish::response::PublishedObject;
-use crate::publish::versions::history::{ReleaseRecord, current};
+use crate::publish::versions::history::{ReleaseRecord, load_current_version};
 use crate::publish::{PublishError, Publisher};
 
 pub(crate) struct RevisedDocument {
@@ -58,35 +58,35 @@ struct MinimumMarkings {
 }
 
 /// Applies `edit` to each unit of the current version. Fails if the result would be marked more weakly where nothing changed.
-pub(crate) fn prepare(
+pub(crate) fn prepare_revision(
     service: &Publisher,
     uuid: &ObjectUuid,
     edit: impl Fn(&dyn Schema, &Unit) -> UnitEdit,
 ) -> Result<RevisedDocument, ServiceError> {
-    let (mut object, parameters) = current(service, uuid)?;
-    let format = service.format(Some(&object.media_type));
+    let (mut object, parameters) = load_current_version(service, uuid)?;
+    let format = service.find_format(Some(&object.media_type));
     let version = object.version;
 
     let is_numbered_here = numbering::is_numbered_here(service, uuid, version)?;
     let next = VersionAdvance { now: service.log.now(), is_numbered_here };
-    let edited = apply(format.schema(), &mut object, edit, Some(next))?;
+    let edited = apply_edits(format.schema(), &mut object, edit, Some(next))?;
 
     // The rebuilt document takes its version from the object, so advance that first.
     object.version = ObjectVersion(version.0.saturating_add(VERSION_STEP));
-    let (document, floors) = rebuild(format, object, &edited)?;
+    let (document, floors) = rebuild_document(format, object, &edited)?;
 
     // Try STIX without inherited markings first. If that fails (say, their report was removed), keep them explicit.
-    if let Some(inheriting) = related::without_inherited(service, uuid, &document)?
-        && let Ok(revised) = checked(service, uuid, version, inheriting, parameters.clone(), &floors)
+    if let Some(inheriting) = related::strip_inherited_markings(service, uuid, &document)?
+        && let Ok(revised) = validate_revision(service, uuid, version, inheriting, parameters.clone(), &floors)
     {
         return Ok(revised);
     }
-    checked(service, uuid, version, document, parameters, &floors)
+    validate_revision(service, uuid, version, document, parameters, &floors)
 }
 
 /// Runs the revision of an object's `version` through intake, and plans it. Fails if it is not newer, is marked
 /// more weakly than `floors`, or needs a second person.
-fn checked(
+fn validate_revision(
     service: &Publisher,
     uuid: &ObjectUuid,
     version: ObjectVersion,
@@ -94,27 +94,27 @@ fn checked(
     parameters: PublishParameters,
     floors: &MinimumMarkings,
 ) -> Result<RevisedDocument, ServiceError> {
-    let format = service.format(parameters.media_type.as_deref());
+    let format = service.find_format(parameters.media_type.as_deref());
 
     // Not every format keeps the operator's label in its units.
-    let overrides = own_overrides(service, uuid)?;
+    let overrides = load_own_overrides(service, uuid)?;
     let options = IntakeOptions { label: overrides.label, matchable: parameters.matchable, ..IntakeOptions::default() };
-    let (document, mut amendments) = normalise::take_in(service, format, document, options, overrides.user)?;
+    let (document, mut amendments) = normalise::prepare_document(service, format, document, options, overrides.user)?;
     for amendment in amendments.values_mut() {
         amendment.warning = None;
     }
 
     let mut parameters = PublishParameters { amendments, ..parameters };
-    for planned in crate::publish::plan(service, &document, &parameters)? {
+    for planned in crate::publish::parse_and_plan(service, &document, &parameters)? {
         let next = &planned.parsed.object;
         if next.uuid == *uuid && next.version <= version {
             return Err(ServiceError::usage("this hub cannot number a new version of this format"));
         }
-        floors.check(next)?;
+        floors.check_not_weakened(next)?;
         crate::publish::check_second_person(service, &planned)?;
 
         if next.uuid != *uuid
-            && let Some(sources) = lineage::sources(&service.store, uuid, version)?
+            && let Some(sources) = lineage::load_sources(&service.store, uuid, version)?
         {
             // A revision with a new UUID would lose the list of objects that it is derived from, so copy that list.
             let inputs =
@@ -125,22 +125,22 @@ fn checked(
     Ok(RevisedDocument { document, parameters })
 }
 
-/// [`prepare`] for an object that is not published yet: its document, in the same version.
-pub(crate) fn draft(
+/// [`prepare_revision`] for an object that is not published yet: its document, in the same version.
+pub(crate) fn revise_draft(
     service: &Publisher,
     mut object: CtiObject,
     edit: impl Fn(&dyn Schema, &Unit) -> UnitEdit,
 ) -> Result<Vec<u8>, ServiceError> {
-    let format = service.format(Some(&object.media_type));
-    let edited = apply(format.schema(), &mut object, edit, None)?;
-    let (document, floors) = rebuild(format, object, &edited)?;
-    floors.check(&crate::publish::read_one(service, format, &document)?)?;
+    let format = service.find_format(Some(&object.media_type));
+    let edited = apply_edits(format.schema(), &mut object, edit, None)?;
+    let (document, floors) = rebuild_document(format, object, &edited)?;
+    floors.check_not_weakened(&crate::publish::read_single_object(service, format, &document)?)?;
     Ok(document)
 }
 
 /// Writes an edited object as a document, without its removed parts. Also returns the markings that its units must
 /// keep.
-fn rebuild(
+fn rebuild_document(
     format: &dyn Format,
     object: CtiObject,
     edited: &AppliedEdits,
@@ -150,7 +150,7 @@ fn rebuild(
         // An edited unit may become less restricted, since the text that restricted it may be gone, unless a tag was also lost.
         let keeps_marking = edited.has_lost_tag || !edited.changed.contains(&number);
         if keeps_marking && let Some(field) = format.schema().value(&unit).or(unit.attributes.first()) {
-            floors.markings.insert(floors.key(&unit, field), unit.marking.clone());
+            floors.markings.insert(floors.hash_field(&unit, field), unit.marking.clone());
         }
     }
 
@@ -166,13 +166,14 @@ fn rebuild(
 
 impl MinimumMarkings {
     /// The key includes the value, because positional paths shift when an element is removed.
-    fn key(&self, unit: &Unit, field: &Attribute) -> u64 {
+    fn hash_field(&self, unit: &Unit, field: &Attribute) -> u64 {
         self.hasher.hash_one((&field.path, (unit.kind != UnitKind::Container).then_some(&field.value)))
     }
 
-    fn check(&self, next: &CtiObject) -> Result<(), ServiceError> {
+    fn check_not_weakened(&self, next: &CtiObject) -> Result<(), ServiceError> {
         let is_weaker = |unit: &Unit| {
-            let mut before = unit.attributes.iter().filter_map(|field| self.markings.get(&self.key(unit, field)));
+            let mut before =
+                unit.attributes.iter().filter_map(|field| self.markings.get(&self.hash_field(unit, field)));
             before.any(|before| !unit.marking.at_least_as_strict_as(before))
         };
         if next.units.iter().any(|unit| is_weaker(&unit)) {
@@ -185,8 +186,8 @@ impl MinimumMarkings {
 impl RevisedDocument {
     /// Publishes it at once. A format that derives the UUID from the content gives it a new one.
     pub(crate) fn publish(self, service: &Publisher, user: Option<u32>) -> Result<PublishedObject, ServiceError> {
-        let request = ReleaseRequest::revision(self.document.into(), self.parameters, user);
-        let published = dispatch::release(service, &request)?.objects.into_iter().next();
+        let request = ReleaseRequest::for_revision(self.document.into(), self.parameters, user);
+        let published = dispatch::publish_as_service(service, &request)?.objects.into_iter().next();
         let mut published = published.ok_or_else(|| ServiceError::usage("nothing is left of it"))?;
         match published.refused.take() {
             Some(reason) => Err(ServiceError::usage(reason)),
@@ -195,14 +196,14 @@ impl RevisedDocument {
     }
 }
 
-fn own_overrides(service: &Publisher, uuid: &ObjectUuid) -> Result<Overrides, ServiceError> {
+fn load_own_overrides(service: &Publisher, uuid: &ObjectUuid) -> Result<Overrides, ServiceError> {
     let Some(newest) = own_versions(&service.catalog, uuid)?.pop() else { return Ok(Overrides::default()) };
     Ok(ReleaseRecord::read(service, &newest.object)?.and_then(|release| release.overrides).unwrap_or_default())
 }
 
 /// Edits units in place. Removals are only recorded, because formats rebuild valid documents from redacted views, not from
 /// arbitrary units. With `next`, modification times advance.
-fn apply(
+fn apply_edits(
     schema: &dyn Schema,
     object: &mut CtiObject,
     edit: impl Fn(&dyn Schema, &Unit) -> UnitEdit,

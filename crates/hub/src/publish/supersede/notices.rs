@@ -20,13 +20,13 @@ use crate::catalog::has_purpose;
 use crate::catalog::ownership::{has_unknown_recipients, own_versions, release_table};
 use crate::order::PublishParameters;
 use crate::publish::plan::repeat;
-use crate::publish::versions::holders::{VersionHolders, newest_held};
+use crate::publish::versions::holders::{VersionHolders, group_by_newest_version};
 use crate::publish::{Derivation, EarlierVersionHolders, PlannedPublish, PublishError, Publisher, plan_as_marked};
 
 #[derive(Default)]
 pub(in crate::publish) struct SupersessionPlan {
     /// Whether to store the version locally although nothing is released.
-    pub(in crate::publish) keep: bool,
+    pub(in crate::publish) stores_version: bool,
     /// Hubs that are left with an earlier version.
     pub(in crate::publish) holders: Vec<EarlierVersionHolders>,
     /// Notices that have not been sent before.
@@ -43,27 +43,27 @@ pub(in crate::publish) struct SupersessionNotice {
 }
 
 /// Records in a plan which hubs would be left with an earlier version, without executing it.
-pub(crate) fn preview(
+pub(crate) fn preview_holders(
     service: &Publisher,
     planned: &mut PlannedPublish,
     parameters: &PublishParameters,
 ) -> Result<(), PublishError> {
-    let supersession = match examine(service, planned, parameters) {
+    let supersession = match plan_supersession(service, planned, parameters) {
         Ok(supersession) => supersession,
-        Err(error) if error.is_passing() => return Err(error),
+        Err(error) if error.is_transient() => return Err(error),
         // Permanent errors are reported when the plan is executed.
         Err(_) => SupersessionPlan::default(),
     };
     planned.is_kept_here = planned.plan.releases_nothing() && supersession.has_effect();
     planned.has_unknown_holders = supersession.has_unknown_holders;
-    planned.earlier = supersession.holders;
-    planned.remaining_holders = repeat::remaining_holders(service, planned)?;
+    planned.earlier_holders = supersession.holders;
+    planned.remaining_holders = repeat::find_remaining_holders(service, planned)?;
     Ok(())
 }
 
 /// Decides what a plan does to earlier versions: whether this hub must store it although it goes to nobody, and
 /// which hubs need a "superseded" notice. Fails if it would change the marking of a stored version.
-pub(in crate::publish) fn examine(
+pub(in crate::publish) fn plan_supersession(
     service: &Publisher,
     planned: &PlannedPublish,
     parameters: &PublishParameters,
@@ -75,7 +75,7 @@ pub(in crate::publish) fn examine(
     if let Some(foreign) = &planned.foreign {
         // A "superseded" notice is a new version, which only the origin can create.
         let keep = planned.plan.releases_nothing() && !foreign.is_stored;
-        return Ok(SupersessionPlan { keep, ..SupersessionPlan::default() });
+        return Ok(SupersessionPlan { stores_version: keep, ..SupersessionPlan::default() });
     }
 
     let uuid = planned.plan.object;
@@ -88,10 +88,10 @@ pub(in crate::publish) fn examine(
     // A later version is stored even without recipients, so that this hub stops serving the earlier one.
     let needs_copy = match records.last() {
         Some(copy) if is_stored => copy.is_content_lost(),
-        _ => is_later || planned.keep_at_home,
+        _ => is_later || planned.store_unreleased,
     };
     let mut supersession = SupersessionPlan {
-        keep: planned.plan.releases_nothing() && needs_copy,
+        stores_version: planned.plan.releases_nothing() && needs_copy,
         has_unknown_holders: has_unknown_recipients(&service.catalog, &records)?,
         ..SupersessionPlan::default()
     };
@@ -138,7 +138,7 @@ fn add_notices(
         candidates.extend(&recipients);
     }
 
-    for mut holders in newest_held(service, records, candidates)? {
+    for mut holders in group_by_newest_version(service, records, candidates)? {
         let held = holders.version;
         if held == version || !holders.is_served {
             continue;
@@ -146,14 +146,14 @@ fn add_notices(
 
         // A hub that got a notice under this version number cannot get content under it too.
         let has_taken_version = notice_version(held, version) == version && !holders.hubs.is_disjoint(&recipients);
-        if has_taken_version && was_sent(service, &uuid, held, &Vec::from_iter(holders.hubs.iter().copied()))? {
+        if has_taken_version && was_notice_sent(service, &uuid, held, &Vec::from_iter(holders.hubs.iter().copied()))? {
             return Err(PublishError::Superseded { uuid: uuid.hyphenated(), version });
         }
 
         holders.hubs.retain(|hub| !recipients.contains(hub));
         if !holders.hubs.is_empty() {
-            let format = service.format(Some(&planned.parsed.object.media_type));
-            supersession.notify(service, format, (uuid, version), &holders, parameters)?;
+            let format = service.find_format(Some(&planned.parsed.object.media_type));
+            supersession.add_notice_for_holders(service, format, (uuid, version), &holders, parameters)?;
         }
     }
     Ok(())
@@ -168,11 +168,11 @@ pub(in crate::publish) fn notice_version(held: ObjectVersion, new: ObjectVersion
 impl SupersessionPlan {
     /// Whether executing the plan has an effect even if the version goes to no hub.
     fn has_effect(&self) -> bool {
-        self.keep || !self.notices.is_empty()
+        self.stores_version || !self.notices.is_empty()
     }
 
     /// Adds the notice that tells `holders` of a later version.
-    pub(in crate::publish) fn notify(
+    pub(in crate::publish) fn add_notice_for_holders(
         &mut self,
         service: &Publisher,
         format: &dyn Format,
@@ -183,11 +183,11 @@ impl SupersessionPlan {
         let VersionHolders { version: held, class, hubs, .. } = holders;
         let planned =
             plan_notice(service, format, (uuid, notice_version(*held, later)), class, hubs, parameters.urgent)?;
-        self.add(service, SupersessionNotice { held: *held, planned }, class.tlp, hubs.clone())
+        self.add_planned_notice(service, SupersessionNotice { held: *held, planned }, class.tlp, hubs.clone())
     }
 
     /// Records that `holders` get no notice.
-    pub(in crate::publish) fn leave_untold(&mut self, holders: &VersionHolders) {
+    pub(in crate::publish) fn add_unnotified_holders(&mut self, holders: &VersionHolders) {
         let hubs = holders.hubs.iter().copied().collect();
         self.holders.push(EarlierVersionHolders {
             version: holders.version,
@@ -198,7 +198,7 @@ impl SupersessionPlan {
     }
 
     /// Records which of `hubs` a notice reaches, and queues it unless it was sent before or may not be sent.
-    fn add(
+    fn add_planned_notice(
         &mut self,
         service: &Publisher,
         notice: SupersessionNotice,
@@ -208,7 +208,7 @@ impl SupersessionPlan {
         let plan = &notice.planned.plan;
         let mut is_sent = !plan.views.is_empty();
         for view in &plan.views {
-            is_sent &= was_sent(service, &plan.object, notice.held, &view.hubs)?;
+            is_sent &= was_notice_sent(service, &plan.object, notice.held, &view.hubs)?;
         }
 
         // Notices are sent unattended, so they cannot be approved. An emergency stop blocks them like any release.
@@ -258,7 +258,7 @@ fn plan_notice(
     hubs: &BTreeSet<HubId>,
     urgent: bool,
 ) -> Result<PlannedPublish, PublishError> {
-    let marking = marking_of(class).map_err(|error| PublishError::Parse(error.into()))?;
+    let marking = build_notice_marking(class).map_err(|error| PublishError::Parse(error.into()))?;
     let object = format.superseded(uuid, version, &marking).map_err(PublishError::Parse)?;
 
     // A notice has no secret content. A fixed seed gives a repeated notice the same root, so recipients see no conflict.
@@ -271,7 +271,7 @@ fn plan_notice(
 }
 
 /// The marking of a "superseded" notice, which makes it visible to exactly those who could read the earlier version.
-fn marking_of(class: &MarkingClass) -> Result<Marking, cresset_protocol::object::marking::MarkingError> {
+fn build_notice_marking(class: &MarkingClass) -> Result<Marking, cresset_protocol::object::marking::MarkingError> {
     let class = class.clone();
     Marking::stated(HandlingRules {
         pap: class.pap,
@@ -292,7 +292,7 @@ fn marking_of(class: &MarkingClass) -> Result<Marking, cresset_protocol::object:
 }
 
 /// Whether exactly these holders of a version were sent a notice together.
-pub(in crate::publish) fn was_sent(
+pub(in crate::publish) fn was_notice_sent(
     service: &Publisher,
     uuid: &ObjectUuid,
     held: ObjectVersion,

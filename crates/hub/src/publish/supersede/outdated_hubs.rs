@@ -10,9 +10,9 @@ use cresset_protocol::object::marking::Tlp;
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
 
-use super::notices::was_sent;
-use crate::catalog::ownership::{Recipients, own_versions, recipients};
-use crate::publish::versions::holders::{VersionHolders, newest_held};
+use super::notices::was_notice_sent;
+use crate::catalog::ownership::{Recipients, load_recipients, own_versions};
+use crate::publish::versions::holders::{VersionHolders, group_by_newest_version};
 use crate::publish::{PublishError, Publisher};
 
 /// A local object whose newest version some holders of earlier ones were not given.
@@ -47,7 +47,7 @@ impl HubsBehind {
 
         let mut tables = Vec::new();
         for copy in records.iter().filter(|copy| copy.object.version == newest.object.version) {
-            match recipients(catalog, copy)? {
+            match load_recipients(catalog, copy)? {
                 Recipients::Recorded(copy_tables) => tables.extend(copy_tables),
                 Recipients::Unknown(known) => lacking.retain(|hub| !known.contains(hub)),
             }
@@ -57,7 +57,7 @@ impl HubsBehind {
         }
 
         // Of the rest, only those that hold some version are behind.
-        let holders = newest_held(service, &records, lacking)?;
+        let holders = group_by_newest_version(service, &records, lacking)?;
         if holders.is_empty() {
             return Ok(None);
         }
@@ -65,19 +65,19 @@ impl HubsBehind {
     }
 
     /// The hubs that are owed the newest version or a "superseded" notice. It may include one that has its notice already.
-    pub(crate) fn owed(&self, service: &Publisher) -> Result<BTreeSet<HubId>, PublishError> {
+    pub(crate) fn find_hubs_to_update(&self, service: &Publisher) -> Result<BTreeSet<HubId>, PublishError> {
         let uuid = &self.newest.object.uuid;
-        let mut owed = self.left_out(&service.policy.current());
+        let mut owed = self.find_skipped_holders(&service.policy.current_engine());
 
         for holders in self.holders.iter().filter(|holders| holders.is_served) {
             // A notice is recorded for all its recipients together, which at first were those that could be reached.
             let all = Vec::from_iter(holders.hubs.iter().copied());
-            if was_sent(service, uuid, holders.version, &all)? {
+            if was_notice_sent(service, uuid, holders.version, &all)? {
                 continue;
             }
             let (inactive, active): (Vec<HubId>, Vec<HubId>) = all.into_iter().partition(|hub| self.was_inactive(hub));
             owed.extend(inactive);
-            if !was_sent(service, uuid, holders.version, &active)? {
+            if !was_notice_sent(service, uuid, holders.version, &active)? {
                 owed.extend(active);
             }
         }
@@ -85,16 +85,16 @@ impl HubsBehind {
     }
 
     /// The holders that lack the newest version only because they were blocked or suspended.
-    pub(in crate::publish) fn left_out(&self, engine: &Engine) -> BTreeSet<HubId> {
+    pub(in crate::publish) fn find_skipped_holders(&self, engine: &Engine) -> BTreeSet<HubId> {
         if self.newest.standing != ObjectStatus::Own {
             return BTreeSet::new();
         }
         let hubs = self.holders.iter().flat_map(|holders| &holders.hubs);
-        hubs.filter(|hub| !self.meant_for(engine, hub).is_empty()).copied().collect()
+        hubs.filter(|hub| !self.intended_classes(engine, hub).is_empty()).copied().collect()
     }
 
     /// The classes of the newest version that a hub was given, or would have been given at that time had it been active.
-    pub(in crate::publish) fn meant_for(&self, engine: &Engine, hub: &HubId) -> BTreeSet<&MarkingClass> {
+    pub(in crate::publish) fn intended_classes(&self, engine: &Engine, hub: &HubId) -> BTreeSet<&MarkingClass> {
         let mut classes = BTreeSet::new();
         for table in &self.tables {
             let mut recipients = table.recipients.iter().enumerate();
@@ -112,7 +112,7 @@ impl HubsBehind {
     /// Whether a further release may go out unattended: no hub gets more than was meant for it, nor TLP:RED that it was not given.
     pub(in crate::publish) fn may_resend(&self, engine: &Engine, release: &ReleaseAudit) -> bool {
         release.recipients.iter().enumerate().all(|(position, recipient)| {
-            let mut allowed = self.meant_for(engine, &recipient.hub);
+            let mut allowed = self.intended_classes(engine, &recipient.hub);
             allowed.retain(|class| class.tlp != Tlp::Red);
             allowed.extend(given_classes(&self.tables, &recipient.hub));
 

@@ -10,12 +10,12 @@ use cresset_provenance::StoreError;
 use super::narrowing;
 use crate::catalog::ownership::own_versions;
 use crate::membership::MembershipSnapshot;
-use crate::publish::derived::{RaisedParts, container_class, dependents, lacking};
+use crate::publish::derived::{RaisedParts, container_class, dependents, find_missing_restriction};
 use crate::publish::response::{AffectedObject, RepublishEffect};
 use crate::publish::{PlannedPublish, Publisher};
 
 /// Describes how a planned version affects earlier versions of its object, and objects derived from them.
-pub(in crate::publish) fn describe(
+pub(in crate::publish) fn describe_effects(
     service: &Publisher,
     planned: &PlannedPublish,
     effect: RepublishEffect,
@@ -26,26 +26,31 @@ pub(in crate::publish) fn describe(
 
     // Only a new version withdraws anything: from the hubs that it excludes, and the objects derived from earlier
     // versions.
-    let earlier =
-        if is_new { narrowing::versions_before(&service.catalog, &object.uuid, object.version)? } else { Vec::new() };
-    let hubs = narrowing::hubs(&service.catalog, &earlier, &planned.plan.audit, || Ok(Some(object.units.clone())))?;
-    let derived = if is_new { withdrawn_with(service, planned, !hubs.is_empty())? } else { BTreeSet::new() };
+    let earlier = if is_new {
+        narrowing::find_earlier_versions(&service.catalog, &object.uuid, object.version)?
+    } else {
+        Vec::new()
+    };
+    let hubs = narrowing::find_excluded_hubs(&service.catalog, &earlier, &planned.plan.audit, || {
+        Ok(Some(object.units.clone()))
+    })?;
+    let derived = if is_new { find_derived_to_withdraw(service, planned, !hubs.is_empty())? } else { BTreeSet::new() };
 
     Ok(AffectedObject {
         uuid: object.uuid.hyphenated(),
         version: object.version.0,
         effect,
         objects: Vec::new(),
-        withdrawn_from: countries(&service.membership.snapshot(), &hubs),
+        withdrawn_from: list_countries(&service.membership.snapshot(), &hubs),
         derived: derived.iter().map(ObjectUuid::hyphenated).collect(),
         needs_confirmation: false,
         reaches_all_holders: effect != RepublishEffect::Recalled
-            && planned.earlier.iter().all(|holders| holders.notified),
+            && planned.earlier_holders.iter().all(|holders| holders.notified),
     })
 }
 
 /// The live derived objects to withdraw because an input's earlier versions are withdrawn, or the input is now stricter.
-fn withdrawn_with(
+fn find_derived_to_withdraw(
     service: &Publisher,
     input: &PlannedPublish,
     is_withdrawn: bool,
@@ -56,11 +61,11 @@ fn withdrawn_with(
     let input_class = MarkingClass::from(&draft.marking);
 
     let mut raised_by_source = BTreeMap::new();
-    dependents::served_closure(service, &draft.uuid, |dependent| {
+    dependents::find_transitive_dependents(service, &draft.uuid, |dependent| {
         // An object whose publisher named this input must stay at least as strict as the input as a whole.
         let dependent_class = container_class(catalog, &dependent.record)?;
-        let is_too_open =
-            dependent.is_declared && dependent_class.is_some_and(|class| lacking(&class, &input_class, now).is_some());
+        let is_too_open = dependent.is_declared
+            && dependent_class.is_some_and(|class| find_missing_restriction(&class, &input_class, now).is_some());
         if is_withdrawn || is_too_open {
             return Ok(true);
         }
@@ -68,13 +73,13 @@ fn withdrawn_with(
         // It may also quote a part whose marking is raised. Compare each version of the input only once.
         let raised = match raised_by_source.entry(dependent.source) {
             Entry::Occupied(known) => known.into_mut(),
-            Entry::Vacant(new) => new.insert(RaisedParts::by_draft(catalog, &dependent.source, draft, now)?),
+            Entry::Vacant(new) => new.insert(RaisedParts::from_draft(catalog, &dependent.source, draft, now)?),
         };
-        raised.restrict(catalog, &dependent.record, now)
+        raised.is_violated_by(catalog, &dependent.record, now)
     })
 }
 
-pub(in crate::publish) fn countries<'h>(
+pub(in crate::publish) fn list_countries<'h>(
     snapshot: &MembershipSnapshot,
     hubs: impl IntoIterator<Item = &'h HubId>,
 ) -> Vec<String> {

@@ -13,8 +13,8 @@ use cresset_protocol::object::cti::{CtiObject, ObjectKind};
 use cresset_protocol::object::units::Units;
 use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStatus};
 
-use crate::catalog::ownership::{Recipients, recipients};
-use crate::catalog::views::in_planned_order;
+use crate::catalog::ownership::{Recipients, load_recipients};
+use crate::catalog::views::to_planned_order;
 use crate::catalog::{history, stored_view};
 use crate::error::ServiceError;
 use crate::order::PublishParameters;
@@ -57,7 +57,7 @@ impl PublishedVersion {
         let mut releases = Vec::new();
         for copy in copies.iter().filter(|copy| copy.object.version == newest.object.version) {
             releases.extend(ReleaseRecord::read(service, &copy.object)?);
-            releases.extend(ReleaseRecord::of_history(service, copy)?);
+            releases.extend(ReleaseRecord::read_history_releases(service, copy)?);
         }
         releases.sort_by_key(|release| release.table.is_history());
         Ok((newest, releases))
@@ -78,18 +78,18 @@ impl PublishedVersion {
         let is_imported = view.share().origin_proof.is_some();
         let native_digest = if is_imported { None } else { Some(*view.native_digest().ok_or_else(incomplete)?) };
         let media_type = view.share().media_type.clone();
-        Ok(Self { units: in_planned_order(view.units()), media_type, native_digest, releases })
+        Ok(Self { units: to_planned_order(view.units()), media_type, native_digest, releases })
     }
 
     /// The object with its released markings, and its last addressing.
-    pub fn again(&self) -> Result<(ParsedObject, PublishParameters), ServiceError> {
-        let ReleaseRecord { table, overrides, .. } = self.releases.first().ok_or_else(no_record)?;
-        let parsed = self.parsed(table.object, table.version, table.situation.object.kind)?;
-        Ok((parsed, PublishParameters::of(table, *overrides)))
+    pub fn to_object_and_parameters(&self) -> Result<(ParsedObject, PublishParameters), ServiceError> {
+        let ReleaseRecord { table, overrides, .. } = self.releases.first().ok_or_else(missing_record_error)?;
+        let parsed = self.to_parsed_object(table.object, table.version, table.situation.object.kind)?;
+        Ok((parsed, PublishParameters::from_release_audit(table, *overrides)))
     }
 
-    /// [`Self::again`] if the addressing is lost: only for hubs that have all of the version, so that nobody gets more than before.
-    fn for_holders(
+    /// [`Self::to_object_and_parameters`] if the addressing is lost: only for hubs that have all of the version, so that nobody gets more than before.
+    fn address_to_holders(
         &self,
         service: &Publisher,
         copy: &ObjectRef,
@@ -98,11 +98,16 @@ impl PublishedVersion {
         let kind = stated_kind_in(service.catalog.formats.schema(&self.media_type), &self.units);
         let addressing = Addressing { to: hubs, only: true, ..Addressing::default() };
         let parameters = PublishParameters { addressing, ..PublishParameters::default() };
-        Ok((self.parsed(copy.uuid, copy.version, kind)?, parameters))
+        Ok((self.to_parsed_object(copy.uuid, copy.version, kind)?, parameters))
     }
 
-    fn parsed(&self, uuid: ObjectUuid, version: ObjectVersion, kind: ObjectKind) -> Result<ParsedObject, ServiceError> {
-        let container = self.units.first().ok_or_else(no_record)?;
+    fn to_parsed_object(
+        &self,
+        uuid: ObjectUuid,
+        version: ObjectVersion,
+        kind: ObjectKind,
+    ) -> Result<ParsedObject, ServiceError> {
+        let container = self.units.first().ok_or_else(missing_record_error)?;
         let imported = || PublishError::Imported { uuid: uuid.hyphenated() };
         let object = CtiObject {
             uuid,
@@ -119,7 +124,7 @@ impl PublishedVersion {
     }
 }
 
-pub(crate) fn no_record() -> ServiceError {
+pub(crate) fn missing_record_error() -> ServiceError {
     ServiceError::not_found("the record of its release").hint("run `cresset recover`; if that has not brought it back, publish the next version as a file, and name its recipients")
 }
 
@@ -137,13 +142,13 @@ impl ReleaseRecord {
     }
 
     /// Reads the decisions by which new members got a local copy as history.
-    pub(crate) fn of_history(service: &Publisher, copy: &ObjectRecord) -> Result<Vec<Self>, ServiceError> {
-        let releases = history::releases(&service.store, copy)?;
+    pub(crate) fn read_history_releases(service: &Publisher, copy: &ObjectRecord) -> Result<Vec<Self>, ServiceError> {
+        let releases = history::load_history_releases(&service.store, copy)?;
         releases.iter().rev().filter_map(|release| Self::read(service, &release.object).transpose()).collect()
     }
 
     /// Positions of the units that a recipient was given.
-    pub fn given(&self, recipient: usize) -> BTreeSet<u32> {
+    pub fn released_units(&self, recipient: usize) -> BTreeSet<u32> {
         let released = self.table.released_classes(recipient);
         let units = (0u32..).zip(self.table.unit_classes());
         units.filter(|(_, class)| released.contains(class)).map(|(unit, _)| unit).collect()
@@ -151,7 +156,7 @@ impl ReleaseRecord {
 }
 
 /// The current version with its released markings, and a request addressed to the recipients of all its releases.
-pub(in crate::publish) fn current(
+pub(in crate::publish) fn load_current_version(
     service: &Publisher,
     uuid: &ObjectUuid,
 ) -> Result<(CtiObject, PublishParameters), ServiceError> {
@@ -161,11 +166,11 @@ pub(in crate::publish) fn current(
 
     // If a restore has lost the record of its release, only the hubs that are known to have it can be addressed.
     let published = PublishedVersion::find(service, uuid)?;
-    let (parsed, PublishParameters { mut addressing, urgent, .. }) = match recipients(&service.catalog, &record)? {
+    let (parsed, PublishParameters { mut addressing, urgent, .. }) = match load_recipients(&service.catalog, &record)? {
         Recipients::Unknown(hubs) if published.releases.is_empty() => {
-            published.for_holders(service, &record.object, hubs)?
+            published.address_to_holders(service, &record.object, hubs)?
         }
-        _ => published.again()?,
+        _ => published.to_object_and_parameters()?,
     };
 
     for release in &published.releases {

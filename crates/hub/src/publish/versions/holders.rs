@@ -9,7 +9,7 @@ use cresset_provenance::StoreError;
 use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
 use minicbor::{Decode, Encode};
 
-use crate::catalog::ownership::{Recipients, recipients};
+use crate::catalog::ownership::{Recipients, load_recipients};
 use crate::catalog::{Catalog, lineage};
 use crate::publish::Publisher;
 use crate::publish::derived::container_class;
@@ -28,7 +28,7 @@ pub(in crate::publish) struct VersionHolders {
 }
 
 /// Groups these hubs by the newest version that each was given. `records` and the result are oldest first.
-pub(in crate::publish) fn newest_held(
+pub(in crate::publish) fn group_by_newest_version(
     service: &Publisher,
     records: &[ObjectRecord],
     mut hubs: BTreeSet<HubId>,
@@ -42,7 +42,7 @@ pub(in crate::publish) fn newest_held(
     // Go from newest to oldest, and take each hub out of `hubs` at the first version that it was given.
     let mut by_version = BTreeMap::new();
     for record in records.iter().rev().filter(|record| pruned.may_be_held(record.object.version)) {
-        for release in releases_of(&service.catalog, record)? {
+        for release in load_releases(&service.catalog, record)? {
             let recipients: Vec<HubId> = release.hubs.into_iter().filter(|hub| hubs.remove(hub)).collect();
             if recipients.is_empty() {
                 continue;
@@ -67,9 +67,9 @@ struct Release {
 }
 
 /// The releases of a local copy. If their records are lost, its known views stand in for them.
-fn releases_of(catalog: &Catalog, record: &ObjectRecord) -> Result<Vec<Release>, StoreError> {
+fn load_releases(catalog: &Catalog, record: &ObjectRecord) -> Result<Vec<Release>, StoreError> {
     let mut releases = Vec::new();
-    match recipients(catalog, record)? {
+    match load_recipients(catalog, record)? {
         Recipients::Recorded(tables) => {
             for table in tables {
                 let class = table.container_class().and_then(|class| table.classes.get(class as usize)).cloned();
@@ -112,7 +112,7 @@ impl PrunedEditions {
     /// Loads the cache of a feed, and adds the editions that were pruned since it was saved. `records` are oldest
     /// first.
     fn load(catalog: &Catalog, feed: &ObjectUuid, records: &[ObjectRecord]) -> Result<Self, StoreError> {
-        let Some(last_pruned) = catalog.last_pruned(feed)? else { return Ok(Self::default()) };
+        let Some(last_pruned) = catalog.last_pruned_version(feed)? else { return Ok(Self::default()) };
 
         // A missing or damaged cache is rebuilt from the start.
         let key = format!("{PRUNED}{}", feed.hyphenated());
@@ -127,7 +127,7 @@ impl PrunedEditions {
             if Some(version) <= cache.last || version > last_pruned {
                 continue;
             }
-            for release in releases_of(catalog, record)? {
+            for release in load_releases(catalog, record)? {
                 cache.newest.extend(release.hubs.into_iter().map(|hub| (hub, version)));
             }
         }

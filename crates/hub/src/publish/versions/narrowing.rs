@@ -12,13 +12,13 @@ use cresset_protocol::object::units::Units;
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
 
-use crate::catalog::ownership::{Recipients, own_versions, recipients};
-use crate::catalog::views::in_planned_order;
+use crate::catalog::ownership::{Recipients, load_recipients, own_versions};
+use crate::catalog::views::to_planned_order;
 use crate::catalog::{Catalog, superseded};
 use crate::publish::class_index::ClassIndex;
 
 /// The local copies before `version` that other hubs may still hold, oldest first.
-pub(crate) fn versions_before(
+pub(crate) fn find_earlier_versions(
     catalog: &Catalog,
     uuid: &ObjectUuid,
     version: ObjectVersion,
@@ -34,7 +34,7 @@ pub(crate) fn versions_before(
 
 /// The hubs that received a unit of the last version in `earlier` whose marking has changed and now excludes them. `load_units` loads
 /// the new version's units in plan order.
-pub(crate) fn hubs(
+pub(crate) fn find_excluded_hubs(
     catalog: &Catalog,
     earlier: &[ObjectRecord],
     new_table: &ReleaseAudit,
@@ -45,16 +45,16 @@ pub(crate) fn hubs(
     let mut unrecorded = BTreeSet::new();
 
     for old in earlier.iter().filter(|record| Some(record.object.version) == previous) {
-        match recipients(catalog, old)? {
+        match load_recipients(catalog, old)? {
             Recipients::Recorded(tables) => {
                 for old_table in tables {
-                    excluded.extend(of_release(catalog, old, &old_table, new_table, &load_units)?);
+                    excluded.extend(find_excluded_recipients(catalog, old, &old_table, new_table, &load_units)?);
                 }
             }
 
             // A restore has lost the decision table. If anything is stricter, assume that it affects every known
             // recipient, or every hub if none is known.
-            Recipients::Unknown(known) if !restricts(catalog, old, &load_units)? => unrecorded.extend(known),
+            Recipients::Unknown(known) if !restricts_any_unit(catalog, old, &load_units)? => unrecorded.extend(known),
             Recipients::Unknown(known) if known.is_empty() => {
                 excluded.extend(new_table.recipients.iter().map(|recipient| recipient.hub))
             }
@@ -69,7 +69,7 @@ pub(crate) fn hubs(
 }
 
 /// The recipients of one release of `old` that got a unit which they lose through its marking in the new version.
-fn of_release(
+fn find_excluded_recipients(
     catalog: &Catalog,
     old: &ObjectRecord,
     old_table: &ReleaseAudit,
@@ -84,9 +84,9 @@ fn of_release(
         return Ok(BTreeSet::new());
     }
 
-    let changes = match changed_classes(catalog, old, old_table, new_table, load_units)? {
+    let changes = match find_class_changes(catalog, old, old_table, new_table, load_units)? {
         Some(changes) => changes,
-        None => possible_changes(old_table, new_table),
+        None => estimate_class_changes(old_table, new_table),
     };
     given.retain(|hub, classes| {
         changes.iter().any(|&(from, to)| classes.contains(&from) && releases.loses_unit(hub, from, to))
@@ -132,7 +132,7 @@ fn class_tlp(table: &ReleaseAudit, class: u32) -> Option<Tlp> {
     table.classes.get(class as usize).map(|class| class.tlp)
 }
 
-/// Indexes the classes of a stored version by the [`identity`] of each unit. `None` unless all its units are readable.
+/// Indexes the classes of a stored version by the [`hash_unit_identity`] of each unit. `None` unless all its units are readable.
 fn index_stored_classes(
     catalog: &Catalog,
     copy: &ObjectRecord,
@@ -143,13 +143,13 @@ fn index_stored_classes(
         return Ok(None);
     }
 
-    let units = in_planned_order(view.units());
-    let occurrences = units.iter().map(|unit| identity(&unit)).zip(table.unit_classes()).collect();
+    let units = to_planned_order(view.units());
+    let occurrences = units.iter().map(|unit| hash_unit_identity(&unit)).zip(table.unit_classes()).collect();
     Ok(Some(ClassIndex::new(occurrences)))
 }
 
 /// The old and new class of each unit whose marking has changed. `None` if a restore has left only a part of either version.
-fn changed_classes(
+fn find_class_changes(
     catalog: &Catalog,
     old: &ObjectRecord,
     old_table: &ReleaseAudit,
@@ -166,7 +166,7 @@ fn changed_classes(
     let mut changed = BTreeSet::new();
     for (unit, new_class) in units.iter().zip(new_table.unit_classes()) {
         let Some(new_marking) = new_table.classes.get(new_class as usize) else { continue };
-        let old_classes: Vec<u32> = old_index.find_classes(identity(&unit)).collect();
+        let old_classes: Vec<u32> = old_index.find_classes(hash_unit_identity(&unit)).collect();
 
         // Equal units may occur under several markings. This one has changed only if it matches none of them.
         let mut old_markings = old_classes.iter().filter_map(|class| old_table.classes.get(*class as usize));
@@ -177,11 +177,11 @@ fn changed_classes(
     Ok(Some(changed))
 }
 
-/// [`changed_classes`] from the tables alone: a class that has gained units may have gained them from any other.
-fn possible_changes(old_table: &ReleaseAudit, new_table: &ReleaseAudit) -> BTreeSet<(u32, u32)> {
-    let sizes_before = class_sizes(old_table);
+/// [`find_class_changes`] from the tables alone: a class that has gained units may have gained them from any other.
+fn estimate_class_changes(old_table: &ReleaseAudit, new_table: &ReleaseAudit) -> BTreeSet<(u32, u32)> {
+    let sizes_before = count_units_by_class(old_table);
     let mut changed = BTreeSet::new();
-    for (class, size) in class_sizes(new_table) {
+    for (class, size) in count_units_by_class(new_table) {
         let Some(marking) = new_table.classes.get(class as usize) else { continue };
         let (same, others): (Vec<_>, Vec<_>) =
             (0u32..).zip(&old_table.classes).partition(|(_, old)| is_unchanged(old, marking));
@@ -194,7 +194,7 @@ fn possible_changes(old_table: &ReleaseAudit, new_table: &ReleaseAudit) -> BTree
     changed
 }
 
-fn class_sizes(table: &ReleaseAudit) -> BTreeMap<u32, usize> {
+fn count_units_by_class(table: &ReleaseAudit) -> BTreeMap<u32, usize> {
     let mut sizes = BTreeMap::new();
     for class in table.unit_classes() {
         *sizes.entry(class).or_default() += 1;
@@ -209,7 +209,7 @@ fn is_unchanged(old: &MarkingClass, new: &MarkingClass) -> bool {
 }
 
 /// Whether the new version's units further restrict a unit of `old`, or cannot be read.
-fn restricts(
+fn restricts_any_unit(
     catalog: &Catalog,
     old: &ObjectRecord,
     units: &dyn Fn() -> Result<Option<Units>, StoreError>,
@@ -217,7 +217,7 @@ fn restricts(
     let mut before = BTreeMap::<u64, Vec<Marking>>::new();
     if let Some(view) = catalog.open_if_readable(&old.object)? {
         for unit in view.units().iter() {
-            let markings = before.entry(identity(&unit)).or_default();
+            let markings = before.entry(hash_unit_identity(&unit)).or_default();
             if !markings.contains(&unit.marking) {
                 markings.push(unit.marking.clone());
             }
@@ -225,7 +225,7 @@ fn restricts(
     }
 
     let is_restricted = |unit: &Unit| {
-        let markings = before.get(&identity(unit));
+        let markings = before.get(&hash_unit_identity(unit));
         markings.is_some_and(|markings| markings.iter().all(|was| adds_restriction(was, &unit.marking)))
     };
     Ok(units()?.is_none_or(|units| units.iter().any(|unit| is_restricted(&unit))))
@@ -243,7 +243,7 @@ pub(in crate::publish) fn classes_by_hub(table: &ReleaseAudit) -> BTreeMap<HubId
 }
 
 /// Identifies a unit across versions by its UUID or else its values. Paths are unsuitable, as they shift when a marking changes.
-pub(in crate::publish) fn identity(unit: &Unit) -> u64 {
+pub(in crate::publish) fn hash_unit_identity(unit: &Unit) -> u64 {
     let mut hasher = DefaultHasher::new();
     match (unit.kind, unit.uuid) {
         (UnitKind::Container, _) => {}

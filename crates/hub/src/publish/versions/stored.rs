@@ -9,7 +9,11 @@ use cresset_protocol::object::view::VerifiedView;
 use crate::publish::Publisher;
 
 /// Rebuilds the object of a local version, with its original markings. `None` unless the view is complete.
-pub(crate) fn stored_object(service: &Publisher, view: &VerifiedView, table: &ReleaseAudit) -> Option<CtiObject> {
+pub(crate) fn rebuild_stored_object(
+    service: &Publisher,
+    view: &VerifiedView,
+    table: &ReleaseAudit,
+) -> Option<CtiObject> {
     let share = view.share();
     let schema = service.catalog.formats.schema(&share.media_type);
     Some(CtiObject {

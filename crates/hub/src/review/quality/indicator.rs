@@ -5,7 +5,7 @@ use cresset_protocol::object::schema::{FieldRoles, Schema};
 
 /// Whether a unit's top-level fields include first-seen and last-seen times. Nested fields are ignored.
 pub(super) fn is_dated(schema: &dyn Schema, unit: &Unit) -> bool {
-    let depth = place(unit).map_or(0, |place| place.len() + 1);
+    let depth = unit_path(unit).map_or(0, |place| place.len() + 1);
     [FieldRoles::FIRST_SEEN, FieldRoles::LAST_SEEN].into_iter().all(|role| {
         let field =
             unit.attributes.iter().find(|field| field.path.len() == depth && schema.roles(unit, field).has(role));
@@ -14,7 +14,7 @@ pub(super) fn is_dated(schema: &dyn Schema, unit: &Unit) -> bool {
 }
 
 /// The path of a unit, which is the parent of its outermost fields.
-pub(super) fn place(unit: &Unit) -> Option<&[PathStep]> {
+pub(super) fn unit_path(unit: &Unit) -> Option<&[PathStep]> {
     let field = unit.attributes.iter().min_by_key(|attribute| attribute.path.len())?;
     field.path.split_last().map(|(_, place)| place)
 }

@@ -17,11 +17,11 @@ pub fn list_files(folder: &Path) -> io::Result<Vec<PathBuf>> {
     let entries = std::fs::read_dir(if inner.is_dir() { inner.as_path() } else { folder })?;
     let mut paths: Vec<PathBuf> = entries.map(|entry| Ok(entry?.path())).collect::<io::Result<_>>()?;
     paths.sort();
-    Ok(paths.into_iter().filter_map(list_at).collect())
+    Ok(paths.into_iter().filter_map(resolve_list_file).collect())
 }
 
 /// Loads all warning lists in a directory. Fails if there is none, or if any cannot be read.
-pub(super) fn read(folder: &Path) -> Result<WarningLists, LoadWarningListsError> {
+pub(super) fn load_warning_lists(folder: &Path) -> Result<WarningLists, LoadWarningListsError> {
     let folder = folder.to_owned();
     let paths = list_files(&folder).map_err(|source| LoadWarningListsError::Read { path: folder.clone(), source })?;
 
@@ -45,7 +45,7 @@ pub(super) fn read(folder: &Path) -> Result<WarningLists, LoadWarningListsError>
     if lists.is_empty() { Err(LoadWarningListsError::Empty { folder }) } else { Ok(WarningLists::new(lists)) }
 }
 
-fn list_at(path: PathBuf) -> Option<PathBuf> {
+fn resolve_list_file(path: PathBuf) -> Option<PathBuf> {
     let list = if path.is_dir() { path.join("list.json") } else { path };
     (list.extension().is_some_and(|extension| extension == "json") && list.is_file()).then_some(list)
 }

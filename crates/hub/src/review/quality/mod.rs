@@ -27,18 +27,18 @@ pub struct QualityChecks {
     /// The hold window of an ordinary publish, in seconds.
     hold_s: u64,
     hold_listed_s: u64,
-    demands: QualityRequirements,
+    requirements: QualityRequirements,
 }
 
 impl QualityChecks {
     /// Reads the warning lists.
     pub fn load(settings: &PublishConfig) -> Result<Self, LoadWarningListsError> {
         let lists = match &settings.warninglists {
-            Some(directory) => lists::read(directory)?,
+            Some(directory) => lists::load_warning_lists(directory)?,
             None => WarningLists::default(),
         };
         let demands = settings.quality.clone();
-        Ok(Self { lists, hold_s: settings.hold, hold_listed_s: settings.hold_listed, demands })
+        Ok(Self { lists, hold_s: settings.hold, hold_listed_s: settings.hold_listed, requirements: demands })
     }
 
     /// The warning lists named in the configuration, without those added by `cresset benign import`.
@@ -47,7 +47,7 @@ impl QualityChecks {
     }
 
     /// Checks an object's quality. Only released parts are compared with the benign values and warning lists.
-    pub fn examine(
+    pub fn check_object(
         &self,
         guard: &Guard,
         schema: &dyn Schema,
@@ -58,13 +58,14 @@ impl QualityChecks {
         released.sort_unstable();
         released.dedup();
 
-        let mut findings = QualityFindings { lacks: self.demands.lacks(schema, object), ..QualityFindings::default() };
+        let mut findings =
+            QualityFindings { lacks: self.requirements.find_gaps(schema, object), ..QualityFindings::default() };
         for (position, unit) in object.units.numbered(&released) {
             let position: usize = position as usize;
             let unit: &Unit = &unit;
 
             // A unit that is on a warning list is not reported again as a benign value.
-            let listed = listed(guard.warning_lists(), schema, position, unit);
+            let listed = find_listed_values(guard.warning_lists(), schema, position, unit);
             if !listed.is_empty() {
                 let room = LISTED_MAX - findings.listed.len();
                 findings.listed.extend(listed.into_iter().take(room));
@@ -79,25 +80,25 @@ impl QualityChecks {
     }
 
     /// The requirements as text, to detect that they changed.
-    pub fn demands_in_words(&self) -> String {
-        format!("{:?}", self.demands)
+    pub fn describe_requirements(&self) -> String {
+        format!("{:?}", self.requirements)
     }
 
     /// What the object lacks, if that is a reason to refuse it.
-    pub fn refusal(&self, quality: &QualityFindings) -> Option<String> {
+    pub fn refusal_reason(&self, quality: &QualityFindings) -> Option<String> {
         let lacks = quality.lacks.iter().map(|lack| lack.what.as_str()).collect::<Vec<_>>();
-        (self.demands.are_required() && !lacks.is_empty()).then(|| lacks.join("; "))
+        (self.requirements.is_enforced() && !lacks.is_empty()).then(|| lacks.join("; "))
     }
 
     /// The hold window in seconds. A warning list match extends it. Built-in benign values do not: every hub filters those.
-    pub(crate) fn window_s<'a>(&self, mut objects: impl Iterator<Item = &'a QualityFindings>) -> u64 {
+    pub(crate) fn hold_window_s<'a>(&self, mut objects: impl Iterator<Item = &'a QualityFindings>) -> u64 {
         let is_listed = objects.any(|quality| !quality.listed.is_empty());
         if is_listed { self.hold_s.max(self.hold_listed_s) } else { self.hold_s }
     }
 }
 
 /// Checks only indicators meant for detection, because contextual data may legitimately contain harmless values.
-fn listed(lists: &WarningLists, schema: &dyn Schema, position: usize, unit: &Unit) -> Vec<ListedValue> {
+fn find_listed_values(lists: &WarningLists, schema: &dyn Schema, position: usize, unit: &Unit) -> Vec<ListedValue> {
     if lists.is_empty() || !schema.is_for_detection(unit) {
         return Vec::new();
     }

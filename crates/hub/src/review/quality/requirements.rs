@@ -7,7 +7,7 @@ use cresset_protocol::object::cti::{CtiObject, PathStep, Unit, UnitKind};
 use cresset_protocol::object::schema::{FieldRoles, Schema};
 use cresset_protocol::object::units::Units;
 
-use super::indicator::{is_dated, place};
+use super::indicator::{is_dated, unit_path};
 use crate::config::{QualityEnforcement, QualityRequirements, RequiredField};
 use crate::review::quality::report::QualityGap;
 
@@ -16,11 +16,11 @@ const CONFIDENCE: &str =
 
 impl QualityRequirements {
     /// Whether an incomplete object is refused.
-    pub(super) fn are_required(&self) -> bool {
+    pub(super) fn is_enforced(&self) -> bool {
         self.gate == QualityEnforcement::Require
     }
 
-    pub(super) fn lacks(&self, schema: &dyn Schema, object: &CtiObject) -> Vec<QualityGap> {
+    pub(super) fn find_gaps(&self, schema: &dyn Schema, object: &CtiObject) -> Vec<QualityGap> {
         if self.gate == QualityEnforcement::Off {
             return Vec::new();
         }
@@ -29,16 +29,16 @@ impl QualityRequirements {
         let labels = labels.iter().map(|label| label.to_lowercase()).collect();
 
         let needs = self.needs.iter().filter_map(|need| match need {
-            RequiredField::Title => title(schema, &object.units),
-            RequiredField::Confidence => label(CONFIDENCE, &labels)
+            RequiredField::Title => find_title_gap(schema, &object.units),
+            RequiredField::Confidence => find_label_gap(CONFIDENCE, &labels)
                 .map(|lack| QualityGap { what: "a statement of confidence".to_owned(), ..lack }),
-            RequiredField::Seen => seen(schema, &object.units),
+            RequiredField::Seen => find_undated_indicators(schema, &object.units),
         });
-        needs.chain(self.labels.iter().filter_map(|choice| label(choice, &labels))).collect()
+        needs.chain(self.labels.iter().filter_map(|choice| find_label_gap(choice, &labels))).collect()
     }
 }
 
-fn title(schema: &dyn Schema, units: &Units) -> Option<QualityGap> {
+fn find_title_gap(schema: &dyn Schema, units: &Units) -> Option<QualityGap> {
     let title = fields::of_object(schema, units, FieldRoles::TITLE).unwrap_or_default();
     let field = schema.field_name(FieldRoles::TITLE).map_or("its title".to_owned(), |name| format!("`{name}`"));
     let is_blank = title.chars().all(|c| c.is_whitespace() || c.is_control());
@@ -46,7 +46,7 @@ fn title(schema: &dyn Schema, units: &Units) -> Option<QualityGap> {
     is_blank.then(|| QualityGap { what: "a title".to_owned(), advice, units: Vec::new() })
 }
 
-fn label(choice: &str, labels: &BTreeSet<String>) -> Option<QualityGap> {
+fn find_label_gap(choice: &str, labels: &BTreeSet<String>) -> Option<QualityGap> {
     let is_of = |taxonomy: &str, label: &str| {
         label.strip_prefix(&taxonomy.to_lowercase()).is_some_and(|rest| rest.is_empty() || rest.starts_with([':', '=']))
     };
@@ -61,13 +61,13 @@ fn label(choice: &str, labels: &BTreeSet<String>) -> Option<QualityGap> {
 }
 
 /// Finds indicators that have no first-seen and last-seen times, either themselves or on their enclosing object.
-fn seen(schema: &dyn Schema, units: &Units) -> Option<QualityGap> {
+fn find_undated_indicators(schema: &dyn Schema, units: &Units) -> Option<QualityGap> {
     let dated = units.iter().filter(|unit| unit.kind == UnitKind::Object && is_dated(schema, unit));
-    let dated: HashSet<Vec<PathStep>> = dated.filter_map(|unit| place(&unit).map(<[_]>::to_vec)).collect();
+    let dated: HashSet<Vec<PathStep>> = dated.filter_map(|unit| unit_path(&unit).map(<[_]>::to_vec)).collect();
 
     // Drop the last two path segments (the attribute list and the attribute) to get the enclosing object's path.
     let is_in_dated = |unit: &Unit| {
-        let object = place(unit).and_then(|path| path.get(..path.len().checked_sub(2)?));
+        let object = unit_path(unit).and_then(|path| path.get(..path.len().checked_sub(2)?));
         object.is_some_and(|object| dated.contains(object))
     };
     let is_undated = |unit: &Unit| schema.is_for_detection(unit) && !is_dated(schema, unit) && !is_in_dated(unit);

@@ -25,20 +25,21 @@ async fn publish_and_answer(
     let format = document.format;
     let publisher = &hub.services.publisher;
     let queue = hub.services.publisher.review();
-    let Ok([(number, ReviewQueueCase::Own(case))]) = <[_; 1]>::try_from(review::cases(queue).unwrap()) else {
+    let Ok([(number, ReviewQueueCase::Own(case))]) = <[_; 1]>::try_from(review::load_cases(queue).unwrap()) else {
         panic!("{format}: no case")
     };
     let native = queue.store.queues.document(Queue::Review, number).unwrap().unwrap();
-    let of_case = publisher.format(case.order.media_type.as_deref());
+    let of_case = publisher.find_format(case.order.media_type.as_deref());
     let parsed = read_with_warnings(publisher, of_case, &native).unwrap();
-    let answered = review::answer(queue, of_case, &case, (&native, &parsed), answer).unwrap();
+    let answered = review::apply_answer(queue, of_case, &case, (&native, &parsed), answer).unwrap();
     answered.remembered.iter().for_each(|(_, answers)| answers.save(&queue.store, &uuid).unwrap());
     let native = answered.corrected.native.into();
     let terms = PublishMode::Order(case.order);
-    let request = ReleaseRequest { native, terms, publisher: Some(1_001), hold_s: Some(0), keep_at_home: false };
+    let request =
+        ReleaseRequest { native, mode: terms, publisher: Some(1_001), hold_s: Some(0), store_unreleased: false };
     let published =
         publisher.release(request).await.unwrap_or_else(|error| panic!("{format}: {error}")).objects.remove(0);
-    assert_eq!((published.version, review::cases(queue).unwrap()), (answered.version.0, vec![]), "{format}");
+    assert_eq!((published.version, review::load_cases(queue).unwrap()), (answered.version.0, vec![]), "{format}");
     (uuid, published)
 }
 

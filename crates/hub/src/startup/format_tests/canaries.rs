@@ -120,7 +120,7 @@ async fn what_a_sign_governs_reaches_no_other_hub_and_no_account() {
     // Every gateway and export reads through such a reader.
     let request = Arc::new(());
     let at_origin = access(&origin.services);
-    let account = reader(&at_origin, &request).of_all_formats();
+    let account = reader(&at_origin, &request).with_all_formats();
     let leaks = |case: &&CanaryCase| {
         let served = case.objects.iter().filter_map(|uuid| Some(account.get(uuid).unwrap()?.into_view()));
         case.objects.iter().filter_map(|uuid| stored(&peer, uuid)).chain(served).any(|view| has(&view, &case.canary))

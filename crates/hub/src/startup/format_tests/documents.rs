@@ -127,7 +127,8 @@ impl Document {
         let media_type = imported.stated_media_type().map(str::to_owned);
         if self.format == "message" {
             let order = PublishParameters { media_type, urgent: true, ..PublishParameters::default() };
-            let planned = publisher.plan_above(&imported.document, None, &order).map_err(|error| error.message)?;
+            let planned =
+                publisher.plan_with_minimum_marking(&imported.document, None, &order).map_err(|error| error.message)?;
             let uuid = planned.plan.object;
             cresset_tasks::block_in_place(|| publisher.release_now(planned, &order)).map_err(|error| error.message)?;
             return Ok(vec![uuid]);

@@ -124,7 +124,7 @@ async fn the_beginning_does_not_tell_whether_anything_is_hidden() {
             views.extend(shown);
             Ok(ControlFlow::Continue(()))
         };
-        reader.timeline(&timeline, 1, collect).unwrap();
+        reader.visit_timeline(&timeline, 1, collect).unwrap();
         assert!(views[0].is_partial());
         assert!(views[0].view().units().len() < whole.view().units().len());
         sizes.insert(views[0].view().units().len());

@@ -7,7 +7,7 @@ use cresset_protocol::domain::AT_REST;
 
 use super::items::FILES;
 use crate::state::error::DataDirError;
-use crate::state::folder::{StateDirectory, create_private};
+use crate::state::folder::{StateDirectory, create_private_directory};
 
 const DIRECTORY: &str = "journal";
 const EXTENSION: &str = ".entry";
@@ -27,13 +27,13 @@ pub(super) struct SealedEntry {
 pub(super) struct JournalDirectory(StateDirectory);
 
 impl JournalDirectory {
-    pub(super) fn inside(parent: &Path) -> Self {
+    pub(super) fn from_parent(parent: &Path) -> Self {
         Self(StateDirectory::from(&parent.join(DIRECTORY)))
     }
 
     /// The ids of all entries. Sorted, because the account change log must be copied before the accounts file that it extends.
-    pub(super) fn ids(&self) -> Result<Vec<String>, DataDirError> {
-        let names = match self.0.names() {
+    pub(super) fn list_entry_ids(&self) -> Result<Vec<String>, DataDirError> {
+        let names = match self.0.list_file_names() {
             Err(DataDirError::Io { source, .. }) if source.kind() == ErrorKind::NotFound => Vec::new(),
             names => names?,
         };
@@ -53,7 +53,7 @@ impl JournalDirectory {
 
     pub(super) fn write(&self, id: &str, entry: &SealedEntry) -> Result<(), DataDirError> {
         let content = [entry.revision.to_be_bytes().as_slice(), &entry.ciphertext].concat();
-        create_private(self.0.directory())?;
+        create_private_directory(self.0.directory())?;
         self.0.write(&file_name(id), &[checksum(&content).as_slice(), &content].concat())
     }
 
@@ -67,8 +67,8 @@ impl JournalDirectory {
 
     /// Records whether this journal has every change.
     pub(super) fn set_live(&self, is_live: bool) -> Result<(), DataDirError> {
-        match (self.0.has(LIVE)?, is_live) {
-            (false, true) => create_private(self.0.directory()).and_then(|()| self.0.write(LIVE, b"")),
+        match (self.0.has_file(LIVE)?, is_live) {
+            (false, true) => create_private_directory(self.0.directory()).and_then(|()| self.0.write(LIVE, b"")),
             (true, false) => self.0.remove(LIVE),
             _ => Ok(()),
         }
@@ -81,7 +81,7 @@ impl JournalDirectory {
             let is_known = target.read(id).is_ok_and(|known| known.revision >= entry.revision);
             if is_known { Ok(()) } else { target.write(id, &entry) }
         };
-        let results: Vec<_> = self.ids()?.iter().filter(|id| !skipped.contains(id)).map(copy).collect();
+        let results: Vec<_> = self.list_entry_ids()?.iter().filter(|id| !skipped.contains(id)).map(copy).collect();
         results.into_iter().collect()
     }
 }
@@ -99,24 +99,24 @@ fn checksum(content: &[u8]) -> [u8; 32] {
 }
 
 /// Whether the anti-rollback fence directory has the journal that the hub last wrote to, undamaged.
-pub fn has_survived(fence_dir: &Path) -> bool {
-    let directory = JournalDirectory::inside(fence_dir);
-    directory.0.has(LIVE).unwrap_or(false)
-        && directory.ids().is_ok_and(|ids| ids.iter().all(|id| directory.read(id).is_ok()))
+pub fn is_live_and_intact(fence_dir: &Path) -> bool {
+    let directory = JournalDirectory::from_parent(fence_dir);
+    directory.0.has_file(LIVE).unwrap_or(false)
+        && directory.list_entry_ids().is_ok_and(|ids| ids.iter().all(|id| directory.read(id).is_ok()))
 }
 
 /// Notes that the journal misses changes from now on, because another machine is the writer. A restore here then warns of it.
 pub fn mark_outdated(fence_dir: &Path) -> Result<(), DataDirError> {
-    JournalDirectory::inside(fence_dir).set_live(false)
+    JournalDirectory::from_parent(fence_dir).set_live(false)
 }
 
 /// Updates the journal's copy in a backup directory. All backups there share it, so restoring an older one undoes no restriction.
 pub fn back_up(fence_dir: &Path, backups: &Path) -> Result<(), DataDirError> {
-    JournalDirectory::inside(fence_dir).copy_to(&JournalDirectory::inside(backups), &[])
+    JournalDirectory::from_parent(fence_dir).copy_to(&JournalDirectory::from_parent(backups), &[])
 }
 
 /// Merges the backup's copy into the journal before a restore. Skips files that are still in the data directory: they may be newer.
 pub fn restore(backups: &Path, fence_dir: &Path, data_dir: &Path) -> Result<(), DataDirError> {
     let kept: Vec<_> = FILES.into_iter().filter(|path| data_dir.join(path).exists()).map(id_of_file).collect();
-    JournalDirectory::inside(backups).copy_to(&JournalDirectory::inside(fence_dir), &kept)
+    JournalDirectory::from_parent(backups).copy_to(&JournalDirectory::from_parent(fence_dir), &kept)
 }

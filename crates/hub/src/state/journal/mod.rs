@@ -26,9 +26,9 @@ use thiserror::Error;
 use self::directory::{JournalDirectory, SealedEntry, id_of_file};
 use self::items::{FILES, ROWS, is_covered};
 use super::error::DataDirError;
-use super::folder::{StateDirectory, create_private};
+use super::folder::{StateDirectory, create_private_directory};
 
-pub use directory::{back_up, has_survived, mark_outdated, restore};
+pub use directory::{back_up, is_live_and_intact, mark_outdated, restore};
 
 /// Prefix of the rows with each item's revision.
 const REVISION: &str = "journal/";
@@ -79,7 +79,7 @@ impl Journal {
         clock: Clock,
     ) -> Result<Self, DataDirError> {
         let key = DataKey::from_secret_bytes(&AT_REST.digest(&[b"journal key", secret.secret_bytes()]))?;
-        Ok(Self { directory: JournalDirectory::inside(fence_dir), key, folders, clock, revision: Mutex::new(0) })
+        Ok(Self { directory: JournalDirectory::from_parent(fence_dir), key, folders, clock, revision: Mutex::new(0) })
     }
 
     /// Writes back what a restore has undone, adds what the journal lacks, and records every change from now on. Returns whether
@@ -88,7 +88,7 @@ impl Journal {
         let ReplayOutcome { current, is_changed } = self.replay(store)?;
 
         // A hub must start on a full disk.
-        if let Err(error) = self.complete(store, &current) {
+        if let Err(error) = self.add_missing_entries(store, &current) {
             self.report_gap(&error);
         }
 
@@ -101,7 +101,7 @@ impl Journal {
                 if let Some(journal) = journal.upgrade()
                     && let Some(store) = store.upgrade()
                 {
-                    journal.record(&store, &format!("{name}/{file}"));
+                    journal.record_change(&store, &format!("{name}/{file}"));
                 }
             });
         }
@@ -110,7 +110,7 @@ impl Journal {
         let owner = Arc::downgrade(store);
         store.cursors.on_change(move |row| {
             if let Some(store) = owner.upgrade() {
-                journal.record(&store, row);
+                journal.record_change(&store, row);
             }
         });
 
@@ -119,7 +119,7 @@ impl Journal {
 
     /// Writes back the journal entries that are newer than the database: these are the changes that a restore has undone.
     fn replay(&self, store: &Store) -> Result<ReplayOutcome, JournalError> {
-        let revisions = revisions(store)?;
+        let revisions = load_revisions(store)?;
 
         // After a downgrade, a release without the journal has worked on the database, and the entries from before are outdated.
         let unjournaled_until = if revisions.is_empty() { newest_leaf_revision(store).unwrap_or(0) } else { 0 };
@@ -129,8 +129,8 @@ impl Journal {
         let mut current = BTreeSet::new();
         let mut rows = Vec::new();
         let mut is_changed = false;
-        for id in self.directory.ids()? {
-            let DecryptedJournalEntry { revision, item, value } = match self.open(&id) {
+        for id in self.directory.list_entry_ids()? {
+            let DecryptedJournalEntry { revision, item, value } = match self.decrypt_entry(&id) {
                 Ok(entry) => entry,
                 Err(error) => {
                     tracing::error!(%error, "skipped an unreadable journal entry; after a restore, repeat your latest operator actions");
@@ -144,11 +144,11 @@ impl Journal {
 
             *highest = revision.max(*highest);
             let stored_revision = revisions.get(&item).copied().unwrap_or(0);
-            let stored = self.read(store, &item)?;
+            let stored = self.read_item(store, &item)?;
             if revision > stored_revision && stored != value {
                 is_changed = true;
                 rows.push((format!("{REVISION}{item}"), Some(revision.to_be_bytes().to_vec())));
-                match self.file(&item) {
+                match self.locate_file(&item) {
                     Some((folder, name)) => write_or_remove_file(folder, name, value)?,
                     None => rows.push((item.clone(), value)),
                 }
@@ -167,41 +167,41 @@ impl Journal {
     }
 
     /// Writes an entry for each item not in `current`, as needed after an upgrade, a failover, a crash or the loss of the journal.
-    fn complete(&self, store: &Store, current: &BTreeSet<String>) -> Result<(), JournalError> {
-        let mut items: BTreeSet<String> = revisions(store)?.into_keys().collect();
+    fn add_missing_entries(&self, store: &Store, current: &BTreeSet<String>) -> Result<(), JournalError> {
+        let mut items: BTreeSet<String> = load_revisions(store)?.into_keys().collect();
         for prefix in ROWS {
             items.extend(store.cursors.cursor_names(prefix)?.iter().map(|name| format!("{prefix}{name}")));
         }
         for path in FILES {
-            if let Some((folder, name)) = self.file(path)
-                && folder.has(name)?
+            if let Some((folder, name)) = self.locate_file(path)
+                && folder.has_file(name)?
             {
                 items.insert(path.to_owned());
             }
         }
 
-        items.difference(current).try_for_each(|item| self.copy(store, item))?;
+        items.difference(current).try_for_each(|item| self.write_entry(store, item))?;
         Ok(self.directory.set_live(true)?)
     }
 
     /// Journals a write. An error does not fail that write, because a restriction must not depend on a second disk.
-    fn record(&self, store: &Store, item: &str) {
+    fn record_change(&self, store: &Store, item: &str) {
         if is_covered(item)
-            && let Err(error) = self.copy(store, item)
+            && let Err(error) = self.write_entry(store, item)
         {
             self.report_gap(&error);
         }
     }
 
     /// Copies an item to the journal. It is read under the lock, so that the last of several concurrent writes wins.
-    fn copy(&self, store: &Store, item: &str) -> Result<(), JournalError> {
+    fn write_entry(&self, store: &Store, item: &str) -> Result<(), JournalError> {
         let mut revision = self.revision.lock();
         *revision = revision.saturating_add(1).max((self.clock)().0.saturating_mul(REVISIONS_PER_SECOND));
 
-        let plaintext = codec::encode(&(item, Vec::from_iter(self.read(store, item)?.map(ByteVec::from))));
+        let plaintext = codec::encode(&(item, Vec::from_iter(self.read_item(store, item)?.map(ByteVec::from))));
         let ciphertext = self.key.encrypt(&revision.to_be_bytes(), &plaintext).map_err(DataDirError::from)?;
 
-        let id = self.id(item);
+        let id = self.entry_id(item);
         if let Err(error) = self.directory.write(&id, &SealedEntry { revision: *revision, ciphertext }) {
             // The outdated entry could replace a newer file after a restore. If this fails too, the first error is the cause.
             let _ = self.directory.remove(&id);
@@ -216,7 +216,7 @@ impl Journal {
         tracing::error!(%error, is_marked, "cannot update the journal; until the next start, a restore may undo the latest operator actions");
     }
 
-    fn open(&self, id: &str) -> Result<DecryptedJournalEntry, DataDirError> {
+    fn decrypt_entry(&self, id: &str) -> Result<DecryptedJournalEntry, DataDirError> {
         let SealedEntry { revision, ciphertext } = self.directory.read(id)?;
         let plaintext = self.key.decrypt(&revision.to_be_bytes(), &ciphertext).ok();
         let entry = plaintext.and_then(|plaintext| minicbor::decode::<(String, Vec<ByteVec>)>(&plaintext).ok());
@@ -226,20 +226,20 @@ impl Journal {
         Ok(DecryptedJournalEntry { revision, item, value: value.pop().map(Vec::from) })
     }
 
-    fn read(&self, store: &Store, item: &str) -> Result<Option<Vec<u8>>, JournalError> {
-        Ok(match self.file(item) {
+    fn read_item(&self, store: &Store, item: &str) -> Result<Option<Vec<u8>>, JournalError> {
+        Ok(match self.locate_file(item) {
             Some((folder, name)) => folder.read_optional(name, cresset_provenance::postgres::FILE_BYTES_MAX)?,
             None => store.cursors.cursor(item)?,
         })
     }
 
-    fn file<'i>(&self, item: &'i str) -> Option<(&StateDirectory, &'i str)> {
+    fn locate_file<'i>(&self, item: &'i str) -> Option<(&StateDirectory, &'i str)> {
         let (folder, name) = item.split_once('/')?;
         Some((self.folders.get(folder)?, name))
     }
 
-    fn id(&self, item: &str) -> String {
-        match self.file(item) {
+    fn entry_id(&self, item: &str) -> String {
+        match self.locate_file(item) {
             Some(_) => id_of_file(item),
             None => HEXLOWER.encode(&AT_REST.digest(&[b"journal row", item.as_bytes()])),
         }
@@ -248,11 +248,11 @@ impl Journal {
 
 fn write_or_remove_file(folder: &StateDirectory, name: &str, content: Option<Vec<u8>>) -> Result<(), DataDirError> {
     let Some(bytes) = content else { return folder.remove(name) };
-    create_private(folder.directory())?;
+    create_private_directory(folder.directory())?;
     folder.write(name, &bytes)
 }
 
-fn revisions(store: &Store) -> Result<BTreeMap<String, u64>, StoreError> {
+fn load_revisions(store: &Store) -> Result<BTreeMap<String, u64>, StoreError> {
     let rows = store.cursors.cursors_from(REVISION, "", usize::MAX)?.into_iter();
     Ok(rows.filter_map(|(item, bytes)| Some((item, u64::from_be_bytes(bytes.try_into().ok()?)))).collect())
 }

@@ -42,12 +42,12 @@ fn update_extracts(hub: &HubServices) {
     let HubServices { log, policy, catalog, .. } = hub;
     let access =
         AccessService::new(log.clone(), policy.clone(), catalog.clone(), Default::default(), Default::default());
-    block_in_place(|| access.update_extracts(&[Extractor::of::<Comments>()])).unwrap();
+    block_in_place(|| access.update_extracts(&[Extractor::new::<Comments>()])).unwrap();
 }
 
 /// The number of stored extracts, whole or patch, whose own rows have `text`.
 fn extracts_with(hub: &HubServices, text: &str) -> usize {
-    let layers = stored_layers(&hub.log.store, Extractor::of::<Comments>());
+    let layers = stored_layers(&hub.log.store, Extractor::new::<Comments>());
     layers.iter().filter(|rows| String::from_utf8_lossy(rows).contains(text)).count()
 }
 

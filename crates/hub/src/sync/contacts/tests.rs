@@ -20,17 +20,17 @@ async fn a_hub_that_releases_nothing_still_destroys_the_card_before() {
     let alone = TestHub::start(|_| ()).await;
     let sync = &alone.services.sync;
     put(sync, 0, b"call Alice");
-    send(sync).unwrap();
-    let sent = sent(sync).unwrap().envelopes;
+    send_own_card(sync).unwrap();
+    let sent = load_delivery_state(sync).unwrap().envelopes;
     let is_held = || sent.iter().any(|header| sync.store.envelopes.holds_envelope(header).unwrap());
     assert!(is_held());
 
     let order = OperatorDecision { uid: 1_000, at: sync.log.now(), reason: "odd traffic".into() };
-    sync.membership.order(sync.log.now(), |brake| brake.releases = Some(order)).unwrap();
-    send(sync).unwrap();
+    sync.membership.update_restrictions(sync.log.now(), |brake| brake.releases = Some(order)).unwrap();
+    send_own_card(sync).unwrap();
     assert!(is_held(), "it is still the newest");
     put(sync, 1, b"call nobody");
-    send(sync).unwrap();
+    send_own_card(sync).unwrap();
     assert!(!is_held());
 }
 
@@ -40,20 +40,21 @@ async fn a_try_that_fails_adds_its_own_envelopes_only() {
     let alone = TestHub::start(|_| ()).await;
     let sync = &alone.services.sync;
     put(sync, 0, b"call Alice");
-    send(sync).unwrap();
+    send_own_card(sync).unwrap();
     // Pretend that the other hubs have just joined, and close the log so that appends fail.
-    let nobody = ContactCardDeliveryState { to: BTreeSet::new(), ..sent(sync).unwrap() };
+    let nobody = ContactCardDeliveryState { to: BTreeSet::new(), ..load_delivery_state(sync).unwrap() };
     sync.store.cursors.set_cursor(SENT, &codec::encode(&nobody)).unwrap();
     let maker = LeafMaker { consortium: &sync.log.consortium, log: &sync.log.id, time: sync.log.now(), urgent: false };
     let kind = KindTag;
     let suite = Suite::Hybrid2026;
     let reason = EndReason::Planned;
     let close = PublicShare::Close(CloseShare { kind, suite, reason, successor: None, destruction: None });
-    let end = sync.log.writer.append_and_wait(vec![maker.public(&close, Binding([0; 32])).unwrap()], Lane::Normal);
+    let end =
+        sync.log.writer.append_and_wait(vec![maker.build_public_leaf(&close, Binding([0; 32])).unwrap()], Lane::Normal);
     assert!(matches!(end, AppendResponse::Signed { .. } | AppendResponse::Pending { .. }), "{end:?}");
 
     for tries in 1..=8 {
-        assert!(matches!(send(sync), Err(ContactsError::NotWritten(_))));
-        assert_eq!(sent(sync).unwrap().envelopes.len(), 1 + tries);
+        assert!(matches!(send_own_card(sync), Err(ContactsError::NotWritten(_))));
+        assert_eq!(load_delivery_state(sync).unwrap().envelopes.len(), 1 + tries);
     }
 }

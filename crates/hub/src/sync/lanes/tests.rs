@@ -28,7 +28,7 @@ async fn an_urgent_envelope_and_its_grant_do_not_queue_behind_bulk() {
 
     let (urgent, mut first) = mpsc::channel(1);
     let (bulk, mut later) = mpsc::channel(1);
-    FetchLanes { sync, urgent, bulk }.committed(&commit).await;
+    FetchLanes { sync, urgent, bulk }.dispatch_envelopes(&commit).await;
     let leaf = |input: QueueInput| match input {
         QueueInput::Wanted { envelope, .. } => entries[envelope.leaf.index.0 as usize].leaf,
         other => panic!("{other:?}"),
@@ -41,6 +41,6 @@ async fn an_urgent_envelope_and_its_grant_do_not_queue_behind_bulk() {
     assert_eq!(kinds(later.try_recv().unwrap()), [grant, ordinary, ordinary]);
 
     let alert = entries.iter().map(|entry| entry.leaf).find(|leaf| leaf.flags.urgent).unwrap();
-    assert_eq!(route(&alert, ENVELOPE_RANGE_BYTES_MAX + 1, 0), FetchRoute::Bulk);
-    assert_eq!(route(&alert, 1, URGENT_PER_COMMIT_MAX), FetchRoute::Bulk);
+    assert_eq!(choose_route(&alert, ENVELOPE_RANGE_BYTES_MAX + 1, 0), FetchRoute::Bulk);
+    assert_eq!(choose_route(&alert, 1, URGENT_PER_COMMIT_MAX), FetchRoute::Bulk);
 }

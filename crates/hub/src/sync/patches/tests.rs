@@ -64,7 +64,7 @@ impl Pair {
         let query = serde_json::from_value(query).unwrap();
         origin.publisher.publish(Some(1_001), event.to_string().into_bytes(), query).await.unwrap();
         until_served(origin, version).await;
-        let views = origin.catalog.views_of(&served(origin).unwrap()).unwrap();
+        let views = origin.catalog.views_of_copy(&served(origin).unwrap()).unwrap();
         let digest = views.iter().find(|view| view.hubs.contains(&self.ee.log.me)).unwrap().envelope.unwrap();
         (digest, origin.log.store.envelopes.status(&digest).unwrap().unwrap().len < PATCH_BYTES)
     }

@@ -52,19 +52,19 @@ async fn share_all(hub: &HubServices, numbers: &[u8]) {
 
 /// Does now what the background task would do.
 fn cascade(hub: &HubServices) {
-    block_in_place(|| while hub.withdrawals.cascade().unwrap() {});
+    block_in_place(|| while hub.withdrawals.run_cascade_round().unwrap() {});
 }
 
 /// The numbers of the inputs that a hub knows of an object's current version.
 fn inputs(hub: &HubServices, number: u8) -> Vec<u8> {
     let record = hub.catalog.current(&id(number)).unwrap().live().unwrap();
-    let named = hub.catalog.inputs(record.origin, &record.object).unwrap();
+    let named = hub.catalog.load_inputs(record.origin, &record.object).unwrap();
     named.iter().map(|(uuid, _)| (0..=u8::MAX).find(|number| id(*number) == *uuid).unwrap()).collect()
 }
 
 /// The parents in the share that a hub was sent, whether it can resolve them or not.
 fn parents(hub: &HubServices, number: u8) -> usize {
-    hub.publisher.served_view(&id(number)).unwrap().unwrap().share().parents.as_ref().map_or(0, Vec::len)
+    hub.publisher.open_served_view(&id(number)).unwrap().unwrap().share().parents.as_ref().map_or(0, Vec::len)
 }
 
 fn class(hub: &HubServices, number: u8) -> Option<Class> {
@@ -115,7 +115,7 @@ async fn another_hubs_input_is_named_to_its_audience_and_its_withdrawal_names_no
     replicate(at, &lu);
     assert_eq!([10, 11, 12].map(|number| is_served(at, number)), [false, false, true]);
     assert_eq!((class(&lu, 10), is_served(&lu, 10), is_served(&lu, 12)), (Some(Class::PersonalData), false, true));
-    assert_eq!(at.withdrawals.recall(&id(10)).unwrap().unwrap().reason, "an input was withdrawn");
+    assert_eq!(at.withdrawals.find_record(&id(10)).unwrap().unwrap().reason, "an input was withdrawn");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -195,7 +195,7 @@ async fn what_waits_keeps_its_inputs_and_does_not_go_out_after_one_is_withdrawn(
     withdraw(at, 1, Class::Error);
 
     hub.pass(600);
-    block_in_place(|| queue::pass(&at.publisher)).unwrap();
+    block_in_place(|| queue::release_due(&at.publisher)).unwrap();
     let held = queue::list(&at.publisher).unwrap();
     assert!(
         matches!(held.as_slice(), [(_, one)] if one.refused.as_ref().unwrap().contains("was withdrawn")),
@@ -207,12 +207,13 @@ async fn what_waits_keeps_its_inputs_and_does_not_go_out_after_one_is_withdrawn(
         let query = json!({ "plan_bytes": plan.len(), "hold_s": 0 });
         refusals.extend(send(at, [plan, labelled(number, 100, GREEN)].concat(), query).await.err());
     }
-    let Some((_, review::ReviewQueueCase::Own(case))) = review::cases(&at.review).unwrap().pop() else {
+    let Some((_, review::ReviewQueueCase::Own(case))) = review::load_cases(&at.review).unwrap().pop() else {
         panic!("no case")
     };
     let native = labelled(30, 200, GREEN).into();
     let terms = PublishMode::Order(case.order);
-    let answered = ReleaseRequest { native, terms, publisher: Some(1_001), hold_s: Some(0), keep_at_home: false };
+    let answered =
+        ReleaseRequest { native, mode: terms, publisher: Some(1_001), hold_s: Some(0), store_unreleased: false };
     refusals.extend(at.publisher.release(answered).await.err());
 
     assert_eq!(refusals.iter().filter(|error| error.message.contains("was withdrawn")).count(), 2, "{refusals:?}");
@@ -231,7 +232,7 @@ async fn a_correction_that_overtakes_a_publish_on_hold_inherits_its_inputs() {
     share(at, 11, GREEN, None, &[1]).await;
     send(at, labelled(11, 200, GREEN), json!({ "derived_from": list(&[2]), "hold_s": 600 })).await.unwrap();
     hub.pass(600);
-    block_in_place(|| queue::pass(&at.publisher)).unwrap();
+    block_in_place(|| queue::release_due(&at.publisher)).unwrap();
     assert_eq!((inputs(at, 10), inputs(at, 11)), (vec![1], vec![2]));
 
     withdraw(at, 1, Class::Error);
@@ -255,8 +256,8 @@ async fn a_new_version_keeps_its_inputs_until_others_are_named() {
     send(at, labelled(10, 300, GREEN), json!({ "derived_from": list(&[2]), "hold_s": 0 })).await.unwrap();
     withdraw(at, 1, Class::Error);
     cascade(at);
-    let recall = at.withdrawals.recall(&id(10)).unwrap().unwrap();
-    assert_eq!((recall.versions(), inputs(at, 10), is_served(at, 11)), (2, vec![2], false));
+    let recall = at.withdrawals.find_record(&id(10)).unwrap().unwrap();
+    assert_eq!((recall.version_count(), inputs(at, 10), is_served(at, 11)), (2, vec![2], false));
 
     let batch = [labelled(11, 200, GREEN), labelled(12, 100, GREEN)].concat();
     let answer = send(at, batch, json!({ "hold_s": 0 })).await.unwrap();
@@ -412,7 +413,7 @@ async fn a_mass_withdrawal_is_passed_on_as_an_error_until_a_person_confirms_it()
     replicate(&ee, at);
     cascade(at);
     assert_eq!((is_served(at, 20), class(at, 20)), (false, Some(Class::Error)));
-    block_in_place(|| at.withdrawals.confirm(DestructionScope::From(ee.log.me))).unwrap();
+    block_in_place(|| at.withdrawals.confirm_destruction(DestructionScope::From(ee.log.me))).unwrap();
     cascade(at);
     assert_eq!(class(at, 20), Some(Class::PersonalData));
 }
@@ -424,7 +425,7 @@ async fn neither_a_restart_nor_the_emergency_stop_keeps_a_derived_object_served(
     replicate(&ee, &hub.services);
     share(&hub.services, 10, GREEN, None, &[1]).await;
     let stop = Stop { uid: 1_000, at: ee.log.now(), reason: "odd traffic".to_owned() };
-    hub.services.log.membership.order(ee.log.now(), |brake| brake.releases = Some(stop)).unwrap();
+    hub.services.log.membership.update_restrictions(ee.log.now(), |brake| brake.releases = Some(stop)).unwrap();
     hub.services.tasks.shutdown().await;
     withdraw(&ee, 1, Class::SourceProtection);
     replicate(&ee, &hub.services);
@@ -453,7 +454,7 @@ async fn a_reader_gets_visible_inputs_and_cannot_tell_a_hidden_one_from_an_absen
         access.reader(principal, OutputTarget::INTERACTIVE, Arc::downgrade(&request))
     };
     let seen = |reader: &Reader<'_>, number: u8| {
-        let inputs = reader.inputs(&reader.current(&id(number)).unwrap().unwrap()).unwrap();
+        let inputs = reader.visible_inputs(&reader.current_handle(&id(number)).unwrap().unwrap()).unwrap();
         Vec::from_iter(inputs.iter().map(|handle| handle.object.uuid))
     };
     let organisation = reader_of(ClientKind::Organisation);

@@ -10,7 +10,7 @@ use serde_json::json;
 use super::restored::{back_up, restore};
 use super::{envelopes, event, green, id, is_served, publish, receipt, replicate, two_hubs, withdraw, work};
 use crate::catalog::ownership::{Claimant, Owner};
-use crate::ingest::{ArrivalRoute, take};
+use crate::ingest::{ArrivalRoute, receive_envelope};
 use crate::lifecycle::rebuild;
 use crate::log::{opening_journal, outbox, rebuild_queue};
 use crate::publish::versions::history::PublishedVersion;
@@ -54,7 +54,7 @@ async fn lose_disk_after(hub: TestHub, unseen: impl FnOnce(&HubServices)) -> (Te
         store.logs.commit_mirror(&log, LeafIndex(size), &entries[size as usize..], None, &[]).unwrap();
         store.settle_queue(&log).unwrap();
         for envelope in announced {
-            take(ingest, envelope).unwrap();
+            receive_envelope(ingest, envelope).unwrap();
         }
         local.writer.resume().unwrap();
     });
@@ -66,7 +66,7 @@ async fn lose_disk_after(hub: TestHub, unseen: impl FnOnce(&HubServices)) -> (Te
 fn recover(hub: &HubServices, openings: &[BackedUpLeaf]) {
     hub.store.logs.put_backed_up(&hub.log.id, openings).unwrap();
     block_in_place(|| {
-        rebuild::everything(&hub.lifecycle).unwrap();
+        rebuild::rebuild_all(&hub.lifecycle).unwrap();
         restrict_rebuilt(hub);
     });
 }
@@ -74,7 +74,7 @@ fn recover(hub: &HubServices, openings: &[BackedUpLeaf]) {
 /// Takes turns with the background task, which may have logged a withdrawal that is not signed yet.
 fn restrict_rebuilt(hub: &HubServices) {
     let _turn = hub.log.state.rebuilding.lock();
-    while !hub.withdrawals.restrict_rebuilt(&hub.ingest.intake).unwrap() {}
+    while !hub.withdrawals.apply_to_rebuilt_copies(&hub.ingest.ingest_lock).unwrap() {}
 }
 
 fn examine(hub: &HubServices) {
@@ -112,7 +112,7 @@ async fn the_records_and_keys_are_those_of_the_publishes() {
         Vec::from_iter(records.into_iter().map(|it| (it.object, it.standing, it.header, it.units, it.title)))
     };
     let before = rows(&hub);
-    block_in_place(|| rebuild::everything(&hub.services.lifecycle)).unwrap();
+    block_in_place(|| rebuild::rebuild_all(&hub.services.lifecycle)).unwrap();
     assert_eq!(rows(&hub), before);
 
     let (hub, openings) = lose_disk(hub).await;
@@ -181,7 +181,7 @@ async fn a_direct_view_of_the_last_slot_is_withdrawn_with_its_journaled_opening(
     replicate(&hub.services, &peer);
 
     let (hub, _) = lose_disk(hub).await;
-    block_in_place(|| opening_journal::import(&hub.services.log)).unwrap();
+    block_in_place(|| opening_journal::restore_lost_openings(&hub.services.log)).unwrap();
     recover(&hub.services, &[]);
 
     for number in [1, 2] {
@@ -205,11 +205,11 @@ async fn a_lost_withdrawal_of_a_direct_view_waits_for_its_opening() {
         withdraw(hub, 1, Class::Error);
     };
     let (hub, _) = lose_disk_after(hub, unseen).await;
-    block_in_place(|| hub.services.withdrawals.finish_waiting()).unwrap();
+    block_in_place(|| hub.services.withdrawals.complete_waiting_requests()).unwrap();
     replicate(&hub.services, &peer);
     assert!(is_served(&peer, 1));
 
-    block_in_place(|| opening_journal::import(&hub.services.log)).unwrap();
+    block_in_place(|| opening_journal::restore_lost_openings(&hub.services.log)).unwrap();
     recover(&hub.services, &[]);
     replicate(&hub.services, &peer);
     assert!(!is_served(&peer, 1));
@@ -284,7 +284,7 @@ async fn a_derived_object_follows_an_input_whether_or_not_that_comes_back() {
         assert!(is_served(&hub.services, number + 10));
         withdraw(&peer, number, Class::PersonalData);
         replicate(&peer, &hub.services);
-        block_in_place(|| while hub.services.withdrawals.cascade().unwrap() {});
+        block_in_place(|| while hub.services.withdrawals.run_cascade_round().unwrap() {});
         assert_eq!(hub.services.withdrawals.class_of(&id(number + 10)).unwrap(), Some(Class::PersonalData));
     }
 }
@@ -311,8 +311,8 @@ async fn a_repeated_publish_delivers_its_direct_views_again() {
     let queued = || owner.store.queues.deliveries_to(&peer.log.me, 100).unwrap();
 
     publish(&hub, red(1, 100), Some("EE")).await;
-    queued().iter().for_each(|(number, delivery)| outbox::finish(&owner.log, *number, delivery).unwrap());
-    assert!(owner.publisher.still_queued(&id(1)).unwrap().is_empty());
+    queued().iter().for_each(|(number, delivery)| outbox::complete_delivery(&owner.log, *number, delivery).unwrap());
+    assert!(owner.publisher.find_unacknowledged_recipients(&id(1)).unwrap().is_empty());
     let answer = publish(&hub, red(1, 100), Some("EE")).await;
     assert!(answer.contains("repeated") && answer.contains("not-connected"), "{answer}");
     assert!(envelopes(owner, &peer).iter().any(|envelope| envelope.arrival == ArrivalRoute::Delivered));

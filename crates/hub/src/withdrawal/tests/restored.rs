@@ -59,13 +59,13 @@ async fn a_withdrawal_that_no_peer_has_seen_is_applied_and_logged_again() {
     let HubServices { log, withdrawals, .. } = &hub.services;
     log.writer.override_gate();
     let registered = async {
-        while withdrawals.recalls().unwrap().len() < 2 {
+        while withdrawals.list_records().unwrap().len() < 2 {
             withdrawals.arrived.notify_one();
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
     tokio::time::timeout(Duration::from_secs(120), registered).await.unwrap();
-    assert_eq!(withdrawals.recall(&id(1)).unwrap().unwrap().reason, "a mistake");
+    assert_eq!(withdrawals.find_record(&id(1)).unwrap().unwrap().reason, "a mistake");
     let entries = log.store.logs.entries(&log.id, 0..u64::MAX).unwrap();
     for class in [Class::LegalOrder, Class::SourceProtection] {
         assert_eq!(entries.iter().filter(|entry| entry.leaf.flags.withdraw == Some(class)).count(), 1);
@@ -85,12 +85,12 @@ async fn a_later_backup_replaces_a_damaged_journal_and_keeps_deletions() {
 
     let data_dir = hub.config.data_dir.clone();
     let hub = restore(hub, |fence_dir| {
-        assert!(journal::has_survived(fence_dir));
+        assert!(journal::is_live_and_intact(fence_dir));
         for path in fs::read_dir(fence_dir.join("journal")).unwrap().map(|entry| entry.unwrap().path()) {
             assert!(!String::from_utf8_lossy(&fs::read(&path).unwrap()).contains("resolver"));
             fs::write(path, [0xff; 64]).unwrap();
         }
-        assert!(!journal::has_survived(fence_dir));
+        assert!(!journal::is_live_and_intact(fence_dir));
         journal::restore(backups.path(), fence_dir, &data_dir).unwrap();
     })
     .await;
@@ -123,13 +123,13 @@ async fn a_view_without_its_release_names_the_holders_of_its_key() {
     publish(&hub, event(1, 1, "tlp:green", "tlp:amber"), Some("EE")).await;
     let catalog = &hub.services.catalog;
     let mut record = catalog.current(&id(1)).unwrap().live().unwrap();
-    let views = catalog.views_of(&record).unwrap();
+    let views = catalog.views_of_copy(&record).unwrap();
     let release = record.object;
     record.object.index = views[1].leaf.index;
     record.header = views[1].envelope;
 
     catalog.store.logs.erase_opening(&release.log, release.index).unwrap();
-    let known = catalog.views_of_all(&[record]).unwrap();
+    let known = catalog.views_of_copies(&[record]).unwrap();
     assert_eq!((known.len(), &known[0].hubs, known[0].is_release_lost), (1, &views[1].hubs, true));
 }
 

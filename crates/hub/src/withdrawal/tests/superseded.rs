@@ -12,7 +12,7 @@ use super::{
     GRACE_S, copies, envelopes, event, green, id, is_served, leaves, mirror, publish, replicate, statements, two_hubs,
     withdraw, work,
 };
-use crate::ingest::take;
+use crate::ingest::receive_envelope;
 use crate::log::two_person::OperatorApproval;
 use crate::policy::national::{self, NationalPolicyProposal};
 use crate::review;
@@ -33,7 +33,7 @@ pub(super) fn forbid_admission(hub: &HubServices, annotation: &str) {
 fn adopt(hub: &HubServices, policies: String) {
     let proposal = NationalPolicyProposal { name: "national".to_owned(), version: None, policies };
     let by = OperatorApproval { uid: 1_001, reason: "a test".to_owned(), at: hub.log.now(), about: String::new() };
-    block_in_place(|| national::adopt(&hub.policy, &proposal, &by)).unwrap();
+    block_in_place(|| national::adopt_bundle(&hub.policy, &proposal, &by)).unwrap();
 }
 
 fn without_second_value(version: u64, label: &str) -> Vec<u8> {
@@ -68,7 +68,7 @@ async fn every_stricter_marking_hides_the_earlier_versions_by_the_log_alone() {
         assert_eq!(peer.withdrawals.cases_of(&id(number)).unwrap(), []);
     }
 
-    assert_eq!(hub.services.withdrawals.recalls().unwrap(), []);
+    assert_eq!(hub.services.withdrawals.list_records().unwrap(), []);
     let acknowledged = statements(&peer).into_iter().filter(|it| matches!(it, SlotStatement::Ack { .. }));
     assert_eq!(acknowledged.count(), tags.len());
 }
@@ -117,7 +117,7 @@ async fn an_ordinary_edit_leaves_no_gap_unless_it_is_held() {
     green(&hub, 1, 300).await;
     replicate(&hub.services, &peer);
     assert!(!is_served(&peer, 1));
-    let waiting = review::cases(&peer.review).unwrap();
+    let waiting = review::load_cases(&peer.review).unwrap();
     assert_eq!(Vec::from_iter(waiting.iter().map(|(_, case)| case.object().1.0)), [300]);
 }
 
@@ -131,9 +131,9 @@ async fn a_version_that_its_refused_successor_overtook_is_not_served() {
     let late = arriving.remove(arriving.iter().position(|it| it.leaf.kind == LeafKind::Publish).unwrap());
 
     forbid_admission(&peer, "");
-    arriving.into_iter().for_each(|received| drop(take(&peer.ingest, received)));
+    arriving.into_iter().for_each(|received| drop(receive_envelope(&peer.ingest, received)));
     adopt(&peer, r#"@id("open") @words("open") forbid (principal, action == Action::"admit", resource) when { principal.country == "LU" };"#.to_owned());
-    take(&peer.ingest, late).unwrap();
+    receive_envelope(&peer.ingest, late).unwrap();
     assert_eq!((is_served(&peer, 1), copies(&peer, 1)), (false, 1));
 }
 

@@ -22,7 +22,7 @@ pub fn read_file(file: Vec<u8>) -> Result<Assets, IntakeError> {
     for Row { line, cells } in &table.rows {
         let entries: Vec<(Option<AssetKind>, String)> = match &columns {
             Some(kinds) => kinds.iter().copied().zip(cells.iter().cloned()).collect(),
-            None => cells.iter().flat_map(|cell| list_items(without_remark(cell))).map(with_kind).collect(),
+            None => cells.iter().flat_map(|cell| list_items(strip_comment(cell))).map(classify_entry).collect(),
         };
 
         for (column, (kind, text)) in (1..).zip(entries) {
@@ -35,7 +35,7 @@ pub fn read_file(file: Vec<u8>) -> Result<Assets, IntakeError> {
     Ok(assets.into_iter().collect())
 }
 
-fn without_remark(line: &str) -> &str {
+fn strip_comment(line: &str) -> &str {
     // A package URL can have a `#` inside.
     let is_remark =
         |at: &usize| line.get(..*at).is_some_and(|before| before.is_empty() || before.ends_with([' ', '\t']));
@@ -43,11 +43,13 @@ fn without_remark(line: &str) -> &str {
 }
 
 /// Guesses the asset kind from the first word, so that a mistyped network or domain is an error and not a product name.
-fn with_kind(text: &str) -> (Option<AssetKind>, String) {
+fn classify_entry(text: &str) -> (Option<AssetKind>, String) {
     let text = text.trim_matches('"');
     let first = text.split_whitespace().next().unwrap_or_default();
-    let kind = match ProductNotation::of(text) {
-        ProductNotation::Name if network::is_like(first) || network::is_like(text) => AssetKind::Network,
+    let kind = match ProductNotation::detect(text) {
+        ProductNotation::Name if network::looks_like_network(first) || network::looks_like_network(text) => {
+            AssetKind::Network
+        }
         ProductNotation::Name if first.trim_end_matches('.').contains('.') => AssetKind::Domain,
         _ => AssetKind::Product,
     };

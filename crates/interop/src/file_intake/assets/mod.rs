@@ -100,11 +100,11 @@ impl Asset {
         let asset = match kind {
             _ if text.len() > ENTRY_BYTES_MAX => Err(format!("has more than {ENTRY_BYTES_MAX} bytes")),
             AssetKind::Network => match Observable::read(text) {
-                Observable::AutonomousSystem(number) => network::public_system(number).map(Self::AutonomousSystem),
-                _ => AddressRange::read(text).and_then(AddressRange::registrable).map(Self::Network),
+                Observable::AutonomousSystem(number) => network::check_public_asn(number).map(Self::AutonomousSystem),
+                _ => AddressRange::parse(text).and_then(AddressRange::check_registrable).map(Self::Network),
             },
-            AssetKind::Domain => domain::read(text).map(Self::Domain),
-            AssetKind::Product => product::canonical(text).map(Self::Product),
+            AssetKind::Domain => domain::parse_domain(text).map(Self::Domain),
+            AssetKind::Product => product::canonicalise(text).map(Self::Product),
         };
         asset.map_err(|reason| AssetError::new(text, reason))
     }
@@ -122,10 +122,10 @@ impl Asset {
             // Spaces separate entries, unless they are part of a range or of a product's name.
             let is_single_entry = match kind {
                 AssetKind::Network => {
-                    AddressRange::read(item).is_ok() || !item.split_whitespace().all(network::is_like)
+                    AddressRange::parse(item).is_ok() || !item.split_whitespace().all(network::looks_like_network)
                 }
                 AssetKind::Domain => !item.split_whitespace().all(|word| word.contains('.')),
-                AssetKind::Product => ProductNotation::of(item) == ProductNotation::Name,
+                AssetKind::Product => ProductNotation::detect(item) == ProductNotation::Name,
             };
 
             let entries: Vec<&str> = if is_single_entry { vec![item] } else { item.split_whitespace().collect() };
@@ -140,7 +140,7 @@ impl Asset {
     pub fn from_canonical(kind: AssetKind, text: String) -> Option<Self> {
         match (kind, text.strip_prefix("AS")) {
             (AssetKind::Network, Some(number)) => number.parse().ok().map(Self::AutonomousSystem),
-            (AssetKind::Network, None) => AddressRange::read(&text).ok().map(Self::Network),
+            (AssetKind::Network, None) => AddressRange::parse(&text).ok().map(Self::Network),
             (AssetKind::Domain, _) => Some(Self::Domain(text)),
             (AssetKind::Product, _) => Some(Self::Product(text)),
         }

@@ -58,27 +58,27 @@ impl AddressRange {
     }
 
     /// An address, a network with its length or mask, `198.51.100.*`, or a range whose end may be the last octet alone.
-    pub(super) fn read(text: &str) -> Result<Self, String> {
+    pub(super) fn parse(text: &str) -> Result<Self, String> {
         if let Some((from, to)) = text.split_once(" to ").or_else(|| text.split_once(DASHES)) {
-            return Self::between(address(from)?, to);
+            return Self::from_bounds(parse_address(from)?, to);
         }
 
         let known = text.trim_end_matches(".*");
         let octets = known.split('.').count();
         if known != text && octets < 4 {
-            return Self::network(address(&format!("{known}{}", ".0".repeat(4 - octets)))?, 8 * octets as u8);
+            return Self::from_prefix(parse_address(&format!("{known}{}", ".0".repeat(4 - octets)))?, 8 * octets as u8);
         }
 
         let Some((start, length)) = text.split_once(['/', ' ']) else {
-            return address(text).map(|only| Self { first: only, last: only });
+            return parse_address(text).map(|only| Self { first: only, last: only });
         };
         let length = length.trim_start_matches(['/', ' ']);
         let mask = || ipv4_mask_to_prefix(length.parse().ok()?).ok();
-        Self::network(address(start)?, length.parse().ok().or_else(mask).ok_or(INVALID)?)
+        Self::from_prefix(parse_address(start)?, length.parse().ok().or_else(mask).ok_or(INVALID)?)
     }
 
     /// Rejects ranges that cannot belong to one organisation, which would otherwise see other organisations' victims.
-    pub(super) fn registrable(self) -> Result<Self, String> {
+    pub(super) fn check_registrable(self) -> Result<Self, String> {
         let (first, last) = self.numbers();
         let bits = if self.first.is_ipv4() { IPV4_HOST_BITS_MAX } else { IPV6_HOST_BITS_MAX };
         if (last - first) >> bits > 0 {
@@ -103,13 +103,13 @@ impl AddressRange {
         }
     }
 
-    fn between(first: IpAddr, end: &str) -> Result<Self, String> {
+    fn from_bounds(first: IpAddr, end: &str) -> Result<Self, String> {
         let last = match (first, end.trim().parse::<u8>()) {
             (IpAddr::V4(v4), Ok(octet)) => {
                 let [a, b, c, _] = v4.octets();
                 IpAddr::from([a, b, c, octet])
             }
-            _ => address(end)?,
+            _ => parse_address(end)?,
         };
         if first.is_ipv4() != last.is_ipv4() || first > last {
             return Err("is not a range: give the lower address first, and both in one family".to_owned());
@@ -118,7 +118,7 @@ impl AddressRange {
     }
 
     /// `198.51.100.7/24` may be one customer's address in a provider's network, so it is not widened silently.
-    fn network(start: IpAddr, length: u8) -> Result<Self, String> {
+    fn from_prefix(start: IpAddr, length: u8) -> Result<Self, String> {
         let network = IpNet::new(start, length).map_err(|_| INVALID)?;
         match network.network() == start {
             true => Ok(network.into()),
@@ -137,7 +137,7 @@ impl Display for AddressRange {
     }
 }
 
-pub(super) fn public_system(number: u32) -> Result<u32, String> {
+pub(super) fn check_public_asn(number: u32) -> Result<u32, String> {
     match number {
         0 | 64_512..=65_535 | 4_200_000_000.. => {
             Err("is a private or reserved number, which others use too".to_owned())
@@ -147,7 +147,7 @@ pub(super) fn public_system(number: u32) -> Result<u32, String> {
 }
 
 /// Whether a word is meant as a network or an autonomous system, valid or not.
-pub(super) fn is_like(word: &str) -> bool {
+pub(super) fn looks_like_network(word: &str) -> bool {
     let start = word.split(['/', '-']).next().unwrap_or_default();
     let is_made_of = |allowed: fn(char) -> bool| start.chars().all(|c| allowed(c) || ".:*[]".contains(c));
     (start.contains('.') && is_made_of(|c| c.is_ascii_digit()))
@@ -155,7 +155,7 @@ pub(super) fn is_like(word: &str) -> bool {
         || matches!(Observable::read(word), Observable::AutonomousSystem(_))
 }
 
-fn address(text: &str) -> Result<IpAddr, String> {
+fn parse_address(text: &str) -> Result<IpAddr, String> {
     match Observable::read(text.trim()) {
         Observable::Address(address) => Ok(address),
         _ => Err(INVALID.to_owned()),

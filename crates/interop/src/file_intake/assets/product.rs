@@ -30,7 +30,7 @@ pub struct Product {
 }
 
 impl ProductNotation {
-    pub(super) fn of(text: &str) -> Self {
+    pub(super) fn detect(text: &str) -> Self {
         match text.get(..4) {
             Some(start) if start.eq_ignore_ascii_case("cpe:") => Self::Cpe,
             Some(start) if start.eq_ignore_ascii_case("pkg:") => Self::Purl,
@@ -43,16 +43,16 @@ impl Product {
     /// Parses a product, or returns `None`. In a plain name, the version follows `@`, or is a last word such as `7.2` or `v7.2`.
     pub fn read(text: &str) -> Option<Self> {
         let text = text.trim().to_lowercase();
-        match ProductNotation::of(&text) {
-            ProductNotation::Cpe => Self::of_cpe(&text),
-            ProductNotation::Purl => Self::of_purl(&text),
-            ProductNotation::Name => Self::of_words(&text),
+        match ProductNotation::detect(&text) {
+            ProductNotation::Cpe => Self::from_cpe(&text),
+            ProductNotation::Purl => Self::from_purl(&text),
+            ProductNotation::Name => Self::from_plain_name(&text),
         }
     }
 
-    fn of_cpe(text: &str) -> Option<Self> {
+    fn from_cpe(text: &str) -> Option<Self> {
         let fields: Vec<String> = match text.strip_prefix("cpe:2.3:") {
-            Some(formatted) => unquoted_fields(formatted),
+            Some(formatted) => split_cpe_fields(formatted),
             None => text.strip_prefix("cpe:/")?.split(':').map(percent_decoded).collect(),
         };
 
@@ -67,7 +67,7 @@ impl Product {
         Some(Self { notation: ProductNotation::Cpe, package_type: None, vendor: stated(1), name, version: stated(3) })
     }
 
-    fn of_purl(text: &str) -> Option<Self> {
+    fn from_purl(text: &str) -> Option<Self> {
         if text.contains(char::is_whitespace) {
             return None;
         }
@@ -87,7 +87,7 @@ impl Product {
         })
     }
 
-    fn of_words(text: &str) -> Option<Self> {
+    fn from_plain_name(text: &str) -> Option<Self> {
         let is_number = |word: &str| word.trim_start_matches('v').starts_with(|c: char| c.is_ascii_digit());
         // A version needs a dot, because the numbers in `Windows 10` and `Office 365` are part of the name.
         let last_word = || text.rsplit_once(' ').filter(|(_, last)| is_number(last) && last.contains('.'));
@@ -101,12 +101,12 @@ impl Product {
 }
 
 /// The canonical form in which a product is registered. Only package URLs are case-sensitive.
-pub(super) fn canonical(text: &str) -> Result<String, String> {
+pub(super) fn canonicalise(text: &str) -> Result<String, String> {
     let text = text.split_whitespace().collect::<Vec<_>>().join(" ");
     if text.contains(|c: char| c.is_control() || matches!(c, ';' | '|')) {
         return Err("is not one product: give each by itself".to_owned());
     }
-    let reason = match (ProductNotation::of(&text), Product::read(&text)) {
+    let reason = match (ProductNotation::detect(&text), Product::read(&text)) {
         (ProductNotation::Purl, Some(_)) => return Ok(text),
         (_, Some(_)) => return Ok(text.to_lowercase()),
         (ProductNotation::Cpe, None) => {
@@ -136,7 +136,7 @@ pub(super) fn join_legal_forms(list: &str) -> String {
 }
 
 /// The fields of a CPE 2.3 name, in which a backslash quotes the next character.
-fn unquoted_fields(text: &str) -> Vec<String> {
+fn split_cpe_fields(text: &str) -> Vec<String> {
     let mut fields = Vec::new();
     let mut field = String::new();
     let mut characters = text.chars();

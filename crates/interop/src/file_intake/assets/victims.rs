@@ -75,7 +75,8 @@ impl VictimUnits {
         let mut candidates = Vec::new();
         for (number, unit) in view.units().iter().enumerate() {
             let unit: &Unit = &unit;
-            let is_victim = is_all_protected || is_protected(unit) || (is_notification && intelmq::is_of_event(unit));
+            let is_victim =
+                is_all_protected || is_protected(unit) || (is_notification && intelmq::belongs_to_event(unit));
             if !is_victim {
                 continue;
             }
@@ -224,20 +225,21 @@ fn uuids_in_path(field: &Attribute) -> impl Iterator<Item = [u8; 16]> {
 fn collect_public_identifiers(schema: &dyn Schema, unit: &Unit, is_batch: bool) -> Vec<Observable> {
     let mut values = of_unit_in(schema, unit);
     if is_batch {
-        values.extend(intelmq::endpoint(unit));
+        values.extend(intelmq::read_endpoint_identifiers(unit));
     }
     let has_holder = |value: &Observable| match value {
         Observable::Domain(name) => domain::is_public(name),
         Observable::AutonomousSystem(_) => true,
-        other => other.network().is_some_and(|network| AddressRange::from(network).is_public()),
+        other => other.to_network().is_some_and(|network| AddressRange::from(network).is_public()),
     };
     values.into_iter().filter(has_holder).collect()
 }
 
 /// How much of a unit is shown if its element has victims of several organisations: only structure and handling labels.
 fn visibility_in_mixed_element(schema: &dyn Schema, unit: &Unit) -> UnitVisibility {
-    let is_handling =
-        |tag: &str| matches!(Label::of_tag(tag), Label::Tlp(_) | Label::Pap(_) | Label::ChathamHouse | Label::Exercise);
+    let is_handling = |tag: &str| {
+        matches!(Label::from_tag(tag), Label::Tlp(_) | Label::Pap(_) | Label::ChathamHouse | Label::Exercise)
+    };
     match unit.kind {
         UnitKind::Container | UnitKind::Object => UnitVisibility::Structure,
         UnitKind::Tag if texts(schema, unit, FieldRoles::LABEL).any(|tag| is_handling(&tag)) => UnitVisibility::Whole,

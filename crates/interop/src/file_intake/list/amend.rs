@@ -9,7 +9,7 @@ use serde_json::value::{RawValue, to_raw_value};
 use super::date;
 use super::labels::HELD;
 use crate::formats::intake::IntakeError;
-use crate::values::labelling::printable;
+use crate::values::labelling::escape_for_display;
 
 /// A JSON object whose members stay unparsed, because a list can have half a million attributes.
 type RawJsonObject = BTreeMap<String, Box<RawValue>>;
@@ -23,7 +23,9 @@ impl FromStr for ListDate {
 
     fn from_str(text: &str) -> Result<Self, IntakeError> {
         let hint = "write it like 2026-03-04 or 2026-03-04T12:00:00Z";
-        date::read(text).map(Self).ok_or_else(|| IntakeError::new(format!("invalid date `{}`", printable(text)), hint))
+        date::parse_time(text)
+            .map(Self)
+            .ok_or_else(|| IntakeError::new(format!("invalid date `{}`", escape_for_display(text)), hint))
     }
 }
 
@@ -32,7 +34,7 @@ impl FromStr for ListDate {
 /// # Errors
 /// Fails if the document is not a MISP event imported from a list.
 pub fn date_list(event: &[u8], seen: ListDate) -> Result<Vec<u8>, IntakeError> {
-    edit(event, "Attribute", |attributes| {
+    edit_event_array(event, "Attribute", |attributes| {
         let time = to_raw_value(&seen.0.to_string())?;
         for attribute in attributes {
             let mut fields: RawJsonObject = serde_json::from_str(attribute.get())?;
@@ -48,7 +50,7 @@ pub fn date_list(event: &[u8], seen: ListDate) -> Result<Vec<u8>, IntakeError> {
 /// # Errors
 /// Fails if the document is not a MISP event imported from a list.
 pub fn hold_list(event: &[u8]) -> Result<Vec<u8>, IntakeError> {
-    edit(event, "Tag", |tags| {
+    edit_event_array(event, "Tag", |tags| {
         let held = to_raw_value(&serde_json::json!({ "name": HELD }))?;
         tags.retain(|tag| tag.get() != held.get());
         tags.push(held);
@@ -56,7 +58,7 @@ pub fn hold_list(event: &[u8]) -> Result<Vec<u8>, IntakeError> {
     })
 }
 
-fn edit(
+fn edit_event_array(
     document: &[u8],
     key: &str,
     change: impl FnOnce(&mut Vec<Box<RawValue>>) -> serde_json::Result<()>,

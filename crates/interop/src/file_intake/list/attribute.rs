@@ -49,8 +49,8 @@ impl PendingAttribute {
         }
 
         let is_declared_indicator = duplicate.is_announced || duplicate.is_defanged;
-        if is_declared_indicator && duplicate.doubt.is_none() {
-            self.entry.doubt = None;
+        if is_declared_indicator && duplicate.ambiguity.is_none() {
+            self.entry.ambiguity = None;
         }
         self.entry.is_announced |= is_declared_indicator;
         self.entry.could_be_file &= duplicate.could_be_file;
@@ -67,7 +67,7 @@ impl PendingAttribute {
     }
 
     pub(super) fn into_json(self, list_labels: ListLabels) -> ListAttributeJson {
-        let mut tags = self.labels.tags(Some(list_labels));
+        let mut tags = self.labels.to_misp_tags(Some(list_labels));
         if self.entry.has_unknown_role {
             tags.push(Tag { name: UNKNOWN_ROLE_TAG.to_owned() });
         }

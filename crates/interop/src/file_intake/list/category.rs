@@ -1,6 +1,6 @@
 //! Decides from a row's category whether its hosts are victims or attackers.
 
-use super::hint::{has_any, is_in, words};
+use super::hint::{has_any_word, has_word, split_words};
 use crate::values::classification::HostRole;
 
 /// Longer cells are not categories.
@@ -17,17 +17,17 @@ const ATTACKER_WORDS: &str = "attacker attackers attacking bruteforce c2 c2s cnc
                               malicious payload phishing scanners";
 
 /// Parses a category, including phrases such as `Accessible RDP` or `Emotet C2`.
-pub(super) fn read(cell: &str) -> Option<HostRole> {
+pub(super) fn parse_host_role(cell: &str) -> Option<HostRole> {
     if cell.len() > CATEGORY_BYTES_MAX || !cell.starts_with(char::is_alphabetic) || cell.contains(['/', '@']) {
         return None;
     }
-    HostRole::of_category(cell).or_else(|| of_words(&words(cell)))
+    HostRole::from_feed_category(cell).or_else(|| host_role_from_words(&split_words(cell)))
 }
 
-fn of_words(words: &[String]) -> Option<HostRole> {
+fn host_role_from_words(words: &[String]) -> Option<HostRole> {
     let is_open_service =
-        matches!(words, [state, service, ..] if is_in("open scan", state) && is_in(SERVICES, service));
-    match (is_open_service || has_any(words, VICTIM_WORDS), has_any(words, ATTACKER_WORDS)) {
+        matches!(words, [state, service, ..] if has_word("open scan", state) && has_word(SERVICES, service));
+    match (is_open_service || has_any_word(words, VICTIM_WORDS), has_any_word(words, ATTACKER_WORDS)) {
         (true, true) => Some(HostRole::Unknown),
         (true, false) => Some(HostRole::Victim),
         (false, true) => Some(HostRole::Infrastructure),
@@ -37,18 +37,18 @@ fn of_words(words: &[String]) -> Option<HostRole> {
 
 /// Whether a heading says that its values are the attacker's. "Malware" does not: it also heads lists of infected hosts.
 pub(super) fn names_attackers(words: &[String]) -> bool {
-    of_words(words) == Some(HostRole::Infrastructure)
+    host_role_from_words(words) == Some(HostRole::Infrastructure)
 }
 
 /// Whether a heading is that of an abuse report: "Bots", "Open resolvers in your network".
-pub(super) fn heads_victims(words: &[String]) -> bool {
-    let is_category = !words.is_empty() && is_in("amplifiers bots drones openresolvers", &words.concat());
-    is_category || has_any(words, "your ihrem") && of_words(words) == Some(HostRole::Victim)
+pub(super) fn is_victim_heading(words: &[String]) -> bool {
+    let is_category = !words.is_empty() && has_word("amplifiers bots drones openresolvers", &words.concat());
+    is_category || has_any_word(words, "your ihrem") && host_role_from_words(words) == Some(HostRole::Victim)
 }
 
 /// Whether a text is a category that always indicates a victim.
-pub(super) fn is_of_victims(text: &str) -> bool {
+pub(super) fn is_victim_category(text: &str) -> bool {
     text.len() <= CATEGORY_BYTES_MAX
-        && HostRole::of_category(text) == Some(HostRole::Victim)
-        && !is_in(AMBIGUOUS, &text.to_lowercase())
+        && HostRole::from_feed_category(text) == Some(HostRole::Victim)
+        && !has_word(AMBIGUOUS, &text.to_lowercase())
 }

@@ -1,9 +1,9 @@
 //! Parses the indicator values at the start of a table cell or line.
 
-use super::entry::{ListValue, takes_text};
+use super::entry::{ListValue, is_free_text_type};
 use super::hint::TypeHint;
 use super::range;
-use crate::values::observable::refanged;
+use crate::values::observable::clean_and_refang;
 
 /// Maximum values in a cell or line. Longer ones are treated as unreadable.
 const VALUES_MAX: usize = 100_000;
@@ -21,19 +21,19 @@ pub(super) fn is_blank(cell: &str) -> bool {
     ["", "-", "--", "–", "—", "n/a", "na", "null", "none"].iter().any(|blank| cell.eq_ignore_ascii_case(blank))
 }
 
-pub(super) fn is_values(cell: &str) -> bool {
-    let LeadingValues { entries, rest } = leading(cell, TypeHint::Any);
+pub(super) fn has_only_values(cell: &str) -> bool {
+    let LeadingValues { entries, rest } = parse_leading_values(cell, TypeHint::Any);
     !entries.is_empty() && rest.is_empty()
 }
 
 /// Whether a cell begins with an IP address or a network.
 pub(super) fn is_address(cell: &str) -> bool {
-    leading(cell, TypeHint::Any).entries.first().is_some_and(ListValue::is_address)
+    parse_leading_values(cell, TypeHint::Any).entries.first().is_some_and(ListValue::is_address)
 }
 
 /// The values of a text whose type its column or its prefix states.
-pub(super) fn stated(text: &str, hint: TypeHint) -> LeadingValues<'_> {
-    let mut values = leading(text, hint);
+pub(super) fn parse_typed_values(text: &str, hint: TypeHint) -> LeadingValues<'_> {
+    let mut values = parse_leading_values(text, hint);
     let is_whole_text = match hint {
         // A file can be called `evil.com` or `a@b.zip`, and a "file" can be given by its hash or its URL.
         TypeHint::File => !values.entries.first().is_some_and(|first| {
@@ -41,11 +41,11 @@ pub(super) fn stated(text: &str, hint: TypeHint) -> LeadingValues<'_> {
         }),
         TypeHint::Name => true,
         TypeHint::Type("uri") => values.entries.is_empty(),
-        TypeHint::Type(name) => takes_text(name),
+        TypeHint::Type(name) => is_free_text_type(name),
         _ => values.entries.is_empty(),
     };
 
-    if is_whole_text && let Some(entry) = ListValue::of_text(text, hint) {
+    if is_whole_text && let Some(entry) = ListValue::from_typed_text(text, hint) {
         values = LeadingValues { entries: vec![entry], rest: "" };
     }
     values.entries.iter_mut().for_each(|entry| entry.is_announced = true);
@@ -53,13 +53,13 @@ pub(super) fn stated(text: &str, hint: TypeHint) -> LeadingValues<'_> {
 }
 
 /// The run of values at the beginning of a text.
-pub(super) fn leading(text: &str, hint: TypeHint) -> LeadingValues<'_> {
+pub(super) fn parse_leading_values(text: &str, hint: TypeHint) -> LeadingValues<'_> {
     let mut values = LeadingValues { entries: Vec::new(), rest: skip_separators(text) };
-    if let Some(entry) = path(values.rest, hint) {
+    if let Some(entry) = parse_path(values.rest, hint) {
         return LeadingValues { entries: vec![entry], rest: "" };
     }
 
-    while let Some((entries, rest)) = next(values.rest, hint) {
+    while let Some((entries, rest)) = parse_next_value(values.rest, hint) {
         if let Some(first) = values.entries.first()
             && let Some(entry) = entries.first()
             && is_description(first, entry)
@@ -83,40 +83,41 @@ fn is_description(first: &ListValue, entry: &ListValue) -> bool {
 }
 
 /// A registry key, or a path under a heading for files. Both can have spaces.
-fn path(text: &str, hint: TypeHint) -> Option<ListValue> {
+fn parse_path(text: &str, hint: TypeHint) -> Option<ListValue> {
     let bare = text.trim_start_matches('`');
     let is_path = || bare.starts_with(['%', '/', '~']) || bare.get(1..3) == Some(":\\");
     match hint {
         _ if [" -", " /", " (", "\t"].iter().any(|remark| bare.contains(remark)) => None,
         _ if REGISTRY_ROOTS.iter().any(|root| bare.starts_with(root)) => {
-            ListValue::of_text(text, TypeHint::Type("regkey"))
+            ListValue::from_typed_text(text, TypeHint::Type("regkey"))
         }
-        TypeHint::File | TypeHint::Type("pdb") if is_path() => ListValue::of_text(text, hint),
+        TypeHint::File | TypeHint::Type("pdb") if is_path() => ListValue::from_typed_text(text, hint),
         _ => None,
     }
 }
 
 /// Parses the value or address range at the start of a text, and returns it with the text after it.
-fn next(text: &str, hint: TypeHint) -> Option<(Vec<ListValue>, &str)> {
+fn parse_next_value(text: &str, hint: TypeHint) -> Option<(Vec<ListValue>, &str)> {
     // A range can take up to three words, as in `192.0.2.1 - 192.0.2.9`.
-    let (word, after) = piece(text);
-    let (second, after_second) = piece(after.trim_start());
-    let (third, after_third) = piece(after_second.trim_start());
-    if let Some((entries, taken)) = range::read(&[word, second, third], hint) {
+    let (word, after) = split_first_word(text);
+    let (second, after_second) = split_first_word(after.trim_start());
+    let (third, after_third) = split_first_word(after_second.trim_start());
+    if let Some((entries, taken)) = range::parse_words(&[word, second, third], hint) {
         return Some((entries, *[after, after_second, after_third].get(taken - 1)?));
     }
 
-    let entry = ListValue::of(word, hint)?;
+    let entry = ListValue::from_word(word, hint)?;
     // The separator may be part of the value: a URL can have commas, and MISP writes a port as `|443`.
     if let Some(inside) = after.strip_prefix([',', ';', '|']) {
-        let following = piece(inside).0;
+        let following = split_first_word(inside).0;
         let is_port = after.starts_with('|') && following.parse::<u16>().is_ok();
-        let is_in_url =
-            refanged(word).contains("://") && !following.is_empty() && ListValue::of(following, hint).is_none();
+        let is_in_url = clean_and_refang(word).contains("://")
+            && !following.is_empty()
+            && ListValue::from_word(following, hint).is_none();
         if is_port || is_in_url {
             let end = if is_port { word.len() + 1 + following.len() } else { text.find(' ').unwrap_or(text.len()) };
             let (whole, rest) = text.split_at_checked(end)?;
-            return Some((vec![ListValue::of(whole, hint)?], rest));
+            return Some((vec![ListValue::from_word(whole, hint)?], rest));
         }
     }
     Some((vec![entry], after))
@@ -126,7 +127,7 @@ fn is_separator(c: char) -> bool {
     c.is_whitespace() || matches!(c, ',' | ';' | '|')
 }
 
-fn piece(text: &str) -> (&str, &str) {
+fn split_first_word(text: &str) -> (&str, &str) {
     text.split_at(text.find(is_separator).unwrap_or(text.len()))
 }
 
@@ -137,6 +138,6 @@ fn skip_separators(text: &str) -> &str {
 /// Characters of a column's or a sheet's name that are reported.
 pub(super) const NAME_CHARS_MAX: usize = 80;
 
-pub(super) fn short(name: &str) -> String {
+pub(super) fn shorten_name(name: &str) -> String {
     name.chars().filter(|c| !c.is_control()).take(NAME_CHARS_MAX).collect()
 }

@@ -6,16 +6,16 @@ mod inference;
 use std::str::FromStr;
 
 pub(super) use feeds::is_abuse_report;
-pub(super) use inference::columns;
+pub(super) use inference::infer_columns;
 
-use super::cell::{is_blank, short};
+use super::cell::{is_blank, shorten_name};
 use super::handling;
-use super::hint::{self, TypeHint, has_any, is_in, words};
+use super::hint::{self, TypeHint, has_any_word, has_word, split_words};
 use super::layout::ColumnUse;
 use crate::formats::intake::IntakeError;
 use crate::formats::intelmq::is_dotted_field;
 use crate::formats::signs::{self, FieldKind};
-use crate::values::labelling::printable;
+use crate::values::labelling::escape_for_display;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ColumnMeaning {
@@ -104,8 +104,8 @@ impl ColumnMeaning {
     }
 
     /// Infers a column's meaning from its header alone.
-    pub(super) fn of(header: &str) -> Option<Self> {
-        let mut words = words(header);
+    pub(super) fn from_header(header: &str) -> Option<Self> {
+        let mut words = split_words(header);
         words.retain(|word| word != "utc");
         let joined = words.concat();
         if joined.is_empty() {
@@ -113,7 +113,7 @@ impl ColumnMeaning {
         }
 
         if is_dotted_field(header) && !header.starts_with("extra.") {
-            return Some(Self::of_intelmq(header));
+            return Some(Self::from_intelmq_field(header));
         }
 
         // Columns that restrict sharing come first, so that no other meaning can hide them.
@@ -128,12 +128,12 @@ impl ColumnMeaning {
             None if handling::is_header(&words) => return Some(Self::Label),
             _ => {}
         }
-        let is_recipient = joined == "to" || words.len() <= 3 && has_any(&words, RECIPIENTS);
-        if signs::names_victim(header) || is_recipient || hint::names_others_machines(&words) {
+        let is_recipient = joined == "to" || words.len() <= 3 && has_any_word(&words, RECIPIENTS);
+        if signs::names_victim(header) || is_recipient || hint::mentions_victim_machines(&words) {
             return Some(Self::Victim);
         }
 
-        if let Some((meaning, ..)) = MEANINGS.iter().find(|(.., headers)| is_in(headers, &joined)) {
+        if let Some((meaning, ..)) = MEANINGS.iter().find(|(.., headers)| has_word(headers, &joined)) {
             return Some(*meaning);
         }
         Self::from_type_words(&words)
@@ -141,16 +141,16 @@ impl ColumnMeaning {
 
     /// The meaning of a header that names a type of indicator.
     fn from_type_words(words: &[String]) -> Option<Self> {
-        let hint = TypeHint::named(words)?;
+        let hint = TypeHint::from_header_words(words)?;
 
         // Such columns only describe an indicator, or link to a ticket.
         let is_description = matches!(hint, TypeHint::Name | TypeHint::Reference | TypeHint::Type("AS"));
-        let is_about_values = has_any(words, "id status type size count country malware")
-            && TypeHint::topic(words) == Some(TypeHint::Any);
+        let is_about_values = has_any_word(words, "id status type size count country malware")
+            && TypeHint::from_keywords(words) == Some(TypeHint::Any);
         if is_description || is_about_values { None } else { Some(Self::Values(hint)) }
     }
 
-    fn of_intelmq(field: &str) -> Self {
+    fn from_intelmq_field(field: &str) -> Self {
         match field {
             "source.ip" => Self::Values(TypeHint::Address),
             "source.fqdn" => Self::Values(TypeHint::Host),
@@ -184,17 +184,19 @@ impl FromStr for ColumnChoice {
     fn from_str(text: &str) -> Result<Self, IntakeError> {
         const HINT: &str = "write NAME=MEANING with indicator, type, comment, label, victim, detection, benign, reference, \
                             category, date, first-seen, last-seen, valid-until, range-end, ignore, or a type such as domain or ip-src";
-        let invalid = |what: &str| IntakeError::new(format!("invalid column `{}`: {what}", printable(text)), HINT);
+        let invalid =
+            |what: &str| IntakeError::new(format!("invalid column `{}`: {what}", escape_for_display(text)), HINT);
         let (name, meaning) = text.rsplit_once('=').ok_or_else(|| invalid("it has no `=`"))?;
         let known = MEANINGS.iter().find(|(_, name, _)| meaning.trim().eq_ignore_ascii_case(name));
-        let meaning =
-            known.map(|(meaning, ..)| *meaning).or_else(|| TypeHint::of_type(meaning).map(ColumnMeaning::Values));
+        let meaning = known
+            .map(|(meaning, ..)| *meaning)
+            .or_else(|| TypeHint::from_type_name(meaning).map(ColumnMeaning::Values));
         Ok(Self { name: name.trim().to_owned(), meaning: meaning.ok_or_else(|| invalid("unknown meaning"))? })
     }
 }
 
 impl ColumnChoice {
-    pub(super) fn is_for(&self, number: usize, header: &str) -> bool {
+    pub(super) fn matches_column(&self, number: usize, header: &str) -> bool {
         self.name.parse() == Ok(number) || !header.is_empty() && self.name.to_lowercase() == header.to_lowercase()
     }
 }
@@ -216,23 +218,23 @@ pub(super) struct Column {
 
 impl Column {
     fn new(header: &str) -> Self {
-        let meaning = ColumnMeaning::of(header);
-        let words = words(header);
+        let meaning = ColumnMeaning::from_header(header);
+        let words = split_words(header);
         Self {
             header: header.to_owned(),
             meaning: meaning.unwrap_or(ColumnMeaning::Ignore),
             is_hostile: hint::is_hostile(&words)
                 && !is_dotted_field(header)
-                && !has_any(&words, "indicator indicators ioc iocs"),
+                && !has_any_word(&words, "indicator indicators ioc iocs"),
             is_label_field: matches!(meaning, Some(ColumnMeaning::Label | ColumnMeaning::Distribution)),
             is_category: meaning == Some(ColumnMeaning::Category),
-            is_quotation: signs::names_quotation(header),
+            is_quotation: signs::is_quotation_header(header),
             decided_by: if meaning.is_some() { "header" } else { "unknown" },
             words,
         }
     }
 
-    fn set(&mut self, meaning: ColumnMeaning, decided_by: &'static str) {
+    fn set_meaning(&mut self, meaning: ColumnMeaning, decided_by: &'static str) {
         self.meaning = meaning;
         self.decided_by = decided_by;
     }
@@ -242,32 +244,32 @@ impl Column {
     }
 
     /// Whether its header or the operator calls its values indicators.
-    pub(super) fn states_role(&self) -> bool {
+    pub(super) fn is_declared_indicator(&self) -> bool {
         self.decided_by == "option" || hint::is_hostile(&self.words)
     }
 
     pub(super) fn is_destination(&self) -> bool {
-        !self.is_hostile && has_any(&self.words, DESTINATIONS)
+        !self.is_hostile && has_any_word(&self.words, DESTINATIONS)
     }
 
     fn is_as_number(&self) -> bool {
-        has_any(&self.words, "asn") || !self.words.is_empty() && is_in(AS_HEADERS, &self.words.concat())
+        has_any_word(&self.words, "asn") || !self.words.is_empty() && has_word(AS_HEADERS, &self.words.concat())
     }
 
-    pub(super) fn report(&self, at: usize) -> ColumnUse {
+    pub(super) fn to_column_use(&self, at: usize) -> ColumnUse {
         use ColumnMeaning::{Comment, Date, FirstSeen, LastSeen, RangeEnd, Type, ValidUntil, Values};
         let Self { meaning, decided_by, .. } = *self;
         let shared =
             matches!(meaning, Values(_) | RangeEnd | Type | Comment | Date | FirstSeen | LastSeen | ValidUntil);
-        ColumnUse { number: at + 1, name: short(&self.header), meaning: meaning.name(), shared, decided_by }
+        ColumnUse { number: at + 1, name: shorten_name(&self.header), meaning: meaning.name(), shared, decided_by }
     }
 }
 
 /// Whether something is true of most cells of a column.
-fn most(sample: &[Vec<String>], at: usize, is: &dyn Fn(&str) -> bool) -> bool {
-    2 * cells(sample, at).filter(|cell| is(cell)).count() > cells(sample, at).count()
+fn most_cells_match(sample: &[Vec<String>], at: usize, is: &dyn Fn(&str) -> bool) -> bool {
+    2 * non_blank_cells(sample, at).filter(|cell| is(cell)).count() > non_blank_cells(sample, at).count()
 }
 
-fn cells(sample: &[Vec<String>], at: usize) -> impl Iterator<Item = &String> {
+fn non_blank_cells(sample: &[Vec<String>], at: usize) -> impl Iterator<Item = &String> {
     sample.iter().filter_map(move |row| row.get(at)).filter(|cell| !is_blank(cell))
 }

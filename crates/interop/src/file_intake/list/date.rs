@@ -4,7 +4,7 @@ use jiff::Timestamp;
 use jiff::civil::{Date, DateTime};
 use jiff::tz::Offset;
 
-use super::hint::{is_in, words};
+use super::hint::{has_word, split_words};
 
 /// Words before the date of a list or a value.
 const INTRODUCTIONS: &str = "added aktualisiert am as at date dated datum detected exported first generated jour last list mis \
@@ -21,7 +21,7 @@ const SERIALS: std::ops::Range<f64> = 30_000.0..60_000.0;
 const EPOCH_SERIAL: f64 = 25_569.0;
 
 /// Parses a time, in UTC unless it has an offset. Returns `None` for ambiguous dates such as `01/02/2026`.
-pub(super) fn read(cell: &str) -> Option<Timestamp> {
+pub(super) fn parse_time(cell: &str) -> Option<Timestamp> {
     let cell = cell.trim_end_matches("UTC").trim();
     if cell.len() == EPOCH_DIGITS && cell.bytes().all(|c| c.is_ascii_digit()) {
         return Timestamp::from_second(cell.parse().ok()?).ok();
@@ -30,19 +30,19 @@ pub(super) fn read(cell: &str) -> Option<Timestamp> {
         return Timestamp::from_second(((days - EPOCH_SERIAL) * 86_400.0).round() as i64).ok();
     }
     let time = cell.parse().ok().or_else(|| {
-        let civil = cell.parse::<DateTime>().ok().or_else(|| day(cell).map(DateTime::from))?;
+        let civil = cell.parse::<DateTime>().ok().or_else(|| parse_date(cell).map(DateTime::from))?;
         Offset::UTC.to_timestamp(civil).ok()
     });
     time.filter(|time: &Timestamp| *time >= Timestamp::UNIX_EPOCH)
 }
 
-/// Like [`read`], but rejects bare numbers. Used when the text is not known to be a date.
-pub(super) fn recognise(text: &str) -> Option<Timestamp> {
-    if text.parse::<f64>().is_ok() { None } else { read(text) }
+/// Like [`parse_time`], but rejects bare numbers. Used when the text is not known to be a date.
+pub(super) fn parse_non_numeric_time(text: &str) -> Option<Timestamp> {
+    if text.parse::<f64>().is_ok() { None } else { parse_time(text) }
 }
 
 /// The date that a text begins with, after words such as `Last updated:`.
-pub(super) fn leading(text: &str) -> Option<Timestamp> {
+pub(super) fn parse_leading_date(text: &str) -> Option<Timestamp> {
     if !text.contains("20") && !text.contains("19") {
         return None;
     }
@@ -51,8 +51,8 @@ pub(super) fn leading(text: &str) -> Option<Timestamp> {
     for _ in 0..=INTRODUCTION_WORDS_MAX {
         rest = rest.trim_matches(|c: char| !c.is_alphanumeric());
         let (word, after) = rest.split_at(rest.find(|c: char| !c.is_alphabetic())?);
-        if word.is_empty() || !words(word).iter().all(|word| is_in(INTRODUCTIONS, word)) {
-            return recognise(rest);
+        if word.is_empty() || !split_words(word).iter().all(|word| has_word(INTRODUCTIONS, word)) {
+            return parse_non_numeric_time(rest);
         }
         rest = after;
     }
@@ -60,7 +60,7 @@ pub(super) fn leading(text: &str) -> Option<Timestamp> {
 }
 
 /// The end of the period that a cell covers: a date without a time means the whole day.
-pub(super) fn end(cell: &str, time: Timestamp) -> Timestamp {
+pub(super) fn end_of_period(cell: &str, time: Timestamp) -> Timestamp {
     const DAY_S: i64 = cresset_protocol::ids::SECONDS_PER_DAY as i64;
     let is_epoch = cell.len() == EPOCH_DIGITS && cell.bytes().all(|c| c.is_ascii_digit());
     let is_day = !is_epoch && !cell.contains(':') && time.as_second() % DAY_S == 0;
@@ -69,7 +69,7 @@ pub(super) fn end(cell: &str, time: Timestamp) -> Timestamp {
 
 /// Parses a date whose year, month and day are in any usual order. Returns `None` if day and month could be
 /// swapped.
-fn day(cell: &str) -> Option<Date> {
+fn parse_date(cell: &str) -> Option<Date> {
     let mut parts = cell.split(['-', '/', '.', ',', ' ']).filter(|part| !part.is_empty());
     let first = parts.next()?;
     let second = parts.next()?;

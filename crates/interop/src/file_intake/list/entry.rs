@@ -3,9 +3,9 @@
 use cresset_suffixes::PublicSuffixes;
 use psl::Psl;
 
-use super::hint::{TypeHint, is_in};
-use crate::formats::misp::server::indicator;
-use crate::values::observable::{DomainName, plain_value, refanged, unwrapped};
+use super::hint::{TypeHint, has_word};
+use crate::formats::misp::server::parse_indicator;
+use crate::values::observable::{DomainName, clean_and_refang, plain_value, strip_surrounding_marks};
 
 const VALUE_BYTES_MAX: usize = 8 << 10;
 /// Minimum length of an ssdeep hash, so that a time such as `12:30:45` is not mistaken for one.
@@ -74,7 +74,7 @@ pub(super) struct ListValue {
     pub(super) is_defanged: bool,
     /// Whether a header, a heading or a prefix says that it is an indicator.
     pub(super) is_announced: bool,
-    pub(super) doubt: Option<TypeAmbiguity>,
+    pub(super) ambiguity: Option<TypeAmbiguity>,
     /// Whether the type (host or app id) was inferred from syntax alone, so that it could also be a file name.
     pub(super) could_be_file: bool,
     /// Whether a heading such as `C2 servers` attributes the value to the attacker without naming a type.
@@ -89,39 +89,41 @@ impl ListValue {
     }
 
     /// Infers a word's type from its syntax. `hint` chooses among the possible types.
-    pub(super) fn of(word: &str, hint: TypeHint) -> Option<Self> {
-        let word = unwrapped(word);
+    pub(super) fn from_word(word: &str, hint: TypeHint) -> Option<Self> {
+        let word = strip_surrounding_marks(word);
         if word.len() < 3 || word.len() > VALUE_BYTES_MAX {
             return None;
         }
-        if let Some(type_name) = token_type(word, hint) {
+        if let Some(type_name) = detect_token_type(word, hint) {
             return Some(Self::new(type_name, word.to_owned()));
         }
 
-        let plain = refanged(word);
+        let plain = clean_and_refang(word);
         let is_defanged = plain != word;
         let (wildcard, name) = plain.strip_prefix("*.").map_or(("", &*plain), |name| ("*.", name));
         let entry = match DomainName::read(name) {
             Some(domain) if !wildcard.is_empty() => {
-                Self::of_name(name, &domain, hint, is_defanged).filter(Self::is_host)?;
+                Self::from_dotted_name(name, &domain, hint, is_defanged).filter(Self::is_host)?;
                 Self::new("hostname", format!("*.{domain}"))
             }
-            Some(domain) => Self::of_name(name, &domain, hint, is_defanged)?,
-            None => Self::of_other(&plain, hint, is_defanged)?,
+            Some(domain) => Self::from_dotted_name(name, &domain, hint, is_defanged)?,
+            None => Self::from_non_name(&plain, hint, is_defanged)?,
         };
         Some(Self { is_defanged, ..entry })
     }
 
     /// Reads text whose type only `hint` can supply, such as a mutex, a path or a malware name.
-    pub(super) fn of_text(text: &str, hint: TypeHint) -> Option<Self> {
+    pub(super) fn from_typed_text(text: &str, hint: TypeHint) -> Option<Self> {
         let text = text.trim().trim_matches('`').trim();
         let (type_name, value) = match hint {
             _ if text.is_empty() || text.len() > VALUE_BYTES_MAX => return None,
             TypeHint::File if text.contains(['.', '/', '\\']) || !text.contains(' ') => ("filename", text.to_owned()),
             TypeHint::Name => ("text", text.to_owned()),
             TypeHint::Url if text.starts_with('/') => ("uri", text.to_owned()),
-            TypeHint::Type(name) if takes_text(name) => (name, plain_value(name, text)?),
-            TypeHint::Host if !text.contains(' ') => ("hostname", DomainName::read(&refanged(text))?.to_string()),
+            TypeHint::Type(name) if is_free_text_type(name) => (name, plain_value(name, text)?),
+            TypeHint::Host if !text.contains(' ') => {
+                ("hostname", DomainName::read(&clean_and_refang(text))?.to_string())
+            }
             _ => return None,
         };
         Some(Self::new(type_name, value))
@@ -129,13 +131,13 @@ impl ListValue {
 
     /// Decides whether a dotted name is a host, a file, an app's id or a malware name. `written` is its original
     /// spelling.
-    fn of_name(written: &str, name: &DomainName, hint: TypeHint, is_defanged: bool) -> Option<Self> {
+    fn from_dotted_name(written: &str, name: &DomainName, hint: TypeHint, is_defanged: bool) -> Option<Self> {
         let labels: Vec<&str> = name.as_str().split('.').collect();
         let first = *labels.first()?;
         let ending = *labels.last()?;
 
         let suffix = PublicSuffixes.suffix(name.as_str().as_bytes()).filter(psl::Suffix::is_known);
-        let is_public = suffix.is_some() || is_in(SPECIAL_DOMAINS, ending);
+        let is_public = suffix.is_some() || has_word(SPECIAL_DOMAINS, ending);
         let suffix_labels = suffix.map_or(1, |suffix| suffix.as_bytes().split(|byte| *byte == b'.').count());
         let is_registered = labels.len() == 2
             || (labels.len() == suffix_labels + 1
@@ -145,11 +147,11 @@ impl ListValue {
 
         // Some top-level domains are also file extensions: often, like `.zip`, or rarely, like `.pl`.
         let has_file_shape = suffix_labels == 1 && first != "www" && !is_defanged;
-        let has_ambiguous_ending = is_in(AMBIGUOUS_ENDINGS, ending);
-        let could_be_file = is_in(RARE_ENDINGS, ending) && has_file_shape;
+        let has_ambiguous_ending = has_word(AMBIGUOUS_ENDINGS, ending);
+        let could_be_file = has_word(RARE_ENDINGS, ending) && has_file_shape;
 
         // An unmistakable extension decides first, and then the context.
-        if is_in(FILE_ENDINGS, ending) {
+        if has_word(FILE_ENDINGS, ending) {
             return Some(as_type("filename"));
         }
         let expects_host = (is_defanged && hint != TypeHint::File) || matches!(hint, TypeHint::Host | TypeHint::Url);
@@ -167,28 +169,28 @@ impl ListValue {
         let is_package = labels.len() > 2 && ["com", "org", "net"].contains(&first);
         if is_package && !is_defanged {
             let doubt = if is_public { Some(TypeAmbiguity::PackageOrDomain) } else { None };
-            Some(Self { could_be_file: true, doubt, ..as_type("mobile-application-id") })
-        } else if is_in(MALWARE_CLASSES, first) && written.starts_with(char::is_uppercase) {
+            Some(Self { could_be_file: true, ambiguity: doubt, ..as_type("mobile-application-id") })
+        } else if has_word(MALWARE_CLASSES, first) && written.starts_with(char::is_uppercase) {
             Some(as_type("text"))
         } else if !is_public {
             None
         } else if has_ambiguous_ending && has_file_shape {
-            Some(Self { doubt: Some(TypeAmbiguity::FileOrDomain), ..as_type("filename") })
+            Some(Self { ambiguity: Some(TypeAmbiguity::FileOrDomain), ..as_type("filename") })
         } else {
             Some(Self { could_be_file, ..as_host() })
         }
     }
 
     /// Recognises a value that is not a dotted name, such as an address, a URL, a mailbox or a hash.
-    fn of_other(text: &str, hint: TypeHint, is_defanged: bool) -> Option<Self> {
+    fn from_non_name(text: &str, hint: TypeHint, is_defanged: bool) -> Option<Self> {
         let titled_link = if is_defanged || hint == TypeHint::Url { None } else { strip_link_title(text) };
-        let found = indicator(titled_link.unwrap_or(text))?;
+        let found = parse_indicator(titled_link.unwrap_or(text))?;
 
         let type_name = match (found.type_name, hint) {
             // Host and file names count only if they parse as dotted names.
             ("filename" | "domain" | "hostname", _) => return None,
             ("ssdeep", _) if text.len() < SSDEEP_BYTES_MIN => return None,
-            ("ip-dst", _) if found.value.parse().is_ok_and(is_sink) => return None,
+            ("ip-dst", _) if found.value.parse().is_ok_and(is_sink_address) => return None,
             // Windows writes `https://+/path` for where a server listens.
             ("url", _) if text.contains("://+") || text.contains("://*") => return None,
             ("url", _) if !text.contains("://") && !begins_with_host(text, is_defanged) => return None,
@@ -231,7 +233,7 @@ impl ListValue {
     }
 
     pub(super) fn is_for_detection(&self) -> bool {
-        self.doubt.is_none() && !NOT_FOR_DETECTION.contains(&self.type_name) && !self.is_victim()
+        self.ambiguity.is_none() && !NOT_FOR_DETECTION.contains(&self.type_name) && !self.is_victim()
     }
 
     pub(super) fn is_victim(&self) -> bool {
@@ -239,7 +241,7 @@ impl ListValue {
     }
 
     /// Retypes the value as victim data. Hashes identify nobody, and are unchanged.
-    pub(super) fn of_victim(self) -> Self {
+    pub(super) fn into_victim(self) -> Self {
         let type_name = match self.type_name {
             _ if self.is_victim() || self.is_digest() => return self,
             "vulnerability" => return self,
@@ -248,7 +250,7 @@ impl ListValue {
             "text" | "AS" => "target-org",
             _ => "target-machine",
         };
-        Self { type_name, doubt: None, could_be_file: false, has_unknown_role: false, ..self }
+        Self { type_name, ambiguity: None, could_be_file: false, has_unknown_role: false, ..self }
     }
 }
 
@@ -261,7 +263,7 @@ fn strip_link_title(text: &str) -> Option<&str> {
 }
 
 /// Whether a hosts file would use this address to block a name.
-pub(super) fn is_sink(address: std::net::IpAddr) -> bool {
+pub(super) fn is_sink_address(address: std::net::IpAddr) -> bool {
     address.is_unspecified()
         || address.is_loopback()
         || address.is_multicast()
@@ -269,7 +271,7 @@ pub(super) fn is_sink(address: std::net::IpAddr) -> bool {
 }
 
 /// Whether the values of a MISP type are free text, or several values in one.
-pub(super) fn takes_text(type_name: &str) -> bool {
+pub(super) fn is_free_text_type(type_name: &str) -> bool {
     let is_checked = ["ip-src", "ip-dst", "email", "email-src", "email-dst", "vulnerability", "AS", "imphash"];
     !is_checked.contains(&type_name) && !type_name.ends_with("-md5")
 }
@@ -279,11 +281,11 @@ fn begins_with_host(text: &str, is_defanged: bool) -> bool {
     let host = text.split(['/', '?']).next().unwrap_or_default();
     let hint = if is_defanged { TypeHint::Host } else { TypeHint::Any };
     DomainName::read(host)
-        .is_none_or(|name| ListValue::of_name(host, &name, hint, false).is_some_and(|it| it.is_host()))
+        .is_none_or(|name| ListValue::from_dotted_name(host, &name, hint, false).is_some_and(|it| it.is_host()))
 }
 
 /// Recognises single-token values: JARM fingerprints, wallet addresses and browser extension ids.
-fn token_type(word: &str, hint: TypeHint) -> Option<&'static str> {
+fn detect_token_type(word: &str, hint: TypeHint) -> Option<&'static str> {
     let all = |is: fn(u8) -> bool| word.bytes().all(is);
     let is_base58 = || all(|c| c.is_ascii_alphanumeric() && !b"0OIl".contains(&c));
     let is_hex = all(|c| c.is_ascii_hexdigit());

@@ -47,7 +47,7 @@ pub(super) struct ParsedRow {
 
 impl ParsedRow {
     pub(super) fn mark_as_victims(&mut self) {
-        self.entries = take(&mut self.entries).into_iter().map(ListValue::of_victim).collect();
+        self.entries = take(&mut self.entries).into_iter().map(ListValue::into_victim).collect();
     }
 
     /// The dates of the row's values. `date_above` is that of a date line above the row.
@@ -111,13 +111,13 @@ pub(super) struct ListEventBuilder {
     is_above_sheet: bool,
     repeated: usize,
     text_bytes: usize,
-    whole: ListLabels,
+    list_labels: ListLabels,
     /// Whether a TLP label precedes the first value.
     begins_with_label: bool,
     /// The strictest of the labels between the values so far.
-    section: ListLabels,
+    section_labels: ListLabels,
     /// The labels since the last value. If none follows, they are a footer.
-    pending: ListLabels,
+    pending_labels: ListLabels,
     footer: PossibleFooter,
     paragraph: Paragraph,
     attributes: Vec<PendingAttribute>,
@@ -128,7 +128,7 @@ pub(super) struct ListEventBuilder {
 
 /// The state saved while a nested file is read.
 pub(super) struct OuterFileState {
-    whole: ListLabels,
+    list_labels: ListLabels,
     has_values: bool,
     attributes: usize,
 }
@@ -148,14 +148,14 @@ impl ListEventBuilder {
 
     /// Applies labels to the whole list, such as those of a page footer.
     pub(super) fn label_all(&mut self, labels: ListLabels) {
-        self.whole.add(labels);
+        self.list_labels.add(labels);
     }
 
     /// Begins an attachment or archive member, which is read like a separate list.
     pub(super) fn begin_file(&mut self) -> OuterFileState {
         self.begins_with_label = false;
         OuterFileState {
-            whole: take(&mut self.whole),
+            list_labels: take(&mut self.list_labels),
             has_values: take(&mut self.has_values),
             attributes: self.attributes.len(),
         }
@@ -163,56 +163,56 @@ impl ListEventBuilder {
 
     /// Ends a nested file. Its restrictions cover the whole list, as a cover letter's would; its permissions only its values.
     pub(super) fn end_file(&mut self, outer: OuterFileState) {
-        let own = std::mem::replace(&mut self.whole, outer.whole);
-        self.whole.add(own.restrictions());
+        let own = std::mem::replace(&mut self.list_labels, outer.list_labels);
+        self.list_labels.add(own.restrictions());
         self.has_values |= outer.has_values;
         self.attributes.iter_mut().skip(outer.attributes).for_each(|attribute| attribute.labels.add(own.permissions()));
     }
 
     /// Applies the labels of a line without values.
-    pub(super) fn heading(&mut self, labels: ListLabels, scope: LabelScope) {
+    pub(super) fn apply_heading_labels(&mut self, labels: ListLabels, scope: LabelScope) {
         if self.is_empty() {
             self.begins_with_label |= labels.label().is_some();
-            return self.whole.add(labels);
+            return self.list_labels.add(labels);
         }
         if labels.is_empty() {
             return;
         }
 
-        self.pending.add(labels);
+        self.pending_labels.add(labels);
         let scope = if self.is_above_sheet && scope != LabelScope::List { LabelScope::Section } else { scope };
         let restrictions = labels.restrictions();
         self.footer.restrictions.add(restrictions);
         self.footer.contacts = 0;
 
         if scope == LabelScope::List || scope != LabelScope::Section && !self.begins_with_label {
-            self.whole.add(restrictions);
+            self.list_labels.add(restrictions);
         } else if scope == LabelScope::Paragraph {
             self.paragraph.restrictions.add(restrictions);
         }
     }
 
     /// Handles a date line. Directly below values it applies to them, unless this text puts dates above their values.
-    pub(super) fn date(&mut self, time: Timestamp, follows_value: bool) {
+    pub(super) fn apply_date_line(&mut self, time: Timestamp, follows_value: bool) {
         if follows_value && self.date.is_none() {
-            self.date_from(self.record_start, time);
+            self.fill_missing_dates(self.record_start, time);
             self.record_start = self.attributes.len();
         } else {
             self.date = Some((time, self.attributes.len()));
         }
     }
 
-    fn date_from(&mut self, start: usize, time: Timestamp) {
+    fn fill_missing_dates(&mut self, start: usize, time: Timestamp) {
         for attribute in self.attributes.iter_mut().skip(start) {
             attribute.dates.last_seen.get_or_insert(time);
         }
     }
 
     /// Adds the values of a row under the labels that apply to it, and records its outcome in the report.
-    pub(super) fn add(&mut self, line: LineLocation, row: ParsedRow) -> Result<(), IntakeError> {
+    pub(super) fn add_row(&mut self, line: LineLocation, row: ParsedRow) -> Result<(), IntakeError> {
         self.has_values = true;
         self.is_above_sheet = false;
-        self.section.add(take(&mut self.pending));
+        self.section_labels.add(take(&mut self.pending_labels));
 
         // Restrictions above this row can be a footer only while no more than a few contact details follow them.
         self.footer.contacts += row.entries.len();
@@ -221,37 +221,38 @@ impl ListEventBuilder {
             self.footer = PossibleFooter::default();
         }
 
-        let labels = self.labels_of(&row);
+        let labels = self.collect_row_labels(&row);
         let to_ids = if row.is_benign { Some(false) } else { row.to_ids };
-        let report_index = self.report.line(line, outcome(&row.entries, to_ids), labels);
+        let report_index = self.report.record_line(line, classify_row(&row.entries, to_ids), labels);
         self.report_review_reasons(line, &row, labels);
-        self.insert(ParsedRow { to_ids, ..row }, labels, report_index)
+        self.insert_values(ParsedRow { to_ids, ..row }, labels, report_index)
     }
 
     fn report_review_reasons(&mut self, line: LineLocation, row: &ParsedRow, labels: ListLabels) {
         for text in &row.unread {
-            self.report.unread_cell(line, text);
+            self.report.record_unread_cell(line, text);
         }
         if let Some(entry) = row.entries.iter().find(|entry| entry.has_unknown_role) {
             let what = "does not say whether its host is an attacker or a victim, so it waits for review";
-            self.report.note(NoteKind::UnknownRole, line, what, &entry.value);
+            self.report.add_line_note(NoteKind::UnknownRole, line, what, &entry.value);
         }
 
-        let has_own_restriction = labels.holds(self.whole) && !self.section.holds(self.whole);
+        let has_own_restriction =
+            labels.needs_review(self.list_labels) && !self.section_labels.needs_review(self.list_labels);
         if has_own_restriction && let Some(entry) = row.entries.first() {
             let what = "may have a restriction, so it waits for review";
-            self.report.note(NoteKind::Restriction, line, what, &entry.value);
+            self.report.add_line_note(NoteKind::Restriction, line, what, &entry.value);
         }
     }
 
     /// Adds victims named in prose, so that the detectors also find them in comments.
     pub(super) fn add_victims(&mut self, entries: Vec<ListValue>) -> Result<(), IntakeError> {
-        self.insert(ParsedRow { entries, ..ParsedRow::default() }, self.section, usize::MAX)
+        self.insert_values(ParsedRow { entries, ..ParsedRow::default() }, self.section_labels, usize::MAX)
     }
 
     /// Handles a hidden row. Its values are not shared, but its labels apply if a visible row repeats them.
-    pub(super) fn add_hidden(&mut self, row: ParsedRow) -> Result<(), IntakeError> {
-        let mut labels = self.labels_of(&row);
+    pub(super) fn add_hidden_row(&mut self, row: ParsedRow) -> Result<(), IntakeError> {
+        let mut labels = self.collect_row_labels(&row);
         labels.add(row.comment_signs);
         let (victims, others): (Vec<_>, Vec<_>) = row.entries.into_iter().partition(ListValue::is_victim);
         let restrictions = labels.restrictions();
@@ -263,21 +264,21 @@ impl ListEventBuilder {
         self.add_victims(victims)
     }
 
-    fn labels_of(&mut self, row: &ParsedRow) -> ListLabels {
-        let mut labels = self.section;
+    fn collect_row_labels(&mut self, row: &ParsedRow) -> ListLabels {
+        let mut labels = self.section_labels;
         labels.add(row.signs);
         // The hub later scans shared comments for phrases such as "do not share", so record only those that it would miss.
         let suspected = row.comment_signs.suspected.filter(|tlp| signs::in_text(&row.comment).suspected < Some(*tlp));
         labels.add(RestrictionSigns { suspected, ..row.comment_signs });
         labels.distribution = row.distribution;
         for signs in [row.signs, row.comment_signs].into_iter().filter(|signs| signs.is_about_document) {
-            self.whole.add(ListLabels::from(signs).restrictions());
+            self.list_labels.add(ListLabels::from(signs).restrictions());
         }
         labels
     }
 
     /// Adds an attribute for each new value of a row. A repeated value is merged into its first occurrence.
-    fn insert(&mut self, row: ParsedRow, labels: ListLabels, report_index: usize) -> Result<(), IntakeError> {
+    fn insert_values(&mut self, row: ParsedRow, labels: ListLabels, report_index: usize) -> Result<(), IntakeError> {
         let to_ids = row.to_ids;
         let comment = if row.is_benign && row.comment.is_empty() { BENIGN } else { &row.comment };
         let dates = row.resolve_dates(self.date.map(|(time, _)| time));
@@ -303,7 +304,7 @@ impl ListEventBuilder {
             self.text_bytes += entry.value.len() + comment.len();
             if self.attributes.len() == ENTRIES_MAX || self.text_bytes > TEXT_BYTES_MAX {
                 let unit = format!("indicators or {} MiB of text", TEXT_BYTES_MAX >> 20);
-                return Err(IntakeError::more_than(ENTRIES_MAX, &unit));
+                return Err(IntakeError::limit_error(ENTRIES_MAX, &unit));
             }
             let comment = comment.to_owned();
             self.attributes.push(PendingAttribute { entry, to_ids, comment, labels, dates, report_index });
@@ -317,7 +318,7 @@ impl ListEventBuilder {
         let digest = self.paragraph.positions.iter().rev().take(CONTACTS_MAX + 2).find(is_digest).copied();
         if let Some(attribute) = digest.and_then(|at| self.attributes.get_mut(at)) {
             attribute.to_ids = Some(false);
-            self.report.correct(attribute.report_index, LineOutcome::Context);
+            self.report.replace_outcome(attribute.report_index, LineOutcome::Context);
         }
     }
 
@@ -328,7 +329,7 @@ impl ListEventBuilder {
             let Some(attribute) = self.attributes.get_mut(at) else { continue };
             attribute.labels.add(restrictions);
             if are_files && attribute.entry.could_be_file {
-                attribute.entry.doubt = Some(TypeAmbiguity::FileOrDomain);
+                attribute.entry.ambiguity = Some(TypeAmbiguity::FileOrDomain);
             }
         }
         self.record_start = self.attributes.len();
@@ -339,20 +340,20 @@ impl ListEventBuilder {
         self.end_paragraph();
         let sheet = self.sheets.last().map_or(0, |(earlier, _)| earlier.end)..self.attributes.len();
         if let Some((in_footer, _)) = self.date.take().filter(|(_, position)| *position == sheet.end) {
-            self.date_from(sheet.start, in_footer);
+            self.fill_missing_dates(sheet.start, in_footer);
         }
 
         self.sheets.push((sheet, take(&mut self.kind)));
-        self.whole.add(take(&mut self.pending));
-        self.whole.add(take(&mut self.footer).restrictions);
-        self.section = ListLabels::default();
+        self.list_labels.add(take(&mut self.pending_labels));
+        self.list_labels.add(take(&mut self.footer).restrictions);
+        self.section_labels = ListLabels::default();
         self.is_above_sheet = true;
     }
 
     /// Serialises the event, without UUID or timestamp: the hub derives both from its content.
     pub(super) fn finish(mut self, title: &str) -> (Vec<u8>, ListReport) {
         self.apply_hidden_labels();
-        self.settle_doubts();
+        self.mark_ambiguous_values();
 
         if self.feed.is_some() {
             // A feed vouches for a value for as long as it lists it, so the value ages from the edition. A last sighting would
@@ -367,8 +368,8 @@ impl ListEventBuilder {
 
         // If every value has a label, the list gets the least restrictive one.
         let widest = self.attributes.iter().map(|attribute| attribute.labels.label()).min().flatten();
-        self.whole.add(RestrictionSigns { label: widest, tlp: widest, ..RestrictionSigns::default() });
-        let labels = self.whole.or_pap(self.default_pap);
+        self.list_labels.add(RestrictionSigns { label: widest, tlp: widest, ..RestrictionSigns::default() });
+        let labels = self.list_labels.with_default_pap(self.default_pap);
 
         if labels.is_strict()
             && let Some(summary) = labels.describe()
@@ -383,7 +384,7 @@ impl ListEventBuilder {
             feed: self.feed,
             info: title,
             published: true,
-            tags: labels.tags(None),
+            tags: labels.to_misp_tags(None),
             attributes: self.attributes.into_iter().map(|attribute| attribute.into_json(labels)).collect(),
         };
         (serde_json::to_vec(&HashMap::from([("Event", event)])).unwrap_or_default(), self.report)
@@ -401,39 +402,39 @@ impl ListEventBuilder {
     }
 
     /// Separates links and contacts from indicators, and reports every ambiguous value.
-    fn settle_doubts(&mut self) {
-        let links = LinkStatistics::of(self.attributes.iter().map(|attribute| &attribute.entry));
+    fn mark_ambiguous_values(&mut self) {
+        let links = LinkStatistics::from_values(self.attributes.iter().map(|attribute| &attribute.entry));
         for (position, PendingAttribute { entry, .. }) in self.attributes.iter_mut().enumerate() {
-            entry.doubt = entry.doubt.or_else(|| links.doubt(position, entry));
+            entry.ambiguity = entry.ambiguity.or_else(|| links.find_ambiguity(position, entry));
         }
 
         // Where an author defangs indicators, a value that is not defanged may be harmless.
         for (sheet, kind) in take(&mut self.sheets) {
             let attributes = self.attributes.get_mut(sheet).unwrap_or_default();
-            let defanging = DefangStatistics::of(attributes.iter().map(|attribute| &attribute.entry));
+            let defanging = DefangStatistics::from_values(attributes.iter().map(|attribute| &attribute.entry));
             for attribute in attributes {
-                if attribute.to_ids.is_none() && defanging.excludes(&attribute.entry, kind) {
-                    attribute.entry.doubt = Some(TypeAmbiguity::NotDefanged);
+                if attribute.to_ids.is_none() && defanging.is_unexpectedly_plain(&attribute.entry, kind) {
+                    attribute.entry.ambiguity = Some(TypeAmbiguity::NotDefanged);
                 }
             }
         }
 
         // Give each ambiguous value its harmless type, and tell the publisher how to correct that.
         for PendingAttribute { entry, report_index, .. } in &mut self.attributes {
-            let Some(doubt) = entry.doubt else { continue };
+            let Some(doubt) = entry.ambiguity else { continue };
             match doubt {
                 TypeAmbiguity::LinkOrIndicator => entry.type_name = "link",
                 TypeAmbiguity::FileOrDomain => entry.type_name = "filename",
                 _ => {}
             }
-            let line = self.report.correct(*report_index, LineOutcome::Ambiguous);
+            let line = self.report.replace_outcome(*report_index, LineOutcome::Ambiguous);
             let what = format!("{}; to have it detected, {}", doubt.explain(), doubt.remedy());
-            self.report.note(NoteKind::Ambiguous, line, &what, &entry.value);
+            self.report.add_line_note(NoteKind::Ambiguous, line, &what, &entry.value);
         }
     }
 }
 
-fn outcome(entries: &[ListValue], to_ids: Option<bool>) -> LineOutcome {
+fn classify_row(entries: &[ListValue], to_ids: Option<bool>) -> LineOutcome {
     let classify = |entry: &ListValue| match to_ids.unwrap_or(entry.is_for_detection()) {
         _ if entry.is_victim() => LineOutcome::Victim,
         true => LineOutcome::Indicator,

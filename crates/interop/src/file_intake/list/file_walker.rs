@@ -2,17 +2,17 @@
 
 use std::collections::HashSet;
 
-use super::cell::short;
+use super::cell::shorten_name;
 use super::decode::{DecodedFile, ListFileKind};
-use super::hint::{names_others_machines, words};
-use super::labels::{ListLabels, in_prose};
+use super::hint::{mentions_victim_machines, split_words};
+use super::labels::{ListLabels, find_signs_in_prose};
 use super::neighbours::TextKind;
 use super::reader::ListReader;
 use super::workbook::Sheet;
 use crate::formats::extract::{TextFragment, TextLocation};
 use crate::formats::intake::IntakeError;
 use crate::formats::signs::{self, RestrictionSigns};
-use crate::values::labelling::printable;
+use crate::values::labelling::escape_for_display;
 
 /// A sheet name that makes the line reader treat all values as victims.
 const VICTIMS: &str = "victims";
@@ -24,12 +24,12 @@ pub(super) fn read(
     reader: &mut ListReader<'_>,
 ) -> Result<String, IntakeError> {
     let mut walk = DecodedFileWalker { reader, text: String::new(), has_named_restriction: false };
-    walk.document(document, file_name, false)?;
+    walk.read_document(document, file_name, false)?;
     Ok(walk.text)
 }
 
-fn names_victims(title: &str) -> bool {
-    title.split([':', ']']).any(|part| signs::names_victim(part) || names_others_machines(&words(part)))
+fn is_victim_title(title: &str) -> bool {
+    title.split([':', ']']).any(|part| signs::names_victim(part) || mentions_victim_machines(&split_words(part)))
 }
 
 /// Whether a subject, a page header, a text box or the title of a package says that the document lists victims.
@@ -39,8 +39,8 @@ fn has_title_of_victims(document: &DecodedFile) -> bool {
         matches!(piece.place, TextLocation::Margin | TextLocation::Comment)
             && piece.text.lines().any(signs::names_victim)
     };
-    names_victims(&document.subject)
-        || document.metadata.iter().find(is_title).is_some_and(|title| names_victims(&title.text))
+    is_victim_title(&document.subject)
+        || document.metadata.iter().find(is_title).is_some_and(|title| is_victim_title(&title.text))
         || document.kind != ListFileKind::Mail && document.metadata.iter().any(is_heading)
 }
 
@@ -48,8 +48,8 @@ fn has_title_of_victims(document: &DecodedFile) -> bool {
 fn introduces_victims(mail: &DecodedFile) -> bool {
     let mut lines = mail.sheets.iter().flat_map(|sheet| sheet.text.lines());
     mail.kind == ListFileKind::Mail
-        && (lines.any(|line| line.trim_end().ends_with(':') && names_victims(line))
-            || mail.children.iter().any(|message| names_victims(&message.subject)))
+        && (lines.any(|line| line.trim_end().ends_with(':') && is_victim_title(line))
+            || mail.children.iter().any(|message| is_victim_title(&message.subject)))
 }
 
 struct DecodedFileWalker<'r, 'c> {
@@ -62,7 +62,7 @@ impl DecodedFileWalker<'_, '_> {
     /// Reads a file's name, metadata and sheets, and then the files in it.
     ///
     /// `is_of_victims` says that a mail or an archive around it is about victims.
-    fn document(&mut self, document: &DecodedFile, path: &str, is_of_victims: bool) -> Result<(), IntakeError> {
+    fn read_document(&mut self, document: &DecodedFile, path: &str, is_of_victims: bool) -> Result<(), IntakeError> {
         let path = path.rsplit_once('.').map_or(path, |(stem, _)| stem);
         let name = path.rsplit('/').next().unwrap_or(path);
         let is_plain_file =
@@ -70,7 +70,7 @@ impl DecodedFileWalker<'_, '_> {
 
         let is_of_victims = is_of_victims
             || !is_plain_file && path.split('/').any(signs::names_victim)
-            || path.replace('_', " ").split('/').any(|name| names_others_machines(&words(name)))
+            || path.replace('_', " ").split('/').any(|name| mentions_victim_machines(&split_words(name)))
             || has_title_of_victims(document);
 
         // A folder or file name such as `TLP_RED` restricts the whole list.
@@ -79,7 +79,7 @@ impl DecodedFileWalker<'_, '_> {
                 self.reader.event.label_all(ListLabels::from(signs::in_cell(component)).restrictions());
             }
         }
-        self.metadata(document);
+        self.apply_metadata_labels(document);
         for sheet in &document.sheets {
             self.read_sheet(document, sheet, name, is_of_victims)?;
         }
@@ -87,8 +87,8 @@ impl DecodedFileWalker<'_, '_> {
         let children_are_of_victims = is_of_victims || introduces_victims(document);
         for child in &document.children {
             let outer = self.reader.event.begin_file();
-            self.document(child, &child.name, children_are_of_victims).map_err(|mut error| {
-                error.cause = format!("`{}`: {}", short(&child.name), error.cause);
+            self.read_document(child, &child.name, children_are_of_victims).map_err(|mut error| {
+                error.cause = format!("`{}`: {}", shorten_name(&child.name), error.cause);
                 error
             })?;
             self.reader.event.end_file(outer);
@@ -127,7 +127,7 @@ impl DecodedFileWalker<'_, '_> {
             event.kind = TextKind::Mail;
         }
 
-        self.reader.read(title, &sheet.text, &|row| sheet.is_hidden || sheet.hidden_rows.contains(row))?;
+        self.reader.read_sheet(title, &sheet.text, &|row| sheet.is_hidden || sheet.hidden_rows.contains(row))?;
         for name in names {
             self.text.extend([name, "\n"]);
         }
@@ -136,7 +136,7 @@ impl DecodedFileWalker<'_, '_> {
     }
 
     /// Applies the labels in a file's margins, properties and comments to the whole list.
-    fn metadata(&mut self, document: &DecodedFile) {
+    fn apply_metadata_labels(&mut self, document: &DecodedFile) {
         let sheet_names: HashSet<&str> = document.sheets.iter().map(|sheet| sheet.name.as_str()).collect();
         let event = &mut self.reader.event;
         // Hidden text in a mail, PDF or XML file is mostly markup or a copy of the body, not a comment.
@@ -147,9 +147,9 @@ impl DecodedFileWalker<'_, '_> {
             match place {
                 // A sheet's name is read with that sheet.
                 TextLocation::Property(name) if name == "sheet" && sheet_names.contains(text.as_str()) => continue,
-                TextLocation::Margin => event.report.text_outside_lines(location, text),
+                TextLocation::Margin => event.report.record_unread_metadata(location, text),
                 TextLocation::Body | TextLocation::Comment if has_comments => {
-                    event.report.text_outside_lines(location, text)
+                    event.report.record_unread_metadata(location, text)
                 }
                 _ => {}
             }
@@ -158,7 +158,10 @@ impl DecodedFileWalker<'_, '_> {
             let labels = find_metadata_labels(place, text, document.kind);
             if labels.is_strict() && !self.has_named_restriction {
                 self.has_named_restriction = true;
-                event.report.notes.push(format!("{location} restricts the list: `{}`", printable(text.trim())));
+                event
+                    .report
+                    .notes
+                    .push(format!("{location} restricts the list: `{}`", escape_for_display(text.trim())));
             }
 
             event.label_all(labels);
@@ -204,7 +207,7 @@ fn find_metadata_labels(place: &TextLocation, text: &str, kind: ListFileKind) ->
 
     let is_prose = !matches!(place, TextLocation::Property(_)) || kind == ListFileKind::Records;
     if is_prose {
-        labels.add(ListLabels::from(in_prose(text)).restrictions());
+        labels.add(ListLabels::from(find_signs_in_prose(text)).restrictions());
     }
     labels
 }

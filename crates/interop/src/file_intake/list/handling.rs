@@ -3,7 +3,7 @@
 use cresset_protocol::object::marking::Tlp;
 
 use super::category;
-use super::hint::{self, has_any, is_in, words};
+use super::hint::{self, has_any_word, has_word, split_words};
 use crate::formats::signs::{self, FieldKind, RestrictionSigns};
 
 /// Headers that are about handling in a list, although fields of other formats with these names are not.
@@ -24,8 +24,8 @@ const VERDICTS: &str = "adware apt botnet loader rat spyware stealer suspicious 
 /// Whether a header is about handling although [`signs::field_kind`] does not know it.
 pub(super) fn is_header(words: &[String]) -> bool {
     let is_qualified = matches!(words, [first, second]
-        if is_in(QUALIFIERS, second) && signs::field_kind(first) == Some(FieldKind::Handling));
-    is_qualified || !words.is_empty() && is_in(HEADERS, &words.concat())
+        if has_word(QUALIFIERS, second) && signs::field_kind(first) == Some(FieldKind::Handling));
+    is_qualified || !words.is_empty() && has_word(HEADERS, &words.concat())
 }
 
 /// Whether a header such as `Classification` can also be about the kind of threat.
@@ -35,46 +35,47 @@ pub(super) fn may_classify_threats(header: &[String]) -> bool {
 
 /// Whether a cell names a kind of threat. `C2` is also a level of confidentiality.
 pub(super) fn is_threat(cell: &str) -> bool {
-    let words = words(cell);
-    let is_verdict = || has_any(&words, VERDICTS) || hint::is_hostile(&words) || hint::is_benign(&words);
-    let is_category = || category::read(cell).is_some_and(|it| it != crate::values::classification::HostRole::Unknown);
+    let words = split_words(cell);
+    let is_verdict = || has_any_word(&words, VERDICTS) || hint::is_hostile(&words) || hint::is_benign(&words);
+    let is_category =
+        || category::parse_host_role(cell).is_some_and(|it| it != crate::values::classification::HostRole::Unknown);
     words.len() <= 3 && words != ["c2"] && !super::prose::may_restrict(cell) && (is_category() || is_verdict())
 }
 
 /// The restrictions in a cell of a column such as `Sharing`. Unrecognised text is suspected to mean TLP:RED.
-pub(super) fn read(header: &str, cell: &str) -> RestrictionSigns {
+pub(super) fn find_signs_in_cell(header: &str, cell: &str) -> RestrictionSigns {
     let kind = signs::field_kind(header);
     let found = signs::in_field(if kind.is_some() { header } else { "handling" }, cell).and(signs::in_cell(cell));
     let is_understood = match kind {
         _ if found.tlp.max(found.suspected) >= Some(Tlp::Amber) => true,
         Some(FieldKind::Pap) => true,
         // Extra words beside a colour, as in `Green (AT only)`, may be a further restriction.
-        _ if !found.is_empty() => signs::without_signs(cell)
+        _ if !found.is_empty() => signs::remove_sign_words(cell)
             .split_whitespace()
-            .all(|word| word.eq_ignore_ascii_case("community") || is_in(UNLIMITED, &word.to_lowercase())),
+            .all(|word| word.eq_ignore_ascii_case("community") || has_word(UNLIMITED, &word.to_lowercase())),
         Some(FieldKind::Tlp) => cell.contains(|c: char| c.is_ascii_alphabetic()),
-        _ => limits_nothing(&words(header), cell),
+        _ => is_unrestricted(&split_words(header), cell),
     };
     if is_understood { found } else { RestrictionSigns { suspected: Some(Tlp::Red), ..found } }
 }
 
-fn limits_nothing(header: &[String], cell: &str) -> bool {
-    let joined = words(cell).concat();
+fn is_unrestricted(header: &[String], cell: &str) -> bool {
+    let joined = split_words(cell).concat();
     let allowing =
-        if has_any(header, LIMITS) { "false keine nein no non none" } else { "allowed ja ok oui true y yes" };
-    !joined.is_empty() && (is_in(UNLIMITED, &joined) || is_in(allowing, &joined))
+        if has_any_word(header, LIMITS) { "false keine nein no non none" } else { "allowed ja ok oui true y yes" };
+    !joined.is_empty() && (has_word(UNLIMITED, &joined) || has_word(allowing, &joined))
         || may_classify_threats(header) && is_threat(cell)
 }
 
 /// The restriction hints in a line such as `Sharing: members only`; `None` if it is about something else.
-pub(super) fn in_line(key: &str, value: &str) -> Option<RestrictionSigns> {
-    let words = words(key);
+pub(super) fn find_signs_in_line(key: &str, value: &str) -> Option<RestrictionSigns> {
+    let words = split_words(key);
     // Reports say under `Distribution:` how malware spreads, and quote `visibility:` from style sheets.
     let is_field = words.len() == 1
-        && !has_any(&words, "distribution visibility")
+        && !has_any_word(&words, "distribution visibility")
         && signs::field_kind(key) == Some(FieldKind::Handling);
     if !is_field && !is_header(&words) {
         return None;
     }
-    Some(RestrictionSigns { suspected: read(key, value).suspected, ..RestrictionSigns::default() })
+    Some(RestrictionSigns { suspected: find_signs_in_cell(key, value).suspected, ..RestrictionSigns::default() })
 }

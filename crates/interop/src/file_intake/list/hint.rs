@@ -87,7 +87,7 @@ const BENIGN_ALONE: &str = "allow safe trusted";
 /// Words that turn a word of [`BENIGN`] into a description of the attack.
 const DECEPTIVE: &str = "not no non fake impersonating impersonates mimics mimicking masquerading masquerades posing \
                          disguised spoofing spoofed nicht";
-/// Terms of several words, which [`words`] joins.
+/// Terms of several words, which [`split_words`] joins.
 const COMPOUNDS: [&str; 22] = [
     "sha 1",
     "sha 224",
@@ -114,7 +114,7 @@ const COMPOUNDS: [&str; 22] = [
 ];
 
 /// Splits a name into lower-case words: `FileHash-SHA256` has three.
-pub(super) fn words(text: &str) -> Vec<String> {
+pub(super) fn split_words(text: &str) -> Vec<String> {
     let mut spaced = String::new();
     let mut lowercase_run = 0;
     for c in text.nfkc().take(NAME_BYTES_MAX) {
@@ -145,7 +145,7 @@ fn is_compound(first: &str, second: &str) -> bool {
     COMPOUNDS.iter().any(|term| term.strip_prefix(first).and_then(|rest| rest.strip_prefix(' ')) == Some(second))
 }
 
-pub(super) fn is_in(list: &str, word: &str) -> bool {
+pub(super) fn has_word(list: &str, word: &str) -> bool {
     // Most words are in no list, and `contains` finds that out much faster.
     list.contains(word)
         && list.match_indices(word).any(|(at, _)| {
@@ -154,49 +154,51 @@ pub(super) fn is_in(list: &str, word: &str) -> bool {
         })
 }
 
-pub(super) fn has_any(words: &[String], list: &str) -> bool {
-    words.iter().any(|word| is_in(list, word))
+pub(super) fn has_any_word(words: &[String], list: &str) -> bool {
+    words.iter().any(|word| has_word(list, word))
 }
 
 pub(super) fn is_hostile(words: &[String]) -> bool {
-    has_any(words, HOSTILE)
+    has_any_word(words, HOSTILE)
 }
 
 /// Whether a word indicates the type or owner of values.
 pub(super) fn is_topic(word: &str) -> bool {
-    [HOSTILE, BENIGN, MACHINES].into_iter().chain(TYPES.map(|(_, list)| list)).any(|list| is_in(list, word))
+    [HOSTILE, BENIGN, MACHINES].into_iter().chain(TYPES.map(|(_, list)| list)).any(|list| has_word(list, word))
 }
 
 pub(super) fn is_neutral(word: &str) -> bool {
-    is_in(NEUTRAL, word)
+    has_word(NEUTRAL, word)
 }
 
 pub(super) fn is_third_party(words: &[String]) -> bool {
-    has_any(words, THIRD_PARTY)
+    has_any_word(words, THIRD_PARTY)
 }
 
 /// Whether a heading names victims' machines: `Infected hosts`, `Systems of our customer`. Compromised sites and servers do not
 /// count, because vendors list them as attacker infrastructure.
-pub(super) fn names_others_machines(words: &[String]) -> bool {
-    let is_state = words.first().is_some_and(|first| is_in(STATES, first)) && has_any(words, MACHINES);
-    let is_owned = has_any(words, OWNERS) && (has_any(words, MACHINES) || has_any(words, "ip ips addresses servers"));
+pub(super) fn mentions_victim_machines(words: &[String]) -> bool {
+    let is_state = words.first().is_some_and(|first| has_word(STATES, first)) && has_any_word(words, MACHINES);
+    let is_owned = has_any_word(words, OWNERS)
+        && (has_any_word(words, MACHINES) || has_any_word(words, "ip ips addresses servers"));
     (is_state || is_owned) && !is_hostile(words)
 }
 
 /// Whether a verdict, a remark or a heading calls its values harmless.
 pub(super) fn is_benign(words: &[String]) -> bool {
-    let verdict = words.iter().position(|word| is_in(BENIGN, word) || words.len() == 1 && is_in(BENIGN_ALONE, word));
+    let verdict =
+        words.iter().position(|word| has_word(BENIGN, word) || words.len() == 1 && has_word(BENIGN_ALONE, word));
     verdict.is_some_and(|at| {
         let before = words.get(..at).unwrap_or_default();
         let is_short = words.len() <= VERDICT_WORDS_MAX && !is_hostile(words);
-        (at == 0 || is_short) && !has_any(before, DECEPTIVE)
+        (at == 0 || is_short) && !has_any_word(before, DECEPTIVE)
     })
 }
 
 impl TypeHint {
     /// The type that a text mentions among any other words.
-    pub(super) fn topic(words: &[String]) -> Option<Self> {
-        let has = |list: &str| has_any(words, list);
+    pub(super) fn from_keywords(words: &[String]) -> Option<Self> {
+        let has = |list: &str| has_any_word(words, list);
         let fits = |hint: Self| match hint {
             // "Samples signed with a stolen certificate" lists files, not certificates.
             Self::Certificate => !has("file files sample samples signed"),
@@ -215,23 +217,23 @@ impl TypeHint {
     }
 
     /// The type that a header or prefix names. `None` if it has an unknown word (`Branch IP`), since the owner is then unclear.
-    pub(super) fn named(words: &[String]) -> Option<Self> {
-        let is_known = |word: &String| is_in(NEUTRAL, word) || TYPES.iter().any(|(_, list)| is_in(list, word));
-        let hint = Self::topic(words)?;
+    pub(super) fn from_header_words(words: &[String]) -> Option<Self> {
+        let is_known = |word: &String| has_word(NEUTRAL, word) || TYPES.iter().any(|(_, list)| has_word(list, word));
+        let hint = Self::from_keywords(words)?;
         if is_third_party(words) {
             return None;
         }
 
         // `Emotet C2` and `C2 domain (old)` name values; `Attacker country` does not.
         let is_attackers =
-            is_hostile(words) && (hint != Self::Any || words.last().is_some_and(|it| is_in(HOSTILE, it)));
-        let is_plain = words.iter().all(|word| is_known(word) || is_in(HOSTILE, word));
+            is_hostile(words) && (hint != Self::Any || words.last().is_some_and(|it| has_word(HOSTILE, it)));
+        let is_plain = words.iter().all(|word| is_known(word) || has_word(HOSTILE, word));
         (is_attackers || is_plain).then_some(hint)
     }
 
     /// The type in a cell of the type column, or in `--column`.
-    pub(super) fn of_type(text: &str) -> Option<Self> {
-        let words = words(text);
+    pub(super) fn from_type_name(text: &str) -> Option<Self> {
+        let words = split_words(text);
         let lowercase = text.trim().to_lowercase();
         Some(match known_type(&lowercase) {
             Some("link") => Self::Reference,
@@ -241,7 +243,7 @@ impl TypeHint {
                 "description" | "information" | "info" | "source" | "report" | "blog" => Self::Reference,
                 "malware" | "threat" | "ja4" | "service" | "process" => Self::Name,
                 "as" => Self::Type("AS"),
-                _ => Self::named(&words)?,
+                _ => Self::from_header_words(&words)?,
             },
             Some(name) => Self::Type(name),
         })

@@ -3,7 +3,7 @@
 use cresset_protocol::object::marking::{Pap, Tlp};
 use serde::Serialize;
 
-use super::cell::short;
+use super::cell::shorten_name;
 use crate::formats::extract::{CodePage, LegacyText};
 use crate::formats::signs::{self, RestrictionSigns};
 
@@ -53,7 +53,7 @@ impl ListLabels {
     }
 
     /// Sets the PAP, unless one is stated.
-    pub(super) fn or_pap(self, pap: Option<Pap>) -> Self {
+    pub(super) fn with_default_pap(self, pap: Option<Pap>) -> Self {
         Self { signs: RestrictionSigns { pap: self.signs.pap.or(pap), ..self.signs }, ..self }
     }
 
@@ -69,12 +69,12 @@ impl ListLabels {
     }
 
     /// Whether a phrase such as "do not share" needs review, because it may be stricter than the enclosing labels `outer`.
-    pub(super) fn holds(self, outer: Self) -> bool {
+    pub(super) fn needs_review(self, outer: Self) -> bool {
         self.signs.suspected >= Some(Tlp::Amber) && self.signs.holds(outer.signs.tlp)
     }
 
     /// The MISP tags for an element within `outer`. A level that is only mentioned gets a tag that restricts but does not label.
-    pub(super) fn tags(self, outer: Option<Self>) -> Vec<Tag> {
+    pub(super) fn to_misp_tags(self, outer: Option<Self>) -> Vec<Tag> {
         let around = outer.unwrap_or_default();
         let is_strict_row = outer.is_some() && self.signs.tlp >= Some(Tlp::Amber);
         let label = if is_strict_row { self.signs.tlp } else { self.label() };
@@ -87,7 +87,7 @@ impl ListLabels {
             floor.map(|tlp| format!("source:{}\"", name(tlp).replace(':', "=\""))),
             self.signs.pap.map(|pap| pap.label().to_owned()),
             self.signs.chatham_house.then(|| "tlp:ex:chr".to_owned()),
-            self.holds(around).then(|| HELD.to_owned()),
+            self.needs_review(around).then(|| HELD.to_owned()),
         ];
         names.into_iter().flatten().map(|name| Tag { name }).collect()
     }
@@ -98,42 +98,44 @@ impl ListLabels {
             self.signs.tlp.map(|tlp| tlp.label().to_owned()),
             self.signs.pap.map(|pap| pap.label().to_owned()),
             self.distribution.map(|level| format!("distribution {level}")),
-            self.holds(Self::default()).then(|| "unclear restriction".to_owned()),
+            self.needs_review(Self::default()).then(|| "unclear restriction".to_owned()),
         ];
         Some(parts.into_iter().flatten().collect::<Vec<_>>().join(", ")).filter(|text| !text.is_empty())
     }
 }
 
 /// Reports a restriction, or a victim or label header, that appears only when the text is decoded in another code page.
-pub(crate) fn sign_in_other_code_page(legacy: &LegacyText<'_>, chosen: CodePage) -> Option<String> {
+pub(crate) fn find_sign_in_other_code_page(legacy: &LegacyText<'_>, chosen: CodePage) -> Option<String> {
     let level = |text: &str| {
-        let signs = signs::in_cell(text.trim_matches(['#', '/', '*', '-', ' '])).and(in_prose(text));
+        let signs = signs::in_cell(text.trim_matches(['#', '/', '*', '-', ' '])).and(find_signs_in_prose(text));
         signs.tlp.max(signs.suspected).filter(|tlp| *tlp > Tlp::Clear)
     };
-    let reading = legacy.readings(chosen).find_map(|(text, others)| {
+    let reading = legacy.decode_with_alternatives(chosen).find_map(|(text, others)| {
         let known = level(&text);
         let is_header = signs::field_kind(&text).is_some();
         others.into_iter().find(|other| level(other) > known || !is_header && signs::field_kind(other).is_some())
     })?;
-    Some(format!("in a code page other than {chosen} it says `{}`", short(reading.trim())))
+    Some(format!("in a code page other than {chosen} it says `{}`", shorten_name(reading.trim())))
 }
 
 /// The restrictions in the prose around a list, where "confidential" counts even in the middle of a sentence.
-pub(super) fn in_prose(text: &str) -> RestrictionSigns {
-    signs::by_line_of_list(text).into_values().fold(RestrictionSigns::default(), RestrictionSigns::and)
+pub(super) fn find_signs_in_prose(text: &str) -> RestrictionSigns {
+    signs::find_in_list_lines(text).into_values().fold(RestrictionSigns::default(), RestrictionSigns::and)
 }
 
 /// Keeps only the restrictions, and drops any label.
-pub(super) fn restricting(signs: RestrictionSigns) -> RestrictionSigns {
+pub(super) fn keep_only_restrictions(signs: RestrictionSigns) -> RestrictionSigns {
     RestrictionSigns { is_about_document: signs.is_about_document, ..ListLabels::from(signs).restrictions().signs }
 }
 
 /// The restrictions in a remark or cell. A bare colour counts as a TLP level, as in `C2, red` or `C2 RED`.
-pub(super) fn in_remark(text: &str) -> RestrictionSigns {
+pub(super) fn find_signs_in_remark(text: &str) -> RestrictionSigns {
     let last = text.rsplit(' ').next().filter(|word| !word.contains(char::is_lowercase));
     let parts = text.split([',', ';', '|', '\t', '\n']).flat_map(|part| part.split(" - ")).chain(last);
     // Whether a colour after `TLP` is a label depends on the whole text.
     let is_bare = |part: &&str| signs::colour(part).is_some() && !part.to_ascii_lowercase().contains("tlp");
     let colours = parts.map(str::trim).filter(|part| part.len() < text.len()).filter(is_bare);
-    colours.map(|part| restricting(signs::in_cell(part))).fold(signs::in_list_cell(text), RestrictionSigns::and)
+    colours
+        .map(|part| keep_only_restrictions(signs::in_cell(part)))
+        .fold(signs::find_in_list_cell(text), RestrictionSigns::and)
 }

@@ -132,7 +132,7 @@ impl ListLayout {
         let row = |runs: &[&LineRun]| {
             let first = runs.first()?;
             let labels = first.labels.as_ref().map(|labels| format!(" ({labels})")).unwrap_or_default();
-            let mut places: Vec<String> = runs.iter().take(RUNS_SHOWN_MAX).map(|run| run.place()).collect();
+            let mut places: Vec<String> = runs.iter().take(RUNS_SHOWN_MAX).map(|run| run.format_range()).collect();
             if runs.len() > RUNS_SHOWN_MAX {
                 places.push(format!("and {} more", runs.len() - RUNS_SHOWN_MAX));
             }
@@ -144,7 +144,7 @@ impl ListLayout {
 
 impl LineRun {
     /// `4`, `4-9` or `Sheet1!4-9`.
-    pub(super) fn place(&self) -> String {
+    pub(super) fn format_range(&self) -> String {
         let sheet = self.sheet.as_ref().map(|name| format!("{name}!")).unwrap_or_default();
         match self.first == self.last {
             true => format!("{sheet}{}", self.first),

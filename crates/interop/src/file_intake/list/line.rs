@@ -3,11 +3,11 @@
 use std::borrow::Cow;
 
 use super::cell::{self, LeadingValues};
-use super::entry::{ListValue, TypeAmbiguity, is_sink};
+use super::entry::{ListValue, TypeAmbiguity, is_sink_address};
 use super::event::ParsedRow;
-use super::hint::{self, TypeHint, words};
-use super::labels::in_remark;
-use super::prose::{self, key_and_value};
+use super::hint::{self, TypeHint, split_words};
+use super::labels::find_signs_in_remark;
+use super::prose::{self, split_key_value};
 use super::{category, date};
 use crate::formats::signs;
 
@@ -25,7 +25,7 @@ pub(super) fn is_comment(line: &str) -> bool {
     line.starts_with(['#', '!']) || line.starts_with("//") || line.starts_with("; ")
 }
 
-pub(super) fn without_bullet(line: &str) -> &str {
+pub(super) fn strip_bullet(line: &str) -> &str {
     let after_number = line.trim_start_matches(|c: char| c.is_ascii_digit());
     let rest = match after_number.strip_prefix(['.', ')']) {
         Some(rest) if after_number.len() < line.len() => rest,
@@ -35,24 +35,26 @@ pub(super) fn without_bullet(line: &str) -> &str {
 }
 
 /// Joins `evil [.] example`, and separates values that Markdown joins with `<br>`.
-pub(super) fn respaced(text: &str) -> Cow<'_, str> {
-    let text = crate::values::observable::join_value(text);
+pub(super) fn normalise_spacing(text: &str) -> Cow<'_, str> {
+    let text = crate::values::observable::join_defanged_value(text);
     if text.contains("<br") { text.replace("<br>", " ").replace("<br/>", " ").into() } else { text }
 }
 
 /// Extracts the values of a line, unless it is prose. `hint` comes from the heading.
-pub(super) fn read(line: &str, hint: TypeHint) -> Option<ParsedRow> {
-    let line = respaced(without_bullet(line));
-    if let Some(row) = ad_block(&line) {
+pub(super) fn parse_row(line: &str, hint: TypeHint) -> Option<ParsedRow> {
+    let line = normalise_spacing(strip_bullet(line));
+    if let Some(row) = parse_ad_block_rule(&line) {
         return Some(row);
     }
     if is_ad_block_rule(&line) {
         return None;
     }
 
-    let (text, trailing_remark) = without_remark(&line);
+    let (text, trailing_remark) = split_trailing_remark(&line);
     let mut row = ParsedRow::default();
-    let values = hosts(text).or_else(|| unprefixed(text, hint)).or_else(|| prefixed(text, hint, &mut row));
+    let values = parse_hosts_file_line(text)
+        .or_else(|| parse_unprefixed_values(text, hint))
+        .or_else(|| parse_prefixed_values(text, hint, &mut row));
 
     // Text after a value becomes its shared comment, unless the value is only a link within a sentence.
     let has_non_link =
@@ -85,7 +87,7 @@ pub(super) fn read(line: &str, hint: TypeHint) -> Option<ParsedRow> {
 fn extract_further_values(text: &str, hint: TypeHint, values: &mut Vec<ListValue>) -> String {
     let mut remarks = Vec::new();
     for part in text.trim_start_matches(['-', '–', '—', ':', ' ']).split(" - ") {
-        match cell::leading(part, hint) {
+        match cell::parse_leading_values(part, hint) {
             LeadingValues { entries, rest: "" } if entries.first().is_some_and(ListValue::is_evident) => {
                 values.extend(entries)
             }
@@ -96,35 +98,35 @@ fn extract_further_values(text: &str, hint: TypeHint, values: &mut Vec<ListValue
 }
 
 fn interpret_remark(row: &mut ParsedRow, remark: &str) {
-    describe(row, remark);
-    row.date = row.date.or_else(|| date::leading(remark));
-    if row.entries.iter().any(ListValue::is_address) && category::is_of_victims(without_brackets(remark)) {
+    apply_description(row, remark);
+    row.date = row.date.or_else(|| date::parse_leading_date(remark));
+    if row.entries.iter().any(ListValue::is_address) && category::is_victim_category(strip_brackets(remark)) {
         row.mark_as_victims();
     }
 }
 
 fn add_shared_remark(row: &mut ParsedRow, remark: &str) {
-    row.comment_signs = row.comment_signs.and(in_remark(remark));
+    row.comment_signs = row.comment_signs.and(find_signs_in_remark(remark));
     if !row.comment.is_empty() {
         row.comment.push_str("; ");
     }
-    row.comment.push_str(without_brackets(remark));
+    row.comment.push_str(strip_brackets(remark));
 }
 
 fn add_unshared_remark(row: &mut ParsedRow, remark: &str) {
-    row.signs = row.signs.and(in_remark(remark));
+    row.signs = row.signs.and(find_signs_in_remark(remark));
     if prose::is_unread_remark(remark) {
         row.unread.push(remark.to_owned());
     }
 }
 
 /// Applies what a remark says about the values of its row: that they are harmless, a victim's, or of a certain type.
-pub(super) fn describe(row: &mut ParsedRow, remark: &str) {
-    let words = words(remark);
+pub(super) fn apply_description(row: &mut ParsedRow, remark: &str) {
+    let words = split_words(remark);
     // Ignore file names such as `clean.bat`.
     let is_name = |word: &str| word.trim_end_matches('.').contains('.');
     let verdict = || remark.split_whitespace().filter(|word| !is_name(word)).collect::<Vec<_>>().join(" ");
-    row.is_benign |= hint::is_benign(&words) && hint::is_benign(&hint::words(&verdict()));
+    row.is_benign |= hint::is_benign(&words) && hint::is_benign(&hint::split_words(&verdict()));
 
     if words.len() > ROLE_WORDS_MAX {
         return;
@@ -133,10 +135,10 @@ pub(super) fn describe(row: &mut ParsedRow, remark: &str) {
         row.mark_as_victims();
     }
     if row.entries.iter().any(ListValue::is_digest)
-        && let Some(hint @ (TypeHint::Certificate | TypeHint::Type(_))) = TypeHint::named(&words)
+        && let Some(hint @ (TypeHint::Certificate | TypeHint::Type(_))) = TypeHint::from_header_words(&words)
     {
         for entry in row.entries.iter_mut().filter(|entry| entry.is_digest()) {
-            entry.type_name = ListValue::of(&entry.value, hint).map_or(entry.type_name, |typed| typed.type_name);
+            entry.type_name = ListValue::from_word(&entry.value, hint).map_or(entry.type_name, |typed| typed.type_name);
         }
     }
 }
@@ -152,7 +154,7 @@ pub(super) fn is_ad_block_rule(line: &str) -> bool {
 }
 
 /// `||evil.example^$third-party`. An exception, `@@||good.example^`, is harmless. `$badfilter` cancels a rule.
-fn ad_block(line: &str) -> Option<ParsedRow> {
+fn parse_ad_block_rule(line: &str) -> Option<ParsedRow> {
     let exception = line.strip_prefix("@@");
     let pattern = exception.unwrap_or(line).strip_prefix("||").or_else(|| line.strip_prefix("address=/"))?;
     let is_dnsmasq = line.starts_with('a');
@@ -165,23 +167,23 @@ fn ad_block(line: &str) -> Option<ParsedRow> {
     let is_conditional = conditions().any(|option| !UNCONDITIONAL_OPTIONS.contains(&option));
     let doubt = (is_conditional && to_ids.is_none() && exception.is_none()).then_some(TypeAmbiguity::ConditionalRule);
 
-    let entry = ListValue { is_announced: true, doubt, ..ListValue::of(target, TypeHint::Host)? };
+    let entry = ListValue { is_announced: true, ambiguity: doubt, ..ListValue::from_word(target, TypeHint::Host)? };
     let signs = signs::in_cell(options);
     Some(ParsedRow { entries: vec![entry], to_ids, is_benign: exception.is_some(), signs, ..ParsedRow::default() })
 }
 
 /// Whether this is a hosts file line, including one for `localhost`, which yields no value.
-pub(super) fn is_of_hosts_file(line: &str) -> bool {
-    hosts(line).is_some()
+pub(super) fn is_hosts_file_line(line: &str) -> bool {
+    parse_hosts_file_line(line).is_some()
 }
 
-fn hosts(text: &str) -> Option<LeadingValues<'_>> {
+fn parse_hosts_file_line(text: &str) -> Option<LeadingValues<'_>> {
     let (address, names) = text.split_once(char::is_whitespace)?;
-    address.parse().is_ok_and(is_sink).then(|| cell::leading(names, TypeHint::Host))
+    address.parse().is_ok_and(is_sink_address).then(|| cell::parse_leading_values(names, TypeHint::Host))
 }
 
-fn unprefixed(text: &str, hint: TypeHint) -> Option<LeadingValues<'_>> {
-    let mut values = cell::leading(text, hint);
+fn parse_unprefixed_values(text: &str, hint: TypeHint) -> Option<LeadingValues<'_>> {
+    let mut values = cell::parse_leading_values(text, hint);
     let first = values.entries.first()?;
     let is_sentence = values.rest.split_whitespace().nth(REMARK_WORDS_MAX).is_some();
     if is_sentence && !first.is_evident() && !first.type_name.starts_with("ip-") {
@@ -199,8 +201,8 @@ fn unprefixed(text: &str, hint: TypeHint) -> Option<LeadingValues<'_>> {
 }
 
 /// `MD5: …` and `C2 203.0.113.7`. After a prefix that names no type, only hashes and defanged values count.
-fn prefixed<'t>(text: &'t str, outer: TypeHint, row: &mut ParsedRow) -> Option<LeadingValues<'t>> {
-    if let Some((prefix, rest)) = key_and_value(text)
+fn parse_prefixed_values<'t>(text: &'t str, outer: TypeHint, row: &mut ParsedRow) -> Option<LeadingValues<'t>> {
+    if let Some((prefix, rest)) = split_key_value(text)
         && let Some(values) = parse_after_prefix(Prefix { text: prefix, has_colon: true }, rest, outer, row)
     {
         return Some(values);
@@ -227,17 +229,19 @@ fn parse_after_prefix<'t>(
     row: &mut ParsedRow,
 ) -> Option<LeadingValues<'t>> {
     // The address of a reporter or a contact is no indicator.
-    let words = words(prefix.text);
+    let words = split_words(prefix.text);
     let is_victim = signs::names_victim(prefix.text);
     if hint::is_third_party(&words) && !is_victim {
         return None;
     }
 
-    let is_source = prefix.has_colon && words.iter().all(|word| hint::is_in("source blog report link see ref", word));
-    let named_type = if is_source { Some(TypeHint::Reference) } else { TypeHint::named(&words) };
-    let hint = choose_hint(named_type.or_else(|| TypeHint::topic(&words)), heading_hint);
+    let is_source =
+        prefix.has_colon && words.iter().all(|word| hint::has_word("source blog report link see ref", word));
+    let named_type = if is_source { Some(TypeHint::Reference) } else { TypeHint::from_header_words(&words) };
+    let hint = choose_hint(named_type.or_else(|| TypeHint::from_keywords(&words)), heading_hint);
     let states_type = prefix.has_colon && named_type == Some(hint) && hint != TypeHint::Name;
-    let mut values = if states_type { cell::stated(rest, hint) } else { cell::leading(rest, hint) };
+    let mut values =
+        if states_type { cell::parse_typed_values(rest, hint) } else { cell::parse_leading_values(rest, hint) };
 
     // After a prefix that names no type of indicator, the value itself must show that it is one.
     let first = values.entries.first()?;
@@ -254,10 +258,10 @@ fn parse_after_prefix<'t>(
         entry.is_announced = true;
     }
     if is_victim {
-        values.entries = values.entries.into_iter().map(ListValue::of_victim).collect();
+        values.entries = values.entries.into_iter().map(ListValue::into_victim).collect();
     }
 
-    row.signs = signs::in_list_cell(prefix.text);
+    row.signs = signs::find_in_list_cell(prefix.text);
     if prose::is_unread_remark(prefix.text) {
         row.unread.push(prefix.text.to_owned());
     }
@@ -275,13 +279,13 @@ fn choose_hint(prefix: Option<TypeHint>, heading: TypeHint) -> TypeHint {
 }
 
 /// A line without the comment at its end, and that comment.
-pub(super) fn without_remark(line: &str) -> (&str, &str) {
+pub(super) fn split_trailing_remark(line: &str) -> (&str, &str) {
     let start = [" #", "\t#", " //", "\t//", " ; "].iter().filter_map(|mark| line.find(mark)).min();
     let (values, remark) = line.split_at(start.unwrap_or(line.len()));
     (values.trim_end(), remark.trim_start_matches(['#', '/', ';', ' ', '\t']))
 }
 
-fn without_brackets(remark: &str) -> &str {
+fn strip_brackets(remark: &str) -> &str {
     let inner = remark.strip_prefix('(').and_then(|rest| rest.strip_suffix(')'));
     inner.filter(|inner| !inner.contains(['(', ')'])).unwrap_or(remark)
 }

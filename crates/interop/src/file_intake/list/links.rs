@@ -1,7 +1,7 @@
 //! Distinguishes report links and contact addresses from indicators when the list does not label them.
 
 use super::entry::{ListValue, TypeAmbiguity};
-use super::hint::{has_any, is_in, words};
+use super::hint::{has_any_word, has_word, split_words};
 
 /// With more plain URLs or mailboxes than this, they are taken to be indicators and not links or contacts.
 const FEW: usize = 3;
@@ -14,17 +14,18 @@ const PAYLOAD_WORDS: &str = "apk aspx bat bin dat dll elf exe hta js msi php ps1
 const CONTACTS: &str = "abuse cert cirt contact csirt cti incident incidents intel ncsc research soc threatintel";
 
 pub(super) fn could_be_contact(entry: &ListValue) -> bool {
-    let is_site = entry.is_host() && (entry.value.starts_with("www.") || has_any(&words(&entry.value), CONTACTS));
+    let is_site =
+        entry.is_host() && (entry.value.starts_with("www.") || has_any_word(&split_words(&entry.value), CONTACTS));
     !entry.is_defanged && (is_site || matches!(entry.type_name, "url" | "link" | "email-src"))
 }
 
 /// Whether a mailbox is one at which a provider takes complaints.
 pub(super) fn is_abuse_contact(mailbox: &str) -> bool {
-    mailbox.split_once('@').is_some_and(|(name, _)| has_any(&words(name), "abuse hostmaster ipadmin noc"))
+    mailbox.split_once('@').is_some_and(|(name, _)| has_any_word(&split_words(name), "abuse hostmaster ipadmin noc"))
 }
 
 /// The host and the text after the scheme, for a URL that is not defanged.
-fn plain_url(entry: &ListValue) -> Option<(&str, &str)> {
+fn split_plain_url(entry: &ListValue) -> Option<(&str, &str)> {
     let rest = entry.value.strip_prefix("https://").or_else(|| entry.value.strip_prefix("http://"))?;
     let host = rest.split('/').next().filter(|host| host.ends_with(|c: char| c.is_ascii_alphabetic()))?;
     (entry.type_name == "url" && !entry.is_defanged).then_some((host, rest))
@@ -42,9 +43,9 @@ pub(super) struct LinkStatistics {
 }
 
 impl LinkStatistics {
-    pub(super) fn of<'e>(entries: impl Iterator<Item = &'e ListValue> + Clone) -> Self {
+    pub(super) fn from_values<'e>(entries: impl Iterator<Item = &'e ListValue> + Clone) -> Self {
         let count = |is: fn(&ListValue) -> bool| entries.clone().filter(|entry| is(entry)).count();
-        let urls = count(|entry| !entry.is_announced && plain_url(entry).is_some());
+        let urls = count(|entry| !entry.is_announced && split_plain_url(entry).is_some());
         let mailboxes = count(|entry| entry.type_name == "email-src");
         let first_indicator =
             entries.clone().position(|entry| entry.is_for_detection() && (entry.is_host() || !could_be_contact(entry)));
@@ -62,23 +63,24 @@ impl LinkStatistics {
     }
 
     /// Why the value at this position is more likely context.
-    pub(super) fn doubt(&self, position: usize, entry: &ListValue) -> Option<TypeAmbiguity> {
+    pub(super) fn find_ambiguity(&self, position: usize, entry: &ListValue) -> Option<TypeAmbiguity> {
         let is_open = !entry.is_announced && !entry.is_defanged;
         if entry.type_name == "email-src" {
             let is_contact = is_open
                 && (is_abuse_contact(&entry.value)
-                    || self.are_mailboxes_rare && has_any(&words(&entry.value), CONTACTS));
+                    || self.are_mailboxes_rare && has_any_word(&split_words(&entry.value), CONTACTS));
             return is_contact.then_some(TypeAmbiguity::ContactOrIndicator);
         }
 
-        let (host, url) = plain_url(entry)?;
+        let (host, url) = split_plain_url(entry)?;
         let site = host.rmatch_indices('.').nth(1).and_then(|(at, _)| host.get(at + 1..)).unwrap_or(host);
         let is_link = || {
-            let words = words(url);
-            let is_payload = words.last().is_some_and(|last| is_in(PAYLOAD_WORDS, last)) || self.hosts.contains(host);
-            !is_payload && (position < self.first_indicator || self.defangs_urls || has_any(&words, REPORT_WORDS))
+            let words = split_words(url);
+            let is_payload =
+                words.last().is_some_and(|last| has_word(PAYLOAD_WORDS, last)) || self.hosts.contains(host);
+            !is_payload && (position < self.first_indicator || self.defangs_urls || has_any_word(&words, REPORT_WORDS))
         };
-        (is_in(RESEARCH_SITES, site) || is_open && self.are_urls_rare && is_link())
+        (has_word(RESEARCH_SITES, site) || is_open && self.are_urls_rare && is_link())
             .then_some(TypeAmbiguity::LinkOrIndicator)
     }
 }

@@ -38,7 +38,7 @@ use cresset_protocol::object::marking::Tlp;
 pub use amend::{ListDate, date_list, hold_list};
 pub use column::ColumnChoice;
 pub(crate) use decode::{ListFileKind, has_records, is_container};
-pub(crate) use labels::sign_in_other_code_page;
+pub(crate) use labels::find_sign_in_other_code_page;
 pub use layout::{ColumnUse, LineOutcome, LineRun, ListLayout, UnreadLine};
 pub use rows::{Row, TableRows, read_rows};
 
@@ -84,7 +84,7 @@ pub(crate) struct ImportedList {
 /// Fails for an oversized, damaged or encrypted file, a stray quotation mark, an unclear encoding or an invalid column choice.
 pub(crate) fn read(file: &[u8], options: ListReadOptions<'_>) -> Result<ImportedList, IntakeError> {
     if file.len() > LIST_BYTES_MAX {
-        return Err(IntakeError::more_than(LIST_BYTES_MAX >> 20, "MiB"));
+        return Err(IntakeError::limit_error(LIST_BYTES_MAX >> 20, "MiB"));
     }
 
     let mut reader = ListReader::new(options.columns);
@@ -95,7 +95,7 @@ pub(crate) fn read(file: &[u8], options: ListReadOptions<'_>) -> Result<Imported
     }
 
     let mut decoder = Decoder::new(options.encoding);
-    let document = decoder.file(file, None)?;
+    let document = decoder.decode_file(file, None)?;
     let text = file_walker::read(&document, options.file_name, &mut reader)?;
     report_decoding(&mut decoder, document.kind, &mut reader)?;
     reader.check_choices()?;
@@ -118,7 +118,7 @@ pub(crate) fn read(file: &[u8], options: ListReadOptions<'_>) -> Result<Imported
         return Err(error);
     }
 
-    let understood = report.count(|outcome| outcome <= LineOutcome::Victim);
+    let understood = report.count_lines(|outcome| outcome <= LineOutcome::Victim);
     let (layout, notes) = report.finish();
     Ok(ImportedList { kind: document.kind, event, understood, other_lines, has_evident_value, notes, layout, text })
 }
@@ -143,7 +143,7 @@ fn report_decoding(decoder: &mut Decoder, kind: ListFileKind, reader: &mut ListR
 
     decoder.holds.dedup();
     decoder.notes.dedup();
-    let hidden = event.report.count(|outcome| outcome == LineOutcome::Hidden);
+    let hidden = event.report.count_lines(|outcome| outcome == LineOutcome::Hidden);
     let notes = &mut event.report.notes;
     for reason in decoder.holds.iter().take(DECODER_NOTES_MAX) {
         notes.push(format!("{reason}, so the values wait for review"));

@@ -30,7 +30,7 @@ pub(super) struct DefangStatistics {
 }
 
 impl DefangStatistics {
-    pub(super) fn of<'e>(entries: impl Iterator<Item = &'e ListValue>) -> Self {
+    pub(super) fn from_values<'e>(entries: impl Iterator<Item = &'e ListValue>) -> Self {
         let mut all = Self::default();
         for entry in entries.filter(|entry| entry.is_network()) {
             let counts = if entry.is_address() { &mut all.addresses } else { &mut all.names };
@@ -41,7 +41,7 @@ impl DefangStatistics {
     }
 
     /// Whether the author would have defanged this value if it were an indicator.
-    pub(super) fn excludes(&self, entry: &ListValue, kind: TextKind) -> bool {
+    pub(super) fn is_unexpectedly_plain(&self, entry: &ListValue, kind: TextKind) -> bool {
         let alike = if entry.is_address() { self.addresses } else { self.names };
         let is_exception = alike.plain <= alike.defanged;
         let defanged = self.names.defanged + self.addresses.defanged;
@@ -57,7 +57,7 @@ impl DefangStatistics {
 /// Whether a value could have been defanged but is not. Networks and IPv6 addresses are exempt: few authors defang them.
 fn is_plain(entry: &ListValue) -> bool {
     let is_exempt = entry.has_hostile_heading || entry.is_address() && entry.value.contains([':', '/']);
-    entry.is_network() && entry.doubt.is_none() && !entry.is_defanged && !entry.is_announced && !is_exempt
+    entry.is_network() && entry.ambiguity.is_none() && !entry.is_defanged && !entry.is_announced && !is_exempt
 }
 
 /// Whether a paragraph lists files, so that `dropper.pl` is one too.

@@ -3,7 +3,7 @@
 //! No word list knows every way to restrict a list. A line therefore passes only if it is recognised as harmless.
 
 use super::entry::ListValue;
-use super::hint::{self, TypeHint, has_any, is_in, words};
+use super::hint::{self, TypeHint, has_any_word, has_word, split_words};
 use crate::formats::signs;
 
 /// Longer lines are prose.
@@ -49,15 +49,15 @@ const CLOSING_WORDS_MAX: usize = 4;
 
 /// Whether a line opens a mail.
 pub(super) fn is_greeting(line: &str) -> bool {
-    let joined = words(line).concat();
-    !joined.is_empty() && is_in(GREETINGS, &joined)
+    let joined = split_words(line).concat();
+    !joined.is_empty() && has_word(GREETINGS, &joined)
 }
 
 /// Whether a line closes a mail, also with a name or a second language after it.
 pub(super) fn is_closing(line: &str) -> bool {
     let (formula, rest) = line.split_once([',', '/', '|']).unwrap_or((line, ""));
-    let words = words(formula);
-    let is_formula = |last: &String| is_in(CLOSING_ENDS, last) || is_in(CLOSINGS, &words.concat());
+    let words = split_words(formula);
+    let is_formula = |last: &String| has_word(CLOSING_ENDS, last) || has_word(CLOSINGS, &words.concat());
     // Only a name may follow the closing phrase, so "Thanks, here they are:" does not end the mail.
     let is_name = !rest.trim_start().starts_with(char::is_lowercase) && !line.ends_with(':');
     line.starts_with(char::is_alphabetic)
@@ -71,7 +71,7 @@ pub(super) fn may_restrict(text: &str) -> bool {
     let plain = text.split_whitespace().filter(|token| !token.trim_end_matches('.').contains(['.', '/', '\\', '@']));
     plain
         .flat_map(|token| token.split(|c: char| !c.is_alphanumeric()))
-        .any(|word| !word.is_empty() && is_in(LIMITING, &word.to_lowercase()))
+        .any(|word| !word.is_empty() && has_word(LIMITING, &word.to_lowercase()))
 }
 
 /// Whether a text has at least three words and ends like a sentence, unlike "Example Hosting Ltd.".
@@ -85,7 +85,7 @@ pub(super) fn is_unread_remark(text: &str) -> bool {
     text.contains(' ')
         && text.contains(char::is_lowercase)
         && (may_restrict(text) || is_sentence(text))
-        && !hint::is_benign(&words(text))
+        && !hint::is_benign(&split_words(text))
 }
 
 /// Whether a line without indicators needs no review: a title, heading, label or greeting. `name` is the file's name.
@@ -100,14 +100,14 @@ pub(super) fn is_understood(line: &str, name: &str) -> bool {
     }
 
     let tokens: Vec<&str> =
-        line.split_whitespace().filter(|token| ListValue::of(token, TypeHint::Any).is_none()).collect();
+        line.split_whitespace().filter(|token| ListValue::from_word(token, TypeHint::Any).is_none()).collect();
     let text = tokens.join(" ");
-    let is_property = |key: &str| words(key).last().is_some_and(|last| is_in(PROPERTIES, last));
-    let (key, rest) = key_and_value(&text).filter(|(key, _)| is_property(key)).unwrap_or(("", &text));
+    let is_property = |key: &str| split_words(key).last().is_some_and(|last| has_word(PROPERTIES, last));
+    let (key, rest) = split_key_value(&text).filter(|(key, _)| is_property(key)).unwrap_or(("", &text));
     let mut parts = rest.split([',', ';', '(', ')', '[', ']', '|', '–', '—']).flat_map(|part| part.split(" - "));
 
     // The name of the malware is often all of a title.
-    let is_name = |part: &str| matches!(words(part).as_slice(), [word] if words(name).contains(word));
+    let is_name = |part: &str| matches!(split_words(part).as_slice(), [word] if split_words(name).contains(word));
     is_heading(key, true)
         && parts.next().is_none_or(|first| is_heading(first, !key.is_empty() || is_name(first)))
         && parts.all(|part| is_heading(part, false))
@@ -118,7 +118,7 @@ fn is_heading(phrase: &str, has_topic: bool) -> bool {
     // Strip words such as "secret" only if they were recognised as a restriction hint.
     let has_sign = !signs::in_cell(phrase).is_empty();
     let has_other_script = phrase.chars().any(|c| c > '\u{52f}' && c.is_alphabetic() || c == '\u{fffd}');
-    let text = if has_sign { signs::without_signs(phrase) } else { phrase.to_owned() };
+    let text = if has_sign { signs::remove_sign_words(phrase) } else { phrase.to_owned() };
     if has_other_script || may_restrict(&text) {
         return false;
     }
@@ -129,8 +129,8 @@ fn is_heading(phrase: &str, has_topic: bool) -> bool {
     }
 
     // "Indicators for Austria" may be limiting the recipients.
-    let all_words = words(&text);
-    let names_audience = has_any(&all_words, "for") && !has_any(&all_words, "ioc iocs");
+    let all_words = split_words(&text);
+    let names_audience = has_any_word(&all_words, "for") && !has_any_word(&all_words, "ioc iocs");
     let ends_like_sentence = phrase.trim_end().ends_with(['.', '!', '?']);
     if names_audience || ends_like_sentence {
         return false;
@@ -140,14 +140,14 @@ fn is_heading(phrase: &str, has_topic: bool) -> bool {
 }
 
 fn is_topic_word(word: &str) -> bool {
-    is_in(TOPICS, word) || hint::is_topic(word) || signs::names_victim(word)
+    has_word(TOPICS, word) || hint::is_topic(word) || signs::names_victim(word)
 }
 
 fn is_known_token(token: &str) -> bool {
-    words(token).iter().all(|word| {
+    split_words(token).iter().all(|word| {
         word.starts_with(|c: char| c.is_ascii_digit())
-            || is_in(GLUE, word)
-            || is_in(PROPERTIES, word)
+            || has_word(GLUE, word)
+            || has_word(PROPERTIES, word)
             || hint::is_neutral(word)
             || is_topic_word(word)
     })
@@ -170,7 +170,7 @@ fn resembles_restriction(token: &str) -> bool {
 const PREFIX_WORDS_MAX: usize = 8;
 
 /// `Key: value`, where the key is a few words.
-pub(super) fn key_and_value(line: &str) -> Option<(&str, &str)> {
+pub(super) fn split_key_value(line: &str) -> Option<(&str, &str)> {
     let (key, value) = line.split_once([':', '='])?;
     let is_key =
         !key.ends_with('[') && !value.starts_with("//") && key.split_whitespace().nth(PREFIX_WORDS_MAX).is_none();

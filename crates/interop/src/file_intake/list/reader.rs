@@ -8,12 +8,12 @@ use super::cell;
 use super::column::{ColumnChoice, ColumnMeaning};
 use super::entry::TypeAmbiguity;
 use super::event::{LabelScope, ListEventBuilder, ParsedRow};
-use super::hint::{self, TypeHint, words};
-use super::labels::{ListLabels, restricting};
+use super::hint::{self, TypeHint, split_words};
+use super::labels::{ListLabels, keep_only_restrictions};
 use super::layout::LineOutcome;
-use super::line::{self, is_comment, without_bullet};
+use super::line::{self, is_comment, strip_bullet};
 use super::neighbours::TextKind;
-use super::prose::{self, key_and_value};
+use super::prose::{self, split_key_value};
 use super::record::{Separator, is_decoration};
 use super::report::NoteKind;
 use super::row_reader::parse_victims;
@@ -22,7 +22,7 @@ use super::table::Table;
 use super::text_line::{PHRASE_WORDS_MAX, TextLine};
 use crate::formats::intake::IntakeError;
 use crate::formats::signs::{self, RestrictionSigns};
-use crate::values::labelling::printable;
+use crate::values::labelling::escape_for_display;
 
 /// Maximum lines in a list, or rows in all sheets, including blank ones.
 pub(super) const LINES_MAX: usize = 2_000_000;
@@ -77,28 +77,31 @@ impl<'c> ListReader<'c> {
     }
 
     /// Reads a text or a sheet. Its name is its first heading. Hidden lines are read for labels only.
-    pub(super) fn read(
+    pub(super) fn read_sheet(
         &mut self,
         name: &str,
         text: &str,
         is_hidden: &dyn Fn(usize) -> bool,
     ) -> Result<(), IntakeError> {
         let lines: Vec<&str> = text.split('\n').take(self.lines_left + 1).collect();
-        self.lines_left = self.lines_left.checked_sub(lines.len()).ok_or_else(too_many_lines)?;
-        let signs_by_line = signs::by_line_of_list(text);
+        self.lines_left = self.lines_left.checked_sub(lines.len()).ok_or_else(too_many_lines_error)?;
+        let signs_by_line = signs::find_in_list_lines(text);
 
         name.clone_into(&mut self.name);
         self.section = SectionContext::default();
         self.previous = PreviousLine::Blank;
-        self.event.heading(restricting(signs::in_cell(&name.replace('_', " "))).into(), LabelScope::Section);
-        self.section.name(name);
+        self.event.apply_heading_labels(
+            keep_only_restrictions(signs::in_cell(&name.replace('_', " "))).into(),
+            LabelScope::Section,
+        );
+        self.section.apply_sheet_name(name);
 
         // A row with a quoted cell can take several lines.
         let mut index = 0;
         while let Some(rest @ [line, ..]) = lines.get(index..) {
             let signs = signs_by_line.get(&index).copied().unwrap_or_default();
             let cursor = LineCursor { number: index + 1, line: line.trim(), lines: rest, signs };
-            index += self.line(cursor, is_hidden(index + 1))?;
+            index += self.read_line(cursor, is_hidden(index + 1))?;
         }
 
         self.end_table();
@@ -110,11 +113,11 @@ impl<'c> ListReader<'c> {
     pub(super) fn check_choices(&self) -> Result<(), IntakeError> {
         let Some(choice) = self.unused_choices.first().and_then(|at| self.choices.get(*at)) else { return Ok(()) };
         let hint = "a dry run without `--column` shows the columns with their numbers";
-        Err(IntakeError::new(format!("it has no column `{}`", printable(&choice.name)), hint))
+        Err(IntakeError::new(format!("it has no column `{}`", escape_for_display(&choice.name)), hint))
     }
 
     /// Reads a line or multi-line row, and returns the number of lines consumed.
-    fn line(&mut self, cursor: LineCursor<'_>, is_hidden: bool) -> Result<usize, IntakeError> {
+    fn read_line(&mut self, cursor: LineCursor<'_>, is_hidden: bool) -> Result<usize, IntakeError> {
         // A row of empty cells counts as a blank line.
         if cursor.line.chars().all(|c| c.is_whitespace() || ",;\"".contains(c)) {
             self.event.end_paragraph();
@@ -126,16 +129,16 @@ impl<'c> ListReader<'c> {
             return Ok(1);
         }
         if is_hidden {
-            return self.hidden(cursor).map(|()| 1);
+            return self.read_hidden_row(cursor).map(|()| 1);
         }
 
         let is_comment = is_comment(cursor.line);
         if self.is_row(cursor) && !is_comment {
-            return self.row(cursor);
+            return self.read_table_row(cursor);
         }
 
         // The line is outside any table, but it may begin one.
-        let row = if is_comment { None } else { line::read(cursor.line, self.hint()) };
+        let row = if is_comment { None } else { line::parse_row(cursor.line, self.choose_type_hint()) };
         let may_be_table = !line::is_ad_block_rule(cursor.line);
         // IntelMQ's `feed.name` looks like a domain.
         let may_be_header = row.is_none() || self.event.is_empty() || cursor.line.contains("classification.type");
@@ -143,12 +146,12 @@ impl<'c> ListReader<'c> {
             return Ok(1);
         }
         if may_be_table && !is_comment && self.begin_table_without_header(cursor)? {
-            return self.row(cursor);
+            return self.read_table_row(cursor);
         }
 
         match row {
-            Some(row) => self.values(cursor, row)?,
-            None => self.text(cursor)?,
+            Some(row) => self.add_line_values(cursor, row)?,
+            None => self.read_text_line(cursor)?,
         }
         Ok(1)
     }
@@ -162,7 +165,7 @@ impl<'c> ListReader<'c> {
         if cursor.line.starts_with("|=") {
             self.end_table();
         }
-        self.record(cursor, LineOutcome::Text, ListLabels::default());
+        self.record_outcome(cursor, LineOutcome::Text, ListLabels::default());
     }
 
     fn begin_signature(&mut self) {
@@ -170,18 +173,19 @@ impl<'c> ListReader<'c> {
         self.event.kind = TextKind::Mail;
     }
 
-    fn add(&mut self, cursor: LineCursor<'_>, mut row: ParsedRow) -> Result<(), IntakeError> {
+    fn add_row(&mut self, cursor: LineCursor<'_>, mut row: ParsedRow) -> Result<(), IntakeError> {
         if self.section.is_signature {
             for entry in row.entries.iter_mut().filter(|entry| entry.is_for_detection()) {
-                entry.doubt = Some(TypeAmbiguity::InSignature);
+                entry.ambiguity = Some(TypeAmbiguity::InSignature);
             }
         }
-        self.section.content();
-        self.event.add(self.event.report.at(cursor.number), row)
+        self.section.mark_content_seen();
+        self.event.add_row(self.event.report.line_location(cursor.number), row)
     }
 
-    fn hint(&mut self) -> TypeHint {
-        let choice = self.choices.iter().enumerate().rfind(|(_, choice)| self.table.is_none() && choice.is_for(1, ""));
+    fn choose_type_hint(&mut self) -> TypeHint {
+        let choice =
+            self.choices.iter().enumerate().rfind(|(_, choice)| self.table.is_none() && choice.matches_column(1, ""));
         match choice.map(|(at, choice)| (at, choice.meaning)) {
             Some((at, ColumnMeaning::Values(hint))) => {
                 self.unused_choices.remove(&at);
@@ -191,26 +195,26 @@ impl<'c> ListReader<'c> {
         }
     }
 
-    fn values(&mut self, cursor: LineCursor<'_>, mut row: ParsedRow) -> Result<(), IntakeError> {
+    fn add_line_values(&mut self, cursor: LineCursor<'_>, mut row: ParsedRow) -> Result<(), IntakeError> {
         // The colon in an IPv6 address, or before a port, does not make a key.
-        let key = match key_and_value(without_bullet(cursor.line)) {
-            Some((key, _)) if !cell::is_values(cursor.line) => Some(key),
+        let key = match split_key_value(strip_bullet(cursor.line)) {
+            Some((key, _)) if !cell::has_only_values(cursor.line) => Some(key),
             _ => None,
         };
-        if self.section.is_of_victims() && !key.is_some_and(|key| hint::is_hostile(&words(key))) {
+        if self.section.is_of_victims() && !key.is_some_and(|key| hint::is_hostile(&split_words(key))) {
             row.mark_as_victims();
         }
         row.is_benign |= self.section.is_benign;
         for entry in &mut row.entries {
             entry.has_hostile_heading = self.section.is_of_attackers;
         }
-        self.add(cursor, row)?;
+        self.add_row(cursor, row)?;
         self.previous = if key.is_some() { PreviousLine::Field } else { PreviousLine::Value };
         Ok(())
     }
 
     /// Reads a line without values: applies its labels and date, and what it says about the values around it.
-    fn text(&mut self, cursor: LineCursor<'_>) -> Result<(), IntakeError> {
+    fn read_text_line(&mut self, cursor: LineCursor<'_>) -> Result<(), IntakeError> {
         let line = TextLine::parse(cursor.line, cursor.signs);
         let follows_value = matches!(self.previous, PreviousLine::Value | PreviousLine::Field);
         let outcome = self.interpret_text_line(&line);
@@ -219,24 +223,24 @@ impl<'c> ListReader<'c> {
         if let Some(time) = line.date
             && (outcome == LineOutcome::Text || cursor.number == 1)
         {
-            self.event.date(time, follows_value);
+            self.event.apply_date_line(time, follows_value);
         }
         self.update_text_kind(cursor, &line, outcome);
-        self.heading(cursor, line.signs, self.reach(cursor, line.text, line.signs), outcome);
+        self.apply_line_labels(cursor, line.signs, self.infer_label_scope(cursor, line.text, line.signs), outcome);
 
         // A title interrupts a table if a blank line or markup sets it apart.
         let is_set_apart = self.previous == PreviousLine::Blank
             || (line.has_markup && !is_comment(cursor.line))
-            || section::depth(line.text) > 1;
+            || section::heading_depth(line.text) > 1;
         self.is_interrupted |= line.is_title && is_set_apart;
         self.previous = if follows_value && line.field.is_some() { PreviousLine::Field } else { PreviousLine::Text };
 
         // `Key: value` can name a victim, or call the file above it harmless.
         let Some((key, value)) = line.field else { return Ok(()) };
         if line.signs.victim && signs::names_victim(key) {
-            self.section.victim();
+            self.section.begin_victim_section();
             self.event.add_victims(parse_victims(value))?;
-        } else if follows_value && hint::is_benign(&words(value)) {
+        } else if follows_value && hint::is_benign(&split_words(value)) {
             self.event.mark_last_digest_benign();
         }
         Ok(())
@@ -244,12 +248,12 @@ impl<'c> ListReader<'c> {
 
     /// Applies a line to the current section as a heading or as prose, and decides whether it is understood.
     fn interpret_text_line(&mut self, line: &TextLine<'_>) -> LineOutcome {
-        let is_hosts_entry = line::is_of_hosts_file(line.text);
+        let is_hosts_entry = line::is_hosts_file_line(line.text);
         let mut is_recognised = is_hosts_entry;
         if !line.is_title {
-            self.section.prose(line.text);
+            self.section.apply_prose_line(line.text);
         } else if !is_hosts_entry {
-            is_recognised = self.section.title(line.text);
+            is_recognised = self.section.apply_heading(line.text);
         }
 
         let is_unexplained = !line.has_markup && !is_recognised && line.signs.is_empty();
@@ -260,7 +264,7 @@ impl<'c> ListReader<'c> {
         } else if is_unexplained && line.may_have_unread_value() {
             LineOutcome::NotUnderstood
         } else {
-            self.outcome_of_text(line.text, line.signs)
+            self.classify_text(line.text, line.signs)
         }
     }
 
@@ -276,18 +280,19 @@ impl<'c> ListReader<'c> {
         }
     }
 
-    fn outcome_of_text(&self, line: &str, signs: RestrictionSigns) -> LineOutcome {
+    fn classify_text(&self, line: &str, signs: RestrictionSigns) -> LineOutcome {
         // A line such as "CONFIDENTIAL" has already restricted the list, so it counts as understood.
         let is_stamp = signs.suspected.is_some() && signs::is_only_signs(line);
         if is_stamp || prose::is_understood(line, &self.name) { LineOutcome::Text } else { LineOutcome::NotUnderstood }
     }
 
-    fn reach(&self, cursor: LineCursor<'_>, line: &str, signs: RestrictionSigns) -> LabelScope {
+    fn infer_label_scope(&self, cursor: LineCursor<'_>, line: &str, signs: RestrictionSigns) -> LabelScope {
         let word_count = line.split_whitespace().take(PHRASE_WORDS_MAX + 1).count();
-        let is_section = line.trim_end_matches('*').ends_with(':') || section::depth(line) > 1 && word_count > 2;
+        let is_section =
+            line.trim_end_matches('*').ends_with(':') || section::heading_depth(line) > 1 && word_count > 2;
         let is_attached = !matches!(self.previous, PreviousLine::Blank | PreviousLine::Text);
         let is_last = cursor.lines.get(1).is_none_or(|next| next.trim().is_empty());
-        let is_indented = cursor.lines.first().is_some_and(|raw| without_bullet(raw.trim_start()).len() < raw.len());
+        let is_indented = cursor.lines.first().is_some_and(|raw| strip_bullet(raw.trim_start()).len() < raw.len());
 
         if signs.is_about_document {
             LabelScope::List
@@ -304,57 +309,63 @@ impl<'c> ListReader<'c> {
     }
 
     /// Reads a hidden row, which is not shared. Its labels apply to visible copies of its values or, without values, to all.
-    fn hidden(&mut self, cursor: LineCursor<'_>) -> Result<(), IntakeError> {
+    fn read_hidden_row(&mut self, cursor: LineCursor<'_>) -> Result<(), IntakeError> {
         if self.table.is_none() && self.begin_table(cursor, true)? {
             return Ok(());
         }
         let cells = Separator::Character('\t').split(cursor.lines.first().unwrap_or(&""));
         let row = match &mut self.table {
-            Some(table) => Some(table.row(&cells, &self.section).row),
-            None => line::read(cursor.line, self.section.hint()),
+            Some(table) => Some(table.read_row(&cells, &self.section).row),
+            None => line::parse_row(cursor.line, self.section.hint()),
         };
 
         if let Some(row) = row.filter(|row| !row.entries.is_empty()) {
-            self.record(cursor, LineOutcome::Hidden, row.signs.into());
-            return self.event.add_hidden(row);
+            self.record_outcome(cursor, LineOutcome::Hidden, row.signs.into());
+            return self.event.add_hidden_row(row);
         }
 
         let signs = cells.iter().map(|cell| signs::in_cell(cell)).fold(cursor.signs, RestrictionSigns::and);
-        self.section.title(cursor.line);
-        if self.outcome_of_text(cursor.line, signs) == LineOutcome::NotUnderstood {
-            self.event.report.unread_cell(self.event.report.at(cursor.number), cursor.line);
+        self.section.apply_heading(cursor.line);
+        if self.classify_text(cursor.line, signs) == LineOutcome::NotUnderstood {
+            self.event.report.record_unread_cell(self.event.report.line_location(cursor.number), cursor.line);
         }
-        self.heading(cursor, restricting(signs), LabelScope::List, LineOutcome::Hidden);
+        self.apply_line_labels(cursor, keep_only_restrictions(signs), LabelScope::List, LineOutcome::Hidden);
         Ok(())
     }
 
-    fn heading(&mut self, cursor: LineCursor<'_>, signs: RestrictionSigns, scope: LabelScope, outcome: LineOutcome) {
+    fn apply_line_labels(
+        &mut self,
+        cursor: LineCursor<'_>,
+        signs: RestrictionSigns,
+        scope: LabelScope,
+        outcome: LineOutcome,
+    ) {
         let labels = ListLabels::from(signs);
-        self.event.heading(labels, if signs.is_about_document { LabelScope::List } else { scope });
-        if labels.holds(ListLabels::default()) {
-            let line = self.event.report.at(cursor.number);
+        self.event.apply_heading_labels(labels, if signs.is_about_document { LabelScope::List } else { scope });
+        if labels.needs_review(ListLabels::default()) {
+            let line = self.event.report.line_location(cursor.number);
             let what = "may be a restriction, so the values wait for review";
-            self.event.report.note(NoteKind::Restriction, line, what, cursor.line);
+            self.event.report.add_line_note(NoteKind::Restriction, line, what, cursor.line);
         }
-        self.record(cursor, outcome, labels);
+        self.record_outcome(cursor, outcome, labels);
     }
 
-    fn record(&mut self, cursor: LineCursor<'_>, outcome: LineOutcome, labels: ListLabels) {
+    fn record_outcome(&mut self, cursor: LineCursor<'_>, outcome: LineOutcome, labels: ListLabels) {
         let report = &mut self.event.report;
-        let line = report.at(cursor.number);
-        report.line(line, outcome, labels);
+        let line = report.line_location(cursor.number);
+        report.record_line(line, outcome, labels);
         if outcome == LineOutcome::NotUnderstood {
-            report.note(NoteKind::NotUnderstood, line, "is not understood and not shared", cursor.line);
+            report.add_line_note(NoteKind::NotUnderstood, line, "is not understood and not shared", cursor.line);
             // A mistyped address or hash restricts nothing.
             if cursor.line.contains(|c: char| c.is_alphabetic() && !c.is_ascii_hexdigit() || c == '\u{fffd}')
                 || cursor.line.contains("??")
             {
-                report.unread_line(line, cursor.line);
+                report.record_unread_line(line, cursor.line);
             }
         }
     }
 }
 
-pub(super) fn too_many_lines() -> IntakeError {
-    IntakeError::more_than(LINES_MAX, "lines or rows")
+pub(super) fn too_many_lines_error() -> IntakeError {
+    IntakeError::limit_error(LINES_MAX, "lines or rows")
 }

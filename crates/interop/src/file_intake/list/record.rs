@@ -2,7 +2,7 @@
 //!
 //! The `csv` crate accepts any quotation mark silently, and reads none after `, `. Both would move cells to other columns.
 
-use super::cell::is_values;
+use super::cell::has_only_values;
 use crate::formats::intake::IntakeError;
 
 /// Maximum cells per row. Any further text stays in the last cell.
@@ -41,7 +41,7 @@ pub(super) fn is_decoration(line: &str) -> bool {
 }
 
 impl Separator {
-    pub(super) fn divides(self, line: &str) -> bool {
+    pub(super) fn can_split(self, line: &str) -> bool {
         let has_bars = line.trim_start().starts_with(['|', '│']) && !line.starts_with("||");
         match self {
             Self::Bars => has_bars,
@@ -54,7 +54,7 @@ impl Separator {
     pub(super) fn split(self, line: &str) -> Vec<String> {
         let owned = |cell: &str| cell.trim().to_owned();
         match self {
-            Self::Character(separator) => quoted(&[line], separator)
+            Self::Character(separator) => parse_csv_record(&[line], separator)
                 .map_or_else(|_| line.splitn(COLUMNS_MAX, separator).map(owned).collect(), |record| record.cells),
             Self::Bars => {
                 let line = line.trim().replace("\\|", "¦");
@@ -75,19 +75,19 @@ impl Separator {
     ///
     /// # Errors
     /// Fails if a stray quotation mark would pull other rows into a cell.
-    pub(super) fn record(self, lines: &[&str], number: usize, width: usize) -> Result<Record, IntakeError> {
+    pub(super) fn parse_record(self, lines: &[&str], number: usize, width: usize) -> Result<Record, IntakeError> {
         let stray = |fault: &str| {
             IntakeError::new(format!("invalid CSV: the quotation mark in line {number} {fault}"), "close or remove it")
         };
         match self {
-            Self::Character(separator) => match quoted(lines, separator) {
+            Self::Character(separator) => match parse_csv_record(lines, separator) {
                 Err(QuotingError::Unclosed) => Err(stray("is never closed")),
-                Ok(record) if !swallows_rows(lines.get(..record.lines).unwrap_or_default(), separator, width) => {
+                Ok(record) if !contains_other_rows(lines.get(..record.lines).unwrap_or_default(), separator, width) => {
                     Ok(record)
                 }
                 _ => Err(stray("makes the rows below it part of a cell")),
             },
-            Self::Bars => Ok(continued(lines, width)),
+            Self::Bars => Ok(parse_bar_record(lines, width)),
             Self::Spaces => Ok(Record { cells: self.split(lines.first().unwrap_or(&"")), lines: 1 }),
         }
     }
@@ -102,7 +102,7 @@ enum QuotingError {
 /// Parses the CSV row that begins in the first of `lines`. A quoted cell can continue in the others.
 ///
 /// Beyond RFC 4180, it allows spaces around cells, and quotation marks inside a cell of one line.
-fn quoted(lines: &[&str], separator: char) -> Result<Record, QuotingError> {
+fn parse_csv_record(lines: &[&str], separator: char) -> Result<Record, QuotingError> {
     let is_padding = |c: char| c.is_whitespace() && c != separator;
     let mut record = Record { cells: Vec::new(), lines: 1 };
     let mut rest = *lines.first().unwrap_or(&"");
@@ -161,18 +161,18 @@ fn read_quoted_text<'l>(
 }
 
 /// Whether the lines of one row look like rows themselves: two stray quotation marks make valid CSV.
-fn swallows_rows(lines: &[&str], separator: char, width: usize) -> bool {
+fn contains_other_rows(lines: &[&str], separator: char, width: usize) -> bool {
     let [first, middle @ .., last] = lines else { return false };
     let is_row = |line: &str, cells: usize| {
         line.split(separator).count() >= cells.max(2)
-            && line.split(separator).take(COLUMNS_MAX).any(|cell| is_values(cell.trim()))
+            && line.split(separator).take(COLUMNS_MAX).any(|cell| has_only_values(cell.trim()))
     };
     middle.iter().any(|line| !line.contains('"') && is_row(line, width.saturating_sub(1)))
         || is_row(first, width) && (is_row(last, width) || middle.iter().any(|line| is_row(line, width)))
 }
 
 /// AsciiDoc lets a row, and a cell, go on in the next lines.
-fn continued(lines: &[&str], width: usize) -> Record {
+fn parse_bar_record(lines: &[&str], width: usize) -> Record {
     let first = lines.first().unwrap_or(&"").trim();
     let single = Record { cells: Separator::Bars.split(first), lines: 1 };
     if single.cells.len() >= width || first.ends_with(['|', '│']) {

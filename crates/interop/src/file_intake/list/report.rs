@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use super::cell::{NAME_CHARS_MAX, short};
+use super::cell::{NAME_CHARS_MAX, shorten_name};
 use super::labels::ListLabels;
 use super::layout::{ColumnUse, LineOutcome, LineRun, ListLayout, UnreadLine};
 use super::prose;
@@ -48,7 +48,7 @@ pub(super) struct ListReport {
 }
 
 /// Truncates text and escapes control and bidirectional characters, keeping letters of any script.
-fn legible(text: &str, chars_max: usize) -> String {
+fn escape_for_display(text: &str, chars_max: usize) -> String {
     let mut shown = String::new();
     let mut chars = text.trim().chars();
     for c in chars.by_ref().take(chars_max) {
@@ -65,33 +65,33 @@ fn legible(text: &str, chars_max: usize) -> String {
 
 impl ListReport {
     pub(super) fn begin_sheet(&mut self, name: &str) {
-        self.sheets.push(short(name));
+        self.sheets.push(shorten_name(name));
     }
 
-    pub(super) fn at(&self, number: usize) -> LineLocation {
+    pub(super) fn line_location(&self, number: usize) -> LineLocation {
         LineLocation { sheet: self.sheets.len().checked_sub(1), number }
     }
 
-    pub(super) fn column(&mut self, column: ColumnUse) {
+    pub(super) fn record_column(&mut self, column: ColumnUse) {
         if self.columns.len() < COLUMNS_MAX && self.known_columns.insert(column.clone()) {
             self.columns.push(column);
         }
     }
 
-    /// Records an outcome, and returns its index for [`Self::correct`].
-    pub(super) fn line(&mut self, line: LineLocation, outcome: LineOutcome, labels: ListLabels) -> usize {
+    /// Records an outcome, and returns its index for [`Self::replace_outcome`].
+    pub(super) fn record_line(&mut self, line: LineLocation, outcome: LineOutcome, labels: ListLabels) -> usize {
         self.lines.push((line, outcome, labels));
         self.lines.len() - 1
     }
 
-    pub(super) fn correct(&mut self, position: usize, outcome: LineOutcome) -> LineLocation {
+    pub(super) fn replace_outcome(&mut self, position: usize, outcome: LineOutcome) -> LineLocation {
         self.lines.get_mut(position).map_or_else(LineLocation::default, |(line, recorded, _)| {
             *recorded = outcome;
             *line
         })
     }
 
-    fn place(&self, line: LineLocation) -> String {
+    fn format_location(&self, line: LineLocation) -> String {
         match line.sheet.and_then(|sheet| self.sheets.get(sheet)) {
             Some(sheet) => format!("line {} of `{sheet}`", line.number),
             None => format!("line {}", line.number),
@@ -99,22 +99,22 @@ impl ListReport {
     }
 
     /// Records a line that a person has to read.
-    pub(super) fn unread_line(&mut self, line: LineLocation, text: &str) {
-        self.add_unread(self.place(line), text);
+    pub(super) fn record_unread_line(&mut self, line: LineLocation, text: &str) {
+        self.add_unread(self.format_location(line), text);
     }
 
     /// Records a part of a line that a person has to read, and warns about it.
-    pub(super) fn unread_cell(&mut self, line: LineLocation, text: &str) {
-        if self.add_unread(self.place(line), text) {
-            self.note(NoteKind::UnreadCell, line, "has text that is not understood and not shared", text);
+    pub(super) fn record_unread_cell(&mut self, line: LineLocation, text: &str) {
+        if self.add_unread(self.format_location(line), text) {
+            self.add_line_note(NoteKind::UnreadCell, line, "has text that is not understood and not shared", text);
         }
     }
 
     /// Records the unrecognised lines of text such as a page footer.
-    pub(super) fn text_outside_lines(&mut self, place: &str, text: &str) {
+    pub(super) fn record_unread_metadata(&mut self, place: &str, text: &str) {
         for line in text.split(['\n', '\t']).filter(|line| !prose::is_understood(line, "")) {
             if self.add_unread(place.to_owned(), line) {
-                self.quote(NoteKind::UnreadCell, place, "is not understood and not shared", line);
+                self.add_quoting_note(NoteKind::UnreadCell, place, "is not understood and not shared", line);
             }
         }
     }
@@ -126,24 +126,24 @@ impl ListReport {
         }
         if self.unread.len() < UNREAD_LINES_MAX {
             self.known_unread.insert(text.to_owned());
-            self.unread.push(UnreadLine { place, text: legible(text, UNREAD_CHARS_MAX) });
+            self.unread.push(UnreadLine { place, text: escape_for_display(text, UNREAD_CHARS_MAX) });
         } else {
             self.unread_omitted += 1;
         }
         true
     }
 
-    pub(super) fn note(&mut self, kind: NoteKind, line: LineLocation, what: &str, quote: &str) {
-        self.quote(kind, &self.place(line), what, quote);
+    pub(super) fn add_line_note(&mut self, kind: NoteKind, line: LineLocation, what: &str, quote: &str) {
+        self.add_quoting_note(kind, &self.format_location(line), what, quote);
     }
 
-    fn quote(&mut self, kind: NoteKind, place: &str, what: &str, quote: &str) {
+    fn add_quoting_note(&mut self, kind: NoteKind, place: &str, what: &str, quote: &str) {
         if let Some(notes) = self.quoted.get_mut(kind as usize).filter(|notes| notes.len() < QUOTED_MAX) {
-            notes.push(format!("{place} {what}: `{}`", legible(quote, QUOTED_CHARS_MAX)));
+            notes.push(format!("{place} {what}: `{}`", escape_for_display(quote, QUOTED_CHARS_MAX)));
         }
     }
 
-    pub(super) fn count(&self, is_counted: fn(LineOutcome) -> bool) -> usize {
+    pub(super) fn count_lines(&self, is_counted: fn(LineOutcome) -> bool) -> usize {
         self.lines.iter().filter(|(_, outcome, _)| is_counted(*outcome)).count()
     }
 
@@ -152,7 +152,7 @@ impl ListReport {
         let is_unknown = |column: &&ColumnUse| column.decided_by == "unknown";
         let name = |column: &ColumnUse| match column.name.as_str() {
             "" => format!("number {}", column.number),
-            name => format!("`{}`", legible(name, NAME_CHARS_MAX)),
+            name => format!("`{}`", escape_for_display(name, NAME_CHARS_MAX)),
         };
         let names = self.columns.iter().filter(is_unknown).map(name).collect::<Vec<_>>().join(", ");
         let mut notes = std::mem::take(&mut self.notes);
@@ -163,18 +163,18 @@ impl ListReport {
 
         // Only the first few lines were quoted. List the others by number.
         let skipped = self.lines.iter().filter(|(_, outcome, _)| *outcome == LineOutcome::NotUnderstood);
-        let further = self.runs(&skipped.skip(QUOTED_MAX).copied().collect::<Vec<_>>(), |a, b| a + 1 == b);
-        let further = further.iter().map(LineRun::place).collect::<Vec<_>>().join(", ");
+        let further = self.group_into_runs(&skipped.skip(QUOTED_MAX).copied().collect::<Vec<_>>(), |a, b| a + 1 == b);
+        let further = further.iter().map(LineRun::format_range).collect::<Vec<_>>().join(", ");
         if !further.is_empty() {
             notes.push(format!("also not understood and not shared: lines {further}"));
         }
 
-        let lines = self.runs(&self.lines, |_, _| true);
+        let lines = self.group_into_runs(&self.lines, |_, _| true);
         let Self { columns, unread, unread_omitted, undated, .. } = self;
         (ListLayout { columns, lines, unread, unread_omitted, undated }, notes)
     }
 
-    fn runs(&self, lines: &[ReportedLine], follows: fn(usize, usize) -> bool) -> Vec<LineRun> {
+    fn group_into_runs(&self, lines: &[ReportedLine], follows: fn(usize, usize) -> bool) -> Vec<LineRun> {
         let runs =
             lines.chunk_by(|a, b| (a.0.sheet, a.1, a.2) == (b.0.sheet, b.1, b.2) && follows(a.0.number, b.0.number));
         let run = |run: &[ReportedLine]| {

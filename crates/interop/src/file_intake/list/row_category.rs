@@ -1,16 +1,16 @@
 //! Finds the category of a table row and applies it to the row's values.
 
-use super::category::{AMBIGUOUS, is_of_victims, read};
+use super::category::{AMBIGUOUS, is_victim_category, parse_host_role};
 use super::column::{Column, ColumnMeaning};
 use super::entry::ListValue;
-use super::hint::is_in;
+use super::hint::has_word;
 use crate::values::classification::HostRole;
 
 /// Categories that name malware. Outside abuse reports, they never mean that the row's host is a victim.
 const MALWARE_KINDS: &str = "backdoor ransomware";
 
 /// The role of a row's hosts. In an abuse report, the default is [`HostRole::Unknown`].
-pub(super) fn of_row(columns: &[Column], cells: &[String], is_abuse_report: bool) -> Option<HostRole> {
+pub(super) fn infer_host_role(columns: &[Column], cells: &[String], is_abuse_report: bool) -> Option<HostRole> {
     let mut categories = Vec::new();
     let mut remarks = Vec::new();
     for (column, cell) in columns.iter().zip(cells) {
@@ -24,12 +24,13 @@ pub(super) fn of_row(columns: &[Column], cells: &[String], is_abuse_report: bool
 
     // Any sign of a victim wins. Outside abuse reports, a word such as "backdoor" may only name the malware.
     for category in &categories {
-        if read(category) == Some(HostRole::Victim) && (is_abuse_report || !may_name_malware(category, columns, cells))
+        if parse_host_role(category) == Some(HostRole::Victim)
+            && (is_abuse_report || !may_name_malware(category, columns, cells))
         {
             return Some(HostRole::Victim);
         }
     }
-    if remarks.iter().any(|remark| is_of_victims(remark)) && has_address(columns, cells) {
+    if remarks.iter().any(|remark| is_victim_category(remark)) && has_address(columns, cells) {
         return Some(HostRole::Victim);
     }
     if !is_abuse_report {
@@ -37,32 +38,34 @@ pub(super) fn of_row(columns: &[Column], cells: &[String], is_abuse_report: bool
     }
 
     let stated = if categories.is_empty() {
-        remarks.into_iter().filter(|remark| !remark.contains(['.', ':'])).find_map(read)
+        remarks.into_iter().filter(|remark| !remark.contains(['.', ':'])).find_map(parse_host_role)
     } else {
-        categories.into_iter().filter_map(read).find(|role| *role != HostRole::Unknown)
+        categories.into_iter().filter_map(parse_host_role).find(|role| *role != HostRole::Unknown)
     };
     Some(stated.unwrap_or(HostRole::Unknown))
 }
 
 fn may_name_malware(category: &str, columns: &[Column], cells: &[String]) -> bool {
     let malware_words = if has_address(columns, cells) { MALWARE_KINDS } else { AMBIGUOUS };
-    is_in(malware_words, &category.to_lowercase())
+    has_word(malware_words, &category.to_lowercase())
 }
 
 fn has_address(columns: &[Column], cells: &[String]) -> bool {
     columns.iter().zip(cells).any(|(column, cell)| column.meaning.has_values() && super::cell::is_address(cell))
 }
 
-pub(super) fn apply(role: HostRole, column: &Column, entry: ListValue, is_abuse_report: bool) -> ListValue {
+pub(super) fn apply_host_role(role: HostRole, column: &Column, entry: ListValue, is_abuse_report: bool) -> ListValue {
     match role {
         _ if column.is_hostile => entry,
         // Treat the hash as victim data: sharing it would export the row's comment, and a certificate hash identifies its host.
         HostRole::Victim if is_abuse_report && entry.is_digest() => ListValue { type_name: "target-external", ..entry },
-        HostRole::Victim => entry.of_victim(),
+        HostRole::Victim => entry.into_victim(),
         HostRole::Attacker if entry.type_name == "ip-dst" && column.header == "source.ip" => {
             ListValue { type_name: "ip-src", ..entry }
         }
-        HostRole::Unknown => ListValue { has_unknown_role: !entry.is_evident() && !column.states_role(), ..entry },
+        HostRole::Unknown => {
+            ListValue { has_unknown_role: !entry.is_evident() && !column.is_declared_indicator(), ..entry }
+        }
         _ => entry,
     }
 }

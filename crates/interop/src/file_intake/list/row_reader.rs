@@ -6,8 +6,8 @@ use super::cell::{self, is_blank};
 use super::column::{Column, ColumnMeaning};
 use super::entry::ListValue;
 use super::event::ParsedRow;
-use super::hint::{self, TypeHint, is_in, words};
-use super::labels::in_remark;
+use super::hint::{self, TypeHint, has_word, split_words};
+use super::labels::find_signs_in_remark;
 use super::line::{self, ROLE_WORDS_MAX};
 use super::record::COLUMNS_MAX;
 use super::section::SectionContext;
@@ -67,7 +67,7 @@ impl<'r> RowReader<'r> {
     ) -> Self {
         // Without a category column, a heading such as "C2 servers" says whose hosts these are.
         let has_category = columns.iter().any(|column| column.is_category);
-        let host_role = match row_category::of_row(columns, cells, is_abuse_report) {
+        let host_role = match row_category::infer_host_role(columns, cells, is_abuse_report) {
             Some(HostRole::Unknown) if !has_category && section.is_of_attackers => None,
             role => role,
         };
@@ -109,7 +109,7 @@ impl<'r> RowReader<'r> {
         // A word in a path or a mailbox does not describe the row.
         for remark in &self.remarks {
             if remark.contains(char::is_alphabetic) && !remark.contains(['/', '\\', '@']) {
-                line::describe(&mut self.row, remark);
+                line::apply_description(&mut self.row, remark);
             }
         }
 
@@ -196,7 +196,7 @@ impl<'r> RowReader<'r> {
         if !entries.is_empty() && remark.is_empty() && cell.contains(' ') {
             self.add_signs(RestrictionSigns { suspected: None, ..signs::in_cell(cell) });
         } else {
-            self.add_signs(in_remark(&remark));
+            self.add_signs(find_signs_in_remark(&remark));
         }
         if !entries.is_empty() && prose::is_unread_remark(&remark) {
             self.row.unread.push(remark.clone());
@@ -205,10 +205,10 @@ impl<'r> RowReader<'r> {
 
         for mut entry in entries {
             if let Some(role) = self.host_role {
-                entry = row_category::apply(role, column, entry, self.is_abuse_report);
+                entry = row_category::apply_host_role(role, column, entry, self.is_abuse_report);
             }
             if self.section.is_of_victims() && !column.is_hostile {
-                entry = entry.of_victim();
+                entry = entry.into_victim();
             }
             self.row.entries.push(entry);
         }
@@ -217,10 +217,10 @@ impl<'r> RowReader<'r> {
     fn read_comment(&mut self, cell: &str) {
         // In a shifted row this may be the text of another column, so it is not shared.
         if self.is_shifted {
-            return self.add_signs(in_remark(cell));
+            return self.add_signs(find_signs_in_remark(cell));
         }
 
-        self.row.comment_signs = self.row.comment_signs.and(in_remark(cell));
+        self.row.comment_signs = self.row.comment_signs.and(find_signs_in_remark(cell));
         if !self.row.comment.is_empty() {
             self.row.comment.push_str("; ");
         }
@@ -244,13 +244,13 @@ impl<'r> RowReader<'r> {
 
     fn read_date(&mut self, meaning: ColumnMeaning, cell: &str) {
         let row = &mut self.row;
-        match (date::read(cell), meaning) {
+        match (date::parse_time(cell), meaning) {
             // The time of day, beside a column with the day.
             (None, _) if cell.chars().all(|c| c.is_ascii_digit() || c == ':') && cell.contains(':') => {}
             (None, _) if cell.contains(|c: char| c.is_ascii_digit()) => row.unread.push(cell.to_owned()),
             (time, ColumnMeaning::Date) => row.date = row.date.max(time),
             (time, ColumnMeaning::FirstSeen) => row.first_seen = time,
-            (time, ColumnMeaning::ValidUntil) => row.valid_until = time.map(|time| date::end(cell, time)),
+            (time, ColumnMeaning::ValidUntil) => row.valid_until = time.map(|time| date::end_of_period(cell, time)),
             (time, _) => row.last_seen = row.last_seen.into_iter().chain(time).min(),
         }
     }
@@ -271,11 +271,11 @@ fn find_cell_signs(column: Option<&Column>, cell: &str) -> RestrictionSigns {
         // `C2` is also a level of confidentiality.
         Some(column) if column.is_category && cell.eq_ignore_ascii_case("c2") => RestrictionSigns::default(),
         Some(column) if column.is_label_field && !(is_group_id(&column.header) && is_blank(cell)) => {
-            handling::read(&column.header, cell)
+            handling::find_signs_in_cell(&column.header, cell)
         }
         // These are searched when their content is read.
         Some(Column { meaning: ColumnMeaning::Values(_) | ColumnMeaning::Comment, .. }) => RestrictionSigns::default(),
-        _ => in_remark(cell),
+        _ => find_signs_in_remark(cell),
     }
 }
 
@@ -298,9 +298,13 @@ impl StatedRowType {
         if cell.is_empty() {
             return Self::default();
         }
-        let exact = TypeHint::of_type(cell);
-        let words = words(cell);
-        Self { exact, topic: exact.or_else(|| TypeHint::topic(&words)), is_third_party: hint::is_third_party(&words) }
+        let exact = TypeHint::from_type_name(cell);
+        let words = split_words(cell);
+        Self {
+            exact,
+            topic: exact.or_else(|| TypeHint::from_keywords(&words)),
+            is_third_party: hint::is_third_party(&words),
+        }
     }
 }
 
@@ -319,16 +323,18 @@ fn parse_values(
         _ => column_hint,
     };
     if let Some(end) = range_end {
-        return (range::of_cells(cell, end, hint).unwrap_or_default(), String::new());
+        return (range::parse_cells(cell, end, hint).unwrap_or_default(), String::new());
     }
 
-    let text = line::respaced(cell);
+    let text = line::normalise_spacing(cell);
     let values = match (hint, stated.topic.unwrap_or(heading_hint)) {
-        (TypeHint::Digest, exact @ (TypeHint::Certificate | TypeHint::Type(_))) => cell::leading(&text, exact),
+        (TypeHint::Digest, exact @ (TypeHint::Certificate | TypeHint::Type(_))) => {
+            cell::parse_leading_values(&text, exact)
+        }
         // A URL in the indicator column is an indicator, whatever the heading says.
-        (TypeHint::Any, TypeHint::Reference) => cell::leading(&text, TypeHint::Any),
-        (TypeHint::Any, topic) => cell::leading(&text, topic),
-        (hint, _) => cell::stated(&text, hint),
+        (TypeHint::Any, TypeHint::Reference) => cell::parse_leading_values(&text, TypeHint::Any),
+        (TypeHint::Any, topic) => cell::parse_leading_values(&text, topic),
+        (hint, _) => cell::parse_typed_values(&text, hint),
     };
 
     // A column of certificates can also name their subjects.
@@ -339,18 +345,18 @@ fn parse_values(
 
 /// Reads a victim cell. Victims are added to the event, so that the detectors also find them in comments.
 pub(super) fn parse_victims(cell: &str) -> Vec<ListValue> {
-    let mut entries = cell::leading(cell, TypeHint::Any).entries;
+    let mut entries = cell::parse_leading_values(cell, TypeHint::Any).entries;
     entries.retain(|entry| !entry.is_digest());
     let may_be_name = VICTIM_BYTES.contains(&cell.len()) && cell.contains(char::is_alphabetic);
     if entries.is_empty() && may_be_name && parse_flag(cell).is_none() {
         entries.push(ListValue::new("text", cell.to_owned()));
     }
-    entries.into_iter().map(ListValue::of_victim).collect()
+    entries.into_iter().map(ListValue::into_victim).collect()
 }
 
 fn parse_flag(cell: &str) -> Option<bool> {
-    let word = Some(words(cell).join(".")).filter(|word| !word.is_empty())?;
-    if is_in(YES, &word) { Some(true) } else { is_in(NO, &word).then_some(false) }
+    let word = Some(split_words(cell).join(".")).filter(|word| !word.is_empty())?;
+    if has_word(YES, &word) { Some(true) } else { has_word(NO, &word).then_some(false) }
 }
 
 fn is_group_id(header: &str) -> bool {

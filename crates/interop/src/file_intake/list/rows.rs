@@ -35,7 +35,7 @@ pub struct Row {
 /// # Errors
 /// Fails for an oversized file, an unsupported encoding, a stray quotation mark, or a row wider than the header.
 pub fn read_rows(file: Vec<u8>, bytes_max: usize, is_heading: impl Fn(&str) -> bool) -> Result<TableRows, IntakeError> {
-    let text = text_of(file, bytes_max)?;
+    let text = decode_table_text(file, bytes_max)?;
     let lines: Vec<&str> = text.split('\n').take(LINES_MAX + 1).collect();
     if lines.len() > LINES_MAX {
         return Err(IntakeError::new(format!("it has more than {LINES_MAX} lines"), "split the file"));
@@ -58,7 +58,7 @@ pub fn read_rows(file: Vec<u8>, bytes_max: usize, is_heading: impl Fn(&str) -> b
             continue;
         }
 
-        let record = Separator::Character(separator).record(rest, line, width)?;
+        let record = Separator::Character(separator).parse_record(rest, line, width)?;
         lines_read += record.lines;
 
         // Spreadsheets pad rows with empty cells, which do not count as too many.
@@ -75,7 +75,7 @@ pub fn read_rows(file: Vec<u8>, bytes_max: usize, is_heading: impl Fn(&str) -> b
     Ok(TableRows { header: Some(header), rows })
 }
 
-fn text_of(file: Vec<u8>, bytes_max: usize) -> Result<String, IntakeError> {
+fn decode_table_text(file: Vec<u8>, bytes_max: usize) -> Result<String, IntakeError> {
     if file.len() > bytes_max {
         return Err(IntakeError::new(format!("it has more than {} MiB", bytes_max >> 20), "split the file"));
     }
@@ -86,11 +86,11 @@ fn text_of(file: Vec<u8>, bytes_max: usize) -> Result<String, IntakeError> {
     }
 
     let bytes = decode(file, bytes_max).map_err(with_hint)?;
-    let text = match LegacyText::of(&bytes).map(|legacy| legacy.detect()) {
+    let text = match LegacyText::from_bytes(&bytes).map(|legacy| legacy.detect_code_page()) {
         None => String::from_utf8_lossy(&bytes),
         Some(detection) => {
             // Callers cannot name a code page, so the most common one wins a tie.
-            let western = detection.rival.filter(|rival| *rival == CodePage::western());
+            let western = detection.rival.filter(|rival| *rival == CodePage::windows_1252());
             western.unwrap_or(detection.code_page).decode(&bytes).into()
         }
     };

@@ -1,9 +1,9 @@
 //! What the headings above a line say about its values: their type, that they are harmless, or that they are victims.
 
 use super::category;
-use super::hint::{self, TypeHint, has_any, words};
-use super::line::{ROLE_WORDS_MAX, is_comment, without_bullet};
-use super::prose::key_and_value;
+use super::hint::{self, TypeHint, has_any_word, split_words};
+use super::line::{ROLE_WORDS_MAX, is_comment, strip_bullet};
+use super::prose::split_key_value;
 use crate::formats::signs;
 
 /// Maximum words in a heading that has neither markup nor a colon.
@@ -37,17 +37,17 @@ struct VictimHeading {
 }
 
 /// The number of `#` or `=` before a heading.
-pub(super) fn depth(line: &str) -> usize {
+pub(super) fn heading_depth(line: &str) -> usize {
     line.len() - line.trim_start_matches(['#', '=']).len()
 }
 
 /// Whether a line without values is a heading.
 pub(super) fn is_title(line: &str) -> bool {
     let is_short = line.split_whitespace().nth(TITLE_WORDS_MAX).is_none();
-    let is_statement = key_and_value(line).is_some_and(|(key, value)| !key.is_empty() && !value.is_empty());
+    let is_statement = split_key_value(line).is_some_and(|(key, value)| !key.is_empty() && !value.is_empty());
     line.trim_end_matches('*').ends_with(':')
-        || depth(line) > 1
-        || is_short && (is_comment(line) || without_bullet(line).len() == line.len() && !is_statement)
+        || heading_depth(line) > 1
+        || is_short && (is_comment(line) || strip_bullet(line).len() == line.len() && !is_statement)
 }
 
 impl SectionContext {
@@ -60,19 +60,19 @@ impl SectionContext {
     }
 
     /// Processes a heading, and returns whether any word was recognised.
-    pub(super) fn title(&mut self, line: &str) -> bool {
-        let words = words(line);
-        let depth = depth(line);
-        let topic = TypeHint::topic(&words);
+    pub(super) fn apply_heading(&mut self, line: &str) -> bool {
+        let words = split_words(line);
+        let depth = heading_depth(line);
+        let topic = TypeHint::from_keywords(&words);
         let is_hostile = hint::is_hostile(&words);
         self.update_type_hint(topic);
 
         // `MD5` below `JA3` or `Benign files` only adds to that heading, so it inherits what that says.
         let is_subheading =
-            !self.has_content || (TypeHint::named(&words) == Some(TypeHint::Digest) && words.len() == 1);
+            !self.has_content || (TypeHint::from_header_words(&words) == Some(TypeHint::Digest) && words.len() == 1);
         self.is_benign = hint::is_benign(&words) || (self.is_benign && is_subheading && !is_hostile);
         self.is_of_attackers = category::names_attackers(&words)
-            || self.is_of_attackers && is_subheading && TypeHint::named(&words).is_some();
+            || self.is_of_attackers && is_subheading && TypeHint::from_header_words(&words).is_some();
 
         // A signature can say "Malware analyst" and "Website:", so only the clear heading of a list ends it.
         let is_plural = words.last().is_some_and(|last| last.ends_with('s') && last != "address");
@@ -94,13 +94,13 @@ impl SectionContext {
         // A wrapped sentence is not a victim heading: "These are the URLs that receive data about the" / "compromised system:".
         let continues = std::mem::take(&mut self.announces_urls) && line.starts_with(char::is_lowercase);
         let names_victims = signs::names_victim(line)
-            || category::heads_victims(&words)
-            || !continues && hint::names_others_machines(&words);
+            || category::is_victim_heading(&words)
+            || !continues && hint::mentions_victim_machines(&words);
         if names_victims {
             self.victims = Some(VictimHeading { depth, has_subheadings: None });
         }
 
-        self.expects_link = topic.is_none() && line.ends_with(':') && has_any(&words, REPORT_WORDS);
+        self.expects_link = topic.is_none() && line.ends_with(':') && has_any_word(&words, REPORT_WORDS);
         self.has_content = false;
         topic.is_some() || names_victims || self.is_benign
     }
@@ -118,31 +118,33 @@ impl SectionContext {
     }
 
     /// Processes a line such as `Victim: Example Ltd`, which that victim's hosts may follow.
-    pub(super) fn victim(&mut self) {
+    pub(super) fn begin_victim_section(&mut self) {
         self.victims.get_or_insert(VictimHeading { depth: 0, has_subheadings: Some(false) });
     }
 
-    pub(super) fn prose(&mut self, line: &str) {
-        self.content();
-        let words = words(line);
-        self.expects_link = has_any(&words, REPORT_WORDS) && !line.ends_with('.') && !hint::is_hostile(&words);
-        self.announces_urls = TypeHint::topic(&words) == Some(TypeHint::Url) && line.ends_with(char::is_alphabetic);
+    pub(super) fn apply_prose_line(&mut self, line: &str) {
+        self.mark_content_seen();
+        let words = split_words(line);
+        self.expects_link = has_any_word(&words, REPORT_WORDS) && !line.ends_with('.') && !hint::is_hostile(&words);
+        self.announces_urls =
+            TypeHint::from_keywords(&words) == Some(TypeHint::Url) && line.ends_with(char::is_alphabetic);
     }
 
     /// Processes a file or sheet name, whose last word counts as a heading: `wave_targets`, `c2-certificates`.
-    pub(super) fn name(&mut self, name: &str) {
-        let words = words(name);
+    pub(super) fn apply_sheet_name(&mut self, name: &str) {
+        let words = split_words(name);
         let Some(last) = words.last() else { return };
         if words.len() <= ROLE_WORDS_MAX && signs::names_victim(name) {
-            self.title(name);
+            self.apply_heading(name);
         } else if signs::names_victim(last) && last.ends_with('s') && !hint::is_hostile(&words) && words.len() <= 3 {
-            self.title(last);
-        } else if TypeHint::named(std::slice::from_ref(last)) == Some(TypeHint::Certificate) {
-            self.hint = TypeHint::topic(&words).filter(|hint| *hint == TypeHint::Certificate).unwrap_or_default();
+            self.apply_heading(last);
+        } else if TypeHint::from_header_words(std::slice::from_ref(last)) == Some(TypeHint::Certificate) {
+            self.hint =
+                TypeHint::from_keywords(&words).filter(|hint| *hint == TypeHint::Certificate).unwrap_or_default();
         }
     }
 
-    pub(super) fn content(&mut self) {
+    pub(super) fn mark_content_seen(&mut self) {
         self.has_content = true;
         self.expects_link = false;
         self.announces_urls = false;

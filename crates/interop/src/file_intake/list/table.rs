@@ -1,8 +1,8 @@
 //! Finds the header of a table, and reads its rows.
 
-use super::column::{Column, ColumnChoice, ColumnMeaning, columns, is_abuse_report};
-use super::hint::{self, TypeHint, words};
-use super::labels::restricting;
+use super::column::{Column, ColumnChoice, ColumnMeaning, infer_columns, is_abuse_report};
+use super::hint::{self, TypeHint, split_words};
+use super::labels::keep_only_restrictions;
 use super::line::{self, ROLE_WORDS_MAX, is_comment};
 use super::record::{SEPARATORS, Separator, is_decoration};
 use super::row_reader::{RowReader, TableRow, filled_cells};
@@ -41,29 +41,29 @@ pub(super) struct Table {
     is_abuse_report: bool,
 }
 
-fn rows<'l>(lines: &'l [&str], separator: Separator) -> impl Iterator<Item = Vec<String>> + 'l {
+fn sample_rows<'l>(lines: &'l [&str], separator: Separator) -> impl Iterator<Item = Vec<String>> + 'l {
     let is_row = |line: &&&str| line.len() <= SAMPLED_BYTES_MAX && !is_comment(line) && !is_decoration(line);
     let lines = lines.iter().take(SAMPLED_LINES).filter(is_row);
     let rows = lines.take_while(move |line| separator != Separator::Bars || !line.starts_with(['=', '[']));
-    rows.map(move |line| if separator.divides(line) { separator.split(line) } else { vec![(*line).to_owned()] })
+    rows.map(move |line| if separator.can_split(line) { separator.split(line) } else { vec![(*line).to_owned()] })
         .filter(|cells| cells.iter().any(|cell| !cell.is_empty()))
 }
 
 /// The restriction hints in cells that may be one sentence, split at its commas.
-fn in_sentence<'c>(cells: impl Iterator<Item = &'c String>) -> RestrictionSigns {
+fn find_signs_in_split_sentence<'c>(cells: impl Iterator<Item = &'c String>) -> RestrictionSigns {
     cells.fold(RestrictionSigns::default(), |all, cell| {
-        let suspected = signs::in_list_cell(cell).suspected;
+        let suspected = signs::find_in_list_cell(cell).suspected;
         all.and(signs::in_text(cell)).and(RestrictionSigns { suspected, ..RestrictionSigns::default() })
     })
 }
 
 fn has_value_cell(row: &[String]) -> bool {
-    row.iter().any(|cell| cell::is_values(cell))
+    row.iter().any(|cell| cell::has_only_values(cell))
 }
 
 /// Whether one of the first three rows has a value.
 fn begins_with_value_rows(lines: &[&str], separator: Separator) -> bool {
-    rows(lines, separator).take(3).any(|row| has_value_cell(&row))
+    sample_rows(lines, separator).take(3).any(|row| has_value_cell(&row))
 }
 
 fn is_sentence(text: &str) -> bool {
@@ -75,28 +75,31 @@ fn can_be_column_name(text: &str, line: &str) -> bool {
     if text.len() > HEADER_BYTES_MAX {
         return false;
     }
-    if cell::leading(text, TypeHint::Any).entries.is_empty() || (is_dotted_field(text) && line.contains("source.")) {
+    if cell::parse_leading_values(text, TypeHint::Any).entries.is_empty()
+        || (is_dotted_field(text) && line.contains("source."))
+    {
         return true;
     }
 
-    let words = words(text);
-    TypeHint::named(&words).is_some() && !text.contains(['/', '[']) && !hint::is_hostile(&words)
+    let words = split_words(text);
+    TypeHint::from_header_words(&words).is_some() && !text.contains(['/', '[']) && !hint::is_hostile(&words)
 }
 
 impl Header {
     /// The first of these lines as a header, with the separator that gives the most known names.
-    pub(super) fn of(lines: &[&str]) -> Option<Self> {
+    pub(super) fn detect(lines: &[&str]) -> Option<Self> {
         let (first, below) = lines.split_first().filter(|(first, _)| first.len() <= SAMPLED_BYTES_MAX)?;
         // `#` can be the name of the first column.
         let is_commented = is_comment(first) && !first.get(1..).is_some_and(|rest| rest.starts_with([',', ';', '\t']));
         let text = if is_commented { first.trim_start_matches(['#', '/', ';', '!', ' ']) } else { first };
-        let candidates = SEPARATORS.into_iter().rev().filter(|separator| separator.divides(text));
-        let headers = candidates.filter_map(|separator| Self::with(text, below, separator, is_commented));
+        let candidates = SEPARATORS.into_iter().rev().filter(|separator| separator.can_split(text));
+        let headers =
+            candidates.filter_map(|separator| Self::detect_with_separator(text, below, separator, is_commented));
         headers.max_by_key(|header| (header.known, header.separator != Separator::Spaces, header.cells.len()))
     }
 
     /// Splits a line at `separator`, and judges by its cells and the lines `below` whether it is a table's header.
-    fn with(text: &str, below: &[&str], separator: Separator, is_commented: bool) -> Option<Self> {
+    fn detect_with_separator(text: &str, below: &[&str], separator: Separator, is_commented: bool) -> Option<Self> {
         let cells = separator.split(text);
         let names: Vec<&String> = cells.iter().filter(|cell| !cell.is_empty()).collect();
         let has_bars = separator == Separator::Bars;
@@ -105,9 +108,9 @@ impl Header {
             return None;
         }
 
-        let meanings: Vec<ColumnMeaning> = names.iter().filter_map(|cell| ColumnMeaning::of(cell)).collect();
+        let meanings: Vec<ColumnMeaning> = names.iter().filter_map(|cell| ColumnMeaning::from_header(cell)).collect();
         let names_victims = meanings.contains(&ColumnMeaning::Victim);
-        let next_row = rows(below, separator).next()?;
+        let next_row = sample_rows(below, separator).next()?;
         let has_same_width = next_row.len() == cells.len();
 
         // A sentence such as "During the infection, victims are asked for their password." is not a header.
@@ -117,7 +120,7 @@ impl Header {
 
         let is_header = if meanings.iter().any(|meaning| meaning.has_values()) || names_victims {
             // It names a column of values, so the rows below need not match it exactly.
-            let is_divided = || rows(below, separator).take(3).any(|row| row.len() != 1);
+            let is_divided = || sample_rows(below, separator).take(3).any(|row| row.len() != 1);
             let is_fully_known = meanings.len() == names.len() && !is_commented && separator != Separator::Spaces;
             let is_mostly_known = names_victims || 2 * meanings.len() > names.len();
             has_bars
@@ -126,7 +129,7 @@ impl Header {
                 || is_fully_known && meanings.contains(&ColumnMeaning::Comment)
         } else {
             // Otherwise only the layout can show that it is a header.
-            let is_short = names.iter().all(|cell| words(cell).len() <= UNKNOWN_HEADER_WORDS_MAX);
+            let is_short = names.iter().all(|cell| split_words(cell).len() <= UNKNOWN_HEADER_WORDS_MAX);
             let is_underlined = has_bars && below.first().is_some_and(|line| line.contains("--"));
             is_underlined || has_same_width && is_short && !is_commented && has_value_cell(&next_row)
         };
@@ -135,7 +138,7 @@ impl Header {
     }
 
     /// Header cells that need review, because the line may really be a sentence with commas.
-    pub(super) fn unread(&self) -> impl Iterator<Item = &String> {
+    pub(super) fn cells_needing_review(&self) -> impl Iterator<Item = &String> {
         let words_max = if self.known == 0 { 2 } else { ROLE_WORDS_MAX };
         let is_prose =
             move |cell: &str| prose::is_unread_remark(cell) || cell.split_whitespace().nth(words_max).is_some();
@@ -143,64 +146,65 @@ impl Header {
     }
 
     /// Restriction hints for the whole table, as in `Notes (TLP:AMBER)`. The names of label columns are ignored.
-    pub(super) fn signs(&self) -> RestrictionSigns {
+    pub(super) fn restriction_signs(&self) -> RestrictionSigns {
         let is_field = |cell: &&String| {
-            matches!(ColumnMeaning::of(cell), Some(ColumnMeaning::Label | ColumnMeaning::Distribution))
+            matches!(ColumnMeaning::from_header(cell), Some(ColumnMeaning::Label | ColumnMeaning::Distribution))
         };
-        in_sentence(self.cells.iter().filter(|cell| !is_field(cell)))
+        find_signs_in_split_sentence(self.cells.iter().filter(|cell| !is_field(cell)))
     }
 }
 
 impl Table {
     pub(super) fn new(header: &Header, below: &[&str], choices: &[ColumnChoice]) -> Result<Self, IntakeError> {
-        let sample: Vec<_> = rows(below, header.separator)
+        let sample: Vec<_> = sample_rows(below, header.separator)
             .filter(|row| row.len() > 1 || header.cells.len() == 1)
             .take(SAMPLED_ROWS)
             .collect();
-        let columns = columns(&header.cells, &sample, choices)?;
-        Ok(Self::of(header.separator, columns, header.known, &sample))
+        let columns = infer_columns(&header.cells, &sample, choices)?;
+        Ok(Self::from_columns(header.separator, columns, header.known, &sample))
     }
 
-    fn of(separator: Separator, columns: Vec<Column>, known: usize, sample: &[Vec<String>]) -> Self {
+    fn from_columns(separator: Separator, columns: Vec<Column>, known: usize, sample: &[Vec<String>]) -> Self {
         let is_abuse_report = is_abuse_report(&columns, sample);
         Self { separator, filled: vec![false; columns.len()], columns, known, is_abuse_report }
     }
 
     /// Detects a headerless table at the start of `lines`: most lines must have the separator, and more than just values.
-    pub(super) fn without_header(lines: &[&str], choices: &[ColumnChoice]) -> Result<Option<Self>, IntakeError> {
+    pub(super) fn detect_without_header(lines: &[&str], choices: &[ColumnChoice]) -> Result<Option<Self>, IntakeError> {
         let Some(first) = lines.first().filter(|first| first.len() <= SAMPLED_BYTES_MAX) else { return Ok(None) };
-        let (first, _) = line::without_remark(first);
+        let (first, _) = line::split_trailing_remark(first);
 
         for separator in SEPARATORS {
-            if separator == Separator::Spaces || !separator.divides(first) {
+            if separator == Separator::Spaces || !separator.can_split(first) {
                 continue;
             }
 
             let cells = separator.split(first);
             // `http://evil.example/?a=1,2` and `192.0.2.1|443` are single values.
-            let is_one_value = cell::is_values(first)
-                && (first.contains(['?', '|']) || cells.iter().all(|cell| cell.is_empty() || cell::is_values(cell)));
+            let is_one_value = cell::has_only_values(first)
+                && (first.contains(['?', '|'])
+                    || cells.iter().all(|cell| cell.is_empty() || cell::has_only_values(cell)));
             if !has_value_cell(&cells) || is_one_value && separator != Separator::Bars {
                 continue;
             }
 
-            let sample: Vec<_> = rows(lines, separator).take(SAMPLED_ROWS).collect();
+            let sample: Vec<_> = sample_rows(lines, separator).take(SAMPLED_ROWS).collect();
             let divided: Vec<_> = sample.iter().filter(|row| row.len() > 1).cloned().collect();
             if separator == Separator::Bars || 2 * divided.len() > sample.len() {
                 let width = divided.iter().map(Vec::len).max().unwrap_or(0).max(cells.len());
                 let sample = if divided.is_empty() { &sample } else { &divided };
-                let columns = columns(&vec![String::new(); width], sample, choices)?;
+                let columns = infer_columns(&vec![String::new(); width], sample, choices)?;
                 let has_values = columns.iter().any(|column| column.meaning.has_values());
                 if !has_values {
                     return Ok(None);
                 }
-                return Ok(Some(Self::of(separator, columns, 0, sample)));
+                return Ok(Some(Self::from_columns(separator, columns, 0, sample)));
             }
         }
         Ok(None)
     }
 
-    pub(super) fn has(&self, meaning: ColumnMeaning) -> bool {
+    pub(super) fn has_column(&self, meaning: ColumnMeaning) -> bool {
         self.columns.iter().any(|column| column.meaning == meaning)
     }
 
@@ -209,7 +213,7 @@ impl Table {
     }
 
     /// Reads a row below the headings of a section.
-    pub(super) fn row(&mut self, cells: &[String], section: &SectionContext) -> TableRow {
+    pub(super) fn read_row(&mut self, cells: &[String], section: &SectionContext) -> TableRow {
         let parsed = RowReader::new(&self.columns, cells, section, self.is_abuse_report).read_cells();
         if !parsed.row.entries.is_empty() {
             for (index, _) in filled_cells(&self.columns, cells) {
@@ -227,15 +231,16 @@ impl Table {
         let is_words = !cells.iter().any(|cell| cell.contains(|c: char| c == '.' || c.is_ascii_digit()));
         let is_label = |at: usize| self.columns.get(at).is_some_and(|column| column.is_label_field);
         match filled.as_slice() {
-            [(_, cell)] => signs::in_list_cell(cell),
+            [(_, cell)] => signs::find_in_list_cell(cell),
             [(_, key), (at, value)] if is_words || !is_label(*at) => {
                 let is_field = signs::field_kind(key).is_some();
-                let pair = if is_field { signs::in_field(key, value) } else { signs::in_list_cell(key) };
-                pair.and(signs::in_list_cell(value)).and(handling::in_line(key, value).unwrap_or_default())
+                let pair = if is_field { signs::in_field(key, value) } else { signs::find_in_list_cell(key) };
+                pair.and(signs::find_in_list_cell(value))
+                    .and(handling::find_signs_in_line(key, value).unwrap_or_default())
             }
             _ => {
                 let counted = filled.iter().filter(|(at, _)| is_words || !is_label(*at));
-                restricting(in_sentence(counted.map(|(_, cell)| *cell)))
+                keep_only_restrictions(find_signs_in_split_sentence(counted.map(|(_, cell)| *cell)))
             }
         }
     }

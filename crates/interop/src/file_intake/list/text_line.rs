@@ -4,8 +4,8 @@ use jiff::Timestamp;
 
 use super::entry::ListValue;
 use super::hint::TypeHint;
-use super::line::{ROLE_WORDS_MAX, is_comment, without_bullet};
-use super::prose::key_and_value;
+use super::line::{ROLE_WORDS_MAX, is_comment, strip_bullet};
+use super::prose::split_key_value;
 use super::{date, handling, section};
 use crate::formats::signs::{self, RestrictionSigns};
 
@@ -49,8 +49,8 @@ impl<'t> TextLine<'t> {
         {
             signs = signs.and(signs::in_field(key, value.trim_matches(PADDING)));
         }
-        let field = key_and_value(without_bullet(text)).filter(|(key, value)| !key.is_empty() && !value.is_empty());
-        let handling = field.and_then(|(key, value)| handling::in_line(key, value));
+        let field = split_key_value(strip_bullet(text)).filter(|(key, value)| !key.is_empty() && !value.is_empty());
+        let handling = field.and_then(|(key, value)| handling::find_signs_in_line(key, value));
 
         let is_mistyped_value = word_count == 1 && text.contains(|c: char| c.is_ascii_digit()) && text.len() > 8;
         Self {
@@ -60,8 +60,8 @@ impl<'t> TextLine<'t> {
             signs: signs.and(handling.unwrap_or_default()),
             states_handling: handling.is_some(),
             is_title: section::is_title(text) && !is_mistyped_value,
-            has_markup: is_comment(line) || section::depth(text) > 0 || text.ends_with(':'),
-            date: date::leading(text),
+            has_markup: is_comment(line) || section::heading_depth(text) > 0 || text.ends_with(':'),
+            date: date::parse_leading_date(text),
             is_mistyped_value,
         }
     }
@@ -69,7 +69,7 @@ impl<'t> TextLine<'t> {
     /// Whether the author may have meant the line to list a value.
     pub(super) fn may_have_unread_value(&self) -> bool {
         let words = self.text.split_whitespace().take(100);
-        let mut values = words.filter_map(|word| ListValue::of(word, TypeHint::Any));
+        let mut values = words.filter_map(|word| ListValue::from_word(word, TypeHint::Any));
         values.any(|value| (value.is_for_detection() && value.type_name != "url") || value.is_defanged)
             || (self.is_mistyped_value && self.date.is_none())
             || !self.text.contains(char::is_alphanumeric)

@@ -40,21 +40,21 @@ impl Alert {
     ///
     /// Returns `None` for another format, an invalid document, or the empty version that only supersedes an earlier one.
     pub fn from_view(view: &VerifiedView) -> Option<Self> {
-        let alert = document_of::<Self>(view, ALERT_MEDIA_TYPE)?;
+        let alert = read_document::<Self>(view, ALERT_MEDIA_TYPE)?;
         let share = view.share();
-        let (tlp, exercise) = label_of(view)?;
+        let (tlp, exercise) = read_tlp_and_exercise(view)?;
         let alert = Self { id: share.uuid.hyphenated(), version: share.version.0, tlp, exercise, ..alert };
-        alert.faults_as_received().0.is_empty().then_some(alert)
+        alert.validate_received().0.is_empty().then_some(alert)
     }
 }
 
 impl Message {
     /// Reads the message in a view; see [`Alert::from_view`].
     pub fn from_view(view: &VerifiedView) -> Option<Self> {
-        let message = document_of::<Self>(view, MESSAGE_MEDIA_TYPE)?;
-        let (tlp, exercise) = label_of(view)?;
+        let message = read_document::<Self>(view, MESSAGE_MEDIA_TYPE)?;
+        let (tlp, exercise) = read_tlp_and_exercise(view)?;
         let message = Self { id: view.share().uuid.hyphenated(), tlp, exercise, ..message };
-        message.faults_as_received().0.is_empty().then_some(message)
+        message.validate_received().0.is_empty().then_some(message)
     }
 }
 
@@ -73,8 +73,8 @@ impl Format for AlertFormat {
 
     fn normalise(&self, text: Vec<u8>, _: &IntakeContext<'_>) -> Result<NormalisedDocument, IntakeError> {
         let hint = "`cresset alert send` writes a valid alert";
-        let alert =
-            read(&text, Alert::faults).map_err(|faults| IntakeError::new(format!("invalid alert: {faults}"), hint))?;
+        let alert = parse_local_document(&text, Alert::faults)
+            .map_err(|faults| IntakeError::new(format!("invalid alert: {faults}"), hint))?;
         // Publishing from a file would skip the checks that an early warning needs before it goes to external addresses.
         if alert.warns_of.is_some() {
             let hint = "`cresset alert early-warning` prepares one";
@@ -84,13 +84,13 @@ impl Format for AlertFormat {
     }
 
     fn parse_all(&self, native: &[u8]) -> Result<Vec<ParsedObject>, ParseError> {
-        let alert = read(native, Alert::faults).map_err(|_| invalid("alert"))?;
+        let alert = parse_local_document(native, Alert::faults).map_err(|_| invalid_document_error("alert"))?;
         let handling = HandlingRules { exercise: alert.exercise, ..HandlingRules::new(alert.tlp) };
-        parse(native, ALERT_MEDIA_TYPE, (&alert.id, alert.version), handling)
+        split_into_units(native, ALERT_MEDIA_TYPE, (&alert.id, alert.version), handling)
     }
 
     fn rebuild(&self, view: &VerifiedView) -> Result<Vec<u8>, RebuildError> {
-        rebuild_if(view, Alert::from_view(view).is_some())
+        rebuild_if_valid(view, Alert::from_view(view).is_some())
     }
 
     fn losses(&self, _: &VerifiedView) -> Vec<Loss> {
@@ -121,13 +121,13 @@ impl Format for MessageFormat {
     }
 
     fn parse_all(&self, native: &[u8]) -> Result<Vec<ParsedObject>, ParseError> {
-        let message = read(native, Message::faults).map_err(|_| invalid("message"))?;
+        let message = parse_local_document(native, Message::faults).map_err(|_| invalid_document_error("message"))?;
         let handling = HandlingRules { exercise: message.exercise, ..HandlingRules::new(message.tlp) };
-        parse(native, MESSAGE_MEDIA_TYPE, (&message.id, 1), handling)
+        split_into_units(native, MESSAGE_MEDIA_TYPE, (&message.id, 1), handling)
     }
 
     fn rebuild(&self, view: &VerifiedView) -> Result<Vec<u8>, RebuildError> {
-        rebuild_if(view, Message::from_view(view).is_some())
+        rebuild_if_valid(view, Message::from_view(view).is_some())
     }
 
     fn losses(&self, _: &VerifiedView) -> Vec<Loss> {
@@ -139,12 +139,15 @@ impl Format for MessageFormat {
     }
 }
 
-fn invalid(format: &'static str) -> ParseError {
+fn invalid_document_error(format: &'static str) -> ParseError {
     ParseError::NotThisFormat { format, reason: "a field is missing, unknown or invalid" }
 }
 
 /// Parses a locally written document. Unknown fields are rejected, because they would be shared unchecked.
-fn read<T: Serialize + DeserializeOwned>(native: &[u8], faults: fn(&T) -> FieldErrors) -> Result<T, FieldErrors> {
+fn parse_local_document<T: Serialize + DeserializeOwned>(
+    native: &[u8],
+    faults: fn(&T) -> FieldErrors,
+) -> Result<T, FieldErrors> {
     if native.len() > DOCUMENT_BYTES_MAX {
         return Err(FieldErrors::of("document", format!("has more than {DOCUMENT_BYTES_MAX} bytes")));
     }
@@ -154,23 +157,23 @@ fn read<T: Serialize + DeserializeOwned>(native: &[u8], faults: fn(&T) -> FieldE
     let stated: Value = serde_json::from_slice(native).map_err(unreadable)?;
 
     let mut faults = faults(&document);
-    if let Some(key) = unknown_key(&stated, &serde_json::to_value(&document).map_err(unreadable)?) {
+    if let Some(key) = find_unknown_key(&stated, &serde_json::to_value(&document).map_err(unreadable)?) {
         faults.add("document", format!("unknown field `{}`", key.escape_debug().take(40).collect::<String>()));
     }
     faults.into_result().map(|()| document)
 }
 
 /// Finds a non-empty field of `stated` that deserialisation dropped.
-fn unknown_key<'v>(stated: &'v Value, known: &Value) -> Option<&'v str> {
+fn find_unknown_key<'v>(stated: &'v Value, known: &Value) -> Option<&'v str> {
     stated.as_object()?.iter().find_map(|(key, value)| match known.get(key) {
-        Some(known) => unknown_key(value, known),
+        Some(known) => find_unknown_key(value, known),
         None if value.is_null() || *value == false || *value == "" => None,
         None => value.as_array().is_none_or(|list| !list.is_empty()).then_some(key.as_str()),
     })
 }
 
 /// Splits a valid alert or message into the units of one object, all marked with `handling`.
-fn parse(
+fn split_into_units(
     native: &[u8],
     media_type: &'static str,
     (id, version): (&str, u64),
@@ -196,7 +199,7 @@ fn parse(
 }
 
 /// An invalid document from another hub fails here, and so waits for review instead of being stored unseen.
-fn rebuild_if(view: &VerifiedView, is_valid: bool) -> Result<Vec<u8>, RebuildError> {
+fn rebuild_if_valid(view: &VerifiedView, is_valid: bool) -> Result<Vec<u8>, RebuildError> {
     match json::rebuild(view.units())?.finish() {
         None => Ok(b"{}".to_vec()),
         Some(document) if is_valid => Ok(document),
@@ -204,14 +207,14 @@ fn rebuild_if(view: &VerifiedView, is_valid: bool) -> Result<Vec<u8>, RebuildErr
     }
 }
 
-fn document_of<T: DeserializeOwned>(view: &VerifiedView, media_type: &str) -> Option<T> {
+fn read_document<T: DeserializeOwned>(view: &VerifiedView, media_type: &str) -> Option<T> {
     check_media_type(view, media_type).ok()?;
     let document = json::rebuild(view.units()).ok()?.finish().filter(|text| text.len() <= DOCUMENT_BYTES_MAX)?;
     serde_json::from_slice(&document).ok()
 }
 
 /// The strictest TLP of a view, and whether it is part of an exercise.
-fn label_of(view: &VerifiedView) -> Option<(Tlp, bool)> {
+fn read_tlp_and_exercise(view: &VerifiedView) -> Option<(Tlp, bool)> {
     let markings = || view.units().markings();
     Some((markings().map(|marking| marking.tlp).max()?, markings().any(|marking| marking.exercise)))
 }

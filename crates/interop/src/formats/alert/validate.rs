@@ -61,7 +61,7 @@ impl FieldErrors {
         }
     }
 
-    fn text(&mut self, field: &str, text: &str, chars_max: usize) {
+    fn check_text(&mut self, field: &str, text: &str, chars_max: usize) {
         let chars = text.chars().count();
         if chars > chars_max {
             self.add(field, format!("has {chars} characters; at most {chars_max} are allowed"));
@@ -70,12 +70,12 @@ impl FieldErrors {
         self.require(field, !text.contains(is_control), "must not contain control characters");
     }
 
-    pub(crate) fn line(&mut self, field: &str, text: &str, chars_max: usize) {
-        self.text(field, text, chars_max);
+    pub(crate) fn check_line(&mut self, field: &str, text: &str, chars_max: usize) {
+        self.check_text(field, text, chars_max);
         self.require(field, !text.contains(['\n', '\r']), "must be one line");
     }
 
-    fn list(&mut self, field: &str, members: &[String], is_valid: impl Fn(&str) -> bool, expected: &str) {
+    fn check_list(&mut self, field: &str, members: &[String], is_valid: impl Fn(&str) -> bool, expected: &str) {
         if members.len() > LIST_MAX {
             self.add(field, format!("has {} entries; at most {LIST_MAX} are allowed", members.len()));
         }
@@ -85,7 +85,7 @@ impl FieldErrors {
         }
     }
 
-    pub(crate) fn uuid(&mut self, field: &str, text: Option<&str>) {
+    pub(crate) fn check_uuid(&mut self, field: &str, text: Option<&str>) {
         self.require(field, text.is_none_or(is_uuid), "must be a UUID");
     }
 }
@@ -100,12 +100,12 @@ impl fmt::Display for FieldErrors {
 impl Alert {
     /// Validates an outgoing alert.
     pub fn faults(&self) -> FieldErrors {
-        let mut faults = self.faults_as_received();
+        let mut faults = self.validate_received();
         faults.require("title", !self.title.trim().is_empty(), "must not be empty");
         faults.require("aware_at", self.aware_at.is_some(), "is required");
 
         let expected = format!("one of {}", SECTORS.join(", "));
-        faults.list("sectors", &self.sectors, |sector| SECTORS.contains(&sector), &expected);
+        faults.check_list("sectors", &self.sectors, |sector| SECTORS.contains(&sector), &expected);
 
         let is_early_warning = self.kind == AlertKind::EarlyWarning;
         faults.require(
@@ -125,33 +125,33 @@ impl Alert {
     }
 
     /// Validates a received alert leniently: policy may have removed fields, and a later release may know more sectors.
-    pub(super) fn faults_as_received(&self) -> FieldErrors {
+    pub(super) fn validate_received(&self) -> FieldErrors {
         let mut faults = FieldErrors::default();
-        faults.uuid("id", Some(&self.id));
+        faults.check_uuid("id", Some(&self.id));
         faults.require("version", self.version > 0, "starts at 1");
 
-        faults.line("title", &self.title, TITLE_CHARS_MAX);
-        faults.text("description", &self.description, TEXT_CHARS_MAX);
-        faults.text("note", &self.note, TEXT_CHARS_MAX);
+        faults.check_line("title", &self.title, TITLE_CHARS_MAX);
+        faults.check_text("description", &self.description, TEXT_CHARS_MAX);
+        faults.check_text("note", &self.note, TEXT_CHARS_MAX);
 
-        faults.list("sectors", &self.sectors, is_sector_name, &format!("one of {}", SECTORS.join(", ")));
-        faults.list("countries", &self.countries, is_country_code, "two letters, such as EE");
+        faults.check_list("sectors", &self.sectors, is_sector_name, &format!("one of {}", SECTORS.join(", ")));
+        faults.check_list("countries", &self.countries, is_country_code, "two letters, such as EE");
 
-        faults.list("related", &self.related, is_uuid, "the UUID of an object");
-        faults.uuid("warns_of", self.warns_of.as_deref());
+        faults.check_list("related", &self.related, is_uuid, "the UUID of an object");
+        faults.check_uuid("warns_of", self.warns_of.as_deref());
 
         // An absent time passes, because `None` sorts before every `Some`.
         faults.require("aware_at", self.aware_at <= Some(TIME_MAX), "must be in POSIX seconds");
         faults.require("acknowledge_by", self.acknowledge_by <= Some(TIME_MAX), "must be in POSIX seconds");
 
         if let Some(SensorReport { kind, asset, geometry, imagery }) = &self.sensor {
-            faults.line("sensor.kind", kind, TITLE_CHARS_MAX);
-            faults.line("sensor.asset", asset, TITLE_CHARS_MAX);
-            if let Some(reason) = geometry.as_ref().and_then(|geometry| geometry.fault()) {
+            faults.check_line("sensor.kind", kind, TITLE_CHARS_MAX);
+            faults.check_line("sensor.asset", asset, TITLE_CHARS_MAX);
+            if let Some(reason) = geometry.as_ref().and_then(|geometry| geometry.find_fault()) {
                 faults.add("sensor.geometry", reason);
             }
             let is_reference = |text: &str| text.len() <= REFERENCE_CHARS_MAX && !text.contains(char::is_control);
-            faults.list("sensor.imagery", imagery, is_reference, "one line of at most 2,048 bytes");
+            faults.check_list("sensor.imagery", imagery, is_reference, "one line of at most 2,048 bytes");
         }
         faults
     }
@@ -160,7 +160,7 @@ impl Alert {
 impl Message {
     /// Validates an outgoing message.
     pub fn faults(&self) -> FieldErrors {
-        let mut faults = self.faults_as_received();
+        let mut faults = self.validate_received();
         faults.require("text", self.is_receipt() || !self.text.trim().is_empty(), "must not be empty");
         faults
     }
@@ -170,15 +170,15 @@ impl Message {
         matches!(self.kind, MessageKind::Receipt | MessageKind::Acknowledgement)
     }
 
-    pub(super) fn faults_as_received(&self) -> FieldErrors {
+    pub(super) fn validate_received(&self) -> FieldErrors {
         let mut faults = FieldErrors::default();
-        faults.uuid("id", Some(&self.id));
-        faults.uuid("about", self.about.as_deref());
-        faults.uuid("unit", self.unit.as_deref());
+        faults.check_uuid("id", Some(&self.id));
+        faults.check_uuid("about", self.about.as_deref());
+        faults.check_uuid("unit", self.unit.as_deref());
         faults.require("about", self.about.is_some() || self.kind == MessageKind::Request, "is required");
         faults.require("unit", self.unit.is_none() || self.about.is_some(), "requires the field `about`");
         faults.require("at", self.at <= TIME_MAX, "must be in POSIX seconds");
-        faults.text("text", &self.text, TEXT_CHARS_MAX);
+        faults.check_text("text", &self.text, TEXT_CHARS_MAX);
         faults.require("text", !self.is_receipt() || self.text.is_empty(), "must be empty in an acknowledgement");
         faults
     }

@@ -63,7 +63,7 @@ impl Format for AttachmentFormat {
     /// Splits a manifest into the units of one object, and warns that the attached content is not inspected.
     fn parse_all(&self, native: &[u8]) -> Result<Vec<ParsedObject>, ParseError> {
         let reason = "a field is missing, unknown or invalid";
-        let manifest = read(native).ok_or(ParseError::NotThisFormat { format: "attachment", reason })?;
+        let manifest = parse_manifest(native).ok_or(ParseError::NotThisFormat { format: "attachment", reason })?;
         let marking = Marking::stated(HandlingRules::new(manifest.tlp))?;
 
         let is_telemetry = manifest.description.kind.is_telemetry();
@@ -131,7 +131,7 @@ impl Format for AttachmentFormat {
 }
 
 /// Reads exactly what [`Manifest::document`] writes.
-fn read(native: &[u8]) -> Option<Manifest> {
+fn parse_manifest(native: &[u8]) -> Option<Manifest> {
     if native.len() > DOCUMENT_BYTES_MAX {
         return None;
     }

@@ -69,18 +69,18 @@ pub struct AttachmentDescription {
 impl AttachmentDescription {
     /// Validates a description before publishing.
     pub fn faults(&self) -> FieldErrors {
-        let mut faults = self.faults_as_received();
+        let mut faults = self.validate_received();
         faults.require("title", !self.title.trim().is_empty(), "must not be empty");
         faults.require("name", !self.name.trim().is_empty(), "must not be empty");
         faults
     }
 
     /// Validates a received description. Its title and name may be empty, because policy can remove them.
-    fn faults_as_received(&self) -> FieldErrors {
+    fn validate_received(&self) -> FieldErrors {
         let mut faults = FieldErrors::default();
-        faults.line("title", &self.title, TITLE_CHARS_MAX);
+        faults.check_line("title", &self.title, TITLE_CHARS_MAX);
 
-        faults.line("name", &self.name, NAME_BYTES_MAX);
+        faults.check_line("name", &self.name, NAME_BYTES_MAX);
         if self.name.len() > NAME_BYTES_MAX {
             faults.add("name", format!("has {} bytes; at most {NAME_BYTES_MAX} are allowed", self.name.len()));
         }
@@ -93,10 +93,10 @@ impl AttachmentDescription {
             "must be a media type without parameters, such as image/tiff",
         );
 
-        faults.uuid("about", self.about.as_deref());
+        faults.check_uuid("about", self.about.as_deref());
         faults.require("recorded_at", self.recorded_at <= Some(TIME_MAX), "must be in POSIX seconds");
-        faults.line("licence", self.licence.as_deref().unwrap_or_default(), TITLE_CHARS_MAX);
-        if let Some(reason) = self.geometry.as_ref().and_then(Geometry::fault) {
+        faults.check_line("licence", self.licence.as_deref().unwrap_or_default(), TITLE_CHARS_MAX);
+        if let Some(reason) = self.geometry.as_ref().and_then(Geometry::find_fault) {
             faults.add("geometry", reason);
         }
         faults
@@ -139,17 +139,17 @@ impl Manifest {
     /// Validates a manifest before publishing.
     pub fn faults(&self) -> FieldErrors {
         let mut faults = self.description.faults();
-        faults.0.extend(self.content_faults().0);
+        faults.0.extend(self.validate_size_and_hash().0);
         faults.require("sha256", !self.sha256.is_empty(), "is required");
         faults
     }
 
     /// Validates a received manifest. Its title, name and hash may be missing, because policy can remove them.
     pub(super) fn is_valid_as_received(&self) -> bool {
-        self.description.faults_as_received().0.is_empty() && self.content_faults().0.is_empty()
+        self.description.validate_received().0.is_empty() && self.validate_size_and_hash().0.is_empty()
     }
 
-    fn content_faults(&self) -> FieldErrors {
+    fn validate_size_and_hash(&self) -> FieldErrors {
         let mut faults = FieldErrors::default();
         faults.require("size", self.size > 0, "the file is empty");
         if self.size > ATTACHMENT_BYTES_MAX {

@@ -29,11 +29,11 @@ pub(super) static BUILT_IN: LazyLock<GuardIndex> = LazyLock::new(|| {
     let mut unpacked = String::new();
     // Cannot fail: the data is compiled in, and a test checks its last section.
     let _ = GzDecoder::new(FROM_WARNING_LISTS).read_to_string(&mut unpacked);
-    index(&[CURATED, SHARED, &unpacked])
+    build_index(&[CURATED, SHARED, &unpacked])
 });
 
 /// Government, bank and CERT sites. They are kept out of `BUILT_IN`, so that warning lists can also protect their URLs.
-pub(super) static NATIONAL: LazyLock<GuardIndex> = LazyLock::new(|| index(&[NATIONAL_SITES, WIKIDATA_BANKS]));
+pub(super) static NATIONAL: LazyLock<GuardIndex> = LazyLock::new(|| build_index(&[NATIONAL_SITES, WIKIDATA_BANKS]));
 
 /// The raw data, hashed into the guard's cache key.
 pub(super) const SOURCES: [&[u8]; 5] =
@@ -41,22 +41,22 @@ pub(super) const SOURCES: [&[u8]; 5] =
 
 /// Indexes the built-in data files. A heading such as `[resolvers]` sets the category and scope of the entries
 /// below it.
-fn index(files: &[&str]) -> GuardIndex {
+fn build_index(files: &[&str]) -> GuardIndex {
     let mut index = GuardIndex::default();
     let mut scope = GuardScope::Host;
     let mut is_shared = false;
 
     for line in files.iter().flat_map(|file| file.lines()).filter(|line| !line.starts_with('#')) {
-        if let Some((category, section_scope)) = section(line) {
+        if let Some((category, section_scope)) = parse_section_heading(line) {
             scope = section_scope;
             is_shared = category == BenignCategory::SharedHosting;
-            index.begin(category);
+            index.begin_category(category);
             continue;
         }
 
         // `?` tells maintainers that no public data confirms an entry.
         for entry in line.split_whitespace().map(|entry| entry.trim_end_matches('?')) {
-            if let Some(network) = network(entry) {
+            if let Some(network) = parse_network(entry) {
                 index.add_network(network);
             } else if entry.contains('.') || scope == GuardScope::TreeAndUrls {
                 index.add_name(entry, scope, is_shared);
@@ -69,7 +69,7 @@ fn index(files: &[&str]) -> GuardIndex {
     index.finish()
 }
 
-fn section(line: &str) -> Option<(BenignCategory, GuardScope)> {
+fn parse_section_heading(line: &str) -> Option<(BenignCategory, GuardScope)> {
     Some(match line {
         "[special-purpose]" => (BenignCategory::SpecialPurpose, GuardScope::TreeAndUrls),
         "[root-servers]" => (BenignCategory::RootServer, GuardScope::Tree),
@@ -88,7 +88,7 @@ fn section(line: &str) -> Option<(BenignCategory, GuardScope)> {
     })
 }
 
-pub(super) fn network(text: &str) -> Option<IpNet> {
+pub(super) fn parse_network(text: &str) -> Option<IpNet> {
     if text.contains('/') { text.parse().ok() } else { text.parse::<IpAddr>().ok().map(IpNet::from) }
 }
 
@@ -104,7 +104,7 @@ mod tests {
             }
         }
         for line in [NATIONAL_SITES, WIKIDATA_BANKS, SHARED].into_iter().flat_map(str::lines) {
-            assert_eq!(section(line).is_some(), line.starts_with('['), "{line}");
+            assert_eq!(parse_section_heading(line).is_some(), line.starts_with('['), "{line}");
         }
     }
 }

@@ -56,15 +56,15 @@ impl SiteChecker {
 
     /// Checks the next site.
     pub fn check(&mut self, site: &Observable) -> Result<(), SiteError> {
-        count(&mut self.sites, SITES_MAX, "sites")?;
+        count_against_limit(&mut self.sites, SITES_MAX, "sites")?;
         match site {
-            Observable::Domain(name) => self.domain(name.as_str()),
-            other => self.network(other.network().ok_or(SiteError::NotASite)?),
+            Observable::Domain(name) => self.check_domain(name.as_str()),
+            other => self.check_network(other.to_network().ok_or(SiteError::NotASite)?),
         }
     }
 
     /// Checks that a domain belongs to one organisation, and is not for another member state to declare.
-    fn domain(&mut self, name: &str) -> Result<(), SiteError> {
+    fn check_domain(&mut self, name: &str) -> Result<(), SiteError> {
         if suffix_len(name) >= name.len() {
             return Err(SiteError::Shared(BenignCategory::PublicSuffix));
         }
@@ -72,7 +72,7 @@ impl SiteChecker {
         // Look up a dummy subdomain, because the index reports shared hosting only for subdomains of the hosting domain.
         let subdomain = format!("_.{name}");
         let mut matches = NameMatches::default();
-        BUILT_IN.name(&subdomain, &mut matches);
+        BUILT_IN.match_name(&subdomain, &mut matches);
         if matches.shared_len == name.len() {
             return Err(SiteError::Shared(BenignCategory::SharedHosting));
         }
@@ -89,22 +89,26 @@ impl SiteChecker {
             return Err(SiteError::OtherState);
         }
 
-        count(&mut self.other_domains, OTHER_DOMAINS_MAX, "domains outside its country's top-level domain")
+        count_against_limit(
+            &mut self.other_domains,
+            OTHER_DOMAINS_MAX,
+            "domains outside its country's top-level domain",
+        )
     }
 
-    fn network(&mut self, network: IpNet) -> Result<(), SiteError> {
+    fn check_network(&mut self, network: IpNet) -> Result<(), SiteError> {
         let shortest = if matches!(network, IpNet::V4(_)) { IPV4_PREFIX_MIN } else { IPV6_PREFIX_MIN };
         if network.prefix_len() < shortest {
             return Err(SiteError::TooWide(shortest));
         }
-        if BUILT_IN.network(network).is_some_and(|reason| reason.category == BenignCategory::SpecialPurpose) {
+        if BUILT_IN.find_network(network).is_some_and(|reason| reason.category == BenignCategory::SpecialPurpose) {
             return Err(SiteError::Shared(BenignCategory::SpecialPurpose));
         }
-        count(&mut self.networks, NETWORKS_MAX, "addresses and networks")
+        count_against_limit(&mut self.networks, NETWORKS_MAX, "addresses and networks")
     }
 }
 
-fn count(counter: &mut usize, limit: usize, what: &'static str) -> Result<(), SiteError> {
+fn count_against_limit(counter: &mut usize, limit: usize, what: &'static str) -> Result<(), SiteError> {
     *counter += 1;
     if *counter > limit { Err(SiteError::TooMany(limit, what)) } else { Ok(()) }
 }
@@ -117,7 +121,7 @@ impl RefusedSites {
     /// Builds an index of the sites.
     pub fn new(sites: impl IntoIterator<Item = Observable>) -> Self {
         let mut index = GuardIndex::default();
-        index.begin(BenignCategory::Operator);
+        index.begin_category(BenignCategory::Operator);
         sites.into_iter().for_each(|site| index.add(&site, GuardScope::Tree));
         Self(index.finish())
     }
@@ -127,10 +131,10 @@ impl RefusedSites {
         match site {
             Observable::Domain(name) => {
                 let mut matches = NameMatches::default();
-                self.0.name(name.as_str(), &mut matches);
+                self.0.match_name(name.as_str(), &mut matches);
                 matches.exact.is_some() || matches.parent.is_some()
             }
-            other => other.network().is_some_and(|network| self.0.network(network).is_some()),
+            other => other.to_network().is_some_and(|network| self.0.find_network(network).is_some()),
         }
     }
 }

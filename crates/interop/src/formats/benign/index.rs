@@ -67,7 +67,7 @@ pub(super) struct NameMatches<'a> {
 
 impl GuardIndex {
     /// Sets the category of the entries that follow.
-    pub(super) fn begin(&mut self, category: BenignCategory) {
+    pub(super) fn begin_category(&mut self, category: BenignCategory) {
         self.categories.push(category);
     }
 
@@ -78,14 +78,14 @@ impl GuardIndex {
             Observable::Network(network) => self.add_network(*network),
             Observable::Domain(name) => self.add_name(name.as_str(), scope, false),
             other => {
-                self.others.insert(other.clone(), self.current());
+                self.others.insert(other.clone(), self.current_category());
             }
         }
     }
 
     /// Adds a name in DNS form, which may be a top-level domain.
     pub(super) fn add_name(&mut self, name: &str, scope: GuardScope, is_shared: bool) {
-        let category = self.current();
+        let category = self.current_category();
         for suffix in suffixes(name) {
             let (scope, is_shared) =
                 if suffix.len() == name.len() { (scope, is_shared) } else { (GuardScope::Parent, false) };
@@ -103,7 +103,12 @@ impl GuardIndex {
     pub(super) fn add_network(&mut self, network: IpNet) {
         let first = network.network();
         let last = network.broadcast();
-        self.networks.push(GuardedNetwork { first, last, prefix_len: network.prefix_len(), category: self.current() });
+        self.networks.push(GuardedNetwork {
+            first,
+            last,
+            prefix_len: network.prefix_len(),
+            category: self.current_category(),
+        });
     }
 
     /// Sorts the networks, and drops those inside others. Two CIDR blocks are either disjoint or nested.
@@ -115,23 +120,23 @@ impl GuardIndex {
     }
 
     /// Finds an entry that overlaps a network.
-    pub(super) fn network(&self, network: IpNet) -> Option<BenignReason> {
+    pub(super) fn find_network(&self, network: IpNet) -> Option<BenignReason> {
         let first = network.network();
         let last = network.broadcast();
         let before = self.networks.partition_point(|entry| entry.first <= last).checked_sub(1)?;
         let entry = self.networks.get(before).filter(|entry| entry.last >= first)?;
         let category = self.categories.get(entry.category as usize)?;
         Some(match entry.prefix_len.cmp(&network.prefix_len()) {
-            std::cmp::Ordering::Equal => BenignReason::same(category.clone()),
+            std::cmp::Ordering::Equal => BenignReason::from_equal_entry(category.clone()),
             std::cmp::Ordering::Less => {
-                BenignReason::within(category, format_args!("{}/{}", entry.first, entry.prefix_len))
+                BenignReason::from_enclosing_entry(category, format_args!("{}/{}", entry.first, entry.prefix_len))
             }
-            std::cmp::Ordering::Greater => BenignReason::contains(category),
+            std::cmp::Ordering::Greater => BenignReason::from_contained_entry(category),
         })
     }
 
     /// Adds the entries for a name and its parents to `matches`. Among equals, an earlier index wins.
-    pub(super) fn name<'a>(&'a self, name: &'a str, matches: &mut NameMatches<'a>) {
+    pub(super) fn match_name<'a>(&'a self, name: &'a str, matches: &mut NameMatches<'a>) {
         // Walk down from the top-level domain. The index holds all parents of its names, so the first miss is
         // final.
         for suffix in suffixes(name) {
@@ -168,11 +173,11 @@ impl GuardIndex {
     }
 
     /// Finds a value that is neither a name nor a network.
-    pub(super) fn other(&self, value: &Observable) -> Option<BenignReason> {
-        self.categories.get(*self.others.get(value)? as usize).cloned().map(BenignReason::same)
+    pub(super) fn find_other_value(&self, value: &Observable) -> Option<BenignReason> {
+        self.categories.get(*self.others.get(value)? as usize).cloned().map(BenignReason::from_equal_entry)
     }
 
-    fn current(&self) -> u32 {
+    fn current_category(&self) -> u32 {
         self.categories.len().saturating_sub(1) as u32
     }
 }

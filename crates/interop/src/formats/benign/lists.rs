@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use sha2::{Digest, Sha256};
 
-use super::builtin::network;
+use super::builtin::parse_network;
 use super::index::{GuardIndex, GuardScope};
 use super::reason::{BenignCategory, BenignReason};
 use crate::formats::misp::warninglist::{ListKind, WarningList, WarningLists};
@@ -38,7 +38,7 @@ enum ListedValueKind {
 impl ListedValueKind {
     const ALL: [Self; 5] = [Self::Network, Self::Name, Self::Url, Self::Mailbox, Self::Digest];
 
-    fn of(value: &Observable) -> Option<Self> {
+    fn from_observable(value: &Observable) -> Option<Self> {
         Some(match value {
             Observable::Address(_) | Observable::Network(_) => Self::Network,
             Observable::Domain(_) => Self::Name,
@@ -50,7 +50,7 @@ impl ListedValueKind {
     }
 
     /// Whether the list applies to any MISP type of this kind. The exact type is unknown, since block lists carry only values.
-    fn is_in(self, list: &WarningList) -> bool {
+    fn is_covered_by(self, list: &WarningList) -> bool {
         let prefixes: &[&str] = match self {
             Self::Network => &["ip"],
             Self::Name => &["domain", "hostname"],
@@ -69,16 +69,16 @@ impl IndexedLists {
         let mut index = GuardIndex::default();
         let mut digest = Sha256::new();
         for list in lists.iter() {
-            index.begin(BenignCategory::WarningList(list.name.as_str().into()));
-            add(&mut index, list);
+            index.begin_category(BenignCategory::WarningList(list.name.as_str().into()));
+            index_list(&mut index, list);
             digest.update(list.digest());
         }
 
         let unindexed = ListedValueKind::ALL.map(|kind| {
             let needs_direct_search = |list: &&Arc<WarningList>| match list.kind {
-                ListKind::Substring | ListKind::Regex => kind.is_in(list),
+                ListKind::Substring | ListKind::Regex => kind.is_covered_by(list),
                 ListKind::String => {
-                    !matches!(kind, ListedValueKind::Network | ListedValueKind::Name) && kind.is_in(list)
+                    !matches!(kind, ListedValueKind::Network | ListedValueKind::Name) && kind.is_covered_by(list)
                 }
                 ListKind::Hostname | ListKind::Cidr => false,
             };
@@ -95,22 +95,23 @@ impl IndexedLists {
 
     /// Finds a value among the entries that are not in the index.
     pub(super) fn find(&self, value: &Observable) -> Option<BenignReason> {
-        let lists = self.unindexed.get(ListedValueKind::of(value)? as usize).filter(|lists| !lists.is_empty())?;
-        WarningList::first_with_text(lists, value.to_string()).map(reason)
+        let lists =
+            self.unindexed.get(ListedValueKind::from_observable(value)? as usize).filter(|lists| !lists.is_empty())?;
+        WarningList::first_with_text(lists, value.to_string()).map(reason_for_list)
     }
 
     /// Finds a file name, user agent or other text by MISP's rules.
     pub(super) fn find_text(&self, type_name: &str, value: &str) -> Option<BenignReason> {
-        self.lists.find(type_name, value).first().map(|listed| reason(listed.list))
+        self.lists.find(type_name, value).first().map(|listed| reason_for_list(listed.list))
     }
 }
 
-fn reason(list: &WarningList) -> BenignReason {
-    BenignReason::same(BenignCategory::WarningList(list.name.as_str().into()))
+fn reason_for_list(list: &WarningList) -> BenignReason {
+    BenignReason::from_equal_entry(BenignCategory::WarningList(list.name.as_str().into()))
 }
 
 /// Adds the networks and domain names of a warning list to the index.
-fn add(index: &mut GuardIndex, list: &WarningList) {
+fn index_list(index: &mut GuardIndex, list: &WarningList) {
     // Rankings and lists of hosting services get a narrow scope, or they would protect phishing pages hosted there.
     // Only its title tells such a list apart.
     let title = list.name.to_lowercase();
@@ -118,7 +119,7 @@ fn add(index: &mut GuardIndex, list: &WarningList) {
     let scope = match list.kind {
         ListKind::Hostname if is_shared => GuardScope::Host,
         ListKind::Hostname if title.starts_with("top ") => GuardScope::Site,
-        ListKind::Hostname if ListedValueKind::Url.is_in(list) => GuardScope::TreeAndUrls,
+        ListKind::Hostname if ListedValueKind::Url.is_covered_by(list) => GuardScope::TreeAndUrls,
         ListKind::Hostname => GuardScope::Tree,
         _ => GuardScope::Host,
     };
@@ -127,10 +128,10 @@ fn add(index: &mut GuardIndex, list: &WarningList) {
         index.add_network(network);
     }
 
-    let has_networks = ListedValueKind::Network.is_in(list);
-    let has_names = ListedValueKind::Name.is_in(list);
+    let has_networks = ListedValueKind::Network.is_covered_by(list);
+    let has_names = ListedValueKind::Name.is_covered_by(list);
     for entry in list.texts() {
-        if let Some(network) = network(entry) {
+        if let Some(network) = parse_network(entry) {
             if has_networks {
                 index.add_network(network);
             }

@@ -25,7 +25,9 @@ use self::index::{GuardIndex, GuardScope, NameMatches};
 use crate::formats::indicator::{Indicator, RULE_TYPES};
 use crate::formats::misp::default_category;
 use crate::formats::misp::warninglist::WarningLists;
-use crate::values::observable::{DomainName, Host, Observable, WebAddress, refanged, stated, values_in};
+use crate::values::observable::{
+    DomainName, Host, Observable, WebAddress, clean_and_refang, parse_typed_value, values_in,
+};
 
 pub use declared::{RefusedSites, SITES_MAX, SiteChecker, SiteError};
 pub use lists::IndexedLists;
@@ -86,7 +88,7 @@ impl Guard {
             (own, BenignCategory::Own, GuardScope::Tree),
             (constituents, BenignCategory::Own, GuardScope::Site),
         ] {
-            local.begin(category);
+            local.begin_category(category);
             for entry in entries {
                 local.add(entry, scope);
             }
@@ -94,7 +96,7 @@ impl Guard {
 
         let mut declared = GuardIndex::default();
         for (hub, sites) in declarations.iter().filter(|(_, sites)| !sites.is_empty()) {
-            declared.begin(BenignCategory::Declared(hub.as_str().into()));
+            declared.begin_category(BenignCategory::Declared(hub.as_str().into()));
             for site in sites {
                 declared.add(site, GuardScope::Site);
             }
@@ -128,13 +130,15 @@ impl Guard {
     /// Why a value must be kept off block lists; `None` if it may be blocked.
     pub fn check(&self, value: &Observable) -> Option<BenignReason> {
         let reason = match value {
-            Observable::Address(address) => self.network((*address).into()),
-            Observable::Network(network) => self.network(*network),
-            Observable::Domain(name) => self.name(name.as_str()),
-            Observable::Service(host, _) => self.host(host),
-            Observable::Url(url) => self.other(value).or_else(|| self.url(url)),
-            Observable::Mailbox(mailbox) => self.other(value).or_else(|| self.mail_domain(mailbox.domain().as_str())),
-            Observable::Digest(_) | Observable::FuzzyHash(_) => self.other(value),
+            Observable::Address(address) => self.check_network((*address).into()),
+            Observable::Network(network) => self.check_network(*network),
+            Observable::Domain(name) => self.check_name(name.as_str()),
+            Observable::Service(host, _) => self.check_host(host),
+            Observable::Url(url) => self.check_other_value(value).or_else(|| self.check_url(url)),
+            Observable::Mailbox(mailbox) => {
+                self.check_other_value(value).or_else(|| self.check_mail_domain(mailbox.domain().as_str()))
+            }
+            Observable::Digest(_) | Observable::FuzzyHash(_) => self.check_other_value(value),
             _ => None,
         };
 
@@ -182,7 +186,8 @@ impl Guard {
             Some(_) => MispSchema::type_named(&unit.type_name),
             None => schema.value_type(unit).unwrap_or(ValueType::of(ValueKind::Other)),
         };
-        let mut values = wildcard_parent(&unit.type_name, &value).into_iter().chain(stated(value_type, &value));
+        let mut values =
+            wildcard_parent(&unit.type_name, &value).into_iter().chain(parse_typed_value(value_type, &value));
         values.find_map(|value| self.check(&value).map(|reason| (value, reason)))
     }
 
@@ -190,87 +195,89 @@ impl Guard {
         [&*NATIONAL, &*BUILT_IN, &self.local, &self.lists.index, &self.declared]
     }
 
-    fn other(&self, value: &Observable) -> Option<BenignReason> {
-        self.indexes().into_iter().find_map(|index| index.other(value))
+    fn check_other_value(&self, value: &Observable) -> Option<BenignReason> {
+        self.indexes().into_iter().find_map(|index| index.find_other_value(value))
     }
 
-    fn host(&self, host: &Host) -> Option<BenignReason> {
-        self.check(&Observable::from(host.clone())).map(|reason| reason.of_host(host))
+    fn check_host(&self, host: &Host) -> Option<BenignReason> {
+        self.check(&Observable::from(host.clone())).map(|reason| reason.inherit_from_host(host))
     }
 
-    fn network(&self, network: IpNet) -> Option<BenignReason> {
+    fn check_network(&self, network: IpNet) -> Option<BenignReason> {
         let shortest = if matches!(network, IpNet::V4(_)) { IPV4_PREFIX_MIN } else { IPV6_PREFIX_MIN };
         let reason = match network.prefix_len() < shortest {
-            true => BenignReason::same(BenignCategory::WideNetwork),
-            false => self.indexes().into_iter().find_map(|index| index.network(network))?,
+            true => BenignReason::from_equal_entry(BenignCategory::WideNetwork),
+            false => self.indexes().into_iter().find_map(|index| index.find_network(network))?,
         };
-        if self.allows(network) { self.local.network(network) } else { Some(reason) }
+        if self.is_network_allowed(network) { self.local.find_network(network) } else { Some(reason) }
     }
 
-    fn allows(&self, network: IpNet) -> bool {
+    fn is_network_allowed(&self, network: IpNet) -> bool {
         self.allowed_networks.iter().any(|allowed| allowed.contains(&network))
     }
 
     fn is_in_allowed_network(&self, value: &Observable) -> bool {
-        value.network().is_some_and(|network| self.allows(network))
+        value.to_network().is_some_and(|network| self.is_network_allowed(network))
     }
 
-    fn matches<'a>(&'a self, name: &'a str) -> NameMatches<'a> {
+    fn find_name_matches<'a>(&'a self, name: &'a str) -> NameMatches<'a> {
         let mut matches = NameMatches::default();
-        self.indexes().into_iter().for_each(|index| index.name(name, &mut matches));
+        self.indexes().into_iter().for_each(|index| index.match_name(name, &mut matches));
         matches
     }
 
-    fn name(&self, name: &str) -> Option<BenignReason> {
+    fn check_name(&self, name: &str) -> Option<BenignReason> {
         let suffix_len = suffix_len(name);
         if suffix_len >= name.len() {
-            return Some(BenignReason::same(BenignCategory::PublicSuffix));
+            return Some(BenignReason::from_equal_entry(BenignCategory::PublicSuffix));
         }
-        let NameMatches { exact, parent, site, shared_len, .. } = self.matches(name);
+        let NameMatches { exact, parent, site, shared_len, .. } = self.find_name_matches(name);
 
         // A site does not protect its tenants, whose names lie below a public suffix or shared hosting.
         let site = site.filter(|(site, _)| site.len() > suffix_len.max(shared_len));
         match (exact, parent.or(site)) {
-            (Some((scope, category)), _) if scope > GuardScope::Parent => Some(BenignReason::same(category.clone())),
-            (_, Some((parent, category))) => Some(BenignReason::within(category, parent)),
-            (Some((_, category)), None) => Some(BenignReason::contains(category)),
+            (Some((scope, category)), _) if scope > GuardScope::Parent => {
+                Some(BenignReason::from_equal_entry(category.clone()))
+            }
+            (_, Some((parent, category))) => Some(BenignReason::from_enclosing_entry(category, parent)),
+            (Some((_, category)), None) => Some(BenignReason::from_contained_entry(category)),
             (None, None) => {
                 let suffix = name.strip_prefix("www.").filter(|rest| rest.len() == suffix_len && rest.contains('.'))?;
-                Some(BenignReason::within(&BenignCategory::PublicSuffix, suffix))
+                Some(BenignReason::from_enclosing_entry(&BenignCategory::PublicSuffix, suffix))
             }
         }
     }
 
     /// Protects mailboxes only at the consortium's and the operator's domains, since anybody can have one at `gmail.com`.
-    fn mail_domain(&self, name: &str) -> Option<BenignReason> {
+    fn check_mail_domain(&self, name: &str) -> Option<BenignReason> {
         let mut matches = NameMatches::default();
-        self.local.name(name, &mut matches);
+        self.local.match_name(name, &mut matches);
         let exact = matches.exact.filter(|(scope, _)| *scope >= GuardScope::Tree).map(|(_, category)| (name, category));
-        exact.or(matches.parent).map(|(entry, category)| BenignReason::within(category, entry))
+        exact.or(matches.parent).map(|(entry, category)| BenignReason::from_enclosing_entry(category, entry))
     }
 
     /// Why a URL must be kept off block lists. A root URL is as benign as its host; one with a path can usually be
     /// blocked.
-    fn url(&self, url: &WebAddress) -> Option<BenignReason> {
+    fn check_url(&self, url: &WebAddress) -> Option<BenignReason> {
         let (host, path) = split_host_and_path(url)?;
         let is_root = matches!(path, "" | "/" | "/?");
 
-        let reason = match builtin::network(host) {
+        let reason = match builtin::parse_network(host) {
             Some(address) => {
-                let reason = self.network(address)?;
+                let reason = self.check_network(address)?;
                 if !is_root && reason.category != BenignCategory::SpecialPurpose {
                     return None;
                 }
                 reason
             }
-            None if is_root => self.name(host)?,
+            None if is_root => self.check_name(host)?,
             None => {
-                let (entry, category) = self.matches(host).urls?;
+                let (entry, category) = self.find_name_matches(host).urls?;
                 // A phishing page on a popular host may still be blocked, even if a warning list contains that host.
                 if is_popular_host(host) && *category != BenignCategory::SpecialPurpose {
                     return None;
                 }
-                BenignReason::within(category, entry)
+                BenignReason::from_enclosing_entry(category, entry)
             }
         };
 
@@ -278,7 +285,7 @@ impl Guard {
         if !self.allowed.is_empty() && self.allowed.contains(&Observable::read(host)) {
             return None;
         }
-        Some(reason.of_host(host))
+        Some(reason.inherit_from_host(host))
     }
 }
 
@@ -319,7 +326,7 @@ fn split_host_and_path(url: &WebAddress) -> Option<(&str, &str)> {
 /// Whether the built-in data lists the host, or a site that it belongs to.
 fn is_popular_host(host: &str) -> bool {
     let mut matches = NameMatches::default();
-    BUILT_IN.name(host, &mut matches);
+    BUILT_IN.match_name(host, &mut matches);
     matches.site.is_some() || matches.exact.is_some_and(|(scope, _)| scope > GuardScope::Parent)
 }
 
@@ -336,7 +343,7 @@ fn wildcard_parent(type_name: &str, value: &str) -> Option<Observable> {
     if !value.contains('*') || !(type_name.starts_with("domain") || type_name.starts_with("hostname")) {
         return None;
     }
-    let name = refanged(value.split('|').next()?);
+    let name = clean_and_refang(value.split('|').next()?);
     DomainName::read(name.strip_prefix("*.")?).map(Observable::Domain)
 }
 

@@ -89,21 +89,21 @@ pub struct BenignReason {
 }
 
 impl BenignReason {
-    pub(super) fn same(category: BenignCategory) -> Self {
+    pub(super) fn from_equal_entry(category: BenignCategory) -> Self {
         Self { category, relation: BenignRelation::Same }
     }
 
-    pub(super) fn within(category: &BenignCategory, entry: impl Display) -> Self {
+    pub(super) fn from_enclosing_entry(category: &BenignCategory, entry: impl Display) -> Self {
         Self { category: category.clone(), relation: BenignRelation::Within(entry.to_string()) }
     }
 
-    pub(super) fn contains(category: &BenignCategory) -> Self {
+    pub(super) fn from_contained_entry(category: &BenignCategory) -> Self {
         Self { category: category.clone(), relation: BenignRelation::Contains }
     }
 
     /// Turns the reason for a host into the reason for a URL, port or mailbox on that host.
-    pub(super) fn of_host(self, host: impl Display) -> Self {
-        if self.relation == BenignRelation::Same { Self::within(&self.category, host) } else { self }
+    pub(super) fn inherit_from_host(self, host: impl Display) -> Self {
+        if self.relation == BenignRelation::Same { Self::from_enclosing_entry(&self.category, host) } else { self }
     }
 }
 

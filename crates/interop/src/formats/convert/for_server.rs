@@ -15,19 +15,19 @@ type UuidSuffix = [u8; 6];
 
 /// Whether a conversion generated this element of the event.
 pub fn is_converted_element(event: &ObjectUuid, element: &ObjectUuid) -> bool {
-    element.0.ends_with(&suffix(event))
+    element.0.ends_with(&derive_uuid_suffix(event))
 }
 
 /// Whether a MISP document is a server's copy of an object of another format. Publishing it would share that object a second time.
 pub fn is_converted_copy(event: &ObjectUuid, document: &[u8]) -> bool {
-    let digits: String = suffix(event).iter().map(|byte| format!("{byte:02x}")).collect();
+    let digits: String = derive_uuid_suffix(event).iter().map(|byte| format!("{byte:02x}")).collect();
     String::from_utf8_lossy(document).contains(&format!("-{digits}\""))
 }
 
 /// Derives an element's UUID. It can confirm a guess of `name`, so only readers who may see `name` may get it.
 pub(super) fn element_uuid(event: &ObjectUuid, name: &str) -> ObjectUuid {
     let mut bytes = derived_uuid(event, name).0;
-    bytes.iter_mut().rev().zip(suffix(event).iter().rev()).for_each(|(byte, own)| *byte = *own);
+    bytes.iter_mut().rev().zip(derive_uuid_suffix(event).iter().rev()).for_each(|(byte, own)| *byte = *own);
     ObjectUuid(Builder::from_random_bytes(bytes).into_uuid().into_bytes())
 }
 
@@ -37,6 +37,6 @@ pub(super) fn origin_tag(format: &str) -> String {
 }
 
 /// The last six bytes of every element's UUID in a converted event. MISP servers store them, so they must never change.
-fn suffix(event: &ObjectUuid) -> UuidSuffix {
+fn derive_uuid_suffix(event: &ObjectUuid) -> UuidSuffix {
     derived_uuid(&portable_uuid(event), "converted event").0.last_chunk().copied().unwrap_or_default()
 }

@@ -19,7 +19,7 @@ use crate::formats::indicator::{self, Indicator, derived_uuid};
 use crate::formats::misp::{MISP_MEDIA_TYPE, default_category};
 use crate::formats::registry::Formats;
 use crate::values::fields::texts;
-use crate::values::labelling::{Label, condition_tags, printable};
+use crate::values::labelling::{Label, condition_tags, escape_for_display};
 use crate::values::timestamps::in_seconds;
 
 /// Maximum number of tags that values inherit from their element.
@@ -41,21 +41,21 @@ pub struct MispEvent {
 /// # Errors
 /// Fails for an unknown format, or too many values for one event.
 pub fn to_misp(formats: &Formats, view: &VerifiedView) -> Result<Option<MispEvent>, RebuildError> {
-    convert(formats, view, ConversionTarget::Reading)
+    convert_to_event(formats, view, ConversionTarget::Reading)
 }
 
 /// Like [`to_misp`], for storage on a MISP server: removes duplicate values, adds texts and conditions of use, and assigns UUIDs
 /// that [`is_converted_copy`](super::is_converted_copy) recognises.
 pub fn to_misp_for_server(formats: &Formats, view: &VerifiedView) -> Result<Option<MispEvent>, RebuildError> {
-    convert(formats, view, ConversionTarget::Server)
+    convert_to_event(formats, view, ConversionTarget::Server)
 }
 
-fn convert(
+fn convert_to_event(
     formats: &Formats,
     view: &VerifiedView,
     target: ConversionTarget,
 ) -> Result<Option<MispEvent>, RebuildError> {
-    let Some(EventUnits { mut units, losses }) = EventUnits::of(formats, view, target)? else {
+    let Some(EventUnits { mut units, losses }) = EventUnits::from_view(formats, view, target)? else {
         return Ok(None);
     };
 
@@ -68,8 +68,8 @@ fn convert(
 
     let lines: String = losses.iter().map(|loss| format!("\n* {}", loss.what)).collect();
     let content = format!("Converted from the format `{format}`. Not carried over:\n{lines}");
-    units.push(event_report(view, uuid, "Loss report".to_owned(), content, &strictest(view.units())));
-    Ok(Some(MispEvent { view: view_of(view, units)?, losses }))
+    units.push(build_event_report(view, uuid, "Loss report".to_owned(), content, &strictest_marking(view.units())));
+    Ok(Some(MispEvent { view: build_event_view(view, units)?, losses }))
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -106,7 +106,7 @@ pub(super) struct EventUnits {
 impl EventUnits {
     /// Converts the indicators of a view to the units of a MISP event, and lists what is lost. `None` if it has no
     /// indicator.
-    pub(super) fn of(
+    pub(super) fn from_view(
         formats: &Formats,
         view: &VerifiedView,
         target: ConversionTarget,
@@ -121,8 +121,8 @@ impl EventUnits {
             view,
             target,
             event_marking: &container.marking,
-            units: own_units(schema, view, &container.marking, format.name()),
-            tags: DescriptiveTags::of(schema, view),
+            units: build_header_units(schema, view, &container.marking, format.name()),
+            tags: DescriptiveTags::from_view(schema, view),
             event_conditions: target.condition_tags(&container.marking),
             losses: LossCounter { has_texts: is_for_server, ..LossCounter::default() },
         };
@@ -170,7 +170,7 @@ impl EventBuilder<'_> {
 
         let mut added_uuids = HashSet::new();
         for source in view.units().iter() {
-            let Some(mut indicator) = indicator::of_unit(self.schema, view, &source) else {
+            let Some(mut indicator) = indicator::read_unit_indicator(self.schema, view, &source) else {
                 self.losses.add(self.schema, &source);
                 continue;
             };
@@ -191,43 +191,52 @@ impl EventBuilder<'_> {
 
     /// Adds one attribute, with the tags of its source element and its own conditions of use.
     fn add_attribute(&mut self, mut indicator: Indicator, source: &Unit) {
-        let path = member("Attribute", &indicator.uuid);
+        let path = member_path("Attribute", &indicator.uuid);
         let marking = indicator.marking.merge(self.event_marking);
         indicator.marking = marking.clone();
-        self.units.push(attribute(indicator, &path, self.target));
+        self.units.push(build_attribute_unit(indicator, &path, self.target));
 
-        self.units.extend(self.tags.around(source).map(|(name, marking)| tag(name, marking, &path)));
+        self.units.extend(self.tags.find_for_unit(source).map(|(name, marking)| build_tag_unit(name, marking, &path)));
 
         let conditions = self.target.condition_tags(&marking);
         let own_conditions = conditions.iter().filter(|name| !self.event_conditions.contains(name));
-        self.units.extend(own_conditions.map(|name| tag(name, &marking, &path)));
+        self.units.extend(own_conditions.map(|name| build_tag_unit(name, &marking, &path)));
     }
 
     fn add_event_tags(&mut self) {
-        self.units.extend(self.tags.of_object.iter().map(|(name, marking)| tag(name, marking, &[key("Event")])));
+        self.units.extend(
+            self.tags.of_object.iter().map(|(name, marking)| build_tag_unit(name, marking, &[key_step("Event")])),
+        );
     }
 
     /// Tags the event with its conditions of use, and with the format that it was converted from.
     fn add_server_tags(&mut self, format_name: &str) {
         let origin = origin_tag(format_name);
         let names = self.event_conditions.iter().chain([&origin]);
-        self.units.extend(names.map(|name| tag(name, self.event_marking, &[key("Event")])));
+        self.units.extend(names.map(|name| build_tag_unit(name, self.event_marking, &[key_step("Event")])));
     }
 
     /// Adds the object's descriptions and notes, as one event report for each marking.
     fn add_text_reports(&mut self) {
-        let ReportTexts { by_marking, omitted } = ReportTexts::of(self.schema, self.view.units(), self.event_marking);
+        let ReportTexts { by_marking, omitted } =
+            ReportTexts::from_units(self.schema, self.view.units(), self.event_marking);
         for (number, (marking, content)) in by_marking.into_iter().enumerate() {
             // MISP has no tags on reports, so the name states the TLP.
             let name = format!("Texts ({})", marking.tlp.label());
             let uuid = element_uuid(&self.view.share().uuid, &format!("texts {number}"));
-            self.units.push(event_report(self.view, uuid, name, content, &marking));
+            self.units.push(build_event_report(self.view, uuid, name, content, &marking));
         }
         self.losses.omitted_texts = omitted;
     }
 }
 
-fn event_report(source: &VerifiedView, uuid: ObjectUuid, name: String, content: String, marking: &Marking) -> Unit {
+fn build_event_report(
+    source: &VerifiedView,
+    uuid: ObjectUuid,
+    name: String,
+    content: String,
+    marking: &Marking,
+) -> Unit {
     let fields = [
         ("uuid", uuid.hyphenated().into()),
         ("name", name.into()),
@@ -235,11 +244,14 @@ fn event_report(source: &VerifiedView, uuid: ObjectUuid, name: String, content: 
         ("timestamp", in_seconds(source.share().version.0).to_string().into()),
         ("deleted", false.into()),
     ];
-    Unit { uuid: Some(uuid), ..unit(UnitKind::Other, "EventReport", marking, &member("EventReport", &uuid), fields) }
+    Unit {
+        uuid: Some(uuid),
+        ..build_unit(UnitKind::Other, "EventReport", marking, &member_path("EventReport", &uuid), fields)
+    }
 }
 
 /// The view that a MISP event with these units would have.
-pub(super) fn view_of(source: &VerifiedView, units: Units) -> Result<VerifiedView, RebuildError> {
+pub(super) fn build_event_view(source: &VerifiedView, units: Units) -> Result<VerifiedView, RebuildError> {
     let share = source.share();
     let version = ObjectVersion(in_seconds(share.version.0));
     let marking = units.first().map_or_else(Marking::unlabelled, |container| container.marking.clone());
@@ -250,37 +262,38 @@ pub(super) fn view_of(source: &VerifiedView, units: Units) -> Result<VerifiedVie
 }
 
 /// The strictest marking of the units. The share's marking is not used, because it also covers hidden units.
-pub(super) fn strictest(units: &Units) -> Marking {
+pub(super) fn strictest_marking(units: &Units) -> Marking {
     units.markings().cloned().reduce(|all, marking| all.merge(&marking)).unwrap_or_else(Marking::unlabelled)
 }
 
 /// The container, the title and the creator, each under the marking that it had.
-fn own_units(schema: &dyn Schema, view: &VerifiedView, container: &Marking, format: &str) -> Units {
+fn build_header_units(schema: &dyn Schema, view: &VerifiedView, container: &Marking, format: &str) -> Units {
     let find = |role| {
         let mut candidates = view.units().of_kind(UnitKind::Container).chain(view.units().of_kind(UnitKind::Other));
         candidates.find_map(|unit| Some((texts(schema, &unit, role).next()?.into_owned(), unit.marking.clone())))
     };
 
     let uuid = view.share().uuid;
-    let event = [key("Event")];
+    let event = [key_step("Event")];
     let fields = [("uuid", uuid.hyphenated().into()), ("analysis", "2".into())];
-    let mut units = vec![Unit { uuid: Some(uuid), ..unit(UnitKind::Container, "event", container, &event, fields) }];
+    let mut units =
+        vec![Unit { uuid: Some(uuid), ..build_unit(UnitKind::Container, "event", container, &event, fields) }];
 
     let untitled = || (format!("Indicators ({format})"), container.clone());
     let (title, marking) = find(FieldRoles::TITLE).unwrap_or_else(untitled);
-    units.push(unit(UnitKind::Other, "info", &marking, &event, [("info", title.into())]));
+    units.push(build_unit(UnitKind::Other, "info", &marking, &event, [("info", title.into())]));
 
     if let Some((name, mut marking)) = find(FieldRoles::CREATOR_NAME) {
         let id = find(FieldRoles::CREATOR_ID).filter(|(id, _)| ObjectUuid::parse_hyphenated(id).is_ok());
         marking = id.iter().fold(marking, |all, (_, marking)| all.merge(marking));
         let fields = [("name", name.into())].into_iter().chain(id.map(|(id, _)| ("uuid", id.into())));
-        units.push(unit(UnitKind::Other, "Orgc", &marking, &[key("Event"), key("Orgc")], fields));
+        units.push(build_unit(UnitKind::Other, "Orgc", &marking, &[key_step("Event"), key_step("Orgc")], fields));
     }
     units.into()
 }
 
 /// Builds the unit of the MISP attribute for an indicator, with its fields below `path`.
-fn attribute(indicator: Indicator, path: &[PathStep], target: ConversionTarget) -> Unit {
+fn build_attribute_unit(indicator: Indicator, path: &[PathStep], target: ConversionTarget) -> Unit {
     let Indicator { uuid, type_name, value, marking, .. } = indicator;
     let mut fields: Vec<(&str, Value)> = vec![
         ("uuid", uuid.hyphenated().into()),
@@ -310,31 +323,33 @@ fn attribute(indicator: Indicator, path: &[PathStep], target: ConversionTarget) 
         fields.push(("disable_correlation", true.into()));
     }
 
-    Unit { uuid: Some(uuid), ..unit(UnitKind::Attribute, &type_name, &marking, path, fields) }
+    Unit { uuid: Some(uuid), ..build_unit(UnitKind::Attribute, &type_name, &marking, path, fields) }
 }
 
-fn tag(name: &str, marking: &Marking, owner: &[PathStep]) -> Unit {
-    let place = [owner, &[key("Tag"), PathStep::Tag(name.into())]].concat();
-    unit(UnitKind::Tag, "tag", marking, &place, [("name", name.into())])
+fn build_tag_unit(name: &str, marking: &Marking, owner: &[PathStep]) -> Unit {
+    let place = [owner, &[key_step("Tag"), PathStep::Tag(name.into())]].concat();
+    build_unit(UnitKind::Tag, "tag", marking, &place, [("name", name.into())])
 }
 
-fn unit<'k>(
+fn build_unit<'k>(
     kind: UnitKind,
     type_name: &str,
     marking: &Marking,
     place: &[PathStep],
     fields: impl IntoIterator<Item = (&'k str, Value)>,
 ) -> Unit {
-    let field =
-        |(name, value): (&str, Value)| Attribute { path: [place, &[key(name)]].concat(), value: value.to_string() };
+    let field = |(name, value): (&str, Value)| Attribute {
+        path: [place, &[key_step(name)]].concat(),
+        value: value.to_string(),
+    };
     Unit { attributes: fields.into_iter().map(field).collect(), ..new_unit(kind, type_name, marking) }
 }
 
-fn member(list: &str, uuid: &ObjectUuid) -> [PathStep; 3] {
-    [key("Event"), key(list), PathStep::Uuid(uuid.0)]
+fn member_path(list: &str, uuid: &ObjectUuid) -> [PathStep; 3] {
+    [key_step("Event"), key_step(list), PathStep::Uuid(uuid.0)]
 }
 
-fn key(name: &str) -> PathStep {
+fn key_step(name: &str) -> PathStep {
     PathStep::Key(name.into())
 }
 
@@ -347,15 +362,15 @@ struct DescriptiveTags {
 }
 
 impl DescriptiveTags {
-    fn of(schema: &dyn Schema, view: &VerifiedView) -> Self {
+    fn from_view(schema: &dyn Schema, view: &VerifiedView) -> Self {
         let mut tags = Self::default();
         for unit in view.units().of_kind(UnitKind::Tag) {
             let is_of_object = texts(schema, &unit, FieldRoles::OBJECT_LABEL).next().is_some();
-            let known = match element_of(&unit) {
+            let known = match outermost_element_path(&unit) {
                 Some(element) if !is_of_object => tags.of_elements.entry(element.to_vec()).or_default(),
                 _ => &mut tags.of_object,
             };
-            for name in texts(schema, &unit, FieldRoles::LABEL).filter(|name| Label::of_tag(name) == Label::Other) {
+            for name in texts(schema, &unit, FieldRoles::LABEL).filter(|name| Label::from_tag(name) == Label::Other) {
                 if is_of_object || known.len() < TAGS_MAX {
                     known.entry(name.into_owned()).or_insert_with(|| unit.marking.clone());
                 }
@@ -364,12 +379,12 @@ impl DescriptiveTags {
         tags
     }
 
-    fn around(&self, unit: &Unit) -> impl Iterator<Item = (&String, &Marking)> + use<'_> {
-        element_of(unit).and_then(|element| self.of_elements.get(element)).into_iter().flatten()
+    fn find_for_unit(&self, unit: &Unit) -> impl Iterator<Item = (&String, &Marking)> + use<'_> {
+        outermost_element_path(unit).and_then(|element| self.of_elements.get(element)).into_iter().flatten()
     }
 }
 
-fn element_of(unit: &Unit) -> Option<&[PathStep]> {
+fn outermost_element_path(unit: &Unit) -> Option<&[PathStep]> {
     let path = &unit.attributes.first()?.path;
     path.get(..=path.iter().position(|step| matches!(step, PathStep::Uuid(_) | PathStep::Ordinal(_)))?)
 }
@@ -400,7 +415,8 @@ impl LossCounter {
     }
 
     fn finish(self) -> Vec<Loss> {
-        let elements = self.by_type.iter().map(|(type_name, count)| format!("`{}` ({count})", printable(type_name)));
+        let elements =
+            self.by_type.iter().map(|(type_name, count)| format!("`{}` ({count})", escape_for_display(type_name)));
         let elements = Vec::from_iter(elements).join(", ");
         let texts = if self.has_texts { "texts and " } else { "" };
         let rest = format!("everything but {texts}values, their times, comments and tags");

@@ -8,14 +8,14 @@ use cresset_protocol::object::marking::{Marking, Tlp};
 use cresset_protocol::object::view::VerifiedView;
 use serde_json::Value;
 
-use super::misp::{ConversionTarget, EventUnits, strictest, view_of};
+use super::misp::{ConversionTarget, EventUnits, build_event_view, strictest_marking};
 use crate::formats::format::{Loss, RebuildError};
 use crate::formats::misp::MISP_MEDIA_TYPE;
 use crate::formats::misp::server::{EventPortions, Organisation, ServerContext, is_annotation_event};
 use crate::formats::registry::Formats;
 use crate::formats::stix::{
-    DefaultTlpMode, EventConverter, STIX_MEDIA_TYPE, TlpVersion, colour_of, definition_of, each_object, is_observable,
-    write_labels,
+    DefaultTlpMode, EventConverter, STIX_MEDIA_TYPE, TlpVersion, for_each_valid_object, is_observable,
+    render_tlp_definition, tlp_for_definition_id, write_labels,
 };
 use crate::values::json;
 use crate::values::timestamps::in_seconds;
@@ -58,22 +58,22 @@ pub struct StixObject {
 /// Fails for an unknown format, or a view that cannot be rebuilt.
 pub fn to_stix(formats: &Formats, view: &VerifiedView) -> Result<StixObjects, RebuildError> {
     match view.share().media_type.as_str() {
-        STIX_MEDIA_TYPE => native(view),
+        STIX_MEDIA_TYPE => rebuild_stix_objects(view),
         // These carry notes on other events between hubs, and are not intelligence themselves.
         MISP_MEDIA_TYPE if is_annotation_event(&view.share().uuid) => Ok(StixObjects::default()),
-        MISP_MEDIA_TYPE => of_event(view.clone(), Vec::new()),
-        _ => match EventUnits::of(formats, view, ConversionTarget::Reading)? {
-            Some(EventUnits { units, losses }) => of_event(view_of(view, units)?, losses),
+        MISP_MEDIA_TYPE => convert_misp_event(view.clone(), Vec::new()),
+        _ => match EventUnits::from_view(formats, view, ConversionTarget::Reading)? {
+            Some(EventUnits { units, losses }) => convert_misp_event(build_event_view(view, units)?, losses),
             None => Ok(StixObjects::default()),
         },
     }
 }
 
 /// Rebuilds the objects of a view that is already STIX, and adds the TLP marking definitions that they refer to.
-fn native(view: &VerifiedView) -> Result<StixObjects, RebuildError> {
+fn rebuild_stix_objects(view: &VerifiedView) -> Result<StixObjects, RebuildError> {
     let mut objects = Vec::new();
     let mut tlp_definitions = BTreeMap::<String, Marking>::new();
-    let mut losses = each_object(view, DefaultTlpMode::Written, |source, marking| {
+    let mut losses = for_each_valid_object(view, DefaultTlpMode::Written, |source, marking| {
         let object = StixObject::new(|key| source.text_at(key).map(String::from), marking, source.raw.to_owned());
         if object.spec_version == "2.1" {
             collect_tlp_definitions(source, &object.marking, &mut tlp_definitions);
@@ -87,10 +87,10 @@ fn native(view: &VerifiedView) -> Result<StixObjects, RebuildError> {
         tlp_definitions.remove(&object.id);
     }
     for (id, marking) in tlp_definitions {
-        if let Some(text) = definition_of(&id)
+        if let Some(text) = render_tlp_definition(&id)
             && let Ok(definition) = serde_json::from_str(&text)
         {
-            objects.push(StixObject::of_value(&definition, marking));
+            objects.push(StixObject::from_value(&definition, marking));
         }
     }
 
@@ -101,14 +101,14 @@ fn native(view: &VerifiedView) -> Result<StixObjects, RebuildError> {
 fn collect_tlp_definitions(object: &json::Value<'_>, marking: &Marking, definitions: &mut BTreeMap<String, Marking>) {
     let Some(references) = object.get("object_marking_refs") else { return };
     for id in references.members().filter_map(|id| id.text()) {
-        if colour_of(&id).is_some() && definitions.get(&*id).is_none_or(|known| known.tlp > marking.tlp) {
+        if tlp_for_definition_id(&id).is_some() && definitions.get(&*id).is_none_or(|known| known.tlp > marking.tlp) {
             definitions.insert(id.into_owned(), marking.clone());
         }
     }
 }
 
-fn of_event(view: VerifiedView, losses: Vec<Loss>) -> Result<StixObjects, RebuildError> {
-    let markings = MarkingsByDefinition::of(&view);
+fn convert_misp_event(view: VerifiedView, losses: Vec<Loss>) -> Result<StixObjects, RebuildError> {
+    let markings = MarkingsByDefinition::from_view(&view);
     let unnamed = Organisation { uuid: ObjectUuid(UNNAMED_SOURCE.to_be_bytes()), name: "Unnamed source".to_owned() };
     let published = UnixSeconds(in_seconds(view.share().version.0));
     let portions = EventPortions::new(view, ServerContext { host: &unnamed, creator: &unnamed, published })?;
@@ -117,7 +117,7 @@ fn of_event(view: VerifiedView, losses: Vec<Loss>) -> Result<StixObjects, Rebuil
     let mut objects = Vec::new();
     let mut last_portion = None;
     losses.into_iter().for_each(|loss| converter.add_loss(loss.what));
-    let to_stix_object = |object: &Value| StixObject::of_value(object, markings.of_object(object));
+    let to_stix_object = |object: &Value| StixObject::from_value(object, markings.find_marking(object));
     for portion in portions.iter() {
         let portion = last_portion.insert(portion?);
         objects.extend(converter.add(portion).iter().map(to_stix_object));
@@ -137,18 +137,18 @@ struct MarkingsByDefinition {
 }
 
 impl MarkingsByDefinition {
-    fn of(view: &VerifiedView) -> Self {
+    fn from_view(view: &VerifiedView) -> Self {
         let mut by_definitions = HashMap::<_, Marking>::new();
         for marking in BTreeSet::from_iter(view.units().markings()) {
             let ids = BTreeSet::from_iter(write_labels(marking, TlpVersion::Two).labels.object_marking_refs);
             by_definitions.entry(ids).and_modify(|all| *all = all.merge(marking)).or_insert_with(|| marking.clone());
         }
-        let strictest = strictest(view.units());
+        let strictest = strictest_marking(view.units());
         let container = view.units().of_kind(UnitKind::Container).next().map(|unit| unit.marking.clone());
         Self { by_definitions, container: container.unwrap_or_else(|| strictest.clone()), strictest }
     }
 
-    fn of_object(&self, object: &Value) -> Marking {
+    fn find_marking(&self, object: &Value) -> Marking {
         let Some(ids) = object.get("object_marking_refs").and_then(Value::as_array) else {
             return self.container.clone();
         };
@@ -177,7 +177,7 @@ impl StixObject {
         }
     }
 
-    fn of_value(object: &Value, marking: Marking) -> Self {
+    fn from_value(object: &Value, marking: Marking) -> Self {
         Self::new(|key| object.get(key)?.as_str().map(str::to_owned), marking, object.to_string())
     }
 }

@@ -8,7 +8,7 @@ use cresset_protocol::object::schema::{FieldRoles, Schema, UnitRole};
 use cresset_protocol::object::units::Units;
 
 use crate::values::fields::texts;
-use crate::values::labelling::printable;
+use crate::values::labelling::escape_for_display;
 
 /// Maximum total size of an event's reports. MISP renders each report as one page.
 const TEXTS_BYTES_MAX: usize = 1 << 20;
@@ -22,7 +22,7 @@ pub(super) struct ReportTexts {
 }
 
 impl ReportTexts {
-    pub(super) fn of(schema: &dyn Schema, units: &Units, container: &Marking) -> Self {
+    pub(super) fn from_units(schema: &dyn Schema, units: &Units, container: &Marking) -> Self {
         let mut reports = Self::default();
         let mut bytes = 0;
 
@@ -30,8 +30,11 @@ impl ReportTexts {
         for unit in units.iter().filter(|unit| is_prose(unit.kind) && schema.unit_role(unit) != UnitRole::Derived) {
             let prose = texts(schema, &unit, FieldRoles::BODY | FieldRoles::COMMENT);
             for text in prose.filter(|text| !text.trim().is_empty()) {
-                let name = texts(schema, &unit, FieldRoles::NAME).next().map(|name| format!(": {}", printable(&name)));
-                let section = format!("## {}{}\n\n{text}\n\n", printable(&unit.type_name), name.unwrap_or_default());
+                let name = texts(schema, &unit, FieldRoles::NAME)
+                    .next()
+                    .map(|name| format!(": {}", escape_for_display(&name)));
+                let section =
+                    format!("## {}{}\n\n{text}\n\n", escape_for_display(&unit.type_name), name.unwrap_or_default());
                 if bytes + section.len() > TEXTS_BYTES_MAX {
                     reports.omitted += 1;
                     continue;

@@ -5,7 +5,7 @@ use jiff::Timestamp;
 use uuid::Uuid;
 
 use super::CsafVersion;
-use super::validate::timestamp;
+use super::validate::parse_timestamp;
 use crate::formats::format::ParseError;
 use crate::values::json::Value;
 
@@ -37,17 +37,17 @@ impl Advisory {
     /// Fails if the document lacks a publisher, an ID or release dates.
     pub fn read(document: &Value<'_>) -> Result<Self, ParseError> {
         let reason = "it lacks a publisher's namespace, a tracking ID or a release date";
-        document.get("document").and_then(Self::of_head).ok_or(ParseError::NotThisFormat { format: "CSAF", reason })
+        document.get("document").and_then(Self::from_head).ok_or(ParseError::NotThisFormat { format: "CSAF", reason })
     }
 
-    fn of_head(head: &Value<'_>) -> Option<Self> {
+    fn from_head(head: &Value<'_>) -> Option<Self> {
         let text = |parent: &Value<'_>, key: &str| Some(parent.get(key)?.text()?.into_owned());
         let tracking = head.get("tracking")?;
         let published = text(tracking, "initial_release_date")?;
-        let updated = timestamp(&text(tracking, "current_release_date")?)?;
+        let updated = parse_timestamp(&text(tracking, "current_release_date")?)?;
 
         let revisions = tracking.get("revision_history")?.members();
-        let revisions: Vec<_> = revisions.filter_map(|revision| timestamp(&text(&revision, "date")?)).collect();
+        let revisions: Vec<_> = revisions.filter_map(|revision| parse_timestamp(&text(&revision, "date")?)).collect();
         let latest = revisions.iter().copied().fold(updated, Timestamp::max);
         // Revisions may share a date. Each uses two version numbers, leaving one for the notice that it is superseded.
         let version = u64::try_from(latest.as_second()).unwrap_or(0) + 2 * (revisions.len() as u64).saturating_sub(1);
@@ -57,7 +57,7 @@ impl Advisory {
             namespace: text(head.get("publisher")?, "namespace")?,
             id: text(tracking, "id")?,
             title: text(head, "title")?,
-            published: timestamp(&published)?,
+            published: parse_timestamp(&published)?,
             year: published.get(..4)?.to_owned(),
             updated,
             version: ObjectVersion(version),
@@ -66,7 +66,7 @@ impl Advisory {
 
     /// The object UUID. CSAF makes the pair of namespace and ID unique, so every hub derives the same UUID.
     pub fn uuid(&self) -> ObjectUuid {
-        derived(&format!("csaf:advisory\n{}\n{}", self.namespace, self.id))
+        derive_uuid(&format!("csaf:advisory\n{}\n{}", self.namespace, self.id))
     }
 }
 
@@ -85,9 +85,9 @@ pub fn file_name(id: &str) -> String {
 
 /// The UUID of the tracking ID's unit, derived from its [`file_name`] so that the index can look up the file.
 pub fn file_uuid(name: &str) -> ObjectUuid {
-    derived(&format!("csaf:file\n{name}"))
+    derive_uuid(&format!("csaf:file\n{name}"))
 }
 
-fn derived(name: &str) -> ObjectUuid {
+fn derive_uuid(name: &str) -> ObjectUuid {
     ObjectUuid(Uuid::new_v5(&Uuid::NAMESPACE_URL, name.as_bytes()).into_bytes())
 }

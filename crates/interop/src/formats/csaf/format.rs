@@ -9,8 +9,8 @@ use cresset_protocol::object::schema::Schema;
 use cresset_protocol::object::view::VerifiedView;
 use serde_json::json;
 
-use super::labels::speaks_for_advisory;
-use super::repair::{fill, repair};
+use super::labels::applies_to_whole_advisory;
+use super::repair::{fill_defaults, repair};
 use super::units::{self, CSAF_MEDIA_TYPE};
 use super::{Advisory, CsafVersion, Violation, is_csaf, validate, write_labels};
 use crate::formats::format::{Format, Loss, ParseError, ParsedObject, RebuildError, TransferScope};
@@ -53,13 +53,13 @@ impl Format for CsafFormat {
 
     fn speaks_for_document(&self, unit: &Unit) -> bool {
         let member = |key: &str| unit.attributes.iter().find(|field| json::keys(field).eq(["document", "notes", key]));
-        speaks_for_advisory(|key| fields::text(member(key)?))
+        applies_to_whole_advisory(|key| fields::text(member(key)?))
     }
 
     fn normalise(&self, text: Vec<u8>, _: &IntakeContext<'_>) -> Result<NormalisedDocument, IntakeError> {
         let invalid_json = |error: JsonError| {
             IntakeError::new(format!("invalid JSON: {}", error.fault), "export the advisory again")
-                .at(&text, error.offset)
+                .with_position(&text, error.offset)
         };
 
         let mut count = 0;
@@ -69,7 +69,7 @@ impl Format for CsafFormat {
                 let cause = format!("the advisory has {} bytes, and the limit is {DOCUMENT_BYTES_MAX}", raw.len());
                 return Err(IntakeError::new(cause, "split it by product or vulnerability"));
             }
-            refuse(&validate(&json::parse(raw.as_bytes()).map_err(invalid_json)?))?;
+            refuse_violations(&validate(&json::parse(raw.as_bytes()).map_err(invalid_json)?))?;
             count += 1;
         }
 
@@ -82,7 +82,7 @@ impl Format for CsafFormat {
     fn amend(&self, document: Vec<u8>, amendments: &[Amendment]) -> Result<Vec<u8>, IntakeError> {
         let unreadable = |error: ParseError| IntakeError::new(error.to_string(), "export the advisory again");
         let mut amended = Vec::with_capacity(document.len());
-        for (advisory, amendment) in advisories(&document).map_err(unreadable)?.iter().zip(amendments) {
+        for (advisory, amendment) in parse_advisories(&document).map_err(unreadable)?.iter().zip(amendments) {
             let head = Advisory::read(advisory).map_err(unreadable)?;
             if amendment.timestamp.is_some_and(|version| version != head.version.0) {
                 let cause = "this revision of the advisory is already published with another label";
@@ -90,7 +90,7 @@ impl Format for CsafFormat {
             }
 
             match amendment.label {
-                Some(tlp) => amended.extend(with_label(advisory, head.standard, tlp)?),
+                Some(tlp) => amended.extend(add_tlp_label(advisory, head.standard, tlp)?),
                 None => amended.extend(advisory.raw.as_bytes()),
             }
             amended.push(b'\n');
@@ -103,7 +103,7 @@ impl Format for CsafFormat {
     }
 
     fn split<'n>(&self, native: &'n [u8]) -> Result<BTreeMap<[u8; 32], &'n [u8]>, ParseError> {
-        let texts = advisories(native)?.into_iter().map(|advisory| advisory.raw.as_bytes());
+        let texts = parse_advisories(native)?.into_iter().map(|advisory| advisory.raw.as_bytes());
         Ok(texts.map(|text| (NATIVE.digest(&[text]), text)).collect())
     }
 
@@ -124,12 +124,12 @@ impl Format for CsafFormat {
     }
 }
 
-fn advisories(native: &[u8]) -> Result<Vec<Value<'_>>, ParseError> {
+fn parse_advisories(native: &[u8]) -> Result<Vec<Value<'_>>, ParseError> {
     Ok(json::parse_sequence(native)?.collect::<Result<_, _>>()?)
 }
 
 /// Turns violations into an error that lists the first violation of each test before any repeats.
-fn refuse(violations: &[Violation]) -> Result<(), IntakeError> {
+fn refuse_violations(violations: &[Violation]) -> Result<(), IntakeError> {
     if violations.is_empty() {
         return Ok(());
     }
@@ -152,7 +152,7 @@ fn refuse(violations: &[Violation]) -> Result<(), IntakeError> {
 }
 
 /// Adds a TLP label to an advisory that has none.
-fn with_label(advisory: &Value<'_>, standard: CsafVersion, tlp: Tlp) -> Result<Vec<u8>, IntakeError> {
+fn add_tlp_label(advisory: &Value<'_>, standard: CsafVersion, tlp: Tlp) -> Result<Vec<u8>, IntakeError> {
     let mut document: serde_json::Value = serde_json::from_str(advisory.raw)
         .map_err(|error| IntakeError::new(error.to_string(), "state the label in document.distribution"))?;
 
@@ -160,7 +160,7 @@ fn with_label(advisory: &Value<'_>, standard: CsafVersion, tlp: Tlp) -> Result<V
     // CSAF 2.0 has no AMBER+STRICT label, so it is written to `distribution.text`.
     let is_strict = tlp == Tlp::AmberStrict && standard == CsafVersion::V2_0;
     let label = if is_strict { "AMBER" } else { label };
-    fill(&mut document, json!({ "document": { "distribution": { "tlp": { "label": label } } } }));
+    fill_defaults(&mut document, json!({ "document": { "distribution": { "tlp": { "label": label } } } }));
 
     let distribution = document.pointer_mut("/document/distribution").and_then(serde_json::Value::as_object_mut);
     if is_strict && let Some(distribution) = distribution {

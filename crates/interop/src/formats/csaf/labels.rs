@@ -11,8 +11,8 @@ use crate::formats::misp::tags_beside_tlp;
 use crate::formats::signs;
 use crate::values::json::{self, Kind, Value};
 use crate::values::labelling::{
-    Label, LabelCollector, MarkedDocument, MarkingPart, StatedHandling, WrittenLabels, colour_loss, four_colours,
-    losses, narrowest_tlp, printable,
+    Label, LabelCollector, MarkedDocument, MarkingPart, StatedHandling, WrittenLabels, escape_for_display,
+    four_level_tlp_loss, list_marking_losses, narrowest_tlp, to_four_level_tlp,
 };
 
 /// Reads the labels of an advisory.
@@ -32,24 +32,24 @@ pub(crate) fn read_document(document: &Value<'_>) -> Result<MarkedDocument, Pars
     let head = head.ok_or(ParseError::NotThisFormat { format: "CSAF", reason: "it has no `document.csaf_version`" })?;
     let id = head.get("tracking").and_then(|tracking| tracking.get("id")).and_then(Value::text).unwrap_or_default();
     let mut warnings = Vec::new();
-    let marking = Some(stated(head, &mut warnings).marking()?);
-    let name = format!("advisory {}", printable(&id));
+    let marking = Some(read_distribution(head, &mut warnings).to_marking()?);
+    let name = format!("advisory {}", escape_for_display(&id));
     Ok(MarkedDocument { format: "CSAF", name, marking, elements: Vec::new(), warnings })
 }
 
 /// Reads the TLP label, terms of use and sharing group from the `distribution` member of an advisory's metadata.
-pub(super) fn stated(head: &Value<'_>, warnings: &mut Vec<Warning>) -> StatedHandling {
+pub(super) fn read_distribution(head: &Value<'_>, warnings: &mut Vec<Warning>) -> StatedHandling {
     let mut collector = LabelCollector::new("advisory", warnings);
     let Some(distribution) = head.get("distribution") else { return collector.finish() };
 
     if let Some(tlp) = distribution.get("tlp") {
         match tlp.text_at("label") {
-            Some(label) => collector.label(Label::of_colour(&label), &label),
+            Some(label) => collector.add_label(Label::from_colour(&label), &label),
             // The 2.1 schema defaults to CLEAR, but only an explicit label is accepted here.
-            None => collector.malformed("distribution.tlp"),
+            None => collector.hold_as_malformed("distribution.tlp"),
         }
     } else if !distribution.is_object() {
-        collector.malformed("distribution");
+        collector.hold_as_malformed("distribution");
     }
 
     if let Some(text) = distribution.text_at("text") {
@@ -65,9 +65,9 @@ pub(super) fn stated(head: &Value<'_>, warnings: &mut Vec<Warning>) -> StatedHan
 fn read_distribution_text(text: &str, collector: &mut LabelCollector<'_>) {
     let mut other_lines = Vec::new();
     for line in text.lines() {
-        let is_label = is_condition_tag(line) || !matches!(Label::of_tag(line), Label::Other | Label::Held(_));
+        let is_label = is_condition_tag(line) || !matches!(Label::from_tag(line), Label::Other | Label::Held(_));
         if is_label {
-            collector.tag(line.trim());
+            collector.add_tag(line.trim());
         } else {
             other_lines.push(line);
         }
@@ -81,8 +81,8 @@ fn read_distribution_text(text: &str, collector: &mut LabelCollector<'_>) {
     }
 
     // A TLP level that the terms mention can only restrict.
-    for label in signs::in_text(&terms_of_use).restrictions() {
-        collector.label(label, "distribution.text");
+    for label in signs::in_text(&terms_of_use).to_restricting_labels() {
+        collector.add_label(label, "distribution.text");
     }
 }
 
@@ -110,27 +110,32 @@ fn is_condition_tag(line: &str) -> bool {
 ///
 /// CSAF has no labels for parts, so authors write them into a note's title, audience or text. They can only restrict. Unclear
 /// restriction hints, and restriction hints about the whole advisory, are left to the later scan of the parsed object.
-pub(super) fn read_texts(value: &Value<'_>, is_apart: fn(&str) -> bool, around: Tlp, reading: &mut LabelCollector<'_>) {
+pub(super) fn read_labels_in_texts(
+    value: &Value<'_>,
+    is_apart: fn(&str) -> bool,
+    around: Tlp,
+    reading: &mut LabelCollector<'_>,
+) {
     if let Some(text) = value.text() {
         let signs = signs::in_text(&text);
         if let Some(tlp) = signs.tlp.filter(|tlp| *tlp > around && !signs.is_about_document) {
-            reading.label(Label::AtLeast(tlp), tlp.label());
+            reading.add_label(Label::AtLeast(tlp), tlp.label());
         }
         let is_tag =
-            |line: &&str| is_condition_tag(line) || line.len() < 16 && matches!(Label::of_tag(line), Label::Pap(_));
-        text.lines().filter(is_tag).for_each(|line| reading.tag(line.trim()));
+            |line: &&str| is_condition_tag(line) || line.len() < 16 && matches!(Label::from_tag(line), Label::Pap(_));
+        text.lines().filter(is_tag).for_each(|line| reading.add_tag(line.trim()));
     } else if let Kind::Object(members) = &value.kind {
         // Notes about the whole advisory are scanned later. Passing TLP:RED skips their TLP levels here, but not their tags.
-        let around = if speaks_for_advisory(|key| value.get(key)?.text()) { Tlp::Red } else { around };
+        let around = if applies_to_whole_advisory(|key| value.get(key)?.text()) { Tlp::Red } else { around };
         let own = members.iter().filter(|(key, _)| !is_apart(key));
-        own.for_each(|(_, member)| read_texts(member, is_apart, around, reading));
+        own.for_each(|(_, member)| read_labels_in_texts(member, is_apart, around, reading));
     } else {
-        value.members().for_each(|member| read_texts(&member, is_apart, around, reading));
+        value.members().for_each(|member| read_labels_in_texts(&member, is_apart, around, reading));
     }
 }
 
 /// Whether a note applies to the whole advisory: it is a legal disclaimer, or says only something like "TLP:AMBER".
-pub(super) fn speaks_for_advisory<'t>(member: impl Fn(&str) -> Option<Cow<'t, str>>) -> bool {
+pub(super) fn applies_to_whole_advisory<'t>(member: impl Fn(&str) -> Option<Cow<'t, str>>) -> bool {
     member("category").is_some_and(|category| {
         category == "legal_disclaimer" || member("text").is_some_and(|text| signs::is_only_signs(&text))
     })
@@ -191,26 +196,26 @@ pub struct CsafLabels {
 /// Writes a marking for an advisory.
 pub fn write_labels(marking: &Marking, version: CsafVersion) -> WrittenLabels<CsafLabels> {
     let tlp = narrowest_tlp(marking, version.sayable());
-    let mut losses = losses(marking, version.sayable());
+    let mut losses = list_marking_losses(marking, version.sayable());
     let (label, sharing_group) = match version {
         CsafVersion::V2_0 => {
-            losses.extend(colour_loss(tlp));
-            (four_colours(tlp), None)
+            losses.extend(four_level_tlp_loss(tlp));
+            (to_four_level_tlp(tlp), None)
         }
         CsafVersion::V2_1 => {
             let group = marking.groups.as_ref().filter(|groups| groups.len() == 1).and_then(|groups| groups.first());
-            (capital(tlp), group.copied())
+            (format_tlp_2_label(tlp), group.copied())
         }
     };
     let text = [tags_beside_tlp(marking), marking.licences.iter().cloned().collect()].concat().join("\n");
     WrittenLabels { labels: CsafLabels { tlp: label, sharing_group, text }, losses }
 }
 
-const fn capital(tlp: Tlp) -> &'static str {
+const fn format_tlp_2_label(tlp: Tlp) -> &'static str {
     match tlp {
         Tlp::AmberStrict => "AMBER+STRICT",
         Tlp::Clear => "CLEAR",
-        other => four_colours(other),
+        other => to_four_level_tlp(other),
     }
 }
 
@@ -232,7 +237,7 @@ mod tests {
             assert_eq!(read(serde_json::json!({ "tlp": { "label": label } })), (expected, 0), "{label}");
         };
         for tlp in Tlp::ALL {
-            check(capital(tlp), Marking::new(tlp));
+            check(format_tlp_2_label(tlp), Marking::new(tlp));
         }
         check("WHITE", Marking::new(Tlp::Clear));
         check(" Green", Marking::new(Tlp::Green));

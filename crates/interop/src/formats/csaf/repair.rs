@@ -21,7 +21,7 @@ pub(super) fn repair(text: Vec<u8>, view: &VerifiedView) -> Vec<u8> {
     }
 
     let Ok(mut document) = serde_json::from_slice(&text) else { return text };
-    complete_head(&mut document, view);
+    fill_mandatory_metadata(&mut document, view);
 
     let mut text = document.to_string();
     for _ in 0..ROUNDS_MAX {
@@ -29,7 +29,7 @@ pub(super) fn repair(text: Vec<u8>, view: &VerifiedView) -> Vec<u8> {
         if found.is_empty() {
             break;
         }
-        prune(&mut document, &found);
+        remove_invalid_parts(&mut document, &found);
         if std::mem::replace(&mut text, document.to_string()) == text {
             break;
         }
@@ -43,12 +43,12 @@ fn is_in_head(pointer: &str) -> bool {
 
 /// Fills in the mandatory metadata that a redacted advisory lacks, with placeholders and with values from its
 /// share.
-fn complete_head(document: &mut Value, view: &VerifiedView) {
+fn fill_mandatory_metadata(document: &mut Value, view: &VerifiedView) {
     let share = view.share();
     let is_2_1 = document.pointer("/document/csaf_version").is_some_and(|version| version == "2.1");
     let standard = if is_2_1 { CsafVersion::V2_1 } else { CsafVersion::V2_0 };
 
-    let time = timestamps::iso(share.version.0);
+    let time = timestamps::format_iso_time(share.version.0);
     let mut defaults = json!({ "document": {
         "category": "csaf_base",
         "publisher": { "category": "other", "name": WITHHELD, "namespace": "https://withheld.invalid" },
@@ -61,39 +61,39 @@ fn complete_head(document: &mut Value, view: &VerifiedView) {
     }});
 
     if is_2_1 {
-        fill(&mut defaults, json!({ "$schema": standard.schema_url() }));
+        fill_defaults(&mut defaults, json!({ "$schema": standard.schema_url() }));
     }
 
     // The first unit is the container, whose marking is that of the whole advisory.
     if let Some(container) = view.units().first() {
         let label = write_labels(&container.marking, standard).labels.tlp;
-        fill(&mut defaults, json!({ "document": { "distribution": { "tlp": { "label": label } } } }));
+        fill_defaults(&mut defaults, json!({ "document": { "distribution": { "tlp": { "label": label } } } }));
     }
 
-    fill(document, defaults);
+    fill_defaults(document, defaults);
 
     // Each revision needs a summary, which policy may have withheld.
     let history = document.pointer_mut("/document/tracking/revision_history").and_then(Value::as_array_mut);
     if let Some(revisions) = history {
         for revision in revisions {
-            fill(revision, json!({ "summary": WITHHELD }));
+            fill_defaults(revision, json!({ "summary": WITHHELD }));
         }
     }
 }
 
 /// Adds the members of `defaults` that an object lacks, at any depth.
-pub(super) fn fill(value: &mut Value, defaults: Value) {
+pub(super) fn fill_defaults(value: &mut Value, defaults: Value) {
     let (Value::Object(members), Value::Object(defaults)) = (value, defaults) else { return };
     for (key, default) in defaults {
         match members.get_mut(&key) {
-            Some(member) => fill(member, default),
+            Some(member) => fill_defaults(member, default),
             None => drop(members.insert(key, default)),
         }
     }
 }
 
 /// Removes the values that `violations` point to. If none can be removed, falls back to the base profile.
-fn prune(document: &mut Value, violations: &[Violation]) {
+fn remove_invalid_parts(document: &mut Value, violations: &[Violation]) {
     let faults =
         violations.iter().filter(|violation| !violation.test.starts_with("6.1.27.") && !is_in_head(&violation.pointer));
     // Remove the whole statement, because without `product_ids` it would apply to all products.

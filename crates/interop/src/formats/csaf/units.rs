@@ -36,7 +36,7 @@ fn item_type(list: &str) -> Option<&'static str> {
 }
 
 /// Whether labels in this member are excluded from its parent's marking.
-fn is_apart(key: &str) -> bool {
+fn is_labelled_separately(key: &str) -> bool {
     item_type(key).is_some() || matches!(key, "vulnerabilities" | "distribution" | "revision_history")
 }
 
@@ -46,9 +46,10 @@ pub(super) fn parse(document: &Value<'_>) -> Result<ParsedObject, ParseError> {
     let mut warnings = Vec::new();
 
     // All parts refer to the metadata and the product tree, so a label there applies to the whole advisory.
-    let distribution = document.get("document").map(|head| labels::stated(head, &mut warnings)).unwrap_or_default();
-    let handling = with_labels_in(document, &distribution, "advisory", &mut warnings);
-    let marking = handling.marking()?;
+    let distribution =
+        document.get("document").map(|head| labels::read_distribution(head, &mut warnings)).unwrap_or_default();
+    let handling = add_labels_from_texts(document, &distribution, "advisory", &mut warnings);
+    let marking = handling.to_marking()?;
 
     let container = UnitSpec::new(UnitKind::Container, "advisory", marking.clone()).with_uuid(advisory.uuid());
     let mut rules =
@@ -99,7 +100,7 @@ impl UnitRules<'_> {
                 self.new_unit(UnitKind::Other, "status")
             }
             [Key("product_tree"), inner_path @ ..] => {
-                let Some((kind, type_name)) = in_product_tree(inner_path, value) else { return Ok(None) };
+                let Some((kind, type_name)) = classify_product_tree_value(inner_path, value) else { return Ok(None) };
                 self.new_unit(kind, type_name)
             }
 
@@ -118,9 +119,9 @@ impl UnitRules<'_> {
 
     /// The advisory's marking, restricted by the labels in the texts of one part.
     fn read_part_marking(&mut self, path: &[Step<'_>], part: &Value<'_>) -> Result<Marking, ParseError> {
-        let place = format!("part ({})", pointer(path));
+        let place = format!("part ({})", format_json_pointer(path));
         let mut warnings = Vec::new();
-        let part_marking = with_labels_in(part, self.handling, &place, &mut warnings).marking()?;
+        let part_marking = add_labels_from_texts(part, self.handling, &place, &mut warnings).to_marking()?;
         if !warnings.is_empty() && self.warnings.len() < WARNED_PARTS_MAX {
             self.warnings.insert(place, warnings);
         }
@@ -131,7 +132,7 @@ impl UnitRules<'_> {
 }
 
 /// Names, CPEs and package URLs are attributes, so that search finds them.
-fn in_product_tree(path: &[Step<'_>], value: &Value<'_>) -> Option<(UnitKind, &'static str)> {
+fn classify_product_tree_value(path: &[Step<'_>], value: &Value<'_>) -> Option<(UnitKind, &'static str)> {
     Some(match path {
         [] => (UnitKind::Other, "product-tree"),
         [.., Key("branches"), Index(_)] => match value.text_at("category").as_deref() {
@@ -151,18 +152,23 @@ fn in_product_tree(path: &[Step<'_>], value: &Value<'_>) -> Option<(UnitKind, &'
     })
 }
 
-fn with_labels_in(
+fn add_labels_from_texts(
     value: &Value<'_>,
     around: &StatedHandling,
     place: &str,
     warnings: &mut Vec<Warning>,
 ) -> StatedHandling {
     let mut reading = LabelCollector::new(place, warnings);
-    labels::read_texts(value, is_apart, around.tlp.max(around.floor).unwrap_or(Tlp::Clear), &mut reading);
-    around.and(&reading.finish())
+    labels::read_labels_in_texts(
+        value,
+        is_labelled_separately,
+        around.tlp.max(around.floor).unwrap_or(Tlp::Clear),
+        &mut reading,
+    );
+    around.merge(&reading.finish())
 }
 
-fn pointer(path: &[Step<'_>]) -> String {
+fn format_json_pointer(path: &[Step<'_>]) -> String {
     let step = |step: &Step<'_>| match step {
         Key(key) => format!("/{key}"),
         Index(index) => format!("/{index}"),

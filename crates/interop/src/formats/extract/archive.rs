@@ -4,7 +4,7 @@ use std::io::{Cursor, Read};
 
 use zip::{CompressionMethod, ZipArchive};
 
-use super::{ExtractionError, Result, spend};
+use super::{ExtractionError, Result, spend_budget};
 
 /// Maximum members in an archive. A presentation has about four per slide.
 const MEMBERS_MAX: usize = 10_000;
@@ -38,21 +38,21 @@ impl<'f> Archive<'f> {
         Ok(Self { zip, names })
     }
 
-    pub(crate) fn position(&self, name: &str) -> Option<usize> {
+    pub(crate) fn find_member(&self, name: &str) -> Option<usize> {
         self.names.iter().position(|known| known.eq_ignore_ascii_case(name.as_bytes()))
     }
 
     pub(crate) fn is_office_document(&self) -> bool {
-        self.position("[content_types].xml").or_else(|| self.position("meta-inf/manifest.xml")).is_some()
+        self.find_member("[content_types].xml").or_else(|| self.find_member("meta-inf/manifest.xml")).is_some()
     }
 
     /// The index of a Word document's main text. Word for the web names that member `document2.xml`.
-    pub(crate) fn word_body(&self) -> Option<usize> {
-        self.position("word/document.xml").or_else(|| self.position("word/document2.xml"))
+    pub(crate) fn find_word_body(&self) -> Option<usize> {
+        self.find_member("word/document.xml").or_else(|| self.find_member("word/document2.xml"))
     }
 
     /// The comments of the archive and its members, one a line.
-    pub(crate) fn comments(&mut self) -> Vec<u8> {
+    pub(crate) fn read_comments(&mut self) -> Vec<u8> {
         let mut comments = self.zip.comment().to_vec();
         for index in 0..self.names.len() {
             if let Ok(member) = self.zip.by_index_raw(index) {
@@ -74,7 +74,7 @@ impl<'f> Archive<'f> {
 
         let member = self.zip.by_index(index).map_err(|_| ExtractionError::Damaged)?;
         // Members can overlap, so the compressed bytes count too.
-        spend(bytes_left, usize::try_from(member.compressed_size()).unwrap_or(usize::MAX))?;
+        spend_budget(bytes_left, usize::try_from(member.compressed_size()).unwrap_or(usize::MAX))?;
         let limit = MEMBER_BYTES_MAX.min(*bytes_left);
         if member.size() > limit as u64 {
             return Err(ExtractionError::TooLarge);
@@ -83,7 +83,7 @@ impl<'f> Archive<'f> {
         // The stated size may be false. Reading one byte past the limit shows whether the member exceeds it.
         let mut bytes = Vec::new();
         let outcome = member.take(limit as u64 + 1).read_to_end(&mut bytes);
-        spend(bytes_left, bytes.len())?;
+        spend_budget(bytes_left, bytes.len())?;
 
         match outcome {
             Ok(length) if length > limit => Err(ExtractionError::TooLarge),

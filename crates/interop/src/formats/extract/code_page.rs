@@ -89,7 +89,7 @@ impl fmt::Display for CodePage {
 }
 
 impl CodePage {
-    pub(crate) fn western() -> Self {
+    pub(crate) fn windows_1252() -> Self {
         Self(CodePageTable::Standard(WINDOWS_1252))
     }
 
@@ -121,7 +121,7 @@ pub(crate) struct CodePageGuess {
 
 impl<'b> LegacyText<'b> {
     /// `None` for UTF-8.
-    pub(crate) fn of(bytes: &'b [u8]) -> Option<Self> {
+    pub(crate) fn from_bytes(bytes: &'b [u8]) -> Option<Self> {
         from_utf8(bytes).err()?;
         let mut seen = HashSet::new();
         let mut room = SAMPLE_BYTES_MAX;
@@ -138,7 +138,7 @@ impl<'b> LegacyText<'b> {
     }
 
     /// Guesses the code page. Statistics are unreliable for few words, so the result must also fit a European alphabet.
-    pub(crate) fn detect(&self) -> CodePageGuess {
+    pub(crate) fn detect_code_page(&self) -> CodePageGuess {
         let sample = self.0.join(&b'\n');
         let mut detector = EncodingDetector::new(Iso2022JpDetection::Deny);
         detector.feed(&sample, true);
@@ -162,7 +162,7 @@ impl<'b> LegacyText<'b> {
             if is_single_byte {
                 candidates.push(generic);
             }
-            candidates.extend([CodePage::western(), generic]);
+            candidates.extend([CodePage::windows_1252(), generic]);
         }
 
         let code_page = candidates.first().copied().unwrap_or(generic);
@@ -172,13 +172,16 @@ impl<'b> LegacyText<'b> {
     }
 
     /// Both decodings of the first fragment on which two code pages differ.
-    pub(crate) fn difference(&self, pages: [CodePage; 2]) -> [String; 2] {
+    pub(crate) fn find_first_difference(&self, pages: [CodePage; 2]) -> [String; 2] {
         let mut readings = self.0.iter().map(|fragment| pages.map(|page| page.decode(fragment)));
         readings.find(|[one, other]| one != other).unwrap_or_default()
     }
 
     /// Each fragment decoded in the chosen code page, with its plausible decodings in other code pages.
-    pub(crate) fn readings(&self, chosen: CodePage) -> impl Iterator<Item = (String, BTreeSet<String>)> {
+    pub(crate) fn decode_with_alternatives(
+        &self,
+        chosen: CodePage,
+    ) -> impl Iterator<Item = (String, BTreeSet<String>)> {
         let names = WINDOWS.into_iter().map(|(name, _)| name).chain(OTHERS.split_whitespace());
         let pages: Vec<CodePage> = names.filter_map(|name| name.parse().ok()).collect();
         self.0.iter().map(move |fragment| {

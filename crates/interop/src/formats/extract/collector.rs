@@ -82,7 +82,10 @@ impl TextCollector {
     }
 
     /// Reads with what is left of a shared budget for decompressed bytes.
-    pub(super) fn within(inflated_left: &mut usize, read: impl FnOnce(&mut Self) -> Result<()>) -> Result<Self> {
+    pub(super) fn collect_within_budget(
+        inflated_left: &mut usize,
+        read: impl FnOnce(&mut Self) -> Result<()>,
+    ) -> Result<Self> {
         let mut sink = Self { inflated_left: *inflated_left, ..Self::new() };
         let outcome = read(&mut sink);
         *inflated_left = sink.inflated_left;
@@ -113,22 +116,22 @@ impl TextCollector {
     }
 
     /// Charges decompressed bytes, or equivalent work or memory, to the budget.
-    pub(super) fn spend(&mut self, bytes: usize) -> Result<()> {
-        spend(&mut self.inflated_left, bytes)
+    pub(super) fn spend_budget(&mut self, bytes: usize) -> Result<()> {
+        spend_budget(&mut self.inflated_left, bytes)
     }
 
     /// Records that something was not read. The first reason is kept.
-    pub(super) fn note(&mut self, reason: ExtractionError) {
+    pub(super) fn record_unread(&mut self, reason: ExtractionError) {
         self.found.unread.get_or_insert(reason);
     }
 }
 
-pub(super) fn spend(budget: &mut usize, bytes: usize) -> Result<()> {
+pub(super) fn spend_budget(budget: &mut usize, bytes: usize) -> Result<()> {
     let left = budget.checked_sub(bytes);
     *budget = left.unwrap_or(0);
     left.map(drop).ok_or(ExtractionError::TooLarge)
 }
 
-pub(super) fn find(bytes: &[u8], wanted: &[u8]) -> Option<usize> {
+pub(super) fn find_bytes(bytes: &[u8], wanted: &[u8]) -> Option<usize> {
     bytes.windows(wanted.len()).position(|window| window.first() == wanted.first() && window == wanted)
 }

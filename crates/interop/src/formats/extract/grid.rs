@@ -7,7 +7,7 @@ const DEPTH_MAX: usize = 64;
 const COLUMNS_MAX: usize = 256;
 
 /// A text as one cell of a tab-separated row.
-pub(crate) fn tsv_cell(text: &str) -> String {
+pub(crate) fn to_tsv_cell(text: &str) -> String {
     let lines: Vec<&str> = text.split(['\n', '\r']).map(str::trim).filter(|line| !line.is_empty()).collect();
     let text = lines.join("; ").replace('\t', " ");
     if text.starts_with('"') { format!("\"{}\"", text.replace('"', "\"\"")) } else { text }
@@ -107,7 +107,7 @@ impl TableTextWriter {
         let filled: Vec<&str> = table.row.iter().map(|cell| cell.text.trim()).filter(|it| !it.is_empty()).collect();
         table.has_columns |= filled.len() > 1 && !filled.iter().any(|text| text.contains('\t'));
         let line = match table.has_columns {
-            true => table.row.iter().map(|cell| tsv_cell(&cell.text)).collect::<Vec<_>>().join("\t"),
+            true => table.row.iter().map(|cell| to_tsv_cell(&cell.text)).collect::<Vec<_>>().join("\t"),
             false => table.row.iter().map(|cell| cell.text.trim_matches(['\n', ' '])).collect::<Vec<_>>().join("\n"),
         };
 

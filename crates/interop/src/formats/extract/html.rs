@@ -22,12 +22,12 @@ pub(crate) fn is_html(text: &str) -> bool {
 }
 
 /// Extracts the visible and the hidden text of an HTML document. Tables become tab-separated rows.
-pub(crate) fn read(markup: &str) -> Result<HtmlText> {
+pub(crate) fn extract_text(markup: &str) -> Result<HtmlText> {
     let mut reader = HtmlReader::default();
     let mut rest = markup;
 
     while let Some((text, after_bracket)) = rest.split_once('<') {
-        write(reader.grid.text(), text, reader.is_preformatted);
+        append_text(reader.grid.text(), text, reader.is_preformatted);
 
         if let Some(comment) = after_bracket.strip_prefix("!--") {
             let (comment, after_comment) = comment.split_once("-->").unwrap_or((comment, ""));
@@ -44,7 +44,7 @@ pub(crate) fn read(markup: &str) -> Result<HtmlText> {
         }
     }
 
-    write(reader.grid.text(), rest, reader.is_preformatted);
+    append_text(reader.grid.text(), rest, reader.is_preformatted);
     Ok(HtmlText { text: reader.grid.finish()?, hidden: reader.hidden })
 }
 
@@ -61,8 +61,8 @@ impl HtmlReader {
     /// `tag` is what stands between the angle brackets. `rest` follows it, and is advanced past a script or style sheet.
     fn apply_tag(&mut self, tag: &str, rest: &mut &str) -> Result<()> {
         // Tooltips and the descriptions of pictures can hold a label too.
-        for description in ["alt", "title"].into_iter().filter_map(|name| attribute(tag, name)) {
-            write(&mut self.hidden, description, false);
+        for description in ["alt", "title"].into_iter().filter_map(|name| find_attribute(tag, name)) {
+            append_text(&mut self.hidden, description, false);
             self.hidden.push('\n');
         }
 
@@ -100,12 +100,12 @@ fn lowercase_tag_name(tag: &str) -> String {
 }
 
 fn parse_cell_span(tag: &str) -> CellSpan {
-    let number = |name| attribute(tag, name).and_then(|value| value.parse().ok()).unwrap_or(1);
+    let number = |name| find_attribute(tag, name).and_then(|value| value.parse().ok()).unwrap_or(1);
     CellSpan { columns: number("colspan"), rows: number("rowspan"), continues: false }
 }
 
 /// Appends text with its entities resolved and its white space collapsed.
-fn write(out: &mut String, text: &str, is_preformatted: bool) {
+fn append_text(out: &mut String, text: &str, is_preformatted: bool) {
     let mut resolved = String::new();
     let mut pieces = text.split('&');
     resolved.extend(pieces.next());
@@ -126,7 +126,7 @@ fn write(out: &mut String, text: &str, is_preformatted: bool) {
     }
 }
 
-fn attribute<'t>(tag: &'t str, name: &str) -> Option<&'t str> {
+fn find_attribute<'t>(tag: &'t str, name: &str) -> Option<&'t str> {
     let lowercase = tag.to_ascii_lowercase();
     let after_name = |(at, _)| tag.get(at + name.len()..)?.trim_start().strip_prefix('=');
     let value = lowercase.match_indices(name).find_map(after_name)?.trim_start();

@@ -8,7 +8,7 @@ use mail_parser::decoders::charsets::map::charset_decoder;
 use mail_parser::parsers::MessageStream;
 use mail_parser::{ContentType, Message, MessageParser, MimeHeaders};
 
-use super::{CodePage, ExtractionError, Result, TextFragment, TextLocation, find};
+use super::{CodePage, ExtractionError, Result, TextFragment, TextLocation, find_bytes};
 
 const PARTS_MAX: usize = 1_000;
 /// Maximum multipart nesting.
@@ -51,19 +51,20 @@ pub(crate) enum MimePartRole {
 
 /// Whether a file is a saved mail, or an mbox file.
 pub(crate) fn is_mail(file: &[u8]) -> bool {
-    let (head, body) = split_head(without_prefix(file));
-    let has = |name: &str| lines(head).filter_map(header_name).any(|it| it.eq_ignore_ascii_case(name.as_bytes()));
-    let is_technical = TECHNICAL.into_iter().any(has) || find(head, b"=?").is_some();
-    let is_message = ["from", "subject", "mime-version"].into_iter().any(has) || find(head, b"boundary=").is_some();
+    let (head, body) = split_head(strip_message_prefix(file));
+    let has = |name: &str| split_lines(head).filter_map(header_name).any(|it| it.eq_ignore_ascii_case(name.as_bytes()));
+    let is_technical = TECHNICAL.into_iter().any(has) || find_bytes(head, b"=?").is_some();
+    let is_message =
+        ["from", "subject", "mime-version"].into_iter().any(has) || find_bytes(head, b"boundary=").is_some();
     // An analyst's note on a phishing mail lists its headers beside other indicators, and nothing in it is encoded.
     let is_note = ["url", "ip", "domain", "md5", "sha256", "c2"].into_iter().any(has)
         && !["mime-version", "content-type", "content-transfer-encoding"].into_iter().any(has)
-        && find(head, b"=?").is_none();
+        && find_bytes(head, b"=?").is_none();
     is_technical && is_message && !is_note && !body.is_empty()
 }
 
 /// Splits an mbox file into messages. Any other file is a single message.
-pub(crate) fn messages(file: &[u8]) -> Result<Vec<&[u8]>> {
+pub(crate) fn split_messages(file: &[u8]) -> Result<Vec<&[u8]>> {
     if !file.starts_with(b"From ") {
         return Ok(vec![file]);
     }
@@ -75,18 +76,18 @@ pub(crate) fn messages(file: &[u8]) -> Result<Vec<&[u8]>> {
 /// Fails if the message is truncated or exceeds a limit. An error in a single part is returned in that part's `content`.
 pub(crate) fn read(file: &[u8]) -> Result<Mail> {
     let mut mail = Mail::default();
-    mail.entity(without_prefix(file), MimePartRole::Body, 0)?;
+    mail.read_entity(strip_message_prefix(file), MimePartRole::Body, 0)?;
     Ok(mail)
 }
 
-pub(super) fn quoted_printable(bytes: &[u8]) -> Option<Vec<u8>> {
+pub(super) fn decode_quoted_printable(bytes: &[u8]) -> Option<Vec<u8>> {
     let (end, decoded) = MessageStream::new(bytes).decode_quoted_printable_mime(b"");
     (end != usize::MAX).then(|| decoded.into_owned())
 }
 
 impl Mail {
     /// Reads a message or one of its parts: the headers, and then either the nested parts or the content.
-    fn entity(&mut self, bytes: &[u8], role: MimePartRole, depth: usize) -> Result<()> {
+    fn read_entity(&mut self, bytes: &[u8], role: MimePartRole, depth: usize) -> Result<()> {
         let (head, body) = split_head(bytes);
         self.header_bytes += head.len();
         if depth > DEPTH_MAX || self.parts.len() >= PARTS_MAX || self.header_bytes > HEADER_BYTES_MAX {
@@ -101,12 +102,12 @@ impl Mail {
 
         // The parser replaces bytes that are not UTF-8, so keep the raw headers for the search for labels.
         if std::str::from_utf8(head).is_err() {
-            self.add_hidden(head);
+            self.add_hidden_part(head);
         }
 
         let media_type = MediaType::from_headers(&headers);
         if media_type.kind == "multipart" && !media_type.is_encrypted() {
-            return self.multipart(body, &media_type, role, depth);
+            return self.read_multipart(body, &media_type, role, depth);
         }
 
         if !SIGNATURES.contains(&media_type.subtype) {
@@ -116,7 +117,13 @@ impl Mail {
     }
 
     /// Splits a multipart body at its boundary, and reads each part.
-    fn multipart(&mut self, body: &[u8], media_type: &MediaType<'_>, role: MimePartRole, depth: usize) -> Result<()> {
+    fn read_multipart(
+        &mut self,
+        body: &[u8],
+        media_type: &MediaType<'_>,
+        role: MimePartRole,
+        depth: usize,
+    ) -> Result<()> {
         let boundary = media_type.parameter("boundary");
         let delimiter = format!("--{boundary}");
         let is_delimiter =
@@ -127,12 +134,12 @@ impl Mail {
         let [inside, epilogue] = closed.as_slice() else { return Err(ExtractionError::Damaged) };
         let sections = split_at_lines(inside, |line, _| is_delimiter(line, b""))?;
         let [preamble, entities @ ..] = sections.as_slice() else { return Err(ExtractionError::Damaged) };
-        self.add_hidden(preamble);
-        self.add_hidden(epilogue);
+        self.add_hidden_part(preamble);
+        self.add_hidden_part(epilogue);
 
         let first = self.parts.len();
         for entity in entities {
-            self.entity(entity, role, depth + 1)?;
+            self.read_entity(entity, role, depth + 1)?;
         }
 
         // Prefer the HTML body: the plain version has lost the table headings that say whether an address is a victim's.
@@ -148,7 +155,7 @@ impl Mail {
         Ok(())
     }
 
-    fn add_hidden(&mut self, text: &[u8]) {
+    fn add_hidden_part(&mut self, text: &[u8]) {
         if !text.trim_ascii().is_empty() {
             let role = MimePartRole::Hidden;
             let content = Ok(text.to_vec());
@@ -228,13 +235,13 @@ fn decode_part(headers: &Message<'_>, media_type: &MediaType<'_>, body: &[u8], i
     };
     if media_type.parameter("format").eq_ignore_ascii_case("flowed") {
         let deletes_space = media_type.parameter("delsp").eq_ignore_ascii_case("yes");
-        content = content.map(|text| unflow(&text, deletes_space));
+        content = content.map(|text| join_flowed_lines(&text, deletes_space));
     }
 
     // Ignore ASCII, and Windows-1252 on attachments: mail programs declare these when they do not know the real encoding.
     let code_page = match charset.parse::<CodePage>() {
         Ok(_) if charset.contains("ascii") => None,
-        Ok(page) if role == MimePartRole::Attachment && page == CodePage::western() => None,
+        Ok(page) if role == MimePartRole::Attachment && page == CodePage::windows_1252() => None,
         declared => declared.ok(),
     };
 
@@ -247,7 +254,7 @@ fn decode_body(body: &[u8], transfer_encoding: &str, charset: &str) -> Result<Ve
         // The library drops an incomplete last group without an error.
         "base64" if body.iter().filter(|byte| !byte.is_ascii_whitespace()).count() % 4 != 0 => None,
         "base64" => base64_decode(body),
-        "quoted-printable" => quoted_printable(body),
+        "quoted-printable" => decode_quoted_printable(body),
         "" | "7bit" | "7-bit" | "8bit" | "8-bit" | "binary" => Some(body.to_vec()),
         _ => return Err(ExtractionError::Binary),
     };
@@ -259,10 +266,10 @@ fn decode_body(body: &[u8], transfer_encoding: &str, charset: &str) -> Result<Ve
 }
 
 /// Joins the lines that the sender's program has wrapped (RFC 3676).
-fn unflow(text: &[u8], deletes_space: bool) -> Vec<u8> {
+fn join_flowed_lines(text: &[u8], deletes_space: bool) -> Vec<u8> {
     let mut joined = Vec::with_capacity(text.len());
     let mut open_quote_depth = None;
-    for line in lines(text) {
+    for line in split_lines(text) {
         let (quote, rest) = line.split_at(line.iter().take_while(|byte| **byte == b'>').count());
         let rest = rest.strip_prefix(b" ").unwrap_or(rest);
 
@@ -292,7 +299,7 @@ fn unflow(text: &[u8], deletes_space: bool) -> Vec<u8> {
     joined
 }
 
-fn lines(bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
+fn split_lines(bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
     bytes.split_inclusive(|byte| *byte == b'\n')
 }
 
@@ -301,7 +308,7 @@ fn split_at_lines(bytes: &[u8], is_separator: impl Fn(&[u8], &[u8]) -> bool) -> 
     let mut sections = Vec::new();
     let mut start = 0;
     let mut end = 0;
-    for line in lines(bytes) {
+    for line in split_lines(bytes) {
         end += line.len();
         if is_separator(line, bytes.get(end..).unwrap_or_default()) {
             sections.extend(bytes.get(start..end - line.len()));
@@ -316,9 +323,9 @@ fn split_at_lines(bytes: &[u8], is_separator: impl Fn(&[u8], &[u8]) -> bool) -> 
 }
 
 /// A message without a byte order mark, blank lines and the first line of an mbox file.
-fn without_prefix(file: &[u8]) -> &[u8] {
+fn strip_message_prefix(file: &[u8]) -> &[u8] {
     let file = file.strip_prefix(b"\xef\xbb\xbf").unwrap_or(file).trim_ascii_start();
-    let envelope = if file.starts_with(b"From ") { lines(file).next() } else { None };
+    let envelope = if file.starts_with(b"From ") { split_lines(file).next() } else { None };
     file.split_at(envelope.map_or(0, <[u8]>::len)).1
 }
 
@@ -331,8 +338,9 @@ fn header_name(line: &[u8]) -> Option<&[u8]> {
 /// The body begins with the first line that is not a header, so that a missing blank line hides no text.
 fn split_head(bytes: &[u8]) -> (&[u8], &[u8]) {
     let is_folded = |line: &[u8]| matches!(line, [b' ' | b'\t', ..]) && !line.trim_ascii().is_empty();
-    let head =
-        lines(bytes).enumerate().take_while(|(at, line)| header_name(line).is_some() || *at > 0 && is_folded(line));
+    let head = split_lines(bytes)
+        .enumerate()
+        .take_while(|(at, line)| header_name(line).is_some() || *at > 0 && is_folded(line));
     let (head, body) = bytes.split_at(head.map(|(_, line)| line.len()).sum());
     (head, body.strip_prefix(b"\r\n").or_else(|| body.strip_prefix(b"\n")).unwrap_or(body))
 }

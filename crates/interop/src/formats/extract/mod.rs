@@ -20,11 +20,11 @@ pub use code_page::CodePage;
 pub(crate) use code_page::{CodePageGuess, LegacyText};
 pub(crate) use collector::INFLATED_BYTES_MAX;
 pub use collector::{ExtractedText, TextFragment, TextLocation};
-use collector::{Result, TEXT_BYTES_MAX, TextCollector, find, spend};
-pub(crate) use grid::{CellSpan, TableTextWriter, tsv_cell};
+use collector::{Result, TEXT_BYTES_MAX, TextCollector, find_bytes, spend_budget};
+pub(crate) use grid::{CellSpan, TableTextWriter, to_tsv_cell};
 pub(crate) use pdf::is_pdf;
 pub use text::decode_text;
-pub(crate) use text::{declares_quoted_printable, encoded_content, windows_1252};
+pub(crate) use text::{declares_quoted_printable, decode_windows_1252, detect_encoded_content};
 pub(crate) use xml::attributes;
 
 pub use self::{ExtractedText as Extracted, ExtractionError as Unread, TextFragment as Piece, TextLocation as Place}; // former names
@@ -38,7 +38,7 @@ const IMAGES: [&[u8]; 5] = [b"\x89PNG", b"\xff\xd8\xff", b"GIF8", b"II*\0", b"MM
 /// Extracts text from any file. For an unknown format, returns the runs of printable characters.
 pub fn read(file: &[u8]) -> ExtractedText {
     let mut sink = TextCollector::new();
-    read_into(&mut sink, file);
+    collect_file_text(&mut sink, file);
     sink.found
 }
 
@@ -54,11 +54,11 @@ impl AttachmentExtractor {
     const RATIO: usize = 50;
 
     /// Extracts the next file's text. Returns `None` if earlier files left too little budget.
-    pub(crate) fn text(&mut self, file: &[u8]) -> Option<String> {
+    pub(crate) fn extract_text(&mut self, file: &[u8]) -> Option<String> {
         self.overdrawn = self.overdrawn.saturating_sub(file.len().saturating_mul(Self::RATIO));
         let allowed = INFLATED_BYTES_MAX - self.overdrawn;
         let mut sink = TextCollector { inflated_left: allowed, ..TextCollector::new() };
-        read_into(&mut sink, file);
+        collect_file_text(&mut sink, file);
         self.overdrawn += allowed - sink.inflated_left;
         (sink.inflated_left > 0 || allowed == INFLATED_BYTES_MAX).then(|| sink.found.text())
     }
@@ -70,12 +70,14 @@ impl AttachmentExtractor {
 /// # Errors
 /// Fails if the file is encrypted, damaged, too large, or not an office document.
 pub fn outside_cells(file: &[u8]) -> Result<Vec<TextFragment>, ExtractionError> {
-    outside_cells_within(file, &mut { INFLATED_BYTES_MAX })
+    extract_text_outside_cells(file, &mut { INFLATED_BYTES_MAX })
 }
 
 /// As [`outside_cells`], for a file that shares its budget for decompressed bytes with others.
-pub(crate) fn outside_cells_within(file: &[u8], inflated_left: &mut usize) -> Result<Vec<TextFragment>> {
-    Ok(TextCollector::within(inflated_left, |sink| office::read(sink, file, xml::CellHandling::Skip))?.found.pieces)
+pub(crate) fn extract_text_outside_cells(file: &[u8], inflated_left: &mut usize) -> Result<Vec<TextFragment>> {
+    Ok(TextCollector::collect_within_budget(inflated_left, |sink| office::read(sink, file, xml::CellHandling::Skip))?
+        .found
+        .pieces)
 }
 
 /// The text of a PDF or Word document, split into the visible body and the rest.
@@ -89,12 +91,12 @@ pub(crate) struct DocumentText {
 
 /// # Errors
 /// Fails if the file is encrypted, damaged or too large.
-pub(crate) fn content(file: &[u8], inflated_left: &mut usize) -> Result<DocumentText> {
+pub(crate) fn extract_document_text(file: &[u8], inflated_left: &mut usize) -> Result<DocumentText> {
     let read = |sink: &mut TextCollector| {
         if is_zip(file) { office::read(sink, file, xml::CellHandling::Read) } else { pdf::read(sink, file) }
     };
     let TextCollector { found: ExtractedText { mut pieces, unread }, body, .. } =
-        TextCollector::within(inflated_left, read)?;
+        TextCollector::collect_within_budget(inflated_left, read)?;
     if let Some(reason @ (ExtractionError::Damaged | ExtractionError::TooLarge)) = unread {
         return Err(reason);
     }
@@ -102,14 +104,14 @@ pub(crate) fn content(file: &[u8], inflated_left: &mut usize) -> Result<Document
     Ok(DocumentText { body, other: pieces, unread })
 }
 
-fn read_into(sink: &mut TextCollector, file: &[u8]) {
+fn collect_file_text(sink: &mut TextCollector, file: &[u8]) {
     let begins_with = |signatures: &[&[u8]]| signatures.iter().any(|signature| file.starts_with(signature));
     let outcome = if pdf::is_pdf(file) {
         pdf::read(sink, file)
     } else if is_zip(file) {
         office::read(sink, file, xml::CellHandling::Read)
     } else if let Some(text) = decode_text(file) {
-        return text::read(sink, file, &text).unwrap_or_else(|reason| sink.note(reason));
+        return text::read(sink, file, &text).unwrap_or_else(|reason| sink.record_unread(reason));
     } else if begins_with(&ARCHIVES) {
         Err(ExtractionError::Archive)
     } else if begins_with(&IMAGES) {
@@ -119,20 +121,21 @@ fn read_into(sink: &mut TextCollector, file: &[u8]) {
     };
 
     if let Err(reason) = outcome {
-        sink.note(reason);
-        sink.push(TextLocation::Body, &text::printable_runs(file)).unwrap_or_else(|reason| sink.note(reason));
+        sink.record_unread(reason);
+        sink.push(TextLocation::Body, &text::extract_printable_runs(file))
+            .unwrap_or_else(|reason| sink.record_unread(reason));
     }
 }
 
 impl TextCollector {
-    fn embedded(&mut self, file: &[u8]) {
+    fn read_embedded_file(&mut self, file: &[u8]) {
         if self.depth == EMBEDDING_DEPTH_MAX {
-            return self.note(ExtractionError::Embedded);
+            return self.record_unread(ExtractionError::Embedded);
         }
 
         let before = self.found.unread.take();
         self.depth += 1;
-        read_into(self, file);
+        collect_file_text(self, file);
         self.depth -= 1;
         self.found.unread = before.or(self.found.unread.map(|_| ExtractionError::Embedded));
     }

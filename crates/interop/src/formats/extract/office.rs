@@ -15,7 +15,7 @@ pub(super) fn read(sink: &mut TextCollector, file: &[u8], cells: CellHandling) -
         return Err(ExtractionError::Archive);
     }
 
-    let body = package.word_body();
+    let body = package.find_word_body();
     let names = package.names.iter().map(|name| String::from_utf8_lossy(name).to_lowercase());
     let mut parts: Vec<(usize, String)> = names.enumerate().collect();
     // The manifest says whether the rest is encrypted, and cells refer to the shared strings.
@@ -31,14 +31,14 @@ pub(super) fn read(sink: &mut TextCollector, file: &[u8], cells: CellHandling) -
             "xml" | "rels" | "rdf" | "vml" | "svg" => {
                 let text = decode_text(&bytes).ok_or(ExtractionError::Damaged)?;
                 let first = sink.found.pieces.len();
-                xml::read(sink, &text, place_of(name), cells, &mut strings)?;
+                xml::read(sink, &text, location_of_part(name), cells, &mut strings)?;
                 if body == Some(*index) {
                     sink.mark_body(first);
                 }
             }
             extension if PICTURES.contains(&extension) => has_pictures = true,
             extension if FONTS.contains(&extension) => {}
-            _ => sink.embedded(&bytes),
+            _ => sink.read_embedded_file(&bytes),
         }
     }
 
@@ -46,17 +46,17 @@ pub(super) fn read(sink: &mut TextCollector, file: &[u8], cells: CellHandling) -
     if cells == CellHandling::Read {
         strings.unused().try_for_each(|text| sink.push(TextLocation::Body, text))?;
     }
-    sink.push(TextLocation::Comment, &String::from_utf8_lossy(&package.comments()))?;
+    sink.push(TextLocation::Comment, &String::from_utf8_lossy(&package.read_comments()))?;
 
     // Pictures without any text are probably a scan, whose labels cannot be read.
     let mut added = sink.found.pieces.iter().skip(first_piece);
     if has_pictures && !added.any(|piece| piece.place == TextLocation::Body) {
-        sink.note(ExtractionError::Image);
+        sink.record_unread(ExtractionError::Image);
     }
     Ok(())
 }
 
-fn place_of(part: &str) -> TextLocation {
+fn location_of_part(part: &str) -> TextLocation {
     let is_any = |words: &[&str]| words.iter().any(|word| part.contains(word));
     if is_any(&["docprops/", "docmetadata/", "customxml/", "meta.xml", "settings.xml", ".rdf"]) {
         TextLocation::Property(String::new())

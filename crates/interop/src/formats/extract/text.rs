@@ -13,25 +13,25 @@ const RUN_BYTES_MIN: usize = 6;
 
 /// Decodes UTF-8, UTF-16 with or without a byte order mark, or else Windows-1252. `None` for binary data.
 pub fn decode_text(bytes: &[u8]) -> Option<Cow<'_, str>> {
-    let (encoding, mark) = Encoding::for_bom(bytes).unwrap_or_else(|| (unmarked_encoding(bytes), 0));
+    let (encoding, mark) = Encoding::for_bom(bytes).unwrap_or_else(|| (guess_encoding(bytes), 0));
     let bytes = bytes.get(mark..)?;
     let text = match std::str::from_utf8(bytes) {
         _ if encoding != UTF_8 => encoding.decode_without_bom_handling_and_without_replacement(bytes)?,
         Ok(text) => text.into(),
         Err(_) if bytes.contains(&0) => return None,
-        Err(_) => CodePage::western().decode(bytes).into(),
+        Err(_) => CodePage::windows_1252().decode(bytes).into(),
     };
 
     let controls = text.bytes().filter(|byte| matches!(byte, 0..=8 | 14..=25 | 28..=31)).count();
     (!text.contains('\0') && controls * 100 <= text.len()).then_some(text)
 }
 
-pub(crate) fn windows_1252(bytes: &[u8]) -> Cow<'_, str> {
+pub(crate) fn decode_windows_1252(bytes: &[u8]) -> Cow<'_, str> {
     WINDOWS_1252.decode_without_bom_handling(bytes).0
 }
 
 /// In UTF-16, every second byte of Latin text is zero.
-fn unmarked_encoding(bytes: &[u8]) -> &'static Encoding {
+fn guess_encoding(bytes: &[u8]) -> &'static Encoding {
     let (pairs, _) = bytes.get(..SAMPLE_BYTES).unwrap_or(bytes).as_chunks::<2>();
     let is_most = |is_latin: fn(&&[u8; 2]) -> bool| pairs.iter().filter(is_latin).count() * 2 > pairs.len();
     if is_most(|pair| matches!(pair, [1..=255, 0])) {
@@ -46,25 +46,25 @@ fn unmarked_encoding(bytes: &[u8]) -> &'static Encoding {
 /// Adds a file's text as is, and again without transfer encoding, without markup, and in other code pages.
 pub(super) fn read(sink: &mut TextCollector, file: &[u8], text: &str) -> Result<()> {
     let is_mail = mail::is_mail(file);
-    push_readings(sink, file, text, !is_mail && !is_quoted_printable(text))?;
+    push_decodings(sink, file, text, !is_mail && !is_quoted_printable(text))?;
     if is_mail {
-        for message in mail::messages(file)? {
+        for message in mail::split_messages(file)? {
             read_mail(sink, message)?;
         }
     } else if is_quoted_printable(text) {
         // The text may be a quoted-printable mail fragment without headers.
-        let decode = |piece: &str| mail::quoted_printable(piece.as_bytes()).unwrap_or_else(|| piece.into());
+        let decode = |piece: &str| mail::decode_quoted_printable(piece.as_bytes()).unwrap_or_else(|| piece.into());
         let decoded: Vec<u8> = text.split_inclusive('\n').flat_map(decode).collect();
-        push_readings(sink, &decoded, decode_text(&decoded).as_deref().unwrap_or(text), true)?;
+        push_decodings(sink, &decoded, decode_text(&decoded).as_deref().unwrap_or(text), true)?;
     }
     // Labels in encoded content were read, but the personal data detectors cannot see it, so report it as unread.
-    encoded_content(text).map_or(Ok(()), Err)
+    detect_encoded_content(text).map_or(Ok(()), Err)
 }
 
-fn push_readings(sink: &mut TextCollector, bytes: &[u8], text: &str, may_be_html: bool) -> Result<()> {
+fn push_decodings(sink: &mut TextCollector, bytes: &[u8], text: &str, may_be_html: bool) -> Result<()> {
     let is_utf16 = bytes.contains(&0) || matches!(bytes, [0xff, 0xfe, ..] | [0xfe, 0xff, ..]);
-    let legacy = if is_utf16 { None } else { LegacyText::of(bytes) };
-    let legacy = legacy.map(|legacy| (legacy.detect().code_page, legacy));
+    let legacy = if is_utf16 { None } else { LegacyText::from_bytes(bytes) };
+    let legacy = legacy.map(|legacy| (legacy.detect_code_page().code_page, legacy));
     let text = match &legacy {
         Some((code_page, _)) => Cow::Owned(code_page.decode(bytes)),
         None => Cow::Borrowed(text),
@@ -72,11 +72,11 @@ fn push_readings(sink: &mut TextCollector, bytes: &[u8], text: &str, may_be_html
 
     sink.push(TextLocation::Body, &text)?;
     if may_be_html && text.contains("</") {
-        sink.push(TextLocation::Body, &html::read(&text)?.text)?;
+        sink.push(TextLocation::Body, &html::extract_text(&text)?.text)?;
     }
 
     let Some((code_page, legacy)) = legacy else { return Ok(()) };
-    let others: Vec<String> = legacy.readings(code_page).flat_map(|(_, others)| others).collect();
+    let others: Vec<String> = legacy.decode_with_alternatives(code_page).flat_map(|(_, others)| others).collect();
     sink.push(TextLocation::Body, &others.join("\n"))
 }
 
@@ -88,16 +88,16 @@ fn read_mail(sink: &mut TextCollector, message: &[u8]) -> Result<()> {
     }
     for part in mail.parts {
         match part.content {
-            Err(reason) => sink.note(reason),
-            Ok(bytes) => sink.embedded(&bytes),
+            Err(reason) => sink.record_unread(reason),
+            Ok(bytes) => sink.read_embedded_file(&bytes),
         }
     }
     Ok(())
 }
 
 /// Detects encrypted or encoded content within a text.
-pub(crate) fn encoded_content(text: &str) -> Option<ExtractionError> {
-    let has_line = |start| lines_after(text, start).next().is_some();
+pub(crate) fn detect_encoded_content(text: &str) -> Option<ExtractionError> {
+    let has_line = |start| find_lines_with_prefix(text, start).next().is_some();
     if has_line("-----BEGIN PGP MESSAGE") || has_line("-----BEGIN AGE ENCRYPTED") {
         Some(ExtractionError::Encrypted)
     } else if declares_encoding(text, "base64") || has_line("begin 644 ") || text.contains("<office:binary-data") {
@@ -115,11 +115,11 @@ pub(crate) fn declares_quoted_printable(text: &str) -> bool {
 }
 
 fn declares_encoding(text: &str, name: &str) -> bool {
-    lines_after(text, "Content-Transfer-Encoding:").any(|value| value.to_ascii_lowercase().contains(name))
+    find_lines_with_prefix(text, "Content-Transfer-Encoding:").any(|value| value.to_ascii_lowercase().contains(name))
 }
 
 /// The rest of each line that begins with `start`, ignoring case, indentation and mail quoting.
-fn lines_after<'t>(text: &'t str, start: &'t str) -> impl Iterator<Item = &'t str> {
+fn find_lines_with_prefix<'t>(text: &'t str, start: &'t str) -> impl Iterator<Item = &'t str> {
     let lines = text.lines().map(|line| line.trim_start_matches(['>', ' ', '\t']));
     let halves = lines.filter_map(|line| line.split_at_checked(start.len()));
     halves.filter(move |(head, _)| head.eq_ignore_ascii_case(start)).map(|(_, rest)| rest)
@@ -136,7 +136,7 @@ fn is_quoted_printable(text: &str) -> bool {
 }
 
 /// The runs of printable UTF-8 and UTF-16 in binary data, one a line.
-pub(super) fn printable_runs(bytes: &[u8]) -> String {
+pub(super) fn extract_printable_runs(bytes: &[u8]) -> String {
     let mut runs = String::new();
     let mut add = |text: &str| {
         for run in text.split(char::is_control).filter(|run| run.len() >= RUN_BYTES_MIN) {

@@ -63,7 +63,7 @@ pub(super) fn read(
     let is_properties = matches!(place, TextLocation::Property(_));
     let scopes = vec![TextScope { depth: 0, target: TextDestination::Piece(place), text: String::new() }];
     let mut walk = XmlTextWalker { sink, strings, cells, is_properties, scopes, depth: 0, column: 0, repeats: 1 };
-    let outcome = walk.all(xml);
+    let outcome = walk.walk_document(xml);
     // Keep the text that was read before an error.
     while !walk.scopes.is_empty() {
         walk.close_scope()?;
@@ -86,7 +86,7 @@ struct XmlTextWalker<'w> {
 
 impl XmlTextWalker<'_> {
     /// Walks through the XML from start to end, and writes its text to the innermost open scope.
-    fn all(&mut self, xml: &str) -> Result<()> {
+    fn walk_document(&mut self, xml: &str) -> Result<()> {
         let mut reader = Reader::from_str(xml);
         let config = reader.config_mut();
         config.expand_empty_elements = true;
@@ -95,16 +95,16 @@ impl XmlTextWalker<'_> {
 
         loop {
             match reader.read_event().map_err(|_| ExtractionError::Damaged)? {
-                Event::Start(element) => self.start(&element)?,
-                Event::End(element) => self.end(element.local_name().into_inner())?,
+                Event::Start(element) => self.start_element(&element)?,
+                Event::End(element) => self.end_element(element.local_name().into_inner())?,
                 // Line breaks between elements only indent the XML.
                 Event::Text(text) if text.contains('\n') && text.trim().is_empty() => {}
-                Event::Text(text) => self.write(&text)?,
-                Event::CData(text) => self.write(&text)?,
+                Event::Text(text) => self.append_text(&text)?,
+                Event::CData(text) => self.append_text(&text)?,
                 Event::GeneralRef(name) => match name.resolve_char_ref() {
-                    Ok(Some(character)) => self.write(character.encode_utf8(&mut [0; 4]))?,
+                    Ok(Some(character)) => self.append_text(character.encode_utf8(&mut [0; 4]))?,
                     // DTD entities are not expanded, since a few can expand to gigabytes.
-                    _ => self.write(resolve_predefined_entity(&name).ok_or(ExtractionError::Damaged)?)?,
+                    _ => self.append_text(resolve_predefined_entity(&name).ok_or(ExtractionError::Damaged)?)?,
                 },
                 Event::Comment(text) => self.sink.push(TextLocation::Comment, &text)?,
                 Event::Eof => return Ok(()),
@@ -113,7 +113,7 @@ impl XmlTextWalker<'_> {
         }
     }
 
-    fn start(&mut self, element: &BytesStart<'_>) -> Result<()> {
+    fn start_element(&mut self, element: &BytesStart<'_>) -> Result<()> {
         self.depth += 1;
         if self.depth > DEPTH_MAX {
             return Err(ExtractionError::TooLarge);
@@ -138,8 +138,8 @@ impl XmlTextWalker<'_> {
             // In a properties part, an element is either a property or a wrapper around its value.
             _ if self.is_properties && VALUES.contains(&name) => None,
             _ if self.is_properties => {
-                let property_name = attribute(element, "name");
-                Some(TextDestination::Piece(property(property_name.as_deref().unwrap_or(name))))
+                let property_name = find_attribute(element, "name");
+                Some(TextDestination::Piece(property_location(property_name.as_deref().unwrap_or(name))))
             }
 
             // Text outside the main flow becomes a fragment of its own.
@@ -155,7 +155,7 @@ impl XmlTextWalker<'_> {
             "si" => Some(TextDestination::SharedString),
             "c" => self.start_excel_cell(element)?,
             "table-cell" | "covered-table-cell" => {
-                let repeats = attribute(element, "number-columns-repeated").and_then(|count| count.parse().ok());
+                let repeats = find_attribute(element, "number-columns-repeated").and_then(|count| count.parse().ok());
                 self.repeats = repeats.unwrap_or(1);
                 None
             }
@@ -167,10 +167,10 @@ impl XmlTextWalker<'_> {
 
     fn start_excel_cell(&mut self, element: &BytesStart<'_>) -> Result<Option<TextDestination>> {
         // Excel omits empty cells, so pad the row up to this cell's column.
-        let column = attribute(element, "r").map_or(0, |reference| column_of(&reference));
+        let column = find_attribute(element, "r").map_or(0, |reference| parse_column_index(&reference));
         self.end_cells(column.saturating_sub(self.column))?;
 
-        match attribute(element, "t").as_deref() {
+        match find_attribute(element, "t").as_deref() {
             Some("s") => Ok(Some(TextDestination::StringNumber)),
             _ => Ok(None),
         }
@@ -178,25 +178,27 @@ impl XmlTextWalker<'_> {
 
     /// Collects those attributes of an element that hold text for people.
     fn read_attributes(&mut self, name: &str, element: &BytesStart<'_>) -> Result<()> {
-        let own_name = attribute(element, "name").map(|name| property(&name));
+        let own_name = find_attribute(element, "name").map(|name| property_location(&name));
 
         for (key, value) in attributes(element) {
             let place = match (name, key) {
                 // Word draws a watermark as text along a path.
                 ("textpath", "string") => TextLocation::Margin,
-                ("sheet" | "table", "name") => property("sheet"),
+                ("sheet" | "table", "name") => property_location("sheet"),
                 (_, "descr" | "alt" | "label" | "title" | "tooltip" | "prompt" | "author" | "displayName") => {
-                    property(key)
+                    property_location(key)
                 }
-                ("Relationship", "Target") | ("a", "href") if value.contains(':') => property("link"),
+                ("Relationship", "Target") | ("a", "href") if value.contains(':') => property_location("link"),
 
                 // A variable's value is filed under the variable's name, which is not collected itself.
                 ("docVar" | "tag" | "user-field-decl", "val" | "string-value") => {
-                    own_name.clone().unwrap_or_else(|| property(name))
+                    own_name.clone().unwrap_or_else(|| property_location(name))
                 }
                 (_, "name") => continue,
-                (_, "val" | "value") if self.is_properties => own_name.clone().unwrap_or_else(|| property(name)),
-                _ if self.is_properties && !value.starts_with("http") => property(key),
+                (_, "val" | "value") if self.is_properties => {
+                    own_name.clone().unwrap_or_else(|| property_location(name))
+                }
+                _ if self.is_properties && !value.starts_with("http") => property_location(key),
                 _ => continue,
             };
             self.sink.push(place, &value)?;
@@ -205,7 +207,7 @@ impl XmlTextWalker<'_> {
     }
 
     /// Closes the element's scope, if it has one, and writes the tab, line break or space that it stands for.
-    fn end(&mut self, name: &str) -> Result<()> {
+    fn end_element(&mut self, name: &str) -> Result<()> {
         if self.depth > 0 && self.scopes.last().is_some_and(|scope| scope.depth == self.depth) {
             self.close_scope()?;
         }
@@ -226,30 +228,30 @@ impl XmlTextWalker<'_> {
 
             "row" | "tr" | "table-row" => {
                 self.column = 0;
-                self.write("\n")
+                self.append_text("\n")
             }
 
             "p" | "h" | "br" | "cr" | "line-break" | "li" | "comment" | "text" | "author" | "creator" | "date"
-            | "definedName" | "instrText" | "lpstr" | "lpwstr" => self.write("\n"),
-            "s" | "f" | "tab" => self.write(" "),
-            "noBreakHyphen" => self.write("-"),
+            | "definedName" | "instrText" | "lpstr" | "lpwstr" => self.append_text("\n"),
+            "s" | "f" | "tab" => self.append_text(" "),
+            "noBreakHyphen" => self.append_text("-"),
             _ => Ok(()),
         }
     }
 
     fn end_cells(&mut self, count: usize) -> Result<()> {
         self.column = self.column.saturating_add(count);
-        self.write(&"\t".repeat(count.min(EMPTY_CELLS_MAX)))
+        self.append_text(&"\t".repeat(count.min(EMPTY_CELLS_MAX)))
     }
 
-    fn write(&mut self, text: &str) -> Result<()> {
+    fn append_text(&mut self, text: &str) -> Result<()> {
         match self.scopes.last_mut() {
             None | Some(TextScope { target: TextDestination::Nothing, .. }) => Ok(()),
             Some(scope) if scope.text.len() > TEXT_BYTES_MAX => Err(ExtractionError::TooLarge),
             Some(scope) => {
                 scope.text.push_str(text);
                 // Charge the text to the budget, because a shared string or repeated cell expands beyond the size of its XML.
-                self.sink.spend(text.len())
+                self.sink.spend_budget(text.len())
             }
         }
     }
@@ -260,7 +262,7 @@ impl XmlTextWalker<'_> {
 
         match target {
             TextDestination::Piece(place) => self.sink.push(place, &text),
-            TextDestination::SheetMargin => self.sink.push(TextLocation::Margin, &without_codes(&text)),
+            TextDestination::SheetMargin => self.sink.push(TextLocation::Margin, &strip_format_codes(&text)),
             TextDestination::SharedString if self.strings.0.len() == SHARED_STRINGS_MAX => {
                 Err(ExtractionError::TooLarge)
             }
@@ -279,11 +281,11 @@ impl XmlTextWalker<'_> {
         let Some((text, is_used)) = self.strings.0.get_mut(index) else { return Ok(()) };
         *is_used = true;
         let one_line = text.replace(['\n', '\t'], " ");
-        self.write(&one_line)
+        self.append_text(&one_line)
     }
 }
 
-fn property(name: &str) -> TextLocation {
+fn property_location(name: &str) -> TextLocation {
     TextLocation::Property(name.split_at(name.floor_char_boundary(NAME_BYTES_MAX)).0.to_owned())
 }
 
@@ -302,18 +304,18 @@ pub(crate) fn attributes<'e>(element: &'e BytesStart<'_>) -> impl Iterator<Item 
     })
 }
 
-fn attribute<'e>(element: &'e BytesStart<'_>, name: &str) -> Option<Cow<'e, str>> {
+fn find_attribute<'e>(element: &'e BytesStart<'_>, name: &str) -> Option<Cow<'e, str>> {
     attributes(element).find(|(key, _)| *key == name).map(|(_, value)| value)
 }
 
 /// 0 for `A7`, 27 for `AB7`.
-fn column_of(reference: &str) -> usize {
+fn parse_column_index(reference: &str) -> usize {
     let letters = reference.bytes().take_while(u8::is_ascii_uppercase).take(3);
     letters.fold(0, |column, letter| column * 26 + usize::from(letter - b'A') + 1).saturating_sub(1)
 }
 
 /// `&C&"Arial,Bold"&12&KFF0000TLP:RED` reads `TLP:RED`.
-fn without_codes(margin: &str) -> String {
+fn strip_format_codes(margin: &str) -> String {
     let mut text = String::new();
     let mut rest = margin.chars().peekable();
     while let Some(character) = rest.next() {

@@ -31,13 +31,13 @@ impl CheckedFile {
     /// Rebuilds a file from its units and checks it.
     pub fn new(kind: FileKind, units: &Units) -> Self {
         let text = units::rebuild(kind, units).ok().and_then(|(document, _)| document.text).unwrap_or_default();
-        let text = if kind == FileKind::Yara { yara::joinable(&text) } else { text };
+        let text = if kind == FileKind::Yara { yara::prepare_for_joining(&text) } else { text };
         let rules = match kind {
-            FileKind::Sigma => sigma::items(&text).map(|mut items| {
+            FileKind::Sigma => sigma::parse_items(&text).map(|mut items| {
                 items.iter_mut().for_each(|item| item.part.values = String::new());
                 ParsedRules::Sigma(items)
             }),
-            FileKind::Yara => yara::items(&text).map(|mut items| {
+            FileKind::Yara => yara::parse_items(&text).map(|mut items| {
                 items.iter_mut().for_each(|item| item.part.values = String::new());
                 ParsedRules::Yara(items)
             }),

@@ -11,7 +11,7 @@ use crate::formats::format::ParseError;
 use crate::values::fields;
 
 /// Merges into each rule's marking the markings of its transitive dependencies.
-pub(super) fn restrict(units: &mut Units) -> Result<(), ParseError> {
+pub(super) fn restrict_dependent_rules(units: &mut Units) -> Result<(), ParseError> {
     let mut markings = BTreeMap::<ObjectUuid, Marking>::new();
     let mut dependents = BTreeMap::<ObjectUuid, Vec<ObjectUuid>>::new();
     for unit in units.iter() {

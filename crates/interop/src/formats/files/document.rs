@@ -74,7 +74,7 @@ pub(super) struct WrappedFile {
 }
 
 impl WrappedFile {
-    pub(super) fn of(kind: FileKind, title: &str, bytes: Vec<u8>) -> Result<Self, IntakeError> {
+    pub(super) fn from_bytes(kind: FileKind, title: &str, bytes: Vec<u8>) -> Result<Self, IntakeError> {
         let mut document = Self { kind, title: Some(title.to_owned()), ..Self::default() };
         check_size(bytes.len())?;
         match String::from_utf8(bytes) {
@@ -88,11 +88,14 @@ impl WrappedFile {
     }
 
     /// Iterates over the documents in JSON Lines input, each with its raw line.
-    pub(super) fn each(kind: FileKind, native: &[u8]) -> impl Iterator<Item = Result<(Self, &[u8]), IntakeError>> {
+    pub(super) fn parse_lines(
+        kind: FileKind,
+        native: &[u8],
+    ) -> impl Iterator<Item = Result<(Self, &[u8]), IntakeError>> {
         let mut stream = serde_json::Deserializer::from_slice(native).into_iter::<Self>();
         std::iter::from_fn(move || {
             let start = stream.byte_offset();
-            let document = stream.next()?.map_err(|error| invalid(&error.to_string()));
+            let document = stream.next()?.map_err(|error| invalid_wrapper_error(&error.to_string()));
             let line = native.get(start..stream.byte_offset()).unwrap_or_default().trim_ascii();
             Some(document.and_then(|document| document.check(kind).map(|()| (document, line))))
         })
@@ -100,23 +103,23 @@ impl WrappedFile {
 
     fn check(&self, kind: FileKind) -> Result<(), IntakeError> {
         match (&self.text, &self.base64) {
-            _ if self.kind != kind => Err(invalid("it is of another format")),
+            _ if self.kind != kind => Err(invalid_wrapper_error("it is of another format")),
             (Some(text), None) => check_size(text.len()),
-            (None, Some(encoded)) if kind == FileKind::File => {
-                check_size(BASE64.decode(encoded.as_bytes()).map_err(|_| invalid("invalid Base64"))?.len())
-            }
-            _ => Err(invalid("it needs either `text` or `base64`")),
+            (None, Some(encoded)) if kind == FileKind::File => check_size(
+                BASE64.decode(encoded.as_bytes()).map_err(|_| invalid_wrapper_error("invalid Base64"))?.len(),
+            ),
+            _ => Err(invalid_wrapper_error("it needs either `text` or `base64`")),
         }
     }
 
     /// The file itself, unless it is withheld.
-    pub(super) fn file(&self) -> Option<Cow<'_, [u8]>> {
+    pub(super) fn file_bytes(&self) -> Option<Cow<'_, [u8]>> {
         let text = self.text.as_ref().map(|text| text.as_bytes().into());
         text.or_else(|| Some(BASE64.decode(self.base64.as_ref()?.as_bytes()).ok()?.into()))
     }
 
     /// Appends the document to JSON Lines output.
-    pub(super) fn write(&self, out: &mut Vec<u8>) {
+    pub(super) fn append_json_line(&self, out: &mut Vec<u8>) {
         if !out.is_empty() {
             out.push(b'\n');
         }
@@ -124,7 +127,7 @@ impl WrappedFile {
         let _ = serde_json::to_writer(out, self);
     }
 
-    pub(super) fn line(&self) -> Vec<u8> {
+    pub(super) fn to_json_line(&self) -> Vec<u8> {
         serde_json::to_vec(self).unwrap_or_default()
     }
 }
@@ -138,8 +141,8 @@ pub fn accept_uninspected(native: &[u8]) -> Result<Vec<u8>, IntakeError> {
         IntakeError::new("`--not-inspected` applies only to files that are shared unchanged", "add `--format file`")
     };
     let mut accepted = Vec::new();
-    for document in WrappedFile::each(FileKind::File, native) {
-        WrappedFile { not_inspected: true, ..document.map_err(not_a_file)?.0 }.write(&mut accepted);
+    for document in WrappedFile::parse_lines(FileKind::File, native) {
+        WrappedFile { not_inspected: true, ..document.map_err(not_a_file)?.0 }.append_json_line(&mut accepted);
     }
     Ok(accepted)
 }
@@ -152,7 +155,7 @@ fn check_size(bytes: usize) -> Result<(), IntakeError> {
     }
 }
 
-pub(super) fn invalid(cause: &str) -> IntakeError {
+pub(super) fn invalid_wrapper_error(cause: &str) -> IntakeError {
     IntakeError::new(format!("invalid wrapped file: {}", cause.escape_debug()), "publish the file itself")
 }
 
@@ -163,7 +166,7 @@ pub(super) fn digest(fields: &[&[u8]]) -> [u8; 32] {
 }
 
 /// Derives a deterministic UUID from `fields`. It is marked as version 4, which all tools accept.
-pub(super) fn derived_uuid(fields: &[&[u8]]) -> ObjectUuid {
+pub(super) fn derive_uuid(fields: &[&[u8]]) -> ObjectUuid {
     let bytes = digest(fields).first_chunk().copied().unwrap_or_default();
     ObjectUuid(uuid::Builder::from_random_bytes(bytes).into_uuid().into_bytes())
 }

@@ -10,7 +10,7 @@ use cresset_protocol::object::schema::{FieldRoles, Schema, ValueType};
 use cresset_protocol::object::view::VerifiedView;
 use serde::Deserialize;
 
-use super::document::{FILE_BYTES_MAX, FileKind, KIND_KEY, WrappedFile, derived_uuid, digest, invalid};
+use super::document::{FILE_BYTES_MAX, FileKind, KIND_KEY, WrappedFile, derive_uuid, digest, invalid_wrapper_error};
 use super::marked::{self, MarkedFile};
 use super::part::PartKind;
 use super::{dependencies, repair, sigma, units, yara};
@@ -72,7 +72,7 @@ impl Format for FileFormat {
         let text = || String::from_utf8_lossy(sample.text);
         match self.0 {
             FileKind::Sigma => sigma::is_sigma(&text()),
-            FileKind::Yara => yara::is_yara(repair::without_fence(&text())),
+            FileKind::Yara => yara::is_yara(repair::strip_code_fence(&text())),
             FileKind::File => false,
         }
     }
@@ -86,54 +86,54 @@ impl Format for FileFormat {
             return Ok((file, false));
         }
         let is_rules = self.0 != FileKind::File && file.len() <= FILE_BYTES_MAX;
-        let file = if is_rules { repair::rule_text(self.0, file).into_bytes() } else { file };
-        Ok((WrappedFile::of(self.0, title, file)?.line(), true))
+        let file = if is_rules { repair::repair_rule_text(self.0, file).into_bytes() } else { file };
+        Ok((WrappedFile::from_bytes(self.0, title, file)?.to_json_line(), true))
     }
 
     fn file_in(&self, document: &serde_json::Value) -> Option<Vec<u8>> {
-        Some(WrappedFile::deserialize(document).ok()?.file().unwrap_or_default().into_owned())
+        Some(WrappedFile::deserialize(document).ok()?.file_bytes().unwrap_or_default().into_owned())
     }
 
     fn normalise(&self, text: Vec<u8>, hub: &IntakeContext<'_>) -> Result<NormalisedDocument, IntakeError> {
         let mut normalised = NormalisedDocument { document: Vec::new(), lacks_timestamp: false };
-        for document in WrappedFile::each(self.0, &text) {
+        for document in WrappedFile::parse_lines(self.0, &text) {
             let (mut document, _) = document?;
-            let identity = identity(&document)?;
-            document.uuid.get_or_insert_with(|| derived_uuid(&[hub.secret, &identity]).hyphenated());
+            let identity = identity_digest(&document)?;
+            document.uuid.get_or_insert_with(|| derive_uuid(&[hub.secret, &identity]).hyphenated());
             normalised.lacks_timestamp |= document.version.is_none();
-            document.write(&mut normalised.document);
+            document.append_json_line(&mut normalised.document);
         }
-        if normalised.document.is_empty() { Err(invalid("it is empty")) } else { Ok(normalised) }
+        if normalised.document.is_empty() { Err(invalid_wrapper_error("it is empty")) } else { Ok(normalised) }
     }
 
     fn summarise(&self, native: &[u8]) -> Result<Vec<IntakeSummary>, IntakeError> {
         let summary = |(document, line): (WrappedFile, &[u8])| {
             Ok(IntakeSummary {
-                uuid: uuid_of(&document),
+                uuid: parse_document_uuid(&document),
                 timestamp: document.version,
                 digest: Some(digest(&[line])),
-                label: stated_label(&MarkedFile::of(&document)?),
+                label: stated_label(&MarkedFile::from_document(&document)?),
                 distribution: None,
             })
         };
-        WrappedFile::each(self.0, native).map(|document| summary(document?)).collect()
+        WrappedFile::parse_lines(self.0, native).map(|document| summary(document?)).collect()
     }
 
     fn amend(&self, native: Vec<u8>, amendments: &[Amendment]) -> Result<Vec<u8>, IntakeError> {
         let mut amended = Vec::new();
-        for (document, amendment) in WrappedFile::each(self.0, &native).zip(amendments) {
+        for (document, amendment) in WrappedFile::parse_lines(self.0, &native).zip(amendments) {
             let (mut document, _) = document?;
             document.tlp = amendment.label.map(|tlp| tlp.label().to_owned()).or(document.tlp);
             document.version = amendment.timestamp.or(document.version);
-            document.write(&mut amended);
+            document.append_json_line(&mut amended);
         }
         Ok(amended)
     }
 
     fn parse_all(&self, native: &[u8]) -> Result<Vec<ParsedObject>, ParseError> {
         let parse = |(document, line): (WrappedFile, &[u8])| {
-            let marked = MarkedFile::of(&document).map_err(|_| self.not_normalised())?;
-            let uuid = uuid_of(&document).ok_or(ParseError::NoUuid("file"))?;
+            let marked = MarkedFile::from_document(&document).map_err(|_| self.not_normalised_error())?;
+            let uuid = parse_document_uuid(&document).ok_or(ParseError::NoUuid("file"))?;
             let object = CtiObject {
                 uuid,
                 version: ObjectVersion(document.version.unwrap_or(0)),
@@ -141,16 +141,18 @@ impl Format for FileFormat {
                 kind: ObjectKind::Intelligence,
                 source: None,
                 marking: marked.marking(&marked.container)?,
-                units: units::of(&document, &marked, uuid)?,
+                units: units::build_units(&document, &marked, uuid)?,
                 native_digest: NATIVE.digest(&[line]),
             };
             Ok(ParsedObject { object, warnings: marked.warnings })
         };
-        WrappedFile::each(self.0, native).map(|document| parse(document.map_err(|_| self.not_normalised())?)).collect()
+        WrappedFile::parse_lines(self.0, native)
+            .map(|document| parse(document.map_err(|_| self.not_normalised_error())?))
+            .collect()
     }
 
     fn restrict_dependents(&self, object: &mut CtiObject) -> Result<(), ParseError> {
-        dependencies::restrict(&mut object.units)
+        dependencies::restrict_dependent_rules(&mut object.units)
     }
 
     fn speaks_for_document(&self, unit: &Unit) -> bool {
@@ -160,7 +162,8 @@ impl Format for FileFormat {
     }
 
     fn split<'n>(&self, native: &'n [u8]) -> Result<BTreeMap<[u8; 32], &'n [u8]>, ParseError> {
-        let lines = WrappedFile::each(self.0, native).map(|document| document.map_err(|_| self.not_normalised()));
+        let lines =
+            WrappedFile::parse_lines(self.0, native).map(|document| document.map_err(|_| self.not_normalised_error()));
         lines.map(|document| document.map(|(_, line)| (NATIVE.digest(&[line]), line))).collect()
     }
 
@@ -168,7 +171,7 @@ impl Format for FileFormat {
         let (mut document, _) = units::rebuild(self.0, view.units())?;
         document.uuid = Some(view.share().uuid.hyphenated());
         document.version = Some(view.share().version.0);
-        Ok(document.line())
+        Ok(document.to_json_line())
     }
 
     fn losses(&self, view: &VerifiedView) -> Vec<Loss> {
@@ -182,7 +185,7 @@ impl Format for FileFormat {
     /// Applies a reviewer's correction to the wrapper as a new version. The file itself stays unchanged.
     fn correct(&self, native: &[u8], correction: &Correction) -> Result<CorrectedDocument, CorrectionError> {
         let (mut document, _) =
-            WrappedFile::each(self.0, native).next().and_then(Result::ok).ok_or(CorrectionError::Unsupported)?;
+            WrappedFile::parse_lines(self.0, native).next().and_then(Result::ok).ok_or(CorrectionError::Unsupported)?;
 
         let at_the_source = match correction {
             Correction::Label(tlp) => {
@@ -197,23 +200,23 @@ impl Format for FileFormat {
         };
 
         document.version = Some(document.version.ok_or(CorrectionError::NoVersion)?.saturating_add(1));
-        Ok(CorrectedDocument { native: document.line(), at_the_source })
+        Ok(CorrectedDocument { native: document.to_json_line(), at_the_source })
     }
 }
 
 impl FileFormat {
     /// A generic error is enough here, because intake has already reported any details.
-    const fn not_normalised(self) -> ParseError {
+    const fn not_normalised_error(self) -> ParseError {
         ParseError::NotThisFormat { format: self.0.name(), reason: "it is not a wrapped file that passed intake" }
     }
 }
 
 /// Gives a file the label that a reviewer chose. A label that the file already has is never lowered.
 fn apply_reviewed_label(document: &mut WrappedFile, tlp: Tlp) -> Result<(), CorrectionError> {
-    let marked = MarkedFile::of(document).map_err(|_| CorrectionError::Unsupported)?;
+    let marked = MarkedFile::from_document(document).map_err(|_| CorrectionError::Unsupported)?;
     match stated_label(&marked) {
         StatedLabel::Unreadable => return Err(CorrectionError::Unsupported),
-        _ if marked.has_question => document.reviewed = true,
+        _ if marked.needs_review => document.reviewed = true,
         StatedLabel::Absent => {}
         StatedLabel::InText(stated) if tlp >= stated => {}
         StatedLabel::Tag(_) | StatedLabel::InText(_) => return Err(CorrectionError::Labelled),
@@ -225,8 +228,8 @@ fn apply_reviewed_label(document: &mut WrappedFile, tlp: Tlp) -> Result<(), Corr
 }
 
 /// Identifies a rule file by its title and first rule, so that edits become new versions, and other files by title and content.
-fn identity(document: &WrappedFile) -> Result<[u8; 32], IntakeError> {
-    let parts = marked::parts(document)?;
+fn identity_digest(document: &WrappedFile) -> Result<[u8; 32], IntakeError> {
+    let parts = marked::split_into_parts(document)?;
     let content = match (document.kind, &document.text, &document.base64) {
         (FileKind::File, Some(content), _) | (FileKind::File, _, Some(content)) => Some(content),
         _ => parts.iter().find(|part| part.kind == PartKind::Content).map(|first| &first.identity),
@@ -235,7 +238,7 @@ fn identity(document: &WrappedFile) -> Result<[u8; 32], IntakeError> {
     Ok(digest(&[document.kind.name().as_bytes(), title, content]))
 }
 
-fn uuid_of(document: &WrappedFile) -> Option<ObjectUuid> {
+fn parse_document_uuid(document: &WrappedFile) -> Option<ObjectUuid> {
     ObjectUuid::parse_hyphenated(document.uuid.as_deref()?).ok()
 }
 

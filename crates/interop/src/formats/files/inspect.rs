@@ -11,7 +11,7 @@ const HEADING_BYTES_MAX: usize = 60;
 
 /// Returns the signs of restriction in a file, and why any part was unreadable. Ambiguous signs in running text are omitted, since
 /// the hub scans every unit's text anyway. Those that only the file's structure or encoding reveals are kept.
-pub(super) fn inspect(file: &[u8], is_text: bool) -> (RestrictionSigns, Option<ExtractionError>) {
+pub(super) fn find_restriction_signs(file: &[u8], is_text: bool) -> (RestrictionSigns, Option<ExtractionError>) {
     let extracted = extract::read(file);
 
     let mut found = RestrictionSigns::default();
@@ -21,16 +21,18 @@ pub(super) fn inspect(file: &[u8], is_text: bool) -> (RestrictionSigns, Option<E
             TextLocation::Property(name) if name.starts_with("MSIP_Label_") && name.ends_with("_Name") => {
                 signs::in_field("classification", &piece.text)
             }
-            TextLocation::Property(name) => clear(signs::in_field(name, &piece.text)),
+            TextLocation::Property(name) => drop_ambiguous_signs(signs::in_field(name, &piece.text)),
             TextLocation::Margin => {
-                let lines = piece.text.lines().map(signs::in_cell).map(clear);
+                let lines = piece.text.lines().map(signs::in_cell).map(drop_ambiguous_signs);
                 lines.fold(RestrictionSigns::default(), RestrictionSigns::and)
             }
 
             // Later pieces of a text file are its decoded forms, which the hub's own scan does not see.
-            TextLocation::Body if is_text && position > 0 => signs::in_text(&piece.text).and(in_tables(&piece.text)),
+            TextLocation::Body if is_text && position > 0 => {
+                signs::in_text(&piece.text).and(find_signs_in_tables(&piece.text))
+            }
             TextLocation::Body | TextLocation::Comment => {
-                clear(signs::in_text(&piece.text)).and(in_tables(&piece.text))
+                drop_ambiguous_signs(signs::in_text(&piece.text)).and(find_signs_in_tables(&piece.text))
             }
         };
         found = found.and(in_piece);
@@ -43,12 +45,12 @@ pub(super) fn inspect(file: &[u8], is_text: bool) -> (RestrictionSigns, Option<E
     (found, extracted.unread)
 }
 
-fn clear(signs: RestrictionSigns) -> RestrictionSigns {
+fn drop_ambiguous_signs(signs: RestrictionSigns) -> RestrictionSigns {
     RestrictionSigns { suspected: None, victim: false, ..signs }
 }
 
 /// Finds restriction hints in table cells, using the column heading or the preceding cell as the field name.
-fn in_tables(text: &str) -> RestrictionSigns {
+fn find_signs_in_tables(text: &str) -> RestrictionSigns {
     let mut found = RestrictionSigns::default();
     let mut table: Option<TableHeader<'_>> = None;
 
@@ -65,7 +67,7 @@ fn in_tables(text: &str) -> RestrictionSigns {
         let Some(candidate) = TableHeader::parse(line) else { continue };
         let mut beside = RestrictionSigns::default();
         for (name, value) in candidate.pair_with_cells(split_cells(line, candidate.delimiter).skip(1)) {
-            beside = beside.and(clear(signs::in_field(name, value)));
+            beside = beside.and(drop_ambiguous_signs(signs::in_field(name, value)));
         }
         found = found.and(beside);
 

@@ -6,13 +6,13 @@ use std::ops::Range;
 use cresset_protocol::object::marking::{HeldReason, Marking, MarkingError, Pap, Tlp};
 
 use super::document::{FileKind, WrappedFile};
-use super::inspect::inspect;
-use super::part::{FilePart, PartKind, UnmetRequirement, require_valid_rule, users};
+use super::inspect::find_restriction_signs;
+use super::part::{FilePart, PartKind, UnmetRequirement, index_dependents, require_valid_rule};
 use super::{sigma, yara};
 use crate::formats::format::Warning;
 use crate::formats::intake::IntakeError;
 use crate::formats::signs::{self, RestrictionSigns};
-use crate::values::labelling::{Label, LabelCollector, StatedHandling, printable};
+use crate::values::labelling::{Label, LabelCollector, StatedHandling, escape_for_display};
 
 /// Maximum number of invalid rules reported individually per file.
 const FAULTS_LISTED_MAX: usize = 20;
@@ -24,16 +24,16 @@ pub(super) struct MarkedFile {
     /// The labels of each part.
     pub(super) stated: Vec<StatedHandling>,
     /// Whether a signed file needs review, because it is unreadable or has an ambiguous restriction hint.
-    pub(super) has_question: bool,
+    pub(super) needs_review: bool,
     pub(super) warnings: Vec<Warning>,
 }
 
 /// Lints a file and splits it into parts.
-pub(super) fn parts(document: &WrappedFile) -> Result<Vec<FilePart>, IntakeError> {
+pub(super) fn split_into_parts(document: &WrappedFile) -> Result<Vec<FilePart>, IntakeError> {
     let text = document.text.as_deref().unwrap_or_default();
     let parts: Vec<FilePart> = match document.kind {
-        FileKind::Sigma => sigma::items(text)?.into_iter().map(|item| item.part).collect(),
-        FileKind::Yara => yara::items(text)?.into_iter().map(|item| item.part).collect(),
+        FileKind::Sigma => sigma::parse_items(text)?.into_iter().map(|item| item.part).collect(),
+        FileKind::Yara => yara::parse_items(text)?.into_iter().map(|item| item.part).collect(),
         FileKind::File => vec![FilePart { range: 0..text.len(), body: 0..text.len(), ..FilePart::default() }],
     };
     require_valid_rule(text, &parts)?;
@@ -42,44 +42,45 @@ pub(super) fn parts(document: &WrappedFile) -> Result<Vec<FilePart>, IntakeError
 
 impl MarkedFile {
     /// Lints a file and reads its labels.
-    pub(super) fn of(document: &WrappedFile) -> Result<Self, IntakeError> {
+    pub(super) fn from_document(document: &WrappedFile) -> Result<Self, IntakeError> {
         let floor = document.title.as_deref().and_then(|title| signs::in_text(title).tlp);
-        let parts = parts(document)?;
+        let parts = split_into_parts(document)?;
         let container = StatedHandling { floor, ..StatedHandling::default() };
-        let mut marked = Self { parts, container, stated: Vec::new(), has_question: false, warnings: Vec::new() };
+        let mut marked = Self { parts, container, stated: Vec::new(), needs_review: false, warnings: Vec::new() };
 
         if let Some(label) = &document.tlp {
             let mut reading = LabelCollector::new("file", &mut marked.warnings);
-            reading.label(signs::colour(label).map_or(Label::Held(HeldReason::UnknownLabel), Label::Tlp), label);
-            marked.container = marked.container.and(&reading.finish());
+            reading.add_label(signs::colour(label).map_or(Label::Held(HeldReason::UnknownLabel), Label::Tlp), label);
+            marked.container = marked.container.merge(&reading.finish());
         }
         match (&document.text, document.kind) {
             (Some(text), FileKind::Sigma | FileKind::Yara) => marked.read_rules(text),
             _ => marked.read_signed_file(document),
         }
 
-        marked.restrict_by_needs();
+        marked.restrict_by_dependencies();
         marked.mark_container();
         Ok(marked)
     }
 
     /// Combines a part's labels with the file's into a marking.
     pub(super) fn marking(&self, stated: &StatedHandling) -> Result<Marking, MarkingError> {
-        let held = self.has_question.then_some(HeldReason::UnknownLabel);
-        stated.and(&self.container).and(&StatedHandling { held, ..StatedHandling::default() }).marking()
+        let held = self.needs_review.then_some(HeldReason::UnknownLabel);
+        stated.merge(&self.container).merge(&StatedHandling { held, ..StatedHandling::default() }).to_marking()
     }
 
     fn read_signed_file(&mut self, document: &WrappedFile) {
-        let (found, unread) = inspect(&document.file().unwrap_or_default(), document.text.is_some());
-        self.stated.push(read("file", &mut self.warnings, restricting(found)));
+        let (found, unread) =
+            find_restriction_signs(&document.file_bytes().unwrap_or_default(), document.text.is_some());
+        self.stated.push(handling_from_signs("file", &mut self.warnings, keep_only_restrictions(found)));
 
         let is_accepted = document.not_inspected || document.reviewed;
-        let is_unclear = !document.reviewed && found.holds(level(&self.container));
+        let is_unclear = !document.reviewed && found.holds(strictest_tlp(&self.container));
         self.warnings.extend(unread.map(|reason| Warning::NotInspected { reason, is_accepted }));
         if is_unclear {
             self.warnings.push(Warning::UnclearSignInFile);
         }
-        self.has_question = is_unclear || (unread.is_some() && !is_accepted);
+        self.needs_review = is_unclear || (unread.is_some() && !is_accepted);
     }
 
     /// Works out the handling of each part of a rule file, from its own fields and from the comments around it.
@@ -87,33 +88,34 @@ impl MarkedFile {
         let signs_in = |range: Range<usize>| signs::in_text(text.get(range).unwrap_or_default());
         // A restriction in a comment applies to all later rules, or to all rules if it ends the file. Labelled rules are exempt.
         let footer = self.parts.last().map(|last| signs_in(last.body.end..last.range.end)).unwrap_or_default();
-        let mut inherited = read("file", &mut self.warnings, restricting(footer));
+        let mut inherited = handling_from_signs("file", &mut self.warnings, keep_only_restrictions(footer));
 
         for part in &self.parts {
             let is_header = part.kind == PartKind::Header;
             let code_start = if is_header { part.range.end } else { part.body.start };
             let above = signs_in(part.range.start..code_start);
-            let place = if is_header { "file".to_owned() } else { format!("rule `{}`", printable(&part.name)) };
+            let place =
+                if is_header { "file".to_owned() } else { format!("rule `{}`", escape_for_display(&part.name)) };
 
             // Text inside a rule can restrict it, but cannot give it a label.
-            let found = part.signs.and(above).and(restricting(signs_in(code_start..part.range.end)));
-            let mut handling = read(&place, &mut self.warnings, found);
+            let found = part.signs.and(above).and(keep_only_restrictions(signs_in(code_start..part.range.end)));
+            let mut handling = handling_from_signs(&place, &mut self.warnings, found);
             if let Some(label) = part.unreadable_label.clone() {
-                handling = handling.and(&StatedHandling::held());
+                handling = handling.merge(&StatedHandling::held_for_review());
                 self.warnings.push(Warning::HeldLabel { label, place });
             }
 
             // Comments above an import are about the file.
             if found.is_about_document || (part.kind != PartKind::Content && self.stated.len() < 2) {
-                self.container = self.container.and(&handling);
+                self.container = self.container.merge(&handling);
             }
 
-            inherited = inherited.and(&read("file", &mut Vec::new(), restricting(above)));
+            inherited = inherited.merge(&handling_from_signs("file", &mut Vec::new(), keep_only_restrictions(above)));
             if part.signs.label.is_none() {
-                handling = handling.and(&inherited);
+                handling = handling.merge(&inherited);
             }
             if part.fault.is_some() {
-                handling = handling.own_organisation_only();
+                handling = handling.limit_to_own_organisation();
             }
             self.stated.push(handling);
         }
@@ -124,9 +126,10 @@ impl MarkedFile {
 
     /// Adds warnings for invalid rules, which are not shared.
     fn warn_of_invalid_rules(&mut self, text: &str) {
-        let mut faults = self.parts.iter().filter_map(|part| Some((printable(&part.name), part.fault.as_ref()?)));
+        let mut faults =
+            self.parts.iter().filter_map(|part| Some((escape_for_display(&part.name), part.fault.as_ref()?)));
         for (rule, fault) in faults.by_ref().take(FAULTS_LISTED_MAX) {
-            self.warnings.push(Warning::InvalidRule { rule, fault: fault.in_file(text) });
+            self.warnings.push(Warning::InvalidRule { rule, fault: fault.to_intake_error(text) });
         }
 
         let unlisted = faults.count();
@@ -139,15 +142,17 @@ impl MarkedFile {
     fn warn_of_omitted_rules(&mut self, text: &str) {
         let mut unloadable = 0;
         for part in self.parts.iter().filter(|part| part.kind == PartKind::Content && part.fault.is_none()) {
-            let Some(external) = &part.external else { continue };
-            let rule = printable(&part.name);
+            let Some(external) = &part.unmet_requirement else { continue };
+            let rule = escape_for_display(&part.name);
             unloadable += usize::from(matches!(external, UnmetRequirement::Unloadable(_)));
             self.warnings.push(match external {
-                UnmetRequirement::Name(name) => Warning::ExternalVariable { rule, name: printable(name) },
+                UnmetRequirement::Name(name) => Warning::ExternalVariable { rule, name: escape_for_display(name) },
                 UnmetRequirement::Aggregation => Warning::SigmaAggregation { rule },
                 UnmetRequirement::Rules => Warning::FilterOfOtherFiles { rule },
                 UnmetRequirement::Unloadable(_) if unloadable > FAULTS_LISTED_MAX => continue,
-                UnmetRequirement::Unloadable(fault) => Warning::UnloadableRule { rule, fault: fault.in_file(text) },
+                UnmetRequirement::Unloadable(fault) => {
+                    Warning::UnloadableRule { rule, fault: fault.to_intake_error(text) }
+                }
             });
         }
 
@@ -157,8 +162,8 @@ impl MarkedFile {
     }
 
     /// Makes each rule at least as restricted as its transitive dependencies.
-    fn restrict_by_needs(&mut self) {
-        let users = users(self.parts.iter());
+    fn restrict_by_dependencies(&mut self) {
+        let users = index_dependents(self.parts.iter());
         let mut changed: BTreeSet<usize> = (0..self.parts.len()).collect();
         while let Some(position) = changed.pop_first() {
             let Some(needed) = self.stated.get(position) else { continue };
@@ -166,9 +171,9 @@ impl MarkedFile {
             let limits = StatedHandling { tlp: None, floor: needed.tlp.max(needed.floor), ..needed.clone() };
             for user in users.get(position).into_iter().flatten() {
                 let Some(stated) = self.stated.get_mut(*user) else { continue };
-                let before = (stated.floor, stated.marking().ok());
-                *stated = stated.and(&limits);
-                if (stated.floor, stated.marking().ok()) != before {
+                let before = (stated.floor, stated.to_marking().ok());
+                *stated = stated.merge(&limits);
+                if (stated.floor, stated.to_marking().ok()) != before {
                     changed.insert(*user);
                 }
             }
@@ -181,22 +186,22 @@ impl MarkedFile {
         let rules = || self.parts.iter().zip(&self.stated).filter(|(part, _)| is_rule(part)).map(|(_, stated)| stated);
 
         let tlp = if self.container.tlp.is_none() {
-            rules().map(|rule| rule.tlp.and(level(rule))).min().flatten()
+            rules().map(|rule| rule.tlp.and(strictest_tlp(rule))).min().flatten()
         } else {
             None
         };
         let widest = StatedHandling {
             tlp,
-            floor: rules().map(level).min().flatten(),
+            floor: rules().map(strictest_tlp).min().flatten(),
             held: rules().map(|rule| rule.held).min().flatten(),
             ..StatedHandling::default()
         };
-        self.container = self.container.and(&widest);
+        self.container = self.container.merge(&widest);
     }
 }
 
 /// The strictest stated TLP level.
-pub(super) fn level(stated: &StatedHandling) -> Option<Tlp> {
+pub(super) fn strictest_tlp(stated: &StatedHandling) -> Option<Tlp> {
     stated.held.map(|_| Tlp::Red).max(stated.tlp).max(stated.floor)
 }
 
@@ -204,19 +209,19 @@ pub(super) fn level(stated: &StatedHandling) -> Option<Tlp> {
 pub(super) fn has_unclear_comment(kind: FileKind, text: &str) -> bool {
     let comments = match kind {
         FileKind::Sigma => text.split_inclusive('\n').filter(|line| line.starts_with('#')).collect(),
-        FileKind::Yara => yara::comments_around(text),
+        FileKind::Yara => yara::comments_around_rule(text),
         FileKind::File => String::new(),
     };
     signs::in_text(&comments).holds(Some(Tlp::Green))
 }
 
 /// Keeps only what restricts sharing. For example, `TLP:CLEAR` in running text must not become the file's label.
-fn restricting(found: RestrictionSigns) -> RestrictionSigns {
+fn keep_only_restrictions(found: RestrictionSigns) -> RestrictionSigns {
     RestrictionSigns { label: None, pap: found.pap.filter(|pap| *pap > Pap::Green), ..found }
 }
 
-fn read(place: &str, warnings: &mut Vec<Warning>, found: RestrictionSigns) -> StatedHandling {
+fn handling_from_signs(place: &str, warnings: &mut Vec<Warning>, found: RestrictionSigns) -> StatedHandling {
     let mut reading = LabelCollector::new(place, warnings);
-    found.labels().into_iter().for_each(|label| reading.label(label, found.tlp.map_or("", Tlp::label)));
+    found.to_labels().into_iter().for_each(|label| reading.add_label(label, found.tlp.map_or("", Tlp::label)));
     reading.finish()
 }

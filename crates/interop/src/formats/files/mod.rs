@@ -21,6 +21,6 @@ mod yara;
 pub use checked::CheckedFile;
 pub use document::{FILE_BYTES_MAX, FileKind, accept_uninspected};
 pub use format::FileFormat;
-pub(crate) use repair::intended_kind;
+pub(crate) use repair::guess_rule_kind;
 pub use set::RuleSet;
 pub use units::file_of;

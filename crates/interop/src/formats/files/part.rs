@@ -5,7 +5,7 @@ use std::ops::Range;
 use super::document::FILE_BYTES_MAX;
 use crate::formats::intake::IntakeError;
 use crate::formats::signs::{self, FieldKind, RestrictionSigns};
-use crate::values::labelling::printable;
+use crate::values::labelling::escape_for_display;
 
 /// Maximum rules per file. The largest public collections have about 12,000.
 pub(super) const PARTS_MAX: usize = 100_000;
@@ -58,7 +58,7 @@ pub(super) struct FilePart {
     pub(super) needs: Vec<usize>,
     /// The rule's search strings and ids, one per line.
     pub(super) values: String,
-    pub(super) external: Option<UnmetRequirement>,
+    pub(super) unmet_requirement: Option<UnmetRequirement>,
     /// Why the rule is invalid, if it is.
     pub(super) fault: Option<RuleError>,
     /// Whether the rule is invalid only because a dependency is.
@@ -66,7 +66,7 @@ pub(super) struct FilePart {
 }
 
 impl FilePart {
-    pub(super) fn header(range: Range<usize>) -> Self {
+    pub(super) fn new_header(range: Range<usize>) -> Self {
         Self { kind: PartKind::Header, body: range.clone(), range, ..Self::default() }
     }
 
@@ -75,13 +75,13 @@ impl FilePart {
         let Some(kind) = signs::field_kind(name) else { return };
         let found = signs::in_field(name, value);
         if kind == FieldKind::Tlp && found.tlp.is_none() && found.suspected.is_some() {
-            self.unreadable_label = Some(printable(value));
+            self.unreadable_label = Some(escape_for_display(value));
         }
         self.signs = self.signs.and(found);
     }
 
     pub(super) fn set_unloadable(&mut self, fault: RuleError) {
-        self.external = Some(UnmetRequirement::Unloadable(fault));
+        self.unmet_requirement = Some(UnmetRequirement::Unloadable(fault));
     }
 
     pub(super) fn add_value(&mut self, value: &str) {
@@ -104,17 +104,17 @@ impl RuleError {
         Self { at, cause: cause.into(), hint, is_minor: false }
     }
 
-    pub(super) fn minor(self) -> Self {
+    pub(super) fn into_minor(self) -> Self {
         Self { is_minor: true, ..self }
     }
 
     /// Moves the error's offset by `start`.
-    pub(super) fn shifted(self, start: usize) -> Self {
+    pub(super) fn shift_offset(self, start: usize) -> Self {
         Self { at: start + self.at, ..self }
     }
 
-    pub(super) fn in_file(&self, text: &str) -> IntakeError {
-        IntakeError::new(self.cause.clone(), self.hint).at(text.as_bytes(), self.at)
+    pub(super) fn to_intake_error(&self, text: &str) -> IntakeError {
+        IntakeError::new(self.cause.clone(), self.hint).with_position(text.as_bytes(), self.at)
     }
 }
 
@@ -127,7 +127,7 @@ pub(super) fn check_rule_size(rule: &Range<usize>) -> Result<(), RuleError> {
 }
 
 /// For each part, the positions of the parts that need it.
-pub(super) fn users<'p>(parts: impl ExactSizeIterator<Item = &'p FilePart>) -> Vec<Vec<usize>> {
+pub(super) fn index_dependents<'p>(parts: impl ExactSizeIterator<Item = &'p FilePart>) -> Vec<Vec<usize>> {
     let mut users = vec![Vec::new(); parts.len()];
     for (position, part) in parts.enumerate() {
         for needed in &part.needs {
@@ -151,11 +151,11 @@ pub(super) fn propagate_rule_errors(mut parts: Vec<&mut FilePart>, no_rule_messa
     }
 
     // Each part that becomes invalid is queued in turn, so the error also reaches indirect dependents.
-    let dependents = users(parts.iter().map(|part| &**part));
+    let dependents = index_dependents(parts.iter().map(|part| &**part));
     let invalid = parts.iter().enumerate().filter(|(_, part)| part.fault.is_some());
     let mut failed: Vec<usize> = invalid.map(|(position, _)| position).collect();
     while let Some(position) = failed.pop() {
-        let name = parts.get(position).map(|part| printable(&part.name)).unwrap_or_default();
+        let name = parts.get(position).map(|part| escape_for_display(&part.name)).unwrap_or_default();
         let Some(direct_dependents) = dependents.get(position) else { continue };
         for dependent in direct_dependents {
             let Some(part) = parts.get_mut(*dependent).filter(|part| part.fault.is_none()) else { continue };
@@ -173,13 +173,13 @@ pub(super) fn require_valid_rule(text: &str, parts: &[FilePart]) -> Result<(), I
     let has_valid = parts.iter().any(|part| part.kind == PartKind::Content && part.fault.is_none());
     let first = parts.iter().filter(|part| !part.has_inherited_fault).find_map(|part| part.fault.as_ref());
     match first {
-        Some(fault) if !has_valid => Err(fault.in_file(text)),
+        Some(fault) if !has_valid => Err(fault.to_intake_error(text)),
         _ => Ok(()),
     }
 }
 
 /// Finds the end of the file header: the last blank line in the leading comments. Comments directly above a rule belong to it.
-pub(super) fn header_end(text: &str, gaps: impl Iterator<Item = Range<usize>>) -> usize {
+pub(super) fn find_header_end(text: &str, gaps: impl Iterator<Item = Range<usize>>) -> usize {
     let blank_line = |gap: Range<usize>| {
         let space = text.get(gap.clone())?;
         let last = space.rfind('\n')?;
@@ -192,21 +192,26 @@ pub(super) fn header_end(text: &str, gaps: impl Iterator<Item = Range<usize>>) -
 pub(super) fn check_text(text: &str, is_refused: fn(char) -> bool) -> Result<(), IntakeError> {
     // Check the size again: files from other hubs have not passed this hub's import limits.
     if text.len() > FILE_BYTES_MAX {
-        return Err(too_many("MiB", FILE_BYTES_MAX >> 20));
+        return Err(too_many_error("MiB", FILE_BYTES_MAX >> 20));
     }
     let is_lone_return = |at: usize, c: char| c == '\r' && text.as_bytes().get(at + 1) != Some(&b'\n');
     let refused = text.char_indices().find(|(at, c)| is_lone_return(*at, *c) || is_refused(*c));
     let Some((at, c)) = refused else { return Ok(()) };
     let cause = format!("invalid character U+{:04X}", u32::from(c));
-    Err(RuleError::new(at, cause, "remove it, and save the file with Unix or Windows line ends").in_file(text))
+    Err(RuleError::new(at, cause, "remove it, and save the file with Unix or Windows line ends").to_intake_error(text))
 }
 
-pub(super) fn too_many(what: &str, limit: usize) -> IntakeError {
+pub(super) fn too_many_error(what: &str, limit: usize) -> IntakeError {
     IntakeError::new(format!("it has more than {limit} {what}"), "publish it in parts")
 }
 
 /// Appends the range `within` of `text` to `out`, applying `edits`, which must not overlap.
-pub(super) fn splice(out: &mut String, text: &str, within: Range<usize>, mut edits: Vec<(Range<usize>, String)>) {
+pub(super) fn append_with_edits(
+    out: &mut String,
+    text: &str,
+    within: Range<usize>,
+    mut edits: Vec<(Range<usize>, String)>,
+) {
     edits.sort_by_key(|(range, _)| (range.start, range.end));
     // A YAML alias repeats its anchor's range.
     edits.dedup_by_key(|(range, _)| range.clone());

@@ -2,32 +2,33 @@
 
 use super::document::FileKind;
 use super::{sigma, yara};
-use crate::formats::extract::windows_1252;
+use crate::formats::extract::decode_windows_1252;
 
 const NO_BREAK_SPACE: &str = "\u{a0}";
 
 /// Converts to UTF-8, strips a Markdown code fence, and normalises line ends and spaces. A clean file is unchanged.
-pub(super) fn rule_text(kind: FileKind, bytes: Vec<u8>) -> String {
+pub(super) fn repair_rule_text(kind: FileKind, bytes: Vec<u8>) -> String {
     let text = String::from_utf8(bytes).unwrap_or_else(|error| {
         error.as_bytes().split_inclusive(|byte| b"\r\n".contains(byte)).map(|line| decode_line(kind, line)).collect()
     });
     let text = if text.contains('\n') { text } else { text.replace('\r', "\n") };
     // DOS ends a file with Ctrl-Z.
-    let text = match without_fence(&text).trim_end_matches('\u{1a}') {
+    let text = match strip_code_fence(&text).trim_end_matches('\u{1a}') {
         inner if inner.len() < text.len() => inner.to_owned(),
         _ => text,
     };
     // Web pages and PDF files indent with no-break spaces.
     match kind {
-        FileKind::Yara if text.contains(NO_BREAK_SPACE) => yara::with_spaces_for(NO_BREAK_SPACE, &text),
-        FileKind::Sigma if text.contains(NO_BREAK_SPACE) => repaired_sigma(text),
+        FileKind::Yara if text.contains(NO_BREAK_SPACE) => yara::replace_with_spaces(NO_BREAK_SPACE, &text),
+        FileKind::Sigma if text.contains(NO_BREAK_SPACE) => repair_sigma_spaces(text),
         _ => text,
     }
 }
 
 /// Replaces no-break spaces in indentation and after keys, if that makes an invalid file valid. In values they may be intended.
-fn repaired_sigma(text: String) -> String {
-    let is_valid = |text: &str| sigma::items(text).is_ok_and(|items| items.iter().all(|it| it.part.fault.is_none()));
+fn repair_sigma_spaces(text: String) -> String {
+    let is_valid =
+        |text: &str| sigma::parse_items(text).is_ok_and(|items| items.iter().all(|it| it.part.fault.is_none()));
     if is_valid(&text) {
         return text;
     }
@@ -49,11 +50,11 @@ fn decode_line(kind: FileKind, line: &[u8]) -> String {
             let escape = |byte: &u8| if byte.is_ascii() { char::from(*byte).into() } else { format!("\\x{byte:02x}") };
             line.iter().map(escape).collect()
         }
-        Err(_) => windows_1252(line).into_owned(),
+        Err(_) => decode_windows_1252(line).into_owned(),
     }
 }
 
-pub(super) fn without_fence(text: &str) -> &str {
+pub(super) fn strip_code_fence(text: &str) -> &str {
     let fenced = text.trim().strip_prefix("```").and_then(|rest| rest.strip_suffix("```")?.split_once('\n'));
     // Any other word after the fence could be a label.
     let is_language = |word: &str| ["", "sigma", "yaml", "yml", "yar", "yara"].contains(&&*word.trim().to_lowercase());
@@ -61,7 +62,7 @@ pub(super) fn without_fence(text: &str) -> &str {
 }
 
 /// The kind of rules that a text is probably meant to hold, although no format recognises it.
-pub(crate) fn intended_kind(text: &[u8], file_name: Option<&str>) -> Option<FileKind> {
+pub(crate) fn guess_rule_kind(text: &[u8], file_name: Option<&str>) -> Option<FileKind> {
     let text = String::from_utf8_lossy(text);
     let name = file_name.unwrap_or_default().to_lowercase();
     match name.rsplit('.').next() {

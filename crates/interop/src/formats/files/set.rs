@@ -10,10 +10,10 @@ use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::units::Units;
 
 use super::checked::{CheckedFile, ParsedRules};
-use super::document::{FileKind, derived_uuid};
-use super::part::{FilePart, PartKind, UnmetRequirement, splice, users};
+use super::document::{FileKind, derive_uuid};
+use super::part::{FilePart, PartKind, UnmetRequirement, append_with_edits, index_dependents};
 use super::{sigma, yara};
-use crate::values::labelling::printable;
+use crate::values::labelling::escape_for_display;
 
 const SUFFIX_BYTES: usize = 9;
 /// Upper bound on how much a name or a rule's comment can grow from one set to another.
@@ -73,10 +73,10 @@ impl RuleSet {
         if file.text.is_empty() || !self.files.insert(file.digest) {
             return String::new();
         }
-        let source = format!("{}, object {} from {}", file.tlp(), uuid.hyphenated(), printable(origin));
+        let source = format!("{}, object {} from {}", file.tlp(), uuid.hyphenated(), escape_for_display(origin));
         match &file.rules {
-            Ok(ParsedRules::Sigma(items)) => self.sigma(uuid, &source, &file.text, items),
-            Ok(ParsedRules::Yara(items)) => self.yara(uuid, &source, &file.text, items),
+            Ok(ParsedRules::Sigma(items)) => self.render_sigma_file(uuid, &source, &file.text, items),
+            Ok(ParsedRules::Yara(items)) => self.render_yara_file(uuid, &source, &file.text, items),
             Ok(ParsedRules::None) => String::new(),
             Err(cause) => self.note(&source, &format!("has no rule that can be loaded: {cause}")),
         }
@@ -106,7 +106,7 @@ impl RuleSet {
     }
 
     /// Claims `name` or, if it is taken, the first free alternative from attempt `first` on.
-    fn take(&mut self, name: &str, first: u32, alternative: impl Fn(u32) -> String) -> String {
+    fn claim_name(&mut self, name: &str, first: u32, alternative: impl Fn(u32) -> String) -> String {
         let mut claim = |candidate: &str| !self.reserved.contains(candidate) && self.taken.insert(candidate.to_owned());
         if claim(name) {
             return name.to_owned();
@@ -119,12 +119,12 @@ impl RuleSet {
     }
 
     /// Renders the rules of a Sigma file under names that are unique in the set. An omitted rule becomes a comment.
-    fn sigma(&mut self, uuid: ObjectUuid, source: &str, text: &str, items: &[sigma::SigmaItem]) -> String {
+    fn render_sigma_file(&mut self, uuid: ObjectUuid, source: &str, text: &str, items: &[sigma::SigmaItem]) -> String {
         // Claim all names first, since a rule can refer to a later one.
         let mut names = BTreeMap::new();
         let renames: Vec<Vec<Edit>> = items.iter().map(|item| self.claim_sigma_names(uuid, item, &mut names)).collect();
         let parts: Vec<&FilePart> = items.iter().map(|item| &item.part).collect();
-        let reasons = with_dependents(&parts, parts.iter().map(|part| own_reason(part)).collect());
+        let reasons = omit_dependents(&parts, parts.iter().map(|part| find_omission_reason(part)).collect());
 
         let mut out = String::new();
         let mut header = "";
@@ -135,7 +135,7 @@ impl RuleSet {
                 continue;
             }
             if let Some(reason) = reason {
-                out.push_str(&self.note(&printable(&part.name), &reason));
+                out.push_str(&self.note(&escape_for_display(&part.name), &reason));
                 continue;
             }
 
@@ -170,7 +170,8 @@ impl RuleSet {
         let mut edits = Vec::new();
         for name in &item.names {
             let earlier_rules = names.get(name.text.as_str()).map_or(0, |name_use| name_use.rules);
-            let name_in_set = self.take(&name.text, earlier_rules, |attempt| sigma_name(&name.text, uuid, attempt));
+            let name_in_set =
+                self.claim_name(&name.text, earlier_rules, |attempt| derive_sigma_name(&name.text, uuid, attempt));
             if name_in_set != name.text {
                 edits.push((name.range.clone(), name_in_set.clone()));
             }
@@ -180,25 +181,25 @@ impl RuleSet {
     }
 
     /// Why the set must omit a YARA rule or import, ignoring its dependencies.
-    fn yara_reason(&mut self, item: &yara::YaraItem) -> Option<String> {
-        if let Some(reason) = own_reason(&item.part) {
+    fn find_yara_omission_reason(&mut self, item: &yara::YaraItem) -> Option<String> {
+        if let Some(reason) = find_omission_reason(&item.part) {
             return Some(reason);
         }
         // An external variable must not resolve to a rule from another file.
         let is_lacking =
             |name: &&String| !(self.with_externals || self.defined.contains(*name)) || self.taken.contains(*name);
         if let Some(name) = item.externals.iter().find(is_lacking) {
-            return Some(format!("needs `{}`", printable(name)));
+            return Some(format!("needs `{}`", escape_for_display(name)));
         }
         self.reserved.extend(item.externals.iter().cloned());
         None
     }
 
     /// Renders the rules of a YARA file under names that are unique in the set. An omitted rule becomes a comment.
-    fn yara(&mut self, uuid: ObjectUuid, source: &str, text: &str, items: &[yara::YaraItem]) -> String {
+    fn render_yara_file(&mut self, uuid: ObjectUuid, source: &str, text: &str, items: &[yara::YaraItem]) -> String {
         let names: Vec<String> = items.iter().map(|item| self.claim_yara_name(uuid, item)).collect();
         let parts: Vec<&FilePart> = items.iter().map(|item| &item.part).collect();
-        let reasons = with_dependents(&parts, items.iter().map(|item| self.yara_reason(item)).collect());
+        let reasons = omit_dependents(&parts, items.iter().map(|item| self.find_yara_omission_reason(item)).collect());
         let globals = find_global_rules(items);
 
         // A rule can only name earlier ones, so global rules come first, with all that they use.
@@ -210,7 +211,7 @@ impl RuleSet {
             let part = &item.part;
             if let Some(reason) = reason {
                 if part.kind == PartKind::Content {
-                    out.push_str(&self.note(&printable(&part.name), &reason));
+                    out.push_str(&self.note(&escape_for_display(&part.name), &reason));
                 }
                 continue;
             }
@@ -221,7 +222,7 @@ impl RuleSet {
             if is_repeated_import {
                 edits.push((item.name.clone(), String::new()));
             }
-            splice(&mut out, text, part.range.clone(), edits);
+            append_with_edits(&mut out, text, part.range.clone(), edits);
             end_line(&mut out);
         }
         out
@@ -235,7 +236,7 @@ impl RuleSet {
 
         let name = item.part.name.as_str();
         let stem = name.get(..yara::NAME_BYTES_MAX - SUFFIX_BYTES).unwrap_or(name);
-        self.take(name, 0, |attempt| with_suffix(stem, uuid, attempt))
+        self.claim_name(name, 0, |attempt| append_suffix(stem, uuid, attempt))
     }
 }
 
@@ -298,8 +299,8 @@ fn push_sigma_rule(out: &mut String, text: &str, part: &FilePart, edits: Vec<Edi
     push_comments(out, lines_above);
 
     let mut rule = String::new();
-    splice(&mut rule, text, part.range.start + lines_above.len()..part.body.end, edits);
-    out.extend(rule.split_inclusive('\n').filter(|line| line.trim_end() != "...").map(without_separator));
+    append_with_edits(&mut rule, text, part.range.start + lines_above.len()..part.body.end, edits);
+    out.extend(rule.split_inclusive('\n').filter(|line| line.trim_end() != "...").map(strip_separator));
     end_line(out);
 
     push_comments(out, text.get(part.body.end..part.range.end).unwrap_or_default());
@@ -312,8 +313,8 @@ fn end_line(out: &mut String) {
 }
 
 /// Why every set must omit this rule, whatever the reader's tools support.
-fn own_reason(part: &FilePart) -> Option<String> {
-    match (&part.fault, &part.external) {
+fn find_omission_reason(part: &FilePart) -> Option<String> {
+    match (&part.fault, &part.unmet_requirement) {
         (Some(fault), _) => Some(format!("is invalid: {}", fault.cause)),
         (None, Some(UnmetRequirement::Unloadable(fault))) => Some(format!("does not load: {}", fault.cause)),
         // No hub may filter the rules of another.
@@ -324,11 +325,11 @@ fn own_reason(part: &FilePart) -> Option<String> {
 }
 
 /// Extends `reasons` to all parts that transitively depend on an omitted part.
-fn with_dependents(parts: &[&FilePart], mut reasons: Vec<Option<String>>) -> Vec<Option<String>> {
-    let users = users(parts.iter().copied());
+fn omit_dependents(parts: &[&FilePart], mut reasons: Vec<Option<String>>) -> Vec<Option<String>> {
+    let users = index_dependents(parts.iter().copied());
     let mut open: Vec<usize> = (0..).zip(&reasons).filter(|(_, it)| it.is_some()).map(|(at, _)| at).collect();
     while let Some(position) = open.pop() {
-        let name = parts.get(position).map(|part| printable(&part.name)).unwrap_or_default();
+        let name = parts.get(position).map(|part| escape_for_display(&part.name)).unwrap_or_default();
         for user in users.get(position).into_iter().flatten() {
             let Some(reason) = reasons.get_mut(*user).filter(|reason| reason.is_none()) else { continue };
             *reason = Some(format!("needs `{name}`"));
@@ -338,31 +339,31 @@ fn with_dependents(parts: &[&FilePart], mut reasons: Vec<Option<String>>) -> Vec
     reasons
 }
 
-fn without_separator(line: &str) -> &str {
+fn strip_separator(line: &str) -> &str {
     if sigma::is_separator(line) { line.trim_start_matches(['-', ' ']) } else { line }
 }
 
 /// Appends the comments and empty lines among some lines of YAML.
 fn push_comments(out: &mut String, lines: &str) {
-    for line in lines.lines().map(|line| without_separator(line).trim_start()) {
+    for line in lines.lines().map(|line| strip_separator(line).trim_start()) {
         if line.is_empty() || line.starts_with('#') {
             out.extend([line, "\n"]);
         }
     }
 }
 
-fn sigma_name(name: &str, uuid: ObjectUuid, attempt: u32) -> String {
+fn derive_sigma_name(name: &str, uuid: ObjectUuid, attempt: u32) -> String {
     match uuid::Uuid::try_parse(name) {
-        Ok(_) => derived_uuid(&[&uuid.0, name.as_bytes(), &attempt.to_be_bytes()]).hyphenated(),
-        Err(_) if sigma::resembles_id(&with_suffix(name, uuid, 0)) => {
-            with_suffix(&format!("{name}_rule"), uuid, attempt)
+        Ok(_) => derive_uuid(&[&uuid.0, name.as_bytes(), &attempt.to_be_bytes()]).hyphenated(),
+        Err(_) if sigma::resembles_id(&append_suffix(name, uuid, 0)) => {
+            append_suffix(&format!("{name}_rule"), uuid, attempt)
         }
-        Err(_) => with_suffix(name, uuid, attempt),
+        Err(_) => append_suffix(name, uuid, attempt),
     }
 }
 
 /// Appends a suffix derived from the object's UUID, as in `name_1a2b3c4d`.
-fn with_suffix(name: &str, uuid: ObjectUuid, attempt: u32) -> String {
+fn append_suffix(name: &str, uuid: ObjectUuid, attempt: u32) -> String {
     let [a, b, c, d, ..] = uuid.0;
     format!("{name}_{:08x}", u32::from_be_bytes([a, b, c, d]).wrapping_add(attempt))
 }

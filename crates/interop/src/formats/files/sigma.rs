@@ -11,8 +11,8 @@ mod require;
 use std::ops::Range;
 
 use super::part::{
-    FilePart, PARTS_MAX, PartKind, REFERENCES_MAX, RuleError, UnmetRequirement, check_text, header_end,
-    propagate_rule_errors, too_many,
+    FilePart, PARTS_MAX, PartKind, REFERENCES_MAX, RuleError, UnmetRequirement, check_text, find_header_end,
+    propagate_rule_errors, too_many_error,
 };
 use super::yaml::{self, CopyBudget, YamlNode, YamlValue};
 use crate::formats::intake::IntakeError;
@@ -20,7 +20,7 @@ pub(super) use item::SigmaItem;
 use item::SigmaRuleName;
 pub(super) use references::resembles_id;
 use references::{mark_cycles, resolve_references};
-use require::invalid;
+use require::invalid_rule_error;
 
 /// Typical top-level keys, used to recognise a rule.
 const KEYS: [&str; 6] = ["title", "logsource", "detection", "condition", "correlation", "falsepositives"];
@@ -33,31 +33,31 @@ pub(super) fn is_sigma(text: &str) -> bool {
 
 /// Whether a text has some keys of a Sigma rule, however they are indented.
 pub(super) fn has_rule(text: &str) -> bool {
-    KEYS.iter().filter(|key| value_of(text, key).is_some()).count() > 1
+    KEYS.iter().filter(|key| find_raw_value(text, key).is_some()).count() > 1
 }
 
 /// What follows a key in the first line that has it, in a text that need not be valid YAML.
-fn value_of<'t>(text: &'t str, key: &str) -> Option<&'t str> {
+fn find_raw_value<'t>(text: &'t str, key: &str) -> Option<&'t str> {
     let is_key = |name: &str| name.trim_matches([' ', '\t', '-', '"']).eq_ignore_ascii_case(key);
     text.lines().filter_map(|line| line.split_once(':')).find(|(name, _)| is_key(name)).map(|(_, it)| it.trim())
 }
 
 /// Splits a file into parts, including invalid rules.
-pub(super) fn items(text: &str) -> Result<Vec<SigmaItem>, IntakeError> {
+pub(super) fn parse_items(text: &str) -> Result<Vec<SigmaItem>, IntakeError> {
     check_text(text, is_forbidden_character)?;
     if text.lines().filter(|line| is_separator(line)).count() > PARTS_MAX {
-        return Err(too_many("rules", PARTS_MAX));
+        return Err(too_many_error("rules", PARTS_MAX));
     }
 
-    let mut start = header(text);
+    let mut start = header_length(text);
     let mut references = 0;
     let mut file =
         SigmaFileParser { text, items: Vec::new(), budget: CopyBudget::new(), template: None, previous: None };
     if start > 0 {
-        file.items.push(SigmaItem { part: FilePart::header(0..start), ..SigmaItem::default() });
+        file.items.push(SigmaItem { part: FilePart::new_header(0..start), ..SigmaItem::default() });
     }
 
-    for document in documents(text, start) {
+    for document in split_documents(text, start) {
         // A document of comments belongs to the next rule.
         let Some(root) = yaml::parse(text, document.clone(), &mut file.budget).transpose() else { continue };
         let body_start = match &root {
@@ -65,11 +65,11 @@ pub(super) fn items(text: &str) -> Result<Vec<SigmaItem>, IntakeError> {
             Err(_) => find_code_start(text, &document).unwrap_or(start),
         };
         let part = FilePart { range: start..document.end, body: body_start..document.end, ..FilePart::default() };
-        let item = file.item(part, root).map_err(|fault| fault.in_file(text))?;
+        let item = file.build_item(part, root).map_err(|fault| fault.to_intake_error(text))?;
 
         references += item.references.len();
         if references > REFERENCES_MAX {
-            return Err(too_many("references between rules", REFERENCES_MAX));
+            return Err(too_many_error("references between rules", REFERENCES_MAX));
         }
         file.items.push(item);
         start = document.end;
@@ -93,7 +93,8 @@ fn is_forbidden_character(c: char) -> bool {
 
 /// Where a document's leading comments and separator end. The document need not be valid YAML.
 fn find_code_start(text: &str, document: &Range<usize>) -> Option<usize> {
-    let (offset, _) = lines(text, document.start).find(|(_, line)| !is_comment(line) && !is_separator(line))?;
+    let (offset, _) =
+        lines_with_offsets(text, document.start).find(|(_, line)| !is_comment(line) && !is_separator(line))?;
     Some(offset.min(document.end))
 }
 
@@ -112,13 +113,13 @@ impl SigmaFileParser<'_> {
     ///
     /// A rule's error is recorded in its item. An invalid template or non-rule fails the whole file, since it may
     /// affect other rules.
-    fn item(&mut self, part: FilePart, root: Result<YamlNode, RuleError>) -> Result<SigmaItem, RuleError> {
+    fn build_item(&mut self, part: FilePart, root: Result<YamlNode, RuleError>) -> Result<SigmaItem, RuleError> {
         let mut item = SigmaItem { part, ..SigmaItem::default() };
         let source = self.text.get(item.part.range.clone()).unwrap_or_default();
         let is_template = source.lines().any(|line| line.starts_with("action:") && !line.contains("repeat"));
         let is_parsed = root.is_ok();
 
-        match root.and_then(|root| self.document(&mut item, root)) {
+        match root.and_then(|root| self.read_document(&mut item, root)) {
             Err(fault) if is_template || item.part.kind == PartKind::Template || !has_rule(source) => {
                 return Err(fault);
             }
@@ -129,14 +130,14 @@ impl SigmaFileParser<'_> {
             Ok(()) => {}
         }
 
-        if let Some((at, _)) = lines(source, 0).find(|(_, line)| line.starts_with('\u{feff}')) {
+        if let Some((at, _)) = lines_with_offsets(source, 0).find(|(_, line)| line.starts_with('\u{feff}')) {
             let fault = RuleError::new(item.part.range.start + at, "a line begins with a byte order mark", "remove it");
             item.part.set_unloadable(fault);
         }
 
         // Without a parse tree, take the title and the values from the raw text.
         if !is_parsed {
-            item.part.name = value_of(source, "title").unwrap_or_default().to_owned();
+            item.part.name = find_raw_value(source, "title").unwrap_or_default().to_owned();
             item.part.add_value(source.split_once("detection:").map_or(source, |(_, detection)| detection));
         }
 
@@ -145,13 +146,13 @@ impl SigmaFileParser<'_> {
     }
 
     /// Lints a YAML document and fills in its item. It is a template, a correlation, a filter or a detection rule.
-    fn document(&mut self, item: &mut SigmaItem, mut root: YamlNode) -> Result<(), RuleError> {
+    fn read_document(&mut self, item: &mut SigmaItem, mut root: YamlNode) -> Result<(), RuleError> {
         let position = self.items.len();
-        describe(&mut item.part, &root);
-        lint::document(&root)?;
+        read_metadata(&mut item.part, &root);
+        lint::check_document(&root)?;
 
         let names = ["id", "name"].into_iter().filter_map(|key| root.get(key));
-        item.names = names.map(|node| name(self.text, node)).collect::<Result<_, _>>()?;
+        item.names = names.map(|node| read_rule_name(self.text, node)).collect::<Result<_, _>>()?;
         item.has_id = root.get("id").is_some();
 
         if let Some(action) = root.get("action") {
@@ -166,11 +167,11 @@ impl SigmaFileParser<'_> {
                     return Ok(());
                 }
                 "repeat" => root = self.repeat_previous_rule(item, root, action_offset)?,
-                _ => return Err(invalid(action_offset, "`action` must be one of global, reset, repeat")),
+                _ => return Err(invalid_rule_error(action_offset, "`action` must be one of global, reset, repeat")),
             }
         } else if is_correlation_or_filter(&root) {
-            check(&mut item.part, &root)?;
-            return refer(self.text, item, &root);
+            lint_rule(&mut item.part, &root)?;
+            return collect_references(self.text, item, &root);
         } else {
             self.apply_template(item, &mut root)?;
         }
@@ -178,11 +179,11 @@ impl SigmaFileParser<'_> {
         // pySigma always treats the merged document as a detection rule.
         let is_plain = !is_correlation_or_filter(&root);
         require::ensure(is_plain, &root, "`correlation` and `filter` do not work with `action`")?;
-        check(&mut item.part, &root)?;
+        lint_rule(&mut item.part, &root)?;
 
         root.get("title").and_then(YamlNode::text).unwrap_or_default().clone_into(&mut item.part.name);
         if detection::has_aggregation(&root) {
-            item.part.external = Some(UnmetRequirement::Aggregation);
+            item.part.unmet_requirement = Some(UnmetRequirement::Aggregation);
         }
         self.previous = Some((position, root));
         Ok(())
@@ -196,15 +197,16 @@ impl SigmaFileParser<'_> {
         action_offset: usize,
     ) -> Result<YamlNode, RuleError> {
         let Some((position, previous)) = &self.previous else {
-            return Err(invalid(action_offset, "`action: repeat` needs a valid rule before it"));
+            return Err(invalid_rule_error(action_offset, "`action: repeat` needs a valid rule before it"));
         };
 
         item.part.needs.push(*position);
-        let inherited = self.items.get(*position).and_then(|repeated| repeated.part.external.clone());
-        item.part.external = inherited.filter(|requirement| matches!(requirement, UnmetRequirement::Aggregation));
+        let inherited = self.items.get(*position).and_then(|repeated| repeated.part.unmet_requirement.clone());
+        item.part.unmet_requirement =
+            inherited.filter(|requirement| matches!(requirement, UnmetRequirement::Aggregation));
 
-        let mut rule = self.budget.copy(previous, action_offset)?;
-        rule.update(changes)?;
+        let mut rule = self.budget.clone_node(previous, action_offset)?;
+        rule.merge(changes)?;
         Ok(rule)
     }
 
@@ -217,7 +219,7 @@ impl SigmaFileParser<'_> {
         let is_set = |key: &str| template.members().iter().any(|(member, _)| member.text() == Some(key));
         let own_names = ["id", "name"].into_iter().filter(|key| root.get(key).is_some()).zip(&item.names);
         item.overridden = own_names.filter(|(key, _)| is_set(key)).map(|(_, name)| name.text.clone()).collect();
-        root.update(self.budget.copy(template, root.at)?)
+        root.merge(self.budget.clone_node(template, root.at)?)
     }
 }
 
@@ -226,15 +228,15 @@ fn is_correlation_or_filter(root: &YamlNode) -> bool {
 }
 
 /// Lints a rule. A rule with only a minor error is shared, but omitted from rule sets.
-fn check(part: &mut FilePart, root: &YamlNode) -> Result<(), RuleError> {
-    match lint::rule(root) {
+fn lint_rule(part: &mut FilePart, root: &YamlNode) -> Result<(), RuleError> {
+    match lint::check_rule(root) {
         Err(fault) if fault.is_minor => part.set_unloadable(fault),
         other => other?,
     }
     Ok(())
 }
 
-fn lines(text: &str, start: usize) -> impl Iterator<Item = (usize, &str)> {
+fn lines_with_offsets(text: &str, start: usize) -> impl Iterator<Item = (usize, &str)> {
     text.get(start..).unwrap_or_default().split_inclusive('\n').scan(start, |at, line| {
         *at += line.len();
         Some((*at - line.len(), line))
@@ -249,23 +251,23 @@ fn is_comment(line: &str) -> bool {
     line.starts_with('#') || line.trim().is_empty()
 }
 
-fn header(text: &str) -> usize {
-    match lines(text, 0).find(|(_, line)| !is_comment(line)) {
+fn header_length(text: &str) -> usize {
+    match lines_with_offsets(text, 0).find(|(_, line)| !is_comment(line)) {
         Some((at, line)) if is_separator(line) => at,
         first => {
-            let comments = lines(text, 0).take_while(|(at, _)| first.is_some_and(|(end, _)| *at < end));
+            let comments = lines_with_offsets(text, 0).take_while(|(at, _)| first.is_some_and(|(end, _)| *at < end));
             let blank = comments.filter(|(_, line)| line.trim().is_empty());
-            header_end(text, blank.map(|(at, line)| at.saturating_sub(1)..at + line.len()))
+            find_header_end(text, blank.map(|(at, line)| at.saturating_sub(1)..at + line.len()))
         }
     }
 }
 
 /// Splits the text into YAML documents. Comments directly above a `---` belong to the document that follows.
-fn documents(text: &str, start: usize) -> Vec<Range<usize>> {
+fn split_documents(text: &str, start: usize) -> Vec<Range<usize>> {
     let mut documents = Vec::new();
     let mut begin = start;
     let mut comments = None;
-    for (at, line) in lines(text, start) {
+    for (at, line) in lines_with_offsets(text, start) {
         if is_separator(line) {
             let end = comments.take().unwrap_or(at);
             documents.push(begin..end);
@@ -281,7 +283,7 @@ fn documents(text: &str, start: usize) -> Vec<Range<usize>> {
 }
 
 /// Reads the title, labels and values of a document.
-fn describe(part: &mut FilePart, root: &YamlNode) {
+fn read_metadata(part: &mut FilePart, root: &YamlNode) {
     root.get("title").and_then(YamlNode::text).unwrap_or_default().clone_into(&mut part.name);
     for (key, value) in root.members() {
         let texts = value.items().iter().filter_map(YamlNode::text);
@@ -303,14 +305,14 @@ fn add_values(part: &mut FilePart, node: &YamlNode) {
 }
 
 /// Finds the rules that a correlation or filter names.
-fn refer(text: &str, item: &mut SigmaItem, root: &YamlNode) -> Result<(), RuleError> {
+fn collect_references(text: &str, item: &mut SigmaItem, root: &YamlNode) -> Result<(), RuleError> {
     item.is_filter = root.get("correlation").is_none();
     let Some(section) = root.get("correlation").or(root.get("filter")) else { return Ok(()) };
     let rules = section.get("rules").map_or(&[][..], YamlNode::items);
 
     // A filter for `any` rule would also apply to the rules of other files.
     if item.is_filter && rules.iter().all(|rule| rule.text().is_some_and(|rule| rule.eq_ignore_ascii_case("any"))) {
-        item.part.external = Some(UnmetRequirement::Rules);
+        item.part.unmet_requirement = Some(UnmetRequirement::Rules);
         return Ok(());
     }
 
@@ -322,11 +324,11 @@ fn refer(text: &str, item: &mut SigmaItem, root: &YamlNode) -> Result<(), RuleEr
             named.extend(fields.members().iter().map(|(rule, _)| rule));
         }
     }
-    item.references = named.iter().map(|node| name(text, node)).collect::<Result<_, _>>()?;
+    item.references = named.iter().map(|node| read_rule_name(text, node)).collect::<Result<_, _>>()?;
 
     // pySigma treats a number as an index, and applies such a filter to the rules of every file.
     if let Some(node) = named.iter().find(|node| !node.is_string()) {
-        item.part.set_unloadable(invalid(node.at, "the name of the rule needs quotes"));
+        item.part.set_unloadable(invalid_rule_error(node.at, "the name of the rule needs quotes"));
     }
 
     match section.get("condition") {
@@ -338,9 +340,9 @@ fn refer(text: &str, item: &mut SigmaItem, root: &YamlNode) -> Result<(), RuleEr
 /// Finds the rules in a condition such as `a and not b`, with their ranges in the file.
 fn collect_condition_references(text: &str, item: &mut SigmaItem, node: &YamlNode) -> Result<(), RuleError> {
     let mut offset = node.at;
-    for word in condition::words(node.text().unwrap_or_default()) {
+    for word in condition::split_words(node.text().unwrap_or_default()) {
         let distance = text.get(offset..item.part.range.end).and_then(|rest| rest.find(word));
-        let start = offset + distance.ok_or_else(|| not_plain(node))?;
+        let start = offset + distance.ok_or_else(|| not_plain_name_error(node))?;
         offset = start + word.len();
         if condition::is_operand(word) {
             item.references.push(SigmaRuleName { text: word.to_owned(), range: start..offset });
@@ -349,17 +351,17 @@ fn collect_condition_references(text: &str, item: &mut SigmaItem, node: &YamlNod
     Ok(())
 }
 
-fn not_plain(node: &YamlNode) -> RuleError {
+fn not_plain_name_error(node: &YamlNode) -> RuleError {
     RuleError::new(node.at, "invalid Sigma rule: expected a plain name", "write it on one line, without escapes")
 }
 
-fn name(text: &str, node: &YamlNode) -> Result<SigmaRuleName, RuleError> {
+fn read_rule_name(text: &str, node: &YamlNode) -> Result<SigmaRuleName, RuleError> {
     let written = node.text().unwrap_or_default();
     let rest = text.get(node.at..).unwrap_or_default();
     let start = node.at + usize::from(rest.starts_with(['"', '\'']));
     if written.is_empty() || text.get(start..start + written.len()) != Some(written) {
-        return Err(not_plain(node));
+        return Err(not_plain_name_error(node));
     }
-    let compared = lint::uuid(written).map_or_else(|| written.to_owned(), |id| id.to_string());
+    let compared = lint::parse_uuid(written).map_or_else(|| written.to_owned(), |id| id.to_string());
     Ok(SigmaRuleName { text: compared, range: start..start + written.len() })
 }

@@ -7,8 +7,8 @@ use cresset_protocol::object::cti::{Attribute, PathStep, Unit, UnitKind};
 use cresset_protocol::object::marking::{IdentifierRole, Tlp};
 use cresset_protocol::object::units::Units;
 
-use super::document::{FileKind, KIND_KEY, WrappedFile, derived_uuid};
-use super::marked::{MarkedFile, level};
+use super::document::{FileKind, KIND_KEY, WrappedFile, derive_uuid};
+use super::marked::{MarkedFile, strictest_tlp};
 use super::part::{FilePart, PARTS_MAX, PartKind, REFERENCES_MAX};
 use crate::formats::format::{ParseError, RebuildError};
 use crate::formats::misp::server::indicators;
@@ -20,19 +20,19 @@ const NEEDS_MAX: usize = 4 * REFERENCES_MAX;
 const ROLES: [IdentifierRole; 3] = [IdentifierRole::Victim, IdentifierRole::Bystander, IdentifierRole::Attacker];
 
 /// Builds one unit for the file and one for each part. Each is followed by its `cresset:identifier` tag, if it has one.
-pub(super) fn of(document: &WrappedFile, marked: &MarkedFile, uuid: ObjectUuid) -> Result<Units, ParseError> {
+pub(super) fn build_units(document: &WrappedFile, marked: &MarkedFile, uuid: ObjectUuid) -> Result<Units, ParseError> {
     let mut units = Units::default();
-    let title = document.title.iter().map(|title| field(&[], "title", title));
+    let title = document.title.iter().map(|title| build_text_attribute(&[], "title", title));
     let container = Unit {
         kind: UnitKind::Container,
         type_name: document.kind.name().to_owned() + "-file",
         uuid: Some(uuid),
         marking: marked.marking(&marked.container)?,
-        attributes: std::iter::once(field(&[], KIND_KEY, document.kind.name())).chain(title).collect(),
+        attributes: std::iter::once(build_text_attribute(&[], KIND_KEY, document.kind.name())).chain(title).collect(),
     };
     push_with_role_tag(&mut units, document, container, &[], "");
 
-    let ids = part_ids(&marked.parts, uuid);
+    let ids = derive_part_ids(&marked.parts, uuid);
     for ((part, stated), id) in marked.parts.iter().zip(&marked.stated).zip(&ids) {
         let place = [PathStep::Key("parts".into()), PathStep::Uuid(id.0)];
         let text = document.text.as_deref().and_then(|text| text.get(part.range.clone())).unwrap_or_default();
@@ -45,16 +45,16 @@ pub(super) fn of(document: &WrappedFile, marked: &MarkedFile, uuid: ObjectUuid) 
         };
 
         // Invalid rules are not shared, so indexing their values would block other rules. Do that only above TLP:GREEN.
-        let has_mentions = part.fault.is_none() || level(stated) > Some(Tlp::Green);
+        let has_mentions = part.fault.is_none() || strictest_tlp(stated) > Some(Tlp::Green);
         let fields = [
             ("name", name),
             ("needs", &needs.join(" ")),
-            ("mentions", &mentions(if has_mentions { &part.values } else { "" })),
+            ("mentions", &extract_mentions(if has_mentions { &part.values } else { "" })),
             ("text", text),
             ("base64", document.base64.as_deref().unwrap_or_default()),
         ];
         let fields = fields.into_iter().filter(|(_, value)| !value.is_empty());
-        let attributes = fields.map(|(key, value)| field(&place, key, value)).collect();
+        let attributes = fields.map(|(key, value)| build_text_attribute(&place, key, value)).collect();
 
         let marking = marked.marking(stated)?;
         let unit = Unit { kind, type_name: type_name.to_owned(), uuid: Some(*id), marking, attributes };
@@ -78,34 +78,34 @@ fn push_with_role_tag(units: &mut Units, document: &WrappedFile, unit: Unit, pla
         type_name: "tag".to_owned(),
         uuid: None,
         marking: unit.marking.clone(),
-        attributes: vec![field(&tag_path, "tag", tag)],
+        attributes: vec![build_text_attribute(&tag_path, "tag", tag)],
     };
     units.push(unit);
     units.push(tag_unit);
 }
 
 /// Derives part UUIDs that are stable across versions. Positions are not used, as they would reveal withheld rules.
-fn part_ids(parts: &[FilePart], object: ObjectUuid) -> Vec<ObjectUuid> {
+fn derive_part_ids(parts: &[FilePart], object: ObjectUuid) -> Vec<ObjectUuid> {
     let mut seen = BTreeMap::new();
     let id = |part: &FilePart| {
         let name = format!("{:?} {} {}", part.kind, part.identity, part.name);
         let count: &mut u32 = seen.entry(name.clone()).or_default();
         *count += 1;
-        derived_uuid(&[&object.0, name.as_bytes(), &count.to_be_bytes()])
+        derive_uuid(&[&object.0, name.as_bytes(), &count.to_be_bytes()])
     };
     parts.iter().map(id).collect()
 }
 
 /// The addresses, domains, hashes and ids in a rule's values. They are indexed for search, and less restricted parts may not repeat
 /// them. File names are omitted, because unrelated rules share them.
-fn mentions(values: &str) -> String {
+fn extract_mentions(values: &str) -> String {
     let found = values.lines().flat_map(indicators).filter(|found| found.type_name != "filename");
     let ids =
         values.lines().filter(|value| value.contains('-') && uuid::Uuid::try_parse(value).is_ok()).map(str::to_owned);
     Vec::from_iter(found.map(|found| found.value).chain(ids).collect::<BTreeSet<_>>()).join(" ")
 }
 
-fn field(place: &[PathStep], key: &str, text: &str) -> Attribute {
+fn build_text_attribute(place: &[PathStep], key: &str, text: &str) -> Attribute {
     Attribute { path: [place, &[PathStep::Key(key.into())]].concat(), value: serde_json::Value::from(text).to_string() }
 }
 
@@ -190,7 +190,7 @@ impl VisibleParts {
 
 /// Rebuilds the file from units; `None` if all of it is withheld.
 pub fn file_of(kind: FileKind, units: &Units) -> Option<Vec<u8>> {
-    Some(rebuild(kind, units).ok()?.0.file()?.into_owned())
+    Some(rebuild(kind, units).ok()?.0.file_bytes()?.into_owned())
 }
 
 #[cfg(test)]
@@ -207,7 +207,7 @@ mod tests {
             type_name: "yara".to_owned(),
             uuid: Some(ObjectUuid([1; 16])),
             marking: Marking::new(Tlp::Green),
-            attributes: vec![field(&place, "needs", &"a ".repeat(5_000_000))],
+            attributes: vec![build_text_attribute(&place, "needs", &"a ".repeat(5_000_000))],
         }]);
         assert_eq!(rebuild(FileKind::Yara, &units).err(), Some(RebuildError::Overfull));
     }

@@ -17,7 +17,7 @@ pub(super) use scalar::ScalarType;
 const SEPARATORS_MAX: usize = 200_000;
 /// Maximum under-indented strings and lists repaired per document. Each needs another parse.
 const JOINS_MAX: usize = 16;
-/// Maximum total [`YamlNode::weight`] that the aliases and templates of a file may copy.
+/// Maximum total [`YamlNode::estimate_bytes`] that the aliases and templates of a file may copy.
 const COPIED_BYTES_MAX: usize = 32 << 20;
 /// Values that the aliases of one document may copy, and the length of a key: pySigma's limits.
 const ALIASED_MAX: usize = 10_000;
@@ -48,9 +48,9 @@ impl CopyBudget {
     }
 
     /// Clones a node and charges it to the budget. `at` is the offset for errors.
-    pub(super) fn copy(&mut self, node: &YamlNode, at: usize) -> Result<YamlNode, RuleError> {
+    pub(super) fn clone_node(&mut self, node: &YamlNode, at: usize) -> Result<YamlNode, RuleError> {
         // Skip the estimate once the budget is spent, because it walks the whole node.
-        self.0 = if self.0 == 0 { 0 } else { self.0.saturating_sub(node.weight()) };
+        self.0 = if self.0 == 0 { 0 } else { self.0.saturating_sub(node.estimate_bytes()) };
         if self.0 == 0 {
             let cause = format!("aliases and templates expand to more than {} MiB", COPIED_BYTES_MAX >> 20);
             return Err(RuleError::new(at, cause, "write the values out, or split the file"));
@@ -83,7 +83,7 @@ impl YamlNode {
         if let YamlValue::Scalar(text, _) = &self.value { Some(text) } else { None }
     }
 
-    pub(super) fn is(&self, wanted: ScalarType) -> bool {
+    pub(super) fn has_type(&self, wanted: ScalarType) -> bool {
         matches!(self.value, YamlValue::Scalar(_, found) if found == wanted)
     }
 
@@ -92,16 +92,16 @@ impl YamlNode {
     }
 
     pub(super) fn is_string(&self) -> bool {
-        self.is(ScalarType::String)
+        self.has_type(ScalarType::String)
     }
 
     /// Whether it is a number that Python can make a float of.
     pub(super) fn is_finite_number(&self) -> bool {
-        self.is(ScalarType::Number) && self.text().is_some_and(scalar::is_finite)
+        self.has_type(ScalarType::Number) && self.text().is_some_and(scalar::is_finite)
     }
 
     /// Merges another map into this one recursively. A non-map value replaces this node.
-    pub(super) fn update(&mut self, other: Self) -> Result<(), RuleError> {
+    pub(super) fn merge(&mut self, other: Self) -> Result<(), RuleError> {
         match (&mut self.value, other.value) {
             (YamlValue::Map(members), YamlValue::Map(others)) => {
                 let keys = members.iter().map(|(key, _)| key.text().unwrap_or_default().to_owned());
@@ -113,7 +113,9 @@ impl YamlNode {
                     }
                 }
             }
-            (_, YamlValue::Map(_)) => return Err(invalid(other.at, "a map cannot be merged into a list or a value")),
+            (_, YamlValue::Map(_)) => {
+                return Err(invalid_yaml_error(other.at, "a map cannot be merged into a list or a value"));
+            }
             (_, value) => *self = Self { at: other.at, value },
         }
         Ok(())
@@ -125,11 +127,11 @@ impl YamlNode {
     }
 
     /// Approximate memory use.
-    fn weight(&self) -> usize {
+    fn estimate_bytes(&self) -> usize {
         2 * size_of::<Self>() + self.text().map_or(0, str::len) + self.children().map(Self::weight).sum::<usize>()
     }
 
-    fn count(&self) -> usize {
+    fn count_descendants(&self) -> usize {
         self.children().map(|child| child.count() + 1).sum()
     }
 
@@ -153,7 +155,7 @@ pub(super) fn parse(text: &str, within: Range<usize>, budget: &mut CopyBudget) -
     let mut first_fault = None;
     for _ in 0..JOINS_MAX {
         let mut reader = YamlReader::new(&source, within.start, budget);
-        let fault = match reader.document() {
+        let fault = match reader.read_document() {
             Ok(root) => return Ok(root),
             Err(fault) => fault,
         };
@@ -164,10 +166,10 @@ pub(super) fn parse(text: &str, within: Range<usize>, budget: &mut CopyBudget) -
         source = Cow::Owned(joined);
         first_fault.get_or_insert(fault);
     }
-    Err(first_fault.unwrap_or_else(|| invalid(within.start, "invalid indentation")))
+    Err(first_fault.unwrap_or_else(|| invalid_yaml_error(within.start, "invalid indentation")))
 }
 
-fn invalid(at: usize, cause: &str) -> RuleError {
+fn invalid_yaml_error(at: usize, cause: &str) -> RuleError {
     RuleError::new(at, format!("invalid YAML: {cause}"), CORRECT)
 }
 
@@ -209,17 +211,17 @@ impl<'t> YamlReader<'t> {
         }
     }
 
-    fn document(&mut self) -> Result<Option<YamlNode>, RuleError> {
+    fn read_document(&mut self) -> Result<Option<YamlNode>, RuleError> {
         let mut root = None;
         loop {
-            match self.next()? {
+            match self.next_event()? {
                 (Event::StreamEnd, _) => break,
                 (Event::StreamStart | Event::DocumentStart(_) | Event::DocumentEnd, _) => {}
-                (_, at) if root.is_some() => return Err(invalid(at, "a rule must begin with `---`")),
-                (event, at) => root = Some(self.node(event, at, 0)?),
+                (_, at) if root.is_some() => return Err(invalid_yaml_error(at, "a rule must begin with `---`")),
+                (event, at) => root = Some(self.read_node(event, at, 0)?),
             }
         }
-        if let Some(at) = dialect::stray_tab(self.source, &self.texts) {
+        if let Some(at) = dialect::find_stray_tab(self.source, &self.texts) {
             let hint = "replace it with spaces";
             return Err(RuleError::new(self.start + at, "invalid YAML: a tab outside quotes", hint));
         }
@@ -227,35 +229,35 @@ impl<'t> YamlReader<'t> {
     }
 
     /// Returns the parser's next event with its byte offset in the file.
-    fn next(&mut self) -> Result<(Event<'t>, usize), RuleError> {
+    fn next_event(&mut self) -> Result<(Event<'t>, usize), RuleError> {
         match self.parser.next_event() {
             Some(Ok((event, span))) => {
-                let at = self.offset(&span.start);
+                let at = self.to_byte_offset(&span.start);
 
                 // Tabs are allowed inside quoted and block scalars, so remember where those are.
                 if matches!(&event, Event::Scalar(_, style, ..) if *style != ScalarStyle::Plain) {
-                    let end = self.offset(&span.end);
+                    let end = self.to_byte_offset(&span.end);
                     self.texts.push(at..end);
                 }
 
                 // The event does not say whether a list or map is written in brackets.
                 if matches!(&event, Event::SequenceStart(..) | Event::MappingStart(..)) {
-                    let end = self.offset(&span.end);
+                    let end = self.to_byte_offset(&span.end);
                     self.opens_flow = self.source.get(at..end).is_some_and(|start| start.contains(['[', '{']));
                 }
                 Ok((event, self.start + at))
             }
             Some(Err(error)) => {
-                let at = self.offset(error.marker());
+                let at = self.to_byte_offset(error.marker());
                 let cause = error.info();
                 self.misindented = cause.starts_with("invalid indentation").then_some((at, cause.contains("quoted")));
-                Err(invalid(self.start + at, &cause.escape_debug().to_string()))
+                Err(invalid_yaml_error(self.start + at, &cause.escape_debug().to_string()))
             }
             None => Ok((Event::StreamEnd, self.start)),
         }
     }
 
-    fn offset(&mut self, marker: &Marker) -> usize {
+    fn to_byte_offset(&mut self, marker: &Marker) -> usize {
         let (index, offset) = self.last;
         let wanted = marker.index();
         let (before, after) = self.source.split_at_checked(offset).unwrap_or_default();
@@ -268,18 +270,18 @@ impl<'t> YamlReader<'t> {
     }
 
     /// Reads the value that `event` begins at the offset `at`, with all that is nested in it.
-    fn node(&mut self, event: Event<'t>, at: usize, depth: usize) -> Result<YamlNode, RuleError> {
+    fn read_node(&mut self, event: Event<'t>, at: usize, depth: usize) -> Result<YamlNode, RuleError> {
         check_depth(depth, at)?;
 
         let (value, anchor) = match event {
             Event::Scalar(text, ScalarStyle::Plain, ..) if self.is_in_flow && dialect::ends_early_in_flow(&text) => {
-                return Err(invalid(at, "inside brackets, a value with `?` or a leading `:` needs quotes"));
+                return Err(invalid_yaml_error(at, "inside brackets, a value with `?` or a leading `:` needs quotes"));
             }
             // The type of an unquoted scalar follows from its form.
-            Event::Scalar(text, ScalarStyle::Plain, anchor, None) => match scalar::type_of(&text) {
+            Event::Scalar(text, ScalarStyle::Plain, anchor, None) => match scalar::infer_type(&text) {
                 Ok(Some(kind)) => (YamlValue::Scalar(text.into_owned(), kind), anchor),
                 Ok(None) => (YamlValue::Null, anchor),
-                Err(cause) => return Err(invalid(at, cause)),
+                Err(cause) => return Err(invalid_yaml_error(at, cause)),
             },
             Event::Scalar(text, _, anchor, tag)
                 if tag.as_ref().is_none_or(|tag| tag.is_yaml_core_schema() && tag.suffix == "str") =>
@@ -287,11 +289,11 @@ impl<'t> YamlReader<'t> {
                 (YamlValue::Scalar(text.into_owned(), ScalarType::String), anchor)
             }
             Event::SequenceStart(anchor, None) => {
-                let items = self.children(depth)?;
+                let items = self.read_children(depth)?;
                 items.iter().try_for_each(check_value)?;
                 (YamlValue::List(items), anchor)
             }
-            Event::MappingStart(anchor, None) => (YamlValue::Map(self.members(depth)?), anchor),
+            Event::MappingStart(anchor, None) => (YamlValue::Map(self.read_members(depth)?), anchor),
             Event::Alias(anchor) => return self.expand_alias(anchor, at, depth),
             // A tag can ask a careless loader to run code.
             _ => {
@@ -309,58 +311,61 @@ impl<'t> YamlReader<'t> {
     }
 
     fn define_anchor(&mut self, anchor: usize, node: &YamlNode) -> Result<(), RuleError> {
-        let name = dialect::anchor_at(self.source, node.at - self.start);
+        let name = dialect::find_anchor_name(self.source, node.at - self.start);
         if !dialect::is_anchor_name(name) || !self.anchor_names.insert(name) {
-            return Err(invalid(node.at, "an anchor needs a name of its own, of letters, digits, `_` and `-`"));
+            return Err(invalid_yaml_error(
+                node.at,
+                "an anchor needs a name of its own, of letters, digits, `_` and `-`",
+            ));
         }
-        self.anchors.insert(anchor, self.budget.copy(node, node.at)?);
+        self.anchors.insert(anchor, self.budget.clone_node(node, node.at)?);
         Ok(())
     }
 
     /// Copies the value of an anchor, within the limits on size and depth.
     fn expand_alias(&mut self, anchor: usize, at: usize, depth: usize) -> Result<YamlNode, RuleError> {
-        let original = self.anchors.get(&anchor).ok_or_else(|| invalid(at, "an alias refers to itself"))?;
-        let copy = self.budget.copy(original, at)?;
+        let original = self.anchors.get(&anchor).ok_or_else(|| invalid_yaml_error(at, "an alias refers to itself"))?;
+        let copy = self.budget.clone_node(original, at)?;
 
-        self.aliased += copy.count();
+        self.aliased += copy.count_descendants();
         if self.aliased > ALIASED_MAX {
-            return Err(invalid(at, &format!("aliases copy more than {ALIASED_MAX} values")));
+            return Err(invalid_yaml_error(at, &format!("aliases copy more than {ALIASED_MAX} values")));
         }
         check_depth(depth + copy.height(), at)?;
         Ok(copy)
     }
 
     /// The values of the list or map that the last event began.
-    fn children(&mut self, depth: usize) -> Result<Vec<YamlNode>, RuleError> {
+    fn read_children(&mut self, depth: usize) -> Result<Vec<YamlNode>, RuleError> {
         let mut children = Vec::new();
         let was_in_flow = self.is_in_flow;
         self.is_in_flow |= self.opens_flow;
         loop {
-            match self.next()? {
+            match self.next_event()? {
                 (Event::SequenceEnd | Event::MappingEnd, _) => {
                     self.is_in_flow = was_in_flow;
                     children.shrink_to_fit();
                     return Ok(children);
                 }
-                (event, at) => children.push(self.node(event, at, depth + 1)?),
+                (event, at) => children.push(self.read_node(event, at, depth + 1)?),
             }
         }
     }
 
     /// Reads a map. Members merged by `<<` come first, so that the map's own override them.
-    fn members(&mut self, depth: usize) -> Result<Vec<(YamlNode, YamlNode)>, RuleError> {
-        let mut children = self.children(depth)?.into_iter();
+    fn read_members(&mut self, depth: usize) -> Result<Vec<(YamlNode, YamlNode)>, RuleError> {
+        let mut children = self.read_children(depth)?.into_iter();
         let mut merged = Vec::new();
         let mut members = Vec::new();
         while let (Some(key), Some(value)) = (children.next(), children.next()) {
             check_value(&value)?;
             let name = key.text().filter(|name| name.len() <= KEY_BYTES_MAX);
-            match name.ok_or_else(|| invalid(key.at, "a key must be a name"))? {
-                "<<" if !key.is(ScalarType::Merge) => members.push((key, value)),
+            match name.ok_or_else(|| invalid_yaml_error(key.at, "a key must be a name"))? {
+                "<<" if !key.has_type(ScalarType::Merge) => members.push((key, value)),
                 "<<" if value.items().iter().all(YamlNode::is_map) => {
                     merged.extend(value.items().iter().rev().flat_map(YamlNode::members).cloned());
                 }
-                "<<" => return Err(invalid(value.at, "`<<` needs a map")),
+                "<<" => return Err(invalid_yaml_error(value.at, "`<<` needs a map")),
                 _ => members.push((key, value)),
             }
         }
@@ -371,11 +376,11 @@ impl<'t> YamlReader<'t> {
 
 fn check_depth(depth: usize, at: usize) -> Result<(), RuleError> {
     if depth > NESTING_DEPTH_MAX {
-        return Err(invalid(at, &format!("nested deeper than {NESTING_DEPTH_MAX}")));
+        return Err(invalid_yaml_error(at, &format!("nested deeper than {NESTING_DEPTH_MAX}")));
     }
     Ok(())
 }
 
 fn check_value(value: &YamlNode) -> Result<(), RuleError> {
-    if value.is(ScalarType::Merge) { Err(invalid(value.at, "`<<` needs quotes")) } else { Ok(()) }
+    if value.has_type(ScalarType::Merge) { Err(invalid_yaml_error(value.at, "`<<` needs quotes")) } else { Ok(()) }
 }

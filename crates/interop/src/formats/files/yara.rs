@@ -19,16 +19,16 @@ use boreal_parser::file::YaraFileComponent;
 use boreal_parser::rule::{MetadataValue, Rule, VariableDeclarationValue};
 
 use super::part::{
-    FilePart, PARTS_MAX, PartKind, REFERENCES_MAX, RuleError, UnmetRequirement, check_rule_size, check_text,
-    header_end, propagate_rule_errors, splice, too_many,
+    FilePart, PARTS_MAX, PartKind, REFERENCES_MAX, RuleError, UnmetRequirement, append_with_edits, check_rule_size,
+    check_text, find_header_end, propagate_rule_errors, too_many_error,
 };
 use crate::formats::intake::IntakeError;
-use crate::values::labelling::printable;
+use crate::values::labelling::escape_for_display;
 use error::CORRECT;
 use extent::{ItemExtent, NESTING_MAX};
 pub(super) use lexical::NAME_BYTES_MAX;
 use modules::MODULES;
-use tokens::{Token, YaraTokenKind, tokens};
+use tokens::{Token, YaraTokenKind, tokenise};
 use types::YaraType;
 
 /// The external variables of LOKI and THOR, which public rules use. All are strings.
@@ -55,7 +55,7 @@ pub(super) struct YaraItem {
 
 impl YaraItem {
     fn add_external(&mut self, name: &str) {
-        self.part.external.get_or_insert_with(|| UnmetRequirement::Name(name.to_owned()));
+        self.part.unmet_requirement.get_or_insert_with(|| UnmetRequirement::Name(name.to_owned()));
         self.externals.insert(name.to_owned());
     }
 }
@@ -66,9 +66,9 @@ pub(super) fn reserved_names() -> impl Iterator<Item = &'static str> {
 }
 
 /// Prepares a file for concatenation: closes an open comment, and replaces form feeds, which scanners reject.
-pub(super) fn joinable(text: &str) -> String {
+pub(super) fn prepare_for_joining(text: &str) -> String {
     let mut joinable = String::with_capacity(text.len());
-    for token in tokens(text, 0) {
+    for token in tokenise(text, 0) {
         match (token.kind, token.text.strip_prefix("/*")) {
             (YaraTokenKind::Space, _) => {
                 joinable.extend(token.text.chars().map(|c| if c == '\u{c}' { ' ' } else { c }))
@@ -81,14 +81,14 @@ pub(super) fn joinable(text: &str) -> String {
 }
 
 /// Replaces `character` with a space outside strings and comments.
-pub(super) fn with_spaces_for(character: &str, text: &str) -> String {
-    tokens(text, 0).map(|token| if token.text == character { " " } else { token.text }).collect()
+pub(super) fn replace_with_spaces(character: &str, text: &str) -> String {
+    tokenise(text, 0).map(|token| if token.text == character { " " } else { token.text }).collect()
 }
 
 /// Whether a text begins like a YARA file.
 pub(super) fn is_yara(text: &str) -> bool {
     let mut code =
-        tokens(text, 0).filter(Token::is_code).skip_while(|token| ["private", "global"].contains(&token.text));
+        tokenise(text, 0).filter(Token::is_code).skip_while(|token| ["private", "global"].contains(&token.text));
     match (code.next().map(|token| token.text), code.next(), code.next()) {
         (Some("import" | "include"), Some(name), _) => name.text.starts_with('"'),
         (Some("rule"), Some(_), Some(next)) => ["{", ":"].contains(&next.text),
@@ -104,36 +104,36 @@ pub(super) fn has_rule(text: &str) -> bool {
 }
 
 /// The text before and after the first rule of a text.
-pub(super) fn comments_around(text: &str) -> String {
+pub(super) fn comments_around_rule(text: &str) -> String {
     let code = extent::next_item(text, 0).filter(|extent| extent.is_closed).map_or(0..0, |extent| extent.code);
     [text.get(..code.start), text.get(code.end..)].map(Option::unwrap_or_default).join("\n")
 }
 
 /// Splits a file into parts, including invalid rules.
-pub(super) fn items(text: &str) -> Result<Vec<YaraItem>, IntakeError> {
+pub(super) fn parse_items(text: &str) -> Result<Vec<YaraItem>, IntakeError> {
     check_text(text, |c| c == '\0')?;
 
     // The comments at the top of the file become a part of their own.
-    let comments = tokens(text, 0).take_while(|token| !token.is_code());
+    let comments = tokenise(text, 0).take_while(|token| !token.is_code());
     let mut start =
-        header_end(text, comments.filter(|token| token.kind == YaraTokenKind::Space).map(|token| token.range()));
+        find_header_end(text, comments.filter(|token| token.kind == YaraTokenKind::Space).map(|token| token.range()));
     let mut file =
         YaraFileParser { text, items: Vec::new(), rules: BTreeMap::new(), imports: BTreeMap::new(), references: 0 };
     if start > 0 {
-        file.items.push(YaraItem { part: FilePart::header(0..start), ..YaraItem::default() });
+        file.items.push(YaraItem { part: FilePart::new_header(0..start), ..YaraItem::default() });
     }
 
     while let Some(extent) = extent::next_item(text, start) {
         // A comment on the line of the closing brace is about this rule.
         let end = find_line_end(text, extent.code.end).unwrap_or(extent.code.end);
         let part = FilePart { range: start..end, body: extent.code.start..end, ..FilePart::default() };
-        file.add(part, &extent).map_err(|fault| fault.in_file(text))?;
+        file.add_item(part, &extent).map_err(|fault| fault.to_intake_error(text))?;
 
         if file.items.len() > PARTS_MAX {
-            return Err(too_many("rules", PARTS_MAX));
+            return Err(too_many_error("rules", PARTS_MAX));
         }
         if file.references > REFERENCES_MAX {
-            return Err(too_many("references between rules", REFERENCES_MAX));
+            return Err(too_many_error("references between rules", REFERENCES_MAX));
         }
         start = end;
     }
@@ -147,7 +147,7 @@ pub(super) fn items(text: &str) -> Result<Vec<YaraItem>, IntakeError> {
 
 /// The offset after the next line break outside comments, unless code comes before it.
 fn find_line_end(text: &str, start: usize) -> Option<usize> {
-    let before_code = tokens(text, start).take_while(|token| !token.is_code());
+    let before_code = tokenise(text, start).take_while(|token| !token.is_code());
     let mut gaps = before_code.filter(|token| token.kind == YaraTokenKind::Space);
     gaps.find_map(|gap| Some(gap.start + gap.text.find('\n')? + 1))
 }
@@ -157,8 +157,8 @@ fn syntax_error(at: usize) -> RuleError {
 }
 
 /// Reports a stray character that is hard to see in an editor, such as a typographic quote or a terminal escape code.
-fn foreign_character(text: &str, within: &Range<usize>) -> Option<RuleError> {
-    code(text, within).filter(|token| token.kind == YaraTokenKind::Mark).find_map(|token| {
+fn find_stray_character(text: &str, within: &Range<usize>) -> Option<RuleError> {
+    code_tokens(text, within).filter(|token| token.kind == YaraTokenKind::Mark).find_map(|token| {
         let character = token.text.chars().find(|c| !c.is_ascii_graphic())?;
         let cause =
             format!("invalid YARA: the character U+{:04X} is outside strings and comments", u32::from(character));
@@ -180,17 +180,21 @@ impl<'t> YaraFileParser<'t> {
     ///
     /// A rule's error is recorded in its item. An error outside a rule fails the whole file, since it could affect
     /// any rule.
-    fn add(&mut self, part: FilePart, extent: &ItemExtent<'t>) -> Result<(), RuleError> {
+    fn add_item(&mut self, part: FilePart, extent: &ItemExtent<'t>) -> Result<(), RuleError> {
         let Some(name) = extent.name else {
-            return if extent.is_directive { self.directive(part, extent) } else { self.add_stray_code(&part, extent) };
+            return if extent.is_directive {
+                self.add_directive(part, extent)
+            } else {
+                self.add_stray_code(&part, extent)
+            };
         };
 
         let part = FilePart { name: name.text.to_owned(), identity: name.text.to_owned(), ..part };
         let mut item = YaraItem { part, name: name.range(), global: extent.global.clone(), ..YaraItem::default() };
-        if let Err(fault) = self.rule(&mut item, extent) {
+        if let Err(fault) = self.read_rule(&mut item, extent) {
             let part = &mut item.part;
-            part.fault = Some(foreign_character(self.text, &extent.code).unwrap_or(fault));
-            part.external = None;
+            part.fault = Some(find_stray_character(self.text, &extent.code).unwrap_or(fault));
+            part.unmet_requirement = None;
             add_literals(part, self.text, &extent.code);
             // An unclosed rule may contain labels meant for later rules, so treat all of it as a leading comment.
             if !extent.is_closed {
@@ -206,7 +210,7 @@ impl<'t> YaraFileParser<'t> {
     /// Adds code outside any rule to the invalid rule before it, which a stray `}` ended early. Fails if there is none.
     fn add_stray_code(&mut self, part: &FilePart, extent: &ItemExtent<'t>) -> Result<(), RuleError> {
         let Some(previous) = self.items.last_mut().filter(|last| last.part.fault.is_some()) else {
-            return Err(foreign_character(self.text, &extent.code).unwrap_or(syntax_error(extent.code.start)));
+            return Err(find_stray_character(self.text, &extent.code).unwrap_or(syntax_error(extent.code.start)));
         };
 
         previous.part.range.end = part.range.end;
@@ -221,7 +225,7 @@ impl<'t> YaraFileParser<'t> {
         let limits = Params::default()
             .expression_recursion_limit(2 * NESTING_MAX + 2)
             .string_recursion_limit(PATTERN_NESTING_MAX);
-        let source = masked(self.text, code, condition);
+        let source = mask_underscores(self.text, code, condition);
         let mut parsed = boreal_parser::parse_with_params(&source, limits).map_err(|error| {
             let diagnostic = error.to_diagnostic();
             let offset = diagnostic.labels.first().map_or(0, |label| label.range.start);
@@ -234,14 +238,14 @@ impl<'t> YaraFileParser<'t> {
         }
     }
 
-    fn directive(&mut self, part: FilePart, extent: &ItemExtent<'t>) -> Result<(), RuleError> {
+    fn add_directive(&mut self, part: FilePart, extent: &ItemExtent<'t>) -> Result<(), RuleError> {
         let YaraFileComponent::Import(import) = self.parse(&extent.code, &[])? else {
             let hint = "publish the included files themselves, or paste their rules in";
             let cause = "`include` names a file that other hubs do not have";
             return Err(RuleError::new(extent.code.start, cause, hint));
         };
         // YARA-X rejects escapes in an import.
-        if code(self.text, &extent.code).any(|token| token.text.contains('\\')) {
+        if code_tokens(self.text, &extent.code).any(|token| token.text.contains('\\')) {
             return Err(syntax_error(extent.code.start));
         }
         self.imports.entry(import.name.clone()).or_insert(self.items.len());
@@ -257,9 +261,9 @@ impl<'t> YaraFileParser<'t> {
     }
 
     /// Parses and lints one YARA rule, and fills in its item.
-    fn rule(&mut self, item: &mut YaraItem, extent: &ItemExtent<'t>) -> Result<(), RuleError> {
+    fn read_rule(&mut self, item: &mut YaraItem, extent: &ItemExtent<'t>) -> Result<(), RuleError> {
         check_rule_size(&extent.code)?;
-        let code: Vec<Token<'_>> = code(self.text, &extent.code).collect();
+        let code: Vec<Token<'_>> = code_tokens(self.text, &extent.code).collect();
 
         // The limits are only effective if the parser and our tokeniser agree on where strings end.
         if let Some(open) = code.iter().find(|token| token.kind == YaraTokenKind::Literal && token.text.ends_with('\n'))
@@ -273,7 +277,7 @@ impl<'t> YaraFileParser<'t> {
         let YaraFileComponent::Rule(rule) = self.parse(&extent.code, condition)? else {
             return Err(syntax_error(extent.code.start));
         };
-        describe(&mut item.part, &rule);
+        read_labels_and_values(&mut item.part, &rule);
         self.check_rule_name(&rule, item.name.start)?;
 
         let condition = condition.split_last().map_or(&[][..], |(_closing_brace, condition)| condition);
@@ -281,11 +285,11 @@ impl<'t> YaraFileParser<'t> {
         let end = condition.last().map_or(0, |last| last.range().end);
         item.condition = start..end;
         strings::check_references(&rule.variables, extent.code.start, condition)?;
-        self.resolve(item, condition)?;
+        self.resolve_names(item, condition)?;
 
         // A rule that does not compile everywhere is still shared, but is left out of rule sets.
         if let Err(fault) = self.check_compiles(item, &rule, &code, &extent.code) {
-            item.part.set_unloadable(fault.shifted(extent.code.start));
+            item.part.set_unloadable(fault.shift_offset(extent.code.start));
         }
         Ok(())
     }
@@ -330,7 +334,7 @@ impl<'t> YaraFileParser<'t> {
     }
 
     /// Finds what each name in a condition stands for: a loop variable, a module, earlier rules, or else an external variable.
-    fn resolve(&mut self, item: &mut YaraItem, condition: &[Token<'_>]) -> Result<(), RuleError> {
+    fn resolve_names(&mut self, item: &mut YaraItem, condition: &[Token<'_>]) -> Result<(), RuleError> {
         let text_at = |at: usize| condition.get(at).map_or("", |token| token.text);
         let mut loop_variables = BTreeSet::new();
         let mut modules = BTreeSet::new();
@@ -379,7 +383,7 @@ impl<'t> YaraFileParser<'t> {
                 item.part.needs.extend(&rules);
                 item.references.push((token.start..star.unwrap_or(token).range().end, rules));
             } else if text_at(at + 1) == "." {
-                let cause = format!("module `{}` is not imported", printable(name));
+                let cause = format!("module `{}` is not imported", escape_for_display(name));
                 return Err(RuleError::new(token.start, cause, "import it above the rule"));
             } else {
                 item.add_external(name);
@@ -401,7 +405,7 @@ impl<'t> YaraFileParser<'t> {
         let globals = self.items.iter().enumerate().filter(|(_, item)| item.global.is_some());
         let globals: Vec<usize> = globals.map(|(position, _)| position).collect();
         if globals.len().saturating_mul(self.items.len()) > REFERENCES_MAX {
-            return Err(too_many("references between rules", REFERENCES_MAX));
+            return Err(too_many_error("references between rules", REFERENCES_MAX));
         }
         for item in &mut self.items {
             if item.part.kind == PartKind::Content && item.global.is_none() {
@@ -418,24 +422,24 @@ fn tokens_after_condition_keyword<'c, 't>(code: &'c [Token<'t>]) -> &'c [Token<'
     keyword.and_then(|keyword| code.get(keyword + 2..)).unwrap_or_default()
 }
 
-fn code<'t>(text: &'t str, within: &Range<usize>) -> impl Iterator<Item = Token<'t>> + use<'t> {
-    tokens(text.get(..within.end).unwrap_or_default(), within.start).filter(Token::is_code)
+fn code_tokens<'t>(text: &'t str, within: &Range<usize>) -> impl Iterator<Item = Token<'t>> + use<'t> {
+    tokenise(text.get(..within.end).unwrap_or_default(), within.start).filter(Token::is_code)
 }
 
 /// Replaces underscores in the condition's names with `X`, because the parser would read `not_packed` as `not _packed`.
-fn masked(text: &str, code: &Range<usize>, condition: &[Token<'_>]) -> String {
+fn mask_underscores(text: &str, code: &Range<usize>, condition: &[Token<'_>]) -> String {
     let follows_dot = std::iter::once(false).chain(condition.iter().map(|token| token.text == "."));
     let names =
         condition.iter().zip(follows_dot).filter(|(token, is_field)| token.kind == YaraTokenKind::Word && !is_field);
     let mut masked = String::with_capacity(code.len());
     let edits =
         names.filter(|(token, _)| token.text.contains('_')).map(|(it, _)| (it.range(), it.text.replace('_', "X")));
-    splice(&mut masked, text, code.clone(), edits.collect());
+    append_with_edits(&mut masked, text, code.clone(), edits.collect());
     masked
 }
 
 /// Reads the labels and values of a rule.
-fn describe(part: &mut FilePart, rule: &Rule) {
+fn read_labels_and_values(part: &mut FilePart, rule: &Rule) {
     for field in &rule.metadatas {
         let value = match &field.value {
             MetadataValue::Bytes(bytes) => String::from_utf8_lossy(bytes).into_owned(),
@@ -462,7 +466,7 @@ fn describe(part: &mut FilePart, rule: &Rule) {
 /// Collects the string literals of an invalid rule. If it is restricted, less restricted rules may not repeat them.
 fn add_literals(part: &mut FilePart, text: &str, within: &Range<usize>) {
     let mut before = [YaraTokenKind::Space; 2];
-    for token in code(text, within) {
+    for token in code_tokens(text, within) {
         if token.kind == YaraTokenKind::Literal && before == [YaraTokenKind::Pattern, YaraTokenKind::Mark] {
             part.add_value(token.text.trim_matches('"'));
         }

@@ -8,11 +8,11 @@ use cresset_protocol::object::schema::MispSchema;
 use cresset_protocol::object::view::VerifiedView;
 use serde_json::Value;
 
-use super::{Indicator, observables_of};
+use super::{Indicator, extract_observables};
 use crate::formats::misp::default_category;
 use crate::formats::misp::server::{SearchCriteria, is_true};
 use crate::values::fields::text;
-use crate::values::timestamps::{in_seconds, timestamp};
+use crate::values::timestamps::{in_seconds, parse_event_time};
 
 /// The fields of an attribute or object that a list of values depends on.
 #[derive(Default)]
@@ -36,8 +36,8 @@ pub fn plain_matches(criteria: &SearchCriteria, view: &VerifiedView) -> Option<V
     let mut matches = Vec::new();
 
     for unit in view.units().iter() {
-        let Some((object, depth)) = place_of(&unit) else { continue };
-        let fields = ListedFields::of(&unit, depth)?;
+        let Some((object, depth)) = locate_element(&unit) else { continue };
+        let fields = ListedFields::from_unit(&unit, depth)?;
 
         // Remember each MISP object, because its attributes inherit its times and its deletion.
         if unit.kind == UnitKind::Object {
@@ -52,13 +52,13 @@ pub fn plain_matches(criteria: &SearchCriteria, view: &VerifiedView) -> Option<V
         };
         let type_name = fields.type_name.filter(|name| default_category(name).is_some() && name != "datetime")?;
         let value = fields.value?;
-        if !criteria.accept_plain(&type_name, fields.to_ids, fields.is_deleted || object_fields.is_deleted) {
+        if !criteria.matches_plain_attribute(&type_name, fields.to_ids, fields.is_deleted || object_fields.is_deleted) {
             continue;
         }
 
         let indicator = Indicator {
             uuid: unit.uuid?,
-            observables: observables_of(&type_name, MispSchema::type_named(&type_name), &value),
+            observables: extract_observables(&type_name, MispSchema::type_named(&type_name), &value),
             type_name,
             value,
             marking: marking.clone(),
@@ -78,7 +78,7 @@ pub fn plain_matches(criteria: &SearchCriteria, view: &VerifiedView) -> Option<V
 }
 
 /// For a unit with fields of a served attribute or object: the object that it is or is in, and the path length of that element.
-fn place_of(unit: &Unit) -> Option<(Option<&PathStep>, usize)> {
+fn locate_element(unit: &Unit) -> Option<(Option<&PathStep>, usize)> {
     use PathStep::Key;
     let path = unit.attributes.first()?.path.as_slice();
     let wrapper = usize::from(matches!(path.first(), Some(Key(key)) if key == "Event"));
@@ -96,7 +96,7 @@ fn place_of(unit: &Unit) -> Option<(Option<&PathStep>, usize)> {
 impl ListedFields {
     /// Reads the fields of the element whose path has `depth` steps.
     /// Returns `None` if a field is shown only in a generalised form, or if the type or value is not a string.
-    fn of(unit: &Unit, depth: usize) -> Option<Self> {
+    fn from_unit(unit: &Unit, depth: usize) -> Option<Self> {
         let mut fields = Self::default();
         let mut last_exact_path: &[PathStep] = &[];
 
@@ -116,10 +116,10 @@ impl ListedFields {
                 "value" => fields.value = Some(string()?.into_owned()),
                 "to_ids" => fields.to_ids = is_true(Some(&json())),
                 "deleted" => fields.is_deleted = is_true(Some(&json())),
-                "timestamp" => fields.modified = timestamp(&json()),
-                "first_seen" => fields.first_seen = timestamp(&json()),
-                "last_seen" => fields.last_seen = timestamp(&json()),
-                "valid_until" => fields.valid_until = timestamp(&json()),
+                "timestamp" => fields.modified = parse_event_time(&json()),
+                "first_seen" => fields.first_seen = parse_event_time(&json()),
+                "last_seen" => fields.last_seen = parse_event_time(&json()),
+                "valid_until" => fields.valid_until = parse_event_time(&json()),
                 _ => {}
             }
         }

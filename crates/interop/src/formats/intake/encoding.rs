@@ -61,14 +61,15 @@ fn gunzip(packed: &[u8], bytes_max: usize) -> Result<Vec<u8>, IntakeError> {
     let read = MultiGzDecoder::new(packed).take((bytes_max as u64).saturating_add(1)).read_to_end(&mut bytes);
     match read {
         Err(error) => Err(IntakeError::new(format!("invalid gzip: {error}"), "download or compress the file again")),
-        Ok(length) if length > bytes_max => Err(too_large(bytes_max)),
+        Ok(length) if length > bytes_max => Err(too_large_error(bytes_max)),
         Ok(_) => Ok(bytes),
     }
 }
 
 fn from_utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16, bytes_max: usize) -> Result<Vec<u8>, IntakeError> {
     let invalid = |text: &str| {
-        IntakeError::new("invalid UTF-16", "save the file again, best as UTF-8").at(text.as_bytes(), text.len())
+        IntakeError::new("invalid UTF-16", "save the file again, best as UTF-8")
+            .with_position(text.as_bytes(), text.len())
     };
     let (pairs, odd) = bytes.as_chunks::<2>();
     let mut text = String::with_capacity(pairs.len());
@@ -76,12 +77,12 @@ fn from_utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16, bytes_max: usize) -> Resul
         let character = character.map_err(|_| invalid(&text))?;
         text.push(character);
         if text.len() > bytes_max {
-            return Err(too_large(bytes_max));
+            return Err(too_large_error(bytes_max));
         }
     }
     if odd.is_empty() { Ok(text.into_bytes()) } else { Err(invalid(&text)) }
 }
 
-fn too_large(bytes_max: usize) -> IntakeError {
+fn too_large_error(bytes_max: usize) -> IntakeError {
     IntakeError::new(format!("it expands to more than {bytes_max} bytes"), "publish it in parts")
 }

@@ -7,7 +7,7 @@ use cresset_protocol::object::marking::Tlp;
 use serde_json::json;
 
 use super::events::{Event, ObjectWriter, read_events};
-use super::labels::not_intelmq;
+use super::labels::not_intelmq_error;
 use crate::formats::format::ParseError;
 use crate::formats::indicator::derived_uuid;
 use crate::formats::intake::IntakeError;
@@ -50,12 +50,12 @@ impl Batch {
 
     /// Serialises the batch. `events` is a comma-separated list of JSON objects.
     pub fn write(&self, events: &str) -> String {
-        self.write_with(events, None)
+        self.write_with_skipped(events, None)
     }
 
     /// Serialises the batch with its `events`, and with `skipped`, a JSON array that lists the file's invalid
     /// events.
-    pub(super) fn write_with(&self, events: &str, skipped: Option<&str>) -> String {
+    pub(super) fn write_with_skipped(&self, events: &str, skipped: Option<&str>) -> String {
         let mut document = ObjectWriter::default();
         document.put_text("__type", "Batch");
         document.put_text("uuid", &self.uuid.hyphenated());
@@ -85,27 +85,33 @@ impl Batch {
 
     pub(super) fn read<'v, 'a>(document: &'v Value<'a>) -> Result<(Self, &'v Value<'a>), ParseError> {
         if !is_batch(document) || document.fields().any(|(key, _)| !KEYS.contains(&key)) {
-            return Err(not_intelmq("expected a batch without unknown fields"));
+            return Err(not_intelmq_error("expected a batch without unknown fields"));
         }
 
         let events = document.get(EVENTS).filter(|events| events.is_array());
-        let colour = |text: &str| if let Label::Tlp(tlp) = Label::of_colour(text) { Some(tlp) } else { None };
-        let uuid = optional(document, "uuid", |text| ObjectUuid::parse_hyphenated(text).ok());
+        let colour = |text: &str| if let Label::Tlp(tlp) = Label::from_colour(text) { Some(tlp) } else { None };
+        let uuid = parse_optional_member(document, "uuid", |text| ObjectUuid::parse_hyphenated(text).ok());
         let batch = Self {
             uuid: uuid.flatten().ok_or(ParseError::NoUuid("batch"))?,
-            timestamp: optional(document, "timestamp", |text| text.parse().ok())
-                .ok_or(not_intelmq("invalid `timestamp`"))?,
-            feed: optional(document, "feed", |text| Some(text.to_owned())).ok_or(not_intelmq("invalid `feed`"))?,
-            default_tlp: optional(document, "default_tlp", colour).ok_or(not_intelmq("invalid `default_tlp`"))?,
-            notify: optional(document, "notify", |text| Country::parse(text).ok())
-                .ok_or(not_intelmq("invalid `notify`"))?,
+            timestamp: parse_optional_member(document, "timestamp", |text| text.parse().ok())
+                .ok_or(not_intelmq_error("invalid `timestamp`"))?,
+            feed: parse_optional_member(document, "feed", |text| Some(text.to_owned()))
+                .ok_or(not_intelmq_error("invalid `feed`"))?,
+            default_tlp: parse_optional_member(document, "default_tlp", colour)
+                .ok_or(not_intelmq_error("invalid `default_tlp`"))?,
+            notify: parse_optional_member(document, "notify", |text| Country::parse(text).ok())
+                .ok_or(not_intelmq_error("invalid `notify`"))?,
         };
-        Ok((batch, events.ok_or(not_intelmq("`events` must be an array"))?))
+        Ok((batch, events.ok_or(not_intelmq_error("`events` must be an array"))?))
     }
 }
 
 /// `None` if the member is there but invalid.
-fn optional<T>(document: &Value<'_>, key: &str, parse: impl FnOnce(&str) -> Option<T>) -> Option<Option<T>> {
+fn parse_optional_member<T>(
+    document: &Value<'_>,
+    key: &str,
+    parse: impl FnOnce(&str) -> Option<T>,
+) -> Option<Option<T>> {
     document.get(key).map_or(Some(None), |value| parse(&value.text_or_number()?).map(Some))
 }
 
@@ -113,12 +119,12 @@ pub(super) fn is_batch(document: &Value<'_>) -> bool {
     document.get("__type").is_some_and(|name| name.raw == "\"Batch\"")
 }
 
-pub(super) fn inside<'a>(array: &Value<'a>) -> &'a str {
+pub(super) fn strip_brackets<'a>(array: &Value<'a>) -> &'a str {
     array.raw.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or_default()
 }
 
 /// Groups a file's events into unversioned batches, one batch per line. The first batch lists the invalid events.
-pub(super) fn batches_of_file(text: &[u8], secret: &[u8; 32]) -> Result<String, IntakeError> {
+pub(super) fn group_into_batches(text: &[u8], secret: &[u8; 32]) -> Result<String, IntakeError> {
     let mut events = GroupedEvents::default();
     read_events(text, |line, event| match event {
         Ok(event) if event.is_served => {
@@ -188,7 +194,7 @@ impl GroupedEvents {
             for events in lists {
                 uuid = derived_uuid(&uuid, &events.json);
                 let batch = Batch { uuid, timestamp: None, feed: feed.clone(), default_tlp: None, notify: None };
-                document.extend([batch.write_with(&events.json, skipped.take().as_deref()).as_str(), "\n"]);
+                document.extend([batch.write_with_skipped(&events.json, skipped.take().as_deref()).as_str(), "\n"]);
             }
         }
         document

@@ -8,8 +8,8 @@ use cresset_protocol::object::marking::Tlp;
 use super::harmonization::{FEED, FieldType, HostRole, OBJECT};
 use super::labels::{is_event, is_routable};
 use crate::formats::intake::IntakeError;
-use crate::values::json::{self, JsonError, Kind, Value, quoted, write_key};
-use crate::values::labelling::printable;
+use crate::values::json::{self, JsonError, Kind, Value, quote_json_string, write_key};
+use crate::values::labelling::escape_for_display;
 
 /// Maximum size of an event. `raw` can hold a whole email.
 pub const EVENT_BYTES_MAX: usize = 1 << 20;
@@ -58,9 +58,9 @@ fn restricts_document(raw: &[u8]) -> bool {
 }
 
 fn read_raw_events(text: &[u8], mut visit: impl FnMut(usize, &[u8], Result<Event, String>)) -> Result<(), IntakeError> {
-    if has_lines(text) {
+    if is_nd_json(text) {
         for (number, line) in (1..).zip(text.split(|byte| *byte == b'\n')) {
-            if let Err(error) = each_value(line, |value| visit(number, value.raw.as_bytes(), Event::read(value))) {
+            if let Err(error) = for_each_value(line, |value| visit(number, value.raw.as_bytes(), Event::read(value))) {
                 visit(number, line, Err(format!("invalid JSON: {}", error.fault)));
             }
         }
@@ -69,29 +69,29 @@ fn read_raw_events(text: &[u8], mut visit: impl FnMut(usize, &[u8], Result<Event
 
     let mut line = 1;
     let mut counted = 0;
-    let read = each_value(text, |value| {
+    let read = for_each_value(text, |value| {
         let offset = json::offset_in(text, value.raw);
         line += text.get(counted..offset).unwrap_or_default().iter().filter(|byte| **byte == b'\n').count();
         counted = offset;
         visit(line, value.raw.as_bytes(), Event::read(value));
     });
-    read.map_err(|error| invalid_json(text, error))
+    read.map_err(|error| invalid_json_error(text, error))
 }
 
-pub(super) fn invalid_json(text: &[u8], error: JsonError) -> IntakeError {
+pub(super) fn invalid_json_error(text: &[u8], error: JsonError) -> IntakeError {
     let hint = "write one event, an array of events, or one event per line";
-    IntakeError::new(format!("invalid JSON: {}", error.fault), hint).at(text, error.offset)
+    IntakeError::new(format!("invalid JSON: {}", error.fault), hint).with_position(text, error.offset)
 }
 
 /// Detects ND-JSON: one of the first two lines is a complete object, which is never true of an indented document.
-fn has_lines(text: &[u8]) -> bool {
+fn is_nd_json(text: &[u8]) -> bool {
     let lines = text.split(|byte| *byte == b'\n').filter(|line| !line.trim_ascii().is_empty());
     let first: Vec<&[u8]> = lines.take(2).collect();
     let is_object = |line: &&[u8]| line.starts_with(b"{") && line.len() <= EVENT_BYTES_MAX && json::parse(line).is_ok();
     first.len() == 2 && !text.trim_ascii_start().starts_with(b"[") && first.iter().any(is_object)
 }
 
-fn each_value(text: &[u8], mut visit: impl FnMut(&Value<'_>)) -> Result<(), JsonError> {
+fn for_each_value(text: &[u8], mut visit: impl FnMut(&Value<'_>)) -> Result<(), JsonError> {
     for value in json::parse_sequence(text)? {
         let value = value?;
         if value.is_array() { value.members().for_each(|member| visit(&member)) } else { visit(&value) }
@@ -110,19 +110,19 @@ impl Event {
         }
 
         if !fields.iter().any(|(key, member)| is_group(key, member)) {
-            return Self::of_flat(value);
+            return Self::from_flat_object(value);
         }
 
         let mut flat = ObjectWriter::default();
         flatten("", value, &mut flat)?;
         let flat = flat.finish();
         let event = json::parse(flat.as_bytes());
-        Self::of_flat(&event.map_err(|error| format!("invalid after flattening its keys: {}", error.fault))?)
+        Self::from_flat_object(&event.map_err(|error| format!("invalid after flattening its keys: {}", error.fault))?)
     }
 
-    fn of_flat(event: &Value<'_>) -> Result<Self, String> {
-        check(event)?;
-        let feed = feed_of(event).map(Cow::into_owned);
+    fn from_flat_object(event: &Value<'_>) -> Result<Self, String> {
+        check_event(event)?;
+        let feed = read_feed_name(event).map(Cow::into_owned);
         let mut victim_country = victim_country(event);
         if victim_country.is_some() && !is_routable(event) {
             victim_country = None;
@@ -134,19 +134,19 @@ impl Event {
     }
 }
 
-pub(super) fn check(event: &Value<'_>) -> Result<(), String> {
+pub(super) fn check_event(event: &Value<'_>) -> Result<(), String> {
     if !(1..=FIELDS_MAX).contains(&event.fields().count()) {
         return Err(format!("an event must have 1 to {FIELDS_MAX} fields"));
     }
     if event.get("__type").is_some_and(|name| name.raw != "\"Event\"") {
         return Err("`__type` must be `Event`; send a report through its parser first".to_owned());
     }
-    if feed_of(event).is_some_and(|name| name.len() > FEED_BYTES_MAX) {
+    if read_feed_name(event).is_some_and(|name| name.len() > FEED_BYTES_MAX) {
         return Err(format!("`{FEED}` has more than {FEED_BYTES_MAX} bytes"));
     }
 
     for (key, value) in event.fields() {
-        check_field(key, value).map_err(|expected| format!("`{}` must be {expected}", printable(key)))?;
+        check_field(key, value).map_err(|expected| format!("`{}` must be {expected}", escape_for_display(key)))?;
     }
     Ok(())
 }
@@ -158,20 +158,20 @@ fn check_field(key: &str, value: &Value<'_>) -> Result<(), &'static str> {
         return Err("written with flat keys");
     }
 
-    match FieldType::of(key) {
+    match FieldType::from_key(key) {
         Some(field_type) => field_type.check(value),
         None => Ok(()),
     }
 }
 
-pub(super) fn feed_of<'a>(event: &Value<'a>) -> Option<Cow<'a, str>> {
+pub(super) fn read_feed_name<'a>(event: &Value<'a>) -> Option<Cow<'a, str>> {
     event.get(FEED)?.text_or_number().filter(|name| !name.is_empty())
 }
 
 /// The country of the source, if that is a victim.
 pub(super) fn victim_country(event: &Value<'_>) -> Option<Country> {
     let code = event.text_at("source.geolocation.cc")?;
-    if HostRole::of_event(event) != HostRole::Victim {
+    if HostRole::from_event(event) != HostRole::Victim {
         return None;
     }
 
@@ -183,7 +183,8 @@ fn is_group(key: &str, member: &Value<'_>) -> bool {
     const GROUPS: [&str; 9] =
         ["classification", "destination", "event_description", "feed", "malware", "misp", "protocol", "source", "time"];
     let is_object = member.is_object();
-    let is_in_group = || GROUPS.contains(&key.split('.').next().unwrap_or_default()) && FieldType::of(key).is_none();
+    let is_in_group =
+        || GROUPS.contains(&key.split('.').next().unwrap_or_default()) && FieldType::from_key(key).is_none();
     if key == "extra" { is_object || member.raw.starts_with("\"{") } else { is_object && is_in_group() }
 }
 
@@ -219,7 +220,7 @@ impl ObjectWriter {
     }
 
     pub(super) fn put_text(&mut self, key: &str, text: &str) {
-        self.put(key, &quoted(text));
+        self.put(key, &quote_json_string(text));
     }
 
     pub(super) fn finish(self) -> String {

@@ -11,15 +11,15 @@ use jiff::Timestamp;
 use super::batch::EVENTS;
 use super::harmonization::{FEED, HUB, OBJECT, TAGS, TYPE};
 use super::labels::write_labels;
-use super::line::{EventLineWriter, extra_key};
+use super::line::{EventLineWriter, to_extra_key};
 use super::schema::INTELMQ_MEDIA_TYPE;
 use super::victims::is_notification;
 use crate::formats::format::RebuildError;
 use crate::formats::indicator::{Indicator, indicators};
 use crate::formats::registry::Formats;
 use crate::values::fields::texts;
-use crate::values::json::{self, RebuiltMember, quoted};
-use crate::values::labelling::{condition_tags, four_colours};
+use crate::values::json::{self, RebuiltMember, quote_json_string};
+use crate::values::labelling::{condition_tags, to_four_level_tlp};
 use crate::values::observable::Observable;
 
 /// Emits each event of a view as one line of JSON, in a stable order. `hub` is the origin, if it may be disclosed.
@@ -62,7 +62,7 @@ pub fn export_identified(
         let is_notification = container.as_deref().is_some_and(is_notification);
         json::each_member(view.units(), &[EVENTS], |member: RebuiltMember| {
             let uuid = if let PathStep::Uuid(uuid) = member.step { Some(ObjectUuid(uuid)) } else { None };
-            emit_with_origin(uuid, of_member(&member, is_notification)?);
+            emit_with_origin(uuid, write_stored_event(&member, is_notification)?);
             Ok(())
         })?;
         return Ok(0);
@@ -74,7 +74,7 @@ pub fn export_identified(
 
     let mut skipped = 0;
     for indicator in indicators(schema, view) {
-        let Some(mut event) = of_indicator(&indicator) else {
+        let Some(mut event) = write_indicator_event(&indicator) else {
             skipped += 1;
             continue;
         };
@@ -94,45 +94,45 @@ fn read_first_text(schema: &dyn Schema, unit: Option<&Unit>, role: FieldRoles) -
     Some(text.into_owned())
 }
 
-fn of_member(member: &RebuiltMember, is_notification: bool) -> Result<EventLineWriter, RebuildError> {
+fn write_stored_event(member: &RebuiltMember, is_notification: bool) -> Result<EventLineWriter, RebuildError> {
     let stored = json::parse(member.json.as_bytes()).map_err(RebuildError::Value)?;
     let mut event = EventLineWriter::default();
     for (key, value) in stored.fields() {
         // The hub sets these fields itself.
-        if key != "tlp" && ![OBJECT, HUB].contains(&extra_key(key).as_str()) {
+        if key != "tlp" && ![OBJECT, HUB].contains(&to_extra_key(key).as_str()) {
             event.put(key, value.raw);
         }
     }
 
     for (path, form, token) in &member.generalised {
         let Some(PathStep::Key(key)) = path.first() else { continue };
-        let (key, token) = generalised(key, *form, token);
+        let (key, token) = convert_generalised_field(key, *form, token);
         event.put(&key, &token);
     }
-    event.put_text("tlp", colour(&member.marking, is_notification));
+    event.put_text("tlp", choose_tlp_colour(&member.marking, is_notification));
     Ok(event)
 }
 
 /// The event's TLP. A notification must reach its victims, so its country restriction alone does not make it RED.
-fn colour(marking: &Marking, is_notification: bool) -> &'static str {
+fn choose_tlp_colour(marking: &Marking, is_notification: bool) -> &'static str {
     let is_plain = marking.tlp == Tlp::Amber && marking.groups.is_none() && marking.releasable_to_hubs.is_none();
-    if is_notification && is_plain { four_colours(marking.tlp) } else { write_labels(marking).labels }
+    if is_notification && is_plain { to_four_level_tlp(marking.tlp) } else { write_labels(marking).labels }
 }
 
 /// The key and JSON value for a field that is disclosed only in generalised form.
-fn generalised(key: &str, form: CoarserForm, token: &str) -> (String, String) {
+fn convert_generalised_field(key: &str, form: CoarserForm, token: &str) -> (String, String) {
     match (key.strip_suffix(".ip").filter(|side| ["source", "destination"].contains(side)), form) {
         (Some(side), CoarserForm::Network) => (format!("{side}.network"), token.to_owned()),
         (Some(side), CoarserForm::AutonomousSystem) => (format!("{side}.asn"), token.replacen("AS", "", 1)),
         (Some(side), CoarserForm::Country) => (format!("{side}.geolocation.cc"), token.to_owned()),
-        _ => (extra_key(&format!("generalised.{key}")), token.to_owned()),
+        _ => (to_extra_key(&format!("generalised.{key}")), token.to_owned()),
     }
 }
 
 /// Converts an indicator to an IntelMQ event. Returns `None` if it is not for detection, or IntelMQ has no field
 /// for it.
-fn of_indicator(indicator: &Indicator) -> Option<EventLineWriter> {
-    let fields: Vec<_> = indicator.observables.iter().flat_map(fields_for).collect();
+fn write_indicator_event(indicator: &Indicator) -> Option<EventLineWriter> {
+    let fields: Vec<_> = indicator.observables.iter().flat_map(observable_to_fields).collect();
     if fields.is_empty() || !indicator.to_detect {
         return None;
     }
@@ -178,7 +178,7 @@ fn format_utc_time(seconds: u64) -> Option<String> {
 }
 
 /// The IntelMQ fields for an observable, as keys and JSON values.
-fn fields_for(observable: &Observable) -> Vec<(&'static str, String)> {
+fn observable_to_fields(observable: &Observable) -> Vec<(&'static str, String)> {
     let written = observable.to_string();
     let key = match observable {
         Observable::Address(address) if !address.is_unspecified() => "source.ip",
@@ -190,7 +190,7 @@ fn fields_for(observable: &Observable) -> Vec<(&'static str, String)> {
         Observable::Digest(_) if written.len() == 40 => "malware.hash.sha1",
         Observable::Digest(_) if written.len() == 64 => "malware.hash.sha256",
         Observable::Service(host, port) => {
-            let mut fields = fields_for(&host.clone().into());
+            let mut fields = observable_to_fields(&host.clone().into());
             if !fields.is_empty() {
                 fields.push(("source.port", port.to_string()));
             }
@@ -198,5 +198,5 @@ fn fields_for(observable: &Observable) -> Vec<(&'static str, String)> {
         }
         _ => return Vec::new(),
     };
-    vec![(key, quoted(&written))]
+    vec![(key, quote_json_string(&written))]
 }

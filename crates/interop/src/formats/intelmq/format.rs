@@ -10,19 +10,19 @@ use cresset_protocol::object::marking::{IdentifierRole, Tlp};
 use cresset_protocol::object::schema::Schema;
 use cresset_protocol::object::view::VerifiedView;
 
-use super::batch::{Batch, EVENTS, SKIPPED, batches_of_file, inside, is_batch};
-use super::events::{ObjectWriter, check, invalid_json};
+use super::batch::{Batch, EVENTS, SKIPPED, group_into_batches, is_batch, strip_brackets};
+use super::events::{ObjectWriter, check_event, invalid_json_error};
 use super::harmonization::TAGS;
-use super::labels::{is_intelmq, stated_by};
+use super::labels::{is_intelmq, read_event_labels};
 use super::schema::{INTELMQ_MEDIA_TYPE, IntelMqSchema};
-use super::units::{EventLabeller, object_of};
+use super::units::{EventLabeller, parse_batch};
 use crate::formats::correction::{CorrectedDocument, Correction, CorrectionError};
 use crate::formats::format::{Format, Loss, ParseError, ParsedObject, RebuildError, TransferScope};
 use crate::formats::intake::{
     Amendment, FileSample, IntakeContext, IntakeError, IntakeSummary, NormalisedDocument, StatedLabel,
 };
-use crate::values::json::{self, Value, quoted};
-use crate::values::labelling::four_colours;
+use crate::values::json::{self, Value, quote_json_string};
+use crate::values::labelling::to_four_level_tlp;
 
 /// Batches of IntelMQ events.
 #[derive(Clone, Copy, Debug, Default)]
@@ -50,7 +50,7 @@ impl Format for IntelMqFormat {
     }
 
     fn parse_all(&self, native: &[u8]) -> Result<Vec<ParsedObject>, ParseError> {
-        json::parse_sequence(native)?.map(|batch| object_of(&batch?)).collect()
+        json::parse_sequence(native)?.map(|batch| parse_batch(&batch?)).collect()
     }
 
     fn rebuild(&self, view: &VerifiedView) -> Result<Vec<u8>, RebuildError> {
@@ -68,24 +68,26 @@ impl Format for IntelMqFormat {
 
     fn normalise(&self, text: Vec<u8>, hub: &IntakeContext<'_>) -> Result<NormalisedDocument, IntakeError> {
         if !starts_with_batch(&text) {
-            let document = batches_of_file(&text, hub.secret)?.into();
+            let document = group_into_batches(&text, hub.secret)?.into();
             return Ok(NormalisedDocument { document, lacks_timestamp: true });
         }
 
         let mut lacks_timestamp = false;
-        each_batch(&text, |_, batch, events| {
+        for_each_batch(&text, |_, batch, events| {
             lacks_timestamp |= batch.timestamp.is_none();
-            events.members().try_for_each(|event| check(&event).map_err(|cause| invalid(&text, &event, cause)))
+            events
+                .members()
+                .try_for_each(|event| check_event(&event).map_err(|cause| invalid_batch_error(&text, &event, cause)))
         })?;
         Ok(NormalisedDocument { document: text, lacks_timestamp })
     }
 
     fn summarise(&self, document: &[u8]) -> Result<Vec<IntakeSummary>, IntakeError> {
         let mut summaries = Vec::new();
-        each_batch(document, |whole, batch, events| {
+        for_each_batch(document, |whole, batch, events| {
             let digest = batch.timestamp.is_none().then(|| NATIVE.digest(&[whole.raw.as_bytes()]));
             let uuid = Some(batch.uuid);
-            let label = label_of(&batch, events);
+            let label = find_widest_label(&batch, events);
             summaries.push(IntakeSummary { uuid, timestamp: batch.timestamp, digest, label, distribution: None });
             Ok(())
         })?;
@@ -95,12 +97,15 @@ impl Format for IntelMqFormat {
     fn amend(&self, document: Vec<u8>, amendments: &[Amendment]) -> Result<Vec<u8>, IntakeError> {
         let mut amended = String::with_capacity(document.len());
         let mut amendments = amendments.iter();
-        each_batch(&document, |whole, batch, events| {
+        for_each_batch(&document, |whole, batch, events| {
             let Amendment { label, timestamp, .. } = amendments.next().copied().unwrap_or_default();
             let default_tlp = batch.default_tlp.or(label);
             let timestamp = timestamp.or(batch.timestamp);
             let batch = Batch { default_tlp, timestamp, ..batch };
-            amended.extend([batch.write_with(inside(events), whole.get(SKIPPED).map(|list| list.raw)).as_str(), "\n"]);
+            amended.extend([
+                batch.write_with_skipped(strip_brackets(events), whole.get(SKIPPED).map(|list| list.raw)).as_str(),
+                "\n",
+            ]);
             Ok(())
         })?;
         Ok(amended.into())
@@ -115,7 +120,7 @@ impl Format for IntelMqFormat {
         let (corrected, at_the_source) = match correction {
             Correction::Label(tlp) => {
                 let corrected = label_unlabelled_events(events, *tlp)?;
-                (corrected, format!("set `tlp` to {}", four_colours(*tlp)))
+                (corrected, format!("set `tlp` to {}", to_four_level_tlp(*tlp)))
             }
             Correction::Role { elements, role } => {
                 let tag = IdentifierRole::tag(*role).ok_or(CorrectionError::NoRole)?;
@@ -147,9 +152,9 @@ fn starts_with_batch(text: &[u8]) -> bool {
 
 /// Sets `tlp` in each event that has no readable label. Returns all events, separated by commas.
 fn label_unlabelled_events(events: &Value<'_>, tlp: Tlp) -> Result<String, CorrectionError> {
-    let label = quoted(tlp.label().trim_start_matches("TLP:"));
-    let corrected = rewrite(events, |event| {
-        let has_label = stated_by(event, &mut Vec::new()).tlp.is_some();
+    let label = quote_json_string(tlp.label().trim_start_matches("TLP:"));
+    let corrected = rewrite_events(events, |event| {
+        let has_label = read_event_labels(event, &mut Vec::new()).tlp.is_some();
         Ok(if has_label { None } else { Some(("tlp", label.clone())) })
     })?;
     corrected.ok_or(CorrectionError::Labelled)
@@ -164,36 +169,37 @@ fn tag_events(
 ) -> Result<String, CorrectionError> {
     // Events do not store their UUIDs, so derive them again as parsing did.
     let mut labeller = EventLabeller::new(batch).map_err(|_| CorrectionError::Unsupported)?;
-    let corrected = rewrite(events, |event| {
-        let (uuid, _) = labeller.next(event).map_err(|_| CorrectionError::Unsupported)?;
-        Ok(if uuids.contains(&uuid) { Some((TAGS, with_tag(event, tag))) } else { None })
+    let corrected = rewrite_events(events, |event| {
+        let (uuid, _) = labeller.label_next_event(event).map_err(|_| CorrectionError::Unsupported)?;
+        Ok(if uuids.contains(&uuid) { Some((TAGS, append_to_tag_list(event, tag))) } else { None })
     })?;
     corrected.ok_or(CorrectionError::NoElement)
 }
 
 /// Calls `visit` with each batch's JSON value, metadata and events.
-fn each_batch(
+fn for_each_batch(
     text: &[u8],
     mut visit: impl FnMut(&Value<'_>, Batch, &Value<'_>) -> Result<(), IntakeError>,
 ) -> Result<(), IntakeError> {
-    for whole in json::parse_sequence(text).map_err(|error| invalid_json(text, error))? {
-        let whole = whole.map_err(|error| invalid_json(text, error))?;
-        let (batch, events) = Batch::read(&whole).map_err(|error| invalid(text, &whole, error.to_string()))?;
+    for whole in json::parse_sequence(text).map_err(|error| invalid_json_error(text, error))? {
+        let whole = whole.map_err(|error| invalid_json_error(text, error))?;
+        let (batch, events) =
+            Batch::read(&whole).map_err(|error| invalid_batch_error(text, &whole, error.to_string()))?;
         visit(&whole, batch, events)?;
     }
     Ok(())
 }
 
-fn invalid(text: &[u8], value: &Value<'_>, cause: String) -> IntakeError {
+fn invalid_batch_error(text: &[u8], value: &Value<'_>, cause: String) -> IntakeError {
     let offset = json::offset_in(text, value.raw);
-    IntakeError::new(cause, "correct it there, or publish the events without their batch").at(text, offset)
+    IntakeError::new(cause, "correct it there, or publish the events without their batch").with_position(text, offset)
 }
 
 /// The least restrictive label of the events, or `Absent` if any event has none, so that a label can be added.
-fn label_of(batch: &Batch, events: &Value<'_>) -> StatedLabel {
+fn find_widest_label(batch: &Batch, events: &Value<'_>) -> StatedLabel {
     let mut widest = None;
     for event in events.members() {
-        let handling = stated_by(&event, &mut Vec::new());
+        let handling = read_event_labels(&event, &mut Vec::new());
         if handling.held.is_some() {
             continue;
         }
@@ -207,7 +213,7 @@ fn label_of(batch: &Batch, events: &Value<'_>) -> StatedLabel {
 }
 
 /// Sets the field that `change` returns in each event, and joins the events with commas. `None` if nothing changed.
-fn rewrite(
+fn rewrite_events(
     events: &Value<'_>,
     mut change: impl FnMut(&Value<'_>) -> Result<Option<(&'static str, String)>, CorrectionError>,
 ) -> Result<Option<String>, CorrectionError> {
@@ -229,7 +235,7 @@ fn rewrite(
     Ok(is_changed.then(|| written.join(",")))
 }
 
-fn with_tag(event: &Value<'_>, tag: &str) -> String {
+fn append_to_tag_list(event: &Value<'_>, tag: &str) -> String {
     let tags = event.get(TAGS).into_iter().flat_map(Value::members).map(|known| known.raw.to_owned());
-    format!("[{}]", tags.chain([quoted(tag)]).collect::<Vec<_>>().join(","))
+    format!("[{}]", tags.chain([quote_json_string(tag)]).collect::<Vec<_>>().join(","))
 }

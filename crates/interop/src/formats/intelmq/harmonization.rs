@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use ipnet::IpNet;
 
 pub(super) use crate::values::classification::HostRole;
-use crate::values::fields::seconds;
+use crate::values::fields::parse_posix_seconds;
 use crate::values::json::{Kind, Value};
 use crate::values::observable::DomainName;
 
@@ -36,10 +36,10 @@ pub(super) enum FieldType {
 
 impl FieldType {
     /// `None` for a key that IntelMQ does not have.
-    pub(super) fn of(key: &str) -> Option<Self> {
+    pub(super) fn from_key(key: &str) -> Option<Self> {
         let (group, name) = key.split_once('.').unwrap_or(("", key));
         Some(match (group, name) {
-            ("source" | "destination", name) => return Self::of_endpoint(name),
+            ("source" | "destination", name) => return Self::from_endpoint_key(name),
             ("extra", _) | ("", "tlp" | "output") => Self::Any,
             ("time", "source" | "observation") => Self::Time,
             ("feed" | "event_description", "url") | ("", "screenshot_url") => Self::Url,
@@ -56,7 +56,7 @@ impl FieldType {
         })
     }
 
-    fn of_endpoint(name: &str) -> Option<Self> {
+    fn from_endpoint_key(name: &str) -> Option<Self> {
         Some(match name {
             "ip" | "local_ip" => Self::Address,
             "network" => Self::Network,
@@ -90,8 +90,8 @@ impl FieldType {
             Self::Domain => (is(is_host_name), "a domain name"),
             Self::Url => (is(|text| text.split_once("://").is_some_and(|(_, rest)| !rest.is_empty())), "a URL"),
             Self::Country => (is(|text| text.len() == 2 && text.is_ascii()), "a country code of two letters"),
-            Self::Time => (is(|text| seconds(text).is_some()), "a time in ISO 8601"),
-            Self::Integer => (is(|text| integer(text).is_some()), "an integer"),
+            Self::Time => (is(|text| parse_posix_seconds(text).is_some()), "a time in ISO 8601"),
+            Self::Integer => (is(|text| parse_integer(text).is_some()), "an integer"),
             Self::Number => (is(|text| text.parse::<f64>().is_ok()), "a number"),
             Self::Boolean => (matches!(value.raw, "true" | "false" | "0" | "1"), "true or false"),
         };
@@ -101,11 +101,11 @@ impl FieldType {
 
 /// Whether a name is that of a field in a group, such as `feed.name`, which also looks like a domain.
 pub(crate) fn is_dotted_field(name: &str) -> bool {
-    name.contains('.') && FieldType::of(name).is_some()
+    name.contains('.') && FieldType::from_key(name).is_some()
 }
 
 /// Parses an integer. Accepts `1.0`, which pandas writes for columns with missing values.
-pub(super) fn integer(text: &str) -> Option<i64> {
+pub(super) fn parse_integer(text: &str) -> Option<i64> {
     let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
     let is_whole = fraction.bytes().all(|digit| digit == b'0');
     if is_whole { whole.parse().ok() } else { None }
@@ -123,8 +123,8 @@ pub(super) fn is_empty(value: &Value<'_>) -> bool {
 }
 
 impl HostRole {
-    pub(super) fn of_event(event: &Value<'_>) -> Self {
-        event.text_at(TYPE).and_then(|name| Self::of(&name)).unwrap_or(Self::Unknown)
+    pub(super) fn from_event(event: &Value<'_>) -> Self {
+        event.text_at(TYPE).and_then(|name| Self::from_classification(&name)).unwrap_or(Self::Unknown)
     }
 }
 
@@ -134,9 +134,9 @@ mod tests {
 
     #[test]
     fn every_harmonised_field_is_known() {
-        let Some(file) = cresset_test_support::data("corpus/intelmq/etc/harmonization.conf") else { return };
+        let Some(file) = cresset_test_support::find_test_data("corpus/intelmq/etc/harmonization.conf") else { return };
         let harmonization: serde_json::Value = serde_json::from_slice(&std::fs::read(file).unwrap()).unwrap();
         let keys = harmonization["event"].as_object().unwrap().keys();
-        assert_eq!(Vec::from_iter(keys.filter(|key| FieldType::of(key).is_none())), ["extra"]);
+        assert_eq!(Vec::from_iter(keys.filter(|key| FieldType::from_key(key).is_none())), ["extra"]);
     }
 }

@@ -8,8 +8,8 @@ use crate::formats::format::{ParseError, Warning};
 use crate::formats::signs;
 use crate::values::json::{self, JsonError, JsonErrorKind, Value};
 use crate::values::labelling::{
-    Label, LabelCollector, MarkedDocument, MarkedElement, MarkingPart, StatedHandling, WrittenLabels, colour_loss,
-    four_colours, losses, narrowest_tlp, without_case_and_spaces,
+    Label, LabelCollector, MarkedDocument, MarkedElement, MarkingPart, StatedHandling, WrittenLabels,
+    fold_case_and_spaces, four_level_tlp_loss, list_marking_losses, narrowest_tlp, to_four_level_tlp,
 };
 
 /// Reads the labels of one event, of a list of events, or of events in lines (ND-JSON).
@@ -17,11 +17,11 @@ use crate::values::labelling::{
 /// # Errors
 /// The input is not strict JSON, or contains a value that is not an event.
 pub fn read_labels(native: &[u8]) -> Result<MarkedDocument, ParseError> {
-    if is_lines(native) { read_lines(native) } else { read_document(&json::parse(native)?) }
+    if has_event_per_line(native) { read_lines(native) } else { read_document(&json::parse(native)?) }
 }
 
 /// Whether a document looks like several events, one per line.
-pub(crate) fn is_lines(native: &[u8]) -> bool {
+pub(crate) fn has_event_per_line(native: &[u8]) -> bool {
     let mut lines = native.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii).filter(|line| !line.is_empty());
     let first = lines.next().unwrap_or_default();
     lines.next().is_some() && json::parse(first).is_ok_and(|event| is_event(&event))
@@ -43,10 +43,10 @@ pub(super) fn is_event(value: &Value<'_>) -> bool {
 pub(crate) fn read_document(document: &Value<'_>) -> Result<MarkedDocument, ParseError> {
     let mut warnings = Vec::new();
     if let Some(events) = document.as_slice() {
-        let markings = events.iter().map(|event| marking_of(event, &mut warnings)).collect::<Result<_, _>>()?;
-        return Ok(list(markings, warnings));
+        let markings = events.iter().map(|event| read_event_marking(event, &mut warnings)).collect::<Result<_, _>>()?;
+        return Ok(build_marked_list(markings, warnings));
     }
-    let marking = Some(marking_of(document, &mut warnings)?);
+    let marking = Some(read_event_marking(document, &mut warnings)?);
     Ok(MarkedDocument { format: FORMAT, name: "event".to_owned(), marking, elements: Vec::new(), warnings })
 }
 
@@ -60,14 +60,14 @@ pub(crate) fn read_lines(native: &[u8]) -> Result<MarkedDocument, ParseError> {
             if markings.len() == ATTRIBUTES_MAX {
                 return Err(JsonError { offset, fault: JsonErrorKind::Count }.into());
             }
-            markings.push(marking_of(&json::parse(line).map_err(within)?, &mut warnings)?);
+            markings.push(read_event_marking(&json::parse(line).map_err(within)?, &mut warnings)?);
         }
         offset += line.len() + 1;
     }
-    Ok(list(markings, warnings))
+    Ok(build_marked_list(markings, warnings))
 }
 
-fn list(markings: Vec<Marking>, warnings: Vec<Warning>) -> MarkedDocument {
+fn build_marked_list(markings: Vec<Marking>, warnings: Vec<Warning>) -> MarkedDocument {
     let name = format!("list of {}", markings.len());
     let element = |(number, marking)| MarkedElement { name: format!("event {number}"), marking };
     let elements = (1..).zip(markings).map(element).collect();
@@ -76,26 +76,26 @@ fn list(markings: Vec<Marking>, warnings: Vec<Warning>) -> MarkedDocument {
 
 const FORMAT: &str = "IntelMQ";
 
-pub(super) fn not_intelmq(reason: &'static str) -> ParseError {
+pub(super) fn not_intelmq_error(reason: &'static str) -> ParseError {
     ParseError::NotThisFormat { format: FORMAT, reason }
 }
 
-fn marking_of(event: &Value<'_>, warnings: &mut Vec<Warning>) -> Result<Marking, ParseError> {
+fn read_event_marking(event: &Value<'_>, warnings: &mut Vec<Warning>) -> Result<Marking, ParseError> {
     if !is_event(event) {
-        return Err(not_intelmq("no event field found"));
+        return Err(not_intelmq_error("no event field found"));
     }
-    Ok(stated_by(event, warnings).marking()?)
+    Ok(read_event_labels(event, warnings).to_marking()?)
 }
 
 /// Reads an event's labels: `tlp`, tags, and restrictions in free-text fields.
-pub(super) fn stated_by(event: &Value<'_>, warnings: &mut Vec<Warning>) -> StatedHandling {
+pub(super) fn read_event_labels(event: &Value<'_>, warnings: &mut Vec<Warning>) -> StatedHandling {
     let mut collector = LabelCollector::new("event", warnings);
     if let Some(tlp) = event.get("tlp")
         && tlp.raw != "null"
     {
         match tlp.text() {
-            Some(colour) => collector.label(Label::of_colour(&colour), &colour),
-            None => collector.malformed("tlp"),
+            Some(colour) => collector.add_label(Label::from_colour(&colour), &colour),
+            None => collector.hold_as_malformed("tlp"),
         }
     }
 
@@ -107,7 +107,7 @@ pub(super) fn stated_by(event: &Value<'_>, warnings: &mut Vec<Warning>) -> State
                 read_tag(&mut collector, &tag);
             }
         } else {
-            collector.malformed(TAGS);
+            collector.hold_as_malformed(TAGS);
         }
     }
 
@@ -129,22 +129,22 @@ fn read_free_text(collector: &mut LabelCollector<'_>, key: &str, field: &Value<'
         if signs.is_about_document {
             continue;
         }
-        for label in signs.restrictions() {
-            collector.label(label, key);
+        for label in signs.to_restricting_labels() {
+            collector.add_label(label, key);
         }
     }
 }
 
 fn read_tag(reading: &mut LabelCollector<'_>, tag: &Value<'_>) {
-    let Some(name) = tag.text() else { return reading.malformed(TAGS) };
-    reading.tag(&name);
-    let role = IdentifierRole::of_tag(&without_case_and_spaces(&name));
+    let Some(name) = tag.text() else { return reading.hold_as_malformed(TAGS) };
+    reading.add_tag(&name);
+    let role = IdentifierRole::of_tag(&fold_case_and_spaces(&name));
     reading.add(&StatedHandling { role, ..StatedHandling::default() });
 }
 
 /// Whether an event may be routed to a hub automatically. For TLP:RED, a person must name the recipient.
 pub(super) fn is_routable(event: &Value<'_>) -> bool {
-    let stated = stated_by(event, &mut Vec::new());
+    let stated = read_event_labels(event, &mut Vec::new());
     stated.held.is_none() && stated.role.is_none() && stated.tlp.max(stated.floor) <= Some(Tlp::Amber)
 }
 
@@ -154,9 +154,9 @@ pub const SAYABLE: [MarkingPart; 0] = [];
 /// Writes a marking for an event's `tlp`.
 pub fn write_labels(marking: &Marking) -> WrittenLabels<&'static str> {
     let tlp = narrowest_tlp(marking, &SAYABLE);
-    let mut losses = losses(marking, &SAYABLE);
-    losses.extend(colour_loss(tlp));
-    WrittenLabels { labels: four_colours(tlp), losses }
+    let mut losses = list_marking_losses(marking, &SAYABLE);
+    losses.extend(four_level_tlp_loss(tlp));
+    WrittenLabels { labels: to_four_level_tlp(tlp), losses }
 }
 
 #[cfg(test)]

@@ -12,10 +12,10 @@ use jiff::Timestamp;
 use unicode_normalization::UnicodeNormalization;
 
 use super::events::ObjectWriter;
-use super::harmonization::{FieldType, HostRole, TYPE, integer, is_empty, is_host_name};
-use crate::values::fields::seconds;
+use super::harmonization::{FieldType, HostRole, TYPE, is_empty, is_host_name, parse_integer};
+use crate::values::fields::parse_posix_seconds;
 use crate::values::json;
-use crate::values::json::quoted;
+use crate::values::json::quote_json_string;
 
 /// Python refuses to read a longer integer.
 const DIGITS_MAX: usize = 4_300;
@@ -46,10 +46,10 @@ impl EventLineWriter {
     pub(super) fn put(&mut self, key: &str, json: &str) {
         let has_long_number = !json.starts_with('"')
             && json.as_bytes().split(|byte| !byte.is_ascii_digit()).any(|digits| digits.len() > DIGITS_MAX);
-        let json = if has_long_number { Cow::Owned(quoted(json)) } else { Cow::Borrowed(json) };
-        let (key, json) = match harmonised(key, &json) {
+        let json = if has_long_number { Cow::Owned(quote_json_string(json)) } else { Cow::Borrowed(json) };
+        let (key, json) = match harmonise_field(key, &json) {
             Some(json) => (key.to_owned(), json),
-            None => (extra_key(key), Cow::Borrowed(&*json)),
+            None => (to_extra_key(key), Cow::Borrowed(&*json)),
         };
         if !self.keys.contains(&key) {
             self.fields.put(&key, &json);
@@ -58,7 +58,7 @@ impl EventLineWriter {
     }
 
     pub(super) fn put_text(&mut self, key: &str, text: &str) {
-        self.put(key, &quoted(text));
+        self.put(key, &quote_json_string(text));
     }
 
     /// The text, without any character at which Python's `splitlines` splits.
@@ -77,7 +77,7 @@ impl EventLineWriter {
 }
 
 /// A key below `extra` in the characters that IntelMQ allows.
-pub(super) fn extra_key(key: &str) -> String {
+pub(super) fn to_extra_key(key: &str) -> String {
     let allowed = |c: char| if c.is_ascii_alphanumeric() { c.to_ascii_lowercase() } else { '_' };
     let parts = key.strip_prefix("extra.").unwrap_or(key).split('.');
     let parts = parts.map(|part| if part.is_empty() { "_".to_owned() } else { part.chars().map(allowed).collect() });
@@ -85,11 +85,11 @@ pub(super) fn extra_key(key: &str) -> String {
 }
 
 /// The JSON value to write for a field outside `extra`; `None` if IntelMQ would reject the field.
-fn harmonised<'j>(key: &str, json: &'j str) -> Option<Cow<'j, str>> {
+fn harmonise_field<'j>(key: &str, json: &'j str) -> Option<Cow<'j, str>> {
     if key.starts_with("extra.") {
         return None;
     }
-    let field_type = FieldType::of(key)?;
+    let field_type = FieldType::from_key(key)?;
     let value = json::parse(json.as_bytes()).ok()?;
 
     if key == "__type" {
@@ -113,8 +113,9 @@ fn harmonised<'j>(key: &str, json: &'j str) -> Option<Cow<'j, str>> {
 fn harmonise_scalar<'j>(field_type: FieldType, key: &str, text: &str, json: &'j str) -> Option<Cow<'j, str>> {
     let name = key.rsplit('.').next().unwrap_or_default();
     let is_string = json.starts_with('"');
-    let to_json =
-        |respelled: String| if respelled == text { Cow::Borrowed(json) } else { Cow::Owned(quoted(&respelled)) };
+    let to_json = |respelled: String| {
+        if respelled == text { Cow::Borrowed(json) } else { Cow::Owned(quote_json_string(&respelled)) }
+    };
 
     match field_type {
         // These are either valid as they are, or rejected.
@@ -135,12 +136,12 @@ fn harmonise_scalar<'j>(field_type: FieldType, key: &str, text: &str, json: &'j 
         }
 
         // These may need another spelling.
-        FieldType::Domain => host_name(text).map(to_json),
-        FieldType::Time => time(text).map(to_json),
+        FieldType::Domain => to_ascii_host_name(text).map(to_json),
+        FieldType::Time => normalise_time(text).map(to_json),
         FieldType::Integer => harmonise_integer(name, text, json),
         FieldType::Text if !is_valid_text(key, name, text) => None,
         // IntelMQ cannot convert the number 0 to a string, nor any number to a lower-case string.
-        FieldType::Text if !is_string => Some(Cow::Owned(quoted(text))),
+        FieldType::Text if !is_string => Some(Cow::Owned(quote_json_string(text))),
 
         _ => Some(Cow::Borrowed(json)),
     }
@@ -153,7 +154,7 @@ fn harmonise_integer<'j>(name: &str, text: &str, json: &'j str) -> Option<Cow<'j
         "port" => 0..=99_999,
         _ => i64::MIN..=i64::MAX,
     };
-    let number = integer(text).filter(|number| range.contains(number))?;
+    let number = parse_integer(text).filter(|number| range.contains(number))?;
     Some(if text.contains('.') { Cow::Owned(number.to_string()) } else { Cow::Borrowed(json) })
 }
 
@@ -166,7 +167,7 @@ fn is_valid_text(key: &str, name: &str, text: &str) -> bool {
     let is_among = |words: &str| words.split(',').any(|word| word.eq_ignore_ascii_case(text));
     let is_printable = text.bytes().all(|byte| (b' '..=b'~').contains(&byte));
     match (key, name) {
-        (TYPE, _) => HostRole::of(text).is_some(),
+        (TYPE, _) => HostRole::from_classification(text).is_some(),
         ("classification.taxonomy", _) => is_among(TAXONOMIES),
         ("protocol.transport", _) => is_among(TRANSPORTS),
         ("protocol.application", _) => is_printable && text.len() <= 100,
@@ -177,13 +178,13 @@ fn is_valid_text(key: &str, name: &str, text: &str) -> bool {
         (_, "md5" | "sha1" | "sha256") => is_printable && text.len() <= 200,
         (_, "attribute_uuid" | "event_uuid") => text.len() == 36 && uuid::Uuid::try_parse(text).is_ok(),
         (_, "registry") => is_among(REGISTRIES),
-        (_, "domain_suffix") => text.is_ascii() && host_name(text).is_some(),
+        (_, "domain_suffix") => text.is_ascii() && to_ascii_host_name(text).is_some(),
         _ => true,
     }
 }
 
 /// Converts a host name to Punycode, because IntelMQ's own conversion follows IDNA 2003 and fails on newer names.
-fn host_name(text: &str) -> Option<String> {
+fn to_ascii_host_name(text: &str) -> Option<String> {
     let name = if text.is_ascii() { text.to_owned() } else { idna::domain_to_ascii(text).ok()? };
     is_host_name(name.trim_matches('.')).then_some(name)
 }
@@ -210,8 +211,8 @@ fn is_url(text: &str) -> bool {
 }
 
 /// Normalises a time to UTC, because IntelMQ misreads or rejects some other forms. A UTC time is unchanged.
-fn time(text: &str) -> Option<String> {
-    let moment = Timestamp::from_second(seconds(text)?.try_into().ok()?).ok()?;
+fn normalise_time(text: &str) -> Option<String> {
+    let moment = Timestamp::from_second(parse_posix_seconds(text)?.try_into().ok()?).ok()?;
     let utc = moment.strftime("%Y-%m-%dT%H:%M:%S").to_string();
 
     let fraction = text.strip_prefix(&utc).and_then(|rest| rest.strip_suffix("+00:00").or(rest.strip_suffix('Z')));

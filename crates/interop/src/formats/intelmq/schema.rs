@@ -7,7 +7,7 @@ use cresset_protocol::object::schema::{FieldRoles, MispSchema, Schema, UnitRole,
 use super::batch::EVENTS;
 use super::harmonization::{FieldType, HostRole, TAGS, TYPE};
 pub use crate::formats::format::INTELMQ_MEDIA_TYPE;
-use crate::values::fields::{seconds, text};
+use crate::values::fields::{parse_posix_seconds, text};
 
 /// Unit types for the event fields that stay in the country: `TARGET` with a target's address, `NATIONAL` without.
 pub(super) const TARGET: &str = "target-machine";
@@ -22,8 +22,8 @@ impl Schema for IntelMqSchema {
             (Some(key), _) if is_subject(unit, key) => FieldRoles::VALUE,
             // Redaction must keep `valid_until`, or the indicator would never expire at the recipient.
             (Some("extra.valid_until"), _) if is_time(field) => FieldRoles::PLAIN | FieldRoles::PROSE,
-            (Some(key), _) => of_event_field(key),
-            (None, Some(PathStep::Key(key))) => of_batch_field(key),
+            (Some(key), _) => classify_event_field(key),
+            (None, Some(PathStep::Key(key))) => classify_batch_field(key),
             _ => FieldRoles::NONE,
         }
     }
@@ -40,7 +40,7 @@ impl Schema for IntelMqSchema {
 
     fn is_for_detection(&self, unit: &Unit) -> bool {
         let classification = unit.attributes.iter().find(|field| event_key(field) == Some(TYPE)).and_then(text);
-        let source = classification.and_then(|name| HostRole::of(&name));
+        let source = classification.and_then(|name| HostRole::from_classification(&name));
         // Only an event's own unit has a UUID. Its further names and addresses are context.
         let is_context = unit.uuid.is_none() && !HASH_TYPES.contains(&unit.type_name.as_str());
         self.unit_role(unit) == UnitRole::Indicator
@@ -51,7 +51,7 @@ impl Schema for IntelMqSchema {
 
     fn free_keys<'f>(&self, field: &'f Attribute) -> &'f [PathStep] {
         let Some(key) = event_key(field) else { return &[] };
-        match FieldType::of(key) {
+        match FieldType::from_key(key) {
             None | Some(FieldType::Any) => field.path.get(2..).unwrap_or_default(),
             Some(_) => &[],
         }
@@ -73,7 +73,7 @@ pub(super) fn event_key(field: &Attribute) -> Option<&str> {
 
 /// Whether a field of an event holds one time and nothing else.
 fn is_time(field: &Attribute) -> bool {
-    field.path.len() == 3 && text(field).is_some_and(|text| seconds(&text).is_some())
+    field.path.len() == 3 && text(field).is_some_and(|text| parse_posix_seconds(&text).is_some())
 }
 
 pub(super) fn hash_type(key: &str) -> Option<&'static str> {
@@ -97,7 +97,7 @@ fn is_subject(unit: &Unit, key: &str) -> bool {
     }
 }
 
-fn of_batch_field(key: &str) -> FieldRoles {
+fn classify_batch_field(key: &str) -> FieldRoles {
     let structure = FieldRoles::STRUCTURE | FieldRoles::VOCABULARY;
     match key {
         "__type" | "default_tlp" | "notify" => structure,
@@ -111,7 +111,7 @@ fn of_batch_field(key: &str) -> FieldRoles {
 }
 
 /// The roles of an event's field, by its key (`group.name` or a bare name). The first matching arm wins.
-fn of_event_field(key: &str) -> FieldRoles {
+fn classify_event_field(key: &str) -> FieldRoles {
     let structure = FieldRoles::STRUCTURE | FieldRoles::VOCABULARY;
     // Fields with arbitrary content are removed whenever policy strips free text, sources or times.
     let anything = FieldRoles::FREE_TEXT | FieldRoles::ATTRIBUTION | FieldRoles::TIME;
@@ -120,7 +120,7 @@ fn of_event_field(key: &str) -> FieldRoles {
     match key.split_once('.').unwrap_or(("", key)) {
         _ if key == TAGS => structure | FieldRoles::LABEL,
         ("extra", _) | ("", "output") => anything | FieldRoles::PROSE,
-        _ if FieldType::of(key).is_none() => FieldRoles::NONE,
+        _ if FieldType::from_key(key).is_none() => FieldRoles::NONE,
         ("", "raw") => anything | FieldRoles::ATTACHMENT,
 
         // What kind of event it is.

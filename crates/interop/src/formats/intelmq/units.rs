@@ -13,13 +13,13 @@ use cresset_protocol::object::units::Units;
 use uuid::Uuid;
 
 use super::batch::{Batch, EVENTS, SKIPPED};
-use super::events::{check, feed_of, victim_country};
+use super::events::{check_event, read_feed_name, victim_country};
 use super::harmonization::{FieldType, HostRole, TAGS, is_empty};
-use super::labels::{not_intelmq, stated_by};
+use super::labels::{not_intelmq_error, read_event_labels};
 use super::schema::{INTELMQ_MEDIA_TYPE, NATIONAL, TARGET, hash_type};
 use crate::formats::format::{ParseError, ParsedObject, Warning, new_object, new_unit};
 use crate::values::json::{Kind, Value};
-use crate::values::labelling::{no_limits, printable};
+use crate::values::labelling::{escape_for_display, no_limits};
 
 const WARNINGS_MAX: usize = 20;
 /// Maximum total size of an event's keys, counting a key once for each value below it.
@@ -54,20 +54,21 @@ impl<'b> EventLabeller<'b> {
     }
 
     /// Derives the UUID and the marking of the batch's next event.
-    pub(super) fn next(&mut self, event: &Value<'_>) -> Result<(ObjectUuid, Marking), ParseError> {
-        let mut handling = stated_by(event, &mut self.warnings);
+    pub(super) fn label_next_event(&mut self, event: &Value<'_>) -> Result<(ObjectUuid, Marking), ParseError> {
+        let mut handling = read_event_labels(event, &mut self.warnings);
         self.warnings.dedup();
         self.warnings.truncate(WARNINGS_MAX);
         handling.tlp = handling.tlp.or(self.batch.default_tlp);
 
         let is_notified = self.batch.notify.is_some() && victim_country(event) == self.batch.notify;
-        let classified = if is_notified { IdentifierRole::Attacker } else { HostRole::of_event(event).role() };
+        let classified =
+            if is_notified { IdentifierRole::Attacker } else { HostRole::from_event(event).to_identifier_role() };
         let role = match handling.role {
             Some(tagged) if classified == IdentifierRole::Unknown => tagged,
             tagged => classified.max(tagged.unwrap_or(classified)),
         };
         handling.role = (role != IdentifierRole::Attacker).then_some(role);
-        let marking = self.restrict_if_notification(handling.marking()?);
+        let marking = self.restrict_if_notification(handling.to_marking()?);
 
         let namespace = |marking: &Marking| Uuid::new_v5(&Uuid::from_bytes(self.batch.uuid.0), &codec::encode(marking));
         let (namespace, count) = self.classes.entry(marking.clone()).or_insert_with_key(|it| (namespace(it), 0));
@@ -76,7 +77,7 @@ impl<'b> EventLabeller<'b> {
     }
 
     /// The container gets the least restrictive label of the events, because every recipient of an event needs it.
-    fn container(&self) -> Result<Marking, ParseError> {
+    fn container_marking(&self) -> Result<Marking, ParseError> {
         let widest = self.classes.keys().map(|marking| (marking.tlp, !marking.tlp_is_default)).min();
         let (tlp, is_stated) = widest.unwrap_or((Tlp::AmberStrict, false));
         let pap = self.classes.keys().map(|marking| marking.pap).min().unwrap_or(Pap::Amber);
@@ -93,7 +94,7 @@ impl<'b> EventLabeller<'b> {
 }
 
 /// Converts a batch of IntelMQ events into an object, with marked units for the batch and for each event.
-pub(super) fn object_of(document: &Value<'_>) -> Result<ParsedObject, ParseError> {
+pub(super) fn parse_batch(document: &Value<'_>) -> Result<ParsedObject, ParseError> {
     let (batch, events) = Batch::read(document)?;
 
     let mut labeller = EventLabeller::new(&batch)?;
@@ -101,18 +102,18 @@ pub(super) fn object_of(document: &Value<'_>) -> Result<ParsedObject, ParseError
     let victim_marking =
         Marking::stated(HandlingRules { identifier_role: Some(IdentifierRole::Victim), ..no_limits() })?;
     for event in events.members() {
-        check(&event).map_err(|_| not_intelmq("an event is invalid"))?;
+        check_event(&event).map_err(|_| not_intelmq_error("an event is invalid"))?;
         // A batch must have one feed, because per-source defaults and limits apply to whole objects.
-        if feed_of(&event).is_some_and(|feed| Some(feed.as_ref()) != batch.feed.as_deref()) {
-            return Err(not_intelmq("an event's feed differs from the batch's `feed`"));
+        if read_feed_name(&event).is_some_and(|feed| Some(feed.as_ref()) != batch.feed.as_deref()) {
+            return Err(not_intelmq_error("an event's feed differs from the batch's `feed`"));
         }
 
-        let (uuid, marking) = labeller.next(&event)?;
-        units.extend(units_of_event(&event, uuid, &marking, &victim_marking)?);
+        let (uuid, marking) = labeller.label_next_event(&event)?;
+        units.extend(split_event(&event, uuid, &marking, &victim_marking)?);
     }
 
     // The container is built last, because its marking depends on those of all events.
-    let marking = labeller.container()?;
+    let marking = labeller.container_marking()?;
     let container = build_container(document, batch.uuid, &marking, &mut units)?;
 
     let mut warnings = labeller.warnings;
@@ -150,7 +151,7 @@ fn build_container(
     for (key, value) in document.fields().filter(|(key, _)| ![EVENTS, SKIPPED].contains(key)) {
         let mut path = vec![PathStep::Key(key.into())];
         match key {
-            "tags" => units.extend(tag_units(&mut path, value, marking)?),
+            "tags" => units.extend(build_tag_units(&mut path, value, marking)?),
             _ => add_leaves(&mut container, &mut path, value, &mut 0)?,
         }
     }
@@ -160,19 +161,19 @@ fn build_container(
 fn skipped_event_warning(entry: &Value<'_>) -> Warning {
     Warning::InvalidEvent {
         line: entry.get("line").and_then(|line| line.raw.parse().ok()).unwrap_or_default(),
-        cause: printable(&entry.text_at("cause").unwrap_or_default()),
+        cause: escape_for_display(&entry.text_at("cause").unwrap_or_default()),
     }
 }
 
 /// Splits an event into units. The main unit comes first, so that detector findings in it also restrict the others.
-fn units_of_event(
+fn split_event(
     event: &Value<'_>,
     uuid: ObjectUuid,
     marking: &Marking,
     victim_marking: &Marking,
 ) -> Result<Vec<Unit>, ParseError> {
-    let source = HostRole::of_event(event);
-    let main_type = subject_type(event, source);
+    let source = HostRole::from_event(event);
+    let main_type = find_main_value_type(event, source);
 
     // Each field goes to the main unit, to the unit that stays in the country, or to a unit of its own.
     let mut main_unit = new_unit(UnitKind::Attribute, main_type, marking);
@@ -185,7 +186,7 @@ fn units_of_event(
     let mut key_bytes = 0;
     for (key, value) in event.fields() {
         path.push(PathStep::Key(key.into()));
-        if let Some(type_name) = type_of(key, source)
+        if let Some(type_name) = misp_type_of_field(key, source)
             && type_name != main_type
             && source != HostRole::Victim
             && !is_empty(value)
@@ -195,7 +196,7 @@ fn units_of_event(
             add_leaves(&mut indicator, &mut path, value, &mut key_bytes)?;
             units.push(indicator);
         } else if key == TAGS && value.members().next().is_some() {
-            units.extend(tag_units(&mut path, value, marking)?);
+            units.extend(build_tag_units(&mut path, value, marking)?);
         } else if !is_victim_data && is_national(key, source) {
             if key == "destination.ip" && !is_empty(value) {
                 national_unit.kind = UnitKind::Attribute;
@@ -227,11 +228,11 @@ fn is_national(key: &str, source: HostRole) -> bool {
         || key.ends_with(".local_ip")
         || key.ends_with(".local_hostname")
         || (may_name_target && source != HostRole::Victim)
-        || FieldType::of(key).is_none()
+        || FieldType::from_key(key).is_none()
 }
 
 /// The MISP type of a field that names the source or a file.
-fn type_of(key: &str, source: HostRole) -> Option<&'static str> {
+fn misp_type_of_field(key: &str, source: HostRole) -> Option<&'static str> {
     match key {
         "source.ip" if source.is_machine() => Some("ip-src"),
         "source.ip" => Some("ip-dst"),
@@ -242,20 +243,20 @@ fn type_of(key: &str, source: HostRole) -> Option<&'static str> {
 }
 
 /// The type of an event's main value. A URL's host and address are only context, because others may share them.
-fn subject_type(event: &Value<'_>, source: HostRole) -> &'static str {
+fn find_main_value_type(event: &Value<'_>, source: HostRole) -> &'static str {
     const HASHES: [&str; 3] = ["malware.hash.sha256", "malware.hash.sha1", "malware.hash.md5"];
     let keys = source.is_machine().then_some("source.ip").into_iter();
     let mut keys =
         keys.chain(["source.url", "source.fqdn", "source.ip", "source.network", "source.account"]).chain(HASHES);
     match keys.find(|key| event.get(key).is_some_and(|value| !is_empty(value))) {
         Some("source.account") => Some("account"),
-        Some("source.network") => type_of("source.ip", source),
-        key => key.and_then(|key| type_of(key, source)),
+        Some("source.network") => misp_type_of_field("source.ip", source),
+        key => key.and_then(|key| misp_type_of_field(key, source)),
     }
     .unwrap_or("event")
 }
 
-fn tag_units(path: &mut Path, tags: &Value<'_>, marking: &Marking) -> Result<Vec<Unit>, ParseError> {
+fn build_tag_units(path: &mut Path, tags: &Value<'_>, marking: &Marking) -> Result<Vec<Unit>, ParseError> {
     let mut units = Vec::new();
     let mut key_bytes = 0;
     for (ordinal, tag) in (0..).zip(tags.members()) {

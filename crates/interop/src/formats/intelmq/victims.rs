@@ -2,7 +2,7 @@
 
 use cresset_protocol::object::cti::{Attribute, PathStep, Unit};
 
-use super::harmonization::integer;
+use super::harmonization::parse_integer;
 use super::schema::event_key;
 use crate::values::fields::text;
 use crate::values::observable::Observable;
@@ -15,14 +15,14 @@ pub(crate) fn is_notification(container: &Unit) -> bool {
     container.attributes.iter().any(|field| matches!(field.path.as_slice(), [PathStep::Key(key)] if key == "notify"))
 }
 
-pub(crate) fn is_of_event(unit: &Unit) -> bool {
+pub(crate) fn belongs_to_event(unit: &Unit) -> bool {
     unit.attributes.first().is_some_and(|field| event_key(field).is_some())
 }
 
 /// The identifiers of the endpoint that a unit describes. Prefers the source, because an infected system's destination is the
 /// attacker's server. The target of an attack has its own unit.
-pub(crate) fn endpoint(unit: &Unit) -> Vec<Observable> {
-    let has_source = unit.attributes.iter().any(|field| identifying(field, "source.").is_some());
+pub(crate) fn read_endpoint_identifiers(unit: &Unit) -> Vec<Observable> {
+    let has_source = unit.attributes.iter().any(|field| identifying_field_name(field, "source.").is_some());
     let side = if has_source { "source." } else { "destination." };
     let identifiers = unit.attributes.iter().filter_map(|field| read_identifier(field, side));
     identifiers.flat_map(|value| value.parts().into_iter().chain([value])).collect()
@@ -30,20 +30,20 @@ pub(crate) fn endpoint(unit: &Unit) -> Vec<Observable> {
 
 /// The value of a field that identifies the endpoint on this `side`, unless it is generalised.
 fn read_identifier(field: &Attribute, side: &str) -> Option<Observable> {
-    let name = identifying(field, side)?;
+    let name = identifying_field_name(field, side)?;
     let value = text(field)?;
     if field.coarser_of().is_some() {
         return None;
     }
 
     match name {
-        "asn" => u32::try_from(integer(&value)?).ok().map(Observable::AutonomousSystem),
+        "asn" => u32::try_from(parse_integer(&value)?).ok().map(Observable::AutonomousSystem),
         // A user name can look like a domain.
         "account" if !value.contains('@') => None,
         _ => Some(Observable::read(&value)),
     }
 }
 
-fn identifying<'f>(field: &'f Attribute, side: &str) -> Option<&'f str> {
+fn identifying_field_name<'f>(field: &'f Attribute, side: &str) -> Option<&'f str> {
     event_key(field)?.strip_prefix(side).filter(|name| IDENTIFYING.contains(name))
 }

@@ -43,7 +43,7 @@ impl MatchMessage {
             Some(unit) if units.len() == 1 => unit,
             _ => return Err(RebuildError::Match("expected a single unit")),
         };
-        let message = read(&unit).map_err(RebuildError::Match)?;
+        let message = parse_message(&unit).map_err(RebuildError::Match)?;
 
         // The tree has twice the leaves of the unit's region, because the system leaves are padded to the same size.
         let leaves = 2 * (unit.attributes.len() as u64 + 1).next_power_of_two();
@@ -80,7 +80,7 @@ impl Format for MatchFormat {
         let container = UnitSpec::new(UnitKind::Container, NAME, Marking::new(Tlp::AmberStrict));
         let units = json::cut(&json::parse(native)?, container, |_, _| Ok(None))?;
         let unit = units.into_iter().next().ok_or(invalid("it is empty"))?;
-        let message = read(&unit).map_err(invalid)?;
+        let message = parse_message(&unit).map_err(invalid)?;
 
         let uuid = message.id;
         let marking = message.marking()?;
@@ -127,28 +127,28 @@ struct MatchFields<'u> {
 }
 
 /// Parses and validates the private matching message in a unit. The error says what is wrong with it.
-fn read(unit: &Unit) -> Result<MatchMessage, &'static str> {
-    let mut fields = MatchFields::of(unit)?;
-    let id = fields.uuid("id").ok_or("`id` is not a UUID")?;
-    let at = fields.parse("at").ok_or("`at` is not a time in seconds")?;
+fn parse_message(unit: &Unit) -> Result<MatchMessage, &'static str> {
+    let mut fields = MatchFields::from_unit(unit)?;
+    let id = fields.take_uuid("id").ok_or("`id` is not a UUID")?;
+    let at = fields.take_scalar("at").ok_or("`at` is not a time in seconds")?;
 
     let invalid_query = "`query` is not a UUID";
     let invalid_elements = "`elements` are not 64 hexadecimal digits each";
-    let body = match fields.text("kind") {
+    let body = match fields.take_text("kind") {
         Some("offer") => MatchBody::Offer {
-            per_day: fields.parse("per_day").ok_or("`per_day` is not a number")?,
-            needs_approval: fields.parse("needs_approval").ok_or("`needs_approval` is not true or false")?,
-            tags: fields.tags().ok_or("`tags` are not 16,384 hexadecimal digits each")?,
+            per_day: fields.take_scalar("per_day").ok_or("`per_day` is not a number")?,
+            needs_approval: fields.take_scalar("needs_approval").ok_or("`needs_approval` is not true or false")?,
+            tags: fields.take_tags().ok_or("`tags` are not 16,384 hexadecimal digits each")?,
         },
-        Some("query") => MatchBody::Query { elements: fields.elements().ok_or(invalid_elements)? },
+        Some("query") => MatchBody::Query { elements: fields.take_elements().ok_or(invalid_elements)? },
         Some("answer") => MatchBody::Answer {
-            query: fields.uuid("query").ok_or(invalid_query)?,
-            offer: fields.uuid("offer").ok_or("`offer` is not a UUID")?,
-            elements: fields.elements().ok_or(invalid_elements)?,
+            query: fields.take_uuid("query").ok_or(invalid_query)?,
+            offer: fields.take_uuid("offer").ok_or("`offer` is not a UUID")?,
+            elements: fields.take_elements().ok_or(invalid_elements)?,
         },
         Some("refusal") => MatchBody::Refusal {
-            query: fields.uuid("query").ok_or(invalid_query)?,
-            cause: MatchRejectionReason::from_name(fields.text("cause").ok_or("`cause` is not a string")?),
+            query: fields.take_uuid("query").ok_or(invalid_query)?,
+            cause: MatchRejectionReason::from_name(fields.take_text("cause").ok_or("`cause` is not a string")?),
         },
         _ => return Err("`kind` is not offer, query, answer or refusal"),
     };
@@ -159,14 +159,14 @@ fn read(unit: &Unit) -> Result<MatchMessage, &'static str> {
     }
 
     let message = MatchMessage::new(id, UnixSeconds(at), body);
-    match message.fault() {
+    match message.find_fault() {
         Some(reason) => Err(reason),
         None => Ok(message),
     }
 }
 
 impl<'u> MatchFields<'u> {
-    fn of(unit: &'u Unit) -> Result<Self, &'static str> {
+    fn from_unit(unit: &'u Unit) -> Result<Self, &'static str> {
         if unit.kind != UnitKind::Container || unit.attributes.len() > FIELDS_MAX {
             return Err("it has too many fields, or no container");
         }
@@ -189,39 +189,39 @@ impl<'u> MatchFields<'u> {
         Ok(fields)
     }
 
-    fn text(&mut self, key: &str) -> Option<&'u str> {
-        unquoted(self.scalars.remove(key)?)
+    fn take_text(&mut self, key: &str) -> Option<&'u str> {
+        strip_quotes(self.scalars.remove(key)?)
     }
 
-    fn uuid(&mut self, key: &str) -> Option<ObjectUuid> {
-        ObjectUuid::parse_hyphenated(self.text(key)?).ok()
+    fn take_uuid(&mut self, key: &str) -> Option<ObjectUuid> {
+        ObjectUuid::parse_hyphenated(self.take_text(key)?).ok()
     }
 
-    fn parse<T: FromStr>(&mut self, key: &str) -> Option<T> {
+    fn take_scalar<T: FromStr>(&mut self, key: &str) -> Option<T> {
         self.scalars.remove(key)?.parse().ok()
     }
 
-    fn elements(&mut self) -> Option<Vec<EncodedGroupElement>> {
-        self.lists.remove("elements")?.into_iter().map(bytes).collect()
+    fn take_elements(&mut self) -> Option<Vec<EncodedGroupElement>> {
+        self.lists.remove("elements")?.into_iter().map(decode_hex_token).collect()
     }
 
-    fn tags(&mut self) -> Option<Vec<u64>> {
+    fn take_tags(&mut self) -> Option<Vec<u64>> {
         let strings = self.lists.remove("tags")?;
         let mut tags = Vec::with_capacity(strings.len() * TAGS_MIN);
         for token in strings {
-            let packed: [u8; TAGS_MIN * size_of::<u64>()] = bytes(token)?;
+            let packed: [u8; TAGS_MIN * size_of::<u64>()] = decode_hex_token(token)?;
             tags.extend(packed.as_chunks::<8>().0.iter().map(|tag| u64::from_be_bytes(*tag)));
         }
         Some(tags)
     }
 }
 
-fn unquoted(token: &str) -> Option<&str> {
+fn strip_quotes(token: &str) -> Option<&str> {
     token.strip_prefix('"')?.strip_suffix('"')
 }
 
-fn bytes<const N: usize>(token: &str) -> Option<[u8; N]> {
-    let digits = unquoted(token).filter(|digits| digits.len() == 2 * N)?;
+fn decode_hex_token<const N: usize>(token: &str) -> Option<[u8; N]> {
+    let digits = strip_quotes(token).filter(|digits| digits.len() == 2 * N)?;
     let mut bytes = [0; N];
     HEXLOWER.decode_mut(digits.as_bytes(), &mut bytes).ok().map(|_| bytes)
 }

@@ -130,12 +130,12 @@ impl MatchMessage {
                 text += &format!(r#","per_day":{per_day},"needs_approval":{needs_approval}"#);
                 text.reserve_exact(tags.len() * 2 * size_of::<u64>() + tags.len() / 64 + 64);
                 let packed = |tags: &[u64]| Vec::from_iter(tags.iter().flat_map(|tag| tag.to_be_bytes()));
-                push_list(&mut text, "tags", tags.chunks(TAGS_MIN).map(packed));
+                push_hex_list(&mut text, "tags", tags.chunks(TAGS_MIN).map(packed));
             }
-            MatchBody::Query { elements } => push_list(&mut text, "elements", elements),
+            MatchBody::Query { elements } => push_hex_list(&mut text, "elements", elements),
             MatchBody::Answer { query, offer, elements } => {
                 text += &format!(r#","query":"{}","offer":"{}""#, query.hyphenated(), offer.hyphenated());
-                push_list(&mut text, "elements", elements);
+                push_hex_list(&mut text, "elements", elements);
             }
             MatchBody::Refusal { query, cause } => {
                 text += &format!(r#","query":"{}","cause":"{}""#, query.hyphenated(), cause.name());
@@ -155,7 +155,7 @@ impl MatchMessage {
     }
 
     /// The first validation error, if any.
-    pub(super) fn fault(&self) -> Option<&'static str> {
+    pub(super) fn find_fault(&self) -> Option<&'static str> {
         match &self.body {
             MatchBody::Offer { tags, .. }
                 if !tags.len().is_power_of_two() || !(TAGS_MIN..=TAGS_MAX).contains(&tags.len()) =>
@@ -182,7 +182,7 @@ impl MatchMessage {
     }
 }
 
-fn push_list(text: &mut String, key: &str, members: impl IntoIterator<Item = impl AsRef<[u8]>>) {
+fn push_hex_list(text: &mut String, key: &str, members: impl IntoIterator<Item = impl AsRef<[u8]>>) {
     text.extend([",\"", key, "\":["]);
     for (number, member) in members.into_iter().enumerate() {
         text.push_str(if number == 0 { "\"" } else { ",\"" });

@@ -11,8 +11,8 @@ use super::WRAPPER;
 use super::labels::{TAG_KEYS, uuid_at};
 use super::schema::MispModel;
 use crate::formats::correction::{CorrectedDocument, Correction, CorrectionError};
-use crate::values::json::{self, Kind, Value, quoted};
-use crate::values::labelling::{StatedHandling, printable, without_case_and_spaces};
+use crate::values::json::{self, Kind, Value, quote_json_string};
+use crate::values::labelling::{StatedHandling, escape_for_display, fold_case_and_spaces};
 
 /// Applies a correction to a document that contains one event.
 ///
@@ -23,10 +23,10 @@ pub fn correct(native: &[u8], correction: &Correction) -> Result<CorrectedDocume
     let event = document.get(WRAPPER).unwrap_or(&document);
     let mut edits = TokenEdits { native, edits: Vec::new() };
     let at_the_source = match correction {
-        Correction::Label(tlp) => edits.label(event, *tlp)?,
-        Correction::Role { elements, role } => edits.roles(event, elements, *role)?,
+        Correction::Label(tlp) => edits.correct_label(event, *tlp)?,
+        Correction::Role { elements, role } => edits.add_role_tags(event, elements, *role)?,
     };
-    edits.next_version(event)?;
+    edits.increment_timestamp(event)?;
     Ok(CorrectedDocument { native: edits.apply(), at_the_source })
 }
 
@@ -37,21 +37,23 @@ struct TokenEdits<'a> {
 }
 
 impl TokenEdits<'_> {
-    fn label(&mut self, event: &Value<'_>, tlp: Tlp) -> Result<String, CorrectionError> {
+    fn correct_label(&mut self, event: &Value<'_>, tlp: Tlp) -> Result<String, CorrectionError> {
         let label = tlp.label().to_lowercase();
         let mut unclear = Vec::new();
-        each_element(event, &mut |element| unclear.extend(tag_names(element).filter(|name| is_unclear(name))));
+        for_each_element(event, &mut |element| unclear.extend(tag_names(element).filter(|name| is_unclear(name))));
         let names: BTreeSet<String> =
-            unclear.iter().filter_map(|name| name.text()).map(|name| printable(&name)).collect();
+            unclear.iter().filter_map(|name| name.text()).map(|name| escape_for_display(&name)).collect();
 
         match names.first() {
-            None if tag_names(event).any(|name| stated(name).tlp.is_some()) => Err(CorrectionError::Labelled),
+            None if tag_names(event).any(|name| read_tag_handling(name).tlp.is_some()) => {
+                Err(CorrectionError::Labelled)
+            }
             None => {
                 self.add_tag(event, &label)?;
                 Ok(format!("add the tag `{label}` to the event"))
             }
             Some(name) if names.len() == 1 => {
-                unclear.iter().for_each(|token| self.replace(token, quoted(&label)));
+                unclear.iter().for_each(|token| self.replace(token, quote_json_string(&label)));
                 Ok(format!("replace the label `{name}` by `{label}`"))
             }
             Some(_) => Err(CorrectionError::SeveralLabels(names.into_iter().collect::<Vec<_>>().join("`, `"))),
@@ -59,7 +61,7 @@ impl TokenEdits<'_> {
     }
 
     /// Tags the elements with these UUIDs with `role`. Returns advice on how to make the same change at the source.
-    fn roles(
+    fn add_role_tags(
         &mut self,
         event: &Value<'_>,
         elements: &BTreeSet<ObjectUuid>,
@@ -72,7 +74,7 @@ impl TokenEdits<'_> {
             self.add_tag(element, tag)?;
             // MISP accepts a tag change only if the attribute is newer. The caller updates the event's own timestamp.
             if !std::ptr::eq(*element, event) && element.get("timestamp").is_some() {
-                self.next_version(element)?;
+                self.increment_timestamp(element)?;
             }
         }
 
@@ -80,7 +82,7 @@ impl TokenEdits<'_> {
     }
 
     fn add_tag(&mut self, element: &Value<'_>, name: &str) -> Result<(), CorrectionError> {
-        let tag = format!("{{\"name\":{}}}", quoted(name));
+        let tag = format!("{{\"name\":{}}}", quote_json_string(name));
         match (element.get("Tag"), &element.kind) {
             (Some(Value { kind: Kind::Array(tags), raw }), _) => {
                 let separator = if tags.is_empty() { "" } else { "," };
@@ -94,11 +96,11 @@ impl TokenEdits<'_> {
         Ok(())
     }
 
-    fn next_version(&mut self, element: &Value<'_>) -> Result<(), CorrectionError> {
+    fn increment_timestamp(&mut self, element: &Value<'_>) -> Result<(), CorrectionError> {
         let timestamp = element.get("timestamp").ok_or(CorrectionError::NoVersion)?;
         let now: Option<u64> = timestamp.text_or_number().and_then(|text| text.parse().ok());
         let next = now.and_then(|now| now.checked_add(1)).ok_or(CorrectionError::NoVersion)?.to_string();
-        self.replace(timestamp, if timestamp.raw.starts_with('"') { quoted(&next) } else { next });
+        self.replace(timestamp, if timestamp.raw.starts_with('"') { quote_json_string(&next) } else { next });
         Ok(())
     }
 
@@ -133,9 +135,9 @@ fn find_elements<'d, 'a>(
 ) -> Result<Vec<(MispModel, &'d Value<'a>)>, CorrectionError> {
     // Match only list members, because a reference holds a copy of its target with the same UUID.
     let mut elements = vec![(MispModel::Event, event)];
-    each_element(event, &mut |element| {
+    for_each_element(event, &mut |element| {
         for (key, field) in element.fields() {
-            if let (Kind::Array(members), Some(model)) = (&field.kind, MispModel::of_list(key)) {
+            if let (Kind::Array(members), Some(model)) = (&field.kind, MispModel::from_list_key(key)) {
                 elements.extend(members.iter().map(|member| (model, member)));
             }
         }
@@ -184,28 +186,28 @@ fn tag_names<'d, 'a>(element: &'d Value<'a>) -> impl Iterator<Item = &'d Value<'
 }
 
 fn is_unclear(name: &Value<'_>) -> bool {
-    match stated(name).held {
+    match read_tag_handling(name).held {
         Some(HeldReason::LookAlikeLabel) => true,
         // IEP policies and mistyped conditions are also held, but a TLP label cannot replace them.
         Some(HeldReason::UnknownLabel) => name.text().is_some_and(|name| {
-            let name = without_case_and_spaces(&name);
+            let name = fold_case_and_spaces(&name);
             name.contains("tlp") && !name.starts_with("iep")
         }),
         _ => false,
     }
 }
 
-fn stated(name: &Value<'_>) -> StatedHandling {
-    name.text().map(|name| StatedHandling::of_tag(&name)).unwrap_or_default()
+fn read_tag_handling(name: &Value<'_>) -> StatedHandling {
+    name.text().map(|name| StatedHandling::from_tag(&name)).unwrap_or_default()
 }
 
-fn each_element<'d, 'a>(value: &'d Value<'a>, visit: &mut impl FnMut(&'d Value<'a>)) {
+fn for_each_element<'d, 'a>(value: &'d Value<'a>, visit: &mut impl FnMut(&'d Value<'a>)) {
     if value.is_object() {
         visit(value);
     }
     // `parse` never produces `Kind::Long`, for which `as_slice` gives nothing.
     let members = value.fields().map(|(_, member)| member).chain(value.as_slice().unwrap_or_default());
-    members.for_each(|member| each_element(member, visit));
+    members.for_each(|member| for_each_element(member, visit));
 }
 
 #[cfg(test)]

@@ -37,7 +37,7 @@ impl Distribution {
         }
     }
 
-    pub(super) fn text(self) -> String {
+    pub(super) fn to_level_string(self) -> String {
         self.level().to_string()
     }
 
@@ -52,7 +52,7 @@ impl Distribution {
     }
 
     /// The restrictions that this level implies for an element shared beyond its server.
-    pub(super) fn stated(self) -> StatedHandling {
+    pub(super) fn to_handling(self) -> StatedHandling {
         let groups = match self {
             Self::Organisation => Some(BTreeSet::new()),
             Self::SharingGroup(group) => Some([group].into()),

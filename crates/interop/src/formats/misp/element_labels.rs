@@ -6,11 +6,11 @@ use cresset_protocol::object::marking::IdentifierRole;
 use crate::formats::format::{ParseError, Warning};
 use crate::formats::misp::foreign::{EventIdentity, ForeignReason};
 use crate::formats::misp::labels::{self, is_true, tag_names};
-use crate::formats::misp::roles::{UNKNOWN_ROLE_TAG, is_flagged_account, role_of, with_stated};
+use crate::formats::misp::roles::{UNKNOWN_ROLE_TAG, combine_with_tagged_role, derive_role, is_flagged_account};
 use crate::formats::misp::schema::MispModel;
 use crate::formats::misp::victims::AttackTargets;
 use crate::values::json::{Kind, Value};
-use crate::values::labelling::{StatedHandling, without_case_and_spaces};
+use crate::values::labelling::{StatedHandling, fold_case_and_spaces};
 
 /// The context that the members of a list inherit.
 pub(super) struct ListContext<'o> {
@@ -18,15 +18,15 @@ pub(super) struct ListContext<'o> {
     /// The combined labels of that element and its ancestors.
     pub(super) labels: &'o StatedHandling,
     /// The victims that the event names.
-    pub(super) attacked: &'o AttackTargets,
+    pub(super) attack_targets: &'o AttackTargets,
     /// The event's identity, if the list belongs directly to the event.
     pub(super) event: Option<&'o EventIdentity>,
 }
 
 impl ListContext<'_> {
     /// The reason, if any, why the event's marking does not apply to a member.
-    pub(super) fn foreign(&self, member: &Value<'_>, model: MispModel) -> Option<ForeignReason> {
-        self.event?.check(member, model)
+    pub(super) fn foreign_reason(&self, member: &Value<'_>, model: MispModel) -> Option<ForeignReason> {
+        self.event?.find_foreign_reason(member, model)
     }
 }
 
@@ -40,7 +40,7 @@ pub(super) const fn unit_kind(model: MispModel) -> UnitKind {
 }
 
 /// The labels of a list member, combined with those that it inherits.
-pub(super) fn labels_of(
+pub(super) fn read_member_labels(
     member: &Value<'_>,
     model: MispModel,
     place: &str,
@@ -49,17 +49,17 @@ pub(super) fn labels_of(
 ) -> Result<StatedHandling, ParseError> {
     let mut labels = match (model, &member.kind) {
         (MispModel::Tag, _) => parent.labels.clone(),
-        (_, Kind::Object(_)) => labels::of(member, place, parent.labels, warnings)?,
+        (_, Kind::Object(_)) => labels::read_element_labels(member, place, parent.labels, warnings)?,
         _ => {
             // A member that is not a JSON object has no readable labels, so it is held for review.
             warnings.push(Warning::NoElement { place: place.to_owned() });
-            parent.labels.and(&StatedHandling::held())
+            parent.labels.merge(&StatedHandling::held_for_review())
         }
     };
 
     // Whether the member identifies an attacker or a victim. The more protected role wins.
     let own_role = match model {
-        MispModel::Object => parent.attacked.role_of_object(member),
+        MispModel::Object => parent.attack_targets.role_of_object(member),
         MispModel::Attribute | MispModel::Proposal => Some(attribute_role(member, parent)),
         _ => None,
     };
@@ -68,24 +68,24 @@ pub(super) fn labels_of(
     // MISP shows a galaxy only to those who see one of its clusters.
     if model == MispModel::Galaxy {
         let galaxy = ListContext { element: member, labels: &labels, event: None, ..*parent };
-        if let Some(cluster_labels) = shared_by_clusters(&galaxy)? {
+        if let Some(cluster_labels) = find_common_cluster_labels(&galaxy)? {
             labels = cluster_labels;
         }
     }
 
     // Do not share what MISP itself would keep, or what the event's marking does not cover.
-    let is_local = is_never_synchronised(member, model) || parent.foreign(member, model).is_some();
-    Ok(if is_local { labels.own_organisation_only() } else { labels })
+    let is_local = is_never_synchronised(member, model) || parent.foreign_reason(member, model).is_some();
+    Ok(if is_local { labels.limit_to_own_organisation() } else { labels })
 }
 
 /// The labels that all clusters of a galaxy have. MISP shows a galaxy only to those who see one of its clusters.
-fn shared_by_clusters(galaxy: &ListContext<'_>) -> Result<Option<StatedHandling>, ParseError> {
+fn find_common_cluster_labels(galaxy: &ListContext<'_>) -> Result<Option<StatedHandling>, ParseError> {
     let mut shared: Option<StatedHandling> = None;
     for cluster in galaxy.element.get("GalaxyCluster").into_iter().flat_map(Value::members) {
         // The clusters raise their own warnings.
-        let labels = labels_of(&cluster, MispModel::Cluster, "", galaxy, &mut Vec::new())?;
+        let labels = read_member_labels(&cluster, MispModel::Cluster, "", galaxy, &mut Vec::new())?;
         match &shared {
-            Some(first) if first.marking()? != labels.marking()? => return Ok(None),
+            Some(first) if first.to_marking()? != labels.to_marking()? => return Ok(None),
             _ => shared = Some(labels),
         }
     }
@@ -100,13 +100,13 @@ fn attribute_role(attribute: &Value<'_>, around: &ListContext<'_>) -> Identifier
     let by_type = if is_flagged_account(&category, &type_name, is_true(attribute.get("to_ids"))) {
         IdentifierRole::Attacker
     } else {
-        role_of(&category, &type_name)
+        derive_role(&category, &type_name)
     };
 
     let is_open = tag_names(attribute).any(|tag| tag == UNKNOWN_ROLE_TAG);
     let by_type = if is_open { by_type.max(IdentifierRole::Unknown) } else { by_type };
-    let stated = tag_names(attribute).filter_map(|tag| IdentifierRole::of_tag(&without_case_and_spaces(&tag))).max();
-    with_stated(by_type.max(around.attacked.role_of_attribute(around.element, attribute)), stated)
+    let stated = tag_names(attribute).filter_map(|tag| IdentifierRole::of_tag(&fold_case_and_spaces(&tag))).max();
+    combine_with_tagged_role(by_type.max(around.attack_targets.role_of_attribute(around.element, attribute)), stated)
 }
 
 /// Whether MISP itself keeps an element from other servers, whatever its distribution.

@@ -5,7 +5,7 @@
 
 use cresset_protocol::ids::ObjectUuid;
 
-use crate::formats::misp::labels::{is_nothing, tag_name, uuid_at};
+use crate::formats::misp::labels::{is_empty_value, tag_name, uuid_at};
 use crate::formats::misp::schema::MispModel;
 use crate::values::json::Value;
 use crate::values::labelling::Label;
@@ -31,25 +31,27 @@ pub(super) struct EventIdentity {
 }
 
 impl EventIdentity {
-    pub(super) fn of(event: &Value<'_>, served_id: String) -> Self {
+    pub(super) fn from_event(event: &Value<'_>, served_id: String) -> Self {
         Self {
             uuid: uuid_at(event, "uuid"),
-            id: number_at(event, "id").filter(|id| *id != served_id),
+            id: read_database_id(event, "id").filter(|id| *id != served_id),
             served_id,
-            is_extended_view: event.get("extensionEvents").is_some_and(|events| !is_nothing(events)),
+            is_extended_view: event.get("extensionEvents").is_some_and(|events| !is_empty_value(events)),
         }
     }
 
     /// Says why the event's marking does not apply to a member of one of its own lists, or returns `None` if it
     /// does.
-    pub(super) fn check(&self, element: &Value<'_>, model: MispModel) -> Option<ForeignReason> {
+    pub(super) fn find_foreign_reason(&self, element: &Value<'_>, model: MispModel) -> Option<ForeignReason> {
         if self.is_of_other_event(element, model) {
             return Some(ForeignReason::OtherEvent);
         }
 
         let is_detached = match model {
-            MispModel::Attribute => number_at(element, "object_id").is_some(),
-            MispModel::Proposal => number_at(element, "old_id").is_some() && uuid_at(element, "old_uuid").is_none(),
+            MispModel::Attribute => read_database_id(element, "object_id").is_some(),
+            MispModel::Proposal => {
+                read_database_id(element, "old_id").is_some() && uuid_at(element, "old_uuid").is_none()
+            }
             _ => false,
         };
         is_detached.then_some(ForeignReason::Detached)
@@ -60,7 +62,7 @@ impl EventIdentity {
             // Galaxies and tags do not name their source event. Labels are kept, because they apply to the whole view.
             MispModel::Galaxy => self.is_extended_view,
             MispModel::Tag => {
-                self.is_extended_view && tag_name(element).is_none_or(|name| Label::of_tag(&name) == Label::Other)
+                self.is_extended_view && tag_name(element).is_none_or(|name| Label::from_tag(&name) == Label::Other)
             }
             MispModel::Proposal => self.has_other_id(element),
             MispModel::Attribute | MispModel::Object | MispModel::Report => {
@@ -73,7 +75,7 @@ impl EventIdentity {
     }
 
     fn has_other_id(&self, element: &Value<'_>) -> bool {
-        match (number_at(element, "event_id"), &self.id) {
+        match (read_database_id(element, "event_id"), &self.id) {
             (Some(stated), _) if stated == self.served_id => false,
             (Some(stated), Some(id)) => stated != *id,
             _ => self.is_extended_view,
@@ -82,6 +84,6 @@ impl EventIdentity {
 }
 
 /// A database id; MISP writes 0 for none.
-fn number_at(element: &Value<'_>, field: &str) -> Option<String> {
+fn read_database_id(element: &Value<'_>, field: &str) -> Option<String> {
     element.get(field)?.text_or_number().filter(|number| !matches!(number.as_ref(), "" | "0")).map(Into::into)
 }

@@ -21,7 +21,7 @@ pub(super) struct GeneralisedValues<'u> {
 }
 
 impl<'u> GeneralisedValues<'u> {
-    pub(super) fn of(unit: &'u Unit) -> Self {
+    pub(super) fn from_unit(unit: &'u Unit) -> Self {
         let mut by_path = BTreeMap::new();
         let mut value: &[PathStep] = &[];
         for attribute in &unit.attributes {
@@ -43,14 +43,14 @@ impl<'u> GeneralisedValues<'u> {
     }
 
     /// Inserts the unit's fields, replacing each withheld value with its most precise generalised form.
-    pub(super) fn insert(&self, unit: &Unit, document: &mut DocumentBuilder) -> Result<(), RebuildError> {
+    pub(super) fn insert_fields(&self, unit: &Unit, document: &mut DocumentBuilder) -> Result<(), RebuildError> {
         for attribute in &unit.attributes {
             match attribute.coarser_of() {
                 // The UUID and version were already taken from the share.
                 None if unit.kind == UnitKind::Container && document.contains(&attribute.path) => {}
                 // An ordinary field.
                 None => {
-                    if let Some(token) = self.adjusted_token(&attribute.path, &attribute.value) {
+                    if let Some(token) = self.adjust_token(&attribute.path, &attribute.value) {
                         document.insert(&attribute.path, token)?;
                     }
                 }
@@ -65,7 +65,7 @@ impl<'u> GeneralisedValues<'u> {
 
         // Tell readers which fields are generalised, and how.
         for (path, form) in &self.by_path {
-            mark(document, path, *form)?;
+            add_generalised_tag(document, path, *form)?;
         }
 
         // A generalised value needs the type `anonymised`, which IDS exports ignore, even if its own type is
@@ -82,12 +82,12 @@ impl<'u> GeneralisedValues<'u> {
     pub(super) fn losses(&self, unit: &'u Unit) -> impl Iterator<Item = Loss> {
         let type_name = &unit.type_name;
         self.by_path.iter().map(move |(path, form)| Loss {
-            what: format!("`{}` of `{type_name}`: only its {}", field(path), form.name()),
+            what: format!("`{}` of `{type_name}`: only its {}", last_key(path), form.name()),
         })
     }
 
     /// Adjusts a field next to a generalised value. Returns `None` for an empty `Tag` list, which the new tag replaces.
-    fn adjusted_token<'t>(&self, path: &[PathStep], token: &'t str) -> Option<&'t str> {
+    fn adjust_token<'t>(&self, path: &[PathStep], token: &'t str) -> Option<&'t str> {
         let Some((PathStep::Key(field), element)) = path.split_last() else { return Some(token) };
         match field.as_str() {
             "type" if self.elements.contains(element) => Some(ANONYMISED),
@@ -100,14 +100,18 @@ impl<'u> GeneralisedValues<'u> {
 
 const ANONYMISED: &str = "\"anonymised\"";
 
-fn mark(document: &mut DocumentBuilder, path: &[PathStep], form: CoarserForm) -> Result<(), RebuildError> {
-    let name = format!("generalised:{}=\"{}\"", field(path), form.name());
-    let token = crate::values::json::quoted(&name);
+fn add_generalised_tag(
+    document: &mut DocumentBuilder,
+    path: &[PathStep],
+    form: CoarserForm,
+) -> Result<(), RebuildError> {
+    let name = format!("generalised:{}=\"{}\"", last_key(path), form.name());
+    let token = crate::values::json::quote_json_string(&name);
     let element = path.split_last().map_or(path, |(_, element)| element);
     let tag = [PathStep::Key("Tag".into()), PathStep::Tag(name.into()), PathStep::Key("name".into())];
     document.insert(&[element, &tag].concat(), &token)
 }
 
-fn field(path: &[PathStep]) -> &str {
+fn last_key(path: &[PathStep]) -> &str {
     if let Some(PathStep::Key(field)) = path.last() { field.as_str() } else { "value" }
 }

@@ -8,21 +8,23 @@ use cresset_protocol::object::marking::{IdentifierRole, Marking, Tlp};
 use crate::formats::format::{ParseError, Warning};
 use crate::formats::misp::distribution::Distribution;
 use crate::values::json::{Kind, Value};
-use crate::values::labelling::{LabelCollector, MarkingPart, StatedHandling, WrittenLabels, losses, narrowest_tlp};
+use crate::values::labelling::{
+    LabelCollector, MarkingPart, StatedHandling, WrittenLabels, list_marking_losses, narrowest_tlp,
+};
 
 /// Reads an element's labels and combines them with the inherited labels `outer`.
-pub(super) fn of(
+pub(super) fn read_element_labels(
     element: &Value<'_>,
     place: &str,
     outer: &StatedHandling,
     warnings: &mut Vec<Warning>,
 ) -> Result<StatedHandling, ParseError> {
     let mut collector = LabelCollector::new(place, warnings);
-    for tag in TAG_KEYS.into_iter().filter_map(|key| element.get(key)).flat_map(tags_of) {
+    for tag in TAG_KEYS.into_iter().filter_map(|key| element.get(key)).flat_map(list_tags) {
         match tag.as_deref().and_then(tag_name) {
             Some(name) if name.len() > LABEL_BYTES_MAX => return Err(ParseError::LabelTooLong(name.len())),
-            Some(name) => collector.tag(&name),
-            None => collector.malformed("Tag"),
+            Some(name) => collector.add_tag(&name),
+            None => collector.hold_as_malformed("Tag"),
         }
     }
 
@@ -30,8 +32,8 @@ pub(super) fn of(
     read_stray_labels(element, &|key| !TAG_KEYS.contains(&key), &mut collector);
     let from_tags = collector.finish();
 
-    let from_distribution = distribution(element, place, warnings);
-    let combined = from_tags.and(outer).and(&from_distribution);
+    let from_distribution = read_distribution(element, place, warnings);
+    let combined = from_tags.merge(outer).merge(&from_distribution);
 
     // A distribution implies a least TLP level, its floor. Warn where it restricts more than the tags would
     // suggest.
@@ -49,7 +51,7 @@ pub(super) fn of(
 }
 
 /// Reads restrictions from labels next to the `Event` wrapper.
-pub(super) fn beside_event(document: &Value<'_>, warnings: &mut Vec<Warning>) -> StatedHandling {
+pub(super) fn read_labels_beside_event(document: &Value<'_>, warnings: &mut Vec<Warning>) -> StatedHandling {
     let mut reading = LabelCollector::new("document", warnings);
     read_stray_labels(document, &|_| true, &mut reading);
     reading.finish()
@@ -59,31 +61,31 @@ pub(super) fn beside_event(document: &Value<'_>, warnings: &mut Vec<Warning>) ->
 fn read_stray_labels(element: &Value<'_>, is_stray: &dyn Fn(&str) -> bool, reading: &mut LabelCollector<'_>) {
     const KEYS: [&str; 7] = ["tag", "tags", "eventtag", "attributetag", "labels", "marking", "tlp"];
     for (key, field) in element.fields() {
-        if !KEYS.iter().any(|known| key.eq_ignore_ascii_case(known)) || !is_stray(key) || is_nothing(field) {
+        if !KEYS.iter().any(|known| key.eq_ignore_ascii_case(known)) || !is_stray(key) || is_empty_value(field) {
             continue;
         }
         let single = matches!(field.kind, Kind::Scalar | Kind::Object(_)).then_some(Cow::Borrowed(field));
         for name in single.into_iter().chain(field.members()).filter_map(|label| tag_name(&label)) {
-            reading.mentions(&format!("{key}: {name}"));
+            reading.add_mentions(&format!("{key}: {name}"));
         }
     }
 }
 
 /// Combines all labels found anywhere inside an unknown field; `None` if there are none.
-pub(super) fn inside(
+pub(super) fn read_nested_labels(
     field: &Value<'_>,
     place: &str,
     outer: &StatedHandling,
     warnings: &mut Vec<Warning>,
 ) -> Result<Option<StatedHandling>, ParseError> {
-    let has_own = TAG_KEYS.iter().any(|key| field.get(key).is_some_and(|tags| !is_nothing(tags)));
-    let mut all = if has_own { Some(of(field, place, outer, warnings)?) } else { None };
+    let has_own = TAG_KEYS.iter().any(|key| field.get(key).is_some_and(|tags| !is_empty_value(tags)));
+    let mut all = if has_own { Some(read_element_labels(field, place, outer, warnings)?) } else { None };
 
     let children = field.fields().map(|(_, child)| Cow::Borrowed(child)).chain(field.members());
     for child in children {
-        let Some(labels) = inside(&child, place, outer, warnings)? else { continue };
+        let Some(labels) = read_nested_labels(&child, place, outer, warnings)? else { continue };
         all = Some(match all {
-            Some(earlier) => earlier.and(&labels),
+            Some(earlier) => earlier.merge(&labels),
             None => labels,
         });
     }
@@ -91,7 +93,7 @@ pub(super) fn inside(
 }
 
 /// Whether a value is one of the forms that exporters write for an empty list.
-pub(super) fn is_nothing(value: &Value<'_>) -> bool {
+pub(super) fn is_empty_value(value: &Value<'_>) -> bool {
     match &value.kind {
         Kind::Array(members) => members.is_empty(),
         Kind::Object(members) => members.is_empty(),
@@ -112,8 +114,8 @@ pub(super) fn uuid_at(element: &Value<'_>, field: &str) -> Option<ObjectUuid> {
 const LABEL_BYTES_MAX: usize = 4096;
 
 /// Reads the restrictions from distribution and sharing group. Numeric group IDs are server-local and ignored.
-fn distribution(element: &Value<'_>, place: &str, warnings: &mut Vec<Warning>) -> StatedHandling {
-    let group = sharing_group(element);
+fn read_distribution(element: &Value<'_>, place: &str, warnings: &mut Vec<Warning>) -> StatedHandling {
+    let group = read_sharing_group(element);
     let level = element.get("distribution");
 
     // A level that cannot be understood counts as the narrowest one.
@@ -139,15 +141,15 @@ fn distribution(element: &Value<'_>, place: &str, warnings: &mut Vec<Warning>) -
 
     // A sharing group restricts the element even if the level does not refer to it.
     match (group, distribution) {
-        (None, _) | (_, Distribution::SharingGroup(_)) => distribution.stated(),
+        (None, _) | (_, Distribution::SharingGroup(_)) => distribution.to_handling(),
         (Some(group), _) => {
             warnings.push(Warning::UnusedSharingGroup { place: place.to_owned() });
-            distribution.stated().and(&Distribution::SharingGroup(group).stated())
+            distribution.to_handling().merge(&Distribution::SharingGroup(group).to_handling())
         }
     }
 }
 
-pub(super) fn sharing_group(element: &Value<'_>) -> Option<GroupId> {
+pub(super) fn read_sharing_group(element: &Value<'_>) -> Option<GroupId> {
     let nested = element.get("SharingGroup").and_then(|group| group.get("uuid"));
     let uuid = nested.or_else(|| element.get("sharing_group_uuid"))?;
     ObjectUuid::parse_hyphenated(&uuid.text()?).ok().map(|uuid| GroupId(uuid.0))
@@ -157,12 +159,12 @@ pub(super) fn sharing_group(element: &Value<'_>) -> Option<GroupId> {
 pub(super) const TAG_KEYS: [&str; 4] = ["Tag", "EventTag", "AttributeTag", "GalaxyClusterRelationTag"];
 
 pub(super) fn tag_names(element: &Value<'_>) -> impl Iterator<Item = String> {
-    let tags = TAG_KEYS.into_iter().filter_map(|key| element.get(key)).flat_map(tags_of);
+    let tags = TAG_KEYS.into_iter().filter_map(|key| element.get(key)).flat_map(list_tags);
     tags.filter_map(|tag| tag.as_deref().and_then(tag_name))
 }
 
 /// The members of a tag list, or a single `None` if the value is not a list.
-fn tags_of<'v, 'a>(list: &'v Value<'a>) -> Vec<Option<Cow<'v, Value<'a>>>> {
+fn list_tags<'v, 'a>(list: &'v Value<'a>) -> Vec<Option<Cow<'v, Value<'a>>>> {
     match &list.kind {
         Kind::Array(_) | Kind::Long(_) => list.members().map(Some).collect(),
         _ if list.raw == "null" => Vec::new(),
@@ -211,7 +213,7 @@ pub fn write_labels(marking: &Marking, receiver: MispReceiver) -> WrittenLabels<
         // MISP cannot express need-to-know or named recipients, so further sharing is left to the organisation.
         _ => Distribution::Organisation,
     };
-    WrittenLabels { labels: MispLabels { tags, distribution }, losses: losses(marking, &SAYABLE) }
+    WrittenLabels { labels: MispLabels { tags, distribution }, losses: list_marking_losses(marking, &SAYABLE) }
 }
 
 /// The parts of a marking, other than TLP, that MISP can express.
@@ -243,8 +245,9 @@ mod tests {
         let tags: Vec<_> = tags.iter().map(|name| serde_json::json!({ "name": name })).collect();
         let text = serde_json::json!({ "Tag": tags }).to_string();
         let mut warnings = Vec::new();
-        let stated = of(&parse(text.as_bytes()).unwrap(), "event", &StatedHandling::default(), &mut warnings);
-        (stated.unwrap().marking().unwrap(), warnings)
+        let stated =
+            read_element_labels(&parse(text.as_bytes()).unwrap(), "event", &StatedHandling::default(), &mut warnings);
+        (stated.unwrap().to_marking().unwrap(), warnings)
     }
 
     #[test]
@@ -394,8 +397,13 @@ mod tests {
     fn tags_that_are_not_shaped_as_tags_hold_their_element() {
         let check = |json: &str, held: bool| {
             let mut warnings = Vec::new();
-            let stated =
-                of(&parse(json.as_bytes()).unwrap(), "event", &StatedHandling::default(), &mut warnings).unwrap();
+            let stated = read_element_labels(
+                &parse(json.as_bytes()).unwrap(),
+                "event",
+                &StatedHandling::default(),
+                &mut warnings,
+            )
+            .unwrap();
             assert_eq!((stated.held.is_some(), warnings.len()), (held, usize::from(held)), "{json}");
         };
         for usual in [r#"{"Tag":null}"#, r#"{"Tag":[]}"#, r#"{"EventTag":[{"Tag":{"name":"tlp:green"}}]}"#] {
@@ -418,10 +426,15 @@ mod tests {
     fn distribution_limits_and_never_widens() {
         let check = |json: &str, expected: Option<Vec<GroupId>>, warned: usize| {
             let mut warnings = Vec::new();
-            let stated =
-                of(&parse(json.as_bytes()).unwrap(), "event", &StatedHandling::default(), &mut warnings).unwrap();
+            let stated = read_element_labels(
+                &parse(json.as_bytes()).unwrap(),
+                "event",
+                &StatedHandling::default(),
+                &mut warnings,
+            )
+            .unwrap();
             let expected = expected.map(BTreeSet::from_iter);
-            assert_eq!((stated.marking().unwrap().groups.clone(), warnings.len()), (expected, warned), "{json}");
+            assert_eq!((stated.to_marking().unwrap().groups.clone(), warnings.len()), (expected, warned), "{json}");
         };
         check("{}", None, 0);
         check(r#"{"distribution":"3"}"#, None, 0);
@@ -444,9 +457,14 @@ mod tests {
         let check = |level: u8, tag: &str, tlp, warned: usize| {
             let text = format!(r#"{{"distribution":"{level}","Tag":[{{"name":"{tag}"}}]}}"#);
             let mut warnings = Vec::new();
-            let stated =
-                of(&parse(text.as_bytes()).unwrap(), "event", &StatedHandling::default(), &mut warnings).unwrap();
-            assert_eq!((stated.marking().unwrap().tlp, warnings.len()), (tlp, warned), "{text}");
+            let stated = read_element_labels(
+                &parse(text.as_bytes()).unwrap(),
+                "event",
+                &StatedHandling::default(),
+                &mut warnings,
+            )
+            .unwrap();
+            assert_eq!((stated.to_marking().unwrap().tlp, warnings.len()), (tlp, warned), "{text}");
         };
         check(1, "tlp:clear", Tlp::AmberStrict, 1);
         check(1, "tlp:red", Tlp::Red, 0);
@@ -460,8 +478,10 @@ mod tests {
     fn a_sharing_group_limits_also_where_the_level_does_not_use_it() {
         let text = r#"{"distribution":"3","SharingGroup":{"uuid":"11111111-1111-1111-1111-111111111111"}}"#;
         let mut warnings = Vec::new();
-        let stated = of(&parse(text.as_bytes()).unwrap(), "event", &StatedHandling::default(), &mut warnings).unwrap();
-        assert_eq!(stated.marking().unwrap().groups, Some([GroupId([0x11; 16])].into()));
+        let stated =
+            read_element_labels(&parse(text.as_bytes()).unwrap(), "event", &StatedHandling::default(), &mut warnings)
+                .unwrap();
+        assert_eq!(stated.to_marking().unwrap().groups, Some([GroupId([0x11; 16])].into()));
         assert_eq!(warnings, [Warning::UnusedSharingGroup { place: "event".into() }]);
     }
 

@@ -41,7 +41,9 @@ use crate::formats::misp::generalised::GeneralisedValues;
 use crate::formats::misp::portions::PortionPlan;
 use crate::values::json::{self, Kind, Value};
 use crate::values::labelling::{MarkedDocument, MarkedElement};
-use wrapper::{EVENT_FIELDS, TITLE_WITHHELD, WRAPPER, document_of, is_wrapped, not_misp, single};
+use wrapper::{
+    EVENT_FIELDS, TITLE_WITHHELD, WRAPPER, build_event_document, is_wrapped, not_misp_error, require_single_event,
+};
 
 pub use crate::formats::correction::{CorrectedDocument, Correction, CorrectionError};
 pub use crate::values::labelling::states_pap_amber;
@@ -85,14 +87,14 @@ impl Format for MispFormat {
 
     fn parse_all(&self, native: &[u8]) -> Result<Vec<ParsedObject>, ParseError> {
         if native.trim_ascii_start().starts_with(b"<") {
-            return Err(not_misp("it is XML"));
+            return Err(not_misp_error("it is XML"));
         }
         parse_document(&json::parse_large(native)?)
     }
 
     fn rebuild(&self, view: &VerifiedView) -> Result<Vec<u8>, RebuildError> {
         check_format(view)?;
-        let document = document_of(view, is_wrapped(view.units()), view.units().iter())?;
+        let document = build_event_document(view, is_wrapped(view.units()), view.units().iter())?;
         Ok(document.finish().unwrap_or_else(|| b"{}".to_vec()))
     }
 
@@ -101,7 +103,10 @@ impl Format for MispFormat {
     }
 
     fn losses(&self, view: &VerifiedView) -> Vec<Loss> {
-        view.units().iter().flat_map(|unit| GeneralisedValues::of(&unit).losses(&unit).collect::<Vec<_>>()).collect()
+        view.units()
+            .iter()
+            .flat_map(|unit| GeneralisedValues::from_unit(&unit).losses(&unit).collect::<Vec<_>>())
+            .collect()
     }
 
     fn schema(&self) -> &dyn Schema {
@@ -110,8 +115,8 @@ impl Format for MispFormat {
 
     fn check(&self, view: &VerifiedView) -> Result<(), RebuildError> {
         check_format(view)?;
-        let plan = PortionPlan::of(view)?;
-        (0..plan.len()).try_for_each(|portion| plan.document(view, portion).map(drop))
+        let plan = PortionPlan::from_view(view)?;
+        (0..plan.len()).try_for_each(|portion| plan.build_document(view, portion).map(drop))
     }
 
     fn normalise(&self, mut text: Vec<u8>, hub: &IntakeContext<'_>) -> Result<NormalisedDocument, IntakeError> {
@@ -162,16 +167,16 @@ fn check_format(view: &VerifiedView) -> Result<(), RebuildError> {
 
 /// Reads the labels of each event in a document.
 pub(crate) fn read_labels(document: &Value<'_>) -> Result<Vec<MarkedDocument>, ParseError> {
-    Ok(parse_document(document)?.into_iter().map(marked).collect())
+    Ok(parse_document(document)?.into_iter().map(to_marked_document).collect())
 }
 
 fn parse_document(document: &Value<'_>) -> Result<Vec<ParsedObject>, ParseError> {
     let mut events = Vec::new();
-    each_event(document, &mut |event| parse_event(event).map(|parsed| events.push(parsed)))?;
+    for_each_event(document, &mut |event| parse_event(event).map(|parsed| events.push(parsed)))?;
     Ok(events)
 }
 
-fn marked(ParsedObject { object, warnings }: ParsedObject) -> MarkedDocument {
+fn to_marked_document(ParsedObject { object, warnings }: ParsedObject) -> MarkedDocument {
     let inside = object.units.into_iter().filter(|unit| !matches!(unit.kind, UnitKind::Container | UnitKind::Tag));
     let elements = inside.map(|unit| MarkedElement { name: element_name(&unit), marking: unit.marking });
     MarkedDocument {
@@ -193,18 +198,22 @@ fn element_name(unit: &Unit) -> String {
     format!("{kind}{}{uuid}", unit.type_name)
 }
 
-fn each_event<'a>(
+fn for_each_event<'a>(
     document: &Value<'a>,
     visit: &mut dyn FnMut(&Value<'a>) -> Result<(), ParseError>,
 ) -> Result<(), ParseError> {
     match &document.kind {
-        Kind::Scalar => Err(not_misp("it is a single value")),
-        Kind::Array(members) if members.is_empty() => Err(not_misp("the list is empty")),
-        Kind::Array(_) | Kind::Long(_) => document.members().try_for_each(|member| visit(single(&member)?)),
+        Kind::Scalar => Err(not_misp_error("it is a single value")),
+        Kind::Array(members) if members.is_empty() => Err(not_misp_error("the list is empty")),
+        Kind::Array(_) | Kind::Long(_) => {
+            document.members().try_for_each(|member| visit(require_single_event(&member)?))
+        }
         Kind::Object(members) => match (document.get("response"), members.len()) {
-            (Some(Value { kind: Kind::Scalar, .. }), 1) => Err(not_misp("`response` is neither a list nor an event")),
-            (Some(response), 1) => each_event(response, visit),
-            _ => visit(single(document)?),
+            (Some(Value { kind: Kind::Scalar, .. }), 1) => {
+                Err(not_misp_error("`response` is neither a list nor an event"))
+            }
+            (Some(response), 1) => for_each_event(response, visit),
+            _ => visit(require_single_event(document)?),
         },
     }
 }
@@ -212,10 +221,10 @@ fn each_event<'a>(
 fn parse_event(document: &Value<'_>) -> Result<ParsedObject, ParseError> {
     let event = document.get(WRAPPER).unwrap_or(document);
     let uuid = labels::uuid_at(event, "uuid").ok_or(ParseError::NoUuid("event"))?;
-    let identity = foreign::EventIdentity::of(event, server::number_of(&uuid).to_string());
+    let identity = foreign::EventIdentity::from_event(event, server::number_of(&uuid).to_string());
 
     let mut splitter = units::EventSplitter::default();
-    let marking = splitter.document(document, event, uuid, identity)?;
+    let marking = splitter.split_document(document, event, uuid, identity)?;
     let (units, mut warnings) = splitter.finish();
 
     let version = event.get("timestamp").and_then(Value::text_or_number).and_then(|text| text.parse().ok());
@@ -235,7 +244,7 @@ fn parse_event(document: &Value<'_>) -> Result<ParsedObject, ParseError> {
 /// Fails if the document contains anything other than events.
 pub fn texts_of(native: &[u8]) -> Result<BTreeMap<[u8; 32], &str>, ParseError> {
     let mut texts = BTreeMap::new();
-    each_event(&json::parse_large(native)?, &mut |event| {
+    for_each_event(&json::parse_large(native)?, &mut |event| {
         texts.insert(NATIVE.digest(&[event.raw.as_bytes()]), event.raw);
         Ok(())
     })?;

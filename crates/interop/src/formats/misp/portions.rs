@@ -11,7 +11,7 @@ use cresset_protocol::object::units::Units;
 use cresset_protocol::object::view::VerifiedView;
 
 use super::units::ELEMENT_UNITS_MAX;
-use super::{WRAPPER, document_of, is_wrapped};
+use super::{WRAPPER, build_event_document, is_wrapped};
 use crate::formats::format::RebuildError;
 use crate::values::json::DocumentBuilder;
 
@@ -34,11 +34,11 @@ const ELEMENT_BYTES: usize = 2 << 10;
 pub(super) struct PortionPlan {
     is_wrapped: bool,
     /// The event-level units.
-    own: Units,
+    event_units: Units,
     /// The portion and unit index of every other unit, sorted.
-    placed: Vec<(u32, u32)>,
+    placements: Vec<(u32, u32)>,
     /// Whether the event contains a number that [`serde_json::Value`] cannot represent.
-    pub(super) has_strange_number: bool,
+    pub(super) has_out_of_range_number: bool,
 }
 
 struct ElementSize {
@@ -86,12 +86,12 @@ impl PortionPlan {
     ///
     /// # Errors
     /// A unit spans several elements, so its labels would be ambiguous.
-    pub(super) fn of(view: &VerifiedView) -> Result<Self, RebuildError> {
-        Self::with_room(view, PORTION_BYTES)
+    pub(super) fn from_view(view: &VerifiedView) -> Result<Self, RebuildError> {
+        Self::with_budget(view, PORTION_BYTES)
     }
 
     /// Assigns the units of a view to portions of about `budget` bytes. The units of one element stay together.
-    pub(super) fn with_room(view: &VerifiedView, budget: usize) -> Result<Self, RebuildError> {
+    pub(super) fn with_budget(view: &VerifiedView, budget: usize) -> Result<Self, RebuildError> {
         let is_wrapped = is_wrapped(view.units());
         let mut event_units = Units::default();
         let mut event_bytes = 0;
@@ -104,7 +104,7 @@ impl PortionPlan {
             has_strange_number |= unit.attributes.iter().any(|attribute| is_out_of_range_number(&attribute.value));
             let bytes = unit.attributes.iter().map(|attribute| VALUE_BYTES + attribute.value.len()).sum::<usize>();
 
-            let Some((list, step)) = place_of(&unit, is_wrapped)? else {
+            let Some((list, step)) = locate_unit(&unit, is_wrapped)? else {
                 event_bytes += bytes;
                 event_units.push(unit.into_owned());
                 continue;
@@ -114,38 +114,38 @@ impl PortionPlan {
         }
 
         // Grow the budget, so that the repeated event-level fields are at most half of a portion.
-        let portions = portions_of(&elements.sizes, budget.max(event_bytes));
+        let portions = assign_portions(&elements.sizes, budget.max(event_bytes));
 
         // Replace each unit's element by that element's portion.
         for (place, _) in &mut placements {
             *place = portions.get(*place as usize).copied().unwrap_or_default();
         }
         placements.sort_unstable();
-        Ok(Self { is_wrapped, own: event_units, placed: placements, has_strange_number })
+        Ok(Self { is_wrapped, event_units, placements, has_out_of_range_number: has_strange_number })
     }
 
     /// The number of portions, at least one.
     pub(super) fn len(&self) -> u32 {
-        self.placed.last().map_or(1, |(last, _)| last + 1)
+        self.placements.last().map_or(1, |(last, _)| last + 1)
     }
 
     /// The number of units that are not event-level.
-    pub(super) fn element_units(&self) -> usize {
-        self.placed.len()
+    pub(super) fn element_unit_count(&self) -> usize {
+        self.placements.len()
     }
 
     /// Builds the document of one portion. `view` must be the view that was planned.
-    pub(super) fn document(&self, view: &VerifiedView, portion: u32) -> Result<DocumentBuilder, RebuildError> {
-        let start = self.placed.partition_point(|(unit_portion, _)| *unit_portion < portion);
-        let placed = self.placed.get(start..).unwrap_or_default().iter();
+    pub(super) fn build_document(&self, view: &VerifiedView, portion: u32) -> Result<DocumentBuilder, RebuildError> {
+        let start = self.placements.partition_point(|(unit_portion, _)| *unit_portion < portion);
+        let placed = self.placements.get(start..).unwrap_or_default().iter();
         let numbers =
             placed.take_while(|(unit_portion, _)| *unit_portion == portion).map(|(_, number)| *number as usize);
-        document_of(view, self.is_wrapped, self.own.iter().chain(view.units().at(numbers)))
+        build_event_document(view, self.is_wrapped, self.event_units.iter().chain(view.units().at(numbers)))
     }
 }
 
 /// The portion of each element. Lists follow each other, and elements of one stay in their order.
-fn portions_of(elements: &[ElementSize], budget: usize) -> Vec<u32> {
+fn assign_portions(elements: &[ElementSize], budget: usize) -> Vec<u32> {
     let mut portions = vec![0; elements.len()];
     let mut portion = 0;
     let mut used_bytes = 0;
@@ -163,14 +163,14 @@ fn portions_of(elements: &[ElementSize], budget: usize) -> Vec<u32> {
 }
 
 /// The list and element that contain a unit; `None` for an event-level unit.
-fn place_of(unit: &Unit, is_wrapped: bool) -> Result<Option<(usize, &PathStep)>, RebuildError> {
-    let mut places = unit.attributes.iter().map(|attribute| place(attribute, is_wrapped));
+fn locate_unit(unit: &Unit, is_wrapped: bool) -> Result<Option<(usize, &PathStep)>, RebuildError> {
+    let mut places = unit.attributes.iter().map(|attribute| locate_attribute(attribute, is_wrapped));
     let first = places.next().flatten();
     let is_one = places.all(|place| place == first) && (first.is_none() || unit.kind != UnitKind::Container);
     if is_one { Ok(first) } else { Err(RebuildError::Astride) }
 }
 
-fn place(attribute: &Attribute, is_wrapped: bool) -> Option<(usize, &PathStep)> {
+fn locate_attribute(attribute: &Attribute, is_wrapped: bool) -> Option<(usize, &PathStep)> {
     let path = match attribute.path.as_slice() {
         [PathStep::Key(wrapper), inside @ ..] if is_wrapped && wrapper == WRAPPER => inside,
         _ if is_wrapped => return None,

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use cresset_protocol::ids::ObjectUuid;
 
 use crate::formats::format::ParseError;
-use crate::formats::misp::element_labels::{ListContext, labels_of};
+use crate::formats::misp::element_labels::{ListContext, read_member_labels};
 pub(super) use crate::formats::misp::labels::uuid_at;
 use crate::formats::misp::schema::MispModel;
 use crate::values::json::Value;
@@ -15,7 +15,7 @@ use crate::values::labelling::StatedHandling;
 /// The labels of an event's referenced elements, by UUID.
 #[derive(Default)]
 pub(super) struct ReferencedLabels {
-    named: BTreeSet<ObjectUuid>,
+    referenced_uuids: BTreeSet<ObjectUuid>,
     labels: BTreeMap<ObjectUuid, StatedHandling>,
 }
 
@@ -26,10 +26,10 @@ const COPIED: [&str; 2] = ["referenced_uuid", "related_object_uuid"];
 pub(super) const COPIES: [&str; 3] = ["Attribute", "Object", "related_object"];
 
 impl ReferencedLabels {
-    pub(super) fn in_event(event: &ListContext<'_>) -> Result<Self, ParseError> {
+    pub(super) fn from_event(event: &ListContext<'_>) -> Result<Self, ParseError> {
         let mut referenced = Self::default();
-        add_named(event.element, &mut referenced.named);
-        if !referenced.named.is_empty() {
+        collect_referenced_uuids(event.element, &mut referenced.referenced_uuids);
+        if !referenced.referenced_uuids.is_empty() {
             referenced.add_members(event)?;
         }
         Ok(referenced)
@@ -37,15 +37,15 @@ impl ReferencedLabels {
 
     fn add_members(&mut self, around: &ListContext<'_>) -> Result<(), ParseError> {
         for (key, field) in around.element.fields() {
-            let Some(model) = MispModel::of_list(key) else { continue };
+            let Some(model) = MispModel::from_list_key(key) else { continue };
             for member in field.members() {
                 let member = &*member;
                 // Discard warnings, because the main traversal reports them.
-                let labels = labels_of(member, model, "", around, &mut Vec::new())?;
+                let labels = read_member_labels(member, model, "", around, &mut Vec::new())?;
                 self.add_members(&ListContext { element: member, labels: &labels, event: None, ..*around })?;
-                if let Some(uuid) = uuid_at(member, "uuid").filter(|uuid| self.named.contains(uuid)) {
+                if let Some(uuid) = uuid_at(member, "uuid").filter(|uuid| self.referenced_uuids.contains(uuid)) {
                     let known = self.labels.entry(uuid).or_default();
-                    *known = known.and(&labels);
+                    *known = known.merge(&labels);
                 }
             }
         }
@@ -55,22 +55,26 @@ impl ReferencedLabels {
     /// Adds the labels of an element's targets. A copy from another event has unknown labels, so it is not shared.
     pub(super) fn with_target_labels(&self, labels: StatedHandling, element: &Value<'_>) -> StatedHandling {
         let target_labels = |name: &&str| self.labels.get(&uuid_at(element, name)?);
-        let all = NAMES.iter().filter_map(target_labels).fold(labels, |all, target_labels| all.and(target_labels));
+        let all = NAMES.iter().filter_map(target_labels).fold(labels, |all, target_labels| all.merge(target_labels));
         let holds_copy = COPIES.iter().any(|copy| element.get(copy).is_some_and(Value::is_object));
-        if holds_copy && COPIED.iter().find_map(target_labels).is_none() { all.own_organisation_only() } else { all }
+        if holds_copy && COPIED.iter().find_map(target_labels).is_none() {
+            all.limit_to_own_organisation()
+        } else {
+            all
+        }
     }
 }
 
-fn add_named(value: &Value<'_>, named: &mut BTreeSet<ObjectUuid>) {
+fn collect_referenced_uuids(value: &Value<'_>, named: &mut BTreeSet<ObjectUuid>) {
     if value.is_object() {
         named.extend(NAMES.iter().filter_map(|name| uuid_at(value, name)));
-        value.fields().for_each(|(_, field)| add_named(field, named));
+        value.fields().for_each(|(_, field)| collect_referenced_uuids(field, named));
     } else if value.is_array() {
-        value.members().for_each(|member| add_named(&member, named));
+        value.members().for_each(|member| collect_referenced_uuids(&member, named));
     }
 }
 
 /// The UUIDs of the elements that may be embedded in this one.
-pub(super) fn copied_in(element: &Value<'_>) -> impl Iterator<Item = ObjectUuid> {
+pub(super) fn embedded_uuids(element: &Value<'_>) -> impl Iterator<Item = ObjectUuid> {
     COPIED.iter().filter_map(|name| uuid_at(element, name))
 }

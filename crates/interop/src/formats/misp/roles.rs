@@ -5,7 +5,7 @@ use cresset_protocol::object::marking::IdentifierRole;
 /// Marks the role as unknown at the source. Not in the `cresset` namespace, whose unknown tags older releases hold for review.
 pub(crate) const UNKNOWN_ROLE_TAG: &str = "source:identifier=\"unknown\"";
 
-pub(super) fn role_of(category: &str, type_name: &str) -> IdentifierRole {
+pub(super) fn derive_role(category: &str, type_name: &str) -> IdentifierRole {
     if category == "Targeting data" || type_name.starts_with("target-") {
         return IdentifierRole::Victim;
     }
@@ -13,7 +13,7 @@ pub(super) fn role_of(category: &str, type_name: &str) -> IdentifierRole {
         // Any attribute in the `Person` category describes a person, whatever its type.
         return if category == "Person" { IdentifierRole::Unknown } else { IdentifierRole::Attacker };
     }
-    if ATTACKER_CATEGORIES.contains(&category) && !names_a_recipient(type_name) {
+    if ATTACKER_CATEGORIES.contains(&category) && !is_recipient_type(type_name) {
         return IdentifierRole::Attacker;
     }
     IdentifierRole::Unknown
@@ -28,7 +28,7 @@ pub(super) fn is_flagged_account(category: &str, type_name: &str, to_ids: bool) 
 const WALLETS: [&str; 2] = ["btc", "xmr"];
 
 /// Combines the derived role with a tagged role. The tag resolves an unknown role; otherwise the stricter role wins.
-pub(super) fn with_stated(role: IdentifierRole, stated: Option<IdentifierRole>) -> IdentifierRole {
+pub(super) fn combine_with_tagged_role(role: IdentifierRole, stated: Option<IdentifierRole>) -> IdentifierRole {
     match (role, stated) {
         (IdentifierRole::Unknown, Some(stated)) => stated,
         (role, stated) => role.max(stated.unwrap_or_default()),
@@ -105,7 +105,7 @@ pub(super) fn could_be_personal(type_name: &str) -> bool {
 }
 
 /// The recipient of a message is rarely the attacker.
-fn names_a_recipient(type_name: &str) -> bool {
+fn is_recipient_type(type_name: &str) -> bool {
     matches!(type_name, "email-dst" | "email-dst-display-name")
 }
 
@@ -116,17 +116,20 @@ mod tests {
     #[test]
     fn a_tag_answers_what_is_open_and_overrules_nothing() {
         let [attacker, unknown, victim] = [IdentifierRole::Attacker, IdentifierRole::Unknown, IdentifierRole::Victim];
-        assert_eq!(with_stated(unknown, IdentifierRole::of_tag("cresset:identifier=\"attacker\"")), attacker);
-        assert_eq!(with_stated(unknown, None), unknown);
-        assert_eq!(with_stated(victim, Some(attacker)), victim);
-        assert_eq!(with_stated(attacker, Some(victim)), victim);
+        assert_eq!(
+            combine_with_tagged_role(unknown, IdentifierRole::of_tag("cresset:identifier=\"attacker\"")),
+            attacker
+        );
+        assert_eq!(combine_with_tagged_role(unknown, None), unknown);
+        assert_eq!(combine_with_tagged_role(victim, Some(attacker)), victim);
+        assert_eq!(combine_with_tagged_role(attacker, Some(victim)), victim);
         assert_eq!(IdentifierRole::of_tag("cresset:identifier=\"unknown\""), None);
     }
 
     #[test]
     fn category_and_type_decide_the_role() {
         let check =
-            |category, type_name, role| assert_eq!(role_of(category, type_name), role, "{category} {type_name}");
+            |category, type_name, role| assert_eq!(derive_role(category, type_name), role, "{category} {type_name}");
         check("Network activity", "ip-dst", IdentifierRole::Attacker);
         check("Payload delivery", "email-src", IdentifierRole::Attacker);
         check("Payload delivery", "sha256", IdentifierRole::Attacker);

@@ -45,7 +45,7 @@ pub(super) enum MispFieldKind {
 }
 
 impl MispModel {
-    pub(super) fn of_list(key: &str) -> Option<Self> {
+    pub(super) fn from_list_key(key: &str) -> Option<Self> {
         Some(match key {
             "Attribute" => Self::Attribute,
             "Object" => Self::Object,
@@ -84,14 +84,14 @@ impl MispModel {
     }
 
     /// What a key holds in this model; `None` for lists of elements and for unknown keys.
-    pub(super) fn field(self, key: &str) -> Option<MispFieldKind> {
-        if self.scalars().contains(&key) || COMMON.contains(&key) {
+    pub(super) fn field_kind(self, key: &str) -> Option<MispFieldKind> {
+        if self.scalar_fields().contains(&key) || COMMON.contains(&key) {
             return Some(MispFieldKind::Scalar);
         }
 
         Some(match (self, key) {
             // Structures that MISP's format leaves open.
-            (Self::Local, _) if Self::of_list(key).is_none() => MispFieldKind::Open,
+            (Self::Local, _) if Self::from_list_key(key).is_none() => MispFieldKind::Open,
             (Self::Cluster, "meta" | "authors") | (Self::Galaxy, "kill_chain_order") => MispFieldKind::Open,
 
             // Nested records, which are part of the element.
@@ -107,7 +107,7 @@ impl MispModel {
             // Copies of other elements, which references and relationships embed.
             (Self::RelatedObject, "Event") => MispFieldKind::Copy(Self::Event),
             (Self::Reference, "Attribute" | "Object") | (Self::RelatedObject, _) => {
-                MispFieldKind::Copy(Self::of_list(key)?)
+                MispFieldKind::Copy(Self::from_list_key(key)?)
             }
 
             // What a server adds for its own users.
@@ -120,7 +120,7 @@ impl MispModel {
 
     /// The keys that hold a single value in this model, apart from those that all models have.
     #[rustfmt::skip] // Tables: one name a line would hide their structure.
-    const fn scalars(self) -> &'static [&'static str] {
+    const fn scalar_fields(self) -> &'static [&'static str] {
         match self {
             Self::Event => &[
                 "info", "date", "published", "analysis", "threat_level_id", "attribute_count", "org_id", "orgc_id", "org", "orgc",

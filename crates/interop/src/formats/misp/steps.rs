@@ -12,7 +12,7 @@ pub(super) struct MispStepAllocator(json::PathStepAllocator);
 
 impl MispStepAllocator {
     /// Uses the member's UUID or tag name if it is unique, otherwise the next ordinal for its marking.
-    pub(super) fn next(&mut self, member: &Value<'_>, marking: &Marking, outer: Option<&Marking>) -> PathStep {
+    pub(super) fn allocate_step(&mut self, member: &Value<'_>, marking: &Marking, outer: Option<&Marking>) -> PathStep {
         let uuid = uuid_at(member, "uuid");
         let is_tag = matches!(member.kind, Kind::Object(_)) && uuid.is_none() && member.get("value").is_none();
         let named = match uuid {
@@ -20,6 +20,6 @@ impl MispStepAllocator {
             None if is_tag => tag_name(member).map(|name| PathStep::Tag(name.into())),
             None => None,
         };
-        self.0.next(named, marking, outer)
+        self.0.allocate(named, marking, outer)
     }
 }

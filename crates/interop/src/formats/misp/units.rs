@@ -3,7 +3,7 @@
 //! A unit starts at a known key directly inside another unit's element. The members of an array are therefore either all separate
 //! units, in order, or all part of one unit.
 //!
-//! A field stays in its element's unit only if [`MispModel::field`] knows it. Any other gets a unit limited to the owning organisation.
+//! A field stays in its element's unit only if [`MispModel::field_kind`] knows it. Any other gets a unit limited to the owning organisation.
 
 use std::collections::BTreeSet;
 
@@ -14,33 +14,33 @@ use cresset_protocol::object::marking::Marking;
 use cresset_protocol::object::units::Units;
 
 use crate::formats::format::{ParseError, Warning};
-use crate::formats::misp::element_labels::{ListContext, labels_of, unit_kind};
+use crate::formats::misp::element_labels::{ListContext, read_member_labels, unit_kind};
 use crate::formats::misp::foreign::{EventIdentity, ForeignReason};
-use crate::formats::misp::labels::{self, is_nothing, sharing_group};
-use crate::formats::misp::not_misp;
+use crate::formats::misp::labels::{self, is_empty_value, read_sharing_group};
+use crate::formats::misp::not_misp_error;
 use crate::formats::misp::references::ReferencedLabels;
 use crate::formats::misp::schema::{CREATOR_EMAIL, MispFieldKind, MispModel};
 use crate::formats::misp::steps::MispStepAllocator;
 use crate::formats::misp::victims::AttackTargets;
 use crate::values::json::{Kind, Value};
-use crate::values::labelling::{StatedHandling, printable};
+use crate::values::labelling::{StatedHandling, escape_for_display};
 
 #[derive(Default)]
 pub(super) struct EventSplitter {
     path: Path,
     /// The container, followed by the units of the current top-level element, which may still receive fields.
     open: Vec<Unit>,
-    done: Units,
+    finished_units: Units,
     warnings: Vec<Warning>,
     referenced: ReferencedLabels,
-    attacked: AttackTargets,
+    attack_targets: AttackTargets,
     identity: EventIdentity,
     /// Unknown fields that were reported, by place and key.
     unknown: BTreeSet<(&'static str, String)>,
     /// Reasons for foreign elements that were reported.
     foreign: BTreeSet<ForeignReason>,
     /// The number of list members that are not valid elements.
-    misfits: usize,
+    invalid_members: usize,
     /// Total size of all paths in bytes. `paths_done` excludes the current top-level element.
     paths: u64,
     paths_done: u64,
@@ -72,7 +72,7 @@ struct CurrentElement<'e> {
 impl EventSplitter {
     pub(super) fn finish(self) -> (Units, Vec<Warning>) {
         let mut open = self.open.into_iter();
-        let mut done = self.done;
+        let mut done = self.finished_units;
         let container = open.next();
         done.extend(open);
         (if let Some(container) = container { done.behind(container) } else { done }, self.warnings)
@@ -81,7 +81,7 @@ impl EventSplitter {
     /// Cuts a whole document into units, and returns the event's marking.
     ///
     /// `event` is the value of the document's `Event` wrapper, or `document` itself if there is no wrapper.
-    pub(super) fn document(
+    pub(super) fn split_document(
         &mut self,
         document: &Value<'_>,
         event: &Value<'_>,
@@ -89,24 +89,31 @@ impl EventSplitter {
         identity: EventIdentity,
     ) -> Result<Marking, ParseError> {
         let is_wrapped = !std::ptr::eq(document, event);
-        let wrapper_labels =
-            if is_wrapped { labels::beside_event(document, &mut self.warnings) } else { StatedHandling::default() };
-        let labels = labels::of(event, "event", &wrapper_labels, &mut self.warnings)?;
+        let wrapper_labels = if is_wrapped {
+            labels::read_labels_beside_event(document, &mut self.warnings)
+        } else {
+            StatedHandling::default()
+        };
+        let labels = labels::read_element_labels(event, "event", &wrapper_labels, &mut self.warnings)?;
 
         // An element's marking can depend on other elements, so find attack targets and referenced elements first.
-        self.attacked = AttackTargets::in_event(event);
+        self.attack_targets = AttackTargets::from_event(event);
         self.identity = identity;
-        let context =
-            ListContext { element: event, labels: &labels, attacked: &self.attacked, event: Some(&self.identity) };
-        self.referenced = ReferencedLabels::in_event(&context)?;
+        let context = ListContext {
+            element: event,
+            labels: &labels,
+            attack_targets: &self.attack_targets,
+            event: Some(&self.identity),
+        };
+        self.referenced = ReferencedLabels::from_event(&context)?;
 
         // The container unit takes the event's own fields.
-        let marking = labels.marking()?;
-        let unit = self.open(UnitKind::Container, "event".to_owned(), Some(uuid), &marking);
+        let marking = labels.to_marking()?;
+        let unit = self.open_unit(UnitKind::Container, "event".to_owned(), Some(uuid), &marking);
         let model = MispModel::Event;
         let element = CurrentElement { value: event, model, is_part: false, unit, labels: &labels, marking: &marking };
         if !is_wrapped {
-            self.fields(&element)?;
+            self.add_fields(&element)?;
             return Ok(marking);
         }
 
@@ -114,9 +121,9 @@ impl EventSplitter {
         for (key, value) in document.fields() {
             self.path.push(PathStep::Key(key.into()));
             if std::ptr::eq(value, event) {
-                self.fields(&element)?
+                self.add_fields(&element)?
             } else {
-                self.unknown(value, key, "document", &element)?
+                self.add_unknown_field(value, key, "document", &element)?
             }
             self.path.pop();
         }
@@ -124,14 +131,14 @@ impl EventSplitter {
     }
 
     /// Assigns each field to the element's unit or to a new unit, depending on its key.
-    fn fields(&mut self, element: &CurrentElement<'_>) -> Result<(), ParseError> {
+    fn add_fields(&mut self, element: &CurrentElement<'_>) -> Result<(), ParseError> {
         let members = match &element.value.kind {
             Kind::Object(members) if !members.is_empty() => members,
-            _ => return self.keep(element.value, element.unit),
+            _ => return self.add_value_to_unit(element.value, element.unit),
         };
         for (key, member) in members {
             self.path.push(PathStep::Key(key.as_ref().into()));
-            self.field(member, key, element)?;
+            self.add_field(member, key, element)?;
             self.path.pop();
         }
         Ok(())
@@ -141,76 +148,90 @@ impl EventSplitter {
     /// `key`.
     ///
     /// Whatever the format does not describe is held for review, or stays within the owning organisation.
-    fn field(&mut self, value: &Value<'_>, key: &str, parent: &CurrentElement<'_>) -> Result<(), ParseError> {
-        let expected = parent.model.field(key);
-        let list_model = MispModel::of_list(key);
+    fn add_field(&mut self, value: &Value<'_>, key: &str, parent: &CurrentElement<'_>) -> Result<(), ParseError> {
+        let expected = parent.model.field_kind(key);
+        let list_model = MispModel::from_list_key(key);
         let is_group = key == "SharingGroup";
 
         // MISP fills `authors` with the login of the user, which is as private as the creator's address.
         let is_author_login = parent.model == MispModel::AnalystData && key == "authors" && value.raw.contains('@');
         if key == CREATOR_EMAIL || is_author_login {
-            return self.local(value, key, parent);
+            return self.add_local_field(value, key, parent);
         }
 
         // An empty value under a known key reveals nothing.
-        if is_nothing(value) && (expected.is_some() || list_model.is_some() || is_group) {
-            return self.keep(value, parent.unit);
+        if is_empty_value(value) && (expected.is_some() || list_model.is_some() || is_group) {
+            return self.add_value_to_unit(value, parent.unit);
         }
 
         match (&value.kind, expected, list_model) {
             // The value has the form that the format expects.
             (Kind::Scalar, Some(MispFieldKind::Scalar | MispFieldKind::Record(_)), None) => {
-                self.keep(value, parent.unit)
+                self.add_value_to_unit(value, parent.unit)
             }
-            (_, Some(MispFieldKind::Open), _) => self.open_field(value, key, parent),
+            (_, Some(MispFieldKind::Open), _) => self.add_free_form_field(value, key, parent),
             (Kind::Array(_) | Kind::Long(_), _, Some(model)) if !parent.is_part || model == MispModel::Tag => {
-                self.list(value, key, model, parent)
+                self.add_element_list(value, key, model, parent)
             }
-            (Kind::Object(_), Some(MispFieldKind::Record(model)), _) => self.part(value, key, model, None, parent),
+            (Kind::Object(_), Some(MispFieldKind::Record(model)), _) => {
+                self.add_record(value, key, model, None, parent)
+            }
             (Kind::Object(_), Some(MispFieldKind::Copy(model)), _) => {
                 // Discard warnings, because the original element has already reported them.
-                let copy_labels = labels::of(value, "copy", parent.labels, &mut Vec::new())?;
-                self.part(value, key, model, Some(copy_labels), parent)
+                let copy_labels = labels::read_element_labels(value, "copy", parent.labels, &mut Vec::new())?;
+                self.add_record(value, key, model, Some(copy_labels), parent)
             }
             (Kind::Array(_) | Kind::Long(_), Some(MispFieldKind::Record(model)), None) => {
-                self.parts(value, key, model, parent)
+                self.add_records(value, key, model, parent)
             }
-            (Kind::Object(_), ..) if is_group => self.group(value, parent),
+            (Kind::Object(_), ..) if is_group => self.add_sharing_group(value, parent),
 
             // The value is only for the users of its server.
-            (_, Some(MispFieldKind::Local), _) => self.local(value, key, parent),
+            (_, Some(MispFieldKind::Local), _) => self.add_local_field(value, key, parent),
             // The lists in a copy have the markings of another event.
-            (_, _, Some(_)) if parent.is_part => self.local(value, key, parent),
+            (_, _, Some(_)) if parent.is_part => self.add_local_field(value, key, parent),
 
             // The value does not fit the format.
             (_, _, Some(model)) if model != MispModel::Tag && has_lists(parent.model) => {
-                self.misshapen(value, key, parent)
+                self.hold_malformed_list(value, key, parent)
             }
-            _ => self.unknown(value, key, parent.model.name(), parent),
+            _ => self.add_unknown_field(value, key, parent.model.name(), parent),
         }
     }
 
     /// Holds a malformed element list for review, because any labels in it cannot be located.
-    fn misshapen(&mut self, member: &Value<'_>, key: &str, outer: &CurrentElement<'_>) -> Result<(), ParseError> {
+    fn hold_malformed_list(
+        &mut self,
+        member: &Value<'_>,
+        key: &str,
+        outer: &CurrentElement<'_>,
+    ) -> Result<(), ParseError> {
         self.warnings.push(Warning::NoElement { place: key.to_lowercase() });
-        let marking = outer.labels.and(&StatedHandling::held()).marking()?;
-        let unit = self.open(UnitKind::Other, key.to_owned(), None, &marking);
-        self.keep(member, unit)
+        let marking = outer.labels.merge(&StatedHandling::held_for_review()).to_marking()?;
+        let unit = self.open_unit(UnitKind::Other, key.to_owned(), None, &marking);
+        self.add_value_to_unit(member, unit)
     }
 
     /// Handles a free-form field, which gets its own unit only if it contains labels.
-    fn open_field(&mut self, member: &Value<'_>, key: &str, outer: &CurrentElement<'_>) -> Result<(), ParseError> {
-        let unit = match labels::inside(member, "field", outer.labels, &mut self.warnings)? {
-            Some(labels) => self.open(UnitKind::Other, short_name(key, "field"), None, &labels.marking()?),
+    fn add_free_form_field(
+        &mut self,
+        member: &Value<'_>,
+        key: &str,
+        outer: &CurrentElement<'_>,
+    ) -> Result<(), ParseError> {
+        let unit = match labels::read_nested_labels(member, "field", outer.labels, &mut self.warnings)? {
+            Some(labels) => {
+                self.open_unit(UnitKind::Other, sanitise_type_name(key, "field"), None, &labels.to_marking()?)
+            }
             None => outer.unit,
         };
-        self.keep(member, unit)
+        self.add_value_to_unit(member, unit)
     }
 
     /// Adds an embedded record, which gets its own unit only if it is more restricted.
     ///
     /// `copy_labels` are the record's own labels, if it is a copy of another element.
-    fn part(
+    fn add_record(
         &mut self,
         member: &Value<'_>,
         key: &str,
@@ -219,20 +240,24 @@ impl EventSplitter {
         outer: &CurrentElement<'_>,
     ) -> Result<(), ParseError> {
         let part = CurrentElement { value: member, model, is_part: true, ..*outer };
-        let nested_labels =
-            labels::inside(member, "field", copy_labels.as_ref().unwrap_or(outer.labels), &mut self.warnings)?;
-        let Some(labels) = nested_labels.or(copy_labels) else { return self.fields(&part) };
+        let nested_labels = labels::read_nested_labels(
+            member,
+            "field",
+            copy_labels.as_ref().unwrap_or(outer.labels),
+            &mut self.warnings,
+        )?;
+        let Some(labels) = nested_labels.or(copy_labels) else { return self.add_fields(&part) };
 
-        let marking = labels.marking()?;
+        let marking = labels.to_marking()?;
         if marking == *outer.marking && outer.unit != CONTAINER {
-            return self.fields(&part);
+            return self.add_fields(&part);
         }
 
-        let unit = self.open(UnitKind::Other, short_name(key, "field"), None, &marking);
-        self.fields(&CurrentElement { unit, labels: &labels, marking: &marking, ..part })
+        let unit = self.open_unit(UnitKind::Other, sanitise_type_name(key, "field"), None, &marking);
+        self.add_fields(&CurrentElement { unit, labels: &labels, marking: &marking, ..part })
     }
 
-    fn parts(
+    fn add_records(
         &mut self,
         list: &Value<'_>,
         key: &str,
@@ -241,10 +266,10 @@ impl EventSplitter {
     ) -> Result<(), ParseError> {
         let mut steps = MispStepAllocator::default();
         for member in list.members() {
-            self.path.push(steps.next(&member, outer.marking, None));
+            self.path.push(steps.allocate_step(&member, outer.marking, None));
             match member.kind {
-                Kind::Object(_) => self.part(&member, key, model, None, outer)?,
-                _ => self.unknown(&member, key, outer.model.name(), outer)?,
+                Kind::Object(_) => self.add_record(&member, key, model, None, outer)?,
+                _ => self.add_unknown_field(&member, key, outer.model.name(), outer)?,
             }
             self.path.pop();
         }
@@ -253,7 +278,7 @@ impl EventSplitter {
 
     /// Gives each member of a list of elements, such as `Attribute`, a unit with its own marking, and descends into
     /// it.
-    fn list(
+    fn add_element_list(
         &mut self,
         list: &Value<'_>,
         key: &str,
@@ -267,31 +292,31 @@ impl EventSplitter {
         for member in list.members() {
             let member = &*member;
             if kind != UnitKind::Tag && !member.is_object() {
-                self.misfits += 1;
+                self.invalid_members += 1;
             }
-            if self.misfits > MISFITS_MAX {
-                return Err(not_misp("its lists contain too many values that are not elements"));
+            if self.invalid_members > MISFITS_MAX {
+                return Err(not_misp_error("its lists contain too many values that are not elements"));
             }
 
             let labels = self.resolve_member_labels(member, model, &place, parent)?;
-            let mut marking = labels.marking()?;
+            let mut marking = labels.to_marking()?;
             if marking == *parent.marking {
                 // Share the parent's allocation, because later passes compare shared markings by pointer.
                 marking = parent.marking.clone();
             }
 
-            let step = steps.next(member, &marking, Some(parent.marking));
+            let step = steps.allocate_step(member, &marking, Some(parent.marking));
             let uuid = labels::uuid_at(member, "uuid");
-            let unit = self.open(kind, type_name(member, key, kind), uuid, &marking);
+            let unit = self.open_unit(kind, type_name(member, key, kind), uuid, &marking);
             self.path.push(step);
             let element =
                 CurrentElement { value: member, model, is_part: false, unit, labels: &labels, marking: &marking };
-            self.fields(&element)?;
+            self.add_fields(&element)?;
             self.path.pop();
 
             // A top-level element is complete now, so its units can receive no more fields.
             if parent.unit == CONTAINER {
-                self.done.extend(self.open.drain(CONTAINER + 1..));
+                self.finished_units.extend(self.open.drain(CONTAINER + 1..));
                 self.paths_done = self.paths;
             }
         }
@@ -307,11 +332,12 @@ impl EventSplitter {
         parent: &CurrentElement<'_>,
     ) -> Result<StatedHandling, ParseError> {
         let event = if parent.unit == CONTAINER { Some(&self.identity) } else { None };
-        let context = ListContext { element: parent.value, labels: parent.labels, attacked: &self.attacked, event };
-        let labels = labels_of(member, model, place, &context, &mut self.warnings)?;
+        let context =
+            ListContext { element: parent.value, labels: parent.labels, attack_targets: &self.attack_targets, event };
+        let labels = read_member_labels(member, model, place, &context, &mut self.warnings)?;
 
         // Warn about members that belong elsewhere, once for each reason.
-        if let Some(reason) = context.foreign(member, model)
+        if let Some(reason) = context.foreign_reason(member, model)
             && self.foreign.insert(reason)
         {
             self.warnings.push(match reason {
@@ -328,23 +354,30 @@ impl EventSplitter {
     }
 
     /// Limits a sharing group's description to its members. If the group has no UUID, the description is not shared.
-    fn group(&mut self, member: &Value<'_>, outer: &CurrentElement<'_>) -> Result<(), ParseError> {
-        let labels = outer.labels.clone().limited_to(sharing_group(outer.value).into_iter().collect());
-        let marking = labels.marking()?;
-        let unit = self.open(UnitKind::Other, "sharing-group".to_owned(), None, &marking);
+    fn add_sharing_group(&mut self, member: &Value<'_>, outer: &CurrentElement<'_>) -> Result<(), ParseError> {
+        let labels = outer.labels.clone().limit_to_groups(read_sharing_group(outer.value).into_iter().collect());
+        let marking = labels.to_marking()?;
+        let unit = self.open_unit(UnitKind::Other, "sharing-group".to_owned(), None, &marking);
         let model = MispModel::SharingGroup;
-        self.fields(&CurrentElement { value: member, model, is_part: true, unit, labels: &labels, marking: &marking })
+        self.add_fields(&CurrentElement {
+            value: member,
+            model,
+            is_part: true,
+            unit,
+            labels: &labels,
+            marking: &marking,
+        })
     }
 
     /// Puts a field into a unit limited to the owning organisation.
-    fn local(&mut self, member: &Value<'_>, key: &str, outer: &CurrentElement<'_>) -> Result<(), ParseError> {
-        let marking = outer.labels.clone().own_organisation_only().marking()?;
-        let unit = self.open(UnitKind::Other, short_name(key, "field"), None, &marking);
-        self.keep(member, unit)
+    fn add_local_field(&mut self, member: &Value<'_>, key: &str, outer: &CurrentElement<'_>) -> Result<(), ParseError> {
+        let marking = outer.labels.clone().limit_to_own_organisation().to_marking()?;
+        let unit = self.open_unit(UnitKind::Other, sanitise_type_name(key, "field"), None, &marking);
+        self.add_value_to_unit(member, unit)
     }
 
     /// Limits an unknown or malformed field to the owning organisation, where any labels inside it still apply.
-    fn unknown(
+    fn add_unknown_field(
         &mut self,
         member: &Value<'_>,
         key: &str,
@@ -352,54 +385,57 @@ impl EventSplitter {
         outer: &CurrentElement<'_>,
     ) -> Result<(), ParseError> {
         let named = self.unknown.len();
-        if named <= UNKNOWN_FIELDS_NAMED_MAX && !is_nothing(member) && self.unknown.insert((place, printable(key))) {
+        if named <= UNKNOWN_FIELDS_NAMED_MAX
+            && !is_empty_value(member)
+            && self.unknown.insert((place, escape_for_display(key)))
+        {
             self.warnings.push(if named < UNKNOWN_FIELDS_NAMED_MAX {
-                Warning::UnknownField { field: printable(key), place }
+                Warning::UnknownField { field: escape_for_display(key), place }
             } else {
                 Warning::MoreUnknownFields
             });
         }
 
-        let inside = labels::inside(member, "field", outer.labels, &mut self.warnings)?;
-        self.local(member, key, &CurrentElement { labels: inside.as_ref().unwrap_or(outer.labels), ..*outer })
+        let inside = labels::read_nested_labels(member, "field", outer.labels, &mut self.warnings)?;
+        self.add_local_field(member, key, &CurrentElement { labels: inside.as_ref().unwrap_or(outer.labels), ..*outer })
     }
 
-    fn open(&mut self, kind: UnitKind, type_name: String, uuid: Option<ObjectUuid>, marking: &Marking) -> usize {
+    fn open_unit(&mut self, kind: UnitKind, type_name: String, uuid: Option<ObjectUuid>, marking: &Marking) -> usize {
         self.open.push(Unit { kind, type_name, uuid, marking: marking.clone(), attributes: Vec::new() });
         self.open.len() - 1
     }
 
     /// Adds a JSON value to the open unit with index `unit`, as one attribute for each leaf.
-    fn keep(&mut self, value: &Value<'_>, unit: usize) -> Result<(), ParseError> {
+    fn add_value_to_unit(&mut self, value: &Value<'_>, unit: usize) -> Result<(), ParseError> {
         match &value.kind {
-            Kind::Array(_) | Kind::Long(_) if !is_nothing(value) => {
+            Kind::Array(_) | Kind::Long(_) if !is_empty_value(value) => {
                 let mut steps = MispStepAllocator::default();
 
                 // All members go into the same unit, so one marking serves to number them all.
                 let marking = Marking::unlabelled();
                 for member in value.members() {
-                    self.path.push(steps.next(&member, &marking, None));
-                    self.keep(&member, unit)?;
+                    self.path.push(steps.allocate_step(&member, &marking, None));
+                    self.add_value_to_unit(&member, unit)?;
                     self.path.pop();
                 }
             }
             Kind::Object(members) if !members.is_empty() => {
                 for (key, member) in members {
                     self.path.push(PathStep::Key(key.as_ref().into()));
-                    self.keep(member, unit)?;
+                    self.add_value_to_unit(member, unit)?;
                     self.path.pop();
                 }
             }
 
             // Empty arrays and objects are leaves too, so that rebuilding restores them.
-            Kind::Array(_) | Kind::Long(_) => self.put(unit, "[]")?,
-            Kind::Object(_) => self.put(unit, "{}")?,
-            Kind::Scalar => self.put(unit, value.raw)?,
+            Kind::Array(_) | Kind::Long(_) => self.add_leaf(unit, "[]")?,
+            Kind::Object(_) => self.add_leaf(unit, "{}")?,
+            Kind::Scalar => self.add_leaf(unit, value.raw)?,
         }
         Ok(())
     }
 
-    fn put(&mut self, unit: usize, token: &str) -> Result<(), ParseError> {
+    fn add_leaf(&mut self, unit: usize, token: &str) -> Result<(), ParseError> {
         let Some(attributes) = self.open.get_mut(unit).map(|unit| &mut unit.attributes) else { return Ok(()) };
         attributes.push(Attribute { path: self.path.clone(), value: token.to_owned() });
         // A long key occurs once in the text, but is copied for each value below it.
@@ -424,10 +460,10 @@ fn type_name(member: &Value<'_>, key: &str, kind: UnitKind) -> String {
         UnitKind::Tag => return "tag".to_owned(),
         _ => return key.to_owned(),
     };
-    short_name(&member.text_at(field).unwrap_or_default(), "unknown")
+    sanitise_type_name(&member.text_at(field).unwrap_or_default(), "unknown")
 }
 
-fn short_name(text: &str, otherwise: &str) -> String {
+fn sanitise_type_name(text: &str, otherwise: &str) -> String {
     let is_name = !text.is_empty() && text.len() <= TYPE_BYTES_MAX && text.chars().all(|c| c.is_ascii_graphic());
     if is_name { text.to_owned() } else { otherwise.to_owned() }
 }

@@ -19,11 +19,11 @@ const ATTACKS: [&str; 5] = ["targets", "affects", "impacts", "compromised", "att
 const ATTACKED_BY: [&str; 4] = ["targeted-by", "is-targeted-by", "affected-by", "impacted-by"];
 
 impl AttackTargets {
-    pub(super) fn in_event(event: &Value<'_>) -> Self {
+    pub(super) fn from_event(event: &Value<'_>) -> Self {
         let mut attacked = Self::default();
         for object in members(event, "Object") {
             for reference in members(&object, "ObjectReference") {
-                let relationship = text(&reference, "relationship_type");
+                let relationship = read_text_field(&reference, "relationship_type");
                 if ATTACKS.contains(&relationship.as_str()) {
                     attacked.0.extend(uuid_at(&reference, "referenced_uuid"));
                 } else if ATTACKED_BY.contains(&relationship.as_str()) {
@@ -37,26 +37,28 @@ impl AttackTargets {
     /// Whether an object names another element as a target.
     pub(super) fn are_named_by(object: &Value<'_>) -> bool {
         members(object, "ObjectReference")
-            .any(|reference| ATTACKS.contains(&text(&reference, "relationship_type").as_str()))
+            .any(|reference| ATTACKS.contains(&read_text_field(&reference, "relationship_type").as_str()))
     }
 
-    fn holds(&self, element: &Value<'_>) -> bool {
+    fn contains(&self, element: &Value<'_>) -> bool {
         !self.0.is_empty() && uuid_at(element, "uuid").is_some_and(|uuid| self.0.contains(&uuid))
     }
 
     /// The identifier role that applies to a whole object, if it implies one.
     pub(super) fn role_of_object(&self, object: &Value<'_>) -> Option<IdentifierRole> {
-        let name = text(object, "name");
+        let name = read_text_field(object, "name");
         let is_victim =
-            OF_VICTIMS.contains(&name.as_str()) || OF_SOMEBODY.contains(&name.as_str()) && self.holds(object);
+            OF_VICTIMS.contains(&name.as_str()) || OF_SOMEBODY.contains(&name.as_str()) && self.contains(object);
 
-        let stated = members(object, "Attribute")
-            .filter(|attribute| matches!(text(attribute, "object_relation").as_str(), "role" | "perspective"));
-        let stated = stated.filter_map(|attribute| match text(&attribute, "value").to_ascii_lowercase().as_str() {
-            "victim" | "target" => Some(IdentifierRole::Victim),
-            "witness" | "informant" | "impersonated" => Some(IdentifierRole::Bystander),
-            _ => None,
+        let stated = members(object, "Attribute").filter(|attribute| {
+            matches!(read_text_field(attribute, "object_relation").as_str(), "role" | "perspective")
         });
+        let stated =
+            stated.filter_map(|attribute| match read_text_field(&attribute, "value").to_ascii_lowercase().as_str() {
+                "victim" | "target" => Some(IdentifierRole::Victim),
+                "witness" | "informant" | "impersonated" => Some(IdentifierRole::Bystander),
+                _ => None,
+            });
         stated.chain(is_victim.then_some(IdentifierRole::Victim)).max()
     }
 
@@ -65,15 +67,15 @@ impl AttackTargets {
         // Skip long names, which match no template and would be decoded again for each attribute.
         let object = parent.get("name").filter(|name| name.raw.len() <= TEMPLATE_BYTES_MAX).and_then(Value::text);
         let object = object.unwrap_or_default().into_owned();
-        let relation = text(attribute, "object_relation");
+        let relation = read_text_field(attribute, "object_relation");
         let folded_relation = relation.to_ascii_lowercase();
-        let type_name = text(attribute, "type");
+        let type_name = read_text_field(attribute, "type");
 
         let names_host = matches!(type_name.as_str(), "domain" | "domain|ip" | "hostname|port");
         if folded_relation.starts_with("victim")
             || folded_relation.starts_with("targeted")
             || VICTIMS_IN_OBJECTS.contains(&(object.as_str(), relation.as_str()))
-            || (names_host || could_be_personal(&type_name)) && self.holds(attribute)
+            || (names_host || could_be_personal(&type_name)) && self.contains(attribute)
         {
             return IdentifierRole::Victim;
         }
@@ -123,7 +125,7 @@ fn members<'v, 'a>(element: &'v Value<'a>, key: &str) -> impl Iterator<Item = Co
     element.get(key).into_iter().flat_map(Value::members)
 }
 
-fn text(element: &Value<'_>, field: &str) -> String {
+fn read_text_field(element: &Value<'_>, field: &str) -> String {
     element.text_at(field).unwrap_or_default().into_owned()
 }
 
@@ -175,7 +177,7 @@ mod tests {
         };
         let attacked = |relationship: &str| {
             let event = reference(relationship);
-            let attacked = AttackTargets::in_event(&parse(event.as_bytes()).unwrap());
+            let attacked = AttackTargets::from_event(&parse(event.as_bytes()).unwrap());
             let has = |digit: &str| {
                 let host = serde_json::json!({ "uuid": uuid(digit), "type": "domain" }).to_string();
                 attacked.role_of_attribute(&parse(b"{}").unwrap(), &parse(host.as_bytes()).unwrap())

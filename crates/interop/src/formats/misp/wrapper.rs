@@ -20,28 +20,28 @@ const ELEMENTS: [&str; 8] =
 /// The rejection reason for a JSON object without any MISP field.
 pub(crate) const FOREIGN_JSON: &str = "neither an `Event` nor the fields of one";
 
-pub(super) fn single<'d, 'a>(value: &'d Value<'a>) -> Result<&'d Value<'a>, ParseError> {
+pub(super) fn require_single_event<'d, 'a>(value: &'d Value<'a>) -> Result<&'d Value<'a>, ParseError> {
     match (&value.kind, value.get(WRAPPER)) {
         (Kind::Object(_), Some(Value { kind: Kind::Object(_), .. })) => Ok(value),
-        (_, Some(_)) => Err(not_misp("`Event` is not an object")),
+        (_, Some(_)) => Err(not_misp_error("`Event` is not an object")),
         (Kind::Object(_), None) if EVENT_FIELDS.iter().any(|field| value.get(field).is_some()) => Ok(value),
         (Kind::Object(_), None) if value.text_at("type").as_deref() == Some("bundle") => {
-            Err(not_misp("it is a STIX bundle"))
+            Err(not_misp_error("it is a STIX bundle"))
         }
         (Kind::Object(_), None) if ELEMENTS.iter().any(|element| value.get(element).is_some()) => {
-            Err(not_misp("it holds elements without their event"))
+            Err(not_misp_error("it holds elements without their event"))
         }
-        (Kind::Object(_), None) => Err(not_misp(FOREIGN_JSON)),
-        _ => Err(not_misp("a member of the list is not an object")),
+        (Kind::Object(_), None) => Err(not_misp_error(FOREIGN_JSON)),
+        _ => Err(not_misp_error("a member of the list is not an object")),
     }
 }
 
-pub(super) fn not_misp(reason: &'static str) -> ParseError {
+pub(super) fn not_misp_error(reason: &'static str) -> ParseError {
     ParseError::NotThisFormat { format: "MISP", reason }
 }
 
 /// Rebuilds a MISP event from `units` of a view, inside an `Event` wrapper if `is_wrapped` is set.
-pub(super) fn document_of<'u>(
+pub(super) fn build_event_document<'u>(
     view: &VerifiedView,
     is_wrapped: bool,
     units: impl Iterator<Item = UnitRef<'u>>,
@@ -62,7 +62,7 @@ pub(super) fn document_of<'u>(
     let mut has_container = false;
     for unit in units {
         has_container |= unit.kind == UnitKind::Container;
-        GeneralisedValues::of(&unit).insert(&unit, &mut document)?;
+        GeneralisedValues::from_unit(&unit).insert_fields(&unit, &mut document)?;
     }
 
     let title_path = path_of("info");

@@ -2,8 +2,8 @@
 
 use std::ops::Range;
 
-use super::vocabulary::{ContextWord, is};
-use super::words::{has_identifier, is_letter, slice, words};
+use super::vocabulary::{ContextWord, is_in_class};
+use super::words::{has_identifier, is_letter, slice, split_words};
 
 /// Bytes of context read on each side of a keyword.
 const REACH: usize = 160;
@@ -25,7 +25,7 @@ pub(super) struct TermContext<'t> {
 }
 
 impl<'t> TermContext<'t> {
-    pub(super) fn of(text: &'t str, term: Range<usize>) -> Self {
+    pub(super) fn new(text: &'t str, term: Range<usize>) -> Self {
         let before = slice(text, text.ceil_char_boundary(term.start.saturating_sub(REACH))..term.start);
         let after = slice(text, term.end..text.floor_char_boundary(term.end + REACH));
         Self {
@@ -56,7 +56,7 @@ impl<'t> TermContext<'t> {
     /// The word that follows with only spaces between.
     pub(super) fn next_word(self) -> Option<&'t str> {
         let rest = self.after.trim_start_matches(' ');
-        if rest.starts_with(is_letter) { words(rest).next() } else { None }
+        if rest.starts_with(is_letter) { split_words(rest).next() } else { None }
     }
 
     pub(super) fn ends_clause(self) -> bool {
@@ -64,13 +64,13 @@ impl<'t> TermContext<'t> {
     }
 
     /// Whether the term is alone on its line or next to an indicator, which rules out that it is being defined.
-    pub(super) fn stands_out(self) -> bool {
+    pub(super) fn is_alone_or_beside_identifier(self) -> bool {
         let sides = [self.before, self.after];
         !sides.iter().any(|side| side.contains(is_letter)) || sides.into_iter().any(has_identifier)
     }
 
     /// Whether it is part of a longer name or path, as in `confidential.doc`.
-    pub(super) fn is_glued(self) -> bool {
+    pub(super) fn is_part_of_name(self) -> bool {
         let mut before = self.before.chars().rev();
         let mut after = self.after.chars();
         let joins = |mark: Option<char>, next: Option<char>| {
@@ -85,18 +85,19 @@ impl<'t> TermContext<'t> {
     }
 
     /// What the term refers to, judging by preceding words such as "this document is marked" or "keep it".
-    pub(super) fn subject(self) -> Option<StatementSubject> {
-        let mut words = words(self.sentence_before()).rev().peekable();
-        let is_link = |word: &&str| is(word, ContextWord::Link) || is(word, ContextWord::Filler);
+    pub(super) fn find_subject(self) -> Option<StatementSubject> {
+        let mut words = split_words(self.sentence_before()).rev().peekable();
+        let is_link = |word: &&str| is_in_class(word, ContextWord::Link) || is_in_class(word, ContextWord::Filler);
         let links = std::iter::from_fn(|| words.next_if(is_link)).take(LINKS_MAX).count();
         let noun = words.next()?;
 
         // A heading such as "Document classification:".
         let is_heading = words.peek().is_none() && links > 0;
-        let is_pointed_at = is(noun, ContextWord::This) || words.take(2).any(|word| is(word, ContextWord::This));
-        if is(noun, ContextWord::Document) && (is_pointed_at || is_heading) {
+        let is_pointed_at =
+            is_in_class(noun, ContextWord::This) || words.take(2).any(|word| is_in_class(word, ContextWord::This));
+        if is_in_class(noun, ContextWord::Document) && (is_pointed_at || is_heading) {
             Some(StatementSubject::Document)
-        } else if is(noun, ContextWord::This) || (is(noun, ContextWord::Part) && is_pointed_at) {
+        } else if is_in_class(noun, ContextWord::This) || (is_in_class(noun, ContextWord::Part) && is_pointed_at) {
             Some(StatementSubject::Part)
         } else {
             None
@@ -105,8 +106,8 @@ impl<'t> TermContext<'t> {
 
     /// Whether "this document" or the like follows, as in "do not share this report".
     pub(super) fn is_followed_by_document(self) -> bool {
-        let mut words = words(self.sentence_after());
-        words.next().is_some_and(|word| is(word, ContextWord::This))
-            && words.next().is_some_and(|word| is(word, ContextWord::Document))
+        let mut words = split_words(self.sentence_after());
+        words.next().is_some_and(|word| is_in_class(word, ContextWord::This))
+            && words.next().is_some_and(|word| is_in_class(word, ContextWord::Document))
     }
 }

@@ -9,10 +9,10 @@ use cresset_protocol::object::schema::{FieldRoles, Schema, UnitRole, ValueKind};
 use data_encoding::BASE64_MIME;
 
 use super::RestrictionSigns;
-use super::names::{FieldKind, field_kind, of_flag, of_value};
+use super::names::{FieldKind, field_kind, find_signs_in_flag, find_signs_in_value};
 use super::text::{in_text, is_only_signs};
-use super::vocabulary::{ContextWord, is};
-use super::words::fold;
+use super::vocabulary::{ContextWord, is_in_class};
+use super::words::fold_text;
 use crate::formats::extract::AttachmentExtractor;
 use crate::formats::format::Format;
 use crate::values::fields;
@@ -56,8 +56,8 @@ impl KeyClassification {
         Self {
             kind: field_kind(key),
             signs: RestrictionSigns { label: None, ..in_text(key) },
-            is_filler: is(key, ContextWord::Filler),
-            is_flag: !of_flag(key, "true").and(of_flag(key, "false")).is_empty(),
+            is_filler: is_in_class(key, ContextWord::Filler),
+            is_flag: !find_signs_in_flag(key, "true").and(find_signs_in_flag(key, "false")).is_empty(),
         }
     }
 
@@ -65,14 +65,14 @@ impl KeyClassification {
     fn find_signs(self, name: &str, value: &str) -> RestrictionSigns {
         let mut signs = match self.kind {
             None | Some(FieldKind::Victim) => RestrictionSigns::default(),
-            Some(kind) => of_value(kind, &fold(value)),
+            Some(kind) => find_signs_in_value(kind, &fold_text(value)),
         };
         if self.is_flag {
-            signs = signs.and(of_flag(name, value));
+            signs = signs.and(find_signs_in_flag(name, value));
         }
 
         // A key such as `x_tlp_red` counts unless its value switches it off.
-        if !self.signs.is_empty() && !matches!(value, "null" | "0" | "") && !is(value, ContextWord::No) {
+        if !self.signs.is_empty() && !matches!(value, "null" | "0" | "") && !is_in_class(value, ContextWord::No) {
             signs = signs.and(self.signs);
         }
         signs
@@ -119,10 +119,10 @@ impl<'f> RestrictionScanner<'f> {
     }
 
     /// The findings in a unit, and the positions of its fields whose keys name a victim.
-    pub(super) fn read(&mut self, unit: &Unit) -> (Vec<RestrictionFinding>, Vec<usize>) {
+    pub(super) fn scan_unit(&mut self, unit: &Unit) -> (Vec<RestrictionFinding>, Vec<usize>) {
         let mut findings = Vec::new();
         let mut victims = Vec::new();
-        let element = element_of(unit);
+        let element = find_element_path(unit);
         // Computed at most once, since the format may have to read all of the unit's text.
         let mut speaks_for_document = None;
 
@@ -154,13 +154,13 @@ impl<'f> RestrictionScanner<'f> {
 
     /// Searches a field for restriction hints in three ways: by its key, by a sibling that names it, and in its content.
     fn scan_field<'u>(&mut self, unit: &Unit, element: &[PathStep], field: &'u Attribute) -> ScannedField<'u> {
-        let (name, key, is_under_victim) = self.key_of(field.path.get(element.len()..).unwrap_or_default());
+        let (name, key, is_under_victim) = self.classify_path(field.path.get(element.len()..).unwrap_or_default());
         let text = fields::text(field);
         let value = text.as_deref().unwrap_or(field.value.as_str());
 
         // Most fields have no hint, so the schema is asked only about the others.
         let mut by_key = key.find_signs(name, value);
-        let by_sibling = named_by_sibling(unit, name, value);
+        let by_sibling = find_signs_in_name_value_pair(unit, name, value);
         let by_text = in_text(value);
         if by_key.and(by_sibling).and(by_text).is_empty() && !is_under_victim && !may_be_base64(value) {
             return ScannedField::default();
@@ -178,7 +178,7 @@ impl<'f> RestrictionScanner<'f> {
         if roles.has(FieldRoles::STRUCTURE) && field.path.len() == 1 {
             by_key = RestrictionSigns::default();
         }
-        let by_content = self.of_content(unit, roles, value, by_text.and(by_sibling));
+        let by_content = self.find_signs_in_content(unit, roles, value, by_text.and(by_sibling));
         let signs = by_key.and(by_content);
         if signs.is_empty() {
             return ScannedField { names_victim, restriction: None };
@@ -192,7 +192,7 @@ impl<'f> RestrictionScanner<'f> {
     }
 
     /// Returns the last key of `path`, the combined classification of all its keys, and whether any names a victim.
-    fn key_of<'p>(&mut self, path: &'p [PathStep]) -> (&'p str, KeyClassification, bool) {
+    fn classify_path<'p>(&mut self, path: &'p [PathStep]) -> (&'p str, KeyClassification, bool) {
         let mut name = "";
         let mut last = KeyClassification::default();
         let mut is_under_victim = false;
@@ -229,7 +229,7 @@ impl<'f> RestrictionScanner<'f> {
     }
 
     /// The restrictions in a field's text or attached file that are stricter than its unit's marking.
-    fn of_content(
+    fn find_signs_in_content(
         &mut self,
         unit: &Unit,
         roles: FieldRoles,
@@ -239,10 +239,10 @@ impl<'f> RestrictionScanner<'f> {
         if roles.has(FieldRoles::ATTACHMENT)
             && let Ok(file) = BASE64_MIME.decode(value.as_bytes())
         {
-            signs = match self.attachments.text(&file) {
+            signs = match self.attachments.extract_text(&file) {
                 Some(text) => in_text(&text),
                 // Earlier attachments used up the budget, so this one could have any label.
-                None => RestrictionSigns::suspecting(Tlp::Red),
+                None => RestrictionSigns::from_suspected_tlp(Tlp::Red),
             };
         }
 
@@ -258,7 +258,7 @@ impl<'f> RestrictionScanner<'f> {
             roles.has(FieldRoles::ATTACHMENT) || roles.has(FieldRoles::BODY) && roles.has(FieldRoles::PROSE);
         let is_precaution = roles.is_empty() || unit.marking.held.is_some();
         let reaches_further = signs.is_about_document && (is_precaution || signs.tlp.is_some() && !is_document);
-        if reaches_further { signs } else { beyond(signs, &unit.marking) }
+        if reaches_further { signs } else { remove_covered_signs(signs, &unit.marking) }
     }
 }
 
@@ -268,7 +268,7 @@ fn may_be_base64(value: &str) -> bool {
 }
 
 /// Removes the restriction hints that `marking` already covers.
-fn beyond(signs: RestrictionSigns, marking: &Marking) -> RestrictionSigns {
+fn remove_covered_signs(signs: RestrictionSigns, marking: &Marking) -> RestrictionSigns {
     let known = if marking.tlp_is_default { Tlp::Clear } else { marking.tlp };
     let tlp = signs.tlp.filter(|tlp| *tlp > known);
     let suspected = signs.suspected.filter(|tlp| *tlp > known);
@@ -284,12 +284,12 @@ fn beyond(signs: RestrictionSigns, marking: &Marking) -> RestrictionSigns {
 }
 
 /// The restriction hints in a value that is named by a sibling field: `{ "name": "TLP", "value": "RED" }`.
-fn named_by_sibling(unit: &Unit, key: &str, value: &str) -> RestrictionSigns {
+fn find_signs_in_name_value_pair(unit: &Unit, key: &str, value: &str) -> RestrictionSigns {
     if !matches!(key, "value" | "text" | "content") || value.len() > PAIR_BYTES_MAX {
         return RestrictionSigns::default();
     }
-    let value = fold(value);
-    if of_value(FieldKind::Handling, &value).is_empty() {
+    let value = fold_text(value);
+    if find_signs_in_value(FieldKind::Handling, &value).is_empty() {
         return RestrictionSigns::default();
     }
 
@@ -297,11 +297,11 @@ fn named_by_sibling(unit: &Unit, key: &str, value: &str) -> RestrictionSigns {
     let kinds = siblings.filter_map(fields::text).filter_map(|name| field_kind(&name));
     kinds
         .filter(|kind| *kind != FieldKind::Victim)
-        .fold(RestrictionSigns::default(), |all, kind| all.and(of_value(kind, &value)))
+        .fold(RestrictionSigns::default(), |all, kind| all.and(find_signs_in_value(kind, &value)))
 }
 
 /// The path of the innermost member of a list that holds all of a unit.
-fn element_of(unit: &Unit) -> &[PathStep] {
+fn find_element_path(unit: &Unit) -> &[PathStep] {
     if unit.kind == UnitKind::Container {
         return &[];
     }

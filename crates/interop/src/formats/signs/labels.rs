@@ -7,8 +7,8 @@ use cresset_protocol::object::marking::Tlp;
 
 use super::RestrictionSigns;
 use super::context::{StatementSubject, TermContext};
-use super::vocabulary::{ContextWord, HintKeyword, colour_at, is, term};
-use super::words::{has_identifier, is_letter, next_word, slice, words};
+use super::vocabulary::{ContextWord, HintKeyword, find_colour_at, find_keyword, is_in_class};
+use super::words::{has_identifier, is_letter, next_word, slice, split_words};
 
 /// Maximum filler words between a scheme's name and its colour.
 const FILLERS_MAX: usize = 4;
@@ -28,43 +28,47 @@ pub(super) struct LabelMatch {
 }
 
 /// Reads the label that begins with `TLP` or `PAP` at the range `scheme`, and judges how clearly it marks the text.
-pub(super) fn read(text: &str, scheme: Range<usize>, is_pap: bool, is_in_list: bool) -> Option<LabelMatch> {
-    let Some((colour, end)) = colour_after(text, scheme.end) else {
+pub(super) fn read_label(text: &str, scheme: Range<usize>, is_pap: bool, is_in_list: bool) -> Option<LabelMatch> {
+    let Some((colour, end)) = find_following_colour(text, scheme.end) else {
         if is_pap {
             return None;
         }
-        let context = TermContext::of(text, scheme.clone());
-        let signs = match without_colour(context) {
+        let context = TermContext::new(text, scheme.clone());
+        let signs = match read_irregular_label(context) {
             Some(signs) => signs,
-            None if is_unreadable(context, is_in_list) => RestrictionSigns::suspecting(Tlp::Red),
+            None if is_unreadable(context, is_in_list) => RestrictionSigns::from_suspected_tlp(Tlp::Red),
             None => return None,
         };
         return Some(LabelMatch { signs, end: scheme.end, defined: None, is_marking: true });
     };
 
-    let context = TermContext::of(text, scheme.start..end);
-    let subject = context.subject();
+    let context = TermContext::new(text, scheme.start..end);
+    let subject = context.find_subject();
     let is_alone = context.begins_clause() && context.ends_clause();
     // A title or row that ends with a label, unlike a sentence.
     let ends_line = !context.after.contains(|c| is_letter(c) || ".?".contains(c));
     let is_marking = is_alone || subject.is_some();
     let is_only_mentioned = context.is_in_url()
-        || is_denied(context)
+        || is_negated(context)
         || is_enumerated(context, colour)
         || (!is_marking && !ends_line && is_discussed(context))
-        || context.next_word().is_some_and(|word| is(word, ContextWord::Name));
+        || context.next_word().is_some_and(|word| is_in_class(word, ContextWord::Name));
 
     let signs = if is_only_mentioned {
         RestrictionSigns::default()
     } else if is_pap {
         // PAP:GREEN and PAP:CLEAR relax the default, so they count only as a standalone label.
-        if is_alone || colour >= Tlp::Amber { RestrictionSigns::of_pap(colour) } else { RestrictionSigns::default() }
+        if is_alone || colour >= Tlp::Amber {
+            RestrictionSigns::from_pap_colour(colour)
+        } else {
+            RestrictionSigns::default()
+        }
     } else if is_alone {
-        RestrictionSigns::labelled(colour)
+        RestrictionSigns::from_label(colour)
     } else if is_marking || ends_line || context.begins_clause() {
-        RestrictionSigns::stating(colour)
+        RestrictionSigns::from_stated_tlp(colour)
     } else {
-        RestrictionSigns::suspecting(colour)
+        RestrictionSigns::from_suspected_tlp(colour)
     };
 
     let is_about_document = subject == Some(StatementSubject::Document) && colour > Tlp::Clear && !signs.is_empty();
@@ -73,7 +77,7 @@ pub(super) fn read(text: &str, scheme: Range<usize>, is_pap: bool, is_in_list: b
 }
 
 /// The colour that follows the name of a scheme, and where it ends.
-fn colour_after(text: &str, mut at: usize) -> Option<(Tlp, usize)> {
+fn find_following_colour(text: &str, mut at: usize) -> Option<(Tlp, usize)> {
     let near = slice(text, 0..text.floor_char_boundary(at + COLOUR_REACH));
     for _ in 0..=FILLERS_MAX {
         let word = next_word(near, at)?;
@@ -84,9 +88,9 @@ fn colour_after(text: &str, mut at: usize) -> Option<(Tlp, usize)> {
         // A permissive colour on the next line must not replace an illegible one.
         let gap = slice(near, at..word.start);
         let skips_symbols = gap.split_once('\n').is_some_and(|(rest, _)| rest.contains(['?', '*']) && rest != ":**");
-        match colour_at(near, &word) {
+        match find_colour_at(near, &word) {
             Some((Tlp::Clear | Tlp::Green, _)) if skips_symbols => return None,
-            None if is(slice(near, word.clone()), ContextWord::Filler) => at = word.end,
+            None if is_in_class(slice(near, word.clone()), ContextWord::Filler) => at = word.end,
             colour => return colour,
         }
     }
@@ -94,25 +98,26 @@ fn colour_after(text: &str, mut at: usize) -> Option<(Tlp, usize)> {
 }
 
 /// `tlp:ex:chr`, `RED (TLP)`, or an unreadable label such as `TLP:PURPLE` and `tlp = 3`.
-fn without_colour(context: TermContext<'_>) -> Option<RestrictionSigns> {
+fn read_irregular_label(context: TermContext<'_>) -> Option<RestrictionSigns> {
     if context.after.get(..":ex:chr".len()).is_some_and(|rest| rest.eq_ignore_ascii_case(":ex:chr")) {
         return Some(RestrictionSigns { chatham_house: true, ..RestrictionSigns::default() });
     }
 
     if context.before.ends_with('(')
         && context.after.starts_with(')')
-        && let Some(HintKeyword::Colour(colour)) = words(context.before).next_back().and_then(term)
+        && let Some(HintKeyword::Colour(colour)) = split_words(context.before).next_back().and_then(find_keyword)
     {
-        return Some(RestrictionSigns::stating(colour));
+        return Some(RestrictionSigns::from_stated_tlp(colour));
     }
 
     let value = context.after.trim_start_matches([' ', '"', '\'']).strip_prefix([':', '='])?;
     let word = next_word(value, 0).filter(|word| slice(value, 0..word.start).chars().all(|c| " \"'".contains(c)))?;
-    let value = TermContext::of(value, word);
+    let value = TermContext::new(value, word);
     // A number counts even if words follow, because a YARA rule can be on one line: `tlp = 3 strings:`.
-    let is_whole = value.ends_clause() && !value.is_glued() || value.term.bytes().all(|byte| byte.is_ascii_digit());
-    let is_label = is_whole && !value.after.starts_with(':') && !is(value.term, ContextWord::Nothing);
-    (is_label && !context.is_in_url()).then(|| RestrictionSigns::suspecting(Tlp::Red))
+    let is_whole =
+        value.ends_clause() && !value.is_part_of_name() || value.term.bytes().all(|byte| byte.is_ascii_digit());
+    let is_label = is_whole && !value.after.starts_with(':') && !is_in_class(value.term, ContextWord::Nothing);
+    (is_label && !context.is_in_url()).then(|| RestrictionSigns::from_suspected_tlp(Tlp::Red))
 }
 
 /// Whether `TLP:` is followed by garbled text or, in a list, by any word that is not a colour.
@@ -121,7 +126,8 @@ fn is_unreadable(context: TermContext<'_>, is_in_list: bool) -> bool {
     let Some(first) = value.split([' ', '\t', ',', ';', '"', '|']).find(|token| !token.is_empty()) else {
         return false;
     };
-    let is_blank = first == "-" || value.contains(is_letter) && words(value).all(|word| is(word, ContextWord::Nothing));
+    let is_blank = first == "-"
+        || value.contains(is_letter) && split_words(value).all(|word| is_in_class(word, ContextWord::Nothing));
     let is_explained = first.contains("://") || first.eq_ignore_ascii_case("traffic");
     // Folding turns symbols and other scripts into asterisks.
     let is_garbled = context.term == "TLP" && (!first.is_ascii() || first.contains(['?', '*']));
@@ -129,22 +135,23 @@ fn is_unreadable(context: TermContext<'_>, is_in_list: bool) -> bool {
 }
 
 /// Whether the label is negated: "This is not TLP:RED", "no longer TLP:AMBER".
-fn is_denied(context: TermContext<'_>) -> bool {
-    words(context.clause_before()).next_back().is_some_and(|word| is(word, ContextWord::Denial))
+fn is_negated(context: TermContext<'_>) -> bool {
+    split_words(context.clause_before()).next_back().is_some_and(|word| is_in_class(word, ContextWord::Denial))
 }
 
 /// Whether the label is part of an enumeration: "TLP:RED, TLP:AMBER and TLP:GREEN".
 fn is_enumerated(context: TermContext<'_>, colour: Tlp) -> bool {
     let belongs = |word: &&str| {
-        is(word, ContextWord::Conjunction)
-            || matches!(term(word), Some(HintKeyword::Tlp | HintKeyword::Pap | HintKeyword::Colour(_)))
+        is_in_class(word, ContextWord::Conjunction)
+            || matches!(find_keyword(word), Some(HintKeyword::Tlp | HintKeyword::Pap | HintKeyword::Colour(_)))
     };
-    let before = words(context.sentence_before()).rev().take_while(belongs);
-    let others =
-        before.chain(words(context.sentence_after()).take_while(belongs)).filter_map(|word| match term(word) {
+    let before = split_words(context.sentence_before()).rev().take_while(belongs);
+    let others = before.chain(split_words(context.sentence_after()).take_while(belongs)).filter_map(|word| {
+        match find_keyword(word) {
             Some(HintKeyword::Colour(colour)) => Some(colour),
             _ => None,
-        });
+        }
+    });
     others.chain([colour]).collect::<BTreeSet<_>>().len() >= LEGEND_COLOURS_MIN
 }
 
@@ -153,15 +160,15 @@ fn is_discussed(context: TermContext<'_>) -> bool {
     let before = context.sentence_before();
     let after = context.sentence_after();
     let points_here =
-        words(after).any(|word| ["this", "below", "following"].iter().any(|it| it.eq_ignore_ascii_case(word)));
-    let mut following = words(after);
+        split_words(after).any(|word| ["this", "below", "following"].iter().any(|it| it.eq_ignore_ascii_case(word)));
+    let mut following = split_words(after);
     let is_general = match (following.next(), following.next()) {
         _ if points_here => return false,
-        (Some(verb), _) if is(verb, ContextWord::Means) => return true,
-        (Some(noun), Some(verb)) => is(noun, ContextWord::Document) && is(verb, ContextWord::Modal),
+        (Some(verb), _) if is_in_class(verb, ContextWord::Means) => return true,
+        (Some(noun), Some(verb)) => is_in_class(noun, ContextWord::Document) && is_in_class(verb, ContextWord::Modal),
         _ => false,
     };
-    (is_general || words(before).any(|word| is(word, ContextWord::Discussion)))
+    (is_general || split_words(before).any(|word| is_in_class(word, ContextWord::Discussion)))
         && !has_identifier(before)
         && !has_identifier(after)
 }
@@ -173,6 +180,6 @@ fn is_defined(text: &str, context: TermContext<'_>, colour: Tlp, end: usize) -> 
     }
     let following = slice(text, end..text.floor_char_boundary(end + DEFINITION_REACH));
     let definition = following.split("TLP").next().unwrap_or_default();
-    words(definition).any(|word| is(word, ContextWord::Definition))
+    split_words(definition).any(|word| is_in_class(word, ContextWord::Definition))
         && (colour < Tlp::Amber || !has_identifier(definition))
 }

@@ -24,9 +24,9 @@ use cresset_protocol::object::marking::{Pap, Tlp};
 pub use names::{FieldKind, colour, field_kind, names_victim};
 pub(crate) use pass::FIELD;
 pub use pass::{Fingerprint, SignVerdict, fingerprint, restrict};
-pub(crate) use quotation::names_quotation;
+pub(crate) use quotation::is_quotation_header;
 pub use text::{by_line, in_cell, in_field, in_text};
-pub(crate) use text::{by_line_of_list, in_list_cell, is_only_signs, without_signs};
+pub(crate) use text::{find_in_list_cell, find_in_list_lines, is_only_signs, remove_sign_words};
 
 use crate::values::labelling::Label;
 
@@ -78,31 +78,31 @@ impl RestrictionSigns {
     }
 
     /// The clear restriction hints as labels.
-    pub(crate) fn labels(self) -> Vec<Label<'static>> {
+    pub(crate) fn to_labels(self) -> Vec<Label<'static>> {
         let floor = if self.tlp > self.label { self.tlp.map(Label::AtLeast) } else { None };
         let chatham_house = self.chatham_house.then_some(Label::ChathamHouse);
         [self.label.map(Label::Tlp), floor, self.pap.map(Label::Pap), chatham_house].into_iter().flatten().collect()
     }
 
     /// The clear restriction hints as labels that only restrict.
-    pub(crate) fn restrictions(self) -> Vec<Label<'static>> {
-        Self { label: None, pap: self.pap.filter(|pap| *pap >= Pap::Amber), ..self }.labels()
+    pub(crate) fn to_restricting_labels(self) -> Vec<Label<'static>> {
+        Self { label: None, pap: self.pap.filter(|pap| *pap >= Pap::Amber), ..self }.to_labels()
     }
 
-    fn labelled(tlp: Tlp) -> Self {
-        Self { label: Some(tlp), ..Self::stating(tlp) }
+    fn from_label(tlp: Tlp) -> Self {
+        Self { label: Some(tlp), ..Self::from_stated_tlp(tlp) }
     }
 
-    fn stating(tlp: Tlp) -> Self {
+    fn from_stated_tlp(tlp: Tlp) -> Self {
         Self { tlp: Some(tlp), ..Self::default() }
     }
 
-    fn suspecting(tlp: Tlp) -> Self {
+    fn from_suspected_tlp(tlp: Tlp) -> Self {
         Self { suspected: Some(tlp).filter(|tlp| *tlp > Tlp::Clear), ..Self::default() }
     }
 
     /// PAP has the colours of TLP, without AMBER+STRICT.
-    fn of_pap(colour: Tlp) -> Self {
+    fn from_pap_colour(colour: Tlp) -> Self {
         let pap = match colour {
             Tlp::Clear => Pap::Clear,
             Tlp::Green => Pap::Green,

@@ -4,8 +4,8 @@ use cresset_protocol::object::marking::Tlp;
 
 use super::RestrictionSigns;
 use super::context::TermContext;
-use super::vocabulary::{ContextWord, HintKeyword, colour_at, is, term, term_at};
-use super::words::{fold, is_letter, next_word, slice, words};
+use super::vocabulary::{ContextWord, HintKeyword, find_colour_at, find_keyword, find_term_at, is_in_class};
+use super::words::{fold_text, is_letter, next_word, slice, split_words};
 
 /// Longer texts are not names.
 const NAME_BYTES_MAX: usize = 200;
@@ -25,18 +25,18 @@ pub enum FieldKind {
 
 /// Classifies a field name, ignoring case and separators.
 pub fn field_kind(name: &str) -> Option<FieldKind> {
-    let spaced = spaced(name)?;
+    let spaced = normalise_name(name)?;
     let mut kind = None;
     let mut at = 0;
     // The last word that is not a filler decides: `tlp_url` and `classification.type` are about something else.
     while let Some(word) = next_word(&spaced, at) {
-        let found = term_at(&spaced, &word);
+        let found = find_term_at(&spaced, &word);
         at = found.map_or(word.end, |(_, end)| end);
         kind = match found {
             Some((HintKeyword::Tlp, _)) => Some(FieldKind::Tlp),
             Some((HintKeyword::Pap, _)) => Some(FieldKind::Pap),
             Some((HintKeyword::Handling, _)) => kind.or(Some(FieldKind::Handling)),
-            _ if kind.is_some() && is(slice(&spaced, word), ContextWord::Filler) => kind,
+            _ if kind.is_some() && is_in_class(slice(&spaced, word), ContextWord::Filler) => kind,
             _ => None,
         };
     }
@@ -46,24 +46,29 @@ pub fn field_kind(name: &str) -> Option<FieldKind> {
 /// Whether a name or heading denotes victims: `Victim IP`, `Betroffener`, "Affected hosts:", but not "Domains that lure victims".
 pub fn names_victim(name: &str) -> bool {
     let name = name.split(['(', ':']).find(|part| part.contains(char::is_alphabetic)).unwrap_or_default().trim();
-    let Some(spaced) = spaced(name) else { return false };
-    let is_victim = |word: &str| term(word) == Some(HintKeyword::Victim);
-    let is_subject = |word: &str| is(word, ContextWord::Subject) || word.bytes().all(|byte| byte.is_ascii_digit());
-    let mut others = words(&spaced).filter(|word| !is_subject(word)).peekable();
+    let Some(spaced) = normalise_name(name) else { return false };
+    let is_victim = |word: &str| find_keyword(word) == Some(HintKeyword::Victim);
+    let is_subject =
+        |word: &str| is_in_class(word, ContextWord::Subject) || word.bytes().all(|byte| byte.is_ascii_digit());
+    let mut others = split_words(&spaced).filter(|word| !is_subject(word)).peekable();
     match others.peek().copied() {
         None => false,
         // "Offer" means victim in Danish and Swedish, but is more often the English word.
         Some(word) if word.eq_ignore_ascii_case("offer") => others.count() == 1,
         Some(word) if is_victim(word) => true,
         // A key such as `x_acme_victim`.
-        _ if !name.contains(' ') && words(&spaced).any(|it| is_victim(it) && !it.eq_ignore_ascii_case("offer")) => true,
-        _ => others.all(|word| is(word, ContextWord::Target)),
+        _ if !name.contains(' ')
+            && split_words(&spaced).any(|it| is_victim(it) && !it.eq_ignore_ascii_case("offer")) =>
+        {
+            true
+        }
+        _ => others.all(|word| is_in_class(word, ContextWord::Target)),
     }
 }
 
 /// The colour that a value consists of: `green`, `TLP:AMBER-STRICT`, `tlp.red`, `ROT`.
 pub fn colour(value: &str) -> Option<Tlp> {
-    let value = fold(Some(value).filter(|value| value.len() <= NAME_BYTES_MAX)?);
+    let value = fold_text(Some(value).filter(|value| value.len() <= NAME_BYTES_MAX)?);
     let (colour, end) = leading_colour(&value)?;
     next_word(&value, end).is_none().then_some(colour)
 }
@@ -71,38 +76,40 @@ pub fn colour(value: &str) -> Option<Tlp> {
 /// The colour that a folded value begins with, after `TLP` or `PAP` if that is there, and where it ends.
 fn leading_colour(value: &str) -> Option<(Tlp, usize)> {
     let mut word = next_word(value, 0)?;
-    match term_at(value, &word)? {
+    match find_term_at(value, &word)? {
         (HintKeyword::Tlp | HintKeyword::Pap, end) => word = next_word(value, end)?,
         (HintKeyword::Joined, _) => word.start += "tlp".len(),
         _ => {}
     }
-    colour_at(value, &word)
+    find_colour_at(value, &word)
 }
 
 /// The restriction hints in a folded value, given the kind of its field.
-pub(super) fn of_value(kind: FieldKind, value: &str) -> RestrictionSigns {
-    let is_empty = words(value).all(|word| is(word, ContextWord::Nothing));
+pub(super) fn find_signs_in_value(kind: FieldKind, value: &str) -> RestrictionSigns {
+    let is_empty = split_words(value).all(|word| is_in_class(word, ContextWord::Nothing));
 
     // "Amber (members only)" is a colour, and "Red Hat" is not.
     let is_whole =
-        |end: &usize| TermContext::of(value, 0..*end).next_word().is_none_or(|word| word.eq_ignore_ascii_case("only"));
+        |end: &usize| TermContext::new(value, 0..*end).next_word().is_none_or(|word| word.eq_ignore_ascii_case("only"));
     let colour = leading_colour(value).filter(|(_, end)| is_whole(end)).map(|(colour, _)| colour);
 
     match (kind, colour) {
         (FieldKind::Victim, _) => RestrictionSigns { victim: !is_empty, ..RestrictionSigns::default() },
-        (FieldKind::Tlp, Some(colour)) => RestrictionSigns::labelled(colour),
-        (FieldKind::Pap, Some(colour)) => RestrictionSigns::of_pap(colour),
-        (FieldKind::Handling, Some(colour)) => RestrictionSigns::stating(colour),
+        (FieldKind::Tlp, Some(colour)) => RestrictionSigns::from_label(colour),
+        (FieldKind::Pap, Some(colour)) => RestrictionSigns::from_pap_colour(colour),
+        (FieldKind::Handling, Some(colour)) => RestrictionSigns::from_stated_tlp(colour),
 
         // A label field that is filled but has no colour may mean the strictest level.
         (FieldKind::Tlp | FieldKind::Pap, None) if is_empty => RestrictionSigns::default(),
-        (FieldKind::Tlp, None) => RestrictionSigns::suspecting(Tlp::Red),
-        (FieldKind::Pap, None) => RestrictionSigns::of_pap(Tlp::Red),
+        (FieldKind::Tlp, None) => RestrictionSigns::from_suspected_tlp(Tlp::Red),
+        (FieldKind::Pap, None) => RestrictionSigns::from_pap_colour(Tlp::Red),
         (FieldKind::Handling, None) => {
-            let first = next_word(value, 0).and_then(|word| term_at(value, &word));
+            let first = next_word(value, 0).and_then(|word| find_term_at(value, &word));
             match first {
-                Some((HintKeyword::Request(tlp) | HintKeyword::Stamp(tlp), _)) => RestrictionSigns::suspecting(tlp),
-                Some((HintKeyword::WeakStamp(tlp), end)) if is_whole(&end) => RestrictionSigns::suspecting(tlp),
+                Some((HintKeyword::Request(tlp) | HintKeyword::Stamp(tlp), _)) => {
+                    RestrictionSigns::from_suspected_tlp(tlp)
+                }
+                Some((HintKeyword::WeakStamp(tlp), end)) if is_whole(&end) => RestrictionSigns::from_suspected_tlp(tlp),
                 _ => RestrictionSigns::default(),
             }
         }
@@ -110,25 +117,26 @@ pub(super) fn of_value(kind: FieldKind, value: &str) -> RestrictionSigns {
 }
 
 /// The restriction hints in a boolean field: `confidential = true`, `x_do_not_share: yes`, `shareable: false`.
-pub(super) fn of_flag(name: &str, value: &str) -> RestrictionSigns {
+pub(super) fn find_signs_in_flag(name: &str, value: &str) -> RestrictionSigns {
     let value = value.trim_matches(|c| !is_letter(c));
-    let is_set = is(value, ContextWord::Yes);
-    let is_cleared = is(value, ContextWord::No);
+    let is_set = is_in_class(value, ContextWord::Yes);
+    let is_cleared = is_in_class(value, ContextWord::No);
     if !is_set && !is_cleared {
         return RestrictionSigns::default();
     }
-    let Some(spaced) = spaced(name) else { return RestrictionSigns::default() };
+    let Some(spaced) = normalise_name(name) else { return RestrictionSigns::default() };
 
     // The term that ends the name decides.
     let starts = std::iter::successors(next_word(&spaced, 0), |word| next_word(&spaced, word.end));
-    let mut last =
-        starts.filter_map(|word| Some((term_at(&spaced, &word)?, word))).filter(|((_, end), _)| *end == spaced.len());
+    let mut last = starts
+        .filter_map(|word| Some((find_term_at(&spaced, &word)?, word)))
+        .filter(|((_, end), _)| *end == spaced.len());
     match last.next() {
         Some(((HintKeyword::Request(tlp) | HintKeyword::Stamp(tlp), _), _)) if is_set => {
-            RestrictionSigns::suspecting(tlp)
+            RestrictionSigns::from_suspected_tlp(tlp)
         }
         Some(((HintKeyword::Handling, _), word)) if is_cleared && is_permission(slice(&spaced, word.clone())) => {
-            RestrictionSigns::suspecting(Tlp::Amber)
+            RestrictionSigns::from_suspected_tlp(Tlp::Amber)
         }
         _ => RestrictionSigns::default(),
     }
@@ -141,10 +149,10 @@ fn is_permission(word: &str) -> bool {
 }
 
 /// A folded name with one space between its words, also those of `camelCase` and `TLPLevel`.
-fn spaced(name: &str) -> Option<String> {
-    let name = fold(Some(name).filter(|name| name.len() <= NAME_BYTES_MAX)?);
+fn normalise_name(name: &str) -> Option<String> {
+    let name = fold_text(Some(name).filter(|name| name.len() <= NAME_BYTES_MAX)?);
     let mut spaced = String::with_capacity(name.len() + 4);
-    for word in words(&name) {
+    for word in split_words(&name) {
         if !spaced.is_empty() {
             spaced.push(' ');
         }

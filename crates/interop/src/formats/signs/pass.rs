@@ -13,7 +13,7 @@ use super::RestrictionSigns;
 use super::findings::{RestrictionFinding, RestrictionScanner};
 use crate::formats::format::{Format, ParseError, ParsedObject, Warning};
 use crate::values::json::keys;
-use crate::values::labelling::{no_limits, printable};
+use crate::values::labelling::{escape_for_display, no_limits};
 pub use crate::values::warning::Fingerprint;
 
 /// Maximum number of individual warnings about restriction hints and withheld fields.
@@ -58,7 +58,7 @@ fn sign_id(unit_fingerprint: Fingerprint, element: &[PathStep], text: &str) -> F
 }
 
 /// The outermost list element on a path that has no UUID, if any. Its index is not a stable identity.
-fn unidentified(element: &[PathStep]) -> Option<&[PathStep]> {
+fn find_element_without_uuid(element: &[PathStep]) -> Option<&[PathStep]> {
     let start = element.iter().rposition(|step| matches!(step, PathStep::Uuid(_))).unwrap_or(0);
     let member = element.iter().skip(start).position(|step| matches!(step, PathStep::Ordinal(_)))?;
     element.get(..=start + member)
@@ -80,7 +80,7 @@ pub fn restrict(
     // A victim notification is expected to name victims, and its recipients are already limited.
     let names_victims = parsed.object.kind == ObjectKind::VictimNotification;
     for (number, unit) in parsed.object.units.iter().enumerate() {
-        let (findings, victims) = scanner.read(&unit);
+        let (findings, victims) = scanner.scan_unit(&unit);
         let is_known_victim = names_victims || unit.marking.identifier_role == Some(IdentifierRole::Victim);
         pass.add_findings(schema, &unit, findings, is_known_victim);
 
@@ -90,17 +90,17 @@ pub fn restrict(
         }
         split_fields.extend(format.unknown_fields(&unit).into_iter().map(|index| (index, SplitReason::Unknown)));
         if !split_fields.is_empty() {
-            pass.apart.insert(number, split_fields);
+            pass.fields_to_split.insert(number, split_fields);
         }
     }
-    if pass.governing.is_empty() && pass.apart.is_empty() {
+    if pass.findings_by_element.is_empty() && pass.fields_to_split.is_empty() {
         return Ok(());
     }
 
     // A hint can apply to units before its own, so markings change only once all are scanned.
     let object = &mut parsed.object;
     pass.bind_to_content(schema, &object.units);
-    object.units = pass.apply(std::mem::take(&mut object.units))?;
+    object.units = pass.restrict_units(std::mem::take(&mut object.units))?;
     if let Some(container) = object.units.first() {
         object.marking = object.marking.merge(&container.marking);
     }
@@ -132,9 +132,9 @@ struct ElementFindings {
 
 struct RestrictionPass<'v> {
     verdicts: &'v BTreeMap<Fingerprint, SignVerdict>,
-    governing: HashMap<Vec<PathStep>, ElementFindings>,
+    findings_by_element: HashMap<Vec<PathStep>, ElementFindings>,
     /// The fields to split off, by unit index and field index.
-    apart: HashMap<usize, BTreeMap<usize, SplitReason>>,
+    fields_to_split: HashMap<usize, BTreeMap<usize, SplitReason>>,
     open: BTreeSet<Fingerprint>,
     answered: BTreeSet<Fingerprint>,
     warnings: Vec<Warning>,
@@ -144,8 +144,8 @@ impl<'v> RestrictionPass<'v> {
     fn new(verdicts: &'v BTreeMap<Fingerprint, SignVerdict>) -> Self {
         Self {
             verdicts,
-            governing: HashMap::new(),
-            apart: HashMap::new(),
+            findings_by_element: HashMap::new(),
+            fields_to_split: HashMap::new(),
             open: BTreeSet::new(),
             answered: BTreeSet::new(),
             warnings: Vec::new(),
@@ -169,15 +169,19 @@ impl<'v> RestrictionPass<'v> {
             finding.signs.victim &= !is_known_victim;
             let text = unit.attributes.get(finding.field).map_or("", |field| field.value.as_str());
             let id = sign_id(unit_fingerprint, &finding.element, text);
-            let place = format!("`{}` of a unit of type `{}`", printable(&finding.key), printable(&unit.type_name));
+            let place = format!(
+                "`{}` of a unit of type `{}`",
+                escape_for_display(&finding.key),
+                escape_for_display(&unit.type_name)
+            );
             let element = std::mem::take(&mut finding.element);
-            self.governing.entry(element).or_default().findings.push((finding, id, place));
+            self.findings_by_element.entry(element).or_default().findings.push((finding, id, place));
         }
     }
 
     /// Hashes the content of elements without a UUID into their sign ids, so that a verdict cannot apply to another element.
     fn bind_to_content(&mut self, schema: &dyn Schema, units: &Units) {
-        let elements = self.governing.keys().filter_map(|element| unidentified(element));
+        let elements = self.findings_by_element.keys().filter_map(|element| find_element_without_uuid(element));
         let mut contents: HashMap<Vec<PathStep>, Sha256> =
             elements.map(|element| (element.to_vec(), Sha256::new())).collect();
         if contents.is_empty() {
@@ -195,8 +199,10 @@ impl<'v> RestrictionPass<'v> {
             }
         }
 
-        for (element, governing) in &mut self.governing {
-            let Some(content) = unidentified(element).and_then(|element| contents.get(element)) else { continue };
+        for (element, governing) in &mut self.findings_by_element {
+            let Some(content) = find_element_without_uuid(element).and_then(|element| contents.get(element)) else {
+                continue;
+            };
             for (_, id, _) in &mut governing.findings {
                 *id = content.clone().chain_update(*id).finalize().first_chunk().copied().unwrap_or_default();
             }
@@ -204,7 +210,7 @@ impl<'v> RestrictionPass<'v> {
     }
 
     /// Merges into each unit's marking the limits of all elements around it, and splits off its restricted fields.
-    fn apply(&mut self, units: Units) -> Result<Units, MarkingError> {
+    fn restrict_units(&mut self, units: Units) -> Result<Units, MarkingError> {
         let mut restricted = Units::default();
         for (number, mut unit) in units.into_iter().enumerate() {
             let is_container = number == 0;
@@ -216,12 +222,12 @@ impl<'v> RestrictionPass<'v> {
             // Compare with the marking as parsed, so that a parent's pending review does not hide a restriction in this element.
             let stated = unit.marking.clone();
             for element in (0..=path.len()).filter_map(|length| path.get(..length)) {
-                if let Some(limit) = self.limit(element, &stated)? {
+                if let Some(limit) = self.compute_element_limit(element, &stated)? {
                     unit.marking = unit.marking.merge(&limit);
                 }
             }
 
-            let split_units = self.cut_off(number, &mut unit)?;
+            let split_units = self.split_off_fields(number, &mut unit)?;
             let remainder = if is_container || !unit.attributes.is_empty() { Some(unit) } else { None };
             restricted.extend(remainder.into_iter().chain(split_units));
         }
@@ -229,11 +235,15 @@ impl<'v> RestrictionPass<'v> {
     }
 
     /// The additional marking that restrictions found in text impose on an element.
-    fn limit(&mut self, element: &[PathStep], stated: &Marking) -> Result<Option<Marking>, MarkingError> {
-        let Some(governing) = self.governing.get_mut(element) else { return Ok(None) };
+    fn compute_element_limit(
+        &mut self,
+        element: &[PathStep],
+        stated: &Marking,
+    ) -> Result<Option<Marking>, MarkingError> {
+        let Some(governing) = self.findings_by_element.get_mut(element) else { return Ok(None) };
         let mut limit = governing.limit.clone();
         for (finding, id, place) in std::mem::take(&mut governing.findings) {
-            let Some(rules) = self.decide(&finding, id, stated) else { continue };
+            let Some(rules) = self.decide_handling(&finding, id, stated) else { continue };
             let own = Marking::stated(rules)?;
             let sign = describe(finding.signs);
             let is_whole = element.is_empty();
@@ -242,14 +252,19 @@ impl<'v> RestrictionPass<'v> {
             limit = Some(limit.map_or(own.clone(), |limit| limit.merge(&own)));
         }
 
-        if let Some(governing) = self.governing.get_mut(element) {
+        if let Some(governing) = self.findings_by_element.get_mut(element) {
             governing.limit.clone_from(&limit);
         }
         Ok(limit)
     }
 
     /// What one finding does to an element; `None` if it changes nothing.
-    fn decide(&mut self, finding: &RestrictionFinding, id: Fingerprint, stated: &Marking) -> Option<HandlingRules> {
+    fn decide_handling(
+        &mut self,
+        finding: &RestrictionFinding,
+        id: Fingerprint,
+        stated: &Marking,
+    ) -> Option<HandlingRules> {
         let signs = finding.signs;
         // A stricter TLP in the text of a labelled element may be a quotation, so a reviewer must decide.
         let contradicts = signs.tlp > Some(stated.tlp) && !finding.is_label && !stated.tlp_is_default;
@@ -290,8 +305,8 @@ impl<'v> RestrictionPass<'v> {
     }
 
     /// Moves victim fields and unknown fields into separate, restricted units.
-    fn cut_off(&mut self, number: usize, unit: &mut Unit) -> Result<Vec<Unit>, MarkingError> {
-        let Some(reasons) = self.apart.remove(&number) else { return Ok(Vec::new()) };
+    fn split_off_fields(&mut self, number: usize, unit: &mut Unit) -> Result<Vec<Unit>, MarkingError> {
+        let Some(reasons) = self.fields_to_split.remove(&number) else { return Ok(Vec::new()) };
 
         let mut victims = Vec::new();
         let mut unknown = Vec::new();
@@ -302,7 +317,7 @@ impl<'v> RestrictionPass<'v> {
             };
 
             let custom = keys(&field).find(|key| key.starts_with("x_"));
-            let name = printable(custom.or(keys(&field).next_back()).unwrap_or_default());
+            let name = escape_for_display(custom.or(keys(&field).next_back()).unwrap_or_default());
             let is_victim = *reason == SplitReason::Victim;
             self.warn(Warning::FieldStaysHome { field: name, is_victim });
             if is_victim { victims.push(field) } else { unknown.push(field) }

@@ -2,8 +2,8 @@
 
 use super::context::TermContext;
 use super::vocabulary::ContextWord::{Fake, Lure, MailSubject, Medium, Says, Wording, Your};
-use super::vocabulary::{is, is_any};
-use super::words::{fold, words};
+use super::vocabulary::{is_in_any_class, is_in_class};
+use super::words::{fold_text, split_words};
 
 /// Whether a term is quoted from a lure. `is_field` says that the text is one field or cell: in a longer text, `Subject:` may be
 /// the text's own.
@@ -13,46 +13,48 @@ pub(super) fn is_quoted_lure(context: TermContext<'_>, is_field: bool) -> bool {
         let introduction = before.rsplit_once('"').map_or("", |(introduction, _)| introduction);
         // After a separator, the quotation mark is that of a CSV cell.
         let clause = introduction.rsplit([',', '\t', '|']).next().unwrap_or_default();
-        if words(clause).any(|word| is(word, Lure)) || introduces(clause, is_field) {
+        if split_words(clause).any(|word| is_in_class(word, Lure)) || introduces_quotation(clause, is_field) {
             return true;
         }
     }
     if context.is_followed_by_document() {
         return false;
     }
-    let follows_key = before.split_once(':').is_some_and(|(key, text)| introduces(key, is_field) && is_unbroken(text));
-    follows_key || reports_speech(context.clause_before())
+    let follows_key = before
+        .split_once(':')
+        .is_some_and(|(key, text)| introduces_quotation(key, is_field) && is_unbroken_quotation(text));
+    follows_key || is_reported_speech(context.clause_before())
 }
 
 /// Whether the name of a column says that its cells quote a lure: `Subject`, `Page title`.
-pub(crate) fn names_quotation(name: &str) -> bool {
-    introduces(&fold(name).replace('_', " "), true)
+pub(crate) fn is_quotation_header(name: &str) -> bool {
+    introduces_quotation(&fold_text(name).replace('_', " "), true)
 }
 
-fn introduces(key: &str, is_field: bool) -> bool {
-    let mut backwards = words(key).rev();
+fn introduces_quotation(key: &str, is_field: bool) -> bool {
+    let mut backwards = split_words(key).rev();
     let Some(last) = backwards.next() else { return false };
-    let is_qualified = backwards.next().is_some_and(|word| is_any(word, &[Lure, Fake, Medium]));
-    is(last, Lure)
-        || is(last, MailSubject) && (is_field || words(key).any(is_deceptive))
-        || is(last, Wording) && is_qualified && (is_field || words(key).any(is_deceptive))
-        || reports_speech(key)
+    let is_qualified = backwards.next().is_some_and(|word| is_in_any_class(word, &[Lure, Fake, Medium]));
+    is_in_class(last, Lure)
+        || is_in_class(last, MailSubject) && (is_field || split_words(key).any(is_deceptive))
+        || is_in_class(last, Wording) && is_qualified && (is_field || split_words(key).any(is_deceptive))
+        || is_reported_speech(key)
 }
 
 /// "Fake portal says", but not "Phishing victim says".
-fn reports_speech(clause: &str) -> bool {
-    let mut backwards = words(clause).rev();
-    backwards.next().is_some_and(|verb| is(verb, Says))
-        && backwards.next().is_some_and(|noun| is_any(noun, &[Lure, Medium, Wording]))
-        && words(clause).any(is_deceptive)
+fn is_reported_speech(clause: &str) -> bool {
+    let mut backwards = split_words(clause).rev();
+    backwards.next().is_some_and(|verb| is_in_class(verb, Says))
+        && backwards.next().is_some_and(|noun| is_in_any_class(noun, &[Lure, Medium, Wording]))
+        && split_words(clause).any(is_deceptive)
 }
 
 fn is_deceptive(word: &str) -> bool {
-    is(word, Lure) || is(word, Fake)
+    is_in_class(word, Lure) || is_in_class(word, Fake)
 }
 
 /// Whether an unmarked quotation continues to the end of `text`. A comma ends it, unless the text addresses the target.
-fn is_unbroken(text: &str) -> bool {
-    let addresses_target = words(text).any(|word| is(word, Your));
+fn is_unbroken_quotation(text: &str) -> bool {
+    let addresses_target = split_words(text).any(|word| is_in_class(word, Your));
     !text.contains(['"', '(', '|', '\t', '#']) && !text.contains(" - ") && (addresses_target || !text.contains(','))
 }

@@ -5,28 +5,28 @@ use cresset_protocol::object::marking::Tlp;
 use super::RestrictionSigns;
 use super::context::{StatementSubject, TermContext};
 use super::names::names_victim;
-use super::vocabulary::{ContextWord, HintKeyword, is};
-use super::words::{has_identifier, is_in_capitals, is_letter, words};
+use super::vocabulary::{ContextWord, HintKeyword, is_in_class};
+use super::words::{has_identifier, is_in_capitals, is_letter, split_words};
 
 /// Maximum words after a request such as "do not share" that are searched for its audience.
 const AUDIENCE_WORDS_MAX: usize = 5;
 
 /// Reads a request ("do not share") or stamp ("confidential"). `is_whole` means that the text has nothing else.
-pub(super) fn read(
+pub(super) fn read_request_or_stamp(
     term: HintKeyword,
     context: TermContext<'_>,
     is_whole: bool,
     is_in_list: bool,
 ) -> Option<RestrictionSigns> {
     // A word in a URL, a search string or a file name says nothing about this text.
-    let is_phrase = words(context.term).nth(1).is_some();
+    let is_phrase = split_words(context.term).nth(1).is_some();
     let is_quoted = context.before.ends_with(['"', '\'']) && context.after.starts_with(['"', '\'']);
-    if context.is_in_url() || is_searched_for(context) || !is_phrase && (is_quoted || context.is_glued()) {
+    if context.is_in_url() || is_in_yara_string(context) || !is_phrase && (is_quoted || context.is_part_of_name()) {
         return None;
     }
 
     // The term restricts if it stands where a marking would, or if a sentence applies it to this text.
-    let subject = context.subject();
+    let subject = context.find_subject();
     let ends = context.ends_clause();
     let continues = has_continuation(context);
     let (tlp, is_marking) = match term {
@@ -47,23 +47,26 @@ pub(super) fn read(
     }
 
     // "Do not share publicly" still allows sharing within the community.
-    let names_public =
-        words(context.sentence_after()).take(AUDIENCE_WORDS_MAX).any(|word| is(word, ContextWord::Public));
+    let names_public = split_words(context.sentence_after())
+        .take(AUDIENCE_WORDS_MAX)
+        .any(|word| is_in_class(word, ContextWord::Public));
     let takes_audience = continues || (is_mid_sentence && !ends && tlp < Tlp::Red);
     let level = if names_public && takes_audience { Tlp::Green } else { tlp };
 
     let is_about_document = subject == Some(StatementSubject::Document) || context.is_followed_by_document();
-    Some(RestrictionSigns { is_about_document, ..RestrictionSigns::suspecting(level) })
+    Some(RestrictionSigns { is_about_document, ..RestrictionSigns::from_suspected_tlp(level) })
 }
 
 /// Whether nothing but words such as "please" and "strictly" precede the term in its clause.
 fn leads_clause(context: TermContext<'_>) -> bool {
-    words(context.clause_before()).all(|word| is(word, ContextWord::Lead))
+    split_words(context.clause_before()).all(|word| is_in_class(word, ContextWord::Lead))
 }
 
 /// Whether a word such as "outside" or "this" follows the term.
 fn has_continuation(context: TermContext<'_>) -> bool {
-    context.next_word().is_some_and(|word| is(word, ContextWord::Continuation) || is(word, ContextWord::This))
+    context
+        .next_word()
+        .is_some_and(|word| is_in_class(word, ContextWord::Continuation) || is_in_class(word, ContextWord::This))
 }
 
 /// Whether a phrase such as "for internal use only" is used as a stamp.
@@ -75,13 +78,13 @@ fn is_phrase_stamp(context: TermContext<'_>) -> bool {
 /// Whether one word is used as a stamp: "Example Corp Confidential", "strictly confidential", "Confidential report".
 fn is_word_stamp(context: TermContext<'_>) -> bool {
     let is_capitalised = |word: &str| !word.starts_with(|first: char| first.is_ascii_lowercase());
-    let is_heading = is_capitalised(context.term) && words(context.clause_before()).all(is_capitalised);
+    let is_heading = is_capitalised(context.term) && split_words(context.clause_before()).all(is_capitalised);
     let is_stressed =
         leads_clause(context) && !context.begins_clause() && context.sentence_before() == context.clause_before();
 
-    let mut rest = words(context.sentence_after());
+    let mut rest = split_words(context.sentence_after());
     let is_title =
-        is_heading && rest.next().is_some_and(|word| is(word, ContextWord::Document)) && rest.next().is_none();
+        is_heading && rest.next().is_some_and(|word| is_in_class(word, ContextWord::Document)) && rest.next().is_none();
     is_title || (context.ends_clause() && (is_heading || is_stressed || is_in_capitals(context.term)))
 }
 
@@ -95,23 +98,26 @@ fn is_weak_stamp(context: TermContext<'_>, subject: Option<StatementSubject>) ->
 
 /// Whether a term in a sentence is a restriction, unlike in "steals confidential data" or "the families do not share code".
 fn restricts_in_sentence(term: HintKeyword, context: TermContext<'_>, is_phrase: bool) -> bool {
-    let previous = words(context.clause_before()).next_back();
+    let previous = split_words(context.clause_before()).next_back();
     // "TLP:RED means named recipients only" explains a label.
-    if words(context.clause_before()).rev().take(2).any(|word| is(word, ContextWord::Means))
+    if split_words(context.clause_before()).rev().take(2).any(|word| is_in_class(word, ContextWord::Means))
         && context.sentence_before().contains("TLP")
     {
         return false;
     }
 
     let object = if matches!(term, HintKeyword::Request(_)) { context.next_word() } else { previous };
-    let is_predicate = previous.is_some_and(|word| is(word, ContextWord::Link) && word != "a" && word != "and")
+    let is_predicate = previous
+        .is_some_and(|word| is_in_class(word, ContextWord::Link) && word != "a" && word != "and")
         || context.ends_clause() && !context.after.starts_with(',');
     let is_specific = is_phrase || term != HintKeyword::Stamp(Tlp::Amber);
-    (is_specific || is_predicate) && !context.is_glued() && !object.is_some_and(|word| is(word, ContextWord::Unrelated))
+    (is_specific || is_predicate)
+        && !context.is_part_of_name()
+        && !object.is_some_and(|word| is_in_class(word, ContextWord::Unrelated))
 }
 
 /// Whether it is in a string that a YARA rule searches for, such as a line of a ransom note.
-fn is_searched_for(context: TermContext<'_>) -> bool {
+fn is_in_yara_string(context: TermContext<'_>) -> bool {
     let Some((_, string)) = context.before.rsplit_once('$') else { return false };
     let value = string.trim_start_matches(|c| is_letter(c) || c == '_').trim_start().strip_prefix('=');
     value.and_then(|value| value.trim_start().strip_prefix('"')).is_some_and(|inside| !inside.contains('"'))
@@ -130,7 +136,7 @@ pub(super) fn restricts_alone(colour: Tlp, written: &str) -> bool {
 
 /// Whether the word for a victim introduces one: "Victim: Example Ltd", "the victim is host.example". `below` is the next line.
 pub(super) fn introduces_victim(context: TermContext<'_>, below: &str) -> bool {
-    if context.is_in_url() || is_searched_for(context) {
+    if context.is_in_url() || is_in_yara_string(context) {
         return false;
     }
 
@@ -144,7 +150,8 @@ pub(super) fn introduces_victim(context: TermContext<'_>, below: &str) -> bool {
     let Some((name, value)) = context.sentence_after().split_once([':', '=']) else { return false };
     let value = if value.contains(is_letter) { value } else { below };
 
-    let is_heading = words(name.split('(').next().unwrap_or_default()).all(|word| is(word, ContextWord::Subject));
+    let is_heading =
+        split_words(name.split('(').next().unwrap_or_default()).all(|word| is_in_class(word, ContextWord::Subject));
     is_heading
         && names_victim(&[context.clause_before(), context.term].concat())
         && (is_victim_name(context.term, value) || value.split_whitespace().take(2).any(has_identifier))
@@ -155,6 +162,6 @@ fn is_victim_name(term: &str, value: &str) -> bool {
     // Reports list the countries and sectors of "victims", and name the organisation of a "victim".
     let is_singular = ["victim", "opfer", "betroffener", "victime"].iter().any(|word| word.eq_ignore_ascii_case(term));
     is_singular
-        && !words(value).all(|word| is(word, ContextWord::Generic))
-        && words(value).next().is_some_and(|word| word.starts_with(|c: char| c.is_ascii_uppercase()))
+        && !split_words(value).all(|word| is_in_class(word, ContextWord::Generic))
+        && split_words(value).next().is_some_and(|word| word.starts_with(|c: char| c.is_ascii_uppercase()))
 }

@@ -61,9 +61,9 @@ fn a_label_is_read_in_every_usual_spelling() {
 fn a_colour_labels_only_where_it_stands_alone() {
     let green =
         ["# TLP:GREEN", "Phishing wave, TLP GREEN", " * Sharing: TLP:green", "--- tlp-green ---", "(TLP:GREEN)"];
-    check(&green, |signs| signs.labels() == [Label::Tlp(Tlp::Green)]);
+    check(&green, |signs| signs.to_labels() == [Label::Tlp(Tlp::Green)]);
     check(&["this is not TLP:CLEAR", "parts are TLP:CLEAR elsewhere", "once PAP:GREEN applied"], |it| {
-        it.labels().is_empty()
+        it.to_labels().is_empty()
     });
 }
 
@@ -166,7 +166,7 @@ fn a_legend_hides_no_marking() {
     let marked = [&*format!("TLP:RED\n\n{LEGEND}"), &format!("{LEGEND}This report is TLP:RED."), &footer, sections];
     check(&marked, |signs| signs.tlp == Some(Tlp::Red));
     let lines = by_line(&format!("ä\n{LEGEND}a.example\nb.example TLP:AMBER\n"));
-    assert_eq!(Vec::from_iter(lines), [(6, RestrictionSigns::stating(Tlp::Amber))]);
+    assert_eq!(Vec::from_iter(lines), [(6, RestrictionSigns::from_stated_tlp(Tlp::Amber))]);
 }
 
 #[test]
@@ -196,9 +196,9 @@ fn victims_are_known_by_names_and_headings() {
 #[test]
 fn a_field_is_read_by_its_name() {
     for (name, value) in [("TLP-Stufe", "ROT"), ("extra.TLP", "RED"), ("tlpLevel", "tlp:red"), ("x_tlp.label", "Red")] {
-        assert_eq!(in_field(name, value), RestrictionSigns::labelled(Tlp::Red), "{name}");
+        assert_eq!(in_field(name, value), RestrictionSigns::from_label(Tlp::Red), "{name}");
     }
-    assert_eq!(in_field("Sharing", "Red - named recipients"), RestrictionSigns::stating(Tlp::Red));
+    assert_eq!(in_field("Sharing", "Red - named recipients"), RestrictionSigns::from_stated_tlp(Tlp::Red));
     assert_eq!(in_field("pap", "amber").pap, Some(Pap::Amber));
     for (name, value) in [("tlp", "3"), ("Einstufung", "intern"), ("x_do_not_share", "true"), ("shareable", "false")] {
         assert!(in_field(name, value).holds(Some(Tlp::Green)), "{name}");
@@ -213,7 +213,7 @@ fn a_field_is_read_by_its_name() {
 #[test]
 fn a_colour_alone_restricts_a_cell() {
     for cell in ["ROT", " red ", "a.example (red)", "a.example [RED]"] {
-        assert_eq!(in_cell(cell), RestrictionSigns::stating(Tlp::Red), "{cell}");
+        assert_eq!(in_cell(cell), RestrictionSigns::from_stated_tlp(Tlp::Red), "{cell}");
     }
     assert!(["Orange", "green", "red team"].iter().all(|cell| in_cell(cell).is_empty()));
     assert_eq!(

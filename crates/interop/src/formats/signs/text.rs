@@ -7,10 +7,10 @@ use cresset_protocol::object::marking::Tlp;
 
 use super::context::TermContext;
 use super::labels::{self, LEGEND_COLOURS_MIN, LabelMatch};
-use super::names::{FieldKind, colour, field_kind, of_flag, of_value};
+use super::names::{FieldKind, colour, field_kind, find_signs_in_flag, find_signs_in_value};
 use super::vocabulary::ContextWord::{Conjunction, Document, Filler, Lead, This};
-use super::vocabulary::{HintKeyword, colour_at, is, is_any, term_at};
-use super::words::{fold, has_identifier, is_in_capitals, is_letter, next_word, slice};
+use super::vocabulary::{HintKeyword, find_colour_at, find_term_at, is_in_any_class, is_in_class};
+use super::words::{fold_text, has_identifier, is_in_capitals, is_letter, next_word, slice};
 use super::{RestrictionSigns, quotation, stamps};
 
 /// Maximum length of the explanation after a label in a TLP legend.
@@ -31,22 +31,22 @@ struct ScanOptions {
 /// The restriction hints in a text of any length.
 pub fn in_text(text: &str) -> RestrictionSigns {
     let mut all = RestrictionSigns::default();
-    scan(&fold(text), ScanOptions::default(), &mut |_, signs| all = all.and(signs));
+    scan(&fold_text(text), ScanOptions::default(), &mut |_, signs| all = all.and(signs));
     all
 }
 
 /// The signs of each line that has any, by its number from 0. Unlike [`in_text`] on each line, it sees a legend of several lines.
 pub fn by_line(text: &str) -> BTreeMap<usize, RestrictionSigns> {
-    lines_with_signs(text, ScanOptions::default())
+    find_signs_by_line(text, ScanOptions::default())
 }
 
 /// As [`by_line`], and a restriction counts anywhere in a sentence.
-pub(crate) fn by_line_of_list(text: &str) -> BTreeMap<usize, RestrictionSigns> {
-    lines_with_signs(text, ScanOptions { is_cell: false, is_in_list: true })
+pub(crate) fn find_in_list_lines(text: &str) -> BTreeMap<usize, RestrictionSigns> {
+    find_signs_by_line(text, ScanOptions { is_cell: false, is_in_list: true })
 }
 
-fn lines_with_signs(text: &str, options: ScanOptions) -> BTreeMap<usize, RestrictionSigns> {
-    let text = fold(text);
+fn find_signs_by_line(text: &str, options: ScanOptions) -> BTreeMap<usize, RestrictionSigns> {
+    let text = fold_text(text);
     let mut lines = BTreeMap::<usize, RestrictionSigns>::new();
     let mut position = 0;
     let mut line = 0;
@@ -65,34 +65,34 @@ fn lines_with_signs(text: &str, options: ScanOptions) -> BTreeMap<usize, Restric
 
 /// The restriction hints in a cell of a table or a line of a list, where a colour restricts by itself: `ROT`, `host.example (red)`.
 pub fn in_cell(text: &str) -> RestrictionSigns {
-    cell_signs(text, false)
+    find_signs_in_cell(text, false)
 }
 
 /// As [`in_cell`], and a restriction counts anywhere in a sentence.
-pub(crate) fn in_list_cell(text: &str) -> RestrictionSigns {
-    cell_signs(text, true)
+pub(crate) fn find_in_list_cell(text: &str) -> RestrictionSigns {
+    find_signs_in_cell(text, true)
 }
 
-fn cell_signs(text: &str, is_in_list: bool) -> RestrictionSigns {
+fn find_signs_in_cell(text: &str, is_in_list: bool) -> RestrictionSigns {
     let alone = colour(text).filter(|colour| stamps::restricts_alone(*colour, text.trim()));
-    let mut all = alone.map(RestrictionSigns::stating).unwrap_or_default();
-    scan(&fold(text), ScanOptions { is_cell: true, is_in_list }, &mut |_, signs| all = all.and(signs));
+    let mut all = alone.map(RestrictionSigns::from_stated_tlp).unwrap_or_default();
+    scan(&fold_text(text), ScanOptions { is_cell: true, is_in_list }, &mut |_, signs| all = all.and(signs));
     all
 }
 
 /// The restriction hints in a field, by its name and its value.
 pub fn in_field(name: &str, value: &str) -> RestrictionSigns {
-    let by_name = field_kind(name).map(|kind| of_value(kind, &fold(value))).unwrap_or_default();
-    by_name.and(of_flag(name, value)).and(in_text(value))
+    let by_name = field_kind(name).map(|kind| find_signs_in_value(kind, &fold_text(value))).unwrap_or_default();
+    by_name.and(find_signs_in_flag(name, value)).and(in_text(value))
 }
 
 /// Whether a text has no word that could be content: "TLP:RED", "Classification: confidential, do not share".
 pub(crate) fn is_only_signs(text: &str) -> bool {
-    let text = fold(text);
+    let text = fold_text(text);
     let mut at = 0;
     while let Some(word) = next_word(&text, at) {
-        let is_glue = || is_any(slice(&text, word.clone()), &[Filler, Lead, Conjunction]);
-        at = match term_at(&text, &word) {
+        let is_glue = || is_in_any_class(slice(&text, word.clone()), &[Filler, Lead, Conjunction]);
+        at = match find_term_at(&text, &word) {
             Some((_, end)) => end,
             None if is_glue() => word.end,
             None => return false,
@@ -102,17 +102,17 @@ pub(crate) fn is_only_signs(text: &str) -> bool {
 }
 
 /// The folded words of a text that are not part of a label, a request or a stamp.
-pub(crate) fn without_signs(text: &str) -> String {
-    let text = fold(text);
+pub(crate) fn remove_sign_words(text: &str) -> String {
+    let text = fold_text(text);
     let mut others = Vec::new();
     let mut at = 0;
     while let Some(word) = next_word(&text, at) {
         // Words such as "internal" are restriction hints only by themselves.
-        let term =
-            term_at(&text, &word).filter(|(term, _)| !matches!(term, HintKeyword::WeakStamp(_) | HintKeyword::Victim));
+        let term = find_term_at(&text, &word)
+            .filter(|(term, _)| !matches!(term, HintKeyword::WeakStamp(_) | HintKeyword::Victim));
         at = term.map_or(word.end, |(_, end)| end);
         let word = slice(&text, word);
-        let is_glue = is_any(word, &[Filler, Conjunction, This, Document]);
+        let is_glue = is_in_any_class(word, &[Filler, Conjunction, This, Document]);
         if term.is_none() && !is_glue {
             others.push(word);
         }
@@ -154,7 +154,7 @@ fn scan(text: &str, options: ScanOptions, report: &mut dyn FnMut(usize, Restrict
 
     while let Some(word) = next_word(text, position) {
         position = word.end;
-        let Some((term, end)) = term_at(text, &word) else { continue };
+        let Some((term, end)) = find_term_at(text, &word) else { continue };
         let Some(hint) = read_hint(text, term, &word, end, options) else { continue };
         position = position.max(hint.end);
 
@@ -162,7 +162,7 @@ fn scan(text: &str, options: ScanOptions, report: &mut dyn FnMut(usize, Restrict
         let is_in_legend_entry = hint.defined.is_some()
             || (word.start < legend.until
                 && !hint.is_marking
-                && !TermContext::of(text, word.start..position).stands_out());
+                && !TermContext::new(text, word.start..position).is_alone_or_beside_identifier());
         if hint.defined.is_some() {
             legend.until = position + ENTRY_BYTES_MAX;
         }
@@ -196,10 +196,12 @@ fn read_hint(
             // In `TLPRED`, the colour begins inside the word.
             let scheme_end = if term == HintKeyword::Joined { word.start + "tlp".len() } else { end };
             let is_pap = slice(text, word.clone()).starts_with(['p', 'P']);
-            return labels::read(text, word.start..scheme_end, is_pap, options.is_in_list);
+            return labels::read_label(text, word.start..scheme_end, is_pap, options.is_in_list);
         }
         HintKeyword::Colour(_) => read_bracketed_colour(text, range, options)?,
-        HintKeyword::Handling => of_value(FieldKind::Handling, assigned(TermContext::of(text, range))?),
+        HintKeyword::Handling => {
+            find_signs_in_value(FieldKind::Handling, find_assigned_value(TermContext::new(text, range))?)
+        }
         HintKeyword::Victim => read_victim_mention(text, range),
         HintKeyword::Request(_) | HintKeyword::Stamp(_) | HintKeyword::WeakStamp(_) => {
             read_stamp_outside_lure(text, term, range, options)?
@@ -213,8 +215,8 @@ fn read_hint(
 }
 
 fn read_bracketed_colour(text: &str, range: Range<usize>, options: ScanOptions) -> Option<RestrictionSigns> {
-    let (colour, end) = colour_at(text, &range)?;
-    let context = TermContext::of(text, range.start..end);
+    let (colour, end) = find_colour_at(text, &range)?;
+    let context = TermContext::new(text, range.start..end);
     if !stamps::is_bracketed(context) || !stamps::restricts_alone(colour, context.term) {
         return None;
     }
@@ -223,9 +225,9 @@ fn read_bracketed_colour(text: &str, range: Range<usize>, options: ScanOptions) 
     let may_describe =
         !is_in_capitals(context.term) && context.before.contains(is_letter) && !has_identifier(context.before);
     if options.is_cell && !may_describe {
-        Some(RestrictionSigns::stating(colour))
+        Some(RestrictionSigns::from_stated_tlp(colour))
     } else if options.is_cell || is_in_capitals(context.term) {
-        Some(RestrictionSigns::suspecting(colour))
+        Some(RestrictionSigns::from_suspected_tlp(colour))
     } else {
         None
     }
@@ -234,7 +236,7 @@ fn read_bracketed_colour(text: &str, range: Range<usize>, options: ScanOptions) 
 fn read_victim_mention(text: &str, range: Range<usize>) -> RestrictionSigns {
     let following = slice(text, range.end..text.floor_char_boundary(range.end + BELOW_BYTES_MAX));
     let below = following.lines().skip(1).find(|line| line.contains(is_letter)).unwrap_or_default();
-    let victim = stamps::introduces_victim(TermContext::of(text, range), below);
+    let victim = stamps::introduces_victim(TermContext::new(text, range), below);
     RestrictionSigns { victim, ..RestrictionSigns::default() }
 }
 
@@ -244,9 +246,9 @@ fn read_stamp_outside_lure(
     range: Range<usize>,
     options: ScanOptions,
 ) -> Option<RestrictionSigns> {
-    let context = TermContext::of(text, range.clone());
+    let context = TermContext::new(text, range.clone());
     let is_whole_text = text.len() <= range.len() + 2;
-    let signs = stamps::read(term, context, is_whole_text, options.is_in_list)?;
+    let signs = stamps::read_request_or_stamp(term, context, is_whole_text, options.is_in_list)?;
 
     // A classification mark needs review even in a lure, which may be a stolen document.
     let is_field = context.before.len() + range.len() + context.after.len() == text.len();
@@ -257,12 +259,13 @@ fn read_stamp_outside_lure(
 }
 
 /// The value in `sharing = "RED"` or `Classification level: Internal`.
-fn assigned(name: TermContext<'_>) -> Option<&str> {
+fn find_assigned_value(name: TermContext<'_>) -> Option<&str> {
     let (rest_of_name, value) = name.after.split_once([':', '='])?;
-    let is_name = rest_of_name.split([' ', '_', '-', '"', '\'']).all(|word| word.is_empty() || is(word, Filler));
+    let is_name =
+        rest_of_name.split([' ', '_', '-', '"', '\'']).all(|word| word.is_empty() || is_in_class(word, Filler));
     // Leave a following TLP or PAP label to the label reader, which recognises legends and negations.
     let is_label = next_word(value, 0)
-        .and_then(|word| term_at(value, &word))
+        .and_then(|word| find_term_at(value, &word))
         .is_some_and(|(it, _)| matches!(it, HintKeyword::Tlp | HintKeyword::Pap));
     (is_name && !is_label && !name.is_in_url()).then_some(value)
 }

@@ -7,7 +7,7 @@ use std::sync::LazyLock;
 
 use cresset_protocol::object::marking::Tlp;
 
-use super::words::{fold, next_word, slice, words};
+use super::words::{fold_text, next_word, slice, split_words};
 
 /// A word or phrase that can begin a restriction hint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -247,18 +247,18 @@ const GAP_BYTES_MAX: usize = 3;
 struct Dictionary {
     /// Maps a phrase's first word to its remaining words, longest phrase first.
     terms: HashMap<Vec<u8>, Vec<(Vec<String>, HintKeyword)>>,
-    /// A filter on the [`shape`] of first words, which lets most words skip the hash map lookup.
+    /// A filter on the [`hash_word_shape`] of first words, which lets most words skip the hash map lookup.
     shapes: Vec<bool>,
     cues: HashMap<Vec<u8>, Vec<ContextWord>>,
 }
 
 static DICTIONARY: LazyLock<Dictionary> = LazyLock::new(|| {
-    let spelled = |text: &str| Vec::from_iter(words(&fold(text)).map(str::to_ascii_lowercase));
+    let spelled = |text: &str| Vec::from_iter(split_words(&fold_text(text)).map(str::to_ascii_lowercase));
     let mut all = Dictionary { terms: HashMap::new(), shapes: vec![false; 1 << 16], cues: HashMap::new() };
     for (term, phrases) in TERMS {
         for mut phrase in phrases.split(',').map(spelled) {
             let first = phrase.remove(0).into_bytes();
-            all.shapes.get_mut(shape(&first)).into_iter().for_each(|is_known| *is_known = true);
+            all.shapes.get_mut(hash_word_shape(&first)).into_iter().for_each(|is_known| *is_known = true);
             all.terms.entry(first).or_default().push((phrase, term));
         }
     }
@@ -270,12 +270,12 @@ static DICTIONARY: LazyLock<Dictionary> = LazyLock::new(|| {
 });
 
 /// A 16-bit hash of a word's length and three of its bytes, in any case.
-fn shape(word: &[u8]) -> usize {
+fn hash_word_shape(word: &[u8]) -> usize {
     let bytes = [word.first(), word.get(word.len() / 2), word.last()].map(|byte| byte.map_or(0, |byte| byte | 0x20));
     bytes.into_iter().fold(word.len(), |hash, byte| hash.wrapping_mul(41).wrapping_add(usize::from(byte))) & 0xffff
 }
 
-fn look_up<'m, T>(map: &'m HashMap<Vec<u8>, T>, word: &[u8]) -> Option<&'m T> {
+fn get_ignoring_case<'m, T>(map: &'m HashMap<Vec<u8>, T>, word: &[u8]) -> Option<&'m T> {
     let mut buffer = [0; WORD_BYTES_MAX];
     let lowercase = buffer.get_mut(..word.len())?;
     lowercase.copy_from_slice(word);
@@ -284,14 +284,14 @@ fn look_up<'m, T>(map: &'m HashMap<Vec<u8>, T>, word: &[u8]) -> Option<&'m T> {
 }
 
 /// The longest term that begins with this word of a folded text, and where it ends.
-pub(super) fn term_at(text: &str, word: &std::ops::Range<usize>) -> Option<(HintKeyword, usize)> {
+pub(super) fn find_term_at(text: &str, word: &std::ops::Range<usize>) -> Option<(HintKeyword, usize)> {
     let dictionary = &*DICTIONARY;
     let first = text.as_bytes().get(word.clone())?;
-    if dictionary.shapes.get(shape(first)) != Some(&true) {
+    if dictionary.shapes.get(hash_word_shape(first)) != Some(&true) {
         return None;
     }
 
-    look_up(&dictionary.terms, first)?.iter().find_map(|(rest, term)| {
+    get_ignoring_case(&dictionary.terms, first)?.iter().find_map(|(rest, term)| {
         let end = rest.iter().try_fold(word.end, |end, expected| {
             let reach = text.floor_char_boundary(end + GAP_BYTES_MAX + WORD_BYTES_MAX);
             let next = next_word(slice(text, 0..reach), end)?;
@@ -303,22 +303,22 @@ pub(super) fn term_at(text: &str, word: &std::ops::Range<usize>) -> Option<(Hint
     })
 }
 
-pub(super) fn term(word: &str) -> Option<HintKeyword> {
-    term_at(word, &(0..word.len())).map(|(term, _)| term)
+pub(super) fn find_keyword(word: &str) -> Option<HintKeyword> {
+    find_term_at(word, &(0..word.len())).map(|(term, _)| term)
 }
 
 /// Whether a folded word belongs to the class `cue`.
-pub(super) fn is(word: &str, cue: ContextWord) -> bool {
-    look_up(&DICTIONARY.cues, word.as_bytes()).is_some_and(|cues| cues.contains(&cue))
+pub(super) fn is_in_class(word: &str, cue: ContextWord) -> bool {
+    get_ignoring_case(&DICTIONARY.cues, word.as_bytes()).is_some_and(|cues| cues.contains(&cue))
 }
 
-pub(super) fn is_any(word: &str, cues: &[ContextWord]) -> bool {
-    cues.iter().any(|cue| is(word, *cue))
+pub(super) fn is_in_any_class(word: &str, cues: &[ContextWord]) -> bool {
+    cues.iter().any(|cue| is_in_class(word, *cue))
 }
 
 /// The colour that begins at a word, and where it ends.
-pub(super) fn colour_at(text: &str, word: &std::ops::Range<usize>) -> Option<(Tlp, usize)> {
-    let (HintKeyword::Colour(colour), end) = term_at(text, word)? else { return None };
+pub(super) fn find_colour_at(text: &str, word: &std::ops::Range<usize>) -> Option<(Tlp, usize)> {
+    let (HintKeyword::Colour(colour), end) = find_term_at(text, word)? else { return None };
     let near = slice(text, 0..text.floor_char_boundary(end + GAP_BYTES_MAX + "strictly".len()));
     match next_word(near, end).filter(|next| slice(text, next.clone()).eq_ignore_ascii_case("strict")) {
         Some(strict) if colour == Tlp::Amber => Some((Tlp::AmberStrict, strict.end)),

@@ -1,17 +1,17 @@
-//! Text as words. After [`fold`], every character outside ASCII is a letter, so words can be found byte by byte.
+//! Text as words. After [`fold_text`], every character outside ASCII is a letter, so words can be found byte by byte.
 
 use std::borrow::Cow;
 use std::ops::Range;
 
 use unicode_normalization::char::{decompose_compatible, is_combining_mark};
 
-use crate::values::labelling::{is_invisible, look_alike};
+use crate::values::labelling::{fold_look_alike, is_invisible};
 
 /// The last letter of the Latin, Greek and Cyrillic blocks.
 const LETTER_MAX: char = '\u{52f}';
 
 /// Removes accents and invisible characters and folds look-alikes. Line feeds and the case of ASCII letters stay.
-pub(super) fn fold(text: &str) -> Cow<'_, str> {
+pub(super) fn fold_text(text: &str) -> Cow<'_, str> {
     if text.is_ascii() {
         return Cow::Borrowed(text);
     }
@@ -41,7 +41,7 @@ fn fold_letter(c: char) -> Option<char> {
         'đ' => 'd',
         'ħ' => 'h',
         'ς' => 'σ',
-        small => look_alike(small),
+        small => fold_look_alike(small),
     };
     Some(match folded {
         _ if folded.is_ascii() && c.is_uppercase() => folded.to_ascii_uppercase(),
@@ -71,7 +71,7 @@ pub(super) fn next_word(text: &str, from: usize) -> Option<Range<usize>> {
     Some(start..start + length)
 }
 
-pub(super) fn words(text: &str) -> impl DoubleEndedIterator<Item = &str> {
+pub(super) fn split_words(text: &str) -> impl DoubleEndedIterator<Item = &str> {
     text.split(|c| !is_letter(c)).filter(|word| !word.is_empty())
 }
 

@@ -2,8 +2,8 @@
 //!
 //! Only unrestricted ACS markings are supported. All others name US agencies and sectors, which a hub's marking cannot express.
 
-use super::document::strings;
-use super::validate::text;
+use super::document::read_string_list;
+use super::validate::read_text;
 use crate::values::json::Value;
 
 pub(super) const EXTENSION: &str = "extension-definition--3a65884d-005a-4290-8335-cb2d778a83ce";
@@ -16,17 +16,18 @@ const DESCRIPTIVE: [&str; 3] = ["AIS", "NO-PII-PRESENT", "INFORMATION-DIRECTLY-R
 pub(super) fn is_public(marking: &Value<'_>) -> bool {
     let Some(controls) = marking.get("control_set") else { return false };
 
-    let determinations = strings(controls, "formal_determination");
-    let is_uncontrolled = text(controls, "classification").as_deref() == Some("U")
+    let determinations = read_string_list(controls, "formal_determination");
+    let is_uncontrolled = read_text(controls, "classification").as_deref() == Some("U")
         && controls.fields().all(|(key, _)| matches!(key, "classification" | "formal_determination"))
         && controls.get("formal_determination").is_none_or(|list| list.raw == "[]" || !determinations.is_empty())
         && determinations.iter().all(|entry| entry == PUBLIC_RELEASE || DESCRIPTIVE.contains(&&**entry));
 
     let is_released = determinations.iter().any(|entry| entry == PUBLIC_RELEASE)
-        || text(marking, "policy_reference")
+        || read_text(marking, "policy_reference")
             .is_some_and(|entry| entry.ends_with("privdefault=permit&sharedefault=permit"));
 
     let rules = ["further_sharing", "access_privilege"].into_iter().filter_map(|key| marking.get(key));
-    let denies = rules.flat_map(Value::members).any(|rule| text(&rule, "rule_effect").as_deref() != Some("permit"));
+    let denies =
+        rules.flat_map(Value::members).any(|rule| read_text(&rule, "rule_effect").as_deref() != Some("permit"));
     is_uncontrolled && is_released && !denies
 }

@@ -3,8 +3,8 @@
 
 use std::collections::HashSet;
 
-use super::document::strings;
-use super::validate::text;
+use super::document::read_string_list;
+use super::validate::read_text;
 use crate::values::json::Value;
 
 /// Properties that cannot identify an organisation. Any other, such as a description, might.
@@ -30,27 +30,27 @@ pub(super) enum Placeholder {
 }
 
 /// Classifies an identity's placeholder name; `None` for any other object.
-pub(super) fn placeholder(object: &Value<'_>) -> Option<Placeholder> {
-    let is_impersonal = text(object, "identity_class")? == "organization"
+pub(super) fn detect_placeholder(object: &Value<'_>) -> Option<Placeholder> {
+    let is_impersonal = read_text(object, "identity_class")? == "organization"
         && object.fields().all(|(key, _)| IMPERSONAL_PROPERTIES.contains(&key));
     if !is_impersonal {
         return None;
     }
 
-    let name = text(object, "name")?;
+    let name = read_text(object, "name")?;
     if let Some(campaign) = name.strip_prefix("Identity (").and_then(|rest| rest.strip_suffix(')')) {
         return Some(Placeholder::Campaign(campaign.to_owned()));
     }
 
     let name = name.to_lowercase();
-    let sectors = strings(object, "sectors").join(" ").to_lowercase();
-    let sectors: HashSet<&str> = words(&sectors).collect();
+    let sectors = read_string_list(object, "sectors").join(" ").to_lowercase();
+    let sectors: HashSet<&str> = split_words(&sectors).collect();
     // Beside other words, "Identity" can be part of a company's name.
-    let is_generic =
-        name == "identity" || words(&name).all(|word| PLACEHOLDER_WORDS.contains(&word) || sectors.contains(word));
+    let is_generic = name == "identity"
+        || split_words(&name).all(|word| PLACEHOLDER_WORDS.contains(&word) || sectors.contains(word));
     is_generic.then_some(Placeholder::Generic)
 }
 
-fn words(text: &str) -> impl Iterator<Item = &str> {
+fn split_words(text: &str) -> impl Iterator<Item = &str> {
     text.split(|c: char| !c.is_alphanumeric()).filter(|word| !word.is_empty())
 }

@@ -7,7 +7,7 @@ use cresset_protocol::object::cti::{Attribute, Unit, UnitKind};
 use cresset_protocol::object::marking::Tlp;
 
 use super::document::OBJECTS;
-use super::schema::of_property;
+use super::schema::property_roles;
 use super::units::{CREATOR_PROPERTY, PROPERTY, REFERENCE};
 use super::validate::{is_domain_object, is_observable};
 use crate::values::json::{is_derived, keys};
@@ -103,6 +103,6 @@ fn is_known(unit: &Unit, property: &str, field: &Attribute) -> bool {
     } else if is_observable(&unit.type_name) {
         OF_OBSERVABLES.contains(&property) || property.ends_with("_ref") || property.ends_with("_refs")
     } else {
-        OF_DOMAIN_OBJECTS.contains(&property) || !of_property(unit, property, field).is_empty()
+        OF_DOMAIN_OBJECTS.contains(&property) || !property_roles(unit, property, field).is_empty()
     }
 }

@@ -8,9 +8,11 @@ use cresset_protocol::object::marking::{Marking, Tlp};
 use serde_json::json;
 use uuid::Uuid;
 
-use super::well_known::{TLP_DEFINITIONS, TlpVersion, colour_of};
+use super::well_known::{TLP_DEFINITIONS, TlpVersion, tlp_for_definition_id};
 use crate::formats::misp::tags_beside_tlp;
-use crate::values::labelling::{MarkingPart, WrittenLabels, colour_loss, four_colours, losses, narrowest_tlp};
+use crate::values::labelling::{
+    MarkingPart, WrittenLabels, four_level_tlp_loss, list_marking_losses, narrowest_tlp, to_four_level_tlp,
+};
 
 pub(super) const TLP_2_EXTENSION: &str = "extension-definition--60a3c5c5-0d10-413e-aab3-9e08dde9e88d";
 
@@ -30,62 +32,63 @@ pub const SAYABLE: [MarkingPart; 4] =
 /// Writes a marking as marking definitions.
 pub fn write_labels(marking: &Marking, version: TlpVersion) -> WrittenLabels<StixLabels> {
     let tlp = narrowest_tlp(marking, &SAYABLE);
-    let mut losses = losses(marking, &SAYABLE);
+    let mut losses = list_marking_losses(marking, &SAYABLE);
     let mut definitions = vec![match version {
-        TlpVersion::Two => tlp_2(tlp),
+        TlpVersion::Two => build_tlp_2_definition(tlp),
         TlpVersion::One => {
-            losses.extend(colour_loss(tlp));
-            tlp_1(if tlp == Tlp::AmberStrict { Tlp::Red } else { tlp })
+            losses.extend(four_level_tlp_loss(tlp));
+            build_tlp_1_definition(if tlp == Tlp::AmberStrict { Tlp::Red } else { tlp })
         }
     }];
-    definitions.extend(tags_beside_tlp(marking).iter().chain(&marking.licences).map(|text| statement(text)));
+    definitions
+        .extend(tags_beside_tlp(marking).iter().chain(&marking.licences).map(|text| build_statement_marking(text)));
     let ids = definitions.iter().filter_map(|definition| definition.get("id")?.as_str().map(str::to_owned)).collect();
     WrittenLabels { labels: StixLabels { object_marking_refs: ids, definitions }, losses }
 }
 
 /// Merges marking references, keeping only the strictest TLP level.
-pub(super) fn under_all<'r>(references: impl Iterator<Item = &'r str>) -> Vec<String> {
+pub(super) fn merge_marking_refs<'r>(references: impl Iterator<Item = &'r str>) -> Vec<String> {
     let all: BTreeSet<&str> = references.collect();
-    let strictest = all.iter().filter_map(|id| colour_of(id)).max();
-    let counts = |id: &&str| colour_of(id).is_none_or(|colour| Some(colour) == strictest);
+    let strictest = all.iter().filter_map(|id| tlp_for_definition_id(id)).max();
+    let counts = |id: &&str| tlp_for_definition_id(id).is_none_or(|colour| Some(colour) == strictest);
     all.into_iter().filter(counts).map(str::to_owned).collect()
 }
 
 /// The marking definition id of a TLP level for a STIX 2.0 or 2.1 object. TLP 1 has no AMBER+STRICT.
-pub(super) fn id_of_colour(tlp: Tlp, is_2_1: bool) -> &'static str {
-    id_of(tlp, if is_2_1 || tlp == Tlp::AmberStrict { TlpVersion::Two } else { TlpVersion::One })
+pub(super) fn tlp_marking_ref(tlp: Tlp, is_2_1: bool) -> &'static str {
+    tlp_definition_id(tlp, if is_2_1 || tlp == Tlp::AmberStrict { TlpVersion::Two } else { TlpVersion::One })
 }
 
-pub(crate) fn definition_of(id: &str) -> Option<String> {
+pub(crate) fn render_tlp_definition(id: &str) -> Option<String> {
     let (version, tlp, _) = TLP_DEFINITIONS.into_iter().find(|(_, _, known)| *known == id)?;
-    Some(if version == TlpVersion::One { tlp_1(tlp) } else { tlp_2(tlp) }.to_string())
+    Some(if version == TlpVersion::One { build_tlp_1_definition(tlp) } else { build_tlp_2_definition(tlp) }.to_string())
 }
 
-fn id_of(tlp: Tlp, version: TlpVersion) -> &'static str {
+fn tlp_definition_id(tlp: Tlp, version: TlpVersion) -> &'static str {
     let found = TLP_DEFINITIONS.into_iter().find(|(of, colour, _)| (*of, *colour) == (version, tlp));
     found.map_or("", |(_, _, id)| id)
 }
 
-fn tlp_1(tlp: Tlp) -> serde_json::Value {
-    let colour = four_colours(tlp);
+fn build_tlp_1_definition(tlp: Tlp) -> serde_json::Value {
+    let colour = to_four_level_tlp(tlp);
     json!({
-        "type": "marking-definition", "spec_version": "2.1", "id": id_of(tlp, TlpVersion::One),
+        "type": "marking-definition", "spec_version": "2.1", "id": tlp_definition_id(tlp, TlpVersion::One),
         "created": "2017-01-20T00:00:00.000Z", "name": format!("TLP:{colour}"),
         "definition_type": "tlp", "definition": { "tlp": colour.to_lowercase() },
     })
 }
 
-fn tlp_2(tlp: Tlp) -> serde_json::Value {
+fn build_tlp_2_definition(tlp: Tlp) -> serde_json::Value {
     let colour = tlp.label().trim_start_matches("TLP:").to_lowercase();
     json!({
-        "type": "marking-definition", "spec_version": "2.1", "id": id_of(tlp, TlpVersion::Two),
+        "type": "marking-definition", "spec_version": "2.1", "id": tlp_definition_id(tlp, TlpVersion::Two),
         "created": "2022-10-01T00:00:00.000Z", "name": tlp.label(),
         "extensions": { TLP_2_EXTENSION: { "extension_type": "property-extension", "tlp_2_0": colour } },
     })
 }
 
 /// A statement marking whose id is derived from its text, so that it is the same at every hub.
-pub(super) fn statement(text: &str) -> serde_json::Value {
+pub(super) fn build_statement_marking(text: &str) -> serde_json::Value {
     json!({
         "type": "marking-definition", "spec_version": "2.1",
         "id": format!("marking-definition--{}", Uuid::new_v5(&STATEMENTS, text.as_bytes())),
@@ -108,10 +111,10 @@ mod tests {
     #[test]
     fn every_colour_has_its_definition() {
         for tlp in Tlp::ALL {
-            assert_eq!(colour_of(id_of(tlp, TlpVersion::Two)), Some(tlp));
+            assert_eq!(tlp_for_definition_id(tlp_definition_id(tlp, TlpVersion::Two)), Some(tlp));
             let old = write_labels(&Marking::new(tlp), TlpVersion::One).labels.object_marking_refs;
             let expected = if tlp == Tlp::AmberStrict { Tlp::Red } else { tlp };
-            assert_eq!(colour_of(&old[0]), Some(expected));
+            assert_eq!(tlp_for_definition_id(&old[0]), Some(expected));
         }
     }
 }

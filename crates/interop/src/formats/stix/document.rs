@@ -10,10 +10,10 @@ use cresset_protocol::domain::NATIVE;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::Tlp;
 
-use super::validate::{split_id, text, time};
-use super::values::properties;
+use super::validate::{read_text, read_timestamp, split_id};
+use super::values::iter_properties;
 use crate::formats::format::ParseError;
-use crate::values::json::{self, Value, quoted};
+use crate::values::json::{self, Value, quote_json_string};
 
 pub(super) const OBJECTS: &str = "objects";
 const HEADER: &str = "x_cresset";
@@ -39,27 +39,27 @@ pub(super) struct StixDocument<'v, 'a> {
 }
 
 impl<'v, 'a> StixDocument<'v, 'a> {
-    pub(super) fn of(value: &'v Value<'a>) -> Result<Self, ParseError> {
+    pub(super) fn from_json(value: &'v Value<'a>) -> Result<Self, ParseError> {
         let (header, content) = match (value.get(HEADER), value.get(CONTENT)) {
             (Some(header), Some(content)) => (Some(header), content),
             _ => (None, value),
         };
 
-        let shape = match text(content, "type").as_deref() {
+        let shape = match read_text(content, "type").as_deref() {
             Some("bundle") | None if content.get(OBJECTS).is_some_and(Value::is_array) => DocumentShape::Bundle,
-            Some("bundle") => return Err(not_stix("the bundle has no list of `objects`")),
+            Some("bundle") => return Err(not_stix_error("the bundle has no list of `objects`")),
             Some(_) => DocumentShape::Object,
             None if content.is_array() => DocumentShape::List,
-            None => return Err(not_stix("it is neither a bundle, nor an envelope, nor an object with a `type`")),
+            None => return Err(not_stix_error("it is neither a bundle, nor an envelope, nor an object with a `type`")),
         };
 
         let document = Self { content, shape, header };
         let is_empty = document.objects().next().is_none();
-        if is_empty { Err(not_stix("it holds no objects")) } else { Ok(document) }
+        if is_empty { Err(not_stix_error("it holds no objects")) } else { Ok(document) }
     }
 
     /// The array of its objects, unless it is one object.
-    pub(super) fn list(&self) -> Option<&'v Value<'a>> {
+    pub(super) fn object_array(&self) -> Option<&'v Value<'a>> {
         match self.shape {
             DocumentShape::Bundle => self.content.get(OBJECTS),
             DocumentShape::List => Some(self.content),
@@ -70,7 +70,7 @@ impl<'v, 'a> StixDocument<'v, 'a> {
     /// Its objects. Those of a large document are parsed again on each call.
     pub(super) fn objects(&self) -> impl Iterator<Item = Cow<'v, Value<'a>>> + use<'v, 'a> {
         let alone = (self.shape == DocumentShape::Object).then_some(Cow::Borrowed(self.content));
-        alone.into_iter().chain(self.list().into_iter().flat_map(Value::members))
+        alone.into_iter().chain(self.object_array().into_iter().flat_map(Value::members))
     }
 
     /// The bundle itself; `None` for an envelope, whose other members belong to the transport.
@@ -80,8 +80,8 @@ impl<'v, 'a> StixDocument<'v, 'a> {
 
     /// The document's own UUID, or one derived from its object ids. The secret prevents using it to confirm a guessed hidden id.
     pub(super) fn uuid(&self, secret: &[u8; 32]) -> ObjectUuid {
-        let stated = self.header.and_then(|header| ObjectUuid::parse_hyphenated(&text(header, "uuid")?).ok());
-        let own = || split_id(&text(self.content, "id")?).map(|(_, uuid)| uuid);
+        let stated = self.header.and_then(|header| ObjectUuid::parse_hyphenated(&read_text(header, "uuid")?).ok());
+        let own = || split_id(&read_text(self.content, "id")?).map(|(_, uuid)| uuid);
         stated.or_else(own).unwrap_or_else(|| {
             let ids = Vec::from_iter(self.ids()).join(" ");
             let digest = NATIVE.digest(&[b"stix ids", secret, ids.as_bytes()]);
@@ -100,14 +100,15 @@ impl<'v, 'a> StixDocument<'v, 'a> {
         }
 
         let is_single_object = self.bundle().is_none() && self.ids().len() == 1;
-        if is_single_object { self.modified() } else { None }
+        if is_single_object { self.latest_modified_ms() } else { None }
     }
 
-    pub(super) fn header(&self, secret: &[u8; 32]) -> DocumentHeader {
-        let other = properties(self.header).filter(|(key, _)| !matches!(*key, "uuid" | "version" | LABELLED | ANSWERS));
+    pub(super) fn read_header(&self, secret: &[u8; 32]) -> DocumentHeader {
+        let other =
+            iter_properties(self.header).filter(|(key, _)| !matches!(*key, "uuid" | "version" | LABELLED | ANSWERS));
         DocumentHeader {
-            labelled: self.labelled().map(Cow::into_owned).collect(),
-            answers: self.answers(),
+            labelled: self.publisher_labelled_ids().map(Cow::into_owned).collect(),
+            answers: self.reviewer_answers(),
             other: other.map(|(key, value)| (key.to_owned(), value.raw.to_owned())).collect(),
             ..DocumentHeader::new(self.uuid(secret), self.version())
         }
@@ -118,12 +119,12 @@ impl<'v, 'a> StixDocument<'v, 'a> {
     }
 
     /// See [`DocumentHeader::labelled`].
-    pub(super) fn labelled(&self) -> impl Iterator<Item = Cow<'a, str>> + use<'a> {
-        self.header.map(|header| strings(header, LABELLED)).unwrap_or_default().into_iter()
+    pub(super) fn publisher_labelled_ids(&self) -> impl Iterator<Item = Cow<'a, str>> + use<'a> {
+        self.header.map(|header| read_string_list(header, LABELLED)).unwrap_or_default().into_iter()
     }
 
     /// See [`DocumentHeader::answers`].
-    pub(super) fn answers(&self) -> BTreeMap<String, Tlp> {
+    pub(super) fn reviewer_answers(&self) -> BTreeMap<String, Tlp> {
         let answer = |pair: Cow<'_, Value<'_>>| {
             let mut texts = pair.members().filter_map(|member| member.text());
             let (id, label) = texts.next().zip(texts.next())?;
@@ -133,17 +134,17 @@ impl<'v, 'a> StixDocument<'v, 'a> {
     }
 
     /// The latest `modified` of its objects, in milliseconds.
-    pub(super) fn modified(&self) -> Option<u64> {
-        let latest = self.objects().filter_map(|object| time(&object, "modified")).max()?;
+    pub(super) fn latest_modified_ms(&self) -> Option<u64> {
+        let latest = self.objects().filter_map(|object| read_timestamp(&object, "modified")).max()?;
         latest.as_millisecond().try_into().ok()
     }
 
     fn ids(&self) -> BTreeSet<Cow<'a, str>> {
-        self.objects().filter_map(|object| text(&object, "id")).collect()
+        self.objects().filter_map(|object| read_text(&object, "id")).collect()
     }
 
     /// Rewrites each object with `edit`, where an empty string removes the object. Appends `added` if the document is a bundle.
-    pub(super) fn rewritten(
+    pub(super) fn rewrite_objects(
         &self,
         mut edit: impl FnMut(usize, &Value<'_>) -> Option<String>,
         added: Option<&str>,
@@ -166,7 +167,7 @@ impl<'v, 'a> StixDocument<'v, 'a> {
                 if let Some(object) = added {
                     objects.extend([",", object]);
                 }
-                let mut bundle = ObjectEditor::of(self.content);
+                let mut bundle = ObjectEditor::from_object(self.content);
                 bundle.set(OBJECTS, format!("[{objects}]"));
                 bundle.finish()
             }
@@ -175,13 +176,13 @@ impl<'v, 'a> StixDocument<'v, 'a> {
 }
 
 /// Parses a document's header. If [`DocumentHeader::write`] wrote it, the content after it is not parsed, and may be invalid.
-pub(super) fn header_of(document: &[u8]) -> Option<Value<'_>> {
+pub(super) fn parse_header(document: &[u8]) -> Option<Value<'_>> {
     if let Some(header) = parse_leading_header(document) {
         return Some(header);
     }
 
     let value = json::parse_large(document).ok()?;
-    StixDocument::of(&value).ok()?.header.cloned()
+    StixDocument::from_json(&value).ok()?.header.cloned()
 }
 
 /// Parses only the header of a document that begins exactly as [`DocumentHeader::write`] writes it.
@@ -216,7 +217,7 @@ impl DocumentHeader {
 
     /// Appends a document with this header to a sequence of them.
     pub(super) fn write(&self, out: &mut Vec<u8>, content: &str) {
-        let mut header = ObjectEditor(vec![("uuid", quoted(&self.uuid.hyphenated()).into())]);
+        let mut header = ObjectEditor(vec![("uuid", quote_json_string(&self.uuid.hyphenated()).into())]);
         self.version.iter().for_each(|version| header.set("version", version.to_string()));
         if !self.labelled.is_empty() {
             header.set(LABELLED, serde_json::json!(self.labelled).to_string());
@@ -232,7 +233,7 @@ impl DocumentHeader {
     }
 }
 
-pub(super) fn not_stix(reason: &'static str) -> ParseError {
+pub(super) fn not_stix_error(reason: &'static str) -> ParseError {
     ParseError::NotThisFormat { format: "STIX", reason }
 }
 
@@ -240,7 +241,7 @@ pub(super) fn not_stix(reason: &'static str) -> ParseError {
 pub(super) struct ObjectEditor<'v>(Vec<(&'v str, Cow<'v, str>)>);
 
 impl<'v> ObjectEditor<'v> {
-    pub(super) fn of(object: &'v Value<'_>) -> Self {
+    pub(super) fn from_object(object: &'v Value<'_>) -> Self {
         Self(object.fields().map(|(key, value)| (key, Cow::Borrowed(value.raw))).collect())
     }
 
@@ -266,7 +267,7 @@ impl<'v> ObjectEditor<'v> {
     }
 }
 
-pub(super) fn strings<'a>(object: &Value<'a>, key: &str) -> Vec<Cow<'a, str>> {
+pub(super) fn read_string_list<'a>(object: &Value<'a>, key: &str) -> Vec<Cow<'a, str>> {
     object.get(key).into_iter().flat_map(Value::members).filter_map(|member| member.text()).collect()
 }
 
@@ -276,7 +277,7 @@ mod tests {
 
     #[test]
     fn a_header_is_found_however_it_is_spelled() {
-        let version = |document: &str| header_of(document.as_bytes())?.get("version")?.raw.parse::<u8>().ok();
+        let version = |document: &str| parse_header(document.as_bytes())?.get("version")?.raw.parse::<u8>().ok();
         assert_eq!(version(r#"{"x_cresset":{"version":7},"stix":not read"#), Some(7));
         assert_eq!(version(r#"{ "stix": {"type":"tool"}, "x_cresset": {"version":7} }"#), Some(7));
         // A custom property of an object.

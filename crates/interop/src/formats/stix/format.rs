@@ -11,7 +11,7 @@ use cresset_protocol::object::units::Units;
 use cresset_protocol::object::view::VerifiedView;
 
 use super::document::{OBJECTS, StixDocument};
-use super::lattice::{restriction, strictest, widest, with};
+use super::lattice::{add_limits, common_restrictions, merge_strictest, restricting_tlp};
 use super::marking_analysis::MarkingAnalysis;
 use super::rebuild::{self, DefaultTlpMode};
 use super::schema::StixSchema;
@@ -66,7 +66,7 @@ impl Format for StixFormat {
     }
 
     fn restrict_dependents(&self, object: &mut CtiObject) -> Result<(), ParseError> {
-        references::restrict(&mut object.units)
+        references::restrict_referrers(&mut object.units)
     }
 
     fn rebuild(&self, view: &VerifiedView) -> Result<Vec<u8>, RebuildError> {
@@ -77,7 +77,7 @@ impl Format for StixFormat {
         if view.is_full() {
             return Vec::new();
         }
-        let invalid = rebuild::each_object(view, DefaultTlpMode::Implied, |_, _| {}).unwrap_or_default();
+        let invalid = rebuild::for_each_valid_object(view, DefaultTlpMode::Implied, |_, _| {}).unwrap_or_default();
         [invalid, json::generalised_losses(view.units())].concat()
     }
 
@@ -98,7 +98,7 @@ impl Format for StixFormat {
     }
 
     fn correct(&self, native: &[u8], correction: &Correction) -> Result<CorrectedDocument, CorrectionError> {
-        intake::correct(native, correction)
+        intake::apply_correction(native, correction)
     }
 
     fn split<'n>(&self, native: &'n [u8]) -> Result<BTreeMap<[u8; 32], &'n [u8]>, ParseError> {
@@ -113,7 +113,7 @@ impl StixFormat {
     /// # Errors
     /// As [`Format::parse_all`].
     pub fn parse_with(&self, native: &[u8], stored: &StoredDependencies) -> Result<Vec<ParsedObject>, ParseError> {
-        json::parse_sequence(native)?.map(|document| parse(&document?, stored)).collect()
+        json::parse_sequence(native)?.map(|document| parse_document(&document?, stored)).collect()
     }
 
     /// Like [`Format::restrict_dependents`], for the results of [`StixFormat::parse_with`]. Restrictions added since parsing also
@@ -129,19 +129,19 @@ impl StixFormat {
     ) -> Result<(), ParseError> {
         for (value, ParsedObject { object, warnings }) in json::parse_sequence(native)?.zip(parsed) {
             let value = value?;
-            let document = StixDocument::of(&value)?;
-            let outside = OutsideObjects::of(&document, stored)?;
+            let document = StixDocument::from_json(&value)?;
+            let outside = OutsideObjects::from_header_and_stored(&document, stored)?;
 
             // With nothing restricted and no related object, there is nothing to inherit, so skip the analysis.
-            if outside.objects.is_empty() && object.units.markings().all(|marking| restriction(marking).is_none()) {
-                references::restrict(&mut object.units)?;
+            if outside.objects.is_empty() && object.units.markings().all(|marking| restricting_tlp(marking).is_none()) {
+                references::restrict_referrers(&mut object.units)?;
                 continue;
             }
 
             // Analyse the document again, now with the markings that its objects have gained since parsing.
             let main_units = object.units.iter().filter(|unit| references::own_id(unit).is_some());
             let current_markings: Vec<Marking> = main_units.map(|unit| unit.marking.clone()).collect();
-            let analysis = MarkingAnalysis::of(&document, &outside, &current_markings)?;
+            let analysis = MarkingAnalysis::from_document(&document, &outside, &current_markings)?;
             apply_inherited_tlp(&mut object.units, &analysis);
 
             let is_new = |warning: &&Warning| {
@@ -150,7 +150,7 @@ impl StixFormat {
             let new_warnings: Vec<Warning> = analysis.warnings.iter().filter(is_new).cloned().collect();
             warnings.extend(new_warnings);
 
-            restrict_through(&mut object.units, outside, &analysis)?;
+            propagate_restrictions(&mut object.units, outside, &analysis)?;
         }
         Ok(())
     }
@@ -159,46 +159,53 @@ impl StixFormat {
 /// Raises the TLP of each object that inherits AMBER or stricter from the objects that refer to it.
 fn apply_inherited_tlp(units: &mut Units, analysis: &MarkingAnalysis<'_>) {
     // The units that hold an object's id are in the same order as the analysed objects.
-    let mut objects = analysis.own().iter();
+    let mut objects = analysis.own_objects().iter();
     units.change(|unit| {
         if references::own_id(unit).is_some()
             && let Some(object) = objects.next()
             && object.floor >= Some(Tlp::Amber)
         {
-            unit.marking = with(&unit.marking, HandlingRules::new(object.marking.tlp));
+            unit.marking = add_limits(&unit.marking, HandlingRules::new(object.marking.tlp));
         }
     });
 }
 
-fn parse(value: &Value<'_>, stored: &StoredDependencies) -> Result<ParsedObject, ParseError> {
-    let document = StixDocument::of(value)?;
-    let outside = OutsideObjects::of(&document, stored)?;
+fn parse_document(value: &Value<'_>, stored: &StoredDependencies) -> Result<ParsedObject, ParseError> {
+    let document = StixDocument::from_json(value)?;
+    let outside = OutsideObjects::from_header_and_stored(&document, stored)?;
     let uuid = document.uuid(intake::NO_SECRET);
 
-    let analysis = MarkingAnalysis::of(&document, &outside, &[])?;
-    let (mut units, source) = units::cut(&document, uuid, &analysis)?;
-    restrict_through(&mut units, outside, &analysis)?;
-    let marking =
-        if analysis.outside().is_empty() { analysis.widest } else { restrict_container(&mut units, analysis.widest) };
+    let analysis = MarkingAnalysis::from_document(&document, &outside, &[])?;
+    let (mut units, source) = units::split_document(&document, uuid, &analysis)?;
+    propagate_restrictions(&mut units, outside, &analysis)?;
+    let marking = if analysis.outside_objects().is_empty() {
+        analysis.widest
+    } else {
+        restrict_container(&mut units, analysis.widest)
+    };
 
-    let version = ObjectVersion(document.version().or_else(|| Some(document.modified()? / 1_000)).unwrap_or_default());
+    let version =
+        ObjectVersion(document.version().or_else(|| Some(document.latest_modified_ms()? / 1_000)).unwrap_or_default());
     let mut object = new_object(STIX_MEDIA_TYPE, uuid, version, marking, units, value.raw.as_bytes());
     object.source = source;
-    Ok(ParsedObject { object, warnings: [skipped::warnings(&document), analysis.warnings].concat() })
+    Ok(ParsedObject { object, warnings: [skipped::collect_warnings(&document), analysis.warnings].concat() })
 }
 
 /// Passes restrictions along the references of a document's units, and of the objects outside it.
-fn restrict_through(
+fn propagate_restrictions(
     units: &mut Units,
     outside: OutsideObjects<'_>,
     analysis: &MarkingAnalysis<'_>,
 ) -> Result<(), ParseError> {
     if outside.objects.is_empty() {
-        return references::restrict(units);
+        return references::restrict_referrers(units);
     }
     let own_count = units.len();
-    units.extend(units::cut_outside(outside.objects.into_iter().map(|object| object.value).collect(), analysis)?);
-    references::restrict(units)?;
+    units.extend(units::split_outside_objects(
+        outside.objects.into_iter().map(|object| object.value).collect(),
+        analysis,
+    )?);
+    references::restrict_referrers(units)?;
     *units = std::mem::take(units).into_iter().take(own_count).collect();
     Ok(())
 }
@@ -206,10 +213,10 @@ fn restrict_through(
 /// If outside objects restrict all of a document's content, also restricts its container and definitions.
 fn restrict_container(units: &mut Units, marking: Marking) -> Marking {
     let content = units.of_kind(UnitKind::Object).map(|unit| unit.marking.clone());
-    let Some(common) = content.reduce(|all, marking| widest(&all, &marking)) else { return marking };
-    if restriction(&common) <= restriction(&marking) {
+    let Some(common) = content.reduce(|all, marking| common_restrictions(&all, &marking)) else { return marking };
+    if restricting_tlp(&common) <= restricting_tlp(&marking) {
         return marking;
     }
-    units.change(|unit| unit.marking = strictest(&unit.marking, &common));
-    strictest(&marking, &common)
+    units.change(|unit| unit.marking = merge_strictest(&unit.marking, &common));
+    merge_strictest(&marking, &common)
 }

@@ -82,7 +82,7 @@ impl InheritanceGraph {
     }
 
     /// Adds a version to the vertex `index`. `current_index` is the vertex of the current versions, and differs for a replaced one.
-    pub(super) fn add<'l, 'a: 'l>(
+    pub(super) fn add_version<'l, 'a: 'l>(
         &mut self,
         index: usize,
         current_index: usize,
@@ -92,9 +92,9 @@ impl InheritanceGraph {
         let Some(vertex) = self.vertices.get_mut(index) else { return };
 
         // Several versions can share a vertex, which gets the strictest of their labels.
-        vertex.restriction = vertex.restriction.max(restriction(&node.stated));
+        vertex.restriction = vertex.restriction.max(implied_restriction(&node.stated));
         let needs_no_merge = *vertex.stated == StatedHandling::default() || vertex.stated == node.stated;
-        vertex.stated = if needs_no_merge { node.stated } else { Rc::new(vertex.stated.and(&node.stated)) };
+        vertex.stated = if needs_no_merge { node.stated } else { Rc::new(vertex.stated.merge(&node.stated)) };
         vertex.is_open |= !node.has_own_label;
         vertex.is_threat = THREAT_TYPES.contains(&node.type_name);
         vertex.is_personal |= node.is_personal;
@@ -124,13 +124,13 @@ impl InheritanceGraph {
 
     /// The outcome for each vertex. `intern` returns a shared copy, or refuses too many distinct markings.
     pub(super) fn solve(mut self, intern: Intern<'_>) -> Result<Vec<InheritanceResult>, ParseError> {
-        self.connect();
+        self.finalise_edges();
         let mut states = RestrictionPropagation::run(&self);
 
         // Treat an imposed restriction that references do not explain as the object's own, and propagate it.
         let mut is_changed = false;
         for (vertex, state) in self.vertices.iter_mut().zip(&states) {
-            if vertex.imposed > state.any {
+            if vertex.imposed > state.strictest {
                 vertex.restriction = vertex.imposed;
                 is_changed = true;
             }
@@ -142,13 +142,13 @@ impl InheritanceGraph {
         let outcome = |(state, inherited): (VertexState, _)| InheritanceResult {
             inherited,
             floor: state.floor,
-            restriction: state.any,
+            restriction: state.strictest,
         };
-        Ok(states.into_iter().zip(self.inherited(intern)?).map(outcome).collect())
+        Ok(states.into_iter().zip(self.compute_inherited_labels(intern)?).map(outcome).collect())
     }
 
     /// Finalises the edges. A replaced version still restricts its targets, unless a current version also refers to them.
-    fn connect(&mut self) {
+    fn finalise_edges(&mut self) {
         if !self.replaced.is_empty() {
             let current: HashSet<_> = self.edges.iter().map(|edge| (edge.from, edge.to)).collect();
             let dropped = self.replaced.drain(..).filter(|(of_id, edge)| !current.contains(&(*of_id, edge.to)));
@@ -164,21 +164,21 @@ impl InheritanceGraph {
         }
     }
 
-    fn outgoing(&self, at: usize) -> impl Iterator<Item = (usize, &ReferenceEdge)> {
+    fn outgoing_edges(&self, at: usize) -> impl Iterator<Item = (usize, &ReferenceEdge)> {
         let numbers = self.vertices.get(at).into_iter().flat_map(|vertex| &vertex.outgoing);
         numbers.filter_map(|number| Some((*number, self.edges.get(*number)?)))
     }
 
     /// The labels of each vertex after inheriting from its containers or the reports that it wrote. `None` if it inherits nothing.
-    fn inherited(&self, intern: Intern<'_>) -> Result<Vec<Option<Rc<StatedHandling>>>, ParseError> {
+    fn compute_inherited_labels(&self, intern: Intern<'_>) -> Result<Vec<Option<Rc<StatedHandling>>>, ParseError> {
         let all_labels = self.propagate_to_members(intern)?;
-        let authored_reports = self.authors(&all_labels);
+        let authored_reports = self.compute_author_labels(&all_labels);
 
         let mut results = Vec::with_capacity(all_labels.len());
         for ((vertex, labels), report) in self.vertices.iter().zip(all_labels).zip(authored_reports) {
             results.push(match report {
                 Some(report) if labels.tlp.is_none() => {
-                    Some(Rc::new(StatedHandling { role: labels.role, ..labels.and(&report) }))
+                    Some(Rc::new(StatedHandling { role: labels.role, ..labels.merge(&report) }))
                 }
                 _ if labels != vertex.stated => Some(labels),
                 _ => None,
@@ -200,12 +200,12 @@ impl InheritanceGraph {
                 *is_queued = false;
             }
 
-            for (_, edge) in self.outgoing(container).filter(|(_, edge)| edge.relation == ReferenceKind::Member) {
+            for (_, edge) in self.outgoing_edges(container).filter(|(_, edge)| edge.relation == ReferenceKind::Member) {
                 passes += 1;
                 let Some(member_labels) = labels.get_mut(edge.to) else { continue };
 
                 // Members do not inherit the container's identifier role.
-                let merged = StatedHandling { role: member_labels.role, ..member_labels.and(&container_labels) };
+                let merged = StatedHandling { role: member_labels.role, ..member_labels.merge(&container_labels) };
                 if merged == **member_labels {
                     continue;
                 }
@@ -229,7 +229,7 @@ impl InheritanceGraph {
     }
 
     /// Gives each authoring organisation the marking of its least restricted labelled report, so that they are shared together.
-    fn authors(&self, stated: &[Rc<StatedHandling>]) -> Vec<Option<Rc<StatedHandling>>> {
+    fn compute_author_labels(&self, stated: &[Rc<StatedHandling>]) -> Vec<Option<Rc<StatedHandling>>> {
         let mut authors: Vec<Option<Rc<StatedHandling>>> = vec![None; stated.len()];
         let rank = |stated: &Rc<StatedHandling>| {
             (stated.held, stated.groups.is_some(), stated.tlp.max(stated.floor), stated.clone())
@@ -258,7 +258,7 @@ impl InheritanceGraph {
 }
 
 /// The TLP restriction implied by an object's own labels, if it is AMBER or stricter.
-fn restriction(stated: &StatedHandling) -> Option<Tlp> {
+fn implied_restriction(stated: &StatedHandling) -> Option<Tlp> {
     let implied = [stated.held.map(|_| Tlp::Red), stated.groups.as_ref().map(|_| Tlp::AmberStrict)];
     implied.into_iter().chain([stated.tlp, stated.floor]).flatten().max().filter(|tlp| *tlp >= Tlp::Amber)
 }
@@ -273,7 +273,7 @@ struct VertexState {
     /// The TLP imposed by the objects that refer to it.
     floor: Option<Tlp>,
     /// The strictest TLP, including those of the objects that it depends on.
-    any: Option<Tlp>,
+    strictest: Option<Tlp>,
     is_named_by_restricted: bool,
     /// Unrestricted incoming edges with `vouches` set. `namers` counts those that are not from a container.
     vouchers: usize,
@@ -287,7 +287,7 @@ struct RestrictionPropagation<'g> {
     states: Vec<VertexState>,
     is_closed: Vec<bool>,
     /// Vertices that are found to be restricted, and whether directly.
-    found: Vec<(usize, bool)>,
+    pending: Vec<(usize, bool)>,
 }
 
 impl<'g> RestrictionPropagation<'g> {
@@ -304,7 +304,7 @@ impl<'g> RestrictionPropagation<'g> {
         }
 
         let mut propagation =
-            Self { graph, tlp: Tlp::Red, states, is_closed: vec![false; graph.edges.len()], found: Vec::new() };
+            Self { graph, tlp: Tlp::Red, states, is_closed: vec![false; graph.edges.len()], pending: Vec::new() };
 
         // Strictest level first, so that the first level to reach a vertex is final.
         for tlp in [Tlp::Red, Tlp::AmberStrict, Tlp::Amber] {
@@ -313,40 +313,40 @@ impl<'g> RestrictionPropagation<'g> {
             // Start from whatever is restricted at this level in its own right.
             for (index, vertex) in graph.vertices.iter().enumerate() {
                 if vertex.restriction == Some(tlp) {
-                    propagation.found.push((index, true));
+                    propagation.pending.push((index, true));
                 }
             }
             for (number, edge) in graph.edges.iter().enumerate() {
                 if edge.restriction == Some(tlp) {
-                    propagation.close(number, edge, true);
+                    propagation.restrict_edge(number, edge, true);
                 }
             }
 
             // Restricting one vertex can add others to the list.
-            while let Some((at, is_direct)) = propagation.found.pop() {
-                propagation.restrict(at, is_direct);
+            while let Some((at, is_direct)) = propagation.pending.pop() {
+                propagation.restrict_vertex(at, is_direct);
             }
         }
         propagation.states
     }
 
-    fn restrict(&mut self, at: usize, is_direct: bool) {
+    fn restrict_vertex(&mut self, at: usize, is_direct: bool) {
         let graph = self.graph;
         let Some((state, vertex)) = self.states.get_mut(at).zip(graph.vertices.get(at)) else { return };
-        if state.is_direct || (!is_direct && state.any.is_some()) {
+        if state.is_direct || (!is_direct && state.strictest.is_some()) {
             return;
         }
 
         state.is_direct = is_direct;
-        if state.any.is_none() {
-            state.any = Some(self.tlp);
-            self.found.extend(vertex.dependents.iter().map(|dependent| (*dependent, false)));
+        if state.strictest.is_none() {
+            state.strictest = Some(self.tlp);
+            self.pending.extend(vertex.dependents.iter().map(|dependent| (*dependent, false)));
         }
-        graph.outgoing(at).for_each(|(number, edge)| self.close(number, edge, is_direct));
+        graph.outgoing_edges(at).for_each(|(number, edge)| self.restrict_edge(number, edge, is_direct));
     }
 
     /// Marks an edge as restricted: directly, or only because its source depends on a restricted object.
-    fn close(&mut self, number: usize, edge: &ReferenceEdge, is_direct: bool) {
+    fn restrict_edge(&mut self, number: usize, edge: &ReferenceEdge, is_direct: bool) {
         let Some((target, vertex)) = self.states.get_mut(edge.to).zip(self.graph.vertices.get(edge.to)) else { return };
         let is_member = edge.relation == ReferenceKind::Member;
         if self.is_closed.get_mut(number).is_some_and(|flag| !std::mem::replace(flag, true)) {
@@ -361,7 +361,7 @@ impl<'g> RestrictionPropagation<'g> {
             || (!vertex.is_threat && !is_member && target.namers == 0);
         if is_restricted && target.floor.is_none() {
             target.floor = Some(self.tlp);
-            self.found.push((edge.to, true));
+            self.pending.push((edge.to, true));
         }
     }
 }

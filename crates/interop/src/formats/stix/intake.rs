@@ -6,17 +6,17 @@ use cresset_protocol::domain::NATIVE;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::Tlp;
 
-use super::definition::{definition_of, id_of_colour};
-use super::document::{DocumentHeader, ObjectEditor, StixDocument, strings};
+use super::definition::{render_tlp_definition, tlp_marking_ref};
+use super::document::{DocumentHeader, ObjectEditor, StixDocument, read_string_list};
 use super::marking_analysis::MarkingAnalysis;
 use super::object_analysis::ObjectAnalysis;
 use super::skipped::{self, LineCounter};
 use super::stored::OutsideObjects;
-use super::validate::{is_observable, text};
+use super::validate::{is_observable, read_text};
 use crate::formats::correction::{CorrectedDocument, Correction, CorrectionError};
 use crate::formats::format::ParseError;
 use crate::formats::intake::{Amendment, IntakeError, IntakeSummary, NormalisedDocument, StatedLabel};
-use crate::values::json::{self, Value, quoted};
+use crate::values::json::{self, Value, quote_json_string};
 
 const HINT: &str = "correct it at the source, and export a STIX 2.0 or 2.1 bundle again";
 /// For documents that are normalised already, and so have their UUID.
@@ -24,14 +24,14 @@ pub(super) const NO_SECRET: &[u8; 32] = &[0; 32];
 
 pub(super) fn normalise(file: &[u8], secret: &[u8; 32]) -> Result<NormalisedDocument, IntakeError> {
     let mut normalised = NormalisedDocument { document: Vec::with_capacity(file.len() + 128), lacks_timestamp: false };
-    let mut lines = LineCounter::of(file);
-    each_document(file, |document| {
+    let mut lines = LineCounter::new(file);
+    for_each_document(file, |document| {
         // A submitted header is untrusted, so keep only the parts that restrict.
-        let mut header = DocumentHeader { answers: BTreeMap::new(), ..document.header(secret) };
+        let mut header = DocumentHeader { answers: BTreeMap::new(), ..document.read_header(secret) };
         header.other.retain(|(key, _)| key == skipped::MEMBER);
         normalised.lacks_timestamp |= header.version.is_none();
-        let valid = skipped::set_aside(document, &mut header, &mut lines)
-            .map_err(|(offset, cause)| IntakeError::new(cause, HINT).at(file, offset))?;
+        let valid = skipped::skip_invalid_objects(document, &mut header, &mut lines)
+            .map_err(|(offset, cause)| IntakeError::new(cause, HINT).with_position(file, offset))?;
         header.write(&mut normalised.document, valid.as_deref().unwrap_or(document.content.raw));
         Ok(())
     })?;
@@ -53,8 +53,8 @@ pub fn normalise_validated<E>(
 /// Returns the UUID, version, digest and label of each document in a normalised file.
 pub(super) fn summarise(file: &[u8]) -> Result<Vec<IntakeSummary>, IntakeError> {
     let mut summaries = Vec::new();
-    each_document(file, |document| {
-        let analysis = survey(document, &document.header(NO_SECRET)).map_err(refusal)?;
+    for_each_document(file, |document| {
+        let analysis = analyse_for_labelling(document, &document.read_header(NO_SECRET)).map_err(to_intake_error)?;
         let skipped_objects = document.header_member(skipped::MEMBER).map_or("", |list| list.raw);
 
         summaries.push(IntakeSummary {
@@ -72,7 +72,7 @@ pub(super) fn summarise(file: &[u8]) -> Result<Vec<IntakeSummary>, IntakeError> 
 /// The label of a whole document. It counts as labelled only if none of its objects still needs a label.
 fn summarise_label(analysis: &MarkingAnalysis<'_>) -> StatedLabel {
     let widest = &analysis.widest;
-    match analysis.own().iter().filter_map(floor).min() {
+    match analysis.own_objects().iter().filter_map(lowest_allowed_label).min() {
         Some(Tlp::Clear) => StatedLabel::Absent,
         Some(minimum) => StatedLabel::InText(minimum),
         None if widest.held.is_some() => StatedLabel::Unreadable,
@@ -84,12 +84,17 @@ fn summarise_label(analysis: &MarkingAnalysis<'_>) -> StatedLabel {
 pub(super) fn amend(file: &[u8], amendments: &[Amendment]) -> Result<Vec<u8>, IntakeError> {
     let mut amended = Vec::with_capacity(file.len() + 128);
     let mut amendments = amendments.iter();
-    each_document(file, |document| {
+    for_each_document(file, |document| {
         let Amendment { label, timestamp, .. } = amendments.next().copied().unwrap_or_default();
-        let mut header = document.header(NO_SECRET);
+        let mut header = document.read_header(NO_SECRET);
         header.version = timestamp.or(header.version);
         let content = match label {
-            Some(label) => labelled(document, &survey(document, &header).map_err(refusal)?, label, &mut header),
+            Some(label) => apply_label(
+                document,
+                &analyse_for_labelling(document, &header).map_err(to_intake_error)?,
+                label,
+                &mut header,
+            ),
             None => None,
         };
         header.write(&mut amended, content.as_deref().unwrap_or(document.content.raw));
@@ -100,21 +105,21 @@ pub(super) fn amend(file: &[u8], amendments: &[Amendment]) -> Result<Vec<u8>, In
 
 /// Applies a reviewer's correction. Returns the document's next version, and advice on making the same change at
 /// the source.
-pub(super) fn correct(native: &[u8], correction: &Correction) -> Result<CorrectedDocument, CorrectionError> {
+pub(super) fn apply_correction(native: &[u8], correction: &Correction) -> Result<CorrectedDocument, CorrectionError> {
     let value = json::parse_large(native)?;
-    let document = StixDocument::of(&value).map_err(|_| CorrectionError::Unsupported)?;
+    let document = StixDocument::from_json(&value).map_err(|_| CorrectionError::Unsupported)?;
 
-    let mut header = document.header(NO_SECRET);
+    let mut header = document.read_header(NO_SECRET);
     header.version = Some(header.version.and_then(|version| version.checked_add(1)).ok_or(CorrectionError::NoVersion)?);
 
-    let original = MarkingAnalysis::of(&document, &OutsideObjects::of_header(&document), &[])
+    let original = MarkingAnalysis::from_document(&document, &OutsideObjects::from_header(&document), &[])
         .map_err(|_| CorrectionError::Unsupported)?;
     let (content, at_the_source) = match correction {
         Correction::Label(label) => {
             // The label stands in for unreadable marking definitions, and goes on the objects that have none.
             header.answers.extend(original.unreadable.iter().map(|id| (id.clone(), *label)));
-            let analysis = survey(&document, &header).map_err(|_| CorrectionError::Unsupported)?;
-            let content = labelled(&document, &analysis, *label, &mut header);
+            let analysis = analyse_for_labelling(&document, &header).map_err(|_| CorrectionError::Unsupported)?;
+            let content = apply_label(&document, &analysis, *label, &mut header);
 
             let advice = match (&content, original.unreadable.is_empty()) {
                 (None, true) => return Err(CorrectionError::Labelled),
@@ -142,89 +147,92 @@ fn tag_objects(
     uuids: &BTreeSet<ObjectUuid>,
     tag: &str,
 ) -> Result<String, CorrectionError> {
-    let objects = analysis.own();
+    let objects = analysis.own_objects();
     if !objects.iter().any(|object| uuids.contains(&object.uuid)) {
         return Err(CorrectionError::NoElement);
     }
 
     let add_tag = |position: usize, object: &Value<'_>| {
         let uuid = objects.get(position)?.uuid;
-        if uuids.contains(&uuid) { Some(appended(object, "labels", tag)) } else { None }
+        if uuids.contains(&uuid) { Some(append_to_list(object, "labels", tag)) } else { None }
     };
-    Ok(document.rewritten(add_tag, None))
+    Ok(document.rewrite_objects(add_tag, None))
 }
 
 /// Finds the objects that need a label. Missing marking definitions are ignored here, and handled during parsing.
-fn survey<'a>(document: &StixDocument<'_, 'a>, header: &DocumentHeader) -> Result<MarkingAnalysis<'a>, ParseError> {
+fn analyse_for_labelling<'a>(
+    document: &StixDocument<'_, 'a>,
+    header: &DocumentHeader,
+) -> Result<MarkingAnalysis<'a>, ParseError> {
     let answers = header.answers.clone();
-    let outside = OutsideObjects { answers, ignores_missing: true, ..OutsideObjects::of_header(document) };
-    MarkingAnalysis::of(document, &outside, &[])
+    let outside = OutsideObjects { answers, ignores_missing: true, ..OutsideObjects::from_header(document) };
+    MarkingAnalysis::from_document(document, &outside, &[])
 }
 
 /// Labels every eligible object and lists it in `header`. Returns the new content, or `None` if nothing changed.
-fn labelled(
+fn apply_label(
     document: &StixDocument<'_, '_>,
     analysis: &MarkingAnalysis<'_>,
     label: Tlp,
     header: &mut DocumentHeader,
 ) -> Option<String> {
     let is_2_1 = document.objects().any(|object| is_stix_2_1(&object));
-    let id = id_of_colour(label, is_2_1);
+    let id = tlp_marking_ref(label, is_2_1);
 
     // TLP definitions are well known, so they can be omitted in STIX 2.0 and outside bundles.
-    let missing_definition = if is_2_1 && !analysis.by_id.contains_key(id) { definition_of(id) } else { None };
+    let missing_definition = if is_2_1 && !analysis.by_id.contains_key(id) { render_tlp_definition(id) } else { None };
 
     let mut is_changed = false;
     let add_label = |position, object: &Value<'_>| {
         // Leave an object as it is if it needs no label, or a stricter one.
-        let facts = analysis.own().get(position)?;
-        if floor(facts)? > label {
+        let facts = analysis.own_objects().get(position)?;
+        if lowest_allowed_label(facts)? > label {
             return None;
         }
 
         header.labelled.insert(facts.id.to_string());
         is_changed = true;
-        Some(appended(object, "object_marking_refs", id))
+        Some(append_to_list(object, "object_marking_refs", id))
     };
 
-    let content = document.rewritten(add_label, missing_definition.as_deref());
+    let content = document.rewrite_objects(add_label, missing_definition.as_deref());
     if is_changed { Some(content) } else { None }
 }
 
 /// Only STIX 2.1 has observables as objects of their own, and they need not state their version.
 fn is_stix_2_1(object: &Value<'_>) -> bool {
-    text(object, "spec_version").as_deref() == Some("2.1")
-        || text(object, "type").is_some_and(|name| is_observable(&name))
+    read_text(object, "spec_version").as_deref() == Some("2.1")
+        || read_text(object, "type").is_some_and(|name| is_observable(&name))
 }
 
 /// The least restrictive label that an object may get; `None` if it is already labelled or is a definition.
-fn floor(facts: &ObjectAnalysis<'_>) -> Option<Tlp> {
+fn lowest_allowed_label(facts: &ObjectAnalysis<'_>) -> Option<Tlp> {
     (!facts.is_labelled && !facts.is_definition()).then(|| facts.floor.unwrap_or(Tlp::Clear))
 }
 
 /// The object's JSON with `added` appended to the list under `key`.
-fn appended(object: &Value<'_>, key: &str, added: &str) -> String {
-    let known = strings(object, key);
+fn append_to_list(object: &Value<'_>, key: &str, added: &str) -> String {
+    let known = read_string_list(object, key);
     let others = known.iter().map(|known| &**known).filter(|known| *known != added);
-    let all: Vec<String> = others.chain([added]).map(quoted).collect();
-    let mut edited = ObjectEditor::of(object);
+    let all: Vec<String> = others.chain([added]).map(quote_json_string).collect();
+    let mut edited = ObjectEditor::from_object(object);
     edited.set(key, format!("[{}]", all.join(",")));
     edited.finish()
 }
 
-fn each_document(
+fn for_each_document(
     file: &[u8],
     mut visit: impl FnMut(&StixDocument<'_, '_>) -> Result<(), IntakeError>,
 ) -> Result<(), IntakeError> {
-    let invalid = |error| IntakeError::of_json(file, error);
+    let invalid = |error| IntakeError::from_json_error(file, error);
     for value in json::parse_sequence(file).map_err(invalid)? {
         let value = value.map_err(invalid)?;
         let offset = json::offset_in(file, value.raw);
-        visit(&StixDocument::of(&value).map_err(|error| refusal(error).at(file, offset))?)?;
+        visit(&StixDocument::from_json(&value).map_err(|error| to_intake_error(error).with_position(file, offset))?)?;
     }
     Ok(())
 }
 
-fn refusal(error: ParseError) -> IntakeError {
+fn to_intake_error(error: ParseError) -> IntakeError {
     IntakeError::new(error.to_string(), HINT)
 }

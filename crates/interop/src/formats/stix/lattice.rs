@@ -8,39 +8,39 @@ use cresset_protocol::object::marking::{HandlingRules, Marking, Pap, Tlp};
 use crate::values::labelling::no_limits;
 
 /// The strictest combination of two markings. A source's default label, applied later, cannot relax an explicit TLP:AMBER.
-pub(super) fn strictest(one: &Marking, other: &Marking) -> Marking {
+pub(super) fn merge_strictest(one: &Marking, other: &Marking) -> Marking {
     let both = one.merge(other);
     let is_amber = |marking: &Marking| marking.tlp == Tlp::Amber && !marking.tlp_is_default;
     if both.tlp_is_default && (is_amber(one) || is_amber(other)) {
-        return with(&both, HandlingRules::new(Tlp::AmberStrict));
+        return add_limits(&both, HandlingRules::new(Tlp::AmberStrict));
     }
     both
 }
 
 /// Adds `limits` to a marking, ignoring their PAP.
-pub(super) fn with(marking: &Marking, limits: HandlingRules) -> Marking {
+pub(super) fn add_limits(marking: &Marking, limits: HandlingRules) -> Marking {
     Marking::stated(HandlingRules { pap: Pap::Clear, ..limits })
         .map_or_else(|_| marking.clone(), |it| marking.merge(&it))
 }
 
 /// For comparisons that ignore the destroy-by time, which a retention period makes different in every document.
 pub(super) fn with_fixed_deadline(marking: &Marking) -> Marking {
-    with(marking, HandlingRules { destroy_by: Some(UnixSeconds(0)), ..HandlingRules::new(Tlp::Clear) })
+    add_limits(marking, HandlingRules { destroy_by: Some(UnixSeconds(0)), ..HandlingRules::new(Tlp::Clear) })
 }
 
 /// The neutral marking, which restricts nothing when merged.
-pub(super) fn unrestricted() -> Marking {
+pub(super) fn unrestricted_marking() -> Marking {
     Marking::stated(no_limits()).unwrap_or_else(|_| Marking::new(Tlp::Clear))
 }
 
 /// The marking's TLP if it is AMBER or stricter. The default for unlabelled objects does not count.
-pub(super) fn restriction(marking: &Marking) -> Option<Tlp> {
+pub(super) fn restricting_tlp(marking: &Marking) -> Option<Tlp> {
     let tlp = (!marking.tlp_is_default).then_some(marking.tlp);
     tlp.max(marking.groups.as_ref().map(|_| Tlp::AmberStrict)).filter(|tlp| *tlp >= Tlp::Amber)
 }
 
 /// The restrictions common to both markings, for data that every recipient of either needs.
-pub(super) fn widest(one: &Marking, other: &Marking) -> Marking {
+pub(super) fn common_restrictions(one: &Marking, other: &Marking) -> Marking {
     if one == other {
         return one.clone();
     }
@@ -51,11 +51,11 @@ pub(super) fn widest(one: &Marking, other: &Marking) -> Marking {
     // Whoever either marking allows is allowed. A prohibition or condition remains only if both have it.
     let common = HandlingRules {
         pap: one.pap.min(other.pap),
-        releasable_to: union(&one.releasable_to, &other.releasable_to),
+        releasable_to: unite_recipients(&one.releasable_to, &other.releasable_to),
         not_releasable_to: &one.not_releasable_to & &other.not_releasable_to,
-        releasable_to_hubs: union(&one.releasable_to_hubs, &other.releasable_to_hubs),
+        releasable_to_hubs: unite_recipients(&one.releasable_to_hubs, &other.releasable_to_hubs),
         not_releasable_to_hubs: &one.not_releasable_to_hubs & &other.not_releasable_to_hubs,
-        groups: union(&one.groups, &other.groups),
+        groups: unite_recipients(&one.groups, &other.groups),
         purposes: &one.purposes & &other.purposes,
         lawful_bases: &one.lawful_bases & &other.lawful_bases,
         licences: &one.licences & &other.licences,
@@ -74,6 +74,6 @@ pub(super) fn widest(one: &Marking, other: &Marking) -> Marking {
 }
 
 /// Joins two sets of allowed recipients, where `None` allows everybody.
-fn union<T: Ord + Clone>(one: &Option<BTreeSet<T>>, other: &Option<BTreeSet<T>>) -> Option<BTreeSet<T>> {
+fn unite_recipients<T: Ord + Clone>(one: &Option<BTreeSet<T>>, other: &Option<BTreeSet<T>>) -> Option<BTreeSet<T>> {
     Some(one.as_ref()? | other.as_ref()?)
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use cresset_protocol::object::marking::{Marking, Tlp};
 
-use super::lattice::restriction;
+use super::lattice::restricting_tlp;
 use super::selector::Selector;
 use super::validate::{is_observable, split_id};
 use crate::values::json::{Step, Value};
@@ -32,7 +32,7 @@ pub(super) struct StixReference<'a> {
 }
 
 /// An object's references, except those to definitions. `parts` are its granular markings.
-pub(super) fn of<'a>(
+pub(super) fn collect_references<'a>(
     object: &Value<'a>,
     type_name: &str,
     parts: &BTreeMap<Selector, Marking>,
@@ -49,12 +49,12 @@ pub(super) fn of<'a>(
 
         let is_required = !is_optional_reference(type_name, key);
         let mut walk = ReferenceCollector { parts, path: Selector::new(), is_required, links: &mut links };
-        walk.step(Step::Key(key), value, relation_at(key, relation), None);
+        walk.visit_value(Step::Key(key), value, reference_kind_for_key(key, relation), None);
     }
     links
 }
 
-fn relation_at(key: &str, enclosing: ReferenceKind) -> ReferenceKind {
+fn reference_kind_for_key(key: &str, enclosing: ReferenceKind) -> ReferenceKind {
     if key.ends_with("created_by_ref") || key.ends_with("modified_by_ref") { ReferenceKind::Creator } else { enclosing }
 }
 
@@ -67,11 +67,11 @@ struct ReferenceCollector<'w, 'a> {
 }
 
 impl<'a> ReferenceCollector<'_, 'a> {
-    fn step(&mut self, step: Step<'_>, value: &Value<'a>, relation: ReferenceKind, enclosing: Option<Tlp>) {
+    fn visit_value(&mut self, step: Step<'_>, value: &Value<'a>, relation: ReferenceKind, enclosing: Option<Tlp>) {
         if !self.parts.is_empty() {
             self.path.push(step.into());
         }
-        let own = self.parts.get(&self.path).and_then(restriction);
+        let own = self.parts.get(&self.path).and_then(restricting_tlp);
         let restriction = enclosing.max(own);
 
         let is_id = |text: &Cow<'_, str>| split_id(text).is_some_and(|(name, _)| !name.ends_with("-definition"));
@@ -84,10 +84,10 @@ impl<'a> ReferenceCollector<'_, 'a> {
         }
 
         for (key, member) in value.fields() {
-            self.step(Step::Key(key), member, relation_at(key, relation), restriction);
+            self.visit_value(Step::Key(key), member, reference_kind_for_key(key, relation), restriction);
         }
         for (index, member) in value.members().enumerate() {
-            self.step(Step::Index(index), &member, relation, restriction);
+            self.visit_value(Step::Index(index), &member, relation, restriction);
         }
         self.path.pop();
     }

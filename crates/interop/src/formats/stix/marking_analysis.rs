@@ -8,18 +8,18 @@ use cresset_protocol::object::marking::{IdentifierRole, Marking};
 use super::anonymous::Placeholder;
 use super::document::StixDocument;
 use super::inheritance::{InheritanceGraph, InheritanceNode};
-use super::lattice::{restriction, strictest, unrestricted, widest};
+use super::lattice::{common_restrictions, merge_strictest, restricting_tlp, unrestricted_marking};
 use super::links::ReferenceKind;
 use super::object_analysis::{
     ObjectAnalyser, ObjectAnalysis, ObjectMentions, StatedMarkingCache, WARNINGS_MAX, with_role,
 };
-use super::object_markings::restricting;
+use super::object_markings::keep_only_restrictions;
 use super::selector::Step;
 use super::stored::OutsideObjects;
 use super::versions::VersionGroups;
-use super::well_known::{colour_of, is_well_known};
+use super::well_known::{is_well_known, tlp_for_definition_id};
 use crate::formats::format::{ParseError, Warning};
-use crate::values::labelling::{StatedHandling, printable};
+use crate::values::labelling::{StatedHandling, escape_for_display};
 
 /// The analysed objects of a document in order, followed by the outside objects that affect it.
 pub(super) struct MarkingAnalysis<'a> {
@@ -42,7 +42,7 @@ pub(super) struct MarkingAnalysis<'a> {
 impl<'a> MarkingAnalysis<'a> {
     /// Computes the marking of each object of a document, and of the objects outside it that affect it.
     /// `imposed` holds the markings that the document's objects received after parsing, in document order.
-    pub(super) fn of(
+    pub(super) fn from_document(
         document: &StixDocument<'_, 'a>,
         outside: &OutsideObjects<'a>,
         imposed: &[Marking],
@@ -77,17 +77,17 @@ impl<'a> MarkingAnalysis<'a> {
         };
 
         // Pass markings along references, and between the versions of each object.
-        let versions = analysis.versions(&HashSet::new());
+        let versions = analysis.group_versions(&HashSet::new());
         if outside.objects.is_empty() {
-            analysis.inherit(&versions, &mut analyser.markings)?;
+            analysis.apply_inherited_markings(&versions, &mut analyser.markings)?;
         } else {
             // A stored version's label must not keep the document's unlabelled copy from inheriting.
-            let separated_versions = analysis.versions(&analysis.heirs());
-            analysis.inherit(&separated_versions, &mut analyser.markings)?;
+            let separated_versions = analysis.group_versions(&analysis.find_inheriting_ids());
+            analysis.apply_inherited_markings(&separated_versions, &mut analyser.markings)?;
         }
-        analysis.impose();
-        analysis.release_skipped(outside);
-        versions.share(&mut analysis.objects, |object| &mut object.marking);
+        analysis.apply_imposed_markings();
+        analysis.unrestrict_unlabelled_skipped(outside);
+        versions.propagate_markings(&mut analysis.objects, |object| &mut object.marking);
 
         analysis.find_creators();
         analysis.mark_definitions(&analyser.mentions);
@@ -95,11 +95,11 @@ impl<'a> MarkingAnalysis<'a> {
         Ok(analysis)
     }
 
-    pub(super) fn own(&self) -> &[ObjectAnalysis<'a>] {
+    pub(super) fn own_objects(&self) -> &[ObjectAnalysis<'a>] {
         self.objects.get(..self.own).unwrap_or_default()
     }
 
-    pub(super) fn outside(&self) -> &[ObjectAnalysis<'a>] {
+    pub(super) fn outside_objects(&self) -> &[ObjectAnalysis<'a>] {
         self.objects.get(self.own..).unwrap_or_default()
     }
 
@@ -107,7 +107,7 @@ impl<'a> MarkingAnalysis<'a> {
     pub(super) fn may_be_hidden(&self, id: &str, from: &ObjectAnalysis<'_>) -> bool {
         let Some(versions) = self.by_id.get(id) else { return false };
         let is_stricter = |target: &ObjectAnalysis<'_>| {
-            !from.marking.at_least_as_strict_as(&target.marking) || target.restriction > restriction(&from.marking)
+            !from.marking.at_least_as_strict_as(&target.marking) || target.restriction > restricting_tlp(&from.marking)
         };
         let mut targets = versions.iter().take(VERSIONS_COMPARED).filter_map(|at| self.objects.get(*at));
         versions.first().is_some_and(|at| *at < self.own)
@@ -116,16 +116,16 @@ impl<'a> MarkingAnalysis<'a> {
     }
 
     /// The document's unlabelled members and creators. They inherit within it, whatever their stored versions state.
-    fn heirs(&self) -> HashSet<&str> {
-        let links = self.own().iter().flat_map(|facts| &facts.links);
+    fn find_inheriting_ids(&self) -> HashSet<&str> {
+        let links = self.own_objects().iter().flat_map(|facts| &facts.links);
         let links = links.filter(|link| matches!(link.relation, ReferenceKind::Member | ReferenceKind::Creator));
         let named: HashSet<&str> = links.map(|link| &*link.target).collect();
-        let open = self.own().iter().filter(|facts| !facts.has_own_label);
+        let open = self.own_objects().iter().filter(|facts| !facts.has_own_label);
         open.map(|facts| &*facts.id).filter(|id| named.contains(id)).collect()
     }
 
     /// Groups the versions of each id. For ids in `heirs`, stored versions with their own label form a separate group.
-    fn versions(&self, heirs: &HashSet<&str>) -> VersionGroups {
+    fn group_versions(&self, heirs: &HashSet<&str>) -> VersionGroups {
         let version = |at: &usize| {
             self.objects.get(*at).map(|facts| (*at, facts.modified, facts.has_own_label && !facts.is_foreign))
         };
@@ -135,23 +135,27 @@ impl<'a> MarkingAnalysis<'a> {
                 versions.partition(|(at, _, has_label)| *has_label && *at >= self.own && heirs.contains(&**id));
             [apart, others]
         });
-        VersionGroups::of(self.objects.len(), groups)
+        VersionGroups::new(self.objects.len(), groups)
     }
 
     /// Applies inherited markings to objects without their own label.
-    fn inherit(&mut self, versions: &VersionGroups, markings: &mut StatedMarkingCache) -> Result<(), ParseError> {
+    fn apply_inherited_markings(
+        &mut self,
+        versions: &VersionGroups,
+        markings: &mut StatedMarkingCache,
+    ) -> Result<(), ParseError> {
         let graph = self.build_inheritance_graph(versions, markings)?;
         let outcomes = graph.solve(&mut |stated| Ok(markings.intern(stated)?.0))?;
 
         for (position, object) in self.objects.iter_mut().enumerate() {
-            let Some(outcome) = outcomes.get(versions.node(position)) else { continue };
+            let Some(outcome) = outcomes.get(versions.vertex_index(position)) else { continue };
             object.restriction = outcome.restriction;
             if object.has_own_label || object.is_definition() {
                 continue;
             }
 
             let mut stated = match &outcome.inherited {
-                Some(inherited) => object.stated.and(inherited),
+                Some(inherited) => object.stated.merge(inherited),
                 None => StatedHandling::clone(&object.stated),
             };
 
@@ -162,7 +166,7 @@ impl<'a> MarkingAnalysis<'a> {
                 && can_warn
                 && let Some(floor) = outcome.floor
             {
-                self.warnings.push(Warning::NamedByRestricted { place: printable(&object.id), floor });
+                self.warnings.push(Warning::NamedByRestricted { place: escape_for_display(&object.id), floor });
             }
 
             stated.floor = stated.floor.max(outcome.floor);
@@ -178,7 +182,7 @@ impl<'a> MarkingAnalysis<'a> {
         versions: &VersionGroups,
         markings: &mut StatedMarkingCache,
     ) -> Result<InheritanceGraph, ParseError> {
-        let find_vertex = |id: &str| self.by_id.get(id)?.first().map(|position| versions.of_id(*position));
+        let find_vertex = |id: &str| self.by_id.get(id)?.first().map(|position| versions.current_position(*position));
 
         let mut graph = InheritanceGraph::new(self.objects.len());
         for (position, object) in self.objects.iter().enumerate() {
@@ -188,7 +192,7 @@ impl<'a> MarkingAnalysis<'a> {
 
             // Another owner's object can restrict ours, but never label them.
             let stated = if object.is_foreign {
-                markings.intern(&restricting(&object.stated))?.0
+                markings.intern(&keep_only_restrictions(&object.stated))?.0
             } else {
                 object.stated.clone()
             };
@@ -198,21 +202,21 @@ impl<'a> MarkingAnalysis<'a> {
                 is_foreign: object.is_foreign,
                 has_own_label: object.has_own_label,
                 is_personal: object.is_personal,
-                imposed: object.imposed.as_ref().and_then(restriction),
+                imposed: object.imposed.as_ref().and_then(restricting_tlp),
             };
 
             // References to unknown ids are left out.
             let links = object.links.iter().filter_map(|link| Some((find_vertex(&link.target)?, link)));
-            graph.add(versions.node(position), versions.of_id(position), node, links);
+            graph.add_version(versions.vertex_index(position), versions.current_position(position), node, links);
         }
         Ok(graph)
     }
 
     /// Applies imposed markings. Skips unlabelled definitions, and uses only the identifier role of a default marking.
-    fn impose(&mut self) {
+    fn apply_imposed_markings(&mut self) {
         for facts in self.objects.iter_mut().filter(|facts| !facts.is_unlabelled_definition()) {
             facts.marking = match &facts.imposed {
-                Some(imposed) if !imposed.tlp_is_default => strictest(&facts.marking, imposed),
+                Some(imposed) if !imposed.tlp_is_default => merge_strictest(&facts.marking, imposed),
                 Some(imposed) => match imposed.identifier_role {
                     Some(role) => with_role(&facts.marking, role),
                     None => continue,
@@ -223,10 +227,10 @@ impl<'a> MarkingAnalysis<'a> {
     }
 
     /// A skipped object cannot get the publisher's label, so its missing label must not restrict objects that refer to it.
-    fn release_skipped(&mut self, outside: &OutsideObjects<'_>) {
+    fn unrestrict_unlabelled_skipped(&mut self, outside: &OutsideObjects<'_>) {
         for (facts, object) in self.objects.iter_mut().skip(self.own).zip(&outside.objects) {
-            if object.is_skipped && facts.marking.tlp_is_default && restriction(&facts.marking).is_none() {
-                facts.marking = unrestricted();
+            if object.is_skipped && facts.marking.tlp_is_default && restricting_tlp(&facts.marking).is_none() {
+                facts.marking = unrestricted_marking();
             }
         }
     }
@@ -236,31 +240,35 @@ impl<'a> MarkingAnalysis<'a> {
         for facts in self.objects.iter().take(self.own) {
             if let Some(creator) = &facts.creator {
                 let marking = facts.strictest_marking_at(&property);
-                self.creators.entry(creator.clone()).and_modify(|all| *all = widest(all, &marking)).or_insert(marking);
+                self.creators
+                    .entry(creator.clone())
+                    .and_modify(|all| *all = common_restrictions(all, &marking))
+                    .or_insert(marking);
             }
         }
     }
 
     /// Gives each unlabelled definition the least restrictive marking of the objects that use it.
     fn mark_definitions(&mut self, mentions: &ObjectMentions<'_>) {
-        let content = self.own().iter().filter(|facts| !facts.is_unlabelled_definition());
+        let content = self.own_objects().iter().filter(|facts| !facts.is_unlabelled_definition());
         let markings: BTreeSet<Marking> = content.map(|facts| facts.marking.clone()).collect();
         let all = |combine: fn(&Marking, &Marking) -> Marking| {
             markings.iter().cloned().reduce(|all, marking| combine(&all, &marking)).unwrap_or_else(Marking::unlabelled)
         };
-        self.widest = all(widest);
-        self.strictest = all(strictest);
+        self.widest = all(common_restrictions);
+        self.strictest = all(merge_strictest);
 
         let mut used = HashMap::<&str, Marking>::new();
         for (id, user, limits) in &mentions.used {
             let Some(user) = self.objects.get(*user) else { continue };
-            let marking = limits.as_ref().map_or_else(|| user.marking.clone(), |it| strictest(&user.marking, it));
-            used.entry(id).and_modify(|all| *all = widest(all, &marking)).or_insert(marking);
+            let marking = limits.as_ref().map_or_else(|| user.marking.clone(), |it| merge_strictest(&user.marking, it));
+            used.entry(id).and_modify(|all| *all = common_restrictions(all, &marking)).or_insert(marking);
         }
 
         for facts in self.objects.iter_mut().filter(|facts| facts.is_unlabelled_definition()) {
             let unused = if is_well_known(&facts.id) { &self.widest } else { &self.strictest };
-            let own = Some(&facts.marking).filter(|own| !own.tlp_is_default && colour_of(&facts.id).is_none());
+            let own =
+                Some(&facts.marking).filter(|own| !own.tlp_is_default && tlp_for_definition_id(&facts.id).is_none());
             facts.marking = used.get(&*facts.id).or(own).unwrap_or(unused).clone();
         }
     }

@@ -5,14 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use cresset_protocol::object::marking::{HeldReason, Tlp};
 
 use super::definition::TLP_2_EXTENSION;
-use super::validate::text;
-use super::values::properties;
+use super::validate::read_text;
+use super::values::iter_properties;
 use super::{acs, well_known};
 use crate::formats::format::Warning;
 use crate::formats::signs::{self, RestrictionSigns};
 use crate::values::iep;
 use crate::values::json::Value;
-use crate::values::labelling::{Label, LabelCollector, StatedHandling, printable};
+use crate::values::labelling::{Label, LabelCollector, StatedHandling, escape_for_display};
 
 const IEP_2_EXTENSION: &str = "extension-definition--762e2e97-ee51-43e5-a9ea-165fbb862c4a";
 const PAP_EXTENSION: &str = "extension-definition--f8d78575-edfd-406e-8e84-6162a8450f5b";
@@ -40,13 +40,13 @@ impl MarkingDefinitions {
 
     /// Reads an object if it is a marking definition. All of them must be added before the first is resolved.
     pub(super) fn add(&mut self, object: &Value<'_>, warnings: &mut Vec<Warning>) {
-        if text(object, "type").as_deref() != Some("marking-definition") {
+        if read_text(object, "type").as_deref() != Some("marking-definition") {
             return;
         }
-        let Some(id) = text(object, "id") else { return };
+        let Some(id) = read_text(object, "id") else { return };
 
         let mut own_warnings = Vec::new();
-        let mut stated = read(object, &id, &mut own_warnings);
+        let mut stated = read_definition(object, &id, &mut own_warnings);
         if let Some(answer) = self.answers.get(&*id)
             && is_unreadable(&stated)
         {
@@ -59,7 +59,7 @@ impl MarkingDefinitions {
 
         // If an id is defined twice, both definitions apply.
         let known = self.known.entry(id.into_owned()).or_default();
-        *known = known.and(&stated);
+        *known = known.merge(&stated);
     }
 
     /// Resolves a marking reference. A missing definition could mean anything, so it holds the object for review.
@@ -81,7 +81,7 @@ impl MarkingDefinitions {
 
     /// The meaning of a definition that was not added.
     fn resolve_missing(&self, id: &str, warnings: &mut Vec<Warning>) -> StatedHandling {
-        if let Some(stated) = well_known::meaning(id) {
+        if let Some(stated) = well_known::handling_for_id(id) {
             return stated;
         }
         if let Some(tlp) = self.answers.get(id) {
@@ -91,8 +91,8 @@ impl MarkingDefinitions {
             return StatedHandling::default();
         }
 
-        warnings.push(Warning::MissingDefinition { id: printable(id) });
-        StatedHandling::held()
+        warnings.push(Warning::MissingDefinition { id: escape_for_display(id) });
+        StatedHandling::held_for_review()
     }
 
     /// The ids of the definitions that have held an object for review since the last call.
@@ -107,40 +107,40 @@ fn is_unreadable(stated: &StatedHandling) -> bool {
 }
 
 /// Combines a definition's content with the meaning of its well-known id, so that TLP:RED cannot be redefined as white.
-fn read(definition: &Value<'_>, id: &str, warnings: &mut Vec<Warning>) -> StatedHandling {
-    let place = format!("marking definition {}", printable(id));
+fn read_definition(definition: &Value<'_>, id: &str, warnings: &mut Vec<Warning>) -> StatedHandling {
+    let place = format!("marking definition {}", escape_for_display(id));
     let mut labels = LabelCollector::new(&place, warnings);
 
-    let meaning = well_known::meaning(id);
+    let meaning = well_known::handling_for_id(id);
     // Skip the built-in terms of use, because the definition has the exact wording.
     if let Some(stated) = &meaning {
         labels.add(&StatedHandling { tlp: stated.tlp, pap: stated.pap, ..StatedHandling::default() });
     }
 
     // The name can be a label itself, or a phrase such as "do not share".
-    let name = text(definition, "name").unwrap_or_default();
-    let name_label = Label::of_text(&name);
+    let name = read_text(definition, "name").unwrap_or_default();
+    let name_label = Label::from_text(&name);
     if matches!(name_label, Label::Tlp(_) | Label::Pap(_) | Label::Held(_) | Label::Classified(_)) {
-        labels.label(name_label, &name);
-    } else if definition.get("definition").is_some() && asks(signs::in_text(&name)) {
-        labels.label(Label::Held(HeldReason::UnknownLabel), &name);
+        labels.add_label(name_label, &name);
+    } else if definition.get("definition").is_some() && needs_review(signs::in_text(&name)) {
+        labels.add_label(Label::Held(HeldReason::UnknownLabel), &name);
     }
 
     // OpenCTI puts labels that STIX cannot define into a property of its own.
     match definition.get(OPENCTI_LABEL).map(Value::text) {
-        Some(Some(label)) => labels.text(&label),
-        Some(None) => labels.malformed(OPENCTI_LABEL),
+        Some(Some(label)) => labels.add_text(&label),
+        Some(None) => labels.hold_as_malformed(OPENCTI_LABEL),
         None => {}
     }
 
-    let is_content_understood = match text(definition, "definition_type") {
+    let is_content_understood = match read_text(definition, "definition_type") {
         Some(kind) => read_content(definition, &kind, &name, &mut labels),
         None => false,
     };
 
     let mut has_extensions = false;
     let mut are_extensions_understood = true;
-    for (key, extension) in properties(definition.get("extensions")) {
+    for (key, extension) in iter_properties(definition.get("extensions")) {
         if key != OPENCTI_EXTENSION {
             has_extensions = true;
             are_extensions_understood &= read_extension(key, extension, &mut labels);
@@ -151,8 +151,8 @@ fn read(definition: &Value<'_>, id: &str, warnings: &mut Vec<Warning>) -> Stated
     let is_understood =
         if has_extensions { are_extensions_understood } else { is_content_understood || meaning.is_some() };
     if !is_understood {
-        labels.add(&StatedHandling::held());
-        labels.warn(Warning::UnknownDefinition { id: printable(id) });
+        labels.add(&StatedHandling::held_for_review());
+        labels.warn(Warning::UnknownDefinition { id: escape_for_display(id) });
     }
     labels.finish()
 }
@@ -168,7 +168,7 @@ fn read_content(definition: &Value<'_>, kind: &str, name: &str, labels: &mut Lab
     };
 
     match (kind.to_ascii_lowercase().as_str(), content) {
-        ("tlp", Some(colour)) => labels.label(Label::of_colour(without_scheme(&colour, "tlp:")), &colour),
+        ("tlp", Some(colour)) => labels.add_label(Label::from_colour(strip_scheme(&colour, "tlp:")), &colour),
         ("pap", Some(colour)) => read_pap(&colour, labels),
         ("statement", Some(text)) if text == OPENCTI_PLACEHOLDER && definition.get(OPENCTI_LABEL).is_some() => {}
         ("statement", Some(text)) => read_statement(&text, labels),
@@ -184,42 +184,42 @@ fn read_statement(text: &str, labels: &mut LabelCollector<'_>) {
 
     let signs = signs::in_text(text);
     let is_sentence = text.split_whitespace().nth(SENTENCE_WORDS_MIN - 1).is_some();
-    let is_prose = match Label::of_tag(text) {
+    let is_prose = match Label::from_tag(text) {
         Label::Other => !text.starts_with("cresset:"),
         Label::Held(_) => is_sentence && signs.tlp.is_some(),
         _ => false,
     };
     if !is_prose {
-        return labels.text(text);
+        return labels.add_text(text);
     }
 
-    let is_unclear = asks(signs);
+    let is_unclear = needs_review(signs);
     let floor = if is_unclear { None } else { signs.suspected };
     let mut handling = StatedHandling { floor, ..StatedHandling::default() };
     handling.add_term(text);
     labels.add(&handling);
 
     // Terms of use can also state a restriction in words, or hint at one that a person has to judge.
-    for label in signs.restrictions() {
-        labels.label(label, text);
+    for label in signs.to_restricting_labels() {
+        labels.add_label(label, text);
     }
     if is_unclear {
-        labels.label(Label::Held(HeldReason::UnknownLabel), text);
+        labels.add_label(Label::Held(HeldReason::UnknownLabel), text);
     }
 }
 
 /// Whether a phrase such as "do not share" needs review. The marked objects' labels are unknown here, so assume TLP:GREEN.
-fn asks(signs: RestrictionSigns) -> bool {
+fn needs_review(signs: RestrictionSigns) -> bool {
     signs.holds(Some(Tlp::Green))
 }
 
 /// Reads a marking extension, and returns whether it was understood.
 fn read_extension(key: &str, extension: &Value<'_>, labels: &mut LabelCollector<'_>) -> bool {
     match key {
-        TLP_2_EXTENSION => text(extension, "tlp_2_0")
-            .map(|colour_name| labels.label(Label::of_colour(&colour_name), &colour_name))
+        TLP_2_EXTENSION => read_text(extension, "tlp_2_0")
+            .map(|colour_name| labels.add_label(Label::from_colour(&colour_name), &colour_name))
             .is_some(),
-        PAP_EXTENSION => text(extension, "pap").map(|colour| read_pap(&colour, labels)).is_some(),
+        PAP_EXTENSION => read_text(extension, "pap").map(|colour| read_pap(&colour, labels)).is_some(),
         IEP_2_EXTENSION => {
             iep::read_policy(extension, labels);
             true
@@ -230,10 +230,10 @@ fn read_extension(key: &str, extension: &Value<'_>, labels: &mut LabelCollector<
 }
 
 fn read_pap(colour: &str, labels: &mut LabelCollector<'_>) {
-    labels.label(Label::of_tag(&format!("PAP:{}", without_scheme(colour, "pap:"))), colour);
+    labels.add_label(Label::from_tag(&format!("PAP:{}", strip_scheme(colour, "pap:"))), colour);
 }
 
-fn without_scheme<'t>(label: &'t str, scheme: &str) -> &'t str {
+fn strip_scheme<'t>(label: &'t str, scheme: &str) -> &'t str {
     match label.split_at_checked(scheme.len()) {
         Some((start, colour)) if start.eq_ignore_ascii_case(scheme) => colour,
         _ => label,

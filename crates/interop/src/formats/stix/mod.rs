@@ -34,9 +34,9 @@ mod versions;
 mod well_known;
 
 use crate::formats::format::ParseError;
-pub(crate) use crate::formats::stix::definition::definition_of;
+pub(crate) use crate::formats::stix::definition::render_tlp_definition;
 pub use crate::formats::stix::definition::{SAYABLE, StixLabels, write_labels};
-use crate::formats::stix::document::not_stix;
+use crate::formats::stix::document::not_stix_error;
 pub use crate::formats::stix::event::{
     BUNDLE_BEGINNING, BundleWriter, ConvertedResults, EventConverter, SharedStixObjects, convert_attributes,
     convert_event, convert_objects,
@@ -46,14 +46,14 @@ pub use crate::formats::stix::intake::normalise_validated;
 use crate::formats::stix::marking_definitions::MarkingDefinitions;
 use crate::formats::stix::object_markings::ObjectMarkings;
 pub use crate::formats::stix::pattern::PatternLimit;
-pub(crate) use crate::formats::stix::rebuild::{DefaultTlpMode, each_object};
+pub(crate) use crate::formats::stix::rebuild::{DefaultTlpMode, for_each_valid_object};
 pub use crate::formats::stix::stored::{StoredDependencies, StoredObject, answers_in};
 pub(crate) use crate::formats::stix::validate::is_observable;
 pub use crate::formats::stix::validate::{InvalidStixObject, validate};
-pub(crate) use crate::formats::stix::well_known::colour_of;
+pub(crate) use crate::formats::stix::well_known::tlp_for_definition_id;
 pub use crate::formats::stix::well_known::{TlpVersion, is_well_known};
 use crate::values::json::{self, Kind, Value};
-use crate::values::labelling::{MarkedDocument, MarkedElement, printable};
+use crate::values::labelling::{MarkedDocument, MarkedElement, escape_for_display};
 
 pub use self::{
     ConvertedResults as Converted, InvalidStixObject as Invalid, SharedStixObjects as Shared,
@@ -71,7 +71,9 @@ pub fn read_labels(native: &[u8]) -> Result<MarkedDocument, ParseError> {
 pub(crate) fn is_stix(document: &Value<'_>) -> bool {
     let first = document.as_slice().and_then(<[_]>::first).unwrap_or(document);
     let text = |key: &str| first.text_at(key).unwrap_or_default();
-    text("type") == "bundle" || text("id").contains("--") || text("type").is_empty() && envelope(first).is_some()
+    text("type") == "bundle"
+        || text("id").contains("--")
+        || text("type").is_empty() && read_envelope_objects(first).is_some()
 }
 
 /// Reads the marking that each object of a document states, and that of each property with a granular marking.
@@ -97,8 +99,8 @@ pub(crate) fn read_document(document: &Value<'_>) -> Result<MarkedDocument, Pars
 
     for object in objects {
         let name = object_name(object);
-        let markings = ObjectMarkings::of(object, &name, &mut definitions, &mut warnings);
-        let whole = markings.at(&[])?;
+        let markings = ObjectMarkings::from_object(object, &name, &mut definitions, &mut warnings);
+        let whole = markings.marking_at(&[])?;
         if is_single_object {
             result.marking = Some(whole);
         } else {
@@ -106,8 +108,8 @@ pub(crate) fn read_document(document: &Value<'_>) -> Result<MarkedDocument, Pars
         }
 
         for selector in markings.parts.keys().filter(|selector| !selector.is_empty()) {
-            let name = format!("{name} {}", printable(&selector::text(selector)));
-            result.elements.push(MarkedElement { name, marking: markings.at(selector)? });
+            let name = format!("{name} {}", escape_for_display(&selector::to_text(selector)));
+            result.elements.push(MarkedElement { name, marking: markings.marking_at(selector)? });
         }
     }
 
@@ -120,23 +122,23 @@ fn objects_of<'d, 'a>(document: &'d Value<'a>) -> Result<&'d [Value<'a>], ParseE
         Kind::Array(members) => members,
         Kind::Object(_) => match document.text_at("type").as_deref() {
             // `objects` is optional in a bundle.
-            Some("bundle") => return Ok(envelope(document).unwrap_or_default()),
+            Some("bundle") => return Ok(read_envelope_objects(document).unwrap_or_default()),
             Some(_) => std::slice::from_ref(document),
-            None => envelope(document).ok_or(not_stix("an object without `type`"))?,
+            None => read_envelope_objects(document).ok_or(not_stix_error("an object without `type`"))?,
         },
         // `parse` never produces `Kind::Long`.
-        Kind::Scalar | Kind::Long(_) => return Err(not_stix("it is a single value")),
+        Kind::Scalar | Kind::Long(_) => return Err(not_stix_error("it is a single value")),
     };
     let has_types = objects.iter().all(|object| object.get("type").is_some());
-    has_types.then_some(objects).ok_or(not_stix("an object without `type`"))
+    has_types.then_some(objects).ok_or(not_stix_error("an object without `type`"))
 }
 
-fn envelope<'d, 'a>(document: &'d Value<'a>) -> Option<&'d [Value<'a>]> {
+fn read_envelope_objects<'d, 'a>(document: &'d Value<'a>) -> Option<&'d [Value<'a>]> {
     document.get("objects")?.as_slice()
 }
 
 fn object_name(object: &Value<'_>) -> String {
-    printable(&object.text_at("id").or_else(|| object.text_at("type")).unwrap_or_default())
+    escape_for_display(&object.text_at("id").or_else(|| object.text_at("type")).unwrap_or_default())
 }
 
 #[cfg(test)]

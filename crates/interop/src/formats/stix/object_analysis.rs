@@ -9,20 +9,20 @@ use cresset_protocol::limits::OBJECT_MARKINGS_MAX;
 use cresset_protocol::object::marking::{HandlingRules, IdentifierRole, Marking, Pap, Tlp};
 use jiff::Timestamp;
 
-use super::anonymous::{Placeholder, placeholder};
-use super::document::{StixDocument, not_stix, strings};
-use super::lattice::{strictest, unrestricted, with};
+use super::anonymous::{Placeholder, detect_placeholder};
+use super::document::{StixDocument, not_stix_error, read_string_list};
+use super::lattice::{add_limits, merge_strictest, unrestricted_marking};
 use super::links::{self, StixReference};
 use super::marking_definitions::MarkingDefinitions;
-use super::object_markings::{ObjectMarkings, restricting};
+use super::object_markings::{ObjectMarkings, keep_only_restrictions};
 use super::selector::{Selector, Step};
 use super::stored::OutsideObjects;
-use super::validate::{is_essential, is_observable, split_id, text, time};
-use super::values::properties;
+use super::validate::{is_essential, is_observable, read_text, read_timestamp, split_id};
+use super::values::iter_properties;
 use crate::formats::format::{ParseError, Warning};
 use crate::formats::signs;
 use crate::values::json::{self, Value};
-use crate::values::labelling::{StatedHandling, printable, without_case_and_spaces};
+use crate::values::labelling::{StatedHandling, escape_for_display, fold_case_and_spaces};
 
 /// Maximum number of warnings per document, since every object can raise the same one.
 pub(super) const WARNINGS_MAX: usize = 20;
@@ -75,7 +75,7 @@ impl ObjectAnalysis<'_> {
     /// The strictest marking of the value at `path`, its ancestors and its descendants.
     pub(super) fn strictest_marking_at(&self, path: &[Step]) -> Marking {
         let parts = self.parts.iter().filter(|(part, _)| part.starts_with(path) || path.starts_with(part));
-        parts.fold(self.marking.clone(), |all, (_, marking)| strictest(&all, marking))
+        parts.fold(self.marking.clone(), |all, (_, marking)| merge_strictest(&all, marking))
     }
 
     /// The granular marking that selects exactly the value at `path`.
@@ -136,7 +136,7 @@ impl StatedMarkingCache {
             return Err(ParseError::TooMany { what: "different markings", max: MARKINGS_MAX });
         }
 
-        let marking = stated.marking()?;
+        let marking = stated.to_marking()?;
         let stated = Rc::new(stated.clone());
         self.0.insert(stated.clone(), marking.clone());
         Ok((stated, marking))
@@ -168,8 +168,12 @@ impl<'a> ObjectAnalyser<'a> {
     pub(super) fn read_bundle_labels(&mut self, document: &StixDocument<'_, 'a>) -> StatedHandling {
         let Some(bundle) = document.bundle() else { return StatedHandling::default() };
 
-        let markings = ObjectMarkings::of(bundle, "bundle", &mut self.definitions, &mut self.warnings);
-        markings.parts.values().chain([&markings.whole]).fold(StatedHandling::default(), |all, stated| stated.and(&all))
+        let markings = ObjectMarkings::from_object(bundle, "bundle", &mut self.definitions, &mut self.warnings);
+        markings
+            .parts
+            .values()
+            .chain([&markings.whole])
+            .fold(StatedHandling::default(), |all, stated| stated.merge(&all))
     }
 
     /// Analyses the document's objects, each of which must have a valid id. `imposed` is in document order.
@@ -179,10 +183,10 @@ impl<'a> ObjectAnalyser<'a> {
         bundle_labels: &StatedHandling,
         imposed: &[Marking],
     ) -> Result<(), ParseError> {
-        let labelled_by_publisher: HashSet<Cow<'a, str>> = document.labelled().collect();
+        let labelled_by_publisher: HashSet<Cow<'a, str>> = document.publisher_labelled_ids().collect();
         for (position, object) in document.objects().enumerate() {
-            let id = text(&object, "id").ok_or(not_stix("an object has no `id`"))?;
-            split_id(&id).ok_or(not_stix("an object has an invalid `id`"))?;
+            let id = read_text(&object, "id").ok_or(not_stix_error("an object has no `id`"))?;
+            split_id(&id).ok_or(not_stix_error("an object has an invalid `id`"))?;
 
             let context = ObjectContext {
                 bundle_labels,
@@ -217,13 +221,14 @@ impl<'a> ObjectAnalyser<'a> {
     /// Records an object's labels and references, and the marking that it has before any inheritance.
     fn add_object(&mut self, object: &Value<'a>, context: &ObjectContext<'_>) -> Result<(), ParseError> {
         let ObjectContext { bundle_labels, has_publisher_label, is_foreign, imposed } = *context;
-        let id = text(object, "id").unwrap_or_default();
-        let type_name = text(object, "type").unwrap_or_default();
-        let explicit = ObjectMarkings::of(object, &printable(&id), &mut self.definitions, &mut self.warnings);
+        let id = read_text(object, "id").unwrap_or_default();
+        let type_name = read_text(object, "type").unwrap_or_default();
+        let explicit =
+            ObjectMarkings::from_object(object, &escape_for_display(&id), &mut self.definitions, &mut self.warnings);
         self.warnings.truncate(WARNINGS_MAX);
 
         // Without a TLP label, a TLP written in the object's texts is the minimum for any label added later.
-        let mut whole = explicit.whole.and(bundle_labels);
+        let mut whole = explicit.whole.merge(bundle_labels);
         let is_labelled = whole.tlp.is_some() || whole.held.is_some();
         if whole.tlp.is_none() {
             whole.floor = whole.floor.max(find_tlp_in_texts(object));
@@ -237,7 +242,7 @@ impl<'a> ObjectAnalyser<'a> {
         }
         let (stated, marking) = self.markings.intern(&whole)?;
 
-        let class = text(object, "identity_class").unwrap_or_default();
+        let class = read_text(object, "identity_class").unwrap_or_default();
         let is_personal = matches!(&*type_name, "email-addr" | "user-account") || class == "individual";
         let ignores_creator = is_foreign || type_name.ends_with("-definition");
         let facts = ObjectAnalysis {
@@ -247,16 +252,16 @@ impl<'a> ObjectAnalyser<'a> {
             has_own_label: is_labelled && !has_publisher_label,
             floor: None,
             is_foreign,
-            modified: time(object, "modified"),
+            modified: read_timestamp(object, "modified"),
             stated,
             imposed: imposed.cloned(),
             restriction: None,
-            links: links::of(object, &type_name, &parts),
+            links: links::collect_references(object, &type_name, &parts),
             parts,
-            creator: if ignores_creator { None } else { text(object, "created_by_ref") },
+            creator: if ignores_creator { None } else { read_text(object, "created_by_ref") },
             is_personal: is_personal && role.is_none(),
             is_identifying: can_identify_victim(&type_name, &class),
-            placeholder: if type_name == "identity" { placeholder(object) } else { None },
+            placeholder: if type_name == "identity" { detect_placeholder(object) } else { None },
             id,
             type_name,
         };
@@ -282,10 +287,10 @@ impl<'a> ObjectAnalyser<'a> {
                 let (_, marking) = self.markings.intern(&limits)?;
                 parts.insert(selector, marking);
             } else if selector.is_empty() {
-                *whole = whole.and(&part);
+                *whole = whole.merge(&part);
             } else {
                 // The marking of an essential property restricts the object, but does not count as its label.
-                *whole = whole.and(&restricting(&part));
+                *whole = whole.merge(&keep_only_restrictions(&part));
             }
         }
 
@@ -318,22 +323,22 @@ impl<'a> ObjectMentions<'a> {
     /// Records the victims, definitions, campaigns and senders that the object at `position` mentions.
     fn add(&mut self, object: &Value<'a>, facts: &ObjectAnalysis<'a>, position: usize) {
         if facts.type_name() == "relationship"
-            && let Some(relation) = text(object, "relationship_type")
+            && let Some(relation) = read_text(object, "relationship_type")
             && VICTIM_RELATIONS.contains(&&*relation)
         {
-            self.targets.extend(text(object, "target_ref"));
+            self.targets.extend(read_text(object, "target_ref"));
         }
 
         // A definition's own marking references count as uses only if it has its own label.
         if !facts.is_unlabelled_definition() {
-            let extension_ids = properties(object.get("extensions")).map(|(key, _)| Cow::Owned(key.to_owned()));
-            for id in strings(object, "object_marking_refs").into_iter().chain(extension_ids) {
+            let extension_ids = iter_properties(object.get("extensions")).map(|(key, _)| Cow::Owned(key.to_owned()));
+            for id in read_string_list(object, "object_marking_refs").into_iter().chain(extension_ids) {
                 self.used.push((id, position, None));
             }
         }
         if let Some(entries) = object.get("granular_markings") {
             for entry in entries.members() {
-                if let Some(id) = text(&entry, "marking_ref") {
+                if let Some(id) = read_text(&entry, "marking_ref") {
                     self.used.push((id, position, Some(selected_limits(&facts.parts, &entry))));
                 }
             }
@@ -341,11 +346,11 @@ impl<'a> ObjectMentions<'a> {
 
         // Campaign names and senders exempt objects from protection, so another owner's objects do not count.
         if facts.type_name() == "campaign" && !facts.is_foreign {
-            self.campaigns.extend(text(object, "name"));
+            self.campaigns.extend(read_text(object, "name"));
         }
         if facts.type_name() == "email-message" && !facts.is_foreign {
-            self.senders.extend(text(object, "from_ref"));
-            self.senders.extend(text(object, "sender_ref"));
+            self.senders.extend(read_text(object, "from_ref"));
+            self.senders.extend(read_text(object, "sender_ref"));
         }
     }
 }
@@ -354,29 +359,30 @@ const VICTIM_RELATIONS: [&str; 2] = ["targets", "compromises"];
 
 /// The combined limits of everything that a granular marking selects. They also apply to the entry, which names those parts.
 pub(super) fn selected_limits(parts: &BTreeMap<Selector, Marking>, entry: &Value<'_>) -> Marking {
-    let selectors = Vec::from_iter(strings(entry, "selectors").iter().filter_map(|text| super::selector::parse(text)));
+    let selectors =
+        Vec::from_iter(read_string_list(entry, "selectors").iter().filter_map(|text| super::selector::parse(text)));
     let paths =
         selectors.iter().flat_map(|selector| (1..=selector.len()).filter_map(move |depth| selector.get(..depth)));
     let limits = paths.filter_map(|path| parts.get(path)).cloned();
-    limits.reduce(|all, limits| strictest(&all, &limits)).unwrap_or_else(unrestricted)
+    limits.reduce(|all, limits| merge_strictest(&all, &limits)).unwrap_or_else(unrestricted_marking)
 }
 
 pub(super) fn with_role(marking: &Marking, role: IdentifierRole) -> Marking {
-    with(marking, HandlingRules { identifier_role: Some(role), ..HandlingRules::new(Tlp::Clear) })
+    add_limits(marking, HandlingRules { identifier_role: Some(role), ..HandlingRules::new(Tlp::Clear) })
 }
 
 pub(super) fn stated_role(object: &Value<'_>) -> Option<IdentifierRole> {
-    let labels = strings(object, "labels");
-    labels.iter().filter_map(|label| IdentifierRole::of_tag(&without_case_and_spaces(label))).max()
+    let labels = read_string_list(object, "labels");
+    labels.iter().filter_map(|label| IdentifierRole::of_tag(&fold_case_and_spaces(label))).max()
 }
 
 /// The strictest TLP clearly stated in an object's text, which the publisher's label must not undercut. Other signs are read later.
 fn find_tlp_in_texts(object: &Value<'_>) -> Option<Tlp> {
-    if text(object, "type").is_some_and(|name| name.ends_with("-definition")) {
+    if read_text(object, "type").is_some_and(|name| name.ends_with("-definition")) {
         return None;
     }
 
     let keys = ["name", "description", "abstract", "content"].into_iter();
     let has_tlp = |text: &Cow<'_, str>| text.as_bytes().windows(3).any(|word| word.eq_ignore_ascii_case(b"tlp"));
-    keys.filter_map(|key| signs::in_text(&text(object, key).filter(has_tlp)?).tlp).max()
+    keys.filter_map(|key| signs::in_text(&read_text(object, key).filter(has_tlp)?).tlp).max()
 }

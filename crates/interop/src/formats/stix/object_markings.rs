@@ -7,10 +7,10 @@ use cresset_protocol::object::marking::{Marking, MarkingError, Pap};
 use super::document::OBJECTS;
 use super::marking_definitions::MarkingDefinitions;
 use super::selector::{self, Selector, Step};
-use super::validate::text;
+use super::validate::read_text;
 use crate::formats::format::Warning;
 use crate::values::json::{Kind, Value};
-use crate::values::labelling::{LabelCollector, StatedHandling, printable};
+use crate::values::labelling::{LabelCollector, StatedHandling, escape_for_display};
 
 /// The markings of one object and of its properties.
 pub(super) struct ObjectMarkings {
@@ -21,25 +21,28 @@ pub(super) struct ObjectMarkings {
 impl ObjectMarkings {
     /// Reads all markings that an object states. A malformed one holds it for review. `name` identifies the object
     /// in warnings.
-    pub(super) fn of(
+    pub(super) fn from_object(
         object: &Value<'_>,
         name: &str,
         definitions: &mut MarkingDefinitions,
         warnings: &mut Vec<Warning>,
     ) -> Self {
-        let referenced = named_markings(object, definitions, warnings);
-        let granular = granular_markings(object, definitions, warnings);
+        let referenced = resolve_marking_refs(object, definitions, warnings);
+        let granular = resolve_granular_markings(object, definitions, warnings);
 
         // A granular marking whose selector matches nothing gets the empty selector, and so applies to the whole
         // object.
         let mut parts: BTreeMap<Selector, StatedHandling> = BTreeMap::new();
         for (stated, text) in granular.iter().flatten() {
-            let selector = selector::parse(text).filter(|selector| selector::points_into(object, selector));
+            let selector = selector::parse(text).filter(|selector| selector::has_target_in(object, selector));
             if selector.is_none() {
-                warnings.push(Warning::SelectorWithoutTarget { selector: printable(text), place: name.to_owned() });
+                warnings.push(Warning::SelectorWithoutTarget {
+                    selector: escape_for_display(text),
+                    place: name.to_owned(),
+                });
             }
             let part = parts.entry(selector.unwrap_or_default()).or_default();
-            *part = part.and(stated);
+            *part = part.merge(stated);
         }
 
         // Some producers also put markings into extensions and custom properties.
@@ -49,7 +52,7 @@ impl ObjectMarkings {
         let nested_for_object = nested.remove(&Selector::new()).unwrap_or_default();
         for (selector, stated) in nested {
             let part = parts.entry(selector).or_default();
-            *part = part.and(&stated);
+            *part = part.merge(&stated);
         }
 
         // The marking of the whole object comes from its marking references, and from tags in `labels`.
@@ -58,41 +61,41 @@ impl ObjectMarkings {
             collector.add(stated);
         }
         if let Some(list) = object.get("labels") {
-            match texts(list) {
-                Some(labels) => labels.iter().for_each(|label| collector.tag(label)),
-                None => collector.malformed("labels"),
+            match parse_string_array(list) {
+                Some(labels) => labels.iter().for_each(|label| collector.add_tag(label)),
+                None => collector.hold_as_malformed("labels"),
             }
         }
 
         if referenced.is_none() {
-            collector.malformed("object_marking_refs");
+            collector.hold_as_malformed("object_marking_refs");
         }
         if granular.is_none() {
-            collector.malformed("granular_markings");
+            collector.hold_as_malformed("granular_markings");
         }
-        Self { whole: collector.finish().and(&nested_for_object), parts }
+        Self { whole: collector.finish().merge(&nested_for_object), parts }
     }
 
     /// The effective marking at `path`: the object's, plus all granular markings along the path.
-    pub(super) fn at(&self, path: &[Step]) -> Result<Marking, MarkingError> {
+    pub(super) fn marking_at(&self, path: &[Step]) -> Result<Marking, MarkingError> {
         let on_the_way = (0..=path.len()).filter_map(|depth| self.parts.get(path.get(..depth)?));
-        on_the_way.fold(self.whole.clone(), |stated, part| stated.and(part)).marking()
+        on_the_way.fold(self.whole.clone(), |stated, part| stated.merge(part)).to_marking()
     }
 }
 
 /// Resolves `object_marking_refs`; `None` if it is not a list of ids.
-fn named_markings(
+fn resolve_marking_refs(
     object: &Value<'_>,
     definitions: &mut MarkingDefinitions,
     warnings: &mut Vec<Warning>,
 ) -> Option<Vec<StatedHandling>> {
     let Some(refs) = object.get("object_marking_refs") else { return Some(Vec::new()) };
-    let ids: BTreeSet<String> = texts(refs)?.into_iter().collect();
+    let ids: BTreeSet<String> = parse_string_array(refs)?.into_iter().collect();
     Some(ids.iter().map(|id| definitions.resolve(id, warnings)).collect())
 }
 
 /// Resolves `granular_markings` per selector; `None` if it is malformed or has too many selectors.
-fn granular_markings(
+fn resolve_granular_markings(
     object: &Value<'_>,
     definitions: &mut MarkingDefinitions,
     warnings: &mut Vec<Warning>,
@@ -104,7 +107,7 @@ fn granular_markings(
     }
 
     for marking in list.members() {
-        let selectors = texts(marking.get("selectors")?)?;
+        let selectors = parse_string_array(marking.get("selectors")?)?;
         if selectors.is_empty() || selected.len() + selectors.len() > SELECTORS_MAX {
             return None;
         }
@@ -123,7 +126,7 @@ fn granular_markings(
 /// Maximum number of selectors per object. Each lookup scans the properties, so the cost could otherwise be quadratic.
 pub(super) const SELECTORS_MAX: usize = 1024;
 
-fn texts(list: &Value<'_>) -> Option<Vec<String>> {
+fn parse_string_array(list: &Value<'_>) -> Option<Vec<String>> {
     if !list.is_array() {
         return None;
     }
@@ -144,25 +147,26 @@ struct NestedMarkingReader<'n> {
 
 impl NestedMarkingReader<'_> {
     fn read(&mut self, object: &Value<'_>) {
-        let is_bundle = text(object, "type").as_deref() == Some("bundle");
+        let is_bundle = read_text(object, "type").as_deref() == Some("bundle");
         for (key, value) in object.fields() {
             if !(matches!(key, "object_marking_refs" | "granular_markings") || is_bundle && key == OBJECTS) {
-                self.property(key, value, &mut Vec::new(), &[]);
+                self.read_property(key, value, &mut Vec::new(), &[]);
             }
         }
     }
 
     /// `path` leads to the property's owner. A member of a list has the empty key.
-    fn property<'v>(&mut self, key: &'v str, value: &'v Value<'_>, path: &mut Vec<&'v str>, scope: &[Step]) {
+    fn read_property<'v>(&mut self, key: &'v str, value: &'v Value<'_>, path: &mut Vec<&'v str>, scope: &[Step]) {
         if ACCESS_LISTS.iter().any(|list| key.ends_with(list)) && is_filled(value) {
-            self.warnings.push(Warning::LimitedAtSource { field: printable(key), place: self.name.to_owned() });
-            self.add(scope, &StatedHandling::default().own_organisation_only());
+            self.warnings
+                .push(Warning::LimitedAtSource { field: escape_for_display(key), place: self.name.to_owned() });
+            self.add(scope, &StatedHandling::default().limit_to_own_organisation());
         } else if key.as_bytes().windows(7).any(|word| word.eq_ignore_ascii_case(b"marking")) {
-            self.markings(value, scope);
+            self.apply_marking_refs(value, scope);
         } else if value.kind != Kind::Scalar {
             path.push(key);
             for (key, value) in value.fields() {
-                self.property(key, value, path, scope);
+                self.read_property(key, value, path, scope);
             }
 
             // A marking inside an attached file applies to that file alone.
@@ -170,25 +174,25 @@ impl NestedMarkingReader<'_> {
             for (index, member) in value.members().enumerate().filter(|(_, member)| member.kind != Kind::Scalar) {
                 let file = || path.iter().map(|key| Step::Key((*key).to_owned())).chain([Step::Index(index)]);
                 let file = (is_files && self.found.len() < SELECTORS_MAX).then(|| Selector::from_iter(file()));
-                self.property("", &member, &mut Vec::new(), file.as_deref().unwrap_or(scope));
+                self.read_property("", &member, &mut Vec::new(), file.as_deref().unwrap_or(scope));
             }
             path.pop();
         }
     }
 
     /// Applies every marking definition whose id occurs in `value`.
-    fn markings(&mut self, value: &Value<'_>, scope: &[Step]) {
+    fn apply_marking_refs(&mut self, value: &Value<'_>, scope: &[Step]) {
         if let Some(id) = value.text().filter(|text| text.starts_with("marking-definition--")) {
             let stated = self.definitions.resolve(&id, self.warnings);
-            self.add(scope, &restricting(&stated));
+            self.add(scope, &keep_only_restrictions(&stated));
         }
-        value.fields().for_each(|(_, inside)| self.markings(inside, scope));
-        value.members().for_each(|member| self.markings(&member, scope));
+        value.fields().for_each(|(_, inside)| self.apply_marking_refs(inside, scope));
+        value.members().for_each(|member| self.apply_marking_refs(&member, scope));
     }
 
     fn add(&mut self, scope: &[Step], stated: &StatedHandling) {
         let known = self.found.entry(scope.to_vec()).or_default();
-        *known = known.and(stated);
+        *known = known.merge(stated);
     }
 }
 
@@ -197,7 +201,7 @@ fn is_filled(list: &Value<'_>) -> bool {
 }
 
 /// Keeps only the restricting effect of labels, so that an unlabelled object stays unlabelled.
-pub(super) fn restricting(stated: &StatedHandling) -> StatedHandling {
+pub(super) fn keep_only_restrictions(stated: &StatedHandling) -> StatedHandling {
     let pap = stated.pap.filter(|pap| *pap >= Pap::Amber);
     StatedHandling { tlp: None, floor: stated.floor.max(stated.tlp), pap, ..stated.clone() }
 }

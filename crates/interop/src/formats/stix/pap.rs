@@ -5,11 +5,11 @@ use std::collections::BTreeSet;
 use cresset_protocol::object::marking::{Marking, Pap};
 use cresset_protocol::object::view::VerifiedView;
 
-use super::definition::statement;
-use super::document::{OBJECTS, ObjectEditor, strings};
+use super::definition::build_statement_marking;
+use super::document::{OBJECTS, ObjectEditor, read_string_list};
 use super::marking_definitions::MarkingDefinitions;
 use crate::formats::format::RebuildError;
-use crate::values::json::{self, Value, quoted};
+use crate::values::json::{self, Value, quote_json_string};
 
 /// Labels the objects of one view.
 pub(super) struct RedPapLabeller {
@@ -22,7 +22,7 @@ pub(super) struct RedPapLabeller {
 
 impl RedPapLabeller {
     /// `None` if nothing in the view is PAP:RED.
-    pub(super) fn of(view: &VerifiedView) -> Result<Option<Self>, RebuildError> {
+    pub(super) fn from_view(view: &VerifiedView) -> Result<Option<Self>, RebuildError> {
         if view.units().markings().all(|marking| marking.pap != Pap::Red) {
             return Ok(None);
         }
@@ -37,15 +37,16 @@ impl RedPapLabeller {
             }
             Ok(())
         })?;
-        Ok(Some(Self { known, ids, definition: statement(Pap::Red.label()), widest: None }))
+        Ok(Some(Self { known, ids, definition: build_statement_marking(Pap::Red.label()), widest: None }))
     }
 
     /// The object with the label, or `None` if it needs none. `granular` are the definitions that mark its properties.
-    pub(super) fn label(&mut self, object: &Value<'_>, marking: &Marking, granular: &[String]) -> Option<String> {
+    pub(super) fn add_label(&mut self, object: &Value<'_>, marking: &Marking, granular: &[String]) -> Option<String> {
         if marking.pap != Pap::Red || is_definition(object) {
             return None;
         }
-        let mut references: Vec<String> = strings(object, "object_marking_refs").into_iter().map(Into::into).collect();
+        let mut references: Vec<String> =
+            read_string_list(object, "object_marking_refs").into_iter().map(Into::into).collect();
         if references.iter().chain(granular).any(|id| self.known.resolve(id, &mut Vec::new()).pap == Some(Pap::Red)) {
             return None;
         }
@@ -54,9 +55,9 @@ impl RedPapLabeller {
             self.widest = Some(marking.clone());
         }
         references.push(self.id()?.to_owned());
-        let references: Vec<String> = references.iter().map(|id| quoted(id)).collect();
+        let references: Vec<String> = references.iter().map(|id| quote_json_string(id)).collect();
 
-        let mut edited = ObjectEditor::of(object);
+        let mut edited = ObjectEditor::from_object(object);
         edited.set("object_marking_refs", format!("[{}]", references.join(",")));
         Some(edited.finish())
     }

@@ -58,7 +58,7 @@ impl Pattern {
             return Err(PatternParseError::TooLarge(PatternLimit::Bytes));
         }
         let mut parser = Parser { rest: text, pattern: Self::default(), values: 0, exceeded: None };
-        match (parser.expression(false, 0), parser.exceeded) {
+        match (parser.parse_expression(false, 0), parser.exceeded) {
             (_, Some(limit)) => Err(PatternParseError::TooLarge(limit)),
             (Some(_), None) if parser.rest.trim_start().is_empty() => Ok(parser.pattern),
             _ => Err(PatternParseError::Syntax(text.chars().count() - parser.rest.trim_start().chars().count() + 1)),
@@ -76,18 +76,18 @@ struct Parser<'t> {
 /// Each rule returns `None` at a syntax error or a limit. Terms return whether they restrict what matches.
 impl<'t> Parser<'t> {
     /// Comparisons or observations, joined by operators.
-    fn expression(&mut self, is_in_brackets: bool, depth: usize) -> Option<bool> {
+    fn parse_expression(&mut self, is_in_brackets: bool, depth: usize) -> Option<bool> {
         let mut restricts = false;
         let mut is_joined = false;
         let mut conjunct = false;
         loop {
-            let term = self.term(is_in_brackets, depth)?;
+            let term = self.parse_term(is_in_brackets, depth)?;
             self.pattern.is_conjunction |= is_joined && conjunct && term;
             conjunct = term || (is_joined && conjunct);
             restricts |= term;
-            is_joined = self.keyword("AND") || (!is_in_brackets && self.keyword("FOLLOWEDBY"));
+            is_joined = self.consume_keyword("AND") || (!is_in_brackets && self.consume_keyword("FOLLOWEDBY"));
             if !is_joined {
-                if !self.keyword("OR") {
+                if !self.consume_keyword("OR") {
                     return Some(restricts);
                 }
                 self.pattern.is_disjunction = true;
@@ -95,22 +95,22 @@ impl<'t> Parser<'t> {
         }
     }
 
-    fn term(&mut self, is_in_brackets: bool, depth: usize) -> Option<bool> {
-        let restricts = if self.symbol("(") {
-            self.within(depth < DEPTH_MAX, PatternLimit::Depth)?;
-            let restricts = self.expression(is_in_brackets, depth + 1)?;
+    fn parse_term(&mut self, is_in_brackets: bool, depth: usize) -> Option<bool> {
+        let restricts = if self.consume_symbol("(") {
+            self.check_limit(depth < DEPTH_MAX, PatternLimit::Depth)?;
+            let restricts = self.parse_expression(is_in_brackets, depth + 1)?;
             self.expect_symbol(")")?;
             restricts
         } else if is_in_brackets {
-            self.comparison()?
+            self.parse_comparison()?
         } else {
             self.expect_symbol("[")?;
-            let restricts = self.expression(true, depth)?;
+            let restricts = self.parse_expression(true, depth)?;
             self.expect_symbol("]")?;
             restricts
         };
 
-        while !is_in_brackets && self.qualifier()? {
+        while !is_in_brackets && self.parse_qualifier()? {
             self.pattern.has_other_terms = true;
             self.pattern.is_conjunction = true;
         }
@@ -118,40 +118,42 @@ impl<'t> Parser<'t> {
     }
 
     /// Parses an optional qualifier such as `WITHIN 60 SECONDS`, and returns whether there was one.
-    fn qualifier(&mut self) -> Option<bool> {
+    fn parse_qualifier(&mut self) -> Option<bool> {
         let forms = [("WITHIN", "SECONDS"), ("REPEATS", "TIMES"), ("START", "STOP")];
-        let Some((_, end)) = forms.into_iter().find(|(start, _)| self.keyword(start)) else { return Some(false) };
+        let Some((_, end)) = forms.into_iter().find(|(start, _)| self.consume_keyword(start)) else {
+            return Some(false);
+        };
 
-        self.literal()?;
-        if !self.keyword(end) {
+        self.parse_literal()?;
+        if !self.consume_keyword(end) {
             return None;
         }
         if end == "STOP" {
-            self.literal()?;
+            self.parse_literal()?;
         }
         Some(true)
     }
 
     /// Parses a comparison such as `url:value = 'x'`, and records the values that it looks for.
     /// Returns whether it narrows what the pattern matches, or `None` at a syntax error or a limit.
-    fn comparison(&mut self) -> Option<bool> {
-        let is_absence = self.keyword("NOT");
-        if self.keyword("EXISTS") || is_absence {
+    fn parse_comparison(&mut self) -> Option<bool> {
+        let is_absence = self.consume_keyword("NOT");
+        if self.consume_keyword("EXISTS") || is_absence {
             self.pattern.has_other_terms = true;
-            self.path()?;
+            self.parse_object_path()?;
             return Some(true);
         }
 
-        let (type_name, property) = self.path()?;
-        let is_negated = self.keyword("NOT");
-        let (is_equality, values) = if self.keyword("IN") {
-            (true, self.set()?)
-        } else if self.symbol("==") || self.symbol("=") || self.keyword("ISSUBSET") {
-            (true, vec![self.literal()?])
-        } else if ["!=", "<>", "<=", ">=", "<", ">"].iter().any(|operator| self.symbol(operator))
-            || ["LIKE", "MATCHES", "ISSUPERSET"].iter().any(|operator| self.keyword(operator))
+        let (type_name, property) = self.parse_object_path()?;
+        let is_negated = self.consume_keyword("NOT");
+        let (is_equality, values) = if self.consume_keyword("IN") {
+            (true, self.parse_set()?)
+        } else if self.consume_symbol("==") || self.consume_symbol("=") || self.consume_keyword("ISSUBSET") {
+            (true, vec![self.parse_literal()?])
+        } else if ["!=", "<>", "<=", ">=", "<", ">"].iter().any(|operator| self.consume_symbol(operator))
+            || ["LIKE", "MATCHES", "ISSUPERSET"].iter().any(|operator| self.consume_keyword(operator))
         {
-            (false, vec![self.literal()?])
+            (false, vec![self.parse_literal()?])
         } else {
             return None;
         };
@@ -180,39 +182,43 @@ impl<'t> Parser<'t> {
         Some(true)
     }
 
-    fn path(&mut self) -> Option<(&'t str, String)> {
+    fn parse_object_path(&mut self) -> Option<(&'t str, String)> {
         self.rest = self.rest.trim_start();
-        let type_name = self.run(is_name)?;
+        let type_name = self.consume_while(is_name_char)?;
         self.expect_symbol(":")?;
 
         let mut steps = String::new();
         loop {
             self.rest = self.rest.trim_start();
-            steps += &if self.rest.starts_with('\'') { self.quoted()? } else { self.run(is_name)?.to_owned() };
-            while self.symbol("[") {
-                self.run(|c| c.is_ascii_digit() || "*+-".contains(c))?;
+            steps += &if self.rest.starts_with('\'') {
+                self.parse_quoted_string()?
+            } else {
+                self.consume_while(is_name_char)?.to_owned()
+            };
+            while self.consume_symbol("[") {
+                self.consume_while(|c| c.is_ascii_digit() || "*+-".contains(c))?;
                 self.expect_symbol("]")?;
             }
-            if !self.symbol(".") {
+            if !self.consume_symbol(".") {
                 return Some((type_name, steps));
             }
             steps.push('.');
         }
     }
 
-    fn set(&mut self) -> Option<Vec<String>> {
+    fn parse_set(&mut self) -> Option<Vec<String>> {
         let mut values = Vec::new();
         self.expect_symbol("(")?;
-        while !self.symbol(")") {
+        while !self.consume_symbol(")") {
             if !values.is_empty() {
                 self.expect_symbol(",")?;
             }
-            values.push(self.literal()?);
+            values.push(self.parse_literal()?);
         }
         Some(values)
     }
 
-    fn within(&mut self, is_within: bool, limit: PatternLimit) -> Option<()> {
+    fn check_limit(&mut self, is_within: bool, limit: PatternLimit) -> Option<()> {
         if !is_within {
             self.exceeded.get_or_insert(limit);
             return None;
@@ -220,25 +226,26 @@ impl<'t> Parser<'t> {
         Some(())
     }
 
-    fn literal(&mut self) -> Option<String> {
+    fn parse_literal(&mut self) -> Option<String> {
         self.values += 1;
-        self.within(self.values <= VALUES_MAX, PatternLimit::Values)?;
+        self.check_limit(self.values <= VALUES_MAX, PatternLimit::Values)?;
 
         self.rest = self.rest.trim_start();
         // Timestamps, hexadecimal and binary constants.
         let typed = self.rest.strip_prefix(['t', 'h', 'b']).filter(|rest| rest.starts_with('\''));
         self.rest = typed.unwrap_or(self.rest);
         if self.rest.starts_with('\'') {
-            return self.quoted();
+            return self.parse_quoted_string();
         }
 
-        let word = ["true", "false"].into_iter().find(|word| self.keyword(word));
-        let number = || self.run(|c| c.is_ascii_digit() || "+-.".contains(c)).filter(|it| it.parse::<f64>().is_ok());
+        let word = ["true", "false"].into_iter().find(|word| self.consume_keyword(word));
+        let number =
+            || self.consume_while(|c| c.is_ascii_digit() || "+-.".contains(c)).filter(|it| it.parse::<f64>().is_ok());
         word.or_else(number).map(str::to_owned)
     }
 
     /// Parses the quoted string at the current position.
-    fn quoted(&mut self) -> Option<String> {
+    fn parse_quoted_string(&mut self) -> Option<String> {
         let mut text = String::new();
         let mut chars = self.rest.get(1..)?.chars();
         loop {
@@ -254,25 +261,25 @@ impl<'t> Parser<'t> {
     }
 
     /// Consumes a non-empty run of characters that match `is_member`.
-    fn run(&mut self, is_member: impl Fn(char) -> bool) -> Option<&'t str> {
+    fn consume_while(&mut self, is_member: impl Fn(char) -> bool) -> Option<&'t str> {
         let (run, rest) = self.rest.split_at(self.rest.find(|c| !is_member(c)).unwrap_or(self.rest.len()));
         self.rest = rest;
         (!run.is_empty()).then_some(run)
     }
 
-    fn symbol(&mut self, symbol: &str) -> bool {
+    fn consume_symbol(&mut self, symbol: &str) -> bool {
         let Some(rest) = self.rest.trim_start().strip_prefix(symbol) else { return false };
         self.rest = rest;
         true
     }
 
     fn expect_symbol(&mut self, symbol: &str) -> Option<()> {
-        if self.symbol(symbol) { Some(()) } else { None }
+        if self.consume_symbol(symbol) { Some(()) } else { None }
     }
 
-    fn keyword(&mut self, word: &str) -> bool {
+    fn consume_keyword(&mut self, word: &str) -> bool {
         let Some((start, rest)) = self.rest.trim_start().split_at_checked(word.len()) else { return false };
-        if !start.eq_ignore_ascii_case(word) || rest.starts_with(is_name) {
+        if !start.eq_ignore_ascii_case(word) || rest.starts_with(is_name_char) {
             return false;
         }
 
@@ -284,7 +291,7 @@ impl<'t> Parser<'t> {
 /// Longer than any type or property whose values are indexed.
 const PATH_CHARS_MAX: usize = 64;
 
-fn is_name(c: char) -> bool {
+fn is_name_char(c: char) -> bool {
     c.is_ascii_alphanumeric() || c == '_' || c == '-'
 }
 

@@ -6,17 +6,17 @@ use cresset_protocol::object::cti::{PathStep, UnitKind};
 use cresset_protocol::object::marking::{HandlingRules, Marking, Tlp};
 use cresset_protocol::object::view::VerifiedView;
 
-use super::definition::id_of_colour;
-use super::document::{DocumentShape, OBJECTS, ObjectEditor, strings};
-use super::lattice::with;
+use super::definition::tlp_marking_ref;
+use super::document::{DocumentShape, OBJECTS, ObjectEditor, read_string_list};
+use super::lattice::add_limits;
 use super::pap::RedPapLabeller;
 use super::selector::{self, Step};
 use super::units::{CREATOR, REFERENCE};
-use super::validate::{InvalidStixObject, is_essential, is_observable, text, validate};
-use super::well_known::colour_of;
+use super::validate::{InvalidStixObject, is_essential, is_observable, read_text, validate};
+use super::well_known::tlp_for_definition_id;
 use crate::formats::format::{Loss, RebuildError};
 use crate::formats::signs::FIELD;
-use crate::values::json::{self, DocumentBuilder, Value, is_derived, keys, quoted};
+use crate::values::json::{self, DocumentBuilder, Value, is_derived, keys, quote_json_string};
 use crate::values::labelling::narrowest_tlp;
 
 const WITHHELD: &str = "(withheld)";
@@ -31,14 +31,14 @@ pub(crate) enum DefaultTlpMode {
 }
 
 /// Visits each valid object with the strictest marking of its disclosed parts. Returns losses for the invalid ones.
-pub(crate) fn each_object(
+pub(crate) fn for_each_valid_object(
     view: &VerifiedView,
     defaults: DefaultTlpMode,
     mut visit: impl FnMut(&Value<'_>, Marking),
 ) -> Result<Vec<Loss>, RebuildError> {
-    let object_markings = own_markings(view);
+    let object_markings = collect_object_markings(view);
     let mut labeller = match defaults {
-        DefaultTlpMode::Written => RedPapLabeller::of(view)?,
+        DefaultTlpMode::Written => RedPapLabeller::from_view(view)?,
         DefaultTlpMode::Implied => None,
     };
 
@@ -48,24 +48,24 @@ pub(crate) fn each_object(
         let marking = object_markings.get(&member.step).unwrap_or(&member.marking);
 
         // Redaction may have removed required properties, and the marking may be stricter than the object says.
-        let repaired = repair(&object, marking, view.is_full(), defaults);
+        let repaired = repair_object(&object, marking, view.is_full(), defaults);
         if let Some(text) = &repaired {
             object = json::parse(text.as_bytes()).map_err(RebuildError::Value)?;
         }
 
         let labelled = match &mut labeller {
-            Some(labeller) => labeller.label(&object, marking, &granular_definitions(&object)),
+            Some(labeller) => labeller.add_label(&object, marking, &granular_marking_refs(&object)),
             None => None,
         };
         if let Some(text) = &labelled {
             object = json::parse(text.as_bytes()).map_err(RebuildError::Value)?;
         }
 
-        match (validate(&object), text(&object, "type")) {
+        match (validate(&object), read_text(&object, "type")) {
             // Earlier releases accepted patterns of any size, so pass them through unparsed.
             (Ok(()) | Err(InvalidStixObject::PatternTooLarge(_)), _) => visit(&object, member.marking),
             (Err(_), Some(type_name)) => {
-                *invalid_counts.entry(crate::values::labelling::printable(&type_name)).or_default() += 1
+                *invalid_counts.entry(crate::values::labelling::escape_for_display(&type_name)).or_default() += 1
             }
             // Report no loss for a withheld creator, since that would reveal its existence.
             (Err(_), None) => {}
@@ -98,7 +98,7 @@ pub(super) fn rebuild(view: &VerifiedView) -> Result<Vec<u8>, RebuildError> {
             Ok(())
         })?;
     } else {
-        each_object(view, DefaultTlpMode::Implied, |object, _| push(object.raw))?;
+        for_each_valid_object(view, DefaultTlpMode::Implied, |object, _| push(object.raw))?;
     }
 
     // Keep the shape in which the document was published, if the remaining objects allow it.
@@ -111,9 +111,9 @@ pub(super) fn rebuild(view: &VerifiedView) -> Result<Vec<u8>, RebuildError> {
         return Ok(format!("[{objects}]").into_bytes());
     }
 
-    let empty_bundle_json = header(view)?;
+    let empty_bundle_json = rebuild_empty_bundle(view)?;
     let empty_bundle = json::parse(&empty_bundle_json).map_err(RebuildError::Value)?;
-    let mut bundle = ObjectEditor::of(&empty_bundle);
+    let mut bundle = ObjectEditor::from_object(&empty_bundle);
     // STIX has no empty lists.
     if count > 0 {
         bundle.set(OBJECTS, format!("[{objects}]"));
@@ -122,7 +122,7 @@ pub(super) fn rebuild(view: &VerifiedView) -> Result<Vec<u8>, RebuildError> {
 }
 
 /// The bundle without its objects.
-fn header(view: &VerifiedView) -> Result<Vec<u8>, RebuildError> {
+fn rebuild_empty_bundle(view: &VerifiedView) -> Result<Vec<u8>, RebuildError> {
     let mut header = DocumentBuilder::default();
     for unit in view.units().of_kind(UnitKind::Container).chain(view.units().of_kind(UnitKind::Other)) {
         let mut own = unit.attributes.iter().filter(|field| !matches!(keys(field).next(), Some(OBJECTS | CREATOR)));
@@ -131,7 +131,7 @@ fn header(view: &VerifiedView) -> Result<Vec<u8>, RebuildError> {
     for (key, value) in [("type", "bundle".to_owned()), ("id", format!("bundle--{}", view.share().uuid.hyphenated()))] {
         let path = [PathStep::Key(key.into())];
         if !header.contains(&path) {
-            header.insert(&path, &quoted(&value))?;
+            header.insert(&path, &quote_json_string(&value))?;
         }
     }
     header.finish().ok_or(RebuildError::Conflict)
@@ -139,13 +139,13 @@ fn header(view: &VerifiedView) -> Result<Vec<u8>, RebuildError> {
 
 /// The strictest marking of each object. Ignores optional references, whose targets have their own labels, and the restriction that
 /// keeps unknown properties at this hub, so that local readers see the producer's marking.
-fn own_markings(view: &VerifiedView) -> HashMap<PathStep, Marking> {
+fn collect_object_markings(view: &VerifiedView) -> HashMap<PathStep, Marking> {
     let mut markings = HashMap::<PathStep, Marking>::new();
     for unit in view.units().iter().filter(|unit| unit.type_name != REFERENCE) {
         if let Some(step) = unit.attributes.first().filter(|field| !is_derived(field)).and_then(|it| it.path.get(1)) {
             let known = markings.entry(step.clone()).or_insert_with(|| unit.marking.clone());
             let at_home =
-                || with(known, HandlingRules { groups: Some(BTreeSet::new()), ..HandlingRules::new(Tlp::Clear) });
+                || add_limits(known, HandlingRules { groups: Some(BTreeSet::new()), ..HandlingRules::new(Tlp::Clear) });
             if unit.type_name != FIELD || !at_home().at_least_as_strict_as(&unit.marking) {
                 *known = known.merge(&unit.marking);
             }
@@ -155,17 +155,17 @@ fn own_markings(view: &VerifiedView) -> HashMap<PathStep, Marking> {
 }
 
 /// Adds placeholders, fixes selectors and tightens the label as needed. `None` if the object is unchanged.
-fn repair(object: &Value<'_>, marking: &Marking, is_full: bool, defaults: DefaultTlpMode) -> Option<String> {
-    let type_name = text(object, "type")?;
+fn repair_object(object: &Value<'_>, marking: &Marking, is_full: bool, defaults: DefaultTlpMode) -> Option<String> {
+    let type_name = read_text(object, "type")?;
 
     // Each change is a key with its new JSON, or with `None` to remove it.
     let mut changes = Vec::new();
-    let mut granular = granular_definitions(object);
+    let mut granular = granular_marking_refs(object);
 
     if !is_full {
         for key in ["name", "content"] {
             if needs_placeholder(object, &type_name, key) {
-                changes.push((key, Some(quoted(WITHHELD))));
+                changes.push((key, Some(quote_json_string(WITHHELD))));
             }
         }
 
@@ -178,7 +178,7 @@ fn repair(object: &Value<'_>, marking: &Marking, is_full: bool, defaults: Defaul
         if let Some(list) = object.get("granular_markings") {
             granular.clear();
             let mut entries = Vec::new();
-            for (definition_id, entry) in list.members().filter_map(|entry| reselected(object, &entry)) {
+            for (definition_id, entry) in list.members().filter_map(|entry| adjust_selectors(object, &entry)) {
                 granular.extend(definition_id);
                 entries.push(entry);
             }
@@ -189,14 +189,14 @@ fn repair(object: &Value<'_>, marking: &Marking, is_full: bool, defaults: Defaul
 
     let needs_label =
         type_name != "marking-definition" && (defaults == DefaultTlpMode::Written || !marking.tlp_is_default);
-    if needs_label && let Some(references) = relabelled(object, &type_name, marking, &granular) {
+    if needs_label && let Some(references) = tighten_marking_refs(object, &type_name, marking, &granular) {
         changes.push(("object_marking_refs", Some(references)));
     }
 
     if changes.is_empty() {
         return None;
     }
-    let mut editor = ObjectEditor::of(object);
+    let mut editor = ObjectEditor::from_object(object);
     for (key, value) in changes {
         match value {
             Some(value) => editor.set(key, value),
@@ -212,37 +212,38 @@ fn needs_placeholder(object: &Value<'_>, type_name: &str, key: &str) -> bool {
     object.get(key).is_none() && (is_essential(type_name, key) || (key == "name" && is_family))
 }
 
-fn granular_definitions(object: &Value<'_>) -> Vec<String> {
+fn granular_marking_refs(object: &Value<'_>) -> Vec<String> {
     let entries = object.get("granular_markings").into_iter().flat_map(Value::members);
-    entries.filter_map(|entry| text(&entry, "marking_ref").map(Into::into)).collect()
+    entries.filter_map(|entry| read_text(&entry, "marking_ref").map(Into::into)).collect()
 }
 
 /// Adjusts a granular marking to a redacted object, returning its definition id and new JSON. List indices may have changed, so a
 /// selector for a list member is widened to the whole list.
-fn reselected(object: &Value<'_>, entry: &Value<'_>) -> Option<(Option<String>, String)> {
-    let selectors = strings(entry, "selectors").into_iter().filter_map(|text| selector::parse(&text));
+fn adjust_selectors(object: &Value<'_>, entry: &Value<'_>) -> Option<(Option<String>, String)> {
+    let selectors = read_string_list(entry, "selectors").into_iter().filter_map(|text| selector::parse(&text));
     let remaining = selectors.filter_map(|mut steps| {
         steps.truncate(steps.iter().take_while(|step| matches!(step, Step::Key(_))).count());
-        (!steps.is_empty() && selector::points_into(object, &steps)).then(|| quoted(&selector::text(&steps)))
+        (!steps.is_empty() && selector::has_target_in(object, &steps))
+            .then(|| quote_json_string(&selector::to_text(&steps)))
     });
     let remaining = Vec::from_iter(BTreeSet::from_iter(remaining));
 
-    let mut edited = ObjectEditor::of(entry);
+    let mut edited = ObjectEditor::from_object(entry);
     edited.set("selectors", format!("[{}]", remaining.join(",")));
-    (!remaining.is_empty()).then(|| (text(entry, "marking_ref").map(Into::into), edited.finish()))
+    (!remaining.is_empty()).then(|| (read_text(entry, "marking_ref").map(Into::into), edited.finish()))
 }
 
 /// New `object_marking_refs` with the effective TLP, if the object's own markings are less strict.
-fn relabelled(object: &Value<'_>, type_name: &str, marking: &Marking, granular: &[String]) -> Option<String> {
+fn tighten_marking_refs(object: &Value<'_>, type_name: &str, marking: &Marking, granular: &[String]) -> Option<String> {
     let tlp = narrowest_tlp(marking, &super::SAYABLE);
-    let mut ids = strings(object, "object_marking_refs");
-    let whole = ids.iter().filter_map(|id| colour_of(id)).max();
-    if whole.is_some() && whole.max(granular.iter().filter_map(|id| colour_of(id)).max()) >= Some(tlp) {
+    let mut ids = read_string_list(object, "object_marking_refs");
+    let whole = ids.iter().filter_map(|id| tlp_for_definition_id(id)).max();
+    if whole.is_some() && whole.max(granular.iter().filter_map(|id| tlp_for_definition_id(id)).max()) >= Some(tlp) {
         return None;
     }
 
     let is_2_1 = object.get("spec_version").is_some_and(|it| it.raw == "\"2.1\"") || is_observable(type_name);
-    ids.retain(|id| colour_of(id).is_none());
-    ids.push(id_of_colour(tlp, is_2_1).into());
-    Some(format!("[{}]", Vec::from_iter(ids.iter().map(|id| quoted(id))).join(",")))
+    ids.retain(|id| tlp_for_definition_id(id).is_none());
+    ids.push(tlp_marking_ref(tlp, is_2_1).into());
+    Some(format!("[{}]", Vec::from_iter(ids.iter().map(|id| quote_json_string(id))).join(",")))
 }

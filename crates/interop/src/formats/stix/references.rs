@@ -11,7 +11,7 @@ use cresset_protocol::object::marking::Marking;
 use cresset_protocol::object::units::Units;
 use jiff::Timestamp;
 
-use super::lattice::{strictest, unrestricted};
+use super::lattice::{merge_strictest, unrestricted_marking};
 use super::units::REFERENCE;
 use super::validate::UUID_CHARS;
 use crate::formats::format::ParseError;
@@ -28,7 +28,7 @@ pub(super) type IdSuffix = ([u8; 3], ObjectUuid);
 ///
 /// # Errors
 /// Fails if a merged marking exceeds its size limits, or if there are too many distinct markings.
-pub(super) fn restrict(units: &mut Units) -> Result<(), ParseError> {
+pub(super) fn restrict_referrers(units: &mut Units) -> Result<(), ParseError> {
     let distinct = BTreeSet::from_iter(units.markings());
     if distinct.len() <= 1 {
         return Ok(());
@@ -39,12 +39,12 @@ pub(super) fn restrict(units: &mut Units) -> Result<(), ParseError> {
     let versions = graph.add_units(units, &mut translations);
     let id_nodes = graph.add_ids(versions);
     graph.add_references(units, &id_nodes);
-    translations.link(&mut graph.markings, &mut graph.edges);
+    translations.add_to_graph(&mut graph.markings, &mut graph.edges);
 
     let MarkingGraph { mut markings, mut edges } = graph;
     edges.sort_unstable();
     edges.dedup();
-    if spread(&mut markings, &edges)? {
+    if propagate_markings(&mut markings, &edges)? {
         // The first nodes are the units, in order.
         let mut markings = markings.into_iter();
         units.change(|unit| unit.marking = markings.next().unwrap_or_else(|| unit.marking.clone()));
@@ -76,7 +76,7 @@ impl MarkingGraph {
         for (node, unit) in units.iter().enumerate() {
             let path = unit.attributes.first().and_then(|field| field.path.get(..2));
             if let Some(id) = own_id(&unit) {
-                let modified = property(&unit, "modified").and_then(|time| time.parse::<Timestamp>().ok());
+                let modified = read_property_text(&unit, "modified").and_then(|time| time.parse::<Timestamp>().ok());
                 versions.entry(id).or_default().push(VersionNode { modified, node });
                 translations.add(&unit, node);
                 current_object = path.map(|path| (path.to_vec(), node, id));
@@ -96,7 +96,7 @@ impl MarkingGraph {
         let mut id_nodes = HashMap::new();
         for (id, versions) in versions_by_id {
             let id_node = self.markings.len();
-            self.markings.push(unrestricted());
+            self.markings.push(unrestricted_marking());
             id_nodes.insert(id, id_node);
 
             // The newest version's marking already includes any restrictions from earlier versions.
@@ -114,7 +114,7 @@ impl MarkingGraph {
     fn add_references(&mut self, units: &Units, id_nodes: &HashMap<IdSuffix, usize>) {
         for (node, unit) in units.iter().enumerate().skip(1) {
             for field in &unit.attributes {
-                each_id(field, &mut |id| {
+                for_each_id(field, &mut |id| {
                     if let Some(&id_node) = id_nodes.get(&id) {
                         self.edges.push((id_node, node));
                     }
@@ -128,7 +128,7 @@ impl MarkingGraph {
 #[derive(Default)]
 struct Translations {
     /// The units of translations, by the object and the property that they translate.
-    of: HashMap<(IdSuffix, String), Vec<usize>>,
+    by_original: HashMap<(IdSuffix, String), Vec<usize>>,
     /// Units that hold a single property separately from its object.
     parts: Vec<((IdSuffix, String), usize)>,
 }
@@ -138,10 +138,13 @@ impl Translations {
         if unit.type_name != "language-content" {
             return;
         }
-        let Some(original) = id_in(unit, "object_ref") else { return };
+        let Some(original) = read_id_property(unit, "object_ref") else { return };
 
         for field in unit.attributes.iter().filter(|field| keys(field).nth(1) == Some("contents")) {
-            self.of.entry((original, keys(field).nth(3).unwrap_or_default().to_owned())).or_default().push(number);
+            self.by_original
+                .entry((original, keys(field).nth(3).unwrap_or_default().to_owned()))
+                .or_default()
+                .push(number);
         }
     }
 
@@ -151,19 +154,19 @@ impl Translations {
     }
 
     /// Adds a node for each translated property.
-    fn link(self, markings: &mut Vec<Marking>, edges: &mut Vec<(usize, usize)>) {
+    fn add_to_graph(self, markings: &mut Vec<Marking>, edges: &mut Vec<(usize, usize)>) {
         let mut nodes = HashMap::new();
-        for (property, translations) in self.of {
+        for (property, translations) in self.by_original {
             edges.extend(translations.into_iter().map(|translation| (markings.len(), translation)));
             nodes.insert(property, markings.len());
-            markings.push(unrestricted());
+            markings.push(unrestricted_marking());
         }
         edges.extend(self.parts.iter().filter_map(|(property, part)| Some((*part, *nodes.get(property)?))));
     }
 }
 
 /// Propagates markings along sorted edges to a fixed point. Returns whether anything changed.
-fn spread(markings: &mut [Marking], edges: &[(usize, usize)]) -> Result<bool, ParseError> {
+fn propagate_markings(markings: &mut [Marking], edges: &[(usize, usize)]) -> Result<bool, ParseError> {
     let mut queue = VecDeque::from_iter(0..markings.len());
     let mut queued_flags = vec![true; markings.len()];
     let mut passes = 0;
@@ -181,7 +184,7 @@ fn spread(markings: &mut [Marking], edges: &[(usize, usize)]) -> Result<bool, Pa
         for &(_, to) in outgoing {
             passes += 1;
             let Some(target) = markings.get_mut(to) else { continue };
-            let merged = strictest(target, &source);
+            let merged = merge_strictest(target, &source);
             if merged == *target {
                 continue;
             }
@@ -209,32 +212,32 @@ fn spread(markings: &mut [Marking], edges: &[(usize, usize)]) -> Result<bool, Pa
 
 /// The id of the object whose main unit this is.
 pub(super) fn own_id(unit: &Unit) -> Option<IdSuffix> {
-    id_in(unit, "id")
+    read_id_property(unit, "id")
 }
 
-fn id_in(unit: &Unit, key: &str) -> Option<IdSuffix> {
+fn read_id_property(unit: &Unit, key: &str) -> Option<IdSuffix> {
     let mut id = None;
-    in_text(&property(unit, key)?, &mut |found| id = Some(found));
+    for_each_id_in_text(&read_property_text(unit, key)?, &mut |found| id = Some(found));
     id
 }
 
 /// A property of the object itself, if this unit holds it.
-fn property<'u>(unit: &'u Unit, name: &str) -> Option<Cow<'u, str>> {
+fn read_property_text<'u>(unit: &'u Unit, name: &str) -> Option<Cow<'u, str>> {
     let has_name = |field: &&Attribute| matches!(field.path.as_slice(), [_, PathStep::Uuid(_) | PathStep::Ordinal(_), PathStep::Key(key)] if key == name);
     text(unit.attributes.iter().find(has_name)?)
 }
 
 /// The ids in a field, and in its keys: extensions are named by the ids of their definitions.
-pub(super) fn each_id(field: &Attribute, found: &mut dyn FnMut(IdSuffix)) {
-    keys(field).filter(|key| key.len() > UUID_CHARS).for_each(|key| in_text(key, found));
+pub(super) fn for_each_id(field: &Attribute, found: &mut dyn FnMut(IdSuffix)) {
+    keys(field).filter(|key| key.len() > UUID_CHARS).for_each(|key| for_each_id_in_text(key, found));
     if field.value.len() > UUID_CHARS
         && let Some(text) = text(field)
     {
-        in_text(&text, found);
+        for_each_id_in_text(&text, found);
     }
 }
 
-fn in_text(text: &str, found: &mut dyn FnMut(IdSuffix)) {
+fn for_each_id_in_text(text: &str, found: &mut dyn FnMut(IdSuffix)) {
     for (at, separator) in text.match_indices("--") {
         let end_of_type = text.as_bytes().get(..at).and_then(<[u8]>::last_chunk::<3>);
         let uuid = text.get(at + separator.len()..).and_then(|rest| rest.get(..UUID_CHARS));

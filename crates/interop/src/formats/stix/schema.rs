@@ -9,7 +9,7 @@ use cresset_protocol::object::schema::{FieldRoles, MispSchema, Schema, UnitRole,
 use super::units::{CREATOR, CREATOR_PROPERTY, OBJECT_LABEL, REFERENCE};
 use super::validate::is_observable;
 use super::values::PATTERN;
-use crate::values::fields::by_key;
+use crate::values::fields::find_field_by_key;
 use crate::values::json::{is_derived, keys};
 
 pub(super) struct StixSchema;
@@ -20,20 +20,20 @@ impl Schema for StixSchema {
         let outermost = keys(field).next().unwrap_or_default();
         let last = keys(field).next_back().unwrap_or_default();
         if is_derived(field) {
-            return of_derived(last);
+            return derived_field_roles(last);
         }
 
         let ("objects", Some(property)) = (outermost, keys(field).nth(1)) else {
             // The field belongs to the bundle itself.
             return match (outermost, last) {
                 (CREATOR, "name") => FieldRoles::ATTRIBUTION | FieldRoles::CREATOR_NAME | FieldRoles::PUBLIC,
-                (CREATOR, _) => FieldRoles::ATTRIBUTION | FieldRoles::CREATOR_ID | identifier(),
-                ("type" | "id" | "spec_version", _) => FieldRoles::STRUCTURE | identifier(),
+                (CREATOR, _) => FieldRoles::ATTRIBUTION | FieldRoles::CREATOR_ID | identifier_roles(),
+                ("type" | "id" | "spec_version", _) => FieldRoles::STRUCTURE | identifier_roles(),
                 _ => FieldRoles::NONE,
             };
         };
 
-        let roles = of_property(unit, property, field);
+        let roles = property_roles(unit, property, field);
         let is_creator =
             unit.type_name == CREATOR_PROPERTY || (unit.kind, &*unit.type_name) == (UnitKind::Other, "identity");
         roles
@@ -63,15 +63,16 @@ impl Schema for StixSchema {
     }
 
     fn value<'u>(&self, unit: &'u Unit) -> Option<&'u Attribute> {
-        if unit.kind == UnitKind::Attribute { by_key(unit, "value") } else { None }
+        if unit.kind == UnitKind::Attribute { find_field_by_key(unit, "value") } else { None }
     }
 
     fn is_deleted(&self, unit: &Unit) -> bool {
-        unit.kind == UnitKind::Attribute && by_key(unit, "revoked").is_some_and(|field| field.value == "true")
+        unit.kind == UnitKind::Attribute
+            && find_field_by_key(unit, "revoked").is_some_and(|field| field.value == "true")
     }
 
     fn is_for_detection(&self, unit: &Unit) -> bool {
-        let is_flagged = || by_key(unit, "to_ids").is_some_and(|field| field.value == "true");
+        let is_flagged = || find_field_by_key(unit, "to_ids").is_some_and(|field| field.value == "true");
         unit.kind == UnitKind::Attribute && is_flagged() && !self.is_deleted(unit)
     }
 
@@ -81,11 +82,11 @@ impl Schema for StixSchema {
     }
 }
 
-fn identifier() -> FieldRoles {
+fn identifier_roles() -> FieldRoles {
     FieldRoles::VOCABULARY | FieldRoles::REFERENCE | FieldRoles::PUBLIC
 }
 
-fn of_derived(key: &str) -> FieldRoles {
+fn derived_field_roles(key: &str) -> FieldRoles {
     match key {
         "value" => FieldRoles::VALUE | FieldRoles::DESCRIPTION,
         "title" => FieldRoles::TITLE | FieldRoles::FREE_TEXT | FieldRoles::DESCRIPTION,
@@ -99,13 +100,13 @@ fn of_derived(key: &str) -> FieldRoles {
 
 /// The roles of a field in the top-level `property` of a STIX object. They tell policy what it may redact, and
 /// search what to index.
-pub(super) fn of_property(unit: &Unit, property: &str, field: &Attribute) -> FieldRoles {
+pub(super) fn property_roles(unit: &Unit, property: &str, field: &Attribute) -> FieldRoles {
     let prose = FieldRoles::FREE_TEXT | FieldRoles::PROSE | FieldRoles::DESCRIPTION;
     let structure = FieldRoles::STRUCTURE | FieldRoles::VOCABULARY;
     let type_name = unit.type_name.as_str();
 
     match property {
-        "type" | "id" | "spec_version" | "object_marking_refs" | "granular_markings" => structure | identifier(),
+        "type" | "id" | "spec_version" | "object_marking_refs" | "granular_markings" => structure | identifier_roles(),
         "created" | "revoked" => structure,
         "modified" => structure | FieldRoles::MODIFIED,
 
@@ -128,7 +129,9 @@ pub(super) fn of_property(unit: &Unit, property: &str, field: &Attribute) -> Fie
         "content" => prose | FieldRoles::BODY,
         "abstract" | "explanation" | "objective" | "goals" | "contents" | "body" => prose,
         "authors" | "contact_information" => FieldRoles::ATTRIBUTION | FieldRoles::PROSE,
-        "external_references" => FieldRoles::ATTRIBUTION | FieldRoles::FREE_TEXT.when(is_key(field, "description")),
+        "external_references" => {
+            FieldRoles::ATTRIBUTION | FieldRoles::FREE_TEXT.when(has_last_key(field, "description"))
+        }
 
         "first_seen" | "first_observed" | "start_time" => FieldRoles::TIME | FieldRoles::VOCABULARY,
         "last_seen" | "last_observed" | "stop_time" => FieldRoles::TIME | FieldRoles::VOCABULARY,
@@ -142,7 +145,7 @@ pub(super) fn of_property(unit: &Unit, property: &str, field: &Attribute) -> Fie
 
         // All others are judged by the form of their name. Custom properties and extensions have no role.
         _ if property.starts_with("x_") => FieldRoles::NONE,
-        _ if property.ends_with("_ref") || property.ends_with("_refs") => FieldRoles::PLAIN | identifier(),
+        _ if property.ends_with("_ref") || property.ends_with("_refs") => FieldRoles::PLAIN | identifier_roles(),
         _ if property.ends_with("_types") || VOCABULARIES.contains(&property) => {
             FieldRoles::PLAIN | FieldRoles::VOCABULARY
         }
@@ -161,6 +164,6 @@ const VOCABULARIES: [&str; 31] = [
     "valid_from", "valid_until", "version",
 ];
 
-fn is_key(field: &Attribute, key: &str) -> bool {
+fn has_last_key(field: &Attribute, key: &str) -> bool {
     keys(field).next_back() == Some(key)
 }

@@ -32,7 +32,7 @@ pub(super) fn parse(text: &str) -> Option<Selector> {
 /// Maximum steps in a selector: the nesting limit of documents.
 const STEPS_MAX: usize = cresset_protocol::limits::NESTING_DEPTH_MAX;
 
-pub(super) fn text(selector: &[Step]) -> String {
+pub(super) fn to_text(selector: &[Step]) -> String {
     let step = |step: &Step| match step {
         Step::Key(key) => key.clone(),
         Step::Index(index) => format!("[{index}]"),
@@ -40,11 +40,11 @@ pub(super) fn text(selector: &[Step]) -> String {
     selector.iter().map(step).collect::<Vec<_>>().join(".")
 }
 
-pub(super) fn points_into(object: &Value<'_>, selector: &[Step]) -> bool {
-    selector.iter().try_fold(object, follow).is_some()
+pub(super) fn has_target_in(object: &Value<'_>, selector: &[Step]) -> bool {
+    selector.iter().try_fold(object, follow_step).is_some()
 }
 
-fn follow<'v, 'a>(value: &'v Value<'a>, step: &Step) -> Option<&'v Value<'a>> {
+fn follow_step<'v, 'a>(value: &'v Value<'a>, step: &Step) -> Option<&'v Value<'a>> {
     match (step, &value.kind) {
         (Step::Key(key), _) => value.get(key),
         (Step::Index(index), Kind::Array(members)) => members.get(*index),
@@ -61,11 +61,11 @@ mod tests {
         let object = crate::values::json::parse(br#"{"a":[{"b-c":1},[2]],"d":{}}"#).unwrap();
         for there in ["a", "a.[0]", "a.[0].b-c", "a.[1].[0]", "d"] {
             let selector = parse(there).unwrap();
-            assert!(points_into(&object, &selector), "{there}");
-            assert_eq!(text(&selector), there);
+            assert!(has_target_in(&object, &selector), "{there}");
+            assert_eq!(to_text(&selector), there);
         }
         for absent in ["b", "a.[2]", "a.0", "d.[0]", "a.[0].b-c.x"] {
-            assert!(!points_into(&object, &parse(absent).unwrap()), "{absent}");
+            assert!(!has_target_in(&object, &parse(absent).unwrap()), "{absent}");
         }
         for wrong in ["", "a.", ".a", "a.[", "a.[-1]", "a.[x]", "a.[99999999999999999999]", &"a.".repeat(100_000)] {
             assert_eq!(parse(wrong), None);

@@ -6,16 +6,16 @@ use cresset_protocol::object::marking::{IdentifierRole, Tlp};
 use jiff::Timestamp;
 
 use super::document::{DocumentHeader, ObjectEditor, StixDocument};
-use super::lattice::restriction;
+use super::lattice::restricting_tlp;
 use super::marking_analysis::MarkingAnalysis;
 use super::object_analysis::ObjectAnalysis;
 use super::stored::{OutsideObject, OutsideObjects};
-use super::validate::{InvalidStixObject, TIMES, count_values, text, time, validate};
+use super::validate::{InvalidStixObject, TIMES, read_text, read_timestamp, validate, validate_and_count_values};
 use super::values::{TOO_MANY_VALUES, VALUES_MAX};
 use crate::formats::format::Warning;
 use crate::formats::signs::{self, RestrictionSigns};
-use crate::values::json::{self, Kind, Value, quoted};
-use crate::values::labelling::printable;
+use crate::values::json::{self, Kind, Value, quote_json_string};
+use crate::values::labelling::escape_for_display;
 
 /// The header key that lists skipped objects, each with its `cause` and `object`.
 pub(super) const MEMBER: &str = "skipped";
@@ -32,7 +32,7 @@ pub(super) struct LineCounter<'f> {
 }
 
 impl<'f> LineCounter<'f> {
-    pub(super) fn of(file: &'f [u8]) -> Self {
+    pub(super) fn new(file: &'f [u8]) -> Self {
         Self { file, offset: 0, line: 1 }
     }
 
@@ -68,7 +68,7 @@ enum SkipVerdict {
 
 /// Moves the invalid objects of a document into its header, and returns the rest; `None` if all are valid. An object whose only fault is
 /// how its times are written is repaired.
-pub(super) fn set_aside(
+pub(super) fn skip_invalid_objects(
     document: &StixDocument<'_, '_>,
     header: &mut DocumentHeader,
     lines: &mut LineCounter<'_>,
@@ -78,7 +78,7 @@ pub(super) fn set_aside(
         return Ok(None);
     }
 
-    let valid = document.rewritten(|position, _| edits.remove(&position), None);
+    let valid = document.rewrite_objects(|position, _| edits.remove(&position), None);
     let Some(first_fault) = faults.first().cloned() else {
         // All edits were repairs, so nothing is skipped.
         return Ok(Some(valid));
@@ -89,7 +89,7 @@ pub(super) fn set_aside(
 
     // Skipping an object must never let the others be shared more widely.
     header.other = vec![(MEMBER.to_owned(), format!("[{}]", header_entries.join(",")))];
-    let verdict = first_restricting(header, &valid).ok_or(first_fault)?;
+    let verdict = check_skipped_objects(header, &valid).ok_or(first_fault)?;
     if let SkipVerdict::CouldRestrict(index) = verdict
         && let Some((offset, cause)) = faults.get(index)
     {
@@ -107,10 +107,10 @@ fn validate_objects(
     let mut value_count = 0;
 
     for (position, object) in document.objects().enumerate() {
-        match count_values(&object) {
+        match validate_and_count_values(&object) {
             Ok(count) => value_count += count,
             Err(error) => {
-                let Some(repaired) = with_utc_times(&object) else {
+                let Some(repaired) = repair_timestamps(&object) else {
                     results.add_invalid(position, &object, &error, lines)?;
                     continue;
                 };
@@ -124,7 +124,7 @@ fn validate_objects(
             return Err((offset, TOO_MANY_VALUES.to_string()));
         }
 
-        results.has_content |= text(&object, "type").is_some_and(|name| !name.ends_with("-definition"));
+        results.has_content |= read_text(&object, "type").is_some_and(|name| !name.ends_with("-definition"));
     }
     Ok(results)
 }
@@ -138,7 +138,7 @@ impl ValidationResults {
         error: &InvalidStixObject,
         lines: &mut LineCounter<'_>,
     ) -> Result<(), InvalidObjectAt> {
-        let id = text(object, "id").map(|id| format!(" ({})", printable(&id))).unwrap_or_default();
+        let id = read_text(object, "id").map(|id| format!(" ({})", escape_for_display(&id))).unwrap_or_default();
         let cause = format!("invalid STIX object {}{id}: {error}", position + 1);
         let (offset, line) = lines.locate(object);
 
@@ -151,7 +151,7 @@ impl ValidationResults {
             return Err((offset, cause));
         }
 
-        let cause_json = quoted(&format!("{cause} (line {line})"));
+        let cause_json = quote_json_string(&format!("{cause} (line {line})"));
         self.header_entries.push(format!(r#"{{"cause":{},"object":{}}}"#, cause_json, object.raw));
         self.faults.push((offset, cause));
         self.edits.insert(position, String::new());
@@ -160,10 +160,10 @@ impl ValidationResults {
 }
 
 /// An object with its times in STIX's form, if that makes it valid. Scripts write `+00:00` or a space, which is unambiguous.
-fn with_utc_times(object: &Value<'_>) -> Option<String> {
-    let mut edited = ObjectEditor::of(object);
-    for key in TIMES.into_iter().chain(["created", "modified"]).filter(|key| time(object, key).is_none()) {
-        if let Some(instant) = text(object, key).and_then(|text| text.parse::<Timestamp>().ok()) {
+fn repair_timestamps(object: &Value<'_>) -> Option<String> {
+    let mut edited = ObjectEditor::from_object(object);
+    for key in TIMES.into_iter().chain(["created", "modified"]).filter(|key| read_timestamp(object, key).is_none()) {
+        if let Some(instant) = read_text(object, key).and_then(|text| text.parse::<Timestamp>().ok()) {
             let digits = if instant.subsec_nanosecond() % 1_000_000 == 0 { 3 } else { 9 };
             edited.set(key, format!("\"{instant:.digits$}\""));
         }
@@ -174,41 +174,45 @@ fn with_utc_times(object: &Value<'_>) -> Option<String> {
 
 /// Looks for a skipped object that is a marking definition, a victim, or stricter than a valid object. Skipping it would stop the
 /// detectors from finding its values elsewhere. `None` if the document is unreadable.
-fn first_restricting(header: &DocumentHeader, valid: &str) -> Option<SkipVerdict> {
+fn check_skipped_objects(header: &DocumentHeader, valid: &str) -> Option<SkipVerdict> {
     let mut native = Vec::new();
     header.write(&mut native, valid);
     let value = json::parse_large(&native).ok()?;
-    let document = StixDocument::of(&value).ok()?;
-    let outside = OutsideObjects::of_header(&document);
-    let analysis = MarkingAnalysis::of(&document, &outside, &[]).ok()?;
+    let document = StixDocument::from_json(&value).ok()?;
+    let outside = OutsideObjects::from_header(&document);
+    let analysis = MarkingAnalysis::from_document(&document, &outside, &[]).ok()?;
 
-    let content = analysis.own().iter().filter(|facts| !facts.is_definition());
-    let widest = content.map(|facts| restriction(&facts.marking)).min()?;
+    let content = analysis.own_objects().iter().filter(|facts| !facts.is_definition());
+    let widest = content.map(|facts| restricting_tlp(&facts.marking)).min()?;
     let could_restrict = |(facts, object): (&ObjectAnalysis<'_>, &OutsideObject<'_>)| {
-        let signs = signs_in("", &object.value);
+        let signs = find_restriction_signs("", &object.value);
         facts.type_name() == "marking-definition"
             || facts.marking.identifier_role > Some(IdentifierRole::Unknown)
-            || facts.parts.values().chain([&facts.marking]).any(|marking| restriction(marking) > widest)
+            || facts.parts.values().chain([&facts.marking]).any(|marking| restricting_tlp(marking) > widest)
             || signs.tlp.max(signs.suspected) > widest.max(Some(Tlp::Green))
     };
 
-    match analysis.outside().iter().zip(&outside.objects).position(could_restrict) {
+    match analysis.outside_objects().iter().zip(&outside.objects).position(could_restrict) {
         Some(index) => Some(SkipVerdict::CouldRestrict(index)),
         None => Some(SkipVerdict::Safe),
     }
 }
 
 /// The restriction hints in all strings of a value. The regular scan does not see skipped objects.
-fn signs_in(key: &str, value: &Value<'_>) -> RestrictionSigns {
+fn find_restriction_signs(key: &str, value: &Value<'_>) -> RestrictionSigns {
     let own = value.text().map(|text| signs::in_field(key, &text)).unwrap_or_default();
-    let members = value.members().map(|member| signs_in(key, &member));
-    value.fields().map(|(key, value)| signs_in(key, value)).chain(members).fold(own, RestrictionSigns::and)
+    let members = value.members().map(|member| find_restriction_signs(key, &member));
+    value
+        .fields()
+        .map(|(key, value)| find_restriction_signs(key, value))
+        .chain(members)
+        .fold(own, RestrictionSigns::and)
 }
 
 /// Warnings that tell the publisher which objects were skipped.
-pub(super) fn warnings(document: &StixDocument<'_, '_>) -> Vec<Warning> {
+pub(super) fn collect_warnings(document: &StixDocument<'_, '_>) -> Vec<Warning> {
     let mut entries = document.header_member(MEMBER).into_iter().flat_map(Value::members);
-    let causes = entries.by_ref().take(LISTED_MAX).filter_map(|entry| text(&entry, "cause"));
+    let causes = entries.by_ref().take(LISTED_MAX).filter_map(|entry| read_text(&entry, "cause"));
     // Sanitise the text, because the header may have been submitted with the document.
     let shown = causes.map(|cause| cause.chars().filter(|c| !c.is_control()).take(CAUSE_CHARS_MAX).collect());
     let mut warnings: Vec<_> = shown.map(Warning::InvalidObject).collect();
@@ -219,7 +223,7 @@ pub(super) fn warnings(document: &StixDocument<'_, '_>) -> Vec<Warning> {
 const CAUSE_CHARS_MAX: usize = 400;
 
 impl<'a> OutsideObjects<'a> {
-    pub(super) fn of_header(document: &StixDocument<'_, 'a>) -> Self {
+    pub(super) fn from_header(document: &StixDocument<'_, 'a>) -> Self {
         let object = |value| OutsideObject {
             value,
             floor: None,
@@ -229,6 +233,6 @@ impl<'a> OutsideObjects<'a> {
         };
         let entries = document.header_member(MEMBER).into_iter().flat_map(Value::members);
         let objects = entries.filter_map(|entry| entry.get("object").cloned()).map(object).collect();
-        Self { objects, answers: document.answers(), ignores_missing: false }
+        Self { objects, answers: document.reviewer_answers(), ignores_missing: false }
     }
 }

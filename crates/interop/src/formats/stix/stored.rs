@@ -33,7 +33,7 @@ pub struct StoredObject {
 /// The review decisions on marking definitions that are recorded in normalised documents.
 pub fn answers_in(native: &[u8]) -> BTreeMap<String, Tlp> {
     let values = json::parse_sequence(native).into_iter().flatten().flatten();
-    values.filter_map(|value| Some(StixDocument::of(&value).ok()?.answers())).flatten().collect()
+    values.filter_map(|value| Some(StixDocument::from_json(&value).ok()?.reviewer_answers())).flatten().collect()
 }
 
 /// Stored objects, and those that the intake took out of the document because they are invalid.
@@ -54,8 +54,11 @@ pub(super) struct OutsideObject<'a> {
 }
 
 impl<'a> OutsideObjects<'a> {
-    pub(super) fn of(document: &StixDocument<'_, 'a>, stored: &'a StoredDependencies) -> Result<Self, ParseError> {
-        let mut outside = Self::of_header(document);
+    pub(super) fn from_header_and_stored(
+        document: &StixDocument<'_, 'a>,
+        stored: &'a StoredDependencies,
+    ) -> Result<Self, ParseError> {
+        let mut outside = Self::from_header(document);
         for object in &stored.objects {
             let StoredObject { has_publisher_label, is_foreign, .. } = *object;
             let value = json::parse_large(object.json.as_bytes())?;

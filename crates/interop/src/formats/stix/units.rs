@@ -9,16 +9,16 @@ use cresset_protocol::object::marking::{IdentifierRole, Marking};
 use cresset_protocol::object::units::Units;
 
 use super::document::{OBJECTS, StixDocument};
-use super::lattice::{strictest, unrestricted};
+use super::lattice::{merge_strictest, unrestricted_marking};
 use super::links::is_optional_reference;
 use super::marking_analysis::MarkingAnalysis;
 use super::object_analysis::{ObjectAnalysis, selected_limits, stated_role, with_role};
 use super::selector;
-use super::validate::{split_id, text, time};
+use super::validate::{read_text, read_timestamp, split_id};
 use super::values::{self, StixValue, TOO_MANY_VALUES, VALUES_MAX};
 use crate::formats::format::ParseError;
 use crate::formats::indicator::derived_uuid;
-use crate::values::json::{self, DerivedUnit, Kind, Step, UnitSpec, Value, quoted};
+use crate::values::json::{self, DerivedUnit, Kind, Step, UnitSpec, Value, quote_json_string};
 
 /// The member of the container that names the creator. It is not in the document.
 pub(super) const CREATOR: &str = "x_cresset_creator";
@@ -35,18 +35,18 @@ const TITLED: [&[&str]; 3] =
     [&["report", "x-mitre-collection"], &["grouping", "incident"], &["campaign", "intrusion-set", "threat-actor"]];
 
 /// The units of a document, and the UUID of the identity that created all of it.
-pub(super) fn cut(
+pub(super) fn split_document(
     document: &StixDocument<'_, '_>,
     uuid: ObjectUuid,
     analysis: &MarkingAnalysis<'_>,
 ) -> Result<(Units, Option<String>), ParseError> {
-    let metadata = DocumentMetadata::of(document, analysis);
+    let metadata = DocumentMetadata::from_document(document, analysis);
 
     // Treat every document as a bundle: supply the bundle's members if it has none, and put a single object into a list.
     let empty_bundle_json = format!(r#"{{"type":"bundle","id":"bundle--{}"}}"#, uuid.hyphenated());
     let empty_bundle = json::parse(empty_bundle_json.as_bytes())?;
     let bundle = document.bundle().unwrap_or(&empty_bundle);
-    let objects = match document.list() {
+    let objects = match document.object_array() {
         Some(list) => list.clone(),
         None => Value { raw: document.content.raw, kind: Kind::Array(vec![document.content.clone()]) },
     };
@@ -59,13 +59,13 @@ pub(super) fn cut(
     }
     members.push((OBJECTS.into(), objects));
 
-    let rule = StixSplitRule { uuid, analysis, objects: analysis.own(), outline: Some(&metadata) };
+    let rule = StixSplitRule { uuid, analysis, objects: analysis.own_objects(), metadata: Some(&metadata) };
     let mut value_count = 0;
     let mut last_counted = None;
     let container = UnitSpec::new(UnitKind::Container, document.shape.name(), analysis.widest.clone()).with_uuid(uuid);
     let root = Value { raw: "", kind: Kind::Object(members) };
     let units = json::cut(&root, container, |place, value| {
-        let spec = rule.part(place, value);
+        let spec = rule.unit_spec_at(place, value);
 
         // Count each object's values once, although the rule is called twice for the first object.
         if let ([_, Step::Index(position)], Some(spec)) = (place, &spec)
@@ -80,15 +80,16 @@ pub(super) fn cut(
 }
 
 /// The units of the outside objects in `analysis`, without a container or derived values.
-pub(super) fn cut_outside(
+pub(super) fn split_outside_objects(
     objects: Vec<Value<'_>>,
     analysis: &MarkingAnalysis<'_>,
 ) -> Result<impl Iterator<Item = Unit> + use<>, ParseError> {
-    let rule = StixSplitRule { uuid: ObjectUuid([0; 16]), analysis, objects: analysis.outside(), outline: None };
+    let rule =
+        StixSplitRule { uuid: ObjectUuid([0; 16]), analysis, objects: analysis.outside_objects(), metadata: None };
     let root =
         Value { raw: "", kind: Kind::Object(vec![(OBJECTS.into(), Value { raw: "", kind: Kind::Array(objects) })]) };
-    let container = UnitSpec::new(UnitKind::Container, PROPERTY, unrestricted());
-    Ok(json::cut(&root, container, |place, value| Ok(rule.part(place, value)))?.into_iter().skip(1))
+    let container = UnitSpec::new(UnitKind::Container, PROPERTY, unrestricted_marking());
+    Ok(json::cut(&root, container, |place, value| Ok(rule.unit_spec_at(place, value)))?.into_iter().skip(1))
 }
 
 struct DocumentMetadata {
@@ -108,12 +109,12 @@ struct StixCreator {
 
 impl DocumentMetadata {
     /// Chooses a document's title and creator, and finds the newest version of each of its objects.
-    fn of(document: &StixDocument<'_, '_>, analysis: &MarkingAnalysis<'_>) -> Self {
+    fn from_document(document: &StixDocument<'_, '_>, analysis: &MarkingAnalysis<'_>) -> Self {
         let mut best_title = None;
         let mut creator_name = None;
-        for (position, (object, facts)) in document.objects().zip(analysis.own()).enumerate() {
-            let Some(name) = text(&object, "name") else { continue };
-            let name_marking = facts.strictest_marking_at(&key("name"));
+        for (position, (object, facts)) in document.objects().zip(analysis.own_objects()).enumerate() {
+            let Some(name) = read_text(&object, "name") else { continue };
+            let name_marking = facts.strictest_marking_at(&selector_for_key("name"));
 
             if analysis.creators.contains_key(&facts.id) {
                 creator_name.get_or_insert((name, name_marking));
@@ -142,8 +143,8 @@ fn find_newest_versions(document: &StixDocument<'_, '_>, analysis: &MarkingAnaly
     }
 
     let mut latest = HashMap::new();
-    for (position, (object, facts)) in document.objects().zip(analysis.own()).enumerate() {
-        let version = (time(&object, "modified"), position);
+    for (position, (object, facts)) in document.objects().zip(analysis.own_objects()).enumerate() {
+        let version = (read_timestamp(&object, "modified"), position);
         latest.entry(&facts.id).and_modify(|known| *known = version.max(*known)).or_insert(version);
     }
     latest.into_iter().map(|(id, (_, position))| (id.to_string(), position)).collect()
@@ -160,8 +161,8 @@ fn find_sole_creator(analysis: &MarkingAnalysis<'_>, name: Option<(Cow<'_, str>,
     let mut marking = reference_marking.clone();
     let mut name_member = String::new();
     if let Some((name, name_marking)) = name {
-        marking = strictest(reference_marking, &name_marking);
-        name_member = format!(",\"name\":{}", quoted(&name));
+        marking = merge_strictest(reference_marking, &name_marking);
+        name_member = format!(",\"name\":{}", quote_json_string(&name));
     }
     let json = format!("{{\"uuid\":\"{}\"{name_member}}}", uuid.hyphenated());
 
@@ -175,16 +176,16 @@ struct StixSplitRule<'r, 'a> {
     analysis: &'r MarkingAnalysis<'a>,
     objects: &'r [ObjectAnalysis<'a>],
     /// `None` for objects outside the document.
-    outline: Option<&'r DocumentMetadata>,
+    metadata: Option<&'r DocumentMetadata>,
 }
 
 impl StixSplitRule<'_, '_> {
-    fn part(&self, place: &[Step<'_>], value: &Value<'_>) -> Option<UnitSpec> {
+    fn unit_spec_at(&self, place: &[Step<'_>], value: &Value<'_>) -> Option<UnitSpec> {
         let other = |marking: &Marking| UnitSpec::new(UnitKind::Other, PROPERTY, marking.clone());
         match place {
-            [Step::Key(OBJECTS), Step::Index(at)] => Some(self.object(*at, self.objects.get(*at)?, value)),
-            [Step::Key(OBJECTS), Step::Index(at), inside @ ..] => self.property(*at, inside, value),
-            [Step::Key(CREATOR)] => self.outline?.creator.as_ref()?.marking.as_ref().map(other),
+            [Step::Key(OBJECTS), Step::Index(at)] => Some(self.object_unit_spec(*at, self.objects.get(*at)?, value)),
+            [Step::Key(OBJECTS), Step::Index(at), inside @ ..] => self.property_unit_spec(*at, inside, value),
+            [Step::Key(CREATOR)] => self.metadata?.creator.as_ref()?.marking.as_ref().map(other),
             [Step::Key(OBJECTS | "type" | "id" | "spec_version")] => None,
             // A custom property of the bundle may be about any object.
             [_] => Some(other(&self.analysis.strictest)),
@@ -192,19 +193,19 @@ impl StixSplitRule<'_, '_> {
         }
     }
 
-    fn object(&self, at: usize, facts: &ObjectAnalysis<'_>, object: &Value<'_>) -> UnitSpec {
+    fn object_unit_spec(&self, at: usize, facts: &ObjectAnalysis<'_>, object: &Value<'_>) -> UnitSpec {
         let is_creator = facts.type_name() == "identity" && self.analysis.creators.contains_key(&facts.id);
         let kind = if is_creator || facts.is_definition() { UnitKind::Other } else { UnitKind::Object };
         let mut part = UnitSpec::new(kind, facts.type_name(), facts.marking.clone()).with_uuid(facts.uuid);
 
-        let Some(outline) = self.outline else { return part };
+        let Some(outline) = self.metadata else { return part };
         if outline.newest.get(&*facts.id).is_none_or(|newest| *newest == at) {
-            part.derived = self.values(facts, object);
+            part.derived = self.derive_value_units(facts, object);
         }
         if outline.title == Some(at)
             && let Some(name) = object.get("name")
         {
-            let marking = facts.strictest_marking_at(&key("name"));
+            let marking = facts.strictest_marking_at(&selector_for_key("name"));
             let fields = vec![("title", name.raw.to_owned())];
             let type_name = TITLE.to_owned();
             part.derived.push(DerivedUnit { kind: UnitKind::Other, type_name, uuid: None, marking, fields });
@@ -214,8 +215,8 @@ impl StixSplitRule<'_, '_> {
 
     /// Makes a unit of each value in an object's pattern or observables, so that it can be searched for and
     /// filtered by itself.
-    fn values(&self, facts: &ObjectAnalysis<'_>, object: &Value<'_>) -> Vec<DerivedUnit> {
-        let values = values::of_object(object, facts.type_name());
+    fn derive_value_units(&self, facts: &ObjectAnalysis<'_>, object: &Value<'_>) -> Vec<DerivedUnit> {
+        let values = values::extract_values(object, facts.type_name());
         if values.is_empty() {
             return Vec::new();
         }
@@ -228,11 +229,11 @@ impl StixSplitRule<'_, '_> {
         for (number, StixValue { type_name, value, to_detect, property }) in values.into_iter().enumerate() {
             let mut marking = markings_by_property
                 .entry(property)
-                .or_insert_with_key(|name| facts.strictest_marking_at(&key(name)))
+                .or_insert_with_key(|name| facts.strictest_marking_at(&selector_for_key(name)))
                 .clone();
 
             // Copy the object's times and name, unless they are more restricted than the value or only repeat it.
-            let mut fields = vec![("value", quoted(&value)), ("to_ids", to_detect.to_string())];
+            let mut fields = vec![("value", quote_json_string(&value)), ("to_ids", to_detect.to_string())];
             for copy in &copies {
                 let repeats_value = copy.key == "comment" && copy.json.contains(&value);
                 if !repeats_value && marking.at_least_as_strict_as(&copy.marking) {
@@ -260,13 +261,13 @@ impl StixSplitRule<'_, '_> {
     }
 
     /// Creates units for labels, granular markings, the properties that they select, and optional references.
-    fn property(&self, position: usize, path_in_object: &[Step<'_>], value: &Value<'_>) -> Option<UnitSpec> {
+    fn property_unit_spec(&self, position: usize, path_in_object: &[Step<'_>], value: &Value<'_>) -> Option<UnitSpec> {
         let facts = self.objects.get(position)?;
         let granular = facts.granular_marking_at(path_in_object);
 
         // These are closures because most values start no unit, and need neither.
         let marking = || match granular {
-            Some(part) => strictest(&facts.marking, part),
+            Some(part) => merge_strictest(&facts.marking, part),
             None => facts.marking.clone(),
         };
         let property_unit = |marking| {
@@ -276,14 +277,14 @@ impl StixSplitRule<'_, '_> {
 
         match path_in_object {
             [Step::Key("labels"), Step::Index(_)] if !self.analysis.creators.contains_key(&facts.id) => {
-                let is_of_report = self.outline.is_some_and(|metadata| metadata.title == Some(position))
+                let is_of_report = self.metadata.is_some_and(|metadata| metadata.title == Some(position))
                     && facts.type_name() == "report";
                 Some(UnitSpec::new(UnitKind::Tag, if is_of_report { OBJECT_LABEL } else { LABEL }, marking()))
             }
 
             // An entry names the properties that it marks, so it is as restricted as they are.
             [Step::Key("granular_markings"), Step::Index(_)] => {
-                Some(property_unit(strictest(&facts.marking, &selected_limits(&facts.parts, value))))
+                Some(property_unit(merge_strictest(&facts.marking, &selected_limits(&facts.parts, value))))
             }
 
             _ if granular.is_some() => Some(property_unit(marking())),
@@ -317,7 +318,7 @@ fn collect_copied_properties<'a>(facts: &ObjectAnalysis<'_>, object: &Value<'a>)
             copies.push(CopiedProperty {
                 key: target_key,
                 json: value.raw,
-                marking: facts.strictest_marking_at(&key(source_key)),
+                marking: facts.strictest_marking_at(&selector_for_key(source_key)),
             });
         }
     }
@@ -341,6 +342,6 @@ const OF_OBSERVATION: [(&str, &str); 4] = [
 /// Longer properties are not copied.
 const COPIED_BYTES_MAX: usize = 256;
 
-fn key(name: &str) -> [selector::Step; 1] {
+fn selector_for_key(name: &str) -> [selector::Step; 1] {
     [selector::Step::Key(name.to_owned())]
 }

@@ -8,7 +8,7 @@ use thiserror::Error;
 
 use super::pattern::{Pattern, PatternLimit, PatternParseError};
 use crate::values::json::Value;
-use crate::values::labelling::printable;
+use crate::values::labelling::escape_for_display;
 
 /// Longest type name (STIX 2.1 section 11.2.1).
 const TYPE_BYTES_MAX: usize = 250;
@@ -122,24 +122,24 @@ pub enum InvalidStixObject {
 
 /// Checks one STIX 2.0 or 2.1 object. Custom types, properties and extensions pass.
 pub fn validate(object: &Value<'_>) -> Result<(), InvalidStixObject> {
-    count_values(object).map(drop)
+    validate_and_count_values(object).map(drop)
 }
 
 /// Validates one STIX object, and returns the number of values in its pattern.
-pub(super) fn count_values(object: &Value<'_>) -> Result<usize, InvalidStixObject> {
+pub(super) fn validate_and_count_values(object: &Value<'_>) -> Result<usize, InvalidStixObject> {
     if !object.is_object() {
         return Err(InvalidStixObject::NotAnObject);
     }
 
-    let type_name = text(object, "type").ok_or(InvalidStixObject::Missing("type"))?;
+    let type_name = read_text(object, "type").ok_or(InvalidStixObject::Missing("type"))?;
     if !is_type_name(&type_name) {
         return Err(InvalidStixObject::Type);
     }
 
     // An id has the form `TYPE--UUID`, with the object's own type.
-    let id = text(object, "id").ok_or(InvalidStixObject::Missing("id"))?;
+    let id = read_text(object, "id").ok_or(InvalidStixObject::Missing("id"))?;
     if split_id(&id).is_none_or(|(id_type, _)| id_type != type_name) {
-        return Err(InvalidStixObject::Id(printable(&type_name)));
+        return Err(InvalidStixObject::Id(escape_for_display(&type_name)));
     }
 
     let is_2_1 = match object.get("spec_version").map(|version| version.raw) {
@@ -167,11 +167,11 @@ fn check_required_properties(object: &Value<'_>, type_name: &str, is_2_1: bool) 
     let has = |key: &str| object.get(key).is_some_and(|value| !matches!(value.raw, "null" | "[]"));
 
     let added_in_2_1 = SINCE_2_1.into_iter().filter(|(name, _)| is_2_1 && *name == type_name).map(|(_, key)| key);
-    for key in required(type_name).chain(added_in_2_1) {
+    for key in required_properties(type_name).chain(added_in_2_1) {
         if !has(key) {
             return Err(InvalidStixObject::Missing(key));
         }
-        if key.ends_with("_ref") && text(object, key).is_none_or(|id| split_id(&id).is_none()) {
+        if key.ends_with("_ref") && read_text(object, key).is_none_or(|id| split_id(&id).is_none()) {
             return Err(InvalidStixObject::Reference(key));
         }
     }
@@ -180,17 +180,18 @@ fn check_required_properties(object: &Value<'_>, type_name: &str, is_2_1: bool) 
     if type_name == "marking-definition" && has("name") {
         return Ok(());
     }
-    match look_up(&ALTERNATIVES, type_name) {
+    match find_keys_for_type(&ALTERNATIVES, type_name) {
         Some(keys) if !keys.iter().any(|key| has(key)) => Err(InvalidStixObject::MissingAll(keys)),
         _ => Ok(()),
     }
 }
 
 fn check_times(object: &Value<'_>) -> Result<(), InvalidStixObject> {
-    let checked = |key| object.get(key).map(|_| time(object, key).ok_or(InvalidStixObject::Timestamp(key))).transpose();
+    let checked =
+        |key| object.get(key).map(|_| read_timestamp(object, key).ok_or(InvalidStixObject::Timestamp(key))).transpose();
 
     // Custom types may use these names for something else.
-    if text(object, "type").is_some_and(|type_name| is_domain_object(&type_name)) {
+    if read_text(object, "type").is_some_and(|type_name| is_domain_object(&type_name)) {
         for key in TIMES {
             checked(key)?;
         }
@@ -203,28 +204,28 @@ fn check_times(object: &Value<'_>) -> Result<(), InvalidStixObject> {
 }
 
 /// The properties that a type requires in both versions, beside `type` and `id`.
-fn required(type_name: &str) -> impl Iterator<Item = &'static str> + use<> {
-    let domain = look_up(&DOMAIN_TYPES, type_name);
+fn required_properties(type_name: &str) -> impl Iterator<Item = &'static str> + use<> {
+    let domain = find_keys_for_type(&DOMAIN_TYPES, type_name);
     let times: &[&str] = if domain.is_some() { &["created", "modified"] } else { &[] };
-    times.iter().chain(domain.or_else(|| look_up(&OBSERVABLE_TYPES, type_name)).unwrap_or_default()).copied()
+    times.iter().chain(domain.or_else(|| find_keys_for_type(&OBSERVABLE_TYPES, type_name)).unwrap_or_default()).copied()
 }
 
 /// Whether an object may be invalid, or mean something else, without a property.
 pub(super) fn is_essential(type_name: &str, key: &str) -> bool {
     matches!(key, "type" | "id" | "spec_version" | "revoked" | "object_marking_refs" | "granular_markings")
-        || required(type_name).any(|required| required == key)
+        || required_properties(type_name).any(|required| required == key)
         || SINCE_2_1.contains(&(type_name, key))
 }
 
 pub(crate) fn is_observable(type_name: &str) -> bool {
-    look_up(&OBSERVABLE_TYPES, type_name).is_some()
+    find_keys_for_type(&OBSERVABLE_TYPES, type_name).is_some()
 }
 
 pub(super) fn is_domain_object(type_name: &str) -> bool {
-    look_up(&DOMAIN_TYPES, type_name).is_some()
+    find_keys_for_type(&DOMAIN_TYPES, type_name).is_some()
 }
 
-fn look_up(table: &[(&str, &'static [&'static str])], type_name: &str) -> Option<&'static [&'static str]> {
+fn find_keys_for_type(table: &[(&str, &'static [&'static str])], type_name: &str) -> Option<&'static [&'static str]> {
     table.iter().find(|(known, _)| *known == type_name).map(|(_, keys)| *keys)
 }
 
@@ -238,17 +239,17 @@ pub(super) fn split_id(id: &str) -> Option<(&str, ObjectUuid)> {
     Some((start.strip_suffix("--")?, ObjectUuid::parse_hyphenated(uuid).ok()?))
 }
 
-pub(super) fn text<'a>(object: &Value<'a>, key: &str) -> Option<Cow<'a, str>> {
+pub(super) fn read_text<'a>(object: &Value<'a>, key: &str) -> Option<Cow<'a, str>> {
     object.get(key)?.text()
 }
 
-pub(super) fn time(object: &Value<'_>, key: &str) -> Option<Timestamp> {
-    text(object, key).filter(|time| time.ends_with('Z') && time.get(10..11) == Some("T"))?.parse().ok()
+pub(super) fn read_timestamp(object: &Value<'_>, key: &str) -> Option<Timestamp> {
+    read_text(object, key).filter(|time| time.ends_with('Z') && time.get(10..11) == Some("T"))?.parse().ok()
 }
 
 /// The pattern of an indicator, if it is in STIX's own language.
 pub(super) fn stix_pattern<'a>(indicator: &Value<'a>) -> Option<Cow<'a, str>> {
-    let is_stix = text(indicator, "pattern_type").is_none_or(|language| language == "stix");
+    let is_stix = read_text(indicator, "pattern_type").is_none_or(|language| language == "stix");
     if !is_stix {
         return None;
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use super::pattern::{Comparison, Pattern};
-use super::validate::{is_observable, stix_pattern, text};
+use super::validate::{is_observable, read_text, stix_pattern};
 use crate::formats::format::ParseError;
 use crate::formats::indicator::RULE_TYPES;
 use crate::values::json::Value;
@@ -29,20 +29,21 @@ pub(super) struct StixValue {
     pub(super) property: String,
 }
 
-pub(super) fn of_object(object: &Value<'_>, type_name: &str) -> Vec<StixValue> {
+pub(super) fn extract_values(object: &Value<'_>, type_name: &str) -> Vec<StixValue> {
     let mut found = match type_name {
-        "indicator" => of_indicator(object),
+        "indicator" => extract_indicator_values(object),
         "vulnerability" => {
-            let name = text(object, "name").filter(|name| CveId::read(name).is_some());
-            Vec::from_iter(name.map(|name| observed("vulnerability", name.into_owned(), "name")))
+            let name = read_text(object, "name").filter(|name| CveId::read(name).is_some());
+            Vec::from_iter(name.map(|name| new_observed_value("vulnerability", name.into_owned(), "name")))
         }
         // STIX 2.0 embeds observables in `observed-data`.
         "observed-data" => {
-            let inside = properties(object.get("objects")).flat_map(|(_, observable)| of_observable(observable));
+            let inside = iter_properties(object.get("objects"))
+                .flat_map(|(_, observable)| extract_observable_values(observable));
             inside.map(|found| StixValue { property: "objects".to_owned(), ..found }).collect()
         }
-        _ if is_observable(type_name) || CUSTOM_OBSERVABLES.contains(&without_vendor(type_name)) => {
-            of_observable(object)
+        _ if is_observable(type_name) || CUSTOM_OBSERVABLES.contains(&strip_vendor_prefix(type_name)) => {
+            extract_observable_values(object)
         }
         _ => Vec::new(),
     };
@@ -54,24 +55,24 @@ pub(super) fn of_object(object: &Value<'_>, type_name: &str) -> Vec<StixValue> {
 
 /// Extracts the values of an indicator's pattern. A value is for detection only if matching it alone satisfies the
 /// pattern.
-fn of_indicator(indicator: &Value<'_>) -> Vec<StixValue> {
+fn extract_indicator_values(indicator: &Value<'_>) -> Vec<StixValue> {
     let mut types = ["indicator_types", "labels"].into_iter().filter_map(|key| indicator.get(key));
     let is_benign = types.any(|types| types.members().any(|name| name.raw == "\"benign\""));
     let new_value = |type_name, value, to_detect: bool| StixValue {
         to_detect: to_detect && !is_benign,
-        ..observed(type_name, value, "pattern")
+        ..new_observed_value(type_name, value, "pattern")
     };
 
     // A rule in another language, such as YARA, is one value.
     let Some(source) = stix_pattern(indicator) else {
-        let language = text(indicator, "pattern_type").unwrap_or_default();
+        let language = read_text(indicator, "pattern_type").unwrap_or_default();
         let Some(rule_type) = RULE_TYPES.into_iter().find(|known| *known == language) else { return Vec::new() };
-        let Some(rule) = text(indicator, "pattern") else { return Vec::new() };
+        let Some(rule) = read_text(indicator, "pattern") else { return Vec::new() };
         return vec![new_value(rule_type, rule.into_owned(), true)];
     };
 
     let Ok(pattern) = Pattern::parse(&source) else { return Vec::new() };
-    if let Some((type_name, value)) = service(&pattern) {
+    if let Some((type_name, value)) = match_host_and_port(&pattern) {
         return vec![new_value(type_name, value, true)];
     }
 
@@ -84,14 +85,14 @@ fn of_indicator(indicator: &Value<'_>) -> Vec<StixValue> {
     let mut is_complete = !pattern.is_conjunction && !pattern.has_other_terms;
     for Comparison { type_name, property, value } in pattern.comparisons {
         let matches_alone = !pattern.is_conjunction || (is_one_file && property.starts_with("hashes."));
-        if let Some(misp_type) = attribute_type(&type_name, &property, &value) {
+        if let Some(misp_type) = to_misp_attribute_type(&type_name, &property, &value) {
             values.push(new_value(misp_type, value, matches_alone));
             continue;
         }
 
         // No attribute type describes this value exactly, so it is at most searchable.
         is_complete = false;
-        if let Some(misp_type) = search_type(&type_name, &property) {
+        if let Some(misp_type) = to_search_only_type(&type_name, &property) {
             values.push(new_value(misp_type, value, false));
         }
     }
@@ -104,7 +105,7 @@ fn of_indicator(indicator: &Value<'_>) -> Vec<StixValue> {
 }
 
 /// A pattern for one port of one host, as MISP writes `ip-dst|port`.
-fn service(pattern: &Pattern) -> Option<(&'static str, String)> {
+fn match_host_and_port(pattern: &Pattern) -> Option<(&'static str, String)> {
     let [host, port] = pattern.comparisons.as_slice() else { return None };
     let is_plain = pattern.is_conjunction && !pattern.is_disjunction && !pattern.has_other_terms;
     let type_name = match (host.property.as_str(), port.property.as_str(), is_address(&host.value)) {
@@ -116,37 +117,38 @@ fn service(pattern: &Pattern) -> Option<(&'static str, String)> {
     is_plain.then(|| (type_name, format!("{}|{}", host.value, port.value)))
 }
 
-fn of_observable(observable: &Value<'_>) -> Vec<StixValue> {
-    let type_name = text(observable, "type").unwrap_or_default();
-    let type_name = without_vendor(&type_name);
+fn extract_observable_values(observable: &Value<'_>) -> Vec<StixValue> {
+    let type_name = read_text(observable, "type").unwrap_or_default();
+    let type_name = strip_vendor_prefix(&type_name);
     let own = observable.fields().map(|(key, value)| (key, key.to_owned(), value));
-    let hashes = properties(observable.get("hashes")).map(|(key, value)| ("hashes", format!("hashes.{key}"), value));
+    let hashes =
+        iter_properties(observable.get("hashes")).map(|(key, value)| ("hashes", format!("hashes.{key}"), value));
 
     let mut values = Vec::new();
     for (property, path, value) in own.chain(hashes) {
         let Some(value) = value.text_or_number() else { continue };
-        let mut misp_type = attribute_type(type_name, &path, &value);
+        let mut misp_type = to_misp_attribute_type(type_name, &path, &value);
         // Extracted values are attributed to the attacker, but an observed account could belong to anybody.
         if misp_type.is_none() && type_name != "user-account" {
-            misp_type = search_type(type_name, &path);
+            misp_type = to_search_only_type(type_name, &path);
         }
         if let Some(misp_type) = misp_type {
-            values.push(observed(misp_type, value.into_owned(), property));
+            values.push(new_observed_value(misp_type, value.into_owned(), property));
         }
     }
     values
 }
 
-fn observed(type_name: &'static str, value: String, property: &str) -> StixValue {
+fn new_observed_value(type_name: &'static str, value: String, property: &str) -> StixValue {
     StixValue { type_name, value, to_detect: false, property: property.to_owned() }
 }
 
-pub(super) fn properties<'v, 'a>(object: Option<&'v Value<'a>>) -> impl Iterator<Item = (&'v str, &'v Value<'a>)> {
+pub(super) fn iter_properties<'v, 'a>(object: Option<&'v Value<'a>>) -> impl Iterator<Item = (&'v str, &'v Value<'a>)> {
     object.into_iter().flat_map(Value::fields)
 }
 
 /// The MISP attribute type that describes a property of a STIX observable exactly, if there is one.
-fn attribute_type(type_name: &str, property: &str, value: &str) -> Option<&'static str> {
+fn to_misp_attribute_type(type_name: &str, property: &str, value: &str) -> Option<&'static str> {
     if let Some(algorithm) = property.strip_prefix("hashes.") {
         return hash_type(type_name, &algorithm.to_ascii_lowercase().replace('-', ""));
     }
@@ -180,12 +182,12 @@ fn attribute_type(type_name: &str, property: &str, value: &str) -> Option<&'stat
 /// Observables that STIX does not define and OpenCTI exports.
 const CUSTOM_OBSERVABLES: [&str; 3] = ["cryptocurrency-wallet", "hostname", "user-agent"];
 
-fn without_vendor(type_name: &str) -> &str {
+fn strip_vendor_prefix(type_name: &str) -> &str {
     type_name.strip_prefix("x-opencti-").unwrap_or(type_name)
 }
 
 /// The type of a value that analysts search for, but that no attribute type describes exactly, so that it is not for detection.
-fn search_type(type_name: &str, property: &str) -> Option<&'static str> {
+fn to_search_only_type(type_name: &str, property: &str) -> Option<&'static str> {
     let last = property.rsplit('.').next().unwrap_or(property);
     Some(match (type_name, last) {
         // These names are too common to be useful.

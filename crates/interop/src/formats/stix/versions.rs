@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use cresset_protocol::object::marking::Marking;
 use jiff::Timestamp;
 
-use super::lattice::strictest;
+use super::lattice::merge_strictest;
 
 /// The position of a version, its `modified`, and whether it states its own TLP.
 type Version = (usize, Option<Timestamp>, bool);
@@ -13,7 +13,7 @@ type Version = (usize, Option<Timestamp>, bool);
 /// Which objects of a list are versions of each other.
 pub(super) struct VersionGroups {
     /// For each object, the position that represents the current versions of its id.
-    of_id: Vec<usize>,
+    current_positions: Vec<usize>,
     is_replaced: Vec<bool>,
     /// For each id with several versions: the current ones, then the replaced ones grouped by time, newest first.
     histories: Vec<Vec<Vec<usize>>>,
@@ -21,8 +21,9 @@ pub(super) struct VersionGroups {
 
 impl VersionGroups {
     /// `ids` has the versions of each id among `count` objects.
-    pub(super) fn of(count: usize, ids: impl Iterator<Item = Vec<Version>>) -> Self {
-        let mut versions = Self { of_id: (0..count).collect(), is_replaced: vec![false; count], histories: Vec::new() };
+    pub(super) fn new(count: usize, ids: impl Iterator<Item = Vec<Version>>) -> Self {
+        let mut versions =
+            Self { current_positions: (0..count).collect(), is_replaced: vec![false; count], histories: Vec::new() };
         for all in ids.filter(|all| all.len() > 1) {
             // The newest version with a label of its own replaces all older ones.
             let deciding = all.iter().filter(|(.., has_label)| *has_label).filter_map(|(_, time, _)| *time).max();
@@ -44,7 +45,7 @@ impl VersionGroups {
     }
 
     fn set_current(&mut self, position: usize, current: usize, is_replaced: bool) {
-        if let Some(slot) = self.of_id.get_mut(position) {
+        if let Some(slot) = self.current_positions.get_mut(position) {
             *slot = current;
         }
         if let Some(slot) = self.is_replaced.get_mut(position) {
@@ -53,23 +54,23 @@ impl VersionGroups {
     }
 
     /// The position that represents the current versions of an object's id.
-    pub(super) fn of_id(&self, at: usize) -> usize {
-        self.of_id.get(at).copied().unwrap_or(at)
+    pub(super) fn current_position(&self, at: usize) -> usize {
+        self.current_positions.get(at).copied().unwrap_or(at)
     }
 
     /// The vertex of an object in the inheritance graph: that of its id's current versions, or its own if it is
     /// replaced.
-    pub(super) fn node(&self, at: usize) -> usize {
-        if self.is_replaced.get(at) == Some(&true) { at } else { self.of_id(at) }
+    pub(super) fn vertex_index(&self, at: usize) -> usize {
+        if self.is_replaced.get(at) == Some(&true) { at } else { self.current_position(at) }
     }
 
     /// Makes each version as strict as all current versions, and as all versions that are not older.
-    pub(super) fn share<T>(&self, objects: &mut [T], marking: impl Fn(&mut T) -> &mut Marking) {
+    pub(super) fn propagate_markings<T>(&self, objects: &mut [T], marking: impl Fn(&mut T) -> &mut Marking) {
         for history in &self.histories {
             let mut all: Option<Marking> = None;
             for group in history {
                 for own in group.iter().filter_map(|at| Some(marking(objects.get_mut(*at)?).clone())) {
-                    all = Some(all.map_or_else(|| own.clone(), |all| strictest(&all, &own)));
+                    all = Some(all.map_or_else(|| own.clone(), |all| merge_strictest(&all, &own)));
                 }
                 for at in group {
                     if let Some((object, all)) = objects.get_mut(*at).zip(all.as_ref()) {

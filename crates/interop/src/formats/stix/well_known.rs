@@ -61,28 +61,28 @@ const STATEMENTS: [(&str, &str); 6] = [
 
 /// Whether the hub knows a marking definition's meaning from its id alone.
 pub fn is_well_known(id: &str) -> bool {
-    meaning(id).is_some()
+    handling_for_id(id).is_some()
 }
 
-pub(super) fn meaning(id: &str) -> Option<StatedHandling> {
-    if let Some(tlp) = colour_of(id) {
+pub(super) fn handling_for_id(id: &str) -> Option<StatedHandling> {
+    if let Some(tlp) = tlp_for_definition_id(id) {
         return Some(StatedHandling { tlp: Some(tlp), ..StatedHandling::default() });
     }
-    if let Some(pap) = look_up(&PAP_DEFINITIONS, id) {
+    if let Some(pap) = find_by_id(&PAP_DEFINITIONS, id) {
         return Some(StatedHandling { pap: Some(pap), ..StatedHandling::default() });
     }
-    look_up(&STATEMENTS, id)
+    find_by_id(&STATEMENTS, id)
         .map(|terms| StatedHandling { terms: [terms.to_owned()].into(), ..StatedHandling::default() })
 }
 
-pub(crate) fn colour_of(id: &str) -> Option<Tlp> {
+pub(crate) fn tlp_for_definition_id(id: &str) -> Option<Tlp> {
     if id == OPENCTI_AMBER_STRICT {
         return Some(Tlp::AmberStrict);
     }
     TLP_DEFINITIONS.into_iter().find(|(_, _, known)| *known == id).map(|(_, tlp, _)| tlp)
 }
 
-fn look_up<T: Copy>(table: &[(T, &str)], id: &str) -> Option<T> {
+fn find_by_id<T: Copy>(table: &[(T, &str)], id: &str) -> Option<T> {
     let uuid = id.strip_prefix(PREFIX)?;
     table.iter().find(|(_, known)| *known == uuid).map(|(meaning, _)| *meaning)
 }

@@ -89,10 +89,10 @@ impl JsonContainer {
     }
 
     fn get(&self, step: &PathStep) -> Option<&JsonNode> {
-        self.members.get(self.place_of(step)?).map(|(_, node)| node)
+        self.members.get(self.find_member_index(step)?).map(|(_, node)| node)
     }
 
-    fn place_of(&self, step: &PathStep) -> Option<usize> {
+    fn find_member_index(&self, step: &PathStep) -> Option<usize> {
         match self.members.last() {
             // Fast path: fields usually arrive in document order.
             Some((last, _)) if last == step => Some(self.members.len() - 1),
@@ -105,7 +105,7 @@ impl JsonContainer {
         if self.is_object != matches!(step, PathStep::Key(_)) {
             return Err(RebuildError::Conflict);
         }
-        let known = self.place_of(step).and_then(|at| self.members.get_mut(at));
+        let known = self.find_member_index(step).and_then(|at| self.members.get_mut(at));
         let node = match (known, rest.split_first()) {
             (Some((_, JsonNode::Container(inner))), Some((next, rest))) => return inner.insert(next, rest, token),
             (Some(_), _) => return Err(RebuildError::Conflict),
@@ -154,10 +154,10 @@ pub(crate) fn write_key(key: &str, out: &mut String) {
     if key.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'-' | b' ')) {
         out.extend(["\"", key, "\""]);
     } else {
-        out.push_str(&quoted(key));
+        out.push_str(&quote_json_string(key));
     }
 }
 
-pub(crate) fn quoted(text: &str) -> String {
+pub(crate) fn quote_json_string(text: &str) -> String {
     serde_json::Value::from(text).to_string()
 }

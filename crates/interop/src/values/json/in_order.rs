@@ -10,14 +10,14 @@ const MEMBERS_MAX: usize = 64;
 
 /// Serialises `fields`, skipping the first `depth` steps of their paths. This is a fast path with the same output as
 /// [`DocumentBuilder`](super::DocumentBuilder), and returns `None` for unusual input.
-pub(super) fn text_of(fields: &[Attribute], depth: usize) -> Option<String> {
+pub(super) fn serialise_fields(fields: &[Attribute], depth: usize) -> Option<String> {
     let mut out = String::with_capacity(fields.iter().map(|field| field.value.len() + 16).sum());
-    write(fields, depth, &mut out).map(|()| out)
+    write_value(fields, depth, &mut out).map(|()| out)
 }
 
 /// Writes the JSON value formed by `fields`, whose paths agree in their first `depth` steps. `None` for unusual
 /// input.
-fn write(fields: &[Attribute], depth: usize, out: &mut String) -> Option<()> {
+fn write_value(fields: &[Attribute], depth: usize, out: &mut String) -> Option<()> {
     let first = fields.first()?;
     let Some(first_step) = first.path.get(depth) else {
         // The path ends here, so this must be exactly one scalar.
@@ -52,7 +52,7 @@ fn write(fields: &[Attribute], depth: usize, out: &mut String) -> Option<()> {
             PathStep::Ordinal(_) if !is_object => {}
             _ => return None,
         }
-        write(member, depth + 1, out)?;
+        write_value(member, depth + 1, out)?;
     }
 
     out.push(if is_object { '}' } else { ']' });
@@ -88,15 +88,15 @@ mod tests {
     #[test]
     fn nested_fields_are_written_and_a_token_with_further_members_is_not() {
         let fields = [(vec![0], 0), (vec![1, 3], 1), (vec![1, 4, 0], 2)].map(field);
-        assert_eq!(text_of(&fields, 0).as_deref(), Some(r#"{"a":"x","b":["\n",{"a":1}]}"#));
-        assert_eq!(text_of(&[field((vec![0], 5))], 0), None);
+        assert_eq!(serialise_fields(&fields, 0).as_deref(), Some(r#"{"a":"x","b":["\n",{"a":1}]}"#));
+        assert_eq!(serialise_fields(&[field((vec![0], 5))], 0), None);
     }
 
     proptest::proptest! {
         #[test]
         fn any_text_is_that_of_the_builder(shapes in vec((vec(0..5u32, 0..3), 0..TOKENS.len()), 1..4)) {
             let fields = Vec::from_iter(shapes.into_iter().map(field));
-            if let Some(text) = text_of(&fields, 0) {
+            if let Some(text) = serialise_fields(&fields, 0) {
                 let mut builder = DocumentBuilder::default();
                 fields.iter().for_each(|field| builder.insert(&field.path, &field.value).unwrap());
                 assert_eq!(builder.finish(), Some(text.into_bytes()));

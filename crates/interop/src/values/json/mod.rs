@@ -15,7 +15,7 @@ mod units;
 
 pub use crate::values::error::{JsonError, JsonErrorKind};
 pub use document::DocumentBuilder;
-pub(crate) use document::{quoted, write_key};
+pub(crate) use document::{quote_json_string, write_key};
 pub use marks::marks;
 pub(crate) use parser::offset_in;
 pub use parser::{Kind, LongArray, Value, bytes_parsed, parse, parse_large, parse_sequence};

@@ -124,7 +124,7 @@ pub fn bytes_parsed() -> u64 {
 /// # Errors
 /// The first violation of strict JSON, with its byte offset.
 pub fn parse(bytes: &[u8]) -> Result<Value<'_>, JsonError> {
-    parse_with(bytes, 0)
+    parse_document(bytes, 0)
 }
 
 /// Parses one document that may have millions of values: the members of long arrays are checked, and not kept.
@@ -132,7 +132,7 @@ pub fn parse(bytes: &[u8]) -> Result<Value<'_>, JsonError> {
 /// # Errors
 /// As [`parse`].
 pub fn parse_large(bytes: &[u8]) -> Result<Value<'_>, JsonError> {
-    parse_with(bytes, LONG_LEVELS_MAX)
+    parse_document(bytes, LONG_LEVELS_MAX)
 }
 
 /// Parses documents that follow each other, as in JSON Lines or concatenated files, each like [`parse_large`].
@@ -140,18 +140,18 @@ pub fn parse_large(bytes: &[u8]) -> Result<Value<'_>, JsonError> {
 /// # Errors
 /// As [`parse`]. The sequence ends with its first error.
 pub fn parse_sequence(bytes: &[u8]) -> Result<impl Iterator<Item = Result<Value<'_>, JsonError>>, JsonError> {
-    let mut parser = Parser::new(text_of(bytes)?, LONG_LEVELS_MAX);
+    let mut parser = Parser::new(decode_document(bytes)?, LONG_LEVELS_MAX);
     Ok(std::iter::from_fn(move || {
         parser.skip_space();
         // Each concatenated file may have its own byte order mark.
-        if parser.bytes.get(parser.at..)?.starts_with(BYTE_ORDER_MARK) {
-            parser.at += BYTE_ORDER_MARK.len();
+        if parser.bytes.get(parser.offset..)?.starts_with(BYTE_ORDER_MARK) {
+            parser.offset += BYTE_ORDER_MARK.len();
             parser.skip_space();
         }
         parser.peek()?;
-        let value = parser.value(0);
+        let value = parser.parse_value(0);
         if value.is_err() {
-            parser.at = parser.bytes.len();
+            parser.offset = parser.bytes.len();
         }
         Some(value)
     }))
@@ -159,7 +159,7 @@ pub fn parse_sequence(bytes: &[u8]) -> Result<impl Iterator<Item = Result<Value<
 
 const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 
-fn text_of(bytes: &[u8]) -> Result<&str, JsonError> {
+fn decode_document(bytes: &[u8]) -> Result<&str, JsonError> {
     if bytes.len() as u64 > OBJECT_BYTES_MAX {
         return Err(JsonError { offset: bytes.len(), fault: JsonErrorKind::TooLarge });
     }
@@ -169,17 +169,17 @@ fn text_of(bytes: &[u8]) -> Result<&str, JsonError> {
     std::str::from_utf8(bytes).map_err(|error| JsonError { offset: error.valid_up_to(), fault: JsonErrorKind::Utf8 })
 }
 
-fn parse_with(bytes: &[u8], long_levels: u8) -> Result<Value<'_>, JsonError> {
-    let mut parser = Parser::new(text_of(bytes)?, long_levels);
-    let value = parser.value(0)?;
+fn parse_document(bytes: &[u8], long_levels: u8) -> Result<Value<'_>, JsonError> {
+    let mut parser = Parser::new(decode_document(bytes)?, long_levels);
+    let value = parser.parse_value(0)?;
     parser.skip_space();
-    if parser.peek().is_none() { Ok(value) } else { Err(parser.fault(JsonErrorKind::Trailing)) }
+    if parser.peek().is_none() { Ok(value) } else { Err(parser.error_at_offset(JsonErrorKind::Trailing)) }
 }
 
 struct Parser<'a> {
     text: &'a str,
     bytes: &'a [u8],
-    at: usize,
+    offset: usize,
     values: usize,
     /// Levels of long arrays whose members are not kept.
     long_levels: u8,
@@ -193,55 +193,55 @@ impl<'a> Parser<'a> {
             BYTES_PARSED.fetch_add(text.len() as u64, Ordering::Relaxed);
         }
         let values_kept = if text.len() <= DOCUMENT_BYTES_KEPT { VALUES_KEPT } else { 0 };
-        Self { text, bytes: text.as_bytes(), at: 0, values: 0, long_levels, values_kept }
+        Self { text, bytes: text.as_bytes(), offset: 0, values: 0, long_levels, values_kept }
     }
 
     /// The next member of an array whose text was read before.
     fn next_member(&mut self) -> Option<Value<'a>> {
         self.skip_space();
-        self.take_if(b',');
+        self.consume_byte(b',');
         self.skip_space();
         self.peek()?;
         self.values = 0;
-        Some(self.value(0).expect("the array was validated when it was first parsed"))
+        Some(self.parse_value(0).expect("the array was validated when it was first parsed"))
     }
 
-    fn value(&mut self, depth: usize) -> Result<Value<'a>, JsonError> {
+    fn parse_value(&mut self, depth: usize) -> Result<Value<'a>, JsonError> {
         self.skip_space();
         self.values += 1;
         if self.values > ATTRIBUTES_MAX {
-            return Err(self.fault(JsonErrorKind::Count));
+            return Err(self.error_at_offset(JsonErrorKind::Count));
         }
-        let start = self.at;
+        let start = self.offset;
         let kind = match self.peek() {
-            None => return Err(self.fault(JsonErrorKind::End)),
-            Some(b'{') => Kind::Object(self.object(depth)?),
-            Some(b'[') => self.array(depth)?,
-            Some(b'"') => self.string().map(|_| Kind::Scalar)?,
-            Some(b'-' | b'0'..=b'9') => self.number().map(|()| Kind::Scalar)?,
-            Some(_) => self.word().map(|()| Kind::Scalar)?,
+            None => return Err(self.error_at_offset(JsonErrorKind::End)),
+            Some(b'{') => Kind::Object(self.parse_object(depth)?),
+            Some(b'[') => self.parse_array(depth)?,
+            Some(b'"') => self.skip_string().map(|_| Kind::Scalar)?,
+            Some(b'-' | b'0'..=b'9') => self.skip_number().map(|()| Kind::Scalar)?,
+            Some(_) => self.skip_literal().map(|()| Kind::Scalar)?,
         };
-        Ok(Value { raw: self.since(start), kind })
+        Ok(Value { raw: self.text_since(start), kind })
     }
 
     /// Parses the object at the current position. Refuses duplicate keys, and more than [`KEYS_MAX`] members.
-    fn object(&mut self, depth: usize) -> Result<Vec<(Cow<'a, str>, Value<'a>)>, JsonError> {
-        self.open(depth)?;
+    fn parse_object(&mut self, depth: usize) -> Result<Vec<(Cow<'a, str>, Value<'a>)>, JsonError> {
+        self.enter_container(depth)?;
         let mut members = Vec::new();
         let mut later_keys = BTreeSet::new();
 
         self.skip_space();
-        if self.take_if(b'}') {
+        if self.consume_byte(b'}') {
             return Ok(members);
         }
 
         loop {
             self.skip_space();
             if members.len() == KEYS_MAX {
-                return Err(self.fault(JsonErrorKind::Keys));
+                return Err(self.error_at_offset(JsonErrorKind::Keys));
             }
 
-            let start = self.at;
+            let start = self.offset;
             let key = self.parse_key()?;
 
             // Most objects are small, so the first keys are compared one by one, and only later ones go into a set.
@@ -252,10 +252,10 @@ impl<'a> Parser<'a> {
 
             self.skip_space();
             self.expect(b':')?;
-            members.push((key, self.value(depth + 1)?));
+            members.push((key, self.parse_value(depth + 1)?));
 
             self.skip_space();
-            if self.take_if(b'}') {
+            if self.consume_byte(b'}') {
                 return Ok(members);
             }
             self.expect(b',')?;
@@ -265,45 +265,46 @@ impl<'a> Parser<'a> {
     /// Parses the key at the current position. It is copied only if it has escapes.
     fn parse_key(&mut self) -> Result<Cow<'a, str>, JsonError> {
         if self.peek() != Some(b'"') {
-            return Err(self.unexpected());
+            return Err(self.unexpected_input_error());
         }
 
-        let start = self.at;
-        let has_escape = self.string()?;
+        let start = self.offset;
+        let has_escape = self.skip_string()?;
         let key = if has_escape {
-            decode_string(self.since(start))
+            decode_string(self.text_since(start))
         } else {
-            self.text.get(start + 1..self.at - 1).map(Cow::Borrowed)
+            self.text.get(start + 1..self.offset - 1).map(Cow::Borrowed)
         };
         key.ok_or(JsonError { offset: start, fault: JsonErrorKind::Escape })
     }
 
     /// Parses the array at the current position. Of a long array only the text is kept, though every member is
     /// validated.
-    fn array(&mut self, depth: usize) -> Result<Kind<'a>, JsonError> {
-        self.open(depth)?;
-        let start = self.at;
+    fn parse_array(&mut self, depth: usize) -> Result<Kind<'a>, JsonError> {
+        self.enter_container(depth)?;
+        let start = self.offset;
         let mut members = Vec::new();
 
         self.skip_space();
-        if self.take_if(b']') {
+        if self.consume_byte(b']') {
             return Ok(Kind::Array(members));
         }
 
         loop {
-            let member = self.value(depth + 1)?;
+            let member = self.parse_value(depth + 1)?;
 
             // Parsed members take many times the memory of their text, so drop them once the array proves long.
-            let is_long = self.long_levels > 0 && self.values > self.values_kept && self.at - start > ARRAY_BYTES_KEPT;
+            let is_long =
+                self.long_levels > 0 && self.values > self.values_kept && self.offset - start > ARRAY_BYTES_KEPT;
             if is_long {
                 members = Vec::new();
             } else {
                 members.push(member);
             }
 
-            let inside = self.since(start);
+            let inside = self.text_since(start);
             self.skip_space();
-            if self.take_if(b']') {
+            if self.consume_byte(b']') {
                 return Ok(if is_long {
                     Kind::Long(LongArray { inside, long_levels: self.long_levels - 1 })
                 } else {
@@ -314,90 +315,90 @@ impl<'a> Parser<'a> {
         }
     }
 
-    fn open(&mut self, depth: usize) -> Result<(), JsonError> {
+    fn enter_container(&mut self, depth: usize) -> Result<(), JsonError> {
         if depth >= NESTING_DEPTH_MAX {
-            return Err(self.fault(JsonErrorKind::Depth));
+            return Err(self.error_at_offset(JsonErrorKind::Depth));
         }
-        self.at += 1;
+        self.offset += 1;
         Ok(())
     }
 
     /// Skips the string at the current position. Returns whether it contains an escape.
-    fn string(&mut self) -> Result<bool, JsonError> {
-        self.at += 1;
+    fn skip_string(&mut self) -> Result<bool, JsonError> {
+        self.offset += 1;
         let mut has_escape = false;
         loop {
-            self.at += plain_bytes(self.bytes.get(self.at..).unwrap_or_default());
+            self.offset += count_plain_bytes(self.bytes.get(self.offset..).unwrap_or_default());
             match self.peek() {
-                None => return Err(self.fault(JsonErrorKind::End)),
+                None => return Err(self.error_at_offset(JsonErrorKind::End)),
                 Some(b'"') => {
-                    self.at += 1;
+                    self.offset += 1;
                     return Ok(has_escape);
                 }
                 Some(b'\\') => {
-                    self.escape()?;
+                    self.skip_escape()?;
                     has_escape = true;
                 }
-                Some(_) => return Err(self.fault(JsonErrorKind::Control)),
+                Some(_) => return Err(self.error_at_offset(JsonErrorKind::Control)),
             }
         }
     }
 
-    fn escape(&mut self) -> Result<(), JsonError> {
-        let start = self.at;
-        self.at += 1;
+    fn skip_escape(&mut self) -> Result<(), JsonError> {
+        let start = self.offset;
+        self.offset += 1;
         match self.peek() {
             Some(b'"' | b'\\' | b'/' | b'b' | b'f' | b'n' | b'r' | b't') => {
-                self.at += 1;
+                self.offset += 1;
                 Ok(())
             }
-            Some(b'u') => match self.code_unit()? {
+            Some(b'u') => match self.parse_code_unit()? {
                 0xdc00..=0xdfff => Err(JsonError { offset: start, fault: JsonErrorKind::Surrogate }),
-                0xd800..=0xdbff => self.low_surrogate(start),
+                0xd800..=0xdbff => self.expect_low_surrogate(start),
                 _ => Ok(()),
             },
             Some(_) => Err(JsonError { offset: start, fault: JsonErrorKind::Escape }),
-            None => Err(self.fault(JsonErrorKind::End)),
+            None => Err(self.error_at_offset(JsonErrorKind::End)),
         }
     }
 
-    fn low_surrogate(&mut self, start: usize) -> Result<(), JsonError> {
+    fn expect_low_surrogate(&mut self, start: usize) -> Result<(), JsonError> {
         let lone = JsonError { offset: start, fault: JsonErrorKind::Surrogate };
-        let is_escape = self.take_if(b'\\') && self.peek() == Some(b'u');
-        if is_escape && matches!(self.code_unit()?, 0xdc00..=0xdfff) { Ok(()) } else { Err(lone) }
+        let is_escape = self.consume_byte(b'\\') && self.peek() == Some(b'u');
+        if is_escape && matches!(self.parse_code_unit()?, 0xdc00..=0xdfff) { Ok(()) } else { Err(lone) }
     }
 
     /// Reads the `u` at the current position and the four hex digits after it.
-    fn code_unit(&mut self) -> Result<u16, JsonError> {
-        self.at += 1;
+    fn parse_code_unit(&mut self) -> Result<u16, JsonError> {
+        self.offset += 1;
         let mut unit = 0;
         for _ in 0..4 {
             let digit = self.peek().and_then(|byte| char::from(byte).to_digit(16));
-            unit = unit << 4 | digit.ok_or_else(|| self.fault(JsonErrorKind::Escape))? as u16;
-            self.at += 1;
+            unit = unit << 4 | digit.ok_or_else(|| self.error_at_offset(JsonErrorKind::Escape))? as u16;
+            self.offset += 1;
         }
         Ok(unit)
     }
 
     /// Skips the number at the current position, and checks it against the grammar of RFC 8259, section 6.
-    fn number(&mut self) -> Result<(), JsonError> {
-        let malformed = self.fault(JsonErrorKind::Number);
+    fn skip_number(&mut self) -> Result<(), JsonError> {
+        let malformed = self.error_at_offset(JsonErrorKind::Number);
 
         // The integer part is a single zero, or digits that do not begin with one.
-        self.take_if(b'-');
-        if !self.take_if(b'0') && self.digits() == 0 {
+        self.consume_byte(b'-');
+        if !self.consume_byte(b'0') && self.skip_digits() == 0 {
             return Err(malformed);
         }
 
         // The fraction and the exponent are optional, but each needs a digit.
-        if self.take_if(b'.') && self.digits() == 0 {
+        if self.consume_byte(b'.') && self.skip_digits() == 0 {
             return Err(malformed);
         }
-        if self.take_if(b'e') || self.take_if(b'E') {
-            if !self.take_if(b'+') {
-                self.take_if(b'-');
+        if self.consume_byte(b'e') || self.consume_byte(b'E') {
+            if !self.consume_byte(b'+') {
+                self.consume_byte(b'-');
             }
-            if self.digits() == 0 {
+            if self.skip_digits() == 0 {
                 return Err(malformed);
             }
         }
@@ -409,57 +410,57 @@ impl<'a> Parser<'a> {
         }
     }
 
-    fn digits(&mut self) -> usize {
-        let start = self.at;
+    fn skip_digits(&mut self) -> usize {
+        let start = self.offset;
         while self.peek().is_some_and(|byte| byte.is_ascii_digit()) {
-            self.at += 1;
+            self.offset += 1;
         }
-        self.at - start
+        self.offset - start
     }
 
-    fn word(&mut self) -> Result<(), JsonError> {
-        let rest = self.bytes.get(self.at..).unwrap_or_default();
+    fn skip_literal(&mut self) -> Result<(), JsonError> {
+        let rest = self.bytes.get(self.offset..).unwrap_or_default();
         let word = [b"true".as_slice(), b"false", b"null"].into_iter().find(|word| rest.starts_with(word));
-        self.at += word.ok_or_else(|| self.unexpected())?.len();
+        self.offset += word.ok_or_else(|| self.unexpected_input_error())?.len();
         Ok(())
     }
 
     fn skip_space(&mut self) {
         while matches!(self.peek(), Some(b' ' | b'\t' | b'\n' | b'\r')) {
-            self.at += 1;
+            self.offset += 1;
         }
     }
 
     fn peek(&self) -> Option<u8> {
-        self.bytes.get(self.at).copied()
+        self.bytes.get(self.offset).copied()
     }
 
-    fn take_if(&mut self, byte: u8) -> bool {
+    fn consume_byte(&mut self, byte: u8) -> bool {
         let found = self.peek() == Some(byte);
-        self.at += usize::from(found);
+        self.offset += usize::from(found);
         found
     }
 
     fn expect(&mut self, byte: u8) -> Result<(), JsonError> {
-        if self.take_if(byte) { Ok(()) } else { Err(self.unexpected()) }
+        if self.consume_byte(byte) { Ok(()) } else { Err(self.unexpected_input_error()) }
     }
 
     /// Tokens start and end at ASCII characters, so the range is always on character boundaries.
-    fn since(&self, start: usize) -> &'a str {
-        self.text.get(start..self.at).unwrap_or_default()
+    fn text_since(&self, start: usize) -> &'a str {
+        self.text.get(start..self.offset).unwrap_or_default()
     }
 
-    fn unexpected(&self) -> JsonError {
-        self.fault(if self.peek().is_none() { JsonErrorKind::End } else { JsonErrorKind::Unexpected })
+    fn unexpected_input_error(&self) -> JsonError {
+        self.error_at_offset(if self.peek().is_none() { JsonErrorKind::End } else { JsonErrorKind::Unexpected })
     }
 
-    fn fault(&self, fault: JsonErrorKind) -> JsonError {
-        JsonError { offset: self.at, fault }
+    fn error_at_offset(&self, fault: JsonErrorKind) -> JsonError {
+        JsonError { offset: self.offset, fault }
     }
 }
 
 /// The number of bytes before the first quote, backslash or control character. Tests eight at a time.
-fn plain_bytes(text: &[u8]) -> usize {
+fn count_plain_bytes(text: &[u8]) -> usize {
     const ONES: u64 = u64::from_le_bytes([1; 8]);
     // Sets the high bit of the first byte below `limit`. Later bytes may be flagged wrongly.
     let below = |word: u64, limit: u8| word.wrapping_sub(ONES * u64::from(limit)) & !word & (ONES << 7);
@@ -489,7 +490,7 @@ mod tests {
             let mut text = [b'a'; 20];
             text[at] = byte;
             let expected = if matches!(byte, b'"' | b'\\' | 0..=0x1f) { at } else { text.len() };
-            assert_eq!(plain_bytes(&text), expected, "{at}, {byte}");
+            assert_eq!(count_plain_bytes(&text), expected, "{at}, {byte}");
         }
     }
 

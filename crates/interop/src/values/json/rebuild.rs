@@ -32,7 +32,7 @@ pub struct RebuiltMember {
 pub fn rebuild(units: &Units) -> Result<DocumentBuilder, RebuildError> {
     let mut document = DocumentBuilder::default();
     for unit in units.iter() {
-        stated(&unit).try_for_each(|field| document.insert(&field.path, &field.value))?;
+        original_fields(&unit).try_for_each(|field| document.insert(&field.path, &field.value))?;
     }
     Ok(document)
 }
@@ -52,21 +52,21 @@ pub fn each_member(
     // A redacted copy is sorted by marking, so the units of one member can be far apart. Find the last of each first.
     let mut last_units = HashMap::new();
     for (number, unit) in units.iter().enumerate() {
-        if let Some(step) = member_of(&unit, &list)? {
+        if let Some(step) = find_member_step(&unit, &list)? {
             last_units.insert(step.clone(), number);
         }
     }
 
     let mut unfinished = HashMap::new();
     for (number, unit) in units.iter().enumerate() {
-        let Some(step) = member_of(&unit, &list)? else { continue };
+        let Some(step) = find_member_step(&unit, &list)? else { continue };
         let is_last = last_units.get(step) == Some(&number);
 
         // Fast path: most members are one unit, which can be written without building a tree.
         if is_last
             && !unfinished.contains_key(step)
             && !unit.attributes.iter().any(is_derived)
-            && let Some(json) = in_order::text_of(&unit.attributes, depth)
+            && let Some(json) = in_order::serialise_fields(&unit.attributes, depth)
         {
             visit(RebuiltMember { step: step.clone(), json, marking: unit.marking.clone(), generalised: Vec::new() })?;
             continue;
@@ -97,12 +97,12 @@ impl PartialMember {
 
     /// Adds the fields of a unit. The first `depth` steps of their paths lead to the member, and are dropped.
     fn add_unit(&mut self, unit: &Unit, depth: usize) -> Result<(), RebuildError> {
-        for field in stated(unit) {
+        for field in original_fields(unit) {
             self.document.insert(field.path.get(depth..).unwrap_or_default(), &field.value)?;
         }
 
         self.marking = self.marking.merge(&unit.marking);
-        for (path, form, field) in generalised(unit) {
+        for (path, form, field) in find_generalised_values(unit) {
             self.generalised.push((path.get(depth..).unwrap_or_default().to_vec(), form, field.value.clone()));
         }
         Ok(())
@@ -119,7 +119,7 @@ impl PartialMember {
 pub fn generalised_losses(units: &Units) -> Vec<Loss> {
     let mut losses = BTreeSet::new();
     for unit in units.iter() {
-        for (_, form, field) in generalised(&unit) {
+        for (_, form, field) in find_generalised_values(&unit) {
             let key = super::keys(field).next_back().unwrap_or("value");
             losses.insert(format!("`{key}` of `{}`: only its {}", unit.type_name, form.name()));
         }
@@ -127,14 +127,14 @@ pub fn generalised_losses(units: &Units) -> Vec<Loss> {
     losses.into_iter().map(|what| Loss { what }).collect()
 }
 
-fn stated(unit: &Unit) -> impl Iterator<Item = &Attribute> {
+fn original_fields(unit: &Unit) -> impl Iterator<Item = &Attribute> {
     unit.attributes.iter().filter(|field| !is_derived(field))
 }
 
 /// The most precise generalised form of each withheld value. Forms directly follow their value, most precise first.
-fn generalised(unit: &Unit) -> impl Iterator<Item = (&[PathStep], CoarserForm, &Attribute)> {
+fn find_generalised_values(unit: &Unit) -> impl Iterator<Item = (&[PathStep], CoarserForm, &Attribute)> {
     let mut before: Option<&[PathStep]> = None;
-    stated(unit).filter_map(move |field| {
+    original_fields(unit).filter_map(move |field| {
         let Some((path, form)) = field.coarser_of() else {
             before = Some(&field.path);
             return None;
@@ -143,8 +143,8 @@ fn generalised(unit: &Unit) -> impl Iterator<Item = (&[PathStep], CoarserForm, &
     })
 }
 
-fn member_of<'u>(unit: &'u Unit, list: &[PathStep]) -> Result<Option<&'u PathStep>, RebuildError> {
-    let mut steps = stated(unit).map(|field| {
+fn find_member_step<'u>(unit: &'u Unit, list: &[PathStep]) -> Result<Option<&'u PathStep>, RebuildError> {
+    let mut steps = original_fields(unit).map(|field| {
         let step = field.path.strip_prefix(list)?.first()?;
         matches!(step, PathStep::Uuid(_) | PathStep::Ordinal(_)).then_some(step)
     });

@@ -11,20 +11,20 @@ use sha2::{Digest, Sha256};
 #[derive(Default)]
 pub(crate) struct PathStepAllocator {
     used: BTreeSet<PathStep>,
-    plain: u32,
+    next_ordinal: u32,
     /// The next ordinal for each marking other than the container's, keyed by that marking's first ordinal.
-    of_class: BTreeMap<u32, u32>,
+    next_ordinal_by_marking: BTreeMap<u32, u32>,
 }
 
 impl PathStepAllocator {
     /// Returns `named` if it is unused, otherwise the next ordinal for `marking`. If the member is a unit, `outer` is the marking
     /// of the unit that contains the array.
-    pub(crate) fn next(&mut self, named: Option<PathStep>, marking: &Marking, outer: Option<&Marking>) -> PathStep {
+    pub(crate) fn allocate(&mut self, named: Option<PathStep>, marking: &Marking, outer: Option<&Marking>) -> PathStep {
         let mut step = match named {
             Some(step) if !self.used.contains(&step) => step,
             _ if outer.is_none_or(|outer| outer == marking) => {
-                self.plain += 1;
-                PathStep::Ordinal(self.plain - 1)
+                self.next_ordinal += 1;
+                PathStep::Ordinal(self.next_ordinal - 1)
             }
             // A member with another marking is numbered apart, so that withholding it leaves no gap.
             _ => PathStep::Ordinal(self.allocate_ordinal_for_marking(marking)),
@@ -41,19 +41,19 @@ impl PathStepAllocator {
     }
 
     fn allocate_ordinal_for_marking(&mut self, marking: &Marking) -> u32 {
-        let first = class_base(marking);
-        let mut ordinal = self.of_class.get(&first).copied().unwrap_or(first);
+        let first = first_ordinal_for_marking(marking);
+        let mut ordinal = self.next_ordinal_by_marking.get(&first).copied().unwrap_or(first);
         while self.used.contains(&PathStep::Ordinal(ordinal)) {
             ordinal = ordinal.wrapping_add(1);
         }
 
-        self.of_class.insert(first, ordinal.wrapping_add(1));
+        self.next_ordinal_by_marking.insert(first, ordinal.wrapping_add(1));
         ordinal
     }
 }
 
 /// The first ordinal for a marking. Ranges are far apart, so that one reveals nothing about the size of another.
-fn class_base(marking: &Marking) -> u32 {
+fn first_ordinal_for_marking(marking: &Marking) -> u32 {
     let digest: [u8; 32] = Sha256::digest(encode(marking)).into();
     let [a, b, c, d, ..] = digest;
     u32::from_be_bytes([a, b, c, d]) >> 1 | 1 << 31

@@ -63,7 +63,7 @@ const REFUSED_ON_PURPOSE: [&str; 2] = ["y_object_duplicated_key.json", "y_object
 
 #[test]
 fn json_test_suite_is_judged_as_it_asks() {
-    let Some(file) = cresset_test_support::data("vectors/json-test-suite/cases.b64.json.gz") else { return };
+    let Some(file) = cresset_test_support::find_test_data("vectors/json-test-suite/cases.b64.json.gz") else { return };
     let mut text = String::new();
     flate2::read::GzDecoder::new(std::fs::File::open(&file).unwrap()).read_to_string(&mut text).unwrap();
     let cases: std::collections::BTreeMap<String, String> = serde_json::from_str(&text).unwrap();

@@ -84,10 +84,16 @@ pub fn cut(
     mut rule: impl FnMut(&[Step<'_>], &Value<'_>) -> Result<Option<UnitSpec>, ParseError>,
 ) -> Result<Units, ParseError> {
     let rule: SplitRule<'_> = &mut rule;
-    let mut cutter =
-        JsonSplitter { rule, path: Path::new(), open: Vec::new(), done: Units::default(), paths: 0, flushed: 0 };
+    let mut cutter = JsonSplitter {
+        rule,
+        path: Path::new(),
+        open: Vec::new(),
+        done: Units::default(),
+        total_path_bytes: 0,
+        flushed: 0,
+    };
     let marking = container.marking.clone();
-    cutter.unit(container, document, &[], &marking)?;
+    cutter.add_unit(container, document, &[], &marking)?;
     cutter.flush();
     Ok(match cutter.open.pop() {
         Some(container) => cutter.done.behind(container),
@@ -117,7 +123,7 @@ struct JsonSplitter<'r> {
     open: Vec<Unit>,
     done: Units,
     /// Total size of all paths. `flushed` is its value at the last flush.
-    paths: u64,
+    total_path_bytes: u64,
     flushed: u64,
 }
 
@@ -131,28 +137,28 @@ struct EnclosingUnit<'m> {
 impl JsonSplitter<'_> {
     /// Makes `value` a unit at the current path, and adds the units derived from it. `marking` is its effective
     /// one.
-    fn unit(
+    fn add_unit(
         &mut self,
         spec: UnitSpec,
         value: &Value<'_>,
         place: &[Step<'_>],
         marking: &Marking,
     ) -> Result<(), ParseError> {
-        let unit = self.open(spec.kind, spec.type_name, spec.uuid, marking.clone());
-        self.inside(value, place, EnclosingUnit { unit, marking })?;
+        let unit = self.open_unit(spec.kind, spec.type_name, spec.uuid, marking.clone());
+        self.split_value(value, place, EnclosingUnit { unit, marking })?;
 
         // Derived units are not in the document, so they go below a reserved step that no JSON member can have.
         let mut steps = PathStepAllocator::default();
         for derived in spec.derived {
             let derived_marking = derived.marking.merge(marking);
             let uuid_step = derived.uuid.map(|uuid| PathStep::Uuid(uuid.0));
-            let step = steps.next(uuid_step, &derived_marking, Some(marking));
-            let derived_unit = self.open(derived.kind, derived.type_name, derived.uuid, derived_marking);
+            let step = steps.allocate(uuid_step, &derived_marking, Some(marking));
+            let derived_unit = self.open_unit(derived.kind, derived.type_name, derived.uuid, derived_marking);
 
             self.path.extend([PathStep::Tag(DERIVED.into()), step]);
             for (key, token) in derived.fields {
                 self.path.push(PathStep::Key(key.into()));
-                self.put(derived_unit, token)?;
+                self.add_field(derived_unit, token)?;
                 self.path.pop();
             }
             self.path.truncate(self.path.len() - 2);
@@ -161,7 +167,7 @@ impl JsonSplitter<'_> {
     }
 
     /// Assigns the contents of `value` to the enclosing unit or to nested units.
-    fn inside(
+    fn split_value(
         &mut self,
         value: &Value<'_>,
         place: &[Step<'_>],
@@ -177,43 +183,54 @@ impl JsonSplitter<'_> {
                     // The format's rule decides whether a unit starts at this member.
                     match (self.rule)(&place, member)? {
                         Some(spec) => {
-                            let marking = merged(&spec.marking, enclosing.marking)?;
-                            self.unit(spec, member, &place, &marking)?;
+                            let marking = merge_markings(&spec.marking, enclosing.marking)?;
+                            self.add_unit(spec, member, &place, &marking)?;
                         }
-                        None => self.inside(member, &place, enclosing)?,
+                        None => self.split_value(member, &place, enclosing)?,
                     }
 
-                    self.leave(enclosing);
+                    self.leave_member(enclosing);
                     place.pop();
                 }
                 Ok(())
             }
 
             // If a unit starts anywhere in an array, each member becomes a unit, which preserves their order.
-            Kind::Array(_) | Kind::Long(_) if self.opens_any(value, place)? => self.list(value, place, enclosing),
-            _ => self.keep(value, enclosing),
+            Kind::Array(_) | Kind::Long(_) if self.contains_unit(value, place)? => {
+                self.split_array(value, place, enclosing)
+            }
+            _ => self.flatten_value(value, enclosing),
         }
     }
 
-    fn list(&mut self, list: &Value<'_>, place: &[Step<'_>], enclosing: EnclosingUnit<'_>) -> Result<(), ParseError> {
+    fn split_array(
+        &mut self,
+        list: &Value<'_>,
+        place: &[Step<'_>],
+        enclosing: EnclosingUnit<'_>,
+    ) -> Result<(), ParseError> {
         let mut place = place.to_vec();
         let mut steps = PathStepAllocator::default();
         for (index, member) in list.members().enumerate() {
             place.push(Step::Index(index));
             let spec = (self.rule)(&place, &member)?;
             let spec = spec.unwrap_or_else(|| UnitSpec::new(UnitKind::Other, SIBLING, enclosing.marking.clone()));
-            let marking = merged(&spec.marking, enclosing.marking)?;
+            let marking = merge_markings(&spec.marking, enclosing.marking)?;
 
-            self.path.push(steps.next(spec.uuid.map(|uuid| PathStep::Uuid(uuid.0)), &marking, Some(enclosing.marking)));
-            self.unit(spec, &member, &place, &marking)?;
-            self.leave(enclosing);
+            self.path.push(steps.allocate(
+                spec.uuid.map(|uuid| PathStep::Uuid(uuid.0)),
+                &marking,
+                Some(enclosing.marking),
+            ));
+            self.add_unit(spec, &member, &place, &marking)?;
+            self.leave_member(enclosing);
             place.pop();
         }
         Ok(())
     }
 
     /// Whether the format's rule starts a unit anywhere inside `value`.
-    fn opens_any(&mut self, value: &Value<'_>, place: &[Step<'_>]) -> Result<bool, ParseError> {
+    fn contains_unit(&mut self, value: &Value<'_>, place: &[Step<'_>]) -> Result<bool, ParseError> {
         if value.kind == Kind::Scalar {
             return Ok(false);
         }
@@ -238,48 +255,53 @@ impl JsonSplitter<'_> {
     }
 
     fn is_or_contains_unit(&mut self, value: &Value<'_>, place: &[Step<'_>]) -> Result<bool, ParseError> {
-        Ok((self.rule)(place, value)?.is_some() || self.opens_any(value, place)?)
+        Ok((self.rule)(place, value)?.is_some() || self.contains_unit(value, place)?)
     }
 
-    fn keep(&mut self, value: &Value<'_>, enclosing: EnclosingUnit<'_>) -> Result<(), ParseError> {
+    fn flatten_value(&mut self, value: &Value<'_>, enclosing: EnclosingUnit<'_>) -> Result<(), ParseError> {
         match &value.kind {
-            Kind::Scalar => self.put(enclosing.unit, value.raw.to_owned()),
-            Kind::Object(members) if members.is_empty() => self.put(enclosing.unit, "{}".to_owned()),
-            Kind::Array(members) if members.is_empty() => self.put(enclosing.unit, "[]".to_owned()),
-            Kind::Object(members) => members
-                .iter()
-                .try_for_each(|(key, member)| self.keep_at(PathStep::Key(key.as_ref().into()), member, enclosing)),
+            Kind::Scalar => self.add_field(enclosing.unit, value.raw.to_owned()),
+            Kind::Object(members) if members.is_empty() => self.add_field(enclosing.unit, "{}".to_owned()),
+            Kind::Array(members) if members.is_empty() => self.add_field(enclosing.unit, "[]".to_owned()),
+            Kind::Object(members) => members.iter().try_for_each(|(key, member)| {
+                self.flatten_member(PathStep::Key(key.as_ref().into()), member, enclosing)
+            }),
             Kind::Array(_) | Kind::Long(_) => (0..)
                 .zip(value.members())
-                .try_for_each(|(ordinal, member)| self.keep_at(PathStep::Ordinal(ordinal), &member, enclosing)),
+                .try_for_each(|(ordinal, member)| self.flatten_member(PathStep::Ordinal(ordinal), &member, enclosing)),
         }
     }
 
-    fn keep_at(&mut self, step: PathStep, value: &Value<'_>, enclosing: EnclosingUnit<'_>) -> Result<(), ParseError> {
+    fn flatten_member(
+        &mut self,
+        step: PathStep,
+        value: &Value<'_>,
+        enclosing: EnclosingUnit<'_>,
+    ) -> Result<(), ParseError> {
         self.path.push(step);
-        self.keep(value, enclosing)?;
+        self.flatten_value(value, enclosing)?;
         self.path.pop();
         Ok(())
     }
 
-    fn open(&mut self, kind: UnitKind, type_name: String, uuid: Option<ObjectUuid>, marking: Marking) -> usize {
+    fn open_unit(&mut self, kind: UnitKind, type_name: String, uuid: Option<ObjectUuid>, marking: Marking) -> usize {
         self.open.push(Unit { kind, type_name, uuid, marking, attributes: Vec::new() });
         self.open.len() - 1
     }
 
-    fn put(&mut self, unit: usize, value: String) -> Result<(), ParseError> {
+    fn add_field(&mut self, unit: usize, value: String) -> Result<(), ParseError> {
         let Some(unit) = self.open.get_mut(unit) else { return Ok(()) };
         unit.attributes.push(Attribute { path: self.path.clone(), value });
-        self.paths += path_bytes(&self.path);
+        self.total_path_bytes += path_bytes(&self.path);
         let is_overfull = unit.attributes.len() > UNIT_ATTRIBUTES_MAX
             || self.open.len() > OPEN_UNITS_MAX
-            || self.paths - self.flushed > OPEN_PATHS_BYTES_MAX
-            || self.paths > OBJECT_PATHS_BYTES_MAX;
+            || self.total_path_bytes - self.flushed > OPEN_PATHS_BYTES_MAX
+            || self.total_path_bytes > OBJECT_PATHS_BYTES_MAX;
         if is_overfull { Err(ParseError::Overfull) } else { Ok(()) }
     }
 
     /// Leaves a member. On returning to the container, flushes the completed units.
-    fn leave(&mut self, enclosing: EnclosingUnit<'_>) {
+    fn leave_member(&mut self, enclosing: EnclosingUnit<'_>) {
         self.path.pop();
         if enclosing.unit == 0 {
             self.flush();
@@ -288,11 +310,11 @@ impl JsonSplitter<'_> {
 
     fn flush(&mut self) {
         self.done.extend(self.open.drain(1..).filter(|unit| !unit.attributes.is_empty()));
-        self.flushed = self.paths;
+        self.flushed = self.total_path_bytes;
     }
 }
 
-fn merged(own: &Marking, enclosing: &Marking) -> Result<Marking, ParseError> {
+fn merge_markings(own: &Marking, enclosing: &Marking) -> Result<Marking, ParseError> {
     let marking = own.merge(enclosing);
     if marking != *own {
         marking.check_limits()?;

@@ -10,7 +10,7 @@ use jiff::Timestamp;
 use jiff::civil::Date;
 use jiff::tz::TimeZone;
 
-use super::label::without_case_and_spaces;
+use super::label::fold_case_and_spaces;
 
 const NAMESPACE: &str = "cresset";
 /// Plain tags that analysts use without a namespace, and the machine tag that each stands for.
@@ -29,31 +29,34 @@ pub(super) enum UsageCondition {
 
 impl UsageCondition {
     /// Reads a tag such as `cresset:not-before="2027-01-15"`. Letter case, quotes and surrounding spaces do not matter.
-    pub(super) fn of_tag(tag: &str) -> Self {
+    pub(super) fn from_tag(tag: &str) -> Self {
         if let Some((_, predicate, value)) = ALIASES.iter().find(|(alias, ..)| alias.eq_ignore_ascii_case(tag.trim())) {
-            return Self::of(predicate, value);
+            return Self::from_predicate(predicate, value);
         }
         let Some((_, rest)) = tag.split_once(':').filter(|(name, _)| name.trim().eq_ignore_ascii_case(NAMESPACE))
         else {
             return Self::None;
         };
-        if IdentifierRole::of_tag(&without_case_and_spaces(tag)).is_some() {
+        if IdentifierRole::of_tag(&fold_case_and_spaces(tag)).is_some() {
             return Self::None;
         }
         let (predicate, value) = rest.split_once('=').unwrap_or((rest, ""));
-        Self::of(&predicate.trim().to_ascii_lowercase(), &value.trim().trim_matches('"').trim().to_lowercase())
+        Self::from_predicate(
+            &predicate.trim().to_ascii_lowercase(),
+            &value.trim().trim_matches('"').trim().to_lowercase(),
+        )
     }
 
-    fn of(predicate: &str, value: &str) -> Self {
+    fn from_predicate(predicate: &str, value: &str) -> Self {
         // These tags apply to the whole object, and are handled by the detectors.
         if predicate == "information" && matches!(value, "telemetry" | "victim-notification") {
             return Self::None;
         }
         // The publishing hub turns a retention class into a destroy-by time, and refuses one that it does not know.
-        if predicate == "retention" && term(value).is_some() {
+        if predicate == "retention" && parse_term(value).is_some() {
             return Self::None;
         }
-        handling(predicate, value)
+        parse_condition(predicate, value)
             .and_then(|handling| Marking::stated(handling).ok())
             .map_or(Self::Invalid, Self::Stated)
     }
@@ -75,30 +78,30 @@ pub(crate) fn condition_tags(marking: &Marking) -> Vec<String> {
     tags
 }
 
-fn handling(predicate: &str, value: &str) -> Option<HandlingRules> {
+fn parse_condition(predicate: &str, value: &str) -> Option<HandlingRules> {
     let mut handling = HandlingRules { pap: Pap::Clear, ..HandlingRules::new(Tlp::Clear) };
     match predicate {
-        "purpose" => handling.purposes = term(value)?,
-        "lawful-basis" => handling.lawful_bases = term(value)?,
-        "licence" | "license" => handling.licences = term(value)?,
-        "not-before" => handling.not_before = Some(time(value)?),
-        "destroy-by" => handling.destroy_by = Some(time(value)?),
-        "releasable-to" => handling.releasable_to = Some(list(value, country)?),
-        "not-releasable-to" => handling.not_releasable_to = list(value, country)?,
-        "releasable-to-hubs" => handling.releasable_to_hubs = Some(list(value, hub)?),
-        "not-releasable-to-hubs" => handling.not_releasable_to_hubs = list(value, hub)?,
+        "purpose" => handling.purposes = parse_term(value)?,
+        "lawful-basis" => handling.lawful_bases = parse_term(value)?,
+        "licence" | "license" => handling.licences = parse_term(value)?,
+        "not-before" => handling.not_before = Some(parse_time(value)?),
+        "destroy-by" => handling.destroy_by = Some(parse_time(value)?),
+        "releasable-to" => handling.releasable_to = Some(parse_list(value, parse_country)?),
+        "not-releasable-to" => handling.not_releasable_to = parse_list(value, parse_country)?,
+        "releasable-to-hubs" => handling.releasable_to_hubs = Some(parse_list(value, parse_hub_id)?),
+        "not-releasable-to-hubs" => handling.not_releasable_to_hubs = parse_list(value, parse_hub_id)?,
         _ => return None,
     }
     Some(handling)
 }
 
-fn term(value: &str) -> Option<BTreeSet<String>> {
+fn parse_term(value: &str) -> Option<BTreeSet<String>> {
     let is_valid = (1..=MARKING_TEXT_BYTES_MAX).contains(&value.len()) && !value.contains(char::is_control);
     is_valid.then(|| [value.to_owned()].into())
 }
 
 /// An RFC 3339 time, or a date, which means its start in UTC. A time without an offset is ambiguous.
-fn time(value: &str) -> Option<UnixSeconds> {
+fn parse_time(value: &str) -> Option<UnixSeconds> {
     let time = match value.parse::<Timestamp>() {
         Ok(time) => time,
         Err(_) if value.len() == "2027-01-15".len() => {
@@ -110,15 +113,15 @@ fn time(value: &str) -> Option<UnixSeconds> {
     time.as_second().try_into().ok().map(UnixSeconds)
 }
 
-fn list<T: Ord>(value: &str, item: fn(&str) -> Option<T>) -> Option<BTreeSet<T>> {
+fn parse_list<T: Ord>(value: &str, item: fn(&str) -> Option<T>) -> Option<BTreeSet<T>> {
     value.split(',').map(str::trim).map(item).collect()
 }
 
-fn country(code: &str) -> Option<Country> {
+fn parse_country(code: &str) -> Option<Country> {
     Country::parse(&code.to_ascii_uppercase()).ok()
 }
 
-fn hub(id: &str) -> Option<HubId> {
+fn parse_hub_id(id: &str) -> Option<HubId> {
     HubId::from_hex(id).ok()
 }
 
@@ -171,8 +174,8 @@ mod tests {
             licences: ["internal-use".to_owned()].into(),
             not_before: Some(UnixSeconds(1_799_971_200)),
             destroy_by: Some(UnixSeconds(1_799_974_800)),
-            releasable_to: Some([country("AT").unwrap(), country("LU").unwrap()].into()),
-            not_releasable_to: [country("CH").unwrap()].into(),
+            releasable_to: Some([parse_country("AT").unwrap(), parse_country("LU").unwrap()].into()),
+            not_releasable_to: [parse_country("CH").unwrap()].into(),
             releasable_to_hubs: Some(hubs.clone()),
             not_releasable_to_hubs: hubs,
             ..HandlingRules::new(Tlp::Green)
@@ -191,7 +194,7 @@ mod tests {
         let (event, attribute) =
             markings(&outer, &[r#"cresset:not-before="2020-01-01""#, r#"cresset:releasable-to="LU,EE""#]);
         assert_eq!(attribute.not_before, event.not_before);
-        assert_eq!(attribute.releasable_to, Some([country("LU").unwrap()].into()));
+        assert_eq!(attribute.releasable_to, Some([parse_country("LU").unwrap()].into()));
     }
 
     #[test]

@@ -14,7 +14,7 @@ pub(crate) const LIMITS: [&str; 7] = [
 ];
 
 /// Maps IEP's permitted actions to a PAP level.
-pub(super) fn pap_of(actions: &str) -> Option<Pap> {
+pub(super) fn pap_from_permitted_actions(actions: &str) -> Option<Pap> {
     match actions {
         // `none` and `contact-for-instruction` are stricter than any PAP level, so RED is the closest.
         "none" | "contact-for-instruction" | "internally-visible-actions" => Some(Pap::Red),

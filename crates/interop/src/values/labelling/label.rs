@@ -31,29 +31,29 @@ pub(crate) enum Label<'t> {
 
 impl<'t> Label<'t> {
     /// A tag of MISP's taxonomies, in any letter case and with any spaces: `tlp:red`, `PAP:RED`, `iep2-policy:tlp="red"`.
-    pub(crate) fn of_tag(name: &'t str) -> Self {
-        let known = match without_case_and_spaces(name).split_once(':') {
+    pub(crate) fn from_tag(name: &'t str) -> Self {
+        let known = match fold_case_and_spaces(name).split_once(':') {
             Some(("tlp", "ex:chr")) => Some(Self::ChathamHouse),
             Some(("tlp", colour)) => tlp(colour).map(Self::Tlp),
-            Some(("pap", colour)) => pap(colour).map(Self::Pap),
+            Some(("pap", colour)) => parse_pap(colour).map(Self::Pap),
             Some(("misp", "should-not-sync")) => Some(Self::NoSync),
-            Some(("iep2-policy", _)) => name.strip_prefix("iep2-policy:").and_then(iep_term),
+            Some(("iep2-policy", _)) => name.strip_prefix("iep2-policy:").and_then(parse_iep_term),
             _ => None,
         };
-        known.unwrap_or_else(|| Self::of_odd_name(name))
+        known.unwrap_or_else(|| Self::classify_other_tag(name))
     }
 
     /// Parses free text. It is a label only if it contains nothing else; prose that names a TLP level is held.
-    pub(crate) fn of_text(text: &'t str) -> Self {
-        match Self::of_tag(text) {
-            Self::Other if names_a_colour(&skeleton(text)) => Self::Held(HeldReason::UnknownLabel),
+    pub(crate) fn from_text(text: &'t str) -> Self {
+        match Self::from_tag(text) {
+            Self::Other if names_a_colour(&fold_to_skeleton(text)) => Self::Held(HeldReason::UnknownLabel),
             label => label,
         }
     }
 
     /// Parses a field that should contain only a TLP level.
-    pub(crate) fn of_colour(value: &str) -> Self {
-        match tlp(&without_case_and_spaces(value)) {
+    pub(crate) fn from_colour(value: &str) -> Self {
+        match tlp(&fold_case_and_spaces(value)) {
             Some(tlp) => Self::Tlp(tlp),
             None if is_plain(value) => Self::Held(HeldReason::UnknownLabel),
             None => Self::Held(HeldReason::LookAlikeLabel),
@@ -61,9 +61,9 @@ impl<'t> Label<'t> {
     }
 
     /// The restrictions that a tag names anywhere in its text, in any vocabulary: `Threat tlp:Red`, `ais-marking:TLPMarking="AMBER"`.
-    pub(crate) fn mentioned_in(text: &str) -> Vec<Self> {
+    pub(crate) fn find_mentions(text: &str) -> Vec<Self> {
         // Compare words by how they look, so that case, look-alike letters and separators hide nothing.
-        let words: Vec<String> = text.split(|c: char| !c.is_alphanumeric()).map(skeleton).collect();
+        let words: Vec<String> = text.split(|c: char| !c.is_alphanumeric()).map(fold_to_skeleton).collect();
         let joined = words.concat();
         let has_word = |word: &str| words.iter().any(|known| known == word);
 
@@ -85,7 +85,7 @@ impl<'t> Label<'t> {
         } else if let Some(colour) = COLOURS.into_iter().find(|colour| names_colour(colour)) {
             labels.extend(tlp(colour).map(Self::AtLeast));
         } else if labels.is_empty() && has_word("tlp") {
-            let folded = skeleton(text);
+            let folded = fold_to_skeleton(text);
             if folded.contains("tlp:") || folded.contains("tlp=") {
                 labels.push(Self::Held(HeldReason::UnknownLabel));
             }
@@ -103,18 +103,18 @@ impl<'t> Label<'t> {
 
     /// Classifies a tag that is not a well-formed TLP, PAP or IEP label. One that resembles a label still restricts
     /// its element.
-    fn of_odd_name(name: &str) -> Self {
+    fn classify_other_tag(name: &str) -> Self {
         if UNPROTECTED.iter().any(|tag| tag.eq_ignore_ascii_case(name)) {
             return Self::Other;
         }
 
         // Judge the name by how it looks, because a reader would take a look-alike for the real label.
-        let skeleton = skeleton(name);
-        if claims(&skeleton, "tlp") || imitates_tlp_with_capital_i(name) {
+        let skeleton = fold_to_skeleton(name);
+        if looks_like_label(&skeleton, "tlp") || imitates_tlp_with_capital_i(name) {
             let is_mistyped = skeleton.starts_with("tlp:") && is_plain(name);
             return Self::Held(if is_mistyped { HeldReason::UnknownLabel } else { HeldReason::LookAlikeLabel });
         }
-        if claims(&skeleton, "pap") {
+        if looks_like_label(&skeleton, "pap") {
             return Self::UnknownPap;
         }
 
@@ -137,7 +137,7 @@ const CLASSIFIED: [&str; 5] = ["de-vs", "fr-classif", "eu-classified", "nato-cla
 const UNPROTECTED: [&str; 2] =
     [r#"fr-classif:non-classifiees="NON-CLASSIFIEES""#, r#"fr-classif:non-classifiees="NON-PROTEGE""#];
 
-pub(crate) fn without_case_and_spaces(label: &str) -> String {
+pub(crate) fn fold_case_and_spaces(label: &str) -> String {
     label.chars().filter(|c| !c.is_whitespace()).map(|c| c.to_ascii_lowercase()).collect()
 }
 
@@ -152,7 +152,7 @@ fn tlp(colour: &str) -> Option<Tlp> {
     }
 }
 
-fn pap(colour: &str) -> Option<Pap> {
+fn parse_pap(colour: &str) -> Option<Pap> {
     match colour {
         "red" => Some(Pap::Red),
         "amber" => Some(Pap::Amber),
@@ -163,14 +163,14 @@ fn pap(colour: &str) -> Option<Pap> {
 }
 
 /// `field="value"` of a machine tag.
-fn iep_term(term: &str) -> Option<Label<'_>> {
+fn parse_iep_term(term: &str) -> Option<Label<'_>> {
     let (field, quoted) = term.split_once('=')?;
     let value = quoted.strip_prefix('"')?.strip_suffix('"')?;
     Some(Label::Iep { field, value })
 }
 
 /// Whether a name looks like a label of `scheme`: the scheme is followed by a colour, or by no letter or digit.
-fn claims(skeleton: &str, scheme: &str) -> bool {
+fn looks_like_label(skeleton: &str, scheme: &str) -> bool {
     skeleton.strip_prefix(scheme).is_some_and(|rest| {
         !rest.starts_with(|next: char| next.is_alphanumeric()) || COLOURS.iter().any(|colour| rest.starts_with(colour))
     })
@@ -183,7 +183,7 @@ fn names_a_colour(skeleton: &str) -> bool {
 
 /// Detects a leading `TIP:RED`, where `I` imitates `l`. A colour must follow, because tags such as `TIP:vendor` exist.
 fn imitates_tlp_with_capital_i(name: &str) -> bool {
-    name.contains('I') && skeleton(&name.replace('I', "l")).strip_prefix("tlp").is_some_and(begins_with_colour)
+    name.contains('I') && fold_to_skeleton(&name.replace('I', "l")).strip_prefix("tlp").is_some_and(begins_with_colour)
 }
 
 fn begins_with_colour(rest: &str) -> bool {
@@ -196,13 +196,13 @@ const COLOURS: [&str; 6] = ["red", "amber", "green", "clear", "white", "whlte"];
 
 /// Whether a value has no look-alike or invisible characters.
 fn is_plain(value: &str) -> bool {
-    let value = without_case_and_spaces(value);
-    value.is_ascii() && skeleton(&value) == value
+    let value = fold_case_and_spaces(value);
+    value.is_ascii() && fold_to_skeleton(&value) == value
 }
 
 /// Folds a name to how it looks: lower case, look-alikes replaced, white space and invisible characters removed.
-fn skeleton(name: &str) -> String {
-    name.chars().filter(|c| !is_invisible(*c)).map(look_alike).flat_map(char::to_lowercase).collect()
+fn fold_to_skeleton(name: &str) -> String {
+    name.chars().filter(|c| !is_invisible(*c)).map(fold_look_alike).flat_map(char::to_lowercase).collect()
 }
 
 pub(crate) fn is_invisible(c: char) -> bool {
@@ -213,7 +213,7 @@ pub(crate) fn is_invisible(c: char) -> bool {
 }
 
 /// Maps the Unicode TS 39 confusables of the characters in `tlp:`, `pap:` and the colours to ASCII.
-pub(crate) fn look_alike(c: char) -> char {
+pub(crate) fn fold_look_alike(c: char) -> char {
     match c {
         // The full-width forms are ASCII at a fixed offset.
         '\u{ff01}'..='\u{ff5e}' => char::from_u32(c as u32 - 0xfee0).unwrap_or(c),
@@ -250,7 +250,7 @@ mod tests {
 
     #[test]
     fn a_colour_alone_is_read_in_any_case() {
-        let check = |value, expected| assert_eq!(Label::of_colour(value), expected, "{value:?}");
+        let check = |value, expected| assert_eq!(Label::from_colour(value), expected, "{value:?}");
         check("AMBER+STRICT", Label::Tlp(Tlp::AmberStrict));
         check("WHITE", Label::Tlp(Tlp::Clear));
         for green in ["green", "Green", " GREEN"] {
@@ -266,7 +266,7 @@ mod tests {
 
     #[test]
     fn a_text_is_a_label_prose_or_a_reason_to_ask() {
-        let check = |text, expected| assert_eq!(Label::of_text(text), expected, "{text:?}");
+        let check = |text, expected| assert_eq!(Label::from_text(text), expected, "{text:?}");
         check("TLP:AMBER", Label::Tlp(Tlp::Amber));
         check("tlp:amber", Label::Tlp(Tlp::Amber));
         check("PAP:GREEN", Label::Pap(Pap::Green));
@@ -281,10 +281,10 @@ mod tests {
     #[test]
     fn terms_of_an_iep_policy_are_taken_apart() {
         let term = Label::Iep { field: "permitted_actions", value: "none" };
-        assert_eq!(Label::of_tag("iep2-policy:permitted_actions=\"none\""), term);
+        assert_eq!(Label::from_tag("iep2-policy:permitted_actions=\"none\""), term);
         for unclear in ["iep2-policy:tlp=red", "iep2-reference:url=\"https://x\"", "iep:traffic-light-protocol=\"RED\""]
         {
-            assert_eq!(Label::of_tag(unclear), Label::Held(HeldReason::UnknownLabel), "{unclear}");
+            assert_eq!(Label::from_tag(unclear), Label::Held(HeldReason::UnknownLabel), "{unclear}");
         }
     }
 }

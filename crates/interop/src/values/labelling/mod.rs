@@ -11,11 +11,11 @@ use cresset_protocol::object::marking::{HandlingRules, Marking, Pap, Tlp};
 
 pub(crate) use conditions::condition_tags;
 pub(crate) use iep_terms::LIMITS;
-pub(crate) use label::{Label, is_invisible, look_alike, without_case_and_spaces};
-pub(crate) use stated::{LabelCollector, StatedHandling, is_restriction, printable, read_term};
+pub(crate) use label::{Label, fold_case_and_spaces, fold_look_alike, is_invisible};
+pub(crate) use stated::{LabelCollector, StatedHandling, escape_for_display, is_restriction, read_iep_term};
 pub use stated_pap::states_pap_amber;
 pub use written::{MarkingPart, WrittenLabels};
-pub(crate) use written::{colour_loss, four_colours, losses, narrowest_tlp};
+pub(crate) use written::{four_level_tlp_loss, list_marking_losses, narrowest_tlp, to_four_level_tlp};
 
 use crate::values::warning::Warning;
 

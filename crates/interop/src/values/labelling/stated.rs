@@ -9,7 +9,7 @@ use cresset_protocol::limits::MARKING_TEXT_BYTES_MAX;
 use cresset_protocol::object::marking::{HandlingRules, HeldReason, IdentifierRole, Marking, MarkingError, Pap, Tlp};
 
 use crate::values::labelling::conditions::UsageCondition;
-use crate::values::labelling::iep_terms::{LIMITS, pap_of};
+use crate::values::labelling::iep_terms::{LIMITS, pap_from_permitted_actions};
 use crate::values::labelling::label::Label;
 use crate::values::warning::Warning;
 
@@ -33,29 +33,29 @@ pub(crate) struct StatedHandling {
 
 impl StatedHandling {
     /// The handling for an unreadable label: held for review.
-    pub(crate) fn held() -> Self {
+    pub(crate) fn held_for_review() -> Self {
         Self { held: Some(HeldReason::UnknownLabel), ..Self::default() }
     }
 
-    pub(crate) fn of_tag(tag: &str) -> Self {
+    pub(crate) fn from_tag(tag: &str) -> Self {
         let mut warnings = Vec::new();
         let mut reading = LabelCollector::new("tag", &mut warnings);
-        reading.tag(tag);
+        reading.add_tag(tag);
         reading.finish()
     }
 
     /// Limits the element to this hub's own organisation, so that it is never released.
-    pub(crate) fn own_organisation_only(self) -> Self {
-        self.limited_to(BTreeSet::new())
+    pub(crate) fn limit_to_own_organisation(self) -> Self {
+        self.limit_to_groups(BTreeSet::new())
     }
 
     /// Further restricts recipients to members of these groups.
-    pub(crate) fn limited_to(self, groups: BTreeSet<GroupId>) -> Self {
-        self.and(&Self { groups: Some(groups), ..Self::default() })
+    pub(crate) fn limit_to_groups(self, groups: BTreeSet<GroupId>) -> Self {
+        self.merge(&Self { groups: Some(groups), ..Self::default() })
     }
 
     /// Merges two sets of labels, taking the stricter value of each property.
-    pub(crate) fn and(&self, other: &Self) -> Self {
+    pub(crate) fn merge(&self, other: &Self) -> Self {
         // Only groups that both sides allow remain. `None` means no limit.
         let groups = match (&self.groups, &other.groups) {
             (Some(one), Some(other)) => Some(one & other),
@@ -90,13 +90,13 @@ impl StatedHandling {
 
     /// Adds terms of use in the source's words.
     pub(crate) fn add_term(&mut self, text: &str) {
-        let term = shortened(text);
+        let term = truncate_term(text);
         let fits = self.terms.len() < TERMS_MAX || self.terms.contains(&term);
         self.terms.insert(if fits { term } else { FURTHER_TERMS.to_owned() });
     }
 
     /// Fills in the defaults and returns the effective marking. Fails if that exceeds a size limit.
-    pub(crate) fn marking(&self) -> Result<Marking, MarkingError> {
+    pub(crate) fn to_marking(&self) -> Result<Marking, MarkingError> {
         let base = match (self.held, self.tlp, self.floor) {
             (Some(reason), ..) => HandlingRules::held(reason),
             (None, Some(tlp), floor) => HandlingRules::new(tlp.max(floor.unwrap_or(tlp))),
@@ -128,7 +128,7 @@ const TERMS_MAX: usize = 8;
 const FURTHER_TERMS: &str = "further terms in the document";
 
 /// Truncates text to a marking's limit, with an ellipsis.
-fn shortened(text: &str) -> String {
+fn truncate_term(text: &str) -> String {
     const MARK: &str = "…";
     if text.len() <= MARKING_TEXT_BYTES_MAX {
         return text.to_owned();
@@ -154,27 +154,31 @@ impl<'r> LabelCollector<'r> {
 
     /// Applies one label to the element, and warns where its author may not expect the effect. `written` is its
     /// original text.
-    pub(crate) fn label(&mut self, label: Label<'_>, written: &str) {
+    pub(crate) fn add_label(&mut self, label: Label<'_>, written: &str) {
         match label {
             Label::Tlp(tlp) => self.add(&StatedHandling { tlp: Some(tlp), ..StatedHandling::default() }),
             Label::AtLeast(floor) => {
                 self.stated.floor = self.stated.floor.max(Some(floor));
                 if floor >= Tlp::Amber {
-                    self.warn(Warning::ColourInTag { label: printable(written), place: self.place.to_owned(), floor });
+                    self.warn(Warning::ColourInTag {
+                        label: escape_for_display(written),
+                        place: self.place.to_owned(),
+                        floor,
+                    });
                 }
             }
-            Label::NoSync => self.add(&StatedHandling::default().own_organisation_only()),
+            Label::NoSync => self.add(&StatedHandling::default().limit_to_own_organisation()),
             Label::Pap(pap) => self.add(&StatedHandling { pap: Some(pap), ..StatedHandling::default() }),
 
             // Fail safe: an unknown PAP counts as RED, and unreadable or classified labels hold the element for
             // review.
             Label::UnknownPap => {
                 self.add(&StatedHandling { pap: Some(Pap::Red), ..StatedHandling::default() });
-                self.warn(Warning::UnknownPap { label: printable(written), place: self.place.to_owned() });
+                self.warn(Warning::UnknownPap { label: escape_for_display(written), place: self.place.to_owned() });
             }
             Label::Held(reason) => {
                 self.add(&StatedHandling { held: Some(reason), ..StatedHandling::default() });
-                self.warn(Warning::HeldLabel { label: printable(written), place: self.place.to_owned() });
+                self.warn(Warning::HeldLabel { label: escape_for_display(written), place: self.place.to_owned() });
             }
             Label::Classified(scheme) => {
                 let held = Some(HeldReason::Classified);
@@ -183,15 +187,15 @@ impl<'r> LabelCollector<'r> {
 
             Label::ChathamHouse => self.stated.strip_attribution = true,
             Label::Exercise => self.stated.exercise = true,
-            Label::Iep { field, value } => read_term(self, field, value),
+            Label::Iep { field, value } => read_iep_term(self, field, value),
 
             // Any other tag may still be a condition of use, such as an embargo.
-            Label::Other => self.condition(written),
+            Label::Other => self.add_condition(written),
         }
     }
 
-    fn condition(&mut self, tag: &str) {
-        match UsageCondition::of_tag(tag) {
+    fn add_condition(&mut self, tag: &str) {
+        match UsageCondition::from_tag(tag) {
             UsageCondition::None => {}
             // Once a limit is exceeded the document will be rejected, so stop accumulating.
             UsageCondition::Stated(_)
@@ -199,45 +203,45 @@ impl<'r> LabelCollector<'r> {
             UsageCondition::Stated(marking) => {
                 self.add(&StatedHandling { conditions: Some(marking), ..StatedHandling::default() })
             }
-            UsageCondition::Invalid => self.label(Label::Held(HeldReason::UnknownLabel), tag),
+            UsageCondition::Invalid => self.add_label(Label::Held(HeldReason::UnknownLabel), tag),
         }
     }
 
     /// Adds a tag's label, and any other restriction that the tag mentions.
-    pub(crate) fn tag(&mut self, name: &str) {
-        let label = Label::of_tag(name);
-        self.label(label, name);
+    pub(crate) fn add_tag(&mut self, name: &str) {
+        let label = Label::from_tag(name);
+        self.add_label(label, name);
         let is_fully_read = matches!(
             label,
             Label::Tlp(_) | Label::Pap(_) | Label::ChathamHouse | Label::Held(_) | Label::Iep { field: "tlp", .. }
         );
         if !is_fully_read {
-            self.mentions(name);
+            self.add_mentions(name);
         }
     }
 
     /// Adds the restrictions that a text mentions. This never relaxes the marking.
-    pub(crate) fn mentions(&mut self, text: &str) {
-        Label::mentioned_in(text).into_iter().for_each(|label| self.label(label, text));
+    pub(crate) fn add_mentions(&mut self, text: &str) {
+        Label::find_mentions(text).into_iter().for_each(|label| self.add_label(label, text));
     }
 
     /// Adds a text as a label if it is one, and otherwise as terms of use.
-    pub(crate) fn text(&mut self, text: &str) {
-        match Label::of_text(text) {
+    pub(crate) fn add_text(&mut self, text: &str) {
+        match Label::from_text(text) {
             Label::Other => self.stated.add_term(text),
-            label => self.label(label, text),
+            label => self.add_label(label, text),
         }
     }
 
     pub(crate) fn add(&mut self, other: &StatedHandling) {
         self.tlps.extend(other.tlp);
         self.paps.extend(other.pap);
-        self.stated = self.stated.and(other);
+        self.stated = self.stated.merge(other);
     }
 
     /// Holds the element for review, because a malformed label field could mean anything.
-    pub(crate) fn malformed(&mut self, field: &'static str) {
-        self.add(&StatedHandling::held());
+    pub(crate) fn hold_as_malformed(&mut self, field: &'static str) {
+        self.add(&StatedHandling::held_for_review());
         self.warn(Warning::MalformedLabels { field, place: self.place.to_owned() });
     }
 
@@ -258,7 +262,7 @@ impl<'r> LabelCollector<'r> {
 
 /// Whether a tag is more restrictive than TLP:GREEN.
 pub(crate) fn is_restriction(tag: &str) -> bool {
-    let stated = StatedHandling::of_tag(tag);
+    let stated = StatedHandling::from_tag(tag);
     stated.tlp.max(stated.floor) > Some(Tlp::Green)
         || stated.held.is_some()
         || stated.groups.is_some()
@@ -266,25 +270,27 @@ pub(crate) fn is_restriction(tag: &str) -> bool {
 }
 
 /// Truncates and escapes untrusted text for display in a terminal.
-pub(crate) fn printable(text: &str) -> String {
+pub(crate) fn escape_for_display(text: &str) -> String {
     text.chars().take(80).flat_map(char::escape_default).collect()
 }
 
 /// Adds one IEP term to `reading`.
-pub(crate) fn read_term(reading: &mut LabelCollector<'_>, field: &str, value: &str) {
+pub(crate) fn read_iep_term(reading: &mut LabelCollector<'_>, field: &str, value: &str) {
     let label = match (field, value) {
-        ("tlp", colour) => Label::of_colour(colour),
-        ("permitted_actions", actions) => pap_of(actions).map_or(Label::Held(HeldReason::UnknownLabel), Label::Pap),
+        ("tlp", colour) => Label::from_colour(colour),
+        ("permitted_actions", actions) => {
+            pap_from_permitted_actions(actions).map_or(Label::Held(HeldReason::UnknownLabel), Label::Pap)
+        }
         ("attribution" | "provider_attribution", "must-not") => Label::ChathamHouse,
-        ("attribution" | "provider_attribution", "must") => return reading.text("name the provider"),
-        ("affected_party_notifications", "must-not") => return reading.text("do not notify affected parties"),
-        ("unmodified_resale", "must-not") => return reading.text("do not resell unmodified"),
-        ("encrypt_in_transit", "must") => return reading.text("encrypt in transit"),
+        ("attribution" | "provider_attribution", "must") => return reading.add_text("name the provider"),
+        ("affected_party_notifications", "must-not") => return reading.add_text("do not notify affected parties"),
+        ("unmodified_resale", "must-not") => return reading.add_text("do not resell unmodified"),
+        ("encrypt_in_transit", "must") => return reading.add_text("encrypt in transit"),
         ("iep_version", "2.0" | "2") => Label::Other,
         ("iep_version", _) => Label::Held(HeldReason::UnknownLabel),
         (limit, "may") if LIMITS.contains(&limit) => Label::Other,
         (limit, _) if LIMITS.contains(&limit) => Label::Held(HeldReason::UnknownLabel),
         _ => Label::Other,
     };
-    reading.label(label, value);
+    reading.add_label(label, value);
 }

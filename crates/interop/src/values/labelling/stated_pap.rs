@@ -11,7 +11,7 @@ pub fn states_pap_amber(units: &Units) -> bool {
     let is_in_tag =
         |field: &&Attribute| field.path.iter().any(|step| matches!(step, PathStep::Key(key) if key.ends_with("Tag")));
     let states_it = |field: &Attribute| {
-        serde_json::from_str::<String>(&field.value).is_ok_and(|name| match Label::of_tag(&name) {
+        serde_json::from_str::<String>(&field.value).is_ok_and(|name| match Label::from_tag(&name) {
             Label::Pap(pap) => pap == Pap::Amber,
             Label::Iep { field, .. } => field == "permitted_actions",
             _ => false,

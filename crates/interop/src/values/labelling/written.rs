@@ -72,7 +72,7 @@ impl MarkingPart {
     }
 
     /// Whether `marking` uses this part.
-    fn is_in(self, marking: &Marking) -> bool {
+    fn is_used_by(self, marking: &Marking) -> bool {
         match self {
             Self::Pap => true,
             Self::Group => marking.groups.is_some(),
@@ -94,8 +94,9 @@ impl MarkingPart {
 }
 
 /// The parts of a marking that are lost in a format that supports only `sayable`.
-pub(crate) fn losses(marking: &Marking, sayable: &[MarkingPart]) -> Vec<Loss> {
-    let lost = MarkingPart::ALL.into_iter().filter(|part| part.is_in(marking) && !can_say(marking, sayable, *part));
+pub(crate) fn list_marking_losses(marking: &Marking, sayable: &[MarkingPart]) -> Vec<Loss> {
+    let lost =
+        MarkingPart::ALL.into_iter().filter(|part| part.is_used_by(marking) && !can_express(marking, sayable, *part));
     lost.map(|part| Loss { what: part.words().to_owned() }).collect()
 }
 
@@ -104,13 +105,13 @@ pub(crate) fn losses(marking: &Marking, sayable: &[MarkingPart]) -> Vec<Loss> {
 /// A marking that is held or has no recipients becomes RED. Other limits become AMBER+STRICT, which forbids passing it on.
 pub(crate) fn narrowest_tlp(marking: &Marking, sayable: &[MarkingPart]) -> Tlp {
     let nobody = |set: Option<usize>| set == Some(0);
-    let withheld = MarkingPart::Review.is_in(marking)
+    let withheld = MarkingPart::Review.is_used_by(marking)
         || nobody(marking.groups.as_ref().map(BTreeSet::len))
         || nobody(marking.releasable_to.as_ref().map(BTreeSet::len))
         || nobody(marking.releasable_to_hubs.as_ref().map(BTreeSet::len));
     let limited = [MarkingPart::Group, MarkingPart::Releasability]
         .into_iter()
-        .any(|part| part.is_in(marking) && !can_say(marking, sayable, part));
+        .any(|part| part.is_used_by(marking) && !can_express(marking, sayable, part));
     match (withheld, limited) {
         (true, _) => Tlp::Red,
         (false, true) => marking.tlp.max(Tlp::AmberStrict),
@@ -119,13 +120,13 @@ pub(crate) fn narrowest_tlp(marking: &Marking, sayable: &[MarkingPart]) -> Tlp {
 }
 
 /// Whether the format can express this part. Formats can name one sharing group, but a marking may have several.
-fn can_say(marking: &Marking, sayable: &[MarkingPart], part: MarkingPart) -> bool {
+fn can_express(marking: &Marking, sayable: &[MarkingPart], part: MarkingPart) -> bool {
     let several = part == MarkingPart::Group && marking.groups.as_ref().is_some_and(|groups| groups.len() != 1);
     sayable.contains(&part) && !several
 }
 
 /// The TLP for formats with only four levels: AMBER+STRICT becomes RED, never AMBER.
-pub(crate) const fn four_colours(tlp: Tlp) -> &'static str {
+pub(crate) const fn to_four_level_tlp(tlp: Tlp) -> &'static str {
     match tlp {
         Tlp::Red | Tlp::AmberStrict => "RED",
         Tlp::Amber => "AMBER",
@@ -134,8 +135,8 @@ pub(crate) const fn four_colours(tlp: Tlp) -> &'static str {
     }
 }
 
-/// The loss caused by [`four_colours`], if any.
-pub(crate) fn colour_loss(tlp: Tlp) -> Option<Loss> {
+/// The loss caused by [`to_four_level_tlp`], if any.
+pub(crate) fn four_level_tlp_loss(tlp: Tlp) -> Option<Loss> {
     (tlp == Tlp::AmberStrict).then(|| Loss { what: "TLP:AMBER+STRICT is written as RED".to_owned() })
 }
 
@@ -152,7 +153,7 @@ mod tests {
         let check = |handling: HandlingRules, sayable: &[MarkingPart], tlp, lost: &[MarkingPart]| {
             let marking = Marking::stated(handling).unwrap();
             assert_eq!(narrowest_tlp(&marking, sayable), tlp, "{marking:?}");
-            let words: Vec<_> = losses(&marking, sayable).into_iter().map(|loss| loss.what).collect();
+            let words: Vec<_> = list_marking_losses(&marking, sayable).into_iter().map(|loss| loss.what).collect();
             assert_eq!(words, lost.iter().map(|part| part.words()).collect::<Vec<_>>(), "{marking:?}");
         };
         let green = || HandlingRules::new(Tlp::Green);

@@ -9,18 +9,18 @@ pub struct Digest(String);
 impl Digest {
     /// Parses a hexadecimal digest whose length matches a known algorithm.
     pub fn read(text: &str) -> Option<Self> {
-        let is_digest = algorithm(text.len()).is_some() && text.bytes().all(|c| c.is_ascii_hexdigit());
+        let is_digest = algorithm_for_length(text.len()).is_some() && text.bytes().all(|c| c.is_ascii_hexdigit());
         is_digest.then(|| Self(text.to_ascii_lowercase()))
     }
 
     /// Which algorithm has digests of this length.
     pub fn algorithm(&self) -> &'static str {
-        algorithm(self.0.len()).map_or("digest", |(words, _)| words)
+        algorithm_for_length(self.0.len()).map_or("digest", |(words, _)| words)
     }
 
     /// Its MISP attribute type, such as `sha256`.
     pub(crate) fn misp_type(&self) -> &'static str {
-        algorithm(self.0.len()).map_or("hex", |(_, type_name)| type_name)
+        algorithm_for_length(self.0.len()).map_or("hex", |(_, type_name)| type_name)
     }
 }
 
@@ -31,7 +31,7 @@ impl Display for Digest {
 }
 
 /// The display name and the MISP attribute type of a digest with this many hexadecimal digits.
-fn algorithm(digits: usize) -> Option<(&'static str, &'static str)> {
+fn algorithm_for_length(digits: usize) -> Option<(&'static str, &'static str)> {
     Some(match digits {
         32 => ("MD5 digest", "md5"),
         40 => ("SHA-1 digest", "sha1"),
@@ -47,7 +47,7 @@ fn algorithm(digits: usize) -> Option<(&'static str, &'static str)> {
 const SSDEEP_BLOCK_MIN: u64 = 3;
 
 /// An ssdeep hash: block size and two hashes in base64.
-pub(super) fn fuzzy_hash(text: &str) -> Option<String> {
+pub(super) fn parse_fuzzy_hash(text: &str) -> Option<String> {
     let (block, hashes) = text.split_once(':')?;
     let (one, two) = hashes.split_once(':')?;
     let block = block.parse::<u64>().ok().filter(|size| size.to_string() == block)?;

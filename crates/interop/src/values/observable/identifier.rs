@@ -45,15 +45,15 @@ impl Display for CveId {
 }
 
 /// `AS64500`, `ASN 64500`.
-pub(super) fn autonomous_system(text: &str) -> Option<u32> {
+pub(super) fn parse_prefixed_asn(text: &str) -> Option<u32> {
     let (prefix, rest) = text.split_at_checked(2)?;
     if !prefix.eq_ignore_ascii_case("as") {
         return None;
     }
-    as_number(rest.strip_prefix(['n', 'N']).unwrap_or(rest).trim_start())
+    parse_bare_asn(rest.strip_prefix(['n', 'N']).unwrap_or(rest).trim_start())
 }
 
 /// Parses an AS number without its prefix.
-pub(super) fn as_number(text: &str) -> Option<u32> {
+pub(super) fn parse_bare_asn(text: &str) -> Option<u32> {
     if text.bytes().all(|c| c.is_ascii_digit()) { text.parse().ok() } else { None }
 }

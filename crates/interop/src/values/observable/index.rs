@@ -75,23 +75,23 @@ const OUTER_SPLIT_BITS: u8 = 8;
 const INNER_SPLIT_BITS: u8 = 4;
 
 impl FamilyLayout {
-    fn of(network: &IpNet) -> &'static Self {
+    fn for_network(network: &IpNet) -> &'static Self {
         if network.addr().is_ipv4() { &IPV4 } else { &IPV6 }
     }
 
     /// Networks are indexed under their nearest supernet with one of these lengths, so an address needs only four lookups.
-    const fn anchors(&self) -> [u8; 4] {
+    const fn anchor_prefix_lengths(&self) -> [u8; 4] {
         [self.inner, self.outer, self.outer - OUTER_SPLIT_BITS, 0]
     }
 
     fn anchor_key(&self, network: &IpNet, anchor: u8) -> IndexKey {
-        let levels = [prefix(network, anchor.min(self.outer)), prefix(network, anchor), Vec::new()];
+        let levels = [encode_prefix(network, anchor.min(self.outer)), encode_prefix(network, anchor), Vec::new()];
         IndexKey::new(self.networks, levels, &self.widths)
     }
 }
 
 /// The byte `length`, followed by the network's first `length` bits. `length` is always a multiple of 8.
-fn prefix(network: &IpNet, length: u8) -> Vec<u8> {
+fn encode_prefix(network: &IpNet, length: u8) -> Vec<u8> {
     let bytes = usize::from(length / 8);
     match network {
         IpNet::V4(network) => [length].into_iter().chain(network.addr().octets().into_iter().take(bytes)).collect(),
@@ -111,14 +111,14 @@ impl Observable {
         match self {
             Self::Address(address) => {
                 let host = IpNet::from(*address);
-                let family = FamilyLayout::of(&host);
-                let levels = [family.outer, family.inner, host.prefix_len()].map(|length| prefix(&host, length));
+                let family = FamilyLayout::for_network(&host);
+                let levels = [family.outer, family.inner, host.prefix_len()].map(|length| encode_prefix(&host, length));
                 IndexKey::new(family.addresses, levels, &family.widths)
             }
 
             Self::Network(network) => {
-                let family = FamilyLayout::of(network);
-                let anchor = family.anchors().into_iter().find(|anchor| *anchor <= network.prefix_len());
+                let family = FamilyLayout::for_network(network);
+                let anchor = family.anchor_prefix_lengths().into_iter().find(|anchor| *anchor <= network.prefix_len());
                 family.anchor_key(network, anchor.unwrap_or(0))
             }
 
@@ -135,15 +135,15 @@ impl Observable {
 }
 
 /// Keys of the networks that may contain a network or an address.
-pub(super) fn around(network: &IpNet) -> Vec<IndexKey> {
-    let family = FamilyLayout::of(network);
-    let anchors = family.anchors().into_iter().filter(|anchor| *anchor <= network.prefix_len());
+pub(super) fn supernet_keys(network: &IpNet) -> Vec<IndexKey> {
+    let family = FamilyLayout::for_network(network);
+    let anchors = family.anchor_prefix_lengths().into_iter().filter(|anchor| *anchor <= network.prefix_len());
     anchors.map(|anchor| family.anchor_key(network, anchor)).collect()
 }
 
-/// Key prefixes of the addresses and networks in a network, except those covered by [`around`].
-pub(super) fn inside(network: &IpNet) -> Vec<IndexKey> {
-    let family = FamilyLayout::of(network);
+/// Key prefixes of the addresses and networks in a network, except those covered by [`supernet_keys`].
+pub(super) fn keys_inside_network(network: &IpNet) -> Vec<IndexKey> {
+    let family = FamilyLayout::for_network(network);
     let length = network.prefix_len();
     let levels: &[u8] = match length {
         _ if length + INNER_SPLIT_BITS >= family.inner => &[family.outer, family.inner],
@@ -152,14 +152,15 @@ pub(super) fn inside(network: &IpNet) -> Vec<IndexKey> {
     };
     let split = levels.last().map_or(length, |last| length.max(*last));
     let keys = |part: IpNet| {
-        let start = |kind| IndexKey::new(kind, levels.iter().map(|length| prefix(&part, *length)), &family.widths);
+        let start =
+            |kind| IndexKey::new(kind, levels.iter().map(|length| encode_prefix(&part, *length)), &family.widths);
         [family.addresses, family.networks].map(start)
     };
     network.subnets(split).into_iter().flatten().flat_map(keys).collect()
 }
 
 /// The key prefix of a domain's subdomains.
-pub(super) fn below(domain: &DomainName) -> IndexKey {
+pub(super) fn subdomain_key_prefix(domain: &DomainName) -> IndexKey {
     let labels = domain.as_str().split('.').count().min(3);
     IndexKey::new(IndexKind::Domain, (2..=labels).map(|count| last_labels(domain, count)), &DOMAIN_WIDTHS)
 }

@@ -16,11 +16,11 @@ impl Observable {
     /// Addresses are hexadecimal and names are reversed, so that a network, or a domain with its subdomains, is one key range.
     pub fn key(&self) -> String {
         let key = match self {
-            Self::Address(address) => address_prefix(*address, "ip") + &digits(*address),
+            Self::Address(address) => address_prefix(*address, "ip") + &address_to_hex(*address),
             Self::Network(network) => network_key(network),
-            Self::Service(Host::Address(address), port) => format!("port:{}:{port}", digits(*address)),
-            Self::Service(Host::Domain(name), port) => format!("port:{}:{port}", name.reversed()),
-            Self::Domain(name) => format!("{DOMAIN}{}", name.reversed()),
+            Self::Service(Host::Address(address), port) => format!("port:{}:{port}", address_to_hex(*address)),
+            Self::Service(Host::Domain(name), port) => format!("port:{}:{port}", name.reverse_labels()),
+            Self::Domain(name) => format!("{DOMAIN}{}", name.reverse_labels()),
             Self::Url(url) => format!("url:{url}"),
             Self::Digest(digest) => format!("hash:{digest}"),
             Self::FuzzyHash(text) => format!("ssdeep:{text}"),
@@ -30,23 +30,23 @@ impl Observable {
             Self::Vulnerability(id) => format!("cve:{id}"),
             Self::Text(text) => format!("text:{text}"),
         };
-        bounded(key)
+        truncate_key(key)
     }
 }
 
 pub(super) const DOMAIN: &str = "domain:";
 
 pub(super) fn network_key(network: &IpNet) -> String {
-    format!("{}{}/{}", address_prefix(network.addr(), "net"), digits(network.addr()), network.prefix_len())
+    format!("{}{}/{}", address_prefix(network.addr(), "net"), address_to_hex(network.addr()), network.prefix_len())
 }
 
 /// Key prefixes of the addresses and networks in a network: up to eight each if its length is not a multiple of four.
-pub(super) fn inside(network: &IpNet) -> impl Iterator<Item = String> {
+pub(super) fn key_prefixes_in_network(network: &IpNet) -> impl Iterator<Item = String> {
     let length = usize::from(network.prefix_len());
     let whole = length / DIGIT_BITS;
     let rest = length % DIGIT_BITS;
 
-    let digits = digits(network.addr());
+    let digits = address_to_hex(network.addr());
     let head = digits.get(..whole).unwrap_or_default().to_owned();
     let first = digits.get(whole..=whole).and_then(|digit| u8::from_str_radix(digit, 16).ok()).unwrap_or(0);
     let next: Vec<String> = match rest {
@@ -67,14 +67,14 @@ fn address_prefix(address: IpAddr, kind: &str) -> String {
     format!("{kind}{}:", if address.is_ipv4() { 4 } else { 6 })
 }
 
-fn digits(address: IpAddr) -> String {
+fn address_to_hex(address: IpAddr) -> String {
     match address {
         IpAddr::V4(address) => format!("{:08x}", address.to_bits()),
         IpAddr::V6(address) => format!("{:032x}", address.to_bits()),
     }
 }
 
-fn bounded(key: String) -> String {
+fn truncate_key(key: String) -> String {
     if key.len() <= KEY_BYTES_MAX {
         return key;
     }

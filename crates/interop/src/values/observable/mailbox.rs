@@ -5,7 +5,7 @@ use std::fmt::{self, Display, Formatter};
 use percent_encoding::percent_decode_str;
 
 use super::name::DomainName;
-use super::refang::visible;
+use super::refang::strip_invisible;
 
 /// Longest local part (RFC 5321 4.5.3.1.1).
 const LOCAL_BYTES_MAX: usize = 64;
@@ -23,12 +23,12 @@ impl Mailbox {
         let is_link = text.get(..MAILTO.len()).is_some_and(|start| start.eq_ignore_ascii_case(MAILTO));
         let text = if is_link { text.get(MAILTO.len()..)? } else { text };
         let (local, domain) = text.rsplit_once('@')?;
-        if local.contains(is_no_part_of_mailbox) {
+        if local.contains(is_forbidden_in_local_part) {
             return None;
         }
         // Strip invisible characters from the local part separately: a non-Latin domain must not keep joiners between Latin
         // letters.
-        let local = visible(&local.to_lowercase());
+        let local = strip_invisible(&local.to_lowercase());
         let is_local = (1..=LOCAL_BYTES_MAX).contains(&local.len());
         if is_local { Some(Self { local, domain: DomainName::read(domain)? }) } else { None }
     }
@@ -50,7 +50,7 @@ impl Mailbox {
 const MAILTO: &str = "mailto:";
 
 /// White space, the specials of RFC 5322 3.2.3 except the dot, and characters that suggest a path or composite value.
-fn is_no_part_of_mailbox(c: char) -> bool {
+fn is_forbidden_in_local_part(c: char) -> bool {
     c.is_whitespace() || c.is_control() || "()<>[]{}:;@\\,\"/|".contains(c)
 }
 

@@ -41,15 +41,15 @@ pub use identifier::CveId;
 pub use index::{INDEX_KEY_BYTES, IndexKey, IndexKind};
 pub use mailbox::Mailbox;
 pub use name::{DomainName, Host};
+pub(crate) use plain::clean_and_refang;
 pub use plain::plain_value;
-pub(crate) use plain::refanged;
 pub use refang::join_defanged;
-pub(crate) use refang::{is_invisible, join_value, unwrapped};
+pub(crate) use refang::{is_invisible, join_defanged_value, strip_surrounding_marks};
 pub use search_value::{KeyRange, SearchValue};
 pub use text::{in_text, mentioned_in};
 pub use tokens::{Token, TokenKind, is_file_extension, tokens};
 pub use unit::{of_typed_value, of_unit, of_unit_in, of_value, readings, spellings, values, values_in};
-pub(crate) use unit::{split_composite, stated};
+pub(crate) use unit::{parse_typed_value, split_composite};
 pub use web::WebAddress;
 
 pub use self::SearchValue as Sought; // former name
@@ -94,7 +94,7 @@ impl Observable {
     ///
     /// The result round-trips through [`Display`].
     pub fn read(text: &str) -> Self {
-        let text = refang::visible(text);
+        let text = refang::strip_invisible(text);
         let folded = text.to_lowercase();
         // Lower-casing can turn a non-ASCII letter into an ASCII one.
         recognise(&text).or_else(|| recognise(&folded)).unwrap_or(Self::Text(folded))
@@ -111,7 +111,7 @@ impl Observable {
     }
 
     /// A network, or an address as a network of one host.
-    pub(crate) fn network(&self) -> Option<IpNet> {
+    pub(crate) fn to_network(&self) -> Option<IpNet> {
         match self {
             Self::Address(address) => Some((*address).into()),
             Self::Network(network) => Some(*network),
@@ -121,7 +121,7 @@ impl Observable {
 
     /// A file name.
     pub fn file_name(text: &str) -> Self {
-        Self::FileName(refang::visible(text).to_lowercase())
+        Self::FileName(refang::strip_invisible(text).to_lowercase())
     }
 
     /// The separately searchable parts: the host of a URL, the domain of a mailbox, or a file's base name.
@@ -190,7 +190,7 @@ fn recognise(text: &str) -> Option<Observable> {
     if text.len() > RECOGNISED_BYTES_MAX {
         return None;
     }
-    recognise_bare(text).or_else(|| recognise_bare(refang::inner(text)?))
+    recognise_bare(text).or_else(|| recognise_bare(refang::try_strip_surrounding_marks(text)?))
 }
 
 /// Tries the most specific forms first.
@@ -198,18 +198,18 @@ fn recognise_bare(text: &str) -> Option<Observable> {
     let text = refang::refang(text);
     read_address(&text)
         .or_else(|| Digest::read(&text).map(Observable::Digest))
-        .or_else(|| digest::fuzzy_hash(&text).map(Observable::FuzzyHash))
+        .or_else(|| digest::parse_fuzzy_hash(&text).map(Observable::FuzzyHash))
         .or_else(|| CveId::read(&text).map(Observable::Vulnerability))
-        .or_else(|| identifier::autonomous_system(&text).map(Observable::AutonomousSystem))
+        .or_else(|| identifier::parse_prefixed_asn(&text).map(Observable::AutonomousSystem))
         .or_else(|| WebAddress::read(&text).map(Observable::Url))
         .or_else(|| Mailbox::read(&text).or_else(|| Mailbox::read_encoded(&text)).map(Observable::Mailbox))
-        .or_else(|| name::service(&text).map(|(host, port)| Observable::Service(host, port)))
+        .or_else(|| name::parse_host_and_port(&text).map(|(host, port)| Observable::Service(host, port)))
         .or_else(|| Host::read(&text).map(Observable::from))
 }
 
 /// Parses an address or network. Leading zeros are rejected, because some programs read them as octal.
 fn read_address(text: &str) -> Option<Observable> {
-    address::address(text).map(Observable::Address).or_else(|| text.parse().ok().map(canonical_network))
+    address::parse_address(text).map(Observable::Address).or_else(|| text.parse().ok().map(canonical_network))
 }
 
 /// Clears a network's host bits. A single-address network becomes an address.

@@ -19,7 +19,7 @@ pub struct DomainName(String);
 impl DomainName {
     /// Reads a name in any spelling.
     pub fn read(text: &str) -> Option<Self> {
-        Self::new(&dns_form(text)?)
+        Self::new(&to_dns_ascii(text)?)
     }
 
     /// Accepts only the canonical spelling.
@@ -48,7 +48,7 @@ impl DomainName {
     }
 
     /// The labels in reverse order, so that a domain's subdomains sort together.
-    pub(super) fn reversed(&self) -> String {
+    pub(super) fn reverse_labels(&self) -> String {
         self.0.rsplit('.').collect::<Vec<_>>().join(".")
     }
 }
@@ -71,12 +71,12 @@ pub enum Host {
 impl Host {
     /// Reads an address or a name of at least two labels.
     pub fn read(text: &str) -> Option<Self> {
-        if let Some(address) = address::address(text) {
+        if let Some(address) = address::parse_address(text) {
             return Some(Self::Address(address));
         }
         // The UTS 46 mapping turns full-width and similar digits into ASCII, so try parsing an address again.
-        let ascii = dns_form(text)?;
-        let address = address::address(&ascii).map(Self::Address);
+        let ascii = to_dns_ascii(text)?;
+        let address = address::parse_address(&ascii).map(Self::Address);
         address.or_else(|| DomainName::new(&ascii).map(Self::Domain))
     }
 }
@@ -91,7 +91,7 @@ impl Display for Host {
 }
 
 /// `evil.example:443`, `[2001:db8::1]:443`, and MISP's `198.51.100.7|443`.
-pub(super) fn service(text: &str) -> Option<(Host, u16)> {
+pub(super) fn parse_host_and_port(text: &str) -> Option<(Host, u16)> {
     let (host, port) = text.rsplit_once([':', '|'])?;
     if port.is_empty() || !port.bytes().all(|c| c.is_ascii_digit()) {
         return None;
@@ -100,7 +100,7 @@ pub(super) fn service(text: &str) -> Option<(Host, u16)> {
 }
 
 /// Converts to ASCII by UTS 46. Invalid A-labels still resolve in the DNS, so they are only lower-cased.
-fn dns_form(text: &str) -> Option<String> {
+fn to_dns_ascii(text: &str) -> Option<String> {
     if text.is_empty() || text.len() > 4 * NAME_BYTES_MAX {
         return None;
     }

@@ -1,8 +1,8 @@
 //! Values of attributes in the form that firewalls and sensors read.
 
-use super::name::service;
-use super::refang::{inner, refang, visible};
-use super::unit::{split_composite, typed};
+use super::name::parse_host_and_port;
+use super::refang::{refang, strip_invisible, try_strip_surrounding_marks};
+use super::unit::{parse_as_misp_type, split_composite};
 use super::{DomainName, Host, Observable, WebAddress};
 
 /// A value without defanging and padding, with addresses, names and digests in their canonical form. The parts of a composite value
@@ -10,32 +10,34 @@ use super::{DomainName, Host, Observable, WebAddress};
 pub fn plain_value(type_name: &str, value: &str) -> Option<String> {
     match split_composite(type_name, value) {
         Some([(first_type, first), (second_type, second)]) => {
-            Some(format!("{}|{}", plain_part(first_type, first)?, plain_part(second_type, second)?))
+            Some(format!("{}|{}", normalise_part(first_type, first)?, normalise_part(second_type, second)?))
         }
         None if type_name.ends_with("|port") => {
-            let (host, port) = service(&refanged(value))?;
+            let (host, port) = parse_host_and_port(&clean_and_refang(value))?;
             Some(format!("{host}|{port}"))
         }
-        None => plain_part(type_name, value),
+        None => normalise_part(type_name, value),
     }
 }
 
 /// A text without invisible characters, padding and defanging.
-pub(crate) fn refanged(text: &str) -> String {
-    refang(&visible(text))
+pub(crate) fn clean_and_refang(text: &str) -> String {
+    refang(&strip_invisible(text))
 }
 
-fn plain_part(type_name: &str, value: &str) -> Option<String> {
-    let read = || typed(type_name, value);
-    let bare = || inner(&visible(value)).map(refang);
+fn normalise_part(type_name: &str, value: &str) -> Option<String> {
+    let read = || parse_as_misp_type(type_name, value);
+    let bare = || try_strip_surrounding_marks(&strip_invisible(value)).map(refang);
 
     let plain = match type_name {
         "ip-src" | "ip-dst" | "ip" => {
             Some(read()).filter(|read| matches!(read, Observable::Address(_) | Observable::Network(_)))?.to_string()
         }
-        "domain" | "hostname" => name(&refanged(value)).or_else(|| name(&bare()?))?,
+        "domain" | "hostname" => normalise_host(&clean_and_refang(value)).or_else(|| normalise_host(&bare()?))?,
         "port" => value.trim().parse::<u16>().ok()?.to_string(),
-        "url" | "link" => url(&refanged(value)).or_else(|| url(&bare()?)).unwrap_or_else(|| refanged(value)),
+        "url" | "link" => normalise_url(&clean_and_refang(value))
+            .or_else(|| normalise_url(&bare()?))
+            .unwrap_or_else(|| clean_and_refang(value)),
         "md5" | "sha1" | "sha224" | "sha256" | "sha384" | "sha512" | "imphash" | "ja3-fingerprint-md5" => {
             Some(read()).filter(|read| matches!(read, Observable::Digest(_)))?.to_string()
         }
@@ -49,7 +51,7 @@ fn plain_part(type_name: &str, value: &str) -> Option<String> {
     (!plain.is_empty()).then_some(plain)
 }
 
-fn name(text: &str) -> Option<String> {
+fn normalise_host(text: &str) -> Option<String> {
     match text.strip_prefix("*.") {
         Some(parent) => Some(format!("*.{}", DomainName::read(parent)?)),
         None => Some(Host::read(text)?.to_string()),
@@ -57,7 +59,7 @@ fn name(text: &str) -> Option<String> {
 }
 
 /// Only scheme and host are rewritten: a sensor compares the path byte by byte.
-fn url(text: &str) -> Option<String> {
+fn normalise_url(text: &str) -> Option<String> {
     WebAddress::read(text)?;
 
     let has_scheme = |(scheme, _): &(&str, &str)| !scheme.contains(['/', '?']);
@@ -67,7 +69,7 @@ fn url(text: &str) -> Option<String> {
     };
 
     let (authority, path) = rest.split_at(rest.find(['/', '?', '#']).unwrap_or(rest.len()));
-    let authority = match (Host::read(authority), service(authority)) {
+    let authority = match (Host::read(authority), parse_host_and_port(authority)) {
         (Some(Host::Address(address)), _) if address.is_ipv6() => format!("[{address}]"),
         (Some(host), _) => host.to_string(),
         (None, Some((host, port))) => Observable::Service(host, port).to_string(),

@@ -42,33 +42,34 @@ const SCHEMES: [(&str, &str); 8] = [
 /// Undoes defanging: `hxxp://evil[.]example`, `user (at) evil{dot}example`, `evil[.example`.
 pub(super) fn refang(text: &str) -> String {
     let plain = match text.bytes().any(|byte| matches!(byte, b'[' | b']' | b'{' | b'(' | b'\\')) {
-        true => without_partial_forms(&without_brackets(&join_value(text))),
+        true => replace_partial_forms(&replace_bracketed_symbols(&join_defanged_value(text))),
         false => text.to_owned(),
     };
     let Some((scheme, rest)) = plain.split_once("://") else { return plain };
-    self::scheme(scheme).map(|scheme| format!("{scheme}://{rest}")).unwrap_or(plain)
+    self::refang_scheme(scheme).map(|scheme| format!("{scheme}://{rest}")).unwrap_or(plain)
 }
 
 /// Removes the spaces inside values such as `user [at] evil [.] example`, so that a text can be split into words.
 pub fn join_defanged(text: &str) -> Cow<'_, str> {
     replace_all(text, |rest| {
-        let (_, length) = bracketed(rest)?;
+        let (_, length) = match_bracketed_symbol(rest)?;
         let written = rest.get(..length)?;
         written.contains(' ').then(|| (written.trim(), length))
     })
 }
 
 /// As [`join_defanged`] for a text that is not prose, in which `evil[.] example` is one value too.
-pub(crate) fn join_value(text: &str) -> Cow<'_, str> {
+pub(crate) fn join_defanged_value(text: &str) -> Cow<'_, str> {
     let joined = join_defanged(text);
     if joined.contains("[.] ") { joined.replace("[.] ", "[.]").into() } else { joined }
 }
 
-fn without_partial_forms(text: &str) -> String {
+fn replace_partial_forms(text: &str) -> String {
     // Keep the backslash in `?file=..\.env`, unless the host shows that the URL is a regular expression.
     let host = text.split_once("://").map_or(text, |(_, rest)| rest).split(['/', '?', '#']).next().unwrap_or_default();
     let is_escaped = host.contains("\\.");
-    replace_all(text, |rest| if is_escaped || !rest.starts_with('\\') { partial(rest) } else { None }).into_owned()
+    replace_all(text, |rest| if is_escaped || !rest.starts_with('\\') { match_partial_form(rest) } else { None })
+        .into_owned()
 }
 
 /// `find` gives the replacement for the start of a text, and how many bytes it replaces.
@@ -88,7 +89,7 @@ fn replace_all<'t>(text: &'t str, find: impl Fn(&'t str) -> Option<(&'t str, usi
 
 /// Replaces defanged symbols such as `[.]` and `(at)` with their plain forms. Round brackets are valid in a URL
 /// path, and stay there.
-fn without_brackets(text: &str) -> String {
+fn replace_bracketed_symbols(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     // Track these while scanning, since looking back at each bracket would be quadratic. Replacements keep their slashes.
     let mut has_scheme = false;
@@ -105,8 +106,8 @@ fn without_brackets(text: &str) -> String {
 
         // Matching at the end of the output also handles nested forms, when their closing bracket arrives.
         let replacement = match c {
-            ']' | '}' => at_end(&out, &BRACKETED),
-            ')' if !has_path => at_end(&out, &ROUND),
+            ']' | '}' => match_symbol_at_end(&out, &BRACKETED),
+            ')' if !has_path => match_symbol_at_end(&out, &ROUND),
             _ => None,
         };
         if let Some((start, plain)) = replacement {
@@ -118,7 +119,7 @@ fn without_brackets(text: &str) -> String {
 }
 
 /// If the text ends with one of `forms`, returns its offset and replacement.
-fn at_end(text: &str, forms: &[(&str, &'static str)]) -> Option<(usize, &'static str)> {
+fn match_symbol_at_end(text: &str, forms: &[(&str, &'static str)]) -> Option<(usize, &'static str)> {
     forms.iter().find_map(|(fanged, plain)| {
         let start = text.len().checked_sub(fanged.len())?;
         text.get(start..)?.eq_ignore_ascii_case(fanged).then_some((start, *plain))
@@ -126,15 +127,15 @@ fn at_end(text: &str, forms: &[(&str, &'static str)]) -> Option<(usize, &'static
 }
 
 /// The plain form and length of a defanged symbol at the start of the text.
-pub(super) fn at_start(text: &str) -> Option<(&'static str, usize)> {
+pub(super) fn match_symbol_at_start(text: &str) -> Option<(&'static str, usize)> {
     if !text.starts_with(SYMBOL_STARTS) {
         return None;
     }
-    bracketed(text).or_else(|| partial(text))
+    match_bracketed_symbol(text).or_else(|| match_partial_form(text))
 }
 
 /// A symbol in brackets, with the spaces around it.
-fn bracketed(text: &str) -> Option<(&'static str, usize)> {
+fn match_bracketed_symbol(text: &str) -> Option<(&'static str, usize)> {
     let symbol = Some(text.strip_prefix(' ').unwrap_or(text)).filter(|it| it.starts_with(['[', '{', '(', '\\']))?;
     let starts_with = |form: &str| symbol.get(..form.len()).is_some_and(|start| start.eq_ignore_ascii_case(form));
     let (form, plain) = BRACKETED.iter().chain(&ROUND).find(|(form, _)| starts_with(form))?;
@@ -152,7 +153,7 @@ fn bracketed(text: &str) -> Option<(&'static str, usize)> {
 }
 
 /// A dot with one bracket or escaped as in a regular expression, and the `[s]` of `hxxp[s]://`.
-fn partial(text: &str) -> Option<(&'static str, usize)> {
+fn match_partial_form(text: &str) -> Option<(&'static str, usize)> {
     if text.starts_with("[s]:") || text.starts_with("[s][:") {
         return Some(("s", "[s]".len()));
     }
@@ -161,7 +162,7 @@ fn partial(text: &str) -> Option<(&'static str, usize)> {
 }
 
 /// A word without the quotation marks, brackets, emphasis and punctuation around it.
-pub(crate) fn unwrapped(word: &str) -> &str {
+pub(crate) fn strip_surrounding_marks(word: &str) -> &str {
     const MARKS: [char; 11] = ['"', '\'', '`', '<', '>', '“', '”', '‘', '’', '«', '»'];
     let word =
         if word.ends_with("::") { word } else { word.trim_end_matches([',', ';', ':', '.']) }.trim_matches(MARKS);
@@ -171,31 +172,32 @@ pub(crate) fn unwrapped(word: &str) -> &str {
     word.strip_prefix('\\').filter(|rest| rest.starts_with("http")).unwrap_or(word)
 }
 
-/// Like [`unwrapped`], but treats an asterisk as a wildcard. `None` if there is nothing to strip.
-pub(super) fn inner(text: &str) -> Option<&str> {
+/// Like [`strip_surrounding_marks`], but treats an asterisk as a wildcard. `None` if there is nothing to strip.
+pub(super) fn try_strip_surrounding_marks(text: &str) -> Option<&str> {
     // A quotation mark that remains ends the value earlier, as in a row of CSV.
-    Some(unwrapped(text)).filter(|inner| inner.len() < text.len() && !inner.contains('"') && !text.contains('*'))
+    Some(strip_surrounding_marks(text))
+        .filter(|inner| inner.len() < text.len() && !inner.contains('"') && !text.contains('*'))
 }
 
-pub(super) fn scheme(word: &str) -> Option<&'static str> {
+pub(super) fn refang_scheme(word: &str) -> Option<&'static str> {
     SCHEMES.iter().find(|(fanged, _)| word.eq_ignore_ascii_case(fanged)).map(|(_, plain)| *plain)
 }
 
 /// Removes invisible characters and surrounding white space. Control characters count as white space.
 ///
 /// Zero-width joiners are kept in non-ASCII text, where they can be significant (RFC 5892 A.1 and A.2).
-pub(super) fn visible(text: &str) -> String {
+pub(super) fn strip_invisible(text: &str) -> String {
     if text.bytes().all(|byte| byte.is_ascii_graphic()) {
         return text.to_owned();
     }
-    let joins = text.chars().any(|c| !(is_plain(c) || is_invisible(c) || c.is_control() || c.is_whitespace()));
-    let seen = text.chars().filter(|c| !is_unseen(*c) && (joins || !is_joiner(*c)));
+    let joins = text.chars().any(|c| !(folds_to_ascii(c) || is_invisible(c) || c.is_control() || c.is_whitespace()));
+    let seen = text.chars().filter(|c| !is_format_control(*c) && (joins || !is_joiner(*c)));
     let seen: String = seen.map(|c| if c.is_control() || c.is_whitespace() { ' ' } else { c }).collect();
     seen.trim().to_owned()
 }
 
 /// ASCII, or the Kelvin sign, whose lower case is ASCII.
-fn is_plain(c: char) -> bool {
+fn folds_to_ascii(c: char) -> bool {
     c.is_ascii() || c == '\u{212a}'
 }
 
@@ -204,13 +206,13 @@ pub(super) fn is_joiner(c: char) -> bool {
 }
 
 /// Soft hyphens, zero-width spaces, marks and overrides of the writing direction, byte-order marks.
-pub(super) fn is_unseen(c: char) -> bool {
+pub(super) fn is_format_control(c: char) -> bool {
     matches!(c,
         '\u{ad}' | '\u{200b}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2060}'..='\u{2069}' | '\u{feff}')
 }
 
 pub(crate) fn is_invisible(c: char) -> bool {
-    is_unseen(c) || is_joiner(c)
+    is_format_control(c) || is_joiner(c)
 }
 
 #[cfg(test)]
@@ -221,8 +223,8 @@ mod tests {
 
     #[test]
     fn non_ascii_white_space_does_not_preserve_a_joiner() {
-        assert_eq!(visible("ev\u{200d}il.example\u{a0}"), "evil.example");
-        assert_eq!(visible("\u{200d}\u{80}"), "");
+        assert_eq!(strip_invisible("ev\u{200d}il.example\u{a0}"), "evil.example");
+        assert_eq!(strip_invisible("\u{200d}\u{80}"), "");
     }
 
     #[test]
@@ -258,7 +260,7 @@ mod tests {
 
     #[test]
     fn what_nobody_sees_is_dropped() {
-        let check = |text: &str, seen: &str| assert_eq!(visible(text), seen, "{text:?}");
+        let check = |text: &str, seen: &str| assert_eq!(strip_invisible(text), seen, "{text:?}");
         check(" \u{feff}evil\u{200b}.exam\u{ad}ple\n", "evil.example");
         check("198.51\u{200d}.100.7", "198.51.100.7");
         check("\u{202e}elpmaxe.live", "elpmaxe.live");

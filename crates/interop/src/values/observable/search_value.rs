@@ -3,8 +3,8 @@
 use ipnet::IpNet;
 
 use super::index::{self, IndexKey};
-use super::key::{DOMAIN, inside, network_key};
-use super::unit::as_written;
+use super::key::{DOMAIN, key_prefixes_in_network, network_key};
+use super::unit::unusual_spelling_as_text;
 use super::{DomainName, Observable, RECOGNISED_BYTES_MAX, identifier, refang};
 
 /// A search value with all its possible interpretations.
@@ -36,18 +36,20 @@ pub enum KeyRange {
 impl SearchValue {
     /// Parses a value as a user types or pastes it. `*.evil.example` matches all subdomains.
     pub fn read(text: &str) -> Self {
-        if let Some(domain) = names_below(&refang::visible(text)) {
+        if let Some(domain) = parse_wildcard_domain(&refang::strip_invisible(text)) {
             return Self { first: SearchTarget::Below(domain), others: Vec::new() };
         }
         let value = Observable::read_value(text);
-        let mut others = Vec::from_iter(as_written(text, &value));
+        let mut others = Vec::from_iter(unusual_spelling_as_text(text, &value));
         if let Observable::Network(network) = value {
             return Self { first: SearchTarget::Network(network), others };
         }
-        others.extend(identifier::as_number(text.trim()).map(Observable::AutonomousSystem));
+        others.extend(identifier::parse_bare_asn(text.trim()).map(Observable::AutonomousSystem));
         others.push(Observable::file_name(text));
         // A trailing comma or full stop can be part of a URL, but usually belongs to the surrounding sentence.
-        let bare = Some(refang::unwrapped(text.trim())).filter(|bare| *bare != text.trim()).map(Observable::read);
+        let bare = Some(refang::strip_surrounding_marks(text.trim()))
+            .filter(|bare| *bare != text.trim())
+            .map(Observable::read);
         others.extend(bare.filter(|bare| *bare != value && !matches!(bare, Observable::Text(_))));
         Self { first: SearchTarget::Exactly(value), others }
     }
@@ -66,12 +68,17 @@ impl SearchValue {
         let others = self.others.iter().map(|other| KeyRange::Exactly(other.key()));
         let first: Vec<KeyRange> = match &self.first {
             SearchTarget::Exactly(observable) => {
-                let around =
-                    if let Observable::Address(address) = observable { around(&(*address).into()) } else { Vec::new() };
+                let around = if let Observable::Address(address) = observable {
+                    supernet_key_ranges(&(*address).into())
+                } else {
+                    Vec::new()
+                };
                 std::iter::once(KeyRange::Exactly(observable.key())).chain(around).collect()
             }
-            SearchTarget::Network(network) => inside(network).map(KeyRange::Prefix).chain(around(network)).collect(),
-            SearchTarget::Below(domain) => vec![KeyRange::Prefix(format!("{DOMAIN}{}.", domain.reversed()))],
+            SearchTarget::Network(network) => {
+                key_prefixes_in_network(network).map(KeyRange::Prefix).chain(supernet_key_ranges(network)).collect()
+            }
+            SearchTarget::Below(domain) => vec![KeyRange::Prefix(format!("{DOMAIN}{}.", domain.reverse_labels()))],
         };
         first.into_iter().chain(others).collect()
     }
@@ -80,11 +87,13 @@ impl SearchValue {
     pub fn index_keys(&self) -> Vec<IndexKey> {
         let mut keys = match &self.first {
             SearchTarget::Exactly(observable @ Observable::Address(address)) => {
-                [vec![observable.index_key()], index::around(&(*address).into())].concat()
+                [vec![observable.index_key()], index::supernet_keys(&(*address).into())].concat()
             }
             SearchTarget::Exactly(observable) => vec![observable.index_key()],
-            SearchTarget::Network(network) => [index::inside(network), index::around(network)].concat(),
-            SearchTarget::Below(domain) => vec![index::below(domain)],
+            SearchTarget::Network(network) => {
+                [index::keys_inside_network(network), index::supernet_keys(network)].concat()
+            }
+            SearchTarget::Below(domain) => vec![index::subdomain_key_prefix(domain)],
         };
         keys.extend(self.others.iter().map(Observable::index_key));
         keys
@@ -107,13 +116,13 @@ impl SearchValue {
 }
 
 /// The domain of `*.evil.example` and `.evil.example`.
-fn names_below(text: &str) -> Option<DomainName> {
+fn parse_wildcard_domain(text: &str) -> Option<DomainName> {
     let plain = (text.len() <= RECOGNISED_BYTES_MAX).then(|| refang::refang(text))?;
     plain.strip_prefix("*.").or_else(|| plain.strip_prefix('.')).and_then(DomainName::read)
 }
 
 /// Keys of all networks that contain `network`, except /0.
-fn around(network: &IpNet) -> Vec<KeyRange> {
+fn supernet_key_ranges(network: &IpNet) -> Vec<KeyRange> {
     let wider = (1..network.prefix_len()).filter_map(|length| IpNet::new(network.addr(), length).ok());
     wider.map(|network| KeyRange::Exactly(network_key(&network.trunc()))).collect()
 }

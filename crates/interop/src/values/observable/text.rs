@@ -15,14 +15,14 @@ const DIGEST_CHARS_MIN: usize = 32;
 /// The indicators that a text mentions, defanged or not, each followed by its parts, such as the host of a URL.
 pub fn in_text(text: &str) -> impl Iterator<Item = Observable> {
     match join_defanged(text) {
-        Cow::Borrowed(text) => in_words(text).chain(Vec::new()),
-        Cow::Owned(joined) => in_words("").chain(Vec::from_iter(in_words(&joined))),
+        Cow::Borrowed(text) => find_observables_in_words(text).chain(Vec::new()),
+        Cow::Owned(joined) => find_observables_in_words("").chain(Vec::from_iter(find_observables_in_words(&joined))),
     }
 }
 
-fn in_words(text: &str) -> impl Iterator<Item = Observable> {
+fn find_observables_in_words(text: &str) -> impl Iterator<Item = Observable> {
     let words = text.split(|c: char| c.is_whitespace() || c.is_control() || ",;<>\"`|“”‘’".contains(c));
-    let words = words.flat_map(|word| word.split("](")).map(trimmed).filter(|word| may_be_indicator(word));
+    let words = words.flat_map(|word| word.split("](")).map(trim_punctuation).filter(|word| may_be_indicator(word));
     let found = words.map(Observable::read).filter(|found| match found {
         // Reject one-letter top-level domains, so that abbreviations such as "e.g" do not count.
         Observable::Domain(name) => name.as_str().rsplit('.').next().is_some_and(|top| top.len() > 1),
@@ -51,7 +51,7 @@ pub fn mentioned_in(schema: &dyn Schema, unit: &Unit) -> Vec<Observable> {
 }
 
 /// A word without the punctuation around it. An IPv6 address may start or end with `::`.
-fn trimmed(word: &str) -> &str {
+fn trim_punctuation(word: &str) -> &str {
     let word = word.trim_matches(['\'', '.', '(', ')', '[', ']', '*', '_', '!', '?']);
     if word.ends_with("::") { word } else { word.trim_end_matches(':') }
 }

@@ -56,7 +56,7 @@ pub fn is_file_extension(word: &str) -> bool {
 
 struct Tokens<'t> {
     text: &'t str,
-    at: usize,
+    offset: usize,
     /// Whether the text is already decoded, and so only needs splitting.
     is_decoded: bool,
     pending: std::vec::IntoIter<Token>,
@@ -64,14 +64,14 @@ struct Tokens<'t> {
 
 impl<'t> Tokens<'t> {
     fn new(text: &'t str, is_decoded: bool) -> Self {
-        Self { text, at: 0, is_decoded, pending: Vec::new().into_iter() }
+        Self { text, offset: 0, is_decoded, pending: Vec::new().into_iter() }
     }
 
     /// The characters from a position on, each with its end.
-    fn characters(&self, mut at: usize) -> impl Iterator<Item = (char, usize)> + use<'t> {
+    fn decode_characters_from(&self, mut at: usize) -> impl Iterator<Item = (char, usize)> + use<'t> {
         let text = self.text;
         let decoded = std::iter::from_fn(move || {
-            let (character, length) = first_character(text.get(at..)?)?;
+            let (character, length) = decode_first_character(text.get(at..)?)?;
             at += length;
             Some((character, at))
         });
@@ -79,15 +79,15 @@ impl<'t> Tokens<'t> {
     }
 
     /// The IPv6 address that starts at a position, and its end.
-    fn address(&self, start: usize) -> Option<(IpAddr, usize)> {
+    fn scan_ipv6_address(&self, start: usize) -> Option<(IpAddr, usize)> {
         // Skip ordinary words cheaply: an IPv6 address has a colon within its first five characters.
-        self.characters(start).take(5).find(|(character, _)| *character == ':')?;
+        self.decode_characters_from(start).take(5).find(|(character, _)| *character == ':')?;
 
         // Collect what could be an address. It can end wherever no letter or digit follows.
         let mut candidate = String::new();
         let mut possible_ends = Vec::new();
         let mut offset = start;
-        let mut characters = self.characters(start);
+        let mut characters = self.decode_characters_from(start);
         while candidate.len() <= ADDRESS_CHARS_MAX {
             let next = characters.next();
             if next.is_none_or(|(character, _)| !is_word(character)) {
@@ -106,7 +106,7 @@ impl<'t> Tokens<'t> {
         for (length, end) in possible_ends.into_iter().rev() {
             let Some(prefix) = candidate.get(..length) else { continue };
             let is_plausible = prefix.contains(':') && prefix.contains(char::is_numeric);
-            if is_plausible && let Some(address) = address::address(prefix) {
+            if is_plausible && let Some(address) = address::parse_address(prefix) {
                 return Some((address, end));
             }
         }
@@ -114,10 +114,10 @@ impl<'t> Tokens<'t> {
     }
 
     /// Decodes an A-label or a defanged `://` at `start`, and returns it with its end offset.
-    fn encoded(&self, start: usize) -> Option<(String, usize)> {
+    fn scan_encoded_text(&self, start: usize) -> Option<(String, usize)> {
         let rest = self.text.get(start..)?;
         if rest.starts_with('[') {
-            let (plain, length) = refang::at_start(rest).filter(|(plain, _)| plain.len() > 1)?;
+            let (plain, length) = refang::match_symbol_at_start(rest).filter(|(plain, _)| plain.len() > 1)?;
             return Some((plain.to_owned(), start + length));
         }
         rest.get(..PUNYCODE_PREFIX.len()).filter(|prefix| prefix.eq_ignore_ascii_case(PUNYCODE_PREFIX))?;
@@ -128,7 +128,7 @@ impl<'t> Tokens<'t> {
     }
 
     /// Tokenises the decoded `text` of `range`. Returns the first token and queues the rest.
-    fn expand(&mut self, text: &str, range: Range<usize>) -> Option<Token> {
+    fn tokenise_decoded(&mut self, text: &str, range: Range<usize>) -> Option<Token> {
         let folded = text.nfkc().flat_map(char::to_lowercase).map(|character| match character {
             'ς' => 'σ',
             '。' => '.',
@@ -137,7 +137,7 @@ impl<'t> Tokens<'t> {
         });
         let folded: String = folded.collect();
         let tokens = Tokens::new(&folded, true).map(|token| Token { range: range.clone(), ..token });
-        self.at = range.end;
+        self.offset = range.end;
         self.pending = tokens.collect::<Vec<_>>().into_iter();
 
         let empty = || Token { text: String::new(), kind: TokenKind::Separator, range };
@@ -146,7 +146,7 @@ impl<'t> Tokens<'t> {
 
     /// Reads the word, run of white space or symbol at the current position. Its `first` character ends at `end`.
     fn read_plain_token(&mut self, first: char, mut end: usize) -> Option<Token> {
-        let start = self.at;
+        let start = self.offset;
 
         // Words and white space run on. A symbol takes only its combining marks.
         let continues: fn(char) -> bool = match first {
@@ -155,11 +155,13 @@ impl<'t> Tokens<'t> {
             _ => is_combining_mark,
         };
         let mut text = String::from(first);
-        for (character, character_end) in self.characters(end).take_while(|(character, _)| continues(*character)) {
+        for (character, character_end) in
+            self.decode_characters_from(end).take_while(|(character, _)| continues(*character))
+        {
             text.push(character);
             end = character_end;
         }
-        self.at = end;
+        self.offset = end;
 
         let kind = if first.is_alphanumeric() {
             TokenKind::Word
@@ -173,8 +175,8 @@ impl<'t> Tokens<'t> {
             text = " ".to_owned();
         } else if !text.is_ascii() && !self.is_decoded {
             // Unicode normalisation can turn one token into several.
-            return self.expand(&text, start..end);
-        } else if let Some(scheme) = refang::scheme(&text) {
+            return self.tokenise_decoded(&text, start..end);
+        } else if let Some(scheme) = refang::refang_scheme(&text) {
             text = scheme.to_owned();
         }
         text.make_ascii_lowercase();
@@ -191,37 +193,37 @@ impl Iterator for Tokens<'_> {
             return Some(token);
         }
 
-        let start = self.at;
-        let (first, first_end) = self.characters(start).next()?;
+        let start = self.offset;
+        let (first, first_end) = self.decode_characters_from(start).next()?;
         if self.is_decoded {
             return self.read_plain_token(first, first_end);
         }
 
         let may_start_address = first.is_ascii_hexdigit() || first == ':';
-        if may_start_address && let Some((address, end)) = self.address(start) {
+        if may_start_address && let Some((address, end)) = self.scan_ipv6_address(start) {
             // An IPv4 address in IPv6 notation must give the same tokens as its usual spelling.
             if address.is_ipv4() {
-                return self.expand(&address.to_string(), start..end);
+                return self.tokenise_decoded(&address.to_string(), start..end);
             }
-            self.at = end;
+            self.offset = end;
             return Some(Token { text: address.to_string(), kind: TokenKind::Word, range: start..end });
         }
 
-        if let Some((decoded, end)) = self.encoded(start) {
-            return self.expand(&decoded, start..end);
+        if let Some((decoded, end)) = self.scan_encoded_text(start) {
+            return self.tokenise_decoded(&decoded, start..end);
         }
         self.read_plain_token(first, first_end)
     }
 }
 
 /// The character that a text starts with, and the length of its spelling.
-fn first_character(text: &str) -> Option<(char, usize)> {
+fn decode_first_character(text: &str) -> Option<(char, usize)> {
     let first = text.chars().next()?;
     let decoded = match first {
         // The usual case: no encoding begins with these.
         'a'..='z' | 'A'..='Z' | '0'..='9' => return Some((first, 1)),
         '%' => percent_encoded(text),
-        _ => refang::at_start(text).and_then(|(plain, length)| Some((plain.parse().ok()?, length))),
+        _ => refang::match_symbol_at_start(text).and_then(|(plain, length)| Some((plain.parse().ok()?, length))),
     };
     Some(decoded.unwrap_or((first, first.len_utf8())))
 }

@@ -22,7 +22,8 @@ pub fn of_unit_in(schema: &dyn Schema, unit: &Unit) -> BTreeSet<Observable> {
         return BTreeSet::new();
     }
     let value_type = schema.value_type(unit);
-    let generalised = GENERALISED.into_iter().flat_map(|form| forms(unit, form)).map(|form| Observable::read(&form));
+    let generalised =
+        GENERALISED.into_iter().flat_map(|form| generalised_values(unit, form)).map(|form| Observable::read(&form));
     values_in(schema, unit).flat_map(|value| of_typed_value(value_type, &value)).chain(generalised).collect()
 }
 
@@ -30,7 +31,7 @@ pub fn of_unit_in(schema: &dyn Schema, unit: &Unit) -> BTreeSet<Observable> {
 pub fn values_in<'u>(schema: &dyn Schema, unit: &'u Unit) -> impl Iterator<Item = String> + use<'u> {
     let values = (schema.unit_role(unit) == UnitRole::Indicator).then(|| {
         let value = schema.value(unit).filter(|value| value.coarser_of().is_none()).and_then(text);
-        value.map(Cow::into_owned).into_iter().chain(forms(unit, CoarserForm::Pseudonym))
+        value.map(Cow::into_owned).into_iter().chain(generalised_values(unit, CoarserForm::Pseudonym))
     });
     values.into_iter().flatten()
 }
@@ -38,7 +39,7 @@ pub fn values_in<'u>(schema: &dyn Schema, unit: &'u Unit) -> impl Iterator<Item 
 /// The observables of a value, whose type [`Schema::value_type`] gave.
 pub fn of_typed_value(value_type: Option<ValueType>, value: &str) -> BTreeSet<Observable> {
     let mut found = BTreeSet::new();
-    for observable in stated(value_type.unwrap_or(ValueType::of(ValueKind::Other)), value) {
+    for observable in parse_typed_value(value_type.unwrap_or(ValueType::of(ValueKind::Other)), value) {
         found.extend(observable.parts());
         found.insert(observable);
     }
@@ -64,7 +65,7 @@ pub fn of_value(type_name: &str, value: &str) -> BTreeSet<Observable> {
 pub fn spellings(type_name: &str, value: &str) -> Vec<String> {
     let parts = split_composite(type_name, value).into_iter().flatten().map(|(_, part)| part);
     let written = parts.chain([value]).map(|text| text.trim().to_owned());
-    let stated = stated(MispSchema::type_named(type_name), value);
+    let stated = parse_typed_value(MispSchema::type_named(type_name), value);
     let bare_number = |observable: &Observable| match observable {
         Observable::AutonomousSystem(number) => Some(number.to_string()),
         _ => None,
@@ -74,15 +75,15 @@ pub fn spellings(type_name: &str, value: &str) -> Vec<String> {
 
 /// The inverse of [`spellings`]: a value that is spelled like `text` has one of these observables, whatever its type.
 pub fn readings(text: &str) -> impl Iterator<Item = Observable> + use<> {
-    let system = identifier::as_number(text.trim()).map(Observable::AutonomousSystem);
+    let system = identifier::parse_bare_asn(text.trim()).map(Observable::AutonomousSystem);
     let value = Observable::read_value(text);
-    let written = as_written(text, &value);
+    let written = unusual_spelling_as_text(text, &value);
     [value, Observable::file_name(text)].into_iter().chain(system).chain(written)
 }
 
 /// `text` as a plain text observable, if it is an unusual spelling of `value`. Older releases indexed such spellings as text.
-pub(super) fn as_written(text: &str, value: &Observable) -> Option<Observable> {
-    let written = refang::visible(text).to_lowercase();
+pub(super) fn unusual_spelling_as_text(text: &str, value: &Observable) -> Option<Observable> {
+    let written = refang::strip_invisible(text).to_lowercase();
     (!written.eq_ignore_ascii_case(&value.to_string())).then_some(Observable::Text(written))
 }
 
@@ -100,28 +101,27 @@ fn split_pair(first: ValueKind, value: &str) -> Option<(&str, &str)> {
 }
 
 /// The observables of a value, without their parts, such as the host of a URL.
-pub(crate) fn stated(ValueType { kind, second, .. }: ValueType, value: &str) -> Vec<Observable> {
-    let Some(second_kind) = second else { return vec![of_kind(kind, value)] };
+pub(crate) fn parse_typed_value(ValueType { kind, second, .. }: ValueType, value: &str) -> Vec<Observable> {
+    let Some(second_kind) = second else { return vec![parse_as_kind(kind, value)] };
     let Some((left, right)) = split_pair(kind, value) else { return vec![Observable::read_value(value)] };
-    vec![of_kind(kind, left), of_kind(second_kind, right), Observable::read_value(value)]
+    vec![parse_as_kind(kind, left), parse_as_kind(second_kind, right), Observable::read_value(value)]
 }
 
-pub(super) fn typed(type_name: &str, value: &str) -> Observable {
-    of_kind(MispSchema::type_named(type_name).single().unwrap_or(ValueKind::Other), value)
+pub(super) fn parse_as_misp_type(type_name: &str, value: &str) -> Observable {
+    parse_as_kind(MispSchema::type_named(type_name).single().unwrap_or(ValueKind::Other), value)
 }
 
-fn of_kind(kind: ValueKind, value: &str) -> Observable {
+fn parse_as_kind(kind: ValueKind, value: &str) -> Observable {
     match kind {
         ValueKind::FileName => Observable::file_name(value),
-        ValueKind::AutonomousSystem => {
-            identifier::as_number(value.trim()).map_or_else(|| Observable::read(value), Observable::AutonomousSystem)
-        }
+        ValueKind::AutonomousSystem => identifier::parse_bare_asn(value.trim())
+            .map_or_else(|| Observable::read(value), Observable::AutonomousSystem),
         _ => Observable::read_value(value),
     }
 }
 
 /// A unit's generalised values of one kind, such as the networks that replace its addresses.
-fn forms(unit: &Unit, form: CoarserForm) -> impl Iterator<Item = String> {
+fn generalised_values(unit: &Unit, form: CoarserForm) -> impl Iterator<Item = String> {
     let fields = unit.attributes.iter().filter(move |field| field.coarser_of().is_some_and(|(_, it)| it == form));
     fields.filter_map(text).map(Cow::into_owned)
 }

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use url::Url;
 
-use super::name::{Host, service};
+use super::name::{Host, parse_host_and_port};
 use super::refang::refang;
 
 /// A URL with a host, as a browser reads it, without its fragment: that never reaches the server.
@@ -15,9 +15,9 @@ pub struct WebAddress(String);
 impl WebAddress {
     /// Parses a URL. A host and path without a scheme are treated as `http`.
     pub fn read(text: &str) -> Option<Self> {
-        let url = canonical(text)?;
+        let url = canonicalise_url(text)?;
         // Normalising can produce text that looks defanged. Reject that, so that the canonical form is stable.
-        (canonical(&refang(&url))? == url).then_some(Self(url))
+        (canonicalise_url(&refang(&url))? == url).then_some(Self(url))
     }
 
     /// The URL.
@@ -37,8 +37,8 @@ impl Display for WebAddress {
     }
 }
 
-fn canonical(text: &str) -> Option<String> {
-    let mut url = Url::parse(&without_needless_escapes(&with_scheme(text)?)).ok()?;
+fn canonicalise_url(text: &str) -> Option<String> {
+    let mut url = Url::parse(&normalise_escapes(&add_default_scheme(text)?)).ok()?;
     url.set_fragment(None);
     let written = url.host_str().filter(|host| !host.is_empty())?;
     // The `url` crate keeps a trailing dot, and does not normalise the host of an unknown scheme.
@@ -53,7 +53,7 @@ fn canonical(text: &str) -> Option<String> {
     Some(url.into())
 }
 
-fn with_scheme(text: &str) -> Option<String> {
+fn add_default_scheme(text: &str) -> Option<String> {
     let is_scheme = |scheme: &str| {
         scheme.starts_with(|c: char| c.is_ascii_alphabetic())
             && scheme.bytes().all(|c| c.is_ascii_alphanumeric() || matches!(c, b'+' | b'-' | b'.'))
@@ -62,12 +62,12 @@ fn with_scheme(text: &str) -> Option<String> {
         return Some(text.to_owned());
     }
     let (host, _) = text.split_once(['/', '?'])?;
-    let is_host = !host.contains('|') && (Host::read(host).is_some() || service(host).is_some());
+    let is_host = !host.contains('|') && (Host::read(host).is_some() || parse_host_and_port(host).is_some());
     is_host.then(|| format!("http://{text}"))
 }
 
 /// RFC 3986 6.2.2: upper-cases percent escapes, and decodes unreserved characters.
-fn without_needless_escapes(text: &str) -> String {
+fn normalise_escapes(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for c in text.chars() {
         out.push(c);

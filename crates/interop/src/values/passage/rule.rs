@@ -4,10 +4,10 @@
 
 use super::{Passage, PassageKind, TopicKind};
 
-pub(super) fn passages(type_name: &str, source: &str) -> Vec<Passage<'static>> {
+pub(super) fn extract_passages(type_name: &str, source: &str) -> Vec<Passage<'static>> {
     let found = match type_name {
-        "sigma" => of_sigma(source),
-        "yara" => of_yara(source),
+        "sigma" => read_sigma_metadata(source),
+        "yara" => read_yara_metadata(source),
         _ => Vec::new(),
     };
     let passage = |(place, text): (PassageKind, &str)| {
@@ -17,15 +17,15 @@ pub(super) fn passages(type_name: &str, source: &str) -> Vec<Passage<'static>> {
     found.into_iter().filter_map(passage).collect()
 }
 
-fn of_sigma(source: &str) -> Vec<(PassageKind, &str)> {
-    let description = yaml_value(source, "description").trim_start().trim_start_matches(['|', '>', '-', '+']);
-    let lines = yaml_value(source, "tags").lines().filter_map(|line| line.split('#').next());
+fn read_sigma_metadata(source: &str) -> Vec<(PassageKind, &str)> {
+    let description = find_yaml_value(source, "description").trim_start().trim_start_matches(['|', '>', '-', '+']);
+    let lines = find_yaml_value(source, "tags").lines().filter_map(|line| line.split('#').next());
     let tags = lines.flat_map(|line| line.split(['[', ']', ','])).map(|tag| tag.trim().trim_start_matches('-'));
     std::iter::once((PassageKind::Description, description)).chain(tags.map(|tag| (PassageKind::Tag, tag))).collect()
 }
 
 /// All that follows a key of the outermost mapping, up to the next one.
-fn yaml_value<'s>(source: &'s str, key: &str) -> &'s str {
+fn find_yaml_value<'s>(source: &'s str, key: &str) -> &'s str {
     let mut start = None;
     let mut end = 0;
     for line in source.split_inclusive('\n') {
@@ -40,15 +40,15 @@ fn yaml_value<'s>(source: &'s str, key: &str) -> &'s str {
     start.and_then(|start| source.get(start..end)).unwrap_or_default()
 }
 
-fn of_yara(source: &str) -> Vec<(PassageKind, &str)> {
+fn read_yara_metadata(source: &str) -> Vec<(PassageKind, &str)> {
     let is_header = |line: &&str| ["rule ", "private ", "global "].iter().any(|start| line.starts_with(start));
     let header = source.lines().map(str::trim_start).find(is_header).and_then(|line| line.split('{').next());
     let tags = header.and_then(|header| header.split_once(':')).map(|(_, tags)| tags).unwrap_or_default();
     let mut found: Vec<_> = tags.split_whitespace().map(|tag| (PassageKind::Tag, tag)).collect();
 
     let mut rest = source.split_once("meta:").map(|(_, rest)| rest).unwrap_or_default();
-    while let Some((key, value, after)) = yara_field(rest) {
-        match place_of_yara_field(&key.to_ascii_lowercase()) {
+    while let Some((key, value, after)) = parse_yara_field(rest) {
+        match classify_yara_field(&key.to_ascii_lowercase()) {
             Some(PassageKind::Description) => found.push((PassageKind::Description, value)),
             Some(place) => found.extend(value.split(',').map(|name| (place, name))),
             None => {}
@@ -59,7 +59,7 @@ fn of_yara(source: &str) -> Vec<(PassageKind, &str)> {
 }
 
 /// The key and value of the next field of `meta`, and what follows it. `None` at the end of the section.
-fn yara_field(text: &str) -> Option<(&str, &str, &str)> {
+fn parse_yara_field(text: &str) -> Option<(&str, &str, &str)> {
     let mut text = text.trim_start();
 
     // Skip comments.
@@ -83,7 +83,7 @@ fn yara_field(text: &str) -> Option<(&str, &str, &str)> {
 }
 
 /// YARA prescribes no keys. These are the ones that public rule sets use.
-fn place_of_yara_field(key: &str) -> Option<PassageKind> {
+fn classify_yara_field(key: &str) -> Option<PassageKind> {
     Some(match key {
         "description" | "desc" | "comment" => PassageKind::Description,
         "actor" | "threat_actor" | "adversary" => PassageKind::Topic(TopicKind::Actor),

@@ -1,6 +1,6 @@
 //! Tests for the topics of tags.
 
-use super::of_tag;
+use super::parse_topic_tag;
 
 #[test]
 fn a_producers_own_tag_names_an_actor_and_a_taxonomy_of_actors_does_not() {
@@ -12,6 +12,6 @@ fn a_producers_own_tag_names_an_actor_and_a_taxonomy_of_actors_does_not() {
         (r#"actor:type="state""#, None),
         ("threat-actor", None),
     ] {
-        assert_eq!(of_tag(tag).map(|topic| topic.name).as_deref(), expected, "{tag}");
+        assert_eq!(parse_topic_tag(tag).map(|topic| topic.name).as_deref(), expected, "{tag}");
     }
 }

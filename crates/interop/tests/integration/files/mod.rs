@@ -332,7 +332,7 @@ fn a_changed_rule_file_is_a_version_of_the_same_object() {
 #[test]
 fn each_rule_file_of_the_corpus_comes_out_equal() {
     for kind in [FileKind::Sigma, FileKind::Yara] {
-        let Some(corpus) = cresset_test_support::data(&format!("corpus/{}", kind.name())) else { continue };
+        let Some(corpus) = cresset_test_support::find_test_data(&format!("corpus/{}", kind.name())) else { continue };
         for path in cresset_test_support::files_under(&corpus) {
             let file = std::fs::read(&path).unwrap();
             let path = path.display();

@@ -7,7 +7,7 @@ use cresset_protocol::object::cti::{CtiObject, PathStep, UnitKind};
 use super::{SIGMA, complaints, object, received, set, shared};
 
 fn fixture(name: &str) -> String {
-    std::fs::read_to_string(cresset_test_support::repository().join("testnet/fixtures").join(name)).unwrap()
+    std::fs::read_to_string(cresset_test_support::repository_root().join("testnet/fixtures").join(name)).unwrap()
 }
 
 /// The set of files that come from a hub which has not checked them.

@@ -359,7 +359,7 @@ fn a_refusal_names_the_object_the_cause_and_the_place() {
 
 #[test]
 fn each_valid_file_of_the_corpus_comes_out_equal_and_is_not_held_for_a_well_known_marking() {
-    let Some(corpus) = cresset_test_support::data("corpus") else { return };
+    let Some(corpus) = cresset_test_support::find_test_data("corpus") else { return };
     let folders = ["stix", "stix21/examples/examples", "stix21/attack"];
     let mut refused = Vec::new();
     for path in folders.iter().flat_map(|folder| cresset_test_support::files_under(&corpus.join(folder))) {

@@ -9,7 +9,7 @@ pub mod target;
 
 use std::io::{self, Write};
 
-use cresset_hub::text::clean;
+use cresset_hub::text::escape_untrusted;
 use serde::Serialize;
 
 use crate::command_error::CommandResult;
@@ -27,7 +27,7 @@ pub struct Output {
 
 impl Output {
     /// Prints the result of a successful command.
-    pub fn finish<T: Serialize>(self, answer: &T, text: impl FnOnce(&T) -> String) -> CommandResult {
+    pub fn print_success<T: Serialize>(self, answer: &T, text: impl FnOnce(&T) -> String) -> CommandResult {
         self.print(answer, text);
         Ok(ExitCode::Ok)
     }
@@ -47,12 +47,12 @@ impl Output {
 }
 
 /// Formats a count with its noun: `1 rule`, `2 rules`.
-pub fn counted(count: usize, what: &str) -> String {
+pub fn pluralise_count(count: usize, what: &str) -> String {
     if count == 1 { format!("1 {what}") } else { format!("{count} {what}s") }
 }
 
 /// Lists the first `limit` names and counts the rest: `a, b and 3 more`.
-pub fn abridged<T: ToString>(names: impl IntoIterator<Item = T>, limit: usize) -> String {
+pub fn join_abridged<T: ToString>(names: impl IntoIterator<Item = T>, limit: usize) -> String {
     let mut names = names.into_iter();
     let shown = Vec::from_iter(names.by_ref().take(limit).map(|name| name.to_string())).join(", ");
     match names.count() {
@@ -62,12 +62,12 @@ pub fn abridged<T: ToString>(names: impl IntoIterator<Item = T>, limit: usize) -
 }
 
 /// A line for each warning.
-pub fn warnings(warnings: &[String]) -> String {
-    warnings.iter().map(|warning| format!("warning: {}\n", clean(warning))).collect()
+pub fn format_warning_lines(warnings: &[String]) -> String {
+    warnings.iter().map(|warning| format!("warning: {}\n", escape_untrusted(warning))).collect()
 }
 
 /// Formats a byte count with a binary unit.
-pub fn bytes(count: u64) -> String {
+pub fn format_byte_size(count: u64) -> String {
     const UNITS: [&str; 4] = ["KiB", "MiB", "GiB", "TiB"];
     let mut rest = count;
     let mut unit = "B";
@@ -83,14 +83,23 @@ pub fn bytes(count: u64) -> String {
 
 #[cfg(test)]
 mod tests {
-    use cresset_hub::text::{span, time};
+    use cresset_hub::text::{format_time_span, format_utc_time};
 
     use super::*;
 
     #[test]
     fn numbers_read_well() {
-        assert_eq!((time(1_790_000_000).as_str(), time(u64::MAX).ends_with(" s")), ("2026-09-21T14:13:20Z", true));
-        assert_eq!([span(9), span(61), span(3_700), span(90_000)], ["9 s", "1 min", "1 h 1 min", "1 d 1 h"]);
-        assert_eq!([bytes(512), bytes(1_024), bytes(2_048), bytes(20 << 20)], ["512 B", "1 KiB", "2 KiB", "20 MiB"]);
+        assert_eq!(
+            (format_utc_time(1_790_000_000).as_str(), format_utc_time(u64::MAX).ends_with(" s")),
+            ("2026-09-21T14:13:20Z", true)
+        );
+        assert_eq!(
+            [format_time_span(9), format_time_span(61), format_time_span(3_700), format_time_span(90_000)],
+            ["9 s", "1 min", "1 h 1 min", "1 d 1 h"]
+        );
+        assert_eq!(
+            [format_byte_size(512), format_byte_size(1_024), format_byte_size(2_048), format_byte_size(20 << 20)],
+            ["512 B", "1 KiB", "2 KiB", "20 MiB"]
+        );
     }
 }

@@ -1,33 +1,40 @@
 //! Text output of release plans.
 
-use cresset_hub::text::time;
+use cresset_hub::text::format_utc_time;
 
 use super::publish;
 use super::table::Table;
 use crate::plans::PlanResponse;
 
 /// Renders a plan's status and what it would release.
-pub fn plan(response: &PlanResponse) -> String {
+pub fn format_plan_response(response: &PlanResponse) -> String {
     let mut facts = Table::new(0);
-    facts.row(["plan", &response.digest]);
-    facts.row(["made", &format!("{} under roster version {}", time(response.made), response.roster_version)]);
-    facts.row(["usable until", &time(response.until)]);
+    facts.add_row(["plan", &response.digest]);
+    facts.add_row([
+        "made",
+        &format!("{} under roster version {}", format_utc_time(response.made), response.roster_version),
+    ]);
+    facts.add_row(["usable until", &format_utc_time(response.until)]);
 
     for approval in &response.approved_by {
         let reason = if approval.reason.is_empty() { String::new() } else { format!(": {}", approval.reason) };
-        facts.row(["approved", &format!("by user {} at {}{reason}", approval.uid, time(approval.at))]);
+        facts.add_row(["approved", &format!("by user {} at {}{reason}", approval.uid, format_utc_time(approval.at))]);
     }
     let needs_second = response.objects.iter().any(|object| !object.second_person.is_empty());
     if needs_second && response.approved_by.is_empty() {
-        facts.row(["to approve", "a user other than the publisher must run `cresset plan approve PLAN FILE`"]);
+        facts.add_row(["to approve", "a user other than the publisher must run `cresset plan approve PLAN FILE`"]);
     }
 
     if response.fits {
-        facts.row(["document", "matches the plan, and would be released as shown"]);
+        facts.add_row(["document", "matches the plan, and would be released as shown"]);
     }
     if let Some(outdated) = &response.outdated {
-        facts.row(["OUTDATED", outdated]);
+        facts.add_row(["OUTDATED", outdated]);
     }
 
-    format!("{}\n{}", facts.render(), response.objects.iter().map(publish::object).collect::<Vec<_>>().join("\n"))
+    format!(
+        "{}\n{}",
+        facts.render(),
+        response.objects.iter().map(publish::format_published_object).collect::<Vec<_>>().join("\n")
+    )
 }

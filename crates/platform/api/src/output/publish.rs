@@ -9,12 +9,12 @@ use cresset_hub::publish::queued;
 use cresset_hub::publish::response::{
     DeliveryMethod, HoldResponse, HubRelease, LeafPosition, LeafState, PublishResponse, PublishedObject,
 };
-use cresset_hub::text::{clean, span, time};
+use cresset_hub::text::{escape_untrusted, format_time_span, format_utc_time};
 use cresset_interop::ListLayout;
 use serde::Serialize;
 
-use super::table::{Table, ranges};
-use super::{affected, bytes, counted, quality};
+use super::table::{Table, format_position_ranges};
+use super::{affected, format_byte_size, pluralise_count, quality};
 use crate::command_error::CommandError;
 use crate::exit_code::ExitCode;
 
@@ -36,11 +36,11 @@ pub struct FileOutcome {
 }
 
 impl FileOutcome {
-    pub fn read(path: &Path, format: &'static str, objects: Vec<String>, layout: Option<ListLayout>) -> Self {
+    pub fn from_success(path: &Path, format: &'static str, objects: Vec<String>, layout: Option<ListLayout>) -> Self {
         Self { path: path.display().to_string(), format: Some(format), objects, layout, ..Self::default() }
     }
 
-    pub fn failed(error: &CommandError) -> Self {
+    pub fn from_error(error: &CommandError) -> Self {
         let CommandError::Input { path, cause, hint } = error else {
             return Self { error: Some(error.to_string()), ..Self::default() };
         };
@@ -49,35 +49,35 @@ impl FileOutcome {
 }
 
 /// Renders a publish response.
-pub fn text(answer: &PublishResponse) -> String {
-    with_files(answer, &[])
+pub fn format_publish_response(answer: &PublishResponse) -> String {
+    format_response_with_files(answer, &[])
 }
 
 /// Renders a publish response, followed by a line per file with failed files last.
-pub fn with_files(answer: &PublishResponse, files: &[FileOutcome]) -> String {
-    let mut out = answer.objects.iter().map(object).collect::<Vec<_>>().join("\n");
+pub fn format_response_with_files(answer: &PublishResponse, files: &[FileOutcome]) -> String {
+    let mut out = answer.objects.iter().map(format_published_object).collect::<Vec<_>>().join("\n");
     out.push_str(if files.is_empty() || out.is_empty() { "" } else { "\n" });
 
     for file in files.iter().filter(|file| file.error.is_none()) {
-        let path = clean(&file.path);
+        let path = escape_untrusted(&file.path);
         let format = file.format.unwrap_or_default();
         out.push_str(&format!("{path}: read as {format}, {}\n", file.objects.join(", ")));
-        out.extend(file.layout.iter().map(layout));
+        out.extend(file.layout.iter().map(format_layout));
     }
     for (file, error) in files.iter().filter_map(|file| Some((file, file.error.as_ref()?))) {
-        out.push_str(&format!("{}: NOT PUBLISHED: {}\n", clean(&file.path), clean(error)));
-        out.extend(file.hint.iter().map(|hint| format!("  hint: {}\n", clean(hint))));
+        out.push_str(&format!("{}: NOT PUBLISHED: {}\n", escape_untrusted(&file.path), escape_untrusted(error)));
+        out.extend(file.hint.iter().map(|hint| format!("  hint: {}\n", escape_untrusted(hint))));
     }
 
-    out.push_str(&totals(&answer.objects, if files.is_empty() { "events" } else { "objects" }));
-    out.push_str(&affected::unconfirmed(&answer.objects));
-    out + &answer.hold.as_ref().map(on_hold).unwrap_or_default()
+    out.push_str(&format_totals(&answer.objects, if files.is_empty() { "events" } else { "objects" }));
+    out.push_str(&affected::format_confirmation_notice(&answer.objects));
+    out + &answer.hold.as_ref().map(format_hold_notice).unwrap_or_default()
 }
 
-fn layout(layout: &ListLayout) -> String {
+fn format_layout(layout: &ListLayout) -> String {
     let section = |title: &str, rows: Vec<(String, String)>| {
         let mut table = Table::new(4);
-        rows.iter().for_each(|(name, fate)| table.row([name, fate]));
+        rows.iter().for_each(|(name, fate)| table.add_row([name, fate]));
         if rows.is_empty() { String::new() } else { format!("  {title}\n{}", table.render()) }
     };
     let undated = match layout.undated {
@@ -90,7 +90,7 @@ fn layout(layout: &ListLayout) -> String {
 }
 
 /// The summary line, if there are several objects.
-fn totals(objects: &[PublishedObject], noun: &str) -> String {
+fn format_totals(objects: &[PublishedObject], noun: &str) -> String {
     if objects.len() < 2 {
         return String::new();
     }
@@ -102,15 +102,20 @@ fn totals(objects: &[PublishedObject], noun: &str) -> String {
 }
 
 /// Renders the result for one object.
-pub fn object(object: &PublishedObject) -> String {
+pub fn format_published_object(object: &PublishedObject) -> String {
     if let Some(feed) = object.feed.as_ref().filter(|feed| feed.unchanged) {
-        let title = format!("{}  version {}  unchanged", clean(&object.uuid), object.version);
-        return format!("{title}\n  Feed {}: the hub has this edition already.\n", clean(&feed.name));
+        let title = format!("{}  version {}  unchanged", escape_untrusted(&object.uuid), object.version);
+        return format!("{title}\n  Feed {}: the hub has this edition already.\n", escape_untrusted(&feed.name));
     }
 
-    let title = format!("{}  version {}  {}", clean(&object.uuid), object.version, counted(object.units, "unit"));
+    let title = format!(
+        "{}  version {}  {}",
+        escape_untrusted(&object.uuid),
+        object.version,
+        pluralise_count(object.units, "unit")
+    );
     if let Some(reason) = &object.refused {
-        return format!("{title}  NOT PUBLISHED\n  {}\n", clean(&reason.replace('\n', "; ")));
+        return format!("{title}  NOT PUBLISHED\n  {}\n", escape_untrusted(&reason.replace('\n', "; ")));
     }
 
     let outcome = match (&object.release, object.views.is_empty()) {
@@ -120,30 +125,30 @@ pub fn object(object: &PublishedObject) -> String {
         (None, _) if object.not_released.is_some() => "not released",
         (None, _) => "not released: this is the plan",
     };
-    let mut out = format!("{title}  {outcome}\n{}", consequences(object));
-    out.push_str(&affected::list(&object.affected));
+    let mut out = format!("{title}  {outcome}\n{}", format_consequences(object));
+    out.push_str(&affected::format_affected_objects(&object.affected));
 
     let mut warnings = Table::new(2);
     for warning in &object.warnings {
-        warnings.row(["warning", warning]);
+        warnings.add_row(["warning", warning]);
     }
     out.push_str(&warnings.render());
 
     // Hubs that get the same result share one section.
-    for (_, hubs) in alike(object.hubs.iter().map(|hub| (grouping_key(hub), hub))) {
+    for (_, hubs) in group_in_order(object.hubs.iter().map(|hub| (grouping_key(hub), hub))) {
         let Some(first) = hubs.first() else { continue };
         out.push('\n');
-        out.push_str(&heading(&hubs, first.released.len(), object.units, first.carrier));
-        out.push_str(&fates(first));
+        out.push_str(&format_recipient_heading(&hubs, first.released.len(), object.units, first.carrier));
+        out.push_str(&format_unit_outcomes(first));
     }
 
     out.push_str(&format_withholding_rules(object));
-    out.push_str(&questions(object));
+    out.push_str(&format_pending_reviews(object));
 
-    out.push_str(&quality::text(&object.quality));
+    out.push_str(&quality::format_findings(&object.quality));
     if object.release.is_some() {
         out.push('\n');
-        out.push_str(&leaves(object));
+        out.push_str(&format_leaf_table(object));
     }
     out
 }
@@ -155,16 +160,17 @@ fn format_withholding_rules(object: &PublishedObject) -> String {
 
     let mut table = Table::new(4);
     for (rule, explanation) in rules {
-        table.row([rule, explanation]);
+        table.add_row([rule, explanation]);
     }
-    table.section("Rules that held units back")
+    table.render_section("Rules that held units back")
 }
 
 /// Formats the notes under an object's title: queued deliveries, why nothing is released, what the operator
 /// overrode, and who has an earlier version. The lines are not wrapped, so that commands can be copied.
-fn consequences(object: &PublishedObject) -> String {
+fn format_consequences(object: &PublishedObject) -> String {
     let verb = if object.release.is_some() { "is" } else { "would be" };
-    let mut lines = Vec::from_iter(queued::describe(&object.queued).iter().map(|text| format!("It {verb} {text}.")));
+    let mut lines =
+        Vec::from_iter(queued::describe_recipients(&object.queued).iter().map(|text| format!("It {verb} {text}.")));
     if let Some(feed) = &object.feed {
         lines.push(format!("Feed {}: {} added, {} dropped, {} kept.", feed.name, feed.added, feed.dropped, feed.kept));
     }
@@ -182,7 +188,7 @@ fn consequences(object: &PublishedObject) -> String {
 
     lines.extend(object.overridden.iter().map(|overridden| format!("For the auditor: {overridden}.")));
     if let Some(count) = object.inputs {
-        lines.push(format!("Derived from {}.", counted(count, "object")));
+        lines.push(format!("Derived from {}.", pluralise_count(count, "object")));
     }
 
     if !object.superseded_at.is_empty() {
@@ -190,22 +196,23 @@ fn consequences(object: &PublishedObject) -> String {
         let hubs = object.superseded_at.join(", ");
         lines.push(format!("It restricts earlier versions: {hubs} {stop} serving them on reading this hub's log."));
     }
-    lines.extend(object.earlier.iter().map(|earlier| format!("{}.", earlier.summary(object))));
+    lines.extend(object.earlier.iter().map(|earlier| format!("{}.", earlier.format_summary(object))));
 
-    lines.iter().map(|line| format!("  {}\n", clean(line))).collect()
+    lines.iter().map(|line| format!("  {}\n", escape_untrusted(line))).collect()
 }
 
 /// Renders the units that await review, and the rules that require a second person.
-fn questions(object: &PublishedObject) -> String {
+fn format_pending_reviews(object: &PublishedObject) -> String {
     let mut unclear = Table::new(4);
     let mut rules = Table::new(4);
     for open in &object.unclear {
         let positions: Vec<usize> = open.units.iter().map(|unit| *unit as usize).collect();
-        unclear.row([&ranges(&positions), &open.words]);
+        unclear.add_row([&format_position_ranges(&positions), &open.words]);
     }
-    object.second_person.iter().for_each(|rule| rules.row([&rule.rule, &rule.words]));
-    unclear.section("These units are held until they are reviewed (`cresset review list`)")
-        + &rules.section("A second person has to approve this (`--plan-out PLAN`, `cresset plan approve PLAN FILE`)")
+    object.second_person.iter().for_each(|rule| rules.add_row([&rule.rule, &rule.words]));
+    unclear.render_section("These units are held until they are reviewed (`cresset review list`)")
+        + &rules
+            .render_section("A second person has to approve this (`--plan-out PLAN`, `cresset plan approve PLAN FILE`)")
 }
 
 /// Hubs are printed together if they get the same units in the same way, and the same rules withhold the rest.
@@ -214,7 +221,7 @@ fn grouping_key(hub: &HubRelease) -> (Vec<usize>, Vec<(usize, &str)>, DeliveryMe
     (hub.released.iter().map(|unit| unit.position).collect(), held.collect(), hub.carrier)
 }
 
-fn heading(hubs: &[&HubRelease], released: usize, units: usize, carrier: DeliveryMethod) -> String {
+fn format_recipient_heading(hubs: &[&HubRelease], released: usize, units: usize, carrier: DeliveryMethod) -> String {
     let how = match carrier {
         DeliveryMethod::Audience => "for its audience",
         DeliveryMethod::Direct => "by direct delivery",
@@ -226,24 +233,26 @@ fn heading(hubs: &[&HubRelease], released: usize, units: usize, carrier: Deliver
         _ => Vec::from_iter(hubs.iter().map(|hub| hub.country.as_str())).join(" "),
     };
     let mut table = Table::new(2);
-    table.row([&format!("{released} of {units}"), how, "to", &names]);
+    table.add_row([&format!("{released} of {units}"), how, "to", &names]);
     table.render()
 }
 
-fn fates(hub: &HubRelease) -> String {
+fn format_unit_outcomes(hub: &HubRelease) -> String {
     let mut table = Table::new(4);
-    for ((label, tlp), positions) in alike(hub.released.iter().map(|unit| ((&unit.label, &unit.tlp), unit.position))) {
-        table.row(["goes", &ranges(&positions), label, &short_tlp(tlp), ""]);
+    for ((label, tlp), positions) in
+        group_in_order(hub.released.iter().map(|unit| ((&unit.label, &unit.tlp), unit.position)))
+    {
+        table.add_row(["goes", &format_position_ranges(&positions), label, &normalise_tlp_label(tlp), ""]);
     }
     let held = hub.held.iter().map(|held| ((&held.unit.label, &held.unit.tlp, held.rule.as_str()), held.unit.position));
-    for ((label, tlp, rule), positions) in alike(held) {
-        table.row(["held", &ranges(&positions), label, &short_tlp(tlp), rule]);
+    for ((label, tlp, rule), positions) in group_in_order(held) {
+        table.add_row(["held", &format_position_ranges(&positions), label, &normalise_tlp_label(tlp), rule]);
     }
     table.render()
 }
 
 /// Groups values by key, in order of first appearance.
-pub fn alike<K: PartialEq, V>(pairs: impl Iterator<Item = (K, V)>) -> Vec<(K, Vec<V>)> {
+pub fn group_in_order<K: PartialEq, V>(pairs: impl Iterator<Item = (K, V)>) -> Vec<(K, Vec<V>)> {
     let mut groups: Vec<(K, Vec<V>)> = Vec::new();
     for (key, value) in pairs {
         match groups.iter_mut().find(|(known, _)| *known == key) {
@@ -254,27 +263,33 @@ pub fn alike<K: PartialEq, V>(pairs: impl Iterator<Item = (K, V)>) -> Vec<(K, Ve
     groups
 }
 
-pub fn short_tlp(tlp: &str) -> String {
+pub fn normalise_tlp_label(tlp: &str) -> String {
     let word = tlp.strip_prefix("TLP:").or_else(|| tlp.strip_prefix("tlp:")).unwrap_or(tlp);
     format!("TLP:{}", word.to_uppercase())
 }
 
-fn leaves(object: &PublishedObject) -> String {
-    let mut table = Table::headed(2, &["leaf", "state", "units", "size", "recipients"]);
+fn format_leaf_table(object: &PublishedObject) -> String {
+    let mut table = Table::with_heading(2, &["leaf", "state", "units", "size", "recipients"]);
     for view in &object.views {
         let direct = if view.direct { " (direct)" } else { "" };
         let recipients = format!("{}{direct}", view.recipients.join(" "));
-        let size = bytes(view.bytes);
-        table.row([&leaf(&view.leaf), view.leaf.state.name(), &view.units.to_string(), &size, &recipients]);
+        let size = format_byte_size(view.bytes);
+        table.add_row([
+            &format_leaf_position(&view.leaf),
+            view.leaf.state.name(),
+            &view.units.to_string(),
+            &size,
+            &recipients,
+        ]);
     }
     if let Some(release) = &object.release {
-        table.row([&leaf(release), release.state.name(), "", "", "decision record"]);
+        table.add_row([&format_leaf_position(release), release.state.name(), "", "", "decision record"]);
     }
     table.render()
 }
 
 /// Formats a position in a log, as in `hub.at.example/prov/1 #42`.
-pub fn leaf(position: &LeafPosition) -> String {
+pub fn format_leaf_position(position: &LeafPosition) -> String {
     match position.index {
         Some(index) => format!("{} #{index}", position.origin),
         None => format!("{} (not yet in the log)", position.origin),
@@ -291,11 +306,11 @@ pub fn exit_code(answer: &PublishResponse) -> ExitCode {
     if !is_unchanged && answer.objects.iter().all(|object| object.hubs.iter().all(|hub| hub.released.is_empty())) {
         return ExitCode::NothingReleased;
     }
-    progress(answer)
+    progress_exit_code(answer)
 }
 
 /// The exit code that says whether any part of a publish is still delayed or unsigned.
-pub fn progress(answer: &PublishResponse) -> ExitCode {
+pub fn progress_exit_code(answer: &PublishResponse) -> ExitCode {
     if answer.hold.is_some() {
         return ExitCode::Pending;
     }
@@ -305,11 +320,11 @@ pub fn progress(answer: &PublishResponse) -> ExitCode {
 }
 
 /// The notice for a publish that is on hold.
-pub fn on_hold(hold: &HoldResponse) -> String {
-    let window = span(hold.due.saturating_sub(hold.since));
+pub fn format_hold_notice(hold: &HoldResponse) -> String {
+    let window = format_time_span(hold.due.saturating_sub(hold.since));
     format!(
         "\nON HOLD: this goes out in {window}, at {}, unless something changes.\n`cresset publish undo {}` cancels it until then.\n",
-        time(hold.due),
+        format_utc_time(hold.due),
         hold.id
     )
 }
@@ -394,7 +409,7 @@ mod tests {
 
     #[test]
     fn each_hub_reads_what_goes_and_which_rule_held_the_rest() {
-        let text = text(&answer());
+        let text = format_publish_response(&answer());
         assert!(text.lines().all(|line| line.chars().count() <= crate::output::COLUMNS), "{text}");
         for part in [
             "8 units  released",
@@ -420,7 +435,7 @@ mod tests {
             object.views.clear();
             object.release = None;
         }
-        let text = text(&planned);
+        let text = format_publish_response(&planned);
         assert!(text.contains("not released: this is the plan") && !text.contains("LEAF"), "{text}");
     }
 
@@ -428,13 +443,13 @@ mod tests {
     fn what_was_refused_says_why() {
         let mut refused = answer();
         refused.objects[0].refused = Some("it belongs to `lu.hub.example`\nhint: add a note".into());
-        let text = text(&refused);
+        let text = format_publish_response(&refused);
         assert!(text.contains("NOT PUBLISHED") && text.contains("`lu.hub.example`; hint: add a note"), "{text}");
     }
 
     #[test]
     fn many_positions_are_shortened() {
-        assert_eq!(ranges(&[0, 1, 2, 5]), "#0-2,#5");
-        assert_eq!(ranges(&[0, 2, 4, 6, 8, 10, 11]), "#0,#2,..,#10-11 (7 units)");
+        assert_eq!(format_position_ranges(&[0, 1, 2, 5]), "#0-2,#5");
+        assert_eq!(format_position_ranges(&[0, 2, 4, 6, 8, 10, 11]), "#0,#2,..,#10-11 (7 units)");
     }
 }

@@ -2,32 +2,37 @@
 
 use cresset_hub::review::quality::report::QualityFindings;
 
-use super::table::{Table, ranges};
+use super::table::{Table, format_position_ranges};
 
 /// Maximum number of benign values to print; `--json` has more.
 const GUARDED_SHOWN_MAX: usize = 50;
 
-pub(super) fn text(quality: &QualityFindings) -> String {
+pub(super) fn format_findings(quality: &QualityFindings) -> String {
     let mut on_lists = Table::new(4);
     let mut benign = Table::new(4);
     let mut lacks = Table::new(4);
 
     for listed in &quality.listed {
-        on_lists.row([&format!("#{}", listed.position), &listed.label, &format!("{}: {}", listed.list, listed.entry)]);
+        on_lists.add_row([
+            &format!("#{}", listed.position),
+            &listed.label,
+            &format!("{}: {}", listed.list, listed.entry),
+        ]);
     }
     for guarded in quality.guarded.iter().take(GUARDED_SHOWN_MAX) {
-        benign.row([&format!("#{}", guarded.position), &guarded.value, &guarded.reason]);
+        benign.add_row([&format!("#{}", guarded.position), &guarded.value, &guarded.reason]);
     }
     for lack in &quality.lacks {
-        let units = if lack.units.is_empty() { String::new() } else { format!(" ({})", ranges(&lack.units)) };
-        lacks.row([&lack.what, &format!("{}{units}", lack.advice)]);
+        let units =
+            if lack.units.is_empty() { String::new() } else { format!(" ({})", format_position_ranges(&lack.units)) };
+        lacks.add_row([&lack.what, &format!("{}{units}", lack.advice)]);
     }
 
     let more = if quality.guarded.len() > GUARDED_SHOWN_MAX { "    and more, which `--json` shows\n" } else { "" };
-    on_lists.section("Likely false positives: these values are on warning lists")
-        + &benign.section("Benign values: shared as context, but left out of block lists and detection streams")
+    on_lists.render_section("Likely false positives: these values are on warning lists")
+        + &benign.render_section("Benign values: shared as context, but left out of block lists and detection streams")
         + more
-        + &lacks.section("Missing context ([publish.quality])")
+        + &lacks.render_section("Missing context ([publish.quality])")
 }
 
 #[cfg(test)]
@@ -45,10 +50,11 @@ mod tests {
         };
         let lack = QualityGap { what: "a title".into(), advice: "set `info`".into(), units: vec![1, 2] };
         let guarded = GuardedValue { position: 4, value: "co.uk".into(), reason: "a public suffix".into() };
-        let text = text(&QualityFindings { listed: vec![listed], guarded: vec![guarded], lacks: vec![lack] });
+        let text =
+            format_findings(&QualityFindings { listed: vec![listed], guarded: vec![guarded], lacks: vec![lack] });
         assert!(text.contains("#4  co.uk  a public suffix"), "{text}");
         assert!(text.contains("#3  attribute ip-dst  Public resolvers: 8.8.8.8/32"), "{text}");
         assert!(text.contains("a title  set `info` (#1-2)"), "{text}");
-        assert!(super::text(&QualityFindings::default()).is_empty());
+        assert!(super::format_findings(&QualityFindings::default()).is_empty());
     }
 }

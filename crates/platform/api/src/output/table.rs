@@ -1,6 +1,6 @@
 //! Text tables and word wrapping.
 
-use cresset_hub::text::clean;
+use cresset_hub::text::escape_untrusted;
 
 use super::COLUMNS;
 
@@ -17,17 +17,17 @@ impl Table {
     }
 
     /// A table with a heading in capitals.
-    pub fn headed(indent: usize, heading: &[&str]) -> Self {
+    pub fn with_heading(indent: usize, heading: &[&str]) -> Self {
         Self { indent, rows: vec![heading.iter().map(|cell| cell.to_uppercase()).collect()] }
     }
 
     /// Adds a row. Cells may contain untrusted text, so control characters are escaped.
-    pub fn row<const N: usize>(&mut self, cells: [&str; N]) {
-        self.rows.push(cells.iter().map(|cell| clean(cell)).collect());
+    pub fn add_row<const N: usize>(&mut self, cells: [&str; N]) {
+        self.rows.push(cells.iter().map(|cell| escape_untrusted(cell)).collect());
     }
 
     /// The lines under a title, after an empty line; nothing if there is no row.
-    pub fn section(&self, title: &str) -> String {
+    pub fn render_section(&self, title: &str) -> String {
         if self.rows.is_empty() { String::new() } else { format!("\n  {title}\n{}", self.render()) }
     }
 
@@ -90,7 +90,7 @@ pub fn wrap(text: &str, width: usize) -> Vec<String> {
 const RANGES_MAX: usize = 5;
 
 /// Formats positions as ranges, such as `0-3,7`. A long list is shortened in the middle.
-pub fn ranges(positions: &[usize]) -> String {
+pub fn format_position_ranges(positions: &[usize]) -> String {
     let mut spans: Vec<(usize, usize)> = Vec::new();
     for position in positions {
         match spans.last_mut() {
@@ -121,9 +121,9 @@ mod tests {
 
     #[test]
     fn columns_line_up_and_the_last_one_wraps() {
-        let mut table = Table::headed(2, &["hub", "note"]);
-        table.row(["AT", &"word ".repeat(30)]);
-        table.row(["LUX", "s\u{1b}hort"]);
+        let mut table = Table::with_heading(2, &["hub", "note"]);
+        table.add_row(["AT", &"word ".repeat(30)]);
+        table.add_row(["LUX", "s\u{1b}hort"]);
         let text = table.render();
         assert!(text.starts_with("  HUB  NOTE\n  AT   word word"), "{text}");
         assert!(text.lines().all(|line| line.chars().count() <= COLUMNS), "{text}");

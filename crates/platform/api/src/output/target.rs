@@ -1,23 +1,24 @@
 //! The health of a connector as text.
 
 use cresset_gateway::{ConnectorDirection, TargetStatus};
-use cresset_hub::text::time;
+use cresset_hub::text::format_utc_time;
 use cresset_protocol::diagnostic::Problem;
 
 /// Summarises a connector's health in one line.
-pub fn target(target: &TargetStatus) -> String {
+pub fn format_connector_health(target: &TargetStatus) -> String {
     let state = match (&target.error, target.failing_since) {
-        (Some(_), Some(since)) => format!("FAILING since {}, ", time(since)),
+        (Some(_), Some(since)) => format!("FAILING since {}, ", format_utc_time(since)),
         (Some(_), None) => "FAILING, ".to_owned(),
         (None, _) => String::new(),
     };
     let never = if target.direction == ConnectorDirection::Push { "nothing delivered yet" } else { "no success yet" };
-    let last = target.last_success.map_or_else(|| never.to_owned(), |at| format!("last success {}", time(at)));
+    let last =
+        target.last_success.map_or_else(|| never.to_owned(), |at| format!("last success {}", format_utc_time(at)));
     format!("{state}{} waiting, {last}", target.backlog)
 }
 
 /// Renders the status of each connector, or names the configuration `section` to add if there is none.
-pub fn list<T>(connectors: &[T], text: impl Fn(&T) -> String, what: &str, section: &str) -> String {
+pub fn format_connector_list<T>(connectors: &[T], text: impl Fn(&T) -> String, what: &str, section: &str) -> String {
     if connectors.is_empty() {
         return format!("No {what} is configured. Add a [[{section}]] section to the configuration.\n");
     }

@@ -149,8 +149,8 @@ impl KeyScope {
 
 impl Account {
     /// The account that a sync connector reads as: a system of the hub's own organisation, without credentials.
-    pub fn of_connector(name: &str, organisation: Organisation) -> Self {
-        let id = AccountId::of_connector(name);
+    pub fn for_connector(name: &str, organisation: Organisation) -> Self {
+        let id = AccountId::from_connector_name(name);
         Self { need_to_know: true, ..Self::new(id, name, organisation, ClientKind::Organisation, UnixSeconds(0)) }
     }
 
@@ -200,7 +200,7 @@ impl Account {
     }
 
     /// Whether this account's permissions are a subset of `other`'s, so that the owner of `other` may safely hold its key.
-    pub(super) fn is_within(&self, other: &Self) -> bool {
+    pub(super) fn has_no_more_rights_than(&self, other: &Self) -> bool {
         // Destructure exhaustively, so that a new permission cannot be forgotten here.
         let Self {
             id: _,
@@ -245,7 +245,7 @@ impl Account {
     }
 
     /// A request to withdraw an object in this account's name.
-    pub fn withdrawal(&self, uuid: ObjectUuid, class: Class, reason: &str) -> LocalWithdrawalRequest {
+    pub fn build_withdrawal_request(&self, uuid: ObjectUuid, class: Class, reason: &str) -> LocalWithdrawalRequest {
         LocalWithdrawalRequest { uuid, class, reason: reason.to_owned(), by: format!("account {}", self.id) }
     }
 
@@ -260,9 +260,9 @@ impl Account {
         self.kind.is_own() && self.alerts.unwrap_or(self.kind == ClientKind::Person)
     }
 
-    /// Whether it was made by [`Account::of_connector`], so that nobody can sign in as it.
+    /// Whether it was made by [`Account::for_connector`], so that nobody can sign in as it.
     pub fn is_connector(&self) -> bool {
-        self.id == AccountId::of_connector(&self.name)
+        self.id == AccountId::from_connector_name(&self.name)
     }
 
     /// Whether the account belongs to an organisation that the hub serves.

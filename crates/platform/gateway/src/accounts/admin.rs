@@ -40,7 +40,7 @@ impl AccountAdmin {
     }
 
     /// Adds or changes an account for the operator with this Unix user id.
-    pub fn apply(&self, uid: u32, request: AccountRequest) -> Result<AccountList> {
+    pub fn apply_request(&self, uid: u32, request: AccountRequest) -> Result<AccountList> {
         let accounts = &self.accounts;
         let now = self.hub.now();
         check_requested_rights(&request)?;
@@ -64,16 +64,16 @@ impl AccountAdmin {
                 days,
             } => {
                 let officer = kind == AccountKind::Officer;
-                let expires = end_within(now, days, key_days_max(officer))?;
-                let (key, entry) = key_until(now, expires, scope(read_only))?;
-                let organisation = organisation_of(organisation, kind, &accounts.snapshot())?;
+                let expires = compute_expiry(now, days, key_days_max(officer))?;
+                let (key, entry) = generate_key(now, expires, to_key_scope(read_only))?;
+                let organisation = resolve_organisation(organisation, kind, &accounts.snapshot())?;
 
                 let account = Account {
                     cleared,
                     need_to_know,
-                    groups: self.group_ids(&groups)?,
+                    groups: self.resolve_group_ids(&groups)?,
                     keys: vec![entry],
-                    certificate: certificate.as_deref().map(certificate_key).transpose()?,
+                    certificate: certificate.as_deref().map(hash_certificate_key).transpose()?,
                     publishes,
                     contributes,
                     administers,
@@ -81,15 +81,15 @@ impl AccountAdmin {
                     subject,
                     assistant,
                     officer,
-                    ..Account::new(AccountId::generate()?, &name, organisation, client_kind(kind), now)
+                    ..Account::new(AccountId::generate()?, &name, organisation, to_client_kind(kind), now)
                 };
                 ("added", accounts.add(account)?, Some(key))
             }
             AccountRequest::Key { account, days, at_once, read_only } => {
-                let id = account_id(&account)?;
+                let id = parse_account_id(&account)?;
                 let officer = accounts.snapshot().get(&id).is_some_and(|account| account.officer);
-                let expires = end_within(now, days, key_days_max(officer))?;
-                let (key, entry) = key_until(now, expires, scope(read_only))?;
+                let expires = compute_expiry(now, days, key_days_max(officer))?;
+                let (key, entry) = generate_key(now, expires, to_key_scope(read_only))?;
 
                 let changed = accounts.change(&id, |account| replace_keys(account, entry, now, at_once))?;
                 ("given a new key", changed, Some(key))
@@ -101,32 +101,32 @@ impl AccountAdmin {
                 ("stripped of the alert role", self.set_alert_role(&account, false)?, None)
             }
             AccountRequest::Email { account, email } => {
-                let email = email.as_deref().map(email_address).transpose()?;
+                let email = email.as_deref().map(parse_email_address).transpose()?;
                 let change = |account: &mut Account| account.email = email;
-                ("given another e-mail address", accounts.change(&account_id(&account)?, change)?, None)
+                ("given another e-mail address", accounts.change(&parse_account_id(&account)?, change)?, None)
             }
             AccountRequest::Disable { account } => {
                 let change = |account: &mut Account| account.disabled = account.disabled.or(Some(now));
-                ("disabled", accounts.change(&account_id(&account)?, change)?, None)
+                ("disabled", accounts.change(&parse_account_id(&account)?, change)?, None)
             }
             AccountRequest::Enable { account } => {
-                ("enabled", accounts.change(&account_id(&account)?, |account| account.disabled = None)?, None)
+                ("enabled", accounts.change(&parse_account_id(&account)?, |account| account.disabled = None)?, None)
             }
-            AccountRequest::Remove { account } => ("removed", accounts.remove(&account_id(&account)?)?, None),
+            AccountRequest::Remove { account } => ("removed", accounts.remove(&parse_account_id(&account)?)?, None),
         };
 
         tracing::info!(account = %account.id, uid, "an account was {action}");
-        let accounts = vec![summary(&account, &self.hub.membership())];
+        let accounts = vec![summarise_account(&account, &self.hub.membership())];
         Ok(AccountList { accounts, key: key.map(|key| key.reveal().to_owned()), total: None })
     }
 
     fn set_alert_role(&self, account: &str, is_granted: bool) -> Result<Account> {
-        let id = account_id(account)?;
+        let id = parse_account_id(account)?;
         check_alert_role(self.accounts.snapshot().get(&id).ok_or(AccountError::NotFound)?.kind)?;
         self.accounts.change(&id, |account| account.alerts = Some(is_granted))
     }
 
-    pub(super) fn group_ids(&self, names: &[String]) -> Result<BTreeSet<GroupId>> {
+    pub(super) fn resolve_group_ids(&self, names: &[String]) -> Result<BTreeSet<GroupId>> {
         let snapshot = self.hub.membership();
         let find = |name: &String| {
             let group = snapshot.groups.values().find(|group| group.name == *name || group.id.to_string() == *name);
@@ -184,7 +184,7 @@ fn check_requested_rights(request: &AccountRequest) -> Result<()> {
     }
 
     if alerts {
-        check_alert_role(client_kind(kind))?;
+        check_alert_role(to_client_kind(kind))?;
     }
     Ok(())
 }
@@ -194,7 +194,7 @@ fn check_alert_role(kind: ClientKind) -> Result<()> {
     if kind.is_own() { Ok(()) } else { Err(AccountError::invalid(message)) }
 }
 
-pub(super) const fn scope(read_only: bool) -> KeyScope {
+pub(super) const fn to_key_scope(read_only: bool) -> KeyScope {
     if read_only { KeyScope::Read } else { KeyScope::Full }
 }
 
@@ -207,24 +207,24 @@ pub(super) fn replace_keys(account: &mut Account, key: AccountKey, now: UnixSeco
 }
 
 pub(super) fn new_key(now: UnixSeconds, days: u64, scope: KeyScope) -> Result<(ApiKey, AccountKey)> {
-    key_until(now, key_end(now, days)?, scope)
+    generate_key(now, compute_key_expiry(now, days)?, scope)
 }
 
-fn key_until(now: UnixSeconds, expires: UnixSeconds, scope: KeyScope) -> Result<(ApiKey, AccountKey)> {
+fn generate_key(now: UnixSeconds, expires: UnixSeconds, scope: KeyScope) -> Result<(ApiKey, AccountKey)> {
     let key = ApiKey::generate()?;
     let entry = AccountKey { digest: key.digest(), created: now, expires, scope };
     Ok((key, entry))
 }
 
-pub(super) fn key_end(now: UnixSeconds, days: u64) -> Result<UnixSeconds> {
-    end_within(now, days, KEY_DAYS_MAX)
+pub(super) fn compute_key_expiry(now: UnixSeconds, days: u64) -> Result<UnixSeconds> {
+    compute_expiry(now, days, KEY_DAYS_MAX)
 }
 
 const fn key_days_max(is_officer: bool) -> u64 {
     if is_officer { OFFICER_KEY_DAYS_MAX } else { KEY_DAYS_MAX }
 }
 
-fn end_within(now: UnixSeconds, days: u64, days_max: u64) -> Result<UnixSeconds> {
+fn compute_expiry(now: UnixSeconds, days: u64, days_max: u64) -> Result<UnixSeconds> {
     if !(1..=days_max).contains(&days) {
         return Err(AccountError::invalid(format!("a key's lifetime must be 1 to {days_max} days")));
     }
@@ -232,19 +232,19 @@ fn end_within(now: UnixSeconds, days: u64, days_max: u64) -> Result<UnixSeconds>
 }
 
 /// Returns the address in canonical form. Accepts a display name, as in `Grid SOC <soc@grid.example>`.
-pub(super) fn email_address(text: &str) -> Result<String> {
+pub(super) fn parse_email_address(text: &str) -> Result<String> {
     let named = text.trim().strip_suffix('>').and_then(|rest| rest.split_once('<'));
     let mailbox = Mailbox::read(named.map_or(text, |(_, address)| address).trim());
     let invalid = || AccountError::invalid(format!("`{}` is not one e-mail address", text.escape_debug()));
     mailbox.map(|mailbox| mailbox.to_string()).ok_or_else(invalid)
 }
 
-pub(super) fn organisation_uuid(text: &str) -> Result<ObjectUuid> {
+pub(super) fn parse_organisation_uuid(text: &str) -> Result<ObjectUuid> {
     ObjectUuid::parse_hyphenated(text)
         .map_err(|_| AccountError::invalid(format!("`{}` is not a UUID", text.escape_debug())))
 }
 
-pub(super) fn sector(name: &str) -> Result<Sector> {
+pub(super) fn parse_sector(name: &str) -> Result<Sector> {
     Sector::from_name(name).ok_or_else(|| {
         let name = name.escape_debug();
         let known = Sector::NAMES.join(", ");
@@ -252,34 +252,34 @@ pub(super) fn sector(name: &str) -> Result<Sector> {
     })
 }
 
-pub(super) fn account_id(text: &str) -> Result<AccountId> {
+pub(super) fn parse_account_id(text: &str) -> Result<AccountId> {
     AccountId::parse(text).ok_or(AccountError::NotFound)
 }
 
-fn organisation_of(request: AccountOrganisation, kind: AccountKind, known: &AccountIndex) -> Result<Organisation> {
+fn resolve_organisation(request: AccountOrganisation, kind: AccountKind, known: &AccountIndex) -> Result<Organisation> {
     let is_served = |kind: AccountKind| kind == AccountKind::Constituent;
     let is_colleague = |account: &&Arc<Account>| {
         account.organisation.name == request.name && is_served(account_kind(account)) == is_served(kind)
     };
     let uuid = match &request.uuid {
-        Some(text) => organisation_uuid(text)?,
+        Some(text) => parse_organisation_uuid(text)?,
         // Colleagues share their drafts, so the same name means the same organisation.
         None => match known.all().find(is_colleague) {
             Some(colleague) => colleague.organisation.uuid,
             None => ObjectUuid(uuid::Uuid::new_v4().into_bytes()),
         },
     };
-    let sector = request.sector.as_deref().map(sector).transpose()?;
+    let sector = request.sector.as_deref().map(parse_sector).transpose()?;
     Ok(Organisation { uuid, name: request.name, sector, public_body: request.public_body })
 }
 
-fn certificate_key(pem: &str) -> Result<SpkiDigest> {
+fn hash_certificate_key(pem: &str) -> Result<SpkiDigest> {
     let unusable = || AccountError::invalid("the client certificate is not a certificate in PEM");
     let certificate = CertificateDer::from_pem_slice(pem.as_bytes()).map_err(|_| unusable())?;
     spki_digest(&certificate).map_err(|_| unusable())
 }
 
-fn client_kind(kind: AccountKind) -> ClientKind {
+fn to_client_kind(kind: AccountKind) -> ClientKind {
     match kind {
         AccountKind::Organisation => ClientKind::Organisation,
         AccountKind::Person => ClientKind::Person,
@@ -299,7 +299,7 @@ pub(super) fn account_kind(account: &Account) -> AccountKind {
 }
 
 /// Describes an account for API responses, without its credentials.
-pub(super) fn summary(account: &Account, snapshot: &MembershipSnapshot) -> AccountSummary {
+pub(super) fn summarise_account(account: &Account, snapshot: &MembershipSnapshot) -> AccountSummary {
     // A group that the hub has left has no name here, so it is shown by id.
     let group_name = |id: &GroupId| match snapshot.groups.get(id) {
         Some(group) => group.name.clone(),

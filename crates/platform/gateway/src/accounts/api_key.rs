@@ -60,7 +60,7 @@ impl Hash for KeyDigest {
 
 impl KeyDigest {
     /// Digest of a presented key; `None` if the key is malformed.
-    pub(crate) fn of(text: &str) -> Option<Self> {
+    pub(crate) fn from_presented_key(text: &str) -> Option<Self> {
         let is_key = text.len() == KEY_CHARS && text.bytes().all(|byte| byte.is_ascii_alphanumeric());
         is_key.then(|| Self::digest(text))
     }
@@ -79,7 +79,7 @@ mod tests {
         let one = ApiKey::generate().unwrap();
         let other = ApiKey::generate().unwrap();
         assert_eq!(one.reveal().len(), 40);
-        assert_eq!(KeyDigest::of(one.reveal()), Some(one.digest()));
+        assert_eq!(KeyDigest::from_presented_key(one.reveal()), Some(one.digest()));
         assert_ne!(one.digest(), other.digest());
     }
 
@@ -88,7 +88,7 @@ mod tests {
         let short = "a".repeat(39);
         let spaced = format!("{short} ");
         for text in ["", short.as_str(), spaced.as_str(), &"ü".repeat(20), &"a".repeat(41)] {
-            assert_eq!(KeyDigest::of(text), None, "{text}");
+            assert_eq!(KeyDigest::from_presented_key(text), None, "{text}");
         }
     }
 }

@@ -30,7 +30,7 @@ pub struct AssetLists {
 
 impl AssetLists {
     /// Lists the assets in canonical form and order.
-    pub fn of(assets: Option<&Assets>) -> Self {
+    pub fn from_assets(assets: Option<&Assets>) -> Self {
         let of_kind = |kind: AssetKind| -> Vec<String> {
             let entries = assets.into_iter().flat_map(Assets::entries);
             entries.filter(|asset| asset.kind() == kind).map(Asset::to_string).collect()
@@ -52,7 +52,7 @@ impl AssetLists {
         lists.into_iter().flat_map(|(kind, list)| (1..).zip(list).map(move |(at, text)| (kind, at, text.as_str())))
     }
 
-    pub(super) fn read(&self) -> Result<BTreeSet<Asset>, AccountError> {
+    pub(super) fn parse(&self) -> Result<BTreeSet<Asset>, AccountError> {
         let read = |(kind, at, text): (AssetKind, usize, &str)| {
             Asset::read(kind, text).map_err(|error| AccountError::invalid(format!("{} {at}: {error}", kind.name())))
         };

@@ -54,18 +54,18 @@ pub struct OrganisationAssets {
 impl AccountAdmin {
     /// The assets of the organisation of the account with this hexadecimal id.
     pub fn assets(&self, account: &str) -> Result<OrganisationAssets, AccountError> {
-        described(&self.accounts.snapshot(), account)
+        describe_assets(&self.accounts.snapshot(), account)
     }
 
     /// Changes an organisation's assets on behalf of the operator with this Unix user id. This call blocks.
     pub fn change_assets(&self, uid: u32, request: &AssetRequest) -> Result<OrganisationAssets, AccountError> {
-        let given = request.assets.read()?;
-        let answer = self.accounts.write(|edit| {
-            let account = constituent(edit.index(), &request.account)?;
+        let given = request.assets.parse()?;
+        let answer = self.accounts.run_transaction(|edit| {
+            let account = find_constituent(edit.index(), &request.account)?;
             let organisation = account.organisation.uuid;
-            let assets = changed(account.assets.as_deref(), request.order, given)?;
+            let assets = apply_asset_change(account.assets.as_deref(), request.order, given)?;
             edit.set_assets(organisation, assets)?;
-            described(edit.index(), &request.account)
+            describe_assets(edit.index(), &request.account)
         })?;
         tracing::info!(account = request.account, uid, "the assets of an account's organisation were changed");
         Ok(answer)
@@ -73,7 +73,11 @@ impl AccountAdmin {
 }
 
 /// Applies a change. An organisation without assets sees all victim data, so only [`AssetChange::Clear`] may empty the set.
-fn changed(old: Option<&Assets>, change: AssetChange, given: BTreeSet<Asset>) -> Result<Assets, AccountError> {
+fn apply_asset_change(
+    old: Option<&Assets>,
+    change: AssetChange,
+    given: BTreeSet<Asset>,
+) -> Result<Assets, AccountError> {
     let existing = old.map(Assets::entries).unwrap_or_default().iter().cloned();
 
     let assets: Assets = match change {
@@ -101,20 +105,20 @@ fn changed(old: Option<&Assets>, change: AssetChange, given: BTreeSet<Asset>) ->
     Ok(assets)
 }
 
-fn constituent<'i>(index: &'i AccountIndex, name_or_id: &str) -> Result<&'i Account, AccountError> {
-    let account = index.named(name_or_id)?;
+fn find_constituent<'i>(index: &'i AccountIndex, name_or_id: &str) -> Result<&'i Account, AccountError> {
+    let account = index.find_by_name_or_id(name_or_id)?;
     if !account.is_constituent() {
         return Err(AccountError::invalid("only constituents have assets: give the id of a constituent's account"));
     }
     Ok(account)
 }
 
-fn described(index: &AccountIndex, id: &str) -> Result<OrganisationAssets, AccountError> {
-    let account = constituent(index, id)?;
+fn describe_assets(index: &AccountIndex, id: &str) -> Result<OrganisationAssets, AccountError> {
+    let account = find_constituent(index, id)?;
     Ok(OrganisationAssets {
         organisation: account.organisation.name.clone(),
-        accounts: index.of_organisation(account.organisation.uuid).filter(|other| other.is_constituent()).count(),
+        accounts: index.organisation_accounts(account.organisation.uuid).filter(|other| other.is_constituent()).count(),
         need_to_know: account.need_to_know,
-        assets: AssetLists::of(account.assets.as_deref()),
+        assets: AssetLists::from_assets(account.assets.as_deref()),
     })
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use cresset_interop::assets::AssetKind;
 use cresset_interop::spreadsheet::{heading_key, list_cell, quote};
 
-use super::admin::summary;
+use super::admin::summarise_account;
 use super::{AccountAdmin, AccountKind, AccountQuery, AccountSummary, AssetLists};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,7 +48,7 @@ pub(super) const COLUMNS: [(CsvColumn, &str); 16] = [
 
 impl CsvColumn {
     /// Finds the column with this heading, ignoring case, spaces and punctuation.
-    pub(super) fn of_heading(heading: &str) -> Option<Self> {
+    pub(super) fn from_heading(heading: &str) -> Option<Self> {
         let key = heading_key(heading).replace("organization", "organisation");
         match key.as_str() {
             "accountname" => Some(Self::Name),
@@ -62,7 +62,7 @@ impl CsvColumn {
         }
     }
 
-    fn cell(self, account: &AccountSummary, assets: &AssetLists) -> String {
+    fn format_cell(self, account: &AccountSummary, assets: &AssetLists) -> String {
         let flag = |is_set: bool| String::from(if is_set { "yes" } else { "no" });
         match self {
             Self::Id => account.id.clone(),
@@ -94,11 +94,12 @@ impl AccountAdmin {
         let mut organisations = BTreeSet::new();
 
         let mut table = COLUMNS.map(|(_, heading)| heading).join(",") + "\n";
-        for account in self.matching(&query) {
+        for account in self.find_all_matches(&query) {
             let is_first = organisations.insert(account.organisation.uuid);
-            let assets = if is_first { AssetLists::of(account.assets.as_deref()) } else { AssetLists::default() };
-            let account = summary(&account, &snapshot);
-            table.push_str(&COLUMNS.map(|(column, _)| quote(&column.cell(&account, &assets))).join(","));
+            let assets =
+                if is_first { AssetLists::from_assets(account.assets.as_deref()) } else { AssetLists::default() };
+            let account = summarise_account(&account, &snapshot);
+            table.push_str(&COLUMNS.map(|(column, _)| quote(&column.format_cell(&account, &assets))).join(","));
             table.push('\n');
         }
         table

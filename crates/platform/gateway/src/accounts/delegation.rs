@@ -9,7 +9,7 @@ use std::sync::Arc;
 use cresset_hub::access::AccountId;
 use cresset_hub::membership::MembershipSnapshot;
 
-use super::admin::{account_id, new_key, replace_keys, scope, summary};
+use super::admin::{new_key, parse_account_id, replace_keys, summarise_account, to_key_scope};
 use super::error::Result;
 use super::{
     Account, AccountAdmin, AccountError, AccountIndex, AccountList, AccountPage, AccountSummary, Accounts,
@@ -20,22 +20,24 @@ use super::{
 const COLLEAGUES_MAX: usize = 200;
 
 impl AccountAdmin {
-    pub(crate) fn colleagues(&self, administrator: &Account, page: AccountPage) -> AccountList {
+    pub(crate) fn list_colleagues(&self, administrator: &Account, page: AccountPage) -> AccountList {
         let snapshot = self.hub.membership();
         let accounts = self.accounts.snapshot();
-        paged(colleagues_of(&accounts, administrator), page, |account| summary_for(account, administrator, &snapshot))
+        paginate(find_colleagues(&accounts, administrator), page, |account| {
+            summarise_for_administrator(account, administrator, &snapshot)
+        })
     }
 
     /// The accounts as an auditor sees them: no names or addresses of persons, and no sharing groups.
-    pub(crate) fn pseudonyms(&self, page: AccountPage) -> AccountList {
+    pub(crate) fn list_pseudonymised(&self, page: AccountPage) -> AccountList {
         let snapshot = self.hub.membership();
         let accounts = self.accounts.snapshot();
-        paged(accounts.all().collect(), page, |account| AccountSummary {
+        paginate(accounts.all().collect(), page, |account| AccountSummary {
             name: String::new(),
             subject: None,
             groups: BTreeSet::new(),
             email: None,
-            ..summary(account, &snapshot)
+            ..summarise_account(account, &snapshot)
         })
     }
 
@@ -46,17 +48,17 @@ impl AccountAdmin {
         request: DelegatedAccountRequest,
     ) -> Result<AccountList> {
         let now = self.hub.now();
-        if colleagues_of(&self.accounts.snapshot(), administrator).len() >= COLLEAGUES_MAX {
+        if find_colleagues(&self.accounts.snapshot(), administrator).len() >= COLLEAGUES_MAX {
             return Err(AccountError::invalid(format!(
                 "your organisation has {COLLEAGUES_MAX} accounts already: ask the hub's operators"
             )));
         }
 
-        let (key, entry) = new_key(now, request.days, scope(request.read_only))?;
+        let (key, entry) = new_key(now, request.days, to_key_scope(request.read_only))?;
         let organisation = administrator.organisation.clone();
         let account = Account {
             need_to_know: request.need_to_know,
-            groups: self.group_ids(&request.groups).unwrap_or_default(),
+            groups: self.resolve_group_ids(&request.groups).unwrap_or_default(),
             keys: vec![entry],
             contributes: request.contributes,
             ..Account::new(AccountId::generate()?, &request.name, organisation, administrator.kind, now)
@@ -65,12 +67,12 @@ impl AccountAdmin {
         // An unknown group gets the same error as a forbidden one, so that the administrator cannot probe for groups.
         let requested_groups: BTreeSet<_> = request.groups.iter().collect();
         let has_unknown_group = account.groups.len() != requested_groups.len();
-        if has_unknown_group || !account.is_within(administrator) {
+        if has_unknown_group || !account.has_no_more_rights_than(administrator) {
             return Err(AccountError::invalid("an account cannot get more rights than yours: ask the hub's operators"));
         }
 
         let account = self.accounts.add(account)?;
-        Ok(self.logged(administrator, &account, "added", Some(key.reveal().to_owned())))
+        Ok(self.log_and_report_change(administrator, &account, "added", Some(key.reveal().to_owned())))
     }
 
     /// Gives an account of the administrator's organisation a new key. The administrator learns the key, so the
@@ -81,8 +83,8 @@ impl AccountAdmin {
         id: &str,
         request: &KeyRequest,
     ) -> Result<AccountList> {
-        let colleague = colleague(&self.accounts, administrator, id)?;
-        if !colleague.is_within(administrator) || !colleague.is_enabled() {
+        let colleague = find_colleague(&self.accounts, administrator, id)?;
+        if !colleague.has_no_more_rights_than(administrator) || !colleague.is_enabled() {
             return Err(AccountError::invalid(
                 "this account has more rights than yours, or is disabled: the hub's operators can give it a key",
             ));
@@ -96,48 +98,56 @@ impl AccountAdmin {
         }
 
         let now = self.hub.now();
-        let (key, entry) = new_key(now, request.days, scope(request.read_only))?;
+        let (key, entry) = new_key(now, request.days, to_key_scope(request.read_only))?;
         let changed =
             self.accounts.change(&colleague.id, |account| replace_keys(account, entry, now, request.at_once))?;
-        Ok(self.logged(administrator, &changed, "given a new key", Some(key.reveal().to_owned())))
+        Ok(self.log_and_report_change(administrator, &changed, "given a new key", Some(key.reveal().to_owned())))
     }
 
     /// Disables a colleague's account. Only operators can re-enable accounts, so that an administrator cannot overrule them.
     pub(crate) fn disable_colleague(&self, administrator: &Account, id: &str) -> Result<AccountList> {
-        let colleague = colleague(&self.accounts, administrator, id)?;
+        let colleague = find_colleague(&self.accounts, administrator, id)?;
         let now = self.hub.now();
         let disable = |account: &mut Account| account.disabled = account.disabled.or(Some(now));
         let changed = self.accounts.change(&colleague.id, disable)?;
-        Ok(self.logged(administrator, &changed, "disabled", None))
+        Ok(self.log_and_report_change(administrator, &changed, "disabled", None))
     }
 
-    fn logged(&self, by: &Account, account: &Account, action: &str, key: Option<String>) -> AccountList {
+    fn log_and_report_change(&self, by: &Account, account: &Account, action: &str, key: Option<String>) -> AccountList {
         tracing::info!(account = %account.id, by = %by.id, "an account was {action}");
-        AccountList { accounts: vec![summary_for(account, by, &self.hub.membership())], key, total: None }
+        AccountList {
+            accounts: vec![summarise_for_administrator(account, by, &self.hub.membership())],
+            key,
+            total: None,
+        }
     }
 }
 
-fn paged(all: Vec<&Arc<Account>>, page: AccountPage, summarise: impl Fn(&Account) -> AccountSummary) -> AccountList {
+fn paginate(all: Vec<&Arc<Account>>, page: AccountPage, summarise: impl Fn(&Account) -> AccountSummary) -> AccountList {
     let total = page.offset.or(page.limit).map(|_| all.len());
     let listed = all.into_iter().skip(page.offset.unwrap_or(0)).take(page.limit.unwrap_or(usize::MAX));
     AccountList { accounts: listed.map(|account| summarise(account)).collect(), key: None, total }
 }
 
 /// Leaves out the sharing groups that the administrator is not in.
-fn summary_for(account: &Account, administrator: &Account, snapshot: &MembershipSnapshot) -> AccountSummary {
+fn summarise_for_administrator(
+    account: &Account,
+    administrator: &Account,
+    snapshot: &MembershipSnapshot,
+) -> AccountSummary {
     let groups = account.groups.intersection(&administrator.groups).copied().collect();
-    summary(&Account { groups, ..account.clone() }, snapshot)
+    summarise_account(&Account { groups, ..account.clone() }, snapshot)
 }
 
 /// The accounts of a constituent's organisation, ordered by id. Empty unless the administrator is a constituent.
-fn colleagues_of<'a>(accounts: &'a AccountIndex, administrator: &Account) -> Vec<&'a Arc<Account>> {
-    let all = accounts.of_organisation(administrator.organisation.uuid);
+fn find_colleagues<'a>(accounts: &'a AccountIndex, administrator: &Account) -> Vec<&'a Arc<Account>> {
+    let all = accounts.organisation_accounts(administrator.organisation.uuid);
     all.filter(|account| administrator.is_constituent() && account.is_constituent()).collect()
 }
 
 /// Finds an account of the administrator's organisation. Any other account is reported as not found.
-fn colleague(accounts: &Accounts, administrator: &Account, id: &str) -> Result<Arc<Account>> {
-    let id = account_id(id)?;
-    let known = colleagues_of(&accounts.snapshot(), administrator).into_iter().find(|one| one.id == id).cloned();
+fn find_colleague(accounts: &Accounts, administrator: &Account, id: &str) -> Result<Arc<Account>> {
+    let id = parse_account_id(id)?;
+    let known = find_colleagues(&accounts.snapshot(), administrator).into_iter().find(|one| one.id == id).cloned();
     known.ok_or(AccountError::NotFound)
 }

@@ -73,10 +73,10 @@ impl AccountFiles {
             return Ok(Arc::default());
         };
 
-        let digest = digest_of(&all);
+        let digest = hash_file(&all);
         let index = match self.base.take().filter(|base| base.digest == digest) {
             Some(base) => base.index,
-            None => self.applied(ALL, self.decode(ALL, &all)?, AccountIndex::default())?,
+            None => self.apply_records(ALL, self.decode(ALL, &all)?, AccountIndex::default())?,
         };
         self.base = Some(AccountFileSnapshot { digest, bytes: all.len(), index: index.clone() });
 
@@ -89,7 +89,7 @@ impl AccountFiles {
 
         self.changed.accounts.extend(changes.accounts.iter().map(|account| account.id));
         self.changed.organisations.extend(changes.assets.iter().map(|(organisation, _)| *organisation));
-        self.applied(CHANGES, changes, AccountIndex::clone(&index))
+        self.apply_records(CHANGES, changes, AccountIndex::clone(&index))
     }
 
     /// Stores a state that differs by `changed` from the one that was last read or written.
@@ -103,7 +103,7 @@ impl AccountFiles {
             && is_few
         {
             let accounts = changed.accounts.iter().filter_map(|id| index.get(id));
-            let mut records = AccountFile::of(index, accounts, changed.organisations.iter());
+            let mut records = AccountFile::from_index(index, accounts, changed.organisations.iter());
             records.base = base.digest.to_vec();
             let bytes = codec::encode(&records);
             // Limit the combined size, so that the full snapshot that a removal requires always fits.
@@ -119,7 +119,8 @@ impl AccountFiles {
     }
 
     fn write_all(&mut self, index: &Arc<AccountIndex>) -> Result<()> {
-        let records = AccountFile::of(index, index.all(), index.all_assets().map(|(organisation, _)| organisation));
+        let records =
+            AccountFile::from_index(index, index.all(), index.all_assets().map(|(organisation, _)| organisation));
         let bytes = if records.assets.is_empty() { codec::encode(&records.accounts) } else { codec::encode(&records) };
         if bytes.len() > FILE_BYTES_MAX || codec::check_canonical(&bytes).is_err() {
             return Err(AccountError::invalid(format!(
@@ -130,11 +131,11 @@ impl AccountFiles {
 
         self.folder.write(ALL, &bytes)?;
         // Empty the file instead of deleting it, because a running backup may already have listed it.
-        if self.folder.has(CHANGES)? {
+        if self.folder.has_file(CHANGES)? {
             self.folder.write(CHANGES, &codec::encode(&AccountFile::default()))?;
         }
 
-        self.base = Some(AccountFileSnapshot { digest: digest_of(&bytes), bytes: bytes.len(), index: index.clone() });
+        self.base = Some(AccountFileSnapshot { digest: hash_file(&bytes), bytes: bytes.len(), index: index.clone() });
         self.changed = AccountChangeSet::default();
         Ok(())
     }
@@ -146,10 +147,10 @@ impl AccountFiles {
             }
             _ => codec::decode(bytes, FILE_BYTES_MAX),
         };
-        records.map_err(|_| self.damaged(name))
+        records.map_err(|_| self.damaged_error(name))
     }
 
-    fn applied(
+    fn apply_records(
         &self,
         name: &str,
         records: AccountFile,
@@ -157,24 +158,25 @@ impl AccountFiles {
     ) -> Result<Arc<AccountIndex>, DataDirError> {
         for (organisation, lists) in records.assets {
             let entries = lists.entries().map(|(kind, _, text)| Asset::from_canonical(kind, text.to_owned()));
-            index.set_assets(organisation, entries.collect::<Option<Assets>>().ok_or_else(|| self.damaged(name))?);
+            index
+                .set_assets(organisation, entries.collect::<Option<Assets>>().ok_or_else(|| self.damaged_error(name))?);
         }
         records.accounts.into_iter().for_each(|account| index.insert(account));
-        Ok(index.finish())
+        Ok(index.into_snapshot())
     }
 
-    fn damaged(&self, name: &str) -> DataDirError {
+    fn damaged_error(&self, name: &str) -> DataDirError {
         DataDirError::Damaged { path: self.folder.path(name), what: "accounts" }
     }
 }
 
 impl AccountFile {
-    fn of<'a>(
+    fn from_index<'a>(
         index: &AccountIndex,
         accounts: impl Iterator<Item = &'a Arc<Account>>,
         organisations: impl Iterator<Item = &'a ObjectUuid>,
     ) -> Self {
-        let assets = |uuid: &ObjectUuid| (*uuid, AssetLists::of(index.assets_of(uuid).map(Arc::as_ref)));
+        let assets = |uuid: &ObjectUuid| (*uuid, AssetLists::from_assets(index.assets_of(uuid).map(Arc::as_ref)));
         Self {
             accounts: accounts.map(|account| Account::clone(account)).collect(),
             assets: organisations.map(assets).collect(),
@@ -183,6 +185,6 @@ impl AccountFile {
     }
 }
 
-fn digest_of(file: &[u8]) -> [u8; 32] {
+fn hash_file(file: &[u8]) -> [u8; 32] {
     domain::AT_REST.digest(&[b"accounts", file])
 }

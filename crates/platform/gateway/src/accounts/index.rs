@@ -24,23 +24,23 @@ pub struct AccountIndex {
 
 impl AccountIndex {
     /// The enabled account with this unexpired key, and the key's scope.
-    pub(crate) fn by_key(&self, digest: &KeyDigest, now: UnixSeconds) -> Option<(&Arc<Account>, KeyScope)> {
-        let account = self.enabled(self.by_key.get(digest)?)?;
+    pub(crate) fn find_by_key(&self, digest: &KeyDigest, now: UnixSeconds) -> Option<(&Arc<Account>, KeyScope)> {
+        let account = self.get_enabled(self.by_key.get(digest)?)?;
         account.keys.iter().find(|key| key.digest == *digest && now < key.expires).map(|key| (account, key.scope))
     }
 
-    pub(crate) fn by_certificate(&self, key: &SpkiDigest) -> Option<&Arc<Account>> {
-        self.enabled(self.by_certificate.get(key)?)
+    pub(crate) fn find_by_certificate(&self, key: &SpkiDigest) -> Option<&Arc<Account>> {
+        self.get_enabled(self.by_certificate.get(key)?)
     }
 
     /// The enabled account with this DER client certificate. The TLS handshake must have proved possession of its key.
-    pub fn by_client_certificate(&self, der: &[u8]) -> Option<&Arc<Account>> {
-        self.by_certificate(&cresset_network::transport::spki_digest(&CertificateDer::from(der)).ok()?)
+    pub fn find_by_client_certificate(&self, der: &[u8]) -> Option<&Arc<Account>> {
+        self.find_by_certificate(&cresset_network::transport::spki_digest(&CertificateDer::from(der)).ok()?)
     }
 
     /// The enabled account with this subject at the identity provider.
-    pub fn by_subject(&self, subject: &str) -> Option<&Arc<Account>> {
-        self.enabled(self.by_subject.get(subject)?)
+    pub fn find_by_subject(&self, subject: &str) -> Option<&Arc<Account>> {
+        self.get_enabled(self.by_subject.get(subject)?)
     }
 
     /// An account, disabled or not.
@@ -59,7 +59,7 @@ impl AccountIndex {
     }
 
     /// An organisation's accounts, including disabled ones, ordered by id.
-    pub fn of_organisation(&self, organisation: ObjectUuid) -> impl Iterator<Item = &Arc<Account>> {
+    pub fn organisation_accounts(&self, organisation: ObjectUuid) -> impl Iterator<Item = &Arc<Account>> {
         self.by_organisation.get(&organisation).into_iter().flatten().filter_map(|id| self.accounts.get(id))
     }
 
@@ -69,7 +69,7 @@ impl AccountIndex {
     }
 
     /// Finds an account by id or by unique name.
-    pub fn named(&self, name_or_id: &str) -> Result<&Account, AccountError> {
+    pub fn find_by_name_or_id(&self, name_or_id: &str) -> Result<&Account, AccountError> {
         if let Some(account) = AccountId::parse(name_or_id).and_then(|id| self.get(&id)) {
             return Ok(account);
         }
@@ -92,7 +92,7 @@ impl AccountIndex {
     }
 
     /// Returns which of this account's credentials is already used by another account, enabled or not.
-    pub(super) fn taken_credential(&self, account: &Account) -> Option<&'static str> {
+    pub(super) fn find_duplicate_credential(&self, account: &Account) -> Option<&'static str> {
         let is_other = |holder: Option<&AccountId>| holder.is_some_and(|id| *id != account.id);
         if is_other(account.certificate.and_then(|key| self.by_certificate.get(&key))) {
             return Some("client certificate");
@@ -104,7 +104,7 @@ impl AccountIndex {
     pub(super) fn insert(&mut self, mut account: Account) {
         let id = account.id;
         let organisation = account.organisation.uuid;
-        self.unlink(&id);
+        self.remove_from_indexes(&id);
         account.assets = if account.is_constituent() { self.assets.get(&organisation).cloned() } else { None };
 
         self.by_key.extend(account.keys.iter().map(|key| (key.digest, id)));
@@ -116,9 +116,9 @@ impl AccountIndex {
 
     /// Removes an account. Removing a constituent's last account also removes its assets.
     pub(super) fn remove(&mut self, id: &AccountId) -> Option<Arc<Account>> {
-        let removed = self.unlink(id)?;
+        let removed = self.remove_from_indexes(id)?;
         let organisation = removed.organisation.uuid;
-        if !self.of_organisation(organisation).any(|account| account.is_constituent()) {
+        if !self.organisation_accounts(organisation).any(|account| account.is_constituent()) {
             self.assets.remove(&organisation);
         }
         Some(removed)
@@ -137,19 +137,19 @@ impl AccountIndex {
 
     /// Recomputes `own_names` after the last change. Keeps the old `Arc` if they are equal: a new one makes the hub rebuild its
     /// list of values that must never be blocked.
-    pub(super) fn finish(mut self) -> Arc<Self> {
-        let names = super::own_names::of(self.accounts.values().map(Arc::as_ref));
+    pub(super) fn into_snapshot(mut self) -> Arc<Self> {
+        let names = super::own_names::collect_own_names(self.accounts.values().map(Arc::as_ref));
         if *names.as_slice() != *self.own_names {
             self.own_names = names.into();
         }
         Arc::new(self)
     }
 
-    fn enabled(&self, id: &AccountId) -> Option<&Arc<Account>> {
+    fn get_enabled(&self, id: &AccountId) -> Option<&Arc<Account>> {
         self.accounts.get(id).filter(|account| account.is_enabled())
     }
 
-    fn unlink(&mut self, id: &AccountId) -> Option<Arc<Account>> {
+    fn remove_from_indexes(&mut self, id: &AccountId) -> Option<Arc<Account>> {
         let account = self.accounts.remove(id)?;
         for key in &account.keys {
             self.by_key.remove(&key.digest);

@@ -7,7 +7,7 @@ use cresset_interop::observable::Observable;
 use cresset_protocol::ids::SECONDS_PER_DAY;
 use serde::Deserialize;
 
-use super::admin::{account_kind, summary};
+use super::admin::{account_kind, summarise_account};
 use super::{Account, AccountAdmin, AccountKind, AccountList};
 
 /// An account filter. The default selects all accounts, sorted by id. Any other query sorts by organisation and name.
@@ -35,17 +35,17 @@ impl AccountAdmin {
     /// The accounts that a query selects. If it asks for a page, the list also says how many match.
     pub fn find(&self, query: &AccountQuery) -> AccountList {
         let snapshot = self.hub.membership();
-        let matches = self.matching(query);
+        let matches = self.find_all_matches(query);
         let page = matches.iter().skip(query.offset).take(query.limit.unwrap_or(usize::MAX));
         AccountList {
-            accounts: page.map(|account| summary(account, &snapshot)).collect(),
+            accounts: page.map(|account| summarise_account(account, &snapshot)).collect(),
             key: None,
             total: (query.offset > 0 || query.limit.is_some()).then_some(matches.len()),
         }
     }
 
     /// Returns all matches, ignoring `offset` and `limit`.
-    pub(super) fn matching(&self, query: &AccountQuery) -> Vec<Arc<Account>> {
+    pub(super) fn find_all_matches(&self, query: &AccountQuery) -> Vec<Arc<Account>> {
         let search = query.search.as_deref().map(|text| (text.trim().to_lowercase(), Observable::read(text)));
         let deadline =
             query.expiring_days.map(|days| self.hub.now().0.saturating_add(days.saturating_mul(SECONDS_PER_DAY)));
@@ -53,7 +53,7 @@ impl AccountAdmin {
             let ends_by = |time: u64| account.is_enabled() && account.keys.iter().all(|key| key.expires.0 <= time);
             query.kind.is_none_or(|kind| account_kind(account) == kind)
                 && deadline.is_none_or(ends_by)
-                && search.as_ref().is_none_or(|(text, value)| has(account, text, value))
+                && search.as_ref().is_none_or(|(text, value)| matches_search(account, text, value))
         };
 
         let mut matches: Vec<Arc<Account>> = self.accounts.snapshot().all().filter(is_match).cloned().collect();
@@ -65,7 +65,7 @@ impl AccountAdmin {
     }
 }
 
-fn has(account: &Account, text: &str, value: &Observable) -> bool {
+fn matches_search(account: &Account, text: &str, value: &Observable) -> bool {
     let sector = account.organisation.sector.map(|sector| sector.name());
     let names =
         [Some(account.name.as_str()), Some(account.organisation.name.as_str()), account.email.as_deref(), sector];

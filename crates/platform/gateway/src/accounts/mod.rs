@@ -32,6 +32,6 @@ pub use import::{IMPORT_BYTES_MAX, ImportOptions, ImportReport, ImportedAccount}
 pub use index::AccountIndex;
 pub use listing::AccountQuery;
 pub use registry::Accounts;
-pub use revocations::learn_revocations;
+pub use revocations::merge_backup_revocations;
 pub use types::{AccountKind, AccountList, AccountOrganisation, AccountRequest, AccountRole, AccountSummary};
 pub(crate) use types::{AccountPage, DelegatedAccountRequest, KeyRequest};

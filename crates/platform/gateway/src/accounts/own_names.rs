@@ -9,7 +9,7 @@ use super::Account;
 ///
 /// Operators chose these names. Other accounts are named by an administrator, who could exempt any domain that way. Registered
 /// networks are not exempted, because attacks also come from a provider's networks.
-pub(super) fn of<'a>(accounts: impl Iterator<Item = &'a Account>) -> Vec<String> {
+pub(super) fn collect_own_names<'a>(accounts: impl Iterator<Item = &'a Account>) -> Vec<String> {
     let mut by_organisation: BTreeMap<[u8; 16], Vec<&Account>> = BTreeMap::new();
     for account in accounts {
         by_organisation.entry(account.organisation.uuid.0).or_default().push(account);
@@ -38,7 +38,7 @@ mod tests {
     fn account(name: &str, organisation: &str, created: u64) -> Account {
         let uuid = ObjectUuid([organisation.len() as u8; 16]);
         let organisation = Organisation { uuid, name: organisation.to_owned(), sector: None, public_body: false };
-        Account { created: UnixSeconds(created), ..Account::of_connector(name, organisation) }
+        Account { created: UnixSeconds(created), ..Account::for_connector(name, organisation) }
     }
 
     #[test]
@@ -49,6 +49,6 @@ mod tests {
             account("firewall", "bank.example", 1),
             Account { disabled: Some(UnixSeconds(5)), ..account("soc@former.example", "Former", 1) },
         ];
-        assert_eq!(of(accounts.iter()), ["bank.example", "soc@Grid.example"]);
+        assert_eq!(collect_own_names(accounts.iter()), ["bank.example", "soc@Grid.example"]);
     }
 }

@@ -26,7 +26,7 @@ impl Accounts {
     /// Reads the files in a directory, which is created if it is missing. Missing files mean no accounts.
     pub fn open(folder: impl Into<StateDirectory>) -> Result<Self> {
         let folder: StateDirectory = folder.into();
-        data_dir::create_private(folder.directory())?;
+        data_dir::create_private_directory(folder.directory())?;
         let mut files = AccountFiles::new(folder);
         Ok(Self { index: RwLock::new(files.read()?), files: Mutex::new(files), revocations: None })
     }
@@ -42,7 +42,7 @@ impl Accounts {
         let stored = accounts.snapshot();
         let mut revived = Vec::new();
         for account in stored.all() {
-            let allowed = revocations.applied_to(Account::clone(account));
+            let allowed = revocations.apply_to(Account::clone(account));
             if let Some(allowed) = &allowed {
                 // Add disabled accounts that the list does not have yet.
                 revocations.record(allowed, Some(allowed));
@@ -57,7 +57,7 @@ impl Accounts {
 
         if !revived.is_empty() {
             tracing::warn!("a restore brought back accounts or keys that were revoked; they are revoked again");
-            accounts.write(|transaction| {
+            accounts.run_transaction(|transaction| {
                 for (id, allowed) in revived {
                     if let Some(account) = allowed {
                         transaction.put(account)?;
@@ -75,7 +75,7 @@ impl Accounts {
     /// Reads the files again, after another process has changed them.
     pub fn reload(&self) -> Result<()> {
         let mut files = self.files.lock();
-        self.publish(files.read()?);
+        self.replace_snapshot(files.read()?);
         Ok(())
     }
 
@@ -85,29 +85,29 @@ impl Accounts {
     }
 
     pub(crate) fn add(&self, account: Account) -> Result<Account> {
-        self.write(|edit| put(edit, account))
+        self.run_transaction(|edit| put_account(edit, account))
     }
 
     /// Changes an account. Changes to `assets` are ignored, because assets belong to the organisation.
     pub fn change(&self, id: &AccountId, change: impl FnOnce(&mut Account)) -> Result<Account> {
-        self.write(|edit| {
+        self.run_transaction(|edit| {
             let mut account = Account::clone(edit.index().get(id).ok_or(AccountError::NotFound)?);
             change(&mut account);
-            put(edit, account)
+            put_account(edit, account)
         })
     }
 
     pub(crate) fn remove(&self, id: &AccountId) -> Result<Account> {
-        self.write(|edit| edit.remove(id))
+        self.run_transaction(|edit| edit.remove(id))
     }
 
     /// Makes all changes or none. Writes the files first, so that no change takes effect without being durable.
-    pub(super) fn write<T>(&self, change: impl FnOnce(&mut AccountTransaction) -> Result<T>) -> Result<T> {
+    pub(super) fn run_transaction<T>(&self, change: impl FnOnce(&mut AccountTransaction) -> Result<T>) -> Result<T> {
         let mut files = self.files.lock();
         let before = self.snapshot();
         let mut edit = AccountTransaction::new(&before);
         let outcome = change(&mut edit)?;
-        let (after, changed) = edit.finish();
+        let (after, changed) = edit.into_parts();
         if changed.count() == 0 {
             return Ok(outcome);
         }
@@ -120,20 +120,20 @@ impl Accounts {
             lists.write(&revocations)?;
         }
 
-        let after = after.finish();
+        let after = after.into_snapshot();
         files.write(&after, changed)?;
-        self.publish(after);
+        self.replace_snapshot(after);
         Ok(outcome)
     }
 
     /// Swaps in a new snapshot. The old one is dropped outside the lock, which every request needs.
-    fn publish(&self, index: Arc<AccountIndex>) {
+    fn replace_snapshot(&self, index: Arc<AccountIndex>) {
         let earlier = std::mem::replace(&mut *self.index.write(), index);
         drop(earlier);
     }
 }
 
-fn put(edit: &mut AccountTransaction, account: Account) -> Result<Account> {
+fn put_account(edit: &mut AccountTransaction, account: Account) -> Result<Account> {
     let id = account.id;
     edit.put(account)?;
     edit.index().get(&id).map(|stored| Account::clone(stored)).ok_or(AccountError::NotFound)

@@ -63,7 +63,7 @@ impl AccountRevocationList {
                     let remaining = after.keys.iter().find(|remaining| remaining.digest == key.digest);
                     let end = remaining.map_or(key.created, |remaining| remaining.expires);
                     if end < key.expires {
-                        entry.end_key(key.digest, end);
+                        entry.expire_key(key.digest, end);
                     }
                 }
             }
@@ -75,7 +75,7 @@ impl AccountRevocationList {
     }
 
     /// Applies the recorded revocations to an account; `None` if it was removed.
-    pub(super) fn applied_to(&self, mut account: Account) -> Option<Account> {
+    pub(super) fn apply_to(&self, mut account: Account) -> Option<Account> {
         let Some(entry) = self.0.get(&account.id) else { return Some(account) };
         account.disabled = account.disabled.or(entry.disabled);
         for key in &mut account.keys {
@@ -91,7 +91,7 @@ impl AccountRevocationList {
             (entry.changes, entry.disabled) =
                 (entry.changes, entry.disabled).max((other_entry.changes, other_entry.disabled));
             entry.removed |= other_entry.removed;
-            other_entry.keys.into_iter().for_each(|(digest, end)| entry.end_key(digest, end));
+            other_entry.keys.into_iter().for_each(|(digest, end)| entry.expire_key(digest, end));
         }
         self
     }
@@ -110,13 +110,13 @@ impl AccountRevocationList {
         if Self::read(folder, name).is_ok_and(|stored| stored == *self) {
             return Ok(());
         }
-        data_dir::create_private(folder.directory())?;
+        data_dir::create_private_directory(folder.directory())?;
         folder.write(name, &codec::encode(&self.0.clone().into_iter().collect::<StoredAccountRevocations>()))
     }
 }
 
 impl AccountRevocation {
-    fn end_key(&mut self, digest: KeyDigest, end: UnixSeconds) {
+    fn expire_key(&mut self, digest: KeyDigest, end: UnixSeconds) {
         match self.keys.iter_mut().find(|(known, _)| *known == digest) {
             Some((_, known)) => *known = end.min(*known),
             None => self.keys.push((digest, end)),
@@ -145,7 +145,7 @@ impl RevocationFiles {
 }
 
 /// Merges a backup's list of revoked accounts and keys into this machine's list in `local`.
-pub fn learn_revocations(backup: &StateDirectory, local: &StateDirectory) -> Result<(), DataDirError> {
+pub fn merge_backup_revocations(backup: &StateDirectory, local: &StateDirectory) -> Result<(), DataDirError> {
     AccountRevocationList::read(local, COPY)?.merge(AccountRevocationList::read(backup, FILE)?).write(local, COPY)
 }
 
@@ -169,7 +169,7 @@ mod tests {
         let organisation =
             Organisation { uuid: ObjectUuid([1; 16]), name: "CERT".into(), sector: None, public_body: true };
         let keys = vec![new_key(NOW, 90, KeyScope::Full).unwrap().1];
-        let account = Account { keys, ..Account::of_connector(name, organisation) };
+        let account = Account { keys, ..Account::for_connector(name, organisation) };
         accounts.add(account.clone()).unwrap();
         account
     }
@@ -200,11 +200,12 @@ mod tests {
             drop(open(root, machine));
             // Open the accounts the way a gateway process does.
             let index = Accounts::open(&national).unwrap().snapshot();
-            all.each_ref().map(|account| index.by_key(&account.keys[0].digest, NOW).is_some())
+            all.each_ref().map(|account| index.find_by_key(&account.keys[0].digest, NOW).is_some())
         };
         assert_eq!(working_after_restore("fence"), [false, false, false, true]);
         assert_eq!(working_after_restore("new-machine"), [true; 4]);
-        learn_revocations(&StateDirectory::from(&newer), &StateDirectory::from(&root.join("new-machine"))).unwrap();
+        merge_backup_revocations(&StateDirectory::from(&newer), &StateDirectory::from(&root.join("new-machine")))
+            .unwrap();
         assert_eq!(working_after_restore("new-machine"), [false, false, false, true]);
     }
 
@@ -213,7 +214,7 @@ mod tests {
         let root = tempfile::tempdir().unwrap();
         let id = add(&open(root.path(), "fence"), "sensor").id;
         let local = StateDirectory::from(&root.path().join("fence"));
-        data_dir::create_private(local.directory()).unwrap();
+        data_dir::create_private_directory(local.directory()).unwrap();
         local.write(COPY, b"damaged").unwrap();
         open(root.path(), "fence").change(&id, |account| account.disabled = Some(NOW)).unwrap();
         assert_eq!(AccountRevocationList::read(&local, COPY).unwrap().0[&id].disabled, Some(NOW));

@@ -43,8 +43,8 @@ impl AccountTransaction {
 
     /// Validates an account, and adds it or replaces the one with the same id.
     pub(super) fn put(&mut self, account: Account) -> Result<(), AccountError> {
-        check(&account)?;
-        if let Some(credential) = self.index.taken_credential(&account) {
+        validate_account(&account)?;
+        if let Some(credential) = self.index.find_duplicate_credential(&account) {
             return Err(AccountError::invalid(format!("another account has this {credential}")));
         }
 
@@ -89,12 +89,12 @@ impl AccountTransaction {
         Ok(())
     }
 
-    pub(super) fn finish(self) -> (AccountIndex, AccountChangeSet) {
+    pub(super) fn into_parts(self) -> (AccountIndex, AccountChangeSet) {
         (self.index, self.changed)
     }
 }
 
-fn check(account: &Account) -> Result<(), AccountError> {
+fn validate_account(account: &Account) -> Result<(), AccountError> {
     let name =
         |name: &str| !name.trim().is_empty() && name.len() <= NAME_BYTES_MAX && !name.chars().any(char::is_control);
     if !name(&account.name) || !name(&account.organisation.name) || !account.subject.as_deref().is_none_or(name) {

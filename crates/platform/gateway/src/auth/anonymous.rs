@@ -12,7 +12,7 @@ use governor::Quota;
 use ipnet::IpNet;
 use tokio::sync::Semaphore;
 
-use super::too_much_unread;
+use super::unread_responses_error;
 use crate::accounts::{Account, Organisation};
 use crate::caller::Caller;
 use crate::error::HttpError;
@@ -38,7 +38,7 @@ impl AnonymousLimits {
             requests: RateLimit::new(REQUESTS),
             permits: Semaphore::new(CONCURRENT_REQUESTS),
             responses: ResponseLimit::new(),
-            everybody: Caller::new(Arc::new(Account::of_connector("anonymous", organisation)), None),
+            everybody: Caller::new(Arc::new(Account::for_connector("anonymous", organisation)), None),
         }
     }
 }
@@ -56,5 +56,5 @@ pub(crate) async fn limit_anonymous(
     let permit = limits.permits.acquire().await;
     let response = next.run(request).await;
     drop(permit);
-    limits.responses.send(response, limits.everybody.clone()).await.ok_or_else(too_much_unread)
+    limits.responses.send(response, limits.everybody.clone()).await.ok_or_else(unread_responses_error)
 }

@@ -99,7 +99,7 @@ impl Authenticator {
     }
 
     /// Identifies the caller, applies the rate limits, and checks that the caller may use the route.
-    async fn admit(&self, info: &RequestInfo) -> Result<(Arc<Account>, KeyScope), HttpError> {
+    async fn authorise_request(&self, info: &RequestInfo) -> Result<(Arc<Account>, KeyScope), HttpError> {
         let rate_limit_error =
             || HttpError::new(StatusCode::TOO_MANY_REQUESTS, "Too many calls: try again in a minute.");
         let identified = match &info.credential {
@@ -160,25 +160,26 @@ impl Authenticator {
             Credential::Key(key) => self
                 .accounts
                 .snapshot()
-                .by_key(key, self.hub.now())
+                .find_by_key(key, self.hub.now())
                 .map(|(account, scope)| Identity::new(account, scope)),
             Credential::Token(token) => {
                 let token = self.tokens.as_ref().ok_or(TokenError::NotConfigured)?.verify(token).await?;
-                let identity = full(self.accounts.snapshot().by_subject(&token.subject).ok_or(TokenError::NoAccount)?);
+                let identity =
+                    full(self.accounts.snapshot().find_by_subject(&token.subject).ok_or(TokenError::NoAccount)?);
                 Some(Identity { is_assistant: identity.is_assistant || token.is_for_assistant, ..identity })
             }
-            Credential::Certificate(key) => self.accounts.snapshot().by_certificate(key).map(full),
+            Credential::Certificate(key) => self.accounts.snapshot().find_by_certificate(key).map(full),
         })
     }
 }
 
 impl RequestInfo {
-    fn of(request: &Request) -> Self {
+    fn from_request(request: &Request) -> Self {
         let peer = request.extensions().get::<ConnectInfo<SocketAddr>>();
         let certificate = request.extensions().get::<Arc<TlsInfo>>().and_then(|tls| tls.peer_certificates.first());
         Self {
             client: peer.map(|ConnectInfo(address)| address.ip().to_canonical()),
-            credential: Credential::of(request.headers(), certificate),
+            credential: Credential::from_headers_or_certificate(request.headers(), certificate),
             method: request.method().clone(),
             route: request.extensions().get::<MatchedPath>().map(|route| route.as_str().to_owned()),
         }
@@ -187,13 +188,13 @@ impl RequestInfo {
 
 impl Credential {
     /// A header wins over a client certificate: it identifies the caller more precisely.
-    fn of(headers: &HeaderMap, certificate: Option<&Vec<u8>>) -> Option<Self> {
+    fn from_headers_or_certificate(headers: &HeaderMap, certificate: Option<&Vec<u8>>) -> Option<Self> {
         let text = |name: &str| headers.get(name).and_then(|value| value.to_str().ok());
         if let Some(value) = text(ALTERNATE_KEY_HEADER).or_else(|| text(header::AUTHORIZATION.as_str())) {
             let (scheme, value) = value.trim().split_once(' ').unwrap_or(("Bearer", value));
             let value = value.trim();
             if scheme.eq_ignore_ascii_case("Basic") {
-                return basic_key(value).map(Self::Key);
+                return parse_basic_key(value).map(Self::Key);
             }
             // `Token` is what taxii2-client sends.
             if !scheme.eq_ignore_ascii_case("Bearer") && !scheme.eq_ignore_ascii_case("Token") {
@@ -203,7 +204,7 @@ impl Credential {
             // Keys are alphanumeric; tokens have three parts with dots between them.
             return match value.contains('.') {
                 true => Some(Self::Token(value.to_owned())),
-                false => KeyDigest::of(value).map(Self::Key),
+                false => KeyDigest::from_presented_key(value).map(Self::Key),
             };
         }
 
@@ -213,39 +214,39 @@ impl Credential {
 }
 
 /// The key in a `Basic` header: the token itself, the password of any user, or the user name if there is no password.
-fn basic_key(token: &str) -> Option<KeyDigest> {
-    KeyDigest::of(token).or_else(|| {
+fn parse_basic_key(token: &str) -> Option<KeyDigest> {
+    KeyDigest::from_presented_key(token).or_else(|| {
         let decoded = Zeroizing::new(BASE64.decode(token.as_bytes()).ok()?);
         let pair = str::from_utf8(&decoded).ok()?;
         let (user, password) = pair.split_once(':').unwrap_or((pair, ""));
-        KeyDigest::of(if password.is_empty() { user } else { password })
+        KeyDigest::from_presented_key(if password.is_empty() { user } else { password })
     })
 }
 
 /// Middleware that passes a request on with its [`Caller`] and [`KeyScope`] or rejects it, and logs it.
 pub(crate) async fn authenticate(State(auth): State<Arc<Authenticator>>, mut request: Request, next: Next) -> Response {
     let started = Instant::now();
-    let info = RequestInfo::of(&request);
+    let info = RequestInfo::from_request(&request);
     let path = request.uri().path().to_owned();
 
-    let (account, mut response) = match auth.admit(&info).await {
+    let (account, mut response) = match auth.authorise_request(&info).await {
         Ok((account, scope)) => {
             let id = account.id;
             // The permit limits how many requests of one account run at once.
-            let permit = auth.permits.of(id).acquire_owned().await.ok();
+            let permit = auth.permits.get_or_create(id).acquire_owned().await.ok();
             let caller = Caller::new(account, permit);
             request.extensions_mut().insert(caller.clone());
             request.extensions_mut().insert(scope);
 
             // A response is replaced by an error if too many large ones are still unread.
             let response = auth.responses.send(next.run(request).await, caller).await;
-            (id.to_string(), response.unwrap_or_else(|| auth.errors.render(&too_much_unread(), &path)))
+            (id.to_string(), response.unwrap_or_else(|| auth.errors.render(&unread_responses_error(), &path)))
         }
         Err(error) => {
             // Some firewalls send their password only after a Basic challenge.
             let is_challenged = error.is_unauthenticated() && needs_challenge(request.headers(), &path);
             let error = if is_challenged { HttpError::basic_challenge() } else { error };
-            let error = error.with_base_url(BaseUrl::of(request.extensions(), request.uri(), request.headers()));
+            let error = error.with_base_url(BaseUrl::resolve(request.extensions(), request.uri(), request.headers()));
             ("-".to_owned(), close_connection(auth.errors.render(&error, &path)).await)
         }
     };
@@ -273,7 +274,7 @@ fn needs_challenge(headers: &HeaderMap, path: &str) -> bool {
     !has_credentials && CHALLENGED_PATHS.iter().any(|prefix| path.starts_with(prefix))
 }
 
-fn too_much_unread() -> HttpError {
+fn unread_responses_error() -> HttpError {
     HttpError::new(
         StatusCode::SERVICE_UNAVAILABLE,
         "Too many large responses are still unread: read them to the end, or request pages with `limit` and `page`.",
@@ -302,13 +303,15 @@ mod tests {
         let created = UnixSeconds(0);
         let expires = UnixSeconds(100);
         let keys = vec![AccountKey { digest: key.digest(), created, expires, scope: KeyScope::Full }];
-        let analyst = Account { keys, ..Account::of_connector("an analyst", organisation) };
+        let analyst = Account { keys, ..Account::for_connector("an analyst", organisation) };
         accounts.add(analyst.clone()).unwrap();
         let found = |name: &'static str, value: &str, now: u64| {
             let mut headers = HeaderMap::new();
             headers.insert(name, HeaderValue::from_str(value).unwrap());
-            let Some(Credential::Key(digest)) = Credential::of(&headers, None) else { return None };
-            accounts.snapshot().by_key(&digest, UnixSeconds(now)).map(|(account, _)| account.id)
+            let Some(Credential::Key(digest)) = Credential::from_headers_or_certificate(&headers, None) else {
+                return None;
+            };
+            accounts.snapshot().find_by_key(&digest, UnixSeconds(now)).map(|(account, _)| account.id)
         };
         assert_eq!(found("authorization", key.reveal(), 99), Some(analyst.id));
         assert_eq!(found("authorization", &format!("Bearer {}", key.reveal()), 99), Some(analyst.id));

@@ -29,23 +29,23 @@ pub struct RouteScopes {
 
 impl RouteScopes {
     /// Derives the permissions from an OpenAPI description.
-    pub fn of(description: &OpenApi) -> Self {
+    pub fn from_openapi(description: &OpenApi) -> Self {
         let mut scopes = Self::default();
         for (path, item) in &description.paths.paths {
             for (method, operation) in openapi::operations(item) {
-                if method == "GET" || openapi::only_reads(operation) {
-                    scopes.read_only.insert(name(method, path));
+                if method == "GET" || openapi::is_read_only_operation(operation) {
+                    scopes.read_only.insert(route_key(method, path));
                 }
 
                 let tags = operation.tags.as_deref().unwrap_or_default();
                 if !tags.is_empty() && tags.iter().all(|tag| AUDITOR_TAGS.contains(&tag.as_str())) {
-                    scopes.auditors.insert(name(method, path));
+                    scopes.auditors.insert(route_key(method, path));
                 }
                 if tags == [OFFICER_TAG] {
-                    scopes.officers.insert(name(method, path));
+                    scopes.officers.insert(route_key(method, path));
                 }
                 if tags == [ASSISTANT_TAG] {
-                    scopes.assistants.insert(name(method, path));
+                    scopes.assistants.insert(route_key(method, path));
                 }
             }
         }
@@ -55,22 +55,22 @@ impl RouteScopes {
     /// Whether a caller of this kind, with a key of this scope, may call a route at all.
     pub fn allows(&self, method: &Method, route: &str, kind: ClientKind, scope: KeyScope) -> bool {
         let method = if *method == Method::HEAD { "GET" } else { method.as_str() };
-        let is_in = |routes: &HashSet<String>| routes.contains(&name(method, &openapi::described_path(route)));
+        let is_in = |routes: &HashSet<String>| routes.contains(&route_key(method, &openapi::to_openapi_path(route)));
         (scope == KeyScope::Full || is_in(&self.read_only)) && (kind != ClientKind::Auditor || is_in(&self.auditors))
     }
 
     /// Whether a route is reserved for officers' accounts.
     pub(super) fn is_for_officers(&self, method: &Method, route: &str) -> bool {
-        self.officers.contains(&name(method.as_str(), route))
+        self.officers.contains(&route_key(method.as_str(), route))
     }
 
     /// Whether an assistant's account may call a route.
     pub(super) fn allows_assistant(&self, method: &Method, route: &str) -> bool {
-        self.assistants.contains(&name(method.as_str(), route))
+        self.assistants.contains(&route_key(method.as_str(), route))
     }
 }
 
 /// The lookup key of a route. Ignores a trailing slash, because routes may be served without it.
-fn name(method: &str, path: &str) -> String {
+fn route_key(method: &str, path: &str) -> String {
     format!("{method} {}", path.trim_end_matches('/'))
 }

@@ -19,12 +19,12 @@ impl BoundedBuffer {
     }
 
     /// Bytes written so far.
-    pub fn written(&self) -> usize {
+    pub fn bytes_written(&self) -> usize {
         self.text.len()
     }
 
     /// The content.
-    pub fn finish(self) -> Vec<u8> {
+    pub fn into_bytes(self) -> Vec<u8> {
         self.text
     }
 }
@@ -32,11 +32,11 @@ impl BoundedBuffer {
 impl Write for BoundedBuffer {
     /// Fails only when the limit is exceeded.
     fn write(&mut self, piece: &[u8]) -> io::Result<usize> {
-        let room = self.bytes_max - self.written();
+        let room = self.bytes_max - self.bytes_written();
         if piece.len() > room {
             return Err(io::ErrorKind::FileTooLarge.into());
         }
-        if self.written() > GROWTH_BYTES_MAX {
+        if self.bytes_written() > GROWTH_BYTES_MAX {
             self.text.reserve_exact(room);
         }
         self.text.write(piece)

@@ -14,7 +14,7 @@ pub type Chunk = Option<Bytes>;
 
 /// A body that fails if the channel closes before the final `None`: once compressed, a truncated body would look complete. `guard` lives as
 /// long as the body.
-pub fn chunked<K: Send + 'static>(chunks: mpsc::Receiver<Chunk>, guard: K) -> Body {
+pub fn body_from_chunks<K: Send + 'static>(chunks: mpsc::Receiver<Chunk>, guard: K) -> Body {
     let next = |unread: Option<(mpsc::Receiver<Chunk>, K)>| async move {
         let (mut chunks, guard) = unread?;
         match chunks.recv().await {

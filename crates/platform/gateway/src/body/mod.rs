@@ -7,7 +7,7 @@ mod read;
 mod throughput;
 
 pub use buffer::BoundedBuffer;
-pub use chunks::{CHUNK_BYTES, Chunk, LazyBodyMarker, StreamingBodyMarker, chunked};
+pub use chunks::{CHUNK_BYTES, Chunk, LazyBodyMarker, StreamingBodyMarker, body_from_chunks};
 pub use drain::drain_body;
 pub use read::read_body;
 pub use throughput::MinThroughput;

@@ -16,10 +16,14 @@ const MIN_THROUGHPUT: MinThroughput = MinThroughput { grace: Duration::from_secs
 
 /// Reads a body within limits of size and time.
 pub async fn read_body(body: Body, bytes_max: usize) -> Result<Vec<u8>, HttpError> {
-    read_body_at(MIN_THROUGHPUT, body, bytes_max).await
+    read_body_with_throughput(MIN_THROUGHPUT, body, bytes_max).await
 }
 
-async fn read_body_at(throughput: MinThroughput, body: Body, bytes_max: usize) -> Result<Vec<u8>, HttpError> {
+async fn read_body_with_throughput(
+    throughput: MinThroughput,
+    body: Body,
+    bytes_max: usize,
+) -> Result<Vec<u8>, HttpError> {
     let too_large = || {
         let message = format!("The body cannot be decompressed, or has more than {bytes_max} bytes.");
         HttpError::new(StatusCode::PAYLOAD_TOO_LARGE, message)
@@ -30,9 +34,9 @@ async fn read_body_at(throughput: MinThroughput, body: Body, bytes_max: usize) -
     let mut pieces = body.into_data_stream();
     let mut text = BoundedBuffer::with_limit(bytes_max);
     loop {
-        let deadline = began + throughput.time_for(text.written());
+        let deadline = began + throughput.allowed_time(text.bytes_written());
         let Some(piece) = timeout_at(deadline, pieces.next()).await.map_err(too_slow)? else {
-            return Ok(text.finish());
+            return Ok(text.into_bytes());
         };
         text.write_all(&piece.map_err(|_| too_large())?).map_err(|_| too_large())?;
     }
@@ -49,6 +53,6 @@ mod tests {
         let begun = futures::stream::iter([Ok::<_, std::io::Error>("{")]);
         let body = Body::from_stream(begun.chain(futures::stream::pending()));
         let throughput = MinThroughput { grace: Duration::from_millis(50), ..MIN_THROUGHPUT };
-        assert!(timeout(MIN_THROUGHPUT.grace, read_body_at(throughput, body, 9)).await.unwrap().is_err());
+        assert!(timeout(MIN_THROUGHPUT.grace, read_body_with_throughput(throughput, body, 9)).await.unwrap().is_err());
     }
 }

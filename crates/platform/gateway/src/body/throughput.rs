@@ -13,7 +13,7 @@ pub struct MinThroughput {
 
 impl MinThroughput {
     /// The time that a transfer of this size may take.
-    pub fn time_for(self, bytes: usize) -> Duration {
+    pub fn allowed_time(self, bytes: usize) -> Duration {
         self.grace + Duration::from_secs(bytes as u64 / self.bytes_per_s)
     }
 }
@@ -25,6 +25,6 @@ mod tests {
     #[test]
     fn the_deadline_grows_with_the_size() {
         let throughput = MinThroughput { grace: Duration::from_secs(10), bytes_per_s: 1_000 };
-        assert_eq!([0, 999, 5_000].map(|bytes| throughput.time_for(bytes).as_secs()), [10, 10, 15]);
+        assert_eq!([0, 999, 5_000].map(|bytes| throughput.allowed_time(bytes).as_secs()), [10, 10, 15]);
     }
 }

@@ -26,13 +26,13 @@ impl ConnectorFailure {
         Self { problem: cause.problem(), retry_after: None }
     }
 
-    /// Sets the delay that [`retry_after`] parsed from the response.
+    /// Sets the delay that [`parse_retry_after`] parsed from the response.
     #[must_use]
     pub fn with_retry_after(self, retry_after: Option<Duration>) -> Self {
         Self { retry_after, ..self }
     }
 
-    pub(super) fn panic() -> Self {
+    pub(super) fn panic_error() -> Self {
         Problem::hinted("internal error", "the hub's log has the details; please report them as a bug").into()
     }
 }
@@ -50,7 +50,7 @@ impl<E: Diagnostic> From<E> for ConnectorFailure {
 }
 
 /// The `Retry-After` of a response, given in seconds or as a date (RFC 9110, section 10.2.3), up to [`RETRY_AFTER_MAX`].
-pub fn retry_after(headers: &HeaderMap) -> Option<Duration> {
+pub fn parse_retry_after(headers: &HeaderMap) -> Option<Duration> {
     let text = |name: HeaderName| headers.get(name).and_then(|value| value.to_str().ok()).map(str::trim);
     let date = |text: &str| DateTimeParser::new().parse_timestamp(text).ok();
 

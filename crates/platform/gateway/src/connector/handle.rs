@@ -22,7 +22,7 @@ struct ConnectorHandleInner {
     is_manual: bool,
     state: Mutex<ConnectorRunState>,
     /// Held during a step or a command.
-    turn: AsyncMutex<()>,
+    step_lock: AsyncMutex<()>,
     /// Notified when the next step may have become due earlier.
     rescheduled: Notify,
 }
@@ -54,7 +54,7 @@ impl ConnectorHandle {
             clock,
             is_manual: schedule.is_manual(),
             state: Mutex::new(ConnectorRunState { timer, status, problem: None }),
-            turn: AsyncMutex::new(()),
+            step_lock: AsyncMutex::new(()),
             rescheduled: Notify::new(),
         }))
     }
@@ -98,15 +98,15 @@ impl ConnectorHandle {
         &self,
         work: impl Future<Output = Result<T, ConnectorFailure>>,
     ) -> Result<T, ConnectorFailure> {
-        let _turn = self.turn().await;
+        let _turn = self.lock_step().await;
         let outcome = work.await;
 
         let mut state = self.0.state.lock();
         match &outcome {
-            Ok(_) => state.timer.command_succeeded(Instant::now()),
-            Err(failure) => state.timer.command_failed(failure.retry_after, Instant::now()),
+            Ok(_) => state.timer.on_command_succeeded(Instant::now()),
+            Err(failure) => state.timer.on_command_failed(failure.retry_after, Instant::now()),
         }
-        state.record(outcome.as_ref().err(), (self.0.clock)().0);
+        state.record_outcome(outcome.as_ref().err(), (self.0.clock)().0);
         self.0.rescheduled.notify_one();
         outcome
     }
@@ -115,35 +115,35 @@ impl ConnectorHandle {
         self.0.is_manual
     }
 
-    pub(super) async fn turn(&self) -> MutexGuard<'_, ()> {
-        self.0.turn.lock().await
+    pub(super) async fn lock_step(&self) -> MutexGuard<'_, ()> {
+        self.0.step_lock.lock().await
     }
 
     pub(super) fn take_trigger(&self) -> Option<StepTrigger> {
-        self.0.state.lock().timer.take(Instant::now())
+        self.0.state.lock().timer.take_trigger(Instant::now())
     }
 
     /// Returns when a step may be due.
     pub(super) async fn wait(&self) {
-        let next = self.0.state.lock().timer.next();
+        let next = self.0.state.lock().timer.next_step_time();
         let _ = tokio::time::timeout_at(next, self.0.rescheduled.notified()).await;
     }
 
     pub(super) fn record_step(&self, trigger: StepTrigger, outcome: Result<StepProgress, ConnectorFailure>) {
         let mut state = self.0.state.lock();
         match &outcome {
-            Ok(progress) => state.timer.step_ended(trigger, *progress, Instant::now()),
-            Err(failure) => state.timer.step_failed(trigger, failure.retry_after, Instant::now()),
+            Ok(progress) => state.timer.on_step_ended(trigger, *progress, Instant::now()),
+            Err(failure) => state.timer.on_step_failed(trigger, failure.retry_after, Instant::now()),
         }
         if !matches!(outcome, Ok(StepProgress::Postponed(_))) {
-            state.record(outcome.as_ref().err(), (self.0.clock)().0);
+            state.record_outcome(outcome.as_ref().err(), (self.0.clock)().0);
         }
     }
 }
 
 impl ConnectorRunState {
     /// Updates the status. Logs only changes, so that an outage produces one log line.
-    fn record(&mut self, failure: Option<&ConnectorFailure>, now: u64) {
+    fn record_outcome(&mut self, failure: Option<&ConnectorFailure>, now: u64) {
         let status = &mut self.status;
         let error = failure.map(|failure| failure.problem.clone());
         if error != status.error {

@@ -20,7 +20,7 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 pub use account::{AccountPin, AccountPinError};
-pub use failure::{ConnectorFailure, RETRY_AFTER_MAX, retry_after};
+pub use failure::{ConnectorFailure, RETRY_AFTER_MAX, parse_retry_after};
 pub use handle::ConnectorHandle;
 pub use schedule::{ConnectorSchedule, StepProgress, StepTrigger};
 
@@ -44,20 +44,20 @@ pub trait Connector: Send + 'static {
 pub async fn run<C: Connector>(connectors: Vec<(ConnectorHandle, C)>, stop: CancellationToken) {
     let mut tasks = JoinSet::new();
     for (handle, connector) in connectors.into_iter().filter(|(handle, _)| !handle.is_manual()) {
-        tasks.spawn_boxed(drive(handle, connector));
+        tasks.spawn_boxed(run_steps(handle, connector));
     }
     stop.cancelled().await;
     tasks.shutdown().await;
 }
 
 /// Runs a connector's steps whenever they are due, until its task is aborted.
-async fn drive<C: Connector>(handle: ConnectorHandle, mut connector: C) {
+async fn run_steps<C: Connector>(handle: ConnectorHandle, mut connector: C) {
     loop {
-        let step_guard = handle.turn().await;
+        let step_guard = handle.lock_step().await;
         if let Some(trigger) = handle.take_trigger() {
             // A panic on one peer's data must neither stop the hub nor end this connector unnoticed.
             let outcome = AssertUnwindSafe(connector.step(trigger)).catch_unwind().await;
-            handle.record_step(trigger, outcome.unwrap_or_else(|_| Err(ConnectorFailure::panic())));
+            handle.record_step(trigger, outcome.unwrap_or_else(|_| Err(ConnectorFailure::panic_error())));
             drop(step_guard);
             // Yield, so that the task can be aborted even if its steps never await.
             tokio::task::yield_now().await;

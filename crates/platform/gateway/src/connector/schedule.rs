@@ -44,7 +44,7 @@ pub enum StepProgress {
 impl ConnectorSchedule {
     /// Runs at start-up and then this many seconds after each run; 0 means only on command. After a failure, the delay doubles from
     /// one second up to a minute, or up to the interval if that is shorter.
-    pub fn every(seconds: u64) -> Self {
+    pub fn from_interval_s(seconds: u64) -> Self {
         let every = Duration::from_secs(seconds).min(PAUSE_MAX);
         Self { every, retry_max: every.clamp(RETRY_MIN, RETRY_MAX) }
     }
@@ -79,20 +79,20 @@ impl ConnectorTimer {
         self.is_woken = true;
     }
 
-    pub(super) fn next(&self) -> Instant {
+    pub(super) fn next_step_time(&self) -> Instant {
         if self.is_woken { self.not_before } else { self.due.max(self.not_before) }
     }
 
     /// Returns and consumes the trigger if a step is due.
-    pub(super) fn take(&mut self, now: Instant) -> Option<StepTrigger> {
-        if now < self.next() {
+    pub(super) fn take_trigger(&mut self, now: Instant) -> Option<StepTrigger> {
+        if now < self.next_step_time() {
             return None;
         }
         self.is_woken = false;
         Some(if now < self.due { StepTrigger::Wake } else { StepTrigger::Schedule })
     }
 
-    pub(super) fn step_ended(&mut self, trigger: StepTrigger, progress: StepProgress, now: Instant) {
+    pub(super) fn on_step_ended(&mut self, trigger: StepTrigger, progress: StepProgress, now: Instant) {
         match (progress, trigger) {
             (StepProgress::More, StepTrigger::Schedule) => self.due = now,
             (StepProgress::More, StepTrigger::Wake) => self.is_woken = true,
@@ -106,28 +106,28 @@ impl ConnectorTimer {
         }
     }
 
-    pub(super) fn step_failed(&mut self, trigger: StepTrigger, retry_after: Option<Duration>, now: Instant) {
+    pub(super) fn on_step_failed(&mut self, trigger: StepTrigger, retry_after: Option<Duration>, now: Instant) {
         let retry_max = self.schedule.retry_max;
         let pauses = ExponentialBuilder::default().with_min_delay(RETRY_MIN).with_max_delay(retry_max);
         let backoff = self.backoff.get_or_insert_with(|| pauses.without_max_times().build());
         let retry = now + backoff.next().unwrap_or(retry_max);
         self.due = if trigger == StepTrigger::Wake { self.due.min(retry) } else { retry };
-        self.hold(retry_after, now);
+        self.delay_next_step(retry_after, now);
     }
 
     /// The peer is responding again, so clear the back-off and any `Retry-After`.
-    pub(super) fn command_succeeded(&mut self, now: Instant) {
+    pub(super) fn on_command_succeeded(&mut self, now: Instant) {
         self.backoff = None;
         self.not_before = now;
     }
 
     /// Schedules an early retry, so that the status does not show the failure for a whole interval.
-    pub(super) fn command_failed(&mut self, retry_after: Option<Duration>, now: Instant) {
+    pub(super) fn on_command_failed(&mut self, retry_after: Option<Duration>, now: Instant) {
         self.due = self.due.min(now + self.schedule.retry_max);
-        self.hold(retry_after, now);
+        self.delay_next_step(retry_after, now);
     }
 
-    fn hold(&mut self, retry_after: Option<Duration>, now: Instant) {
+    fn delay_next_step(&mut self, retry_after: Option<Duration>, now: Instant) {
         let pause = retry_after.unwrap_or_default().clamp(RETRY_MIN, RETRY_AFTER_MAX);
         self.not_before = self.not_before.max(now + pause);
     }

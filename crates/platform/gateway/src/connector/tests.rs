@@ -11,7 +11,7 @@ use tokio_util::sync::CancellationToken;
 use super::schedule::ConnectorTimer;
 use super::{
     Connector, ConnectorFailure, ConnectorHandle, ConnectorSchedule, RETRY_AFTER_MAX, StepProgress, StepTrigger,
-    retry_after, run,
+    parse_retry_after, run,
 };
 use crate::TargetStatus;
 
@@ -23,10 +23,10 @@ const fn seconds(count: u64) -> Duration {
 fn pauses(timer: &mut ConnectorTimer, now: &mut Instant, count: usize) -> Vec<u64> {
     let mut pauses = Vec::new();
     for _ in 0..count {
-        assert_eq!(timer.take(*now), Some(StepTrigger::Schedule));
-        timer.step_failed(StepTrigger::Schedule, None, *now);
-        pauses.push((timer.next() - *now).as_secs());
-        *now = timer.next();
+        assert_eq!(timer.take_trigger(*now), Some(StepTrigger::Schedule));
+        timer.on_step_failed(StepTrigger::Schedule, None, *now);
+        pauses.push((timer.next_step_time() - *now).as_secs());
+        *now = timer.next_step_time();
     }
     pauses
 }
@@ -34,15 +34,15 @@ fn pauses(timer: &mut ConnectorTimer, now: &mut Instant, count: usize) -> Vec<u6
 #[test]
 fn the_pause_doubles_up_to_its_limit_and_a_success_resets_it() {
     let mut now = Instant::now();
-    let mut timer = ConnectorTimer::new(ConnectorSchedule::every(3_600), now);
+    let mut timer = ConnectorTimer::new(ConnectorSchedule::from_interval_s(3_600), now);
     assert_eq!(pauses(&mut timer, &mut now, 8), [1, 2, 4, 8, 16, 32, 60, 60]);
-    timer.step_ended(StepTrigger::Schedule, StepProgress::Idle, now);
-    assert_eq!(timer.take(now + seconds(3_599)), None);
+    timer.on_step_ended(StepTrigger::Schedule, StepProgress::Idle, now);
+    assert_eq!(timer.take_trigger(now + seconds(3_599)), None);
     now += seconds(3_600);
     assert_eq!(pauses(&mut timer, &mut now, 2), [1, 2]);
-    assert_eq!(pauses(&mut ConnectorTimer::new(ConnectorSchedule::every(3), now), &mut now, 4), [1, 2, 3, 3]);
+    assert_eq!(pauses(&mut ConnectorTimer::new(ConnectorSchedule::from_interval_s(3), now), &mut now, 4), [1, 2, 3, 3]);
     assert_eq!(
-        pauses(&mut ConnectorTimer::new(ConnectorSchedule::every(1).with_retry_max(5), now), &mut now, 4),
+        pauses(&mut ConnectorTimer::new(ConnectorSchedule::from_interval_s(1).with_retry_max(5), now), &mut now, 4),
         [1, 2, 4, 5]
     );
 }
@@ -50,62 +50,62 @@ fn the_pause_doubles_up_to_its_limit_and_a_success_resets_it() {
 #[test]
 fn a_wake_up_ends_a_back_off_but_not_retry_after() {
     let mut now = Instant::now();
-    let mut timer = ConnectorTimer::new(ConnectorSchedule::every(3_600), now);
+    let mut timer = ConnectorTimer::new(ConnectorSchedule::from_interval_s(3_600), now);
     pauses(&mut timer, &mut now, 6);
-    timer.step_failed(StepTrigger::Schedule, None, now);
+    timer.on_step_failed(StepTrigger::Schedule, None, now);
     timer.wake();
-    assert_eq!((timer.take(now), timer.take(now + seconds(1))), (None, Some(StepTrigger::Wake)));
-    timer.step_failed(StepTrigger::Wake, Some(seconds(7_200)), now);
+    assert_eq!((timer.take_trigger(now), timer.take_trigger(now + seconds(1))), (None, Some(StepTrigger::Wake)));
+    timer.on_step_failed(StepTrigger::Wake, Some(seconds(7_200)), now);
     timer.wake();
-    assert_eq!(timer.next(), now + seconds(7_200));
-    timer.command_succeeded(now);
-    assert_eq!(timer.take(now), Some(StepTrigger::Wake));
+    assert_eq!(timer.next_step_time(), now + seconds(7_200));
+    timer.on_command_succeeded(now);
+    assert_eq!(timer.take_trigger(now), Some(StepTrigger::Wake));
 }
 
 #[test]
 fn wake_ups_do_not_postpone_the_schedule() {
     let now = Instant::now();
-    let mut timer = ConnectorTimer::new(ConnectorSchedule::every(60), now);
-    timer.step_ended(StepTrigger::Schedule, StepProgress::Idle, now);
+    let mut timer = ConnectorTimer::new(ConnectorSchedule::from_interval_s(60), now);
+    timer.on_step_ended(StepTrigger::Schedule, StepProgress::Idle, now);
     timer.wake();
     let later = now + seconds(59);
-    assert_eq!(timer.take(later), Some(StepTrigger::Wake));
-    timer.step_ended(StepTrigger::Wake, StepProgress::More, later);
-    assert_eq!(timer.take(later), Some(StepTrigger::Wake));
-    timer.step_ended(StepTrigger::Wake, StepProgress::Postponed(Duration::MAX), later);
-    timer.step_ended(StepTrigger::Wake, StepProgress::Idle, later);
-    assert_eq!((timer.take(later), timer.take(now + seconds(60))), (None, Some(StepTrigger::Schedule)));
+    assert_eq!(timer.take_trigger(later), Some(StepTrigger::Wake));
+    timer.on_step_ended(StepTrigger::Wake, StepProgress::More, later);
+    assert_eq!(timer.take_trigger(later), Some(StepTrigger::Wake));
+    timer.on_step_ended(StepTrigger::Wake, StepProgress::Postponed(Duration::MAX), later);
+    timer.on_step_ended(StepTrigger::Wake, StepProgress::Idle, later);
+    assert_eq!((timer.take_trigger(later), timer.take_trigger(now + seconds(60))), (None, Some(StepTrigger::Schedule)));
 }
 
 #[test]
 fn failing_wake_ups_do_not_postpone_the_schedule() {
     let now = Instant::now();
-    let mut timer = ConnectorTimer::new(ConnectorSchedule::every(3_600), now);
-    timer.step_ended(StepTrigger::Schedule, StepProgress::Idle, now);
-    timer.step_failed(StepTrigger::Wake, None, now);
-    timer.step_failed(StepTrigger::Wake, None, now);
+    let mut timer = ConnectorTimer::new(ConnectorSchedule::from_interval_s(3_600), now);
+    timer.on_step_ended(StepTrigger::Schedule, StepProgress::Idle, now);
+    timer.on_step_failed(StepTrigger::Wake, None, now);
+    timer.on_step_failed(StepTrigger::Wake, None, now);
     timer.wake();
-    assert_eq!(timer.take(now + seconds(1)), Some(StepTrigger::Schedule));
+    assert_eq!(timer.take_trigger(now + seconds(1)), Some(StepTrigger::Schedule));
 }
 
 #[test]
 fn retry_after_is_read_as_seconds_or_date_and_limited() {
     let read = |value: &'static str| {
         let date = HeaderValue::from_static("Sun, 06 Nov 1994 08:49:37 GMT");
-        retry_after(&HeaderMap::from_iter([(RETRY_AFTER, HeaderValue::from_static(value)), (DATE, date)]))
+        parse_retry_after(&HeaderMap::from_iter([(RETRY_AFTER, HeaderValue::from_static(value)), (DATE, date)]))
     };
     assert_eq!(read("120"), Some(seconds(120)));
     assert_eq!(read("Sun, 06 Nov 1994 08:51:07 GMT"), Some(seconds(90)));
     assert_eq!(read("Sun, 06 Nov 1994 08:00:00 GMT"), Some(Duration::ZERO));
     assert_eq!(read("99999999999999999999999"), Some(RETRY_AFTER_MAX));
-    assert_eq!([read(""), read("-1"), read("soon"), retry_after(&HeaderMap::new())], [None; 4]);
+    assert_eq!([read(""), read("-1"), read("soon"), parse_retry_after(&HeaderMap::new())], [None; 4]);
 }
 
 fn handle(every: u64) -> ConnectorHandle {
     ConnectorHandle::with_clock(
         Arc::new(|| UnixSeconds(1_000)),
         TargetStatus::default(),
-        ConnectorSchedule::every(every),
+        ConnectorSchedule::from_interval_s(every),
     )
 }
 

@@ -34,7 +34,7 @@ pub(super) struct WriterAnnouncement {
 /// TLS is not announced. This call blocks.
 pub fn announce(storage: &GatewayStorage, name: &str, host: &str, listener: Listener) -> Result<Listener, StoreError> {
     if listener.certificate.is_empty() {
-        return announcements(storage).apply([(name.to_owned(), None)]).map(|()| listener);
+        return open_announcement_store(storage).apply([(name.to_owned(), None)]).map(|()| listener);
     }
 
     let mut secret = [0; 32];
@@ -46,17 +46,19 @@ pub fn announce(storage: &GatewayStorage, name: &str, host: &str, listener: List
         secret: BASE64.encode(&secret),
     };
 
-    announcements(storage).set(name, &serde_json::to_vec(&announcement).unwrap_or_default())?;
-    Ok(listener.wrapping(|routes| routes.layer(map_request_with_state(Arc::new(announcement), restore_client))))
+    open_announcement_store(storage).set(name, &serde_json::to_vec(&announcement).unwrap_or_default())?;
+    Ok(listener.with_router_wrapper(|routes| {
+        routes.layer(map_request_with_state(Arc::new(announcement), restore_client_identity))
+    }))
 }
 
-pub(super) fn announcements(storage: &GatewayStorage) -> KeyValueStore {
-    storage.key_values(Dataset::WriterAddresses).encrypted()
+pub(super) fn open_announcement_store(storage: &GatewayStorage) -> KeyValueStore {
+    storage.key_values(Dataset::WriterAddresses).to_encrypted()
 }
 
 impl WriterAnnouncement {
     /// Sets the headers with the secret and the client's address and certificate, overwriting any that the client sent.
-    pub(super) fn describe_client(&self, request: &Request, headers: &mut HeaderMap) {
+    pub(super) fn set_client_headers(&self, request: &Request, headers: &mut HeaderMap) {
         let address = request.extensions().get::<ConnectInfo<SocketAddr>>().map(|address| address.0.to_string());
         let certificate = request.extensions().get::<Arc<TlsInfo>>().and_then(|tls| tls.peer_certificates.first());
         let certificate = certificate.map(|der| BASE64.encode(der));
@@ -71,7 +73,7 @@ impl WriterAnnouncement {
     }
 }
 
-async fn restore_client(State(announcement): State<Arc<WriterAnnouncement>>, mut request: Request) -> Request {
+async fn restore_client_identity(State(announcement): State<Arc<WriterAnnouncement>>, mut request: Request) -> Request {
     let [secret, address, certificate] =
         [SECRET, CLIENT_ADDRESS, CLIENT_CERTIFICATE].map(|name| request.headers_mut().remove(name));
     if secret.is_none_or(|secret| verify_slices_are_equal(secret.as_bytes(), announcement.secret.as_bytes()).is_err()) {

@@ -55,33 +55,33 @@ pub fn forward_writes(
     writer: WriterClient,
 ) -> Router {
     let errors = ErrorFormats(gateways.iter().filter_map(|gateway| gateway.error_format()).collect());
-    routes.layer(from_fn_with_state(Arc::new(ForwardingState { view, writer, scopes, errors }), route))
+    routes.layer(from_fn_with_state(Arc::new(ForwardingState { view, writer, scopes, errors }), route_request))
 }
 
 /// Passes every request to the writer.
 pub fn forward_all(writer: WriterClient) -> Router {
     async fn forward(State(writer): State<Arc<WriterClient>>, request: Request) -> Response {
         let path = request.uri().path().to_owned();
-        or_error(writer.send(request).await, &ErrorFormats(Arc::new([])), &path).await
+        render_result(writer.send(request).await, &ErrorFormats(Arc::new([])), &path).await
     }
     Router::new().fallback(forward).with_state(Arc::new(writer))
 }
 
-async fn route(State(routing): State<Arc<ForwardingState>>, request: Request, next: Next) -> Response {
+async fn route_request(State(routing): State<Arc<ForwardingState>>, request: Request, next: Next) -> Response {
     let path = request.uri().path().to_owned();
     let response = match request.extensions().get::<MatchedPath>().map(MatchedPath::as_str) {
-        _ if path.starts_with(ATTACHMENTS) => routing.write(request).await,
+        _ if path.starts_with(ATTACHMENTS) => routing.forward_write(request).await,
         None | Some(LIVE) => Ok(next.run(request).await),
         Some(route) if routing.scopes.allows(request.method(), route, ClientKind::Person, KeyScope::Read) => {
-            routing.read(request, next).await
+            routing.serve_read(request, next).await
         }
-        Some(_) => routing.write(request).await,
+        Some(_) => routing.forward_write(request).await,
     };
-    or_error(response, &routing.errors, &path).await
+    render_result(response, &routing.errors, &path).await
 }
 
 impl ForwardingState {
-    async fn write(&self, request: Request) -> Result<Response, HttpError> {
+    async fn forward_write(&self, request: Request) -> Result<Response, HttpError> {
         let response = self.writer.send(request).await?;
         if response.status().is_success() {
             // The client's next read must see its write.
@@ -92,7 +92,7 @@ impl ForwardingState {
 
     /// Serves a read from this process's read-only view. If the handler tries to write, for example to the access
     /// log, repeats the request at the writer process.
-    async fn read(&self, request: Request, next: Next) -> Result<Response, HttpError> {
+    async fn serve_read(&self, request: Request, next: Next) -> Result<Response, HttpError> {
         // The body is buffered so that the request can be repeated. A large one goes straight to the writer.
         let may_be_large = request.body().size_hint().upper().is_none_or(|bytes| bytes > READ_BODY_BYTES_MAX as u64);
         if may_be_large {
@@ -130,7 +130,7 @@ impl ForwardingState {
     }
 }
 
-async fn or_error(response: Result<Response, HttpError>, errors: &ErrorFormats, path: &str) -> Response {
+async fn render_result(response: Result<Response, HttpError>, errors: &ErrorFormats, path: &str) -> Response {
     match response {
         Ok(response) => response,
         Err(error) => {

@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use reqwest::Client;
 use reqwest::redirect::Policy;
 
-use super::announcement::{WriterAnnouncement, announcements};
+use super::announcement::{WriterAnnouncement, open_announcement_store};
 use crate::body::is_upload;
 use crate::error::HttpError;
 use crate::listener::HEADERS_TIMEOUT;
@@ -45,18 +45,18 @@ struct WriterHttpConnection {
 impl WriterClient {
     /// Creates a client for the listener that the writer announces as `name`.
     pub fn new(storage: &GatewayStorage, name: &'static str) -> Self {
-        Self { announcements: announcements(storage), name, current: Mutex::default() }
+        Self { announcements: open_announcement_store(storage), name, current: Mutex::default() }
     }
 
     /// Forwards a client's request to the writer process, without retrying, and streams the response.
     pub(super) async fn send(&self, mut request: Request) -> Result<Response, HttpError> {
-        let connection = cresset_tasks::block_in_place(|| self.connection())?;
+        let connection = cresset_tasks::block_in_place(|| self.get_or_create_connection())?;
 
         let mut headers = std::mem::take(request.headers_mut());
         for name in HOP_BY_HOP {
             headers.remove(name);
         }
-        connection.announcement.describe_client(&request, &mut headers);
+        connection.announcement.set_client_headers(&request, &mut headers);
 
         // Require a leading slash, because any other request target could change the host.
         let target = request.uri().path_and_query().map(|target| target.as_str()).filter(|path| path.starts_with('/'));
@@ -77,7 +77,7 @@ impl WriterClient {
             let is_unsent = error.is_connect();
             // Do not log the URL, because paths contain values that people searched for.
             tracing::warn!(writer = connection.announcement.url, error = ?error.without_url(), "no response from the writer");
-            if is_unsent { no_writer() } else { unknown_outcome() }
+            if is_unsent { no_writer_error() } else { unknown_outcome_error() }
         })?;
 
         let mut response = Response::from(response).map(Body::new);
@@ -86,12 +86,12 @@ impl WriterClient {
     }
 
     /// Returns the HTTPS clients for the writer that is announced in the database.
-    fn connection(&self) -> Result<Arc<WriterHttpConnection>, HttpError> {
+    fn get_or_create_connection(&self) -> Result<Arc<WriterHttpConnection>, HttpError> {
         let row = self.announcements.get(self.name).map_err(|error| {
             tracing::warn!(%error, "cannot look up the writer");
-            no_writer()
+            no_writer_error()
         })?;
-        let row = row.ok_or_else(no_writer)?;
+        let row = row.ok_or_else(no_writer_error)?;
 
         // Reuse the clients until the writer announces something else.
         let mut current = self.current.lock();
@@ -122,13 +122,13 @@ fn pinned_client_builder(announcement: &WriterAnnouncement) -> Result<reqwest::C
         .pool_max_idle_per_host(IDLE_CONNECTIONS_MAX))
 }
 
-fn no_writer() -> HttpError {
+fn no_writer_error() -> HttpError {
     let message =
         "This request needs the hub's writer, which is unavailable. Nothing was changed; try again in a minute.";
     HttpError::new(StatusCode::SERVICE_UNAVAILABLE, message)
 }
 
-fn unknown_outcome() -> HttpError {
+fn unknown_outcome_error() -> HttpError {
     let message = "The hub's writer did not respond. The request may have been carried out; check, or send it again.";
     HttpError::new(StatusCode::BAD_GATEWAY, message)
 }

@@ -24,7 +24,7 @@ const SITE_FACTOR: usize = 4;
 #[derive(Clone)]
 pub(crate) struct ConnectionLimit {
     permits: Arc<Semaphore>,
-    from: Arc<Mutex<HashMap<IpNet, usize>>>,
+    counts_by_prefix: Arc<Mutex<HashMap<IpNet, usize>>>,
     per_address: usize,
     proxies: TrustedProxies,
 }
@@ -37,7 +37,7 @@ pub(crate) struct ConnectionPermit {
 
 /// One of the places of an address and of its site.
 pub(crate) struct AddressPermit {
-    from: [IpNet; 2],
+    prefixes: [IpNet; 2],
     limit: ConnectionLimit,
 }
 
@@ -45,14 +45,14 @@ impl ConnectionLimit {
     pub(crate) fn new(per_address: usize) -> Self {
         Self {
             permits: Arc::new(Semaphore::new(CONNECTIONS_MAX)),
-            from: Arc::default(),
+            counts_by_prefix: Arc::default(),
             per_address,
             proxies: TrustedProxies::default(),
         }
     }
 
     /// Exempts the connections of these proxies from the limits by address.
-    pub(crate) fn behind(self, proxies: TrustedProxies) -> Self {
+    pub(crate) fn with_trusted_proxies(self, proxies: TrustedProxies) -> Self {
         Self { proxies, ..self }
     }
 
@@ -64,7 +64,7 @@ impl ConnectionLimit {
 
     /// Counts a connection, or a request that a trusted proxy has forwarded.
     pub(crate) fn try_acquire_address(&self, address: IpAddr) -> io::Result<AddressPermit> {
-        let mut counts = self.from.lock();
+        let mut counts = self.counts_by_prefix.lock();
         let from = [client_prefix(address), site_prefix(address)];
         let is_full = |(from, max): (&IpNet, usize)| counts.get(from).is_some_and(|count| *count >= max);
         if from.iter().zip([self.per_address, self.per_address.saturating_mul(SITE_FACTOR)]).any(is_full) {
@@ -72,14 +72,14 @@ impl ConnectionLimit {
         }
 
         from.iter().for_each(|from| *counts.entry(*from).or_default() += 1);
-        Ok(AddressPermit { from, limit: self.clone() })
+        Ok(AddressPermit { prefixes: from, limit: self.clone() })
     }
 }
 
 impl Drop for AddressPermit {
     fn drop(&mut self) {
-        let mut counts = self.limit.from.lock();
-        for from in &self.from {
+        let mut counts = self.limit.counts_by_prefix.lock();
+        for from in &self.prefixes {
             match counts.get_mut(from) {
                 Some(count) if *count > 1 => *count -= 1,
                 _ => drop(counts.remove(from)),
@@ -119,14 +119,14 @@ mod tests {
         drop(one);
         assert!(limit.try_acquire(from(1)).is_ok());
         drop(other);
-        assert_eq!(limit.from.lock().len(), 2, "an address and its site");
+        assert_eq!(limit.counts_by_prefix.lock().len(), 2, "an address and its site");
         assert_eq!(limit.permits.available_permits(), CONNECTIONS_MAX - 1);
     }
 
     #[test]
     fn a_trusted_proxy_counts_only_towards_the_total() {
         let proxy = IpAddr::from(Ipv4Addr::new(192, 0, 2, 1));
-        let limit = ConnectionLimit::new(1).behind(TrustedProxies::new(&[proxy.into()]));
+        let limit = ConnectionLimit::new(1).with_trusted_proxies(TrustedProxies::new(&[proxy.into()]));
         let _taken: Vec<ConnectionPermit> = (0..CONNECTIONS_MAX).map(|_| limit.try_acquire(proxy).unwrap()).collect();
         assert!(limit.try_acquire(proxy).is_err());
     }

@@ -10,12 +10,12 @@ const SEARCH_STEP: Duration = Duration::from_millis(3);
 
 /// Sleeps until the next multiple of 250 ms after `started`.
 pub async fn pad_latency(started: Instant) {
-    sleep_until(started + padded(started.elapsed(), STEP)).await;
+    sleep_until(started + round_up_to_step(started.elapsed(), STEP)).await;
 }
 
 /// Sleeps until the next multiple of 3 ms after `started`.
 pub async fn pad_search(started: Instant) {
-    sleep_until(started + padded(started.elapsed(), SEARCH_STEP)).await;
+    sleep_until(started + round_up_to_step(started.elapsed(), SEARCH_STEP)).await;
 }
 
 /// Runs a search, then pads its duration with [`pad_search`], whether it succeeded or failed.
@@ -26,7 +26,7 @@ pub async fn padded_search<T>(search: impl Future<Output = T>) -> T {
     result
 }
 
-fn padded(elapsed: Duration, step: Duration) -> Duration {
+fn round_up_to_step(elapsed: Duration, step: Duration) -> Duration {
     let steps = elapsed.as_millis() / step.as_millis() + 1;
     step * u32::try_from(steps).unwrap_or(u32::MAX)
 }
@@ -38,7 +38,7 @@ mod tests {
     #[test]
     fn latency_is_rounded_up_to_a_step() {
         for (elapsed, expected) in [(0, 250), (249, 250), (250, 500), (300, 500)] {
-            assert_eq!(padded(Duration::from_millis(elapsed), STEP).as_millis(), expected, "{elapsed}");
+            assert_eq!(round_up_to_step(Duration::from_millis(elapsed), STEP).as_millis(), expected, "{elapsed}");
         }
     }
 }

@@ -6,15 +6,15 @@ use ipnet::IpNet;
 
 /// The smallest allocation of one ISP customer: an IPv4 address or an IPv6 /64.
 pub(crate) fn client_prefix(address: IpAddr) -> IpNet {
-    prefix(address, 32, 64)
+    truncate_to_prefix(address, 32, 64)
 }
 
 /// The largest typical allocation of one ISP customer: an IPv4 /24 or an IPv6 /48.
 pub(super) fn site_prefix(address: IpAddr) -> IpNet {
-    prefix(address, 24, 48)
+    truncate_to_prefix(address, 24, 48)
 }
 
-fn prefix(address: IpAddr, bits_v4: u8, bits_v6: u8) -> IpNet {
+fn truncate_to_prefix(address: IpAddr, bits_v4: u8, bits_v6: u8) -> IpNet {
     let address = address.to_canonical();
     IpNet::new_assert(address, if address.is_ipv4() { bits_v4 } else { bits_v6 }).trunc()
 }

@@ -25,7 +25,7 @@ impl TrustedProxies {
     /// The last address of the chain that is not a trusted proxy. Whatever precedes it is the client's own claim.
     ///
     /// An entry without an address, such as `unknown`, counts as the proxy that wrote it.
-    pub(crate) fn client(&self, peer: IpAddr, headers: &HeaderMap) -> IpAddr {
+    pub(crate) fn find_client_address(&self, peer: IpAddr, headers: &HeaderMap) -> IpAddr {
         // Most proxies write only `X-Forwarded-For`, and pass on a `Forwarded` that the client has invented.
         let is_standard = !headers.contains_key(X_FORWARDED_FOR);
         let lines = if is_standard { headers.get_all(FORWARDED) } else { headers.get_all(X_FORWARDED_FOR) };
@@ -34,8 +34,8 @@ impl TrustedProxies {
         // Split bytes, so that invalid text from the client cannot hide the entry that the proxy has appended.
         for entry in lines.iter().rev().flat_map(|line| line.as_bytes().rsplit(|byte| *byte == b',')) {
             let text = str::from_utf8(entry).ok();
-            let node = if is_standard { text.and_then(for_parameter) } else { text };
-            match node.and_then(address_of) {
+            let node = if is_standard { text.and_then(parse_forwarded_for) } else { text };
+            match node.and_then(parse_node_address) {
                 Some(address) if self.contains(client) => client = address,
                 _ => break,
             }
@@ -45,13 +45,13 @@ impl TrustedProxies {
 }
 
 /// The value of `for` in one element of `Forwarded` (RFC 7239 section 4).
-fn for_parameter(element: &str) -> Option<&str> {
+fn parse_forwarded_for(element: &str) -> Option<&str> {
     let mut pairs = element.split(';').filter_map(|pair| pair.trim().split_once('='));
     pairs.find(|(name, _)| name.eq_ignore_ascii_case("for")).map(|(_, node)| node.trim_matches('"'))
 }
 
 /// Reads an address, which may have a port or brackets (RFC 7239 section 6).
-fn address_of(node: &str) -> Option<IpAddr> {
+fn parse_node_address(node: &str) -> Option<IpAddr> {
     let node = node.trim();
     let with_port = node.parse::<SocketAddr>().ok().map(|address| address.ip());
     with_port.or_else(|| node.trim_matches(['[', ']']).parse::<IpAddr>().ok())
@@ -68,7 +68,9 @@ mod tests {
         for (name, value) in lines {
             headers.append(*name, HeaderValue::from_bytes(value.as_bytes()).unwrap());
         }
-        TrustedProxies::new(&["10.0.0.0/8".parse().unwrap()]).client(peer.parse().unwrap(), &headers).to_string()
+        TrustedProxies::new(&["10.0.0.0/8".parse().unwrap()])
+            .find_client_address(peer.parse().unwrap(), &headers)
+            .to_string()
     }
 
     #[test]

@@ -14,7 +14,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::time::{Instant, timeout};
 
 use super::KeyedSemaphore;
-use crate::body::{CHUNK_BYTES, Chunk, LazyBodyMarker, MinThroughput, StreamingBodyMarker, chunked};
+use crate::body::{CHUNK_BYTES, Chunk, LazyBodyMarker, MinThroughput, StreamingBodyMarker, body_from_chunks};
 use crate::caller::Caller;
 
 const UNREAD_BYTES_MAX: usize = 512 << 20;
@@ -29,7 +29,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(600);
 
 pub(crate) struct ResponseLimit {
     all: Arc<Semaphore>,
-    of_organisations: KeyedSemaphore<ObjectUuid>,
+    per_organisation: KeyedSemaphore<ObjectUuid>,
     throughput: MinThroughput,
     pause_max: Duration,
 }
@@ -38,7 +38,12 @@ impl ResponseLimit {
     pub(crate) fn new() -> Self {
         let all = Semaphore::new(UNREAD_BYTES_MAX);
         let of_organisations = KeyedSemaphore::new(UNREAD_BYTES_PER_ORGANISATION);
-        Self { all: Arc::new(all), of_organisations, throughput: MIN_THROUGHPUT, pause_max: PAUSE_MAX }
+        Self {
+            all: Arc::new(all),
+            per_organisation: of_organisations,
+            throughput: MIN_THROUGHPUT,
+            pause_max: PAUSE_MAX,
+        }
     }
 
     /// Sends a response as the client reads it, and holds the caller's permit meanwhile. `None` if too much is unread already.
@@ -53,10 +58,11 @@ impl ResponseLimit {
         {
             let permits = (self.reserve(bytes, &caller)?, caller);
             cresset_tasks::spawn(async move {
-                forward(content.into_data_stream(), sender, pause_max, |sent| throughput.time_for(sent)).await;
+                forward_chunks(content.into_data_stream(), sender, pause_max, |sent| throughput.allowed_time(sent))
+                    .await;
                 drop(permits);
             });
-            return Some(Response::from_parts(parts, chunked(receiver, ())));
+            return Some(Response::from_parts(parts, body_from_chunks(receiver, ())));
         }
 
         // The body is complete in memory. A small one needs no limit.
@@ -71,15 +77,15 @@ impl ResponseLimit {
         cresset_tasks::spawn(async move {
             // Copied, because a slice would keep the whole body in memory.
             let chunks = content.chunks(CHUNK_BYTES).map(|chunk| Ok(Bytes::copy_from_slice(chunk)));
-            forward(stream::iter(chunks), sender, pause_max, |_| throughput.time_for(length)).await;
+            forward_chunks(stream::iter(chunks), sender, pause_max, |_| throughput.allowed_time(length)).await;
             drop(permits);
         });
-        Some(Response::from_parts(parts, chunked(receiver, ())))
+        Some(Response::from_parts(parts, body_from_chunks(receiver, ())))
     }
 
     fn reserve(&self, bytes: usize, caller: &Caller) -> Option<[OwnedSemaphorePermit; 2]> {
         let bytes = u32::try_from(bytes).ok()?;
-        let of_organisation = self.of_organisations.of(caller.organisation.uuid);
+        let of_organisation = self.per_organisation.get_or_create(caller.organisation.uuid);
         let own = of_organisation.try_acquire_many_owned(bytes).ok()?;
         Some([own, self.all.clone().try_acquire_many_owned(bytes).ok()?])
     }
@@ -95,7 +101,7 @@ fn streaming_memory_bytes(extensions: &Extensions) -> Option<usize> {
 
 /// Forwards chunks as the client reads them, then the end marker. `time_for` gives the time allowed for a number of bytes,
 /// excluding time spent waiting for the producer.
-async fn forward(
+async fn forward_chunks(
     chunks: impl Stream<Item = Result<Bytes, axum::Error>>,
     connection: mpsc::Sender<Chunk>,
     pause_max: Duration,
@@ -138,14 +144,14 @@ mod tests {
     fn caller(permit: OwnedSemaphorePermit) -> Caller {
         let organisation =
             Organisation { uuid: ObjectUuid([1; 16]), name: "AT".into(), sector: None, public_body: true };
-        Caller::new(Arc::new(Account::of_connector("a client", organisation)), Some(permit))
+        Caller::new(Arc::new(Account::for_connector("a client", organisation)), Some(permit))
     }
 
     /// Larger than the socket buffers at both ends of a connection.
     const LENGTH: usize = 24 << 20;
 
     async fn long_response(limit: &ResponseLimit, permits: &KeyedSemaphore<u8>) -> Option<Response> {
-        let caller = caller(permits.of(0).acquire_owned().await.unwrap());
+        let caller = caller(permits.get_or_create(0).acquire_owned().await.unwrap());
         limit.send(Response::new(vec![b'x'; LENGTH].into()), caller).await
     }
 
@@ -177,7 +183,7 @@ mod tests {
         let mut client = TcpStream::connect(address).await.unwrap();
         client.write_all(b"GET / HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n").await.unwrap();
         let mut read = vec![client.read_u8().await.unwrap()];
-        let permit = shared.1.of(0);
+        let permit = shared.1.get_or_create(0);
         assert!(timeout(Duration::from_millis(300), permit.acquire()).await.is_err(), "the place is free too soon");
         client.read_to_end(&mut read).await.unwrap();
         assert!(read.len() > LENGTH && read.starts_with(b"HTTP/1.1 200"), "{}", read.len());
@@ -191,8 +197,11 @@ mod tests {
         let limit = ResponseLimit { throughput, ..ResponseLimit::new() };
         let permits = KeyedSemaphore::new(1);
         let response = long_response(&limit, &permits).await.unwrap();
-        assert!(permits.of(0).try_acquire().is_err());
-        assert!(timeout(MIN_THROUGHPUT.grace, permits.of(0).acquire()).await.is_ok(), "the place is taken for ever");
+        assert!(permits.get_or_create(0).try_acquire().is_err());
+        assert!(
+            timeout(MIN_THROUGHPUT.grace, permits.get_or_create(0).acquire()).await.is_ok(),
+            "the place is taken for ever"
+        );
         assert!(to_bytes(response.into_body(), usize::MAX).await.is_err(), "a part looks like the whole");
     }
 
@@ -201,13 +210,16 @@ mod tests {
         let limit = ResponseLimit { pause_max: Duration::from_millis(100), ..ResponseLimit::new() };
         let permits = KeyedSemaphore::new(1);
         let _unread = long_response(&limit, &permits).await.unwrap();
-        assert!(timeout(MIN_THROUGHPUT.grace, permits.of(0).acquire()).await.is_ok(), "the place is still taken");
+        assert!(
+            timeout(MIN_THROUGHPUT.grace, permits.get_or_create(0).acquire()).await.is_ok(),
+            "the place is still taken"
+        );
     }
 
     /// A streaming response and its writer.
     fn streaming() -> (mpsc::Sender<Chunk>, Response) {
         let (writer, chunks) = mpsc::channel(1);
-        let mut response = Response::new(chunked(chunks, ()));
+        let mut response = Response::new(body_from_chunks(chunks, ()));
         response.extensions_mut().insert(StreamingBodyMarker);
         (writer, response)
     }
@@ -218,7 +230,7 @@ mod tests {
         let permits = KeyedSemaphore::new(1);
         for is_whole in [true, false] {
             let (writer, response) = streaming();
-            let caller = caller(permits.of(0).acquire_owned().await.unwrap());
+            let caller = caller(permits.get_or_create(0).acquire_owned().await.unwrap());
             let response = limit.send(response, caller).await.unwrap();
             let write = async move {
                 for _ in 0..9 {
@@ -231,7 +243,7 @@ mod tests {
             let (read, ()) = tokio::join!(to_bytes(response.into_body(), usize::MAX), write);
             assert_eq!(read.map(|read| read.len()).ok(), is_whole.then_some(27));
         }
-        drop(permits.of(0).acquire().await);
+        drop(permits.get_or_create(0).acquire().await);
     }
 
     #[tokio::test]
@@ -241,7 +253,7 @@ mod tests {
         let permits = KeyedSemaphore::new(2);
         for hangs_up in [false, true] {
             let (writer, response) = streaming();
-            let caller = caller(permits.of(0).acquire_owned().await.unwrap());
+            let caller = caller(permits.get_or_create(0).acquire_owned().await.unwrap());
             let mut unread = limit.send(response, caller).await;
             assert!(unread.is_some());
             if hangs_up {
@@ -250,7 +262,7 @@ mod tests {
             let write = async { while writer.send(Some(Bytes::from_static(b"abc"))).await.is_ok() {} };
             assert!(timeout(MIN_THROUGHPUT.grace, write).await.is_ok(), "it is written for ever: {hangs_up}");
             assert!(
-                timeout(MIN_THROUGHPUT.grace, permits.of(0).acquire_many(2)).await.is_ok(),
+                timeout(MIN_THROUGHPUT.grace, permits.get_or_create(0).acquire_many(2)).await.is_ok(),
                 "the place is taken for ever"
             );
             drop(unread);
@@ -268,7 +280,7 @@ mod tests {
         assert_eq!(unread.len(), UNREAD_BYTES_PER_ORGANISATION / LENGTH);
         unread.clear();
         // Wait until the sending tasks have ended.
-        drop(permits.of(0).acquire_many(9).await);
+        drop(permits.get_or_create(0).acquire_many(9).await);
         assert!(long_response(&limit, &permits).await.is_some(), "room is lost");
     }
 }

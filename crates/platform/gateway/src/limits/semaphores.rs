@@ -20,7 +20,7 @@ impl<K: Eq + Hash> KeyedSemaphore<K> {
     }
 
     /// The semaphore of a key.
-    pub fn of(&self, key: K) -> Arc<Semaphore> {
+    pub fn get_or_create(&self, key: K) -> Arc<Semaphore> {
         let mut semaphores = self.semaphores.lock();
         semaphores.entry(key).or_insert_with(|| Arc::new(Semaphore::new(self.permits_each))).clone()
     }
@@ -33,10 +33,10 @@ mod tests {
     #[test]
     fn each_key_has_its_own_permits() {
         let permits = KeyedSemaphore::new(2);
-        let semaphores = [0; 2].map(|_| permits.of("a").try_acquire_owned().unwrap());
-        assert!(permits.of("a").try_acquire_owned().is_err(), "a place too many");
-        assert!(permits.of("b").try_acquire_owned().is_ok());
+        let semaphores = [0; 2].map(|_| permits.get_or_create("a").try_acquire_owned().unwrap());
+        assert!(permits.get_or_create("a").try_acquire_owned().is_err(), "a place too many");
+        assert!(permits.get_or_create("b").try_acquire_owned().is_ok());
         drop(semaphores);
-        assert!(permits.of("a").try_acquire_owned().is_ok(), "a place is lost");
+        assert!(permits.get_or_create("a").try_acquire_owned().is_ok(), "a place is lost");
     }
 }

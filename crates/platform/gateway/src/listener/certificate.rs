@@ -31,16 +31,20 @@ impl ServerTlsIdentity {
     }
 
     /// Reads the self-signed certificate, or generates it.
-    pub(super) fn own(folder: &StateDirectory, domain: &str, now: UnixSeconds) -> Result<Self, ListenerError> {
+    pub(super) fn load_or_generate(
+        folder: &StateDirectory,
+        domain: &str,
+        now: UnixSeconds,
+    ) -> Result<Self, ListenerError> {
         let client_copy = self_signed_path(folder.directory());
 
         // The certificate is written last: if it exists, so does the key.
-        let key = match (folder.has(CERTIFICATE)?, folder.read_secret(KEY, PEM_BYTES_MAX)?) {
+        let key = match (folder.has_file(CERTIFICATE)?, folder.read_secret(KEY, PEM_BYTES_MAX)?) {
             (true, Some(key)) => key,
             (true, None) if !folder.is_shared() => return Err(DataDirError::Missing { path: folder.path(KEY) }.into()),
             // On PostgreSQL, losing the data keys also loses this key for good, so generate a new one.
             _ => {
-                let (certificate_pem, key_pair) = self_signed(domain, now)?;
+                let (certificate_pem, key_pair) = generate_self_signed(domain, now)?;
                 let key = key_pair.serialize_pem().into_bytes();
                 folder.remove(CERTIFICATE)?;
                 folder.write_secret(KEY, &key)?;
@@ -84,7 +88,7 @@ pub fn self_signed_path(directory: &Path) -> PathBuf {
 }
 
 /// All certificates of a PEM file; at least one.
-pub fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, ListenerError> {
+pub fn read_pem_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, ListenerError> {
     parse_certificates(path, &read(path)?)
 }
 
@@ -94,7 +98,7 @@ fn parse_certificates(path: &Path, pem: &[u8]) -> Result<Vec<CertificateDer<'sta
     chain.ok_or_else(|| ListenerError::Pem { path: path.to_owned(), what: "certificate" })
 }
 
-fn self_signed(domain: &str, now: UnixSeconds) -> Result<(String, KeyPair), ListenerError> {
+fn generate_self_signed(domain: &str, now: UnixSeconds) -> Result<(String, KeyPair), ListenerError> {
     let key = KeyPair::generate_for(&PKCS_ECDSA_P384_SHA384)?;
     let names = [domain, "localhost", "127.0.0.1", "::1"].map(str::to_owned);
     let mut parameters = CertificateParams::new(names)?;
@@ -116,8 +120,10 @@ mod tests {
     #[test]
     fn the_self_signed_certificate_is_generated_once() {
         let directory = tempfile::tempdir().unwrap();
-        let make =
-            || ServerTlsIdentity::own(&directory.path().into(), "at.hub.example", UnixSeconds(1_790_000_000)).unwrap();
+        let make = || {
+            ServerTlsIdentity::load_or_generate(&directory.path().into(), "at.hub.example", UnixSeconds(1_790_000_000))
+                .unwrap()
+        };
         let first = make();
         assert_eq!(first.chain, make().chain);
         webpki::EndEntityCert::try_from(&first.chain[0]).unwrap();
@@ -137,6 +143,6 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("x.pem");
         fs::write(&path, "no certificate").unwrap();
-        assert!(matches!(certificates(&path), Err(ListenerError::Pem { what: "certificate", .. })));
+        assert!(matches!(read_pem_certificates(&path), Err(ListenerError::Pem { what: "certificate", .. })));
     }
 }

@@ -24,12 +24,12 @@ use rustls::server::danger::ClientCertVerifier;
 use rustls::{RootCertStore, ServerConfig, version};
 
 use self::certificate::ServerTlsIdentity;
-use self::crypto::provider;
+use self::crypto::crypto_provider;
 use self::reverse_proxy::ReverseProxy;
 use crate::config::{GatewayConfig, TlsVersion};
 use crate::limits::{ConnectionLimit, TrustedProxies};
 
-pub use certificate::{certificates, self_signed_path};
+pub use certificate::{read_pem_certificates, self_signed_path};
 pub use error::ListenerError;
 pub(crate) use renewal::ANNOUNCED_CERTIFICATE;
 pub use renewal::ServerCertificate;
@@ -63,34 +63,34 @@ impl Listener {
         now: UnixSeconds,
     ) -> Result<Option<Self>, ListenerError> {
         let Some(address) = config.listen else { return Ok(None) };
-        let identity = match configured_identity(config)? {
+        let identity = match load_configured_identity(config)? {
             Some(identity) => identity,
-            None => ServerTlsIdentity::own(&folder.into(), domain, now)?,
+            None => ServerTlsIdentity::load_or_generate(&folder.into(), domain, now)?,
         };
 
         let presented = ServerCertificate::new(identity, config)?;
         let certificate = presented.leaf();
-        let tls = Some((Arc::new(tls(presented.clone(), config)?), presented));
+        let tls = Some((Arc::new(build_tls_config(presented.clone(), config)?), presented));
 
         let proxies = TrustedProxies::new(&config.trusted_proxies);
-        let connections = ConnectionLimit::new(config.connections_per_address).behind(proxies);
-        let reverse_proxy = ReverseProxy::of(config, &connections);
+        let connections = ConnectionLimit::new(config.connections_per_address).with_trusted_proxies(proxies);
+        let reverse_proxy = ReverseProxy::from_config(config, &connections);
         Ok(Some(Self { certificate, tls, reverse_proxy, ..Self::bind(address, connections)? }))
     }
 
     /// Validates the configured files as [`Listener::open`] does, but binds no address and writes no file.
-    pub fn check(config: &GatewayConfig) -> Result<(), ListenerError> {
+    pub fn check_config(config: &GatewayConfig) -> Result<(), ListenerError> {
         if config.listen.is_none() {
             return Ok(());
         }
-        match configured_identity(config)? {
-            Some(identity) => tls(ServerCertificate::new(identity, config)?, config).map(drop),
-            None => client_verifier(config.client_ca.as_deref()).map(drop),
+        match load_configured_identity(config)? {
+            Some(identity) => build_tls_config(ServerCertificate::new(identity, config)?, config).map(drop),
+            None => build_client_verifier(config.client_ca.as_deref()).map(drop),
         }
     }
 
     /// Binds a loopback address for plain HTTP; `None` for any other address.
-    pub fn on_loopback(address: SocketAddr, connections_max: usize) -> Result<Option<Self>, ListenerError> {
+    pub fn bind_loopback(address: SocketAddr, connections_max: usize) -> Result<Option<Self>, ListenerError> {
         if !address.ip().is_loopback() {
             return Ok(None);
         }
@@ -109,12 +109,12 @@ impl Listener {
     }
 
     /// The certificate that it presents, which follows renewals; `None` without TLS.
-    pub fn presented(&self) -> Option<Arc<ServerCertificate>> {
+    pub fn server_certificate(&self) -> Option<Arc<ServerCertificate>> {
         self.tls.as_ref().map(|(_, presented)| presented.clone())
     }
 
     /// Sets a function that wraps the router passed to `serve`.
-    pub(crate) fn wrapping(self, wrap: impl FnOnce(Router) -> Router + Send + Sync + 'static) -> Self {
+    pub(crate) fn with_router_wrapper(self, wrap: impl FnOnce(Router) -> Router + Send + Sync + 'static) -> Self {
         Self { wrap: Some(Box::new(wrap)), ..self }
     }
 
@@ -143,13 +143,13 @@ impl Listener {
         // Watch for a renewed certificate for as long as the server runs.
         tokio::select! {
             served = serving => served,
-            never = presented.follow() => match never {},
+            never = presented.watch_for_renewal() => match never {},
         }
     }
 }
 
 /// `None` stands for the self-signed certificate.
-fn configured_identity(config: &GatewayConfig) -> Result<Option<ServerTlsIdentity>, ListenerError> {
+fn load_configured_identity(config: &GatewayConfig) -> Result<Option<ServerTlsIdentity>, ListenerError> {
     match (&config.certificate, &config.key) {
         (Some(certificate), Some(key)) => ServerTlsIdentity::read(certificate, key).map(Some),
         (None, None) => Ok(None),
@@ -157,24 +157,27 @@ fn configured_identity(config: &GatewayConfig) -> Result<Option<ServerTlsIdentit
     }
 }
 
-fn tls(certificate: Arc<ServerCertificate>, config: &GatewayConfig) -> Result<ServerConfig, ListenerError> {
-    let builder = ServerConfig::builder_with_provider(Arc::new(provider()));
+fn build_tls_config(
+    certificate: Arc<ServerCertificate>,
+    config: &GatewayConfig,
+) -> Result<ServerConfig, ListenerError> {
+    let builder = ServerConfig::builder_with_provider(Arc::new(crypto_provider()));
     let builder = match config.tls_min_version {
         // rustls implements TLS 1.2 only with ECDHE and AEAD.
         TlsVersion::Tls12 => builder.with_protocol_versions(&[&version::TLS13, &version::TLS12])?,
         TlsVersion::Tls13 => builder.with_protocol_versions(&[&version::TLS13])?,
     };
-    let builder = builder.with_client_cert_verifier(client_verifier(config.client_ca.as_deref())?);
+    let builder = builder.with_client_cert_verifier(build_client_verifier(config.client_ca.as_deref())?);
     let mut tls = builder.with_cert_resolver(certificate);
     tls.alpn_protocols = vec![b"http/1.1".to_vec()];
     Ok(tls)
 }
 
-fn client_verifier(authorities: Option<&Path>) -> Result<Arc<dyn ClientCertVerifier>, ListenerError> {
+fn build_client_verifier(authorities: Option<&Path>) -> Result<Arc<dyn ClientCertVerifier>, ListenerError> {
     let Some(path) = authorities else { return Ok(WebPkiClientVerifier::no_client_auth()) };
     let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(certificates(path)?);
-    let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), Arc::new(provider()));
+    roots.add_parsable_certificates(read_pem_certificates(path)?);
+    let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), Arc::new(crypto_provider()));
     // A client certificate is optional: an API key or token identifies a caller, too.
     verifier.allow_unauthenticated().build().map_err(|_| ListenerError::ClientAuthority { path: path.to_owned() })
 }

@@ -11,7 +11,7 @@ use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 
 use super::certificate::ServerTlsIdentity;
-use super::crypto::provider;
+use super::crypto::crypto_provider;
 use super::error::ListenerError;
 use crate::config::GatewayConfig;
 
@@ -31,7 +31,7 @@ pub struct ServerCertificate {
 
 impl ServerCertificate {
     pub(super) fn new(identity: ServerTlsIdentity, config: &GatewayConfig) -> Result<Arc<Self>, ListenerError> {
-        let announced = certified(identity)?;
+        let announced = to_certified_key(identity)?;
         let files = config.certificate.clone().zip(config.key.clone());
         Ok(Arc::new(Self { current: RwLock::new(announced.clone()), announced, files }))
     }
@@ -42,7 +42,7 @@ impl ServerCertificate {
     }
 
     /// Follows the files. While they are unreadable or do not fit together, the certificate in use stays.
-    pub(super) async fn follow(self: Arc<Self>) -> Infallible {
+    pub(super) async fn watch_for_renewal(self: Arc<Self>) -> Infallible {
         let Some(files) = self.files.clone() else { return std::future::pending().await };
         let mut reported = None;
         loop {
@@ -68,7 +68,7 @@ impl ServerCertificate {
         let identity = ServerTlsIdentity::read(certificate, key)?;
         let is_new = identity.chain != self.current.read().cert;
         if is_new {
-            let renewed = certified(identity)?;
+            let renewed = to_certified_key(identity)?;
             *self.current.write() = renewed;
             tracing::info!(path = %certificate.display(), "the renewed HTTPS certificate is in use");
         }
@@ -84,8 +84,8 @@ impl ResolvesServerCert for ServerCertificate {
 }
 
 /// Fails unless the key belongs to the certificate.
-fn certified(identity: ServerTlsIdentity) -> Result<Arc<CertifiedKey>, ListenerError> {
-    Ok(Arc::new(CertifiedKey::from_der(identity.chain, identity.key, &provider())?))
+fn to_certified_key(identity: ServerTlsIdentity) -> Result<Arc<CertifiedKey>, ListenerError> {
+    Ok(Arc::new(CertifiedKey::from_der(identity.chain, identity.key, &crypto_provider())?))
 }
 
 #[cfg(test)]
@@ -137,7 +137,7 @@ mod tests {
     async fn a_renewal_closes_no_connection_and_shuts_no_gateway_process_out() {
         let folder = tempfile::tempdir().unwrap();
         let (listener, certificate, key) = open(folder.path());
-        let (first, presented) = (listener.certificate.clone(), listener.presented().unwrap());
+        let (first, presented) = (listener.certificate.clone(), listener.server_certificate().unwrap());
         let url = format!("https://{}/", listener.address());
         let routes = Router::new().fallback(async |ConnectInfo(from): ConnectInfo<SocketAddr>| from.to_string());
         cresset_tasks::spawn(listener.serve(routes, Handle::new()));
@@ -164,7 +164,7 @@ mod tests {
     fn unusable_files_leave_the_certificate_in_use() {
         let folder = tempfile::tempdir().unwrap();
         let (listener, certificate, key) = open(folder.path());
-        let presented = listener.presented().unwrap();
+        let presented = listener.server_certificate().unwrap();
         let new_key = folder.path().join("new key");
         let second = issue(&certificate, &new_key);
         assert!(matches!(presented.renew(&certificate, &key), Err(ListenerError::Tls(_))));

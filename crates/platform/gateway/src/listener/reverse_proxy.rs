@@ -22,7 +22,7 @@ pub(super) struct ReverseProxy {
 
 impl ReverseProxy {
     /// `None` if the configuration says nothing of a proxy.
-    pub(super) fn of(config: &GatewayConfig, connections: &ConnectionLimit) -> Option<Self> {
+    pub(super) fn from_config(config: &GatewayConfig, connections: &ConnectionLimit) -> Option<Self> {
         if config.url.is_none() && config.trusted_proxies.is_empty() {
             return None;
         }
@@ -44,7 +44,7 @@ async fn restore_addresses(State(proxy): State<Arc<ReverseProxy>>, mut request: 
     let peer = request.extensions().get::<ConnectInfo<SocketAddr>>().map(|ConnectInfo(address)| address.ip());
     let Some(peer) = peer.filter(|peer| proxy.proxies.contains(*peer)) else { return next.run(request).await };
 
-    let client = proxy.proxies.client(peer, request.headers());
+    let client = proxy.proxies.find_client_address(peer, request.headers());
     // Each open request takes one of the proxy's connections, so it counts as a connection of the client.
     let Ok(_permit) = proxy.connections.try_acquire_address(client) else {
         let message = "Too many requests from this address are open: wait for their responses.";

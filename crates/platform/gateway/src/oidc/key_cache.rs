@@ -37,8 +37,8 @@ pub(super) struct KeyCache {
 /// When the last fetch succeeded, and when one was last tried.
 #[derive(Clone, Copy, Default)]
 struct JwksRefreshTimes {
-    done: Option<Instant>,
-    tried: Option<Instant>,
+    last_success: Option<Instant>,
+    last_attempt: Option<Instant>,
 }
 
 impl KeyCache {
@@ -48,7 +48,7 @@ impl KeyCache {
             JwksSource::File(path) => (read_file(path)?, Some(Instant::now())),
             JwksSource::Server { .. } => (KeySet::default(), None),
         };
-        let refresh = Mutex::new(JwksRefreshTimes { done, tried: None });
+        let refresh = Mutex::new(JwksRefreshTimes { last_success: done, last_attempt: None });
         Ok(Self { source, keys: RwLock::new(Arc::new(keys)), refresh: Arc::new(refresh) })
     }
 
@@ -65,16 +65,16 @@ impl KeyCache {
             Err(_) => return,
         };
 
-        let needs_fetch = has_elapsed(refresh.done, FRESH_FOR) || self.keys().find(key_id).is_none();
-        if !needs_fetch || !has_elapsed(refresh.tried, RETRY_INTERVAL) {
+        let needs_fetch = has_elapsed(refresh.last_success, FRESH_FOR) || self.keys().find(key_id).is_none();
+        if !needs_fetch || !has_elapsed(refresh.last_attempt, RETRY_INTERVAL) {
             return;
         }
-        refresh.tried = Some(Instant::now());
+        refresh.last_attempt = Some(Instant::now());
 
         // In a task of its own, so that a client that disconnects does not cancel the fetch for everybody.
         let key_cache = self.clone();
         let fetch = cresset_tasks::spawn(async move {
-            let outcome = key_cache.read().await;
+            let outcome = key_cache.fetch_keys().await;
             key_cache.store_outcome(outcome, &mut refresh);
         });
         if fetch.await.is_err() {
@@ -87,9 +87,9 @@ impl KeyCache {
         match outcome {
             Ok(keys) => {
                 *self.keys.write() = Arc::new(keys);
-                refresh.done = Some(Instant::now());
+                refresh.last_success = Some(Instant::now());
             }
-            Err(error) if has_elapsed(refresh.done, STALE_MAX) => {
+            Err(error) if has_elapsed(refresh.last_success, STALE_MAX) => {
                 *self.keys.write() = Arc::default();
                 tracing::error!(%error, "the identity provider's keys cannot be read: rejecting all tokens until this is fixed");
             }
@@ -102,11 +102,14 @@ impl KeyCache {
     #[cfg(test)]
     pub(super) fn advance(&self, span: Duration) {
         let mut refresh = self.refresh.try_lock().unwrap();
-        let JwksRefreshTimes { done, tried } = *refresh;
-        *refresh = JwksRefreshTimes { done: done.map(|done| done - span), tried: tried.map(|tried| tried - span) };
+        let JwksRefreshTimes { last_success: done, last_attempt: tried } = *refresh;
+        *refresh = JwksRefreshTimes {
+            last_success: done.map(|done| done - span),
+            last_attempt: tried.map(|tried| tried - span),
+        };
     }
 
-    pub(super) async fn read(&self) -> Result<KeySet, OidcError> {
+    pub(super) async fn fetch_keys(&self) -> Result<KeySet, OidcError> {
         match &self.source {
             JwksSource::File(path) => read_file(path),
             JwksSource::Server { remote, path, query } => {

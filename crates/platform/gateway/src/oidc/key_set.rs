@@ -49,7 +49,7 @@ impl JwtVerificationKey {
         if !matches!(key.common.public_key_use, None | Some(PublicKeyUse::Signature)) {
             return None;
         }
-        let algorithms = algorithms(&key.algorithm, key.common.key_algorithm)?;
+        let algorithms = allowed_algorithms(&key.algorithm, key.common.key_algorithm)?;
         Some(Self { name: key.common.key_id.clone(), algorithms, key: DecodingKey::from_jwk(key).ok()? })
     }
 }
@@ -58,7 +58,7 @@ impl JwtVerificationKey {
 ///
 /// Asymmetric algorithms only: a shared secret would let this hub forge tokens, and would allow algorithm
 /// confusion.
-fn algorithms(key: &AlgorithmParameters, stated: Option<KeyAlgorithm>) -> Option<&'static [Algorithm]> {
+fn allowed_algorithms(key: &AlgorithmParameters, stated: Option<KeyAlgorithm>) -> Option<&'static [Algorithm]> {
     match (key, stated) {
         // `alg` is optional (RFC 7517 section 4.4), and an RSA key implies neither padding nor hash.
         (AlgorithmParameters::RSA(_), None) => Some(&[

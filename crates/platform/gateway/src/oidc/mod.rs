@@ -47,7 +47,7 @@ impl TokenVerifier {
                     Some((location, query)) => (location, Some(query)),
                     None => (url.as_str(), None),
                 };
-                let (server, path) = split(location).ok_or_else(|| OidcError::Address(url.clone()))?;
+                let (server, path) = split_origin_and_path(location).ok_or_else(|| OidcError::Address(url.clone()))?;
                 let egress = EgressSettings::new(settings.ca.as_deref(), &settings.networks, settings.proxy.as_deref());
                 let remote = OutboundClient::new(server, &egress)?;
                 JwksSource::Server { remote, path: path.to_owned(), query: query.map(str::to_owned) }
@@ -59,23 +59,24 @@ impl TokenVerifier {
 
     pub(crate) async fn verify(&self, token: &str) -> Result<AccessToken, TokenError> {
         let issuer = self.settings.access_token_issuer.as_ref().unwrap_or(&self.settings.issuer);
-        let claims = self.claims(token, issuer).await?;
+        let claims = self.verify_and_decode_claims(token, issuer).await?;
         // Providers add default audiences, so a token that names both is still an assistant's.
         let is_for_assistant =
             self.settings.assistant_audience.as_deref().is_some_and(|name| has_audience(&claims, name));
-        Ok(AccessToken { subject: self.subject_in(&claims)?, is_for_assistant })
+        Ok(AccessToken { subject: self.extract_subject(&claims)?, is_for_assistant })
     }
 
     /// Validates an ID token against the sign-in's nonce, and returns its subject. The error is meant for the operator's log.
     ///
     /// `user_info` fetches the UserInfo response. It is awaited only if a valid token lacks the configured claim.
-    pub async fn signed_in_subject(
+    pub async fn verify_id_token(
         &self,
         token: &str,
         nonce: &str,
         user_info: impl Future<Output = Result<Map<String, Value>, String>>,
     ) -> Result<String, String> {
-        let claims = self.claims(token, &self.settings.issuer).await.map_err(|error| error.to_string())?;
+        let claims =
+            self.verify_and_decode_claims(token, &self.settings.issuer).await.map_err(|error| error.to_string())?;
 
         // The token must have been issued to this hub, for this sign-in (OpenID Connect Core 1.0 section 3.1.3.7).
         let is_for_another_client =
@@ -85,9 +86,9 @@ impl TokenVerifier {
             return Err("the token's `nonce` or `azp` claim belongs to another sign-in".to_owned());
         }
 
-        match self.subject_in(&claims) {
+        match self.extract_subject(&claims) {
             Err(TokenError::NoSubject) => {
-                let subject = user_info.await.and_then(|user_info| self.subject_in_user_info(claims, user_info));
+                let subject = user_info.await.and_then(|user_info| self.extract_user_info_subject(claims, user_info));
                 subject.map_err(|reason| {
                     format!("it has no `{}`, and UserInfo cannot be used: {reason}", self.settings.claim)
                 })
@@ -96,7 +97,7 @@ impl TokenVerifier {
         }
     }
 
-    fn subject_in_user_info(
+    fn extract_user_info_subject(
         &self,
         mut claims: Map<String, Value>,
         mut user_info: Map<String, Value>,
@@ -110,10 +111,10 @@ impl TokenVerifier {
         claims.remove(&self.settings.claim);
         fill_missing(&mut claims, &user_info);
         fill_missing(&mut user_info, &claims);
-        self.subject_in(&claims).and(self.subject_in(&user_info)).map_err(|error| error.to_string())
+        self.extract_subject(&claims).and(self.extract_subject(&user_info)).map_err(|error| error.to_string())
     }
 
-    fn subject_in(&self, claims: &Map<String, Value>) -> Result<String, TokenError> {
+    fn extract_subject(&self, claims: &Map<String, Value>) -> Result<String, TokenError> {
         let claim = self.settings.claim.as_str();
         let subject = claims.get(claim).and_then(Value::as_str).ok_or(TokenError::NoSubject)?;
 
@@ -130,7 +131,7 @@ impl TokenVerifier {
     }
 
     /// Checks a token's signature, issuer, audience and period of validity, and returns its claims.
-    async fn claims(&self, token: &str, issuer: &str) -> Result<Map<String, Value>, TokenError> {
+    async fn verify_and_decode_claims(&self, token: &str, issuer: &str) -> Result<Map<String, Value>, TokenError> {
         if token.len() > TOKEN_BYTES_MAX {
             return Err(TokenError::TooLong);
         }
@@ -177,7 +178,7 @@ fn is_true(value: &Value) -> bool {
     }
 }
 
-fn split(url: &str) -> Option<(&str, &str)> {
+fn split_origin_and_path(url: &str) -> Option<(&str, &str)> {
     let host = url.find("://")? + 3;
     let path = host + url.get(host..)?.find('/')?;
     Some((url.get(..path)?, url.get(path + 1..)?))

@@ -95,7 +95,7 @@ async fn an_unverified_address_identifies_nobody() {
             assert_eq!(tokens.subject(&token).await, Err(TokenError::Unverified("email_verified")));
             assert!(
                 tokens
-                    .signed_in_subject(&token, "n", ready(Ok(Map::new())))
+                    .verify_id_token(&token, "n", ready(Ok(Map::new())))
                     .await
                     .unwrap_err()
                     .contains("`email_verified`")
@@ -104,7 +104,7 @@ async fn an_unverified_address_identifies_nobody() {
         for flag in [Some(json!(true)), Some(json!("true")), None] {
             let token = token(flag);
             assert_eq!(tokens.subject(&token).await.as_deref(), Ok(ADDRESS));
-            assert_eq!(tokens.signed_in_subject(&token, "n", ready(Ok(Map::new()))).await.as_deref(), Ok(ADDRESS));
+            assert_eq!(tokens.verify_id_token(&token, "n", ready(Ok(Map::new()))).await.as_deref(), Ok(ADDRESS));
         }
     }
 }
@@ -195,9 +195,12 @@ fn symmetric_and_encryption_keys_are_ignored() {
 
 #[test]
 fn an_address_is_split_into_server_and_path() {
-    assert_eq!(split("https://login.example/realms/x/certs"), Some(("https://login.example", "realms/x/certs")));
-    assert_eq!(split("https://login.example"), None);
-    assert_eq!(split("login.example/keys"), None);
+    assert_eq!(
+        split_origin_and_path("https://login.example/realms/x/certs"),
+        Some(("https://login.example", "realms/x/certs"))
+    );
+    assert_eq!(split_origin_and_path("https://login.example"), None);
+    assert_eq!(split_origin_and_path("login.example/keys"), None);
 }
 
 #[tokio::test]
@@ -217,7 +220,7 @@ async fn user_info_needs_the_same_user_and_a_verified_address() {
         claims["email_verified"] = json!(in_token);
         let token = provider.token(&header(Algorithm::ES256, "current"), &claims);
         let user_info = json!({ "sub": sub, "email": "duty@cert.example", "email_verified": in_user_info });
-        let subject = tokens.signed_in_subject(&token, "n", ready(Ok(user_info.as_object().unwrap().clone()))).await;
+        let subject = tokens.verify_id_token(&token, "n", ready(Ok(user_info.as_object().unwrap().clone()))).await;
         match refusal {
             Some(reason) => assert!(subject.unwrap_err().contains(reason)),
             None => assert_eq!(subject.unwrap(), "duty@cert.example"),

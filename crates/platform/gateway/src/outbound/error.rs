@@ -97,7 +97,7 @@ impl Diagnostic for OutboundError {
 }
 
 impl OutboundError {
-    pub(super) fn of(error: reqwest::Error) -> Self {
+    pub(super) fn from_reqwest(error: reqwest::Error) -> Self {
         let mut cause: Option<&(dyn StdError + 'static)> = Some(&error);
         let mut deepest = String::new();
         while let Some(fault) = cause {

@@ -88,7 +88,7 @@ pub struct OutboundResponse {
 
 impl OutboundResponse {
     /// The `Location` of a redirect; empty if it names none.
-    pub fn redirect(&self) -> Option<&str> {
+    pub fn redirect_target(&self) -> Option<&str> {
         let target = self.headers.get(LOCATION).and_then(|target| target.to_str().ok());
         is_redirect(self.status).then_some(target.unwrap_or_default())
     }
@@ -120,7 +120,7 @@ impl OutboundClient {
     /// Creates a client for the server at `address`, which must use one of `schemes` and have no user, query or
     /// fragment.
     fn with_schemes(address: &str, egress: &EgressSettings, schemes: &[&str]) -> Result<Self, OutboundError> {
-        let address_error = || OutboundError::Address(redacted(address));
+        let address_error = || OutboundError::Address(redact_url(address));
         let base = Url::parse(address).map_err(|_| address_error())?;
         let has_user = !base.username().is_empty() || base.password().is_some();
         if !schemes.contains(&base.scheme()) || has_user || base.query().is_some() || base.fragment().is_some() {
@@ -132,7 +132,7 @@ impl OutboundClient {
         allow_list.check_literal(&base)?;
 
         let proxy = match &egress.proxy {
-            Some(proxy_address) => Some(proxy(proxy_address)?),
+            Some(proxy_address) => Some(parse_proxy_url(proxy_address)?),
             None => None,
         };
         let proxy_host = proxy.as_ref().and_then(|url| url.host_str().map(str::to_owned));
@@ -152,9 +152,9 @@ impl OutboundClient {
 
         let is_proxied = proxy.is_some();
         if let Some(proxy) = proxy {
-            http = http.proxy(Proxy::all(proxy).map_err(OutboundError::of)?);
+            http = http.proxy(Proxy::all(proxy).map_err(OutboundError::from_reqwest)?);
         }
-        let http = http.build().map_err(OutboundError::of)?;
+        let http = http.build().map_err(OutboundError::from_reqwest)?;
         Ok(Self { base, allow_list, is_proxied, idle_timeout: IDLE_TIMEOUT, http })
     }
 
@@ -184,8 +184,8 @@ impl OutboundClient {
     /// Sends a request and reads a response of at most `bytes_max` after decompression.
     pub async fn send(&self, request: RequestBuilder, bytes_max: usize) -> Result<OutboundResponse, OutboundError> {
         let response = self.send_allowing_redirect(request, bytes_max).await?;
-        match response.redirect() {
-            Some(target) => Err(OutboundError::Redirect(redacted(target).chars().take(QUOTE_CHARS_MAX).collect())),
+        match response.redirect_target() {
+            Some(target) => Err(OutboundError::Redirect(redact_url(target).chars().take(QUOTE_CHARS_MAX).collect())),
             None => Ok(response),
         }
     }
@@ -196,7 +196,7 @@ impl OutboundClient {
         request: RequestBuilder,
         bytes_max: usize,
     ) -> Result<OutboundResponse, OutboundError> {
-        let mut response = self.begin(request).await?;
+        let mut response = self.send_request(request).await?;
         let status = response.status();
         let headers = response.headers().clone();
         if is_redirect(status) {
@@ -214,25 +214,25 @@ impl OutboundClient {
             match next {
                 Ok(Ok(Some(chunk))) => body.write_all(&chunk).map_err(|_| OutboundError::TooLarge(bytes_max))?,
                 Ok(Ok(None)) => break,
-                Ok(Err(error)) => return Err(OutboundError::of(error)),
+                Ok(Err(error)) => return Err(OutboundError::from_reqwest(error)),
                 Err(_) => return Err(OutboundError::Timeout),
             }
         }
-        Ok(OutboundResponse { status, headers, body: body.finish() })
+        Ok(OutboundResponse { status, headers, body: body.into_bytes() })
     }
 
     /// Sends a request and returns the status and headers, also of a redirect. The body is not read, so it may be cut off.
     pub async fn send_ignoring_body(&self, request: RequestBuilder) -> Result<OutboundResponse, OutboundError> {
-        let response = self.begin(request).await?;
+        let response = self.send_request(request).await?;
         Ok(OutboundResponse { status: response.status(), headers: response.headers().clone(), body: Vec::new() })
     }
 
-    async fn begin(&self, request: RequestBuilder) -> Result<reqwest::Response, OutboundError> {
+    async fn send_request(&self, request: RequestBuilder) -> Result<reqwest::Response, OutboundError> {
         if self.is_proxied {
             // The proxy resolves names itself, so check beforehand what can be checked here.
             self.allow_list.check_name(&self.base).await?;
         }
-        request.send().await.map_err(OutboundError::of)
+        request.send().await.map_err(OutboundError::from_reqwest)
     }
 }
 
@@ -247,13 +247,13 @@ pub fn is_loopback(host: &str) -> bool {
 }
 
 /// The operator configures the proxy, so it may be at any address and use plain HTTP.
-fn proxy(address: &str) -> Result<Url, OutboundError> {
+fn parse_proxy_url(address: &str) -> Result<Url, OutboundError> {
     let url = Url::parse(address).ok().filter(|url| ["http", "https"].contains(&url.scheme()));
-    url.ok_or_else(|| OutboundError::Proxy(redacted(address)))
+    url.ok_or_else(|| OutboundError::Proxy(redact_url(address)))
 }
 
 /// Removes the userinfo and query from a possibly invalid URL. They may contain secrets, and errors appear in logs and status.
-fn redacted(url: &str) -> String {
+fn redact_url(url: &str) -> String {
     let scheme = url.split_once("://").filter(|(scheme, _)| scheme.bytes().all(|byte| byte.is_ascii_alphanumeric()));
     let (scheme, rest) = url.split_at(scheme.map_or(0, |(scheme, _)| scheme.len() + "://".len()));
     let login = rest.rfind('@');

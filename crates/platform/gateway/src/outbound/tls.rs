@@ -18,7 +18,7 @@ impl EgressSettings {
     /// The TLS settings, also for a client library that makes its own connections to addresses from
     /// [`AllowList::resolve`](super::AllowList::resolve).
     pub fn tls_config(&self) -> Result<ClientConfig, OutboundError> {
-        let builder = builder(verifier(self.ca.as_deref(), self.adds_system_authorities)?)?;
+        let builder = client_config_builder(load_verifier(self.ca.as_deref(), self.adds_system_authorities)?)?;
         let (certificate, key) = match (&self.certificate, &self.key) {
             (None, None) => return Ok(builder.with_no_client_auth()),
             (Some(certificate), Some(key)) => (certificate, key),
@@ -37,7 +37,7 @@ impl EgressSettings {
         let name = ServerName::try_from(host).map_err(|_| OutboundError::Host(host.to_owned()))?;
         let chain: Vec<CertificateDer<'_>> = chain.into_iter().map(CertificateDer::from).collect();
         let (own, others) = chain.split_first().ok_or(OutboundError::Untrusted(Error::NoCertificatesPresented))?;
-        let verifier = verifier(self.ca.as_deref(), false)?;
+        let verifier = load_verifier(self.ca.as_deref(), false)?;
         let verified = verifier.verify_server_cert(own, others, &name, &[], UnixTime::now());
         verified.map(drop).map_err(OutboundError::Untrusted)
     }
@@ -47,18 +47,18 @@ impl EgressSettings {
 pub(crate) fn pinned_tls_config(certificate: &[u8]) -> Result<ClientConfig, Error> {
     let certificates = [CertificateDer::from(certificate)];
     let verifier = PinningVerifier::new(&certificates, &certificates).ok_or(CertificateError::BadEncoding)?;
-    let mut tls = builder(verifier)?.with_no_client_auth();
+    let mut tls = client_config_builder(verifier)?.with_no_client_auth();
     tls.alpn_protocols = vec![b"http/1.1".to_vec(), ANNOUNCED_CERTIFICATE.to_vec()];
     Ok(tls)
 }
 
 /// TLS 1.2 or 1.3: national servers may be old.
-fn builder(verifier: PinningVerifier) -> Result<ConfigBuilder<ClientConfig, WantsClientCert>, Error> {
+fn client_config_builder(verifier: PinningVerifier) -> Result<ConfigBuilder<ClientConfig, WantsClientCert>, Error> {
     let config = ClientConfig::builder_with_provider(Arc::new(default_provider()));
     Ok(config.with_safe_default_protocol_versions()?.dangerous().with_custom_certificate_verifier(Arc::new(verifier)))
 }
 
-fn verifier(ca: Option<&Path>, adds_system: bool) -> Result<PinningVerifier, OutboundError> {
+fn load_verifier(ca: Option<&Path>, adds_system: bool) -> Result<PinningVerifier, OutboundError> {
     let system = system_authorities();
     let path = ca.or(system).ok_or(OutboundError::NoAuthorities)?;
     let unusable = || OutboundError::Authority(path.to_owned());

@@ -68,7 +68,7 @@ pub(super) async fn list(
     }
 
     let Query(AccessLogParams { from }) = since.map_err(|rejection| HttpError::bad_request(rejection.body_text()))?;
-    let rows = state.context.access.records(from, ENTRIES_MAX)?;
+    let rows = state.context.access.read_access_log(from, ENTRIES_MAX)?;
     let next = rows.last().map_or(from, |(number, _)| number.saturating_add(1));
 
     let entry = |(number, record): (u64, Option<AccessRecord>)| {

@@ -34,10 +34,10 @@ pub(super) async fn list(
 ) -> Result<Json<AccountList>, HttpError> {
     let Query(page) = page.map_err(|rejection| HttpError::bad_request(rejection.body_text()))?;
     if caller.kind == ClientKind::Auditor {
-        return Ok(Json(state.admin.pseudonyms(page)));
+        return Ok(Json(state.admin.list_pseudonymised(page)));
     }
     check_administrator(&caller)?;
-    Ok(Json(state.admin.colleagues(&caller, page)))
+    Ok(Json(state.admin.list_colleagues(&caller, page)))
 }
 
 /// The networks, domains and products that the hub's operators have registered for the caller's organisation.
@@ -46,7 +46,7 @@ pub(super) async fn list(
     responses((status = 200, description = "The assets. If there are any, the caller sees only victims within them.", body = AssetLists))
 )]
 pub(super) async fn assets(caller: Caller) -> Json<AssetLists> {
-    Json(AssetLists::of(caller.assets.as_deref()))
+    Json(AssetLists::from_assets(caller.assets.as_deref()))
 }
 
 /// Adds an account to the caller's organisation, with a subset of the caller's rights.
@@ -59,8 +59,8 @@ pub(super) async fn add(
     caller: Caller,
     request: Result<Json<DelegatedAccountRequest>, JsonRejection>,
 ) -> Result<Json<AccountList>, HttpError> {
-    let request = parsed(request)?;
-    change(state, caller, move |admin, caller| admin.add_colleague(caller, request)).await
+    let request = unwrap_json_body(request)?;
+    apply_account_change(state, caller, move |admin, caller| admin.add_colleague(caller, request)).await
 }
 
 /// Gives an account of the caller's organisation a new key.
@@ -75,8 +75,8 @@ pub(super) async fn key(
     Path(account): Path<String>,
     request: Result<Json<KeyRequest>, JsonRejection>,
 ) -> Result<Json<AccountList>, HttpError> {
-    let request = parsed(request)?;
-    change(state, caller, move |admin, caller| admin.rekey_colleague(caller, &account, &request)).await
+    let request = unwrap_json_body(request)?;
+    apply_account_change(state, caller, move |admin, caller| admin.rekey_colleague(caller, &account, &request)).await
 }
 
 /// Disables an account of the caller's organisation.
@@ -90,11 +90,11 @@ pub(super) async fn disable(
     caller: Caller,
     Path(account): Path<String>,
 ) -> Result<Json<AccountList>, HttpError> {
-    change(state, caller, move |admin, caller| admin.disable_colleague(caller, &account)).await
+    apply_account_change(state, caller, move |admin, caller| admin.disable_colleague(caller, &account)).await
 }
 
 /// Runs a change on a blocking thread, because it is written to disk.
-async fn change(
+async fn apply_account_change(
     state: Arc<BuiltInRouteState>,
     caller: Caller,
     apply: impl FnOnce(&AccountAdmin, &Account) -> Result<AccountList, AccountError> + Send + 'static,
@@ -115,6 +115,6 @@ fn check_administrator(caller: &Account) -> Result<(), HttpError> {
     if caller.administers { Ok(()) } else { Err(HttpError::forbidden(message)) }
 }
 
-fn parsed<T>(body: Result<Json<T>, JsonRejection>) -> Result<T, HttpError> {
+fn unwrap_json_body<T>(body: Result<Json<T>, JsonRejection>) -> Result<T, HttpError> {
     body.map(|Json(body)| body).map_err(|rejection| HttpError::bad_request(rejection.body_text()))
 }

@@ -36,11 +36,11 @@ impl BuiltInRouteState {
     }
 }
 
-pub(crate) fn public() -> OpenApiRouter<Arc<AccessService>> {
+pub(crate) fn public_routes() -> OpenApiRouter<Arc<AccessService>> {
     OpenApiRouter::new().routes(routes!(live)).routes(routes!(ready))
 }
 
-pub(crate) fn authenticated() -> OpenApiRouter<Arc<BuiltInRouteState>> {
+pub(crate) fn authenticated_routes() -> OpenApiRouter<Arc<BuiltInRouteState>> {
     OpenApiRouter::new()
         .routes(routes!(accounts::list, accounts::add))
         .routes(routes!(accounts::assets))

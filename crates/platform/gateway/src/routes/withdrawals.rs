@@ -66,7 +66,7 @@ pub(super) async fn add(State(state): RouteState, caller: Caller, body: Body) ->
     let request = parse_request(&body, &caller)?;
 
     // The read permit is needed only to check who owns the object.
-    let permit = state.context.access.permit().await.map_err(|error| HttpError::internal(&error))?;
+    let permit = state.context.access.acquire_lookup_permit().await.map_err(|error| HttpError::internal(&error))?;
     let withdraw = move || {
         let is_allowed = may_withdraw(&state, &caller, &request.uuid)?;
         drop(permit);
@@ -90,12 +90,12 @@ fn parse_request(body: &[u8], caller: &Caller) -> Result<LocalWithdrawalRequest,
         .map_err(|error| HttpError::bad_request(format!("Send `uuid`, `class` and `reason` as JSON: {error}.")))?;
     let uuid = ObjectUuid::parse_hyphenated(&uuid).map_err(|_| HttpError::bad_request("Invalid UUID."))?;
     let class = parse_class(&class).map_err(HttpError::bad_request)?;
-    Ok(caller.withdrawal(uuid, class, &reason))
+    Ok(caller.build_withdrawal_request(uuid, class, &reason))
 }
 
 /// Whether the caller's organisation owns the object, and no gateway forbids this account to withdraw it.
 fn may_withdraw(state: &BuiltInRouteState, caller: &Caller, object: &ObjectUuid) -> Result<bool, HttpError> {
-    if state.context.publisher.owner(object)? != Some(Owner::Organisation(caller.organisation.uuid)) {
+    if state.context.publisher.find_owner(object)? != Some(Owner::Organisation(caller.organisation.uuid)) {
         return Ok(false);
     }
 
@@ -115,7 +115,12 @@ fn withdraw_object(context: &GatewayContext, request: &LocalWithdrawalRequest) -
         class: class_name(request.class),
         versions: withdrawn.versions,
         hubs: withdrawn.hubs.iter().filter_map(|holder| context.hub.name_of(holder)).collect(),
-        undelivered: context.withdrawals.undelivered(&request.uuid)?.iter().map(ToString::to_string).collect(),
+        undelivered: context
+            .withdrawals
+            .list_unnotified_recipients(&request.uuid)?
+            .iter()
+            .map(ToString::to_string)
+            .collect(),
         signed: withdrawn.is_signed,
     })
 }

@@ -46,12 +46,12 @@ impl ColumnChart {
     }
 
     /// Makes each column a link.
-    pub fn linked(self, links: impl IntoIterator<Item = String>) -> Self {
+    pub fn with_links(self, links: impl IntoIterator<Item = String>) -> Self {
         Self { links: links.into_iter().collect(), ..self }
     }
 
     /// Sets a suffix, such as a query filter, that is appended to the column links for the last added series.
-    pub fn narrowed(mut self, suffix: impl Into<String>) -> Self {
+    pub fn with_link_suffix(mut self, suffix: impl Into<String>) -> Self {
         if let Some(series) = self.series.last_mut() {
             series.suffix = suffix.into();
         }
@@ -59,47 +59,47 @@ impl ColumnChart {
     }
 
     /// Adds a series in the next of six colours.
-    pub fn series(mut self, name: impl Into<String>, values: impl IntoIterator<Item = u64>) -> Self {
+    pub fn with_series(mut self, name: impl Into<String>, values: impl IntoIterator<Item = u64>) -> Self {
         let class = format!("s{}", self.series.len() % 6 + 1);
         let values = values.into_iter().chain(std::iter::repeat(0)).take(self.labels.len()).collect();
         self.series.push(Series { name: name.into(), class, values, suffix: String::new() });
         self
     }
 
-    fn values(&self, column: usize) -> Vec<u64> {
+    fn column_values(&self, column: usize) -> Vec<u64> {
         self.series.iter().map(|series| series.values.get(column).copied().unwrap_or(0)).collect()
     }
 
     /// The top of the y-axis: a round, even number that no column exceeds.
-    fn top(&self) -> u64 {
+    fn y_axis_max(&self) -> u64 {
         let highest =
-            (0..self.labels.len()).map(|column| self.values(column).iter().sum()).max().unwrap_or(0u64).max(2);
+            (0..self.labels.len()).map(|column| self.column_values(column).iter().sum()).max().unwrap_or(0u64).max(2);
         let unit = 10u64.pow(highest.ilog10());
         let steps = [1, 2, 3, 4, 6, 8, 10].into_iter().map(|step| unit.saturating_mul(step));
         steps.filter(|top| top % 2 == 0).find(|top| *top >= highest).unwrap_or(highest)
     }
 
     fn grid_lines(&self) -> [(f64, u64); 2] {
-        [(PLOT_TOP, self.top()), (PLOT_TOP + PLOT_HEIGHT / 2.0, self.top() / 2)]
+        [(PLOT_TOP, self.y_axis_max()), (PLOT_TOP + PLOT_HEIGHT / 2.0, self.y_axis_max() / 2)]
     }
 
     /// A column's left edge and width, in percent. The leftmost 7 % is reserved for the y-axis.
-    fn slot(&self, column: usize) -> (f64, f64) {
+    fn column_bounds(&self, column: usize) -> (f64, f64) {
         let width = 93.0 / self.labels.len().max(1) as f64;
         (7.0 + width * column as f64, width)
     }
 
     fn width(&self) -> String {
-        format!("{:.2}%", self.slot(0).1 * 0.72)
+        format!("{:.2}%", self.column_bounds(0).1 * 0.72)
     }
 
     fn build_segments(&self) -> Vec<ColumnSegment<'_>> {
         let mut segments = Vec::new();
-        let scale = PLOT_HEIGHT / self.top() as f64;
+        let scale = PLOT_HEIGHT / self.y_axis_max() as f64;
         for (column, label) in self.labels.iter().enumerate() {
-            let (left, width) = self.slot(column);
+            let (left, width) = self.column_bounds(column);
             let mut y = PLOT_TOP + PLOT_HEIGHT;
-            for (series, value) in self.series.iter().zip(self.values(column)).filter(|(_, value)| *value > 0) {
+            for (series, value) in self.series.iter().zip(self.column_values(column)).filter(|(_, value)| *value > 0) {
                 let height = value as f64 * scale;
                 y -= height;
                 segments.push(ColumnSegment {
@@ -108,7 +108,7 @@ impl ColumnChart {
                     height: format!("{height:.1}"),
                     class: &series.class,
                     title: format!("{label}, {}: {}", series.name, crate::text::number(value)),
-                    link: self.link(column, series),
+                    link: self.segment_link(column, series),
                 });
             }
         }
@@ -119,17 +119,19 @@ impl ColumnChart {
         let step = self.labels.len().div_ceil(AXIS_LABELS_MAX).max(1);
         let shown = self.labels.iter().enumerate().skip(step / 2).step_by(step);
         let centre = |(left, width): (f64, f64)| format!("{:.2}%", left + width / 2.0);
-        shown.map(|(column, label)| (centre(self.slot(column)), label.as_str())).collect()
+        shown.map(|(column, label)| (centre(self.column_bounds(column)), label.as_str())).collect()
     }
 
-    fn link(&self, column: usize, series: &Series) -> Option<String> {
+    fn segment_link(&self, column: usize, series: &Series) -> Option<String> {
         self.links.get(column).map(|link| format!("{link}{}", series.suffix))
     }
 
     fn build_table_rows(&self) -> Vec<(&str, Option<&String>, Vec<ChartTableCell>)> {
         let cells = |column: usize| {
-            let values = self.series.iter().zip(self.values(column));
-            values.map(|(series, value)| (value, if value > 0 { self.link(column, series) } else { None })).collect()
+            let values = self.series.iter().zip(self.column_values(column));
+            values
+                .map(|(series, value)| (value, if value > 0 { self.segment_link(column, series) } else { None }))
+                .collect()
         };
         let labels = self.labels.iter().enumerate();
         labels.map(|(column, label)| (label.as_str(), self.links.get(column), cells(column))).collect()
@@ -216,13 +218,14 @@ mod tests {
 
     #[test]
     fn the_scale_is_round_and_holds_the_highest_stack() {
-        let top = |a, b| ColumnChart::new("", ["x".to_owned()]).series("a", [a]).series("b", [b]).top();
+        let top =
+            |a, b| ColumnChart::new("", ["x".to_owned()]).with_series("a", [a]).with_series("b", [b]).y_axis_max();
         assert_eq!([top(0, 0), top(1, 2), top(20, 9), top(500, 401)], [2, 4, 30, 1_000]);
     }
 
     #[test]
     fn labels_stay_text() {
-        let html = ColumnChart::new("<t>", ["<l>".to_owned()]).series("<s>", [1]).to_string();
+        let html = ColumnChart::new("<t>", ["<l>".to_owned()]).with_series("<s>", [1]).to_string();
         assert!(["<t>", "<l>", "<s>"].iter().all(|markup| !html.contains(markup)), "{html}");
     }
 }

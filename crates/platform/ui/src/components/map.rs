@@ -6,7 +6,7 @@ use askama::Template;
 use askama::filters::HtmlSafe;
 use cresset_interop::alert::Geometry;
 
-use super::projection::{HEIGHT, WIDTH, is_inside, project};
+use super::projection::{HEIGHT, WIDTH, is_on_map, project};
 
 /// One country a line: code, centre, whether it needs a marker to be seen, outline.
 const COUNTRIES: &str = include_str!("../../assets/europe.txt");
@@ -41,7 +41,7 @@ pub enum CountryShade {
 
 impl CountryShade {
     /// The level of a value among values up to `highest`.
-    pub fn of(value: u64, highest: u64) -> Self {
+    pub fn from_value(value: u64, highest: u64) -> Self {
         Self::Level(value.saturating_mul(4).div_ceil(highest.max(1)).clamp(1, 4) as u8)
     }
 }
@@ -88,22 +88,22 @@ impl EuropeMap {
     }
 
     /// Colours a country, by its ISO 3166 code, and labels it. The title shows on hover.
-    pub fn shade(&mut self, code: &str, shade: CountryShade, title: impl Into<String>) {
+    pub fn shade_country(&mut self, code: &str, shade: CountryShade, title: impl Into<String>) {
         self.shades.insert(code.to_owned(), (shade, title.into()));
     }
 
     /// Makes a shaded country a link.
-    pub fn link(&mut self, code: &str, link: String) {
+    pub fn link_country(&mut self, code: &str, link: String) {
         self.links.insert(code.to_owned(), link);
     }
 
     /// Adds a legend entry.
-    pub fn legend(&mut self, shade: CountryShade, meaning: impl Into<String>) {
-        self.legend.push((class(shade), meaning.into()));
+    pub fn add_legend_entry(&mut self, shade: CountryShade, meaning: impl Into<String>) {
+        self.legend.push((to_css_class(shade), meaning.into()));
     }
 
     /// Adds a linked count to a country. Call `shade` first, so that the badge is placed beside the country's label.
-    pub fn badge(&mut self, code: &str, count: usize, tone: StatusTone, title: impl Into<String>, link: String) {
+    pub fn add_badge(&mut self, code: &str, count: usize, tone: StatusTone, title: impl Into<String>, link: String) {
         let centre =
             self.build_country_shapes().iter().find(|country| country.code == code).map(|country| country.centre);
         let offset = if self.shades.contains_key(code) { " translate(29,-9)" } else { "" };
@@ -112,13 +112,13 @@ impl EuropeMap {
     }
 
     /// Marks a position, given as longitude and latitude; `false` if it is outside the map.
-    pub fn point(&mut self, [longitude, latitude]: [f64; 2], tone: StatusTone, title: impl Into<String>) -> bool {
+    pub fn add_point(&mut self, [longitude, latitude]: [f64; 2], tone: StatusTone, title: impl Into<String>) -> bool {
         let (x, y) = project(longitude, latitude);
-        if is_inside((x, y)) {
+        if is_on_map((x, y)) {
             self.focus = (x, y);
             self.points.push((MapMarker { geometry: format!("{x:.0},{y:.0}"), tone, title: title.into() }, None));
         }
-        is_inside((x, y))
+        is_on_map((x, y))
     }
 
     /// Makes the last position that was marked a link.
@@ -129,7 +129,7 @@ impl EuropeMap {
     }
 
     /// Draws a position, line or area with a marker in its middle; `false` if that is outside the map.
-    pub fn geometry(&mut self, geometry: &Geometry, tone: StatusTone, title: &str) -> bool {
+    pub fn draw_geometry(&mut self, geometry: &Geometry, tone: StatusTone, title: &str) -> bool {
         let outline = geometry.outline();
         if outline.len() > 1 {
             let positions = Vec::from_iter(outline.into_iter().map(<[f64; 2]>::from));
@@ -139,11 +139,11 @@ impl EuropeMap {
             let end = if positions.first() == positions.last() { "z" } else { "" };
             self.areas.push(MapMarker { geometry: format!("M{path}{end}"), tone, title: title.to_owned() });
         }
-        geometry.centre().is_some_and(|centre| self.point(centre.into(), tone, title))
+        geometry.centre().is_some_and(|centre| self.add_point(centre.into(), tone, title))
     }
 
     /// Zooms in on the last marked position.
-    pub fn zoomed(self) -> Self {
+    pub fn zoom_to_last_point(self) -> Self {
         Self { is_zoomed: true, ..self }
     }
 
@@ -171,7 +171,7 @@ impl EuropeMap {
             let outline = columns.next()?;
             let shade = self.shades.get(code);
             let plain = if cresset_cli::country::is_member_state(code) { "member" } else { "" };
-            let class = shade.map_or_else(|| plain.to_owned(), |(shade, _)| class(*shade));
+            let class = shade.map_or_else(|| plain.to_owned(), |(shade, _)| to_css_class(*shade));
             let title = shade.map(|(_, title)| title.as_str());
             let link = self.links.get(code).map(String::as_str);
             Some(CountryShape { code, centre, is_small: size == "small", outline, class, title, link })
@@ -180,7 +180,7 @@ impl EuropeMap {
     }
 }
 
-fn class(shade: CountryShade) -> String {
+fn to_css_class(shade: CountryShade) -> String {
     match shade {
         CountryShade::Level(level) => format!("level{level}"),
         CountryShade::Tone(tone) => tone.to_string(),

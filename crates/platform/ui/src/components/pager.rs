@@ -22,11 +22,11 @@ pub struct Pager {
 impl Pager {
     /// Selects the requested page, clamped to the valid range.
     pub fn new(request: &FormFields, total: usize, is_opened: bool) -> Self {
-        Self::of(request, total, UNITS_PER_PAGE, is_opened)
+        Self::with_page_size(request, total, UNITS_PER_PAGE, is_opened)
     }
 
     /// Like `new`, with a custom page size.
-    pub fn of(request: &FormFields, total: usize, per_page: usize, is_opened: bool) -> Self {
+    pub fn with_page_size(request: &FormFields, total: usize, per_page: usize, is_opened: bool) -> Self {
         let pages = total.div_ceil(per_page).max(1);
         Self { page: request.text("page").parse().unwrap_or(1usize).clamp(1, pages), pages, total, is_opened, per_page }
     }
@@ -43,7 +43,8 @@ mod tests {
 
     #[test]
     fn any_page_number_gives_a_page() {
-        let range = |page: &str, total| Pager::new(&FormFields::default().with("page", page), total, false).range();
+        let range =
+            |page: &str, total| Pager::new(&FormFields::default().with_value("page", page), total, false).range();
         assert_eq!([range("", 250), range("0", 250), range("2", 250)], [0..100, 0..100, 100..200]);
         assert_eq!([range("9", 250), range("-1", 0)], [200..250, 0..0]);
     }

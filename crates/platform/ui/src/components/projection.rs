@@ -18,6 +18,6 @@ pub(super) fn project(longitude: f64, latitude: f64) -> (f64, f64) {
     (CENTRE_ON_MAP.0 + k * cos_lat * sin_lon, CENTRE_ON_MAP.1 - k * (cos_0 * sin_lat - sin_0 * cos_lat * cos_lon))
 }
 
-pub(super) fn is_inside((x, y): (f64, f64)) -> bool {
+pub(super) fn is_on_map((x, y): (f64, f64)) -> bool {
     (0.0..=WIDTH).contains(&x) && (0.0..=HEIGHT).contains(&y)
 }

@@ -4,7 +4,7 @@ use std::fmt::Display;
 
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use cresset_gateway::{HttpError, status_of};
+use cresset_gateway::{HttpError, to_http_status};
 use cresset_hub::error::{ErrorKind, ServiceError};
 use cresset_provenance::StoreError;
 
@@ -31,7 +31,7 @@ impl PageError {
     /// The error for both missing and hidden content, so that users cannot tell them apart.
     pub fn not_found() -> Self {
         Self::new(StatusCode::NOT_FOUND, "There is nothing here that your account may see.")
-            .hint("Check the address. What you are looking for may have been withdrawn.")
+            .with_hint("Check the address. What you are looking for may have been withdrawn.")
     }
 
     /// Status 400.
@@ -50,7 +50,7 @@ impl PageError {
     }
 
     /// Adds a hint on what to do next.
-    pub fn hint(self, hint: impl Into<String>) -> Self {
+    pub fn with_hint(self, hint: impl Into<String>) -> Self {
         Self { hint: Some(hint.into()), ..self }
     }
 }
@@ -73,7 +73,7 @@ impl From<ServiceError> for PageError {
     fn from(error: ServiceError) -> Self {
         match error.kind {
             ErrorKind::ReadOnly | ErrorKind::Internal => HttpError::from(error).into(),
-            kind => Self { status: status_of(kind), message: error.message, hint: error.hint },
+            kind => Self { status: to_http_status(kind), message: error.message, hint: error.hint },
         }
     }
 }

@@ -56,7 +56,7 @@ impl FormFields {
     }
 
     /// Adds a value, to prefill a form.
-    pub fn with(mut self, name: &str, value: impl Into<String>) -> Self {
+    pub fn with_value(mut self, name: &str, value: impl Into<String>) -> Self {
         self.values.push((name.to_owned(), value.into()));
         self
     }
@@ -72,12 +72,12 @@ impl FormFields {
     }
 
     /// The first value of a field, trimmed; `None` if empty.
-    pub fn optional(&self, name: &str) -> Option<String> {
+    pub fn optional_text(&self, name: &str) -> Option<String> {
         Some(self.text(name)).filter(|text| !text.is_empty()).map(str::to_owned)
     }
 
     /// All values of a field, such as a group of check boxes.
-    pub fn all(&self, name: &str) -> Vec<String> {
+    pub fn get_all(&self, name: &str) -> Vec<String> {
         self.values.iter().filter(|(known, _)| known == name).map(|(_, value)| value.clone()).collect()
     }
 
@@ -88,37 +88,37 @@ impl FormFields {
     }
 
     /// The text of a field; records an error if it is empty.
-    pub fn required(&mut self, name: &str) -> String {
-        self.optional(name).unwrap_or_else(|| {
-            self.reject(name, "This field is required.");
+    pub fn require_text(&mut self, name: &str) -> String {
+        self.optional_text(name).unwrap_or_else(|| {
+            self.add_error(name, "This field is required.");
             String::new()
         })
     }
 
     /// Parses a field unless it is empty; records the error.
-    pub fn parse<T, E: Display>(&mut self, name: &str, parse: impl FnOnce(&str) -> Result<T, E>) -> Option<T> {
-        parse(&self.optional(name)?).map_err(|error| self.reject(name, error)).ok()
+    pub fn parse_field<T, E: Display>(&mut self, name: &str, parse: impl FnOnce(&str) -> Result<T, E>) -> Option<T> {
+        parse(&self.optional_text(name)?).map_err(|error| self.add_error(name, error)).ok()
     }
 
     /// Adds a validation error for a field, or for the whole form if `name` is empty.
-    pub fn reject(&mut self, name: &str, reason: impl Display) {
+    pub fn add_error(&mut self, name: &str, reason: impl Display) {
         self.errors.push((name.to_owned(), reason.to_string()));
     }
 
     /// Adds a service error to the form, so that the user's input is kept. Not-found and server errors are returned instead.
-    pub fn refuse(&mut self, name: &str, error: ServiceError) -> Result<(), PageError> {
+    pub fn add_service_error(&mut self, name: &str, error: ServiceError) -> Result<(), PageError> {
         if matches!(error.kind, ErrorKind::NotFound | ErrorKind::ReadOnly | ErrorKind::Internal) {
             return Err(error.into());
         }
-        self.reject(name, error.problem().one_line());
+        self.add_error(name, error.problem().one_line());
         Ok(())
     }
 
     /// Validates the required field `reason`, which is recorded with an operator action.
-    pub fn reason(&mut self) -> String {
-        let reason = self.required("reason");
+    pub fn require_reason(&mut self) -> String {
+        let reason = self.require_text("reason");
         if reason.len() > REASON_BYTES_MAX {
-            self.reject("reason", format!("Shorten it to {REASON_BYTES_MAX} bytes."));
+            self.add_error("reason", format!("Shorten it to {REASON_BYTES_MAX} bytes."));
         }
         reason
     }
@@ -160,7 +160,8 @@ impl<S: Sync> FromRequest<S> for Form {
         let viewer = Viewer::from_request_parts(&mut parts, state).await?;
         let body = axum::body::to_bytes(body, FORM_BYTES_MAX).await.map_err(|_| {
             let message = format!("The form is incomplete, or larger than {} MiB.", FORM_BYTES_MAX >> 20);
-            PageError::new(StatusCode::PAYLOAD_TOO_LARGE, message).hint("Release large files with `cresset publish`.")
+            PageError::new(StatusCode::PAYLOAD_TOO_LARGE, message)
+                .with_hint("Release large files with `cresset publish`.")
         })?;
 
         let content_type = parts.headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok());
@@ -171,9 +172,9 @@ impl<S: Sync> FromRequest<S> for Form {
             None => Self { fields: FormFields::decode(&body), files: Vec::new() },
         };
 
-        if !viewer.session.derives(FORM_TOKEN, form.fields.raw("token")) {
+        if !viewer.session.verify_derived(FORM_TOKEN, form.fields.raw("token")) {
             return Err(PageError::forbidden("The form belongs to another session. Nothing was changed.")
-                .hint("Go back, copy what you typed, and reload the page."));
+                .with_hint("Go back, copy what you typed, and reload the page."));
         }
         Ok(form)
     }
@@ -233,7 +234,7 @@ mod tests {
         // Larger than axum's default limit of 2 MiB.
         let content = "{\r\n\r\n}".repeat(400_000);
         let form = parse(&format!("{FIELD}{}{}--x--\r\n", file("é.json", &content), file("", ""))).await.unwrap();
-        assert_eq!(form.fields.all("to"), ["EE"]);
+        assert_eq!(form.fields.get_all("to"), ["EE"]);
         assert!(form.files == [Upload { field: "file".into(), name: "é.json".into(), bytes: content.into() }]);
     }
 

@@ -15,7 +15,7 @@ use url::form_urlencoded::byte_serialize;
 
 use super::error::{PageError, PageResult};
 use super::form::Form;
-use super::page::{Page, render_with};
+use super::page::{Page, render_with_status};
 use super::role::Role;
 use super::sessions::SecretPurpose;
 use super::site::ConsoleSite;
@@ -53,16 +53,16 @@ pub fn router(site: &Arc<ConsoleSite>, pages: Router, public: Router) -> Router 
         .merge(public)
         .merge(site.layout.asset_routes())
         .layer(CatchPanicLayer::new())
-        .layer(map_response(secure))
+        .layer(map_response(add_security_headers))
 }
 
 /// Middleware that lets only signed-in people through, and adds their [`Viewer`] to the request. Logs each request.
 async fn require_session(State(site): State<Arc<ConsoleSite>>, mut request: Request, next: Next) -> Response {
     let started = Instant::now();
-    let Some(session) = site.session(request.headers()) else { return to_sign_in(&request) };
-    let viewer = match Viewer::of(site, session).await {
+    let Some(session) = site.read_session_cookie(request.headers()) else { return redirect_to_sign_in(&request) };
+    let viewer = match Viewer::from_session(site, session).await {
         Ok(Some(viewer)) => viewer,
-        Ok(None) => return to_sign_in(&request),
+        Ok(None) => return redirect_to_sign_in(&request),
         Err(error) => return error.into_response(),
     };
 
@@ -71,7 +71,7 @@ async fn require_session(State(site): State<Arc<ConsoleSite>>, mut request: Requ
     let response = if viewer.role == Role::Auditor && request.uri().path() == "/" {
         // The log is all that an auditor may see, so it is their home page.
         Redirect::to("/log").into_response()
-    } else if let Err(error) = admit(&viewer, &request) {
+    } else if let Err(error) = authorise_request(&viewer, &request) {
         error.into_response()
     } else {
         request.extensions_mut().insert(viewer.clone());
@@ -92,7 +92,7 @@ async fn require_session(State(site): State<Arc<ConsoleSite>>, mut request: Requ
     }
 }
 
-async fn secure(mut response: Response) -> Response {
+async fn add_security_headers(mut response: Response) -> Response {
     for (name, value) in HEADERS {
         response.headers_mut().entry(name).or_insert(HeaderValue::from_static(value));
     }
@@ -102,7 +102,7 @@ async fn secure(mut response: Response) -> Response {
 async fn sign_out(viewer: Viewer, _: Form) -> PageResult {
     let site = viewer.site.clone();
     let session = viewer.session.clone();
-    viewer.blocking(move || Ok(site.sessions.end(SecretPurpose::Session, &session)?)).await?;
+    viewer.run_blocking_for_page(move || Ok(site.sessions.revoke_secret(SecretPurpose::Session, &session)?)).await?;
     Ok(([viewer.site.set_cookie("session", "")], Redirect::to("/signin")).into_response())
 }
 
@@ -113,24 +113,24 @@ fn render_error(error: &PageError, viewer: &Viewer) -> Response {
         status if status.is_client_error() => "Invalid request",
         _ => "Something went wrong",
     };
-    let page = ErrorPage { page: viewer.frame(None, title.to_owned()), error };
-    render_with(error.status, &page).into_response()
+    let page = ErrorPage { page: viewer.build_page_layout(None, title.to_owned()), error };
+    render_with_status(error.status, &page).into_response()
 }
 
-fn admit(viewer: &Viewer, request: &Request) -> Result<(), PageError> {
+fn authorise_request(viewer: &Viewer, request: &Request) -> Result<(), PageError> {
     let path = request.uri().path();
     if viewer.role == Role::Auditor && !(path == "/log" || path.starts_with("/log/") || path == "/signout") {
         return Err(PageError::forbidden("An auditor's account sees the log only."));
     }
     if !request.method().is_safe() && !viewer.site.is_same_origin(request.headers()) {
         return Err(PageError::forbidden("The form was not sent from this console. Nothing was changed.")
-            .hint("Behind a proxy, set `url` in `[console]` to the address that people open."));
+            .with_hint("Behind a proxy, set `url` in `[console]` to the address that people open."));
     }
     Ok(())
 }
 
 /// Redirects to the sign-in page. `next` carries the requested path, so that a link in a notification still reaches its alert.
-fn to_sign_in(request: &Request) -> Response {
+fn redirect_to_sign_in(request: &Request) -> Response {
     if request.headers().get(header::ACCEPT).is_some_and(|accept| accept == "text/event-stream") {
         return StatusCode::FORBIDDEN.into_response();
     }

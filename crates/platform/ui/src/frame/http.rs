@@ -11,7 +11,7 @@ use super::error::PageError;
 pub const CSV: &str = "text/csv; charset=utf-8";
 
 /// Parses the UUID in a path. An invalid UUID gets the same page as a missing object.
-pub fn object_id(text: &str) -> Result<ObjectUuid, PageError> {
+pub fn parse_object_id(text: &str) -> Result<ObjectUuid, PageError> {
     ObjectUuid::parse_hyphenated(&text.to_lowercase()).map_err(|_| PageError::not_found())
 }
 

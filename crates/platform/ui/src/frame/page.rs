@@ -67,39 +67,39 @@ impl Page {
 
     /// The path of the page of a value.
     pub fn value_url(&self, value: impl AsRef<str>) -> String {
-        self.pivots.url(&Pivot::Value(value.as_ref().to_owned()))
+        self.pivots.encode_url(&Pivot::Value(value.as_ref().to_owned()))
     }
 
     /// The path of the page of a tag.
     pub fn tag_url(&self, tag: impl AsRef<str>) -> String {
-        self.pivots.url(&Pivot::Tag(tag.as_ref().to_owned()))
+        self.pivots.encode_url(&Pivot::Tag(tag.as_ref().to_owned()))
     }
 
     /// The path of the page of a name that objects mention.
     pub fn name_url(&self, name: impl AsRef<str>) -> String {
-        self.pivots.url(&Pivot::Name(name.as_ref().to_owned()))
+        self.pivots.encode_url(&Pivot::Name(name.as_ref().to_owned()))
     }
 
     /// The path of the page of a topic. `kind` is the name of its kind, such as `actor`.
     pub fn topic_url(&self, kind: impl AsRef<str>, name: impl AsRef<str>) -> String {
-        self.pivots.url(&Pivot::Topic(format!("{}:{}", kind.as_ref(), name.as_ref())))
+        self.pivots.encode_url(&Pivot::Topic(format!("{}:{}", kind.as_ref(), name.as_ref())))
     }
 }
 
 /// A page with status 200.
 pub fn render(template: &impl Template) -> Result<Response, PageError> {
-    render_with(StatusCode::OK, template)
+    render_with_status(StatusCode::OK, template)
 }
 
 /// A page with another status, such as [`FormFields::status`](crate::FormFields::status).
-pub fn render_with(status: StatusCode, template: &impl Template) -> Result<Response, PageError> {
+pub fn render_with_status(status: StatusCode, template: &impl Template) -> Result<Response, PageError> {
     let html = template.render().map_err(|error| PageError::internal(&error))?;
-    Ok((status, Html(reveal_overrides(html))).into_response())
+    Ok((status, Html(escape_bidi_controls(html))).into_response())
 }
 
 /// Escapes bidi control characters, with which untrusted text could disguise a name such as `gpj.exe`. Form fields are left
 /// unchanged, because their content will be submitted again.
-fn reveal_overrides(html: String) -> String {
+fn escape_bidi_controls(html: String) -> String {
     let is_override = |character: char| matches!(character, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
     if !html.contains(is_override) {
         return html;
@@ -133,9 +133,9 @@ mod tests {
     #[test]
     fn direction_overrides_are_spelled_out_except_in_fields() {
         let html = "<p>a\u{202e}gpj.exe</p><textarea>\u{202e}</textarea>".to_owned();
-        assert_eq!(reveal_overrides(html), "<p>a\\u{202e}gpj.exe</p><textarea>\u{202e}</textarea>");
+        assert_eq!(escape_bidi_controls(html), "<p>a\\u{202e}gpj.exe</p><textarea>\u{202e}</textarea>");
 
         let html = "<input value=\"\u{202e}\"> a\u{202e}gpj.exe".to_owned();
-        assert_eq!(reveal_overrides(html), "<input value=\"\u{202e}\"> a\\u{202e}gpj.exe");
+        assert_eq!(escape_bidi_controls(html), "<input value=\"\u{202e}\"> a\\u{202e}gpj.exe");
     }
 }

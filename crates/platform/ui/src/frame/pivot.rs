@@ -35,7 +35,7 @@ pub struct PivotLinkCodec(Option<Arc<LessSafeKey>>);
 impl PivotLinkCodec {
     /// Loads the hub's key, generating it on first use. If it cannot be stored, links work only until the process exits.
     pub(super) fn open(context: &GatewayContext) -> Self {
-        let values = context.storage.key_values(Dataset::ConsoleLinks).encrypted();
+        let values = context.storage.key_values(Dataset::ConsoleLinks).to_encrypted();
         let stored = values.get("key");
         let is_absent = matches!(stored, Ok(None));
         let secret = stored.ok().flatten().or_else(|| {
@@ -55,14 +55,15 @@ impl PivotLinkCodec {
     }
 
     /// Returns the stable URL path of a pivot's page, or `/search` if its text is too long.
-    pub fn url(&self, pivot: &Pivot) -> String {
-        self.seal(pivot).map_or_else(|| "/search".to_owned(), |token| format!("/about/{token}"))
+    pub fn encode_url(&self, pivot: &Pivot) -> String {
+        self.encrypt_pivot(pivot).map_or_else(|| "/search".to_owned(), |token| format!("/about/{token}"))
     }
 
     /// Decrypts the last segment of a pivot link's path; `None` if this hub did not create it.
-    pub fn read(&self, token: &str) -> Option<Pivot> {
+    pub fn decrypt_token(&self, token: &str) -> Option<Pivot> {
         let mut sealed = BASE64URL_NOPAD.decode(token.as_bytes()).ok()?;
-        let (kind, text) = self.0.as_ref()?.open_in_place(nonce(), Aad::empty(), &mut sealed).ok()?.split_first()?;
+        let (kind, text) =
+            self.0.as_ref()?.open_in_place(fixed_nonce(), Aad::empty(), &mut sealed).ok()?.split_first()?;
         let text = str::from_utf8(text).ok()?.trim_end_matches('\0').to_owned();
         match kind {
             b'v' => Some(Pivot::Value(text)),
@@ -73,7 +74,7 @@ impl PivotLinkCodec {
         }
     }
 
-    fn seal(&self, pivot: &Pivot) -> Option<String> {
+    fn encrypt_pivot(&self, pivot: &Pivot) -> Option<String> {
         let (kind, text) = match pivot {
             Pivot::Value(text) => (b'v', text),
             Pivot::Tag(text) => (b't', text),
@@ -87,13 +88,13 @@ impl PivotLinkCodec {
         let mut bytes = vec![kind];
         bytes.extend_from_slice(text.as_bytes());
         bytes.resize(bytes.len().next_multiple_of(PADDING), 0);
-        self.0.as_ref()?.seal_in_place_append_tag(nonce(), Aad::empty(), &mut bytes).ok()?;
+        self.0.as_ref()?.seal_in_place_append_tag(fixed_nonce(), Aad::empty(), &mut bytes).ok()?;
         Some(BASE64URL_NOPAD.encode(&bytes))
     }
 }
 
 /// With a fixed nonce, AES-GCM-SIV (RFC 8452) discloses only whether two links are equal.
-fn nonce() -> Nonce {
+fn fixed_nonce() -> Nonce {
     Nonce::assume_unique_for_key([0; NONCE_LEN])
 }
 
@@ -106,13 +107,13 @@ mod tests {
         let ours = PivotLinkCodec::with_secret(&[1; 32]);
         let theirs = PivotLinkCodec::with_secret(&[2; 32]);
         for pivot in [Pivot::Value("203.0.113.7".into()), Pivot::Tag("é".into()), Pivot::Topic("actor:APT28".into())] {
-            let url = ours.url(&pivot);
-            assert_eq!(url, ours.url(&pivot));
+            let url = ours.encode_url(&pivot);
+            assert_eq!(url, ours.encode_url(&pivot));
             let token = url.strip_prefix("/about/").unwrap();
-            assert_eq!(ours.read(token), Some(pivot));
-            assert_eq!(theirs.read(token), None);
-            assert_eq!(ours.read(&token[4..]), None);
+            assert_eq!(ours.decrypt_token(token), Some(pivot));
+            assert_eq!(theirs.decrypt_token(token), None);
+            assert_eq!(ours.decrypt_token(&token[4..]), None);
         }
-        assert_eq!(ours.url(&Pivot::Value("a".repeat(TEXT_BYTES_MAX + 1))), "/search");
+        assert_eq!(ours.encode_url(&Pivot::Value("a".repeat(TEXT_BYTES_MAX + 1))), "/search");
     }
 }

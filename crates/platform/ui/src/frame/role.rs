@@ -17,7 +17,7 @@ cresset_protocol::states! {
 
 impl Role {
     /// `None` for systems, constituents and officers, who cannot sign in.
-    pub fn of(account: &Account) -> Option<Self> {
+    pub fn from_account(account: &Account) -> Option<Self> {
         match account.kind {
             ClientKind::Person if account.publishes => Some(Self::Operator),
             ClientKind::Person => Some(Self::Analyst),

@@ -71,7 +71,7 @@ impl SessionSecret {
     }
 
     /// Checks that `value` was derived with `label`. Compares digests, to avoid a timing leak.
-    pub fn derives(&self, label: &str, value: &str) -> bool {
+    pub fn verify_derived(&self, label: &str, value: &str) -> bool {
         Sha256::digest(self.derive(label)) == Sha256::digest(value)
     }
 }
@@ -102,7 +102,7 @@ impl Sessions {
     }
 
     /// Issues a new session or sign-in link for an account. Only a digest of the secret is stored.
-    pub fn issue(
+    pub fn issue_secret(
         &self,
         purpose: SecretPurpose,
         account: &AccountId,
@@ -113,7 +113,7 @@ impl Sessions {
 
         // Make room within the account's limit, by evicting the secrets that expire first.
         let mut existing = Vec::new();
-        for (name, bytes) in self.entries.range(purpose.prefix(), "", ENTRIES_MAX)? {
+        for (name, bytes) in self.entries.read_range(purpose.prefix(), "", ENTRIES_MAX)? {
             if let Ok(entry) = serde_json::from_slice::<StoredSession>(&bytes)
                 && entry.account == account
             {
@@ -124,49 +124,49 @@ impl Sessions {
         let deletions = existing.into_iter().rev().skip(PER_ACCOUNT_MAX - 1).map(|(_, name)| (name, None));
 
         let entry = StoredSession { account, method, expires: self.hub.now().0.saturating_add(purpose.lifetime_s()) };
-        let insertion = (name(purpose, &secret), serde_json::to_vec(&entry).ok());
+        let insertion = (derive_storage_key(purpose, &secret), serde_json::to_vec(&entry).ok());
         self.entries.apply(deletions.chain([insertion]))?;
         Ok(secret)
     }
 
     /// Looks up whose secret this is, and how they signed in. An expired secret, or one of a disabled account, is deleted.
-    pub fn account(
+    pub fn find_account(
         &self,
         purpose: SecretPurpose,
         secret: &SessionSecret,
     ) -> Result<Option<(Arc<Account>, SignInMethod)>, ServiceError> {
-        let Some(stored) = self.entries.get(&name(purpose, secret))? else { return Ok(None) };
-        let account = self.valid(&stored);
+        let Some(stored) = self.entries.get(&derive_storage_key(purpose, secret))? else { return Ok(None) };
+        let account = self.validate_entry(&stored);
         if account.is_none() {
-            self.end(purpose, secret)?;
+            self.revoke_secret(purpose, secret)?;
         }
         Ok(account)
     }
 
     /// Consumes a one-time link, and returns its account.
-    pub fn redeem(&self, link: &SessionSecret) -> Result<Option<Arc<Account>>, ServiceError> {
+    pub fn redeem_link(&self, link: &SessionSecret) -> Result<Option<Arc<Account>>, ServiceError> {
         let _guard = self.redeeming.lock();
-        let Some((account, _)) = self.account(SecretPurpose::Link, link)? else { return Ok(None) };
-        self.end(SecretPurpose::Link, link)?;
+        let Some((account, _)) = self.find_account(SecretPurpose::Link, link)? else { return Ok(None) };
+        self.revoke_secret(SecretPurpose::Link, link)?;
         Ok(Some(account))
     }
 
-    pub(super) fn end(&self, purpose: SecretPurpose, secret: &SessionSecret) -> Result<(), ServiceError> {
-        Ok(self.entries.apply([(name(purpose, secret), None)])?)
+    pub(super) fn revoke_secret(&self, purpose: SecretPurpose, secret: &SessionSecret) -> Result<(), ServiceError> {
+        Ok(self.entries.apply([(derive_storage_key(purpose, secret), None)])?)
     }
 
     /// Deletes expired entries and those of disabled accounts, so that re-enabling an account does not revive its sessions.
-    pub fn sweep(&self) -> Result<(), ServiceError> {
-        let stored = self.entries.range("", "", ENTRIES_MAX)?.into_iter();
+    pub fn delete_invalid(&self) -> Result<(), ServiceError> {
+        let stored = self.entries.read_range("", "", ENTRIES_MAX)?.into_iter();
         let ended: Vec<_> =
-            stored.filter(|(_, entry)| self.valid(entry).is_none()).map(|(name, _)| (name, None)).collect();
+            stored.filter(|(_, entry)| self.validate_entry(entry).is_none()).map(|(name, _)| (name, None)).collect();
         if !ended.is_empty() {
             self.entries.apply(ended)?;
         }
         Ok(())
     }
 
-    fn valid(&self, stored: &[u8]) -> Option<(Arc<Account>, SignInMethod)> {
+    fn validate_entry(&self, stored: &[u8]) -> Option<(Arc<Account>, SignInMethod)> {
         let entry =
             serde_json::from_slice::<StoredSession>(stored).ok().filter(|entry| self.hub.now().0 < entry.expires)?;
         let account = self.accounts.snapshot().get(&AccountId::parse(&entry.account)?)?.clone();
@@ -174,6 +174,6 @@ impl Sessions {
     }
 }
 
-fn name(purpose: SecretPurpose, secret: &SessionSecret) -> String {
+fn derive_storage_key(purpose: SecretPurpose, secret: &SessionSecret) -> String {
     format!("{}{}", purpose.prefix(), secret.derive("stored"))
 }

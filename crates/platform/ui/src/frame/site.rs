@@ -42,7 +42,7 @@ impl ConsoleSite {
     }
 
     /// The value of one of our cookies.
-    pub fn cookie<'h>(&self, headers: &'h HeaderMap, purpose: &str) -> Option<&'h str> {
+    pub fn read_cookie<'h>(&self, headers: &'h HeaderMap, purpose: &str) -> Option<&'h str> {
         let name = self.cookie_name(purpose);
         let lines = headers.get_all(header::COOKIE).iter().filter_map(|line| line.to_str().ok());
         let mut pairs = lines.flat_map(|line| line.split(';')).filter_map(|pair| pair.trim().split_once('='));
@@ -56,8 +56,8 @@ impl ConsoleSite {
         (header::SET_COOKIE, format!("{name}={value}; Path=/; Secure; HttpOnly; SameSite=Lax{removal}"))
     }
 
-    pub(super) fn session(&self, headers: &HeaderMap) -> Option<SessionSecret> {
-        SessionSecret::parse(self.cookie(headers, "session")?)
+    pub(super) fn read_session_cookie(&self, headers: &HeaderMap) -> Option<SessionSecret> {
+        SessionSecret::parse(self.read_cookie(headers, "session")?)
     }
 
     /// Whether a request was made by one of our own pages.

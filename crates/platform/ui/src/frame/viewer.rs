@@ -36,11 +36,11 @@ impl Viewer {
     }
 
     /// Builds the layout data for a page with navigation entry `nav` and heading `title`.
-    pub fn page(&self, nav: NavEntry, title: impl Into<String>) -> Page {
-        self.frame(Some(nav), title.into())
+    pub fn new_page(&self, nav: NavEntry, title: impl Into<String>) -> Page {
+        self.build_page_layout(Some(nav), title.into())
     }
 
-    pub(super) fn frame(&self, nav: Option<NavEntry>, title: String) -> Page {
+    pub(super) fn build_page_layout(&self, nav: Option<NavEntry>, title: String) -> Page {
         let hub = &self.context().hub;
         Page {
             title,
@@ -74,7 +74,7 @@ impl Viewer {
         }
 
         let hint = "An operator can add an account with that right: `cresset account add --kind person --publishes`.";
-        Err(PageError::forbidden("Your account may read, but not change anything.").hint(hint))
+        Err(PageError::forbidden("Your account may read, but not change anything.").with_hint(hint))
     }
 
     /// Reads as this person, on a blocking thread. Scans stop when the request is dropped.
@@ -82,11 +82,11 @@ impl Viewer {
         &self,
         work: impl FnOnce(&Reader<'_>) -> Result<T, PageError> + Send + 'static,
     ) -> Result<T, PageError> {
-        self.read_for(OutputTarget::INTERACTIVE, work).await
+        self.read_for_output(OutputTarget::INTERACTIVE, work).await
     }
 
     /// Like `read`, for another kind of output, to which different policy rules may apply.
-    pub async fn read_for<T: Send + 'static>(
+    pub async fn read_for_output<T: Send + 'static>(
         &self,
         output: OutputTarget,
         work: impl FnOnce(&Reader<'_>) -> Result<T, PageError> + Send + 'static,
@@ -96,21 +96,24 @@ impl Viewer {
     }
 
     /// Reloads the session's account; `None` if the session has ended.
-    pub async fn refreshed(&self) -> Result<Option<Self>, PageError> {
-        Self::of(self.site.clone(), self.session.clone()).await
+    pub async fn reload(&self) -> Result<Option<Self>, PageError> {
+        Self::from_session(self.site.clone(), self.session.clone()).await
     }
 
-    pub(super) async fn of(site: Arc<ConsoleSite>, session: SessionSecret) -> Result<Option<Self>, PageError> {
+    pub(super) async fn from_session(
+        site: Arc<ConsoleSite>,
+        session: SessionSecret,
+    ) -> Result<Option<Self>, PageError> {
         let look_up = move || {
-            let found = site.sessions.account(SecretPurpose::Session, &session)?;
+            let found = site.sessions.find_account(SecretPurpose::Session, &session)?;
             let Some((account, method)) = found else { return Ok(None) };
-            Ok(Role::of(&account).map(|role| Self { account, role, method, site, session }))
+            Ok(Role::from_account(&account).map(|role| Self { account, role, method, site, session }))
         };
         cresset_tasks::spawn_blocking(look_up).await?
     }
 
     /// Runs other blocking work, which reads no content.
-    pub async fn blocking<T: Send + 'static>(
+    pub async fn run_blocking_for_page<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> Result<T, PageError> + Send + 'static,
     ) -> Result<T, PageError> {

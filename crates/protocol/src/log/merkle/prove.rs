@@ -124,7 +124,7 @@ pub fn prove_subtree_consistency(
     if start == end {
         return Ok(Vec::new());
     }
-    descend(nodes, subtree, size.0, StartHashPlace::Omitted)
+    build_consistency_proof(nodes, subtree, size.0, StartHashPlace::Omitted)
 }
 
 /// A consistency proof that includes its starting hash, so that the verifier can recompute the old root instead of supplying it.
@@ -139,7 +139,7 @@ pub fn prove_explicit_consistency(
     if old_size.0 == 0 || old_size > new_size || new_size.0 > TREE_SIZE_MAX {
         return Err(MerkleError::SizeOrder { from: old_size.0, to: new_size.0 }.into());
     }
-    descend(nodes, 0..old_size.0, new_size.0, StartHashPlace::InProof)
+    build_consistency_proof(nodes, 0..old_size.0, new_size.0, StartHashPlace::InProof)
 }
 
 /// The one or two subtrees that cover `[start, end)` with fewest surplus leaves on the left; the second may be empty.
@@ -168,7 +168,7 @@ enum StartHashPlace {
 /// 2.1.4).
 ///
 /// `start_hash` says whether the proof includes the hash of its deepest node even if the verifier already has it.
-fn descend(
+fn build_consistency_proof(
     nodes: &dyn NodeSource,
     subtree: std::ops::Range<u64>,
     size: u64,

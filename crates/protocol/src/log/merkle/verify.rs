@@ -26,7 +26,7 @@ pub fn root_from_inclusion(
 ) -> Result<NodeHash, MerkleError> {
     ensure(size.0 <= TREE_SIZE_MAX, MerkleError::SizeOverLimit(size.0))?;
     ensure(index.0 < size.0, MerkleError::IndexOutside { index: index.0, start: 0, end: size.0 })?;
-    climb(leaf_hash, index.0, size.0, proof)
+    compute_inclusion_root(leaf_hash, index.0, size.0, proof)
 }
 
 /// Extracts the frontier of the leaves before `index` from the left siblings in that leaf's inclusion proof.
@@ -75,7 +75,11 @@ pub fn verify_subtree_inclusion(
     ensure(end <= TREE_SIZE_MAX, MerkleError::SizeOverLimit(end))?;
     ensure(is_subtree(start, end), MerkleError::NoSubtree { start, end, size: end })?;
     ensure(subtree.contains(&index.0), MerkleError::IndexOutside { index: index.0, start, end })?;
-    if climb(leaf_hash, index.0 - start, end - start, proof)? == *root { Ok(()) } else { Err(MerkleError::Root) }
+    if compute_inclusion_root(leaf_hash, index.0 - start, end - start, proof)? == *root {
+        Ok(())
+    } else {
+        Err(MerkleError::Root)
+    }
 }
 
 /// Verifies that the tree of `old_size` is a prefix of the tree of `new_size` (RFC 9162 section 2.1.4).
@@ -116,7 +120,8 @@ pub fn verify_subtree_consistency(
         return ensure(*subtree_hash == empty_root(), MerkleError::OldRoot);
     }
 
-    let (computed_subtree, computed_root) = climb_both(start, end, size, ProofStartHash::Known(*subtree_hash), proof)?;
+    let (computed_subtree, computed_root) =
+        compute_consistency_roots(start, end, size, ProofStartHash::Known(*subtree_hash), proof)?;
     ensure(computed_subtree == *subtree_hash, MerkleError::OldRoot)?;
     ensure(computed_root == *root, MerkleError::Root)
 }
@@ -134,20 +139,20 @@ pub fn explicit_consistency_roots(
 ) -> Result<(NodeHash, NodeHash), MerkleError> {
     ensure(new_size.0 <= TREE_SIZE_MAX, MerkleError::SizeOverLimit(new_size.0))?;
     ensure(old_size.0 != 0 && old_size <= new_size, MerkleError::SizeOrder { from: old_size.0, to: new_size.0 })?;
-    climb_both(0, old_size.0, new_size.0, ProofStartHash::InProof, transcript)
+    compute_consistency_roots(0, old_size.0, new_size.0, ProofStartHash::InProof, transcript)
 }
 
 /// From a leaf to the root of a tree of `size`; the last hash of a proof is the sibling nearest to the root.
-fn climb(leaf: &NodeHash, index: u64, size: u64, proof: &[NodeHash]) -> Result<NodeHash, MerkleError> {
+fn compute_inclusion_root(leaf: &NodeHash, index: u64, size: u64, proof: &[NodeHash]) -> Result<NodeHash, MerkleError> {
     if size == 1 {
         return if proof.is_empty() { Ok(*leaf) } else { Err(MerkleError::ProofLength) };
     }
     let (sibling, rest) = proof.split_last().ok_or(MerkleError::ProofLength)?;
     let left = left_size(size);
     if index < left {
-        Ok(node_hash(&climb(leaf, index, left, rest)?, sibling))
+        Ok(node_hash(&compute_inclusion_root(leaf, index, left, rest)?, sibling))
     } else {
-        Ok(node_hash(sibling, &climb(leaf, index - left, size - left, rest)?))
+        Ok(node_hash(sibling, &compute_inclusion_root(leaf, index - left, size - left, rest)?))
     }
 }
 
@@ -162,7 +167,7 @@ enum ProofStartHash {
 
 /// Computes two hashes from a consistency proof: that of the subtree `start..end`, and the root of the whole tree
 /// of `size` leaves. Each level of recursion descends to one child, and uses up the last hash of the proof.
-fn climb_both(
+fn compute_consistency_roots(
     start: u64,
     end: u64,
     size: u64,
@@ -182,17 +187,17 @@ fn climb_both(
     let left_width = left_size(size);
     if end <= left_width {
         // The subtree lies within the left child.
-        let (subtree_hash, child_hash) = climb_both(start, end, left_width, start_hash, rest)?;
+        let (subtree_hash, child_hash) = compute_consistency_roots(start, end, left_width, start_hash, rest)?;
         Ok((subtree_hash, node_hash(&child_hash, sibling)))
     } else if left_width <= start {
         // The subtree lies within the right child.
         let (subtree_hash, child_hash) =
-            climb_both(start - left_width, end - left_width, size - left_width, start_hash, rest)?;
+            compute_consistency_roots(start - left_width, end - left_width, size - left_width, start_hash, rest)?;
         Ok((subtree_hash, node_hash(sibling, &child_hash)))
     } else {
         // The subtree contains the whole left child, so it starts at 0 and its own hash is not a node of the tree.
         let (subtree_hash, child_hash) =
-            climb_both(0, end - left_width, size - left_width, ProofStartHash::InProof, rest)?;
+            compute_consistency_roots(0, end - left_width, size - left_width, ProofStartHash::InProof, rest)?;
         Ok((node_hash(sibling, &subtree_hash), node_hash(sibling, &child_hash)))
     }
 }

@@ -68,7 +68,7 @@ impl Writer {
     }
 
     /// Reports the current status to each caller that has waited for `sign_wait_ms`.
-    pub(super) fn answer_late(&mut self, now: WriterTime, out: &mut Vec<LogWriterOutput>) {
+    pub(super) fn answer_overdue_callers(&mut self, now: WriterTime, out: &mut Vec<LogWriterOutput>) {
         for (ticket, append) in &mut self.waiting {
             if append.answered || append.since.saturating_add(self.config.pace.sign_wait_ms) > now.millis {
                 continue;
@@ -93,7 +93,7 @@ impl Writer {
         }
     }
 
-    pub(super) fn finish(&mut self, ticket: AppendTicket, size: TreeSize, out: &mut Vec<LogWriterOutput>) {
+    pub(super) fn finish_append(&mut self, ticket: AppendTicket, size: TreeSize, out: &mut Vec<LogWriterOutput>) {
         let Some(waiting) = self.waiting.remove(&ticket) else { return };
         self.outstanding = self.outstanding.saturating_sub(waiting.leaves);
         if !waiting.answered

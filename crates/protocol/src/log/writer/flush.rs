@@ -36,7 +36,7 @@ impl Writer {
         self.stage = FlushStage::Persisting(InFlightFlush { flush, retry_at: None });
     }
 
-    pub(super) fn persisted(&mut self, head: Head, out: &mut Vec<LogWriterOutput>) {
+    pub(super) fn handle_persisted(&mut self, head: Head, out: &mut Vec<LogWriterOutput>) {
         self.stage = match std::mem::replace(&mut self.stage, FlushStage::Idle) {
             FlushStage::Persisting(flight) if flight.flush.head == head => {
                 self.frontier = flight.flush.after.clone();
@@ -54,7 +54,7 @@ impl Writer {
         };
     }
 
-    pub(super) fn fenced(&mut self, now: WriterTime, head: Head, out: &mut Vec<LogWriterOutput>) {
+    pub(super) fn handle_fenced(&mut self, now: WriterTime, head: Head, out: &mut Vec<LogWriterOutput>) {
         self.stage = match std::mem::replace(&mut self.stage, FlushStage::Idle) {
             FlushStage::Fencing(flight) if flight.flush.head == head => {
                 self.fence =
@@ -66,7 +66,7 @@ impl Writer {
         };
     }
 
-    pub(super) fn signed(&mut self, now: WriterTime, note: SignedCheckpoint, out: &mut Vec<LogWriterOutput>) {
+    pub(super) fn handle_signed(&mut self, now: WriterTime, note: SignedCheckpoint, out: &mut Vec<LogWriterOutput>) {
         self.stage = match std::mem::replace(&mut self.stage, FlushStage::Idle) {
             FlushStage::Signing(mut flight) => {
                 let expected = flight.flush.head;
@@ -88,12 +88,12 @@ impl Writer {
         };
     }
 
-    pub(super) fn note_persisted(&mut self, head: Head, out: &mut Vec<LogWriterOutput>) {
+    pub(super) fn handle_note_persisted(&mut self, head: Head, out: &mut Vec<LogWriterOutput>) {
         self.stage = match std::mem::replace(&mut self.stage, FlushStage::Idle) {
             FlushStage::PersistingNote(flight, note) if flight.flush.head == head => {
                 self.signed = Some(head);
                 for ticket in &flight.flush.tickets {
-                    self.finish(*ticket, head.size, out);
+                    self.finish_append(*ticket, head.size, out);
                 }
                 out.push(LogWriterOutput::Announce {
                     checkpoint: note,
@@ -106,7 +106,7 @@ impl Writer {
         };
     }
 
-    pub(super) fn failed(&mut self, now: WriterTime, step: WriterStep, out: &mut Vec<LogWriterOutput>) {
+    pub(super) fn handle_failure(&mut self, now: WriterTime, step: WriterStep, out: &mut Vec<LogWriterOutput>) {
         let retry_at = now.millis.saturating_add(self.config.pace.retry_ms);
         let flight = match (&mut self.stage, step) {
             (_, WriterStep::FenceConflict) => return self.halt(out),
@@ -120,8 +120,8 @@ impl Writer {
         flight.retry_at = Some(retry_at);
     }
 
-    pub(super) fn repeat_failed(&mut self, now: WriterTime, out: &mut Vec<LogWriterOutput>) {
-        let Some(flight) = self.in_flight_mut() else { return };
+    pub(super) fn retry_failed_command(&mut self, now: WriterTime, out: &mut Vec<LogWriterOutput>) {
+        let Some(flight) = self.current_flush_mut() else { return };
         if flight.retry_at.is_none_or(|at| at > now.millis) {
             return;
         }
@@ -147,7 +147,7 @@ impl Writer {
         LogWriterOutput::Sign { checkpoint, timestamp: now.wall }
     }
 
-    pub(super) fn in_flight(&self) -> Option<&InFlightFlush> {
+    pub(super) fn current_flush(&self) -> Option<&InFlightFlush> {
         match &self.stage {
             FlushStage::Persisting(f)
             | FlushStage::Fencing(f)
@@ -157,7 +157,7 @@ impl Writer {
         }
     }
 
-    fn in_flight_mut(&mut self) -> Option<&mut InFlightFlush> {
+    fn current_flush_mut(&mut self) -> Option<&mut InFlightFlush> {
         match &mut self.stage {
             FlushStage::Persisting(f)
             | FlushStage::Fencing(f)

@@ -49,9 +49,9 @@ const NOTE_AGE_S_MAX: u64 = 1_800;
 pub(super) struct StartupGate {
     state: StartupGateState,
     /// The anti-rollback fence equals the last signed or the pending head.
-    good: bool,
+    fence_matches: bool,
     /// The last checkpoint is recent, which makes a restore from backup unlikely, so one peer's confirmation is enough.
-    recent: bool,
+    is_checkpoint_recent: bool,
     /// A fenced head that is missing from the database and may have been signed. Peers' confirmations cannot rule that out: it may
     /// have been announced just now, or only to a hub that is offline.
     unaccounted: Option<Head>,
@@ -106,8 +106,8 @@ impl StartupGate {
         let is_only_hub = config.active_hubs <= 1;
         Self {
             state: if is_only_hub { StartupGateState::Open } else { StartupGateState::Closed },
-            good: matches_database,
-            recent: is_recent,
+            fence_matches: matches_database,
+            is_checkpoint_recent: is_recent,
             unaccounted,
             signed: resume.signed,
             pending,
@@ -131,22 +131,22 @@ impl StartupGate {
         opens
     }
 
-    pub(super) fn close_for_good(&mut self) {
+    pub(super) fn close_permanently(&mut self) {
         self.state = StartupGateState::ClosedForGood;
     }
 
-    pub(super) fn roster_changed(&mut self, active_hubs: usize) {
+    pub(super) fn set_active_hubs(&mut self, active_hubs: usize) {
         self.active_hubs = active_hubs;
     }
 
     /// Records what a peer holds of this hub's log, and decides whether signing may begin.
-    pub(super) fn peer_head(&mut self, hub: HubId, report: PeerHeadReport) -> GateVerdict {
+    pub(super) fn record_peer_head(&mut self, hub: HubId, report: PeerHeadReport) -> GateVerdict {
         if self.state != StartupGateState::Closed {
             return GateVerdict::Wait;
         }
 
         // A single peer with a longer or different copy keeps the gate closed.
-        match self.judge(report) {
+        match self.compare_peer_head(report) {
             GateVerdict::Wait => {}
             verdict => {
                 self.contradicted = true;
@@ -160,7 +160,7 @@ impl StartupGate {
         }
 
         let is_new = self.confirmed.insert(hub, ()).is_none();
-        if self.contradicted || self.good {
+        if self.contradicted || self.fence_matches {
             // The fence may have been restored with the database and this peer may be stale, so wait for the other peers.
             return GateVerdict::Wait;
         }
@@ -176,27 +176,27 @@ impl StartupGate {
     }
 
     /// Called when every connected peer has responded or timed out.
-    pub(super) fn peers_asked(&self) -> Option<GateOpenReason> {
-        let needed = if self.recent { 1 } else { answers_needed(self.active_hubs) };
+    pub(super) fn check_confirmations(&self) -> Option<GateOpenReason> {
+        let needed = if self.is_checkpoint_recent { 1 } else { answers_needed(self.active_hubs) };
         if self.may_open() && self.confirmed.len() >= needed { Some(GateOpenReason::PeerConfirmed) } else { None }
     }
 
-    pub(super) fn tick(&self, now: WriterTime) -> Option<GateOpenReason> {
-        let deadline = self.wakeup()?;
+    pub(super) fn check_timeout(&self, now: WriterTime) -> Option<GateOpenReason> {
+        let deadline = self.next_wakeup()?;
         if now.millis >= deadline { Some(GateOpenReason::NoPeerReachable) } else { None }
     }
 
     /// When the gate opens if no peer responds.
-    pub(super) fn wakeup(&self) -> Option<u64> {
-        if self.may_open() && self.recent { Some(self.opens_alone_at) } else { None }
+    pub(super) fn next_wakeup(&self) -> Option<u64> {
+        if self.may_open() && self.is_checkpoint_recent { Some(self.opens_alone_at) } else { None }
     }
 
     fn may_open(&self) -> bool {
-        self.state == StartupGateState::Closed && self.good && !self.contradicted
+        self.state == StartupGateState::Closed && self.fence_matches && !self.contradicted
     }
 
     /// Compares a peer's head with the local log. Returns `Wait` if the peer is neither ahead nor in conflict.
-    fn judge(&self, report: PeerHeadReport) -> GateVerdict {
+    fn compare_peer_head(&self, report: PeerHeadReport) -> GateVerdict {
         let head = match report {
             PeerHeadReport::Nothing => return GateVerdict::Wait,
             PeerHeadReport::Contradicts(head) => return GateVerdict::Diverged(head),

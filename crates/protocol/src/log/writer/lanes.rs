@@ -28,7 +28,7 @@ pub(super) struct LaneQueues {
     /// Appends at the front of the normal lane that are flushed as soon as the token bucket allows.
     expedited: usize,
     /// The last flush skipped the normal lane, so the next one must include it.
-    was_passed_over: bool,
+    skipped_normal_lane: bool,
     bucket: FlushTokenBucket,
 }
 
@@ -41,7 +41,7 @@ impl LaneQueues {
             normal_bytes: 0,
             normal_interval_ms: pace.normal_interval_ms,
             expedited: 0,
-            was_passed_over: false,
+            skipped_normal_lane: false,
             bucket: FlushTokenBucket::new(pace.urgent_burst, pace.urgent_per_second, now.millis),
         }
     }
@@ -70,8 +70,8 @@ impl LaneQueues {
     }
 
     /// The time at which the next flush is due, if anything is queued.
-    pub(super) fn due_at(&self) -> Option<u64> {
-        let urgent = self.wants_token().then(|| self.bucket.next_at());
+    pub(super) fn next_flush_time(&self) -> Option<u64> {
+        let urgent = self.has_urgent_work().then(|| self.bucket.next_token_time());
         let normal = self.normal.front().map(|(since, _)| {
             if self.normal_is_full() { *since } else { since.saturating_add(self.normal_interval_ms) }
         });
@@ -82,7 +82,7 @@ impl LaneQueues {
     pub(super) fn take_if_due(&mut self, now: WriterTime) -> Option<Vec<QueuedAppend>> {
         // Urgent flushes are rate-limited. The normal lane is due when it is full, or its oldest append has waited
         // an interval.
-        let urgent_due = self.wants_token() && self.bucket.take(now.millis);
+        let urgent_due = self.has_urgent_work() && self.bucket.try_take_token(now.millis);
         let is_overdue = |since: &u64| since.saturating_add(self.normal_interval_ms) <= now.millis;
         let normal_due = self.normal_is_full() || self.normal.front().is_some_and(|(since, _)| is_overdue(since));
         if !urgent_due && !normal_due {
@@ -91,18 +91,19 @@ impl LaneQueues {
 
         let mut batch = Vec::new();
         let mut capacity = FlushCapacity { leaves: FLUSH_LEAVES_MAX, bytes: FLUSH_BYTES_MAX };
-        while let Some(append) = self.urgent.pop_front_if(|append| capacity.fits(append)) {
+        while let Some(append) = self.urgent.pop_front_if(|append| capacity.try_reserve(append)) {
             batch.push(append);
         }
 
         // Peers store a whole flush before they process it, so keep bulk data out of an urgent flush. Never do so twice in a
         // row, or the normal lane could starve.
-        self.was_passed_over = !self.was_passed_over && !batch.is_empty() && self.normal_leaves > TAKEN_ALONG_MAX;
+        self.skipped_normal_lane =
+            !self.skipped_normal_lane && !batch.is_empty() && self.normal_leaves > TAKEN_ALONG_MAX;
 
         // Never overtake a remaining urgent append, because it may be a barrier.
-        while !self.was_passed_over
+        while !self.skipped_normal_lane
             && self.urgent.is_empty()
-            && let Some((_, append)) = self.normal.pop_front_if(|(_, append)| capacity.fits(append))
+            && let Some((_, append)) = self.normal.pop_front_if(|(_, append)| capacity.try_reserve(append))
         {
             self.expedited = self.expedited.saturating_sub(1);
             self.normal_leaves -= append.leaves.len();
@@ -113,7 +114,7 @@ impl LaneQueues {
         Some(batch)
     }
 
-    fn wants_token(&self) -> bool {
+    fn has_urgent_work(&self) -> bool {
         !self.urgent.is_empty() || self.expedited > 0
     }
 
@@ -129,7 +130,7 @@ struct FlushCapacity {
 }
 
 impl FlushCapacity {
-    fn fits(&mut self, append: &QueuedAppend) -> bool {
+    fn try_reserve(&mut self, append: &QueuedAppend) -> bool {
         match (self.leaves.checked_sub(append.leaves.len()), self.bytes.checked_sub(append.announced_bytes)) {
             (Some(leaves), Some(bytes)) => {
                 self.leaves = leaves;
@@ -146,7 +147,7 @@ struct FlushTokenBucket {
     burst_milli: u64,
     per_second: u64,
     level_milli: u64,
-    at: u64,
+    refilled_at: u64,
 }
 
 const MILLI: u64 = 1_000;
@@ -154,14 +155,14 @@ const MILLI: u64 = 1_000;
 impl FlushTokenBucket {
     fn new(burst: u32, per_second: u32, at: u64) -> Self {
         let burst_milli = u64::from(burst.max(1)) * MILLI;
-        Self { burst_milli, per_second: u64::from(per_second.max(1)), level_milli: burst_milli, at }
+        Self { burst_milli, per_second: u64::from(per_second.max(1)), level_milli: burst_milli, refilled_at: at }
     }
 
-    fn take(&mut self, now: u64) -> bool {
+    fn try_take_token(&mut self, now: u64) -> bool {
         // One millisecond refills `per_second` thousandths.
-        let refill = now.saturating_sub(self.at).saturating_mul(self.per_second);
+        let refill = now.saturating_sub(self.refilled_at).saturating_mul(self.per_second);
         self.level_milli = self.level_milli.saturating_add(refill).min(self.burst_milli);
-        self.at = self.at.max(now);
+        self.refilled_at = self.refilled_at.max(now);
 
         let enough = self.level_milli >= MILLI;
         if enough {
@@ -170,8 +171,8 @@ impl FlushTokenBucket {
         enough
     }
 
-    fn next_at(&self) -> u64 {
+    fn next_token_time(&self) -> u64 {
         let missing = MILLI.saturating_sub(self.level_milli);
-        self.at.saturating_add(missing.div_ceil(self.per_second))
+        self.refilled_at.saturating_add(missing.div_ceil(self.per_second))
     }
 }

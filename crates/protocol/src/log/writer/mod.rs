@@ -119,7 +119,7 @@ impl Writer {
         let mut out = Vec::new();
         if writer.gate.is_open() {
             out.push(LogWriterOutput::GateOpened(GateOpenReason::OnlyHub));
-            writer.begin(now, &mut out);
+            writer.start_signing(now, &mut out);
         } else {
             out.push(LogWriterOutput::AskPeers);
         }
@@ -136,20 +136,20 @@ impl Writer {
                 self.append(now, QueuedAppend { ticket, lane, leaves, announced_bytes }, durability, &mut out);
             }
             LogWriterInput::Queued(ticket) => self.finish_queueing(ticket, true, &mut out),
-            LogWriterInput::Persisted(head) => self.persisted(head, &mut out),
-            LogWriterInput::Fenced(head) => self.fenced(now, head, &mut out),
-            LogWriterInput::Signed(note) => self.signed(now, note, &mut out),
-            LogWriterInput::NotePersisted(head) => self.note_persisted(head, &mut out),
-            LogWriterInput::Failed(step) => self.failed(now, step, &mut out),
-            LogWriterInput::PeerHead { hub, view } => self.peer_head(now, hub, view, &mut out),
+            LogWriterInput::Persisted(head) => self.handle_persisted(head, &mut out),
+            LogWriterInput::Fenced(head) => self.handle_fenced(now, head, &mut out),
+            LogWriterInput::Signed(note) => self.handle_signed(now, note, &mut out),
+            LogWriterInput::NotePersisted(head) => self.handle_note_persisted(head, &mut out),
+            LogWriterInput::Failed(step) => self.handle_failure(now, step, &mut out),
+            LogWriterInput::PeerHead { hub, view } => self.handle_peer_head(now, hub, view, &mut out),
             LogWriterInput::PeersAsked => {
-                if let Some(reason) = self.gate.peers_asked() {
-                    self.open(now, reason, &mut out);
+                if let Some(reason) = self.gate.check_confirmations() {
+                    self.open_gate(now, reason, &mut out);
                 }
             }
-            LogWriterInput::Override => self.open(now, GateOpenReason::Override, &mut out),
+            LogWriterInput::Override => self.open_gate(now, GateOpenReason::Override, &mut out),
             LogWriterInput::Convicted => self.halt(&mut out),
-            LogWriterInput::Tick => self.tick(now, &mut out),
+            LogWriterInput::Tick => self.handle_tick(now, &mut out),
         }
 
         // Any event may have queued leaves, opened the gate or finished the previous flush.
@@ -174,13 +174,13 @@ impl Writer {
 
     /// When the writer next wants a [`LogWriterInput::Tick`], in [`WriterTime::millis`].
     pub fn next_wakeup(&self) -> Option<u64> {
-        let retry = self.in_flight().and_then(|flight| flight.retry_at);
+        let retry = self.current_flush().and_then(|flight| flight.retry_at);
         let flush = match self.stage {
-            FlushStage::Idle if self.gate.is_open() => self.lanes.due_at(),
+            FlushStage::Idle if self.gate.is_open() => self.lanes.next_flush_time(),
             _ => None,
         };
         let answers = self.unanswered_since.map(|since| since.saturating_add(self.config.pace.sign_wait_ms));
-        [retry, flush, answers, self.gate.wakeup()].into_iter().flatten().min()
+        [retry, flush, answers, self.gate.next_wakeup()].into_iter().flatten().min()
     }
 
     /// Whether signing is allowed.
@@ -202,22 +202,22 @@ impl Writer {
     pub fn roster_changed(&mut self, keys: Vec<LogKeyPeriod>, active_hubs: usize) {
         self.config.keys = keys;
         self.config.active_hubs = active_hubs;
-        self.gate.roster_changed(active_hubs);
+        self.gate.set_active_hubs(active_hubs);
     }
 
     fn halt(&mut self, out: &mut Vec<LogWriterOutput>) {
         self.stage = FlushStage::Halted;
-        self.gate.close_for_good();
+        self.gate.close_permanently();
         out.push(LogWriterOutput::Halted);
     }
 
-    fn peer_head(&mut self, now: WriterTime, hub: HubId, view: PeerHeadReport, out: &mut Vec<LogWriterOutput>) {
+    fn handle_peer_head(&mut self, now: WriterTime, hub: HubId, view: PeerHeadReport, out: &mut Vec<LogWriterOutput>) {
         if self.gate.is_open() {
-            return self.peer_head_after_opening(hub, view, out);
+            return self.halt_on_conflicting_head(hub, view, out);
         }
-        match self.gate.peer_head(hub, view) {
+        match self.gate.record_peer_head(hub, view) {
             GateVerdict::Wait => {}
-            GateVerdict::Open(opening) => self.open(now, opening, out),
+            GateVerdict::Open(opening) => self.open_gate(now, opening, out),
             GateVerdict::Restored(head) => out.push(LogWriterOutput::Restored { hub, head }),
             GateVerdict::Diverged(head) => out.push(LogWriterOutput::Diverged { hub, head }),
             GateVerdict::Unaccounted(head) => out.push(LogWriterOutput::Unaccounted { head }),
@@ -226,7 +226,7 @@ impl Writer {
 
     /// Heads are persisted before they are announced, so a peer that is ahead proves a restore that the start-up check missed.
     /// Signing stops; the executor fetches the missing leaves and starts a new writer.
-    fn peer_head_after_opening(&mut self, hub: HubId, view: PeerHeadReport, out: &mut Vec<LogWriterOutput>) {
+    fn halt_on_conflicting_head(&mut self, hub: HubId, view: PeerHeadReport, out: &mut Vec<LogWriterOutput>) {
         let command = match view {
             PeerHeadReport::Nothing => return,
             PeerHeadReport::Contradicts(head) => LogWriterOutput::Diverged { hub, head },
@@ -237,30 +237,30 @@ impl Writer {
             },
         };
         self.stage = FlushStage::Halted;
-        self.gate.close_for_good();
+        self.gate.close_permanently();
         out.push(command);
     }
 
-    fn open(&mut self, now: WriterTime, reason: GateOpenReason, out: &mut Vec<LogWriterOutput>) {
+    fn open_gate(&mut self, now: WriterTime, reason: GateOpenReason, out: &mut Vec<LogWriterOutput>) {
         if self.gate.open() {
             out.push(LogWriterOutput::GateOpened(reason));
-            self.begin(now, out);
+            self.start_signing(now, out);
         }
     }
 
     /// Starts signing, beginning with the pending head if there is one.
-    fn begin(&mut self, now: WriterTime, out: &mut Vec<LogWriterOutput>) {
+    fn start_signing(&mut self, now: WriterTime, out: &mut Vec<LogWriterOutput>) {
         match &self.stage {
             FlushStage::Fencing(flight) => out.push(self.fence_command(flight.flush.head)),
             _ => self.start_flush_if_due(now, out),
         }
     }
 
-    fn tick(&mut self, now: WriterTime, out: &mut Vec<LogWriterOutput>) {
-        if let Some(opening) = self.gate.tick(now) {
-            self.open(now, opening, out);
+    fn handle_tick(&mut self, now: WriterTime, out: &mut Vec<LogWriterOutput>) {
+        if let Some(opening) = self.gate.check_timeout(now) {
+            self.open_gate(now, opening, out);
         }
-        self.repeat_failed(now, out);
-        self.answer_late(now, out);
+        self.retry_failed_command(now, out);
+        self.answer_overdue_callers(now, out);
     }
 }

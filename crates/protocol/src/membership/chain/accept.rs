@@ -43,7 +43,7 @@ use crate::membership::proven_leaf::PROVEN_LEAF_BYTES_MAX;
 use crate::membership::roster::{RosterBody, SignedRoster};
 use crate::membership::snapshot::VerifiedRoster;
 use crate::membership::twins::{RosterConflictEvidence, SameVersionRosters};
-use crate::membership::verify::{RosterError, verify_in};
+use crate::membership::verify::{RosterError, verify_at_position};
 use crate::signing::SignatureVerifier;
 
 /// Upper bound on the encoded size of an officer's signature or a root endorsement.
@@ -67,8 +67,8 @@ impl RosterChain {
 
         // The position determines which version the roster must have, and whose signatures it needs.
         let body: RosterBody = codec::decode(&signed.body, ROSTER_BYTES_MAX)?;
-        let position = self.place(&body)?;
-        let roster = Arc::new(verify_in(&position, body, signed, now, verifier)?);
+        let position = self.find_position(&body)?;
+        let roster = Arc::new(verify_at_position(&position, body, signed, now, verifier)?);
 
         ensure(self.has_room_for(signed), RosterError::ChainFull)?;
 
@@ -103,7 +103,7 @@ impl RosterChain {
             return Ok(RosterAcceptance::Known);
         };
 
-        let rescued = Arc::new(self.verify_in_place(signed, now, verifier)?);
+        let rescued = Arc::new(self.verify_candidate(signed, now, verifier)?);
         self.drop_quorum_signed_successors(index);
         if let Some(siblings) = self.later.get_mut(index) {
             siblings.replace(&rescued);
@@ -141,7 +141,7 @@ impl RosterChain {
 
     /// Makes `roster` the newest version.
     fn append_version(&mut self, roster: &Arc<VerifiedRoster>) {
-        self.later.push(SameVersionRosters::only(Arc::clone(roster)));
+        self.later.push(SameVersionRosters::new(Arc::clone(roster)));
 
         // Only an ordinary successor makes the versions before it final. One that resolves a conflict does not.
         if roster.body().predecessors.len() == 1 {
@@ -155,7 +155,7 @@ impl RosterChain {
 
         let mut referenced = newest.collect_predecessors();
         for siblings in earlier.iter_mut().rev() {
-            siblings.keep(&referenced);
+            siblings.retain_digests(&referenced);
 
             // Everything before an ordinary successor was pruned when that was accepted.
             if siblings.iter().all(|roster| roster.body().predecessors.len() == 1) {

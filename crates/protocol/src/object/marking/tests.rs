@@ -91,17 +91,17 @@ proptest! {
 
 #[test]
 fn an_agreed_default_takes_the_place_of_no_label_and_is_never_clear() {
-    let check = |agreed, expected| assert_eq!(Marking::unlabelled().defaulting_to(agreed).tlp, expected);
+    let check = |agreed, expected| assert_eq!(Marking::unlabelled().with_default_tlp(agreed).tlp, expected);
     check(Tlp::Clear, Tlp::AmberStrict);
     check(Tlp::Green, Tlp::Green);
     check(Tlp::Red, Tlp::Red);
-    assert!(Marking::unlabelled().defaulting_to(Tlp::Green).tlp_is_default);
-    let before = |tlp| Marking::unlabelled().defaulting_to(tlp);
-    assert_eq!(before(Tlp::Green).defaulting_to(Tlp::Amber).tlp, Tlp::Amber, "another agreement since");
-    assert_eq!(before(Tlp::Red).defaulting_to(Tlp::Green).tlp, Tlp::Red);
-    assert_eq!(Marking::new(Tlp::Red).defaulting_to(Tlp::Green), Marking::new(Tlp::Red));
+    assert!(Marking::unlabelled().with_default_tlp(Tlp::Green).tlp_is_default);
+    let before = |tlp| Marking::unlabelled().with_default_tlp(tlp);
+    assert_eq!(before(Tlp::Green).with_default_tlp(Tlp::Amber).tlp, Tlp::Amber, "another agreement since");
+    assert_eq!(before(Tlp::Red).with_default_tlp(Tlp::Green).tlp, Tlp::Red);
+    assert_eq!(Marking::new(Tlp::Red).with_default_tlp(Tlp::Green), Marking::new(Tlp::Red));
     let stated = HandlingRules { tlp: Tlp::AmberStrict, ..HandlingRules::new(Tlp::Red) };
-    assert_eq!(Marking::stated(stated).unwrap().defaulting_to(Tlp::Green).tlp, Tlp::AmberStrict);
+    assert_eq!(Marking::stated(stated).unwrap().with_default_tlp(Tlp::Green).tlp, Tlp::AmberStrict);
 }
 
 #[test]

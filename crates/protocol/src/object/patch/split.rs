@@ -51,7 +51,7 @@ impl<'p> SplitPayload<'p> {
     }
 
     /// Whether a unit has a restriction that it lacks in `base`.
-    pub(super) fn restricts(&self, base: &Self) -> bool {
+    pub(super) fn has_new_restriction(&self, base: &Self) -> bool {
         // A UUID may occur several times, so prefer the unit with the same content.
         let by_content: HashMap<_, u32> = base.units.iter().map(|unit| (unit.content(), unit.marking)).collect();
         let by_uuid: HashMap<_, u32> = base.units.iter().filter_map(|unit| Some((unit.uuid?, unit.marking))).collect();

@@ -27,8 +27,8 @@ impl Schema for MispSchema {
         let mut roles = FieldRoles::PLAIN;
         let mut last_key = "";
         let mut is_under_meta = false;
-        for key in keys(path) {
-            roles = roles | of_subtree(key);
+        for key in path_keys(path) {
+            roles = roles | roles_of_subtree(key);
             last_key = key;
             is_under_meta |= key == "meta";
         }
@@ -37,10 +37,10 @@ impl Schema for MispSchema {
         let is_text_type = matches!(unit.type_name.as_str(), "comment" | "text" | "other" | "email-body");
         roles
             | roles_of_plain_tag(unit, path)
-            | of_last_key(unit, last_key)
-            | of_place(path, last_key)
+            | roles_of_last_key(unit, last_key)
+            | roles_of_event_field(path, last_key)
             | FieldRoles::STRUCTURE.when(ends_with_key && is_structure(last_key))
-            | FieldRoles::VOCABULARY.when(!is_under_meta && !is_filled_in(unit, last_key))
+            | FieldRoles::VOCABULARY.when(!is_under_meta && !is_entered_by_hand(unit, last_key))
             | FieldRoles::FREE_TEXT.when(is_text_type)
             | FieldRoles::PUBLIC.when(unit.type_name.starts_with("Galaxy"))
     }
@@ -48,7 +48,7 @@ impl Schema for MispSchema {
     fn value_type(&self, unit: &Unit) -> Option<ValueType> {
         let type_name = match (unit.kind, unit.type_name.as_str()) {
             (UnitKind::Attribute, type_name) => type_name,
-            (UnitKind::Other, PROPOSAL | "Attribute") => token(unit, "type").unwrap_or_default(),
+            (UnitKind::Other, PROPOSAL | "Attribute") => find_field_value(unit, "type").unwrap_or_default(),
             // A MISP object such as `email` gets its value type from its name.
             (_, type_name) => {
                 return Some(Self::type_named(type_name)).filter(|named_type| named_type.kind != ValueKind::Other);
@@ -56,11 +56,11 @@ impl Schema for MispSchema {
         };
 
         // An attribute's relation to its MISP object can say more about the value than its type does.
-        let relation = token(unit, "object_relation").unwrap_or_default().to_ascii_lowercase();
+        let relation = find_field_value(unit, "object_relation").unwrap_or_default().to_ascii_lowercase();
         let mut value_type = Self::type_named(type_name);
         value_type.is_name |= matches!(relation.as_str(), "name" | "alias" | "entity-name");
         if value_type.single() == Some(ValueKind::Text) && unit.kind == UnitKind::Attribute {
-            let comment = token(unit, "comment").unwrap_or_default();
+            let comment = find_field_value(unit, "comment").unwrap_or_default();
             value_type.is_version = relation.contains("version") || comment.to_ascii_lowercase().contains("version");
         }
         if type_name == "text" && VOCABULARY_RELATIONS.contains(&relation.as_str()) {
@@ -77,7 +77,9 @@ impl Schema for MispSchema {
             // A stand-alone attribute, as in MISP's ZeroMQ messages, or the copy embedded in a reference.
             (UnitKind::Other, "Attribute") => UnitRole::Quotation,
             // A cluster that ships with MISP is public, wherever it is attached.
-            (UnitKind::Other, "GalaxyCluster") if token(unit, "default") == Some("true") => UnitRole::Derived,
+            (UnitKind::Other, "GalaxyCluster") if find_field_value(unit, "default") == Some("true") => {
+                UnitRole::Derived
+            }
             (UnitKind::Other, "GalaxyCluster" | "EventReport" | "Note" | "Opinion") | (UnitKind::Object, _) => {
                 UnitRole::Content
             }
@@ -86,16 +88,16 @@ impl Schema for MispSchema {
     }
 
     fn value<'u>(&self, unit: &'u Unit) -> Option<&'u Attribute> {
-        if holds_value(unit) { named(unit, "value") } else { None }
+        if holds_value(unit) { find_field(unit, "value") } else { None }
     }
 
     fn is_deleted(&self, unit: &Unit) -> bool {
-        matches!(own_token(unit, "deleted"), Some("true" | "1"))
+        matches!(find_top_level_value(unit, "deleted"), Some("true" | "1"))
     }
 
     fn is_for_detection(&self, unit: &Unit) -> bool {
         unit.kind == UnitKind::Attribute
-            && !matches!(own_token(unit, "to_ids"), Some("false" | "0"))
+            && !matches!(find_top_level_value(unit, "to_ids"), Some("false" | "0"))
             && !self.is_deleted(unit)
     }
 
@@ -118,9 +120,11 @@ impl MispSchema {
     /// The type of the values of an attribute type such as `ip-dst` or `filename|md5`.
     pub fn type_named(type_name: &str) -> ValueType {
         match type_name.split_once('|') {
-            Some((first, second)) => ValueType::pair(kind_named(first), kind_named(second)),
+            Some((first, second)) => ValueType::pair(classify_attribute_type(first), classify_attribute_type(second)),
             None if type_name == "malware-sample" => ValueType::pair(ValueKind::FileName, ValueKind::Other),
-            None => ValueType { is_name: type_name == "target-org", ..ValueType::of(kind_named(type_name)) },
+            None => {
+                ValueType { is_name: type_name == "target-org", ..ValueType::of(classify_attribute_type(type_name)) }
+            }
         }
     }
 }
@@ -137,7 +141,7 @@ fn roles_of_plain_tag(unit: &Unit, path: &[PathStep]) -> FieldRoles {
 }
 
 /// The roles that all fields nested under this JSON key inherit.
-fn of_subtree(key: &str) -> FieldRoles {
+fn roles_of_subtree(key: &str) -> FieldRoles {
     match key {
         "Orgc" | "Org" => FieldRoles::ATTRIBUTION | FieldRoles::PUBLIC,
         // Organisations, authors and users of events, notes, proposals, clusters and sharing groups, and the keys that sign for them.
@@ -153,7 +157,7 @@ fn of_subtree(key: &str) -> FieldRoles {
 }
 
 /// The roles that a field has because of its own JSON key.
-fn of_last_key(unit: &Unit, key: &str) -> FieldRoles {
+fn roles_of_last_key(unit: &Unit, key: &str) -> FieldRoles {
     let is_other = |type_name: &str| unit.kind == UnitKind::Other && unit.type_name == type_name;
     let roles = match key {
         "value" => FieldRoles::VALUE.when(holds_value(unit)) | FieldRoles::NAME.when(is_other("GalaxyCluster")),
@@ -178,7 +182,7 @@ fn of_last_key(unit: &Unit, key: &str) -> FieldRoles {
 }
 
 /// Roles of event-level fields, regardless of the unit that contains them.
-fn of_place(path: &[PathStep], last: &str) -> FieldRoles {
+fn roles_of_event_field(path: &[PathStep], last: &str) -> FieldRoles {
     let inside = match path.split_first() {
         Some((PathStep::Key(first), inside)) if first == WRAPPER => inside,
         _ => path,
@@ -200,7 +204,7 @@ fn is_structure(key: &str) -> bool {
 }
 
 /// Whether a field is entered by hand. An object's `name` and `description` come from its template.
-fn is_filled_in(unit: &Unit, key: &str) -> bool {
+fn is_entered_by_hand(unit: &Unit, key: &str) -> bool {
     let is_text = matches!(key, "value" | "value1" | "value2" | "data" | "malware_filename" | "name" | "tag_name")
         || matches!(key, "info" | "description" | "content" | "note" | "releasability")
         || matches!(key, "authors" | "org" | "orgc" | "source");
@@ -213,7 +217,7 @@ fn holds_value(unit: &Unit) -> bool {
 }
 
 /// Maps a MISP attribute type to the kind of value that it holds.
-fn kind_named(type_name: &str) -> ValueKind {
+fn classify_attribute_type(type_name: &str) -> ValueKind {
     match type_name {
         "ip-src" | "ip-dst" => ValueKind::IpAddress,
         "hostname" | "target-machine" => ValueKind::HostName,
@@ -250,7 +254,7 @@ const VOCABULARY_RELATIONS: [&str; 27] = [
     "scheme", "sector", "sectors", "state", "status", "title", "type", "type-of-organization",
 ];
 
-fn keys(path: &[PathStep]) -> impl DoubleEndedIterator<Item = &str> {
+fn path_keys(path: &[PathStep]) -> impl DoubleEndedIterator<Item = &str> {
     path.iter().filter_map(|step| match step {
         PathStep::Key(key) => Some(key.as_str()),
         _ => None,
@@ -258,17 +262,17 @@ fn keys(path: &[PathStep]) -> impl DoubleEndedIterator<Item = &str> {
 }
 
 /// The first field whose last key is this one.
-fn named<'u>(unit: &'u Unit, key: &str) -> Option<&'u Attribute> {
-    unit.attributes.iter().find(|field| keys(&field.path).next_back() == Some(key))
+fn find_field<'u>(unit: &'u Unit, key: &str) -> Option<&'u Attribute> {
+    unit.attributes.iter().find(|field| path_keys(&field.path).next_back() == Some(key))
 }
 
 /// The value of field `key` without quotes. It is not unescaped, because it is only compared with plain keywords.
-fn token<'u>(unit: &'u Unit, key: &str) -> Option<&'u str> {
-    named(unit, key).map(|field| field.value.trim_matches('"'))
+fn find_field_value<'u>(unit: &'u Unit, key: &str) -> Option<&'u str> {
+    find_field(unit, key).map(|field| field.value.trim_matches('"'))
 }
 
-/// Like [`token`], but ignores nested fields.
-fn own_token<'u>(unit: &'u Unit, key: &str) -> Option<&'u str> {
+/// Like [`find_field_value`], but ignores nested fields.
+fn find_top_level_value<'u>(unit: &'u Unit, key: &str) -> Option<&'u str> {
     let depth = unit.attributes.iter().map(|field| field.path.len()).min()?;
     let mut own = unit.attributes.iter().filter(|field| field.path.len() == depth);
     let field = own.find(|field| matches!(field.path.last(), Some(PathStep::Key(last)) if last == key))?;

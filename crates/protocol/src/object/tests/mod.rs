@@ -444,13 +444,13 @@ fn the_example_of_the_specification_is_true() {
     let path = &units.first().unwrap().attributes[0].path;
     let attribute = LeafContent::Attribute { marking: &marking, prefix: path, tail: &[], value: "\"x\"" };
     let mut hasher = LeafHasher::default();
-    let hash = hasher.hash(&salts.at(2), 2, &own);
+    let hash = hasher.hash(&salts.derive_salt(2), 2, &own);
     let leaf_2 = hasher.last_leaf().to_vec();
-    hasher.hash(&salts.at(3), 3, &attribute);
+    hasher.hash(&salts.derive_salt(3), 3, &attribute);
     let hex = |bytes: &[u8]| data_encoding::HEXLOWER.encode(bytes);
     let spec = include_str!("../../../../../protocol-spec/04-object.md");
     let lines = [
-        format!("salt_2       {}", hex(&salts.at(2))),
+        format!("salt_2       {}", hex(&salts.derive_salt(2))),
         format!("leaf 2       {}", hex(&leaf_2)),
         format!("leaf hash 2  {hash}"),
         format!("leaf 3       {}", hex(hasher.last_leaf())),

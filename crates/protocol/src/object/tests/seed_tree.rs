@@ -63,7 +63,7 @@ proptest! {
         let root = NodePosition::root(tree.padded_count());
         let mut seeds = SeedTree::new(root, SEED);
         let is_open = |leaf: &u64| {
-            (0..=root.level).any(|level| sent.contains(&seeds.seed(NodePosition { level, index: *leaf >> level }).unwrap()))
+            (0..=root.level).any(|level| sent.contains(&seeds.derive_seed(NodePosition { level, index: *leaf >> level }).unwrap()))
         };
         let opened: Vec<u64> = root.leaves().filter(is_open).collect();
 

@@ -40,18 +40,18 @@ impl PackedUnitPage {
         self.len > 0 && self.last.is_none()
     }
 
-    pub(super) fn has(&self, kind: UnitKind) -> bool {
+    pub(super) fn has_kind(&self, kind: UnitKind) -> bool {
         self.kinds.contains(&kind)
     }
 
     /// Approximate memory use in bytes.
-    pub(super) fn octets(&self) -> u64 {
-        self.encoded.len() as u64 + self.last.as_ref().map_or(0, |(unit, _)| unit_bytes(unit))
+    pub(super) fn memory_bytes(&self) -> u64 {
+        self.encoded.len() as u64 + self.last.as_ref().map_or(0, |(unit, _)| estimate_unit_bytes(unit))
     }
 
     /// Adds a unit with the number of its marking to a page that is not full.
     pub(super) fn push(&mut self, unit: Unit, marking: u32) {
-        let prefix_len = self.write(&unit, marking).expect("writing to a Vec cannot fail");
+        let prefix_len = self.encode_unit(&unit, marking).expect("writing to a Vec cannot fail");
         self.len += 1;
         self.kinds.insert(unit.kind);
 
@@ -65,9 +65,9 @@ impl PackedUnitPage {
     }
 
     /// Encodes `unit` as a delta to the previous unit, and returns the length of its path prefix.
-    fn write(&mut self, unit: &Unit, marking: u32) -> Result<usize, encode::Error<Infallible>> {
+    fn encode_unit(&mut self, unit: &Unit, marking: u32) -> Result<usize, encode::Error<Infallible>> {
         let mut out = Encoder::new(VecWriter(&mut self.encoded));
-        let prefix = unit.prefix();
+        let prefix = unit.common_path_prefix();
         out.encode((unit.kind, &unit.type_name, unit.uuid, marking, prefix, unit.attributes.len()))?;
 
         let mut previous_attributes = match &self.last {
@@ -75,8 +75,8 @@ impl PackedUnitPage {
             _ => [].iter(),
         };
         for attribute in &unit.attributes {
-            let tail = attribute.tail(prefix);
-            match previous_attributes.next().filter(|previous| previous.tail(prefix) == tail) {
+            let tail = attribute.path_after_prefix(prefix);
+            match previous_attributes.next().filter(|previous| previous.path_after_prefix(prefix) == tail) {
                 Some(previous) if previous.value == attribute.value => out.u8(SAME_PATH_AND_VALUE)?,
                 Some(_) => out.u8(SAME_PATH)?.str(&attribute.value)?,
                 None => out.u8(DIFFERENT_PATH)?.encode(tail)?.str(&attribute.value)?,
@@ -90,7 +90,7 @@ impl PackedUnitPage {
             true => lz4_flex::block::decompress_size_prepended(&self.encoded).expect("we compressed this page"),
             false => self.encoded.clone(),
         };
-        UnitPageIter { markings, encoded, at: 0, prefix: Path::new(), last: None }
+        UnitPageIter { markings, encoded, offset: 0, prefix: Path::new(), last: None }
     }
 }
 
@@ -99,7 +99,7 @@ impl PackedUnitPage {
 pub(super) struct UnitPageIter<M> {
     markings: M,
     encoded: Vec<u8>,
-    at: usize,
+    offset: usize,
     /// The path prefix of the previous unit.
     prefix: Path,
     last: Option<Arc<Unit>>,
@@ -109,18 +109,18 @@ impl<M: AsRef<[Marking]>> Iterator for UnitPageIter<M> {
     type Item = Arc<Unit>;
 
     fn next(&mut self) -> Option<Arc<Unit>> {
-        if self.at >= self.encoded.len() {
+        if self.offset >= self.encoded.len() {
             return None;
         }
-        Some(self.read().expect("packed units are encoded by this process"))
+        Some(self.decode_next_unit().expect("packed units are encoded by this process"))
     }
 }
 
 impl<M: AsRef<[Marking]>> UnitPageIter<M> {
     /// Decodes the next unit of the page, which is stored as its differences from the previous unit.
-    fn read(&mut self) -> Result<Arc<Unit>, decode::Error> {
+    fn decode_next_unit(&mut self) -> Result<Arc<Unit>, decode::Error> {
         let mut decoder = Decoder::new(&self.encoded);
-        decoder.set_position(self.at);
+        decoder.set_position(self.offset);
         let (kind, type_name, uuid, marking_number, prefix, count): (_, _, _, usize, Path, _) = decoder.decode()?;
         let marking = self.markings.as_ref().get(marking_number).expect("a packed unit has its marking").clone();
 
@@ -137,7 +137,7 @@ impl<M: AsRef<[Marking]>> UnitPageIter<M> {
         }
 
         let unit = Arc::new(Unit { kind, type_name, uuid, marking, attributes });
-        self.at = decoder.position();
+        self.offset = decoder.position();
         self.prefix = prefix;
         self.last = Some(Arc::clone(&unit));
         Ok(unit)
@@ -174,7 +174,7 @@ fn apply_attribute_delta(
 }
 
 /// Approximate memory use of a unit in bytes.
-pub(super) fn unit_bytes(unit: &Unit) -> u64 {
+pub(super) fn estimate_unit_bytes(unit: &Unit) -> u64 {
     let of_attribute =
         |attribute: &Attribute| (size_of::<Attribute>() + attribute.value.len()) as u64 + path_bytes(&attribute.path);
     (size_of::<Unit>() + unit.type_name.len()) as u64 + unit.attributes.iter().map(of_attribute).sum::<u64>()

@@ -18,10 +18,10 @@ pub(super) struct CborItemReader<R> {
     source: R,
     buffer: Vec<u8>,
     /// Where the next item begins in the buffer.
-    at: usize,
+    offset: usize,
     /// Bytes consumed before the start of the buffer.
-    passed: u64,
-    is_over: bool,
+    discarded_bytes: u64,
+    is_at_eof: bool,
     /// Skips the canonical encoding check, because the caller guarantees it.
     is_canonical: bool,
 }
@@ -29,61 +29,61 @@ pub(super) struct CborItemReader<R> {
 impl<R: Read> CborItemReader<R> {
     pub(super) fn new(source: R) -> Self {
         let buffer = Vec::with_capacity(FIRST_READ_BYTES);
-        Self { source, buffer, at: 0, passed: 0, is_over: false, is_canonical: false }
+        Self { source, buffer, offset: 0, discarded_bytes: 0, is_at_eof: false, is_canonical: false }
     }
 
     /// Creates a reader for previously verified bytes, which does not re-encode items to check that they are canonical.
-    pub(super) fn of_canonical(source: R) -> Self {
+    pub(super) fn from_canonical(source: R) -> Self {
         Self { is_canonical: true, ..Self::new(source) }
     }
 
     /// Reads a map header and returns the number of entries.
-    pub(super) fn map(&mut self) -> Result<u64, ReadError> {
-        self.head(|decoder| decoder.map())
+    pub(super) fn read_map_len(&mut self) -> Result<u64, ReadError> {
+        self.read_length(|decoder| decoder.map())
     }
 
     /// Reads an array header and returns its length.
-    pub(super) fn array(&mut self) -> Result<u64, ReadError> {
-        self.head(|decoder| decoder.array())
+    pub(super) fn read_array_len(&mut self) -> Result<u64, ReadError> {
+        self.read_length(|decoder| decoder.array())
     }
 
     /// Decodes the next item, which must be canonical.
-    pub(super) fn item<T: Encode<()> + for<'b> Decode<'b, ()>>(&mut self) -> Result<T, ReadError> {
+    pub(super) fn decode_item<T: Encode<()> + for<'b> Decode<'b, ()>>(&mut self) -> Result<T, ReadError> {
         // Fast path: the whole item is in the buffer, and has no extensions.
-        let mut decoder = Decoder::new(self.buffer.get(self.at..).unwrap_or_default());
+        let mut decoder = Decoder::new(self.buffer.get(self.offset..).unwrap_or_default());
         let front = match self.is_canonical {
             true => decoder.decode().ok().map(|item| (item, decoder.position())),
-            false => codec::decode_front(decoder.input()),
+            false => codec::decode_prefix(decoder.input()),
         };
         if let Some((item, length)) = front {
-            self.at += length;
+            self.offset += length;
             return Ok(item);
         }
 
-        let item = self.next(codec::item_end)?;
+        let item = self.read_until_complete(codec::find_item_end)?;
         codec::decode(item, usize::MAX).map_err(|error| ViewError::from(error).into())
     }
 
     /// Skips the next item.
-    pub(super) fn pass(&mut self) -> Result<(), ReadError> {
-        self.raw().map(drop)
+    pub(super) fn skip_item(&mut self) -> Result<(), ReadError> {
+        self.read_raw_item().map(drop)
     }
 
     /// Returns the bytes of the next item.
-    pub(super) fn raw(&mut self) -> Result<&[u8], ReadError> {
-        self.next(codec::item_end)
+    pub(super) fn read_raw_item(&mut self) -> Result<&[u8], ReadError> {
+        self.read_until_complete(codec::find_item_end)
     }
 
     /// Makes sure that nothing follows.
-    pub(super) fn end(mut self) -> Result<(), ReadError> {
-        if self.at < self.buffer.len() || self.fill()? {
-            return Err(self.fault(CanonicalViolation::TrailingBytes));
+    pub(super) fn expect_end(mut self) -> Result<(), ReadError> {
+        if self.offset < self.buffer.len() || self.fill_buffer()? {
+            return Err(self.violation_error(CanonicalViolation::TrailingBytes));
         }
         Ok(())
     }
 
     /// Reads the head of an array or map with `read`. Its length must be definite and in the shortest form.
-    fn head(
+    fn read_length(
         &mut self,
         read: impl Fn(&mut Decoder<'_>) -> Result<Option<u64>, minicbor::decode::Error>,
     ) -> Result<u64, ReadError> {
@@ -100,42 +100,45 @@ impl<R: Read> CborItemReader<R> {
             }
         };
 
-        let head_bytes = self.next(end)?.len();
-        let Some(length) = length else { return Err(self.fault(CanonicalViolation::Indefinite)) };
+        let head_bytes = self.read_until_complete(end)?.len();
+        let Some(length) = length else { return Err(self.violation_error(CanonicalViolation::Indefinite)) };
         let is_shortest = head_bytes == codec::head_bytes(length);
-        if is_shortest { Ok(length) } else { Err(self.fault(CanonicalViolation::NotShortest)) }
+        if is_shortest { Ok(length) } else { Err(self.violation_error(CanonicalViolation::NotShortest)) }
     }
 
     /// Reads until `end` finds the end of the item, and returns the item's bytes.
-    fn next(&mut self, mut end: impl FnMut(&[u8]) -> Result<Option<usize>, CodecError>) -> Result<&[u8], ReadError> {
+    fn read_until_complete(
+        &mut self,
+        mut end: impl FnMut(&[u8]) -> Result<Option<usize>, CodecError>,
+    ) -> Result<&[u8], ReadError> {
         let length = loop {
-            match end(self.buffer.get(self.at..).unwrap_or_default()) {
+            match end(self.buffer.get(self.offset..).unwrap_or_default()) {
                 Ok(Some(length)) => break length,
-                Ok(None) if self.fill()? => {}
-                Ok(None) => return Err(self.fault(CanonicalViolation::Truncated)),
+                Ok(None) if self.fill_buffer()? => {}
+                Ok(None) => return Err(self.violation_error(CanonicalViolation::Truncated)),
                 Err(error) => return Err(ViewError::from(error).into()),
             }
         };
-        let start = self.at;
-        self.at += length;
-        Ok(self.buffer.get(start..self.at).unwrap_or_default())
+        let start = self.offset;
+        self.offset += length;
+        Ok(self.buffer.get(start..self.offset).unwrap_or_default())
     }
 
     /// Reads more input, at least doubling the buffer so that a long item is rescanned only a few times. Returns false at EOF.
-    fn fill(&mut self) -> Result<bool, ReadError> {
-        if self.is_over {
+    fn fill_buffer(&mut self) -> Result<bool, ReadError> {
+        if self.is_at_eof {
             return Ok(false);
         }
 
-        self.buffer.drain(..self.at);
-        self.passed += self.at as u64;
-        self.at = 0;
+        self.buffer.drain(..self.offset);
+        self.discarded_bytes += self.offset as u64;
+        self.offset = 0;
 
         let wanted = self.buffer.len().max(READ_BYTES);
         let read = self.source.by_ref().take(wanted as u64).read_to_end(&mut self.buffer).map_err(ReadError::Source)?;
-        self.is_over = read < wanted;
+        self.is_at_eof = read < wanted;
 
-        let len = self.passed + self.buffer.len() as u64;
+        let len = self.discarded_bytes + self.buffer.len() as u64;
         if len > OBJECT_BYTES_MAX {
             let error = CodecError::TooLarge { len: len as usize, max: OBJECT_BYTES_MAX as usize };
             return Err(ViewError::from(error).into());
@@ -143,8 +146,8 @@ impl<R: Read> CborItemReader<R> {
         Ok(read > 0)
     }
 
-    fn fault(&self, fault: CanonicalViolation) -> ReadError {
-        let offset = usize::try_from(self.passed).unwrap_or(usize::MAX).saturating_add(self.at);
+    fn violation_error(&self, fault: CanonicalViolation) -> ReadError {
+        let offset = usize::try_from(self.discarded_bytes).unwrap_or(usize::MAX).saturating_add(self.offset);
         ViewError::from(CodecError::NotCanonical { offset, fault }).into()
     }
 }

@@ -11,7 +11,9 @@ use minicbor::bytes::{ByteArray, ByteVec};
 use minicbor::{Decode, Decoder, Encode, decode};
 
 use super::items::CborItemReader;
-use super::wire::{FULL, FullPart, MARKINGS, REDACTED, SEEDED, TREE_FULL, UNITS, UnitOpening, ViewUnit, head};
+use super::wire::{
+    FULL, FullPart, MARKINGS, REDACTED, SEEDED, TREE_FULL, UNITS, UnitOpening, ViewUnit, encode_framing,
+};
 use super::write::View;
 use super::{ReadError, VerifiedView, ViewError};
 use crate::codec::{self, CodecError, encode};
@@ -72,7 +74,7 @@ impl ViewProof {
 
     /// Whether the payload is a full copy.
     pub fn is_full(&self) -> bool {
-        self.full_part().is_some()
+        self.decode_full_part().is_some()
     }
 
     /// Whether the payload has a salt for each field, so that the proof grows with the view.
@@ -85,7 +87,7 @@ impl ViewProof {
         matches!(self.entries.first(), Some((TREE_FULL | SEEDED, _)))
     }
 
-    fn full_part(&self) -> Option<FullPart> {
+    fn decode_full_part(&self) -> Option<FullPart> {
         match self.entries.first()? {
             (FULL, part) => minicbor::decode(part).ok(),
             (TREE_FULL, part) => minicbor::decode(part).ok().map(FullPart::with_seed_tree),
@@ -107,35 +109,35 @@ impl std::fmt::Debug for ViewProof {
 pub fn split(payload: impl Read, mut visit: impl FnMut(&[u8]) -> io::Result<()>) -> Result<ViewProof, ReadError> {
     // The payload is a CBOR map: the marking table, the units, and then the entries of the proof.
     let mut payload = CborItemReader::new(payload);
-    let proof_entries = payload.map()?.checked_sub(2).ok_or(ViewError::Form)?;
+    let proof_entries = payload.read_map_len()?.checked_sub(2).ok_or(ViewError::Form)?;
     let mut proof = ViewProof { markings: Vec::new(), units: 0, entries: Vec::new(), salts: Vec::new() };
 
-    ensure(payload.item::<u64>()? == MARKINGS, ViewError::Form)?;
-    let marking_count = payload.array()?;
+    ensure(payload.decode_item::<u64>()? == MARKINGS, ViewError::Form)?;
+    let marking_count = payload.read_array_len()?;
     ensure(marking_count <= OBJECT_MARKINGS_MAX as u64, ViewError::MarkingTable)?;
     for _ in 0..marking_count {
-        proof.markings.push(payload.raw()?.to_vec().into());
+        proof.markings.push(payload.read_raw_item()?.to_vec().into());
     }
 
-    ensure(payload.item::<u64>()? == UNITS, ViewError::Form)?;
-    proof.units = payload.array()?;
+    ensure(payload.decode_item::<u64>()? == UNITS, ViewError::Form)?;
+    proof.units = payload.read_array_len()?;
     let mut detached = Vec::new();
     for number in 0..proof.units {
         // Detach the unit from this payload: move its salts to the proof, and replace its marking's number with the
         // marking.
-        let encoded = payload.raw()?;
+        let encoded = payload.read_raw_item()?;
         let stripped = take_salts(encoded, number, &mut proof.salts)?;
         let unit = UnitBytes::parse(stripped.as_deref().unwrap_or(encoded))?;
-        let marking_number: u32 = minicbor::decode(unit.marking()).map_err(invalid_shape)?;
+        let marking_number: u32 = minicbor::decode(unit.marking()).map_err(shape_error)?;
         let marking = proof.markings.get(marking_number as usize).ok_or(ViewError::MarkingTable)?;
-        unit.with_marking(marking, &mut detached);
+        unit.write_with_marking(marking, &mut detached);
         visit(&detached).map_err(ReadError::Source)?;
     }
 
     for _ in 0..proof_entries {
-        proof.entries.push((payload.item()?, payload.raw()?.to_vec().into()));
+        proof.entries.push((payload.decode_item()?, payload.read_raw_item()?.to_vec().into()));
     }
-    payload.end()?;
+    payload.expect_end()?;
 
     Ok(proof)
 }
@@ -146,7 +148,7 @@ fn take_salts(encoded: &[u8], number: u64, salts: &mut Vec<u8>) -> Result<Option
     if !UnitBytes::parse(encoded)?.may_have_opening {
         return Ok(None);
     }
-    let Some((mut unit, _)) = codec::decode_front::<ViewUnit>(encoded) else { return Ok(None) };
+    let Some((mut unit, _)) = codec::decode_prefix::<ViewUnit>(encoded) else { return Ok(None) };
 
     let leaves = unit.leaves.iter_mut().map(|leaf| leaf.opened.take()).collect();
     salts.extend(encode(&ExplicitSalts { unit: number, opening: unit.opening.take(), leaves }));
@@ -156,18 +158,18 @@ fn take_salts(encoded: &[u8], number: u64, salts: &mut Vec<u8>) -> Result<Option
 /// Decodes a detached unit of a view that was verified.
 pub fn decode_unit(bytes: &[u8]) -> Result<Unit, ViewError> {
     let unit = UnitBytes::parse(bytes)?;
-    let marking: Marking = minicbor::decode(unit.marking()).map_err(invalid_shape)?;
+    let marking: Marking = minicbor::decode(unit.marking()).map_err(shape_error)?;
     let mut numbered = Vec::with_capacity(bytes.len());
-    unit.with_marking(&[0], &mut numbered);
-    Ok(minicbor::decode::<ViewUnit>(&numbered).map_err(invalid_shape)?.into_unit(marking))
+    unit.write_with_marking(&[0], &mut numbered);
+    Ok(minicbor::decode::<ViewUnit>(&numbered).map_err(shape_error)?.into_unit(marking))
 }
 
 /// The inverse of [`split`]. Reading fails with [`io::ErrorKind::InvalidData`] if the units do not fit the proof.
 pub fn join<U: AsRef<[u8]>, I: Iterator<Item = io::Result<U>>>(proof: ViewProof, units: I) -> JoinedView<I> {
     let entries = 2 + proof.entries.len() as u64;
-    let mut front = head(|e| e.map(entries)?.u64(MARKINGS)?.array(proof.markings.len() as u64)?.ok());
+    let mut front = encode_framing(|e| e.map(entries)?.u64(MARKINGS)?.array(proof.markings.len() as u64)?.ok());
     proof.markings.iter().for_each(|marking| front.extend_from_slice(marking));
-    front.extend(head(|e| e.u64(UNITS)?.array(proof.units)?.ok()));
+    front.extend(encode_framing(|e| e.u64(UNITS)?.array(proof.units)?.ok()));
 
     let numbers = (0u32..).zip(&proof.markings).map(|(number, marking)| (marking.to_vec(), encode(&number))).collect();
     JoinedView { proof, units, numbers, next: 0, salts_read: 0, buffer: Cursor::new(front), is_finished: false }
@@ -188,7 +190,7 @@ pub struct JoinedView<I> {
 
 impl<I> JoinedView<I> {
     /// Fills the buffer with the next unit, or with the end of the payload if there is none.
-    fn refill(&mut self, unit: Option<&[u8]>) -> Result<(), ViewError> {
+    fn refill_buffer(&mut self, unit: Option<&[u8]>) -> Result<(), ViewError> {
         let expects_unit = self.next < self.proof.units;
         ensure(unit.is_some() == expects_unit, ViewError::UnitCount)?;
 
@@ -209,7 +211,7 @@ impl<I> JoinedView<I> {
         // In a payload, a unit refers to its marking by its number in the marking table.
         let unit = UnitBytes::parse(unit)?;
         let marking_number = self.numbers.get(unit.marking()).ok_or(ViewError::MarkingTable)?;
-        unit.with_marking(marking_number, buffer);
+        unit.write_with_marking(marking_number, buffer);
         self.restore_salts()?;
 
         self.next += 1;
@@ -225,11 +227,11 @@ impl<I> JoinedView<I> {
             return Ok(());
         }
 
-        let salts: ExplicitSalts = decoder.decode().map_err(invalid_shape)?;
+        let salts: ExplicitSalts = decoder.decode().map_err(shape_error)?;
         self.salts_read += decoder.position();
 
         let buffer = self.buffer.get_mut();
-        let mut unit: ViewUnit = minicbor::decode(buffer).map_err(invalid_shape)?;
+        let mut unit: ViewUnit = minicbor::decode(buffer).map_err(shape_error)?;
         ensure(unit.leaves.len() == salts.leaves.len(), ViewError::Form)?;
         unit.opening = salts.opening;
         for (leaf, opened) in unit.leaves.iter_mut().zip(salts.leaves) {
@@ -249,7 +251,7 @@ impl<U: AsRef<[u8]>, I: Iterator<Item = io::Result<U>>> Read for JoinedView<I> {
                 return Ok(read);
             }
             let unit = self.units.next().transpose()?;
-            let refilled = self.refill(unit.as_ref().map(U::as_ref));
+            let refilled = self.refill_buffer(unit.as_ref().map(U::as_ref));
             refilled.map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
         }
     }
@@ -266,10 +268,10 @@ struct UnitBytes<'b> {
 impl<'b> UnitBytes<'b> {
     fn parse(bytes: &'b [u8]) -> Result<Self, ViewError> {
         let mut decoder = Decoder::new(bytes);
-        for entries_left in (0..decoder.map().map_err(invalid_shape)?.unwrap_or_default()).rev() {
-            let key = decoder.u64().map_err(invalid_shape)?;
+        for entries_left in (0..decoder.map().map_err(shape_error)?.unwrap_or_default()).rev() {
+            let key = decoder.u64().map_err(shape_error)?;
             let start = decoder.position();
-            decoder.skip().map_err(invalid_shape)?;
+            decoder.skip().map_err(shape_error)?;
             if key == UNIT_MARKING {
                 return Ok(Self { bytes, marking: start..decoder.position(), may_have_opening: entries_left > 2 });
             }
@@ -282,7 +284,7 @@ impl<'b> UnitBytes<'b> {
     }
 
     /// Overwrites `out` with the unit, which has `marking` in place of its own.
-    fn with_marking(&self, marking: &[u8], out: &mut Vec<u8>) {
+    fn write_with_marking(&self, marking: &[u8], out: &mut Vec<u8>) {
         out.clear();
         out.extend_from_slice(self.bytes.get(..self.marking.start).unwrap_or_default());
         out.extend_from_slice(marking);
@@ -290,7 +292,7 @@ impl<'b> UnitBytes<'b> {
     }
 }
 
-fn invalid_shape(error: decode::Error) -> ViewError {
+fn shape_error(error: decode::Error) -> ViewError {
     CodecError::Shape(error.to_string()).into()
 }
 
@@ -305,7 +307,7 @@ impl VerifiedView {
     /// Wraps units without hashing them. The caller must know from authenticated storage that they were verified against `share`.
     /// The result is a full copy only with the proof of one, and with all its units.
     pub fn from_authenticated(share: PublishShare, units: Units, proof: Option<&ViewProof>) -> Self {
-        let full = proof.filter(|proof| proof.units == units.len() as u64).and_then(ViewProof::full_part);
+        let full = proof.filter(|proof| proof.units == units.len() as u64).and_then(ViewProof::decode_full_part);
         Self { share, units, full }
     }
 }

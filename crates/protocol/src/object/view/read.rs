@@ -17,7 +17,7 @@ use crate::object::layout::{ObjectError, PathSizeBudget, SYSTEM_LEAVES, check_di
 use crate::object::marking::Marking;
 use crate::object::publish_share::PublishShare;
 use crate::object::subtrees::{SubtreeNode, Subtrees};
-use crate::object::tree_leaf::{LeafContent, LeafHasher, parent};
+use crate::object::tree_leaf::{LeafContent, LeafHasher, hash_parent};
 use crate::object::unit::{Attribute, Unit};
 use crate::object::units::Units;
 
@@ -27,7 +27,7 @@ use crate::object::units::Units;
 /// A [`ViewError`] for anything that the originator did not commit to, and for a share whose marking is weaker than
 /// that of a unit.
 pub fn verify(payload: &[u8], share: &PublishShare) -> Result<VerifiedView, ViewError> {
-    in_memory(read(payload, share))
+    narrow_read_error(read(payload, share))
 }
 
 /// [`verify`] for a payload that need not be in memory.
@@ -43,19 +43,22 @@ pub(in crate::object) fn read_checked(payload: impl Read, share: &PublishShare) 
     let mut openings = DisclosedLeafHasher::new(share.padded_count);
     let mut disclosed = Subtrees::default();
     let parsed = ParsedView::read(payload, |unit, markings| {
-        openings.open(unit, markings, &mut |index, hash| disclosed.push_leaf(index, hash))
+        openings.hash_unit(unit, markings, &mut |index, hash| disclosed.push_leaf(index, hash))
     })?;
-    parsed.check(share, openings.units, &disclosed)?;
+    parsed.verify_against(share, openings.hashed_units, &disclosed)?;
     Ok(parsed)
 }
 
 /// Reads a payload that [`read`] accepted with this share before.
-pub(in crate::object) fn read_again(payload: impl Read, share: &PublishShare) -> Result<VerifiedView, ReadError> {
-    Ok(ParsedView::of_items(CborItemReader::of_canonical(payload), |_, _| Ok(()))?.into_verified(share))
+pub(in crate::object) fn read_without_verifying(
+    payload: impl Read,
+    share: &PublishShare,
+) -> Result<VerifiedView, ReadError> {
+    Ok(ParsedView::from_items(CborItemReader::from_canonical(payload), |_, _| Ok(()))?.into_verified(share))
 }
 
 /// Narrows the error type for an in-memory source, which cannot have I/O errors.
-pub(in crate::object) fn in_memory<T>(read: Result<T, ReadError>) -> Result<T, ViewError> {
+pub(in crate::object) fn narrow_read_error<T>(read: Result<T, ReadError>) -> Result<T, ViewError> {
     read.map_err(|error| match error {
         ReadError::View(error) => error,
         ReadError::Source(_) => ViewError::Empty,
@@ -90,23 +93,23 @@ impl ParsedView {
         payload: impl Read,
         visit: impl FnMut(&ViewUnit, &[Marking]) -> Result<(), ViewError>,
     ) -> Result<Self, ReadError> {
-        Self::of_items(CborItemReader::new(payload), visit)
+        Self::from_items(CborItemReader::new(payload), visit)
     }
 
     /// Parses a payload, which is a CBOR map of the marking table, the units and one proof, in that order.
-    fn of_items(
+    fn from_items(
         mut payload: CborItemReader<impl Read>,
         mut visit: impl FnMut(&ViewUnit, &[Marking]) -> Result<(), ViewError>,
     ) -> Result<Self, ReadError> {
-        let entries = payload.map()?;
+        let entries = payload.read_map_len()?;
         let unknown_content = || ViewError::Codec(CodecError::UnknownContent);
 
-        if entries < 1 || payload.item::<u64>()? != MARKINGS {
+        if entries < 1 || payload.decode_item::<u64>()? != MARKINGS {
             return Err(unknown_content().into());
         }
         let markings = read_markings(&mut payload)?;
 
-        if entries < 2 || payload.item::<u64>()? != UNITS {
+        if entries < 2 || payload.decode_item::<u64>()? != UNITS {
             return Err(unknown_content().into());
         }
         let (units, shapes) = read_units(&mut payload, &markings, &mut visit)?;
@@ -119,7 +122,7 @@ impl ParsedView {
     ///
     /// `salted_units` counts the units that came with explicit salts, and `disclosed` holds the hashes of their
     /// leaves.
-    fn check(&self, share: &PublishShare, salted_units: usize, disclosed: &Subtrees) -> Result<(), ViewError> {
+    fn verify_against(&self, share: &PublishShare, salted_units: usize, disclosed: &Subtrees) -> Result<(), ViewError> {
         // Every marking belongs to a unit, so the share's marking must be at least as strict as each.
         if self.markings.iter().any(|marking| !share.marking.at_least_as_strict_as(marking)) {
             return Err(ViewError::ShareMarkingTooWeak);
@@ -135,11 +138,11 @@ impl ParsedView {
                 tree.object_root()
             }
             ProofPart::Explicit(part) if salted_units == self.units.len() => {
-                self.redacted_root(share, disclosed, &part.rest)?
+                self.compute_redacted_root(share, disclosed, &part.rest)?
             }
             ProofPart::Seeded(part) if salted_units == 0 => {
-                let disclosed = self.hash_seeded(&self.seeded_leaves(part, share)?)?;
-                self.redacted_root(share, &disclosed, &part.rest)?
+                let disclosed = self.hash_seeded_leaves(&self.locate_seeded_leaves(part, share)?)?;
+                self.compute_redacted_root(share, &disclosed, &part.rest)?
             }
             _ => return Err(ViewError::Form),
         };
@@ -147,7 +150,7 @@ impl ParsedView {
         if root == share.object_root { Ok(()) } else { Err(ViewError::Root) }
     }
 
-    fn redacted_root(
+    fn compute_redacted_root(
         &self,
         share: &PublishShare,
         disclosed: &Subtrees,
@@ -159,12 +162,12 @@ impl ParsedView {
         }
 
         let mut rest = rest.iter().copied();
-        let root = fold(share.depth(), disclosed.as_slice(), &mut |_, _| rest.next())?;
+        let root = compute_root(share.depth(), disclosed.as_slice(), &mut |_, _| rest.next())?;
         if rest.next().is_some() { Err(ViewError::RestCount) } else { Ok(root) }
     }
 
     /// Places the units in the tree as `part` says.
-    pub(in crate::object) fn seeded_leaves(
+    pub(in crate::object) fn locate_seeded_leaves(
         &self,
         part: &SeededPart,
         share: &PublishShare,
@@ -173,11 +176,11 @@ impl ParsedView {
     }
 
     /// Hashes the disclosed leaves of a redacted copy, with the indices and salts that its seeds give.
-    fn hash_seeded(&self, leaves: &SeededLeaves) -> Result<Subtrees, ViewError> {
+    fn hash_seeded_leaves(&self, leaves: &SeededLeaves) -> Result<Subtrees, ViewError> {
         let markings: Vec<Vec<u8>> = self.markings.iter().map(encode).collect();
         let mut hasher = LeafHasher::default();
         let mut disclosed = Subtrees::default();
-        let mut salts = leaves.salts();
+        let mut salts = leaves.derive_salts();
 
         for ((unit, shape), &attributes) in self.units.iter().zip(&self.shapes).zip(&leaves.attributes) {
             let marking = markings.get(shape.marking_number as usize).ok_or(ViewError::MarkingTable)?;
@@ -209,11 +212,11 @@ impl ParsedView {
 
 /// Reads the marking table. Checks the count first, because a marking of three bytes needs about a hundred in memory.
 fn read_markings(payload: &mut CborItemReader<impl Read>) -> Result<Vec<Marking>, ReadError> {
-    let number = payload.array()?;
+    let number = payload.read_array_len()?;
     if number > OBJECT_MARKINGS_MAX as u64 {
         return Err(ViewError::from(ObjectError::TooManyMarkings).into());
     }
-    (0..number).map(|_| payload.item()).collect()
+    (0..number).map(|_| payload.decode_item()).collect()
 }
 
 /// Reads a payload's array of units within the size limits, and calls `visit` with each.
@@ -230,8 +233,8 @@ fn read_units(
     let mut units = Units::default();
     let mut shapes = Vec::new();
 
-    for _ in 0..payload.array()? {
-        let unit: ViewUnit = payload.item()?;
+    for _ in 0..payload.read_array_len()? {
+        let unit: ViewUnit = payload.decode_item()?;
 
         // Enforce the limits before the unit's paths are expanded in memory.
         check_limits(&unit, &units)?;
@@ -263,20 +266,20 @@ fn read_proof(mut payload: CborItemReader<impl Read>, entries: u64) -> Result<Pr
 
     for _ in 0..entries {
         // The keys of a canonical map strictly ascend.
-        let key: u64 = payload.item()?;
+        let key: u64 = payload.decode_item()?;
         ensure(key > previous_key, ViewError::Codec(CodecError::UnknownContent))?;
         previous_key = key;
 
         match key {
-            FULL => proofs.push(ProofPart::Full(payload.item()?)),
-            REDACTED => proofs.push(ProofPart::Explicit(payload.item()?)),
-            TREE_FULL => proofs.push(ProofPart::Full(payload.item::<FullPart>()?.with_seed_tree())),
-            SEEDED => proofs.push(ProofPart::Seeded(payload.item()?)),
-            EXTENSION_KEY_MIN.. => payload.pass()?,
+            FULL => proofs.push(ProofPart::Full(payload.decode_item()?)),
+            REDACTED => proofs.push(ProofPart::Explicit(payload.decode_item()?)),
+            TREE_FULL => proofs.push(ProofPart::Full(payload.decode_item::<FullPart>()?.with_seed_tree())),
+            SEEDED => proofs.push(ProofPart::Seeded(payload.decode_item()?)),
+            EXTENSION_KEY_MIN.. => payload.skip_item()?,
             _ => return Err(ViewError::Codec(CodecError::UnknownContent).into()),
         }
     }
-    payload.end()?;
+    payload.expect_end()?;
 
     match proofs.pop() {
         Some(proof) if proofs.is_empty() => Ok(proof),
@@ -300,22 +303,28 @@ fn check_limits(unit: &ViewUnit, before: &Units) -> Result<(), ViewError> {
 pub(in crate::object) struct DisclosedLeafHasher {
     hasher: LeafHasher,
     /// Leaves of the tree.
-    total: u64,
+    tree_leaves: u64,
     /// The first leaf that the next unit may have.
-    next: u64,
+    next_leaf: u64,
     /// The encoded markings, filled on first use.
-    encoded: Vec<Vec<u8>>,
+    encoded_markings: Vec<Vec<u8>>,
     /// The number of units hashed so far.
-    units: usize,
+    hashed_units: usize,
 }
 
 impl DisclosedLeafHasher {
     pub(in crate::object) fn new(total: u64) -> Self {
-        Self { hasher: LeafHasher::default(), total, next: SYSTEM_LEAVES, encoded: Vec::new(), units: 0 }
+        Self {
+            hasher: LeafHasher::default(),
+            tree_leaves: total,
+            next_leaf: SYSTEM_LEAVES,
+            encoded_markings: Vec::new(),
+            hashed_units: 0,
+        }
     }
 
     /// Calls `put` with the leaf hashes of a unit and its attributes. Without explicit salts, `put` is not called.
-    pub(in crate::object) fn open(
+    pub(in crate::object) fn hash_unit(
         &mut self,
         unit: &ViewUnit,
         markings: &[Marking],
@@ -324,20 +333,20 @@ impl DisclosedLeafHasher {
         let Some(opening) = &unit.opening else {
             // Units with and without explicit salts must not be mixed.
             let is_whole = unit.leaves.iter().all(|leaf| leaf.opened.is_none());
-            return if is_whole && self.units == 0 { Ok(()) } else { Err(ViewError::Form) };
+            return if is_whole && self.hashed_units == 0 { Ok(()) } else { Err(ViewError::Form) };
         };
 
         // The unit takes one leaf for itself and one per attribute. They must lie in the tree, after the previous unit.
         let end = opening.index.checked_add(1 + u64::from(opening.attributes)).ok_or(ViewError::Index)?;
-        if end > self.total || opening.index < self.next {
+        if end > self.tree_leaves || opening.index < self.next_leaf {
             return Err(ViewError::Index);
         }
 
         // Each marking is encoded once, on first use.
-        for marking in markings.iter().take(unit.marking as usize + 1).skip(self.encoded.len()) {
-            self.encoded.push(encode(marking));
+        for marking in markings.iter().take(unit.marking as usize + 1).skip(self.encoded_markings.len()) {
+            self.encoded_markings.push(encode(marking));
         }
-        let marking = self.encoded.get(unit.marking as usize).ok_or(ViewError::MarkingTable)?;
+        let marking = self.encoded_markings.get(unit.marking as usize).ok_or(ViewError::MarkingTable)?;
 
         let ViewUnit { kind, ref type_name, uuid, .. } = *unit;
         let own = LeafContent::Unit { marking, kind, type_name, uuid, attributes: opening.attributes };
@@ -358,22 +367,22 @@ impl DisclosedLeafHasher {
             put(index, self.hasher.hash(salt, index, &content));
         }
 
-        self.next = end;
-        self.units += 1;
+        self.next_leaf = end;
+        self.hashed_units += 1;
         Ok(())
     }
 }
 
 /// Computes the root from the disclosed nodes. `rest(level, index)` supplies the hash of each hidden subtree, left to right.
-pub(in crate::object) fn fold(
+pub(in crate::object) fn compute_root(
     depth: u8,
     disclosed: &[SubtreeNode],
     rest: &mut dyn FnMut(u8, u64) -> Option<NodeHash>,
 ) -> Result<ObjectRoot, ViewError> {
-    fold_node(depth, 0, disclosed, rest).map(|root| ObjectRoot(root.0))
+    compute_node_hash(depth, 0, disclosed, rest).map(|root| ObjectRoot(root.0))
 }
 
-fn fold_node(
+fn compute_node_hash(
     level: u8,
     index: u64,
     inside: &[SubtreeNode],
@@ -386,9 +395,9 @@ fn fold_node(
         (_, Some(below)) => {
             let middle = (index * 2 + 1) << below;
             let (left, right) = inside.split_at(inside.partition_point(|node| node.start() < middle));
-            let left = fold_node(below, index * 2, left, rest)?;
-            let right = fold_node(below, index * 2 + 1, right, rest)?;
-            Ok(parent(&left, &right))
+            let left = compute_node_hash(below, index * 2, left, rest)?;
+            let right = compute_node_hash(below, index * 2 + 1, right, rest)?;
+            Ok(hash_parent(&left, &right))
         }
     }
 }

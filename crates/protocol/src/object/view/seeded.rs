@@ -7,7 +7,7 @@ use super::wire::{Gap, SeededPart};
 use crate::diagnostic::ensure;
 use crate::ids::NodeHash;
 use crate::object::layout::SYSTEM_LEAVES;
-use crate::object::seed_tree::{NodePosition, NodeSeed, SeedTree, cover};
+use crate::object::seed_tree::{NodePosition, NodeSeed, SeedTree, split_into_subtrees};
 use crate::object::tree_leaf::Salt;
 
 /// The disclosed leaves, as maximal ranges in ascending order.
@@ -31,7 +31,7 @@ impl LeafRanges {
 
     /// The nodes that get a seed. None covers a leaf that was not added.
     fn into_nodes(self) -> impl Iterator<Item = NodePosition> {
-        self.0.into_iter().flat_map(cover)
+        self.0.into_iter().flat_map(split_into_subtrees)
     }
 }
 
@@ -71,7 +71,7 @@ impl SeededPartBuilder {
         let mut seeds = Vec::new();
         for (top, seed) in known {
             let mut tree = SeedTree::new(*top, *seed);
-            while let Some(seed) = wanted.peek().and_then(|node| tree.seed(*node)) {
+            while let Some(seed) = wanted.peek().and_then(|node| tree.derive_seed(*node)) {
                 seeds.push(seed.into());
                 wanted.next();
             }
@@ -132,10 +132,10 @@ impl SeededLeaves {
     }
 
     /// The index and salt of each disclosed leaf, in the order of the payload.
-    pub(in crate::object) fn salts(&self) -> impl Iterator<Item = (u64, Salt)> {
+    pub(in crate::object) fn derive_salts(&self) -> impl Iterator<Item = (u64, Salt)> {
         self.seeds.iter().flat_map(|(top, seed)| {
             let mut tree = SeedTree::new(*top, *seed);
-            top.leaves().filter_map(move |index| Some((index, tree.seed(NodePosition::leaf(index))?)))
+            top.leaves().filter_map(move |index| Some((index, tree.derive_seed(NodePosition::leaf(index))?)))
         })
     }
 }

@@ -147,15 +147,15 @@ pub(crate) struct ViewLeaf {
 }
 
 fn read_leaves<C>(d: &mut Decoder<'_>, ctx: &mut C) -> Result<Vec<ViewLeaf>, decode::Error> {
-    at_most(UNIT_ATTRIBUTES_MAX, 0, d, ctx)
+    decode_bounded_array(UNIT_ATTRIBUTES_MAX, 0, d, ctx)
 }
 
 fn read_path<C>(d: &mut Decoder<'_>, ctx: &mut C) -> Result<Path, decode::Error> {
-    at_most(PATH_STEPS_MAX, 0, d, ctx)
+    decode_bounded_array(PATH_STEPS_MAX, 0, d, ctx)
 }
 
 /// Decodes an array of at most `max` items. Checks the length before allocating, because decoded items are much larger.
-fn at_most<'b, C, T: Decode<'b, C>>(
+fn decode_bounded_array<'b, C, T: Decode<'b, C>>(
     max: usize,
     spare: usize,
     d: &mut Decoder<'b>,
@@ -219,7 +219,7 @@ struct ViewLeafRef<'u> {
 
 impl<'u> ViewUnitRef<'u> {
     /// Includes all attributes and no salts, as in a full copy.
-    pub(super) fn whole(unit: &'u Unit, marking: u32) -> Self {
+    pub(super) fn with_all_attributes(unit: &'u Unit, marking: u32) -> Self {
         let mut view_unit = Self::without_attributes(unit, marking, None);
         for attribute in &unit.attributes {
             view_unit.push_attribute(attribute, None);
@@ -228,14 +228,18 @@ impl<'u> ViewUnitRef<'u> {
     }
 
     pub(super) fn without_attributes(unit: &'u Unit, marking: u32, opening: Option<UnitOpening>) -> Self {
-        let prefix = unit.prefix();
+        let prefix = unit.common_path_prefix();
         let leaves = Vec::with_capacity(unit.attributes.len());
         Self { kind: unit.kind, type_name: &unit.type_name, uuid: unit.uuid, marking, leaves, prefix, opening }
     }
 
     /// Discloses one attribute of the unit. With explicit salts, `opened` holds its offset in the unit and its salt.
     pub(super) fn push_attribute(&mut self, attribute: &'u Attribute, opened: Option<(u32, ByteArray<SALT_BYTES>)>) {
-        self.leaves.push(ViewLeafRef { opened, tail: attribute.tail(self.prefix), value: &attribute.value });
+        self.leaves.push(ViewLeafRef {
+            opened,
+            tail: attribute.path_after_prefix(self.prefix),
+            value: &attribute.value,
+        });
     }
 }
 
@@ -261,7 +265,7 @@ impl<'b, C> Decode<'b, C> for ViewLeaf {
     fn decode(d: &mut Decoder<'b>, ctx: &mut C) -> Result<Self, decode::Error> {
         let at = d.position();
         let members = d.array()?;
-        let tail = at_most(PATH_STEPS_MAX, USUAL_PREFIX_STEPS, d, ctx)?;
+        let tail = decode_bounded_array(PATH_STEPS_MAX, USUAL_PREFIX_STEPS, d, ctx)?;
         let value = d.str()?.to_owned();
         let opened = match members {
             Some(2) => None,
@@ -289,7 +293,7 @@ impl<'b, C> Decode<'b, C> for AttributeSeed {
 type ViewEncodeResult = Result<(), encode::Error<std::convert::Infallible>>;
 
 /// Encodes the few items around the units of a payload.
-pub(super) fn head(write: impl FnOnce(&mut Encoder<&mut Vec<u8>>) -> ViewEncodeResult) -> Vec<u8> {
+pub(super) fn encode_framing(write: impl FnOnce(&mut Encoder<&mut Vec<u8>>) -> ViewEncodeResult) -> Vec<u8> {
     let mut out = Vec::new();
     write(&mut Encoder::new(&mut out)).expect("writing to a Vec cannot fail");
     out

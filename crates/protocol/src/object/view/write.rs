@@ -8,7 +8,7 @@ use super::ViewError;
 use super::seeded::SeededPartBuilder;
 use super::wire::{
     FULL, FullPart, MARKINGS, REDACTED, RedactedPart, SEEDED, SeedTreeUse, SeededPart, TREE_FULL, UNITS, UnitOpening,
-    ViewUnitRef, head,
+    ViewUnitRef, encode_framing,
 };
 use crate::codec::{VecWriter, encode};
 use crate::ids::NodeHash;
@@ -34,8 +34,8 @@ pub struct View<'t> {
 
 struct Redaction {
     /// Disclosure flags in document order: one per unit, followed by one per attribute of that unit.
-    shown: Vec<bool>,
-    units: usize,
+    flags: Vec<bool>,
+    unit_count: usize,
     /// Layout indices of the regions with a disclosed unit, in tree order.
     regions: Vec<u32>,
     proof: RedactionProof,
@@ -73,7 +73,7 @@ impl Selection {
 
         // Units are visited in document order, but each takes the next free leaves in the region of its marking.
         let mut next_leaves: Vec<u64> = layout.regions.iter().map(|region| region.start).collect();
-        for (number, (unit, &region)) in tree.units.iter().zip(&layout.of_units).enumerate() {
+        for (number, (unit, &region)) in tree.units.iter().zip(&layout.unit_regions).enumerate() {
             let start = flags.len();
             let is_disclosed = push_unit_flags(&mut flags, &unit, &|attribute| keep(number, &unit, attribute));
 
@@ -91,7 +91,7 @@ impl Selection {
 
     /// Layout indices of the regions with a disclosed unit, in tree order.
     fn list_disclosed_regions(&self, tree: &AttributeTree<'_>) -> Vec<u32> {
-        let regions = tree.layout.in_tree_order().into_iter().map(|(index, _)| index);
+        let regions = tree.layout.regions_in_tree_order().into_iter().map(|(index, _)| index);
         regions.filter(|index| self.region_flags.get(*index as usize) == Some(&true)).collect()
     }
 
@@ -128,7 +128,7 @@ fn push_unit_flags(flags: &mut Vec<bool>, unit: &Unit, keep: &dyn Fn(Option<&Att
 
 impl<'t> View<'t> {
     /// Builds the view of the units and attributes that `keep` selects, with the proof that they belong to `tree`.
-    fn of(
+    fn from_filter(
         tree: &'t AttributeTree<'t>,
         seed_tree: SeedTreeUse,
         keep: &dyn Fn(usize, &Unit, Option<&Attribute>) -> bool,
@@ -145,7 +145,7 @@ impl<'t> View<'t> {
             return Ok(Self::new(tree, None));
         }
 
-        let hidden_hashes = tree.hidden(&selection.flags);
+        let hidden_hashes = tree.hash_hidden_subtrees(&selection.flags);
         let proof = if allows_seed_tree && tree.seed.is_tree() {
             RedactionProof::Seeded(selection.build_seeded_proof(tree, hidden_hashes)?)
         } else {
@@ -153,21 +153,25 @@ impl<'t> View<'t> {
         };
 
         let regions = selection.list_disclosed_regions(tree);
-        let redaction = Redaction { shown: selection.flags, units: selection.units.len(), regions, proof };
+        let redaction = Redaction { flags: selection.flags, unit_count: selection.units.len(), regions, proof };
         Ok(Self::new(tree, Some(redaction)))
     }
 
     fn new(tree: &'t AttributeTree<'t>, redaction: Option<Redaction>) -> Self {
         let view = Self { tree, redaction, encoded: Arc::default() };
-        let encoded = if view.is_full() { tree.full.get_or_init(|| view.measure()).clone() } else { view.measure() };
+        let encoded = if view.is_full() {
+            tree.full.get_or_init(|| view.measure_and_buffer()).clone()
+        } else {
+            view.measure_and_buffer()
+        };
         Self { encoded, ..view }
     }
 
-    fn measure(&self) -> Arc<EncodedViewBuffer> {
+    fn measure_and_buffer(&self) -> Arc<EncodedViewBuffer> {
         let units = self.tree.units;
         let may_fit = units.values() <= KEPT_VALUES_MAX && units.octets() <= KEPT_BYTES_MAX as u64;
-        let mut measured = EncodedViewBuffer { len: 0, kept: may_fit.then(Vec::new) };
-        self.write_anew(&mut measured).expect("measuring cannot fail");
+        let mut measured = EncodedViewBuffer { len: 0, bytes: may_fit.then(Vec::new) };
+        self.encode_payload(&mut measured).expect("measuring cannot fail");
         Arc::new(measured)
     }
 
@@ -178,7 +182,7 @@ impl<'t> View<'t> {
 
     /// Units that it discloses.
     pub fn unit_count(&self) -> usize {
-        self.redaction.as_ref().map_or(self.tree.units.len(), |redaction| redaction.units)
+        self.redaction.as_ref().map_or(self.tree.units.len(), |redaction| redaction.unit_count)
     }
 
     /// Length of the canonical bytes.
@@ -193,9 +197,9 @@ impl<'t> View<'t> {
 
     /// Writes the canonical bytes: the same each time.
     pub fn write_to(&self, out: &mut dyn Write) -> io::Result<()> {
-        match &self.encoded.kept {
+        match &self.encoded.bytes {
             Some(kept) => out.write_all(kept),
-            None => self.write_anew(out),
+            None => self.encode_payload(out),
         }
     }
 
@@ -207,15 +211,15 @@ impl<'t> View<'t> {
     }
 
     /// Encodes the payload: a CBOR map of the marking table, the units and the proof.
-    fn write_anew(&self, out: &mut dyn Write) -> io::Result<()> {
+    fn encode_payload(&self, out: &mut dyn Write) -> io::Result<()> {
         const ENTRIES: u64 = 3;
-        out.write_all(&head(|encoder| encoder.map(ENTRIES)?.u64(MARKINGS)?.ok()))?;
+        out.write_all(&encode_framing(|encoder| encoder.map(ENTRIES)?.u64(MARKINGS)?.ok()))?;
         out.write_all(&encode(&self.list_disclosed_markings()))?;
 
-        out.write_all(&head(|encoder| encoder.u64(UNITS)?.array(self.unit_count() as u64)?.ok()))?;
+        out.write_all(&encode_framing(|encoder| encoder.u64(UNITS)?.array(self.unit_count() as u64)?.ok()))?;
         match &self.redaction {
-            None => self.write_document(out)?,
-            Some(redaction) => self.write_disclosed(redaction, out)?,
+            None => self.write_all_units(out)?,
+            Some(redaction) => self.write_disclosed_units(redaction, out)?,
         }
 
         out.write_all(&self.encode_proof_entry())
@@ -237,32 +241,32 @@ impl<'t> View<'t> {
         let Some(redaction) = &self.redaction else {
             let part = FullPart { seed: self.tree.seed.clone(), native_digest: self.tree.native_digest };
             let key = if part.seed.is_tree() { TREE_FULL } else { FULL };
-            return head(|encoder| encoder.u64(key)?.encode(&part)?.ok());
+            return encode_framing(|encoder| encoder.u64(key)?.encode(&part)?.ok());
         };
 
-        head(|encoder| match &redaction.proof {
+        encode_framing(|encoder| match &redaction.proof {
             RedactionProof::Explicit(part) => encoder.u64(REDACTED)?.encode(part)?.ok(),
             RedactionProof::Seeded(part) => encoder.u64(SEEDED)?.encode(part)?.ok(),
         })
     }
 
-    fn write_document(&self, out: &mut dyn Write) -> io::Result<()> {
+    fn write_all_units(&self, out: &mut dyn Write) -> io::Result<()> {
         let mut encoded = Vec::new();
         // Regions and the marking table are both in order of first use, so their indices agree.
-        for (unit, region) in self.tree.units.iter().zip(&self.tree.layout.of_units) {
-            put(&mut encoded, &ViewUnitRef::whole(&unit, *region));
+        for (unit, region) in self.tree.units.iter().zip(&self.tree.layout.unit_regions) {
+            encode_unit_into(&mut encoded, &ViewUnitRef::with_all_attributes(&unit, *region));
             out.write_all(&encoded)?;
         }
         Ok(())
     }
 
     /// Writes the disclosed units in leaf order. Buffers the smaller regions for sorting, and streams the last and largest.
-    fn write_disclosed(&self, redaction: &Redaction, out: &mut dyn Write) -> io::Result<()> {
+    fn write_disclosed_units(&self, redaction: &Redaction, out: &mut dyn Write) -> io::Result<()> {
         let Some((last, smaller)) = redaction.regions.split_last() else { return Ok(()) };
 
         if !smaller.is_empty() {
             let mut units = Vec::new();
-            self.each_disclosed(redaction, smaller, 0, &mut |index, encoded| {
+            self.visit_disclosed_units(redaction, smaller, 0, &mut |index, encoded| {
                 units.push((index, encoded.to_vec()));
                 Ok(())
             })?;
@@ -270,12 +274,12 @@ impl<'t> View<'t> {
             units.into_iter().try_for_each(|(_, encoded)| out.write_all(&encoded))?;
         }
 
-        self.each_disclosed(redaction, &[*last], smaller.len() as u32, &mut |_, encoded| out.write_all(encoded))
+        self.visit_disclosed_units(redaction, &[*last], smaller.len() as u32, &mut |_, encoded| out.write_all(encoded))
     }
 
     /// Calls `visit` with the first leaf index and encoding of each disclosed unit of `regions`, in document order. `first_marking` is the
     /// index of the first region's marking in the payload's table.
-    fn each_disclosed(
+    fn visit_disclosed_units(
         &self,
         redaction: &Redaction,
         regions: &[u32],
@@ -290,9 +294,9 @@ impl<'t> View<'t> {
         };
 
         let mut next_leaves: Vec<u64> = layout.regions.iter().map(|region| region.start).collect();
-        let mut remaining_flags = redaction.shown.as_slice();
+        let mut remaining_flags = redaction.flags.as_slice();
         let mut encoded = Vec::new();
-        for (unit, &region) in self.tree.units.iter().zip(&layout.of_units) {
+        for (unit, &region) in self.tree.units.iter().zip(&layout.unit_regions) {
             // Disclosed or not, a unit takes one leaf and one flag for itself, and one of each per attribute.
             let leaf_count = 1 + unit.attributes.len();
             let (flags, later_flags) = remaining_flags.split_at_checked(leaf_count).unwrap_or_default();
@@ -307,7 +311,7 @@ impl<'t> View<'t> {
             let Some((true, attribute_flags)) = flags.split_first() else { continue };
 
             let view_unit = build_redacted_unit(&unit, marking, first_leaf, attribute_flags, explicit_salts.as_mut());
-            put(&mut encoded, &view_unit);
+            encode_unit_into(&mut encoded, &view_unit);
             visit(first_leaf, &encoded)?;
         }
 
@@ -338,7 +342,7 @@ fn build_redacted_unit<'u>(
 ) -> ViewUnitRef<'u> {
     let opening = explicit_salts.as_mut().map(|salts| UnitOpening {
         index: first_leaf,
-        salt: salts.at(first_leaf).into(),
+        salt: salts.derive_salt(first_leaf).into(),
         attributes: unit.attributes.len() as u32,
     });
     let mut view_unit = ViewUnitRef::without_attributes(unit, marking, opening);
@@ -350,7 +354,7 @@ fn build_redacted_unit<'u>(
 
         // The attributes' leaves follow the unit's own.
         let leaf = first_leaf + 1 + u64::from(offset);
-        let opened = explicit_salts.as_mut().map(|salts| (offset, salts.at(leaf).into()));
+        let opened = explicit_salts.as_mut().map(|salts| (offset, salts.derive_salt(leaf).into()));
         view_unit.push_attribute(attribute, opened);
     }
 
@@ -364,7 +368,7 @@ impl std::fmt::Debug for View<'_> {
     }
 }
 
-fn put(encoded: &mut Vec<u8>, unit: &ViewUnitRef<'_>) {
+fn encode_unit_into(encoded: &mut Vec<u8>, unit: &ViewUnitRef<'_>) {
     encoded.clear();
     minicbor::encode(unit, VecWriter(encoded)).expect("writing to a Vec cannot fail");
 }
@@ -372,9 +376,9 @@ fn put(encoded: &mut Vec<u8>, unit: &ViewUnitRef<'_>) {
 impl Write for EncodedViewBuffer {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.len += bytes.len() as u64;
-        match &mut self.kept {
+        match &mut self.bytes {
             Some(kept) if kept.len() + bytes.len() <= KEPT_BYTES_MAX => kept.extend_from_slice(bytes),
-            _ => self.kept = None,
+            _ => self.bytes = None,
         }
         Ok(bytes.len())
     }
@@ -404,7 +408,7 @@ impl AttributeTree<'_> {
         &self,
         keep: &dyn Fn(usize, &Unit, Option<&Attribute>) -> bool,
     ) -> Result<View<'_>, ViewError> {
-        View::of(self, SeedTreeUse::Allowed, keep)
+        View::from_filter(self, SeedTreeUse::Allowed, keep)
     }
 
     /// Like [`AttributeTree::view_attributes`], in a form of wire versions 1 and 2: a view of a seed tree gets explicit salts.
@@ -412,6 +416,6 @@ impl AttributeTree<'_> {
         &self,
         keep: &dyn Fn(usize, &Unit, Option<&Attribute>) -> bool,
     ) -> Result<View<'_>, ViewError> {
-        View::of(self, SeedTreeUse::Forbidden, keep)
+        View::from_filter(self, SeedTreeUse::Forbidden, keep)
     }
 }

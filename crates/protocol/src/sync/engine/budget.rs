@@ -23,18 +23,18 @@ pub(super) struct SyncTokenBucket {
     tokens: u32,
     burst: u32,
     per_s: u32,
-    filled: UnixSeconds,
+    refilled_at: UnixSeconds,
 }
 
 impl SyncTokenBucket {
     pub(super) fn new(burst: u32, per_s: u32) -> Self {
-        Self { tokens: burst, burst, per_s, filled: UnixSeconds(0) }
+        Self { tokens: burst, burst, per_s, refilled_at: UnixSeconds(0) }
     }
 
-    pub(super) fn take(&mut self, now: UnixSeconds) -> bool {
-        let elapsed = u32::try_from(now.0.saturating_sub(self.filled.0)).unwrap_or(u32::MAX);
+    pub(super) fn try_take_token(&mut self, now: UnixSeconds) -> bool {
+        let elapsed = u32::try_from(now.0.saturating_sub(self.refilled_at.0)).unwrap_or(u32::MAX);
         self.tokens = self.tokens.saturating_add(elapsed.saturating_mul(self.per_s)).min(self.burst);
-        self.filled = self.filled.max(now);
+        self.refilled_at = self.refilled_at.max(now);
 
         let granted = self.tokens > 0;
         self.tokens = self.tokens.saturating_sub(1);
@@ -45,7 +45,7 @@ impl SyncTokenBucket {
 /// Exponential back-off, which bounds the work that repeated forks of a log can cause.
 #[derive(Clone, Copy, Default)]
 pub(super) struct ForkBackoff {
-    taken: u32,
+    attempts: u32,
     next: UnixSeconds,
 }
 
@@ -54,19 +54,19 @@ impl ForkBackoff {
         self.next <= now
     }
 
-    pub(super) fn take(&mut self, now: UnixSeconds) -> bool {
+    pub(super) fn try_begin_attempt(&mut self, now: UnixSeconds) -> bool {
         if !self.is_due(now) {
             return false;
         }
 
-        let doubled = FORK_PAUSE_S.saturating_mul(1 << self.taken.min(32));
+        let doubled = FORK_PAUSE_S.saturating_mul(1 << self.attempts.min(32));
         self.next = UnixSeconds(now.0.saturating_add(doubled.min(FORK_PAUSE_S_MAX)));
-        self.taken = self.taken.wrapping_add(1);
+        self.attempts = self.attempts.wrapping_add(1);
         true
     }
 
     /// Toggles with each granted attempt.
     pub(super) fn is_odd_turn(&self) -> bool {
-        self.taken % 2 == 1
+        self.attempts % 2 == 1
     }
 }

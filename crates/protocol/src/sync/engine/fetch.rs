@@ -11,8 +11,8 @@ use crate::log::package::{Package, VerifiedPackage};
 impl SyncEngine {
     /// Verifies a package of log entries that peer `from` sent for a running fetch, and appends it to the mirror of
     /// `log`.
-    pub(super) fn package(&mut self, step: &mut StepContext<'_>, from: HubId, log: LogId, bytes: &[u8]) {
-        let end = self.end_of(&log);
+    pub(super) fn handle_package(&mut self, step: &mut StepContext<'_>, from: HubId, log: LogId, bytes: &[u8]) {
+        let end = self.mirror_size_limit(&log);
 
         // Only the peer that was asked may send entries.
         let Some(mirror) = self.mirrors.get_mut(&log) else {
@@ -24,7 +24,7 @@ impl SyncEngine {
 
         let checkpoint = fetch.head.clone();
         let verified = Package::decode(bytes)
-            .and_then(|package| package.verify(self.directory.consortium(), &log, &mirror.frontier, &fetch.under));
+            .and_then(|package| package.verify(self.directory.consortium(), &log, &mirror.frontier, &fetch.target));
         let Ok(VerifiedPackage { entries, frontier }) = verified else {
             return self.handle_invalid_package(step, from, log, checkpoint);
         };
@@ -35,16 +35,16 @@ impl SyncEngine {
             return;
         }
 
-        fetch.progress = step.now;
+        fetch.last_progress = step.now;
         fetch.delivered = true;
 
         let first = LeafIndex(mirror.frontier.size().0);
         mirror.advance_to(frontier.clone(), &checkpoint);
-        self.fetched_frozen(&log);
+        self.reset_fetch_backoff(&log);
 
         // Act on any fork evidence in the entries before they are stored, so that a crash cannot lose it.
         let commit = MirrorCommit { log, first, entries, frontier, checkpoint, inline: Vec::new() };
-        self.hear(step, &commit);
+        self.process_evidence_and_heads(step, &commit);
         step.out.push(SyncEngineOutput::Commit(Box::new(commit)));
     }
 
@@ -56,10 +56,10 @@ impl SyncEngine {
         log: LogId,
         head: Arc<SignedCheckpoint>,
     ) {
-        self.give_up_on(from, log);
+        self.stop_fetching_from(from, log);
 
         // A fork search decides later whom to blame. Honest peers may disagree about a frozen log.
-        let is_searching = self.inquire(step, log, head, from, Some(from));
+        let is_searching = self.start_fork_search(step, log, head, from, Some(from));
         if !is_searching && !self.is_closed(&log) {
             step.out.push(SyncEngineOutput::Misbehaviour { peer: from, what: ProtocolViolation::Package });
         }
@@ -67,20 +67,20 @@ impl SyncEngine {
         self.start_fetch(step, log);
     }
 
-    pub(super) fn fetch_ended(&mut self, step: &mut StepContext<'_>, from: HubId, log: LogId) {
+    pub(super) fn handle_fetch_end(&mut self, step: &mut StepContext<'_>, from: HubId, log: LogId) {
         let Some(mirror) = self.mirrors.get_mut(&log) else { return };
         let Some(fetch) = mirror.fetch.take_if(|fetch| fetch.peer == from) else { return };
 
-        if mirror.reached_target() {
+        if mirror.has_reached_target() {
             mirror.target = None;
             if let Some((other, informer)) = mirror.contender.take() {
-                self.weigh(step, informer, log, other);
+                self.reconcile_checkpoint(step, informer, log, other);
             }
-            self.use_queued(step, log);
+            self.apply_queued_announcements(step, log);
         } else {
             // Skip a peer that delivered nothing, until it reports a new head.
             if !fetch.delivered {
-                self.give_up_on(from, log);
+                self.stop_fetching_from(from, log);
             }
             self.start_fetch(step, log);
         }
@@ -88,10 +88,10 @@ impl SyncEngine {
 
     /// Requests the missing entries from a connected peer that has them, unless a fetch is already running.
     pub(super) fn start_fetch(&mut self, step: &mut StepContext<'_>, log: LogId) {
-        let end = self.end_of(&log);
+        let end = self.mirror_size_limit(&log);
         let Some(mirror) = self.mirrors.get_mut(&log) else { return };
         let Some(target) = mirror.target.clone() else { return };
-        if mirror.fetch.is_some() || mirror.inquiry.is_some() {
+        if mirror.fetch.is_some() || mirror.fork_search.is_some() {
             return;
         }
 
@@ -110,7 +110,7 @@ impl SyncEngine {
 
         let Some(mirror) = self.mirrors.get_mut(&log) else { return };
         let fetch = ActiveLogFetch::new(peer, head, step.now);
-        step.out.push(fetch.request(log, local_size, end));
+        step.out.push(fetch.build_request(log, local_size, end));
         mirror.fetch = Some(fetch);
         self.busy.insert(log);
     }
@@ -118,7 +118,7 @@ impl SyncEngine {
     /// Finds a connected peer with at least `size` leaves of `log`, preferring the log's owner.
     fn find_peer_with_size(&self, log: &LogId, size: TreeSize) -> Option<HubId> {
         let has_enough = |hub: &HubId| {
-            let report = self.peers.get(hub).and_then(|peer| peer.told.get(log));
+            let report = self.peers.get(hub).and_then(|peer| peer.reports.get(log));
             report.is_some_and(|report| report.size >= size)
         };
 
@@ -132,23 +132,23 @@ impl SyncEngine {
 
     /// Finds the largest verified head of `log` that a connected peer reported, if it exceeds `local_size`.
     fn find_largest_peer_head(&self, log: &LogId, local_size: TreeSize) -> Option<(HubId, Arc<SignedCheckpoint>)> {
-        let heads = self.peers.iter().filter_map(|(hub, peer)| Some((*hub, peer.told.get(log)?.head.as_ref()?)));
+        let heads = self.peers.iter().filter_map(|(hub, peer)| Some((*hub, peer.reports.get(log)?.head.as_ref()?)));
         let (hub, head) = heads.max_by_key(|(_, head)| head.checkpoint.size)?;
         if head.checkpoint.size > local_size { Some((hub, head.clone())) } else { None }
     }
 
-    pub(super) fn note_peer_size(&mut self, hub: HubId, log: LogId, size: TreeSize) {
+    pub(super) fn record_peer_size(&mut self, hub: HubId, log: LogId, size: TreeSize) {
         if let Some(report) = self.peer_log_report(hub, log) {
             report.size = report.size.max(size);
         }
     }
 
-    pub(super) fn give_up_on(&mut self, hub: HubId, log: LogId) {
+    pub(super) fn stop_fetching_from(&mut self, hub: HubId, log: LogId) {
         if let Some(report) = self.peer_log_report(hub, log) {
             report.size = TreeSize(0);
             report.head = None;
         }
-        if let Some(mirror) = self.mirrors.get_mut(&log).filter(|mirror| mirror.fetches_from(hub)) {
+        if let Some(mirror) = self.mirrors.get_mut(&log).filter(|mirror| mirror.is_fetching_from(hub)) {
             mirror.fetch = None;
         }
     }

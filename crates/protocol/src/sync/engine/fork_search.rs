@@ -13,7 +13,7 @@ pub const INQUIRY_S: u64 = 60;
 
 pub(super) struct ForkSearch {
     /// A checkpoint whose leaves are all stored locally.
-    pub(super) held: Arc<SignedCheckpoint>,
+    pub(super) local: Arc<SignedCheckpoint>,
     /// The conflicting checkpoint.
     pub(super) other: Arc<SignedCheckpoint>,
     /// Lower bound on the length of the common prefix.
@@ -24,10 +24,10 @@ pub(super) struct ForkSearch {
     pub(super) path: Option<LeafPath>,
     /// The peer that sent an invalid package. It is blamed if there is no fork.
     pub(super) accused: Option<HubId>,
-    pub(super) question: PendingProofRequest,
-    pub(super) began: UnixSeconds,
+    pub(super) request: PendingProofRequest,
+    pub(super) started_at: UnixSeconds,
     /// Peers that lack the other history or did not respond.
-    pub(super) without: BTreeSet<HubId>,
+    pub(super) failed_peers: BTreeSet<HubId>,
 }
 
 #[derive(Clone, Copy)]
@@ -45,14 +45,14 @@ pub(super) enum ForkSearchStep {
 }
 
 impl ForkSearch {
-    pub(super) fn is_over(&self, now: UnixSeconds) -> bool {
-        now.0.saturating_sub(self.began.0) >= INQUIRY_S
+    pub(super) fn is_timed_out(&self, now: UnixSeconds) -> bool {
+        now.0.saturating_sub(self.started_at.0) >= INQUIRY_S
     }
 
-    pub(super) fn next(&self) -> ForkSearchStep {
+    pub(super) fn next_step(&self) -> ForkSearchStep {
         let Some(differing) = self.differing else {
             // The proof of the first leaf after the shorter history shows whether it is a prefix of the longer one.
-            return ForkSearchStep::Ask(LeafIndex(self.held.checkpoint.size.0));
+            return ForkSearchStep::Ask(LeafIndex(self.local.checkpoint.size.0));
         };
 
         let range = differing.saturating_sub(self.common);
@@ -65,7 +65,7 @@ impl ForkSearch {
     }
 
     /// Narrows the search with an inclusion proof. Returns false if the proof is invalid.
-    pub(super) fn learn(
+    pub(super) fn narrow_with_proof(
         &mut self,
         history: &dyn StoredLogTrees,
         log: &LogId,
@@ -84,19 +84,19 @@ impl ForkSearch {
         true
     }
 
-    pub(super) fn fork_point(
+    pub(super) fn build_fork_point(
         &self,
         history: &dyn StoredLogTrees,
         log: &LogId,
         index: LeafIndex,
         other: LeafPath,
     ) -> Option<ForkPoint> {
-        let local_path = LeafPath::of(&*history.tree(log)?, index, self.held.checkpoint.size).ok()?;
-        let (older, newer) = if self.held_is_older() { (local_path, other) } else { (other, local_path) };
+        let local_path = LeafPath::of(&*history.tree(log)?, index, self.local.checkpoint.size).ok()?;
+        let (older, newer) = if self.is_local_older() { (local_path, other) } else { (other, local_path) };
         Some(ForkPoint { index, older, newer })
     }
 
-    pub(super) fn held_is_older(&self) -> bool {
-        self.held.checkpoint.size < self.other.checkpoint.size
+    pub(super) fn is_local_older(&self) -> bool {
+        self.local.checkpoint.size < self.other.checkpoint.size
     }
 }

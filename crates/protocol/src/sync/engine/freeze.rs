@@ -29,8 +29,8 @@ impl SyncEngine {
         let Some(known) = self.directory.log(&share.log) else { return };
         let Ok((fork, _)) = known.verify_evidence(share, self.verifier.as_ref()) else { return };
 
-        if self.is_news(share) {
-            self.freeze(share.clone(), fork);
+        if self.is_new_evidence(share) {
+            self.freeze_log(share.clone(), fork);
         }
     }
 
@@ -40,18 +40,22 @@ impl SyncEngine {
     }
 
     /// Up to which size a log is mirrored.
-    pub(super) fn end_of(&self, log: &LogId) -> TreeSize {
+    pub(super) fn mirror_size_limit(&self, log: &LogId) -> TreeSize {
         self.frozen_at(log).unwrap_or(TreeSize(TREE_SIZE_MAX))
     }
 
     /// Whether a head of this size can be ignored, because the log is rejected or already mirrored up to its frozen size.
     pub(super) fn is_beyond_end(&self, log: &LogId, size: TreeSize) -> bool {
-        let end = self.end_of(log);
+        let end = self.mirror_size_limit(log);
         self.mirrors.get(log).is_some_and(|mirror| mirror.refused || (size > end && mirror.frontier.size() >= end))
     }
 
     /// Verifies fork evidence and freezes the forked log.
-    pub(super) fn judge(&mut self, step: &mut StepContext<'_>, share: &EvidenceShare) -> EvidenceOutcome {
+    pub(super) fn verify_and_apply_evidence(
+        &mut self,
+        step: &mut StepContext<'_>,
+        share: &EvidenceShare,
+    ) -> EvidenceOutcome {
         let directory = self.directory.clone();
         let Some(known) = directory.log(&share.log) else { return EvidenceOutcome::AwaitsRoster };
         let (fork, period) = match known.verify_evidence(share, self.verifier.as_ref()) {
@@ -68,28 +72,30 @@ impl SyncEngine {
         // Normalise the notes, so that extra signature lines cannot multiply one piece of evidence.
         let [older, newer] = [&fork.older, &fork.newer].map(|note| note.to_note(&period.keys));
         let share = EvidenceShare { older, newer, ..share.clone() };
-        self.freeze(share.clone(), fork);
+        self.freeze_log(share.clone(), fork);
         step.out.push(SyncEngineOutput::Convicted { at: share.freezes_at(), evidence: Box::new(share) });
-        self.testify(step);
+        self.log_pending_evidence(step);
         EvidenceOutcome::Final
     }
 
     /// Writes pending fork evidence to this hub's log, subject to back-off.
-    pub(super) fn testify(&mut self, step: &mut StepContext<'_>) {
+    pub(super) fn log_pending_evidence(&mut self, step: &mut StepContext<'_>) {
         for frozen in self.frozen.values_mut() {
-            if let Some(share) = frozen.untold.take_if(|_| frozen.telling.take(step.now)) {
+            if let Some(share) =
+                frozen.unlogged_evidence.take_if(|_| frozen.logging_backoff.try_begin_attempt(step.now))
+            {
                 step.out.push(SyncEngineOutput::Testify(share));
             }
         }
     }
 
     /// Whether the evidence would newly freeze the log, or freeze it at a smaller size.
-    pub(super) fn is_news(&self, share: &EvidenceShare) -> bool {
+    pub(super) fn is_new_evidence(&self, share: &EvidenceShare) -> bool {
         self.frozen_at(&share.log).is_none_or(|frozen| share.freezes_at() < frozen)
     }
 
     /// Records that a log has provably forked, and stops mirroring it beyond the size that the evidence gives.
-    fn freeze(&mut self, share: EvidenceShare, fork: ProvenFork) {
+    fn freeze_log(&mut self, share: EvidenceShare, fork: ProvenFork) {
         let log = share.log;
         let at = share.freezes_at();
         let is_own_log = self.directory.log(&log).is_some_and(|known| known.hub == self.me);
@@ -105,44 +111,44 @@ impl SyncEngine {
             older: Arc::new(fork.older),
             newer: Arc::new(fork.newer),
             fetches: 0,
-            rounds: ForkBackoff::default(),
-            searches: previous.map(|frozen| frozen.searches).unwrap_or_default(),
-            telling: previous.map(|frozen| frozen.telling).unwrap_or_default(),
+            fetch_backoff: ForkBackoff::default(),
+            search_backoff: previous.map(|frozen| frozen.search_backoff).unwrap_or_default(),
+            logging_backoff: previous.map(|frozen| frozen.logging_backoff).unwrap_or_default(),
             // If the hub's own log forked, it can no longer record the evidence.
-            untold: if is_own_log { None } else { Some(Box::new(share)) },
+            unlogged_evidence: if is_own_log { None } else { Some(Box::new(share)) },
         };
         self.frozen.insert(log, state);
 
         if let Some(mirror) = self.mirrors.get_mut(&log) {
-            mirror.end_at(at);
+            mirror.freeze_at(at);
         }
     }
 
     /// Consumes one fork search attempt, and returns whether it is allowed. Only frozen logs are subject to back-off.
-    pub(super) fn may_search(&mut self, step: &StepContext<'_>, log: &LogId) -> bool {
-        self.frozen.get_mut(log).is_none_or(|frozen| frozen.searches.take(step.now))
+    pub(super) fn try_spend_search_attempt(&mut self, step: &StepContext<'_>, log: &LogId) -> bool {
+        self.frozen.get_mut(log).is_none_or(|frozen| frozen.search_backoff.try_begin_attempt(step.now))
     }
 
     /// Searches frozen logs for an earlier fork point, if none is known or the local copy contradicts the evidence.
-    pub(super) fn search_deeper(&mut self, step: &mut StepContext<'_>) {
+    pub(super) fn search_earlier_fork_points(&mut self, step: &mut StepContext<'_>) {
         let mut conflicts = Vec::new();
         for (log, frozen) in &self.frozen {
             let Some(mirror) = self.mirrors.get(log) else { continue };
-            if mirror.inquiry.is_some() || mirror.refused || !frozen.searches.is_due(step.now) {
+            if mirror.fork_search.is_some() || mirror.refused || !frozen.search_backoff.is_due(step.now) {
                 continue;
             }
-            if let Some(checkpoint) = frozen.stranger(|size| step.history.root(log, size)) {
+            if let Some(checkpoint) = frozen.find_conflicting_checkpoint(|size| step.history.root(log, size)) {
                 conflicts.push((*log, checkpoint.clone()));
             }
         }
 
         for (log, checkpoint) in conflicts {
-            self.inquire(step, log, checkpoint, self.me, None);
+            self.start_fork_search(step, log, checkpoint, self.me, None);
         }
     }
 
     /// Fetches the missing entries of forked logs, up to the size at which each is frozen.
-    pub(super) fn fetch_frozen(&mut self, step: &mut StepContext<'_>) {
+    pub(super) fn fetch_frozen_logs(&mut self, step: &mut StepContext<'_>) {
         let peers: Vec<HubId> = self.peers.keys().copied().collect();
 
         for (log, frozen) in &mut self.frozen {
@@ -153,7 +159,7 @@ impl SyncEngine {
 
             let mirror = self.mirrors.entry(*log).or_insert_with(Mirror::empty);
             let local_size = mirror.frontier.size();
-            let is_busy = mirror.fetch.is_some() || mirror.inquiry.is_some();
+            let is_busy = mirror.fetch.is_some() || mirror.fork_search.is_some();
             if is_busy || mirror.refused || local_size >= frozen.at {
                 continue;
             }
@@ -162,23 +168,23 @@ impl SyncEngine {
             let Some(turn) = frozen.fetches.checked_rem(peers.len()) else { return };
             let Some(peer) = peers.get(turn).copied() else { return };
             // Back off between rounds, because the peer that has the entries may be offline.
-            if turn == 0 && !frozen.rounds.take(step.now) {
+            if turn == 0 && !frozen.fetch_backoff.try_begin_attempt(step.now) {
                 continue;
             }
             frozen.fetches = frozen.fetches.wrapping_add(1);
 
-            let (signed_head, target) = frozen.reachable();
-            let fetch = ActiveLogFetch::under(peer, signed_head, target, step.now);
-            step.out.push(fetch.request(*log, local_size, frozen.at));
+            let (signed_head, target) = frozen.choose_fetch_target();
+            let fetch = ActiveLogFetch::with_target(peer, signed_head, target, step.now);
+            step.out.push(fetch.build_request(*log, local_size, frozen.at));
             mirror.fetch = Some(fetch);
             self.busy.insert(*log);
         }
     }
 
     /// Resets the fetch back-off after a frozen log made progress.
-    pub(super) fn fetched_frozen(&mut self, log: &LogId) {
+    pub(super) fn reset_fetch_backoff(&mut self, log: &LogId) {
         if let Some(frozen) = self.frozen.get_mut(log) {
-            frozen.rounds = ForkBackoff::default();
+            frozen.fetch_backoff = ForkBackoff::default();
         }
     }
 }

@@ -18,29 +18,32 @@ pub(super) struct FrozenLogState {
     /// The number of fetches started, for round-robin peer selection.
     pub(super) fetches: usize,
     /// Back-off between rounds of asking all peers.
-    pub(super) rounds: ForkBackoff,
+    pub(super) fetch_backoff: ForkBackoff,
     /// Back-off between searches for the fork point.
-    pub(super) searches: ForkBackoff,
+    pub(super) search_backoff: ForkBackoff,
     /// Evidence that has not yet been written to this hub's log.
-    pub(super) untold: Option<Box<EvidenceShare>>,
-    pub(super) telling: ForkBackoff,
+    pub(super) unlogged_evidence: Option<Box<EvidenceShare>>,
+    pub(super) logging_backoff: ForkBackoff,
 }
 
 impl FrozenLogState {
     /// The signed checkpoint that covers the missing leaves, and the head to fetch up to.
-    pub(super) fn reachable(&self) -> (Arc<SignedCheckpoint>, Checkpoint) {
+    pub(super) fn choose_fetch_target(&self) -> (Arc<SignedCheckpoint>, Checkpoint) {
         if let Some(common) = &self.common {
             return (self.older.clone(), common.clone());
         }
 
         // If the sizes are equal, alternate, because peers may have either history.
         let same_size = self.older.checkpoint.size == self.newer.checkpoint.size;
-        let note = if same_size && !self.rounds.is_odd_turn() { &self.older } else { &self.newer };
+        let note = if same_size && !self.fetch_backoff.is_odd_turn() { &self.older } else { &self.newer };
         (note.clone(), note.checkpoint.clone())
     }
 
     /// A checkpoint that contradicts the local copy, if the point of divergence is still unknown.
-    pub(super) fn stranger(&self, on_disk: impl Fn(TreeSize) -> Option<NodeHash>) -> Option<&Arc<SignedCheckpoint>> {
+    pub(super) fn find_conflicting_checkpoint(
+        &self,
+        on_disk: impl Fn(TreeSize) -> Option<NodeHash>,
+    ) -> Option<&Arc<SignedCheckpoint>> {
         if let Some(common) = &self.common
             && on_disk(common.size)? == common.root
         {
@@ -49,7 +52,7 @@ impl FrozenLogState {
 
         // Try the newer checkpoint first, because the author of the evidence has at least that history.
         let mut notes = [&self.newer, &self.older];
-        if self.searches.is_odd_turn() {
+        if self.search_backoff.is_odd_turn() {
             notes.reverse();
         }
         notes.into_iter().find(|note| match on_disk(note.checkpoint.size) {

@@ -9,36 +9,36 @@ use crate::limits::ANNOUNCEMENTS_QUEUED_MAX;
 use crate::sync::announcement::{Announcement, AnnouncementError, VerifiedAnnouncement};
 
 impl SyncEngine {
-    pub(super) fn announcement(&mut self, step: &mut StepContext<'_>, from: HubId, id: MessageId, bytes: &[u8]) {
+    pub(super) fn handle_announcement(&mut self, step: &mut StepContext<'_>, from: HubId, id: MessageId, bytes: &[u8]) {
         // Read the log id first, to apply the rate limit before any signature is verified.
         let Some(log) = Announcement::peek_log(bytes) else {
             step.out.push(SyncEngineOutput::Report { id, from, verdict: GossipVerdict::Reject });
             step.out.push(SyncEngineOutput::Misbehaviour { peer: from, what: ProtocolViolation::Announcement });
             return;
         };
-        if self.admits(step, from, id, &log) {
+        if self.admit_announcement(step, from, id, &log) {
             let examined = Announcement::verify(bytes, &self.directory, self.verifier.as_ref());
-            self.take_examined(step, from, id, examined);
+            self.handle_verification_result(step, from, id, examined);
         }
     }
 
     /// Handles an announcement that the caller has already verified on behalf of several engines.
-    pub(super) fn examined(
+    pub(super) fn handle_checked_announcement(
         &mut self,
         step: &mut StepContext<'_>,
         from: HubId,
         id: MessageId,
         examined: AnnouncementCheck,
     ) {
-        if self.admits(step, from, id, &examined.log) {
-            self.take_examined(step, from, id, examined.result);
+        if self.admit_announcement(step, from, id, &examined.log) {
+            self.handle_verification_result(step, from, id, examined.result);
         }
     }
 
     /// Whether the log accepts announcements and the neighbour is within its rate limit.
-    fn admits(&mut self, step: &mut StepContext<'_>, from: HubId, id: MessageId, log: &LogId) -> bool {
+    fn admit_announcement(&mut self, step: &mut StepContext<'_>, from: HubId, id: MessageId, log: &LogId) -> bool {
         let live = self.directory.log(log).is_some_and(|known| known.live && known.hub != self.me);
-        let admitted = live && !self.is_closed(log) && self.neighbour_may(from, *log, step.now);
+        let admitted = live && !self.is_closed(log) && self.try_take_neighbour_token(from, *log, step.now);
         if !admitted {
             step.out.push(SyncEngineOutput::Report { id, from, verdict: GossipVerdict::Ignore });
         }
@@ -46,7 +46,7 @@ impl SyncEngine {
     }
 
     /// Tells gossip whether to forward the announcement `id` from peer `from`, and applies it if it is valid.
-    fn take_examined(
+    fn handle_verification_result(
         &mut self,
         step: &mut StepContext<'_>,
         from: HubId,
@@ -68,7 +68,7 @@ impl SyncEngine {
 
         // Charge the origin's rate limit only after verification, so that forged messages cannot exhaust it.
         let mirror = self.mirrors.entry(verified.log).or_insert_with(Mirror::empty);
-        if !mirror.bucket.take(step.now) {
+        if !mirror.bucket.try_take_token(step.now) {
             return step.out.push(report(GossipVerdict::Ignore));
         }
 
@@ -79,31 +79,31 @@ impl SyncEngine {
         mirror.announced = mirror.announced.max(size);
         step.out.push(report(verdict));
 
-        self.note_peer_size(from, verified.log, size);
-        self.use_announcement(step, from, verified);
+        self.record_peer_size(from, verified.log, size);
+        self.apply_announcement(step, from, verified);
     }
 
     /// Appends a verified announcement to the local mirror of its log. Fetches first if entries are missing before
     /// it, and searches for a fork if it contradicts the mirror.
-    fn use_announcement(&mut self, step: &mut StepContext<'_>, from: HubId, announcement: VerifiedAnnouncement) {
+    fn apply_announcement(&mut self, step: &mut StepContext<'_>, from: HubId, announcement: VerifiedAnnouncement) {
         let log = announcement.log;
         if self.is_backdated(&log, &announcement.checkpoint) {
             return;
         }
 
         let Some(mirror) = self.mirrors.get_mut(&log) else { return };
-        match mirror.join(announcement) {
+        match mirror.append_announcement(announcement) {
             MirrorJoinOutcome::Commit(commit) => {
-                self.hear(step, &commit);
+                self.process_evidence_and_heads(step, &commit);
                 step.out.push(SyncEngineOutput::Commit(commit));
 
                 // Announcements that arrived too early may fit now.
-                self.use_queued(step, log);
+                self.apply_queued_announcements(step, log);
             }
             MirrorJoinOutcome::Gap(announcement) => {
                 // Keep the announcement until the gap is filled. Any that the full queue drops are covered by the
                 // fetch.
-                mirror.aim_at(&announcement.checkpoint);
+                mirror.raise_fetch_target(&announcement.checkpoint);
                 if mirror.queued.len() >= ANNOUNCEMENTS_QUEUED_MAX {
                     mirror.queued.pop_front();
                 }
@@ -111,17 +111,17 @@ impl SyncEngine {
                 self.start_fetch(step, log);
             }
             MirrorJoinOutcome::Known => {}
-            MirrorJoinOutcome::Older(checkpoint) => self.weigh(step, from, log, checkpoint),
+            MirrorJoinOutcome::Older(checkpoint) => self.reconcile_checkpoint(step, from, log, checkpoint),
             MirrorJoinOutcome::Contradiction(checkpoint) => {
-                self.inquire(step, log, checkpoint, from, None);
+                self.start_fork_search(step, log, checkpoint, from, None);
             }
         }
     }
 
-    pub(super) fn use_queued(&mut self, step: &mut StepContext<'_>, log: LogId) {
+    pub(super) fn apply_queued_announcements(&mut self, step: &mut StepContext<'_>, log: LogId) {
         let Some(mirror) = self.mirrors.get_mut(&log) else { return };
         for (from, announcement) in std::mem::take(&mut mirror.queued) {
-            self.use_announcement(step, from, announcement);
+            self.apply_announcement(step, from, announcement);
         }
     }
 }

@@ -13,7 +13,7 @@ use crate::sync::directory::NoteVerifyError;
 
 impl SyncEngine {
     /// Requests signed checkpoints for the heads that are not a prefix of the local copy.
-    pub(super) fn heads(&mut self, step: &mut StepContext<'_>, from: HubId, heads: &[LogHead]) {
+    pub(super) fn handle_peer_heads(&mut self, step: &mut StepContext<'_>, from: HubId, heads: &[LogHead]) {
         let mut wanted = Vec::new();
         for head in heads {
             let Some(known) = self.directory.log(&head.log) else { continue };
@@ -23,7 +23,7 @@ impl SyncEngine {
             }
 
             match step.history.root(&head.log, head.size) {
-                Some(root) if root == head.root => self.note_peer_size(from, head.log, head.size),
+                Some(root) if root == head.root => self.record_peer_size(from, head.log, head.size),
                 // Request exactly the conflicting checkpoint, because a newer one may not be available.
                 Some(_) => wanted.push(WantedNote { log: head.log, size: Some(head.size) }),
                 None => wanted.push(WantedNote { log: head.log, size: None }),
@@ -36,9 +36,9 @@ impl SyncEngine {
     }
 
     /// Processes checkpoint notes, stopping at the first invalid one.
-    pub(super) fn notes(&mut self, step: &mut StepContext<'_>, from: HubId, notes: Vec<(LogId, String)>) {
+    pub(super) fn handle_notes(&mut self, step: &mut StepContext<'_>, from: HubId, notes: Vec<(LogId, String)>) {
         for (log, note) in notes {
-            if let Err(violation) = self.note(step, from, log, &note) {
+            if let Err(violation) = self.handle_note(step, from, log, &note) {
                 step.out.push(SyncEngineOutput::Misbehaviour { peer: from, what: violation });
                 return;
             }
@@ -46,7 +46,7 @@ impl SyncEngine {
     }
 
     /// Verifies a signed checkpoint (a note) of `log` that peer `from` sent, and compares it with the local copy.
-    fn note(
+    fn handle_note(
         &mut self,
         step: &mut StepContext<'_>,
         from: HubId,
@@ -70,18 +70,18 @@ impl SyncEngine {
 
         // Skip the signature check for a head that matches the local copy.
         if !is_own_log && step.history.root(&log, size) == Some(unverified.checkpoint.root) {
-            self.note_peer_size(from, log, size);
+            self.record_peer_size(from, log, size);
             return Ok(());
         }
 
         let head = known.verify_note(unverified, self.verifier.as_ref()).map_err(|_| ProtocolViolation::Head)?;
-        self.note_peer_size(from, log, size);
+        self.record_peer_size(from, log, size);
 
         if is_own_log {
             // The log writer uses it to detect that its database was restored from a backup.
             step.out.push(SyncEngineOutput::OwnHead { from, log, head: Box::new(head) });
         } else {
-            self.weigh(step, from, log, Arc::new(head));
+            self.reconcile_checkpoint(step, from, log, Arc::new(head));
         }
         Ok(())
     }
@@ -96,7 +96,7 @@ impl SyncEngine {
     }
 
     /// Compares a verified checkpoint with the local copy. Fetches new entries, or starts a fork search on a mismatch.
-    pub(super) fn weigh(
+    pub(super) fn reconcile_checkpoint(
         &mut self,
         step: &mut StepContext<'_>,
         informer: HubId,
@@ -105,7 +105,7 @@ impl SyncEngine {
     ) {
         if let Some(local_root) = step.history.root(&log, head.checkpoint.size) {
             if local_root != head.checkpoint.root {
-                self.inquire(step, log, head, informer, None);
+                self.start_fork_search(step, log, head, informer, None);
             }
             return;
         }
@@ -115,7 +115,7 @@ impl SyncEngine {
             return;
         }
 
-        self.mirrors.entry(log).or_insert_with(Mirror::empty).aim_at(&head);
+        self.mirrors.entry(log).or_insert_with(Mirror::empty).raise_fetch_target(&head);
         if let Some(report) = self.peer_log_report(informer, log) {
             report.head = Some(head);
         }

@@ -23,7 +23,7 @@ impl SyncEngine {
     /// Returns false if it cannot start yet.
     ///
     /// The peer `informer` is asked first. The peer `accused` is blamed if there turns out to be no fork.
-    pub(super) fn inquire(
+    pub(super) fn start_fork_search(
         &mut self,
         step: &mut StepContext<'_>,
         log: LogId,
@@ -32,7 +32,7 @@ impl SyncEngine {
         accused: Option<HubId>,
     ) -> bool {
         let Some(mirror) = self.mirrors.get_mut(&log) else { return false };
-        if mirror.inquiry.is_some() {
+        if mirror.fork_search.is_some() {
             return true;
         }
 
@@ -42,33 +42,33 @@ impl SyncEngine {
             mirror.contender = Some((other, informer));
             return false;
         };
-        if !self.may_search(step, &log) {
+        if !self.try_spend_search_attempt(step, &log) {
             return false;
         }
 
         // A longer history may just extend the local one, so no size is known to differ yet.
         let is_longer = other_size > local_head.checkpoint.size;
         let search = ForkSearch {
-            held: local_head,
+            local: local_head,
             other,
             common: 0,
             differing: if is_longer { None } else { Some(other_size.0) },
             path: None,
             accused,
-            question: PendingProofRequest { to: informer, at: step.now, index: LeafIndex(0) },
-            began: step.now,
-            without: BTreeSet::new(),
+            request: PendingProofRequest { to: informer, at: step.now, index: LeafIndex(0) },
+            started_at: step.now,
+            failed_peers: BTreeSet::new(),
         };
 
         let Some(mirror) = self.mirrors.get_mut(&log) else { return false };
-        mirror.inquiry = Some(Box::new(search));
+        mirror.fork_search = Some(Box::new(search));
         self.busy.insert(log);
         self.continue_fork_search(step, log);
         true
     }
 
     /// Handles a peer's response to a proof request.
-    pub(super) fn path(
+    pub(super) fn handle_inclusion_proof(
         &mut self,
         step: &mut StepContext<'_>,
         from: HubId,
@@ -76,17 +76,17 @@ impl SyncEngine {
         index: LeafIndex,
         path: Option<LeafPath>,
     ) {
-        let Some(search) = self.mirrors.get_mut(&log).and_then(|mirror| mirror.inquiry.as_mut()) else { return };
-        if search.question.to != from || search.question.index != index {
+        let Some(search) = self.mirrors.get_mut(&log).and_then(|mirror| mirror.fork_search.as_mut()) else { return };
+        if search.request.to != from || search.request.index != index {
             return;
         }
 
         let is_valid = match path {
-            Some(path) => search.learn(step.history, &log, index, path),
+            Some(path) => search.narrow_with_proof(step.history, &log, index, path),
             None => false,
         };
         if !is_valid {
-            search.without.insert(from);
+            search.failed_peers.insert(from);
         }
         self.continue_fork_search(step, log);
     }
@@ -94,15 +94,15 @@ impl SyncEngine {
     /// Moves fork searches on to another peer after a timeout or disconnect.
     pub(super) fn retry_stalled_searches(&mut self, step: &mut StepContext<'_>) {
         let mut stalled = Vec::new();
-        for log in self.busy() {
-            let search = self.mirrors.get_mut(&log).and_then(|mirror| mirror.inquiry.as_mut());
+        for log in self.list_busy_logs() {
+            let search = self.mirrors.get_mut(&log).and_then(|mirror| mirror.fork_search.as_mut());
             let Some(search) = search else { continue };
 
-            let PendingProofRequest { to, at, .. } = search.question;
+            let PendingProofRequest { to, at, .. } = search.request;
             if !self.peers.contains_key(&to) || step.now.0.saturating_sub(at.0) >= INQUIRY_STALL_S {
-                search.without.insert(to);
+                search.failed_peers.insert(to);
                 stalled.push(log);
-            } else if search.is_over(step.now) {
+            } else if search.is_timed_out(step.now) {
                 stalled.push(log);
             }
         }
@@ -116,32 +116,32 @@ impl SyncEngine {
     /// proof, or ends the search with its result.
     fn continue_fork_search(&mut self, step: &mut StepContext<'_>, log: LogId) {
         let Some(mirror) = self.mirrors.get_mut(&log) else { return };
-        let Some(mut search) = mirror.inquiry.take() else { return };
+        let Some(mut search) = mirror.fork_search.take() else { return };
 
-        match search.next() {
-            ForkSearchStep::Ask(_) if search.is_over(step.now) => self.prove_fork_locally(step, log, &search),
+        match search.next_step() {
+            ForkSearchStep::Ask(_) if search.is_timed_out(step.now) => self.prove_fork_locally(step, log, &search),
             ForkSearchStep::Ask(index) => {
                 // Stay with the same peer for as long as it answers.
-                let mut candidates = std::iter::once(&search.question.to).chain(self.peers.keys());
-                let can_answer = |hub: &&HubId| self.peers.contains_key(hub) && !search.without.contains(hub);
+                let mut candidates = std::iter::once(&search.request.to).chain(self.peers.keys());
+                let can_answer = |hub: &&HubId| self.peers.contains_key(hub) && !search.failed_peers.contains(hub);
                 let Some(&to) = candidates.find(can_answer) else {
                     return self.prove_fork_locally(step, log, &search);
                 };
 
-                search.question = PendingProofRequest { to, at: step.now, index };
+                search.request = PendingProofRequest { to, at: step.now, index };
                 let size = search.other.checkpoint.size;
                 let root = search.other.checkpoint.root;
                 step.out.push(SyncEngineOutput::AskPath { peer: to, log, index, size, root });
-                mirror.inquiry = Some(search);
+                mirror.fork_search = Some(search);
             }
-            ForkSearchStep::Found(index, other) => match search.fork_point(step.history, &log, index, other) {
-                Some(fork) => self.accuse(step, log, &search, Vec::new(), Some(fork)),
+            ForkSearchStep::Found(index, other) => match search.build_fork_point(step.history, &log, index, other) {
+                Some(fork) => self.submit_fork_evidence(step, log, &search, Vec::new(), Some(fork)),
                 None => self.prove_fork_locally(step, log, &search),
             },
             ForkSearchStep::NoFork => {
                 // No fork explains the invalid package that began the search, so its sender is at fault.
                 if let Some(peer) = search.accused
-                    && !search.without.contains(&peer)
+                    && !search.failed_peers.contains(&peer)
                 {
                     step.out.push(SyncEngineOutput::Misbehaviour { peer, what: ProtocolViolation::Package });
                 }
@@ -153,19 +153,19 @@ impl SyncEngine {
     /// Tries to prove the fork from local data alone, which is possible if the other history is not longer.
     fn prove_fork_locally(&mut self, step: &mut StepContext<'_>, log: LogId, search: &ForkSearch) {
         let from = search.other.checkpoint.size;
-        let to = search.held.checkpoint.size;
+        let to = search.local.checkpoint.size;
         let transcript = match from == to {
             true => Some(Vec::new()),
             false => step.history.tree(&log).and_then(|tree| prove_explicit_consistency(&*tree, from, to).ok()),
         };
         match transcript {
-            Some(transcript) => self.accuse(step, log, search, transcript, None),
+            Some(transcript) => self.submit_fork_evidence(step, log, search, transcript, None),
             None => self.start_fetch(step, log),
         }
     }
 
     /// Builds evidence from a finished fork search, and freezes the log if that evidence is new and valid.
-    fn accuse(
+    fn submit_fork_evidence(
         &mut self,
         step: &mut StepContext<'_>,
         log: LogId,
@@ -177,17 +177,17 @@ impl SyncEngine {
         let Some(known) = directory.log(&log) else { return };
 
         let (older, newer) =
-            if search.held_is_older() { (&search.held, &search.other) } else { (&search.other, &search.held) };
+            if search.is_local_older() { (&search.local, &search.other) } else { (&search.other, &search.local) };
         let Some(older_keys) = known.keys_at(older.timestamp) else { return };
         let Some(newer_keys) = known.keys_at(newer.timestamp) else { return };
         let older = older.to_note(older_keys);
         let newer = newer.to_note(newer_keys);
 
         let share = EvidenceShare { kind: KindTag, suite: Suite::Hybrid2026, log, older, newer, transcript, fork };
-        if self.is_news(&share) {
-            self.judge(step, &share);
+        if self.is_new_evidence(&share) {
+            self.verify_and_apply_evidence(step, &share);
             // Count this search towards the back-off of the newly frozen log.
-            self.may_search(step, &log);
+            self.try_spend_search_attempt(step, &log);
         }
     }
 }

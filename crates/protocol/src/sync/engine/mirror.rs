@@ -37,13 +37,13 @@ pub(super) struct Mirror {
     /// A possibly conflicting checkpoint and its sender, rechecked after the current fetch.
     pub(super) contender: Option<(Arc<SignedCheckpoint>, HubId)>,
     /// The running fork search. Boxed, because it is rare.
-    pub(super) inquiry: Option<Box<ForkSearch>>,
+    pub(super) fork_search: Option<Box<ForkSearch>>,
     /// Rate limit for verifying the fork evidence in this log.
-    pub(super) evidence: SyncTokenBucket,
+    pub(super) evidence_budget: SyncTokenBucket,
     /// Unverified fork evidence from this log, keyed by the accused log.
-    pub(super) unjudged: BTreeMap<LogId, PendingForkEvidence>,
+    pub(super) pending_evidence: BTreeMap<LogId, PendingForkEvidence>,
     /// Rate limit for checkpoint requests triggered by this log's HEADS leaves.
-    pub(super) doubts: SyncTokenBucket,
+    pub(super) note_request_budget: SyncTokenBucket,
     /// The log does not match its id, so all its entries are rejected.
     pub(super) refused: bool,
 }
@@ -53,24 +53,24 @@ pub(super) struct ActiveLogFetch {
     /// The signed checkpoint that covers the fetched leaves. The mirror's target may advance meanwhile.
     pub(super) head: Arc<SignedCheckpoint>,
     /// The head that packages are verified against: that of `head`, or the common prefix of a forked log.
-    pub(super) under: Checkpoint,
-    pub(super) progress: UnixSeconds,
+    pub(super) target: Checkpoint,
+    pub(super) last_progress: UnixSeconds,
     pub(super) delivered: bool,
 }
 
 impl ActiveLogFetch {
     pub(super) fn new(peer: HubId, head: Arc<SignedCheckpoint>, now: UnixSeconds) -> Self {
         let under = head.checkpoint.clone();
-        Self::under(peer, head, under, now)
+        Self::with_target(peer, head, under, now)
     }
 
-    pub(super) fn under(peer: HubId, head: Arc<SignedCheckpoint>, under: Checkpoint, now: UnixSeconds) -> Self {
-        Self { peer, head, under, progress: now, delivered: false }
+    pub(super) fn with_target(peer: HubId, head: Arc<SignedCheckpoint>, under: Checkpoint, now: UnixSeconds) -> Self {
+        Self { peer, head, target: under, last_progress: now, delivered: false }
     }
 
     /// Builds the largest allowed request, up to `end`.
-    pub(super) fn request(&self, log: LogId, from: TreeSize, end: TreeSize) -> SyncEngineOutput {
-        let head = self.under.size;
+    pub(super) fn build_request(&self, log: LogId, from: TreeSize, end: TreeSize) -> SyncEngineOutput {
+        let head = self.target.size;
         let to = LeafIndex(head.min(end).0.min(from.0.saturating_add(ENTRIES_REQUEST_LEAVES_MAX)));
         SyncEngineOutput::Fetch { peer: self.peer, log, from: LeafIndex(from.0), to, head }
     }
@@ -102,16 +102,16 @@ impl Mirror {
             target: None,
             fetch: None,
             contender: None,
-            inquiry: None,
-            evidence: SyncTokenBucket::new(EVIDENCE_BURST, EVIDENCE_PER_S),
-            unjudged: BTreeMap::new(),
-            doubts: SyncTokenBucket::new(EVIDENCE_BURST, EVIDENCE_PER_S),
+            fork_search: None,
+            evidence_budget: SyncTokenBucket::new(EVIDENCE_BURST, EVIDENCE_PER_S),
+            pending_evidence: BTreeMap::new(),
+            note_request_budget: SyncTokenBucket::new(EVIDENCE_BURST, EVIDENCE_PER_S),
             refused: false,
         }
     }
 
     /// Appends an announcement's entries if they continue the mirror.
-    pub(super) fn join(&mut self, announcement: VerifiedAnnouncement) -> MirrorJoinOutcome {
+    pub(super) fn append_announcement(&mut self, announcement: VerifiedAnnouncement) -> MirrorJoinOutcome {
         let local_size = self.frontier.size();
         let first = announcement.frontier.size();
         let end = announcement.checkpoint.checkpoint.size;
@@ -169,13 +169,13 @@ impl Mirror {
     pub(super) fn stop(&mut self) {
         self.fetch = None;
         self.target = None;
-        self.inquiry = None;
+        self.fork_search = None;
         self.contender = None;
         self.queued.clear();
     }
 
     /// Freezes the mirror at `end`. Fetches below that size and any fork search continue.
-    pub(super) fn end_at(&mut self, end: TreeSize) {
+    pub(super) fn freeze_at(&mut self, end: TreeSize) {
         self.queued.clear();
         if self.frontier.size() >= end {
             self.fetch = None;
@@ -184,27 +184,27 @@ impl Mirror {
         }
     }
 
-    pub(super) fn aim_at(&mut self, checkpoint: &Arc<SignedCheckpoint>) {
+    pub(super) fn raise_fetch_target(&mut self, checkpoint: &Arc<SignedCheckpoint>) {
         if self.target.as_ref().is_none_or(|target| target.checkpoint.size < checkpoint.checkpoint.size) {
             self.target = Some(checkpoint.clone());
         }
     }
 
-    pub(super) fn reached_target(&self) -> bool {
+    pub(super) fn has_reached_target(&self) -> bool {
         self.target.as_ref().is_none_or(|target| target.checkpoint.size <= self.frontier.size())
     }
 
     pub(super) fn is_busy(&self) -> bool {
-        self.fetch.is_some() || self.inquiry.is_some() || !self.unjudged.is_empty()
+        self.fetch.is_some() || self.fork_search.is_some() || !self.pending_evidence.is_empty()
     }
 
-    pub(super) fn fetches_from(&self, hub: HubId) -> bool {
+    pub(super) fn is_fetching_from(&self, hub: HubId) -> bool {
         self.fetch.as_ref().is_some_and(|fetch| fetch.peer == hub)
     }
 
-    pub(super) fn stalled(&self, now: UnixSeconds) -> Option<HubId> {
+    pub(super) fn find_stalled_peer(&self, now: UnixSeconds) -> Option<HubId> {
         let fetch = self.fetch.as_ref()?;
-        (now.0.saturating_sub(fetch.progress.0) >= FETCH_STALL_S).then_some(fetch.peer)
+        (now.0.saturating_sub(fetch.last_progress.0) >= FETCH_STALL_S).then_some(fetch.peer)
     }
 
     pub(super) fn lag(&self) -> u64 {

@@ -79,7 +79,7 @@ struct StepContext<'a> {
 
 struct SyncPeerState {
     heads_asked: UnixSeconds,
-    told: IndexMap<LogId, PeerLogReport>,
+    reports: IndexMap<LogId, PeerLogReport>,
 }
 
 /// What one peer has reported about one log.
@@ -129,21 +129,25 @@ impl SyncEngine {
                 self.directory = directory;
                 // The new roster may list the logs and keys that pending fork evidence needs.
                 self.unblock_pending_evidence();
-                self.judge_all_waiting(&mut step);
+                self.verify_all_pending_evidence(&mut step);
             }
             SyncEngineInput::PeerUp(hub) => {
-                self.peers.insert(hub, SyncPeerState { heads_asked: step.now, told: IndexMap::default() });
+                self.peers.insert(hub, SyncPeerState { heads_asked: step.now, reports: IndexMap::default() });
                 step.out.push(SyncEngineOutput::AskHeads(hub));
             }
-            SyncEngineInput::PeerDown(hub) => self.peer_down(&mut step, hub),
-            SyncEngineInput::Announcement { from, id, bytes } => self.announcement(&mut step, from, id, &bytes),
-            SyncEngineInput::Examined { from, id, examined } => self.examined(&mut step, from, id, *examined),
-            SyncEngineInput::Heads { from, heads } => self.heads(&mut step, from, &heads),
-            SyncEngineInput::Notes { from, notes } => self.notes(&mut step, from, notes),
-            SyncEngineInput::Path { from, log, index, path } => self.path(&mut step, from, log, index, path),
-            SyncEngineInput::Package { from, log, bytes } => self.package(&mut step, from, log, &bytes),
-            SyncEngineInput::FetchEnded { from, log } => self.fetch_ended(&mut step, from, log),
-            SyncEngineInput::Tick => self.tick(&mut step),
+            SyncEngineInput::PeerDown(hub) => self.handle_peer_down(&mut step, hub),
+            SyncEngineInput::Announcement { from, id, bytes } => self.handle_announcement(&mut step, from, id, &bytes),
+            SyncEngineInput::Examined { from, id, examined } => {
+                self.handle_checked_announcement(&mut step, from, id, *examined)
+            }
+            SyncEngineInput::Heads { from, heads } => self.handle_peer_heads(&mut step, from, &heads),
+            SyncEngineInput::Notes { from, notes } => self.handle_notes(&mut step, from, notes),
+            SyncEngineInput::Path { from, log, index, path } => {
+                self.handle_inclusion_proof(&mut step, from, log, index, path)
+            }
+            SyncEngineInput::Package { from, log, bytes } => self.handle_package(&mut step, from, log, &bytes),
+            SyncEngineInput::FetchEnded { from, log } => self.handle_fetch_end(&mut step, from, log),
+            SyncEngineInput::Tick => self.handle_tick(&mut step),
         }
 
         step.out
@@ -172,10 +176,10 @@ impl SyncEngine {
         self.mirrors.values().map(Mirror::lag).sum()
     }
 
-    fn peer_down(&mut self, step: &mut StepContext<'_>, hub: HubId) {
+    fn handle_peer_down(&mut self, step: &mut StepContext<'_>, hub: HubId) {
         self.peers.remove(&hub);
-        for log in self.busy() {
-            if let Some(mirror) = self.mirrors.get_mut(&log).filter(|mirror| mirror.fetches_from(hub)) {
+        for log in self.list_busy_logs() {
+            if let Some(mirror) = self.mirrors.get_mut(&log).filter(|mirror| mirror.is_fetching_from(hub)) {
                 mirror.fetch = None;
                 self.start_fetch(step, log);
             }
@@ -183,7 +187,7 @@ impl SyncEngine {
         self.retry_stalled_searches(step);
     }
 
-    fn tick(&mut self, step: &mut StepContext<'_>) {
+    fn handle_tick(&mut self, step: &mut StepContext<'_>) {
         let now = step.now;
         for (hub, peer) in &mut self.peers {
             if now.0.saturating_sub(peer.heads_asked.0) >= HEADS_COMPARE_S {
@@ -192,23 +196,23 @@ impl SyncEngine {
             }
         }
 
-        for log in self.busy() {
-            if let Some(peer) = self.mirrors.get(&log).and_then(|mirror| mirror.stalled(now)) {
-                self.give_up_on(peer, log);
+        for log in self.list_busy_logs() {
+            if let Some(peer) = self.mirrors.get(&log).and_then(|mirror| mirror.find_stalled_peer(now)) {
+                self.stop_fetching_from(peer, log);
                 self.start_fetch(step, log);
             }
         }
 
         self.retry_stalled_searches(step);
-        self.judge_all_waiting(step);
-        self.search_deeper(step);
-        self.fetch_frozen(step);
-        self.testify(step);
+        self.verify_all_pending_evidence(step);
+        self.search_earlier_fork_points(step);
+        self.fetch_frozen_logs(step);
+        self.log_pending_evidence(step);
     }
 
     /// The logs with a running fetch, fork search or pending evidence. Tracked so that a tick need not scan all mirrors; code that
     /// starts such work must add the log to the set.
-    fn busy(&mut self) -> Vec<LogId> {
+    fn list_busy_logs(&mut self) -> Vec<LogId> {
         self.busy.retain(|log| self.mirrors.get(log).is_some_and(Mirror::is_busy));
         self.busy.iter().copied().collect()
     }
@@ -218,11 +222,11 @@ impl SyncEngine {
         self.frozen.contains_key(log) || self.mirrors.get(log).is_some_and(|mirror| mirror.refused)
     }
 
-    fn neighbour_may(&mut self, from: HubId, log: LogId, now: UnixSeconds) -> bool {
-        self.peer_log_report(from, log).is_some_and(|report| report.budget.take(now))
+    fn try_take_neighbour_token(&mut self, from: HubId, log: LogId, now: UnixSeconds) -> bool {
+        self.peer_log_report(from, log).is_some_and(|report| report.budget.try_take_token(now))
     }
 
     fn peer_log_report(&mut self, hub: HubId, log: LogId) -> Option<&mut PeerLogReport> {
-        self.peers.get_mut(&hub).map(|peer| peer.told.entry(log).or_default())
+        self.peers.get_mut(&hub).map(|peer| peer.reports.entry(log).or_default())
     }
 }

@@ -15,13 +15,13 @@ use crate::sync::comparison::{NOTES_PER_REQUEST_MAX, WantedNote};
 
 impl SyncEngine {
     /// Processes a commit's EVIDENCE and HEADS leaves. Runs before they are stored, so that a crash cannot lose the evidence.
-    pub(super) fn hear(&mut self, step: &mut StepContext<'_>, commit: &MirrorCommit) {
+    pub(super) fn process_evidence_and_heads(&mut self, step: &mut StepContext<'_>, commit: &MirrorCommit) {
         let mut reported_heads = Vec::new();
         let Some(mirror) = self.mirrors.get_mut(&commit.log) else { return };
         for entry in &commit.entries {
             match entry.share() {
                 Some(PublicShare::Evidence(share)) => {
-                    mirror.note_evidence(share);
+                    mirror.queue_evidence(share);
                     self.busy.insert(commit.log);
                 }
                 Some(PublicShare::Heads(share)) => reported_heads.push(share.heads.as_slice()),
@@ -29,45 +29,45 @@ impl SyncEngine {
             }
         }
 
-        self.judge_waiting(step, &commit.log);
-        self.doubt(step, &commit.log, &newest(&reported_heads));
+        self.verify_pending_evidence(step, &commit.log);
+        self.request_conflicting_checkpoints(step, &commit.log, &select_newest_heads(&reported_heads));
     }
 
     /// Lets evidence about unknown logs or keys be verified again, after a roster change.
     pub(super) fn unblock_pending_evidence(&mut self) {
         for log in &self.busy {
             let Some(mirror) = self.mirrors.get_mut(log) else { continue };
-            for evidence in mirror.unjudged.values_mut() {
+            for evidence in mirror.pending_evidence.values_mut() {
                 evidence.awaits_roster = false;
             }
         }
     }
 
     /// Verifies the pending fork evidence from all logs.
-    pub(super) fn judge_all_waiting(&mut self, step: &mut StepContext<'_>) {
-        for log in self.busy() {
-            if self.mirrors.get(&log).is_some_and(|mirror| !mirror.unjudged.is_empty()) {
-                self.judge_waiting(step, &log);
+    pub(super) fn verify_all_pending_evidence(&mut self, step: &mut StepContext<'_>) {
+        for log in self.list_busy_logs() {
+            if self.mirrors.get(&log).is_some_and(|mirror| !mirror.pending_evidence.is_empty()) {
+                self.verify_pending_evidence(step, &log);
             }
         }
     }
 
     /// Verifies the fork evidence that the log `witness` reported about other logs. Evidence that exceeds the rate
     /// limit, or needs a newer roster, stays pending.
-    fn judge_waiting(&mut self, step: &mut StepContext<'_>, witness: &LogId) {
+    fn verify_pending_evidence(&mut self, step: &mut StepContext<'_>, witness: &LogId) {
         let Some(mirror) = self.mirrors.get_mut(witness) else { return };
-        let pending = std::mem::take(&mut mirror.unjudged);
+        let pending = std::mem::take(&mut mirror.pending_evidence);
 
         let mut still_pending = BTreeMap::new();
         for (accused, mut evidence) in pending {
-            if !self.is_news(&evidence.share) {
+            if !self.is_new_evidence(&evidence.share) {
                 continue;
             }
 
             // Charge the reporting log, so that a flood affects only its sender.
-            let budget = self.mirrors.get_mut(witness).map(|mirror| &mut mirror.evidence);
-            if !evidence.awaits_roster && budget.is_some_and(|budget| budget.take(step.now)) {
-                match self.judge(step, &evidence.share) {
+            let budget = self.mirrors.get_mut(witness).map(|mirror| &mut mirror.evidence_budget);
+            if !evidence.awaits_roster && budget.is_some_and(|budget| budget.try_take_token(step.now)) {
+                match self.verify_and_apply_evidence(step, &evidence.share) {
                     EvidenceOutcome::Final => continue,
                     EvidenceOutcome::AwaitsRoster => evidence.awaits_roster = true,
                 }
@@ -76,13 +76,13 @@ impl SyncEngine {
         }
 
         if let Some(mirror) = self.mirrors.get_mut(witness) {
-            mirror.unjudged = still_pending;
+            mirror.pending_evidence = still_pending;
         }
-        self.search_deeper(step);
+        self.search_earlier_fork_points(step);
     }
 
     /// Requests signed checkpoints for reported heads that contradict the local copies.
-    fn doubt(&mut self, step: &mut StepContext<'_>, witness: &LogId, heads: &[LogHead]) {
+    fn request_conflicting_checkpoints(&mut self, step: &mut StepContext<'_>, witness: &LogId, heads: &[LogHead]) {
         let mut conflicting = step.history.contradicted(heads);
         conflicting.retain(|head| self.directory.log(&head.log).is_some() && !self.is_closed(&head.log));
         if conflicting.is_empty() {
@@ -96,7 +96,7 @@ impl SyncEngine {
 
         for wanted in wanted.chunks(NOTES_PER_REQUEST_MAX) {
             // Rate-limit, so that invented heads cannot exhaust this hub's request quota with its peers.
-            if mirror.doubts.take(step.now) {
+            if mirror.note_request_budget.try_take_token(step.now) {
                 step.out.push(SyncEngineOutput::AskNotes { peer, wanted: wanted.to_vec() });
             }
         }
@@ -118,15 +118,15 @@ impl SyncEngine {
 
 impl super::mirror::Mirror {
     /// Keeps only the latest evidence per accused log, because honest hubs report the earliest fork last.
-    fn note_evidence(&mut self, share: &EvidenceShare) {
-        if self.unjudged.len() < UNJUDGED_MAX || self.unjudged.contains_key(&share.log) {
-            self.unjudged.insert(share.log, PendingForkEvidence { share: share.clone(), awaits_roster: false });
+    fn queue_evidence(&mut self, share: &EvidenceShare) {
+        if self.pending_evidence.len() < UNJUDGED_MAX || self.pending_evidence.contains_key(&share.log) {
+            self.pending_evidence.insert(share.log, PendingForkEvidence { share: share.clone(), awaits_roster: false });
         }
     }
 }
 
 /// The most recently reported head of each log.
-fn newest<'a>(reports: &[&'a [LogHead]]) -> Cow<'a, [LogHead]> {
+fn select_newest_heads<'a>(reports: &[&'a [LogHead]]) -> Cow<'a, [LogHead]> {
     match reports {
         // A single HEADS leaf has no duplicates.
         [] => Cow::default(),

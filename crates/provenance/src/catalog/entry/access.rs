@@ -7,12 +7,12 @@ use super::{
     CatalogEntry, StoredEntry, TABLE_UNITS_MIN, TERMS_ROW, VersionDetails, decode_terms, delete_postings, details_key,
     encode_terms, has_term, is_in_table, remove_terms, row_key, split_terms,
 };
-use crate::catalog::postings::posting;
+use crate::catalog::postings::posting_key;
 use crate::catalog::term::Term;
 use crate::catalog::{Catalog, term_table};
 use crate::db::{Batch, decode_row};
 use crate::erasure::{DataKey, EncryptionContext};
-use crate::error::{Result, StoreError, if_readable};
+use crate::error::{Result, StoreError, skip_if_unreadable};
 use crate::record::{ObjectRecord, ObjectRef};
 use crate::schema::{Cf, Key};
 
@@ -30,17 +30,20 @@ impl Catalog {
             return Ok(Some(VersionDetails::take(&mut record.clone())));
         };
         let context = details_context(&record.object);
-        let plain = self.keys.data_keys().and_then(|keys| keys.open_attached(&keys.stored(id)?, &context, &sealed));
-        if_readable(plain)?.map(|plain| decode_row(Cf::Summary, &plain)).transpose()
+        let plain = self.keys.data_keys().and_then(|keys| keys.open_attached(&keys.load_key(id)?, &context, &sealed));
+        skip_if_unreadable(plain)?.map(|plain| decode_row(Cf::Summary, &plain)).transpose()
     }
 
     /// The details and data key of each version, in two reads. On `None`, call [`Catalog::details`] to learn the cause.
-    pub(crate) fn unlock_each(&self, records: &[&ObjectRecord]) -> Result<Vec<Option<(VersionDetails, DataKey)>>> {
+    pub(crate) fn decrypt_details_many(
+        &self,
+        records: &[&ObjectRecord],
+    ) -> Result<Vec<Option<(VersionDetails, DataKey)>>> {
         let data_keys = self.keys.data_keys()?;
         let rows = records.iter().map(|record| Ok(details_key(&self.logs.object_key(&record.object)?)));
         let rows = self.db.get_many(Cf::Summary, &rows.collect::<Result<Vec<_>>>()?)?;
         let ids: Vec<_> = records.iter().filter_map(|record| record.data_key).collect();
-        let mut keys = data_keys.stored_many(&ids)?.into_iter();
+        let mut keys = data_keys.load_keys(&ids)?.into_iter();
 
         let unlock = |(record, sealed): (&&ObjectRecord, Option<Vec<u8>>)| {
             let key = record.data_key.and_then(|_| keys.next()?)?;
@@ -110,7 +113,7 @@ impl Catalog {
         }
 
         for term in &terms {
-            batch.put(Cf::Index, posting(*term, key.as_ref()), []);
+            batch.put(Cf::Index, posting_key(*term, key.as_ref()), []);
         }
 
         terms.extend(decode_terms(&row));
@@ -148,12 +151,12 @@ impl Catalog {
     /// Encrypts details under the data key of a stored record.
     pub(crate) fn seal_details(&self, record: &ObjectRecord, details: &VersionDetails) -> Result<Vec<u8>> {
         let keys = self.keys.data_keys()?;
-        let key = keys.stored(record.data_key.ok_or(StoreError::Erased)?)?;
+        let key = keys.load_key(record.data_key.ok_or(StoreError::Erased)?)?;
         keys.seal_attached(&key, &details_context(&record.object), &Zeroizing::new(codec::encode(details)))
     }
 
     /// Keeps the records that have a term from each group, or whose terms are lost.
-    pub(in crate::catalog) fn with_terms(
+    pub(in crate::catalog) fn filter_by_terms(
         &self,
         records: Vec<ObjectRecord>,
         groups: &[&[Term]],
@@ -167,15 +170,15 @@ impl Catalog {
             let keys = chunk.iter().map(|record| Ok(row_key(TERMS_ROW, &self.logs.object_key(&record.object)?)));
             let rows = self.db.get_many(Cf::Summary, &keys.collect::<Result<Vec<_>>>()?)?;
             for (record, row) in chunk.iter().zip(rows) {
-                matches.push(row.map_or(Ok(true), |row| self.may_have_all(record, &row, groups))?);
+                matches.push(row.map_or(Ok(true), |row| self.may_match_all_groups(record, &row, groups))?);
             }
         }
         Ok(records.into_iter().zip(matches).filter_map(|(record, is_match)| is_match.then_some(record)).collect())
     }
 
-    fn may_have_all(&self, record: &ObjectRecord, row: &[u8], groups: &[&[Term]]) -> Result<bool> {
+    fn may_match_all_groups(&self, record: &ObjectRecord, row: &[u8], groups: &[&[Term]]) -> Result<bool> {
         for terms in groups.iter().filter(|terms| !terms.iter().any(|term| has_term(row, *term))) {
-            if !is_in_table(row) || self.table_positions(record, terms)?.is_some_and(|found| found.is_empty()) {
+            if !is_in_table(row) || self.find_table_positions(record, terms)?.is_some_and(|found| found.is_empty()) {
                 return Ok(false);
             }
         }
@@ -189,16 +192,16 @@ impl Catalog {
         if record.units < u64::from(TABLE_UNITS_MIN) {
             return Ok(None);
         }
-        let Some(mut positions) = self.table_positions(record, terms)? else { return Ok(None) };
+        let Some(mut positions) = self.find_table_positions(record, terms)? else { return Ok(None) };
         positions.retain(|position| (*position as u64) < record.units);
         // A repair leaves an incomplete table in place, and makes the version unindexed.
         let row = self.db.get(Cf::Summary, row_key(TERMS_ROW, &self.logs.object_key(&record.object)?))?;
         Ok(row.is_some_and(|row| is_in_table(&row)).then_some(positions))
     }
 
-    fn table_positions(&self, record: &ObjectRecord, terms: &[Term]) -> Result<Option<Vec<usize>>> {
+    fn find_table_positions(&self, record: &ObjectRecord, terms: &[Term]) -> Result<Option<Vec<usize>>> {
         let limit = record.units as usize / UNITS_PER_MATCH;
-        term_table::positions(&self.db, &self.logs.object_key(&record.object)?, terms, limit)
+        term_table::find_positions(&self.db, &self.logs.object_key(&record.object)?, terms, limit)
     }
 
     /// Whether a version was modified at or after a time.

@@ -12,7 +12,7 @@ const PAGES_AT_ONCE: usize = 16;
 
 /// The ascending positions in a version that have any of the terms. `None` if the version is not in a table, if the table changed
 /// meanwhile, or if there are more than `limit` seeks or matches.
-pub(crate) fn positions(db: &Db, object: &Key, terms: &[Term], limit: usize) -> Result<Option<Vec<usize>>> {
+pub(crate) fn find_positions(db: &Db, object: &Key, terms: &[Term], limit: usize) -> Result<Option<Vec<usize>>> {
     let keys = [kind_prefix(object, DIRECTORY), slot_map_key(object)];
     let before = db.get_many(Cf::Summary, &keys)?;
     let [Some(directory), Some(map)] = before.as_slice() else { return Ok(None) };
@@ -30,7 +30,7 @@ pub(crate) fn positions(db: &Db, object: &Key, terms: &[Term], limit: usize) -> 
 
     slots.sort_unstable();
     slots.dedup();
-    Ok(Some(minicbor::decode::<SlotMap>(map).map_err(|_| INVALID)?.positions(&slots)))
+    Ok(Some(minicbor::decode::<SlotMap>(map).map_err(|_| INVALID)?.find_positions(&slots)))
 }
 
 /// Searches each segment of an object's term table for the slots that have any of the terms. Returns `None` if there
@@ -50,7 +50,7 @@ fn find_slots(db: &Db, object: &Key, segments: &[u64], terms: &[Term], limit: us
     let mut pages_per_range = 1;
     while !unread.is_empty() {
         let ranges = Vec::from_iter(unread.iter().map(|(_, range)| range.clone()));
-        let pages_by_range = db.ranges(Cf::Summary, &ranges, pages_per_range)?;
+        let pages_by_range = db.read_ranges(Cf::Summary, &ranges, pages_per_range)?;
         for ((term, (_, end)), pages) in std::mem::take(&mut unread).into_iter().zip(pages_by_range) {
             if let Some(next_key) = collect_slots(&pages, term, &mut slots)? {
                 unread.push((term, (next_key, end)));

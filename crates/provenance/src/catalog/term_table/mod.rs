@@ -13,6 +13,6 @@ mod slot_map;
 mod tests;
 mod update;
 
-pub(super) use lookup::positions;
+pub(super) use lookup::find_positions;
 pub(super) use rows::UnitTerms;
 pub(super) use update::{insert, is_complete, put_postings, remove};

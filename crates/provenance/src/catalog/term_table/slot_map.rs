@@ -26,7 +26,7 @@ impl SlotMap {
     }
 
     /// The ascending positions that have one of these sorted, distinct slots.
-    pub(super) fn positions(&self, slots: &[u32]) -> Vec<usize> {
+    pub(super) fn find_positions(&self, slots: &[u32]) -> Vec<usize> {
         let mut positions = Vec::new();
         let mut start = 0;
         for range in self.ranges() {
@@ -50,7 +50,7 @@ pub(super) fn used_slots(maps: &[SlotMap]) -> Vec<bool> {
 }
 
 /// The first of `count` consecutive free slots. Reusing slots keeps their numbers small, however many versions have passed.
-pub(super) fn first_free(used: &[bool], count: usize) -> u32 {
+pub(super) fn find_free_slots(used: &[bool], count: usize) -> u32 {
     let stretches = used.chunk_by(|slot, next| slot == next);
     let before = stretches.take_while(|slots| slots.first() == Some(&true) || slots.len() < count);
     before.map(|slots| slots.len() as u32).sum()

@@ -46,7 +46,7 @@ fn one_more_unit_writes_a_few_rows() {
     let object = store.objects.encrypt_objects(vec![edition(&store, 2, &values).object.unwrap()]).unwrap().remove(0);
     let name = object.record.object;
     let mut batch = store.db.batch();
-    put_objects(&mut batch, &[(store.logs.number(&name.log).unwrap(), name.index, &object)]).unwrap();
+    put_objects(&mut batch, &[(store.logs.log_number(&name.log).unwrap(), name.index, &object)]).unwrap();
     assert!(batch.bytes() < 2_000, "{}", batch.bytes());
     batch.commit().unwrap();
     assert_eq!([1, 2].map(|version| locate(&store, version, 9_999).unwrap()), [vec![], vec![70]]);
@@ -125,13 +125,13 @@ fn a_lost_page_makes_a_version_unindexed_until_it_gets_a_new_entry() {
     let object = record(1, 1).object;
     let key = store.logs.object_key(&object).unwrap();
     store.db.write(|batch| batch.delete_from(Cf::Index, &[], &[])).unwrap();
-    rebuild::indexes(&store.db).unwrap();
+    rebuild::rebuild_indexes(&store.db).unwrap();
     assert_eq!([find(&store, &[&["7"]]), find(&store, &[&["absent"]])], [vec![1], vec![]]);
 
     let page = store.db.last_key(Cf::Summary, &kind_prefix(&key, PAGE)).unwrap().unwrap();
     store.db.write(|batch| batch.delete(Cf::Summary, page)).unwrap();
     assert!(rebuild::lacks_entry(&store.db, &key).unwrap());
-    rebuild::indexes(&store.db).unwrap();
+    rebuild::rebuild_indexes(&store.db).unwrap();
     assert_eq!((locate(&store, 1, 7), find(&store, &[&["absent"]])), (None, vec![1]));
     store.catalog.set_catalog_entry(&object, String::new(), listing(&store, &values)).unwrap();
     assert!((0..300).all(|value| locate(&store, 1, value) == Some(vec![value])));

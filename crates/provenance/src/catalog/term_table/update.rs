@@ -8,8 +8,8 @@ use super::rows::{
     DIRECTORY, INVALID, PAGE, PAGE_PAIRS_MAX, Pair, SLOT_MAP, TABLE_ROW, UnitTerms, decode_page, encode_page,
     kind_prefix, page_key, parse_page_key, segment_prefix, slot_map_key, table_prefix,
 };
-use super::slot_map::{SlotMap, first_free, used_slots};
-use crate::catalog::postings::posting;
+use super::slot_map::{SlotMap, find_free_slots, used_slots};
+use crate::catalog::postings::posting_key;
 use crate::db::{Batch, Db, decode_row};
 use crate::error::Result;
 use crate::schema::{Cf, Key, range_end};
@@ -30,9 +30,9 @@ struct Table<'k> {
 ///
 /// Returns `false`, and writes nothing, if the version does not fit.
 pub(crate) fn insert(batch: &mut Batch<'_>, object: &Key, terms: &UnitTerms) -> Result<bool> {
-    let mut table = Table::take(batch, object)?;
-    let maps = table.slot_maps()?;
-    let stored = table.pairs()?;
+    let mut table = Table::take_from_batch(batch, object)?;
+    let maps = table.decode_slot_maps()?;
+    let stored = table.decode_pairs()?;
     let used = used_slots(&maps);
     let slots = assign_slots(terms, maps.last(), &stored, &used);
 
@@ -48,7 +48,7 @@ pub(crate) fn insert(batch: &mut Batch<'_>, object: &Key, terms: &UnitTerms) -> 
 
     let stretches: usize = maps.iter().map(|map| map.stretches.len()).sum();
     if stored.len() + stretches + added.len() > batch.db().term_table_size_max {
-        table.keep_in(batch);
+        table.return_to_batch(batch);
         return Ok(false);
     }
 
@@ -59,7 +59,7 @@ pub(crate) fn insert(batch: &mut Batch<'_>, object: &Key, terms: &UnitTerms) -> 
     // The segment comes first, so that its pairs are freed before the postings fill the batch.
     table.add_segment(batch, added)?;
     for term in new_terms {
-        batch.put(Cf::Index, posting(term, object.as_ref()), []);
+        batch.put(Cf::Index, posting_key(term, object.as_ref()), []);
     }
 
     table.put(batch, slot_map_key(object), codec::encode(&SlotMap::new(terms.pairs.len(), &slots)));
@@ -70,10 +70,10 @@ pub(crate) fn insert(batch: &mut Batch<'_>, object: &Key, terms: &UnitTerms) -> 
 /// Chooses the slot of each unit of a new version. Unchanged units keep the slots that they have in `base`, unless
 /// that would fragment the slot map.
 fn assign_slots(terms: &UnitTerms, base: Option<&SlotMap>, stored: &[Pair], used: &[bool]) -> Vec<u32> {
-    let new = fingerprints(&terms.pairs);
-    let free = first_free(used, new.len());
+    let new = compute_fingerprints(&terms.pairs);
+    let free = find_free_slots(used, new.len());
     if let Some(base) = base {
-        let slots = reuse_slots(base, &fingerprints(stored), &new, free);
+        let slots = reuse_slots(base, &compute_fingerprints(stored), &new, free);
         let is_compact = SlotMap::new(0, &slots).stretches.len() * STRETCH_LENGTH_MIN <= slots.len();
         if is_compact {
             return slots;
@@ -90,15 +90,15 @@ fn is_used(used: &[bool], slot: u32) -> bool {
 /// Removes a version, and the pairs that no other version uses. Adds their terms to `unused`, and then takes out of `unused` every
 /// term that the table still has.
 pub(crate) fn remove(batch: &mut Batch<'_>, object: &Key, unused: &mut Vec<u64>) -> Result<()> {
-    let mut table = Table::take(batch, object)?;
+    let mut table = Table::take_from_batch(batch, object)?;
     if table.rows.is_empty() {
-        table.keep_in(batch);
+        table.return_to_batch(batch);
         return Ok(());
     }
 
     table.delete(batch, &slot_map_key(object));
-    let used = used_slots(&table.slot_maps()?);
-    for key in table.keys(kind_prefix(object, PAGE)) {
+    let used = used_slots(&table.decode_slot_maps()?);
+    for key in table.keys_with_prefix(kind_prefix(object, PAGE)) {
         let pairs = decode_page(table.rows.get(&key).ok_or(INVALID)?)?;
         let (retained, dropped): (Vec<Pair>, Vec<Pair>) =
             pairs.into_iter().partition(|(_, slot)| is_used(&used, *slot));
@@ -114,7 +114,7 @@ pub(crate) fn remove(batch: &mut Batch<'_>, object: &Key, unused: &mut Vec<u64>)
     }
 
     unused.sort_unstable();
-    retain_absent(unused, &table.pairs()?);
+    retain_absent(unused, &table.decode_pairs()?);
     table.finish(batch);
     Ok(())
 }
@@ -125,7 +125,7 @@ pub(crate) fn is_complete(db: &Db, object: &Key) -> Result<bool> {
     let Some(map) = table.rows.get(&slot_map_key(object)) else { return Ok(false) };
     let map: SlotMap = decode_row(Cf::Summary, map)?;
     let mut counts = HashMap::<u32, usize>::new();
-    for (_, slot) in table.pairs()? {
+    for (_, slot) in table.decode_pairs()? {
         *counts.entry(slot).or_default() += 1;
     }
     let found: usize = map.ranges().flatten().filter_map(|slot| counts.get(&slot)).sum();
@@ -138,7 +138,7 @@ pub(crate) fn put_postings(db: &Db) -> Result<()> {
     for row in db.scan(Cf::Summary, &[TABLE_ROW], None) {
         let (key, page) = row?;
         let Some((uuid, _)) = parse_page_key(&key) else { continue };
-        decode_page(&page)?.into_iter().for_each(|(term, _)| batch.put(Cf::Index, posting(term, uuid), []));
+        decode_page(&page)?.into_iter().for_each(|(term, _)| batch.put(Cf::Index, posting_key(term, uuid), []));
         if batch.bytes() >= BATCH_BYTES {
             std::mem::replace(&mut batch, db.batch()).commit_unsynced()?;
         }
@@ -147,7 +147,7 @@ pub(crate) fn put_postings(db: &Db) -> Result<()> {
 }
 
 /// A digest of the terms of each slot or position, from sorted pairs. Terms are keyed hashes, so nobody can choose a collision.
-fn fingerprints(pairs: &[Pair]) -> Vec<u64> {
+fn compute_fingerprints(pairs: &[Pair]) -> Vec<u64> {
     const ODD_MULTIPLIER: u64 = 0x9e37_79b9_7f4a_7c15;
     let mut digests = vec![0_u64; pairs.iter().map(|pair| pair.1 as usize + 1).max().unwrap_or(0)];
     for (term, slot) in pairs {
@@ -198,14 +198,14 @@ impl<'k> Table<'k> {
     }
 
     /// The table with the changes that the batch has made so far.
-    fn take(batch: &mut Batch<'_>, object: &'k Key) -> Result<Self> {
+    fn take_from_batch(batch: &mut Batch<'_>, object: &'k Key) -> Result<Self> {
         match batch.term_tables.remove(&table_prefix(object)) {
             Some(rows) => Ok(Self { object, rows }),
             None => Self::read(batch.db(), object),
         }
     }
 
-    fn keep_in(self, batch: &mut Batch<'_>) {
+    fn return_to_batch(self, batch: &mut Batch<'_>) {
         batch.term_tables.insert(table_prefix(self.object), self.rows);
     }
 
@@ -217,21 +217,21 @@ impl<'k> Table<'k> {
         } else {
             self.put(batch, key, codec::encode(&segments));
         }
-        self.keep_in(batch);
+        self.return_to_batch(batch);
     }
 
-    fn with_prefix(&self, prefix: Vec<u8>) -> impl Iterator<Item = (&Vec<u8>, &Vec<u8>)> {
+    fn rows_with_prefix(&self, prefix: Vec<u8>) -> impl Iterator<Item = (&Vec<u8>, &Vec<u8>)> {
         let end = range_end(&prefix);
         self.rows.range(prefix..end)
     }
 
-    fn keys(&self, prefix: Vec<u8>) -> Vec<Vec<u8>> {
-        self.with_prefix(prefix).map(|(key, _)| key.clone()).collect()
+    fn keys_with_prefix(&self, prefix: Vec<u8>) -> Vec<Vec<u8>> {
+        self.rows_with_prefix(prefix).map(|(key, _)| key.clone()).collect()
     }
 
     /// Oldest version first.
-    fn slot_maps(&self) -> Result<Vec<SlotMap>> {
-        self.with_prefix(kind_prefix(self.object, SLOT_MAP)).map(|(_, row)| decode_row(Cf::Summary, row)).collect()
+    fn decode_slot_maps(&self) -> Result<Vec<SlotMap>> {
+        self.rows_with_prefix(kind_prefix(self.object, SLOT_MAP)).map(|(_, row)| decode_row(Cf::Summary, row)).collect()
     }
 
     fn segments(&self) -> Vec<u64> {
@@ -241,9 +241,9 @@ impl<'k> Table<'k> {
     }
 
     /// All pairs, sorted.
-    fn pairs(&self) -> Result<Vec<Pair>> {
+    fn decode_pairs(&self) -> Result<Vec<Pair>> {
         let mut pairs = Vec::new();
-        for (_, page) in self.with_prefix(kind_prefix(self.object, PAGE)) {
+        for (_, page) in self.rows_with_prefix(kind_prefix(self.object, PAGE)) {
             pairs.extend(decode_page(page)?);
         }
         // The stable sort only has to merge the segments.
@@ -254,7 +254,7 @@ impl<'k> Table<'k> {
     fn add_segment(&mut self, batch: &mut Batch<'_>, mut pairs: Vec<Pair>) -> Result<()> {
         let segments = self.segments();
         for segment in segments.iter().rev() {
-            let keys = self.keys(segment_prefix(self.object, *segment));
+            let keys = self.keys_with_prefix(segment_prefix(self.object, *segment));
             if keys.len() >= SEGMENT_RATIO * pairs.len().div_ceil(PAGE_PAIRS_MAX) {
                 break;
             }

@@ -98,7 +98,7 @@ fn a_value_without_one_of_its_pieces_is_lost_and_comes_back() {
     let all = |n| vec![with_envelope(n, whole.clone().into()), with_object(n, Zeroizing::new(whole.clone()).into())];
     store.receive(all(1)).unwrap();
     store.receive(all(2)).unwrap();
-    assert!(!store.drop_torn().unwrap());
+    assert!(!store.delete_incomplete_values().unwrap());
     let of = |key: &[u8]| store.db.get_row::<PiecesRef>(Cf::Large, key).unwrap().unwrap().id;
     let envelope = of(&[&[0], &digest(1).0[..]].concat());
     let payload = of(&[&[1], store.logs.object_key(&object(1)).unwrap().as_ref()].concat());
@@ -109,7 +109,7 @@ fn a_value_without_one_of_its_pieces_is_lost_and_comes_back() {
     assert!(matches!(store.envelopes.envelope(&digest(1)), Err(StoreError::Inconsistent { .. })));
     assert!(matches!(store.objects.payload(&object(1)), Err(StoreError::PayloadLost)));
 
-    assert!(!store.drop_torn().unwrap());
+    assert!(!store.delete_incomplete_values().unwrap());
     assert_eq!(piece_rows(&store), 2 * ROWS);
     assert!(
         !store.envelopes.holds_envelope(&digest(1)).unwrap() && store.envelopes.envelope(&digest(1)).unwrap().is_none()

@@ -47,17 +47,17 @@ fn erased_values_leave_the_disk() {
     let store = open(dir.path());
     let whole = bytes(1, 4 * LARGE);
     store.receive(vec![with_envelope(1, spooled(&store, &whole)), with_object(1, written(&store, 1, &whole))]).unwrap();
-    assert!(store.db.bytes(Cf::Piece) > 8 * LARGE as u64);
+    assert!(store.db.disk_bytes(Cf::Piece) > 8 * LARGE as u64);
     let mut reader = store.objects.read_payload(&object(1)).unwrap().unwrap();
     store.objects.erase_object(&object(1)).unwrap();
     assert!(matches!(store.objects.payload(&object(1)), Err(StoreError::Erased)));
     let outcome = reader.read_to_end(&mut Vec::new()).map_err(StoreError::of_stream);
     assert!(matches!(outcome, Err(StoreError::PayloadLost)), "whoever reads it meanwhile gets no more");
-    assert!(store.db.bytes(Cf::Piece) < 5 * LARGE as u64);
+    assert!(store.db.disk_bytes(Cf::Piece) < 5 * LARGE as u64);
     store.envelopes.erase_envelope(&digest(1)).unwrap();
     assert!(store.envelopes.envelope(&digest(1)).unwrap().is_none());
     assert_eq!((piece_rows(&store), store.db.scan(Cf::Large, &[], None).count()), (0, 0));
-    assert!(store.db.bytes(Cf::Piece) < PIECE_BYTES as u64, "{}", store.db.bytes(Cf::Piece));
+    assert!(store.db.disk_bytes(Cf::Piece) < PIECE_BYTES as u64, "{}", store.db.disk_bytes(Cf::Piece));
 }
 
 #[test]
@@ -72,7 +72,7 @@ fn large_envelopes_of_others_expire_and_make_room() {
     assert_eq!(store.envelopes.expire_envelopes(UnixSeconds(0), room, 9).unwrap(), 2);
     assert_eq!(store.envelopes.expire_envelopes(UnixSeconds(0), room, 9).unwrap(), 0);
     assert_eq!(piece_rows(&store), 3 * ROWS);
-    assert!(store.is_postgres() || store.db.bytes(Cf::Piece) < room + LARGE as u64);
+    assert!(store.is_postgres() || store.db.disk_bytes(Cf::Piece) < room + LARGE as u64);
 }
 
 /// A short payload takes the place of a long one of the same leaf, and the other way round.
@@ -122,7 +122,7 @@ fn an_erased_envelope_is_in_no_file_of_one_that_came_at_the_same_time() {
     }
     store.receive((1..).zip(spools).map(|(n, spool)| with_envelope(n, spool.finish().unwrap())).collect()).unwrap();
     store.envelopes.erase_envelope(&digest(1)).unwrap();
-    assert!(store.db.bytes(Cf::Piece) < 5 * LARGE as u64, "{}", store.db.bytes(Cf::Piece));
+    assert!(store.db.disk_bytes(Cf::Piece) < 5 * LARGE as u64, "{}", store.db.disk_bytes(Cf::Piece));
 }
 
 #[test]

@@ -100,13 +100,14 @@ fn a_store_moves_there_and_back_and_only_one_copy_opens() {
     assert_eq!(server.sql("SELECT FROM cresset.rows WHERE cf LIKE 'key\\__'"), 0);
 
     // As if it had been interrupted just before its last step.
-    let Some(crate::db::MigrationMarker::Left(id)) = Db::postgres(lease.databases.clone(), dir).move_state().unwrap()
+    let Some(crate::db::MigrationMarker::Left(id)) =
+        Db::from_postgres(lease.databases.clone(), dir).read_migration_marker().unwrap()
     else {
         panic!()
     };
     Db::open(&database, &StoreOptions::default())
         .unwrap()
-        .set_move_state(Some(crate::db::MigrationMarker::Arriving(id)))
+        .set_migration_marker(Some(crate::db::MigrationMarker::Arriving(id)))
         .unwrap();
     to_embedded(&lease, &embedded, &mut drop).unwrap();
     check_and_extend(&open_embedded().unwrap(), dir, 3);

@@ -57,7 +57,7 @@ fn exercise(db: &Db) -> Vec<Vec<u8>> {
         read.extend(db.get_many(Cf::Cursor, &wanted).unwrap().into_iter().map(|value| value.unwrap_or(vec![9; 9])));
         let mut ranges: Vec<_> = wanted.into_iter().map(|from| (from, random.key(1..=3))).collect();
         ranges[..10].sort();
-        for rows in db.ranges(Cf::Cursor, &ranges, 60).unwrap() {
+        for rows in db.read_ranges(Cf::Cursor, &ranges, 60).unwrap() {
             read.extend(rows.into_iter().map(|(key, value)| [key, value].concat()).chain([Vec::new()]));
         }
     }
@@ -68,7 +68,7 @@ fn exercise(db: &Db) -> Vec<Vec<u8>> {
 fn postgres_reads_and_writes_like_rocksdb() {
     let (Some(server), dir) = (Server::start(), tempfile::tempdir().unwrap()) else { return };
     let expected = exercise(&Db::open(dir.path(), &StoreOptions::default()).unwrap());
-    let found = exercise(&Db::postgres(acquire(&server.settings()).databases, dir.path()));
+    let found = exercise(&Db::from_postgres(acquire(&server.settings()).databases, dir.path()));
     assert_eq!(expected.iter().zip(&found).position(|(expected, found)| expected != found), None);
     assert!(found.len() == expected.len() && found.len() > 20_000);
 }
@@ -80,7 +80,7 @@ fn prefetched_rows_last_until_a_commit_touches_them_or_the_set_or_lease_ends() {
     let tables = lease.databases.main.clone();
     let family = Cf::Cursor.name();
     let prefetch = || tables.prefetch(family, [b"a", b"b", b"c"].into_iter().map(Vec::from));
-    let counts = || [b"a", b"b", b"c"].map(|prefix| tables.prefetched(family, prefix).map(|rows| rows.len()));
+    let counts = || [b"a", b"b", b"c"].map(|prefix| tables.get_prefetched_rows(family, prefix).map(|rows| rows.len()));
     tables.put(family, b"a1", b"small").unwrap();
     tables.put(family, b"c", &[0; 5_000]).unwrap();
 
@@ -94,7 +94,7 @@ fn prefetched_rows_last_until_a_commit_touches_them_or_the_set_or_lease_ends() {
     let PgTables::Writer(writer) = &tables else { panic!("not the writer") };
     let mut writes = PostgresBatch::default();
     writes.set(family, b"a2", Some(b"in progress"));
-    let _set = writer.prefetched.around_commit(writes, |_| prefetch());
+    let _set = writer.prefetched.invalidate_and_commit(writes, |_| prefetch());
     assert_eq!(counts(), [None, Some(1), None]);
     writer.release();
     assert_eq!(counts(), [None; 3]);

@@ -30,11 +30,11 @@ struct TestKeyNames {
 }
 
 /// Logs in, tests each kind of key with a temporary one, and destroys the temporary keys.
-pub(super) fn checks(config: &Pkcs11Config, pin: Pin) -> Vec<TokenCheck> {
+pub(super) fn run_checks(config: &Pkcs11Config, pin: Pin) -> Vec<TokenCheck> {
     let opened = TestKeyNames::new().and_then(|names| Ok((names, Pkcs11KeyStore::open(config, pin)?)));
     let (names, mut store) = match opened {
         Ok(opened) => opened,
-        Err(error) => return vec![TokenCheck::fail("login", error.to_string(), remedy(&error))],
+        Err(error) => return vec![TokenCheck::fail("login", error.to_string(), suggest_remedy(&error))],
     };
     let mut checks = vec![TokenCheck::ok("login", "accepted")];
 
@@ -50,10 +50,10 @@ pub(super) fn checks(config: &Pkcs11Config, pin: Pin) -> Vec<TokenCheck> {
     // Remove keys left by an interrupted run.
     let mut cleanup = names.destroy(&store);
     if cleanup.is_ok() {
-        checks.push(p384(&mut store, &names.p384));
-        checks.push(wrapping(&mut store, &names.wrapping));
+        checks.push(test_p384_keys(&mut store, &names.p384));
+        checks.push(test_wrapping_keys(&mut store, &names.wrapping));
         if store.abilities.ml_dsa {
-            checks.push(ml_dsa(&store, &names));
+            checks.push(test_ml_dsa_keys(&store, &names));
         }
         // A failed test may have started a back-off, during which the store would refuse to destroy the keys.
         store.token.end_backoff();
@@ -92,12 +92,12 @@ impl TestKeyNames {
 }
 
 /// Generates a P-384 key and measures how fast it signs. Reports it if the token needs a different profile.
-fn p384(store: &mut Pkcs11KeyStore, name: &KeyName) -> TokenCheck {
+fn test_p384_keys(store: &mut Pkcs11KeyStore, name: &KeyName) -> TokenCheck {
     const CHECK: &str = "p-384 keys";
 
     let (encoding, rate) = match generate_and_time_p384(store, name) {
         Ok(measurement) => measurement,
-        Err(error) => return TokenCheck::fail(CHECK, error.to_string(), remedy(&error)),
+        Err(error) => return TokenCheck::fail(CHECK, error.to_string(), suggest_remedy(&error)),
     };
     let encoding = match encoding {
         PointEncoding::Wrapped => "points in an OCTET STRING",
@@ -110,7 +110,7 @@ fn p384(store: &mut Pkcs11KeyStore, name: &KeyName) -> TokenCheck {
         let remedy = "the token refuses CKA_DERIVE: use a profile with `omit = [\"derive\"]`";
         return TokenCheck::warn(CHECK, finding, remedy);
     }
-    speed(CHECK, finding, rate)
+    check_signing_rate(CHECK, finding, rate)
 }
 
 /// Generates a P-384 key. Returns the encoding of its public point, and its signatures per second.
@@ -123,23 +123,23 @@ fn generate_and_time_p384(store: &mut Pkcs11KeyStore, name: &KeyName) -> Result<
     }
 
     let encoding = store.token.run(|call| call.point_encoding(name))?;
-    let rate = per_second(|| store.sign_p384(name, MESSAGE).map(drop))?;
+    let rate = measure_signing_rate(|| store.sign_p384(name, MESSAGE).map(drop))?;
     Ok((encoding, rate))
 }
 
 /// Generates a wrapping key, and wraps and unwraps a secret with it. Reports it if the token needs a different
 /// profile.
-fn wrapping(store: &mut Pkcs11KeyStore, name: &KeyName) -> TokenCheck {
+fn test_wrapping_keys(store: &mut Pkcs11KeyStore, name: &KeyName) -> TokenCheck {
     match generate_wrapping_with_retry(store, name) {
         Ok(()) => {}
-        Err(error @ KeyStoreError::Unsupported { .. }) => return vendor_keys(store, &error),
-        Err(error) => return TokenCheck::fail(WRAPPING_KEYS, error.to_string(), remedy(&error)),
+        Err(error @ KeyStoreError::Unsupported { .. }) => return test_vendor_keys(store, &error),
+        Err(error) => return TokenCheck::fail(WRAPPING_KEYS, error.to_string(), suggest_remedy(&error)),
     }
 
     let configured_nonce = store.profile.gcm_nonce;
     let finding = match find_working_nonce_mode(store, name) {
         Ok(method) => format!("generated, not extractable; wrapping uses {method}"),
-        Err(error) => return TokenCheck::fail(WRAPPING_KEYS, error.to_string(), remedy(&error)),
+        Err(error) => return TokenCheck::fail(WRAPPING_KEYS, error.to_string(), suggest_remedy(&error)),
     };
 
     // Both steps above adjust the profile until the token accepts it. Tell the operator what it took.
@@ -176,7 +176,7 @@ fn generate_wrapping_with_retry(store: &mut Pkcs11KeyStore, name: &KeyName) -> R
 /// Tries the profile's nonce mode and then the others. Leaves the one that works in the profile, and returns the method.
 fn find_working_nonce_mode(store: &mut Pkcs11KeyStore, name: &KeyName) -> Result<&'static str, KeyStoreError> {
     let configured_mode = store.profile.gcm_nonce;
-    let first_error = match round_trip(store, name) {
+    let first_error = match wrap_and_unwrap(store, name) {
         Ok(method) => return Ok(method),
         Err(error) => error,
     };
@@ -186,7 +186,7 @@ fn find_working_nonce_mode(store: &mut Pkcs11KeyStore, name: &KeyName) -> Result
             continue;
         }
         store.profile.gcm_nonce = mode;
-        if let Ok(method) = round_trip(store, name) {
+        if let Ok(method) = wrap_and_unwrap(store, name) {
             return Ok(method);
         }
     }
@@ -194,8 +194,8 @@ fn find_working_nonce_mode(store: &mut Pkcs11KeyStore, name: &KeyName) -> Result
 }
 
 /// Tests the keys that the vendor's tool has to make on a token that cannot generate them.
-fn vendor_keys(store: &Pkcs11KeyStore, unsupported: &KeyStoreError) -> TokenCheck {
-    let test = |name: &str| round_trip(store, &KeyName::new(name)?);
+fn test_vendor_keys(store: &Pkcs11KeyStore, unsupported: &KeyStoreError) -> TokenCheck {
+    let test = |name: &str| wrap_and_unwrap(store, &KeyName::new(name)?);
     match test(WRAP).and_then(|_| test(SOFTWARE_KEYS)) {
         Ok(method) => {
             TokenCheck::ok(WRAPPING_KEYS, format!("made by the vendor's tool, not extractable; wrapping uses {method}"))
@@ -204,28 +204,28 @@ fn vendor_keys(store: &Pkcs11KeyStore, unsupported: &KeyStoreError) -> TokenChec
             let remedy = "docs/reference/token-profiles.md has the steps";
             TokenCheck::fail(WRAPPING_KEYS, format!("{error}, and {unsupported}"), remedy)
         }
-        Err(error) => TokenCheck::fail(WRAPPING_KEYS, error.to_string(), remedy(&error)),
+        Err(error) => TokenCheck::fail(WRAPPING_KEYS, error.to_string(), suggest_remedy(&error)),
     }
 }
 
 /// Wraps and unwraps a test secret, and returns the method.
-fn round_trip(store: &Pkcs11KeyStore, name: &KeyName) -> Result<&'static str, KeyStoreError> {
+fn wrap_and_unwrap(store: &Pkcs11KeyStore, name: &KeyName) -> Result<&'static str, KeyStoreError> {
     let wrapped = store.wrap(name, MESSAGE, &[7; 32])?;
     store.unwrap(name, MESSAGE, &wrapped).map(|_| wrapping_method(&wrapped))
 }
 
-fn ml_dsa(store: &Pkcs11KeyStore, names: &TestKeyNames) -> TokenCheck {
+fn test_ml_dsa_keys(store: &Pkcs11KeyStore, names: &TestKeyNames) -> TokenCheck {
     const CHECK: &str = "ml-dsa keys";
     let measurement = store.generate_ml_dsa_65(&names.ml_dsa_65).and_then(|_| {
         store.generate_ml_dsa_87(&names.ml_dsa_87)?;
         store.sign_ml_dsa_87(&names.ml_dsa_87, MESSAGE)?;
-        per_second(|| store.sign_ml_dsa_65(&names.ml_dsa_65, MESSAGE).map(drop))
+        measure_signing_rate(|| store.sign_ml_dsa_65(&names.ml_dsa_65, MESSAGE).map(drop))
     });
 
     match measurement {
         Ok(rate) => {
             let signing = format!("{rate:.0} signatures a second (ML-DSA-65), each verified");
-            speed(CHECK, format!("ML-DSA-65 and -87 generated, not extractable; {signing}"), rate)
+            check_signing_rate(CHECK, format!("ML-DSA-65 and -87 generated, not extractable; {signing}"), rate)
         }
         Err(error) => TokenCheck::fail(
             CHECK,
@@ -235,7 +235,7 @@ fn ml_dsa(store: &Pkcs11KeyStore, names: &TestKeyNames) -> TokenCheck {
     }
 }
 
-fn speed(check: &'static str, finding: String, rate: f64) -> TokenCheck {
+fn check_signing_rate(check: &'static str, finding: String, rate: f64) -> TokenCheck {
     if rate < SLOW_PER_SECOND {
         let remedy = "slow signing delays publishing; check the token's load and network latency";
         return TokenCheck::warn(check, finding, remedy);
@@ -243,7 +243,7 @@ fn speed(check: &'static str, finding: String, rate: f64) -> TokenCheck {
     TokenCheck::ok(check, finding)
 }
 
-fn per_second(sign: impl Fn() -> Result<(), KeyStoreError>) -> Result<f64, KeyStoreError> {
+fn measure_signing_rate(sign: impl Fn() -> Result<(), KeyStoreError>) -> Result<f64, KeyStoreError> {
     let began = Instant::now();
     let mut signatures = 0;
     while signatures < ENOUGH && began.elapsed() < COUNTING {
@@ -253,7 +253,7 @@ fn per_second(sign: impl Fn() -> Result<(), KeyStoreError>) -> Result<f64, KeySt
     Ok(f64::from(signatures) / began.elapsed().as_secs_f64())
 }
 
-fn remedy(error: &KeyStoreError) -> &'static str {
+fn suggest_remedy(error: &KeyStoreError) -> &'static str {
     match error {
         KeyStoreError::PinRefused => "run the command again with the right PIN; this counted as one failed login",
         KeyStoreError::PinLocked => "log in once by hand with the right PIN, or let the security officer unlock it",

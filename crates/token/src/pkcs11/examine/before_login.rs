@@ -14,40 +14,44 @@ use crate::pkcs11::profile::DeviceProfile;
 const P384_BITS: usize = 384;
 
 /// Checks what the module reports about itself, the token in `slot` and its mechanisms. Needs no login.
-pub(super) fn checks(guard: &ModuleGuard<'_>, slot: Slot, profile: &DeviceProfile) -> Result<Vec<TokenCheck>, Error> {
-    let mut checks = vec![module(guard, profile)?];
+pub(super) fn run_checks(
+    guard: &ModuleGuard<'_>,
+    slot: Slot,
+    profile: &DeviceProfile,
+) -> Result<Vec<TokenCheck>, Error> {
+    let mut checks = vec![check_module(guard, profile)?];
 
     match guard.pkcs11().get_token_info(slot) {
         Ok(token) if token.token_initialized() => {
-            checks.extend([identity(slot, &token), pin(&token), sessions(&token, profile)]);
+            checks.extend([check_identity(slot, &token), check_pin(&token), check_session_limit(&token, profile)]);
         }
         Ok(token) => {
             // Some modules list no mechanisms for an uninitialised token.
-            checks.push(identity(slot, &token));
+            checks.push(check_identity(slot, &token));
             return Ok(checks);
         }
-        Err(error) => checks.push(failed_call("token", "C_GetTokenInfo", slot, &error)),
+        Err(error) => checks.push(report_failed_call("token", "C_GetTokenInfo", slot, &error)),
     }
 
     match guard.pkcs11().get_mechanism_list(slot) {
         Ok(mechanisms) => checks.extend([
-            p384(guard, slot, &mechanisms)
-                .unwrap_or_else(|error| failed_call("p-384", "C_GetMechanismInfo", slot, &error)),
-            wrapping(&mechanisms, profile),
-            ml_dsa(TokenCapabilities::of(guard, slot, profile)?),
+            check_p384_support(guard, slot, &mechanisms)
+                .unwrap_or_else(|error| report_failed_call("p-384", "C_GetMechanismInfo", slot, &error)),
+            check_wrapping_support(&mechanisms, profile),
+            check_ml_dsa_support(TokenCapabilities::detect(guard, slot, profile)?),
         ]),
-        Err(error) => checks.push(failed_call("mechanisms", "C_GetMechanismList", slot, &error)),
+        Err(error) => checks.push(report_failed_call("mechanisms", "C_GetMechanismList", slot, &error)),
     }
 
     Ok(checks)
 }
 
-fn failed_call(check: &'static str, function: &str, slot: Slot, error: &Error) -> TokenCheck {
+fn report_failed_call(check: &'static str, function: &str, slot: Slot, error: &Error) -> TokenCheck {
     let finding = format!("{function} failed for slot {}: {}", slot.id(), code_name(error));
     TokenCheck::fail(check, finding, "check the device's own log, or try a newer version of its module")
 }
 
-fn module(entered: &ModuleGuard<'_>, profile: &DeviceProfile) -> Result<TokenCheck, Error> {
+fn check_module(entered: &ModuleGuard<'_>, profile: &DeviceProfile) -> Result<TokenCheck, Error> {
     let library = entered.pkcs11().get_library_info()?;
     let finding = format!(
         "{} {} {}, PKCS#11 {}; profile `{}`",
@@ -69,7 +73,7 @@ fn module(entered: &ModuleGuard<'_>, profile: &DeviceProfile) -> Result<TokenChe
     })
 }
 
-fn identity(slot: Slot, token: &TokenInfo) -> TokenCheck {
+fn check_identity(slot: Slot, token: &TokenInfo) -> TokenCheck {
     let finding = format!(
         "`{}`, {} {}, serial {}, in slot {}",
         token.label().trim(),
@@ -92,7 +96,7 @@ fn identity(slot: Slot, token: &TokenInfo) -> TokenCheck {
 
 /// Checks that an unattended login is possible. PKCS#11 reports the remaining attempts only as three flags, not as
 /// a number.
-fn pin(token: &TokenInfo) -> TokenCheck {
+fn check_pin(token: &TokenInfo) -> TokenCheck {
     const BY_HAND: &str = "log in once by hand, with the right PIN: Cresset does not risk the last try";
 
     if !token.user_pin_initialized() {
@@ -117,7 +121,7 @@ fn pin(token: &TokenInfo) -> TokenCheck {
 }
 
 /// Checks the token's session limit. One extra session is needed, which stays open to keep the login.
-fn sessions(token: &TokenInfo, profile: &DeviceProfile) -> TokenCheck {
+fn check_session_limit(token: &TokenInfo, profile: &DeviceProfile) -> TokenCheck {
     let wanted = u64::from(profile.sessions) + 1;
     match token.max_rw_session_count() {
         Limit::Max(limit) if limit < 2 => TokenCheck::fail(
@@ -135,11 +139,11 @@ fn sessions(token: &TokenInfo, profile: &DeviceProfile) -> TokenCheck {
     }
 }
 
-fn p384(entered: &ModuleGuard<'_>, slot: Slot, listed: &[MechanismType]) -> Result<TokenCheck, Error> {
+fn check_p384_support(entered: &ModuleGuard<'_>, slot: Slot, listed: &[MechanismType]) -> Result<TokenCheck, Error> {
     const NEEDED: [(MechanismType, &str); 2] =
         [(MechanismType::ECC_KEY_PAIR_GEN, "CKM_EC_KEY_PAIR_GEN"), (MechanismType::ECDSA, "CKM_ECDSA")];
     const OTHER_DEVICE: &str = "TLS, log and officer keys require P-384: use another device or firmware";
-    if let Some(missing) = missing(listed, &NEEDED) {
+    if let Some(missing) = list_missing_mechanisms(listed, &NEEDED) {
         return Ok(TokenCheck::fail("p-384", format!("no {missing}"), OTHER_DEVICE));
     }
 
@@ -154,7 +158,7 @@ fn p384(entered: &ModuleGuard<'_>, slot: Slot, listed: &[MechanismType]) -> Resu
 }
 
 /// Only warns, because mechanism lists are unreliable. The test after the login decides.
-fn wrapping(listed: &[MechanismType], profile: &DeviceProfile) -> TokenCheck {
+fn check_wrapping_support(listed: &[MechanismType], profile: &DeviceProfile) -> TokenCheck {
     const AES: [(MechanismType, &str); 3] = [
         (MechanismType::AES_GCM, "CKM_AES_GCM"),
         (MechanismType::AES_CBC, "CKM_AES_CBC"),
@@ -167,12 +171,16 @@ fn wrapping(listed: &[MechanismType], profile: &DeviceProfile) -> TokenCheck {
         usable.iter().filter(|(mechanism, _)| listed.contains(mechanism)).map(|(_, name)| *name).collect();
     if found.is_empty() {
         let remedy = "hubs and officers need AES, or ECDH and a profile with `wrapping_secret`";
-        return TokenCheck::warn("wrapping", format!("no {}", missing(listed, usable).unwrap_or_default()), remedy);
+        return TokenCheck::warn(
+            "wrapping",
+            format!("no {}", list_missing_mechanisms(listed, usable).unwrap_or_default()),
+            remedy,
+        );
     }
     TokenCheck::ok("wrapping", found.join(", "))
 }
 
-fn ml_dsa(abilities: TokenCapabilities) -> TokenCheck {
+fn check_ml_dsa_support(abilities: TokenCapabilities) -> TokenCheck {
     if abilities.ml_dsa {
         return TokenCheck::ok("ml-dsa", "on the token; the roster says `pq: token`");
     }
@@ -183,7 +191,7 @@ fn ml_dsa(abilities: TokenCapabilities) -> TokenCheck {
     )
 }
 
-fn missing(listed: &[MechanismType], needed: &[(MechanismType, &str)]) -> Option<String> {
+fn list_missing_mechanisms(listed: &[MechanismType], needed: &[(MechanismType, &str)]) -> Option<String> {
     let missing: Vec<_> =
         needed.iter().filter(|(mechanism, _)| !listed.contains(mechanism)).map(|(_, name)| *name).collect();
     (!missing.is_empty()).then(|| missing.join(", no "))

@@ -34,9 +34,9 @@ impl TokenDiagnostics {
     /// [`KeyStoreError::Module`], [`KeyStoreError::NoToken`], [`KeyStoreError::AmbiguousToken`] with the labels to choose from.
     pub fn begin(module: &Path, token: Option<TokenSelector>, profile: Option<String>) -> Result<Self, KeyStoreError> {
         let loaded = Module::load(module, profile.as_deref())?;
-        let entered = loaded.enter();
-        let token = token.map_or_else(|| only_token(&entered), Ok).map_err(AttemptError::into_error)?;
-        let quirks = super::profile(&entered, profile.as_deref()).map_err(AttemptError::into_error)?;
+        let entered = loaded.lock_shared();
+        let token = token.map_or_else(|| select_default_token(&entered), Ok).map_err(AttemptError::into_error)?;
+        let quirks = super::select_profile(&entered, profile.as_deref()).map_err(AttemptError::into_error)?;
         drop(entered);
 
         let module = module.to_owned();
@@ -55,29 +55,29 @@ impl TokenDiagnostics {
     /// # Errors
     /// [`KeyStoreError::NoToken`], or any error of the module.
     pub fn look(&self) -> Result<Vec<TokenCheck>, KeyStoreError> {
-        let entered = self.module.enter();
+        let entered = self.module.lock_shared();
         // A token whose label cannot be read may be the one that was asked for.
         let slot = find_token(&entered, &self.config.token).or_else(|fault| match (&fault, &self.config.token) {
-            (AttemptError::NoToken(_), TokenSelector::Label(_)) => unreadable_token(&entered).ok_or(fault),
+            (AttemptError::NoToken(_), TokenSelector::Label(_)) => find_unreadable_token(&entered).ok_or(fault),
             _ => Err(fault),
         });
         let slot = slot.map_err(AttemptError::into_error)?;
-        before_login::checks(&entered, slot, &self.profile).map_err(|error| AttemptError::from(error).into_error())
+        before_login::run_checks(&entered, slot, &self.profile).map_err(|error| AttemptError::from(error).into_error())
     }
 
     /// Logs in, once, and lets the token make, use and destroy keys whose names begin with `doctor-`.
     pub fn try_out(&self, pin: Pin) -> Vec<TokenCheck> {
-        after_login::checks(&self.config, pin)
+        after_login::run_checks(&self.config, pin)
     }
 }
 
-fn unreadable_token(entered: &ModuleGuard<'_>) -> Option<Slot> {
+fn find_unreadable_token(entered: &ModuleGuard<'_>) -> Option<Slot> {
     let slots = entered.pkcs11().get_slots_with_token().ok()?;
     slots.into_iter().find(|slot| entered.pkcs11().get_token_info(*slot).is_err())
 }
 
 /// Selects a default token: the only initialised one, or else the first empty one.
-fn only_token(module: &ModuleGuard<'_>) -> AttemptResult<TokenSelector> {
+fn select_default_token(module: &ModuleGuard<'_>) -> AttemptResult<TokenSelector> {
     let mut tokens: Vec<(Slot, TokenInfo)> = Vec::new();
     for slot in module.pkcs11().get_slots_with_token()? {
         tokens.extend(module.pkcs11().get_token_info(slot).ok().map(|token| (slot, token)));
@@ -88,7 +88,7 @@ fn only_token(module: &ModuleGuard<'_>) -> AttemptResult<TokenSelector> {
         // Some modules give a token another slot with every start.
         ([(_, token)], _) if !token.label().is_empty() => Ok(TokenSelector::Label(token.label().to_owned())),
         ([(slot, _)], _) | ([], Some((slot, _))) => Ok(TokenSelector::Slot(slot.id())),
-        ([], None) => match unreadable_token(module) {
+        ([], None) => match find_unreadable_token(module) {
             Some(slot) => Ok(TokenSelector::Slot(slot.id())),
             None => Err(AttemptError::Final(KeyStoreError::NoToken { selector: "this module".into() })),
         },

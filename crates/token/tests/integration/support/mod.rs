@@ -148,7 +148,7 @@ pub(crate) struct TestModule {
 impl TestModule {
     /// The module behind a shim from `testnet/shim`, which is compiled here.
     pub(crate) fn behind(self, shim: &str) -> Self {
-        let source = cresset_test_support::repository().join(format!("testnet/shim/{shim}.c"));
+        let source = cresset_test_support::repository_root().join(format!("testnet/shim/{shim}.c"));
         let path = self.directory.join(format!("{shim}.so"));
         let mut compiler = Command::new("cc");
         compiler.args(["-shared", "-fPIC", "-o"]).arg(&path).arg(source);
@@ -186,7 +186,7 @@ impl TestModule {
 /// `CRESSET_SOFTTOKEN`, or the one built by `testnet/softtoken/build.sh`.
 pub(crate) fn softtoken() -> Option<TestModule> {
     let built = || {
-        let script = cresset_test_support::repository().join("testnet/softtoken/build.sh");
+        let script = cresset_test_support::repository_root().join("testnet/softtoken/build.sh");
         let path = Command::new(script).arg("--path").output().ok()?.stdout;
         PathBuf::from(String::from_utf8(path).ok()?.trim()).canonicalize().ok()
     };

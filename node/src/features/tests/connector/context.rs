@@ -110,7 +110,7 @@ async fn other_formats_are_pushed_updated_and_taken_back_where_they_are_chosen()
 #[tokio::test(flavor = "multi_thread")]
 async fn what_is_under_embargo_is_pushed_when_that_ends() {
     let bench = Bench::open(MispSourceKind::Server).await;
-    let end = cresset_hub::text::time(bench.alone.node.services.log.now().0 + 600);
+    let end = cresset_hub::text::format_utc_time(bench.alone.node.services.log.now().0 + 600);
     let mut event = event(1, "tlp:green");
     event["Event"]["Attribute"] =
         json!([attribute(0x50, "open.example.org"), attribute(0x51, "embargoed.example.org")]);

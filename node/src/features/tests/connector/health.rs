@@ -64,8 +64,8 @@ async fn an_invalid_line_of_a_manifest_fails_alone() {
         let url = format!("{}/{folder}", server.url());
         bench.reopen(ConnectorConfig { url, egress: server.egress(), ..bench.config.clone() })
     };
-    assert_eq!(feed("good").test().await.version, "a feed of 1 events");
-    assert!(feed("bad").test().await.error.unwrap().contains("manifest.json"));
+    assert_eq!(feed("good").test_connection().await.version, "a feed of 1 events");
+    assert!(feed("bad").test_connection().await.error.unwrap().contains("manifest.json"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -115,7 +115,7 @@ async fn an_event_without_room_shows_in_the_health_and_is_listed_again() {
     let storage = open_features(&bench.alone, bench.folder.path(), bench.config.clone()).context.storage.clone();
     let entry = SyncEntry::new(1_790_000_000, SyncOutcome::Unchanged, "");
     let entries = known.iter().map(|event| (ObjectUuid::parse_hyphenated(event).unwrap(), entry.clone())).collect();
-    SyncState::open(SyncState::location(&storage, "national"), "national").unwrap().record(entries).unwrap();
+    SyncState::open(SyncState::store_for_connector(&storage, "national"), "national").unwrap().record(entries).unwrap();
     bench.content().list.extend(known.into_iter().map(|event| (event, 1_790_000_000, AT_HOME)));
     (1..=2).for_each(|number| bench.list(number, 1_790_000_000, &green(number)));
     assert_eq!(bench.exchange(SyncDirection::Pull).await, [(uuid(2), "published".to_owned())].into());

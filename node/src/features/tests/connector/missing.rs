@@ -6,7 +6,8 @@ impl Bench {
     /// The newest version of an event that this hub published, as text.
     fn out(&self, number: u8) -> String {
         let event = ObjectUuid::parse_hyphenated(&uuid(number)).unwrap();
-        String::from_utf8(self.alone.node.contributions.published(&event).unwrap().unwrap().native.unwrap()).unwrap()
+        String::from_utf8(self.alone.node.contributions.load_published(&event).unwrap().unwrap().native.unwrap())
+            .unwrap()
     }
 
     /// Deletes an event on the server, or makes it a draft again.
@@ -78,7 +79,7 @@ async fn what_is_deleted_or_unpublished_there_is_withdrawn_but_not_what_is_being
     let bench = Bench::open(MispSourceKind::Server).await;
     let is_live = |number| {
         let event = ObjectUuid::parse_hyphenated(&uuid(number)).unwrap();
-        bench.alone.node.contributions.published(&event).unwrap().is_some()
+        bench.alone.node.contributions.load_published(&event).unwrap().is_some()
     };
     (1..=4).for_each(|number| bench.list(number, 1_790_000_000, &with_attribute(number).to_string()));
     assert_eq!(bench.exchange(SyncDirection::Pull).await.len(), 4);

@@ -1,7 +1,7 @@
 //! Synchronising sightings in both directions.
 
 use cresset_hub::access::AccountId;
-use cresset_hub::sightings::{ReportedSighting, SightingAuthority, SightingReporter, add, of_event};
+use cresset_hub::sightings::{ReportedSighting, SightingAuthority, SightingReporter, add, load_for_event};
 use cresset_interop::sightings::{Sighting, SightingKind};
 use cresset_protocol::ids::HubId;
 use cresset_protocol::object::marking::{Marking, Tlp};
@@ -82,7 +82,7 @@ async fn a_hub_hears_what_organisations_there_saw_and_does_not_say_it_again() {
     // The last sighting refers to an unknown attribute.
     bench.content().sightings = vec![line(0x60, 0x50, AT_HOME), line(0x61, 0x50, ELSEWHERE), line(0x62, 0x5f, AT_HOME)];
     assert_eq!(bench.connector.sync(SyncDirection::Pull).await.sightings, 1);
-    let seen = of_event(&bench.alone.node.services.store, &id(&uuid(1))).unwrap();
+    let seen = load_for_event(&bench.alone.node.services.store, &id(&uuid(1))).unwrap();
     assert_eq!((seen.len(), seen[0].sighting.uuid), (1, id(&uuid(0x60))));
     for direction in [SyncDirection::Pull, SyncDirection::Push, SyncDirection::Pull] {
         let run = bench.connector.sync(direction).await;

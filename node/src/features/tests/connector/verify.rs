@@ -18,7 +18,15 @@ fn with_attribute(attribute: &str) -> Value {
 async fn dropped_labels_are_reported_and_given_again_on_command() {
     let bench = Bench::open(MispSourceKind::Server).await;
     bench.content().role = Role::WithoutTagEditor;
-    assert!(bench.connector.test().await.warnings.iter().any(|warning| warning.contains("lacks perm_tag_editor")));
+    assert!(
+        bench
+            .connector
+            .test_connection()
+            .await
+            .warnings
+            .iter()
+            .any(|warning| warning.contains("lacks perm_tag_editor"))
+    );
     bench.publish(&with_attribute(&uuid(0x50))).await;
     assert_eq!(bench.exchange(SyncDirection::Push).await, [(uuid(1), "incomplete".to_owned())].into());
     let status = bench.connector.status().unwrap();
@@ -74,7 +82,7 @@ async fn what_was_given_without_reading_back_is_checked_once() {
     let organisation = Organisation { uuid: event, name: "AT".into(), sector: None, public_body: true };
     let request = Arc::new(());
     let reader = access.reader(
-        Account::of_connector("national", organisation).principal(),
+        Account::for_connector("national", organisation).principal(),
         OutputTarget::INTERACTIVE,
         Arc::downgrade(&request),
     );
@@ -82,7 +90,7 @@ async fn what_was_given_without_reading_back_is_checked_once() {
     let marks = Some(connector::SyncProgress { was_pushed: true, view, ..connector::SyncProgress::default() });
     let given =
         connector::SyncEntry { marks, ..connector::SyncEntry::new(1_790_000_000, connector::SyncOutcome::Pushed, "") };
-    let stored = SyncState::location(&storage, "national");
+    let stored = SyncState::store_for_connector(&storage, "national");
     SyncState::open(stored, "national").unwrap().record(vec![(event, given)]).unwrap();
     assert_eq!(bench.exchange(SyncDirection::Push).await, [(uuid(1), "given".to_owned())].into());
     assert!(bench.content().events[&uuid(1)].contains("a.example.org"));

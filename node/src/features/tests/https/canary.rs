@@ -179,9 +179,12 @@ async fn a_canary_reaches_no_other_hub() {
     for (row, restriction) in restrictions().iter().enumerate() {
         for place in 0..PLACES {
             let case = Case::new(row * PLACES + place, restriction, place, &mut random);
-            let planned =
-                publish::plan(&bench.alone.node.services.publisher, &case.native(), &PublishParameters::default())
-                    .unwrap();
+            let planned = publish::parse_and_plan(
+                &bench.alone.node.services.publisher,
+                &case.native(),
+                &PublishParameters::default(),
+            )
+            .unwrap();
             let object = &planned[0].parsed.object;
             let views = &planned[0].plan.views;
             let tree = AttributeTree::build(object, AttributeSeed::new([7; 32])).unwrap();

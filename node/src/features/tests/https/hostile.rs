@@ -30,7 +30,9 @@ fn around(field: &str) -> Vec<u8> {
 
 /// The JSONTestSuite cases, if the shared test data is available.
 fn json_test_suite() -> Vec<(String, Vec<u8>)> {
-    let Some(path) = cresset_test_support::data("vectors/json-test-suite/cases.b64.json.gz") else { return Vec::new() };
+    let Some(path) = cresset_test_support::find_test_data("vectors/json-test-suite/cases.b64.json.gz") else {
+        return Vec::new();
+    };
     let file = std::fs::File::open(path).unwrap();
     let mut text = String::new();
     flate2::read::GzDecoder::new(file).read_to_string(&mut text).unwrap();

@@ -131,19 +131,19 @@ async fn the_reader_lists_and_reports_changes_by_what_is_visible() {
     // The event is visible, and the index has these for its hidden attribute.
     assert!(titles(SearchTerm::Exact(value(3))).is_empty() && titles(SearchTerm::Tag("tlp:red".into())).is_empty());
 
-    let (cursor, _) = reader.stored_after(None).unwrap().unwrap().last().unwrap().unwrap();
-    let checkpoint = reader.checkpoint().unwrap();
+    let (cursor, _) = reader.list_stored_after(None).unwrap().unwrap().last().unwrap().unwrap();
+    let checkpoint = reader.take_checkpoint().unwrap();
     bench.publish(numbered(0, "tlp:red", CREATED + 1)).await;
-    assert_eq!(reader.stored_after(Some(&cursor)).unwrap().unwrap().count(), 0);
-    let changed = reader.changed_since(Some(&checkpoint)).unwrap().1.unwrap();
+    assert_eq!(reader.list_stored_after(Some(&cursor)).unwrap().unwrap().count(), 0);
+    let changed = reader.find_changes_since(Some(&checkpoint)).unwrap().1.unwrap();
     assert_eq!(Vec::from_iter(changed.iter().map(|uuid| uuid.hyphenated())), [event_uuid(0)]);
     let other = access.reader(
         principal,
-        OutputTarget::outside(ExportSurface::Feed, CarriedMarkings::Exercise),
+        OutputTarget::for_third_party(ExportSurface::Feed, CarriedMarkings::Exercise),
         Arc::downgrade(&request),
     );
-    assert!(other.changed_since(Some(&checkpoint)).unwrap().1.is_none());
-    assert!(reader.stored_after(Some("x")).unwrap().is_none());
+    assert!(other.find_changes_since(Some(&checkpoint)).unwrap().1.is_none());
+    assert!(reader.list_stored_after(Some("x")).unwrap().is_none());
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -330,7 +330,7 @@ mod slow {
         let principal = bench.accounts.snapshot().all().next().unwrap().principal();
         let feed = || {
             let reader = access.reader(principal.clone(), OutputTarget::INTERACTIVE, Arc::downgrade(&request));
-            let stored = reader.stored_after(None).unwrap().unwrap();
+            let stored = reader.list_stored_after(None).unwrap().unwrap();
             Vec::from_iter(stored.map(|item| item.unwrap().0))
         };
         let before = (bench.listings(&key).await, feed());

@@ -7,7 +7,9 @@ use std::sync::Arc;
 
 use axum_server::Handle;
 use cresset_gateway::config::GatewayConfig;
-use cresset_gateway::listener::{HANDSHAKE_TIMEOUT, HEADERS_TIMEOUT, Listener, certificates, self_signed_path};
+use cresset_gateway::listener::{
+    HANDSHAKE_TIMEOUT, HEADERS_TIMEOUT, Listener, read_pem_certificates, self_signed_path,
+};
 use cresset_protocol::ids::UnixSeconds;
 use futures::future::{join_all, select_all};
 use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair, KeyUsagePurpose};
@@ -93,7 +95,7 @@ impl ListeningHub {
 
     fn client(&self, from: IpAddr, identity: Option<&ClientIdentity>) -> Client {
         let mut roots = RootCertStore::empty();
-        roots.add_parsable_certificates(certificates(&self.certificate).unwrap());
+        roots.add_parsable_certificates(read_pem_certificates(&self.certificate).unwrap());
         let tls =
             ClientConfig::builder_with_provider(Arc::new(default_provider())).with_safe_default_protocol_versions();
         let tls = tls.unwrap().with_root_certificates(roots);
@@ -176,7 +178,7 @@ async fn a_client_that_is_refused_while_it_sends_gets_the_refusal() {
 
     let served = ListeningHub::start(&Authority::new(), 64).await;
     let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(certificates(&served.certificate).unwrap());
+    roots.add_parsable_certificates(read_pem_certificates(&served.certificate).unwrap());
     let tls = ClientConfig::builder_with_provider(Arc::new(default_provider())).with_safe_default_protocol_versions();
     let tls = Arc::new(tls.unwrap().with_root_certificates(roots).with_no_client_auth());
     let address = served.address;

@@ -22,7 +22,7 @@ const REMARKS: [&str; 2] = ["Seen since May", "Who has seen this loader?"];
 
 /// A format's sample with another indicator and remark. A list has the remark in its first line.
 fn sample(format: &str, number: usize, host: &str, remark: &str) -> String {
-    let files = std::fs::read_dir(cresset_test_support::repository().join(SAMPLES)).unwrap();
+    let files = std::fs::read_dir(cresset_test_support::repository_root().join(SAMPLES)).unwrap();
     let path = files.map(|file| file.unwrap().path()).find(|path| path.file_stem().is_some_and(|stem| stem == format));
     let text =
         std::fs::read_to_string(path.unwrap_or_else(|| panic!("add a sample of `{format}` to {SAMPLES}"))).unwrap();
@@ -44,7 +44,7 @@ async fn publish(origin: &HubServices, format: &str, text: String) -> Result<Str
     let media_type = imported.stated_media_type().map(str::to_owned);
     if format == "message" {
         let order = PublishParameters { media_type, urgent: true, ..PublishParameters::default() };
-        let planned = publisher.plan_above(&imported.document, None, &order)?;
+        let planned = publisher.plan_with_minimum_marking(&imported.document, None, &order)?;
         let uuid = planned.plan.object.hyphenated();
         return block_in_place(|| publisher.release_now(planned, &order)).map(|()| uuid);
     }

@@ -52,9 +52,9 @@ async fn what_is_cached_of_an_erased_object_is_dropped() {
     let access = bench.features(&GatewayConfig::default()).context.access;
     let request = Arc::new(());
     let reader = access.reader(account(&bench).principal(), OutputTarget::INTERACTIVE, Arc::downgrade(&request));
-    let handle = reader.current(&ObjectUuid::parse_hyphenated(LAYERED).unwrap()).unwrap().unwrap();
-    reader.derive(&handle, |_| Some(Derived)).unwrap().unwrap();
-    let is_cached = || reader.derive::<Derived>(&handle, |_| None).unwrap().is_some();
+    let handle = reader.current_handle(&ObjectUuid::parse_hyphenated(LAYERED).unwrap()).unwrap().unwrap();
+    reader.derive_cached(&handle, |_| Some(Derived)).unwrap().unwrap();
+    let is_cached = || reader.derive_cached::<Derived>(&handle, |_| None).unwrap().is_some();
     assert!(is_cached());
     let task = cresset_tasks::spawn(access.clone().evict_removed());
     bench.alone.node.services.store.objects.erase_object(&handle.object).unwrap();

@@ -58,24 +58,28 @@ impl Peer {
     async fn sync(&mut self, bench: &Bench) -> Value {
         let listed: Vec<(String, u64)> = if self.reads_feed {
             let manifest = self.get(bench, "GET", "/feed/manifest.json", Value::Null).await;
-            manifest.as_object().unwrap().iter().map(|(uuid, line)| (uuid.clone(), misp::saved(line))).collect()
+            manifest.as_object().unwrap().iter().map(|(uuid, line)| (uuid.clone(), misp::saved_at(line))).collect()
         } else {
             let index = self.get(bench, "POST", "/events/index", json!({ "minimal": 1, "published": 1 })).await;
-            let line = |line: &Value| (line["uuid"].as_str().unwrap().to_owned(), misp::saved(line));
+            let line = |line: &Value| (line["uuid"].as_str().unwrap().to_owned(), misp::saved_at(line));
             index.as_array().unwrap().iter().map(line).collect()
         };
         for (uuid, saved) in listed {
-            if self.events.get(&uuid).is_some_and(|held| misp::saved(held) >= saved) {
+            if self.events.get(&uuid).is_some_and(|held| misp::saved_at(held) >= saved) {
                 continue;
             }
             let target =
                 if self.reads_feed { format!("/feed/{uuid}.json") } else { format!("/events/view/{uuid}/{PULL}") };
             let event = self.get(bench, "GET", &target, Value::Null).await["Event"].take();
-            let event = if self.reads_feed { event } else { misp::pulled(event).expect("an empty event is skipped") };
+            let event = if self.reads_feed {
+                event
+            } else {
+                misp::prepare_pulled_event(event).expect("an empty event is skipped")
+            };
             assert_eq!(event["uuid"], uuid);
             match self.events.get_mut(&uuid) {
-                Some(held) => assert!(misp::edit(held, &event, Role::Sync)),
-                None => drop(self.events.insert(uuid, misp::add(event, Role::Sync).unwrap())),
+                Some(held) => assert!(misp::apply_edit(held, &event, Role::Sync)),
+                None => drop(self.events.insert(uuid, misp::add_event(event, Role::Sync).unwrap())),
             }
         }
         assert!(self.events.len() <= 1);
@@ -103,7 +107,7 @@ impl Bench {
 
     /// Pushes a version as MISP does, `seconds` after the first.
     async fn push_version(&self, key: &str, event: &Value, seconds: u64) {
-        let mut event = misp::pushed(event.clone()).unwrap();
+        let mut event = misp::prepare_event_for_push(event.clone()).unwrap();
         event["timestamp"] = json!((FIRST + seconds).to_string());
         let target = if seconds == 0 { "/events/add".to_owned() } else { format!("/events/edit/{EVENT}") };
         let (parts, text) = self.ask(key, "POST", &format!("{target}/metadata:1"), &json!({ "Event": event })).await;
@@ -265,8 +269,9 @@ async fn what_is_taken_back_overrides_a_copy_that_was_tagged_on_the_server() {
     let file = &mut event["Attribute"][0];
     (file["type"], file["category"], file["data"]) =
         (json!("attachment"), json!("External analysis"), json!("c2VjcmV0"));
-    let servers =
-        || bench.features(&GatewayConfig::default()).misp.copies(&ObjectUuid::parse_hyphenated(EVENT).unwrap());
+    let servers = || {
+        bench.features(&GatewayConfig::default()).misp.list_server_copies(&ObjectUuid::parse_hyphenated(EVENT).unwrap())
+    };
     let states = || Vec::from_iter(servers().unwrap().into_iter().map(|copy| copy.state));
     for expected in [&[0, 1, 2, 3][..], &[0, 2, 3], &[]] {
         if expected.is_empty() {
@@ -297,7 +302,7 @@ async fn what_is_taken_back_overrides_a_copy_that_was_tagged_on_the_server() {
 async fn what_is_under_embargo_arrives_when_that_ends() {
     let bench = Bench::open().await;
     let mut peers = [false, true].map(|reads_feed| Peer::new(&bench, AccountKind::Organisation, reads_feed));
-    let end = cresset_hub::text::time(bench.alone.node.services.log.now().0 + 600);
+    let end = cresset_hub::text::format_utc_time(bench.alone.node.services.log.now().0 + 600);
     let mut event = authored();
     event["Attribute"][1]["Tag"] = json!([{ "name": format!("cresset:not-before=\"{end}\"") }]);
     event["Attribute"][1]["Note"] = json!([{ "uuid": uuid(70), "note": "under embargo too" }]);
@@ -335,7 +340,7 @@ async fn a_new_sighting_reaches_a_reader_of_the_feed() {
     let mut peer = Peer::new(&bench, AccountKind::Organisation, true);
     peer.sync(&bench).await;
     peer.get(&bench, "POST", "/sightings/add", json!({ "uuid": uuid(0), "source": "our sensor" })).await;
-    assert_eq!(misp::saved(&peer.sync(&bench).await), FIRST + 1);
+    assert_eq!(misp::saved_at(&peer.sync(&bench).await), FIRST + 1);
     let file = peer.get(&bench, "GET", &format!("/feed/{EVENT}.json"), Value::Null).await;
     assert_eq!((&file["Sighting"][0]["attribute_uuid"], &file["Sighting"][0]["source"]), (&json!(uuid(0)), &json!("")));
 }

@@ -18,8 +18,11 @@ async fn lost_data_keys_show_in_status_metrics_and_searches() {
     drop(old);
     let mut bench = Bench { alone: alone.restart().await, accounts, router: Router::new(), folder };
     bench.reopen();
-    let status = bench.alone.node.control.status.status().await.unwrap();
-    assert_eq!((status.unreadable_objects, bench.alone.node.control.status.figures().unreadable.objects), (1, 1));
+    let status = bench.alone.node.control.status.collect_status().await.unwrap();
+    assert_eq!(
+        (status.unreadable_objects, bench.alone.node.control.status.collect_metrics().unreadable.objects),
+        (1, 1)
+    );
     assert!(status.warnings[0].contains("1 stored object cannot be read"), "{:?}", status.warnings);
     for question in [&known, &unknown] {
         let (parts, body) = bench.ask(&key, "POST", "/attributes/restSearch", question).await;

@@ -157,7 +157,7 @@ async fn an_operator_publishes_or_refuses_what_a_constituent_hands_in() {
     let hub = &bench.alone.node.control;
     let constituent = bench.stranger(&["contributes", "need to know"]);
     let reader = bench.account(AccountKind::Person, &["need to know"]);
-    let waiting = || hub.submissions.contributions(&bench.accounts).unwrap().contributions;
+    let waiting = || hub.submissions.list_contributions(&bench.accounts).unwrap().contributions;
     let added = bench.done(&constituent, "/events/add", event(DRAFT, "From the grid", "tlp:green")).await;
     assert_eq!(added["Event"]["Contribution"]["state"], "submitted", "{added}");
     let first = waiting().remove(0);
@@ -179,7 +179,7 @@ async fn an_operator_publishes_or_refuses_what_a_constituent_hands_in() {
         hub.submissions.publish_contribution(OPERATOR, order(first.id)).await.unwrap_err().kind,
         cresset_hub::error::ErrorKind::NotFound
     );
-    let shown = hub.submissions.contribution(&bench.accounts, second.id).unwrap();
+    let shown = hub.submissions.load_contribution(&bench.accounts, second.id).unwrap();
     assert!(shown.native.contains("since Monday") && !shown.units.is_empty());
     let published = hub.submissions.publish_contribution(OPERATOR, order(second.id)).await.unwrap();
     assert!(!published.objects[0].views.is_empty(), "{published:?}");
@@ -189,8 +189,10 @@ async fn an_operator_publishes_or_refuses_what_a_constituent_hands_in() {
     // The owner survives a restart.
     let uuid = cresset_protocol::ids::ObjectUuid::parse_hyphenated(DRAFT).unwrap();
     let store = &bench.alone.node.services.store;
-    let known =
-        ContributionQueue::new(GatewayStorage::new(store.clone()).contributions()).about(&uuid).unwrap().remove(0);
+    let known = ContributionQueue::new(GatewayStorage::new(store.clone()).contributions())
+        .entries_for_event(&uuid)
+        .unwrap()
+        .remove(0);
     assert_eq!(
         (known.contribution.state, known.contribution.title.as_str()),
         (ContributionStatus::Published, "From the grid, since Monday")
@@ -270,7 +272,7 @@ async fn a_server_pushes_new_events_and_newer_versions_of_its_own() {
 impl Bench {
     /// The draft's entries in the contribution queue.
     fn known(&self) -> Vec<ContributionEntry> {
-        self.alone.node.contributions.queue.about(&uuid_of(DRAFT)).unwrap()
+        self.alone.node.contributions.queue.entries_for_event(&uuid_of(DRAFT)).unwrap()
     }
 
     /// Titles of the published versions.
@@ -304,7 +306,7 @@ async fn what_its_author_corrects_while_it_is_on_hold_does_not_go_out() {
     bench.done(&writer, &format!("/events/delete/{DRAFT}"), Value::Null).await;
     assert!(bench.holds().is_empty() && bench.view(&writer).await.is_none());
     bench.alone.pass(601);
-    hold::pass(&bench.alone.node.services.publisher).unwrap();
+    hold::release_due(&bench.alone.node.services.publisher).unwrap();
     assert!(bench.out().is_empty());
 }
 
@@ -326,7 +328,7 @@ async fn what_is_held_for_a_listed_value_keeps_its_document() {
         json!([{ "uuid": ATTRIBUTE, "type": "ip-dst", "category": "Network activity", "value": "8.8.8.8" }]);
     let added = bench.done(&writer, "/events/add", event).await;
     assert_eq!(added["Event"]["Contribution"]["state"], "on-hold", "{added}");
-    hold::undo(&bench.alone.node.services.publisher, bench.holds()[0]).unwrap();
+    hold::cancel(&bench.alone.node.services.publisher, bench.holds()[0]).unwrap();
     assert_eq!(values(&bench.view(&writer).await.unwrap()), ["8.8.8.8"]);
     bench.done(&writer, &format!("/attributes/delete/{ATTRIBUTE}"), json!({})).await;
     bench.done(&writer, &format!("/events/publish/{DRAFT}"), Value::Null).await;
@@ -342,7 +344,7 @@ async fn an_old_copy_of_an_entry_destroys_no_new_draft() {
     bench.done(&writer, "/events/add", event(DRAFT, "First", "tlp:green")).await;
     let copy = bench.known().remove(0);
     bench.alone.pass(601);
-    hold::pass(&parts.publisher).unwrap();
+    hold::release_due(&parts.publisher).unwrap();
     assert_eq!(bench.out(), ["First"]);
     bench.done(&writer, &format!("/events/edit/{DRAFT}"), json!({ "info": "Second" })).await;
     let settled = bench.alone.node.contributions.refresh(copy).unwrap().unwrap();
@@ -387,7 +389,7 @@ async fn a_stop_after_publishing_leaves_no_event_without_an_owner() {
     let draft = bench.known().remove(0).contribution;
     // Releasing an unused claim restores the previous state.
     let before = bench.alone.node.contributions.claim(&draft).unwrap();
-    bench.alone.node.contributions.disclaim(&draft, before).unwrap();
+    bench.alone.node.contributions.revert_claim(&draft, before).unwrap();
     assert_eq!(bench.known()[0].contribution, draft);
     bench.alone.node.contributions.claim(&draft).unwrap();
     bench.publish(second).await;
@@ -410,7 +412,7 @@ async fn events_of_an_earlier_release_keep_their_owner() {
         node.services.store.cursors.remove_cursor(row).unwrap();
     }
     assert_ne!(owner(), registered);
-    node.contributions.register_owners(&GatewayStorage::of(&node.services)).unwrap();
+    node.contributions.register_owners(&GatewayStorage::from_hub(&node.services)).unwrap();
     assert_eq!(owner(), registered);
     bench.done(&writer, &format!("/events/edit/{DRAFT}"), json!({ "info": "Second", "published": true })).await;
     assert_eq!(bench.out(), ["First", "Second"]);
@@ -436,7 +438,7 @@ async fn a_draft_reserves_nothing_against_other_organisations() {
     for author in [&squatter, &owner] {
         let handed_in = bench.done(author, &format!("/events/publish/{SECRET}"), Value::Null).await;
         assert!(handed_in["message"].as_str().unwrap().starts_with("Event submitted"), "{handed_in}");
-        let waiting = hub.submissions.contributions(&bench.accounts).unwrap().contributions.remove(0);
+        let waiting = hub.submissions.list_contributions(&bench.accounts).unwrap().contributions.remove(0);
         assert!(waiting.taken, "{waiting:?}");
         let order = PublishContribution { id: waiting.id, group: None, to: None, dry_run: false };
         let refused = hub.submissions.publish_contribution(OPERATOR, order).await.unwrap_err();
@@ -531,7 +533,7 @@ async fn a_hidden_event_keeps_nobody_from_its_uuid() {
         (&added["Event"]["info"], &added["Event"]["Contribution"]["state"]),
         (&json!("Mine"), &json!("submitted"))
     );
-    let waiting = bench.alone.node.control.submissions.contributions(&bench.accounts).unwrap().contributions;
+    let waiting = bench.alone.node.control.submissions.list_contributions(&bench.accounts).unwrap().contributions;
     assert!(waiting.len() == 1 && waiting[0].taken, "{waiting:?}");
 }
 

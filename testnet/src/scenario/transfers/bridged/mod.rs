@@ -60,13 +60,13 @@ struct BridgedScenario<'a> {
 /// Runs some parts, or all, in a new directory. The north runs the programs in `partner`, if given.
 pub(crate) fn run(directory: &Path, only: &[BridgedScenarioPart], partner: Option<&Path>) -> Result<()> {
     let programs = Programs::with_keys_in_files()?;
-    let partner = partner.map(Programs::in_directory).transpose()?;
-    let west = consortium::lay_out(directory, "west", &["AT", "LU", "EE"])?;
-    let north = consortium::lay_out(directory, "north", &["FI", "SE"])?;
+    let partner = partner.map(Programs::from_directory).transpose()?;
+    let west = consortium::create_topology(directory, "west", &["AT", "LU", "EE"])?;
+    let north = consortium::create_topology(directory, "north", &["FI", "SE"])?;
     let story = StepReporter::new();
     println!("Bridged: the west (AT, EE, bridge LU) and the north (FI, bridge SE). FI must serve what EE serves.");
 
-    let mut scenario = story.step("Create two consortia with a bridge", || {
+    let mut scenario = story.run_step("Create two consortia with a bridge", || {
         let mut scenario = BridgedScenario {
             directory,
             west: Consortium::start("west", &programs, &west)?,
@@ -88,9 +88,9 @@ pub(crate) fn run(directory: &Path, only: &[BridgedScenarioPart], partner: Optio
     for part in parts {
         // A part's help text on the command line is also the title of its step.
         let title = part.to_possible_value().and_then(|value| value.get_help().map(ToString::to_string));
-        story.step(&title.unwrap_or_default(), || {
+        story.run_step(&title.unwrap_or_default(), || {
             scenario.run_part(*part)?;
-            scenario.converge()
+            scenario.wait_until_sides_agree()
         })?;
     }
 
@@ -101,10 +101,10 @@ pub(crate) fn run(directory: &Path, only: &[BridgedScenarioPart], partner: Optio
 impl BridgedScenario<'_> {
     fn connect(&mut self) -> Result<()> {
         let Self { west, north, tap, .. } = self;
-        west.appoint_bridge(&[(north.name, &north.id), (tap.name, &tap.consortium())])?;
+        west.appoint_bridge(&[(north.name, &north.id), (tap.name, &tap.consortium_id())])?;
         north.appoint_bridge(&[(west.name, &west.id)])?;
-        consortium::link(west, north)?;
-        consortium::link(north, west)?;
+        consortium::link_bridges(west, north)?;
+        consortium::link_bridges(north, west)?;
         tap.attach(west.hub(BRIDGE), BRIDGE_ACCOUNT)?;
         west.reconfigure(BRIDGE)?;
         north.reconfigure(BRIDGE)
@@ -112,20 +112,20 @@ impl BridgedScenario<'_> {
 
     fn run_part(&mut self, part: BridgedScenarioPart) -> Result<()> {
         match part {
-            BridgedScenarioPart::Withdrawal => self.withdrawal(),
-            BridgedScenarioPart::Correction => self.correction(),
-            BridgedScenarioPart::Messages => self.messages(),
-            BridgedScenarioPart::Suspension => self.suspension(),
-            BridgedScenarioPart::Quorum => self.quorum(),
-            BridgedScenarioPart::Compromise => self.compromise(),
-            BridgedScenarioPart::Resend => self.resend(),
-            BridgedScenarioPart::Restore => self.restore(),
-            BridgedScenarioPart::Erasure => self.erasure(),
+            BridgedScenarioPart::Withdrawal => self.check_withdrawals_cross(),
+            BridgedScenarioPart::Correction => self.check_corrections_cross(),
+            BridgedScenarioPart::Messages => self.check_false_positive_warnings(),
+            BridgedScenarioPart::Suspension => self.check_officer_suspension(),
+            BridgedScenarioPart::Quorum => self.check_quorum_suspension(),
+            BridgedScenarioPart::Compromise => self.check_ignored_suspension(),
+            BridgedScenarioPart::Resend => self.check_resend_of_suspended_origin(),
+            BridgedScenarioPart::Restore => self.check_restored_bridge(),
+            BridgedScenarioPart::Erasure => self.check_erased_value_never_crosses(),
         }
     }
 
     /// Writes events into one file.
-    fn write(&self, events: &[Value]) -> Result<PathBuf> {
+    fn write_events(&self, events: &[Value]) -> Result<PathBuf> {
         let file = self.directory.join("events.json");
         std::fs::write(&file, json!({ "response": events }).to_string())?;
         Ok(file)
@@ -133,7 +133,7 @@ impl BridgedScenario<'_> {
 
     /// Publishes TLP:GREEN events in one command, and returns their UUIDs.
     fn publish_all(&mut self, hub: Hub<'_>, events: &[Value]) -> Result<Vec<String>> {
-        hub.publish(&self.write(events)?, &["--lane", "urgent"])?;
+        hub.publish(&self.write_events(events)?, &["--lane", "urgent"])?;
         let uuids = Vec::from_iter(events.iter().filter_map(|event| Some(event["Event"]["uuid"].as_str()?.to_owned())));
         self.events.extend(uuids.clone());
         Ok(uuids)
@@ -144,18 +144,18 @@ impl BridgedScenario<'_> {
     }
 
     /// Publishes an event at a hub of the west, and waits until the near and the far hub serve it.
-    fn cross(&mut self, hub: usize, name: &str) -> Result<String> {
+    fn publish_across_bridge(&mut self, hub: usize, name: &str) -> Result<String> {
         let uuid = self.publish(self.west.hub(hub), name)?;
-        self.west.arrives(NEAR, &uuid)?;
-        self.north.arrives(MEMBER, &uuid)?;
+        self.west.wait_for_object(NEAR, &uuid)?;
+        self.north.wait_for_object(MEMBER, &uuid)?;
         Ok(uuid)
     }
 
     /// Waits until the far hub serves the same versions of the events as the near one does within the ceiling.
-    fn converge(&mut self) -> Result<()> {
+    fn wait_until_sides_agree(&mut self) -> Result<()> {
         self.west.network.wait_until_equal()?;
         let served = |hub: Hub<'_>, only_green: bool| -> Result<BTreeMap<String, u64>> {
-            let list: Value = hub.ask(&["list", "--limit", "1000"])?;
+            let list: Value = hub.run_json(&["list", "--limit", "1000"])?;
             let objects = list["objects"].as_array().context("no list of objects")?.iter();
             let objects = objects.filter(|object| !only_green || object["tlp"] == "TLP:GREEN");
             let versions =
@@ -163,7 +163,7 @@ impl BridgedScenario<'_> {
             Ok(versions.filter(|(uuid, _)| self.events.contains(uuid)).collect())
         };
 
-        self.north.network.wait(MEMBER, "what the near hub serves", DEADLINE, |hub| {
+        self.north.network.wait_for(MEMBER, "what the near hub serves", DEADLINE, |hub| {
             let near = served(self.west.hub(NEAR), true)?;
             let far = served(hub, false)?;
             ensure!(!near.is_empty() && far == near, "it serves {far:?}, and the near hub {near:?}");
@@ -172,19 +172,19 @@ impl BridgedScenario<'_> {
     }
 
     /// Waits until the far hub has withdrawn an event with this class.
-    fn is_withdrawn_as(&mut self, uuid: &str, class: &str) -> Result<()> {
-        self.north.network.wait(MEMBER, &format!("the withdrawal of {uuid}"), DEADLINE, |hub| {
-            let withdrawals: Value = hub.ask(&["withdrawals", uuid])?;
+    fn wait_for_withdrawal(&mut self, uuid: &str, class: &str) -> Result<()> {
+        self.north.network.wait_for(MEMBER, &format!("the withdrawal of {uuid}"), DEADLINE, |hub| {
+            let withdrawals: Value = hub.run_json(&["withdrawals", uuid])?;
             ensure!(withdrawals["received"][0]["class"] == class, "it is not `{class}`: {withdrawals}");
             Ok(Some(()))
         })
     }
 
     fn stop_releases(&self) -> Result<()> {
-        self.west.hub(BRIDGE).text(&["release", "stop", "--reason", "exercise"]).map(drop)
+        self.west.hub(BRIDGE).run_text(&["release", "stop", "--reason", "exercise"]).map(drop)
     }
 
     fn start_releases(&self) -> Result<()> {
-        self.west.hub(BRIDGE).text(&["release", "start", "--reason", "exercise"]).map(drop)
+        self.west.hub(BRIDGE).run_text(&["release", "start", "--reason", "exercise"]).map(drop)
     }
 }

@@ -12,51 +12,51 @@ use crate::{disk, fixture};
 const CLASSES: [&str; 4] = ["error", "personal-data", "source-protection", "legal-order"];
 
 impl BridgedScenario<'_> {
-    pub(super) fn withdrawal(&mut self) -> Result<()> {
+    pub(super) fn check_withdrawals_cross(&mut self) -> Result<()> {
         let owner = self.west.hub(MEMBER);
         let uuids = self.publish_all(owner, &CLASSES.map(|class| fixture::small(class).1))?;
         let northern = self.publish(self.north.hub(MEMBER), "northern")?;
-        self.cross(MEMBER, "stays")?;
-        self.west.arrives(NEAR, &northern)?;
-        self.converge()?;
+        self.publish_across_bridge(MEMBER, "stays")?;
+        self.west.wait_for_object(NEAR, &northern)?;
+        self.wait_until_sides_agree()?;
 
         withdraw(self.north.hub(MEMBER), &northern, "error", "exercise")?;
         uuids.iter().zip(CLASSES).try_for_each(|(uuid, class)| withdraw(owner, uuid, class, "exercise"))?;
-        uuids.iter().zip(CLASSES).try_for_each(|(uuid, class)| self.is_withdrawn_as(uuid, class))?;
-        self.west.drops(&northern)
+        uuids.iter().zip(CLASSES).try_for_each(|(uuid, class)| self.wait_for_withdrawal(uuid, class))?;
+        self.west.wait_for_withdrawal(&northern)
     }
 
     /// Rectifies one mailbox and erases another, and checks that the far hub gets the corrected version each time.
-    pub(super) fn correction(&mut self) -> Result<()> {
+    pub(super) fn check_corrections_cross(&mut self) -> Result<()> {
         let wrong = "wrnog@post.example";
         let right = "right@post.example";
         let erased = "gone@post.example";
         let kept = "kept@post.example";
 
         let owner = self.west.hub(MEMBER);
-        let events = [1, 2, 3].map(|n| with_mailboxes(&format!("corrected {n}"), &[wrong, erased, kept]));
+        let events = [1, 2, 3].map(|n| build_event_with_mailboxes(&format!("corrected {n}"), &[wrong, erased, kept]));
         let uuids = self.publish_all(owner, &events)?;
-        self.converge()?;
+        self.wait_until_sides_agree()?;
 
         let rectify: &[&str] = &["subject", "rectify", wrong, "--to", right, "--yes"];
         let erase: &[&str] = &["subject", "erase", erased, "--republish", "--yes"];
         for (command, gone) in [(rectify, wrong), (erase, erased)] {
             // Stop releases, so that the withdrawals arrive before the corrected versions.
             self.stop_releases()?;
-            owner.text(command)?;
-            uuids.iter().try_for_each(|uuid| self.north.drops(uuid))?;
+            owner.run_text(command)?;
+            uuids.iter().try_for_each(|uuid| self.north.wait_for_withdrawal(uuid))?;
 
             self.start_releases()?;
             for uuid in &uuids {
-                let far = self.north.arrives(MEMBER, uuid)?.native.to_string();
+                let far = self.north.wait_for_object(MEMBER, uuid)?.native.to_string();
                 ensure!(far.contains(right) && far.contains(kept) && !far.contains(gone), "the far hub serves {far}");
             }
         }
         Ok(())
     }
 
-    pub(super) fn messages(&mut self) -> Result<()> {
-        let uuid = self.cross(MEMBER, "disputed")?;
+    pub(super) fn check_false_positive_warnings(&mut self) -> Result<()> {
+        let uuid = self.publish_across_bridge(MEMBER, "disputed")?;
         let reporters = [
             (self.north.hub(MEMBER), Some("cannot reach the object's author")),
             (self.north.hub(BRIDGE), Some("cannot reach the object's author")),
@@ -65,7 +65,7 @@ impl BridgedScenario<'_> {
         ];
 
         for (hub, expected) in reporters {
-            let sent: Value = hub.ask(&["alert", "false-positive", &uuid, "--text", "Shared hosting"])?;
+            let sent: Value = hub.run_json(&["alert", "false-positive", &uuid, "--text", "Shared hosting"])?;
             let warnings = sent["warnings"].to_string();
             let is_right = match expected {
                 Some(warning) => warnings.contains(warning),
@@ -78,7 +78,7 @@ impl BridgedScenario<'_> {
 
     /// Restores the bridge from an old backup, and checks that it still withdraws events that it sent after that
     /// backup.
-    pub(super) fn restore(&mut self) -> Result<()> {
+    pub(super) fn check_restored_bridge(&mut self) -> Result<()> {
         let owner = self.west.hub(MEMBER);
         let bridge = self.west.hub(BRIDGE);
         let backup = self.directory.join("backup");
@@ -88,8 +88,8 @@ impl BridgedScenario<'_> {
         let uuids = self.publish_all(owner, &CLASSES.map(|class| fixture::small(&format!("forgotten {class}")).1))?;
         let (relabelled, event) = fixture::small("relabelled");
         self.publish_all(owner, std::slice::from_ref(&event))?;
-        let unchanged = self.cross(MEMBER, "unchanged")?;
-        self.converge()?;
+        let unchanged = self.publish_across_bridge(MEMBER, "unchanged")?;
+        self.wait_until_sides_agree()?;
 
         // While the bridge is down, the owner withdraws some, and raises one above the bridge's TLP ceiling.
         self.west.network.wait_until_equal()?;
@@ -99,54 +99,57 @@ impl BridgedScenario<'_> {
         }
         let mut stricter: Value = serde_json::from_str(&event.to_string().replace("tlp:green", "tlp:amber"))?;
         stricter["Event"]["timestamp"] = json!("1790000001");
-        owner.publish(&self.write(&[stricter])?, &["--lane", "urgent", "--to", "LU,EE"])?;
+        owner.publish(&self.write_events(&[stricter])?, &["--lane", "urgent", "--to", "LU,EE"])?;
 
-        disk::remove(&bridge.site.data())?;
-        bridge.text(&["restore", backup.to_str().context("invalid path")?, "--consortium", &self.west.id])?;
+        disk::remove(&bridge.site.data_directory())?;
+        bridge.run_text(&["restore", backup.to_str().context("invalid path")?, "--consortium", &self.west.id])?;
         bridge.recover()?;
         self.west.network.restart(BRIDGE)?;
         self.west.network.wait_until_connected()?;
 
         for (uuid, class) in uuids.iter().zip(CLASSES) {
-            self.is_withdrawn_as(uuid, class)?;
+            self.wait_for_withdrawal(uuid, class)?;
         }
-        self.is_withdrawn_as(&relabelled, "source-protection")?;
+        self.wait_for_withdrawal(&relabelled, "source-protection")?;
         ensure!(self.north.hub(MEMBER).show(&unchanged)?.is_some(), "the far hub has lost an unchanged event");
-        ensure!(consortium::outgoing(bridge, "north")?["restored"].is_u64(), "the status does not show the restore");
+        ensure!(
+            consortium::outgoing_status(bridge, "north")?["restored"].is_u64(),
+            "the status does not show the restore"
+        );
         Ok(())
     }
 
     /// Erases a mailbox at the bridge, and checks that later events with it cross without it.
-    pub(super) fn erasure(&mut self) -> Result<()> {
+    pub(super) fn check_erased_value_never_crosses(&mut self) -> Result<()> {
         const MAILBOX: &str = "kim.sample@post.example";
         let owner = self.west.hub(MEMBER);
 
         // The first event waits at the bridge, so no file at all may have the value.
         self.stop_releases()?;
-        let first = self.publish_all(owner, &[with_mailboxes("erased", &[MAILBOX])])?;
-        self.west.arrives(BRIDGE, &first[0])?;
-        self.west.hub(BRIDGE).text(&["subject", "erase", MAILBOX, "--yes"])?;
+        let first = self.publish_all(owner, &[build_event_with_mailboxes("erased", &[MAILBOX])])?;
+        self.west.wait_for_object(BRIDGE, &first[0])?;
+        self.west.hub(BRIDGE).run_text(&["subject", "erase", MAILBOX, "--yes"])?;
         self.start_releases()?;
 
-        let events = Vec::from_iter((0..100).map(|n| with_mailboxes(&format!("erased {n}"), &[MAILBOX])));
+        let events = Vec::from_iter((0..100).map(|n| build_event_with_mailboxes(&format!("erased {n}"), &[MAILBOX])));
         events.chunks(20).try_for_each(|events| self.publish_all(owner, events).map(drop))?;
 
         let domains =
             Vec::from_iter(events.iter().filter_map(|event| event["Event"]["Attribute"][0]["value"].as_str()));
         let files = eventually("the rest of each event in a file", DEADLINE, || {
-            let files = self.tap.plaintexts()?.concat();
+            let files = self.tap.decrypt_files()?.concat();
             Ok(domains.iter().all(|domain| files.contains(domain)).then_some(files))
         })?;
         ensure!(!files.contains(MAILBOX), "a transfer file has the erased value");
 
-        self.converge()?;
-        ensure!(self.north.hub(MEMBER).search(MAILBOX)? == 0, "the far hub has the erased value");
+        self.wait_until_sides_agree()?;
+        ensure!(self.north.hub(MEMBER).count_search_hits(MAILBOX)? == 0, "the far hub has the erased value");
         Ok(())
     }
 }
 
 /// An event with a domain and these senders.
-fn with_mailboxes(name: &str, mailboxes: &[&str]) -> Value {
+fn build_event_with_mailboxes(name: &str, mailboxes: &[&str]) -> Value {
     let (_, mut event) = fixture::small(name);
     let domain = event["Event"]["Attribute"][0].clone();
     let senders = mailboxes.iter().map(|mailbox| {

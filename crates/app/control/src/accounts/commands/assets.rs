@@ -4,11 +4,11 @@ use std::path::PathBuf;
 
 use clap::{ArgGroup, Args};
 use cresset_api::client::{ControlClient, QueryStringBuilder};
-use cresset_api::output::counted;
+use cresset_api::output::pluralise_count;
 use cresset_api::{CommandError, CommandResult, Output, Table, files};
-use cresset_constituents::commands::finish_registration;
+use cresset_constituents::commands::print_registration;
 use cresset_gateway::accounts::{AssetChange, AssetLists, AssetRequest, OrganisationAssets};
-use cresset_hub::text::clean;
+use cresset_hub::text::escape_untrusted;
 use cresset_interop::assets::{ASSET_FILE_BYTES_MAX, read_file};
 
 const ROUTE: &str = "/v1/accounts/assets";
@@ -47,8 +47,8 @@ pub(super) fn run(client: &ControlClient, arguments: &AssetsArguments, output: O
     let mut assets = AssetLists { networks: network.clone(), domains: domain.clone(), products: product.clone() };
     if let Some(path) = from {
         let listed = read_file(files::read(path, ASSET_FILE_BYTES_MAX)?)
-            .map_err(|error| CommandError::input(path, error.to_string(), error.hint))?;
-        let listed = AssetLists::of(Some(&listed));
+            .map_err(|error| CommandError::input_error(path, error.to_string(), error.hint))?;
+        let listed = AssetLists::from_assets(Some(&listed));
         assets.networks.extend(listed.networks);
         assets.domains.extend(listed.domains);
         assets.products.extend(listed.products);
@@ -69,21 +69,21 @@ pub(super) fn run(client: &ControlClient, arguments: &AssetsArguments, output: O
     let registered = if *remove { Vec::new() } else { assets.products.clone() };
     let answer: OrganisationAssets = match change {
         Some(change) => client.post(ROUTE, &AssetRequest { order: change, account: account.clone(), assets })?,
-        None => client.get_with(ROUTE, QueryStringBuilder::of("account", Some(account)))?,
+        None => client.get_with_query(ROUTE, QueryStringBuilder::from_parameter("account", Some(account)))?,
     };
-    finish_registration(client, output, &answer, described(&answer), &registered)
+    print_registration(client, output, &answer, render_assets(&answer), &registered)
 }
 
-fn described(answer: &OrganisationAssets) -> String {
+fn render_assets(answer: &OrganisationAssets) -> String {
     let mut table = Table::new(2);
-    answer.assets.entries().for_each(|(kind, _, text)| table.row([kind.name(), text]));
+    answer.assets.entries().for_each(|(kind, _, text)| table.add_row([kind.name(), text]));
     let count = answer.assets.entries().count();
     let sees = match (answer.need_to_know, count) {
         (false, _) => "This account sees no victims, because it has no need to know.",
         (true, 0) => "This account sees all victim data that policy allows.",
         (true, _) => "This account sees victim data only for these assets.",
     };
-    let name = clean(&answer.organisation);
-    let accounts = counted(answer.accounts, "account");
-    format!("{name} ({accounts}) has {}. {sees}\n{}", counted(count, "asset"), table.render())
+    let name = escape_untrusted(&answer.organisation);
+    let accounts = pluralise_count(answer.accounts, "account");
+    format!("{name} ({accounts}) has {}. {sees}\n{}", pluralise_count(count, "asset"), table.render())
 }

@@ -7,12 +7,12 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use cresset_api::client::{ControlClient, QueryStringBuilder};
-use cresset_api::output::counted;
+use cresset_api::output::pluralise_count;
 use cresset_api::{CommandError, CommandResult, Output, Table, files};
 use cresset_gateway::accounts::{
     AccountKind, AccountList, AccountOrganisation, AccountRequest, AccountRole, AccountSummary,
 };
-use cresset_hub::text::{clean, time};
+use cresset_hub::text::{escape_untrusted, format_utc_time};
 
 pub use self::assets::AssetsArguments;
 
@@ -165,11 +165,11 @@ pub struct AccountRoleArguments {
 pub fn run(client: &ControlClient, command: &AccountCommand, output: Output) -> CommandResult {
     // Subcommands that change one account share a route, and differ only in the request and in how it is confirmed.
     let (request, confirmation) = match command {
-        AccountCommand::List(arguments) => return list(client, arguments, output),
+        AccountCommand::List(arguments) => return list_accounts(client, arguments, output),
         AccountCommand::Assets(arguments) => return assets::run(client, arguments, output),
-        AccountCommand::Import(arguments) => return table::import(client, arguments, output),
-        AccountCommand::Export(arguments) => return table::export(client, arguments, output),
-        AccountCommand::Add(arguments) => (add(arguments)?, "is added"),
+        AccountCommand::Import(arguments) => return table::import_accounts(client, arguments, output),
+        AccountCommand::Export(arguments) => return table::export_accounts(client, arguments, output),
+        AccountCommand::Add(arguments) => (build_add_request(arguments)?, "is added"),
         AccountCommand::Email { account, address, clear } => (
             AccountRequest::Email { account: account.clone(), email: address.clone() },
             if *clear { "has no e-mail address" } else { "has this e-mail address now" },
@@ -195,11 +195,11 @@ pub fn run(client: &ControlClient, command: &AccountCommand, output: Output) -> 
     };
 
     let answer: AccountList = client.post("/v1/accounts", &request)?;
-    output.finish(&answer, |answer| outcome(confirmation, answer))
+    output.print_success(&answer, |answer| render_change(confirmation, answer))
 }
 
 /// Builds the request that adds an account, reading its client certificate if one is given.
-fn add(arguments: &AccountAddArguments) -> Result<AccountRequest, CommandError> {
+fn build_add_request(arguments: &AccountAddArguments) -> Result<AccountRequest, CommandError> {
     let certificate = match &arguments.certificate {
         Some(path) => Some(files::read(path, CERTIFICATE_BYTES_MAX)?),
         None => None,
@@ -232,11 +232,11 @@ fn add(arguments: &AccountAddArguments) -> Result<AccountRequest, CommandError> 
     })
 }
 
-fn outcome(confirmation: &str, answer: &AccountList) -> String {
+fn render_change(confirmation: &str, answer: &AccountList) -> String {
     let Some(account) = answer.accounts.first() else { return String::new() };
-    let mut text = format!("Account {} ({}) {confirmation}.\n", account.id, clean(&account.name));
+    let mut text = format!("Account {} ({}) {confirmation}.\n", account.id, escape_untrusted(&account.name));
     if let Some(key) = &answer.key {
-        let end = account.keys_end.last().map(|end| time(*end)).unwrap_or_default();
+        let end = account.keys_end.last().map(|end| format_utc_time(*end)).unwrap_or_default();
         text.push_str(&format!(
             "\n  {key}\n\nThis key is valid until {end}. It is shown once: the hub stores only its hash.\n"
         ));
@@ -244,26 +244,29 @@ fn outcome(confirmation: &str, answer: &AccountList) -> String {
     text
 }
 
-fn list(client: &ControlClient, arguments: &AccountListArguments, output: Output) -> CommandResult {
+fn list_accounts(client: &ControlClient, arguments: &AccountListArguments, output: Output) -> CommandResult {
     let AccountListArguments { search, kind, expiring, limit, offset } = arguments;
-    let query = QueryStringBuilder::of("search", search.as_ref())
-        .with("kind", kind.map(kind_name))
-        .with("expiring_days", *expiring)
-        .with("limit", *limit)
-        .with("offset", *offset);
-    let answer: AccountList = client.get_with("/v1/accounts", query)?;
+    let query = QueryStringBuilder::from_parameter("search", search.as_ref())
+        .with_parameter("kind", kind.map(kind_name))
+        .with_parameter("expiring_days", *expiring)
+        .with_parameter("limit", *limit)
+        .with_parameter("offset", *offset);
+    let answer: AccountList = client.get_with_query("/v1/accounts", query)?;
 
     let is_filtered = search.is_some() || kind.is_some() || expiring.is_some();
-    output.finish(&answer, |answer| match (answer.accounts.len(), answer.total, offset.unwrap_or(0)) {
+    output.print_success(&answer, |answer| match (answer.accounts.len(), answer.total, offset.unwrap_or(0)) {
         (0, None | Some(0), _) if is_filtered => "No account matches.\n".to_owned(),
         (0, None | Some(0), _) => "There are no accounts yet. Add one with `cresset account add`.\n".to_owned(),
         (0, Some(total), _) => format!("This page is empty: the list ends with account {total}.\n"),
         (count, Some(total), skipped) if skipped + count < total => {
             let first = skipped + 1;
             let last = skipped + count;
-            format!("{}\nAccounts {first} to {last} of {total}. For more, use --offset {last}.\n", rows(answer))
+            format!(
+                "{}\nAccounts {first} to {last} of {total}. For more, use --offset {last}.\n",
+                render_accounts(answer)
+            )
         }
-        _ => rows(answer),
+        _ => render_accounts(answer),
     })
 }
 
@@ -271,19 +274,19 @@ fn kind_name(kind: AccountKind) -> String {
     format!("{kind:?}").to_lowercase()
 }
 
-fn rows(answer: &AccountList) -> String {
-    let mut table = Table::headed(0, &["account", "name", "organisation", "kind", "keys expire", "rights"]);
+fn render_accounts(answer: &AccountList) -> String {
+    let mut table = Table::with_heading(0, &["account", "name", "organisation", "kind", "keys expire", "rights"]);
     for account in &answer.accounts {
         let kind = kind_name(account.kind);
-        let end = account.keys_end.iter().max().map(|end| time(*end)).unwrap_or_default();
-        let end = account.disabled.map_or(end, |since| format!("disabled {}", time(since)));
-        table.row([&account.id, &account.name, &account.organisation.name, &kind, &end, &rights(account)]);
+        let end = account.keys_end.iter().max().map(|end| format_utc_time(*end)).unwrap_or_default();
+        let end = account.disabled.map_or(end, |since| format!("disabled {}", format_utc_time(since)));
+        table.add_row([&account.id, &account.name, &account.organisation.name, &kind, &end, &format_rights(account)]);
     }
     table.render()
 }
 
 /// Summarises an account: the strictest TLP level that it may read, its groups, permissions and roles.
-fn rights(account: &AccountSummary) -> String {
+fn format_rights(account: &AccountSummary) -> String {
     let tlp = match account.kind {
         AccountKind::Organisation if account.assistant => "TLP:AMBER",
         AccountKind::Person if account.cleared => "TLP:RED",
@@ -310,7 +313,7 @@ fn rights(account: &AccountSummary) -> String {
     let administers = if account.administers { "; administers" } else { "" };
     let alerts = if account.alerts { "; alerts" } else { "" };
     let assistant = if account.assistant { "; assistant" } else { "" };
-    let assets = account.assets.map(|count| format!("; {}", counted(count, "asset"))).unwrap_or_default();
+    let assets = account.assets.map(|count| format!("; {}", pluralise_count(count, "asset"))).unwrap_or_default();
 
     format!("{tlp}{groups}{writes}{alerts}{administers}{assistant}{assets}")
 }

@@ -7,11 +7,11 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use cresset_api::client::{ControlClient, QueryStringBuilder};
-use cresset_api::output::counted;
+use cresset_api::output::pluralise_count;
 use cresset_api::{CommandError, CommandResult, Output, Table, files};
-use cresset_constituents::commands::finish_registration;
+use cresset_constituents::commands::print_registration;
 use cresset_gateway::accounts::{IMPORT_BYTES_MAX, ImportReport};
-use cresset_hub::text::clean;
+use cresset_hub::text::escape_untrusted;
 
 use crate::accounts::types::AccountTable;
 
@@ -53,16 +53,16 @@ pub struct ExportArguments {
 }
 
 /// Imports accounts from a table, and writes their new API keys to a private file.
-pub(super) fn import(client: &ControlClient, arguments: &ImportArguments, output: Output) -> CommandResult {
+pub(super) fn import_accounts(client: &ControlClient, arguments: &ImportArguments, output: Output) -> CommandResult {
     let table = files::read(&arguments.file, IMPORT_BYTES_MAX)?;
     let keys_path = arguments.keys_out.as_path();
     let ignored: Vec<String> = arguments.ignore_column.iter().map(|heading| heading.replace(',', " ")).collect();
     let send = |dry_run: bool| {
-        let query = QueryStringBuilder::of("dry_run", Some(dry_run))
-            .with("days", Some(arguments.days))
-            .with("read_only", Some(arguments.read_only))
-            .with("new_keys", Some(arguments.new_keys))
-            .with("ignore_columns", Some(ignored.join(",")));
+        let query = QueryStringBuilder::from_parameter("dry_run", Some(dry_run))
+            .with_parameter("days", Some(arguments.days))
+            .with_parameter("read_only", Some(arguments.read_only))
+            .with_parameter("new_keys", Some(arguments.new_keys))
+            .with_parameter("ignore_columns", Some(ignored.join(",")));
         client.upload::<ImportReport>("/v1/accounts/import", query, table.clone())
     };
 
@@ -70,7 +70,7 @@ pub(super) fn import(client: &ControlClient, arguments: &ImportArguments, output
     let mut report = send(true)?;
     if !arguments.dry_run {
         // The hub returns each key only once, so create the output file before it generates any.
-        let key_file = if report.keys > 0 { Some(create(keys_path)?) } else { None };
+        let key_file = if report.keys > 0 { Some(create_key_file(keys_path)?) } else { None };
         let outcome = send(false);
 
         let has_keys = outcome.as_ref().is_ok_and(|report| report.keys > 0);
@@ -83,33 +83,33 @@ pub(super) fn import(client: &ControlClient, arguments: &ImportArguments, output
         if has_keys {
             let key_file = match key_file {
                 Some(file) => file,
-                None => create(keys_path)?,
+                None => create_key_file(keys_path)?,
             };
             save_keys(key_file, keys_path, &mut report)?;
         }
     }
 
-    finish_registration(client, output, &report, described(&report, keys_path), &report.products)
+    print_registration(client, output, &report, render_import_report(&report, keys_path), &report.products)
 }
 
-pub(super) fn export(client: &ControlClient, arguments: &ExportArguments, output: Output) -> CommandResult {
-    let query = QueryStringBuilder::of("search", arguments.search.as_ref());
-    let table: AccountTable = client.get_with("/v1/accounts/export", query)?;
-    let Some(path) = &arguments.out else { return output.finish(&table, |table| table.csv.clone()) };
+pub(super) fn export_accounts(client: &ControlClient, arguments: &ExportArguments, output: Output) -> CommandResult {
+    let query = QueryStringBuilder::from_parameter("search", arguments.search.as_ref());
+    let table: AccountTable = client.get_with_query("/v1/accounts/export", query)?;
+    let Some(path) = &arguments.out else { return output.print_success(&table, |table| table.csv.clone()) };
     files::write_private(path, table.csv.as_bytes())?;
     let accounts = table.csv.lines().count().saturating_sub(1);
     let written = serde_json::json!({ "accounts": accounts, "file": path.display().to_string() });
-    output.finish(&written, |_| format!("Wrote {} to {}.", counted(accounts, "account"), path.display()))
+    output.print_success(&written, |_| format!("Wrote {} to {}.", pluralise_count(accounts, "account"), path.display()))
 }
 
-fn create(path: &Path) -> Result<File, CommandError> {
+fn create_key_file(path: &Path) -> Result<File, CommandError> {
     OpenOptions::new().write(true).create_new(true).mode(0o600).open(path).map_err(|error| match error.kind() {
-        ErrorKind::AlreadyExists => CommandError::input(
+        ErrorKind::AlreadyExists => CommandError::input_error(
             path,
             "it exists, and may hold the keys of an earlier import",
             "pass those keys on and delete the file, or name another with --keys-out",
         ),
-        _ => CommandError::file(path, error),
+        _ => CommandError::file_error(path, error),
     })
 }
 
@@ -118,12 +118,12 @@ fn save_keys(mut file: File, path: &Path, report: &mut ImportReport) -> Result<(
     let text = report.take_keys();
     file.write_all(text.as_bytes()).and_then(|()| file.sync_all()).map_err(|error| {
         let cause = format!("the accounts are imported, but their keys cannot be written: {error}");
-        CommandError::input(path, cause, "import the file again with --new-keys and another --keys-out")
+        CommandError::input_error(path, cause, "import the file again with --new-keys and another --keys-out")
     })
 }
 
 /// Renders the totals of an import, the first changed accounts, and where their keys were written.
-fn described(report: &ImportReport, keys_path: &Path) -> String {
+fn render_import_report(report: &ImportReport, keys_path: &Path) -> String {
     let ImportReport { created, updated, unchanged, .. } = report;
     let heading = if report.dry_run { "Dry run, nothing is changed" } else { "Imported" };
 
@@ -131,7 +131,7 @@ fn described(report: &ImportReport, keys_path: &Path) -> String {
     for account in report.accounts.iter().take(LISTED_MAX) {
         let line = format!("line {}", account.line);
         let change = if account.created { "new" } else { "updated" };
-        table.row([line.as_str(), change, account.name.as_str(), account.organisation.as_str()]);
+        table.add_row([line.as_str(), change, account.name.as_str(), account.organisation.as_str()]);
     }
 
     let mut lines = vec![format!("{heading}: {created} new, {updated} updated, {unchanged} unchanged.")];
@@ -142,14 +142,14 @@ fn described(report: &ImportReport, keys_path: &Path) -> String {
     }
 
     if report.keys > 0 && !report.dry_run {
-        let count = counted(report.keys, "API key");
-        let file = clean(&keys_path.display().to_string());
+        let count = pluralise_count(report.keys, "API key");
+        let file = escape_untrusted(&keys_path.display().to_string());
         lines.push(format!(
             "Wrote {count} to {file}. Pass them on and delete the file: the hub stores only their hashes."
         ));
     }
     if report.without_assets > 0 {
-        let count = counted(report.without_assets, "account");
+        let count = pluralise_count(report.without_assets, "account");
         lines.push(format!("warning: {count} with a need to know and without assets will see every victim"));
     }
 
@@ -178,11 +178,11 @@ mod tests {
             key: Some("KEY".into()),
         };
         let mut report = ImportReport { keys: 1, accounts: vec![account], ..ImportReport::default() };
-        save_keys(create(&path).unwrap(), &path, &mut report).unwrap();
+        save_keys(create_key_file(&path).unwrap(), &path, &mut report).unwrap();
         let expected = "id,name,organisation,email,key\nd28856775b34f9e4,\"'=soc\",\"Grid, Ltd\",,KEY\n";
         assert_eq!(std::fs::read_to_string(&path).unwrap(), expected);
         assert_eq!(std::fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
         assert_eq!(report.accounts[0].key, None);
-        assert!(create(&path).unwrap_err().to_string().contains("it exists"));
+        assert!(create_key_file(&path).unwrap_err().to_string().contains("it exists"));
     }
 }

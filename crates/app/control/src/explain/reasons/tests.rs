@@ -41,7 +41,7 @@ async fn policies_are_tried_and_not_put_in_force() {
     let query = PublishQuery { policy_bytes: Some(RULE.len() as u64), ..PublishQuery::default() };
     let tried = PublishQuery { dry_run: true, ..query.clone() };
     assert_eq!(reached(&publish(hub, [RULE, EVENT].concat(), tried.clone()).await), ["EE"]);
-    assert_eq!(hub.policies.policy().unwrap().bundles.len(), 1);
+    assert_eq!(hub.policies.active_policy().unwrap().bundles.len(), 1);
 
     let refused =
         async |text: String, query| hub.publishing.publish(ALICE, text.into(), query).await.unwrap_err().message;

@@ -13,24 +13,24 @@ use serde_json::{Map, Value};
 const SHARED: [&str; 4] = ["question", "resource", "principal", "context"];
 
 pub(crate) fn read_all(directory: &Path) -> Result<Vec<(PathBuf, Vec<PolicyTestCase>)>, CaseFileError> {
-    source::files(directory, "toml")?.into_iter().map(|path| read(&path).map(|cases| (path, cases))).collect()
+    source::files(directory, "toml")?.into_iter().map(|path| read_case_file(&path).map(|cases| (path, cases))).collect()
 }
 
-fn read(path: &Path) -> Result<Vec<PolicyTestCase>, CaseFileError> {
+fn read_case_file(path: &Path) -> Result<Vec<PolicyTestCase>, CaseFileError> {
     let read_error = |source| SourceError::Read { path: path.to_owned(), source };
     let mut text = String::new();
     let file = File::open(path).map_err(read_error)?;
     file.take(CASE_FILE_BYTES_MAX as u64 + 1).read_to_string(&mut text).map_err(read_error)?;
-    parse(&text).map_err(|fault| CaseFileError::Fault { path: path.to_owned(), fault: Box::new(fault) })
+    parse_cases(&text).map_err(|fault| CaseFileError::Fault { path: path.to_owned(), fault: Box::new(fault) })
 }
 
 /// Parses the `[[case]]` tables of a TOML file. Each case inherits the file's top-level keys.
-fn parse(text: &str) -> Result<Vec<PolicyTestCase>, CaseSyntaxError> {
+fn parse_cases(text: &str) -> Result<Vec<PolicyTestCase>, CaseSyntaxError> {
     if text.len() > CASE_FILE_BYTES_MAX {
         return Err(CaseSyntaxError::TooLong);
     }
 
-    let Value::Object(mut shared) = json(toml::Value::Table(text.parse::<toml::Table>()?)) else {
+    let Value::Object(mut shared) = toml_to_json(toml::Value::Table(text.parse::<toml::Table>()?)) else {
         return Err(CaseSyntaxError::Empty);
     };
     let Some(Value::Array(tables)) = shared.remove("case") else {
@@ -44,7 +44,7 @@ fn parse(text: &str) -> Result<Vec<PolicyTestCase>, CaseSyntaxError> {
     for (index, table) in tables.into_iter().enumerate() {
         let mut merged = shared.clone();
         if let Value::Object(own) = table {
-            add(&mut merged, own);
+            merge_tables(&mut merged, own);
         }
 
         match PolicyTestCase::read(&merged) {
@@ -59,27 +59,28 @@ fn parse(text: &str) -> Result<Vec<PolicyTestCase>, CaseSyntaxError> {
 }
 
 /// Recursively merges a case's keys over the shared keys.
-fn add(shared: &mut Map<String, Value>, own: Map<String, Value>) {
+fn merge_tables(shared: &mut Map<String, Value>, own: Map<String, Value>) {
     for (key, value) in own {
         match (shared.get_mut(&key), value) {
-            (Some(Value::Object(table)), Value::Object(own)) => add(table, own),
+            (Some(Value::Object(table)), Value::Object(own)) => merge_tables(table, own),
             (_, value) => drop(shared.insert(key, value)),
         }
     }
 }
 
 /// Converts TOML to JSON, with dates as POSIX seconds. An invalid date stays a string, which validation then reports.
-fn json(value: toml::Value) -> Value {
+fn toml_to_json(value: toml::Value) -> Value {
     match value {
         toml::Value::String(text) => text.into(),
         toml::Value::Integer(number) => number.into(),
         toml::Value::Float(number) => number.into(),
         toml::Value::Boolean(flag) => flag.into(),
-        toml::Value::Datetime(time) => {
-            cresset_cli::period::start(&time.to_string()).map_or_else(|_| time.to_string().into(), |time| time.0.into())
-        }
+        toml::Value::Datetime(time) => cresset_cli::period::parse_start(&time.to_string())
+            .map_or_else(|_| time.to_string().into(), |time| time.0.into()),
         toml::Value::Array(members) => members.into_iter().map(json).collect(),
-        toml::Value::Table(table) => Value::Object(table.into_iter().map(|(key, value)| (key, json(value))).collect()),
+        toml::Value::Table(table) => {
+            Value::Object(table.into_iter().map(|(key, value)| (key, toml_to_json(value))).collect())
+        }
     }
 }
 
@@ -91,7 +92,7 @@ mod tests {
 
     #[test]
     fn a_case_adds_to_what_the_file_begins_with() {
-        let cases = parse(
+        let cases = parse_cases(
             r#"
 context = { ownCountry = "AT", now = 2026-09-21T14:13:20Z }
 resource.tlp = "GREEN"
@@ -120,7 +121,7 @@ expect = "held by embargo"
     #[test]
     fn a_mistake_names_its_case() {
         let check = |text: &str, expected: &str| {
-            let error = parse(text).unwrap_err().to_string();
+            let error = parse_cases(text).unwrap_err().to_string();
             assert!(error.contains(expected), "{error}");
         };
         check("", "no [[case]]");

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use cresset_api::output::counted;
+use cresset_api::output::pluralise_count;
 use cresset_api::{CommandResult, ExitCode, Output, Table};
-use cresset_hub::text::clean;
+use cresset_hub::text::escape_untrusted;
 use cresset_policy::case::{ExpectedDecision, PolicyTestCase};
 use cresset_policy::check::check;
 use cresset_policy::explain::decisive_inputs;
@@ -15,7 +15,7 @@ use serde_json::Value;
 
 use super::arguments::PolicyCheckArguments;
 use super::case_file;
-use super::check::{below, render_check_report};
+use super::check::{load_lower_layers, render_check_report};
 use crate::explain;
 
 #[derive(Debug, Serialize)]
@@ -42,7 +42,7 @@ struct PolicyCaseResult {
 /// pass.
 pub(super) fn run(arguments: &PolicyCheckArguments, output: Output) -> CommandResult {
     let source = PolicySourceText::read(&arguments.policies)?;
-    let mut bundles = below(arguments)?;
+    let mut bundles = load_lower_layers(arguments)?;
     let layer = arguments.layer.into();
 
     let checked = check(&source, layer, &bundles)?;
@@ -53,7 +53,7 @@ pub(super) fn run(arguments: &PolicyCheckArguments, output: Output) -> CommandRe
 
     bundles.push(source.bundle("tested", 1, layer));
     let engine = Engine::with_bundles(&bundles)?;
-    let directory = directory_of(&arguments.policies);
+    let directory = case_directory(&arguments.policies);
 
     // A rule counts as tested once it takes part in the decision of a case.
     let mut untested_rules: BTreeSet<&str> = checked.rules.iter().map(|rule| rule.id.as_str()).collect();
@@ -62,7 +62,7 @@ pub(super) fn run(arguments: &PolicyCheckArguments, output: Output) -> CommandRe
         for case in file_cases {
             let decision = engine.decide(&case.input);
             untested_rules.retain(|id| decision.rules.iter().all(|rule| rule.id != *id));
-            cases.push(asked(&engine, &file, &case, &decision));
+            cases.push(build_case_result(&engine, &file, &case, &decision));
         }
     }
 
@@ -70,17 +70,17 @@ pub(super) fn run(arguments: &PolicyCheckArguments, output: Output) -> CommandRe
     let failed = cases.len() - passed;
     let is_success = passed > 0 && failed == 0;
     let untested = untested_rules.into_iter().map(str::to_owned).collect();
-    output.print(&PolicyTestReport { cases, passed, failed, untested }, text);
+    output.print(&PolicyTestReport { cases, passed, failed, untested }, render_test_report);
     Ok(if is_success { ExitCode::Ok } else { ExitCode::Failure })
 }
 
 /// The directory that contains a policy's test cases. The parent of a bare file name is empty, and means `.`.
-fn directory_of(policies: &Path) -> &Path {
+fn case_directory(policies: &Path) -> &Path {
     let parent = policies.parent().filter(|parent| !parent.as_os_str().is_empty());
     if policies.is_dir() { policies } else { parent.unwrap_or(Path::new(".")) }
 }
 
-fn asked(engine: &Engine, file: &Path, case: &PolicyTestCase, decision: &Decision) -> PolicyCaseResult {
+fn build_case_result(engine: &Engine, file: &Path, case: &PolicyTestCase, decision: &Decision) -> PolicyCaseResult {
     let rule = decision.rule().map(|rule| rule.id.clone());
     let found = ExpectedDecision {
         outcome: decision.outcome,
@@ -97,14 +97,14 @@ fn asked(engine: &Engine, file: &Path, case: &PolicyTestCase, decision: &Decisio
     }
 }
 
-fn text(tested: &PolicyTestReport) -> String {
+fn render_test_report(tested: &PolicyTestReport) -> String {
     let mut text = String::new();
     for case in tested.cases.iter().filter(|case| !case.passed) {
-        text.push_str(&format!("FAILED  {}: {}\n", clean(&case.file), clean(&case.what)));
+        text.push_str(&format!("FAILED  {}: {}\n", escape_untrusted(&case.file), escape_untrusted(&case.what)));
         let mut table = Table::new(8);
-        table.row(["expected", &case.expected]);
-        table.row(["was", &case.found]);
-        table.row(["because", &explain::text::inputs(&case.inputs)]);
+        table.add_row(["expected", &case.expected]);
+        table.add_row(["was", &case.found]);
+        table.add_row(["because", &explain::text::format_inputs(&case.inputs)]);
         text.push_str(&(table.render() + "\n"));
     }
     if tested.cases.is_empty() {
@@ -115,5 +115,10 @@ fn text(tested: &PolicyTestReport) -> String {
     if !tested.untested.is_empty() {
         text.push_str(&format!("no case is decided by {}\n", tested.untested.join(", ")));
     }
-    format!("{text}{}: {} passed, {} failed\n", counted(tested.cases.len(), "case"), tested.passed, tested.failed)
+    format!(
+        "{text}{}: {} passed, {} failed\n",
+        pluralise_count(tested.cases.len(), "case"),
+        tested.passed,
+        tested.failed
+    )
 }

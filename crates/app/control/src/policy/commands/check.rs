@@ -3,9 +3,9 @@
 use std::io::{self, Write};
 
 use cresset_api::client::ControlClient;
-use cresset_api::output::counted;
+use cresset_api::output::pluralise_count;
 use cresset_api::{CommandError, CommandResult, ExitCode, Output};
-use cresset_hub::text::clean;
+use cresset_hub::text::escape_untrusted;
 use cresset_policy::check::{PolicyCheckReport, PolicyFinding, Severity, check};
 use cresset_policy::{Layer, PolicyBundle, PolicySourceText};
 
@@ -14,30 +14,31 @@ use crate::policy::types::PolicyResponse;
 
 pub fn run(arguments: &PolicyCheckArguments, output: Output) -> CommandResult {
     let source = PolicySourceText::read(&arguments.policies)?;
-    let checked = check(&source, arguments.layer.into(), &below(arguments)?)?;
+    let checked = check(&source, arguments.layer.into(), &load_lower_layers(arguments)?)?;
     output.print(&checked, render_check_report);
     Ok(if checked.is_ok() { ExitCode::Ok } else { ExitCode::Failure })
 }
 
 /// The lower policy layers: the baseline, and the consortium's policies if given.
-pub(super) fn below(arguments: &PolicyCheckArguments) -> Result<Vec<PolicyBundle>, CommandError> {
+pub(super) fn load_lower_layers(arguments: &PolicyCheckArguments) -> Result<Vec<PolicyBundle>, CommandError> {
     let agreed = arguments.consortium.as_deref().map(PolicySourceText::read).transpose()?;
     let agreed = agreed.map(|source| source.bundle("consortium", 1, Layer::Consortium));
     Ok(std::iter::once(PolicyBundle::baseline()).chain(agreed).collect())
 }
 
 /// Prints the file and line of each error in rejected national policies. The hub cannot, because it sees only their joined text.
-pub(crate) fn point_out(client: &ControlClient, source: &PolicySourceText) {
+pub(crate) fn print_policy_errors(client: &ControlClient, source: &PolicySourceText) {
     print_findings(client, source, |checked| !checked.is_ok());
 }
 
 /// Prints the warnings about national policies that the hub has accepted.
-pub(super) fn warn(client: &ControlClient, source: &PolicySourceText) {
+pub(super) fn print_policy_warnings(client: &ControlClient, source: &PolicySourceText) {
     print_findings(client, source, |checked| !checked.findings.is_empty());
 }
 
 fn print_findings(client: &ControlClient, source: &PolicySourceText, is_wanted: fn(&PolicyCheckReport) -> bool) {
-    let below: Vec<PolicyBundle> = std::iter::once(PolicyBundle::baseline()).chain(agreed(client)).collect();
+    let below: Vec<PolicyBundle> =
+        std::iter::once(PolicyBundle::baseline()).chain(fetch_consortium_bundle(client)).collect();
     if let Ok(checked) = check(source, Layer::National, &below)
         && is_wanted(&checked)
     {
@@ -47,7 +48,7 @@ fn print_findings(client: &ControlClient, source: &PolicySourceText, is_wanted: 
 }
 
 /// Fetches the consortium's policies from the hub.
-fn agreed(client: &ControlClient) -> Option<PolicyBundle> {
+fn fetch_consortium_bundle(client: &ControlClient) -> Option<PolicyBundle> {
     let answer: PolicyResponse = client.get("/v1/policy").ok()?;
     answer.bundles.into_iter().find_map(|one| {
         let title = one.bundle.title.filter(|title| title.layer == Layer::Consortium)?;
@@ -56,19 +57,19 @@ fn agreed(client: &ControlClient) -> Option<PolicyBundle> {
 }
 
 pub(super) fn render_check_report(checked: &PolicyCheckReport) -> String {
-    let text: String = checked.findings.iter().map(|finding| finding_text(finding) + "\n").collect();
+    let text: String = checked.findings.iter().map(|finding| render_finding(finding) + "\n").collect();
     let count = |severity| checked.findings.iter().filter(|finding| finding.severity == severity).count();
     let summary = match (count(Severity::Error), count(Severity::Warning)) {
         (0, 0) => "no mistake found".to_owned(),
-        (0, warnings) => counted(warnings, "warning"),
-        (errors, 0) => counted(errors, "error"),
-        (errors, warnings) => format!("{}, {}", counted(errors, "error"), counted(warnings, "warning")),
+        (0, warnings) => pluralise_count(warnings, "warning"),
+        (errors, 0) => pluralise_count(errors, "error"),
+        (errors, warnings) => format!("{}, {}", pluralise_count(errors, "error"), pluralise_count(warnings, "warning")),
     };
-    format!("{text}{}: {summary}\n", counted(checked.rules.len(), "rule"))
+    format!("{text}{}: {summary}\n", pluralise_count(checked.rules.len(), "rule"))
 }
 
 /// Renders a finding with its underlined source line, like a compiler.
-fn finding_text(finding: &PolicyFinding) -> String {
+fn render_finding(finding: &PolicyFinding) -> String {
     let place = &finding.place;
     let severity = match finding.severity {
         Severity::Error => "error",
@@ -77,13 +78,13 @@ fn finding_text(finding: &PolicyFinding) -> String {
     let number = place.line.to_string();
     let gutter = " ".repeat(number.len());
     let before: String = place.source.chars().take(place.column.saturating_sub(1)).collect();
-    let mark = " ".repeat(clean(&before).chars().count()) + &"^".repeat(place.length);
+    let mark = " ".repeat(escape_untrusted(&before).chars().count()) + &"^".repeat(place.length);
     format!(
         "{severity}: {}\n{gutter}--> {}:{number}:{}\n{number} | {}\n{gutter} | {mark}\nhint: {}\n",
-        clean(&finding.message),
-        clean(&place.file),
+        escape_untrusted(&finding.message),
+        escape_untrusted(&place.file),
         place.column,
-        clean(&place.source),
-        clean(&finding.hint)
+        escape_untrusted(&place.source),
+        escape_untrusted(&finding.hint)
     )
 }

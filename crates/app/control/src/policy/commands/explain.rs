@@ -13,27 +13,35 @@ use crate::explain;
 use crate::explain::types::ExplainResponse;
 
 pub(super) fn explain(client: &ControlClient, arguments: &PolicyExplainArguments, output: Output) -> CommandResult {
-    output.finish(&ask(client, "/v1/explain", arguments)?, explain::text::reasons)
+    output.print_success(&fetch_explanation(client, "/v1/explain", arguments)?, explain::text::render_decisions)
 }
 
-pub(super) fn why_not(client: &ControlClient, arguments: &PolicyExplainArguments, output: Output) -> CommandResult {
-    output.finish(&ask(client, "/v1/why-not", arguments)?, explain::text::ways)
+pub(super) fn suggest_changes(
+    client: &ControlClient,
+    arguments: &PolicyExplainArguments,
+    output: Output,
+) -> CommandResult {
+    output.print_success(&fetch_explanation(client, "/v1/why-not", arguments)?, explain::text::render_suggestions)
 }
 
-fn ask(
+fn fetch_explanation(
     client: &ControlClient,
     route: &str,
     arguments: &PolicyExplainArguments,
 ) -> Result<ExplainResponse, CommandError> {
-    let query = QueryStringBuilder::of("hub", Some(&arguments.hub))
-        .with("group", arguments.group.as_ref())
-        .with("to", arguments.to.as_ref())
-        .with("only", Some(arguments.only))
-        .with("lane", arguments.lane.to_possible_value().map(|lane| lane.get_name().to_owned()));
+    let query = QueryStringBuilder::from_parameter("hub", Some(&arguments.hub))
+        .with_parameter("group", arguments.group.as_ref())
+        .with_parameter("to", arguments.to.as_ref())
+        .with_parameter("only", Some(arguments.only))
+        .with_parameter("lane", arguments.lane.to_possible_value().map(|lane| lane.get_name().to_owned()));
     if ObjectUuid::parse_hyphenated(&arguments.object).is_ok() {
-        return Ok(client.get_with(route, query.with("object", Some(&arguments.object)))?);
+        return Ok(client.get_with_query(route, query.with_parameter("object", Some(&arguments.object)))?);
     }
     let mut documents = ValidatedFiles::check(&[PathBuf::from(&arguments.object)], &arguments.options)?;
-    let all = documents.one_batch()?;
-    Ok(client.upload(route, query.with("media_type", documents.media_type(0)), documents.body(Vec::new(), all)?)?)
+    let all = documents.require_single_batch()?;
+    Ok(client.upload(
+        route,
+        query.with_parameter("media_type", documents.media_type(0)),
+        documents.append_batch(Vec::new(), all)?,
+    )?)
 }

@@ -10,7 +10,7 @@ use super::check;
 use crate::policy::text;
 use crate::policy::types::{AdoptPolicyRequest, BundleText, PolicyResponse};
 
-pub(super) fn adopt(client: &ControlClient, arguments: &AdoptArguments, output: Output) -> CommandResult {
+pub(super) fn adopt_policy(client: &ControlClient, arguments: &AdoptArguments, output: Output) -> CommandResult {
     let source = PolicySourceText::read(&arguments.policies)?;
     let request = AdoptPolicyRequest {
         name: arguments.name.clone(),
@@ -18,27 +18,32 @@ pub(super) fn adopt(client: &ControlClient, arguments: &AdoptArguments, output: 
         policies: source.text().to_owned(),
         reason: arguments.reason.clone(),
     };
-    order(client, "/v1/policy", &request, output)
-        .inspect(|_| check::warn(client, &source))
-        .inspect_err(|_| check::point_out(client, &source))
+    submit_policy_change(client, "/v1/policy", &request, output)
+        .inspect(|_| check::print_policy_warnings(client, &source))
+        .inspect_err(|_| check::print_policy_errors(client, &source))
 }
 
-pub(super) fn show(client: &ControlClient, layer: Option<Layer>, output: Output) -> CommandResult {
+pub(super) fn show_policy(client: &ControlClient, layer: Option<Layer>, output: Output) -> CommandResult {
     let answer: PolicyResponse = client.get("/v1/policy")?;
     let Some(layer) = layer else {
-        return output.finish(&answer, text::in_force);
+        return output.print_success(&answer, text::render_active_policy);
     };
     let is_of_layer = |one: &&BundleText| one.bundle.title.as_ref().is_some_and(|title| title.layer == layer);
     let bundle = answer.bundles.iter().find(is_of_layer).ok_or(CommandError::NoPolicy(layer.name()))?;
-    output.finish(bundle, text::text)
+    output.print_success(bundle, text::render_rules)
 }
 
-pub(super) fn history(client: &ControlClient, output: Output) -> CommandResult {
-    output.finish(&client.get("/v1/policy/history")?, text::history)
+pub(super) fn show_history(client: &ControlClient, output: Output) -> CommandResult {
+    output.print_success(&client.get("/v1/policy/history")?, text::render_history)
 }
 
-pub(super) fn order(client: &ControlClient, path: &str, request: &impl Serialize, output: Output) -> CommandResult {
+pub(super) fn submit_policy_change(
+    client: &ControlClient,
+    path: &str,
+    request: &impl Serialize,
+    output: Output,
+) -> CommandResult {
     let answer: PolicyResponse = client.post(path, request)?;
-    output.print(&answer, text::in_force);
+    output.print(&answer, text::render_active_policy);
     Ok(if answer.second_word_until.is_some() { ExitCode::Pending } else { ExitCode::Ok })
 }

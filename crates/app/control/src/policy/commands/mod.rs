@@ -22,12 +22,14 @@ pub fn run<E: From<CommandError>>(
     let outcome = match command {
         PolicyCommand::Check(arguments) => check::run(arguments, output),
         PolicyCommand::Test(arguments) => cases::run(arguments, output),
-        PolicyCommand::Adopt(arguments) => in_force::adopt(&client()?, arguments, output),
-        PolicyCommand::Show { layer } => in_force::show(&client()?, layer.map(Into::into), output),
-        PolicyCommand::History => in_force::history(&client()?, output),
-        PolicyCommand::Rollback(request) => in_force::order(&client()?, "/v1/policy/rollback", request, output),
+        PolicyCommand::Adopt(arguments) => in_force::adopt_policy(&client()?, arguments, output),
+        PolicyCommand::Show { layer } => in_force::show_policy(&client()?, layer.map(Into::into), output),
+        PolicyCommand::History => in_force::show_history(&client()?, output),
+        PolicyCommand::Rollback(request) => {
+            in_force::submit_policy_change(&client()?, "/v1/policy/rollback", request, output)
+        }
         PolicyCommand::Explain(arguments) => explain::explain(&client()?, arguments, output),
-        PolicyCommand::WhyNot(arguments) => explain::why_not(&client()?, arguments, output),
+        PolicyCommand::WhyNot(arguments) => explain::suggest_changes(&client()?, arguments, output),
         PolicyCommand::WhatGot(arguments) => what_got::run(&client()?, arguments, output),
     };
     Ok(outcome?)

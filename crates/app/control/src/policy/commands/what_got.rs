@@ -3,37 +3,42 @@
 use std::collections::BTreeSet;
 
 use cresset_api::client::ControlClient;
-use cresset_api::output::counted;
+use cresset_api::output::pluralise_count;
 use cresset_api::{CommandResult, Output, Table};
-use cresset_hub::text::time;
+use cresset_hub::text::format_utc_time;
 
 use crate::impact;
 use crate::impact::commands::ImpactArguments;
 use crate::impact::types::ImpactResponse;
 
 pub(super) fn run(client: &ControlClient, arguments: &ImpactArguments, output: Output) -> CommandResult {
-    output.finish(&impact::commands::ask(client, arguments)?, text)
+    output.print_success(&impact::commands::fetch_impact(client, arguments)?, render_releases)
 }
 
 /// Lists every release, newest first, because an older release may contain units that a newer one lacks.
-fn text(answer: &ImpactResponse) -> String {
-    let mut table = Table::headed(0, &["object", "version", "released", "units"]);
+fn render_releases(answer: &ImpactResponse) -> String {
+    let mut table = Table::with_heading(0, &["object", "version", "released", "units"]);
     let mut releases: Vec<_> = answer.releases.iter().collect();
     releases.sort_by_key(|release| std::cmp::Reverse(release.at));
     for release in &releases {
         let markings: Vec<String> = release.markings.iter().map(|(tlp, units)| format!("{units} {tlp}")).collect();
-        table.row([&release.uuid, &release.version.to_string(), &time(release.at), &markings.join(", ")]);
+        table.add_row([
+            &release.uuid,
+            &release.version.to_string(),
+            &format_utc_time(release.at),
+            &markings.join(", "),
+        ]);
     }
 
     let objects = releases.iter().map(|release| &release.uuid).collect::<BTreeSet<_>>().len();
     let country = &answer.country;
     let domain = &answer.domain;
-    let since = time(answer.since);
+    let since = format_utc_time(answer.since);
     let text = if releases.is_empty() {
         format!("{country} {domain} received nothing from this hub since {since}.\n")
     } else {
-        let what = format!("{} in {}", counted(objects, "object"), counted(releases.len(), "release"));
+        let what = format!("{} in {}", pluralise_count(objects, "object"), pluralise_count(releases.len(), "release"));
         format!("{country} {domain} received {what} from this hub since {since}.\n\n{}", table.render())
     };
-    text + &impact::commands::gaps(answer)
+    text + &impact::commands::render_caveats(answer)
 }

@@ -99,11 +99,11 @@ fn search_values(
 }
 
 fn render_output(result: &SearchOutput) -> String {
-    let mut rendered = text::text(&result.response.found);
-    rendered.extend(result.explanations.iter().map(text::explanation));
+    let mut rendered = text::render_results(&result.response.found);
+    rendered.extend(result.explanations.iter().map(text::render_explanation));
 
     let counts = UnreadableCounts { objects: result.response.unreadable_objects, documents: 0 };
-    if let Some(loss) = unreadable::summary(counts) {
+    if let Some(loss) = unreadable::format_summary(counts) {
         rendered += &format!("INCOMPLETE: {loss}; `cresset doctor` says what to do\n");
     }
     rendered

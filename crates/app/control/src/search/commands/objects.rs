@@ -6,12 +6,12 @@ use cresset_analysis::search::{ObjectSearchHit, SearchPage, SearchRequest};
 use cresset_api::client::ControlClient;
 use cresset_api::reading::AccountScopedRequest;
 use cresset_api::{CommandResult, Output};
-use cresset_hub::text::{clean, mark_exercise};
+use cresset_hub::text::{escape_untrusted, mark_exercise};
 use cresset_interop::passage::PassageKind;
 
 use super::arguments::SearchArguments;
-use super::outcome::{INDEXING, conclude};
-use crate::list::commands::{columns, heading, marked, minute};
+use super::outcome::{INDEXING, report_search_outcome};
+use crate::list::commands::{align_columns, format_to_minute, mark_imported_cells, render_heading};
 
 /// Searches objects by words and filters, and prints one page of hits as text, JSON or CSV.
 pub(super) fn run(client: &ControlClient, arguments: &SearchArguments, output: Output) -> CommandResult {
@@ -40,34 +40,34 @@ pub(super) fn run(client: &ControlClient, arguments: &SearchArguments, output: O
         eprintln!("{INDEXING}");
     }
     for note in &page.ambiguous {
-        eprintln!("note: {}", clean(note));
+        eprintln!("note: {}", escape_untrusted(note));
     }
 
     if arguments.csv {
         // Notes go to standard error, so that standard output is valid CSV.
-        eprint!("{}{}", widening(&page), continuation(&page));
+        eprint!("{}{}", widened_search_notice(&page), render_paging_hints(&page));
         Output { json: false }.print(&page, SearchPage::to_csv);
     } else {
-        output.print(&page, text);
+        output.print(&page, render_page);
         if !output.json && conditions.text.is_some() && conditions.sort.is_none() && page.hits.len() > 1 {
             eprintln!("hint: the latest to arrive come first; `--sort relevance` lists the best matches first");
         }
     }
 
-    Ok(conclude(!page.hits.is_empty(), page.incomplete))
+    Ok(report_search_outcome(!page.hits.is_empty(), page.incomplete))
 }
 
-fn text(page: &SearchPage) -> String {
+fn render_page(page: &SearchPage) -> String {
     if page.hits.is_empty() {
         return "No object matches. TLP:RED is not searched here; cleared persons can search it in the console.\n"
             .to_owned();
     }
-    let rows: String = page.hits.iter().map(row).collect();
-    format!("{}{}{rows}{}", widening(page), heading(), continuation(page))
+    let rows: String = page.hits.iter().map(render_hit).collect();
+    format!("{}{}{rows}{}", widened_search_notice(page), render_heading(), render_paging_hints(page))
 }
 
 /// As in `cresset list`, with a line for the author's date, and one for the match if the title does not show it.
-fn row(ObjectSearchHit { object, snippet }: &ObjectSearchHit) -> String {
+fn render_hit(ObjectSearchHit { object, snippet }: &ObjectSearchHit) -> String {
     let title = match (object.title.as_str(), object.format.as_str()) {
         ("", format) => format!("({format}, no title)"),
         (title, "misp") => title.to_owned(),
@@ -77,14 +77,16 @@ fn row(ObjectSearchHit { object, snippet }: &ObjectSearchHit) -> String {
     let tlp = object.tlp.label().trim_start_matches("TLP:");
     let place =
         snippet.as_ref().filter(|snippet| snippet.field != PassageKind::Title.name() && snippet.line() != object.title);
-    let place = place.map(|snippet| format!("  {}: {}\n", clean(&snippet.field), clean(&snippet.line())));
-    let (from, title) = marked(from, object.imported_from.as_deref(), &mark_exercise(&title, object.exercise));
-    let observed = object.observed_text().map(|days| format!(", observed {days}")).unwrap_or_default();
-    let first_line = columns([&minute(object.stored_at), &from, tlp, &object.uuid, &title]);
+    let place =
+        place.map(|snippet| format!("  {}: {}\n", escape_untrusted(&snippet.field), escape_untrusted(&snippet.line())));
+    let (from, title) =
+        mark_imported_cells(from, object.imported_from.as_deref(), &mark_exercise(&title, object.exercise));
+    let observed = object.format_observed_days().map(|days| format!(", observed {days}")).unwrap_or_default();
+    let first_line = align_columns([&format_to_minute(object.stored_at), &from, tlp, &object.uuid, &title]);
     format!("{first_line}  reported {}{observed}\n{}", object.reported(), place.unwrap_or_default())
 }
 
-fn widening(page: &SearchPage) -> &'static str {
+fn widened_search_notice(page: &SearchPage) -> &'static str {
     if page.as_prefixes {
         "No object contains these exact words. These objects contain words that start with them, or names that end in them.\n\n"
     } else if page.only_catalogues {
@@ -94,8 +96,9 @@ fn widening(page: &SearchPage) -> &'static str {
     }
 }
 
-fn continuation(page: &SearchPage) -> String {
-    let line = |next: &str| format!("\nFor more objects, repeat the command with --cursor {}\n", clean(next));
+fn render_paging_hints(page: &SearchPage) -> String {
+    let line =
+        |next: &str| format!("\nFor more objects, repeat the command with --cursor {}\n", escape_untrusted(next));
     let groups = |size: usize| {
         format!("\nHits are ranked {size} at a time, beginning with the latest matches in titles and names.\n")
     };
@@ -128,6 +131,6 @@ STORED (UTC)      FROM  TLP           OBJECT                                TITL
 
 For more objects, repeat the command with --cursor abc
 ";
-        assert_eq!(text(&serde_json::from_value(page).unwrap()), expected);
+        assert_eq!(render_page(&serde_json::from_value(page).unwrap()), expected);
     }
 }

@@ -4,14 +4,14 @@ use cresset_analysis::control::VALUES_ROUTE;
 use cresset_analysis::export::ResultExportFormat;
 use cresset_analysis::lookup::{LIST_BYTES_MAX, LookupRequest, LookupRow, LookupTable};
 use cresset_api::client::ControlClient;
-use cresset_api::output::counted;
+use cresset_api::output::pluralise_count;
 use cresset_api::reading::AccountScopedRequest;
 use cresset_api::{CommandResult, Output, Table, files};
-use cresset_hub::text::with_imports;
+use cresset_hub::text::format_hubs_with_imports;
 
 use super::arguments::SearchArguments;
-use super::outcome::conclude;
-use crate::list::commands::minute;
+use super::outcome::report_search_outcome;
+use crate::list::commands::format_to_minute;
 
 pub(super) fn run(client: &ControlClient, arguments: &SearchArguments, output: Output) -> CommandResult {
     let list = arguments.file.as_deref().map(|file| files::read_list(file, LIST_BYTES_MAX)).transpose()?;
@@ -25,20 +25,22 @@ pub(super) fn run(client: &ControlClient, arguments: &SearchArguments, output: O
     if arguments.csv {
         Output { json: false }.print(&table, LookupTable::to_csv);
     } else {
-        output.print(&table, text);
+        output.print(&table, render_table);
     }
-    Ok(conclude(table.values.iter().any(LookupRow::is_known), table.incomplete))
+    Ok(report_search_outcome(table.values.iter().any(LookupRow::is_known), table.incomplete))
 }
 
-fn text(found: &LookupTable) -> String {
-    let mut table = Table::headed(0, &["value", "read as", "objects", "from", "first (UTC)", "last (UTC)", "benign"]);
+fn render_table(found: &LookupTable) -> String {
+    let mut table =
+        Table::with_heading(0, &["value", "read as", "objects", "from", "first (UTC)", "last (UTC)", "benign"]);
     for row in &found.values {
         let objects = format!("{}{}", row.objects, if row.more { "+" } else { "" });
-        let [first, last] = [row.first_report, row.last_report].map(|time| time.map(minute).unwrap_or_default());
+        let [first, last] =
+            [row.first_report, row.last_report].map(|time| time.map(format_to_minute).unwrap_or_default());
         let benign = row.benign.as_deref().unwrap_or_default();
-        let from = with_imports(&row.countries.join(" "), &row.imported_from);
-        table.row([&row.value, &row.kind, &objects, &from, &first, &last, benign]);
+        let from = format_hubs_with_imports(&row.countries.join(" "), &row.imported_from);
+        table.add_row([&row.value, &row.kind, &objects, &from, &first, &last, benign]);
     }
     let known = found.values.iter().filter(|row| row.is_known()).count();
-    format!("{}\nKnown: {known} of {}\n", table.render(), counted(found.values.len(), "value"))
+    format!("{}\nKnown: {known} of {}\n", table.render(), pluralise_count(found.values.len(), "value"))
 }

@@ -23,7 +23,7 @@ pub(super) struct EntityLink {
 }
 
 /// The matrices of an entity, the fullest first.
-pub(super) fn matrices(page: &Page, entity: &EntityProfile) -> Vec<TechniqueMatrix> {
+pub(super) fn build_matrices(page: &Page, entity: &EntityProfile) -> Vec<TechniqueMatrix> {
     let mut techniques = Vec::from_iter(entity.techniques());
     techniques.sort_by(|one, other| other.objects.cmp(&one.objects).then(one.id.cmp(&other.id)));
 
@@ -45,7 +45,7 @@ fn build_matrix(page: &Page, entity: &EntityProfile, techniques: &[&TechniqueUse
 
     let mut columns = Vec::new();
     for tactic in entity.tactics.iter().filter(|tactic| tactic.domain == domain) {
-        let cells = techniques.iter().filter(|technique| technique.serves(tactic)).map(to_cell);
+        let cells = techniques.iter().filter(|technique| technique.has_tactic(tactic)).map(to_cell);
         columns.push((tactic.name.clone(), Vec::from_iter(cells)));
     }
 
@@ -56,12 +56,12 @@ fn build_matrix(page: &Page, entity: &EntityProfile, techniques: &[&TechniqueUse
 }
 
 /// The entities that catalogues connect with this one, under their headings.
-pub(super) fn connections(page: &Page, entity: &EntityProfile) -> Vec<(&'static str, Vec<EntityLink>)> {
-    let users = |kind: &str| links(page, entity.used_by.iter().filter(|user| user.starts_with(kind)));
+pub(super) fn build_connections(page: &Page, entity: &EntityProfile) -> Vec<(&'static str, Vec<EntityLink>)> {
+    let users = |kind: &str| build_entity_links(page, entity.used_by.iter().filter(|user| user.starts_with(kind)));
     let all = [
-        ("Part of", links(page, &entity.parent)),
-        ("Sub-techniques", links(page, &entity.sub_techniques)),
-        ("Software", links(page, &entity.uses)),
+        ("Part of", build_entity_links(page, &entity.parent)),
+        ("Sub-techniques", build_entity_links(page, &entity.sub_techniques)),
+        ("Software", build_entity_links(page, &entity.uses)),
         ("Used by actors", users("actor:")),
         ("Used by software", users("malware:")),
         ("Used in campaigns", users("campaign:")),
@@ -69,7 +69,7 @@ pub(super) fn connections(page: &Page, entity: &EntityProfile) -> Vec<(&'static 
     all.into_iter().filter(|(_, links)| !links.is_empty()).collect()
 }
 
-pub(super) fn links<'t>(page: &Page, topics: impl IntoIterator<Item = &'t String>) -> Vec<EntityLink> {
+pub(super) fn build_entity_links<'t>(page: &Page, topics: impl IntoIterator<Item = &'t String>) -> Vec<EntityLink> {
     let topics = topics.into_iter().filter_map(|topic| topic.split_once(':'));
     topics.map(|(kind, name)| EntityLink { url: page.topic_url(kind, name), name: name.to_owned() }).collect()
 }

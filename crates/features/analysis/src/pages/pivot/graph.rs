@@ -78,7 +78,13 @@ impl RelatedGraph {
                     edges.push((y, node_y(hit_row, hits.len()), class));
                 }
             }
-            features.push(RelatedGraphNode { y, class, label: shortened(&text, FEATURE_CHARS), full_label: text, url });
+            features.push(RelatedGraphNode {
+                y,
+                class,
+                label: truncate_label(&text, FEATURE_CHARS),
+                full_label: text,
+                url,
+            });
         }
 
         let mut objects = Vec::new();
@@ -90,7 +96,13 @@ impl RelatedGraph {
             };
             let y = node_y(row, hits.len());
             let url = format!("/objects/{}", hit.object.uuid);
-            objects.push(RelatedGraphNode { y, class: "s6", label: shortened(&label, TITLE_CHARS), full_label, url });
+            objects.push(RelatedGraphNode {
+                y,
+                class: "s6",
+                label: truncate_label(&label, TITLE_CHARS),
+                full_label,
+                url,
+            });
         }
 
         Self { height: TOP + rows * ROW, middle: TOP + rows * ROW / 2, features, objects, edges }
@@ -102,7 +114,7 @@ fn select_features(hits: &[RelatedObject]) -> Vec<&Mention> {
     // Pick each object's rarest shared feature before any second one, so that every object has an edge.
     let mut features = Vec::new();
     for rank in 0..FEATURES_MAX {
-        for feature in hits.iter().filter_map(|hit| hit.evidence().nth(rank)) {
+        for feature in hits.iter().filter_map(|hit| hit.iter_significant_reasons().nth(rank)) {
             if features.len() < FEATURES_MAX && !features.contains(&feature) {
                 features.push(feature);
             }
@@ -163,6 +175,6 @@ impl ReportChart {
     }
 }
 
-fn shortened(text: &str, chars: usize) -> String {
+fn truncate_label(text: &str, chars: usize) -> String {
     if text.chars().count() <= chars { text.to_owned() } else { text.chars().take(chars - 1).chain(['…']).collect() }
 }

@@ -3,7 +3,7 @@
 use cresset_hub::text::mark_exercise;
 use cresset_interop::topic::TopicKind;
 use cresset_ui::Page;
-use cresset_ui::text::{self, defang, through};
+use cresset_ui::text::{self, defang, format_origin_via_hub};
 
 use crate::mention::{Mention, TAG_KIND};
 use crate::row::ObjectRow;
@@ -34,5 +34,5 @@ pub(super) fn display_title(object: &ObjectRow) -> String {
 }
 
 pub(super) fn display_source(object: &ObjectRow) -> String {
-    through(object.imported_from.as_deref(), text::source(object.country.as_deref()))
+    format_origin_via_hub(object.imported_from.as_deref(), text::source(object.country.as_deref()))
 }

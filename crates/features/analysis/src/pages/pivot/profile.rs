@@ -12,13 +12,15 @@ use cresset_ui::text::{counted, defang, formatted, number};
 use cresset_ui::{ColumnChart, Form, FormFields, Page, PageError, PageResult, Pivot, Viewer, file_response, render};
 use tokio::time::Instant;
 
-use super::entity::{EntityLink, TechniqueMatrix, connections, links, matrices};
+use super::entity::{EntityLink, TechniqueMatrix, build_connections, build_entity_links, build_matrices};
 use super::link::PivotLink;
-use crate::export::{ResultExportFormat, output};
-use crate::layer::{LayerRequest, layer};
+use crate::export::{ResultExportFormat, select_output_target};
+use crate::layer::{LayerRequest, build_layer};
 use crate::pages::navigation::SEARCH;
-use crate::profile::{DayTally, OBJECTS_MAX, ProfileRequest, ProfileVerdict, SightingTally, SubjectProfile, profile};
-use crate::reference::{EntityAlias, ReferenceStore, written};
+use crate::profile::{
+    DayTally, OBJECTS_MAX, ProfileRequest, ProfileVerdict, SightingTally, SubjectProfile, build_profile,
+};
+use crate::reference::{EntityAlias, ReferenceStore, format_topic};
 
 /// Minimum and maximum number of columns in the timeline chart.
 const COLUMNS_MIN: u64 = 14;
@@ -42,18 +44,18 @@ struct ProfilePage {
 }
 
 /// Renders the profile of the value, tag or topic that `token` encodes.
-pub(super) async fn show(viewer: Viewer, Path(token): Path<String>, query: FormFields) -> PageResult {
+pub(super) async fn show_profile(viewer: Viewer, Path(token): Path<String>, query: FormFields) -> PageResult {
     let started = Instant::now();
-    let pivot = pivot(&viewer, &token)?;
+    let pivot = decode_pivot(&viewer, &token)?;
 
     // An entity has one page, under its preferred name, to which its aliases lead.
-    let redirect = |topic: String| Ok(Redirect::to(&viewer.pivots().url(&Pivot::Topic(topic))).into_response());
-    if let Some(topic) = preferred(&viewer, pivot.clone()).await? {
+    let redirect = |topic: String| Ok(Redirect::to(&viewer.pivots().encode_url(&Pivot::Topic(topic))).into_response());
+    if let Some(topic) = find_preferred_topic(&viewer, pivot.clone()).await? {
         return redirect(topic);
     }
 
     let limit = if query.has("objects", "all") { Some(OBJECTS_MAX) } else { None };
-    let mut profile = read(&viewer, pivot.clone(), limit).await?;
+    let mut profile = load_profile(&viewer, pivot.clone(), limit).await?;
     // Pad the response time, which would otherwise reveal that hidden objects matched.
     pad_search(started).await;
 
@@ -66,15 +68,15 @@ pub(super) async fn show(viewer: Viewer, Path(token): Path<String>, query: FormF
     let entity = profile.entity.as_ref();
     let is_value = !["tag", "name"].contains(&profile.kind.as_str()) && TopicKind::named(&profile.kind).is_none();
     let title = if is_value { defang(&profile.name) } else { profile.name.clone() };
-    let page = viewer.page(SEARCH, title);
+    let page = viewer.new_page(SEARCH, title);
 
     render(&ProfilePage {
         path: format!("/about/{token}"),
-        seen_with: seen_with(&page, &profile),
-        chart: chart(&profile.days, page.now),
-        candidates: entity.map(|entity| links(&page, &entity.candidates)).unwrap_or_default(),
-        connections: entity.map(|entity| connections(&page, entity)).unwrap_or_default(),
-        matrices: entity.map(|entity| matrices(&page, entity)).unwrap_or_default(),
+        seen_with: build_seen_with_links(&page, &profile),
+        chart: build_day_chart(&profile.days, page.now),
+        candidates: entity.map(|entity| build_entity_links(&page, &entity.candidates)).unwrap_or_default(),
+        connections: entity.map(|entity| build_connections(&page, entity)).unwrap_or_default(),
+        matrices: entity.map(|entity| build_matrices(&page, entity)).unwrap_or_default(),
         is_sighted: query.has("sighted", "yes"),
         page,
         profile,
@@ -83,11 +85,11 @@ pub(super) async fn show(viewer: Viewer, Path(token): Path<String>, query: FormF
 
 pub(super) async fn download_layer(viewer: Viewer, Path(token): Path<String>, query: FormFields) -> PageResult {
     let started = Instant::now();
-    let Pivot::Topic(topic) = pivot(&viewer, &token)? else { return Err(PageError::not_found()) };
+    let Pivot::Topic(topic) = decode_pivot(&viewer, &token)? else { return Err(PageError::not_found()) };
     let request = LayerRequest { topic, domain: Some(query.raw("domain").to_owned()).filter(|name| !name.is_empty()) };
     let context = viewer.context().clone();
-    let found = viewer.read_for(output(Some(ResultExportFormat::Json)), move |reader| {
-        Ok(layer(&context, reader, &request).map_err(ServiceError::from)?)
+    let found = viewer.read_for_output(select_output_target(Some(ResultExportFormat::Json)), move |reader| {
+        Ok(build_layer(&context, reader, &request).map_err(ServiceError::from)?)
     });
     let found = found.await;
     pad_search(started).await;
@@ -95,48 +97,55 @@ pub(super) async fn download_layer(viewer: Viewer, Path(token): Path<String>, qu
 }
 
 /// Records that the value was seen now.
-pub(super) async fn report(viewer: Viewer, Path(token): Path<String>, _: Form) -> PageResult {
+pub(super) async fn report_sighting(viewer: Viewer, Path(token): Path<String>, _: Form) -> PageResult {
     viewer.require_operator()?;
-    let (event, attribute) =
-        read(&viewer, pivot(&viewer, &token)?, Some(0)).await?.sighting_target.ok_or_else(PageError::not_found)?;
+    let (event, attribute) = load_profile(&viewer, decode_pivot(&viewer, &token)?, Some(0))
+        .await?
+        .sighting_target
+        .ok_or_else(PageError::not_found)?;
     let context = viewer.context().clone();
     let principal = viewer.account.principal();
     let uuid = ObjectUuid(uuid::Uuid::new_v4().into_bytes());
     let sighting = Sighting { uuid, event, attribute, seen: context.hub.now(), kind: SightingKind::Seen };
-    viewer.blocking(move || Ok(context.sightings.report(&principal, vec![(sighting, "console".to_owned())])?)).await?;
+    viewer
+        .run_blocking_for_page(move || {
+            Ok(context.sightings.store_reported(&principal, vec![(sighting, "console".to_owned())])?)
+        })
+        .await?;
     Ok(Redirect::to(&format!("/about/{token}?sighted=yes")).into_response())
 }
 
-fn pivot(viewer: &Viewer, token: &str) -> Result<Pivot, PageError> {
-    let unknown = || PageError::not_found().hint("The link is incomplete, or from another hub. Search for the value.");
-    viewer.pivots().read(token).ok_or_else(unknown)
+fn decode_pivot(viewer: &Viewer, token: &str) -> Result<Pivot, PageError> {
+    let unknown =
+        || PageError::not_found().with_hint("The link is incomplete, or from another hub. Search for the value.");
+    viewer.pivots().decrypt_token(token).ok_or_else(unknown)
 }
 
 /// The entity that a catalogue knows the pivot as, unless the pivot is that entity's own address already.
-async fn preferred(viewer: &Viewer, pivot: Pivot) -> Result<Option<String>, PageError> {
+async fn find_preferred_topic(viewer: &Viewer, pivot: Pivot) -> Result<Option<String>, PageError> {
     if matches!(pivot, Pivot::Tag(_)) {
         return Ok(None);
     }
     let store = ReferenceStore::new(viewer.context());
-    let catalogue = viewer.blocking(move || Ok(store.catalogue()?)).await?;
+    let catalogue = viewer.run_blocking_for_page(move || Ok(store.load_catalogue()?)).await?;
 
     let entity = match &pivot {
-        Pivot::Topic(text) => Topic::parse(text).and_then(|topic| catalogue.entity(&topic)),
-        Pivot::Name(name) => catalogue.entity_named(name),
+        Pivot::Topic(text) => Topic::parse(text).and_then(|topic| catalogue.find_entity(&topic)),
+        Pivot::Name(name) => catalogue.find_entity_by_name(name),
         Pivot::Value(id) => {
             let technique = Topic::new(TopicKind::Technique, id).filter(|topic| topic.name.eq_ignore_ascii_case(id));
-            technique.and_then(|topic| catalogue.entity(&topic))
+            technique.and_then(|topic| catalogue.find_entity(&topic))
         }
         Pivot::Tag(_) => None,
     };
 
     // An operator may have given an entity's preferred name to another, which must not lead in a circle.
-    let is_stable = |topic: &&Topic| catalogue.canonical(topic).name == topic.name;
-    let topic = entity.map(|entity| &entity.topic).filter(is_stable).map(written);
+    let is_stable = |topic: &&Topic| catalogue.canonical_topic(topic).name == topic.name;
+    let topic = entity.map(|entity| &entity.topic).filter(is_stable).map(format_topic);
     Ok(topic.filter(|topic| pivot != Pivot::Topic(topic.clone())))
 }
 
-async fn read(viewer: &Viewer, pivot: Pivot, limit: Option<usize>) -> Result<SubjectProfile, PageError> {
+async fn load_profile(viewer: &Viewer, pivot: Pivot, limit: Option<usize>) -> Result<SubjectProfile, PageError> {
     let mut request = ProfileRequest { limit, ..ProfileRequest::default() };
     match pivot {
         Pivot::Value(value) => request.value = Some(value),
@@ -145,7 +154,7 @@ async fn read(viewer: &Viewer, pivot: Pivot, limit: Option<usize>) -> Result<Sub
         Pivot::Name(name) => request.name = Some(name),
     }
     let context = viewer.context().clone();
-    viewer.read(move |reader| Ok(profile(&context, reader, &request).map_err(ServiceError::from)?)).await
+    viewer.read(move |reader| Ok(build_profile(&context, reader, &request).map_err(ServiceError::from)?)).await
 }
 
 impl ProfilePage {
@@ -187,17 +196,17 @@ impl ProfilePage {
     }
 
     fn format_sighting_hubs(&self) -> String {
-        reporters(&self.profile.sightings)
+        format_reporter_count(&self.profile.sightings)
     }
 }
 
 /// How many hubs reported sightings. Unnamed sightings may come from any number of hubs, the named ones included.
-fn reporters(sightings: &[SightingTally]) -> String {
+fn format_reporter_count(sightings: &[SightingTally]) -> String {
     let named = sightings.iter().filter(|tally| tally.this_hub || tally.country.is_some()).count();
     if named == sightings.len() { counted(named, "hub") } else { format!("at least {}", counted(named.max(1), "hub")) }
 }
 
-fn seen_with(page: &Page, profile: &SubjectProfile) -> Vec<(&'static str, Vec<PivotLink>)> {
+fn build_seen_with_links(page: &Page, profile: &SubjectProfile) -> Vec<(&'static str, Vec<PivotLink>)> {
     let of_kind = |kind: TopicKind| {
         let topics = profile.seen_with_topics.iter().filter(|topic| topic.kind == kind.name());
         (kind.heading(), Vec::from_iter(topics.map(|topic| PivotLink::new(page, topic))))
@@ -210,7 +219,7 @@ fn seen_with(page: &Page, profile: &SubjectProfile) -> Vec<(&'static str, Vec<Pi
 }
 
 /// Charts the objects from the first day until today, grouping days to stay within `COLUMNS_MAX` columns.
-fn chart(days: &[DayTally], now: u64) -> ColumnChart {
+fn build_day_chart(days: &[DayTally], now: u64) -> ColumnChart {
     let today = days.last().map_or(now, |last| last.day.max(now)) / SECONDS_PER_DAY;
     let span = today + 1 - days.first().map_or(today, |first| first.day / SECONDS_PER_DAY);
     let step = span.div_ceil(COLUMNS_MAX);
@@ -224,7 +233,7 @@ fn chart(days: &[DayTally], now: u64) -> ColumnChart {
     let format = if span > 300 { "%-d %b %y" } else { "%-d %b" };
     let title = if step == 1 { "Objects by day".to_owned() } else { format!("Objects in periods of {step} days") };
     ColumnChart::new(title, starts.iter().map(|start| formatted(start * SECONDS_PER_DAY, format)))
-        .series("Objects", starts.iter().map(count))
+        .with_series("Objects", starts.iter().map(count))
 }
 
 #[cfg(test)]
@@ -236,8 +245,8 @@ mod tests {
         let own = SightingTally { this_hub: true, ..SightingTally::default() };
         let named = SightingTally { country: Some("EE".into()), ..SightingTally::default() };
         let sightings = [own, named, SightingTally::default()];
-        assert_eq!(reporters(&sightings[..2]), "2 hubs");
-        assert_eq!(reporters(&sightings), "at least 2 hubs");
-        assert_eq!(reporters(&sightings[2..]), "at least 1 hub");
+        assert_eq!(format_reporter_count(&sightings[..2]), "2 hubs");
+        assert_eq!(format_reporter_count(&sightings), "at least 2 hubs");
+        assert_eq!(format_reporter_count(&sightings[2..]), "at least 1 hub");
     }
 }

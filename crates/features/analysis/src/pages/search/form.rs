@@ -8,12 +8,12 @@ use cresset_ui::{FormFields, PageError, Viewer, file_response};
 use serde::Serialize;
 
 use crate::error::{AnalysisError, QueryError};
-use crate::export::{ResultExportFormat, output, with_red_unless_exported};
+use crate::export::{ResultExportFormat, select_output_target, with_red_unless_exported};
 use crate::search::{SearchRequest, SearchSortOrder};
 
 /// The conditions and the order that a form gives. A person reads the result, so the best match comes first by default.
-pub(super) fn search_request(form: &FormFields) -> SearchRequest {
-    let list = |name| Vec::from_iter(form.all(name).into_iter().filter(|entry| !entry.trim().is_empty()));
+pub(super) fn parse_search_request(form: &FormFields) -> SearchRequest {
+    let list = |name| Vec::from_iter(form.get_all(name).into_iter().filter(|entry| !entry.trim().is_empty()));
     SearchRequest {
         text: form.text("text").to_owned(),
         topics: list("topics"),
@@ -21,30 +21,30 @@ pub(super) fn search_request(form: &FormFields) -> SearchRequest {
         sectors: list("sectors"),
         formats: list("formats"),
         tlp: list("tlp"),
-        since: form.optional("since"),
-        until: form.optional("until"),
-        reported_since: form.optional("reported_since"),
-        reported_until: form.optional("reported_until"),
+        since: form.optional_text("since"),
+        until: form.optional_text("until"),
+        reported_since: form.optional_text("reported_since"),
+        reported_until: form.optional_text("reported_until"),
         sort: form.text("sort").parse().unwrap_or(SearchSortOrder::Relevance),
         ..SearchRequest::default()
     }
 }
 
-pub(super) fn export(form: &FormFields) -> Option<ResultExportFormat> {
+pub(super) fn parse_export_format(form: &FormFields) -> Option<ResultExportFormat> {
     let formats = [("csv", ResultExportFormat::Csv), ("json", ResultExportFormat::Json)];
     formats.into_iter().find_map(|(name, format)| form.has("export", name).then_some(format))
 }
 
 /// Runs a query as the viewer, including TLP:RED only if the form requests it. An invalid query is the inner error.
-pub(super) async fn ask<T: Send + 'static>(
+pub(super) async fn run_query<T: Send + 'static>(
     viewer: &Viewer,
     form: &FormFields,
     query: impl FnOnce(&GatewayContext, &Reader<'_>) -> Result<T, AnalysisError> + Send + 'static,
 ) -> Result<Result<T, QueryError>, PageError> {
     let context = viewer.context().clone();
     let with_red = form.has("red", "yes");
-    let export = export(form);
-    let result = viewer.read_for(output(export), move |reader| {
+    let export = parse_export_format(form);
+    let result = viewer.read_for_output(select_output_target(export), move |reader| {
         let reader = if with_red { with_red_unless_exported(reader, export) } else { reader.clone() };
         match query(&context, &reader) {
             Ok(result) => Ok(Ok(result)),
@@ -55,12 +55,12 @@ pub(super) async fn ask<T: Send + 'static>(
     padded_search(result).await
 }
 
-pub(super) fn reject(form: &mut FormFields, field: &str, fault: &QueryError) {
+pub(super) fn reject_field(form: &mut FormFields, field: &str, fault: &QueryError) {
     let position = fault.position.map(|position| format!("at character {position}: ")).unwrap_or_default();
-    form.reject(field, format!("{position}{}", fault.reason));
+    form.add_error(field, format!("{position}{}", fault.reason));
 }
 
-pub(super) fn file<T: Serialize>(
+pub(super) fn build_export_response<T: Serialize>(
     result: &T,
     export: ResultExportFormat,
     to_csv: fn(&T) -> String,

@@ -1,10 +1,10 @@
 //! A pasted list as a table of known and unknown values.
 
 use askama::Template;
-use cresset_ui::{FormFields, Page, PageResult, Viewer, render_with};
+use cresset_ui::{FormFields, Page, PageResult, Viewer, render_with_status};
 
-use super::form::{ask, export, file, reject};
-use crate::lookup::{LookupRequest, LookupRow, LookupTable, look_up};
+use super::form::{build_export_response, parse_export_format, reject_field, run_query};
+use crate::lookup::{LookupRequest, LookupRow, LookupTable, look_up_values};
 use crate::pages::navigation::SEARCH;
 
 const ROWS: usize = 50;
@@ -30,16 +30,17 @@ struct LookupResultsPage {
     is_incomplete: bool,
 }
 
-pub(super) async fn check(viewer: Viewer, mut form: FormFields) -> PageResult {
-    let request = LookupRequest { text: form.raw("values").to_owned(), export: export(&form), values: Vec::new() };
-    let found = ask(&viewer, &form, move |context, reader| look_up(context, reader, &request)).await?;
-    let found = found.map_err(|fault| reject(&mut form, "values", &fault)).ok();
-    if let (Some(found), Some(export)) = (&found, export(&form)) {
-        return file(found, export, LookupTable::to_csv);
+pub(super) async fn handle_lookup(viewer: Viewer, mut form: FormFields) -> PageResult {
+    let request =
+        LookupRequest { text: form.raw("values").to_owned(), export: parse_export_format(&form), values: Vec::new() };
+    let found = run_query(&viewer, &form, move |context, reader| look_up_values(context, reader, &request)).await?;
+    let found = found.map_err(|fault| reject_field(&mut form, "values", &fault)).ok();
+    if let (Some(found), Some(export)) = (&found, parse_export_format(&form)) {
+        return build_export_response(found, export, LookupTable::to_csv);
     }
-    let page = viewer.page(SEARCH, "Search");
+    let page = viewer.new_page(SEARCH, "Search");
     let table = found.map(|found| LookupResultsPage::new(found, form.text("show")));
-    render_with(form.status(), &ListPage { page, is_cleared: viewer.account.cleared, table, form })
+    render_with_status(form.status(), &ListPage { page, is_cleared: viewer.account.cleared, table, form })
 }
 
 impl LookupResultsPage {

@@ -15,16 +15,16 @@ pub use self::saved::SavedSearchCards;
 
 pub(crate) fn routes() -> Router {
     Router::new()
-        .route("/search", get(text_search::newest).post(submit))
-        .route("/search/saved", post(saved::save))
+        .route("/search", get(text_search::show_newest).post(handle_search_form))
+        .route("/search/saved", post(saved::save_search))
         .route("/search/saved/{id}/read", post(saved::mark_read))
-        .route("/search/saved/{id}/delete", post(saved::delete))
+        .route("/search/saved/{id}/delete", post(saved::delete_search))
 }
 
-async fn submit(viewer: Viewer, Form { fields, .. }: Form) -> PageResult {
-    if fields.all("values").is_empty() {
-        text_search::find(viewer, fields).await
+async fn handle_search_form(viewer: Viewer, Form { fields, .. }: Form) -> PageResult {
+    if fields.get_all("values").is_empty() {
+        text_search::handle_search(viewer, fields).await
     } else {
-        list::check(viewer, fields).await
+        list::handle_lookup(viewer, fields).await
     }
 }

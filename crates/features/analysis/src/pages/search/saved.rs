@@ -9,7 +9,7 @@ use cresset_hub::error::ServiceError;
 use cresset_protocol::object::marking::Tlp;
 use cresset_ui::{Form, Page, PageError, PageResult, Viewer};
 
-use super::form::search_request;
+use super::form::parse_search_request;
 use crate::saved::{SaveRequest, SavedSearch, SavedSearches};
 
 const INBOX: &str = "/inbox#saved-searches";
@@ -59,9 +59,12 @@ impl SavedSearch {
 
 // These change only the person's own inbox, so they need no operator's rights.
 
-pub(super) async fn save(viewer: Viewer, Form { fields, .. }: Form) -> PageResult {
-    let request =
-        SaveRequest { name: String::new(), search: search_request(&fields), include_red: fields.has("red", "yes") };
+pub(super) async fn save_search(viewer: Viewer, Form { fields, .. }: Form) -> PageResult {
+    let request = SaveRequest {
+        name: String::new(),
+        search: parse_search_request(&fields),
+        include_red: fields.has("red", "yes"),
+    };
     let saved = SavedSearches::new(viewer.context());
     viewer.read(move |reader| Ok(saved.save(reader, &request).map_err(ServiceError::from)?)).await?;
     Ok(Redirect::to(INBOX).into_response())
@@ -75,9 +78,9 @@ pub(super) async fn mark_read(viewer: Viewer, Path(id): Path<String>, Form { fie
     Ok(Redirect::to("/inbox").into_response())
 }
 
-pub(super) async fn delete(viewer: Viewer, Path(id): Path<String>, _: Form) -> PageResult {
+pub(super) async fn delete_search(viewer: Viewer, Path(id): Path<String>, _: Form) -> PageResult {
     let saved = SavedSearches::new(viewer.context());
     let account = viewer.account.id;
-    viewer.blocking(move || Ok(saved.delete(&account, &id)?)).await?;
+    viewer.run_blocking_for_page(move || Ok(saved.delete(&account, &id)?)).await?;
     Ok(Redirect::to(INBOX).into_response())
 }

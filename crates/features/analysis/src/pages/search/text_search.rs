@@ -13,11 +13,11 @@ use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::object::marking::Tlp;
 use cresset_provenance::StoreError;
 use cresset_ui::text::{country, format_title, number, sector_name};
-use cresset_ui::{FormFields, Page, PageError, PageResult, Viewer, render_with};
+use cresset_ui::{FormFields, Page, PageError, PageResult, Viewer, render_with_status};
 
-use super::form::{ask, export, file, reject, search_request};
+use super::form::{build_export_response, parse_export_format, parse_search_request, reject_field, run_query};
 use crate::error::AnalysisError;
-use crate::lookup::{LookupRequest, LookupRow, look_up};
+use crate::lookup::{LookupRequest, LookupRow, look_up_values};
 use crate::pages::navigation::SEARCH;
 use crate::reference::ReferenceStore;
 use crate::search::{HITS_MAX, SearchPage, SearchRequest, search};
@@ -72,25 +72,27 @@ struct TextSearchResults {
     name: Option<String>,
 }
 
-pub(super) async fn newest(viewer: Viewer) -> PageResult {
-    find(viewer, FormFields::default()).await
+pub(super) async fn show_newest(viewer: Viewer) -> PageResult {
+    handle_search(viewer, FormFields::default()).await
 }
 
 /// Runs the search in `form`, and responds with a page of results, or with a file if the form asks for an export.
-pub(super) async fn find(viewer: Viewer, mut form: FormFields) -> PageResult {
-    let export_format = export(&form);
+pub(super) async fn handle_search(viewer: Viewer, mut form: FormFields) -> PageResult {
+    let export_format = parse_export_format(&form);
     let request = SearchRequest {
         limit: if export_format.is_some() { None } else { Some(ROWS) },
-        cursor: form.optional("cursor"),
+        cursor: form.optional_text("cursor"),
         export: export_format,
-        ..search_request(&form)
+        ..parse_search_request(&form)
     };
 
-    let outcome = ask(&viewer, &form, move |context, reader| TextSearchResults::to(context, reader, &request)).await?;
+    let outcome =
+        run_query(&viewer, &form, move |context, reader| TextSearchResults::run_search(context, reader, &request))
+            .await?;
     let results = match outcome {
         Ok(results) => Some(results),
         Err(fault) => {
-            reject(&mut form, fault.field, &fault);
+            reject_field(&mut form, fault.field, &fault);
             None
         }
     };
@@ -99,24 +101,24 @@ pub(super) async fn find(viewer: Viewer, mut form: FormFields) -> PageResult {
         // A file has no next page, so refuse rather than export only a part.
         if results.found.next.is_some() {
             return Err(PageError::bad_request(format!("The search has more than {} hits.", number(HITS_MAX)))
-                .hint("Go back, and export one period or country at a time."));
+                .with_hint("Go back, and export one period or country at a time."));
         }
-        return file(&results.found, format, SearchPage::to_csv);
+        return build_export_response(&results.found, format, SearchPage::to_csv);
     }
 
     // The start page's results omit TLP:RED, so a cleared viewer gets links to the newest such objects.
     let mut page = TextSearchPage::new(&viewer, form, results);
     if page.is_cleared && page.is_start_page() {
-        page.closed = viewer.read(|reader| Ok(newest_red(&reader.with_red())?)).await?;
+        page.closed = viewer.read(|reader| Ok(list_newest_red(&reader.with_red())?)).await?;
     }
-    render_with(page.form.status(), &page)
+    render_with_status(page.form.status(), &page)
 }
 
 /// Lists the newest TLP:RED objects without opening them, so no read is logged.
-fn newest_red(reader: &Reader<'_>) -> Result<Vec<(String, UnixSeconds)>, StoreError> {
+fn list_newest_red(reader: &Reader<'_>) -> Result<Vec<(String, UnixSeconds)>, StoreError> {
     let mut found = Vec::new();
     let red = TimelineQuery { tlps: vec![Tlp::Red], ..TimelineQuery::default() };
-    reader.timeline(&red, CLOSED_ROWS, |listed, _| {
+    reader.visit_timeline(&red, CLOSED_ROWS, |listed, _| {
         found.push((listed.handle.object.uuid.hyphenated(), listed.handle.stored));
         Ok(if found.len() < CLOSED_ROWS { ControlFlow::Continue(()) } else { ControlFlow::Break(()) })
     })?;
@@ -124,11 +126,11 @@ fn newest_red(reader: &Reader<'_>) -> Result<Vec<(String, UnixSeconds)>, StoreEr
 }
 
 /// Whether some visible object has one of the terms.
-fn has_any(reader: &Reader<'_>, terms: Vec<SearchTerm>) -> Result<bool, StoreError> {
+fn has_matching_object(reader: &Reader<'_>, terms: Vec<SearchTerm>) -> Result<bool, StoreError> {
     let timeline =
         TimelineQuery { query: Query { terms: vec![terms], ..Query::default() }, ..TimelineQuery::default() };
     let mut is_found = false;
-    reader.timeline(&timeline, 1, |_, _| {
+    reader.visit_timeline(&timeline, 1, |_, _| {
         is_found = true;
         Ok(ControlFlow::Break(()))
     })?;
@@ -137,16 +139,17 @@ fn has_any(reader: &Reader<'_>, terms: Vec<SearchTerm>) -> Result<bool, StoreErr
 
 /// Finds the topics with this name in the catalogues or, if they have none, in the visible objects.
 fn find_named_topics(context: &GatewayContext, reader: &Reader<'_>, name: &str) -> Result<Vec<Topic>, StoreError> {
-    let catalogue = ReferenceStore::new(context).catalogue()?;
-    let mut topics = Vec::from_iter(catalogue.named(name).into_iter().map(|entity| entity.topic.clone()));
+    let catalogue = ReferenceStore::new(context).load_catalogue()?;
+    let mut topics =
+        Vec::from_iter(catalogue.find_entities_by_name(name).into_iter().map(|entity| entity.topic.clone()));
     if !topics.is_empty() {
         return Ok(topics);
     }
 
     for topic in NAMED.into_iter().filter_map(|kind| Topic::new(kind, name)) {
         // A search for an actor also tries titles, and so would call any word of a title an actor.
-        if has_any(reader, catalogue.stated_terms(&topic))? {
-            topics.push(catalogue.canonical(&topic));
+        if has_matching_object(reader, catalogue.build_stated_terms(&topic))? {
+            topics.push(catalogue.canonical_topic(&topic));
         }
     }
     Ok(topics)
@@ -154,7 +157,11 @@ fn find_named_topics(context: &GatewayContext, reader: &Reader<'_>, name: &str) 
 
 impl TextSearchResults {
     /// Runs a search. For its first page, also finds the value, topics or name that the search text stands for.
-    fn to(context: &GatewayContext, reader: &Reader<'_>, request: &SearchRequest) -> Result<Self, AnalysisError> {
+    fn run_search(
+        context: &GatewayContext,
+        reader: &Reader<'_>,
+        request: &SearchRequest,
+    ) -> Result<Self, AnalysisError> {
         let mut results =
             Self { found: search(context, reader, request)?, value: None, topics: Vec::new(), name: None };
         if request.text.is_empty() || request.export.is_some() || request.cursor.is_some() {
@@ -163,7 +170,7 @@ impl TextSearchResults {
 
         if SearchValue::read(&request.text).kind() != "text" {
             let lookup = LookupRequest { values: vec![request.text.clone()], ..LookupRequest::default() };
-            results.value = look_up(context, reader, &lookup)?.values.pop();
+            results.value = look_up_values(context, reader, &lookup)?.values.pop();
             return Ok(results);
         }
 
@@ -192,13 +199,15 @@ impl TextSearchPage {
         let formats = context.access.formats().content_types().map(short_name);
         let labels = Tlp::ALL.into_iter().filter(|tlp| is_cleared || *tlp != Tlp::Red);
         Self {
-            page: viewer.page(SEARCH, "Search"),
+            page: viewer.new_page(SEARCH, "Search"),
             form,
             is_cleared,
-            countries: or_any(sorted(countries)),
-            sectors: or_any(sorted(SECTORS.iter().map(|sector| ((*sector).to_owned(), sector_name(sector))))),
-            formats: or_any(sorted(formats.map(|name| (name.to_owned(), format_title(name))))),
-            labels: or_any(labels.map(|tlp| (tlp.label().to_owned(), tlp.label().to_owned())).collect()),
+            countries: prepend_any_option(sort_options(countries)),
+            sectors: prepend_any_option(sort_options(
+                SECTORS.iter().map(|sector| ((*sector).to_owned(), sector_name(sector))),
+            )),
+            formats: prepend_any_option(sort_options(formats.map(|name| (name.to_owned(), format_title(name))))),
+            labels: prepend_any_option(labels.map(|tlp| (tlp.label().to_owned(), tlp.label().to_owned())).collect()),
             answer,
             closed: Vec::new(),
         }
@@ -206,7 +215,7 @@ impl TextSearchPage {
 
     fn list_conditions(&self) -> Vec<(&'static str, String)> {
         let given =
-            CONDITIONS.into_iter().flat_map(|name| self.form.all(name).into_iter().map(move |value| (name, value)));
+            CONDITIONS.into_iter().flat_map(|name| self.form.get_all(name).into_iter().map(move |value| (name, value)));
         given.filter(|(_, value)| !value.trim().is_empty()).collect()
     }
 
@@ -223,14 +232,14 @@ impl TextSearchPage {
     }
 }
 
-fn sorted(options: impl Iterator<Item = (String, String)>) -> DropdownOptions {
+fn sort_options(options: impl Iterator<Item = (String, String)>) -> DropdownOptions {
     let mut options = Vec::from_iter(options);
     options.sort_by(|one, other| one.1.cmp(&other.1));
     options.dedup();
     options
 }
 
-fn or_any(mut options: DropdownOptions) -> DropdownOptions {
+fn prepend_any_option(mut options: DropdownOptions) -> DropdownOptions {
     options.insert(0, (String::new(), "Any".to_owned()));
     options
 }

@@ -10,8 +10,8 @@ use serde::de::{Error, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 
 use crate::reference::source::{
-    ALIASES_MAX, GALAXY_PREFIX, LINKS_MAX, RECORDS_MAX, ReferenceRecord, ReferenceSource, checked_name, is_attack_id,
-    is_slug, summary,
+    ALIASES_MAX, GALAXY_PREFIX, LINKS_MAX, RECORDS_MAX, ReferenceRecord, ReferenceSource, is_attack_id, is_slug,
+    summarise_description, validate_name,
 };
 
 const ENTERPRISE: &str = "enterprise-attack";
@@ -64,7 +64,7 @@ struct KillChainPhase {
 }
 
 impl AttackObjects {
-    pub(super) fn finish(self) -> Result<ReferenceSource, Problem> {
+    pub(super) fn into_source(self) -> Result<ReferenceSource, Problem> {
         if self.is_report {
             return Err(Problem::hinted("it is a report, not a catalogue", "share it with `cresset publish`"));
         }
@@ -77,9 +77,9 @@ impl AttackObjects {
     }
 
     /// Adds one STIX object of the bundle to the catalogue. An object that lacks a required field is skipped.
-    fn add(&mut self, object: &AttackObject) -> Option<()> {
+    fn add_object(&mut self, object: &AttackObject) -> Option<()> {
         self.is_report |= REPORT_TYPES.contains(&object.type_name.as_str());
-        let uuid = uuid_of(&object.id)?;
+        let uuid = parse_stix_uuid(&object.id)?;
 
         let kind = match object.type_name.as_str() {
             "intrusion-set" => TopicKind::Actor,
@@ -92,24 +92,24 @@ impl AttackObjects {
 
         // The kill chain tells the domain best. Otherwise take a stated one, and Enterprise before the others.
         let phases = Vec::from_iter(
-            object.kill_chain_phases.iter().flatten().filter(|phase| is_of_attack(&phase.kill_chain_name)),
+            object.kill_chain_phases.iter().flatten().filter(|phase| is_attack_source(&phase.kill_chain_name)),
         );
-        let phase_domain = phases.iter().find_map(|phase| domain_of(&phase.kill_chain_name));
+        let phase_domain = phases.iter().find_map(|phase| parse_domain(&phase.kill_chain_name));
         let domain = phase_domain.or(object.stated_domain());
 
         let aliases = object.aliases.iter().chain(&object.x_mitre_aliases).flatten();
         let record = ReferenceRecord {
             kind,
-            name: checked_name(object.name.as_deref()?)?,
+            name: validate_name(object.name.as_deref()?)?,
             id: Some(object.attack_id().filter(|id| is_attack_id(kind, id))?.to_owned()),
-            aliases: aliases.filter_map(|alias| checked_name(alias)).take(ALIASES_MAX).collect(),
-            description: summary(object.description.as_deref().unwrap_or_default()),
-            tactics: phases.iter().filter_map(|phase| checked_name(&phase.phase_name)).take(ALIASES_MAX).collect(),
+            aliases: aliases.filter_map(|alias| validate_name(alias)).take(ALIASES_MAX).collect(),
+            description: summarise_description(object.description.as_deref().unwrap_or_default()),
+            tactics: phases.iter().filter_map(|phase| validate_name(&phase.phase_name)).take(ALIASES_MAX).collect(),
             domain: domain.clone(),
-            modified: object.modified().unwrap_or_default(),
+            modified: object.parse_modified().unwrap_or_default(),
         };
 
-        self.source.add(uuid, record);
+        self.source.add_record(uuid, record);
         *self.domains.entry(domain?).or_default() += 1;
         Some(())
     }
@@ -118,8 +118,8 @@ impl AttackObjects {
         if object.revoked == Some(true) || object.x_mitre_deprecated == Some(true) {
             return None;
         }
-        let from = uuid_of(object.source_ref.as_deref()?)?;
-        let to = uuid_of(object.target_ref.as_deref()?)?;
+        let from = parse_stix_uuid(object.source_ref.as_deref()?)?;
+        let to = parse_stix_uuid(object.target_ref.as_deref()?)?;
         let is_new = match object.relationship_type.as_deref()? {
             "uses" => self.source.uses.entry(from).or_default().insert(to),
             "revoked-by" => self.source.successors.insert(from, to).is_none(),
@@ -133,23 +133,23 @@ impl AttackObjects {
     fn add_structure(&mut self, uuid: String, object: &AttackObject) -> Option<()> {
         match object.type_name.as_str() {
             "x-mitre-tactic" => {
-                let short_name = checked_name(object.x_mitre_shortname.as_deref()?)?;
-                let name = checked_name(object.name.as_deref()?)?;
+                let short_name = validate_name(object.x_mitre_shortname.as_deref()?)?;
+                let name = validate_name(object.name.as_deref()?)?;
                 self.source.tactics.insert(uuid, (short_name, name));
             }
 
             "x-mitre-matrix" if object.x_mitre_deprecated != Some(true) => {
                 let stated = object.x_mitre_domains.iter().flatten().map(String::as_str);
-                let domain = object.attack_id().into_iter().chain(stated).find_map(domain_of)?;
-                let columns = object.tactic_refs.iter().flatten().filter_map(|id| uuid_of(id));
+                let domain = object.attack_id().into_iter().chain(stated).find_map(parse_domain)?;
+                let columns = object.tactic_refs.iter().flatten().filter_map(|id| parse_stix_uuid(id));
                 self.source.matrices.insert(uuid, (domain, columns.take(ALIASES_MAX).collect()));
             }
 
             // Only a whole release has a collection.
             "x-mitre-collection" => {
                 self.source.is_complete = true;
-                self.source.edition = object.modified();
-                self.source.version = object.x_mitre_version.as_ref()?.as_str().and_then(checked_name);
+                self.source.edition = object.parse_modified();
+                self.source.version = object.x_mitre_version.as_ref()?.as_str().and_then(validate_name);
             }
             _ => {}
         }
@@ -161,16 +161,16 @@ impl AttackObject {
     fn attack_id(&self) -> Option<&str> {
         let references = self.external_references.iter().flatten();
         references
-            .filter(|reference| reference.source_name.as_deref().is_some_and(is_of_attack))
+            .filter(|reference| reference.source_name.as_deref().is_some_and(is_attack_source))
             .find_map(|reference| reference.external_id.as_deref())
     }
 
     fn stated_domain(&self) -> Option<String> {
-        let domains = self.x_mitre_domains.as_ref()?.iter().filter_map(|name| domain_of(name));
+        let domains = self.x_mitre_domains.as_ref()?.iter().filter_map(|name| parse_domain(name));
         domains.min_by_key(|domain| domain != ENTERPRISE)
     }
 
-    fn modified(&self) -> Option<u64> {
+    fn parse_modified(&self) -> Option<u64> {
         self.modified.as_deref()?.parse::<jiff::Timestamp>().ok()?.as_second().try_into().ok()
     }
 }
@@ -190,7 +190,7 @@ impl<'de> Visitor<'de> for AttackObjects {
 
     fn visit_seq<A: SeqAccess<'de>>(mut self, mut objects: A) -> Result<Self, A::Error> {
         while let Some(object) = objects.next_element::<AttackObject>()? {
-            self.add(&object);
+            self.add_object(&object);
             let ReferenceSource { records, tactics, matrices, .. } = &self.source;
             if records.len() + tactics.len() + matrices.len() > RECORDS_MAX || self.links > LINKS_MAX {
                 return Err(Error::custom(format!("more than {RECORDS_MAX} entries or {LINKS_MAX} relationships")));
@@ -200,17 +200,17 @@ impl<'de> Visitor<'de> for AttackObjects {
     }
 }
 
-fn uuid_of(id: &str) -> Option<String> {
+fn parse_stix_uuid(id: &str) -> Option<String> {
     Some(ObjectUuid::parse_hyphenated(id.rsplit_once("--")?.1).ok()?.hyphenated())
 }
 
 /// `mitre-attack`, `mitre-ics-attack` and the like name both a source and a kill chain.
-fn is_of_attack(name: &str) -> bool {
+fn is_attack_source(name: &str) -> bool {
     name.starts_with("mitre-") && name.ends_with("attack")
 }
 
 /// The domain that a kill chain or a domain's own name stands for.
-fn domain_of(name: &str) -> Option<String> {
+fn parse_domain(name: &str) -> Option<String> {
     let domain = if name == "mitre-attack" { ENTERPRISE } else { name.strip_prefix("mitre-").unwrap_or(name) };
     (is_slug(domain) && !domain.starts_with(GALAXY_PREFIX)).then(|| domain.to_owned())
 }

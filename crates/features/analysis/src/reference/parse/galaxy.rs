@@ -10,10 +10,10 @@ use serde::de::{Error, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 
-use crate::error::quoted;
+use crate::error::quote_input;
 use crate::reference::source::{
-    ALIASES_MAX, GALAXY_PREFIX, LINKS_MAX, RECORDS_MAX, ReferenceRecord, ReferenceSource, checked_name, is_attack_id,
-    is_slug, summary,
+    ALIASES_MAX, GALAXY_PREFIX, LINKS_MAX, RECORDS_MAX, ReferenceRecord, ReferenceSource, is_attack_id, is_slug,
+    summarise_description, validate_name,
 };
 
 /// The clusters of a galaxy, whose type may follow them in the file.
@@ -49,10 +49,10 @@ struct ClusterRelation {
 impl GalaxyClusters {
     /// Converts the clusters to a catalogue. Fails if `galaxy` is not a type that names actors, malware, campaigns
     /// or techniques.
-    pub(super) fn finish(self, galaxy: &str, version: &Value) -> Result<ReferenceSource, Problem> {
+    pub(super) fn into_source(self, galaxy: &str, version: &Value) -> Result<ReferenceSource, Problem> {
         let kind = kind_of_galaxy(galaxy).filter(|kind| *kind != TopicKind::Vulnerability && is_slug(galaxy));
         let Some(kind) = kind else {
-            let problem = format!("the galaxy {} has no actors, malware, campaigns or techniques", quoted(galaxy));
+            let problem = format!("the galaxy {} has no actors, malware, campaigns or techniques", quote_input(galaxy));
             return Err(Problem::hinted(problem, "import a galaxy such as `threat-actor` or `malpedia`"));
         };
 
@@ -67,11 +67,11 @@ impl GalaxyClusters {
         };
 
         for cluster in self.0 {
-            let Some(record) = cluster.record(kind) else { continue };
-            let key = cluster.uuid.as_deref().and_then(uuid_of).unwrap_or_else(|| record.name.clone());
+            let Some(record) = cluster.to_record(kind) else { continue };
+            let key = cluster.uuid.as_deref().and_then(normalise_uuid).unwrap_or_else(|| record.name.clone());
 
             for relation in cluster.related.iter().flatten() {
-                let Some(target) = relation.target.as_deref().and_then(uuid_of) else { continue };
+                let Some(target) = relation.target.as_deref().and_then(normalise_uuid) else { continue };
                 match relation.type_name.as_deref() {
                     Some("uses") => {
                         source.uses.entry(key.clone()).or_default().insert(target);
@@ -82,7 +82,7 @@ impl GalaxyClusters {
                     _ => {}
                 }
             }
-            source.add(key, record);
+            source.add_record(key, record);
         }
         Ok(source)
     }
@@ -91,28 +91,28 @@ impl GalaxyClusters {
 impl GalaxyCluster {
     /// Converts the cluster to a record. Returns `None` if its name is invalid, or if it is a technique without an
     /// ATT&CK id.
-    fn record(&self, kind: TopicKind) -> Option<ReferenceRecord> {
+    fn to_record(&self, kind: TopicKind) -> Option<ReferenceRecord> {
         let no_meta = ClusterMeta::default();
         let meta = self.meta.as_ref().unwrap_or(&no_meta);
 
         // The galaxies that are made from ATT&CK append the id to the name.
         let suffixed = self.value.rsplit_once(" - ").filter(|(_, id)| is_attack_id(kind, id));
-        let id = suffixed.map(|(_, id)| id).or(texts(&meta.external_id).find(|id| is_attack_id(kind, id)));
+        let id = suffixed.map(|(_, id)| id).or(iter_strings(&meta.external_id).find(|id| is_attack_id(kind, id)));
         if kind == TopicKind::Technique && id.is_none() {
             return None;
         }
 
         // The tactic is the part of a kill chain phase after its last colon.
-        let tactics = texts(&meta.kill_chain).filter_map(|phase| checked_name(phase.rsplit(':').next()?));
+        let tactics = iter_strings(&meta.kill_chain).filter_map(|phase| validate_name(phase.rsplit(':').next()?));
         let mut tactics = Vec::from_iter(tactics.take(ALIASES_MAX));
         tactics.sort_unstable();
         tactics.dedup();
 
         Some(ReferenceRecord {
             kind,
-            name: checked_name(suffixed.map_or(self.value.as_str(), |(name, _)| name))?,
+            name: validate_name(suffixed.map_or(self.value.as_str(), |(name, _)| name))?,
             id: id.map(str::to_owned),
-            aliases: texts(&meta.synonyms).filter_map(checked_name).take(ALIASES_MAX).collect(),
+            aliases: iter_strings(&meta.synonyms).filter_map(validate_name).take(ALIASES_MAX).collect(),
             description: self.description.clone().unwrap_or_default(),
             tactics,
             domain: None,
@@ -141,16 +141,19 @@ impl<'de> Visitor<'de> for GalaxyClusters {
             if self.0.len() == RECORDS_MAX || links > LINKS_MAX {
                 return Err(Error::custom(format!("more than {RECORDS_MAX} clusters or {LINKS_MAX} relations")));
             }
-            self.0.push(GalaxyCluster { description: cluster.description.as_deref().map(summary), ..cluster });
+            self.0.push(GalaxyCluster {
+                description: cluster.description.as_deref().map(summarise_description),
+                ..cluster
+            });
         }
         Ok(self)
     }
 }
 
-fn texts(value: &Value) -> impl Iterator<Item = &str> {
+fn iter_strings(value: &Value) -> impl Iterator<Item = &str> {
     value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice).iter().filter_map(Value::as_str)
 }
 
-fn uuid_of(text: &str) -> Option<String> {
+fn normalise_uuid(text: &str) -> Option<String> {
     Some(ObjectUuid::parse_hyphenated(&text.to_ascii_lowercase()).ok()?.hyphenated())
 }

@@ -45,14 +45,15 @@ pub(super) fn parse(file: impl Read) -> Result<ReferenceSource, Problem> {
     };
 
     let source = match document {
-        ReferenceFile { objects: Some(objects), .. } => objects.finish()?,
+        ReferenceFile { objects: Some(objects), .. } => objects.into_source()?,
         ReferenceFile { values: Some(clusters), type_name: Some(galaxy), version, .. } => {
-            clusters.finish(&galaxy, &version)?
+            clusters.into_source(&galaxy, &version)?
         }
         _ => return Err(Problem::hinted("it is neither a STIX bundle nor the clusters of a galaxy", EXPECTED)),
     };
 
-    if source.records.is_empty() && source.links() == 0 && source.tactics.is_empty() && source.matrices.is_empty() {
+    if source.records.is_empty() && source.count_links() == 0 && source.tactics.is_empty() && source.matrices.is_empty()
+    {
         return Err(Problem::hinted("it describes no actor, malware, campaign or technique", EXPECTED));
     }
     Ok(source)

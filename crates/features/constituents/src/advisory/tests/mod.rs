@@ -5,13 +5,15 @@ use serde_json::json;
 use super::*;
 
 fn statuses(advisory: &Advisory, asset: &str) -> String {
-    let reasons = advisory.reasons(asset, &RegisteredProduct::read(asset).unwrap());
+    let reasons = advisory.match_product(asset, &RegisteredProduct::parse(asset).unwrap());
     reasons.iter().map(|reason| reason.status.name()).collect::<Vec<_>>().join(", ")
 }
 
 #[test]
 fn real_advisories_concern_the_products_that_they_name() {
-    let Some(folder) = cresset_test_support::data("corpus/csaf/examples20/csaf_2.0/examples/csaf") else { return };
+    let Some(folder) = cresset_test_support::find_test_data("corpus/csaf/examples20/csaf_2.0/examples/csaf") else {
+        return;
+    };
     let cisco = "cisco-sa-20180328-smi2";
     let vex = "csaf_vex/2022-evd-uc-06-001";
     for (file, asset, expected) in [
@@ -37,7 +39,7 @@ fn real_advisories_concern_the_products_that_they_name() {
         ("rhsa-2019_1862", "red hat openshift enterprise", "uncertain"),
     ] {
         let document = serde_json::from_slice(&std::fs::read(folder.join(format!("{file}.json"))).unwrap()).unwrap();
-        assert_eq!(statuses(&Advisory::read(&document, false), asset), expected, "{asset} in {file}");
+        assert_eq!(statuses(&Advisory::from_csaf(&document, false), asset), expected, "{asset} in {file}");
     }
 }
 
@@ -67,7 +69,7 @@ fn packages_ranges_relationships_and_groups_are_followed() {
             ],
         }],
     });
-    let advisory = Advisory::read(&document, false);
+    let advisory = Advisory::from_csaf(&document, false);
     for (asset, expected) in [
         ("acme pump s7-1500 cpu 2.9.1", "affected"),
         ("acme pump s7-1500 cpu 2.9.2", ""),
@@ -82,7 +84,7 @@ fn packages_ranges_relationships_and_groups_are_followed() {
     }
     let fixes = |asset| {
         Vec::from_iter(
-            advisory.reasons(asset, &RegisteredProduct::read(asset).unwrap())[0]
+            advisory.match_product(asset, &RegisteredProduct::parse(asset).unwrap())[0]
                 .fixes
                 .iter()
                 .map(AdvisoryFix::to_string),

@@ -22,7 +22,7 @@ fn advisory(vendor: &str, products: &[(&str, &str, &str)]) -> Advisory {
     }
     let tree = json!({ "branches": [{ "category": "vendor", "name": vendor, "branches": branches }] });
     let findings = json!([{ "cve": "CVE-2026-0001", "product_status": status }]);
-    Advisory::read(
+    Advisory::from_csaf(
         &json!({ "document": { "title": "Acme Rumba Series" }, "product_tree": tree, "vulnerabilities": findings }),
         false,
     )
@@ -32,7 +32,7 @@ fn check(advisory: &Advisory, affected: &[&str], uncertain: &[&str], unmatched: 
     let mut wrong = Vec::new();
     for (assets, expected) in [(affected, "affected"), (uncertain, "uncertain"), (unmatched, "")] {
         for asset in assets {
-            let reasons = advisory.reasons(asset, &RegisteredProduct::read(asset).unwrap());
+            let reasons = advisory.match_product(asset, &RegisteredProduct::parse(asset).unwrap());
             let found = Vec::from_iter(reasons.iter().map(|reason| reason.status.name())).join(", ");
             wrong.extend((found != expected).then(|| format!("{asset}: `{found}` instead of `{expected}`")));
         }

@@ -1,6 +1,6 @@
 use axum::body::Body;
 use axum::http::{Request, StatusCode};
-use cresset_hub::text::time;
+use cresset_hub::text::format_utc_time;
 use cresset_interop::misp::MISP_MEDIA_TYPE;
 use cresset_protocol::ids::SECONDS_PER_DAY;
 use serde_json::json;
@@ -35,7 +35,7 @@ async fn a_limit_keeps_the_highest_scores() {
     let now = hub.context.hub.now().0;
     let domains = [("a", 25), ("m", 0), ("z", 20), ("y", 20)].map(|(name, days)| {
         let mut domain = attribute("domain", &format!("{name}.example"));
-        domain["last_seen"] = json!(time(now - days * SECONDS_PER_DAY));
+        domain["last_seen"] = json!(format_utc_time(now - days * SECONDS_PER_DAY));
         domain
     });
     hub.publish(MISP_MEDIA_TYPE, event_of(1, now, &domains, GREEN)).await;

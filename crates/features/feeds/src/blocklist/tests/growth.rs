@@ -50,12 +50,12 @@ impl Bench {
     }
 
     fn order(&self, order: GrowthAction) -> usize {
-        self.lists.order("AT", order).unwrap().1
+        self.lists.apply_decision("AT", order).unwrap().1
     }
 
     fn check(&self) {
         let request = Arc::new(());
-        self.lists.check(Arc::downgrade(&request)).unwrap();
+        self.lists.check_growth(Arc::downgrade(&request)).unwrap();
     }
 
     /// Returns the numbers of listed and of waiting values.
@@ -76,11 +76,11 @@ async fn a_sudden_growth_waits_until_it_is_accepted_and_is_then_streamed() {
     let zone = bench.hub.get(&bench.key, "/feeds/blocklist/rpz").await.text();
     assert!(zone.contains(&format!("grew suddenly: {many}.\n")), "{zone}");
     bench.check();
-    assert_eq!(bench.lists.waiting()[0].waiting_objects[0].uuid, uuid(2).hyphenated());
-    assert_eq!(bench.lists.standing(&uuid(2), "host-100.example").unwrap(), ListingStatus::Waiting(many));
+    assert_eq!(bench.lists.waiting_sources()[0].waiting_objects[0].uuid, uuid(2).hyphenated());
+    assert_eq!(bench.lists.listing_status(&uuid(2), "host-100.example").unwrap(), ListingStatus::Waiting(many));
 
     assert_eq!(bench.order(GrowthAction::Accept), many);
-    assert!(bench.lists.waiting().is_empty());
+    assert!(bench.lists.waiting_sources().is_empty());
     let text = bench.hub.get(&bench.key, TEXT).await.text();
     assert!(text.lines().count() == 21 + many && text.lines().is_sorted_by(|one, other| one < other));
 }
@@ -94,7 +94,7 @@ async fn waiting_and_decisions_outlast_time_and_restarts() {
     bench.check();
     assert_eq!(bench.counts().await, (26, 6));
     assert_eq!(bench.order(GrowthAction::Reject), 6);
-    assert!(bench.lists.order("AT", GrowthAction::Reject).is_err());
+    assert!(bench.lists.apply_decision("AT", GrowthAction::Reject).is_err());
     bench.publish(4, 1, 300..311, GREEN).await;
 
     let bench = bench.restart().await;

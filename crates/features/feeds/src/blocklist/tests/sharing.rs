@@ -52,7 +52,7 @@ fn domains() -> [Value; 3] {
 fn report(hub: &TestGateway, organisation: &str, name: u8, kind: SightingKind) {
     let sighting =
         Sighting { uuid: uuid(name + 100), event: uuid(1), attribute: uuid(name), seen: hub.context.hub.now(), kind };
-    hub.context.sightings.report(&principal(hub, organisation), vec![(sighting, String::new())]).unwrap();
+    hub.context.sightings.store_reported(&principal(hub, organisation), vec![(sighting, String::new())]).unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -153,7 +153,7 @@ async fn a_new_version_frees_the_values_of_the_last() {
 async fn lists_and_lookups_do_not_wait_for_each_others_permits() {
     let (hub, _, keys) = start().await;
     let take_all =
-        |lane| [(); READERS_MAX].map(|()| hub.context.access.permit_in(lane).now_or_never().unwrap().unwrap());
+        |lane| [(); READERS_MAX].map(|()| hub.context.access.acquire_permit(lane).now_or_never().unwrap().unwrap());
     let bulk = take_all(ReadLane::Bulk);
     let _lookups = take_all(ReadLane::Lookup);
     drop(bulk);

@@ -4,7 +4,7 @@ use cresset_hub::detection::{DecayModel, DetectionDecision, RECOMMENDED_MIN_SCOR
 use cresset_interop::misp::server::{CriteriaError, Fields, is_true};
 use serde_json::{Value, json};
 
-use crate::api::params::one_or_many;
+use crate::api::params::as_value_list;
 
 pub(super) const PARAMETERS: [&str; 6] =
     ["includeDecayScore", "excludeDecayed", "decayingModel", "modelOverrides", "score", "includeFullModel"];
@@ -25,9 +25,9 @@ pub(super) struct DecayOptions {
 
 impl DecayOptions {
     /// Parses the decay parameters of a search. They adjust the default model, which is the only one.
-    pub(super) fn of(params: &Fields) -> Result<Self, CriteriaError> {
-        let models = given(params, "decayingModel").map(one_or_many).unwrap_or_default();
-        if !models.iter().all(|model| number(model).is_some_and(|id| id == 0.0 || id == MODEL_ID as f64)) {
+    pub(super) fn from_params(params: &Fields) -> Result<Self, CriteriaError> {
+        let models = non_empty_parameter(params, "decayingModel").map(as_value_list).unwrap_or_default();
+        if !models.iter().all(|model| parse_number(model).is_some_and(|id| id == 0.0 || id == MODEL_ID as f64)) {
             return Err(CriteriaError::Invalid(
                 "decayingModel",
                 "1, the only model here; change it with `modelOverrides`",
@@ -37,27 +37,28 @@ impl DecayOptions {
         let mut model = DecayModel::DEFAULT;
         let mut threshold = f64::from(RECOMMENDED_MIN_SCORE);
         let no_overrides = Fields::new();
-        let overrides = match given(params, "modelOverrides") {
-            Some(overrides) => overrides.as_object().ok_or_else(invalid_override)?,
+        let overrides = match non_empty_parameter(params, "modelOverrides") {
+            Some(overrides) => overrides.as_object().ok_or_else(invalid_override_error)?,
             None => &no_overrides,
         };
 
-        let positive = |value: &Value| number(value).filter(|number| *number > 0.0).ok_or_else(invalid_override);
+        let positive =
+            |value: &Value| parse_number(value).filter(|number| *number > 0.0).ok_or_else(invalid_override_error);
         for (name, value) in overrides.iter().filter(|(_, value)| !value.is_null()) {
             match name.as_str() {
                 "lifetime" => model.lifetime_days = positive(value)?,
                 "decay_speed" => model.decay_speed = positive(value)?,
-                "default_base_score" => model.base_score = score(value).ok_or_else(invalid_override)?,
-                "threshold" => threshold = score(value).ok_or_else(invalid_override)?,
+                "default_base_score" => model.base_score = parse_score(value).ok_or_else(invalid_override_error)?,
+                "threshold" => threshold = parse_score(value).ok_or_else(invalid_override_error)?,
                 // MISP accepts it as an override and ignores it, too.
                 "base_score_config" => {}
-                _ => return Err(invalid_override()),
+                _ => return Err(invalid_override_error()),
             }
         }
 
         // `score` takes precedence over a threshold in the overrides.
-        if let Some(value) = given(params, "score") {
-            threshold = score(value).ok_or(CriteriaError::Invalid("score", "a number from 0 to 100"))?;
+        if let Some(value) = non_empty_parameter(params, "score") {
+            threshold = parse_score(value).ok_or(CriteriaError::Invalid("score", "a number from 0 to 100"))?;
         }
 
         let excludes_decayed = is_true(params.get("excludeDecayed"));
@@ -71,11 +72,12 @@ impl DecayOptions {
     }
 
     pub(super) fn has_decayed(&self, decision: &DetectionDecision) -> bool {
-        decision.assessment.exclusion(0).is_some() || decision.assessment.score_by(&self.model) < self.threshold
+        decision.assessment.exclusion_reason(0).is_some()
+            || decision.assessment.score_with_model(&self.model) < self.threshold
     }
 
     /// The `decay_score` of an attribute: a list with one entry for each model.
-    pub(super) fn shown(&self, decision: &DetectionDecision) -> Value {
+    pub(super) fn score_to_json(&self, decision: &DetectionDecision) -> Value {
         let DecayModel { base_score, lifetime_days, decay_speed } = self.model;
         let id = MODEL_ID.to_string();
         let model = match self.with_full_model {
@@ -89,14 +91,14 @@ impl DecayOptions {
             false => json!({ "id": id, "name": MODEL_NAME }),
         };
         json!([{
-            "score": decision.assessment.score_by(&self.model), "base_score": self.model.base(decision.assessment.sources),
+            "score": decision.assessment.score_with_model(&self.model), "base_score": self.model.base_score_for_sources(decision.assessment.sources),
             "decayed": self.has_decayed(decision), "DecayingModel": model,
         }])
     }
 }
 
 /// A parameter, unless it has one of the values that clients send for "none".
-fn given<'f>(params: &'f Fields, name: &str) -> Option<&'f Value> {
+fn non_empty_parameter<'f>(params: &'f Fields, name: &str) -> Option<&'f Value> {
     params.get(name).filter(|value| match value {
         Value::Null | Value::Bool(false) => false,
         Value::String(text) => !text.is_empty(),
@@ -105,15 +107,15 @@ fn given<'f>(params: &'f Fields, name: &str) -> Option<&'f Value> {
     })
 }
 
-fn number(value: &Value) -> Option<f64> {
+fn parse_number(value: &Value) -> Option<f64> {
     value.as_f64().or_else(|| value.as_str()?.trim().parse::<f64>().ok()).filter(|number| number.is_finite())
 }
 
-fn score(value: &Value) -> Option<f64> {
-    number(value).filter(|score| (0.0..=f64::from(SCORE_MAX)).contains(score))
+fn parse_score(value: &Value) -> Option<f64> {
+    parse_number(value).filter(|score| (0.0..=f64::from(SCORE_MAX)).contains(score))
 }
 
-fn invalid_override() -> CriteriaError {
+fn invalid_override_error() -> CriteriaError {
     let expected = "an object with `lifetime` in days and `decay_speed` above 0, `threshold` and `default_base_score` from 0 to 100";
     CriteriaError::Invalid("modelOverrides", expected)
 }

@@ -4,7 +4,7 @@ use cresset_interop::misp::server::{Fields, is_local, is_true, number_of_name};
 use cresset_interop::misp::warninglist::WarningLists;
 use serde_json::{Value, json};
 
-use crate::api::params::{members, pick};
+use crate::api::params::{list_items, pick_fields};
 
 pub(super) const PARAMETERS: [&str; 13] = [
     "excludeGalaxy",
@@ -50,7 +50,7 @@ pub(super) struct ResultDetailOptions {
 }
 
 impl ResultDetailOptions {
-    pub(super) fn of(params: &Fields) -> Self {
+    pub(super) fn from_params(params: &Fields) -> Self {
         let is_on = |name: &str| is_true(params.get(name));
         let attachments = ["withAttachments", "includeAttachments"];
         let lists =
@@ -70,14 +70,14 @@ impl ResultDetailOptions {
         }
     }
 
-    pub(super) fn object(&self, event: &Fields, mut object: Fields, lists: &WarningLists) -> Value {
-        self.add_event(&mut object, event);
-        self.element(&mut object, lists);
+    pub(super) fn render_object(&self, event: &Fields, mut object: Fields, lists: &WarningLists) -> Value {
+        self.add_event_context(&mut object, event);
+        self.apply_to_element(&mut object, lists);
         json!({ "Object": object })
     }
 
     /// Renders an attribute as a search result, with the requested context from its event and its object.
-    pub(super) fn attribute(
+    pub(super) fn render_attribute(
         &self,
         event: &Fields,
         object: Option<&Fields>,
@@ -94,21 +94,21 @@ impl ResultDetailOptions {
         });
 
         if self.with_galaxies {
-            append(&mut attribute, "Galaxy", members(event, "Galaxy").cloned());
+            append_to_list(&mut attribute, "Galaxy", list_items(event, "Galaxy").cloned());
         }
         if let Some(object) = object {
-            attribute.insert("Object".into(), pick(object, &["id", "distribution", "sharing_group_id"]).into());
+            attribute.insert("Object".into(), pick_fields(object, &["id", "distribution", "sharing_group_id"]).into());
         }
 
-        self.add_event(&mut attribute, event);
-        self.element(&mut attribute, lists);
+        self.add_event_context(&mut attribute, event);
+        self.apply_to_element(&mut attribute, lists);
         attribute.into()
     }
 
-    fn add_event(&self, result: &mut Fields, event: &Fields) {
-        let mut context = pick(event, &EVENT_FIELDS);
+    fn add_event_context(&self, result: &mut Fields, event: &Fields) {
+        let mut context = pick_fields(event, &EVENT_FIELDS);
         if self.with_context {
-            context.extend(pick(event, &CONTEXT_FIELDS));
+            context.extend(pick_fields(event, &CONTEXT_FIELDS));
         }
         result.insert("Event".into(), context.into());
 
@@ -116,23 +116,23 @@ impl ResultDetailOptions {
             result.insert("event_uuid".into(), event.get("uuid").cloned().unwrap_or_default());
         }
         if self.with_event_tags {
-            let inherited = members(event, "Tag").filter_map(Value::as_object).map(|tag| {
+            let inherited = list_items(event, "Tag").filter_map(Value::as_object).map(|tag| {
                 let mut tag = tag.clone();
                 tag.insert("inherited".into(), 1.into());
                 Value::Object(tag)
             });
-            append(result, "Tag", inherited);
+            append_to_list(result, "Tag", inherited);
         }
     }
 
     /// Applies the options to an event, object or attribute, and to everything inside it.
-    pub(super) fn element(&self, element: &mut Fields, lists: &WarningLists) {
+    pub(super) fn apply_to_element(&self, element: &mut Fields, lists: &WarningLists) {
         if self.without_attachments {
             element.remove("data");
         }
         if self.with_warnings {
-            let warnings = warnings(element, lists);
-            append(element, "warnings", warnings.into_iter());
+            let warnings = find_warnings(element, lists);
+            append_to_list(element, "warnings", warnings.into_iter());
         }
 
         for (key, value) in element.iter_mut() {
@@ -140,9 +140,12 @@ impl ResultDetailOptions {
                 (list, Value::Array(members)) if self.emptied.contains(&list) => members.clear(),
                 ("Tag", Value::Array(tags)) if self.without_local_tags => tags.retain(|tag| !is_local(tag)),
                 ("Attribute" | "Object", Value::Array(members)) => {
-                    members.iter_mut().filter_map(Value::as_object_mut).for_each(|member| self.element(member, lists));
+                    members
+                        .iter_mut()
+                        .filter_map(Value::as_object_mut)
+                        .for_each(|member| self.apply_to_element(member, lists));
                 }
-                ("Event", Value::Object(event)) => self.element(event, lists),
+                ("Event", Value::Object(event)) => self.apply_to_element(event, lists),
                 _ => {}
             }
         }
@@ -150,7 +153,7 @@ impl ResultDetailOptions {
 }
 
 /// The warning lists that an attribute is on, in MISP's form.
-pub(super) fn warnings(attribute: &Fields, lists: &WarningLists) -> Vec<Value> {
+pub(super) fn find_warnings(attribute: &Fields, lists: &WarningLists) -> Vec<Value> {
     let text = |key: &str| attribute.get(key).and_then(Value::as_str);
     let Some((type_name, value)) = text("type").zip(text("value")) else { return Vec::new() };
     let warnings = lists.find(type_name, value).into_iter().map(|hit| {
@@ -162,7 +165,7 @@ pub(super) fn warnings(attribute: &Fields, lists: &WarningLists) -> Vec<Value> {
     warnings.collect()
 }
 
-fn append(element: &mut Fields, list: &str, members: impl Iterator<Item = Value>) {
+fn append_to_list(element: &mut Fields, list: &str, members: impl Iterator<Item = Value>) {
     for member in members {
         match element.get_mut(list) {
             Some(Value::Array(known)) => known.push(member),

@@ -5,13 +5,13 @@ use cresset_gateway::Caller;
 use cresset_interop::misp::server::{Fields, RestSearchScope};
 
 use super::search;
-use super::url::parameters;
+use super::url::collect_parameters;
 use crate::api::Api;
 use crate::api::error::{ApiError, Result};
 use crate::api::params::MispParams;
 
-fn in_format(params: MispParams, positions: &str, format: &str) -> Result<Fields> {
-    let mut fields = parameters(params, positions)?;
+fn parse_download_parameters(params: MispParams, positions: &str, format: &str) -> Result<Fields> {
+    let mut fields = collect_parameters(params, positions)?;
     if *fields.entry("returnFormat").or_insert_with(|| format.into()) != format {
         return Err(ApiError::bad_request("A download URL has a fixed format. Use `restSearch` for other formats."));
     }
@@ -26,8 +26,11 @@ fn in_format(params: MispParams, positions: &str, format: &str) -> Result<Fields
     responses((status = 200, description = "One value on each line.", content((String = "text/plain"))))
 )]
 pub(crate) async fn text(api: Api, caller: Caller, params: MispParams) -> Result<Response> {
-    let mut fields =
-        in_format(params, "type tags eventid allowNonIDS from to last enforceWarninglist allowNotPublished", "text")?;
+    let mut fields = parse_download_parameters(
+        params,
+        "type tags eventid allowNonIDS from to last enforceWarninglist allowNotPublished",
+        "text",
+    )?;
     fields.retain(|name, value| name != "type" || *value != "all");
     search(api, caller, fields, RestSearchScope::Attributes).await
 }
@@ -42,7 +45,7 @@ pub(crate) async fn text(api: Api, caller: Caller, params: MispParams) -> Result
 pub(crate) async fn csv(api: Api, caller: Caller, params: MispParams) -> Result<Response> {
     let positions =
         "eventid ignore tags category type includeContext from to last headerless enforceWarninglist value timestamp";
-    let mut fields = in_format(params, positions, "csv")?;
+    let mut fields = parse_download_parameters(params, positions, "csv")?;
     for filter in ["to_ids", "published"] {
         fields.entry(filter).or_insert_with(|| 1.into());
     }
@@ -58,7 +61,7 @@ pub(crate) async fn csv(api: Api, caller: Caller, params: MispParams) -> Result<
 )]
 pub(crate) async fn rules(api: Api, caller: Caller, params: MispParams) -> Result<Response> {
     let positions = "eventid headerless tags from to last type enforceWarninglist includeAllTags eventid";
-    search(api, caller, in_format(params, positions, "suricata")?, RestSearchScope::Events).await
+    search(api, caller, parse_download_parameters(params, positions, "suricata")?, RestSearchScope::Events).await
 }
 
 /// Events as STIX 2.1: `/events/stix2/download/EVENT/WITH_ATTACHMENTS/TAGS/FROM/TO/LAST`.
@@ -69,6 +72,6 @@ pub(crate) async fn rules(api: Api, caller: Caller, params: MispParams) -> Resul
     responses((status = 200, description = "A STIX bundle.", body = serde_json::Value))
 )]
 pub(crate) async fn stix(api: Api, caller: Caller, params: MispParams) -> Result<Response> {
-    let fields = in_format(params, "eventid withAttachments tags from to last", "stix2")?;
+    let fields = parse_download_parameters(params, "eventid withAttachments tags from to last", "stix2")?;
     search(api, caller, fields, RestSearchScope::Events).await
 }

@@ -8,7 +8,7 @@ use cresset_interop::stix::{ConvertedResults, convert_attributes, convert_object
 use serde_json::Value;
 
 use super::output_options::{ReturnFormat, SearchOutputOptions};
-use crate::api::params::members;
+use crate::api::params::list_items;
 
 pub(super) struct PortionMatches<'e> {
     /// Sort key and rendered text of each match (`None` if the format cannot express it). Lazy, as each may repeat a long title.
@@ -21,7 +21,7 @@ pub(super) struct PortionMatches<'e> {
 type ElementMatch<'e> = (Option<&'e Fields>, &'e Fields);
 
 /// Finds the matching attributes or objects of an event, and pairs the sort key of each with its rendered text.
-pub(super) fn find<'e>(
+pub(super) fn find_and_render<'e>(
     event: &'e ServedEvent,
     criteria: &'e SearchCriteria,
     options: &'e SearchOutputOptions,
@@ -34,23 +34,24 @@ pub(super) fn find<'e>(
 
     let (texts, shared) = match options.format {
         ReturnFormat::Stix if returns_objects(options) => {
-            let objects: Vec<Fields> = matches.iter().map(|(_, object)| narrowed(object, criteria)).collect();
-            stix(convert_objects(event, objects.iter()))
+            let objects: Vec<Fields> =
+                matches.iter().map(|(_, object)| filter_object_attributes(object, criteria)).collect();
+            render_stix(convert_objects(event, objects.iter()))
         }
-        ReturnFormat::Stix => stix(convert_attributes(event, matches.iter().map(|(_, attribute)| *attribute))),
-        ReturnFormat::Json if returns_objects(options) => each(matches, move |(_, object)| {
-            Some(options.detail.object(fields, narrowed(object, criteria), lists).to_string())
+        ReturnFormat::Stix => render_stix(convert_attributes(event, matches.iter().map(|(_, attribute)| *attribute))),
+        ReturnFormat::Json if returns_objects(options) => render_each(matches, move |(_, object)| {
+            Some(options.detail.render_object(fields, filter_object_attributes(object, criteria), lists).to_string())
         }),
-        ReturnFormat::Json => each(matches, move |(object, attribute)| {
-            Some(options.detail.attribute(fields, object, attribute, lists).to_string())
+        ReturnFormat::Json => render_each(matches, move |(object, attribute)| {
+            Some(options.detail.render_attribute(fields, object, attribute, lists).to_string())
         }),
         ReturnFormat::Csv => {
-            each(matches, move |(object, attribute)| Some(options.table.row(fields, object, attribute)))
+            render_each(matches, move |(object, attribute)| Some(options.table.row(fields, object, attribute)))
         }
-        ReturnFormat::Text => each(matches, |(_, attribute)| {
-            value_line(attribute.get("type")?.as_str()?, attribute.get("value")?.as_str()?)
+        ReturnFormat::Text => render_each(matches, |(_, attribute)| {
+            render_value_line(attribute.get("type")?.as_str()?, attribute.get("value")?.as_str()?)
         }),
-        ReturnFormat::Suricata => each(matches, move |(_, attribute)| suricata_rules(fields, attribute)),
+        ReturnFormat::Suricata => render_each(matches, move |(_, attribute)| suricata_rules(fields, attribute)),
     };
 
     PortionMatches { results: Box::new(keys.into_iter().zip(texts)), shared }
@@ -77,7 +78,7 @@ fn select_elements<'e>(
 
     let mut matches = Vec::new();
     for object in event.objects() {
-        let mut attributes = members(object, "Attribute").filter_map(Value::as_object);
+        let mut attributes = list_items(object, "Attribute").filter_map(Value::as_object);
         if attributes.any(|attribute| accepts(Some(object), attribute)) {
             matches.push((Some(object), object));
         }
@@ -100,12 +101,12 @@ fn sort_key(
 }
 
 /// The lines of a block list.
-pub(super) fn lines(found: Vec<Indicator>) -> PortionMatches<'static> {
+pub(super) fn render_block_list(found: Vec<Indicator>) -> PortionMatches<'static> {
     let line = |indicator: Indicator| {
         let text = if is_canonical(&indicator) {
             Some(indicator.value + "\n")
         } else {
-            value_line(&indicator.type_name, &indicator.value)
+            render_value_line(&indicator.type_name, &indicator.value)
         };
         (SortKey::default(), text)
     };
@@ -125,19 +126,19 @@ fn is_canonical(indicator: &Indicator) -> bool {
 /// The rendered results, and the STIX objects that they share.
 type RenderedMatches<'e> = (Box<dyn Iterator<Item = Option<String>> + 'e>, Vec<Value>);
 
-fn each<'e>(
+fn render_each<'e>(
     found: Vec<ElementMatch<'e>>,
     text: impl Fn(ElementMatch<'e>) -> Option<String> + 'e,
 ) -> RenderedMatches<'e> {
     (Box::new(found.into_iter().map(text)), Vec::new())
 }
 
-fn stix(ConvertedResults { results, shared }: ConvertedResults) -> RenderedMatches<'static> {
+fn render_stix(ConvertedResults { results, shared }: ConvertedResults) -> RenderedMatches<'static> {
     let text = |objects: Vec<Value>| Some(objects.iter().map(Value::to_string).collect::<Vec<_>>().join(","));
     (Box::new(results.into_iter().map(text)), shared)
 }
 
-fn narrowed(object: &Fields, criteria: &SearchCriteria) -> Fields {
+fn filter_object_attributes(object: &Fields, criteria: &SearchCriteria) -> Fields {
     let mut object = object.clone();
     if criteria.metadata {
         object.remove("Attribute");
@@ -149,7 +150,7 @@ fn narrowed(object: &Fields, criteria: &SearchCriteria) -> Fields {
 }
 
 /// A line of a block list. A value with a line break would become two, so it is skipped.
-fn value_line(type_name: &str, value: &str) -> Option<String> {
+fn render_value_line(type_name: &str, value: &str) -> Option<String> {
     let value = plain_value(type_name, value)?;
     (!value.contains(['\n', '\r'])).then(|| format!("{value}\n"))
 }

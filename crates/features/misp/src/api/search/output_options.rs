@@ -51,7 +51,7 @@ cresset_hub::states! {
 }
 
 impl ReturnFormat {
-    fn of(params: &Fields) -> Result<Self> {
+    fn from_params(params: &Fields) -> Result<Self> {
         let name = params.get("returnFormat").filter(|name| !name.is_null()).map_or(Some(""), Value::as_str);
         match name.unwrap_or("invalid") {
             "json" | "download" | "" => Ok(Self::Json),
@@ -84,17 +84,17 @@ pub(super) struct SearchOutputOptions {
 }
 
 impl SearchOutputOptions {
-    pub(super) fn of(params: &Fields, scope: RestSearchScope) -> Result<Self> {
+    pub(super) fn from_params(params: &Fields, scope: RestSearchScope) -> Result<Self> {
         let known = [PARAMETERS.as_slice(), &ALWAYS, &detail::PARAMETERS, &decay::PARAMETERS].concat();
         refuse_unknown(params, &known)?;
-        let decay = DecayOptions::of(params)?;
+        let decay = DecayOptions::from_params(params)?;
         let table = CsvColumns::read(params.get("requested_attributes"), is_true(params.get("includeContext")))?;
         Ok(Self {
             scope,
-            format: ReturnFormat::of(params)?,
+            format: ReturnFormat::from_params(params)?,
             table: if decay.is_shown { table.with_decay_score() } else { table },
             decay,
-            detail: ResultDetailOptions::of(params),
+            detail: ResultDetailOptions::from_params(params),
             without_listed: is_true(params.get("enforceWarninglist")),
             with_sightings: is_true(params.get("includeSightings")),
             with_related: is_true(params.get("includeEventCorrelations")),
@@ -103,15 +103,15 @@ impl SearchOutputOptions {
     }
 
     /// The output channel that policy evaluates. Only whole events can carry the exercise tag.
-    pub(super) fn output(&self) -> OutputTarget {
+    pub(super) fn output_target(&self) -> OutputTarget {
         match self.format {
             ReturnFormat::Json if self.scope == RestSearchScope::Events => OutputTarget::INTERACTIVE,
-            ReturnFormat::Json => OutputTarget::staff(ExportSurface::Misp, CarriedMarkings::None),
-            ReturnFormat::Csv => OutputTarget::staff(ExportSurface::Csv, CarriedMarkings::None),
-            ReturnFormat::Text => OutputTarget::machine(ExportSurface::BlockList, CarriedMarkings::None),
-            ReturnFormat::Suricata => OutputTarget::machine(ExportSurface::IdsRules, CarriedMarkings::None),
+            ReturnFormat::Json => OutputTarget::for_staff(ExportSurface::Misp, CarriedMarkings::None),
+            ReturnFormat::Csv => OutputTarget::for_staff(ExportSurface::Csv, CarriedMarkings::None),
+            ReturnFormat::Text => OutputTarget::for_machine(ExportSurface::BlockList, CarriedMarkings::None),
+            ReturnFormat::Suricata => OutputTarget::for_machine(ExportSurface::IdsRules, CarriedMarkings::None),
             // A STIX bundle goes to the same tools as TAXII output, so the same policy applies.
-            ReturnFormat::Stix => OutputTarget::machine(ExportSurface::Taxii, CarriedMarkings::Exercise),
+            ReturnFormat::Stix => OutputTarget::for_machine(ExportSurface::Taxii, CarriedMarkings::Exercise),
         }
     }
 
@@ -120,7 +120,7 @@ impl SearchOutputOptions {
         self.scope != RestSearchScope::Events && self.format != ReturnFormat::Stix && !self.detail.with_galaxies
     }
 
-    pub(super) fn beginning(&self) -> String {
+    pub(super) fn body_prefix(&self) -> String {
         match (self.format, self.scope) {
             (ReturnFormat::Json, RestSearchScope::Attributes) => "{\"response\":{\"Attribute\":[".to_owned(),
             (ReturnFormat::Json, _) => "{\"response\":[".to_owned(),
@@ -132,7 +132,7 @@ impl SearchOutputOptions {
     }
 
     /// What follows the results. A STIX bundle is ended by its writer.
-    pub(super) fn ending(&self, is_emptied_by_pap: bool) -> &'static str {
+    pub(super) fn body_suffix(&self, is_emptied_by_pap: bool) -> &'static str {
         match (self.format, self.scope) {
             (ReturnFormat::Json, RestSearchScope::Attributes) => "]}}",
             (ReturnFormat::Json, _) => "]}",
@@ -143,7 +143,7 @@ impl SearchOutputOptions {
 
     /// Builds the headers that MISP sends with search results. `skipped` counts matches that the format cannot
     /// express.
-    pub(super) fn headers(&self, count: usize, skipped: usize, is_emptied_by_pap: bool) -> HeaderMap {
+    pub(super) fn response_headers(&self, count: usize, skipped: usize, is_emptied_by_pap: bool) -> HeaderMap {
         let (content_type, extension) = match self.format {
             ReturnFormat::Json | ReturnFormat::Stix => ("application/json; charset=UTF-8", "json"),
             ReturnFormat::Csv => ("text/csv; charset=UTF-8", "csv"),

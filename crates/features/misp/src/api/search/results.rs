@@ -18,12 +18,12 @@ const SORTED_OVERHEAD_BYTES: usize = 256;
 pub(super) struct RestSearchPage {
     page: Page,
     format: ReturnFormat,
-    passed_over: usize,
+    count_before_page: usize,
     pub(super) count: usize,
     /// Matches that the format cannot express, such as an invalid address in a block list.
     pub(super) skipped: usize,
     /// Large events to render while streaming, each with the output that precedes it.
-    pub(super) large: Vec<(Vec<u8>, ObjectUuid)>,
+    pub(super) large_events: Vec<(Vec<u8>, ObjectUuid)>,
     /// The output after the last large event.
     pub(super) text: Vec<u8>,
     /// STIX objects that several results refer to.
@@ -58,8 +58,8 @@ impl RestSearchPage {
 
     /// Counts the next result. If it falls on the page, the caller must append it.
     pub(super) fn next_position(&mut self) -> PagePosition {
-        if self.passed_over < self.page.skipped() {
-            self.passed_over += 1;
+        if self.count_before_page < self.page.skipped() {
+            self.count_before_page += 1;
             return PagePosition::Before;
         }
         if self.count >= self.page.taken() {
@@ -119,12 +119,12 @@ impl RestSearchPage {
 
     /// Whether there is no result, on any page.
     pub(super) fn is_empty(&self) -> bool {
-        self.count == 0 && self.passed_over == 0
+        self.count == 0 && self.count_before_page == 0
     }
 
     /// Whether the buffered results exceed the response size limit.
     pub(super) fn is_too_long(&self) -> bool {
-        let large: usize = self.large.iter().map(|(before, _)| before.len()).sum();
+        let large: usize = self.large_events.iter().map(|(before, _)| before.len()).sum();
         let sorted = self.sorted.as_ref().map_or(0, |sorted| sorted.bytes);
         large + sorted + self.text.len() + self.shared.len() > RESPONSE_BYTES_MAX
     }

@@ -7,7 +7,7 @@ use crate::api::error::{ApiError, Result};
 use crate::api::params::MispParams;
 
 /// The order of MISP's positional parameters after `restSearch`.
-pub(super) fn positions(scope: RestSearchScope) -> &'static str {
+pub(super) fn positional_names(scope: RestSearchScope) -> &'static str {
     match scope {
         RestSearchScope::Events => {
             "returnFormat value type category org tags searchall from to last eventid withAttachments metadata uuid \
@@ -25,7 +25,7 @@ pub(super) fn positions(scope: RestSearchScope) -> &'static str {
 }
 
 /// Collects all request parameters by name. `positions` is the space-separated list of names for positional parameters.
-pub(super) fn parameters(params: MispParams, positions: &str) -> Result<Fields> {
+pub(super) fn collect_parameters(params: MispParams, positions: &str) -> Result<Fields> {
     let mut fields = params.fields;
     let mut names = positions.split_whitespace();
     for value in params.positional {

@@ -12,7 +12,7 @@ const HEADER: &str = "country,hub,contributor,counted,tier,suggested_tier,object
     with_context,sighted,withdrawn,indicators,on_warning_lists,formats,sectors,labels,\
     releases_timed,release_median_s,release_p95_s,warnings_timed,warning_median_s,warning_p95_s,contributors,consumers";
 
-pub(super) fn write<'r>(rows: impl Iterator<Item = &'r ParticipationRow>, counted_at: &str) -> String {
+pub(super) fn format_table<'r>(rows: impl Iterator<Item = &'r ParticipationRow>, counted_at: &str) -> String {
     // The byte order mark tells spreadsheets that names are in UTF-8.
     let mut text = format!("\u{feff}{HEADER}\r\n");
     for row in rows {
@@ -25,8 +25,8 @@ pub(super) fn write<'r>(rows: impl Iterator<Item = &'r ParticipationRow>, counte
 
         let cells = (names.map(quote).into_iter().chain(tiers))
             .chain(volume.iter().chain(&quality).map(u64::to_string))
-            .chain([list(&figures.formats), list(&figures.sectors), list(&figures.labels)])
-            .chain([figures.to_release, figures.to_warning].into_iter().flat_map(speed))
+            .chain([format_counts(&figures.formats), format_counts(&figures.sectors), format_counts(&figures.labels)])
+            .chain([figures.to_release, figures.to_warning].into_iter().flat_map(format_delay_cells))
             .chain([figures.contributors, figures.consumers].map(|count| count.to_string()));
         text += &cells.collect::<Vec<_>>().join(",");
         text += "\r\n";
@@ -35,11 +35,11 @@ pub(super) fn write<'r>(rows: impl Iterator<Item = &'r ParticipationRow>, counte
 }
 
 /// Formats counts as `misp=12 stix=3`.
-fn list(counts: &BTreeMap<impl Display, u64>) -> String {
+fn format_counts(counts: &BTreeMap<impl Display, u64>) -> String {
     counts.iter().map(|(name, count)| format!("{name}={count}")).collect::<Vec<_>>().join(" ")
 }
 
-fn speed(speed: Option<DelayPercentiles>) -> [String; 3] {
+fn format_delay_cells(speed: Option<DelayPercentiles>) -> [String; 3] {
     match speed {
         Some(DelayPercentiles { count, median, p95 }) => [count.to_string(), median.to_string(), p95.to_string()],
         None => ["0".to_owned(), String::new(), String::new()],

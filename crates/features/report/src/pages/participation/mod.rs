@@ -30,7 +30,10 @@ pub(crate) const PARTICIPATION: NavEntry =
 const CONTRIBUTORS_SHOWN_MAX: usize = 200;
 
 pub(crate) fn routes(activity: Arc<ActivityTracker>) -> Router {
-    Router::new().route("/participation", get(show)).route("/participation.csv", get(download)).with_state(activity)
+    Router::new()
+        .route("/participation", get(handle_show))
+        .route("/participation.csv", get(handle_download))
+        .with_state(activity)
 }
 
 #[derive(Template)]
@@ -48,22 +51,22 @@ struct ParticipationPage {
 }
 
 /// Renders the participation page. Its figures are empty until the first count has finished.
-async fn show(State(activity): State<Arc<ActivityTracker>>, viewer: Viewer) -> PageResult {
-    let snapshot = activity.counted(viewer.account.principal()).await?;
+async fn handle_show(State(activity): State<Arc<ActivityTracker>>, viewer: Viewer) -> PageResult {
+    let snapshot = activity.detailed_snapshot(viewer.account.principal()).await?;
     let empty = Participation::default();
     let participation = snapshot.as_ref().map_or(&empty, |snapshot| &snapshot.participation);
 
-    let (hubs, mut contributors) = rows(&viewer.context().hub, participation);
+    let (hubs, mut contributors) = build_rows(&viewer.context().hub, participation);
     let more_contributors = contributors.len().saturating_sub(CONTRIBUTORS_SHOWN_MAX);
     contributors.truncate(CONTRIBUTORS_SHOWN_MAX);
 
     let types = [
-        ("By format", bars("Format", &hubs, |figures| &figures.formats, format_title)),
-        ("By sector", bars("Sector", &hubs, |figures| &figures.sectors, text::label)),
-        ("By label", bars("Label", &hubs, |figures| &figures.labels, |tlp| tlp.to_string())),
+        ("By format", build_bar_chart("Format", &hubs, |figures| &figures.formats, format_title)),
+        ("By sector", build_bar_chart("Sector", &hubs, |figures| &figures.sectors, text::label)),
+        ("By label", build_bar_chart("Label", &hubs, |figures| &figures.labels, |tlp| tlp.to_string())),
     ];
     render(&ParticipationPage {
-        page: viewer.page(PARTICIPATION, "Participation"),
+        page: viewer.new_page(PARTICIPATION, "Participation"),
         counted_at: snapshot.as_ref().map(|snapshot| snapshot.at.0),
         is_estimated: participation.is_estimated,
         hubs,
@@ -73,18 +76,18 @@ async fn show(State(activity): State<Arc<ActivityTracker>>, viewer: Viewer) -> P
     })
 }
 
-async fn download(State(activity): State<Arc<ActivityTracker>>, viewer: Viewer) -> PageResult {
-    let snapshot = activity.counted(viewer.account.principal()).await?.ok_or_else(|| {
+async fn handle_download(State(activity): State<Arc<ActivityTracker>>, viewer: Viewer) -> PageResult {
+    let snapshot = activity.detailed_snapshot(viewer.account.principal()).await?.ok_or_else(|| {
         PageError::new(StatusCode::SERVICE_UNAVAILABLE, "The participation metrics are still being counted.")
-            .hint("Try again in a minute.")
+            .with_hint("Try again in a minute.")
     })?;
-    let (hubs, contributors) = rows(&viewer.context().hub, &snapshot.participation);
-    let table = csv::write(hubs.iter().chain(&contributors), &text::iso(snapshot.at));
+    let (hubs, contributors) = build_rows(&viewer.context().hub, &snapshot.participation);
+    let table = csv::format_table(hubs.iter().chain(&contributors), &text::iso(snapshot.at));
     Ok(file_response("participation.csv", CSV, table))
 }
 
 /// Returns the rows of all hubs and contributors. They are sorted by name, because a ranking would reward volume.
-fn rows(hub: &HubInfo, participation: &Participation) -> (Vec<ParticipationRow>, Vec<ParticipationRow>) {
+fn build_rows(hub: &HubInfo, participation: &Participation) -> (Vec<ParticipationRow>, Vec<ParticipationRow>) {
     let membership = hub.membership();
     let row =
         |entry: &HubEntry, contributor: Option<&String>, figures: Option<&ParticipationMetrics>| ParticipationRow {
@@ -107,7 +110,7 @@ fn rows(hub: &HubInfo, participation: &Participation) -> (Vec<ParticipationRow>,
     (sorted(hubs.collect()), sorted(contributors.collect()))
 }
 
-fn bars<K: Ord + Copy>(
+fn build_bar_chart<K: Ord + Copy>(
     name: &str,
     hubs: &[ParticipationRow],
     counts: impl Fn(&ParticipationMetrics) -> &BTreeMap<K, u64>,

@@ -5,7 +5,7 @@ use cresset_hub::imports::{ImportOutcome, ImportSource};
 use cresset_hub::publish::request::PublishQuery;
 use cresset_hub::startup::HubServices;
 use cresset_hub::startup::fixture::replicate;
-use cresset_hub::text::time;
+use cresset_hub::text::format_utc_time;
 use cresset_interop::misp::MispFormat;
 use cresset_interop::{Format, Formats, Loss, ParseError, ParsedObject, RebuildError, TransferScope};
 use cresset_policy::ExportSurface;
@@ -84,7 +84,7 @@ async fn a_bridge_keeps_back_each_class_that_never_crosses() {
     let principal = context.accounts.snapshot().all().next().unwrap().principal();
     let reader = context.access.reader(
         principal,
-        OutputTarget::outside(ExportSurface::Feed, CarriedMarkings::All),
+        OutputTarget::for_third_party(ExportSurface::Feed, CarriedMarkings::All),
         Arc::downgrade(&request),
     );
     assert!((2..=6).all(|number| reader.get(&uuid(number)).unwrap().is_some()));
@@ -101,7 +101,7 @@ async fn a_bridges_own_amber_stays_under_any_ceiling() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_unit_crosses_a_bridge_when_its_embargo_ends() {
     let mut fixture = Fixture::bridge(Tlp::Green).await;
-    let embargo = format!("cresset:not-before=\"{}\"", time(fixture.log().now().0 + 100));
+    let embargo = format!("cresset:not-before=\"{}\"", format_utc_time(fixture.log().now().0 + 100));
     fixture.publish(1, &[GREEN], &[domain("open.example", &[]), domain("later.example", &[&embargo])]).await;
     let job = fixture.job();
     assert!(shows(&fixture.run(&job), "open.example") && !fixture.far.has_seen("later.example"));
@@ -243,7 +243,7 @@ async fn what_came_by_transfer_crosses_an_air_gap_but_no_bridge() {
 
     fixture.far.link = PartnerLinkKind::Bridge;
     fixture.set_roster(true, Some(Tlp::Green));
-    job.resend(1).unwrap();
+    job.schedule_resend(1).unwrap();
     let files = fixture.run(&job);
     assert_eq!((objects(&files), withdrawals(&files)), (vec![2], vec![withdrawal(1, Class::Error)]));
 }

@@ -89,12 +89,12 @@ async fn no_number_is_used_again_after_a_restore() {
         let log = fixture.log().clone();
         send_each(&mut fixture, &job, &[1]).await;
         let rows = fixture.hub.context.storage.key_values(Dataset::TransferExports);
-        let backup = rows.range("", "", usize::MAX).unwrap();
+        let backup = rows.read_range("", "", usize::MAX).unwrap();
         let files = send_each(&mut fixture, &job, &[2, 3]).await;
         fixture.withdraw(3, Class::Error);
-        rows.apply(rows.names("").unwrap().into_iter().map(|name| (name, None))).unwrap();
+        rows.apply(rows.list_names("").unwrap().into_iter().map(|name| (name, None))).unwrap();
         rows.apply(backup.into_iter().map(|(name, value)| (name, Some(value)))).unwrap();
-        let withdrawn = files[1].objects[0].publication();
+        let withdrawn = files[1].objects[0].publication_digest();
         let records: Vec<LeafIndex> = files.iter().map(|file| file.objects[0].origin.index).collect();
         if !has_openings {
             for index in records {

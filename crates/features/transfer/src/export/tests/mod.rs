@@ -71,7 +71,7 @@ impl Fixture {
             heads: PartnerLogHeads::default(),
             plaintext: Vec::new(),
         };
-        fs::write(far.config().key_file, far.key.public().to_text()).unwrap();
+        fs::write(far.config().key_file, far.key.public_key().to_text()).unwrap();
         fs::create_dir(far.config().directory).unwrap();
         Self { hub, far }
     }
@@ -141,7 +141,7 @@ impl Fixture {
         );
         let proposal = national::NationalPolicyProposal { name: "law".into(), version: None, policies };
         let by = OperatorApproval { uid: 1_001, about: String::new(), reason: "the act".into(), at: self.log().now() };
-        block_in_place(|| national::adopt(&self.hub.hub.services.policy, &proposal, &by)).unwrap();
+        block_in_place(|| national::adopt_bundle(&self.hub.hub.services.policy, &proposal, &by)).unwrap();
     }
 }
 
@@ -212,7 +212,7 @@ fn partner(consortium: ConsortiumId, hub: HubId, link: PartnerLinkKind) -> Partn
 
 fn settle(job: &ExportJob) -> Result<(), ConnectorFailure> {
     for _ in 0..100 {
-        if block_in_place(|| job.step(()))? == StepProgress::Idle {
+        if block_in_place(|| job.run_step(()))? == StepProgress::Idle {
             return Ok(());
         }
     }

@@ -102,12 +102,12 @@ async fn only_withdrawals_cross_during_a_stop_and_after_the_agreement() {
     fixture.run(&job);
     fixture.publish(2, &[GREEN], &[domain("two.example", &[])]).await;
     let order = orders::OperatorDecision { uid: 1_001, at: log.now(), reason: "a wrong label".into() };
-    log.membership.order(log.now(), |orders| orders.releases = Some(order)).unwrap();
+    log.membership.update_restrictions(log.now(), |orders| orders.releases = Some(order)).unwrap();
     fixture.withdraw(1, Class::Error);
     let files = fixture.run(&job);
     assert_eq!((objects(&files), withdrawals(&files)), (Vec::new(), vec![withdrawal(1, Class::Error)]));
     assert_eq!(job.status().paused.as_deref(), Some("releases are stopped"));
-    log.membership.order(log.now(), |orders| orders.releases = None).unwrap();
+    log.membership.update_restrictions(log.now(), |orders| orders.releases = None).unwrap();
     assert_eq!(objects(&fixture.run(&job)), [2]);
 
     fixture.hub.hub.pass(86_400);
@@ -126,12 +126,12 @@ async fn many_withdrawals_are_repeated_in_turn_and_for_thirty_days() {
     let object = |number: u64| ObjectUuid(u128::from(number).to_be_bytes());
     for number in 0..count {
         let mut entry = ExportEntry::default();
-        entry.withdraw(SentWithdrawal::new(version(0), Class::Error, 1, UnixSeconds(number)));
-        ledger.replace(&object(number), &ExportEntry::default(), &entry);
+        entry.record_withdrawal(SentWithdrawal::new(version(0), Class::Error, 1, UnixSeconds(number)));
+        ledger.replace_entry(&object(number), &ExportEntry::default(), &entry);
     }
     ledger.commit().unwrap();
     let mut repeats = |now: u64| {
-        let repeats = ledger.repeats(UnixSeconds(now)).unwrap();
+        let repeats = ledger.select_withdrawals_to_repeat(UnixSeconds(now)).unwrap();
         ledger.commit().unwrap();
         BTreeSet::from_iter(repeats.into_iter().map(|withdrawal| withdrawal.uuid))
     };

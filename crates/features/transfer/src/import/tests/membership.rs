@@ -22,7 +22,7 @@ async fn nothing_is_taken_from_a_removed_sender() {
     let log = &sender.hub.hub.services.log;
     let rows = PartnerStore::new(&receiver.hub.context.storage, log.consortium);
     rows.write(
-        &rows.state().unwrap(),
+        &rows.load_state().unwrap(),
         ImportChanges { chain: Some(&log.membership.chain()), ..ImportChanges::default() },
     )
     .unwrap();

@@ -26,7 +26,7 @@ mod slow {
             block_in_place(|| hub.context.withdrawals.withdraw(&order)).unwrap();
         }
         let ledger = hub.context.storage.key_values(Dataset::TransferExports);
-        ledger.apply(ledger.names("").unwrap().into_iter().map(|name| (name, None))).unwrap();
+        ledger.apply(ledger.list_names("").unwrap().into_iter().map(|name| (name, None))).unwrap();
         for (index, opening) in log.store().logs.openings(&log.id, LeafIndex(0), 1_000).unwrap() {
             if cresset_federation::TransferShare::decode(&opening.share).is_ok() {
                 log.store().logs.erase_opening(&log.id, index).unwrap();

@@ -68,7 +68,7 @@ impl LastEdition {
         Ok(Self { record: Some(record), ..last })
     }
 
-    pub(super) fn change_to(&self, edition: &Edition) -> FeedChange {
+    pub(super) fn count_changes(&self, edition: &Edition) -> FeedChange {
         let kept = self.values.intersection(&edition.values).count();
         FeedChange {
             name: edition.header.name.clone(),
@@ -80,7 +80,13 @@ impl LastEdition {
     }
 
     /// Why an edition needs confirmation. `label` is the publisher's TLP for a list without one, and `max_drop` is in per cent.
-    pub(super) fn doubt(&self, edition: &Edition, dropped: usize, label: Option<Tlp>, max_drop: u8) -> Option<String> {
+    pub(super) fn find_reason_to_confirm(
+        &self,
+        edition: &Edition,
+        dropped: usize,
+        label: Option<Tlp>,
+        max_drop: u8,
+    ) -> Option<String> {
         let before = self.values.len();
         if dropped * 100 > before * usize::from(max_drop) {
             return Some(format!(
@@ -111,13 +117,13 @@ impl LastEdition {
 }
 
 /// Remembers what the next edition is compared with.
-pub(super) fn remember_file(service: &Publisher, edition: &Edition) -> Result<(), StoreError> {
+pub(super) fn save_file_traits(service: &Publisher, edition: &Edition) -> Result<(), StoreError> {
     let row = [edition.header.ends_mid_line, edition.has_label].map(u8::from);
     service.store.cursors.set_cursor(&feed_key(&edition.uuid), &row)
 }
 
 /// Whether somebody withdrew this version, and nobody has allowed it since. A feed that only expired may continue.
 fn is_stopped(service: &Publisher, record: &ObjectRecord) -> Result<bool, StoreError> {
-    Ok(lineage::withdrawal_of(&service.store, &LineageSource::of(record))?.is_some()
+    Ok(lineage::load_withdrawal_reason(&service.store, &LineageSource::from_record(record))?.is_some()
         && !service.suppressions.is_allowed(&record.object.uuid, record.object.version))
 }

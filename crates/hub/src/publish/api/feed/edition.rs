@@ -8,18 +8,18 @@ use cresset_policy::{Engine, HubPrincipal, ReleaseAudit};
 use cresset_protocol::ids::{HubId, ObjectUuid, ObjectVersion, UnixSeconds};
 use cresset_provenance::objects::ObjectRecord;
 
-use super::comparison::{LastEdition, remember_file};
+use super::comparison::{LastEdition, save_file_traits};
 use super::replacement::renumber_if_stricter;
 use crate::catalog::ownership::release_tables;
 use crate::error::ServiceError;
 use crate::order::PublishParameters;
-use crate::policy::principal_of;
-use crate::publish::api::submit::{PublishMode, ReleaseRequest, options};
+use crate::policy::to_hub_principal;
+use crate::publish::api::submit::{PublishMode, ReleaseRequest, parse_intake_options};
 use crate::publish::commit::redelivery;
 use crate::publish::hold::queue;
 use crate::publish::intake::normalise;
 use crate::publish::intake::normalise::ScreenedEdition;
-use crate::publish::release::report::hold_answer;
+use crate::publish::release::report::describe_held_publish;
 use crate::publish::request::PublishQuery;
 use crate::publish::response::{FeedChange, PublishResponse, PublishedObject};
 use crate::publish::supersede::outdated_hubs::{given_classes, permitted_classes};
@@ -61,24 +61,27 @@ impl Publisher {
         // between.
         let _editions_lock = self.editions.lock().await;
         let (ScreenedEdition { mut edition, withdrawn }, last) =
-            self.blocking(move |service| load_editions(service, &document, owner)).await?;
-        let change = last.change_to(&edition);
-        let mut warnings = check(&edition, &last, change.dropped, &query)?;
+            self.run_blocking_with_service(move |service| load_editions(service, &document, owner)).await?;
+        let change = last.count_changes(&edition);
+        let mut warnings = check_edition(&edition, &last, change.dropped, &query)?;
         if !withdrawn.is_empty() {
-            warnings.extend(self.blocking(move |service| name_withdrawn(service, sender, &withdrawn)).await?);
+            warnings.extend(
+                self.run_blocking_with_service(move |service| warn_of_withdrawn_rows(service, sender, &withdrawn))
+                    .await?,
+            );
         }
 
         let document = std::mem::take(&mut edition.document);
         let uuid = edition.uuid;
         let is_dry_run = query.dry_run;
         if !is_dry_run && let Some(organisation) = owner {
-            self.blocking(move |service| claim_feed(service, uuid, organisation)).await?;
+            self.run_blocking_with_service(move |service| claim_feed(service, uuid, organisation)).await?;
         }
 
         // A saved plan got its version when it was made.
         if query.plan_bytes.is_none() {
-            let parameters = self.order(&query)?;
-            self.blocking(move |service| renumber_if_stricter(service, uuid, &parameters)).await?;
+            let parameters = self.resolve_parameters(&query)?;
+            self.run_blocking_with_service(move |service| renumber_if_stricter(service, uuid, &parameters)).await?;
         }
 
         let has_prefix = query.plan_bytes.is_some() || query.policy_bytes.is_some();
@@ -88,7 +91,7 @@ impl Publisher {
             self.release_edition(sender, user, document, last.record, &query).await?
         };
         if !is_dry_run {
-            self.blocking(move |service| Ok(remember_file(service, &edition)?)).await?;
+            self.run_blocking_with_service(move |service| Ok(save_file_traits(service, &edition)?)).await?;
         }
 
         if let Some(object) = response.objects.first_mut() {
@@ -108,8 +111,9 @@ impl Publisher {
         last: Option<ObjectRecord>,
         query: &PublishQuery,
     ) -> Result<(PublishResponse, bool), ServiceError> {
-        let options = options(query.label.as_deref(), query.distribution.as_deref())?;
-        let (native, mut parameters) = self.take_in(document, options, user, self.order(query)?).await?;
+        let options = parse_intake_options(query.label.as_deref(), query.distribution.as_deref())?;
+        let (native, mut parameters) =
+            self.run_intake(document, options, user, self.resolve_parameters(query)?).await?;
         let numbered = parameters.amendments.keys().next().copied();
         let (uuid, version) = numbered.ok_or_else(|| ServiceError::internal("the edition has no version"))?;
 
@@ -120,19 +124,20 @@ impl Publisher {
         let hold_s = query.hold_s;
         let requested = parameters.clone();
         let find = move |service: &Self| find_repeat(service, sender, (uuid, version), last, &requested, hold_s);
-        if let Some(response) = self.blocking(find).await? {
+        if let Some(response) = self.run_blocking_with_service(find).await? {
             return Ok((response, true));
         }
 
         let mode = PublishMode::Order(parameters);
-        let request =
-            ReleaseRequest { native: native.into(), terms: mode, publisher: user, hold_s, keep_at_home: false };
+        let request = ReleaseRequest { native: native.into(), mode, publisher: user, hold_s, store_unreleased: false };
         let response = self.release(request).await?;
 
         if response.objects.iter().any(|object| object.release.is_some()) {
             // It has overtaken any editions that are still on hold.
-            self.blocking(move |service| Ok(queue::withhold(service, |held| held.0 == uuid && held.1 <= version)?))
-                .await?;
+            self.run_blocking_with_service(move |service| {
+                Ok(queue::cancel_withdrawn(service, |held| held.0 == uuid && held.1 <= version)?)
+            })
+            .await?;
         }
         Ok((response, false))
     }
@@ -151,8 +156,8 @@ fn load_editions(
 
 fn claim_feed(service: &Publisher, feed: ObjectUuid, organisation: ObjectUuid) -> Result<(), ServiceError> {
     // An edition that came back from other hubs after a restore has no claim.
-    service.adopt(&feed, &organisation)?;
-    service.claim(&OwnershipClaim { organisation, object: feed, media_type: EDITION_MEDIA_TYPE, version: None })
+    service.assign_to_organisation(&feed, &organisation)?;
+    service.claim_object(&OwnershipClaim { organisation, object: feed, media_type: EDITION_MEDIA_TYPE, version: None })
 }
 
 /// The last edition's destroy-by time, for a tenth of the retention period. It is part of every unit, so a new one changes them all.
@@ -167,7 +172,7 @@ fn find_reusable_destroy_by(
 }
 
 /// Warns of the withdrawals that keep rows out of an edition. An organisation must not learn of these objects.
-fn name_withdrawn(
+fn warn_of_withdrawn_rows(
     service: &Publisher,
     sender: FeedPublisher,
     withdrawn: &BTreeSet<ObjectUuid>,
@@ -193,7 +198,7 @@ fn name_withdrawn(
 }
 
 /// Fails if the edition needs a confirmation that it lacks. Otherwise returns the warnings about it.
-fn check(
+fn check_edition(
     edition: &Edition,
     last: &LastEdition,
     dropped: usize,
@@ -209,10 +214,10 @@ fn check(
         warnings.push(format!("values that were erased for a data subject, and are left out: {}", edition.excluded));
     }
 
-    let label = options(query.label.as_deref(), None)?.label;
+    let label = parse_intake_options(query.label.as_deref(), None)?.label;
     // A plan is checked when it is saved.
     let is_confirmed = query.confirm_edition || query.plan_bytes.is_some();
-    if !is_confirmed && let Some(doubt) = last.doubt(edition, dropped, label, max_drop) {
+    if !is_confirmed && let Some(doubt) = last.find_reason_to_confirm(edition, dropped, label, max_drop) {
         let name = &edition.header.name;
         let message = format!("this edition of `{name}` needs confirmation: {doubt}");
 
@@ -235,11 +240,11 @@ fn find_repeat(
     parameters: &PublishParameters,
     hold_s: Option<u64>,
 ) -> Result<Option<PublishResponse>, ServiceError> {
-    let engine = service.policy.current();
+    let engine = service.policy.current_engine();
     let is_same_release = |table: &ReleaseAudit| {
         !table.groups_of_recipients().is_empty()
             && table.bundles == engine.bundles()
-            && PublishParameters::of(table, None).addressing == parameters.addressing
+            && PublishParameters::from_release_audit(table, None).addressing == parameters.addressing
     };
 
     let object = PublishedObject { uuid: uuid.hyphenated(), version: version.0, ..PublishedObject::default() };
@@ -251,10 +256,12 @@ fn find_repeat(
         if !tables.first().is_some_and(is_same_release) {
             return Ok(None);
         }
-        let Some(entitled) = still_entitled(service, &engine, &tables) else { return Ok(None) };
+        let Some(entitled) = find_entitled_hubs(service, &engine, &tables) else { return Ok(None) };
 
         // Programs submit the same list at every poll, so only an operator's repeat asks for another delivery.
-        if matches!(sender, FeedPublisher::Operator(_)) && !redelivery::repeat_copy(service, &record, &entitled)? {
+        if matches!(sender, FeedPublisher::Operator(_))
+            && !redelivery::requeue_stored_views(service, &record, &entitled)?
+        {
             return Ok(None);
         }
         return Ok(Some(response));
@@ -265,17 +272,17 @@ fn find_repeat(
         let is_waiting = held.refused.is_none() && held.objects == [(uuid, version)];
         if hold_s != Some(0)
             && is_waiting
-            && let Some((plan, _)) = queue::planned(service, number)?
+            && let Some((plan, _)) = queue::load_plan_and_document(service, number)?
             && plan.objects.iter().all(|object| is_same_release(&object.table))
         {
-            return Ok(Some(PublishResponse { hold: Some(hold_answer(service, number, &held)), ..response }));
+            return Ok(Some(PublishResponse { hold: Some(describe_held_publish(service, number, &held)), ..response }));
         }
     }
     Ok(None)
 }
 
 /// The hubs that may still have all that these releases gave them. `None` if repeating the first would give a hub something new.
-fn still_entitled(service: &Publisher, engine: &Engine, tables: &[ReleaseAudit]) -> Option<BTreeSet<HubId>> {
+fn find_entitled_hubs(service: &Publisher, engine: &Engine, tables: &[ReleaseAudit]) -> Option<BTreeSet<HubId>> {
     let first = tables.first()?;
     let snapshot = service.membership.snapshot();
 
@@ -286,7 +293,7 @@ fn still_entitled(service: &Publisher, engine: &Engine, tables: &[ReleaseAudit])
             named: first.named.contains(&hub.id),
             groups: snapshot.groups_of(hub),
             refused_by: snapshot.groups_refusing(hub),
-            ..principal_of(hub)
+            ..to_hub_principal(hub)
         };
         let permitted = BTreeSet::from_iter(permitted_classes(engine, first, &principal));
         let given = given_classes(tables, &hub.id);

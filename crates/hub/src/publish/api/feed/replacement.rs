@@ -3,7 +3,7 @@
 use cresset_policy::ReleaseAudit;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 
-use crate::catalog::ownership::{Recipients, own_versions, recipients};
+use crate::catalog::ownership::{Recipients, load_recipients, own_versions};
 use crate::error::ServiceError;
 use crate::order::{PublishParameters, destroy_by_of};
 use crate::publish::Publisher;
@@ -16,7 +16,7 @@ pub(super) fn renumber_if_stricter(
     feed: ObjectUuid,
     parameters: &PublishParameters,
 ) -> Result<(), ServiceError> {
-    let Some((version, _)) = numbering::numbered(service, &feed)? else { return Ok(()) };
+    let Some((version, _)) = numbering::load_assigned_version(service, &feed)? else { return Ok(()) };
     let version = ObjectVersion(version);
 
     // Holds come first, so that one that is released meanwhile is found among the copies.
@@ -24,15 +24,18 @@ pub(super) fn renumber_if_stricter(
     for (number, held) in queue::list(service)? {
         if held.refused.is_none()
             && held.objects == [(feed, version)]
-            && let Some((plan, _)) = queue::planned(service, number)?
+            && let Some((plan, _)) = queue::load_plan_and_document(service, number)?
         {
-            is_stricter |= plan.objects.iter().any(|object| restricts(service, parameters, &object.table));
+            is_stricter |=
+                plan.objects.iter().any(|object| is_stricter_than_release(service, parameters, &object.table));
         }
     }
 
     for copy in own_versions(&service.catalog, &feed)?.iter().filter(|copy| copy.object.version == version) {
-        is_stricter |= match recipients(&service.catalog, copy)? {
-            Recipients::Recorded(tables) => tables.iter().any(|table| restricts(service, parameters, table)),
+        is_stricter |= match load_recipients(&service.catalog, copy)? {
+            Recipients::Recorded(tables) => {
+                tables.iter().any(|table| is_stricter_than_release(service, parameters, table))
+            }
 
             // A restore has lost the options of that release, so assume that they were wider.
             Recipients::Unknown(_) => true,
@@ -40,24 +43,24 @@ pub(super) fn renumber_if_stricter(
     }
 
     if is_stricter {
-        numbering::retire(service, &feed, version)?;
+        numbering::forget_content_digest(service, &feed, version)?;
     }
     Ok(())
 }
 
 /// Whether `parameters` leaves out a hub or group of a release, or ends before it.
-fn restricts(service: &Publisher, parameters: &PublishParameters, release: &ReleaseAudit) -> bool {
+fn is_stricter_than_release(service: &Publisher, parameters: &PublishParameters, release: &ReleaseAudit) -> bool {
     // A release of history names the new member, which the publisher never did.
     if release.is_history() {
         return false;
     }
 
-    let before = PublishParameters::of(release, None).addressing;
+    let before = PublishParameters::from_release_audit(release, None).addressing;
     let now = &parameters.addressing;
     if !before.to.is_subset(&now.to) || !before.groups.is_subset(&now.groups) || (now.only && !before.only) {
         return true;
     }
 
-    let Some(requested) = destroy_by::requested(parameters, service.log.now()) else { return false };
+    let Some(requested) = destroy_by::requested_time(parameters, service.log.now()) else { return false };
     destroy_by_of(release).is_none_or(|time| requested < time)
 }

@@ -27,7 +27,7 @@ pub(in crate::publish) fn suggest_feed(
     // Count how many of the sampled values each stored object has.
     let terms = Vec::from_iter(list.sample(SAMPLE).into_iter().map(SearchTerm::Exact));
     let mut hits = BTreeMap::<ObjectUuid, usize>::new();
-    for candidates in service.catalog.candidates_each(&terms)? {
+    for candidates in service.catalog.find_candidates_per_term(&terms)? {
         for uuid in candidates.unwrap_or_default() {
             *hits.entry(uuid).or_default() += 1;
         }

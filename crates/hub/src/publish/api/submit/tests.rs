@@ -4,7 +4,7 @@ use cresset_protocol::log::leaf::LeafKind;
 use serde_json::json;
 
 use super::*;
-use crate::publish::release::dispatch::{DocumentPlans, carry_out};
+use crate::publish::release::dispatch::{DocumentPlans, hold_or_commit};
 use crate::startup::fixture::TestHub;
 use crate::state::orders::OperatorDecision;
 
@@ -31,23 +31,23 @@ async fn what_a_second_plan_releases_can_be_taken_back_as_well() {
     let query = PublishQuery { to: Some("LU".into()), ..PublishQuery::default() };
     let request = ReleaseRequest {
         native: event.to_string().into_bytes().into(),
-        terms: PublishMode::Order(hub.order(&query).unwrap()),
+        mode: PublishMode::Order(hub.resolve_parameters(&query).unwrap()),
         publisher: ALICE,
         hold_s: None,
-        keep_at_home: false,
+        store_unreleased: false,
     };
 
     let lu = hub.membership.snapshot().roster.find("LU").unwrap().id;
     let now = hub.log.now();
     let order = OperatorDecision { uid: 1_001, at: now, reason: "odd requests".into() };
-    hub.membership.order(now, |restrictions| restrictions.block(lu, order)).unwrap();
-    let draft = DocumentPlans::of(hub, &request).unwrap();
+    hub.membership.update_restrictions(now, |restrictions| restrictions.block(lu, order)).unwrap();
+    let draft = DocumentPlans::plan_request(hub, &request).unwrap();
     assert!(draft.plans[0].quality.is_empty() && !draft.plans[0].plan.releases_nothing());
-    assert!(hub.membership.order(now, |restrictions| restrictions.unblock(&lu)).unwrap());
+    assert!(hub.membership.update_restrictions(now, |restrictions| restrictions.unblock(&lu)).unwrap());
     let body = hub.membership.snapshot().roster.body().clone();
     alone.adopt_roster(&alone.roster_after(&body)).unwrap();
 
-    let answer = cresset_tasks::block_in_place(|| carry_out(hub, &request, draft)).unwrap();
+    let answer = cresset_tasks::block_in_place(|| hold_or_commit(hub, &request, draft)).unwrap();
     assert!(answer.hold.is_some(), "{answer:?}");
     assert_eq!(answer.objects[0].quality.listed.len(), 1);
 }

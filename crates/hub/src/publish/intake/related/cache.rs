@@ -24,9 +24,9 @@ pub(crate) struct PropagationState {
     /// Never held during I/O: a change that reaches thousands of documents must not keep other requests waiting.
     pub(crate) progress: Mutex<progress::PropagationProgress>,
     /// Documents whose markings are being propagated. Lock this before `marking_locks`.
-    pub(crate) spreading: ObjectLocks,
+    pub(crate) propagation_locks: ObjectLocks,
     /// Documents that are being marked again.
-    pub(crate) marking: ObjectLocks,
+    pub(crate) marking_locks: ObjectLocks,
 }
 
 pub(crate) struct OpenedStixDocument {

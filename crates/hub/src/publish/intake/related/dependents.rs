@@ -11,7 +11,10 @@ use cresset_provenance::StoreError;
 use cresset_provenance::objects::ObjectRecord;
 
 use super::cache::{IdSet, OpenedStixDocument};
-use super::lookup::{FirstStoredAt, StixDocumentHandle, StixLookup, VisitControl, is_own_stix, open, with_label};
+use super::lookup::{
+    FirstStoredAt, StixDocumentHandle, StixLookup, VisitControl, apply_operator_label, is_own_stix,
+    open_stored_document,
+};
 use crate::catalog::ownership::Owner;
 use crate::publish::Publisher;
 
@@ -46,7 +49,7 @@ impl ChangedDocument<'_> {
 
     fn open(self, service: &Publisher) -> Result<Option<Arc<OpenedStixDocument>>, StoreError> {
         match self {
-            Self::Stored(record) => open(service, record),
+            Self::Stored(record) => open_stored_document(service, record),
             Self::Planned(_, content) => Ok(Some(content.clone())),
         }
     }
@@ -54,12 +57,12 @@ impl ChangedDocument<'_> {
     fn take_indexed_graph(self, service: &Publisher) -> Result<Option<Graph>, StoreError> {
         let Self::Stored(record) = self else { return Ok(None) };
         let Some(graph) = service.catalog.take_graph(record) else { return Ok(None) };
-        with_label(service, record, graph).map(Some)
+        apply_operator_label(service, record, graph).map(Some)
     }
 }
 
 /// The live local documents whose markings or values a version may change, except those for which `is_done` returns true.
-pub(crate) fn of(
+pub(crate) fn find_affected_documents(
     service: &Publisher,
     changed: ChangedDocument<'_>,
     is_done: impl Fn(&ObjectUuid) -> bool,
@@ -76,8 +79,8 @@ pub(crate) fn of(
     };
 
     // Only objects that are new or marked anew can change other documents.
-    let (owner, since) = lookup.standing(&changed.uuid())?;
-    let comparisons = known_objects(&mut lookup, changed, graph, owner, since)?;
+    let (owner, since) = lookup.find_owner_and_age(&changed.uuid())?;
+    let comparisons = compare_with_earlier_copies(&mut lookup, changed, graph, owner, since)?;
     let sources = collect_sources(graph, &comparisons);
 
     // The index gives candidates. Each must be opened to see whether it really may change.
@@ -130,8 +133,8 @@ fn find_candidates(
     let links = BTreeSet::from_iter(sources.keys().copied());
     let mut candidates = LinkedDocuments::new();
     let mut counts = HashMap::<Link, usize>::new();
-    lookup.each_holder(&links, &changed.uuid(), |link, holder| {
-        if is_marked_locally(&link.id) && holder.has(service, IdSet::Independent, &link.id) {
+    lookup.visit_linked_documents(&links, &changed.uuid(), |link, holder| {
+        if is_marked_locally(&link.id) && holder.has_id_in_set(service, IdSet::Independent, &link.id) {
             return VisitControl::Next;
         }
 
@@ -141,7 +144,7 @@ fn find_candidates(
 
         // Whether another owner's document inherits the change is decided when it is re-marked.
         if owner.may_change(holder.owner) || (is_own_id && !matches!(holder.owner, Owner::Hub(_))) {
-            note(&mut candidates, link, holder);
+            add_linked_document(&mut candidates, link, holder);
 
             // A restriction must reach every document, so only mere references count towards the limit.
             if !is_own_id && !nodes.iter().any(|node| node.may_restrict(link)) {
@@ -163,7 +166,7 @@ fn may_change_through_link(sources: &SourcesByLink<'_>, link: Link, candidate: &
 /// Documents with the links that they were found by.
 type LinkedDocuments = BTreeMap<ObjectUuid, (Rc<StixDocumentHandle>, Vec<Link>)>;
 
-fn note(found: &mut LinkedDocuments, link: Link, holder: &Rc<StixDocumentHandle>) {
+fn add_linked_document(found: &mut LinkedDocuments, link: Link, holder: &Rc<StixDocumentHandle>) {
     found.entry(holder.uuid).or_insert_with(|| (holder.clone(), Vec::new())).1.push(link);
 }
 
@@ -217,7 +220,7 @@ fn compare_nodes(
 }
 
 /// Compares each node with earlier copies, so that one in every document (a producer's identity) does not trigger a scan of all.
-fn known_objects(
+fn compare_with_earlier_copies(
     lookup: &mut StixLookup<'_>,
     changed: ChangedDocument<'_>,
     graph: &Graph,
@@ -234,7 +237,7 @@ fn known_objects(
     let versions = lookup.service.catalog.versions(&changed.uuid())?;
     if let Some(record) = versions.into_iter().rfind(|record| record.object.version < changed.version())
         && is_own_stix(&record)
-        && let Some(previous) = open(lookup.service, &record)?
+        && let Some(previous) = open_stored_document(lookup.service, &record)?
     {
         for nodes in nodes_by_id.values() {
             compare_nodes(&mut comparisons, nodes, &previous.graph, CopyLocation::PreviousVersion);
@@ -248,10 +251,10 @@ fn known_objects(
     // Compare the others with a few older documents of the same owner.
     let mut found = LinkedDocuments::new();
     let mut counts = HashMap::<Link, usize>::new();
-    lookup.each_holder(&links, &changed.uuid(), |link, holder| {
+    lookup.visit_linked_documents(&links, &changed.uuid(), |link, holder| {
         let count = counts.entry(link).or_default();
         if holder.owner == owner && holder.since < since {
-            note(&mut found, link, holder);
+            add_linked_document(&mut found, link, holder);
             *count += 1;
         }
         if *count >= COMPARED_MAX { VisitControl::Stop } else { VisitControl::Next }

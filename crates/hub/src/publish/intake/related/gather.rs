@@ -12,7 +12,7 @@ use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
 
 use super::cache::{IdSet, OpenedStixDocument};
-use super::lookup::{FirstStoredAt, StixDocumentHandle, StixLookup, VisitControl, open};
+use super::lookup::{FirstStoredAt, StixDocumentHandle, StixLookup, VisitControl, open_stored_document};
 use super::rows;
 use crate::catalog::ownership::Owner;
 use crate::publish::Publisher;
@@ -36,7 +36,7 @@ struct VisitCounts {
 }
 
 impl VisitCounts {
-    fn greatest(&self) -> usize {
+    fn max_count(&self) -> usize {
         self.trusted.max(self.foreign).max(self.trusted_local).max(self.foreign_local)
     }
 }
@@ -56,7 +56,7 @@ struct ContextCollector<'a, 's, 'g> {
 }
 
 /// Collects the stored STIX objects that affect a document's markings. `cause` is the document that triggered a re-marking.
-pub(super) fn context<'g>(
+pub(super) fn collect_context<'g>(
     lookup: &mut StixLookup<'_>,
     uuid: ObjectUuid,
     graph: &'g Graph,
@@ -72,7 +72,7 @@ pub(super) fn context<'g>(
     // A document that is marked again keeps the restrictions of its stored version.
     if cause.is_some()
         && let Some(record) = service.catalog.current(&uuid)?.live()
-        && let Some(previous) = open(service, &record)?
+        && let Some(previous) = open_stored_document(service, &record)?
     {
         // Restrictions that stem from an open review question are not carried over.
         for node in previous.graph.nodes().filter(|node| !previous.graph.holds_back(node)) {
@@ -80,9 +80,9 @@ pub(super) fn context<'g>(
         }
     }
 
-    let (owner, since) = lookup.standing(&uuid)?;
+    let (owner, since) = lookup.find_owner_and_age(&uuid)?;
     let cause = match cause {
-        Some(cause) if cause != uuid => lookup.holder(&cause)?,
+        Some(cause) if cause != uuid => lookup.find_document(&cause)?,
         _ => None,
     };
     let definitions = graph.nodes().flat_map(|node| &node.definitions).copied().collect();
@@ -117,10 +117,10 @@ impl DocumentSelector<'_> {
         link: Link,
         holder: &Rc<StixDocumentHandle>,
     ) -> VisitControl {
-        let is_in_set = |set| self.graph.may_be_tightened_by(link) && holder.has(self.service, set, &link.id);
+        let is_in_set = |set| self.graph.may_be_tightened_by(link) && holder.has_id_in_set(self.service, set, &link.id);
 
         // This copy only inherited its restriction. Exempt it from the limit, or it could displace the restriction's source.
-        if is_to_version(&link)
+        if is_version_link(&link)
             && (self.is_reassessed || self.graph.independent_ids().contains(&link.id))
             && is_in_set(IdSet::Raised)
         {
@@ -157,13 +157,13 @@ impl ContextCollector<'_, '_, '_> {
         self.find_documents(&links, &mut found)?;
 
         // Also load the other versions of each object found, since a newer one may have different markings.
-        let versions = found.values().flat_map(|(_, links)| links).filter(|link| is_to_version(link));
+        let versions = found.values().flat_map(|(_, links)| links).filter(|link| is_version_link(link));
         let others =
             versions.flat_map(|link| Link::to_versions(link.id)).filter(|link| !links.contains(link)).collect();
         self.find_documents(&others, &mut found)?;
 
-        self.observe(&found)?;
-        self.add(found)
+        self.record_earlier_releases(&found)?;
+        self.add_documents(found)
     }
 
     /// Adds the marking definitions that the document and its context refer to, and the reviewers' answers about them.
@@ -171,10 +171,10 @@ impl ContextCollector<'_, '_, '_> {
         let links = BTreeSet::from_iter(self.definitions.iter().copied().flat_map(Link::to_versions));
         let mut found = DependencyDocuments::new();
         self.find_documents(&links, &mut found)?;
-        self.add(found)?;
+        self.add_documents(found)?;
 
         for definition in &self.definitions {
-            if let Some(tlp) = rows::answer(&self.lookup.service.store, definition)? {
+            if let Some(tlp) = rows::load_answer(&self.lookup.service.store, definition)? {
                 self.context.add_answer(definition, tlp);
             }
         }
@@ -188,18 +188,18 @@ impl ContextCollector<'_, '_, '_> {
             DocumentSelector { service: self.lookup.service, graph, owner, is_reassessed, selected: found };
 
         let mut counts_by_link = BTreeMap::<Link, VisitCounts>::new();
-        self.lookup.each_holder(links, &self.uuid, |link, holder| {
+        self.lookup.visit_linked_documents(links, &self.uuid, |link, holder| {
             selector.select_within_limit(counts_by_link.entry(link).or_default(), link, holder)
         })?;
 
         // If the limit was reached, a skipped document may have different restrictions, so search each variant separately.
         for (link, counts) in counts_by_link {
-            if !link.has_variants() || counts.greatest() < documents_max(&link) {
+            if !link.has_variants() || counts.max_count() < documents_max(&link) {
                 continue;
             }
 
             let mut counts_by_variant = HashMap::<usize, VisitCounts>::new();
-            self.lookup.each_holder_by_variant(link, &self.uuid, |variant, holder| {
+            self.lookup.visit_documents_by_variant(link, &self.uuid, |variant, holder| {
                 selector.select_within_limit(counts_by_variant.entry(variant).or_default(), link, holder)
             })?;
         }
@@ -218,7 +218,7 @@ impl ContextCollector<'_, '_, '_> {
     }
 
     /// Records in the context how widely trusted documents have released the ids that this document leaves unmarked.
-    fn observe(&mut self, found: &DependencyDocuments) -> Result<(), StoreError> {
+    fn record_earlier_releases(&mut self, found: &DependencyDocuments) -> Result<(), StoreError> {
         for (holder, links) in found.values().filter(|(holder, _)| holder.owner.may_change(self.owner)) {
             if links.iter().any(|link| self.context.compares(*link))
                 && let Some(content) = self.lookup.open(holder)?
@@ -230,12 +230,12 @@ impl ContextCollector<'_, '_, '_> {
     }
 
     /// Adds the objects of the found documents to the context, opening each document once.
-    fn add(&mut self, found: DependencyDocuments) -> Result<(), StoreError> {
+    fn add_documents(&mut self, found: DependencyDocuments) -> Result<(), StoreError> {
         // Who published each id first, and when.
         let this_document = (self.since, self.owner);
         let mut first_publishers = HashMap::<ObjectUuid, (FirstStoredAt, Owner)>::new();
         for (holder, links) in found.values() {
-            for link in links.iter().filter(|link| is_to_version(link)) {
+            for link in links.iter().filter(|link| is_version_link(link)) {
                 let first = first_publishers.entry(link.id).or_insert(this_document);
                 *first = (holder.since, holder.owner).min(*first);
             }
@@ -250,7 +250,7 @@ impl ContextCollector<'_, '_, '_> {
                         return false;
                     }
                     let (since, owner) = first_publishers.get(&link.id).copied().unwrap_or(this_document);
-                    if is_to_version(link) { holder.owner == owner } else { holder.since <= since }
+                    if is_version_link(link) { holder.owner == owner } else { holder.since <= since }
                 });
             }
 
@@ -270,7 +270,7 @@ impl ContextCollector<'_, '_, '_> {
 
         for link in links {
             // All links to the versions of one id give the same objects.
-            let is_version = is_to_version(&link);
+            let is_version = is_version_link(&link);
             if is_version && !seen_ids.insert(link.id) {
                 continue;
             }
@@ -296,7 +296,7 @@ impl ContextCollector<'_, '_, '_> {
     fn add_object(&mut self, content: &OpenedStixDocument, owner: Owner, link: Link, node: &Node) {
         if owner.may_change(self.owner) {
             self.context.add_from(&content.graph, node, &content.units, StoredObjectTrust::Trusted);
-        } else if !is_to_version(&link) || node.is_definition() {
+        } else if !is_version_link(&link) || node.is_definition() {
             self.context.add_from(&content.graph, node, &content.units, StoredObjectTrust::Foreign);
         } else if !node.is_shared() {
             self.context.add_outline_from(&content.graph, node, &content.units);
@@ -306,9 +306,9 @@ impl ContextCollector<'_, '_, '_> {
 }
 
 fn documents_max(link: &Link) -> usize {
-    if is_to_version(link) { COPIES_MAX } else { NAMERS_MAX }
+    if is_version_link(link) { COPIES_MAX } else { NAMERS_MAX }
 }
 
-fn is_to_version(link: &Link) -> bool {
+fn is_version_link(link: &Link) -> bool {
     matches!(link.relation, Relation::Has(_) | Relation::Received)
 }

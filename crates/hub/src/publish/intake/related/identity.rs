@@ -7,7 +7,7 @@ use cresset_interop::stix::graph::{self, BundleIdentity};
 use cresset_protocol::domain;
 use cresset_protocol::ids::ObjectUuid;
 
-use super::lookup::open;
+use super::lookup::open_stored_document;
 use crate::publish::{PublishError, Publisher};
 
 /// If a document reuses the UUID of an unrelated one, assigns it a new UUID derived from its objects' ids.
@@ -25,7 +25,7 @@ pub(in crate::publish) fn separate_reused_ids(
         if !first_contents.contains_key(&uuid)
             && let Some(record) =
                 service.catalog.current(&uuid)?.live().filter(|record| record.format == STIX_MEDIA_TYPE)
-            && let Some(stored) = open(service, &record)?
+            && let Some(stored) = open_stored_document(service, &record)?
         {
             first_contents.insert(uuid, stored.graph.content_ids());
         }

@@ -29,7 +29,7 @@ pub(crate) struct StixDocumentHandle {
 
 impl StixDocumentHandle {
     /// Whether `set` contains `id`. `false` for an unreadable document; the caller gets the error when opening it.
-    pub(crate) fn has(&self, service: &Publisher, set: IdSet, id: &ObjectUuid) -> bool {
+    pub(crate) fn has_id_in_set(&self, service: &Publisher, set: IdSet, id: &ObjectUuid) -> bool {
         // A document of the current request is open already.
         let record = match (&self.source, set) {
             (StixDocumentSource::Stored(record), _) => record,
@@ -46,7 +46,7 @@ impl StixDocumentHandle {
 
         // The sets of a stored document are cached, so that it need not be opened for each id.
         let load_ids = || {
-            let content = open(service, record).ok()??;
+            let content = open_stored_document(service, record).ok()??;
             Some(Arc::new(match set {
                 IdSet::Independent => content.graph.independent_ids().clone(),
                 IdSet::Local => content.graph.local_ids(&content.units),
@@ -86,7 +86,7 @@ pub(crate) enum VisitControl {
 
 impl<'s> StixLookup<'s> {
     pub(crate) fn new(service: &'s Publisher) -> Result<Self, StoreError> {
-        service.catalog.link_earlier_documents(service.log.now())?;
+        service.catalog.backfill_link_index(service.log.now())?;
         Ok(Self {
             service,
             holders: HashMap::new(),
@@ -98,7 +98,7 @@ impl<'s> StixLookup<'s> {
     }
 
     /// Treats a stored document as absent.
-    pub(crate) fn ignore(&mut self, uuid: ObjectUuid) {
+    pub(crate) fn ignore_document(&mut self, uuid: ObjectUuid) {
         self.holders.insert(uuid, None);
     }
 
@@ -120,18 +120,18 @@ impl<'s> StixLookup<'s> {
     }
 
     fn new_handle(&self, uuid: ObjectUuid, source: StixDocumentSource) -> Result<Rc<StixDocumentHandle>, StoreError> {
-        let (owner, since) = self.standing(&uuid)?;
+        let (owner, since) = self.find_owner_and_age(&uuid)?;
         Ok(Rc::new(StixDocumentHandle { uuid, owner, since, source }))
     }
 
     /// The owner and age of a document. One that is not stored yet is the youngest.
-    pub(crate) fn standing(&self, uuid: &ObjectUuid) -> Result<(Owner, FirstStoredAt), StoreError> {
+    pub(crate) fn find_owner_and_age(&self, uuid: &ObjectUuid) -> Result<(Owner, FirstStoredAt), StoreError> {
         let catalog = &self.service.catalog;
         let since = catalog.versions(uuid)?.first().map(|first| (first.stored, first.object.index));
         Ok((catalog.publisher_of(uuid)?, since.unwrap_or((UnixSeconds(u64::MAX), LeafIndex(u64::MAX)))))
     }
 
-    pub(crate) fn holder(&mut self, uuid: &ObjectUuid) -> Result<Option<Rc<StixDocumentHandle>>, StoreError> {
+    pub(crate) fn find_document(&mut self, uuid: &ObjectUuid) -> Result<Option<Rc<StixDocumentHandle>>, StoreError> {
         if let Some(known) = self.holders.get(uuid) {
             return Ok(known.clone());
         }
@@ -147,7 +147,7 @@ impl<'s> StixLookup<'s> {
     }
 
     /// Visits the documents, other than `except`, that may have each link. An unknown id costs one index seek.
-    pub(crate) fn each_holder(
+    pub(crate) fn visit_linked_documents(
         &mut self,
         links: &BTreeSet<Link>,
         except: &ObjectUuid,
@@ -157,7 +157,7 @@ impl<'s> StixLookup<'s> {
         let indexed_ids = self.find_indexed_ids(links, except)?;
         let indexed_links = Vec::from_iter(links.iter().copied().filter(|link| indexed_ids.contains(&link.id)));
         let mut stored: HashMap<_, _> =
-            indexed_links.iter().copied().zip(catalog.linked_by_each(&indexed_links)?).collect();
+            indexed_links.iter().copied().zip(catalog.find_documents_per_link(&indexed_links)?).collect();
 
         // The request's own documents are not in the index, and may have any link.
         let searched_links =
@@ -172,7 +172,7 @@ impl<'s> StixLookup<'s> {
                 Some(Some(few)) => self.visit_each(unstored.chain(few.into_iter().map(Ok)), except, visit_link)?,
                 // There are too many to list, so scan them only as far as the visitor wants.
                 Some(None) => {
-                    let scan = catalog.linked_by(link)?.map(|record| Ok(record?.object.uuid));
+                    let scan = catalog.scan_documents_with_link(link)?.map(|record| Ok(record?.object.uuid));
                     self.visit_each(unstored.chain(scan), except, visit_link)?;
                 }
             }
@@ -196,11 +196,11 @@ impl<'s> StixLookup<'s> {
         ids.retain(|id| !self.unlinked_ids.contains(id));
 
         let mut indexed_ids = BTreeSet::new();
-        for (id, documents) in ids.iter().zip(self.service.catalog.linked_to_each(&ids)?) {
+        for (id, documents) in ids.iter().zip(self.service.catalog.find_documents_per_id(&ids)?) {
             // `None` means that there are too many documents to list.
             let mut is_indexed = documents.is_none();
             for document in documents.unwrap_or_default() {
-                if document != *except && self.holder(&document)?.is_some() {
+                if document != *except && self.find_document(&document)?.is_some() {
                     is_indexed = true;
                 }
             }
@@ -214,15 +214,15 @@ impl<'s> StixLookup<'s> {
         Ok(indexed_ids)
     }
 
-    /// Like [`Self::each_holder`], per variant of a link that has several. `visit` also receives the variant's number.
-    pub(crate) fn each_holder_by_variant(
+    /// Like [`Self::visit_linked_documents`], per variant of a link that has several. `visit` also receives the variant's number.
+    pub(crate) fn visit_documents_by_variant(
         &mut self,
         link: Link,
         except: &ObjectUuid,
         mut visit: impl FnMut(usize, &Rc<StixDocumentHandle>) -> VisitControl,
     ) -> Result<(), StoreError> {
         let service = self.service;
-        let stored = service.catalog.variants_of(link)?;
+        let stored = service.catalog.link_variant_terms(link)?;
         let unstored = match self.unstored_variants.get(&link) {
             Some(variants) => variants.values().cloned().collect(),
             None => Vec::new(),
@@ -232,7 +232,8 @@ impl<'s> StixLookup<'s> {
         }
 
         for (variant, term) in stored.iter().enumerate() {
-            let documents = service.catalog.stix_with(*term)?.map(|record| record.map(|record| record.object.uuid));
+            let documents =
+                service.catalog.scan_stix_with_term(*term)?.map(|record| record.map(|record| record.object.uuid));
             self.visit_each(documents, except, |holder| visit(variant, holder))?;
         }
 
@@ -250,7 +251,9 @@ impl<'s> StixLookup<'s> {
         mut visit: impl FnMut(&Rc<StixDocumentHandle>) -> VisitControl,
     ) -> Result<(), StoreError> {
         for document in documents {
-            let Some(holder) = self.holder(&document?)?.filter(|holder| holder.uuid != *except) else { continue };
+            let Some(holder) = self.find_document(&document?)?.filter(|holder| holder.uuid != *except) else {
+                continue;
+            };
             if let VisitControl::Stop = visit(&holder) {
                 break;
             }
@@ -260,7 +263,7 @@ impl<'s> StixLookup<'s> {
 
     pub(crate) fn open(&self, holder: &StixDocumentHandle) -> Result<Option<Arc<OpenedStixDocument>>, StoreError> {
         match &holder.source {
-            StixDocumentSource::Stored(record) => open(self.service, record),
+            StixDocumentSource::Stored(record) => open_stored_document(self.service, record),
             StixDocumentSource::Request(content) => Ok(Some(content.clone())),
         }
     }
@@ -270,7 +273,10 @@ pub(crate) fn is_own_stix(record: &ObjectRecord) -> bool {
     record.standing == ObjectStatus::Own && record.format == STIX_MEDIA_TYPE
 }
 
-pub(crate) fn open(service: &Publisher, record: &ObjectRecord) -> Result<Option<Arc<OpenedStixDocument>>, StoreError> {
+pub(crate) fn open_stored_document(
+    service: &Publisher,
+    record: &ObjectRecord,
+) -> Result<Option<Arc<OpenedStixDocument>>, StoreError> {
     let object = record.object;
     let cache = &service.related.opened.0;
     if let Some(content) = cache.get(&object) {
@@ -278,19 +284,23 @@ pub(crate) fn open(service: &Publisher, record: &ObjectRecord) -> Result<Option<
     }
 
     let Some(view) = service.catalog.open_if_readable(&object)? else { return Ok(None) };
-    let graph = with_label(service, record, Graph::of(view.units()))?;
+    let graph = apply_operator_label(service, record, Graph::of(view.units()))?;
     let content = Arc::new(OpenedStixDocument { graph, units: view.units().clone() });
     cache.insert(object, content.clone());
     Ok(Some(content))
 }
 
 /// Records in `graph` which STIX objects got their TLP from the operator's `--label` instead of from the document.
-pub(crate) fn with_label(service: &Publisher, record: &ObjectRecord, graph: Graph) -> Result<Graph, StoreError> {
+pub(crate) fn apply_operator_label(
+    service: &Publisher,
+    record: &ObjectRecord,
+    graph: Graph,
+) -> Result<Graph, StoreError> {
     if record.origin != service.me {
         return Ok(graph);
     }
     let object = record.object;
     let audit = service.store.logs.audit_part(&object.log, object.index)?;
     let label = audit.and_then(|audit| Overrides::of_record(&audit.audit)?.label);
-    Ok(graph.with_label(label, &rows::self_marked(&service.store, &object.uuid, object.version)?))
+    Ok(graph.with_label(label, &rows::load_self_marked_positions(&service.store, &object.uuid, object.version)?))
 }

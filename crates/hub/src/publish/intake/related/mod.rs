@@ -29,7 +29,7 @@ use cresset_protocol::object::cti::CtiObject;
 pub(crate) use cache::PropagationState;
 pub(in crate::publish) use identity::separate_reused_ids;
 pub(in crate::publish) use resent::renumber_resent;
-pub(in crate::publish) use rows::note_self_marked;
+pub(in crate::publish) use rows::record_self_marked_objects;
 
 use super::{marking, matchable};
 use crate::publish::{PublishError, Publisher};
@@ -38,31 +38,31 @@ use cache::OpenedStixDocument;
 use lookup::StixLookup;
 
 /// Whether the documents of a format depend on each other.
-pub(in crate::publish) fn applies_to(format: &dyn Format) -> bool {
+pub(in crate::publish) fn applies_to_format(format: &dyn Format) -> bool {
     format.media_type() == STIX_MEDIA_TYPE
 }
 
 impl Publisher {
     /// Whether documents of a format are stored even if no other hub gets them.
     pub fn stores_unreleased(&self, media_type: &str) -> bool {
-        applies_to(self.format(Some(media_type)))
+        applies_to_format(self.find_format(Some(media_type)))
     }
 
     /// A normalised STIX document, marked as it would be for a release after the stored documents in `without` are withdrawn.
     pub fn parse_stix(&self, document: &[u8], without: &[ObjectUuid]) -> Result<CtiObject, PublishError> {
-        let parsed = read(self, &self.policy.current(), document, without)?.pop();
+        let parsed = parse_and_mark_stix(self, &self.policy.current_engine(), document, without)?.pop();
         Ok(parsed.ok_or(PublishError::Parse(ParseError::Several(0)))?.object)
     }
 }
 
 /// Strips inherited markings from a document rebuilt from a stored one; `None` if there are none.
-pub(in crate::publish) fn without_inherited(
+pub(in crate::publish) fn strip_inherited_markings(
     service: &Publisher,
     uuid: &ObjectUuid,
     rebuilt: &[u8],
 ) -> Result<Option<Vec<u8>>, PublishError> {
     let Some(record) = service.catalog.current(uuid)?.live().filter(lookup::is_own_stix) else { return Ok(None) };
-    let Some(stored) = lookup::open(service, &record)? else { return Ok(None) };
+    let Some(stored) = lookup::open_stored_document(service, &record)? else { return Ok(None) };
     let ids = stored.graph.local_ids(&stored.units);
     if ids.is_empty() {
         return Ok(None);
@@ -71,20 +71,20 @@ pub(in crate::publish) fn without_inherited(
 }
 
 /// Parses and marks each document in the context of the request's other documents and the stored ones, except those in `without`.
-pub(in crate::publish) fn read(
+pub(in crate::publish) fn parse_and_mark_stix(
     service: &Publisher,
     engine: &Engine,
     native: &[u8],
     without: &[ObjectUuid],
 ) -> Result<Vec<ParsedObject>, PublishError> {
     let mut lookup = StixLookup::new(service)?;
-    without.iter().for_each(|uuid| lookup.ignore(*uuid));
-    read_among(&mut lookup, engine, native)
+    without.iter().for_each(|uuid| lookup.ignore_document(*uuid));
+    parse_and_mark_with_lookup(&mut lookup, engine, native)
 }
 
 /// Parses the STIX documents in `native`, and marks each in the context of the others and of those that `lookup`
 /// finds.
-pub(in crate::publish) fn read_among(
+pub(in crate::publish) fn parse_and_mark_with_lookup(
     lookup: &mut StixLookup<'_>,
     engine: &Engine,
     native: &[u8],
@@ -130,10 +130,11 @@ fn mark_document(
     // If the hub itself marks a stored document again, `cause` is the document that triggered that.
     let cause = graph::restated_for(document);
     let graph = Graph::of(&parsed.object.units).with_label_of(document);
-    let context = gather::context(lookup, parsed.object.uuid, &graph, cause, graph::is_reassessed(document))?;
+    let context = gather::collect_context(lookup, parsed.object.uuid, &graph, cause, graph::is_reassessed(document))?;
     let in_context = context.parse(document, parsed).map_err(PublishError::Parse)?;
 
-    let Some((mut marked, answers)) = RememberedAnswers::beside(&service.store, vec![in_context])?.pop() else {
+    let Some((mut marked, answers)) = RememberedAnswers::load_for_objects(&service.store, vec![in_context])?.pop()
+    else {
         return Ok(None);
     };
     marking::apply_labels(engine, &StixFormat, &answers, &mut marked)?;
@@ -144,14 +145,14 @@ fn mark_document(
     if cause.is_some()
         && graph::is_tightening(document, marked.object.version)
         && let Some(record) = service.catalog.current(&marked.object.uuid)?.live()
-        && let Some(stored) = lookup::open(service, &record)?
+        && let Some(stored) = lookup::open_stored_document(service, &record)?
     {
         graph::keep_markings(&stored.units, &mut marked.object);
     }
 
     // Markings are inherited across documents and hubs, but consent to private matching must not be.
     if !is_matchable {
-        matchable::unmark(&mut marked.object)?;
+        matchable::remove_purpose(&mut marked.object)?;
     }
     Ok(Some(marked))
 }

@@ -17,7 +17,7 @@ pub(crate) struct PropagationProgress {
 
 impl PropagationProgress {
     /// Whether a document was re-marked after the version at `index` was stored. Avoids repeating that for each file of a request.
-    pub(crate) fn has_seen(&self, document: &ObjectUuid, index: u64) -> bool {
+    pub(crate) fn was_marked_after(&self, document: &ObjectUuid, index: u64) -> bool {
         self.marked_at.get(document).is_some_and(|size| *size > index)
     }
 }

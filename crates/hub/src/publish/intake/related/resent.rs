@@ -10,7 +10,7 @@ use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_protocol::object::units::Units;
 use cresset_provenance::objects::ObjectStatus;
 
-use super::lookup::open;
+use super::lookup::open_stored_document;
 use crate::catalog::VERSION_STEP;
 use crate::order::EventAmendments;
 use crate::publish::intake::matchable;
@@ -31,7 +31,7 @@ pub(in crate::publish) fn renumber_resent(
     let mut has_changed = false;
     for document in &mut documents {
         let Some((uuid, version)) = graph::uuid_and_version(document) else { continue };
-        let Some((new_version, renumbered)) = renumber(service, document, uuid, version, is_matchable)? else {
+        let Some((new_version, renumbered)) = renumber_document(service, document, uuid, version, is_matchable)? else {
             continue;
         };
         *document = Cow::Owned(renumbered);
@@ -56,7 +56,7 @@ pub(in crate::publish) fn renumber_resent(
 
 /// Finds the version under which a resubmitted STIX document can be published, and returns it with the rewritten
 /// document. `None` if it stays as it is.
-fn renumber(
+fn renumber_document(
     service: &Publisher,
     document: &[u8],
     uuid: ObjectUuid,
@@ -68,8 +68,8 @@ fn renumber(
     if record.standing != ObjectStatus::Own || record.format != STIX_MEDIA_TYPE || newest < version {
         return Ok(None);
     }
-    let Some(stored) = open(service, &record)? else { return Ok(None) };
-    let engine = service.policy.current();
+    let Some(stored) = open_stored_document(service, &record)? else { return Ok(None) };
+    let engine = service.policy.current_engine();
 
     // If it is marked like the stored version, it is a repeat of that.
     let plain = graph::renumbered(document, newest, false).map_err(PublishError::Parse)?;
@@ -82,7 +82,7 @@ fn renumber(
     let is_same_file = Graph::of(&units).has_objects_of(&stored.graph)
         || (version == newest && is_numbered_here(service, &uuid, version)?);
     // Resubmitting a file must not release content that a reviewer decided to keep at this hub.
-    if !is_same_file || review::is_settled(&service.review, &uuid, newest)? {
+    if !is_same_file || review::is_reviewed(&service.review, &uuid, newest)? {
         return Ok(None);
     }
 
@@ -105,9 +105,11 @@ fn parse_marked_units(
     document: &[u8],
     is_matchable: bool,
 ) -> Result<Units, PublishError> {
-    let Some(mut parsed) = super::read(service, engine, document, &[])?.pop() else { return Ok(Units::default()) };
+    let Some(mut parsed) = super::parse_and_mark_stix(service, engine, document, &[])?.pop() else {
+        return Ok(Units::default());
+    };
     if is_matchable {
-        matchable::mark(&mut parsed.object)?;
+        matchable::add_purpose(&mut parsed.object)?;
     }
     Ok(parsed.object.units)
 }

@@ -16,7 +16,7 @@ use cresset_protocol::object::marking::{HandlingRules, IdentifierRole, Marking, 
 
 use super::ForeignView;
 use crate::catalog::UnitClassification;
-use crate::policy::principal_of;
+use crate::policy::to_hub_principal;
 use crate::publish::{PublishError, Publisher};
 
 /// The sender of a transfer file.
@@ -39,11 +39,11 @@ pub(crate) enum ImportRejection {
     Forbidden(String),
 }
 
-fn unusable(cause: impl ToString) -> ImportRejection {
+fn unusable_error(cause: impl ToString) -> ImportRejection {
     ImportRejection::Unusable(cause.to_string())
 }
 
-fn forbidden(cause: impl ToString) -> ImportRejection {
+fn forbidden_error(cause: impl ToString) -> ImportRejection {
     ImportRejection::Forbidden(cause.to_string())
 }
 
@@ -65,7 +65,7 @@ struct FieldPathSet {
 }
 
 impl FieldPathSet {
-    fn has(&self, field: &Attribute) -> bool {
+    fn contains(&self, field: &Attribute) -> bool {
         !self.paths.is_empty() && self.paths.contains(&self.hasher.hash_one(&field.path))
     }
 }
@@ -74,39 +74,40 @@ impl<'a> ImportFilter<'a> {
     pub(super) fn new(service: &'a Publisher, source: &'a ImportSource<'a>) -> Result<Self, PublishError> {
         let snapshot = service.membership.snapshot();
         let own_country = snapshot.roster.hub(&service.me).ok_or(PublishError::NotListed)?.country;
-        let engine = service.policy.for_release(&snapshot)?;
+        let engine = service.policy.engine_for_release(&snapshot)?;
         Ok(Self { service, source, roster: source.chain.effective(), engine, own_country })
     }
 
     /// Verifies an object from a partner, and returns the part of it that this hub accepts.
-    pub(super) fn sift(&self, transferred: TransferredObject) -> Result<ForeignView, ImportRejection> {
+    pub(super) fn filter_object(&self, transferred: TransferredObject) -> Result<ForeignView, ImportRejection> {
         let service = self.service;
         let proof = transferred.origin_proof();
         let TransferredObject { share, view, origin, barred, .. } = transferred;
 
         // Checking the object's overall marking is enough, because no part of it can be marked more strictly.
-        match barred.or_else(|| self.source.partner.bars(&share.marking, service.log.now())) {
+        match barred.or_else(|| self.source.partner.denial_reason(&share.marking, service.log.now())) {
             Some(barred @ (TransferDenial::AboveCeiling { .. } | TransferDenial::NamesMembers)) => {
-                return Err(forbidden(barred));
+                return Err(forbidden_error(barred));
             }
-            Some(barred) => return Err(unusable(barred)),
+            Some(barred) => return Err(unusable_error(barred)),
             None => {}
         }
 
-        let format = self.format(&share.media_type)?;
-        let whole = ForeignView::read(service, &proof.attach(share).map_err(unusable)?, view).map_err(unusable)?;
-        let object = whole.object(service).map_err(unusable)?;
+        let format = self.find_transferable_format(&share.media_type)?;
+        let whole =
+            ForeignView::read(service, &proof.attach(share).map_err(unusable_error)?, view).map_err(unusable_error)?;
+        let object = whole.to_object(service).map_err(unusable_error)?;
         if self.is_bridge() && object.kind != ObjectKind::Intelligence {
-            return Err(forbidden("telemetry and notifications of victims never cross a bridge"));
+            return Err(forbidden_error("telemetry and notifications of victims never cross a bridge"));
         }
 
         // The origin has committed to its markings, so whatever policy or the detectors object to must be removed.
-        let admitted = self.admitted_units(format, &object, &origin)?;
-        let detected = self.detect(format, &object)?;
-        let accepted = self.rest(whole, &object, &admitted, &detected)?;
+        let admitted = self.decide_admission(format, &object, &origin)?;
+        let detected = self.run_detectors(format, &object)?;
+        let accepted = self.remove_rejected_parts(whole, &object, &admitted, &detected)?;
         format
             .check(&accepted.view)
-            .map_err(|error| forbidden(format!("the accepted parts do not form a valid document: {error}")))?;
+            .map_err(|error| forbidden_error(format!("the accepted parts do not form a valid document: {error}")))?;
         Ok(accepted)
     }
 
@@ -114,28 +115,28 @@ impl<'a> ImportFilter<'a> {
         self.source.partner.link == PartnerLinkKind::Bridge
     }
 
-    fn format(&self, media_type: &str) -> Result<&dyn Format, ImportRejection> {
+    fn find_transferable_format(&self, media_type: &str) -> Result<&dyn Format, ImportRejection> {
         let name = media_type.escape_debug();
         let format = self.service.catalog.formats.get(media_type);
-        let format = format.map_err(|_| unusable(format!("unsupported media type `{name}`")))?;
+        let format = format.map_err(|_| unusable_error(format!("unsupported media type `{name}`")))?;
         match format.transfer_scope() {
             TransferScope::Anywhere => Ok(format),
             TransferScope::AirGaps if !self.is_bridge() => Ok(format),
-            _ => Err(unusable(format!("`{name}` never crosses this {}", self.source.partner.link))),
+            _ => Err(unusable_error(format!("`{name}` never crosses this {}", self.source.partner.link))),
         }
     }
 
     /// Whether policy admits each unit. Fails if it rejects the top-level unit.
-    fn admitted_units(
+    fn decide_admission(
         &self,
         format: &dyn Format,
         object: &CtiObject,
         origin: &VerifiedOrigin,
     ) -> Result<Vec<bool>, ImportRejection> {
         let Some(hub) = self.roster.hub(&origin.hub) else {
-            return Err(unusable("the partner's roster does not list the origin hub"));
+            return Err(unusable_error("the partner's roster does not list the origin hub"));
         };
-        let principal = principal_of(hub);
+        let principal = to_hub_principal(hub);
 
         // Across an air gap, decide as if this hub were the sender, which belongs to the same organisation.
         let situation = DecisionContext {
@@ -151,12 +152,13 @@ impl<'a> ImportFilter<'a> {
         };
 
         // Units with the same marking class share one decision.
-        let UnitClassification { classes, container, by_unit } = UnitClassification::of(&object.units, format.schema())
-            .ok_or_else(|| unusable("the object has no top-level unit"))?;
+        let UnitClassification { classes, container, by_unit } =
+            UnitClassification::classify_units(&object.units, format.schema())
+                .ok_or_else(|| unusable_error("the object has no top-level unit"))?;
         let objections =
             Vec::from_iter(classes.into_iter().map(|class| self.rejection_reason(class, &principal, &situation)));
         if let Some(Some(objection)) = objections.get(container) {
-            return Err(forbidden(objection));
+            return Err(forbidden_error(objection));
         }
 
         let is_admitted = |class: usize| objections.get(class).is_some_and(Option::is_none);
@@ -201,23 +203,23 @@ impl<'a> ImportFilter<'a> {
     }
 
     /// The fields that this hub's detectors would mark more strictly.
-    fn detect(&self, format: &dyn Format, object: &CtiObject) -> Result<FieldPathSet, ImportRejection> {
+    fn run_detectors(&self, format: &dyn Format, object: &CtiObject) -> Result<FieldPathSet, ImportRejection> {
         let mut examined = object.clone();
-        self.service.detectors.examine_in(format.schema(), &mut examined).map_err(forbidden)?;
+        self.service.detectors.examine_in(format.schema(), &mut examined).map_err(forbidden_error)?;
         if examined.units == object.units {
             return Ok(FieldPathSet::default());
         }
 
-        let found = self.tightened(object, &examined)?;
+        let found = self.find_tightened_fields(object, &examined)?;
         if found.paths.is_empty() {
             return Ok(found);
         }
 
-        format.restrict_dependents(&mut examined).map_err(forbidden)?;
-        self.tightened(object, &examined)
+        format.restrict_dependents(&mut examined).map_err(forbidden_error)?;
+        self.find_tightened_fields(object, &examined)
     }
 
-    fn tightened(&self, object: &CtiObject, examined: &CtiObject) -> Result<FieldPathSet, ImportRejection> {
+    fn find_tightened_fields(&self, object: &CtiObject, examined: &CtiObject) -> Result<FieldPathSet, ImportRejection> {
         let hasher = RandomState::new();
         let mut stated = HashMap::new();
         let mut paths = HashSet::new();
@@ -227,7 +229,7 @@ impl<'a> ImportFilter<'a> {
 
         let role = Some(IdentifierRole::Unknown);
         let guess = HandlingRules { identifier_role: role, pap: Pap::Clear, ..HandlingRules::new(Tlp::Clear) };
-        let guess = Marking::stated(guess).map_err(unusable)?;
+        let guess = Marking::stated(guess).map_err(unusable_error)?;
 
         for unit in examined.units.iter() {
             // Across an air gap, ignore an `Unknown` role: our organisation has reviewed it, even if the object does not say so.
@@ -241,7 +243,7 @@ impl<'a> ImportFilter<'a> {
     }
 
     /// The view without rejected units, detected fields, and anything nested in a removed element.
-    fn rest(
+    fn remove_rejected_parts(
         &self,
         whole: ForeignView,
         object: &CtiObject,
@@ -250,7 +252,7 @@ impl<'a> ImportFilter<'a> {
     ) -> Result<ForeignView, ImportRejection> {
         let keeps_unit = |number: usize, unit: &Unit| {
             admitted.get(number) == Some(&true)
-                && (unit.attributes.is_empty() || unit.attributes.iter().any(|field| !detected.has(field)))
+                && (unit.attributes.is_empty() || unit.attributes.iter().any(|field| !detected.contains(field)))
         };
 
         // Find the elements that go, because fields of other units may be nested in them.
@@ -264,25 +266,29 @@ impl<'a> ImportFilter<'a> {
         let is_removed = |step: &PathStep| matches!(step, PathStep::Uuid(uuid) if removed_elements.contains(uuid));
         let keep = |number: usize, unit: &Unit, field: Option<&Attribute>| match field {
             None => keeps_unit(number, unit),
-            Some(field) => !detected.has(field) && !field.path.iter().any(is_removed),
+            Some(field) => !detected.contains(field) && !field.path.iter().any(is_removed),
         };
-        let redacted = match whole.cut(&keep).map_err(|_| forbidden("no content remains after filtering"))? {
-            Cow::Owned(payload) => ForeignView::read(self.service, whole.view.share(), payload).map_err(unusable)?,
-            // Nothing was removed, so the view need not be verified again.
-            Cow::Borrowed(_) => whole,
-        };
+        let redacted =
+            match whole.redact_payload(&keep).map_err(|_| forbidden_error("no content remains after filtering"))? {
+                Cow::Owned(payload) => {
+                    ForeignView::read(self.service, whole.view.share(), payload).map_err(unusable_error)?
+                }
+                // Nothing was removed, so the view need not be verified again.
+                Cow::Borrowed(_) => whole,
+            };
 
-        let accepted = redacted.without_erased_values(self.service).map_err(unusable)?;
+        let accepted = redacted.without_erased_values(self.service).map_err(unusable_error)?;
         self.recompute_marking(accepted)
     }
 
     /// Gives a view's share the marking of the remaining units. Lists and retention use it, and it must not reveal a removed unit.
     fn recompute_marking(&self, foreign: ForeignView) -> Result<ForeignView, ImportRejection> {
         let strictest = foreign.view.units().markings().cloned().reduce(|all, marking| all.merge(&marking));
-        let share = foreign.share(strictest.ok_or_else(|| forbidden("no content remains after filtering"))?);
+        let share =
+            foreign.build_share(strictest.ok_or_else(|| forbidden_error("no content remains after filtering"))?);
         if share == *foreign.view.share() {
             return Ok(foreign);
         }
-        ForeignView::read(self.service, &share, foreign.payload).map_err(unusable)
+        ForeignView::read(self.service, &share, foreign.payload).map_err(unusable_error)
     }
 }

@@ -19,7 +19,7 @@ use cresset_protocol::object::view::{VerifiedView, ViewError};
 use cresset_provenance::StoreError;
 
 use crate::catalog::stored_view::{self, StoredViewError};
-use crate::catalog::views::in_planned_order;
+use crate::catalog::views::to_planned_order;
 use crate::publish::erasure::redaction::{RedactedView, has_value};
 use crate::publish::{ForeignView, PublishError, Publisher};
 
@@ -32,8 +32,8 @@ impl ForeignView {
         Ok(Self { view, payload, digest, is_stored: false, withdrawn_copies: 0 })
     }
 
-    pub(crate) fn of_stored(service: &Publisher, stored: &[u8]) -> Result<Self, StoredViewError> {
-        let (share, mut rest) = stored_view::split(stored)?;
+    pub(crate) fn from_stored(service: &Publisher, stored: &[u8]) -> Result<Self, StoredViewError> {
+        let (share, mut rest) = stored_view::split_share_and_payload(stored)?;
         let mut payload = Vec::new();
         rest.read_to_end(&mut payload).map_err(StoreError::of_stream)?;
         let withdrawn_copies = service.catalog.withdrawn_copies(&share.uuid, share.version)?.len();
@@ -53,9 +53,9 @@ impl ForeignView {
     }
 
     /// The object for policy evaluation. Its digest identifies this view and is never recorded.
-    pub(super) fn object(&self, service: &Publisher) -> Result<CtiObject, PublishError> {
+    pub(super) fn to_object(&self, service: &Publisher) -> Result<CtiObject, PublishError> {
         let share = self.view.share();
-        let units = in_planned_order(self.view.units());
+        let units = to_planned_order(self.view.units());
         let container = units.first().filter(|unit| unit.kind == UnitKind::Container);
         let marking = container.map(|unit| unit.marking.clone()).ok_or(PlanError::NoContainer)?;
 
@@ -75,15 +75,15 @@ impl ForeignView {
     }
 
     /// Builds the publication metadata for a per-recipient view with this marking.
-    pub(in crate::publish) fn share(&self, marking: Marking) -> PublishShare {
+    pub(in crate::publish) fn build_share(&self, marking: Marking) -> PublishShare {
         let mut share = self.view.share().clone();
         share.retention = marking.destroy_by;
         share.marking = marking;
         share
     }
 
-    /// The payload, redacted to what `keep` selects. Units are numbered as in [`Self::object`].
-    pub(in crate::publish) fn cut(&self, keep: KeepPredicate<'_>) -> Result<Cow<'_, [u8]>, ViewError> {
+    /// The payload, redacted to what `keep` selects. Units are numbered as in [`Self::to_object`].
+    pub(in crate::publish) fn redact_payload(&self, keep: KeepPredicate<'_>) -> Result<Cow<'_, [u8]>, ViewError> {
         let units = self.view.units();
 
         // A plan has the top-level unit first, wherever it is stored.
@@ -110,7 +110,7 @@ impl ForeignView {
 }
 
 /// Whether a view has every field of another view of the same root.
-pub(crate) fn includes(view: &VerifiedView, other: &VerifiedView) -> bool {
+pub(crate) fn has_all_fields_of(view: &VerifiedView, other: &VerifiedView) -> bool {
     let hasher = RandomState::new();
     let mut paths = HashSet::new();
     for unit in view.units().iter() {

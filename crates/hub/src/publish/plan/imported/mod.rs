@@ -20,7 +20,7 @@ use crate::publish::{PlannedPublish, PublishError, Publisher};
 pub(crate) use crate::publish::ForeignView;
 pub(crate) use filter::ImportRejection;
 pub use filter::ImportSource;
-pub(crate) use foreign::includes;
+pub(crate) use foreign::has_all_fields_of;
 
 /// The result of importing an object. The messages contain none of its content.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -49,51 +49,51 @@ impl From<PublishError> for ImportOutcome {
             PublishError::ForeignObject { .. } | PublishError::Imported { .. } => Self::OtherOwner,
             PublishError::OldVersion { .. } => Self::Older,
             PublishError::Suppressed { .. } | PublishError::Withdrawn { .. } => Self::Suppressed(error.to_string()),
-            _ if error.is_passing() => Self::RetryLater(error.to_string()),
+            _ if error.is_transient() => Self::RetryLater(error.to_string()),
             _ => Self::Refused(error.to_string()),
         }
     }
 }
 
 /// Filters each object down to the parts that this hub accepts, preserving order.
-pub(crate) fn sift_all(
+pub(crate) fn filter_objects(
     service: &Publisher,
     source: &ImportSource<'_>,
     objects: Vec<TransferredObject>,
 ) -> Result<Vec<Result<ForeignView, ImportRejection>>, PublishError> {
     let filter = filter::ImportFilter::new(service, source)?;
-    Ok(parallel::PUBLISH.map(objects, |object| filter.sift(object)))
+    Ok(parallel::PUBLISH.map(objects, |object| filter.filter_object(object)))
 }
 
 /// Plans views in order, under the current roster and policy. Each is stored locally even if it has no recipient.
-pub(crate) fn plan_all(
+pub(crate) fn plan_imports(
     service: &Publisher,
     views: Vec<ForeignView>,
     parameters: &PublishParameters,
 ) -> Result<Vec<Result<PlannedPublish, PublishError>>, PublishError> {
     let snapshot = service.membership.snapshot();
-    let engine = service.policy.for_release(&snapshot)?;
+    let engine = service.policy.engine_for_release(&snapshot)?;
     let planner = Planner::new(service, &snapshot, &engine, parameters)?;
-    let to_nobody = parameters.to_nobody();
+    let to_nobody = parameters.without_recipients();
 
     let plan = |foreign: ForeignView| -> Result<PlannedPublish, PublishError> {
-        let parsed = ParsedObject { object: foreign.object(service)?, warnings: Vec::new() };
-        let mut planned = planner.plan(parsed, parameters)?;
+        let parsed = ParsedObject { object: foreign.to_object(service)?, warnings: Vec::new() };
+        let mut planned = planner.plan_object(parsed, parameters)?;
         // Imports run unattended, so an object that needs approval stays at this hub.
         if planned.plan.audit.needs_second_person() {
-            planned = planner.plan(planned.parsed, &to_nobody)?;
+            planned = planner.plan_object(planned.parsed, &to_nobody)?;
         }
-        Ok(PlannedPublish { foreign: Some(Arc::new(foreign)), keep_at_home: true, ..planned })
+        Ok(PlannedPublish { foreign: Some(Arc::new(foreign)), store_unreleased: true, ..planned })
     };
     Ok(parallel::PUBLISH.map(views, plan))
 }
 
 /// Notes in each plan whether its object is on the suppression list, apart from the exempt withdrawals.
-pub(crate) fn screen(
+pub(crate) fn screen_imports(
     service: &Publisher,
     plans: &mut [PlannedPublish],
     is_exempt: suppressed::SuppressionExemption<'_>,
 ) -> Result<(), PublishError> {
-    suppressed::screen_except(service, plans, None, is_exempt)?;
-    suppressed::note_outdated(service, plans)
+    suppressed::screen_with_exemptions(service, plans, None, is_exempt)?;
+    suppressed::schedule_outdated_withdrawals(service, plans)
 }

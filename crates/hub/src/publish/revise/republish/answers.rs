@@ -16,7 +16,7 @@ pub struct MarkingAnswers(Vec<(ObjectUuid, Tlp)>);
 impl MarkingAnswers {
     /// Extracts the answers from a corrected document. Only definitions named in the original's `warnings` are included, so that a
     /// correction cannot override a stored definition.
-    pub fn of(corrected: &[u8], warnings: &[Warning]) -> Self {
+    pub fn from_correction(corrected: &[u8], warnings: &[Warning]) -> Self {
         let questioned_ids = warnings.iter().filter_map(|warning| match warning {
             Warning::MissingDefinition { id } | Warning::UnknownDefinition { id } => Some(id),
             _ => None,
@@ -44,6 +44,6 @@ impl MarkingAnswers {
 
     /// Publishes the documents that were waiting for these answers, except `answered`. Blocks.
     pub fn release_waiting(&self, service: &Publisher, answered: &ObjectUuid) -> Result<(), ServiceError> {
-        self.0.iter().try_for_each(|(definition, _)| propagate::after_answer(service, *definition, answered))
+        self.0.iter().try_for_each(|(definition, _)| propagate::propagate_review_answer(service, *definition, answered))
     }
 }

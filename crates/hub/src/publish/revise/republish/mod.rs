@@ -5,5 +5,5 @@ mod propagate;
 mod reassess;
 
 pub use answers::MarkingAnswers;
-pub(in crate::publish) use propagate::after_release;
+pub(in crate::publish) use propagate::propagate_after_release;
 pub(crate) use propagate::run;

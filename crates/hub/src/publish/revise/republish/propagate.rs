@@ -60,20 +60,20 @@ pub(crate) async fn run(service: Arc<Publisher>) {
         }
 
         // Documents published before the upgrade must not trigger withdrawals without the operator's knowledge.
-        let since = service.catalog.link_earlier_documents(service.log.now())?;
+        let since = service.catalog.backfill_link_index(service.log.now())?;
         let stored = changes.iter().filter(|change| change.kind == ChangeKind::Stored).map(|change| &change.record);
         let new = stored.filter(|record| is_own_stix(record) && record.stored >= since);
 
         // One failing document must not delay the others.
-        let results = new.map(|record| spread(&service, record, PropagationScope::ItselfAndDependents));
+        let results = new.map(|record| propagate_markings(&service, record, PropagationScope::ItselfAndDependents));
         let failures = Vec::from_iter(results.filter_map(Result::err));
         failures.into_iter().next().map_or(Ok(()), Err)
     };
-    Follower::new(service.catalog.clone(), "related").changes(handle).await;
+    Follower::new(service.catalog.clone(), "related").follow_changes(handle).await;
 }
 
 /// Propagates the markings of a request's documents and adds warnings to the response. `before` is the feed head before planning.
-pub(in crate::publish) fn after_release(service: &Publisher, before: Cursor, response: &mut PublishResponse) {
+pub(in crate::publish) fn propagate_after_release(service: &Publisher, before: Cursor, response: &mut PublishResponse) {
     let scope = match find_stored_if_alone(service, before, response) {
         Some(stored) => {
             // Each document in the request was already marked against the preceding ones.
@@ -91,7 +91,9 @@ pub(in crate::publish) fn after_release(service: &Publisher, before: Cursor, res
         let Ok(uuid) = ObjectUuid::parse_hyphenated(&object.uuid) else { continue };
         let warning = match propagate_live_version(service, &uuid, scope) {
             Ok(changed) if changed.is_empty() => continue,
-            Ok(changed) => format!("it changes stored STIX objects; published again: {}", listed(&changed)),
+            Ok(changed) => {
+                format!("it changes stored STIX objects; published again: {}", format_document_list(&changed))
+            }
             Err(error) => format!("stored STIX objects that depend on it are not updated yet: {error}"),
         };
         object.warnings.push(warning);
@@ -122,38 +124,42 @@ fn propagate_live_version(
     scope: PropagationScope,
 ) -> Result<BTreeSet<ObjectUuid>, ServiceError> {
     match service.catalog.current(uuid)?.live() {
-        Some(record) => spread(service, &record, scope),
+        Some(record) => propagate_markings(service, &record, scope),
         None => Ok(BTreeSet::new()),
     }
 }
 
 /// Re-marks the documents that refer to a marking definition, other than `except`.
-pub(super) fn after_answer(
+pub(super) fn propagate_review_answer(
     service: &Publisher,
     definition: ObjectUuid,
     except: &ObjectUuid,
 ) -> Result<(), ServiceError> {
     let mut waiting = BTreeSet::new();
-    StixLookup::new(service)?.each_holder(&BTreeSet::from_iter(Link::to_namers(definition)), except, |_, holder| {
-        waiting.insert(holder.uuid);
-        VisitControl::Next
-    })?;
+    StixLookup::new(service)?.visit_linked_documents(
+        &BTreeSet::from_iter(Link::to_namers(definition)),
+        except,
+        |_, holder| {
+            waiting.insert(holder.uuid);
+            VisitControl::Next
+        },
+    )?;
 
     // The background task must not advance past a new version before its dependents are updated.
-    let _propagation_lock = service.related.spreading.enter(waiting.clone());
+    let _propagation_lock = service.related.propagation_locks.lock(waiting.clone());
     let queue =
         waiting.into_iter().map(|document| PropagationTask { document, cause: definition, index: u64::MAX }).collect();
     process_propagation_queue(service, queue).map(drop)
 }
 
-fn listed(documents: &BTreeSet<ObjectUuid>) -> String {
+fn format_document_list(documents: &BTreeSet<ObjectUuid>) -> String {
     let mut names = Vec::from_iter(documents.iter().take(LISTED_MAX).map(ObjectUuid::hyphenated));
     names.extend((documents.len() > LISTED_MAX).then(|| format!("and {} more", documents.len() - LISTED_MAX)));
     names.join(", ")
 }
 
 /// Propagates a version's markings to the stored documents that depend on it, and returns those that were published again.
-fn spread(
+fn propagate_markings(
     service: &Publisher,
     new: &ObjectRecord,
     scope: PropagationScope,
@@ -168,10 +174,10 @@ fn spread(
     }
 
     // Both the request and the background task come here. The second gets the result of the first.
-    let _propagation_lock = related.spreading.enter([uuid].into());
+    let _propagation_lock = related.propagation_locks.lock([uuid].into());
     let earlier_result = {
         // A thread that has just created this version marks it as done before it releases the lock.
-        let _marking_lock = related.marking.enter([uuid].into());
+        let _marking_lock = related.marking_locks.lock([uuid].into());
         related.progress.lock().done.get(&new.object).cloned()
     };
     if let Some(changed) = earlier_result {
@@ -182,7 +188,7 @@ fn spread(
     if scope == PropagationScope::ItselfAndDependents {
         queue.push_back(PropagationTask { document: uuid, cause: uuid, index });
     }
-    for document in dependents(service, new)? {
+    for document in find_outdated_dependents(service, new)? {
         queue.push_back(PropagationTask { document, cause: uuid, index });
     }
     let changed = process_propagation_queue(service, queue)?;
@@ -212,7 +218,7 @@ fn process_propagation_queue(
             Ok(Some(RepublishedVersion { record, is_partial })) => {
                 let index = record.object.index.0;
                 changed.insert(record.object);
-                match dependents(service, &record) {
+                match find_outdated_dependents(service, &record) {
                     Ok(documents) => {
                         for document in documents {
                             queue.push_back(PropagationTask { document, cause: task.document, index });
@@ -248,13 +254,13 @@ fn process_propagation_task(
     PropagationTask { document, cause, index }: PropagationTask,
 ) -> Result<Option<RepublishedVersion>, ServiceError> {
     let related = &service.related;
-    let _marking_lock = related.marking.enter([document].into());
-    if related.progress.lock().has_seen(&document, index) {
+    let _marking_lock = related.marking_locks.lock([document].into());
+    if related.progress.lock().was_marked_after(&document, index) {
         return Ok(None);
     }
 
     let size = service.store.logs.log_size(&service.log.id)?.0;
-    let marked = mark_again(service, &document, &cause)?;
+    let marked = republish_if_changed(service, &document, &cause)?;
     let mut progress = related.progress.lock();
     progress.marked_at.insert(document, size);
     progress.done.extend(marked.iter().map(|marked| (marked.record.object, BTreeSet::new())));
@@ -262,13 +268,14 @@ fn process_propagation_task(
 }
 
 /// The documents that a stored version may change, and that have not been re-marked since.
-fn dependents(service: &Publisher, record: &ObjectRecord) -> Result<BTreeSet<ObjectUuid>, StoreError> {
-    let has_seen = |document: &ObjectUuid| service.related.progress.lock().has_seen(document, record.object.index.0);
-    dependents::of(service, ChangedDocument::Stored(record), has_seen)
+fn find_outdated_dependents(service: &Publisher, record: &ObjectRecord) -> Result<BTreeSet<ObjectUuid>, StoreError> {
+    let has_seen =
+        |document: &ObjectUuid| service.related.progress.lock().was_marked_after(document, record.object.index.0);
+    dependents::find_affected_documents(service, ChangedDocument::Stored(record), has_seen)
 }
 
 /// Publishes the next version of a stored document if its markings or values have changed, and returns that once it is stored.
-fn mark_again(
+fn republish_if_changed(
     service: &Publisher,
     uuid: &ObjectUuid,
     cause: &ObjectUuid,
@@ -279,14 +286,14 @@ fn mark_again(
     // The next version is built from the stored one, so an earlier change must be stored first.
     let progress = &service.related.progress;
     if progress.lock().issued.get(uuid).is_some_and(|issued| *issued > current) {
-        return Err(ServiceError::not_yet("the previous change is not signed yet"));
+        return Err(ServiceError::retryable_error("the previous change is not signed yet"));
     }
     progress.lock().issued.remove(uuid);
 
     let next = NextVersion::plan(&mut StixLookup::new(service)?, uuid, Some(cause))?.filter(NextVersion::is_due);
     let Some(NextVersion { mut native, parameters, planned, change, is_kept, .. }) = next else { return Ok(None) };
     let version = planned.plan.version;
-    let has_hold_window = !parameters.urgent && service.checks.window_s(std::iter::once(&planned.quality)) > 0;
+    let has_hold_window = !parameters.urgent && service.checks.hold_window_s(std::iter::once(&planned.quality)) > 0;
     drop(planned);
 
     // Restrictions must apply immediately, but must not release anything that is subject to a hold window or review.
@@ -298,14 +305,14 @@ fn mark_again(
 
     // The reviewer's decision also holds for the version that is made here.
     if is_kept {
-        review::settle(&service.review, uuid, version)?;
+        review::mark_reviewed(&service.review, uuid, version)?;
     }
 
     let response = match change {
         MarkingChange::None | MarkingChange::Wider => {
             // Sharing more is subject to the configured hold window.
-            let request = ReleaseRequest::revision(Arc::clone(&native).into(), parameters, None);
-            dispatch::release(service, &ReleaseRequest { hold_s: None, ..request })?
+            let request = ReleaseRequest::for_revision(Arc::clone(&native).into(), parameters, None);
+            dispatch::publish_as_service(service, &ReleaseRequest { hold_s: None, ..request })?
         }
         MarkingChange::Stricter | MarkingChange::Mixed => release_restriction(service, uuid, &native, &parameters)?,
     };
@@ -326,12 +333,16 @@ fn release_restriction(
     native: &Arc<Vec<u8>>,
     parameters: &PublishParameters,
 ) -> Result<PublishResponse, ServiceError> {
-    let release =
-        |parameters| dispatch::release(service, &ReleaseRequest::revision(Arc::clone(native).into(), parameters, None));
+    let release = |parameters| {
+        dispatch::publish_as_service(
+            service,
+            &ReleaseRequest::for_revision(Arc::clone(native).into(), parameters, None),
+        )
+    };
     match release(parameters.clone()) {
         Err(cause) if cause.kind == ErrorKind::Invalid || service.log.may_log_release().is_err() => {
             tracing::warn!(object = %uuid.hyphenated(), %cause, "a STIX document is withdrawn from all hubs; publish it again");
-            release(parameters.to_nobody())
+            release(parameters.without_recipients())
         }
         result => result,
     }

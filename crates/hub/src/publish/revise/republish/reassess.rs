@@ -16,7 +16,7 @@ use crate::publish::response::{AffectedObject, Reassessment};
 impl Publisher {
     /// Re-marks local STIX documents (default: all) from scratch, and republishes the less restricted ones to their recipients.
     /// Blocks.
-    pub fn reassess(
+    pub fn reassess_markings(
         &self,
         user: u32,
         documents: Option<Vec<ObjectUuid>>,
@@ -24,17 +24,17 @@ impl Publisher {
     ) -> Result<Reassessment, ServiceError> {
         let documents = match documents {
             Some(documents) => documents,
-            None => self.own_stix()?,
+            None => self.list_own_stix_documents()?,
         };
 
         // Without the locks, the background task would restrict each new version again, based on copies not yet reassessed.
         let _locks =
-            if dry_run { None } else { Some(self.related.spreading.enter(documents.iter().copied().collect())) };
+            if dry_run { None } else { Some(self.related.propagation_locks.lock(documents.iter().copied().collect())) };
 
         let mut result = Reassessment { dry_run, ..Reassessment::default() };
         for uuid in documents {
             result.examined += 1;
-            match self.reassess_one(user, &uuid, dry_run) {
+            match self.reassess_document(user, &uuid, dry_run) {
                 Ok(object) => result.affected.extend(object),
                 Err(error) if next_version::is_permanent(&error) => {
                     result.failed.insert(uuid.hyphenated(), error.message);
@@ -45,7 +45,7 @@ impl Publisher {
         Ok(result)
     }
 
-    fn own_stix(&self) -> Result<Vec<ObjectUuid>, ServiceError> {
+    fn list_own_stix_documents(&self) -> Result<Vec<ObjectUuid>, ServiceError> {
         let query = Query { format: Some(STIX_MEDIA_TYPE.to_owned()), origins: vec![self.me], ..Query::default() };
         let mut documents = Vec::new();
         for record in self.catalog.scan(&query) {
@@ -59,13 +59,13 @@ impl Publisher {
 
     /// Marks one document from scratch, and publishes it again if that lifts a restriction. `None` if it lifts
     /// none.
-    fn reassess_one(
+    fn reassess_document(
         &self,
         user: u32,
         uuid: &ObjectUuid,
         dry_run: bool,
     ) -> Result<Option<AffectedObject>, ServiceError> {
-        let _marking_lock = self.related.marking.enter([*uuid].into());
+        let _marking_lock = self.related.marking_locks.lock([*uuid].into());
         let mut next = NextVersion::plan(&mut StixLookup::new(self)?, uuid, None)?.ok_or_else(|| {
             ServiceError::not_found_text("this hub has published no such STIX object, or has withdrawn it")
         })?;
@@ -77,9 +77,12 @@ impl Publisher {
             return Err(ServiceError::usage("a reviewer has kept parts of it at this hub; publish its file again"));
         }
 
-        let object = next.describe(self)?;
+        let object = next.describe_effects(self)?;
         if !dry_run {
-            dispatch::release(self, &ReleaseRequest::revision(next.native.into(), next.parameters, Some(user)))?;
+            dispatch::publish_as_service(
+                self,
+                &ReleaseRequest::for_revision(next.native.into(), next.parameters, Some(user)),
+            )?;
         }
         Ok(Some(object))
     }

@@ -9,7 +9,7 @@ use cresset_protocol::object::schema::Schema;
 use cresset_protocol::object::units::Units;
 
 use crate::publish::class_index::ClassIndex;
-use crate::publish::versions::narrowing::identity;
+use crate::publish::versions::narrowing::hash_unit_identity;
 
 /// What became of some content. Marking classes are given by their position in each version's list of classes.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
@@ -42,15 +42,20 @@ pub(super) struct Content(ClassIndex<ContentKey>);
 
 impl Content {
     /// `classes` gives the class of each unit.
-    pub(super) fn of(schema: &dyn Schema, units: &Units, classes: impl Iterator<Item = u32>, depth: Depth) -> Self {
+    pub(super) fn from_units(
+        schema: &dyn Schema,
+        units: &Units,
+        classes: impl Iterator<Item = u32>,
+        depth: Depth,
+    ) -> Self {
         let mut content = Vec::new();
         for (unit, class) in units.iter().zip(classes) {
-            content.extend(keys(schema, &unit, depth).into_iter().map(|key| (key, class)));
+            content.extend(collect_content_keys(schema, &unit, depth).into_iter().map(|key| (key, class)));
         }
         Self(ClassIndex::new(content))
     }
 
-    pub(super) fn transitions_to(&self, next: &Self) -> BTreeSet<Transition> {
+    pub(super) fn find_transitions_to(&self, next: &Self) -> BTreeSet<Transition> {
         let mut transitions = BTreeSet::new();
         for (key, from) in self.0.occurrences() {
             let to = BTreeSet::from_iter(next.0.find_classes(*key));
@@ -72,35 +77,35 @@ pub(super) fn possible_transitions(before: usize, now: usize) -> impl Iterator<I
 
 /// The keys by which a unit and its content are recognised in another version. A deleted unit has none, so it
 /// counts as dropped.
-fn keys(schema: &dyn Schema, unit: &Unit, depth: Depth) -> Vec<ContentKey> {
+fn collect_content_keys(schema: &dyn Schema, unit: &Unit, depth: Depth) -> Vec<ContentKey> {
     if schema.is_deleted(unit) {
         return Vec::new();
     }
 
     let mut keys = vec![match unit.uuid {
-        Some(_) => ContentKey::Stable(identity(unit)),
-        None => ContentKey::Volatile(identity(unit)),
+        Some(_) => ContentKey::Stable(hash_unit_identity(unit)),
+        None => ContentKey::Volatile(hash_unit_identity(unit)),
     }];
 
     // A value may move to an element with another UUID.
     if let Some(field) = schema.value(unit) {
-        keys.push(stable(&field.value));
+        keys.push(hash_stable_key(&field.value));
         if schema.is_for_detection(unit) {
-            keys.push(stable(&("detection", &field.value)));
+            keys.push(hash_stable_key(&("detection", &field.value)));
         }
     }
 
     if depth == Depth::Texts {
         for fingerprint in fingerprint::in_unit(schema, unit) {
             if let Fingerprint::Text(digest) = fingerprint {
-                keys.push(stable(&digest));
+                keys.push(hash_stable_key(&digest));
             }
         }
     }
     keys
 }
 
-fn stable(content: &impl Hash) -> ContentKey {
+fn hash_stable_key(content: &impl Hash) -> ContentKey {
     let mut hasher = DefaultHasher::new();
     content.hash(&mut hasher);
     ContentKey::Stable(hasher.finish())

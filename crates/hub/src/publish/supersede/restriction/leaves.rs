@@ -14,17 +14,20 @@ use crate::publish::{PlannedPublish, Publisher};
 const VIEWS_WITH_VERSION_MAX: usize = 512;
 
 /// The views in a scope that are not yet superseded or withdrawn, newest first.
-pub(crate) fn unlogged_views(service: &Publisher, scope: &SupersededScope) -> Result<Vec<ReleasedView>, StoreError> {
+pub(crate) fn find_views_to_supersede(
+    service: &Publisher,
+    scope: &SupersededScope,
+) -> Result<Vec<ReleasedView>, StoreError> {
     let mut copies = own_versions(&service.catalog, &scope.uuid)?;
     copies.retain(|copy| copy.object.version <= scope.here);
-    if let Some(logged) = SupersededScope::logged(&service.store, &service.log.id, &scope.uuid)?
+    if let Some(logged) = SupersededScope::load_logged(&service.store, &service.log.id, &scope.uuid)?
         && logged.here <= scope.here
     {
         copies.retain(|copy| scope.exceeds(&logged, copy.object.version));
     }
 
     let mut views = Vec::new();
-    for view in service.catalog.views_of_all(&copies)?.into_iter().rev() {
+    for view in service.catalog.views_of_copies(&copies)?.into_iter().rev() {
         if scope.covers(&view) && !is_logged(&service.store, &view.leaf.leaf)? {
             views.push(view);
         }
@@ -34,7 +37,7 @@ pub(crate) fn unlogged_views(service: &Publisher, scope: &SupersededScope) -> Re
 
 fn is_logged(store: &Store, view: &NodeHash) -> Result<bool, StoreError> {
     // A restore loses the idempotency keys, but the log is read again.
-    if superseded::has_ended(store, view)? || store.published_leaf(&supersession::key(view))?.is_some() {
+    if superseded::has_ended(store, view)? || store.published_leaf(&supersession::idempotency_key(view))?.is_some() {
         return Ok(true);
     }
 
@@ -47,27 +50,30 @@ fn is_logged(store: &Store, view: &NodeHash) -> Result<bool, StoreError> {
 }
 
 /// The leaves that supersede these views, except those that already wait in the writer's queue.
-pub(crate) fn leaves_for(service: &Publisher, views: &[ReleasedView]) -> Result<Vec<NewLeaf>, StoreError> {
-    let maker = service.log.maker(true);
+pub(crate) fn build_supersession_leaves(
+    service: &Publisher,
+    views: &[ReleasedView],
+) -> Result<Vec<NewLeaf>, StoreError> {
+    let maker = service.log.leaf_maker(true);
     let mut leaves = Vec::new();
     for view in views {
-        if service.store.publish_state(&supersession::key(&view.leaf.leaf))?.is_none() {
-            leaves.extend(supersession::leaf(&service.store, &maker, &view.leaf)?);
+        if service.store.publish_state(&supersession::idempotency_key(&view.leaf.leaf))?.is_none() {
+            leaves.extend(supersession::build_leaf(&service.store, &maker, &view.leaf)?);
         }
     }
     Ok(leaves)
 }
 
 /// The leaves to append together with a version, so that no crash or restore can separate them from it.
-pub(crate) fn leaves_with(service: &Publisher, planned: &PlannedPublish) -> Result<Vec<NewLeaf>, StoreError> {
+pub(crate) fn build_leaves_for_plan(service: &Publisher, planned: &PlannedPublish) -> Result<Vec<NewLeaf>, StoreError> {
     let newest =
         planned.superseded.as_ref().and_then(|superseded| superseded.views.chunks(VIEWS_WITH_VERSION_MAX).next());
-    leaves_for(service, newest.unwrap_or_default())
+    build_supersession_leaves(service, newest.unwrap_or_default())
 }
 
 /// Journals what an accepted version supersedes, since the disk may be lost before any peer has its leaves.
 /// After a failure, the decision waits in [`Publisher::unjournaled`].
-pub(crate) fn remember(
+pub(crate) fn journal_supersession(
     service: &Publisher,
     planned: &PlannedPublish,
     answer: &AppendResponse,
@@ -82,7 +88,7 @@ pub(crate) fn remember(
     let mut scope = superseded.scope.clone();
     let waiting = unjournaled.remove(&scope.uuid);
     if let Some(waiting) = &waiting {
-        scope.inherit(waiting);
+        scope.merge_earlier(waiting);
     }
 
     // Unless all its leaves are signed, the background task must finish the supersession.
@@ -91,7 +97,7 @@ pub(crate) fn remember(
         && waiting.is_none();
     let leaves = if is_complete { Leaves::Signed } else { Leaves::Outstanding };
 
-    let result = journal(service, scope.clone(), leaves);
+    let result = journal_scope(service, scope.clone(), leaves);
     if result.is_err() {
         unjournaled.insert(scope.uuid, scope);
         service.superseding.notify_one();
@@ -99,11 +105,11 @@ pub(crate) fn remember(
     result
 }
 
-/// Journals the decisions for which [`remember`] has failed.
-pub(crate) fn remember_again(service: &Publisher) -> Result<(), StoreError> {
+/// Journals the decisions for which [`journal_supersession`] has failed.
+pub(crate) fn retry_journaling(service: &Publisher) -> Result<(), StoreError> {
     let mut unjournaled = service.unjournaled.lock();
     while let Some(waiting) = unjournaled.first_entry() {
-        journal(service, waiting.get().clone(), Leaves::Outstanding)?;
+        journal_scope(service, waiting.get().clone(), Leaves::Outstanding)?;
         waiting.remove();
     }
     Ok(())
@@ -116,15 +122,15 @@ enum Leaves {
     Outstanding,
 }
 
-fn journal(service: &Publisher, mut scope: SupersededScope, leaves: Leaves) -> Result<(), StoreError> {
+fn journal_scope(service: &Publisher, mut scope: SupersededScope, leaves: Leaves) -> Result<(), StoreError> {
     let store = &service.store;
-    let earlier = SupersededScope::decided(store, &scope.uuid)?;
+    let earlier = SupersededScope::load_decided(store, &scope.uuid)?;
     if let Some(earlier) = &earlier {
-        scope.inherit(earlier);
+        scope.merge_earlier(earlier);
     }
 
     let is_finished =
-        leaves == Leaves::Signed && earlier == SupersededScope::logged(store, &service.log.id, &scope.uuid)?;
+        leaves == Leaves::Signed && earlier == SupersededScope::load_logged(store, &service.log.id, &scope.uuid)?;
     if is_finished {
         return store.cursors.change_cursors([scope.decided_row(), scope.logged_row(&service.log.id)]);
     }

@@ -7,7 +7,7 @@ mod comparison;
 mod leaves;
 mod scope;
 
-pub(crate) use leaves::{leaves_for, remember_again, unlogged_views};
-pub(in crate::publish) use leaves::{leaves_with, remember};
-pub(in crate::publish) use scope::examine;
-pub(crate) use scope::preview;
+pub(in crate::publish) use leaves::{build_leaves_for_plan, journal_supersession};
+pub(crate) use leaves::{build_supersession_leaves, find_views_to_supersede, retry_journaling};
+pub(crate) use scope::preview_supersession;
+pub(in crate::publish) use scope::set_superseded_views;

@@ -14,36 +14,36 @@ use cresset_provenance::StoreError;
 use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
 
 use super::comparison::{Content, Depth, Transition, possible_transitions};
-use super::leaves::unlogged_views;
+use super::leaves::find_views_to_supersede;
 use crate::catalog::Catalog;
 use crate::catalog::ownership::{own_versions, release_tables};
 use crate::catalog::superseded::{SupersededScope, SupersededViews};
-use crate::catalog::views::in_planned_order;
+use crate::catalog::views::to_planned_order;
 use crate::order::PublishParameters;
-use crate::publish::derived::lacking;
+use crate::publish::derived::find_missing_restriction;
 use crate::publish::supersede::notices;
 use crate::publish::versions::narrowing::classes_by_hub;
 use crate::publish::{PlannedPublish, PublishError, Publisher};
 
 /// Records in a plan what it would do to earlier versions, without executing it.
-pub(crate) fn preview(
+pub(crate) fn preview_supersession(
     service: &Publisher,
     planned: &mut PlannedPublish,
     parameters: &PublishParameters,
 ) -> Result<(), PublishError> {
-    notices::preview(service, planned, parameters)?;
-    Ok(examine(service, planned)?)
+    notices::preview_holders(service, planned, parameters)?;
+    Ok(set_superseded_views(service, planned)?)
 }
 
 /// Sets [`PlannedPublish::superseded`]. The plan must already say who gets a notice.
-pub(crate) fn examine(service: &Publisher, planned: &mut PlannedPublish) -> Result<(), StoreError> {
-    planned.superseded = superseded_by(service, planned)?.map(Box::new);
+pub(crate) fn set_superseded_views(service: &Publisher, planned: &mut PlannedPublish) -> Result<(), StoreError> {
+    planned.superseded = find_superseded_views(service, planned)?.map(Box::new);
     Ok(())
 }
 
 /// Finds the views of earlier versions that must end because the planned version restricts them. `None` if it takes
 /// nothing away.
-fn superseded_by(service: &Publisher, planned: &PlannedPublish) -> Result<Option<SupersededViews>, StoreError> {
+fn find_superseded_views(service: &Publisher, planned: &PlannedPublish) -> Result<Option<SupersededViews>, StoreError> {
     let catalog = &service.catalog;
     let object = &planned.parsed.object;
     let is_internal = catalog.formats.category(&object.media_type) == FormatCategory::Internal;
@@ -61,10 +61,10 @@ fn superseded_by(service: &Publisher, planned: &PlannedPublish) -> Result<Option
     }
 
     // Compare it with each release of the previous version.
-    let successor = Successor::of(service, planned);
+    let successor = Successor::from_plan(service, planned);
     let mut effect = Effect::default();
     for copy in copies.iter().filter(|copy| copy.object.version == version) {
-        successor.compare(copy, &mut effect)?;
+        successor.compare_with_copy(copy, &mut effect)?;
     }
     if !effect.is_restriction() {
         return Ok(None);
@@ -87,7 +87,7 @@ fn superseded_by(service: &Publisher, planned: &PlannedPublish) -> Result<Option
         unshared: (!successor.is_announced).then_some(version),
         direct: direct.into_iter().map(|hub| (hub, version)).collect(),
     };
-    let views = unlogged_views(service, &scope)?;
+    let views = find_views_to_supersede(service, &scope)?;
     if views.is_empty() && previous.standing == ObjectStatus::Withdrawn {
         return Ok(None);
     }
@@ -124,17 +124,17 @@ struct EarlierRelease {
 }
 
 impl EarlierRelease {
-    fn of(table: ReleaseAudit) -> Self {
+    fn from_table(table: ReleaseAudit) -> Self {
         Self { unit_classes: table.unit_classes().collect(), given: classes_by_hub(&table), classes: table.classes }
     }
 
     /// Stands in for a lost decision table: each of `hubs` may have all of the copy. `None` if the copy is unreadable too.
-    fn assumed(catalog: &Catalog, copy: &ObjectRecord, hubs: &[HubId]) -> Result<Option<Self>, StoreError> {
+    fn assume_from_copy(catalog: &Catalog, copy: &ObjectRecord, hubs: &[HubId]) -> Result<Option<Self>, StoreError> {
         let Some(view) = catalog.open_if_readable(&copy.object)? else { return Ok(None) };
         let classes = BTreeSet::from_iter(view.units().markings().map(MarkingClass::from));
         let numbers = BTreeMap::from_iter(classes.iter().zip(0u32..));
 
-        let units = in_planned_order(view.units());
+        let units = to_planned_order(view.units());
         let unit_classes = units.iter().filter_map(|unit| numbers.get(&MarkingClass::from(&unit.marking)).copied());
         Ok(Some(Self {
             unit_classes: unit_classes.collect(),
@@ -160,7 +160,7 @@ struct Successor<'a> {
 impl<'a> Successor<'a> {
     /// Works out which hubs could not get the planned version back after a restore, and which of them must be told
     /// privately.
-    fn of(service: &'a Publisher, planned: &'a PlannedPublish) -> Self {
+    fn from_plan(service: &'a Publisher, planned: &'a PlannedPublish) -> Self {
         let plan = &planned.plan;
         let snapshot = service.membership.snapshot();
 
@@ -178,7 +178,7 @@ impl<'a> Successor<'a> {
 
         // Hubs that are left with an earlier version get at most a notice.
         let has_red = plan.audit.classes.iter().any(|class| class.tlp == Tlp::Red);
-        for holders in &planned.earlier {
+        for holders in &planned.earlier_holders {
             for hub in &holders.hubs {
                 let is_blocked = !snapshot.may_receive(hub);
                 if is_blocked && has_red {
@@ -195,12 +195,13 @@ impl<'a> Successor<'a> {
     }
 
     /// Adds to `effect` what the planned version takes away from each release of an earlier copy.
-    fn compare(&self, copy: &ObjectRecord, effect: &mut Effect) -> Result<(), StoreError> {
-        let mut releases = Vec::from_iter(release_tables(self.catalog, copy)?.into_iter().map(EarlierRelease::of));
+    fn compare_with_copy(&self, copy: &ObjectRecord, effect: &mut Effect) -> Result<(), StoreError> {
+        let mut releases =
+            Vec::from_iter(release_tables(self.catalog, copy)?.into_iter().map(EarlierRelease::from_table));
         if releases.is_empty() {
             // A restore has lost the decision tables, so assume that any hub may have all of the copy.
             let hubs = Vec::from_iter(self.planned.plan.hubs.iter().map(|hub| hub.hub));
-            match EarlierRelease::assumed(self.catalog, copy, &hubs)? {
+            match EarlierRelease::assume_from_copy(self.catalog, copy, &hubs)? {
                 Some(release) => releases.push(release),
                 None => effect.hubs.extend(hubs),
             }
@@ -213,7 +214,7 @@ impl<'a> Successor<'a> {
             let possible = || possible_transitions(release.classes.len(), self.planned.plan.audit.classes.len());
             let mut worst_case = Effect::default();
             let may_restrict = possible().any(|transition| {
-                self.apply(release, &transition, &mut worst_case);
+                self.apply_transition(release, &transition, &mut worst_case);
                 worst_case.is_restriction()
             });
             if !may_restrict {
@@ -221,16 +222,16 @@ impl<'a> Successor<'a> {
             }
 
             // If the copy cannot be compared, assume the worst.
-            match self.transitions(copy, release)? {
-                Some(actual) => actual.iter().for_each(|transition| self.apply(release, transition, effect)),
-                None => possible().for_each(|transition| self.apply(release, &transition, effect)),
+            match self.find_transitions(copy, release)? {
+                Some(actual) => actual.iter().for_each(|transition| self.apply_transition(release, transition, effect)),
+                None => possible().for_each(|transition| self.apply_transition(release, &transition, effect)),
             }
         }
         Ok(())
     }
 
     /// What became of the content of a release. `None` if a restore or an erasure has left only a part of it, or nothing.
-    fn transitions(
+    fn find_transitions(
         &self,
         copy: &ObjectRecord,
         release: &EarlierRelease,
@@ -243,16 +244,16 @@ impl<'a> Successor<'a> {
         let formats = &self.catalog.formats;
         let depth = if self.is_announced && self.unrecoverable.is_empty() { Depth::Values } else { Depth::Texts };
         let classes = release.unit_classes.iter().copied();
-        let before = Content::of(formats.schema(&copy.format), &in_planned_order(view.units()), classes, depth);
+        let before = Content::from_units(formats.schema(&copy.format), &to_planned_order(view.units()), classes, depth);
         drop(view);
 
         let object = &self.planned.parsed.object;
         let classes = self.planned.plan.audit.unit_classes();
-        let now = Content::of(formats.schema(&object.media_type), &object.units, classes, depth);
-        Ok(Some(before.transitions_to(&now)))
+        let now = Content::from_units(formats.schema(&object.media_type), &object.units, classes, depth);
+        Ok(Some(before.find_transitions_to(&now)))
     }
 
-    fn apply(&self, release: &EarlierRelease, transition: &Transition, effect: &mut Effect) {
+    fn apply_transition(&self, release: &EarlierRelease, transition: &Transition, effect: &mut Effect) {
         let Some(before) = release.classes.get(transition.from as usize) else { return };
         let is_dropped = transition.to.is_empty();
         let mut classes = transition.to.iter().filter_map(|class| self.planned.plan.audit.classes.get(*class as usize));
@@ -272,6 +273,6 @@ impl<'a> Successor<'a> {
     }
 
     fn is_stricter(&self, before: &MarkingClass, now: &MarkingClass) -> bool {
-        now.identifier_role > before.identifier_role || lacking(before, now, self.now).is_some()
+        now.identifier_role > before.identifier_role || find_missing_restriction(before, now, self.now).is_some()
     }
 }

@@ -1,7 +1,7 @@
 //! Recognises abuse reports and public feeds, and the columns that are typical of them.
 
-use super::{Column, ColumnMeaning, SCAN_HEADERS, SOURCES, cells, most};
-use crate::file_intake::list::hint::{self, TypeHint, has_any};
+use super::{Column, ColumnMeaning, SCAN_HEADERS, SOURCES, most_cells_match, non_blank_cells};
+use crate::file_intake::list::hint::{self, TypeHint, has_any_word};
 use crate::file_intake::list::{category, cell, date, handling, links};
 
 /// Dates under these headers are not sightings.
@@ -10,8 +10,8 @@ const OTHER_DATES: &str = "after before birth compilation compile compiled creat
 
 /// Whether a table looks like the reports that a CERT gets about the hosts of its own country.
 pub(in crate::file_intake::list) fn is_abuse_report(columns: &[Column], sample: &[Vec<String>]) -> bool {
-    let has_header = |list: &str| columns.iter().any(|column| has_any(&column.words, list));
-    let has_cells = |is: &dyn Fn(&str) -> bool| (0..columns.len()).any(|at| most(sample, at, is));
+    let has_header = |list: &str| columns.iter().any(|column| has_any_word(&column.words, list));
+    let has_cells = |is: &dyn Fn(&str) -> bool| (0..columns.len()).any(|at| most_cells_match(sample, at, is));
 
     // Some tables give themselves away by their format, or by the categories in them.
     let is_n6 = has_header("category") && has_header("fqdn") && has_header("ip address");
@@ -37,7 +37,7 @@ pub(in crate::file_intake::list) fn is_abuse_report(columns: &[Column], sample: 
 
 fn has_victim_category(columns: &[Column], sample: &[Vec<String>]) -> bool {
     let categories = columns.iter().enumerate().filter(|(_, column)| column.is_category);
-    categories.flat_map(|(index, _)| cells(sample, index)).any(|cell| category::is_of_victims(cell))
+    categories.flat_map(|(index, _)| non_blank_cells(sample, index)).any(|cell| category::is_victim_category(cell))
 }
 
 fn is_as_number(cell: &str) -> bool {
@@ -60,47 +60,49 @@ pub(super) fn find_categories_and_dates(columns: &mut [Column], sample: &[Vec<St
 
     for (index, column) in columns.iter_mut().enumerate() {
         let is_unknown = column.decided_by == "unknown";
-        let is_category = |cell: &str| category::read(cell).is_some() && !cell::is_values(cell);
+        let is_category = |cell: &str| category::parse_host_role(cell).is_some() && !cell::has_only_values(cell);
         if column.is_label_field {
             // A column called `Classification` can hold kinds of threat as well as labels.
             column.is_category = handling::may_classify_threats(&column.words)
-                && cells(sample, index).any(|cell| handling::is_threat(cell));
+                && non_blank_cells(sample, index).any(|cell| handling::is_threat(cell));
         } else if !has_category && (is_unknown || column.meaning == ColumnMeaning::Type) {
             // A `source` or `feed` called "honeypot" says who saw the host.
-            let is_origin = has_any(&column.words, "source feed origin sensor");
-            column.is_category =
-                most(sample, index, &|cell| if is_origin { category::is_of_victims(cell) } else { is_category(cell) });
+            let is_origin = has_any_word(&column.words, "source feed origin sensor");
+            column.is_category = most_cells_match(sample, index, &|cell| {
+                if is_origin { category::is_victim_category(cell) } else { is_category(cell) }
+            });
         }
 
         // `Data` is the date in several languages.
-        let may_be_date = (is_unknown || column.words == ["data"]) && !has_date && !has_any(&column.words, OTHER_DATES);
-        if may_be_date && most(sample, index, &|cell| date::recognise(cell).is_some()) {
-            column.set(ColumnMeaning::Date, "content");
+        let may_be_date =
+            (is_unknown || column.words == ["data"]) && !has_date && !has_any_word(&column.words, OTHER_DATES);
+        if may_be_date && most_cells_match(sample, index, &|cell| date::parse_non_numeric_time(cell).is_some()) {
+            column.set_meaning(ColumnMeaning::Date, "content");
         }
     }
 }
 
 /// Finds ranges under `Start` and `End`, and the columns that only describe a network: its prefix length and its provider's mailbox.
 pub(super) fn find_networks_and_contacts(columns: &mut [Column], sample: &[Vec<String>]) {
-    if (0..columns.len()).any(|index| most(sample, index, &cell::is_address)) {
+    if (0..columns.len()).any(|index| most_cells_match(sample, index, &cell::is_address)) {
         find_range_columns(columns, sample);
         ignore_network_details(columns, sample);
     }
 }
 
 fn find_range_columns(columns: &mut [Column], sample: &[Vec<String>]) {
-    let has_addresses = |at: usize| most(sample, at, &cell::is_address);
+    let has_addresses = |at: usize| most_cells_match(sample, at, &cell::is_address);
     for at in 0..columns.len() {
         if let Some([start, end]) = columns.get_mut(at..at + 2)
-            && has_any(&start.words, "start begin first")
-            && has_any(&end.words, "end stop last")
+            && has_any_word(&start.words, "start begin first")
+            && has_any_word(&end.words, "end stop last")
             && start.decided_by == "unknown"
             && !hint::is_third_party(&start.words)
             && has_addresses(at)
             && has_addresses(at + 1)
         {
-            start.set(ColumnMeaning::Values(TypeHint::Address), "content");
-            end.set(ColumnMeaning::RangeEnd, "content");
+            start.set_meaning(ColumnMeaning::Values(TypeHint::Address), "content");
+            end.set_meaning(ColumnMeaning::RangeEnd, "content");
         }
     }
 }
@@ -110,22 +112,22 @@ fn ignore_network_details(columns: &mut [Column], sample: &[Vec<String>]) {
     let lists_networks = columns.iter().any(|column| {
         column.meaning == ColumnMeaning::RangeEnd
             || column.is_as_number()
-            || has_any(&column.words, "cidr netblock network prefix subnet")
+            || has_any_word(&column.words, "cidr netblock network prefix subnet")
     });
 
     for (at, column) in columns.iter_mut().enumerate().filter(|(_, column)| !column.is_hostile) {
         let is_detail = match column.meaning {
             ColumnMeaning::Values(TypeHint::Address) => {
-                most(sample, at, &|cell| cell.trim_start_matches('/').parse::<u8>().is_ok())
+                most_cells_match(sample, at, &|cell| cell.trim_start_matches('/').parse::<u8>().is_ok())
             }
             ColumnMeaning::Values(TypeHint::Mailbox) if lists_networks && column.words == ["email"] => true,
             ColumnMeaning::Values(TypeHint::Mailbox) | ColumnMeaning::Ignore => {
-                !has_any(&column.words, SOURCES) && most(sample, at, &links::is_abuse_contact)
+                !has_any_word(&column.words, SOURCES) && most_cells_match(sample, at, &links::is_abuse_contact)
             }
             _ => false,
         };
         if is_detail {
-            column.set(ColumnMeaning::Ignore, "content");
+            column.set_meaning(ColumnMeaning::Ignore, "content");
         }
     }
 }

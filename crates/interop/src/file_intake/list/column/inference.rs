@@ -1,18 +1,20 @@
 //! Infers the meaning of each column from its header, its cells and the other columns.
 
 use super::feeds::is_abuse_report;
-use super::{Column, ColumnChoice, ColumnMeaning, DESTINATIONS, SCAN_HEADERS, SOURCES, cells, feeds, most};
+use super::{
+    Column, ColumnChoice, ColumnMeaning, DESTINATIONS, SCAN_HEADERS, SOURCES, feeds, most_cells_match, non_blank_cells,
+};
 use crate::file_intake::list::entry::ListValue;
-use crate::file_intake::list::hint::{TypeHint, has_any};
+use crate::file_intake::list::hint::{TypeHint, has_any_word};
 use crate::file_intake::list::{cell, hint, range};
 use crate::formats::intake::IntakeError;
-use crate::values::labelling::printable;
+use crate::values::labelling::escape_for_display;
 
 /// Infers a table's columns from its headers (empty strings if it has none), a sample of rows and the operator's choices.
 ///
 /// # Errors
 /// Fails if a choice would override a column whose header names victims.
-pub(in crate::file_intake::list) fn columns(
+pub(in crate::file_intake::list) fn infer_columns(
     headers: &[String],
     sample: &[Vec<String>],
     choices: &[ColumnChoice],
@@ -22,12 +24,12 @@ pub(in crate::file_intake::list) fn columns(
     feeds::find_categories_and_dates(&mut columns, sample);
     feeds::find_networks_and_contacts(&mut columns, sample);
     find_type_column(&mut columns, sample);
-    by_other_columns(&mut columns, sample);
+    infer_from_other_columns(&mut columns, sample);
     apply_choices(&mut columns, choices)?;
 
     let is_main = |column: &Column| matches!(column.meaning, ColumnMeaning::Values(hint) if hint != TypeHint::File);
     if !columns.iter().any(is_main) {
-        by_content(&mut columns, sample);
+        infer_from_content(&mut columns, sample);
     }
     Ok(columns)
 }
@@ -36,21 +38,23 @@ pub(in crate::file_intake::list) fn columns(
 fn find_type_column(columns: &mut [Column], sample: &[Vec<String>]) {
     let mut has_type = columns.iter().any(|column| column.meaning == ColumnMeaning::Type);
     for (at, column) in columns.iter_mut().enumerate() {
-        let is_type = |cell: &str| TypeHint::of_type(cell).is_some() && !cell::is_values(cell);
+        let is_type = |cell: &str| TypeHint::from_type_name(cell).is_some() && !cell::has_only_values(cell);
         let is_generic = column.meaning == ColumnMeaning::Values(TypeHint::Any);
-        let has_no_value = || !cells(sample, at).any(|cell| !cell::leading(cell, TypeHint::Any).entries.is_empty());
+        let has_no_value = || {
+            !non_blank_cells(sample, at).any(|cell| !cell::parse_leading_values(cell, TypeHint::Any).entries.is_empty())
+        };
 
-        if !has_type && (is_generic || column.decided_by == "unknown") && most(sample, at, &is_type) {
-            let is_exact = cells(sample, at)
-                .any(|cell| !matches!(TypeHint::of_type(cell), Some(TypeHint::Any | TypeHint::Name) | None));
+        if !has_type && (is_generic || column.decided_by == "unknown") && most_cells_match(sample, at, &is_type) {
+            let is_exact = non_blank_cells(sample, at)
+                .any(|cell| !matches!(TypeHint::from_type_name(cell), Some(TypeHint::Any | TypeHint::Name) | None));
             if is_exact {
                 has_type = true;
-                column.set(ColumnMeaning::Type, "content");
+                column.set_meaning(ColumnMeaning::Type, "content");
             } else {
-                column.set(ColumnMeaning::Ignore, "unknown");
+                column.set_meaning(ColumnMeaning::Ignore, "unknown");
             }
-        } else if is_generic && !has_type && cells(sample, at).next().is_some() && has_no_value() {
-            column.set(ColumnMeaning::Ignore, "unknown");
+        } else if is_generic && !has_type && non_blank_cells(sample, at).next().is_some() && has_no_value() {
+            column.set_meaning(ColumnMeaning::Ignore, "unknown");
         }
     }
 }
@@ -58,53 +62,55 @@ fn find_type_column(columns: &mut [Column], sample: &[Vec<String>]) {
 /// Applies the operator's `--column` options. For each column, the last one wins.
 fn apply_choices(columns: &mut [Column], choices: &[ColumnChoice]) -> Result<(), IntakeError> {
     for (at, column) in columns.iter_mut().enumerate() {
-        let Some(choice) = choices.iter().rfind(|choice| choice.is_for(at + 1, &column.header)) else { continue };
+        let Some(choice) = choices.iter().rfind(|choice| choice.matches_column(at + 1, &column.header)) else {
+            continue;
+        };
         let names_victims = column.meaning == ColumnMeaning::Victim && column.decided_by == "header";
         if names_victims && choice.meaning != ColumnMeaning::Victim {
-            let header = printable(&column.header);
+            let header = escape_for_display(&column.header);
             let cause = format!("the column `{header}` names victims, and `--column` does not override that");
             return Err(IntakeError::new(cause, "if its header is wrong, correct it in the file"));
         }
 
-        column.set(choice.meaning, "option");
+        column.set_meaning(choice.meaning, "option");
         column.is_category |= choice.meaning == ColumnMeaning::Category;
     }
     Ok(())
 }
 
 /// Finds the columns whose hosts are more likely victims or sources than indicators.
-fn by_other_columns(columns: &mut [Column], sample: &[Vec<String>]) {
+fn infer_from_other_columns(columns: &mut [Column], sample: &[Vec<String>]) {
     let any = |is: &dyn Fn(&Column) -> bool| columns.iter().any(is);
     let has_generic = any(&|column| column.meaning == ColumnMeaning::Values(TypeHint::Any) && !column.is_hostile);
-    let has_header = |list: &str| any(&|column| has_any(&column.words, list));
+    let has_header = |list: &str| any(&|column| has_any_word(&column.words, list));
     let is_scan = has_header(SCAN_HEADERS)
         || has_header("cve") && has_header("port")
         || has_header("risk") && has_header("protocol");
-    let is_flow = any(&|column| column.is_network() && (column.is_hostile || has_any(&column.words, SOURCES)))
+    let is_flow = any(&|column| column.is_network() && (column.is_hostile || has_any_word(&column.words, SOURCES)))
         || any(&|column| column.is_network() && !column.is_destination()) && is_abuse_report(columns, sample);
 
     for column in columns.iter_mut().filter(|column| column.is_network() && !column.is_hostile) {
-        if is_scan && !has_generic || is_flow && has_any(&column.words, DESTINATIONS) {
-            column.set(ColumnMeaning::Victim, "other columns");
+        if is_scan && !has_generic || is_flow && has_any_word(&column.words, DESTINATIONS) {
+            column.set_meaning(ColumnMeaning::Victim, "other columns");
         } else if has_generic {
-            column.set(ColumnMeaning::Ignore, "unknown");
+            column.set_meaning(ColumnMeaning::Ignore, "unknown");
         }
     }
 }
 
 /// Selects all columns of hashes or defanged values, and one of plain values. If several plain columns have headers, none is
 /// selected, since any could list victims.
-fn by_content(columns: &mut [Column], sample: &[Vec<String>]) {
+fn infer_from_content(columns: &mut [Column], sample: &[Vec<String>]) {
     let mut selected = Vec::new();
     let mut plain = Vec::new();
     for (index, column) in columns.iter().enumerate() {
         if column.decided_by != "unknown" || hint::is_third_party(&column.words) {
             continue;
         }
-        if most(sample, index, &has_evident_values) {
+        if most_cells_match(sample, index, &has_evident_values) {
             selected.push(index);
         }
-        if most(sample, index, &begins_with_indicator) {
+        if most_cells_match(sample, index, &begins_with_indicator) {
             plain.push(index);
         }
     }
@@ -122,14 +128,15 @@ fn by_content(columns: &mut [Column], sample: &[Vec<String>]) {
 }
 
 fn has_evident_values(text: &str) -> bool {
-    cell::leading(text, TypeHint::Any).entries.first().is_some_and(ListValue::is_evident) && cell::is_values(text)
+    cell::parse_leading_values(text, TypeHint::Any).entries.first().is_some_and(ListValue::is_evident)
+        && cell::has_only_values(text)
 }
 
 fn begins_with_indicator(text: &str) -> bool {
-    cell::leading(text, TypeHint::Any)
+    cell::parse_leading_values(text, TypeHint::Any)
         .entries
         .first()
-        .is_some_and(|entry| entry.is_for_detection() || entry.doubt.is_some())
+        .is_some_and(|entry| entry.is_for_detection() || entry.ambiguity.is_some())
 }
 
 /// Marks a column as values, and the next one as the ends of ranges if each row's pair forms a network.
@@ -139,12 +146,12 @@ fn select_value_column(columns: &mut [Column], sample: &[Vec<String>], index: us
     if let Some(next) = columns.get_mut(index + 1)
         && sample.iter().all(is_range)
     {
-        next.set(ColumnMeaning::RangeEnd, "content");
+        next.set_meaning(ColumnMeaning::RangeEnd, "content");
     }
 
     if let Some(column) = columns.get_mut(index)
         && column.meaning != ColumnMeaning::RangeEnd
     {
-        column.set(ColumnMeaning::Values(TypeHint::Any), "content");
+        column.set_meaning(ColumnMeaning::Values(TypeHint::Any), "content");
     }
 }

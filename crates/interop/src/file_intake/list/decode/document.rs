@@ -2,7 +2,7 @@
 
 use crate::file_intake::list::LIST_BYTES_MAX;
 use crate::file_intake::list::workbook::Sheet;
-use crate::formats::extract::{TextFragment, TextLocation, tsv_cell};
+use crate::formats::extract::{TextFragment, TextLocation, to_tsv_cell};
 use crate::formats::intake::IntakeError;
 
 /// The type of a decoded file, which affects how its labels and lines are interpreted.
@@ -42,7 +42,7 @@ impl DecodedFile {
         self.sheets.push(Sheet { name: name.to_owned(), text, is_hidden: false, hidden_rows: Default::default() });
     }
 
-    pub(super) fn add_hidden(&mut self, text: String) {
+    pub(super) fn add_hidden_text(&mut self, text: String) {
         if !text.trim().is_empty() {
             self.metadata.push(TextFragment { place: TextLocation::Comment, text });
         }
@@ -63,12 +63,12 @@ impl<const COLUMNS: usize> RecordTable<COLUMNS> {
         Self { text: header.join("\t"), metadata: Vec::new(), notes: Vec::new() }
     }
 
-    pub(super) fn add(&mut self, cells: [&str; COLUMNS]) -> Result<(), IntakeError> {
-        self.text.extend(["\n", &cells.map(tsv_cell).join("\t")]);
-        if self.text.len() > LIST_BYTES_MAX { Err(too_much_text()) } else { Ok(()) }
+    pub(super) fn add_row(&mut self, cells: [&str; COLUMNS]) -> Result<(), IntakeError> {
+        self.text.extend(["\n", &cells.map(to_tsv_cell).join("\t")]);
+        if self.text.len() > LIST_BYTES_MAX { Err(too_much_text_error()) } else { Ok(()) }
     }
 
-    pub(super) fn note_count(&mut self, what: &str, count: usize) {
+    pub(super) fn add_count_note(&mut self, what: &str, count: usize) {
         if count > 0 {
             self.notes.push(format!("{what}: {count}"));
         }
@@ -82,6 +82,6 @@ impl<const COLUMNS: usize> RecordTable<COLUMNS> {
     }
 }
 
-pub(super) fn too_much_text() -> IntakeError {
+pub(super) fn too_much_text_error() -> IntakeError {
     IntakeError::new(format!("it expands to more than {} MiB", LIST_BYTES_MAX >> 20), "publish it in parts")
 }

@@ -14,8 +14,8 @@ mod xml;
 pub(super) use document::DecodedFile;
 pub(crate) use document::ListFileKind;
 
-use super::cell::short;
-use super::labels::sign_in_other_code_page;
+use super::cell::shorten_name;
+use super::labels::find_sign_in_other_code_page;
 use super::{LIST_BYTES_MAX, workbook};
 use crate::formats::extract::mail::{self, MimePartRole};
 use crate::formats::extract::{
@@ -23,7 +23,7 @@ use crate::formats::extract::{
     is_zip,
 };
 use crate::formats::intake::{self, IntakeError, is_markup};
-use document::too_much_text;
+use document::too_much_text_error;
 
 /// Maximum number of attachments, messages and archive members in one file.
 const FILES_MAX: usize = 1_000;
@@ -67,20 +67,20 @@ impl Decoder {
     }
 
     /// `declared` is the code page that a mail states for the file.
-    pub(super) fn file(&mut self, file: &[u8], declared: Option<CodePage>) -> Result<DecodedFile, IntakeError> {
+    pub(super) fn decode_file(&mut self, file: &[u8], declared: Option<CodePage>) -> Result<DecodedFile, IntakeError> {
         let document = if is_zip(file) {
-            self.package(file)?
+            self.decode_zip_file(file)?
         } else if mail::is_mail(file) {
-            self.mailbox(file)?
+            self.decode_mailbox(file)?
         } else if is_pdf(file) {
-            self.pdf(file)?
+            self.decode_pdf(file)?
         } else {
-            self.text_file(file, declared)?
+            self.decode_text_file(file, declared)?
         };
-        self.counted(document)
+        self.count_text_bytes(document)
     }
 
-    fn counted(&mut self, document: DecodedFile) -> Result<DecodedFile, IntakeError> {
+    fn count_text_bytes(&mut self, document: DecodedFile) -> Result<DecodedFile, IntakeError> {
         self.text_bytes += document.sheets.iter().map(|sheet| sheet.text.len()).sum::<usize>();
         self.text_bytes += document.metadata.iter().map(|piece| piece.text.len()).sum::<usize>();
         self.check_limits().map(|()| document)
@@ -88,30 +88,35 @@ impl Decoder {
 
     fn check_limits(&self) -> Result<(), IntakeError> {
         if self.text_bytes > LIST_BYTES_MAX || self.inflated_left == 0 {
-            Err(too_much_text())
+            Err(too_much_text_error())
         } else if self.files > FILES_MAX {
-            Err(IntakeError::more_than(FILES_MAX, "files or messages"))
+            Err(IntakeError::limit_error(FILES_MAX, "files or messages"))
         } else {
             Ok(())
         }
     }
 
     /// Decodes a nested file. A failure holds the list for review, unless a limit of the outer file is exceeded.
-    fn child(&mut self, name: &str, file: Vec<u8>, declared: Option<CodePage>) -> Result<DecodedFile, IntakeError> {
+    fn decode_nested_file(
+        &mut self,
+        name: &str,
+        file: Vec<u8>,
+        declared: Option<CodePage>,
+    ) -> Result<DecodedFile, IntakeError> {
         self.files += 1;
         self.depth += 1;
-        let decoded = self.unpack(file).and_then(|file| self.file(&file, declared));
+        let decoded = self.unpack(file).and_then(|file| self.decode_file(&file, declared));
         self.depth -= 1;
         self.check_limits()?;
 
         let mut document = decoded.unwrap_or_else(|error| {
-            self.hold_part(name, &error);
+            self.hold_for_unreadable_part(name, &error);
             DecodedFile::default()
         });
 
         if RULE_ENDINGS.iter().any(|ending| name.to_ascii_lowercase().ends_with(ending)) {
-            self.notes.push(format!("`{}` is read only for labels; {BY_ITSELF}", short(name)));
-            std::mem::take(&mut document.sheets).into_iter().for_each(|sheet| document.add_hidden(sheet.text));
+            self.notes.push(format!("`{}` is read only for labels; {BY_ITSELF}", shorten_name(name)));
+            std::mem::take(&mut document.sheets).into_iter().for_each(|sheet| document.add_hidden_text(sheet.text));
         }
         Ok(DecodedFile { name: name.to_owned(), ..document })
     }
@@ -136,13 +141,13 @@ impl Decoder {
         }
     }
 
-    fn hold_part(&mut self, name: &str, cause: &dyn std::fmt::Display) {
-        self.holds.push(format!("`{}` cannot be read ({cause})", short(name)));
+    fn hold_for_unreadable_part(&mut self, name: &str, cause: &dyn std::fmt::Display) {
+        self.holds.push(format!("`{}` cannot be read ({cause})", shorten_name(name)));
     }
 
     /// Decodes a file that is text: structured records, a mail, HTML or plain lines.
-    fn text_file(&mut self, file: &[u8], declared: Option<CodePage>) -> Result<DecodedFile, IntakeError> {
-        let text = self.text(file, declared.or_else(|| xml::declared_code_page(file)));
+    fn decode_text_file(&mut self, file: &[u8], declared: Option<CodePage>) -> Result<DecodedFile, IntakeError> {
+        let text = self.convert_to_utf8(file, declared.or_else(|| xml::declared_code_page(file)));
 
         if n6::is_n6(text.as_bytes()) {
             return Ok(n6::read(text.as_bytes())?.finish(&mut self.notes));
@@ -157,15 +162,15 @@ impl Decoder {
 
         // A mail with bare carriage returns is recognised only now that its line ends are normalised.
         if mail::is_mail(text.as_bytes()) {
-            return self.mailbox(text.as_bytes());
+            return self.decode_mailbox(text.as_bytes());
         }
 
         let mut document = DecodedFile::default();
         if html::is_html(&text) {
             self.hold_if_struck_out(&text);
-            let html = html::read(&text).map_err(|reason| unreadable("HTML", reason))?;
+            let html = html::extract_text(&text).map_err(|reason| unreadable_error("HTML", reason))?;
             document.add_text("", html.text);
-            document.add_hidden(html.hidden);
+            document.add_hidden_text(html.hidden);
         } else if self.depth > 0 && !text.trim().is_empty() && is_markup(text.as_bytes()) {
             // Read as lines, a MISP event or a STIX bundle would lose its markings.
             return Err(IntakeError::new("it is JSON or XML that has to be published by itself", BY_ITSELF));
@@ -177,7 +182,7 @@ impl Decoder {
     }
 
     fn hold_if_encoded(&mut self, text: &str) {
-        let reason = extract::encoded_content(text)
+        let reason = extract::detect_encoded_content(text)
             .or(extract::declares_quoted_printable(text).then_some(ExtractionError::Embedded));
         self.holds.extend(reason.map(|reason| format!("a part of the text cannot be decoded ({reason})")));
         if PASTED_RECORDS.iter().any(|marker| text.contains(marker)) {
@@ -194,12 +199,12 @@ impl Decoder {
     }
 
     /// Converts text to UTF-8 with line feeds.
-    fn text(&mut self, bytes: &[u8], declared: Option<CodePage>) -> String {
-        let text = match LegacyText::of(bytes) {
+    fn convert_to_utf8(&mut self, bytes: &[u8], declared: Option<CodePage>) -> String {
+        let text = match LegacyText::from_bytes(bytes) {
             None => String::from_utf8_lossy(bytes),
             Some(legacy) => {
-                let code_page = self.code_page.or(declared).unwrap_or_else(|| self.detect(&legacy));
-                self.holds.extend(sign_in_other_code_page(&legacy, code_page));
+                let code_page = self.code_page.or(declared).unwrap_or_else(|| self.detect_code_page(&legacy));
+                self.holds.extend(find_sign_in_other_code_page(&legacy, code_page));
                 code_page.decode(bytes).into()
             }
         };
@@ -207,12 +212,12 @@ impl Decoder {
         text.trim_start_matches('\u{feff}').replace("\r\n", "\n").replace('\r', "\n")
     }
 
-    fn detect(&mut self, legacy: &LegacyText<'_>) -> CodePage {
-        let extract::CodePageGuess { code_page, rival } = legacy.detect();
+    fn detect_code_page(&mut self, legacy: &LegacyText<'_>) -> CodePage {
+        let extract::CodePageGuess { code_page, rival } = legacy.detect_code_page();
         self.notes
             .push(format!("the file is not UTF-8 and was read as {code_page}; `--encoding` names another code page"));
         if let Some(rival) = rival {
-            let [one, other] = legacy.difference([code_page, rival]).map(|text| short(text.trim()));
+            let [one, other] = legacy.find_first_difference([code_page, rival]).map(|text| shorten_name(text.trim()));
             let cause = format!("its encoding is unclear: it says `{one}` in {code_page}, and `{other}` in {rival}");
             let hint = "name the right one, as in `--encoding windows-1250`, or save the file as UTF-8";
             self.uncertain_code_page.get_or_insert(IntakeError::new(cause, hint));
@@ -220,19 +225,21 @@ impl Decoder {
         code_page
     }
 
-    fn package(&mut self, file: &[u8]) -> Result<DecodedFile, IntakeError> {
+    fn decode_zip_file(&mut self, file: &[u8]) -> Result<DecodedFile, IntakeError> {
         let is_workbook = workbook::is_workbook(file);
         let what = if is_workbook { "spreadsheet" } else { "ZIP archive or office document" };
-        let mut archive = Archive::open(file).map_err(|reason| unreadable(what, reason))?;
+        let mut archive = Archive::open(file).map_err(|reason| unreadable_error(what, reason))?;
         if !archive.is_office_document() {
-            self.archive(&mut archive)
-        } else if let Some(body) = archive.word_body() {
-            let metadata = self.extracted("Word document", file)?.other;
-            let xml = archive.inflate(body, &mut self.inflated_left).map_err(|it| unreadable("Word document", it))?;
+            self.decode_archive(&mut archive)
+        } else if let Some(body) = archive.find_word_body() {
+            let metadata = self.extract_text("Word document", file)?.other;
+            let xml =
+                archive.inflate(body, &mut self.inflated_left).map_err(|it| unreadable_error("Word document", it))?;
             let root = xml::parse(&extract::decode_text(&xml).unwrap_or_default())?;
-            word::read(&root, metadata).map_err(|reason| unreadable("Word document", reason))
+            word::read(&root, metadata).map_err(|reason| unreadable_error("Word document", reason))
         } else if is_workbook {
-            let workbook::Workbook { sheets, outside_cells } = workbook::read_within(file, &mut self.inflated_left)?;
+            let workbook::Workbook { sheets, outside_cells } =
+                workbook::read_within_budget(file, &mut self.inflated_left)?;
             Ok(DecodedFile { sheets, metadata: outside_cells, ..DecodedFile::new(ListFileKind::Workbook) })
         } else {
             let hint = "save it as .docx, .xlsx, .ods or PDF; `--format file` shares it unchanged as a signed file";
@@ -240,40 +247,41 @@ impl Decoder {
         }
     }
 
-    fn archive(&mut self, archive: &mut Archive<'_>) -> Result<DecodedFile, IntakeError> {
+    fn decode_archive(&mut self, archive: &mut Archive<'_>) -> Result<DecodedFile, IntakeError> {
         let mut document = DecodedFile::default();
-        document.add_hidden(self.text(archive.comments().trim_ascii(), None));
+        document.add_hidden_text(self.convert_to_utf8(archive.read_comments().trim_ascii(), None));
         for (index, name) in archive.names.clone().iter().enumerate() {
             // Names are not shared, but are scanned for restriction hints.
-            let name = self.text(name, "cp850".parse().ok());
+            let name = self.convert_to_utf8(name, "cp850".parse().ok());
             let base_name = name.rsplit('/').next().unwrap_or_default();
             if base_name.is_empty() || name.starts_with("__MACOSX/") || SYSTEM_FILES.contains(&base_name) {
                 continue;
             }
             let file = match archive.inflate(index, &mut self.inflated_left) {
                 Ok(file) if file.len() <= LIST_BYTES_MAX => file,
-                Ok(_) | Err(ExtractionError::TooLarge) => return Err(too_much_text()),
-                Err(reason) => return Err(unreadable("ZIP archive", reason)),
+                Ok(_) | Err(ExtractionError::TooLarge) => return Err(too_much_text_error()),
+                Err(reason) => return Err(unreadable_error("ZIP archive", reason)),
             };
-            document.children.push(self.child(&name, file, None)?);
+            document.children.push(self.decode_nested_file(&name, file, None)?);
         }
         Ok(document)
     }
 
-    fn extracted(&mut self, what: &str, file: &[u8]) -> Result<extract::DocumentText, IntakeError> {
-        let content = extract::content(file, &mut self.inflated_left).map_err(|reason| unreadable(what, reason))?;
+    fn extract_text(&mut self, what: &str, file: &[u8]) -> Result<extract::DocumentText, IntakeError> {
+        let content = extract::extract_document_text(file, &mut self.inflated_left)
+            .map_err(|reason| unreadable_error(what, reason))?;
         self.holds.extend(content.unread.map(|reason| format!("a part of the {what} cannot be read ({reason})")));
         Ok(content)
     }
 
-    fn pdf(&mut self, file: &[u8]) -> Result<DecodedFile, IntakeError> {
+    fn decode_pdf(&mut self, file: &[u8]) -> Result<DecodedFile, IntakeError> {
         if !pdf::is_complete(file) {
-            return Err(unreadable("PDF document", ExtractionError::Damaged));
+            return Err(unreadable_error("PDF document", ExtractionError::Damaged));
         }
-        let content = self.extracted("PDF document", file)?;
+        let content = self.extract_text("PDF document", file)?;
         let text = pdf::join_wrapped_values(&content.body.join("\n"));
-        self.holds.extend(pdf::misaligned_row(&text).map(|row| {
-            let row = short(&row.replace('\t', " "));
+        self.holds.extend(pdf::find_misaligned_row(&text).map(|row| {
+            let row = shorten_name(&row.replace('\t', " "));
             format!("a table of the PDF names victims or labels, and the columns of `{row}` are unclear")
         }));
         let mut document = DecodedFile { metadata: content.other, ..DecodedFile::new(ListFileKind::Pdf) };
@@ -281,20 +289,21 @@ impl Decoder {
         Ok(document)
     }
 
-    fn mailbox(&mut self, file: &[u8]) -> Result<DecodedFile, IntakeError> {
-        let messages = mail::messages(file).map_err(|reason| unreadable("mail", reason))?;
+    fn decode_mailbox(&mut self, file: &[u8]) -> Result<DecodedFile, IntakeError> {
+        let messages = mail::split_messages(file).map_err(|reason| unreadable_error("mail", reason))?;
         if let [message] = messages.as_slice() {
-            return self.mail(message);
+            return self.decode_mail(message);
         }
-        let child =
-            |(number, message): (usize, &[u8])| self.child(&format!("message {number}"), message.to_vec(), None);
+        let child = |(number, message): (usize, &[u8])| {
+            self.decode_nested_file(&format!("message {number}"), message.to_vec(), None)
+        };
         let children = (1..).zip(messages).map(child).collect::<Result<_, _>>()?;
         Ok(DecodedFile { children, ..DecodedFile::new(ListFileKind::Mail) })
     }
 
     /// Decodes one mail. Its attachments and the messages that it quotes become nested files.
-    fn mail(&mut self, file: &[u8]) -> Result<DecodedFile, IntakeError> {
-        let mail = mail::read(file).map_err(|reason| unreadable("mail", reason))?;
+    fn decode_mail(&mut self, file: &[u8]) -> Result<DecodedFile, IntakeError> {
+        let mail = mail::read(file).map_err(|reason| unreadable_error("mail", reason))?;
         let mut document = DecodedFile { metadata: mail.headers, ..DecodedFile::new(ListFileKind::Mail) };
         document.subject = mail.subject;
 
@@ -303,19 +312,19 @@ impl Decoder {
         for (number, part) in (1..).zip(mail.parts) {
             let name = part.file_name.unwrap_or_else(|| format!("part {number}"));
             match (part.content, part.role) {
-                (Err(reason), _) => self.hold_part(&name, &reason),
+                (Err(reason), _) => self.hold_for_unreadable_part(&name, &reason),
                 (Ok(file), MimePartRole::Attachment) => {
-                    document.children.push(self.child(&name, file, part.code_page)?)
+                    document.children.push(self.decode_nested_file(&name, file, part.code_page)?)
                 }
                 (Ok(bytes), _) if bytes.contains(&0) || extract::decode_text(&bytes).is_none() => {
-                    self.hold_part(&name, &ExtractionError::Binary)
+                    self.hold_for_unreadable_part(&name, &ExtractionError::Binary)
                 }
                 (Ok(bytes), role) => {
-                    let mut text = self.text(&bytes, part.code_page);
+                    let mut text = self.convert_to_utf8(&bytes, part.code_page);
                     if part.is_html {
                         self.hold_if_struck_out(&text);
-                        let html = html::read(&text).map_err(|reason| unreadable("mail", reason))?;
-                        document.add_hidden(html.hidden);
+                        let html = html::extract_text(&text).map_err(|reason| unreadable_error("mail", reason))?;
+                        document.add_hidden_text(html.hidden);
                         text = html.text;
                     }
                     self.hold_if_encoded(&text);
@@ -336,7 +345,7 @@ impl Decoder {
 
     /// Adds the sender's own text to a mail, and each message that it quotes as a nested file.
     fn add_thread(&mut self, document: &mut DecodedFile, body: &str) -> Result<(), IntakeError> {
-        for (number, message) in thread::messages(body).enumerate() {
+        for (number, message) in thread::split_messages(body).enumerate() {
             document.metadata.extend(message.headers);
             if number == 0 {
                 document.add_text("body", message.text);
@@ -347,13 +356,13 @@ impl Decoder {
             let mut quoted = DecodedFile { name, subject: message.subject, ..DecodedFile::new(ListFileKind::Mail) };
             quoted.add_text("", message.text);
             self.files += 1;
-            document.children.push(self.counted(quoted)?);
+            document.children.push(self.count_text_bytes(quoted)?);
         }
         Ok(())
     }
 }
 
-fn unreadable(what: &str, reason: ExtractionError) -> IntakeError {
+fn unreadable_error(what: &str, reason: ExtractionError) -> IntakeError {
     let hint = match reason {
         ExtractionError::Encrypted => "decrypt it, and publish the result",
         ExtractionError::TooLarge => "publish it in parts",

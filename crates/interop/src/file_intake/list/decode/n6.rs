@@ -39,7 +39,7 @@ fn is_event(value: &Value<'_>) -> bool {
 
 /// Converts n6 events to a table. Members without a column are kept only for the search for labels.
 pub(super) fn read(text: &[u8]) -> Result<RecordTable<13>, IntakeError> {
-    let json_error = |error| IntakeError::of_json(text, error);
+    let json_error = |error| IntakeError::from_json_error(text, error);
     let mut table = EventTable { records: RecordTable::new(HEADER), other_members: BTreeSet::new(), events: 0 };
     for value in json::parse_sequence(text).map_err(json_error)? {
         let value = value.map_err(json_error)?;
@@ -69,18 +69,18 @@ impl EventTable {
         }
 
         for (key, value) in event.fields().filter(|(key, _)| !HEADER.contains(key) && !TECHNICAL.contains(key)) {
-            self.other_members.insert((key.to_owned(), text_of(value)));
+            self.other_members.insert((key.to_owned(), value_to_text(value)));
         }
         if self.other_members.len() > OTHER_VALUES_MAX {
-            return Err(IntakeError::more_than(OTHER_VALUES_MAX, "distinct values in other n6 fields"));
+            return Err(IntakeError::limit_error(OTHER_VALUES_MAX, "distinct values in other n6 fields"));
         }
 
-        self.records.add(HEADER.map(|column| cell(event, column)).each_ref().map(String::as_str))
+        self.records.add_row(HEADER.map(|column| format_cell(event, column)).each_ref().map(String::as_str))
     }
 }
 
-fn cell(event: &Value<'_>, column: &str) -> String {
-    let member = |key| event.get(key).map(text_of).unwrap_or_default();
+fn format_cell(event: &Value<'_>, column: &str) -> String {
+    let member = |key| event.get(key).map(value_to_text).unwrap_or_default();
     match (column, event.get("address")) {
         ("tlp", _) if member("tlp").is_empty() && member("restriction").trim().eq_ignore_ascii_case("public") => {
             "clear".to_owned()
@@ -88,17 +88,17 @@ fn cell(event: &Value<'_>, column: &str) -> String {
         // An event that is delisted, expired or replaced is not for detection.
         ("to_ids", _) if !["", "active"].contains(&member("status").as_str()) => "false".to_owned(),
         ("ip", Some(addresses)) if addresses.is_array() => {
-            addresses.members().map(|it| address(&it)).collect::<Vec<_>>().join(" ")
+            addresses.members().map(|it| format_address(&it)).collect::<Vec<_>>().join(" ")
         }
-        ("ip", Some(one)) => address(one),
+        ("ip", Some(one)) => format_address(one),
         _ => member(column),
     }
 }
 
-fn address(value: &Value<'_>) -> String {
+fn format_address(value: &Value<'_>) -> String {
     value.get("ip").or_else(|| value.get("ipv6")).unwrap_or(value).text().unwrap_or_default().into_owned()
 }
 
-fn text_of(value: &Value<'_>) -> String {
+fn value_to_text(value: &Value<'_>) -> String {
     if value.raw == "null" { String::new() } else { value.text().map_or_else(|| value.raw.to_owned(), Into::into) }
 }

@@ -2,7 +2,7 @@
 
 use super::document::RecordTable;
 use super::xml::XmlElement;
-use crate::file_intake::list::hint::is_in;
+use crate::file_intake::list::hint::has_word;
 use crate::formats::extract::TextFragment;
 use crate::formats::intake::IntakeError;
 
@@ -31,7 +31,7 @@ pub(super) fn read(root: &XmlElement) -> Result<RecordTable<5>, IntakeError> {
     let time = root.attribute("last-modified").unwrap_or_default();
     let mut terms = Vec::new();
     for definition in root.children_named("definition").chain(root.children_named("criteria")) {
-        sufficient_terms(definition, &mut terms);
+        collect_sufficient_terms(definition, &mut terms);
     }
 
     let mut left_out = root.descendants().filter(|element| element.name == "IndicatorItem").count();
@@ -52,18 +52,18 @@ pub(super) fn read(root: &XmlElement) -> Result<RecordTable<5>, IntakeError> {
         let to_ids = if is_exact { "" } else { "false" };
         left_out -= 1;
         substrings += usize::from(!is_exact);
-        records.add([kind, value, term.text_at("Comment"), time, to_ids])?;
+        records.add_row([kind, value, term.text_at("Comment"), time, to_ids])?;
     }
 
-    records.note_count("OpenIOC terms that are not plain indicators, and not shared", left_out);
-    records.note_count("OpenIOC terms with `contains`, which are not for detection", substrings);
+    records.add_count_note("OpenIOC terms that are not plain indicators, and not shared", left_out);
+    records.add_count_note("OpenIOC terms with `contains`, which are not for detection", substrings);
     collect_metadata(root, &mut records.metadata);
     Ok(records)
 }
 
 fn find_indicator_type(term: &XmlElement) -> Option<&'static str> {
     let search = term.find("Context")?.attribute("search")?.to_ascii_lowercase();
-    TYPES.iter().find(|(_, searches)| is_in(searches, &search)).map(|(kind, _)| *kind)
+    TYPES.iter().find(|(_, searches)| has_word(searches, &search)).map(|(kind, _)| *kind)
 }
 
 /// Collects the texts around the values, which may hold labels.
@@ -78,11 +78,11 @@ fn collect_metadata(root: &XmlElement, metadata: &mut Vec<TextFragment>) {
     }
 }
 
-fn sufficient_terms<'e>(parent: &'e XmlElement, terms: &mut Vec<&'e XmlElement>) {
+fn collect_sufficient_terms<'e>(parent: &'e XmlElement, terms: &mut Vec<&'e XmlElement>) {
     for child in parent.children.iter().filter(|child| !child.is_set("negate")) {
         match child.name.as_str() {
             "IndicatorItem" => terms.push(child),
-            "Indicator" if child.is_disjunction() => sufficient_terms(child, terms),
+            "Indicator" if child.is_disjunction() => collect_sufficient_terms(child, terms),
             _ => {}
         }
     }

@@ -37,8 +37,8 @@ pub(super) fn join_wrapped_values(text: &str) -> String {
             // Take the lines that continue this line's last word, if there are any.
             let last_word = line.rsplit(char::is_whitespace).next().unwrap_or_default();
             let following = lines.clone().take(WRAPPED_LINES_MAX);
-            let count = digest_lines(last_word, following.clone(), expects_sha256)
-                .unwrap_or_else(|| address_lines(last_word, following));
+            let count = count_hash_continuations(last_word, following.clone(), expects_sha256)
+                .unwrap_or_else(|| count_address_continuations(last_word, following));
             let continuation: Vec<&str> = lines.by_ref().take(count).collect();
             let Some((end, middle)) = continuation.split_last() else { break };
 
@@ -65,18 +65,23 @@ fn is_sha256_context(line: &str, was_sha256: bool) -> bool {
 
 /// Whether `next` continues a wrapped sentence, so that a domain at its start is not mistaken for a list entry.
 fn continues_sentence(line: &str, next: &str) -> bool {
-    let is_prose = line.split(' ').count() >= PROSE_WORDS_MIN && cell::leading(line, TypeHint::Any).entries.is_empty();
+    let is_prose = line.split(' ').count() >= PROSE_WORDS_MIN
+        && cell::parse_leading_values(line, TypeHint::Any).entries.is_empty();
     is_prose
         && !line.contains('\t')
         && !next.contains('\t')
         && line.ends_with(|c: char| c.is_alphabetic() || c == ',')
         && next.starts_with(char::is_lowercase)
         && (next.contains(' ') || next.ends_with('.'))
-        && !cell::leading(next, TypeHint::Any).entries.first().is_some_and(ListValue::is_evident)
+        && !cell::parse_leading_values(next, TypeHint::Any).entries.first().is_some_and(ListValue::is_evident)
 }
 
 /// The number of following lines that complete a hash.
-fn digest_lines<'t>(start: &str, following: impl Iterator<Item = &'t str>, expects_sha256: bool) -> Option<usize> {
+fn count_hash_continuations<'t>(
+    start: &str,
+    following: impl Iterator<Item = &'t str>,
+    expects_sha256: bool,
+) -> Option<usize> {
     let is_hex = |word: &str| word.bytes().all(|byte| byte.is_ascii_hexdigit());
     if start.len() < WRAPPED_BYTES_MIN || !is_hex(start) {
         return None;
@@ -112,7 +117,7 @@ fn digest_lines<'t>(start: &str, following: impl Iterator<Item = &'t str>, expec
 }
 
 /// The number of following lines that continue a URL or a host name.
-fn address_lines<'t>(start: &'t str, following: impl Iterator<Item = &'t str>) -> usize {
+fn count_address_continuations<'t>(start: &'t str, following: impl Iterator<Item = &'t str>) -> usize {
     let is_url = start.contains("//") || start.contains("[.]") && start.contains('/');
     let mut previous = start;
     let mut count = 0;
@@ -147,16 +152,16 @@ fn is_path_fragment(word: &str) -> bool {
     let has_url_syntax = word.contains(['/', '=', '&', '?', '%', '.']) && word.contains(char::is_alphabetic);
     (has_url_syntax || word.starts_with(char::is_lowercase))
         && !word.ends_with(':')
-        && !ListValue::of(word, TypeHint::Any).is_some_and(|entry| entry.is_for_detection())
+        && !ListValue::from_word(word, TypeHint::Any).is_some_and(|entry| entry.is_for_detection())
 }
 
 /// Finds a row whose cell count differs from its header's, in a table where that could expose a victim or lose a label.
-pub(super) fn misaligned_row(text: &str) -> Option<&str> {
+pub(super) fn find_misaligned_row(text: &str) -> Option<&str> {
     let mut width = None;
     text.lines().find(|line| {
         let cells = || line.split('\t').map(str::trim);
-        let has_value = || cells().any(|cell| !cell::leading(cell, TypeHint::Any).entries.is_empty());
-        let meanings = || cells().filter_map(ColumnMeaning::of);
+        let has_value = || cells().any(|cell| !cell::parse_leading_values(cell, TypeHint::Any).entries.is_empty());
+        let meanings = || cells().filter_map(ColumnMeaning::from_header);
         if line.contains('\t') && !has_value() {
             if meanings().any(|meaning| matches!(meaning, ColumnMeaning::Victim | ColumnMeaning::Label)) {
                 width = Some(cells().count());

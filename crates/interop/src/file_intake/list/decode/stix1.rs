@@ -6,7 +6,7 @@ use std::collections::{HashMap, HashSet};
 
 use super::document::RecordTable;
 use super::xml::XmlElement;
-use crate::file_intake::list::cell::short;
+use crate::file_intake::list::cell::shorten_name;
 use crate::formats::extract::{TextFragment, TextLocation};
 use crate::formats::intake::IntakeError;
 use crate::formats::signs;
@@ -44,10 +44,10 @@ pub(super) fn read(root: &XmlElement, holds: &mut Vec<String>) -> Result<RecordT
         used: HashSet::new(),
     };
     package.find_operands(root);
-    package.walk(root, None)?;
+    package.read_element(root, None)?;
     let objects = root.descendants().filter(|element| element.name == "Properties").count();
     let left_out = objects.saturating_sub(package.used.len());
-    package.records.note_count("STIX observables that are not plain indicators, and not shared", left_out);
+    package.records.add_count_note("STIX observables that are not plain indicators, and not shared", left_out);
     Ok(package.records)
 }
 
@@ -63,7 +63,7 @@ struct Stix1PackageReader<'e> {
 }
 
 impl<'e> Stix1PackageReader<'e> {
-    fn referenced(&self, element: &XmlElement) -> Option<&'e XmlElement> {
+    fn resolve_idref(&self, element: &XmlElement) -> Option<&'e XmlElement> {
         self.by_id.get(element.attribute("idref")?).copied()
     }
 
@@ -77,13 +77,13 @@ impl<'e> Stix1PackageReader<'e> {
         while let Some(element) = pending.pop() {
             if self.operands.insert(element) {
                 pending.extend(element.children.iter().filter(|it| is_expression(it) || is_indicator(it)));
-                pending.extend(self.referenced(element));
+                pending.extend(self.resolve_idref(element));
             }
         }
     }
 
     /// Reads the markings, indicators and texts in an element. `inherited` is the label of the elements around it.
-    fn walk(&mut self, element: &'e XmlElement, inherited: Option<Tlp>) -> Result<(), IntakeError> {
+    fn read_element(&mut self, element: &'e XmlElement, inherited: Option<Tlp>) -> Result<(), IntakeError> {
         let text = element.text.trim();
         if !text.is_empty() {
             self.records.metadata.push(TextFragment::property(&element.name, text));
@@ -96,7 +96,7 @@ impl<'e> Stix1PackageReader<'e> {
 
         let label = inherited.max(self.apply_markings(element, &children));
         if element.name == "Indicator" && !self.operands.contains(&std::ptr::from_ref(element)) {
-            self.indicator(element, label)?;
+            self.add_indicator_rows(element, label)?;
         }
 
         for child in children {
@@ -105,10 +105,10 @@ impl<'e> Stix1PackageReader<'e> {
                 // Not scanned for labels: these are the attacker's own words, such as a lure's subject.
                 "Properties" => {}
                 "Marking_Structure" => {
-                    let colour = self.structure_colour(child);
+                    let colour = self.read_structure_tlp(child);
                     self.restrict_package(colour);
                 }
-                _ => self.walk(child, label)?,
+                _ => self.read_element(child, label)?,
             }
         }
         Ok(())
@@ -123,14 +123,14 @@ impl<'e> Stix1PackageReader<'e> {
 
         let mut label = None;
         for marking in markings {
-            let Some(colour) = self.colour(marking) else { continue };
+            let Some(colour) = self.read_marking_tlp(marking) else { continue };
 
             // An XPath says what the marking covers. It is not evaluated, only compared with the usual forms.
             let path = marking.text_at("Controlled_Structure");
-            let is_local = selects(path, "../../../descendant-or-self::node()");
+            let is_local = is_xpath_for(path, "../../../descendant-or-self::node()");
             let covers_element = (is_local && !element.name.ends_with("Package"))
-                || selects(path, "../../../../descendant-or-self::node()")
-                || selects(path, "//node()");
+                || is_xpath_for(path, "../../../../descendant-or-self::node()")
+                || is_xpath_for(path, "//node()");
             if covers_element {
                 label = label.max(Some(colour));
             }
@@ -150,20 +150,20 @@ impl<'e> Stix1PackageReader<'e> {
         self.records.metadata.extend(colour.map(|colour| TextFragment::property("TLP", colour.label())));
     }
 
-    fn colour(&mut self, marking: &XmlElement) -> Option<Tlp> {
+    fn read_marking_tlp(&mut self, marking: &XmlElement) -> Option<Tlp> {
         if marking.find("Marking_Structure").is_none() {
-            return self.structure_colour(marking);
+            return self.read_structure_tlp(marking);
         }
-        marking.children_named("Marking_Structure").filter_map(|structure| self.structure_colour(structure)).max()
+        marking.children_named("Marking_Structure").filter_map(|structure| self.read_structure_tlp(structure)).max()
     }
 
-    fn structure_colour(&mut self, structure: &XmlElement) -> Option<Tlp> {
+    fn read_structure_tlp(&mut self, structure: &XmlElement) -> Option<Tlp> {
         let stated = structure.descendants().find_map(|element| element.attribute("color"));
         let text = structure.descendants().flat_map(|it| it.text.split_whitespace()).collect::<Vec<_>>().join(" ");
         let colour = signs::colour(stated.unwrap_or(&text));
         if colour.is_none() || stated.is_some() && !structure.children.is_empty() {
             let name = structure.attribute("color").or(structure.attribute("type")).unwrap_or(&structure.name);
-            let shown = short(if text.is_empty() { name } else { text.as_str() });
+            let shown = shorten_name(if text.is_empty() { name } else { text.as_str() });
             self.holds.push(format!("the STIX marking `{shown}` is not a TLP label"));
             self.records.metadata.push(TextFragment::property("statement", &text));
         }
@@ -171,7 +171,7 @@ impl<'e> Stix1PackageReader<'e> {
     }
 
     /// Adds a row for each value that is enough for a match of the indicator.
-    fn indicator(&mut self, indicator: &'e XmlElement, label: Option<Tlp>) -> Result<(), IntakeError> {
+    fn add_indicator_rows(&mut self, indicator: &'e XmlElement, label: Option<Tlp>) -> Result<(), IntakeError> {
         // MISP writes the confidence `None` for an attribute that is not for detection.
         let is_context = indicator.text_at("Confidence/Value") == "None"
             || indicator.children_named("Type").any(|kind| kind.text.trim().eq_ignore_ascii_case("benign"));
@@ -188,19 +188,19 @@ impl<'e> Stix1PackageReader<'e> {
             if !seen.insert(std::ptr::from_ref(element)) {
                 continue;
             }
-            self.visit(element)?;
+            self.count_visited_bytes(element)?;
 
             // Negations and conjunctions are skipped, since their values do not match by themselves.
             match element.name.as_str() {
                 _ if element.is_set("negate") => {}
-                "Observable" | "Object" => pending.extend(element.children.iter().chain(self.referenced(element))),
+                "Observable" | "Object" => pending.extend(element.children.iter().chain(self.resolve_idref(element))),
                 "Observable_Composition" if element.is_disjunction() => pending.extend(element.children.iter().rev()),
                 "Properties" => {
-                    element.descendants().try_for_each(|field| self.visit(field))?;
-                    for (kind, field) in sufficient_fields(element) {
+                    element.descendants().try_for_each(|field| self.count_visited_bytes(field))?;
+                    for (kind, field) in find_sufficient_fields(element) {
                         for value in exact_values(field) {
                             self.used.insert(element);
-                            self.records.add([kind, value, title, tlp, time, valid_until, to_ids])?;
+                            self.records.add_row([kind, value, title, tlp, time, valid_until, to_ids])?;
                         }
                     }
                 }
@@ -210,7 +210,7 @@ impl<'e> Stix1PackageReader<'e> {
         Ok(())
     }
 
-    fn visit(&mut self, element: &XmlElement) -> Result<(), IntakeError> {
+    fn count_visited_bytes(&mut self, element: &XmlElement) -> Result<(), IntakeError> {
         let attributes: usize = element.attributes.iter().map(|(name, value)| name.len() + value.len()).sum();
         self.visited_bytes += size_of::<XmlElement>() + element.text.len() + attributes;
         if self.visited_bytes > VISITED_BYTES_MAX {
@@ -222,14 +222,14 @@ impl<'e> Stix1PackageReader<'e> {
 }
 
 /// Whether an XPath selects exactly these nodes, with or without their attributes.
-fn selects(path: &str, nodes: &str) -> bool {
+fn is_xpath_for(path: &str, nodes: &str) -> bool {
     let mut alternatives = path.split('|').map(str::trim);
     let is_attributes = |it: &str| it.strip_suffix("/@*") == Some(nodes) || nodes == "//node()" && it == "//@*";
     alternatives.next() == Some(nodes) && alternatives.all(is_attributes)
 }
 
 /// All fields of an object must match, so a field counts only if it is alone, or a hash that identifies the file.
-fn sufficient_fields(object: &XmlElement) -> Vec<(&'static str, &XmlElement)> {
+fn find_sufficient_fields(object: &XmlElement) -> Vec<(&'static str, &XmlElement)> {
     let is_type = |name: &str| object.attributes.iter().any(|(key, value)| key == "type" && value.ends_with(name));
     if let Some(hashes) = object.find("Hashes")
         && is_type("FileObjectType")

@@ -1,6 +1,6 @@
 //! Splits the body of a mail into its own text and the messages that it quotes or forwards, each of which has its own signature.
 
-use crate::file_intake::list::hint::is_in;
+use crate::file_intake::list::hint::has_word;
 use crate::formats::extract::{TextFragment, TextLocation};
 
 /// The headers of a quoted message, as mail programs translate them.
@@ -19,8 +19,8 @@ pub(super) struct ThreadMessage {
 
 impl ThreadMessage {
     fn add_header(&mut self, line: &str) {
-        let (name, value) = header(line).unwrap_or((String::new(), line));
-        if is_in(SUBJECT, &name) {
+        let (name, value) = parse_header(line).unwrap_or((String::new(), line));
+        if has_word(SUBJECT, &name) {
             value.clone_into(&mut self.subject);
             // Also scan the subject as prose, where a label can only tighten the marking.
             self.headers.push(TextFragment { place: TextLocation::Comment, text: value.to_owned() });
@@ -30,16 +30,16 @@ impl ThreadMessage {
 }
 
 /// The sender's own text, and then each quoted message.
-pub(super) fn messages(body: &str) -> impl Iterator<Item = ThreadMessage> {
-    let mut lines = body.lines().map(unquoted).peekable();
+pub(super) fn split_messages(body: &str) -> impl Iterator<Item = ThreadMessage> {
+    let mut lines = body.lines().map(strip_quote_marks).peekable();
     let mut next = Some(ThreadMessage::default());
 
     std::iter::from_fn(move || {
         let mut message = next.take()?;
         while let Some(line) = lines.next() {
             // A quoted message begins with two headers in a row, or with a line such as "On …, X wrote:".
-            let begins_headers = header(line).is_some_and(|(name, _)| !is_in(OTHERS, &name))
-                && lines.peek().is_some_and(|line| header(line).is_some());
+            let begins_headers = parse_header(line).is_some_and(|(name, _)| !has_word(OTHERS, &name))
+                && lines.peek().is_some_and(|line| parse_header(line).is_some());
             if !begins_headers && !is_attribution(line) {
                 message.text.extend([line, "\n"]);
                 continue;
@@ -51,7 +51,7 @@ pub(super) fn messages(body: &str) -> impl Iterator<Item = ThreadMessage> {
             while let Some(current) = header_line {
                 quoted.add_header(current);
                 let is_wrapped = current.trim_end().ends_with([',', ';', '<']);
-                header_line = lines.next_if(|line| header(line).is_some() || (is_wrapped && line.contains('@')));
+                header_line = lines.next_if(|line| parse_header(line).is_some() || (is_wrapped && line.contains('@')));
             }
             break;
         }
@@ -59,16 +59,16 @@ pub(super) fn messages(body: &str) -> impl Iterator<Item = ThreadMessage> {
     })
 }
 
-fn unquoted(line: &str) -> &str {
+fn strip_quote_marks(line: &str) -> &str {
     if line.starts_with('>') { line.trim_start_matches(['>', ' ']) } else { line }
 }
 
 /// Parses a header into its lower-case name and value. A defanged sender is a reported indicator, so it stays in the text.
-fn header(line: &str) -> Option<(String, &str)> {
+fn parse_header(line: &str) -> Option<(String, &str)> {
     let (name, value) = line.split_once(':')?;
     let name = name.trim().trim_matches('*').to_lowercase();
     let is_defanged = ["[.]", "[@]", "[at]"].iter().any(|mark| value.contains(mark));
-    let is_known = is_in(FROM, &name) && !is_defanged || is_in(SUBJECT, &name) || is_in(OTHERS, &name);
+    let is_known = has_word(FROM, &name) && !is_defanged || has_word(SUBJECT, &name) || has_word(OTHERS, &name);
     (is_known && !name.is_empty()).then(|| (name, value.trim_start_matches('*').trim()))
 }
 

@@ -7,11 +7,11 @@ use crate::formats::extract::{CellSpan, ExtractionError, TableTextWriter, TextFr
 /// `metadata` has the texts of the document's other parts.
 pub(super) fn read(root: &XmlElement, metadata: Vec<TextFragment>) -> Result<DecodedFile, ExtractionError> {
     let mut body = WordBody::default();
-    body.element(root)?;
+    body.read_element(root)?;
     let mut document = DecodedFile { metadata, ..DecodedFile::default() };
     document.add_text("", body.grid.finish()?);
     document.metadata.push(TextFragment::property("field codes", &body.field_codes));
-    document.add_hidden(body.hidden);
+    document.add_hidden_text(body.hidden);
     Ok(document)
 }
 
@@ -24,14 +24,14 @@ struct WordBody {
 
 impl WordBody {
     /// Writes the text of a WordprocessingML element and its children, keeping what Word does not show apart.
-    fn element(&mut self, element: &XmlElement) -> Result<(), ExtractionError> {
+    fn read_element(&mut self, element: &XmlElement) -> Result<(), ExtractionError> {
         let number = |path| element.find(path)?.attribute("val")?.parse::<usize>().ok();
         let is_on = |path| element.find(path).is_some_and(|flag| flag.attribute("val").is_none() || flag.is_set("val"));
 
         match element.name.as_str() {
             // A text box floats, so its place in the text says nothing about what its label covers.
-            "del" | "moveFrom" | "txbxContent" => self.hide(element),
-            "r" if ["rPr/vanish", "rPr/strike", "rPr/dstrike"].into_iter().any(is_on) => self.hide(element),
+            "del" | "moveFrom" | "txbxContent" => self.add_hidden_text(element),
+            "r" if ["rPr/vanish", "rPr/strike", "rPr/dstrike"].into_iter().any(is_on) => self.add_hidden_text(element),
             "instrText" => self.field_codes.push_str(&element.text),
             "pPr" => {}
 
@@ -43,13 +43,13 @@ impl WordBody {
 
             // Paragraphs, tables, rows and cells.
             "p" => {
-                self.children(element)?;
+                self.read_children(element)?;
                 self.grid.text().push('\n');
                 self.hidden.push('\n');
             }
             "tbl" => {
                 self.grid.begin_table()?;
-                self.children(element)?;
+                self.read_children(element)?;
                 self.grid.end_table()?;
             }
             "tr" => {
@@ -57,25 +57,25 @@ impl WordBody {
                 if let Some(columns @ 1..) = number("trPr/gridBefore") {
                     self.grid.begin_cell(CellSpan { columns, ..CellSpan::default() })?;
                 }
-                self.children(element)?;
+                self.read_children(element)?;
                 self.grid.end_row()?;
             }
             "tc" => {
                 let continues =
                     element.find("tcPr/vMerge").is_some_and(|merge| merge.attribute("val") != Some("restart"));
                 self.grid.begin_cell(CellSpan { columns: number("tcPr/gridSpan").unwrap_or(1), rows: 1, continues })?;
-                self.children(element)?;
+                self.read_children(element)?;
             }
-            _ => self.children(element)?,
+            _ => self.read_children(element)?,
         }
         Ok(())
     }
 
-    fn children(&mut self, element: &XmlElement) -> Result<(), ExtractionError> {
-        element.children.iter().try_for_each(|child| self.element(child))
+    fn read_children(&mut self, element: &XmlElement) -> Result<(), ExtractionError> {
+        element.children.iter().try_for_each(|child| self.read_element(child))
     }
 
-    fn hide(&mut self, element: &XmlElement) {
+    fn add_hidden_text(&mut self, element: &XmlElement) {
         for inner in element.descendants() {
             match inner.name.as_str() {
                 "t" | "delText" => self.hidden.push_str(&inner.text),

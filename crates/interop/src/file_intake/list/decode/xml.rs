@@ -80,16 +80,16 @@ pub(super) fn declared_code_page(file: &[u8]) -> Option<CodePage> {
 pub(super) fn parse(xml: &str) -> Result<XmlElement, IntakeError> {
     let mut reader = Reader::from_str(xml);
     reader.config_mut().expand_empty_elements = true;
-    tree(&mut reader).map_err(|fault| {
+    build_tree(&mut reader).map_err(|fault| {
         let offset = usize::try_from(reader.buffer_position()).unwrap_or(usize::MAX);
         let fault: String = fault.chars().filter(|c| !c.is_control()).take(200).collect();
         IntakeError::new(format!("the XML cannot be read: {fault}"), "export or copy it again, if necessary in parts")
-            .at(xml.as_bytes(), offset)
+            .with_position(xml.as_bytes(), offset)
     })
 }
 
 /// Builds the tree of a document without recursion, within the limits on nodes and depth.
-fn tree(reader: &mut Reader<&[u8]>) -> Result<XmlElement, String> {
+fn build_tree(reader: &mut Reader<&[u8]>) -> Result<XmlElement, String> {
     // `current` is the innermost open element. It starts as a placeholder, which receives the root as its child.
     let mut ancestors = Vec::new();
     let mut current = XmlElement::default();

@@ -13,14 +13,14 @@ use crate::file_intake::list::table::{Header, Table};
 use crate::file_intake::list::{cell, prose};
 use crate::formats::intake::IntakeError;
 use crate::formats::signs::{self, RestrictionSigns};
-use crate::values::labelling::printable;
+use crate::values::labelling::escape_for_display;
 
 impl ListReader<'_> {
     pub(super) fn is_row(&self, cursor: LineCursor<'_>) -> bool {
         let (Some(table), Some(line)) = (&self.table, cursor.lines.first()) else { return false };
-        if !table.separator.divides(line) {
+        if !table.separator.can_split(line) {
             // A line without separators is still a row if it continues a CSV table with a header, and starts with a value or quote.
-            let begins_with_value = || !cell::leading(cursor.line, TypeHint::Any).entries.is_empty();
+            let begins_with_value = || !cell::parse_leading_values(cursor.line, TypeHint::Any).entries.is_empty();
             let is_csv = matches!(table.separator, Separator::Character(_));
             return is_csv
                 && table.has_header()
@@ -29,21 +29,21 @@ impl ListReader<'_> {
         }
 
         let is_strict =
-            self.is_interrupted || table.separator == Separator::Spaces && !table.has(ColumnMeaning::Victim);
+            self.is_interrupted || table.separator == Separator::Spaces && !table.has_column(ColumnMeaning::Victim);
         let fits = || {
             let cells = table.separator.split(line);
             // Read as a plain line, a row would have its unknown columns in the comment.
             let is_short_row = table.has_header() && matches!(table.separator, Separator::Character(_));
-            cells.len() == table.columns.len() || is_short_row && cells.iter().any(|cell| cell::is_values(cell))
+            cells.len() == table.columns.len() || is_short_row && cells.iter().any(|cell| cell::has_only_values(cell))
         };
         !is_strict || fits()
     }
 
     /// Reads a row of the current table, and returns the number of lines that it takes.
-    pub(super) fn row(&mut self, cursor: LineCursor<'_>) -> Result<usize, IntakeError> {
+    pub(super) fn read_table_row(&mut self, cursor: LineCursor<'_>) -> Result<usize, IntakeError> {
         let Some(table) = &mut self.table else { return Ok(1) };
-        let record = table.separator.record(cursor.lines, cursor.number, table.columns.len())?;
-        let parsed = table.row(&record.cells, &self.section);
+        let record = table.separator.parse_record(cursor.lines, cursor.number, table.columns.len())?;
+        let parsed = table.read_row(&record.cells, &self.section);
 
         // Almost any text passes as a name. A row that has only names may therefore be the header of a new table.
         let repeats_header = record.cells.iter().zip(&table.columns).all(|(cell, column)| *cell == column.header);
@@ -68,7 +68,7 @@ impl ListReader<'_> {
             // A lone cell is read like a line outside the table, but does not end the table.
             let is_plain_prose = record.lines == 1 && cursor.signs.is_empty() && title.len() > 20;
             let signs = if is_plain_prose { cursor.signs } else { signs };
-            self.text(LineCursor { line: title, signs, ..cursor })?;
+            self.read_text_line(LineCursor { line: title, signs, ..cursor })?;
             self.is_interrupted = false;
         } else {
             self.read_row_without_values(cursor, &record, &parsed, signs);
@@ -85,23 +85,24 @@ impl ListReader<'_> {
         signs: RestrictionSigns,
     ) {
         let filled: Vec<&String> = record.cells.iter().filter(|cell| !cell.is_empty()).collect();
-        if parsed.unread.is_none() && record.cells.first().is_some_and(|cell| TypeHint::of_type(cell).is_some()) {
-            self.heading(cursor, signs, LabelScope::Open, self.outcome_of_text(cursor.line, signs));
+        if parsed.unread.is_none() && record.cells.first().is_some_and(|cell| TypeHint::from_type_name(cell).is_some())
+        {
+            self.apply_line_labels(cursor, signs, LabelScope::Open, self.classify_text(cursor.line, signs));
         } else if let Some(title) = filled.first()
             && signs::names_victim(title)
         {
-            self.section.title(title);
-            self.heading(cursor, signs, LabelScope::Section, self.outcome_of_text(cursor.line, signs));
+            self.section.apply_heading(title);
+            self.apply_line_labels(cursor, signs, LabelScope::Section, self.classify_text(cursor.line, signs));
         } else {
             self.other_lines += 1;
-            self.heading(cursor, signs, LabelScope::Open, LineOutcome::NotUnderstood);
+            self.apply_line_labels(cursor, signs, LabelScope::Open, LineOutcome::NotUnderstood);
         }
 
         // Only the row's first line was reported, so also show the cells that go on in further lines.
         if filled.len() > 1 {
-            let line = self.event.report.at(cursor.number);
+            let line = self.event.report.line_location(cursor.number);
             for cell in filled.iter().filter(|cell| cell.contains('\n')) {
-                self.event.report.unread_cell(line, cell);
+                self.event.report.record_unread_cell(line, cell);
             }
         }
     }
@@ -109,12 +110,12 @@ impl ListReader<'_> {
     /// Adds the values of a table row to the event, and reports a cell that was left out.
     fn add_table_row(&mut self, cursor: LineCursor<'_>, record: &Record, parsed: TableRow) -> Result<(), IntakeError> {
         let TableRow { mut row, unread } = parsed;
-        let line = self.event.report.at(cursor.number);
+        let line = self.event.report.line_location(cursor.number);
         if let Some(cell) = unread {
             let what = "has a cell that is not understood and not shared";
-            self.event.report.note(NoteKind::Partial, line, what, &cell);
+            self.event.report.add_line_note(NoteKind::Partial, line, what, &cell);
             if cell.contains(' ') {
-                self.event.report.unread_line(line, &cell);
+                self.event.report.record_unread_line(line, &cell);
             }
         }
 
@@ -126,14 +127,14 @@ impl ListReader<'_> {
             row.entries.iter_mut().for_each(|entry| entry.is_announced = false);
         }
 
-        self.add(cursor, row)?;
+        self.add_row(cursor, row)?;
         self.previous = PreviousLine::Row;
         Ok(())
     }
 
     /// Starts a table if the line is a header. Unless `is_fresh`, it must be a better header than the current table's.
     pub(super) fn begin_table(&mut self, cursor: LineCursor<'_>, is_fresh: bool) -> Result<bool, IntakeError> {
-        let Some(header) = Header::of(cursor.lines) else { return Ok(false) };
+        let Some(header) = Header::detect(cursor.lines) else { return Ok(false) };
         if !self.is_interrupted
             && let Some(table) = &self.table
         {
@@ -144,15 +145,15 @@ impl ListReader<'_> {
             }
         }
 
-        let too_many = || IntakeError::more_than(TABLES_MAX, "tables");
+        let too_many = || IntakeError::limit_error(TABLES_MAX, "tables");
         self.searches_left = self.searches_left.checked_sub(1).ok_or_else(too_many)?;
         let table = Table::new(&header, cursor.lines.get(1..).unwrap_or_default(), self.choices)?;
         self.set_table(table);
         self.section.is_signature &= header.known < 2;
 
-        let line = self.event.report.at(cursor.number);
-        header.unread().for_each(|cell| self.event.report.unread_cell(line, cell));
-        self.heading(cursor, header.signs(), LabelScope::Section, LineOutcome::Header);
+        let line = self.event.report.line_location(cursor.number);
+        header.cells_needing_review().for_each(|cell| self.event.report.record_unread_cell(line, cell));
+        self.apply_line_labels(cursor, header.restriction_signs(), LabelScope::Section, LineOutcome::Header);
         self.previous = PreviousLine::Row;
         Ok(true)
     }
@@ -160,12 +161,12 @@ impl ListReader<'_> {
     /// Tries to start a table without a header at the first line of a block.
     pub(super) fn begin_table_without_header(&mut self, cursor: LineCursor<'_>) -> Result<bool, IntakeError> {
         let is_first =
-            matches!(self.previous, PreviousLine::Blank | PreviousLine::Text) || Separator::Bars.divides(cursor.line);
+            matches!(self.previous, PreviousLine::Blank | PreviousLine::Text) || Separator::Bars.can_split(cursor.line);
         if !is_first || !cursor.line.contains([',', ';', '|', '\t', '│']) || self.searches_left == 0 {
             return Ok(false);
         }
         self.searches_left -= 1;
-        let Some(table) = Table::without_header(cursor.lines, self.choices)? else { return Ok(false) };
+        let Some(table) = Table::detect_without_header(cursor.lines, self.choices)? else { return Ok(false) };
         self.set_table(table);
         Ok(true)
     }
@@ -173,13 +174,14 @@ impl ListReader<'_> {
     fn set_table(&mut self, table: Table) {
         self.end_table();
         let choices = self.choices;
-        let is_used = |choice: &ColumnChoice| (1..).zip(&table.columns).any(|(at, it)| choice.is_for(at, &it.header));
+        let is_used =
+            |choice: &ColumnChoice| (1..).zip(&table.columns).any(|(at, it)| choice.matches_column(at, &it.header));
         self.unused_choices.retain(|at| !choices.get(*at).is_some_and(is_used));
 
         if !table.columns.iter().any(|column| column.meaning.has_values()) {
             let open =
                 table.columns.iter().filter(|column| column.decided_by == "unknown" && !column.header.is_empty());
-            self.candidates = open.map(|column| format!("`{}`", printable(&column.header))).collect();
+            self.candidates = open.map(|column| format!("`{}`", escape_for_display(&column.header))).collect();
         }
 
         self.table = Some(table);
@@ -190,7 +192,7 @@ impl ListReader<'_> {
         let Some(table) = self.table.take().filter(|table| table.filled.contains(&true)) else { return };
         for (at, (column, is_filled)) in table.columns.iter().zip(&table.filled).enumerate() {
             if *is_filled || !column.header.is_empty() && column.decided_by != "unknown" {
-                self.event.report.column(column.report(at));
+                self.event.report.record_column(column.to_column_use(at));
             }
         }
     }

@@ -9,12 +9,12 @@ use std::io::Cursor;
 use calamine::{Data, Ods, Reader, SheetType, SheetVisible, Xlsx};
 
 use super::LIST_BYTES_MAX;
-use super::reader::{LINES_MAX, too_many_lines};
+use super::reader::{LINES_MAX, too_many_lines_error};
 use super::record::COLUMNS_MAX;
 use crate::formats::extract::{self, TextFragment};
 use crate::formats::intake::IntakeError;
-use crate::values::labelling::printable;
-use limits::{CELLS_MAX, SHEETS_MAX, too_large, too_many_cells, too_much_text, unreadable};
+use crate::values::labelling::escape_for_display;
+use limits::{CELLS_MAX, SHEETS_MAX, too_large_error, too_many_cells_error, too_much_text_error, unreadable_error};
 use scan::HiddenRows;
 
 /// Days from 1900 to the year 9999.
@@ -47,58 +47,58 @@ fn contains(bytes: &[u8], name: &[u8]) -> bool {
 
 /// Fails for a file that is damaged, encrypted or beyond a limit.
 pub(super) fn read(file: &[u8]) -> Result<Workbook, IntakeError> {
-    read_within(file, &mut { extract::INFLATED_BYTES_MAX })
+    read_within_budget(file, &mut { extract::INFLATED_BYTES_MAX })
 }
 
 /// As [`read`], for a file that shares its budget for decompressed bytes with others.
-pub(super) fn read_within(file: &[u8], inflated_left: &mut usize) -> Result<Workbook, IntakeError> {
+pub(super) fn read_within_budget(file: &[u8], inflated_left: &mut usize) -> Result<Workbook, IntakeError> {
     // This also bounds what the file unpacks to.
-    let outside_cells = extract::outside_cells_within(file, inflated_left).map_err(unreadable)?;
+    let outside_cells = extract::extract_text_outside_cells(file, inflated_left).map_err(unreadable_error)?;
     let mut budget = WorkbookBudget { cells: CELLS_MAX, bytes: LIST_BYTES_MAX, lines: LINES_MAX };
     let sheets =
-        if is_open_document(file) { open_document(file, &mut budget) } else { office_open_xml(file, &mut budget) };
+        if is_open_document(file) { read_ods_sheets(file, &mut budget) } else { read_xlsx_sheets(file, &mut budget) };
     Ok(Workbook { sheets: sheets?, outside_cells })
 }
 
-fn office_open_xml(file: &[u8], budget: &mut WorkbookBudget) -> Result<Vec<Sheet>, IntakeError> {
-    let mut hidden = scan::office_open_xml(file)?;
-    let mut workbook = Xlsx::new(Cursor::new(file)).map_err(unreadable)?;
+fn read_xlsx_sheets(file: &[u8], budget: &mut WorkbookBudget) -> Result<Vec<Sheet>, IntakeError> {
+    let mut hidden = scan::find_hidden_xlsx_rows(file)?;
+    let mut workbook = Xlsx::new(Cursor::new(file)).map_err(unreadable_error)?;
     let mut sheets = Vec::new();
-    for sheet in listed(workbook.sheets_metadata())? {
-        let mut reader = workbook.worksheet_cells_reader(&sheet.name).map_err(unreadable)?;
+    for sheet in list_data_sheets(workbook.sheets_metadata())? {
+        let mut reader = workbook.worksheet_cells_reader(&sheet.name).map_err(unreadable_error)?;
         let mut cells = Vec::new();
         // Cell by cell: a range would allocate everything between the first and the last.
-        while let Some(cell) = reader.next_cell().map_err(unreadable)? {
-            cells.extend(budget.cell(cell.get_position(), &cell.get_value().clone().into())?);
+        while let Some(cell) = reader.next_cell().map_err(unreadable_error)? {
+            cells.extend(budget.convert_cell(cell.get_position(), &cell.get_value().clone().into())?);
         }
-        sheets.push(budget.sheet(&sheet, cells, hidden.remove(&sheet.name))?);
+        sheets.push(budget.render_sheet(&sheet, cells, hidden.remove(&sheet.name))?);
     }
     Ok(sheets)
 }
 
-fn open_document(file: &[u8], budget: &mut WorkbookBudget) -> Result<Vec<Sheet>, IntakeError> {
-    let mut hidden = scan::open_document(file)?;
-    let mut workbook = Ods::new(Cursor::new(file)).map_err(unreadable)?;
+fn read_ods_sheets(file: &[u8], budget: &mut WorkbookBudget) -> Result<Vec<Sheet>, IntakeError> {
+    let mut hidden = scan::find_hidden_ods_rows(file)?;
+    let mut workbook = Ods::new(Cursor::new(file)).map_err(unreadable_error)?;
     let mut sheets = Vec::new();
-    for sheet in listed(workbook.sheets_metadata())? {
-        let range = workbook.worksheet_range(&sheet.name).map_err(unreadable)?;
+    for sheet in list_data_sheets(workbook.sheets_metadata())? {
+        let range = workbook.worksheet_range(&sheet.name).map_err(unreadable_error)?;
         let (top, left) = range.start().unwrap_or_default();
         let mut cells = Vec::new();
         for (row, column, value) in range.used_cells() {
-            cells.extend(budget.cell((top + row as u32, left + column as u32), value)?);
+            cells.extend(budget.convert_cell((top + row as u32, left + column as u32), value)?);
         }
-        sheets.push(budget.sheet(&sheet, cells, hidden.remove(&sheet.name))?);
+        sheets.push(budget.render_sheet(&sheet, cells, hidden.remove(&sheet.name))?);
     }
     Ok(sheets)
 }
 
-fn listed(sheets: &[calamine::Sheet]) -> Result<Vec<calamine::Sheet>, IntakeError> {
+fn list_data_sheets(sheets: &[calamine::Sheet]) -> Result<Vec<calamine::Sheet>, IntakeError> {
     if sheets.len() > SHEETS_MAX {
-        return Err(too_large(&format!("{SHEETS_MAX} sheets")));
+        return Err(too_large_error(&format!("{SHEETS_MAX} sheets")));
     }
     // The library finds sheets by name, so a second sheet with the same name would never be scanned for labels.
     if sheets.iter().map(|sheet| &sheet.name).collect::<BTreeSet<_>>().len() < sheets.len() {
-        return Err(unreadable("two sheets have the same name"));
+        return Err(unreadable_error("two sheets have the same name"));
     }
     Ok(sheets.iter().filter(|sheet| sheet.typ != SheetType::ChartSheet).cloned().collect())
 }
@@ -119,11 +119,11 @@ struct WorkbookBudget {
 
 impl WorkbookBudget {
     fn spend_bytes(&mut self, bytes: usize) -> Result<(), IntakeError> {
-        self.bytes = self.bytes.checked_sub(bytes).ok_or_else(too_much_text)?;
+        self.bytes = self.bytes.checked_sub(bytes).ok_or_else(too_much_text_error)?;
         Ok(())
     }
 
-    fn cell(&mut self, position: (u32, u32), value: &Data) -> Result<Option<Cell>, IntakeError> {
+    fn convert_cell(&mut self, position: (u32, u32), value: &Data) -> Result<Option<Cell>, IntakeError> {
         let text = match value {
             Data::Empty => return Ok(None),
             Data::DateTime(time) if DATE_SERIALS.contains(&time.as_f64()) => {
@@ -134,14 +134,14 @@ impl WorkbookBudget {
         };
 
         self.spend_bytes(text.len())?;
-        let text = extract::tsv_cell(&text);
-        self.cells = self.cells.checked_sub(1).ok_or_else(too_many_cells)?;
+        let text = extract::to_tsv_cell(&text);
+        self.cells = self.cells.checked_sub(1).ok_or_else(too_many_cells_error)?;
         let (row, column) = position;
         Ok((!text.is_empty()).then_some(Cell { row, column, text }))
     }
 
     /// Writes a sheet's cells as tab-separated text, without its empty columns.
-    fn sheet(
+    fn render_sheet(
         &mut self,
         sheet: &calamine::Sheet,
         mut cells: Vec<Cell>,
@@ -150,10 +150,13 @@ impl WorkbookBudget {
         cells.sort_by_key(|cell| (cell.row, cell.column));
         let columns: BTreeSet<u32> = cells.iter().map(|cell| cell.column).collect();
         if columns.len() > COLUMNS_MAX {
-            return Err(too_large(&format!("{COLUMNS_MAX} columns in the sheet `{}`", printable(&sheet.name))));
+            return Err(too_large_error(&format!(
+                "{COLUMNS_MAX} columns in the sheet `{}`",
+                escape_for_display(&sheet.name)
+            )));
         }
         let rows = cells.last().map_or(0, |cell| cell.row as usize) + 1;
-        self.lines = self.lines.checked_sub(rows).ok_or_else(too_many_lines)?;
+        self.lines = self.lines.checked_sub(rows).ok_or_else(too_many_lines_error)?;
 
         // Empty rows become empty lines, so that line numbers are row numbers.
         let mut text = String::new();

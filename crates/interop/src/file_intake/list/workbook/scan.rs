@@ -8,7 +8,9 @@ use quick_xml::XmlVersion;
 use quick_xml::events::{BytesStart, Event};
 use zip::ZipArchive;
 
-use super::{CELLS_MAX, LIST_BYTES_MAX, SHEETS_MAX, too_large, too_many_cells, too_much_text, unreadable};
+use super::{
+    CELLS_MAX, LIST_BYTES_MAX, SHEETS_MAX, too_large_error, too_many_cells_error, too_much_text_error, unreadable_error,
+};
 use crate::formats::intake::IntakeError;
 
 /// Maximum elements in the styles, themes, relationships and sheet list. Excel allows 65,490 cell styles.
@@ -28,24 +30,24 @@ impl HiddenRows {
 
 type Package<'f> = ZipArchive<Cursor<&'f [u8]>>;
 
-fn each_event(
+fn for_each_xml_event(
     package: &mut Package<'_>,
     index: usize,
     visit: &mut dyn FnMut(Event<'_>) -> Result<(), IntakeError>,
 ) -> Result<(), IntakeError> {
-    let mut reader = quick_xml::Reader::from_reader(BufReader::new(package.by_index(index).map_err(unreadable)?));
+    let mut reader = quick_xml::Reader::from_reader(BufReader::new(package.by_index(index).map_err(unreadable_error)?));
     reader.config_mut().expand_empty_elements = true;
     let mut buffer = Vec::new();
     loop {
         buffer.clear();
-        match reader.read_event_into(&mut buffer).map_err(unreadable)? {
+        match reader.read_event_into(&mut buffer).map_err(unreadable_error)? {
             Event::Eof => return Ok(()),
             event => visit(event)?,
         }
     }
 }
 
-fn attribute(element: &BytesStart<'_>, local_name: &str) -> Option<String> {
+fn find_attribute(element: &BytesStart<'_>, local_name: &str) -> Option<String> {
     let mut attributes = element.attributes();
     let found =
         attributes.with_checks(false).map_while(Result::ok).find(|it| it.key.local_name().as_ref() == local_name)?;
@@ -53,12 +55,12 @@ fn attribute(element: &BytesStart<'_>, local_name: &str) -> Option<String> {
 }
 
 /// The largest number in the attributes of this name, whatever their prefix; by default 1.
-fn count(element: &BytesStart<'_>, local_name: &str) -> Result<usize, IntakeError> {
+fn parse_repeat_count(element: &BytesStart<'_>, local_name: &str) -> Result<usize, IntakeError> {
     let mut count = 1;
     for attribute in element.attributes().with_checks(false) {
-        let attribute = attribute.map_err(unreadable)?;
+        let attribute = attribute.map_err(unreadable_error)?;
         if attribute.key.local_name().as_ref() == local_name {
-            count = attribute.value.parse::<u32>().map_err(unreadable)?.max(count);
+            count = attribute.value.parse::<u32>().map_err(unreadable_error)?.max(count);
         }
     }
     Ok(count as usize)
@@ -69,12 +71,12 @@ fn part_names(package: &Package<'_>) -> Vec<String> {
 }
 
 /// The hidden rows of each sheet of an `.xlsx` file.
-pub(super) fn office_open_xml(file: &[u8]) -> Result<HashMap<String, HiddenRows>, IntakeError> {
-    let mut package = ZipArchive::new(Cursor::new(file)).map_err(unreadable)?;
+pub(super) fn find_hidden_xlsx_rows(file: &[u8]) -> Result<HashMap<String, HiddenRows>, IntakeError> {
+    let mut package = ZipArchive::new(Cursor::new(file)).map_err(unreadable_error)?;
     let names = part_names(&package);
     let SheetDirectory { sheets, targets } = read_sheet_directory(&mut package, &names)?;
     if sheets.len() > SHEETS_MAX {
-        return Err(too_large(&format!("{SHEETS_MAX} sheets")));
+        return Err(too_large_error(&format!("{SHEETS_MAX} sheets")));
     }
 
     let mut hidden = HashMap::new();
@@ -84,7 +86,7 @@ pub(super) fn office_open_xml(file: &[u8]) -> Result<HashMap<String, HiddenRows>
         let index = match names.iter().position(|name| *name == target || name.strip_prefix("xl/") == Some(&target)) {
             // Sheets that share a part would multiply the work.
             Some(index) if seen.insert(index) => index,
-            _ => return Err(unreadable("a sheet's XML file is missing or shared with another sheet")),
+            _ => return Err(unreadable_error("a sheet's XML file is missing or shared with another sheet")),
         };
         hidden.insert(sheet, read_hidden_rows(&mut package, index)?);
     }
@@ -110,19 +112,21 @@ fn read_sheet_directory(package: &mut Package<'_>, names: &[String]) -> Result<S
             continue;
         }
 
-        each_event(package, index, &mut |event| {
+        for_each_xml_event(package, index, &mut |event| {
             let Event::Start(element) = event else { return Ok(()) };
 
             // The library copies font names and number formats into every style that uses them.
             settings += 1;
             let is_copied = is_styles && ["name", "numFmt", "scheme"].contains(&element.local_name().as_ref());
             if settings > SETTINGS_MAX || is_copied && element.len() > STYLE_BYTES_MAX {
-                return Err(too_large("the supported number or size of styles and settings"));
+                return Err(too_large_error("the supported number or size of styles and settings"));
             }
 
             match element.local_name().as_ref() {
-                "sheet" => sheets.extend(attribute(&element, "name").zip(attribute(&element, "id"))),
-                "Relationship" => targets.extend(attribute(&element, "Id").zip(attribute(&element, "Target"))),
+                "sheet" => sheets.extend(find_attribute(&element, "name").zip(find_attribute(&element, "id"))),
+                "Relationship" => {
+                    targets.extend(find_attribute(&element, "Id").zip(find_attribute(&element, "Target")))
+                }
                 _ => {}
             }
             Ok(())
@@ -134,17 +138,17 @@ fn read_sheet_directory(package: &mut Package<'_>, names: &[String]) -> Result<S
 fn read_hidden_rows(package: &mut Package<'_>, index: usize) -> Result<HiddenRows, IntakeError> {
     let mut rows = Vec::new();
     let mut number = 0usize;
-    each_event(package, index, &mut |event| {
+    for_each_xml_event(package, index, &mut |event| {
         if let Event::Start(row) = event
             && row.local_name().as_ref() == "row"
         {
-            number = attribute(&row, "r").and_then(|r| r.parse::<u32>().ok()).map_or(number + 1, |r| r as usize);
-            let is_hidden = attribute(&row, "hidden").is_some_and(|flag| flag == "1" || flag == "true");
+            number = find_attribute(&row, "r").and_then(|r| r.parse::<u32>().ok()).map_or(number + 1, |r| r as usize);
+            let is_hidden = find_attribute(&row, "hidden").is_some_and(|flag| flag == "1" || flag == "true");
             if is_hidden {
                 rows.push(number..number + 1);
             }
         }
-        if rows.len() > CELLS_MAX { Err(too_many_cells()) } else { Ok(()) }
+        if rows.len() > CELLS_MAX { Err(too_many_cells_error()) } else { Ok(()) }
     })?;
 
     rows.sort_by_key(|rows| rows.start);
@@ -152,11 +156,11 @@ fn read_hidden_rows(package: &mut Package<'_>, index: usize) -> Result<HiddenRow
 }
 
 /// The hidden rows of each sheet of an `.ods` file. The library expands repeated rows and cells, so they are counted first.
-pub(super) fn open_document(file: &[u8]) -> Result<HashMap<String, HiddenRows>, IntakeError> {
-    let mut package = ZipArchive::new(Cursor::new(file)).map_err(unreadable)?;
+pub(super) fn find_hidden_ods_rows(file: &[u8]) -> Result<HashMap<String, HiddenRows>, IntakeError> {
+    let mut package = ZipArchive::new(Cursor::new(file)).map_err(unreadable_error)?;
     let mut content = OdsSizeScanner::default();
     for (index, _) in part_names(&package).iter().enumerate().filter(|(_, name)| *name == "content.xml") {
-        each_event(&mut package, index, &mut |event| content.visit(&event))?;
+        for_each_xml_event(&mut package, index, &mut |event| content.handle_event(&event))?;
     }
     Ok(content.hidden)
 }
@@ -183,54 +187,54 @@ struct OdsSizeScanner {
 }
 
 impl OdsSizeScanner {
-    fn visit(&mut self, event: &Event<'_>) -> Result<(), IntakeError> {
+    fn handle_event(&mut self, event: &Event<'_>) -> Result<(), IntakeError> {
         match event {
-            Event::Start(element) => self.start(element)?,
-            Event::Text(text) => self.text(text.len()),
-            Event::GeneralRef(_) => self.text(4),
+            Event::Start(element) => self.start_element(element)?,
+            Event::Text(text) => self.count_text_bytes(text.len()),
+            Event::GeneralRef(_) => self.count_text_bytes(4),
             Event::End(element) => self.end_element(element.name().as_ref()),
             _ => {}
         }
 
         if self.total_area().max(self.buffered + self.last_column) > CELLS_MAX {
-            return Err(too_many_cells());
+            return Err(too_many_cells_error());
         }
         if self.bytes > LIST_BYTES_MAX {
-            return Err(too_much_text());
+            return Err(too_much_text_error());
         }
         if self.hidden.len() > SHEETS_MAX {
-            return Err(too_large(&format!("{SHEETS_MAX} sheets")));
+            return Err(too_large_error(&format!("{SHEETS_MAX} sheets")));
         }
         Ok(())
     }
 
-    fn start(&mut self, element: &BytesStart<'_>) -> Result<(), IntakeError> {
+    fn start_element(&mut self, element: &BytesStart<'_>) -> Result<(), IntakeError> {
         match element.name().as_ref() {
             "table:table" if self.sheet.is_none() => {
-                let name = attribute(element, "name").unwrap_or_default();
+                let name = find_attribute(element, "name").unwrap_or_default();
                 self.hidden.entry(name.clone()).or_default();
                 self.sheet = Some(name);
             }
             "table:table-row" if self.row.is_none() => self.start_row(element)?,
             "table:table-cell" | "table:covered-table-cell" if self.cell.is_none() => self.start_cell(element)?,
             "table:table" | "table:table-row" | "table:table-cell" | "table:covered-table-cell" => {
-                return Err(unreadable("it has a table inside a table"));
+                return Err(unreadable_error("it has a table inside a table"));
             }
-            "text:s" => self.text(count(element, "c")?),
-            _ => self.text(1),
+            "text:s" => self.count_text_bytes(parse_repeat_count(element, "c")?),
+            _ => self.count_text_bytes(1),
         }
         Ok(())
     }
 
     fn start_row(&mut self, element: &BytesStart<'_>) -> Result<(), IntakeError> {
         let first = self.rows + 1;
-        let repeats = count(element, "number-rows-repeated")?;
+        let repeats = parse_repeat_count(element, "number-rows-repeated")?;
         self.rows += repeats;
         self.row = Some(repeats);
         self.columns = 0;
         self.buffered += 1;
 
-        let is_hidden = attribute(element, "visibility").is_some_and(|visibility| visibility != "visible");
+        let is_hidden = find_attribute(element, "visibility").is_some_and(|visibility| visibility != "visible");
         if is_hidden
             && let Some(sheet) = &self.sheet
             && let Some(rows) = self.hidden.get_mut(sheet)
@@ -241,7 +245,7 @@ impl OdsSizeScanner {
     }
 
     fn start_cell(&mut self, element: &BytesStart<'_>) -> Result<(), IntakeError> {
-        let repeats = count(element, "number-columns-repeated")?;
+        let repeats = parse_repeat_count(element, "number-columns-repeated")?;
         self.cell = Some(repeats);
         self.last_column = self.columns;
         self.columns += repeats;
@@ -256,7 +260,9 @@ impl OdsSizeScanner {
         self.last_filled_column = self.last_filled_column.max(self.columns);
         self.last_column = self.columns;
         let values = ["string-value", "date-value", "time-value", "formula"];
-        self.text(values.iter().filter_map(|name| attribute(element, name)).map(|value| value.len()).sum());
+        self.count_text_bytes(
+            values.iter().filter_map(|name| find_attribute(element, name)).map(|value| value.len()).sum(),
+        );
         Ok(())
     }
 
@@ -278,7 +284,7 @@ impl OdsSizeScanner {
         }
     }
 
-    fn text(&mut self, bytes: usize) {
+    fn count_text_bytes(&mut self, bytes: usize) {
         let copies = self.row.unwrap_or(0).saturating_mul(self.cell.unwrap_or(0));
         self.bytes = self.bytes.saturating_add(bytes.saturating_mul(copies));
     }

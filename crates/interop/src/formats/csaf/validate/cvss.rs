@@ -80,8 +80,8 @@ pub(super) fn check(key: &str, object: &LocatedValue<'_>, report: &mut Validatio
     let version = object.text_at("version");
 
     let (scores, base_properties, other_properties) = match (key, &*version) {
-        ("cvss_v2", "2.0") => (scores_v2(&vector), &[][..], V2),
-        ("cvss_v3", "3.0" | "3.1") => (scores_v3(&vector, &version), V3_BASE, V3),
+        ("cvss_v2", "2.0") => (compute_v2_scores(&vector), &[][..], V2),
+        ("cvss_v3", "3.0" | "3.1") => (compute_v3_scores(&vector, &version), V3_BASE, V3),
         ("cvss_v4", "4.0") => (compute_v4_scores(&vector), V4_BASE, V4),
         _ => return report.add("6.1.8", object, "lacks a `version` that matches its key"),
     };
@@ -156,12 +156,12 @@ fn check_property(
 }
 
 /// Base, temporal and environmental score.
-fn scores_v2(vector: &str) -> Option<Vec<f64>> {
+fn compute_v2_scores(vector: &str) -> Option<Vec<f64>> {
     let vector: v2::Vector = vector.parse().ok()?;
     Some([vector.score(), vector.temporal_score(), vector.environmental_score()].map(v2::Score::value).into())
 }
 
-fn scores_v3(vector: &str, version: &str) -> Option<Vec<f64>> {
+fn compute_v3_scores(vector: &str, version: &str) -> Option<Vec<f64>> {
     if !vector.starts_with(&format!("CVSS:{version}/")) {
         return None;
     }

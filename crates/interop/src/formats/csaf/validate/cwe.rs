@@ -29,7 +29,9 @@ const COMMON: [(&str, &str); 20] = [
 ];
 
 pub(super) fn check(weakness: &LocatedValue<'_>, report: &mut ValidationReport) {
-    if let Some((id, _)) = COMMON.iter().find(|(id, name)| weakness.is("name", name) && !weakness.is("id", id)) {
+    if let Some((id, _)) =
+        COMMON.iter().find(|(id, name)| weakness.has_text_at("name", name) && !weakness.has_text_at("id", id))
+    {
         report.add("6.1.11", weakness, format!("this weakness name belongs to {id}"));
     }
 }

@@ -30,7 +30,7 @@ pub(super) fn check(root: &LocatedValue<'_>, report: &mut ValidationReport) {
         let is_same = source.text().eq_ignore_ascii_case(&document.text_at("lang"));
         report.require(!is_same, "6.1.28", &source, "equals the language of the document");
     } else {
-        let is_translator = document.is("publisher/category", "translator");
+        let is_translator = document.has_text_at("publisher/category", "translator");
         report.require(!is_translator, "6.1.15", &document, "a translator must state `source_lang`");
     }
 
@@ -42,7 +42,7 @@ pub(super) fn check(root: &LocatedValue<'_>, report: &mut ValidationReport) {
         if let Some(group) = document.get("distribution/sharing_group") {
             check_group(&document, &group, report);
         }
-        for licence in document.all("license_expression") {
+        for licence in document.find_all("license_expression") {
             let is_valid = syntax::is_licence_expression(&licence.text());
             report.require(is_valid, "6.1.54", &licence, "invalid SPDX licence expression");
         }
@@ -67,14 +67,14 @@ fn check_group(document: &LocatedValue<'_>, group: &LocatedValue<'_>, report: &m
     let consists_of = |digit: char| group.text_at("id").chars().all(|c| c == digit || c == '-');
     let is_public = consists_of('f');
     let is_nobody = consists_of('0');
-    let is_clear = document.is("distribution/tlp/label", "CLEAR");
+    let is_clear = document.has_text_at("distribution/tlp/label", "CLEAR");
 
     report.require(is_clear || !is_public, "6.1.38", group, "the public sharing group (Max UUID) requires TLP:CLEAR");
-    let fits_clear = is_public || is_nobody && document.is("tracking/status", "draft");
+    let fits_clear = is_public || is_nobody && document.has_text_at("tracking/status", "draft");
     report.require(!is_clear || fits_clear, "6.1.39", group, "TLP:CLEAR requires the public sharing group (Max UUID)");
 
     for (applies, name) in [(is_public, "Public"), (is_nobody, "No sharing allowed")] {
-        match (applies, group.is("name", name)) {
+        match (applies, group.has_text_at("name", name)) {
             (false, true) => report.add("6.1.40", group, format!("the name `{name}` is reserved")),
             (true, false) => report.add("6.1.41", group, format!("this group must have the name `{name}`")),
             _ => {}

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use crate::values::json::Value;
-use crate::values::labelling::printable;
+use crate::values::labelling::escape_for_display;
 
 #[derive(Clone)]
 pub(super) struct LocatedValue<'a> {
@@ -18,7 +18,7 @@ impl<'a> LocatedValue<'a> {
 
     pub(super) fn members(&self) -> impl Iterator<Item = (&'a str, Self)> {
         self.value.fields().map(|(key, value)| {
-            let step = printable(key).replace('~', "~0").replace('/', "~1");
+            let step = escape_for_display(key).replace('~', "~0").replace('/', "~1");
             (key, Self { value, pointer: format!("{}/{step}", self.pointer) })
         })
     }
@@ -35,7 +35,7 @@ impl<'a> LocatedValue<'a> {
     }
 
     /// The values at a `/`-separated path, where `*` matches every item or member.
-    pub(super) fn all(&self, path: &str) -> Vec<Self> {
+    pub(super) fn find_all(&self, path: &str) -> Vec<Self> {
         path.split('/').fold(vec![self.clone()], |nodes, step| match step {
             "*" => nodes.iter().flat_map(|node| node.items().chain(node.members().map(|(_, it)| it))).collect(),
             key => nodes.iter().filter_map(|node| node.get(key)).collect(),
@@ -56,7 +56,7 @@ impl<'a> LocatedValue<'a> {
         path.split('/').try_fold(self.value, Value::get).and_then(Value::text).unwrap_or_default()
     }
 
-    pub(super) fn is(&self, path: &str, text: &str) -> bool {
+    pub(super) fn has_text_at(&self, path: &str, text: &str) -> bool {
         self.text_at(path) == text
     }
 

@@ -50,11 +50,12 @@ impl<'a> ProductGroups<'a> {
     pub(super) fn check(root: &LocatedValue<'a>, report: &mut ValidationReport) -> Self {
         // Products are defined in branches, in a flat list, and as compositions of other products.
         let mut products = Vec::new();
-        for branch in root.all("product_tree/branches/*") {
+        for branch in root.find_all("product_tree/branches/*") {
             check_branch(&branch, &mut Vec::new(), &mut products, report);
         }
-        let composed = [root.all("product_tree/relationships/*"), root.all("product_tree/product_paths/*")].concat();
-        products.extend(root.all("product_tree/full_product_names/*"));
+        let composed =
+            [root.find_all("product_tree/relationships/*"), root.find_all("product_tree/product_paths/*")].concat();
+        products.extend(root.find_all("product_tree/full_product_names/*"));
         products.extend(composed.iter().filter_map(|composition| composition.get("full_product_name")));
 
         let product_ids = check_product_definitions(&products, report);
@@ -62,15 +63,15 @@ impl<'a> ProductGroups<'a> {
         let groups = check_group_definitions(root, report);
 
         // Every ID that the document uses must be one of those.
-        let statements: Vec<_> = STATEMENTS.iter().flat_map(|path| root.all(path)).collect();
-        let in_lists = REFERENCES.iter().flat_map(|path| root.all(path));
-        let in_statements = statements.iter().flat_map(|statement| statement.all("product_ids/*"));
-        let in_compositions = composed.iter().flat_map(components);
+        let statements: Vec<_> = STATEMENTS.iter().flat_map(|path| root.find_all(path)).collect();
+        let in_lists = REFERENCES.iter().flat_map(|path| root.find_all(path));
+        let in_statements = statements.iter().flat_map(|statement| statement.find_all("product_ids/*"));
+        let in_compositions = composed.iter().flat_map(list_components);
         for id in in_lists.chain(in_statements).chain(in_compositions) {
             let is_defined = product_ids.contains(&id.text());
             report.require(is_defined, "6.1.1", &id, "the product tree does not define this product ID");
         }
-        for id in statements.iter().flat_map(|statement| statement.all("group_ids/*")) {
+        for id in statements.iter().flat_map(|statement| statement.find_all("group_ids/*")) {
             let is_defined = groups.contains_key(&id.text());
             report.require(is_defined, "6.1.4", &id, "the product tree does not define this group ID");
         }
@@ -79,9 +80,9 @@ impl<'a> ProductGroups<'a> {
     }
 
     /// The products that a statement names, directly or through groups.
-    pub(super) fn products_of(&self, statement: &LocatedValue<'a>) -> ProductIds<'a> {
-        let mut products: ProductIds<'a> = statement.all("product_ids/*").iter().map(LocatedValue::text).collect();
-        for members in statement.all("group_ids/*").iter().filter_map(|id| self.groups.get(&id.text())) {
+    pub(super) fn resolve_products(&self, statement: &LocatedValue<'a>) -> ProductIds<'a> {
+        let mut products: ProductIds<'a> = statement.find_all("product_ids/*").iter().map(LocatedValue::text).collect();
+        for members in statement.find_all("group_ids/*").iter().filter_map(|id| self.groups.get(&id.text())) {
             self.expansions.set(self.expansions.get().saturating_add(members.len()));
             if !self.is_exhausted() {
                 products.extend(members.iter().cloned());
@@ -99,11 +100,11 @@ impl<'a> ProductGroups<'a> {
 fn check_product_definitions<'a>(products: &[LocatedValue<'a>], report: &mut ValidationReport) -> ProductIds<'a> {
     let mut ids = ProductIds::new();
     for product in products {
-        for id in product.all("product_id") {
+        for id in product.find_all("product_id") {
             report.require(ids.insert(id.text()), "6.1.2", &id, "this product ID is already defined");
         }
         if let Some(helper) = product.get("product_identification_helper") {
-            check_helper(&helper, report);
+            check_identification_helper(&helper, report);
         }
     }
     ids
@@ -115,17 +116,17 @@ fn check_group_definitions<'a>(
     report: &mut ValidationReport,
 ) -> HashMap<Cow<'a, str>, Vec<Cow<'a, str>>> {
     let mut groups = HashMap::new();
-    for group in root.all("product_tree/product_groups/*") {
+    for group in root.find_all("product_tree/product_groups/*") {
         let Some(id) = group.get("group_id") else { continue };
-        let members = group.all("product_ids/*").iter().map(LocatedValue::text).collect();
+        let members = group.find_all("product_ids/*").iter().map(LocatedValue::text).collect();
         let is_new = groups.insert(id.text(), members).is_none();
         report.require(is_new, "6.1.5", &id, "this group ID is already defined");
     }
     groups
 }
 
-fn components<'a>(composed: &LocatedValue<'a>) -> Vec<LocatedValue<'a>> {
-    COMPONENTS.iter().flat_map(|path| composed.all(path)).collect()
+fn list_components<'a>(composed: &LocatedValue<'a>) -> Vec<LocatedValue<'a>> {
+    COMPONENTS.iter().flat_map(|path| composed.find_all(path)).collect()
 }
 
 /// Checks a branch of the product tree and its descendants, and adds the products that they define to `products`.
@@ -166,7 +167,7 @@ fn check_branch<'a>(
 
     products.extend(branch.get("product"));
     ancestors.push(category);
-    for child in branch.all("branches/*") {
+    for child in branch.find_all("branches/*") {
         check_branch(&child, ancestors, products, report);
     }
     ancestors.pop();
@@ -195,8 +196,8 @@ fn check_range(name: &LocatedValue<'_>, report: &mut ValidationReport) {
 }
 
 /// Checks the package URLs, file hashes, and model, serial and stock numbers that identify a product.
-fn check_helper(helper: &LocatedValue<'_>, report: &mut ValidationReport) {
-    let purls = [helper.all("purl"), helper.all("purls/*")].concat();
+fn check_identification_helper(helper: &LocatedValue<'_>, report: &mut ValidationReport) {
+    let purls = [helper.find_all("purl"), helper.find_all("purls/*")].concat();
     let first = purls.first().map(strip_purl_qualifiers);
     for purl in &purls {
         report.require(syntax::is_complete_purl(&purl.text()), "6.1.13", purl, "invalid package URL");
@@ -204,9 +205,9 @@ fn check_helper(helper: &LocatedValue<'_>, report: &mut ValidationReport) {
         report.require(is_same, "6.1.42", purl, "the package URLs of a product may differ in their qualifiers only");
     }
 
-    for file in helper.all("hashes/*") {
+    for file in helper.find_all("hashes/*") {
         let mut seen = HashSet::new();
-        for algorithm in file.all("file_hashes/*/algorithm") {
+        for algorithm in file.find_all("file_hashes/*/algorithm") {
             let is_new = seen.insert(algorithm.text());
             report.require(is_new, "6.1.25", &algorithm, "the file already has a hash with this algorithm");
         }
@@ -215,7 +216,7 @@ fn check_helper(helper: &LocatedValue<'_>, report: &mut ValidationReport) {
     // CSAF 2.1 allows one wildcard in each number. Escaped backslashes and stars do not count.
     if report.is_2_1() {
         for (test, path) in [("6.1.43", "model_numbers/*"), ("6.1.44", "serial_numbers/*"), ("6.1.61", "skus/*")] {
-            for number in helper.all(path) {
+            for number in helper.find_all(path) {
                 let stars = number.text().replace("\\\\", "").replace("\\*", "").matches('*').count();
                 report.require(stars <= 1, test, &number, "has several unescaped `*`");
             }
@@ -240,7 +241,7 @@ fn check_cycles(composed: &[LocatedValue<'_>], report: &mut ValidationReport) {
     let mut unresolved = Vec::new();
     for (index, product) in composed.iter().enumerate() {
         let dependencies: Vec<_> =
-            components(product).iter().filter_map(|id| index_by_id.get(&*id.text()).copied()).collect();
+            list_components(product).iter().filter_map(|id| index_by_id.get(&*id.text()).copied()).collect();
         for dependency in &dependencies {
             dependents.entry(*dependency).or_default().push(index);
         }

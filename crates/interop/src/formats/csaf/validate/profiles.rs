@@ -13,49 +13,50 @@ pub(super) fn check<'a>(root: &LocatedValue<'a>, tree: &ProductGroups<'a>, repor
         ("csaf_informational_advisory" | "csaf_security_incident_response", _) => {
             check_notes_and_references(&document, report);
             if category == "csaf_informational_advisory" {
-                forbid(root, "vulnerabilities", "6.1.27.3", report);
+                forbid_member(root, "vulnerabilities", "6.1.27.3", report);
             }
         }
         ("csaf_security_advisory" | "csaf_vex", _) | ("csaf_deprecated_security_advisory", true) => {
-            demand(root, "product_tree", "6.1.27.4", report);
-            demand(root, "vulnerabilities", "6.1.27.11", report);
+            require_member(root, "product_tree", "6.1.27.4", report);
+            require_member(root, "vulnerabilities", "6.1.27.11", report);
 
-            for vulnerability in root.all("vulnerabilities/*") {
-                demand(&vulnerability, "notes", "6.1.27.5", report);
+            for vulnerability in root.find_all("vulnerabilities/*") {
+                require_member(&vulnerability, "notes", "6.1.27.5", report);
                 if category == "csaf_vex" {
                     check_vex(&vulnerability, tree, report);
                 } else {
-                    demand(&vulnerability, "product_status", "6.1.27.6", report);
+                    require_member(&vulnerability, "product_status", "6.1.27.6", report);
                 }
                 if category == "csaf_security_advisory" && report.is_2_1() {
-                    demand(&vulnerability, "product_status/known_affected", "6.1.27.12", report);
+                    require_member(&vulnerability, "product_status/known_affected", "6.1.27.12", report);
                 }
             }
         }
-        ("csaf_withdrawn" | "csaf_superseded", true) => check_ended(root, &document, report),
+        ("csaf_withdrawn" | "csaf_superseded", true) => check_withdrawn_or_superseded(root, &document, report),
         _ => {}
     }
 }
 
 /// Checks that an informational advisory or an incident response explains itself and cites a source.
 fn check_notes_and_references(document: &LocatedValue<'_>, report: &mut ValidationReport) {
-    let categories = document.all("notes/*/category");
+    let categories = document.find_all("notes/*/category");
     let has_text = categories
         .iter()
         .any(|category| matches!(&*category.text(), "description" | "details" | "general" | "summary"));
     report.require(has_text, "6.1.27.1", document, "lacks a description, details, general or summary note");
 
-    let has_source = document.all("references/*").iter().any(|reference| !reference.is("category", "self"));
+    let has_source =
+        document.find_all("references/*").iter().any(|reference| !reference.has_text_at("category", "self"));
     report.require(has_source, "6.1.27.2", document, "lacks an external reference");
 }
 
-fn demand(node: &LocatedValue<'_>, path: &str, test: &'static str, report: &mut ValidationReport) {
+fn require_member(node: &LocatedValue<'_>, path: &str, test: &'static str, report: &mut ValidationReport) {
     if !node.has(path) {
         report.add(test, node, format!("this profile needs `{path}`"));
     }
 }
 
-fn forbid(node: &LocatedValue<'_>, path: &str, test: &'static str, report: &mut ValidationReport) {
+fn forbid_member(node: &LocatedValue<'_>, path: &str, test: &'static str, report: &mut ValidationReport) {
     node.get(path).iter().for_each(|found| report.add(test, found, "is not allowed in this CSAF profile"));
 }
 
@@ -67,27 +68,27 @@ fn check_vex<'a>(vulnerability: &LocatedValue<'a>, tree: &ProductGroups<'a>, rep
     report.require(has_status, "6.1.27.7", vulnerability, "lacks a VEX product status");
 
     // A product that is not affected needs a justification.
-    let mut impacts = vulnerability.all("threats/*");
-    impacts.retain(|threat| threat.is("category", "impact"));
-    impacts.extend(vulnerability.all("flags/*"));
+    let mut impacts = vulnerability.find_all("threats/*");
+    impacts.retain(|threat| threat.has_text_at("category", "impact"));
+    impacts.extend(vulnerability.find_all("flags/*"));
     let unaffected = "product_status/known_not_affected/*";
-    for product in find_uncovered_products(vulnerability.all(unaffected), &impacts, tree) {
+    for product in find_uncovered_products(vulnerability.find_all(unaffected), &impacts, tree) {
         report.add("6.1.27.9", &product, "no flag or impact statement names this product");
     }
 
     // An affected product needs a remediation.
-    let actions = vulnerability.all("remediations/*");
-    for product in find_uncovered_products(vulnerability.all("product_status/known_affected/*"), &actions, tree) {
+    let actions = vulnerability.find_all("remediations/*");
+    for product in find_uncovered_products(vulnerability.find_all("product_status/known_affected/*"), &actions, tree) {
         report.add("6.1.27.10", &product, "no remediation names this product");
     }
 
     // Without a CVE, another ID must apply to each product. An ID that names no product applies to all.
     if !vulnerability.has("cve") {
-        let ids = vulnerability.all("ids/*");
+        let ids = vulnerability.find_all("ids/*");
         if ids.is_empty() {
             report.add("6.1.27.8", vulnerability, "this profile needs `cve` or `ids`");
         } else if ids.iter().all(|id| id.has("product_ids") || id.has("group_ids")) {
-            for product in find_uncovered_products(vulnerability.all("product_status/*/*"), &ids, tree) {
+            for product in find_uncovered_products(vulnerability.find_all("product_status/*/*"), &ids, tree) {
                 report.add("6.1.27.8", &product, "no vulnerability ID applies to this product");
             }
         }
@@ -100,21 +101,21 @@ fn find_uncovered_products<'a>(
     statements: &[LocatedValue<'a>],
     tree: &ProductGroups<'a>,
 ) -> Vec<LocatedValue<'a>> {
-    let covered: ProductIds<'a> = statements.iter().flat_map(|statement| tree.products_of(statement)).collect();
+    let covered: ProductIds<'a> = statements.iter().flat_map(|statement| tree.resolve_products(statement)).collect();
     products.retain(|product| !covered.contains(&product.text()));
     products
 }
 
 /// Checks that a withdrawn or superseded advisory has no content left, and says why it has ended.
-fn check_ended(root: &LocatedValue<'_>, document: &LocatedValue<'_>, report: &mut ValidationReport) {
-    forbid(root, "vulnerabilities", "6.1.27.3", report);
-    forbid(root, "product_tree", "6.1.27.15", report);
+fn check_withdrawn_or_superseded(root: &LocatedValue<'_>, document: &LocatedValue<'_>, report: &mut ValidationReport) {
+    forbid_member(root, "vulnerabilities", "6.1.27.3", report);
+    forbid_member(root, "product_tree", "6.1.27.15", report);
 
-    let notes = document.all("notes/*");
-    let is_description = |note: &LocatedValue<'_>| note.is("category", "description");
+    let notes = document.find_all("notes/*");
+    let is_description = |note: &LocatedValue<'_>| note.has_text_at("category", "description");
     report.require(notes.iter().any(is_description), "6.1.27.14", document, "lacks a description note");
 
-    let has_history = document.all("tracking/revision_history/*").len() >= 2;
+    let has_history = document.find_all("tracking/revision_history/*").len() >= 2;
     report.require(has_history, "6.1.27.16", document, "needs two or more revisions");
 
     // The remaining tests look for English titles, so they do not apply to other languages.
@@ -122,18 +123,18 @@ fn check_ended(root: &LocatedValue<'_>, document: &LocatedValue<'_>, report: &mu
         return;
     }
 
-    let is_withdrawn = document.is("category", "csaf_withdrawn");
+    let is_withdrawn = document.has_text_at("category", "csaf_withdrawn");
     let test = if is_withdrawn { "6.1.27.17" } else { "6.1.27.18" };
     let title = if is_withdrawn { "Reasoning for Withdrawal" } else { "Reasoning for Supersession" };
-    let reasons: Vec<_> = notes.iter().filter(|note| note.is("title", title)).collect();
+    let reasons: Vec<_> = notes.iter().filter(|note| note.has_text_at("title", title)).collect();
     if !matches!(reasons.as_slice(), [reason] if is_description(reason)) {
         report.add(test, document, format!("needs exactly one description note with the title `{title}`"));
     }
 
     // A superseded advisory must link to its successor.
-    let mut successors = document.all("references/*");
+    let mut successors = document.find_all("references/*");
     successors.retain(|reference| reference.text_at("summary").starts_with("Superseding Document"));
     let has_successor =
-        !successors.is_empty() && successors.iter().all(|successor| successor.is("category", "external"));
+        !successors.is_empty() && successors.iter().all(|successor| successor.has_text_at("category", "external"));
     report.require(is_withdrawn || has_successor, "6.1.27.19", document, "lacks an external `Superseding Document`");
 }

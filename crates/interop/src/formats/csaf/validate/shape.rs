@@ -44,11 +44,11 @@ pub(super) const fn required(name: &'static str, shape: SchemaShape) -> SchemaFi
 }
 
 impl SchemaField {
-    pub(super) const fn in_2_0(self) -> Self {
+    pub(super) const fn only_in_2_0(self) -> Self {
         Self { only_in: Some(CsafVersion::V2_0), ..self }
     }
 
-    pub(super) const fn in_2_1(self) -> Self {
+    pub(super) const fn only_in_2_1(self) -> Self {
         Self { only_in: Some(CsafVersion::V2_1), ..self }
     }
 }

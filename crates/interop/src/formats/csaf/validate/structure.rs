@@ -24,7 +24,7 @@ const EXTENSION: SchemaShape = Object(0, &[
     required("content", AnyObject),
     required("critical", Boolean),
 ]);
-const EXTENSIONS: SchemaField = optional("x_extensions", Set(1, &Test("6.1.60.1", &EXTENSION))).in_2_1();
+const EXTENSIONS: SchemaField = optional("x_extensions", Set(1, &Test("6.1.60.1", &EXTENSION))).only_in_2_1();
 
 #[rustfmt::skip]
 const ACKNOWLEDGMENT: SchemaShape = Object(1, &[
@@ -34,7 +34,7 @@ const ACKNOWLEDGMENT: SchemaShape = Object(1, &[
 const NOTE: SchemaShape = Object(0, &[
     optional("audience", Text),
     required("category", OneOf("description details faq general legal_disclaimer other summary")),
-    GROUP_IDS.in_2_1(), PRODUCT_IDS.in_2_1(), required("text", Text), optional("title", Text),
+    GROUP_IDS.only_in_2_1(), PRODUCT_IDS.only_in_2_1(), required("text", Text), optional("title", Text),
 ]);
 const REFERENCE: SchemaShape =
     Object(0, &[optional("category", OneOf("external self")), required("summary", Text), required("url", URI)]);
@@ -48,13 +48,13 @@ const SHARING_GROUP: SchemaShape =
     Object(0, &[required("id", Matching(syntax::is_group_id, "a UUID in lower case")), optional("name", Text)]);
 #[rustfmt::skip]
 const DISTRIBUTION: SchemaShape = Object(1, &[
-    optional("sharing_group", SHARING_GROUP).in_2_1(), optional("text", Text),
-    optional("tlp", TLP).in_2_0(), required("tlp", TLP).in_2_1(),
+    optional("sharing_group", SHARING_GROUP).only_in_2_1(), optional("text", Text),
+    optional("tlp", TLP).only_in_2_0(), required("tlp", TLP).only_in_2_1(),
 ]);
 #[rustfmt::skip]
 const PUBLISHER: SchemaShape = Object(0, &[
-    required("category", OneOf("coordinator discoverer other translator user vendor")).in_2_0(),
-    required("category", OneOf("coordinator discoverer multiplier other translator user vendor")).in_2_1(),
+    required("category", OneOf("coordinator discoverer other translator user vendor")).only_in_2_0(),
+    required("category", OneOf("coordinator discoverer multiplier other translator user vendor")).only_in_2_1(),
     optional("contact_details", Text), optional("issuing_authority", Text),
     required("name", Text), required("namespace", URI),
 ]);
@@ -78,8 +78,8 @@ const NAME: SchemaShape =
 const DOCUMENT: SchemaShape = Object(0, &[
     optional("acknowledgments", List(&ACKNOWLEDGMENT)), optional("aggregate_severity", SEVERITY),
     required("category", NAME), required("csaf_version", OneOf("2.0 2.1")),
-    optional("distribution", DISTRIBUTION).in_2_0(), required("distribution", DISTRIBUTION).in_2_1(),
-    optional("lang", LANGUAGE), optional("license_expression", Text).in_2_1(), optional("notes", List(&NOTE)),
+    optional("distribution", DISTRIBUTION).only_in_2_0(), required("distribution", DISTRIBUTION).only_in_2_1(),
+    optional("lang", LANGUAGE), optional("license_expression", Text).only_in_2_1(), optional("notes", List(&NOTE)),
     required("publisher", PUBLISHER), optional("references", List(&REFERENCE)), optional("source_lang", LANGUAGE),
     required("title", Text), required("tracking", TRACKING), EXTENSIONS,
 ]);
@@ -87,8 +87,8 @@ const DOCUMENT: SchemaShape = Object(0, &[
 #[rustfmt::skip]
 const FILE_HASH: SchemaShape = Object(0, &[
     required("algorithm", Changed(&Text, &Matching(syntax::is_algorithm, "a name in lower case"))),
-    required("value", Matching(syntax::is_digest, "32 or more hexadecimal digits")).in_2_0(),
-    required("value", Matching(syntax::is_lower_digest, "32 or more hexadecimal digits in lower case")).in_2_1(),
+    required("value", Matching(syntax::is_digest, "32 or more hexadecimal digits")).only_in_2_0(),
+    required("value", Matching(syntax::is_lower_digest, "32 or more hexadecimal digits in lower case")).only_in_2_1(),
 ]);
 const HASHES: SchemaShape =
     Object(0, &[required("file_hashes", Changed(&List(&FILE_HASH), &Set(1, &FILE_HASH))), required("filename", Text)]);
@@ -97,8 +97,8 @@ const GENERIC_URI: SchemaShape = Object(0, &[required("namespace", URI), require
 const HELPER: SchemaShape = Object(1, &[
     optional("cpe", Changed(&Matching(syntax::is_cpe_2_0, "a CPE"), &Matching(syntax::is_cpe_2_1, "a CPE"))),
     optional("hashes", Changed(&List(&HASHES), &Set(1, &HASHES))), optional("model_numbers", DISTINCT_TEXTS),
-    optional("purl", Matching(syntax::is_purl, "a package URL")).in_2_0(),
-    optional("purls", Set(1, &Matching(syntax::is_lower_purl, "a package URL"))).in_2_1(),
+    optional("purl", Matching(syntax::is_purl, "a package URL")).only_in_2_0(),
+    optional("purls", Set(1, &Matching(syntax::is_lower_purl, "a package URL"))).only_in_2_1(),
     optional("sbom_urls", Changed(&List(&URI), &Set(1, &URI))), optional("serial_numbers", DISTINCT_TEXTS),
     optional("skus", Changed(&TEXTS, &DISTINCT_TEXTS)),
     optional("x_generic_uris", Changed(&List(&GENERIC_URI), &Set(1, &GENERIC_URI))),
@@ -111,9 +111,9 @@ const PRODUCT: SchemaShape = Object(0, &[
 pub(super) const BRANCH: SchemaShape = Object(3, &[
     optional("branches", List(&Branch)),
     required("category", OneOf("architecture host_name language legacy patch_level product_family product_name \
-        product_version product_version_range service_pack specification vendor")).in_2_0(),
+        product_version product_version_range service_pack specification vendor")).only_in_2_0(),
     required("category", OneOf("architecture host_name language patch_level platform product_family product_name \
-        product_version product_version_range service_pack specification vendor")).in_2_1(),
+        product_version product_version_range service_pack specification vendor")).only_in_2_1(),
     required("name", Text), optional("product", PRODUCT),
 ]);
 const GROUP: SchemaShape =
@@ -136,14 +136,14 @@ const PRODUCT_PATH: SchemaShape = Object(0, &[
 #[rustfmt::skip]
 const PRODUCT_TREE: SchemaShape = Object(1, &[
     optional("branches", List(&Branch)), optional("full_product_names", List(&PRODUCT)),
-    optional("product_groups", List(&GROUP)), optional("product_paths", List(&PRODUCT_PATH)).in_2_1(),
-    optional("relationships", List(&RELATIONSHIP)).in_2_0(),
+    optional("product_groups", List(&GROUP)), optional("product_paths", List(&PRODUCT_PATH)).only_in_2_1(),
+    optional("relationships", List(&RELATIONSHIP)).only_in_2_0(),
 ]);
 
 #[rustfmt::skip]
 const CWE: SchemaShape = Object(0, &[
     required("id", Matching(syntax::is_cwe, "an ID such as CWE-79")), required("name", Changed(&Text, &NAME)),
-    required("version", Matching(syntax::is_cwe_version, "a version such as 4.16")).in_2_1(),
+    required("version", Matching(syntax::is_cwe_version, "a version such as 4.16")).only_in_2_1(),
 ]);
 const EXPLOITATION: SchemaShape =
     Object(3, &[required("date", TIME), required("exploitation_date", TIME), GROUP_IDS, PRODUCT_IDS]);
@@ -153,11 +153,13 @@ const FLAG: SchemaShape = Object(0, &[
     required("label", OneOf("component_not_present inline_mitigations_already_exist \
         vulnerable_code_cannot_be_controlled_by_adversary vulnerable_code_not_in_execute_path vulnerable_code_not_present")),
 ]);
-const ID: SchemaShape =
-    Object(0, &[GROUP_IDS.in_2_1(), PRODUCT_IDS.in_2_1(), required("system_name", Text), required("text", Text)]);
+const ID: SchemaShape = Object(
+    0,
+    &[GROUP_IDS.only_in_2_1(), PRODUCT_IDS.only_in_2_1(), required("system_name", Text), required("text", Text)],
+);
 #[rustfmt::skip]
 const INVOLVEMENT: SchemaShape = Object(0, &[
-    optional("contact", Text).in_2_1(), DATE, GROUP_IDS.in_2_1(), PRODUCT_IDS.in_2_1(), optional("summary", Text),
+    optional("contact", Text).only_in_2_1(), DATE, GROUP_IDS.only_in_2_1(), PRODUCT_IDS.only_in_2_1(), optional("summary", Text),
     required("party", OneOf("coordinator discoverer other user vendor")),
     required("status", OneOf("completed contact_attempted disputed in_progress not_contacted open")),
 ]);
@@ -196,7 +198,7 @@ const PRODUCT_STATUS: SchemaShape = Object(1, &[
     optional("fixed", DISTINCT_TEXTS), optional("known_affected", DISTINCT_TEXTS),
     optional("known_not_affected", DISTINCT_TEXTS), optional("last_affected", DISTINCT_TEXTS),
     optional("recommended", DISTINCT_TEXTS), optional("under_investigation", DISTINCT_TEXTS),
-    optional("unknown", DISTINCT_TEXTS).in_2_1(),
+    optional("unknown", DISTINCT_TEXTS).only_in_2_1(),
 ]);
 #[rustfmt::skip]
 const RESTART: SchemaShape = Object(0, &[
@@ -205,8 +207,8 @@ const RESTART: SchemaShape = Object(0, &[
 ]);
 #[rustfmt::skip]
 const REMEDIATION: SchemaShape = Object(0, &[
-    required("category", OneOf("mitigation no_fix_planned none_available vendor_fix workaround")).in_2_0(),
-    required("category", OneOf("fix_planned mitigation no_fix_planned none_available optional_patch vendor_fix workaround")).in_2_1(),
+    required("category", OneOf("mitigation no_fix_planned none_available vendor_fix workaround")).only_in_2_0(),
+    required("category", OneOf("fix_planned mitigation no_fix_planned none_available optional_patch vendor_fix workaround")).only_in_2_1(),
     DATE, required("details", Text), optional("entitlements", TEXTS), GROUP_IDS, PRODUCT_IDS,
     optional("restart_required", RESTART), optional("url", URI),
 ]);
@@ -218,18 +220,18 @@ const THREAT: SchemaShape = Object(0, &[
 const VULNERABILITY: SchemaShape = Object(1, &[
     optional("acknowledgments", List(&ACKNOWLEDGMENT)),
     optional("cve", Matching(syntax::is_cve, "an ID such as CVE-2026-12345")),
-    optional("cwe", CWE).in_2_0(), optional("cwes", Set(1, &CWE)).in_2_1(),
-    optional("disclosure_date", TIME).in_2_1(), optional("discovery_date", TIME),
-    optional("first_known_exploitation_dates", Set(1, &EXPLOITATION)).in_2_1(), optional("flags", Set(1, &FLAG)),
+    optional("cwe", CWE).only_in_2_0(), optional("cwes", Set(1, &CWE)).only_in_2_1(),
+    optional("disclosure_date", TIME).only_in_2_1(), optional("discovery_date", TIME),
+    optional("first_known_exploitation_dates", Set(1, &EXPLOITATION)).only_in_2_1(), optional("flags", Set(1, &FLAG)),
     optional("ids", Set(1, &ID)), optional("involvements", Set(1, &INVOLVEMENT)),
-    optional("metrics", Set(1, &METRIC)).in_2_1(), optional("notes", List(&NOTE)),
+    optional("metrics", Set(1, &METRIC)).only_in_2_1(), optional("notes", List(&NOTE)),
     optional("product_status", PRODUCT_STATUS), optional("references", List(&REFERENCE)),
-    optional("release_date", TIME).in_2_0(), optional("remediations", List(&REMEDIATION)),
-    optional("scores", List(&SCORE)).in_2_0(), optional("threats", List(&THREAT)), optional("title", Text), EXTENSIONS,
+    optional("release_date", TIME).only_in_2_0(), optional("remediations", List(&REMEDIATION)),
+    optional("scores", List(&SCORE)).only_in_2_0(), optional("threats", List(&THREAT)), optional("title", Text), EXTENSIONS,
 ]);
 
 #[rustfmt::skip]
 pub(super) const ROOT: SchemaShape = Object(0, &[
-    required("$schema", OneOf(crate::formats::csaf::CsafVersion::V2_1.schema_url())).in_2_1(), required("document", DOCUMENT),
+    required("$schema", OneOf(crate::formats::csaf::CsafVersion::V2_1.schema_url())).only_in_2_1(), required("document", DOCUMENT),
     optional("product_tree", PRODUCT_TREE), optional("vulnerabilities", List(&VULNERABILITY)), EXTENSIONS,
 ]);

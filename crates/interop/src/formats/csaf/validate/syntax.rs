@@ -78,7 +78,7 @@ pub(super) fn is_language_tag(text: &str) -> bool {
     language_tags::LanguageTag::parse(text).is_ok()
 }
 
-pub(in crate::formats::csaf) fn timestamp(text: &str) -> Option<Timestamp> {
+pub(in crate::formats::csaf) fn parse_timestamp(text: &str) -> Option<Timestamp> {
     /// The length of `2026-01-01T00:00:00.` plus nine digits. Precision beyond nanoseconds is dropped.
     const PRECISE_BYTES: usize = 29;
 
@@ -91,7 +91,7 @@ pub(in crate::formats::csaf) fn timestamp(text: &str) -> Option<Timestamp> {
 }
 
 pub(super) fn is_time(text: &str) -> bool {
-    timestamp(text).is_some()
+    parse_timestamp(text).is_some()
 }
 
 /// CSAF 2.1 demands capital `T` and `Z`, and forbids leap seconds.

@@ -9,7 +9,7 @@ use super::node::LocatedValue;
 use super::{ValidationReport, syntax};
 
 /// Parses a version. An integer becomes the major version, and build metadata is ignored.
-fn version(node: &LocatedValue<'_>) -> Option<Version> {
+fn parse_version(node: &LocatedValue<'_>) -> Option<Version> {
     let text = node.text();
     let version = text.parse().map(|major| Version::new(major, 0, 0)).or_else(|_| Version::parse(&text)).ok()?;
     Some(Version { build: BuildMetadata::EMPTY, ..version })
@@ -21,8 +21,8 @@ fn version(node: &LocatedValue<'_>) -> Option<Version> {
 pub(super) fn check(root: &LocatedValue<'_>, report: &mut ValidationReport) -> Option<Timestamp> {
     let tracking = root.get("document/tracking")?;
     let document_version = tracking.get("version")?;
-    let is_draft = tracking.is("status", "draft");
-    let mut current = version(&document_version)?;
+    let is_draft = tracking.has_text_at("status", "draft");
+    let mut current = parse_version(&document_version)?;
 
     let is_unreleased = current.major == 0 || !current.pre.is_empty();
     let status = tracking.get("status")?;
@@ -63,13 +63,13 @@ fn read_history<'a>(
     document_version: &LocatedValue<'_>,
     report: &mut ValidationReport,
 ) -> Option<Vec<Revision<'a>>> {
-    let is_draft = tracking.is("status", "draft");
+    let is_draft = tracking.has_text_at("status", "draft");
 
     let mut history = Vec::new();
     let mut seen = HashSet::new();
-    for revision in tracking.all("revision_history/*") {
+    for revision in tracking.find_all("revision_history/*") {
         let node = revision.get("number")?;
-        let number = version(&node)?;
+        let number = parse_version(&node)?;
 
         report.require(is_draft || number.major > 0, "6.1.18", &node, "only a draft may list version 0");
         report.require(number.pre.is_empty(), "6.1.19", &node, "a revision must not be a pre-release");
@@ -77,7 +77,7 @@ fn read_history<'a>(
         let is_alike = node.text().contains('.') == document_version.text().contains('.');
         report.require(is_alike, "6.1.30", &node, "integer and semantic versions are mixed");
 
-        let date = syntax::timestamp(&revision.text_at("date"))?;
+        let date = syntax::parse_timestamp(&revision.text_at("date"))?;
         history.push(Revision { date, number, node });
     }
 

@@ -7,7 +7,7 @@ use jiff::Timestamp;
 
 use super::node::LocatedValue;
 use super::products::{ProductGroups, ProductIds};
-use super::syntax::timestamp;
+use super::syntax::parse_timestamp;
 use super::{ValidationReport, cvss, cwe};
 
 /// The groups of product statuses that exclude each other.
@@ -21,7 +21,7 @@ enum ProductStatusGroup {
 }
 
 impl ProductStatusGroup {
-    fn of(key: &str) -> Option<Self> {
+    fn from_key(key: &str) -> Option<Self> {
         Some(match key {
             "first_affected" | "known_affected" | "last_affected" => Self::Affected,
             "known_not_affected" => Self::NotAffected,
@@ -54,15 +54,15 @@ pub(super) fn check<'a>(
     report: &mut ValidationReport,
 ) {
     let mut cves = HashSet::new();
-    let vulnerabilities = root.all("vulnerabilities/*");
-    let is_clear = root.is("document/distribution/tlp/label", "CLEAR");
+    let vulnerabilities = root.find_all("vulnerabilities/*");
+    let is_clear = root.has_text_at("document/distribution/tlp/label", "CLEAR");
     let tracking_id = root.text_at("document/tracking/id");
 
     for vulnerability in &vulnerabilities {
-        for cve in vulnerability.all("cve") {
+        for cve in vulnerability.find_all("cve") {
             report.require(cves.insert(cve.text()), "6.1.23", &cve, "another vulnerability has this CVE");
         }
-        for weakness in vulnerability.all("cwe").iter().chain(&vulnerability.all("cwes/*")) {
+        for weakness in vulnerability.find_all("cwe").iter().chain(&vulnerability.find_all("cwes/*")) {
             cwe::check(weakness, report);
         }
 
@@ -75,9 +75,9 @@ pub(super) fn check<'a>(
             check_times(vulnerability, released, is_clear, report);
 
             // An SSVC decision must target this vulnerability. The document's ID will do if there is no other one.
-            let mut ids: ProductIds<'a> = vulnerability.all("ids/*/text").iter().map(LocatedValue::text).collect();
+            let mut ids: ProductIds<'a> = vulnerability.find_all("ids/*/text").iter().map(LocatedValue::text).collect();
             ids.insert(vulnerability.text_at("cve"));
-            for target in vulnerability.all("metrics/*/content/ssvc_v2/target_ids/*") {
+            for target in vulnerability.find_all("metrics/*/content/ssvc_v2/target_ids/*") {
                 let id = target.text();
                 let is_own = if id == tracking_id { vulnerabilities.len() == 1 } else { ids.contains(&id) };
                 report.require(is_own, "6.1.47", &target, "is not an ID of this vulnerability");
@@ -89,7 +89,7 @@ pub(super) fn check<'a>(
 fn check_statuses<'a>(vulnerability: &LocatedValue<'a>, report: &mut ValidationReport) -> ProductStatuses<'a> {
     let mut statuses = ProductStatuses::new();
     for (key, list) in vulnerability.get("product_status").iter().flat_map(LocatedValue::members) {
-        let Some(status) = ProductStatusGroup::of(key) else { continue };
+        let Some(status) = ProductStatusGroup::from_key(key) else { continue };
         for product in list.items() {
             let is_consistent = *statuses.entry(product.text()).or_insert(status) == status;
             report.require(is_consistent, "6.1.6", &product, "this product also has a contradicting status");
@@ -100,22 +100,22 @@ fn check_statuses<'a>(vulnerability: &LocatedValue<'a>, report: &mut ValidationR
 
 fn check_statements<'a>(vulnerability: &LocatedValue<'a>, tree: &ProductGroups<'a>, report: &mut ValidationReport) {
     for (test, path) in [("6.1.29", "remediations/*"), ("6.1.32", "flags/*")] {
-        for statement in vulnerability.all(path) {
+        for statement in vulnerability.find_all(path) {
             let names_any = statement.has("product_ids") || statement.has("group_ids");
             report.require(names_any, test, &statement, "needs `product_ids` or `group_ids`");
         }
     }
 
     let mut flagged = ProductIds::new();
-    for flag in vulnerability.all("flags/*") {
-        let products = tree.products_of(&flag);
+    for flag in vulnerability.find_all("flags/*") {
+        let products = tree.resolve_products(&flag);
         report.require(products.is_disjoint(&flagged), "6.1.33", &flag, "an earlier flag names one of its products");
         flagged.extend(products);
     }
 
     let mut seen = HashSet::new();
-    for involvement in vulnerability.all("involvements/*") {
-        let Some(date) = timestamp(&involvement.text_at("date")) else { continue };
+    for involvement in vulnerability.find_all("involvements/*") {
+        let Some(date) = parse_timestamp(&involvement.text_at("date")) else { continue };
         let is_new = seen.insert((involvement.text_at("party"), date));
         report.require(is_new, "6.1.24", &involvement, "this party is listed twice for one date");
     }
@@ -126,11 +126,11 @@ fn check_statements<'a>(vulnerability: &LocatedValue<'a>, tree: &ProductGroups<'
 fn check_metrics(vulnerability: &LocatedValue<'_>, report: &mut ValidationReport) {
     let mut seen_scores = HashSet::new();
     let mut uses_cvss = HashMap::new();
-    for metric in [vulnerability.all("scores/*"), vulnerability.all("metrics/*")].concat() {
+    for metric in [vulnerability.find_all("scores/*"), vulnerability.find_all("metrics/*")].concat() {
         // CSAF 2.1 wraps the scores in `content`, and 2.0 does not.
         let content = metric.get("content").unwrap_or_else(|| metric.clone());
         let source = metric.text_at("source");
-        let products = metric.all("products/*");
+        let products = metric.find_all("products/*");
 
         for (key, member) in content.members() {
             let is_cvss = matches!(key, "cvss_v2" | "cvss_v3" | "cvss_v4");
@@ -173,14 +173,14 @@ fn check_remediations<'a>(
     report: &mut ValidationReport,
 ) {
     let mut categories_by_product: HashMap<Cow<'a, str>, BTreeSet<&str>> = HashMap::new();
-    for remediation in vulnerability.all("remediations/*") {
+    for remediation in vulnerability.find_all("remediations/*") {
         // The schema check reports unknown categories.
         let mut known = EXCLUSIVE.into_iter().chain(FIXES).chain(["mitigation", "workaround"]);
-        let Some(category) = known.find(|known| remediation.is("category", known)) else { continue };
+        let Some(category) = known.find(|known| remediation.has_text_at("category", known)) else { continue };
 
         let mut fits_others = true;
         let mut fits_status = true;
-        for product in tree.products_of(&remediation) {
+        for product in tree.resolve_products(&remediation) {
             fits_status &= !statuses.get(&product).is_some_and(|status| status.excludes(category));
 
             let earlier = categories_by_product.entry(product).or_default();
@@ -213,13 +213,14 @@ fn check_times(
         if latest.is_none() {
             continue;
         }
-        for time in &vulnerability.all(path) {
-            report.require(timestamp(&time.text()) <= latest, test, time, "is later than the newest revision");
+        for time in &vulnerability.find_all(path) {
+            report.require(parse_timestamp(&time.text()) <= latest, test, time, "is later than the newest revision");
         }
     }
 
-    for known in vulnerability.all("first_known_exploitation_dates/*") {
-        let is_ordered = timestamp(&known.text_at("exploitation_date")) <= timestamp(&known.text_at("date"));
+    for known in vulnerability.find_all("first_known_exploitation_dates/*") {
+        let is_ordered =
+            parse_timestamp(&known.text_at("exploitation_date")) <= parse_timestamp(&known.text_at("date"));
         report.require(is_ordered, "6.1.53", &known, "`exploitation_date` is later than `date`");
     }
 }

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use lopdf::{Dictionary, Document, Object};
 
-use super::objects::{PdfObjects, decode};
-use super::syntax::{Lexer, Token, integer};
+use super::objects::{PdfObjects, decode_stream};
+use super::syntax::{Lexer, Token, to_integer};
 use crate::formats::extract::{Result, TextCollector};
 
 /// Budget charged for each entry in a font's tables.
@@ -26,7 +26,7 @@ struct CodeRangeMap<T>(BTreeMap<u32, (u32, T)>);
 impl<T> CodeRangeMap<T> {
     fn insert(&mut self, sink: &mut TextCollector, first: u32, last: u32, value: T) -> Result<()> {
         self.0.insert(first, (last, value));
-        sink.spend(ENTRY_COST)
+        sink.spend_budget(ENTRY_COST)
     }
 
     /// The value for a code, and how far the code is into its range.
@@ -52,20 +52,20 @@ impl Font {
         let mapped = CodeRangeMap(BTreeMap::new());
         let widths = CodeRangeMap(BTreeMap::new());
         let mut font = Self { code_bytes: 1, mapped, encoded: Vec::new(), widths, default_width: USUAL_WIDTH };
-        let descendant = objects.items(members, b"DescendantFonts").first();
+        let descendant = objects.get_items(members, b"DescendantFonts").first();
         match descendant.and_then(|font| objects.resolve(font).as_dict().ok()) {
-            Some(descendant) => font.read_composite(sink, objects, descendant)?,
-            None => font.read_simple(sink, objects, members)?,
+            Some(descendant) => font.read_composite_font(sink, objects, descendant)?,
+            None => font.read_simple_font(sink, objects, members)?,
         }
         if let Some(Object::Stream(map)) = objects.get(members, b"ToUnicode") {
-            let map = decode(sink, map)?;
-            font.read_map(sink, &map)?;
+            let map = decode_stream(sink, map)?;
+            font.read_unicode_map(sink, &map)?;
         }
         Ok(font)
     }
 
     /// Appends the text for a character code. Returns false if the code is unmapped.
-    pub(super) fn write(&self, code: u32, text: &mut String) -> bool {
+    pub(super) fn append_text(&self, code: u32, text: &mut String) -> bool {
         let before = text.len();
         match self.mapped.get(code).and_then(|(units, offset)| Some((units.split_last()?, offset))) {
             Some(((last, units), offset)) => {
@@ -83,27 +83,27 @@ impl Font {
     }
 
     /// Reads the glyph widths and the encoding of a font with single-byte codes.
-    fn read_simple(&mut self, sink: &mut TextCollector, objects: &PdfObjects, members: &Dictionary) -> Result<()> {
-        let scale = objects.items(members, b"FontMatrix").first().and_then(|scale| scale.as_float().ok());
-        let first = objects.get(members, b"FirstChar").and_then(integer).unwrap_or(0);
-        for (code, width) in (first..=u32::from(u8::MAX)).zip(objects.items(members, b"Widths")) {
+    fn read_simple_font(&mut self, sink: &mut TextCollector, objects: &PdfObjects, members: &Dictionary) -> Result<()> {
+        let scale = objects.get_items(members, b"FontMatrix").first().and_then(|scale| scale.as_float().ok());
+        let first = objects.get(members, b"FirstChar").and_then(to_integer).unwrap_or(0);
+        for (code, width) in (first..=u32::from(u8::MAX)).zip(objects.get_items(members, b"Widths")) {
             let width = objects.resolve(width).as_float().unwrap_or(0.0) * scale.unwrap_or(0.001);
             self.widths.insert(sink, code, code, width)?;
         }
 
         // `/Encoding` is either a name, or a dictionary with a base encoding and the differences from it.
-        let encoding = objects.dictionary(members, b"Encoding");
+        let encoding = objects.get_dictionary(members, b"Encoding");
         let base = match encoding {
             Some(encoding) => objects.get(encoding, b"BaseEncoding"),
             None => objects.get(members, b"Encoding"),
         };
         let base = base.and_then(|base| base.as_name().ok()).filter(|base| base.ends_with(b"Encoding"));
-        self.encoded = characters(Object::Name(short(base.unwrap_or(b"StandardEncoding"))), u8::MAX);
+        self.encoded = decode_codes(Object::Name(truncate_name(base.unwrap_or(b"StandardEncoding"))), u8::MAX);
         if let Some(encoding) = encoding {
-            self.apply_differences(sink, objects.items(encoding, b"Differences"))?;
+            self.apply_differences(sink, objects.get_items(encoding, b"Differences"))?;
         }
 
-        sink.spend(64 * ENTRY_COST)
+        sink.spend_budget(64 * ENTRY_COST)
     }
 
     /// Applies `/Differences`, in which a code is followed by the names of the glyphs from that code on.
@@ -113,43 +113,48 @@ impl Font {
             match item {
                 Object::Name(name) => {
                     if let Some(text) = self.encoded.get_mut(code) {
-                        *text = glyph(name);
+                        *text = glyph_name_to_text(name);
                     }
                     code += 1;
                 }
-                number => code = integer::<u8>(number).map_or(code, usize::from),
+                number => code = to_integer::<u8>(number).map_or(code, usize::from),
             }
-            sink.spend(ENTRY_COST)?;
+            sink.spend_budget(ENTRY_COST)?;
         }
         Ok(())
     }
 
     /// `/W` has entries `first [width …]` and `first last width`.
-    fn read_composite(&mut self, sink: &mut TextCollector, objects: &PdfObjects, members: &Dictionary) -> Result<()> {
+    fn read_composite_font(
+        &mut self,
+        sink: &mut TextCollector,
+        objects: &PdfObjects,
+        members: &Dictionary,
+    ) -> Result<()> {
         let width = |object: Option<&Object>| object.and_then(|it| it.as_float().ok()).unwrap_or(1000.0) / 1000.0;
         self.code_bytes = 2;
         self.default_width = width(objects.get(members, b"DW"));
 
-        let mut items = objects.items(members, b"W").iter().map(|item| objects.resolve(item));
-        while let (Some(first), Some(next)) = (items.next().and_then(integer), items.next()) {
-            sink.spend(ENTRY_COST)?;
+        let mut items = objects.get_items(members, b"W").iter().map(|item| objects.resolve(item));
+        while let (Some(first), Some(next)) = (items.next().and_then(to_integer), items.next()) {
+            sink.spend_budget(ENTRY_COST)?;
             match next {
                 Object::Array(widths) => (first..=u32::MAX)
                     .zip(widths)
                     .try_for_each(|(code, each)| self.widths.insert(sink, code, code, width(Some(each))))?,
-                last => self.widths.insert(sink, first, integer(last).unwrap_or(first), width(items.next()))?,
+                last => self.widths.insert(sink, first, to_integer(last).unwrap_or(first), width(items.next()))?,
             }
         }
         Ok(())
     }
 
     /// Reads a `/ToUnicode` map. An entry has two values in a `bfchar` section, and three in a `bfrange` section.
-    fn read_map(&mut self, sink: &mut TextCollector, map: &[u8]) -> Result<()> {
+    fn read_unicode_map(&mut self, sink: &mut TextCollector, map: &[u8]) -> Result<()> {
         let mut lexer = Lexer { rest: map, values_left: MAP_VALUES_MAX };
         let mut entry = Vec::new();
         let mut entry_length = 0;
 
-        while let Some(token) = lexer.token()? {
+        while let Some(token) = lexer.next_token()? {
             match token {
                 Token::Keyword(b"beginbfchar") => entry_length = 2,
                 Token::Keyword(b"beginbfrange") => entry_length = 3,
@@ -171,15 +176,15 @@ impl Font {
 
     /// Adds `first last [text …]`, `first last text` or `code text`.
     fn add_map_entry(&mut self, sink: &mut TextCollector, entry: &[Object]) -> Result<()> {
-        let to_code = |object: &Object| code_of(object.as_str().unwrap_or_default());
+        let to_code = |object: &Object| code_from_bytes(object.as_str().unwrap_or_default());
         match entry {
             [first, last, Object::Array(texts)] => {
                 for (code, text) in (to_code(first)..=to_code(last)).zip(texts) {
-                    self.mapped.insert(sink, code, code, units(text))?;
+                    self.mapped.insert(sink, code, code, to_utf16_units(text))?;
                 }
             }
             [first, last, text] | [first @ last, text] => {
-                self.mapped.insert(sink, to_code(first), to_code(last), units(text))?;
+                self.mapped.insert(sink, to_code(first), to_code(last), to_utf16_units(text))?;
             }
             _ => {}
         }
@@ -188,7 +193,7 @@ impl Font {
 }
 
 /// Decodes the codes `0..=last`. `lopdf` gets only the encoding, so that it cannot follow references.
-fn characters(encoding: Object, last: u8) -> Vec<String> {
+fn decode_codes(encoding: Object, last: u8) -> Vec<String> {
     let mut font = Dictionary::new();
     let document = Document::new();
     font.set("Type", "Font");
@@ -198,24 +203,24 @@ fn characters(encoding: Object, last: u8) -> Vec<String> {
 }
 
 /// The character of a glyph's name. Names are looked up one by one: the library drops an encoding that has an unknown one.
-fn glyph(name: &[u8]) -> String {
+fn glyph_name_to_text(name: &[u8]) -> String {
     if let Some(digits @ [_, _, _, _]) = name.strip_prefix(b"uni") {
         let code = std::str::from_utf8(digits).ok().and_then(|digits| u32::from_str_radix(digits, 16).ok());
         return code.and_then(char::from_u32).into_iter().collect();
     }
     let mut encoding = Dictionary::new();
-    encoding.set("Differences", vec![Object::Integer(0), Object::Name(short(name))]);
-    characters(Object::Dictionary(encoding), 0).concat()
+    encoding.set("Differences", vec![Object::Integer(0), Object::Name(truncate_name(name))]);
+    decode_codes(Object::Dictionary(encoding), 0).concat()
 }
 
-fn short(name: &[u8]) -> Vec<u8> {
+fn truncate_name(name: &[u8]) -> Vec<u8> {
     name.iter().copied().take(NAME_BYTES_MAX).collect()
 }
 
-pub(super) fn code_of(bytes: &[u8]) -> u32 {
+pub(super) fn code_from_bytes(bytes: &[u8]) -> u32 {
     bytes.iter().take(4).fold(0, |code, byte| (code << 8) | u32::from(*byte))
 }
 
-fn units(text: &Object) -> Vec<u16> {
-    text.as_str().unwrap_or_default().chunks(2).take(UNITS_MAX).map(|unit| code_of(unit) as u16).collect()
+fn to_utf16_units(text: &Object) -> Vec<u16> {
+    text.as_str().unwrap_or_default().chunks(2).take(UNITS_MAX).map(|unit| code_from_bytes(unit) as u16).collect()
 }

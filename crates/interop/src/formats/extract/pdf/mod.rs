@@ -11,7 +11,7 @@ mod syntax;
 use lopdf::{Object, decode_text_string};
 
 use super::xml::{self, CellHandling, SharedStrings};
-use super::{ExtractionError, Result, TextCollector, TextLocation, decode_text, find};
+use super::{ExtractionError, Result, TextCollector, TextLocation, decode_text, find_bytes};
 use objects::PdfObjects;
 
 /// PDF readers search this many leading bytes for the file header.
@@ -19,34 +19,34 @@ const HEADER_BYTES_MAX: usize = 1024;
 
 pub(crate) fn is_pdf(file: &[u8]) -> bool {
     let start = file.get(..HEADER_BYTES_MAX).unwrap_or(file);
-    find(start, b"%PDF-").is_some_and(|at| at == 0 || file.trim_ascii_end().ends_with(b"%%EOF"))
+    find_bytes(start, b"%PDF-").is_some_and(|at| at == 0 || file.trim_ascii_end().ends_with(b"%%EOF"))
 }
 
 pub(super) fn read(sink: &mut TextCollector, file: &[u8]) -> Result<()> {
     let objects = PdfObjects::read(sink, file)?;
     for object in objects.iter() {
-        strings(sink, &objects, b"", object)?;
+        collect_strings(sink, &objects, b"", object)?;
         let Object::Stream(stream) = object else { continue };
         if stream.dict.has_type(b"Metadata") {
-            let bytes = objects::decode(sink, stream)?;
+            let bytes = objects::decode_stream(sink, stream)?;
             let text = decode_text(&bytes).unwrap_or_default();
             let place = TextLocation::Property(String::new());
             let outcome = xml::read(sink, &text, place, CellHandling::Read, &mut SharedStrings::default());
-            outcome.unwrap_or_else(|reason| sink.note(reason));
+            outcome.unwrap_or_else(|reason| sink.record_unread(reason));
         } else if stream.dict.has_type(b"EmbeddedFile") {
-            let bytes = objects::decode(sink, stream)?;
-            sink.embedded(&bytes);
+            let bytes = objects::decode_stream(sink, stream)?;
+            sink.read_embedded_file(&bytes);
         }
     }
-    page::read_all(sink, &objects)
+    page::read_all_pages(sink, &objects)
 }
 
 /// Emits each text string in an object as a property. Only references to strings are followed, which bounds the recursion.
-fn strings(sink: &mut TextCollector, objects: &PdfObjects, key: &[u8], object: &Object) -> Result<()> {
+fn collect_strings(sink: &mut TextCollector, objects: &PdfObjects, key: &[u8], object: &Object) -> Result<()> {
     let members = match object {
         Object::Dictionary(members) => members,
         Object::Stream(stream) => &stream.dict,
-        Object::Array(items) => return items.iter().try_for_each(|item| strings(sink, objects, key, item)),
+        Object::Array(items) => return items.iter().try_for_each(|item| collect_strings(sink, objects, key, item)),
         _ => return collect_string(sink, key, objects.resolve(object)),
     };
 
@@ -54,15 +54,15 @@ fn strings(sink: &mut TextCollector, objects: &PdfObjects, key: &[u8], object: &
     let is_untyped =
         |file: &Object| objects.resolve(file).as_stream().is_ok_and(|it| !it.dict.has_type(b"EmbeddedFile"));
     if members.has(b"XFA") || (key == b"EF" && members.iter().any(|(_, file)| is_untyped(file))) {
-        sink.note(ExtractionError::Embedded);
+        sink.record_unread(ExtractionError::Embedded);
     }
 
-    members.iter().try_for_each(|(key, value)| strings(sink, objects, key, value))
+    members.iter().try_for_each(|(key, value)| collect_strings(sink, objects, key, value))
 }
 
 fn collect_string(sink: &mut TextCollector, key: &[u8], object: &Object) -> Result<()> {
     let Ok(bytes) = object.as_str() else { return Ok(()) };
-    sink.spend(bytes.len() + key.len())?;
+    sink.spend_budget(bytes.len() + key.len())?;
 
     let text = decode_text_string(object).unwrap_or_default();
     match key {

@@ -4,8 +4,8 @@ use std::collections::{HashMap, HashSet};
 
 use lopdf::{DecompressError, Dictionary, Object, Stream};
 
-use super::syntax::{Lexer, Token, integer};
-use crate::formats::extract::{ExtractionError, Result, TextCollector, TextLocation, find};
+use super::syntax::{Lexer, Token, to_integer};
+use crate::formats::extract::{ExtractionError, Result, TextCollector, TextLocation, find_bytes};
 
 /// Maximum number of objects and nested values. A tagged report has about 2,000 per page.
 const VALUES_MAX: usize = 1_000_000;
@@ -23,11 +23,12 @@ impl PdfObjects {
     pub(super) fn read(sink: &mut TextCollector, file: &[u8]) -> Result<Self> {
         let mut lexer = Lexer { rest: file, values_left: VALUES_MAX };
         let mut objects = Self::default();
-        for (number, object) in scan(sink, &mut lexer)? {
+        for (number, object) in scan_objects(sink, &mut lexer)? {
             match object {
                 Object::Stream(stream) if stream.dict.has_type(b"ObjStm") => {
-                    let first = stream.dict.get(b"First").ok().and_then(integer).ok_or(ExtractionError::Damaged)?;
-                    lexer.values_left = objects.unpack(&decode(sink, &stream)?, first, lexer.values_left)?;
+                    let first = stream.dict.get(b"First").ok().and_then(to_integer).ok_or(ExtractionError::Damaged)?;
+                    lexer.values_left =
+                        objects.unpack_object_stream(&decode_stream(sink, &stream)?, first, lexer.values_left)?;
                 }
                 object => objects.add(number, object),
             }
@@ -41,12 +42,12 @@ impl PdfObjects {
     }
 
     /// Adds the objects of an object stream, and returns the remaining value budget.
-    fn unpack(&mut self, bytes: &[u8], first: usize, values_left: usize) -> Result<usize> {
+    fn unpack_object_stream(&mut self, bytes: &[u8], first: usize, values_left: usize) -> Result<usize> {
         let (index, body) = bytes.split_at_checked(first).ok_or(ExtractionError::Damaged)?;
         let mut index = Lexer { rest: index, values_left: 0 };
         let mut lexer = Lexer { rest: body, values_left };
-        let mut next_number = || match index.token() {
-            Ok(Some(Token::Value(number))) => integer::<u32>(&number),
+        let mut next_number = || match index.next_token() {
+            Ok(Some(Token::Value(number))) => to_integer::<u32>(&number),
             _ => None,
         };
 
@@ -55,7 +56,7 @@ impl PdfObjects {
             let rest = body.get(offset as usize..).filter(|rest| rest.len() <= lexer.rest.len());
             lexer.rest = rest.ok_or(ExtractionError::Damaged)?;
             lexer.count_value()?;
-            if let Some(Token::Value(object)) = lexer.token()? {
+            if let Some(Token::Value(object)) = lexer.next_token()? {
                 self.add(number, object);
             }
         }
@@ -72,14 +73,14 @@ impl PdfObjects {
         let latest_first = || self.all.iter().rev().filter_map(|object| object.as_dict().ok());
         let root = latest_first()
             .find(|node| node.has_type(b"Catalog"))
-            .and_then(|catalog| self.dictionary(catalog, b"Pages"))
+            .and_then(|catalog| self.get_dictionary(catalog, b"Pages"))
             .or_else(|| latest_first().find(|node| node.has_type(b"Pages") && !node.has(b"Parent")));
 
         let mut pending = Vec::from_iter(root);
         let mut seen = HashSet::new();
         let mut pages = Vec::new();
         while let Some(node) = pending.pop() {
-            let kids = self.items(node, b"Kids");
+            let kids = self.get_items(node, b"Kids");
             if node.has_type(b"Page") {
                 pages.push(node);
             } else if seen.insert(kids.as_ptr()) {
@@ -98,12 +99,12 @@ impl PdfObjects {
         members.as_hashmap().get(key).map(|value| self.resolve(value))
     }
 
-    pub(super) fn dictionary<'o>(&'o self, members: &'o Dictionary, key: &[u8]) -> Option<&'o Dictionary> {
+    pub(super) fn get_dictionary<'o>(&'o self, members: &'o Dictionary, key: &[u8]) -> Option<&'o Dictionary> {
         self.get(members, key)?.as_dict().ok()
     }
 
     /// The items of a member that is an array, or else the member itself.
-    pub(super) fn items<'o>(&'o self, members: &'o Dictionary, key: &[u8]) -> &'o [Object] {
+    pub(super) fn get_items<'o>(&'o self, members: &'o Dictionary, key: &[u8]) -> &'o [Object] {
         match self.get(members, key) {
             Some(Object::Array(items)) => items,
             other => other.map_or(&[], std::slice::from_ref),
@@ -112,14 +113,14 @@ impl PdfObjects {
 }
 
 /// The objects outside object streams, with their numbers.
-fn scan(sink: &mut TextCollector, lexer: &mut Lexer<'_>) -> Result<Vec<(u32, Object)>> {
+fn scan_objects(sink: &mut TextCollector, lexer: &mut Lexer<'_>) -> Result<Vec<(u32, Object)>> {
     let mut objects = Vec::new();
 
     // An object begins with `number generation obj`, so its number comes two tokens before the keyword.
     let mut last_two_numbers = [None; 2];
     let mut open_object = None;
 
-    while let Some(token) = lexer.token()? {
+    while let Some(token) = lexer.next_token()? {
         match token {
             Token::Value(Object::Dictionary(trailer)) if trailer.has(b"Encrypt") => {
                 return Err(ExtractionError::Encrypted);
@@ -129,7 +130,7 @@ fn scan(sink: &mut TextCollector, lexer: &mut Lexer<'_>) -> Result<Vec<(u32, Obj
                     lexer.count_value()?;
                     objects.push((number, value));
                 }
-                None => last_two_numbers = [last_two_numbers[1], integer::<u32>(&value)],
+                None => last_two_numbers = [last_two_numbers[1], to_integer::<u32>(&value)],
             },
             Token::Keyword(b"obj") => open_object = last_two_numbers[0],
             Token::Keyword(b"stream") => {
@@ -137,7 +138,7 @@ fn scan(sink: &mut TextCollector, lexer: &mut Lexer<'_>) -> Result<Vec<(u32, Obj
                 let Some((number, Object::Dictionary(members))) = objects.pop() else {
                     return Err(ExtractionError::Damaged);
                 };
-                let content = stream_content(lexer, members.get(b"Length").ok().and_then(integer))?;
+                let content = read_stream_content(lexer, members.get(b"Length").ok().and_then(to_integer))?;
                 objects.push((number, Object::Stream(Stream::new(members, content.to_vec()))));
             }
             Token::Keyword(_) => open_object = None,
@@ -149,7 +150,7 @@ fn scan(sink: &mut TextCollector, lexer: &mut Lexer<'_>) -> Result<Vec<(u32, Obj
 }
 
 /// Reads the bytes after `stream`. If the length is wrong or indirect, reads up to the next `endstream`.
-fn stream_content<'b>(lexer: &mut Lexer<'b>, length: Option<usize>) -> Result<&'b [u8]> {
+fn read_stream_content<'b>(lexer: &mut Lexer<'b>, length: Option<usize>) -> Result<&'b [u8]> {
     const END: &[u8] = b"endstream";
     for line_end in [b" ", b"\r", b"\n"] {
         lexer.take(usize::from(lexer.rest.starts_with(line_end)));
@@ -157,14 +158,14 @@ fn stream_content<'b>(lexer: &mut Lexer<'b>, length: Option<usize>) -> Result<&'
     let rest = lexer.rest;
     let is_end =
         |at: &usize| (0..=2).any(|gap| rest.get(at.saturating_add(gap)..).is_some_and(|it| it.starts_with(END)));
-    let length = length.filter(is_end).or_else(|| find(rest, END)).ok_or(ExtractionError::Damaged)?;
+    let length = length.filter(is_end).or_else(|| find_bytes(rest, END)).ok_or(ExtractionError::Damaged)?;
     Ok(lexer.take(length))
 }
 
 /// The content of a stream. One that cannot be decoded is empty, and noted as damage.
-pub(super) fn decode(sink: &mut TextCollector, stream: &Stream) -> Result<Vec<u8>> {
+pub(super) fn decode_stream(sink: &mut TextCollector, stream: &Stream) -> Result<Vec<u8>> {
     let limit = STREAM_BYTES_MAX.min(sink.inflated_left);
-    sink.spend(stream.content.len())?;
+    sink.spend_budget(stream.content.len())?;
     // Only the last filter may decompress, or the work between two filters would not be counted.
     let decoded = match stream.filters().unwrap_or_default().as_slice() {
         [] | [_] | [b"ASCII85Decode" | b"ASCIIHexDecode", _] => stream.get_plain_content_with_limit(limit),
@@ -174,10 +175,10 @@ pub(super) fn decode(sink: &mut TextCollector, stream: &Stream) -> Result<Vec<u8
     match decoded {
         Err(lopdf::Error::Decompress(DecompressError::MemoryLimitExceeded { .. })) => Err(ExtractionError::TooLarge),
         // The library gives nothing, and no error, for invalid Flate data.
-        Ok(bytes) if !bytes.is_empty() || stream.content.len() < 32 => sink.spend(bytes.len()).map(|()| bytes),
+        Ok(bytes) if !bytes.is_empty() || stream.content.len() < 32 => sink.spend_budget(bytes.len()).map(|()| bytes),
         failed => {
-            sink.note(ExtractionError::Damaged);
-            sink.spend(if failed.is_err() { limit / 2 + 1 } else { 0 }).map(|()| Vec::new())
+            sink.record_unread(ExtractionError::Damaged);
+            sink.spend_budget(if failed.is_err() { limit / 2 + 1 } else { 0 }).map(|()| Vec::new())
         }
     }
 }

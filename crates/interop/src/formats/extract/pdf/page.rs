@@ -5,8 +5,8 @@ use std::rc::Rc;
 
 use lopdf::{Dictionary, Object, Stream};
 
-use super::font::{Font, code_of};
-use super::objects::{PdfObjects, decode};
+use super::font::{Font, code_from_bytes};
+use super::objects::{PdfObjects, decode_stream};
 use super::syntax::{Lexer, Token, is_space};
 use crate::formats::extract::{ExtractionError, Result, TEXT_BYTES_MAX, TextCollector, TextLocation};
 
@@ -89,7 +89,7 @@ struct PdfPageReader<'r> {
 }
 
 /// Collects the text of all content streams, beginning with the pages of the latest revision in their order.
-pub(super) fn read_all(sink: &mut TextCollector, objects: &PdfObjects) -> Result<()> {
+pub(super) fn read_all_pages(sink: &mut TextCollector, objects: &PdfObjects) -> Result<()> {
     let mut reader = PdfPageReader::new(sink, objects);
     let mut has_text = false;
     let mut resources = None;
@@ -100,9 +100,9 @@ pub(super) fn read_all(sink: &mut TextCollector, objects: &PdfObjects) -> Result
     let all = objects.iter().filter_map(|object| object.as_dict().ok()).filter(|page| page.has_type(b"Page"));
     for (position, page) in current.iter().copied().chain(all).enumerate() {
         // A page inherits its resources from the nearest ancestor that has any.
-        let ancestors = std::iter::successors(Some(page), |node| objects.dictionary(node, b"Parent"));
-        resources = ancestors.take(DEPTH_MAX).find_map(|node| objects.dictionary(node, b"Resources"));
-        let drawn = reader.page(objects.items(page, b"Contents"), resources)?;
+        let ancestors = std::iter::successors(Some(page), |node| objects.get_dictionary(node, b"Parent"));
+        resources = ancestors.take(DEPTH_MAX).find_map(|node| objects.get_dictionary(node, b"Resources"));
+        let drawn = reader.read_page(objects.get_items(page, b"Contents"), resources)?;
 
         has_text |= drawn.text;
         if position < current.len() {
@@ -111,12 +111,12 @@ pub(super) fn read_all(sink: &mut TextCollector, objects: &PdfObjects) -> Result
 
         // A page with only images may be a scan, whose text cannot be read.
         if drawn.image && !drawn.text {
-            reader.sink.note(ExtractionError::Image);
+            reader.sink.record_unread(ExtractionError::Image);
         }
     }
 
     if !has_text {
-        reader.sink.note(ExtractionError::Image);
+        reader.sink.record_unread(ExtractionError::Image);
     }
 
     // Read the remaining streams: stamps, form fields, patterns, and the pages of earlier revisions.
@@ -145,41 +145,41 @@ impl<'r> PdfPageReader<'r> {
         let contents = std::slice::from_ref(object);
 
         if dict.has(b"BBox") {
-            self.page(contents, self.objects.dictionary(dict, b"Resources").or(resources))?;
+            self.read_page(contents, self.objects.get_dictionary(dict, b"Resources").or(resources))?;
         } else if dict.iter().all(|(key, _)| key == b"Length" || key == b"Filter") {
             // The stream may not be page content (a colour table, say), so only size errors count.
             let unread_before = self.sink.found.unread;
-            match self.page(contents, resources) {
+            match self.read_page(contents, resources) {
                 Err(ExtractionError::TooLarge) if self.sink.inflated_left == 0 => {
                     return Err(ExtractionError::TooLarge);
                 }
-                Err(ExtractionError::TooLarge) => self.sink.note(ExtractionError::TooLarge),
+                Err(ExtractionError::TooLarge) => self.sink.record_unread(ExtractionError::TooLarge),
                 _ => self.sink.found.unread = unread_before,
             }
         }
         Ok(())
     }
 
-    fn page(&mut self, contents: &'r [Object], resources: Option<&'r Dictionary>) -> Result<DrawnContent> {
+    fn read_page(&mut self, contents: &'r [Object], resources: Option<&'r Dictionary>) -> Result<DrawnContent> {
         let objects = self.objects;
         let mut canvas = Canvas::new(resources, 0);
         let mut drawn = DrawnContent::default();
         let outcome = contents.iter().try_for_each(|content| {
-            self.sink.spend(VISIT_COST)?;
+            self.sink.spend_budget(VISIT_COST)?;
             let Object::Stream(stream) = objects.resolve(content) else { return Err(ExtractionError::Damaged) };
-            drawn |= self.stream(stream, &mut canvas)?;
+            drawn |= self.read_stream(stream, &mut canvas)?;
             Ok(())
         });
         self.sink.push(TextLocation::Body, std::mem::take(&mut self.text).trim_start())?;
         match outcome {
-            Err(ExtractionError::Damaged) => self.sink.note(ExtractionError::Damaged),
+            Err(ExtractionError::Damaged) => self.sink.record_unread(ExtractionError::Damaged),
             outcome => outcome?,
         }
         Ok(drawn)
     }
 
     /// Runs the operators of a content stream, unless it was read before. Returns whether it draws text or images.
-    fn stream(&mut self, stream: &'r Stream, canvas: &mut Canvas<'r>) -> Result<DrawnContent> {
+    fn read_stream(&mut self, stream: &'r Stream, canvas: &mut Canvas<'r>) -> Result<DrawnContent> {
         let key = std::ptr::from_ref(stream);
         if let Some(drawn) = self.streams.get(&key) {
             return Ok(*drawn);
@@ -190,10 +190,10 @@ impl<'r> PdfPageReader<'r> {
         self.streams.insert(key, drawn);
 
         // Operands come before their operator.
-        let content = decode(self.sink, stream)?;
+        let content = decode_stream(self.sink, stream)?;
         let mut lexer = Lexer { rest: &content, values_left: OPERAND_VALUES_MAX };
         let mut operands = Vec::new();
-        while let Some(token) = lexer.token()? {
+        while let Some(token) = lexer.next_token()? {
             match token {
                 Token::Value(value) if operands.len() < OPERANDS_MAX => operands.push(value),
                 Token::Value(_) | Token::Comment(_) => {}
@@ -203,7 +203,7 @@ impl<'r> PdfPageReader<'r> {
                         drawn.image = true;
                     }
 
-                    drawn |= self.operate(operator, &operands, canvas)?;
+                    drawn |= self.apply_operator(operator, &operands, canvas)?;
                     operands.clear();
                     lexer.values_left = OPERAND_VALUES_MAX;
                 }
@@ -215,12 +215,17 @@ impl<'r> PdfPageReader<'r> {
     }
 
     /// Applies one operator of a content stream. Operators that neither place text nor draw an object are ignored.
-    fn operate(&mut self, operator: &[u8], operands: &[Object], canvas: &mut Canvas<'r>) -> Result<DrawnContent> {
+    fn apply_operator(
+        &mut self,
+        operator: &[u8],
+        operands: &[Object],
+        canvas: &mut Canvas<'r>,
+    ) -> Result<DrawnContent> {
         let number = |at: usize| operands.get(at).and_then(|operand| operand.as_float().ok()).unwrap_or(0.0);
         let objects = self.objects;
         let resources = canvas.resources;
         let find_resource =
-            |kind: &[u8]| objects.get(objects.dictionary(resources?, kind)?, operands.first()?.as_name().ok()?);
+            |kind: &[u8]| objects.get(objects.get_dictionary(resources?, kind)?, operands.first()?.as_name().ok()?);
 
         match operator {
             // Save, restore or transform the graphics state.
@@ -244,17 +249,17 @@ impl<'r> PdfPageReader<'r> {
             }
             b"Tf" => {
                 canvas.state.font = match find_resource(b"Font") {
-                    Some(Object::Dictionary(font)) => Some(self.font(font)?),
+                    Some(Object::Dictionary(font)) => Some(self.load_font(font)?),
                     _ => None,
                 };
                 canvas.state.size = number(1);
             }
 
             // Draw text on this line, text on the next line, or a form or image.
-            b"Tj" | b"TJ" => return self.show(text_items(operands), canvas),
+            b"Tj" | b"TJ" => return self.draw_text(text_items(operands), canvas),
             b"T*" | b"'" | b"\"" => {
                 canvas.move_line(0.0, -canvas.state.leading);
-                return self.show(text_items(operands), canvas);
+                return self.draw_text(text_items(operands), canvas);
             }
             b"Do" => return self.draw_external_object(find_resource(b"XObject"), canvas),
             _ => {}
@@ -267,15 +272,15 @@ impl<'r> PdfPageReader<'r> {
         match object {
             Some(Object::Stream(_)) if canvas.depth == DEPTH_MAX => Err(ExtractionError::TooLarge),
             Some(Object::Stream(form)) if form.dict.has(b"BBox") => {
-                let resources = self.objects.dictionary(&form.dict, b"Resources").or(canvas.resources);
+                let resources = self.objects.get_dictionary(&form.dict, b"Resources").or(canvas.resources);
                 let mut inner = Canvas { state: canvas.state.clone(), ..Canvas::new(resources, canvas.depth + 1) };
-                self.stream(form, &mut inner)
+                self.read_stream(form, &mut inner)
             }
             _ => Ok(DrawnContent { text: false, image: true }),
         }
     }
 
-    fn font(&mut self, members: &Dictionary) -> Result<Rc<Font>> {
+    fn load_font(&mut self, members: &Dictionary) -> Result<Rc<Font>> {
         let key = std::ptr::from_ref(members);
         if let Some(font) = self.fonts.get(&key) {
             return Ok(font.clone());
@@ -286,7 +291,7 @@ impl<'r> PdfPageReader<'r> {
     }
 
     /// Draws a text array, which alternates strings with numbers that move the cursor back.
-    fn show(&mut self, items: &[Object], canvas: &mut Canvas<'_>) -> Result<DrawnContent> {
+    fn draw_text(&mut self, items: &[Object], canvas: &mut Canvas<'_>) -> Result<DrawnContent> {
         let GraphicsState { font, size, character_spacing, transform, .. } = canvas.state.clone();
         let before = self.text.len();
 
@@ -297,18 +302,18 @@ impl<'r> PdfPageReader<'r> {
                 continue;
             };
             let Some(font) = &font else {
-                self.sink.note(ExtractionError::Font);
+                self.sink.record_unread(ExtractionError::Font);
                 break;
             };
 
             // A PDF need not contain spaces or line breaks, so infer them from the gap to the previous glyph.
-            self.text.extend(separator(self.end, multiply(canvas.cursor, transform), size));
-            for code in codes.chunks(font.code_bytes).map(code_of) {
+            self.text.extend(infer_separator(self.end, multiply(canvas.cursor, transform), size));
+            for code in codes.chunks(font.code_bytes).map(code_from_bytes) {
                 // A run of glyphs without text could hide a label.
-                let is_mapped = font.write(code, &mut self.text);
+                let is_mapped = font.append_text(code, &mut self.text);
                 self.unknown_glyphs = if is_mapped { 0 } else { self.unknown_glyphs + 1 };
                 if self.unknown_glyphs == UNKNOWN_GLYPHS_MAX {
-                    self.sink.note(ExtractionError::Font);
+                    self.sink.record_unread(ExtractionError::Font);
                 }
                 if self.text.len() > TEXT_BYTES_MAX {
                     return Err(ExtractionError::TooLarge);
@@ -341,7 +346,7 @@ fn text_items(operands: &[Object]) -> &[Object] {
 }
 
 /// Infers a space, tab or line break from the distance between two glyphs, relative to the font size.
-fn separator(end: (f32, f32), [a, b, _, _, x, y]: Matrix, size: f32) -> Option<char> {
+fn infer_separator(end: (f32, f32), [a, b, _, _, x, y]: Matrix, size: f32) -> Option<char> {
     let dx = x - end.0;
     let dy = y - end.1;
     let unit = (a * a + b * b) * size;

@@ -21,8 +21,8 @@ pub(super) struct Lexer<'b> {
 }
 
 impl<'b> Lexer<'b> {
-    pub(super) fn token(&mut self) -> Result<Option<Token<'b>>> {
-        self.token_at(0)
+    pub(super) fn next_token(&mut self) -> Result<Option<Token<'b>>> {
+        self.next_token_at_depth(0)
     }
 
     pub(super) fn count_value(&mut self) -> Result<()> {
@@ -41,11 +41,11 @@ impl<'b> Lexer<'b> {
     }
 
     /// Reads the next token, inside `depth` arrays and dictionaries. A whole array or dictionary is one token.
-    fn token_at(&mut self, depth: usize) -> Result<Option<Token<'b>>> {
+    fn next_token_at_depth(&mut self, depth: usize) -> Result<Option<Token<'b>>> {
         self.take_while(is_space);
         let word = self.take_while(is_regular);
         if !word.is_empty() {
-            return Ok(Some(number(word).map_or(Token::Keyword(word), Token::Value)));
+            return Ok(Some(parse_number(word).map_or(Token::Keyword(word), Token::Value)));
         }
 
         // Anything but a number or a keyword begins with a delimiter, which gives its type.
@@ -53,14 +53,14 @@ impl<'b> Lexer<'b> {
         let value = match self.take(length) {
             b"" => return Ok(None),
             b"%" => return Ok(Some(Token::Comment(self.take_while(|byte| !b"\r\n".contains(&byte))))),
-            b"/" => Object::Name(name(self.take_while(is_regular))),
-            b"(" => Object::string_literal(self.literal()?),
+            b"/" => Object::Name(decode_name(self.take_while(is_regular))),
+            b"(" => Object::string_literal(self.read_string_literal()?),
             b"<" => {
                 let digits = self.take_while(|byte| byte != b'>');
                 self.take(1);
-                Object::string_literal(hexadecimal(digits))
+                Object::string_literal(decode_hex(digits))
             }
-            b"[" => Object::Array(self.items(b"]", depth)?),
+            b"[" => Object::Array(self.read_items(b"]", depth)?),
             b"<<" => Object::Dictionary(self.read_dictionary(depth)?),
             other => return Ok(Some(Token::Keyword(other))),
         };
@@ -68,7 +68,7 @@ impl<'b> Lexer<'b> {
     }
 
     fn read_dictionary(&mut self, depth: usize) -> Result<lopdf::Dictionary> {
-        let mut items = self.items(b">>", depth)?.into_iter();
+        let mut items = self.read_items(b">>", depth)?.into_iter();
         let mut members = lopdf::Dictionary::new();
         while let Some(key) = items.next() {
             if let (Object::Name(key), Some(value)) = (key, items.next()) {
@@ -79,20 +79,20 @@ impl<'b> Lexer<'b> {
     }
 
     /// Reads the values of an array or dictionary, up to the closing bracket `end`.
-    fn items(&mut self, end: &[u8], depth: usize) -> Result<Vec<Object>> {
+    fn read_items(&mut self, end: &[u8], depth: usize) -> Result<Vec<Object>> {
         if depth == DEPTH_MAX {
             return Err(ExtractionError::TooLarge);
         }
 
         let mut items = Vec::new();
         loop {
-            let item = match self.token_at(depth + 1)?.ok_or(ExtractionError::Damaged)? {
+            let item = match self.next_token_at_depth(depth + 1)?.ok_or(ExtractionError::Damaged)? {
                 Token::Keyword(word) if word == end => break,
                 Token::Keyword(b"endobj") => return Err(ExtractionError::Damaged),
                 Token::Keyword(b"R") => {
                     // A reference is `number generation R`, and its two numbers were already read as items.
                     let _generation = items.pop();
-                    let number = items.pop().as_ref().and_then(integer).ok_or(ExtractionError::Damaged)?;
+                    let number = items.pop().as_ref().and_then(to_integer).ok_or(ExtractionError::Damaged)?;
                     items.push(Object::Reference((number, 0)));
                     continue;
                 }
@@ -111,7 +111,7 @@ impl<'b> Lexer<'b> {
     }
 
     /// A string after its opening parenthesis.
-    fn literal(&mut self) -> Result<Vec<u8>> {
+    fn read_string_literal(&mut self) -> Result<Vec<u8>> {
         let mut bytes = Vec::new();
         let mut open = 0usize;
         loop {
@@ -121,7 +121,7 @@ impl<'b> Lexer<'b> {
                 b')' => open -= 1,
                 b'(' => open += 1,
                 b'\\' => {
-                    bytes.extend(self.escape());
+                    bytes.extend(self.read_escape());
                     continue;
                 }
                 _ => {}
@@ -130,7 +130,7 @@ impl<'b> Lexer<'b> {
         }
     }
 
-    fn escape(&mut self) -> Option<u8> {
+    fn read_escape(&mut self) -> Option<u8> {
         let digits = self.rest.iter().take(3).take_while(|byte| matches!(byte, b'0'..=b'7')).count();
         if digits > 0 {
             return Some(self.take(digits).iter().fold(0u8, |value, digit| (value << 3) | (digit - b'0')));
@@ -155,11 +155,11 @@ fn is_regular(byte: u8) -> bool {
     !is_space(byte) && !matches!(byte, b'(' | b')' | b'<' | b'>' | b'[' | b']' | b'{' | b'}' | b'/' | b'%')
 }
 
-pub(super) fn integer<T: TryFrom<i64>>(object: &Object) -> Option<T> {
+pub(super) fn to_integer<T: TryFrom<i64>>(object: &Object) -> Option<T> {
     object.as_i64().ok()?.try_into().ok()
 }
 
-fn number(word: &[u8]) -> Option<Object> {
+fn parse_number(word: &[u8]) -> Option<Object> {
     if !matches!(word, [b'0'..=b'9' | b'+' | b'-' | b'.', ..]) {
         return None;
     }
@@ -168,17 +168,17 @@ fn number(word: &[u8]) -> Option<Object> {
     text.parse().map(Object::Integer).ok().or_else(|| text.parse().map(Object::Real).ok())
 }
 
-fn hexadecimal(digits: &[u8]) -> Vec<u8> {
+fn decode_hex(digits: &[u8]) -> Vec<u8> {
     let mut values = digits.iter().filter_map(|digit| char::from(*digit).to_digit(16));
     std::iter::from_fn(|| Some((values.next()? * 16 + values.next().unwrap_or(0)) as u8)).collect()
 }
 
 /// `Traffic#20Light` is `Traffic Light`.
-fn name(written: &[u8]) -> Vec<u8> {
+fn decode_name(written: &[u8]) -> Vec<u8> {
     let mut pieces = written.split(|byte| *byte == b'#');
     let mut name = pieces.next().unwrap_or_default().to_vec();
     for (digits, rest) in pieces.filter_map(|piece| piece.split_at_checked(2)) {
-        name.extend(hexadecimal(digits).iter().chain(rest));
+        name.extend(decode_hex(digits).iter().chain(rest));
     }
     name
 }

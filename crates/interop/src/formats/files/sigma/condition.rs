@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::values::labelling::printable;
+use crate::values::labelling::escape_for_display;
 
 /// Maximum total size of a rule's conditions.
 pub(super) const BYTES_MAX: usize = 16 << 10;
@@ -11,7 +11,7 @@ const NESTING_MAX: usize = 16;
 /// Maximum patterns such as `1 of selection_*` per rule. Each is compared with every selection.
 pub(super) const PATTERNS_MAX: usize = 100;
 
-pub(super) fn words(text: &str) -> impl Iterator<Item = &str> {
+pub(super) fn split_words(text: &str) -> impl Iterator<Item = &str> {
     let pieces = text.split_ascii_whitespace().flat_map(|word| word.split_inclusive(['(', ')']));
     let apart = pieces.map(|piece| piece.split_at(piece.trim_end_matches(['(', ')']).len()));
     apart.flat_map(|(word, bracket)| [word, bracket]).filter(|word| !word.is_empty())
@@ -23,7 +23,7 @@ pub(super) fn is_operand(word: &str) -> bool {
 
 /// Checks the grammar of a condition, and that it names only selections that exist.
 pub(super) fn check(text: &str, names: &BTreeSet<&str>) -> Result<(), String> {
-    let mut words = words(text).peekable();
+    let mut words = split_words(text).peekable();
     let mut depth = 0usize;
     let mut negations = 0usize;
     let mut wants_operand = true;
@@ -48,7 +48,7 @@ pub(super) fn check(text: &str, names: &BTreeSet<&str>) -> Result<(), String> {
             }
             (false, "and" | "or") => wants_operand = true,
             (false, ")") if depth > 0 => depth -= 1,
-            (false, other) => return Err(format!("unexpected `{}` in the condition", printable(other))),
+            (false, other) => return Err(format!("unexpected `{}` in the condition", escape_for_display(other))),
         }
     }
 
@@ -58,23 +58,23 @@ pub(super) fn check(text: &str, names: &BTreeSet<&str>) -> Result<(), String> {
 /// Checks the pattern in `1 of selection_*`.
 fn check_pattern(pattern: &str, names: &BTreeSet<&str>) -> Result<(), String> {
     if !has_only_alphanumerics_or(pattern, "_*") {
-        let pattern = printable(pattern);
+        let pattern = escape_for_display(pattern);
         return Err(format!("the pattern `{pattern}` may have only letters, digits, `_` and `*`"));
     }
 
     let mut visible = names.iter().filter(|name| !name.starts_with('_') || pattern.starts_with('_'));
     if !visible.any(|name| pattern == "them" || is_match(pattern, name)) {
-        return Err(format!("no selection matches `{}`", printable(pattern)));
+        return Err(format!("no selection matches `{}`", escape_for_display(pattern)));
     }
     Ok(())
 }
 
 fn check_selection_name(name: &str, names: &BTreeSet<&str>) -> Result<(), String> {
     if !names.contains(name) {
-        return Err(format!("the condition names `{}`, which is not a selection", printable(name)));
+        return Err(format!("the condition names `{}`, which is not a selection", escape_for_display(name)));
     }
     if !has_only_alphanumerics_or(name, "_-") {
-        return Err(format!("the name `{}` may have only letters, digits, `_` and `-`", printable(name)));
+        return Err(format!("the name `{}` may have only letters, digits, `_` and `-`", escape_for_display(name)));
     }
     Ok(())
 }

@@ -5,11 +5,11 @@ use std::collections::BTreeSet;
 use ipnet::IpNet;
 
 use super::regex::{self, SigmaRegexError};
-use super::require::{ensure, is_among, required};
-use super::{condition, invalid};
+use super::require::{ensure, is_among, require_key};
+use super::{condition, invalid_rule_error};
 use crate::formats::files::part::RuleError;
 use crate::formats::files::yaml::{ScalarType, YamlNode, YamlValue};
-use crate::values::labelling::printable;
+use crate::values::labelling::escape_for_display;
 
 const SELECTIONS_MAX: usize = 1_000;
 /// Maximum modifiers per field. Each is checked against every value.
@@ -51,10 +51,10 @@ pub(super) fn check(section: &YamlNode, is_filter: bool) -> Result<(), RuleError
         ensure(is_prefixed || !is_filter, key, cause)?;
 
         ensure(names.len() <= SELECTIONS_MAX, key, &format!("it has more than {SELECTIONS_MAX} selections"))?;
-        selection(value)?;
+        check_selection(value)?;
     }
 
-    check_conditions(required(section, "condition")?, &names, is_filter)
+    check_conditions(require_key(section, "condition")?, &names, is_filter)
 }
 
 /// Checks the size and the grammar of one condition, or of a list of them.
@@ -63,7 +63,7 @@ fn check_conditions(conditions: &YamlNode, names: &BTreeSet<&str>, is_filter: bo
     let cause = format!("`condition` must have 1 to {} bytes", condition::BYTES_MAX);
     ensure((1..=condition::BYTES_MAX).contains(&texts().map(str::len).sum()), conditions, &cause)?;
 
-    let patterns = texts().flat_map(condition::words).filter(|word| *word == "of").count();
+    let patterns = texts().flat_map(condition::split_words).filter(|word| *word == "of").count();
     let cause = format!("`condition` has more than {} patterns", condition::PATTERNS_MAX);
     ensure(patterns <= condition::PATTERNS_MAX, conditions, &cause)?;
 
@@ -74,34 +74,34 @@ fn check_conditions(conditions: &YamlNode, names: &BTreeSet<&str>, is_filter: bo
             Some((search, _aggregation)) if !is_filter => search,
             _ => text,
         };
-        condition::check(search, names).map_err(|cause| invalid(node.at, &cause))?;
+        condition::check(search, names).map_err(|cause| invalid_rule_error(node.at, &cause))?;
     }
     Ok(())
 }
 
-fn selection(node: &YamlNode) -> Result<(), RuleError> {
+fn check_selection(node: &YamlNode) -> Result<(), RuleError> {
     match &node.value {
         YamlValue::List(items) if !items.is_empty() => items.iter().try_for_each(selection),
         YamlValue::Map(fields) if !fields.is_empty() => {
-            node.distinct_members().into_values().try_for_each(|(key, values)| field(key, values))
+            node.distinct_members().into_values().try_for_each(|(key, values)| check_field(key, values))
         }
-        YamlValue::Scalar(..) => operand(node).map(drop),
-        _ => Err(invalid(node.at, "the selection is empty")),
+        YamlValue::Scalar(..) => infer_operand_type(node).map(drop),
+        _ => Err(invalid_rule_error(node.at, "the selection is empty")),
     }
 }
 
 /// Checks a field such as `Image|endswith`: that its modifiers are known, are in a valid order, and suit its
 /// values.
-fn field(key: &YamlNode, values: &YamlNode) -> Result<(), RuleError> {
+fn check_field(key: &YamlNode, values: &YamlNode) -> Result<(), RuleError> {
     ensure(key.is_string(), key, "the name of a field must be text")?;
     let modifiers: Vec<&str> = key.text().unwrap_or_default().split('|').skip(1).collect();
     ensure(modifiers.len() <= MODIFIERS_MAX, key, &format!("a field has more than {MODIFIERS_MAX} modifiers"))?;
 
     if let Some(unknown) = modifiers.iter().find(|modifier| !is_among(modifier, MODIFIERS)) {
-        return Err(invalid(key.at, &format!("unknown modifier `{}`", printable(unknown))));
+        return Err(invalid_rule_error(key.at, &format!("unknown modifier `{}`", escape_for_display(unknown))));
     }
     if let Some(late) = modifiers.iter().skip(1).find(|modifier| is_among(modifier, "re cidr exists")) {
-        return Err(invalid(key.at, &format!("`{late}` must be the first modifier")));
+        return Err(invalid_rule_error(key.at, &format!("`{late}` must be the first modifier")));
     }
 
     let is_keyword = key.text().is_some_and(|text| text.starts_with('|'));
@@ -110,15 +110,16 @@ fn field(key: &YamlNode, values: &YamlNode) -> Result<(), RuleError> {
 
     // Each modifier must accept the type that the one before it produces.
     for value in values.items() {
-        let mut current_type = operand(value)?;
+        let mut current_type = infer_operand_type(value)?;
         for modifier in &modifiers {
-            current_type = apply(modifier, current_type, value)?;
+            current_type = apply_modifier(modifier, current_type, value)?;
         }
     }
 
     // This error is only minor, so it comes last and cannot hide another.
     if has_modifier_after(&modifiers, "base64 base64offset fieldref", "contains startswith endswith") {
-        return Err(invalid(key.at, "`contains`, `startswith` and `endswith` must come after an encoding").minor());
+        return Err(invalid_rule_error(key.at, "`contains`, `startswith` and `endswith` must come after an encoding")
+            .into_minor());
     }
     Ok(())
 }
@@ -132,35 +133,37 @@ fn has_modifier_after(modifiers: &[&str], later: &str, earlier: &str) -> bool {
         .any(|modifier| is_among(modifier, later))
 }
 
-fn operand(value: &YamlNode) -> Result<Operand, RuleError> {
+fn infer_operand_type(value: &YamlNode) -> Result<Operand, RuleError> {
     match value.value {
         YamlValue::Null => Ok(Operand::Other),
         YamlValue::Scalar(_, ScalarType::String | ScalarType::Merge) => Ok(Operand::Text),
         YamlValue::Scalar(_, ScalarType::Number) if value.is_finite_number() => Ok(Operand::Number),
         YamlValue::Scalar(_, ScalarType::Number) => {
-            Err(invalid(value.at, "the number is not finite; put it in quotes"))
+            Err(invalid_rule_error(value.at, "the number is not finite; put it in quotes"))
         }
         YamlValue::Scalar(_, ScalarType::Boolean) => Ok(Operand::Boolean),
-        YamlValue::Scalar(_, ScalarType::Date) => Err(invalid(value.at, "a date needs quotes")),
-        YamlValue::List(_) | YamlValue::Map(_) => Err(invalid(value.at, "expected a value or a list of values")),
+        YamlValue::Scalar(_, ScalarType::Date) => Err(invalid_rule_error(value.at, "a date needs quotes")),
+        YamlValue::List(_) | YamlValue::Map(_) => {
+            Err(invalid_rule_error(value.at, "expected a value or a list of values"))
+        }
     }
 }
 
 /// Returns the type of a value after applying a modifier, or an error that says what the modifier needs instead.
-fn apply(modifier: &str, operand: Operand, value: &YamlNode) -> Result<Operand, RuleError> {
+fn apply_modifier(modifier: &str, operand: Operand, value: &YamlNode) -> Result<Operand, RuleError> {
     use Operand::{Boolean, Expression, Field, Number, Other, Text};
     let text = value.text().unwrap_or_default();
-    let needs = |needed: &str| invalid(value.at, &format!("`{modifier}` needs {needed}"));
+    let needs = |needed: &str| invalid_rule_error(value.at, &format!("`{modifier}` needs {needed}"));
 
     match (modifier, operand) {
         // pySigma prepends `.*` or a bracket, so the flags would no longer come first.
         ("contains" | "startswith" | "endswith", Expression)
             if ["(?i)", "(?m)", "(?s)"].iter().any(|flag| text.starts_with(flag)) =>
         {
-            Err(needs("an expression without flags at its start; use the modifiers `i`, `m` and `s`").minor())
+            Err(needs("an expression without flags at its start; use the modifiers `i`, `m` and `s`").into_minor())
         }
-        ("windash", Text) if dashes(text) > DASHES_MAX => {
-            Err(needs(&format!("a value with at most {DASHES_MAX} dashes")).minor())
+        ("windash", Text) if count_leading_dashes(text) > DASHES_MAX => {
+            Err(needs(&format!("a value with at most {DASHES_MAX} dashes")).into_minor())
         }
 
         // These leave the type as it is.
@@ -182,7 +185,7 @@ fn apply(modifier: &str, operand: Operand, value: &YamlNode) -> Result<Operand, 
             Ok(()) => Ok(Expression),
             Err(SigmaRegexError::Invalid(cause)) => Err(needs(&format!("a regular expression: {cause}"))),
             Err(SigmaRegexError::Dialect(cause)) => {
-                Err(needs(&format!("an expression that all pySigma versions accept: {cause}")).minor())
+                Err(needs(&format!("an expression that all pySigma versions accept: {cause}")).into_minor())
             }
         },
         ("cidr", Text) if is_network(text) => Ok(Other),
@@ -196,7 +199,7 @@ fn apply(modifier: &str, operand: Operand, value: &YamlNode) -> Result<Operand, 
 }
 
 /// The dashes and slashes that begin a word.
-fn dashes(text: &str) -> usize {
+fn count_leading_dashes(text: &str) -> usize {
     let is_word = |c: char| c.is_alphanumeric() || c == '_';
     let triples = std::iter::once(' ').chain(text.chars()).zip(text.chars()).zip(text.chars().skip(1));
     triples.filter(|((before, dash), after)| !is_word(*before) && "-/".contains(*dash) && is_word(*after)).count()

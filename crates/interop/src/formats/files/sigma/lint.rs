@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use super::require::{ensure, is_among, required};
-use super::{condition, detection, invalid};
+use super::require::{ensure, is_among, require_key};
+use super::{condition, detection, invalid_rule_error};
 use crate::formats::files::part::RuleError;
 use crate::formats::files::yaml::{ScalarType, YamlNode, YamlValue};
 
@@ -16,25 +16,25 @@ const CORRELATIONS: &str =
 const COMPARISONS: &str = "gt gte lt lte eq neq";
 
 /// Checks the basic structure of a document, before templates are applied.
-pub(super) fn document(root: &YamlNode) -> Result<(), RuleError> {
+pub(super) fn check_document(root: &YamlNode) -> Result<(), RuleError> {
     ensure(root.is_map(), root, "expected `title:` and the other keys of a rule")?;
     for (key, value) in root.members().iter().filter(|(key, _)| matches!(key.text(), Some("correlation" | "filter"))) {
         ensure(value.is_map(), key, "`correlation` and `filter` must have keys below them")?;
     }
     // pySigma would silently drop the first rule.
     match root.members().iter().filter(|(key, _)| key.text() == Some("title")).nth(1) {
-        Some((key, _)) => Err(invalid(key.at, "`title` appears twice; put `---` between rules")),
+        Some((key, _)) => Err(invalid_rule_error(key.at, "`title` appears twice; put `---` between rules")),
         None => Ok(()),
     }
 }
 
-pub(super) fn rule(root: &YamlNode) -> Result<(), RuleError> {
-    metadata(root)?;
+pub(super) fn check_rule(root: &YamlNode) -> Result<(), RuleError> {
+    check_metadata(root)?;
     if let Some(section) = root.get("correlation") {
-        return correlation(section);
+        return check_correlation(section);
     }
 
-    let source = required(root, "logsource")?;
+    let source = require_key(root, "logsource")?;
     let is_stated = ["category", "product", "service"].iter().any(|key| source.get(key).is_some());
     ensure(is_stated, source, "`logsource` needs a `category`, `product` or `service`")?;
     for key in ["category", "product", "service", "definition"] {
@@ -44,26 +44,26 @@ pub(super) fn rule(root: &YamlNode) -> Result<(), RuleError> {
     }
 
     let Some(filter) = root.get("filter") else {
-        return detection::check(required(root, "detection")?, false);
+        return detection::check(require_key(root, "detection")?, false);
     };
-    required(filter, "rules")?;
-    let condition = required(filter, "condition")?;
+    require_key(filter, "rules")?;
+    let condition = require_key(filter, "condition")?;
     ensure(condition.is_string(), condition, "a filter's `condition` must be text")?;
     detection::check(filter, true)
 }
 
-fn one_of(node: &YamlNode, key: &str, words: &str) -> Result<(), RuleError> {
+fn check_one_of(node: &YamlNode, key: &str, words: &str) -> Result<(), RuleError> {
     let is_known = node.text().is_some_and(|text| is_among(&text.to_ascii_lowercase(), words));
     ensure(is_known, node, &format!("`{key}` must be one of {}", words.replace(' ', ", ")))
 }
 
 /// Parses a UUID as Python does, with hyphens allowed anywhere.
-pub(super) fn uuid(text: &str) -> Option<uuid::Uuid> {
+pub(super) fn parse_uuid(text: &str) -> Option<uuid::Uuid> {
     uuid::Uuid::try_parse(text).or_else(|_| uuid::Uuid::try_parse(&text.replace('-', ""))).ok()
 }
 
-fn id(node: &YamlNode) -> Result<(), RuleError> {
-    ensure(node.is_string() && node.text().and_then(uuid).is_some(), node, "`id` must be a UUID")
+fn check_id(node: &YamlNode) -> Result<(), RuleError> {
+    ensure(node.is_string() && node.text().and_then(parse_uuid).is_some(), node, "`id` must be a UUID")
 }
 
 fn is_date(node: &YamlNode) -> bool {
@@ -71,12 +71,12 @@ fn is_date(node: &YamlNode) -> bool {
     let format = if text.len() == 10 && text.contains('-') { "%Y-%m-%d" } else { "%Y/%m/%d" };
     let is_plain = text.chars().all(|c| c.is_ascii_digit() || "-/".contains(c));
     let date = jiff::civil::Date::strptime(format, text);
-    node.is(ScalarType::Date) || (is_plain && date.is_ok_and(|date| (1000..4000).contains(&date.year())))
+    node.has_type(ScalarType::Date) || (is_plain && date.is_ok_and(|date| (1000..4000).contains(&date.year())))
 }
 
 /// Checks the descriptive keys of a Sigma rule. Only `title` is required, and unknown keys are allowed.
-fn metadata(root: &YamlNode) -> Result<(), RuleError> {
-    let title = required(root, "title")?;
+fn check_metadata(root: &YamlNode) -> Result<(), RuleError> {
+    let title = require_key(root, "title")?;
     let fits = title.text().is_none_or(|text| text.chars().count() <= TITLE_CHARS_MAX);
     ensure(fits, title, &format!("`title` has more than {TITLE_CHARS_MAX} characters"))?;
 
@@ -89,13 +89,13 @@ fn metadata(root: &YamlNode) -> Result<(), RuleError> {
         }
 
         match key {
-            "taxonomy" if value.text() == Some("") => return Err(invalid(value.at, "`taxonomy` is empty")),
+            "taxonomy" if value.text() == Some("") => return Err(invalid_rule_error(value.at, "`taxonomy` is empty")),
             "title" | "name" | "author" | "description" | "license" | "taxonomy" => {
                 ensure(value.is_string(), value, &format!("`{key}` must be text"))?;
             }
-            "id" => id(value)?,
-            "level" => one_of(value, key, LEVELS)?,
-            "status" => one_of(value, key, STATUSES)?,
+            "id" => check_id(value)?,
+            "level" => check_one_of(value, key, LEVELS)?,
+            "status" => check_one_of(value, key, STATUSES)?,
             "date" | "modified" => ensure(is_date(value), value, &format!("`{key}` must be YYYY-MM-DD"))?,
             "tags" => value.items().iter().try_for_each(check_tag)?,
             "related" => value.items().iter().try_for_each(check_relation)?,
@@ -111,23 +111,25 @@ fn check_tag(tag: &YamlNode) -> Result<(), RuleError> {
 }
 
 fn check_relation(related: &YamlNode) -> Result<(), RuleError> {
-    id(required(related, "id")?)?;
-    one_of(required(related, "type")?, "type", RELATIONS)
+    check_id(require_key(related, "id")?)?;
+    check_one_of(require_key(related, "type")?, "type", RELATIONS)
 }
 
 /// Checks the `correlation` section of a rule: its type, time span, optional keys and condition.
-fn correlation(section: &YamlNode) -> Result<(), RuleError> {
-    let kind = required(section, "type")?;
-    one_of(kind, "type", CORRELATIONS)?;
+fn check_correlation(section: &YamlNode) -> Result<(), RuleError> {
+    let kind = require_key(section, "type")?;
+    check_one_of(kind, "type", CORRELATIONS)?;
     let kind = kind.text().unwrap_or_default().to_ascii_lowercase();
 
-    check_timespan(required(section, "timespan")?)?;
+    check_timespan(require_key(section, "timespan")?)?;
     check_optional_correlation_keys(section)?;
 
     match section.get("condition") {
         None if kind.starts_with("temporal") => Ok(()),
-        Some(node) if kind.starts_with("temporal") && node.is_string() => expression(node, section.get("rules")),
-        _ => required(section, "rules").and_then(|_| threshold(required(section, "condition")?, &kind)),
+        Some(node) if kind.starts_with("temporal") && node.is_string() => {
+            check_rule_expression(node, section.get("rules"))
+        }
+        _ => require_key(section, "rules").and_then(|_| check_threshold(require_key(section, "condition")?, &kind)),
     }
 }
 
@@ -142,7 +144,7 @@ fn check_optional_correlation_keys(section: &YamlNode) -> Result<(), RuleError> 
     let check_optional = |key: &str, is_valid: fn(&YamlNode) -> bool, shape: &str| {
         section.get(key).map_or(Ok(()), |node| ensure(is_valid(node), node, &format!("`{key}` must be {shape}")))
     };
-    check_optional("generate", |node| node.is(ScalarType::Boolean), "true or false")?;
+    check_optional("generate", |node| node.has_type(ScalarType::Boolean), "true or false")?;
     check_optional(
         "group-by",
         |node| node.is_string() || matches!(node.value, YamlValue::List(_)),
@@ -153,17 +155,17 @@ fn check_optional_correlation_keys(section: &YamlNode) -> Result<(), RuleError> 
 }
 
 /// A condition such as `a and not b`, which must name the same rules as `rules` does.
-fn expression(node: &YamlNode, rules: Option<&YamlNode>) -> Result<(), RuleError> {
+fn check_rule_expression(node: &YamlNode, rules: Option<&YamlNode>) -> Result<(), RuleError> {
     let text = node.text().unwrap_or_default();
-    let named: BTreeSet<&str> = condition::words(text).filter(|word| condition::is_operand(word)).collect();
+    let named: BTreeSet<&str> = condition::split_words(text).filter(|word| condition::is_operand(word)).collect();
     let is_plain = |name: &&str| !name.contains('-') && !name.starts_with(|first: char| first.is_ascii_digit());
     ensure(named.iter().all(is_plain), node, "`condition` must refer to rules by their `name`")?;
-    condition::check(text, &named).map_err(|cause| invalid(node.at, &cause))?;
+    condition::check(text, &named).map_err(|cause| invalid_rule_error(node.at, &cause))?;
     let listed: BTreeSet<&str> = rules.into_iter().flat_map(YamlNode::items).filter_map(YamlNode::text).collect();
     ensure(listed.is_empty() || listed == named, node, "`condition` and `rules` must name the same rules")
 }
 
-fn threshold(node: &YamlNode, kind: &str) -> Result<(), RuleError> {
+fn check_threshold(node: &YamlNode, kind: &str) -> Result<(), RuleError> {
     let members = node.distinct_members();
     let others = members.iter().filter(|(key, _)| !is_among(key, "field percentile")).collect::<Vec<_>>();
     let is_count =
@@ -174,5 +176,5 @@ fn threshold(node: &YamlNode, kind: &str) -> Result<(), RuleError> {
     if let Some((_, percentile)) = members.get("percentile") {
         ensure(is_count(percentile), percentile, "`percentile` must be a number")?;
     }
-    if kind.starts_with("value") { required(node, "field").map(drop) } else { Ok(()) }
+    if kind.starts_with("value") { require_key(node, "field").map(drop) } else { Ok(()) }
 }

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::item::{SigmaItem, SigmaRuleName};
-use super::require::invalid;
-use crate::formats::files::part::{FilePart, PartKind, RuleError, UnmetRequirement, users};
-use crate::values::labelling::printable;
+use super::require::invalid_rule_error;
+use crate::formats::files::part::{FilePart, PartKind, RuleError, UnmetRequirement, index_dependents};
+use crate::values::labelling::escape_for_display;
 
 /// Maximum filters per rule. Each adds a level of brackets, which pySigma parses recursively.
 const FILTERS_MAX: usize = 8;
@@ -26,8 +26,8 @@ pub(super) fn resolve_references(items: &mut [SigmaItem]) {
             let SigmaRuleName { text, range } = reference;
             match index.targets.get(text).copied() {
                 Some(NameTarget::Rule(target)) if index.unusable.contains(&target) => {
-                    let cause = format!("`{}` is a filter or has `|` in its condition", printable(text));
-                    part.fault.get_or_insert(invalid(range.start, &cause));
+                    let cause = format!("`{}` is a filter or has `|` in its condition", escape_for_display(text));
+                    part.fault.get_or_insert(invalid_rule_error(range.start, &cause));
                 }
                 Some(NameTarget::Rule(target)) if target != position => {
                     part.needs.push(target);
@@ -37,15 +37,16 @@ pub(super) fn resolve_references(items: &mut [SigmaItem]) {
                     }
                 }
                 Some(NameTarget::Ambiguous) => {
-                    let cause = format!("two rules are called `{}`", printable(text));
+                    let cause = format!("two rules are called `{}`", escape_for_display(text));
                     let hint = "give each rule its own id and name";
                     part.fault.get_or_insert(RuleError::new(range.start, cause, hint));
                 }
 
                 // No other rule of this file has the name.
-                _ if *is_filter => part.external = Some(UnmetRequirement::Rules),
+                _ if *is_filter => part.unmet_requirement = Some(UnmetRequirement::Rules),
                 _ => {
-                    let cause = format!("the rule `{}` is not among the other rules of this file", printable(text));
+                    let cause =
+                        format!("the rule `{}` is not among the other rules of this file", escape_for_display(text));
                     let hint = "put both in one file, with `---` between them";
                     part.fault.get_or_insert(RuleError::new(range.start, cause, hint));
                 }
@@ -78,7 +79,7 @@ impl RuleIndex {
     fn new(items: &[SigmaItem]) -> Self {
         let mut index = Self::default();
         for (position, item) in items.iter().enumerate() {
-            if item.is_filter || matches!(item.part.external, Some(UnmetRequirement::Aggregation)) {
+            if item.is_filter || matches!(item.part.unmet_requirement, Some(UnmetRequirement::Aggregation)) {
                 index.unusable.insert(position);
             }
 
@@ -111,11 +112,11 @@ impl RuleIndex {
     fn check_name_is_loadable(&self, part: &mut FilePart, reference: &SigmaRuleName) {
         let SigmaRuleName { text, range } = reference;
         if resembles_id(text) && !self.ids.contains(text) {
-            let cause = format!("pySigma treats the name `{}` as an id", printable(text));
+            let cause = format!("pySigma treats the name `{}` as an id", escape_for_display(text));
             part.set_unloadable(RuleError::new(range.start, cause, "rename that rule"));
         }
         if self.overridden.contains(text) {
-            let cause = format!("an `action: global` template overrides `{}`", printable(text));
+            let cause = format!("an `action: global` template overrides `{}`", escape_for_display(text));
             let hint = "remove `id` and `name` from the template";
             part.set_unloadable(RuleError::new(range.start, cause, hint));
         }
@@ -126,7 +127,7 @@ impl RuleIndex {
         let count = self.filters.entry(target).or_default();
         *count += 1;
         if *count > FILTERS_MAX {
-            let cause = format!("`{}` has more than {FILTERS_MAX} filters", printable(&reference.text));
+            let cause = format!("`{}` has more than {FILTERS_MAX} filters", escape_for_display(&reference.text));
             filter.set_unloadable(RuleError::new(reference.range.start, cause, "combine them into fewer filters"));
         }
     }
@@ -134,7 +135,7 @@ impl RuleIndex {
 
 /// Marks correlations with circular references as unloadable: with them, pySigma would fail to convert the whole set.
 pub(super) fn mark_cycles(items: &mut [SigmaItem]) {
-    let users = users(items.iter().map(|item| &item.part));
+    let users = index_dependents(items.iter().map(|item| &item.part));
     // Topological sort: parts still waiting at the end are in a cycle or depend on one.
     let mut waiting: Vec<usize> = items.iter().map(|item| item.part.needs.len()).collect();
     let mut ready: Vec<usize> = (0..).zip(&waiting).filter(|(_, count)| **count == 0).map(|(at, _)| at).collect();

@@ -92,13 +92,13 @@ pub(super) fn check(pattern: &str) -> Result<(), SigmaRegexError> {
             '?' if previous == PreviousToken::Quantifier => PreviousToken::Lazy,
             '+' if previous == PreviousToken::Quantifier => return Err(Dialect("RE2 has no possessive quantifier")),
             '*' | '+' | '?' => cost.add_repetition(previous, 1)?,
-            '{' => match count(&mut rest)? {
+            '{' => match parse_repetition(&mut rest)? {
                 Some(times) => cost.add_repetition(previous, times)?,
                 None => item(1),
             },
 
             // A group's cost is summed separately, and counts as one item once the group closes.
-            '(' => match opens_group(&mut rest, &mut group_names)? {
+            '(' => match parse_group_start(&mut rest, &mut group_names)? {
                 Parenthesis::Group if outer_costs.len() == NESTING_MAX => {
                     return Err(Invalid("its groups are nested too deeply"));
                 }
@@ -118,8 +118,8 @@ pub(super) fn check(pattern: &str) -> Result<(), SigmaRegexError> {
             '|' | '^' | '$' => PreviousToken::Nothing,
             '\\' if rest.next_if(|next| "AbB".contains(*next)).is_some() => PreviousToken::Nothing,
 
-            '\\' => item(if escape(&mut rest)?.is_some() { 1 } else { CLASS_SIZE }),
-            '[' => class(&mut rest).map(|()| item(CLASS_SIZE))?,
+            '\\' => item(if parse_escape(&mut rest)?.is_some() { 1 } else { CLASS_SIZE }),
+            '[' => parse_class(&mut rest).map(|()| item(CLASS_SIZE))?,
             '.' => item(CLASS_SIZE),
             _ => item(1),
         };
@@ -137,7 +137,7 @@ pub(super) fn check(pattern: &str) -> Result<(), SigmaRegexError> {
 }
 
 /// Parses a repetition after `{`. Returns its largest bound (at least 1), or `None` if the brace is a literal.
-fn count(rest: &mut RemainingChars<'_>) -> Result<Option<u64>, SigmaRegexError> {
+fn parse_repetition(rest: &mut RemainingChars<'_>) -> Result<Option<u64>, SigmaRegexError> {
     let mut ahead = rest.clone();
     let bounds: String = std::iter::from_fn(|| ahead.next_if(|c| c.is_ascii_digit() || *c == ',')).collect();
     if bounds.is_empty() || bounds.matches(',').count() > 1 || ahead.next() != Some('}') {
@@ -152,7 +152,10 @@ fn count(rest: &mut RemainingChars<'_>) -> Result<Option<u64>, SigmaRegexError> 
 }
 
 /// Parses what follows `(`, and accepts only the forms that both RE2 and Python know.
-fn opens_group(rest: &mut RemainingChars<'_>, names: &mut BTreeSet<String>) -> Result<Parenthesis, SigmaRegexError> {
+fn parse_group_start(
+    rest: &mut RemainingChars<'_>,
+    names: &mut BTreeSet<String>,
+) -> Result<Parenthesis, SigmaRegexError> {
     if rest.next_if_eq(&'?').is_none() {
         return Ok(Parenthesis::Group);
     }
@@ -189,7 +192,7 @@ fn parse_group_name(rest: &mut RemainingChars<'_>, names: &mut BTreeSet<String>)
 }
 
 /// Parses an escape after its `\`. Returns the code of its character, or `None` for a class such as `\d`.
-fn escape(rest: &mut RemainingChars<'_>) -> Result<Option<u32>, SigmaRegexError> {
+fn parse_escape(rest: &mut RemainingChars<'_>) -> Result<Option<u32>, SigmaRegexError> {
     let code = match rest.next().ok_or(Invalid("it ends with `\\`"))? {
         'd' | 'D' | 's' | 'S' | 'w' | 'W' => return Ok(None),
         'x' if rest.peek() != Some(&'{') => {
@@ -233,12 +236,12 @@ fn parse_octal_byte(first: char, rest: &mut RemainingChars<'_>) -> Option<u32> {
 }
 
 /// Parses a character class after `[`.
-fn class(rest: &mut RemainingChars<'_>) -> Result<(), SigmaRegexError> {
+fn parse_class(rest: &mut RemainingChars<'_>) -> Result<(), SigmaRegexError> {
     rest.next_if_eq(&'^');
     loop {
-        let first = member(rest)?;
+        let first = parse_class_member(rest)?;
         if rest.next_if_eq(&'-').is_some() && rest.peek() != Some(&']') {
-            match (first, member(rest)?) {
+            match (first, parse_class_member(rest)?) {
                 (Some(first), Some(last)) if first <= last => {}
                 (None, _) => return Err(Dialect("invalid range in a class; write `\\-` for a hyphen")),
                 _ => return Err(Invalid("invalid range in a class")),
@@ -251,9 +254,9 @@ fn class(rest: &mut RemainingChars<'_>) -> Result<(), SigmaRegexError> {
 }
 
 /// The code of the next character in a class, or `None` for a class such as `\d` or `[:digit:]`.
-fn member(rest: &mut RemainingChars<'_>) -> Result<Option<u32>, SigmaRegexError> {
+fn parse_class_member(rest: &mut RemainingChars<'_>) -> Result<Option<u32>, SigmaRegexError> {
     match rest.next().ok_or(Invalid("a `[` is not closed"))? {
-        '\\' => escape(rest),
+        '\\' => parse_escape(rest),
         '[' if rest.next_if_eq(&':').is_some() => {
             let name: String = std::iter::from_fn(|| rest.next_if(char::is_ascii_lowercase)).collect();
             let is_known = POSIX_CLASSES.split(' ').any(|known| known == name);

@@ -38,7 +38,7 @@ fn quoted_length(text: &str) -> Option<usize> {
 }
 
 /// The offset of a tab outside comments and the given quoted and block scalars, which are in order. pySigma refuses it.
-pub(super) fn stray_tab(source: &str, scalars: &[Range<usize>]) -> Option<usize> {
+pub(super) fn find_stray_tab(source: &str, scalars: &[Range<usize>]) -> Option<usize> {
     let mut scalars = scalars.iter().peekable();
     let mut is_comment = false;
     let mut previous = b'\n';
@@ -57,7 +57,7 @@ pub(super) fn ends_early_in_flow(text: &str) -> bool {
 }
 
 /// The name of the anchor of the value at an offset. The parser's events have only its number.
-pub(super) fn anchor_at(source: &str, at: usize) -> &str {
+pub(super) fn find_anchor_name(source: &str, at: usize) -> &str {
     let after = source.get(at..).and_then(|value| value.split_once('&')).map_or("", |(_, after)| after);
     after.split([' ', '\t', '\r', '\n', ',', '[', ']', '{', '}']).next().unwrap_or_default()
 }

@@ -32,7 +32,7 @@ pub(in crate::formats::files) enum ScalarType {
 }
 
 /// Returns `None` for null. Fails if the scalar looks like a number or date that Python cannot construct.
-pub(super) fn type_of(text: &str) -> Result<Option<ScalarType>, &'static str> {
+pub(super) fn infer_type(text: &str) -> Result<Option<ScalarType>, &'static str> {
     let may_be_typed = text.starts_with(|first: char| first.is_ascii_digit() || "+-.".contains(first));
 
     Ok(Some(match text {
@@ -48,7 +48,7 @@ pub(super) fn type_of(text: &str) -> Result<Option<ScalarType>, &'static str> {
             }
             ScalarType::Number
         }
-        _ => match is_real_time(text) {
+        _ => match is_valid_timestamp(text) {
             Some(true) => ScalarType::Date,
             Some(false) => return Err("invalid date"),
             None => ScalarType::String,
@@ -62,7 +62,7 @@ pub(super) fn is_finite(number: &str) -> bool {
 }
 
 /// `None` if a text does not have the form of a date.
-fn is_real_time(text: &str) -> Option<bool> {
+fn is_valid_timestamp(text: &str) -> Option<bool> {
     // Without a time, month and day have two digits.
     if text.len() < 10 {
         return None;

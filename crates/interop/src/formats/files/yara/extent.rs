@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use super::tokens::{Token, YaraTokenKind, tokens};
+use super::tokens::{Token, YaraTokenKind, tokenise};
 use crate::formats::files::part::RuleError;
 
 /// Maximum operator chain length. The parser builds a chain iteratively, but its tree is dropped recursively.
@@ -27,7 +27,7 @@ pub(super) struct ItemExtent<'t> {
 
 /// Finds the extent of the next rule or directive from the offset `at`, without parsing it.
 pub(super) fn next_item(text: &str, at: usize) -> Option<ItemExtent<'_>> {
-    let mut code = tokens(text, at).filter(Token::is_code);
+    let mut code = tokenise(text, at).filter(Token::is_code);
     let first = code.clone().next()?;
     let mut extent = ItemExtent { code: first.range(), name: None, global: None, is_directive: false, is_closed: true };
 

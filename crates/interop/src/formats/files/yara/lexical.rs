@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 
 use boreal_parser::rule::Rule;
 
-use super::error::{ensure, refusal};
+use super::error::{compile_error, ensure};
 use super::tokens::{Token, YaraTokenKind};
 use crate::formats::files::part::RuleError;
-use crate::values::labelling::printable;
+use crate::values::labelling::escape_for_display;
 
 /// YARA's limit on a name. Rule sets repeat a name for each wildcard that matches it.
 pub(in crate::formats::files) const NAME_BYTES_MAX: usize = 128;
@@ -36,8 +36,9 @@ pub(super) fn check(rule: &Rule, code: &[Token<'_>], start: usize) -> Result<(),
     let fields = rule.metadatas.iter().map(|field| &field.name);
     for name in std::iter::once(&rule.name).chain(tags).chain(fields) {
         if is_keyword(name) || name.len() > NAME_BYTES_MAX {
-            let cause = format!("`{}` is a keyword, or has more than {NAME_BYTES_MAX} characters", printable(name));
-            return Err(refusal(rule.name_span.start, cause));
+            let cause =
+                format!("`{}` is a keyword, or has more than {NAME_BYTES_MAX} characters", escape_for_display(name));
+            return Err(compile_error(rule.name_span.start, cause));
         }
     }
 
@@ -48,8 +49,11 @@ fn check_literals(code: &[Token<'_>], start: usize) -> Result<(), RuleError> {
     for (position, token) in code.iter().enumerate().filter(|(_, token)| token.kind == YaraTokenKind::Literal) {
         let at = token.start - start;
         let is_regex = token.text.starts_with('/');
-        if length(token.text, is_regex) > LITERAL_BYTES_MAX {
-            return Err(refusal(at, format!("YARA reads at most {LITERAL_BYTES_MAX} bytes of a string or expression")));
+        if literal_length(token.text, is_regex) > LITERAL_BYTES_MAX {
+            return Err(compile_error(
+                at,
+                format!("YARA reads at most {LITERAL_BYTES_MAX} bytes of a string or expression"),
+            ));
         }
 
         let next =
@@ -65,7 +69,7 @@ fn check_literals(code: &[Token<'_>], start: usize) -> Result<(), RuleError> {
 }
 
 /// The bytes that YARA's lexer keeps of a literal: a string without its escapes, and an expression as it is written.
-fn length(literal: &str, is_regex: bool) -> usize {
+fn literal_length(literal: &str, is_regex: bool) -> usize {
     if is_regex {
         return literal.rfind('/').unwrap_or(0).saturating_sub(1);
     }

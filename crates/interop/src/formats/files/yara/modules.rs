@@ -19,18 +19,18 @@ static MEMBERS: LazyLock<BTreeMap<String, &'static str>> = LazyLock::new(|| {
 });
 
 /// The name of a member's type, unless it is a structure, an array, a dictionary or a function.
-pub(super) fn type_of(path: &str) -> Option<&'static str> {
+pub(super) fn member_type_name(path: &str) -> Option<&'static str> {
     MEMBERS.get(path).copied()
 }
 
 /// The members whose path begins with a prefix: the rest of each path, and the name of its type.
-pub(super) fn below(prefix: &str) -> impl Iterator<Item = (&'static str, &'static str)> {
+pub(super) fn members_with_prefix(prefix: &str) -> impl Iterator<Item = (&'static str, &'static str)> {
     let members: &'static BTreeMap<String, &'static str> = &MEMBERS;
     let from = members.range::<str, _>((Bound::Included(prefix), Bound::Unbounded));
     from.map_while(move |(path, type_name)| Some((path.strip_prefix(prefix)?, *type_name)))
 }
 
 /// Whether a path names a member, or anything that has members.
-pub(super) fn exists(path: &str) -> bool {
-    below(path).any(|(rest, _)| rest.is_empty() || rest.starts_with(['.', '[', '{', '(']))
+pub(super) fn has_path(path: &str) -> bool {
+    members_with_prefix(path).any(|(rest, _)| rest.is_empty() || rest.starts_with(['.', '[', '{', '(']))
 }

@@ -4,7 +4,7 @@ use boreal_parser::regex::{Node, Regex, RepetitionKind, RepetitionRange};
 use regex_syntax::ast::parse::ParserBuilder;
 use regex_syntax::hir::translate::TranslatorBuilder;
 
-use super::error::{ensure, refusal};
+use super::error::{compile_error, ensure};
 use crate::formats::files::part::RuleError;
 
 /// The longest jump in YARA's regular expression bytecode.
@@ -26,11 +26,11 @@ pub(super) struct CompiledSize {
 }
 
 impl CompiledSize {
-    pub(super) const fn of_item(code: usize) -> Self {
+    pub(super) const fn from_code_bytes(code: usize) -> Self {
         Self { code, jump: 0, branches: 0, expanded: 1 }
     }
 
-    pub(super) fn then(self, next: Self) -> Self {
+    pub(super) fn concat(self, next: Self) -> Self {
         Self {
             code: self.code.saturating_add(next.code),
             jump: self.jump.max(next.jump),
@@ -39,37 +39,37 @@ impl CompiledSize {
         }
     }
 
-    pub(super) fn of_alternatives(alternatives: impl Iterator<Item = Self>) -> Self {
-        alternatives.reduce(|first, second| first.then(second).with_branch()).unwrap_or_default()
+    pub(super) fn from_alternatives(alternatives: impl Iterator<Item = Self>) -> Self {
+        alternatives.reduce(|first, second| first.concat(second).add_branch()).unwrap_or_default()
     }
 
-    fn with_branch(self) -> Self {
+    fn add_branch(self) -> Self {
         let code = self.code.saturating_add(7);
         Self { code, jump: code, branches: self.branches.saturating_add(1), ..self }
     }
 
-    fn of(node: &Node) -> Self {
+    fn from_node(node: &Node) -> Self {
         match node {
             Node::Empty => Self::default(),
-            Node::Class(_) => Self::of_item(34),
-            Node::Char(_) => Self::of_item(8),
-            Node::Literal(_) | Node::Dot | Node::Assertion(_) => Self::of_item(2),
-            Node::Group(inner) => Self::of(inner),
-            Node::Concat(nodes) => nodes.iter().map(Self::of).fold(Self::default(), Self::then),
-            Node::Alternation(nodes) => Self::of_alternatives(nodes.iter().map(Self::of)),
+            Node::Class(_) => Self::from_code_bytes(34),
+            Node::Char(_) => Self::from_code_bytes(8),
+            Node::Literal(_) | Node::Dot | Node::Assertion(_) => Self::from_code_bytes(2),
+            Node::Group(inner) => Self::from_node(inner),
+            Node::Concat(nodes) => nodes.iter().map(Self::of).fold(Self::default(), Self::concat),
+            Node::Alternation(nodes) => Self::from_alternatives(nodes.iter().map(Self::of)),
             Node::Repetition { node, kind: RepetitionKind::ZeroOrMore | RepetitionKind::OneOrMore, .. } => {
-                Self::of(node).with_branch()
+                Self::from_node(node).add_branch()
             }
             Node::Repetition { node, kind, .. } => Self::from_counted_repetition(node, kind),
         }
     }
 
     fn from_counted_repetition(node: &Node, kind: &RepetitionKind) -> Self {
-        let (least, most) = bounds(kind);
-        let once = Self::of(node);
+        let (least, most) = repetition_bounds(kind);
+        let once = Self::from_node(node);
         let expanded = once.expanded.saturating_mul(most.unwrap_or(least).max(1) as usize);
         if matches!(node, Node::Dot) {
-            return Self { expanded, ..Self::of_item(5) };
+            return Self { expanded, ..Self::from_code_bytes(5) };
         }
 
         // YARA emits the item up to three times: before, inside and after the loop.
@@ -77,19 +77,19 @@ impl CompiledSize {
         let mut total = Self::default();
         for is_emitted in [least > 0, most > least.saturating_add(1) || most > 2, most > least || most > 1] {
             if is_emitted {
-                total = total.then(once);
+                total = total.concat(once);
             }
         }
         if most > least {
-            total = total.with_branch();
+            total = total.add_branch();
         }
         Self { expanded, ..total }
     }
 
-    pub(super) fn check(self, at: usize) -> Result<(), RuleError> {
+    pub(super) fn check_limits(self, at: usize) -> Result<(), RuleError> {
         if self.branches > BRANCHES_MAX {
             let cause = format!("YARA allows at most {BRANCHES_MAX} alternatives and repetitions in a pattern");
-            return Err(refusal(at, cause));
+            return Err(compile_error(at, cause));
         }
         ensure(self.jump <= CODE_BYTES_MAX && self.expanded <= EXPANDED_MAX, at, "the pattern is too large")
     }
@@ -102,21 +102,21 @@ pub(super) fn check(regex: &Regex, source: &str) -> Result<(), RuleError> {
     let pattern = literal.get(1..literal.rfind('/').unwrap_or(0)).unwrap_or_default();
     check_yara_x_syntax(pattern, at + 1)?;
 
-    ensure(!any(&regex.ast, &is_unescaped_brace), at, "a literal `{` needs a backslash")?;
-    ensure(!any(&regex.ast, &begins_empty), at, "YARA rejects an empty group or an empty first alternative")?;
-    if any(&regex.ast, &has_excessive_count) {
-        return Err(refusal(at, format!("YARA counts repetitions only up to {COUNT_MAX}")));
+    ensure(!contains_node(&regex.ast, &is_unescaped_brace), at, "a literal `{` needs a backslash")?;
+    ensure(!contains_node(&regex.ast, &begins_empty), at, "YARA rejects an empty group or an empty first alternative")?;
+    if contains_node(&regex.ast, &has_excessive_count) {
+        return Err(compile_error(at, format!("YARA counts repetitions only up to {COUNT_MAX}")));
     }
 
-    let has_open_start = regex.dot_all && start(&regex.ast) == PatternStart::AnyLength;
+    let has_open_start = regex.dot_all && classify_start(&regex.ast) == PatternStart::AnyLength;
     ensure(!has_open_start, at, "YARA-X rejects an expression that begins with any number of any bytes")?;
-    CompiledSize::of(&regex.ast).check(at)
+    CompiledSize::from_node(&regex.ast).check_limits(at)
 }
 
 /// Parses a pattern with the library that YARA-X uses. `start` is its offset in the rule.
 fn check_yara_x_syntax(pattern: &str, start: usize) -> Result<(), RuleError> {
     let syntax_error = |offset: usize, cause: String| {
-        refusal(start + offset, format!("YARA-X refuses the regular expression: {cause}"))
+        compile_error(start + offset, format!("YARA-X refuses the regular expression: {cause}"))
     };
     let parsed = ParserBuilder::new().empty_min_range(true).build().parse(pattern);
     let tree = parsed.map_err(|error| syntax_error(error.span().start.offset, error.kind().to_string()))?;
@@ -139,7 +139,7 @@ fn begins_empty(node: &Node) -> bool {
 
 fn has_excessive_count(node: &Node) -> bool {
     let Node::Repetition { kind, .. } = node else { return false };
-    let (least, most) = bounds(kind);
+    let (least, most) = repetition_bounds(kind);
     most.unwrap_or(least) > COUNT_MAX
 }
 
@@ -147,13 +147,13 @@ fn has_excessive_count(node: &Node) -> bool {
 pub(super) fn check_string(regex: &Regex, source: &str) -> Result<(), RuleError> {
     check(regex, source)?;
     let has = |wanted: bool| {
-        any(&regex.ast, &|node: &Node| matches!(node, Node::Repetition { greedy, .. } if *greedy == wanted))
+        contains_node(&regex.ast, &|node: &Node| matches!(node, Node::Repetition { greedy, .. } if *greedy == wanted))
     };
     ensure(!(has(true) && has(false)), regex.span.start, "greedy and lazy quantifiers are mixed")?;
     ensure(!matches_empty(&regex.ast), regex.span.start, "YARA-X rejects an expression that matches the empty string")
 }
 
-fn bounds(kind: &RepetitionKind) -> (u32, Option<u32>) {
+fn repetition_bounds(kind: &RepetitionKind) -> (u32, Option<u32>) {
     match kind {
         RepetitionKind::ZeroOrOne => (0, Some(1)),
         RepetitionKind::ZeroOrMore => (0, None),
@@ -164,11 +164,11 @@ fn bounds(kind: &RepetitionKind) -> (u32, Option<u32>) {
     }
 }
 
-fn any(node: &Node, holds: &dyn Fn(&Node) -> bool) -> bool {
+fn contains_node(node: &Node, holds: &dyn Fn(&Node) -> bool) -> bool {
     holds(node)
         || match node {
-            Node::Group(inner) | Node::Repetition { node: inner, .. } => any(inner, holds),
-            Node::Concat(nodes) | Node::Alternation(nodes) => nodes.iter().any(|inner| any(inner, holds)),
+            Node::Group(inner) | Node::Repetition { node: inner, .. } => contains_node(inner, holds),
+            Node::Concat(nodes) | Node::Alternation(nodes) => nodes.iter().any(|inner| contains_node(inner, holds)),
             _ => false,
         }
 }
@@ -182,7 +182,7 @@ fn matches_empty(node: &Node) -> bool {
         Node::Group(inner) => matches_empty(inner),
         Node::Concat(nodes) => nodes.iter().all(matches_empty),
         Node::Alternation(nodes) => nodes.iter().any(matches_empty),
-        Node::Repetition { node, kind, .. } => bounds(kind).0 == 0 || matches_empty(node),
+        Node::Repetition { node, kind, .. } => repetition_bounds(kind).0 == 0 || matches_empty(node),
     }
 }
 
@@ -194,14 +194,14 @@ enum PatternStart {
     AnyLength,
 }
 
-fn start(node: &Node) -> PatternStart {
+fn classify_start(node: &Node) -> PatternStart {
     let widest = match node {
         Node::Dot => Some(PatternStart::AnyByte),
-        Node::Group(inner) => Some(start(inner)),
+        Node::Group(inner) => Some(classify_start(inner)),
         Node::Concat(nodes) => nodes.iter().map(start).take_while(|it| *it != PatternStart::Particular).max(),
         Node::Alternation(nodes) => nodes.iter().map(start).max(),
-        Node::Repetition { node, kind, .. } => Some(match start(node) {
-            PatternStart::AnyByte if bounds(kind).1.is_none() => PatternStart::AnyLength,
+        Node::Repetition { node, kind, .. } => Some(match classify_start(node) {
+            PatternStart::AnyByte if repetition_bounds(kind).1.is_none() => PatternStart::AnyLength,
             other => other,
         }),
         _ => None,

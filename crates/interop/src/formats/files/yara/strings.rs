@@ -5,27 +5,28 @@ use std::collections::{BTreeMap, BTreeSet};
 use boreal_parser::hex_string::Token as HexToken;
 use boreal_parser::rule::{VariableDeclaration, VariableDeclarationValue, VariableModifiers};
 
-use super::error::{CORRECT, ensure, refusal};
+use super::error::{CORRECT, compile_error, ensure};
 use super::regex::{self, CODE_BYTES_MAX, CompiledSize};
-use super::tokens::{Token, YaraTokenKind, tokens};
+use super::tokens::{Token, YaraTokenKind, tokenise};
 use crate::formats::files::part::RuleError;
-use crate::values::labelling::printable;
+use crate::values::labelling::escape_for_display;
 
 /// YARA's default limit on the strings of a rule.
 const STRINGS_MAX: usize = 10_000;
 
 pub(super) fn check(strings: &[VariableDeclaration], source: &str) -> Result<(), RuleError> {
     if strings.len() > STRINGS_MAX {
-        return Err(refusal(0, format!("the rule has more than {STRINGS_MAX} strings")));
+        return Err(compile_error(0, format!("the rule has more than {STRINGS_MAX} strings")));
     }
     strings.iter().try_for_each(|string| {
         let at = string.span.start;
         match &string.value {
-            VariableDeclarationValue::Bytes(bytes) => text(bytes.len(), &string.modifiers, at),
+            VariableDeclarationValue::Bytes(bytes) => check_text_string(bytes.len(), &string.modifiers, at),
             VariableDeclarationValue::Regex(pattern) => regex::check_string(pattern, source),
             VariableDeclarationValue::HexString(hex) => {
-                jumps(source.get(string.span.clone()).unwrap_or_default()).map_err(|cause| refusal(at, cause))?;
-                hex_size(hex).check(at)
+                check_jumps(source.get(string.span.clone()).unwrap_or_default())
+                    .map_err(|cause| compile_error(at, cause))?;
+                hex_size(hex).check_limits(at)
             }
         }
     })
@@ -54,7 +55,7 @@ pub(super) fn check_references(
 
         let matching = find_matching_names(&defined, name);
         if matching.is_empty() {
-            let cause = format!("`{}` names no string of the rule", printable(token.text));
+            let cause = format!("`{}` names no string of the rule", escape_for_display(token.text));
             return Err(RuleError::new(token.start, cause, CORRECT));
         }
         for used in matching {
@@ -64,7 +65,11 @@ pub(super) fn check_references(
 
     // A leading underscore allows a string to stay unused.
     let Some((name, offset)) = unused.into_iter().find(|(name, _)| !name.starts_with('_')) else { return Ok(()) };
-    Err(RuleError::new(offset, format!("the condition does not use `${}`", printable(name)), "use or remove it"))
+    Err(RuleError::new(
+        offset,
+        format!("the condition does not use `${}`", escape_for_display(name)),
+        "use or remove it",
+    ))
 }
 
 /// Maps the name of each string to its offset in the file. Only the empty name may repeat.
@@ -73,7 +78,7 @@ fn index_by_name(strings: &[VariableDeclaration], start: usize) -> Result<BTreeM
     for string in strings {
         let offset = start + string.span.start;
         if offsets.insert(string.name.as_str(), offset).is_some() && !string.name.is_empty() {
-            let cause = format!("there are two strings named `${}`", printable(&string.name));
+            let cause = format!("there are two strings named `${}`", escape_for_display(&string.name));
             return Err(RuleError::new(offset, cause, "rename one"));
         }
     }
@@ -90,7 +95,7 @@ fn find_matching_names<'n>(defined: &BTreeMap<&'n str, usize>, pattern: &'n str)
     }
 }
 
-fn text(length: usize, modifiers: &VariableModifiers, at: usize) -> Result<(), RuleError> {
+fn check_text_string(length: usize, modifiers: &VariableModifiers, at: usize) -> Result<(), RuleError> {
     ensure(length > 0, at, "the string is empty")?;
     let Some(base64) = &modifiers.base64 else { return Ok(()) };
     ensure(length >= 3, at, "YARA-X needs at least 3 bytes for `base64`")?;
@@ -109,8 +114,8 @@ fn text(length: usize, modifiers: &VariableModifiers, at: usize) -> Result<(), R
 }
 
 /// Checks the jumps of a hex string in the source text, because the syntax tree does not keep their notation.
-fn jumps(declaration: &str) -> Result<(), &'static str> {
-    let code: Vec<Token<'_>> = tokens(declaration, 0).filter(Token::is_code).collect();
+fn check_jumps(declaration: &str) -> Result<(), &'static str> {
+    let code: Vec<Token<'_>> = tokenise(declaration, 0).filter(Token::is_code).collect();
     if code.windows(2).any(|pair| matches!(pair, [a, b] if is_jump_at_edge(a.text, b.text))) {
         return Err("a hex string or an alternative begins or ends with a jump");
     }
@@ -133,10 +138,10 @@ fn is_jump_at_edge(first: &str, second: &str) -> bool {
 
 fn hex_size(hex: &[HexToken]) -> CompiledSize {
     let size = |token: &HexToken| match token {
-        HexToken::Byte(_) | HexToken::NotByte(_) => CompiledSize::of_item(2),
-        HexToken::MaskedByte(..) | HexToken::NotMaskedByte(..) => CompiledSize::of_item(3),
-        HexToken::Jump(_) => CompiledSize::of_item(5),
-        HexToken::Alternatives(all) => CompiledSize::of_alternatives(all.iter().map(|one| hex_size(one))),
+        HexToken::Byte(_) | HexToken::NotByte(_) => CompiledSize::from_code_bytes(2),
+        HexToken::MaskedByte(..) | HexToken::NotMaskedByte(..) => CompiledSize::from_code_bytes(3),
+        HexToken::Jump(_) => CompiledSize::from_code_bytes(5),
+        HexToken::Alternatives(all) => CompiledSize::from_alternatives(all.iter().map(|one| hex_size(one))),
     };
-    hex.iter().map(size).fold(CompiledSize::default(), CompiledSize::then)
+    hex.iter().map(size).fold(CompiledSize::default(), CompiledSize::concat)
 }

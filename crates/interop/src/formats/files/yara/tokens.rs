@@ -33,26 +33,26 @@ impl Token<'_> {
 }
 
 /// Tokenises from `start`. Invalid text also yields tokens; the parser reports the error.
-pub(super) fn tokens(text: &str, mut start: usize) -> impl Iterator<Item = Token<'_>> + Clone {
+pub(super) fn tokenise(text: &str, mut start: usize) -> impl Iterator<Item = Token<'_>> + Clone {
     std::iter::from_fn(move || {
         let rest = text.get(start..)?;
-        let (kind, length) = next(rest)?;
+        let (kind, length) = scan_token(rest)?;
         let token = Token { kind, text: rest.get(..length)?, start };
         start += length;
         Some(token)
     })
 }
 
-fn next(rest: &str) -> Option<(YaraTokenKind, usize)> {
+fn scan_token(rest: &str) -> Option<(YaraTokenKind, usize)> {
     let run = |from: usize, is_part: fn(&u8) -> bool| from + rest.bytes().skip(from).take_while(is_part).count();
     let is_word = |byte: &u8| byte.is_ascii_alphanumeric() || *byte == b'_';
     Some(match rest.as_bytes() {
         [] => return None,
         [b'/', b'/', ..] => (YaraTokenKind::Comment, run(2, |byte| !b"\r\n".contains(byte))),
         [b'/', b'*', ..] => (YaraTokenKind::Comment, rest.get(2..)?.find("*/").map_or(rest.len(), |end| end + 4)),
-        [b'"', ..] => (YaraTokenKind::Literal, quoted(rest, b'"')),
+        [b'"', ..] => (YaraTokenKind::Literal, quoted_length(rest, b'"')),
         // YARA divides with a backslash, so any other slash begins a regular expression.
-        [b'/', ..] => (YaraTokenKind::Literal, run(quoted(rest, b'/'), |flag| b"is".contains(flag))),
+        [b'/', ..] => (YaraTokenKind::Literal, run(quoted_length(rest, b'/'), |flag| b"is".contains(flag))),
         [b'!', b'=', ..] | [b'.', b'.', ..] => (YaraTokenKind::Mark, 2),
         [b'$', ..] => {
             let name = run(1, is_word);
@@ -66,7 +66,7 @@ fn next(rest: &str) -> Option<(YaraTokenKind, usize)> {
 }
 
 /// The length up to the closing quote, or to the end of the line if there is none.
-fn quoted(rest: &str, quote: u8) -> usize {
+fn quoted_length(rest: &str, quote: u8) -> usize {
     let mut is_escaped = false;
     let end = rest.bytes().skip(1).position(|byte| {
         let is_end = byte == b'\n' || (byte == quote && !is_escaped);

@@ -5,10 +5,10 @@ use boreal_parser::expression::{
     VariableSet,
 };
 
-use super::error::{ensure, refusal};
+use super::error::{compile_error, ensure};
 use super::{lexical, modules, regex};
 use crate::formats::files::part::RuleError;
-use crate::values::labelling::printable;
+use crate::values::labelling::escape_for_display;
 
 /// Maximum operator depth. YARA-X's parser fails before 1,000.
 const DEPTH_MAX: usize = 400;
@@ -34,7 +34,7 @@ pub(super) enum YaraType {
 }
 
 impl YaraType {
-    fn named(name: &str) -> Self {
+    fn from_name(name: &str) -> Self {
         match name {
             "integer" => Self::Integer(None),
             "float" => Self::Float,
@@ -43,8 +43,8 @@ impl YaraType {
         }
     }
 
-    fn of_member(path: String) -> Self {
-        modules::type_of(&path).map_or(Self::Member(path), Self::named)
+    fn from_member_path(path: String) -> Self {
+        modules::member_type_name(&path).map_or(Self::Member(path), Self::from_name)
     }
 
     fn describe(&self) -> String {
@@ -68,7 +68,7 @@ impl YaraType {
     }
 
     /// Whether this type matches an argument's type letter in `modules.txt`.
-    const fn fits(&self, letter: char) -> bool {
+    const fn matches_type_letter(&self, letter: char) -> bool {
         matches!(
             (self, letter),
             (Self::Integer(_), 'i')
@@ -87,7 +87,8 @@ pub(super) fn check(
     source: &str,
     resolve: &dyn Fn(usize, &str) -> Option<YaraType>,
 ) -> Result<(), RuleError> {
-    TypeChecker { source, resolve, locals: Vec::new(), loops: 0, has_string: false, depth: 0 }.truth(condition)
+    TypeChecker { source, resolve, locals: Vec::new(), loops: 0, has_string: false, depth: 0 }
+        .check_truth_value(condition)
 }
 
 struct TypeChecker<'r> {
@@ -130,14 +131,14 @@ fn operands(expression: &Expression) -> Option<(&Expression, Option<&Expression>
 }
 
 /// The type of an operator's result; `None` if it does not take these operands. A unary operator gets its operand twice.
-fn result(operator: &ExpressionKind, left: &YaraType, right: &YaraType) -> Option<YaraType> {
+fn infer_result_type(operator: &ExpressionKind, left: &YaraType, right: &YaraType) -> Option<YaraType> {
     let are_numbers = left.is_number() && right.is_number();
     let are_texts = left.is_text() && right.is_text();
     let has = |wanted: &YaraType| left == wanted || right == wanted;
     let is_whole = |it: &YaraType| matches!(it, YaraType::Integer(_) | YaraType::Flag | YaraType::Unknown);
 
     let is_test = match operator {
-        E::Not(_) | E::Defined(_) => is_truth(left),
+        E::Not(_) | E::Defined(_) => is_truth_value(left),
         E::Eq(..) => are_numbers || are_texts || (is_whole(left) && is_whole(right)),
         E::NotEq(..) | E::Cmp { .. } => are_numbers || are_texts,
         E::Matches(..) | E::IEquals(..) | E::Contains { .. } | E::StartsWith { .. } | E::EndsWith { .. } => are_texts,
@@ -153,7 +154,11 @@ fn result(operator: &ExpressionKind, left: &YaraType, right: &YaraType) -> Optio
 }
 
 /// Folds integer constants. Both compilers do so too, and reject a rule if it fails.
-fn fold(operator: &ExpressionKind, left: Option<i64>, right: Option<i64>) -> Result<Option<i64>, &'static str> {
+fn fold_constants(
+    operator: &ExpressionKind,
+    left: Option<i64>,
+    right: Option<i64>,
+) -> Result<Option<i64>, &'static str> {
     let (left, right) = match (operator, left, right) {
         (E::Div(..) | E::Mod(..), _, Some(0)) => return Err("division by zero"),
         (E::ShiftLeft(..) | E::ShiftRight(..), _, Some(..0)) => return Err("a shift by a negative number"),
@@ -181,17 +186,17 @@ fn fold(operator: &ExpressionKind, left: Option<i64>, right: Option<i64>) -> Res
     value.map(Some).ok_or("integer overflow")
 }
 
-const fn is_truth(found: &YaraType) -> bool {
+const fn is_truth_value(found: &YaraType) -> bool {
     !matches!(found, YaraType::Regex | YaraType::Member(_))
 }
 
-fn mismatch(expression: &Expression, wanted: &str, found: &YaraType) -> RuleError {
-    refusal(expression.span.start, format!("expected {wanted}, not {}", found.describe()))
+fn type_mismatch_error(expression: &Expression, wanted: &str, found: &YaraType) -> RuleError {
+    compile_error(expression.span.start, format!("expected {wanted}, not {}", found.describe()))
 }
 
 impl TypeChecker<'_> {
     /// Walks left operands iteratively, because a long operator chain would overflow the stack.
-    fn expression(&mut self, mut first: &Expression) -> Result<YaraType, RuleError> {
+    fn check_expression(&mut self, mut first: &Expression) -> Result<YaraType, RuleError> {
         let mut chain = Vec::new();
         let outer = self.depth;
         while let Some((left, right)) = operands(first) {
@@ -201,89 +206,101 @@ impl TypeChecker<'_> {
 
         self.depth += chain.len();
         if self.depth > DEPTH_MAX {
-            return Err(refusal(first.span.start, format!("more than {DEPTH_MAX} operators apply to one operand")));
+            return Err(compile_error(
+                first.span.start,
+                format!("more than {DEPTH_MAX} operators apply to one operand"),
+            ));
         }
 
-        let mut left = self.operand(first)?;
+        let mut left = self.check_operand(first)?;
         for (operator, right) in chain.into_iter().rev() {
-            let right = right.map(|right| self.expression(right)).transpose()?;
-            left = self.apply(operator, &left, right.as_ref())?;
+            let right = right.map(|right| self.check_expression(right)).transpose()?;
+            left = self.check_operator(operator, &left, right.as_ref())?;
         }
         self.depth = outer;
         Ok(left)
     }
 
-    fn apply(&self, operator: &Expression, left: &YaraType, right: Option<&YaraType>) -> Result<YaraType, RuleError> {
+    fn check_operator(
+        &self,
+        operator: &Expression,
+        left: &YaraType,
+        right: Option<&YaraType>,
+    ) -> Result<YaraType, RuleError> {
         let at = operator.span.start;
         let kind = &operator.expr;
         if let ExpressionKind::Matches(_, pattern) = kind {
             regex::check(pattern, self.source)?;
         }
-        match (result(kind, left, right.unwrap_or(left)), left, right.unwrap_or(left)) {
+        match (infer_result_type(kind, left, right.unwrap_or(left)), left, right.unwrap_or(left)) {
             (Some(YaraType::Integer(_)), YaraType::Integer(left), YaraType::Integer(right)) => {
-                fold(kind, *left, *right).map(YaraType::Integer).map_err(|cause| refusal(at, cause))
+                fold_constants(kind, *left, *right).map(YaraType::Integer).map_err(|cause| compile_error(at, cause))
             }
             (Some(found), ..) => Ok(found),
             (None, ..) => {
                 let types: Vec<String> = std::iter::once(left).chain(right).map(YaraType::describe).collect();
-                Err(refusal(at, format!("the operator does not take {}", types.join(" and "))))
+                Err(compile_error(at, format!("the operator does not take {}", types.join(" and "))))
             }
         }
     }
 
     /// Checks an expression that is not a unary or binary operation, and returns its type.
-    fn operand(&mut self, expression: &Expression) -> Result<YaraType, RuleError> {
+    fn check_operand(&mut self, expression: &Expression) -> Result<YaraType, RuleError> {
         let at = expression.span.start;
         match &expression.expr {
             E::Integer(value) => Ok(YaraType::Integer(Some(*value))),
             E::Double(_) => Ok(YaraType::Float),
             E::Bytes(_) => Ok(YaraType::Text),
             E::Regex(pattern) => regex::check(pattern, self.source).map(|()| YaraType::Regex),
-            E::Identifier(identifier) => self.identifier(identifier),
-            E::Entrypoint => Err(refusal(at, "YARA-X has no `entrypoint`; use `pe.entry_point` or `elf.entry_point`")),
+            E::Identifier(identifier) => self.check_identifier(identifier),
+            E::Entrypoint => {
+                Err(compile_error(at, "YARA-X has no `entrypoint`; use `pe.entry_point` or `elf.entry_point`"))
+            }
             E::Filesize => Ok(YaraType::Integer(None)),
-            E::ReadInteger { addr, .. } => self.integer(addr, i64::MIN).map(|_| YaraType::Integer(None)),
-            E::Count(name) => self.string(at, name).map(|()| YaraType::Integer(None)),
+            E::ReadInteger { addr, .. } => self.check_integer(addr, i64::MIN).map(|_| YaraType::Integer(None)),
+            E::Count(name) => self.check_string_name(at, name).map(|()| YaraType::Integer(None)),
             E::CountInRange { variable_name, from, to, .. } => {
-                self.string(at, variable_name)?;
-                self.range(from, to).map(|()| YaraType::Integer(None))
+                self.check_string_name(at, variable_name)?;
+                self.check_range(from, to).map(|()| YaraType::Integer(None))
             }
             E::Offset { variable_name, occurence_number } | E::Length { variable_name, occurence_number } => {
-                self.string(at, variable_name)?;
-                self.integer(occurence_number, 1).map(|_| YaraType::Integer(None))
+                self.check_string_name(at, variable_name)?;
+                self.check_integer(occurence_number, 1).map(|_| YaraType::Integer(None))
             }
-            test => self.test(at, test).map(|()| YaraType::Boolean),
+            test => self.check_predicate(at, test).map(|()| YaraType::Boolean),
         }
     }
 
     /// Checks an expression whose result is a boolean: `and`, `or`, a string match, a quantifier or a loop.
-    fn test(&mut self, at: usize, test: &ExpressionKind) -> Result<(), RuleError> {
+    fn check_predicate(&mut self, at: usize, test: &ExpressionKind) -> Result<(), RuleError> {
         match test {
-            E::And(operands) | E::Or(operands) => operands.iter().try_for_each(|operand| self.truth(operand)),
+            E::And(operands) | E::Or(operands) => {
+                operands.iter().try_for_each(|operand| self.check_truth_value(operand))
+            }
 
             // `$a`, `$a at 100` and `$a in (0..100)`.
-            E::Variable(name) => self.string(at, name),
+            E::Variable(name) => self.check_string_name(at, name),
             E::VariableAt { variable_name, offset, .. } => {
-                self.string(at, variable_name)?;
-                self.integer(offset, 0).map(drop)
+                self.check_string_name(at, variable_name)?;
+                self.check_integer(offset, 0).map(drop)
             }
             E::VariableIn { variable_name, from, to, .. } => {
-                self.string(at, variable_name)?;
-                self.range(from, to)
+                self.check_string_name(at, variable_name)?;
+                self.check_range(from, to)
             }
 
             // The same for a set, as in `2 of ($a*)`, and for a set of rules.
-            E::For { selection, set, body: None } => self.strings(selection, set, true),
+            E::For { selection, set, body: None } => self.check_string_set(selection, set, true),
             E::ForIn { selection, set, from, to } => {
-                self.strings(selection, set, false)?;
-                self.range(from, to)
+                self.check_string_set(selection, set, false)?;
+                self.check_range(from, to)
             }
             E::ForAt { selection, set, offset } => {
-                self.strings(selection, set, false)?;
-                self.integer(offset, 0).map(drop)
+                self.check_string_set(selection, set, false)?;
+                self.check_integer(offset, 0).map(drop)
             }
             E::ForRules { selection, set } => {
-                self.quantity(selection, true)?;
+                self.check_quantifier(selection, true)?;
                 for rule in &set.elements {
                     let is_rule = (self.resolve)(rule.span.start, "") == Some(YaraType::Rule);
                     ensure(is_rule, rule.span.start, "`of` names no earlier rule of the file")?;
@@ -293,11 +310,11 @@ impl TypeChecker<'_> {
 
             // Loops with a body.
             E::For { selection, set, body: Some(body) } => {
-                self.strings(selection, set, false)?;
+                self.check_string_set(selection, set, false)?;
                 self.check_string_loop(at, body)
             }
             E::ForIdentifiers { selection, identifiers, iterator, body, .. } => {
-                self.quantity(selection, false)?;
+                self.check_quantifier(selection, false)?;
                 self.check_variable_loop(at, identifiers, iterator, body)
             }
             _ => Ok(()),
@@ -308,7 +325,7 @@ impl TypeChecker<'_> {
     fn check_string_loop(&mut self, at: usize, body: &Expression) -> Result<(), RuleError> {
         ensure(!self.has_string, at, "a loop over strings is inside another")?;
         self.has_string = true;
-        self.body(body)?;
+        self.check_loop_body(body)?;
         self.has_string = false;
         Ok(())
     }
@@ -321,7 +338,7 @@ impl TypeChecker<'_> {
         iterator: &ForIterator,
         body: &Expression,
     ) -> Result<(), RuleError> {
-        let types = self.items(iterator)?;
+        let types = self.infer_loop_types(iterator)?;
         ensure(types.len() == variables.len(), at, "the loop has the wrong number of variables")?;
 
         let outer_locals = self.locals.len();
@@ -331,155 +348,172 @@ impl TypeChecker<'_> {
             self.locals.push((name.clone(), variable_type));
         }
 
-        self.body(body)?;
+        self.check_loop_body(body)?;
         self.locals.truncate(outer_locals);
         Ok(())
     }
 
-    fn truth(&mut self, expression: &Expression) -> Result<(), RuleError> {
-        let found = self.expression(expression)?;
-        if is_truth(&found) { Ok(()) } else { Err(mismatch(expression, "a truth value", &found)) }
+    fn check_truth_value(&mut self, expression: &Expression) -> Result<(), RuleError> {
+        let found = self.check_expression(expression)?;
+        if is_truth_value(&found) { Ok(()) } else { Err(type_mismatch_error(expression, "a truth value", &found)) }
     }
 
     /// The value of an integer, if it is constant.
-    fn integer(&mut self, expression: &Expression, least: i64) -> Result<Option<i64>, RuleError> {
-        match self.expression(expression)? {
+    fn check_integer(&mut self, expression: &Expression, least: i64) -> Result<Option<i64>, RuleError> {
+        match self.check_expression(expression)? {
             YaraType::Integer(Some(value)) if value < least => {
-                Err(refusal(expression.span.start, format!("the number must be at least {least}")))
+                Err(compile_error(expression.span.start, format!("the number must be at least {least}")))
             }
             YaraType::Integer(value) => Ok(value),
             YaraType::Unknown => Ok(None),
-            other => Err(mismatch(expression, "an integer", &other)),
+            other => Err(type_mismatch_error(expression, "an integer", &other)),
         }
     }
 
-    fn range(&mut self, from: &Expression, to: &Expression) -> Result<(), RuleError> {
-        let bounds = self.integer(from, 0)?.zip(self.integer(to, 0)?);
+    fn check_range(&mut self, from: &Expression, to: &Expression) -> Result<(), RuleError> {
+        let bounds = self.check_integer(from, 0)?.zip(self.check_integer(to, 0)?);
         ensure(bounds.is_none_or(|(from, to)| from <= to), from.span.start, "the range ends before it begins")
     }
 
-    fn string(&self, at: usize, name: &str) -> Result<(), RuleError> {
+    fn check_string_name(&self, at: usize, name: &str) -> Result<(), RuleError> {
         ensure(self.has_string || !name.is_empty(), at, "a string without a name is used outside `for` and `of`")
     }
 
-    fn strings(&mut self, selection: &ForSelection, set: &VariableSet, may_be_percent: bool) -> Result<(), RuleError> {
+    fn check_string_set(
+        &mut self,
+        selection: &ForSelection,
+        set: &VariableSet,
+        may_be_percent: bool,
+    ) -> Result<(), RuleError> {
         match set.elements.iter().find(|element| element.name.is_empty() && !element.is_wildcard) {
-            Some(element) => Err(refusal(element.span.start, "`$` names no string")),
-            None => self.quantity(selection, may_be_percent),
+            Some(element) => Err(compile_error(element.span.start, "`$` names no string")),
+            None => self.check_quantifier(selection, may_be_percent),
         }
     }
 
-    fn quantity(&mut self, selection: &ForSelection, may_be_percent: bool) -> Result<(), RuleError> {
+    fn check_quantifier(&mut self, selection: &ForSelection, may_be_percent: bool) -> Result<(), RuleError> {
         let ForSelection::Expr { expr, as_percent } = selection else { return Ok(()) };
-        let value = self.integer(expr, i64::from(*as_percent))?;
+        let value = self.check_integer(expr, i64::from(*as_percent))?;
         let at = expr.span.start;
         ensure(!as_percent || may_be_percent, at, "YARA does not allow a percentage with `for`, `in` or `at`")?;
         ensure(!as_percent || value.is_none_or(|percent| percent <= 100), at, "the percentage is above 100")
     }
 
-    fn body(&mut self, body: &Expression) -> Result<(), RuleError> {
+    fn check_loop_body(&mut self, body: &Expression) -> Result<(), RuleError> {
         self.loops += 1;
         if self.loops > LOOPS_MAX {
-            return Err(refusal(body.span.start, format!("more than {LOOPS_MAX} loops are nested")));
+            return Err(compile_error(body.span.start, format!("more than {LOOPS_MAX} loops are nested")));
         }
-        self.truth(body)?;
+        self.check_truth_value(body)?;
         self.loops -= 1;
         Ok(())
     }
 
     /// The types of a loop's variables. An unknown collection is assumed to be an array.
-    fn items(&mut self, iterator: &ForIterator) -> Result<Vec<YaraType>, RuleError> {
+    fn infer_loop_types(&mut self, iterator: &ForIterator) -> Result<Vec<YaraType>, RuleError> {
         match iterator {
-            ForIterator::Range { from, to } => self.range(from, to).map(|()| vec![YaraType::Integer(None)]),
+            ForIterator::Range { from, to } => self.check_range(from, to).map(|()| vec![YaraType::Integer(None)]),
 
             // The items of a list must all be integers, or all be strings.
             ForIterator::List(items) => {
                 let mut common = YaraType::Unknown;
                 for item in items {
-                    common = match (self.expression(item)?, common) {
+                    common = match (self.check_expression(item)?, common) {
                         (YaraType::Integer(_), YaraType::Integer(_) | YaraType::Unknown) => YaraType::Integer(None),
                         (YaraType::Text, YaraType::Text | YaraType::Unknown) => YaraType::Text,
                         (YaraType::Unknown, common) => common,
-                        (other, _) => return Err(mismatch(item, "only integers or only strings", &other)),
+                        (other, _) => return Err(type_mismatch_error(item, "only integers or only strings", &other)),
                     };
                 }
                 Ok(vec![common])
             }
 
             // A module's array (`[]`) gives one variable. Its dictionary (`{}`) gives a key and a value.
-            ForIterator::Identifier(identifier) => match self.identifier(identifier)? {
-                YaraType::Member(path) if modules::exists(&format!("{path}[]")) => {
-                    Ok(vec![YaraType::of_member(path + "[]")])
+            ForIterator::Identifier(identifier) => match self.check_identifier(identifier)? {
+                YaraType::Member(path) if modules::has_path(&format!("{path}[]")) => {
+                    Ok(vec![YaraType::from_member_path(path + "[]")])
                 }
-                YaraType::Member(path) if modules::exists(&format!("{path}{{}}")) => {
-                    Ok(vec![YaraType::Text, YaraType::of_member(path + "{}")])
+                YaraType::Member(path) if modules::has_path(&format!("{path}{{}}")) => {
+                    Ok(vec![YaraType::Text, YaraType::from_member_path(path + "{}")])
                 }
                 YaraType::Unknown => Ok(vec![YaraType::Unknown]),
-                other => {
-                    Err(refusal(identifier.name_span.start, format!("a loop cannot run over {}", other.describe())))
-                }
+                other => Err(compile_error(
+                    identifier.name_span.start,
+                    format!("a loop cannot run over {}", other.describe()),
+                )),
             },
         }
     }
 
-    fn identifier(&mut self, identifier: &Identifier) -> Result<YaraType, RuleError> {
+    fn check_identifier(&mut self, identifier: &Identifier) -> Result<YaraType, RuleError> {
         // The parser saw the name with its underscores masked.
         let at = identifier.name_span.start;
         let name = self.source.get(identifier.name_span.clone()).unwrap_or_default();
         let local = self.locals.iter().find(|(known, _)| *known == identifier.name).map(|(_, found)| found.clone());
         let found = if lexical::is_keyword(name) { None } else { local.or_else(|| (self.resolve)(at, name)) };
-        let mut found = found.ok_or_else(|| refusal(at, format!("`{}` is not defined here", printable(name))))?;
+        let mut found =
+            found.ok_or_else(|| compile_error(at, format!("`{}` is not defined here", escape_for_display(name))))?;
 
         for operation in &identifier.operations {
-            found = self.step(found, &operation.op, operation.span.start)?;
+            found = self.check_member_access(found, &operation.op, operation.span.start)?;
         }
         Ok(found)
     }
 
     /// Returns the type of `owner.field`, `owner[index]` or `owner(arguments)`. An owner of unknown type allows all
     /// three.
-    fn step(&mut self, owner: YaraType, operation: &IdentifierOperationType, at: usize) -> Result<YaraType, RuleError> {
+    fn check_member_access(
+        &mut self,
+        owner: YaraType,
+        operation: &IdentifierOperationType,
+        at: usize,
+    ) -> Result<YaraType, RuleError> {
         use IdentifierOperationType::{FunctionCall, Subfield, Subscript};
-        let has_member = |path: &str, rest: &str| modules::exists(&format!("{path}{rest}"));
+        let has_member = |path: &str, rest: &str| modules::has_path(&format!("{path}{rest}"));
 
         match (operation, owner) {
             (Subfield(_), YaraType::Unknown) => Ok(YaraType::Unknown),
             (Subfield(name), YaraType::Member(path)) if has_member(&path, &format!(".{name}")) => {
-                Ok(YaraType::of_member(format!("{path}.{name}")))
+                Ok(YaraType::from_member_path(format!("{path}.{name}")))
             }
             (Subfield(name), other) => {
-                let cause = format!("{} has no field `{}` in both YARA and YARA-X", other.describe(), printable(name));
-                Err(refusal(at, cause))
+                let cause =
+                    format!("{} has no field `{}` in both YARA and YARA-X", other.describe(), escape_for_display(name));
+                Err(compile_error(at, cause))
             }
 
             // In the paths of a module's members, `[]` marks an array and `{}` a dictionary.
-            (Subscript(index), YaraType::Unknown) => self.truth(index).map(|()| YaraType::Unknown),
+            (Subscript(index), YaraType::Unknown) => self.check_truth_value(index).map(|()| YaraType::Unknown),
             (Subscript(index), YaraType::Member(path)) if has_member(&path, "[]") => {
-                self.integer(index, 0).map(|_| YaraType::of_member(path + "[]"))
+                self.check_integer(index, 0).map(|_| YaraType::from_member_path(path + "[]"))
             }
-            (Subscript(key), YaraType::Member(path)) if has_member(&path, "{}") => match self.expression(key)? {
-                YaraType::Text | YaraType::Unknown => Ok(YaraType::of_member(path + "{}")),
-                other => Err(mismatch(key, "a string", &other)),
+            (Subscript(key), YaraType::Member(path)) if has_member(&path, "{}") => match self.check_expression(key)? {
+                YaraType::Text | YaraType::Unknown => Ok(YaraType::from_member_path(path + "{}")),
+                other => Err(type_mismatch_error(key, "a string", &other)),
             },
-            (Subscript(_), other) => Err(refusal(at, format!("{} has no elements", other.describe()))),
+            (Subscript(_), other) => Err(compile_error(at, format!("{} has no elements", other.describe()))),
 
             (FunctionCall(arguments), owner) => {
                 let types =
-                    arguments.iter().map(|argument| self.expression(argument)).collect::<Result<Vec<_>, _>>()?;
-                call(&owner, &types).ok_or_else(|| {
-                    refusal(at, format!("{} cannot be called like this in both YARA and YARA-X", owner.describe()))
+                    arguments.iter().map(|argument| self.check_expression(argument)).collect::<Result<Vec<_>, _>>()?;
+                infer_return_type(&owner, &types).ok_or_else(|| {
+                    compile_error(
+                        at,
+                        format!("{} cannot be called like this in both YARA and YARA-X", owner.describe()),
+                    )
                 })
             }
         }
     }
 }
 
-fn call(function: &YaraType, arguments: &[YaraType]) -> Option<YaraType> {
+fn infer_return_type(function: &YaraType, arguments: &[YaraType]) -> Option<YaraType> {
     let YaraType::Member(path) = function else { return (*function == YaraType::Unknown).then_some(YaraType::Unknown) };
     let takes = |letters: &str| {
-        letters.len() == arguments.len() && arguments.iter().zip(letters.chars()).all(|(it, letter)| it.fits(letter))
+        letters.len() == arguments.len()
+            && arguments.iter().zip(letters.chars()).all(|(it, letter)| it.matches_type_letter(letter))
     };
     let prefix = format!("{path}(");
-    let signature = modules::below(&prefix).find(|(rest, _)| takes(rest.trim_end_matches(')')));
-    signature.map(|(_, type_name)| YaraType::named(type_name))
+    let signature = modules::members_with_prefix(&prefix).find(|(rest, _)| takes(rest.trim_end_matches(')')));
+    signature.map(|(_, type_name)| YaraType::from_name(type_name))
 }

@@ -2,9 +2,9 @@
 
 use cresset_protocol::object::marking::Tlp;
 
-use super::events::each_event;
+use super::events::for_each_event;
 use super::identity::content_digest;
-use super::scalars::{seconds, uuid, whole_number};
+use super::scalars::{parse_seconds, parse_uuid, parse_whole_number};
 use super::splice::EditCollector;
 use super::{Amendment, EventSummary, IntakeError, StatedLabel};
 use crate::formats::misp::{WRAPPER, labels};
@@ -15,18 +15,24 @@ use crate::values::labelling::StatedHandling;
 const ELEMENT_LISTS: [&str; 3] = ["Attribute", "Object", "EventReport"];
 
 impl EventSummary {
-    fn of(event: &Value<'_>) -> Self {
-        let label = match labels::of(event, "event", &StatedHandling::default(), &mut Vec::new()) {
+    fn from_misp_event(event: &Value<'_>) -> Self {
+        let label = match labels::read_element_labels(event, "event", &StatedHandling::default(), &mut Vec::new()) {
             Ok(handling) if handling.held.is_none() => match handling.tlp {
                 Some(tlp) => StatedLabel::Tag(tlp),
-                None => colour_in_texts(event).map_or(StatedLabel::Absent, StatedLabel::InText),
+                None => find_tlp_in_texts(event).map_or(StatedLabel::Absent, StatedLabel::InText),
             },
             _ => StatedLabel::Unreadable,
         };
 
-        let timestamp = event.get("timestamp").and_then(seconds);
+        let timestamp = event.get("timestamp").and_then(parse_seconds);
         let digest = timestamp.is_none().then(|| content_digest(event));
-        Self { uuid: event.get("uuid").and_then(uuid), timestamp, digest, label, distribution: level(event) }
+        Self {
+            uuid: event.get("uuid").and_then(parse_uuid),
+            timestamp,
+            digest,
+            label,
+            distribution: read_distribution_level(event),
+        }
     }
 }
 
@@ -36,8 +42,8 @@ impl EventSummary {
 /// See [`normalise`](super::normalise).
 pub fn summarise(document: &[u8]) -> Result<Vec<EventSummary>, IntakeError> {
     let mut summaries = Vec::new();
-    each_event(document, &mut |event| {
-        summaries.push(EventSummary::of(event.get(WRAPPER).unwrap_or(event)));
+    for_each_event(document, &mut |event| {
+        summaries.push(EventSummary::from_misp_event(event.get(WRAPPER).unwrap_or(event)));
         Ok(())
     })?;
     Ok(summaries)
@@ -50,7 +56,7 @@ pub fn summarise(document: &[u8]) -> Result<Vec<EventSummary>, IntakeError> {
 pub fn amend(mut document: Vec<u8>, amendments: &[Amendment]) -> Result<Vec<u8>, IntakeError> {
     let mut splice = EditCollector::new(&document);
     let mut amendments = amendments.iter();
-    each_event(&document, &mut |event| {
+    for_each_event(&document, &mut |event| {
         if let Some(amendment) = amendments.next() {
             amend_event(event.get(WRAPPER).unwrap_or(event), amendment, &mut splice);
         }
@@ -65,7 +71,7 @@ fn amend_event(event: &Value<'_>, amendment: &Amendment, splice: &mut EditCollec
     let Kind::Object(fields) = &event.kind else { return };
 
     // Ignore a label or distribution that the event's own labels rule out.
-    let summary = EventSummary::of(event);
+    let summary = EventSummary::from_misp_event(event);
     let label = amendment.label.filter(|label| summary.takes_label(*label));
     let tag = label.map(|label| format!("{{\"name\":\"{}\"}}", label.label().to_lowercase()));
     let distribution = amendment.distribution.filter(|level| summary.takes_distribution(*level));
@@ -101,7 +107,7 @@ fn amend_event(event: &Value<'_>, amendment: &Amendment, splice: &mut EditCollec
             splice.replace(value.raw, &format!("\"{level}\""));
         } else if let Some(level) = replaced_level {
             // Members that only repeat the event's old level follow it to the new one.
-            inherit(key, value, level, splice);
+            inherit_repeated_distribution(key, value, level, splice);
         }
     }
 }
@@ -115,29 +121,29 @@ fn prepend_tag(tags: &Value<'_>, tag: &str, splice: &mut EditCollector<'_>) {
 }
 
 /// Sets members with distribution `repeated` to "inherit". Older MISP versions copy the event's level to each member.
-fn inherit(key: &str, list: &Value<'_>, repeated: u8, splice: &mut EditCollector<'_>) {
+fn inherit_repeated_distribution(key: &str, list: &Value<'_>, repeated: u8, splice: &mut EditCollector<'_>) {
     if !ELEMENT_LISTS.contains(&key) {
         return;
     }
     for element in list.members() {
         for (key, value) in element.fields() {
-            if key == "distribution" && level(&element) == Some(repeated) {
+            if key == "distribution" && read_distribution_level(&element) == Some(repeated) {
                 splice.replace(value.raw, "\"5\"");
             }
-            inherit(key, value, repeated, splice);
+            inherit_repeated_distribution(key, value, repeated, splice);
         }
     }
 }
 
-fn level(element: &Value<'_>) -> Option<u8> {
-    whole_number(element.get("distribution")?)?.parse().ok()
+fn read_distribution_level(element: &Value<'_>) -> Option<u8> {
+    parse_whole_number(element.get("distribution")?)?.parse().ok()
 }
 
 /// The strictest TLP level mentioned in the free text of an element or its children.
-fn colour_in_texts(element: &Value<'_>) -> Option<Tlp> {
+fn find_tlp_in_texts(element: &Value<'_>) -> Option<Tlp> {
     let is_prose = element.text_at("type").is_some_and(|name| name == "comment" || name == "text");
     let keys = ["info", "comment", "name", "content"].into_iter().chain(is_prose.then_some("value"));
     let own = keys.filter_map(|key| signs::in_text(&element.get(key)?.text()?).tlp);
     let lists = ELEMENT_LISTS.into_iter().filter_map(|list| element.get(list));
-    own.chain(lists.flat_map(Value::members).filter_map(|member| colour_in_texts(&member))).max()
+    own.chain(lists.flat_map(Value::members).filter_map(|member| find_tlp_in_texts(&member))).max()
 }

@@ -7,7 +7,7 @@ pub(super) const EXPORT_HINT: &str = "export the whole event from MISP (Download
 
 impl IntakeError {
     /// Turns a syntax error in `text` into a message with its position, and a hint on how to correct the file.
-    pub(crate) fn of_json(text: &[u8], error: JsonError) -> Self {
+    pub(crate) fn from_json_error(text: &[u8], error: JsonError) -> Self {
         // The offending character and the text before it tell the usual mistakes apart.
         let rest = text.get(error.offset..).unwrap_or_default();
         let before = text.get(..error.offset).unwrap_or_default().trim_ascii_end();
@@ -37,6 +37,6 @@ impl IntakeError {
             }
             (fault, _) => format!("invalid JSON: {fault}"),
         };
-        Self::new(cause, hint).at(text, error.offset)
+        Self::new(cause, hint).with_position(text, error.offset)
     }
 }

@@ -2,44 +2,46 @@
 
 use super::IntakeError;
 use super::error::EXPORT_HINT;
-use super::scalars::{is_blank, seconds, uuid};
-use crate::formats::misp::{WRAPPER, not_misp, single};
+use super::scalars::{is_blank, parse_seconds, parse_uuid};
+use crate::formats::misp::{WRAPPER, not_misp_error, require_single_event};
 use crate::values::json::{self, Kind, Value, offset_in};
 
 type Visit<'v, 'a> = &'v mut dyn FnMut(&Value<'a>) -> Result<(), IntakeError>;
 
 /// Visits each event, with its `Event` wrapper if it has one.
-pub(super) fn each_event<'a>(text: &'a [u8], visit: Visit<'_, 'a>) -> Result<(), IntakeError> {
+pub(super) fn for_each_event<'a>(text: &'a [u8], visit: Visit<'_, 'a>) -> Result<(), IntakeError> {
     match text.trim_ascii_start().first() {
         None => return Err(IntakeError::new("the file is empty", EXPORT_HINT)),
-        Some(b'<') => return Err(IntakeError::new(not_misp("it is XML").to_string(), EXPORT_HINT)),
+        Some(b'<') => return Err(IntakeError::new(not_misp_error("it is XML").to_string(), EXPORT_HINT)),
         Some(_) => {}
     }
 
-    let invalid = |error| IntakeError::of_json(text, error);
+    let invalid = |error| IntakeError::from_json_error(text, error);
     let mut is_empty = true;
     for value in json::parse_sequence(text).map_err(invalid)? {
-        walk(text, &value.map_err(invalid)?, &mut |event| {
+        visit_nested_events(text, &value.map_err(invalid)?, &mut |event| {
             is_empty = false;
             visit(event)
         })?;
     }
-    if is_empty { Err(IntakeError::new(not_misp("the list is empty").to_string(), EXPORT_HINT)) } else { Ok(()) }
+    if is_empty { Err(IntakeError::new(not_misp_error("the list is empty").to_string(), EXPORT_HINT)) } else { Ok(()) }
 }
 
-fn walk<'a>(text: &[u8], value: &Value<'a>, visit: Visit<'_, 'a>) -> Result<(), IntakeError> {
+fn visit_nested_events<'a>(text: &[u8], value: &Value<'a>, visit: Visit<'_, 'a>) -> Result<(), IntakeError> {
     match (&value.kind, value.get("response")) {
-        (Kind::Array(_) | Kind::Long(_), _) => value.members().try_for_each(|member| walk(text, &member, visit)),
-        (Kind::Object(members), Some(response)) if members.len() == 1 => walk(text, response, visit),
+        (Kind::Array(_) | Kind::Long(_), _) => {
+            value.members().try_for_each(|member| visit_nested_events(text, &member, visit))
+        }
+        (Kind::Object(members), Some(response)) if members.len() == 1 => visit_nested_events(text, response, visit),
         _ => {
-            check(value).map_err(|(error, token)| error.at(text, offset_in(text, token)))?;
+            check_event(value).map_err(|(error, token)| error.with_position(text, offset_in(text, token)))?;
             visit(value)
         }
     }
 }
 
 /// Checks that a value is a complete event. An error includes the offending token.
-fn check<'a>(document: &Value<'a>) -> Result<(), (IntakeError, &'a str)> {
+fn check_event<'a>(document: &Value<'a>) -> Result<(), (IntakeError, &'a str)> {
     let refuse = |cause: &str, hint, value: &Value<'a>| Err((IntakeError::new(cause, hint), value.raw));
     let event = document.get(WRAPPER).unwrap_or(document);
 
@@ -50,9 +52,9 @@ fn check<'a>(document: &Value<'a>) -> Result<(), (IntakeError, &'a str)> {
     }
 
     // If it is no event at all, say what it is instead.
-    if let Err(error) = single(document) {
+    if let Err(error) = require_single_event(document) {
         return match &document.kind {
-            Kind::Scalar => refuse(&not_misp("it is a single value").to_string(), EXPORT_HINT, document),
+            Kind::Scalar => refuse(&not_misp_error("it is a single value").to_string(), EXPORT_HINT, document),
             Kind::Object(members) if is_manifest(members) => {
                 refuse("it is the manifest of a MISP feed", "publish the feed's folder", document)
             }
@@ -66,13 +68,13 @@ fn check<'a>(document: &Value<'a>) -> Result<(), (IntakeError, &'a str)> {
     }
     if let Some(field) = event.get("uuid")
         && !is_blank(Some(field))
-        && uuid(field).is_none()
+        && parse_uuid(field).is_none()
     {
         return refuse("the event has an invalid `uuid`", "correct it, or remove it and the hub makes one", field);
     }
     if let Some(field) = event.get("timestamp")
         && !is_blank(Some(field))
-        && seconds(field).is_none()
+        && parse_seconds(field).is_none()
     {
         let hint = "write seconds since 1970, or remove it and the hub sets it";
         return refuse("the event has an invalid `timestamp`", hint, field);

@@ -52,18 +52,18 @@ impl<'n, 'a> Normaliser<'n, 'a> {
         Self { splice, scope, identities: secret.map(UuidDeriver::new) }
     }
 
-    pub(super) fn event(&mut self, event: &Value<'_>) {
+    pub(super) fn normalise_event(&mut self, event: &Value<'_>) {
         let new_uuid = match &self.identities {
-            Some(deriver) if is_blank(event.get("uuid")) => Some(deriver.of_event(event)),
+            Some(deriver) if is_blank(event.get("uuid")) => Some(deriver.derive_for_event(event)),
             _ => None,
         };
-        self.element(event, new_uuid, None);
+        self.normalise_element(event, new_uuid, None);
     }
 
-    fn member(&mut self, parent: &ObjectUuid, list: &str, element: &Value<'_>) {
+    fn normalise_member(&mut self, parent: &ObjectUuid, list: &str, element: &Value<'_>) {
         let needs_uuid = IDENTIFIED.contains(&list) && is_blank(element.get("uuid"));
         let new_uuid = match &mut self.identities {
-            Some(deriver) if needs_uuid => Some(deriver.of_element(parent, list, element)),
+            Some(deriver) if needs_uuid => Some(deriver.derive_for_element(parent, list, element)),
             _ => None,
         };
 
@@ -75,11 +75,11 @@ impl<'n, 'a> Normaliser<'n, 'a> {
             new_category = Some(default_category(&type_name).unwrap_or("Other"));
         }
 
-        self.element(element, new_uuid, new_category);
+        self.normalise_element(element, new_uuid, new_category);
     }
 
     /// Normalises all fields of an element. `new_uuid` and `new_category` are given if the element lacks its own.
-    fn element(&mut self, element: &Value<'_>, new_uuid: Option<ObjectUuid>, new_category: Option<&str>) {
+    fn normalise_element(&mut self, element: &Value<'_>, new_uuid: Option<ObjectUuid>, new_category: Option<&str>) {
         if element.fields().next().is_none() {
             return;
         }
@@ -97,10 +97,11 @@ impl<'n, 'a> Normaliser<'n, 'a> {
         }
 
         // The element's children derive their UUIDs from this one.
-        let uuid = new_uuid.or_else(|| element.get("uuid").and_then(scalars::uuid)).unwrap_or(ObjectUuid([0; 16]));
+        let uuid =
+            new_uuid.or_else(|| element.get("uuid").and_then(scalars::parse_uuid)).unwrap_or(ObjectUuid([0; 16]));
         for (key, value) in element.fields() {
             match new_fields.iter().find(|(name, _)| *name == key) {
-                Some((_, Some(text))) => self.text(value, text),
+                Some((_, Some(text))) => self.replace_with_string(value, text),
                 _ => self.normalise_field(element, &uuid, key, value),
             }
         }
@@ -120,23 +121,23 @@ impl<'n, 'a> Normaliser<'n, 'a> {
             self.splice.replace(value.raw, "[]");
         } else if is_element_list {
             for member in value.members() {
-                self.member(uuid, key, &member);
+                self.normalise_member(uuid, key, &member);
             }
         } else if is_tag_list {
             for tag in value.members() {
-                self.tag(&tag);
+                self.normalise_tag(&tag);
             }
         } else if value.kind == Kind::Scalar {
-            self.scalar(element, key, value);
+            self.normalise_scalar(element, key, value);
         }
     }
 
     /// Rewrites a single value as MISP writes it: flags as booleans, and times, numbers and texts as strings.
     ///
     /// A value that cannot be read is left unchanged.
-    fn scalar(&mut self, element: &Value<'_>, key: &str, value: &Value<'_>) {
+    fn normalise_scalar(&mut self, element: &Value<'_>, key: &str, value: &Value<'_>) {
         if FLAGS.contains(&key) {
-            if let Some(flag) = scalars::boolean(value) {
+            if let Some(flag) = scalars::parse_boolean(value) {
                 self.splice.replace(value.raw, if flag { "true" } else { "false" });
             }
             return;
@@ -147,39 +148,39 @@ impl<'n, 'a> Normaliser<'n, 'a> {
             "comment" if value.raw == "null" => Some(String::new()),
             _ if value.raw == "null" => None,
             // A UUID in the usual form keeps its letter case: references to it are compared as text.
-            "uuid" if value.raw.len() != "\"\"".len() + 36 => scalars::uuid(value).map(|uuid| uuid.hyphenated()),
-            _ if TIMES.contains(&key) => scalars::seconds(value).map(|seconds| seconds.to_string()),
-            _ if NUMBERS.contains(&key) => scalars::whole_number(value),
+            "uuid" if value.raw.len() != "\"\"".len() + 36 => scalars::parse_uuid(value).map(|uuid| uuid.hyphenated()),
+            _ if TIMES.contains(&key) => scalars::parse_seconds(value).map(|seconds| seconds.to_string()),
+            _ if NUMBERS.contains(&key) => scalars::parse_whole_number(value),
             "value" if !is_string && has_whole_number_type(element) => Some(format_numeric_value(value)),
             _ if TEXTS.contains(&key) && !is_string => Some(value.raw.to_owned()),
             _ => None,
         };
 
         if let Some(text) = text {
-            self.text(value, &text);
+            self.replace_with_string(value, &text);
         }
     }
 
-    fn tag(&mut self, tag: &Value<'_>) {
+    fn normalise_tag(&mut self, tag: &Value<'_>) {
         let inner = tag.get("Tag").unwrap_or(tag);
         let name = inner.get("name").unwrap_or(inner);
-        if let Some(label) = name.text().and_then(|name| scalars::label(&name)) {
-            self.text(name, &label);
+        if let Some(label) = name.text().and_then(|name| scalars::normalise_label(&name)) {
+            self.replace_with_string(name, &label);
         }
     }
 
     /// Replaces `value` with a string. `text` must not need escaping.
-    fn text(&mut self, value: &Value<'_>, text: &str) {
+    fn replace_with_string(&mut self, value: &Value<'_>, text: &str) {
         self.splice.replace(value.raw, &format!("\"{text}\""));
     }
 }
 
 /// Writes `443.0` as `443`, and `true` as `1`. Anything else keeps its spelling.
 fn format_numeric_value(value: &Value<'_>) -> String {
-    if let Some(digits) = scalars::whole_number(value) {
+    if let Some(digits) = scalars::parse_whole_number(value) {
         return digits;
     }
-    match scalars::boolean(value) {
+    match scalars::parse_boolean(value) {
         Some(flag) => u8::from(flag).to_string(),
         None => value.raw.to_owned(),
     }

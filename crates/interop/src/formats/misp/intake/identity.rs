@@ -22,28 +22,28 @@ impl<'s> UuidDeriver<'s> {
     }
 
     /// Hashes the whole content, so that two events with the same title do not replace each other.
-    pub(super) fn of_event(&self, event: &Value<'_>) -> ObjectUuid {
-        uuid_of(self.hasher("event").chain_update(content_digest(event)))
+    pub(super) fn derive_for_event(&self, event: &Value<'_>) -> ObjectUuid {
+        finalise_to_uuid(self.new_hasher("event").chain_update(content_digest(event)))
     }
 
     /// An element keeps its UUID in later versions of its event.
-    pub(super) fn of_element(&mut self, parent: &ObjectUuid, list: &str, element: &Value<'_>) -> ObjectUuid {
-        let mut hasher = self.hasher(list).chain_update(parent.0);
-        identify(element, &mut hasher);
+    pub(super) fn derive_for_element(&mut self, parent: &ObjectUuid, list: &str, element: &Value<'_>) -> ObjectUuid {
+        let mut hasher = self.new_hasher(list).chain_update(parent.0);
+        hash_identifying_fields(element, &mut hasher);
         for attribute in element.get("Attribute").into_iter().flat_map(Value::members) {
-            identify(&attribute, &mut hasher);
+            hash_identifying_fields(&attribute, &mut hasher);
         }
-        let count = self.seen.entry(uuid_of(hasher.clone())).or_default();
+        let count = self.seen.entry(finalise_to_uuid(hasher.clone())).or_default();
         *count += 1;
-        uuid_of(hasher.chain_update(count.to_be_bytes()))
+        finalise_to_uuid(hasher.chain_update(count.to_be_bytes()))
     }
 
-    fn hasher(&self, purpose: &str) -> Sha256 {
+    fn new_hasher(&self, purpose: &str) -> Sha256 {
         Sha256::new().chain_update(self.secret).chain_update(purpose).chain_update([0])
     }
 }
 
-fn identify(element: &Value<'_>, hasher: &mut Sha256) {
+fn hash_identifying_fields(element: &Value<'_>, hasher: &mut Sha256) {
     for key in IDENTIFYING {
         let text = element.get(key).and_then(Value::text_or_number).unwrap_or_default();
         hasher.update((text.len() as u64).to_be_bytes());
@@ -51,7 +51,7 @@ fn identify(element: &Value<'_>, hasher: &mut Sha256) {
     }
 }
 
-fn uuid_of(hasher: Sha256) -> ObjectUuid {
+fn finalise_to_uuid(hasher: Sha256) -> ObjectUuid {
     let digest = hasher.finalize();
     let bytes = digest.first_chunk().copied().unwrap_or_default();
     ObjectUuid(uuid::Builder::from_random_bytes(bytes).into_uuid().into_bytes())

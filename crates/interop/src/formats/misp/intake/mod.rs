@@ -21,7 +21,7 @@ pub use amend::{amend, summarise};
 
 use crate::formats::misp::WRAPPER;
 use crate::values::json;
-use events::each_event;
+use events::for_each_event;
 use fields::{NormaliseScope, Normaliser};
 use splice::EditCollector;
 
@@ -33,7 +33,7 @@ pub use self::NormalisedDocument as Normalised; // former name
 /// See [`normalise`].
 pub fn check(text: &[u8]) -> Result<usize, IntakeError> {
     let mut count = 0;
-    each_event(text, &mut |_| {
+    for_each_event(text, &mut |_| {
         count += 1;
         Ok(())
     })?;
@@ -52,11 +52,11 @@ pub fn normalise(mut text: Vec<u8>, secret: Option<&[u8; 32]>) -> Result<Normali
     let mut count = 0usize;
     let mut lacks_timestamp = false;
 
-    each_event(&text, &mut |document| {
+    for_each_event(&text, &mut |document| {
         splice.drop_until(document.raw, if count == 0 { "" } else { "," });
         let event = document.get(WRAPPER).unwrap_or(document);
         lacks_timestamp |= scalars::is_blank(event.get("timestamp"));
-        Normaliser::new(&mut splice, NormaliseScope::Whole, secret).event(event);
+        Normaliser::new(&mut splice, NormaliseScope::Whole, secret).normalise_event(event);
         splice.keep_through(document.raw);
         count += 1;
         Ok(())
@@ -77,8 +77,8 @@ pub fn normalise(mut text: Vec<u8>, secret: Option<&[u8; 32]>) -> Result<Normali
 /// Invalid JSON.
 pub fn normalise_change(mut text: Vec<u8>) -> Result<Vec<u8>, IntakeError> {
     let mut splice = EditCollector::new(&text);
-    let change = json::parse_large(&text).map_err(|error| IntakeError::of_json(&text, error))?;
-    Normaliser::new(&mut splice, NormaliseScope::Change, None).event(change.get(WRAPPER).unwrap_or(&change));
+    let change = json::parse_large(&text).map_err(|error| IntakeError::from_json_error(&text, error))?;
+    Normaliser::new(&mut splice, NormaliseScope::Change, None).normalise_event(change.get(WRAPPER).unwrap_or(&change));
     splice.finish().apply(&mut text);
     Ok(text)
 }

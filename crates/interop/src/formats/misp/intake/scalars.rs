@@ -16,7 +16,7 @@ pub(super) fn is_blank(value: Option<&Value<'_>>) -> bool {
 }
 
 /// Whole seconds since 1970, from seconds or a finer unit, with or without a fraction, or from an ISO 8601 time (UTC by default).
-pub(super) fn seconds(value: &Value<'_>) -> Option<u64> {
+pub(super) fn parse_seconds(value: &Value<'_>) -> Option<u64> {
     let text = value.text_or_number()?;
     let text = text.trim();
     let number = text.parse::<u64>().ok().or_else(|| {
@@ -35,14 +35,14 @@ pub(super) fn seconds(value: &Value<'_>) -> Option<u64> {
 }
 
 /// The digits of a whole number, also where it is padded or written as `3.0`.
-pub(super) fn whole_number(value: &Value<'_>) -> Option<String> {
+pub(super) fn parse_whole_number(value: &Value<'_>) -> Option<String> {
     let text = value.text_or_number()?;
     let (digits, fraction) = text.trim().split_once('.').unwrap_or((text.trim(), ""));
     let is_whole = !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit());
     (is_whole && fraction.bytes().all(|byte| byte == b'0')).then(|| digits.to_owned())
 }
 
-pub(super) fn boolean(value: &Value<'_>) -> Option<bool> {
+pub(super) fn parse_boolean(value: &Value<'_>) -> Option<bool> {
     match value.raw.trim_matches('"').trim().to_ascii_lowercase().as_str() {
         "true" | "1" | "1.0" | "yes" => Some(true),
         "false" | "0" | "0.0" | "no" => Some(false),
@@ -51,12 +51,12 @@ pub(super) fn boolean(value: &Value<'_>) -> Option<bool> {
 }
 
 /// A UUID with or without hyphens, braces, `urn:uuid:` or padding.
-pub(super) fn uuid(value: &Value<'_>) -> Option<ObjectUuid> {
+pub(super) fn parse_uuid(value: &Value<'_>) -> Option<ObjectUuid> {
     uuid::Uuid::try_parse(value.text()?.trim()).ok().map(|uuid| ObjectUuid(uuid.into_bytes()))
 }
 
 /// The taxonomy's spelling of a TLP or PAP tag that differs from it in letter case and spaces only.
-pub(super) fn label(name: &str) -> Option<String> {
+pub(super) fn normalise_label(name: &str) -> Option<String> {
     let name: String = name.chars().filter(|c| *c != ' ').collect();
     let is_same = |label: &&str| label.eq_ignore_ascii_case(&name);
     let tlp = Tlp::ALL.into_iter().map(Tlp::label).chain(["tlp:white"]).find(is_same).map(str::to_lowercase);

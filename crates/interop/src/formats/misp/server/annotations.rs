@@ -11,13 +11,13 @@ use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use serde_json::{Value, json};
 
 use super::annotation_event::annotated_event;
-use super::element::label;
+use super::element::add_label_tags;
 use super::fields::{uuid_at, uuid_of};
 use super::markings::ElementLabels;
-use super::tree::{pick, plain};
+use super::tree::{pick_fields, scalar_to_string};
 use super::{Element, ElementKind, Fields, Organisation, ServedEvent, is_true, members_mut, portable_uuid};
 use crate::formats::misp::Distribution;
-use crate::values::timestamps::local_time;
+use crate::values::timestamps::format_without_offset;
 
 pub(super) use incoming::raise_distribution;
 pub use incoming::{AnnotationError, Annotator, NewAnnotation};
@@ -39,14 +39,14 @@ pub struct AnnotationTarget {
 impl AnnotationTarget {
     /// Copies this target's labels to `fields`, unless their future parent `around` is already at least as strict.
     pub fn restrict(&self, fields: &mut Fields, around: Option<&Self>) {
-        if around.is_some_and(|around| around.labels.covers(&self.labels)) {
+        if around.is_some_and(|around| around.labels.is_at_least_as_strict_as(&self.labels)) {
             return;
         }
 
         fields.insert("Tag".into(), self.labels.all_tags().iter().map(|name| json!({ "name": name })).collect());
         let level = self.labels.level();
-        let own = plain(fields.get("distribution"));
-        let is_group = own == "4" && level != Distribution::Organisation.text();
+        let own = scalar_to_string(fields.get("distribution"));
+        let is_group = own == "4" && level != Distribution::Organisation.to_level_string();
         let is_narrower = |other: &str| !other.is_empty() && *other < *level;
         if !is_group && !is_narrower(&own) && !around.is_some_and(|around| is_narrower(&around.labels.level())) {
             fields.insert("distribution".into(), level.into());
@@ -68,7 +68,7 @@ pub struct Annotation {
 impl Annotation {
     /// When it last changed, as text that sorts by time.
     pub fn modified(&self) -> String {
-        modified(self.own.kind, &self.fields)
+        sortable_modified_time(self.own.kind, &self.fields)
     }
 
     /// The fields to send to a MISP server, with UUIDs that it accepts. Replies are omitted, since they are sent separately.
@@ -91,17 +91,17 @@ impl Annotation {
     }
 }
 
-fn modified(kind: ElementKind, fields: &Fields) -> String {
+fn sortable_modified_time(kind: ElementKind, fields: &Fields) -> String {
     match kind {
-        ElementKind::Proposal => format!("{:0>20}", plain(fields.get("timestamp"))),
-        _ => plain(fields.get("modified")).replace('T', " "),
+        ElementKind::Proposal => format!("{:0>20}", scalar_to_string(fields.get("timestamp"))),
+        _ => scalar_to_string(fields.get("modified")).replace('T', " "),
     }
 }
 
 /// Adds the fields that a MISP server needs to store a note, opinion or relationship about the given subject.
 ///
 /// `creator` and `timestamp` are those of the event, and stand in if the annotation lacks its own.
-fn complete(
+fn complete_analyst_fields(
     fields: &mut Fields,
     kind: ElementKind,
     (subject_kind, subject_uuid): (ElementKind, ObjectUuid),
@@ -126,12 +126,12 @@ fn complete(
     let defaults = json!({
         "object_type": subject_kind.key(),
         "authors": creator.get("name"),
-        "modified": local_time(timestamp.parse().unwrap_or(0)),
+        "modified": format_without_offset(timestamp.parse().unwrap_or(0)),
     });
-    set(fields, overrides, defaults);
+    set_overrides_and_defaults(fields, overrides, defaults);
 }
 
-fn set(fields: &mut Fields, overrides: Value, defaults: Value) {
+fn set_overrides_and_defaults(fields: &mut Fields, overrides: Value, defaults: Value) {
     let (Value::Object(overrides), Value::Object(defaults)) = (overrides, defaults) else { return };
     fields.extend(overrides);
     for (key, value) in defaults {
@@ -144,25 +144,25 @@ impl ServedEvent {
     pub fn target(&self, element: &Element<'_>) -> AnnotationTarget {
         let (kind, uuid) = element.path.last().copied().unwrap_or((ElementKind::Event, self.uuid));
         let event = annotated_event(&self.uuid, &self.fields).unwrap_or(self.uuid);
-        AnnotationTarget { kind, uuid, event, holder: self.uuid, labels: self.labels_of(element).clone() }
+        AnnotationTarget { kind, uuid, event, holder: self.uuid, labels: self.element_labels(element).clone() }
     }
 
-    pub(super) fn labels_of(&self, element: &Element<'_>) -> &ElementLabels {
+    pub(super) fn element_labels(&self, element: &Element<'_>) -> &ElementLabels {
         let uuid = element.uuid();
         match element.kind() {
             ElementKind::Event => self.markings.container(),
-            ElementKind::Attribute | ElementKind::Object => self.markings.element(uuid.as_ref()),
-            _ => uuid.and_then(|uuid| self.markings.of_other(&uuid)).unwrap_or(self.markings.container()),
+            ElementKind::Attribute | ElementKind::Object => self.markings.get_for_attribute_or_object(uuid.as_ref()),
+            _ => uuid.and_then(|uuid| self.markings.find_by_uuid(&uuid)).unwrap_or(self.markings.container()),
         }
     }
 
     /// Its annotations, parents first.
     pub fn annotations(&self) -> Vec<Annotation> {
-        self.elements(&|kind, _| kind.is_annotation()).iter().map(|element| self.annotation(element)).collect()
+        self.elements(&|kind, _| kind.is_annotation()).iter().map(|element| self.extract_annotation(element)).collect()
     }
 
     /// Copies an annotation out of this event, with the fields and labels that it needs to stand alone.
-    fn annotation(&self, element: &Element<'_>) -> Annotation {
+    fn extract_annotation(&self, element: &Element<'_>) -> Annotation {
         let own = self.target(element);
         let mut fields = element.fields.clone();
         let parent = element.path.iter().rev().nth(1).copied();
@@ -175,20 +175,20 @@ impl ServedEvent {
                 None => (ElementKind::Event, uuid_at(&fields, "object_uuid").unwrap_or(own.event)),
             };
             let creator = self.fields.get("Orgc").cloned().unwrap_or_default();
-            let timestamp = plain(self.fields.get("timestamp"));
-            complete(&mut fields, own.kind, (subject_kind, subject), &creator, &timestamp);
+            let timestamp = scalar_to_string(self.fields.get("timestamp"));
+            complete_analyst_fields(&mut fields, own.kind, (subject_kind, subject), &creator, &timestamp);
             fields.insert("distribution".into(), own.labels.level().into());
             subject
         };
 
-        label(&mut fields, &own.labels, None);
+        add_label_tags(&mut fields, &own.labels, None);
         Annotation { own, subject, fields }
     }
 
     /// Adds the fields that a MISP server needs to store a proposal. Returns the attribute that it edits, or else `event`.
     fn complete_proposal(&self, fields: &mut Fields, event: ObjectUuid, parent: Option<ObjectUuid>) -> ObjectUuid {
         // A proposed edit is nested in its attribute, or has an `old_id` and shares the attribute's UUID.
-        let has_old_id = !["", "0"].contains(&plain(fields.get("old_id")).as_str());
+        let has_old_id = !["", "0"].contains(&scalar_to_string(fields.get("old_id")).as_str());
         let attribute = if parent.is_none() && has_old_id { uuid_of(fields) } else { parent };
         let overrides = json!({
             "event_id": self.numbering.number_of(&event).to_string(),
@@ -198,18 +198,18 @@ impl ServedEvent {
         });
 
         let creator = self.fields.get("Orgc").cloned().unwrap_or_default();
-        let timestamp = plain(self.fields.get("timestamp"));
+        let timestamp = scalar_to_string(self.fields.get("timestamp"));
         let defaults =
             json!({ "Org": creator, "timestamp": timestamp, "deleted": false, "to_ids": false, "comment": "" });
 
-        set(fields, overrides, defaults);
+        set_overrides_and_defaults(fields, overrides, defaults);
         attribute.unwrap_or(event)
     }
 
     /// Adds the fields that a MISP server needs to store nested analyst data.
     pub(super) fn complete_analyst_data(&mut self) {
         let creator = self.fields.get("Orgc").cloned().unwrap_or_default();
-        let timestamp = plain(self.fields.get("timestamp"));
+        let timestamp = scalar_to_string(self.fields.get("timestamp"));
         let complete_children = |kind: ElementKind, uuid: ObjectUuid, parent: &mut Fields| {
             // MISP mistakes a note's `Note` list for the note itself, so such replies are sent separately.
             if kind.is_analyst_data() {
@@ -217,12 +217,12 @@ impl ServedEvent {
             }
             for child in ElementKind::ANALYST_DATA {
                 members_mut(parent, child.key())
-                    .for_each(|fields| complete(fields, child, (kind, uuid), &creator, &timestamp));
+                    .for_each(|fields| complete_analyst_fields(fields, child, (kind, uuid), &creator, &timestamp));
             }
         };
 
         complete_children(ElementKind::Event, self.uuid, &mut self.fields);
-        self.each_element_mut(&mut |kind, uuid, fields| complete_children(kind, uuid, fields));
+        self.for_each_element_mut(&mut |kind, uuid, fields| complete_children(kind, uuid, fields));
     }
 
     /// Shows annotations of other organisations under the elements that they are about.
@@ -241,15 +241,16 @@ impl ServedEvent {
         };
 
         add(self.uuid, &mut self.fields);
-        self.each_element_mut(&mut |_, uuid, fields| add(uuid, fields));
+        self.for_each_element_mut(&mut |_, uuid, fields| add(uuid, fields));
     }
 
     /// Lowers the distribution of nested analyst data by one hop, which a pulling MISP server does only for other data.
     pub fn lower_analyst_data(&mut self) {
-        self.each_element_mut(&mut |kind, _, fields| {
-            if kind.is_analyst_data() && plain(fields.get("distribution")) == Distribution::ConnectedCommunities.text()
+        self.for_each_element_mut(&mut |kind, _, fields| {
+            if kind.is_analyst_data()
+                && scalar_to_string(fields.get("distribution")) == Distribution::ConnectedCommunities.to_level_string()
             {
-                fields.insert("distribution".into(), Distribution::Community.text().into());
+                fields.insert("distribution".into(), Distribution::Community.to_level_string().into());
             }
         });
     }
@@ -258,11 +259,11 @@ impl ServedEvent {
     pub fn drop_other_deleted_elements(&mut self) {
         let drop_deleted = |parent: &mut Fields| {
             for kind in [ElementKind::Report, ElementKind::Reference, ElementKind::Proposal] {
-                super::retain(parent, kind.key(), &|element: &Fields| !is_true(element.get("deleted")));
+                super::retain_members(parent, kind.key(), &|element: &Fields| !is_true(element.get("deleted")));
             }
         };
         drop_deleted(&mut self.fields);
-        self.each_element_mut(&mut |_, _, fields| drop_deleted(fields));
+        self.for_each_element_mut(&mut |_, _, fields| drop_deleted(fields));
     }
 }
 
@@ -280,7 +281,7 @@ pub fn new_annotation_event(
         "published": true,
         "info": title,
         "extends_uuid": about.event.hyphenated(),
-        "Orgc": creator(None, organisation),
+        "Orgc": resolve_creator(None, organisation),
     });
     if let Some(fields) = event.as_object_mut() {
         about.restrict(fields, None);
@@ -289,8 +290,8 @@ pub fn new_annotation_event(
 }
 
 /// The name and UUID of the `named` organisation, falling back to the sender.
-pub(super) fn creator(named: Option<&Value>, sender: &Organisation) -> Value {
-    let named = named.and_then(Value::as_object).map(|named| pick(named, &["name", "uuid"]));
+pub(super) fn resolve_creator(named: Option<&Value>, sender: &Organisation) -> Value {
+    let named = named.and_then(Value::as_object).map(|named| pick_fields(named, &["name", "uuid"]));
     match named.filter(|named| named.contains_key("name") && uuid_of(named).is_some()) {
         Some(named) => named.into(),
         None => json!({ "name": sender.name, "uuid": portable_uuid(&sender.uuid).hyphenated() }),

@@ -9,13 +9,13 @@ use cresset_protocol::ids::ObjectUuid;
 use serde_json::{Value as Json, json};
 use thiserror::Error;
 
-use super::annotations::{creator, raise_distribution};
+use super::annotations::{raise_distribution, resolve_creator};
 use super::fields::uuid_of;
-use super::galaxies::{TAG_PREFIX, apart};
+use super::galaxies::{TAG_PREFIX, copy_standalone};
 use super::number::derived_uuid;
-use super::revision::{each_element, mentions};
-use super::tree::{pick, plain};
-use super::values::event_of;
+use super::revision::{contains_text, for_each_element};
+use super::tree::{pick_fields, scalar_to_string};
+use super::values::strip_event_wrapper;
 use super::{
     ElementKind, Fields, Organisation, Revision, ServedEvent, is_true, members, members_mut, number_of, portable_uuid,
 };
@@ -103,25 +103,25 @@ impl CustomCluster {
 
         let galaxy = input.get(GALAXY).and_then(Json::as_object).ok_or(ClusterError::Incomplete)?;
         let uuid = uuid_of(input).ok_or(ClusterError::Incomplete)?;
-        let type_name = plain(input.get("type"));
-        if type_name.is_empty() || plain(input.get("value")).is_empty() {
+        let type_name = scalar_to_string(input.get("type"));
+        if type_name.is_empty() || scalar_to_string(input.get("value")).is_empty() {
             return Err(ClusterError::Incomplete);
         }
 
         // Copy only known fields, because the others are local to the sending server.
-        let mut fields = pick(input, &CLUSTER_FIELDS);
+        let mut fields = pick_fields(input, &CLUSTER_FIELDS);
         raise_distribution(&mut fields, is_lowered);
         if let Some(Json::Array(authors)) = fields.get_mut("authors") {
             // A mailbox identifies a person, and would hold the cluster for review.
             authors.retain(|author| author.as_str().is_some_and(|author| !author.contains('@')));
         }
 
-        let elements = members(input, ELEMENTS).map(|element| Json::from(pick(element, &["key", "value"])));
+        let elements = members(input, ELEMENTS).map(|element| Json::from(pick_fields(element, &["key", "value"])));
         let relations = members(input, RELATIONS).map(|relation| read_pushed_relation(relation, &uuid, is_lowered));
         let assigned_fields = [
-            ("tag_name", format!("{TAG_PREFIX}{type_name}=\"{}\"", plain(input.get("uuid"))).into()),
+            ("tag_name", format!("{TAG_PREFIX}{type_name}=\"{}\"", scalar_to_string(input.get("uuid"))).into()),
             ("default", false.into()),
-            ("Orgc", creator(input.get("Orgc"), sender)),
+            ("Orgc", resolve_creator(input.get("Orgc"), sender)),
             (ELEMENTS, elements.collect()),
             (RELATIONS, relations.collect()),
         ];
@@ -136,14 +136,15 @@ impl CustomCluster {
             }
         }
 
-        let cluster = Self::of(&pick(galaxy, &GALAXY_FIELDS), fields).ok_or(ClusterError::Incomplete)?;
+        let cluster =
+            Self::from_fields(&pick_fields(galaxy, &GALAXY_FIELDS), fields).ok_or(ClusterError::Incomplete)?;
         if cluster.bytes > CLUSTER_BYTES_MAX { Err(ClusterError::TooLarge) } else { Ok(cluster) }
     }
 
     /// Reads a custom cluster. Returns `None` for MISP's built-in clusters, whose tags contain a name and not a UUID.
-    fn of(galaxy: &Fields, fields: Fields) -> Option<Self> {
+    fn from_fields(galaxy: &Fields, fields: Fields) -> Option<Self> {
         let uuid = uuid_of(&fields)?;
-        let tag = plain(fields.get("tag_name"));
+        let tag = scalar_to_string(fields.get("tag_name"));
         uuid_of(galaxy)?;
         if !tag.to_ascii_lowercase().contains(&uuid.hyphenated()) || is_true(fields.get("default")) {
             return None;
@@ -151,33 +152,34 @@ impl CustomCluster {
 
         let galaxy: Fields =
             galaxy.iter().filter(|(key, _)| *key != CLUSTER).map(|(key, value)| (key.clone(), value.clone())).collect();
-        let version = version_of(&fields);
+        let version = read_cluster_version(&fields);
         let bytes = json!([galaxy, fields]).to_string().len();
         Some(Self { uuid, version, tag, bytes, galaxy, fields })
     }
 
     /// The cluster's numeric distribution level.
     pub fn distribution(&self) -> String {
-        plain(self.fields.get("distribution"))
+        scalar_to_string(self.fields.get("distribution"))
     }
 
     /// Whether this cluster has a relation that causes `other` to be shared with it.
     pub fn relates_to(&self, other: &ObjectUuid) -> bool {
-        self.relations().any(|(target, _)| target == *other)
+        self.shareable_relations().any(|(target, _)| target == *other)
     }
 
     /// The target and distribution of each relation that may leave the community. Embedding a target reveals the relation, so
     /// restricted clusters and relations yield nothing.
-    fn relations(&self) -> impl Iterator<Item = (ObjectUuid, String)> {
-        let own = if is_true(self.fields.get("published")) { wide_level(&self.fields) } else { None };
+    fn shareable_relations(&self) -> impl Iterator<Item = (ObjectUuid, String)> {
+        let own = if is_true(self.fields.get("published")) { shareable_distribution(&self.fields) } else { None };
         members(&self.fields, RELATIONS).filter_map(move |relation| {
-            let target = ObjectUuid::parse_hyphenated(&plain(relation.get("referenced_galaxy_cluster_uuid"))).ok()?;
-            Some((target, wide_level(relation)?.min(own.clone()?)))
+            let target =
+                ObjectUuid::parse_hyphenated(&scalar_to_string(relation.get("referenced_galaxy_cluster_uuid"))).ok()?;
+            Some((target, shareable_distribution(relation)?.min(own.clone()?)))
         })
     }
 
     /// A copy marked as the target of a relation with distribution `level`.
-    fn as_related(&self, level: &str) -> Self {
+    fn to_related_copy(&self, level: &str) -> Self {
         let mut related = self.clone();
         related.fields.insert(RELATED.0.into(), RELATED.1.into());
         if self.distribution() == "3" {
@@ -187,21 +189,21 @@ impl CustomCluster {
     }
 
     fn is_related(&self) -> bool {
-        plain(self.fields.get(RELATED.0)) == RELATED.1
+        scalar_to_string(self.fields.get(RELATED.0)) == RELATED.1
     }
 
     /// The cluster as `galaxy_clusters/view` has it, with all that a server needs to store it.
     pub fn to_fields(&self) -> Fields {
         let mut fields = self.fields.clone();
         let number = |uuid: Option<ObjectUuid>| uuid.map_or(0, |uuid| number_of(&uuid)).to_string();
-        let mut galaxy = pick(&self.galaxy, &GALAXY_FIELDS);
+        let mut galaxy = pick_fields(&self.galaxy, &GALAXY_FIELDS);
         let galaxy_id = number(uuid_of(&self.galaxy));
         galaxy.insert("id".into(), galaxy_id.clone().into());
 
         let assigned_fields = [
             ("id", number(Some(self.uuid)).into()),
             ("galaxy_id", galaxy_id.into()),
-            ("galaxy_uuid", plain(galaxy.get("uuid")).into()),
+            ("galaxy_uuid", scalar_to_string(galaxy.get("uuid")).into()),
             ("orgc_id", number(fields.get("Orgc").and_then(Json::as_object).and_then(uuid_of)).into()),
             ("version", self.version.to_string().into()),
             ("default", false.into()),
@@ -214,12 +216,12 @@ impl CustomCluster {
     }
 
     /// Adds the cluster to `galaxies`, unless they contain this version or a newer one.
-    fn put_into(&self, galaxies: &mut Vec<Fields>) {
+    fn insert_into(&self, galaxies: &mut Vec<Fields>) {
         let is_same = |cluster: &Fields| uuid_of(cluster) == Some(self.uuid);
         let known =
             galaxies.iter_mut().flat_map(|galaxy| members_mut(galaxy, CLUSTER)).find(|cluster| is_same(cluster));
         if let Some(known) = known {
-            if version_of(known) < self.version {
+            if read_cluster_version(known) < self.version {
                 // Keep the analyst data, which MISP pushes separately from its cluster.
                 known.retain(|key, _| ElementKind::ANALYST_DATA.iter().any(|kind| kind.key() == key));
                 known.extend(self.fields.clone());
@@ -245,10 +247,10 @@ impl ServedEvent {
         let found = self.elements(&|kind, uuid| kind == ElementKind::Cluster && is_wanted(uuid));
         let custom = found.iter().filter_map(|element| {
             let uuid = element.uuid()?;
-            let mut fields = apart(self, element.fields, &uuid, &[]);
-            fields.insert("distribution".into(), self.labels_of(element).level().into());
+            let mut fields = copy_standalone(self, element.fields, &uuid, &[]);
+            fields.insert("distribution".into(), self.element_labels(element).level().into());
             fields.entry("Orgc").or_insert_with(|| self.fields.get("Orgc").cloned().unwrap_or_default());
-            CustomCluster::of(element.parent?, fields)
+            CustomCluster::from_fields(element.parent?, fields)
         });
         custom.collect()
     }
@@ -270,21 +272,21 @@ impl Revision {
         pushed: PushedClusters<'_>,
     ) -> Result<(), ParseError> {
         let mut attached = match earlier {
-            Some(earlier) if mentions(earlier, CLUSTER) => find_attached_clusters(earlier)?,
+            Some(earlier) if contains_text(earlier, CLUSTER) => find_attached_clusters(earlier)?,
             _ => AttachedClusters::new(),
         };
-        if attached.is_empty() && !mentions(document, TAG_PREFIX) {
+        if attached.is_empty() && !contains_text(document, TAG_PREFIX) {
             return Ok(());
         }
 
         let mut embedder = ClusterEmbedder { pushed, bytes: 0, embedded: HashSet::new(), targets: HashMap::new() };
-        each_taggable(document, &mut |(kind, uuid), element| {
+        for_each_taggable(document, &mut |(kind, uuid), element| {
             let tags: Vec<String> = tag_names(element).filter(|tag| tag.starts_with(TAG_PREFIX)).collect();
             let earlier_clusters = attached.remove(&(kind, uuid)).unwrap_or_default();
             if tags.is_empty() && earlier_clusters.is_empty() {
                 return;
             }
-            let Some(original) = galaxies_of(element) else { return };
+            let Some(original) = read_galaxies(element) else { return };
 
             let mut galaxies = original.clone();
             embedder.embed_tagged(&tags, &earlier_clusters, &mut galaxies);
@@ -302,9 +304,9 @@ type AttachedClusters = HashMap<(ElementKind, ObjectUuid), Vec<CustomCluster>>;
 
 fn find_attached_clusters(document: &[u8]) -> Result<AttachedClusters, ParseError> {
     let mut attached = AttachedClusters::new();
-    each_taggable(document, &mut |key, element| {
+    for_each_taggable(document, &mut |key, element| {
         let tags: Vec<String> = tag_names(element).collect();
-        for galaxy in galaxies_of(element).unwrap_or_default() {
+        for galaxy in read_galaxies(element).unwrap_or_default() {
             let is_attached = |cluster: &CustomCluster| tags.contains(&cluster.tag) || cluster.is_related();
             attached.entry(key).or_default().extend(custom_clusters(&galaxy).filter(is_attached));
         }
@@ -328,9 +330,9 @@ impl ClusterEmbedder<'_> {
     fn embed_tagged(&mut self, tags: &[String], earlier: &[CustomCluster], galaxies: &mut Vec<Fields>) {
         for cluster in earlier {
             if tags.contains(&cluster.tag) && !cluster.is_related() {
-                cluster.put_into(galaxies);
+                cluster.insert_into(galaxies);
             } else {
-                remove(galaxies, cluster);
+                remove_cluster(galaxies, cluster);
             }
         }
 
@@ -340,7 +342,7 @@ impl ClusterEmbedder<'_> {
             let is_update = earlier.iter().any(|known| known.uuid == cluster.uuid);
             if is_first_copy || is_update || self.bytes < COPIES_BYTES_MAX {
                 self.bytes += cluster.bytes;
-                cluster.put_into(galaxies);
+                cluster.insert_into(galaxies);
             }
         }
     }
@@ -348,7 +350,7 @@ impl ClusterEmbedder<'_> {
     /// Adds the clusters that the tagged ones in `galaxies` relate to.
     fn embed_related(&mut self, tags: &[String], earlier: &[CustomCluster], galaxies: &mut Vec<Fields>) {
         let tagged = galaxies.iter().flat_map(custom_clusters).filter(|cluster| tags.contains(&cluster.tag));
-        let relations: Vec<_> = tagged.flat_map(|cluster| Vec::from_iter(cluster.relations())).collect();
+        let relations: Vec<_> = tagged.flat_map(|cluster| Vec::from_iter(cluster.shareable_relations())).collect();
 
         for (target, level) in relations {
             let pushed_copy = self.targets.entry(target).or_insert_with(|| (self.pushed)(&target.hyphenated()));
@@ -359,7 +361,7 @@ impl ClusterEmbedder<'_> {
                 let copies = earlier_copy.into_iter().chain(pushed_copy.as_deref());
                 for cluster in copies.filter(|cluster| !tags.contains(&cluster.tag)) {
                     self.bytes += cluster.bytes;
-                    cluster.as_related(&level).put_into(galaxies);
+                    cluster.to_related_copy(&level).insert_into(galaxies);
                 }
             }
         }
@@ -369,10 +371,10 @@ impl ClusterEmbedder<'_> {
 /// Reads one relation of a pushed `cluster`.
 fn read_pushed_relation(input: &Fields, cluster: &ObjectUuid, is_lowered: bool) -> Json {
     // MISP gives relations no UUID, and a hub needs one to find their marking again.
-    let target = Json::from(pick(input, RELATION_FIELDS.split_at(2).0)).to_string();
+    let target = Json::from(pick_fields(input, RELATION_FIELDS.split_at(2).0)).to_string();
     let uuid = portable_uuid(&derived_uuid(&[b"relation", &cluster.0, target.as_bytes()]));
 
-    let mut relation = pick(input, &RELATION_FIELDS);
+    let mut relation = pick_fields(input, &RELATION_FIELDS);
     relation.insert("uuid".into(), uuid.hyphenated().into());
     relation.insert("default".into(), false.into());
     raise_distribution(&mut relation, is_lowered);
@@ -380,24 +382,25 @@ fn read_pushed_relation(input: &Fields, cluster: &ObjectUuid, is_lowered: bool) 
 }
 
 fn custom_clusters(galaxy: &Fields) -> impl Iterator<Item = CustomCluster> {
-    members(galaxy, CLUSTER).filter_map(|cluster| CustomCluster::of(galaxy, cluster.clone()))
+    members(galaxy, CLUSTER).filter_map(|cluster| CustomCluster::from_fields(galaxy, cluster.clone()))
 }
 
 /// The distribution of a cluster or relation, if nothing keeps it within the community.
-fn wide_level(element: &Fields) -> Option<String> {
-    let is_restricted =
-        is_true(element.get("local")) || members(element, "Tag").any(|tag| is_restriction(&plain(tag.get("name"))));
-    Some(plain(element.get("distribution"))).filter(|level| !is_restricted && ["2", "3"].contains(&level.as_str()))
+fn shareable_distribution(element: &Fields) -> Option<String> {
+    let is_restricted = is_true(element.get("local"))
+        || members(element, "Tag").any(|tag| is_restriction(&scalar_to_string(tag.get("name"))));
+    Some(scalar_to_string(element.get("distribution")))
+        .filter(|level| !is_restricted && ["2", "3"].contains(&level.as_str()))
 }
 
 /// Visits the event and each of its attributes.
-fn each_taggable(
+fn for_each_taggable(
     document: &[u8],
     visit: &mut dyn FnMut((ElementKind, ObjectUuid), &Value<'_>),
 ) -> Result<(), ParseError> {
     let document = parse_large(document)?;
-    visit((ElementKind::Event, ObjectUuid([0; 16])), event_of(&document));
-    each_element(event_of(&document), &mut |_, key, element| {
+    visit((ElementKind::Event, ObjectUuid([0; 16])), strip_event_wrapper(&document));
+    for_each_element(strip_event_wrapper(&document), &mut |_, key, element| {
         if key.0 == ElementKind::Attribute {
             visit(key, element);
         }
@@ -406,14 +409,14 @@ fn each_taggable(
 }
 
 /// The element's galaxies; `None` if `Galaxy` is not a list of objects.
-fn galaxies_of(element: &Value<'_>) -> Option<Vec<Fields>> {
+fn read_galaxies(element: &Value<'_>) -> Option<Vec<Fields>> {
     match element.get(GALAXY).filter(|list| list.raw != "null") {
         Some(list) => serde_json::from_str(list.raw).ok(),
         None => Some(Vec::new()),
     }
 }
 
-fn remove(galaxies: &mut Vec<Fields>, cluster: &CustomCluster) {
+fn remove_cluster(galaxies: &mut Vec<Fields>, cluster: &CustomCluster) {
     galaxies.retain_mut(|galaxy| {
         let Some(clusters) = galaxy.get_mut(CLUSTER).and_then(Json::as_array_mut) else { return true };
         clusters.retain(|other| other.as_object().and_then(uuid_of) != Some(cluster.uuid));
@@ -421,6 +424,6 @@ fn remove(galaxies: &mut Vec<Fields>, cluster: &CustomCluster) {
     });
 }
 
-fn version_of(cluster: &Fields) -> u64 {
-    plain(cluster.get("version")).parse().unwrap_or(0)
+fn read_cluster_version(cluster: &Fields) -> u64 {
+    scalar_to_string(cluster.get("version")).parse().unwrap_or(0)
 }

@@ -9,7 +9,7 @@ mod tests;
 
 use serde_json::{Value, json};
 
-use super::fields::integer;
+use super::fields::parse_integer;
 use super::{Fields, is_true, members_mut};
 use crate::formats::misp::types::{default_category, is_category};
 use crate::values::timestamps;
@@ -18,9 +18,9 @@ use schema::{FieldRule, RecordSchema};
 /// Field of an element that holds its replaced values by key.
 pub(super) const ORIGINAL: &str = "x_original";
 
-pub(super) fn conform(event: &mut Fields) {
-    let timestamp = event.get("timestamp").and_then(timestamps::timestamp).unwrap_or_default();
-    repair(event, RecordSchema::Event, timestamp);
+pub(super) fn conform_event(event: &mut Fields) {
+    let timestamp = event.get("timestamp").and_then(timestamps::parse_event_time).unwrap_or_default();
+    repair_element(event, RecordSchema::Event, timestamp);
     // Deleting an object deletes its attributes, as in MISP. Every reader then has one flag to look at.
     for object in members_mut(event, "Object").filter(|object| is_true(object.get("deleted"))) {
         members_mut(object, "Attribute").for_each(|attribute| drop(attribute.insert("deleted".into(), true.into())));
@@ -45,11 +45,11 @@ pub(super) fn conform_tags(element: &mut Fields) {
 }
 
 /// Repairs an element. Returns `false` if a required field has no default. `timestamp` is the event's.
-fn repair(element: &mut Fields, kind: RecordSchema, timestamp: u64) -> bool {
+fn repair_element(element: &mut Fields, kind: RecordSchema, timestamp: u64) -> bool {
     // Clients would misinterpret fields with these names.
     let reserved: Vec<String> = element.keys().filter(|key| kind.is_reserved(key)).cloned().collect();
     for key in &reserved {
-        replace(element, key, None);
+        replace_field(element, key, None);
     }
 
     // Repair each field by its rule, descending into nested records.
@@ -60,8 +60,8 @@ fn repair(element: &mut Fields, kind: RecordSchema, timestamp: u64) -> bool {
             FieldRule::List(member_kind) => repair_list(element, key, member_kind, timestamp),
             FieldRule::One(inner_kind) => match element.get_mut(key) {
                 None => {}
-                Some(Value::Object(inner)) => is_usable &= repair(inner, inner_kind, timestamp),
-                Some(_) => replace(element, key, None),
+                Some(Value::Object(inner)) => is_usable &= repair_element(inner, inner_kind, timestamp),
+                Some(_) => replace_field(element, key, None),
             },
             rule => is_usable &= repair_field(element, key, rule, timestamp),
         }
@@ -72,7 +72,7 @@ fn repair(element: &mut Fields, kind: RecordSchema, timestamp: u64) -> bool {
         RecordSchema::Attribute => repair_type(element),
         // A relation needs its cluster's UUID as its source.
         RecordSchema::Cluster if element.get("uuid").is_none_or(|uuid| uuid == "") => {
-            replace(element, "GalaxyClusterRelation", None);
+            replace_field(element, "GalaxyClusterRelation", None);
         }
         RecordSchema::RelatedEvent => is_usable &= element.contains_key("Event"),
         _ => {}
@@ -82,9 +82,9 @@ fn repair(element: &mut Fields, kind: RecordSchema, timestamp: u64) -> bool {
 
 fn repair_list(element: &mut Fields, key: &str, kind: RecordSchema, timestamp: u64) {
     let Some(list) = element.get_mut(key) else { return };
-    let Value::Array(members) = list else { return replace(element, key, Some(json!([]))) };
+    let Value::Array(members) = list else { return replace_field(element, key, Some(json!([]))) };
     let is_unusable =
-        |member: &mut Value| !member.as_object_mut().is_some_and(|member| repair(member, kind, timestamp));
+        |member: &mut Value| !member.as_object_mut().is_some_and(|member| repair_element(member, kind, timestamp));
     let unusable: Vec<Value> = members.extract_if(.., is_unusable).collect();
     if !unusable.is_empty() {
         keep_original(element, key, unusable.into());
@@ -128,15 +128,15 @@ impl FieldRepair {
 fn repair_field(element: &mut Fields, key: &str, rule: FieldRule, timestamp: u64) -> bool {
     use FieldRule::{Name, Required, RequiredModel, Score, Text};
     let outcome = match (element.get(key), rule) {
-        (None, Text(_) | Name | Required | Score | RequiredModel) => check(&Value::Null, rule, timestamp),
+        (None, Text(_) | Name | Required | Score | RequiredModel) => choose_repair(&Value::Null, rule, timestamp),
         (None, _) => FieldRepair::Valid,
-        (Some(value), _) => check(value, rule, timestamp),
+        (Some(value), _) => choose_repair(value, rule, timestamp),
     };
 
     match outcome {
         FieldRepair::Valid => {}
         FieldRepair::Converted(value) => drop(element.insert(key.to_owned(), value)),
-        FieldRepair::Replaced(value) => replace(element, key, value),
+        FieldRepair::Replaced(value) => replace_field(element, key, value),
         FieldRepair::Unusable => return false,
     }
     true
@@ -145,7 +145,7 @@ fn repair_field(element: &mut Fields, key: &str, rule: FieldRule, timestamp: u64
 /// Decides whether a field's `value` meets its `rule`, and how to repair it if not.
 ///
 /// `timestamp` is that of the event, and stands in for unreadable dates and timestamps.
-fn check(value: &Value, rule: FieldRule, timestamp: u64) -> FieldRepair {
+fn choose_repair(value: &Value, rule: FieldRule, timestamp: u64) -> FieldRepair {
     use FieldRepair::{Converted, Replaced, Unusable, Valid};
 
     let text = value.as_str();
@@ -171,26 +171,28 @@ fn check(value: &Value, rule: FieldRule, timestamp: u64) -> FieldRepair {
 
         // Flags and numbers.
         FieldRule::Flag => FieldRepair::valid_or(value.is_boolean(), Converted(is_true(Some(value)).into())),
-        FieldRule::Integer => FieldRepair::valid_or(integer(value).is_some(), Replaced(None)),
-        FieldRule::Score => FieldRepair::valid_or(integer(value).is_some_and(|score| score <= 100), Unusable),
-        FieldRule::Level { min, max, default } => match integer(value) {
+        FieldRule::Integer => FieldRepair::valid_or(parse_integer(value).is_some(), Replaced(None)),
+        FieldRule::Score => FieldRepair::valid_or(parse_integer(value).is_some_and(|score| score <= 100), Unusable),
+        FieldRule::Level { min, max, default } => match parse_integer(value) {
             Some(level) if (min..=max).contains(&level) => FieldRepair::respell(value, level.to_string()),
             _ => FieldRepair::replace_with(default),
         },
 
         // Times.
-        FieldRule::Timestamp => match timestamps::timestamp(value) {
+        FieldRule::Timestamp => match timestamps::parse_event_time(value) {
             Some(seconds) => FieldRepair::respell(value, seconds.to_string()),
             None => FieldRepair::replace_with(&timestamp.to_string()),
         },
         FieldRule::Date => match text.and_then(|text| text.get(..10)) {
             Some(day) if timestamps::is_iso(day) => FieldRepair::respell(value, day.to_owned()),
-            _ => FieldRepair::replace_with(&timestamps::date_of(timestamp)),
+            _ => FieldRepair::replace_with(&timestamps::format_utc_date(timestamp)),
         },
         FieldRule::Seen if text.is_some_and(timestamps::is_iso) => Valid,
-        FieldRule::Seen => Replaced(Some(timestamps::timestamp(value).map(timestamps::iso).into())),
+        FieldRule::Seen => Replaced(Some(timestamps::parse_event_time(value).map(timestamps::format_iso_time).into())),
         FieldRule::LocalTime if text.is_some_and(timestamps::is_local_time) => Valid,
-        FieldRule::LocalTime => Replaced(timestamps::timestamp(value).map(|time| timestamps::local_time(time).into())),
+        FieldRule::LocalTime => {
+            Replaced(timestamps::parse_event_time(value).map(|time| timestamps::format_without_offset(time).into()))
+        }
 
         // Nested records are repaired field by field.
         FieldRule::List(_) | FieldRule::One(_) => Valid,
@@ -212,14 +214,14 @@ fn repair_type(attribute: &mut Fields) {
     let category = default_category(replacement.as_deref().unwrap_or(stated));
 
     if let Some(type_name) = replacement {
-        replace(attribute, "type", Some(type_name.into()));
+        replace_field(attribute, "type", Some(type_name.into()));
     }
     if !has_category {
-        replace(attribute, "category", category.map(Value::from));
+        replace_field(attribute, "category", category.map(Value::from));
     }
 }
 
-fn replace(element: &mut Fields, key: &str, value: Option<Value>) {
+fn replace_field(element: &mut Fields, key: &str, value: Option<Value>) {
     let original = match value {
         Some(value) => element.insert(key.to_owned(), value),
         None => element.remove(key),

@@ -10,10 +10,10 @@ use super::draft::STANDING;
 use super::new_elements::NewElementWriter;
 use super::number::new_uuid;
 use super::raw_writer::RawJsonWriter;
-use super::values::{event_of, time_of, uuid_of};
+use super::values::{read_timestamp, strip_event_wrapper, uuid_of};
 use crate::formats::format::ParseError;
 use crate::formats::misp::labels::is_true;
-use crate::formats::misp::{not_misp, single};
+use crate::formats::misp::{not_misp_error, require_single_event};
 use crate::values::json::{Kind, Value, parse_large};
 
 /// An event submitted by a client.
@@ -66,25 +66,25 @@ impl Contribution {
     ) -> Result<Self, ParseError> {
         let native = native.into();
         let document = parse_large(&native)?;
-        let event = event_of(single(&document)?);
-        let Kind::Object(members) = &event.kind else { return Err(not_misp("`Event` is not an object")) };
+        let event = strip_event_wrapper(require_single_event(&document)?);
+        let Kind::Object(members) = &event.kind else { return Err(not_misp_error("`Event` is not an object")) };
 
         let uuid = match event.get("uuid") {
             Some(_) => uuid_of(event).ok_or(ParseError::NoUuid("event"))?,
             None => new_uuid(&[b"event", &uuid_seed.0]),
         };
-        let timestamp = time_of(event).filter(|timestamp| (1..now.0).contains(timestamp)).unwrap_or(now.0);
+        let timestamp = read_timestamp(event).filter(|timestamp| (1..now.0).contains(timestamp)).unwrap_or(now.0);
         let creator = creator.choose_replacement(event);
 
         // Write the fields that the server sets.
-        let mut out = RawJsonWriter::event();
+        let mut out = RawJsonWriter::begin_event();
         let mut element_writer = NewElementWriter::new(uuid_seed, timestamp);
-        out.text("uuid", &uuid.hyphenated());
-        out.text("timestamp", &timestamp.to_string());
+        out.write_text_field("uuid", &uuid.hyphenated());
+        out.write_text_field("timestamp", &timestamp.to_string());
         // Readers receive the event only after the hub has published it.
-        out.field("published", "true");
+        out.write_field("published", "true");
         if let Some(creator) = creator {
-            out.field("Orgc", &json!({ "name": creator.name, "uuid": creator.uuid.hyphenated() }).to_string());
+            out.write_field("Orgc", &json!({ "name": creator.name, "uuid": creator.uuid.hyphenated() }).to_string());
         }
 
         // Copy the rest as the client wrote it, adding UUIDs to elements that have none.
@@ -97,7 +97,7 @@ impl Contribution {
 
         let title = event.text_at("info").unwrap_or_default().into_owned();
         let is_published = is_true(event.get("published"));
-        let document = out.end_event().finish_in(native);
+        let document = out.end_event().finish_into_buffer(native);
         Ok(Self { uuid, version: ObjectVersion(timestamp), title, is_published, document })
     }
 }

@@ -13,10 +13,11 @@ use serde_json::Value;
 use super::fields::uuid_of;
 use super::terms::{CriteriaError, FilterTerms, MatchMode};
 use super::{
-    Fields, IndexEntry, ServedEvent, is_true, legacy_number_of, members, members_mut, retain, tag_names, text,
+    Fields, IndexEntry, ServedEvent, is_true, legacy_number_of, members, members_mut, retain_members, tag_names,
+    text_field,
 };
 use attributes::AttributeCriteria;
-use parameters::{FlagFilter, TimeFilter, UNSUPPORTED, accept, is_on, terms};
+use parameters::{FlagFilter, TimeFilter, UNSUPPORTED, is_on, passes_filter, read_terms};
 
 pub use order::{ResultOrder, SortKey};
 pub use parameters::{Page, RestSearchScope, refuse_unknown};
@@ -62,27 +63,27 @@ impl EventCriteria {
     fn matches_identity(&self, event: &Fields) -> bool {
         matches_any_name(&self.id, Some(event))
             && matches_any_name(&self.organisation, event.get("Orgc").and_then(Value::as_object))
-            && accept(&self.uuid, [text(event, "uuid")])
-            && accept(&self.extends, [text(event, "extends_uuid")])
+            && passes_filter(&self.uuid, [text_field(event, "uuid")])
+            && passes_filter(&self.extends, [text_field(event, "extends_uuid")])
     }
 
     fn matches_tags(&self, entry: &IndexEntry) -> bool {
         let event = entry.fields();
         let attribute_tags = entry.attribute_tags().keys().map(|(name, _)| name.as_str());
-        self.tags.as_ref().is_none_or(|filter| filter.accept_tags(tag_names(event)))
-            && self.excluded_tags.as_ref().is_none_or(|filter| filter.accept_tags(tag_names(event)))
-            && self.all_tags.as_ref().is_none_or(|filter| filter.accept_tags(tag_names(event).chain(attribute_tags)))
+        self.tags.as_ref().is_none_or(|filter| filter.matches_tags(tag_names(event)))
+            && self.excluded_tags.as_ref().is_none_or(|filter| filter.matches_tags(tag_names(event)))
+            && self.all_tags.as_ref().is_none_or(|filter| filter.matches_tags(tag_names(event).chain(attribute_tags)))
     }
 
     fn matches_properties(&self, event: &Fields) -> bool {
-        accept(&self.title, [text(event, "info")])
-            && accept(&self.threat_level, [text(event, "threat_level_id")])
-            && accept(&self.analysis, [text(event, "analysis")])
-            && accept(&self.distribution, [text(event, "distribution")])
+        passes_filter(&self.title, [text_field(event, "info")])
+            && passes_filter(&self.threat_level, [text_field(event, "threat_level_id")])
+            && passes_filter(&self.analysis, [text_field(event, "analysis")])
+            && passes_filter(&self.distribution, [text_field(event, "distribution")])
             && self.published.is_none_or(|flag| flag.accepts(is_true(event.get("published"))))
-            && self.timestamp.holds_field(event, "timestamp")
-            && self.publish_timestamp.holds_field(event, "publish_timestamp")
-            && self.date.holds_field(event, "date")
+            && self.timestamp.matches_field(event, "timestamp")
+            && self.publish_timestamp.matches_field(event, "publish_timestamp")
+            && self.date.matches_field(event, "date")
     }
 }
 
@@ -91,7 +92,7 @@ fn matches_any_name(filter: &Option<FilterTerms>, element: Option<&Fields>) -> b
     let Some(filter) = filter else { return true };
     let legacy_id = element.and_then(uuid_of).map(|uuid| legacy_number_of(&uuid).to_string());
     let names = ["id", "uuid", "name"].into_iter().filter_map(|key| element?.get(key)?.as_str());
-    filter.accept(names.chain(legacy_id.as_deref()))
+    filter.matches_values(names.chain(legacy_id.as_deref()))
 }
 
 /// Index parameters that are not filters. A MISP server sends the last two with its pull rules, and applies them itself.
@@ -103,8 +104,8 @@ impl SearchCriteria {
     /// # Errors
     /// A filter is invalid or unsupported.
     pub fn read(query: &Fields, scope: RestSearchScope, now: u64) -> Result<Self, CriteriaError> {
-        let mut criteria = Self::read_with(query, scope, MatchMode::Observable, now)?;
-        if let Some((required, excluded)) = criteria.event.all_tags.take().map(FilterTerms::split) {
+        let mut criteria = Self::read_with_match_mode(query, scope, MatchMode::Observable, now)?;
+        if let Some((required, excluded)) = criteria.event.all_tags.take().map(FilterTerms::split_exclusions) {
             criteria.event.all_tags = Some(required);
             criteria.event.excluded_tags = excluded;
         }
@@ -117,13 +118,13 @@ impl SearchCriteria {
     /// # Errors
     /// A parameter is invalid or unknown.
     pub fn read_index(query: &Fields, now: u64) -> Result<Self, CriteriaError> {
-        let query = parameters::of_index(query);
-        let criteria = Self::read_with(&query, RestSearchScope::Events, MatchMode::ObservableOrPart, now)?;
+        let query = parameters::rename_index_parameters(query);
+        let criteria = Self::read_with_match_mode(&query, RestSearchScope::Events, MatchMode::ObservableOrPart, now)?;
         refuse_unknown(&query, &INDEX_OPTIONS).map(|()| criteria)
     }
 
     /// Reads the filters, page and order of a search. `value_mode` says how attribute values are compared.
-    fn read_with(
+    fn read_with_match_mode(
         query: &Fields,
         scope: RestSearchScope,
         value_mode: MatchMode,
@@ -135,7 +136,7 @@ impl SearchCriteria {
         }
 
         // Each filter is read from a list of parameter names, which are aliases.
-        let exact_terms = |names: &[&str]| terms(query, names, MatchMode::Whole);
+        let exact_terms = |names: &[&str]| read_terms(query, names, MatchMode::Whole);
         let time_range = |names: &[&str]| TimeFilter::read(query, names, now);
         let is_event_search = scope == RestSearchScope::Events;
 
@@ -149,7 +150,7 @@ impl SearchCriteria {
             tags: exact_terms(&["event_tags"])?,
             all_tags: if is_event_search { attribute.tags.take() } else { None },
             excluded_tags: None,
-            title: terms(query, &["eventinfo"], MatchMode::Part)?,
+            title: read_terms(query, &["eventinfo"], MatchMode::Part)?,
             threat_level: exact_terms(&["threatlevel", "threat_level_id"])?,
             analysis: exact_terms(&["analysis"])?,
             distribution: exact_terms(&["distribution"])?,
@@ -160,11 +161,13 @@ impl SearchCriteria {
                 &["event_timestamp"]
             })?,
             publish_timestamp: time_range(&["publish_timestamp", "last"])?,
-            date: time_range(&["from", "datefrom", "date"])?.and(time_range(&["to", "dateuntil"])?.ending()).in_days(),
+            date: time_range(&["from", "datefrom", "date"])?
+                .intersect(time_range(&["to", "dateuntil"])?.into_upper_bound())
+                .round_start_to_day(),
         };
 
         let metadata = is_true(query.get("metadata"));
-        let page = parameters::page(query)?;
+        let page = parameters::read_page(query)?;
         Ok(Self { event, attribute, metadata, page, order: ResultOrder::read(query, scope)? })
     }
 
@@ -205,16 +208,16 @@ impl SearchCriteria {
     /// Whether the event itself or any of its attributes matches.
     pub fn accept_event(&self, event: &ServedEvent) -> bool {
         let fields = event.fields();
-        let texts = || tag_names(fields).chain([text(fields, "info")]);
+        let texts = || tag_names(fields).chain([text_field(fields, "info")]);
         let is_itself = !self.attribute.needs_attribute()
-            && accept(&self.attribute.uuid, [text(fields, "uuid")])
-            && self.attribute.anywhere.as_ref().is_none_or(|terms| terms.accept(texts()));
+            && passes_filter(&self.attribute.uuid, [text_field(fields, "uuid")])
+            && self.attribute.anywhere.as_ref().is_none_or(|terms| terms.matches_values(texts()));
         is_itself || event.attributes().any(|(object, attribute)| self.accept_attribute(event, object, attribute))
     }
 
     /// Whether an attribute matches.
     pub fn accept_attribute(&self, event: &ServedEvent, object: Option<&Fields>, attribute: &Fields) -> bool {
-        self.attribute.accept(event.fields(), object, attribute) && self.has_no_excluded_tag(attribute)
+        self.attribute.matches(event.fields(), object, attribute) && self.has_no_excluded_tag(attribute)
     }
 
     /// Whether attributes are selected by nothing but `uuid`, `type`, `to_ids` and `deleted`, and are not sorted.
@@ -228,11 +231,11 @@ impl SearchCriteria {
     }
 
     /// Whether an attribute matches a [plain](Self::is_plain_for) search.
-    pub(crate) fn accept_plain(&self, type_name: &str, to_ids: bool, is_deleted: bool) -> bool {
+    pub(crate) fn matches_plain_attribute(&self, type_name: &str, to_ids: bool, is_deleted: bool) -> bool {
         let filter = &self.attribute;
         filter.deleted.accepts(is_deleted)
             && filter.to_ids.is_none_or(|flag| flag.accepts(to_ids))
-            && accept(&filter.type_name, [type_name])
+            && passes_filter(&filter.type_name, [type_name])
     }
 
     /// Whether an element passes the `deleted` filter.
@@ -242,29 +245,29 @@ impl SearchCriteria {
 
     /// Whether an attribute passes the type and category filters.
     pub fn accept_type(&self, attribute: &Fields) -> bool {
-        self.attribute.accept_type(attribute)
+        self.attribute.matches_type(attribute)
     }
 
     /// Whether an attribute is kept in a matching event or object. As in MISP, `deleted`, `to_ids` and excluded tags remove
     /// attributes, while other filters only select results.
     pub fn keeps(&self, attribute: &Fields) -> bool {
-        self.attribute.keeps(attribute) && self.has_no_excluded_tag(attribute)
+        self.attribute.keeps_attribute(attribute) && self.has_no_excluded_tag(attribute)
     }
 
     /// Removes the elements that the search does not [keep](Self::keeps) from an event.
     pub fn narrow(&self, event: &mut ServedEvent) {
         let fields = event.fields_mut();
-        retain(fields, "Attribute", &|attribute| self.keeps(attribute));
+        retain_members(fields, "Attribute", &|attribute| self.keeps(attribute));
         members_mut(fields, "Object")
-            .for_each(|object| retain(object, "Attribute", &|attribute| self.keeps(attribute)));
-        retain(fields, "Object", &|object| {
+            .for_each(|object| retain_members(object, "Attribute", &|attribute| self.keeps(attribute)));
+        retain_members(fields, "Object", &|object| {
             self.accept_deleted(object) || members(object, "Attribute").next().is_some()
         });
-        retain(fields, "EventReport", &|report| self.accept_deleted(report));
+        retain_members(fields, "EventReport", &|report| self.accept_deleted(report));
     }
 
     fn has_no_excluded_tag(&self, attribute: &Fields) -> bool {
-        self.event.excluded_tags.as_ref().is_none_or(|terms| terms.accept_tags(tag_names(attribute)))
+        self.event.excluded_tags.as_ref().is_none_or(|terms| terms.matches_tags(tag_names(attribute)))
     }
 }
 
@@ -278,11 +281,11 @@ impl TagCriteria {
     /// # Errors
     /// Fails if there is no tag name, or too many.
     pub fn read(query: &Fields) -> Result<Self, CriteriaError> {
-        terms(query, &["tagname", "tag", "name"], MatchMode::Whole)?.map(Self).ok_or(CriteriaError::NoName)
+        read_terms(query, &["tagname", "tag", "name"], MatchMode::Whole)?.map(Self).ok_or(CriteriaError::NoName)
     }
 
     /// Whether a tag name matches.
     pub fn accept(&self, name: &str) -> bool {
-        self.0.accept([name].into_iter())
+        self.0.matches_values([name].into_iter())
     }
 }

@@ -9,11 +9,11 @@ use serde_json::json;
 
 use super::Fields;
 use super::raw_writer::RawJsonWriter;
-use super::values::event_of;
+use super::values::strip_event_wrapper;
 use crate::formats::format::ParseError;
 use crate::formats::misp::labels::{TAG_KEYS, is_true};
-use crate::formats::misp::references::{COPIES, copied_in, uuid_at};
-use crate::formats::misp::single;
+use crate::formats::misp::references::{COPIES, embedded_uuids, uuid_at};
+use crate::formats::misp::require_single_event;
 use crate::values::json::{Kind, Value, parse_large};
 
 /// Lists whose members MISP marks as deleted.
@@ -74,17 +74,17 @@ pub fn empty_file(attribute: &mut Fields) {
 /// The input is not exactly one event in strict JSON.
 pub fn forget_deleted(document: Vec<u8>) -> Result<Vec<u8>, ParseError> {
     let parsed = parse_large(&document)?;
-    let event = event_of(single(&parsed)?);
-    if !has_deleted(event) {
+    let event = strip_event_wrapper(require_single_event(&parsed)?);
+    if !has_deleted_member(event) {
         return Ok(document);
     }
 
     let mut gone = BTreeSet::new();
-    add_gone(event, &mut gone);
+    collect_deleted_uuids(event, &mut gone);
 
-    let mut out = RawJsonWriter::event();
+    let mut out = RawJsonWriter::begin_event();
     event.fields().for_each(|(key, value)| write_field(key, value, ChildDeletion::Stays(&gone), &mut out));
-    Ok(out.end_event().finish_in(document))
+    Ok(out.end_event().finish_into_buffer(document))
 }
 
 /// Builds the final version of an event, with all elements deleted and their content erased.
@@ -93,11 +93,11 @@ pub fn forget_deleted(document: Vec<u8>) -> Result<Vec<u8>, ParseError> {
 /// The input is not exactly one event in strict JSON.
 pub fn forget_all(document: &[u8], now: UnixSeconds) -> Result<Vec<u8>, ParseError> {
     let parsed = parse_large(document)?;
-    let event = event_of(single(&parsed)?);
+    let event = strip_event_wrapper(require_single_event(&parsed)?);
 
-    let mut out = RawJsonWriter::event();
-    out.text("info", DELETED);
-    out.text("timestamp", &now.to_string());
+    let mut out = RawJsonWriter::begin_event();
+    out.write_text_field("info", DELETED);
+    out.write_text_field("timestamp", &now.to_string());
     let remaining = event.fields().filter(|(key, _)| EVENT.contains(key) || is_label(key) || DELETABLE.contains(key));
     remaining.for_each(|(key, value)| write_field(key, value, ChildDeletion::GoesAt(now), &mut out));
     Ok(out.end_event().finish())
@@ -107,29 +107,29 @@ fn is_label(key: &str) -> bool {
     REACH.contains(&key) || TAG_KEYS.contains(&key)
 }
 
-fn has_deleted(element: &Value<'_>) -> bool {
+fn has_deleted_member(element: &Value<'_>) -> bool {
     let mut members = DELETABLE.iter().filter_map(|list| element.get(list)).flat_map(Value::members);
-    members.any(|member| is_true(member.get("deleted")) || has_deleted(&member))
+    members.any(|member| is_true(member.get("deleted")) || has_deleted_member(&member))
 }
 
-fn add_gone(element: &Value<'_>, gone: &mut BTreeSet<ObjectUuid>) {
+fn collect_deleted_uuids(element: &Value<'_>, gone: &mut BTreeSet<ObjectUuid>) {
     for member in DELETABLE.iter().filter_map(|list| element.get(list)).flat_map(Value::members) {
         if is_true(member.get("deleted")) || is_true(element.get("deleted")) {
             gone.extend(uuid_at(&member, "uuid"));
         }
-        add_gone(&member, gone);
+        collect_deleted_uuids(&member, gone);
     }
 }
 
 fn write_field(key: &str, value: &Value<'_>, content: ChildDeletion<'_>, out: &mut RawJsonWriter) {
-    out.key(key);
+    out.write_key(key);
     match value.kind {
         Kind::Array(_) | Kind::Long(_) if DELETABLE.contains(&key) || REFERRING.contains(&key) => {
             out.open('[');
             value.members().for_each(|member| write_member(key, &member, content, out));
             out.close(']');
         }
-        _ => out.value(value.raw),
+        _ => out.write_value(value.raw),
     }
 }
 
@@ -142,11 +142,11 @@ fn write_member(list: &str, member: &Value<'_>, deletion: ChildDeletion<'_>, out
         return write_deleted_member(list, member, ChildDeletion::Gone, out);
     }
     if !member.is_object() {
-        return out.value(member.raw);
+        return out.write_value(member.raw);
     }
 
     // A reference embeds a copy of its target, which would reveal what was deleted.
-    let refers_to_deleted = copied_in(member).any(|uuid| deleted_uuids.contains(&uuid));
+    let refers_to_deleted = embedded_uuids(member).any(|uuid| deleted_uuids.contains(&uuid));
     out.open('{');
     for (key, value) in member.fields() {
         if refers_to_deleted && COPIES.contains(&key) {
@@ -167,14 +167,14 @@ fn write_deleted_member(list: &str, member: &Value<'_>, deletion: ChildDeletion<
         {
             // MISP ignores an element that is not newer than its copy.
             let previous = value.text_or_number().and_then(|text| text.parse::<u64>().ok()).unwrap_or_default();
-            out.text(key, &now.0.max(previous.saturating_add(1)).to_string());
+            out.write_text_field(key, &now.0.max(previous.saturating_add(1)).to_string());
         } else if IDENTITY.contains(&key) || is_label(key) || is_object_structure {
             write_field(key, value, deletion, out);
         }
     }
 
     for (key, value) in nothing_said(list) {
-        out.field(&key, &value.to_string());
+        out.write_field(&key, &value.to_string());
     }
     out.close('}');
 }

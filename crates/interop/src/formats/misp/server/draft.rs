@@ -8,8 +8,8 @@ use cresset_protocol::object::units::Units;
 use serde_json::Value;
 
 use super::markings::EventLabels;
-use super::{Fields, IndexEntry, Numbering, ServedEvent, TITLE_MISSING, add_lists, number_of};
-use crate::values::timestamps::date_of;
+use super::{Fields, IndexEntry, Numbering, ServedEvent, TITLE_MISSING, add_empty_lists, number_of};
+use crate::values::timestamps::format_utc_date;
 
 /// The event field that holds its publication status.
 pub(super) const STANDING: &str = "Contribution";
@@ -22,13 +22,13 @@ impl ServedEvent {
             ("uuid", uuid.hyphenated()),
             ("info", TITLE_MISSING.to_owned()),
             ("timestamp", version.to_string()),
-            ("date", date_of(version.0)),
+            ("date", format_utc_date(version.0)),
             ("distribution", "0".to_owned()),
             ("attribute_count", "0".to_owned()),
         ];
         let mut fields: Fields = stated.into_iter().map(|(key, value)| (key.to_owned(), value.into())).collect();
-        add_lists(&mut fields);
-        let markings = Arc::new(EventLabels::of(&Units::default(), &Marking::new(Tlp::Red)));
+        add_empty_lists(&mut fields);
+        let markings = Arc::new(EventLabels::from_units(&Units::default(), &Marking::new(Tlp::Red)));
         Self { uuid, fields, markings, groups: Default::default(), numbering: Numbering::default() }
     }
 
@@ -41,7 +41,7 @@ impl ServedEvent {
 
     /// Marks the event as unpublished, with `standing` as its status.
     pub fn into_draft(mut self, standing: Value) -> Self {
-        mark(&mut self.fields, standing);
+        mark_as_draft(&mut self.fields, standing);
         self
     }
 
@@ -59,7 +59,7 @@ impl IndexEntry {
     /// A copy of this entry marked as unpublished, with `standing` as its status.
     pub fn to_draft(&self, standing: Value) -> Self {
         let mut draft = self.clone();
-        mark(&mut draft.event, standing);
+        mark_as_draft(&mut draft.event, standing);
         draft
     }
 
@@ -71,7 +71,7 @@ impl IndexEntry {
     }
 }
 
-fn mark(event: &mut Fields, status: Value) {
+fn mark_as_draft(event: &mut Fields, status: Value) {
     let fields = [
         ("published", false.into()),
         ("publish_timestamp", "0".into()),

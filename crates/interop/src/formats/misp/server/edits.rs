@@ -9,8 +9,8 @@ use super::tree::Element;
 use super::values::uuid_of;
 use super::{ElementKind, EventName, ServedEvent, tag_names};
 use crate::formats::format::ParseError;
-use crate::formats::misp::{WRAPPER, not_misp};
-use crate::values::json::{Value, parse, quoted};
+use crate::formats::misp::{WRAPPER, not_misp_error};
+use crate::values::json::{Value, parse, quote_json_string};
 
 /// A list in an event to which elements can be added.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -71,12 +71,12 @@ impl ElementAddition {
         };
         let elements = body.as_slice().unwrap_or(std::slice::from_ref(body));
         if elements.is_empty() || elements.iter().any(|element| !element.is_object()) {
-            return Err(not_misp("expected an element or a list of elements"));
+            return Err(not_misp_error("expected an element or a list of elements"));
         }
 
-        let mut out = RawJsonWriter::event();
+        let mut out = RawJsonWriter::begin_event();
         let mut element_writer = NewElementWriter::new(uuid_seed, now.0);
-        out.key(list.key());
+        out.write_key(list.key());
         out.open('[');
         for element in elements {
             element_writer.write(element, &mut out);
@@ -136,7 +136,7 @@ impl Element<'_> {
 
     /// The element's unique key within its kind: its UUID, except for proposals.
     pub fn identity(&self) -> Option<ObjectUuid> {
-        self.kind().identity(self.fields)
+        self.kind().identify_element(self.fields)
     }
 
     /// Whether it has a tag.
@@ -150,16 +150,16 @@ impl Element<'_> {
     /// The new fields are not a strict JSON object.
     pub fn change(&self, edit: ElementEdit<'_>) -> Result<Vec<u8>, ParseError> {
         // An update has the shape of the event, so open each list and element on the way down to this one.
-        let mut out = RawJsonWriter::event();
+        let mut out = RawJsonWriter::begin_event();
         for (list, uuid) in &self.path {
-            out.key(list.key());
+            out.write_key(list.key());
             out.open('[');
             out.open('{');
-            out.text("uuid", &uuid.hyphenated());
+            out.write_text_field("uuid", &uuid.hyphenated());
             let is_ancestor = self.path.last().is_some_and(|last| *last != (*list, *uuid));
             if is_ancestor {
                 // An old timestamp leaves the parent unchanged.
-                out.text("timestamp", "0");
+                out.write_text_field("timestamp", "0");
             }
         }
 
@@ -167,17 +167,17 @@ impl Element<'_> {
             ElementEdit::Fields(body) => {
                 let fields = parse(body)?;
                 if !fields.is_object() {
-                    return Err(not_misp("the change of an element is not an object"));
+                    return Err(not_misp_error("the change of an element is not an object"));
                 }
 
                 // Clients may wrap the fields, as in `{"Attribute": {..}}`. They cannot change the UUID.
                 let wrapper = self.path.last().and_then(|(kind, _)| fields.get(kind.key()));
                 let inner = wrapper.filter(|inner| inner.is_object()).unwrap_or(&fields);
                 for (key, value) in inner.fields().filter(|(key, _)| *key != "uuid") {
-                    out.field(key, value.raw);
+                    out.write_field(key, value.raw);
                 }
             }
-            ElementEdit::Delete => out.field("deleted", "true"),
+            ElementEdit::Delete => out.write_field("deleted", "true"),
             ElementEdit::Tag { name, is_local } => write_tag(&mut out, name, ("local", is_local)),
             ElementEdit::Untag(name) => write_tag(&mut out, name, ("deleted", true)),
         }
@@ -192,7 +192,7 @@ impl Element<'_> {
 
 fn write_tag(out: &mut RawJsonWriter, name: &str, (flag, is_set): (&str, bool)) {
     let flag = if is_set { format!(r#","{flag}":true"#) } else { String::new() };
-    out.field("Tag", &format!(r#"[{{"name":{}{flag}}}]"#, quoted(name)));
+    out.write_field("Tag", &format!(r#"[{{"name":{}{flag}}}]"#, quote_json_string(name)));
 }
 
 #[cfg(test)]

@@ -22,7 +22,7 @@ pub(super) struct ElementContext<'m> {
 }
 
 pub(super) fn complete_attribute(attribute: &mut Fields, around: &ElementContext<'_>, markings: &EventLabels) {
-    complete(attribute, around, markings);
+    complete_common_fields(attribute, around, markings);
     let object = around.object.map_or(0, |object| around.numbering.number_of(&object));
     attribute.insert("object_id".into(), object.to_string().into());
     set_defaults(attribute, [("object_relation", Value::Null), ("to_ids", false.into())]);
@@ -35,7 +35,7 @@ pub(super) fn complete_object<'m>(
     around: &ElementContext<'_>,
     markings: &'m EventLabels,
 ) -> (ObjectUuid, &'m ElementLabels) {
-    let (uuid, labels) = complete(object, around, markings);
+    let (uuid, labels) = complete_common_fields(object, around, markings);
     set_defaults(object, ["Attribute", "ObjectReference"].map(|list| (list, Value::Array(Vec::new()))));
 
     let number = |uuid: ObjectUuid| Value::from(around.numbering.number_of(&uuid).to_string());
@@ -51,13 +51,13 @@ pub(super) fn complete_object<'m>(
 /// Adds the IDs, distribution, defaults and label tags that every served attribute and object has.
 ///
 /// Returns the element's UUID, which is derived from its content if it has none, and its labels.
-fn complete<'m>(
+fn complete_common_fields<'m>(
     element: &mut Fields,
     parent: &ElementContext<'_>,
     markings: &'m EventLabels,
 ) -> (ObjectUuid, &'m ElementLabels) {
     let own_uuid = uuid_of(element);
-    let labels = markings.element(own_uuid.as_ref());
+    let labels = markings.get_for_attribute_or_object(own_uuid.as_ref());
     let uuid = own_uuid.unwrap_or_else(|| {
         let content = Value::Object(element.clone()).to_string();
         derived_uuid(&[b"element", &parent.event.0, content.as_bytes()])
@@ -85,19 +85,19 @@ fn complete<'m>(
     set_defaults(element, defaults);
 
     // MISP has no tags on objects, so its clients read those of an attribute and of its event only.
-    label(element, labels, Some(markings.container()));
+    add_label_tags(element, labels, Some(markings.container()));
     (uuid, labels)
 }
 
 /// Adds a tag for each label that a client would otherwise miss, and fills in tag defaults. `event` is `None` for the event itself.
-pub(super) fn label(element: &mut Fields, labels: &ElementLabels, event: Option<&ElementLabels>) {
+pub(super) fn add_label_tags(element: &mut Fields, labels: &ElementLabels, event: Option<&ElementLabels>) {
     conform_tags(element);
     let has_list = element.contains_key("Tag");
     let tags = element.entry("Tag").or_insert_with(|| Value::Array(Vec::new()));
     let Some(tags) = tags.as_array_mut() else { return };
 
     let stated: Vec<&str> = tags.iter().filter_map(|tag| tag.get("name")?.as_str()).collect();
-    let missing = missing_labels(&stated, labels, event);
+    let missing = find_missing_labels(&stated, labels, event);
     tags.extend(missing.into_iter().map(|label| json!({ "name": label })));
 
     tags.iter_mut().filter_map(Value::as_object_mut).for_each(complete_tag);
@@ -114,7 +114,11 @@ const TLP_PREFIX: &str = "tlp:";
 /// The tags among `labels` that an element needs in addition to `own_tags`, for MISP clients to read its marking.
 ///
 /// `event` holds the labels that the element inherits, and is `None` for the event itself.
-fn missing_labels<'l>(own_tags: &[&str], labels: &'l ElementLabels, event: Option<&ElementLabels>) -> Vec<&'l str> {
+fn find_missing_labels<'l>(
+    own_tags: &[&str],
+    labels: &'l ElementLabels,
+    event: Option<&ElementLabels>,
+) -> Vec<&'l str> {
     let is_inherited = |label: &String| match event {
         Some(event) => event.tags.contains(label),
         None => label == DEFAULT_PAP,
@@ -153,7 +157,7 @@ pub(super) fn complete_tag(tag: &mut Fields) {
     let Some(name) = tag.get("name").and_then(Value::as_str).map(str::to_owned) else { return };
     tag.insert("id".into(), number_of_name(&name).to_string().into());
     let defaults: [(&str, Value); 7] = [
-        ("colour", colour(&name).into()),
+        ("colour", tag_colour(&name).into()),
         ("exportable", true.into()),
         ("hide_tag", false.into()),
         ("numerical_value", Value::Null),
@@ -165,7 +169,7 @@ pub(super) fn complete_tag(tag: &mut Fields) {
 }
 
 /// FIRST's colours for TLP 2.0, MISP's own for everything else.
-fn colour(name: &str) -> &'static str {
+fn tag_colour(name: &str) -> &'static str {
     match name {
         "tlp:red" => "#FF2B2B",
         "tlp:amber" | "tlp:amber+strict" => "#FFC000",
@@ -183,7 +187,7 @@ pub(super) fn set_defaults<const N: usize>(fields: &mut Fields, defaults: [(&str
     }
 }
 
-pub(super) fn append(element: &mut Fields, list: &str, member: Value) {
+pub(super) fn append_member(element: &mut Fields, list: &str, member: Value) {
     match element.entry(list).or_insert(Value::Null) {
         Value::Array(members) => members.push(member),
         other => *other = Value::Array(vec![member]),

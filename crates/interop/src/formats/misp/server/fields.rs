@@ -36,10 +36,10 @@ pub fn is_true(flag: Option<&Value>) -> bool {
 }
 
 pub(super) fn timestamp_of(element: &Fields) -> u64 {
-    element.get("timestamp").and_then(integer).unwrap_or_default()
+    element.get("timestamp").and_then(parse_integer).unwrap_or_default()
 }
 
-pub(super) fn integer(value: &Value) -> Option<u64> {
+pub(super) fn parse_integer(value: &Value) -> Option<u64> {
     value.as_u64().or_else(|| value.as_str()?.parse().ok())
 }
 
@@ -51,11 +51,11 @@ pub(super) fn members_mut<'f>(fields: &'f mut Fields, list: &str) -> impl Iterat
     fields.get_mut(list).and_then(Value::as_array_mut).into_iter().flatten().filter_map(Value::as_object_mut)
 }
 
-pub(super) fn text<'f>(element: &'f Fields, key: &str) -> &'f str {
+pub(super) fn text_field<'f>(element: &'f Fields, key: &str) -> &'f str {
     element.get(key).and_then(Value::as_str).unwrap_or_default()
 }
 
-pub(super) fn retain(fields: &mut Fields, list: &str, keep: &impl Fn(&Fields) -> bool) {
+pub(super) fn retain_members(fields: &mut Fields, list: &str, keep: &impl Fn(&Fields) -> bool) {
     if let Some(members) = fields.get_mut(list).and_then(Value::as_array_mut) {
         members.retain(|member| member.as_object().is_some_and(keep));
     }

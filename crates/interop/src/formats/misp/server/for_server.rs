@@ -7,9 +7,9 @@ use super::element::set_defaults;
 use super::fields::uuid_of;
 use super::markings::{ElementLabels, EventLabels};
 use super::number::derived_uuid;
-use super::portable::{make_portable, portable_uuid};
+use super::portable::{make_uuids_portable, portable_uuid};
 use super::served_event::GroupDescriptions;
-use super::{DELETABLE, Fields, ServedEvent, is_true, members, members_mut, retain, text};
+use super::{DELETABLE, Fields, ServedEvent, is_true, members, members_mut, retain_members, text_field};
 use crate::formats::misp::Distribution;
 
 impl ServedEvent {
@@ -28,21 +28,23 @@ impl ServedEvent {
 
         members_mut(fields, "Object").for_each(complete_template);
         for report in members_mut(fields, "EventReport") {
-            let labels = uuid_of(report).and_then(|uuid| markings.of_other(&uuid));
-            let level =
-                labels.map_or_else(|| Distribution::Organisation.text(), |own| own.level_inside(markings.container()));
+            let labels = uuid_of(report).and_then(|uuid| markings.find_by_uuid(&uuid));
+            let level = labels.map_or_else(
+                || Distribution::Organisation.to_level_string(),
+                |own| own.level_inside(markings.container()),
+            );
             set_defaults(report, [("distribution", level.into())]);
         }
 
         unstamp_deleted_objects(fields);
-        make_portable(fields);
+        make_uuids_portable(fields);
     }
 
     /// Removes deleted elements, as a feed does.
     pub fn remove_deleted(&mut self) {
         let is_live = |element: &Fields| !is_true(element.get("deleted"));
         self.retain(is_live);
-        retain(&mut self.fields, "EventReport", &is_live);
+        retain_members(&mut self.fields, "EventReport", &is_live);
     }
 
     /// Restores distribution 4 and the author's group description on sharing group content. Without a description, the content
@@ -52,11 +54,11 @@ impl ServedEvent {
             return;
         }
         let restore = GroupRestorer { groups: &self.groups, markings: &self.markings };
-        let group = restore.group_of(self.markings.container());
+        let group = restore.find_group(self.markings.container());
         if let Some(group) = group {
-            restore.set(&mut self.fields, group);
+            restore.set_group(&mut self.fields, group);
         }
-        restore.inside(&mut self.fields, group);
+        restore.restore_children(&mut self.fields, group);
     }
 }
 
@@ -65,10 +67,10 @@ impl ServedEvent {
 /// MISP first stamps these attributes with the current time, and then ignores every change that is not newer: their values would stay. An
 /// attribute without a timestamp is always saved.
 pub fn unstamp_deleted_objects(event: &mut Fields) {
-    members_mut(event, "Object").filter(|object| is_true(object.get("deleted"))).for_each(unstamp_attributes);
+    members_mut(event, "Object").filter(|object| is_true(object.get("deleted"))).for_each(remove_attribute_timestamps);
 }
 
-pub(super) fn unstamp_attributes(object: &mut Fields) {
+pub(super) fn remove_attribute_timestamps(object: &mut Fields) {
     for attribute in members_mut(object, "Attribute") {
         attribute.remove("timestamp");
     }
@@ -76,7 +78,7 @@ pub(super) fn unstamp_attributes(object: &mut Fields) {
 
 /// Adds the fields without which MISP drops an object.
 fn complete_template(object: &mut Fields) {
-    let template = derived_uuid(&[b"template", text(object, "name").as_bytes()]).hyphenated();
+    let template = derived_uuid(&[b"template", text_field(object, "name").as_bytes()]).hyphenated();
     set_defaults(
         object,
         [("meta-category", "misc".into()), ("template_uuid", template.into()), ("template_version", "1".into())],
@@ -99,24 +101,24 @@ struct GroupRestorer<'r> {
 
 impl GroupRestorer<'_> {
     /// The sharing group for these labels, if the event describes it.
-    fn group_of(&self, labels: &ElementLabels) -> Option<GroupId> {
+    fn find_group(&self, labels: &ElementLabels) -> Option<GroupId> {
         let mapped = labels.group().map(|group| GroupId(portable_uuid(&ObjectUuid(group.0)).0));
         mapped.filter(|group| self.groups.contains_key(group))
     }
 
-    fn set(&self, element: &mut Fields, group: GroupId) {
-        element.insert("distribution".into(), Distribution::SharingGroup(group).text().into());
+    fn set_group(&self, element: &mut Fields, group: GroupId) {
+        element.insert("distribution".into(), Distribution::SharingGroup(group).to_level_string().into());
         element.extend(self.groups.get(&group).map(|description| ("SharingGroup".to_owned(), description.clone())));
     }
 
     /// Restores the groups of all elements below `parent`.
-    fn inside(&self, parent: &mut Fields, parent_group: Option<GroupId>) {
+    fn restore_children(&self, parent: &mut Fields, parent_group: Option<GroupId>) {
         for (list, value) in parent {
             let Value::Array(members) = value else { continue };
             for element in members.iter_mut().filter_map(Value::as_object_mut) {
                 let group = self.find_member_group(list, element);
                 self.restore_distribution(element, group, parent_group);
-                self.inside(element, group.or(parent_group));
+                self.restore_children(element, group.or(parent_group));
             }
         }
     }
@@ -124,23 +126,24 @@ impl GroupRestorer<'_> {
     fn find_member_group(&self, list: &str, element: &Fields) -> Option<GroupId> {
         let uuid = uuid_of(element);
         let labels = match list {
-            "Attribute" | "Object" => self.markings.element(uuid.as_ref()),
-            "EventReport" => self.markings.of_other(&uuid?)?,
+            "Attribute" | "Object" => self.markings.get_for_attribute_or_object(uuid.as_ref()),
+            "EventReport" => self.markings.find_by_uuid(&uuid?)?,
             _ => return None,
         };
-        self.group_of(labels)
+        self.find_group(labels)
     }
 
     fn restore_distribution(&self, element: &mut Fields, group: Option<GroupId>, parent_group: Option<GroupId>) {
-        let inherits = element.get("distribution").is_some_and(|level| *level == Distribution::Inherit.text());
+        let inherits =
+            element.get("distribution").is_some_and(|level| *level == Distribution::Inherit.to_level_string());
         match group {
             Some(_) if group == parent_group => {
-                element.insert("distribution".into(), Distribution::Inherit.text().into());
+                element.insert("distribution".into(), Distribution::Inherit.to_level_string().into());
             }
-            Some(group) => self.set(element, group),
+            Some(group) => self.set_group(element, group),
             // The element is stricter than its parent's group, so it must not inherit.
             None if parent_group.is_some() && inherits => {
-                element.insert("distribution".into(), Distribution::Organisation.text().into());
+                element.insert("distribution".into(), Distribution::Organisation.to_level_string().into());
             }
             None => {}
         }

@@ -38,11 +38,11 @@ pub fn indicators(text: &str) -> impl Iterator<Item = Indicator> {
     let words = text.split(|c: char| c.is_whitespace() || c.is_control() || ",;<>\"".contains(c));
     let words = words.map(|word| word.trim_matches(['\'', '.', '(', ')', ':', '!', '?']));
     let mut seen = HashSet::new();
-    words.filter_map(indicator).filter(move |found| seen.insert(found.value.clone()))
+    words.filter_map(parse_indicator).filter(move |found| seen.insert(found.value.clone()))
 }
 
 /// Parses a single word as an indicator, and guesses its MISP type and category. Returns `None` for ordinary text.
-pub(crate) fn indicator(word: &str) -> Option<Indicator> {
+pub(crate) fn parse_indicator(word: &str) -> Option<Indicator> {
     let observable = Observable::read(word);
     let mut value = observable.to_string();
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use cresset_protocol::ids::ObjectUuid;
 use serde_json::{Value, json};
 
-use super::element::label;
+use super::element::add_label_tags;
 use super::fields::uuid_of;
 use super::{EventName, Fields, IndexEntry, ServedEvent, is_true, members, number_of};
 
@@ -60,7 +60,7 @@ impl Galaxies {
         }
 
         let known = self.by_uuid.entry(uuid).or_insert_with(|| {
-            let fields = apart(event, galaxy, &uuid, &[CLUSTERS]);
+            let fields = copy_standalone(event, galaxy, &uuid, &[CLUSTERS]);
             self.len += json!(fields).to_string().len();
             Galaxy { fields, clusters: BTreeMap::new() }
         });
@@ -72,7 +72,7 @@ impl Galaxies {
         for cluster in members(galaxy, CLUSTERS) {
             let Some(cluster_uuid) = uuid_of(cluster) else { continue };
             known.clusters.entry(cluster_uuid).or_insert_with(|| {
-                let mut fields = apart(event, cluster, &cluster_uuid, &[]);
+                let mut fields = copy_standalone(event, cluster, &cluster_uuid, &[]);
                 fields.insert("galaxy_id".into(), number_of(&uuid).to_string().into());
                 self.len += json!(fields).to_string().len();
                 fields
@@ -101,11 +101,16 @@ impl Galaxies {
 }
 
 /// Copies an element for use outside its event, adding its numeric ID and its inherited labels.
-pub(super) fn apart(event: &ServedEvent, element: &Fields, uuid: &ObjectUuid, omitted_keys: &[&str]) -> Fields {
+pub(super) fn copy_standalone(
+    event: &ServedEvent,
+    element: &Fields,
+    uuid: &ObjectUuid,
+    omitted_keys: &[&str],
+) -> Fields {
     let remaining = element.iter().filter(|(key, _)| !omitted_keys.contains(&key.as_str()));
     let mut fields: Fields = remaining.map(|(key, value)| (key.clone(), value.clone())).collect();
     fields.insert("id".into(), number_of(uuid).to_string().into());
-    label(&mut fields, event.markings.of_other(uuid).unwrap_or(event.markings.container()), None);
+    add_label_tags(&mut fields, event.markings.find_by_uuid(uuid).unwrap_or(event.markings.container()), None);
     fields
 }
 

@@ -13,11 +13,11 @@ use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use serde_json::{Value, json};
 
 use super::deleted::{DELETED, TEMPLATE, empty_file, has_file, nothing_said};
-use super::element::append;
+use super::element::append_member;
 use super::fields::{timestamp_of, uuid_of};
-use super::for_server::unstamp_attributes;
+use super::for_server::remove_attribute_timestamps;
 use super::outline::{EventOutline, IN_OBJECT, OutlineElement};
-use super::tree::plain;
+use super::tree::scalar_to_string;
 use super::{DELETABLE, DocumentWriter, Fields, ServedEvent, is_true, members, members_mut, tag_names};
 use crate::formats::misp::portions::CONTENT;
 
@@ -78,7 +78,7 @@ impl EventHistory {
         self.version = version.0;
 
         for portion in portions {
-            let level = level_of(&portion.fields);
+            let level = distribution_digit(&portion.fields);
             if self.level.is_some() && self.level != level {
                 self.restricted_in = Some(version.0);
             }
@@ -91,7 +91,7 @@ impl EventHistory {
                 members(&portion.fields, list).for_each(|element| self.add_element(list, None, element, was_fetched));
             }
         }
-        self.note_removals(version);
+        self.record_removals(version);
     }
 
     /// Adds a withdrawn version, of which only the outline remains. MISP fills in a known object from its own copy.
@@ -128,10 +128,10 @@ impl EventHistory {
             self.elements.insert(uuid, element);
         }
 
-        self.note_removals(version);
+        self.record_removals(version);
     }
 
-    fn note_removals(&mut self, version: ObjectVersion) {
+    fn record_removals(&mut self, version: ObjectVersion) {
         self.removed.clear();
         for (uuid, element) in self.elements.iter_mut().filter(|(_, element)| element.seen_in < self.versions) {
             if element.content.take().is_some() {
@@ -192,7 +192,7 @@ impl EventHistory {
         let mut pending_lists = CONTENT.iter().enumerate().peekable();
         for portion in portions {
             let mut portion = portion?;
-            remove_tags(&mut portion.fields, &self.event_tags);
+            mark_removed_tags(&mut portion.fields, &self.event_tags);
 
             for (position, list) in CONTENT.into_iter().enumerate() {
                 let Some(Value::Array(elements)) = portion.fields.get_mut(list) else { continue };
@@ -201,7 +201,7 @@ impl EventHistory {
                         self.write_tombstones(pending, &mut document)?;
                     }
                     if let Value::Object(fields) = &mut element {
-                        self.update(fields);
+                        self.apply_to_element(fields);
                     }
                     document.add_member(list, &element)?;
                 }
@@ -222,7 +222,7 @@ impl EventHistory {
         let Some(uuid) = uuid_of(fields) else { return };
         let content = Some(hash_content(fields));
         let timestamp = timestamp_of(fields);
-        let level = level_of(fields);
+        let level = distribution_digit(fields);
         let is_deleted = is_true(fields.get("deleted"));
         let element = self.elements.entry(uuid).or_insert_with(|| ElementHistory {
             list,
@@ -246,7 +246,7 @@ impl EventHistory {
         element.content = content;
         element.level = level;
         element.seen_in = self.versions;
-        element.has_file |= has_file(&plain(fields.get("type")));
+        element.has_file |= has_file(&scalar_to_string(fields.get("type")));
         element.was_deleted |= is_deleted;
 
         if was_fetched && list == "Attribute" {
@@ -263,7 +263,7 @@ impl EventHistory {
         }
     }
 
-    fn update(&self, fields: &mut Fields) {
+    fn apply_to_element(&self, fields: &mut Fields) {
         let Some((uuid, element)) = uuid_of(fields).and_then(|uuid| self.elements.get_key_value(&uuid)) else { return };
         if element.timestamp > timestamp_of(fields) {
             fields.insert("timestamp".into(), element.timestamp.to_string().into());
@@ -272,8 +272,8 @@ impl EventHistory {
     }
 
     fn add_removals(&self, uuid: &ObjectUuid, element: &ElementHistory, fields: &mut Fields) {
-        remove_tags(fields, &element.tags);
-        if element.has_file && is_true(fields.get("deleted")) && plain(fields.get("value")) == DELETED {
+        mark_removed_tags(fields, &element.tags);
+        if element.has_file && is_true(fields.get("deleted")) && scalar_to_string(fields.get("value")) == DELETED {
             empty_file(fields);
         }
 
@@ -281,26 +281,28 @@ impl EventHistory {
             return;
         }
         for list in IN_OBJECT {
-            members_mut(fields, list).for_each(|inner| self.update(inner));
-            self.tombstones(list, Some(*uuid)).for_each(|tombstone| append(fields, list, tombstone));
+            members_mut(fields, list).for_each(|inner| self.apply_to_element(inner));
+            self.build_tombstones(list, Some(*uuid)).for_each(|tombstone| append_member(fields, list, tombstone));
         }
         // Also needed for a restored object, because the server stamped its attributes with the time of deletion.
         if element.was_deleted {
-            unstamp_attributes(fields);
+            remove_attribute_timestamps(fields);
         }
     }
 
     fn write_tombstones(&self, list: &'static str, document: &mut DocumentWriter<impl Write>) -> io::Result<()> {
-        self.tombstones(list, None).try_for_each(|tombstone| document.add_member(list, &tombstone))
+        self.build_tombstones(list, None).try_for_each(|tombstone| document.add_member(list, &tombstone))
     }
 
-    fn tombstones(&self, list: &'static str, parent: Option<ObjectUuid>) -> impl Iterator<Item = Value> {
+    fn build_tombstones(&self, list: &'static str, parent: Option<ObjectUuid>) -> impl Iterator<Item = Value> {
         let removed = self.removed.get(&parent).into_iter().flatten();
         let removed = removed.filter_map(|uuid| self.elements.get_key_value(uuid));
-        removed.filter(move |(_, element)| element.list == list).map(|(uuid, element)| self.tombstone(uuid, element))
+        removed
+            .filter(move |(_, element)| element.list == list)
+            .map(|(uuid, element)| self.build_tombstone(uuid, element))
     }
 
-    fn tombstone(&self, uuid: &ObjectUuid, element: &ElementHistory) -> Value {
+    fn build_tombstone(&self, uuid: &ObjectUuid, element: &ElementHistory) -> Value {
         let mut fields = nothing_said(element.list);
         fields.extend(element.template.iter().flat_map(|template| template.as_ref().clone()));
         fields.insert("uuid".into(), uuid.hyphenated().into());
@@ -323,8 +325,8 @@ fn copy_template_fields(object: &Fields) -> Fields {
     keys.filter_map(|key| Some((key.to_owned(), object.get(key)?.clone()))).collect()
 }
 
-fn level_of(element: &Fields) -> Option<u8> {
-    plain(element.get("distribution")).bytes().next()
+fn distribution_digit(element: &Fields) -> Option<u8> {
+    scalar_to_string(element.get("distribution")).bytes().next()
 }
 
 fn remember_tags(element: &Fields, tags: &mut Tags, names: &mut HashSet<Arc<str>>) {
@@ -338,13 +340,13 @@ fn remember_tags(element: &Fields, tags: &mut Tags, names: &mut HashSet<Arc<str>
 }
 
 /// Adds a deletion marker for each `fetched` tag that the element no longer has.
-fn remove_tags(element: &mut Fields, fetched: &Tags) {
+fn mark_removed_tags(element: &mut Fields, fetched: &Tags) {
     if fetched.is_empty() {
         return;
     }
     let current: HashSet<String> = tag_names(element).map(str::to_lowercase).collect();
     for name in fetched.iter().filter(|name| !current.contains(name.as_ref())) {
-        append(element, "Tag", json!({ "name": name.as_ref(), "deleted": true, "local": false }));
+        append_member(element, "Tag", json!({ "name": name.as_ref(), "deleted": true, "local": false }));
     }
 }
 

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use serde_json::{Value, json};
 
-use super::{ElementKind, Fields, ServedEvent, members, portable_uuid, text};
+use super::{ElementKind, Fields, ServedEvent, members, portable_uuid, text_field};
 use crate::values::timestamps;
 
 /// An event without its content, as `events/index` lists it.
@@ -74,7 +74,7 @@ impl From<&ServedEvent> for IndexEntry {
     fn from(event: &ServedEvent) -> Self {
         let fields = FIELDS.iter().filter_map(|key| Some(((*key).to_owned(), event.fields().get(*key)?.clone())));
         let mut attribute_tags = BTreeMap::<(String, String), usize>::new();
-        for tag in event.attributes().flat_map(|(_, attribute)| tags(attribute)) {
+        for tag in event.attributes().flat_map(|(_, attribute)| tag_names_and_colours(attribute)) {
             *attribute_tags.entry(tag).or_default() += 1;
         }
         let others = event.elements(&|kind, _| !matches!(kind, ElementKind::Event | ElementKind::Attribute));
@@ -133,7 +133,7 @@ impl IndexEntry {
     pub fn full(&self) -> Value {
         let mut line = self.event.clone();
         line.insert("sighting_timestamp".into(), "0".into());
-        let id = text(&self.event, "id");
+        let id = text_field(&self.event, "id");
         let tag = |tag: Value| {
             let tag_id = tag.get("id").cloned().unwrap_or_default();
             json!({ "id": tag_id, "event_id": id, "tag_id": tag_id, "local": false, "relationship_type": "", "Tag": tag })
@@ -149,12 +149,12 @@ impl IndexEntry {
     /// The minimal entry, which a pulling server compares with its own copy.
     pub fn minimal(&self) -> Value {
         let creator = self.event.get("Orgc").and_then(|creator| creator.get("uuid")).cloned().unwrap_or_default();
-        let uuid = text(&self.event, "uuid");
+        let uuid = text_field(&self.event, "uuid");
         let uuid = ObjectUuid::parse_hyphenated(uuid)
             .map_or_else(|_| uuid.to_owned(), |uuid| portable_uuid(&uuid).hyphenated());
         json!({
-            "id": text(&self.event, "id"),
-            "timestamp": text(&self.event, "timestamp"),
+            "id": text_field(&self.event, "id"),
+            "timestamp": text_field(&self.event, "timestamp"),
             "sighting_timestamp": "0",
             "published": true,
             "uuid": uuid,
@@ -164,7 +164,7 @@ impl IndexEntry {
 
     /// Name and colour of each tag on the event.
     pub fn event_tags(&self) -> impl Iterator<Item = (String, String)> {
-        tags(&self.event)
+        tag_names_and_colours(&self.event)
     }
 
     /// The number of attributes that have each tag, by tag name and colour.
@@ -173,8 +173,9 @@ impl IndexEntry {
     }
 }
 
-fn tags(element: &Fields) -> impl Iterator<Item = (String, String)> {
-    members(element, "Tag").filter_map(|tag| Some((tag.get("name")?.as_str()?.to_owned(), text(tag, "colour").into())))
+fn tag_names_and_colours(element: &Fields) -> impl Iterator<Item = (String, String)> {
+    members(element, "Tag")
+        .filter_map(|tag| Some((tag.get("name")?.as_str()?.to_owned(), text_field(tag, "colour").into())))
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@ use minicbor::{Decode, Encode};
 use serde_json::Value;
 
 use super::index::FIELDS;
-use super::{EventPortions, Fields, IndexEntry, Organisation, ServerContext, is_true, organisation};
+use super::{EventPortions, Fields, IndexEntry, Organisation, ServerContext, is_true, organisation_to_fields};
 use crate::formats::format::RebuildError;
 
 /// The fields that [`IndexEntry::from_parts`] fills in.
@@ -52,7 +52,7 @@ impl IndexEntry {
         let mut entry = Self::default();
         for part in parts {
             match part {
-                IndexPart::Fields(stored) => entry.event = served_fields(&stored, uuid, id, context)?,
+                IndexPart::Fields(stored) => entry.event = restore_event_fields(&stored, uuid, id, context)?,
                 IndexPart::AttributeTag(tag, uses) => {
                     entry.attribute_tags.insert(tag, uses);
                 }
@@ -68,15 +68,20 @@ impl IndexEntry {
 /// Rebuilds the event fields of an index entry, adding those that depend on the server. `None` if they are invalid.
 ///
 /// `stored` holds the JSON text of each field, in the order of [`FIELDS`].
-fn served_fields(stored: &[Option<String>], uuid: &ObjectUuid, id: u64, context: ServerContext<'_>) -> Option<Fields> {
+fn restore_event_fields(
+    stored: &[Option<String>],
+    uuid: &ObjectUuid,
+    id: u64,
+    context: ServerContext<'_>,
+) -> Option<Fields> {
     let stored_fields = FIELDS.into_iter().zip(stored.iter().map(Option::as_deref));
 
     // In MISP, `Org` is the organisation that hosts an event, and `Orgc` the one that created it.
-    let mut host = organisation(context.host);
+    let mut host = organisation_to_fields(context.host);
     let (_, stored_creator) = stored_fields.clone().find(|(key, _)| *key == "Orgc")?;
     let mut creator: Fields = match stored_creator {
         Some(text) => serde_json::from_str(text).ok()?,
-        None => organisation(context.creator),
+        None => organisation_to_fields(context.creator),
     };
     let is_foreign = creator.get("uuid") != host.get("uuid");
     host.insert("local".into(), true.into());

@@ -13,11 +13,11 @@ impl ServedEvent {
     /// Recursively removes data meant only for this server's organisation, as MISP does before it synchronises an event. The other
     /// server would show it to everyone who can see the event.
     pub fn leave_out_own_notes(&mut self) {
-        leave_out(&mut self.fields);
+        remove_local_data(&mut self.fields);
     }
 }
 
-fn leave_out(fields: &mut Fields) {
+fn remove_local_data(fields: &mut Fields) {
     // Keep the lists, because clients expect some of them even if empty.
     fields.retain(|key, value| !is_server_local_field(key) || value.is_array());
     for (key, value) in fields.iter_mut() {

@@ -8,7 +8,7 @@ use super::{Fields, IndexEntry, ServedEvent};
 impl ServedEvent {
     /// Adds tags marked as local, skipping any that the event already has.
     pub fn add_local_tags<'t>(&mut self, names: impl IntoIterator<Item = &'t str>) {
-        add(&mut self.fields, names);
+        append_local_tags(&mut self.fields, names);
     }
 }
 
@@ -17,12 +17,12 @@ impl IndexEntry {
     #[must_use]
     pub fn with_local_tags<'t>(&self, names: impl IntoIterator<Item = &'t str>) -> Self {
         let mut entry = self.clone();
-        add(&mut entry.event, names);
+        append_local_tags(&mut entry.event, names);
         entry
     }
 }
 
-fn add<'t>(event: &mut Fields, names: impl IntoIterator<Item = &'t str>) {
+fn append_local_tags<'t>(event: &mut Fields, names: impl IntoIterator<Item = &'t str>) {
     let tags = event.entry("Tag").or_insert_with(|| Value::Array(Vec::new()));
     let Some(tags) = tags.as_array_mut() else { return };
     for name in names {

@@ -20,7 +20,7 @@ pub(super) struct ElementLabels {
 }
 
 impl ElementLabels {
-    fn of(marking: &Marking) -> Self {
+    fn from_marking(marking: &Marking) -> Self {
         let labels = write_labels(marking, MispReceiver::Pulls).labels;
         Self { tags: labels.tags, distribution: labels.distribution, marking: marking.clone() }
     }
@@ -28,8 +28,8 @@ impl ElementLabels {
     /// The MISP distribution level. Groups of hubs do not exist in MISP, so their content stays with the reader's organisation.
     pub(super) fn level(&self) -> String {
         match self.distribution {
-            Distribution::SharingGroup(_) => Distribution::Organisation.text(),
-            other => other.text(),
+            Distribution::SharingGroup(_) => Distribution::Organisation.to_level_string(),
+            other => other.to_level_string(),
         }
     }
 
@@ -43,14 +43,14 @@ impl ElementLabels {
     }
 
     /// Whether these labels are at least as strict as `other`.
-    pub(super) fn covers(&self, other: &Self) -> bool {
+    pub(super) fn is_at_least_as_strict_as(&self, other: &Self) -> bool {
         self.all_tags() == other.all_tags() && self.level() <= other.level()
             || self.marking.merge(&other.marking) == self.marking
     }
 
     /// The distribution level inside the parent `around`: "inherit" if both levels are equal.
     pub(super) fn level_inside(&self, around: &Self) -> String {
-        if self.level() == around.level() { Distribution::Inherit.text() } else { self.level() }
+        if self.level() == around.level() { Distribution::Inherit.to_level_string() } else { self.level() }
     }
 }
 
@@ -59,8 +59,8 @@ impl ElementLabels {
 pub(super) struct EventLabels {
     container: ElementLabels,
     /// The labels for elements without a UUID: the strictest among them.
-    pub(super) nameless: ElementLabels,
-    pub(super) written: Vec<ElementLabels>,
+    pub(super) without_uuid: ElementLabels,
+    pub(super) distinct: Vec<ElementLabels>,
     by_uuid: HashMap<ObjectUuid, usize>,
     /// Indices into `distinct` for reports, notes and other elements with a UUID.
     others: HashMap<ObjectUuid, usize>,
@@ -70,7 +70,7 @@ impl EventLabels {
     /// Works out the MISP labels of an event and of each of its elements from the markings of its units.
     ///
     /// `strictest` is used as the event's marking if the units have no container.
-    pub(super) fn of(units: &Units, strictest: &Marking) -> Self {
+    pub(super) fn from_units(units: &Units, strictest: &Marking) -> Self {
         let container = units.iter().find(|unit| unit.kind == UnitKind::Container);
         let container = container.as_ref().map_or(strictest, |unit| &unit.marking);
 
@@ -103,9 +103,9 @@ impl EventLabels {
         }
 
         Self {
-            container: ElementLabels::of(&event),
-            nameless: ElementLabels::of(&nameless),
-            written: indices.keys().map(|marking| ElementLabels::of(marking)).collect(),
+            container: ElementLabels::from_marking(&event),
+            without_uuid: ElementLabels::from_marking(&nameless),
+            distinct: indices.keys().map(|marking| ElementLabels::from_marking(marking)).collect(),
             by_uuid: map_to_indices(&elements, &indices),
             others: map_to_indices(&others, &indices),
         }
@@ -116,12 +116,12 @@ impl EventLabels {
     }
 
     /// The labels of a report, note or other element, falling back to the attribute or object with that UUID.
-    pub(super) fn of_other(&self, uuid: &ObjectUuid) -> Option<&ElementLabels> {
-        self.written.get(*self.others.get(uuid).or_else(|| self.by_uuid.get(uuid))?)
+    pub(super) fn find_by_uuid(&self, uuid: &ObjectUuid) -> Option<&ElementLabels> {
+        self.distinct.get(*self.others.get(uuid).or_else(|| self.by_uuid.get(uuid))?)
     }
 
-    pub(super) fn element(&self, uuid: Option<&ObjectUuid>) -> &ElementLabels {
-        uuid.and_then(|uuid| self.written.get(*self.by_uuid.get(uuid)?)).unwrap_or(&self.nameless)
+    pub(super) fn get_for_attribute_or_object(&self, uuid: Option<&ObjectUuid>) -> &ElementLabels {
+        uuid.and_then(|uuid| self.distinct.get(*self.by_uuid.get(uuid)?)).unwrap_or(&self.without_uuid)
     }
 }
 

@@ -13,17 +13,17 @@ use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
 use serde_json::Value as Json;
 use thiserror::Error;
 
-use change::{SenderView, changed_tags, is_change};
+use change::{SenderView, apply_tag_changes, is_change};
 use members::{IncomingMembers, ServedMembers};
 
 use super::ServedEvent;
-use super::new_elements::{NewElementWriter, holds_elements};
+use super::new_elements::{NewElementWriter, is_element_list};
 use super::packed::{LISTS, PackedEvent, PackedServedEvent, reparse};
 use super::raw_writer::RawJsonWriter;
-use super::values::time_of;
+use super::values::read_timestamp;
 use crate::formats::format::ParseError;
 use crate::formats::misp::labels::{TAG_KEYS, is_true};
-use crate::formats::misp::{WRAPPER, not_misp};
+use crate::formats::misp::{WRAPPER, not_misp_error};
 use crate::values::json::{Kind, Value, parse, parse_large};
 
 /// The fields that identify an element's sharing group.
@@ -103,7 +103,7 @@ pub fn merge_packed(
     let sender = if is_push { UpdateSender::Server(shown.outline()) } else { UpdateSender::Client(shown.outline()) };
     let (merged, out) =
         merge_into_tokens(stored.outline(), &change, sender, Some(PackedMembers { stored, shown }), context)?;
-    Ok(MergedEvent { document: out.finish_in(change), ..merged })
+    Ok(MergedEvent { document: out.finish_into_buffer(change), ..merged })
 }
 
 /// Merges `change` into the stored event `document`, unless the change is not newer.
@@ -119,11 +119,11 @@ fn merge_into_tokens(
 ) -> Result<(MergedEvent, RawJsonWriter), MergeError> {
     let document = parse(document).map_err(ParseError::from)?;
     let change = parse_large(change).map_err(ParseError::from)?;
-    let old = event_of(&document)?;
-    let new = &with_short_lists(event_of(&change)?);
+    let old = unwrap_event_object(&document)?;
+    let new = &parse_all_but_long_lists(unwrap_event_object(&change)?);
 
-    let sent_time = time_of(new);
-    if sent_time.is_some_and(|sent_time| sent_time <= time_of(old).unwrap_or(0)) {
+    let sent_time = read_timestamp(new);
+    if sent_time.is_some_and(|sent_time| sent_time <= read_timestamp(old).unwrap_or(0)) {
         return Err(MergeError::NotNewer);
     }
 
@@ -131,8 +131,8 @@ fn merge_into_tokens(
     let shown = SenderView { fields: event.fields(), is_to_server: matches!(sender, UpdateSender::Server(_)) };
     let version = context.choose_version(sender, sent_time);
     let newcomers = NewElementWriter::new(context.spare, context.now.0);
-    let mut merger = EventMerger { now: context.now.0, newcomers, out: RawJsonWriter::event() };
-    merger.fields(ElementVersions { old, new, shown }, Some(version), packed);
+    let mut merger = EventMerger { now: context.now.0, new_elements: newcomers, out: RawJsonWriter::begin_event() };
+    merger.merge_fields(ElementVersions { old, new, shown }, Some(version), packed);
 
     let title = new.get("info").filter(|title| is_change("info", title, shown)).or_else(|| old.get("info"));
     let title = title.and_then(Value::text).unwrap_or_default().into_owned();
@@ -142,7 +142,7 @@ fn merge_into_tokens(
 }
 
 /// Parses all of an event's fields, except long lists of attributes and objects.
-fn with_short_lists<'a>(event: &Value<'a>) -> Value<'a> {
+fn parse_all_but_long_lists<'a>(event: &Value<'a>) -> Value<'a> {
     let mut event = event.clone();
     if let Kind::Object(fields) = &mut event.kind {
         for (key, value) in fields {
@@ -183,7 +183,7 @@ struct PackedMembers<'p> {
 
 struct EventMerger {
     now: u64,
-    newcomers: NewElementWriter,
+    new_elements: NewElementWriter,
     out: RawJsonWriter,
 }
 
@@ -192,13 +192,18 @@ impl EventMerger {
     ///
     /// `new_time` is the element's new timestamp. If it is `None`, the update is stale, and only child elements are
     /// updated.
-    fn fields(&mut self, versions: ElementVersions<'_, '_>, new_time: Option<u64>, packed: Option<PackedMembers<'_>>) {
+    fn merge_fields(
+        &mut self,
+        versions: ElementVersions<'_, '_>,
+        new_time: Option<u64>,
+        packed: Option<PackedMembers<'_>>,
+    ) {
         let ElementVersions { old, new, shown } = versions;
         let is_updated = new_time.is_some();
         if let Some(time) = new_time
             && old.get("timestamp").is_none()
         {
-            self.out.text("timestamp", &time.to_string());
+            self.out.write_text_field("timestamp", &time.to_string());
         }
 
         // Stored fields keep their order, or an unchanged element would differ from the last version and be shared again.
@@ -208,42 +213,42 @@ impl EventMerger {
             // MISP omits empty lists, so drop the stored list if a server did not send it.
             let is_omitted_by_server = shown.is_to_server && change.is_none();
             let is_label = TAG_KEYS.contains(&key) || GROUP.contains(&key);
-            if is_omitted_by_server && (holds_elements(key) || (is_label && is_updated)) {
+            if is_omitted_by_server && (is_element_list(key) || (is_label && is_updated)) {
                 continue;
             }
 
             if key == "timestamp"
                 && let Some(time) = new_time
             {
-                self.out.text(key, &time.to_string());
-            } else if holds_elements(key) {
-                self.elements(key, Some(value), change, shown, packed);
+                self.out.write_text_field(key, &time.to_string());
+            } else if is_element_list(key) {
+                self.merge_list(key, Some(value), change, shown, packed);
             } else if is_updated && TAG_KEYS.contains(&key) {
-                self.tags(key, Some(value), change, shown);
+                self.merge_tags(key, Some(value), change, shown);
             } else if is_updated
                 && let Some(change) = change
                 && is_change(key, change, shown)
             {
-                self.out.field(key, change.raw);
+                self.out.write_field(key, change.raw);
             } else {
-                self.out.field(key, value.raw);
+                self.out.write_field(key, value.raw);
             }
         }
 
         // Then come the fields that only the update has.
         for (key, value) in new.fields().filter(|(key, _)| old.get(key).is_none()) {
-            if holds_elements(key) {
-                self.elements(key, None, Some(value), shown, packed);
+            if is_element_list(key) {
+                self.merge_list(key, None, Some(value), shown, packed);
             } else if is_updated && key == "Tag" {
-                self.tags(key, None, Some(value), shown);
+                self.merge_tags(key, None, Some(value), shown);
             } else if is_updated && !TAG_KEYS.contains(&key) && is_change(key, value, shown) {
-                self.out.field(key, value.raw);
+                self.out.write_field(key, value.raw);
             }
         }
     }
 
     /// Merges a list of elements: existing ones in their order, then new ones.
-    fn elements(
+    fn merge_list(
         &mut self,
         key: &str,
         old: Option<&Value<'_>>,
@@ -254,7 +259,7 @@ impl EventMerger {
         let can_merge_into_old = old.is_none_or(|old| old.as_slice().is_some());
         let mut incoming = match new {
             Some(new) if new.is_array() && can_merge_into_old => IncomingMembers::from_list(new),
-            _ => return self.unchanged(key, old, packed),
+            _ => return self.write_unchanged_list(key, old, packed),
         };
 
         let served = ServedMembers::new(shown.fields, key, packed.map(|packed| packed.shown));
@@ -263,7 +268,7 @@ impl EventMerger {
             return;
         }
 
-        self.out.key(key);
+        self.out.write_key(key);
         self.out.open('[');
 
         // A large event keeps its stored members in `packed` instead of `old`.
@@ -273,11 +278,11 @@ impl EventMerger {
         if let Some(packed) = packed {
             packed
                 .stored
-                .each_member(key, &mut |text| self.merge_member(&reparse(text), &mut incoming, &served, shown));
+                .for_each_member(key, &mut |text| self.merge_member(&reparse(text), &mut incoming, &served, shown));
         }
 
         for text in incoming.into_new_members(&served) {
-            self.newcomers.write(&reparse(text), &mut self.out);
+            self.new_elements.write(&reparse(text), &mut self.out);
         }
         self.out.close(']');
     }
@@ -293,39 +298,39 @@ impl EventMerger {
         let Some((uuid, change)) = incoming.take_update_for(stored) else {
             // A server sends the whole list, so what it omits is removed. What a client omits is kept.
             if !parent.is_to_server {
-                self.out.value(stored.raw);
+                self.out.write_value(stored.raw);
             }
             return;
         };
 
         if let Some(fields) = served.get(&uuid) {
             let shown = SenderView { fields: &fields, ..parent };
-            self.element(ElementVersions { old: stored, new: &change, shown });
-        } else if parent.is_to_server && time_of(&change) > time_of(stored) {
+            self.merge_element(ElementVersions { old: stored, new: &change, shown });
+        } else if parent.is_to_server && read_timestamp(&change) > read_timestamp(stored) {
             // The author changed the hidden element on their server, perhaps to relax a label, so replace it entirely.
-            self.newcomers.write(&change, &mut self.out);
+            self.new_elements.write(&change, &mut self.out);
         } else {
             // The element is hidden from the sender, who can replace its content but not relax its labels.
-            self.unseen(stored, &change);
+            self.merge_hidden_element(stored, &change);
         }
     }
 
-    fn unchanged(&mut self, key: &str, old: Option<&Value<'_>>, packed: Option<PackedMembers<'_>>) {
+    fn write_unchanged_list(&mut self, key: &str, old: Option<&Value<'_>>, packed: Option<PackedMembers<'_>>) {
         let Some(old) = old else { return };
-        self.out.key(key);
+        self.out.write_key(key);
         let Some(packed) = packed.filter(|packed| packed.stored.has_members(key)) else {
-            return self.out.value(old.raw);
+            return self.out.write_value(old.raw);
         };
         self.out.open('[');
-        packed.stored.each_member(key, &mut |text| self.out.value(text));
+        packed.stored.for_each_member(key, &mut |text| self.out.write_value(text));
         self.out.close(']');
     }
 
-    fn element(&mut self, versions: ElementVersions<'_, '_>) {
+    fn merge_element(&mut self, versions: ElementVersions<'_, '_>) {
         let ElementVersions { old, new, shown } = versions;
         let shown_time = shown.fields.get("timestamp").and_then(Json::as_str).and_then(|time| time.parse().ok());
-        let known = time_of(old).max(shown_time).unwrap_or(0);
-        let time = match time_of(new) {
+        let known = read_timestamp(old).max(shown_time).unwrap_or(0);
+        let time = match read_timestamp(new) {
             // Timestamps count seconds, and MISP does not advance them for every change.
             Some(sent) if sent == known && shown.is_to_server => Some(sent),
             Some(sent) if sent <= known => None,
@@ -333,39 +338,39 @@ impl EventMerger {
             sent => Some(sent.unwrap_or(self.now).min(self.now).max(known.saturating_add(1))),
         };
 
-        if time.is_none() && !new.fields().any(|(key, _)| holds_elements(key)) {
-            return self.out.value(old.raw);
+        if time.is_none() && !new.fields().any(|(key, _)| is_element_list(key)) {
+            return self.out.write_value(old.raw);
         }
 
         self.out.open('{');
-        self.fields(versions, time, None);
+        self.merge_fields(versions, time, None);
         self.out.close('}');
     }
 
     /// Merges a tag list. Clients add tags and remove them explicitly, while a server's list replaces the stored one.
-    fn tags(&mut self, key: &str, old: Option<&Value<'_>>, new: Option<&Value<'_>>, shown: SenderView<'_>) {
+    fn merge_tags(&mut self, key: &str, old: Option<&Value<'_>>, new: Option<&Value<'_>>, shown: SenderView<'_>) {
         let whole = match (old, new, shown.is_to_server) {
             (_, Some(new), true) => Some(new),
             (old, None, _) => old,
             (_, Some(_), false) => None,
         };
         if let Some(whole) = whole {
-            return self.out.field(key, whole.raw);
+            return self.out.write_field(key, whole.raw);
         }
 
         let [old_tags, sent] = [old, new].map(|tags| tags.and_then(Value::as_slice).unwrap_or_default());
-        let tags = changed_tags(key, old_tags, sent, shown.fields);
+        let tags = apply_tag_changes(key, old_tags, sent, shown.fields);
         // An empty list was added when the event was served, so do not store it.
         if old.is_some() || !tags.is_empty() {
-            self.out.key(key);
-            self.out.array(tags);
+            self.out.write_key(key);
+            self.out.write_array(tags);
         }
     }
 }
 
-fn event_of<'d, 'a>(document: &'d Value<'a>) -> Result<&'d Value<'a>, ParseError> {
+fn unwrap_event_object<'d, 'a>(document: &'d Value<'a>) -> Result<&'d Value<'a>, ParseError> {
     let event = document.get(WRAPPER).unwrap_or(document);
-    if event.is_object() { Ok(event) } else { Err(not_misp("`Event` is not an object")) }
+    if event.is_object() { Ok(event) } else { Err(not_misp_error("`Event` is not an object")) }
 }
 
 #[cfg(test)]

@@ -60,7 +60,7 @@ use crate::formats::format::RebuildError;
 use crate::formats::misp::portions::CONTENT;
 use crate::values::timestamps;
 use element::{ElementContext, set_defaults};
-use fields::{TITLE_MISSING, members_mut, retain, text};
+use fields::{TITLE_MISSING, members_mut, retain_members, text_field};
 use markings::EventLabels;
 
 pub use crate::values::timestamps::in_seconds;
@@ -80,7 +80,7 @@ pub use event_name::EventName;
 pub use fields::{Fields, is_true};
 pub(crate) use fields::{members, uuid_of};
 pub use for_server::unstamp_deleted_objects;
-pub(crate) use freetext::indicator;
+pub(crate) use freetext::parse_indicator;
 pub use freetext::{Indicator, indicators};
 pub use galaxies::Galaxies;
 pub use history::EventHistory;
@@ -138,22 +138,22 @@ pub struct ServerContext<'a> {
 pub type Shelf<'a> = ServerContext<'a>;
 
 impl ServedEvent {
-    fn completed(
+    fn from_document(
         share: &PublishShare,
         document: &[u8],
         markings: Arc<EventLabels>,
         context: ServerContext<'_>,
         numbering: Numbering,
     ) -> Result<Self, RebuildError> {
-        let fields = event_fields(document)?;
+        let fields = parse_event_fields(document)?;
         let mut groups = served_event::GroupDescriptions::new();
         for_server::collect_groups(&fields, &mut groups);
 
         let mut event = Self { uuid: share.uuid, fields, markings: markings.clone(), groups, numbering };
-        event.complete(context, share.version, &markings);
+        event.complete_event_fields(context, share.version, &markings);
         event.complete_elements(&markings);
-        event.number_other_elements();
-        conform::conform(&mut event.fields);
+        event.renumber_other_elements();
+        conform::conform_event(&mut event.fields);
         Ok(event)
     }
 
@@ -194,10 +194,10 @@ impl ServedEvent {
 
     /// Keeps only the attributes and objects that `keep` accepts.
     pub fn retain(&mut self, keep: impl Fn(&Fields) -> bool) {
-        retain(&mut self.fields, "Attribute", &keep);
-        retain(&mut self.fields, "Object", &keep);
+        retain_members(&mut self.fields, "Attribute", &keep);
+        retain_members(&mut self.fields, "Object", &keep);
         for object in members_mut(&mut self.fields, "Object") {
-            retain(object, "Attribute", &keep);
+            retain_members(object, "Attribute", &keep);
         }
     }
 
@@ -213,13 +213,15 @@ impl ServedEvent {
     }
 
     /// Sets the event-level fields that a MISP server would set, and fills in those that clients expect.
-    fn complete(&mut self, context: ServerContext<'_>, version: ObjectVersion, markings: &EventLabels) {
+    fn complete_event_fields(&mut self, context: ServerContext<'_>, version: ObjectVersion, markings: &EventLabels) {
         // In MISP, `Org` is the organisation that hosts an event, and `Orgc` the one that created it.
-        let mut host = organisation(context.host);
+        let mut host = organisation_to_fields(context.host);
         let fields = &mut self.fields;
         let mut creator = match fields.remove("Orgc") {
-            Some(Value::Object(creator)) if creator.get("name").is_some_and(Value::is_string) => numbered(creator),
-            _ => organisation(context.creator),
+            Some(Value::Object(creator)) if creator.get("name").is_some_and(Value::is_string) => {
+                assign_organisation_ids(creator)
+            }
+            _ => organisation_to_fields(context.creator),
         };
         let is_foreign = creator.get("uuid") != host.get("uuid");
         host.insert("local".into(), true.into());
@@ -249,7 +251,7 @@ impl ServedEvent {
         // These apply only if the field is absent or withheld.
         let defaults: [(&str, Value); 8] = [
             ("info", TITLE_MISSING.into()),
-            ("date", timestamps::date_of(timestamps::in_seconds(version.0)).into()),
+            ("date", timestamps::format_utc_date(timestamps::in_seconds(version.0)).into()),
             ("threat_level_id", "4".into()),
             ("analysis", "0".into()),
             ("extends_uuid", "".into()),
@@ -258,8 +260,8 @@ impl ServedEvent {
             ("protected", Value::Null),
         ];
         set_defaults(fields, defaults);
-        add_lists(fields);
-        element::label(fields, markings.container(), None);
+        add_empty_lists(fields);
+        element::add_label_tags(fields, markings.container(), None);
     }
 
     /// Adds IDs, defaults, label tags and distributions to the event's attributes, objects and reports.
@@ -284,30 +286,30 @@ impl ServedEvent {
         // A report needs label tags only if its labels differ from the event's.
         for report in members_mut(&mut self.fields, "EventReport") {
             if let Some(uuid) = uuid_of(report)
-                && let Some(report_labels) = markings.of_other(&uuid)
+                && let Some(report_labels) = markings.find_by_uuid(&uuid)
                 && report_labels.tags != labels.tags
             {
-                element::label(report, report_labels, Some(labels));
+                element::add_label_tags(report, report_labels, Some(labels));
             }
         }
 
-        nested_distribution::limit(&mut self.fields, markings);
+        nested_distribution::set_nested_distributions(&mut self.fields, markings);
     }
 }
 
 /// Adds the lists that clients expect in every event, even if empty.
-fn add_lists(event: &mut Fields) {
+fn add_empty_lists(event: &mut Fields) {
     set_defaults(event, CONTENT.map(|list| (list, Value::Array(Vec::new()))));
     set_defaults(event, [("Galaxy", Value::Array(Vec::new()))]);
 }
 
-fn event_fields(document: &[u8]) -> Result<Fields, RebuildError> {
+fn parse_event_fields(document: &[u8]) -> Result<Fields, RebuildError> {
     let document: Value = serde_json::from_slice(document).map_err(|_| RebuildError::Number)?;
     let Value::Object(mut fields) = document else { return Err(RebuildError::Conflict) };
     Ok(if let Some(Value::Object(event)) = fields.remove("Event") { event } else { fields })
 }
 
-fn organisation(organisation: &Organisation) -> Fields {
+fn organisation_to_fields(organisation: &Organisation) -> Fields {
     let fields = [
         ("id", number_of(&organisation.uuid).to_string()),
         ("name", organisation.name.clone()),
@@ -317,9 +319,9 @@ fn organisation(organisation: &Organisation) -> Fields {
 }
 
 /// Gives an organisation named in the event a valid UUID and a numeric ID.
-fn numbered(mut organisation: Fields) -> Fields {
+fn assign_organisation_ids(mut organisation: Fields) -> Fields {
     let uuid = uuid_of(&organisation)
-        .unwrap_or_else(|| number::derived_uuid(&[b"organisation", text(&organisation, "name").as_bytes()]));
+        .unwrap_or_else(|| number::derived_uuid(&[b"organisation", text_field(&organisation, "name").as_bytes()]));
     // Stored events may name a hub by its id.
     let uuid = portable_uuid(&uuid);
     organisation.insert("uuid".into(), uuid.hyphenated().into());

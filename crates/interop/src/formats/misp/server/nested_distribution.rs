@@ -4,26 +4,26 @@
 use super::Fields;
 use super::fields::{objects_in, uuid_of};
 use super::markings::EventLabels;
-use super::tree::plain;
+use super::tree::scalar_to_string;
 use crate::formats::misp::Distribution;
 
 /// Sets the distribution from the marking, on elements that have one or are stricter than their event.
-pub(super) fn limit(fields: &mut Fields, markings: &EventLabels) {
+pub(super) fn set_nested_distributions(fields: &mut Fields, markings: &EventLabels) {
     for (key, value) in fields.iter_mut() {
         // Attributes and objects already have their level, but their children may not.
         let has_level = value.is_array() && ["Attribute", "Object"].contains(&key.as_str());
         for member in objects_in(value) {
             if !has_level {
-                limit_one(member, markings);
+                set_distribution_from_marking(member, markings);
             }
-            limit(member, markings);
+            set_nested_distributions(member, markings);
         }
     }
 }
 
 /// Replaces the distribution of a report, note or cluster with the level that its marking allows.
-fn limit_one(element: &mut Fields, markings: &EventLabels) {
-    let labels = uuid_of(element).and_then(|uuid| markings.of_other(&uuid));
+fn set_distribution_from_marking(element: &mut Fields, markings: &EventLabels) {
+    let labels = uuid_of(element).and_then(|uuid| markings.find_by_uuid(&uuid));
 
     // Without a level MISP would apply its own default.
     let is_stricter = || labels.is_some_and(|labels| labels.level() < markings.container().level());
@@ -31,13 +31,13 @@ fn limit_one(element: &mut Fields, markings: &EventLabels) {
         return;
     }
 
-    let inherits = plain(element.get("distribution")) == Distribution::Inherit.text();
+    let inherits = scalar_to_string(element.get("distribution")) == Distribution::Inherit.to_level_string();
     let level = match labels {
         // Not every kind of element supports "inherit", so keep it only where the author used it.
         Some(labels) if inherits => labels.level_inside(markings.container()),
         Some(labels) => labels.level(),
         // The marking is unknown, so use the strictest level.
-        None => Distribution::Organisation.text(),
+        None => Distribution::Organisation.to_level_string(),
     };
 
     element.insert("distribution".into(), level.into());

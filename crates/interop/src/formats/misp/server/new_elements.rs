@@ -9,32 +9,32 @@ use crate::values::json::{Kind, Value};
 /// Lists whose members are found by their UUIDs.
 const ELEMENTS: [&str; 4] = ["Attribute", "Object", "EventReport", "ObjectReference"];
 
-pub(super) fn holds_elements(key: &str) -> bool {
+pub(super) fn is_element_list(key: &str) -> bool {
     ELEMENTS.contains(&key)
 }
 
 pub(super) struct NewElementWriter {
     /// A random seed from which new UUIDs are derived.
-    spare: ObjectUuid,
-    made: u32,
-    saved: u64,
+    uuid_seed: ObjectUuid,
+    uuid_count: u32,
+    timestamp: u64,
 }
 
 impl NewElementWriter {
     pub(super) fn new(seed: ObjectUuid, now: u64) -> Self {
-        Self { spare: seed, made: 0, saved: now }
+        Self { uuid_seed: seed, uuid_count: 0, timestamp: now }
     }
 
     /// Writes a field: a list of elements with each of them completed, anything else as it is.
     pub(super) fn write_field(&mut self, key: &str, value: &Value<'_>, out: &mut RawJsonWriter) {
-        out.key(key);
+        out.write_key(key);
         match &value.kind {
-            Kind::Array(_) | Kind::Long(_) if holds_elements(key) => {
+            Kind::Array(_) | Kind::Long(_) if is_element_list(key) => {
                 out.open('[');
                 value.members().for_each(|element| self.write(&element, out));
                 out.close(']');
             }
-            _ => out.value(value.raw),
+            _ => out.write_value(value.raw),
         }
     }
 
@@ -42,7 +42,7 @@ impl NewElementWriter {
     pub(super) fn write(&mut self, element: &Value<'_>, out: &mut RawJsonWriter) {
         let Kind::Object(fields) = &element.kind else {
             // Not an element. It is held for review when the event is parsed.
-            return out.value(element.raw);
+            return out.write_value(element.raw);
         };
 
         let lacks = |key: &str| element.get(key).is_none_or(|value| matches!(value.raw, "null" | "\"\""));
@@ -51,11 +51,11 @@ impl NewElementWriter {
 
         out.open('{');
         if needs_uuid {
-            self.made += 1;
-            out.text("uuid", &new_uuid(&[&self.spare.0, &self.made.to_be_bytes()]).hyphenated());
+            self.uuid_count += 1;
+            out.write_text_field("uuid", &new_uuid(&[&self.uuid_seed.0, &self.uuid_count.to_be_bytes()]).hyphenated());
         }
         if needs_timestamp {
-            out.text("timestamp", &self.saved.to_string());
+            out.write_text_field("timestamp", &self.timestamp.to_string());
         }
 
         let is_replaced = |key: &str| (key == "uuid" && needs_uuid) || (key == "timestamp" && needs_timestamp);

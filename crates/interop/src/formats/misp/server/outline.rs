@@ -4,7 +4,7 @@ use cresset_protocol::ids::ObjectUuid;
 
 use super::deleted::has_file;
 use super::fields::{timestamp_of, uuid_of};
-use super::tree::plain;
+use super::tree::scalar_to_string;
 use super::{DELETABLE, Fields, ServedEvent, members};
 
 /// The element lists. The index into this array is stored.
@@ -69,7 +69,7 @@ impl EventOutline {
     fn push(&mut self, list: &str, flags: u8, element: &Fields) {
         let Some(uuid) = uuid_of(element) else { return };
         let Some((list_index, _)) = (0u8..).zip(LISTS).find(|(_, known)| *known == list) else { return };
-        let file = if has_file(&plain(element.get("type"))) { FILE } else { 0 };
+        let file = if has_file(&scalar_to_string(element.get("type"))) { FILE } else { 0 };
 
         self.0.push(list_index | flags | file);
         self.0.extend(uuid.0);

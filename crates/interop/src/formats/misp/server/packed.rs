@@ -11,7 +11,7 @@ use lz4_flex::block::{compress_prepend_size, decompress_size_prepended};
 
 use super::raw_writer::RawJsonWriter;
 use super::revision::Revision;
-use super::values::event_of;
+use super::values::strip_event_wrapper;
 use super::{ElementKind, Fields, ServedEvent};
 use crate::formats::format::{Format, ParseError, RebuildError};
 use crate::formats::misp::portions::{CONTENT, PortionPlan};
@@ -45,17 +45,17 @@ impl PackedEvent {
     /// As [`Format::rebuild`].
     pub fn of_view(view: &VerifiedView) -> Result<Self, RebuildError> {
         check_format(view)?;
-        Self::planned(view, &PortionPlan::of(view)?)
+        Self::from_plan(view, &PortionPlan::from_view(view)?)
     }
 
-    pub(super) fn planned(view: &VerifiedView, plan: &PortionPlan) -> Result<Self, RebuildError> {
+    pub(super) fn from_plan(view: &VerifiedView, plan: &PortionPlan) -> Result<Self, RebuildError> {
         if plan.len() == 1 {
             return MispFormat.rebuild(view).map(Self::from);
         }
 
         let mut packer = EventPacker::default();
         for portion in 0..plan.len() {
-            let document = plan.document(view, portion)?.finish().unwrap_or_else(|| b"{}".to_vec());
+            let document = plan.build_document(view, portion)?.finish().unwrap_or_else(|| b"{}".to_vec());
             packer.add(&parse_large(&document).map_err(|_| RebuildError::Overfull)?);
         }
         Ok(packer.finish())
@@ -86,14 +86,14 @@ impl PackedEvent {
 
     /// The whole document.
     pub fn document(&self) -> Cow<'_, [u8]> {
-        self.with_members(|_| true)
+        self.unpack_filtered(|_| true)
     }
 
     /// A document with at least those elements that carry analyst data or galaxy clusters: all that a [`Revision`] needs of an
     /// earlier version.
     pub fn annotated(&self) -> Cow<'_, [u8]> {
         let kinds = || ElementKind::ANALYST_DATA.into_iter().chain([ElementKind::Cluster]);
-        self.with_members(|member| kinds().any(|kind| member.contains(kind.key())))
+        self.unpack_filtered(|member| kinds().any(|kind| member.contains(kind.key())))
     }
 
     pub(super) fn outline(&self) -> &[u8] {
@@ -106,13 +106,13 @@ impl PackedEvent {
     }
 
     /// Visits the JSON text of each compressed member of a list, in order.
-    pub(super) fn each_member(&self, list: &str, visit: &mut dyn FnMut(&str)) {
+    pub(super) fn for_each_member(&self, list: &str, visit: &mut dyn FnMut(&str)) {
         let Some(runs) = self.members(list) else { return };
-        (0..runs.len()).for_each(|number| runs.with(number, &mut *visit));
+        (0..runs.len()).for_each(|number| runs.read_at(number, &mut *visit));
     }
 
     fn members(&self, list: &str) -> Option<&CompressedStrings> {
-        self.lists.get(place_of(list)?)
+        self.lists.get(packed_list_index(list)?)
     }
 
     fn is_packed(&self) -> bool {
@@ -120,25 +120,25 @@ impl PackedEvent {
     }
 
     /// Writes the document with those compressed members whose JSON text `keep` accepts.
-    fn with_members(&self, keep: impl Fn(&str) -> bool) -> Cow<'_, [u8]> {
+    fn unpack_filtered(&self, keep: impl Fn(&str) -> bool) -> Cow<'_, [u8]> {
         if !self.is_packed() {
             return Cow::Borrowed(&self.outline);
         }
 
         let outline = parse_large(&self.outline).expect("an outline is made of parsed tokens");
-        let mut out = RawJsonWriter::event();
-        for (key, value) in event_of(&outline).fields() {
-            out.key(key);
+        let mut out = RawJsonWriter::begin_event();
+        for (key, value) in strip_event_wrapper(&outline).fields() {
+            out.write_key(key);
             if self.has_members(key) {
                 out.open('[');
-                self.each_member(key, &mut |member| {
+                self.for_each_member(key, &mut |member| {
                     if keep(member) {
-                        out.value(member);
+                        out.write_value(member);
                     }
                 });
                 out.close(']');
             } else {
-                out.value(value.raw);
+                out.write_value(value.raw);
             }
         }
 
@@ -150,7 +150,7 @@ impl PackedEvent {
 #[derive(Default)]
 struct EventPacker {
     /// The event-level fields, taken from the first portion.
-    own: Option<RawJsonWriter>,
+    event_fields: Option<RawJsonWriter>,
     /// The content lists seen so far, with their uncompressed members.
     content: BTreeMap<&'static str, Vec<String>>,
     lists: [CompressedStrings; LISTS.len()],
@@ -158,20 +158,20 @@ struct EventPacker {
 
 impl EventPacker {
     fn add(&mut self, document: &Value<'_>) {
-        let mut own = self.own.is_none().then(RawJsonWriter::event);
-        for (key, value) in event_of(document).fields() {
+        let mut own = self.event_fields.is_none().then(RawJsonWriter::begin_event);
+        for (key, value) in strip_event_wrapper(document).fields() {
             if let Some(list) = CONTENT.into_iter().find(|list| value.is_array() && *list == key) {
                 self.add_members(list, value);
             } else if let Some(own) = &mut own {
-                own.field(key, value.raw);
+                own.write_field(key, value.raw);
             }
         }
-        self.own = self.own.take().or(own);
+        self.event_fields = self.event_fields.take().or(own);
     }
 
     fn add_members(&mut self, list: &'static str, members: &Value<'_>) {
         let unpacked = self.content.entry(list).or_default();
-        let mut packed = place_of(list).and_then(|list| self.lists.get_mut(list));
+        let mut packed = packed_list_index(list).and_then(|list| self.lists.get_mut(list));
         for member in members.members() {
             match &mut packed {
                 Some(runs) => runs.push(member.raw),
@@ -181,9 +181,9 @@ impl EventPacker {
     }
 
     fn finish(self) -> PackedEvent {
-        let mut out = self.own.unwrap_or_else(RawJsonWriter::event);
+        let mut out = self.event_fields.unwrap_or_else(RawJsonWriter::begin_event);
         for (list, members) in self.content {
-            out.field(list, &format!("[{}]", members.join(",")));
+            out.write_field(list, &format!("[{}]", members.join(",")));
         }
         PackedEvent { outline: out.end_event().finish(), lists: Arc::new(self.lists) }
     }
@@ -221,16 +221,16 @@ impl PackedServedEvent {
     }
 
     pub(super) fn has_member(&self, list: &str, uuid: &ObjectUuid) -> bool {
-        self.number(list, uuid).is_some()
+        self.member_index(list, uuid).is_some()
     }
 
     /// Unpacks a member. Access in served order is fastest.
-    pub(super) fn member(&self, list: &str, uuid: &ObjectUuid) -> Option<Fields> {
-        self.members.with(self.number(list, uuid)?, |text| serde_json::from_str(text).ok())
+    pub(super) fn unpack_member(&self, list: &str, uuid: &ObjectUuid) -> Option<Fields> {
+        self.members.read_at(self.member_index(list, uuid)?, |text| serde_json::from_str(text).ok())
     }
 
-    fn number(&self, list: &str, uuid: &ObjectUuid) -> Option<usize> {
-        self.numbers.get(&(place_of(list)?, *uuid)).copied()
+    fn member_index(&self, list: &str, uuid: &ObjectUuid) -> Option<usize> {
+        self.numbers.get(&(packed_list_index(list)?, *uuid)).copied()
     }
 }
 
@@ -281,7 +281,7 @@ impl CompressedStrings {
     }
 
     /// Reads the string at `number`. Runs never leave this process, so a corrupt run panics instead of losing an element.
-    fn with<T>(&self, number: usize, read: impl FnOnce(&str) -> T) -> T {
+    fn read_at<T>(&self, number: usize, read: impl FnOnce(&str) -> T) -> T {
         let (run, place) = self.places.get(number).cloned().expect("the text index is in range");
         let mut unpacked = self.unpacked.lock().unwrap_or_else(PoisonError::into_inner);
         unpacked.take_if(|(known, _)| *known != run);
@@ -300,6 +300,6 @@ pub(super) fn reparse(text: &str) -> Value<'_> {
     parse(text.as_bytes()).expect("a part of a parsed document is valid")
 }
 
-fn place_of(list: &str) -> Option<usize> {
+fn packed_list_index(list: &str) -> Option<usize> {
     LISTS.iter().position(|known| *known == list)
 }

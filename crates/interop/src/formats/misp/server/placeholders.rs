@@ -6,15 +6,15 @@ use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use serde_json::{Value, json};
 
 use super::number::derived_uuid;
-use super::{DELETED, Fields, ServedEvent, ServerContext, is_true, members, number_of, portable_uuid, text};
-use crate::values::timestamps::date_of;
+use super::{DELETED, Fields, ServedEvent, ServerContext, is_true, members, number_of, portable_uuid, text_field};
+use crate::values::timestamps::format_utc_date;
 
 impl ServedEvent {
     /// An empty placeholder for an event that the reader may no longer see. It reveals no content, not even the creator.
     pub fn retired(uuid: ObjectUuid, version: ObjectVersion, context: ServerContext<'_>) -> Self {
         let mut event = Self::undisclosed(uuid, version);
         let markings = event.markings.clone();
-        event.complete(context, version, &markings);
+        event.complete_event_fields(context, version, &markings);
         event.fields.insert("info".into(), DELETED.into());
         event.fields.insert("Tag".into(), Value::Array(Vec::new()));
         event.fields.insert("locked".into(), true.into());
@@ -31,11 +31,13 @@ impl ServedEvent {
     pub fn add_last_word(&mut self) {
         // A derived UUID, so that every pull yields the same attribute.
         let uuid = portable_uuid(&derived_uuid(&[b"last word", &self.uuid.0]));
-        let timestamp = text(&self.fields, "timestamp");
+        let timestamp = text_field(&self.fields, "timestamp");
 
         // The text must stay true if the event gets new content, because servers keep attributes that a later version omits.
-        let notice =
-            format!("All that was shared here until {} was deleted.", date_of(timestamp.parse().unwrap_or_default()));
+        let notice = format!(
+            "All that was shared here until {} was deleted.",
+            format_utc_date(timestamp.parse().unwrap_or_default())
+        );
         let attribute = json!({
             "id": number_of(&uuid).to_string(),
             "event_id": self.numbering.number_of(&self.uuid).to_string(),

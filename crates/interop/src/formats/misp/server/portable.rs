@@ -31,7 +31,7 @@ pub fn portable_uuid(uuid: &ObjectUuid) -> ObjectUuid {
 }
 
 /// Maps every `uuid` and `*_uuid` field, at any depth. Attribute values stay as they are.
-pub(super) fn make_portable(fields: &mut Fields) {
+pub(super) fn make_uuids_portable(fields: &mut Fields) {
     for (key, value) in fields {
         match value {
             Value::String(text) if key == "uuid" || key.ends_with("_uuid") => {

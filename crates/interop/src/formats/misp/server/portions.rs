@@ -36,19 +36,19 @@ impl EventPortions {
     /// is built.
     pub fn new(view: VerifiedView, context: ServerContext<'_>) -> Result<Self, RebuildError> {
         check_format(&view)?;
-        let plan = PortionPlan::of(&view)?;
-        Self::planned(view, plan, context)
+        let plan = PortionPlan::from_view(&view)?;
+        Self::from_plan(view, plan, context)
     }
 
-    pub(super) fn planned(
+    pub(super) fn from_plan(
         view: VerifiedView,
         plan: PortionPlan,
         context: ServerContext<'_>,
     ) -> Result<Self, RebuildError> {
-        if plan.has_strange_number {
+        if plan.has_out_of_range_number {
             return Err(RebuildError::Number);
         }
-        let markings = Arc::new(EventLabels::of(view.units(), &view.share().marking));
+        let markings = Arc::new(EventLabels::from_units(view.units(), &view.share().marking));
         let ServerContext { host, creator, published } = context;
         let numbering = Numbering::default();
         Ok(Self { view, plan, markings, host: host.clone(), creator: creator.clone(), published, numbering })
@@ -77,7 +77,7 @@ impl EventPortions {
     pub fn iter(&self) -> impl Iterator<Item = Result<ServedEvent, RebuildError>> {
         let mut count = 0;
         (0..self.plan.len()).map(move |number| {
-            let mut event = self.portion(number)?;
+            let mut event = self.build_portion(number)?;
             count += event.attributes().filter(|(_, attribute)| !is_true(attribute.get("deleted"))).count();
             event.fields.insert(COUNT.to_owned(), count.to_string().into());
             Ok(event)
@@ -90,8 +90,8 @@ impl EventPortions {
     /// As [`Self::iter`].
     pub fn metadata(&self) -> Result<ServedEvent, RebuildError> {
         // A portion number beyond the last selects no elements, which leaves only the event's own fields.
-        let mut event = self.portion(self.plan.len())?;
-        match self.plain_attributes() {
+        let mut event = self.build_portion(self.plan.len())?;
+        match self.count_plain_attributes() {
             Some(count) => drop(event.fields.insert(COUNT.to_owned(), count.to_string().into())),
             None => event = self.iter().try_fold(event, |_, portion| portion)?,
         }
@@ -110,15 +110,15 @@ impl EventPortions {
     /// Whether every element is an attribute that is served without tags or other parts.
     fn is_plain_list(&self) -> bool {
         let event_tags = &self.markings.container().tags;
-        let mut labels = self.markings.written.iter().chain([&self.markings.nameless]);
+        let mut labels = self.markings.distinct.iter().chain([&self.markings.without_uuid]);
         let attributes = self.view.units().of_kind(UnitKind::Attribute);
         self.view.is_full()
             && labels.all(|labels| labels.tags == *event_tags)
-            && attributes.take_while(|unit| is_flat_attribute(unit)).count() == self.plan.element_units()
+            && attributes.take_while(|unit| is_flat_attribute(unit)).count() == self.plan.element_unit_count()
     }
 
     /// The number of attributes, unless something is withheld, deleted or misplaced.
-    fn plain_attributes(&self) -> Option<usize> {
+    fn count_plain_attributes(&self) -> Option<usize> {
         let is_deleted = |field: &Attribute| {
             matches!(field.path.last(), Some(PathStep::Key(key)) if key == "deleted") && field.value != "false"
         };
@@ -138,10 +138,10 @@ impl EventPortions {
         Some(count)
     }
 
-    fn portion(&self, number: u32) -> Result<ServedEvent, RebuildError> {
-        let document = self.plan.document(&self.view, number)?.finish().unwrap_or_else(|| b"{}".to_vec());
+    fn build_portion(&self, number: u32) -> Result<ServedEvent, RebuildError> {
+        let document = self.plan.build_document(&self.view, number)?.finish().unwrap_or_else(|| b"{}".to_vec());
         let context = ServerContext { host: &self.host, creator: &self.creator, published: self.published };
-        ServedEvent::completed(self.view.share(), &document, self.markings.clone(), context, self.numbering.clone())
+        ServedEvent::from_document(self.view.share(), &document, self.markings.clone(), context, self.numbering.clone())
     }
 }
 
@@ -150,7 +150,7 @@ const COUNT: &str = "attribute_count";
 /// Whether a field is the value of an attribute of the event, or of one of its objects.
 fn is_attribute_value(field: &Attribute) -> bool {
     use PathStep::Key;
-    match inside_event(field) {
+    match path_without_wrapper(field) {
         [Key(list), _, Key(key)] => key == "value" && list == "Attribute",
         [Key(outer), _, Key(list), _, Key(key)] => key == "value" && list == "Attribute" && outer == "Object",
         _ => false,
@@ -160,13 +160,14 @@ fn is_attribute_value(field: &Attribute) -> bool {
 /// Whether a unit is an attribute of the event itself, with a text as its value and no nested fields.
 fn is_flat_attribute(unit: &Unit) -> bool {
     use PathStep::Key;
-    let is_flat = |field: &Attribute| matches!(inside_event(field), [Key(list), _, Key(_)] if list == "Attribute");
+    let is_flat =
+        |field: &Attribute| matches!(path_without_wrapper(field), [Key(list), _, Key(_)] if list == "Attribute");
     unit.attributes.iter().all(is_flat)
         && unit.attributes.iter().any(|field| is_attribute_value(field) && field.value.starts_with('"'))
 }
 
 /// A field's path without the wrapper around the event.
-fn inside_event(field: &Attribute) -> &[PathStep] {
+fn path_without_wrapper(field: &Attribute) -> &[PathStep] {
     match field.path.as_slice() {
         [PathStep::Key(wrapper), inside @ ..] if wrapper == WRAPPER => inside,
         path => path,

@@ -5,14 +5,15 @@
 //! other hub.
 
 use super::deleted::DELETABLE;
-use super::revision::mentions;
-use super::values::event_of;
+use super::revision::contains_text;
+use super::values::strip_event_wrapper;
 use crate::values::json::{Value, parse_large};
 
 /// Whether a document bears the mark of MISP's push: `"locked": 1`. Exports and API responses have a boolean there.
 pub fn has_push_mark(document: &[u8]) -> bool {
-    let is_locked = |parsed: Value<'_>| event_of(&parsed).get("locked").is_some_and(|locked| locked.raw == "1");
-    mentions(document, "\"locked\"") && parse_large(document).is_ok_and(is_locked)
+    let is_locked =
+        |parsed: Value<'_>| strip_event_wrapper(&parsed).get("locked").is_some_and(|locked| locked.raw == "1");
+    contains_text(document, "\"locked\"") && parse_large(document).is_ok_and(is_locked)
 }
 
 /// Restores the distribution that a pushed event, its attributes, objects and reports have on the server that pushes. Invalid JSON is left
@@ -20,7 +21,7 @@ pub fn has_push_mark(document: &[u8]) -> bool {
 pub fn restore_pushed_distribution(document: &mut [u8]) {
     let mut offsets = Vec::new();
     if let Ok(parsed) = parse_large(document) {
-        find_lowered(event_of(&parsed), document, &mut offsets);
+        find_lowered_distributions(strip_event_wrapper(&parsed), document, &mut offsets);
     }
     // Edit in place, because an event can be 128 MiB.
     for offset in offsets {
@@ -30,12 +31,12 @@ pub fn restore_pushed_distribution(document: &mut [u8]) {
     }
 }
 
-fn find_lowered(element: &Value<'_>, document: &[u8], offsets: &mut Vec<usize>) {
+fn find_lowered_distributions(element: &Value<'_>, document: &[u8], offsets: &mut Vec<usize>) {
     let digit = element.get("distribution").map(|level| level.raw.trim_matches('"')).filter(|digit| *digit == "1");
     // Tokens are slices of the document.
     offsets.extend(digit.and_then(|digit| digit.as_ptr().addr().checked_sub(document.as_ptr().addr())));
     for member in DELETABLE.iter().filter_map(|list| element.get(list)).flat_map(Value::members) {
-        find_lowered(&member, document, offsets);
+        find_lowered_distributions(&member, document, offsets);
     }
 }
 

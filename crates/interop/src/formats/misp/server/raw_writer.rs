@@ -3,7 +3,7 @@
 use lz4_flex::block::{compress_prepend_size, decompress_size_prepended};
 
 use crate::formats::misp::WRAPPER;
-use crate::values::json::{quoted, write_key};
+use crate::values::json::{quote_json_string, write_key};
 
 const PIECE_BYTES: usize = 1 << 20;
 
@@ -17,7 +17,7 @@ pub(super) struct RawJsonWriter {
 
 impl RawJsonWriter {
     /// Starts a document with `{"Event":{`. [`RawJsonWriter::end_event`] closes it.
-    pub(super) fn event() -> Self {
+    pub(super) fn begin_event() -> Self {
         Self { pieces: Vec::new(), text: format!("{{\"{WRAPPER}\":{{") }
     }
 
@@ -27,8 +27,8 @@ impl RawJsonWriter {
     }
 
     pub(super) fn open(&mut self, bracket: char) {
-        self.separate();
-        self.compress();
+        self.write_comma_if_needed();
+        self.compress_if_full();
         self.text.push(bracket);
     }
 
@@ -37,39 +37,39 @@ impl RawJsonWriter {
     }
 
     /// Writes an array of values that are already JSON.
-    pub(super) fn array<'v>(&mut self, members: impl IntoIterator<Item = &'v str>) {
+    pub(super) fn write_array<'v>(&mut self, members: impl IntoIterator<Item = &'v str>) {
         self.open('[');
-        members.into_iter().for_each(|member| self.value(member));
+        members.into_iter().for_each(|member| self.write_value(member));
         self.close(']');
     }
 
-    pub(super) fn key(&mut self, key: &str) {
-        self.separate();
+    pub(super) fn write_key(&mut self, key: &str) {
+        self.write_comma_if_needed();
         write_key(key, &mut self.text);
         self.text.push(':');
     }
 
-    pub(super) fn value(&mut self, raw: &str) {
-        self.separate();
-        self.compress();
+    pub(super) fn write_value(&mut self, raw: &str) {
+        self.write_comma_if_needed();
+        self.compress_if_full();
         self.text.push_str(raw);
     }
 
-    pub(super) fn field(&mut self, key: &str, raw: &str) {
-        self.key(key);
-        self.value(raw);
+    pub(super) fn write_field(&mut self, key: &str, raw: &str) {
+        self.write_key(key);
+        self.write_value(raw);
     }
 
-    pub(super) fn text(&mut self, key: &str, text: &str) {
-        self.field(key, &quoted(text));
+    pub(super) fn write_text_field(&mut self, key: &str, text: &str) {
+        self.write_field(key, &quote_json_string(text));
     }
 
     pub(super) fn finish(self) -> Vec<u8> {
-        self.finish_in(Vec::new())
+        self.finish_into_buffer(Vec::new())
     }
 
     /// Returns the text, reusing the allocation of `buffer`.
-    pub(super) fn finish_in(self, mut buffer: Vec<u8>) -> Vec<u8> {
+    pub(super) fn finish_into_buffer(self, mut buffer: Vec<u8>) -> Vec<u8> {
         buffer.clear();
         for piece in self.pieces {
             buffer.extend(decompress_size_prepended(&piece).expect("a block compressed by this process is valid"));
@@ -79,14 +79,14 @@ impl RawJsonWriter {
     }
 
     /// Call only right before writing a token, because the end of the uncompressed text decides where commas go.
-    fn compress(&mut self) {
+    fn compress_if_full(&mut self) {
         if self.text.len() > PIECE_BYTES {
             self.pieces.push(compress_prepend_size(self.text.as_bytes()).as_slice().into());
             self.text.clear();
         }
     }
 
-    fn separate(&mut self) {
+    fn write_comma_if_needed(&mut self) {
         // No JSON value ends with `{`, `[` or `:`, so any other last character calls for a comma.
         if !self.text.is_empty() && !self.text.ends_with(['{', '[', ':']) {
             self.text.push(',');

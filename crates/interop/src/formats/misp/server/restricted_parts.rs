@@ -23,12 +23,12 @@ pub(super) fn restrict_by_parts(
 ) -> Marking {
     let mut event = container.clone();
     for unit in units.of_kind(UnitKind::Other).chain(units.of_kind(UnitKind::Tag)) {
-        if unit.marking == *container || !is_part(&unit) {
+        if unit.marking == *container || !is_forwarded_part(&unit) {
             continue;
         }
 
         // Find the marking of the element that this part belongs to.
-        let owner_marking = match owner(&unit) {
+        let owner_marking = match find_owner(&unit) {
             None => Some(&mut event),
             Some(PathStep::Uuid(uuid)) => {
                 let uuid = ObjectUuid(*uuid);
@@ -40,7 +40,7 @@ pub(super) fn restrict_by_parts(
         if let Some(marking) = owner_marking
             && *marking != unit.marking
         {
-            *marking = marking.merge(&disclosure(&unit.marking));
+            *marking = marking.merge(&keep_audience_limits(&unit.marking));
         }
     }
     event
@@ -49,11 +49,11 @@ pub(super) fn restrict_by_parts(
 /// Fields that the detectors move out of their unit.
 const TEXTS: [&str; 7] = ["info", "comment", "Orgc", "description", "content", "name", "note"];
 
-fn is_part(unit: &Unit) -> bool {
+fn is_forwarded_part(unit: &Unit) -> bool {
     if unit.kind != UnitKind::Tag {
         let is_of_event = |name: &str| matches!(name, "info" | "Orgc");
         let name = unit.type_name.as_str();
-        return unit.uuid.is_none() && TEXTS.contains(&name) && is_of_event(name) == owner(unit).is_none();
+        return unit.uuid.is_none() && TEXTS.contains(&name) && is_of_event(name) == find_owner(unit).is_none();
     }
 
     // MISP never forwards local and non-exportable tags.
@@ -68,7 +68,7 @@ fn is_part(unit: &Unit) -> bool {
 }
 
 /// The path step of the unit's nearest ancestor that has a distribution; `None` for the event.
-fn owner(unit: &Unit) -> Option<&PathStep> {
+fn find_owner(unit: &Unit) -> Option<&PathStep> {
     const WITHOUT_DISTRIBUTION: [&str; 6] =
         ["Tag", "EventTag", "AttributeTag", "GalaxyClusterRelationTag", "ObjectReference", "ShadowAttribute"];
     unit.attributes.first()?.path.windows(2).rev().find_map(|steps| match steps {
@@ -80,7 +80,7 @@ fn owner(unit: &Unit) -> Option<&PathStep> {
 }
 
 /// Keeps a marking's audience limits but not its usage limits, so that a comment does not change its indicator's PAP.
-fn disclosure(marking: &Marking) -> Marking {
+fn keep_audience_limits(marking: &Marking) -> Marking {
     // An empty set of groups means "own organisation only". Use TLP:AMBER+STRICT for it, or it would be served as TLP:RED.
     let is_own = marking.groups.as_ref().is_some_and(|groups| groups.is_empty());
     let handling = HandlingRules {

@@ -6,7 +6,7 @@ use std::collections::{HashMap, HashSet};
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 
 use super::raw_writer::RawJsonWriter;
-use super::values::{event_of, time_of, uuid_of};
+use super::values::{read_timestamp, strip_event_wrapper, uuid_of};
 use super::{ElementKind, Fields};
 use crate::formats::format::ParseError;
 use crate::formats::misp::WRAPPER;
@@ -34,7 +34,7 @@ impl Revision {
 
     /// Sets these fields of an element. Its other fields and its children stay.
     pub fn update(&mut self, kind: ElementKind, uuid: ObjectUuid, fields: Fields) {
-        self.updated.entry(key(kind, uuid)).or_default().extend(fields);
+        self.updated.entry(to_element_key(kind, uuid)).or_default().extend(fields);
     }
 
     /// Sets the event's `timestamp`.
@@ -45,9 +45,9 @@ impl Revision {
     /// Adds an element to a parent. If the parent has one with that identity, that one stays: it may be hidden from the sender,
     /// and replacing it would drop its labels.
     pub fn add(&mut self, (parent_kind, parent): (ElementKind, ObjectUuid), kind: ElementKind, fields: Fields) {
-        if let Some(uuid) = kind.identity(&fields) {
+        if let Some(uuid) = kind.identify_element(&fields) {
             let text = serde_json::Value::Object(fields).to_string();
-            self.added.entry(key(parent_kind, parent)).or_default().push(((kind, uuid), text));
+            self.added.entry(to_element_key(parent_kind, parent)).or_default().push(((kind, uuid), text));
         }
     }
 
@@ -73,9 +73,9 @@ impl Revision {
     }
 
     fn copy_analyst_data(&mut self, document: &[u8], is_wanted: &dyn Fn(&Value<'_>) -> bool) -> Result<(), ParseError> {
-        if ElementKind::ANALYST_DATA.iter().any(|kind| mentions(document, kind.key())) {
+        if ElementKind::ANALYST_DATA.iter().any(|kind| contains_text(document, kind.key())) {
             let document = parse_large(document)?;
-            each_element(event_of(&document), &mut |parent, (kind, uuid), element| {
+            for_each_element(strip_event_wrapper(&document), &mut |parent, (kind, uuid), element| {
                 if kind.is_analyst_data() && is_wanted(element) {
                     self.added.entry(parent).or_default().push(((kind, uuid), element.raw.to_owned()));
                 }
@@ -92,8 +92,8 @@ impl Revision {
         let document = parse_large(document)?;
         let mut out = RawJsonWriter::default();
         out.open('{');
-        out.key(WRAPPER);
-        self.write_element(EVENT, event_of(&document), &mut out);
+        out.write_key(WRAPPER);
+        self.write_element(EVENT, strip_event_wrapper(&document), &mut out);
         out.close('}');
         Ok(out.finish())
     }
@@ -105,23 +105,23 @@ impl Revision {
         let is_updated = |name: &str| updated.is_some_and(|fields| fields.contains_key(name));
         let has_additions = |kind: ElementKind| added.iter().any(|((new, _), _)| *new == kind);
         let (own_kind, _) = key;
-        let child_kinds = own_kind.children().iter().copied();
+        let child_kinds = own_kind.child_kinds().iter().copied();
 
         // Copy the fields that stay, descending into lists of child elements.
         out.open('{');
         for (name, value) in element.fields().filter(|(name, _)| !is_updated(name)) {
-            out.key(name);
+            out.write_key(name);
             match child_kinds.clone().find(|kind| kind.key() == name) {
                 Some(kind) if value.is_array() || (value.raw == "null" && has_additions(kind)) => {
                     self.write_list(kind, Some(value), added, out);
                 }
-                _ => out.value(value.raw),
+                _ => out.write_value(value.raw),
             }
         }
 
         if let Some(fields) = updated {
             for (name, value) in fields {
-                out.field(name, &value.to_string());
+                out.write_field(name, &value.to_string());
             }
         }
 
@@ -129,7 +129,7 @@ impl Revision {
         for kind in child_kinds {
             let has_list = element.get(kind.key()).is_some() || is_updated(kind.key());
             if !has_list && has_additions(kind) {
-                out.key(kind.key());
+                out.write_key(kind.key());
                 self.write_list(kind, None, added, out);
             }
         }
@@ -150,20 +150,20 @@ impl Revision {
 
         out.open('[');
         for member in list.into_iter().flat_map(Value::members) {
-            match identity(kind, &member) {
+            match read_element_key(kind, &member) {
                 Some(key) if self.removed.contains(&key) => {}
                 Some(key) => {
                     // The stored element wins over an added one, because replacing it would drop its labels.
                     missing.remove(&key);
                     self.write_element(key, &member, out);
                 }
-                None => out.value(member.raw),
+                None => out.write_value(member.raw),
             }
         }
 
         for (key, text) in added {
             if missing.remove(key) {
-                out.value(text);
+                out.write_value(text);
             }
         }
         out.close(']');
@@ -172,19 +172,19 @@ impl Revision {
 
 /// The `timestamp` that a document gives its event.
 pub fn stated_version(document: &[u8]) -> Option<ObjectVersion> {
-    time_of(event_of(&parse_large(document).ok()?)).map(ObjectVersion)
+    read_timestamp(strip_event_wrapper(&parse_large(document).ok()?)).map(ObjectVersion)
 }
 
 /// Visits each element below an event with its parent's key and its own, parents first.
-pub(super) fn each_element(event: &Value<'_>, visit: &mut dyn FnMut(ElementKey, ElementKey, &Value<'_>)) {
+pub(super) fn for_each_element(event: &Value<'_>, visit: &mut dyn FnMut(ElementKey, ElementKey, &Value<'_>)) {
     fn visit_children(
         parent: ElementKey,
         element: &Value<'_>,
         visit: &mut dyn FnMut(ElementKey, ElementKey, &Value<'_>),
     ) {
-        for &kind in parent.0.children() {
+        for &kind in parent.0.child_kinds() {
             for member in element.get(kind.key()).into_iter().flat_map(Value::members) {
-                if let Some(key) = identity(kind, &member) {
+                if let Some(key) = read_element_key(kind, &member) {
                     visit(parent, key, &member);
                     visit_children(key, &member, visit);
                 }
@@ -196,17 +196,17 @@ pub(super) fn each_element(event: &Value<'_>, visit: &mut dyn FnMut(ElementKey, 
 }
 
 /// A cheap substring check that avoids parsing most documents a second time.
-pub(super) fn mentions(document: &[u8], text: &str) -> bool {
+pub(super) fn contains_text(document: &[u8], text: &str) -> bool {
     std::str::from_utf8(document).is_ok_and(|document| document.contains(text))
 }
 
-fn key(kind: ElementKind, uuid: ObjectUuid) -> ElementKey {
+fn to_element_key(kind: ElementKind, uuid: ObjectUuid) -> ElementKey {
     if kind == ElementKind::Event { EVENT } else { (kind, uuid) }
 }
 
-fn identity(kind: ElementKind, element: &Value<'_>) -> Option<ElementKey> {
+fn read_element_key(kind: ElementKind, element: &Value<'_>) -> Option<ElementKey> {
     let uuid = match kind {
-        ElementKind::Proposal => kind.identity(&serde_json::from_str(element.raw).ok()?),
+        ElementKind::Proposal => kind.identify_element(&serde_json::from_str(element.raw).ok()?),
         _ => uuid_of(element),
     };
     Some((kind, uuid?))

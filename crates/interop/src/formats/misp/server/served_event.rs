@@ -30,12 +30,12 @@ impl ServedEvent {
     }
 
     pub(crate) fn marking_of(&self, element: &Fields) -> &Marking {
-        &self.markings.element(uuid_of(element).as_ref()).marking
+        &self.markings.get_for_attribute_or_object(uuid_of(element).as_ref()).marking
     }
 
     /// The strictest combination of all markings in the event.
     pub(crate) fn strictest_marking(&self) -> Marking {
-        let nameless = self.markings.nameless.marking.clone();
-        self.markings.written.iter().fold(nameless, |strictest, labels| strictest.merge(&labels.marking))
+        let nameless = self.markings.without_uuid.marking.clone();
+        self.markings.distinct.iter().fold(nameless, |strictest, labels| strictest.merge(&labels.marking))
     }
 }

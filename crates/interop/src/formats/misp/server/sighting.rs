@@ -8,9 +8,9 @@ use serde::de::{self, Visitor};
 use serde::{Deserialize, Deserializer};
 use serde_json::{Value, json};
 
-use super::element::append;
+use super::element::append_member;
 use super::fields::uuid_of;
-use super::tree::plain;
+use super::tree::scalar_to_string;
 use super::{CriteriaError, EventName, Fields, Numbering, Organisation, ServedEvent, members_mut, number_of};
 use crate::formats::sightings::{Sighting, SightingKind};
 use crate::values::timestamps;
@@ -50,9 +50,9 @@ impl SightingReport {
         let request = request.get("Sighting").and_then(Value::as_object).unwrap_or(request);
         let subject = read_subject(request, attribute)?;
         let seen = read_time(request, now).ok_or_else(|| CriteriaError::Time("timestamp".to_owned()))?;
-        let kind = kind_of(&read_trimmed(request, "type")).ok_or(CriteriaError::Number("type"))?;
-        let source = source_of(&read_trimmed(request, "source"));
-        Ok(Self { subject, seen: possible_time(kind, seen, now), kind, source })
+        let kind = parse_sighting_kind(&read_trimmed(request, "type")).ok_or(CriteriaError::Number("type"))?;
+        let source = sanitise_source(&read_trimmed(request, "source"));
+        Ok(Self { subject, seen: clamp_time(kind, seen, now), kind, source })
     }
 }
 
@@ -83,29 +83,29 @@ fn read_time(request: &Fields, now: u64) -> Option<u64> {
     let date = read_trimmed(request, "date");
     let time = read_trimmed(request, "time");
     if !date.is_empty() && !time.is_empty() {
-        return timestamps::day_and_time(&date, &time);
+        return timestamps::parse_day_and_time(&date, &time);
     }
 
     match request.get("timestamp") {
-        Some(timestamp) if !timestamp.is_null() => timestamps::seconds(timestamp, now),
+        Some(timestamp) if !timestamp.is_null() => timestamps::parse_search_time(timestamp, now),
         _ => Some(now),
     }
 }
 
 fn read_trimmed(request: &Fields, key: &str) -> String {
-    plain(request.get(key)).trim().to_owned()
+    scalar_to_string(request.get(key)).trim().to_owned()
 }
 
 /// Clamps the time to `now`, except for an expiry, which may be in the future.
-fn possible_time(kind: SightingKind, stated: u64, now: u64) -> UnixSeconds {
+fn clamp_time(kind: SightingKind, stated: u64, now: u64) -> UnixSeconds {
     UnixSeconds(stated.min(if kind == SightingKind::Expired { u32::MAX.into() } else { now }))
 }
 
-fn kind_of(number: &str) -> Option<SightingKind> {
+fn parse_sighting_kind(number: &str) -> Option<SightingKind> {
     if number.is_empty() { Some(SightingKind::Seen) } else { SightingKind::of_number(number.parse().ok()?) }
 }
 
-fn source_of(text: &str) -> String {
+fn sanitise_source(text: &str) -> String {
     text.chars().filter(|c| !c.is_control()).take(SOURCE_CHARS_MAX).collect()
 }
 
@@ -121,15 +121,15 @@ pub fn pushed_sightings(event: ObjectUuid, body: &[u8], now: u64) -> serde_json:
     };
 
     let sighting = |pushed: PushedSightingFields| {
-        let kind = kind_of(&pushed.kind.0)?;
+        let kind = parse_sighting_kind(&pushed.kind.0)?;
         let sighting = Sighting {
             uuid: ObjectUuid::parse_hyphenated(&pushed.uuid.0).ok()?,
             event,
             attribute: ObjectUuid::parse_hyphenated(&pushed.attribute_uuid.0).ok()?,
-            seen: possible_time(kind, pushed.date_sighting.0.parse().ok()?, now),
+            seen: clamp_time(kind, pushed.date_sighting.0.parse().ok()?, now),
             kind,
         };
-        Some((sighting, source_of(&pushed.source.0)))
+        Some((sighting, sanitise_source(&pushed.source.0)))
     };
     Ok(pushed.into_iter().filter_map(sighting).collect())
 }
@@ -243,7 +243,7 @@ impl ServedSighting {
     /// [`Self::with_reporter`], with the numeric ids of a server.
     pub fn with_reporter_numbered(&self, numbering: &Numbering) -> Fields {
         let mut fields = self.numbered(numbering);
-        fields.insert("Organisation".to_owned(), super::organisation(&self.reporter).into());
+        fields.insert("Organisation".to_owned(), super::organisation_to_fields(&self.reporter).into());
         fields
     }
 }
@@ -268,7 +268,7 @@ impl ServedEvent {
         let mut add = |attribute: &mut Fields| {
             for sighting in uuid_of(attribute).and_then(|uuid| waiting.0.remove(&uuid)).unwrap_or_default() {
                 // Append, because the owning organisation also sees the sightings embedded in the event.
-                append(attribute, "Sighting", sighting.with_reporter_numbered(&self.numbering).into());
+                append_member(attribute, "Sighting", sighting.with_reporter_numbered(&self.numbering).into());
             }
         };
         members_mut(&mut self.fields, "Attribute").for_each(&mut add);

@@ -5,7 +5,7 @@ use cresset_protocol::object::cti::{PathStep, Unit};
 
 use super::edits::ElementList;
 use super::raw_writer::RawJsonWriter;
-use super::values::{event_of, uuid_of};
+use super::values::{strip_event_wrapper, uuid_of};
 use crate::formats::format::ParseError;
 use crate::formats::misp::victims::AttackTargets;
 use crate::formats::misp::wrapper::WRAPPER;
@@ -46,26 +46,26 @@ impl<'a> SplitEvent<'a> {
     /// wrapper.
     pub fn of(document: &'a [u8]) -> Option<Self> {
         let document = parse_large(document).ok()?;
-        let event = event_of(&document);
+        let event = strip_event_wrapper(&document);
         let has_fields_beside_wrapper = document.get(WRAPPER).is_some() && document.fields().count() > 1;
         if !event.is_object() || has_fields_beside_wrapper {
             return None;
         }
 
-        let mut outline = RawJsonWriter::event();
+        let mut outline = RawJsonWriter::begin_event();
         let mut members = Vec::new();
         for (key, value) in event.fields() {
-            match list_named(key) {
+            match find_list_by_key(key) {
                 Some(list) if value.is_array() => {
                     // An empty list marks where the members belong.
-                    outline.field(key, "[]");
+                    outline.write_field(key, "[]");
                     for member in value.members() {
                         let names_target = AttackTargets::are_named_by(&member);
                         members.push(EventMember { list, uuid: uuid_of(&member), names_target, text: member.raw });
                     }
                 }
                 Some(_) => return None,
-                None => outline.field(key, value.raw),
+                None => outline.write_field(key, value.raw),
             }
         }
 
@@ -84,13 +84,13 @@ pub fn join_event(
     members: &[(ElementList, &str)],
 ) -> Result<Vec<u8>, ParseError> {
     let outline = parse_large(outline)?;
-    let event = event_of(&outline);
+    let event = strip_event_wrapper(&outline);
     let members_of =
         |list: ElementList| members.iter().filter(move |(member_list, _)| *member_list == list).map(|(_, text)| *text);
 
-    let mut out = RawJsonWriter::event();
+    let mut out = RawJsonWriter::begin_event();
     if let Some(version) = version {
-        out.text("timestamp", &version.to_string());
+        out.write_text_field("timestamp", &version.to_string());
     }
 
     // Copy the outline, filling its empty lists of attributes and objects.
@@ -98,18 +98,18 @@ pub fn join_event(
         if key == "timestamp" && version.is_some() {
             continue;
         }
-        out.key(key);
-        match list_named(key) {
-            Some(list) => out.array(members_of(list)),
-            None => out.value(value.raw),
+        out.write_key(key);
+        match find_list_by_key(key) {
+            Some(list) => out.write_array(members_of(list)),
+            None => out.write_value(value.raw),
         }
     }
 
     // Append the lists that have members but are not in the outline.
     for list in LISTS {
         if event.get(list.key()).is_none() && members_of(list).next().is_some() {
-            out.key(list.key());
-            out.array(members_of(list));
+            out.write_key(list.key());
+            out.write_array(members_of(list));
         }
     }
     Ok(out.end_event().finish())
@@ -122,12 +122,12 @@ pub fn member_of(unit: &Unit) -> Option<ObjectUuid> {
         path => path,
     };
     match path {
-        [PathStep::Key(list), PathStep::Uuid(uuid), ..] => list_named(list).map(|_| ObjectUuid(*uuid)),
+        [PathStep::Key(list), PathStep::Uuid(uuid), ..] => find_list_by_key(list).map(|_| ObjectUuid(*uuid)),
         _ => None,
     }
 }
 
-fn list_named(key: &str) -> Option<ElementList> {
+fn find_list_by_key(key: &str) -> Option<ElementList> {
     LISTS.into_iter().find(|list| list.key() == key)
 }
 

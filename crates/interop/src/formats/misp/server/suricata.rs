@@ -26,7 +26,7 @@ pub fn suricata_rules(event: &Fields, attribute: &Fields) -> Option<String> {
     }
 
     let value = plain_value(text("type"), text("value"))?;
-    let signatures = signatures(text("type"), &value)?;
+    let signatures = build_signatures(text("type"), &value)?;
     let uuid = uuid_of(attribute)?;
 
     let level = event.get("threat_level_id").and_then(Value::as_str).and_then(|level| level.parse::<u8>().ok());
@@ -55,21 +55,21 @@ pub(crate) const RULE_VALUE_TYPES: [&str; 12] = [
 ];
 
 pub(crate) fn has_rules(type_name: &str, value: &str) -> bool {
-    signatures(type_name, value).is_some()
+    build_signatures(type_name, value).is_some()
 }
 
 /// The rules for a plain value of a MISP type. They are the same whoever reports it.
 pub(crate) fn rules_for_value(type_name: &str, value: &str) -> Option<String> {
-    let signatures = signatures(type_name, value)?;
+    let signatures = build_signatures(type_name, value)?;
     let id = derived_uuid(&[type_name.as_bytes(), value.as_bytes()]);
     Some(write_rules(signatures, "Cresset", value, "", &id))
 }
 
 fn write_rules(signatures: Vec<RuleSignature>, source: &str, value: &str, details: &str, id: &ObjectUuid) -> String {
-    let message_value = shown(value);
-    let (group, first) = identity(id);
+    let message_value = sanitise_for_message(value);
+    let (group, first) = derive_rule_ids(id);
     let mut rules = String::new();
-    for (sid, RuleSignature { traffic, what, options }) in (first..).zip(signatures) {
+    for (sid, RuleSignature { traffic, description: what, options }) in (first..).zip(signatures) {
         // Writing to a string cannot fail.
         let _ = writeln!(
             rules,
@@ -83,60 +83,62 @@ struct RuleSignature {
     /// Protocol, addresses and ports.
     traffic: String,
     /// The description in the rule's message.
-    what: &'static str,
+    description: &'static str,
     /// Rule options, each followed by a semicolon and a space.
     options: String,
 }
 
 impl RuleSignature {
     fn new(traffic: impl Into<String>, what: &'static str, options: impl Into<String>) -> Self {
-        Self { traffic: traffic.into(), what, options: options.into() }
+        Self { traffic: traffic.into(), description: what, options: options.into() }
     }
 
-    fn outgoing(protocol: &str, what: &'static str, options: impl Into<String>) -> Self {
+    fn new_outgoing(protocol: &str, what: &'static str, options: impl Into<String>) -> Self {
         Self::new(format!("{protocol} $HOME_NET any -> $EXTERNAL_NET any"), what, options)
     }
 }
 
 /// The traffic patterns that detect a value of a MISP type. `None` if the type has none, or the value is invalid.
-fn signatures(type_name: &str, value: &str) -> Option<Vec<RuleSignature>> {
+fn build_signatures(type_name: &str, value: &str) -> Option<Vec<RuleSignature>> {
     match type_name {
         // Addresses.
-        "ip-dst" => Some(vec![to_address(value, "any")?]),
-        "ip-src" => Some(vec![from_address(value, "any")?]),
+        "ip-dst" => Some(vec![build_outgoing_signature(value, "any")?]),
+        "ip-src" => Some(vec![build_incoming_signature(value, "any")?]),
         "ip-dst|port" => {
             let (address, port_text) = value.split_once('|')?;
-            Some(vec![to_address(address, &port(port_text)?)?])
+            Some(vec![build_outgoing_signature(address, &normalise_port(port_text)?)?])
         }
         "ip-src|port" => {
             let (address, port_text) = value.split_once('|')?;
-            Some(vec![from_address(address, &port(port_text)?)?])
+            Some(vec![build_incoming_signature(address, &normalise_port(port_text)?)?])
         }
 
         // Names. A domain includes its subdomains, and a host name does so only with a wildcard.
-        "domain" | "hostname" if value.starts_with("*.") => name(value.get(2..)?, SubdomainMatch::AndBelow),
-        "domain" => name(value, SubdomainMatch::AndBelow),
-        "hostname" => name(value, SubdomainMatch::Alone),
+        "domain" | "hostname" if value.starts_with("*.") => {
+            build_name_signatures(value.get(2..)?, SubdomainMatch::AndBelow)
+        }
+        "domain" => build_name_signatures(value, SubdomainMatch::AndBelow),
+        "hostname" => build_name_signatures(value, SubdomainMatch::Alone),
         "hostname|port" => {
             let (host, _) = value.split_once('|')?;
-            name(host, SubdomainMatch::Alone)
+            build_name_signatures(host, SubdomainMatch::Alone)
         }
         "domain|ip" => {
             let (domain, address) = value.split_once('|')?;
-            let mut all = name(domain, SubdomainMatch::AndBelow)?;
-            all.extend(to_address(address, "any"));
+            let mut all = build_name_signatures(domain, SubdomainMatch::AndBelow)?;
+            all.extend(build_outgoing_signature(address, "any"));
             Some(all)
         }
 
         // Content of HTTP, TLS and SMTP.
-        "url" => url(value),
+        "url" => build_url_signatures(value),
         "user-agent" => {
-            let options = format!("http.user_agent; {}", whole(value, CaseMatch::Exact)?);
-            Some(vec![RuleSignature::outgoing("http", "user agent", options)])
+            let options = format!("http.user_agent; {}", format_whole_match(value, CaseMatch::Exact)?);
+            Some(vec![RuleSignature::new_outgoing("http", "user agent", options)])
         }
         "ja3-fingerprint-md5" => Some(vec![build_ja3_signature(value)?]),
         "filename" | "email-attachment" => {
-            let options = format!("file.name; {}", whole(value, CaseMatch::Any)?);
+            let options = format!("file.name; {}", format_whole_match(value, CaseMatch::Any)?);
             let mail = RuleSignature::new("smtp any any -> any any", "attachment", options.clone());
             let web = RuleSignature::new("http any any -> any any", "file", options);
             Some(if type_name == "filename" { vec![web, mail] } else { vec![mail] })
@@ -152,24 +154,24 @@ fn build_ja3_signature(value: &str) -> Option<RuleSignature> {
         return None;
     }
 
-    let pattern = content(value.to_ascii_lowercase().as_bytes())?;
-    Some(RuleSignature::outgoing("tls", "JA3", format!("ja3.hash; {pattern}")))
+    let pattern = format_content_option(value.to_ascii_lowercase().as_bytes())?;
+    Some(RuleSignature::new_outgoing("tls", "JA3", format!("ja3.hash; {pattern}")))
 }
 
-fn to_address(value: &str, port: &str) -> Option<RuleSignature> {
-    let traffic = format!("ip $HOME_NET any -> {} {port}", network(value)?);
+fn build_outgoing_signature(value: &str, port: &str) -> Option<RuleSignature> {
+    let traffic = format!("ip $HOME_NET any -> {} {port}", normalise_network(value)?);
     Some(RuleSignature::new(traffic, "outgoing to", ""))
 }
 
-fn from_address(value: &str, port: &str) -> Option<RuleSignature> {
-    let traffic = format!("ip {} {port} -> $HOME_NET any", network(value)?);
+fn build_incoming_signature(value: &str, port: &str) -> Option<RuleSignature> {
+    let traffic = format!("ip {} {port} -> $HOME_NET any", normalise_network(value)?);
     Some(RuleSignature::new(traffic, "incoming from", ""))
 }
 
 /// The shortest IPv4 and IPv6 prefixes that get rules. Wider networks would match too many unrelated hosts.
 pub(crate) const RULES_PREFIX_MIN: (u8, u8) = (8, 16);
 
-fn network(value: &str) -> Option<String> {
+fn normalise_network(value: &str) -> Option<String> {
     let (address, prefix) = value.split_once('/').map_or((value, None), |(address, prefix)| (address, Some(prefix)));
     let address: IpAddr = address.parse().ok()?;
     let (narrowest, widest) = if address.is_ipv4() { (32, RULES_PREFIX_MIN.0) } else { (128, RULES_PREFIX_MIN.1) };
@@ -178,7 +180,7 @@ fn network(value: &str) -> Option<String> {
     (widest..=narrowest).contains(&prefix).then(|| format!("{address}/{prefix}"))
 }
 
-fn port(value: &str) -> Option<String> {
+fn normalise_port(value: &str) -> Option<String> {
     value.parse::<u16>().ok().filter(|port| *port != 0).map(|port| port.to_string())
 }
 
@@ -189,27 +191,31 @@ enum SubdomainMatch {
 }
 
 /// Signatures for a name in DNS queries, TLS SNI and the HTTP `Host` header.
-fn name(value: &str, names: SubdomainMatch) -> Option<Vec<RuleSignature>> {
-    let name = host_name(value)?;
+fn build_name_signatures(value: &str, names: SubdomainMatch) -> Option<Vec<RuleSignature>> {
+    let name = normalise_host_name(value)?;
     let match_options = |buffer: &str, case: CaseMatch| {
         Some(match names {
-            SubdomainMatch::Alone => format!("{buffer}; {}", whole(&name, case)?),
+            SubdomainMatch::Alone => format!("{buffer}; {}", format_whole_match(&name, case)?),
             SubdomainMatch::AndBelow => {
-                format!("{buffer}; dotprefix; {}{}endswith; ", content(format!(".{name}").as_bytes())?, case.option())
+                format!(
+                    "{buffer}; dotprefix; {}{}endswith; ",
+                    format_content_option(format!(".{name}").as_bytes())?,
+                    case.to_rule_option()
+                )
             }
         })
     };
 
     Some(vec![
         RuleSignature::new("dns any any -> any any", "question for", match_options("dns.query", CaseMatch::Any)?),
-        RuleSignature::outgoing("tls", "TLS to", match_options("tls.sni", CaseMatch::Any)?),
+        RuleSignature::new_outgoing("tls", "TLS to", match_options("tls.sni", CaseMatch::Any)?),
         // Suricata lower-cases `http.host` itself, and rejects `nocase` for it.
-        RuleSignature::outgoing("http", "HTTP to", match_options("http.host", CaseMatch::Exact)?),
+        RuleSignature::new_outgoing("http", "HTTP to", match_options("http.host", CaseMatch::Exact)?),
     ])
 }
 
 /// Validates a DNS name and converts it to lower case.
-fn host_name(value: &str) -> Option<String> {
+fn normalise_host_name(value: &str) -> Option<String> {
     let name = value.strip_suffix('.').unwrap_or(value).to_ascii_lowercase();
     let is_label = |label: &str| {
         !label.is_empty() && label.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_'))
@@ -219,7 +225,7 @@ fn host_name(value: &str) -> Option<String> {
 }
 
 /// The traffic patterns that detect requests for an HTTP or HTTPS URL. `None` for other schemes and invalid hosts.
-fn url(value: &str) -> Option<Vec<RuleSignature>> {
+fn build_url_signatures(value: &str) -> Option<Vec<RuleSignature>> {
     let (scheme, rest) = value.split_once("://").unwrap_or(("http", value));
     if !["http", "https"].contains(&scheme.to_ascii_lowercase().as_str()) {
         return None;
@@ -229,12 +235,12 @@ fn url(value: &str) -> Option<Vec<RuleSignature>> {
     let rest = rest.split('#').next().unwrap_or_default();
     let (authority, path) = rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len()));
     let host = match authority.rsplit_once(':') {
-        Some((host, port_text)) if port(port_text).is_some() => host,
+        Some((host, port_text)) if normalise_port(port_text).is_some() => host,
         _ => authority,
     };
     let bare_host = host.trim_start_matches('[').trim_end_matches(']');
 
-    let domain = host_name(host);
+    let domain = normalise_host_name(host);
     if domain.is_none() && bare_host.parse::<IpAddr>().is_err() {
         return None;
     }
@@ -242,15 +248,15 @@ fn url(value: &str) -> Option<Vec<RuleSignature>> {
     // Without a path, the URL stands for its whole host.
     if matches!(path, "" | "/") {
         return match domain {
-            Some(domain) => name(&domain, SubdomainMatch::Alone),
-            None => Some(vec![to_address(bare_host, "any")?]),
+            Some(domain) => build_name_signatures(&domain, SubdomainMatch::Alone),
+            None => Some(vec![build_outgoing_signature(bare_host, "any")?]),
         };
     }
 
     // The host may be shared, so the path must match too. That rules out TLS, which hides the path.
-    let host_options = whole(&host.to_ascii_lowercase(), CaseMatch::Exact)?;
-    let options = format!("http.host; {host_options}http.uri.raw; {}", content(path.as_bytes())?);
-    Some(vec![RuleSignature::outgoing("http", "URL", options)])
+    let host_options = format_whole_match(&host.to_ascii_lowercase(), CaseMatch::Exact)?;
+    let options = format!("http.host; {host_options}http.uri.raw; {}", format_content_option(path.as_bytes())?);
+    Some(vec![RuleSignature::new_outgoing("http", "URL", options)])
 }
 
 #[derive(Clone, Copy)]
@@ -260,7 +266,7 @@ enum CaseMatch {
 }
 
 impl CaseMatch {
-    fn option(self) -> &'static str {
+    fn to_rule_option(self) -> &'static str {
         match self {
             Self::Exact => "",
             Self::Any => "nocase; ",
@@ -269,16 +275,16 @@ impl CaseMatch {
 }
 
 /// Options that match the whole buffer, or only its start if `text` is too long.
-fn whole(text: &str, case: CaseMatch) -> Option<String> {
+fn format_whole_match(text: &str, case: CaseMatch) -> Option<String> {
     let end = if text.len() <= CONTENT_BYTES_MAX { "endswith; " } else { "" };
-    Some(format!("{}{}startswith; {end}", content(text.as_bytes())?, case.option()))
+    Some(format!("{}{}startswith; {end}", format_content_option(text.as_bytes())?, case.to_rule_option()))
 }
 
 /// Maximum pattern length in Suricata.
 const CONTENT_BYTES_MAX: usize = 255;
 
 /// Builds a `content` option. All bytes except letters, digits and safe punctuation are written in hex.
-fn content(bytes: &[u8]) -> Option<String> {
+fn format_content_option(bytes: &[u8]) -> Option<String> {
     if bytes.is_empty() {
         return None;
     }
@@ -307,7 +313,7 @@ fn content(bytes: &[u8]) -> Option<String> {
 const SHOWN_CHARS_MAX: usize = 120;
 
 /// Sanitises a value for the rule's message, replacing characters that are special in a rule.
-fn shown(value: &str) -> String {
+fn sanitise_for_message(value: &str) -> String {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || " ./-_@=&?%+,[]".contains(c);
     value.chars().take(SHOWN_CHARS_MAX).map(|c| if is_plain(c) { c } else { '_' }).collect()
 }
@@ -318,7 +324,7 @@ const SID_FIRST: u32 = 1_000_000_000;
 const SIDS: u32 = 10;
 
 /// The `gid` and first `sid` of an attribute's rules. Deriving both avoids collisions between result pages and hubs.
-fn identity(attribute: &ObjectUuid) -> (u32, u32) {
+fn derive_rule_ids(attribute: &ObjectUuid) -> (u32, u32) {
     let [a, b, c, d, .., e, f, g, h] = derived_uuid(&[b"suricata", attribute.as_bytes()]).0;
     let group = u32::from_be_bytes([a, b, c, d]);
     let number = u32::from_be_bytes([e, f, g, h]);
@@ -441,7 +447,7 @@ mod tests {
 
     #[test]
     fn numbers_are_stable_and_in_a_range_of_their_own() {
-        let (group, first) = identity(&ObjectUuid::parse_hyphenated(ATTRIBUTE).unwrap());
+        let (group, first) = derive_rule_ids(&ObjectUuid::parse_hyphenated(ATTRIBUTE).unwrap());
         assert!((SID_FIRST..1_700_000_000).contains(&first) && (1 << 30..1 << 31).contains(&group));
         assert!(rules("ip-dst", "192.0.2.1")[0].contains(&format!("gid:{group}; sid:{first};")));
     }

@@ -2,10 +2,10 @@
 
 use serde_json::Value;
 
-use super::{CriteriaError, Fields, is_true, tag_names, text};
+use super::{CriteriaError, Fields, is_true, tag_names, text_field};
 use crate::values::observable::plain_value;
 use crate::values::spreadsheet::quote;
-use crate::values::timestamps::date_of;
+use crate::values::timestamps::format_utc_date;
 
 /// The columns of a table.
 #[derive(Clone, Debug)]
@@ -58,7 +58,7 @@ const DECAY: [&str; 2] = ["decay_score_score", "decay_score_decayed"];
 impl CsvColumns {
     /// Selects the requested columns, or MISP's defaults, ignoring unknown names. `with_context` adds the event's columns.
     pub fn new(parameter: Option<&Value>, with_context: bool) -> Self {
-        let mut columns: Vec<&'static str> = requested(parameter).into_iter().filter_map(column).collect();
+        let mut columns: Vec<&'static str> = read_column_names(parameter).into_iter().filter_map(find_column).collect();
         if columns.is_empty() {
             columns.extend(COLUMNS);
         }
@@ -75,8 +75,8 @@ impl CsvColumns {
     /// A column that does not exist, or too many.
     pub fn read(parameter: Option<&Value>, with_context: bool) -> Result<Self, CriteriaError> {
         const COLUMNS_MAX: usize = 64;
-        let names = requested(parameter);
-        if names.len() > COLUMNS_MAX || !names.into_iter().all(|name| column(name).is_some()) {
+        let names = read_column_names(parameter);
+        if names.len() > COLUMNS_MAX || !names.into_iter().all(|name| find_column(name).is_some()) {
             let expected = "names of columns, such as `value` or `event_info`";
             return Err(CriteriaError::Invalid("requested_attributes", expected));
         }
@@ -98,12 +98,13 @@ impl CsvColumns {
 
     /// The CSV row for an attribute.
     pub fn row(&self, event: &Fields, object: Option<&Fields>, attribute: &Fields) -> String {
-        let cells: Vec<String> = self.0.iter().map(|column| quote(&cell(column, event, object, attribute))).collect();
+        let cells: Vec<String> =
+            self.0.iter().map(|column| quote(&format_cell(column, event, object, attribute))).collect();
         format!("{}\n", cells.join(","))
     }
 }
 
-fn requested(parameter: Option<&Value>) -> Vec<&str> {
+fn read_column_names(parameter: Option<&Value>) -> Vec<&str> {
     match parameter {
         Some(Value::Array(names)) => names.iter().map(|name| name.as_str().unwrap_or_default()).collect(),
         Some(Value::String(names)) => names.split([',', '|']).map(str::trim).filter(|name| !name.is_empty()).collect(),
@@ -111,23 +112,23 @@ fn requested(parameter: Option<&Value>) -> Vec<&str> {
     }
 }
 
-fn column(name: &str) -> Option<&'static str> {
+fn find_column(name: &str) -> Option<&'static str> {
     let name = name.replace('-', "_");
     COLUMNS.into_iter().chain(CONTEXT).chain(FURTHER).chain(DECAY).find(|column| *column == name)
 }
 
 /// The unquoted text of one CSV column for an attribute, which belongs to `event` and possibly to an `object`.
-fn cell(column: &str, event: &Fields, object: Option<&Fields>, attribute: &Fields) -> String {
-    let object_field = |key: &str| object.map(|object| text(object, key)).unwrap_or_default().to_owned();
+fn format_cell(column: &str, event: &Fields, object: Option<&Fields>, attribute: &Fields) -> String {
+    let object_field = |key: &str| object.map(|object| text_field(object, key)).unwrap_or_default().to_owned();
 
     match column {
         // The attribute's columns.
         "value" => {
-            let value = text(attribute, "value");
-            plain_value(text(attribute, "type"), value).unwrap_or_else(|| value.to_owned())
+            let value = text_field(attribute, "value");
+            plain_value(text_field(attribute, "type"), value).unwrap_or_else(|| value.to_owned())
         }
         "to_ids" | "deleted" | "disable_correlation" => u8::from(is_true(attribute.get(column))).to_string(),
-        "date" => date_of(text(attribute, "timestamp").parse().unwrap_or(0)),
+        "date" => format_utc_date(text_field(attribute, "timestamp").parse().unwrap_or(0)),
         "attribute_tag" => Vec::from_iter(tag_names(attribute)).join(","),
         "decay_score_score" => match read_decay_field(attribute, "score").and_then(Value::as_f64) {
             Some(score) => format!("{score:.2}"),
@@ -147,12 +148,12 @@ fn cell(column: &str, event: &Fields, object: Option<&Fields>, attribute: &Field
         "event_member_org" => read_organisation_name(event, "Org"),
         "event_source_org" => read_organisation_name(event, "Orgc"),
         "event_tag" => Vec::from_iter(tag_names(event)).join(","),
-        "event_id" => text(attribute, "event_id").to_owned(),
+        "event_id" => text_field(attribute, "event_id").to_owned(),
 
         // Any other column is named after its field.
         _ => match column.strip_prefix("event_") {
-            Some(key) => text(event, key).to_owned(),
-            None => text(attribute, column).to_owned(),
+            Some(key) => text_field(event, key).to_owned(),
+            None => text_field(attribute, column).to_owned(),
         },
     }
 }
@@ -164,7 +165,7 @@ fn read_decay_field<'f>(attribute: &'f Fields, key: &str) -> Option<&'f Value> {
 
 fn read_organisation_name(event: &Fields, key: &str) -> String {
     match event.get(key) {
-        Some(Value::Object(organisation)) => text(organisation, "name").to_owned(),
+        Some(Value::Object(organisation)) => text_field(organisation, "name").to_owned(),
         _ => String::new(),
     }
 }

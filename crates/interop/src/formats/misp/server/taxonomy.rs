@@ -73,11 +73,11 @@ impl Taxonomy {
             let own =
                 values.iter().filter(|values| values.predicate == predicate.value).flat_map(|values| &values.entry);
             let before = entries.len();
-            entries.extend(own.map(|value| entry(&namespace, predicate, Some(value))));
+            entries.extend(own.map(|value| build_tag(&namespace, predicate, Some(value))));
 
             // A predicate without values is a tag by itself.
             if entries.len() == before {
-                entries.push(entry(&namespace, predicate, None));
+                entries.push(build_tag(&namespace, predicate, None));
             }
             if entries.len() > TAGS_MAX {
                 return Err(TaxonomyError::TooLarge);
@@ -99,7 +99,7 @@ impl Taxonomy {
     /// The entry for `taxonomies/index`. `is_used` reports whether the caller can see any use of a tag.
     pub fn line(&self, is_used: impl Fn(&str) -> bool) -> Value {
         let used = self.entries.iter().filter(|entry| is_used(&entry.tag)).count();
-        json!({ "Taxonomy": self.head(), "total_count": self.entries.len(), "current_count": used })
+        json!({ "Taxonomy": self.metadata_to_json(), "total_count": self.entries.len(), "current_count": used })
     }
 
     /// The response for `taxonomies/view`.
@@ -119,10 +119,10 @@ impl Taxonomy {
                 "existing_tag": existing,
             })
         });
-        json!({ "Taxonomy": self.head(), "entries": entries.collect::<Vec<_>>() })
+        json!({ "Taxonomy": self.metadata_to_json(), "entries": entries.collect::<Vec<_>>() })
     }
 
-    fn head(&self) -> Value {
+    fn metadata_to_json(&self) -> Value {
         json!({
             "id": self.number().to_string(),
             "namespace": self.namespace,
@@ -136,7 +136,7 @@ impl Taxonomy {
     }
 }
 
-fn entry(namespace: &str, predicate: &TaxonomyTerm, value: Option<&TaxonomyTerm>) -> TaxonomyTag {
+fn build_tag(namespace: &str, predicate: &TaxonomyTerm, value: Option<&TaxonomyTerm>) -> TaxonomyTag {
     let name = |word: &TaxonomyTerm| word.expanded.clone().unwrap_or_else(|| word.value.clone());
     let last = value.unwrap_or(predicate);
     TaxonomyTag {

@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use serde_json::Value;
 use thiserror::Error;
 
-use crate::values::observable::{Observable, refanged};
+use crate::values::observable::{Observable, clean_and_refang};
 
 const TERMS_MAX: usize = 10_000;
 /// Maximum number of wildcard terms, because each is tested against every value.
@@ -42,7 +42,7 @@ impl FilterTerms {
             }
             Value::String(text) if text.contains("||") || text.contains("&&") => terms.add_alternatives(text, mode)?,
             list => {
-                for text in texts(list)? {
+                for text in read_term_texts(list)? {
                     terms.add(&text, mode)?;
                 }
             }
@@ -54,11 +54,11 @@ impl FilterTerms {
 
     /// Adds one member of `{"OR": [..], "AND": [..], "NOT": [..]}`.
     fn add_operands(&mut self, operator: &str, operands: &Value, mode: MatchMode) -> Result<(), CriteriaError> {
-        for text in texts(operands)? {
+        for text in read_term_texts(operands)? {
             match operator.to_ascii_uppercase().as_str() {
                 "OR" => self.any.add(&text, mode)?,
                 "AND" if self.all.len() >= WILDCARDS_MAX => return Err(CriteriaError::TooMany),
-                "AND" => self.all.push(TermPatterns::one(&text, mode)?),
+                "AND" => self.all.push(TermPatterns::from_term(&text, mode)?),
                 "NOT" => self.none.add(&text, mode)?,
                 _ => return Err(CriteriaError::Operator),
             }
@@ -88,49 +88,50 @@ impl FilterTerms {
     }
 
     /// Whether these values satisfy the terms.
-    pub(super) fn accept<'v>(&self, values: impl Iterator<Item = &'v str>) -> bool {
+    pub(super) fn matches_values<'v>(&self, values: impl Iterator<Item = &'v str>) -> bool {
         let values: Vec<String> = values.map(str::to_lowercase).collect();
-        self.accept_by(|patterns| values.iter().any(|value| patterns.matches(value)))
+        self.is_satisfied_by(|patterns| values.iter().any(|value| patterns.matches(value)))
     }
 
     /// Whether these tags satisfy the terms, which can be tag names or numeric ids.
-    pub(super) fn accept_tags<'v>(&self, names: impl Iterator<Item = &'v str>) -> bool {
+    pub(super) fn matches_tags<'v>(&self, names: impl Iterator<Item = &'v str>) -> bool {
         let names: Vec<(&str, String)> = names.map(|name| (name, name.to_lowercase())).collect();
-        self.accept_by(|patterns| {
+        self.is_satisfied_by(|patterns| {
             let has_id =
                 |name| patterns.has_number && patterns.exact.contains(&super::number_of_name(name).to_string());
             names.iter().any(|(name, folded)| patterns.matches(folded) || has_id(name))
         })
     }
 
-    fn accept_by(&self, has: impl Fn(&TermPatterns) -> bool) -> bool {
+    fn is_satisfied_by(&self, has: impl Fn(&TermPatterns) -> bool) -> bool {
         (self.any.is_empty() || has(&self.any)) && self.all.iter().all(&has) && !has(&self.none)
     }
 
     /// Sets of lower-case terms, where every match equals one term of each set. Omits sets with a wildcard or blank term.
-    pub(super) fn required(&self) -> impl Iterator<Item = &HashSet<String>> {
-        let is_exact = |set: &&TermPatterns| !set.is_empty() && set.wild.is_empty() && !set.exact.contains("");
+    pub(super) fn required_exact_terms(&self) -> impl Iterator<Item = &HashSet<String>> {
+        let is_exact = |set: &&TermPatterns| !set.is_empty() && set.wildcards.is_empty() && !set.exact.contains("");
         self.all.iter().chain([&self.any]).filter(is_exact).map(|set| &set.exact)
     }
 
     /// Lists of lower-case substrings, where every match contains one substring of each list.
-    pub(super) fn required_parts(&self) -> impl Iterator<Item = Vec<&str>> {
+    pub(super) fn required_substrings(&self) -> impl Iterator<Item = Vec<&str>> {
         self.all.iter().chain([&self.any]).filter(|set| !set.is_empty()).map(|set| {
             let exact = set.exact.iter().map(|term| term.split('%').max_by_key(|piece| piece.len()));
-            let wild = set.wild.iter().map(|pieces| pieces.iter().map(String::as_str).max_by_key(|piece| piece.len()));
+            let wild =
+                set.wildcards.iter().map(|pieces| pieces.iter().map(String::as_str).max_by_key(|piece| piece.len()));
             exact.chain(wild).map(Option::unwrap_or_default).collect()
         })
     }
 
     /// Splits the terms into inclusions and exclusions.
-    pub(super) fn split(self) -> (Self, Option<Self>) {
+    pub(super) fn split_exclusions(self) -> (Self, Option<Self>) {
         let Self { any, all, none } = self;
         let excluding = (!none.is_empty()).then(|| Self { none, ..Self::default() });
         (Self { any, all, ..Self::default() }, excluding)
     }
 }
 
-fn texts(value: &Value) -> Result<Vec<String>, CriteriaError> {
+fn read_term_texts(value: &Value) -> Result<Vec<String>, CriteriaError> {
     let text = |value: &Value| match value {
         Value::Null => None,
         Value::String(text) => (!text.is_empty()).then(|| Ok(text.clone())),
@@ -147,13 +148,13 @@ fn texts(value: &Value) -> Result<Vec<String>, CriteriaError> {
 #[derive(Clone, Debug, Default)]
 struct TermPatterns {
     exact: HashSet<String>,
-    wild: Vec<Vec<String>>,
+    wildcards: Vec<Vec<String>>,
     count: usize,
     has_number: bool,
 }
 
 impl TermPatterns {
-    fn one(text: &str, mode: MatchMode) -> Result<Self, CriteriaError> {
+    fn from_term(text: &str, mode: MatchMode) -> Result<Self, CriteriaError> {
         let mut patterns = Self::default();
         patterns.add(text, mode)?;
         Ok(patterns)
@@ -162,10 +163,12 @@ impl TermPatterns {
     fn add(&mut self, text: &str, mode: MatchMode) -> Result<(), CriteriaError> {
         let is_observable = matches!(mode, MatchMode::Observable | MatchMode::ObservableOrPart);
         let folded = text.trim().to_lowercase();
-        let pattern = || if is_observable { refanged(&folded) } else { folded.clone() };
+        let pattern = || if is_observable { clean_and_refang(&folded) } else { folded.clone() };
         match mode {
-            MatchMode::Part | MatchMode::ObservableOrPart => self.wild.push(pieces(&format!("%{}%", pattern()))),
-            _ if has_wildcard(&folded, is_observable) => self.wild.push(pieces(&pattern())),
+            MatchMode::Part | MatchMode::ObservableOrPart => {
+                self.wildcards.push(split_at_wildcards(&format!("%{}%", pattern())))
+            }
+            _ if has_wildcard(&folded, is_observable) => self.wildcards.push(split_at_wildcards(&pattern())),
             _ => {}
         }
 
@@ -176,7 +179,7 @@ impl TermPatterns {
         self.exact.insert(folded);
 
         self.count += 1;
-        let fits = self.count <= TERMS_MAX && self.wild.len() <= WILDCARDS_MAX;
+        let fits = self.count <= TERMS_MAX && self.wildcards.len() <= WILDCARDS_MAX;
         if fits { Ok(()) } else { Err(CriteriaError::TooMany) }
     }
 
@@ -185,7 +188,7 @@ impl TermPatterns {
     }
 
     fn matches(&self, value: &str) -> bool {
-        self.exact.contains(value) || self.wild.iter().any(|pieces| matches(pieces, value))
+        self.exact.contains(value) || self.wildcards.iter().any(|pieces| matches_wildcard_pattern(pieces, value))
     }
 }
 
@@ -197,14 +200,14 @@ fn has_wildcard(term: &str, may_be_url: bool) -> bool {
 }
 
 /// Splits a pattern at `%`. Empty middle pieces are dropped, so that the value's length bounds the matching time.
-fn pieces(pattern: &str) -> Vec<String> {
+fn split_at_wildcards(pattern: &str) -> Vec<String> {
     let last = pattern.matches('%').count();
     let is_needed = |(place, piece): &(usize, &str)| *place == 0 || *place == last || !piece.is_empty();
     pattern.split('%').enumerate().filter(is_needed).map(|(_, piece)| piece.to_owned()).collect()
 }
 
 /// Whether the pieces occur in `value` in order, with the first as its prefix and the last as its suffix.
-fn matches(pieces: &[String], value: &str) -> bool {
+fn matches_wildcard_pattern(pieces: &[String], value: &str) -> bool {
     let [first, middle @ .., last] = pieces else { return pieces.first().is_some_and(|piece| piece == value) };
     let Some(mut rest) = value.strip_prefix(first.as_str()) else { return false };
     for piece in middle {
@@ -259,10 +262,10 @@ mod tests {
     fn check(terms: Value, form: MatchMode, accepted: &[&str], refused: &[&str]) {
         let read = FilterTerms::read(&terms, form).unwrap().unwrap();
         for value in accepted {
-            assert!(read.accept([*value].into_iter()), "{terms} {value}");
+            assert!(read.matches_values([*value].into_iter()), "{terms} {value}");
         }
         for value in refused {
-            assert!(!read.accept([*value].into_iter()), "{terms} {value}");
+            assert!(!read.matches_values([*value].into_iter()), "{terms} {value}");
         }
     }
 

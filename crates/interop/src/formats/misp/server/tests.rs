@@ -258,7 +258,8 @@ fn every_event_of_the_corpus_keeps_what_it_says() {
 
 /// Every event of the shared corpus, with its file.
 pub(super) fn corpus() -> Vec<(PathBuf, ParsedObject)> {
-    let files = cresset_test_support::data("corpus/misp").map(|corpus| cresset_test_support::files_under(&corpus));
+    let files =
+        cresset_test_support::find_test_data("corpus/misp").map(|corpus| cresset_test_support::files_under(&corpus));
     let events = |path: PathBuf| {
         let parsed = MispFormat.parse_all(&std::fs::read(&path).unwrap());
         parsed.into_iter().flatten().map(move |parsed| (path.clone(), parsed))

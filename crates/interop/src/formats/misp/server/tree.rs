@@ -68,7 +68,7 @@ impl ElementKind {
     }
 
     /// The kinds that an element of this kind has lists of.
-    pub(super) const fn children(self) -> &'static [Self] {
+    pub(super) const fn child_kinds(self) -> &'static [Self] {
         use ElementKind::{
             Attribute, Cluster, Galaxy, Note, Object, Opinion, Proposal, Reference, Relationship, Report,
         };
@@ -84,19 +84,19 @@ impl ElementKind {
 
     /// What identifies an element of this kind: its UUID. A proposal to change an attribute has that attribute's UUID, so
     /// proposals are told apart by what they propose, as MISP does.
-    pub(super) fn identity(self, fields: &Fields) -> Option<ObjectUuid> {
+    pub(super) fn identify_element(self, fields: &Fields) -> Option<ObjectUuid> {
         let uuid = uuid_of(fields)?;
         if self != Self::Proposal {
             return Some(uuid);
         }
-        let [type_name, value, comment] = ["type", "value", "comment"].map(|key| plain(fields.get(key)));
+        let [type_name, value, comment] = ["type", "value", "comment"].map(|key| scalar_to_string(fields.get(key)));
         let flags = ["to_ids", "proposal_to_delete"].map(|key| u8::from(is_true(fields.get(key))));
         Some(derived_uuid(&[b"proposal", &uuid.0, type_name.as_bytes(), value.as_bytes(), comment.as_bytes(), &flags]))
     }
 }
 
 /// A string or number as text, since MISP mixes the two; empty for anything else.
-pub(super) fn plain(value: Option<&Value>) -> String {
+pub(super) fn scalar_to_string(value: Option<&Value>) -> String {
     match value {
         Some(Value::String(text)) => text.clone(),
         Some(Value::Number(number)) => number.to_string(),
@@ -104,7 +104,7 @@ pub(super) fn plain(value: Option<&Value>) -> String {
     }
 }
 
-pub(super) fn pick(fields: &Fields, keys: &[&str]) -> Fields {
+pub(super) fn pick_fields(fields: &Fields, keys: &[&str]) -> Fields {
     let picked = keys.iter().filter_map(|key| fields.get_key_value(*key)).filter(|(_, value)| !value.is_null());
     picked.map(|(key, value)| (key.clone(), value.clone())).collect()
 }
@@ -116,7 +116,7 @@ impl ServedEvent {
         if is_wanted(ElementKind::Event, &self.uuid) {
             found.push(Element { fields: &self.fields, parent: None, path: Vec::new() });
         }
-        collect(&self.fields, ElementKind::Event, &mut Vec::new(), is_wanted, &mut found);
+        collect_descendants(&self.fields, ElementKind::Event, &mut Vec::new(), is_wanted, &mut found);
         found
     }
 
@@ -126,18 +126,18 @@ impl ServedEvent {
     }
 
     /// Visits every element below the event, parents first.
-    pub(super) fn each_element_mut(&mut self, visit: &mut dyn FnMut(ElementKind, ObjectUuid, &mut Fields)) {
-        each_mut(&mut self.fields, ElementKind::Event, visit);
+    pub(super) fn for_each_element_mut(&mut self, visit: &mut dyn FnMut(ElementKind, ObjectUuid, &mut Fields)) {
+        visit_descendants_mut(&mut self.fields, ElementKind::Event, visit);
     }
 
     /// Replaces the ids that reports, notes and the like had at their source: here they would name other elements.
-    pub(super) fn number_other_elements(&mut self) {
+    pub(super) fn renumber_other_elements(&mut self) {
         let numbering = self.numbering.clone();
         let id_of = |uuid: &ObjectUuid| Value::from(numbering.number_of(uuid).to_string());
         let event_id = id_of(&self.uuid);
         let mut object_id = Value::Null;
 
-        self.each_element_mut(&mut |kind, uuid, fields| {
+        self.for_each_element_mut(&mut |kind, uuid, fields| {
             let ids = match kind {
                 // Attributes and objects have their ids already.
                 ElementKind::Attribute => return,
@@ -148,7 +148,8 @@ impl ServedEvent {
                 }
                 ElementKind::Report => vec![("id", id_of(&uuid)), ("event_id", event_id.clone())],
                 ElementKind::Reference => {
-                    let target_id = match ObjectUuid::parse_hyphenated(&plain(fields.get("referenced_uuid"))) {
+                    let target_id = match ObjectUuid::parse_hyphenated(&scalar_to_string(fields.get("referenced_uuid")))
+                    {
                         Ok(target) => id_of(&target),
                         Err(_) => "0".into(),
                     };
@@ -171,32 +172,36 @@ impl ServedEvent {
     }
 }
 
-fn collect<'e>(
+fn collect_descendants<'e>(
     parent: &'e Fields,
     kind: ElementKind,
     path: &mut Vec<(ElementKind, ObjectUuid)>,
     is_wanted: &dyn Fn(ElementKind, &ObjectUuid) -> bool,
     found: &mut Vec<Element<'e>>,
 ) {
-    for &kind in kind.children() {
+    for &kind in kind.child_kinds() {
         for fields in members(parent, kind.key()) {
-            let Some(uuid) = kind.identity(fields) else { continue };
+            let Some(uuid) = kind.identify_element(fields) else { continue };
             path.push((kind, uuid));
             if is_wanted(kind, &uuid) {
                 found.push(Element { fields, parent: Some(parent), path: path.clone() });
             }
-            collect(fields, kind, path, is_wanted, found);
+            collect_descendants(fields, kind, path, is_wanted, found);
             path.pop();
         }
     }
 }
 
-fn each_mut(parent: &mut Fields, kind: ElementKind, visit: &mut dyn FnMut(ElementKind, ObjectUuid, &mut Fields)) {
-    for &kind in kind.children() {
+fn visit_descendants_mut(
+    parent: &mut Fields,
+    kind: ElementKind,
+    visit: &mut dyn FnMut(ElementKind, ObjectUuid, &mut Fields),
+) {
+    for &kind in kind.child_kinds() {
         for fields in members_mut(parent, kind.key()) {
-            if let Some(uuid) = kind.identity(fields) {
+            if let Some(uuid) = kind.identify_element(fields) {
                 visit(kind, uuid, fields);
-                each_mut(fields, kind, visit);
+                visit_descendants_mut(fields, kind, visit);
             }
         }
     }

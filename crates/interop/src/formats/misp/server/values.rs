@@ -6,7 +6,7 @@ use crate::formats::misp::WRAPPER;
 use crate::values::json::Value;
 
 /// The event of a document, with or without its wrapper.
-pub(super) fn event_of<'d, 'a>(document: &'d Value<'a>) -> &'d Value<'a> {
+pub(super) fn strip_event_wrapper<'d, 'a>(document: &'d Value<'a>) -> &'d Value<'a> {
     document.get(WRAPPER).unwrap_or(document)
 }
 
@@ -14,6 +14,6 @@ pub(super) fn uuid_of(element: &Value<'_>) -> Option<ObjectUuid> {
     ObjectUuid::parse_hyphenated(&element.get("uuid")?.text()?).ok()
 }
 
-pub(super) fn time_of(element: &Value<'_>) -> Option<u64> {
+pub(super) fn read_timestamp(element: &Value<'_>) -> Option<u64> {
     element.get("timestamp")?.text_or_number()?.parse().ok()
 }

@@ -47,22 +47,24 @@ impl EntryMatcher {
     pub(super) fn new(kind: ListKind, list: Vec<String>) -> Result<(Self, usize), WarningListError> {
         let total = list.len();
         let (usable_count, matcher) = match kind {
-            ListKind::String => (total, Self::Whole(list.iter().map(|entry| small(entry)).collect())),
+            ListKind::String => (total, Self::Whole(list.iter().map(|entry| normalise_entry(entry)).collect())),
             ListKind::Substring => {
                 // Drop empty entries, which would match every value.
-                let parts: Vec<_> = list.iter().map(|entry| small(entry)).filter(|entry| !entry.is_empty()).collect();
+                let parts: Vec<_> =
+                    list.iter().map(|entry| normalise_entry(entry)).filter(|entry| !entry.is_empty()).collect();
                 let search = Box::new(AhoCorasick::new(&parts)?);
                 (parts.len(), Self::Part(parts, search))
             }
-            ListKind::Hostname => (total, Self::Host(list.iter().map(|entry| host_entry(entry)).collect())),
+            ListKind::Hostname => (total, Self::Host(list.iter().map(|entry| normalise_host_entry(entry)).collect())),
             ListKind::Cidr => {
-                let networks: Vec<IpNet> = list.iter().filter_map(|entry| Observable::read(entry).network()).collect();
+                let networks: Vec<IpNet> =
+                    list.iter().filter_map(|entry| Observable::read(entry).to_network()).collect();
                 (networks.len(), Self::Network(Networks::new(networks)))
             }
             ListKind::Regex => {
                 let mut expressions = Vec::new();
                 for entry in list.into_iter().take(EXPRESSIONS_MAX) {
-                    if let Some(regex) = expression(&entry) {
+                    if let Some(regex) = compile_php_regex(&entry) {
                         expressions.push((entry, regex));
                     }
                 }
@@ -87,7 +89,7 @@ impl EntryMatcher {
         match self {
             Self::Whole(entries) => value.texts.iter().find(|text| entries.contains(*text)).cloned(),
             Self::Part(parts, search) => {
-                let found = value.searchable().find_map(|text| search.find(text))?;
+                let found = value.searchable_texts().find_map(|text| search.find(text))?;
                 parts.get(found.pattern().as_usize()).cloned()
             }
             Self::Host(hosts) => {
@@ -95,27 +97,29 @@ impl EntryMatcher {
                 let parents = host.match_indices('.').filter_map(|(dot, _)| host.get(dot + 1..));
                 std::iter::once(host).chain(parents).find(|name| hosts.contains(*name)).map(str::to_owned)
             }
-            Self::Network(networks) => networks.around(value.network.as_ref()?).map(|network| network.to_string()),
+            Self::Network(networks) => {
+                networks.find_enclosing(value.network.as_ref()?).map(|network| network.to_string())
+            }
             Self::Expression(expressions) => {
-                let fits = |regex: &Regex| value.searchable().any(|text| regex.is_match(text));
+                let fits = |regex: &Regex| value.searchable_texts().any(|text| regex.is_match(text));
                 expressions.iter().find(|(_, regex)| fits(regex)).map(|(entry, _)| entry.clone())
             }
         }
     }
 }
 
-fn small(entry: &str) -> String {
+fn normalise_entry(entry: &str) -> String {
     entry.trim().to_lowercase()
 }
 
 /// Normalises a host entry. Lists may contain top-level domains, which do not parse as host names.
-fn host_entry(entry: &str) -> String {
+fn normalise_host_entry(entry: &str) -> String {
     let name = entry.trim().trim_matches('.');
     DomainName::read(name).map_or_else(|| name.to_lowercase(), |name| name.to_string())
 }
 
 /// Compiles a PHP-style expression such as `/^abuse\@.*$/i`: a pattern between two delimiters, followed by flags.
-fn expression(entry: &str) -> Option<Regex> {
+fn compile_php_regex(entry: &str) -> Option<Regex> {
     let mut letters = entry.trim().chars();
     let sign = letters.next().filter(|sign| !sign.is_alphanumeric() && *sign != '\\')?;
     let (body, flags) = letters.as_str().rsplit_once(sign)?;
@@ -140,7 +144,7 @@ impl Networks {
         Self { networks: networks.into_iter().collect(), lengths }
     }
 
-    fn around(&self, inner: &IpNet) -> Option<IpNet> {
+    fn find_enclosing(&self, inner: &IpNet) -> Option<IpNet> {
         let lengths =
             self.lengths.iter().filter(|(v4, length)| *v4 == inner.addr().is_ipv4() && length.0 <= inner.prefix_len());
         lengths

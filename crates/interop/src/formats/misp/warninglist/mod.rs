@@ -126,20 +126,24 @@ impl WarningList {
 
     /// The first of `lists` that contains `text`, a value in canonical form.
     pub(crate) fn first_with_text(lists: &[Arc<Self>], text: String) -> Option<&Self> {
-        let value = ValueForms::text(text);
+        let value = ValueForms::from_canonical_text(text);
         lists.iter().map(Arc::as_ref).find(|list| list.entries.find(&value).is_some())
     }
 
     /// The entry that matches the value of a MISP attribute.
     pub fn find(&self, type_name: &str, value: &str) -> Option<String> {
-        if self.is_for(type_name) { self.entry_for(&ValueForms::of(type_name, value)) } else { None }
+        if self.applies_to_type(type_name) {
+            self.find_entry(&ValueForms::from_attribute(type_name, value))
+        } else {
+            None
+        }
     }
 
-    fn is_for(&self, type_name: &str) -> bool {
+    fn applies_to_type(&self, type_name: &str) -> bool {
         self.types.is_empty() || self.types.contains(type_name)
     }
 
-    fn entry_for(&self, values: &[ValueForms]) -> Option<String> {
+    fn find_entry(&self, values: &[ValueForms]) -> Option<String> {
         values.iter().find_map(|value| self.entries.find(value))
     }
 }
@@ -187,17 +191,17 @@ impl WarningLists {
 
     /// The lists that a value of a MISP attribute is on.
     pub fn find(&self, type_name: &str, value: &str) -> Vec<WarningListMatch<'_>> {
-        let mut lists = self.iter().filter(|list| list.is_for(type_name)).peekable();
+        let mut lists = self.iter().filter(|list| list.applies_to_type(type_name)).peekable();
         if lists.peek().is_none() {
             return Vec::new();
         }
-        let values = ValueForms::of(type_name, value);
-        lists.filter_map(|list| Some(WarningListMatch { list, entry: list.entry_for(&values)? })).collect()
+        let values = ValueForms::from_attribute(type_name, value);
+        lists.filter_map(|list| Some(WarningListMatch { list, entry: list.find_entry(&values)? })).collect()
     }
 
     /// The lists that match a value of unknown type.
     pub fn find_untyped(&self, value: &str) -> Vec<WarningListMatch<'_>> {
-        let value = ValueForms::untyped(value);
+        let value = ValueForms::from_untyped(value);
         self.iter().filter_map(|list| Some(WarningListMatch { list, entry: list.entries.find(&value)? })).collect()
     }
 }

@@ -86,7 +86,7 @@ fn what_is_no_list_is_refused() {
 /// Lists as MISP publishes them, among the shared test data.
 #[test]
 fn published_lists_are_read_and_find_what_is_on_them() {
-    let Some(lists) = cresset_test_support::data("corpus/misp-warninglists/lists") else { return };
+    let Some(lists) = cresset_test_support::find_test_data("corpus/misp-warninglists/lists") else { return };
     let folders = std::fs::read_dir(lists).unwrap();
     let read = |path: PathBuf| WarningList::parse(&std::fs::read(path).unwrap()).unwrap();
     let lists: Vec<WarningList> = folders.map(|folder| read(folder.unwrap().path().join("list.json"))).collect();

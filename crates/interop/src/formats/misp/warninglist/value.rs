@@ -13,7 +13,7 @@ pub(super) struct ValueForms {
     /// The lower-case form and the canonical form.
     pub(super) texts: [String; 2],
     /// The original spelling, because regular expressions are case-sensitive.
-    pub(super) written: String,
+    pub(super) original: String,
     /// The host name in the value, if any.
     pub(super) host: Option<DomainName>,
     /// The address or network in the value, if any.
@@ -22,34 +22,34 @@ pub(super) struct ValueForms {
 
 impl ValueForms {
     /// The values of an attribute: types with `|` have two.
-    pub(super) fn of(type_name: &str, value: &str) -> Vec<Self> {
+    pub(super) fn from_attribute(type_name: &str, value: &str) -> Vec<Self> {
         let is_composite = type_name.contains('|') || type_name == "malware-sample";
         if is_composite && let Some((first, second)) = value.split_once('|') {
-            return vec![Self::untyped(first), Self::untyped(second)];
+            return vec![Self::from_untyped(first), Self::from_untyped(second)];
         }
-        vec![Self::untyped(value)]
+        vec![Self::from_untyped(value)]
     }
 
-    pub(super) fn untyped(value: &str) -> Self {
+    pub(super) fn from_untyped(value: &str) -> Self {
         let read = Observable::read(value);
         let machine = match &read {
             Observable::Service(..) | Observable::Url(_) => read.parts().pop(),
             other => Some(other.clone()),
         };
-        let network = machine.as_ref().and_then(Observable::network);
+        let network = machine.as_ref().and_then(Observable::to_network);
         let host = if let Some(Observable::Domain(name)) = machine { Some(name) } else { None };
         let written = value.trim().to_owned();
-        Self { texts: [written.to_lowercase(), read.to_string()], written, host, network }
+        Self { texts: [written.to_lowercase(), read.to_string()], original: written, host, network }
     }
 
     /// A value in canonical form, without its host or network.
-    pub(super) fn text(text: String) -> Self {
-        Self { texts: [text.to_lowercase(), text], written: String::new(), host: None, network: None }
+    pub(super) fn from_canonical_text(text: String) -> Self {
+        Self { texts: [text.to_lowercase(), text], original: String::new(), host: None, network: None }
     }
 
     /// The forms that are short enough for substring and regex matching.
-    pub(super) fn searchable(&self) -> impl Iterator<Item = &str> {
-        let texts = self.texts.iter().chain([&self.written]).map(String::as_str);
+    pub(super) fn searchable_texts(&self) -> impl Iterator<Item = &str> {
+        let texts = self.texts.iter().chain([&self.original]).map(String::as_str);
         texts.filter(|text| (1..=SEARCHED_BYTES_MAX).contains(&text.len()))
     }
 }

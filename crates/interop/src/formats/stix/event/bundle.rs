@@ -9,10 +9,10 @@ use serde_json::Value;
 use sha2::{Digest, Sha256};
 use uuid::Uuid;
 
-use super::element::{id_of, object, text};
-use super::references::definitions;
+use super::element::{build_object, field_as_text, format_stix_id};
+use super::references::read_marking_refs;
 use crate::formats::misp::server::{Fields, Organisation};
-use crate::formats::stix::definition::under_all;
+use crate::formats::stix::definition::merge_marking_refs;
 
 /// The start of a bundle. Append the comma-separated objects, then call [`SharedStixObjects::finish`].
 pub const BUNDLE_BEGINNING: &str = "{\"type\":\"bundle\",\"objects\":[";
@@ -30,14 +30,14 @@ impl SharedStixObjects {
     /// Adds an object. If it was already added with another marking, both markings apply.
     pub fn add(&mut self, object: Value) {
         let Some(fields) = object.as_object() else { return };
-        match self.by_id.entry(text(fields, "id")) {
+        match self.by_id.entry(field_as_text(fields, "id")) {
             Entry::Vacant(place) => {
                 self.len += object.to_string().len();
                 place.insert(object);
             }
             Entry::Occupied(mut known) => {
                 let Some(known) = known.get_mut().as_object_mut() else { return };
-                let all = under_all(definitions(known).chain(definitions(fields)));
+                let all = merge_marking_refs(read_marking_refs(known).chain(read_marking_refs(fields)));
                 if !all.is_empty() {
                     known.insert("object_marking_refs".into(), all.into());
                 }
@@ -58,15 +58,15 @@ impl SharedStixObjects {
     /// Writes the shared objects and closes the bundle. The server's identity is always included, as STIX forbids empty lists.
     pub fn finish(self, server: &Organisation, bundle: &mut String) {
         let digest = Sha256::new_with_prefix(bundle.as_bytes());
-        let end = self.end(server, bundle.len() > BUNDLE_BEGINNING.len(), digest);
+        let end = self.render_bundle_end(server, bundle.len() > BUNDLE_BEGINNING.len(), digest);
         bundle.push_str(&end);
     }
 
     /// `digest` is that of the bundle so far.
-    fn end(mut self, server: &Organisation, has_results: bool, digest: Sha256) -> String {
+    fn render_bundle_end(mut self, server: &Organisation, has_results: bool, digest: Sha256) -> String {
         // The server's identity needs no marking, because the caller already knows it.
-        let server = identity(&server.uuid, &server.name);
-        self.by_id.insert(text(&server, "id"), server.into());
+        let server = build_identity(&server.uuid, &server.name);
+        self.by_id.insert(field_as_text(&server, "id"), server.into());
         let objects = self.by_id.values().map(Value::to_string).collect::<Vec<_>>().join(",");
         // Identical responses get the same id.
         let id = Uuid::new_v5(&BUNDLES, &digest.chain_update(&objects).finalize());
@@ -90,7 +90,7 @@ impl<W: Write> BundleWriter<W> {
 
     /// Closes the bundle, like [`SharedStixObjects::finish`].
     pub fn finish(mut self, shared: SharedStixObjects, server: &Organisation) -> io::Result<()> {
-        self.out.write_all(shared.end(server, self.len > BUNDLE_BEGINNING.len(), self.digest).as_bytes())
+        self.out.write_all(shared.render_bundle_end(server, self.len > BUNDLE_BEGINNING.len(), self.digest).as_bytes())
     }
 }
 
@@ -111,12 +111,12 @@ impl<W: Write> Write for BundleWriter<W> {
 const BUNDLES: Uuid = Uuid::from_u128(0xa149_5a2a_622f_5451_a16f_a4fb_04fc_c2b5);
 
 /// The STIX identity of an organisation. Its dates are fixed, so that every hub produces the same object.
-pub(super) fn identity(uuid: &ObjectUuid, name: &str) -> Fields {
+pub(super) fn build_identity(uuid: &ObjectUuid, name: &str) -> Fields {
     const CREATED: &str = "2026-01-01T00:00:00.000Z";
-    object([
+    build_object([
         ("type", "identity".into()),
         ("spec_version", SPEC_VERSION.into()),
-        ("id", id_of("identity", uuid).into()),
+        ("id", format_stix_id("identity", uuid).into()),
         ("created", CREATED.into()),
         ("modified", CREATED.into()),
         ("name", name.into()),

@@ -9,12 +9,12 @@ use uuid::{Uuid, Variant};
 use crate::formats::misp::server::{Fields, is_unexported};
 use crate::values::labelling::Label;
 
-pub(super) fn object<const N: usize>(members: [(&str, Value); N]) -> Fields {
+pub(super) fn build_object<const N: usize>(members: [(&str, Value); N]) -> Fields {
     members.into_iter().map(|(key, value)| (key.to_owned(), value)).collect()
 }
 
 /// A scalar field as text. Lists and objects give an empty string, because they may have their own markings.
-pub(super) fn text(fields: &Fields, key: &str) -> String {
+pub(super) fn field_as_text(fields: &Fields, key: &str) -> String {
     match fields.get(key) {
         Some(Value::String(text)) => text.clone(),
         Some(scalar @ (Value::Number(_) | Value::Bool(_))) => scalar.to_string(),
@@ -23,14 +23,14 @@ pub(super) fn text(fields: &Fields, key: &str) -> String {
 }
 
 /// A STIX id from the element's UUID. Unless that has version 1 to 5, as STIX requires, a derived UUID is used.
-pub(super) fn id_of(type_name: &str, uuid: &ObjectUuid) -> String {
+pub(super) fn format_stix_id(type_name: &str, uuid: &ObjectUuid) -> String {
     let own = Uuid::from_bytes(uuid.0);
     let is_known = own.get_variant() == Variant::RFC4122 && (1..=5).contains(&own.get_version_num());
-    format!("{type_name}--{}", if is_known { own } else { derived(uuid) })
+    format!("{type_name}--{}", if is_known { own } else { derive_element_uuid(uuid) })
 }
 
 /// Derives a version 5 UUID for a STIX object created from an element.
-pub(super) fn derived(uuid: &ObjectUuid) -> Uuid {
+pub(super) fn derive_element_uuid(uuid: &ObjectUuid) -> Uuid {
     Uuid::new_v5(&ELEMENTS, uuid.as_bytes())
 }
 
@@ -38,8 +38,8 @@ pub(super) fn derived(uuid: &ObjectUuid) -> Uuid {
 const ELEMENTS: Uuid = Uuid::from_u128(0x360d_d218_6dc8_568c_ab00_5d58_e906_2eaf);
 
 /// Reads a time given in seconds or as text. Times before 1970 are rejected.
-pub(super) fn moment(element: &Fields, key: &str) -> Option<Timestamp> {
-    let text = text(element, key);
+pub(super) fn read_time_field(element: &Fields, key: &str) -> Option<Timestamp> {
+    let text = field_as_text(element, key);
     let moment = match text.parse() {
         Ok(seconds) => Timestamp::from_second(seconds).ok(),
         Err(_) => text.parse().ok(),
@@ -48,7 +48,7 @@ pub(super) fn moment(element: &Fields, key: &str) -> Option<Timestamp> {
 }
 
 /// Formats a time with the millisecond precision that STIX requires.
-pub(super) fn time(moment: Timestamp) -> Value {
+pub(super) fn format_stix_time(moment: Timestamp) -> Value {
     const MILLISECONDS: DateTimePrinter = DateTimePrinter::new().precision(Some(3));
     MILLISECONDS.timestamp_to_string(&moment).into()
 }
@@ -57,7 +57,7 @@ pub(super) fn time(moment: Timestamp) -> Value {
 pub(super) fn ordinary_tags(element: &Fields) -> impl Iterator<Item = String> {
     let tags = element.get("Tag").and_then(Value::as_array).into_iter().flatten().filter(|tag| !is_unexported(tag));
     let names = tags.filter_map(|tag| tag.get("name")?.as_str());
-    names.filter(|name| Label::of_tag(name) == Label::Other).map(str::to_owned)
+    names.filter(|name| Label::from_tag(name) == Label::Other).map(str::to_owned)
 }
 
 #[cfg(test)]
@@ -77,15 +77,15 @@ mod tests {
         for (value, expected) in
             [(json!("a"), "a"), (json!(443), "443"), (red, ""), (json!(["a"]), ""), (json!(null), "")]
         {
-            assert_eq!(text(&object([("comment", value)]), "comment"), expected);
+            assert_eq!(field_as_text(&build_object([("comment", value)]), "comment"), expected);
         }
     }
 
     #[test]
     fn moments_are_read_and_written_with_milliseconds() {
         let check = |value: Value, expected: Option<&str>| {
-            let fields = object([("at", value)]);
-            assert_eq!(moment(&fields, "at").map(time), expected.map(Value::from), "{fields:?}");
+            let fields = build_object([("at", value)]);
+            assert_eq!(read_time_field(&fields, "at").map(format_stix_time), expected.map(Value::from), "{fields:?}");
         };
         check(json!("1795302750"), Some("2026-11-21T23:12:30.000Z"));
         check(json!(1_795_302_750), Some("2026-11-21T23:12:30.000Z"));

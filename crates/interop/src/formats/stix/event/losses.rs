@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::element::object;
+use super::element::build_object;
 use super::{SPEC_VERSION, StixObjectWriter};
 use crate::formats::misp::server::Fields;
 
@@ -20,7 +20,7 @@ const WITHOUT_PLACE: [(&str, &str); 9] = [
 ];
 
 impl StixObjectWriter<'_> {
-    pub(super) fn look_for_losses(&mut self, element: &Fields) {
+    pub(super) fn record_losses(&mut self, element: &Fields) {
         let is_there = |key: &str| match element.get(key) {
             Some(Value::Array(members)) => !members.is_empty(),
             Some(Value::String(text)) => !text.is_empty(),
@@ -36,11 +36,11 @@ impl StixObjectWriter<'_> {
             return;
         }
 
-        let marking = self.definitions_of(&self.event.strictest_marking());
+        let marking = self.add_marking_definitions(&self.event.strictest_marking());
         let lost: Vec<&str> = self.losses.iter().map(String::as_str).collect();
         let changed = self.objects.last().and_then(|report| report.get("modified")).cloned().unwrap_or_default();
 
-        let note = object([
+        let note = build_object([
             ("type", "note".into()),
             ("spec_version", SPEC_VERSION.into()),
             ("id", report.replacen("report", "note", 1).into()),

@@ -29,8 +29,10 @@ use super::well_known::TlpVersion;
 use crate::formats::indicator::RULE_TYPES;
 use crate::formats::misp::server::{Fields, ServedEvent, is_true, members, uuid_of};
 use crate::values::observable::plain_value;
-use bundle::{SPEC_VERSION, identity};
-use element::{derived, id_of, moment, object, ordinary_tags, text, time};
+use bundle::{SPEC_VERSION, build_identity};
+use element::{
+    build_object, derive_element_uuid, field_as_text, format_stix_id, format_stix_time, ordinary_tags, read_time_field,
+};
 use observed::CyberObservable;
 
 use references::References;
@@ -67,13 +69,13 @@ impl EventConverter {
     /// Converts the attributes and objects of the next portion.
     pub fn add(&mut self, portion: &ServedEvent) -> Vec<Value> {
         let mut writer = StixObjectWriter::new(portion);
-        members(portion.fields(), "Attribute").for_each(|attribute| writer.attribute(attribute));
-        portion.objects().for_each(|object| writer.object(object));
-        writer.look_for_losses(portion.fields());
-        let own = writer.definitions_of(portion.marking());
+        members(portion.fields(), "Attribute").for_each(|attribute| writer.write_attribute(attribute));
+        portion.objects().for_each(|object| writer.write_grouping(object));
+        writer.record_losses(portion.fields());
+        let own = writer.add_marking_definitions(portion.marking());
         self.references.add(&writer.objects, &own);
         self.losses.append(&mut writer.losses);
-        self.share(writer.shared);
+        self.add_shared_objects(writer.shared);
         writer.objects
     }
 
@@ -90,12 +92,12 @@ impl EventConverter {
     pub fn finish(mut self, event: &ServedEvent) -> ConvertedResults {
         let mut writer = StixObjectWriter::new(event);
         writer.losses.append(&mut self.losses);
-        writer.report(std::mem::take(&mut self.references));
-        self.share(writer.shared);
+        writer.write_report(std::mem::take(&mut self.references));
+        self.add_shared_objects(writer.shared);
         ConvertedResults { results: vec![writer.objects], shared: self.shared }
     }
 
-    fn share(&mut self, objects: Vec<Value>) {
+    fn add_shared_objects(&mut self, objects: Vec<Value>) {
         let known: HashSet<String> = self.shared.iter().map(Value::to_string).collect();
         self.shared.extend(objects.into_iter().filter(|object| !known.contains(&object.to_string())));
     }
@@ -103,12 +105,12 @@ impl EventConverter {
 
 /// Converts MISP objects with their attributes, one result per object.
 pub fn convert_objects<'f>(event: &ServedEvent, objects: impl Iterator<Item = &'f Fields>) -> ConvertedResults {
-    StixObjectWriter::new(event).convert(objects, StixObjectWriter::object)
+    StixObjectWriter::new(event).convert(objects, StixObjectWriter::write_grouping)
 }
 
 /// Converts attributes, one result per attribute.
 pub fn convert_attributes<'f>(event: &ServedEvent, attributes: impl Iterator<Item = &'f Fields>) -> ConvertedResults {
-    StixObjectWriter::new(event).convert(attributes, StixObjectWriter::attribute)
+    StixObjectWriter::new(event).convert(attributes, StixObjectWriter::write_attribute)
 }
 
 struct StixObjectWriter<'e> {
@@ -134,11 +136,11 @@ impl<'e> StixObjectWriter<'e> {
         };
 
         let creator = event.fields().get("Orgc").and_then(Value::as_object);
-        let name = creator.map(|creator| text(creator, "name")).unwrap_or_default();
-        let mut identity = identity(&creator.and_then(uuid_of).unwrap_or(*event.uuid()), &name);
+        let name = creator.map(|creator| field_as_text(creator, "name")).unwrap_or_default();
+        let mut identity = build_identity(&creator.and_then(uuid_of).unwrap_or(*event.uuid()), &name);
         // The creator's name is as confidential as the event.
-        identity.insert("object_marking_refs".into(), writer.definitions_of(event.marking()).into());
-        writer.creator = text(&identity, "id");
+        identity.insert("object_marking_refs".into(), writer.add_marking_definitions(event.marking()).into());
+        writer.creator = field_as_text(&identity, "id");
         writer.shared.push(identity.into());
         writer
     }
@@ -155,85 +157,94 @@ impl<'e> StixObjectWriter<'e> {
         ConvertedResults { results: elements.map(result).collect(), shared: self.shared }
     }
 
-    fn report(&mut self, references: References) {
+    fn write_report(&mut self, references: References) {
         let event = self.event;
-        let mut report = self.described("report", event.fields(), event.marking(), &[]);
-        report.insert("name".into(), text(event.fields(), "info").into());
-        report.insert("published".into(), time(moment(event.fields(), "publish_timestamp").unwrap_or_default()));
+        let mut report = self.build_common_properties("report", event.fields(), event.marking(), &[]);
+        report.insert("name".into(), field_as_text(event.fields(), "info").into());
+        report.insert(
+            "published".into(),
+            format_stix_time(read_time_field(event.fields(), "publish_timestamp").unwrap_or_default()),
+        );
         references.write(&mut report, &self.creator);
-        let id = text(&report, "id");
+        let id = field_as_text(&report, "id");
         self.objects.push(report.into());
         self.write_losses(&id);
     }
 
-    fn object(&mut self, element: &Fields) {
+    fn write_grouping(&mut self, element: &Fields) {
         let first_member = self.objects.len();
-        members(element, "Attribute").for_each(|attribute| self.attribute(attribute));
+        members(element, "Attribute").for_each(|attribute| self.write_attribute(attribute));
 
         let label_keys = ["name", "meta-category"];
-        let mut grouping = self.described("grouping", element, self.event.marking_of(element), &label_keys);
-        grouping.insert("name".into(), text(element, "name").into());
+        let mut grouping =
+            self.build_common_properties("grouping", element, self.event.marking_of(element), &label_keys);
+        grouping.insert("name".into(), field_as_text(element, "name").into());
         grouping.insert("context".into(), "unspecified".into());
 
         let mut references = References::default();
-        let own = self.definitions_of(self.event.marking_of(element));
+        let own = self.add_marking_definitions(self.event.marking_of(element));
         references.add(self.objects.get(first_member..).unwrap_or_default(), &own);
         references.write(&mut grouping, &self.creator);
         self.objects.push(grouping.into());
-        self.look_for_losses(element);
+        self.record_losses(element);
     }
 
-    fn attribute(&mut self, attribute: &Fields) {
-        let type_name = text(attribute, "type");
-        let value = text(attribute, "value");
-        let observed = CyberObservable::read(&type_name, plain_value(&type_name, &value).as_ref().unwrap_or(&value));
+    fn write_attribute(&mut self, attribute: &Fields) {
+        let type_name = field_as_text(attribute, "type");
+        let value = field_as_text(attribute, "value");
+        let observed =
+            CyberObservable::from_attribute(&type_name, plain_value(&type_name, &value).as_ref().unwrap_or(&value));
         let pattern = match type_name.as_str() {
             rule if RULE_TYPES.contains(&rule) => Some((rule, value)),
-            _ => observed.as_ref().map(|observed| ("stix", observed.pattern())),
+            _ => observed.as_ref().map(|observed| ("stix", observed.to_pattern())),
         };
 
         let detection_pattern = if is_true(attribute.get("to_ids")) { pattern } else { None };
         match (detection_pattern, observed.and_then(CyberObservable::into_object)) {
-            (Some((language, pattern)), _) => self.indicator(attribute, language, pattern),
-            (None, Some(observable)) => self.observation(attribute, observable),
-            (None, None) => self.other(attribute),
+            (Some((language, pattern)), _) => self.write_indicator(attribute, language, pattern),
+            (None, Some(observable)) => self.write_observed_data(attribute, observable),
+            (None, None) => self.write_custom_attribute(attribute),
         }
-        self.look_for_losses(attribute);
+        self.record_losses(attribute);
     }
 
-    fn indicator(&mut self, attribute: &Fields, language: &str, pattern: String) {
-        let mut indicator = self.described_attribute("indicator", attribute);
-        let valid_from = moment(attribute, "first_seen").or_else(|| moment(attribute, "timestamp")).unwrap_or_default();
+    fn write_indicator(&mut self, attribute: &Fields, language: &str, pattern: String) {
+        let mut indicator = self.build_attribute_properties("indicator", attribute);
+        let valid_from = read_time_field(attribute, "first_seen")
+            .or_else(|| read_time_field(attribute, "timestamp"))
+            .unwrap_or_default();
         // A detection rule's text is not suitable as a name.
-        let value = text(attribute, "value");
-        let plain = || plain_value(&text(attribute, "type"), &value).unwrap_or_else(|| value.clone());
+        let value = field_as_text(attribute, "value");
+        let plain = || plain_value(&field_as_text(attribute, "type"), &value).unwrap_or_else(|| value.clone());
         let name = if language == "stix" { plain() } else { format!("{language} rule") };
-        indicator.extend(object([
+        indicator.extend(build_object([
             ("name", name.into()),
             ("pattern", pattern.into()),
             ("pattern_type", language.into()),
-            ("valid_from", time(valid_from)),
+            ("valid_from", format_stix_time(valid_from)),
         ]));
         self.objects.push(indicator.into());
     }
 
-    fn observation(&mut self, attribute: &Fields, mut observable: Fields) {
-        let mut observation = self.described_attribute("observed-data", attribute);
+    fn write_observed_data(&mut self, attribute: &Fields, mut observable: Fields) {
+        let mut observation = self.build_attribute_properties("observed-data", attribute);
 
         // Each attribute gets its own observable, because two can have the same value under different markings.
-        let own = derived(&uuid_of(attribute).unwrap_or(*self.event.uuid()));
-        let id = format!("{}--{own}", text(&observable, "type"));
-        observable.extend(object([
+        let own = derive_element_uuid(&uuid_of(attribute).unwrap_or(*self.event.uuid()));
+        let id = format!("{}--{own}", field_as_text(&observable, "type"));
+        observable.extend(build_object([
             ("spec_version", SPEC_VERSION.into()),
             ("id", id.as_str().into()),
             ("object_marking_refs", observation.get("object_marking_refs").cloned().unwrap_or_default()),
         ]));
 
-        let first = moment(attribute, "first_seen").or_else(|| moment(attribute, "timestamp")).unwrap_or_default();
-        let last = moment(attribute, "last_seen").unwrap_or(first).max(first);
-        observation.extend(object([
-            ("first_observed", time(first)),
-            ("last_observed", time(last)),
+        let first = read_time_field(attribute, "first_seen")
+            .or_else(|| read_time_field(attribute, "timestamp"))
+            .unwrap_or_default();
+        let last = read_time_field(attribute, "last_seen").unwrap_or(first).max(first);
+        observation.extend(build_object([
+            ("first_observed", format_stix_time(first)),
+            ("last_observed", format_stix_time(last)),
             ("number_observed", 1.into()),
             ("object_refs", json!([id])),
         ]));
@@ -241,38 +252,45 @@ impl<'e> StixObjectWriter<'e> {
     }
 
     /// Writes an `x-misp-attribute`, which MISP's converter understands and other consumers ignore.
-    fn other(&mut self, attribute: &Fields) {
-        let mut other = self.described_attribute("x-misp-attribute", attribute);
+    fn write_custom_attribute(&mut self, attribute: &Fields) {
+        let mut other = self.build_attribute_properties("x-misp-attribute", attribute);
         if let Some(comment) = other.remove("description") {
             other.insert("x_misp_comment".into(), comment);
         }
-        let parts = ["type", "category", "value"].map(|key| (format!("x_misp_{key}"), text(attribute, key).into()));
+        let parts =
+            ["type", "category", "value"].map(|key| (format!("x_misp_{key}"), field_as_text(attribute, key).into()));
         other.extend(parts);
         self.objects.push(other.into());
     }
 
-    fn described_attribute(&mut self, type_name: &str, attribute: &Fields) -> Fields {
+    fn build_attribute_properties(&mut self, type_name: &str, attribute: &Fields) -> Fields {
         let marking = self.event.marking_of(attribute);
-        self.described(type_name, attribute, marking, &["type", "category", "object_relation"])
+        self.build_common_properties(type_name, attribute, marking, &["type", "category", "object_relation"])
     }
 
     /// The common properties of the STIX object for an element. The fields named in `label_keys` become labels.
-    fn described(&mut self, type_name: &str, element: &Fields, marking: &Marking, label_keys: &[&str]) -> Fields {
-        let modified = time(moment(element, "timestamp").unwrap_or_default());
-        let mut properties = object([
+    fn build_common_properties(
+        &mut self,
+        type_name: &str,
+        element: &Fields,
+        marking: &Marking,
+        label_keys: &[&str],
+    ) -> Fields {
+        let modified = format_stix_time(read_time_field(element, "timestamp").unwrap_or_default());
+        let mut properties = build_object([
             ("type", type_name.into()),
             ("spec_version", SPEC_VERSION.into()),
-            ("id", id_of(type_name, &uuid_of(element).unwrap_or(*self.event.uuid())).into()),
+            ("id", format_stix_id(type_name, &uuid_of(element).unwrap_or(*self.event.uuid())).into()),
             ("created_by_ref", self.creator.as_str().into()),
             ("created", modified.clone()),
             ("modified", modified),
-            ("object_marking_refs", self.definitions_of(marking).into()),
+            ("object_marking_refs", self.add_marking_definitions(marking).into()),
         ]);
 
         // STIX has no properties for these fields, so they become labels, as in MISP's own converter.
         let mut labels = Vec::new();
         for key in label_keys {
-            let value = text(element, key);
+            let value = field_as_text(element, key);
             if !value.is_empty() {
                 labels.push(format!("misp:{key}=\"{value}\""));
             }
@@ -282,7 +300,7 @@ impl<'e> StixObjectWriter<'e> {
             properties.insert("labels".into(), labels.into());
         }
 
-        let comment = text(element, "comment");
+        let comment = field_as_text(element, "comment");
         if !comment.is_empty() {
             properties.insert("description".into(), comment.into());
         }
@@ -293,7 +311,7 @@ impl<'e> StixObjectWriter<'e> {
     }
 
     /// Returns the definition ids for a marking, and adds the definitions to the bundle.
-    fn definitions_of(&mut self, marking: &Marking) -> Vec<String> {
+    fn add_marking_definitions(&mut self, marking: &Marking) -> Vec<String> {
         if let Some(known) = self.definitions.get(marking) {
             return known.clone();
         }

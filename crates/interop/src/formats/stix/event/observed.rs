@@ -6,7 +6,7 @@ use ipnet::IpNet;
 use serde_json::Value;
 
 use self::ObservableProperty::{Hash, Own, Path};
-use super::element::object;
+use super::element::build_object;
 use crate::formats::misp::server::Fields;
 use crate::values::observable::{Digest, Observable, of_value};
 
@@ -51,18 +51,18 @@ const PLAIN: [&str; 18] = [
 
 impl CyberObservable {
     /// Reads a value by the type of its attribute; `None` if STIX has no observable for it.
-    pub(super) fn read(type_name: &str, value: &str) -> Option<Self> {
+    pub(super) fn from_attribute(type_name: &str, value: &str) -> Option<Self> {
         // Pattern parsers fail on a line break in a string, and then reject the whole bundle.
         if value.contains(char::is_control) {
             return None;
         }
 
         let with_property =
-            |type_name, property, value: &str| Some(Self::of(type_name, [(Own(property), value.into())]));
+            |type_name, property, value: &str| Some(Self::new(type_name, [(Own(property), value.into())]));
         match type_name {
             "AS" => of_value(type_name, value).into_iter().find_map(|observable| match observable {
                 Observable::AutonomousSystem(number) => {
-                    Some(Self::of("autonomous-system", [(Own("number"), number.into())]))
+                    Some(Self::new("autonomous-system", [(Own("number"), number.into())]))
                 }
                 _ => None,
             }),
@@ -77,23 +77,25 @@ impl CyberObservable {
                 let Observable::Domain(domain) = Observable::read(domain) else { return None };
                 let Observable::Address(address) = Observable::read(address) else { return None };
                 let resolves = (Path("resolves_to_refs[*].value"), address.to_string().into());
-                Some(Self::of("domain-name", [(Own("value"), domain.to_string().into()), resolves]))
+                Some(Self::new("domain-name", [(Own("value"), domain.to_string().into()), resolves]))
             }
             "filename|md5" | "filename|sha1" | "filename|sha256" | "filename|sha512" | "malware-sample" => {
                 let (name, digest) = value.rsplit_once('|')?;
                 let digest = Digest::read(digest)?;
-                let hash = Hash(algorithm(&digest)?);
-                Some(Self::of("file", [(Own("name"), name.into()), (hash, digest.to_string().into())]))
+                let hash = Hash(stix_algorithm_name(&digest)?);
+                Some(Self::new("file", [(Own("name"), name.into()), (hash, digest.to_string().into())]))
             }
 
-            _ if PLAIN.contains(&type_name) => Self::plain(Observable::read(value), type_name.starts_with("ip-src")),
+            _ if PLAIN.contains(&type_name) => {
+                Self::from_observable(Observable::read(value), type_name.starts_with("ip-src"))
+            }
             _ => None,
         }
     }
 
     /// Maps a value to its STIX type and property. `is_source` says which end of the traffic a host with a port is.
-    fn plain(observable: Observable, is_source: bool) -> Option<Self> {
-        let with_property = |type_name, property, value: String| Some(Self::of(type_name, [(property, value.into())]));
+    fn from_observable(observable: Observable, is_source: bool) -> Option<Self> {
+        let with_property = |type_name, property, value: String| Some(Self::new(type_name, [(property, value.into())]));
         let value = Own("value");
 
         match observable {
@@ -104,42 +106,44 @@ impl CyberObservable {
             Observable::Domain(name) => with_property("domain-name", value, name.to_string()),
             Observable::Url(url) => with_property("url", value, url.to_string()),
             Observable::Mailbox(mailbox) => with_property("email-addr", value, mailbox.to_string()),
-            Observable::Digest(digest) => with_property("file", Hash(algorithm(&digest)?), digest.to_string()),
+            Observable::Digest(digest) => {
+                with_property("file", Hash(stix_algorithm_name(&digest)?), digest.to_string())
+            }
             Observable::FuzzyHash(hash) => with_property("file", Hash("SSDEEP"), hash),
 
             Observable::Service(host, port) => {
                 let (host_path, port_path) =
                     if is_source { ("src_ref.value", "src_port") } else { ("dst_ref.value", "dst_port") };
                 let properties = [(Path(host_path), host.to_string().into()), (Path(port_path), port.into())];
-                Some(Self::of("network-traffic", properties))
+                Some(Self::new("network-traffic", properties))
             }
             _ => None,
         }
     }
 
-    fn of<const N: usize>(type_name: &'static str, properties: [(ObservableProperty, Value); N]) -> Self {
+    fn new<const N: usize>(type_name: &'static str, properties: [(ObservableProperty, Value); N]) -> Self {
         Self { type_name, properties: properties.into() }
     }
 
     /// The pattern that matches this observable (STIX 2.1 section 9).
-    pub(super) fn pattern(&self) -> String {
+    pub(super) fn to_pattern(&self) -> String {
         let comparison = |(property, value): &(ObservableProperty, Value)| {
             let path = match property {
                 Own(name) | Path(name) => (*name).to_owned(),
                 Hash(algorithm) => format!("hashes.'{algorithm}'"),
             };
-            format!("{}:{path} = {}", self.type_name, literal(value))
+            format!("{}:{path} = {}", self.type_name, format_literal(value))
         };
         format!("[{}]", self.properties.iter().map(comparison).collect::<Vec<_>>().join(" AND "))
     }
 
     /// The observable object, without an id; `None` if several objects would be needed.
     pub(super) fn into_object(self) -> Option<Fields> {
-        let mut fields = object([("type", self.type_name.into())]);
+        let mut fields = build_object([("type", self.type_name.into())]);
         for (property, value) in self.properties {
             match property {
                 Own(name) => fields.insert(name.into(), value),
-                Hash(algorithm) => fields.insert("hashes".into(), object([(algorithm, value)]).into()),
+                Hash(algorithm) => fields.insert("hashes".into(), build_object([(algorithm, value)]).into()),
                 Path(_) => return None,
             };
         }
@@ -148,7 +152,7 @@ impl CyberObservable {
 }
 
 /// The STIX name of a digest's algorithm, if it has one.
-fn algorithm(digest: &Digest) -> Option<&'static str> {
+fn stix_algorithm_name(digest: &Digest) -> Option<&'static str> {
     Some(match digest.algorithm() {
         "MD5 digest" => "MD5",
         "SHA-1 digest" => "SHA-1",
@@ -159,7 +163,7 @@ fn algorithm(digest: &Digest) -> Option<&'static str> {
 }
 
 /// Formats a pattern constant, escaping quotes and backslashes.
-fn literal(value: &Value) -> String {
+fn format_literal(value: &Value) -> String {
     match value {
         Value::String(text) => format!("'{}'", text.replace('\\', "\\\\").replace('\'', "\\'")),
         number => number.to_string(),
@@ -175,8 +179,8 @@ mod tests {
     #[test]
     fn values_become_patterns_and_objects() {
         let check = |type_name, value: &str, pattern: &str, object: Value| {
-            let observed = CyberObservable::read(type_name, value).unwrap();
-            assert_eq!(observed.pattern(), pattern, "{type_name} {value}");
+            let observed = CyberObservable::from_attribute(type_name, value).unwrap();
+            assert_eq!(observed.to_pattern(), pattern, "{type_name} {value}");
             assert_eq!(observed.into_object().map_or(Value::Null, Value::from), object, "{type_name} {value}");
         };
         let plain = |type_name: &str, value: &str| json!({ "type": type_name, "value": value });
@@ -228,14 +232,14 @@ mod tests {
             ("filename", "a\nb.exe"),
             ("", ""),
         ] {
-            assert_eq!(CyberObservable::read(type_name, value), None, "{type_name} {value}");
+            assert_eq!(CyberObservable::from_attribute(type_name, value), None, "{type_name} {value}");
         }
     }
 
     #[test]
     fn no_value_ends_its_pattern() {
         let hostile = "x' OR file:name = 'y\\";
-        let pattern = CyberObservable::read("filename", hostile).unwrap().pattern();
+        let pattern = CyberObservable::from_attribute("filename", hostile).unwrap().to_pattern();
         assert_eq!(pattern, "[file:name = 'x\\' OR file:name = \\'y\\\\']");
     }
 }

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
-use super::element::text;
+use super::element::field_as_text;
 use crate::formats::misp::server::Fields;
-use crate::formats::stix::definition::under_all;
+use crate::formats::stix::definition::merge_marking_refs;
 use crate::formats::stix::object_markings::SELECTORS_MAX;
 
-pub(super) fn definitions(object: &Fields) -> impl Iterator<Item = &str> {
+pub(super) fn read_marking_refs(object: &Fields) -> impl Iterator<Item = &str> {
     object.get("object_marking_refs").and_then(Value::as_array).into_iter().flatten().filter_map(Value::as_str)
 }
 
@@ -25,10 +25,10 @@ impl References {
     /// Adds references to `objects`. `own` lists the container's marking definitions.
     pub(super) fn add(&mut self, objects: &[Value], own: &[String]) {
         for object in objects.iter().filter_map(Value::as_object) {
-            for definition in definitions(object).filter(|definition| !own.iter().any(|own| own == definition)) {
+            for definition in read_marking_refs(object).filter(|definition| !own.iter().any(|own| own == definition)) {
                 self.stricter.entry(definition.to_owned()).or_default().push(self.ids.len());
             }
-            self.ids.push(text(object, "id").into());
+            self.ids.push(field_as_text(object, "id").into());
         }
     }
 
@@ -38,7 +38,7 @@ impl References {
         holder.insert("object_refs".into(), if ids.is_empty() { json!([creator]) } else { ids.into() });
         if stricter.values().map(Vec::len).sum::<usize>() > SELECTORS_MAX {
             // Too many selectors for readers, so apply the strictest marking to the whole object.
-            let all = under_all(definitions(holder).chain(stricter.keys().map(String::as_str)));
+            let all = merge_marking_refs(read_marking_refs(holder).chain(stricter.keys().map(String::as_str)));
             holder.insert("object_marking_refs".into(), all.into());
         } else if !stricter.is_empty() {
             let marking = |(definition, places): (String, Vec<usize>)| {

@@ -14,14 +14,14 @@ pub enum IndexedMarkingClass {
 }
 
 /// Whether another object or a review may still relax a marking.
-pub(super) fn is_open(marking: &Marking) -> bool {
+pub(super) fn is_provisional(marking: &Marking) -> bool {
     marking.tlp_is_default || marking.held.is_some() || marking.identifier_role == Some(IdentifierRole::Unknown)
 }
 
 impl IndexedMarkingClass {
     /// The class of a marking.
     pub fn of(marking: &Marking) -> Self {
-        if is_open(marking) {
+        if is_provisional(marking) {
             return Self::Open;
         }
         let pap = marking.pap.min(Pap::Amber);

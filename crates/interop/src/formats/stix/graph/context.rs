@@ -8,14 +8,14 @@ use cresset_protocol::object::cti::{Attribute, PathStep, Unit, UnitKind};
 use cresset_protocol::object::marking::{Marking, Tlp};
 use cresset_protocol::object::units::{UnitRef, Units};
 
-use super::class::is_open;
-use super::node::{digest_of, is_value, json_of, stated};
+use super::class::is_provisional;
+use super::node::{hash_field, is_value, original_fields, rebuild_object_json};
 use super::scope::{IgnoredParts, InheritanceScope};
 use super::{Graph, Link, Node};
 use crate::formats::format::{ParseError, ParsedObject, Warning, new_unit};
-use crate::formats::stix::definition::id_of_colour;
-use crate::formats::stix::document::header_of;
-use crate::formats::stix::lattice::{restriction, strictest};
+use crate::formats::stix::definition::tlp_marking_ref;
+use crate::formats::stix::document::parse_header;
+use crate::formats::stix::lattice::{merge_strictest, restricting_tlp};
 use crate::formats::stix::units::REFERENCE;
 use crate::formats::stix::validate::split_id;
 use crate::formats::stix::{StixFormat, StoredDependencies, StoredObject, references, skipped};
@@ -43,7 +43,7 @@ pub struct MarkingContext<'g> {
     /// The units of restricted objects, whose values the document must not repeat.
     restricted: Vec<Unit>,
     /// The markings of properties that are stricter than their object in another version, by id and digest of the field.
-    parts: HashMap<(ObjectUuid, u64), Marking>,
+    property_markings: HashMap<(ObjectUuid, u64), Marking>,
     /// The digests of own indicators that a later version has revoked or corrected.
     corrected: HashSet<u64>,
 }
@@ -53,7 +53,15 @@ impl<'g> MarkingContext<'g> {
     pub fn new(own: &'g Graph) -> Self {
         let (seen, parts, corrected) = Default::default();
         let scope = InheritanceScope::new(own);
-        Self { own, stored: StoredDependencies::default(), scope, seen, restricted: Vec::new(), parts, corrected }
+        Self {
+            own,
+            stored: StoredDependencies::default(),
+            scope,
+            seen,
+            restricted: Vec::new(),
+            property_markings: parts,
+            corrected,
+        }
     }
 
     /// Adds a reviewer's answer about a marking definition.
@@ -69,20 +77,20 @@ impl<'g> MarkingContext<'g> {
 
     /// Whether trusted stored documents found under this index key must be passed to [`Self::observe`].
     pub fn compares(&self, link: Link) -> bool {
-        self.scope.compares(link)
+        self.scope.is_relevant_link(link)
     }
 
     /// Records the least strict marking that a trusted document gives an id. Call for all of them before adding objects.
     pub fn observe(&mut self, graph: &Graph, link: Link) {
-        if self.scope.compares(link) {
-            self.scope.observe(graph, link);
+        if self.scope.is_relevant_link(link) {
+            self.scope.record_widest_marking(graph, link);
         }
     }
 
     /// Adds an object from another document, ignoring markings and references that apply only within that document.
     pub fn add_from(&mut self, graph: &Graph, node: &Node, units: &Units, standing: StoredObjectTrust) {
-        match self.scope.ignored(graph, node, units) {
-            Some(ignored) => self.add_without(node, units, standing, ignored),
+        match self.scope.find_ignored_parts(graph, node, units) {
+            Some(ignored) => self.add_stored_object(node, units, standing, ignored),
             None if standing == StoredObjectTrust::Trusted => self.add_corrections(node),
             None => {}
         }
@@ -97,7 +105,7 @@ impl<'g> MarkingContext<'g> {
 
     /// Adds a stored object with its full stored marking. `units` are those of its document.
     pub fn add(&mut self, node: &Node, units: &Units, standing: StoredObjectTrust) {
-        self.add_without(node, units, standing, IgnoredParts::default());
+        self.add_stored_object(node, units, standing, IgnoredParts::default());
     }
 
     fn add_corrections(&mut self, node: &Node) {
@@ -106,7 +114,7 @@ impl<'g> MarkingContext<'g> {
     }
 
     /// Adds a stored object to the context, without its `ignored` parts, if it can affect the document's markings.
-    fn add_without(&mut self, node: &Node, units: &Units, trust: StoredObjectTrust, ignored: IgnoredParts) {
+    fn add_stored_object(&mut self, node: &Node, units: &Units, trust: StoredObjectTrust, ignored: IgnoredParts) {
         let is_foreign = trust == StoredObjectTrust::Foreign;
         let units_of_node = || units.at(node.units.iter().copied()).map(UnitRef::into_owned);
 
@@ -114,7 +122,7 @@ impl<'g> MarkingContext<'g> {
         let is_version = self.own.versions(&node.uuid).next().is_some();
         let is_superseded = is_version && self.own.versions(&node.uuid).all(|version| version.modified > node.modified);
         if is_version && !is_superseded && !node.is_definition() && !is_foreign && !ignored.marking {
-            self.add_parts(node, units_of_node(), trust);
+            self.add_property_markings(node, units_of_node(), trust);
         }
 
         let is_relevant = match trust {
@@ -129,7 +137,7 @@ impl<'g> MarkingContext<'g> {
                 if node.is_indicator() && !node.has_values {
                     self.corrected.insert(node.digest);
                 }
-                node.restricts_others() && !is_open(&node.marking)
+                node.restricts_others() && !is_provisional(&node.marking)
             }
         };
         if !is_relevant {
@@ -143,13 +151,17 @@ impl<'g> MarkingContext<'g> {
         }
 
         // Keep the values of a restricted object, so that detectors notice if the document repeats them.
-        if trust == StoredObjectTrust::Trusted && floor.is_some() && !is_superseded && node.class().is_restricted() {
+        if trust == StoredObjectTrust::Trusted
+            && floor.is_some()
+            && !is_superseded
+            && node.marking_class().is_restricted()
+        {
             let has_values = |unit: &Unit| unit.kind != UnitKind::Tag && unit.type_name != REFERENCE;
             self.restricted.extend(units_of_node().filter(has_values));
         }
 
         let has_publisher_label = node.has_publisher_label;
-        match json_of(units_of_node().map(|unit| without_references(unit, &ignored.references))) {
+        match rebuild_object_json(units_of_node().map(|unit| blank_references(unit, &ignored.references))) {
             Some(json) => self.stored.objects.push(StoredObject { json, floor, has_publisher_label, is_foreign }),
             None => self.add_outline(node),
         }
@@ -166,9 +178,9 @@ impl<'g> MarkingContext<'g> {
         let is_upstream = if is_version {
             self.own.versions(&node.uuid).any(|version| version.modified < node.modified)
         } else {
-            self.own.namers.contains_key(&node.uuid)
+            self.own.referrers.contains_key(&node.uuid)
         };
-        if is_open(&node.marking) && !is_upstream {
+        if is_provisional(&node.marking) && !is_upstream {
             return None;
         }
         Some(node.marking.clone())
@@ -180,7 +192,7 @@ impl<'g> MarkingContext<'g> {
             return;
         }
         let floor = Some(node.marking.clone());
-        let colour = id_of_colour(node.marking.tlp, true);
+        let colour = tlp_marking_ref(node.marking.tlp, true);
         let mut outline =
             serde_json::json!({ "type": node.type_name(), "id": node.id, "object_marking_refs": [colour] });
         if let (Some(members), Some(modified)) = (outline.as_object_mut(), node.modified) {
@@ -190,12 +202,17 @@ impl<'g> MarkingContext<'g> {
         self.stored.objects.push(StoredObject { json, floor, has_publisher_label: false, is_foreign: false });
     }
 
-    fn add_parts(&mut self, node: &Node, units: impl Iterator<Item = Unit>, trust: StoredObjectTrust) {
+    fn add_property_markings(&mut self, node: &Node, units: impl Iterator<Item = Unit>, trust: StoredObjectTrust) {
         let is_relevant = |unit: &Unit| trust == StoredObjectTrust::Previous || unit.type_name != REFERENCE;
-        for unit in units.filter(|unit| unit.marking != node.marking && !is_open(&unit.marking)).filter(is_relevant) {
-            for field in stated(&unit) {
-                let known = self.parts.entry((node.uuid, digest_of(field))).or_insert_with(|| unit.marking.clone());
-                *known = strictest(known, &unit.marking);
+        for unit in
+            units.filter(|unit| unit.marking != node.marking && !is_provisional(&unit.marking)).filter(is_relevant)
+        {
+            for field in original_fields(&unit) {
+                let known = self
+                    .property_markings
+                    .entry((node.uuid, hash_field(field)))
+                    .or_insert_with(|| unit.marking.clone());
+                *known = merge_strictest(known, &unit.marking);
             }
         }
     }
@@ -225,7 +242,8 @@ impl<'g> MarkingContext<'g> {
     /// Removes the values of indicators that a later version has revoked or corrected.
     fn remove_corrected_values(&self, units: &mut Units) {
         let graph = Graph::of(units);
-        let is_corrected = |unit: &Unit| graph.node_of(unit).is_some_and(|node| self.corrected.contains(&node.digest));
+        let is_corrected =
+            |unit: &Unit| graph.find_node_for_unit(unit).is_some_and(|node| self.corrected.contains(&node.digest));
         let remaining = take(units).into_iter().filter(|unit| !(is_value(unit) && is_corrected(unit)));
         units.extend(remaining);
     }
@@ -272,21 +290,22 @@ impl<'g> MarkingContext<'g> {
     /// # Errors
     /// Fails if a merged marking exceeds its size limits.
     pub fn restrict_dependents(&self, document: &[u8], parsed: &mut ParsedObject) -> Result<(), ParseError> {
-        if !self.parts.is_empty() {
+        if !self.property_markings.is_empty() {
             let graph = Graph::of(&parsed.object.units);
             parsed.object.units.change(|unit| {
-                let Some(id) = graph.node_of(unit).map(|node| node.uuid) else { return };
-                let floors = stated(unit).filter_map(|field| self.parts.get(&(id, digest_of(field))));
-                unit.marking = floors.fold(unit.marking.clone(), |all, floor| strictest(&all, floor));
+                let Some(id) = graph.find_node_for_unit(unit).map(|node| node.uuid) else { return };
+                let floors =
+                    original_fields(unit).filter_map(|field| self.property_markings.get(&(id, hash_field(field))));
+                unit.marking = floors.fold(unit.marking.clone(), |all, floor| merge_strictest(&all, floor));
             });
         }
 
         // Fast path: without restrictions, stored objects or skipped objects, the document need not be parsed again.
         if self.stored.objects.is_empty()
-            && parsed.object.units.markings().all(|marking| restriction(marking).is_none())
-            && header_of(document).is_none_or(|header| header.get(skipped::MEMBER).is_none())
+            && parsed.object.units.markings().all(|marking| restricting_tlp(marking).is_none())
+            && parse_header(document).is_none_or(|header| header.get(skipped::MEMBER).is_none())
         {
-            return references::restrict(&mut parsed.object.units);
+            return references::restrict_referrers(&mut parsed.object.units);
         }
         StixFormat.restrict_with(document, &self.stored, std::slice::from_mut(parsed))
     }
@@ -310,14 +329,14 @@ fn replace_warnings_about_stored_units(parsed: &mut ParsedObject) {
 }
 
 /// Blanks the references to some ids. They keep their place, because granular markings select list members by position.
-fn without_references(mut unit: Unit, ids: &BTreeSet<ObjectUuid>) -> Unit {
+fn blank_references(mut unit: Unit, ids: &BTreeSet<ObjectUuid>) -> Unit {
     if ids.is_empty() {
         return unit;
     }
 
     for field in &mut unit.attributes {
         if text(field).is_some_and(|text| split_id(&text).is_some_and(|(_, id)| ids.contains(&id))) {
-            field.value = crate::values::json::quoted("");
+            field.value = crate::values::json::quote_json_string("");
         }
     }
     unit

@@ -7,7 +7,7 @@ use cresset_protocol::object::marking::Marking;
 use cresset_protocol::object::units::Units;
 
 use super::Graph;
-use super::node::digest_of;
+use super::node::hash_field;
 use crate::values::json::is_derived;
 
 /// Makes each part of a document at least as strict as it is in an earlier version with the same content. A part that is new, such as
@@ -18,7 +18,7 @@ pub fn keep_markings(before: &Units, after: &mut CtiObject) {
     let graph = Graph::of(before);
     let mut floors = HashMap::<(u64, u64), Marking>::new();
     for unit in before.iter() {
-        for field in fields(&graph, &unit) {
+        for field in field_digests(&graph, &unit) {
             let floor = floors.entry(field).or_insert_with(|| unit.marking.clone());
             *floor = floor.merge(&unit.marking);
         }
@@ -27,7 +27,7 @@ pub fn keep_markings(before: &Units, after: &mut CtiObject) {
     let graph = Graph::of(&after.units);
     let mut container = None::<Marking>;
     after.units.change(|unit| {
-        let own = fields(&graph, unit).into_iter().map(|field| floors.get(&field).unwrap_or(&strictest));
+        let own = field_digests(&graph, unit).into_iter().map(|field| floors.get(&field).unwrap_or(&strictest));
         let marking = own.fold(unit.marking.clone(), |all, floor| all.merge(floor));
         unit.marking = marking.merge(container.get_or_insert_with(|| marking.clone()));
     });
@@ -38,9 +38,9 @@ pub fn keep_markings(before: &Units, after: &mut CtiObject) {
 }
 
 /// The object and field digests of a unit. A derived unit uses only its first field, as siblings share the others.
-fn fields(graph: &Graph, unit: &Unit) -> Vec<(u64, u64)> {
-    let object = graph.node_of(unit).map_or(0, |node| node.digest);
+fn field_digests(graph: &Graph, unit: &Unit) -> Vec<(u64, u64)> {
+    let object = graph.find_node_for_unit(unit).map_or(0, |node| node.digest);
     let count = if unit.attributes.first().is_some_and(is_derived) { 1 } else { usize::MAX };
     let fields = unit.attributes.iter().filter(|field| field.coarser_of().is_none()).take(count);
-    fields.map(|field| (object, digest_of(field))).collect()
+    fields.map(|field| (object, hash_field(field))).collect()
 }

@@ -30,7 +30,7 @@ pub struct Graph {
     /// The positions of the versions of each id.
     pub(super) versions: HashMap<ObjectUuid, Vec<usize>>,
     /// The positions of the nodes that refer to each id.
-    pub(super) namers: HashMap<ObjectUuid, Vec<usize>>,
+    pub(super) referrers: HashMap<ObjectUuid, Vec<usize>>,
     pub(super) has_bundle_marking: bool,
     pub(super) roles: OnceLock<ReferenceRoles>,
 }

@@ -9,9 +9,9 @@ use cresset_protocol::codec;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::{HandlingRules, IdentifierRole, Marking, Tlp};
 
-use super::class::{IndexedMarkingClass, is_open};
+use super::class::{IndexedMarkingClass, is_provisional};
 use super::{Graph, Node};
-use crate::formats::stix::lattice::{restriction, with, with_fixed_deadline};
+use crate::formats::stix::lattice::{add_limits, restricting_tlp, with_fixed_deadline};
 
 /// How a document relates to a STIX id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -88,15 +88,15 @@ impl Graph {
         let mut links = BTreeSet::new();
         for node in self.nodes() {
             let mut add = |id: &ObjectUuid, relation| links.insert(Link { id: *id, relation });
-            add(&node.uuid, Relation::Has(node.class()));
-            for (id, marking) in &node.names {
+            add(&node.uuid, Relation::Has(node.marking_class()));
+            for (id, marking) in &node.references {
                 add(id, Relation::Names(IndexedMarkingClass::of(marking)));
             }
             for id in &node.definitions {
-                add(id, Relation::Names(node.class()));
+                add(id, Relation::Names(node.marking_class()));
             }
-            for id in &node.governs {
-                add(id, Relation::Governs(node.class()));
+            for id in &node.governed_ids {
+                add(id, Relation::Governs(node.marking_class()));
             }
             if let Some(id) = &node.victim {
                 add(id, Relation::Targets);
@@ -142,11 +142,11 @@ impl Graph {
 
             let governors = IndexedMarkingClass::all().map(Relation::Governs).chain([Relation::Targets]);
             links.extend(governors.map(|relation| Link { id: node.uuid, relation }));
-            if node.follows_others() {
+            if node.can_inherit_marking() {
                 links.extend(Link::to_namers(node.uuid));
             }
 
-            for (id, marking) in node.names.iter().filter(|(id, _)| !self.versions.contains_key(*id)) {
+            for (id, marking) in node.references.iter().filter(|(id, _)| !self.versions.contains_key(*id)) {
                 let stricter = IndexedMarkingClass::all()
                     .filter(|class| class.may_tighten(IndexedMarkingClass::of(marking)))
                     .map(Relation::Has);
@@ -160,7 +160,7 @@ impl Graph {
 impl Node {
     /// This object's markings under the index key `link`.
     pub fn variant(&self, link: Link) -> LinkVariant {
-        LinkVariant([&self.marking, self.names.get(&link.id).unwrap_or(&self.strictest)].map(with_fixed_deadline))
+        LinkVariant([&self.marking, self.references.get(&link.id).unwrap_or(&self.strictest)].map(with_fixed_deadline))
     }
 
     /// The links to stored objects whose markings may depend on this one. Omits referring objects if `is_marking_known`.
@@ -186,10 +186,10 @@ impl Node {
         }
 
         // The objects that it refers to: its victim under any marking, and others if it can restrict them.
-        for id in self.names.keys() {
+        for id in self.references.keys() {
             if self.victim == Some(*id) {
                 links.extend(Link::to_versions(*id));
-            } else if self.governs.contains(id) || (self.restricts_others() && self.creator != Some(*id)) {
+            } else if self.governed_ids.contains(id) || (self.restricts_others() && self.creator != Some(*id)) {
                 links.extend(weaker_classes().map(|other| Link { id: *id, relation: Relation::Has(other) }));
             }
         }
@@ -198,7 +198,7 @@ impl Node {
 
     /// Whether this object may restrict referenced objects that have `link`, beyond adding terms of use.
     pub fn may_restrict(&self, link: Link) -> bool {
-        restriction(&self.marking).is_some()
+        restricting_tlp(&self.marking).is_some()
             || matches!(link.relation, Relation::Has(IndexedMarkingClass::Plain(tlp)) if tlp < self.marking.tlp)
     }
 
@@ -218,7 +218,7 @@ impl Node {
 
         // An object that refers to this one, or that this one reveals as a victim.
         let changes_reference =
-            other.names.get(&self.uuid).is_some_and(|reference| would_change(&self.marking, reference));
+            other.references.get(&self.uuid).is_some_and(|reference| would_change(&self.marking, reference));
         let is_new_victim =
             self.victim == Some(other.uuid) && other.marking.identifier_role != Some(IdentifierRole::Victim);
         if changes_reference || is_new_victim {
@@ -226,25 +226,25 @@ impl Node {
         }
 
         // Otherwise `other` must inherit its marking from this object.
-        if !self.names.contains_key(&other.uuid) || !other.follows_others() {
+        if !self.references.contains_key(&other.uuid) || !other.can_inherit_marking() {
             return false;
         }
-        if is_open(&other.marking) {
+        if is_provisional(&other.marking) {
             return true;
         }
-        if self.governs.contains(&other.uuid) {
+        if self.governed_ids.contains(&other.uuid) {
             return would_change(&self.marking, &other.marking);
         }
 
         // Only containers propagate terms of use. Otherwise each relationship to ATT&CK would affect the other end's documents.
         let own_licences = HandlingRules { licences: self.marking.licences.clone(), ..HandlingRules::new(Tlp::Clear) };
-        would_change(&self.marking, &with(&other.marking, own_licences))
+        would_change(&self.marking, &add_limits(&other.marking, own_licences))
     }
 }
 
 /// Whether `source` is stricter than `target` in some respect, or is final while `target` is provisional.
 fn would_change(source: &Marking, target: &Marking) -> bool {
-    !target.at_least_as_strict_as(source) || (is_open(target) && !is_open(source))
+    !target.at_least_as_strict_as(source) || (is_provisional(target) && !is_provisional(source))
 }
 
 #[cfg(test)]
@@ -259,8 +259,8 @@ mod tests {
             let terms =
                 HandlingRules { licences: ["Copyright Ferry Labs".to_owned()].into(), ..HandlingRules::new(tlp) };
             let mut node = Node::new(Marking::stated(terms).unwrap());
-            node.names.insert(named.uuid, node.marking.clone());
-            node.governs.extend(is_container.then_some(named.uuid));
+            node.references.insert(named.uuid, node.marking.clone());
+            node.governed_ids.extend(is_container.then_some(named.uuid));
             node
         };
         assert!(!namer(Tlp::Green, false).may_change(&named));

@@ -31,7 +31,7 @@ pub use restate::{
     renamed, renumbered, restated, restated_for, self_marked, uuid_and_version, without_inherited,
 };
 
-use super::document::{LABELLED, OBJECTS, header_of, strings};
+use super::document::{LABELLED, OBJECTS, parse_header, read_string_list};
 use super::lattice::with_fixed_deadline;
 use crate::values::json::keys;
 
@@ -58,7 +58,7 @@ impl Graph {
     pub fn of(units: &Units) -> Self {
         let mut graph = Self::default();
         for (number, unit) in units.iter().enumerate() {
-            let Some(step) = member_of(&unit) else {
+            let Some(step) = find_object_step(&unit) else {
                 // The unit belongs to the bundle itself, not to one of its objects.
                 let mut properties = unit.attributes.iter().filter_map(|field| keys(field).next());
                 graph.has_bundle_marking |= properties.any(|key| key.contains("marking") || key == "labels");
@@ -71,15 +71,15 @@ impl Graph {
                 graph.nodes.push(Node::new(unit.marking.clone()));
             }
             if let Some(node) = graph.nodes.get_mut(position) {
-                node.add(number, &unit);
+                node.add_unit(number, &unit);
             }
         }
 
         // Index the nodes by their own ids, and by the ids that they refer to.
         for (position, node) in graph.nodes.iter().enumerate().filter(|(_, node)| node.is_linked()) {
             graph.versions.entry(node.uuid).or_default().push(position);
-            for target in node.names.keys().chain(&node.definitions) {
-                graph.namers.entry(*target).or_default().push(position);
+            for target in node.references.keys().chain(&node.definitions) {
+                graph.referrers.entry(*target).or_default().push(position);
             }
         }
         graph
@@ -97,7 +97,8 @@ impl Graph {
     /// Like [`Self::with_label`], but reads the labelled objects from the header of a document that is not yet stored.
     #[must_use]
     pub fn with_label_of(mut self, document: &[u8]) -> Self {
-        let labelled = BTreeSet::from_iter(header_of(document).iter().flat_map(|header| strings(header, LABELLED)));
+        let labelled =
+            BTreeSet::from_iter(parse_header(document).iter().flat_map(|header| read_string_list(header, LABELLED)));
         self.nodes.iter_mut().for_each(|node| node.has_publisher_label = labelled.contains(node.id.as_str()));
         self
     }
@@ -109,19 +110,22 @@ impl Graph {
 
     /// The versions of an object.
     pub fn versions(&self, id: &ObjectUuid) -> impl Iterator<Item = &Node> + use<'_> {
-        self.at(self.versions.get(id))
+        self.nodes_at(self.versions.get(id))
     }
 
     /// The objects that match a link. For [`Relation::Has`] these are all versions, since the newest one decides.
     pub fn linked(&self, link: Link) -> impl Iterator<Item = &Node> {
-        let by_id =
-            if matches!(link.relation, Relation::Has(_) | Relation::Received) { &self.versions } else { &self.namers };
-        self.at(by_id.get(&link.id)).filter(move |node| match link.relation {
+        let by_id = if matches!(link.relation, Relation::Has(_) | Relation::Received) {
+            &self.versions
+        } else {
+            &self.referrers
+        };
+        self.nodes_at(by_id.get(&link.id)).filter(move |node| match link.relation {
             Relation::Names(class) => {
-                node.names.get(&link.id).is_some_and(|marking| IndexedMarkingClass::of(marking) == class)
-                    || (node.class() == class && node.definitions.contains(&link.id))
+                node.references.get(&link.id).is_some_and(|marking| IndexedMarkingClass::of(marking) == class)
+                    || (node.marking_class() == class && node.definitions.contains(&link.id))
             }
-            Relation::Governs(class) => node.class() == class && node.governs.contains(&link.id),
+            Relation::Governs(class) => node.marking_class() == class && node.governed_ids.contains(&link.id),
             Relation::Targets => node.victim == Some(link.id),
             Relation::Has(_) | Relation::Received => true,
         })
@@ -129,12 +133,12 @@ impl Graph {
 
     /// Whether `node` may be restricted only because a held object in this document refers to it.
     pub fn holds_back(&self, node: &Node) -> bool {
-        node.follows_others() && self.at(self.namers.get(&node.uuid)).any(Node::is_held)
+        node.can_inherit_marking() && self.nodes_at(self.referrers.get(&node.uuid)).any(Node::is_held)
     }
 
     /// The document's ids, excluding definitions and identities, which unrelated documents share.
     pub fn content_ids(&self) -> BTreeSet<ObjectUuid> {
-        self.nodes().filter(|node| restate::is_content(&node.id)).map(|node| node.uuid).collect()
+        self.nodes().filter(|node| restate::is_content_id(&node.id)).map(|node| node.uuid).collect()
     }
 
     /// Whether another document has the same objects in the same order, however they are marked and cut into units.
@@ -150,12 +154,12 @@ impl Graph {
         changed.map(|node| node.id.clone()).collect()
     }
 
-    fn at<'g>(&'g self, positions: Option<&'g Vec<usize>>) -> impl Iterator<Item = &'g Node> + use<'g> {
+    fn nodes_at<'g>(&'g self, positions: Option<&'g Vec<usize>>) -> impl Iterator<Item = &'g Node> + use<'g> {
         positions.into_iter().flatten().filter_map(|position| self.nodes.get(*position))
     }
 
-    fn node_of(&self, unit: &Unit) -> Option<&Node> {
-        self.nodes.get(*self.members.get(member_of(unit)?)?)
+    fn find_node_for_unit(&self, unit: &Unit) -> Option<&Node> {
+        self.nodes.get(*self.members.get(find_object_step(unit)?)?)
     }
 }
 
@@ -166,7 +170,7 @@ pub fn compare(before: &Units, after: &Units) -> MarkingChange {
     let of_field = |(field, old): (&(u64, u64), &Marking)| match after.get(field) {
         Some(new) if new == old => MarkingChange::None,
         // An explicit label that replaces a default or a pending review counts as a relaxation.
-        Some(new) if old.at_least_as_strict_as(new) || class::is_open(old) && new.tlp <= old.tlp => {
+        Some(new) if old.at_least_as_strict_as(new) || class::is_provisional(old) && new.tlp <= old.tlp => {
             MarkingChange::Wider
         }
         _ => MarkingChange::Stricter,
@@ -194,10 +198,10 @@ fn markings_by_field(units: &Units) -> HashMap<(u64, u64), Marking> {
     let graph = Graph::of(units);
     let mut markings = HashMap::<_, Marking>::new();
     for unit in units.iter() {
-        let Some(node) = graph.node_of(&unit) else { continue };
+        let Some(node) = graph.find_node_for_unit(&unit) else { continue };
         let fields: Vec<u64> = match node::is_value(&unit) {
-            true => unit.attributes.iter().take(1).map(node::digest_of).collect(),
-            false => node::stated(&unit).map(node::digest_of).collect(),
+            true => unit.attributes.iter().take(1).map(node::hash_field).collect(),
+            false => node::original_fields(&unit).map(node::hash_field).collect(),
         };
         for field in fields {
             let known = markings.entry((node.digest, field)).or_insert_with(|| unit.marking.clone());
@@ -208,7 +212,7 @@ fn markings_by_field(units: &Units) -> HashMap<(u64, u64), Marking> {
 }
 
 /// The member of `objects` that a unit belongs to.
-fn member_of(unit: &Unit) -> Option<&PathStep> {
+fn find_object_step(unit: &Unit) -> Option<&PathStep> {
     match unit.attributes.first()?.path.as_slice() {
         [PathStep::Key(list), member, _, ..] if list == OBJECTS => Some(member),
         _ => None,

@@ -11,13 +11,13 @@ use cresset_protocol::object::marking::{Marking, Tlp};
 use jiff::Timestamp;
 
 use super::IndexedMarkingClass;
-use super::class::is_open;
-use crate::formats::stix::definition::id_of_colour;
+use super::class::is_provisional;
+use crate::formats::stix::definition::tlp_marking_ref;
 use crate::formats::stix::document::OBJECTS;
-use crate::formats::stix::references::each_id;
+use crate::formats::stix::references::for_each_id;
 use crate::formats::stix::units::REFERENCE;
 use crate::formats::stix::validate::{UUID_CHARS, is_observable, split_id};
-use crate::formats::stix::{colour_of, is_well_known};
+use crate::formats::stix::{is_well_known, tlp_for_definition_id};
 use crate::values::fields::text;
 use crate::values::json::{self, is_derived, keys};
 
@@ -54,9 +54,9 @@ pub struct Node {
     /// A hash of the content, valid only within this process.
     pub(super) digest: u64,
     /// The ids that it refers to, each with the marking of the reference.
-    pub(super) names: BTreeMap<ObjectUuid, Marking>,
+    pub(super) references: BTreeMap<ObjectUuid, Marking>,
     /// The ids of its members and victim, and of a report's author.
-    pub(super) governs: BTreeSet<ObjectUuid>,
+    pub(super) governed_ids: BTreeSet<ObjectUuid>,
     pub(super) victim: Option<ObjectUuid>,
     pub(super) creator: Option<ObjectUuid>,
     /// The numbers of its units, ascending.
@@ -82,7 +82,7 @@ struct DetectionFields {
 }
 
 impl Node {
-    /// Creates an empty node under the marking of its first unit. [`Self::add`] fills in the rest from each unit.
+    /// Creates an empty node under the marking of its first unit. [`Self::add_unit`] fills in the rest from each unit.
     pub(super) fn new(marking: Marking) -> Self {
         Self {
             uuid: ObjectUuid([0; 16]),
@@ -92,8 +92,8 @@ impl Node {
             marking,
             modified: None,
             digest: 0,
-            names: BTreeMap::new(),
-            governs: BTreeSet::new(),
+            references: BTreeMap::new(),
+            governed_ids: BTreeSet::new(),
             victim: None,
             creator: None,
             units: Vec::new(),
@@ -107,11 +107,11 @@ impl Node {
         }
     }
 
-    pub(super) fn add(&mut self, number: usize, unit: &Unit) {
+    pub(super) fn add_unit(&mut self, number: usize, unit: &Unit) {
         self.units.push(number);
         self.has_values |= is_value(unit);
 
-        if let Some(id) = property(unit, "id")
+        if let Some(id) = read_property_text(unit, "id")
             && let Some((_, uuid)) = split_id(&id)
         {
             self.id = id.into_owned();
@@ -119,43 +119,43 @@ impl Node {
             self.marking = unit.marking.clone();
             self.read_properties(unit);
         }
-        if unit.type_name != REFERENCE && stated(unit).next().is_some() {
+        if unit.type_name != REFERENCE && original_fields(unit).next().is_some() {
             self.strictest = self.strictest.merge(&unit.marking);
         }
 
-        let is_2_1 = self.is_shared() || field(unit, "spec_version").is_some();
-        for field in stated(unit) {
+        let is_2_1 = self.is_shared() || find_property_field(unit, "spec_version").is_some();
+        for field in original_fields(unit) {
             // A sum, because the order of fields depends on how the object is cut.
-            self.digest = self.digest.wrapping_add(digest_of(field));
-            self.add_ids(field, unit, is_2_1);
+            self.digest = self.digest.wrapping_add(hash_field(field));
+            self.add_references(field, unit, is_2_1);
         }
     }
 
     fn read_properties(&mut self, unit: &Unit) {
-        let time = |key| property(unit, key)?.parse::<Timestamp>().ok();
+        let time = |key| read_property_text(unit, key)?.parse::<Timestamp>().ok();
         self.modified = time("modified");
         self.is_category = match self.type_name() {
-            "identity" => property(unit, "identity_class").as_deref() == Some("class"),
-            "location" => {
-                ["city", "street_address", "postal_code", "latitude"].iter().all(|key| field(unit, key).is_none())
-            }
+            "identity" => read_property_text(unit, "identity_class").as_deref() == Some("class"),
+            "location" => ["city", "street_address", "postal_code", "latitude"]
+                .iter()
+                .all(|key| find_property_field(unit, key).is_none()),
             _ => false,
         };
 
-        if matches!(property(unit, "relationship_type").as_deref(), Some("targets" | "compromises")) {
-            self.victim = property(unit, "target_ref").and_then(|id| Some(split_id(&id)?.1));
-            self.governs.extend(self.victim);
+        if matches!(read_property_text(unit, "relationship_type").as_deref(), Some("targets" | "compromises")) {
+            self.victim = read_property_text(unit, "target_ref").and_then(|id| Some(split_id(&id)?.1));
+            self.governed_ids.extend(self.victim);
         }
 
-        self.detection = property(unit, "pattern").map(|pattern| DetectionFields {
+        self.detection = read_property_text(unit, "pattern").map(|pattern| DetectionFields {
             pattern: HASHER.hash_one(pattern),
-            is_revoked: field(unit, "revoked").is_some_and(|field| field.value == "true"),
+            is_revoked: find_property_field(unit, "revoked").is_some_and(|field| field.value == "true"),
             valid_until: time("valid_until").unwrap_or(Timestamp::MAX),
         });
     }
 
     /// Records the marking definition or the other objects that a field refers to.
-    fn add_ids(&mut self, field: &Attribute, unit: &Unit, is_2_1: bool) {
+    fn add_references(&mut self, field: &Attribute, unit: &Unit, is_2_1: bool) {
         let key = keys(field).nth(1).unwrap_or_default();
 
         // The length is tested first, so that short values need not be decoded.
@@ -168,11 +168,11 @@ impl Node {
             return;
         }
 
-        each_id(field, &mut |(_, id)| {
+        for_each_id(field, &mut |(_, id)| {
             if id == self.uuid {
                 return;
             }
-            self.names.entry(id).or_insert_with(|| unit.marking.clone());
+            self.references.entry(id).or_insert_with(|| unit.marking.clone());
 
             // A container passes its marking on to its members, and a report also to its author.
             let passes_marking = match self.type_name() {
@@ -181,7 +181,7 @@ impl Node {
                 type_name => key == "object_refs" || (is_observable(type_name) && key != "created_by_ref"),
             };
             if passes_marking {
-                self.governs.insert(id);
+                self.governed_ids.insert(id);
             }
 
             if key == "created_by_ref" && self.creator.is_none() {
@@ -194,9 +194,9 @@ impl Node {
     fn add_definition_reference(&mut self, id: &str, key: &str, is_2_1: bool) {
         if key == "object_marking_refs" {
             // The publisher's label uses TLP 1 ids only for STIX 2.0.
-            let is_label = |tlp: &Tlp| id_of_colour(*tlp, true) == id || id_of_colour(*tlp, is_2_1) == id;
-            self.has_colour |= colour_of(id).is_some();
-            self.last_colour = colour_of(id).filter(is_label);
+            let is_label = |tlp: &Tlp| tlp_marking_ref(*tlp, true) == id || tlp_marking_ref(*tlp, is_2_1) == id;
+            self.has_colour |= tlp_for_definition_id(id).is_some();
+            self.last_colour = tlp_for_definition_id(id).filter(is_label);
         }
 
         if let Some((_, uuid)) = split_id(id)
@@ -229,7 +229,7 @@ impl Node {
 
     /// Whether `other` has the same marking, and either both or neither state it explicitly.
     pub fn has_marking_of(&self, other: &Self) -> bool {
-        self.marking == other.marking && self.states_colour() == other.states_colour()
+        self.marking == other.marking && self.has_producer_tlp() == other.has_producer_tlp()
     }
 
     /// Whether `other` has the same content and marking. A definition's marking is derived from its users and is ignored.
@@ -238,12 +238,12 @@ impl Node {
         self.digest == other.digest && (self.is_definition() || is_marked_alike)
     }
 
-    pub(super) fn class(&self) -> IndexedMarkingClass {
+    pub(super) fn marking_class(&self) -> IndexedMarkingClass {
         IndexedMarkingClass::of(&self.strictest)
     }
 
     /// Whether its producer has given it a standard TLP marking.
-    pub(super) fn states_colour(&self) -> bool {
+    pub(super) fn has_producer_tlp(&self) -> bool {
         self.has_colour && !self.has_publisher_label
     }
 
@@ -252,7 +252,9 @@ impl Node {
     }
 
     pub(super) fn is_report(&self) -> bool {
-        !self.governs.is_empty() && !self.is_shared() && !matches!(self.type_name(), "observed-data" | "relationship")
+        !self.governed_ids.is_empty()
+            && !self.is_shared()
+            && !matches!(self.type_name(), "observed-data" | "relationship")
     }
 
     pub(super) fn is_catalog_entry(&self) -> bool {
@@ -265,8 +267,8 @@ impl Node {
     }
 
     /// Whether the object's marking depends on the objects that refer to it.
-    pub(super) fn follows_others(&self) -> bool {
-        !self.states_colour() || is_open(&self.marking)
+    pub(super) fn can_inherit_marking(&self) -> bool {
+        !self.has_producer_tlp() || is_provisional(&self.marking)
     }
 
     /// Whether it is explicitly restricted, rather than just unlabelled.
@@ -295,13 +297,13 @@ impl Node {
 static HASHER: LazyLock<RandomState> = LazyLock::new(RandomState::new);
 
 /// Hashes a field's keys and value. Ordinals are excluded, because they change with markings.
-pub(super) fn digest_of(field: &Attribute) -> u64 {
+pub(super) fn hash_field(field: &Attribute) -> u64 {
     let mut hasher = HASHER.build_hasher();
     keys(field).chain([field.value.as_str()]).for_each(|text| text.hash(&mut hasher));
     hasher.finish()
 }
 
-pub(super) fn json_of(units: impl Iterator<Item = Unit>) -> Option<String> {
+pub(super) fn rebuild_object_json(units: impl Iterator<Item = Unit>) -> Option<String> {
     let mut text = None;
     let rebuilt = json::each_member(&units.collect(), &[OBJECTS], |member| {
         text = Some(member.json);
@@ -311,7 +313,7 @@ pub(super) fn json_of(units: impl Iterator<Item = Unit>) -> Option<String> {
 }
 
 /// A unit's original fields, excluding derived and generalised ones.
-pub(super) fn stated(unit: &Unit) -> impl Iterator<Item = &Attribute> {
+pub(super) fn original_fields(unit: &Unit) -> impl Iterator<Item = &Attribute> {
     unit.attributes.iter().filter(|field| field.coarser_of().is_none() && !is_derived(field))
 }
 
@@ -320,11 +322,11 @@ pub(super) fn is_value(unit: &Unit) -> bool {
     unit.kind == UnitKind::Attribute
 }
 
-fn field<'u>(unit: &'u Unit, key: &str) -> Option<&'u Attribute> {
+fn find_property_field<'u>(unit: &'u Unit, key: &str) -> Option<&'u Attribute> {
     let has_key = |field: &Attribute| matches!(field.path.as_slice(), [_, _, PathStep::Key(last)] if last == key);
     unit.attributes.iter().find(|field| has_key(field) && !is_derived(field))
 }
 
-fn property<'u>(unit: &'u Unit, key: &str) -> Option<Cow<'u, str>> {
-    text(field(unit, key)?)
+fn read_property_text<'u>(unit: &'u Unit, key: &str) -> Option<Cow<'u, str>> {
+    text(find_property_field(unit, key)?)
 }

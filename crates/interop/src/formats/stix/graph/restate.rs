@@ -7,12 +7,14 @@ use cresset_protocol::object::view::VerifiedView;
 
 use super::Graph;
 use crate::formats::format::{Format, ParseError, RebuildError};
-use crate::formats::stix::document::{DocumentHeader, LABELLED, ObjectEditor, StixDocument, header_of, strings};
+use crate::formats::stix::document::{
+    DocumentHeader, LABELLED, ObjectEditor, StixDocument, parse_header, read_string_list,
+};
 use crate::formats::stix::intake::NO_SECRET;
-use crate::formats::stix::validate::{split_id, text};
-use crate::formats::stix::{StixFormat, colour_of};
+use crate::formats::stix::validate::{read_text, split_id};
+use crate::formats::stix::{StixFormat, tlp_for_definition_id};
 use crate::values::json;
-use crate::values::json::quoted;
+use crate::values::json::quote_json_string;
 
 /// Header key: the document that caused a stored one to be re-marked.
 const RESTATED: &str = "restated";
@@ -42,10 +44,10 @@ pub fn identities(native: &[u8]) -> Result<Vec<BundleIdentity>, ParseError> {
     let mut all = Vec::new();
     for value in json::parse_sequence(native)? {
         let value = value?;
-        let document = StixDocument::of(&value)?;
-        let ids = document.objects().filter_map(|object| text(&object, "id")).filter(|id| is_content(id));
+        let document = StixDocument::from_json(&value)?;
+        let ids = document.objects().filter_map(|object| read_text(&object, "id")).filter(|id| is_content_id(id));
         let content = ids.filter_map(|id| Some(split_id(&id)?.1)).collect();
-        all.push(BundleIdentity { uuid: document.header(NO_SECRET).uuid, content });
+        all.push(BundleIdentity { uuid: document.read_header(NO_SECRET).uuid, content });
     }
     Ok(all)
 }
@@ -55,8 +57,8 @@ pub fn renamed(native: &[u8], uuids: &[ObjectUuid]) -> Result<Vec<u8>, ParseErro
     let mut out = Vec::with_capacity(native.len());
     for (value, uuid) in json::parse_sequence(native)?.zip(uuids) {
         let value = value?;
-        let document = StixDocument::of(&value)?;
-        DocumentHeader { uuid: *uuid, ..document.header(NO_SECRET) }.write(&mut out, document.content.raw);
+        let document = StixDocument::from_json(&value)?;
+        DocumentHeader { uuid: *uuid, ..document.read_header(NO_SECRET) }.write(&mut out, document.content.raw);
     }
     Ok(out)
 }
@@ -71,7 +73,7 @@ pub fn restated(
     version: ObjectVersion,
     cause: &ObjectUuid,
 ) -> Result<Vec<u8>, RebuildError> {
-    next_version(view, graph, version, vec![(RESTATED.to_owned(), quoted(&cause.hyphenated()))])
+    build_next_version(view, graph, version, vec![(RESTATED.to_owned(), quote_json_string(&cause.hyphenated()))])
 }
 
 /// Like [`restated`], but the result is marked as a new document, without the stored version's restrictions.
@@ -79,15 +81,15 @@ pub fn restated(
 /// # Errors
 /// As [`Format::rebuild`].
 pub fn reassessed(view: &VerifiedView, graph: &Graph, version: ObjectVersion) -> Result<Vec<u8>, RebuildError> {
-    next_version(view, graph, version, vec![(REASSESSED.to_owned(), "true".to_owned())])
+    build_next_version(view, graph, version, vec![(REASSESSED.to_owned(), "true".to_owned())])
 }
 
 /// Whether [`reassessed`] made a document.
 pub fn is_reassessed(document: &[u8]) -> bool {
-    header_of(document).is_some_and(|header| header.get(REASSESSED).is_some())
+    parse_header(document).is_some_and(|header| header.get(REASSESSED).is_some())
 }
 
-fn next_version(
+fn build_next_version(
     view: &VerifiedView,
     graph: &Graph,
     version: ObjectVersion,
@@ -108,65 +110,65 @@ fn next_version(
 pub fn without_inherited(document: &[u8], inherits: impl Fn(&ObjectUuid) -> bool) -> Result<Vec<u8>, ParseError> {
     let value = json::parse_large(document)?;
     let edit = |_, object: &json::Value<'_>| {
-        split_id(&text(object, "id")?).filter(|(_, id)| inherits(id))?;
-        let mut marking_refs = strings(object, "object_marking_refs");
-        marking_refs.retain(|id| colour_of(id).is_none());
-        let mut edited = ObjectEditor::of(object);
+        split_id(&read_text(object, "id")?).filter(|(_, id)| inherits(id))?;
+        let mut marking_refs = read_string_list(object, "object_marking_refs");
+        marking_refs.retain(|id| tlp_for_definition_id(id).is_none());
+        let mut edited = ObjectEditor::from_object(object);
         match marking_refs.is_empty() {
             true => edited.remove("object_marking_refs"),
             false => edited.set("object_marking_refs", serde_json::json!(marking_refs).to_string()),
         }
         Some(edited.finish())
     };
-    Ok(StixDocument::of(&value)?.rewritten(edit, None).into_bytes())
+    Ok(StixDocument::from_json(&value)?.rewrite_objects(edit, None).into_bytes())
 }
 
 /// The cause that [`restated`] wrote into a document.
 pub fn restated_for(document: &[u8]) -> Option<ObjectUuid> {
-    ObjectUuid::parse_hyphenated(&text(&header_of(document)?, RESTATED)?).ok()
+    ObjectUuid::parse_hyphenated(&read_text(&parse_header(document)?, RESTATED)?).ok()
 }
 
 /// Flags a [`restated`] document as tightening only, so that no marking of the stored version is relaxed.
 pub fn as_tightening(document: &[u8]) -> Result<Vec<u8>, ParseError> {
-    with_header(document, |header| {
+    rewrite_header(document, |header| {
         header.other.extend(header.version.map(|version| (TIGHTENING.to_owned(), version.to_string())));
     })
 }
 
 /// Whether [`as_tightening`] flagged this version of the document.
 pub fn is_tightening(document: &[u8], version: ObjectVersion) -> bool {
-    header_of(document).and_then(|header| header.get(TIGHTENING)?.raw.parse::<u64>().ok()) == Some(version.0)
+    parse_header(document).and_then(|header| header.get(TIGHTENING)?.raw.parse::<u64>().ok()) == Some(version.0)
 }
 
 /// The UUID and version of a normalised document.
 pub fn uuid_and_version(document: &[u8]) -> Option<(ObjectUuid, ObjectVersion)> {
-    let stated = header_of(document).and_then(|header| {
-        let uuid = ObjectUuid::parse_hyphenated(&text(&header, "uuid")?).ok()?;
+    let stated = parse_header(document).and_then(|header| {
+        let uuid = ObjectUuid::parse_hyphenated(&read_text(&header, "uuid")?).ok()?;
         Some((uuid, ObjectVersion(header.get("version")?.raw.parse().ok()?)))
     });
     stated.or_else(|| {
         let value = json::parse_large(document).ok()?;
-        let document = StixDocument::of(&value).ok()?;
+        let document = StixDocument::from_json(&value).ok()?;
         Some((document.uuid(NO_SECRET), ObjectVersion(document.version()?)))
     })
 }
 
 /// A normalised document with another version. If it `is_restated`, it keeps the restrictions of the stored one, as with [`restated`].
 pub fn renumbered(document: &[u8], version: ObjectVersion, is_restated: bool) -> Result<Vec<u8>, ParseError> {
-    with_header(document, |header| {
+    rewrite_header(document, |header| {
         header.version = Some(version.0);
-        let cause = quoted(&header.uuid.hyphenated());
+        let cause = quote_json_string(&header.uuid.hyphenated());
         if is_restated {
             header.other.push((RESTATED.to_owned(), cause));
         }
     })
 }
 
-fn with_header(document: &[u8], change: impl FnOnce(&mut DocumentHeader)) -> Result<Vec<u8>, ParseError> {
+fn rewrite_header(document: &[u8], change: impl FnOnce(&mut DocumentHeader)) -> Result<Vec<u8>, ParseError> {
     let value = json::parse_large(document)?;
     let mut out = Vec::with_capacity(document.len() + 128);
-    let document = StixDocument::of(&value)?;
-    let mut header = document.header(NO_SECRET);
+    let document = StixDocument::from_json(&value)?;
+    let mut header = document.read_header(NO_SECRET);
     change(&mut header);
     header.write(&mut out, document.content.raw);
     Ok(out)
@@ -174,23 +176,25 @@ fn with_header(document: &[u8], change: impl FnOnce(&mut DocumentHeader)) -> Res
 
 /// Whether any document of a normalised sequence may have a publisher's label. Nothing is parsed.
 pub fn may_have_label(native: &[u8]) -> bool {
-    std::str::from_utf8(native).is_ok_and(|text| text.contains(&quoted(LABELLED)))
+    std::str::from_utf8(native).is_ok_and(|text| text.contains(&quote_json_string(LABELLED)))
 }
 
 /// Finds objects whose own last marking equals the publisher's label, since a stored copy cannot distinguish the two. Returns the
 /// document's UUID and version with their positions; `None` if there are none.
 pub fn self_marked(document: &[u8]) -> Option<(ObjectUuid, ObjectVersion, BTreeSet<u32>)> {
     let value = json::parse_large(document).ok()?;
-    let document = StixDocument::of(&value).ok()?;
-    let header = Some(document.header(NO_SECRET)).filter(|header| !header.labelled.is_empty())?;
+    let document = StixDocument::from_json(&value).ok()?;
+    let header = Some(document.read_header(NO_SECRET)).filter(|header| !header.labelled.is_empty())?;
 
     let mut labels = BTreeSet::new();
     let mut others = Vec::new();
     for (position, object) in (0..).zip(document.objects()) {
-        let Some(last) = strings(&object, "object_marking_refs").pop().filter(|id| colour_of(id).is_some()) else {
+        let Some(last) =
+            read_string_list(&object, "object_marking_refs").pop().filter(|id| tlp_for_definition_id(id).is_some())
+        else {
             continue;
         };
-        if text(&object, "id").is_some_and(|id| header.labelled.contains(&*id)) {
+        if read_text(&object, "id").is_some_and(|id| header.labelled.contains(&*id)) {
             labels.insert(last);
         } else {
             others.push((position, last));
@@ -202,6 +206,6 @@ pub fn self_marked(document: &[u8]) -> Option<(ObjectUuid, ObjectVersion, BTreeS
     (!positions.is_empty()).then_some((header.uuid, ObjectVersion(header.version?), positions))
 }
 
-pub(super) fn is_content(id: &str) -> bool {
+pub(super) fn is_content_id(id: &str) -> bool {
     !id.starts_with("identity--") && !id.contains("-definition--")
 }

@@ -7,7 +7,7 @@ use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::{Marking, Tlp};
 use cresset_protocol::object::units::Units;
 
-use super::class::is_open;
+use super::class::is_provisional;
 use super::index::ReferenceRoles;
 use super::node::ExplicitMarking;
 use super::{Graph, IndexedMarkingClass, Link, Node, Relation};
@@ -15,22 +15,22 @@ use super::{Graph, IndexedMarkingClass, Link, Node, Relation};
 impl ReferenceRoles {
     /// Finds the roles in which a document refers to each id, and from those the objects that it marks
     /// independently.
-    fn of(graph: &Graph) -> Self {
+    fn from_graph(graph: &Graph) -> Self {
         let mut roles = Self::default();
         for node in graph.nodes() {
             roles.creators.extend(node.creator);
             if !node.is_report() && node.type_name() != "relationship" {
-                roles.discussed.extend(node.names.keys());
+                roles.discussed.extend(node.references.keys());
             }
             if node.type_name() == "language-content" {
-                roles.translated.extend(node.names.keys());
+                roles.translated.extend(node.references.keys());
             }
         }
 
         // Walk from the reports to their members, and on to whatever those contain.
         let mut containers = Vec::from_iter(graph.nodes().filter(|node| node.is_report()));
         while let Some(container) = containers.pop() {
-            for id in container.governs.iter().filter(|id| container.victim != Some(**id)) {
+            for id in container.governed_ids.iter().filter(|id| container.victim != Some(**id)) {
                 if roles.reported.insert(*id) {
                     containers.extend(graph.versions(id));
                 }
@@ -53,7 +53,7 @@ impl ReferenceRoles {
         }
 
         // A label alone does not show independence: polling a feed labels every object, even a restricted report's indicator.
-        is_reusable && node.is_labelled() && (node.is_catalog_entry() || graph.namers.contains_key(&node.uuid))
+        is_reusable && node.is_labelled() && (node.is_catalog_entry() || graph.referrers.contains_key(&node.uuid))
     }
 }
 
@@ -65,7 +65,7 @@ impl Graph {
 
     /// Whether the document has the object, with a marking that applies to this copy only. `units` are the graph's source.
     pub fn marks_locally(&self, id: &ObjectUuid, units: &Units) -> bool {
-        self.versions.contains_key(id) && self.versions(id).all(|node| self.only_inherits(node, units))
+        self.versions.contains_key(id) && self.versions(id).all(|node| self.has_only_inherited_marking(node, units))
     }
 
     /// All objects that it [marks locally](Self::marks_locally).
@@ -81,7 +81,7 @@ impl Graph {
     /// Whether an object is stored under a stricter TLP than it states.
     pub fn is_raised(&self, node: &Node, units: &Units) -> bool {
         node.last_colour.unwrap_or(Tlp::Clear) < node.marking.tlp
-            && matches!(self.statement(node, units), ExplicitMarking::Tlp(stated) if stated < node.marking.tlp)
+            && matches!(self.explicit_marking(node, units), ExplicitMarking::Tlp(stated) if stated < node.marking.tlp)
     }
 
     /// Whether unrelated documents are expected to repeat an object.
@@ -90,7 +90,7 @@ impl Graph {
     }
 
     fn roles(&self) -> &ReferenceRoles {
-        self.roles.get_or_init(|| ReferenceRoles::of(self))
+        self.roles.get_or_init(|| ReferenceRoles::from_graph(self))
     }
 }
 
@@ -116,8 +116,8 @@ impl<'g> InheritanceScope<'g> {
         Self { own, widest: HashMap::new(), is_reassessing: false }
     }
 
-    /// Whether stored documents found under this index key are relevant to [`Self::observe`].
-    pub(super) fn compares(&self, link: Link) -> bool {
+    /// Whether stored documents found under this index key are relevant to [`Self::record_widest_marking`].
+    pub(super) fn is_relevant_link(&self, link: Link) -> bool {
         let roles = self.own.roles();
         match (link.relation, self.own.versions(&link.id).next()) {
             (Relation::Has(_), None) => !roles.translated.contains(&link.id),
@@ -129,11 +129,11 @@ impl<'g> InheritanceScope<'g> {
     }
 
     /// Records copies of an object that the document only refers to, and reports that list one of its reusable objects.
-    pub(super) fn observe(&mut self, graph: &Graph, link: Link) {
+    pub(super) fn record_widest_marking(&mut self, graph: &Graph, link: Link) {
         let own = self.own.versions(&link.id).next();
         let releases = |node: &&Node| {
             own.is_none_or(|own| node.is_report() && (own.is_knowledge() || node.creator == Some(link.id)))
-                && !is_open(&node.marking)
+                && !is_provisional(&node.marking)
                 && node.marking.groups.is_none()
         };
         let rank = |marking: &Marking| (marking.tlp, IndexedMarkingClass::of(marking));
@@ -145,7 +145,7 @@ impl<'g> InheritanceScope<'g> {
     }
 
     /// The parts of a stored object to ignore; `None` to ignore the whole object.
-    pub(super) fn ignored(&self, graph: &Graph, node: &Node, units: &Units) -> Option<IgnoredParts> {
+    pub(super) fn find_ignored_parts(&self, graph: &Graph, node: &Node, units: &Units) -> Option<IgnoredParts> {
         if self.ignores_copy(graph, node, units) {
             return None;
         }
@@ -161,10 +161,10 @@ impl<'g> InheritanceScope<'g> {
         }
 
         let references =
-            BTreeSet::from_iter(node.names.keys().copied().filter(|id| self.ignores_reference(graph, node, id)));
+            BTreeSet::from_iter(node.references.keys().copied().filter(|id| self.ignores_reference(graph, node, id)));
         let is_related = node.is_definition()
-            || self.own.namers.contains_key(&node.uuid)
-            || node.names.keys().any(|id| self.own.versions.contains_key(id) && !references.contains(id));
+            || self.own.referrers.contains_key(&node.uuid)
+            || node.references.keys().any(|id| self.own.versions.contains_key(id) && !references.contains(id));
         (is_related || references.is_empty()).then_some(IgnoredParts { marking: false, references })
     }
 
@@ -173,13 +173,13 @@ impl<'g> InheritanceScope<'g> {
         let id = &node.uuid;
         let has_other_source = if self.own.versions.contains_key(id) {
             self.marks_own_copy(node)
-        } else if self.own.namers.contains_key(id) {
+        } else if self.own.referrers.contains_key(id) {
             self.can_refer_without_copy(graph, node)
         } else {
             false
         };
 
-        (has_other_source || self.is_released_more_widely(id, node)) && graph.only_inherits(node, units)
+        (has_other_source || self.is_released_more_widely(id, node)) && graph.has_only_inherited_marking(node, units)
     }
 
     /// Whether the document has a marking of its own for its copy of the stored object `node`.
@@ -190,7 +190,7 @@ impl<'g> InheritanceScope<'g> {
 
         let has_only_label = node.has_publisher_label && node.last_colour == Some(node.marking.tlp);
         let label_suffices = has_only_label || self.is_reassessing;
-        self.own.versions(&node.uuid).all(|own| own.states_colour() || (label_suffices && own.is_labelled()))
+        self.own.versions(&node.uuid).all(|own| own.has_producer_tlp() || (label_suffices && own.is_labelled()))
     }
 
     /// Whether the document's references to the stored object `node` need not take on the marking of that copy.
@@ -199,9 +199,9 @@ impl<'g> InheritanceScope<'g> {
         let id = &node.uuid;
 
         // Without its report, the copy would look unlabelled and hold back the objects that refer to it.
-        let mut referrers = self.own.at(self.own.namers.get(id));
-        let adds_nothing = !node.class().is_restricted()
-            && node.names.keys().all(|target| !self.own.versions.contains_key(target))
+        let mut referrers = self.own.nodes_at(self.own.referrers.get(id));
+        let adds_nothing = !node.marking_class().is_restricted()
+            && node.references.keys().all(|target| !self.own.versions.contains_key(target))
             && referrers.all(|referrer| referrer.marking.at_least_as_strict_as(&node.strictest));
 
         let is_listed = node.is_catalog_entry() || (node.is_knowledge() && roles.reported.contains(id));

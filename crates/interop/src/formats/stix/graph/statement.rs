@@ -7,11 +7,11 @@ use cresset_protocol::object::cti::Unit;
 use cresset_protocol::object::marking::{IdentifierRole, Marking, Pap, Tlp};
 use cresset_protocol::object::units::{UnitRef, Units};
 
-use super::node::{ExplicitMarking, json_of};
+use super::node::{ExplicitMarking, rebuild_object_json};
 use super::{Graph, Node};
 use crate::formats::format::{ParsedObject, Warning, new_object};
 use crate::formats::signs;
-use crate::formats::stix::document::{ObjectEditor, strings};
+use crate::formats::stix::document::{ObjectEditor, read_string_list};
 use crate::formats::stix::marking_definitions::MarkingDefinitions;
 use crate::formats::stix::object_analysis::stated_role;
 use crate::formats::stix::object_markings::ObjectMarkings;
@@ -21,7 +21,7 @@ use crate::values::json;
 use crate::values::labelling::StatedHandling;
 
 impl ExplicitMarking {
-    fn of(mut stated: StatedHandling) -> Self {
+    fn from_handling(mut stated: StatedHandling) -> Self {
         let tlp = stated.tlp.take();
         stated.terms.clear();
         stated.pap = stated.pap.filter(|pap| *pap >= Pap::Amber);
@@ -30,58 +30,58 @@ impl ExplicitMarking {
 }
 
 impl Graph {
-    pub(super) fn statement(&self, node: &Node, units: &Units) -> ExplicitMarking {
-        *node.statement.get_or_init(|| self.read_statement(node, units).unwrap_or(ExplicitMarking::Other))
+    pub(super) fn explicit_marking(&self, node: &Node, units: &Units) -> ExplicitMarking {
+        *node.statement.get_or_init(|| self.read_explicit_marking(node, units).unwrap_or(ExplicitMarking::Other))
     }
 
     /// Whether a copy has all of its marking from other objects or from the publisher.
-    pub(super) fn only_inherits(&self, node: &Node, units: &Units) -> bool {
+    pub(super) fn has_only_inherited_marking(&self, node: &Node, units: &Units) -> bool {
         // A bundle's marking is explicit for its content, but not for reusable objects that all bundles repeat.
         let is_marked_by_bundle = self.has_bundle_marking && !self.is_reusable(node);
         let is_victim =
             node.marking.identifier_role == Some(IdentifierRole::Victim) && node.type_name() != "relationship";
         !node.is_definition()
-            && !node.states_colour()
+            && !node.has_producer_tlp()
             && !is_marked_by_bundle
             && !is_victim
-            && self.statement(node, units) == ExplicitMarking::Nothing
+            && self.explicit_marking(node, units) == ExplicitMarking::Nothing
     }
 
     /// Rebuilds a stored object's JSON, and reads the marking that its producer wrote there. `None` if it cannot be
     /// read.
-    fn read_statement(&self, node: &Node, units: &Units) -> Option<ExplicitMarking> {
+    fn read_explicit_marking(&self, node: &Node, units: &Units) -> Option<ExplicitMarking> {
         let own_units = Vec::from_iter(units.at(node.units.iter().copied()).map(UnitRef::into_owned));
-        let text = json_of(own_units.iter().cloned())?;
+        let text = rebuild_object_json(own_units.iter().cloned())?;
         let object = json::parse_large(text.as_bytes()).ok()?;
 
         let mut definitions = MarkingDefinitions::default();
         if node.is_definition() {
             definitions.add(&object, &mut Vec::new());
-            return Some(ExplicitMarking::of(definitions.resolve(&node.id, &mut Vec::new())));
+            return Some(ExplicitMarking::from_handling(definitions.resolve(&node.id, &mut Vec::new())));
         }
 
         let producer_text = self.keep_producer_restrictions(node, &object, units);
         let producer_object = json::parse_large(producer_text.as_bytes()).ok()?;
-        let markings = ObjectMarkings::of(&producer_object, "", &mut definitions, &mut Vec::new());
+        let markings = ObjectMarkings::from_object(&producer_object, "", &mut definitions, &mut Vec::new());
         let tlp = markings.whole.tlp.unwrap_or(Tlp::Clear);
 
         // A restricted property, a protected role, or words such as "do not share" say more than a TLP can.
-        let mut part_markings = markings.parts.into_values().map(ExplicitMarking::of);
+        let mut part_markings = markings.parts.into_values().map(ExplicitMarking::from_handling);
         let has_restricted_part =
             part_markings.any(|part| !matches!(part, ExplicitMarking::Nothing | ExplicitMarking::Tlp(Tlp::Clear)));
         if has_restricted_part
             || stated_role(&producer_object) > Some(IdentifierRole::Attacker)
-            || has_sign(units.first()?.into_owned(), own_units, tlp)?
+            || has_restriction_in_text(units.first()?.into_owned(), own_units, tlp)?
         {
             return Some(ExplicitMarking::Other);
         }
-        Some(ExplicitMarking::of(markings.whole))
+        Some(ExplicitMarking::from_handling(markings.whole))
     }
 
     /// Returns the object's JSON without its references to the publisher's label and to mere terms of use.
     fn keep_producer_restrictions(&self, node: &Node, object: &json::Value<'_>, units: &Units) -> String {
-        let mut references = strings(object, "object_marking_refs");
-        let mut editor = ObjectEditor::of(object);
+        let mut references = read_string_list(object, "object_marking_refs");
+        let mut editor = ObjectEditor::from_object(object);
         if !references.is_empty() {
             // The publisher's label is always the last reference.
             if node.has_publisher_label {
@@ -96,12 +96,12 @@ impl Graph {
     fn defines_only_terms(&self, id: &ObjectUuid, units: &Units) -> bool {
         let mut versions = self.versions(id);
         let only = versions.next().filter(|node| node.is_definition() && versions.next().is_none());
-        only.is_some_and(|node| self.statement(node, units) == ExplicitMarking::Nothing)
+        only.is_some_and(|node| self.explicit_marking(node, units) == ExplicitMarking::Nothing)
     }
 }
 
 /// Whether an object's text has a restriction, such as "do not share", that is stricter than `tlp`.
-fn has_sign(container: Unit, units: Vec<Unit>, tlp: Tlp) -> Option<bool> {
+fn has_restriction_in_text(container: Unit, units: Vec<Unit>, tlp: Tlp) -> Option<bool> {
     let marking = Marking::new(tlp);
     let units = std::iter::once(Unit { attributes: Vec::new(), ..container }).chain(units);
     let units = units.map(|unit| Unit { marking: marking.clone(), ..unit }).collect();

@@ -9,9 +9,11 @@ use cresset_interop::spreadsheet::{list_items, name_key};
 use cresset_policy::ClientKind;
 use cresset_protocol::ids::{GroupId, ObjectUuid, UnixSeconds};
 
-use super::table::{AccountImportCell, AccountImportTable, RowError, refuse};
+use super::table::{AccountImportCell, AccountImportTable, RowError, fail_on_row_errors};
 use super::{ImportOptions, ImportReport, ImportedAccount};
-use crate::accounts::admin::{email_address, key_end, new_key, organisation_uuid, replace_keys, scope, sector};
+use crate::accounts::admin::{
+    compute_key_expiry, new_key, parse_email_address, parse_organisation_uuid, parse_sector, replace_keys, to_key_scope,
+};
 use crate::accounts::api_key::ApiKey;
 use crate::accounts::columns::CsvColumn;
 use crate::accounts::transaction::AccountTransaction;
@@ -57,30 +59,30 @@ impl<'a> AccountImporter<'a> {
             names: HashMap::new(),
             listed: BTreeMap::new(),
         };
-        edit.index().all().filter(|account| account.is_constituent()).for_each(|account| plan.remember(account));
+        edit.index().all().filter(|account| account.is_constituent()).for_each(|account| plan.index_names(account));
         plan
     }
 
     /// Applies all rows to `edit`, which must be discarded after an error.
     pub(super) fn apply(mut self, edit: &mut AccountTransaction) -> Result<ImportReport, AccountError> {
-        key_end(self.now, self.options.days)?;
+        compute_key_expiry(self.now, self.options.days)?;
         let table = self.table;
-        let mut faults: Vec<RowError> = table.rows.iter().filter_map(|row| self.row(edit, row).err()).collect();
+        let mut faults: Vec<RowError> = table.rows.iter().filter_map(|row| self.apply_row(edit, row).err()).collect();
         faults.extend(self.set_assets(edit));
-        refuse(faults)?;
-        Ok(self.report(edit.index()))
+        fail_on_row_errors(faults)?;
+        Ok(self.build_report(edit.index()))
     }
 
-    fn remember(&mut self, account: &Account) {
+    fn index_names(&mut self, account: &Account) {
         let Organisation { uuid, name, .. } = &account.organisation;
         self.organisations.entry(name_key(name)).or_default().insert(*uuid);
         self.names.entry((*uuid, name_key(&account.name))).or_default().insert(account.id);
     }
 
     /// Applies one row. Later rows for the same account add assets, and must not contradict the first.
-    fn row(&mut self, transaction: &mut AccountTransaction, row: &Row) -> Result<(), RowError> {
+    fn apply_row(&mut self, transaction: &mut AccountTransaction, row: &Row) -> Result<(), RowError> {
         let row_error = |error: AccountError| RowError::new(row.line, error);
-        let mut account = self.account_of(transaction.index(), row)?;
+        let mut account = self.find_or_create_account(transaction.index(), row)?;
         let first_line = self.listed.get(&account.id).map(|listed| listed.line);
         let assets = self.apply_cells(&mut account, row, first_line)?;
 
@@ -90,13 +92,13 @@ impl<'a> AccountImporter<'a> {
         let needs_rotation = first_line.is_none() && self.options.new_keys && account.is_enabled();
         if is_new || needs_rotation {
             let (secret, entry) =
-                new_key(self.now, self.options.days, scope(self.options.read_only)).map_err(row_error)?;
+                new_key(self.now, self.options.days, to_key_scope(self.options.read_only)).map_err(row_error)?;
             replace_keys(&mut account, entry, self.now, false);
             key = Some(secret);
         }
 
         transaction.put(account.clone()).map_err(row_error)?;
-        self.remember(&account);
+        self.index_names(&account);
 
         let organisation = account.organisation.uuid;
         let listed = ImportedAccountState { line: row.line, organisation, assets: BTreeSet::new(), key };
@@ -114,33 +116,33 @@ impl<'a> AccountImporter<'a> {
                 continue;
             }
             if let CsvColumn::Assets(kind) = cell.column {
-                assets.extend(Asset::read_list(kind, cell.text).map_err(|error| cell.fault(error))?);
+                assets.extend(Asset::read_list(kind, cell.text).map_err(|error| cell.to_row_error(error))?);
                 continue;
             }
 
             // A later row may repeat a value, but not change it.
             let earlier = first_line.map(|line| (line, account.clone()));
-            self.set(account, cell).map_err(|error| cell.fault(error))?;
+            self.set_field(account, cell).map_err(|error| cell.to_row_error(error))?;
             if let Some((line, before)) = earlier
                 && before != *account
             {
-                return Err(cell.fault(format!("line {line} has the same account with another value")));
+                return Err(cell.to_row_error(format!("line {line} has the same account with another value")));
             }
         }
         Ok(assets)
     }
 
     /// Finds a row's account by id, or else by organisation and name. Creates a new account if the name is unknown.
-    fn account_of(&self, index: &AccountIndex, row: &Row) -> Result<Account, RowError> {
-        if let Some(cell) = self.table.filled(row, CsvColumn::Id) {
+    fn find_or_create_account(&self, index: &AccountIndex, row: &Row) -> Result<Account, RowError> {
+        if let Some(cell) = self.table.find_filled_cell(row, CsvColumn::Id) {
             let account = AccountId::parse(cell.text).and_then(|id| find_constituent(index, &id));
             let reason = "no constituent's account has this id: leave the cell empty to match by organisation and name";
-            return account.ok_or_else(|| cell.fault(reason));
+            return account.ok_or_else(|| cell.to_row_error(reason));
         }
 
         // If the row has only one of the two names, it serves as both.
-        let name_cell = self.table.filled(row, CsvColumn::Name);
-        let organisation_cell = self.table.filled(row, CsvColumn::Organisation);
+        let name_cell = self.table.find_filled_cell(row, CsvColumn::Name);
+        let organisation_cell = self.table.find_filled_cell(row, CsvColumn::Organisation);
         let (name, organisation) = match (name_cell, organisation_cell) {
             (Some(name), Some(organisation)) => (name, organisation),
             (Some(cell), None) | (None, Some(cell)) => (cell, cell),
@@ -155,7 +157,9 @@ impl<'a> AccountImporter<'a> {
 
         match (matches.next(), matches.next()) {
             (Some(account), None) => Ok(account),
-            (Some(_), Some(_)) => Err(name.fault("several accounts of the organisation have this name: give the `id`")),
+            (Some(_), Some(_)) => {
+                Err(name.to_row_error("several accounts of the organisation have this name: give the `id`"))
+            }
             (None, _) => {
                 let id = AccountId::generate().map_err(|error| RowError::new(row.line, AccountError::from(error)))?;
                 let organisation = Organisation::new(uuid, organisation.text);
@@ -166,20 +170,20 @@ impl<'a> AccountImporter<'a> {
 
     /// Returns the UUID that the row states, or else that of the organisation with this name, or else a new one.
     fn resolve_organisation_uuid(&self, row: &Row, name: AccountImportCell<'_>) -> Result<ObjectUuid, RowError> {
-        if let Some(cell) = self.table.filled(row, CsvColumn::OrganisationUuid) {
-            return organisation_uuid(cell.text).map_err(|error| cell.fault(error));
+        if let Some(cell) = self.table.find_filled_cell(row, CsvColumn::OrganisationUuid) {
+            return parse_organisation_uuid(cell.text).map_err(|error| cell.to_row_error(error));
         }
 
         let known = self.organisations.get(&name_key(name.text));
         if known.is_some_and(|uuids| uuids.len() > 1) {
-            return Err(name.fault("several organisations have this name: give its `organisation_uuid`"));
+            return Err(name.to_row_error("several organisations have this name: give its `organisation_uuid`"));
         }
         let existing = known.and_then(|uuids| uuids.first().copied());
         Ok(existing.unwrap_or_else(|| ObjectUuid(uuid::Uuid::new_v4().into_bytes())))
     }
 
     /// Parses a cell, and sets the account's field for that column.
-    fn set(&self, account: &mut Account, cell: AccountImportCell<'_>) -> Result<(), AccountError> {
+    fn set_field(&self, account: &mut Account, cell: AccountImportCell<'_>) -> Result<(), AccountError> {
         let text = cell.text;
         let non_empty = if text.is_empty() { None } else { Some(text) };
 
@@ -195,7 +199,7 @@ impl<'a> AccountImporter<'a> {
 
             // Accounts cannot move, because their assets and submissions belong to the organisation.
             CsvColumn::Organisation if name_key(&account.organisation.name) == name_key(text) => {}
-            CsvColumn::OrganisationUuid if organisation_uuid(text)? == account.organisation.uuid => {}
+            CsvColumn::OrganisationUuid if parse_organisation_uuid(text)? == account.organisation.uuid => {}
             CsvColumn::Organisation | CsvColumn::OrganisationUuid => {
                 return Err(AccountError::invalid(
                     "an import neither renames an organisation nor moves an account to another",
@@ -204,28 +208,28 @@ impl<'a> AccountImporter<'a> {
 
             CsvColumn::Sector => {
                 let name = non_empty.map(|name| name.to_lowercase().replace([' ', '_'], "-"));
-                account.organisation.sector = name.as_deref().map(sector).transpose()?;
+                account.organisation.sector = name.as_deref().map(parse_sector).transpose()?;
             }
-            CsvColumn::PublicBody => account.organisation.public_body = flag(text)?,
-            CsvColumn::NeedToKnow => account.need_to_know = flag(text)?,
-            CsvColumn::Groups => account.groups = self.groups(account, text)?,
-            CsvColumn::Contributes => account.contributes = flag(text)?,
-            CsvColumn::Administers => account.administers = flag(text)?,
+            CsvColumn::PublicBody => account.organisation.public_body = parse_yes_no(text)?,
+            CsvColumn::NeedToKnow => account.need_to_know = parse_yes_no(text)?,
+            CsvColumn::Groups => account.groups = self.resolve_groups(account, text)?,
+            CsvColumn::Contributes => account.contributes = parse_yes_no(text)?,
+            CsvColumn::Administers => account.administers = parse_yes_no(text)?,
             CsvColumn::Subject => account.subject = non_empty.map(str::to_owned),
-            CsvColumn::Email => account.email = non_empty.map(email_address).transpose()?,
-            CsvColumn::Disabled if flag(text)? => account.disabled = account.disabled.or(Some(self.now)),
+            CsvColumn::Email => account.email = non_empty.map(parse_email_address).transpose()?,
+            CsvColumn::Disabled if parse_yes_no(text)? => account.disabled = account.disabled.or(Some(self.now)),
             CsvColumn::Disabled => account.disabled = None,
         }
         Ok(())
     }
 
     /// Resolves sharing groups. Keeps a group that the hub has left, which exports list by id.
-    fn groups(&self, account: &Account, cell: &str) -> Result<BTreeSet<GroupId>, AccountError> {
+    fn resolve_groups(&self, account: &Account, cell: &str) -> Result<BTreeSet<GroupId>, AccountError> {
         let mut groups = BTreeSet::new();
         for name in list_items(cell) {
             match account.groups.iter().find(|id| id.to_string() == name) {
                 Some(id) => groups.extend([*id]),
-                None => groups.extend(self.admin.group_ids(&[name.to_owned()])?),
+                None => groups.extend(self.admin.resolve_group_ids(&[name.to_owned()])?),
             }
         }
         Ok(groups)
@@ -250,7 +254,7 @@ impl<'a> AccountImporter<'a> {
 
             // Keep the kinds of asset for which the table has no column.
             let old = self.before.assets_of(&first.organisation).into_iter().flat_map(|old| old.entries());
-            let retained = old.filter(|asset| !self.table.has(CsvColumn::Assets(asset.kind())));
+            let retained = old.filter(|asset| !self.table.has_column(CsvColumn::Assets(asset.kind())));
             let assets: Assets = retained.chain(&first.assets).cloned().collect();
             if let Err(error) = edit.set_assets(first.organisation, assets) {
                 errors.push(RowError::new(first.line, error));
@@ -261,7 +265,7 @@ impl<'a> AccountImporter<'a> {
     }
 
     /// Reports what the import changes, by comparing each listed account with its state before.
-    fn report(&self, after: &AccountIndex) -> ImportReport {
+    fn build_report(&self, after: &AccountIndex) -> ImportReport {
         let dry_run = self.options.dry_run;
         let mut report = ImportReport { dry_run, ..ImportReport::default() };
         let mut new_products = BTreeMap::<&str, usize>::new();
@@ -319,7 +323,7 @@ fn find_constituent(index: &AccountIndex, id: &AccountId) -> Option<Account> {
     Some(Account::clone(account))
 }
 
-fn flag(text: &str) -> Result<bool, AccountError> {
+fn parse_yes_no(text: &str) -> Result<bool, AccountError> {
     let word = text.to_lowercase();
     match (YES.contains(&word.as_str()), NO.contains(&word.as_str())) {
         (false, false) => Err(AccountError::invalid(format!("`{}` is neither yes nor no", text.escape_debug()))),
@@ -335,7 +339,7 @@ impl AccountAdmin {
         if options.dry_run {
             return apply(&mut AccountTransaction::new(&self.accounts.snapshot()));
         }
-        let report = self.accounts.write(apply)?;
+        let report = self.accounts.run_transaction(apply)?;
         tracing::info!(uid, created = report.created, updated = report.updated, "accounts were imported");
         Ok(report)
     }

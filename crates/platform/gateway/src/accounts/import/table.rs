@@ -39,7 +39,7 @@ pub(super) struct AccountImportCell<'t> {
 }
 
 impl AccountImportCell<'_> {
-    pub(super) fn fault(&self, reason: impl std::fmt::Display) -> RowError {
+    pub(super) fn to_row_error(&self, reason: impl std::fmt::Display) -> RowError {
         RowError { line: self.line, column: Some(self.number), reason: reason.to_string() }
     }
 }
@@ -47,7 +47,7 @@ impl AccountImportCell<'_> {
 impl AccountImportTable {
     /// Parses a table of accounts, leaving out the comma-separated columns in `ignored`.
     pub(super) fn read(file: Vec<u8>, ignored: &str) -> Result<Self, AccountError> {
-        let table = read_rows(file, IMPORT_BYTES_MAX, |heading| CsvColumn::of_heading(heading).is_some())
+        let table = read_rows(file, IMPORT_BYTES_MAX, |heading| CsvColumn::from_heading(heading).is_some())
             .map_err(|error| AccountError::invalid(format!("nothing was imported: {error}: {}", error.hint)))?;
         let no_header = || {
             let reason = "the first line must name the columns, and one of them must be `organisation`, `name` or `id`";
@@ -57,12 +57,13 @@ impl AccountImportTable {
         let columns = parse_header(&header, &table.rows, ignored)?;
 
         let table = Self { columns, rows: table.rows };
-        let names_accounts =
-            table.has(CsvColumn::Id) || table.has(CsvColumn::Name) || table.has(CsvColumn::Organisation);
+        let names_accounts = table.has_column(CsvColumn::Id)
+            || table.has_column(CsvColumn::Name)
+            || table.has_column(CsvColumn::Organisation);
         if names_accounts { Ok(table) } else { Err(no_header()) }
     }
 
-    pub(super) fn has(&self, column: CsvColumn) -> bool {
+    pub(super) fn has_column(&self, column: CsvColumn) -> bool {
         self.columns.contains(&Some(column))
     }
 
@@ -75,7 +76,7 @@ impl AccountImportTable {
         })
     }
 
-    pub(super) fn filled<'t>(&'t self, row: &'t Row, column: CsvColumn) -> Option<AccountImportCell<'t>> {
+    pub(super) fn find_filled_cell<'t>(&'t self, row: &'t Row, column: CsvColumn) -> Option<AccountImportCell<'t>> {
         self.cells(row).find(|cell| cell.column == column && !cell.text.is_empty())
     }
 }
@@ -90,7 +91,7 @@ fn parse_header(header: &Row, rows: &[Row], ignored: &str) -> Result<Vec<Option<
 
     for (index, heading) in header.cells.iter().enumerate() {
         let is_ignored = ignored.contains(&heading_key(heading));
-        let column = if is_ignored { None } else { CsvColumn::of_heading(heading) };
+        let column = if is_ignored { None } else { CsvColumn::from_heading(heading) };
 
         let quoted = heading.escape_debug();
         let problem = match column {
@@ -111,7 +112,7 @@ fn parse_header(header: &Row, rows: &[Row], ignored: &str) -> Result<Vec<Option<
         columns.push(column);
     }
 
-    refuse(errors)?;
+    fail_on_row_errors(errors)?;
     Ok(columns)
 }
 
@@ -120,7 +121,7 @@ fn is_column_empty(rows: &[Row], index: usize) -> bool {
 }
 
 /// Returns an error that lists the first few `faults`, if there are any.
-pub(super) fn refuse(mut faults: Vec<RowError>) -> Result<(), AccountError> {
+pub(super) fn fail_on_row_errors(mut faults: Vec<RowError>) -> Result<(), AccountError> {
     if faults.is_empty() {
         return Ok(());
     }

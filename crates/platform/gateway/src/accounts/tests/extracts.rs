@@ -30,14 +30,14 @@ impl Extract for Values {
 
     fn extract(formats: &Formats, view: &VerifiedView, rows: &mut RowWriter<'_, ValueRow>) {
         for (unit, enclosing, it) in located_indicators(formats.schema(&view.share().media_type), view) {
-            rows.depends(unit, enclosing);
+            rows.declare_dependencies(unit, enclosing);
             rows.push(unit, &(it.value, it.last_seen, it.comment));
         }
     }
 }
 
 fn update(hub: &TestGateway) {
-    block_in_place(|| hub.context.access.update_extracts(&[Extractor::of::<Values>()])).unwrap();
+    block_in_place(|| hub.context.access.update_extracts(&[Extractor::new::<Values>()])).unwrap();
 }
 
 fn readers<'h>(hub: &'h TestGateway, request: &Arc<()>) -> Vec<Reader<'h>> {
@@ -53,13 +53,13 @@ fn compare(reader: &Reader<'_>) -> usize {
     let formats = Formats::default();
     let handles = Vec::from_iter(reader.scan(&Query::default()).map(Result::unwrap));
     let mut expected = BTreeMap::new();
-    for (handle, batched) in handles.iter().zip(reader.extracts::<Values>(&handles).unwrap()) {
+    for (handle, batched) in handles.iter().zip(reader.read_extracts::<Values>(&handles).unwrap()) {
         let rows = reader.open(handle).unwrap().map(|shown| {
             let found = indicators(formats.schema(&shown.view().share().media_type), shown.view());
             Vec::from_iter(found.map(|it| (it.value, it.last_seen, it.comment)))
         });
         assert_eq!(batched.unwrap().map(|it| it.rows), rows);
-        assert_eq!(reader.extract::<Values>(handle).unwrap().map(|it| it.rows), rows);
+        assert_eq!(reader.read_extract::<Values>(handle).unwrap().map(|it| it.rows), rows);
         if let Some(rows) = rows {
             expected.insert(handle.object.uuid, rows);
         }
@@ -127,9 +127,9 @@ async fn a_scan_opens_nothing_and_decides_once_for_equal_objects_and_red_is_logg
     assert_eq!((rows, rest.len(), catalog.counters().summaries_read - before.summaries_read), (8, 0, 1));
 
     let rest = cleared.scan_extracts::<Values>(UnixSeconds(0), |_, _| panic!("the read is not logged")).unwrap();
-    let handle = cleared.current(&rest[0]).unwrap().unwrap();
-    assert_eq!(cleared.extract::<Values>(&handle).unwrap().unwrap().rows.len(), 3);
-    assert_eq!(hub.context.access.records(0, 10).unwrap().len(), 1);
+    let handle = cleared.current_handle(&rest[0]).unwrap().unwrap();
+    assert_eq!(cleared.read_extract::<Values>(&handle).unwrap().unwrap().rows.len(), 3);
+    assert_eq!(hub.context.access.read_access_log(0, 10).unwrap().len(), 1);
     assert_eq!(catalog.counters().objects_opened, before.objects_opened);
 }
 
@@ -196,10 +196,10 @@ async fn a_red_title_of_a_green_bundle_is_logged_for_those_who_see_it() {
     let request = Arc::new(());
     let cleared = readers(&hub, &request).remove(0);
     let handle = cleared.scan(&Query::default()).next().unwrap().unwrap();
-    let logged = || hub.context.access.records(0, 10).unwrap().len();
-    assert!(cleared.for_related_objects().extract::<Heading>(&handle).unwrap().is_some());
+    let logged = || hub.context.access.read_access_log(0, 10).unwrap().len();
+    assert!(cleared.for_related_objects().read_extract::<Heading>(&handle).unwrap().is_some());
     assert_eq!(logged(), 0);
-    assert!(cleared.extract::<Heading>(&handle).unwrap().is_some());
+    assert!(cleared.read_extract::<Heading>(&handle).unwrap().is_some());
     assert_eq!(logged(), 1);
 }
 
@@ -221,8 +221,8 @@ async fn a_tag_of_a_red_attribute_is_logged_but_its_label_alone_is_not() {
         let request = Arc::new(());
         let cleared = readers(&hub, &request).remove(0);
         let handle = cleared.scan(&Query::default()).next().unwrap().unwrap();
-        assert!(cleared.for_related_objects().extract::<Heading>(&handle).unwrap().is_some());
-        assert!(cleared.extract::<Heading>(&handle).unwrap().is_some());
-        assert_eq!(hub.context.access.records(0, 10).unwrap().len(), reads);
+        assert!(cleared.for_related_objects().read_extract::<Heading>(&handle).unwrap().is_some());
+        assert!(cleared.read_extract::<Heading>(&handle).unwrap().is_some());
+        assert_eq!(hub.context.access.read_access_log(0, 10).unwrap().len(), reads);
     }
 }

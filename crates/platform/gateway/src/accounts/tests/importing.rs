@@ -18,7 +18,7 @@ fn counts(report: &ImportReport) -> [usize; 3] {
 }
 
 fn assets(hub: &TestGateway, organisation: &str) -> AssetLists {
-    AssetLists::of(account(hub, organisation).assets.as_deref())
+    AssetLists::from_assets(account(hub, organisation).assets.as_deref())
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -81,7 +81,8 @@ async fn a_colleague_has_the_assets_from_the_start_and_an_auditor_gets_no_addres
 async fn registered_domains_are_guarded_and_networks_are_not() {
     let hub = TestGateway::start().await;
     hub.account_of("Grid", AccountKind::Constituent, &[]);
-    let is_guarded = |value: &str| hub.context.publisher.benign().guard().check(&Observable::read(value)).is_some();
+    let is_guarded =
+        |value: &str| hub.context.publisher.benign().current_guard().check(&Observable::read(value)).is_some();
     assert!(!is_guarded("www.grid.example"));
     hub.set_assets("Grid", &["grid.example", "198.51.100.0/24"]);
     assert_eq!((is_guarded("www.grid.example"), is_guarded("198.51.100.7")), (true, false));

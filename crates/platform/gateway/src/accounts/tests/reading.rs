@@ -43,9 +43,9 @@ fn values(view: &VerifiedView) -> Values {
 
 /// The addresses that a reader sees. Direct reads, the cache and search must agree.
 fn addresses(reader: &Reader<'_>) -> Vec<&'static str> {
-    let handle = reader.current(&OBJECT).unwrap().unwrap();
+    let handle = reader.current_handle(&OBJECT).unwrap().unwrap();
     let opened = reader.open(&handle).unwrap().map(|shown| values(shown.view()).0).unwrap_or_default();
-    let derived = reader.derive(&handle, |shown| Some(values(shown.view()))).unwrap();
+    let derived = reader.derive_cached(&handle, |shown| Some(values(shown.view()))).unwrap();
     assert_eq!(derived.map(|values| values.0.clone()).unwrap_or_default(), opened);
     let is_shown = |address: &&str| {
         let found = reader.find(&[vec![SearchTerm::Value(SearchValue::read(address))]], 10).unwrap();
@@ -88,25 +88,25 @@ async fn each_constituent_sees_its_own_victims_and_a_change_holds_at_once() {
     let reader = |organisation: &str| {
         hub.context.access.reader(
             account(&hub, organisation).principal(),
-            OutputTarget::machine(ExportSurface::Intelmq, CarriedMarkings::Exercise),
+            OutputTarget::for_machine(ExportSurface::Intelmq, CarriedMarkings::Exercise),
             Arc::downgrade(&request),
         )
     };
     assert_eq!(addresses(&reader("Provider")), [ATTACKER, GRID, BANK]);
     assert_eq!(addresses(&reader("Grid")), [ATTACKER, GRID]);
-    assert_eq!(addresses(&reader("Bank").refreshed()), [ATTACKER, BANK]);
+    assert_eq!(addresses(&reader("Bank").with_current_policy()), [ATTACKER, BANK]);
     assert_eq!(addresses(&reader("Town")), [ATTACKER]);
     assert_eq!(addresses(&reader("Curious")), [ATTACKER], "assets show nothing that policy hides");
 
     let grant = |organisation: &str| reader(organisation).get(&OBJECT).unwrap().unwrap().grant().clone();
     assert_eq!((grant("Grid").strictest_tlp(), grant("Bank").strictest_tlp()), (Tlp::Green, Tlp::Amber));
     let digest = grant("Grid").digest();
-    let checkpoint = reader("Grid").checkpoint().unwrap();
-    assert!(reader("Grid").changed_since(Some(&checkpoint)).unwrap().1.is_some());
+    let checkpoint = reader("Grid").take_checkpoint().unwrap();
+    assert!(reader("Grid").find_changes_since(Some(&checkpoint)).unwrap().1.is_some());
     hub.set_assets("Grid", &["203.0.113.0/24"]);
     assert_eq!(addresses(&reader("Grid")), [ATTACKER, BANK]);
     assert_ne!(grant("Grid").digest(), digest);
-    assert!(reader("Grid").changed_since(Some(&checkpoint)).unwrap().1.is_none());
+    assert!(reader("Grid").find_changes_since(Some(&checkpoint)).unwrap().1.is_none());
     hub.set_assets("Grid", &[]);
     assert_eq!(addresses(&reader("Grid")), [ATTACKER, GRID, BANK]);
 }
@@ -121,7 +121,7 @@ async fn another_hubs_notification_is_narrowed_too() {
         let principal = account(&hub, organisation).principal();
         addresses(&notified.access.reader(
             principal,
-            OutputTarget::machine(ExportSurface::Intelmq, CarriedMarkings::Exercise),
+            OutputTarget::for_machine(ExportSurface::Intelmq, CarriedMarkings::Exercise),
             Arc::downgrade(&request),
         ))
     };
@@ -147,16 +147,23 @@ async fn an_assistant_stays_below_amber_strict_and_policy_can_exclude_it() {
         hub.context.access.reader(account(&hub, "CERT").principal(), output, Arc::downgrade(&request)).with_red()
     };
     assert_eq!(addresses(&reader(OutputTarget::INTERACTIVE)), [ATTACKER, GRID, BANK]);
-    assert_eq!(addresses(&reader(OutputTarget::INTERACTIVE).refreshed()), [ATTACKER, GRID, BANK]);
+    assert_eq!(addresses(&reader(OutputTarget::INTERACTIVE).with_current_policy()), [ATTACKER, GRID, BANK]);
 
     let cleared = account(&hub, "CERT").principal();
     let unasked = hub.context.access.reader(cleared, OutputTarget::INTERACTIVE, Arc::downgrade(&request));
-    for variant in [unasked.refreshed(), unasked.with_red().for_related_objects().refreshed(), unasked] {
+    for variant in
+        [unasked.with_current_policy(), unasked.with_red().for_related_objects().with_current_policy(), unasked]
+    {
         assert_eq!(addresses(&variant), [ATTACKER, GRID]);
     }
 
     let assistant = reader(OutputTarget::ASSISTANT);
-    for variant in [assistant.refreshed(), assistant.as_author(true), assistant.without_pap(), assistant.passed_on()] {
+    for variant in [
+        assistant.with_current_policy(),
+        assistant.as_author(true),
+        assistant.without_pap(),
+        assistant.for_forwarding(),
+    ] {
         assert_eq!(addresses(&variant), [ATTACKER]);
     }
 
@@ -164,8 +171,8 @@ async fn an_assistant_stays_below_amber_strict_and_policy_can_exclude_it() {
         forbid (principal, action == Action::"export", resource) when { context.surface == "assistant" };"#;
     let proposal = national::NationalPolicyProposal { name: "law".into(), version: None, policies: rule.into() };
     let by = OperatorApproval { uid: 1_001, about: String::new(), reason: "the act".into(), at: hub.context.hub.now() };
-    cresset_tasks::block_in_place(|| national::adopt(&hub.hub.services.policy, &proposal, &by)).unwrap();
-    assert!(assistant.refreshed().get(&OBJECT).unwrap().is_none());
+    cresset_tasks::block_in_place(|| national::adopt_bundle(&hub.hub.services.policy, &proposal, &by)).unwrap();
+    assert!(assistant.with_current_policy().get(&OBJECT).unwrap().is_none());
     assert_eq!(addresses(&reader(OutputTarget::INTERACTIVE)), [ATTACKER, GRID, BANK]);
 }
 
@@ -223,28 +230,29 @@ async fn the_output_decides_on_embargoes_and_exercises() {
     let hub = TestGateway::start().await;
     let request = Arc::new(());
     hub.account_of("CERT", AccountKind::Organisation, &[]);
-    let embargo = format!("cresset:not-before=\"{}\"", cresset_hub::text::time(hub.context.hub.now().0 + 3_600));
+    let embargo =
+        format!("cresset:not-before=\"{}\"", cresset_hub::text::format_utc_time(hub.context.hub.now().0 + 3_600));
     let parts = [(ATTACKER, "c2"), (GRID, embargo.as_str()), (BANK, "exercise:cresset")];
     hub.publish(MISP_MEDIA_TYPE, tagged_event("phishing", &parts)).await;
     let reader =
         |output| hub.context.access.reader(account(&hub, "CERT").principal(), output, Arc::downgrade(&request));
     for (output, expected) in [
         (OutputTarget::INTERACTIVE, &[ATTACKER, GRID, BANK][..]),
-        (OutputTarget::machine(ExportSurface::Feed, CarriedMarkings::None), &[ATTACKER, GRID]),
-        (OutputTarget::outside(ExportSurface::Feed, CarriedMarkings::None), &[ATTACKER]),
-        (OutputTarget::outside(ExportSurface::Feed, CarriedMarkings::Exercise), &[ATTACKER, BANK]),
-        (OutputTarget::outside(ExportSurface::Feed, CarriedMarkings::All), &[ATTACKER, GRID, BANK]),
+        (OutputTarget::for_machine(ExportSurface::Feed, CarriedMarkings::None), &[ATTACKER, GRID]),
+        (OutputTarget::for_third_party(ExportSurface::Feed, CarriedMarkings::None), &[ATTACKER]),
+        (OutputTarget::for_third_party(ExportSurface::Feed, CarriedMarkings::Exercise), &[ATTACKER, BANK]),
+        (OutputTarget::for_third_party(ExportSurface::Feed, CarriedMarkings::All), &[ATTACKER, GRID, BANK]),
         (OutputTarget::ASSISTANT, &[ATTACKER, BANK]),
     ] {
         assert_eq!(addresses(&reader(output)), expected, "{output:?}");
     }
 
-    let outside = reader(OutputTarget::INTERACTIVE).passed_on().unmarked().refreshed();
-    let checkpoint = outside.checkpoint().unwrap();
+    let outside = reader(OutputTarget::INTERACTIVE).for_forwarding().for_unmarked_output().with_current_policy();
+    let checkpoint = outside.take_checkpoint().unwrap();
     assert_eq!(addresses(&outside), [ATTACKER]);
     hub.hub.pass(3_600);
     assert_eq!(addresses(&outside), [ATTACKER, GRID]);
-    assert!(outside.changed_since(Some(&checkpoint)).unwrap().1.is_none(), "what was cached must be read again");
+    assert!(outside.find_changes_since(Some(&checkpoint)).unwrap().1.is_none(), "what was cached must be read again");
 }
 
 #[tokio::test(flavor = "multi_thread")]

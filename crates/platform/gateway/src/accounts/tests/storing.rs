@@ -21,7 +21,7 @@ fn read(directory: &Path, name: &str) -> Vec<u8> {
 fn a_hub_without_assets_keeps_the_plain_array_of_earlier_releases() {
     let directory = tempfile::tempdir().unwrap();
     let organisation = Organisation { uuid: ObjectUuid([1; 16]), name: "CERT".into(), sector: None, public_body: true };
-    let mut stored = vec![Account::of_connector("misp", organisation)];
+    let mut stored = vec![Account::for_connector("misp", organisation)];
     std::fs::write(directory.path().join("accounts.cbor"), codec::encode(&stored)).unwrap();
     let accounts = Accounts::open(directory.path()).unwrap();
     assert_eq!(all(&accounts), stored);

@@ -135,7 +135,7 @@ async fn the_query_of_keys_url_is_sent() {
     assert!(is_accepted(&open(&format!("/tenant/keys?{QUERY}")), &provider).await);
 
     let without = open("/tenant/keys");
-    assert!(matches!(without.key_cache.read().await, Err(OidcError::Status(StatusCode::BAD_REQUEST))));
+    assert!(matches!(without.key_cache.fetch_keys().await, Err(OidcError::Status(StatusCode::BAD_REQUEST))));
     let token = provider.token(&header(Algorithm::ES256, "current"), &claims());
     assert_eq!(without.subject(&token).await, Err(TokenError::NoKeys));
 }

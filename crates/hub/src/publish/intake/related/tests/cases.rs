@@ -37,12 +37,12 @@ impl Hubs {
             media_type: STIX_MEDIA_TYPE,
             version: None,
         };
-        self.origin.services.publisher.claim(&claim).unwrap();
+        self.origin.services.publisher.claim_object(&claim).unwrap();
         self.send(bundle.to_string(), PublishQuery::default()).await;
     }
 
     fn open_cases(&self) -> usize {
-        review::cases(&self.origin.services.review).unwrap().len()
+        review::load_cases(&self.origin.services.review).unwrap().len()
     }
 
     /// Waits for a background task.
@@ -70,7 +70,7 @@ async fn a_red_version_recalls_the_green_one_and_its_notes_and_keeps_the_rest() 
     let answer = hubs.publish(&[later(&closed, RED)], None).await;
     assert!(answer.objects[0].warnings.iter().any(|warning| warning.contains(&first.hyphenated())), "{answer:?}");
     hubs.assert_serves(SET, &[&open]);
-    hubs.until(|hubs| hubs.origin.services.withdrawals.recall(&first).unwrap().is_some()).await;
+    hubs.until(|hubs| hubs.origin.services.withdrawals.find_record(&first).unwrap().is_some()).await;
     assert!(hubs.origin.services.catalog.current(&first).unwrap().live().is_some());
 }
 
@@ -104,7 +104,7 @@ async fn a_publish_on_hold_obeys_what_is_stored_meanwhile() {
     hubs.send(bundle.to_string(), PublishQuery { hold_s: Some(60), ..PublishQuery::default() }).await;
     hubs.publish(&[victim], None).await;
     hubs.origin.pass(60);
-    block_in_place(|| queue::pass(&hubs.origin.services.publisher)).unwrap();
+    block_in_place(|| queue::release_due(&hubs.origin.services.publisher)).unwrap();
     hubs.replicate();
     hubs.assert_serves(SET, &[&indicator]);
     assert!(!hubs.has_text("Zq1", true));
@@ -113,7 +113,7 @@ async fn a_publish_on_hold_obeys_what_is_stored_meanwhile() {
     let bundle = hubs.bundle(&[later(&indicator, RED), SET.indicator(4, GREEN, "other.example.org")]);
     hubs.send(bundle.to_string(), PublishQuery { hold_s: Some(60), ..PublishQuery::default() }).await;
     hubs.origin.pass(60);
-    block_in_place(|| queue::pass(&hubs.origin.services.publisher)).unwrap();
+    block_in_place(|| queue::release_due(&hubs.origin.services.publisher)).unwrap();
     hubs.until(|hubs| !hubs.has_text("open.example.org", false)).await;
 }
 
@@ -136,7 +136,7 @@ async fn a_definition_lifts_what_its_held_users_have_restricted() {
     let note = SET.note(3, id_of(&green), &indicator, "Still active");
     let uuid = uuid_of(&hubs.publish(&[indicator, note], None).await);
     let has_red = |hubs: &Hubs| {
-        let (_, view) = hubs.origin.services.publisher.local_version(&uuid).unwrap().unwrap();
+        let (_, view) = hubs.origin.services.publisher.open_local_version(&uuid).unwrap().unwrap();
         view.unwrap().units().markings().any(|marking| marking.tlp == Tlp::Red)
     };
     assert!(has_red(&hubs));
@@ -156,7 +156,10 @@ async fn one_answer_settles_a_marking_for_what_waits_and_what_comes_later() {
     let publisher = hubs.origin.services.publisher.clone();
     let document = json!({ "x_cresset": { "version": 1 }, "stix": hubs.bundle(&[marked(1)]) }).to_string();
     let corrected = StixFormat.correct(document.as_bytes(), &Correction::Label(Tlp::Green)).unwrap();
-    let answers = MarkingAnswers::of(&corrected.native, &StixFormat.parse_one(document.as_bytes()).unwrap().warnings);
+    let answers = MarkingAnswers::from_correction(
+        &corrected.native,
+        &StixFormat.parse_one(document.as_bytes()).unwrap().warnings,
+    );
     answers.save(&publisher).unwrap();
     block_in_place(|| answers.release_waiting(&publisher, &ObjectUuid([0; 16]))).unwrap();
     drop(publisher);
@@ -211,7 +214,7 @@ async fn a_change_that_restricts_and_releases_restricts_at_once_and_releases_aft
     assert!(!hubs.has_text("waiting.example.org", true));
 
     hubs.origin.pass(60);
-    block_in_place(|| queue::pass(&hubs.origin.services.publisher)).unwrap();
+    block_in_place(|| queue::release_due(&hubs.origin.services.publisher)).unwrap();
     hubs.replicate();
     hubs.assert_serves(SET, &[&waiting, &other]);
 }
@@ -228,21 +231,21 @@ async fn a_file_that_an_earlier_release_marked_differently_can_be_sent_again() {
         let publisher = hubs.origin.services.publisher.clone();
         let order = PublishParameters { media_type: Some(STIX_MEDIA_TYPE.to_owned()), ..PublishParameters::default() };
         let (native, order) =
-            publisher.take_in(file.clone().into_bytes(), Default::default(), None, order).await.unwrap();
+            publisher.run_intake(file.clone().into_bytes(), Default::default(), None, order).await.unwrap();
         let planned = plan_as_marked(&publisher, StixFormat.parse_one(&native).unwrap(), &order).unwrap().remove(0);
         let stored = planned.plan.version.0;
         // Block the background task, which would not re-mark a document stored before the upgrade.
-        let locked = publisher.related.marking.enter([planned.plan.object].into());
+        let locked = publisher.related.marking_locks.lock([planned.plan.object].into());
         block_in_place(|| publisher.release_now(planned, &order)).unwrap();
         hubs.replicate();
         assert!(hubs.has_text("Zq1", false));
 
         let (native, order) =
-            publisher.take_in(file.clone().into_bytes(), Default::default(), None, order).await.unwrap();
+            publisher.run_intake(file.clone().into_bytes(), Default::default(), None, order).await.unwrap();
         let native = native.into();
         let terms = PublishMode::Order(order);
-        let request = ReleaseRequest { native, terms, publisher: None, hold_s: None, keep_at_home: false };
-        let again = block_in_place(|| dispatch::release(&publisher, &request)).unwrap();
+        let request = ReleaseRequest { native, mode: terms, publisher: None, hold_s: None, store_unreleased: false };
+        let again = block_in_place(|| dispatch::publish_as_service(&publisher, &request)).unwrap();
         drop(locked);
         assert_eq!(again.objects[0].version, stored + 2);
         assert_eq!(hubs.send(file, PublishQuery::default()).await.objects[0].refused, None);
@@ -252,7 +255,7 @@ async fn a_file_that_an_earlier_release_marked_differently_can_be_sent_again() {
 
     // This hub's organisation still gets the property, under the object's label.
     let catalog = &hubs.origin.services.catalog;
-    let (_, view) = hubs.origin.services.publisher.local_version(&uuid).unwrap().unwrap();
+    let (_, view) = hubs.origin.services.publisher.open_local_version(&uuid).unwrap().unwrap();
     let objects = to_stix(&catalog.formats, &view.unwrap()).unwrap().objects;
     assert!(objects.iter().any(|object| serde_json::from_str::<Value>(&object.json).unwrap() == alone));
 }
@@ -269,7 +272,7 @@ async fn what_a_reviewer_has_kept_stays_when_another_object_is_recalled() {
         assert!(hubs.has_text("shared.example.org", false));
         let services = &hubs.origin.services;
         let version = services.catalog.current(&uuid).unwrap().live().unwrap().object.version;
-        review::settle(&services.review, &uuid, version).unwrap();
+        review::mark_reviewed(&services.review, &uuid, version).unwrap();
         for objects in &requests {
             hubs.publish(objects, None).await;
         }
@@ -395,7 +398,7 @@ mod slow {
         let catalog = hubs.origin.services.catalog.clone();
         settled_counters(&catalog).await;
         // The withdrawal cannot finish while its document is locked.
-        let locked = publisher.related.marking.enter([first].into());
+        let locked = publisher.related.marking_locks.lock([first].into());
         let bundle = hubs.bundle(&[later(&indicator, RED)]);
         let recaller = publisher.clone();
         let cause = ObjectUuid::parse_hyphenated(id_of(&bundle).trim_start_matches("bundle--")).unwrap();

@@ -175,7 +175,7 @@ async fn a_corrected_bundle_does_not_state_what_it_inherited() {
         let uuid = uuid_of(&hubs.publish(&vendor_bundle(number, marking, &technique()), label).await);
         let publisher = &hubs.origin.services.publisher;
         block_in_place(|| {
-            let revised = revision::prepare(publisher, &uuid, |_, unit| match unit.type_name.as_str() {
+            let revised = revision::prepare_revision(publisher, &uuid, |_, unit| match unit.type_name.as_str() {
                 "indicator" => UnitEdit::Remove,
                 _ => UnitEdit::Keep,
             });

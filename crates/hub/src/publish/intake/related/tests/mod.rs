@@ -138,7 +138,7 @@ impl Hubs {
 
     /// The TLPs in the origin's current version of a document.
     fn labels(&self, uuid: &ObjectUuid) -> Vec<Tlp> {
-        let view = self.origin.services.publisher.served_view(uuid).unwrap().unwrap();
+        let view = self.origin.services.publisher.open_served_view(uuid).unwrap().unwrap();
         Vec::from_iter(BTreeSet::from_iter(view.units().iter().map(|unit| unit.marking.tlp)))
     }
 

@@ -6,14 +6,14 @@ use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use serde_json::Value;
 use thiserror::Error;
 
-use super::{Annotation, creator};
+use super::{Annotation, resolve_creator};
 use crate::formats::misp::Distribution;
 use crate::formats::misp::server::fields::uuid_of;
-use crate::formats::misp::server::tree::{pick, plain};
+use crate::formats::misp::server::tree::{pick_fields, scalar_to_string};
 use crate::formats::misp::server::{ElementKind, Fields, Organisation};
 use crate::formats::misp::types::default_category;
 use crate::values::labelling::is_restriction;
-use crate::values::timestamps::local_time;
+use crate::values::timestamps::format_without_offset;
 
 const ANALYST_FIELDS: [&str; 10] = [
     "authors",
@@ -52,7 +52,7 @@ impl Annotator<'_> {
     fn read_time_or_now(&self, input: &Fields, key: &str) -> Value {
         match self.read_server_field(input, key) {
             Some(time) if !time.is_null() => time.clone(),
-            _ => local_time(self.now.0).into(),
+            _ => format_without_offset(self.now.0).into(),
         }
     }
 }
@@ -98,14 +98,14 @@ impl NewAnnotation {
             ElementKind::Opinion => "opinion",
             _ => "related_object_uuid",
         };
-        require(input, content_key)?;
+        require_field(input, content_key)?;
         refuse_own_labels(input, None)?;
-        let uuid = own_uuid(input, fallback_uuid)?;
+        let uuid = read_uuid_or_fallback(input, fallback_uuid)?;
 
         // Copy only known fields, because the others are local to the source.
-        let mut fields = pick(input, &ANALYST_FIELDS);
+        let mut fields = pick_fields(input, &ANALYST_FIELDS);
         raise_distribution(&mut fields, annotator.is_server);
-        let creator = creator(annotator.read_server_field(input, "Orgc"), annotator.organisation);
+        let creator = resolve_creator(annotator.read_server_field(input, "Orgc"), annotator.organisation);
 
         // MISP fills in the analyst's mailbox, which identifies a person and would hold the annotation for review.
         if fields.get("authors").and_then(Value::as_str).is_none_or(|authors| authors.contains('@')) {
@@ -143,14 +143,15 @@ impl NewAnnotation {
         refuse_own_distribution(input, attribute)?;
         let mut fields = read_proposed_fields(input, attribute)?;
 
-        let timestamp = plain(annotator.read_server_field(input, "timestamp")).parse().unwrap_or(annotator.now.0);
+        let timestamp =
+            scalar_to_string(annotator.read_server_field(input, "timestamp")).parse().unwrap_or(annotator.now.0);
         let assigned_fields = [
-            ("uuid", own_uuid(attribute.unwrap_or(input), fallback_uuid)?.hyphenated().into()),
+            ("uuid", read_uuid_or_fallback(attribute.unwrap_or(input), fallback_uuid)?.hyphenated().into()),
             // The ID is local to the source. Other servers only check whether it is 0.
             ("old_id", u8::from(attribute.is_some()).to_string().into()),
             ("timestamp", timestamp.to_string().into()),
             ("deleted", super::is_true(annotator.read_server_field(input, "deleted")).into()),
-            ("Org", creator(annotator.read_server_field(input, "Org"), annotator.organisation)),
+            ("Org", resolve_creator(annotator.read_server_field(input, "Org"), annotator.organisation)),
         ];
         fields.extend(assigned_fields.map(|(key, value): (&str, Value)| (key.to_owned(), value)));
         if let Some(attribute) = attribute
@@ -160,22 +161,24 @@ impl NewAnnotation {
         }
 
         let kind = ElementKind::Proposal;
-        let uuid = kind.identity(&fields).ok_or(AnnotationError::Missing("uuid"))?;
+        let uuid = kind.identify_element(&fields).ok_or(AnnotationError::Missing("uuid"))?;
         Ok(Self { kind, uuid, fields })
     }
 
     /// Whether this is a later version of `known`.
     pub fn is_newer_than(&self, known: &Annotation) -> bool {
-        super::modified(self.kind, &self.fields) > known.modified()
+        super::sortable_modified_time(self.kind, &self.fields) > known.modified()
     }
 }
 
 impl Annotation {
     /// The fields that a client's edit changes. Values sent back as they were served are ignored.
     pub fn edited(&self, given: &Fields, now: UnixSeconds) -> Fields {
-        let mut fields = pick(given, &ANALYST_FIELDS);
-        fields.retain(|key, value| value.is_object() || plain(Some(value)) != plain(self.fields.get(key)));
-        fields.insert("modified".into(), local_time(now.0).into());
+        let mut fields = pick_fields(given, &ANALYST_FIELDS);
+        fields.retain(|key, value| {
+            value.is_object() || scalar_to_string(Some(value)) != scalar_to_string(self.fields.get(key))
+        });
+        fields.insert("modified".into(), format_without_offset(now.0).into());
         fields
     }
 
@@ -183,15 +186,16 @@ impl Annotation {
     pub fn proposed(&self) -> Fields {
         match super::is_true(self.fields.get("proposal_to_delete")) {
             true => Fields::from_iter([("deleted".to_owned(), true.into())]),
-            false => pick(&self.fields, &PROPOSED_FIELDS),
+            false => pick_fields(&self.fields, &PROPOSED_FIELDS),
         }
     }
 
     /// This proposal after it is accepted or discarded. It is marked as deleted, so that other servers close it too.
     pub fn closed(&self, now: UnixSeconds) -> NewAnnotation {
-        let mut fields = pick(&self.fields, &PROPOSED_FIELDS);
-        fields.extend(pick(&self.fields, &["uuid", "old_id", "old_uuid", "proposal_to_delete", "Org"]));
-        let later = plain(self.fields.get("timestamp")).parse().map_or(0, |time: u64| time.saturating_add(1));
+        let mut fields = pick_fields(&self.fields, &PROPOSED_FIELDS);
+        fields.extend(pick_fields(&self.fields, &["uuid", "old_id", "old_uuid", "proposal_to_delete", "Org"]));
+        let later =
+            scalar_to_string(self.fields.get("timestamp")).parse().map_or(0, |time: u64| time.saturating_add(1));
         fields.insert("timestamp".into(), later.max(now.0).to_string().into());
         fields.insert("deleted".into(), true.into());
         NewAnnotation { kind: self.own.kind, uuid: self.own.uuid, fields }
@@ -200,8 +204,8 @@ impl Annotation {
 
 /// Restores "connected communities", which MISP lowers to "this community" before it pushes.
 pub(in crate::formats::misp::server) fn raise_distribution(fields: &mut Fields, is_lowered: bool) {
-    if is_lowered && plain(fields.get("distribution")) == Distribution::Community.text() {
-        fields.insert("distribution".into(), Distribution::ConnectedCommunities.text().into());
+    if is_lowered && scalar_to_string(fields.get("distribution")) == Distribution::Community.to_level_string() {
+        fields.insert("distribution".into(), Distribution::ConnectedCommunities.to_level_string().into());
     }
 }
 
@@ -209,7 +213,7 @@ pub(in crate::formats::misp::server) fn raise_distribution(fields: &mut Fields, 
 fn refuse_own_labels(given: &Fields, shown: Option<&Fields>) -> Result<(), AnnotationError> {
     let names = |fields: Option<&Fields>| -> BTreeSet<String> {
         let tags = fields.and_then(|fields| fields.get("Tag")?.as_array()).into_iter().flatten();
-        tags.map(|tag| plain(Some(tag.get("name").unwrap_or(tag)))).collect()
+        tags.map(|tag| scalar_to_string(Some(tag.get("name").unwrap_or(tag)))).collect()
     };
     let restricts = names(Some(given)).difference(&names(shown)).any(|name| is_restriction(name));
     if restricts { Err(AnnotationError::Restricted("Tag")) } else { Ok(()) }
@@ -217,9 +221,9 @@ fn refuse_own_labels(given: &Fields, shown: Option<&Fields>) -> Result<(), Annot
 
 /// Rejects a proposal for one organisation, community or sharing group, unless its `attribute` has the same level.
 fn refuse_own_distribution(input: &Fields, attribute: Option<&Fields>) -> Result<(), AnnotationError> {
-    let level = plain(input.get("distribution"));
+    let level = scalar_to_string(input.get("distribution"));
     let is_narrow = ["0", "1", "4"].contains(&level.as_str());
-    if is_narrow && level != plain(attribute.and_then(|attribute| attribute.get("distribution"))) {
+    if is_narrow && level != scalar_to_string(attribute.and_then(|attribute| attribute.get("distribution"))) {
         return Err(AnnotationError::Restricted("distribution"));
     }
     Ok(())
@@ -227,25 +231,28 @@ fn refuse_own_distribution(input: &Fields, attribute: Option<&Fields>) -> Result
 
 /// The proposed content. What `input` omits is taken from `attribute`, except for an attached file.
 fn read_proposed_fields(input: &Fields, attribute: Option<&Fields>) -> Result<Fields, AnnotationError> {
-    let mut fields = attribute.map(|attribute| pick(attribute, &PROPOSED_FIELDS)).unwrap_or_default();
+    let mut fields = attribute.map(|attribute| pick_fields(attribute, &PROPOSED_FIELDS)).unwrap_or_default();
     fields.remove("data");
-    fields.extend(pick(input, &PROPOSED_FIELDS));
-    fields.extend(pick(input, &["proposal_to_delete"]));
+    fields.extend(pick_fields(input, &PROPOSED_FIELDS));
+    fields.extend(pick_fields(input, &["proposal_to_delete"]));
     fields.retain(|key, value| key != "data" || *value != "");
 
-    require(&fields, "type")?;
-    require(&fields, "value")?;
-    if require(&fields, "category").is_err() {
-        fields.insert("category".into(), default_category(&plain(fields.get("type"))).unwrap_or("Other").into());
+    require_field(&fields, "type")?;
+    require_field(&fields, "value")?;
+    if require_field(&fields, "category").is_err() {
+        fields.insert(
+            "category".into(),
+            default_category(&scalar_to_string(fields.get("type"))).unwrap_or("Other").into(),
+        );
     }
     Ok(fields)
 }
 
-fn require(fields: &Fields, key: &'static str) -> Result<(), AnnotationError> {
-    if plain(fields.get(key)).is_empty() { Err(AnnotationError::Missing(key)) } else { Ok(()) }
+fn require_field(fields: &Fields, key: &'static str) -> Result<(), AnnotationError> {
+    if scalar_to_string(fields.get(key)).is_empty() { Err(AnnotationError::Missing(key)) } else { Ok(()) }
 }
 
-fn own_uuid(fields: &Fields, fallback: ObjectUuid) -> Result<ObjectUuid, AnnotationError> {
-    let uuid = if plain(fields.get("uuid")).is_empty() { Some(fallback) } else { uuid_of(fields) };
+fn read_uuid_or_fallback(fields: &Fields, fallback: ObjectUuid) -> Result<ObjectUuid, AnnotationError> {
+    let uuid = if scalar_to_string(fields.get("uuid")).is_empty() { Some(fallback) } else { uuid_of(fields) };
     uuid.ok_or(AnnotationError::Missing("uuid"))
 }

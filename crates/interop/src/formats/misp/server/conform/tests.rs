@@ -5,9 +5,9 @@ const TIMESTAMP: &str = "1795302750";
 fn conformed(mut event: Value) -> Value {
     let fields = event.as_object_mut().unwrap();
     fields.entry("timestamp").or_insert_with(|| TIMESTAMP.into());
-    conform(fields);
+    conform_event(fields);
     let once = event.clone();
-    conform(event.as_object_mut().unwrap());
+    conform_event(event.as_object_mut().unwrap());
     assert_eq!(event, once, "a second pass changes it");
     event
 }

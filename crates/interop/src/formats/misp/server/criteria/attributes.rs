@@ -2,8 +2,8 @@
 
 use serde_json::Value;
 
-use super::parameters::{FlagFilter, TimeFilter, is_on, terms};
-use super::{RestSearchScope, accept, text};
+use super::parameters::{FlagFilter, TimeFilter, is_on, read_terms};
+use super::{RestSearchScope, passes_filter, text_field};
 use crate::formats::misp::server::conform::ORIGINAL;
 use crate::formats::misp::server::terms::{CriteriaError, FilterTerms, MatchMode};
 use crate::formats::misp::server::{Fields, is_true, tag_names};
@@ -50,9 +50,9 @@ impl AttributeCriteria {
         value_mode: MatchMode,
         now: u64,
     ) -> Result<Self, CriteriaError> {
-        let exact_terms = |name: &str| terms(query, &[name], MatchMode::Whole);
+        let exact_terms = |name: &str| read_terms(query, &[name], MatchMode::Whole);
         let time_range = |name: &str| TimeFilter::read(query, &[name], now);
-        let mut value = terms(query, &["value", "attribute"], value_mode)?;
+        let mut value = read_terms(query, &["value", "attribute"], value_mode)?;
 
         // Together with `value`, `searchall` is a flag that extends the search to all text fields.
         let full_text_parameters: Vec<&str> = if is_true(query.get("searchall")) && value.is_some() {
@@ -61,13 +61,13 @@ impl AttributeCriteria {
         } else {
             ANYWHERE.into_iter().filter(|name| query.get(*name).is_some_and(is_on)).collect()
         };
-        let anywhere = terms(query, &full_text_parameters, MatchMode::ObservableOrPart)?;
+        let anywhere = read_terms(query, &full_text_parameters, MatchMode::ObservableOrPart)?;
 
         Ok(Self {
             scope,
             uuid: exact_terms("uuid")?,
             value,
-            parts: [terms(query, &["value1"], value_mode)?, terms(query, &["value2"], value_mode)?],
+            parts: [read_terms(query, &["value1"], value_mode)?, read_terms(query, &["value2"], value_mode)?],
             type_name: exact_terms("type")?,
             category: exact_terms("category")?,
             relation: exact_terms("object_relation")?,
@@ -77,7 +77,7 @@ impl AttributeCriteria {
             template_version: exact_terms("object_template_version")?,
             to_ids: FlagFilter::read(query, "to_ids")?,
             deleted: FlagFilter::read(query, "deleted")?.unwrap_or(FlagFilter::Off),
-            tags: terms(query, &["tags", "tag"], MatchMode::Whole)?,
+            tags: read_terms(query, &["tags", "tag"], MatchMode::Whole)?,
             blocked_tags: exact_terms("blockedAttributeTags")?,
             anywhere,
             timestamp: time_range("attribute_timestamp")?,
@@ -87,7 +87,7 @@ impl AttributeCriteria {
                 time_range("timestamp")?
             },
             first_seen: time_range("first_seen")?,
-            last_seen: time_range("last_seen")?.ending(),
+            last_seen: time_range("last_seen")?.into_upper_bound(),
         })
     }
 
@@ -98,15 +98,15 @@ impl AttributeCriteria {
         let of_object = [&self.object_name, &self.template, &self.template_version];
         let spans = [self.timestamp, self.own_timestamp, self.first_seen, self.last_seen];
         of_attribute.into_iter().chain(of_object).any(Option::is_some)
-            || !spans.iter().all(TimeFilter::is_open)
+            || !spans.iter().all(TimeFilter::is_unbounded)
             || self.to_ids.is_some_and(|flag| flag != FlagFilter::Either)
             || self.deleted == FlagFilter::On
     }
 
     /// Whether `uuid` is absent, or selects every attribute of this event.
     pub(super) fn selects_all_of(&self, event: &str) -> bool {
-        self.uuid.clone().map(FilterTerms::split).is_none_or(|(included, excluded)| {
-            self.scope != RestSearchScope::Objects && excluded.is_none() && included.accept([event].into_iter())
+        self.uuid.clone().map(FilterTerms::split_exclusions).is_none_or(|(included, excluded)| {
+            self.scope != RestSearchScope::Objects && excluded.is_none() && included.matches_values([event].into_iter())
         })
     }
 
@@ -117,36 +117,38 @@ impl AttributeCriteria {
         let texts = [&self.tags, &self.blocked_tags, &self.anywhere];
         let spans = [self.timestamp, self.own_timestamp, self.first_seen, self.last_seen];
         of_attribute.into_iter().chain(of_object).chain(texts).all(Option::is_none)
-            && spans.iter().all(TimeFilter::is_open)
+            && spans.iter().all(TimeFilter::is_unbounded)
     }
 
     /// Whether an attribute of `event` passes all filters. `object` is the object that contains it, if any.
-    pub(super) fn accept(&self, event: &Fields, object: Option<&Fields>, attribute: &Fields) -> bool {
+    pub(super) fn matches(&self, event: &Fields, object: Option<&Fields>, attribute: &Fields) -> bool {
         // In an object search, the times are those of the object, and the event's UUID selects nothing.
         let (subject, event_uuid) = match (self.scope, object) {
             (RestSearchScope::Objects, Some(object)) => (object, ""),
-            _ => (attribute, text(event, "uuid")),
+            _ => (attribute, text_field(event, "uuid")),
         };
-        let object_uuid = object.map(|object| text(object, "uuid")).unwrap_or_default();
+        let object_uuid = object.map(|object| text_field(object, "uuid")).unwrap_or_default();
 
-        self.keeps(attribute)
-            && self.accept_type(attribute)
-            && accept(&self.uuid, [text(attribute, "uuid"), object_uuid, event_uuid])
-            && accept(&self.relation, [text(attribute, "object_relation")])
-            && accept(&self.comment, [text(attribute, "comment")])
+        self.keeps_attribute(attribute)
+            && self.matches_type(attribute)
+            && passes_filter(&self.uuid, [text_field(attribute, "uuid"), object_uuid, event_uuid])
+            && passes_filter(&self.relation, [text_field(attribute, "object_relation")])
+            && passes_filter(&self.comment, [text_field(attribute, "comment")])
             && self.matches_object(object)
-            && self.timestamp.holds_field(attribute, "timestamp")
-            && self.own_timestamp.holds_field(subject, "timestamp")
-            && self.first_seen.holds_field(subject, "first_seen")
-            && self.last_seen.holds_field(subject, "last_seen")
-            && self.tags.as_ref().is_none_or(|terms| terms.accept_tags(tag_names(event).chain(tag_names(attribute))))
-            && self.accept_value(text(attribute, "type"), text(attribute, "value"))
+            && self.timestamp.matches_field(attribute, "timestamp")
+            && self.own_timestamp.matches_field(subject, "timestamp")
+            && self.first_seen.matches_field(subject, "first_seen")
+            && self.last_seen.matches_field(subject, "last_seen")
+            && self.tags.as_ref().is_none_or(|terms| terms.matches_tags(tag_names(event).chain(tag_names(attribute))))
+            && self.matches_value(text_field(attribute, "type"), text_field(attribute, "value"))
             && self.matches_any_text(event, attribute)
     }
 
     fn matches_object(&self, object: Option<&Fields>) -> bool {
-        let field = |key: &str| object.map(|object| text(object, key)).unwrap_or_default();
-        if !accept(&self.object_name, [field("name")]) || !accept(&self.template, [field("template_uuid")]) {
+        let field = |key: &str| object.map(|object| text_field(object, key)).unwrap_or_default();
+        if !passes_filter(&self.object_name, [field("name")])
+            || !passes_filter(&self.template, [field("template_uuid")])
+        {
             return false;
         }
         if self.template_version.is_none() {
@@ -156,34 +158,37 @@ impl AttributeCriteria {
         // The version may be a number or a string.
         let version =
             object.and_then(|object| object.get("template_version")).map(Value::to_string).unwrap_or_default();
-        accept(&self.template_version, [version.trim_matches('"')])
+        passes_filter(&self.template_version, [version.trim_matches('"')])
     }
 
     fn matches_any_text(&self, event: &Fields, attribute: &Fields) -> bool {
         let Some(filter) = &self.anywhere else { return true };
-        let values = spellings(text(attribute, "type"), text(attribute, "value"));
-        let texts = values.iter().map(String::as_str).chain([text(attribute, "comment"), text(event, "info")]);
-        filter.accept(texts.chain(tag_names(event)).chain(tag_names(attribute)))
+        let values = spellings(text_field(attribute, "type"), text_field(attribute, "value"));
+        let texts =
+            values.iter().map(String::as_str).chain([text_field(attribute, "comment"), text_field(event, "info")]);
+        filter.matches_values(texts.chain(tag_names(event)).chain(tag_names(attribute)))
     }
 
-    pub(super) fn keeps(&self, attribute: &Fields) -> bool {
+    pub(super) fn keeps_attribute(&self, attribute: &Fields) -> bool {
         self.deleted.accepts(is_true(attribute.get("deleted")))
             && self.to_ids.is_none_or(|flag| flag.accepts(is_true(attribute.get("to_ids"))))
-            && self.blocked_tags.as_ref().is_none_or(|terms| !terms.accept_tags(tag_names(attribute)))
+            && self.blocked_tags.as_ref().is_none_or(|terms| !terms.matches_tags(tag_names(attribute)))
     }
 
     /// A type or category unknown to MISP also matches by its original spelling.
-    pub(super) fn accept_type(&self, attribute: &Fields) -> bool {
+    pub(super) fn matches_type(&self, attribute: &Fields) -> bool {
         let names = |key: &str| {
             let original = attribute.get(ORIGINAL).and_then(|original| original.get(key)?.as_str());
-            [text(attribute, key), original.unwrap_or(text(attribute, key))]
+            [text_field(attribute, key), original.unwrap_or(text_field(attribute, key))]
         };
-        accept(&self.type_name, names("type")) && accept(&self.category, names("category"))
+        passes_filter(&self.type_name, names("type")) && passes_filter(&self.category, names("category"))
     }
 
-    fn accept_value(&self, type_name: &str, value: &str) -> bool {
+    fn matches_value(&self, type_name: &str, value: &str) -> bool {
         let accept = |terms: &Option<FilterTerms>, (type_name, value): (&str, &str)| {
-            terms.as_ref().is_none_or(|terms| terms.accept(spellings(type_name, value).iter().map(String::as_str)))
+            terms
+                .as_ref()
+                .is_none_or(|terms| terms.matches_values(spellings(type_name, value).iter().map(String::as_str)))
         };
         let parts = split_composite(type_name, value).unwrap_or([(type_name, value), ("", "")]);
         accept(&self.value, (type_name, value)) && self.parts.iter().zip(parts).all(|(terms, part)| accept(terms, part))

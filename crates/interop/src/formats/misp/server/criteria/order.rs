@@ -6,7 +6,7 @@ use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
 use serde_json::Value;
 
 use super::RestSearchScope;
-use super::parameters::given;
+use super::parameters::find_parameter;
 use crate::formats::misp::server::terms::CriteriaError;
 use crate::formats::misp::server::{Fields, is_true};
 use crate::values::timestamps;
@@ -64,7 +64,7 @@ impl ResultOrder {
     pub(super) fn read(query: &Fields, scope: RestSearchScope) -> Result<Option<Self>, CriteriaError> {
         let invalid =
             || CriteriaError::Invalid("order", "a field of the results and a direction, such as `timestamp desc`");
-        let Some((name, value)) = given(query, &["order", "sort"]) else { return Ok(None) };
+        let Some((name, value)) = find_parameter(query, &["order", "sort"]) else { return Ok(None) };
         let mut text = value.as_str().ok_or_else(invalid)?.to_owned();
         if name == "sort" {
             let implied = if is_true(query.get("desc")) { "desc" } else { "asc" };
@@ -92,7 +92,7 @@ impl ResultOrder {
                 (true, "publish_timestamp") => SortValue::Number(stored.0),
                 _ => return None,
             };
-            Some(field.directed(scalar))
+            Some(field.apply_direction(scalar))
         };
         self.0.iter().map(directed).collect::<Option<_>>().map(SortKey)
     }
@@ -103,14 +103,14 @@ impl ResultOrder {
             let record = if field.is_of_event { event } else { element };
             let text = record.get(field.name).and_then(Value::as_str).unwrap_or_default();
             let folded = || SortValue::Text(text.chars().take(TEXT_CHARS_MAX).flat_map(char::to_lowercase).collect());
-            field.directed(text.parse().map_or_else(|_| folded(), SortValue::Number))
+            field.apply_direction(text.parse().map_or_else(|_| folded(), SortValue::Number))
         };
         SortKey(self.0.iter().map(directed).collect())
     }
 }
 
 impl SortField {
-    fn directed(&self, scalar: SortValue) -> DirectedValue {
+    fn apply_direction(&self, scalar: SortValue) -> DirectedValue {
         if self.is_descending { DirectedValue::Descending(Reverse(scalar)) } else { DirectedValue::Ascending(scalar) }
     }
 

@@ -119,10 +119,10 @@ impl Page {
 
 /// Refuses every parameter that is switched on and is neither a filter of [`super::SearchCriteria`] nor one of `options`.
 pub fn refuse_unknown(query: &Fields, options: &[&str]) -> Result<(), CriteriaError> {
-    refuse_others(query, |name| FILTERS.contains(&name) || options.contains(&name))
+    refuse_unknown_parameters(query, |name| FILTERS.contains(&name) || options.contains(&name))
 }
 
-pub(super) fn refuse_others(query: &Fields, is_known: impl Fn(&str) -> bool) -> Result<(), CriteriaError> {
+pub(super) fn refuse_unknown_parameters(query: &Fields, is_known: impl Fn(&str) -> bool) -> Result<(), CriteriaError> {
     const NAME_CHARS_MAX: usize = 64;
     match query.iter().find(|(name, value)| is_on(value) && !is_known(name)) {
         Some((name, _)) => Err(CriteriaError::Unknown(name.chars().take(NAME_CHARS_MAX).collect())),
@@ -131,7 +131,7 @@ pub(super) fn refuse_others(query: &Fields, is_known: impl Fn(&str) -> bool) -> 
 }
 
 /// The parameters of `events/index` under the names that `restSearch` has for them.
-pub(super) fn of_index(query: &Fields) -> Fields {
+pub(super) fn rename_index_parameters(query: &Fields) -> Fields {
     /// These may list their terms as `a|b`.
     const LISTS: [&str; 7] = ["eventid", "org", "tag", "tags", "threatlevel", "analysis", "distribution"];
     let mut renamed = Fields::new();
@@ -159,9 +159,9 @@ pub(super) enum FlagFilter {
 impl FlagFilter {
     /// Reads `0`, `1`, a list of them, and MISP's words for them.
     pub(super) fn read(query: &Fields, name: &'static str) -> Result<Option<Self>, CriteriaError> {
-        let Some((_, value)) = given(query, &[name]) else { return Ok(None) };
+        let Some((_, value)) = find_parameter(query, &[name]) else { return Ok(None) };
         let mut flag = None;
-        for value in list(value) {
+        for value in split_list(value) {
             let text = value.as_str().map_or_else(|| value.to_string(), |text| text.trim().to_ascii_lowercase());
             let next = match text.as_str() {
                 "1" | "true" | "only" | "!0" => Self::On,
@@ -189,10 +189,11 @@ impl TimeFilter {
     /// Reads a start time, or two bounds in any order. Ranges given under several aliases are intersected.
     pub(super) fn read(query: &Fields, names: &[&str], now: u64) -> Result<Self, CriteriaError> {
         let mut span = Self::default();
-        for (name, value) in names.iter().filter_map(|name| given(query, &[name])) {
-            let moment =
-                |value: &Value| timestamps::seconds(value, now).ok_or_else(|| CriteriaError::Time(name.to_owned()));
-            span = span.and(match list(value).as_slice() {
+        for (name, value) in names.iter().filter_map(|name| find_parameter(query, &[name])) {
+            let moment = |value: &Value| {
+                timestamps::parse_search_time(value, now).ok_or_else(|| CriteriaError::Time(name.to_owned()))
+            };
+            span = span.intersect(match split_list(value).as_slice() {
                 [one] => Self { from: Some(moment(one)?), to: None },
                 [one, other] => {
                     let one = moment(one)?;
@@ -206,38 +207,44 @@ impl TimeFilter {
     }
 
     /// Treats a single time as the end of the range instead of its start.
-    pub(super) fn ending(self) -> Self {
+    pub(super) fn into_upper_bound(self) -> Self {
         if self.to.is_none() { Self { from: None, to: self.from } } else { self }
     }
 
     /// Rounds the start down to midnight, because event dates have no time of day.
-    pub(super) fn in_days(self) -> Self {
+    pub(super) fn round_start_to_day(self) -> Self {
         Self { from: self.from.map(|seconds| seconds / SECONDS_PER_DAY * SECONDS_PER_DAY), ..self }
     }
 
-    pub(super) fn and(self, other: Self) -> Self {
+    pub(super) fn intersect(self, other: Self) -> Self {
         let to = [self.to, other.to].into_iter().flatten().min();
         Self { from: self.from.max(other.from), to }
     }
 
-    pub(super) fn is_open(&self) -> bool {
+    pub(super) fn is_unbounded(&self) -> bool {
         *self == Self::default()
     }
 
-    pub(super) fn holds(&self, seconds: u64) -> bool {
+    pub(super) fn contains(&self, seconds: u64) -> bool {
         self.from.is_none_or(|from| from <= seconds) && self.to.is_none_or(|to| seconds <= to)
     }
 
     /// Whether a time field is in the range. A missing time matches only an unbounded range.
-    pub(super) fn holds_field(&self, element: &Fields, key: &str) -> bool {
-        self.is_open() || element.get(key).and_then(timestamps::timestamp).is_some_and(|seconds| self.holds(seconds))
+    pub(super) fn matches_field(&self, element: &Fields, key: &str) -> bool {
+        self.is_unbounded()
+            || element.get(key).and_then(timestamps::parse_event_time).is_some_and(|seconds| self.contains(seconds))
     }
 }
 
 /// The terms of a field that has several names.
-pub(super) fn terms(query: &Fields, names: &[&str], form: MatchMode) -> Result<Option<FilterTerms>, CriteriaError> {
+pub(super) fn read_terms(
+    query: &Fields,
+    names: &[&str],
+    form: MatchMode,
+) -> Result<Option<FilterTerms>, CriteriaError> {
     // MISP treats `false` as "no filter".
-    let mut values = names.iter().filter_map(|name| given(query, &[name])).filter(|(_, value)| **value != false);
+    let mut values =
+        names.iter().filter_map(|name| find_parameter(query, &[name])).filter(|(_, value)| **value != false);
     match (values.next(), values.next()) {
         (Some((one, value)), Some((other, more))) if value != more => {
             Err(CriteriaError::Conflict(one.to_owned(), other.to_owned()))
@@ -247,12 +254,12 @@ pub(super) fn terms(query: &Fields, names: &[&str], form: MatchMode) -> Result<O
 }
 
 /// The name and value of the first alias that is present and not empty.
-pub(super) fn given<'a>(query: &'a Fields, names: &[&'a str]) -> Option<(&'a str, &'a Value)> {
-    names.iter().find_map(|name| Some((*name, query.get(*name).filter(|value| !is_nothing(value))?)))
+pub(super) fn find_parameter<'a>(query: &'a Fields, names: &[&'a str]) -> Option<(&'a str, &'a Value)> {
+    names.iter().find_map(|name| Some((*name, query.get(*name).filter(|value| !is_empty_value(value))?)))
 }
 
 /// The members of a list or of `a||b`, or the value itself.
-fn list(value: &Value) -> Vec<Value> {
+fn split_list(value: &Value) -> Vec<Value> {
     match value {
         Value::Array(values) => values.clone(),
         Value::String(text) => text.split("||").map(Value::from).collect(),
@@ -260,16 +267,16 @@ fn list(value: &Value) -> Vec<Value> {
     }
 }
 
-fn is_nothing(value: &Value) -> bool {
+fn is_empty_value(value: &Value) -> bool {
     value.is_null() || value == "" || value.as_array().is_some_and(Vec::is_empty)
 }
 
 /// Whether a parameter that is off by default is on.
 pub(super) fn is_on(value: &Value) -> bool {
-    !is_nothing(value) && *value != false && value != 0 && value != "0" && value != "false"
+    !is_empty_value(value) && *value != false && value != 0 && value != "0" && value != "false"
 }
 
-pub(super) fn page(query: &Fields) -> Result<Page, CriteriaError> {
+pub(super) fn read_page(query: &Fields) -> Result<Page, CriteriaError> {
     let number = |name: &'static str| match query.get(name).filter(|value| is_on(value)) {
         None => Ok(None),
         Some(Value::Number(number)) => number.as_u64().ok_or(CriteriaError::Number(name)).map(Some),
@@ -285,6 +292,6 @@ pub(super) fn page(query: &Fields) -> Result<Page, CriteriaError> {
     Ok(Page { limit: limit.or((before > 0).then_some(usize::MAX)), before })
 }
 
-pub(super) fn accept<const N: usize>(terms: &Option<FilterTerms>, values: [&str; N]) -> bool {
-    terms.as_ref().is_none_or(|terms| terms.accept(values.into_iter()))
+pub(super) fn passes_filter<const N: usize>(terms: &Option<FilterTerms>, values: [&str; N]) -> bool {
+    terms.as_ref().is_none_or(|terms| terms.matches_values(values.into_iter()))
 }

@@ -74,7 +74,7 @@ impl IndexSelection {
 
     /// Events that may have this tag.
     pub fn with_tag(name: &str) -> Self {
-        tag(&name.trim().to_lowercase()).map(Self::any_of).unwrap_or_default()
+        features_for_tag(&name.trim().to_lowercase()).map(Self::any_of).unwrap_or_default()
     }
 }
 
@@ -86,11 +86,11 @@ impl SearchCriteria {
         let [first, second] = &attribute.parts;
 
         let required = [
-            map_required_terms(&[&event.id, &event.uuid], event_name),
-            map_required_terms(&[&attribute.uuid], element),
-            map_required_terms(&[&attribute.value, first, second], value),
-            map_required_terms(&[&event.tags, &event.all_tags, &attribute.tags], tag),
-            map_required_terms(&[&attribute.type_name, &attribute.object_name], type_name),
+            map_required_terms(&[&event.id, &event.uuid], features_for_event_name),
+            map_required_terms(&[&attribute.uuid], features_for_element_uuid),
+            map_required_terms(&[&attribute.value, first, second], features_for_value),
+            map_required_terms(&[&event.tags, &event.all_tags, &attribute.tags], features_for_tag),
+            map_required_terms(&[&attribute.type_name, &attribute.object_name], features_for_type),
         ];
 
         // All three filters must hold, so the latest start applies.
@@ -107,19 +107,20 @@ impl SearchCriteria {
     pub fn attribute_features(&self) -> Option<Vec<IndexFeature>> {
         let [first, second] = &self.attribute.parts;
         let named = |filter: &Option<FilterTerms>, features: fn(&str) -> Option<Vec<IndexFeature>>| {
-            let alternatives = filter.as_ref()?.required().next()?;
+            let alternatives = filter.as_ref()?.required_exact_terms().next()?;
             alternatives.iter().map(|term| features(term)).collect::<Option<Vec<_>>>().map(|each| each.concat())
         };
-        let by_value = [&self.attribute.value, first, second].into_iter().find_map(|filter| named(filter, value));
-        by_value.or_else(|| named(&self.attribute.uuid, element))
+        let by_value =
+            [&self.attribute.value, first, second].into_iter().find_map(|filter| named(filter, features_for_value));
+        by_value.or_else(|| named(&self.attribute.uuid, features_for_element_uuid))
     }
 
     /// Whether a published event passes the `published`, `timestamp` and `publish_timestamp` filters.
     pub fn accept_published(&self, version: ObjectVersion, stored: UnixSeconds) -> bool {
         let event = &self.event;
         event.published.is_none_or(|flag| flag.accepts(true))
-            && event.timestamp.holds(timestamps::in_seconds(version.0))
-            && event.publish_timestamp.holds(stored.0)
+            && event.timestamp.contains(timestamps::in_seconds(version.0))
+            && event.publish_timestamp.contains(stored.0)
     }
 
     /// Whether [`Self::may_hold`] looks at more of a published event than [`Self::accept_published`] does.
@@ -128,7 +129,7 @@ impl SearchCriteria {
         let names = [&event.id, &event.uuid, &event.extends, &event.organisation, &event.title];
         let tags = [&event.tags, &event.all_tags, &event.excluded_tags];
         let levels = [&event.threat_level, &event.analysis, &event.distribution];
-        names.into_iter().chain(tags).chain(levels).any(Option::is_some) || !event.date.is_open()
+        names.into_iter().chain(tags).chain(levels).any(Option::is_some) || !event.date.is_unbounded()
     }
 
     /// Whether the search has a time filter, which may be relative to the current time.
@@ -137,7 +138,7 @@ impl SearchCriteria {
         let attribute = &self.attribute;
         let of_event = [event.timestamp, event.publish_timestamp, event.date];
         let of_attribute = [attribute.timestamp, attribute.own_timestamp, attribute.first_seen, attribute.last_seen];
-        !of_event.iter().chain(&of_attribute).all(|span| span.is_open())
+        !of_event.iter().chain(&of_attribute).all(|span| span.is_unbounded())
     }
 }
 
@@ -149,7 +150,7 @@ fn map_required_terms(
     to_features: fn(&str) -> Option<Vec<IndexFeature>>,
 ) -> Vec<BTreeSet<IndexFeature>> {
     let mut required = Vec::new();
-    for alternatives in filters.iter().copied().flatten().flat_map(FilterTerms::required) {
+    for alternatives in filters.iter().copied().flatten().flat_map(FilterTerms::required_exact_terms) {
         let features: Option<Vec<_>> = alternatives.iter().map(|term| to_features(term)).collect();
         if let Some(features) = features {
             required.push(features.into_iter().flatten().collect());
@@ -165,11 +166,11 @@ fn is_derived(uuid: &ObjectUuid) -> bool {
 
 // These functions map a term to features, one of which every matching event has. `None` means that the index cannot help.
 
-fn event_name(term: &str) -> Option<Vec<IndexFeature>> {
+fn features_for_event_name(term: &str) -> Option<Vec<IndexFeature>> {
     Some(EventName::parse(term).map(IndexFeature::Element).into_iter().collect())
 }
 
-fn element(term: &str) -> Option<Vec<IndexFeature>> {
+fn features_for_element_uuid(term: &str) -> Option<Vec<IndexFeature>> {
     match ObjectUuid::parse_hyphenated(term) {
         Ok(uuid) if is_derived(&uuid) => None,
         Ok(uuid) => Some(vec![IndexFeature::Element(EventName::Uuid(uuid))]),
@@ -177,11 +178,11 @@ fn element(term: &str) -> Option<Vec<IndexFeature>> {
     }
 }
 
-fn value(term: &str) -> Option<Vec<IndexFeature>> {
+fn features_for_value(term: &str) -> Option<Vec<IndexFeature>> {
     Some(vec![IndexFeature::Value(term.to_owned())])
 }
 
-fn tag(term: &str) -> Option<Vec<IndexFeature>> {
+fn features_for_tag(term: &str) -> Option<Vec<IndexFeature>> {
     // AMBER+STRICT and RED cannot use the index: they are also served in place of restrictions that MISP cannot express.
     if let Some(tlp) =
         [Tlp::Clear, Tlp::Green, Tlp::Amber].into_iter().find(|tlp| tlp.label().eq_ignore_ascii_case(term))
@@ -194,7 +195,7 @@ fn tag(term: &str) -> Option<Vec<IndexFeature>> {
     (!may_be_id && !may_be_written).then(|| vec![IndexFeature::Tag(term.to_owned())])
 }
 
-fn type_name(term: &str) -> Option<Vec<IndexFeature>> {
+fn features_for_type(term: &str) -> Option<Vec<IndexFeature>> {
     if SERVED_ONLY_TYPES.contains(&term) {
         return None;
     }

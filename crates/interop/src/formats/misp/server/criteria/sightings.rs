@@ -2,8 +2,8 @@
 
 use serde_json::Value;
 
-use super::parameters::{TimeFilter, given, page, refuse_others, terms};
-use super::{FilterTerms, MatchMode, Page, accept, is_true};
+use super::parameters::{TimeFilter, find_parameter, read_page, read_terms, refuse_unknown_parameters};
+use super::{FilterTerms, MatchMode, Page, is_true, passes_filter};
 use crate::formats::misp::server::event_name::EventName;
 use crate::formats::misp::server::terms::CriteriaError;
 use crate::formats::misp::server::{Fields, ServedSighting, legacy_number_of, number_of};
@@ -54,7 +54,7 @@ impl SightingCriteria {
         let from = TimeFilter::read(query, &["from", "last"], now)?;
         let to = TimeFilter::read(query, &["to"], now)?;
         let beginning = from.from.unwrap_or(now.saturating_sub(DAYS * 86_400));
-        let subjects = match given(query, &["uuid", "id"]) {
+        let subjects = match find_parameter(query, &["uuid", "id"]) {
             Some((_, value)) => Some(read_subjects(value)?),
             None => None,
         };
@@ -63,20 +63,20 @@ impl SightingCriteria {
             subjects,
             with_attribute: is_true(query.get("includeAttribute")),
             with_event: is_true(query.get("includeEvent")),
-            page: page(query)?,
-            organisation: terms(query, &["org_id"], MatchMode::Whole)?,
-            kind: terms(query, &["type"], MatchMode::Whole)?,
-            source: terms(query, &["source"], MatchMode::Whole)?,
+            page: read_page(query)?,
+            organisation: read_terms(query, &["org_id"], MatchMode::Whole)?,
+            kind: read_terms(query, &["type"], MatchMode::Whole)?,
+            source: read_terms(query, &["source"], MatchMode::Whole)?,
             seen: TimeFilter { from: Some(beginning), to: to.from.or(from.to) },
         })
     }
 
     /// Refuses the parameters of `sightings/restSearch` that this server would not honour.
     pub fn refuse_unknown(query: &Fields) -> Result<(), CriteriaError> {
-        if given(query, &["returnFormat"]).is_some_and(|(_, format)| format != "json") {
+        if find_parameter(query, &["returnFormat"]).is_some_and(|(_, format)| format != "json") {
             return Err(CriteriaError::Invalid("returnFormat", "json"));
         }
-        refuse_others(query, |name| PARAMETERS.contains(&name))
+        refuse_unknown_parameters(query, |name| PARAMETERS.contains(&name))
     }
 
     /// Whether a sighting matches.
@@ -85,10 +85,10 @@ impl SightingCriteria {
         let kind = served.sighting.kind.number().to_string();
         let [id, legacy_id] = [number_of, legacy_number_of].map(|id| id(&reporter.uuid).to_string());
         let uuid = reporter.uuid.hyphenated();
-        self.seen.holds(served.sighting.seen.0)
-            && accept(&self.kind, [kind.as_str()])
-            && accept(&self.source, [served.source.as_str()])
-            && accept(&self.organisation, [&uuid, &id, &legacy_id, &reporter.name].map(String::as_str))
+        self.seen.contains(served.sighting.seen.0)
+            && passes_filter(&self.kind, [kind.as_str()])
+            && passes_filter(&self.source, [served.source.as_str()])
+            && passes_filter(&self.organisation, [&uuid, &id, &legacy_id, &reporter.name].map(String::as_str))
     }
 }
 

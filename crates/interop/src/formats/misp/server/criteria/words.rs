@@ -13,20 +13,20 @@ use crate::values::words::Phrase;
 impl SearchCriteria {
     /// Sets of phrases. Every result has one phrase of each set in its [texts](crate::passage::passages) or local tags.
     pub fn required_words(&self) -> Vec<BTreeSet<Phrase>> {
-        let of_title = self.event.title.iter().flat_map(|terms| terms.required_parts());
+        let of_title = self.event.title.iter().flat_map(|terms| terms.required_substrings());
 
         // The word index omits deleted attributes and values without a space, so it cannot narrow searches for those.
         let anywhere = if self.attribute.deleted == FlagFilter::Off { &self.attribute.anywhere } else { &None };
-        let anywhere = anywhere.iter().flat_map(|terms| terms.required_parts());
+        let anywhere = anywhere.iter().flat_map(|terms| terms.required_substrings());
         let is_plain = |part: &&str| part.chars().all(|c| c.is_alphanumeric() || c == ' ');
 
         let lists = of_title.chain(anywhere.filter(|parts| parts.iter().all(is_plain)));
-        lists.filter_map(|parts| parts.into_iter().map(phrase_in).collect::<Option<BTreeSet<_>>>()).collect()
+        lists.filter_map(|parts| parts.into_iter().map(find_required_phrase).collect::<Option<BTreeSet<_>>>()).collect()
     }
 }
 
 /// A phrase that occurs in every text containing `part`. `None` if `part` could match a placeholder title, which is not indexed.
-fn phrase_in(part: &str) -> Option<Phrase> {
+fn find_required_phrase(part: &str) -> Option<Phrase> {
     // An object of another format that has no title is served as `Indicators (FORMAT)`.
     let is_in_stand_in = [TITLE_MISSING, TITLE_WITHHELD].iter().any(|title| title.contains(part))
         || part.split_once('(').is_some_and(|(before, _)| "indicators ".ends_with(before));
@@ -106,7 +106,7 @@ mod tests {
             assert_eq!(outcome(&json!({ filter: "Operation Heron" })), (false, false), "{filter}");
         }
         for part in ["ransomware", "not disclosed", "(title with", "indicators (stix)"] {
-            assert_eq!(phrase_in(part), None, "{part}");
+            assert_eq!(find_required_phrase(part), None, "{part}");
         }
     }
 }

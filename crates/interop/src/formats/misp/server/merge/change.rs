@@ -48,12 +48,13 @@ pub(super) struct SenderView<'s> {
 
 /// Whether a submitted field replaces the stored value.
 pub(super) fn is_change(key: &str, sent: &Value<'_>, shown: SenderView<'_>) -> bool {
-    let is_edited = || CHANGEABLE.contains(&key) && !shown.fields.get(key).is_some_and(|shown| is_same(sent, shown));
+    let is_edited =
+        || CHANGEABLE.contains(&key) && !shown.fields.get(key).is_some_and(|shown| is_same_value(sent, shown));
     !FIXED.contains(&key) && (shown.is_to_server || is_edited())
 }
 
 /// Whether a value equals the served one, ignoring how clients encode numbers and flags.
-fn is_same(sent: &Value<'_>, shown: &Json) -> bool {
+fn is_same_value(sent: &Value<'_>, shown: &Json) -> bool {
     let Ok(sent) = serde_json::from_str::<Json>(sent.raw) else { return false };
     let plain = |value: &Json| match value {
         Json::Null => Some(String::new()),
@@ -66,7 +67,12 @@ fn is_same(sent: &Value<'_>, shown: &Json) -> bool {
 }
 
 /// The tokens of an element's tags after a client's change.
-pub(super) fn changed_tags<'t>(key: &str, old: &'t [Value<'_>], sent: &'t [Value<'_>], shown: &Fields) -> Vec<&'t str> {
+pub(super) fn apply_tag_changes<'t>(
+    key: &str,
+    old: &'t [Value<'_>],
+    sent: &'t [Value<'_>],
+    shown: &Fields,
+) -> Vec<&'t str> {
     let is_deleted = |tag: &&Value<'_>| is_true(tag.get("deleted"));
     let deleted: BTreeSet<String> = sent.iter().filter(is_deleted).filter_map(tag_name).collect();
     let remaining = old.iter().filter(|tag| tag_name(tag).is_none_or(|name| !deleted.contains(&name)));

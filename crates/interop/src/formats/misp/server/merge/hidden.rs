@@ -9,7 +9,7 @@ use cresset_protocol::ids::ObjectUuid;
 
 use super::{EventMerger, GROUP};
 use crate::formats::misp::labels::{TAG_KEYS, is_true, tag_name};
-use crate::formats::misp::server::new_elements::holds_elements;
+use crate::formats::misp::server::new_elements::is_element_list;
 use crate::formats::misp::server::values::uuid_of;
 use crate::values::json::Value;
 
@@ -21,39 +21,43 @@ const OWN_ORGANISATION: &str = "\"0\"";
 
 impl EventMerger {
     /// Replaces the content of a hidden element, and keeps its labels and children.
-    pub(super) fn unseen(&mut self, old: &Value<'_>, new: &Value<'_>) {
+    pub(super) fn merge_hidden_element(&mut self, old: &Value<'_>, new: &Value<'_>) {
         self.out.open('{');
         if new.get("timestamp").is_none() {
-            self.out.text("timestamp", &self.now.to_string());
+            self.out.write_text_field("timestamp", &self.now.to_string());
         }
 
-        for (key, value) in new.fields().filter(|(key, _)| old.get(key).is_none() || !is_kept(key)) {
-            self.newcomers.write_field(key, value, &mut self.out);
+        for (key, value) in new.fields().filter(|(key, _)| old.get(key).is_none() || !survives_update(key)) {
+            self.new_elements.write_field(key, value, &mut self.out);
         }
 
-        for (key, value) in old.fields().filter(|(key, _)| is_kept(key)) {
-            self.out.key(key);
+        for (key, value) in old.fields().filter(|(key, _)| survives_update(key)) {
+            self.out.write_key(key);
             match new.get(key) {
-                Some(sent) if key == DISTRIBUTION => self.out.value(stricter(value, sent)),
-                Some(sent) if TAG_KEYS.contains(&key) => self.all_tags(value, sent),
-                Some(sent) if holds_elements(key) => self.unseen_members(value, sent),
-                _ => self.out.value(value.raw),
+                Some(sent) if key == DISTRIBUTION => self.out.write_value(stricter_distribution(value, sent)),
+                Some(sent) if TAG_KEYS.contains(&key) => self.write_tag_union(value, sent),
+                Some(sent) if is_element_list(key) => self.merge_hidden_members(value, sent),
+                _ => self.out.write_value(value.raw),
             }
         }
         self.out.close('}');
     }
 
-    fn all_tags(&mut self, old: &Value<'_>, sent: &Value<'_>) {
-        let (Some(old_tags), Some(sent)) = (old.as_slice(), sent.as_slice()) else { return self.out.value(old.raw) };
+    fn write_tag_union(&mut self, old: &Value<'_>, sent: &Value<'_>) {
+        let (Some(old_tags), Some(sent)) = (old.as_slice(), sent.as_slice()) else {
+            return self.out.write_value(old.raw);
+        };
         let known: BTreeSet<String> = old_tags.iter().filter_map(tag_name).collect();
         let is_new =
             |tag: &&Value<'_>| !is_true(tag.get("deleted")) && tag_name(tag).is_some_and(|name| !known.contains(&name));
-        self.out.array(old_tags.iter().chain(sent.iter().filter(is_new)).map(|tag| tag.raw));
+        self.out.write_array(old_tags.iter().chain(sent.iter().filter(is_new)).map(|tag| tag.raw));
     }
 
     /// Merges the children of a hidden element, keeping those that the update omits.
-    fn unseen_members(&mut self, old: &Value<'_>, sent: &Value<'_>) {
-        let (Some(old_members), Some(sent)) = (old.as_slice(), sent.as_slice()) else { return self.out.value(old.raw) };
+    fn merge_hidden_members(&mut self, old: &Value<'_>, sent: &Value<'_>) {
+        let (Some(old_members), Some(sent)) = (old.as_slice(), sent.as_slice()) else {
+            return self.out.write_value(old.raw);
+        };
         let mut by_uuid: HashMap<ObjectUuid, &Value<'_>> = HashMap::with_capacity(sent.len());
         for member in sent {
             if let Some(uuid) = uuid_of(member) {
@@ -64,24 +68,24 @@ impl EventMerger {
         self.out.open('[');
         for member in old_members {
             match uuid_of(member).and_then(|uuid| by_uuid.remove(&uuid)) {
-                Some(change) => self.unseen(member, change),
-                None => self.out.value(member.raw),
+                Some(change) => self.merge_hidden_element(member, change),
+                None => self.out.write_value(member.raw),
             }
         }
 
         let mut is_new = |member: &&Value<'_>| uuid_of(member).is_none_or(|uuid| by_uuid.remove(&uuid).is_some());
-        sent.iter().filter(|member| is_new(member)).for_each(|member| self.newcomers.write(member, &mut self.out));
+        sent.iter().filter(|member| is_new(member)).for_each(|member| self.new_elements.write(member, &mut self.out));
         self.out.close(']');
     }
 }
 
 /// Whether a hidden element's field survives an update.
-fn is_kept(key: &str) -> bool {
-    key == DISTRIBUTION || GROUP.contains(&key) || TAG_KEYS.contains(&key) || holds_elements(key)
+fn survives_update(key: &str) -> bool {
+    key == DISTRIBUTION || GROUP.contains(&key) || TAG_KEYS.contains(&key) || is_element_list(key)
 }
 
 /// The stricter of two distributions, or "own organisation only" if they cannot be compared.
-fn stricter<'v>(old: &'v Value<'_>, sent: &'v Value<'_>) -> &'v str {
+fn stricter_distribution<'v>(old: &'v Value<'_>, sent: &'v Value<'_>) -> &'v str {
     let level = |value: &Value<'_>| value.text_or_number()?.parse::<u8>().ok();
     match (level(old), level(sent)) {
         (known, new) if known == new => old.raw,

@@ -78,7 +78,7 @@ impl<'s> ServedMembers<'s> {
 
     pub(super) fn get(&self, uuid: &ObjectUuid) -> Option<Cow<'s, Fields>> {
         if let Some(packed) = self.packed
-            && let Some(member) = packed.member(self.list, uuid)
+            && let Some(member) = packed.unpack_member(self.list, uuid)
         {
             return Some(Cow::Owned(member));
         }

@@ -11,8 +11,8 @@ use crate::formats::misp::server::{
 use crate::{Format, ParsedObject};
 
 fn portions(view: &VerifiedView, room: usize) -> EventPortions {
-    let plan = PortionPlan::with_room(view, room).unwrap();
-    with_context(|context| EventPortions::planned(view.clone(), plan, context)).unwrap()
+    let plan = PortionPlan::with_budget(view, room).unwrap();
+    with_context(|context| EventPortions::from_plan(view.clone(), plan, context)).unwrap()
 }
 
 fn written(portions: &EventPortions) -> String {
@@ -30,9 +30,9 @@ fn check(view: &VerifiedView, place: &str) -> usize {
     let event = whole.iter().next().unwrap().unwrap();
     // A single portion equals the rebuilt document plus the server's fields.
     let document = MispFormat.rebuild(view).unwrap();
-    let markings = EventLabels::of(view.units(), &view.share().marking);
+    let markings = EventLabels::from_units(view.units(), &view.share().marking);
     let mut expected = with_context(|context| {
-        ServedEvent::completed(view.share(), &document, Arc::new(markings.clone()), context, Numbering::default())
+        ServedEvent::from_document(view.share(), &document, Arc::new(markings.clone()), context, Numbering::default())
     })
     .unwrap()
     .fields;
@@ -62,7 +62,7 @@ fn check(view: &VerifiedView, place: &str) -> usize {
 fn check_next_versions(view: &VerifiedView, whole: &ServedEvent, place: &str) {
     let json = |text: &[u8]| serde_json::from_slice::<Value>(text).unwrap();
     let document = MispFormat.rebuild(view).unwrap();
-    let stored = PackedEvent::planned(view, &PortionPlan::with_room(view, 1).unwrap()).unwrap();
+    let stored = PackedEvent::from_plan(view, &PortionPlan::with_budget(view, 1).unwrap()).unwrap();
     let event_of = |document: Value| document.get("Event").cloned().unwrap_or(document);
     assert_eq!(event_of(json(&stored.document())), event_of(json(&document)), "{place}");
 
